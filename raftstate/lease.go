@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"strings"
 	"sync"
 	"time"
 
@@ -256,4 +257,51 @@ func (l *Lease) Drop(ctx context.Context) error {
 		}
 	}
 	return nil
+}
+
+// StoreFill returns f as it is stored, once a quorum has it. A new backfill has the ID 0; one without Data is
+// forgotten. The gaps in closed are closed in the same step. It fails with ErrFillChanged if f.Revision is not the
+// newest. Only the leader can store it. The caller must make sure first that every member has the level FillsSince.
+func (n *Node) StoreFill(ctx context.Context, pipeline string, f Fill, closed []source.Gap) (Fill, error) {
+	r, err := n.propose(ctx, state.Backfill{Pipeline: pipeline, ID: f.ID, Revision: f.Revision, Data: f.Data, Closed: closed})
+	if err != nil {
+		return Fill{}, fmt.Errorf("storing a backfill of pipeline %q: %w", pipeline, err)
+	}
+	f.Revision++
+	if f.ID == 0 && f.Data != "" {
+		f = r.Fills[len(r.Fills)-1]
+	}
+	return f, nil
+}
+
+// trailStep is how far apart the positions are that a trail keeps.
+const trailStep = 5 * time.Minute
+
+// trail knows a position that the pipeline had some minutes ago. A server that has lost the pipeline's newest log still has that
+// one in its history, and a copy of the server that was made earlier has not.
+type trail struct {
+	earlier source.Position // trailStep to twice that old
+	next    source.Position // takes the place of earlier after another trailStep
+	since   time.Time       // when next was the pipeline's position
+}
+
+// pass notes the pipeline's new position, and returns the earlier one.
+func (t *trail) pass(p source.Position, now time.Time) source.Position {
+	if t.next == "" || now.Sub(t.since) >= trailStep {
+		t.earlier, t.next, t.since = t.next, p, now
+	}
+	if t.earlier == "" {
+		t.earlier = p
+	}
+	return t.earlier
+}
+
+// The earlier position is stored behind a blank in the field for the position that a source calls intact, because every release
+// reads that field. Releases before ignore what follows the blank (MySQL), or the whole value, which makes gaps larger (Postgres).
+
+func joinIntact(intact, earlier source.Position) source.Position { return intact + " " + earlier }
+
+func splitIntact(stored source.Position) (intact, earlier source.Position) {
+	first, second, _ := strings.Cut(string(stored), " ")
+	return source.Position(first), source.Position(second)
 }

@@ -4,6 +4,9 @@ import (
 	"context"
 	"fmt"
 	"log/slog"
+	"slices"
+	"strconv"
+	"strings"
 	"time"
 
 	"github.com/kafkasync/kafkasync"
@@ -98,4 +101,101 @@ func (c *copier) blank(ctx context.Context, j *Job, p *rows) error {
 		p.messages[i].Op, p.messages[i].Seq = kafkasync.Refreshed, first
 	}
 	return nil
+}
+
+// Only a sweep makes consumers delete rows that no change in the log has deleted. So it waits if the table may have been emptied by mistake, or is
+// still being loaded. The gaps that the backfill closes stay open meanwhile, and it goes on sending the rows that follow its last one. A
+// backfill that a person has ordered never waits, and closes the same gaps.
+
+const (
+	// mostHeld is how long a sweep waits for what may pass by itself.
+	mostHeld = time.Hour
+	// quietFor is how long no row may have been created in a table that was being loaded.
+	quietFor = time.Minute
+)
+
+// hold reports whether the sweep of a backfill has to wait. Then it stores why, and plans the next look.
+func (w *worker) hold(ctx context.Context, b *backfill) (bool, error) {
+	first := b.Sent.IsZero()
+	if first {
+		b.Sent = time.Now()
+	}
+	why := w.whyHeld(b)
+	if why == nil {
+		return false, nil
+	}
+	if w.outdated(b) {
+		b.restart()
+		return true, nil
+	}
+	b.notBefore = time.Now().Add(retryAfter)
+	if why.Class == kafkasync.Wait {
+		b.notBefore = time.Now().Add(refusedAfter)
+		b.SetFault(why)
+	}
+	if b.held == "" {
+		w.Logger.WarnContext(ctx, "the sweep of a backfill waits", "table", b.Table, "err", why)
+	}
+	if !first && b.held == why.What {
+		return true, nil
+	}
+	b.held = why.What
+	return true, w.schedule.save(ctx, b, nil)
+}
+
+// whyHeld returns why the sweep of a backfill has to wait; nil if it need not. The class is Wait if only a person can decide. All that counts is
+// stored, or learned anew by the next run.
+func (w *worker) whyHeld(b *backfill) *kafkasync.Fault {
+	before, known := w.schedule.complete[b.Table]
+	passes := time.Since(b.Sent) < mostHeld
+	switch {
+	case b.Why == Ordered:
+	case passes && b.closes(source.Recreated) && w.grows(b):
+		return &kafkasync.Fault{What: b.Table + " was created again, and is still being loaded"}
+	case known && 2*b.Rows < before.Rows:
+		return &kafkasync.Fault{
+			Class: kafkasync.Wait, What: fmt.Sprintf("%s has %s rows and had %s: consumers are not told yet to delete the others", b.Table, grouped(b.Rows), grouped(before.Rows)),
+			Fix: fmt.Sprintf("if they are gone for good: kafkasync backfill start %s --table %s; if not, bring them back", w.Pipeline, b.Table),
+		}
+	case passes && !known && b.Rows == 0 && !b.closes(source.Existing):
+		return &kafkasync.Fault{What: b.Table + " has no rows, and it is not known whether it had some"}
+	}
+	return nil
+}
+
+// grows reports whether rows of a table were created lately. A run that has just begun does not know, nor one that is behind.
+func (w *worker) grows(b *backfill) bool {
+	created := w.copier.out.Created(b.Table)
+	if b.quietSince.IsZero() || created != b.created || w.copier.out.Behind() > maxBehind {
+		b.created, b.quietSince = created, time.Now()
+	}
+	return time.Since(b.quietSince) < quietFor
+}
+
+// outdated reports whether a backfill whose sweep waits has to send the whole table again: more changes were lost since it began, or the server
+// says that rows have come back, which may stand before the last one that was sent.
+func (w *worker) outdated(b *backfill) bool {
+	if time.Now().Before(b.Rested()) {
+		return false
+	}
+	if before := w.schedule.complete[b.Table].Rows; 2*b.Rows < before && 2*b.Total >= before {
+		return true
+	}
+	return b.Why == Closing && slices.ContainsFunc(w.Store.View().Gaps, func(g source.Gap) bool {
+		return g.Table == b.Table && w.schedule.closable[g] && !slices.Contains(b.Gaps, g)
+	})
+}
+
+// closes reports whether the backfill closes a gap whose cause begins like this.
+func (j *Job) closes(cause string) bool {
+	return slices.ContainsFunc(j.Gaps, func(g source.Gap) bool { return strings.HasPrefix(g.Cause, cause) })
+}
+
+// grouped writes a number with commas.
+func grouped(n int64) string {
+	digits := strconv.FormatInt(n, 10)
+	for at := len(digits) - 3; at > 0; at -= 3 {
+		digits = digits[:at] + "," + digits[at:]
+	}
+	return digits
 }

@@ -1,14 +1,20 @@
 package node
 
 import (
+	"cmp"
 	"context"
+	"errors"
 	"log/slog"
+	"maps"
+	"slices"
 	"sync"
 	"time"
 
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/delayer"
 	"github.com/kafkasync/kafkasync/internal/wait"
+	"github.com/kafkasync/kafkasync/internal/web"
+	"github.com/kafkasync/kafkasync/raftstate"
 )
 
 // registry holds the pairs of topic and delay that the cluster knows. It is implemented by *raftstate.Node.
@@ -107,4 +113,170 @@ func (d *delays) supervise(ctx context.Context, delay time.Duration, made *delay
 		}
 		wait.For(ctx, pause)
 	}
+}
+
+const (
+	releaseEvery = 10 * time.Second
+	// unnamedFor is how long no node's rules must have named a pair before it is released. By then every run
+	// with older rules has ended, and its messages in flight are in Kafka.
+	unnamedFor = time.Minute
+)
+
+// pairKey identifies a pair.
+type pairKey struct {
+	topic string
+	delay time.Duration
+}
+
+// release removes the pairs that no node's rules name any more from the Raft state, once no delay message of
+// theirs waits. It runs on every node. Where the node does not lead it fails, and that error is ignored.
+func (d *delays) release(ctx context.Context) {
+	since := map[pairKey]time.Time{} // since when no rule names the pair and no message of it waits
+	tick := time.NewTicker(releaseEvery)
+	defer tick.Stop()
+	for {
+		select {
+		case <-tick.C:
+		case <-ctx.Done():
+			return
+		}
+		d.releaseNow(ctx, since, time.Now())
+	}
+}
+
+func (d *delays) releaseNow(ctx context.Context, since map[pairKey]time.Time, now time.Time) {
+	unnamed, revision := d.registry.Unnamed()
+	seen := map[pairKey]bool{}
+	for _, p := range unnamed {
+		key := pairKey{p.Topic, p.Delay}
+		seen[key] = true
+		// The pair must have been empty at every check since then: a broker may for a moment not know a topic
+		// that exists.
+		if _, ok := since[key]; !ok || !d.empty(p) {
+			since[key] = now
+		}
+		if now.Sub(since[key]) < unnamedFor {
+			continue
+		}
+		err := d.registry.Release(ctx, p.Topic, p.Delay, revision)
+		switch {
+		case err == nil:
+			d.log.InfoContext(ctx, "a delay is not used any more on a topic, and nothing waits there", "topic", p.Topic, "delay", p.Delay.String())
+			return // this release has changed the revision; the other pairs follow at the next tick
+		case errors.Is(err, raftstate.ErrChanged), errors.Is(err, raftstate.ErrLeadershipLost), errors.Is(err, raftstate.ErrStopped):
+		default:
+			d.log.WarnContext(ctx, "an unused delay could not be released; trying again", "topic", p.Topic, "delay", p.Delay.String(), "err", err)
+		}
+	}
+	maps.DeleteFunc(since, func(key pairKey, _ time.Time) bool { return !seen[key] })
+}
+
+// empty reports whether it is known that no delay message of the pair waits.
+func (d *delays) empty(p kafkasync.Pair) bool {
+	d.mu.Lock()
+	one := d.running[p.Delay]
+	d.mu.Unlock()
+	if one == nil {
+		return false
+	}
+	counts, err := one.delayer.Status().Snapshot()
+	at := slices.IndexFunc(counts, func(c delayer.Counts) bool { return c.Topic == p.Topic })
+	return err == nil && at >= 0 && counts[at].Settled
+}
+
+// snapshot is the state of one delayer.
+type snapshot struct {
+	delay  time.Duration
+	counts []delayer.Counts
+	err    error
+}
+
+// snapshots returns the state of each delayer, the shortest delay first.
+func (d *delays) snapshots() (found []snapshot) {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	for _, delay := range slices.Sorted(maps.Keys(d.running)) {
+		one := snapshot{delay: delay}
+		one.counts, one.err = d.running[delay].delayer.Status().Snapshot()
+		found = append(found, one)
+	}
+	return found
+}
+
+// status returns the delays as the status shows them.
+func (d *delays) status() (all []web.Delay) {
+	for _, s := range d.snapshots() {
+		for _, c := range s.counts {
+			one := web.Delay{
+				Topic: c.Topic, DelayMS: s.delay.Milliseconds(), Waiting: c.Waiting, Lost: int64(c.Lost), Trouble: web.TroubleOf(s.err),
+			}
+			if !c.NextDue.IsZero() {
+				due := c.NextDue.UTC()
+				one.NextDue, one.LateSeconds = &due, c.Overdue.Seconds()
+			}
+			all = append(all, one)
+		}
+	}
+	return all
+}
+
+// metrics returns the delays as the metrics show them.
+func (d *delays) metrics() (all []web.Delayed) {
+	for _, s := range d.snapshots() {
+		for _, c := range s.counts {
+			all = append(all, web.Delayed{
+				Topic: c.Topic, Delay: s.delay, Resent: c.Resent, Collapsed: c.Collapsed, Lost: c.Lost, Late: c.Late, Waiting: c.Waiting,
+			})
+		}
+	}
+	return all
+}
+
+// nodeDelays holds the delays as one node reports them.
+type nodeDelays struct {
+	node   string
+	delays []web.Delay
+}
+
+// mergeDelays merges the reports of the nodes into one entry for each topic and delay. Waiting and NextDue
+// come from the consumer group, so they are the same on every node; the report of the node with the ID first
+// is preferred, unless it lacks them. Lost messages are counted by each node for itself, and added up. An
+// error may concern a single node, so it names the node.
+func mergeDelays(first string, all []nodeDelays) []web.Delay {
+	type key struct {
+		topic string
+		delay int64
+	}
+	slices.SortStableFunc(all, func(a, b nodeDelays) int {
+		return cmp.Compare(rank(a.node == first), rank(b.node == first))
+	})
+	var merged []web.Delay
+	at := map[key]int{}
+	for _, of := range all {
+		for _, d := range of.delays {
+			if d.Error != "" && len(all) > 1 {
+				d.Trouble = d.In("node " + of.node + ": ")
+			}
+			i, known := at[key{d.Topic, d.DelayMS}]
+			if !known {
+				at[key{d.Topic, d.DelayMS}] = len(merged)
+				merged = append(merged, d)
+				continue
+			}
+			m := &merged[i]
+			m.Lost += d.Lost
+			if m.Waiting < 0 {
+				m.Waiting, m.NextDue, m.LateSeconds = d.Waiting, d.NextDue, d.LateSeconds
+			}
+			m.Trouble = cmp.Or(m.Trouble, d.Trouble) // only the first error is shown; that of another node follows once it is fixed
+		}
+	}
+	return merged
+}
+
+func rank(first bool) int {
+	if first {
+		return 0
+	}
+	return 1
 }

@@ -2,11 +2,17 @@ package node
 
 import (
 	"context"
+	"fmt"
+	"slices"
+	"strings"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/kafkasync/kafkasync"
+	"github.com/kafkasync/kafkasync/internal/pipeline"
 	"github.com/kafkasync/kafkasync/internal/web"
+	"github.com/kafkasync/kafkasync/raftstate"
 )
 
 // reachLimit is how long a server may take to answer.
@@ -110,4 +116,119 @@ func (r *reach) refused(pipelines []string) (names []string) {
 		}
 	}
 	return names
+}
+
+const (
+	// reachCheckAfter is how long a pipeline must have waited before the leader asks its servers whether they
+	// answer. That takes reachLimit if they do not.
+	reachCheckAfter = 3 * time.Second
+	// reachCheckAgain is how long the leader does not ask again if the servers answer. A node that was made
+	// leader because it reached them also leads for at least that long, so that an unstable network does not
+	// move leadership back and forth.
+	reachCheckAgain = 30 * time.Second
+)
+
+// reachState is the state of a handover that concerns servers which do not answer this node.
+type reachState struct {
+	since  map[string]time.Time      // pipelines that do not stream here, and since when that is known
+	next   time.Time                 // when to ask again
+	chosen atomic.Pointer[time.Time] // when this node was made leader because it reached them
+
+	loggedObstacle string // why no node can take over for its reach, as it was logged last
+}
+
+// checkReach hands leadership over if a pipeline waits because servers do not answer this node, to a node
+// that they answer. It reports whether servers do not answer. The new leader does not hand it back for the
+// same reason as long as it reaches the servers.
+func (h *handover) checkReach(ctx context.Context, state raftstate.Status) bool {
+	waiting := h.waiting()
+	if len(waiting) == 0 {
+		h.report.unreached.Store(nil)
+		h.reachState.loggedObstacle = ""
+		return false
+	}
+	if time.Now().Before(h.reachState.next) {
+		return false
+	}
+	covered := coveredBy(state.Pipelines)
+	mine := h.report.reach(ctx, covered)
+	missing := mine.unreachable(waiting)
+	if len(missing) == 0 {
+		h.report.unreached.Store(nil)
+		h.reachState.next = time.Now().Add(reachCheckAgain)
+		return false
+	}
+	h.report.unreached.Store(&mine)
+	if chosen := h.reachState.chosen.Load(); chosen != nil && time.Since(*chosen) < reachCheckAgain {
+		return true
+	}
+	voters := followers(state)
+	replies := surveyFor[reach](ctx, reachLimit+surveyLimit, h.report.peers, voters, askReach, covered)
+	if len(h.waiting()) == 0 { // the pipelines may stream again after the survey
+		return true
+	}
+	h.offer(ctx, voters, handoverReason{From: state.ID, Unreached: joined(missing)}, func(id string) string {
+		r := replies[id]
+		if why := unfit(id, r.err, r.answer.Lacks.without(mine.Lacks)); why != "" {
+			return why
+		}
+		if lacks := mine.objections(&r.answer, waiting); len(lacks) > 0 {
+			return fmt.Sprintf("node %s does not reach %s", id, joined(lacks))
+		}
+		return ""
+	})
+	return true
+}
+
+// waiting returns the pipelines that have not streamed for reachCheckAfter although this node leads, without
+// those that have stopped or are paused.
+func (h *handover) waiting() (names []string) {
+	now, since := time.Now(), map[string]time.Time{}
+	for _, p := range h.report.snapshots() {
+		if !needsServers(p.State) {
+			continue
+		}
+		first, known := h.reachState.since[p.Name]
+		if !known {
+			first = now
+		}
+		since[p.Name] = first
+		if now.Sub(first) >= reachCheckAfter {
+			names = append(names, p.Name)
+		}
+	}
+	h.reachState.since = since
+	return names
+}
+
+// needsServers reports whether a pipeline in this state may be held up by servers that do not answer.
+func needsServers(s pipeline.State) bool { return s == pipeline.Starting || s == pipeline.Waiting }
+
+// reset forgets all that matters only while this node leads.
+func (h *handover) reset() {
+	h.askAgain, h.loggedObstacle = time.Time{}, ""
+	h.reachState.since, h.reachState.next, h.reachState.loggedObstacle = nil, time.Time{}, ""
+	h.report.unreached.Store(nil)
+}
+
+// unreachedFault says which servers of a pipeline do not answer this node; nil if it does not lead, or if that is not why the pipeline waits.
+func (r *report) unreachedFault(state raftstate.Status, s pipeline.Snapshot) error {
+	found := r.unreached.Load()
+	if found == nil || !leading(state) || !needsServers(s.State) {
+		return nil
+	}
+	var whats, fixes []string
+	for _, server := range []serverAnswer{found.Kafka, found.database(s.Name)} {
+		if fault := server.Known(); server.Unreachable {
+			whats, fixes = append(whats, fault.What), append(fixes, fault.Fix)
+		}
+	}
+	if len(whats) == 0 {
+		return nil
+	}
+	fault := &kafkasync.Fault{What: strings.Join(whats, "; and "), Fix: strings.Join(slices.DeleteFunc(fixes, func(fix string) bool { return fix == "" }), "; and ")}
+	if len(state.Nodes) > 1 {
+		fault.What = fmt.Sprintf("node %s: %s", state.ID, fault.What)
+	}
+	return fault
 }
