@@ -34,13 +34,6 @@ type Fill struct {
 	Stage Stage
 }
 
-// Document is a document to be written, or one to be deleted.
-type Document struct {
-	ID      string
-	Version int64
-	Body    []byte // JSON; nil: the document is to be deleted
-}
-
 // Index is where the documents are.
 type Index interface {
 	// Newest returns the newest fill of this definition, and creates the first one.

@@ -1,0 +1,97 @@
+package store
+
+import (
+	"context"
+	"crypto/tls"
+	"crypto/x509"
+	"errors"
+	"fmt"
+	"os"
+
+	"github.com/cespare/xxhash/v2"
+)
+
+// Target is where the documents of a store are. The methods of its parts take the name of a fill, such as "20261121-103000". Several
+// goroutines and several processes call them at the same time, and each call may be repeated. A target that is away or overloaded returns an
+// error, and the store tries again.
+type Target struct {
+	Writer Writer
+	// Marker is nil if the target keeps nothing for kafkasync. Then its loss is not noticed.
+	Marker Marker
+	// Reader is nil if the documents cannot be read back. Then the store cannot be verified.
+	Reader Reader
+	// Switch is nil if all fills write to the same place. Then a new fill writes over the documents of the former one.
+	Switch Switch
+}
+
+// Writer changes the documents of a target.
+type Writer interface {
+	// Write stores and deletes documents. It leaves out each one of which the target has, or has lately deleted, a higher version. An equal
+	// version is written again. refused says by ID why the target does not take a document; all others are done.
+	Write(ctx context.Context, fill string, docs []Document) (refused map[string]error, err error)
+	// DeleteOlder deletes all documents with a lower version.
+	DeleteOlder(ctx context.Context, fill string, version int64) error
+	// Try returns an error if the target does not answer or would not take doc. It leaves nothing behind. A doc without a body tries only
+	// the address and the login.
+	Try(ctx context.Context, doc Document) error
+}
+
+// Marker keeps a number beside the documents of a fill. The nodes know that number too, so a target that was emptied or restored from a
+// backup gives itself away.
+type Marker interface {
+	// Create makes the place of a fill, with the mark 0. It does nothing if the fill is there.
+	Create(ctx context.Context, fill string) error
+	// Mark returns ErrLost if the mark of the fill is missing or below least. Else it raises the mark to next.
+	Mark(ctx context.Context, fill string, least, next int64) error
+}
+
+// Reader reads back what a target holds.
+type Reader interface {
+	// Hashes returns the Hash of each of these documents that exists. It is 0 for a document that another program has written or changed.
+	Hashes(ctx context.Context, fill string, ids []string) (map[string]uint64, error)
+	// List returns some IDs. after is "" at first, and then the next of the last call; next is "" at the end. A document that exists during
+	// the whole listing is returned at least once.
+	List(ctx context.Context, fill, after string) (ids []string, next string, err error)
+	// Count returns the number of documents.
+	Count(ctx context.Context, fill string) (int64, error)
+}
+
+// Switch decides which of several fills the applications see.
+type Switch interface {
+	// Serve lets applications see this fill, and no other, in one step. It replaces what another program has made only with adopt.
+	Serve(ctx context.Context, fill string, adopt bool) error
+	// Remove deletes a fill with its documents.
+	Remove(ctx context.Context, fill string) error
+}
+
+// ErrLost says that a target no longer has all that was written to a fill. The store then begins a new fill.
+var ErrLost = errors.New("its documents were deleted, or restored from a backup")
+
+// Document is a document to be written, or one to be deleted.
+type Document struct {
+	ID      string // the key of the row's messages
+	Version int64  // above 0 and below 2^54
+	Body    []byte // a JSON object without line breaks; nil: the document is to be deleted
+}
+
+// Hash returns the hash of a document's body. It is never 0.
+func Hash(body []byte) uint64 { return xxhash.Sum64(body) | 1 }
+
+// Trust returns the TLS settings of a client that trusts the certificates in the file ca beside those of the system; ca may be "".
+func Trust(ca string) (*tls.Config, error) {
+	cfg := &tls.Config{MinVersion: tls.VersionTLS12}
+	if ca == "" {
+		return cfg, nil
+	}
+	certificates, err := os.ReadFile(ca)
+	if err != nil {
+		return nil, fmt.Errorf("reading the certificates to trust: %w", err)
+	}
+	if cfg.RootCAs, err = x509.SystemCertPool(); err != nil {
+		cfg.RootCAs = x509.NewCertPool()
+	}
+	if !cfg.RootCAs.AppendCertsFromPEM(certificates) {
+		return nil, fmt.Errorf("reading the certificates to trust: there is none in %s", ca)
+	}
+	return cfg, nil
+}
