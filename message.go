@@ -44,6 +44,7 @@ type Message struct {
 	Seq       int64         // grows with every message of the pipeline, below 2^53
 	Committed time.Time     // commit time, millisecond precision
 	Pos       string        // the transaction's position in the log, for consumers that wait for a replica; "" if unknown
+	Xid       uint32        // the transaction's id on Postgres, by which a consumer can wait until its rows are visible; 0: none
 	Delay     time.Duration // on an instant message: its delay message follows after this time; 0: none follows
 	Delayed   time.Duration // on a delay message: the delay that has passed; else 0
 
@@ -89,6 +90,11 @@ func (m *Message) AppendHeaders(dst []Header, buf []byte) ([]Header, []byte) {
 		buf = append(buf, m.Pos...)
 		add("pos", at)
 	}
+	if m.Xid != 0 {
+		at = len(buf)
+		buf = strconv.AppendUint(buf, uint64(m.Xid), 10)
+		add("xid", at)
+	}
 	if m.Delayed != 0 {
 		at = len(buf)
 		buf = strconv.AppendInt(buf, m.Delayed.Milliseconds(), 10)
@@ -129,7 +135,7 @@ func (m *Message) SetHeader(key string, value []byte) error {
 		m.Pos = string(value)
 	case "for":
 		m.For = string(value)
-	case "seq", "ts", "delay", "delayed", "sweep":
+	case "seq", "ts", "delay", "delayed", "sweep", "xid":
 		return m.setNumber(key, value)
 	}
 	return nil
@@ -148,8 +154,11 @@ func (m *Message) setOp(value []byte) error {
 
 func (m *Message) setNumber(key string, value []byte) error {
 	most := int64(maxSeq)
-	if key == "delay" || key == "delayed" {
+	switch key {
+	case "delay", "delayed":
 		most = math.MaxInt64 / int64(time.Millisecond)
+	case "xid":
+		most = math.MaxUint32
 	}
 	n, ok := digits(value)
 	if !ok || n > most {
@@ -160,6 +169,8 @@ func (m *Message) setNumber(key string, value []byte) error {
 		m.Seq = n
 	case "sweep":
 		m.Sweep = n
+	case "xid":
+		m.Xid = uint32(n)
 	case "ts":
 		m.Committed = time.UnixMilli(n).UTC()
 	case "delay":

@@ -1,6 +1,9 @@
 package source
 
-import "context"
+import (
+	"context"
+	"time"
+)
 
 // Notation says how a field of a document becomes JSON.
 type Notation uint8
@@ -9,7 +12,7 @@ type Notation uint8
 const (
 	Plain   Notation = iota // as docs/messages.md describes a value of its kind
 	Decimal                 // digits, which become a number; NaN and the infinities become null
-	JSON                    // JSON already
+	JSON                    // valid JSON already
 )
 
 // Field is a named value of a document.
@@ -19,9 +22,48 @@ type Field struct {
 	As    Notation
 }
 
-// Documents loads what a query returns for rows of one table.
+// Commit names a transaction by the headers pos, xid and ts of one of its messages. Each of them may be zero.
+type Commit struct {
+	Pos string
+	Xid uint32
+	At  time.Time
+}
+
+// Query makes a document of each row of a table.
+type Query struct {
+	Table string // as the source names it: "public.products"
+	SQL   string // "": the document is the row itself
+}
+
+// QueryError is in the chain of the Fault for a mistake in a query.
+type QueryError struct {
+	Line, Column int // within Query.SQL, from 1; 0: not known
+	Err          error
+}
+
+// Error returns the words of the database, without the place.
+func (e *QueryError) Error() string { return e.Err.Error() }
+
+// Unwrap returns the cause.
+func (e *QueryError) Unwrap() error { return e.Err }
+
+// Loader loads documents over two connections, which all of its Documents share.
+type Loader interface {
+	// Documents returns the documents of a query. It does not connect.
+	Documents(q Query) Documents
+	// Close ends the connections.
+	Close(ctx context.Context)
+}
+
+// Documents loads what a query returns for rows of one table. Keys are spelled as in the messages of that table. The methods may be
+// called concurrently.
 type Documents interface {
-	// Load returns the documents of the rows with these keys, which are spelled as in the messages of their table. A key without a row has no
-	// document. refused says why a document could not be made.
-	Load(ctx context.Context, keys []string) (found map[string][]Field, refused map[string]error, err error)
+	// Await returns once other sessions see these transactions: a message can be faster than its row. It holds no connection while it waits.
+	Await(ctx context.Context, commits []Commit) error
+	// Load calls each with the index of every key that has a document; fields are valid only during the call. refused says why a key has no
+	// usable document. each may be called again for a key, and the last call counts. An error of each ends Load, which returns it as it
+	// is. Without keys, Load only prepares the statement, and so reports a wrong query.
+	Load(ctx context.Context, keys []string, each func(i int, fields []Field, refused error) error) error
+	// Keys returns the keys of up to most rows of the table. after is "" at first, and then the next of the call before. next is "" at the end.
+	Keys(ctx context.Context, after string, most int) (keys []string, next string, err error)
 }

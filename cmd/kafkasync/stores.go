@@ -132,7 +132,7 @@ type openStore struct {
 // openedStores are the stores of a file. Those of one pipeline share the connections to its database.
 type openedStores struct {
 	all     []openStore
-	loaders map[string]*postgres.Loader // by pipeline
+	loaders map[string]source.Loader // by pipeline
 }
 
 func (o *openedStores) close(ctx context.Context) {
@@ -143,7 +143,7 @@ func (o *openedStores) close(ctx context.Context) {
 
 // openStores connects the parts of the stores; it asks no server.
 func openStores(cfg *config.Config, log *slog.Logger) (*openedStores, error) {
-	o := &openedStores{loaders: map[string]*postgres.Loader{}}
+	o := &openedStores{loaders: map[string]source.Loader{}}
 	var errs []error
 	for _, one := range cfg.Stores {
 		if err := o.add(cfg, one, log); err != nil {
@@ -174,13 +174,13 @@ func (o *openedStores) add(cfg *config.Config, one config.Store, log *slog.Logge
 		if err != nil {
 			return err
 		}
-		o.loaders[p.Name] = db.NewLoader()
+		o.loaders[p.Name] = db.NewLoader(func() source.Position { return "" })
 	}
 	index, err := opensearch.New(one.OpenSearch, fmt.Sprintf("%s\n%s\n%v\n", one.Table, one.Query, p.Encoding))
 	if err != nil {
 		return err
 	}
-	o.all = append(o.all, openStore{one, topic, p.Encoding, o.loaders[p.Name].Documents(one.Name, one.Table, one.Query), index})
+	o.all = append(o.all, openStore{one, topic, p.Encoding, o.loaders[p.Name].Documents(source.Query{Table: one.Table, SQL: one.Query}), index})
 	return nil
 }
 
@@ -207,7 +207,7 @@ func checkStores(ctx context.Context, cfg *config.Config) []finding {
 	defer made.close(ctx)
 	for i := range made.all {
 		one := &made.all[i]
-		_, _, err := one.documents.Load(ctx, nil)
+		err := one.documents.Load(ctx, nil, nil)
 		report("S02", one.Name, err, "the database takes its query")
 		report("S03", one.Name, one.index.Check(ctx), "the search engine answers")
 	}

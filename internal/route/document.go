@@ -1,38 +1,62 @@
 package route
 
 import (
+	"bytes"
 	"fmt"
+	"slices"
+	"strconv"
+	"unicode/utf8"
 
 	"github.com/kafkasync/kafkasync/source"
 )
 
-// AppendDocument appends the fields as a JSON object.
-func AppendDocument(dst []byte, fields []source.Field, enc Encoding) ([]byte, error) {
-	dst = append(dst, '{')
+// AppendDocument appends the fields as a JSON object without line breaks. A number in one of the fields that booleans names becomes
+// false if it is 0, else true: MySQL has no other truth values.
+func AppendDocument(dst []byte, fields []source.Field, enc Encoding, booleans []string) ([]byte, error) {
+	out := append(dst, '{')
 	for i := range fields {
 		f := &fields[i]
 		if i > 0 {
-			dst = append(dst, ',')
+			out = append(out, ',')
 		}
-		dst = append(appendString(dst, f.Name), ':')
-		switch {
-		case f.Value.Kind == source.Null:
-			dst = append(dst, "null"...)
-		case f.As == source.JSON:
-			dst = append(dst, f.Value.Bytes...)
-		case f.As == source.Decimal, f.Value.Kind == source.Float:
-			if !isNumber(f.Value.Bytes) { // NaN, Infinity
-				dst = append(dst, "null"...)
-				continue
-			}
-			dst = append(dst, f.Value.Bytes...)
-		default:
-			out, problem := appendJSON(dst, &f.Value, enc)
-			if problem != "" {
-				return dst, fmt.Errorf("column %s holds %s", f.Name, problem)
-			}
-			dst = out
+		out = append(appendString(out, f.Name), ':')
+		at := len(out)
+		var problem string
+		if out, problem = appendField(out, f, enc); problem != "" {
+			return dst, fmt.Errorf("column %s holds %s", f.Name, problem)
+		}
+		if slices.Contains(booleans, f.Name) && (f.Value.Kind == source.BigInt || isNumber(out[at:])) {
+			out = strconv.AppendBool(out[:at], bytes.ContainsAny(f.Value.Bytes, "123456789"))
 		}
 	}
-	return append(dst, '}'), nil
+	return append(out, '}'), nil
+}
+
+func appendField(dst []byte, f *source.Field, enc Encoding) (out []byte, problem string) {
+	switch text := f.Value.Bytes; {
+	case f.Value.Kind == source.Null:
+		return append(dst, "null"...), ""
+	case f.As == source.JSON:
+		if !utf8.Valid(text) {
+			return dst, notUTF8
+		}
+		out = append(dst, text...)
+		// In valid JSON a line break stands only between two tokens, where a blank means the same.
+		for _, c := range []byte("\n\r") {
+			for rest := out[len(dst):]; ; {
+				at := bytes.IndexByte(rest, c)
+				if at < 0 {
+					break
+				}
+				rest[at], rest = ' ', rest[at+1:]
+			}
+		}
+		return out, ""
+	case f.As == source.Decimal, f.Value.Kind == source.Float:
+		if !isNumber(text) { // NaN, Infinity
+			return append(dst, "null"...), ""
+		}
+		return append(dst, text...), ""
+	}
+	return appendJSON(dst, &f.Value, enc)
 }

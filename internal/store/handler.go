@@ -11,6 +11,7 @@ import (
 	"github.com/kafkasync/kafkasync/consumer"
 	"github.com/kafkasync/kafkasync/internal/route"
 	"github.com/kafkasync/kafkasync/internal/wait"
+	"github.com/kafkasync/kafkasync/source"
 )
 
 // handler brings the documents of changed rows into one fill.
@@ -61,19 +62,15 @@ func (o ownTable) Handle(ctx context.Context, batch []kafkasync.Message) error {
 }
 
 func (h *handler) load(ctx context.Context, ids []string) (map[string]body, error) {
-	found, refused, err := h.cfg.Documents.Load(ctx, ids)
-	if err != nil {
-		return nil, err
-	}
-	all := make(map[string]body, len(found)+len(refused))
-	for id, fields := range found {
-		json, err := route.AppendDocument(nil, fields, h.cfg.Encoding)
-		all[id] = body{json, err}
-	}
-	for id, why := range refused {
-		all[id] = body{refused: why}
-	}
-	return all, nil
+	all := make(map[string]body, len(ids))
+	return all, h.cfg.Documents.Load(ctx, ids, func(i int, fields []source.Field, refused error) error {
+		made := body{refused: refused}
+		if refused == nil {
+			made.json, made.refused = route.AppendDocument(nil, fields, h.cfg.Encoding, nil)
+		}
+		all[ids[i]] = made
+		return nil
+	})
 }
 
 func (h *handler) upsert(ctx context.Context, found []consumer.Item[string, body]) error {

@@ -17,21 +17,22 @@ import (
 
 // shelf is a table and an index in memory.
 type shelf struct {
+	source.Documents
+
 	rows map[string]string
 	docs map[string]Document
 }
 
-func (s *shelf) Load(_ context.Context, keys []string) (map[string][]source.Field, map[string]error, error) {
-	found, refused := map[string][]source.Field{}, map[string]error{}
-	for _, key := range keys {
+func (s *shelf) Load(_ context.Context, keys []string, each func(int, []source.Field, error) error) (err error) {
+	for i, key := range keys {
 		switch row, ok := s.rows[key]; {
 		case row == "twice":
-			refused[key] = errors.New("several rows")
+			err = errors.Join(err, each(i, nil, errors.New("several rows")))
 		case ok:
-			found[key] = []source.Field{{Name: "name", Value: source.Value{Kind: source.Text, Bytes: []byte(row)}}}
+			err = errors.Join(err, each(i, []source.Field{{Name: "name", Value: source.Value{Kind: source.Text, Bytes: []byte(row)}}}, nil))
 		}
 	}
-	return found, refused, nil
+	return err
 }
 
 func (s *shelf) Newest(context.Context) (Fill, error) { return Fill{}, nil }

@@ -35,7 +35,7 @@ type Loader struct {
 }
 
 // NewLoader returns a loader; it does not connect.
-func (s *Source) NewLoader() *Loader {
+func (s *Source) NewLoader(func() source.Position) source.Loader {
 	l := &Loader{source: s, free: make(chan *pgx.Conn, documentConnections)}
 	for range documentConnections {
 		l.free <- nil
@@ -96,7 +96,8 @@ type documents struct {
 }
 
 // Documents returns the documents that a query makes of the rows of a table; "" is the row itself. store names them in errors.
-func (l *Loader) Documents(store, table, query string) source.Documents {
+func (l *Loader) Documents(q source.Query) source.Documents {
+	store, table, query := q.Table, q.Table, q.SQL
 	query = strings.TrimRight(strings.TrimSpace(query), "; \n")
 	if query == "" {
 		query = "SELECT * FROM " + quoteTable(table)
@@ -105,10 +106,28 @@ func (l *Loader) Documents(store, table, query string) source.Documents {
 }
 
 // Load implements source.Documents. If the keys take too long together, it loads half of them at a time, down to one.
-func (d *documents) Load(ctx context.Context, keys []string) (found map[string][]source.Field, refused map[string]error, err error) {
-	found, refused = make(map[string][]source.Field, len(keys)), map[string]error{}
-	err = d.load(ctx, keys, found, refused)
-	return found, refused, d.loader.source.explain(err)
+func (d *documents) Load(ctx context.Context, keys []string, each func(int, []source.Field, error) error) error {
+	found, refused := make(map[string][]source.Field, len(keys)), map[string]error{}
+	if err := d.load(ctx, keys, found, refused); err != nil {
+		return d.loader.source.explain(err)
+	}
+	for i, key := range keys {
+		if found[key] == nil && refused[key] == nil {
+			continue
+		}
+		if err := each(i, found[key], refused[key]); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// Await implements source.Documents.
+func (d *documents) Await(context.Context, []source.Commit) error { return nil }
+
+// Keys implements source.Documents.
+func (d *documents) Keys(context.Context, string, int) (keys []string, next string, err error) {
+	return nil, "", errors.ErrUnsupported
 }
 
 func (d *documents) load(ctx context.Context, keys []string, found map[string][]source.Field, refused map[string]error) error {
