@@ -49,9 +49,9 @@ type Marker interface {
 type Reader interface {
 	// Hashes returns the Hash of each of these documents that exists. It is 0 for a document that another program has written or changed.
 	Hashes(ctx context.Context, fill string, ids []string) (map[string]uint64, error)
-	// List returns some IDs. after is "" at first, and then the next of the last call; next is "" at the end. A document that exists during
-	// the whole listing is returned at least once.
-	List(ctx context.Context, fill, after string) (ids []string, next string, err error)
+	// List returns some IDs of documents whose version is lower than below, or that have none. after is "" at first, and then the next of the
+	// last call; next is "" at the end. A document that is not written during the whole listing is returned at least once.
+	List(ctx context.Context, fill string, below int64, after string) (ids []string, next string, err error)
 	// Count returns the number of documents.
 	Count(ctx context.Context, fill string) (int64, error)
 }
