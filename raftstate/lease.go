@@ -259,17 +259,17 @@ func (l *Lease) Drop(ctx context.Context) error {
 	return nil
 }
 
-// StoreFill returns f as it is stored, once a quorum has it. A new backfill has the ID 0; one without Data is
-// forgotten. The gaps in closed are closed in the same step. It fails with ErrFillChanged if f.Revision is not the
-// newest. Only the leader can store it. The caller must make sure first that every member has the level FillsSince.
-func (n *Node) StoreFill(ctx context.Context, pipeline string, f Fill, closed []source.Gap) (Fill, error) {
-	r, err := n.propose(ctx, state.Backfill{Pipeline: pipeline, ID: f.ID, Revision: f.Revision, Data: f.Data, Closed: closed})
+// StoreBackfill returns f as it is stored, once a quorum has it. A new backfill has the ID 0; one without Data is
+// forgotten. The gaps in closed are closed in the same step. It fails with ErrBackfillChanged if f.Revision is not the
+// newest. Only the leader can store it. The caller must make sure first that every member has the level BackfillsSince.
+func (n *Node) StoreBackfill(ctx context.Context, pipeline string, f Backfill, closed []source.Gap) (Backfill, error) {
+	r, err := n.propose(ctx, state.StoreBackfill{Pipeline: pipeline, ID: f.ID, Revision: f.Revision, Data: f.Data, Closed: closed})
 	if err != nil {
-		return Fill{}, fmt.Errorf("storing a backfill of pipeline %q: %w", pipeline, err)
+		return Backfill{}, fmt.Errorf("storing a backfill of pipeline %q: %w", pipeline, err)
 	}
 	f.Revision++
 	if f.ID == 0 && f.Data != "" {
-		f = r.Fills[len(r.Fills)-1]
+		f = r.Backfills[len(r.Backfills)-1]
 	}
 	return f, nil
 }

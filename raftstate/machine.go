@@ -182,7 +182,7 @@ func (m *machine) status() Status {
 	m.mu.RLock()
 	defer m.mu.RUnlock()
 	return Status{
-		ClusterID: m.state.ClusterID(), Filled: m.state.Filled(), Pairs: slices.Clone(m.state.Pairs()), Pipelines: m.state.Pipelines(),
+		ClusterID: m.state.ClusterID(), Backfilled: m.state.Backfilled(), Pairs: slices.Clone(m.state.Pairs()), Pipelines: m.state.Pipelines(),
 	}
 }
 

@@ -34,15 +34,15 @@ import (
 type (
 	// Pipeline is the cluster's state of a pipeline.
 	Pipeline = state.Pipeline
-	// Fill is the stored state of a backfill.
-	Fill = state.Fill
+	// Backfill is the stored state of a backfill.
+	Backfill = state.Backfill
 	// Naming is how a rule names pairs: all pairs with the delay whose topic matches.
 	Naming = state.Naming
 )
 
 const (
-	// FillsSince is the first Level at which a node can read commands about backfills.
-	FillsSince = state.FillsSince
+	// BackfillsSince is the first Level at which a node can read commands about backfills.
+	BackfillsSince = state.BackfillsSince
 	// PausesSince is the first Level at which a node obeys a pause.
 	PausesSince = state.PausesSince
 	// Level is the newest kind of command that this release can read and obey.
@@ -55,8 +55,8 @@ var (
 	ErrFenced = state.ErrFenced
 	// ErrChanged is returned by Release if the pairs in use or the namings have changed since its caller read them.
 	ErrChanged = state.ErrChanged
-	// ErrFillChanged is returned by StoreFill if the backfill was changed or forgotten since its caller read it.
-	ErrFillChanged = state.ErrFillChanged
+	// ErrBackfillChanged is returned by StoreBackfill if the backfill was changed or forgotten since its caller read it.
+	ErrBackfillChanged = state.ErrBackfillChanged
 
 	// ErrLeadershipLost is the cause of a holder's context that ended because this node no longer leads. An operation
 	// that fails with it may still have been stored.

@@ -14,16 +14,16 @@ import (
 
 // Status is the state of the cluster as this node knows it. On a node that does not lead it may be out of date.
 type Status struct {
-	ClusterID string // "" until the first lease was granted
-	ID        string // of this node
-	Role      string // of this node: leader, follower, candidate, starting or stopped
-	Leader    string // id of the leader; "" if none is known
-	Applied   uint64 // index of the last log entry that this node has applied
-	Committed uint64 // index of the last entry that this node knows to be committed; the leader knows of the most
-	Nodes     []Member
-	Pipelines []Pipeline       // by name
-	Pairs     []kafkasync.Pair // in use, by topic and delay; their Ends are not to be changed
-	Filled    bool             // the log has held a command about backfills, so every member can read them
+	ClusterID  string // "" until the first lease was granted
+	ID         string // of this node
+	Role       string // of this node: leader, follower, candidate, starting or stopped
+	Leader     string // id of the leader; "" if none is known
+	Applied    uint64 // index of the last log entry that this node has applied
+	Committed  uint64 // index of the last entry that this node knows to be committed; the leader knows of the most
+	Nodes      []Member
+	Pipelines  []Pipeline       // by name
+	Pairs      []kafkasync.Pair // in use, by topic and delay; their Ends are not to be changed
+	Backfilled bool             // the log has held a command about backfills, so every member can read them
 }
 
 // Member is a node of the cluster.

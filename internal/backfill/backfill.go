@@ -102,7 +102,7 @@ const (
 func (r *Runner) Run(ctx context.Context, out Outlet) error {
 	c := &copier{Config: r.cfg, out: out}
 	defer c.disconnect()
-	s := &schedule{Config: r.cfg, count: c.total, backfills: map[string]*backfill{}, settler: newSettler(r.cfg.Source, r.cfg.Logger), closable: map[source.Gap]bool{}, rests: map[string]rest{}}
+	s := &schedule{Config: r.cfg, count: c.total, backfills: map[string]*active{}, settler: newSettler(r.cfg.Source, r.cfg.Logger), closable: map[source.Gap]bool{}, rests: map[string]rest{}}
 	w := &worker{Config: r.cfg, schedule: s, copier: c, unindexed: map[string]time.Time{}}
 	var settling sync.WaitGroup
 	defer settling.Wait()

@@ -34,7 +34,7 @@ func TestAGapIsClosedBehindEveryRowAndTheSweep(t *testing.T) {
 				if err := w.complete(0); err != nil {
 					t.Error(err)
 				}
-				if view := w.View(); len(view.Gaps) != 1 || view.Gaps[0].To != "" || len(view.Jobs) != 1 || !view.Jobs[0].Recorded() || view.Jobs[0].Rows != int64(rows) {
+				if view := w.View(); len(view.Gaps) != 1 || view.Gaps[0].To != "" || len(view.Backfills) != 1 || !view.Backfills[0].Recorded() || view.Backfills[0].Rows != int64(rows) {
 					t.Errorf("got %+v, want the gap that lasts, and the record of %d rows", view, rows)
 				}
 				if want := max(rows, 1) + 1; w.came() > want {
@@ -113,12 +113,12 @@ func TestTheModeSaysWhichGapsAreClosed(t *testing.T) {
 					t.Errorf("got the gaps %+v, want %d", got, left)
 				}
 				for _, table := range []string{items, lines} { // in every mode, a backfill that an operator orders closes them
-					if _, err := w.Save(t.Context(), backfill.Job{Table: table, Why: backfill.Ordered, State: backfill.Running}, nil); err != nil {
+					if _, err := w.Save(t.Context(), backfill.Backfill{Table: table, Why: backfill.Ordered, State: backfill.Running}, nil); err != nil {
 						t.Fatal(err)
 					}
 				}
 				pass(time.Minute)
-				if got := w.View(); len(got.Gaps) != 0 || got.Jobs[0].State != backfill.Done || got.Jobs[1].State != backfill.Done {
+				if got := w.View(); len(got.Gaps) != 0 || got.Backfills[0].State != backfill.Done || got.Backfills[1].State != backfill.Done {
 					t.Errorf("got %+v, want no gap and two backfills that are done", got)
 				}
 			})
@@ -134,13 +134,13 @@ func TestABackfillEndsThatTheModeWouldNotBegin(t *testing.T) {
 			return w.run(t, func(c *backfill.Config) { c.Mode, c.Rate = mode, 1000 })
 		}
 		end := run(backfill.Gaps)
-		w.until(t, time.Minute, "it has begun", func() bool { return len(w.view.Jobs) == 1 })
+		w.until(t, time.Minute, "it has begun", func() bool { return len(w.view.Backfills) == 1 })
 		end()
 		before := w.came()
 		end = run(backfill.Off)
 		defer end()
 		pass(time.Minute)
-		if got := w.View(); w.came() != before || len(got.Jobs) != 0 || len(got.Gaps) != 1 {
+		if got := w.View(); w.came() != before || len(got.Backfills) != 0 || len(got.Gaps) != 1 {
 			t.Errorf("got %d more messages and %+v, want no backfill and the gap", w.came()-before, got)
 		}
 	})
@@ -151,7 +151,7 @@ func TestAPartClosesNoGap(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newWorld(10)
 		w.view.Gaps = []source.Gap{gap(items)}
-		w.view.Jobs = []backfill.Job{
+		w.view.Backfills = []backfill.Backfill{
 			{ID: 1, Revision: 1, Table: items, Why: backfill.Ordered, State: backfill.Running, Where: "id < 5"},
 			{ID: 2, Revision: 1, Table: items, Why: backfill.Ordered, State: backfill.Running, For: "search"},
 		}
@@ -159,7 +159,7 @@ func TestAPartClosesNoGap(t *testing.T) {
 		end := w.run(t, func(c *backfill.Config) { c.Mode = backfill.Off })
 		defer end()
 		w.until(t, time.Minute, "both are done", func() bool {
-			return w.view.Jobs[0].State == backfill.Done && w.view.Jobs[1].State == backfill.Done
+			return w.view.Backfills[0].State == backfill.Done && w.view.Backfills[1].State == backfill.Done
 		})
 		if len(w.View().Gaps) != 1 {
 			t.Error("the gap was closed")
@@ -182,7 +182,7 @@ func TestAnOperatorPausesAndCancels(t *testing.T) {
 		w.view.Gaps = []source.Gap{gap(items)}
 		end := w.run(t, func(c *backfill.Config) { c.Rate = 1000 })
 		defer end()
-		w.until(t, time.Minute, "it has begun", func() bool { return len(w.view.Jobs) == 1 && len(w.messages) > 2000 })
+		w.until(t, time.Minute, "it has begun", func() bool { return len(w.view.Backfills) == 1 && len(w.messages) > 2000 })
 		w.steer(t, backfill.Paused)
 		pass(3 * time.Second)
 		before := w.came()
@@ -196,7 +196,7 @@ func TestAnOperatorPausesAndCancels(t *testing.T) {
 		pass(3 * time.Second)
 		before = w.came()
 		pass(time.Minute)
-		if got := w.View(); w.came() != before || len(got.Gaps) != 1 || got.Jobs[0].State != backfill.Canceled {
+		if got := w.View(); w.came() != before || len(got.Gaps) != 1 || got.Backfills[0].State != backfill.Canceled {
 			t.Errorf("got %d more messages and %+v, want it to be over and the gap open", w.came()-before, got)
 		}
 	})
@@ -209,14 +209,14 @@ func TestATableThatMayNotBeReadKeepsItsGapAndSaysWhy(t *testing.T) {
 		w.unread = &kafkasync.Fault{Class: kafkasync.Wait, What: "public.items may not be read", Fix: "GRANT SELECT ON public.items TO cdc"}
 		end := w.run(t, nil)
 		defer end()
-		w.until(t, time.Minute, "the reason is stored", func() bool { return len(w.view.Jobs) == 1 })
-		if got := w.View().Jobs[0]; got.Error != w.unread.Error() || got.State != backfill.Running {
+		w.until(t, time.Minute, "the reason is stored", func() bool { return len(w.view.Backfills) == 1 })
+		if got := w.View().Backfills[0]; got.Error != w.unread.Error() || got.State != backfill.Running {
 			t.Errorf("got %+v, want the fault", got)
 		}
 		w.mu.Lock()
 		w.unread = nil
 		w.mu.Unlock()
-		w.until(t, time.Minute, "the gap is closed after the GRANT", func() bool { return len(w.view.Gaps) == 0 && w.view.Jobs[0].Recorded() })
+		w.until(t, time.Minute, "the gap is closed after the GRANT", func() bool { return len(w.view.Gaps) == 0 && w.view.Backfills[0].Recorded() })
 	})
 }
 
@@ -249,8 +249,8 @@ func TestALockLeavesTouchedRowsAsTheyAre(t *testing.T) {
 			pass(3 * time.Second)
 			end()
 		}
-		if jobs := w.View().Jobs; len(jobs) != 1 || jobs[0].Where != "(category = 5)" || jobs[0].Error != "" {
-			t.Errorf("got %+v, want the same condition", jobs)
+		if all := w.View().Backfills; len(all) != 1 || all[0].Where != "(category = 5)" || all[0].Error != "" {
+			t.Errorf("got %+v, want the same condition", all)
 		}
 	})
 }
@@ -279,10 +279,10 @@ func TestABackfillThatWaitedForTheRunClosesTheGap(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				w := newWorld(10)
 				w.view.Gaps, w.unsettle = []source.Gap{gap(items)}, open
-				w.view.Jobs, w.lastID = []backfill.Job{{ID: 1, Revision: 1, Table: items, Why: backfill.Ordered, State: backfill.Running}}, 1
+				w.view.Backfills, w.lastID = []backfill.Backfill{{ID: 1, Revision: 1, Table: items, Why: backfill.Ordered, State: backfill.Running}}, 1
 				end := w.run(t, func(c *backfill.Config) { c.Mode = backfill.Off })
 				defer end()
-				w.until(t, time.Minute, "it is done", func() bool { return w.view.Jobs[0].State == backfill.Done })
+				w.until(t, time.Minute, "it is done", func() bool { return w.view.Backfills[0].State == backfill.Done })
 				if got := w.View().Gaps; len(got) != left {
 					t.Errorf("got the gaps %+v with a transaction that stays open for %s, want %d", got, open, left)
 				}
@@ -297,7 +297,7 @@ func TestARefreshOfATableThatMayNotBeReadSaysWhy(t *testing.T) {
 		w.unread = &kafkasync.Fault{Class: kafkasync.Wait, What: "public.items may not be read", Fix: "GRANT SELECT ON public.items TO cdc"}
 		end := w.run(t, refreshes(time.Hour))
 		defer end()
-		w.until(t, time.Minute, "the reason is stored", func() bool { return len(w.view.Jobs) == 1 && w.view.Jobs[0].Error == w.unread.Error() })
+		w.until(t, time.Minute, "the reason is stored", func() bool { return len(w.view.Backfills) == 1 && w.view.Backfills[0].Error == w.unread.Error() })
 	})
 }
 
@@ -305,14 +305,14 @@ func TestARefreshOfATableThatMayNotBeReadSaysWhy(t *testing.T) {
 func TestOnlyARowThatWasChangedLatelyHasATwin(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newWorld(10)
-		w.view.Jobs, w.lastID = []backfill.Job{{ID: 1, Revision: 1, Table: items, Why: backfill.Ordered, State: backfill.Running}}, 1
+		w.view.Backfills, w.lastID = []backfill.Backfill{{ID: 1, Revision: 1, Table: items, Why: backfill.Ordered, State: backfill.Running}}, 1
 		router, err := route.New("shop", []route.Rule{{Match: "public.*", Delay: time.Minute}}, route.Encoding{})
 		if err != nil {
 			t.Fatal(err)
 		}
 		end := w.run(t, func(c *backfill.Config) { c.Router = router })
 		defer end()
-		w.until(t, time.Minute, "it is done", func() bool { return w.view.Jobs[0].State == backfill.Done })
+		w.until(t, time.Minute, "it is done", func() bool { return w.view.Backfills[0].State == backfill.Done })
 		for _, m := range w.messages {
 			if delayMessage := m.Delay > 0; delayMessage != (string(m.Key) == lately) {
 				t.Errorf("row %s has a delay message: %t", m.Key, delayMessage)
@@ -321,10 +321,10 @@ func TestOnlyARowThatWasChangedLatelyHasATwin(t *testing.T) {
 		w.mu.Lock()
 		w.tables[items] = []int64{7, 8}
 		w.mu.Unlock()
-		if _, err := w.Save(t.Context(), backfill.Job{Table: items, Why: backfill.Ordered, State: backfill.Running}, nil); err != nil {
+		if _, err := w.Save(t.Context(), backfill.Backfill{Table: items, Why: backfill.Ordered, State: backfill.Running}, nil); err != nil {
 			t.Fatal(err)
 		}
-		w.until(t, time.Minute, "the second is done", func() bool { return w.view.Jobs[1].State == backfill.Done })
+		w.until(t, time.Minute, "the second is done", func() bool { return w.view.Backfills[1].State == backfill.Done })
 		if last := w.messages[len(w.messages)-1]; string(last.Key) != lately || last.Sweep != 0 || last.Delay == 0 {
 			t.Errorf("got %+v last, want a message with a delay message after the sweep, which is about the same row", last)
 		}

@@ -36,12 +36,12 @@ func (e unreadError) Unwrap() error { return e.error }
 
 // read fills p with the rows that follow the key after. It waits before, and not with the rows in hand: old ones could not be told from
 // rows that were deleted meanwhile.
-func (c *copier) read(ctx context.Context, b *backfill, after string, p *rows) error {
+func (c *copier) read(ctx context.Context, b *active, after string, p *rows) error {
 	p.progress = source.Progress{} // the last one may be of another table
 	c.yield(ctx)
 	limit := c.limit(b)
 	page := source.Page{Table: b.Table, Where: b.Where, Indexed: b.searches(), After: after, Limit: limit}
-	err := c.fetch(ctx, &b.Job, page, p)
+	err := c.fetch(ctx, &b.Backfill, page, p)
 	if err != nil {
 		return fmt.Errorf("reading rows of %s: %w", b.Table, err)
 	}
@@ -57,9 +57,9 @@ func (c *copier) read(ctx context.Context, b *backfill, after string, p *rows) e
 
 // fetch reads a page and makes its messages. Their sequence numbers are reserved first, so that a change that is
 // missing in the page has a higher one.
-func (c *copier) fetch(ctx context.Context, j *Job, page source.Page, p *rows) error {
+func (c *copier) fetch(ctx context.Context, one *Backfill, page source.Page, p *rows) error {
 	count := int64(page.Limit)
-	if j.selects() {
+	if one.selects() {
 		count *= 1 + route.MaxTouches // a row that is touched may touch others
 	}
 	first, err := c.out.Number(ctx, count)
@@ -73,7 +73,7 @@ func (c *copier) fetch(ctx context.Context, j *Job, page source.Page, p *rows) e
 	if p.progress, err = reader.Next(ctx, page, &p.batch); err != nil {
 		return unreadError{err}
 	}
-	return c.route(ctx, j, first, p)
+	return c.route(ctx, one, first, p)
 }
 
 // total returns the approximate number of rows of a table.
@@ -86,11 +86,11 @@ func (c *copier) total(ctx context.Context, table string) (int64, error) {
 	return progress.Total, err
 }
 
-func (c *copier) route(ctx context.Context, j *Job, first int64, p *rows) (err error) {
+func (c *copier) route(ctx context.Context, one *Backfill, first int64, p *rows) (err error) {
 	p.buf.Reset()
 	p.messages = p.messages[:0]
-	if j.selects() {
-		err = c.routeTouched(ctx, j, p)
+	if one.selects() {
+		err = c.routeTouched(ctx, one, p)
 	} else {
 		for i := 0; i < len(p.batch.Changes) && err == nil; i++ {
 			p.messages, err = c.Router.Append(p.messages, &p.buf, &p.batch.Changes[i])
@@ -101,11 +101,11 @@ func (c *copier) route(ctx context.Context, j *Job, first int64, p *rows) (err e
 	}
 	for i := range p.messages {
 		m := &p.messages[i]
-		m.Seq, m.For = first+int64(i), j.For
+		m.Seq, m.For = first+int64(i), one.For
 		// The changes of a gap may not have reached the replica from which a consumer loads its rows. So messages
 		// keep their delay until it has passed since the backfill began, which was after the gap's end. The same may be true of a
 		// row that was changed a moment ago.
-		if (len(j.Gaps) == 0 && j.Why != Touched || time.Since(j.Began) > m.Delay) && !c.out.Changed(m) {
+		if (len(one.Gaps) == 0 && one.Why != Touched || time.Since(one.Began) > m.Delay) && !c.out.Changed(m) {
 			m.Delay = 0
 		}
 	}
@@ -113,14 +113,14 @@ func (c *copier) route(ctx context.Context, j *Job, first int64, p *rows) (err e
 }
 
 // startPublish begins to publish a page.
-func (c *copier) startPublish(ctx context.Context, b *backfill, p *rows) {
+func (c *copier) startPublish(ctx context.Context, b *active, p *rows) {
 	p.published = make(chan error, 1)
 	if len(p.messages) == 0 {
 		p.published <- nil
 		return
 	}
 	var over time.Duration
-	if rate := c.rate(&b.Job); rate > 0 && b.Why != Refresh {
+	if rate := c.rate(&b.Backfill); rate > 0 && b.Why != Refresh {
 		// Less than the time until the rate allows the next page, so that publishing does not hold up reading.
 		over = min(time.Second, time.Duration(p.progress.Read)*time.Second/time.Duration(rate)*3/4)
 	}
@@ -128,7 +128,7 @@ func (c *copier) startPublish(ctx context.Context, b *backfill, p *rows) {
 }
 
 // awaitPublish waits until a page is durable, and adds it to the progress of its backfill.
-func (c *copier) awaitPublish(b *backfill, p *rows) error {
+func (c *copier) awaitPublish(b *active, p *rows) error {
 	if p == nil {
 		return nil
 	}

@@ -16,17 +16,17 @@ func TestHowAnOrderEndedIsKeptForAMinute(t *testing.T) {
 		w := newWorld(10)
 		w.refused = "no_such_column"
 		for id := uint64(1); id <= orders; id++ {
-			w.view.Jobs = append(w.view.Jobs, backfill.Job{ID: id, Revision: 1, Table: items, Why: backfill.Ordered, State: backfill.Running, Where: "id < 5"})
+			w.view.Backfills = append(w.view.Backfills, backfill.Backfill{ID: id, Revision: 1, Table: items, Why: backfill.Ordered, State: backfill.Running, Where: "id < 5"})
 		}
-		w.view.Jobs[0].Where, w.lastID = w.refused, orders
+		w.view.Backfills[0].Where, w.lastID = w.refused, orders
 		defer w.run(t, func(c *backfill.Config) { c.Mode = backfill.Off })()
 		w.until(t, time.Minute, "all have ended", func() bool {
-			return !slices.ContainsFunc(w.view.Jobs, func(j backfill.Job) bool { return j.State == backfill.Running })
+			return !slices.ContainsFunc(w.view.Backfills, func(one backfill.Backfill) bool { return one.State == backfill.Running })
 		})
 		pass(5 * time.Second)
-		if got := w.View().Jobs; len(got) != orders || got[0].State != backfill.Failed {
+		if got := w.View().Backfills; len(got) != orders || got[0].State != backfill.Failed {
 			t.Errorf("got %d backfills, the first of them %+v, want all %d, and that it failed", len(got), got[0], orders)
 		}
-		w.until(t, 2*time.Minute, "the older ones are forgotten", func() bool { return len(w.view.Jobs) == kept })
+		w.until(t, 2*time.Minute, "the older ones are forgotten", func() bool { return len(w.view.Backfills) == kept })
 	})
 }

@@ -31,12 +31,12 @@ const (
 )
 
 // limit returns the number of rows of a backfill's next page.
-func (c *copier) limit(b *backfill) int {
+func (c *copier) limit(b *active) int {
 	most, first := maxRows, initialRows
 	if b.Why == Refresh {
 		most, first = refreshRows, refreshRows
 	}
-	if rate := c.rate(&b.Job); rate > 0 {
+	if rate := c.rate(&b.Backfill); rate > 0 {
 		most = min(most, max(minRows, rate/pagesPerSecond))
 	}
 	b.limit = max(minRows, min(cmp.Or(b.limit, first), most))
@@ -53,17 +53,17 @@ func fitting(p *rows) int {
 }
 
 // rate returns the maximum number of rows per second; 0: no limit.
-func (c *copier) rate(j *Job) int {
-	if c.Rate > 0 && j.Rate > 0 {
-		return min(c.Rate, j.Rate)
+func (c *copier) rate(one *Backfill) int {
+	if c.Rate > 0 && one.Rate > 0 {
+		return min(c.Rate, one.Rate)
 	}
-	return max(c.Rate, j.Rate)
+	return max(c.Rate, one.Rate)
 }
 
 // resize adapts the page size to the time that the rows of a page took: half as many follow if that was longer than slowPage, and twice as many
 // if it was less than half of it. What the smallest page takes is not counted, because each page takes that: for the way to the server, or to
 // plan for thousands of partitions. A search takes as long for any number of rows, so its pages only grow.
-func (b *backfill) resize(page *source.Progress, searched bool) {
+func (b *active) resize(page *source.Progress, searched bool) {
 	if searched {
 		b.limit *= 2
 		return
@@ -84,7 +84,7 @@ func (b *backfill) resize(page *source.Progress, searched bool) {
 // pace notes when the next page may be read: as the rates allow, and after a page that took longer than farthest not before the time beyond that
 // has passed once more, to leave the server time for other work. That holds for the table, because touches may begin a backfill each second.
 // Other tables wait less, because touched rows may be among them.
-func (s *schedule) pace(b *backfill, page *source.Progress) {
+func (s *schedule) pace(b *active, page *source.Progress) {
 	now := time.Now()
 	s.next, b.next = nextPageAt(s.next, now, page.Read, s.Rate), nextPageAt(b.next, now, page.Read, b.Rate)
 	delete(s.rests, b.Table)
@@ -102,7 +102,7 @@ func nextPageAt(previous, now time.Time, rows, rate int) time.Time {
 }
 
 // allowed returns when the next page of a backfill may be read.
-func (s *schedule) allowed(b *backfill) time.Time {
+func (s *schedule) allowed(b *active) time.Time {
 	return later(later(s.next, b.next), s.rests[b.Table].until)
 }
 
@@ -139,7 +139,7 @@ func isSlow(err error) bool {
 
 // slowDown handles a page that the database has not read in time. The next one is as small as possible. If that takes too long as well, the
 // status says so. But touched rows are then replaced by all rows: no index finds them, and a page of all rows costs the database little.
-func (w *worker) slowDown(ctx context.Context, b *backfill, err error) {
+func (w *worker) slowDown(ctx context.Context, b *active, err error) {
 	w.copier.disconnect() // it is of no further use
 	rows := b.limit
 	b.limit = minRows
@@ -147,7 +147,7 @@ func (w *worker) slowDown(ctx context.Context, b *backfill, err error) {
 	switch {
 	case rows > minRows:
 		w.Logger.WarnContext(ctx, "a page of a backfill took too long; a smaller one follows", "table", b.Table, "err", err)
-	case w.unusable(ctx, &b.Job, err):
+	case w.unusable(ctx, &b.Backfill, err):
 		w.unindexed[b.Table] = time.Now().Add(unindexedFor)
 		w.widen(ctx, b, errSlow, indexFix(b.Table))
 	default:
@@ -173,8 +173,8 @@ func (r rest) longer() rest {
 }
 
 // lacksIndex reports whether touched rows are not to be looked up, because that took too long a moment ago.
-func (w *worker) lacksIndex(j *Job) bool {
-	return j.selects() && time.Now().Before(w.unindexed[j.Table])
+func (w *worker) lacksIndex(one *Backfill) bool {
+	return one.selects() && time.Now().Before(w.unindexed[one.Table])
 }
 
 func indexFix(table string) string { return "create an index on " + table + " for this condition" }

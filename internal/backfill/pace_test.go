@@ -82,7 +82,7 @@ func TestABusyDatabaseHasTimeForOtherWork(t *testing.T) {
 		t.Run(string(why), func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				w := newWorld(3000)
-				w.view.Jobs = []backfill.Job{{ID: 1, Revision: 1, Table: items, Where: "(category = 5)", Why: why, State: backfill.Running}}
+				w.view.Backfills = []backfill.Backfill{{ID: 1, Revision: 1, Table: items, Where: "(category = 5)", Why: why, State: backfill.Running}}
 				const each = 5 * time.Second
 				w.takes = func(int) time.Duration { return each }
 				began := time.Now()
@@ -145,14 +145,14 @@ func TestTheRateOfABackfillHoldsUpNoOther(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newWorld(200)
 		w.tables[lines] = []int64{1001, 1002}
-		w.view.Jobs, w.lastID = []backfill.Job{{ID: 1, Revision: 1, Table: items, Why: backfill.Ordered, State: backfill.Running, Rate: 1}}, 1
+		w.view.Backfills, w.lastID = []backfill.Backfill{{ID: 1, Revision: 1, Table: items, Why: backfill.Ordered, State: backfill.Running, Rate: 1}}, 1
 		end := w.run(t, nil)
 		defer end()
 		w.until(t, time.Minute, "it has begun", func() bool { return len(w.messages) >= 50 })
-		if _, err := w.Save(t.Context(), backfill.Job{Table: lines, Why: backfill.Ordered, State: backfill.Running}, nil); err != nil {
+		if _, err := w.Save(t.Context(), backfill.Backfill{Table: lines, Why: backfill.Ordered, State: backfill.Running}, nil); err != nil {
 			t.Fatal(err)
 		}
-		w.until(t, 2*time.Second, "another table is sent meanwhile", func() bool { return w.view.Jobs[1].State == backfill.Done })
+		w.until(t, 2*time.Second, "another table is sent meanwhile", func() bool { return w.view.Backfills[1].State == backfill.Done })
 		pass(time.Minute)
 		if got := w.came(); got < 100 || got > 160 {
 			t.Errorf("got %d messages, want about one a second after the first page", got)
@@ -205,7 +205,7 @@ func TestARefreshIsSpreadOverItsTime(t *testing.T) {
 func TestAShorterRefreshAppliesAtOnce(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newWorld(3)
-		w.view.Jobs, w.lastID = []backfill.Job{{ID: 1, Revision: 1, Table: items, Why: backfill.Refresh, State: backfill.Running, Total: 3, Began: time.Now().Add(20 * 24 * time.Hour)}}, 1
+		w.view.Backfills, w.lastID = []backfill.Backfill{{ID: 1, Revision: 1, Table: items, Why: backfill.Refresh, State: backfill.Running, Total: 3, Began: time.Now().Add(20 * 24 * time.Hour)}}, 1
 		for range 7 { // a run does not put off what the one before has planned
 			end := w.run(t, refreshes(time.Hour))
 			pass(10 * time.Minute)
@@ -227,8 +227,8 @@ func TestACanceledRefreshGoesOnWithItsNextRound(t *testing.T) {
 		pass(time.Second)
 		before := w.came()
 		pass(10 * time.Minute)
-		if got := w.came(); got != before || w.View().Jobs[0].State != backfill.Running {
-			t.Errorf("got %d more messages of the canceled round, and %+v", got-before, w.View().Jobs)
+		if got := w.came(); got != before || w.View().Backfills[0].State != backfill.Running {
+			t.Errorf("got %d more messages of the canceled round, and %+v", got-before, w.View().Backfills)
 		}
 		w.until(t, 2*time.Hour, "the next round ends", func() bool { return w.messages[len(w.messages)-1].Sweep > 0 })
 		if err := w.complete(before); err != nil {
@@ -258,12 +258,12 @@ func TestAPageThatTakesTooLongIsFollowedByASmallerOne(t *testing.T) {
 func TestAPageThatAlwaysTakesTooLongIsTriedRarelyAndSaysSo(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newWorld(200)
-		w.view.Jobs = []backfill.Job{{ID: 1, Revision: 1, Table: items, Where: "slow(id)", Why: backfill.Ordered, State: backfill.Running}}
+		w.view.Backfills = []backfill.Backfill{{ID: 1, Revision: 1, Table: items, Where: "slow(id)", Why: backfill.Ordered, State: backfill.Running}}
 		w.slow = func(source.Page) bool { return true }
 		end := w.run(t, nil)
 		defer end()
 		w.until(t, 10*time.Minute, "the reason is stored", func() bool {
-			return strings.Contains(w.view.Jobs[0].Error, "takes too long to read 50 rows") && strings.Contains(w.view.Jobs[0].Error, "kafkasync backfill cancel 1")
+			return strings.Contains(w.view.Backfills[0].Error, "takes too long to read 50 rows") && strings.Contains(w.view.Backfills[0].Error, "kafkasync backfill cancel 1")
 		})
 		pass(6 * time.Hour)
 		w.mu.Lock()
@@ -280,11 +280,11 @@ func TestATableThatIsTooMuchForTheServerIsTriedRarelyAndSaysSo(t *testing.T) {
 		t.Run(string(why), func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				w := newWorld(200)
-				w.view.Jobs, w.lastID = []backfill.Job{{ID: 1, Revision: 1, Table: items, Where: "(category = 5)", Why: why, State: backfill.Running}}, 1
+				w.view.Backfills, w.lastID = []backfill.Backfill{{ID: 1, Revision: 1, Table: items, Where: "(category = 5)", Why: why, State: backfill.Running}}, 1
 				w.unread = &kafkasync.Fault{Class: kafkasync.Wait, What: "no room for locks", Err: source.ErrExhausted}
 				end := w.run(t, nil)
 				defer end()
-				w.until(t, time.Minute, "the reason is stored", func() bool { return strings.Contains(w.view.Jobs[0].Error, "no room for locks") })
+				w.until(t, time.Minute, "the reason is stored", func() bool { return strings.Contains(w.view.Backfills[0].Error, "no room for locks") })
 				for range 6 * 6 {
 					pass(10 * time.Minute)
 					w.touch(t, "(category = 6)")
@@ -308,16 +308,18 @@ func TestAPageThatAlwaysFailsIsTriedRarelyAndSaysSo(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				w := newWorld(200)
 				w.tables[lines] = []int64{1001, 1002}
-				w.view.Jobs, w.lastID = []backfill.Job{{ID: 1, Revision: 1, Table: items, Where: "(category = 5)", Why: why, State: backfill.Running}}, 1
+				w.view.Backfills, w.lastID = []backfill.Backfill{{ID: 1, Revision: 1, Table: items, Where: "(category = 5)", Why: why, State: backfill.Running}}, 1
 				w.unread = errors.New("invalid page in block 7")
 				end := w.run(t, nil)
 				defer end()
 				pass(2100 * time.Millisecond)
-				if _, err := w.Save(t.Context(), backfill.Job{Table: lines, Why: backfill.Ordered, State: backfill.Running}, nil); err != nil {
+				if _, err := w.Save(t.Context(), backfill.Backfill{Table: lines, Why: backfill.Ordered, State: backfill.Running}, nil); err != nil {
 					t.Fatal(err)
 				}
-				w.until(t, 600*time.Millisecond, "another table is sent meanwhile", func() bool { return w.view.Jobs[1].State == backfill.Done })
-				w.until(t, time.Minute, "the reason is stored", func() bool { return strings.Contains(w.view.Jobs[0].Error, "cannot be read: invalid page in block 7") })
+				w.until(t, 600*time.Millisecond, "another table is sent meanwhile", func() bool { return w.view.Backfills[1].State == backfill.Done })
+				w.until(t, time.Minute, "the reason is stored", func() bool {
+					return strings.Contains(w.view.Backfills[0].Error, "cannot be read: invalid page in block 7")
+				})
 				pass(6 * time.Hour)
 				if got := w.reads(); got > 30 {
 					t.Errorf("got %d attempts in 6 hours", got)
@@ -359,9 +361,9 @@ func TestTouchedRowsThatNoIndexFindsComeWithAllRows(t *testing.T) {
 			return len(came) == 200
 		})
 		pass(time.Second)
-		jobs := w.View().Jobs
-		if last := jobs[len(jobs)-1]; last.State != backfill.Failed || !strings.Contains(last.Error, "to fix: create an index on public.items") {
-			t.Errorf("got %+v, want the index that helps", jobs)
+		all := w.View().Backfills
+		if last := all[len(all)-1]; last.State != backfill.Failed || !strings.Contains(last.Error, "to fix: create an index on public.items") {
+			t.Errorf("got %+v, want the index that helps", all)
 		}
 	})
 }

@@ -18,21 +18,21 @@ type schedule struct {
 	Config
 
 	count     func(ctx context.Context, table string) (int64, error) // returns the approximate number of rows
-	backfills map[string]*backfill                                   // by key
+	backfills map[string]*active                                     // by key
 	settler   *settler
 	asked     bool                // the settler has a request that is not answered yet
 	closable  map[source.Gap]bool // gaps whose open transactions have ended, so that a backfill can close them
 	early     map[string]bool     // tables with an ended gap that is not closable yet
 	covered   map[string]bool     // tables that are known; false if their coverage is interrupted
 	rests     map[string]rest     // by table, the pause after a page that took long, or for which the server had no room: another backfill would need as much
-	complete  map[string]Job      // by table, the last backfill of all its rows for all consumers
+	complete  map[string]Backfill // by table, the last backfill of all its rows for all consumers
 	next      time.Time           // no page of any table before this time; see pace
 	lastPoll  time.Time
 }
 
-// backfill is a stored backfill, and what only this run knows of it.
-type backfill struct {
-	Job // counts rows as they are published; stored after each turn
+// active is a stored backfill that has not ended, and what only this run knows of it.
+type active struct {
+	Backfill // counts rows as they are published; stored after each turn
 
 	adopted    time.Time     // when this run learned of it
 	lastServed time.Time     // end of its last turn
@@ -50,11 +50,11 @@ type backfill struct {
 }
 
 // key identifies a stored backfill by its ID. One that closes gaps is not stored at first, and identified by its table.
-func key(j *Job) string {
-	if j.ID == 0 {
-		return "gap " + j.Table
+func key(one *Backfill) string {
+	if one.ID == 0 {
+		return "gap " + one.Table
 	}
-	return "id " + strconv.FormatUint(j.ID, 10)
+	return "id " + strconv.FormatUint(one.ID, 10)
 }
 
 // poll updates the backfills from those, and from the gaps, that the cluster has stored.
@@ -67,32 +67,32 @@ func (s *schedule) poll(ctx context.Context) {
 			s.covered[c.Table] = c.Until == ""
 		}
 	}
-	s.complete = map[string]Job{}
+	s.complete = map[string]Backfill{}
 	stored, refreshed := map[string]bool{}, map[string]bool{}
 	taken := map[source.Gap]bool{} // gaps of a stored backfill: it will close them, or was canceled
 	busy := map[string]bool{}      // tables with a backfill that closes gaps: the next one closes those that it does not know, all at once
-	for i := range view.Jobs {
-		j := &view.Jobs[i]
-		if j.State == Done {
-			if j.closesGaps() && !j.Ended.Before(s.complete[j.Table].Ended) {
-				s.complete[j.Table] = *j
+	for i := range view.Backfills {
+		one := &view.Backfills[i]
+		if one.State == Done {
+			if one.closesGaps() && !one.Ended.Before(s.complete[one.Table].Ended) {
+				s.complete[one.Table] = *one
 			}
 			continue
 		}
-		stored[key(j)] = true
-		s.adopt(j)
-		busy[j.Table] = busy[j.Table] || j.Why == Closing && j.State == Running
-		if j.State != Failed {
-			for _, g := range j.Gaps {
+		stored[key(one)] = true
+		s.adopt(one)
+		busy[one.Table] = busy[one.Table] || one.Why == Closing && one.State == Running
+		if one.State != Failed {
+			for _, g := range one.Gaps {
 				taken[g] = true
 			}
 		}
-		if j.Why == Refresh {
-			refreshed[j.Table] = true
-			s.reschedule(ctx, s.backfills[key(j)])
+		if one.Why == Refresh {
+			refreshed[one.Table] = true
+			s.reschedule(ctx, s.backfills[key(one)])
 		}
 	}
-	maps.DeleteFunc(s.backfills, func(k string, b *backfill) bool { return b.ID != 0 && !stored[k] })
+	maps.DeleteFunc(s.backfills, func(k string, b *active) bool { return b.ID != 0 && !stored[k] })
 	s.forget(ctx, &view)
 	s.forgetRecords(ctx, &view)
 	fillable := s.fillable(view.Gaps, taken)
@@ -114,16 +114,16 @@ func (s *schedule) awaitWork(ctx context.Context) {
 }
 
 // adopt takes over a backfill as another node, an earlier run or an operator has stored it.
-func (s *schedule) adopt(j *Job) {
-	b := s.backfills[key(j)]
-	if j.Why != Touched && (b == nil || b.Revision < j.Revision) {
-		delete(s.rests, j.Table) // the operator who has changed the backfill may have raised the server's limits, too
+func (s *schedule) adopt(one *Backfill) {
+	b := s.backfills[key(one)]
+	if one.Why != Touched && (b == nil || b.Revision < one.Revision) {
+		delete(s.rests, one.Table) // the operator who has changed the backfill may have raised the server's limits, too
 	}
 	switch {
 	case b == nil:
-		s.backfills[key(j)] = &backfill{Job: *j, adopted: time.Now()}
-	case b.Revision < j.Revision:
-		b.Job, b.notBefore, b.held = *j, time.Time{}, ""
+		s.backfills[key(one)] = &active{Backfill: *one, adopted: time.Now()}
+	case b.Revision < one.Revision:
+		b.Backfill, b.notBefore, b.held = *one, time.Time{}, ""
 	}
 }
 
@@ -171,24 +171,24 @@ func (s *schedule) receiveClosable() {
 // beginClosing begins a backfill for each table with fillable gaps, and drops those whose gaps were closed otherwise. If the last one has
 // repaired the table a moment ago, the cause seems to return: then it rests first, and more gaps may gather.
 func (s *schedule) beginClosing(fillable map[string][]source.Gap) {
-	maps.DeleteFunc(s.backfills, func(_ string, b *backfill) bool { return b.ID == 0 && fillable[b.Table] == nil })
+	maps.DeleteFunc(s.backfills, func(_ string, b *active) bool { return b.ID == 0 && fillable[b.Table] == nil })
 	for table := range fillable {
-		j := Job{Table: table, Why: Closing, State: Running}
-		if s.backfills[key(&j)] == nil {
-			b := &backfill{Job: j}
+		one := Backfill{Table: table, Why: Closing, State: Running}
+		if s.backfills[key(&one)] == nil {
+			b := &active{Backfill: one}
 			if last := s.complete[table]; last.Repairs() {
 				b.notBefore = last.Rested()
 			}
-			s.backfills[key(&j)] = b
+			s.backfills[key(&one)] = b
 		}
 	}
 }
 
 // pick returns the backfill that has waited longest for a turn; nil if none can run now.
-func (s *schedule) pick(now time.Time) *backfill {
-	var best *backfill
+func (s *schedule) pick(now time.Time) *active {
+	var best *active
 	for _, b := range s.backfills {
-		if b.State != Running || now.Before(b.notBefore) || now.Before(s.due(&b.Job)) || !s.covered[b.Table] || s.lookedUp(&b.Job) || s.closesMoreSoon(b, now) {
+		if b.State != Running || now.Before(b.notBefore) || now.Before(s.due(&b.Backfill)) || !s.covered[b.Table] || s.lookedUp(&b.Backfill) || s.closesMoreSoon(b, now) {
 			continue
 		}
 		if s.allowed(b).Sub(now) > pollEvery { // its turn would begin with a wait, and others may not have to
@@ -203,21 +203,21 @@ func (s *schedule) pick(now time.Time) *backfill {
 
 // closesMoreSoon reports whether an ordered backfill does not begin yet, since it closes only gaps that are closable by then. That takes
 // a moment, except if a transaction stays open: the operator's rows do not wait for that.
-func (s *schedule) closesMoreSoon(b *backfill, now time.Time) bool {
+func (s *schedule) closesMoreSoon(b *active, now time.Time) bool {
 	const most = 10 * time.Second
 	return b.Why == Ordered && b.Since == 0 && b.closesGaps() && s.early[b.Table] && now.Sub(b.adopted) < most
 }
 
-// lookedUp reports whether touched rows of the same table are being looked up already. Then j does not begin yet, so that LookUp can add
+// lookedUp reports whether touched rows of the same table are being looked up already. Then one does not begin yet, so that LookUp can add
 // the rows that are touched meanwhile, instead of storing a backfill for each touch.
-func (s *schedule) lookedUp(j *Job) bool {
-	if j.Why != Touched || j.Since != 0 {
+func (s *schedule) lookedUp(one *Backfill) bool {
+	if one.Why != Touched || one.Since != 0 {
 		return false
 	}
 	for _, b := range s.backfills {
 		// Kafka may refuse one of the selected rows: that must not keep the others waiting. A backfill of all rows would meet the same refused
 		// row, so waiting for it costs nothing.
-		if b.Since != 0 && b.State == Running && (b.Error == "" || !b.selects()) && b.joins(j) {
+		if b.Since != 0 && b.State == Running && (b.Error == "" || !b.selects()) && b.joins(one) {
 			return true
 		}
 	}
@@ -225,15 +225,15 @@ func (s *schedule) lookedUp(j *Job) bool {
 }
 
 // save stores the progress of a backfill.
-func (s *schedule) save(ctx context.Context, b *backfill, closed []source.Gap) error {
-	before := key(&b.Job)
-	stored, err := s.Store.Save(ctx, b.Job, closed)
+func (s *schedule) save(ctx context.Context, b *active, closed []source.Gap) error {
+	before := key(&b.Backfill)
+	stored, err := s.Store.Save(ctx, b.Backfill, closed)
 	if err != nil {
 		return err
 	}
 	delete(s.backfills, before)
-	if b.Job = stored; stored.State != "" {
-		s.backfills[key(&b.Job)] = b
+	if b.Backfill = stored; stored.State != "" {
+		s.backfills[key(&b.Backfill)] = b
 	}
 	return nil
 }
@@ -261,27 +261,27 @@ func (s *schedule) beginRefreshes(ctx context.Context, begun map[string]bool) {
 			s.Logger.DebugContext(ctx, "counting the rows of a table", "table", table, "err", err)
 			continue
 		}
-		j, err := s.Store.Save(ctx, Job{Table: table, Why: Refresh, State: Running, Began: now, Total: total}, nil)
+		one, err := s.Store.Save(ctx, Backfill{Table: table, Why: Refresh, State: Running, Began: now, Total: total}, nil)
 		if err != nil {
 			s.Logger.DebugContext(ctx, "storing a refresh", "table", table, "err", err)
 			return
 		}
-		s.backfills[key(&j)] = &backfill{Job: j}
+		s.backfills[key(&one)] = &active{Backfill: one}
 	}
 }
 
 // due returns when the next page of a refresh is due; other backfills are always due.
-func (s *schedule) due(j *Job) time.Time {
-	every := s.Refresh(j.Table)
-	if j.Why != Refresh || every == 0 {
+func (s *schedule) due(one *Backfill) time.Time {
+	every := s.Refresh(one.Table)
+	if one.Why != Refresh || every == 0 {
 		return time.Time{}
 	}
-	if j.Total < 0 && j.Rows == 0 { // the table could not be counted, and the first page says why
-		return j.Began
+	if one.Total < 0 && one.Rows == 0 { // the table could not be counted, and the first page says why
+		return one.Began
 	}
-	pages := max(1, (j.Total+refreshRows-1)/refreshRows)
-	at := min(float64(pages), float64(j.Rows/refreshRows)+phase(j.Table))
-	return j.Began.Add(time.Duration(float64(every) * at / float64(pages)))
+	pages := max(1, (one.Total+refreshRows-1)/refreshRows)
+	at := min(float64(pages), float64(one.Rows/refreshRows)+phase(one.Table))
+	return one.Began.Add(time.Duration(float64(every) * at / float64(pages)))
 }
 
 // phase returns a fixed number from 0 up to 1 for each table, which spreads the refreshes of tables over the time between two pages.
@@ -292,9 +292,9 @@ func phase(table string) float64 {
 }
 
 // nextRound returns when a refresh begins again. If more than one round is overdue, the missed ones are skipped.
-func (s *schedule) nextRound(j *Job, now time.Time) time.Time {
-	next := j.Began.Add(s.Refresh(j.Table))
-	if next.Before(now.Add(-s.Refresh(j.Table))) {
+func (s *schedule) nextRound(one *Backfill, now time.Time) time.Time {
+	next := one.Began.Add(s.Refresh(one.Table))
+	if next.Before(now.Add(-s.Refresh(one.Table))) {
 		return now
 	}
 	return next
@@ -302,26 +302,26 @@ func (s *schedule) nextRound(j *Job, now time.Time) time.Time {
 
 // reschedule plans the next round of a refresh after an operator has canceled the present one, and lets it begin now if the time of its
 // rule was shortened since it was planned.
-func (s *schedule) reschedule(ctx context.Context, b *backfill) {
-	every, now, j := s.Refresh(b.Table), time.Now(), &b.Job
+func (s *schedule) reschedule(ctx context.Context, b *active) {
+	every, now, one := s.Refresh(b.Table), time.Now(), &b.Backfill
 	switch {
 	case every == 0:
 		return // forget removes it
-	case j.State == Canceled:
-		j.restart()
-		j.State, j.Ended = Running, time.Time{}
-		if !j.Began.After(now) { // else no round was under way
-			j.Began = j.Began.Add(every)
+	case one.State == Canceled:
+		one.restart()
+		one.State, one.Ended = Running, time.Time{}
+		if !one.Began.After(now) { // else no round was under way
+			one.Began = one.Began.Add(every)
 		}
-		if j.Began.Before(now) {
-			j.Began = now.Add(every)
+		if one.Began.Before(now) {
+			one.Began = now.Add(every)
 		}
-	case j.Since == 0 && j.Began.After(now.Add(every)):
-		j.Began = now
+	case one.Since == 0 && one.Began.After(now.Add(every)):
+		one.Began = now
 	default:
 		return
 	}
 	if err := s.save(ctx, b, nil); err != nil {
-		s.Logger.DebugContext(ctx, "storing when a refresh begins", "table", j.Table, "err", err)
+		s.Logger.DebugContext(ctx, "storing when a refresh begins", "table", one.Table, "err", err)
 	}
 }

@@ -15,12 +15,12 @@ import (
 
 // finish ends a backfill. If that was of the whole table, it publishes the sweep after the last row, unless that has to wait. Then it closes
 // the gaps.
-func (w *worker) finish(ctx context.Context, b *backfill) error {
+func (w *worker) finish(ctx context.Context, b *active) error {
 	if b.sweeps() {
 		if held, err := w.hold(ctx, b); held || err != nil {
 			return err
 		}
-		if err := w.copier.sweep(ctx, &b.Job); err != nil {
+		if err := w.copier.sweep(ctx, &b.Backfill); err != nil {
 			return fmt.Errorf("ending the backfill of %s: %w", b.Table, err)
 		}
 	}
@@ -40,9 +40,9 @@ func (w *worker) finish(ctx context.Context, b *backfill) error {
 			return fmt.Errorf("storing how a refresh of %s has ended: %w", b.Table, err)
 		}
 		b.restart()
-		b.Began = w.schedule.nextRound(&b.Job, time.Now())
+		b.Began = w.schedule.nextRound(&b.Backfill, time.Now())
 	case b.closesGaps():
-		b.Job = b.record(time.Now())
+		b.Backfill = b.record(time.Now())
 	default:
 		b.State = ""
 	}
@@ -51,13 +51,13 @@ func (w *worker) finish(ctx context.Context, b *backfill) error {
 
 // sweep publishes the message that ends a backfill of a whole table. Consumers of earlier releases handle it like any
 // other message, so it is about a row that exists, except if the table is empty.
-func (c *copier) sweep(ctx context.Context, j *Job) error {
-	p, first := &c.pages[0], source.Page{Table: j.Table, Limit: 1}
-	if err := c.fetch(ctx, j, first, p); err != nil {
+func (c *copier) sweep(ctx context.Context, one *Backfill) error {
+	p, first := &c.pages[0], source.Page{Table: one.Table, Limit: 1}
+	if err := c.fetch(ctx, one, first, p); err != nil {
 		return err
 	}
 	if len(p.messages) == 0 {
-		if err := c.blank(ctx, j, p); err != nil {
+		if err := c.blank(ctx, one, p); err != nil {
 			return err
 		}
 	}
@@ -68,13 +68,13 @@ func (c *copier) sweep(ctx context.Context, j *Job) error {
 	for i := range p.messages {
 		p.messages[i].Delay = 0 // of several delayed messages about a row only the newest is published, and the sweep could be lost
 	}
-	p.messages[0].Sweep = j.Since
-	j.Topic = p.messages[0].Topic
+	p.messages[0].Sweep = one.Since
+	one.Topic = p.messages[0].Topic
 	if err := c.out.Publish(ctx, p.messages, 0); err != nil || !delayed {
 		return err
 	}
 	// The row needs a delay message. Stores with versions refuse those of its earlier messages now, because the sweep has a higher number.
-	if err := c.fetch(ctx, j, first, p); err != nil {
+	if err := c.fetch(ctx, one, first, p); err != nil {
 		return err
 	}
 	return c.out.Publish(ctx, p.messages, 0)
@@ -82,19 +82,19 @@ func (c *copier) sweep(ctx context.Context, j *Job) error {
 
 // blank makes a message about a row that does not exist. It is routed as a delete, so that a compacted topic also
 // gets the tombstone that removes the message again.
-func (c *copier) blank(ctx context.Context, j *Job, p *rows) error {
+func (c *copier) blank(ctx context.Context, one *Backfill, p *rows) error {
 	first, err := c.out.Number(ctx, 1)
 	if err != nil {
 		return err
 	}
-	if err := c.reader.Blank(ctx, j.Table, &p.batch); err != nil {
+	if err := c.reader.Blank(ctx, one.Table, &p.batch); err != nil {
 		return err
 	}
 	for i := range p.batch.Changes {
 		row := &p.batch.Changes[i]
 		row.Op, row.Old, row.New = kafkasync.Deleted, row.New, nil
 	}
-	if err := c.route(ctx, j, first, p); err != nil {
+	if err := c.route(ctx, one, first, p); err != nil {
 		return err
 	}
 	for i := range p.messages {
@@ -115,7 +115,7 @@ const (
 )
 
 // hold reports whether the sweep of a backfill has to wait. Then it stores why, and plans the next look.
-func (w *worker) hold(ctx context.Context, b *backfill) (bool, error) {
+func (w *worker) hold(ctx context.Context, b *active) (bool, error) {
 	first := b.Sent.IsZero()
 	if first {
 		b.Sent = time.Now()
@@ -145,7 +145,7 @@ func (w *worker) hold(ctx context.Context, b *backfill) (bool, error) {
 
 // whyHeld returns why the sweep of a backfill has to wait; nil if it need not. The class is Wait if only a person can decide. All that counts is
 // stored, or learned anew by the next run.
-func (w *worker) whyHeld(b *backfill) *kafkasync.Fault {
+func (w *worker) whyHeld(b *active) *kafkasync.Fault {
 	before, known := w.schedule.complete[b.Table]
 	passes := time.Since(b.Sent) < mostHeld
 	switch {
@@ -164,7 +164,7 @@ func (w *worker) whyHeld(b *backfill) *kafkasync.Fault {
 }
 
 // grows reports whether rows of a table were created lately. A run that has just begun does not know, nor one that is behind.
-func (w *worker) grows(b *backfill) bool {
+func (w *worker) grows(b *active) bool {
 	created := w.copier.out.Created(b.Table)
 	if b.quietSince.IsZero() || created != b.created || w.copier.out.Behind() > maxBehind {
 		b.created, b.quietSince = created, time.Now()
@@ -174,7 +174,7 @@ func (w *worker) grows(b *backfill) bool {
 
 // outdated reports whether a backfill whose sweep waits has to send the whole table again: more changes were lost since it began, or the server
 // says that rows have come back, which may stand before the last one that was sent.
-func (w *worker) outdated(b *backfill) bool {
+func (w *worker) outdated(b *active) bool {
 	if time.Now().Before(b.Rested()) {
 		return false
 	}
@@ -187,8 +187,8 @@ func (w *worker) outdated(b *backfill) bool {
 }
 
 // closes reports whether the backfill closes a gap whose cause begins like this.
-func (j *Job) closes(cause string) bool {
-	return slices.ContainsFunc(j.Gaps, func(g source.Gap) bool { return strings.HasPrefix(g.Cause, cause) })
+func (b *Backfill) closes(cause string) bool {
+	return slices.ContainsFunc(b.Gaps, func(g source.Gap) bool { return strings.HasPrefix(g.Cause, cause) })
 }
 
 // grouped writes a number with commas.

@@ -47,7 +47,7 @@ func sweeps(w *world) (n int) {
 
 func (w *world) order(t *testing.T) {
 	t.Helper()
-	if _, err := w.Save(t.Context(), backfill.Job{Table: items, Why: backfill.Ordered, State: backfill.Running}, nil); err != nil {
+	if _, err := w.Save(t.Context(), backfill.Backfill{Table: items, Why: backfill.Ordered, State: backfill.Running}, nil); err != nil {
 		t.Fatal(err)
 	}
 }
@@ -72,7 +72,7 @@ func TestNoSweepFollowsTheLossOfMostRows(t *testing.T) {
 			t.Run(name+", until "+end, func(t *testing.T) {
 				synctest.Test(t, func(t *testing.T) {
 					w := newWorld(0)
-					w.view.Jobs, w.lastID = []backfill.Job{{ID: 1, Revision: 1, Table: items, Why: backfill.Closing, State: backfill.Done, Rows: rows}}, 1
+					w.view.Backfills, w.lastID = []backfill.Backfill{{ID: 1, Revision: 1, Table: items, Why: backfill.Closing, State: backfill.Done, Rows: rows}}, 1
 					w.have(left.from, left.to)
 					w.lose("1", "the slot was lost")
 					for range 2 { // nodes
@@ -80,10 +80,10 @@ func TestNoSweepFollowsTheLossOfMostRows(t *testing.T) {
 						pass(90 * time.Minute)
 						stop()
 					}
-					var waits backfill.Job
-					for _, j := range w.View().Jobs {
-						if j.State == backfill.Running {
-							waits = j
+					var waits backfill.Backfill
+					for _, one := range w.View().Backfills {
+						if one.State == backfill.Running {
+							waits = one
 						}
 					}
 					if w.sweeps() != 0 || w.healed() || !strings.HasPrefix(waits.Error, left.says) || !strings.Contains(waits.Error, "kafkasync backfill start shop --table public.items") {
@@ -99,7 +99,7 @@ func TestNoSweepFollowsTheLossOfMostRows(t *testing.T) {
 						t.Error(err)
 					}
 					w.until(t, time.Minute, "a single record is left", func() bool {
-						return !slices.ContainsFunc(w.view.Jobs, func(j backfill.Job) bool { return j.State == backfill.Running })
+						return !slices.ContainsFunc(w.view.Backfills, func(one backfill.Backfill) bool { return one.State == backfill.Running })
 					})
 				})
 			})
@@ -114,17 +114,19 @@ func TestARefreshDeletesNoMoreThanHalfOfATable(t *testing.T) {
 		w.until(t, 3*time.Hour, "two rounds", func() bool { return sweeps(w) == 2 })
 		w.have(1, 49)
 		w.until(t, 3*time.Hour, "it waits", func() bool {
-			return slices.ContainsFunc(w.view.Jobs, func(j backfill.Job) bool { return strings.HasPrefix(j.Error, "public.items has 49 rows and had 100: ") })
+			return slices.ContainsFunc(w.view.Backfills, func(one backfill.Backfill) bool {
+				return strings.HasPrefix(one.Error, "public.items has 49 rows and had 100: ")
+			})
 		})
 		w.have(1, 50)
 		w.until(t, 10*time.Minute, "it ends", func() bool { return sweeps(w) == 3 })
-		if got := len(w.View().Jobs); got > 3 {
+		if got := len(w.View().Backfills); got > 3 {
 			t.Errorf("got %d backfills, want the refresh, and the record of the last round", got)
 		}
 		w.mu.Lock()
 		w.view.Covered = []source.Coverage{w.view.Covered[0].Drop(time.Now(), "5")}
 		w.mu.Unlock()
-		w.until(t, time.Minute, "only the record of the dropped table is left", func() bool { return len(w.view.Jobs) == 1 && w.view.Jobs[0].Recorded() })
+		w.until(t, time.Minute, "only the record of the dropped table is left", func() bool { return len(w.view.Backfills) == 1 && w.view.Backfills[0].Recorded() })
 	})
 }
 
@@ -143,8 +145,8 @@ func TestTheSweepOfAnEmptyTableWaitsAnHourIfItIsNotKnownWhatItHad(t *testing.T) 
 					pass(14 * time.Minute)
 					stop()
 				}
-				if j := w.View().Jobs; held > 0 && (w.sweeps() != 0 || len(j) != 1 || j[0].Error != "") {
-					t.Errorf("got %d sweeps and %+v, want that it waits, and nobody has to do anything", w.sweeps(), j)
+				if one := w.View().Backfills; held > 0 && (w.sweeps() != 0 || len(one) != 1 || one[0].Error != "") {
+					t.Errorf("got %d sweeps and %+v, want that it waits, and nobody has to do anything", w.sweeps(), one)
 				}
 				defer w.run(t, nil)()
 				w.until(t, 6*time.Minute, "the gap is closed", w.healed)
@@ -256,19 +258,19 @@ func TestTheLastCompleteBackfillOfEachTableIsRemembered(t *testing.T) {
 			w.view.Covered = append(w.view.Covered, source.Coverage{Table: name})
 			for range 2 {
 				w.lastID++
-				w.view.Jobs = append(w.view.Jobs, backfill.Job{ID: w.lastID, Revision: 1, Table: name, Why: backfill.Ordered, State: backfill.Running})
+				w.view.Backfills = append(w.view.Backfills, backfill.Backfill{ID: w.lastID, Revision: 1, Table: name, Why: backfill.Ordered, State: backfill.Running})
 			}
 		}
 		for i := range uncovered {
 			w.lastID++
-			w.view.Jobs = append(w.view.Jobs, backfill.Job{ID: w.lastID, Revision: 1, Table: "public.scratch" + strconv.Itoa(i), Why: backfill.Closing, State: backfill.Done})
+			w.view.Backfills = append(w.view.Backfills, backfill.Backfill{ID: w.lastID, Revision: 1, Table: "public.scratch" + strconv.Itoa(i), Why: backfill.Closing, State: backfill.Done})
 		}
 		defer w.run(t, nil)()
-		w.until(t, 5*time.Minute, "the others are forgotten", func() bool { return len(w.view.Jobs) <= kept+tables+20 })
+		w.until(t, 5*time.Minute, "the others are forgotten", func() bool { return len(w.view.Backfills) <= kept+tables+20 })
 		pass(time.Minute)
 		left := map[string]int64{}
-		for _, j := range w.View().Jobs {
-			left[j.Table] += j.Rows
+		for _, one := range w.View().Backfills {
+			left[one.Table] += one.Rows
 		}
 		for i := range tables {
 			if left["public.t"+strconv.Itoa(i)] == 0 {
@@ -285,14 +287,14 @@ func TestTheLastCompleteBackfillOfEachTableIsRemembered(t *testing.T) {
 func TestTheRowsOfANewLossAreSentWhileASweepWaits(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newWorld(100)
-		w.view.Jobs, w.lastID = []backfill.Job{{ID: 1, Revision: 1, Table: items, Why: backfill.Closing, State: backfill.Done, Rows: 1000}}, 1
+		w.view.Backfills, w.lastID = []backfill.Backfill{{ID: 1, Revision: 1, Table: items, Why: backfill.Closing, State: backfill.Done, Rows: 1000}}, 1
 		w.lose("1", "the slot was lost")
 		defer w.run(t, nil)()
-		w.until(t, time.Minute, "the sweep waits", func() bool { return len(w.view.Jobs) == 2 && w.view.Jobs[1].Error != "" })
+		w.until(t, time.Minute, "the sweep waits", func() bool { return len(w.view.Backfills) == 2 && w.view.Backfills[1].Error != "" })
 		w.lose("2", "the slot was lost")
 		w.until(t, 2*time.Minute, "all rows come again", func() bool { return len(w.messages) == 200 })
 		pass(10 * time.Minute)
-		if got := w.View(); w.sweeps() != 0 || len(w.messages) != 200 || len(got.Jobs) != 2 || len(got.Jobs[1].Gaps) != 1 || got.Jobs[1].Gaps[0].To != "2" {
+		if got := w.View(); w.sweeps() != 0 || len(w.messages) != 200 || len(got.Backfills) != 2 || len(got.Backfills[1].Gaps) != 1 || got.Backfills[1].Gaps[0].To != "2" {
 			t.Errorf("got %d sweeps, %d messages and %+v, want the same backfill to wait again, for the second gap", w.sweeps(), len(w.messages), got)
 		}
 	})

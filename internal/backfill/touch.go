@@ -29,14 +29,14 @@ func LookUp(ctx context.Context, s Store, r Router, l route.Lookup) error {
 		return err
 	}
 	for {
-		j, ok := joinLookup(s.View().Jobs, l)
+		one, ok := joinLookup(s.View().Backfills, l)
 		switch {
 		case !ok && l.Where != "":
 			return lookUpAll(ctx, s, r, l)
 		case !ok: // they are paused
 			return fmt.Errorf("%d backfills of all touched rows of %s have not ended yet", maxLookups, l.Table)
 		}
-		if _, err := s.Save(ctx, j, nil); !errors.Is(err, ErrChanged) || ctx.Err() != nil {
+		if _, err := s.Save(ctx, one, nil); !errors.Is(err, ErrChanged) || ctx.Err() != nil {
 			return err
 		}
 	}
@@ -57,48 +57,48 @@ func lookUpAll(ctx context.Context, s Store, r Router, l route.Lookup) error {
 // joinLookup returns a backfill for l: one of all that has not begun, with l added, else a new one. It reports false if there are too
 // many. Save the result even if its condition is unchanged: a worker may be starting it and read rows from before the change. One of
 // the two saves then gets ErrChanged.
-func joinLookup(all []Job, l route.Lookup) (Job, bool) {
-	count, added := 0, Job{Table: l.Table, Where: l.Where, Through: l.Through, Why: Touched, State: Running}
-	for _, j := range all {
-		if !j.joins(&added) || j.ended() {
+func joinLookup(all []Backfill, l route.Lookup) (Backfill, bool) {
+	count, added := 0, Backfill{Table: l.Table, Where: l.Where, Through: l.Through, Why: Touched, State: Running}
+	for _, one := range all {
+		if !one.joins(&added) || one.ended() {
 			continue
 		}
 		count++
-		if j.State != Running || j.Since != 0 || len(j.Where)+len(l.Where) > maxWhere {
+		if one.State != Running || one.Since != 0 || len(one.Where)+len(l.Where) > maxWhere {
 			continue
 		}
-		if j.Where != l.Where {
-			j.Where += " OR " + l.Where
+		if one.Where != l.Where {
+			one.Where += " OR " + l.Where
 		}
-		return j, true
+		return one, true
 	}
 	return added, count < maxLookups
 }
 
 // joins reports whether both look up touched rows of the same kind, so that one backfill can do it.
-func (j *Job) joins(other *Job) bool {
-	return j.Why == Touched && other.Why == Touched && j.Table == other.Table && j.Through == other.Through && j.selects() == other.selects()
+func (b *Backfill) joins(other *Backfill) bool {
+	return b.Why == Touched && other.Why == Touched && b.Table == other.Table && b.Through == other.Through && b.selects() == other.selects()
 }
 
 // searches reports whether the database searches the touched rows of the next page by an index. It finds all that are left for each page.
 // If they are very many, that soon takes longer than one walk through the table, which then goes on from the last row.
-func (b *backfill) searches() bool {
+func (b *active) searches() bool {
 	return b.selects() && b.searched <= max(leastSearch, time.Duration(b.Total)*walkPerRow)
 }
 
 // unusable reports whether the condition of touched rows is why their table cannot be read.
-func (w *worker) unusable(ctx context.Context, j *Job, err error) bool {
+func (w *worker) unusable(ctx context.Context, one *Backfill, err error) bool {
 	var unread unreadError
-	if !j.selects() || !errors.As(err, &unread) || errors.Is(err, source.ErrLocked) || errors.Is(err, source.ErrExhausted) {
+	if !one.selects() || !errors.As(err, &unread) || errors.Is(err, source.ErrLocked) || errors.Is(err, source.ErrExhausted) {
 		return false
 	}
-	_, err = w.copier.total(ctx, j.Table)
+	_, err = w.copier.total(ctx, one.Table)
 	return err == nil
 }
 
 // widen replaces a backfill of touched rows whose condition cannot be used by those of all rows. Nobody can correct a stored condition, and
 // it may hold those of other changes. The backfill stays as a failed one, so that the status says why all rows are sent.
-func (w *worker) widen(ctx context.Context, b *backfill, why error, fix string) {
+func (w *worker) widen(ctx context.Context, b *active, why error, fix string) {
 	fault := &kafkasync.Fault{
 		What: fmt.Sprintf("the rows that changes of another table touch cannot be looked up by %s, so all rows are sent", excerpt(b.Where)), Err: why, Fix: fix,
 	}
@@ -139,9 +139,9 @@ func (s *schedule) hasWidened(table string) bool {
 }
 
 // routeTouched makes the messages of touched rows, as an update of each would give them, and those of the rows that they touch in turn.
-func (c *copier) routeTouched(ctx context.Context, j *Job, p *rows) error {
+func (c *copier) routeTouched(ctx context.Context, one *Backfill, p *rows) error {
 	add := c.Router.Append
-	if j.Through {
+	if one.Through {
 		add = c.Router.AppendTouched
 	}
 	var err error

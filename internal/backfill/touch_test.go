@@ -21,8 +21,8 @@ func TestRowsThatAreTouchedAgainWhileTheyAreLookedUpComeAgain(t *testing.T) {
 		w.perRow = time.Millisecond
 		w.touch(t, "(category = 5)")
 		w.touch(t, "(category = 5)")
-		if jobs := w.View().Jobs; len(jobs) != 1 || jobs[0].Where != "(category = 5)" {
-			t.Errorf("got %+v, want one backfill for two touches", jobs)
+		if all := w.View().Backfills; len(all) != 1 || all[0].Where != "(category = 5)" {
+			t.Errorf("got %+v, want one backfill for two touches", all)
 		}
 		end := w.run(t, nil)
 		defer end()
@@ -31,7 +31,7 @@ func TestRowsThatAreTouchedAgainWhileTheyAreLookedUpComeAgain(t *testing.T) {
 		second := w.seq
 		w.mu.Unlock()
 		w.touch(t, "(category = 5)")
-		w.until(t, time.Minute, "the rows were looked up", func() bool { return len(w.view.Jobs) == 0 })
+		w.until(t, time.Minute, "the rows were looked up", func() bool { return len(w.view.Backfills) == 0 })
 		came := map[string]bool{}
 		for _, m := range w.messages {
 			if m.Op != kafkasync.Updated || m.Sweep != 0 {
@@ -70,7 +70,7 @@ func TestTouchesThatNeverPauseLetALongLookupEnd(t *testing.T) {
 				most := 0
 				for range 30 { // 6 s
 					w.touch(t, where)
-					most = max(most, len(w.View().Jobs))
+					most = max(most, len(w.View().Backfills))
 					pass(200 * time.Millisecond)
 				}
 				if most != 2 {
@@ -100,13 +100,15 @@ func TestAllRowsComeIfTheirConditionCannotBeUsed(t *testing.T) {
 					w.refused = fmt.Sprintf("(category = 5) OR (category = 'x%d')", n)
 					w.mu.Unlock()
 					w.touch(t, w.refused)
-					w.until(t, 10*time.Second, "all rows have come", func() bool { return len(w.messages) >= 3*n && w.view.Jobs[len(w.view.Jobs)-1].State == backfill.Failed })
+					w.until(t, 10*time.Second, "all rows have come", func() bool {
+						return len(w.messages) >= 3*n && w.view.Backfills[len(w.view.Backfills)-1].State == backfill.Failed
+					})
 				}
 				w.touch(t, "(category = 6)")
 				w.until(t, 2*time.Second, "the next touches are looked up", func() bool { return len(w.messages) >= 9 })
 				pass(time.Second)
-				if jobs := w.View().Jobs; len(jobs) != 1 || jobs[0].Where != w.refused || !strings.Contains(jobs[0].Error, "so all rows are sent") {
-					t.Errorf("got %+v, want the last one that failed, with the reason", jobs)
+				if all := w.View().Backfills; len(all) != 1 || all[0].Where != w.refused || !strings.Contains(all[0].Error, "so all rows are sent") {
+					t.Errorf("got %+v, want the last one that failed, with the reason", all)
 				}
 			})
 		})
@@ -117,16 +119,16 @@ func TestTouchesThatNobodyLooksUpBecomeOneOfAllRows(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newWorld(3)
 		for range 20 {
-			w.view.Jobs = append(w.view.Jobs, backfill.Job{ID: 100, Table: items, Where: "x", Why: backfill.Touched, State: backfill.Canceled})
+			w.view.Backfills = append(w.view.Backfills, backfill.Backfill{ID: 100, Table: items, Where: "x", Why: backfill.Touched, State: backfill.Canceled})
 		}
 		for n := range 20 {
 			w.touch(t, fmt.Sprintf("(category = %0*d)", 20<<10, n))
 		}
 		selected, all := 0, 0
-		for _, j := range w.View().Jobs {
+		for _, one := range w.View().Backfills {
 			switch {
-			case j.State != backfill.Running:
-			case j.Where == "":
+			case one.State != backfill.Running:
+			case one.Where == "":
 				all++
 			default:
 				selected++
@@ -148,8 +150,8 @@ func TestAllRowsThatCannotBeReadYetAreSentOnceForAllTouches(t *testing.T) {
 			w.touch(t, "")
 			pass(time.Second)
 		}
-		if jobs := w.View().Jobs; len(jobs) != 2 {
-			t.Errorf("got %d backfills, want the one that waits and one for the touches since then", len(jobs))
+		if all := w.View().Backfills; len(all) != 2 {
+			t.Errorf("got %d backfills, want the one that waits and one for the touches since then", len(all))
 		}
 	})
 }
@@ -172,7 +174,7 @@ func TestVeryManyTouchedRowsAreNotSearchedForEachPage(t *testing.T) {
 				w.touch(t, "(category = 5)")
 				end := w.run(t, nil)
 				defer end()
-				w.until(t, 10*time.Minute, "the rows were looked up", func() bool { return len(w.view.Jobs) == 0 })
+				w.until(t, 10*time.Minute, "the rows were looked up", func() bool { return len(w.view.Backfills) == 0 })
 				if w.searches != want {
 					t.Errorf("got %d searches with %d pages, want %d: they take no longer than a walk through the table, or than 10 s", w.searches, w.pages, want)
 				}

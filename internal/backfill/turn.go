@@ -33,8 +33,8 @@ type worker struct {
 }
 
 // serve gives a backfill its turn, and handles the error.
-func (w *worker) serve(ctx context.Context, b *backfill) {
-	if w.lacksIndex(&b.Job) {
+func (w *worker) serve(ctx context.Context, b *active) {
+	if w.lacksIndex(&b.Backfill) {
 		w.widen(ctx, b, errSlow, indexFix(b.Table))
 		return
 	}
@@ -50,7 +50,7 @@ func (w *worker) serve(ctx context.Context, b *backfill) {
 	case isSlow(err):
 		w.slowDown(ctx, b, err)
 	case errors.As(err, &fault) && !fault.Unreachable && fault.Class != kafkasync.Retry:
-		if w.unusable(ctx, &b.Job, err) {
+		if w.unusable(ctx, &b.Backfill, err) {
 			w.widen(ctx, b, fault.Err, "correct touches: in the rule of that table, so that the condition can be used with each of its values")
 			return
 		}
@@ -62,7 +62,7 @@ func (w *worker) serve(ctx context.Context, b *backfill) {
 
 // interrupted handles an error that may pass by itself. If the server does not answer, all backfills wait. Else only this one does. If its page fails
 // again and again, as at a damaged block, the status says so, and the pauses grow. Touched rows are replaced by all rows: their condition may be why.
-func (w *worker) interrupted(ctx context.Context, b *backfill, err error) {
+func (w *worker) interrupted(ctx context.Context, b *active, err error) {
 	const patience = 5
 	var unread unreadError
 	w.copier.disconnect()
@@ -78,7 +78,7 @@ func (w *worker) interrupted(ctx context.Context, b *backfill, err error) {
 		return
 	}
 	const fix = "see what the log of the database says about it"
-	if w.unusable(ctx, &b.Job, err) {
+	if w.unusable(ctx, &b.Backfill, err) {
 		w.widen(ctx, b, unread.error, fix)
 		return
 	}
@@ -90,7 +90,7 @@ func (w *worker) interrupted(ctx context.Context, b *backfill, err error) {
 }
 
 // storeFault stores why a table cannot be read, and delays its next turn: an operator has to change something first.
-func (w *worker) storeFault(ctx context.Context, b *backfill, fault *kafkasync.Fault) {
+func (w *worker) storeFault(ctx context.Context, b *active, fault *kafkasync.Fault) {
 	after := retryAfter
 	switch {
 	case errors.Is(fault, source.ErrExhausted):
@@ -113,7 +113,7 @@ func (w *worker) storeFault(ctx context.Context, b *backfill, fault *kafkasync.F
 }
 
 // turn publishes pages for turnTime, and reads each one while the one before it is published.
-func (w *worker) turn(ctx context.Context, b *backfill) error {
+func (w *worker) turn(ctx context.Context, b *active) error {
 	if b.Since == 0 {
 		if err := w.begin(ctx, b); err != nil {
 			return err
@@ -158,7 +158,7 @@ func (w *worker) turn(ctx context.Context, b *backfill) error {
 }
 
 // begin reserves the sequence number that precedes the first row, and records the gaps that the backfill will close.
-func (w *worker) begin(ctx context.Context, b *backfill) error {
+func (w *worker) begin(ctx context.Context, b *active) error {
 	var gaps []source.Gap
 	if b.closesGaps() && b.Why != Refresh {
 		for _, g := range w.Store.View().Gaps {

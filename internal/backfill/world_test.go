@@ -256,29 +256,29 @@ func (w *world) Ready(context.Context, bool) error { return nil }
 func (w *world) View() backfill.View {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	return backfill.View{Jobs: slices.Clone(w.view.Jobs), Gaps: slices.Clone(w.view.Gaps), Covered: w.view.Covered}
+	return backfill.View{Backfills: slices.Clone(w.view.Backfills), Gaps: slices.Clone(w.view.Gaps), Covered: w.view.Covered}
 }
 
-func (w *world) Save(_ context.Context, j backfill.Job, closed []source.Gap) (backfill.Job, error) {
+func (w *world) Save(_ context.Context, one backfill.Backfill, closed []source.Gap) (backfill.Backfill, error) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	at := slices.IndexFunc(w.view.Jobs, func(o backfill.Job) bool { return o.ID == j.ID })
+	at := slices.IndexFunc(w.view.Backfills, func(o backfill.Backfill) bool { return o.ID == one.ID })
 	switch {
-	case j.ID != 0 && (at < 0 || w.view.Jobs[at].Revision != j.Revision):
-		return j, backfill.ErrChanged
-	case j.ID != 0 && j.State == "":
-		w.view.Jobs = slices.Delete(w.view.Jobs, at, at+1)
-	case j.ID != 0:
-		j.Revision++
-		w.view.Jobs[at] = j
-	case j.State != "":
+	case one.ID != 0 && (at < 0 || w.view.Backfills[at].Revision != one.Revision):
+		return one, backfill.ErrChanged
+	case one.ID != 0 && one.State == "":
+		w.view.Backfills = slices.Delete(w.view.Backfills, at, at+1)
+	case one.ID != 0:
+		one.Revision++
+		w.view.Backfills[at] = one
+	case one.State != "":
 		w.lastID++
-		j.ID, j.Revision = w.lastID, 1
-		w.view.Jobs = append(w.view.Jobs, j)
+		one.ID, one.Revision = w.lastID, 1
+		w.view.Backfills = append(w.view.Backfills, one)
 	}
 	w.closed = append(w.closed, closed...)
 	w.view.Gaps = slices.DeleteFunc(w.view.Gaps, func(g source.Gap) bool { return slices.Contains(closed, g) })
-	return j, nil
+	return one, nil
 }
 
 // came returns the number of messages that have arrived.
@@ -306,9 +306,9 @@ func (w *world) touch(t *testing.T, where string) {
 // steer changes the only backfill as an operator does.
 func (w *world) steer(t *testing.T, state backfill.State) {
 	t.Helper()
-	j := w.View().Jobs[0]
-	j.State = state
-	if _, err := w.Save(t.Context(), j, nil); err != nil {
+	one := w.View().Backfills[0]
+	one.State = state
+	if _, err := w.Save(t.Context(), one, nil); err != nil {
 		t.Fatal(err)
 	}
 }

@@ -95,8 +95,8 @@ func (m *managedPipeline) startAll(ctx context.Context, tables []string, o web.S
 		free <- struct{}{}
 		storing.Go(func() {
 			defer func() { <-free }()
-			j, err := m.backfills.Save(ctx, backfill.Job{Table: table, Where: o.Where, For: o.For, Rate: o.Rate, Why: backfill.Ordered, State: backfill.Running}, nil)
-			started[i], errs[i] = backfillOf(m.name, &j), err
+			one, err := m.backfills.Save(ctx, backfill.Backfill{Table: table, Where: o.Where, For: o.For, Rate: o.Rate, Why: backfill.Ordered, State: backfill.Running}, nil)
+			started[i], errs[i] = backfillOf(m.name, &one), err
 		})
 	}
 	storing.Wait()
@@ -133,32 +133,32 @@ func (op *operator) steerBackfill(ctx context.Context, o web.SteerBackfill) (web
 		return web.Result{}, err
 	}
 	for tries := 0; ; tries++ {
-		m, j := op.findBackfill(o.ID)
+		m, one := op.findBackfill(o.ID)
 		if m == nil {
 			return web.Result{}, refuse(http.StatusNotFound, fmt.Sprintf("there is no backfill %d", o.ID), "", "'kafkasync backfill list' shows those that there are")
 		}
-		if j.State != backfill.Running && j.State != backfill.Paused {
-			return web.Result{}, refuse(http.StatusConflict, fmt.Sprintf("backfill %d is %s", o.ID, j.State), "", "start another one: 'kafkasync backfill start'")
+		if one.State != backfill.Running && one.State != backfill.Paused {
+			return web.Result{}, refuse(http.StatusConflict, fmt.Sprintf("backfill %d is %s", o.ID, one.State), "", "start another one: 'kafkasync backfill start'")
 		}
-		result := web.Result{Done: true, Text: fmt.Sprintf("Backfill %d of %s goes on.", o.ID, j.Table)}
+		result := web.Result{Done: true, Text: fmt.Sprintf("Backfill %d of %s goes on.", o.ID, one.Table)}
 		switch o.Do {
 		case "pause":
-			j.State = backfill.Paused
-			result.Text = fmt.Sprintf("Backfill %d of %s is paused. 'kafkasync backfill resume %d' lets it go on.", o.ID, j.Table, o.ID)
+			one.State = backfill.Paused
+			result.Text = fmt.Sprintf("Backfill %d of %s is paused. 'kafkasync backfill resume %d' lets it go on.", o.ID, one.Table, o.ID)
 		case "resume":
-			j.State = backfill.Running
-			j.SetFault(nil)
+			one.State = backfill.Running
+			one.SetFault(nil)
 		case "cancel":
-			j.State, j.Ended = backfill.Canceled, time.Now()
-			j.SetFault(nil) // an error would show it as failed
-			result.Text = fmt.Sprintf("Backfill %d of %s has ended. Gaps that it was to close stay open.", o.ID, j.Table)
-			if j.Why == backfill.Refresh {
-				result.Text = fmt.Sprintf("This refresh of %s has ended. The next one begins at its time, unless you take refresh: out of the rule.", j.Table)
+			one.State, one.Ended = backfill.Canceled, time.Now()
+			one.SetFault(nil) // an error would show it as failed
+			result.Text = fmt.Sprintf("Backfill %d of %s has ended. Gaps that it was to close stay open.", o.ID, one.Table)
+			if one.Why == backfill.Refresh {
+				result.Text = fmt.Sprintf("This refresh of %s has ended. The next one begins at its time, unless you take refresh: out of the rule.", one.Table)
 			}
 		default:
 			return web.Result{}, refuse(http.StatusBadRequest, fmt.Sprintf("a backfill cannot be told to %q", o.Do), "", "say pause, resume or cancel")
 		}
-		stored, err := m.backfills.Save(ctx, j, nil)
+		stored, err := m.backfills.Save(ctx, one, nil)
 		if errors.Is(err, backfill.ErrChanged) && tries < 10 { // the backfill stores its progress once a second
 			continue
 		}
@@ -167,15 +167,15 @@ func (op *operator) steerBackfill(ctx context.Context, o web.SteerBackfill) (web
 	}
 }
 
-func (op *operator) findBackfill(id uint64) (*managedPipeline, backfill.Job) {
+func (op *operator) findBackfill(id uint64) (*managedPipeline, backfill.Backfill) {
 	for i := range op.pipelines {
-		for _, j := range op.pipelines[i].backfills.View().Jobs {
-			if j.ID == id {
-				return &op.pipelines[i], j
+		for _, one := range op.pipelines[i].backfills.View().Backfills {
+			if one.ID == id {
+				return &op.pipelines[i], one
 			}
 		}
 	}
-	return nil, backfill.Job{}
+	return nil, backfill.Backfill{}
 }
 
 // closeGap deletes the gaps of a table that an operator has dealt with. Gaps that have not ended stay.
@@ -205,6 +205,6 @@ func (op *operator) closeGap(ctx context.Context, o web.CloseGap) (web.Result, e
 	if err := backfillsReady(ctx, m); err != nil {
 		return web.Result{}, err
 	}
-	_, err = m.backfills.Save(ctx, backfill.Job{}, closed)
+	_, err = m.backfills.Save(ctx, backfill.Backfill{}, closed)
 	return web.Result{Done: true, Text: fmt.Sprintf("The gaps of %s are closed.", o.Table)}, leaderError(err)
 }

@@ -17,30 +17,30 @@ import (
 // closes it.
 func (r *report) addBackfills(status *web.Status, state raftstate.Status) {
 	for _, p := range state.Pipelines {
-		closedBy, mode := map[source.Gap]backfill.Job{}, modeOf(r.pipelines, p.Name)
+		closedBy, mode := map[source.Gap]backfill.Backfill{}, modeOf(r.pipelines, p.Name)
 		rested := map[string]time.Time{} // by table, when the next backfill may begin that closes gaps
-		for _, j := range r.backfillsOf(p) {
-			if j.Recorded() {
-				if j.Repairs() {
-					rested[j.Table] = j.Rested()
+		for _, one := range r.backfillsOf(p) {
+			if one.Recorded() {
+				if one.Repairs() {
+					rested[one.Table] = one.Rested()
 				}
-				status.Repairs = append(status.Repairs, r.repairsOf(p.Name, &j)...)
+				status.Repairs = append(status.Repairs, r.repairsOf(p.Name, &one)...)
 				continue
 			}
-			status.Backfills = append(status.Backfills, backfillOf(p.Name, &j))
-			if j.State == backfill.Done { // the same gap may have been recorded again
-				status.Repairs = append(status.Repairs, r.repairsOf(p.Name, &j)...)
+			status.Backfills = append(status.Backfills, backfillOf(p.Name, &one))
+			if one.State == backfill.Done { // the same gap may have been recorded again
+				status.Repairs = append(status.Repairs, r.repairsOf(p.Name, &one)...)
 				continue
 			}
-			for _, g := range j.Gaps {
-				closedBy[g] = j
+			for _, g := range one.Gaps {
+				closedBy[g] = one
 			}
 		}
 		for _, g := range p.Gaps {
 			shown := gapOf(p.Name, g, mode)
-			if j, known := closedBy[g]; known {
-				shown.Fix, shown.Closing = cmp.Or(gapFix(p.Name, &j), shown.Fix), j.State == backfill.Running && j.Error == ""
-				shown.Fault = j.Fault
+			if one, known := closedBy[g]; known {
+				shown.Fix, shown.Closing = cmp.Or(gapFix(p.Name, &one), shown.Fix), one.State == backfill.Running && one.Error == ""
+				shown.Fault = one.Fault
 			} else if left := time.Until(rested[g.Table]); shown.Closing && left > 0 {
 				shown.Fix = fmt.Sprintf("wait: a backfill closes it in %s, since the last one has just ended", web.Seconds(left.Seconds()))
 			}
@@ -51,20 +51,20 @@ func (r *report) addBackfills(status *web.Status, state raftstate.Status) {
 }
 
 // repairsOf returns the gaps that a backfill has closed, unless that is long ago.
-func (r *report) repairsOf(pipeline string, j *backfill.Job) (all []web.Repair) {
+func (r *report) repairsOf(pipeline string, one *backfill.Backfill) (all []web.Repair) {
 	const shownFor = 24 * time.Hour
-	if !j.Repairs() || time.Since(j.Ended) > shownFor {
+	if !one.Repairs() || time.Since(one.Ended) > shownFor {
 		return nil
 	}
 	state := web.SentAgain
-	if j.Ended.Before(r.consumers.readAll(j.Topic)) {
+	if one.Ended.Before(r.consumers.readAll(one.Topic)) {
 		state = web.Healed
 	}
-	for _, g := range j.Gaps {
+	for _, g := range one.Gaps {
 		if g.Cause != source.Existing {
 			all = append(all, web.Repair{
-				Pipeline: pipeline, Table: g.Table, From: string(g.From), To: string(g.To), Cause: g.Cause, State: state, Rows: j.Rows,
-				Began: j.Began.UTC().Truncate(time.Millisecond), Ended: j.Ended.UTC().Truncate(time.Millisecond),
+				Pipeline: pipeline, Table: g.Table, From: string(g.From), To: string(g.To), Cause: g.Cause, State: state, Rows: one.Rows,
+				Began: one.Began.UTC().Truncate(time.Millisecond), Ended: one.Ended.UTC().Truncate(time.Millisecond),
 			})
 		}
 	}
@@ -72,25 +72,25 @@ func (r *report) repairsOf(pipeline string, j *backfill.Job) (all []web.Repair) 
 }
 
 // backfillsOf returns the stored backfills of a pipeline, also of one that the file does not name any more.
-func (r *report) backfillsOf(p raftstate.Pipeline) []backfill.Job {
+func (r *report) backfillsOf(p raftstate.Pipeline) []backfill.Backfill {
 	for i := range r.pipelines {
 		if r.pipelines[i].name == p.Name {
-			return r.pipelines[i].backfills.jobs(p.Fills)
+			return r.pipelines[i].backfills.decoded(p.Backfills)
 		}
 	}
-	return (&backfills{}).jobs(p.Fills)
+	return (&backfills{}).decoded(p.Backfills)
 }
 
 // countBackfills counts the backfills that have not ended, by state. A refresh never ends, so one that runs
 // without an error is not counted.
-func countBackfills(all []backfill.Job) (n web.BackfillCounts) {
+func countBackfills(all []backfill.Backfill) (n web.BackfillCounts) {
 	for i := range all {
-		switch j := &all[i]; {
-		case j.State == backfill.Paused:
+		switch one := &all[i]; {
+		case one.State == backfill.Paused:
 			n.Paused++
-		case j.State == backfill.Running && j.Error != "":
+		case one.State == backfill.Running && one.Error != "":
 			n.Waiting++
-		case j.State == backfill.Running && j.Why != backfill.Refresh:
+		case one.State == backfill.Running && one.Why != backfill.Refresh:
 			n.Running++
 		}
 	}
@@ -137,34 +137,34 @@ func modeOf(managed []managedPipeline, pipeline string) backfill.Mode {
 }
 
 // gapFix returns the fix for the gaps that a backfill is to close; "" if the backfill has none to offer.
-func gapFix(pipeline string, j *backfill.Job) string {
+func gapFix(pipeline string, one *backfill.Backfill) string {
 	switch {
-	case j.State == backfill.Canceled: // no other backfill begins automatically
-		return startText(pipeline, j.Table)
-	case j.Error != "":
-		return j.Error
-	case j.State == backfill.Running && !j.Sent.IsZero():
-		return fmt.Sprintf("wait: backfill %d closes it. It has sent %d rows, and ends within an hour: the table is empty, or still being loaded", j.ID, j.Rows)
-	case j.State == backfill.Running && j.Total > 0:
-		return fmt.Sprintf("wait: backfill %d closes it, and has sent %d of about %d rows", j.ID, j.Rows, max(j.Total, j.Rows))
-	case j.State == backfill.Running:
-		return fmt.Sprintf("wait: backfill %d closes it, and has sent %d rows", j.ID, j.Rows)
-	case j.State == backfill.Paused:
-		return fmt.Sprintf("kafkasync backfill resume %d", j.ID)
+	case one.State == backfill.Canceled: // no other backfill begins automatically
+		return startText(pipeline, one.Table)
+	case one.Error != "":
+		return one.Error
+	case one.State == backfill.Running && !one.Sent.IsZero():
+		return fmt.Sprintf("wait: backfill %d closes it. It has sent %d rows, and ends within an hour: the table is empty, or still being loaded", one.ID, one.Rows)
+	case one.State == backfill.Running && one.Total > 0:
+		return fmt.Sprintf("wait: backfill %d closes it, and has sent %d of about %d rows", one.ID, one.Rows, max(one.Total, one.Rows))
+	case one.State == backfill.Running:
+		return fmt.Sprintf("wait: backfill %d closes it, and has sent %d rows", one.ID, one.Rows)
+	case one.State == backfill.Paused:
+		return fmt.Sprintf("kafkasync backfill resume %d", one.ID)
 	}
 	return ""
 }
 
-func backfillOf(pipeline string, j *backfill.Job) web.Backfill {
+func backfillOf(pipeline string, one *backfill.Backfill) web.Backfill {
 	b := web.Backfill{
-		ID: j.ID, Pipeline: pipeline, Table: j.Table, Where: j.Where, For: j.For, Rate: j.Rate, Why: string(j.Why),
-		State: string(j.State), Trouble: web.Trouble{Error: j.Error, Fault: j.Fault}, Rows: j.Rows, Total: max(j.Total, -1),
+		ID: one.ID, Pipeline: pipeline, Table: one.Table, Where: one.Where, For: one.For, Rate: one.Rate, Why: string(one.Why),
+		State: string(one.State), Trouble: web.Trouble{Error: one.Error, Fault: one.Fault}, Rows: one.Rows, Total: max(one.Total, -1),
 	}
-	if !j.Began.IsZero() && j.Since != 0 {
-		b.Began = new(j.Began.UTC().Truncate(time.Millisecond))
+	if !one.Began.IsZero() && one.Since != 0 {
+		b.Began = new(one.Began.UTC().Truncate(time.Millisecond))
 	}
-	if !j.Ended.IsZero() {
-		b.Ended = new(j.Ended.UTC().Truncate(time.Millisecond))
+	if !one.Ended.IsZero() {
+		b.Ended = new(one.Ended.UTC().Truncate(time.Millisecond))
 	}
 	return b
 }

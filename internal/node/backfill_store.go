@@ -19,7 +19,7 @@ import (
 // backfillStore stores backfills in the Raft state. It is implemented by *raftstate.Node.
 type backfillStore interface {
 	peers
-	StoreFill(ctx context.Context, pipeline string, f raftstate.Fill, closed []source.Gap) (raftstate.Fill, error)
+	StoreBackfill(ctx context.Context, pipeline string, f raftstate.Backfill, closed []source.Gap) (raftstate.Backfill, error)
 }
 
 // backfills stores the backfills of one pipeline in the Raft state. It implements backfill.Store.
@@ -30,9 +30,9 @@ type backfills struct {
 	store    backfillStore
 
 	mu      sync.Mutex
-	read    map[uint64]backfill.Job // by ID, as they were decoded last
-	touches time.Time               // when the other nodes were last asked whether they know touches, and none said no
-	all     bool                    // all of them have said yes, so none is asked again: an upgrade that is complete is not undone
+	read    map[uint64]backfill.Backfill // by ID, as they were decoded last
+	touches time.Time                    // when the other nodes were last asked whether they know touches, and none said no
+	all     bool                         // all of them have said yes, so none is asked again: an upgrade that is complete is not undone
 }
 
 const (
@@ -51,11 +51,11 @@ func (b *backfills) Ready(ctx context.Context, touched bool) error {
 	b.mu.Lock()
 	known := !touched || b.all || time.Since(b.touches) < askAgain
 	b.mu.Unlock()
-	if state.Filled && known {
+	if state.Backfilled && known {
 		return nil
 	}
 	replies := survey[selfReport](ctx, b.store, others(state), askSelf, nil)
-	if fault := backfillsUnread(replies); fault != nil && !state.Filled {
+	if fault := backfillsUnread(replies); fault != nil && !state.Backfilled {
 		return fault
 	}
 	if !touched {
@@ -83,7 +83,7 @@ func backfillsUnread(replies map[string]reply[selfReport]) *kafkasync.Fault {
 			}
 		}
 	}
-	return olderThan(raftstate.FillsSince, "backfills", replies)
+	return olderThan(raftstate.BackfillsSince, "backfills", replies)
 }
 
 // olderThan returns which of the nodes that have answered are below a level, and so do not know something; nil if none is.
@@ -108,59 +108,59 @@ func olderThan(level int, what string, replies map[string]reply[selfReport]) *ka
 func (b *backfills) View() backfill.View {
 	for _, p := range b.store.Status().Pipelines {
 		if p.Name == b.pipeline {
-			return backfill.View{Jobs: b.jobs(p.Fills), Gaps: p.Gaps, Covered: p.Covered}
+			return backfill.View{Backfills: b.decoded(p.Backfills), Gaps: p.Gaps, Covered: p.Covered}
 		}
 	}
 	return backfill.View{}
 }
 
-// jobs returns the stored backfills. It decodes only those that have changed since the last call.
-func (b *backfills) jobs(stored []raftstate.Fill) []backfill.Job {
+// decoded returns the stored backfills. It decodes only those that have changed since the last call.
+func (b *backfills) decoded(stored []raftstate.Backfill) []backfill.Backfill {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	read := make(map[uint64]backfill.Job, len(stored))
-	all := make([]backfill.Job, len(stored))
+	read := make(map[uint64]backfill.Backfill, len(stored))
+	all := make([]backfill.Backfill, len(stored))
 	for i, s := range stored {
-		j, known := b.read[s.ID]
-		if !known || j.Revision != s.Revision {
-			j = jobOf(s)
+		one, known := b.read[s.ID]
+		if !known || one.Revision != s.Revision {
+			one = decodeBackfill(s)
 		}
-		read[s.ID], all[i] = j, j
+		read[s.ID], all[i] = one, one
 	}
 	b.read = read
 	return all
 }
 
-func jobOf(s raftstate.Fill) backfill.Job {
-	j := backfill.Job{}
-	if err := json.Unmarshal([]byte(s.Data), &j); err != nil { // stored by a newer release that has changed a field
-		j = backfill.Job{State: backfill.Failed}
-		j.SetFault(&kafkasync.Fault{What: "this release cannot read it", Err: err})
+func decodeBackfill(s raftstate.Backfill) backfill.Backfill {
+	one := backfill.Backfill{}
+	if err := json.Unmarshal([]byte(s.Data), &one); err != nil { // stored by a newer release that has changed a field
+		one = backfill.Backfill{State: backfill.Failed}
+		one.SetFault(&kafkasync.Fault{What: "this release cannot read it", Err: err})
 	}
-	if j.Error != "" && j.Fault == nil { // stored by an earlier release
-		j.Fault = &kafkasync.Fault{What: j.Error}
+	if one.Error != "" && one.Fault == nil { // stored by an earlier release
+		one.Fault = &kafkasync.Fault{What: one.Error}
 	}
-	j.ID, j.Revision = s.ID, s.Revision
-	return j
+	one.ID, one.Revision = s.ID, s.Revision
+	return one
 }
 
 // Save is described at backfill.Store.
-func (b *backfills) Save(ctx context.Context, j backfill.Job, closed []source.Gap) (backfill.Job, error) {
-	changed := raftstate.Fill{ID: j.ID, Revision: j.Revision}
-	if j.State != "" {
-		data, err := json.Marshal(j)
+func (b *backfills) Save(ctx context.Context, one backfill.Backfill, closed []source.Gap) (backfill.Backfill, error) {
+	changed := raftstate.Backfill{ID: one.ID, Revision: one.Revision}
+	if one.State != "" {
+		data, err := json.Marshal(one)
 		if err != nil {
-			return j, fmt.Errorf("storing the backfill of %s: %w", j.Table, err)
+			return one, fmt.Errorf("storing the backfill of %s: %w", one.Table, err)
 		}
 		changed.Data = string(data)
 	}
 	if changed.ID == 0 && changed.Data == "" && len(closed) == 0 {
-		return j, nil
+		return one, nil
 	}
-	stored, err := b.store.StoreFill(ctx, b.pipeline, changed, closed)
-	if errors.Is(err, raftstate.ErrFillChanged) {
-		return j, fmt.Errorf("%w: %w", backfill.ErrChanged, err)
+	stored, err := b.store.StoreBackfill(ctx, b.pipeline, changed, closed)
+	if errors.Is(err, raftstate.ErrBackfillChanged) {
+		return one, fmt.Errorf("%w: %w", backfill.ErrChanged, err)
 	}
-	j.ID, j.Revision = stored.ID, stored.Revision
-	return j, err
+	one.ID, one.Revision = stored.ID, stored.Revision
+	return one, err
 }

@@ -24,11 +24,11 @@ func TestNoBackfillBeginsBeforeAllNodesKnowThem(t *testing.T) {
 	if err := store.Ready(t.Context(), false); err == nil || !strings.Contains(err.Error(), "node b does not answer") {
 		t.Errorf("got %v, want the node that does not answer: it may be an older one", err)
 	}
-	f.filled = true
+	f.backfilled = true
 	if err := store.Ready(t.Context(), false); err != nil {
 		t.Errorf("got %v, want later ones not to wait for a node that is away", err)
 	}
-	f.filled, f.gone["b"], f.older["a"] = false, false, true
+	f.backfilled, f.gone["b"], f.older["a"] = false, false, true
 	if _, err := f.nodes["b"].operator.Operate(t.Context(), web.StartBackfill{Pipeline: "shop", Table: "t"}); err == nil || !strings.HasSuffix(err.Error(), "node a is of a release that knows no backfills; to fix: upgrade all nodes to this release") {
 		t.Errorf("got %v, want the leader that would not know the order", err)
 	}
@@ -42,7 +42,7 @@ func TestNoBackfillBeginsBeforeAllNodesKnowThem(t *testing.T) {
 func TestTouchedRowsAreNotLookedUpWhileANodeDoesNotKnowTouches(t *testing.T) {
 	f := newFleet(map[string][]string{"a": {"t"}, "b": {"t"}, "c": {"t"}})
 	store := f.nodes["a"].pipelines[0].backfills
-	f.filled, f.older["c"] = true, true
+	f.backfilled, f.older["c"] = true, true
 	if err := store.Ready(t.Context(), true); err == nil || !strings.Contains(err.Error(), "node c is of a release that knows no touches") {
 		t.Errorf("got %v, want the older node", err)
 	}
@@ -78,15 +78,15 @@ func TestAGapThatWaitsForAnUpgradeSaysSo(t *testing.T) {
 }
 
 func TestBackfillsAreCountedByWhatBecomesOfThem(t *testing.T) {
-	var fills []raftstate.Fill
+	var fills []raftstate.Backfill
 	for i, data := range []string{
 		`{"why":"gap","state":"running"}`, `{"why":"order","state":"running"}`, `{"why":"refresh","state":"running"}`,
 		`{"why":"gap","state":"running","error":"GRANT"}`, `{"why":"refresh","state":"running","error":"GRANT"}`,
 		`{"why":"order","state":"paused","error":"GRANT"}`, `{"why":"order","state":"done"}`, `{"why":"order","state":"failed","error":"syntax"}`, `{"why":"gap","state":"canceled"}`,
 	} {
-		fills = append(fills, raftstate.Fill{ID: uint64(i + 1), Revision: 1, Data: data})
+		fills = append(fills, raftstate.Backfill{ID: uint64(i + 1), Revision: 1, Data: data})
 	}
-	if got, want := countBackfills((&backfills{}).jobs(fills)), (web.BackfillCounts{Running: 2, Waiting: 2, Paused: 1}); got != want {
+	if got, want := countBackfills((&backfills{}).decoded(fills)), (web.BackfillCounts{Running: 2, Waiting: 2, Paused: 1}); got != want {
 		t.Errorf("got %+v, want %+v", got, want)
 	}
 }
@@ -94,13 +94,13 @@ func TestBackfillsAreCountedByWhatBecomesOfThem(t *testing.T) {
 func TestAGapWhoseBackfillWasCanceledNamesTheCommandThatClosesIt(t *testing.T) {
 	gap := source.Gap{Table: "public.items", From: "1", To: "2", Cause: "a lost slot"}
 	for state, want := range map[backfill.State]string{backfill.Canceled: "kafkasync backfill start shop --table public.items", backfill.Running: "wait: backfill 7 closes it, and has sent 0 rows"} {
-		data, err := json.Marshal(backfill.Job{Table: gap.Table, Why: backfill.Closing, State: state, Gaps: []source.Gap{gap}})
+		data, err := json.Marshal(backfill.Backfill{Table: gap.Table, Why: backfill.Closing, State: state, Gaps: []source.Gap{gap}})
 		if err != nil {
 			t.Fatal(err)
 		}
 		var status web.Status
 		r := &report{pipelines: []managedPipeline{{name: "shop", backfills: &backfills{mode: backfill.All}}}}
-		r.addBackfills(&status, raftstate.Status{Pipelines: []raftstate.Pipeline{{Name: "shop", Gaps: []source.Gap{gap}, Fills: []raftstate.Fill{{ID: 7, Revision: 1, Data: string(data)}}}}})
+		r.addBackfills(&status, raftstate.Status{Pipelines: []raftstate.Pipeline{{Name: "shop", Gaps: []source.Gap{gap}, Backfills: []raftstate.Backfill{{ID: 7, Revision: 1, Data: string(data)}}}}})
 		if len(status.Gaps) != 1 || status.Gaps[0].Fix != want {
 			t.Errorf("%s: got the gaps %+v, want one with %q", state, status.Gaps, want)
 		}
@@ -119,14 +119,14 @@ func TestWhatWasRepairedIsShownForADay(t *testing.T) {
 		"all have read it":                     {began.Add(time.Minute), began.Add(2 * time.Minute), web.Healed},
 		"two days ago":                         {began.Add(-48 * time.Hour), began, ""},
 	} {
-		data, err := json.Marshal(backfill.Job{Table: "public.items", Why: backfill.Closing, State: backfill.Done, Topic: "items", Gaps: gaps, Rows: 7, Began: began, Ended: tt.ended})
+		data, err := json.Marshal(backfill.Backfill{Table: "public.items", Why: backfill.Closing, State: backfill.Done, Topic: "items", Gaps: gaps, Rows: 7, Began: began, Ended: tt.ended})
 		if err != nil {
 			t.Fatal(err)
 		}
 		r := &report{consumers: &consumers{}}
 		r.consumers.read.Store(&readByAll{"items": {read: tt.read}})
 		var status web.Status
-		r.addBackfills(&status, raftstate.Status{Pipelines: []raftstate.Pipeline{{Name: "shop", Fills: []raftstate.Fill{{ID: 7, Revision: 1, Data: string(data)}}}}})
+		r.addBackfills(&status, raftstate.Status{Pipelines: []raftstate.Pipeline{{Name: "shop", Backfills: []raftstate.Backfill{{ID: 7, Revision: 1, Data: string(data)}}}}})
 		got := ""
 		if len(status.Repairs) > 0 {
 			got = status.Repairs[0].State

@@ -20,13 +20,13 @@ type meeting struct {
 	both  chan struct{}
 }
 
-func (m *meeting) StoreFill(ctx context.Context, pipeline string, f raftstate.Fill, closed []source.Gap) (raftstate.Fill, error) {
+func (m *meeting) StoreBackfill(ctx context.Context, pipeline string, f raftstate.Backfill, closed []source.Gap) (raftstate.Backfill, error) {
 	if m.first.Swap(true) {
 		close(m.both)
 	}
 	select {
 	case <-m.both:
-		return m.backfillStore.StoreFill(ctx, pipeline, f, closed)
+		return m.backfillStore.StoreBackfill(ctx, pipeline, f, closed)
 	case <-ctx.Done():
 		return f, context.Cause(ctx)
 	}
@@ -42,7 +42,7 @@ func TestBackfillsOfManyTablesAreStartedTogetherAndAlsoForAClientThatHasLeft(t *
 	leave()
 	tables := []string{sourcetest.Items, sourcetest.Lines}
 	started, err := m.startAll(left, tables, web.StartBackfill{Rate: 5})
-	if err != nil || len(started) != 2 || started[0].Table != tables[0] || started[1].Table != tables[1] || len(w.state("shop").Fills) != 2 {
+	if err != nil || len(started) != 2 || started[0].Table != tables[0] || started[1].Table != tables[1] || len(w.state("shop").Backfills) != 2 {
 		t.Fatalf("got %+v, %v, want a backfill for each table", started, err)
 	}
 	m.backfills.store, m.backfills.rate = w.raft, 1000
@@ -60,7 +60,7 @@ func TestACanceledBackfillHasNoError(t *testing.T) {
 	w := newStreaming(t)
 	id := w.order(t, web.StartBackfill{Pipeline: "shop", Table: sourcetest.Items}).Backfills[0].ID
 	store := w.pipelines[0].backfills
-	waits := store.View().Jobs[0]
+	waits := store.View().Backfills[0]
 	waits.Error = "the user may not read items"
 	if _, err := store.Save(t.Context(), waits, nil); err != nil {
 		t.Fatal(err)

@@ -25,14 +25,14 @@ import (
 
 // fleet is a few nodes without a network. Node a leads unless leader says otherwise.
 type fleet struct {
-	leader  string
-	roles   map[string]string // that differ from leader or follower
-	nodes   map[string]*Node
-	gone    map[string]bool // does not answer
-	older   map[string]bool // is of a release that knew no levels
-	covered map[string][]string
-	filled  bool // there has been a backfill
-	gaps    []source.Gap
+	leader     string
+	roles      map[string]string // that differ from leader or follower
+	nodes      map[string]*Node
+	gone       map[string]bool // does not answer
+	older      map[string]bool // is of a release that knew no levels
+	covered    map[string][]string
+	backfilled bool // there has been a backfill
+	gaps       []source.Gap
 	// The last log entry that each node has applied, and the last one that it knows to be committed.
 	applied, committed map[string]uint64
 
@@ -121,7 +121,7 @@ func (v view) role(id string) string {
 func (v view) Status() raftstate.Status {
 	v.mu.Lock()
 	defer v.mu.Unlock()
-	s := raftstate.Status{ClusterID: "6c1e", ID: v.id, Role: v.role(v.id), Leader: v.leader, Applied: v.applied[v.id], Committed: v.committed[v.id], Filled: v.filled}
+	s := raftstate.Status{ClusterID: "6c1e", ID: v.id, Role: v.role(v.id), Leader: v.leader, Applied: v.applied[v.id], Committed: v.committed[v.id], Backfilled: v.backfilled}
 	for _, id := range []string{"a", "b", "c"} {
 		if v.nodes[id] != nil || v.roles[id] != "" {
 			s.Nodes = append(s.Nodes, raftstate.Member{ID: id, Address: id + ":7400", Role: v.role(id)})
@@ -165,7 +165,7 @@ func (v view) RemoveMember(_ context.Context, id string) error {
 	return nil
 }
 
-func (view) StoreFill(_ context.Context, _ string, f raftstate.Fill, _ []source.Gap) (raftstate.Fill, error) {
+func (view) StoreBackfill(_ context.Context, _ string, f raftstate.Backfill, _ []source.Gap) (raftstate.Backfill, error) {
 	return f, errors.New("this fleet stores no backfills")
 }
 

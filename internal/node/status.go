@@ -103,7 +103,7 @@ func noLeader(id, asked string, nodes []web.Node, cause error) *kafkasync.Fault 
 // addNodes asks the nodes for their state, and adds it and their delays to the status.
 func (r *report) addNodes(ctx context.Context, status *web.Status, state raftstate.Status) {
 	replies := survey[selfReport](ctx, r.peers, others(state), askSelf, nil)
-	if leading(state) && !state.Filled {
+	if leading(state) && !state.Backfilled {
 		delayClosing(status.Gaps, backfillsUnread(replies))
 	}
 	replies[state.ID] = reply[selfReport]{answer: r.self()}

@@ -36,7 +36,7 @@ func (k kind) version() byte {
 	return 1
 }
 
-// Command is one change of the state: an Identify, a Grant or another of the types below, or a Backfill. It holds everything that its
+// Command is one change of the state: an Identify, a Grant or another of the types below, or a StoreBackfill. It holds everything that its
 // effect depends on besides the state.
 type Command interface {
 	kind() kind
@@ -206,7 +206,7 @@ func Decode(data []byte) (Command, error) {
 	case kindRelease:
 		c = Release{Topic: r.Text(), Delay: time.Duration(r.Int()), Revision: r.Uint()}
 	case kindBackfill:
-		c = Backfill{Pipeline: r.Text(), ID: r.Uint(), Revision: r.Uint(), Data: r.Text(), Closed: r.gaps()}
+		c = StoreBackfill{Pipeline: r.Text(), ID: r.Uint(), Revision: r.Uint(), Data: r.Text(), Closed: r.gaps()}
 	default:
 		return nil, fmt.Errorf("command %d of version %d: unknown", k, version)
 	}

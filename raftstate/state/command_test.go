@@ -53,7 +53,7 @@ func TestCommandBytesNeverChange(t *testing.T) {
 		{Name{Member: "a"}, "0a01" + "0000000161" + "0000000000000000"},
 		{Release{Topic: "t", Delay: 5 * time.Minute, Revision: 4}, "0b01" + "0000000174" + "00000045d964b800" + "0000000000000004"},
 		{
-			Backfill{Pipeline: "shop", ID: 2, Revision: 3, Data: "{}", Closed: []source.Gap{{Table: "t", From: "0/1", To: "0/3", Cause: "x"}}},
+			StoreBackfill{Pipeline: "shop", ID: 2, Revision: 3, Data: "{}", Closed: []source.Gap{{Table: "t", From: "0/1", To: "0/3", Cause: "x"}}},
 			"0c01" + "0000000473686f70" + "0000000000000002" + "0000000000000003" + "000000027b7d" +
 				"0000000000000001" + "0000000174" + "00000003302f31" + "00000003302f33" + "0000000178",
 		},
@@ -138,7 +138,7 @@ func FuzzDecodeCommand(f *testing.F) {
 		Name{Member: "a", Namings: []Naming{{Topics: "t*", Delay: time.Second}}},
 		Name{Member: "a"},
 		Release{Topic: "t", Delay: time.Second, Revision: 4},
-		Backfill{Pipeline: "shop", ID: 2, Revision: 3, Data: "x", Closed: []source.Gap{{Table: "t", To: "0/3", Cause: "x"}}},
+		StoreBackfill{Pipeline: "shop", ID: 2, Revision: 3, Data: "x", Closed: []source.Gap{{Table: "t", To: "0/3", Cause: "x"}}},
 	} {
 		f.Add(Encode(c))
 	}
@@ -182,7 +182,7 @@ func FuzzEncodeCommand(f *testing.F) {
 			}},
 			Name{Member: text, Namings: []Naming{{Topics: pipeline, Delay: time.Duration(number)}, {Topics: text}}},
 			Release{Topic: text, Delay: time.Duration(number), Revision: n},
-			Backfill{Pipeline: pipeline, ID: epoch, Revision: n, Data: text, Closed: []source.Gap{{Table: pipeline, To: source.Position(text)}}},
+			StoreBackfill{Pipeline: pipeline, ID: epoch, Revision: n, Data: text, Closed: []source.Gap{{Table: pipeline, To: source.Position(text)}}},
 		} {
 			got, err := Decode(Encode(c))
 			if err != nil || !reflect.DeepEqual(got, c) {

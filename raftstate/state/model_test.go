@@ -31,7 +31,7 @@ func (m *model) accepts(c Command) bool {
 			return false
 		}
 	}
-	if c, ok := c.(Backfill); ok {
+	if c, ok := c.(StoreBackfill); ok {
 		return m.acceptsBackfill(c)
 	}
 	if !m.acceptsPair(c) {
@@ -58,7 +58,7 @@ func lease(c Command) (pipeline string, epoch uint64, under bool) {
 		return c.Pipeline, c.Epoch, true
 	case Use:
 		return c.Pipeline, c.Epoch, true
-	case Backfill:
+	case StoreBackfill:
 		return c.Pipeline, 0, false
 	default:
 		return "", 0, false
@@ -112,7 +112,7 @@ func (m *model) record(pipeline string) Record {
 		}
 	}
 	_, r.lost = m.losses(pipeline)
-	r.Fills, _ = m.fills(pipeline)
+	r.Backfills, _ = m.backfills(pipeline)
 	return r
 }
 
@@ -164,7 +164,7 @@ func (m *model) gaps(pipeline string) map[string][]source.Gap {
 				all[g.Table] = withGap(all[g.Table], g)
 			}
 		}
-		if c, ok := c.(Backfill); ok {
+		if c, ok := c.(StoreBackfill); ok {
 			all = without(all, c.Closed)
 		}
 		for _, l := range closed {

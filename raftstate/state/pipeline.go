@@ -10,16 +10,16 @@ import (
 
 // Pipeline is the cluster's state of a pipeline.
 type Pipeline struct {
-	Name     string
-	Holder   string // ID of the node that the last lease was granted to
-	Epoch    uint64
-	Position source.Position
-	Ceiling  int64             // all sequence numbers that were used are below it
-	Declared bool              // a run has announced that it prepares the server
-	Covered  []source.Coverage // without dropped tables
-	Gaps     []source.Gap      // one without To has no end yet
-	Fills    []Fill            // not to be changed
-	Paused   time.Time         // since when an operator has paused it; zero if it is not paused
+	Name      string
+	Holder    string // ID of the node that the last lease was granted to
+	Epoch     uint64
+	Position  source.Position
+	Ceiling   int64             // all sequence numbers that were used are below it
+	Declared  bool              // a run has announced that it prepares the server
+	Covered   []source.Coverage // without dropped tables
+	Gaps      []source.Gap      // one without To has no end yet
+	Backfills []Backfill        // not to be changed
+	Paused    time.Time         // since when an operator has paused it; zero if it is not paused
 }
 
 // Pipelines returns the pipelines by name. Their gaps include those that are still open.
@@ -30,7 +30,7 @@ func (s *State) Pipelines() []Pipeline {
 		present := slices.DeleteFunc(slices.Clone(r.Covered), isDropped)
 		all = append(all, Pipeline{
 			Name: name, Holder: r.holder, Epoch: r.Epoch, Position: r.Position, Ceiling: r.Ceiling, Declared: r.Declared,
-			Covered: present, Gaps: r.presentGaps(), Fills: r.Fills,
+			Covered: present, Gaps: r.presentGaps(), Backfills: r.Backfills,
 			Paused: s.PausedSince(name),
 		})
 	}

@@ -17,7 +17,7 @@ const snapshotVersion = 4
 // because a member may still run the release before, which cannot read version 4.
 func EncodeSnapshot(s State) []byte {
 	version := byte(snapshotVersion)
-	if s.lastFill == 0 {
+	if s.lastBackfill == 0 {
 		version = 3
 	}
 	b := codec.PutString([]byte{version}, s.clusterID)
@@ -34,12 +34,12 @@ func EncodeSnapshot(s State) []byte {
 		b = putGaps(putCovered(b, r.Covered), r.gaps)
 		b = codec.PutString(putLoss(b, r.lost), string(r.Intact))
 		if version > 3 {
-			b = putFills(b, r.Fills)
+			b = putBackfills(b, r.Backfills)
 		}
 	}
 	b = putNamed(putPairs(codec.PutUint(b, s.revision), s.pairs), s.named)
 	if version > 3 {
-		b = codec.PutUint(b, s.lastFill)
+		b = codec.PutUint(b, s.lastBackfill)
 	}
 	return b
 }
@@ -77,7 +77,7 @@ func DecodeSnapshot(data []byte) (State, error) {
 			rec.Intact = source.Position(r.Text())
 		}
 		if version > 3 {
-			rec.Fills = r.fills()
+			rec.Backfills = r.backfills()
 		}
 		s.pipelines[name] = rec
 	}
@@ -85,8 +85,8 @@ func DecodeSnapshot(data []byte) (State, error) {
 		s.revision, s.pairs, s.named = r.Uint(), r.pairs(), r.named()
 	}
 	if version > 3 {
-		s.lastFill = r.Uint()
-		r.Failed = r.Failed || s.lastFill == 0 // such a state is written as version 3
+		s.lastBackfill = r.Uint()
+		r.Failed = r.Failed || s.lastBackfill == 0 // such a state is written as version 3
 	}
 	if err := r.End(); err != nil {
 		return State{}, fmt.Errorf("snapshot of version %d: %w", version, err)

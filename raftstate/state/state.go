@@ -27,8 +27,8 @@ var (
 	ErrFenced = errors.New("fenced by a newer lease")
 	// ErrChanged refuses a Release if the pairs in use or the namings have changed since its proposer read them.
 	ErrChanged = errors.New("the pairs in use, or what names them, have changed since")
-	// ErrFillChanged refuses a Backfill if the backfill was changed or forgotten since its proposer read it.
-	ErrFillChanged = errors.New("the backfill has been changed, or forgotten, since")
+	// ErrBackfillChanged refuses a StoreBackfill if the backfill was changed or forgotten since its proposer read it.
+	ErrBackfillChanged = errors.New("the backfill has been changed, or forgotten, since")
 	// ErrNewer is returned for a snapshot whose version this release does not know.
 	ErrNewer = errors.New("written by a newer version of kafkasync")
 	// errRefused is returned for commands that would break what readers of the state rely on.
@@ -37,27 +37,27 @@ var (
 
 // State is the replicated state. It depends on the applied commands alone.
 type State struct {
-	clusterID string
-	pipelines map[string]Record
-	pairs     []kafkasync.Pair    // in use, by topic and delay
-	named     map[string][]Naming // by member; a member that names nothing has no entry
-	revision  uint64              // grows by one with every change of pairs or named
-	lastFill  uint64              // ID of the newest backfill of any pipeline
+	clusterID    string
+	pipelines    map[string]Record
+	pairs        []kafkasync.Pair    // in use, by topic and delay
+	named        map[string][]Naming // by member; a member that names nothing has no entry
+	revision     uint64              // grows by one with every change of pairs or named
+	lastBackfill uint64              // ID of the newest backfill of any pipeline
 }
 
 // Record is the state of one pipeline. Its zero value is a pipeline whose lease was never granted.
 type Record struct {
-	Epoch    uint64 // count of grants of the lease
-	holder   string
-	N        uint64 // number of the last commit under Epoch
-	Position source.Position
-	Intact   source.Position // position at which the coverage was last verified; "" if not known
-	Ceiling  int64
-	Declared bool
-	Covered  []source.Coverage
-	gaps     []source.Gap
-	lost     *loss
-	Fills    []Fill
+	Epoch     uint64 // count of grants of the lease
+	holder    string
+	N         uint64 // number of the last commit under Epoch
+	Position  source.Position
+	Intact    source.Position // position at which the coverage was last verified; "" if not known
+	Ceiling   int64
+	Declared  bool
+	Covered   []source.Coverage
+	gaps      []source.Gap
+	lost      *loss
+	Backfills []Backfill
 }
 
 // loss is the start and the cause of changes that were given up. It ends at the pipeline's next position, and then becomes gaps.
@@ -105,7 +105,7 @@ func (s *State) Apply(c Command) (Record, error) {
 		return s.name(c)
 	case Release:
 		return s.release(c)
-	case Backfill:
+	case StoreBackfill:
 		return s.backfill(c)
 	default:
 		return Record{}, fmt.Errorf("command %d: %w", c.kind(), errRefused)
@@ -124,8 +124,8 @@ func (s *State) Namings() map[string][]Naming { return s.named }
 // Revision returns a number that grows by one with every change of the pairs or of the namings.
 func (s *State) Revision() uint64 { return s.revision }
 
-// Filled reports whether a command about backfills was ever applied.
-func (s *State) Filled() bool { return s.lastFill > 0 }
+// Backfilled reports whether a command about backfills was ever applied.
+func (s *State) Backfilled() bool { return s.lastBackfill > 0 }
 
 // Record returns what is stored of a pipeline.
 func (s *State) Record(pipeline string) Record { return s.pipelines[pipeline] }

@@ -131,8 +131,8 @@ func TestTheStateDoesWhatTheModelDoes(t *testing.T) {
 		if !reflect.DeepEqual(got.named, named) || got.revision != revision {
 			t.Fatalf("seed %d: got %v named at revision %d, want %v at %d", seed, got.named, got.revision, named, revision)
 		}
-		if _, last := model.fills("shop"); got.lastFill != last {
-			t.Fatalf("seed %d: got %d backfills, want %d", seed, got.lastFill, last)
+		if _, last := model.backfills("shop"); got.lastBackfill != last {
+			t.Fatalf("seed %d: got %d backfills, want %d", seed, got.lastBackfill, last)
 		}
 		for _, name := range []string{"shop", "crm"} {
 			r, want := got.pipelines[name], model.record(name)

@@ -34,8 +34,8 @@ const (
 	Failed   State = "failed"
 )
 
-// Job is the stored state of one backfill. Its JSON is stored in the Raft log: fields are only ever added.
-type Job struct {
+// Backfill is the stored state of one backfill. Its JSON is stored in the Raft log: fields are only ever added.
+type Backfill struct {
 	ID       uint64 `json:"-"`
 	Revision uint64 `json:"-"` // of the stored backfill; 0: it is not stored yet
 
@@ -67,51 +67,51 @@ type Job struct {
 }
 
 // sweeps reports whether the backfill ends with a sweep, since it publishes all rows. Touched rows are there, so they need none.
-func (j *Job) sweeps() bool { return j.Where == "" && j.Why != Touched }
+func (b *Backfill) sweeps() bool { return b.Where == "" && b.Why != Touched }
 
 // closesGaps reports whether the backfill publishes all rows to all consumers. Only then does it close gaps of the table.
-func (j *Job) closesGaps() bool { return j.sweeps() && j.For == "" }
+func (b *Backfill) closesGaps() bool { return b.sweeps() && b.For == "" }
 
 // selects reports whether the backfill publishes touched rows that its condition selects.
-func (j *Job) selects() bool { return j.Why == Touched && j.Where != "" }
+func (b *Backfill) selects() bool { return b.Why == Touched && b.Where != "" }
 
 // ended reports whether the backfill is done, canceled or failed.
-func (j *Job) ended() bool { return j.State == Done || j.State == Canceled || j.State == Failed }
+func (b *Backfill) ended() bool { return b.State == Done || b.State == Canceled || b.State == Failed }
 
 // restart resets the progress.
-func (j *Job) restart() {
-	j.Since, j.After, j.Shape, j.Topic, j.Rows, j.Gaps, j.Sent, j.Took = 0, "", "", "", 0, nil, time.Time{}, 0
-	j.SetFault(nil)
+func (b *Backfill) restart() {
+	b.Since, b.After, b.Shape, b.Topic, b.Rows, b.Gaps, b.Sent, b.Took = 0, "", "", "", 0, nil, time.Time{}, 0
+	b.SetFault(nil)
 }
 
 // SetFault sets why the backfill waits or has failed; nil: all is well.
-func (j *Job) SetFault(f *kafkasync.Fault) {
-	j.Error, j.Fault = "", nil
+func (b *Backfill) SetFault(f *kafkasync.Fault) {
+	b.Error, b.Fault = "", nil
 	if f != nil {
-		j.Error, j.Fault = f.Error(), &kafkasync.Fault{What: f.Summary(), Risk: f.Risk, Fix: f.Fix}
+		b.Error, b.Fault = f.Error(), &kafkasync.Fault{What: f.Summary(), Risk: f.Risk, Fix: f.Fix}
 	}
 }
 
 // reshaped reports whether the table's shape differs between a page, which may have failed, and those before it.
-func (j *Job) reshaped(p *rows) bool {
-	return j.Shape != "" && p.progress.Shape != "" && p.progress.Shape != j.Shape
+func (b *Backfill) reshaped(p *rows) bool {
+	return b.Shape != "" && p.progress.Shape != "" && p.progress.Shape != b.Shape
 }
 
 // changed reports whether the table's shape or its topic differs between a page and those before it. A page without messages has no topic.
-func (j *Job) changed(p *rows) bool {
-	topic := j.Topic
-	if len(p.messages) > 0 && !j.selects() { // the rows that touched rows touch have other topics
+func (b *Backfill) changed(p *rows) bool {
+	topic := b.Topic
+	if len(p.messages) > 0 && !b.selects() { // the rows that touched rows touch have other topics
 		topic = p.messages[0].Topic
 	}
-	j.Shape, j.Topic = cmp.Or(j.Shape, p.progress.Shape), cmp.Or(j.Topic, topic)
-	return j.Shape != p.progress.Shape || j.Topic != topic
+	b.Shape, b.Topic = cmp.Or(b.Shape, p.progress.Shape), cmp.Or(b.Topic, topic)
+	return b.Shape != p.progress.Shape || b.Topic != topic
 }
 
 // View is the stored state of a pipeline's tables.
 type View struct {
-	Jobs    []Job
-	Gaps    []source.Gap
-	Covered []source.Coverage
+	Backfills []Backfill
+	Gaps      []source.Gap
+	Covered   []source.Coverage
 }
 
 // ErrChanged is returned by Save for a backfill that was changed in the store since it was read.
@@ -124,30 +124,30 @@ type Store interface {
 	// View returns the state that this node has applied. The lists must not be changed.
 	View() View
 	// Save returns the backfill as it is stored once a quorum has it, and closes gaps in the same step. One without a State is forgotten.
-	Save(ctx context.Context, j Job, closed []source.Gap) (Job, error)
+	Save(ctx context.Context, one Backfill, closed []source.Gap) (Backfill, error)
 }
 
 // record returns what stays of a backfill that was complete: how many rows the table had, what was repaired, and how long that took. The last
 // one of each table is kept. Releases before keep only a few of them.
-func (j *Job) record(ended time.Time) Job {
-	return Job{
-		ID: j.ID, Revision: j.Revision, Table: j.Table, Why: Closing, State: Done, Gaps: j.Gaps, Topic: j.Topic, Rows: j.Rows,
-		Began: j.Began, Sent: j.Sent, Took: j.Took, Ended: ended,
+func (b *Backfill) record(ended time.Time) Backfill {
+	return Backfill{
+		ID: b.ID, Revision: b.Revision, Table: b.Table, Why: Closing, State: Done, Gaps: b.Gaps, Topic: b.Topic, Rows: b.Rows,
+		Began: b.Began, Sent: b.Sent, Took: b.Took, Ended: ended,
 	}
 }
 
 // Recorded reports whether only the record of a backfill is left.
-func (j *Job) Recorded() bool { return j.State == Done && j.Why == Closing }
+func (b *Backfill) Recorded() bool { return b.State == Done && b.Why == Closing }
 
 // Repairs reports whether the backfill closes gaps that lack changes. The rows from before a first start lack none.
-func (j *Job) Repairs() bool {
-	return slices.ContainsFunc(j.Gaps, func(g source.Gap) bool { return g.Cause != source.Existing })
+func (b *Backfill) Repairs() bool {
+	return slices.ContainsFunc(b.Gaps, func(g source.Gap) bool { return g.Cause != source.Existing })
 }
 
 // Rested returns when the next backfill of the table may begin by itself. The longer this one took, the later: else a cause that returns would keep
 // a large table on its way to the consumers for ever.
-func (j *Job) Rested() time.Time {
-	return j.Sent.Add(min(24*time.Hour, 10*j.Took))
+func (b *Backfill) Rested() time.Time {
+	return b.Sent.Add(min(24*time.Hour, 10*b.Took))
 }
 
 // forget removes backfills that are of no use any more: those of tables that are not covered, those that began by themselves for gaps that
@@ -159,31 +159,31 @@ func (s *schedule) forget(ctx context.Context, view *View) {
 		watched = time.Minute
 	)
 	over, touched := 0, map[string]bool{}
-	for _, j := range slices.Backward(view.Jobs) { // the newest first
-		if j.Recorded() {
+	for _, one := range slices.Backward(view.Backfills) { // the newest first
+		if one.Recorded() {
 			continue
 		}
-		if j.State == Canceled && slices.ContainsFunc(j.Gaps, func(g source.Gap) bool { return slices.Contains(view.Gaps, g) }) {
+		if one.State == Canceled && slices.ContainsFunc(one.Gaps, func(g source.Gap) bool { return slices.Contains(view.Gaps, g) }) {
 			continue // without the canceled backfill, another one of its gaps would begin
 		}
-		_, known := s.covered[j.Table]
-		idle := j.Why == Closing && !slices.ContainsFunc(view.Gaps, func(g source.Gap) bool { return g.Table == j.Table && s.Mode.Closes(g) })
-		gone := !j.ended() && (!known || idle) || j.Why == Refresh && s.Refresh(j.Table) == 0
-		if j.ended() && j.Why != Refresh {
-			if j.Why == Touched { // one for each table, since there may be several a second
-				gone, touched[j.Table] = gone || touched[j.Table], true
+		_, known := s.covered[one.Table]
+		idle := one.Why == Closing && !slices.ContainsFunc(view.Gaps, func(g source.Gap) bool { return g.Table == one.Table && s.Mode.Closes(g) })
+		gone := !one.ended() && (!known || idle) || one.Why == Refresh && s.Refresh(one.Table) == 0
+		if one.ended() && one.Why != Refresh {
+			if one.Why == Touched { // one for each table, since there may be several a second
+				gone, touched[one.Table] = gone || touched[one.Table], true
 			}
 			if !gone {
 				over++
 			}
-			gone = gone || over > kept && (j.Why != Ordered || time.Since(j.Ended) > watched)
+			gone = gone || over > kept && (one.Why != Ordered || time.Since(one.Ended) > watched)
 		}
 		switch {
-		case gone && s.complete[j.Table].ID == j.ID:
-			s.replace(ctx, j.record(j.Ended))
+		case gone && s.complete[one.Table].ID == one.ID:
+			s.replace(ctx, one.record(one.Ended))
 		case gone:
-			j.State = ""
-			s.replace(ctx, j)
+			one.State = ""
+			s.replace(ctx, one)
 		}
 	}
 }
@@ -193,26 +193,26 @@ func (s *schedule) forget(ctx context.Context, view *View) {
 func (s *schedule) forgetRecords(ctx context.Context, view *View) {
 	const most = 1000
 	uncovered := 0
-	for _, j := range slices.Backward(view.Jobs) {
-		if !j.Recorded() {
+	for _, one := range slices.Backward(view.Backfills) {
+		if !one.Recorded() {
 			continue
 		}
-		_, known := s.covered[j.Table]
+		_, known := s.covered[one.Table]
 		if !known {
 			uncovered++
 		}
-		if s.complete[j.Table].ID != j.ID || !known && uncovered > most {
-			j.State = ""
-			s.replace(ctx, j)
+		if s.complete[one.Table].ID != one.ID || !known && uncovered > most {
+			one.State = ""
+			s.replace(ctx, one)
 		}
 	}
 }
 
 // replace stores what is left of a backfill, if anything.
-func (s *schedule) replace(ctx context.Context, j Job) {
-	if _, err := s.Store.Save(ctx, j, nil); err != nil && !errors.Is(err, ErrChanged) {
-		s.Logger.DebugContext(ctx, "forgetting a backfill", "table", j.Table, "err", err)
+func (s *schedule) replace(ctx context.Context, one Backfill) {
+	if _, err := s.Store.Save(ctx, one, nil); err != nil && !errors.Is(err, ErrChanged) {
+		s.Logger.DebugContext(ctx, "forgetting a backfill", "table", one.Table, "err", err)
 		return
 	}
-	delete(s.backfills, key(&j))
+	delete(s.backfills, key(&one))
 }

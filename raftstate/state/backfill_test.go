@@ -11,15 +11,15 @@ import (
 	"github.com/kafkasync/kafkasync/source"
 )
 
-// fills models the backfills of a pipeline, and the newest ID in the whole cluster.
-func (m *model) fills(pipeline string) (fills []Fill, last uint64) {
+// backfills models the backfills of a pipeline, and the newest ID in the whole cluster.
+func (m *model) backfills(pipeline string) (backfills []Backfill, last uint64) {
 	for _, c := range m.accepted {
 		switch c := c.(type) {
 		case Drop:
 			if c.Pipeline == pipeline {
-				fills = nil
+				backfills = nil
 			}
-		case Backfill:
+		case StoreBackfill:
 			made := c.ID == 0 && c.Data != ""
 			if c.ID == 0 {
 				last++
@@ -28,11 +28,11 @@ func (m *model) fills(pipeline string) (fills []Fill, last uint64) {
 				continue
 			}
 			if made {
-				fills = append(fills, Fill{ID: last, Revision: 1, Data: c.Data})
+				backfills = append(backfills, Backfill{ID: last, Revision: 1, Data: c.Data})
 				continue
 			}
-			var kept []Fill
-			for _, f := range fills {
+			var kept []Backfill
+			for _, f := range backfills {
 				if f.ID == c.ID {
 					f.Revision, f.Data = f.Revision+1, c.Data
 				}
@@ -40,18 +40,18 @@ func (m *model) fills(pipeline string) (fills []Fill, last uint64) {
 					kept = append(kept, f)
 				}
 			}
-			fills = kept
+			backfills = kept
 		}
 	}
-	return fills, last
+	return backfills, last
 }
 
-func (m *model) acceptsBackfill(c Backfill) bool {
+func (m *model) acceptsBackfill(c StoreBackfill) bool {
 	if m.epoch(c.Pipeline) == 0 {
 		return false
 	}
-	fills, _ := m.fills(c.Pipeline)
-	return c.ID == 0 || slices.ContainsFunc(fills, func(f Fill) bool { return f.ID == c.ID && f.Revision == c.Revision })
+	backfills, _ := m.backfills(c.Pipeline)
+	return c.ID == 0 || slices.ContainsFunc(backfills, func(f Backfill) bool { return f.ID == c.ID && f.Revision == c.Revision })
 }
 
 // without returns the gaps by table, except those that were closed.
@@ -67,11 +67,11 @@ func without(all map[string][]source.Gap, closed []source.Gap) map[string][]sour
 	return left
 }
 
-func randomBackfill(rng *rand.Rand, s *State, pipeline string) Backfill {
-	c := Backfill{Pipeline: pipeline, Data: []string{"x", "y", ""}[rng.IntN(3)]}
+func randomBackfill(rng *rand.Rand, s *State, pipeline string) StoreBackfill {
+	c := StoreBackfill{Pipeline: pipeline, Data: []string{"x", "y", ""}[rng.IntN(3)]}
 	r := s.pipelines[pipeline]
-	if len(r.Fills) > 0 && rng.IntN(3) > 0 {
-		f := r.Fills[rng.IntN(len(r.Fills))]
+	if len(r.Backfills) > 0 && rng.IntN(3) > 0 {
+		f := r.Backfills[rng.IntN(len(r.Backfills))]
 		c.ID, c.Revision = f.ID, f.Revision-uint64(rng.IntN(4)/3)
 	}
 	if len(r.gaps) > 0 && rng.IntN(2) == 0 {
@@ -83,19 +83,19 @@ func randomBackfill(rng *rand.Rand, s *State, pipeline string) Backfill {
 func TestABackfillIsChangedOnlyByWhoHasSeenItsNewestRevision(t *testing.T) {
 	s := New()
 	mustApply(t, &s, Grant{"shop", "a", 100})
-	mustApply(t, &s, Backfill{Pipeline: "shop", Data: "one"})
-	mustApply(t, &s, Backfill{Pipeline: "shop", Data: "two"})
-	mustApply(t, &s, Backfill{Pipeline: "shop", ID: 1, Revision: 1, Data: "one, paused"})
-	if _, err := s.Apply(Backfill{Pipeline: "shop", ID: 1, Revision: 1, Data: "one, further"}); !errors.Is(err, ErrFillChanged) {
-		t.Errorf("got %v for a change of revision 1, want ErrFillChanged", err)
+	mustApply(t, &s, StoreBackfill{Pipeline: "shop", Data: "one"})
+	mustApply(t, &s, StoreBackfill{Pipeline: "shop", Data: "two"})
+	mustApply(t, &s, StoreBackfill{Pipeline: "shop", ID: 1, Revision: 1, Data: "one, paused"})
+	if _, err := s.Apply(StoreBackfill{Pipeline: "shop", ID: 1, Revision: 1, Data: "one, further"}); !errors.Is(err, ErrBackfillChanged) {
+		t.Errorf("got %v for a change of revision 1, want ErrBackfillChanged", err)
 	}
-	want := []Fill{{1, 2, "one, paused"}, {2, 1, "two"}}
-	if got := s.pipelines["shop"].Fills; !reflect.DeepEqual(got, want) {
+	want := []Backfill{{1, 2, "one, paused"}, {2, 1, "two"}}
+	if got := s.pipelines["shop"].Backfills; !reflect.DeepEqual(got, want) {
 		t.Errorf("got %v, want %v", got, want)
 	}
-	mustApply(t, &s, Backfill{Pipeline: "shop", ID: 2, Revision: 1})
-	mustApply(t, &s, Backfill{Pipeline: "shop", Data: "three"})
-	if got := s.pipelines["shop"].Fills[1].ID; got != 3 {
+	mustApply(t, &s, StoreBackfill{Pipeline: "shop", ID: 2, Revision: 1})
+	mustApply(t, &s, StoreBackfill{Pipeline: "shop", Data: "three"})
+	if got := s.pipelines["shop"].Backfills[1].ID; got != 3 {
 		t.Errorf("got the ID %d after the second was forgotten, want 3", got)
 	}
 }
@@ -105,9 +105,9 @@ func TestAGapIsClosedWithTheBackfillThatFilledIt(t *testing.T) {
 	first, second := source.Gap{Table: "t", To: "0/3", Cause: "late"}, source.Gap{Table: "t", From: "0/4", To: "0/5", Cause: "lost"}
 	mustApply(t, &s, Grant{"shop", "a", 100})
 	mustApply(t, &s, Cover{Pipeline: "shop", Epoch: 1, Covered: []source.Coverage{{Table: "t"}}, Gaps: []source.Gap{first, second}})
-	mustApply(t, &s, Backfill{Pipeline: "shop", Closed: []source.Gap{first}})
+	mustApply(t, &s, StoreBackfill{Pipeline: "shop", Closed: []source.Gap{first}})
 	if got := s.pipelines["shop"].gaps; !slices.Equal(got, []source.Gap{second}) {
-		t.Errorf("got %v, want only the gap that nobody has filled: %v", got, second)
+		t.Errorf("got %v, want only the gap that nobody has backfilled: %v", got, second)
 	}
 }
 
@@ -118,8 +118,8 @@ func TestSnapshotsAreOfVersionThreeUntilThereIsABackfill(t *testing.T) {
 	if got := EncodeSnapshot(s)[0]; got != 3 {
 		t.Errorf("got version %d without a backfill, want 3", got)
 	}
-	mustApply(t, &s, Backfill{Pipeline: "shop", Data: "x"})
-	mustApply(t, &s, Backfill{Pipeline: "shop", ID: 1, Revision: 1, Data: "xy"})
+	mustApply(t, &s, StoreBackfill{Pipeline: "shop", Data: "x"})
+	mustApply(t, &s, StoreBackfill{Pipeline: "shop", ID: 1, Revision: 1, Data: "xy"})
 	want := "04" + "00000000" + "0000000000000001" +
 		"0000000473686f70" + "0000000000000001" + "0000000161" + "0000000000000000" + "00000000" + "0000000000000064" + "00" +
 		"0000000000000000" + "0000000000000000" + "00" + "00000000" +

@@ -1,0 +1,100 @@
+package state
+
+import (
+	"fmt"
+	"slices"
+
+	"github.com/kafkasync/kafkasync/raftstate/internal/codec"
+	"github.com/kafkasync/kafkasync/source"
+)
+
+// Backfill is the stored state of a backfill.
+type Backfill struct {
+	ID       uint64 // unique in the cluster, and never used again
+	Revision uint64 // grows with each change
+	Data     string // opaque to this package, so its format can change without another version of the command
+}
+
+const (
+	// maxBackfillData bounds the size of a backfill in the log and in every snapshot. Like every reason to refuse a
+	// command, it must be the same in every release.
+	maxBackfillData = 64 << 10
+	// BackfillsSince is the first Level at which a node can read commands about backfills.
+	BackfillsSince = 1
+	// Level is the newest kind of command that this release can read and obey. An older node stops for good at a command
+	// that it does not know, so a command is written only if every member has its level. The release before levels has 0.
+	Level = PausesSince
+)
+
+// StoreBackfill stores, changes or forgets one backfill, and closes gaps in the same step.
+type StoreBackfill struct {
+	Pipeline string
+	ID       uint64 // 0: a new one, which gets the next ID
+	Revision uint64 // the one that the proposer read
+	Data     string // "": forget the backfill
+	Closed   []source.Gap
+}
+
+func (StoreBackfill) kind() kind { return kindBackfill }
+
+func (c StoreBackfill) put(b []byte) []byte {
+	b = codec.PutUint(codec.PutUint(codec.PutString(b, c.Pipeline), c.ID), c.Revision)
+	return putGaps(codec.PutString(b, c.Data), c.Closed)
+}
+
+func (s *State) backfill(c StoreBackfill) (Record, error) {
+	r, known := s.pipelines[c.Pipeline]
+	at := slices.IndexFunc(r.Backfills, func(f Backfill) bool { return f.ID == c.ID })
+	switch {
+	case !known:
+		return r, fmt.Errorf("a backfill of pipeline %q, which is not known: %w", c.Pipeline, errRefused)
+	case len(c.Data) > maxBackfillData:
+		return r, fmt.Errorf("a backfill of %d bytes, above %d: %w", len(c.Data), maxBackfillData, errRefused)
+	case c.ID == 0:
+		s.lastBackfill++ // also if only gaps are closed: above 0 it shows that the log has held such a command
+		if c.Data != "" {
+			r.Backfills = append(slices.Clip(r.Backfills), Backfill{ID: s.lastBackfill, Revision: 1, Data: c.Data})
+		}
+	case at < 0 || r.Backfills[at].Revision != c.Revision:
+		return r, fmt.Errorf("backfill %d at revision %d: %w", c.ID, c.Revision, ErrBackfillChanged)
+	default: // readers share the slice, so none is changed in place
+		r.Backfills = slices.Clone(r.Backfills)
+		r.Backfills[at].Revision++
+		r.Backfills[at].Data = c.Data
+		if c.Data == "" {
+			r.Backfills = slices.Delete(r.Backfills, at, at+1)
+		}
+		if len(r.Backfills) == 0 {
+			r.Backfills = nil // a restored snapshot has nil too
+		}
+	}
+	r.closeGaps(c.Closed)
+	s.pipelines[c.Pipeline] = r
+	return r, nil
+}
+
+func (r *Record) closeGaps(closed []source.Gap) {
+	var open []source.Gap
+	for _, g := range r.gaps {
+		if !slices.Contains(closed, g) {
+			open = append(open, g)
+		}
+	}
+	r.gaps = open
+}
+
+func putBackfills(b []byte, backfills []Backfill) []byte {
+	b = codec.PutUint(b, uint64(len(backfills)))
+	for _, f := range backfills {
+		b = codec.PutString(codec.PutUint(codec.PutUint(b, f.ID), f.Revision), f.Data)
+	}
+	return b
+}
+
+func (r *reader) backfills() []Backfill {
+	var backfills []Backfill
+	for i, n := uint64(0), r.Uint(); i < n && !r.Failed; i++ {
+		backfills = append(backfills, Backfill{ID: r.Uint(), Revision: r.Uint(), Data: r.Text()})
+	}
+	return backfills
+}
