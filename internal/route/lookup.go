@@ -199,6 +199,8 @@ func converted(v source.Value, to source.Form) (source.Value, bool) {
 func (c *condition) value(v *source.Value) string {
 	text := string(v.Bytes)
 	switch {
+	case v.Kind == source.Null:
+		return "NULL"
 	case v.Kind == source.Binary && c.mySQL:
 		return "x'" + hex.EncodeToString(v.Bytes) + "'"
 	case v.Kind == source.Binary:

@@ -82,6 +82,9 @@ func (r *rule) choose(table string, columns, primaryKey []string) (key []string,
 	if len(key) == 0 {
 		key = primaryKey
 	}
+	if len(key) == 0 && r.Unpublished && len(r.needs(nil, nil)) > 0 { // its rows have no messages, so it needs only the columns of its touches
+		return nil, nil, r.missing(table, columns, nil, nil)
+	}
 	if len(key) == 0 {
 		return nil, nil, &kafkasync.Fault{
 			Class: kafkasync.Stop,

@@ -123,6 +123,33 @@ func (r *Router) Touching(table string) []string {
 	return slices.Compact(names)
 }
 
+// Compared returns the columns of a table that its touches name under changed. They are compared only if the log holds the old row.
+func (r *Router) Compared(table string) []string {
+	one := r.find(table)
+	if one == nil {
+		return nil
+	}
+	var names []string
+	for i := range one.Touches {
+		names = append(names, one.Touches[i].Changed...)
+	}
+	slices.Sort(names)
+	return slices.Compact(names)
+}
+
+// Conditions returns the conditions by which rules touch a table, with NULL for each value of the changed row, so that check can try them.
+func (r *Router) Conditions(table string) []string {
+	var all []string
+	for _, one := range r.rules {
+		for _, t := range one.Touches {
+			if t.Table == table && t.Where != "" {
+				all = append(all, reference.ReplaceAllString(t.Where, "NULL"))
+			}
+		}
+	}
+	return all
+}
+
 // Unpublished reports whether the table is captured only for the rows that it touches.
 func (r *Router) Unpublished(table string) bool {
 	one := r.find(table)

@@ -16,11 +16,12 @@ type touchPlan struct {
 
 // touch is a Touch applied to one table.
 type touch struct {
-	table   string
-	columns []int // of the changed row, which name the touched rows
-	changed []int // of the changed row: an update that changes none of them touches nothing
-	where   condition
-	onward  bool // the touched table touches others
+	table     string
+	columns   []int // of the changed row, which name the touched rows
+	changed   []int // of the changed row: an update that changes none of them touches nothing
+	where     condition
+	condition bool // where is a Touch.Where
+	onward    bool // the touched table touches others
 
 	// Set if the message can be made from the changed row alone: the plan of the touched table, and what its columns are made of.
 	direct *plan
@@ -99,7 +100,9 @@ func (t *touch) append(dst []kafkasync.Message, buf *Buffer, c *source.Change, r
 	for _, i := range t.columns {
 		switch pick(i, row, rest).Kind {
 		case source.Null:
-			return dst, nil
+			if !t.condition { // no column equals NULL, but a condition may hold all the same: id IN ($seller, $renter)
+				return dst, nil
+			}
 		case source.Absent: // the log does not tell which rows are touched
 			buf.Lookups.Add(Lookup{Table: t.table})
 			return dst, nil
@@ -147,7 +150,7 @@ func (p *plan) planTouches(described *map[string]source.Description) *touchPlan 
 	}
 	for i := range p.rule.Touches {
 		given := &p.rule.Touches[i]
-		t := touch{table: given.Table}
+		t := touch{table: given.Table, condition: given.Where != ""}
 		t.where = newCondition(given, p.table.Columns, tables[p.table.Name].Padded, tables[given.Table].Forms, p.router.enc.MySQL)
 		for _, name := range given.sources() {
 			t.columns = append(t.columns, slices.Index(p.table.Columns, name))

@@ -214,7 +214,8 @@ func TestRowsThatOnlyTheDatabaseCanNameAreLookedUp(t *testing.T) {
 		"both sides of a changed one":    {false, tables, change(categories, kafkasync.Updated, row(number("3"), text("b")), row(number("3"), text("a"))), []string{`public.products: (category = 3 AND shop <> 'a') OR (category = 3 AND shop <> 'b')`}},
 		"a name that changes":            {false, tables, renamed("b", "a"), []string{"public.products: (owner = 3)"}},
 		"a name that stays":              {false, tables, renamed("a", "a"), nil},
-		"NULL in a condition":            {false, tables, created(categories, number("3"), source.Value{Kind: source.Null}), nil},
+		"NULL in a condition":            {false, tables, created(categories, number("3"), source.Value{Kind: source.Null}), []string{"public.products: (category = 3 AND shop <> NULL)"}},
+		"NULL for a column":              {false, tables, created(labels, number("1"), source.Value{Kind: source.Null}), nil},
 		"a text for a number":            {false, tables, created(labels, number("1"), text(" 42")), []string{`public.products: ("id" = 42)`}},
 		"a numeric for a number":         {false, tables, created(labels, number("1"), text("5.00")), []string{`public.products: ("id" = 5)`}},
 		"a text that is no number":       {false, tables, created(labels, number("1"), text("about-us")), nil},
@@ -326,5 +327,29 @@ func TestATableThatIsAlteredWhileTheDatabaseIsAskedIsOutdated(t *testing.T) {
 	r.Describe(nil)          // the answer is older than that
 	if !r.Outdated() || r.Outdated() {
 		t.Error("want true, and then false")
+	}
+}
+
+func TestAJoinTableNeedsNoKeyToTouch(t *testing.T) {
+	r := router(t, route.Rule{Match: "public.pairs", Unpublished: true, Touches: []route.Touch{touchProduct("product_id")}}, route.Rule{Match: "public.*"})
+	wanted, err := r.Columns("public.pairs", []string{"category_id", "product_id"}, nil)
+	if err != nil {
+		t.Fatal(err)
+	}
+	pairs := &source.Table{Name: "public.pairs", Columns: wanted}
+	got := touchedBy(t, r, change(pairs, kafkasync.Created, row(number("7")), nil), change(pairs, kafkasync.Deleted, nil, row(number("8"))))
+	if want := []string{`public.products: ("id" = 7) OR ("id" = 8)`}; !slices.Equal(got, want) {
+		t.Errorf("got %q, want %q", got, want)
+	}
+}
+
+func TestCheckLearnsWhatTheTouchesAskOfTheDatabase(t *testing.T) {
+	touches := []route.Touch{{Table: "public.products", Where: "category = $id", Changed: []string{"name"}}, touchProduct("featured")}
+	r := router(t, route.Rule{Match: "public.categories", Touches: touches}, route.Rule{Match: "public.*"})
+	if got, want := r.Compared("public.categories"), []string{"name"}; !slices.Equal(got, want) {
+		t.Errorf("got the compared columns %q, want %q", got, want)
+	}
+	if got, want := r.Conditions("public.products"), []string{"category = NULL"}; !slices.Equal(got, want) {
+		t.Errorf("got the conditions %q, want %q", got, want)
 	}
 }
