@@ -23,6 +23,8 @@ const (
 	lookLimit = 10 * time.Second
 	// firstLimit is short because messages wait for the first look, and a broker may hang.
 	firstLimit = 2 * time.Second
+	// routeMark begins the stored text that holds the topic of a table, a blank, and the table. No name of a topic has this character.
+	routeMark = ">"
 )
 
 // errTopicsLost ends a run whose topics are not those with which it began, so that the next one creates and registers them.
@@ -32,11 +34,11 @@ var errTopicsLost = errors.New("messages that Kafka had acknowledged are gone")
 type Topics interface {
 	// Topics returns the texts that were stored last, under any lease.
 	Topics() []string
-	// KeepTopics returns once a quorum has stored the texts, one for each topic, in their place.
+	// KeepTopics returns once a quorum has stored the texts, one for each topic and each table, in their place.
 	KeepTopics(ctx context.Context, texts []string) error
 }
 
-// topicMemory notices if Kafka no longer has what it had acknowledged. Then the tables of the topic get a gap. What Kafka had stays in Raft
+// topicMemory notices if Kafka no longer has what it had acknowledged, or a table has another topic. Then the tables get a gap. What was before stays in Raft
 // until that gap is stored, so no crash hides the loss. A topic of which nothing is remembered has lost nothing.
 type topicMemory struct {
 	sink    sink.Sink
@@ -45,14 +47,21 @@ type topicMemory struct {
 	log     *slog.Logger
 
 	known  map[string]sink.Topic // what Kafka must have, by topic
-	stored []string              // the same as Raft has it
+	routes map[string]string     // the topic of each table, as the run before has left it; "" if the table had none
+	stored []string              // both, as Raft has them
 }
 
 // remember returns the memory of a run. fresh says that the pipeline begins anew: then all rows are published anyway.
 func (p *Pipeline) remember(lease *runLease, out sink.Sink, fresh bool) *topicMemory {
-	m := &topicMemory{sink: out, lease: lease, carried: p.cfg.Carried, log: p.log, known: map[string]sink.Topic{}, stored: lease.Topics()}
+	m := &topicMemory{sink: out, lease: lease, carried: p.cfg.Carried, log: p.log, known: map[string]sink.Topic{}, routes: map[string]string{}, stored: lease.Topics()}
+	if fresh {
+		return m
+	}
 	for _, text := range m.stored {
-		if t, ok := parseTopic(text); ok && !fresh {
+		if route, is := strings.CutPrefix(text, routeMark); is {
+			topic, table, _ := strings.Cut(route, " ")
+			m.routes[table] = topic
+		} else if t, ok := parseTopic(text); ok {
 			m.known[t.Name] = t
 		}
 	}
@@ -61,11 +70,52 @@ func (p *Pipeline) remember(lease *runLease, out sink.Sink, fresh bool) *topicMe
 
 // begin looks at the topics before the first message. If Kafka does not answer in time, the sink still compares offsets, and watch looks again.
 func (m *topicMemory) begin(ctx context.Context) error {
+	if err := m.compareRoutes(ctx); err != nil {
+		return err
+	}
 	if err := m.look(ctx, firstLimit); err != nil && !errors.Is(err, errTopicsLost) {
 		return err
 	}
 	m.sink.Recall(slices.Collect(maps.Values(m.known)))
 	return nil
+}
+
+// compareRoutes stores a gap for each table whose rule has given it another topic, which lacks the rows that exist. The rules do not change
+// during a run.
+func (m *topicMemory) compareRoutes(ctx context.Context) error {
+	var gaps []source.Gap
+	routes := m.presentRoutes()
+	for _, table := range slices.Sorted(maps.Keys(routes)) {
+		if was, known := m.routes[table]; known && routes[table] != was && routes[table] != "" {
+			m.log.InfoContext(ctx, "a table has another topic than before, which lacks its rows, so it has a gap", "table", table, "topic", routes[table], "before", was)
+			gaps = append(gaps, source.Gap{Table: table, To: m.lease.Position(), Cause: "it has the topic " + routes[table] + " now, which lacks its rows"})
+		}
+	}
+	if len(gaps) == 0 {
+		return nil
+	}
+	if err := m.lease.addGaps(ctx, gaps); err != nil {
+		return fmt.Errorf("storing which tables have another topic: %w", err)
+	}
+	return m.keep(ctx)
+}
+
+// presentRoutes returns the topic of each table whose changes are read; "" if it has none. A table that is left out gets a gap when it returns.
+func (m *topicMemory) presentRoutes() map[string]string {
+	routes := map[string]string{}
+	for _, c := range m.lease.Covered() {
+		if c.Until == "" {
+			routes[c.Table] = ""
+		}
+	}
+	for topic, tables := range m.carried(slices.Collect(maps.Keys(routes))) {
+		for _, table := range tables {
+			if _, read := routes[table]; read {
+				routes[table] = topic
+			}
+		}
+	}
+	return routes
 }
 
 // watch looks at the topics until ctx ends or one has lost something.
@@ -175,10 +225,15 @@ func (m *topicMemory) acknowledged(by sink.Sink) {
 	}
 }
 
+// keep stores what Kafka must have, and the topic of each table.
 func (m *topicMemory) keep(ctx context.Context) error {
 	texts := make([]string, 0, len(m.known))
 	for _, name := range slices.Sorted(maps.Keys(m.known)) {
 		texts = append(texts, textOf(m.known[name]))
+	}
+	routes := m.presentRoutes()
+	for _, table := range slices.Sorted(maps.Keys(routes)) {
+		texts = append(texts, routeMark+routes[table]+" "+table)
 	}
 	if slices.Equal(texts, m.stored) {
 		return nil

@@ -155,13 +155,6 @@ func TestWhatIsNotALossMakesNoGap(t *testing.T) {
 			}
 		},
 		"brokers that tell no ids": func(w *forgetful, run int) { w.kafka.Anonymous = run%10 < 5 },
-		"a table that moves to another topic": func(w *forgetful, run int) {
-			if run == 50 {
-				w.carried = func([]string) map[string][]string {
-					return map[string][]string{"new": {sourcetest.Items, sourcetest.Lines}}
-				}
-			}
-		},
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
@@ -177,6 +170,46 @@ func TestWhatIsNotALossMakesNoGap(t *testing.T) {
 				}
 			})
 		})
+	}
+}
+
+// The run that finds the other topic is brought down at each of its calls to the cluster.
+func TestATableWithAnotherTopicGetsAGap(t *testing.T) {
+	const items, lines = sourcetest.Items, sourcetest.Lines
+	for name, tt := range map[string]struct {
+		before, after map[string][]string
+		gap           bool
+	}{
+		"a new topic":               {map[string][]string{items: {items}, lines: {lines}}, map[string][]string{"new": {items}, lines: {lines}}, true},
+		"the topic of another one":  {map[string][]string{items: {items}, lines: {lines}}, map[string][]string{lines: {items, lines}}, true},
+		"it was not published":      {map[string][]string{lines: {lines}}, map[string][]string{items: {items}, lines: {lines}}, true},
+		"it is published no longer": {map[string][]string{items: {items}, lines: {lines}}, map[string][]string{lines: {lines}}, false},
+	} {
+		for _, point := range []string{"nowhere", "Cover, before", "Cover, after", "KeepTopics, before", "KeepTopics, after"} {
+			t.Run(name+"/"+point, func(t *testing.T) {
+				synctest.Test(t, func(t *testing.T) {
+					c := &crash{mode: killing, at: "later"}
+					w := newForgetful(c)
+					w.carried = func([]string) map[string][]string { return tt.before }
+					_ = w.run(t, func() {})
+					w.carried = func([]string) map[string][]string { return tt.after }
+					c.mu.Lock()
+					c.at, c.n, c.nth = point, 0, 1
+					c.mu.Unlock()
+					for range 2 {
+						_ = w.run(t, func() {})
+					}
+					gaps := slices.Compact(w.lost())
+					if tt.gap != (len(gaps) == 1 && gaps[0].Table == items && gaps[0].To != "") || !tt.gap && len(gaps) > 0 {
+						t.Errorf("got %+v, want a gap of %s: %t", gaps, items, tt.gap)
+					}
+					w.cluster.gaps = nil // a backfill has closed it
+					if _ = w.run(t, func() {}); len(w.lost()) > 0 {
+						t.Errorf("got %+v once more", w.lost())
+					}
+				})
+			})
+		}
 	}
 }
 
