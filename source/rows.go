@@ -38,6 +38,13 @@ type Reader interface {
 	Close() error
 }
 
+// Ending is a Reader that can tell where a table ends now.
+type Ending interface {
+	// End returns a condition for Page.Where. The last row that the table has now meets it, and so does every row before it in the order
+	// of the pages, but no row after it. It is "" if the table is empty. It holds only for pages whose Progress.Shape is shape.
+	End(ctx context.Context, table string) (where, shape string, err error)
+}
+
 // Page specifies the rows to read.
 type Page struct {
 	Table string // as the source names it: "public.products"

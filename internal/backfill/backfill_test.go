@@ -95,7 +95,57 @@ func TestAGapWaitsForTransactionsThatWereOpen(t *testing.T) {
 		if w.came() != 0 {
 			t.Errorf("got %d messages while a transaction was open that may belong to the gap", w.came())
 		}
+		if all := w.View().Backfills; len(all) != 1 || !strings.Contains(all[0].Error, "a transaction is still open") {
+			t.Errorf("got %+v, want a backfill that says what it waits for", all)
+		}
 		w.until(t, 2*time.Minute, "the gap is closed", func() bool { return len(w.closed) == 1 })
+	})
+}
+
+// The connection of the log stays open when a password is changed, so nothing else fails.
+func TestAGapSaysThatTheDatabaseRefusesTheLogin(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		w := newWorld(10)
+		w.view.Gaps = []source.Gap{gap(items)}
+		w.login = &kafkasync.Fault{Class: kafkasync.Wait, What: "the password is refused", Fix: "correct it"}
+		end := w.run(t, nil)
+		pass(time.Minute)
+		if all := w.View().Backfills; len(all) != 1 || all[0].Error != w.login.Error() {
+			t.Errorf("got %+v, want one backfill that waits for the password", all)
+		}
+		end()
+
+		w.login, w.unsettle = nil, time.Minute // a node that has the new password
+		defer w.run(t, nil)()
+		w.until(t, 2*time.Minute, "the gap is closed", func() bool { return len(w.closed) == 1 })
+		if err := w.complete(0); err != nil || w.came() != 10+1 {
+			t.Errorf("got %d messages and %v, want each row once and the sweep", w.came(), err)
+		}
+	})
+}
+
+// New rows have messages of their own.
+func TestABackfillEndsAlthoughItsTableGrowsFasterThanTheRate(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const existing, growth = 2000, 600
+		w := newWorld(existing)
+		w.view.Gaps = []source.Gap{gap(items)}
+		defer w.run(t, func(c *backfill.Config) { c.Rate = 500 })()
+		for second := 0; len(w.View().Gaps) > 0; second++ {
+			if second == 20 {
+				t.Fatalf("the gap is open after %d messages", w.came())
+			}
+			pass(time.Second)
+			w.mu.Lock()
+			for range growth {
+				w.tables[items] = append(w.tables[items], int64(len(w.tables[items])+1))
+			}
+			w.mu.Unlock()
+		}
+		w.tables[items] = w.tables[items][:existing]
+		if err := w.complete(0); err != nil {
+			t.Error(err)
+		}
 	})
 }
 

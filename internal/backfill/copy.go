@@ -86,6 +86,38 @@ func (c *copier) total(ctx context.Context, table string) (int64, error) {
 	return progress.Total, err
 }
 
+// tableEnd is where a table ended at some time after a backfill had begun. See source.Ending.
+type tableEnd struct {
+	where, shape string
+	notBefore    time.Time // of the next question: on a busy server, each takes as long as a page
+}
+
+// passedEnd reports whether the rows that a backfill has not read yet all came after it had begun. These have messages of their own, and a
+// table may grow faster than the rate allows to follow it. It returns false if that is not known: the next page reports what is wrong.
+func (c *copier) passedEnd(ctx context.Context, b *active) bool {
+	reader, ok := c.reader.(source.Ending)
+	began := time.Now()
+	if !ok || b.selects() || began.Before(b.end.notBefore) {
+		return false
+	}
+	var err error
+	var next source.Progress
+	met := &c.pages[0].batch
+	if b.end.where == "" || b.end.shape != b.Shape {
+		b.end.where, b.end.shape, err = reader.End(ctx, b.Table)
+	} else {
+		next, err = c.reader.Next(ctx, source.Page{Table: b.Table, Where: b.end.where, After: b.After, Limit: 1}, met)
+	}
+	b.end.notBefore = time.Now().Add(50 * time.Since(began))
+	if err != nil {
+		c.Logger.DebugContext(ctx, "asking where a table ends", "table", b.Table, "err", err)
+		b.end.where = ""
+		c.disconnect()
+		return false
+	}
+	return next.Shape == b.Shape && next.Read == 1 && len(met.Changes) == 0
+}
+
 func (c *copier) route(ctx context.Context, one *Backfill, first int64, p *rows) (err error) {
 	p.buf.Reset()
 	p.messages = p.messages[:0]

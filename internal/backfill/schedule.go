@@ -20,7 +20,8 @@ type schedule struct {
 	count     func(ctx context.Context, table string) (int64, error) // returns the approximate number of rows
 	backfills map[string]*active                                     // by key
 	settler   *settler
-	asked     bool                // the settler has a request that is not answered yet
+	asked     time.Time           // when the settler got the request that it has not answered yet; zero: there is none
+	unsettled *kafkasync.Fault    // what keeps the settler from answering, if an operator can help
 	closable  map[source.Gap]bool // gaps whose open transactions have ended, so that a backfill can close them
 	early     map[string]bool     // tables with an ended gap that is not closable yet
 	covered   map[string]bool     // tables that are known; false if their coverage is interrupted
@@ -47,6 +48,7 @@ type active struct {
 	held       string        // why its sweep waits, as it was last stored
 	created    uint64        // how many rows of its table had been created at quietSince; see grows
 	quietSince time.Time
+	end        tableEnd // see passedEnd
 }
 
 // key identifies a stored backfill by its ID. One that closes gaps is not stored at first, and identified by its table.
@@ -95,9 +97,11 @@ func (s *schedule) poll(ctx context.Context) {
 	maps.DeleteFunc(s.backfills, func(k string, b *active) bool { return b.ID != 0 && !stored[k] })
 	s.forget(ctx, &view)
 	s.forgetRecords(ctx, &view)
-	fillable := s.fillable(view.Gaps, taken)
-	maps.DeleteFunc(fillable, func(table string, _ []source.Gap) bool { return busy[table] })
-	s.beginClosing(fillable)
+	now, later := s.unclosed(view.Gaps, taken)
+	maps.DeleteFunc(now, func(table string, _ bool) bool { return busy[table] })
+	maps.DeleteFunc(later, func(table string, _ bool) bool { return busy[table] || now[table] })
+	s.beginClosing(now)
+	s.reportUnsettled(ctx, later)
 	s.beginRefreshes(ctx, refreshed)
 }
 
@@ -127,68 +131,11 @@ func (s *schedule) adopt(one *Backfill) {
 	}
 }
 
-// fillable returns the gaps that a backfill can close now, by table.
-func (s *schedule) fillable(gaps []source.Gap, taken map[source.Gap]bool) map[string][]source.Gap {
-	s.receiveClosable()
-	var open []source.Gap
-	fillable := map[string][]source.Gap{}
-	still := map[source.Gap]bool{}
-	s.early = map[string]bool{}
-	for _, g := range gaps {
-		if g.To == "" || !s.covered[g.Table] {
-			continue // the gap is still growing
-		}
-		if s.closable[g] {
-			still[g] = true
-		} else {
-			open = append(open, g)
-			s.early[g.Table] = true
-		}
-		if s.Mode.Closes(g) && s.closable[g] && !taken[g] {
-			fillable[g.Table] = append(fillable[g.Table], g)
-		}
-	}
-	s.closable = still
-	if len(open) > 0 && !s.asked {
-		s.settler.requests <- open // never blocks: there is only one request at a time
-		s.asked = true
-	}
-	return fillable
-}
-
-// receiveClosable takes the settler's answer, if there is one.
-func (s *schedule) receiveClosable() {
-	select {
-	case gaps := <-s.settler.answers:
-		s.asked = false
-		for _, g := range gaps {
-			s.closable[g] = true
-		}
-	default:
-	}
-}
-
-// beginClosing begins a backfill for each table with fillable gaps, and drops those whose gaps were closed otherwise. If the last one has
-// repaired the table a moment ago, the cause seems to return: then it rests first, and more gaps may gather.
-func (s *schedule) beginClosing(fillable map[string][]source.Gap) {
-	maps.DeleteFunc(s.backfills, func(_ string, b *active) bool { return b.ID == 0 && fillable[b.Table] == nil })
-	for table := range fillable {
-		one := Backfill{Table: table, Why: Closing, State: Running}
-		if s.backfills[key(&one)] == nil {
-			b := &active{Backfill: one}
-			if last := s.complete[table]; last.Repairs() {
-				b.notBefore = last.Rested()
-			}
-			s.backfills[key(&one)] = b
-		}
-	}
-}
-
 // pick returns the backfill that has waited longest for a turn; nil if none can run now.
 func (s *schedule) pick(now time.Time) *active {
 	var best *active
 	for _, b := range s.backfills {
-		if b.State != Running || now.Before(b.notBefore) || now.Before(s.due(&b.Backfill)) || !s.covered[b.Table] || s.lookedUp(&b.Backfill) || s.closesMoreSoon(b, now) {
+		if b.State != Running || now.Before(b.notBefore) || now.Before(s.due(&b.Backfill)) || !s.covered[b.Table] || s.lookedUp(&b.Backfill) || s.tooEarly(b, now) {
 			continue
 		}
 		if s.allowed(b).Sub(now) > pollEvery { // its turn would begin with a wait, and others may not have to
@@ -199,13 +146,6 @@ func (s *schedule) pick(now time.Time) *active {
 		}
 	}
 	return best
-}
-
-// closesMoreSoon reports whether an ordered backfill does not begin yet, since it closes only gaps that are closable by then. That takes
-// a moment, except if a transaction stays open: the operator's rows do not wait for that.
-func (s *schedule) closesMoreSoon(b *active, now time.Time) bool {
-	const most = 10 * time.Second
-	return b.Why == Ordered && b.Since == 0 && b.closesGaps() && s.early[b.Table] && now.Sub(b.adopted) < most
 }
 
 // lookedUp reports whether touched rows of the same table are being looked up already. Then one does not begin yet, so that LookUp can add

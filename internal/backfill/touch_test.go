@@ -115,6 +115,20 @@ func TestAllRowsComeIfTheirConditionCannotBeUsed(t *testing.T) {
 	}
 }
 
+func TestAConditionThatLacksAPrivilegeIsNotBlamed(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		w := newWorld(3)
+		w.refused = "(id IN (SELECT item FROM tags))"
+		w.refusal = &kafkasync.Fault{Class: kafkasync.Wait, What: "the role may not read public.tags", Fix: "GRANT SELECT ON tags TO cdc;"}
+		defer w.run(t, nil)()
+		w.touch(t, w.refused)
+		pass(10 * time.Second)
+		if all := w.View().Backfills; w.came() != 3 || len(all) != 1 || !strings.HasSuffix(all[0].Error, "so all rows are sent: "+w.refusal.Error()) {
+			t.Errorf("got %d messages and %+v, want all rows, and the GRANT", w.came(), all)
+		}
+	})
+}
+
 func TestTouchesThatNobodyLooksUpBecomeOneOfAllRows(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newWorld(3)

@@ -5,7 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"log/slog"
+	"strings"
 	"time"
 
 	"github.com/kafkasync/kafkasync"
@@ -51,7 +51,11 @@ func (w *worker) serve(ctx context.Context, b *active) {
 		w.slowDown(ctx, b, err)
 	case errors.As(err, &fault) && !fault.Unreachable && fault.Class != kafkasync.Retry:
 		if w.unusable(ctx, &b.Backfill, err) {
-			w.widen(ctx, b, fault.Err, "correct touches: in the rule of that table, so that the condition can be used with each of its values")
+			why, fix := fault.Err, "correct touches: in the rule of that table, so that the condition can be used with each of its values"
+			if strings.Contains(fault.Fix, "GRANT ") { // the condition is right, and reads a table that the role may not read
+				why, fix = errors.New(fault.Summary()), fault.Fix
+			}
+			w.widen(ctx, b, why, fix)
 			return
 		}
 		w.storeFault(ctx, b, fault)
@@ -150,9 +154,10 @@ func (w *worker) turn(ctx context.Context, b *active) error {
 			return err
 		}
 		b.Took += time.Since(began)
-		if p.full {
+		if p.full && !w.copier.passedEnd(ctx, b) {
 			return w.schedule.save(ctx, b, nil)
 		}
+		b.end = tableEnd{} // if the sweep waits, the rows that come meanwhile are sent, too
 		return w.finish(ctx, b)
 	}
 }
@@ -171,7 +176,7 @@ func (w *worker) begin(ctx context.Context, b *active) error {
 	if err != nil {
 		return fmt.Errorf("beginning a backfill of %s: %w", b.Table, err)
 	}
-	b.Since, b.Gaps = since, gaps
+	b.Since, b.Gaps, b.end = since, gaps, tableEnd{}
 	if b.Why != Refresh { // each round of a refresh begins when it is due
 		b.Began = time.Now()
 	}
@@ -179,44 +184,4 @@ func (w *worker) begin(ctx context.Context, b *active) error {
 		return w.schedule.save(ctx, b, nil)
 	}
 	return nil
-}
-
-// settler waits until all transactions have ended that were open when a gap ended. Such a transaction may have
-// written rows that are neither in the log nor visible to a page that is read before it commits. The settler has its
-// own connection, because a transaction may stay open for hours, and backfills of other tables must not wait for it.
-type settler struct {
-	source   source.Readable
-	log      *slog.Logger
-	requests chan []source.Gap // buffers one request
-	answers  chan []source.Gap // buffers one answer; nil after an error
-}
-
-func newSettler(s source.Readable, log *slog.Logger) *settler {
-	return &settler{source: s, log: log, requests: make(chan []source.Gap, 1), answers: make(chan []source.Gap, 1)}
-}
-
-// run answers the requests until ctx ends.
-func (s *settler) run(ctx context.Context) {
-	for {
-		select {
-		case gaps := <-s.requests:
-			if err := s.settle(ctx); err != nil {
-				s.log.DebugContext(ctx, "waiting for transactions that were open when a gap ended", "err", err)
-				wait.For(ctx, retryAfter)
-				gaps = nil
-			}
-			s.answers <- gaps // never blocks: the next request comes only after this answer was received
-		case <-ctx.Done():
-			return
-		}
-	}
-}
-
-func (s *settler) settle(ctx context.Context) error {
-	reader, err := s.source.Read(ctx)
-	if err != nil {
-		return err
-	}
-	defer func() { _ = reader.Close() }() // the connection was only read from
-	return reader.Settle(ctx)
 }

@@ -7,6 +7,7 @@ import (
 	"log/slog"
 	"slices"
 	"strconv"
+	"strings"
 	"sync"
 	"testing"
 	"testing/synctest"
@@ -42,6 +43,7 @@ type world struct {
 	large    int                          // rows after which a page ends, since they are large; 0: none
 	thrown   int                          // number of rows that were sent beyond the end of a page
 	unsettle time.Duration                // how long transactions stay open
+	login    error                        // with which a new connection fails
 	pages    int                          // number of pages that were read
 	searches int                          // number of those for which all rows of a condition were searched
 	read     map[string]int64             // by id, the sequence number that a change of the row would have got when the row was last read
@@ -111,7 +113,11 @@ var errAgain = errors.New("read it again")
 
 // The database.
 
-func (w *world) Read(context.Context) (source.Reader, error) { return reader{w}, nil }
+func (w *world) Read(context.Context) (source.Reader, error) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	return reader{w}, w.login
+}
 
 type reader struct{ *world }
 
@@ -161,13 +167,16 @@ func (r reader) Next(_ context.Context, page source.Page, b *source.Batch) (sour
 	if page.After != "" && r.shapes[page.After] != p.Shape {
 		return p, errors.New("the table has another key by now")
 	}
-	after, _ := strconv.ParseInt(page.After, 10, 64) // 0 for the first page
+	after := number(page.After) // 0 for the first page
 	for _, id := range r.tables[page.Table] {
 		if p.More = r.large > 0 && p.Read == r.large; p.More {
 			break
 		}
 		if id > after && p.Read < page.Limit {
 			p.Read, p.Last = p.Read+1, strconv.FormatInt(id, 10)
+			if end, is := strings.CutPrefix(page.Where, "id <= "); is && number(end) < id {
+				continue
+			}
 			b.Changes = append(b.Changes, r.row(page.Table, id))
 			if r.large > 0 {
 				b.Copy(make([]byte, source.MaxBatchBytes/r.large+1))
@@ -180,6 +189,20 @@ func (r reader) Next(_ context.Context, page source.Page, b *source.Batch) (sour
 	}
 	r.shapes[p.Last] = p.Shape
 	return p, nil
+}
+
+func number(text string) int64 {
+	n, _ := strconv.ParseInt(text, 10, 64)
+	return n
+}
+
+func (r reader) End(_ context.Context, table string) (where, shape string, err error) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if ids := r.tables[table]; len(ids) > 0 {
+		where = fmt.Sprintf("id <= %d", ids[len(ids)-1])
+	}
+	return where, fmt.Sprint(r.columns), nil
 }
 
 func (r reader) Blank(_ context.Context, table string, b *source.Batch) error {

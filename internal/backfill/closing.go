@@ -1,0 +1,159 @@
+package backfill
+
+import (
+	"context"
+	"errors"
+	"log/slog"
+	"maps"
+	"time"
+
+	"github.com/kafkasync/kafkasync"
+	"github.com/kafkasync/kafkasync/internal/wait"
+	"github.com/kafkasync/kafkasync/source"
+)
+
+// longOpen is how long a gap waits for open transactions before the status says so.
+const longOpen = 10 * time.Minute
+
+// unclosed returns the tables with gaps that a backfill is to close and that none has taken: those that it can close now, and those that wait
+// for the settler.
+func (s *schedule) unclosed(gaps []source.Gap, taken map[source.Gap]bool) (now, later map[string]bool) {
+	s.receiveClosable()
+	var open []source.Gap
+	now, later = map[string]bool{}, map[string]bool{}
+	still := map[source.Gap]bool{}
+	s.early = map[string]bool{}
+	for _, g := range gaps {
+		if g.To == "" || !s.covered[g.Table] {
+			continue // the gap is still growing
+		}
+		tables := now
+		if s.closable[g] {
+			still[g] = true
+		} else {
+			open, tables = append(open, g), later
+			s.early[g.Table] = true
+		}
+		if s.Mode.Closes(g) && !taken[g] {
+			tables[g.Table] = true
+		}
+	}
+	s.closable = still
+	if len(open) > 0 && s.asked.IsZero() {
+		s.settler.requests <- open // never blocks: there is only one request at a time
+		s.asked = time.Now()
+	}
+	return now, later
+}
+
+// receiveClosable takes the settler's answer, if there is one, and notes what keeps it from settling.
+func (s *schedule) receiveClosable() {
+	select {
+	case answer := <-s.settler.answers:
+		s.asked, s.unsettled = time.Time{}, nil
+		if fault := (*kafkasync.Fault)(nil); errors.As(answer.err, &fault) && !fault.Unreachable && fault.Class != kafkasync.Retry {
+			s.unsettled = fault
+		}
+		for _, g := range answer.gaps {
+			s.closable[g] = true
+		}
+	default:
+		if !s.asked.IsZero() && time.Since(s.asked) > longOpen {
+			s.unsettled = &kafkasync.Fault{
+				Class: kafkasync.Wait, What: "a transaction is still open that was open when the gap ended, and its rows would be missed",
+				Fix: "wait until the oldest open transaction of the database has ended, or end it",
+			}
+		}
+	}
+}
+
+// beginClosing begins a backfill for each of the tables, and drops those whose gaps were closed otherwise. If the last one has
+// repaired the table a moment ago, the cause seems to return: then it rests first, and more gaps may gather.
+func (s *schedule) beginClosing(tables map[string]bool) {
+	maps.DeleteFunc(s.backfills, func(_ string, b *active) bool { return b.ID == 0 && !tables[b.Table] })
+	for table := range tables {
+		one := Backfill{Table: table, Why: Closing, State: Running}
+		if s.backfills[key(&one)] == nil {
+			b := &active{Backfill: one}
+			if last := s.complete[table]; last.Repairs() {
+				b.notBefore = last.Rested()
+			}
+			s.backfills[key(&one)] = b
+		}
+	}
+}
+
+// reportUnsettled stores a backfill that waits for each of the tables, so that status and metrics say why their gaps stay open.
+func (s *schedule) reportUnsettled(ctx context.Context, tables map[string]bool) {
+	if s.unsettled == nil || len(tables) == 0 || s.Store.Ready(ctx, false) != nil {
+		return
+	}
+	for table := range tables {
+		b := &active{Backfill: Backfill{Table: table, Why: Closing, State: Running, Total: -1}}
+		b.SetFault(s.unsettled)
+		if err := s.save(ctx, b, nil); err != nil {
+			s.Logger.DebugContext(ctx, "storing why a backfill waits", "table", table, "err", err)
+			return
+		}
+	}
+}
+
+// tooEarly reports whether a backfill does not begin yet, since it closes only gaps that are closable by then. That takes a moment, except if a
+// transaction stays open: the rows that an operator has ordered do not wait for that.
+func (s *schedule) tooEarly(b *active, now time.Time) bool {
+	const most = 10 * time.Second
+	if b.Since != 0 || !b.closesGaps() || !s.early[b.Table] {
+		return false
+	}
+	return b.Why == Closing && b.ID != 0 || b.Why == Ordered && now.Sub(b.adopted) < most
+}
+
+// settler waits until all transactions have ended that were open when a gap ended. Such a transaction may have
+// written rows that are neither in the log nor visible to a page that is read before it commits. The settler has its
+// own connection, because a transaction may stay open for hours, and backfills of other tables must not wait for it.
+type settler struct {
+	source   source.Readable
+	log      *slog.Logger
+	requests chan []source.Gap // buffers one request
+	answers  chan settled      // buffers one answer
+}
+
+// settled holds the gaps whose open transactions have ended, or why that is not known.
+type settled struct {
+	gaps []source.Gap
+	err  error
+}
+
+func newSettler(s source.Readable, log *slog.Logger) *settler {
+	return &settler{source: s, log: log, requests: make(chan []source.Gap, 1), answers: make(chan settled, 1)}
+}
+
+// run answers the requests until ctx ends.
+func (s *settler) run(ctx context.Context) {
+	var failed wait.News
+	for {
+		select {
+		case gaps := <-s.requests:
+			err := s.settle(ctx)
+			if failed.Is(err) && ctx.Err() == nil {
+				s.log.WarnContext(ctx, "no gap can be closed: the database cannot be asked for its open transactions", "err", err)
+			}
+			if err != nil {
+				wait.For(ctx, retryAfter)
+				gaps = nil
+			}
+			s.answers <- settled{gaps, err} // never blocks: the next request comes only after this answer was received
+		case <-ctx.Done():
+			return
+		}
+	}
+}
+
+func (s *settler) settle(ctx context.Context) error {
+	reader, err := s.source.Read(ctx)
+	if err != nil {
+		return err
+	}
+	defer func() { _ = reader.Close() }() // the connection was only read from
+	return reader.Settle(ctx)
+}
