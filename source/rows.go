@@ -51,8 +51,10 @@ type Page struct {
 	Where string // a condition in the database's own SQL, evaluated for each row of the page; "": all rows
 	// Indexed means that few rows meet Where, and an index finds them. Then only these rows are read and counted.
 	Indexed bool
-	After   string // Progress.Last of the previous page; "" for the first
-	Limit   int    // how many rows are read at most, before Where is applied
+	// Local means that a person wrote Where, so its times are those of the server's time zone, as in the database's client. Else they are in UTC.
+	Local bool
+	After string // Progress.Last of the previous page; "" for the first
+	Limit int    // how many rows are read at most, before Where is applied
 }
 
 // Progress describes a page that was read.

@@ -40,7 +40,7 @@ func (c *copier) read(ctx context.Context, b *active, after string, p *rows) err
 	p.progress = source.Progress{} // the last one may be of another table
 	c.yield(ctx)
 	limit := c.limit(b)
-	page := source.Page{Table: b.Table, Where: b.Where, Indexed: b.searches(), After: after, Limit: limit}
+	page := source.Page{Table: b.Table, Where: b.Where, Indexed: b.searches(), Local: b.Why != Touched, After: after, Limit: limit}
 	err := c.fetch(ctx, &b.Backfill, page, p)
 	if err != nil {
 		return fmt.Errorf("reading rows of %s: %w", b.Table, err)

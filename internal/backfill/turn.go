@@ -5,7 +5,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"strings"
 	"time"
 
 	"github.com/kafkasync/kafkasync"
@@ -52,7 +51,7 @@ func (w *worker) serve(ctx context.Context, b *active) {
 	case errors.As(err, &fault) && !fault.Unreachable && fault.Class != kafkasync.Retry:
 		if w.unusable(ctx, &b.Backfill, err) {
 			why, fix := fault.Err, "correct touches: in the rule of that table, so that the condition can be used with each of its values"
-			if strings.Contains(fault.Fix, "GRANT ") { // the condition is right, and reads a table that the role may not read
+			if fault.Class == kafkasync.Wait { // the condition is right, and reads a table that the role may not read
 				why, fix = errors.New(fault.Summary()), fault.Fix
 			}
 			w.widen(ctx, b, why, fix)
