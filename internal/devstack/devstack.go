@@ -1,7 +1,7 @@
 // Package devstack runs real servers on this machine for tests, the demo,
 // benchmarks and manual use: PostgreSQL with its standbys, PgBouncer, MySQL and
-// MariaDB with their replicas, and Apache Kafka. They are child processes on free
-// loopback ports, in folders of their own.
+// MariaDB with their replicas, Apache Kafka, OpenSearch and Redis. They are child
+// processes on free loopback ports, in folders of their own.
 //
 // A function that starts a server returns once the server answers. If it does not
 // start, the error shows the end of its log. No server and no temporary folder
@@ -38,7 +38,7 @@ const (
 	ComponentMySQL     Component = "mysql"      // Debian's newest, unpacked into a folder of the cache
 	ComponentMariaDB   Component = "mariadb"    // that of Debian 12 (10.11), unpacked in the same way
 	ComponentSystemd   Component = "systemd"    // for systemd-analyze; no service is started
-	ComponentRedis     Component = "redis"      // the server; StartPrograms starts it
+	ComponentRedis     Component = "redis"      // Debian's package of the server
 	ComponentRuby      Component = "ruby"       // with ActiveRecord, its drivers, and the C library of the gem rdkafka
 
 	ComponentOpenSearch Component = "opensearch" // the search engine, from conda-forge
@@ -89,6 +89,12 @@ func Install(ctx context.Context, log io.Writer, what ...Component) error {
 		}
 	}
 	return nil
+}
+
+// Installed reports whether this machine has a component.
+func Installed(what Component) bool {
+	how, known := installers()[what]
+	return known && how.installed()
 }
 
 // once calls install unless that has happened. Processes that install at the same time wait for each other.

@@ -67,6 +67,7 @@ var (
 	mariadb  shared[*devstack.MySQL]
 	kafka    shared[*devstack.Kafka]
 	search   shared[*devstack.OpenSearch]
+	redis    shared[*devstack.Redis]
 	serial   atomic.Int64
 )
 
@@ -120,7 +121,7 @@ func stackOf(test string) string {
 // Without it the guards of package devstack stop the servers, but the test process does not wait for that.
 func Main(m *testing.M, last ...func() error) {
 	code := m.Run()
-	for _, stop := range append([]func() error{closePostgres, mysql.close, mariadb.close, kafka.close, search.close}, last...) {
+	for _, stop := range append([]func() error{closePostgres, mysql.close, mariadb.close, kafka.close, search.close, redis.close}, last...) {
 		if err := stop(); err != nil {
 			fmt.Fprintln(os.Stderr, err)
 			code = max(code, 1)
@@ -189,6 +190,27 @@ func Kafka(t testing.TB) *devstack.Kafka {
 func OpenSearch(t testing.TB) *devstack.OpenSearch {
 	t.Helper()
 	return search.get(t, devstack.StartOpenSearch, devstack.ComponentOpenSearch)
+}
+
+// Redis returns the process's Redis. Each test uses keys of its own, such as those that begin with Topic. A test that stops, configures or
+// flushes its server must start its own one with OwnRedis.
+func Redis(t testing.TB) *devstack.Redis {
+	t.Helper()
+	return redis.get(t, func(ctx context.Context) (*devstack.Redis, error) {
+		return devstack.StartRedis(ctx, devstack.RedisConfig{})
+	}, devstack.ComponentRedis)
+}
+
+// OwnRedis starts a Redis that ends with the test.
+func OwnRedis(t testing.TB, cfg devstack.RedisConfig) *devstack.Redis {
+	t.Helper()
+	var own shared[*devstack.Redis]
+	t.Cleanup(func() {
+		if err := own.close(); err != nil {
+			t.Error(err)
+		}
+	})
+	return own.get(t, func(ctx context.Context) (*devstack.Redis, error) { return devstack.StartRedis(ctx, cfg) }, devstack.ComponentRedis)
 }
 
 // Database creates a database for the test on the process's Postgres and returns its

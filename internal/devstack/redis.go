@@ -1,0 +1,97 @@
+package devstack
+
+import (
+	"context"
+	"errors"
+	"os"
+	"path/filepath"
+	"strconv"
+	"strings"
+	"syscall"
+)
+
+// RedisConfig holds the settings of a Redis.
+type RedisConfig struct {
+	TLS     bool     // it then accepts only TLS, with a certificate for 127.0.0.1
+	Cluster bool     // it is then the only node of a Redis Cluster, and has no slots
+	Options []string // of redis-server, such as "--requirepass", "secret"
+}
+
+// Redis is a Redis server. It writes its data to its folder only on SAVE.
+type Redis struct {
+	*instance
+	cfg  RedisConfig
+	port int
+	bus  int // the port for the other nodes of a cluster
+}
+
+// StartRedis starts a server and returns once it listens. ctx limits only the start; the server then runs until Close.
+func StartRedis(ctx context.Context, cfg RedisConfig) (*Redis, error) {
+	if !Installed(ComponentRedis) {
+		return nil, errors.New("this machine has no Redis: devstack.Install was not called")
+	}
+	inst, err := newInstance("Redis", "", "KILL")
+	if err != nil {
+		return nil, err
+	}
+	r := &Redis{instance: inst, cfg: cfg}
+	if cfg.TLS {
+		err = r.configureTLS()
+	}
+	if err == nil {
+		err = onFreePorts(ctx, 2, func(ports []int) error {
+			r.port, r.bus = ports[0], ports[1]
+			return r.Start(ctx)
+		})
+	}
+	if err != nil {
+		return nil, errors.Join(err, r.Close())
+	}
+	return r, nil
+}
+
+func (r *Redis) configureTLS() error {
+	made, err := certify("redis", []string{"127.0.0.1"})
+	if err != nil {
+		return err
+	}
+	write := func(name, text string) error { return os.WriteFile(filepath.Join(r.dir, name), []byte(text), 0o600) }
+	return errors.Join(write(caCertFile, made.ca), write(certFile, made.cert), write(keyFile, made.key))
+}
+
+// Start starts the server again after Kill, on the same port and with the data of the last SAVE.
+func (r *Redis) Start(ctx context.Context) error {
+	listen := []string{"--port", strconv.Itoa(r.port)}
+	if r.cfg.TLS {
+		listen = []string{"--port", "0", "--tls-port", strconv.Itoa(r.port), "--tls-cert-file", certFile, "--tls-key-file", keyFile, "--tls-auth-clients", "no"}
+	}
+	line := append([]string{"redis-server", "--bind", "127.0.0.1", "--dir", r.dir, "--save", ""}, listen...)
+	if r.cfg.Cluster {
+		line = append(line, "--cluster-enabled", "yes", "--cluster-port", strconv.Itoa(r.bus))
+	}
+	proc, err := r.begin(command{line: append(line, r.cfg.Options...)})
+	if err != nil {
+		return err
+	}
+	return proc.ready(ctx, func(context.Context) bool { return strings.Contains(r.Log(), "Ready to accept connections") })
+}
+
+// Addr returns the server's address, 127.0.0.1:port; it stays the same after a restart.
+func (r *Redis) Addr() string { return loopback(r.port) }
+
+// URL returns the address as a URL, without a login.
+func (r *Redis) URL() string {
+	if r.cfg.TLS {
+		return "rediss://" + r.Addr()
+	}
+	return "redis://" + r.Addr()
+}
+
+// CA returns the file with the certificate of the authority that has signed the server's. It exists only if the configuration has TLS.
+func (r *Redis) CA() string { return filepath.Join(r.dir, caCertFile) }
+
+// Kill ends the server with SIGKILL.
+func (r *Redis) Kill() error { return r.end(syscall.SIGKILL) }
+
+// Close kills the server and removes its folder.
+func (r *Redis) Close() error { return r.close(syscall.SIGKILL) }
