@@ -112,6 +112,11 @@ func mayImport() map[string][]string {
 		"internal/store":            {".", "source", "internal/route", "internal/wait", "consumer"},
 		"internal/store/opensearch": {".", "internal/store"},
 
+		// The other targets of a store, and the test suite that all must pass.
+		"internal/store/redis":     {".", "internal/store", "github.com/redis/go-redis/v9"},
+		"internal/store/webhook":   {".", "internal/store"},
+		"internal/store/storetest": {"internal/store"},
+
 		// Shows a topic in the terminal.
 		"internal/tail": {".", kafka},
 

@@ -1,0 +1,75 @@
+package redis
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"slices"
+	"strconv"
+
+	"github.com/kafkasync/kafkasync/internal/store"
+)
+
+const (
+	// hashedAtOnce is how many documents are in memory while their hashes are made.
+	hashedAtOnce = 100
+	// listedAtOnce is about how many IDs List returns.
+	listedAtOnce = 1000
+)
+
+// Hashes implements store.Reader. It hashes what an application reads, so a document that another program has changed has another hash, not 0.
+func (t *target) Hashes(ctx context.Context, _ string, ids []string) (map[string]uint64, error) {
+	hashes := make(map[string]uint64, len(ids))
+	for some := range slices.Chunk(ids, hashedAtOnce) {
+		keys, members := make([]string, len(some)), []any{"ZMSCORE", t.versionsKey()}
+		for i, id := range some {
+			keys[i], members = t.prefix+id, append(members, id)
+		}
+		// The bodies come first: a document that is written between the two commands then does not look like that of another program.
+		pipe := t.client.Pipeline()
+		bodies, scores := pipe.MGet(ctx, keys...), pipe.Do(ctx, members...)
+		if _, err := pipe.Exec(ctx); err != nil {
+			return nil, t.explain("reading documents from", err)
+		}
+		versions, err := scores.Slice()
+		if err != nil {
+			return nil, t.explain("reading versions from", err)
+		}
+		for i, id := range some {
+			switch body, exists := bodies.Val()[i].(string); {
+			case !exists:
+			case versions[i] == nil:
+				hashes[id] = 0
+			default:
+				hashes[id] = store.Hash([]byte(body))
+			}
+		}
+	}
+	return hashes, nil
+}
+
+// List implements store.Reader. It lists only what the store has written: other keys with the same prefix may belong to another program, and
+// a repair would delete them.
+func (t *target) List(ctx context.Context, _, after string) (ids []string, next string, err error) {
+	cursor, err := strconv.ParseUint(cmp.Or(after, "0"), 10, 64)
+	if err != nil {
+		return nil, "", fmt.Errorf("listing the documents in Redis: %w", err)
+	}
+	pairs, cursor, err := t.client.ZScan(ctx, t.versionsKey(), cursor, "", listedAtOnce).Result()
+	if err != nil {
+		return nil, "", t.explain("listing the documents in", err)
+	}
+	for pair := range slices.Chunk(pairs, 2) { // an ID and its score
+		ids = append(ids, pair[0])
+	}
+	if cursor != 0 {
+		next = strconv.FormatUint(cursor, 10)
+	}
+	return ids, next, nil
+}
+
+// Count implements store.Reader.
+func (t *target) Count(ctx context.Context, _ string) (int64, error) {
+	n, err := t.client.ZCard(ctx, t.versionsKey()).Result()
+	return n, t.explain("counting the documents in", err)
+}

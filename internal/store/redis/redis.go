@@ -1,0 +1,180 @@
+// Package redis keeps the documents of a store in Redis 6.2 or later.
+//
+// A document is plain JSON under the prefix and its ID, so an application reads it with GET. The other keys begin with the prefix too, so that
+// one pattern in an ACL covers all, and whoever deletes all keys of the prefix also deletes the mark:
+//
+//	PREFIXkafkasync:fill        hash: the name of the newest fill, its mark, and the floor, below which all versions were deleted
+//	PREFIXkafkasync:versions    sorted set: the ID of each document, with its version as the score
+//	PREFIXkafkasync:deleted:ID  the version of a document that was deleted within the last hour
+//
+// One script changes a document together with these keys. Redis Cluster cannot run it, because the keys are in different slots.
+package redis
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"net"
+	"net/url"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+
+	goredis "github.com/redis/go-redis/v9"
+	"github.com/redis/go-redis/v9/logging"
+
+	"github.com/kafkasync/kafkasync"
+	"github.com/kafkasync/kafkasync/internal/store"
+)
+
+// Config holds the settings under stores[].redis in the configuration file.
+type Config struct {
+	URL      string // redis://user@host:6379/0, or rediss:// for TLS
+	Password string // replaces that of the URL
+	Prefix   string // begins every key, such as "products:"
+	CA       string // path of a file with the certificates that are trusted beside those of the system; "": none
+}
+
+const (
+	// reserved follows the prefix in the keys that hold no document.
+	reserved = "kafkasync:"
+	// connections is the most that a process opens for a store. Redis runs one script at a time, so more would not be faster.
+	connections = 4
+	// timeout bounds the sending of a command, and the wait for its answer.
+	timeout = 10 * time.Second
+)
+
+// quiet stops the library from printing errors that it also returns.
+var quiet = sync.OnceFunc(logging.Disable) //nolint:gochecknoglobals // the library has one logger for the process
+
+// target implements the parts of a store.Target.
+type target struct {
+	client *goredis.Client
+	prefix string
+}
+
+// New connects to nothing. The Writer is an io.Closer, which closes the connections.
+func New(cfg Config) (store.Target, error) {
+	if cfg.Prefix == "" {
+		return store.Target{}, errors.New(`redis has no prefix: want the beginning of its keys, such as "products:"`)
+	}
+	options, err := optionsOf(cfg)
+	if err != nil {
+		return store.Target{}, err
+	}
+	quiet()
+	t := &target{goredis.NewClient(options), cfg.Prefix}
+	return store.Target{Writer: t, Marker: t, Reader: t}, nil
+}
+
+func optionsOf(cfg Config) (*goredis.Options, error) {
+	// The errors of the parsers are left out: they repeat the URL, which may hold a password.
+	u, err := url.Parse(cfg.URL)
+	var options *goredis.Options
+	if err == nil {
+		options, err = goredis.ParseURL(cfg.URL)
+	}
+	if err != nil || u.Hostname() == "" || u.RawQuery != "" {
+		return nil, errors.New("the url of redis cannot be read: want redis://HOST:PORT, or rediss:// for TLS, with USER@ before it and /DATABASE after it if needed")
+	}
+	switch {
+	case options.TLSConfig != nil:
+		if options.TLSConfig, err = store.Trust(cfg.CA); err != nil {
+			return nil, err
+		}
+		options.TLSConfig.ServerName = u.Hostname()
+	case cfg.CA != "":
+		return nil, errors.New("redis has a ca, but its url has no TLS: want rediss://")
+	}
+	if cfg.Password != "" {
+		options.Password = cfg.Password
+	}
+	options.PoolSize, options.ReadTimeout, options.WriteTimeout, options.ContextTimeoutEnabled = connections, timeout, timeout, true
+	options.MaxRetries, options.DialerRetries = -1, 1   // the store tries again, and says why
+	options.Protocol, options.DisableIdentity = 2, true // needs no command beside ours
+	return options, nil
+}
+
+// Close closes the connections.
+func (t *target) Close() error {
+	if err := t.client.Close(); err != nil {
+		return fmt.Errorf("closing the connections to Redis: %w", err)
+	}
+	return nil
+}
+
+func (t *target) fillKey() string     { return t.prefix + reserved + "fill" }
+func (t *target) versionsKey() string { return t.prefix + reserved + "versions" }
+
+// Try implements store.Writer. Redis takes any document, so what is tried is the key, the rights, and that Redis keeps what it is given.
+func (t *target) Try(ctx context.Context, doc store.Document) error {
+	if err := checkID(doc.ID); err != nil {
+		return err
+	}
+	info, err := t.client.InfoMap(ctx).Result()
+	if err != nil {
+		return t.explain("reading the settings of", err)
+	}
+	if info["Cluster"]["cluster_enabled"] == "1" {
+		return t.isCluster(nil)
+	}
+	// A policy volatile-* drops only keys that expire, which no document does.
+	if memory := info["Memory"]; strings.HasPrefix(memory["maxmemory_policy"], "allkeys") && memory["maxmemory"] != "0" {
+		return &kafkasync.Fault{
+			Class: kafkasync.Wait,
+			What:  fmt.Sprintf("Redis at %s drops keys when it is full: its maxmemory-policy is %s", t.client.Options().Addr, memory["maxmemory_policy"]),
+			Risk:  "documents would be missing until their rows change",
+			Fix:   "CONFIG SET maxmemory-policy noeviction, also in its file; or give the store a Redis that is no cache",
+		}
+	}
+	return t.explain("trying to write to", t.client.Eval(ctx, tryScript, []string{t.prefix + reserved + "try"}).Err())
+}
+
+func checkID(id string) error {
+	if strings.HasPrefix(id, reserved) {
+		return fmt.Errorf("its key begins with %q, like the keys in which the store keeps its versions", reserved)
+	}
+	return nil
+}
+
+// explain adds to an error of the library what was being done, and what an operator can do about it. It returns nil for nil.
+func (t *target) explain(doing string, err error) error {
+	if err == nil {
+		return nil
+	}
+	fault := &kafkasync.Fault{Class: kafkasync.Wait, What: doing + " Redis at " + t.client.Options().Addr, Err: err}
+	// Before Redis 7, the code of an error inside a script stands in the middle of the text.
+	says := func(words ...string) bool {
+		return slices.ContainsFunc(words, func(word string) bool { return strings.Contains(err.Error(), word) })
+	}
+	var network *net.OpError
+	switch {
+	case errors.As(err, &network):
+		fault.Unreachable, fault.Fix = true, "start it, or correct url: in the store of the file"
+	case says("x509:"):
+		fault.Fix = "give the store the certificate of its authority with ca:"
+	case says("NOAUTH", "WRONGPASS", "ERR AUTH"):
+		fault.Fix = "correct the user in url:, and password:, in the store of the file"
+	case says("NOPERM", "The user executing the script"):
+		fault.Fix = fmt.Sprintf("ACL SETUSER %s ~%s* +@read +@write +eval +info +select", cmp.Or(t.client.Options().Username, "default"), t.prefix)
+	case says("OOM command"):
+		fault.Fix = "raise its maxmemory, or make room in it"
+	case says("READONLY"):
+		fault.Fix = "give url: the address of the primary"
+	case says("CROSSSLOT", "MOVED ", "CLUSTERDOWN"):
+		return t.isCluster(err)
+	default:
+		return fmt.Errorf("%s: %w", fault.What, err)
+	}
+	return fault
+}
+
+func (t *target) isCluster(err error) error {
+	return &kafkasync.Fault{
+		Class: kafkasync.Wait, Err: err,
+		What: fmt.Sprintf("Redis at %s is a Redis Cluster, which cannot change a document and its version in one step", t.client.Options().Addr),
+		Fix:  "give the store a Redis without cluster mode; it may have replicas",
+	}
+}

@@ -1,0 +1,254 @@
+package redis_test
+
+import (
+	"errors"
+	"io"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	goredis "github.com/redis/go-redis/v9"
+
+	"github.com/kafkasync/kafkasync"
+	"github.com/kafkasync/kafkasync/internal/devstack"
+	"github.com/kafkasync/kafkasync/internal/devstack/devtest"
+	"github.com/kafkasync/kafkasync/internal/store"
+	"github.com/kafkasync/kafkasync/internal/store/redis"
+	"github.com/kafkasync/kafkasync/internal/store/storetest"
+)
+
+func TestMain(m *testing.M) { devtest.Main(m) }
+
+const fill = "20261121-103000"
+
+func must(t *testing.T, err error) {
+	t.Helper()
+	if err != nil {
+		t.Fatal(err)
+	}
+}
+
+func open(t *testing.T, cfg redis.Config) store.Target {
+	t.Helper()
+	target, err := redis.New(cfg)
+	must(t, err)
+	t.Cleanup(func() { must(t, target.Writer.(io.Closer).Close()) })
+	return target
+}
+
+// filled returns a target with the prefix p: and one fill, on a server of its own, and a client as an application has it.
+func filled(t *testing.T) (store.Target, *devstack.Redis, *goredis.Client) {
+	t.Helper()
+	server := devtest.OwnRedis(t, devstack.RedisConfig{})
+	target := open(t, redis.Config{URL: server.URL(), Prefix: "p:"})
+	must(t, target.Marker.Create(t.Context(), fill))
+	return target, server, clientOf(t, server)
+}
+
+func clientOf(t *testing.T, server *devstack.Redis) *goredis.Client {
+	client := goredis.NewClient(&goredis.Options{Addr: server.Addr(), Protocol: 2})
+	t.Cleanup(func() { must(t, client.Close()) })
+	return client
+}
+
+func doc(id string, version int64) store.Document {
+	return store.Document{ID: id, Version: version, Body: []byte(`{"price":9.90}`)}
+}
+
+func write(t *testing.T, target store.Target, docs ...store.Document) error {
+	_, err := target.Writer.Write(t.Context(), fill, docs)
+	return err
+}
+
+// fixedBy checks that err makes the store wait, and names the way out.
+func fixedBy(t *testing.T, err error, fix string) {
+	t.Helper()
+	if kafkasync.ClassOf(err) != kafkasync.Wait || !strings.Contains(err.Error(), "to fix: "+fix) {
+		t.Fatalf("got %v, want a wait with the fix %q", err, fix)
+	}
+}
+
+func TestItIsATarget(t *testing.T) {
+	storetest.Run(t, func(t *testing.T) store.Target {
+		target, err := redis.New(redis.Config{URL: devtest.Redis(t).URL(), Prefix: devtest.Topic(t) + ":"})
+		must(t, err)
+		return target
+	})
+}
+
+func TestAnApplicationReadsPlainJSONAndOnlyDeletesExpire(t *testing.T) {
+	target, _, client := filled(t)
+	must(t, write(t, target, doc("1", 2), store.Document{ID: "2", Version: 2}))
+	must(t, target.Writer.Try(t.Context(), doc("3", 2)))
+	if got := client.Get(t.Context(), "p:1").Val(); got != `{"price":9.90}` {
+		t.Errorf("got %q, want the document as it was written", got)
+	}
+	keys := client.Keys(t.Context(), "*").Val()
+	slices.Sort(keys)
+	if want := []string{"p:1", "p:kafkasync:deleted:2", "p:kafkasync:fill", "p:kafkasync:versions"}; !slices.Equal(keys, want) {
+		t.Fatalf("got the keys %q, want %q", keys, want)
+	}
+	for _, key := range keys {
+		if left := client.TTL(t.Context(), key).Val(); (left > 0) != strings.Contains(key, "deleted") || left > time.Hour {
+			t.Errorf("%s: got %s to live, want an hour at most for a delete, and no limit for the others", key, left)
+		}
+	}
+}
+
+func TestAWriteFromBeforeATruncateBringsNothingBack(t *testing.T) {
+	target, _, client := filled(t)
+	must(t, write(t, target, doc("1", 2)))
+	must(t, target.Writer.DeleteOlder(t.Context(), fill, 10))
+	must(t, target.Writer.DeleteOlder(t.Context(), fill, 5))
+	must(t, write(t, target, doc("1", 9), doc("2", 9), doc("3", 10)))
+	if got := client.Keys(t.Context(), "p:?").Val(); !slices.Equal(got, []string{"p:3"}) {
+		t.Errorf("got %q, want only p:3", got)
+	}
+}
+
+func TestADocumentCannotReplaceTheVersions(t *testing.T) {
+	target, _, _ := filled(t)
+	refused, err := target.Writer.Write(t.Context(), fill, []store.Document{doc("1", 2), doc("kafkasync:versions", 2), {ID: "kafkasync:fill", Version: 2}, doc("2", 2)})
+	if err != nil || len(refused) != 1 || refused["kafkasync:versions"] == nil {
+		t.Errorf("got %v and %v, want one document refused", refused, err)
+	}
+	must(t, write(t, target, doc("3", 2)))
+	if got, err := target.Reader.Count(t.Context(), fill); got != 3 {
+		t.Errorf("got %d documents (%v), want 3", got, err)
+	}
+}
+
+func TestWhatAnotherProgramDoesIsSeenAndItsKeysStay(t *testing.T) {
+	target, _, client := filled(t)
+	must(t, write(t, target, doc("changed", 2), doc("deleted", 2)))
+	must(t, client.MSet(t.Context(), "p:changed", "{}", "p:foreign", doc("", 0).Body).Err())
+	must(t, client.Del(t.Context(), "p:deleted").Err())
+	got, err := target.Reader.Hashes(t.Context(), fill, []string{"changed", "deleted", "foreign"})
+	if foreign, exists := got["foreign"]; err != nil || len(got) != 2 || got["changed"] != store.Hash([]byte("{}")) || !exists || foreign != 0 {
+		t.Errorf("got %v and %v, want the hash of what is there now, and 0 for the foreign key", got, err)
+	}
+	must(t, target.Writer.DeleteOlder(t.Context(), fill, 10))
+	if got := client.Keys(t.Context(), "p:[^k]*").Val(); !slices.Equal(got, []string{"p:foreign"}) {
+		t.Errorf("got %q, want only the foreign key", got)
+	}
+}
+
+func TestARestoredOrFlushedRedisIsLost(t *testing.T) {
+	target, server, client := filled(t)
+	ctx := t.Context()
+	must(t, target.Marker.Mark(ctx, fill, 0, 1))
+	must(t, client.Save(ctx).Err())
+	must(t, target.Marker.Mark(ctx, fill, 1, 2))
+	must(t, server.Kill())
+	if err := write(t, target, doc("1", 2)); err == nil || errors.Is(err, store.ErrLost) {
+		t.Fatalf("while it is away: got %v, want an error that is no loss", err)
+	}
+	must(t, server.Start(ctx))
+	if err := target.Marker.Mark(ctx, fill, 2, 3); !errors.Is(err, store.ErrLost) {
+		t.Errorf("restored: got %v, want ErrLost", err)
+	}
+	must(t, target.Marker.Mark(ctx, fill, 1, 2))
+
+	must(t, client.FlushAll(ctx).Err())
+	for _, err := range []error{write(t, target, doc("1", 2)), target.Writer.DeleteOlder(ctx, fill, 2), target.Marker.Mark(ctx, fill, 0, 1)} {
+		if !errors.Is(err, store.ErrLost) {
+			t.Errorf("flushed: got %v, want ErrLost", err)
+		}
+	}
+}
+
+func TestAServerThatDoesNotKeepDocumentsSaysWhatToDo(t *testing.T) {
+	target, server, client := filled(t)
+	ctx := t.Context()
+	try := func(settings ...any) error {
+		must(t, client.Do(ctx, append([]any{"CONFIG", "SET"}, settings...)...).Err())
+		return target.Writer.Try(ctx, store.Document{})
+	}
+	must(t, try("maxmemory-policy", "allkeys-lru")) // it has no limit
+	fixedBy(t, try("maxmemory", "1gb"), "CONFIG SET maxmemory-policy noeviction")
+	must(t, try("maxmemory-policy", "volatile-lru"))
+
+	must(t, write(t, target, doc("1", 2)))
+	fixedBy(t, try("maxmemory", "1"), "raise its maxmemory")
+	fixedBy(t, write(t, target, doc("2", 2)), "raise its maxmemory")
+	must(t, target.Writer.DeleteOlder(ctx, fill, 3))
+	must(t, try("maxmemory", "0"))
+
+	host, port, _ := strings.Cut(devtest.Redis(t).Addr(), ":")
+	must(t, client.Do(ctx, "REPLICAOF", host, port).Err())
+	fixedBy(t, target.Writer.Try(ctx, store.Document{}), "give url: the address of the primary")
+
+	must(t, server.Kill())
+	if err := open(t, redis.Config{URL: server.URL(), Prefix: "p:"}).Writer.Try(ctx, store.Document{}); !kafkasync.Unreachable(err) {
+		t.Errorf("got %v, want that it cannot be reached", err)
+	}
+}
+
+func TestRedisClusterIsRefused(t *testing.T) {
+	server := devtest.OwnRedis(t, devstack.RedisConfig{Cluster: true})
+	target := open(t, redis.Config{URL: server.URL(), Prefix: "p:"})
+	fixedBy(t, target.Writer.Try(t.Context(), store.Document{}), "give the store a Redis without cluster mode")
+	fixedBy(t, target.Marker.Create(t.Context(), fill), "give the store a Redis without cluster mode")
+}
+
+func TestTheRightsThatAFaultNamesAreEnough(t *testing.T) {
+	server := devtest.OwnRedis(t, devstack.RedisConfig{})
+	client := clientOf(t, server)
+	must(t, client.Do(t.Context(), "ACL", "SETUSER", "sync", "on", ">secret", "+select", "+info", "+eval", "~p:*").Err())
+	cfg := redis.Config{URL: "redis://sync@" + server.Addr() + "/3", Password: "secret", Prefix: "p:"}
+	err := open(t, cfg).Writer.Try(t.Context(), store.Document{})
+	fixedBy(t, err, "ACL SETUSER sync")
+	_, fault := kafkasync.FaultOf(err)
+	var command []any
+	for word := range strings.FieldsSeq(fault.Fix) {
+		command = append(command, word)
+	}
+	must(t, client.Do(t.Context(), command...).Err())
+	storetest.Run(t, func(t *testing.T) store.Target {
+		must(t, client.FlushAll(t.Context()).Err())
+		target, err := redis.New(cfg)
+		must(t, err)
+		return target
+	})
+}
+
+func TestLoginAndTLS(t *testing.T) {
+	server := devtest.OwnRedis(t, devstack.RedisConfig{TLS: true, Options: []string{"--requirepass", "secret"}})
+	const login = "correct the user in url:"
+	for _, test := range []struct{ name, url, password, ca, fix string }{
+		{"a password", server.URL(), "secret", server.CA(), ""},
+		{"a password in the URL", "rediss://:secret@" + server.Addr(), "", server.CA(), ""},
+		{"no password", server.URL(), "", server.CA(), login},
+		{"a wrong password", server.URL(), "old-secret", server.CA(), login},
+		{"an unknown authority", server.URL(), "secret", "", "give the store the certificate"},
+	} {
+		t.Run(test.name, func(t *testing.T) {
+			err := open(t, redis.Config{URL: test.url, Password: test.password, Prefix: "p:", CA: test.ca}).Writer.Try(t.Context(), store.Document{})
+			if test.fix == "" {
+				must(t, err)
+			} else if fixedBy(t, err, test.fix); strings.Contains(err.Error(), "secret") {
+				t.Errorf("got %v, want no password in it", err)
+			}
+		})
+	}
+}
+
+func TestAWrongConfigurationIsRefusedWithoutItsPassword(t *testing.T) {
+	for _, test := range []struct {
+		cfg  redis.Config
+		want string
+	}{
+		{redis.Config{URL: "redis://127.0.0.1"}, "no prefix"},
+		{redis.Config{URL: "127.0.0.1:6379", Prefix: "p:"}, "want redis://HOST:PORT"},
+		{redis.Config{URL: "redis://", Prefix: "p:"}, "want redis://HOST:PORT"},
+		{redis.Config{URL: "redis://:secret@127.0.0.1:port", Prefix: "p:"}, "want redis://HOST:PORT"},
+		{redis.Config{URL: "rediss://127.0.0.1?skip_verify=true", Prefix: "p:"}, "want redis://HOST:PORT"},
+		{redis.Config{URL: "redis://127.0.0.1", Prefix: "p:", CA: "ca.pem"}, "want rediss://"},
+		{redis.Config{URL: "rediss://127.0.0.1", Prefix: "p:", CA: "missing.pem"}, "missing.pem"},
+	} {
+		if _, err := redis.New(test.cfg); err == nil || !strings.Contains(err.Error(), test.want) || strings.Contains(err.Error(), "secret") {
+			t.Errorf("%+v: got %v, want %q", test.cfg, err, test.want)
+		}
+	}
+}

@@ -1,0 +1,155 @@
+package redis
+
+import (
+	"context"
+	"fmt"
+	"time"
+
+	"github.com/kafkasync/kafkasync"
+	"github.com/kafkasync/kafkasync/internal/store"
+)
+
+// The scripts are sent whole with each call: they are small beside a batch, and so no server has to remember them.
+//
+// Lua prints a number with 14 digits, and a version has 16. So the scripts only compare numbers, and store the texts that they were given.
+
+// ofFill begins each script that works for a fill. KEYS are the hash of the fill and the sorted set of the versions, and ARGV[1] is the name of
+// the fill. If Redis has another fill, the script returns its name, or "" for none.
+const ofFill = `
+local fill, mark, floor = unpack(redis.call('HMGET', KEYS[1], 'name', 'mark', 'floor'))
+if fill ~= ARGV[1] then return fill or '' end
+floor = tonumber(floor) or -math.huge
+`
+
+// createScript makes ARGV[1] the fill, unless Redis has that fill or a newer one.
+const createScript = `
+if (redis.call('HGET', KEYS[1], 'name') or '') < ARGV[1] then redis.call('HSET', KEYS[1], 'name', ARGV[1], 'mark', '0') end
+` + ofFill + `return 0`
+
+// markScript returns 0 if the mark is below ARGV[2], and else raises it to ARGV[3]. A mark may have more digits than a number of Lua holds.
+const markScript = ofFill + `
+local function below(a, b) return #a < #b or #a == #b and a < b end
+if not mark or below(mark, ARGV[2]) then return 0 end
+if below(mark, ARGV[3]) then redis.call('HSET', KEYS[1], 'mark', ARGV[3]) end
+return 1`
+
+// writeScript takes the prefix of the documents, that of the deleted ones, and for how many seconds a delete is remembered. Then follow ID,
+// score and body of each document; an empty body deletes it.
+const writeScript = ofFill + `
+for i = 5, #ARGV, 3 do
+	local id, score, body = ARGV[i], ARGV[i + 1], ARGV[i + 2]
+	local stored = redis.call('ZSCORE', KEYS[2], id) or redis.call('GET', ARGV[3] .. id)
+	if tonumber(score) >= math.max(floor, tonumber(stored) or floor) then
+		if body == '' then
+			redis.call('UNLINK', ARGV[2] .. id)
+			redis.call('ZREM', KEYS[2], id)
+			redis.call('SET', ARGV[3] .. id, score, 'EX', ARGV[4])
+		else
+			redis.call('ZADD', KEYS[2], score, id)
+			redis.call('SET', ARGV[2] .. id, body)
+		end
+	end
+end
+return 0`
+
+// deleteOlderScript takes the prefix of the documents, a score, and the most documents to delete. It returns how many it has deleted. The floor
+// keeps them from coming back, without a key for each. It is set last, because a full Redis refuses a script that adds before it deletes.
+const deleteOlderScript = ofFill + `
+local ids = redis.call('ZRANGEBYSCORE', KEYS[2], '-inf', '(' .. ARGV[3], 'LIMIT', 0, ARGV[4])
+for _, id in ipairs(ids) do
+	redis.call('UNLINK', ARGV[2] .. id)
+	redis.call('ZREM', KEYS[2], id)
+end
+if tonumber(ARGV[3]) > floor then redis.call('HSET', KEYS[1], 'floor', ARGV[3]) end
+return #ids`
+
+// tryScript writes a key of each type that the store uses. It adds first, so that a full Redis refuses it. That key expires, for a user
+// who may not delete it.
+const tryScript = `
+for _, command in ipairs({{'SET', KEYS[1], '', 'PX', 1}, {'ZADD', KEYS[1], 0, ''}, {'HSET', KEYS[1], '', ''}}) do
+	redis.call(unpack(command))
+	redis.call('UNLINK', KEYS[1])
+end
+redis.call('GET', KEYS[1])
+return 0`
+
+const (
+	// Other clients wait while a script runs, so one takes at most so many documents, and no more after so many bytes: some milliseconds.
+	mostDocuments = 250
+	mostBytes     = 1 << 20
+	// deletedFor is how long the version of a deleted document keeps an older write from bringing it back.
+	deletedFor = time.Hour
+)
+
+// score returns what stands for a version in Redis. Scores and the numbers of Lua are exact from -2^53 to 2^53, and versions go up to 2^54.
+func score(version int64) int64 { return version - 1<<53 }
+
+// run runs a script that begins with ofFill, and returns its number.
+func (t *target) run(ctx context.Context, doing, script, fill string, args ...any) (int64, error) {
+	result, err := t.client.Eval(ctx, script, []string{t.fillKey(), t.versionsKey()}, append([]any{fill}, args...)...).Result()
+	if err != nil {
+		return 0, t.explain(doing, err)
+	}
+	if n, ok := result.(int64); ok {
+		return n, nil
+	}
+	// The names of fills sort by their age.
+	if other, _ := result.(string); other > fill {
+		return 0, &kafkasync.Fault{
+			Class: kafkasync.Wait,
+			What:  fmt.Sprintf("the keys %s* in Redis at %s belong to the fill %s, which is newer than %s", t.prefix, t.client.Options().Addr, other, fill),
+			Fix:   "nothing while a new file is deployed; else give each store a prefix of its own, and run kafkasync store rebuild",
+		}
+	}
+	return 0, t.lost()
+}
+
+func (t *target) lost() error {
+	return fmt.Errorf("the keys %s* in Redis at %s: %w", t.prefix, t.client.Options().Addr, store.ErrLost)
+}
+
+// Create implements store.Marker. The new fill takes over the documents of the former one, which can write no more.
+func (t *target) Create(ctx context.Context, fill string) error {
+	_, err := t.run(ctx, "beginning a fill in", createScript, fill)
+	return err
+}
+
+// Mark implements store.Marker.
+func (t *target) Mark(ctx context.Context, fill string, least, next int64) error {
+	found, err := t.run(ctx, "comparing the mark in", markScript, fill, least, next)
+	if err == nil && found == 0 {
+		return t.lost()
+	}
+	return err
+}
+
+// Write implements store.Writer.
+func (t *target) Write(ctx context.Context, fill string, docs []store.Document) (map[string]error, error) {
+	refused := map[string]error{}
+	for len(docs) > 0 {
+		args := []any{t.prefix, t.prefix + reserved + "deleted:", int(deletedFor.Seconds())}
+		for n, size := 0, 0; len(docs) > 0 && n < mostDocuments && size < mostBytes; n, docs = n+1, docs[1:] {
+			doc := docs[0]
+			if err := checkID(doc.ID); err == nil {
+				args = append(args, doc.ID, score(doc.Version), doc.Body)
+				size += len(doc.Body)
+			} else if doc.Body != nil {
+				refused[doc.ID] = err
+			}
+		}
+		if _, err := t.run(ctx, "writing documents to", writeScript, fill, args...); err != nil {
+			return nil, err
+		}
+	}
+	return refused, nil
+}
+
+// DeleteOlder implements store.Writer.
+func (t *target) DeleteOlder(ctx context.Context, fill string, version int64) error {
+	for {
+		deleted, err := t.run(ctx, "deleting old documents in", deleteOlderScript, fill, t.prefix, score(version), mostDocuments)
+		if err != nil || deleted < mostDocuments {
+			return err
+		}
+	}
+}

@@ -1,0 +1,168 @@
+package storetest
+
+import (
+	"errors"
+	"fmt"
+	"strconv"
+	"strings"
+	"sync"
+	"testing"
+
+	"github.com/kafkasync/kafkasync/internal/store"
+)
+
+func highestVersionStays(t *testing.T, f fill) {
+	f.holds(t)
+	f.write(t)
+	f.write(t, doc("1", 2), doc("2", 2), doc("3", 2))
+	again := store.Document{ID: "3", Version: base + 2, Body: []byte(`{"name":"loaded again"}`)}
+	f.write(t, doc("1", 1), doc("2", 3), again)
+	f.holds(t, doc("1", 2), doc("2", 3), again)
+}
+
+func deletedStaysDeleted(t *testing.T, f fill) {
+	f.write(t, doc("deleted", 2), doc("newer than its delete", 4), doc("as old as its delete", 3))
+	f.write(t, gone("deleted", 3), gone("newer than its delete", 3), gone("as old as its delete", 3), gone("never there", 3))
+	f.write(t, gone("never there", 1)) // must not lower the version that is remembered
+	f.write(t, doc("deleted", 2), doc("never there", 2))
+	f.holds(t, doc("newer than its delete", 4))
+
+	f.write(t, doc("deleted", 3), doc("never there", 4))
+	f.holds(t, doc("newer than its delete", 4), doc("deleted", 3), doc("never there", 4))
+}
+
+func versionsAreExact(t *testing.T, f fill) {
+	const lowest, highest = 1 - base, 1<<54 - 1 - base
+	f.write(t, doc("low", lowest), doc("high", highest-2), doc("highest", highest), doc("deleted", highest-2))
+	f.write(t, doc("high", highest-3), gone("highest", highest-1), gone("deleted", highest-1))
+	f.write(t, doc("deleted", highest-2))
+	f.holds(t, doc("low", lowest), doc("high", highest-2), doc("highest", highest))
+	must(t, f.Writer.DeleteOlder(t.Context(), f.name, base+highest-1))
+	f.holds(t, doc("highest", highest))
+}
+
+func anyKeyIsKept(t *testing.T, f fill) {
+	docs := []store.Document{
+		{ID: "empty", Version: base, Body: []byte(`{}`)},
+		{ID: "nested", Version: base, Body: []byte(`{"name":"<ü> \"&\" \\ \n","skus":["a","b"],"price":9.5,"maker":{"id":9007199254740993},"gone":null}`)},
+		{ID: "large", Version: base, Body: fmt.Appendf(nil, `{"name":"%s"}`, strings.Repeat("many words ", 200_000))},
+	}
+	for _, id := range []string{`["acme",7]`, "a b/ü?#%2F", "*", "-1", "A", "a", "two\nlines", strings.Repeat("k", 500)} {
+		docs = append(docs, doc(id, 1))
+	}
+	f.write(t, docs...)
+	f.holds(t, docs...)
+}
+
+func olderAreDeleted(t *testing.T, f fill) {
+	var all, kept []store.Document
+	for n := range 2400 { // more than a page or a batch of any target
+		all = append(all, doc(strconv.Itoa(n), int64(n%4)))
+		if n%4 >= 2 {
+			kept = append(kept, all[n])
+		}
+	}
+	f.write(t, all...)
+	f.holds(t, all...)
+	f.write(t, doc("just written", 1))
+	for _, version := range []int64{2, 2, 1} { // repeated, and then an earlier one
+		must(t, f.Writer.DeleteOlder(t.Context(), f.name, base+version))
+	}
+	f.holds(t, kept...)
+	f.write(t, doc("0", 2))
+	f.holds(t, append(kept, doc("0", 2))...)
+}
+
+func concurrentWriters(t *testing.T, f fill) {
+	const writers, versions = 4, 20
+	var group sync.WaitGroup
+	for first := range int64(writers) {
+		group.Go(func() {
+			for v := first; v < versions; v += writers {
+				second := doc("deleted last", v)
+				if v%2 == 1 {
+					second.Body = nil
+				}
+				if refused, err := f.Writer.Write(t.Context(), f.name, []store.Document{doc("written last", v), second}); err != nil || len(refused) > 0 {
+					t.Errorf("got the error %v and the refusals %v, want none", err, refused)
+				}
+			}
+		})
+	}
+	group.Wait()
+	f.holds(t, doc("written last", versions-1))
+}
+
+func tryLeavesNothing(t *testing.T, f fill) {
+	f.write(t, doc("1", 1))
+	for _, d := range []store.Document{{}, doc("1", 5), doc("2", 5)} {
+		must(t, f.Writer.Try(t.Context(), d))
+	}
+	f.holds(t, doc("1", 1))
+	f.write(t, doc("1", 2), doc("2", 2)) // no version of a try is remembered
+	f.holds(t, doc("1", 2), doc("2", 2))
+}
+
+func markTellsALoss(t *testing.T, f fill) {
+	if f.Marker == nil {
+		return
+	}
+	mark := func(least, next int64) {
+		t.Helper()
+		must(t, f.Marker.Mark(t.Context(), f.name, least, next))
+	}
+	fill{f.Target, newer}.isLost(t, 0, "a fill that was never created")
+	f.isLost(t, 1, "a new fill, asked for the mark 1")
+	mark(0, base+1)
+	mark(0, base+1)
+	f.isLost(t, base+2, "a mark that is one too low")
+	f.isLost(t, base+2, "a mark that is one too low, asked again")
+
+	f.write(t, doc("1", 1))
+	mark(0, base)               // a process that is late does not lower the mark
+	create(t, f.Target, f.name) // nor does one that creates the fill again
+	mark(base+1, base+2)
+	f.holds(t, doc("1", 1))
+	must(t, f.Writer.DeleteOlder(t.Context(), f.name, base+10))
+	mark(base+2, base+3)
+}
+
+func formerFillDoesNotDisturb(t *testing.T, old fill) {
+	if old.Marker == nil {
+		return
+	}
+	old.write(t, doc("1", 1), doc("2", 1))
+	must(t, old.Marker.Mark(t.Context(), old.name, 0, 7))
+	f := create(t, old.Target, newer)
+	f.isLost(t, 7, "a newer fill, asked for the mark of the former one")
+	f.write(t, doc("1", 2))
+	must(t, f.Writer.DeleteOlder(t.Context(), f.name, base+2))
+	must(t, f.Marker.Mark(t.Context(), f.name, 0, 3))
+
+	// A process with the former file goes on. Where both fills have one place, it may get errors, but not ErrLost, after which it would begin
+	// yet another fill.
+	_, err := old.Writer.Write(t.Context(), old.name, []store.Document{doc("1", 5), doc("3", 5)})
+	err = errors.Join(err, old.Writer.DeleteOlder(t.Context(), old.name, base+4), old.Marker.Create(t.Context(), old.name), old.Marker.Mark(t.Context(), old.name, 7, 8))
+	if errors.Is(err, store.ErrLost) || err != nil && f.Switch != nil {
+		t.Fatalf("the former fill got %v", err)
+	}
+	f.holds(t, doc("1", 2))
+	f.isLost(t, 8, "a newer fill, asked for the mark that the former one has set since")
+	if f.Switch == nil {
+		return
+	}
+
+	old.holds(t, doc("1", 5), doc("3", 5))
+	for _, name := range []string{old.name, f.name, f.name} {
+		must(t, f.Switch.Serve(t.Context(), name, false))
+	}
+	for range 2 {
+		must(t, f.Switch.Remove(t.Context(), old.name))
+	}
+	if _, err := old.Writer.Write(t.Context(), old.name, []store.Document{doc("1", 6)}); !errors.Is(err, store.ErrLost) {
+		t.Errorf("a write to a removed fill: got %v, want ErrLost", err)
+	}
+	old.isLost(t, 0, "a removed fill")
+	f.holds(t, doc("1", 2))
+	must(t, f.Marker.Mark(t.Context(), f.name, 3, 4))
+}

@@ -1,0 +1,143 @@
+// Package storetest is the test suite that every store.Target must pass.
+package storetest
+
+import (
+	"errors"
+	"fmt"
+	"io"
+	"maps"
+	"slices"
+	"testing"
+
+	"github.com/kafkasync/kafkasync/internal/store"
+)
+
+// The names of two fills. Like real ones, the newer one sorts behind the former one.
+const (
+	former = "20261121-103000"
+	newer  = "20261122-090000"
+)
+
+// base is added to the versions of the tests. Real versions have 16 digits, and a target that rounds them must fail.
+const base = 3_590_516_201_743_730
+
+// Run tests a target. open returns one that is empty and that no other test uses. The tests of a part that is nil are left out, and without a
+// Reader nothing that was written is compared.
+func Run(t *testing.T, open func(t *testing.T) store.Target) {
+	t.Helper()
+	for _, test := range []struct {
+		name string
+		run  func(*testing.T, fill)
+	}{
+		{"the highest version stays", highestVersionStays},
+		{"a deleted document does not come back", deletedStaysDeleted},
+		{"versions are exact up to their limit", versionsAreExact},
+		{"any key and any document is kept", anyKeyIsKept},
+		{"older documents are deleted, however many", olderAreDeleted},
+		{"writers at the same time leave the highest version", concurrentWriters},
+		{"a try leaves nothing behind", tryLeavesNothing},
+		{"the mark tells a loss", markTellsALoss},
+		{"a former fill does not disturb a newer one", formerFillDoesNotDisturb},
+	} {
+		t.Run(test.name, func(t *testing.T) {
+			target := open(t)
+			if closer, ok := target.Writer.(io.Closer); ok {
+				t.Cleanup(func() { must(t, closer.Close()) })
+			}
+			test.run(t, create(t, target, former))
+		})
+	}
+}
+
+// fill is a fill of a target.
+type fill struct {
+	store.Target
+	name string
+}
+
+func create(t *testing.T, target store.Target, name string) fill {
+	t.Helper()
+	if target.Marker != nil {
+		must(t, target.Marker.Create(t.Context(), name))
+	}
+	return fill{target, name}
+}
+
+func must(t *testing.T, err error) {
+	t.Helper()
+	if err != nil {
+		t.Fatal(err)
+	}
+}
+
+// doc returns a document whose body tells its version.
+func doc(id string, version int64) store.Document {
+	return store.Document{ID: id, Version: base + version, Body: fmt.Appendf(nil, `{"name":"version %d"}`, version)}
+}
+
+func gone(id string, version int64) store.Document {
+	return store.Document{ID: id, Version: base + version}
+}
+
+func (f fill) write(t *testing.T, docs ...store.Document) {
+	t.Helper()
+	if refused, err := f.Writer.Write(t.Context(), f.name, docs); err != nil || len(refused) > 0 {
+		t.Fatalf("writing %d documents: got the error %v and the refusals %v, want none", len(docs), err, refused)
+	}
+}
+
+// holds checks with all methods of the Reader that the fill has these documents, and no others.
+func (f fill) holds(t *testing.T, docs ...store.Document) {
+	t.Helper()
+	if f.Reader == nil {
+		return
+	}
+	want := map[string]uint64{}
+	for _, d := range docs {
+		want[d.ID] = store.Hash(d.Body)
+	}
+	ids := slices.Sorted(maps.Keys(want))
+	if got := f.list(t); !slices.Equal(got, ids) {
+		t.Fatalf("got %d IDs, beginning with %q, want %d, beginning with %q", len(got), got[:min(len(got), 10)], len(ids), ids[:min(len(ids), 10)])
+	}
+	if got, err := f.Reader.Count(t.Context(), f.name); err != nil || got != int64(len(want)) {
+		t.Fatalf("got the count %d and %v, want %d", got, err, len(want))
+	}
+	got := map[string]uint64{}
+	for page := range slices.Chunk(append(ids, "never written"), 1000) {
+		hashes, err := f.Reader.Hashes(t.Context(), f.name, page)
+		must(t, err)
+		maps.Copy(got, hashes)
+	}
+	for _, d := range docs {
+		if got[d.ID] != want[d.ID] {
+			t.Fatalf("document %s: got the hash %d, want %d, which is that of %.100s", d.ID, got[d.ID], want[d.ID], d.Body)
+		}
+	}
+	if len(got) != len(want) {
+		t.Fatalf("got %d hashes, want %d: none of a document that does not exist", len(got), len(want))
+	}
+}
+
+// list returns all IDs, sorted and each once.
+func (f fill) list(t *testing.T) []string {
+	t.Helper()
+	var all []string
+	for after := ""; ; {
+		ids, next, err := f.Reader.List(t.Context(), f.name, after)
+		must(t, err)
+		all = append(all, ids...)
+		if after = next; after == "" {
+			slices.Sort(all)
+			return slices.Compact(all)
+		}
+	}
+}
+
+// isLost checks that the fill has no mark of at least least.
+func (f fill) isLost(t *testing.T, least int64, why string) {
+	t.Helper()
+	if err := f.Marker.Mark(t.Context(), f.name, least, least+1); !errors.Is(err, store.ErrLost) {
+		t.Fatalf("%s: got %v, want ErrLost", why, err)
+	}
+}

@@ -1,0 +1,253 @@
+package webhook_test
+
+import (
+	"context"
+	"encoding/json"
+	"encoding/pem"
+	"fmt"
+	"io"
+	"maps"
+	"net/http"
+	"net/http/httptest"
+	"os"
+	"path/filepath"
+	"regexp"
+	"slices"
+	"strings"
+	"sync"
+	"testing"
+
+	"github.com/kafkasync/kafkasync"
+	"github.com/kafkasync/kafkasync/internal/store"
+	"github.com/kafkasync/kafkasync/internal/store/storetest"
+	"github.com/kafkasync/kafkasync/internal/store/webhook"
+)
+
+const fill = "20261121-103000"
+
+func must(t *testing.T, err error) {
+	t.Helper()
+	if err != nil {
+		t.Fatal(err)
+	}
+}
+
+func open(t *testing.T, cfg webhook.Config) store.Target {
+	t.Helper()
+	target, err := webhook.New(cfg, "search")
+	must(t, err)
+	return target
+}
+
+// to returns a target whose requests go to a handler.
+func to(t *testing.T, handler http.HandlerFunc) store.Target {
+	t.Helper()
+	server := httptest.NewServer(handler)
+	t.Cleanup(server.Close)
+	return open(t, webhook.Config{URL: server.URL + "/secret-path", Token: "secret"})
+}
+
+type entry struct {
+	ID       string
+	Version  int64
+	Document json.RawMessage
+}
+
+// memory is a receiver as the manual describes it. It is also a store.Reader, so that the suite sees what has arrived.
+type memory struct {
+	mu      sync.Mutex
+	entries map[string]entry
+	largest int // the most documents in one request
+}
+
+func (m *memory) ServeHTTP(w http.ResponseWriter, r *http.Request) {
+	var request struct {
+		Write       []entry
+		DeleteOlder int64 `json:"delete_older"`
+	}
+	if err := json.NewDecoder(r.Body).Decode(&request); err != nil || r.ContentLength > 1_000_000 && len(request.Write) > 1 {
+		http.Error(w, fmt.Sprintf("%d bytes: %v", r.ContentLength, err), http.StatusBadRequest)
+		return
+	}
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	m.largest = max(m.largest, len(request.Write))
+	for _, e := range request.Write {
+		if e.Version >= m.entries[e.ID].Version {
+			m.entries[e.ID] = e
+		}
+	}
+	maps.DeleteFunc(m.entries, func(_ string, e entry) bool { return e.Version < request.DeleteOlder })
+}
+
+func (m *memory) hashes() map[string]uint64 {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	all := map[string]uint64{}
+	for id, e := range m.entries {
+		if string(e.Document) != "null" {
+			all[id] = store.Hash(e.Document)
+		}
+	}
+	return all
+}
+
+func (m *memory) Hashes(context.Context, string, []string) (map[string]uint64, error) {
+	return m.hashes(), nil
+}
+
+func (m *memory) List(context.Context, string, string) ([]string, string, error) {
+	return slices.Collect(maps.Keys(m.hashes())), "", nil
+}
+
+func (m *memory) Count(context.Context, string) (int64, error) { return int64(len(m.hashes())), nil }
+
+func TestItIsATarget(t *testing.T) {
+	storetest.Run(t, func(t *testing.T) store.Target {
+		m := &memory{entries: map[string]entry{}}
+		t.Cleanup(func() {
+			if m.largest > 500 {
+				t.Errorf("got %d documents in a request, want 500 at most", m.largest)
+			}
+		})
+		target := to(t, m.ServeHTTP)
+		target.Reader = m
+		return target
+	})
+}
+
+func TestTheRequestsAreThoseOfTheManual(t *testing.T) {
+	page, err := os.ReadFile("../../../docs/store-http.md")
+	must(t, err)
+	var want []string
+	for _, block := range regexp.MustCompile(`(?s)json\n(\{"store".*?)`+"```").FindAllSubmatch(page, -1) {
+		want = append(want, "POST application/json Bearer secret "+strings.Join(strings.Fields(string(block[1])), ""))
+	}
+	requests := make(chan string, 4)
+	target := to(t, func(_ http.ResponseWriter, r *http.Request) {
+		body, _ := io.ReadAll(r.Body)
+		requests <- strings.Join([]string{r.Method, r.Header.Get("Content-Type"), r.Header.Get("Authorization"), strings.TrimSpace(string(body))}, " ")
+	})
+	teapot := store.Document{ID: "42", Version: 3590516402000000, Body: []byte(`{"id":42,"name":"teapot","price":9.90}`)}
+	_, err = target.Writer.Write(t.Context(), fill, []store.Document{teapot, {ID: "43", Version: 3590516402000002}})
+	must(t, err)
+	must(t, target.Writer.DeleteOlder(t.Context(), fill, 3590516201743730))
+	must(t, target.Writer.Try(t.Context(), teapot))
+	if got := []string{<-requests, <-requests, <-requests}; !slices.Equal(got, want) {
+		t.Errorf("got\n%s\nwant\n%s", strings.Join(got, "\n"), strings.Join(want, "\n"))
+	}
+	must(t, target.Writer.Try(t.Context(), store.Document{}))
+	if got := <-requests; !strings.HasSuffix(got, `{"store":"search","try":[]}`) {
+		t.Errorf("got %s, want an empty try", got)
+	}
+}
+
+func doc(id string, size int) store.Document {
+	return store.Document{ID: id, Version: 2, Body: fmt.Appendf(nil, `{"name":"%s"}`, strings.Repeat("x", size))}
+}
+
+func TestTheAnswerDecides(t *testing.T) {
+	for _, test := range []struct {
+		status             int
+		body, refused, err string
+	}{
+		{204, "", "", ""},
+		{200, " \n", "", ""},
+		{200, `{"ok":true}`, "", ""},
+		{200, `{"refused":{"1":"Name is\ntoo long"}}`, "refuses it: Name is too long", ""},
+		{200, `{"refused":{"one":"no"}}`, "", `refuses "one", which is no id of the request`},
+		{200, `{"refused":["1"]}`, "", "let the receiver answer without a body"},
+		{200, "<html>Log in</html>", "", "correct url:"},
+		{302, "", "", "redirects are not followed"},
+		{401, "", "", "correct token:"},
+		{404, "<html>", "", "404 Not Found; to fix: give url:"},
+		{422, `{"refused":{"1":"no"}}`, "", "it answers 200 and names them"},
+		{429, "", "", "429 Too Many Requests"},
+		{500, "no such table", "", "500 Internal Server Error: no such table"},
+	} {
+		t.Run(fmt.Sprint(test.status, test.body), func(t *testing.T) {
+			target := to(t, func(w http.ResponseWriter, r *http.Request) {
+				if r.Method == http.MethodPost { // a GET after a redirect succeeds
+					w.Header().Set("Location", "/login")
+					w.WriteHeader(test.status)
+					_, _ = io.WriteString(w, test.body)
+				}
+			})
+			says := func(err error, want string) bool {
+				return err == nil && want == "" || err != nil && want != "" && strings.Contains(err.Error(), want) && !strings.Contains(err.Error(), "secret")
+			}
+			refused, err := target.Writer.Write(t.Context(), fill, []store.Document{doc("1", 1), doc("2", 1)})
+			if !says(err, test.err) || !says(refused["1"], test.refused) || refused["2"] != nil {
+				t.Errorf("got the error %v and the refusals %v, want %q and %q", err, refused, test.err, test.refused)
+			}
+			if err := target.Writer.Try(t.Context(), doc("1", 1)); !says(err, test.err+test.refused) {
+				t.Errorf("a try: got %v, want %q", err, test.err+test.refused)
+			}
+			if err := target.Writer.DeleteOlder(t.Context(), fill, 2); (err == nil) != (test.err+test.refused == "") {
+				t.Errorf("deleting older documents: got %v, want an error unless the answer is a plain success", err)
+			}
+		})
+	}
+}
+
+func TestOnlyWhatCannotArriveIsRefused(t *testing.T) {
+	m := &memory{entries: map[string]entry{}}
+	target := to(t, func(w http.ResponseWriter, r *http.Request) {
+		if r.ContentLength > 1000 {
+			w.WriteHeader(http.StatusRequestEntityTooLarge)
+			return
+		}
+		m.ServeHTTP(w, r)
+	})
+	refused, err := target.Writer.Write(t.Context(), fill, []store.Document{doc("1", 600), doc("large", 2000), doc("2", 600), doc("\xff", 1), doc("3", 600)})
+	if err != nil || len(refused) != 2 || !strings.Contains(fmt.Sprint(refused["large"]), "2011 bytes") || refused["\xff"] == nil {
+		t.Errorf("got %v and %v, want the large document and the one without UTF-8 refused", refused, err)
+	}
+	if got := slices.Sorted(maps.Keys(m.hashes())); !slices.Equal(got, []string{"1", "2", "3"}) {
+		t.Errorf("got %q, want all others", got)
+	}
+}
+
+func TestLargeDocumentsGoIntoSeveralRequests(t *testing.T) {
+	m := &memory{entries: map[string]entry{}}
+	_, err := to(t, m.ServeHTTP).Writer.Write(t.Context(), fill, []store.Document{doc("1", 400_000), doc("2", 400_000), doc("3", 400_000)})
+	if err != nil || len(m.hashes()) != 3 {
+		t.Errorf("got %d documents and %v, want 3", len(m.hashes()), err)
+	}
+}
+
+func TestTLSAndAReceiverThatIsAway(t *testing.T) {
+	server := httptest.NewTLSServer(http.HandlerFunc(func(http.ResponseWriter, *http.Request) {}))
+	defer server.Close()
+	ca := filepath.Join(t.TempDir(), "ca.pem")
+	must(t, os.WriteFile(ca, pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: server.Certificate().Raw}), 0o600))
+	try := func(ca string) error {
+		return open(t, webhook.Config{URL: server.URL + "/?key=secret", CA: ca}).Writer.Try(t.Context(), store.Document{})
+	}
+	must(t, try(ca))
+	if err := try(""); err == nil || !strings.Contains(err.Error(), "with ca:") {
+		t.Errorf("got %v, want to be told of ca", err)
+	}
+	server.Close()
+	if err := try(ca); !kafkasync.Unreachable(err) || strings.Contains(err.Error(), "secret") {
+		t.Errorf("got %v, want that it cannot be reached, without the URL", err)
+	}
+}
+
+func TestAWrongConfigurationIsRefused(t *testing.T) {
+	for _, test := range []struct {
+		cfg  webhook.Config
+		want string
+	}{
+		{webhook.Config{}, "want http://HOST/PATH"},
+		{webhook.Config{URL: "127.0.0.1:3000/secret"}, "want http://HOST/PATH"},
+		{webhook.Config{URL: "http:///secret"}, "want http://HOST/PATH"},
+		{webhook.Config{URL: "http://127.0.0.1", CA: "ca.pem"}, "want https://"},
+		{webhook.Config{URL: "https://127.0.0.1", CA: "missing.pem"}, "missing.pem"},
+		{webhook.Config{URL: "http://127.0.0.1", Token: "secret\n"}, "line break"},
+	} {
+		if _, err := webhook.New(test.cfg, "search"); err == nil || !strings.Contains(err.Error(), test.want) || strings.Contains(err.Error(), "secret") {
+			t.Errorf("%+v: got %v, want %q", test.cfg, err, test.want)
+		}
+	}
+}
