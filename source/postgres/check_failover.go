@@ -25,9 +25,15 @@ func (c *checkup) checkFailover(ctx context.Context, conn *pgx.Conn) {
 	if c.Reported("P15") || c.slot != nil && c.slot.Plugin != "pgoutput" {
 		return
 	}
+	if c.server.provider().name == neon { // its storage looks like a standby, and keeps the slots
+		return
+	}
 	primary, standbys := c.lookAtStandbys(ctx)
 	if c.server.Version < 170000 {
 		c.checkCopies(standbys)
+		if len(standbys) == 0 {
+			c.hintUnlisted(ctx, conn)
+		}
 		return
 	}
 	physical, listed, err := physicalSlots(ctx, conn)
@@ -53,16 +59,15 @@ func (c *checkup) checkFailover(ctx context.Context, conn *pgx.Conn) {
 // lacksFailover reports a slot without the option failover. The fix uses psql, because only a
 // command of the replication protocol can set the option.
 func (c *checkup) lacksFailover(primary string, standbys bool) {
-	const why = "after a failover the new primary has no such slot: the pipeline stops, and a gap is recorded when it begins anew"
 	host, port, _ := net.SplitHostPort(primary) // address has joined them
 	fix := fmt.Sprintf(`psql "host=%s port=%s user=%s dbname=%s replication=database" -c 'ALTER_REPLICATION_SLOT "%s" (FAILOVER true)' # with kafkasync stopped`,
 		host, port, c.source.conn.User, c.source.conn.Database, c.slot.Name)
 	what := fmt.Sprintf("slot %s is not kept on standby servers: its option failover is off", c.slot.Name)
 	if standbys {
-		c.Warnf("P22", why, fix, "%s", what)
+		c.Warnf("P22", whyUncopied, fix, "%s", what)
 		return
 	}
-	c.Hintf("P22", why, fix, "%s", what)
+	c.Hintf("P22", whyUncopied, fix, "%s", what)
 }
 
 // physicalSlot is the slot of a standby.
@@ -107,7 +112,9 @@ func (c *checkup) checkWaiting(replicated bool, physical []physicalSlot, listed 
 		}
 	}
 	// If no standby is alive, this sets an empty list, so that the server sends changes again.
-	waitFor := fmt.Sprintf("ALTER SYSTEM SET synchronized_standby_slots = %s; SELECT pg_reload_conf();", quoteText(strings.Join(alive, ", ")))
+	waitFor := func(remark string) string {
+		return c.server.set(setting{name: "synchronized_standby_slots", value: strings.Join(alive, ", "), remark: remark})
+	}
 	for _, name := range listed {
 		state := "is not read by a standby"
 		if !slices.ContainsFunc(physical, func(p physicalSlot) bool { return p.Name == name }) {
@@ -115,7 +122,7 @@ func (c *checkup) checkWaiting(replicated bool, physical []physicalSlot, listed 
 		}
 		if !slices.Contains(alive, name) {
 			c.heldByStandby = true
-			c.Errorf("P22", "the server sends kafkasync nothing until that standby is back", waitFor+" -- or start the standby", "synchronized_standby_slots names %s, which %s", name, state)
+			c.Errorf("P22", "the server sends kafkasync nothing until that standby is back", waitFor("or start the standby"), "synchronized_standby_slots names %s, which %s", name, state)
 		}
 	}
 	if !replicated || len(listed) > 0 {
@@ -128,7 +135,7 @@ func (c *checkup) checkWaiting(replicated bool, physical []physicalSlot, listed 
 			"-- then primary_slot_name = 'standby_1' on the standby, and synchronized_standby_slots = 'standby_1' here", "%s, and no standby has a slot", what)
 		return
 	}
-	c.Warnf("P22", why, waitFor, "%s", what)
+	c.Warnf("P22", why, waitFor(""), "%s", what)
 }
 
 // standby is another server of the URL.
@@ -146,8 +153,8 @@ type standby struct {
 // checkStandby checks that a standby is configured to keep a copy of the slot.
 func (c *checkup) checkStandby(s standby) {
 	const why = "the standby does not keep the slot, so it would be missing after a failover to it"
-	set := func(setting, value string) string {
-		return fmt.Sprintf("ALTER SYSTEM SET %s = %s; SELECT pg_reload_conf(); -- on %s", setting, value, s.Address)
+	switchOn := func(name string) string {
+		return c.server.set(setting{name: name, value: "on", remark: "on " + s.Address})
 	}
 	if s.Err != nil {
 		c.Warnf("P22", "a failover to it may find it not ready", "start it, or take it out of source.postgres.url", "the server %s cannot be looked at: %s", s.Address, oneLine{s.Err})
@@ -156,12 +163,12 @@ func (c *checkup) checkStandby(s standby) {
 	abandoned := c.warnOfAbandoned("P22", s)
 	switch {
 	case s.SyncOff:
-		c.Warnf("P22", why, set("sync_replication_slots", "on"), "sync_replication_slots is off on the standby %s", s.Address)
+		c.Warnf("P22", why, switchOn("sync_replication_slots"), "sync_replication_slots is off on the standby %s", s.Address)
 	case !abandoned && !s.ready() && c.slot != nil && c.slot.Failover && !s.incomplete():
 		c.Warnf("P22", why, "none if it was just set up: the standby copies slots every few seconds; else look at its log for slotsync", "the standby %s does not have slot %s yet", s.Address, c.slot.Name)
 	}
 	if !s.Feedback {
-		c.Warnf("P22", why, set("hot_standby_feedback", "on"), "hot_standby_feedback is off on the standby %s", s.Address)
+		c.Warnf("P22", why, switchOn("hot_standby_feedback"), "hot_standby_feedback is off on the standby %s", s.Address)
 	}
 	if s.SlotName == "" {
 		c.Warnf("P22", why, "SELECT pg_create_physical_replication_slot('standby_1'); -- on the primary; then primary_slot_name = 'standby_1' on "+s.Address,
@@ -169,7 +176,7 @@ func (c *checkup) checkStandby(s standby) {
 	}
 	if s.Shown && !s.HasDatabase {
 		c.Warnf("P22", why, `SELECT format('ALTER SYSTEM SET primary_conninfo = %L', current_setting('primary_conninfo') || ' dbname=`+c.server.Database+`') `+
-			`\gexec`+"\nSELECT pg_reload_conf(); -- in psql on "+s.Address, "primary_conninfo names no database on the standby %s", s.Address)
+			`\gexec`+"\nSELECT pg_reload_conf(); -- in psql on "+s.Address+"; "+orHosted, "primary_conninfo names no database on the standby %s", s.Address)
 	}
 }
 
@@ -213,10 +220,46 @@ func (c *checkup) checkCopies(standbys []standby) {
 			}
 			continue
 		}
-		c.Warnf("P23", "the pipeline stops after a failover to it, and a gap is recorded when it begins anew",
-			"upgrade to Postgres 17 or later; or keep the slot on standbys with the extension pg_failover_slots, or as a permanent one under slots: of Patroni",
-			"slot %s is not on the server %s", c.source.cfg.Slot, s.Address)
+		c.Warnf("P23", whyUncopied, fixUncopied, "slot %s is not on the server %s", c.source.cfg.Slot, s.Address)
 	}
+}
+
+// What it means if no standby has a copy of the slot, and what helps before 17.
+const (
+	whyUncopied = "after a failover the new primary has no such slot: a gap is recorded, and all tables have to be sent again"
+	fixUncopied = "upgrade to Postgres 17 or later; or keep the slot on standbys with the extension pg_failover_slots, " +
+		"or as a permanent one under slots: of Patroni; see " + hostedPage
+)
+
+// followedSQL asks whether a standby follows the server, with a slot or without. Its walsender is connected to no database.
+const followedSQL = `SELECT EXISTS (SELECT FROM pg_replication_slots WHERE slot_type = 'physical' AND NOT temporary)
+	OR EXISTS (SELECT FROM pg_stat_replication JOIN pg_stat_activity a USING (pid) WHERE a.datid IS NULL)`
+
+// hintUnlisted gives a hint if a server before 17 has standbys that the URL does not list: its host name may lead to one after a failover.
+// It is no warning, because nothing here shows whether they have a copy of the slot.
+func (c *checkup) hintUnlisted(ctx context.Context, conn *pgx.Conn) {
+	var followed bool
+	if err := conn.QueryRow(ctx, followedSQL).Scan(&followed); err != nil {
+		c.failed("P23", classify(err, "looking for standbys"))
+	} else if followed {
+		c.Hintf("P23", whyUncopied, fixUncopied, "the server has a standby, and Postgres %d does not copy slot %s to it", c.server.Version/10000, c.source.cfg.Slot)
+	}
+}
+
+// checkPatroni says how to keep Patroni from dropping the slot. Whenever it or Postgres starts, it drops the slots that nobody reads at
+// that moment and that its configuration does not name. The server does not show that configuration.
+func (c *checkup) checkPatroni() {
+	if !c.server.Patroni {
+		return
+	}
+	const why = "a gap is recorded each time, and all tables have to be sent again"
+	fix := fmt.Sprintf("patronictl edit-config # add, unless it is there: ignore_slots: [{name: %s, type: logical, database: %q, plugin: pgoutput}]",
+		c.source.cfg.Slot, c.server.Database)
+	if c.server.Version >= failoverVersion && (c.slot == nil || c.slot.Failover) { // later releases spare a slot with the option failover
+		c.Hintf("P36", why, fix, "Patroni before 4.1 drops slot %s at each restart, unless its configuration names it", c.source.cfg.Slot)
+		return
+	}
+	c.Warnf("P36", why, fix, "Patroni drops slot %s at each restart, unless its configuration names it", c.source.cfg.Slot)
 }
 
 // hosts returns the servers of the URL, each once: pgx lists a server once for each way to connect to it.

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"strconv"
 	"strings"
 	"time"
 
@@ -11,6 +12,7 @@ import (
 
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/source/faults"
+	"github.com/kafkasync/kafkasync/source/findings"
 )
 
 // serverFacts holds the result of serverSQL: facts about the server and our role.
@@ -31,6 +33,13 @@ type serverFacts struct {
 	SlotKeepMB          int // -1: no limit
 	SenderTimeout       time.Duration
 	SlotIdle            time.Duration // how long a slot may be unread, from 18 on; 0: for ever
+
+	PasswordLeft time.Duration // until the role's password expires, at most a year
+
+	ProviderRoles   []string // those of providerRoles that exist
+	Aurora, Patroni bool
+	NoAlterSystem   bool     // allow_alter_system is off, from 17 on
+	Commanded       []string // the settings on the server's command line
 }
 
 const serverSQL = `SELECT current_setting('server_version_num')::int, version(), pg_is_in_recovery(), current_setting('transaction_read_only')::bool,
@@ -40,14 +49,20 @@ const serverSQL = `SELECT current_setting('server_version_num')::int, version(),
 		(SELECT count(*)::int FROM pg_stat_replication), current_setting('max_wal_senders')::int,
 		(SELECT setting::int FROM pg_settings WHERE name = 'max_slot_wal_keep_size'),
 		(SELECT setting::int FROM pg_settings WHERE name = 'wal_sender_timeout'),
-		coalesce(extract(epoch FROM current_setting('idle_replication_slot_timeout', true)::interval), 0)::bigint`
+		coalesce(extract(epoch FROM current_setting('idle_replication_slot_timeout', true)::interval), 0)::bigint,
+		(SELECT extract(epoch FROM greatest(least(rolvaliduntil, now() + '365 days'), now()) - now())::bigint FROM pg_roles WHERE rolname = session_user),
+		ARRAY(SELECT rolname::text FROM pg_roles WHERE rolname = ANY($1::text[])),
+		EXISTS (SELECT FROM pg_proc WHERE proname = 'aurora_version'), EXISTS (SELECT FROM pg_stat_activity WHERE starts_with(application_name, 'Patroni')),
+		coalesce(current_setting('allow_alter_system', true) = 'off', false), ARRAY(SELECT name FROM pg_settings WHERE source = 'command line')`
 
 func lookAtServer(ctx context.Context, conn *pgx.Conn) (serverFacts, error) {
 	var s serverFacts
-	var timeoutMS, idleSeconds int64
-	err := conn.QueryRow(ctx, serverSQL).Scan(&s.Version, &s.VersionText, &s.Recovery, &s.ReadOnly,
+	var timeoutMS, idleSeconds, passwordSeconds int64
+	err := conn.QueryRow(ctx, serverSQL, providerRoles()).Scan(&s.Version, &s.VersionText, &s.Recovery, &s.ReadOnly,
 		&s.WALLevel, &s.Encoding, &s.Database, &s.Role, &s.Superuser, &s.Creates,
-		&s.Slots, &s.MaxSlots, &s.Senders, &s.MaxSenders, &s.SlotKeepMB, &timeoutMS, &idleSeconds)
+		&s.Slots, &s.MaxSlots, &s.Senders, &s.MaxSenders, &s.SlotKeepMB, &timeoutMS, &idleSeconds,
+		&passwordSeconds, &s.ProviderRoles, &s.Aurora, &s.Patroni, &s.NoAlterSystem, &s.Commanded)
+	s.PasswordLeft = time.Duration(passwordSeconds) * time.Second
 	s.SenderTimeout = time.Duration(timeoutMS) * time.Millisecond
 	s.SlotIdle = time.Duration(idleSeconds) * time.Second
 	return s, classify(err, "looking at the server")
@@ -66,17 +81,19 @@ func (s *serverFacts) requireLogical() *kafkasync.Fault {
 	if s.WALLevel == "logical" {
 		return nil
 	}
-	return faults.Wait(fmt.Sprintf("wal_level is %s: the log does not hold what identifies a row", s.WALLevel), fixWALLevel)
+	return faults.Wait(fmt.Sprintf("wal_level is %s: the log does not hold what identifies a row", s.WALLevel),
+		s.set(setting{name: "wal_level", value: "logical", restart: true}))
 }
 
 // requireRoom refuses a server without a free walsender, or without a free slot if the pipeline has none yet.
 func (s *serverFacts) requireRoom(slot *slotState) *kafkasync.Fault {
-	const fix = "ALTER SYSTEM SET %s = %d; -- then restart Postgres"
 	switch {
 	case slot == nil && s.Slots >= s.MaxSlots:
-		return faults.Wait(fmt.Sprintf("all %d replication slots are in use", s.MaxSlots), fmt.Sprintf(fix+"; or drop a slot that nobody uses", "max_replication_slots", s.MaxSlots+10))
+		return faults.Wait(fmt.Sprintf("all %d replication slots are in use", s.MaxSlots),
+			s.set(setting{name: "max_replication_slots", value: strconv.Itoa(s.MaxSlots + 10), restart: true, remark: "or drop a slot that nobody uses"}))
 	case s.Senders >= s.MaxSenders:
-		return faults.Wait(fmt.Sprintf("all %d walsenders are in use", s.MaxSenders), fmt.Sprintf(fix, "max_wal_senders", s.MaxSenders+10))
+		return faults.Wait(fmt.Sprintf("all %d walsenders are in use", s.MaxSenders),
+			s.set(setting{name: "max_wal_senders", value: strconv.Itoa(s.MaxSenders + 10), restart: true}))
 	}
 	return nil
 }
@@ -93,6 +110,7 @@ const (
 	minSenderTimeout = 10 * time.Second
 	minSlotKeepMB    = 1024
 	minSlotIdle      = 24 * time.Hour
+	minPasswordLeft  = 30 * 24 * time.Hour
 )
 
 // checkServer reports whether the server is one whose log can be followed at all.
@@ -110,8 +128,11 @@ func (c *checkup) checkServer() bool {
 		return false
 	}
 	if s.ReadOnly { // a run starts all the same, because an administrator may have made the publication
-		c.Errorf("P06", "the publication cannot be made or changed", "ALTER SYSTEM RESET default_transaction_read_only; SELECT pg_reload_conf(); "+
-			"-- once it is put right why somebody, or a managed service, has set it: a full disk, a failover", "the server takes no writes: default_transaction_read_only is on in its configuration")
+		fix := "ALTER SYSTEM RESET default_transaction_read_only; SELECT pg_reload_conf(); -- once it is put right why it was set: a full disk, a failover; " + orHosted
+		if p := s.provider(); p.name != "" {
+			fix = p.advice("put right why it has made the server read-only, such as a full disk or a failover")
+		}
+		c.Errorf("P06", "the publication cannot be made or changed", fix, "the server takes no writes: default_transaction_read_only is on in its configuration")
 	}
 	c.Okf("P06", "the server is a primary")
 	return true
@@ -145,8 +166,13 @@ func (c *checkup) checkLimits() {
 // checkKeeping checks how much log the server keeps for an inactive slot, and for how long.
 func (c *checkup) checkKeeping() {
 	s := c.server
-	const keep = "ALTER SYSTEM SET max_slot_wal_keep_size = '50GB'; SELECT pg_reload_conf(); -- as much as the disk can spare"
+	p, keep := s.provider(), s.keepLog(50<<10, "as much as the disk can spare")
+	if p.drops != "" {
+		c.Hintf("P20", "a gap is recorded then, and backfills send all tables again", "do not leave the pipeline paused or stopped for long; see "+hostedPage,
+			"%s drops a slot that nobody reads %s", p.name, p.drops)
+	}
 	switch {
+	case s.SlotKeepMB < 0 && p.drops != "":
 	case s.SlotKeepMB < 0:
 		c.Warnf("P20", "while kafkasync is down, the server keeps its log until the disk is full", keep, "max_slot_wal_keep_size has no limit")
 	case s.SlotKeepMB < minSlotKeepMB:
@@ -160,10 +186,15 @@ func (c *checkup) checkKeeping() {
 	}
 	if s.SlotIdle > 0 && s.SlotIdle < minSlotIdle {
 		c.Warnf("P21", "the slot is lost, and a gap recorded, once kafkasync has been down for that long",
-			"ALTER SYSTEM SET idle_replication_slot_timeout = '3d'; SELECT pg_reload_conf(); -- or 0: max_slot_wal_keep_size is limit enough",
+			s.set(setting{name: "idle_replication_slot_timeout", value: "259200", remark: "three days in seconds, or 0: max_slot_wal_keep_size is limit enough"}),
 			"idle_replication_slot_timeout is only %v", s.SlotIdle)
 	}
 	c.Okf("P21", "the server drops no slot that nobody reads for a day")
+}
+
+// keepLog returns the fix that lets the server keep so much log for a slot.
+func (s *serverFacts) keepLog(megabytes int, remark string) string {
+	return s.set(setting{name: "max_slot_wal_keep_size", value: strconv.Itoa(megabytes), remark: "in MB, " + remark})
 }
 
 // unreached reports why a connection failed. P05 is that of a connection pooler, which a run refuses.
@@ -175,7 +206,7 @@ func (c *checkup) unreached(err error) {
 	c.failed("P04", err)
 }
 
-// checkReplication opens a replication connection, as a run does, and reports whether the server itself has answered. The attributes
+// checkReplication opens a replication connection, as a run does, and reports whether no pooler is in the way. The attributes
 // of the role in the catalog are not enough: pg_hba.conf or a managed service may still refuse it.
 func (c *checkup) checkReplication(ctx context.Context) bool {
 	conn, err := c.source.connectReplication(ctx, new(wire), c.source.application)
@@ -183,12 +214,25 @@ func (c *checkup) checkReplication(ctx context.Context) bool {
 		defer hangUp(ctx, conn)
 		c.identity, err = identify(ctx, conn)
 	}
+	var fault *kafkasync.Fault
+	if isCode(err, "42501") && errors.As(err, &fault) { // the server has shown its provider by now, which the host name may not do
+		fault.Fix = c.server.provider().grantReplication(c.server.Role)
+	}
 	if err != nil {
 		c.unreached(err)
 		return !c.Reported("P05")
 	}
+	if left := c.server.PasswordLeft; left < minPasswordLeft && c.source.conn.Password != "" {
+		c.Warnf("P04", "then no new connection is accepted: no gap is closed, and the pipeline waits after its next interruption",
+			neverExpire(c.server.Role)+" -- or give it a new password and a later date before", "the password of role %s expires in %s",
+			c.server.Role, findings.Counted(int(left.Hours()), "hour"))
+	}
 	c.Okf("P04", "role %s may replicate", c.server.Role)
-	c.Okf("P05", "the connection is direct")
+	if proxied(conn) {
+		c.Okf("P05", "the proxy before the server gives each connection a backend of its own")
+	} else {
+		c.Okf("P05", "the connection is direct")
+	}
 	return true
 }
 
@@ -218,7 +262,7 @@ func (c *checkup) checkSynchronous(ctx context.Context, conn *pgx.Conn) {
 	}
 	if strings.Contains(standbys, "*") {
 		c.Errorf("P31", "while Kafka is away, the application's commits may wait for it",
-			"name the standbys, by their application_name: ALTER SYSTEM SET synchronous_standby_names = 'FIRST 1 (...)'; SELECT pg_reload_conf();",
+			"name the standbys, by their application_name: "+c.server.set(setting{name: "synchronous_standby_names", value: "FIRST 1 (...)"}),
 			"commits wait for any client that reads the server's log, also for this pipeline (synchronous_standby_names is %s)", standbys)
 		return
 	}

@@ -48,9 +48,7 @@ func (c *checkup) checkSlot() {
 // checkHeadroom warns if the server will soon drop log that the slot needs.
 func (c *checkup) checkHeadroom() {
 	s := c.slot
-	raise := func(megabytes int) string {
-		return fmt.Sprintf("ALTER SYSTEM SET max_slot_wal_keep_size = '%dMB'; SELECT pg_reload_conf(); -- then let kafkasync catch up", megabytes)
-	}
+	raise := func(megabytes int) string { return c.server.keepLog(megabytes, "then let kafkasync catch up") }
 	switch dangerOf(s, int64(c.server.SlotKeepMB)<<20) {
 	case unreserved:
 		c.Warnf("P16", "its log is removed at the next checkpoint, and the changes in it are lost", raise(max(2*c.server.SlotKeepMB, int(4*s.Retained>>20), minSlotKeepMB)),

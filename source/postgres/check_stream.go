@@ -25,7 +25,7 @@ const (
 )
 
 const spillSQL = `SELECT coalesce(sum(spill_txns), 0)::bigint, coalesce(sum(spill_bytes), 0)::bigint, coalesce(sum(total_bytes), 0)::bigint,
-		current_setting('logical_decoding_work_mem')
+		current_setting('logical_decoding_work_mem'), pg_size_bytes(current_setting('logical_decoding_work_mem')) >= 256 << 20
 	FROM pg_stat_replication_slots WHERE slot_name = $1`
 
 // checkSpill checks how much of the decoded changes the server has spilled to disk, because
@@ -36,16 +36,17 @@ func (c *checkup) checkSpill(ctx context.Context, conn *pgx.Conn) {
 	}
 	var transactions, spilled, total int64
 	var memory string
-	if err := conn.QueryRow(ctx, spillSQL, c.slot.Name).Scan(&transactions, &spilled, &total, &memory); err != nil {
+	var raised bool
+	if err := conn.QueryRow(ctx, spillSQL, c.slot.Name).Scan(&transactions, &spilled, &total, &memory, &raised); err != nil {
 		c.failed("P25", classify(err, "asking how much was decoded"))
 		return
 	}
-	if spilled > total/10 {
+	if spilled > total/10 && !raised { // the counts stay when the setting is raised, and only a superuser may reset them
 		// We would also accept the setting as a parameter of the URL, but only options works with every client.
 		c.Warnf("P25", "large transactions are slower, and fill the server's disk while they are read",
-			fmt.Sprintf("ALTER ROLE %s IN DATABASE %s SET logical_decoding_work_mem = '256MB'; SELECT pg_stat_reset_replication_slot(%s); "+
+			fmt.Sprintf("ALTER ROLE %s IN DATABASE %s SET logical_decoding_work_mem = '256MB'; "+
 				"-- then start kafkasync anew; or, instead of the role, add to source.postgres.url: options=-c%%20logical_decoding_work_mem%%3D256MB",
-				quoteName(c.server.Role), quoteName(c.server.Database), quoteText(c.slot.Name)),
+				quoteName(c.server.Role), quoteName(c.server.Database)),
 			"%s of %s that were decoded for slot %s (%s) went over the server's disk: logical_decoding_work_mem is %s",
 			bytesText(spilled), bytesText(total), c.slot.Name, findings.Counted(int(transactions), "transaction"), memory)
 	}
@@ -141,7 +142,7 @@ func (c *checkup) releaseSlot(ctx context.Context, conn *pgx.Conn, replication *
 	defer cancel()
 	for {
 		slot, err := findSlot(ctx, conn, c.slot.Name)
-		if err != nil || slot == nil || slot.ActivePID != int32(replication.PID()) || !wait.For(ctx, 20*time.Millisecond) {
+		if err != nil || slot == nil || slot.ActivePID != int32(backendOf(replication)) || !wait.For(ctx, 20*time.Millisecond) {
 			return
 		}
 	}

@@ -54,6 +54,7 @@ func (c *checkup) checkTables() {
 		c.checkNull(t)
 		c.checkTouches(t)
 		c.checkIgnored(t)
+		c.checkCompared(t)
 		c.hintPartitions(t)
 	}
 	for i := range c.tables {
@@ -122,11 +123,9 @@ func holdsAll(set, wanted []string) bool {
 // checkNull checks that no row can be without a key. A run starts all the same, because the column may hold no NULL. It stops at such a row.
 func (c *checkup) checkNull(t *table) {
 	key := c.sel.Key(t.Name, t.primaryKey())
-	for _, a := range t.Columns {
-		if !a.NotNull && slices.Contains(key, a.Name) {
-			c.Errorf("P12", "a row without a key cannot be published",
-				fmt.Sprintf("ALTER TABLE %s ALTER COLUMN %s SET NOT NULL;", t.quoted(), quoteName(a.Name)),
-				"the key column %q of %s may be NULL", a.Name, t.Name)
+	for i := range t.Columns {
+		if a := &t.Columns[i]; !a.NotNull && slices.Contains(key, a.Name) {
+			c.Errorf("P12", "a row without a key cannot be published", t.notNullFix(a), "the key column %q of %s may be NULL", a.Name, t.Name)
 		}
 	}
 }
@@ -164,8 +163,23 @@ func (c *checkup) checkIgnored(t *table) {
 	c.Okf("P35", "the log holds the whole old rows that ignore needs")
 	for _, h := range t.heaps() {
 		if h.Identity != 'f' {
-			c.Warnf("P35", "updates that change only these columns are published, as without ignore", h.ignoreFix(),
+			c.Warnf("P35", "updates that change only these columns are published, as without ignore", h.oldRowFix("ignore"),
 				"the log does not say whether an update of %s has changed more than %s", h.Name, strings.Join(ignored, ", "))
+		}
+	}
+}
+
+// checkCompared checks that the log holds the whole old row, without which changed of a touch has no effect.
+func (c *checkup) checkCompared(t *table) {
+	rules, ok := c.sel.(interface{ Compared(table string) []string })
+	if !ok || len(rules.Compared(t.Name)) == 0 {
+		return
+	}
+	c.Okf("P35", "the log holds the whole old rows that changed needs")
+	for _, h := range t.heaps() {
+		if h.Identity != 'f' {
+			c.Warnf("P35", "every update touches the rows of the other table, as without changed", h.oldRowFix("changed"),
+				"the log does not say whether an update of %s has changed %s", h.Name, strings.Join(rules.Compared(t.Name), ", "))
 		}
 	}
 }
@@ -250,65 +264,6 @@ func (c *checkup) filledHeir(ctx context.Context, conn *pgx.Conn, t *table, heir
 	return "", nil
 }
 
-// mostGranted is how many tables the GRANT in a fix names at most.
-const mostGranted = 20
-
-// tablesToRead returns the captured tables whose rows are read: all for a backfill, and without backfills those that the rules have read again.
-func (c *checkup) tablesToRead() []table {
-	if c.opts.Backfill {
-		return c.captured
-	}
-	return slices.DeleteFunc(slices.Clone(c.captured), func(t table) bool { return !findings.Rereads(c.sel, t.Name) })
-}
-
-// checkSelect checks that the role may read the tables whose rows are read.
-func (c *checkup) checkSelect(ctx context.Context, conn *pgx.Conn) {
-	found := c.tablesToRead()
-	if len(found) == 0 {
-		return
-	}
-	oids := make([]uint32, len(found))
-	for i := range found {
-		oids[i] = found[i].OID
-	}
-	// The privilege to read only some columns may be enough. If it is not, reading the table reports it.
-	rows, _ := conn.Query(ctx, `SELECT place - 1 FROM unnest($1::oid[]) WITH ORDINALITY t(oid, place) WHERE NOT has_any_column_privilege(oid, 'SELECT')`, oids)
-	refused, err := pgx.CollectRows(rows, pgx.RowTo[int]) // also the error of Query
-	if err != nil {
-		c.failed("P32", classify(err, "asking which tables may be read"))
-		return
-	}
-	var names, quoted []string
-	for _, i := range refused {
-		names, quoted = append(names, found[i].Name), append(quoted, found[i].quoted())
-	}
-	if len(names) > 0 {
-		fix := fmt.Sprintf("GRANT SELECT ON %s TO %s;", strings.Join(quoted, ", "), quoteName(c.server.Role))
-		if len(names) > mostGranted {
-			fix = fmt.Sprintf("GRANT pg_read_all_data TO %s;", quoteName(c.server.Role))
-		}
-		c.Warnf("P32", findings.Unfilled, fix,
-			"role %s may not read %s", c.server.Role, findings.Names(names))
-	}
-	c.Okf("P32", "role %s may read the tables", c.server.Role)
-}
-
-// checkOrder checks that these tables can be read in the order of a key.
-func (c *checkup) checkOrder() {
-	found := c.tablesToRead()
-	if len(found) == 0 {
-		return
-	}
-	for i := range found {
-		t := &found[i]
-		if key := c.sel.Key(t.Name, t.primaryKey()); len(key) > 0 && t.readingOrder(key) == nil { // a table without any key is reported as T03
-			f := t.unordered(key)
-			c.Warnf("P33", findings.Unfilled, f.Fix, "%s", f.What)
-		}
-	}
-	c.Okf("P33", "the tables can be read in the order of a key")
-}
-
 // checkPublication checks that the publication sends all changes of the captured tables, or that a run can make it so.
 func (c *checkup) checkPublication() {
 	// With the tables whose rule has to be corrected first, so that an operator runs the statement of a fix only once.
@@ -337,4 +292,44 @@ func (c *checkup) checkPublication() {
 	c.Okf("P07", "publication %s holds all operations", name)
 	c.Okf("P09", "the publication hides no column and no row")
 	c.Okf("P10", "partitions are published under the name of their table")
+}
+
+// ownersSQL returns the owners of tables, and whether they are superusers.
+const ownersSQL = `SELECT DISTINCT r.rolname::text, r.rolsuper FROM pg_class c JOIN pg_roles r ON r.oid = c.relowner WHERE c.oid = ANY($1::oid[]) ORDER BY 1`
+
+// hintOwners gives a hint if the role will not be able to add the table of the next migration to the publication. It advises no
+// membership in a superuser, which would make the role one.
+func (c *checkup) hintOwners(ctx context.Context, conn *pgx.Conn) {
+	p, role := c.pub, quoteName(c.server.Role)
+	if p == nil || p.AllTables || len(p.Schemas) > 0 || p.extensible(c.captured) {
+		return
+	}
+	var oids []uint32
+	for _, t := range notOwned(c.captured) {
+		oids = append(oids, t.OID)
+	}
+	var fixes []string
+	if !p.Owned {
+		fixes = append(fixes, fmt.Sprintf("GRANT CREATE ON DATABASE %s TO %s; ALTER PUBLICATION %s OWNER TO %[2]s;", quoteName(c.server.Database), role, quoteName(p.Name)))
+	}
+	var (
+		owner     string
+		superuser bool
+	)
+	remark := "-- as a member of their owner, the role may also change and drop the tables"
+	rows, _ := conn.Query(ctx, ownersSQL, oids)
+	_, err := pgx.ForEachRow(rows, []any{&owner, &superuser}, func() error { // also the error of Query
+		if superuser {
+			remark = "-- and let a role that is no superuser own the tables, with " + role + " as a member, which may then also change and drop them"
+		} else {
+			fixes = append(fixes, fmt.Sprintf("GRANT %s TO %s;", quoteName(owner), role))
+		}
+		return nil
+	})
+	if err != nil {
+		c.failed("P37", classify(err, "asking for the owners of the tables"))
+		return
+	}
+	c.Hintf("P37", "a new table is not published until an administrator adds it", strings.Join(append(fixes, remark), " "),
+		"role %s may not add tables to publication %s", c.server.Role, p.Name)
 }

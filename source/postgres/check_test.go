@@ -38,7 +38,14 @@ type rules struct {
 	touches []string // columns by which every table touches others
 	ignored []string // columns whose changes alone are ignored
 	reread  string   // a table whose rows are published again that have not changed
+
+	compared   []string // columns that the touches of every table name under changed
+	conditions []string // by which every table is touched
 }
+
+func (r rules) Compared(string) []string { return r.compared }
+
+func (r rules) Conditions(string) []string { return r.conditions }
 
 func (r rules) Rereads(table string) bool { return table == r.reread }
 
@@ -199,31 +206,6 @@ func TestAHealthyDatabaseShowsWhatWasLookedAt(t *testing.T) {
 	}
 }
 
-func TestARoleThatMayNotReadTheTablesIsToldTheGrant(t *testing.T) {
-	p := admit(t, devtest.Database(t))
-	p.do(t, "ALTER TABLE products OWNER TO postgres")
-	told := func() bool {
-		return slices.ContainsFunc(p.problems(t), func(f kafkasync.Finding) bool { return f.ID == "P32" })
-	}
-	if told() {
-		t.Error("got a problem without backfills, which alone read the table")
-	}
-	p.options.Backfill = true
-	p.do(t, p.diagnosed(t, kafkasync.SeverityWarning, "P32", "may not read public.products").Fix)
-	if told() {
-		t.Error("the GRANT has not helped")
-	}
-}
-
-func TestATableThatNoIndexPutsInOrderIsToldTheIndex(t *testing.T) {
-	p := admit(t, sharedDatabase(t))
-	p.rules.reread = "public.entries" // also without backfills
-	p.do(t, `CREATE TABLE entries (code text NOT NULL, "Line" int NOT NULL); ALTER TABLE entries REPLICA IDENTITY FULL; ALTER TABLE entries OWNER TO `+p.role)
-	p.rules.payload["public.entries"], p.rules.key = nil, map[string][]string{"public.entries": {"code", "Line"}}
-	p.do(t, p.diagnosed(t, kafkasync.SeverityWarning, "P33", "public.entries cannot be read").Fix)
-	p.healthy(t)
-}
-
 func TestCheckChangesNothing(t *testing.T) {
 	p := admit(t, sharedDatabase(t))
 	p.healthy(t)
@@ -314,6 +296,7 @@ func TestEachProblemOfTheDatabaseIsCuredByTheStatementThatItPrints(t *testing.T)
 		},
 		{"the replica identity lacks a column of touches", "", func(r *rules) { r.touches = []string{"name"} }, fails, "P34", "lacks name, by which it touches"},
 		{"the log lacks the old rows that ignore needs", "", func(r *rules) { r.ignored = []string{"name"} }, warns, "P35", "has changed more than name"},
+		{"the log lacks the old rows that changed needs", "", func(r *rules) { r.compared = []string{"name"} }, warns, "P35", "public.products has changed name"},
 		{"a key that may be NULL", keyless + "ALTER TABLE notes REPLICA IDENTITY FULL;", keyed("public.notes", "b"), fails, "P12", `"b" of public.notes may be NULL`},
 		{"an unlogged table", "ALTER TABLE products SET UNLOGGED;", nil, fails, "P14", "unlogged"},
 		{"an unlogged partition", parted + "ALTER TABLE events_1 SET UNLOGGED;", capture("public.events"), fails, "P14", "public.events_1"},
@@ -374,7 +357,7 @@ func TestTheProgramsOwnRulesAreUnderstood(t *testing.T) {
 			`ALTER TABLE "public"."cache" SET LOGGED; -- writes the whole table to the log once; or skip: true in a rule for it`,
 		`T03 public.notes has no primary key, and its rule (match: public.*) names no key -> ` +
 			`ALTER TABLE "public"."notes" ADD COLUMN "id" bigint GENERATED ALWAYS AS IDENTITY PRIMARY KEY; ` +
-			`-- rewrites the table; or name key and payload columns, or skip: true, in its rule`,
+			`-- rewrites the table; or, in its rule, name unique columns under key:, or write skip: true`,
 		`T03 public.products has no column "title", which its rule (match: public.products) needs -> ` +
 			`correct key:, payload: and touches: of the rule; the columns are id, name, on_stock, price`,
 		`P12 public.tags cannot be published: its replica identity lacks name -> ` +

@@ -6,6 +6,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/jackc/pgx/v5/pgconn"
+
 	"github.com/kafkasync/kafkasync"
 )
 
@@ -72,6 +74,38 @@ func TestAnOldServerIsWarnedOfATableWhosePartitionsAloneHaveKeys(t *testing.T) {
 		check.hintPartitions(&c.table)
 		if got := check.Reported("P11"); got != c.warned {
 			t.Errorf("%d, %+v: got a warning %t, want %t", c.version, c.table, got, c.warned)
+		}
+	}
+}
+
+func TestASettingIsNotChangedByAlterSystemWhereThatHasNoEffect(t *testing.T) {
+	facts, err := lookAtServer(t.Context(), catalogConn(t))
+	if err != nil {
+		t.Fatal(err)
+	}
+	for name, c := range map[string]struct {
+		facts serverFacts
+		want  string
+	}{
+		"on the command line, where test servers have their port": {facts, "set port = '1' on the command line"},
+		"refused":                         {serverFacts{NoAlterSystem: true}, "set port = '1' in the configuration"},
+		"with the roles of a dump of RDS": {serverFacts{ProviderRoles: []string{"rds_superuser"}, Superuser: true}, "ALTER SYSTEM SET port"},
+	} {
+		if got := c.facts.set(setting{name: "port", value: "1"}); !strings.HasPrefix(got, c.want) {
+			t.Errorf("%s: got %q, want %q", name, got, c.want)
+		}
+	}
+}
+
+func TestARefusedLoginIsExplainedForTheProviderThatTheHostNameShows(t *testing.T) {
+	const hba, noRole = `no pg_hba.conf entry for host "10.0.0.1"`, `role "cdc" does not exist`
+	for _, c := range []struct{ host, message, want string }{
+		{"shop.abc.eu-west-1.rds.amazonaws.com", noRole, `CREATE ROLE "cdc" LOGIN PASSWORD '...'; GRANT rds_replication TO "cdc";`},
+		{"shop.postgres.database.azure.com", hba, "Azure: let this machine through the firewall"},
+		{"db", hba, "10.0.0.1/32 scram-sha-256 # on a managed server: docs/hosted.md"},
+	} {
+		if got := loginFault(&pgconn.PgError{Code: "28000", Message: c.message}, &pgconn.Config{Host: c.host, User: "cdc"}).Fix; !strings.Contains(got, c.want) {
+			t.Errorf("%s: got %q, want %q in it", c.host, got, c.want)
 		}
 	}
 }

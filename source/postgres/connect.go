@@ -9,7 +9,6 @@ import (
 	"log/slog"
 	"net"
 	"slices"
-	"strconv"
 	"strings"
 	"syscall"
 	"time"
@@ -46,6 +45,10 @@ func connect(ctx context.Context, conn *pgx.ConnConfig) (*pgx.Conn, error) {
 	c, err := retryReset(&conn.Config, func() (*pgx.Conn, error) { return pgx.ConnectConfig(ctx, conn) })
 	if err != nil {
 		return nil, withUnread(classify(err, "connecting to the database"), unread)
+	}
+	if err := setAgain(ctx, c.PgConn(), conn.RuntimeParams); err != nil {
+		hangUp(ctx, c)
+		return nil, err
 	}
 	return c, nil
 }
@@ -101,7 +104,14 @@ func connectWalsender(ctx context.Context, conn *pgconn.Config, doing string) (*
 	ctx, cancel := context.WithTimeout(ctx, connectTimeout)
 	defer cancel()
 	c, err := retryReset(conn, func() (*pgconn.PgConn, error) { return pgconn.ConnectConfig(ctx, conn) })
-	return c, classify(err, doing)
+	if err != nil {
+		return nil, classify(err, doing)
+	}
+	if err := setAgain(ctx, c, conn.RuntimeParams); err != nil {
+		hangUp(ctx, c)
+		return nil, err
+	}
+	return c, nil
 }
 
 // retryReset opens a connection, and tries again if the server resets it during a login with a client certificate. In TLS 1.3
@@ -123,9 +133,6 @@ func hangUp(ctx context.Context, c interface{ Close(context.Context) error }) {
 	defer cancel()
 	_ = c.Close(ctx)
 }
-
-// errPooled is returned by requireDirect for a connection through a pooler.
-var errPooled = errors.New("the backend that answers is not the one that was logged in to")
 
 // requirePrimary makes a URL with several servers connect to the primary, unless the URL
 // sets target_session_attrs. The publication and the heartbeat cannot be written on a standby.
@@ -151,25 +158,6 @@ func shareTime(conn *pgx.ConnConfig, limit time.Duration) {
 	}
 }
 
-// requireDirect validates a replication connection: it refuses a standby and a pooler. The
-// host name may resolve to another server than for the connection before, and a standby would
-// look like a primary that was restored to an earlier point. A pooler that supports replication
-// may still drop settings that decoding relies on; it is recognised by its cancellation key,
-// whose process id is not that of the backend.
-func requireDirect(ctx context.Context, conn *pgconn.PgConn) error {
-	row, err := askRow(ctx, conn, "SELECT pg_is_in_recovery(), pg_backend_pid()", 2)
-	if err != nil {
-		return fmt.Errorf("asking for the role of the server: %w", err)
-	}
-	switch {
-	case row[0] == "t":
-		return pgconn.ErrStandbyConnection
-	case row[1] != strconv.FormatUint(uint64(conn.PID()), 10):
-		return errPooled
-	}
-	return nil
-}
-
 // sessionSQL resets settings of the role, the database or the server that would end our session in the middle of a large
 // transaction, or keep it from changing the publication. With synchronous replication, each of our commits (a heartbeat, a change of
 // the publication) would wait while a standby is down, and the pipeline with it. The settings are not sent as connection
@@ -177,19 +165,20 @@ func requireDirect(ctx context.Context, conn *pgconn.PgConn) error {
 //
 // default_transaction_read_only stays on if it comes from the configuration of the whole server: that
 // is how an old primary is fenced off, or a managed server with a full disk.
-const sessionSQL = `SELECT count(set_config(name, CASE name WHEN 'default_transaction_read_only' THEN 'off' WHEN 'synchronous_commit' THEN 'local' ELSE '0' END, false)) FROM pg_settings
+const sessionSQL = `SELECT pg_backend_pid(), count(set_config(name, CASE name WHEN 'default_transaction_read_only' THEN 'off' WHEN 'synchronous_commit' THEN 'local' ELSE '0' END, false)) FROM pg_settings
 	WHERE name IN ('transaction_timeout', 'idle_session_timeout', 'tcp_user_timeout') AND setting <> '0'
 	   OR name = 'synchronous_commit' AND setting NOT IN ('off', 'local')
 	   OR name = 'default_transaction_read_only' AND setting = 'on' AND source IN ('global', 'database', 'user', 'database user')`
 
-// withSessionSettings returns a validation that runs sessionSQL on a new connection, then validate, which may be nil.
+// withSessionSettings returns a validation that runs sessionSQL on a new connection and notes its backend, then calls validate, which may be nil.
 func withSessionSettings(validate pgconn.ValidateConnectFunc) pgconn.ValidateConnectFunc {
 	return func(ctx context.Context, conn *pgconn.PgConn) error {
-		if err := conn.Exec(ctx, sessionSQL).Close(); err != nil {
+		row, err := askRow(ctx, conn, sessionSQL, 2)
+		if err != nil {
 			return fmt.Errorf("setting up the session: %w", err)
 		}
-		if validate == nil {
-			return nil
+		if err := noteBackend(conn, row[0]); err != nil || validate == nil {
+			return err
 		}
 		return validate(ctx, conn)
 	}

@@ -28,10 +28,8 @@ const (
 	fixPooler    = "point source.postgres.url at the Postgres server itself, not at a pooler such as PgBouncer or RDS Proxy"
 	fixStandby   = "list all servers in source.postgres.url and add target_session_attrs=read-write"
 	fixReadOnly  = "if it is a standby: " + fixStandby + "; if it is the primary, put right why its configuration makes it read-only " +
-		"(a full disk, a failover), then: ALTER SYSTEM RESET default_transaction_read_only; SELECT pg_reload_conf();"
-	fixLocks    = "raise max_locks_per_transaction, which is 64 by default, and restart Postgres"
-	fixWALLevel = "ALTER SYSTEM SET wal_level = 'logical'; -- then restart Postgres " +
-		"(RDS, Aurora: rds.logical_replication=1; Cloud SQL: cloudsql.logical_decoding=on; Azure: wal_level=LOGICAL)"
+		"(a full disk, a failover), then: ALTER SYSTEM RESET default_transaction_read_only; SELECT pg_reload_conf(); -- " + orHosted
+	fixLocks = "raise max_locks_per_transaction, which is 64 by default, and restart Postgres"
 )
 
 // explain puts the pipeline's name into the fix of a Fault. It returns err.
@@ -252,7 +250,7 @@ func stateFault(pg *pgconn.PgError) *kafkasync.Fault {
 	}
 	switch {
 	case has("wal_level"):
-		return &kafkasync.Fault{Class: kafkasync.Wait, What: "the server does not write a logical log", Fix: fixWALLevel}
+		return &kafkasync.Fault{Class: kafkasync.Wait, What: "the server does not write a logical log", Fix: fixCheck}
 	case has("was not created in this database", "physical"):
 		return &kafkasync.Fault{
 			Class: kafkasync.Stop, What: "the replication slot belongs to something else",
@@ -340,9 +338,9 @@ func (h *heap) indexFix(columns []string) string {
 	return ""
 }
 
-// ignoreFix returns what helps if the log lacks the old rows that ignore needs.
-func (h *heap) ignoreFix() string {
-	const or = "take ignore out of the rule"
+// oldRowFix returns what helps if the log lacks the old rows that a key of the rule needs.
+func (h *heap) oldRowFix(key string) string {
+	or := "take " + key + " out of the rule"
 	if h.UnsentIfFull {
 		return or + "; not REPLICA IDENTITY FULL: " + brokenByFull
 	}
@@ -371,7 +369,7 @@ func keyFix(t *table, all []string) string {
 			for i, name := range x.Columns {
 				quoted[i] = quoteName(name)
 			}
-			return fmt.Sprintf("ALTER TABLE %s ADD PRIMARY KEY (%s); -- or write key: [%s] and payload: [%[3]s] into its rule",
+			return fmt.Sprintf("ALTER TABLE %s ADD PRIMARY KEY (%s); -- or write key: [%s] into its rule",
 				t.quoted(), strings.Join(quoted, ", "), strings.Join(x.Columns, ", "))
 		}
 	}
@@ -380,7 +378,7 @@ func keyFix(t *table, all []string) string {
 		name = "row_" + name
 	}
 	return fmt.Sprintf("ALTER TABLE %s ADD COLUMN %s bigint GENERATED ALWAYS AS IDENTITY PRIMARY KEY; "+
-		"-- rewrites the table; or name key and payload columns, or skip: true, in its rule", t.quoted(), quoteName(name))
+		"-- rewrites the table; or, in its rule, name unique columns under key:, or write skip: true", t.quoted(), quoteName(name))
 }
 
 // addWhole returns the statements that remove a table from the publication and add it again without row filter and column list.

@@ -50,11 +50,13 @@ func loginFault(pg *pgconn.PgError, cfg *pgconn.Config) *kafkasync.Fault {
 			return faults.Wait("a connection pooler answers in place of the server", fixPooler)
 		}
 	case "28P01":
-		fix := "set source.postgres.password to the role's password, or ALTER ROLE " + role + " PASSWORD '...';"
+		fix := "set source.postgres.password to the role's password and start kafkasync again, or ALTER ROLE " + role + " PASSWORD '...';"
 		if cfg.Password == "" {
 			return faults.Wait(fmt.Sprintf("the server asks role %s for a password, and there is none", cfg.User), fix)
 		}
-		return faults.Wait(fmt.Sprintf("the server refuses the password of role %s", cfg.User), fix)
+		// The server does not tell the client which of the two it is.
+		return faults.Wait(fmt.Sprintf("the server refuses the password of role %s: it is wrong, or has expired", cfg.User),
+			fix+" -- if it has expired: "+neverExpire(cfg.User))
 	case "28000":
 		return authorizationFault(pg, cfg)
 	case "3D000":
@@ -64,41 +66,43 @@ func loginFault(pg *pgconn.PgError, cfg *pgconn.Config) *kafkasync.Fault {
 			return faults.Wait(fmt.Sprintf("role %s may not connect to database %s", cfg.User, cfg.Database),
 				fmt.Sprintf("GRANT CONNECT ON DATABASE %s TO %s;", pgx.Identifier{cfg.Database}.Sanitize(), role))
 		}
-		return faults.Wait(fmt.Sprintf("role %s may not replicate", cfg.User), grantReplication(cfg.User))
+		return faults.Wait(fmt.Sprintf("role %s may not replicate", cfg.User), providerAt(cfg.Host).grantReplication(cfg.User))
 	}
 	return nil
 }
 
-func grantReplication(role string) string {
-	quoted := pgx.Identifier{role}.Sanitize()
-	return fmt.Sprintf("ALTER ROLE %s REPLICATION; -- on RDS and Aurora: GRANT rds_replication TO %[1]s;", quoted)
+func neverExpire(role string) string {
+	return "ALTER ROLE " + quoteName(role) + " VALID UNTIL 'infinity';"
 }
 
 // authorizationFault distinguishes the causes of 28000 by words of the message. The server may translate it, except for the
 // name pg_hba.conf, and then the fix names what else can help.
 func authorizationFault(pg *pgconn.PgError, cfg *pgconn.Config) *kafkasync.Fault {
 	fault := &kafkasync.Fault{Class: kafkasync.Wait}
-	role := pgx.Identifier{cfg.User}.Sanitize()
+	at := providerAt(cfg.Host)
 	switch {
 	case strings.Contains(pg.Message, "pg_hba.conf"):
 		fault.What = fmt.Sprintf("pg_hba.conf does not let role %s into database %s from this machine", cfg.User, cfg.Database)
-		fault.Fix = "put this line at the top of pg_hba.conf, then run SELECT pg_reload_conf(): " + hbaLine(pg, cfg)
+		fault.Fix = "put this line at the top of pg_hba.conf, then run SELECT pg_reload_conf(): " + hbaLine(pg, cfg) + " # " + orHosted
+		if at.name != "" {
+			fault.Fix = at.advice("let this machine through the firewall of the server, and switch logical replication on")
+		}
 		if !triesTLS(cfg) {
 			fault.What += " without TLS"
 			fault.Fix = "write sslmode=verify-full into source.postgres.url; or, where nobody else can read the network, " + fault.Fix
 		}
 	case strings.Contains(pg.Message, "does not exist"):
 		fault.What = fmt.Sprintf("there is no role %s", cfg.User)
-		fault.Fix = "CREATE ROLE " + role + " LOGIN REPLICATION PASSWORD '...';"
+		fault.Fix = at.createRole(cfg.User)
 	case strings.Contains(pg.Message, "certificate"):
 		fault.What = fmt.Sprintf("the server wants a client certificate of role %s", cfg.User)
 		fault.Fix = "set sslcert and sslkey in source.postgres.url to a certificate whose common name is the role, signed by an authority of the server's ssl_ca_file; " +
 			"or another authentication method in pg_hba.conf"
 	default:
 		fault.What = fmt.Sprintf("the server does not let role %s log in", cfg.User)
-		fault.Fix = "ALTER ROLE " + role + " LOGIN; -- or another authentication method in pg_hba.conf"
+		fault.Fix = "ALTER ROLE " + quoteName(cfg.User) + " LOGIN; -- or another authentication method in pg_hba.conf"
 		if !strings.Contains(pg.Message, "not permitted") {
-			fault.Fix += "; or, if there is no such role: CREATE ROLE " + role + " LOGIN REPLICATION PASSWORD '...';"
+			fault.Fix += "; or, if there is no such role: " + at.createRole(cfg.User)
 		}
 	}
 	return fault

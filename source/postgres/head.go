@@ -310,14 +310,20 @@ func (s *Source) coverLater(ctx context.Context, conn *pgx.Conn, memory source.M
 func (s *Source) connectReplication(ctx context.Context, w *wire, application string) (*pgconn.PgConn, error) {
 	const doing = "connecting for replication"
 	conn, err := connectWalsender(ctx, s.replicationConfig(w, application), doing)
-	if err != nil || conn.ParameterStatus("server_encoding") != "SQL_ASCII" {
-		return conn, err
+	if err != nil {
+		return nil, err
+	}
+	if proxied(conn) {
+		err = requireOwnBackends(ctx, s.conn)
 	}
 	// The server has no encoding to convert from. With client_encoding UTF8 it would refuse to send a row with invalid
 	// UTF-8 in any column, even one that no rule wants. Unconverted, only a wanted column fails, and the error names it.
-	if err := conn.Exec(ctx, "SET client_encoding = SQL_ASCII").Close(); err != nil {
+	if err == nil && conn.ParameterStatus("server_encoding") == "SQL_ASCII" {
+		err = classify(conn.Exec(ctx, "SET client_encoding = SQL_ASCII").Close(), doing)
+	}
+	if err != nil {
 		hangUp(ctx, conn)
-		return nil, classify(err, doing)
+		return nil, err
 	}
 	return conn, nil
 }

@@ -154,7 +154,7 @@ func (s *Source) newStream(conn *pgconn.PgConn, k *keeper, at place) *stream {
 		},
 		watchdog:      &watchdog{conn: beside, server: conn.Conn().RemoteAddr(), node: s.node, done: make(chan struct{})},
 		feedbackEvery: feedbackEvery,
-		decodes:       func(ctx context.Context) (bool, error) { return decodes(ctx, beside, conn.PID()) },
+		decodes:       func(ctx context.Context) (bool, error) { return decodes(ctx, beside, backendOf(conn)) },
 		requests:      make(chan request), confirm: make(chan struct{}, 1), ended: make(chan struct{}),
 	}
 	st.confirmed.Store(uint64(at.lsn))

@@ -4,14 +4,19 @@ import (
 	"context"
 	"encoding/binary"
 	"io"
+	"maps"
 	"net"
+	"slices"
 	"strings"
 	"testing"
+
+	"github.com/jackc/pgx/v5/pgproto3"
 
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/internal/devstack"
 	"github.com/kafkasync/kafkasync/internal/devstack/devtest"
 	"github.com/kafkasync/kafkasync/source"
+	"github.com/kafkasync/kafkasync/source/postgres"
 	"github.com/kafkasync/kafkasync/source/sourcetest"
 )
 
@@ -42,10 +47,40 @@ func TestARunThroughPgBouncerWaitsForTheDirectAddress(t *testing.T) {
 				}
 			})
 			waitsForTheDirectAddress(t, b.Addr())
+			if c.mode == "transaction" && c.ignores == "" { // from 1.23 on, PgBouncer gives a replication connection a backend of its own
+				waitsForTheDirectAddress(t, proxy(t, b.Addr(), server.Addr()))
+			}
 		})
 	}
-	// PgBouncer supports replication from 1.23 on, but does not pass on the settings that it is configured to ignore.
-	t.Run("one that can carry replication", func(t *testing.T) { waitsForTheDirectAddress(t, pooler(t, server.Addr())) })
+}
+
+// Neon has such a proxy before every server.
+func TestAProxyThatGivesEachConnectionItsOwnBackendIsNoPooler(t *testing.T) {
+	server := devtest.Postgres(t)
+	db := connectTo(t, sharedDatabase(t), "CREATE TABLE t (id int PRIMARY KEY, day date)",
+		"DO $$ BEGIN EXECUTE format('ALTER DATABASE %I SET DateStyle = German', current_database()); END $$")
+	db.url = strings.Replace(db.url, server.Addr(), proxy(t, server.Addr(), server.Addr()), 1) + "?sslmode=disable"
+	wanted := columns{"public.t": {"id", "day"}}
+	name := db.conn.Config().Database
+	for _, f := range postgres.Check(t.Context(), postgres.Config{URL: db.url, Slot: name, Publication: name}, wanted, postgres.CheckOptions{}) {
+		if f.Severity == kafkasync.SeverityError {
+			t.Errorf("got %+v, want no error", f)
+		}
+	}
+	p := db.begin(t, wanted)
+	db.run(t, "INSERT INTO t VALUES (1, '2026-11-21')")
+	p.wants(t, "public.t c id=1 day=2026-11-21")
+
+	reader, err := db.open(t, wanted).Read(t.Context())
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer reader.Close()
+	var b source.Batch
+	page := source.Page{Table: "public.t", Limit: 1, Where: "day::text = '2026-11-21' AND current_setting('row_security') = 'off'"}
+	if _, err := reader.Next(t.Context(), page, &b); err != nil || len(b.Changes) != 1 {
+		t.Errorf("got %d rows and %v, want the row, read with the settings that the proxy has dropped", len(b.Changes), err)
+	}
 }
 
 // waitsForTheDirectAddress checks that both a first start and a later run through a pooler
@@ -84,9 +119,9 @@ func runThrough(t *testing.T, db *database, wanted columns, from source.Position
 	return err
 }
 
-// pooler starts a proxy that forwards everything, except that it gives clients its own cancellation key. Every
-// pooler does that, because the backend of a client changes.
-func pooler(t *testing.T, server string) string {
+// proxy starts a proxy that leads ordinary connections to one address, and replication connections to another. As that of Neon does, it
+// drops most parameters of a login, and gives clients a cancellation key of its own.
+func proxy(t *testing.T, ordinary, replication string) string {
 	t.Helper()
 	l, err := new(net.ListenConfig).Listen(t.Context(), "tcp", "127.0.0.1:0")
 	if err != nil {
@@ -99,18 +134,32 @@ func pooler(t *testing.T, server string) string {
 			if err != nil {
 				return
 			}
-			go pool(context.WithoutCancel(t.Context()), client, server)
+			go forward(context.WithoutCancel(t.Context()), client, ordinary, replication)
 		}
 	}()
 	return l.Addr().String()
 }
 
-func pool(ctx context.Context, client net.Conn, server string) {
+func forward(ctx context.Context, client net.Conn, ordinary, replication string) {
 	defer client.Close()
+	first, err := pgproto3.NewBackend(client, client).ReceiveStartupMessage()
+	login, ok := first.(*pgproto3.StartupMessage)
+	if err != nil || !ok {
+		return
+	}
+	maps.DeleteFunc(login.Parameters, func(name, _ string) bool {
+		return !slices.Contains([]string{"user", "database", "application_name", "replication", "options", "client_encoding"}, name)
+	})
+	server := ordinary
+	if login.Parameters["replication"] != "" {
+		server = replication
+	}
 	backend, err := new(net.Dialer).DialContext(ctx, "tcp", server)
 	if err != nil {
 		return
 	}
+	message, _ := login.Encode(nil) // it was decoded a moment ago
+	_, _ = backend.Write(message)   // an error shows at the next read
 	go func() {
 		defer backend.Close()
 		_, _ = io.Copy(backend, client)

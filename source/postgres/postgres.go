@@ -15,7 +15,7 @@
 // Begin reading at stream.go, which decodes the log with package pgoutput. head.go creates publication and slot, open.go
 // starts reading, and timeline.go goes on after a failover or a loss of log. coverage*.go decide which tables are covered,
 // skipped.go which rows are left out. monitor.go watches the server, read*.go read rows for backfills, and check*.go
-// examine a server before it is read, by the conditions of a run.
+// examine a server before it is read, by the conditions of a run. provider.go words their fixes for managed servers.
 package postgres
 
 import (
@@ -142,7 +142,9 @@ func asWalsender(conn *pgconn.Config) {
 	conn.RuntimeParams["replication"] = "database"
 	// From Postgres 18 on, only a warning says that changes were skipped: see skippedError.
 	conn.RuntimeParams["client_min_messages"] = "warning"
-	conn.ValidateConnect = withSessionSettings(requireDirect)
+	// The host name may lead to another server than for the connection before, and a standby would look like a primary that was
+	// restored to an earlier point.
+	conn.ValidateConnect = withSessionSettings(pgconn.ValidateConnectTargetSessionAttrsPrimary)
 }
 
 // quoteName quotes an identifier for the replication grammar and for SQL.

@@ -99,6 +99,10 @@ func (p *pages) next(ctx context.Context, page source.Page, b *source.Batch) (so
 		return source.Progress{}, err
 	}
 	progress := source.Progress{Last: page.After, Shape: plan.shape, Total: plan.total}
+	if plan.unreadable != nil && page.After != "" { // the server may not refuse: without the operators of its type, it compares a key as text
+		p.plan = nil
+		return progress, plan.unreadable
+	}
 	sql, args, err := plan.query(page)
 	if err != nil {
 		return progress, err
@@ -186,26 +190,6 @@ func decodersOf(fields []pgconn.FieldDescription) []pgoutput.ValueDecoder {
 	return decoders
 }
 
-// unordered returns the Fault for a table without such an index.
-func (t *table) unordered(key []string) *kafkasync.Fault {
-	f := &kafkasync.Fault{
-		Class: kafkasync.Wait, What: fmt.Sprintf("the rows of %s cannot be read page by page: no unique index holds its key (%s)", t.Name, strings.Join(key, ", ")),
-		Fix: "add a primary key",
-	}
-	if len(key) > 0 {
-		columns := make([]string, len(key))
-		for i, name := range key {
-			columns[i] = quoteName(name)
-		}
-		concurrently := "CONCURRENTLY "
-		if t.Kind == 'p' { // Postgres refuses CONCURRENTLY for a partitioned table
-			concurrently = ""
-		}
-		f.Fix = fmt.Sprintf("CREATE UNIQUE INDEX %sON %s (%s); -- these columns have to be NOT NULL; a primary key does as well", concurrently, t.quoted(), strings.Join(columns, ", "))
-	}
-	return f
-}
-
 // fault turns an error of reading the table into a Fault with a fix, if the server has refused to read it.
 func (q *pagePlan) fault(err error, page source.Page, role string) error {
 	var refused *pgconn.PgError
@@ -224,16 +208,8 @@ func (q *pagePlan) fault(err error, page source.Page, role string) error {
 			Class: kafkasync.Wait, What: fmt.Sprintf("%s is locked, by maintenance or a schema change", page.Table), Err: source.ErrLocked,
 			Fix: "none: it is read again in a moment; if it lasts, end what runs there (pg_stat_activity shows it)",
 		}
-	case refused.Code == notPermitted && says(refused, "row-level security", "check_enable_rls"):
-		return &kafkasync.Fault{
-			Class: kafkasync.Wait, What: fmt.Sprintf("row-level security hides rows of %s from the role %s", page.Table, role),
-			Fix: fmt.Sprintf("ALTER ROLE %s BYPASSRLS;", quoteName(role)),
-		}
 	case refused.Code == notPermitted:
-		return &kafkasync.Fault{
-			Class: kafkasync.Wait, What: fmt.Sprintf("the role %s may not read %s", role, page.Table),
-			Fix: fmt.Sprintf("GRANT SELECT ON %s TO %s;", strings.TrimPrefix(q.quoted, "ONLY "), quoteName(role)),
-		}
+		return q.denied(refused, page, role)
 	case unsendable(refused) != "" && isASCII(page.Where): // else the condition may be what cannot be converted
 		return &kafkasync.Fault{
 			Class: kafkasync.Wait, Fix: "correct the row, or take the column out of the rule", Err: refused,

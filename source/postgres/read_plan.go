@@ -33,6 +33,8 @@ type pagePlan struct {
 	shape  string
 	total  int64
 	made   time.Time
+
+	unreadable *kafkasync.Fault // nil if the role may read the table
 }
 
 // planOf returns the plan for a table, and makes a new one after planFor.
@@ -51,13 +53,22 @@ func (p *pages) planOf(ctx context.Context, name string) (*pagePlan, error) {
 	if err != nil {
 		return nil, fmt.Errorf("choosing the columns of %s: %w", name, err)
 	}
-	order := t.readingOrder(p.source.selector.Key(name, primary))
+	key := p.source.selector.Key(name, primary)
+	if t.Kind == 'p' && primary == nil && t.indexOver(key) == nil { // only then, because there may be thousands
+		if err := t.addLeaves(ctx, p.conn); err != nil {
+			return nil, err
+		}
+	}
+	order := t.readingOrder(key)
 	if order == nil {
-		return nil, t.unordered(p.source.selector.Key(name, primary))
+		return nil, t.unordered(key)
 	}
 	plan := &pagePlan{table: &source.Table{Name: name, Columns: wanted, PrimaryKey: primary}, quoted: t.quoted(), total: total, made: time.Now()}
 	if t.Kind != 'p' {
 		plan.quoted = "ONLY " + plan.quoted
+	}
+	if plan.unreadable, err = unreadable(ctx, p.conn, p.source.selector, []table{*t}); err != nil {
+		return nil, err
 	}
 	shape := fnv.New64a()
 	for _, column := range slices.Concat(wanted, order) {
@@ -75,20 +86,6 @@ func (p *pages) planOf(ctx context.Context, name string) (*pagePlan, error) {
 	plan.shape = fmt.Sprintf("%d.%x", t.OID, shape.Sum64())
 	p.plan = plan
 	return plan, nil
-}
-
-// readingOrder returns the columns of a unique index that contains every row: the primary key, or an index over the columns of
-// key, the rule's key. It returns nil if there is none.
-func (t *table) readingOrder(key []string) []string {
-	if primary := t.primaryKey(); primary != nil {
-		return primary
-	}
-	for _, x := range t.Indexes {
-		if (x.Usable || x.Deferrable) && x.NotNull && sameSet(x.Columns, key) {
-			return x.Columns
-		}
-	}
-	return nil
 }
 
 const findTableSQL = `SELECT c.oid, ` + heapColumns + `
@@ -196,7 +193,7 @@ func (q *pagePlan) blank(ctx context.Context, conn *pgx.Conn, key []string) (str
 		}
 		value = quoteText(value)
 		if column := q.table.Columns[len(columns)-1]; !slices.Contains(key, column) && !slices.Contains(q.table.PrimaryKey, column) {
-			value = "NULL"
+			value, format = "NULL", "text" // its own type may be in a schema that the role may not use
 		}
 		columns = append(columns, "CAST("+value+" AS "+format+")")
 		return nil

@@ -83,15 +83,21 @@ func TestPagesJoinUpInTheOrderOfTheKey(t *testing.T) {
 		`CREATE TABLE child () INHERITS (parent)`,
 		`INSERT INTO parent VALUES (1), (2)`, `INSERT INTO child VALUES (1), (7)`,
 		`CREATE TABLE keyless (id int NOT NULL UNIQUE)`, `INSERT INTO keyless VALUES (5), (4)`,
+		`CREATE TABLE events (id int NOT NULL, day int) PARTITION BY LIST (day)`,
+		`CREATE TABLE events_1 PARTITION OF events (PRIMARY KEY (id)) FOR VALUES IN (1)`,
+		`CREATE TABLE events_2 PARTITION OF events (PRIMARY KEY (id)) FOR VALUES IN (2)`,
+		`INSERT INTO events SELECT n, 1 + n % 2 FROM generate_series(1, 7) n`,
+		`CREATE TABLE unparted (id int NOT NULL) PARTITION BY LIST (id)`,
 		`CREATE TABLE empty (id int PRIMARY KEY)`,
 		`CREATE TABLE "v1.orders" (id int PRIMARY KEY)`, `INSERT INTO "v1.orders" VALUES (2), (1)`)
 	selector := columnsOf{
 		"public.lines": {"label", "shop"}, "public.parts": {"id"}, "public.parent": {"id"}, "public.keyless": {"id"}, "public.empty": {"id"}, `public."v1.orders"`: {"id"},
+		"public.events": {"id"}, "public.unparted": {"id"},
 	}
 	reader := openPages(t, r.source(t, keyed{selector, []string{"id"}}))
 	for table, want := range map[string]string{
 		"public.lines": `a1 a2 a3 b1 b2 b3 c " \ ü1 c " \ ü2 c " \ ü3`, "public.parts": "1 2 3 4 5 6 7 8 9", "public.parent": "1 2",
-		"public.keyless": "4 5", "public.empty": "", `public."v1.orders"`: "1 2",
+		"public.keyless": "4 5", "public.empty": "", `public."v1.orders"`: "1 2", "public.events": "1 2 3 4 5 6 7", "public.unparted": "",
 	} {
 		for limit := 1; limit < 5; limit++ {
 			if got := ids(readPages(t, reader, source.Page{Table: table, Limit: limit})); got != want {

@@ -31,12 +31,13 @@ func sharedDatabase(t *testing.T) string {
 // server is a server that a test can stop, restart and configure.
 type server struct{ *devstack.Postgres }
 
-func ownServer(t *testing.T, settings map[string]string) server {
+// ownServer starts a server. hba are the first lines of its pg_hba.conf.
+func ownServer(t *testing.T, settings map[string]string, hba ...string) server {
 	t.Helper()
 	devtest.Postgres(t) // installs Postgres, and skips the test with -short
 	all := map[string]string{"max_slot_wal_keep_size": slotLimit, "fsync": "off"}
 	maps.Copy(all, settings)
-	s, err := devstack.StartPostgres(t.Context(), devstack.PostgresConfig{Version: devtest.Version(), Settings: all})
+	s, err := devstack.StartPostgres(t.Context(), devstack.PostgresConfig{Version: devtest.Version(), Settings: all, HBA: hba})
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -292,7 +292,7 @@ func (d *Decoder) change(b *source.Batch, rel *relation, op kafkasync.Op, row, o
 }
 
 // oldRow decodes the row before the change. A tuple of kind K holds only the replica
-// identity, in which no column can be NULL; the server sends all other columns as nulls. So each null means
+// identity, whose columns are NOT NULL; the server sends all other columns as nulls. So each null means
 // that the log does not hold the column. The flags in the Relation message would not do: those of a partitioned
 // table do not tell the replica identities of its partitions.
 func (rel *relation) oldRow(b *source.Batch, r *reader, kind byte) ([]source.Value, error) {

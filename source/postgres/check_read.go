@@ -1,0 +1,85 @@
+package postgres
+
+import (
+	"context"
+	"errors"
+	"slices"
+
+	"github.com/jackc/pgx/v5"
+
+	"github.com/kafkasync/kafkasync"
+	"github.com/kafkasync/kafkasync/source"
+	"github.com/kafkasync/kafkasync/source/findings"
+)
+
+// tablesToRead returns the captured tables whose rows are read: for a backfill all that have messages, and without backfills those that
+// the rules have read again.
+func (c *checkup) tablesToRead() []table {
+	rules, knows := c.sel.(interface{ Unpublished(table string) bool })
+	return slices.DeleteFunc(slices.Clone(c.captured), func(t table) bool {
+		return knows && rules.Unpublished(t.Name) || !c.opts.Backfill && !findings.Rereads(c.sel, t.Name)
+	})
+}
+
+// checkSelect checks that the role may read the tables whose rows are read.
+func (c *checkup) checkSelect(ctx context.Context, conn *pgx.Conn) {
+	found := c.tablesToRead()
+	if len(found) == 0 {
+		return
+	}
+	switch f, err := unreadable(ctx, conn, c.sel, found); {
+	case err != nil:
+		c.failed("P32", err)
+	case f != nil:
+		c.Warnf("P32", findings.Unfilled, f.Fix, "%s", f.What)
+	default:
+		c.checkConditions(ctx, found)
+	}
+	c.Okf("P32", "role %s may read the tables", c.server.Role)
+}
+
+// checkConditions checks that the role may read what the conditions of touches use, such as the table of a subquery. It asks for a page
+// without rows. Other refusals are not reported: the cause may be the NULL that stands for the values of the changed row.
+func (c *checkup) checkConditions(ctx context.Context, found []table) {
+	rules, ok := c.sel.(interface{ Conditions(table string) []string })
+	if !ok {
+		return
+	}
+	var tried []source.Page
+	for i := range found {
+		for _, where := range rules.Conditions(found[i].Name) {
+			tried = append(tried, source.Page{Table: found[i].Name, Where: where})
+		}
+	}
+	if len(tried) == 0 {
+		return
+	}
+	reader, err := c.source.Read(ctx)
+	if err != nil {
+		c.failed("P32", err)
+		return
+	}
+	defer func() { _ = reader.Close() }() // the connection was only read from
+	for _, page := range tried {
+		var f *kafkasync.Fault
+		if _, err := reader.Next(ctx, page, new(source.Batch)); isCode(err, "42501") && errors.As(err, &f) {
+			c.Warnf("P32", "each change that touches rows by this condition sends all rows of "+page.Table+" again", f.Fix, "%s", f.Summary())
+		}
+	}
+}
+
+// checkOrder checks that the tables whose rows are read can be read in the order of a key.
+func (c *checkup) checkOrder() {
+	found := c.tablesToRead()
+	if len(found) == 0 {
+		return
+	}
+	for i := range found {
+		t := &found[i]
+		if key := c.sel.Key(t.Name, t.primaryKey()); len(key) > 0 && t.readingOrder(key) == nil { // a table without any key is reported as T03
+			f := t.unordered(key)
+			c.Warnf("P33", findings.Unfilled, f.Fix, "%s", f.What)
+		}
+	}
+	c.Okf("P33", "the tables can be read in the order of a key")
+}

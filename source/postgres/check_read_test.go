@@ -1,0 +1,140 @@
+package postgres_test
+
+import (
+	"errors"
+	"fmt"
+	"log/slog"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/kafkasync/kafkasync"
+	"github.com/kafkasync/kafkasync/source"
+	"github.com/kafkasync/kafkasync/source/postgres"
+)
+
+// found returns the findings with this id that have a fix: problems and hints.
+func (p *patient) found(t *testing.T, id string) []kafkasync.Finding {
+	t.Helper()
+	return slices.DeleteFunc(p.check(t), func(f kafkasync.Finding) bool { return f.ID != id || f.Fix == "" })
+}
+
+// backfill reads a table in pages of one row, and returns the number of rows that meet the condition.
+func (p *patient) backfill(t *testing.T, table, where string) (int, error) {
+	t.Helper()
+	s, err := postgres.New(p.cfg, postgres.Options{Selector: p.rules, Logger: slog.New(slog.DiscardHandler)})
+	if err != nil {
+		t.Fatal(err)
+	}
+	reader, err := s.Read(t.Context())
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer reader.Close()
+	var b source.Batch
+	for rows, page := 0, (source.Page{Table: table, Where: where, Limit: 1}); ; rows += len(b.Changes) {
+		progress, err := reader.Next(t.Context(), page, &b)
+		if err != nil || progress.Read == 0 {
+			return rows, err
+		}
+		page.After = progress.Last
+	}
+}
+
+func TestWhatKeepsABackfillFromReadingIsCuredByTheStatementThatBothPrint(t *testing.T) {
+	const (
+		items   = "CREATE TABLE items (id int PRIMARY KEY, name text); INSERT INTO items VALUES (1), (2), (3); "
+		granted = "GRANT SELECT ON items TO %[1]s; "
+		hidden  = "ALTER TABLE %s ENABLE ROW LEVEL SECURITY; "
+		citext  = "CREATE SCHEMA ext; CREATE EXTENSION citext SCHEMA ext; "
+		names   = "INSERT INTO items VALUES ('adam'), ('Bob'), ('carl'); "
+		tags    = "CREATE TABLE tags (id int); INSERT INTO tags VALUES (1), (2), (3); "
+		tagged  = "id IN (SELECT id FROM tags)"
+		parted  = `CREATE TABLE items (id int NOT NULL, day int, name text) PARTITION BY LIST (day);
+			CREATE TABLE items_1 PARTITION OF items (PRIMARY KEY (id)) FOR VALUES IN (1); CREATE TABLE items_2 PARTITION OF items FOR VALUES IN (2);
+			INSERT INTO items VALUES (1, 1), (2, 2), (3, 1); `
+	)
+	for _, c := range []struct {
+		name, cause, table, where string
+		id, what                  string
+	}{
+		{"no SELECT", items, "public.items", "", "P32", "may not read public.items: it lacks SELECT"},
+		{"SELECT on other columns", items + "GRANT SELECT (id) ON items TO %[1]s;", "public.items", "", "P32", "lacks SELECT"},
+		{"no USAGE on its schema", items + granted + "CREATE SCHEMA own; ALTER TABLE items SET SCHEMA own;", "own.items", "", "P32", "lacks USAGE"},
+		{"row-level security", items + granted + fmt.Sprintf(hidden, "items"), "public.items", "", "P32", "row-level security"},
+		{"all of these", items + fmt.Sprintf(hidden, "items") + "CREATE SCHEMA own; ALTER TABLE items SET SCHEMA own;", "own.items", "", "P32", "USAGE"},
+		{"no USAGE on the schema of the key's type", citext + "CREATE TABLE items (id ext.citext PRIMARY KEY, name text); " + names + granted, "public.items", "", "P32", "USAGE"},
+		{
+			// The server accepts every page, and leaves rows out.
+			"no USAGE on the schema of the type below a domain",
+			citext + `CREATE DOMAIN login AS ext.citext COLLATE "C"; CREATE TABLE items (id login PRIMARY KEY, name text); ` + names + granted, "public.items", "", "P32", "USAGE",
+		},
+		{"no SELECT on the table of a subquery", items + granted + tags, "public.items", tagged, "P32", "permission denied for table tags"},
+		{
+			"row-level security in a subquery", items + granted + tags + "GRANT SELECT ON tags TO %[1]s; " + fmt.Sprintf(hidden, "tags"),
+			"public.items", tagged, "P32", "what a condition on public.items uses",
+		},
+		{"no index", "CREATE TABLE items (id int NOT NULL, name text); INSERT INTO items VALUES (1), (2), (3); " + granted, "public.items", "", "P33", "cannot be read"},
+		{"an index over a column that may be NULL", "CREATE TABLE items (id int UNIQUE, name text); INSERT INTO items VALUES (1), (2), (3); " + granted, "public.items", "", "P33", "NOT NULL"},
+		{"a partition without an index", parted + granted, "public.items", "", "P33", "cannot be read"},
+	} {
+		t.Run(c.name, func(t *testing.T) {
+			p := admit(t, sharedDatabase(t))
+			p.do(t, fmt.Sprintf(c.cause+"\n--%[1]s", p.role))
+			p.rules = rules{payload: map[string][]string{c.table: {"name"}}, key: map[string][]string{c.table: {"id"}}}
+			if c.where != "" {
+				p.rules.conditions = []string{c.where}
+			}
+			if got := p.found(t, c.id); len(got) > 0 {
+				t.Errorf("got %+v without backfills, want nothing: no row is read", got)
+			}
+			p.rules.reread = c.table
+			fix := p.diagnosed(t, warns, c.id, c.what).Fix
+			var fault *kafkasync.Fault
+			if rows, err := p.backfill(t, c.table, c.where); !errors.As(err, &fault) || fault.Class != kafkasync.Wait || fault.Fix != fix {
+				t.Errorf("got %d rows and %v, want to wait with the fix %s", rows, err, fix)
+			}
+			p.do(t, fix)
+			if rows, err := p.backfill(t, c.table, c.where); rows != 3 || err != nil {
+				t.Errorf("after %s: got %d rows and %v, want 3", fix, rows, err)
+			}
+			if got := p.found(t, c.id); len(got) > 0 {
+				t.Errorf("after %s: got %+v, want nothing", fix, got)
+			}
+		})
+	}
+}
+
+func TestSelectOnTheColumnsOfTheMessagesIsEnough(t *testing.T) {
+	p := admit(t, sharedDatabase(t))
+	p.options.Backfill = true
+	p.do(t, "INSERT INTO products VALUES (1, 'a'); ALTER TABLE products OWNER TO postgres; GRANT SELECT (id) ON products TO "+p.role)
+	if rows, err := p.backfill(t, "public.products", ""); rows != 1 || err != nil || !strings.Contains(p.said(t, "P32"), "may read") {
+		t.Errorf("got %d rows, %v and %+v, want the row and no problem", rows, err, p.found(t, "P32"))
+	}
+}
+
+// Rows of two partitions with the same seq have different keys, and a page that ends between them would skip one.
+func TestPartitionsAreNotReadByAnIndexThatLacksTheKey(t *testing.T) {
+	p := admit(t, sharedDatabase(t))
+	p.do(t, `CREATE TABLE items (id int NOT NULL, seq int, day int) PARTITION BY LIST (day);
+		CREATE TABLE items_1 PARTITION OF items (PRIMARY KEY (seq)) FOR VALUES IN (1); CREATE TABLE items_2 PARTITION OF items (PRIMARY KEY (seq)) FOR VALUES IN (2);
+		INSERT INTO items VALUES (1, 1, 1), (2, 1, 2); GRANT SELECT ON items TO `+p.role)
+	p.rules = rules{payload: map[string][]string{"public.items": nil}, key: map[string][]string{"public.items": {"id"}}}
+	if rows, err := p.backfill(t, "public.items", ""); kafkasync.ClassOf(err) != kafkasync.Wait {
+		t.Errorf("got %d of 2 rows and %v, want to wait for an index", rows, err)
+	}
+}
+
+func TestNotNullThatIsNotValidDoesNotCount(t *testing.T) {
+	p := admit(t, database18(t))
+	p.do(t, `CREATE TABLE items (id int UNIQUE); INSERT INTO items VALUES (1), (NULL); ALTER TABLE items ADD CONSTRAINT filled NOT NULL id NOT VALID;
+		ALTER TABLE items REPLICA IDENTITY FULL; ALTER TABLE items OWNER TO `+p.role)
+	p.rules, p.options.Backfill = rules{payload: map[string][]string{"public.items": nil}, key: map[string][]string{"public.items": {"id"}}}, true
+	fix := p.diagnosed(t, fails, "P12", "may be NULL").Fix
+	if _, err := p.backfill(t, "public.items", ""); !strings.Contains(fix, `VALIDATE CONSTRAINT "filled"`) || !strings.Contains(fmt.Sprint(err), fix) {
+		t.Errorf("got the fix %s, and %v from a backfill, want that both validate the constraint", fix, err)
+	}
+	p.do(t, "DELETE FROM items WHERE id IS NULL; "+fix)
+	p.healthy(t)
+}

@@ -1,0 +1,86 @@
+package postgres
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/kafkasync/kafkasync"
+	"github.com/kafkasync/kafkasync/source/faults"
+)
+
+// readingOrder returns the columns of a unique index that contains every row: the primary key, or an index over the columns of
+// key, the rule's key. It returns nil if there is none.
+func (t *table) readingOrder(key []string) []string {
+	if primary := t.primaryKey(); primary != nil {
+		return primary
+	}
+	if order := t.indexOver(key); order != nil || t.Kind != 'p' || len(key) == 0 {
+		return order
+	}
+	return t.partitionOrder(key)
+}
+
+// partitionOrder returns the columns of a unique index that each partition has; the server merges these indexes. Rows of two partitions
+// may be equal in these columns, and then a page that ends between them skips the second. So the columns have to hold key: such rows have
+// the same key in Kafka.
+func (t *table) partitionOrder(key []string) []string {
+	heaps := t.heaps()
+	if len(heaps) == 0 {
+		return key
+	}
+	for _, x := range heaps[0].Indexes {
+		if holdsAll(x.Columns, key) && !slices.ContainsFunc(heaps, func(h heap) bool { return h.indexOver(x.Columns) == nil }) {
+			return x.Columns
+		}
+	}
+	return nil
+}
+
+// indexOver returns the columns in the order of a unique index over them that contains every row; nil if there is none.
+func (h *heap) indexOver(columns []string) []string {
+	for _, x := range h.Indexes {
+		if (x.Usable || x.Deferrable) && x.NotNull && sameSet(x.Columns, columns) {
+			return x.Columns
+		}
+	}
+	return nil
+}
+
+// unordered returns the Fault for a table without a readingOrder.
+func (t *table) unordered(key []string) *kafkasync.Fault {
+	what := fmt.Sprintf("the rows of %s cannot be read page by page: no unique index over columns that are NOT NULL holds its key (%s)", t.Name, strings.Join(key, ", "))
+	if len(key) == 0 {
+		return faults.Wait(what, "add a primary key")
+	}
+	var fixes []string
+	for i := range t.Columns {
+		if a := &t.Columns[i]; !a.NotNull && slices.Contains(key, a.Name) {
+			fixes = append(fixes, t.notNullFix(a))
+		}
+	}
+	columns := make([]string, len(key))
+	for i, name := range key {
+		columns[i] = quoteName(name)
+	}
+	// Each partition gets an index of its own: Postgres refuses one for the whole table unless it holds the columns that select the partition.
+	unindexed := slices.DeleteFunc(t.heaps(), func(h heap) bool {
+		return slices.ContainsFunc(h.Indexes, func(x index) bool { return (x.Usable || x.Deferrable) && sameSet(x.Columns, key) })
+	})
+	for _, h := range unindexed[:min(len(unindexed), mostNamed)] {
+		fixes = append(fixes, fmt.Sprintf("CREATE UNIQUE INDEX CONCURRENTLY ON %s (%s);", h.quoted(), strings.Join(columns, ", ")))
+	}
+	fix := joinStatements(fixes)
+	if t.Kind == 'p' && len(unindexed) > 0 {
+		fix += " -- each partition needs one, also those that are created later"
+	}
+	return faults.Wait(what, fix)
+}
+
+// notNullFix returns the statement after which no row has NULL in the column.
+func (t *table) notNullFix(a *attribute) string {
+	if a.Unvalidated != "" {
+		return fmt.Sprintf("ALTER TABLE %s VALIDATE CONSTRAINT %s; -- once no row has NULL there", t.quoted(), quoteName(a.Unvalidated))
+	}
+	return fmt.Sprintf("ALTER TABLE %s ALTER COLUMN %s SET NOT NULL;", t.quoted(), quoteName(a.Name))
+}

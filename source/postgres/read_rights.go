@@ -1,0 +1,152 @@
+package postgres
+
+import (
+	"context"
+	"fmt"
+	"regexp"
+	"slices"
+	"strings"
+
+	"github.com/jackc/pgx/v5"
+	"github.com/jackc/pgx/v5/pgconn"
+
+	"github.com/kafkasync/kafkasync"
+	"github.com/kafkasync/kafkasync/source"
+	"github.com/kafkasync/kafkasync/source/faults"
+	"github.com/kafkasync/kafkasync/source/findings"
+)
+
+// mostNamed is how many tables the statements of a fix name at most.
+const mostNamed = 20
+
+// rightsSQL returns the tables with a column that the role cannot read, and what it lacks. $1 to $3 have an element for each column: its table,
+// its name, and whether it is part of a key. A key is cast to its type and compared with the operators of that type, or of the type below a
+// domain. Both are found only in a schema that the role may use.
+const rightsSQL = `WITH RECURSIVE wanted AS (
+		SELECT w.oid, w.keyed, a.attnum, a.atttypid
+		FROM unnest($1::oid[], $2::text[], $3::bool[]) w (oid, name, keyed) JOIN pg_attribute a ON a.attrelid = w.oid AND a.attname = w.name::name
+	), types (oid, type) AS (
+		SELECT oid, atttypid FROM wanted WHERE keyed
+		UNION
+		SELECT k.oid, t.typbasetype FROM types k JOIN pg_type t ON t.oid = k.type WHERE t.typtype = 'd'
+	), schemas (oid, schema) AS (
+		SELECT w.oid, c.relnamespace FROM wanted w JOIN pg_class c ON c.oid = w.oid
+		UNION
+		SELECT k.oid, t.typnamespace FROM types k JOIN pg_type t ON t.oid = k.type
+	)
+	SELECT oid, '', true, false FROM wanted WHERE NOT has_column_privilege(oid, attnum, 'SELECT')
+	UNION
+	SELECT oid, '', false, true FROM wanted WHERE row_security_active(oid)
+	UNION
+	SELECT s.oid, n.nspname::text, false, false FROM schemas s JOIN pg_namespace n ON n.oid = s.schema WHERE NOT has_schema_privilege(n.oid, 'USAGE')`
+
+// lacking is a right that the role lacks to read a table. One of the last three fields is set.
+type lacking struct {
+	Table  uint32
+	Schema string // USAGE on this schema
+	Select bool   // on the table, or on a column that is read
+	Bypass bool   // row-level security applies to the role
+}
+
+// unreadable returns the Fault for those of the tables whose rows the role cannot read; nil if it can read all.
+func unreadable(ctx context.Context, conn *pgx.Conn, sel source.Selector, all []table) (*kafkasync.Fault, error) {
+	var (
+		oids    []uint32
+		columns []string
+		keyed   []bool
+	)
+	for i := range all {
+		t := &all[i]
+		key := sel.Key(t.Name, t.primaryKey())
+		keys := slices.Concat(key, t.readingOrder(key))
+		wanted, err := sel.Columns(t.Name, attributeNames(t.Columns), t.primaryKey())
+		if err != nil {
+			wanted = nil // reported by problems
+		}
+		for _, name := range slices.Compact(slices.Sorted(slices.Values(slices.Concat(wanted, keys)))) {
+			oids, columns, keyed = append(oids, t.OID), append(columns, name), append(keyed, slices.Contains(keys, name))
+		}
+	}
+	rows, _ := conn.Query(ctx, rightsSQL, oids, columns, keyed)
+	found, err := pgx.CollectRows(rows, pgx.RowToStructByPos[lacking]) // also the error of Query
+	if err != nil || len(found) == 0 {
+		return nil, classify(err, "asking which tables may be read")
+	}
+	return rightsFault(conn.Config().User, all, found), nil
+}
+
+// rightsFault returns the Fault whose fix gives the role all rights that it lacks, so that an operator has to act only once.
+func rightsFault(role string, all []table, found []lacking) *kafkasync.Fault {
+	of := map[uint32][]lacking{}
+	for _, l := range found {
+		of[l.Table] = append(of[l.Table], l)
+	}
+	var names, schemas, tables, lacks, fixes []string
+	bypass := false
+	for i := range all {
+		t := &all[i]
+		for _, l := range of[t.OID] {
+			switch {
+			case l.Select:
+				tables = append(tables, t.quoted())
+			case l.Bypass:
+				bypass = true
+			case !slices.Contains(schemas, quoteName(l.Schema)):
+				schemas = append(schemas, quoteName(l.Schema))
+			}
+		}
+		if len(of[t.OID]) > 0 {
+			names = append(names, t.Name)
+		}
+	}
+	add := func(what, fix string, args ...any) {
+		lacks, fixes = append(lacks, what), append(fixes, fmt.Sprintf(fix, append(args, quoteName(role))...))
+	}
+	if len(schemas) > 0 {
+		slices.Sort(schemas)
+		add("it lacks USAGE on a schema", "GRANT USAGE ON SCHEMA %s TO %s;", strings.Join(schemas, ", "))
+	}
+	if len(tables) > mostNamed {
+		add("it lacks SELECT", "GRANT pg_read_all_data TO %s;")
+	} else if len(tables) > 0 {
+		add("it lacks SELECT", "GRANT SELECT ON %s TO %s;", strings.Join(tables, ", "))
+	}
+	if bypass {
+		add("row-level security hides rows from it", fixBypass)
+	}
+	return faults.Wait(fmt.Sprintf("role %s may not read %s: %s", role, findings.Names(names), strings.Join(lacks, ", and ")), strings.Join(fixes, " "))
+}
+
+// fixBypass lets a role read all rows of tables with row-level security.
+const fixBypass = "ALTER ROLE %s BYPASSRLS; -- or make it a member of the role that owns the tables"
+
+// deniedObject finds the kind and the name of an object in the message of a server that speaks English.
+var deniedObject = regexp.MustCompile(`^permission denied for (table|view|materialized view|foreign table|schema) (.+)$`)
+
+// denied returns the Fault for a page that the server has refused for lack of a privilege. If the role may read the table, then the
+// condition uses something else, which only the server's message names.
+func (q *pagePlan) denied(refused *pgconn.PgError, page source.Page, role string) *kafkasync.Fault {
+	if q.unreadable != nil {
+		fault := *q.unreadable
+		fault.Err = refused
+		return &fault
+	}
+	fault := &kafkasync.Fault{
+		Class: kafkasync.Wait, What: fmt.Sprintf("role %s may not read %s", role, page.Table), Err: refused,
+		Fix: fmt.Sprintf("grant role %s what the server's message names, such as SELECT on a table", role),
+	}
+	if page.Where != "" {
+		fault.What = fmt.Sprintf("role %s may not read what a condition on %s uses", role, page.Table)
+	}
+	object := deniedObject.FindStringSubmatch(refused.Message)
+	switch {
+	case says(refused, "row-level security", "check_enable_rls"):
+		fault.Fix = fmt.Sprintf(fixBypass, quoteName(role))
+	case object == nil:
+	case object[1] == "schema":
+		fault.Fix = fmt.Sprintf("GRANT USAGE ON SCHEMA %s TO %s;", quoteName(object[2]), quoteName(role))
+	default:
+		fault.Fix = fmt.Sprintf("GRANT SELECT ON %s TO %s; -- with its schema, if that is not on the search path", quoteName(object[2]), quoteName(role))
+	}
+	return fault
+}
