@@ -3,6 +3,7 @@ package demo
 import (
 	"context"
 	"fmt"
+	"log/slog"
 	"maps"
 	"sync"
 	"time"
@@ -25,7 +26,7 @@ type index struct {
 func newIndex(s *stack) *index {
 	return &index{
 		db: s.db, table: s.db.about().table, rows: map[int64]string{},
-		cfg: consumer.Config{Brokers: s.kafka.ListenAddrs(), Topics: []string{topic}, Name: "index"},
+		cfg: consumer.Config{Brokers: s.kafka.ListenAddrs(), Topics: []string{topic}, Name: "index", Logger: slog.New(slog.DiscardHandler)},
 	}
 }
 

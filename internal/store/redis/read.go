@@ -13,7 +13,7 @@ import (
 const (
 	// hashedAtOnce is how many documents are in memory while their hashes are made.
 	hashedAtOnce = 100
-	// listedAtOnce is about how many IDs List returns.
+	// listedAtOnce is about how many IDs a call of List looks at.
 	listedAtOnce = 1000
 )
 
@@ -49,18 +49,24 @@ func (t *target) Hashes(ctx context.Context, _ string, ids []string) (map[string
 }
 
 // List implements store.Reader. It lists only what the store has written: other keys with the same prefix may belong to another program, and
-// a repair would delete them.
-func (t *target) List(ctx context.Context, _, after string) (ids []string, next string, err error) {
+// a repair would delete them. It scans the set: a page by score could not be continued, since many documents may have one version.
+func (t *target) List(ctx context.Context, _ string, below int64, after string) (ids []string, next string, err error) {
 	cursor, err := strconv.ParseUint(cmp.Or(after, "0"), 10, 64)
 	if err != nil {
 		return nil, "", fmt.Errorf("listing the documents in Redis: %w", err)
+	}
+	left, err := t.client.ZCount(ctx, t.versionsKey(), "-inf", fmt.Sprint("(", score(below))).Result()
+	if err != nil || left == 0 { // as at the end of most fills, which then need no scan
+		return nil, "", t.explain("listing the documents in", err)
 	}
 	pairs, cursor, err := t.client.ZScan(ctx, t.versionsKey(), cursor, "", listedAtOnce).Result()
 	if err != nil {
 		return nil, "", t.explain("listing the documents in", err)
 	}
 	for pair := range slices.Chunk(pairs, 2) { // an ID and its score
-		ids = append(ids, pair[0])
+		if stored, err := strconv.ParseFloat(pair[1], 64); err != nil || stored < float64(score(below)) {
+			ids = append(ids, pair[0])
+		}
 	}
 	if cursor != 0 {
 		next = strconv.FormatUint(cursor, 10)

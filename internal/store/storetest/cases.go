@@ -3,6 +3,7 @@ package storetest
 import (
 	"errors"
 	"fmt"
+	"slices"
 	"strconv"
 	"strings"
 	"sync"
@@ -71,6 +72,34 @@ func olderAreDeleted(t *testing.T, f fill) {
 	f.holds(t, kept...)
 	f.write(t, doc("0", 2))
 	f.holds(t, append(kept, doc("0", 2))...)
+}
+
+func sweepFindsAll(t *testing.T, f fill) {
+	if f.Reader == nil {
+		return
+	}
+	var all []store.Document
+	var want []string
+	for n := range 2400 {
+		all = append(all, doc(strconv.Itoa(n), int64(n%3)))
+		if n%3 < 2 {
+			want = append(want, all[n].ID)
+		}
+	}
+	f.write(t, all...)
+	got := f.list(t, base+2, func(ids []string) {
+		var docs []store.Document
+		for i, id := range ids {
+			docs = append(docs, []store.Document{doc(id, 2), gone(id, 2)}[i%2])
+		}
+		f.write(t, docs...)
+	})
+	if slices.Sort(want); !slices.Equal(got, want) {
+		t.Errorf("got %d IDs, want exactly the %d with a lower version", len(got), len(want))
+	}
+	if left := f.list(t, base+2, func([]string) {}); len(left) > 0 {
+		t.Errorf("got %d IDs after the sweep, want none", len(left))
+	}
 }
 
 func concurrentWriters(t *testing.T, f fill) {

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"io"
 	"maps"
+	"math"
 	"slices"
 	"testing"
 
@@ -34,6 +35,7 @@ func Run(t *testing.T, open func(t *testing.T) store.Target) {
 		{"versions are exact up to their limit", versionsAreExact},
 		{"any key and any document is kept", anyKeyIsKept},
 		{"older documents are deleted, however many", olderAreDeleted},
+		{"a sweep finds all older documents while it replaces them", sweepFindsAll},
 		{"writers at the same time leave the highest version", concurrentWriters},
 		{"a try leaves nothing behind", tryLeavesNothing},
 		{"the mark tells a loss", markTellsALoss},
@@ -97,7 +99,7 @@ func (f fill) holds(t *testing.T, docs ...store.Document) {
 		want[d.ID] = store.Hash(d.Body)
 	}
 	ids := slices.Sorted(maps.Keys(want))
-	if got := f.list(t); !slices.Equal(got, ids) {
+	if got := f.list(t, math.MaxInt64, func([]string) {}); !slices.Equal(got, ids) {
 		t.Fatalf("got %d IDs, beginning with %q, want %d, beginning with %q", len(got), got[:min(len(got), 10)], len(ids), ids[:min(len(ids), 10)])
 	}
 	if got, err := f.Reader.Count(t.Context(), f.name); err != nil || got != int64(len(want)) {
@@ -119,13 +121,14 @@ func (f fill) holds(t *testing.T, docs ...store.Document) {
 	}
 }
 
-// list returns all IDs, sorted and each once.
-func (f fill) list(t *testing.T) []string {
+// list returns the IDs with a version below below, sorted and each once. It calls between with each page.
+func (f fill) list(t *testing.T, below int64, between func(ids []string)) []string {
 	t.Helper()
 	var all []string
 	for after := ""; ; {
-		ids, next, err := f.Reader.List(t.Context(), f.name, after)
+		ids, next, err := f.Reader.List(t.Context(), f.name, below, after)
 		must(t, err)
+		between(ids)
 		all = append(all, ids...)
 		if after = next; after == "" {
 			slices.Sort(all)

@@ -96,8 +96,11 @@ func (m *memory) Hashes(context.Context, string, []string) (map[string]uint64, e
 	return m.hashes(), nil
 }
 
-func (m *memory) List(context.Context, string, string) ([]string, string, error) {
-	return slices.Collect(maps.Keys(m.hashes())), "", nil
+func (m *memory) List(_ context.Context, _ string, below int64, _ string) ([]string, string, error) {
+	ids := slices.Collect(maps.Keys(m.hashes()))
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	return slices.DeleteFunc(ids, func(id string) bool { return m.entries[id].Version >= below }), "", nil
 }
 
 func (m *memory) Count(context.Context, string) (int64, error) { return int64(len(m.hashes())), nil }
