@@ -140,13 +140,25 @@ func (c *session) describe(ctx context.Context, schema, table string) (*rows.Tab
 	var key []string
 	key, info.Substitute = facts.key()
 	for _, name := range key {
-		at := slices.IndexFunc(info.Columns, func(c rows.ColumnInfo) bool { return c.Name == name })
-		if at < 0 {
-			return nil, fmt.Errorf("%s: its primary key names %q, which is none of them", doing, name)
+		info.PrimaryKey = append(info.PrimaryKey, slices.IndexFunc(info.Columns, func(c rows.ColumnInfo) bool { return c.Name == name }))
+	}
+	hidden := slices.Contains(info.PrimaryKey, -1) // a MySQL names a key whose columns it does not show, a MariaDB shows neither
+	if hidden || len(key) == 0 {
+		info.PrimaryKey = nil
+		if info.Partial = c.requireColumns(ctx, schema, table); info.Partial == nil && hidden {
+			return nil, fmt.Errorf("%s: its primary key names columns that it does not have: %s", doing, strings.Join(key, ", "))
 		}
-		info.PrimaryKey = append(info.PrimaryKey, at)
 	}
 	return info, nil
+}
+
+// requireColumns returns a fault if our user has privileges only on columns of a table, so that the catalog hides the others. The server
+// refuses to show the definition to exactly such a user.
+func (c *session) requireColumns(ctx context.Context, schema, table string) error {
+	if _, err := ask(ctx, c.conn, "asking for the definition of a table", "SHOW CREATE TABLE "+quoteName(schema)+"."+quoteName(table)); denied(err) {
+		return columnsFault(schema, table, c.server.user)
+	}
+	return nil
 }
 
 // empty returns the tables that hold no row. A table that our user may not read, or that is locked, does not count as

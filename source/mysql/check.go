@@ -2,7 +2,6 @@ package mysql
 
 import (
 	"context"
-	"fmt"
 	"log/slog"
 	"math"
 	"math/rand/v2"
@@ -76,6 +75,7 @@ func (c *checkup) run(ctx context.Context) {
 	c.checkNetwork(ctx)
 	c.checkLog(c.server)
 	c.checkPositions(c.server)
+	c.server.purgedAt, _ = c.source.purgedAt(ctx, c.conn, c.server.host) // checkReading reports why the log cannot be read
 	c.checkRetention(c.server)
 	c.checkReplica(ctx)
 	c.checkCluster(c.server)
@@ -102,17 +102,3 @@ func (c *checkup) failed(id string, err error) { c.Failed(id, err, c.command) }
 func (c *checkup) command(fix string) string { return faults.Command(fix, c.opts.Pipeline) }
 
 func (c *checkup) mariaDB() bool { return c.cfg.Flavour == MariaDB }
-
-// lasting returns the statement that sets a variable permanently. MariaDB has no SET PERSIST, so there the value has to
-// be written into the server's file as well.
-func (c *checkup) lasting(variable, value string) string {
-	if c.mariaDB() {
-		return fmt.Sprintf("SET GLOBAL %s = %s; -- and in the server's file, for its next start", variable, value)
-	}
-	return fmt.Sprintf("SET PERSIST %s = %s;", variable, value)
-}
-
-// inFile returns the fix for a variable that cannot be changed while the server runs.
-func inFile(lines string) string {
-	return fmt.Sprintf("write %s into the server's file, under [mysqld], and restart it", lines)
-}

@@ -21,7 +21,7 @@ type checkedTable struct {
 	prefixed     []string     // columns of the primary key of which it holds only a prefix
 	keys         []uniqueKey  // without the primary key
 	cascades     []foreignKey // by which a change of the parent table changes rows of this one
-	hidden       bool         // our user may not see its foreign keys
+	hidden       bool         // our user has privileges only on columns of it, and sees neither its other columns nor its foreign keys
 }
 
 type checkedColumn struct {

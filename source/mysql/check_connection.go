@@ -84,7 +84,7 @@ func (c *checkup) open(ctx context.Context, host string) (*client.Conn, facts) {
 	}
 	server, err := lookAtServer(ctx, conn, host)
 	if err != nil {
-		c.failed("M01", err)
+		c.failed("M19", err) // as when the password has expired
 		hangUp(conn)
 		return nil, facts{}
 	}

@@ -1,9 +1,12 @@
 package mysql
 
 import (
+	"maps"
 	"strings"
 	"testing"
 	"time"
+
+	"github.com/kafkasync/kafkasync"
 )
 
 func TestTheVersionsThatTheManualNamesAreAccepted(t *testing.T) {
@@ -56,10 +59,103 @@ func TestEachServerIsAskedForItsPrimaryInItsOwnWords(t *testing.T) {
 		{"8.0.45", false, "SHOW SLAVE STATUS", "SHOW SLAVE HOSTS"},
 		{"8.4.0", false, "SHOW REPLICA STATUS", "SHOW REPLICAS"},
 		{"9.7.4", false, "SHOW REPLICA STATUS", "SHOW REPLICAS"},
-		{"10.6.1", true, "SHOW REPLICA STATUS", "SHOW REPLICA HOSTS"},
+		{"10.6.1", true, "SHOW ALL REPLICAS STATUS", "SHOW REPLICA HOSTS"},
 	} {
 		if status, readers := replicaStatements(tt.mariaDB, facts{version: tt.version}); status != tt.status || readers != tt.readers {
 			t.Errorf("%s: got %q and %q, want %q and %q", tt.version, status, readers, tt.status, tt.readers)
+		}
+	}
+}
+
+// found returns the first finding with an id about a server that has these variables, and else none with a problem.
+func found(id, version string, purgedAt time.Duration, variables map[string]string) kafkasync.Finding {
+	f := facts{host: "db", version: version, purgedAt: purgedAt, variables: map[string]string{
+		"log_bin": "ON", "binlog_format": "ROW", "binlog_row_metadata": "FULL", "gtid_mode": "ON", "sync_binlog": "1", "binlog_expire_logs_seconds": "2592000",
+	}}
+	maps.Copy(f.variables, variables)
+	f.managed.is = f.provider() == rds || f.provider() == aurora
+	c := &checkup{cfg: Config{Flavour: MySQL}, source: &Source{to: &address{hosts: []string{"db", "other"}}}}
+	if strings.Contains(version, "MariaDB") {
+		c.cfg.Flavour = MariaDB
+	}
+	c.checkLog(f)
+	c.checkPositions(f)
+	c.checkRetention(f)
+	c.checkSemiSync(f)
+	for _, finding := range c.All() {
+		if finding.ID == id {
+			return finding
+		}
+	}
+	return kafkasync.Finding{}
+}
+
+func TestAFixSaysWhatCanBeDoneAtTheProvider(t *testing.T) {
+	type variables = map[string]string
+	const folder = "/rdsdbdata/db/"
+	for _, tt := range []struct {
+		id, version string
+		variables   variables
+		want        string
+	}{
+		{"M06", "8.4.3", variables{"binlog_row_metadata": "MINIMAL"}, "SET PERSIST binlog_row_metadata = 'FULL'; -- on a hosted server: docs/hosted.md"},
+		{"R02", "11.4.5-MariaDB", variables{"binlog_row_metadata": "NO_LOG"}, "SET GLOBAL binlog_row_metadata = 'FULL'; -- and in the server's file, for its next start; on a hosted server: docs/hosted.md"},
+		{"M06", "8.4.3", variables{"binlog_row_metadata": "MINIMAL", "datadir": folder}, "in the DB parameter group of RDS: binlog_row_metadata=FULL"},
+		{"M06", "8.0.39", variables{"binlog_row_metadata": "MINIMAL", "datadir": folder, "aurora_version": "3.08.0"}, "in the DB cluster parameter group of Aurora: binlog_row_metadata=FULL"},
+		{"M06", "8.0.37-google", variables{"binlog_row_metadata": "MINIMAL"}, "in the database flags of Cloud SQL: binlog_row_metadata=FULL"},
+		{"M06", "8.0.21", variables{"binlog_row_metadata": "MINIMAL", "azure_server_name": "shop"}, "in the server parameters in Azure's portal: binlog_row_metadata=FULL"},
+		{"M08", "8.4.3", variables{"gtid_mode": "OFF", "datadir": folder}, "in the DB parameter group of RDS: enforce_gtid_consistency=ON, gtid-mode=OFF_PERMISSIVE, gtid-mode=ON_PERMISSIVE, gtid-mode=ON; step by step"},
+		{"M03", "8.4.3", variables{"log_bin": "OFF"}, "write log_bin=binlog and server_id=1 into the server's file, under [mysqld], and restart it (on a hosted server: docs/hosted.md)"},
+		{"M03", "8.4.3", variables{"log_bin": "OFF", "datadir": folder}, "switch the automated backups of RDS on"},
+		{"M03", "8.0.39", variables{"log_bin": "OFF", "datadir": folder, "aurora_version": "3.08.0"}, "in the DB cluster parameter group of Aurora: binlog_format=ROW, then restart"},
+		{"M03", "8.0.37", variables{"log_bin": "OFF", "cloudsql_iam_authentication": "OFF"}, "switch point-in-time recovery on"},
+		{"M35", "12.3.2-MariaDB", variables{"binlog_storage_engine": "innodb", "innodb_flush_log_at_trx_commit": "2"}, "SET GLOBAL innodb_flush_log_at_trx_commit = 1;"},
+		{"M33", "12.3.2-MariaDB", variables{"binlog_storage_engine": "innodb"}, "take binlog_storage_engine out"},
+	} {
+		if got := found(tt.id, tt.version, 0, tt.variables); !strings.HasPrefix(got.Fix, tt.want) {
+			t.Errorf("%s %v: got %+v, want the fix %q", tt.version, tt.variables, got, tt.want)
+		}
+		for name := range tt.variables {
+			if !strings.Contains(variablesSQL, "'"+name+"'") {
+				t.Errorf("no server is asked for %s", name)
+			}
+		}
+	}
+}
+
+func TestALogThatIsKeptLessLongThanItsVariableSaysIsFound(t *testing.T) {
+	type variables = map[string]string
+	const seconds, ok, warns, fails = "binlog_expire_logs_seconds", kafkasync.SeverityOK, kafkasync.SeverityWarning, kafkasync.SeverityError
+	for _, tt := range []struct {
+		id, version string
+		purgedAt    time.Duration
+		variables   variables
+		severity    kafkasync.Severity
+		what, fix   string
+	}{
+		{"M13", "8.0.40-azure", 0, variables{seconds: "0"}, fails, "as soon as nobody reads it", "Azure's portal: binlog_expire_logs_seconds=604800"},
+		{"M13", "8.0.40-azure", 0, variables{seconds: "604800"}, ok, "7 days", ""},
+		{"M13", "8.0.35", 12 * time.Minute, nil, warns, "only the log of the last 12m0s", "docs/hosted.md"},
+		{"M13", "8.0.35", 12 * time.Minute, variables{seconds: "0"}, warns, "only the log of the last 12m0s", "docs/hosted.md"},
+		{"M13", "8.0.35", 8 * 24 * time.Hour, nil, ok, "30 days", ""},
+		{"M13", "8.0.35", 49 * time.Hour, variables{seconds: "172800"}, warns, "48h0m0s only", seconds},
+		{"M13", "8.0.35-27", 0, variables{"binlog_space_limit": "1073741824"}, ok, "only 1024 MiB", "binlog_space_limit = 0"},
+		{"M13", "11.4.5-MariaDB", time.Hour, variables{"binlog_space_limit": "1073741824"}, warns, "only 1024 MiB of log, and has that of the last 1h0m0s", "binlog_space_limit = 0"},
+		{"M36", "11.4.5-MariaDB", 0, variables{"slave_connections_needed_for_purge": "1"}, ok, "deletes no log", "slave_connections_needed_for_purge = 0"},
+		{"M14", "8.0.39", 0, variables{"aurora_version": "3.08.0"}, fails, "Aurora may delete", "rds_set_configuration"},
+	} {
+		got := found(tt.id, tt.version, tt.purgedAt, tt.variables)
+		if got.Severity != tt.severity || !strings.Contains(got.What, tt.what) || !strings.Contains(got.Fix, tt.fix) {
+			t.Errorf("%s %v: got %+v, want %s %q with the fix %q", tt.version, tt.variables, got, tt.severity, tt.what, tt.fix)
+		}
+	}
+}
+
+func TestAPausedPipelineRisksTheDiskOfAServerThatDoesNotPurge(t *testing.T) {
+	f := facts{variables: map[string]string{"binlog_space_limit": "5242880", "slave_connections_needed_for_purge": "1"}}
+	for _, want := range []string{"older than 10 days or followed by more than 5 MiB of log", "its disk"} {
+		if got := f.atRisk(240 * time.Hour); !strings.Contains(got, want) {
+			t.Errorf("got %q, want %q in it", got, want)
 		}
 	}
 }

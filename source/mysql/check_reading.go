@@ -1,6 +1,7 @@
 package mysql
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"slices"
@@ -94,7 +95,7 @@ func (c *checkup) checkFilters(ctx context.Context, from server) {
 	for i := range c.captured {
 		t := &c.captured[i]
 		if only != "" && !lists(only, t.schema) || lists(never, t.schema) {
-			c.Errorf("M15", "nothing of it is published", "take binlog_do_db and binlog_ignore_db out of the server's file, and restart it; or capture no table of this database",
+			c.Errorf("M15", "nothing of it is published", "take binlog_do_db and binlog_ignore_db out of "+cmp.Or(c.server.provider().settings(), "the server's file")+", and restart it; or capture no table of this database",
 				"%s is kept out of the log (binlog_do_db=%s, binlog_ignore_db=%s)", t.full(), only, never)
 		}
 	}
@@ -155,8 +156,8 @@ func (c *checkup) checkRows(ctx context.Context) {
 	defer r.disconnect()
 	for i := range filled {
 		t := &filled[i]
-		if _, err := c.sel.Columns(t.full(), t.names(), t.primary); err != nil {
-			continue // T03 reports it
+		if _, err := c.sel.Columns(t.full(), t.names(), t.primary); err != nil || len(c.sel.Key(t.full(), t.primary)) == 0 {
+			continue // T03 reports it; a table that needs no key has no messages, and is never read
 		}
 		if err := r.connect(ctx); err != nil { // the reader disconnects when a table cannot be read
 			c.failed("M34", c.source.explain(err))
@@ -173,8 +174,30 @@ func (c *checkup) checkRows(ctx context.Context) {
 		default:
 			c.failed("M34", err)
 		}
+		if err == nil {
+			c.checkConditions(ctx, r, t)
+		}
 	}
 	c.Okf("M34", "the rows of the tables can be read in the order of a key")
+}
+
+// checkConditions checks that the server takes the conditions by which rules touch a table, also the tables of their subqueries.
+func (c *checkup) checkConditions(ctx context.Context, r *reader, t *checkedTable) {
+	rules, ok := c.sel.(interface{ Conditions(table string) []string })
+	if !ok {
+		return
+	}
+	for _, where := range rules.Conditions(t.full()) {
+		_, err := r.Next(ctx, source.Page{Table: t.full(), Where: where, Indexed: true}, new(source.Batch))
+		var fault *kafkasync.Fault
+		if !errors.As(err, &fault) || fault.Class == kafkasync.Retry || errors.Is(err, source.ErrLocked) {
+			continue // it says nothing about the condition
+		}
+		if fault.Class == kafkasync.Stop {
+			fault.Fix = "correct the condition under touches: in the rule"
+		}
+		c.Warnf("M34", "each change that touches rows of "+t.full()+" by this condition sends all of its rows again", fault.Fix, "%s: %v", fault.What, fault.Err)
+	}
 }
 
 // checkTransactions looks for transactions that need disk space or memory: compressed ones are stored in a file while

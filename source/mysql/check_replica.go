@@ -15,19 +15,22 @@ import (
 func (c *checkup) checkReplica(ctx context.Context) {
 	status, _ := replicaStatements(c.mariaDB(), c.server)
 	rows, err := askTexts(ctx, c.conn, "asking whether the server is a replica", status)
+	replica := len(rows) > 0 || denied(err) && c.server.variables["gtid_slave_pos"] != ""
+	if replica {
+		c.checkApplied(c.server)
+	}
 	switch {
 	case denied(err):
-		if c.server.variables["gtid_slave_pos"] != "" {
-			c.checkApplied(c.server)
-		}
 		c.Hintf("M11", "a replica has to log what it gets from its primary", "GRANT "+c.replicaPrivilege()+" ON *.* TO "+c.server.user+";",
 			"whether the server is a replica is not known: the user may not ask")
 	case err != nil:
 		c.failed("M11", err)
-	case len(rows) == 0:
+	case !replica:
 		c.Okf("M11", "the server is no replica")
-	default:
-		c.checkApplied(c.server)
+	}
+	if name := c.server.unlogged(); name != "" && len(c.source.to.hosts) > 1 && !c.server.on("wsrep_on") && !replica {
+		c.Warnf("M11", "once it has been a replica, its log lacks the changes of that time: if it is promoted again before they were read, the pipeline stops",
+			c.server.setAtStart(name+"=ON"), "%s would not log what it gets as a replica: %s is OFF", c.server.name(), name)
 	}
 }
 
@@ -36,7 +39,7 @@ func (c *checkup) checkReplica(ctx context.Context) {
 func replicaStatements(mariaDB bool, f facts) (status, readers string) {
 	switch {
 	case mariaDB:
-		return "SHOW REPLICA STATUS", "SHOW REPLICA HOSTS"
+		return "SHOW ALL REPLICAS STATUS", "SHOW REPLICA HOSTS" // without ALL, it leaves out the primaries that have a name
 	case f.atLeast(8, 1):
 		return "SHOW REPLICA STATUS", "SHOW REPLICAS"
 	default:
@@ -48,18 +51,25 @@ func (c *checkup) replicaPrivilege() string {
 	return c.flavoured("REPLICATION CLIENT", "REPLICA MONITOR")
 }
 
+// unlogged returns the variable by which a server keeps out of its log what it applies as a replica; "" if it logs that.
+func (f facts) unlogged() string {
+	if name, _ := f.either("log_replica_updates", "log_slave_updates"); !f.on(name) {
+		return name
+	}
+	return ""
+}
+
 // checkApplied checks how a replica, or a standby of the URL, logs and commits the changes of its primary.
 func (c *checkup) checkApplied(f facts) {
-	name, _ := f.either("log_replica_updates", "log_slave_updates")
-	if !f.on(name) && name != "" {
-		c.Errorf("M11", "what its primary has written is not in its log, and would not be published", c.command(inFile(name+"=ON")+", or read the primary"+thenBackfill), "%s is a replica, and does not log what it gets: %s is OFF", f.name(), name)
+	if name := f.unlogged(); name != "" {
+		c.Errorf("M11", "what its primary has written is not in its log, and would not be published", c.command(f.setAtStart(name+"=ON")+", or read the primary"+thenBackfill), "%s is a replica, and does not log what it gets: %s is OFF", f.name(), name)
 	}
 	c.Okf("M11", "the server is a replica, and logs what it gets")
 	workers, count := f.either("replica_parallel_workers", "slave_parallel_workers")
 	n, err := strconv.Atoi(count)
 	order, _ := f.either("replica_preserve_commit_order", "slave_preserve_commit_order")
 	if order != "" && err == nil && n > 1 && !f.on(order) {
-		c.Hintf("M12", "transactions that change no row in common may be published in another order than they were made; those of one row are not", "STOP REPLICA SQL_THREAD; "+c.lasting(order, "ON")+" START REPLICA SQL_THREAD;",
+		c.Hintf("M12", "transactions that change no row in common may be published in another order than they were made; those of one row are not", f.set("between STOP REPLICA SQL_THREAD and START REPLICA SQL_THREAD", order+" = ON"),
 			"%s applies transactions in parallel (%s=%d) and commits them in any order", f.name(), workers, n)
 	}
 	c.Okf("M12", "what a replica gets is committed in the order of its primary")
@@ -95,8 +105,13 @@ func (c *checkup) checkSemiSync(f facts) {
 	enabled, _ := f.either("rpl_semi_sync_source_enabled", "rpl_semi_sync_master_enabled")
 	point, waits := f.either("rpl_semi_sync_source_wait_point", "rpl_semi_sync_master_wait_point")
 	const why = "after a failover, the new primary may lack what was published, and consumers may keep that"
+	if f.logInEngine() {
+		c.Hintf("M33", why, "take binlog_storage_engine out of the server's file, and replicate semi-synchronously: docs/mysql.md",
+			"%s cannot wait for a replica before it commits, because InnoDB writes its log", f.name())
+		return
+	}
 	if f.on(enabled) && !f.is(point, "AFTER_SYNC") {
-		c.Warnf("M33", why, c.lasting(point, "'AFTER_SYNC'"), "%s commits before it waits for a replica: %s is %s", f.name(), point, waits)
+		c.Warnf("M33", why, f.set("", point+" = 'AFTER_SYNC'"), "%s commits before it waits for a replica: %s is %s", f.name(), point, waits)
 	}
 	if !f.on(enabled) && !f.standby {
 		c.Hintf("M33", why, "replicate semi-synchronously, with AFTER_SYNC as the wait point and a long timeout: docs/mysql.md", "%s does not wait for a replica before it commits", f.name())

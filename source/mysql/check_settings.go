@@ -1,9 +1,7 @@
 package mysql
 
 import (
-	"cmp"
 	"context"
-	"fmt"
 	"strconv"
 	"strings"
 	"time"
@@ -15,28 +13,31 @@ import (
 func (c *checkup) checkLog(f facts) {
 	of := f.name()
 	if !f.is("log_bin", "ON", "1") {
-		c.Errorf("M03", "there is no log to read", inFile("log_bin=binlog and server_id=1")+" (RDS: switch automated backups on)", "%s writes no binary log", of)
+		c.Errorf("M03", "there is no log to read", f.fixLog(), "%s writes no binary log", of)
 		return // without a log, its settings do not matter
 	}
 	c.Okf("M03", "the server writes a binary log")
-	const sessions = "; sessions that are open keep what they have: reconnect the application"
 	if format := f.variables["binlog_format"]; !f.is("binlog_format", "ROW", "") && format != "" {
-		c.Errorf("M04", "the log holds statements in place of rows: the table is sent again after each of them, or the pipeline stops", c.lasting("binlog_format", "'ROW'")+" -- "+sessions[2:],
-			"binlog_format of %s is %s", of, format)
+		c.Errorf("M04", "the log holds statements in place of rows: the table is sent again after each of them, or the pipeline stops",
+			f.set("sessions that are open keep what they have: reconnect the application", "binlog_format = 'ROW'"), "binlog_format of %s is %s", of, format)
 	}
 	c.Okf("M04", "the log holds rows")
 	if image := f.variables["binlog_row_metadata"]; !f.is("binlog_row_metadata", "FULL") {
 		c.Warnf(c.flavoured("M06", "R02"), "names and keys of columns are taken from the present: what was written before a table was altered, and is read later, is a gap of the table",
-			c.lasting("binlog_row_metadata", "'FULL'"), "binlog_row_metadata of %s is %s", of, image)
+			f.set("", "binlog_row_metadata = 'FULL'"), "binlog_row_metadata of %s is %s", of, image)
 	}
 	c.Okf(c.flavoured("M06", "R02"), "the log names the columns of its rows")
 	if f.is("server_id", "0") {
-		c.Errorf("M09", "it sends its log to nobody", c.lasting("server_id", "1")+" -- or another number that no other server has", "server_id of %s is 0", of)
+		c.Errorf("M09", "it sends its log to nobody", f.set("or another number that no other server has", "server_id = 1"), "server_id of %s is 0", of)
 	}
 	c.Okf("M09", "the server has a server_id")
-	if !f.is("sync_binlog", "1") {
-		c.Hintf("M35", "if its machine crashes, the log may lack transactions that were published: all tables are sent again, or the pipeline stops", c.lasting("sync_binlog", "1")+" -- each commit then waits for the disk",
-			"%s does not write its log to the disk with each commit: sync_binlog is %s", of, f.variables["sync_binlog"])
+	flush := "sync_binlog"
+	if f.logInEngine() {
+		flush = "innodb_flush_log_at_trx_commit"
+	}
+	if !f.is(flush, "1") {
+		c.Hintf("M35", "if its machine crashes, the log may lack transactions that were published: all tables are sent again, or the pipeline stops", f.set("each commit then waits for the disk", flush+" = 1"),
+			"%s does not write its log to the disk with each commit: %s is %s", of, flush, f.variables[flush])
 	}
 	c.Okf("M35", "the log is on the disk with each commit")
 }
@@ -63,7 +64,7 @@ func (c *checkup) checkPositions(f facts) {
 	if c.mariaDB() {
 		if !f.on("gtid_strict_mode") {
 			c.Warnf("R03", "a server may give a transaction a number that another one has used: after a failover, reading may go on at the wrong place",
-				c.lasting("gtid_strict_mode", "ON"), "gtid_strict_mode of %s is OFF", f.name())
+				f.set("", "gtid_strict_mode = ON"), "gtid_strict_mode of %s is OFF", f.name())
 		}
 		c.Okf("R03", "the numbers of transactions only grow")
 		return
@@ -72,67 +73,12 @@ func (c *checkup) checkPositions(f facts) {
 		c.Okf("M08", "every transaction has a GTID")
 		return
 	}
-	const fix = fixGTIDs + " -- step by step on all servers; a pipeline that has a position begins anew then: kafkasync recover"
+	fix := f.fixGTIDs("step by step on all servers; a pipeline that has a position begins anew then: kafkasync recover")
 	if len(c.source.to.hosts) > 1 {
 		c.Errorf("M08", why, fix, "gtid_mode of %s is %s", f.name(), f.variables["gtid_mode"])
 		return
 	}
 	c.Warnf("M08", why, fix, "gtid_mode of %s is %s", f.name(), f.variables["gtid_mode"])
-}
-
-const (
-	minRetention  = time.Hour
-	goodRetention = 7 * 24 * time.Hour
-)
-
-// checkRetention checks how long the server keeps its log. It then purges it, even if a reader still needs it.
-func (c *checkup) checkRetention(f facts) {
-	if f.managed.is {
-		c.checkManaged(f)
-		return
-	}
-	kept, err := f.retention()
-	if err != nil {
-		c.failed("M13", fmt.Errorf("reading how long %s keeps its log: %w", f.name(), err))
-		return
-	}
-	const why = "once kafkasync has been down for longer, what was changed in between cannot be read any more, and a gap is recorded"
-	fix := c.lasting("binlog_expire_logs_seconds", "604800") + " -- 7 days; the disk must hold as much"
-	if days := f.variables["expire_logs_days"]; !c.mariaDB() && days != "" && days != "0" { // only one of the two can be set
-		fix = c.lasting("expire_logs_days", "0") + " " + fix
-	}
-	switch {
-	case kept == 0:
-		c.Okf("M13", "the server keeps its log until somebody purges it")
-	case kept < minRetention:
-		c.Errorf("M13", why, fix, "%s keeps its log for %s only", f.name(), kept)
-	case kept < goodRetention:
-		c.Warnf("M13", why, fix, "%s keeps its log for %s only", f.name(), kept)
-	default:
-		c.Okf("M13", "the server keeps its log for %d days", int(kept/(24*time.Hour)))
-	}
-}
-
-// checkManaged checks how long Amazon's RDS keeps the log.
-func (c *checkup) checkManaged(f facts) {
-	const (
-		why = "what was not read by then cannot be read any more, and a gap is recorded"
-		fix = "CALL mysql.rds_set_configuration('binlog retention hours', 168);"
-	)
-	hours, err := strconv.Atoi(f.managed.hours)
-	switch {
-	case f.managed.hidden:
-		c.Hintf("M14", why, "GRANT SELECT ON mysql.rds_configuration TO "+f.user+"; -- or see it yourself: CALL mysql.rds_show_configuration;",
-			"how long RDS keeps the log of %s is not known: the user may not ask", f.host)
-	case f.managed.hours == "":
-		c.Errorf("M14", why, fix, "RDS throws its log away as soon as it needs it no more itself")
-	case err != nil:
-		c.failed("M14", fmt.Errorf("asking how long RDS keeps the log: %w", err))
-	case hours < 24:
-		c.Warnf("M14", why, fix, "RDS keeps its log for %d hours only", hours)
-	default:
-		c.Okf("M14", "RDS keeps its log for %d hours", hours)
-	}
 }
 
 // facts are the properties of a server, and of our user on it.
@@ -144,14 +90,7 @@ type facts struct {
 	encrypted bool   // the connection
 	variables map[string]string
 	managed   managed
-}
-
-// managed is how Amazon's RDS keeps the log. It has a setting of its own for that, and deletes its log earlier than the
-// server's variables say.
-type managed struct {
-	is     bool
-	hidden bool   // our user may not read the setting
-	hours  string // "": RDS deletes a file of the log as soon as it has saved it
+	purgedAt  time.Duration // see Source.purgedAt; 0 also if that is not known
 }
 
 // variablesSQL reads the variables that the checks use. Which of them exist depends on flavour and version.
@@ -160,7 +99,9 @@ const variablesSQL = `SHOW GLOBAL VARIABLES WHERE Variable_name IN ('log_bin', '
 	'log_replica_updates', 'log_slave_updates', 'replica_parallel_workers', 'slave_parallel_workers', 'replica_preserve_commit_order',
 	'slave_preserve_commit_order', 'binlog_expire_logs_seconds', 'binlog_expire_logs_auto_purge', 'expire_logs_days',
 	'binlog_transaction_compression', 'log_bin_compress', 'sync_binlog', 'innodb_native_foreign_keys', 'gtid_slave_pos', 'wsrep_on', 'wsrep_gtid_mode',
-	'datadir', 'group_replication_group_name', 'rpl_semi_sync_source_enabled', 'rpl_semi_sync_master_enabled', 'rpl_semi_sync_source_wait_point', 'rpl_semi_sync_master_wait_point')`
+	'datadir', 'group_replication_group_name', 'rpl_semi_sync_source_enabled', 'rpl_semi_sync_master_enabled', 'rpl_semi_sync_source_wait_point', 'rpl_semi_sync_master_wait_point',
+	'binlog_space_limit', 'slave_connections_needed_for_purge', 'binlog_storage_engine', 'innodb_flush_log_at_trx_commit',
+	'aurora_version', 'cloudsql_iam_authentication', 'azure_server_name')`
 
 func lookAtServer(ctx context.Context, conn *client.Conn, host string) (facts, error) {
 	// MariaDB sends this prefix before its version, for clients that expect a MySQL.
@@ -181,18 +122,8 @@ func lookAtServer(ctx context.Context, conn *client.Conn, host string) (facts, e
 	return f, nil
 }
 
-// askManaged asks RDS how long it keeps its log. Any other server answers that it has no such table, or that our user may
-// not read it.
-func askManaged(ctx context.Context, conn *client.Conn, folder string) managed {
-	rows, err := askTexts(ctx, conn, "asking how long RDS keeps the log", "SELECT value FROM mysql.rds_configuration WHERE name = 'binlog retention hours'")
-	switch {
-	case err == nil && len(rows) == 1:
-		return managed{is: true, hours: rows[0][0]}
-	case denied(err) && strings.Contains(folder, "/rdsdbdata"):
-		return managed{is: true, hidden: true}
-	}
-	return managed{}
-}
+// logInEngine reports whether InnoDB writes the log: see inEngine.
+func (f facts) logInEngine() bool { return f.is("binlog_storage_engine", "innodb") }
 
 // is reports whether a variable has one of the values, in any spelling.
 func (f facts) is(variable string, values ...string) bool {
@@ -229,31 +160,4 @@ func (f facts) atLeast(major, minor int) bool {
 	has, err := strconv.Atoi(parts[0])
 	hasMinor, minorErr := strconv.Atoi(parts[1])
 	return err == nil && minorErr == nil && (has > major || has == major && hasMinor >= minor)
-}
-
-// retention returns how long the server keeps its log; 0 means for ever. It must not be called if that is hidden.
-func (f facts) retention() (time.Duration, error) {
-	if f.managed.is {
-		const saved = 5 * time.Minute // how often RDS saves the log
-		hours, err := strconv.Atoi(cmp.Or(f.managed.hours, "0"))
-		return max(saved, time.Duration(hours)*time.Hour), err
-	}
-	if f.is("binlog_expire_logs_auto_purge", "OFF") {
-		return 0, nil
-	}
-	// MySQL 8.0 has two settings, and follows the one that is not 0.
-	for _, setting := range []struct {
-		name string
-		unit time.Duration
-	}{{"binlog_expire_logs_seconds", time.Second}, {"expire_logs_days", 24 * time.Hour}} {
-		value := f.variables[setting.name]
-		if value == "" {
-			continue
-		}
-		n, err := strconv.ParseFloat(value, 64) // MariaDB takes parts of a day
-		if n != 0 || err != nil {
-			return time.Duration(n * float64(setting.unit)), err
-		}
-	}
-	return 0, nil
 }

@@ -50,7 +50,7 @@ func (c *checkup) unmatched(name string, all []string) {
 		return
 	}
 	schema, table := source.SplitName(name)
-	grant := fmt.Sprintf("GRANT SELECT ON %s.%s TO %s; -- if it is there; else create it, or take the rule out of the file", quoteName(schema), quoteName(table), c.server.user)
+	grant := grantTable(schema, table, c.server.user) + " -- if it is there; else create it, or take the rule out of the file"
 	c.Errorf("T01", why, findings.MissingTable(name, all, grant), "there is no table %s, or user %s may not see it", name, c.server.user)
 }
 
@@ -72,6 +72,10 @@ func (c *checkup) checkTables() {
 		}
 		if t.partitioned {
 			c.Hintf("M24", "TRUNCATE, DROP and EXCHANGE PARTITION change no row in the log, and make no messages; they are recorded as a gap", "", "%s is partitioned", t.full())
+		}
+		if t.hidden && !c.server.is("binlog_row_metadata", "FULL") {
+			c.Warnf("M19", "the log does not name the columns, so the table is left out unless the user sees all of them", grantTable(t.schema, t.name, c.server.user),
+				"user %s has privileges only on columns of %s", c.server.user, t.full())
 		}
 		c.checkColumns(t)
 	}
@@ -114,6 +118,9 @@ func (c *checkup) ruleProblem(t *checkedTable, err error) {
 		keyless = withKey == nil
 	}
 	switch {
+	case t.hidden:
+		fault := columnsFault(t.schema, t.name, c.server.user)
+		what, fix = fault.What, fault.Fix
 	case keyless:
 		fix = keyFix(t)
 	case fix == "":
@@ -133,7 +140,7 @@ func (c *checkup) consequence(t *checkedTable, byFile bool) string {
 // keyFix returns the statement that gives a table a primary key.
 func keyFix(t *checkedTable) string {
 	return fmt.Sprintf("ALTER TABLE %s ADD COLUMN %s BIGINT UNSIGNED NOT NULL AUTO_INCREMENT PRIMARY KEY; "+
-		"-- writes the table anew; or name key and payload columns, or skip: true, in its rule", t.quoted(), quoteName(newColumn(t.names())))
+		"-- writes the table anew; or in its rule name columns that are NOT NULL and unique together under key:, or write skip: true", t.quoted(), quoteName(newColumn(t.names())))
 }
 
 // newColumn returns a name for a column that numbers the rows. The server ignores the case of the names that are there.
@@ -229,7 +236,7 @@ func (c *checkup) checkCascades() {
 			continue
 		}
 		if t.hidden {
-			c.Hintf(id, "rows that one of them changes have no message", fmt.Sprintf("GRANT SELECT ON %s TO %s;", t.quoted(), c.server.user), "user %s may not see the foreign keys of %s", c.server.user, t.full())
+			c.Hintf(id, "rows that one of them changes have no message", grantTable(t.schema, t.name, c.server.user), "user %s may not see the foreign keys of %s", c.server.user, t.full())
 		}
 		for _, link := range t.cascades {
 			c.Warnf(id, "the storage engine changes these rows, and the server does not log it: no message is sent for them, neither at once nor later",
@@ -244,7 +251,7 @@ func (c *checkup) checkCascades() {
 func (c *checkup) checkImages() {
 	image := c.server.variables["binlog_row_image"]
 	partial := c.server.variables["binlog_row_value_options"] != ""
-	full := c.lasting("binlog_row_image", "'FULL'")
+	full := c.server.set("", "binlog_row_image = 'FULL'")
 	for i := range c.captured {
 		t := &c.captured[i]
 		wanted, err := c.sel.Columns(t.full(), t.names(), t.primary)
@@ -262,7 +269,7 @@ func (c *checkup) checkImages() {
 			if column.dataType == "json" {
 				json = append(json, name)
 			}
-			if !slices.Contains(t.primary, name) && (strings.EqualFold(image, "MINIMAL") || strings.EqualFold(image, "NOBLOB") && column.large()) {
+			if !slices.Contains(t.primary, name) && (strings.EqualFold(image, "MINIMAL") || strings.EqualFold(image, "NOBLOB") && isLarge(column.dataType)) {
 				lacks = append(lacks, name)
 			}
 		}
@@ -273,6 +280,7 @@ func (c *checkup) checkImages() {
 				full, "binlog_row_image is %s: the log does not hold column %s of %s, by which it touches other tables", image, strings.Join(unknown, ", "), t.full())
 		}
 		lacks = slices.DeleteFunc(lacks, func(name string) bool { return slices.Contains(unknown, name) && !slices.Contains(key, name) })
+		lacks = c.checkCompared(t, lacks, full)
 		switch {
 		case len(lost) > 0:
 			c.Errorf("M05", "rows without it cannot be read: the table is sent again after each of them, or the pipeline stops", full, "binlog_row_image is %s: the log does not hold key column %s of %s", image, strings.Join(lost, ", "), t.full())
@@ -285,7 +293,7 @@ func (c *checkup) checkImages() {
 				"binlog_row_image is %s: the log does not say whether an update of %s has changed more than %s", image, t.full(), strings.Join(ignored, ", "))
 		}
 		if partial && len(json) > 0 {
-			c.Errorf("M07", "such rows cannot be read: the table is sent again after each of them, or the pipeline stops", "SET PERSIST binlog_row_value_options = '';", "the log holds only what was changed within column %s of %s: binlog_row_value_options is %s",
+			c.Errorf("M07", "such rows cannot be read: the table is sent again after each of them, or the pipeline stops", c.server.set("", "binlog_row_value_options = ''"), "the log holds only what was changed within column %s of %s: binlog_row_value_options is %s",
 				strings.Join(json, ", "), t.full(), c.server.variables["binlog_row_value_options"])
 		}
 	}
@@ -293,7 +301,21 @@ func (c *checkup) checkImages() {
 	c.Okf("M07", "the log holds whole values")
 }
 
-// large reports whether NOBLOB leaves a column out.
-func (f *checkedColumn) large() bool {
-	return strings.HasSuffix(f.dataType, "blob") || strings.HasSuffix(f.dataType, "text") || f.dataType == "json" || f.dataType == "geometry"
+// checkCompared reports the columns that touches name under changed, and whose old values the log lacks. It returns the other ones of lacks.
+func (c *checkup) checkCompared(t *checkedTable, lacks []string, fix string) []string {
+	rules, ok := c.sel.(interface{ Compared(table string) []string })
+	if !ok {
+		return lacks
+	}
+	compared := slices.DeleteFunc(rules.Compared(t.full()), func(name string) bool { return !slices.Contains(lacks, name) })
+	if len(compared) > 0 {
+		c.Warnf("M05", "each update that writes it touches the other rows, also with the same value; and a payload that has it may lack it", fix,
+			"binlog_row_image is %s: the log does not hold the old value of column %s of %s, which its rule names under changed", c.server.variables["binlog_row_image"], strings.Join(compared, ", "), t.full())
+	}
+	return slices.DeleteFunc(lacks, func(name string) bool { return slices.Contains(compared, name) })
+}
+
+// isLarge reports whether the values of a type are stored apart from their rows. NOBLOB leaves them out, and an index holds only their beginnings.
+func isLarge(dataType string) bool {
+	return strings.HasSuffix(dataType, "blob") || strings.HasSuffix(dataType, "text") || dataType == "json" || dataType == "geometry"
 }

@@ -14,16 +14,34 @@ import (
 	"github.com/go-mysql-org/go-mysql/mysql"
 
 	"github.com/kafkasync/kafkasync"
+	"github.com/kafkasync/kafkasync/source"
 	"github.com/kafkasync/kafkasync/source/faults"
 )
 
 // Fixes and risks of faults.
 const (
-	fixAnew = faults.NewSlot
-	// fixGTIDs gives every transaction of a MySQL a GTID. The mode changes only one step at a time.
+	fixAnew  = faults.NewSlot
+	fixNoLog = "start it with log_bin=binlog, binlog_format=ROW and binlog_row_metadata=FULL; " + orHosted
+	// fixGTIDs is facts.fixGTIDs for a run.
 	fixGTIDs = "SET PERSIST enforce_gtid_consistency = ON; SET PERSIST gtid_mode = OFF_PERMISSIVE; " +
-		"SET PERSIST gtid_mode = ON_PERMISSIVE; SET PERSIST gtid_mode = ON;"
+		"SET PERSIST gtid_mode = ON_PERMISSIVE; SET PERSIST gtid_mode = ON /* " + orHosted + " */;"
 )
+
+// fixSetting returns the fix of a fault that a variable of the server prevents. A run does not know who runs the server.
+func fixSetting(setting string) string {
+	return "SET PERSIST " + setting + " (MariaDB: SET GLOBAL, and in its file; " + orHosted + ")"
+}
+
+// grantTable returns the statement that lets a user read a table.
+func grantTable(schema, table, user string) string {
+	return fmt.Sprintf("GRANT SELECT ON %s.%s TO %s;", quoteName(schema), quoteName(table), user)
+}
+
+// columnsFault returns the fault for a table of which the catalog shows our user too few columns.
+func columnsFault(schema, table, user string) *kafkasync.Fault {
+	return faults.Wait(fmt.Sprintf("user %s has privileges only on columns of %s, and does not see all that its key and its rule need", user, source.FullName(schema, table)),
+		grantTable(schema, table, user)+" -- or on each column of its primary key and its rule")
+}
 
 // explain puts the pipeline's name into the fix of a Fault. It returns err.
 func (s *Source) explain(err error) error { return faults.Named(err, s.pipeline) }
@@ -52,8 +70,11 @@ func answerFault(answer *mysql.MyError) *kafkasync.Fault {
 		return fault
 	case mysql.ER_SPECIFIC_ACCESS_DENIED_ERROR, mysql.ER_TABLEACCESS_DENIED_ERROR, mysql.ER_DBACCESS_DENIED_ERROR:
 		return faults.Wait("the user lacks a privilege", faults.Check)
+	case mysql.ER_MUST_CHANGE_PASSWORD, erPasswordExpired: // a MariaDB lets the user in, and refuses its statements
+		return faults.Wait("the user's password has expired",
+			"ALTER USER ... IDENTIFIED BY '...' PASSWORD EXPIRE NEVER; -- if that is a new one, write it under password in the file, and start the node again")
 	case mysql.ER_NO_BINARY_LOGGING:
-		return faults.Wait("the server writes no binary log", "start it with log_bin=binlog")
+		return faults.Wait("the server writes no binary log", fixNoLog)
 	case mysql.ER_SERVER_SHUTDOWN:
 		return &kafkasync.Fault{What: "the server is shutting down"}
 	case mysql.ER_QUERY_INTERRUPTED, erConnectionKilled:
@@ -93,9 +114,9 @@ func logFault(text string) (fault *kafkasync.Fault, lost bool) {
 		return faults.Wait("another reader of the log has the pipeline's server_id",
 			"set server_id to a number that no server and no other reader has; none if a node was just replaced"), false
 	case has("Binary log is not open"):
-		return faults.Wait("the server writes no binary log", "start it with log_bin=binlog"), false
+		return faults.Wait("the server writes no binary log", fixNoLog), false
 	case has("max_allowed_packet"):
-		return faults.Wait("an event of the log is larger than the server's max_allowed_packet", "SET GLOBAL max_allowed_packet = 1073741824; on the server"), false
+		return faults.Wait("an event of the log is larger than the server's max_allowed_packet", fixSetting("max_allowed_packet = 1073741824")), false
 	case has("bogus data", "truncated in the middle", "checksum", "crc check", "corrupt"):
 		return stop("the server cannot read its own log", "what the damaged file holds", fixAnew), true
 	}
@@ -152,7 +173,9 @@ func (s *Source) loginFault(err error) *kafkasync.Fault {
 	switch answer.Code {
 	case mysql.ER_ACCESS_DENIED_ERROR, erAccessDeniedNoPassword:
 		return faults.Wait(fmt.Sprintf("the server refuses user %s or the password", s.to.user),
-			fmt.Sprintf("set source.%s.password to the user's password; kafkasync check prints the statement that makes the user", s.cfg.Flavour))
+			fmt.Sprintf("set source.%s.password to the user's password, and start the node again; kafkasync check prints the statement that makes the user", s.cfg.Flavour))
+	case erLocked, erLockedMariaDB, erBlocked:
+		return faults.Wait(fmt.Sprintf("the account of user %s is locked", s.to.user), "ALTER USER "+quoteSQL(s.to.user)+"@'%' ACCOUNT UNLOCK; -- with the host that the user was created with")
 	case mysql.ER_HOST_NOT_PRIVILEGED:
 		return faults.Wait("the server lets nobody in from this machine", "CREATE USER '"+s.to.user+"'@'%' IDENTIFIED BY '...';")
 	case mysql.ER_HOST_IS_BLOCKED:
@@ -177,7 +200,11 @@ func (s *Source) supportedLogin() string {
 
 const (
 	erAccessDeniedNoPassword  = 1698
+	erPasswordExpired         = 1862
+	erLocked                  = 3118
 	erSecureTransportRequired = 3159
+	erBlocked                 = 3955 // after too many wrong passwords
+	erLockedMariaDB           = 4151
 )
 
 func (s *Source) tlsFault(err error) *kafkasync.Fault {

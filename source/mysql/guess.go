@@ -97,7 +97,7 @@ func undescribedFault(table, why string) error {
 	return &misfit{err: &kafkasync.Fault{
 		Class: kafkasync.Stop, What: fmt.Sprintf("the log does not say enough of the columns of %s, and the server cannot: %s", table, why),
 		Risk: "the changes of " + table + " that were written before it was altered",
-		Fix:  "SET PERSIST binlog_row_metadata = 'FULL' (MariaDB: SET GLOBAL, and in its file), so that it cannot come again; a backfill sends the table again, unless that is off",
+		Fix:  fixSetting("binlog_row_metadata = 'FULL'") + ", so that it cannot come again; a backfill sends the table again, unless that is off",
 	}}
 }
 

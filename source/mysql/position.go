@@ -146,17 +146,25 @@ func (o offset) compare(other offset) (int, error) {
 	return cmp.Or(cmp.Compare(number, otherNumber), cmp.Compare(o.at, other.at)), nil
 }
 
-// splitFile splits the name of a log file into its base and its number. binlog.1000000 follows binlog.999999, so names
-// cannot be compared as strings.
+// inEngine reports whether a file is one of the log that InnoDB writes for a MariaDB with binlog_storage_engine, from 12.3 on. The events
+// of such a log come without their places in the files.
+func inEngine(file string) bool { return strings.HasSuffix(file, engineSuffix) }
+
+const engineSuffix = ".ibb"
+
+// splitFile splits the name of a log file into its base and its number, which is 1 for the first one. binlog.1000000 follows
+// binlog.999999, so names cannot be compared as strings.
 func splitFile(name string) (base string, number uint64, err error) {
-	dot := strings.LastIndexByte(name, '.')
-	if dot <= 0 {
-		return "", 0, fmt.Errorf("%q is not the name of a log file, want one like binlog.000003", name)
+	separator, lowest := byte('.'), uint64(1)
+	if inEngine(name) {
+		separator, lowest = '-', 0 // binlog-000000.ibb
 	}
+	numbered := strings.TrimSuffix(name, engineSuffix)
+	at := strings.LastIndexByte(numbered, separator)
 	// ParseUint takes no sign.
-	number, err = strconv.ParseUint(name[dot+1:], 10, 32)
-	if err != nil || number == 0 || fmt.Sprintf("%06d", number) != name[dot+1:] {
+	number, err = strconv.ParseUint(numbered[at+1:], 10, 32)
+	if at <= 0 || err != nil || number < lowest || fmt.Sprintf("%06d", number) != numbered[at+1:] {
 		return "", 0, fmt.Errorf("%q is not the name of a log file, want one like binlog.000003", name)
 	}
-	return name[:dot], number, nil
+	return name[:at] + name[len(numbered):], number + 1 - lowest, nil
 }

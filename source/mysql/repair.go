@@ -127,20 +127,9 @@ func (s *Source) Guard(ctx context.Context, from source.Position, since time.Tim
 	if err != nil {
 		return kept, fmt.Errorf("asking how long the server keeps its log: %w", err)
 	}
-	if retention > 0 {
-		kept.Data = fmt.Sprintf("changes that are older than %s, because the server then deletes its log", inDays(retention))
-		if paused := time.Since(since); paused > retention/2 {
-			kept.Danger = fmt.Sprintf("the server deletes log that the pipeline still needs, %s after it was written", inDays(retention))
-		}
+	kept.Data = server.atRisk(retention)
+	if retention > 0 && time.Since(since) > retention/2 {
+		kept.Danger = fmt.Sprintf("the server deletes log that the pipeline still needs, %s after it was written", inDays(retention))
 	}
 	return kept, nil
-}
-
-// inDays formats a retention: 3 days, but 36h0m0s.
-func inDays(d time.Duration) string {
-	const day = 24 * time.Hour
-	if d < 2*day || d%day != 0 {
-		return d.String()
-	}
-	return fmt.Sprintf("%d days", d/day)
 }

@@ -49,7 +49,7 @@ func (s *Source) identify(ctx context.Context, conn *client.Conn, host string) (
 	if row[4] != "1" {
 		return server{}, &kafkasync.Fault{
 			Class: kafkasync.Wait, What: fmt.Sprintf("the server at %s writes no binary log", host),
-			Fix: "start it with log_bin=binlog, binlog_format=ROW and binlog_row_metadata=FULL",
+			Fix: fixNoLog,
 		}
 	}
 	if s.mariaDB() {

@@ -262,6 +262,9 @@ func (t *tables) fits(ctx context.Context, name string) error {
 // currentDefinition defines a table as it is now.
 func (t *tables) currentDefinition(info *rows.TableInfo, name string) (*definition, error) {
 	d, _, err := t.define(info, name, func() (source.Definition, error) { return info.Definition(), nil })
+	if err != nil && info.Partial != nil {
+		return nil, &misfit{err: info.Partial}
+	}
 	return d, err
 }
 

@@ -18,6 +18,7 @@ type TableInfo struct {
 	Columns    []ColumnInfo // in the order of the log
 	PrimaryKey []int        // places in Columns, in the order of the key; empty for a table without one
 	Substitute bool         // PrimaryKey is another unique index, because there is no primary key; the log does not tell
+	Partial    error        // why the catalog may have hidden columns, and the key with them; nil if it has not
 	// versioned means that the last column of the key may be the ROW END column, see Clarify: MariaDB adds it to the
 	// keys of a system-versioned table.
 	versioned bool
