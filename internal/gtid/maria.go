@@ -107,6 +107,19 @@ func (p MariaPosition) Without(server uint32) MariaPosition {
 	return others
 }
 
+// Except returns the position without the domains that end with one of these transactions.
+func (p MariaPosition) Except(ids []MariaID) MariaPosition {
+	others := p.Clone()
+	maps.DeleteFunc(others.newest, func(_ uint32, id MariaID) bool { return slices.Contains(ids, id) })
+	return others
+}
+
+// Newest returns the last transaction of a domain; false if the position has none.
+func (p MariaPosition) Newest(domain uint32) (MariaID, bool) {
+	id, ok := p.newest[domain]
+	return id, ok
+}
+
 // Add moves the position to the end of a transaction, the next one in the log. Its number
 // does not matter: without gtid_strict_mode it may be lower than the one before.
 func (p *MariaPosition) Add(id MariaID) {

@@ -1,6 +1,7 @@
 package mysql
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -96,6 +97,11 @@ func continuesMariaDB(ctx context.Context, c *session, from place) error {
 	case foreign && len(lacks) == at.Len(): // also of a replica that has not applied the first transaction of its new primary
 		fault = otherServerFault(c.server.host, "its log has nothing of the servers that wrote "+strings.Join(texts, ","))
 	}
+	if missing == 0 {
+		if r, err := c.role(ctx, true); err != nil || r.unlogged != "" {
+			return cmp.Or[error](err, appliedFault(c.server.host, r.unlogged))
+		}
+	}
 	from.maria = at.Clone()
 	for _, id := range lacks {
 		if !from.maria.BackTo(replicated, id) {
@@ -104,6 +110,14 @@ func continuesMariaDB(ctx context.Context, c *session, from place) error {
 		}
 	}
 	return &behindError{fault, c.server.host, missing, from}
+}
+
+// appliedFault returns the fault for a server that has applied more than was read, and has logged none of it.
+func appliedFault(host, setting string) *kafkasync.Fault {
+	return &kafkasync.Fault{
+		Class: kafkasync.Stop, What: fmt.Sprintf("the server at %s has applied transactions that were not read yet, and has not logged them: %s is OFF", host, setting),
+		Risk: "the changes of these transactions", Fix: "point the URL at a server that has logged them; or " + inFile(setting+"=ON") + ", and then " + fixAnew,
+	}
 }
 
 // ownNumber returns the number with which a MariaDB signs its transactions; 0 if others sign theirs with it, too, as in a Galera
@@ -124,7 +138,7 @@ func (c *session) ownNumber(ctx context.Context) (uint32, error) {
 // lacks returns which transactions of a position the log of a MariaDB lacks, what the log has ever held, and how far the server has
 // applied what it got from others.
 func (c *session) lacks(ctx context.Context, at gtid.MariaPosition) (ids []gtid.MariaID, history gtid.MariaHistory, replicated gtid.MariaPosition, err error) {
-	rows, err := c.askTexts(ctx, "asking for what the log has", "SELECT @@global.gtid_binlog_state, @@global.gtid_slave_pos")
+	rows, err := c.askTexts(ctx, "asking for what the log has", "SELECT @@global.gtid_binlog_state, @@global.gtid_slave_pos, @@global.log_slave_updates")
 	if err != nil {
 		return nil, history, replicated, err
 	}
@@ -134,10 +148,11 @@ func (c *session) lacks(ctx context.Context, at gtid.MariaPosition) (ids []gtid.
 	if replicated, err = gtid.ParseMariaPosition(rows[0][1]); err != nil {
 		return nil, history, replicated, fmt.Errorf("asking for what the server has replicated: %w", err)
 	}
-	// A replica that was made from a backup knows from there where a domain ended, and its log has nothing of the domain if nothing was
-	// written there since. If the domain ended later than we have read, the log lacks what we still need.
+	// A server knows where a domain ended, although its log lacks that, if it was made from a backup, or has not logged what it applied. It
+	// sends its log from there. If the domain ended later than we have read, the log lacks what we still need.
+	unlogged := rows[0][2] == "0"
 	return slices.DeleteFunc(history.Lacks(at), func(id gtid.MariaID) bool {
-		return !history.HasDomain(id.Domain) && replicated.EndsWith(id)
+		return (unlogged || !history.HasDomain(id.Domain)) && replicated.EndsWith(id)
 	}), history, replicated, nil
 }
 

@@ -23,6 +23,7 @@ const (
 	causeDiscarded = "a statement dropped or exchanged all rows of a part of the table, of which the log says nothing"
 	causeRekeyed   = "its primary key moved to another column, so its rows have other ids"
 	causeSuspected = "a statement that is in the log in place of the rows that it changed may have changed the table: a session has binlog_format=STATEMENT or MIXED"
+	causeTemporary = "the log does not say whether a TRUNCATE has emptied the table, or a temporary one of the same name"
 	causeMisread   = "the log does not describe the table (binlog_row_metadata), and these rows were read by a later definition of it"
 	causeRollback  = "changes of the table were published that the log shows as rolled back only later"
 	causeBranch    = "an XA transaction was committed that had been prepared before the log was read"

@@ -351,3 +351,59 @@ func TestOrdinaryDaysMakeNoGap(t *testing.T) {
 		reads()
 	})
 }
+
+// The log has the same statement for both. Within a procedure it even marks both as being of a temporary table.
+func TestATruncateOfATemporaryTableEmptiesNoOtherOfItsName(t *testing.T) {
+	onBoth(t, func(t *testing.T, server *devstack.MySQL) {
+		db := newDatabase(t, server, "CREATE TABLE t (id int PRIMARY KEY)", "INSERT INTO t VALUES (1)", "CREATE TABLE u (id int PRIMARY KEY)", "INSERT INTO u VALUES (1)",
+			"CREATE PROCEDURE clears() BEGIN CREATE TEMPORARY TABLE aside (id int); INSERT INTO aside VALUES (1); TRUNCATE TABLE u; DROP TEMPORARY TABLE aside; END")
+		p := db.begin(t, columns{"t": nil, "u": nil})
+		db.run(t, "SET binlog_format = STATEMENT", "CREATE TEMPORARY TABLE t (id int)", "TRUNCATE TABLE t", "DROP TEMPORARY TABLE t", "SET binlog_format = ROW",
+			"CALL clears()", "INSERT INTO t VALUES (2)")
+		p.wants(t, "u t", "t c id=2")
+		p.wantGaps(t, "t")
+	})
+}
+
+func TestAnAlterThatIsLoggedInTwoPhasesCountsOnlyIfItIsCommitted(t *testing.T) {
+	db := newDatabase(t, devtest.MariaDB(t), "CREATE TABLE t (id int PRIMARY KEY, a int)", "INSERT INTO t VALUES (1, 1), (2, 1)", "SET binlog_alter_two_phase = ON")
+	p := db.begin(t, columns{"t": nil, "v": nil})
+	if _, err := db.conn.Execute("ALTER TABLE t RENAME TO v, ADD UNIQUE (a)"); err == nil {
+		t.Fatal("got no error, want a duplicate")
+	}
+	db.run(t, "INSERT INTO t VALUES (3, 3)")
+	p.wants(t, "t c id=3")
+	p.wantGaps(t)
+	p.wantCovered(t, "t")
+	db.run(t, "ALTER TABLE t RENAME TO v, ADD INDEX (a)", "INSERT INTO v VALUES (4, 4)")
+	p.wants(t, "v c id=4")
+	p.wantGaps(t, "v")
+}
+
+func TestADomainThatIsDeletedAfterItWasReadIsNoLoss(t *testing.T) {
+	t.Parallel()
+	db, p := readOne(t, ownServer(t, "MariaDB", nil))
+	db.run(t, "SET gtid_domain_id = 9", "INSERT INTO t VALUES (2)", "SET gtid_domain_id = 0")
+	p.wants(t, "t c id=2")
+	purge(t, db)
+	db.run(t, "FLUSH BINARY LOGS DELETE_DOMAIN_ID = (9)", "INSERT INTO t VALUES (3)")
+	p.wants(t, "t c id=3")
+	db.run(t, "INSERT INTO t VALUES (4)")
+	p = db.reopen(t, columns{"t": nil}, p.pos, p.memory)
+	p.wants(t, "t c id=4")
+	p.wantGaps(t)
+}
+
+// A MariaDB with log_slave_updates=OFF is a replica for a while, as during an upgrade, and is promoted again.
+func TestAPrimaryThatHasNotLoggedWhatItAppliedIsReadOnIfAllOfThatWasRead(t *testing.T) {
+	t.Parallel()
+	db, p := readOne(t, ownServer(t, "MariaDB", map[string]string{"log_slave_updates": "OFF"}))
+	if err := p.stream.Close(); err != nil {
+		t.Fatal(err)
+	}
+	db.run(t, "SET GLOBAL gtid_slave_pos = '0-77-100'", "SET gtid_seq_no = 101", "INSERT INTO t VALUES (2)")
+	wantStop(t, db.openError(t, "mariadb:0-77-99", p.memory), "has not logged them: log_slave_updates is OFF")
+	p = db.reopen(t, columns{"t": nil}, "mariadb:0-77-100", p.memory)
+	p.wants(t, "t c id=2")
+	p.wantGaps(t)
+}

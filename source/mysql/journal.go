@@ -5,11 +5,13 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"slices"
 	"time"
 
 	"github.com/go-mysql-org/go-mysql/replication"
 
 	"github.com/kafkasync/kafkasync"
+	"github.com/kafkasync/kafkasync/internal/gtid"
 	"github.com/kafkasync/kafkasync/source"
 	"github.com/kafkasync/kafkasync/source/mysql/events"
 	"github.com/kafkasync/kafkasync/source/mysql/rows"
@@ -28,7 +30,7 @@ type journal struct {
 	moved       bool   // at has changed since the last take
 	advanced    bool   // the current event has moved the position
 	ended       end    // where the last complete transaction ends in the log
-	file        string // the log file that is being read
+	file        string // the log file that is being read; "" if that is not known
 	offset      uint64 // in file, as far as is known
 	wrapped     bool   // the file has passed 4 GiB: events from here on have no offset
 	tx          transaction
@@ -36,6 +38,8 @@ type journal struct {
 	payload     *events.Payload            // the compressed transaction that is being read; nil: none
 	returned    int                        // changes in earlier batches; the number of a change counts on from there
 	skip        int                        // rows of the current event that the previous batch has already
+	domains     []uint32                   // of a MariaDB, as the beginning of the file lists them
+	deleted     []gtid.MariaID             // the last transactions of the domains that the server has deleted
 	guesses     map[string]guess           // by table
 	sideEffects map[uncapturedTable]string // why a change of a table may change others, "" if it does not
 }
@@ -87,6 +91,8 @@ func (j *journal) event(ctx context.Context, b *source.Batch, e *events.Event) e
 	case replication.PREVIOUS_GTIDS_EVENT:
 		j.enterFile(e)
 		return nil
+	case replication.MARIADB_GTID_LIST_EVENT:
+		return j.listDomains(e)
 	case replication.INCIDENT_EVENT:
 		return j.incident(ctx, e)
 	default:
@@ -102,8 +108,7 @@ func (j *journal) other(ctx context.Context, e *events.Event) error {
 		replication.IGNORABLE_EVENT, replication.ROWS_QUERY_EVENT, replication.TRANSACTION_CONTEXT_EVENT, replication.VIEW_CHANGE_EVENT,
 		replication.INTVAR_EVENT, replication.RAND_EVENT, replication.USER_VAR_EVENT, // parameters of a statement, whose text is in an event of its own
 		replication.BEGIN_LOAD_QUERY_EVENT, replication.APPEND_BLOCK_EVENT, replication.DELETE_FILE_EVENT, // the file of a LOAD DATA
-		replication.MARIADB_ANNOTATE_ROWS_EVENT, replication.MARIADB_BINLOG_CHECKPOINT_EVENT, replication.MARIADB_GTID_LIST_EVENT,
-		replication.MARIADB_START_ENCRYPTION_EVENT:
+		replication.MARIADB_ANNOTATE_ROWS_EVENT, replication.MARIADB_BINLOG_CHECKPOINT_EVENT, replication.MARIADB_START_ENCRYPTION_EVENT:
 		return nil
 	default:
 		if e.Header.Flags&replication.LOG_EVENT_IGNORABLE_F != 0 {
@@ -159,6 +164,9 @@ func (j *journal) rotate(e *events.Event) error {
 		return err
 	}
 	j.file, j.offset, j.wrapped = string(r.NextLogName), r.Position, false
+	if inEngine(j.file) {
+		j.file = "" // the sizes of the events do not add up to an offset there
+	}
 	j.leaveFile()
 	return nil
 }
@@ -177,6 +185,29 @@ func (j *journal) enterFile(e *events.Event) {
 	if j.at.kind == kindFile && j.at.file.file == j.file && j.at.file.at == firstOffset && !j.tx.open && j.prepared.empty() && e.Header.LogPos > firstOffset {
 		j.at.file.at, j.moved = e.Header.LogPos, true
 	}
+}
+
+// listDomains reads the GTIDs with which each file of a MariaDB begins. A domain that the file before had, and this one lacks, was deleted. All
+// of it was read, so it leaves the position: else the server would seem to have lost transactions at the next start.
+func (j *journal) listDomains(e *events.Event) error {
+	if e.Artificial() { // it says how far the server has skipped
+		return nil
+	}
+	var list replication.MariadbGTIDListEvent
+	if err := e.Decode(&list); err != nil {
+		return err
+	}
+	before := j.domains
+	j.domains = nil
+	for _, id := range list.GTIDs {
+		j.domains = append(j.domains, id.DomainID)
+	}
+	for _, domain := range before {
+		if id, ok := j.at.maria.Newest(domain); ok && !slices.Contains(j.domains, domain) && !slices.Contains(j.deleted, id) {
+			j.deleted, j.moved, j.advanced = append(j.deleted, id), true, true
+		}
+	}
+	return nil
 }
 
 // inTransaction runs do for an event that may only occur within a transaction. An event of an XA transaction is kept
@@ -244,7 +275,7 @@ func (j *journal) add(ctx context.Context, b *source.Batch, e *events.Event, d *
 	case errors.Is(err, rows.ErrPartial):
 		err = &kafkasync.Fault{
 			Class: kafkasync.Stop, What: "a row of " + d.table.Name + " cannot be read", Err: err, Risk: "the change of this row",
-			Fix: "SET PERSIST binlog_row_value_options = ''; and for what is written already: take the column out of the rule's payload until it is read; or " + fixAnew,
+			Fix: fixSetting("binlog_row_value_options = ''") + "; and for what is written already: take the column out of the rule's payload until it is read; or " + fixAnew,
 		}
 	case refused == nil && d.fromCatalog:
 		j.skip = 0
@@ -291,7 +322,7 @@ func missingKeyFault(table, column string) *kafkasync.Fault {
 	return &kafkasync.Fault{
 		Class: kafkasync.Stop, What: fmt.Sprintf("the log does not hold column %q of a row of %s, which the rule's key needs", column, table),
 		Risk: "the change of this row",
-		Fix: "SET PERSIST binlog_row_image = 'FULL' (MariaDB: SET GLOBAL, and in its file), and for what is written already: " +
+		Fix: fixSetting("binlog_row_image = 'FULL'") + ", and for what is written already: " +
 			"take the column out of key and payload of the rule until it is read; or " + fixAnew,
 	}
 }
@@ -317,6 +348,9 @@ func (j *journal) take() (end, bool) {
 		return end{}, false
 	}
 	j.moved, j.ended.at = false, j.at
+	if len(j.deleted) > 0 { // j.at keeps them, since it is compared with ends of the log from before
+		j.ended.at.maria = j.at.maria.Except(j.deleted)
+	}
 	return j.ended, true
 }
 

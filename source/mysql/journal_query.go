@@ -34,6 +34,9 @@ func (j *journal) query(ctx context.Context, b *source.Batch, e *events.Event) e
 	from := originOf(q.StatusVars, j.tables.mariaDB)
 	sql := from.text(q.Query)
 	s := ddl.Parse(sql, string(q.Schema), from.dialect)
+	if from.void {
+		s = ddl.Statement{}
+	}
 	if !j.tx.open { // an old server logs no event before a transaction
 		j.tx = transaction{open: true, committed: seconds(e), file: j.file, offset: uint64(e.Header.LogPos)}
 	}
@@ -68,7 +71,7 @@ func (j *journal) query(ctx context.Context, b *source.Batch, e *events.Event) e
 		}
 	}
 	s.Proven = s.Proven || from.made || j.tx.untilCommit // within a transaction, only CREATE TABLE ... SELECT is logged, and only if it made the table
-	if err := j.applyDefinition(ctx, b, s); err != nil {
+	if err := j.applyDefinition(ctx, b, s, usesTemporary(e)); err != nil {
 		return err
 	}
 	if j.tx.untilCommit {
@@ -108,7 +111,7 @@ func (j *journal) fold(table string) string {
 }
 
 // applyDefinition follows a statement that may have changed the definitions or names of tables.
-func (j *journal) applyDefinition(ctx context.Context, b *source.Batch, s ddl.Statement) error {
+func (j *journal) applyDefinition(ctx context.Context, b *source.Batch, s ddl.Statement, temporary bool) error {
 	switch s.Verb {
 	case ddl.Rows:
 		return nil
@@ -116,10 +119,14 @@ func (j *journal) applyDefinition(ctx context.Context, b *source.Batch, s ddl.St
 		clear(j.sideEffects) // it may have made a trigger or a view, or let us see one
 		return nil
 	case ddl.Truncate:
-		if table := j.fold(s.Tables[0]); j.selector.Captures(table) {
+		switch table := j.fold(s.Tables[0]); {
+		case !j.selector.Captures(table):
+			return nil
+		case temporary:
+			return j.truncateEither(ctx, b, table)
+		default:
 			return j.truncate(ctx, b, table)
 		}
-		return nil
 	default:
 	}
 	changed := j.changedBy(s)
@@ -261,6 +268,23 @@ func copies(name, table string) bool {
 	schema, short := source.SplitName(table)
 	in, name := source.SplitName(name)
 	return in == schema && (name == "_"+short+"_gho" || strings.HasPrefix(name, "_") && strings.TrimLeft(name, "_") == short+"_new" || name == "lhmn_"+short)
+}
+
+// truncateEither reads a TRUNCATE that may be of a temporary table with the name of a captured one. If the captured table is empty by now, a
+// truncate is right in both cases. Else only a backfill can tell.
+func (j *journal) truncateEither(ctx context.Context, b *source.Batch, table string) error {
+	if !j.coverage.knows(table) && !j.coverage.awaits(table) {
+		return nil
+	}
+	empty, err := j.coverage.catalog.empty(ctx, []string{table})
+	switch {
+	case err != nil:
+		return err
+	case len(empty) > 0:
+		return j.truncate(ctx, b, table)
+	}
+	j.coverage.note(ctx, j.at, causeTemporary, table)
+	return nil
 }
 
 // truncate adds the change that empties a table.

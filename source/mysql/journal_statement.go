@@ -29,7 +29,7 @@ type uncapturedTable struct {
 // changes gets a gap, unless it has deleted all rows. It may also have changed one without naming it, by
 // a trigger, a view or a function. Unless that can be excluded, changes may be missing, which is a gap as well.
 func (j *journal) loggedStatement(ctx context.Context, b *source.Batch, e *events.Event, did *ddl.Edit, from origin, sql string) error {
-	temporary := e.Header.Flags&replication.LOG_EVENT_THREAD_SPECIFIC_F != 0 // one of its tables is temporary
+	temporary := usesTemporary(e)
 	for _, table := range did.Tables {
 		if table = j.fold(table); !j.selector.Captures(table) || temporary && !j.coverage.knows(table) && !j.coverage.awaits(table) {
 			continue
@@ -64,6 +64,12 @@ func (j *journal) loggedStatement(ctx context.Context, b *source.Batch, e *event
 	return nil
 }
 
+// usesTemporary reports whether a table of a statement may be a temporary one. Within a procedure, the servers also mark the statements that
+// follow one with such a table.
+func usesTemporary(e *events.Event) bool {
+	return e.Header.Flags&replication.LOG_EVENT_THREAD_SPECIFIC_F != 0
+}
+
 // madeByServer reports whether a statement that deletes all rows of a table is the server's own: a restart has emptied a table in memory.
 // No trigger has run. A MariaDB logs only such a one outside of BEGIN, a MySQL adds a comment.
 func (j *journal) madeByServer(sql string) bool {
@@ -78,7 +84,7 @@ func statementFault(table, outline string) *kafkasync.Fault {
 	return &kafkasync.Fault{
 		Class: kafkasync.Stop, What: fmt.Sprintf("the log holds a statement in place of the rows of %s that it changed", table), Err: errors.New(outline),
 		Risk: "the rows of " + table + " that this statement changed",
-		Fix:  "SET GLOBAL binlog_format = 'ROW', and let all clients connect again, since sessions keep the old value; then " + fixAnew,
+		Fix:  "SET GLOBAL binlog_format = 'ROW' (" + orHosted + "), and let all clients connect again, since sessions keep the old value; then " + fixAnew,
 	}
 }
 
@@ -126,6 +132,9 @@ type origin struct {
 	// Only MySQL logs them, and not always.
 	used []string
 	made bool // the statement has changed the catalog, which CREATE ... IF NOT EXISTS may not do
+	// void means that the statement has changed nothing. With binlog_alter_two_phase, a MariaDB logs an ALTER TABLE when it begins, and again
+	// when it is committed or has failed.
+	void bool
 }
 
 // The codes of the variables that are read here.
@@ -135,7 +144,11 @@ const (
 	usedVariable        = 12
 	madeVariable        = 17  // the number of the catalog's transaction
 	madeMariaDBVariable = 129 // the same
+	phaseVariable       = 130
 )
+
+// The flags of phaseVariable.
+const phaseStart, phaseCommit, phaseRollback = 2, 4, 8
 
 // originOf reads the status variables of a statement. It ends at the first one that it does not know, since it does not
 // know its length either.
@@ -158,6 +171,8 @@ func originOf(variables []byte, mariaDB bool) origin {
 			o.used = usedDatabases(value)
 		case madeVariable, madeMariaDBVariable:
 			o.made = true
+		case phaseVariable:
+			o.void = value[0]&(phaseStart|phaseRollback) != 0
 		}
 		variables = rest[size:]
 	}
@@ -187,6 +202,11 @@ func variableSize(code byte, rest []byte) int {
 	case 13, 128:
 		return 3
 	case 16, 19, 20:
+		return 1
+	case phaseVariable: // the end of an ALTER TABLE also has the number of its beginning
+		if len(rest) > 0 && rest[0]&(phaseCommit|phaseRollback) != 0 {
+			return 1 + 8
+		}
 		return 1
 	case 131: // comes before the charset, and holds pairs of numbers
 		if len(rest) > 0 {

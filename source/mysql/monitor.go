@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"slices"
 	"strconv"
 	"sync"
 	"sync/atomic"
@@ -46,8 +47,9 @@ type monitor struct {
 	mu         sync.Mutex
 	file       string // the log file that the stream reads
 	at         uint64
-	files      []logFile // of the server, oldest first
-	caughtUpAt time.Time // when the stream was last seen at the end of the log; at first, the time of the first look
+	read       gtid.MariaPosition // how far the stream is, if it does not know its file
+	files      []logFile          // of the server, oldest first
+	caughtUpAt time.Time          // when the stream was last seen at the end of the log; at first, the time of the first look
 }
 
 // purged is what a MySQL had executed and had in no log, and where its log ended after that.
@@ -69,11 +71,25 @@ func newMonitor(server lookup, log *slog.Logger, semiSync *semiSync, onAnswer fu
 // wait returns when run has ended.
 func (m *monitor) wait() { <-m.done }
 
-// reached notes how far the stream is.
-func (m *monitor) reached(file string, at uint64) {
+// reached notes how far the stream is. If it does not know its file, locate finds that by the position.
+func (m *monitor) reached(file string, at uint64, position place) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
+	if file == "" {
+		m.read = position.maria.Clone()
+		return
+	}
 	m.file, m.at = file, at
+}
+
+// locate takes the end of a log of InnoDB for the stream's place, if the stream has read all its transactions. Until it has again, all that is
+// written since counts as not read.
+func (m *monitor) locate(last end) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	if m.read.Reached(last.at.maria) {
+		m.file, m.at = last.file, last.offset
+	}
 }
 
 // place returns how far the stream is.
@@ -193,11 +209,9 @@ func (m *monitor) look(ctx context.Context, c *session) error {
 		return m.end(&kafkasync.Fault{What: fmt.Sprintf("the log of %s was reset: it ends in %s at %d, and was read up to %s at %d", c.server.host, file, at, read.file, read.offset)})
 	}
 	m.purged.Store(&purged{gone, end{file: file, offset: at}, r.applies})
-	files := []logFile{{file, at}}
-	if m.readsOtherFile(file) {
-		if files, err = c.logFiles(ctx); err != nil {
-			return err
-		}
+	files, err := m.filesUpTo(ctx, c, file, at)
+	if err != nil {
+		return err
 	}
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -206,6 +220,25 @@ func (m *monitor) look(ctx context.Context, c *session) error {
 		m.caughtUpAt = time.Now()
 	}
 	return nil
+}
+
+// filesUpTo returns at least the files from the stream's place to an end of the log.
+func (m *monitor) filesUpTo(ctx context.Context, c *session, file string, at uint64) ([]logFile, error) {
+	if inEngine(file) {
+		last, err := c.end(ctx, true)
+		if err != nil {
+			return nil, err
+		}
+		m.locate(end{last, file, at})
+	}
+	if m.place().file == file {
+		return []logFile{{file, at}}, nil
+	}
+	files, err := c.logFiles(ctx)
+	if i := slices.IndexFunc(files, func(f logFile) bool { return f.name == file }); i >= 0 && inEngine(file) {
+		files = append(files[:i], logFile{file, at}) // InnoDB makes its files in advance, in their full size
+	}
+	return files, err
 }
 
 // endsBefore reports whether a log ends before a place that was read.
@@ -258,8 +291,6 @@ func (m *monitor) list(ctx context.Context) error {
 	signal(m.listed)
 	return nil
 }
-
-func (m *monitor) readsOtherFile(file string) bool { return m.place().file != file }
 
 // watchRole asks whether the server takes writes, and whether it waits for a replica. If it takes none any more and the
 // URL names other servers, it ends the stream: one of them may have been promoted, and this one's log may have ended

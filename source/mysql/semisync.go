@@ -59,7 +59,9 @@ func (s *semiSync) take(latest func() (end, bool)) (newest end, ok bool) {
 	defer s.mu.Unlock()
 	if s.next == nil {
 		e, moved := latest()
-		if !moved || !s.waits || e.at.kind == kindFile { // kindFile need not wait, since it is of no use on another server
+		// kindFile need not wait, since it is of no use on another server. A place of a MariaDB without a file was not read in this stream, or
+		// in a log that InnoDB writes with the commit.
+		if !moved || !s.waits || e.at.kind == kindFile || e.at.kind == kindMariaDB && e.file == "" {
 			return e, moved
 		}
 		e.at.set, e.at.maria = e.at.set.Clone(), e.at.maria.Clone() // the journal adds to them

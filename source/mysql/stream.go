@@ -110,7 +110,7 @@ func (s *stream) fill(ctx context.Context, b *source.Batch) error {
 	if err != nil {
 		return err
 	}
-	s.monitor.reached(s.journal.file, s.journal.offset)
+	s.monitor.reached(s.journal.file, s.journal.offset, s.journal.at)
 	s.takePurged(ctx)
 	s.journal.warnHeld(ctx)
 	s.journal.warnForgotten(ctx)
