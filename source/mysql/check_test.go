@@ -21,6 +21,7 @@ import (
 	"github.com/kafkasync/kafkasync/internal/devstack/devtest"
 	"github.com/kafkasync/kafkasync/source"
 	"github.com/kafkasync/kafkasync/source/mysql"
+	"github.com/kafkasync/kafkasync/source/sourcetest"
 )
 
 // The severities of a problem.
@@ -52,7 +53,13 @@ type rules struct {
 	refresh time.Duration
 	touches []string // columns by which every table touches others
 	ignored []string // columns whose changes alone are ignored
+	changed []string // columns that the touches of every table name under changed
+	where   []string // conditions by which every table is touched
 }
+
+func (r rules) Compared(string) []string { return slices.Clone(r.changed) }
+
+func (r rules) Conditions(string) []string { return r.where }
 
 func (r rules) Touching(string) []string { return r.touches }
 
@@ -322,6 +329,80 @@ func TestATableThatABackfillCannotReadIsToldWhatHelps(t *testing.T) {
 	})
 }
 
+func TestAKeyThatNoIndexCanHoldGetsAColumnBesideIt(t *testing.T) {
+	onBoth(t, func(t *testing.T, server *devstack.MySQL) {
+		p := newCheckTarget(t, server)
+		p.options.Backfill = true
+		p.do(t, `CREATE TABLE pages (url TEXT COLLATE utf8mb4_bin, PRIMARY KEY (url(100))); CREATE TABLE paths (path VARCHAR(1000) COLLATE utf8mb4_bin, PRIMARY KEY (path(100)))`)
+		p.rules.payload[p.table("pages")], p.rules.payload[p.table("paths")] = nil, nil
+		found := p.problems(t)
+		for _, table := range []string{"pages", "paths"} {
+			p.do(t, statement(pick(t, found, warns, "M34", p.table(table)+" cannot be read in an order").Fix))
+		}
+		p.wantNoProblem(t)
+	})
+}
+
+func TestColumnsThatTheUserMayNotSeeAreShownToItByTheGrantThatIsPrinted(t *testing.T) {
+	onBoth(t, func(t *testing.T, server *devstack.MySQL) {
+		p := newCheckTarget(t, server)
+		p.do(t, p.named(`CREATE TABLE keyed (id INT PRIMARY KEY, name INT); CREATE TABLE coded (id INT PRIMARY KEY, code INT NOT NULL UNIQUE); REVOKE SELECT ON %[2]s.* FROM %[1]s;
+			GRANT SELECT (id) ON products TO %[1]s; GRANT SELECT (name) ON keyed TO %[1]s; GRANT SELECT (code) ON coded TO %[1]s`))
+		p.rules.payload = map[string][]string{p.table("products"): {"name"}, p.table("keyed"): nil, p.table("coded"): nil}
+		p.options.Backfill = true
+		s := open(t, p.cfg, p.rules)
+		if _, err := s.Head(t.Context(), sourcetest.Fresh()); err != nil {
+			t.Fatal(err)
+		}
+		wantFault(t, s.Uncovered()[p.table("keyed")], kafkasync.Wait, "only on columns", "GRANT SELECT ON")
+		r, err := s.Read(t.Context())
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer r.Close()
+		for table := range p.rules.payload {
+			_, err := r.Next(t.Context(), source.Page{Table: table, Limit: 1}, new(source.Batch))
+			wantFault(t, err, kafkasync.Wait, "only on columns of "+table, "GRANT SELECT ON")
+		}
+		for _, f := range p.problems(t) {
+			if strings.Contains(f.What, "only on columns") {
+				p.do(t, statement(f.Fix))
+			}
+		}
+		p.wantNoProblem(t)
+	})
+}
+
+func TestTheConditionsOfTouchesAreTried(t *testing.T) {
+	onBoth(t, func(t *testing.T, server *devstack.MySQL) {
+		p := newCheckTarget(t, server)
+		other := devtest.DatabaseOnMySQL(t, server)
+		p.do(t, p.named("CREATE TABLE links (id INT); CREATE TABLE "+other+".tags (id INT); REVOKE SELECT ON %[2]s.* FROM %[1]s; GRANT SELECT ON products TO %[1]s"))
+		p.rules.refresh, p.rules.where = time.Hour, []string{"id IN (SELECT id FROM links)", "id IN (SELECT id FROM `" + other + "`.tags)"}
+		found := p.problems(t)
+		for _, table := range []string{"links", "tags"} {
+			p.do(t, pick(t, found, warns, "M34", table).Fix)
+		}
+		p.wantNoProblem(t)
+		p.rules.where = []string{"caption = NULL"}
+		p.wantProblem(t, warns, "M34", "Unknown column 'caption'")
+	})
+}
+
+func TestAnAccountThatCannotBeUsedAnyMoreIsTold(t *testing.T) {
+	onBoth(t, func(t *testing.T, server *devstack.MySQL) {
+		p := newCheckTarget(t, server)
+		for _, c := range []struct{ cause, what string }{{"PASSWORD EXPIRE", "password has expired"}, {"ACCOUNT LOCK", "is locked"}} {
+			p.do(t, "ALTER USER "+p.user+" "+c.cause)
+			_, err := open(t, p.cfg, p.rules).Head(t.Context(), sourcetest.Fresh())
+			wantFault(t, err, kafkasync.Wait, c.what)
+			fix := p.wantProblem(t, fails, "M19", c.what).Fix
+			p.do(t, strings.NewReplacer("'...'", "'secret'", "...", p.user).Replace(statement(fix)))
+			p.wantNoProblem(t)
+		}
+	})
+}
+
 func TestALockedTableDoesNotHoldACheckUp(t *testing.T) {
 	onBoth(t, func(t *testing.T, server *devstack.MySQL) {
 		p := newCheckTarget(t, server)
@@ -420,6 +501,10 @@ func TestEachSettingOfTheServerIsCuredByTheStatementThatItPrints(t *testing.T) {
 				rules: func(p *checkTarget) { payload("name")(p); p.rules.touches = []string{"name"} }, severity: fails, id: "M05", what: "by which it touches",
 			},
 			{
+				name: "minimal rows without a column that is compared", cause: "SET GLOBAL binlog_row_image = MINIMAL",
+				rules: func(p *checkTarget) { payload("name")(p); p.rules.changed = []string{"name"} }, severity: warns, id: "M05", what: "names under changed",
+			},
+			{
 				name: "minimal rows with ignored columns", cause: "SET GLOBAL binlog_row_image = MINIMAL",
 				rules: func(p *checkTarget) { p.rules.ignored = []string{"name"} }, severity: warns, id: "M05", what: "has changed more than name",
 			},
@@ -437,6 +522,14 @@ func TestEachSettingOfTheServerIsCuredByTheStatementThatItPrints(t *testing.T) {
 				t.Run(c.name, func(t *testing.T) { newCheckTarget(t, server).provoke(t, c) })
 			}
 		}
+		t.Run("a log that a provider purges", func(t *testing.T) {
+			p := newCheckTarget(t, server)
+			db := &database{server: server, name: p.database}
+			db.connect(t)
+			db.run(t, "SET timestamp = UNIX_TIMESTAMP() + 600") // the next file is begun long after the server's start
+			purge(t, db)
+			p.wantProblem(t, warns, "M13", "has only the log of the last")
+		})
 	})
 }
 
@@ -745,6 +838,19 @@ func TestAReplicaHasToLogWhatItGets(t *testing.T) {
 			wantWritableRead(t, primary, replica)
 		})
 	}
+}
+
+// MariaDB does not log what it applies by default.
+func TestAPrimaryThatMayBecomeAReplicaHasToLogWhatItGets(t *testing.T) {
+	t.Parallel()
+	p := newCheckTarget(t, ownServer(t, "MariaDB", map[string]string{"log_slave_updates": "OFF"}))
+	p.wantNoProblem(t)
+	alone := p.cfg.URL
+	p.cfg.URL = strings.Replace(alone, "@", "@127.0.0.1:1,", 1)
+	p.wantProblem(t, warns, "M11", "would not log what it gets as a replica: log_slave_updates is OFF")
+	p.cfg.URL = alone
+	p.do(t, "CHANGE MASTER 'east' TO MASTER_HOST = '127.0.0.1', MASTER_PORT = 1") // one of several primaries
+	p.wantProblem(t, fails, "M11", "does not log what it gets")
 }
 
 func TestXATransactionsAreNamed(t *testing.T) {

@@ -8,6 +8,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/internal/devstack"
 	"github.com/kafkasync/kafkasync/internal/devstack/devtest"
 	"github.com/kafkasync/kafkasync/internal/route"
@@ -246,6 +247,25 @@ func TestATableThatTakesTheNameOfAnArchivedOneHasItsTopic(t *testing.T) {
 				t.Errorf("after %q: got %q, want the topic that both would have", rotate, why)
 			}
 			db.run(t, fmt.Sprintf("DROP TABLE %s.t", archive))
+		}
+	})
+}
+
+func TestAJoinTableWithoutAKeyIsReadForWhatItTouches(t *testing.T) {
+	onBoth(t, func(t *testing.T, server *devstack.MySQL) {
+		db := newDatabase(t, server, "CREATE TABLE products (id int PRIMARY KEY)", "CREATE TABLE pairs (category_id int, product_id int)")
+		file := fileOf(t, route.Rule{Match: db.prefix() + "products"}, route.Rule{
+			Match: db.prefix() + "pairs", Unpublished: true, Touches: []route.Touch{{Table: db.prefix() + "products", Columns: []route.Column{{Name: "id", Source: "product_id"}}}},
+		})
+		s := db.open(t, file)
+		p := db.follow(t, s)
+		db.run(t, "INSERT INTO pairs VALUES (10, 1)", "DELETE FROM pairs")
+		p.wants(t, "pairs c product_id=1", "pairs d <- product_id=1")
+		p.wantLeftOut(t, s, nil)
+		for _, f := range mysql.Check(t.Context(), db.config(), file, mysql.CheckOptions{Backfill: true}) {
+			if f.Severity != kafkasync.SeverityOK && strings.Contains(f.What, "pairs") {
+				t.Errorf("got %+v, want no problem of the join table", f)
+			}
 		}
 	})
 }

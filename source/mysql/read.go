@@ -12,6 +12,7 @@ import (
 
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/source"
+	"github.com/kafkasync/kafkasync/source/faults"
 	"github.com/kafkasync/kafkasync/source/mysql/ddl"
 	"github.com/kafkasync/kafkasync/source/mysql/rows"
 )
@@ -24,6 +25,8 @@ type reader struct {
 	plans   map[string]*plan
 	packet  packetBuffer
 	buffer  rows.Buffer
+	local   bool          // the session is not in UTC: see enter
+	ahead   time.Duration // by how much its TIMESTAMPs are ahead of UTC
 }
 
 // Read is described at source.Readable.
@@ -53,7 +56,7 @@ func (r *reader) connect(ctx context.Context) error {
 			return err
 		}
 	}
-	r.session = c
+	r.session, r.local, r.ahead = c, false, 0
 	return nil
 }
 
@@ -157,12 +160,15 @@ func (r *reader) page(ctx context.Context, p *plan, page source.Page, b *source.
 	if !ddl.Balanced(page.Where) {
 		return progress, conditionFault(page.Where, errors.New("it has a ) without a ("))
 	}
+	if err := r.enter(ctx, p, page); err != nil {
+		return progress, r.refused(ctx, p, page, err)
+	}
 	if page.After != "" && p.result == nil { // another reader has read up to there: how the key is written depends on the result's types
 		if err := r.describe(ctx, p); err != nil {
 			return progress, r.refused(ctx, p, page, err)
 		}
 	}
-	after, err := p.after(page.After)
+	after, err := p.after(page.After, r.ahead)
 	if err != nil {
 		return progress, fmt.Errorf("reading rows of %s after %q: %w", page.Table, page.After, err)
 	}
@@ -199,6 +205,7 @@ func (r *reader) fetch(ctx context.Context, p *plan, sql string, b *source.Batch
 	if err != nil {
 		return err
 	}
+	p.result.Ahead = r.ahead
 	now := time.Now()
 	defer func() { progress.Took = time.Since(now) }()
 	return r.session.run(ctx, stmt, &r.packet, func(wire []byte) error {
@@ -243,6 +250,9 @@ func (r *reader) refused(ctx context.Context, p *plan, page source.Page, err err
 	denied := hasCode(err, mysql.ER_TABLEACCESS_DENIED_ERROR, mysql.ER_COLUMNACCESS_DENIED_ERROR, mysql.ER_DBACCESS_DENIED_ERROR)
 	if page.Where != "" && (denied || answerFault(answer) == nil) {
 		if _, err := r.prepare(ctx, p, p.query("SELECT "+strings.Join(p.list, ", "), 0, "")); err == nil {
+			if denied {
+				return r.subqueryFault(page, answer)
+			}
 			return conditionFault(page.Where, answer)
 		}
 	}
@@ -255,19 +265,12 @@ func (r *reader) refused(ctx context.Context, p *plan, page source.Page, err err
 	return classify(answer, "reading rows of "+page.Table)
 }
 
-func conditionFault(where string, err error) error {
-	return &kafkasync.Fault{
-		Class: kafkasync.Wait, What: fmt.Sprintf("the condition %q cannot be used", where), Err: err,
-		Fix: "begin again with a condition as it stands after WHERE, in the database's own SQL",
-	}
-}
-
 // unseenFault returns the fault for a table that is not in the catalog, or that our user may not see.
 func (r *reader) unseenFault(table string) error {
 	schema, name := source.SplitName(table)
 	return &kafkasync.Fault{
 		Class: kafkasync.Wait, What: fmt.Sprintf("there is no table %s, or user %s may not see it", table, r.source.to.user),
-		Fix: fmt.Sprintf("GRANT SELECT ON %s.%s TO %s; -- if it is there", quoteName(schema), quoteName(name), r.session.server.user),
+		Fix: grantTable(schema, name, r.session.server.user) + " -- if it is there",
 	}
 }
 
@@ -280,13 +283,15 @@ func ruleFault(table string, err error) error {
 	return fault
 }
 
-// noOrderFault returns the fault for a table without an index by which its rows can be read in order.
+// noOrderFault returns the fault for a table without an index by which its rows can be read in order. key is nil if no index can hold it.
 func noOrderFault(table, name string, columns, key []string) error {
-	return &kafkasync.Fault{
-		Class: kafkasync.Wait, What: fmt.Sprintf("the rows of %s cannot be read in an order: it has no primary key or unique index that holds whole columns, all of them NOT NULL", table),
-		Fix: fmt.Sprintf("ALTER TABLE %s ADD UNIQUE INDEX (%s); -- if these columns are NOT NULL and tell its rows apart; "+
-			"else ADD COLUMN %s BIGINT UNSIGNED NOT NULL AUTO_INCREMENT UNIQUE, which writes the table anew", name, strings.Join(quoted(key), ", "), quoteName(newColumn(columns))),
+	numbers := "ADD COLUMN " + quoteName(newColumn(columns)) + " BIGINT UNSIGNED NOT NULL AUTO_INCREMENT UNIQUE"
+	fix := fmt.Sprintf("ALTER TABLE %s %s; -- writes the table anew", name, numbers)
+	if len(key) > 0 {
+		fix = fmt.Sprintf("ALTER TABLE %s ADD UNIQUE INDEX (%s); -- if these columns are NOT NULL and tell its rows apart; else %s, which writes the table anew",
+			name, strings.Join(quoted(key), ", "), numbers)
 	}
+	return faults.Wait(fmt.Sprintf("the rows of %s cannot be read in an order: it has no primary key or unique index that holds whole columns, all of them NOT NULL", table), fix)
 }
 
 func quoted(names []string) []string {

@@ -7,6 +7,7 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"time"
 
 	"github.com/go-mysql-org/go-mysql/mysql"
 
@@ -21,10 +22,12 @@ type keyPart struct {
 	quote    func(text string) (sql string, err error)
 	numbered bool     // an ENUM or a SET, which has the order of its numbers
 	elements []string // of an ENUM
+	stamp    bool     // a TIMESTAMP, which the server reads in the time zone of the session
 }
 
 // bind sets quote for the type that the server sends.
 func (k *keyPart) bind(f *mysql.Field) {
+	k.stamp = f.Type == mysql.MYSQL_TYPE_TIMESTAMP
 	switch f.Type {
 	case mysql.MYSQL_TYPE_TINY, mysql.MYSQL_TYPE_SHORT, mysql.MYSQL_TYPE_YEAR, mysql.MYSQL_TYPE_INT24, mysql.MYSQL_TYPE_LONG, mysql.MYSQL_TYPE_LONGLONG,
 		mysql.MYSQL_TYPE_BIT, mysql.MYSQL_TYPE_NEWDECIMAL, mysql.MYSQL_TYPE_FLOAT, mysql.MYSQL_TYPE_DOUBLE:
@@ -135,8 +138,9 @@ func (p *plan) last(b *rows.Buffer) (string, error) {
 	return string(text), nil
 }
 
-// after returns the condition for the rows that follow a result of last; "" if that was of another shape.
-func (p *plan) after(last string) (string, error) {
+// after returns the condition for the rows that follow a result of last; "" if that was of another shape. The session's time
+// is ahead of UTC by so much.
+func (p *plan) after(last string, ahead time.Duration) (string, error) {
 	parts := strings.Split(last, ",")
 	if parts[0] != p.shape {
 		return "", nil
@@ -145,6 +149,10 @@ func (p *plan) after(last string) (string, error) {
 		text, err := url.QueryUnescape(parts[i+1])
 		if err != nil {
 			return "", err
+		}
+		const layout = time.DateTime + ".000000"
+		if at, err := time.Parse(layout, text); err == nil && i < len(p.order) && p.order[i].stamp { // the zero date is the same everywhere
+			text = at.Add(ahead).Format(layout)
 		}
 		parts[i+1] = text
 	}

@@ -2,6 +2,7 @@ package mysql
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"crypto/sha256"
 	"encoding/base64"
@@ -54,6 +55,7 @@ type columnFacts struct {
 	elements       []string // of an ENUM
 	definition     string   // type, charset and collation
 	rowEnd         bool     // of a system-versioned table
+	bytes          int      // of the longest text; 0 for other types
 }
 
 // plan returns how a table is read.
@@ -67,6 +69,10 @@ func (r *reader) plan(ctx context.Context, table string) (*plan, error) {
 		return nil, err
 	}
 	p, err := r.source.planOf(table, facts)
+	// A MariaDB hides the primary key together with its columns. Another index would give other ids than the log.
+	if _, substitute := facts.key(); err != nil || substitute && r.source.mariaDB() && len(r.source.selector.Key(table, nil)) == 0 {
+		err = cmp.Or(r.session.requireColumns(ctx, facts.schema, facts.name), err)
+	}
 	if err != nil {
 		return nil, err
 	}
@@ -92,7 +98,7 @@ func (s *Source) planOf(table string, facts *tableFacts) (*plan, error) {
 	}
 	index := facts.readIndex(s.selector.Key(table, primary))
 	if index == nil {
-		return nil, noOrderFault(table, p.name, names, s.selector.Key(table, primary))
+		return nil, noOrderFault(table, p.name, names, facts.indexable(s.selector.Key(table, primary)))
 	}
 	p.table = &source.Table{Name: table, Columns: wanted, PrimaryKey: primary}
 	p.indexed, p.order = p.name+" FORCE INDEX ("+quoteName(index.name)+")", slices.Clone(index.parts)
@@ -158,6 +164,23 @@ func (f *tableFacts) readIndex(key []string) *indexFacts {
 	return best
 }
 
+// indexable returns the columns if an index can hold all of their values in full, else nil.
+func (f *tableFacts) indexable(columns []string) []string {
+	const most, other = 3072, 32 // bytes: of an entry in an index of InnoDB, and enough for a column that is no text
+	size := 0
+	for _, name := range columns {
+		c := f.column(name)
+		if c == nil || isLarge(c.dataType) {
+			return nil
+		}
+		size += cmp.Or(c.bytes, other)
+	}
+	if size > most {
+		return nil
+	}
+	return columns
+}
+
 func (i *indexFacts) has(key []string) bool {
 	return len(i.parts) == len(key) && !slices.ContainsFunc(i.parts, func(k keyPart) bool { return !slices.Contains(key, k.column) })
 }
@@ -182,13 +205,16 @@ func (r *reader) lookAt(ctx context.Context, doing string, f *tableFacts) (found
 	if f.total, err = strconv.ParseInt(rows[0][0], 10, 64); err != nil {
 		return false, fmt.Errorf("%s: %w", doing, err)
 	}
-	rows, err = r.session.askTexts(ctx, doing, "SELECT COLUMN_NAME, DATA_TYPE, CONCAT_WS(' ', COLUMN_TYPE, CHARACTER_SET_NAME, COLLATION_NAME), GENERATION_EXPRESSION = 'ROW END' FROM information_schema.COLUMNS"+
-		where+" ORDER BY ORDINAL_POSITION")
+	rows, err = r.session.askTexts(ctx, doing, "SELECT COLUMN_NAME, DATA_TYPE, CONCAT_WS(' ', COLUMN_TYPE, CHARACTER_SET_NAME, COLLATION_NAME), GENERATION_EXPRESSION = 'ROW END',"+
+		" COALESCE(CHARACTER_OCTET_LENGTH, 0) FROM information_schema.COLUMNS"+where+" ORDER BY ORDINAL_POSITION")
 	if err != nil {
 		return false, err
 	}
 	for _, row := range rows {
 		c := columnFacts{name: row[0], dataType: strings.ToLower(row[1]), definition: row[2], rowEnd: row[3] == "1"}
+		if c.bytes, err = strconv.Atoi(row[4]); err != nil {
+			return false, fmt.Errorf("%s: %w", doing, err)
+		}
 		if c.dataType == "enum" {
 			c.elements = ddl.Strings(row[2])
 		}

@@ -86,7 +86,7 @@ func TestAConditionChoosesRows(t *testing.T) {
 			"id = (SELECT id FROM " + db.name + ".t)": "Subquery returns more than 1 row",
 		} {
 			_, err := r.Next(t.Context(), source.Page{Table: db.prefix() + "t", Where: where, Limit: 1}, new(source.Batch))
-			if kafkasync.ClassOf(err) != kafkasync.Wait || !strings.Contains(err.Error(), fmt.Sprintf("the condition %q cannot be used", where)) || !strings.Contains(err.Error(), want) {
+			if kafkasync.ClassOf(err) != kafkasync.Stop || !strings.Contains(err.Error(), fmt.Sprintf("the condition %q cannot be used", where)) || !strings.Contains(err.Error(), want) {
 				t.Errorf("%s: got %v, want %s", where, err, want)
 			}
 		}
@@ -97,6 +97,26 @@ func TestAConditionChoosesRows(t *testing.T) {
 		wantLines(t, db.rows(t, r, source.Page{Table: "t", Where: "name = 'a'", After: found.Last}), "t r id=4") // without the index
 		// The reader can be used again after an error.
 		wantLines(t, db.rows(t, r, source.Page{Table: "t", Where: "id = 5"}), "t r id=5")
+	})
+}
+
+func TestTheTimesOfAPersonsConditionAreThoseOfTheServer(t *testing.T) {
+	t.Parallel()
+	onOwn(t, map[string]string{"default_time_zone": "-05:30"}, func(t *testing.T, server *devstack.MySQL) {
+		db := newDatabase(t, server, "SET sql_mode = ''", "CREATE TABLE orders (id int PRIMARY KEY, made datetime)",
+			"INSERT INTO orders VALUES (1, NOW()), (2, NOW() - INTERVAL 3 HOUR), (3, NOW())",
+			"CREATE TABLE ticks (at timestamp(3) NOT NULL DEFAULT 0 PRIMARY KEY)",
+			"INSERT INTO ticks VALUES (0), ('2026-01-01 19:00:00'), ('2026-01-01 20:00:00.5'), ('2026-01-01 21:00:00'), ('2026-01-01 22:00:00')")
+		r := db.reader(t, columns{"orders": nil, "ticks": nil})
+		wantLines(t, db.rows(t, r, source.Page{Table: "orders", Where: "made > NOW() - INTERVAL 1 HOUR", Local: true}), "orders r id=1", "orders r id=3")
+		wantLines(t, db.rows(t, r, source.Page{Table: "ticks", Where: "at < '2026-01-01 21:30:00'", Local: true}),
+			"ticks r at=0000-00-00 00:00:00.000", "ticks r at=2026-01-02T00:30:00Z", "ticks r at=2026-01-02T01:30:00.5Z", "ticks r at=2026-01-02T02:30:00Z")
+		end, _, err := r.(source.Ending).End(t.Context(), db.prefix()+"ticks")
+		if got := db.rows(t, r, source.Page{Table: "ticks", Where: end}); err != nil || len(got) != 5 {
+			t.Errorf("got %q (%v) up to the end of the table, want all 5 rows", got, err)
+		}
+		// A touch writes the values of the log into its condition.
+		wantLines(t, db.rows(t, r, source.Page{Table: "ticks", Where: "at = '2026-01-02 03:30:00'"}), "ticks r at=2026-01-02T03:30:00Z")
 	})
 }
 

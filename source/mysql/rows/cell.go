@@ -7,6 +7,7 @@ import (
 	"math"
 	"slices"
 	"strconv"
+	"time"
 
 	"github.com/go-mysql-org/go-mysql/mysql"
 
@@ -20,6 +21,7 @@ type cell struct {
 	blank  []byte  // the encoded value for a made-up row, see Result.Blank
 	part   int     // which part of the key it is; -1: none
 	text   decoder // decodes its value as part of the key
+	stamp  bool    // a TIMESTAMP, which is sent in the time zone of the session
 }
 
 // newCell returns the cell of a column with this data_type in information_schema. Its values are the same as in the log
@@ -56,7 +58,7 @@ func newCell(f *mysql.Field, dataType string) (cell, error) {
 	case mysql.MYSQL_TYPE_DATETIME:
 		return cell{decode: sentDatetimeDecoder(int(f.Decimal), ""), blank: firstDay()}, nil
 	case mysql.MYSQL_TYPE_TIMESTAMP:
-		return cell{decode: sentDatetimeDecoder(int(f.Decimal), "Z"), blank: firstDay()}, nil
+		return cell{decode: sentDatetimeDecoder(int(f.Decimal), "Z"), blank: firstDay(), stamp: true}, nil
 	case mysql.MYSQL_TYPE_TIME:
 		return cell{decode: decodeSentTime}, nil
 	}
@@ -129,6 +131,18 @@ func sentClock(wire []byte) (clock, error) {
 		year: int(binary.LittleEndian.Uint16(whole[:])), month: int(whole[2]), day: int(whole[3]),
 		hour: int(whole[4]), minute: int(whole[5]), second: int(whole[6]), micros: int(binary.LittleEndian.Uint32(whole[7:])),
 	}, nil
+}
+
+// shifted returns a date of the binary protocol that is later by so much. The zero date stays, and so does one that its decoder refuses.
+func shifted(wire []byte, by time.Duration) []byte {
+	c, err := sentClock(wire)
+	if err != nil || c.isZeroDate() {
+		return wire
+	}
+	t := time.Date(c.year, time.Month(c.month), c.day, c.hour, c.minute, c.second, 0, time.UTC).Add(by)
+	later := binary.LittleEndian.AppendUint16(nil, uint16(t.Year()))
+	later = append(later, byte(t.Month()), byte(t.Day()), byte(t.Hour()), byte(t.Minute()), byte(t.Second()))
+	return binary.LittleEndian.AppendUint32(later, uint32(c.micros))
 }
 
 func decodeSentDate(a *arena, wire []byte) (source.Value, error) {

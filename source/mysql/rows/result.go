@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"slices"
+	"time"
 
 	"github.com/go-mysql-org/go-mysql/mysql"
 
@@ -16,6 +17,9 @@ var ErrAltered = errors.New("the table was altered a moment ago")
 // Result decodes the rows of a prepared SELECT. They come in the binary protocol, which encodes numbers as the log does.
 // The values are the same as those that a Layout gives of the same row in the log.
 type Result struct {
+	// Ahead is by how much the time zone of the session is ahead of UTC. A TIMESTAMP is handed out in UTC.
+	Ahead time.Duration
+
 	columns []string // the names of those that are handed out; the cells after them are only of the key
 	cells   []cell
 	places  []int    // of the key's columns among the cells
@@ -68,6 +72,9 @@ func (r *Result) Row(b *Buffer, wire []byte, columns int) (row []source.Value, m
 			sent := c.take(&rest)
 			if rest.broken {
 				return nil, false, errCutShort
+			}
+			if c.stamp && r.Ahead != 0 {
+				sent = shifted(sent, -r.Ahead)
 			}
 			if c.part >= 0 {
 				r.sent[c.part] = append(r.sent[c.part][:0], sent...)

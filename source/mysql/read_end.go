@@ -1,0 +1,42 @@
+package mysql
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/kafkasync/kafkasync/source"
+)
+
+var _ source.Ending = (*reader)(nil)
+
+// End is described at source.Ending.
+func (r *reader) End(ctx context.Context, table string) (where, shape string, err error) {
+	b := new(source.Batch)
+	err = r.planned(ctx, table, b, func(p *plan) error {
+		if err := r.enter(ctx, p, source.Page{}); err != nil { // the condition is for a page in UTC
+			return err
+		}
+		backwards := slices.Clone(p.order)
+		for i := range backwards {
+			backwards[i].descends = !backwards[i].descends
+		}
+		var found source.Progress
+		sql := fmt.Sprintf("SELECT %s FROM %s ORDER BY %s LIMIT 1", strings.Join(p.list, ", "), p.indexed, backwards.by())
+		if err := r.fetch(ctx, p, sql, b, &found); err != nil || found.Read == 0 {
+			return err
+		}
+		last, err := p.last(&r.buffer)
+		if err != nil {
+			return err
+		}
+		behind, err := p.after(last, 0)
+		where, shape = "NOT ("+behind+")", p.shape
+		return err
+	})
+	if err != nil {
+		return "", "", fmt.Errorf("looking for the last row of %s: %w", table, err)
+	}
+	return where, shape, nil
+}
