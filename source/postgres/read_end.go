@@ -1,0 +1,32 @@
+package postgres
+
+import (
+	"context"
+	"fmt"
+	"strings"
+
+	"github.com/kafkasync/kafkasync/source"
+)
+
+var _ source.Ending = (*pages)(nil)
+
+// End implements source.Ending.
+func (p *pages) End(ctx context.Context, table string) (where, shape string, err error) {
+	plan, err := p.planOf(ctx, table)
+	if err != nil {
+		return "", "", err
+	}
+	ctx, cancel := context.WithTimeout(ctx, pageTimeout)
+	defer cancel()
+	key := strings.Join(plan.key, ", ")
+	sql := fmt.Sprintf("SELECT %s FROM %s ORDER BY %s DESC LIMIT 1", key, plan.quoted, strings.Join(plan.key, " DESC, "))
+	found := p.conn.PgConn().ExecParams(ctx, sql, nil, nil, nil, nil).Read()
+	if found.Err != nil || len(found.Rows) == 0 {
+		return "", plan.shape, classify(found.Err, "looking for the last row of "+table)
+	}
+	last := make([]string, len(plan.key))
+	for i, text := range found.Rows[0] {
+		last[i] = quoteText(string(text)) + "::" + plan.casts[i]
+	}
+	return "(" + key + ") <= (" + strings.Join(last, ", ") + ")", plan.shape, nil
+}
