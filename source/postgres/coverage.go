@@ -236,7 +236,7 @@ func (k *keeper) reconcile(ctx context.Context, conn *pgx.Conn, inv *inventory) 
 	if len(errs) > 0 {
 		return errors.Join(append(errs, incomplete)...)
 	}
-	after, gaps, err := k.settleNames(ctx, conn, before, k.withTopics(inv, before, after))
+	after, gaps, err := k.completeNames(ctx, conn, before, k.withTopics(inv, before, after))
 	if err != nil {
 		return err
 	}

@@ -17,20 +17,20 @@ import (
 // causeRenamed is the cause of a gap, as an operator reads it.
 const causeRenamed = "the table was renamed to this name; the rows that it had are not published under it"
 
-// settleNames completes the coverage that compare returned, so that each name is registered once, with what its present
+// completeNames completes the coverage that compare returned, so that each name is registered once, with what its present
 // table needs. before is the coverage of the last comparison. It also returns the gaps of the renamed tables.
-func (k *keeper) settleNames(ctx context.Context, conn *pgx.Conn, before, after []source.Coverage) ([]source.Coverage, []source.Gap, error) {
+func (k *keeper) completeNames(ctx context.Context, conn *pgx.Conn, before, after []source.Coverage) ([]source.Coverage, []source.Gap, error) {
 	renamed := renamedTables(before, after)
 	gaps, err := k.gapsOfRenamed(ctx, conn, before, renamed)
 	if err != nil {
 		return nil, nil, err
 	}
-	settled, registered := make([]source.Coverage, 0, len(after)), map[string]bool{}
+	complete, registered := make([]source.Coverage, 0, len(after)), map[string]bool{}
 	for _, c := range after {
 		if id, taken := renamed[c.Table]; taken && id != c.ID { // the former table of this name, which was dropped
 			continue
 		}
-		settled = append(settled, c)
+		complete = append(complete, c)
 		registered[c.Table] = true
 	}
 	for _, c := range before {
@@ -38,10 +38,10 @@ func (k *keeper) settleNames(ctx context.Context, conn *pgx.Conn, before, after 
 			continue
 		}
 		// The table that had this name has another one now. Consumers still have its rows, as those of a dropped table.
-		settled = append(settled, source.Coverage{Table: c.Table}.Drop(time.Now(), k.origin.logStart()))
+		complete = append(complete, source.Coverage{Table: c.Table}.Drop(time.Now(), k.origin.logStart()))
 		registered[c.Table] = true
 	}
-	return settled, gaps, nil
+	return complete, gaps, nil
 }
 
 // withTopics returns the coverage without the renamed tables whose topic belongs to another table. That is one that was covered before, or
@@ -59,7 +59,7 @@ func (k *keeper) withTopics(inv *inventory, before, after []source.Coverage) []s
 }
 
 // rotated returns the coverage for the next comparison. A rename and a CREATE of the old name may fall into two refreshes. rotated gives the
-// first table its old name back, so both are settled together.
+// first table its old name back, so both are compared together.
 func (k *keeper) rotated(inv *inventory, covered []source.Coverage) []source.Coverage {
 	known, ok := k.source.selector.(topics)
 	for i := range covered {
