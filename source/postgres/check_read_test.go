@@ -9,6 +9,7 @@ import (
 	"testing"
 
 	"github.com/kafkasync/kafkasync"
+	"github.com/kafkasync/kafkasync/internal/route"
 	"github.com/kafkasync/kafkasync/source"
 	"github.com/kafkasync/kafkasync/source/postgres"
 )
@@ -137,4 +138,34 @@ func TestNotNullThatIsNotValidDoesNotCount(t *testing.T) {
 	}
 	p.do(t, "DELETE FROM items WHERE id IS NULL; "+fix)
 	p.healthy(t)
+}
+
+// The join table has no key, and its rows are never read: it needs neither a key, nor an index, nor SELECT.
+func TestWhatTheProgramsOwnTouchesNeedIsCuredByWhatIsPrinted(t *testing.T) {
+	p := admit(t, sharedDatabase(t))
+	p.options.Backfill = true
+	p.do(t, `CREATE TABLE pairs (category_id int, product_id int); CREATE TABLE categories (id int PRIMARY KEY, name text);
+		CREATE PUBLICATION shop FOR TABLE products, pairs, categories WITH (publish_via_partition_root = true);`)
+	router, err := route.New("shop", []route.Rule{
+		{Match: "public.products"},
+		{Match: "public.pairs", Unpublished: true, Touches: []route.Touch{{Table: "public.products", Columns: []route.Column{{Name: "id", Source: "product_id"}}}}},
+		{Match: "public.categories", Unpublished: true, Touches: []route.Touch{
+			{Table: "public.products", Where: "id IN (SELECT product_id FROM pairs WHERE category_id = $id)", Changed: []string{"name"}},
+		}},
+	}, route.Encoding{})
+	if err != nil {
+		t.Fatal(err)
+	}
+	for _, want := range []string{"P35 P11 P32", ""} {
+		var got []string
+		for _, f := range postgres.Check(t.Context(), p.cfg, router, p.options) {
+			if f.Severity != kafkasync.SeverityOK {
+				got = append(got, f.ID)
+				p.do(t, f.Fix)
+			}
+		}
+		if strings.Join(got, " ") != want {
+			t.Fatalf("got the problems %v, want %q", got, want)
+		}
+	}
 }
