@@ -246,7 +246,25 @@ func tokenize(source string) token.Tokens {
 	for _, tk := range tokens {
 		tk.Value, tk.Origin = reveal.Replace(tk.Value), reveal.Replace(tk.Origin)
 	}
-	return joinAddresses(tokens)
+	return endTags(joinAddresses(tokens))
+}
+
+// endTags gives a value to each tag that is all that its key has, as in password: !Secret1. The parser would take the keys that follow for
+// its value, and they would be reported as missing.
+func endTags(tokens token.Tokens) token.Tokens {
+	var ended token.Tokens
+	for i, tk := range tokens {
+		ended.Add(tk)
+		if tk.Type != token.TagType || i < 2 || tokens[i-1].Type != token.MappingValueType {
+			continue
+		}
+		rest := tokens[i+1:]
+		next := slices.IndexFunc(rest, func(tk *token.Token) bool { return tk.Type != token.CommentType })
+		if next < 0 || rest[next].Position.Line > tk.Position.Line && rest[next].Position.Column <= tokens[i-2].Position.Column {
+			ended.Add(token.String("", "", tk.Position))
+		}
+	}
+	return ended
 }
 
 // joinAddresses joins the tokens of brokers: [host:9092] to one text, because the lexer takes the colon for the end of a key. It leaves

@@ -72,6 +72,19 @@ func leak(text string) string {
 	return ""
 }
 
+// To YAML these are a tag and an anchor, and the parser takes the following lines for their value.
+func TestAPasswordThatBeginsWithASignOfYAMLIsTheOnlyProblem(t *testing.T) {
+	for _, password := range []string{"!Za1Za2", "!!Za1Za2", "&Za1Za2", "*Za1Za2"} {
+		text := "kafka: {brokers: [k:9092]}\npipelines:\n  - name: shop\n    source:\n      postgres:\n        url: postgres://cdc@db/shop\n        password: " +
+			password + "\n    tables:\n      - match: public.*\n"
+		_, err := config.Parse("f", []byte(text), secretEnv())
+		var problems config.Problems
+		if !errors.As(err, &problems) || len(problems) != 1 || problems[0].Line != 7 || !strings.Contains(problems[0].Fix, "in quotes") || leak(err.Error()) != "" {
+			t.Errorf("%s: got %v, want one problem in line 7, which asks for quotes and hides the password", password, err)
+		}
+	}
+}
+
 func TestNoSecretShowsHoweverTheFileIsBroken(t *testing.T) {
 	t.Parallel()
 	if _, err := config.Parse("f", []byte(secrets), secretEnv()); err != nil {
