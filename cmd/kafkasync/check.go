@@ -69,11 +69,22 @@ type finding struct {
 	Pipeline string `json:"pipeline,omitempty"`
 }
 
+// hint is the level of a finding that is ok and has a fix all the same. JSON has only its severity.
+const hint kafkasync.Severity = "hint"
+
+// level returns the severity as it is printed.
+func (f *finding) level() kafkasync.Severity {
+	if f.Severity == kafkasync.SeverityOK && f.Fix != "" {
+		return hint
+	}
+	return f.Severity
+}
+
 // reportFindings prints the findings, errors first, and returns errReported if there is an error among them.
 func reportFindings(w io.Writer, findings []finding, asJSON bool) error {
-	severities := []kafkasync.Severity{kafkasync.SeverityError, kafkasync.SeverityWarning, kafkasync.SeverityOK}
+	levels := []kafkasync.Severity{kafkasync.SeverityError, kafkasync.SeverityWarning, hint, kafkasync.SeverityOK}
 	slices.SortStableFunc(findings, func(a, b finding) int {
-		return slices.Index(severities, a.Severity) - slices.Index(severities, b.Severity)
+		return slices.Index(levels, a.level()) - slices.Index(levels, b.level())
 	})
 	var err error
 	if asJSON {
@@ -111,7 +122,7 @@ func appendFindings(text *strings.Builder, findings []finding) {
 		if f.Fix != "" && (!again || findings[i-1].Fix != f.Fix) {
 			said += "\n" + labelled("to fix", f.Fix)
 		}
-		rows[i] = []string{f.ID, string(f.Severity), said}
+		rows[i] = []string{f.ID, string(f.level()), said}
 	}
 	appendTable(text, rows)
 }

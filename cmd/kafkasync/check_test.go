@@ -59,6 +59,16 @@ func TestWarningsAreNoFailure(t *testing.T) {
 	}
 }
 
+func TestWhatIsOKAndHasAFixIsPrintedAsAHint(t *testing.T) {
+	for want, asJSON := range map[string]bool{"T04  hint  looked up\n": false, `"severity": "ok"`: true} {
+		var out bytes.Buffer
+		all := []main.Finding{{Finding: kafkasync.Finding{ID: "T04", Severity: kafkasync.SeverityOK, What: "looked up", Fix: "name the column"}}}
+		if err := main.ReportFindings(&out, all, asJSON); err != nil || !strings.Contains(out.String(), want) {
+			t.Errorf("got %q and %v, want %q in it", out.String(), err, want)
+		}
+	}
+}
+
 func TestOfManyTablesWithOneProblemTheFirstSaysWhy(t *testing.T) {
 	var many []main.Finding
 	for _, table := range []string{"a", "b", "c"} {
