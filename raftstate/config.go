@@ -37,6 +37,9 @@ type Peer struct {
 	Address string
 }
 
+// AddCommand returns the command that lets the node into a cluster.
+func (p Peer) AddCommand() string { return "kafkasync member add " + p.ID + " " + p.Address + " --yes" }
+
 // Config holds a node's identity, its data folder, and how it and the other nodes reach each other.
 type Config struct {
 	// ID names the node within the cluster; it must not change while Dir is kept.

@@ -15,6 +15,7 @@ import (
 type formation struct {
 	first      bool
 	self       nodeInfo
+	address    string    // at which the other nodes reach this one
 	leaderless time.Time // since when the cluster that was found has had no leader; zero if it has one
 }
 
@@ -74,7 +75,7 @@ func (f *formation) conflict(found survey, now time.Time, patience time.Duration
 		return nil
 	}
 	if !isMember(known.members, f.self.id) {
-		return notMember(f.self.id, known.id)
+		return notMember(Peer{ID: f.self.id, Address: f.address}, known.id)
 	}
 	return majorityLost(known.members, append(nodeInfos(found), f.self))
 }

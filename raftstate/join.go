@@ -4,6 +4,8 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
+	"slices"
 	"time"
 
 	"github.com/hashicorp/raft"
@@ -28,6 +30,10 @@ type seeker struct {
 	store   *store
 	moves   *moves
 	address string // at which the other nodes reach this one
+	process string // see Node.process
+
+	// seen holds the last answer of each node since this one had a leader. Nodes that find the majority lost end at once, and this one must go on saying why.
+	seen map[Peer]nodeInfo
 
 	admitted   <-chan struct{} // closed when a leader connects to this node while its folder is empty
 	sought     <-chan string   // delivers the name of a node that calls another incarnation of this one
@@ -38,7 +44,7 @@ type seeker struct {
 // newSeeker returns the seeker of a node whose folder and wire are open.
 func newSeeker(n *Node, s *store) *seeker {
 	return &seeker{
-		cfg: n.cfg, caller: n.caller, store: s, moves: &n.moves, address: n.address(),
+		cfg: n.cfg, caller: n.caller, store: s, moves: &n.moves, address: n.address(), process: n.process, seen: map[Peer]nodeInfo{},
 		admitted: n.admitted, sought: n.sought, fatal: n.fatal, setWaiting: n.setWaiting,
 	}
 }
@@ -66,7 +72,7 @@ func (s *seeker) enroll(ctx context.Context) (raft.Configuration, error) {
 			return raft.Configuration{}, err
 		}
 	}
-	f := formation{first: s.cfg.Peers[0].ID == s.cfg.ID, self: nodeInfo{id: s.cfg.ID, incarnation: s.store.incarnation, empty: true, listed: s.cfg.Peers}}
+	f := formation{first: s.cfg.Peers[0].ID == s.cfg.ID, address: s.address, self: nodeInfo{id: s.cfg.ID, incarnation: s.store.incarnation, empty: true, listed: s.cfg.Peers}}
 	for {
 		found := s.caller.survey(ctx, s.others(nil))
 		if f.mayForm(found) {
@@ -135,10 +141,10 @@ func (s *seeker) askToJoin(ctx context.Context, leader string) error {
 	return s.store.join(cluster)
 }
 
-// watch handles the time in which this member knows of no leader. There are four causes besides an election. The
+// watch handles the time in which this member knows of no leader. There are five causes besides an election. The
 // member was removed while it was away: nobody tells it, the other nodes just stop sending. Or its address has
 // changed, and they send to the old one. Or those of most members have changed, and none can win an election. Or a
-// majority of the voters has lost its folders. watch returns the error that ends the node.
+// majority of the voters has lost its folders. Or the leader sends to a copy of this node. watch returns the error that ends the node.
 func (s *seeker) watch(ctx context.Context, r *raft.Raft) error {
 	every := s.cfg.ElectionTimeout
 	silent, looked := time.Now(), false
@@ -149,6 +155,7 @@ func (s *seeker) watch(ctx context.Context, r *raft.Raft) error {
 		if _, leader := r.LeaderWithID(); leader != "" {
 			silent = time.Now()
 			s.setWaiting(nil)
+			clear(s.seen)
 			if !looked { // the next election needs the present addresses, and the configuration may have old ones
 				s.look(ctx, r)
 				looked = true
@@ -168,6 +175,9 @@ func (s *seeker) watch(ctx context.Context, r *raft.Raft) error {
 // a majority of the data folders is lost. It returns only errors that end the node.
 func (s *seeker) seek(ctx context.Context, r *raft.Raft) error {
 	members, found := s.look(ctx, r)
+	if err := s.requireNoCopy(ctx, members, found); err != nil {
+		return err
+	}
 	if leader := leaderIn(found); leader != "" {
 		// The leader sends heartbeats to each member that it reaches. So this node is no member, its address has changed,
 		// or the leader cannot connect to it, for example because of a firewall.
@@ -180,12 +190,39 @@ func (s *seeker) seek(ctx context.Context, r *raft.Raft) error {
 		}
 		return nil
 	}
-	if err := majorityLost(members, nodeInfos(found)); err != nil {
+	for _, r := range found.replies {
+		s.seen[r.asked] = r.nodeInfo
+	}
+	if err := majorityLost(members, slices.Collect(maps.Values(s.seen))); err != nil {
 		// This node goes on running, so that its data stays and its status shows the error.
 		s.setWaiting(err)
 		return nil
 	}
 	s.setWaiting(noLeader(found))
+	return nil
+}
+
+// requireNoCopy returns a Fault if another process answers as this member at an address that a node has for it. The leader would follow
+// whichever of the two has asked last. A node of an earlier release does not answer the question, and is not noticed.
+func (s *seeker) requireNoCopy(ctx context.Context, members []raft.Server, found survey) error {
+	self, addresses := serverID(s.cfg.ID, s.store.incarnation), map[string]bool{}
+	for _, r := range found.replies {
+		members = slices.Concat(members, r.members)
+	}
+	for _, m := range members {
+		if address, _ := splitAddress(m.Address); m.ID == self {
+			addresses[address] = true
+		}
+	}
+	for address := range addresses {
+		asking, cancel := context.WithTimeout(ctx, peerDialTimeout)
+		data, err := s.caller.call(asking, address, askProcess, nil)
+		cancel()
+		answer := &codec.Reader{Rest: data}
+		if member, process := answer.Text(), answer.Text(); err == nil && answer.End() == nil && member == string(self) && process != s.process {
+			return copied(s.cfg.ID, address)
+		}
+	}
 	return nil
 }
 

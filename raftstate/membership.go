@@ -191,9 +191,9 @@ func (m *membership) removeOlder(ctx context.Context, id string, but raft.Server
 func (m *membership) refuse(ctx context.Context, id, address string) error {
 	w, err := m.caller.info(ctx, address)
 	if err == nil && !w.empty && w.id == id {
-		return removed(id)
+		return removed(Peer{ID: id, Address: address})
 	}
-	return notMember(id, m.cfg.ID)
+	return notMember(Peer{ID: id, Address: address}, m.cfg.ID)
 }
 
 // maintain updates the membership for as long as this node leads: it makes members voters once they have the whole log,

@@ -2,6 +2,7 @@ package raftstate
 
 import (
 	"context"
+	"crypto/rand"
 	"fmt"
 	"sync"
 
@@ -17,6 +18,7 @@ type Node struct {
 	caller     *caller
 	membership *membership
 	moves      moves
+	process    string // random: it tells this node from one with a copy of its folder
 
 	mu      sync.Mutex
 	phase   phase
@@ -66,6 +68,7 @@ func New(cfg Config) (*Node, error) {
 	n := &Node{
 		cfg:     cfg.withDefaults(),
 		machine: newMachine(),
+		process: rand.Text(),
 		changed: make(chan struct{}),
 		held:    map[string]struct{}{},
 

@@ -31,6 +31,7 @@ const (
 	askTransfer                     // the leader: Transfer
 	askLeader                       // the leader: Config.Answer
 	askMember                       // any node: Config.Answer
+	askProcess                      // any node: its member ID, and Node.process
 )
 
 // status is how a request ended.
@@ -161,6 +162,9 @@ func (n *Node) handle(ctx context.Context, q request) ([]byte, error) {
 	}
 	if q.question == askMember {
 		return n.reply(ctx, q.body)
+	}
+	if q.question == askProcess {
+		return codec.PutString(codec.PutString(nil, string(n.memberID())), n.process), nil
 	}
 	r, err := n.leadingRaft()
 	if err != nil {

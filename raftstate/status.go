@@ -185,12 +185,12 @@ func isLost(m raft.Server, nodes []nodeInfo) bool {
 }
 
 // notMember returns the Fault of a node that found a cluster of which it is no member.
-func notMember(node, of string) error {
+func notMember(node Peer, of string) error {
 	return &kafkasync.Fault{
 		Class: kafkasync.Stop,
-		What:  fmt.Sprintf("node %q already belongs to a cluster of which node %q is no member", of, node),
-		Fix: fmt.Sprintf("to make this node a member, run kafkasync member add %s on that cluster and start it again; "+
-			"to form a new cluster, move the data folder of node %q away", node, of),
+		What:  fmt.Sprintf("node %q already belongs to a cluster of which node %q is no member", of, node.ID),
+		Fix: fmt.Sprintf("to make this node a member, run %s on that cluster and start it again; "+
+			"to form a new cluster, move the data folder of node %q away", node.AddCommand(), of),
 	}
 }
 
@@ -205,10 +205,20 @@ func unlisted(caller string) error {
 }
 
 // removed returns the Fault of a node that was removed from its cluster.
-func removed(node string) error {
+func removed(node Peer) error {
 	return &kafkasync.Fault{
 		Class: kafkasync.Stop,
-		What:  fmt.Sprintf("node %q is no member of the cluster any more: it was removed", node),
-		Fix:   fmt.Sprintf("leave it stopped and move its data folder away; to take it back, run kafkasync member add %s on the cluster first", node),
+		What:  fmt.Sprintf("node %q is no member of the cluster any more: it was removed", node.ID),
+		Fix:   fmt.Sprintf("leave it stopped and move its data folder away; to take it back, run %s on the cluster first", node.AddCommand()),
+	}
+}
+
+// copied returns the Fault of a node whose data folder another process has as well.
+func copied(node, at string) error {
+	return &kafkasync.Fault{
+		Class: kafkasync.Stop,
+		What:  fmt.Sprintf("node %q runs already at %s, with a copy of this data folder, as on a cloned machine", node, at),
+		Risk:  "what the cluster has agreed on: the two would take turns with one vote",
+		Fix:   "leave this one stopped; to make it a further node, give it an id of its own and an empty data folder: see kafkasync member add --help",
 	}
 }

@@ -8,8 +8,10 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/kafkasync/kafkasync"
+	"github.com/kafkasync/kafkasync/internal/wait"
 	"github.com/kafkasync/kafkasync/raftstate"
 	"github.com/kafkasync/kafkasync/source"
 )
@@ -142,6 +144,31 @@ func TestALostMajorityIsNotReplacedByANewCluster(t *testing.T) {
 	}
 }
 
+// The nodes without a folder end when they see that, so the one that is left is the only one to tell it.
+func TestTheNodeThatIsLeftGoesOnSayingThatTheMajorityIsLost(t *testing.T) {
+	t.Parallel()
+	c := startCluster(t)
+	lost := func() bool {
+		err := c.nodes["c"].Ready()
+		return kafkasync.ClassOf(err) == kafkasync.Stop && strings.Contains(err.Error(), "2 of the 3 voting nodes are lost")
+	}
+	for _, id := range []string{"a", "b"} {
+		c.kill(id)
+		c.wipe(id)
+	}
+	c.timeout = time.Hour // so that they do not end by themselves
+	c.start("a")
+	c.start("b")
+	eventually(t, "the node that is left to see the empty folders", lost)
+	c.stop("a")
+	c.stop("b")
+	for range 5 { // it asks the others once in each of its election timeouts
+		if wait.For(t.Context(), 300*time.Millisecond); !lost() {
+			t.Fatalf("got %v, want that the folders are lost", c.nodes["c"].Ready())
+		}
+	}
+}
+
 func TestANodeThatLostItsFolderDoesNotVoteForWhatItWas(t *testing.T) {
 	t.Parallel()
 	c := startCluster(t)
@@ -195,7 +222,7 @@ func TestANodeOfAnotherClusterIsNotTakenIn(t *testing.T) {
 	_, third, _ := c.launch("c")
 	for id, ended := range map[string]<-chan error{"a": a, "c": third} {
 		err := receive(t, ended)
-		for _, want := range []string{`node "b" already belongs to a cluster of which node "` + id + `" is no member`, "member add " + id, `move the data folder of node "b" away`} {
+		for _, want := range []string{`node "b" already belongs to a cluster of which node "` + id + `" is no member`, "member add " + id + " " + c.address(id) + " --yes", `move the data folder of node "b" away`} {
 			if kafkasync.ClassOf(err) != kafkasync.Stop || !strings.Contains(err.Error(), want) {
 				t.Errorf("got %v, want %q in it", err, want)
 			}
@@ -213,6 +240,27 @@ func TestTwoNodesWithOneIDDoNotReplaceEachOther(t *testing.T) {
 	err := runOnce(t, second)
 	if kafkasync.ClassOf(err) != kafkasync.Stop || !strings.Contains(err.Error(), `node "b" runs already, with its data`) {
 		t.Errorf("got %v, want the first to be named", err)
+	}
+	c.awaitVoters("a", "b", "c")
+}
+
+func TestAClonedMachineDoesNotTakeTurnsWithItsOriginal(t *testing.T) {
+	t.Parallel()
+	c := startCluster(t)
+	clone := c.config("b")
+	clone.Dir = filepath.Join(t.TempDir(), "b")
+	c.stop("b")
+	if err := os.CopyFS(clone.Dir, os.DirFS(filepath.Join(c.dir, "b"))); err != nil {
+		t.Fatal(err)
+	}
+	c.start("b")
+	c.awaitVoters("a", "b", "c")
+	original := clone.Address
+	clone.Address = c.net.join("b")
+	clone.Peers = []raftstate.Peer{c.peers[0], {ID: "b", Address: clone.Address}, c.peers[2]}
+	err := runOnce(t, clone)
+	if want := `node "b" runs already at ` + original + ", with a copy"; kafkasync.ClassOf(err) != kafkasync.Stop || !strings.Contains(err.Error(), want) {
+		t.Errorf("got %v, want %s", err, want)
 	}
 	c.awaitVoters("a", "b", "c")
 }

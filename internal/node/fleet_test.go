@@ -200,6 +200,33 @@ func TestAFollowerAnswersForTheWholeCluster(t *testing.T) {
 	}
 }
 
+func TestTheStatusNamesTheNodesOfTheFileThatWereNeverAdded(t *testing.T) {
+	f := newFleet(map[string][]string{"a": {"t"}})
+	r := f.nodes["a"].report
+	r.peersListed = []raftstate.Peer{{ID: "a", Address: "a:7400"}, {ID: "b", Address: "b:7400"}, {ID: "c", Address: "c:7400"}}
+	got := r.Status(t.Context()).Cluster.Nodes[0].Known()
+	if !strings.HasSuffix(got.What, "it lacks b and c") || !strings.HasPrefix(got.Fix, "kafkasync member add b b:7400 --yes && kafkasync member add c c:7400 --yes;") {
+		t.Errorf("got %+v, want the commands that add b and c", got)
+	}
+	f.roles["b"], f.roles["c"] = "awaited", "awaited"
+	if got := r.Status(t.Context()).Cluster.Nodes[0]; got.Error != "" {
+		t.Errorf("got %s after they were added, want no error", got.Error)
+	}
+}
+
+func TestTheStatusKeepsTheFixOfANodeThatCanHaveNoLeader(t *testing.T) {
+	f := newFleet(map[string][]string{"a": {"t"}})
+	f.leader = ""
+	r := f.nodes["a"].report
+	r.ready = func() error {
+		return &kafkasync.Fault{Class: kafkasync.Stop, What: "two folders are lost", Fix: "recover by force"}
+	}
+	status := r.Status(t.Context())
+	if got := status.Judge(time.Now()).Problems[0]; !strings.HasSuffix(got.What, "two folders are lost") || got.Fix != "recover by force" {
+		t.Errorf("got %+v, want the fix of the node", got)
+	}
+}
+
 // A node that is cut off does not know of later entries of the log.
 func TestHowFarANodeIsBehindIsToldByTheLeader(t *testing.T) {
 	tests := []struct {

@@ -68,7 +68,7 @@ func (op *operator) removeMember(ctx context.Context, o web.Members) (web.Result
 	if state.Leader == o.Remove {
 		before = " It hands leadership over first."
 	}
-	after := fmt.Sprintf("Take it out of cluster.nodes, and move its data folder away: it can come back only as a new one, after kafkasync member add %s.", o.Remove)
+	after := fmt.Sprintf("Take it out of cluster.nodes, and move its data folder away: it can come back only as a new one, after kafkasync member add %s RAFT-ADDRESS.", o.Remove)
 	if o.DryRun {
 		return web.Result{Text: fmt.Sprintf("Node %s will be no member of the cluster any more, and end if it runs.%s %s", o.Remove, before, after)}, nil
 	}

@@ -55,6 +55,7 @@ func New(cfg *config.Config, log *slog.Logger) (*Node, error) {
 	n.report.history, n.report.consumers = newHistory(n.report), newConsumers(n.report, cfg.Name, cfg.Kafka, log)
 	metrics := web.NewMetrics(n.report.leads, n.report.snapshots, n.report.figures, n.report.measured)
 	settings := clusterOf(cfg)
+	n.report.peersListed = settings.Peers
 	settings.Logger, settings.Observe, settings.Answer = log, metrics.ObserveRaftCommit, n.answer
 	var err error
 	if n.raft, err = raftstate.New(settings); err != nil {

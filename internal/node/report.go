@@ -14,16 +14,17 @@ import (
 
 // report knows the state of this node, and asks the other nodes for that of the cluster.
 type report struct {
-	peers     peers
-	ready     func() error
-	address   string            // HTTP address of this node
-	listed    map[string]string // HTTP address of each node in the file, by ID
-	pipelines []managedPipeline
-	delays    *delays
-	kafka     func(context.Context) error // returns nil if Kafka can be reached
-	history   *history
-	consumers *consumers
-	unreached atomic.Pointer[reach] // which servers this node reaches; nil unless it leads and a pipeline waits for one that does not answer
+	peers       peers
+	ready       func() error
+	address     string            // HTTP address of this node
+	listed      map[string]string // HTTP address of each node in the file, by ID
+	peersListed []raftstate.Peer  // Raft address of each node in the file
+	pipelines   []managedPipeline
+	delays      *delays
+	kafka       func(context.Context) error // returns nil if Kafka can be reached
+	history     *history
+	consumers   *consumers
+	unreached   atomic.Pointer[reach] // which servers this node reaches; nil unless it leads and a pipeline waits for one that does not answer
 }
 
 // Ready returns nil when the quorum is reachable and this node has caught up with it.

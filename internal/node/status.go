@@ -55,8 +55,10 @@ func (r *report) leaderlessStatus(ctx context.Context, asked string, cause error
 	switch err := r.ready(); {
 	case errors.Is(err, raftstate.ErrHungUp) && errors.Is(err, raftstate.ErrNoLeader):
 		fault.Err = err
-	case err != nil && !errors.Is(err, raftstate.ErrNoLeader): // the node is not ready for another reason, and this error has a fix
-		fault = &kafkasync.Fault{What: fmt.Sprintf("node %s gets no answer from a leader", state.ID), Err: err}
+	case err != nil && !errors.Is(err, raftstate.ErrNoLeader): // the node is not ready for another reason, which may have a fix
+		doing, why := kafkasync.FaultOf(err)
+		why.What = fmt.Sprintf("node %s gets no answer from a leader: %s%s", state.ID, doing, why.What)
+		fault = &why
 	}
 	if state.Role == "starting" {
 		shows = pipeline.Starting
@@ -131,6 +133,9 @@ func (r *report) addNodes(ctx context.Context, status *web.Status, state raftsta
 					Fix:  "start it with the file of the others; or, if that is not wanted any more, see kafkasync table forget --help and kafkasync pipeline drop --help",
 				})
 			}
+			if m.ID == state.ID && leading(state) && node.Error == "" {
+				node.Trouble = web.TroubleOf(r.notAdded(state.Nodes))
+			}
 			if m.Role == "follower" && reply.answer.Role != "leader" {
 				node.Role = reply.answer.Role
 			}
@@ -176,4 +181,21 @@ func silent(m raftstate.Member, err error) *kafkasync.Fault {
 
 func notJoined(id string) *kafkasync.Fault {
 	return &kafkasync.Fault{What: "it was added and has not joined yet", Fix: "start it: kafkasync run --node " + id}
+}
+
+// notAdded returns an error if the cluster has fewer members than this node's file lists: a node is not let in just because it is listed.
+func (r *report) notAdded(members []raftstate.Member) error {
+	if len(members) >= len(r.peersListed) {
+		return nil
+	}
+	var ids, commands []string
+	for _, p := range r.peersListed {
+		if !slices.ContainsFunc(members, func(m raftstate.Member) bool { return m.ID == p.ID }) {
+			ids, commands = append(ids, p.ID), append(commands, p.AddCommand())
+		}
+	}
+	return &kafkasync.Fault{
+		What: fmt.Sprintf("its file lists %d nodes, but the cluster has %d: it lacks %s", len(r.peersListed), len(members), web.Joined(ids, len(ids))),
+		Fix:  strings.Join(commands, " && ") + "; or take what is not wanted out of cluster.nodes, and start this node again",
+	}
 }
