@@ -115,8 +115,11 @@ func (r *renewal) renew(ctx context.Context, lease lossyLease, lost *source.Lost
 		}
 	}
 	now := time.Now().UTC()
-	intact := now.Add(-time.Duration(r.status.Snapshot(now).LagSeconds * float64(time.Second)))
-	cause := fmt.Sprintf("%s (changes from %s to %s)", shortCause(wait.Gist(lost)), intact.Format(time.DateTime), now.Format(time.DateTime+" MST"))
+	began := "before this node led" // the log may have been lost while no node ran
+	if intact := r.status.PublishedUntil(now); !intact.IsZero() {
+		began = intact.Format(time.DateTime)
+	}
+	cause := fmt.Sprintf("%s (changes from %s to %s)", shortCause(wait.Gist(lost)), began, now.Format(time.DateTime+" MST"))
 	if err := lease.Skip(ctx, to, cause); err != nil {
 		return err
 	}

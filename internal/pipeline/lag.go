@@ -13,6 +13,7 @@ type lag struct {
 	pending    []unpublished // in the order of reading
 	leftover   time.Time     // commit time of the oldest change that an earlier run had read and not published
 	caughtUpAt time.Time     // when everything was last known to be published; before the first such time, when this node got the lease
+	caughtUp   bool          // there was such a time
 	behind     int64         // bytes of log known to follow the newest batch; -1 before the first batch
 	watched    source.Watched
 }
@@ -39,7 +40,7 @@ func (l *lag) begin(again bool, now time.Time) {
 func (l *lag) watch(w source.Watched, now time.Time) {
 	if l.watched != nil {
 		if behind, since := l.remaining(); behind == 0 && len(l.pending) == 0 {
-			l.caughtUpAt = now
+			l.caughtUpAt, l.caughtUp = now, true
 		} else if since.After(l.caughtUpAt) {
 			l.caughtUpAt = since
 		}
@@ -65,7 +66,7 @@ func (l *lag) published(now time.Time) {
 		l.pending = append(l.pending[:0], l.pending[1:]...)
 	}
 	if len(l.pending) == 0 && l.behind == 0 {
-		l.caughtUpAt = now
+		l.caughtUpAt, l.caughtUp = now, true
 	}
 }
 
@@ -114,6 +115,9 @@ func (l *lag) seconds(now time.Time) float64 {
 	// The database's clock may be ahead of ours.
 	return max(0, now.Sub(since).Seconds())
 }
+
+// measured reports whether seconds is an age. Else it is only the time since this node got the lease, and changes may have waited much longer.
+func (l *lag) measured() bool { return l.caughtUp || !l.leftover.IsZero() || !l.oldest().IsZero() }
 
 // oldest returns the commit time of the oldest change that this run has read and not published.
 func (l *lag) oldest() time.Time {

@@ -194,6 +194,16 @@ func (s *Status) Rest(l Lease, now time.Time, why error) {
 	s.SetState(Paused, why)
 }
 
+// PublishedUntil returns a time before which all changes are published; the zero time if this node knows none.
+func (s *Status) PublishedUntil(now time.Time) time.Time {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if !s.lag.leased || !s.lag.measured() {
+		return time.Time{}
+	}
+	return now.Add(-time.Duration(s.lag.seconds(now) * float64(time.Second)))
+}
+
 // watch sets the stream that is asked how much log is left, if it can tell; nil if no stream is open.
 func (s *Status) watch(stream source.Stream, now time.Time) {
 	s.mu.Lock()

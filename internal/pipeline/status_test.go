@@ -72,6 +72,20 @@ func TestLagIsTheAgeOfTheOldestUnpublishedChange(t *testing.T) {
 	}
 }
 
+func TestANodeThatHasReadNothingDoesNotKnowUntilWhenAllIsPublished(t *testing.T) {
+	s, began := NewStatus("shop"), time.Unix(1_700_000_000, 0)
+	s.begin(7, "p", began)
+	if got := s.PublishedUntil(began.Add(time.Hour)); !got.IsZero() {
+		t.Errorf("got %v, want no time", got)
+	}
+	s.lag.read(&source.Batch{})
+	s.lag.published(began.Add(time.Minute))
+	s.begin(8, "p", began.Add(2*time.Minute))
+	if got, want := s.PublishedUntil(began.Add(time.Hour)), began.Add(time.Minute); !got.Equal(want) {
+		t.Errorf("got %v, want %v", got, want)
+	}
+}
+
 // Otherwise a node that led once would go on reporting a growing lag.
 func TestTheLagIsOfWhoRunsThePipeline(t *testing.T) {
 	now := time.Unix(1_700_000_000, 0)
