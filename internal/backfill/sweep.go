@@ -157,7 +157,8 @@ func (w *worker) whyHeld(b *active) *kafkasync.Fault {
 			Class: kafkasync.Wait, What: fmt.Sprintf("%s has %s rows and had %s: consumers are not told yet to delete the others", b.Table, grouped(b.Rows), grouped(before.Rows)),
 			Fix: fmt.Sprintf("if they are gone for good: kafkasync backfill start %s --table %s; if not, bring them back", w.Pipeline, b.Table),
 		}
-	case passes && !known && b.Rows == 0 && !b.closes(source.Existing):
+	// A table that was empty at its last backfill, as at the first start of an application, may have got any number of rows since.
+	case passes && b.Rows == 0 && (!known || b.Why == Closing) && !b.closes(source.Existing):
 		return &kafkasync.Fault{What: b.Table + " has no rows, and it is not known whether it had some"}
 	}
 	return nil

@@ -155,6 +155,21 @@ func TestTheSweepOfAnEmptyTableWaitsAnHourIfItIsNotKnownWhatItHad(t *testing.T) 
 	}
 }
 
+// Its rows came as changes, so no backfill has counted them.
+func TestATableThatWasEmptyAtFirstIsNotTakenForOneThatAlwaysWas(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		w := newWorld(0)
+		w.lose("1", source.Existing)
+		defer w.run(t, nil)()
+		w.until(t, time.Minute, "the first fill has ended", w.healed)
+		w.lose("2", "the slot was lost")
+		if pass(59 * time.Minute); w.sweeps() != 1 {
+			t.Errorf("got %d sweeps, want only that of the first fill", w.sweeps())
+		}
+		w.until(t, 2*time.Minute, "the gap is closed", w.healed)
+	})
+}
+
 func TestATableThatIsBeingLoadedHasNoSweep(t *testing.T) {
 	for name, loads := range map[string]time.Duration{"for a while": 10 * time.Minute, "without an end": 3 * time.Hour} {
 		t.Run(name, func(t *testing.T) {
