@@ -39,12 +39,12 @@ type Message struct {
 	Value []byte // compact JSON; nil for a tombstone
 
 	Op        Op
+	Xid       uint32        // the transaction's id on Postgres, by which a consumer can wait until its rows are visible; 0: none
 	Pipeline  string        // Seq can be compared only within one
 	Table     string        // as the source names it, "public.products"
 	Seq       int64         // grows with every message of the pipeline, below 2^53
 	Committed time.Time     // commit time, millisecond precision
 	Pos       string        // the transaction's position in the log, for consumers that wait for a replica; "" if unknown
-	Xid       uint32        // the transaction's id on Postgres, by which a consumer can wait until its rows are visible; 0: none
 	Delay     time.Duration // on an instant message: its delay message follows after this time; 0: none follows
 	Delayed   time.Duration // on a delay message: the delay that has passed; else 0
 

@@ -21,7 +21,7 @@ const headersFile = "testdata/headers.golden"
 func messages() map[string]kafkasync.Message {
 	instant := kafkasync.Message{
 		Op: kafkasync.Updated, Pipeline: "shop", Table: "public.products", Seq: 1_700_000_000_123_456,
-		Committed: time.UnixMilli(1_700_000_000_123).UTC(), Pos: "0/16B3748", Delay: 5 * time.Minute,
+		Committed: time.UnixMilli(1_700_000_000_123).UTC(), Pos: "0/16B3748", Xid: 731, Delay: 5 * time.Minute,
 	}
 	with := func(change func(*kafkasync.Message)) kafkasync.Message {
 		m := instant
@@ -33,15 +33,15 @@ func messages() map[string]kafkasync.Message {
 		"twin":     with(func(m *kafkasync.Message) { m.Delay, m.Delayed = 0, m.Delay }),
 		"both":     with(func(m *kafkasync.Message) { m.Delayed = m.Delay }), // Delayed wins: no delay message follows another one
 		"created":  with(func(m *kafkasync.Message) { m.Op, m.Delay = kafkasync.Created, 0 }),
-		"deleted":  with(func(m *kafkasync.Message) { m.Op, m.Pos = kafkasync.Deleted, "3E11FA47-71CA-11E1-9E33-C80AA9429562:23" }),
+		"deleted":  with(func(m *kafkasync.Message) { m.Op, m.Pos, m.Xid = kafkasync.Deleted, "3E11FA47-71CA-11E1-9E33-C80AA9429562:23", 0 }),
 		"truncate": with(func(m *kafkasync.Message) { m.Op, m.Delay = kafkasync.Truncated, 0 }),
-		"backfill": with(func(m *kafkasync.Message) { m.Op, m.Delay, m.Pos = kafkasync.Refreshed, 0, "" }),
+		"backfill": with(func(m *kafkasync.Message) { m.Op, m.Delay, m.Pos, m.Xid = kafkasync.Refreshed, 0, "", 0 }),
 		"sweep": with(func(m *kafkasync.Message) {
-			m.Op, m.Delay, m.Pos, m.Sweep, m.For = kafkasync.Refreshed, 0, "", 1_700_000_000_000_001, "indexer"
+			m.Op, m.Delay, m.Pos, m.Xid, m.Sweep, m.For = kafkasync.Refreshed, 0, "", 0, 1_700_000_000_000_001, "indexer"
 		}),
 		"limits": with(func(m *kafkasync.Message) {
 			m.Seq, m.Pipeline, m.Table = 1<<53-1, "größe", "public.\"größe\""
-			m.Committed, m.Delay = time.UnixMilli(0).UTC(), 7*24*time.Hour
+			m.Committed, m.Delay, m.Xid = time.UnixMilli(0).UTC(), 7*24*time.Hour, math.MaxUint32
 		}),
 	}
 }
@@ -148,6 +148,7 @@ func TestHeadersThatCannotBeReadAreErrors(t *testing.T) {
 		{"seq", "-1", `header seq: got "-1", want a whole number from 0 to 9007199254740991`},
 		{"seq", "1.5", `header seq: got "1.5", want a whole number from 0 to 9007199254740991`},
 		{"seq", "9007199254740992", `header seq: got "9007199254740992", want a whole number from 0 to 9007199254740991`},
+		{"xid", "4294967296", `header xid: got "4294967296", want a whole number from 0 to 4294967295`},
 		{"ts", "now", `header ts: got "now", want a whole number from 0 to 9007199254740991`},
 		{"delay", "5m", `header delay: got "5m", want a whole number from 0 to 9223372036854`},
 		{"delay", "9223372036855", `header delay: got "9223372036855", want a whole number from 0 to 9223372036854`},

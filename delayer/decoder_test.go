@@ -47,7 +47,7 @@ func decode(texts ...string) (*chunk, error) {
 func TestADelayMessageHasTheHeadersOfItsMessage(t *testing.T) {
 	full := kafkasync.Message{
 		Topic: "products", Partition: 3, Key: []byte("42"), Value: []byte(`{"id":42}`), Op: kafkasync.Deleted, Pipeline: "shop", Table: "public.products",
-		Seq: 1<<53 - 1, Committed: time.UnixMilli(1_700_000_000_123).UTC(), Pos: "0/16B3748", Delay: decodeDelay,
+		Seq: 1<<53 - 1, Committed: time.UnixMilli(1_700_000_000_123).UTC(), Pos: "0/16B3748", Xid: 731, Delay: decodeDelay,
 	}
 	bare := full
 	bare.Pos, bare.Op, bare.Seq, bare.Committed = "", kafkasync.Refreshed, 0, time.UnixMilli(0).UTC()

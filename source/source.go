@@ -79,6 +79,7 @@ type Value struct {
 type Change struct {
 	Table *Table
 	Op    kafkasync.Op // Created, Updated, Deleted or Truncated; of a Reader: Refreshed
+	Xid   uint32       // of the transaction on Postgres, else 0; value of the message header "xid"
 	// New is the row after the change, Old before it, each with the values of
 	// Table.Columns. New is nil for Deleted. Old is nil if the log does not hold the old
 	// row, as for an update that does not change the replica identity. Both are nil for Truncated.

@@ -194,6 +194,7 @@ type record struct {
 	Seq       int64           `json:"seq,omitempty"`
 	TS        *int64          `json:"ts,omitempty"`
 	Pos       string          `json:"pos,omitempty"`
+	Xid       uint32          `json:"xid,omitempty"`
 	Delay     int64           `json:"delay,omitempty"`
 	Delayed   int64           `json:"delayed,omitempty"`
 	For       string          `json:"for,omitempty"`
@@ -204,7 +205,7 @@ type record struct {
 func writeMessageJSON(w io.Writer, m kafkasync.Message) error {
 	r := record{
 		Topic: m.Topic, Partition: m.Partition, Offset: m.Offset, Pipeline: m.Pipeline, Table: m.Table,
-		Seq: m.Seq, Pos: m.Pos, Delay: m.Delay.Milliseconds(), Delayed: m.Delayed.Milliseconds(), For: m.For, Sweep: m.Sweep,
+		Seq: m.Seq, Pos: m.Pos, Xid: m.Xid, Delay: m.Delay.Milliseconds(), Delayed: m.Delayed.Milliseconds(), For: m.For, Sweep: m.Sweep,
 	}
 	r.Key, r.Value = encoded(m.Key, m.Value)
 	if m.Op != 0 {

@@ -45,6 +45,8 @@ func (d *Decoder) Read(m *kafkasync.Message, headers []Header, other func(name s
 			err = m.SetHeader("delayed", h.Value)
 		case "sweep":
 			err = m.SetHeader("sweep", h.Value)
+		case "xid":
+			err = m.SetHeader("xid", h.Value)
 		case "pipeline":
 			is, m.Pipeline = hasPipeline, d.reuse(&d.pipeline, h.Value)
 		case "table":

@@ -127,7 +127,7 @@ func (p *plan) truncate(dst []kafkasync.Message, buf *Buffer, c *source.Change) 
 	buf.bytes = append(buf.bytes, p.nulls...)
 	dst = append(dst, p.blank)
 	m := &dst[len(dst)-1]
-	m.Value, m.Op, m.Committed, m.Pos = buf.since(at), c.Op, c.Committed, c.Place
+	m.Value, m.Op, m.Committed, m.Pos, m.Xid = buf.since(at), c.Op, c.Committed, c.Place, c.Xid
 	m.Delay = 0 // when a delay message came, the table might have rows again
 	return dst
 }
@@ -145,7 +145,7 @@ func (p *plan) append(dst []kafkasync.Message, buf *Buffer, c *source.Change, op
 	dst = append(dst, p.blank)
 	m := &dst[len(dst)-1]
 	m.Key, m.Value = buf.bytes[at:middle:middle], buf.since(middle)
-	m.Op, m.Committed, m.Pos = op, c.Committed, c.Place
+	m.Op, m.Committed, m.Pos, m.Xid = op, c.Committed, c.Place, c.Xid
 	return dst, nil
 }
 

@@ -41,5 +41,5 @@ func value(kind source.Kind, s string) source.Value {
 func row(values ...source.Value) []source.Value { return values }
 
 func change(t *source.Table, op kafkasync.Op, is, was []source.Value) *source.Change {
-	return &source.Change{Table: t, Op: op, New: is, Old: was, Committed: committed, Place: "0/16B3748"}
+	return &source.Change{Table: t, Op: op, New: is, Old: was, Committed: committed, Place: "0/16B3748", Xid: 731}
 }

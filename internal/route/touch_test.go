@@ -35,6 +35,9 @@ func touchedBy(t *testing.T, r *route.Router, changes ...*source.Change) []strin
 			t.Fatal(err)
 		}
 		for _, m := range msgs {
+			if m.Xid != c.Xid {
+				t.Errorf("got the xid %d in a message of %s, want %d", m.Xid, m.Table, c.Xid)
+			}
 			if m.Table != c.Table.Name {
 				got = append(got, fmt.Sprintf("%s %s %s", m.Op, m.Key, m.Value))
 			}

@@ -38,7 +38,7 @@ func (b *batch) add(topic *rdkafka.Topic, partition int32, m *kafkasync.Message,
 
 // alike reports whether the headers of two messages differ only in the last one, Seq, as those of a transaction's rows do.
 func alike(m, before *kafkasync.Message) bool {
-	return m.Op == before.Op && m.Table == before.Table && m.Pos == before.Pos && m.Committed.Equal(before.Committed) &&
+	return m.Op == before.Op && m.Table == before.Table && m.Pos == before.Pos && m.Xid == before.Xid && m.Committed.Equal(before.Committed) &&
 		m.Delay == before.Delay && m.Delayed == before.Delayed && m.Sweep == before.Sweep && m.For == before.For &&
 		m.Pipeline == before.Pipeline && len(m.Extra)+len(before.Extra) == 0
 }

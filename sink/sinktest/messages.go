@@ -15,7 +15,7 @@ func Messages(topic string, first int64, n int) []kafkasync.Message {
 		msgs[i] = kafkasync.Message{
 			Topic: topic, Key: fmt.Append(nil, seq), Value: fmt.Appendf(nil, `{"id":%d}`, seq),
 			Op: kafkasync.Updated, Pipeline: "shop", Table: "public.products", Seq: seq,
-			Committed: time.UnixMilli(1700000000000 + seq).UTC(), Pos: "0/16B3748", Delay: 5 * time.Minute,
+			Committed: time.UnixMilli(1700000000000 + seq).UTC(), Pos: "0/16B3748", Xid: 731, Delay: 5 * time.Minute,
 		}
 	}
 	return msgs
@@ -29,7 +29,7 @@ func Show(m kafkasync.Message) string {
 		}
 		return fmt.Sprintf("%q", b)
 	}
-	return fmt.Sprintf("%s[%d]@%d key=%s value=%s op=%s pipeline=%s table=%s seq=%d ts=%d pos=%s delay=%s delayed=%s",
+	return fmt.Sprintf("%s[%d]@%d key=%s value=%s op=%s pipeline=%s table=%s seq=%d ts=%d pos=%s xid=%d delay=%s delayed=%s",
 		m.Topic, m.Partition, m.Offset, text(m.Key), text(m.Value), m.Op, m.Pipeline, m.Table, m.Seq,
-		m.Committed.UnixMilli(), m.Pos, m.Delay, m.Delayed)
+		m.Committed.UnixMilli(), m.Pos, m.Xid, m.Delay, m.Delayed)
 }

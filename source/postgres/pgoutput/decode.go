@@ -70,6 +70,7 @@ type Decoder struct {
 	described []uint32            // tables described since the last row: that of the next row, then its partition
 	types     map[uint32]typeName // of user-defined types, also those of extensions
 	committed time.Time
+	xid       uint32 // of the transaction, never of one of its savepoints
 	place     string // of the transaction, made when its first change needs it
 	streams   streams
 }
@@ -145,6 +146,7 @@ func (d *Decoder) decode(ctx context.Context, b *source.Batch, kind byte, r *rea
 func (d *Decoder) begin(r *reader) {
 	d.CommitLSN = pglogrepl.LSN(r.uint64())
 	d.committed = pgTime(r.uint64())
+	d.xid = r.uint32()
 	d.Open, d.place = true, ""
 }
 
@@ -287,7 +289,7 @@ func (d *Decoder) change(b *source.Batch, rel *relation, op kafkasync.Op, row, o
 		d.place = d.CommitLSN.String()
 	}
 	b.Changes = append(b.Changes, source.Change{
-		Table: rel.table, Op: op, New: row, Old: old, Committed: d.committed, Place: d.place,
+		Table: rel.table, Op: op, New: row, Old: old, Committed: d.committed, Place: d.place, Xid: d.xid,
 	})
 }
 

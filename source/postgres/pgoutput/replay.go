@@ -42,7 +42,7 @@ func (d *Decoder) streamCommit(ctx context.Context, r *reader) error {
 		return nil
 	}
 	delete(d.streams.running, id)
-	d.CommitLSN, d.committed, d.Open, d.place = commit, committed, true, ""
+	d.CommitLSN, d.committed, d.xid, d.Open, d.place = commit, committed, id, true, ""
 	d.streams.replay = &replay{transaction: t, end: end, relations: d.relations, layouts: map[uint32]*layout{}}
 	d.relations, d.described = nil, nil
 	if t.lost == nil {

@@ -55,6 +55,18 @@ func lines(b *source.Batch) []string {
 
 func insertOf(id string) []byte { return message('I', uint32(7), 'N', tuple(id, "a", "1.5")) }
 
+// The rows of a savepoint become visible with their transaction.
+func TestAChangeHasTheIDOfItsTransaction(t *testing.T) {
+	d, described := newDecoder(idOnly{}, "id"), products('d', 1, 0, 0)
+	defer d.Close()
+	var b source.Batch
+	err := read(t, d, &b, streamStart(10), in(11, described), in(11, insertOf("1")), streamStop,
+		begin, described, insertOf("2"), message('C', byte(0), uint64(0x16B3748), uint64(0x16B3778), uint64(0)), streamCommit(10, 0x2000030))
+	if err != nil || len(b.Changes) != 2 || b.Changes[0].Xid != 1 || b.Changes[1].Xid != 10 {
+		t.Errorf("got %+v and %v, want changes of the transactions 1 and 10", b.Changes, err)
+	}
+}
+
 func TestAStreamedTransactionIsReadWhenItCommits(t *testing.T) {
 	described := products('d', 1, 0, 0)
 	row := func(of, sub uint32, ids ...string) [][]byte {
