@@ -47,6 +47,14 @@ func (e *QueryError) Error() string { return e.Err.Error() }
 // Unwrap returns the cause.
 func (e *QueryError) Unwrap() error { return e.Err }
 
+// Spelling is implemented by a Selector that knows how the key of a message is written. A Loader needs it.
+type Spelling interface {
+	// AppendKey appends the key that the values of its columns make.
+	AppendKey(dst []byte, values []Value) ([]byte, error)
+	// ParseKey returns the values of a key whose columns are of these kinds. They belong to b.
+	ParseKey(b *Batch, key string, kinds []Kind) ([]Value, error)
+}
+
 // Loader loads documents over two connections, which all of its Documents share.
 type Loader interface {
 	// Documents returns the documents of a query. It does not connect.
@@ -62,7 +70,8 @@ type Documents interface {
 	Await(ctx context.Context, commits []Commit) error
 	// Load calls each with the index of every key that has a document; fields are valid only during the call. refused says why a key has no
 	// usable document. each may be called again for a key, and the last call counts. An error of each ends Load, which returns it as it
-	// is. Without keys, Load only prepares the statement, and so reports a wrong query.
+	// is. each must not block, since the statement holds locks. Without keys, Load only prepares the statement, and so reports a
+	// wrong query.
 	Load(ctx context.Context, keys []string, each func(i int, fields []Field, refused error) error) error
 	// Keys returns the keys of up to most rows of the table. after is "" at first, and then the next of the call before. next is "" at the end.
 	Keys(ctx context.Context, after string, most int) (keys []string, next string, err error)

@@ -69,6 +69,23 @@ func HasBinary(oid uint32) bool { return codecOf(oid).binary != nil }
 // TextDecoder returns the decoder for the text form of a type. That of a user-defined type returns the text unchanged.
 func TextDecoder(oid uint32) ValueDecoder { return codecOf(oid).text }
 
+// KindOf returns the kind of the values of a type.
+func KindOf(oid uint32) source.Kind {
+	switch oid {
+	case pgtype.Int2OID, pgtype.Int4OID, pgtype.OIDOID, pgtype.XIDOID, pgtype.CIDOID:
+		return source.Int
+	case pgtype.Int8OID, xid8OID:
+		return source.BigInt
+	case pgtype.Float4OID, pgtype.Float8OID:
+		return source.Float
+	case pgtype.BoolOID:
+		return source.Bool
+	case pgtype.ByteaOID:
+		return source.Binary
+	}
+	return source.Text
+}
+
 // codecOf returns the codec of a built-in type.
 func codecOf(oid uint32) codec {
 	return findCodec(func(t *builtin) bool { return t.oid == oid })

@@ -1,0 +1,103 @@
+package route
+
+import (
+	"encoding/base64"
+	"encoding/hex"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"strings"
+
+	"github.com/kafkasync/kafkasync/source"
+)
+
+// AppendKey implements source.Spelling.
+func (r *Router) AppendKey(dst []byte, values []source.Value) ([]byte, error) {
+	out, problem, open := dst, "", byte('[')
+	for i := range values {
+		switch {
+		case values[i].Kind == source.Null:
+			problem = "NULL"
+		case len(values) == 1:
+			out, problem = appendBare(out, &values[i], r.enc)
+		default:
+			out, problem = appendJSON(append(out, open), &values[i], r.enc)
+		}
+		if open = ','; problem != "" {
+			return dst, errors.New("the key holds " + problem)
+		}
+	}
+	if len(values) > 1 {
+		out = append(out, ']')
+	}
+	return out, nil
+}
+
+// ParseKey implements source.Spelling.
+func (r *Router) ParseKey(b *source.Batch, key string, kinds []source.Kind) (values []source.Value, err error) {
+	values = b.Row(len(kinds))
+	if len(kinds) == 1 {
+		values[0], err = r.parseValue(b, key, kinds[0])
+		return values, err
+	}
+	rest, open := key, "["
+	for i, kind := range kinds {
+		var part string
+		var ok bool
+		if rest, ok = strings.CutPrefix(rest, open); ok {
+			part, rest, ok = cutElement(rest)
+		}
+		if open = ","; !ok || i == len(kinds)-1 && rest != "]" {
+			return nil, fmt.Errorf("want a JSON array of %d values", len(kinds))
+		}
+		if values[i], err = r.parseValue(b, part, kind); err != nil {
+			return nil, err
+		}
+	}
+	return values, nil
+}
+
+// cutElement cuts the first element from the rest of a JSON array, and returns it without quotes and escapes.
+func cutElement(text string) (element, rest string, ok bool) {
+	if !strings.HasPrefix(text, `"`) {
+		end := strings.IndexAny(text, ",]")
+		if end <= 0 {
+			return "", "", false
+		}
+		return text[:end], text[end:], true
+	}
+	escaped := false
+	for i := 1; i < len(text); i++ {
+		switch {
+		case text[i] == '\\':
+			i, escaped = i+1, true
+		case text[i] != '"':
+		case escaped:
+			var plain string
+			err := json.Unmarshal([]byte(text[:i+1]), &plain)
+			return plain, text[i+1:], err == nil
+		default:
+			return text[1:i], text[i+1:], true
+		}
+	}
+	return "", "", false
+}
+
+// parseValue is the reverse of appendBare.
+func (r *Router) parseValue(b *source.Batch, text string, kind source.Kind) (source.Value, error) {
+	v := source.Value{Kind: kind, Bytes: b.Copy([]byte(text))}
+	if kind != source.Binary {
+		var scratch [64]byte
+		if _, problem := appendBare(scratch[:0], &v, r.enc); problem != "" {
+			return v, errors.New("it holds " + problem)
+		}
+		return v, nil
+	}
+	decode := hex.Decode
+	if r.enc.BinaryAsBase64 {
+		decode = base64.StdEncoding.Decode
+	}
+	raw := b.Copy(v.Bytes) // no encoding is shorter than its bytes
+	n, err := decode(raw, v.Bytes)
+	return source.Value{Kind: kind, Bytes: raw[:n]}, err
+}

@@ -1,0 +1,264 @@
+package documents
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"sync/atomic"
+	"time"
+
+	"github.com/kafkasync/kafkasync"
+	"github.com/kafkasync/kafkasync/source"
+)
+
+const (
+	// mostKeys is how many keys one statement gets at most.
+	mostKeys = 1000
+	// statementLifetime is how long a statement is used. Then the key of its table is looked up again, and it gets a new plan: the one for
+	// an empty table reads all rows.
+	statementLifetime = 10 * time.Second
+	// mostSlow is how many keys in a row may each be too slow before the query is blamed, and no more of the server's time is spent on it.
+	mostSlow = 5
+)
+
+// Key holds the values of the columns of a key.
+type Key = []source.Value
+
+// Statement loads the documents of one query over one connection.
+type Statement interface {
+	// Kinds returns those of the columns of the key.
+	Kinds() []source.Kind
+	// Run calls found for each row, with the index of the key that is printed exactly like the row's. It returns a RowError if
+	// other keys might succeed, and the connection is still usable.
+	Run(ctx context.Context, keys []Key, found func(n int, fields []source.Field)) error
+}
+
+// RowError is the failure of a statement that one of its rows may have caused.
+type RowError struct {
+	Slow bool // the server has ended it after Timeout
+	Err  error
+}
+
+func (e *RowError) Error() string {
+	if e.Slow {
+		return fmt.Sprintf("the query takes more than %s for this row", Timeout)
+	}
+	return "the query fails for this row: " + e.Err.Error()
+}
+
+// Unwrap returns the cause.
+func (e *RowError) Unwrap() error { return e.Err }
+
+// Same reports whether a value of a row is printed like that of a key. The database also finds bob when it is asked for Bob.
+func Same(a, b source.Value) bool { return a.Kind != source.Null && bytes.Equal(a.Bytes, b.Bytes) }
+
+var errSeveral = errors.New("the query returns several rows for this one: join a table that has many rows for each by an aggregate, such as json_agg or JSON_ARRAYAGG")
+
+type prepared struct {
+	Statement
+
+	made time.Time
+}
+
+// documents implements source.Documents.
+type documents[C Conn] struct {
+	*Loader[C]
+
+	query source.Query
+	most  atomic.Int64 // keys for one statement; fewer than mostKeys after a timeout
+}
+
+// Documents implements source.Loader.
+func (l *Loader[C]) Documents(q source.Query) source.Documents {
+	d := &documents[C]{Loader: l, query: q}
+	d.most.Store(mostKeys)
+	return d
+}
+
+func (d *documents[C]) spelling() (source.Spelling, error) {
+	if s, ok := d.db.Selector.(source.Spelling); ok {
+		return s, nil
+	}
+	return nil, fmt.Errorf("loading documents: the selector %T does not spell keys", d.db.Selector)
+}
+
+// Keys implements source.Documents.
+func (d *documents[C]) Keys(ctx context.Context, after string, most int) (keys []string, next string, err error) {
+	spelling, err := d.spelling()
+	if err != nil {
+		return nil, "", err
+	}
+	err = d.use(ctx, func(ctx context.Context, k *link[C]) error {
+		progress, err := k.conn.Next(ctx, source.Page{Table: d.query.Table, After: after, Limit: most}, &k.values)
+		if err != nil {
+			return err
+		}
+		if progress.More || progress.Read >= most {
+			next = progress.Last
+		}
+		var key []byte
+		for _, row := range k.values.Changes {
+			if key, err = spelling.AppendKey(key[:0], row.New); err == nil { // else the row has no message, and so no document
+				keys = append(keys, string(key))
+			}
+		}
+		return nil
+	})
+	return keys, next, err
+}
+
+// load is one call of Load.
+type load[C Conn] struct {
+	*documents[C]
+
+	spelling source.Spelling
+	keys     []string
+	each     func(int, []source.Field, error) error
+	ended    error // what each has returned
+	slow     int   // how many keys in a row were too slow alone
+}
+
+// Load implements source.Documents.
+func (d *documents[C]) Load(ctx context.Context, keys []string, each func(i int, fields []source.Field, refused error) error) error {
+	spelling, err := d.spelling()
+	if err != nil {
+		return err
+	}
+	if len(keys) == 0 {
+		return d.use(ctx, func(ctx context.Context, k *link[C]) error {
+			delete(k.statements, d.query)
+			_, err := k.statement(ctx, d.query)
+			return err
+		})
+	}
+	l := &load[C]{documents: d, spelling: spelling, keys: keys, each: each}
+	for from := 0; from < len(keys) && err == nil; {
+		most, began := d.most.Load(), time.Now()
+		to := min(from+int(most), len(keys))
+		if err = l.part(ctx, from, to); err == nil && to-from == int(most) && time.Since(began) < Timeout/4 {
+			d.most.CompareAndSwap(most, min(2*most, mostKeys))
+		}
+		from = to
+	}
+	return err
+}
+
+// part loads the keys from one index to another. If that fails because of a row, it loads each half of them, down to a single key.
+func (l *load[C]) part(ctx context.Context, from, to int) error {
+	var failed *RowError
+	err := l.use(ctx, func(ctx context.Context, k *link[C]) error {
+		err := l.attempt(ctx, k, from, to)
+		if !errors.As(err, &failed) {
+			return err
+		}
+		if failed.Slow {
+			delete(k.statements, l.query) // a new plan may be faster
+		}
+		return nil
+	})
+	switch half := (to - from) / 2; {
+	case l.ended != nil:
+		return l.ended
+	case err != nil:
+		return err
+	case failed == nil:
+		l.slow = 0
+		return nil
+	case half > 0:
+		if failed.Slow {
+			l.most.Store(int64(half))
+		}
+		if err := l.part(ctx, from, from+half); err != nil {
+			return err
+		}
+		return l.part(ctx, from+half, to)
+	case failed.Slow:
+		if l.slow++; l.slow >= mostSlow {
+			return &kafkasync.Fault{
+				Class: kafkasync.Wait, What: fmt.Sprintf("the query takes more than %s for each of %d rows of %s", Timeout, l.slow, l.query.Table),
+				Fix: "kafkasync check names the tables that it reads as a whole, and the indexes that they lack",
+			}
+		}
+	}
+	return l.each(from, nil, failed)
+}
+
+// attempt runs the statement once.
+func (l *load[C]) attempt(ctx context.Context, k *link[C], from, to int) error {
+	statement, err := k.statement(ctx, l.query)
+	if err != nil {
+		return err
+	}
+	k.values.Reset()
+	kinds, keys, indexes := statement.Kinds(), make([]Key, 0, to-from), make([]int, 0, to-from)
+	for i := from; i < to; i++ {
+		key, err := l.spelling.ParseKey(&k.values, l.keys[i], kinds)
+		if err != nil {
+			l.hand(i, nil, fmt.Errorf("%.100q is no key of %s: %w", l.keys[i], l.query.Table, err))
+			continue
+		}
+		keys, indexes = append(keys, key), append(indexes, i)
+	}
+	if len(keys) == 0 {
+		return nil
+	}
+	seen := make([]bool, len(keys))
+	return statement.Run(ctx, keys, func(n int, fields []source.Field) {
+		if seen[n] {
+			l.hand(indexes[n], nil, errSeveral)
+			return
+		}
+		seen[n] = true
+		l.hand(indexes[n], fields, nil)
+	})
+}
+
+// hand calls each, unless that has failed before. Then the rest of the answer is read and dropped, which keeps the connection usable.
+func (l *load[C]) hand(i int, fields []source.Field, refused error) {
+	if l.ended == nil {
+		l.ended = l.each(i, fields, refused)
+	}
+}
+
+func (k *link[C]) statement(ctx context.Context, q source.Query) (Statement, error) {
+	if known, ok := k.statements[q]; ok && time.Since(known.made) < statementLifetime {
+		return known.Statement, nil
+	}
+	made, err := k.conn.Prepare(ctx, q)
+	if err == nil {
+		k.statements[q] = prepared{made, time.Now()}
+	}
+	return made, err
+}
+
+// KeyPlaces returns where the columns of the key are among those that a query returns. It fails if one is missing, or if a name is there
+// twice, which no JSON object allows.
+func KeyPlaces(q source.Query, columns, key []string) ([]int, error) {
+	for i, name := range columns {
+		if slices.Contains(columns[:i], name) {
+			return nil, Mistake(q, -1, fmt.Errorf("it returns two columns %q: give one of them another name with AS", name))
+		}
+	}
+	places := make([]int, len(key))
+	for i, name := range key {
+		if places[i] = slices.Index(columns, name); places[i] < 0 {
+			return nil, Mistake(q, -1, fmt.Errorf("it returns no column %q, by which its rows are found: add it under this name", name))
+		}
+	}
+	return places, nil
+}
+
+// Converted returns the Fault for a query that returns a column of the key with another type. No key would be printed like its values.
+func Converted(q source.Query, column string) error {
+	return Mistake(q, -1, fmt.Errorf("its column %q, by which its rows are found, has another type than in the table: return it unchanged, and the converted value under another name", column))
+}
+
+// Locked returns the Fault for a statement that has given up waiting for a lock.
+func Locked(q source.Query) error {
+	return &kafkasync.Fault{
+		Class: kafkasync.Wait, What: fmt.Sprintf("a table of the query for %s is locked, by maintenance or a schema change", q.Table), Err: source.ErrLocked,
+		Fix: "none: it is read again in a moment",
+	}
+}

@@ -1,0 +1,167 @@
+package documents
+
+import (
+	"context"
+	"errors"
+	"strconv"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/kafkasync/kafkasync"
+	"github.com/kafkasync/kafkasync/internal/route"
+	"github.com/kafkasync/kafkasync/internal/wait"
+	"github.com/kafkasync/kafkasync/source"
+)
+
+// script is a database, and each of its connections, for what would take a real one minutes.
+type script struct {
+	source.Reader
+
+	run    func(ctx context.Context, keys []Key) error // if it returns nil, each key has a row
+	answer func([]source.Commit) Answer
+	open   atomic.Int32
+}
+
+func (s *script) Belongs(context.Context, source.Position) (bool, error)   { return true, nil }
+func (s *script) Prepare(context.Context, source.Query) (Statement, error) { return s, nil }
+func (s *script) Kinds() []source.Kind                                     { return []source.Kind{source.Int} }
+func (s *script) Close() error                                             { s.open.Add(-1); return nil }
+
+func (s *script) Run(ctx context.Context, keys []Key, found func(int, []source.Field)) error {
+	if err := s.run(ctx, keys); err != nil {
+		return err
+	}
+	for n := range keys {
+		found(n, nil)
+	}
+	return nil
+}
+
+func (s *script) loader(t *testing.T) *Loader[*script] {
+	t.Helper()
+	router, err := route.New("shop", nil, route.Encoding{})
+	if err != nil {
+		t.Fatal(err)
+	}
+	return New(Database[*script]{
+		Connect: func(context.Context, source.Position) (*script, error) { s.open.Add(1); return s, nil },
+		Watch: func(commits []source.Commit) Question[*script] {
+			return func(context.Context, *script) (Answer, error) { return s.answer(commits), nil }
+		},
+		Explain: func(err error) error { return err }, Selector: router,
+	}, func() source.Position { return "" })
+}
+
+// count loads the keys from 0 to n-1.
+func count(ctx context.Context, d source.Documents, n int) (found, refused int, err error) {
+	keys := make([]string, n)
+	for i := range keys {
+		keys[i] = strconv.Itoa(i)
+	}
+	err = d.Load(ctx, keys, func(_ int, _ []source.Field, why error) error {
+		if why != nil {
+			refused++
+		} else {
+			found++
+		}
+		return nil
+	})
+	return found, refused, err
+}
+
+// taking returns a statement that needs some time for each key.
+func taking(each *time.Duration, timeouts *int) func(context.Context, []Key) error {
+	return func(ctx context.Context, keys []Key) error {
+		needs := *each * time.Duration(len(keys))
+		if wait.For(ctx, min(needs, Timeout)); needs > Timeout {
+			*timeouts++
+			return &RowError{Slow: true}
+		}
+		return nil
+	}
+}
+
+func TestAfterATimeoutFewerKeysAreLoadedAtOnceUntilThatIsFast(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		each, timeouts := 15*time.Millisecond, 0
+		d := (&script{run: taking(&each, &timeouts)}).loader(t).Documents(source.Query{})
+		if found, _, err := count(t.Context(), d, 5000); found != 5000 || err != nil || timeouts != 3 {
+			t.Errorf("got %d documents, %v and %d timeouts, want 5000 after those of 1000, 500 and 500 keys", found, err, timeouts)
+		}
+		each = time.Microsecond
+		if _, _, err := count(t.Context(), d, 5000); err != nil || d.(*documents[*script]).most.Load() != mostKeys {
+			t.Errorf("got %v, or still fewer keys at once", err)
+		}
+	})
+}
+
+func TestAQueryThatIsSlowForEveryRowIsNotTriedForEach(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		each, timeouts := time.Minute, 0
+		_, refused, err := count(t.Context(), (&script{run: taking(&each, &timeouts)}).loader(t).Documents(source.Query{}), 1000)
+		if kafkasync.ClassOf(err) != kafkasync.Wait || timeouts > 20 || refused >= mostSlow {
+			t.Errorf("got %v after %d timeouts and %d refused documents, want a Fault after a few", err, timeouts, refused)
+		}
+	})
+}
+
+func TestASilentServerIsGivenUpAndGetsTwoConnectionsAtMost(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := &script{run: func(ctx context.Context, _ []Key) error { <-ctx.Done(); return errors.New("closed") }}
+		l := s.loader(t)
+		var all sync.WaitGroup
+		for range 5 {
+			all.Go(func() {
+				if _, _, err := count(t.Context(), l.Documents(source.Query{}), 1); !errors.Is(err, errSilent) {
+					t.Errorf("got %v, want %v", err, errSilent)
+				}
+			})
+		}
+		if synctest.Wait(); s.open.Load() != 2 {
+			t.Errorf("got %d connections, want 2", s.open.Load())
+		}
+		if all.Wait(); s.open.Load() != 0 {
+			t.Errorf("got %d connections that are still open, want none", s.open.Load())
+		}
+	})
+}
+
+func TestAConnectionInUseEndsAfterItsLoader(t *testing.T) {
+	s := &script{}
+	l := s.loader(t)
+	s.run = func(ctx context.Context, _ []Key) error { l.Close(ctx); return nil }
+	if _, _, err := count(t.Context(), l.Documents(source.Query{}), 1); err != nil || s.open.Load() != 0 {
+		t.Errorf("got %v and %d open connections, want none", err, s.open.Load())
+	}
+}
+
+func TestTransactionsThatAFailoverHasLostAreAwaitedOnce(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		l := (&script{answer: func(all []source.Commit) Answer { return Answer{Lacked: all} }}).loader(t)
+		failover := time.Now()
+		for _, c := range []struct {
+			committed time.Duration
+			waits     bool
+		}{{-2 * time.Second, true}, {-time.Second, false}, {10 * time.Second, true}} {
+			began := time.Now()
+			err := l.Await(t.Context(), []source.Commit{{Xid: 7, At: failover.Add(c.committed)}})
+			if took := time.Since(began); err != nil || (took >= lostAfter) != c.waits {
+				t.Errorf("a commit %s after the failover: got %v after %s, want that it is awaited: %v", c.committed, err, took, c.waits)
+			}
+		}
+	})
+}
+
+func TestARunningTransactionIsNeverGivenUp(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		ctx, cancel := context.WithTimeout(t.Context(), 10*lostAfter)
+		defer cancel()
+		l := (&script{answer: func([]source.Commit) Answer { return Answer{Running: true} }}).loader(t)
+		if err := l.Await(ctx, []source.Commit{{Xid: 7}}); !errors.Is(err, context.DeadlineExceeded) {
+			t.Errorf("got %v, want that it waits to the end", err)
+		}
+	})
+}

@@ -1,0 +1,195 @@
+package documents_test
+
+import (
+	"context"
+	"errors"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/kafkasync/kafkasync/internal/devstack"
+	"github.com/kafkasync/kafkasync/internal/devstack/devtest"
+	"github.com/kafkasync/kafkasync/internal/route"
+	"github.com/kafkasync/kafkasync/source"
+	"github.com/kafkasync/kafkasync/source/mysql"
+	"github.com/kafkasync/kafkasync/source/sourcetest"
+)
+
+// pair is a primary of the test's own, with a table t that holds the row (1, 'old').
+type pair struct {
+	database
+
+	hold    func(on bool)                                // lets commits wait for a replica that is not there, or ends that
+	replica func() (server, func(context.Context) error) // starts one, and returns what promotes it
+}
+
+func newPair(t *testing.T, kind string, settings map[string]string) pair {
+	t.Helper()
+	ctx, p := t.Context(), pair{database: database{kind: kind, name: "shop"}}
+	if kind == pg {
+		devtest.Postgres(t) // installs it, and knows about -short
+		s, err := devstack.StartPostgres(ctx, devstack.PostgresConfig{Version: devtest.Version(), Settings: map[string]string{"fsync": "off"}})
+		must(t, err)
+		t.Cleanup(func() { _ = s.Close() })
+		must(t, s.CreateDatabase(ctx, p.name))
+		p.server = s
+		p.hold = func(on bool) {
+			p.run(t, "ALTER SYSTEM SET synchronous_standby_names = "+map[bool]string{true: "away", false: "''"}[on], "SELECT pg_reload_conf()")
+			if on { // a reload takes effect some time later
+				must(t, s.Restart(ctx, devstack.Fast))
+			}
+		}
+		p.replica = func() (server, func(context.Context) error) {
+			r, err := s.Standby(ctx, devstack.PostgresConfig{})
+			must(t, err)
+			t.Cleanup(func() { _ = r.Close() })
+			return r, r.Promote
+		}
+	} else {
+		installs, start, semi := devtest.MySQL, devstack.StartMySQL, "SET GLOBAL rpl_semi_sync_source_"
+		if kind == mysql.MariaDB {
+			installs, start, semi = devtest.MariaDB, devstack.StartMariaDB, "SET GLOBAL rpl_semi_sync_master_"
+		}
+		installs(t)
+		s, err := start(ctx, devstack.MySQLConfig{Settings: settings})
+		must(t, err)
+		t.Cleanup(func() { _ = s.Close() })
+		must(t, s.CreateDatabase(ctx, p.name))
+		p.server = s
+		p.hold = func(on bool) {
+			if on {
+				p.run(t, semi+"wait_point = AFTER_SYNC", semi+"timeout = 3600000")
+			}
+			p.run(t, semi+"enabled = "+map[bool]string{true: "ON", false: "OFF"}[on])
+		}
+		p.replica = func() (server, func(context.Context) error) {
+			r, err := s.Replica(ctx, devstack.MySQLConfig{})
+			must(t, err)
+			t.Cleanup(func() { _ = r.Close() })
+			return r, r.Promote
+		}
+	}
+	p.run(t, "CREATE TABLE t (id int PRIMARY KEY, v text)", "INSERT INTO t VALUES (1, 'old')")
+	return p
+}
+
+// follow reads the log from its end on. next returns the transaction of the next change.
+func (db database) follow(t *testing.T, before func()) (head source.Position, next func() []source.Commit) {
+	t.Helper()
+	s, memory := db.source(t, route.Encoding{}, nil), sourcetest.Fresh()
+	head, err := s.Head(t.Context(), memory)
+	must(t, err)
+	before()
+	stream, err := s.Open(t.Context(), head, memory.Again())
+	must(t, err)
+	t.Cleanup(func() { _ = stream.Close() })
+	return head, func() []source.Commit {
+		t.Helper()
+		var b source.Batch
+		for len(b.Changes) == 0 {
+			must(t, stream.Next(t.Context(), &b))
+		}
+		return []source.Commit{{Pos: b.Changes[0].Place, Xid: b.Changes[0].Xid, At: b.Changes[0].Committed}}
+	}
+}
+
+// wantWaiting fails if Await returns within a time in which it asks the server several times.
+func wantWaiting(t *testing.T, d source.Documents, commits []source.Commit) {
+	t.Helper()
+	ctx, cancel := context.WithTimeout(t.Context(), 500*time.Millisecond)
+	defer cancel()
+	if err := d.Await(ctx, commits); !errors.Is(err, context.DeadlineExceeded) {
+		t.Fatalf("got %v, want that Await waits for %+v", err, commits)
+	}
+}
+
+func TestDocumentsWaitForTheirCommitAndFollowAFailover(t *testing.T) {
+	t.Parallel()
+	for _, kind := range []string{pg, mysql.MySQL, mysql.MariaDB} {
+		t.Run(kind, func(t *testing.T) {
+			t.Parallel()
+			p := newPair(t, kind, nil)
+			p.failOver(t, p.commitWithoutReplica(t))
+		})
+	}
+	t.Run("mysql without GTIDs", func(t *testing.T) {
+		t.Parallel()
+		newPair(t, mysql.MySQL, map[string]string{"gtid_mode": "OFF", "enforce_gtid_consistency": "OFF"}).commitWithoutReplica(t)
+	})
+}
+
+// commitWithoutReplica changes the row to 'new' while commits wait for a replica. It returns a position from before that.
+func (p pair) commitWithoutReplica(t *testing.T) source.Position {
+	t.Helper()
+	var head source.Position
+	l := p.source(t, route.Encoding{}, nil).NewLoader(func() source.Position { return head })
+	defer l.Close(t.Context())
+	d := l.Documents(source.Query{Table: p.table("t")})
+	wants(t, d, "1", `{"id":1,"v":"old"}`) // Postgres is restarted under this connection
+	head, next := p.follow(t, func() { p.hold(true) })
+
+	var all sync.WaitGroup
+	defer all.Wait()
+	defer p.hold(false)
+	commit := func(sql string) {
+		all.Go(func() {
+			if err := p.server.Exec(t.Context(), p.name, sql); err != nil {
+				t.Error(err)
+			}
+		})
+	}
+	commit("UPDATE t SET v = 'new'")
+	commits := next()
+	wantWaiting(t, d, commits)
+	commit("INSERT INTO t VALUES (2, 'behind it')") // from now on MariaDB does not say where its log ends
+	wantWaiting(t, d, commits)
+	var waiting sync.WaitGroup
+	for range 3 {
+		waiting.Go(func() {
+			err := d.Await(t.Context(), commits)
+			if got, loaded := load(t.Context(), d, "1"); err != nil || loaded != nil || got[0] != `{"id":1,"v":"new"}` {
+				t.Errorf("got %s, %v and %v after the wait, want the new row", got, err, loaded)
+			}
+		})
+	}
+	defer waiting.Wait()
+	wantWaiting(t, d, commits)
+	wants(t, d, "1", `{"id":1,"v":"old"}`) // those who wait leave the connections to others
+	p.hold(false)
+	return head
+}
+
+// failOver promotes a replica while the old primary still answers and takes writes.
+func (p pair) failOver(t *testing.T, old source.Position) {
+	t.Helper()
+	replica, promote := p.replica()
+	var checkpoint atomic.Value
+	checkpoint.Store(old)
+	open := func(db database, others ...server) source.Documents {
+		l := db.source(t, route.Encoding{}, nil, others...).NewLoader(func() source.Position { return checkpoint.Load().(source.Position) })
+		t.Cleanup(func() { l.Close(context.Background()) })
+		return l.Documents(source.Query{Table: p.table("t")})
+	}
+	promoted := database{p.kind, replica, p.name}
+	both, onlyOld := open(p.database, replica), open(p.database)
+	wants(t, both, "1", `{"id":1,"v":"new"}`)
+
+	must(t, promote(t.Context()))
+	promoted.run(t, "UPDATE t SET v = 'promoted'")
+	if p.kind == pg {
+		promoted.run(t, "DROP PUBLICATION "+p.name) // it would be taken for that of another pipeline
+	}
+	head, next := promoted.follow(t, func() {})
+	promoted.run(t, "UPDATE t SET v = 'newest'")
+	commits := next()
+	wantWaiting(t, both, commits) // the message is faster than the checkpoint
+	checkpoint.Store(head)
+	must(t, both.Await(t.Context(), commits))
+	wants(t, both, "1", `{"id":1,"v":"newest"}`)
+	if got, err := load(t.Context(), onlyOld, "1"); err == nil {
+		t.Errorf("got %s from the old primary, want an error", got)
+	} else {
+		t.Log(err)
+	}
+}

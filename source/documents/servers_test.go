@@ -1,0 +1,154 @@
+package documents_test
+
+import (
+	"context"
+	"fmt"
+	"log/slog"
+	"strings"
+	"sync/atomic"
+	"testing"
+
+	"github.com/kafkasync/kafkasync/internal/devstack"
+	"github.com/kafkasync/kafkasync/internal/devstack/devtest"
+	"github.com/kafkasync/kafkasync/internal/route"
+	"github.com/kafkasync/kafkasync/source"
+	"github.com/kafkasync/kafkasync/source/mysql"
+	"github.com/kafkasync/kafkasync/source/postgres"
+)
+
+func TestMain(m *testing.M) { devtest.Main(m) }
+
+const pg = "postgres"
+
+// server is what the tests need of each kind of server.
+type server interface {
+	Exec(ctx context.Context, database, sql string) error
+	URL(database string) string
+	Addr() string
+}
+
+// database is one of the test's own.
+type database struct {
+	kind   string // pg, mysql.MySQL or mysql.MariaDB
+	server server
+	name   string
+}
+
+// onAll runs a test in a new database on each of the shared servers.
+func onAll(t *testing.T, test func(*testing.T, database)) {
+	t.Parallel()
+	for _, kind := range []string{pg, mysql.MySQL, mysql.MariaDB} {
+		t.Run(kind, func(t *testing.T) {
+			t.Parallel()
+			test(t, newDatabase(t, kind))
+		})
+	}
+}
+
+func newDatabase(t testing.TB, kind string) database {
+	t.Helper()
+	if kind == pg {
+		url, _, _ := strings.Cut(devtest.Database(t), "?")
+		return database{kind, devtest.Postgres(t), url[strings.LastIndexByte(url, '/')+1:]}
+	}
+	shared := map[string]func(testing.TB) *devstack.MySQL{mysql.MySQL: devtest.MySQL, mysql.MariaDB: devtest.MariaDB}[kind](t)
+	return database{kind, shared, devtest.DatabaseOnMySQL(t, shared)}
+}
+
+func must(t testing.TB, err error) {
+	t.Helper()
+	if err != nil {
+		t.Fatal(err)
+	}
+}
+
+func (db database) run(t testing.TB, statements ...string) {
+	t.Helper()
+	for _, sql := range statements {
+		must(t, db.server.Exec(t.Context(), db.name, sql))
+	}
+}
+
+// either returns the text for this kind of database.
+func (db database) either(postgres, others string) string {
+	if db.kind == pg {
+		return postgres
+	}
+	return others
+}
+
+func (db database) table(name string) string { return db.either("public", db.name) + "." + name }
+
+// loadable is a source of any kind.
+type loadable interface {
+	source.Source
+	NewLoader(checkpoint func() source.Position) source.Loader
+}
+
+var serverIDs atomic.Uint32
+
+// source returns a source for all tables. Its URL names others after the database's own server.
+func (db database) source(t testing.TB, enc route.Encoding, rules []route.Rule, others ...server) loadable {
+	t.Helper()
+	router, err := route.New("shop", append(rules, route.Rule{Match: db.table("*")}), enc)
+	must(t, err)
+	hosts := db.server.Addr()
+	for _, other := range others {
+		hosts += "," + other.Addr()
+	}
+	url, log := strings.Replace(db.server.URL(db.either(db.name, "")), db.server.Addr(), hosts, 1), slog.New(slog.DiscardHandler)
+	if db.kind == pg {
+		s, err := postgres.New(postgres.Config{URL: url, Slot: db.name, Publication: db.name}, postgres.Options{Pipeline: "shop", Application: "test", Selector: router, Logger: log})
+		must(t, err)
+		return s
+	}
+	s, err := mysql.New(mysql.Config{Flavour: db.kind, URL: url, ServerID: 9000 + serverIDs.Add(1)}, mysql.Options{Pipeline: "shop", Application: "test", Selector: router, Logger: log})
+	must(t, err)
+	return s
+}
+
+// loader returns a loader that takes any primary.
+func (db database) loader(t testing.TB, enc route.Encoding, rules ...route.Rule) source.Loader {
+	t.Helper()
+	l := db.source(t, enc, rules).NewLoader(func() source.Position { return "" })
+	t.Cleanup(func() { l.Close(context.Background()) })
+	return l
+}
+
+func (db database) documents(t testing.TB, table, sql string) source.Documents {
+	t.Helper()
+	return db.loader(t, route.Encoding{}).Documents(source.Query{Table: db.table(table), SQL: sql})
+}
+
+// load returns for each key its document without blanks after : and , or "refused: " and why, or "none".
+func load(ctx context.Context, d source.Documents, keys ...string) ([]string, error) {
+	all := make([]string, len(keys))
+	for i := range all {
+		all[i] = "none"
+	}
+	return all, d.Load(ctx, keys, func(i int, fields []source.Field, refused error) error {
+		text, err := route.AppendDocument(nil, fields, route.Encoding{}, nil)
+		if all[i] = strings.NewReplacer(`": `, `":`, `, `, `,`).Replace(string(text)); refused != nil {
+			all[i] = fmt.Sprintf("refused: %v", refused)
+		}
+		return err
+	})
+}
+
+// wants loads keys. It gets each one followed by what load has to return for it; of a reason, a part is enough.
+func wants(t *testing.T, d source.Documents, keysAndDocuments ...string) {
+	t.Helper()
+	var keys []string
+	for i := 0; i < len(keysAndDocuments); i += 2 {
+		keys = append(keys, keysAndDocuments[i])
+	}
+	all, err := load(t.Context(), d, keys...)
+	must(t, err)
+	for i, got := range all {
+		want := keysAndDocuments[2*i+1]
+		why, refused := strings.CutPrefix(want, "refused: ")
+		if got != want && (!refused || !strings.HasPrefix(got, "refused: ") || !strings.Contains(got, why)) {
+			t.Errorf("key %s: got %.300s, want %.300s", keys[i], got, want)
+		}
+	}
+}

@@ -1,0 +1,146 @@
+package documents
+
+import (
+	"errors"
+	"regexp"
+	"strings"
+	"unicode/utf8"
+
+	"github.com/kafkasync/kafkasync"
+	"github.com/kafkasync/kafkasync/source"
+)
+
+// Mistake returns the Fault for a wrong query. at is the offset of the mistake in q.SQL; negative if that is not known.
+func Mistake(q source.Query, at int, err error) error {
+	mistake := &source.QueryError{Err: err}
+	if at >= 0 && q.SQL != "" {
+		before := q.SQL[:min(at, len(q.SQL))]
+		mistake.Line = strings.Count(before, "\n") + 1
+		mistake.Column = utf8.RuneCountInString(before[strings.LastIndexByte(before, '\n')+1:]) + 1
+	}
+	return &kafkasync.Fault{Class: kafkasync.Wait, What: "the query for " + q.Table + " cannot be used", Err: mistake, Fix: "correct the query, or the tables and privileges that it needs"}
+}
+
+// Text is a query without the semicolon at its end, cut at its places for the ids.
+type Text struct {
+	SQL    string   // with the examples that its author has written for the ids
+	pieces []string // what stands around these lists
+}
+
+// HasIDs reports whether the query has a place for the ids.
+func (t Text) HasIDs() bool { return len(t.pieces) > 1 }
+
+// With returns the query with a list in place of each example.
+func (t Text) With(ids string) string { return strings.Join(t.pieces, ids) }
+
+// Syntax tells the strings, quoted names and comments of a kind of database.
+type Syntax int
+
+// The kinds of SQL.
+const (
+	Postgres Syntax = iota
+	MySQL
+)
+
+// bracket is an opening bracket that is not closed yet.
+type bracket struct {
+	inside int  // the offset after it
+	list   bool // it follows IN
+	marked bool // it holds the comment /*ids*/
+}
+
+// Parse finds the places for the ids in a query: the lists after IN that hold the comment /*ids*/. Other mistakes are left to the database.
+func Parse(q source.Query, syntax Syntax) (Text, error) {
+	sql := q.SQL
+	var t Text
+	var open []bracket
+	last, end, cut := "", 0, 0 // the last token that is no comment; where the query ends; where the next piece begins
+	for at := 0; at < len(sql); {
+		token, comment := syntax.token(sql[at:])
+		switch n := len(open); {
+		case comment && strings.ReplaceAll(token, " ", "") == "/*ids*/":
+			if n == 0 || !open[n-1].list || open[n-1].inside < cut {
+				return t, Mistake(q, at, errors.New("/*ids*/ has to stand in the list after IN, beside an example: p.id IN (42 /*ids*/)"))
+			}
+			open[n-1].marked = true
+		case token == "(":
+			open = append(open, bracket{inside: at + 1, list: strings.EqualFold(last, "IN")})
+		case token == ")" && n > 0:
+			if b := open[n-1]; b.marked && b.inside >= cut {
+				t.pieces, cut = append(t.pieces, sql[cut:b.inside]), at
+			}
+			open = open[:n-1]
+		}
+		at += len(token)
+		if !comment && strings.TrimSpace(token) != "" && token != ";" {
+			last, end = token, at
+		}
+	}
+	t.SQL, t.pieces = sql[:end], append(t.pieces, sql[cut:end])
+	return t, nil
+}
+
+var (
+	word      = regexp.MustCompile(`^[\w$\x{80}-\x{10ffff}]+`)
+	dollarTag = regexp.MustCompile(`^\$(?:[\pL_][\pL\w]*)?\$`)
+)
+
+// token returns the string, quoted name, comment, word or single character with which sql begins.
+func (s Syntax) token(sql string) (token string, comment bool) {
+	mysql := s == MySQL
+	switch c := sql[0]; {
+	case mysql && c == '#', strings.HasPrefix(sql, "--") && (!mysql || len(sql) == 2 || sql[2] <= ' '):
+		return through(sql, 1, "\n"), true
+	case strings.HasPrefix(sql, "/*") && mysql:
+		return through(sql, 2, "*/"), !strings.HasPrefix(sql, "/*!") && !strings.HasPrefix(sql, "/*M!") // the server runs these
+	case strings.HasPrefix(sql, "/*"):
+		return nestedComment(sql), true
+	case c == '\'', c == '"':
+		return quoted(sql, 0, mysql), false
+	case c == '`' && mysql:
+		return quoted(sql, 0, false), false
+	case !mysql && (strings.HasPrefix(sql, "E'") || strings.HasPrefix(sql, "e'")):
+		return quoted(sql, 1, true), false
+	case !mysql && dollarTag.MatchString(sql):
+		tag := dollarTag.FindString(sql)
+		return through(sql, len(tag), tag), false
+	}
+	return sql[:max(1, len(word.FindString(sql)))], false
+}
+
+// through returns sql up to and with the first end that follows an offset; all of it if there is none.
+func through(sql string, from int, end string) string {
+	if n := strings.Index(sql[from:], end); n >= 0 {
+		return sql[:from+n+len(end)]
+	}
+	return sql
+}
+
+// quoted returns sql through the quote that closes the one at an offset. backslash means that a backslash escapes the next byte.
+func quoted(sql string, at int, backslash bool) string {
+	for i := at + 1; i < len(sql); i++ {
+		switch {
+		case backslash && sql[i] == '\\', sql[i] == sql[at] && i+1 < len(sql) && sql[i+1] == sql[at]:
+			i++
+		case sql[i] == sql[at]:
+			return sql[:i+1]
+		}
+	}
+	return sql
+}
+
+// nestedComment returns the comment of Postgres with which sql begins.
+func nestedComment(sql string) string {
+	depth := 0
+	for i := 0; i+1 < len(sql); i++ {
+		switch sql[i : i+2] {
+		case "/*":
+			i, depth = i+1, depth+1
+		case "*/":
+			if i, depth = i+1, depth-1; depth == 0 {
+				return sql[:i+1]
+			}
+		}
+	}
+	return sql
+}

@@ -1,0 +1,42 @@
+package documents
+
+import (
+	"errors"
+	"testing"
+
+	"github.com/kafkasync/kafkasync/source"
+)
+
+func TestThePlacesForTheIDsAreFound(t *testing.T) {
+	for _, c := range []struct {
+		syntax    Syntax
+		sql, want string // want is "" if it stays as it is
+	}{
+		{Postgres, "a IN (42 /*ids*/) OR b in(/* ids */ 1, 2); -- end\n", "a IN (?) OR b in(?)"},
+		{Postgres, "(a, b) IN ((')', 7), ('x', 8) /*ids*/)", "(a, b) IN (?)"},
+		{Postgres, `a IN ('\' /*ids*/)`, "a IN (?)"},
+		{MySQL, `a IN ('\')' /*ids*/) # (`, "a IN (?)"},
+		{MySQL, "a IN (1--1 /*ids*/)", "a IN (?)"},
+		{Postgres, `a IN ('/*ids*/', E'\' /*ids*/', $x$ ' /*ids*/ $x$, "/*ids*/" /* /* */ /*ids*/ */)`, ""},
+		{MySQL, "a IN (`/*ids*/`, \"\\\"/*ids*/\" -- /*ids*/\n)", ""},
+		{Postgres, "a) ';", ""},
+	} {
+		want := c.want
+		if want == "" {
+			want = c.sql
+		}
+		text, err := Parse(source.Query{SQL: c.sql}, c.syntax)
+		if got := text.With("?"); err != nil || got != want || text.HasIDs() != (c.want != "") {
+			t.Errorf("%s: got %s and %v, want %s", c.sql, got, err, want)
+		}
+	}
+}
+
+func TestAPlaceForTheIDsOutsideOfAListIsAMistake(t *testing.T) {
+	for sql, column := range map[string]int{"\né = 42 /*ids*/": 8, "\n(a = 42 /*ids*/)": 9, "\na IN ((1, 2 /*ids*/))": 13} {
+		var mistake *source.QueryError
+		if _, err := Parse(source.Query{SQL: sql}, Postgres); !errors.As(err, &mistake) || mistake.Line != 2 || mistake.Column != column {
+			t.Errorf("%s: got %v at %+v, want line 2, column %d", sql, err, mistake, column)
+		}
+	}
+}

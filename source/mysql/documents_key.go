@@ -1,0 +1,139 @@
+package mysql
+
+import (
+	"bytes"
+	"encoding/binary"
+	"encoding/hex"
+	"fmt"
+	"regexp"
+	"strconv"
+
+	"github.com/go-mysql-org/go-mysql/mysql"
+
+	"github.com/kafkasync/kafkasync/source"
+	"github.com/kafkasync/kafkasync/source/documents"
+)
+
+// sentType is the same for the types of columns whose values are printed, and written as literals, alike.
+type sentType int
+
+const (
+	sentText sentType = iota
+	sentBinary
+	sentInteger
+	sentDecimal
+	sentFloat
+	sentDouble
+	sentDate
+	sentTime
+	sentDatetime
+	sentTimestamp
+)
+
+func typeOf(f *mysql.Field) sentType {
+	const binaryCharset = 63
+	switch f.Type {
+	case mysql.MYSQL_TYPE_TINY, mysql.MYSQL_TYPE_SHORT, mysql.MYSQL_TYPE_YEAR, mysql.MYSQL_TYPE_INT24, mysql.MYSQL_TYPE_LONG, mysql.MYSQL_TYPE_LONGLONG, mysql.MYSQL_TYPE_BIT:
+		return sentInteger
+	case mysql.MYSQL_TYPE_NEWDECIMAL:
+		return sentDecimal
+	case mysql.MYSQL_TYPE_FLOAT:
+		return sentFloat
+	case mysql.MYSQL_TYPE_DOUBLE:
+		return sentDouble
+	case mysql.MYSQL_TYPE_DATE, mysql.MYSQL_TYPE_NEWDATE:
+		return sentDate
+	case mysql.MYSQL_TYPE_TIME:
+		return sentTime
+	case mysql.MYSQL_TYPE_DATETIME:
+		return sentDatetime
+	case mysql.MYSQL_TYPE_TIMESTAMP:
+		return sentTimestamp
+	case mysql.MYSQL_TYPE_JSON:
+		return sentText
+	}
+	if f.Charset == binaryCharset && f.Flag&(mysql.ENUM_FLAG|mysql.SET_FLAG) == 0 {
+		return sentBinary
+	}
+	return sentText
+}
+
+func (t sentType) kind() source.Kind {
+	switch t {
+	case sentBinary:
+		return source.Binary
+	case sentInteger:
+		return source.BigInt
+	case sentFloat, sentDouble:
+		return source.Float
+	default:
+		return source.Text
+	}
+}
+
+// appendLiteral appends a value of a key as SQL. Nothing of a key gets into a statement unless it is checked, or written in hex.
+func (t sentType) appendLiteral(dst, value []byte) ([]byte, error) {
+	switch t {
+	case sentText:
+		return append(hex.AppendEncode(append(dst, "_utf8mb4 X'"...), value), '\''), nil
+	case sentBinary:
+		return append(hex.AppendEncode(append(dst, "_binary X'"...), value), '\''), nil
+	case sentInteger, sentDecimal:
+		if !decimalNumber.Match(value) {
+			return dst, fmt.Errorf("%.100q is no number", value)
+		}
+		return append(dst, value...), nil
+	case sentFloat, sentDouble:
+		bits := 64
+		if t == sentFloat {
+			bits = 32 // the server compares it as the DOUBLE that it is equal to
+		}
+		f, err := strconv.ParseFloat(string(value), bits)
+		if err != nil || bytes.ContainsAny(value, "NI") { // the servers have neither NaN nor Infinity
+			return dst, fmt.Errorf("%.100q is no number", value)
+		}
+		return strconv.AppendFloat(dst, f, 'e', -1, 64), nil
+	default:
+		if len(value) == 0 || len(bytes.Trim(value, "0123456789-:. TZ")) > 0 {
+			return dst, fmt.Errorf("%.100q is no date or time", value)
+		}
+		return append(append(append(dst, '\''), bytes.Replace(bytes.TrimSuffix(value, []byte("Z")), []byte("T"), []byte(" "), 1)...), '\''), nil
+	}
+}
+
+var decimalNumber = regexp.MustCompile(`^-?\d+(\.\d+)?$`)
+
+// keyIndex finds keys by their exact bytes.
+type keyIndex struct {
+	last   map[string]int // the index of the last key with these bytes
+	before []int          // for each key, the index of an equal one before it; -1: none
+	buffer []byte
+}
+
+func indexKeys(keys []documents.Key) *keyIndex {
+	x := &keyIndex{last: make(map[string]int, len(keys)), before: make([]int, len(keys))}
+	ends := make([]int, len(keys))
+	for n, key := range keys {
+		for _, v := range key {
+			x.add(v)
+		}
+		ends[n] = len(x.buffer)
+	}
+	all, from := string(x.buffer), 0
+	for n, to := range ends {
+		x.before[n] = x.find(x.buffer[from:to])
+		x.last[all[from:to]], from = n, to
+	}
+	return x
+}
+
+func (x *keyIndex) add(v source.Value) {
+	x.buffer = append(binary.AppendUvarint(x.buffer, uint64(len(v.Bytes))), v.Bytes...)
+}
+
+func (x *keyIndex) find(key []byte) int {
+	if n, ok := x.last[string(key)]; ok {
+		return n
+	}
+	return -1
+}

@@ -1,0 +1,188 @@
+package mysql
+
+import (
+	"context"
+	"errors"
+	"slices"
+	"strings"
+
+	"github.com/go-mysql-org/go-mysql/mysql"
+
+	"github.com/kafkasync/kafkasync/source"
+	"github.com/kafkasync/kafkasync/source/documents"
+)
+
+// documentStatement implements documents.Statement. It has the keys as literals, and so is prepared for each run: the servers choose
+// indexes by the values, and a statement that was kept would not notice a new column.
+type documentStatement struct {
+	c      *documentConn
+	of     source.Query
+	schema string // in which the query's tables are, unless it names another
+	text   documents.Text
+	query  string     // as its author wrote it
+	key    []string   // the columns of the key of a message
+	types  []sentType // of these columns in the table
+
+	columns []mysql.Field // of the query
+	places  []int         // of the key among them
+	fields  []source.Field
+}
+
+// Prepare implements documents.Conn.
+func (c *documentConn) Prepare(ctx context.Context, q source.Query) (documents.Statement, error) {
+	return c.statement(ctx, q)
+}
+
+func (c *documentConn) statement(ctx context.Context, q source.Query) (*documentStatement, error) {
+	facts, err := c.look(ctx, q.Table)
+	if err != nil {
+		return nil, err
+	}
+	names := make([]string, len(facts.columns))
+	for i, column := range facts.columns {
+		names[i] = column.name
+	}
+	s := &documentStatement{c: c, of: q, schema: facts.schema}
+	primary, _ := facts.key()
+	if s.key, err = c.source.selector.Columns(q.Table, names, primary); err != nil {
+		return nil, ruleFault(q.Table, err)
+	}
+	if err := s.prepare(ctx, quoteName(facts.schema)+"."+quoteName(facts.name)); err != nil {
+		return nil, s.fault(err)
+	}
+	return s, nil
+}
+
+// prepare finds out what the query returns.
+func (s *documentStatement) prepare(ctx context.Context, table string) error {
+	own, err := s.describe(ctx, "SELECT "+strings.Join(quoted(s.key), ", ")+" FROM "+table)
+	if err != nil {
+		return err
+	}
+	q := s.of
+	if q.SQL == "" {
+		if q.SQL, err = s.wholeRow(ctx, table); err != nil {
+			return err
+		}
+	}
+	if s.text, err = documents.Parse(q, documents.MySQL); err != nil {
+		return err
+	}
+	s.query = s.text.SQL
+	alone, err := s.describe(ctx, s.query) // so that the words and the place of a mistake are about the query
+	if answer := (*mysql.MyError)(nil); errors.As(err, &answer) && isMistake(answer) {
+		return documents.Mistake(s.of, placeOf(answer, s.query), serverWords{answer})
+	} else if err != nil {
+		return err
+	}
+	if s.places, err = documents.KeyPlaces(s.of, namesOf(alone), s.key); err != nil {
+		return err
+	}
+	if s.columns, err = s.describe(ctx, "SELECT * FROM ("+s.query+") q"); err != nil {
+		return err
+	}
+	for i := range own {
+		if s.types = append(s.types, typeOf(&own[i])); s.types[i] != typeOf(&s.columns[s.places[i]]) {
+			return documents.Converted(s.of, s.key[i])
+		}
+	}
+	return s.chooseNotations(ctx)
+}
+
+// wholeRow returns the query for the row itself. * leaves out invisible columns, such as the primary key that MySQL adds to a table.
+func (s *documentStatement) wholeRow(ctx context.Context, table string) (string, error) {
+	visible, err := s.describe(ctx, "SELECT * FROM "+table)
+	hidden := slices.DeleteFunc(slices.Clone(s.key), func(name string) bool { return slices.Contains(namesOf(visible), name) })
+	return "SELECT " + strings.Join(append([]string{"*"}, quoted(hidden)...), ", ") + " FROM " + table, err
+}
+
+// chooseNotations sets the fields. MariaDB describes JSON as text. But it puts JSON into an array as it is, [1], and text in quotes,
+// ["1"]; and a COALESCE is JSON only if all of its arguments are.
+func (s *documentStatement) chooseNotations(ctx context.Context) error {
+	var texts []int
+	var questions []string
+	for i := range s.columns {
+		f := &s.columns[i]
+		field := source.Field{Name: string(f.Name)}
+		switch {
+		case f.Type == mysql.MYSQL_TYPE_JSON:
+			field.As = source.JSON
+		case f.Type == mysql.MYSQL_TYPE_NEWDECIMAL:
+			field.As = source.Decimal
+		case s.c.source.mariaDB() && typeOf(f) == sentText && f.Type != mysql.MYSQL_TYPE_STRING:
+			texts, questions = append(texts, i), append(questions, "CHAR_LENGTH(JSON_ARRAY(COALESCE(q."+quoteName(field.Name)+", JSON_COMPACT('1')))) = 3")
+		}
+		s.fields = append(s.fields, field)
+	}
+	if len(texts) == 0 {
+		return nil
+	}
+	none := "(NULL" + strings.Repeat(", NULL", len(s.key)-1) + ")" // the server would read the row of an example while it plans
+	rows, err := s.c.session.askTexts(ctx, "asking which columns hold JSON",
+		"SELECT "+strings.Join(questions, ", ")+" FROM (SELECT 1) one LEFT JOIN (SELECT * FROM ("+s.text.With(none)+") q LIMIT 0) q ON FALSE")
+	if err != nil {
+		return err
+	}
+	for n, i := range texts {
+		if rows[0][n] == "1" {
+			s.fields[i].As = source.JSON
+		}
+	}
+	return nil
+}
+
+// Kinds implements documents.Statement.
+func (s *documentStatement) Kinds() []source.Kind {
+	kinds := make([]source.Kind, len(s.types))
+	for i, t := range s.types {
+		kinds[i] = t.kind()
+	}
+	return kinds
+}
+
+// sql returns the statement for some keys.
+func (s *documentStatement) sql(keys []documents.Key) (string, error) {
+	if len(s.key) > 1 {
+		return s.compositeSQL(keys)
+	}
+	var list []byte
+	for n, key := range keys {
+		if n > 0 {
+			list = append(list, ',')
+		}
+		var err error
+		if list, err = s.types[0].appendLiteral(list, key[0].Bytes); err != nil {
+			return "", &documents.RowError{Err: err}
+		}
+	}
+	return s.around(string(list), "q."+quoteName(s.key[0])+" IN ("+string(list)+")"), nil
+}
+
+// compositeSQL is sql for keys of several columns. Its condition compares single columns, which the servers take into more kinds of queries
+// than (a, b) IN (...).
+func (s *documentStatement) compositeSQL(keys []documents.Key) (string, error) {
+	columns := quoted(s.key)
+	var list, where, literal []byte
+	for n, key := range keys {
+		if n > 0 {
+			list, where = append(list, ','), append(where, " OR "...)
+		}
+		open, and := "(", "q."
+		for i, v := range key {
+			var err error
+			if literal, err = s.types[i].appendLiteral(literal[:0], v.Bytes); err != nil {
+				return "", &documents.RowError{Err: err}
+			}
+			list = append(append(list, open...), literal...)
+			where = append(append(append(append(where, and...), columns[i]...), '='), literal...)
+			open, and = ",", " AND q."
+		}
+		list = append(list, ')')
+	}
+	return s.around(string(list), string(where)), nil
+}
+
+// around puts a list into the query's places for the ids, and a condition around the query.
+func (s *documentStatement) around(list, where string) string {
+	return "SELECT * FROM (" + s.text.With(list) + ") q WHERE " + where
+}
