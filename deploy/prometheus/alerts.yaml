@@ -121,7 +121,12 @@ groups:
           runbook_url: https://github.com/kafkasync/kafkasync/blob/main/docs/operations.md#delay-messages
 
       - alert: KafkasyncDelayMessagesLost
-        expr: sum by (job, topic, delay) (increase(kafkasync_delayer_lost_total[1h])) > 0
+        # Losses are mostly found right after a start. A counter whose first sample is above 0 has not increased.
+        expr: >-
+          sum by (job, topic, delay) (
+            increase(kafkasync_delayer_lost_total[1h]) > 0
+            or (kafkasync_delayer_lost_total > 0 unless kafkasync_delayer_lost_total offset 1h)
+          )
         labels: {severity: warning}
         annotations:
           summary: Delay messages of {{ $labels.topic }} are lost

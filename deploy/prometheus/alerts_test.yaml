@@ -129,3 +129,14 @@ tests:
           - {labels: 'ALERTS{alertname="KafkasyncDelayMessagesLate", alertstate="firing", delay="300000", job="k", severity="warning", topic="late"}', value: 1}
           - {labels: 'ALERTS{alertname="KafkasyncDelayMessagesStuck", alertstate="firing", delay="300000", job="k", severity="warning", topic="stuck"}', value: 1}
           - {labels: 'ALERTS{alertname="KafkasyncDelayMessagesLost", alertstate="firing", delay="300000", job="k", severity="warning", topic="lost"}', value: 1}
+
+  - name: delay messages that a node finds lost at its start, before it is scraped
+    interval: 1m
+    input_series:
+      - {series: 'kafkasync_leader{job="k", instance="a"}', values: 1x240}
+      - {series: 'kafkasync_delayer_lost_total{job="k", instance="a", topic="lost", delay="300000"}', values: _x90 4x150}
+    promql_expr_test:
+      - expr: ALERTS{alertstate="firing"}
+        eval_time: 100m
+        exp_samples: [{labels: 'ALERTS{alertname="KafkasyncDelayMessagesLost", alertstate="firing", delay="300000", job="k", severity="warning", topic="lost"}', value: 1}]
+      - {expr: 'ALERTS{alertstate="firing"}', eval_time: 160m, exp_samples: []}
