@@ -13,7 +13,7 @@ type batch struct {
 	todo   []kafkasync.Message // each row once, in order
 	broken []broken
 	marks  map[int64]mark // by offset: messages that the handler marked with Failed
-	next   int64          // the offset after the last record
+	next   int64          // the offset after the last record, and after the markers of transactions that follow it
 }
 
 // mark says how often a message was marked with Failed, and the error of the last time.

@@ -45,7 +45,7 @@ type Config struct {
 	// Drain is how long a running handler may go on when its partition is revoked or Run is to end; default 30 s.
 	Drain time.Duration
 
-	Logger *slog.Logger // by default nothing is logged
+	Logger *slog.Logger // default slog.Default(); slog.New(slog.DiscardHandler) logs nothing
 }
 
 // Start is where a consumer group begins that has committed nothing yet.
@@ -106,7 +106,7 @@ func (c Config) withDefaults() Config {
 		c.Drain = 30 * time.Second
 	}
 	if c.Logger == nil {
-		c.Logger = slog.New(slog.DiscardHandler)
+		c.Logger = slog.Default()
 	}
 	return c
 }

@@ -19,7 +19,7 @@ func isRefused(err error) bool { return rdkafka.IsLoginRefused(err) || rdkafka.I
 
 // grant returns the command that gives this consumer's user the rights to a resource.
 func (c Config) grant(rights string) string {
-	return "kafka-acls.sh --bootstrap-server " + strings.Join(c.Brokers, ",") + " --add --allow-principal 'User:" + rdkafka.Principal(c.Kafka) + "' " + rights
+	return rdkafka.Grant(c.Brokers, c.Kafka, rights)
 }
 
 // explainSending is explain for an error of the producer that sends messages to a topic.

@@ -7,7 +7,6 @@ import (
 	"maps"
 	"slices"
 	"strconv"
-	"strings"
 	"sync"
 
 	ck "github.com/confluentinc/confluent-kafka-go/v2/kafka"
@@ -47,7 +46,7 @@ func (k *kafka) Join(ctx context.Context) (joined group.Client, missing []string
 			missing = append(missing, topic)
 		}
 	}
-	member, err := k.cfg.join(admin, max(1, len(found)), nil)
+	member, err := k.cfg.join(admin, max(1, len(found)))
 	if err != nil {
 		return nil, nil, err
 	}
@@ -60,7 +59,7 @@ func (k *kafka) cause(ctx context.Context, err error) error {
 	if !rdkafka.IsUnreachable(err) {
 		return err
 	}
-	o, failed := k.cfg.newObserver(nil)
+	o, failed := k.cfg.newObserver()
 	if failed != nil {
 		return failed
 	}
@@ -76,9 +75,9 @@ func (c Config) openAdmin() (*ck.AdminClient, error) {
 	return admin, nil
 }
 
-// join opens a membership for this many partitions. more holds further properties of librdkafka.
-func (c Config) join(admin *ck.AdminClient, partitions int, more map[string]string) (*group.Kafka, error) {
-	joined, err := group.Join(admin, c.Brokers, c.Name, partitions, c.settings(partitions, more), c.Logger)
+// join opens a membership for this many partitions.
+func (c Config) join(admin *ck.AdminClient, partitions int) (*group.Kafka, error) {
+	joined, err := group.Join(admin, c.Brokers, c.Name, partitions, c.settings(partitions), c.Logger)
 	if err != nil {
 		return nil, c.refused(err)
 	}
@@ -99,7 +98,7 @@ type unaccepted struct{ error }
 func (u *unaccepted) Unwrap() error { return u.error }
 
 // settings returns the properties of librdkafka for a consumer of this many partitions.
-func (c Config) settings(partitions int, more map[string]string) group.Settings {
+func (c Config) settings(partitions int) group.Settings {
 	// Of a partition's share of Config.Memory, half is for records that are fetched ahead, and a quarter for the fetch that adds
 	// to them.
 	share := c.Memory / partitions
@@ -109,9 +108,7 @@ func (c Config) settings(partitions int, more map[string]string) group.Settings 
 			"client.id":             "kafkasync-consumer",
 			"session.timeout.ms":    "10000",
 			"heartbeat.interval.ms": "1000", // the answer tells a member of a rebalance
-			// librdkafka has one fetch at a time under way to a broker, for the partitions that have too little fetched ahead. If these
-			// have no more records, the broker holds the fetch for this time, and all other partitions wait.
-			"fetch.wait.max.ms": "50",
+			"fetch.wait.max.ms":     "50",   // while there is a backlog; package group waits longer at other times
 		},
 		User: c.Kafka,
 		Fixed: map[string]string{
@@ -125,7 +122,6 @@ func (c Config) settings(partitions int, more map[string]string) group.Settings 
 		s.Fixed["group.instance.id"] = c.Instance
 		s.Defaults["session.timeout.ms"] = "45000" // longer than a restart, so that no partition moves during one
 	}
-	maps.Copy(s.Fixed, more)
 	return s
 }
 
@@ -162,16 +158,10 @@ func (k *kafka) OpenSender(ctx context.Context, topic string) (broker.Sender, er
 }
 
 func (c Config) newProducer() (*producer, error) {
-	m := ck.ConfigMap{"client.id": "kafkasync-consumer", "reconnect.backoff.max.ms": "1000", "enable.metrics.push": "false"}
-	for name, value := range c.Kafka {
-		m[name] = value
-	}
+	m := rdkafka.Config("kafkasync-consumer", c.Brokers, c.Kafka)
 	maps.Copy(m, ck.ConfigMap{
-		"bootstrap.servers":        strings.Join(c.Brokers, ","),
-		"allow.auto.create.topics": "false",
-		"log_level":                "0", // errors also come as events and delivery reports
-		"acks":                     "all",
-		"enable.idempotence":       "true",
+		"acks":               "all",
+		"enable.idempotence": "true",
 		// With more requests in flight, a new leader may lose the first one: KAFKA-15591, explained in internal/rdkafka/topic.h.
 		"max.in.flight.requests.per.connection": "1",
 		"partitioner":                           "murmur2_random",
@@ -206,7 +196,7 @@ func (c Config) exists(ctx context.Context, topic string) error {
 	if len(found) == 0 {
 		return &kafkasync.Fault{
 			Class: kafkasync.Stop, What: fmt.Sprintf("the topic %s, to send messages to, is not there", topic),
-			Fix: fmt.Sprintf("kafka-topics.sh --bootstrap-server %s --create --topic %s", strings.Join(c.Brokers, ","), topic),
+			Fix: rdkafka.Command("kafka-topics.sh", c.Brokers, c.Kafka) + " --create --topic " + topic,
 		}
 	}
 	return nil

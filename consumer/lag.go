@@ -32,7 +32,7 @@ func (l PartitionLag) Behind() int64 { return max(0, l.End-max(l.Done, l.Begin))
 //
 // If no broker leads some of the partitions, Lag returns all partitions, and an error that names these.
 func Lag(ctx context.Context, cfg Config) ([]PartitionLag, error) {
-	o, found, err := cfg.observe(ctx, nil)
+	o, found, err := cfg.observe(ctx)
 	if err != nil {
 		return nil, err
 	}
@@ -48,13 +48,13 @@ const (
 )
 
 // observe returns the offsets of the group in every partition of c.Topics, also of those without a leader, and the observer that has
-// asked for them, which the caller closes. more holds further properties of librdkafka.
-func (c Config) observe(ctx context.Context, more map[string]string) (*observer, []rdkafka.Standing, error) {
+// asked for them, which the caller closes.
+func (c Config) observe(ctx context.Context) (*observer, []rdkafka.Standing, error) {
 	c = c.withDefaults()
 	if err := errors.Join(c.validate(), c.reachable()); err != nil {
 		return nil, nil, err
 	}
-	o, err := c.newObserver(more)
+	o, err := c.newObserver()
 	if err != nil {
 		return nil, nil, err
 	}
@@ -116,7 +116,7 @@ func lags(found []rdkafka.Standing) []PartitionLag {
 // Reset sets where the consumer cfg.Name goes on in every partition of cfg.Topics, and returns how far it is then. It fails
 // while a process of that consumer runs. Of cfg it needs Brokers, Topics, Name and Kafka.
 func Reset(ctx context.Context, cfg Config, to Start) ([]PartitionLag, error) {
-	o, found, err := cfg.observe(ctx, nil)
+	o, found, err := cfg.observe(ctx)
 	if err != nil {
 		return nil, err
 	}
@@ -186,7 +186,7 @@ func Barrier(ctx context.Context, cfg Config) error {
 	if err := errors.Join(cfg.validate(), cfg.reachable()); err != nil {
 		return err
 	}
-	o, err := cfg.newObserver(nil)
+	o, err := cfg.newObserver()
 	if err != nil {
 		return err
 	}
@@ -230,14 +230,14 @@ func (c Config) reachable() error {
 // observer asks for the offsets of a group without being a member.
 type observer struct{ *group.Kafka }
 
-// newObserver returns an observer of the group c.Name. more holds further properties of librdkafka.
-func (c Config) newObserver(more map[string]string) (*observer, error) {
+// newObserver returns an observer of the group c.Name.
+func (c Config) newObserver() (*observer, error) {
 	admin, err := c.openAdmin()
 	if err != nil {
 		return nil, err
 	}
 	c.Instance = "" // it belongs to a member of the group
-	joined, err := c.join(admin, 1, more)
+	joined, err := c.join(admin, 1)
 	if err != nil {
 		return nil, err
 	}

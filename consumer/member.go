@@ -10,8 +10,10 @@ import (
 	"sync"
 	"time"
 
+	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/internal/group"
 	"github.com/kafkasync/kafkasync/internal/rdkafka"
+	"github.com/kafkasync/kafkasync/internal/wait"
 )
 
 const (
@@ -44,12 +46,13 @@ type member struct {
 	surveys     chan survey                       // the answers for runSurveys
 	lastRead    map[rdkafka.PartitionKey]lastRead // see Consumer
 	missing     map[string]bool                   // see Consumer
+	warned      map[string]time.Time              // when heard has last warned of each kind of Fault
 }
 
 func newMember(c *Consumer, joined group.Client, h Handler) *member {
 	m := &member{
 		cfg: &c.cfg, log: c.log, status: c.status, group: joined, handlers: c.running,
-		surveyEvery: c.surveyEvery, surveys: make(chan survey, 1), lastRead: c.lastRead, missing: c.missing,
+		surveyEvery: c.surveyEvery, surveys: make(chan survey, 1), lastRead: c.lastRead, missing: c.missing, warned: map[string]time.Time{},
 	}
 	m.Assignment = group.NewAssignment(joined, group.Work[*partition]{
 		Begin: m.begin, Open: m.open, Done: m.done, Stop: (*partition).stopWorker, Drop: m.drop, Divide: m.divide,
@@ -93,14 +96,14 @@ func (m *member) step(ctx context.Context) error {
 	if err := m.collect(ctx); err != nil {
 		return err
 	}
-	wait, err := m.startWorkers(ctx)
+	limit, err := m.startWorkers(ctx)
 	if err != nil {
 		return err
 	}
 	if err := m.Commit(false); err != nil {
 		return err
 	}
-	said, err := m.Turn(ctx, wait)
+	said, err := m.Turn(ctx, limit)
 	if err != nil || said == nil {
 		return err
 	}
@@ -143,7 +146,7 @@ func (m *member) workerEnded(ctx context.Context, p *partition) error {
 // startWorkers gives a worker to each idle partition that has records, and restarts those whose offset is not there any
 // more. It returns how long Poll may wait before the next look.
 func (m *member) startWorkers(ctx context.Context) (time.Duration, error) {
-	wait := commitEvery
+	limit := commitEvery
 	var gone []rdkafka.Place
 	for at, p := range m.Partitions {
 		if p.busy || p.stopping || m.lingering[at] != nil {
@@ -156,7 +159,7 @@ func (m *member) startWorkers(ctx context.Context) (time.Duration, error) {
 		b := p.take()
 		m.showFetchError(ctx, p, b != nil)
 		if b == nil {
-			wait = lookEvery
+			limit = lookEvery
 			switch err := p.readError(); {
 			case err == nil:
 			case rdkafka.IsOutOfRange(err), errors.Is(err, errRecreated):
@@ -171,7 +174,7 @@ func (m *member) startWorkers(ctx context.Context) (time.Duration, error) {
 		p.busy, p.cancel = true, cancel
 		m.working.Go(func() { m.worker.run(handling, p, b) })
 	}
-	return wait, m.Restart(ctx, gone)
+	return limit, m.Restart(ctx, gone)
 }
 
 // fetchErrorLasts is how long no further error must come until a partition counts as fetched again. librdkafka asks twice a second.
@@ -204,13 +207,20 @@ func (m *member) explain(err error) error {
 	return m.cfg.explain(err)
 }
 
+// warnEvery is how often the log warns of the same error of Kafka at most.
+const warnEvery = 5 * time.Minute
+
 // heard handles an error that Kafka has reported.
 func (m *member) heard(ctx context.Context, said error) error {
 	if isInstanceTaken(said) {
 		return m.explain(said)
 	}
-	m.log.DebugContext(ctx, "Kafka reported an error", "err", said)
 	err := m.cfg.explain(said)
+	level := slog.LevelDebug // librdkafka reports an outage again and again
+	if gist := wait.Gist(err); errors.As(err, new(*kafkasync.Fault)) && time.Since(m.warned[gist]) > warnEvery {
+		level, m.warned[gist] = slog.LevelWarn, time.Now()
+	}
+	m.log.Log(ctx, level, "Kafka reported an error", "err", err)
 	m.status.setError(err)
 	if renewed := m.files.Renewed(err); renewed != nil {
 		return &rejoin{renewed}

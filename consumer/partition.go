@@ -17,14 +17,15 @@ import (
 )
 
 // partition is an assigned partition. Its worker takes its records, and the member does while there is no worker. mu guards
-// the fields below it. Those between done and mu belong to the member's goroutine, except for stop.
+// the fields below it. Those between called and mu belong to the member's goroutine, except for stop.
 type partition struct {
 	rdkafka.PartitionKey
 
 	note  note      // committed beside the offsets
 	began time.Time // when it was assigned
 
-	done atomic.Int64 // offset before which nothing is left to do
+	done   atomic.Int64              // offset before which nothing is left to do
+	called atomic.Pointer[time.Time] // when the call of the handler began that is under way; nil: there is none
 
 	end int64 // the partition's end, as of the last survey; 0 if that is not known
 
@@ -75,6 +76,7 @@ func (p *partition) take() *batch {
 		b.add(&p.decode, r)
 		p.newest = r.Written
 	})
+	end, reached := records.End()
 	if records.Size() <= mostBatch { // a buffer that grew for one large record is freed
 		p.buffers.Put(records)
 	}
@@ -86,7 +88,13 @@ func (p *partition) take() *batch {
 		p.readErr = fmt.Errorf("taking records: %w", err)
 	}
 	if b.next == 0 {
+		if reached { // no batch is under way: whoever takes the next one has finished the last
+			p.done.Store(max(p.done.Load(), end))
+		}
 		return nil
+	}
+	if reached {
+		b.next = max(b.next, end)
 	}
 	p.buffer = b.todo
 	b.todo = fold(&p.rows, b.todo)
@@ -196,7 +204,7 @@ func (w *worker) end(p *partition) {
 // finish tries a batch until it is done. It returns false if the partition is to be left before that.
 func (w *worker) finish(ctx context.Context, p *partition, b *batch) bool {
 	for n := 1; ; n++ {
-		err := w.attempt(ctx, b)
+		err := w.attempt(ctx, p, b)
 		if err != nil && w.letters != nil {
 			err = w.sendDeadLetters(ctx, b, err)
 		}
@@ -218,10 +226,10 @@ func (w *worker) finish(ctx context.Context, p *partition, b *batch) bool {
 }
 
 // attempt calls the handler with what is left of a batch, and returns an error if something is still left afterwards.
-func (w *worker) attempt(ctx context.Context, b *batch) error {
+func (w *worker) attempt(ctx context.Context, p *partition, b *batch) error {
 	var err error
 	if len(b.todo) > 0 {
-		if err = w.handler.Handle(ctx, handed(b.todo)); err == nil {
+		if err = w.handle(ctx, p, b.todo); err == nil {
 			clear(b.todo) // partition.buffer keeps the array, and would keep the messages alive
 			b.todo = nil
 		} else {
@@ -232,6 +240,22 @@ func (w *worker) attempt(ctx context.Context, b *batch) error {
 		err = errors.Join(err, b.broken[i].err)
 	}
 	return err
+}
+
+// stuckAfter is how long a call of the handler may take until the log and the status tell of it.
+const stuckAfter = time.Minute
+
+// handle calls the handler.
+func (w *worker) handle(ctx context.Context, p *partition, messages []kafkasync.Message) error {
+	p.called.Store(new(time.Now()))
+	defer p.called.Store(nil)
+	offset := messages[0].Offset
+	warning := time.AfterFunc(stuckAfter, func() {
+		w.cfg.Logger.WarnContext(ctx, "the handler has not returned, and its partition waits for it: give its requests a time limit",
+			"consumer", w.cfg.Name, "topic", p.Topic, "partition", p.Number, "offset", offset, "after", stuckAfter.String())
+	})
+	defer warning.Stop()
+	return w.handler.Handle(ctx, handed(messages))
 }
 
 // handed returns a copy of the slice, because the handler may sort and change what it gets.

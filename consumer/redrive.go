@@ -38,7 +38,7 @@ type DeadLetter struct {
 // and Kafka.
 func DeadLetters(ctx context.Context, cfg Config, topic string, each func(*DeadLetter) error) (others int, err error) {
 	cfg.Name, cfg.Topics = "kafkasync-dead-letters", []string{topic}
-	o, found, err := cfg.observe(ctx, map[string]string{"enable.partition.eof": "true"})
+	o, found, err := cfg.observe(ctx)
 	if err != nil {
 		return 0, err
 	}
@@ -83,11 +83,7 @@ func (o *observer) readOne(ctx context.Context, place rdkafka.Place, p *rdkafka.
 	defer p.Close()
 	var records rdkafka.Records
 	for {
-		err := p.Take(&records, 100, mostBatch)
-		switch {
-		case rdkafka.IsCode(err, ck.ErrPartitionEOF):
-			return others, nil
-		case err != nil:
+		if err := p.Take(&records, 100, mostBatch); err != nil {
 			return others, fmt.Errorf("reading partition %d of topic %s: %w", place.Partition, place.Topic, err)
 		}
 		for i := range records.Len() {
@@ -99,6 +95,9 @@ func (o *observer) readOne(ctx context.Context, place rdkafka.Place, p *rdkafka.
 			if err := each(letter); err != nil {
 				return others, err
 			}
+		}
+		if _, reached := records.End(); reached {
+			return others, nil
 		}
 		if records.Len() > 0 {
 			continue

@@ -130,9 +130,9 @@ func (c Config) fault(g *Gap, found []group.Partition) error {
 		What: fmt.Sprintf("partition %d of topic %s cannot be read on at offset %d, where consumer %s is: %s",
 			g.Partition, g.Topic, g.From, c.Name, g.Cause),
 		Risk: fmt.Sprintf("%d messages that this consumer has not seen; what it stores of these rows may be stale", lost),
-		Fix: fmt.Sprintf("while none of its processes runs: kafka-consumer-groups.sh --bootstrap-server %s --group %s %s "+
+		Fix: fmt.Sprintf("while none of its processes runs: %s --group %s %s "+
 			"--reset-offsets --to-earliest --execute; then start it, and repair its store: kafkasync consumer rebuild %s; or decide in Config.OnGap",
-			strings.Join(c.Brokers, ","), c.Name, strings.Join(slices.Compact(topics), " "), c.Name),
+			rdkafka.Command("kafka-consumer-groups.sh", c.Brokers, c.Kafka), c.Name, strings.Join(slices.Compact(topics), " "), c.Name),
 	}
 }
 

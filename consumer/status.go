@@ -29,7 +29,7 @@ type PartitionStatus struct {
 	Failing  error
 	Attempts int
 	Since    time.Time
-	// Stuck is true while the partition waits for a handler that still runs from an earlier assignment.
+	// Stuck is true while the partition waits for a handler that has not returned for a minute, or that still runs from an earlier assignment.
 	Stuck bool
 }
 
@@ -53,6 +53,9 @@ func (s *status) snapshot() Status {
 	for p, one := range s.partitions {
 		one := *one
 		one.Done = p.done.Load()
+		if called := p.called.Load(); called != nil && time.Since(*called) >= stuckAfter {
+			one.Stuck = true
+		}
 		all.Partitions = append(all.Partitions, one)
 	}
 	slices.SortFunc(all.Partitions, func(a, b PartitionStatus) int {
@@ -64,7 +67,7 @@ func (s *status) snapshot() Status {
 func (s *status) setError(err error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.err, s.erred = err, time.Now()
+	s.err, s.erred = rdkafka.Latest(s.err, err), time.Now()
 }
 
 // errorBefore returns the error, unless it was set after t.

@@ -20,6 +20,7 @@ const surveyEvery = 10 * time.Second
 type survey struct {
 	began      time.Time
 	partitions []group.Partition
+	lost       error // why only a new client can go on; partitions is empty then
 }
 
 // errRecreated is why a partition is not read on: its next offset is one of a topic that is gone.
@@ -27,10 +28,12 @@ var errRecreated = errors.New("the topic was deleted and created again")
 
 // runSurveys asks the brokers every m.surveyEvery until ctx ends, and hands the answers to the member's goroutine.
 func (m *member) runSurveys(ctx context.Context) {
+	var contact group.Contact
 	for wait.For(ctx, m.surveyEvery) {
 		s := survey{began: time.Now()}
 		var err error
-		if s.partitions, err = m.group.Survey(ctx, m.cfg.Topics); err != nil {
+		s.partitions, err = m.group.Survey(ctx, m.cfg.Topics)
+		if s.lost = contact.Check(ctx, m.group, err); err != nil && s.lost == nil {
 			continue // if Kafka is away, the member's own requests show it
 		}
 		select {
@@ -43,6 +46,9 @@ func (m *member) runSurveys(ctx context.Context) {
 
 // surveyed compares the partitions that are being read with those that the brokers have. It returns an error if one stands still.
 func (m *member) surveyed(s survey) error {
+	if s.lost != nil {
+		return &rejoin{s.lost}
+	}
 	if err := m.status.errorBefore(s.began); err != nil && m.disproves(s, err) {
 		m.status.setError(nil)
 	}

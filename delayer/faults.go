@@ -2,7 +2,6 @@ package delayer
 
 import (
 	"fmt"
-	"strings"
 
 	ck "github.com/confluentinc/confluent-kafka-go/v2/kafka"
 
@@ -13,17 +12,14 @@ import (
 
 // explain wraps an error of Kafka in a Fault that says what to do about it. It returns an error that it does not know as it is.
 func (c Config) explain(err error) error {
-	brokers, group := strings.Join(c.Brokers, ","), GroupOf(c.Name, c.Delay)
 	fault := &kafkasync.Fault{Class: kafkasync.Wait, Err: err}
 	switch {
 	case rdkafka.IsCode(err, ck.ErrGroupAuthorizationFailed):
-		fault.What = fmt.Sprintf("Kafka does not allow kafkasync the consumer group %s", group)
-		fault.Fix = fmt.Sprintf("kafka-acls.sh --bootstrap-server %s --add --allow-principal 'User:%s' --group %s-delayer- "+
-			"--resource-pattern-type prefixed --operation Read", brokers, rdkafka.Principal(c.Properties), c.Name)
+		fault.What = "Kafka does not allow kafkasync the consumer group " + GroupOf(c.Name, c.Delay)
+		fault.Fix = rdkafka.Grant(c.Brokers, c.Properties, "--group "+c.Name+"-delayer- --resource-pattern-type prefixed --operation Read")
 	case rdkafka.IsCode(err, ck.ErrTopicAuthorizationFailed):
 		fault.What = "Kafka does not allow kafkasync to read a topic whose messages have the delay " + c.Delay.String()
-		fault.Fix = fmt.Sprintf("kafka-acls.sh --bootstrap-server %s --add --allow-principal 'User:%s' --topic TOPIC "+
-			"--operation Describe --operation Read", brokers, rdkafka.Principal(c.Properties))
+		fault.Fix = rdkafka.Grant(c.Brokers, c.Properties, "--topic TOPIC --operation Describe --operation Read")
 	default:
 		client := rdkafka.Client{Brokers: c.Brokers, Properties: c.Properties, BrokersKey: "kafka.brokers", PropertiesPlace: "under kafka.config"}
 		if fault = client.Fault(err); fault == nil {
@@ -52,6 +48,6 @@ func (c Config) leaderless(partitions []group.Partition) error {
 	return &kafkasync.Fault{
 		Class: kafkasync.Wait, What: fmt.Sprintf("partitions without a leader: %d, such as partition %d of topic %s", count, first.Number, first.Topic),
 		Risk: "their delay messages come late; those of all other partitions are sent",
-		Fix:  "start the brokers that have them: kafka-topics.sh --bootstrap-server " + strings.Join(c.Brokers, ",") + " --describe --unavailable-partitions",
+		Fix:  "start the brokers that have them: " + rdkafka.Command("kafka-topics.sh", c.Brokers, c.Properties) + " --describe --unavailable-partitions",
 	}
 }

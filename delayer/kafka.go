@@ -57,9 +57,7 @@ func (c Config) settings(partitions int) group.Settings {
 			"queued.max.messages.kbytes": strconv.Itoa(share / 1024),
 			"fetch.message.max.bytes":    strconv.Itoa(min(share, group.MostFetch)),
 			"fetch.max.bytes":            strconv.Itoa(4 << 20),
-			// librdkafka has one fetch at a time under way to a broker, for the partitions that have too little fetched ahead. If these
-			// have no more records, the broker holds the fetch for this time, and all other partitions wait.
-			"fetch.wait.max.ms": "20",
+			"fetch.wait.max.ms":          "20", // while there is a backlog; package group waits longer at other times
 		},
 	}
 }

@@ -2,6 +2,7 @@ package delayer_test
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"log/slog"
 	"os"
@@ -526,4 +527,29 @@ func TestTwoDelaysOnOneTopicAreEachOnTime(t *testing.T) {
 			t.Errorf("delay %s: got a message that was %s late", s.delay, late)
 		}
 	}
+}
+
+// Another program writes to the topic in a transaction, whose marker takes an offset. Once that is deleted, it would count as a lost message.
+func TestTheMarkerOfATransactionDoesNotWait(t *testing.T) {
+	s := newStage(t, devtest.Kafka(t).Brokers(), 1, time.Second)
+	s.run(t, s.locate(t))
+	other, err := kgo.NewClient(kgo.SeedBrokers(s.brokers), kgo.TransactionalID(s.topic))
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer other.Close()
+	if err := errors.Join(
+		other.BeginTransaction(),
+		other.ProduceSync(t.Context(), &kgo.Record{Topic: s.topic, Value: []byte("x")}).FirstErr(),
+		other.EndTransaction(t.Context(), kgo.TryCommit),
+	); err != nil {
+		t.Fatal(err)
+	}
+	eventually(t, time.Minute, func() string {
+		if end := s.ends(t)[0]; end != 2 {
+			return fmt.Sprintf("the partition ends at %d, want a record and a marker", end)
+		}
+		return ""
+	})
+	s.drained(t)
 }

@@ -26,10 +26,7 @@ const (
 )
 
 // membership is the connection with a group.
-type membership interface {
-	group.Client
-	group.Claims
-}
+type membership = group.Client
 
 // member is one membership of a group. One goroutine owns it: it polls, takes
 // records, gathers the messages that are due, and commits. The publisher publishes the batch in another goroutine.

@@ -69,6 +69,9 @@ func (p *partition) fill(m *member) (int, error) {
 				p.newest = c.newest
 			}
 		}
+		if end, reached := c.records.End(); reached {
+			p.taken = max(p.taken, end)
+		}
 		if len(c.held) > 0 {
 			p.chunks = append(p.chunks, c)
 		} else {

@@ -116,3 +116,17 @@ func TestAMemberWithAnOldCertificateEndsOnceItIsRefused(t *testing.T) {
 		t.Error("after the renewal: a failed survey does not end the member")
 	}
 }
+
+// After a refused login, librdkafka reports that all brokers are down.
+func TestARefusedLoginStaysInTheStatus(t *testing.T) {
+	quiet := slog.New(slog.DiscardHandler)
+	m := &member{log: quiet, status: newStatus(quiet)}
+	for _, code := range []ck.ErrorCode{ck.ErrAuthentication, ck.ErrAllBrokersDown} {
+		if err := m.heard(t.Context(), ck.NewError(code, "", false)); err != nil {
+			t.Fatal(err)
+		}
+	}
+	if _, err := m.status.Snapshot(); err == nil || !strings.Contains(err.Error(), "refuses the login") {
+		t.Errorf("got %v, want that the login is refused", err)
+	}
+}

@@ -64,11 +64,11 @@ func (s *Status) Snapshot() ([]Counts, error) {
 	return counts, cmp.Or(s.stallErr, s.err, s.surveyErr, s.leaderless, s.fetchErr)
 }
 
-// SetError sets the error that Snapshot returns; nil clears it.
+// SetError sets the error that Snapshot returns; nil clears it. A timeout does not replace a refused login.
 func (s *Status) SetError(err error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.err = err
+	s.err = rdkafka.Latest(s.err, err)
 }
 
 // Stalled sets the error for which publishing waits; nil clears it. Snapshot prefers it to other errors.

@@ -2,7 +2,6 @@ package delayer
 
 import (
 	"context"
-	"errors"
 	"slices"
 	"time"
 
@@ -24,8 +23,8 @@ type surveyor struct {
 	wake    func()
 	ends    map[rdkafka.PartitionKey]int64 // the partitions' ends, as of the last survey
 
-	standing   map[rdkafka.PartitionKey]standing
-	unanswered int // how many surveys in a row have failed because the member's client got no answer
+	standing map[rdkafka.PartitionKey]standing
+	contact  group.Contact
 }
 
 // backlog describes the messages that wait in a topic. Its fields are those of Counts.
@@ -60,7 +59,7 @@ func (s *surveyor) survey(ctx context.Context) {
 		}
 		return
 	}
-	s.unanswered = 0
+	s.contact = group.Contact{}
 	backlogs := make(map[string]backlog, len(topics))
 	for _, topic := range topics {
 		backlogs[topic] = backlog{settled: true}
@@ -106,10 +105,6 @@ func waits(p group.Partition) bool {
 	return ok && n.id == p.ID && n.next != 0
 }
 
-// unansweredSurveys is how many surveys in a row must fail before the client counts as having lost its brokers. Each
-// takes up to ten seconds.
-const unansweredSurveys = 3
-
 // checkClient tells the member if its clients are of no further use: they were made before the present certificates, or the member's has lost
 // its brokers for good, although Kafka answers the client for surveys.
 func (s *surveyor) checkClient(ctx context.Context, err error) {
@@ -117,17 +112,9 @@ func (s *surveyor) checkClient(ctx context.Context, err error) {
 		s.endMember(renewed)
 		return
 	}
-	if !errors.Is(err, rdkafka.ErrNoCommits) {
-		s.unanswered = 0
-		return
+	if lost := s.contact.Check(ctx, s.offsets, err); lost != nil {
+		s.endMember(lost)
 	}
-	if s.unanswered++; s.unanswered < unansweredSurveys {
-		return
-	}
-	if _, err := s.offsets.Unclaimed(ctx, nil); err != nil {
-		return // Kafka is away, or the group's coordinator
-	}
-	s.endMember(errBrokersLost)
 }
 
 func (s *surveyor) endMember(why error) {
@@ -137,9 +124,6 @@ func (s *surveyor) endMember(why error) {
 	default: // the member has not taken the last result yet; the next survey fails as well
 	}
 }
-
-// errBrokersLost ends a member whose client gets no answers any more.
-var errBrokersLost = errors.New("the Kafka client of this member has lost its brokers, though Kafka answers others; the group is joined anew")
 
 // standing describes a partition as the last survey has found it.
 type standing struct {

@@ -92,7 +92,7 @@ func begunTopics(ctx context.Context, c consumer.Config) ([]string, error) {
 	case rdkafka.IsCode(err, ck.ErrGroupAuthorizationFailed):
 		return nil, &kafkasync.Fault{
 			What: "Kafka does not allow kafkasync to see the consumer group " + c.Name, Err: err,
-			Fix: fmt.Sprintf("kafka-acls.sh --bootstrap-server %s --add --allow-principal 'User:%s' --group %s --operation Describe", strings.Join(c.Brokers, ","), rdkafka.Principal(c.Kafka), c.Name),
+			Fix: rdkafka.Grant(c.Brokers, c.Kafka, "--group "+c.Name+" --operation Describe"),
 		}
 	case err != nil && !rdkafka.IsCode(err, ck.ErrGroupIDNotFound):
 		return nil, err

@@ -3,6 +3,7 @@ package consumertest
 import (
 	"context"
 	"hash/fnv"
+	"log/slog"
 	"sync"
 	"testing"
 	"testing/synctest"
@@ -35,6 +36,9 @@ type Kafka struct {
 const Partitions = 2
 
 func newKafka(t *testing.T, cfg consumer.Config) *Kafka {
+	if cfg.Logger == nil {
+		cfg.Logger = slog.New(slog.DiscardHandler) // an hour of retries takes no time, and would fill the test's output
+	}
 	return &Kafka{t: t, cfg: cfg, log: newMemory(cfg.Topics, cfg.Name)}
 }
 

@@ -293,3 +293,66 @@ func TestOnlyAnotherProcessWithTheSameInstanceEndsRun(t *testing.T) {
 		}
 	})
 }
+
+// moved is a broker whose first member goes on asking an address at which the group's coordinator is no more.
+type moved struct {
+	*memory
+
+	members int
+}
+
+func (m *moved) Join(ctx context.Context) (group.Client, []string, error) {
+	joined, missing, err := m.memory.Join(ctx)
+	m.members++
+	joined.(*grouptest.Member).Deaf = m.members == 1
+	return joined, missing, err
+}
+
+func TestAMemberThatHasLostItsBrokersMakesWayForANewOne(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		k := newKafka(t, consumer.Config{Topics: []string{"products"}, Name: "test"})
+		k.startOn(&moved{memory: k.log}, consumer.HandlerFunc(func(context.Context, []kafkasync.Message) error { return nil }))
+		k.Publish(changes(3)...)
+		k.Pass(time.Minute)
+		k.WantCommitted("products", 1, 3)
+		k.Stop()
+	})
+}
+
+func TestAHandlerThatDoesNotReturnIsToldOf(t *testing.T) {
+	var logged strings.Builder
+	cfg := consumer.Config{Topics: []string{"products"}, Logger: slog.New(slog.NewTextHandler(&logged, nil))}
+	Run(t, cfg, consumer.HandlerFunc(func(context.Context, []kafkasync.Message) error {
+		<-time.After(10 * time.Minute)
+		return nil
+	}), func(k *Kafka) {
+		k.Publish(changes(1)...)
+		for _, step := range []struct {
+			pass  time.Duration
+			stuck bool
+		}{{50 * time.Second, false}, {20 * time.Second, true}, {10 * time.Minute, false}} {
+			k.Pass(step.pass)
+			if p := k.Status().Partitions; p[0].Stuck || p[1].Stuck != step.stuck {
+				t.Errorf("after %s more: got %+v, want Stuck %t for partition 1 alone", step.pass, p, step.stuck)
+			}
+		}
+	})
+	if got := strings.Count(logged.String(), "the handler has not returned"); got != 1 {
+		t.Errorf("got the log %q, want one warning", logged.String())
+	}
+}
+
+// After a refused login, librdkafka reports that all brokers are down.
+func TestARefusedLoginStaysInTheStatus(t *testing.T) {
+	Run(t, consumer.Config{Topics: []string{"products"}}, consumer.HandlerFunc(func(context.Context, []kafkasync.Message) error { return nil }), func(k *Kafka) {
+		k.say(ck.NewError(ck.ErrAuthentication, "", false))
+		k.say(ck.NewError(ck.ErrAllBrokersDown, "", false))
+		if err := k.Status().Err; err == nil || !strings.Contains(err.Error(), "refuses the login") {
+			t.Errorf("got %v, want that the login is refused", err)
+		}
+		k.Pass(time.Minute)
+		if err := k.Status().Err; err != nil {
+			t.Errorf("got %v, want no error once Kafka answers", err)
+		}
+	})
+}

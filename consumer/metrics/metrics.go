@@ -36,7 +36,7 @@ func Of(name string, c *consumer.Consumer) prometheus.Collector {
 		failing: describe("failing_seconds", "How long a partition has been waiting for a batch that fails again and again; 0: none does.",
 			"topic", "partition"),
 		attempts: describe("failing_attempts", "How often that batch has failed.", "topic", "partition"),
-		stuck:    describe("stuck", "1 while a partition waits for a handler of an earlier assignment.", "topic", "partition"),
+		stuck:    describe("stuck", "1 while a partition waits for a handler that has not returned for a minute, or for one of an earlier assignment.", "topic", "partition"),
 	}
 }
 

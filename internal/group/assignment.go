@@ -65,6 +65,7 @@ type Assignment[P any] struct {
 
 // standstill says how many surveys in a row have found that records of a partition are not fetched, and when the first did.
 type standstill struct {
+	offset  int64 // at which it stands
 	surveys int
 	since   time.Time
 }
@@ -128,9 +129,11 @@ func (a *Assignment[P]) await(places []rdkafka.Place) {
 
 // without returns the places of partitions that others does not have.
 func without(places, others []rdkafka.Place) []rdkafka.Place {
-	return slices.DeleteFunc(slices.Clone(places), func(p rdkafka.Place) bool {
-		return slices.ContainsFunc(others, func(o rdkafka.Place) bool { return o.Key() == p.Key() })
-	})
+	has := make(map[rdkafka.PartitionKey]bool, len(others))
+	for _, o := range others {
+		has[o.Key()] = true
+	}
+	return slices.DeleteFunc(slices.Clone(places), func(p rdkafka.Place) bool { return has[p.Key()] })
 }
 
 // leave begins to give partitions back. The others go on.
@@ -293,15 +296,24 @@ func (a *Assignment[P]) Leave(ctx context.Context) {
 // all others went on. A new member, with a new client, reads them. at is the offset after the last record taken, and end the partition's end in
 // the survey before this one: since then librdkafka had the time to fetch up to there. reads is false while nothing is to be fetched.
 func (a *Assignment[P]) CheckProgress(at rdkafka.Place, end int64, reads bool) error {
-	if !reads || at.Offset >= end || a.member.Fetched(at.Topic, at.Partition) >= end {
+	if !reads || at.Offset >= end {
 		delete(a.standing, at.Key())
 		return nil
 	}
-	s := a.standing[at.Key()]
-	if s.surveys++; s.surveys == 1 {
-		s.since = time.Now()
+	s, known := a.standing[at.Key()]
+	if !known || s.offset != at.Offset {
+		s = standstill{offset: at.Offset, since: time.Now()}
 	}
+	s.surveys++
 	if a.standing[at.Key()] = s; s.surveys < a.work.Surveys {
+		return nil
+	}
+	if a.member.Fetched(at.Topic, at.Partition) >= end { // the broker answers, but without records
+		if s.surveys == a.work.Surveys {
+			a.log.Warn("a broker answers without the records of a partition, and gets more time to read them from tiered storage",
+				"topic", at.Topic, "partition", at.Partition, "offset", at.Offset, "end", end)
+		}
+		a.member.WaitLonger()
 		return nil
 	}
 	return fmt.Errorf("partition %d of topic %s stands still at offset %d, and ends at %d: the Kafka client has fetched nothing of it for %s. The group is joined anew",

@@ -57,6 +57,7 @@ type Holder interface {
 type Feed interface {
 	// Take calls each for the records that have arrived, without waiting: for at most most records, and about size bytes. The first
 	// record always fits. The bytes of the records are in buffer, and valid until its next use. A Record is valid only during the call.
+	// buffer.End tells how far the partition is read if it ends with something that is no record.
 	// After an error for which rdkafka.IsOutOfRange is true, Take returns no records any more; after rdkafka.IsFetchedAgain it may.
 	Take(buffer *rdkafka.Records, most, size int, each func(*Record)) error
 	Close()
@@ -85,6 +86,9 @@ type Offsets interface {
 // Client is a Member that also tells whether records arrive.
 type Client interface {
 	Member
+	Claims
+	// WaitLonger gives the brokers more time for the fetches of the next minutes, to read records from tiered storage.
+	WaitLonger()
 	// Fetched returns where a partition ended when records were last fetched from it, or -1 if they never were. Any goroutine may call it.
 	Fetched(topic string, partition int32) int64
 }
@@ -108,14 +112,40 @@ func SurveyOf(ctx context.Context, o Offsets, places []rdkafka.Place) (of []*Par
 	if all, err = o.Survey(ctx, slices.Sorted(maps.Keys(topics))); err != nil {
 		return nil, nil, err
 	}
+	index := make(map[rdkafka.PartitionKey]int, len(all))
+	for i := range all {
+		index[all[i].Key()] = i
+	}
 	for _, p := range places {
-		at := slices.IndexFunc(all, func(f Partition) bool { return f.Topic == p.Topic && f.Number == p.Partition })
-		if at < 0 { // not every broker knows the partition yet
+		at, known := index[p.Key()]
+		if !known { // not every broker knows the partition yet
 			return nil, nil, ck.NewError(ck.ErrUnknownPartition, fmt.Sprintf("partition %d of topic %s is assigned and not there", p.Partition, p.Topic), false)
 		}
 		of = append(of, &all[at])
 	}
 	return of, all, nil
+}
+
+// Contact notices that the client of a member has lost its brokers for good. librdkafka may go on asking the old address of a
+// coordinator that has moved. Only a new client finds the new one.
+type Contact struct{ unanswered int }
+
+// unansweredSurveys is how many surveys in a row must get no answer for the member's client. Each takes up to ten seconds.
+const unansweredSurveys = 3
+
+// Check takes the result of a survey. It returns an error if the member has to make way for a new one.
+func (c *Contact) Check(ctx context.Context, member Claims, surveyed error) error {
+	if !errors.Is(surveyed, rdkafka.ErrNoCommits) {
+		c.unanswered = 0
+		return nil
+	}
+	if c.unanswered++; c.unanswered < unansweredSurveys {
+		return nil
+	}
+	if _, err := member.Unclaimed(ctx, nil); err == nil { // another client asks; else Kafka is away, or the group's coordinator
+		return errors.New("the Kafka client of this member has lost its brokers, though Kafka answers others; the group is joined anew")
+	}
+	return nil
 }
 
 // ErrOutgrown ends a membership, for a new one to begin. How much librdkafka fetches ahead of each partition is fixed at the start,

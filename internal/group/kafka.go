@@ -29,19 +29,17 @@ const (
 
 // properties returns the properties for the member of a group.
 func (s Settings) properties(brokers []string, group string) map[string]string {
-	m := map[string]string{
-		"reconnect.backoff.max.ms": "1000",
-		"log.connection.close":     "false",
-		"enable.metrics.push":      "false",
-		"socket.timeout.ms":        "10000", // then a connection that does not answer is opened again, and a commit that waits for it ends
-		"fetch.queue.backoff.ms":   "20",    // how long a partition with enough fetched ahead is left out of fetches; the default is a second
+	m := rdkafka.Defaults("kafkasync")
+	maps.Copy(m, map[string]string{
+		"socket.timeout.ms":      "10000", // then a connection that does not answer is opened again, and a commit that waits for it ends
+		"fetch.queue.backoff.ms": "20",    // how long a partition with enough fetched ahead is left out of fetches; the default is a second
 		// How soon a new partition is noticed. The interval must be much longer than brokers take to answer. Before the leader of a group
 		// divides the partitions, it asks for the topics. If the answer to a refresh comes first, librdkafka ignores the leader's answer and
 		// joins again: with refreshes that follow each other closely, no member ever gets a partition.
 		"topic.metadata.refresh.interval.ms": "10000",
 		// The messages of kafkasync are in no transaction, and must not wait for open transactions of other producers.
 		"isolation.level": "read_uncommitted",
-	}
+	})
 	maps.Copy(m, s.Defaults)
 	maps.Copy(m, s.User)
 	delete(m, "group.instance.id") // without it, the partitions of a member that ends move to the others at once
@@ -54,7 +52,7 @@ func (s Settings) properties(brokers []string, group string) map[string]string {
 		"enable.auto.commit":            "false",
 		"enable.auto.offset.store":      "false",
 		"auto.offset.reset":             "error", // the member decides where to go on
-		"enable.partition.eof":          "false", // the end of a partition is no error
+		"enable.partition.eof":          "true",  // see rdkafka.Records.End
 	})
 	maps.Copy(m, s.Fixed)
 	// librdkafka refuses a max.poll.interval.ms that is shorter than the session.
@@ -74,20 +72,33 @@ type Kafka struct {
 	log  *slog.Logger
 	name string
 	size int
+	pace *pace
 }
 
 // Join opens a membership for about size partitions. It does not wait for a broker. The membership closes admin, also if Join fails.
 func Join(admin *ck.AdminClient, brokers []string, group string, size int, s Settings, log *slog.Logger) (*Kafka, error) {
-	consumer, err := rdkafka.NewConsumer(s.properties(brokers, group))
+	properties := s.properties(brokers, group)
+	consumer, err := rdkafka.NewConsumer(properties)
 	if err != nil {
 		rdkafka.Release(admin.Close)
 		return nil, err
 	}
-	return &Kafka{Consumer: consumer, Offsets: &rdkafka.Offsets{Admin: admin, Consumer: consumer}, log: log, name: group, size: size}, nil
+	const wait = "fetch.wait.max.ms"
+	ms, _ := strconv.Atoi(properties[wait]) // librdkafka has accepted it
+	chosen := s.User[wait] != "" && s.Fixed[wait] == ""
+	return &Kafka{
+		Consumer: consumer, Offsets: &rdkafka.Offsets{Admin: admin, Consumer: consumer}, log: log, name: group, size: size,
+		pace: newPace(time.Duration(ms)*time.Millisecond, size, chosen),
+	}, nil
 }
 
 // Poll implements Events. It drops the events of librdkafka that do not concern a member.
 func (k *Kafka) Poll(limit time.Duration) (event any, err error) {
+	if wait, changed := k.pace.next(time.Now()); changed {
+		if err := k.SetFetchWait(wait); err != nil {
+			return nil, err
+		}
+	}
 	switch e := k.Consumer.Poll(limit).(type) {
 	case ck.Error:
 		if e.IsFatal() {
@@ -103,6 +114,9 @@ func (k *Kafka) Poll(limit time.Duration) (event any, err error) {
 		return nil, nil //nolint:nilnil // as above
 	}
 }
+
+// WaitLonger implements Client.
+func (k *Kafka) WaitLonger() { k.pace.remoteUntil = time.Now().Add(remoteFor) }
 
 // Size implements Events.
 func (k *Kafka) Size() int { return k.size }
@@ -131,7 +145,7 @@ func (k *Kafka) Assign(places []rdkafka.Place) ([]Feed, error) {
 	}
 	feeds := make([]Feed, len(partitions))
 	for i, p := range partitions {
-		feeds[i] = &kafkaFeed{Partition: p}
+		feeds[i] = &kafkaFeed{Partition: p, pace: k.pace}
 	}
 	return feeds, nil
 }
@@ -140,6 +154,7 @@ func (k *Kafka) Assign(places []rdkafka.Place) ([]Feed, error) {
 type kafkaFeed struct {
 	*rdkafka.Partition
 
+	pace   *pace
 	record Record // the current one; a field, so that its headers are allocated only once
 }
 
@@ -148,14 +163,18 @@ func (f *kafkaFeed) Take(buffer *rdkafka.Records, most, size int, each func(*Rec
 	if err := f.Partition.Take(buffer, most, size); err != nil {
 		return err
 	}
-	r := &f.record
+	r, taken := &f.record, 0
 	for i := range buffer.Len() {
 		r.Offset, r.Key, r.Value, r.Headers = buffer.Offset(i), buffer.Key(i), buffer.Value(i), r.Headers[:0]
 		r.Written, r.Appended = buffer.Timestamp(i)
 		for name, value := range buffer.Headers(i) {
 			r.Headers = append(r.Headers, Header{name, value})
 		}
+		taken += recordWeight + len(r.Value)
 		each(r)
+	}
+	if taken > 0 {
+		f.pace.taken.Add(int64(taken))
 	}
 	return nil
 }

@@ -1,6 +1,7 @@
 package rdkafka
 
 import (
+	"cmp"
 	"strings"
 
 	ck "github.com/confluentinc/confluent-kafka-go/v2/kafka"
@@ -16,13 +17,46 @@ type Client struct {
 	BrokersKey, PropertiesPlace string
 }
 
+// Defaults returns the properties with which every client begins. Those of the user replace them.
+func Defaults(clientID string) map[string]string {
+	return map[string]string{
+		"client.id": clientID,
+		// The default, 10 s, would prolong every outage of Kafka by up to that time.
+		"reconnect.backoff.max.ms": "1000",
+		// A broker that loses power does not close its connections. Only after this time librdkafka gives one up, and asks for new leaders.
+		"socket.timeout.ms": "15000",
+		// Load balancers forget idle connections without a word, that of Azure after four minutes.
+		"connections.max.idle.ms": "180000",
+		// Brokers close idle connections; that needs no log line.
+		"log.connection.close": "false",
+		// Nothing here needs the telemetry that brokers can ask for, and librdkafka logs a line about it at each start.
+		"enable.metrics.push": "false",
+	}
+}
+
+// Command returns how the command line of one of Kafka's tools begins, such as kafka-topics.sh. Where clients need TLS or a login, the tool
+// needs them too, or it waits for a minute and fails.
+func Command(tool string, brokers []string, properties map[string]string) string {
+	line := tool + " --bootstrap-server " + strings.Join(brokers, ",")
+	if protocol := properties["security.protocol"]; protocol != "" && !strings.EqualFold(protocol, "plaintext") {
+		line += " --command-config client.properties"
+	}
+	return line
+}
+
+// Grant returns the command that gives the client's user the rights, such as "--topic products --operation Read".
+func Grant(brokers []string, properties map[string]string, rights string) string {
+	user := cmp.Or(properties["sasl.username"], "PRINCIPAL")
+	return Command("kafka-acls.sh", brokers, properties) + " --add --allow-principal 'User:" + user + "' " + rights
+}
+
 // Fault returns a Fault of class Wait for an error that says why no broker serves the client; nil for any other error.
 func (c Client) Fault(err error) *kafkasync.Fault {
 	fault := &kafkasync.Fault{Class: kafkasync.Wait, Err: err}
 	switch {
 	case IsLoginRefused(err):
 		fault.What = "Kafka at " + strings.Join(c.Brokers, ",") + " refuses the login"
-		fault.Fix = "correct sasl.* " + c.PropertiesPlace
+		fault.Fix = "correct sasl.* " + c.PropertiesPlace + ", and start the program again: it reads the password only at its start"
 	case IsCode(err, ck.ErrSsl):
 		fault.What = "TLS with Kafka at " + strings.Join(c.Brokers, ",") + " fails"
 		fault.Fix = "correct ssl.* and security.protocol " + c.PropertiesPlace

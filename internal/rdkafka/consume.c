@@ -67,11 +67,17 @@ static int32_t lay_out(writer *w, const rd_kafka_message_t *m) {
 }
 
 ks_take_result ks_take(ks_partition *p, ks_taken *records, int most, char *bytes, uint64_t capacity) {
-  ks_take_result done = {0, 0, 0, 0};
+  ks_take_result done = {0, 0, 0, -1, 0};
   while (done.records < most) {
     rd_kafka_message_t *m = next_message(p);
     if (!m)
       break;
+    if (m->err == RD_KAFKA_RESP_ERR__PARTITION_EOF) {
+      done.end = m->offset;
+      rd_kafka_message_destroy(m);
+      p->next++;
+      continue;
+    }
     if (m->err) {
       if (done.records > 0)
         break; // the next call returns the error

@@ -30,6 +30,7 @@ typedef struct {
   int records;
   uint64_t bytes;          // how much of the buffer is used
   uint64_t need;           // how many bytes the next record needs, if the rest of the buffer is too small for it; else 0
+  int64_t end;             // the last end of the partition that was reached; -1: none was
   rd_kafka_resp_err_t err; // an error that was queued in the place of a record; records is 0 then
 } ks_take_result;
 

@@ -6,10 +6,12 @@ package rdkafka
 import "C"
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"slices"
+	"strconv"
 	"time"
 	"unsafe"
 
@@ -25,6 +27,9 @@ type Consumer struct {
 
 	lost       bool      // the member has lost its assignment and has not got a new one yet
 	nextLookup time.Time // the earliest time of the next lookupBroker
+
+	parts   int   // of a Commit without wait that are not answered yet
+	refused error // the first error among those that are
 }
 
 // Place is an offset of a partition, with the metadata that is committed with it.
@@ -99,8 +104,7 @@ func (c *Consumer) Subscribe(topics []string) error {
 }
 
 // Poll waits for the next event, until the limit or until Interrupt is called. It
-// returns an Assigned, Revoked, Committed, Statistics, ck.Error, ck.LogEvent or
-// ck.OAuthBearerTokenRefresh; nil if there was none.
+// returns an Assigned, Revoked, Committed, Statistics, ck.Error or ck.LogEvent; nil if there was none.
 func (c *Consumer) Poll(limit time.Duration) any {
 	c.lookupBroker()
 	event := C.rd_kafka_queue_poll(c.queue, C.int(limit.Milliseconds()))
@@ -118,7 +122,13 @@ func (c *Consumer) Poll(limit time.Duration) any {
 		c.lost = C.rd_kafka_assignment_lost(c.handle) != 0
 		return Revoked{places, c.lost}
 	case C.RD_KAFKA_EVENT_OFFSET_COMMIT:
-		return Committed{committedError(C.rd_kafka_event_error(event), C.rd_kafka_event_topic_partition_list(event))}
+		c.refused = cmp.Or(c.refused, committedError(event))
+		if c.parts--; c.parts > 0 {
+			return nil
+		}
+		answer := Committed{c.refused}
+		c.refused = nil
+		return answer
 	case C.RD_KAFKA_EVENT_STATS:
 		return Statistics(C.GoString(C.rd_kafka_event_stats(event)))
 	default:
@@ -162,30 +172,55 @@ func (c *Consumer) Unassign(places []Place) error {
 	return nil
 }
 
+// commitPart is how many partitions one request commits. A broker writes the offsets of a request as one batch, and refuses it if that
+// is larger than message.max.bytes: with the default, at some 7,000 partitions.
+const commitPart = 100
+
 // Commit commits offsets and their metadata for the group, as this member of this
 // generation: it fails if the group has a newer generation without the member. With
 // wait, it returns once a broker has answered, or with an error after Patience: then the
 // commit may still take effect later. Without wait it returns at once, and Poll returns a
-// Committed later.
+// Committed later. After an error, some of the offsets may be committed.
 func (c *Consumer) Commit(places []Place, wait bool) error {
-	list := listOf(places)
-	defer C.rd_kafka_topic_partition_list_destroy(list)
 	if !wait {
-		return failure(C.rd_kafka_commit_queue(c.handle, list, c.queue, nil, nil))
+		parts, err := c.sendCommit(places, c.queue)
+		c.parts += parts
+		return err
 	}
-	// rd_kafka_commit would wait without a limit, so the answer goes to a queue that is polled with one. To destroy the
+	// rd_kafka_commit would wait without a limit, so the answers go to a queue that is polled with one. To destroy the
 	// queue also disables it: a later answer is dropped, and the memory is freed with the last reference.
 	queue := C.rd_kafka_queue_new(c.handle)
 	defer C.rd_kafka_queue_destroy(queue)
-	if err := failure(C.rd_kafka_commit_queue(c.handle, list, queue, nil, nil)); err != nil {
-		return err
+	parts, err := c.sendCommit(places, queue)
+	for range parts {
+		event := C.rd_kafka_queue_poll(queue, C.int(Patience.Milliseconds()))
+		if event == nil {
+			return ck.NewError(ck.ErrTimedOut, fmt.Sprintf("no broker has answered a commit for %s", Patience), false)
+		}
+		err = cmp.Or(err, committedError(event))
+		C.rd_kafka_event_destroy(event)
 	}
-	event := C.rd_kafka_queue_poll(queue, C.int(Patience.Milliseconds()))
-	if event == nil {
-		return ck.NewError(ck.ErrTimedOut, fmt.Sprintf("no broker has answered a commit for %s", Patience), false)
+	return err
+}
+
+// sendCommit sends the requests of a commit, and returns how many answers queue will get.
+func (c *Consumer) sendCommit(places []Place, queue *C.rd_kafka_queue_t) (parts int, err error) {
+	for part := range slices.Chunk(places, commitPart) {
+		list := listOf(part)
+		err := failure(C.rd_kafka_commit_queue(c.handle, list, queue, nil, nil))
+		C.rd_kafka_topic_partition_list_destroy(list)
+		if err != nil {
+			return parts, err
+		}
+		parts++
 	}
-	defer C.rd_kafka_event_destroy(event)
-	return committedError(C.rd_kafka_event_error(event), C.rd_kafka_event_topic_partition_list(event))
+	return parts, nil
+}
+
+// SetFetchWait changes fetch.wait.max.ms, from the next fetch on. librdkafka has no call for that, but it reads the number from the
+// client's settings for each fetch, and a write of one int cannot be seen in part.
+func (c *Consumer) SetFetchWait(wait time.Duration) error {
+	return set(C.rd_kafka_conf(c.handle), "fetch.wait.max.ms", strconv.FormatInt(wait.Milliseconds(), 10))
 }
 
 // Fetched returns where a partition ended when librdkafka last fetched from it, or -1 if it never has. It asks no broker.
@@ -275,7 +310,8 @@ func committedPlaces(list *C.rd_kafka_topic_partition_list_t) ([]Place, error) {
 }
 
 // committedError returns the error of a whole commit, else that of its first partition that failed.
-func committedError(code C.rd_kafka_resp_err_t, list *C.rd_kafka_topic_partition_list_t) error {
+func committedError(event *C.rd_kafka_event_t) error {
+	code, list := C.rd_kafka_event_error(event), C.rd_kafka_event_topic_partition_list(event)
 	if ck.ErrorCode(code) == ck.ErrNoOffset {
 		return nil // there was nothing to commit
 	}

@@ -9,6 +9,10 @@ import (
 	"testing"
 	"time"
 
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kfake"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/internal/rdkafka"
 )
@@ -270,6 +274,47 @@ func TestInterruptEndsAPoll(t *testing.T) {
 			return
 		default:
 			c.Interrupt()
+		}
+	}
+}
+
+// A broker takes the offsets of a request only if they fit into one batch, of about a megabyte.
+func TestACommitOfManyPartitionsIsSentInParts(t *testing.T) {
+	const partitions, fit = 250, 140
+	cluster := broker(t, partitions)
+	tooLarge := func(r kmsg.Request) bool { return len(r.(*kmsg.OffsetCommitRequest).Topics[0].Partitions) > fit }
+	cluster.Fault(kfake.Fault{Keys: []kmsg.Key{kmsg.OffsetCommit}, Err: kerr.InvalidCommitOffsetSize, Count: -1, When: tooLarge})
+	c := join(t, cluster.ListenAddrs()[0], nil)
+	places := await[rdkafka.Assigned](t, c).Places
+	feeds, err := c.Assign(places)
+	if err != nil {
+		t.Fatal(err)
+	}
+	for _, f := range feeds {
+		f.Close()
+	}
+	commit := func(offset int64, wait bool) error {
+		for i := range places {
+			places[i].Offset = offset
+		}
+		if err := c.Commit(places, wait); err != nil || wait {
+			return err
+		}
+		return await[rdkafka.Committed](t, c).Err
+	}
+	for offset, wait := range []bool{true, false} {
+		refusal := cluster.Fault(kfake.Fault{
+			Keys: []kmsg.Key{kmsg.OffsetCommit}, Topic: "products", Partitions: []int32{places[partitions/2].Partition}, Err: kerr.OffsetMetadataTooLarge, Count: -1,
+		})
+		if err := commit(9, wait); err == nil {
+			t.Errorf("wait %t: got nil, want the error of the part in the middle", wait)
+		}
+		refusal.Remove()
+		if err := commit(int64(offset), wait); err != nil {
+			t.Fatalf("wait %t: %v", wait, err)
+		}
+		if got, err := c.Committed(t.Context(), places, time.Minute); err != nil || len(places) != partitions || !slices.Equal(got, places) {
+			t.Errorf("wait %t: got %v and the error %v, want all at offset %d", wait, got, err, offset)
 		}
 	}
 }

@@ -61,10 +61,11 @@ func IsFetchedAgain(err error) bool {
 	return IsTransient(err) || errors.As(err, &e) && e.Code() >= ck.ErrUnknown && !IsOutOfRange(err)
 }
 
-// Principal returns the user to name in the command that grants what Kafka has refused, or a word to be replaced. properties are the client's.
-func Principal(properties map[string]string) string {
-	if user := properties["sasl.username"]; user != "" {
-		return user
+// Latest returns which error a status is to show when err follows shown. That is err, unless it would hide a refused login: after one,
+// librdkafka also reports that all brokers are down, and every request times out.
+func Latest(shown, err error) error {
+	if IsLoginRefused(shown) && IsTransient(err) {
+		return shown
 	}
-	return "PRINCIPAL"
+	return err
 }

@@ -44,6 +44,7 @@ enum {
 };
 #define RD_KAFKA_PARTITION_UA ((int32_t)-1)
 #define RD_KAFKA_RESP_ERR__CRIT_SYS_RESOURCE (-194)
+#define RD_KAFKA_RESP_ERR__PARTITION_EOF (-191)
 #define RD_KAFKA_RESP_ERR_OFFSET_OUT_OF_RANGE 1
 #define RD_KAFKA_MSG_F_COPY 0x2
 #define RD_KAFKA_PURGE_F_QUEUE 0x1
@@ -129,7 +130,7 @@ _Static_assert(RD_KAFKA_PRODUCER == 0 && RD_KAFKA_CONSUMER == 1 && RD_KAFKA_MSG_
 _Static_assert(RD_KAFKA_VTYPE_END == 0 && RD_KAFKA_VTYPE_RKT == 2 && RD_KAFKA_VTYPE_PARTITION == 3 && RD_KAFKA_VTYPE_VALUE == 4 &&
   RD_KAFKA_VTYPE_KEY == 5 && RD_KAFKA_VTYPE_OPAQUE == 6 && RD_KAFKA_VTYPE_MSGFLAGS == 7 && RD_KAFKA_VTYPE_HEADERS == 10, "numbers differ");
 _Static_assert(RD_KAFKA_RESP_ERR__CRIT_SYS_RESOURCE == -194 && RD_KAFKA_RESP_ERR_OFFSET_OUT_OF_RANGE == 1, "numbers differ");
-_Static_assert(RD_KAFKA_TIMESTAMP_LOG_APPEND_TIME == 2, "numbers differ");
+_Static_assert(RD_KAFKA_RESP_ERR__PARTITION_EOF == -191 && RD_KAFKA_TIMESTAMP_LOG_APPEND_TIME == 2, "numbers differ");
 _Static_assert(RD_KAFKA_PURGE_F_QUEUE == 1 && RD_KAFKA_PURGE_F_INFLIGHT == 2 && RD_KAFKA_PURGE_F_NON_BLOCKING == 4, "numbers differ");
 _Static_assert(RD_KAFKA_EVENT_DR == 1 && RD_KAFKA_EVENT_LOG == 4 && RD_KAFKA_EVENT_ERROR == 8 &&
   RD_KAFKA_EVENT_REBALANCE == 0x10 && RD_KAFKA_EVENT_OFFSET_COMMIT == 0x20 && RD_KAFKA_EVENT_STATS == 0x40 &&
@@ -142,6 +143,7 @@ void rd_kafka_conf_set_events(rd_kafka_conf_t *conf, int events);
 
 rd_kafka_t *rd_kafka_new(rd_kafka_type_t type, rd_kafka_conf_t *conf, char *errstr, size_t errstr_size);
 void rd_kafka_destroy(rd_kafka_t *rk);
+const rd_kafka_conf_t *rd_kafka_conf(rd_kafka_t *rk);
 int rd_kafka_brokers_add(rd_kafka_t *rk, const char *brokerlist);
 rd_kafka_resp_err_t rd_kafka_flush(rd_kafka_t *rk, int timeout_ms);
 rd_kafka_resp_err_t rd_kafka_purge(rd_kafka_t *rk, int purge_flags);

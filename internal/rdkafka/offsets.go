@@ -36,17 +36,24 @@ type Offsets struct {
 	KeepLeaderless bool
 }
 
-// AdminConfig returns the settings of an admin client: the user's properties, and those that must not differ, which win.
-func AdminConfig(clientID string, brokers []string, properties map[string]string) *ck.ConfigMap {
-	m := ck.ConfigMap{"client.id": clientID, "reconnect.backoff.max.ms": "1000", "enable.metrics.push": "false"}
-	for name, value := range properties {
-		m[name] = value
+// Config returns the settings of a client of confluent-kafka-go: Defaults, the user's properties, and those that must not differ, which win.
+func Config(clientID string, brokers []string, properties map[string]string) ck.ConfigMap {
+	m := ck.ConfigMap{}
+	for _, more := range []map[string]string{Defaults(clientID), properties} {
+		for name, value := range more {
+			m[name] = value
+		}
 	}
+	m["bootstrap.servers"], m["allow.auto.create.topics"] = strings.Join(brokers, ","), "false"
+	m["log_level"] = "0" // the calls and events have the errors that matter
+	return m
+}
+
+// AdminConfig returns the settings of an admin client.
+func AdminConfig(clientID string, brokers []string, properties map[string]string) *ck.ConfigMap {
+	m := Config(clientID, brokers, properties)
 	maps.Copy(m, ck.ConfigMap{
-		"bootstrap.servers":        strings.Join(brokers, ","),
-		"allow.auto.create.topics": "false",
-		"log_level":                "0", // the calls return the errors that matter
-		"statistics.interval.ms":   "0", // nobody reads the client's events, so reports would fill the memory
+		"statistics.interval.ms": "0", // nobody reads the client's events, so reports would fill the memory
 		// false: librdkafka connects to all brokers, not only to those that it has a request for. With true, while a request
 		// waits for an unreachable broker, librdkafka would follow each failed connection with the next one at once, 16,000 a second:
 		// rd_kafka_broker_get_async asks for a connection whenever a broker's state changes, and a failure is such a change.

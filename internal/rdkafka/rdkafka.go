@@ -147,7 +147,7 @@ func (c *client) read(event *C.rd_kafka_event_t) any {
 		}
 		return ck.NewError(code, C.GoString(C.rd_kafka_event_error_string(event)), false)
 	case C.RD_KAFKA_EVENT_OAUTHBEARER_TOKEN_REFRESH:
-		return ck.OAuthBearerTokenRefresh{}
+		return ck.NewError(ck.ErrAuthentication, "OAUTHBEARER works only with sasl.oauthbearer.method=oidc, and not with IAM of Amazon MSK: use SCRAM or certificates there", false)
 	default:
 		return nil
 	}

@@ -28,6 +28,9 @@ type Records struct {
 	taken []C.ks_taken
 	bytes []byte
 	count int
+
+	end   int64
+	ended bool
 }
 
 // Take replaces the records in r with those that have arrived, without waiting. It
@@ -41,9 +44,13 @@ func (p *Partition) Take(r *Records, most, size int) error {
 	if len(r.bytes) < size {
 		r.bytes = make([]byte, size)
 	}
+	r.ended = false
 	for {
 		done := C.ks_take(p.queue, &r.taken[0], C.int(most), (*C.char)(unsafe.Pointer(&r.bytes[0])), C.uint64_t(len(r.bytes)))
 		r.count = int(done.records)
+		if done.end >= 0 {
+			r.end, r.ended = int64(done.end), true
+		}
 		if r.count > 0 || done.need == 0 {
 			return failure(done.err)
 		}
@@ -53,6 +60,10 @@ func (p *Partition) Take(r *Records, most, size int) error {
 
 // Len is the number of records.
 func (r *Records) Len() int { return r.count }
+
+// End returns where the partition ended, if Take has got there: all records before that offset have been taken. It may be well above the
+// offset of the last record, because the markers that end transactions take offsets too. It needs enable.partition.eof.
+func (r *Records) End() (offset int64, reached bool) { return r.end, r.ended }
 
 // Size is how many bytes r occupies.
 func (r *Records) Size() int { return len(r.bytes) }

@@ -15,7 +15,7 @@ type Report struct {
 	// ErrOffsetOutOfRange for a record with a lower offset than an earlier one of its partition: then the log was cut back.
 	Refused error
 	Topic   string
-	// Event is a ck.Error, a ck.LogEvent, a ck.OAuthBearerTokenRefresh, or nil.
+	// Event is a ck.Error, a ck.LogEvent, or nil.
 	Event any
 }
 

@@ -1,16 +1,21 @@
 package kafka_test
 
 import (
+	"context"
 	"net"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"testing"
 	"time"
 
+	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kfake"
+	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/sink/kafka"
+	"github.com/kafkasync/kafkasync/sink/sinktest"
 )
 
 // gate is a listener that can be shut: it then closes its connections, and closes and counts each new one.
@@ -21,7 +26,33 @@ type gate struct {
 	refused atomic.Int64 // connections while it was shut
 
 	mu       sync.Mutex
-	accepted []net.Conn
+	accepted []*link
+}
+
+// link is a connection of a gate.
+type link struct {
+	net.Conn
+
+	dead atomic.Bool // nothing arrives any more, and nobody is told
+}
+
+func (l *link) Read(b []byte) (int, error) {
+	for {
+		if n, err := l.Conn.Read(b); err != nil || !l.dead.Load() {
+			return n, err
+		}
+	}
+}
+
+// gated starts a fake of Kafka with a gate before each broker.
+func gated(t *testing.T, opts ...kfake.Opt) (cluster *kfake.Cluster, cfg kafka.Config, gates []*gate) {
+	t.Helper()
+	cluster, cfg = fake(t, append(opts, kfake.ListenFn(func(network, address string) (net.Listener, error) {
+		listener, err := new(net.ListenConfig).Listen(t.Context(), network, address)
+		gates = append(gates, &gate{Listener: listener})
+		return gates[len(gates)-1], err
+	}))...)
+	return cluster, cfg, gates
 }
 
 func (g *gate) Accept() (net.Conn, error) {
@@ -32,9 +63,10 @@ func (g *gate) Accept() (net.Conn, error) {
 		}
 		if !g.shut.Load() {
 			g.mu.Lock()
-			g.accepted = append(g.accepted, conn)
+			l := &link{Conn: conn}
+			g.accepted = append(g.accepted, l)
 			g.mu.Unlock()
-			return conn, nil
+			return l, nil
 		}
 		g.refused.Add(1)
 		_ = conn.Close()
@@ -52,12 +84,8 @@ func (g *gate) close() {
 }
 
 func TestWhoAsksForATopicDoesNotStormABrokerThatIsAwayAndGoesOnWhenItIsBack(t *testing.T) {
-	var broker *gate
-	_, cfg := fake(t, kfake.SeedTopics(3, "products", "orders"), kfake.ListenFn(func(network, address string) (net.Listener, error) {
-		listener, err := new(net.ListenConfig).Listen(t.Context(), network, address)
-		broker = &gate{Listener: listener}
-		return broker, err
-	}))
+	_, cfg, gates := gated(t, kfake.SeedTopics(3, "products", "orders"))
+	broker := gates[0]
 	heard, done := make(chan error, 100), make(chan error, 1)
 	s := open(t, cfg, kafka.Options{Notify: func(err error) { heard <- err }})
 	if _, err := s.Locate(t.Context(), "products", time.Minute); err != nil {
@@ -94,4 +122,74 @@ func TestWhoAsksForATopicDoesNotStormABrokerThatIsAwayAndGoesOnWhenItIsBack(t *t
 	if last != nil {
 		t.Errorf("got told %v in the end, want that it goes on", last)
 	}
+}
+
+// So it is when a broker loses power, or a load balancer forgets a connection.
+func TestADeadConnectionIsGivenUpSoon(t *testing.T) {
+	t.Parallel()
+	_, cfg, gates := gated(t)
+	s := open(t, cfg, kafka.Options{})
+	if err := s.Publish(t.Context(), sinktest.Messages("products", 1, 1)); err != nil {
+		t.Fatal(err)
+	}
+	gates[0].mu.Lock()
+	for _, l := range gates[0].accepted {
+		l.dead.Store(true)
+	}
+	gates[0].mu.Unlock()
+	ctx, cancel := context.WithTimeout(t.Context(), 55*time.Second)
+	defer cancel()
+	if err := s.Publish(ctx, sinktest.Messages("products", 2, 1)); err != nil {
+		t.Errorf("got %v, want a new connection before librdkafka's own minute is over", err)
+	}
+}
+
+func TestABrokerThatThisNodeDoesNotReachIsNamed(t *testing.T) {
+	t.Parallel()
+	_, cfg, gates := gated(t, kfake.NumBrokers(3))
+	if got, _ := find(kafka.Check(t.Context(), cfg, nil), "K01"); !strings.HasSuffix(got.What, "answers: 3 brokers") {
+		t.Errorf("got %+v, want that all answer", got)
+	}
+	gates[2].close()
+	want := "no answer of broker 2 at " + gates[2].Addr().String()
+	eventually(t, "Reach names that broker alone", func() bool { // on a busy machine others may be late
+		ctx, cancel := context.WithTimeout(t.Context(), 2*time.Second)
+		defer cancel()
+		err := kafka.Reach(ctx, cfg)
+		if err == nil {
+			t.Fatal("got that Kafka is reached, want an error")
+		}
+		return kafkasync.Unreachable(err) && strings.Contains(err.Error(), want+";")
+	})
+	if got, _ := find(kafka.Check(t.Context(), cfg, nil), "K01"); got.Severity != kafkasync.SeverityError || !strings.Contains(got.What, want) {
+		t.Errorf("got %+v, want an error that says: %s", got, want)
+	}
+}
+
+// The password expires while a sink is open. Its producer has no reason to connect, and its admin client does not say why it cannot.
+func TestAPasswordThatHasExpiredIsNotCalledAnOutage(t *testing.T) {
+	t.Parallel()
+	cluster, cfg := fake(t, kfake.EnableSASL(), kfake.Superuser("PLAIN", "cdc", secret))
+	heard := make(chan error, 1000)
+	s := open(t, login(cfg, secret), kafka.Options{Notify: func(err error) { heard <- err }})
+	if err := s.Publish(t.Context(), sinktest.Messages("products", 1, 1)); err != nil {
+		t.Fatal(err)
+	}
+	cluster.ControlKey(int16(kmsg.SASLAuthenticate), func(r kmsg.Request) (kmsg.Response, error, bool) {
+		cluster.KeepControl()
+		refusal := r.ResponseKind().(*kmsg.SASLAuthenticateResponse)
+		refusal.ErrorCode = kerr.SaslAuthenticationFailed.Code
+		return refusal, nil, true
+	})
+	s.ReconnectAdmin(t)
+	ctx, cancel := context.WithCancel(t.Context())
+	defer cancel()
+	done := make(chan error, 1)
+	go func() { done <- s.Publish(ctx, sinktest.Messages("orders", 2, 1)) }()
+	eventually(t, "it is told that the login is refused, and that a new password needs a restart", func() bool {
+		told := next(t, heard, "a word about the login")
+		return told != nil && strings.Contains(told.Error(), "refuses the login") && strings.Contains(told.Error(), "start the program again")
+	})
+	cancel()
+	<-done
 }

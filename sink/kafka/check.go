@@ -28,12 +28,14 @@ type Topic struct {
 	Delay      time.Duration // the longest of its rules; 0: none
 	Tombstones bool
 	Truncates  bool
+	// Pipelines are those of the file. The messages of any other one are in the topic by accident. nil: the topic may be shared.
+	Pipelines []string
 }
 
 // Check examines Kafka and the topics without changing them. Its findings are K01
 // (reachable), K02 (topics exist, or can be created, and written to), K03
 // (replicas), K04 (compaction), K05 (retention), K06 (timestamp type), K07
-// (partitions) and K08 (record size).
+// (partitions), K08 (record size) and K09 (other writers).
 func Check(ctx context.Context, cfg Config, topics []Topic) []kafkasync.Finding {
 	s, err := Open(ctx, cfg, Options{})
 	if err != nil {
@@ -44,6 +46,8 @@ func Check(ctx context.Context, cfg Config, topics []Topic) []kafkasync.Finding 
 		for _, t := range topics {
 			findings = append(findings, s.checkTopic(ctx, t, brokers)...)
 		}
+		findings = append(findings, s.checkSum(ctx, topics, brokers)...)
+		findings = append(findings, CheckWriters(ctx, cfg, topics)...)
 	}
 	if err := s.Close(); err != nil {
 		findings = append(findings, kafkasync.FindingOf("K01", err))
@@ -51,28 +55,20 @@ func Check(ctx context.Context, cfg Config, topics []Topic) []kafkasync.Finding 
 	return findings
 }
 
-// checkReach returns the number of brokers; 0 if none has answered.
+// checkReach returns the number of brokers; 0 unless all have answered: else requests for topics would time out one by one.
 func (s *Sink) checkReach(ctx context.Context) (int, []kafkasync.Finding) {
 	reach := checkReach
 	if refused(ctx, s.cfg.Brokers) {
 		reach = refusedReach
 	}
-	ctx, cancel := context.WithTimeout(ctx, reach)
-	defer cancel()
-	cluster, err := s.admin.DescribeCluster(ctx, requestTimeout(ctx))
-	if err == nil && len(cluster.Nodes) > 0 {
-		return len(cluster.Nodes), []kafkasync.Finding{{
-			ID: "K01", Severity: kafkasync.SeverityOK,
-			What: fmt.Sprintf("Kafka at %s answers: %s", s.cfg.brokers(), counted(len(cluster.Nodes), "broker")),
-		}}
+	brokers, err := s.reach(ctx, reach)
+	if err != nil {
+		return 0, []kafkasync.Finding{kafkasync.FindingOf("K01", err)}
 	}
-	if s.window.troubled() == nil {
-		if err == nil || errors.Is(err, context.DeadlineExceeded) {
-			err = ck.NewError(ck.ErrTimedOut, "no answer", false)
-		}
-		s.window.setTrouble(err)
-	}
-	return 0, []kafkasync.Finding{kafkasync.FindingOf("K01", s.silenceFault(reach))}
+	return brokers, []kafkasync.Finding{{
+		ID: "K01", Severity: kafkasync.SeverityOK,
+		What: fmt.Sprintf("Kafka at %s answers: %s", s.cfg.brokers(), counted(brokers, "broker")),
+	}}
 }
 
 // refused reports whether each address refuses the connection or has an unknown
@@ -126,8 +122,7 @@ func (s *Sink) checkTopic(ctx context.Context, t Topic, brokers int) []kafkasync
 			ID: "K03", Severity: kafkasync.SeverityWarning,
 			What: fmt.Sprintf("the settings of the topic %s cannot be read: %s", t.Name, err),
 			Why:  "whether it keeps messages safely and long enough is not known",
-			Fix: fmt.Sprintf("kafka-acls.sh --bootstrap-server %s --add --allow-principal 'User:%s' --topic %s --operation DescribeConfigs",
-				s.cfg.brokers(), rdkafka.Principal(s.cfg.Properties), t.Name),
+			Fix:  s.cfg.grant("--topic " + t.Name + " --operation DescribeConfigs"),
 		})
 	}
 	findings = append(findings, s.checkElection(t, settings)...)
@@ -178,6 +173,41 @@ func (s *Sink) checkMissing(ctx context.Context, t Topic, missing error) []kafka
 		})
 	}
 	return findings
+}
+
+// mostReplicas is how many replicas of partitions a small broker of a hosted Kafka is meant for, such as a kafka.m7g.large of Amazon MSK.
+const mostReplicas = 1000
+
+// checkSum adds up the partitions of the topics that will be created. Hosted Kafkas limit the sum, which a trial of each topic does not show.
+func (s *Sink) checkSum(ctx context.Context, topics []Topic, brokers int) []kafkasync.Finding {
+	there, err := (&rdkafka.Offsets{Admin: s.admin}).Partitions(ctx, namesOf(topics))
+	missing := len(topics) - len(slices.CompactFunc(there, func(a, b rdkafka.Standing) bool { return a.Topic == b.Topic }))
+	if err != nil || missing < 2 || !s.cfg.Topics.Create { // checkTopic has reported the error
+		return nil
+	}
+	partitions, replicas := missing*s.cfg.partitions(), s.cfg.replication()
+	if replicas < 0 {
+		replicas = min(3, brokers) // the usual default of brokers
+	}
+	found := kafkasync.Finding{
+		ID: "K07", Severity: kafkasync.SeverityOK,
+		What: fmt.Sprintf("%d topics with %d partitions will be created; with %s each, that is %d on every broker",
+			missing, partitions, counted(replicas, "replica"), partitions*replicas/brokers),
+	}
+	if partitions*replicas/brokers > mostReplicas {
+		found.Severity = kafkasync.SeverityWarning
+		found.Why = "hosted Kafkas limit the number of partitions, and the whole pipeline waits for a topic that cannot be created"
+		found.Fix = "compare that with the limit of the cluster. Lower kafka.topics.partitions, or capture only the tables that consumers need"
+	}
+	return []kafkasync.Finding{found}
+}
+
+func namesOf(topics []Topic) []string {
+	names := make([]string, len(topics))
+	for i, t := range topics {
+		names[i] = t.Name
+	}
+	return names
 }
 
 // settings returns a topic's effective settings, the brokers' defaults included.

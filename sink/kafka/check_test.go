@@ -9,6 +9,7 @@ import (
 	"time"
 
 	ck "github.com/confluentinc/confluent-kafka-go/v2/kafka"
+	"github.com/twmb/franz-go/pkg/kfake"
 
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/internal/devstack/devtest"
@@ -42,7 +43,7 @@ func TestEachProblemOfATopicIsCuredByTheCommandThatItPrints(t *testing.T) {
 		severity kafkasync.Severity // "": no such finding
 		text     string
 	}{
-		{"more replicas in sync than there are", with("min.insync.replicas", "2"), kafka.Topic{}, "K03", fails, "takes no message"},
+		{"more replicas in sync than there are", with("min.insync.replicas", "2"), kafka.Topic{}, "K03", warns, "before 3.7 takes no message"},
 		{"a leader may lack messages", with("unclean.leader.election.enable", "true"), kafka.Topic{}, "K03", warns, "lacks acknowledged messages"},
 		{"compacted, with a delay", with("cleanup.policy", "compact"), kafka.Topic{Delay: 5 * minute}, "K04", fails, "delay: 0"},
 		{"compacted and deleted, with a delay", with("cleanup.policy", "compact,delete"), kafka.Topic{Delay: 5 * minute}, "K04", fails, "delay: 0"},
@@ -309,5 +310,55 @@ func TestWhatAnAuthorizerForbidsIsFound(t *testing.T) {
 		if got, why := kafka.Forbidden(tt.allowed, tt.topic); got != tt.want || (why == "") != (got == "") {
 			t.Errorf("%s: got that we may not %q, because %q, want %q", tt.name, got, why, tt.want)
 		}
+	}
+}
+
+// Hosted Kafkas limit the sum of the partitions. The trial of each topic alone succeeds.
+func TestThePartitionsThatWillBeCreatedAreAddedUp(t *testing.T) {
+	_, cfg := fake(t, kfake.SeedTopics(2, "there"))
+	topics := []kafka.Topic{{Name: "a"}, {Name: "there"}, {Name: "b"}, {Name: "c"}}
+	for partitions, want := range map[int]string{12: "ok 3 topics with 36 partitions", 400: "warning 3 topics with 1200 partitions"} {
+		cfg.Topics.Partitions = partitions
+		var got []string
+		for _, f := range kafka.Check(t.Context(), cfg, topics) {
+			if f.ID == "K07" && strings.Contains(f.What, "will be created") {
+				got = append(got, string(f.Severity)+" "+f.What)
+			}
+		}
+		if len(got) != 1 || !strings.HasPrefix(got[0], want) {
+			t.Errorf("got %q, want %s", got, want)
+		}
+	}
+}
+
+// Two files with the default topics, on one Kafka.
+func TestThePipelineOfAnotherFileIsFoundInATopic(t *testing.T) {
+	ours := []string{"shop", "billing"}
+	var topics []kafka.Topic
+	s := open(t, settings(t), kafka.Options{})
+	for _, tt := range []struct {
+		writers, pipelines []string
+	}{
+		{[]string{"staging", "shop"}, ours},
+		{[]string{"shop", "billing"}, ours},
+		{[]string{"blog"}, nil}, // shared on purpose
+		{nil, ours},             // it does not exist
+	} {
+		topic := devtest.Topic(t)
+		topics = append(topics, kafka.Topic{Name: topic, Pipelines: tt.pipelines})
+		for _, pipeline := range tt.writers {
+			msgs := sinktest.Messages(topic, 1, 40)
+			for i := range msgs {
+				msgs[i].Pipeline = pipeline
+			}
+			if err := s.Publish(t.Context(), msgs); err != nil {
+				t.Fatal(err)
+			}
+		}
+	}
+	got := slices.DeleteFunc(kafka.Check(t.Context(), settings(t), topics), func(f kafkasync.Finding) bool { return f.ID != "K09" })
+	if len(got) != 1 || got[0].Severity != kafkasync.SeverityWarning || !strings.Contains(got[0].What, "pipeline staging") ||
+		!strings.HasSuffix(got[0].What, "1 topic: "+topics[0].Name) {
+		t.Errorf("got %+v, want one warning of the pipeline staging in the topic %s", got, topics[0].Name)
 	}
 }

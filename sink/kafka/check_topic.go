@@ -27,12 +27,9 @@ func (s *Sink) checkReplicas(t Topic, described ck.TopicDescription, settings ma
 	}
 	switch {
 	case inSync > replicas:
-		return []kafkasync.Finding{{
-			ID: "K03", Severity: kafkasync.SeverityError,
-			What: fmt.Sprintf("the topic %s has min.insync.replicas=%d with %s", t.Name, inSync, counted(replicas, "replica")),
-			Why:  "Kafka takes no message for it, and the pipeline would wait",
-			Fix:  s.alterCommand(t.Name, fmt.Sprintf("min.insync.replicas=%d", max(1, replicas-1))),
-		}}
+		return warn(fmt.Sprintf("the topic %s has min.insync.replicas=%d with %s", t.Name, inSync, counted(replicas, "replica")),
+			"Kafka before 3.7 takes no message for it; with a later one, publishing waits whenever one of its brokers is down",
+			s.alterCommand(t.Name, fmt.Sprintf("min.insync.replicas=%d", max(1, replicas-1))))
 	case replicas == 1 && brokers == 1:
 		return warn(fmt.Sprintf("the topic %s is on the only broker", t.Name),
 			"what it holds is lost with that broker's disk", "run three brokers in production")
@@ -135,7 +132,7 @@ func (s *Sink) checkPartitions(t Topic, partitions int) []kafkasync.Finding {
 	}
 	if partitions < wanted {
 		found.Why = "more partitions let more consumers share the work; adding them moves keys, so messages of a row may come out of order once (seq tells)"
-		found.Fix = fmt.Sprintf("kafka-topics.sh --bootstrap-server %s --alter --topic %s --partitions %d", s.cfg.brokers(), t.Name, wanted)
+		found.Fix = fmt.Sprintf("%s --alter --topic %s --partitions %d", s.cfg.command("kafka-topics.sh"), t.Name, wanted)
 	}
 	return []kafkasync.Finding{found}
 }
@@ -158,7 +155,7 @@ func (s *Sink) checkSize(t Topic, settings map[string]string) []kafkasync.Findin
 }
 
 func (s *Sink) alterCommand(name, setting string) string {
-	return fmt.Sprintf("kafka-configs.sh --bootstrap-server %s --alter --topic %s --add-config %s", s.cfg.brokers(), name, setting)
+	return fmt.Sprintf("%s --alter --topic %s --add-config %s", s.cfg.command("kafka-configs.sh"), name, setting)
 }
 
 // retentionMargin is how much longer than its delay a topic should keep its

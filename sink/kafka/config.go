@@ -9,6 +9,8 @@ import (
 	"strconv"
 	"strings"
 	"time"
+
+	"github.com/kafkasync/kafkasync/internal/rdkafka"
 )
 
 // The defaults of Topics.
@@ -86,6 +88,12 @@ func (c Config) Validate() error {
 
 func (c Config) brokers() string { return strings.Join(c.Brokers, ",") }
 
+// command returns how the command line of one of Kafka's tools begins.
+func (c Config) command(tool string) string { return rdkafka.Command(tool, c.Brokers, c.Properties) }
+
+// grant returns the command that gives our user the rights.
+func (c Config) grant(rights string) string { return rdkafka.Grant(c.Brokers, c.Properties, rights) }
+
 func (c Config) partitions() int {
 	if c.Topics.Partitions == 0 {
 		return DefaultPartitions
@@ -102,17 +110,14 @@ func (c Config) replication() int {
 
 // producer returns librdkafka's properties for a sink with at most inFlight bytes in flight.
 func (c Config) producer(inFlight int64) map[string]string {
-	m := map[string]string{
-		"client.id": "kafkasync",
-		// Publish flushes after its last record, so no record waits for the full time. Without linger.ms the
-		// first records of a batch go out in small requests, and a broker's work grows with the number of requests.
-		"linger.ms": "5",
-		// The default, 10 s, would prolong every outage of Kafka by up to that time.
-		"reconnect.backoff.max.ms": "1000",
-		// Brokers close idle connections; that needs no log line.
-		"log.connection.close": "false",
-		// Nothing here needs the telemetry that brokers can ask for, and librdkafka logs a line about it at each start.
-		"enable.metrics.push": "false",
+	m := rdkafka.Defaults("kafkasync")
+	// Publish flushes after its last record, so no record waits for the full time. Without linger.ms the
+	// first records of a batch go out in small requests, and a broker's work grows with the number of requests.
+	m["linger.ms"] = "5"
+	// A broker may wait for its replicas for request.timeout.ms. The connection must not be given up before that.
+	m["request.timeout.ms"] = "10000"
+	if ms, err := strconv.Atoi(c.Properties["request.timeout.ms"]); err == nil {
+		m["socket.timeout.ms"] = strconv.Itoa(min(ms+5000, 300_000)) // librdkafka takes no more
 	}
 	maps.Copy(m, c.Properties)
 	maps.Copy(m, map[string]string{

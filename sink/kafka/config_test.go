@@ -1,6 +1,7 @@
 package kafka_test
 
 import (
+	"strconv"
 	"strings"
 	"testing"
 
@@ -55,5 +56,19 @@ func TestMetricsAreNotPushedUnlessTheFileSaysSo(t *testing.T) {
 	cfg.Properties = map[string]string{"enable.metrics.push": "true"}
 	if got := cfg.Producer()["enable.metrics.push"]; got != "true" {
 		t.Errorf("with the property: got %v, want it as it was set", got)
+	}
+}
+
+func TestAConnectionIsClosedBeforeALoadBalancerForgetsIt(t *testing.T) {
+	cfg := kafka.Config{Brokers: []string{"127.0.0.1:9092"}}
+	if got, _ := strconv.Atoi(cfg.Producer()["connections.max.idle.ms"]); got <= 0 || got >= 240_000 {
+		t.Errorf("got %d ms, want less than the four minutes of Azure", got)
+	}
+}
+
+func TestAConnectionOutlastsTheRequestTimeoutOfTheFile(t *testing.T) {
+	cfg := kafka.Config{Brokers: []string{"127.0.0.1:9092"}, Properties: map[string]string{"request.timeout.ms": "60000"}}
+	if got := cfg.Producer()["socket.timeout.ms"]; got != "65000" {
+		t.Errorf("got socket.timeout.ms %s, want 65000", got)
 	}
 }

@@ -115,7 +115,7 @@ func (s *Sink) tryCreate(ctx context.Context, spec ck.TopicSpecification, dryRun
 // createCommand returns the command with which an operator creates the topic as we would.
 func (s *Sink) createCommand(name string) string {
 	var b strings.Builder
-	fmt.Fprintf(&b, "kafka-topics.sh --bootstrap-server %s --create --topic %s --partitions %d", s.cfg.brokers(), name, s.cfg.partitions())
+	fmt.Fprintf(&b, "%s --create --topic %s --partitions %d", s.cfg.command("kafka-topics.sh"), name, s.cfg.partitions())
 	if r := s.cfg.replication(); r > 0 {
 		fmt.Fprintf(&b, " --replication-factor %d", r)
 	}

@@ -7,6 +7,7 @@ import (
 	ck "github.com/confluentinc/confluent-kafka-go/v2/kafka"
 
 	"github.com/kafkasync/kafkasync"
+	"github.com/kafkasync/kafkasync/internal/rdkafka"
 )
 
 // InjectFatal makes librdkafka raise the idempotent producer's fatal error for a sequence number out of order.
@@ -25,6 +26,17 @@ func (s *Sink) Forget(t *testing.T, name string) {
 		t.Fatal(err)
 	}
 	s.topics[name] = topic
+}
+
+// ReconnectAdmin makes the admin client log in again, as after its connections were idle. The producer keeps its connections.
+func (s *Sink) ReconnectAdmin(t *testing.T) {
+	t.Helper()
+	admin, err := ck.NewAdminClient(rdkafka.AdminConfig("kafkasync", s.cfg.Brokers, s.cfg.Properties))
+	if err != nil {
+		t.Fatal(err)
+	}
+	s.admin.Close()
+	s.admin = admin
 }
 
 // Held returns how many bytes are in flight.

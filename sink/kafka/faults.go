@@ -35,8 +35,7 @@ func (s *Sink) fatalFault(err error) error {
 	if rdkafka.IsCode(err, ck.ErrClusterAuthorizationFailed, ck.ErrTopicAuthorizationFailed) {
 		return &kafkasync.Fault{
 			Class: kafkasync.Wait, What: "Kafka does not allow kafkasync an idempotent producer", Err: err,
-			Fix: fmt.Sprintf("grant Write on the topics, and with brokers before 2.8 also: kafka-acls.sh --bootstrap-server %s --add "+
-				"--allow-principal 'User:%s' --cluster --operation IdempotentWrite", s.cfg.brokers(), rdkafka.Principal(s.cfg.Properties)),
+			Fix: "grant Write on the topics, and with brokers before 2.8 also: " + s.cfg.grant("--cluster --operation IdempotentWrite"),
 		}
 	}
 	return &kafkasync.Fault{Class: kafkasync.Retry, What: "the idempotent producer gave up and is replaced", Err: err}
@@ -74,6 +73,17 @@ func (s *Sink) deliveryFault(refused *deliveryError, msgs []kafkasync.Message) e
 		}
 	case rdkafka.IsCode(err, ck.ErrInvalidRecord, ck.ErrInvalidDifferentRecord): // the second is the error of the other records in its batch
 		return s.invalidFault(refused.topic, err, msgs)
+	case rdkafka.IsCode(err, ck.ErrPolicyViolation): // the answer of Azure Event Hubs to a producer that it has throttled for too long
+		return &kafkasync.Fault{
+			Class: kafkasync.Retry, What: fmt.Sprintf("the brokers take no more messages for the topic %s for now", refused.topic), Err: err,
+			Fix: "lower the pipeline's backfill_rate, or raise the throughput of the cluster (Event Hubs: its throughput units)",
+		}
+	case rdkafka.IsCode(err, ck.ErrInvalidTimestamp):
+		return &kafkasync.Fault{
+			Class: kafkasync.Wait, Err: err,
+			What: fmt.Sprintf("the topic %s refuses messages, because the clock of this node is too far from that of the brokers", refused.topic),
+			Fix:  "set the clock of this node, or let the brokers stamp the messages: " + s.alterCommand(refused.topic, timestampType+"=LogAppendTime"),
+		}
 	default:
 		return s.topicFault(refused.topic, err)
 	}
@@ -100,9 +110,8 @@ func (s *Sink) tooLargeFault(err error, m *kafkasync.Message) error {
 			m.Table, m.Topic, len(m.Key), len(m.Value)),
 		Risk: "the pipeline cannot pass it; nothing is lost while the database keeps its log",
 		Fix: fmt.Sprintf("take the large column out of the rule's payload, or raise message.max.bytes under kafka.config and "+
-			"the topic's limit: kafka-configs.sh --bootstrap-server %s --alter --topic %s --add-config max.message.bytes=%d "+
-			"(it must not be below batch.size, by default 1000000)",
-			s.cfg.brokers(), m.Topic, max(limit, 1048588)),
+			"the topic's limit: %s (it must not be below batch.size, by default 1000000)",
+			s.alterCommand(m.Topic, fmt.Sprintf("max.message.bytes=%d", max(limit, 1048588)))),
 		Err: err,
 	}
 }
@@ -168,6 +177,9 @@ func (s *Sink) topicFault(name string, err error) error {
 	case ck.ErrInvalidReplicationFactor:
 		fault.What = fmt.Sprintf("the topic %s cannot be created with %s", name, counted(s.cfg.replication(), "replica"))
 		fault.Fix = "start the missing brokers, or lower kafka.topics.replication"
+	case ck.ErrUnsupportedFeature:
+		fault.What = fmt.Sprintf("the brokers are too old to create or use the topic %s", name)
+		fault.Fix = "use Kafka 2.4 or later; an older one creates topics only if kafka.topics.replication is set"
 	case ck.ErrInvalidPartitions, ck.ErrInvalidConfig:
 		fault.Class = kafkasync.Stop
 		fault.What = fmt.Sprintf("the topic %s cannot be created as the file says", name)
@@ -198,7 +210,7 @@ func (s *Sink) silenceFault(silent time.Duration) error {
 	return &kafkasync.Fault{
 		Class: kafkasync.Wait, What: fmt.Sprintf("Kafka at %s has acknowledged nothing for %s", s.cfg.brokers(), silent.Round(time.Second)), Err: err,
 		Fix: "see whether each partition has a leader and min.insync.replicas replicas in sync: " +
-			"kafka-topics.sh --bootstrap-server " + s.cfg.brokers() + " --describe --under-min-isr-partitions",
+			s.cfg.command("kafka-topics.sh") + " --describe --under-min-isr-partitions",
 	}
 }
 
@@ -208,6 +220,5 @@ func (s *Sink) truncateFix(topic string) string {
 }
 
 func (s *Sink) grantCommand(name string) string {
-	return fmt.Sprintf("kafka-acls.sh --bootstrap-server %s --add --allow-principal 'User:%s' --topic %s "+
-		"--operation Describe --operation Write --operation Create --operation Read", s.cfg.brokers(), rdkafka.Principal(s.cfg.Properties), name)
+	return s.cfg.grant("--topic " + name + " --operation Describe --operation Write --operation Create --operation Read")
 }

@@ -16,8 +16,10 @@ import (
 	"testing"
 	"time"
 
+	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kfake"
 	"github.com/twmb/franz-go/pkg/kmsg"
+	"github.com/twmb/franz-go/pkg/kversion"
 
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/sink/kafka"
@@ -225,6 +227,56 @@ func TestAMissingGrantWaitsAndNamesTheGrant(t *testing.T) {
 			if !strings.Contains(fault.Fix, test.fix) {
 				t.Errorf("got fix %q, want %q in it", fault.Fix, test.fix)
 			}
+			if !strings.Contains(fault.Fix, " --command-config client.properties ") {
+				t.Errorf("got fix %q, want a command that logs in", fault.Fix)
+			}
 		})
 	}
+}
+
+func TestWhyABrokerRefusesMessagesIsSaid(t *testing.T) {
+	for _, tt := range []struct {
+		answer *kerr.Error
+		class  kafkasync.Class
+		fix    string
+	}{
+		{kerr.PolicyViolation, kafkasync.Retry, "lower the pipeline's backfill_rate"}, // Event Hubs throttles
+		{kerr.InvalidTimestamp, kafkasync.Wait, "set the clock of this node"},         // Kafka 4, and a clock that is an hour ahead
+	} {
+		t.Run(tt.answer.Message, func(t *testing.T) {
+			cluster, cfg := fake(t)
+			cluster.Fault(kfake.Fault{Keys: []kmsg.Key{kmsg.Produce}, Err: tt.answer, Count: -1})
+			_, returned := publishing(t, t.Context(), cfg, "products")
+			if _, got := kafkasync.FaultOf(next(t, returned, "Publish")); got.Class != tt.class || !strings.Contains(got.Fix, tt.fix) {
+				t.Errorf("got %v of class %s, want class %s and the fix %q", &got, got.Class, tt.class, tt.fix)
+			}
+		})
+	}
+}
+
+func TestBrokersThatAreTooOldAreNamed(t *testing.T) {
+	_, cfg := fake(t, kfake.MaxVersions(kversion.V2_3_0()))
+	cfg.Topics.Replication = kafka.DefaultReplication
+	_, returned := publishing(t, t.Context(), cfg, "products")
+	if err := next(t, returned, "Publish"); err == nil || !strings.Contains(err.Error(), "use Kafka 2.4 or later") {
+		t.Errorf("got %v, want the oldest Kafka that works", err)
+	}
+}
+
+// IAM of Amazon MSK needs tokens that the program makes.
+func TestALoginWithTokensOfTheProgramIsCalledRefused(t *testing.T) {
+	_, cfg := fake(t)
+	cfg.Properties = map[string]string{"security.protocol": "sasl_plaintext", "sasl.mechanism": "OAUTHBEARER"}
+	ctx, cancel := context.WithCancel(t.Context())
+	defer cancel()
+	heard, returned := publishing(t, ctx, cfg, "products")
+	told := next(t, heard, "a word about the login")
+	for !strings.Contains(told.Error(), "OAUTHBEARER") { // after the first second the cause may not be known yet
+		told = next(t, heard, "a word about the login")
+	}
+	if !strings.Contains(told.Error(), "use SCRAM") || !strings.Contains(told.Error(), "correct sasl.*") {
+		t.Errorf("got told %v, want what works in its place", told)
+	}
+	cancel()
+	_ = next(t, returned, "Publish")
 }

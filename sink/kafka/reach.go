@@ -2,12 +2,24 @@ package kafka
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"maps"
+	"net"
+	"slices"
+	"strconv"
+	"strings"
+	"sync"
 	"time"
+
+	ck "github.com/confluentinc/confluent-kafka-go/v2/kafka"
+
+	"github.com/kafkasync/kafkasync"
+	"github.com/kafkasync/kafkasync/internal/rdkafka"
 )
 
-// Reach returns nil if a broker accepts a new connection and answers before ctx ends, else the Fault that Publish would give to Notify.
+// Reach returns nil if every broker of the cluster accepts a new connection and answers before ctx ends. Publishing needs all of them,
+// because each may lead a partition. If none answers, Reach returns the Fault that Publish would give to Notify.
 func Reach(ctx context.Context, cfg Config) error {
 	// The producer, whose errors the Fault explains, must connect at once and not when it first needs a broker.
 	properties := map[string]string{"enable.sparse.connections": "false"}
@@ -23,13 +35,72 @@ func Reach(ctx context.Context, cfg Config) error {
 	if until, ok := ctx.Deadline(); ok {
 		limit = max(time.Millisecond, time.Until(until))
 	}
-	if err = s.answered(ctx, limit); err == nil {
-		return nil
+	_, err = s.reach(ctx, limit)
+	return err
+}
+
+// reach asks all brokers, and returns how many there are: 0 if none has answered. The error is a Fault.
+func (s *Sink) reach(ctx context.Context, limit time.Duration) (brokers int, err error) {
+	ctx, cancel := context.WithTimeout(ctx, limit)
+	defer cancel()
+	var cluster *ck.Metadata
+	if err = s.answered(ctx, limit); err == nil { // first, because GetMetadata cannot be cancelled
+		until, _ := ctx.Deadline()
+		// Any broker answers this; DescribeCluster would wait for a certain one. Without a topic, it would list all. It need not exist.
+		cluster, err = s.admin.GetMetadata(new("__consumer_offsets"), false, max(1, int(time.Until(until).Milliseconds())))
 	}
-	if s.window.troubled() == nil {
-		s.window.setTrouble(err)
+	if err != nil || len(cluster.Brokers) == 0 {
+		if s.window.troubled() == nil {
+			if err == nil || errors.Is(err, context.DeadlineExceeded) {
+				err = ck.NewError(ck.ErrTimedOut, "no answer", false)
+			}
+			s.window.setTrouble(err)
+		}
+		return 0, s.silenceFault(limit)
 	}
-	return s.silenceFault(limit)
+	silent := make([]string, len(cluster.Brokers))
+	var asked sync.WaitGroup
+	for i, n := range cluster.Brokers {
+		asked.Go(func() {
+			if !s.answers(ctx, int(n.ID)) {
+				silent[i] = fmt.Sprintf("broker %d at %s", n.ID, net.JoinHostPort(n.Host, strconv.Itoa(n.Port)))
+			}
+		})
+	}
+	asked.Wait()
+	if silent = slices.DeleteFunc(silent, func(name string) bool { return name == "" }); len(silent) == 0 {
+		return len(cluster.Brokers), nil
+	}
+	slices.Sort(silent)
+	return len(cluster.Brokers), &kafkasync.Fault{
+		Class: kafkasync.Wait, Unreachable: true,
+		What: fmt.Sprintf("Kafka at %s is unreachable in part: there is no answer of %s", s.cfg.brokers(), strings.Join(silent, ", ")),
+		Fix:  "let the connection through the firewall, or correct the address in the broker's advertised.listeners",
+	}
+}
+
+// answers reports whether a certain broker answers. It asks for one of its settings, because only that broker knows them. A refusal is an
+// answer too.
+func (s *Sink) answers(ctx context.Context, broker int) bool {
+	setting := ck.ConfigResource{Type: ck.ResourceBroker, Name: strconv.Itoa(broker), Config: []ck.ConfigEntry{{Name: "message.max.bytes"}}}
+	_, err := s.admin.DescribeConfigs(ctx, []ck.ConfigResource{setting}, requestTimeout(ctx))
+	return err == nil || ctx.Err() == nil && !isTransient(err)
+}
+
+// tryLogin finds out whether the admin client gets no answer because the password is not valid any more. Its requests only time out
+// then, and the producer reports nothing as long as it has its connections from before.
+func (s *Sink) tryLogin(ctx context.Context) {
+	trouble := s.window.troubled()
+	unanswered := errors.Is(trouble, context.DeadlineExceeded) || rdkafka.IsCode(trouble, ck.ErrTimedOut)
+	if !unanswered || s.window.acked.Load() == 0 || s.cfg.Properties["sasl.username"] == "" {
+		return
+	}
+	ctx, cancel := context.WithTimeout(ctx, metadataTry)
+	defer cancel()
+	var fault *kafkasync.Fault
+	if errors.As(Reach(ctx, s.cfg), &fault) && rdkafka.IsLoginRefused(fault) {
+		s.window.setTrouble(fault.Err)
+	}
 }
 
 // answered returns nil once a broker has answered the sink's admin client, now or earlier. The client asks each broker that it connects to

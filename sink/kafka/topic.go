@@ -174,6 +174,7 @@ func (s *Sink) retry(ctx context.Context, try func(context.Context) error) error
 		if err := s.checkStall(time.Now()); err != nil {
 			return err
 		}
+		s.tryLogin(ctx)
 		wait.For(ctx, pause)
 		pause = min(2*pause, stallAfter)
 	}

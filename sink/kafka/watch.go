@@ -1,7 +1,6 @@
 package kafka
 
 import (
-	"errors"
 	"log/slog"
 	"time"
 
@@ -30,8 +29,6 @@ func watch(p *rdkafka.Producer, w *window, log *slog.Logger, appended func(time.
 			takeError(w, e)
 		case ck.LogEvent:
 			journal.add(e)
-		case ck.OAuthBearerTokenRefresh:
-			w.setTrouble(errors.New("OAUTHBEARER works only with sasl.oauthbearer.method=oidc"))
 		}
 	}
 }

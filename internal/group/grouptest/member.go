@@ -11,7 +11,7 @@ import (
 	"github.com/kafkasync/kafkasync/internal/rdkafka"
 )
 
-// Member is a group.Client that also implements group.Claims.
+// Member is a group.Client.
 type Member struct {
 	k     *Kafka
 	group *Group

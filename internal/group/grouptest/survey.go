@@ -2,6 +2,7 @@ package grouptest
 
 import (
 	"context"
+	"fmt"
 	"slices"
 	"time"
 
@@ -37,7 +38,7 @@ func (x *Member) Survey(ctx context.Context, topics []string) (found []group.Par
 		}
 	})
 	if deaf {
-		return nil, rdkafka.ErrNoCommits
+		return nil, fmt.Errorf("%w: %w", rdkafka.ErrNoCommits, ck.NewError(ck.ErrTimedOut, "", false))
 	}
 	return found, err
 }
@@ -77,6 +78,9 @@ func (x *Member) Fetched(topic string, partition int32) int64 {
 		return t.Partitions[partition].End()
 	}
 }
+
+// WaitLonger implements group.Client. There is no tiered storage.
+func (x *Member) WaitLonger() {}
 
 // Unclaimed implements group.Claims.
 func (x *Member) Unclaimed(_ context.Context, places []rdkafka.Place) (left []rdkafka.Place, err error) {

@@ -1,0 +1,129 @@
+package kafka
+
+import (
+	"context"
+	"fmt"
+	"maps"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	ck "github.com/confluentinc/confluent-kafka-go/v2/kafka"
+
+	"github.com/kafkasync/kafkasync"
+	"github.com/kafkasync/kafkasync/internal/rdkafka"
+)
+
+// lastRecords is how many records of a topic CheckWriters reads.
+const lastRecords = 100
+
+// CheckWriters returns a warning K09 for each pipeline of another file that has written some of the last messages of the topics. It looks
+// only at topics with Pipelines. It passes over what it cannot read within 10 s: publishing needs no right to read.
+func CheckWriters(ctx context.Context, cfg Config, topics []Topic) []kafkasync.Finding {
+	ctx, cancel := context.WithTimeout(ctx, checkReach)
+	defer cancel()
+	topics = slices.DeleteFunc(slices.Clone(topics), func(t Topic) bool { return t.Pipelines == nil })
+	writers := lastWriters(ctx, cfg, fullest(ctx, cfg, namesOf(topics)))
+	shared := map[string][]string{} // the topics of each other pipeline
+	for _, t := range topics {
+		for pipeline := range writers[t.Name] {
+			if !slices.Contains(t.Pipelines, pipeline) {
+				shared[pipeline] = append(shared[pipeline], t.Name)
+			}
+		}
+	}
+	var findings []kafkasync.Finding
+	for _, pipeline := range slices.Sorted(maps.Keys(shared)) {
+		const most = 10
+		names := shared[pipeline]
+		listed := strings.Join(names[:min(len(names), most)], ", ")
+		if len(names) > most {
+			listed += ", ..."
+		}
+		findings = append(findings, kafkasync.Finding{
+			ID: "K09", Severity: kafkasync.SeverityWarning,
+			What: fmt.Sprintf("the pipeline %s, which is not in this file, has written some of the last messages of %s: %s", pipeline, counted(len(names), "topic"), listed),
+			Why:  "a consumer could take rows of one database for rows of the other, and after a TRUNCATE in one remove those of both",
+			Fix: `write topic: "{pipeline}.{table}" in the rules of one of the files, and let its consumers read the new topics; or, to share them on purpose, ` +
+				`name each topic: {match: public.products, topic: products}. If that pipeline is gone or was renamed, nothing has to be done`,
+		})
+	}
+	return findings
+}
+
+// fullest returns the partition with the most records of each of the topics that has any.
+func fullest(ctx context.Context, cfg Config, topics []string) []rdkafka.Standing {
+	if len(topics) == 0 {
+		return nil
+	}
+	admin, err := ck.NewAdminClient(rdkafka.AdminConfig("kafkasync", cfg.Brokers, cfg.Properties))
+	if err != nil {
+		return nil
+	}
+	defer rdkafka.Release(admin.Close)
+	brokers := rdkafka.Offsets{Admin: admin, KeepLeaderless: true}
+	partitions, err := brokers.Partitions(ctx, topics)
+	if err != nil || brokers.Bounds(ctx, partitions) != nil {
+		return nil
+	}
+	found := map[string]rdkafka.Standing{}
+	for _, p := range partitions {
+		if best := found[p.Topic]; p.End-p.Begin > best.End-best.Begin {
+			found[p.Topic] = p
+		}
+	}
+	return slices.Collect(maps.Values(found))
+}
+
+// lastWriters returns, by topic, the pipelines that have written the last records of the partitions.
+func lastWriters(ctx context.Context, cfg Config, partitions []rdkafka.Standing) map[string]map[string]bool {
+	if len(partitions) == 0 {
+		return nil
+	}
+	properties := rdkafka.Defaults("kafkasync")
+	maps.Copy(properties, cfg.Properties)
+	maps.Copy(properties, map[string]string{
+		"bootstrap.servers": cfg.brokers(), "group.id": "kafkasync", // it joins no group
+		"partition.assignment.strategy": "cooperative-sticky", "enable.auto.commit": "false", "auto.offset.reset": "error",
+		"enable.partition.eof": "true", "isolation.level": "read_uncommitted", "fetch.wait.max.ms": "20",
+		"fetch.max.bytes": "1048576", "message.max.bytes": "1000000", "queued.min.messages": strconv.Itoa(lastRecords),
+	})
+	reader, err := rdkafka.NewConsumer(properties)
+	if err != nil {
+		return nil
+	}
+	defer reader.Close()
+	places := make([]rdkafka.Place, len(partitions))
+	for i, p := range partitions {
+		places[i] = rdkafka.Place{Topic: p.Topic, Partition: p.Number, Offset: max(p.Begin, p.End-lastRecords)}
+	}
+	feeds, err := reader.Assign(places)
+	if err != nil {
+		return nil
+	}
+	writers := map[string]map[string]bool{}
+	var records rdkafka.Records
+	for i, feed := range feeds {
+		found := map[string]bool{}
+		for left := partitions[i].End - places[i].Offset; left > 0 && ctx.Err() == nil && feed.Take(&records, lastRecords, 64<<10) == nil; {
+			for r := range records.Len() {
+				for name, value := range records.Headers(r) {
+					if string(name) == "pipeline" {
+						found[string(value)] = true
+					}
+				}
+			}
+			left -= int64(records.Len())
+			if _, reached := records.End(); reached {
+				break
+			}
+			if records.Len() == 0 {
+				reader.Poll(5 * time.Millisecond)
+			}
+		}
+		feed.Close()
+		writers[places[i].Topic] = found
+	}
+	return writers
+}
