@@ -1,6 +1,7 @@
 package consumer
 
 import (
+	"errors"
 	"fmt"
 	"slices"
 
@@ -37,6 +38,7 @@ func (b *batch) add(d *decoder, r *group.Record) {
 	m, err := d.message(r)
 	switch {
 	case m.For != "" && m.For != d.consumer:
+	case d.skipForeign && errors.Is(err, group.ErrForeign):
 	case err != nil:
 		err = fmt.Errorf("reading the record at offset %d of partition %d of topic %s: %w", r.Offset, d.partition, d.topic, err)
 		b.broken = append(b.broken, broken{m, d.headers(r), err})
@@ -103,10 +105,11 @@ func fold(rows *group.Rows, messages []kafkasync.Message) []kafkasync.Message {
 type decoder struct {
 	group.Decoder
 
-	topic     string
-	partition int32
-	consumer  string // Config.Name
-	arena     []byte // the unused rest of the memory for copy
+	topic       string
+	partition   int32
+	consumer    string // Config.Name
+	skipForeign bool   // Config.SkipForeign
+	arena       []byte // the unused rest of the memory for copy
 }
 
 // message decodes a record. With an error, the message holds what could be decoded.

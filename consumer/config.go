@@ -42,6 +42,9 @@ type Config struct {
 	// Without DeadLetters it is retried for ever, and so is a batch that fails as a whole.
 	Retries     int
 	DeadLetters string
+	// SkipForeign skips the records of other programs: those with none of the headers op, pipeline, table, seq and ts. Without it they go
+	// to DeadLetters, or hold up their partition.
+	SkipForeign bool
 	// Drain is how long a running handler may go on when its partition is revoked or Run is to end; default 30 s.
 	Drain time.Duration
 

@@ -180,7 +180,7 @@ func (m *member) begin(ctx context.Context, found []*group.Partition, all []grou
 		}
 		p := &partition{
 			PartitionKey: f.Key(), note: b.note, began: time.Now(), stop: make(chan struct{}), gap: b.gap, asked: last.asked,
-			decode: decoder{topic: f.Topic, partition: f.Number, consumer: m.cfg.Name}, rows: group.NewRows(), buffers: &m.buffers,
+			decode: decoder{topic: f.Topic, partition: f.Number, consumer: m.cfg.Name, skipForeign: m.cfg.SkipForeign}, rows: group.NewRows(), buffers: &m.buffers,
 		}
 		p.done.Store(b.offset)
 		places, partitions = append(places, rdkafka.Place{Topic: f.Topic, Partition: f.Number, Offset: b.offset}), append(partitions, p)

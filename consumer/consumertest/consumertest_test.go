@@ -340,3 +340,15 @@ func TestAStoreIsSyncedThroughDelayMessages(t *testing.T) {
 		}
 	})
 }
+
+func TestSkipForeignSkipsOnlyTheRecordsOfOtherPrograms(t *testing.T) {
+	cfg := config()
+	cfg.SkipForeign = true
+	consumertest.Run(t, cfg, consumer.HandlerFunc(accept), func(k *consumertest.Kafka) {
+		k.PublishRecord("products", 1, nil, []byte(`{"id":1}`), kafkasync.Header{Key: "trace"})
+		k.Publish(inOne(1))
+		k.PublishRecord("products", 1, nil, []byte(`{"id":1}`), kafkasync.Header{Key: "pipeline", Value: []byte("shop")})
+		k.Pass(time.Minute)
+		k.WantCommitted("products", 1, 2)
+	})
+}

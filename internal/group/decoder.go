@@ -24,6 +24,9 @@ const (
 	hasAll = 1<<iota - 1
 )
 
+// ErrForeign is the error for a record of another program.
+var ErrForeign = errors.New("it is no message of kafkasync: it has none of the headers op, pipeline, table, seq and ts")
+
 // Read sets the fields of m that belong to headers, and calls other for the headers that have no field. After an error, m holds what could
 // be read.
 func (d *Decoder) Read(m *kafkasync.Message, headers []Header, other func(name string, value []byte)) error {
@@ -68,6 +71,9 @@ func (d *Decoder) Read(m *kafkasync.Message, headers []Header, other func(name s
 			wrong = errors.Join(wrong, err)
 		}
 		found |= is
+	}
+	if found == 0 {
+		return ErrForeign
 	}
 	if found != hasAll {
 		wrong = errors.Join(errors.New("it is no message of kafkasync: it lacks one of the headers op, pipeline, table, seq and ts"), wrong)

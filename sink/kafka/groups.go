@@ -119,6 +119,24 @@ func (g *Groups) Topics(ctx context.Context, group string) ([]string, error) {
 	return slices.Sorted(maps.Keys(topics)), nil
 }
 
+// Delete deletes a group with its offsets. It returns nil if there is none, and an error while the group has members.
+func (g *Groups) Delete(ctx context.Context, group string) error {
+	if err := g.open(); err != nil {
+		return err
+	}
+	answer, err := g.admin.DeleteConsumerGroups(ctx, []string{group}, rdkafka.RequestTimeout(ctx))
+	for _, r := range answer.ConsumerGroupResults {
+		if code := r.Error.Code(); code != ck.ErrNoError && code != ck.ErrGroupIDNotFound {
+			err = r.Error
+		}
+	}
+	if err != nil {
+		g.Close()
+		return fmt.Errorf("deleting group %s: %w", group, err)
+	}
+	return nil
+}
+
 func (g *Groups) find(ctx context.Context, topics map[string]bool, skip func(group string) bool) ([]Group, error) {
 	listed, err := g.admin.ListConsumerGroups(ctx, rdkafka.RequestTimeout(ctx))
 	if err == nil && len(listed.Valid) == 0 { // a broker that is down does not hide the groups of the others

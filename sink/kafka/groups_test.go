@@ -9,10 +9,12 @@ import (
 
 	ck "github.com/confluentinc/confluent-kafka-go/v2/kafka"
 	"github.com/twmb/franz-go/pkg/kfake"
+	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/internal/devstack/devfake"
 	"github.com/kafkasync/kafkasync/internal/devstack/devtest"
+	"github.com/kafkasync/kafkasync/internal/rdkafka"
 	"github.com/kafkasync/kafkasync/sink/kafka"
 	"github.com/kafkasync/kafkasync/sink/sinktest"
 )
@@ -128,5 +130,34 @@ func TestWithoutAKafkaThereAreNoGroups(t *testing.T) {
 	got, err := groups.Find(ctx, map[string]bool{"a": true}, func(string) bool { return false })
 	if err == nil {
 		t.Errorf("got %v, want an error", got)
+	}
+}
+
+func TestAGroupIsDeletedOnceItHasNoMembers(t *testing.T) {
+	name := devtest.Topic(t)
+	if err := open(t, settings(t), kafka.Options{}).Publish(t.Context(), sinktest.Messages(name, 1, 1)); err != nil {
+		t.Fatal(err)
+	}
+	member, err := kgo.NewClient(kgo.SeedBrokers(brokers(t)...), kgo.ConsumerGroup(name), kgo.ConsumeTopics(name))
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer member.Close()
+	if err := member.CommitRecords(t.Context(), member.PollFetches(t.Context()).Records()...); err != nil {
+		t.Fatal(err)
+	}
+	groups := kafka.NewGroups(settings(t))
+	defer groups.Close()
+	if err := groups.Delete(t.Context(), name); !rdkafka.IsCode(err, ck.ErrNonEmptyGroup) {
+		t.Errorf("while it has a member: got %v, want that it is not empty", err)
+	}
+	member.LeaveGroup()
+	for _, when := range []string{"without members", "once it is gone"} {
+		if err := groups.Delete(t.Context(), name); err != nil {
+			t.Errorf("%s: got %v, want nil", when, err)
+		}
+	}
+	if left, _ := groups.Topics(t.Context(), name); len(left) > 0 {
+		t.Errorf("got offsets for %s, want none", left)
 	}
 }
