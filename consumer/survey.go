@@ -83,7 +83,7 @@ func (m *member) surveyed(s survey) error {
 
 // disproves reports whether an error in the status cannot be true any more, because the brokers have answered s.
 func (m *member) disproves(s survey, err error) bool {
-	if !m.IsSettled() {
+	if !m.IsIdle() {
 		return false // its requests are tried until they succeed, and then remove the error
 	}
 	if rdkafka.IsMissing(err) {

@@ -93,7 +93,7 @@ func NewAssignment[P any](member Client, work Work[P], last map[rdkafka.Partitio
 // Turn waits up to limit for the next event of the group, after it has given back and taken over the partitions for which that is possible
 // now. It returns an error that Kafka has reported and that does not end the membership as said.
 func (a *Assignment[P]) Turn(ctx context.Context, limit time.Duration) (said, err error) {
-	if err := a.settle(ctx); err != nil {
+	if err := a.advance(ctx); err != nil {
 		return nil, err
 	}
 	event, err := a.member.Poll(min(limit, max(0, time.Until(a.nextCommit))))
@@ -114,7 +114,7 @@ func (a *Assignment[P]) Turn(ctx context.Context, limit time.Duration) (said, er
 	default:
 		return nil, nil
 	}
-	return nil, a.settle(ctx)
+	return nil, a.advance(ctx)
 }
 
 // await adds partitions to those that are to be read, and has all of them tried at once. A rebalance may come while one that Restart gave
@@ -147,8 +147,8 @@ func (a *Assignment[P]) leave(places []rdkafka.Place, lost bool) *leaving[P] {
 	return g
 }
 
-// settle gives revoked partitions back and begins to read assigned ones, as soon as either is possible.
-func (a *Assignment[P]) settle(ctx context.Context) error {
+// advance gives revoked partitions back and begins to read assigned ones, as soon as either is possible.
+func (a *Assignment[P]) advance(ctx context.Context) error {
 	if g := a.leaving; g != nil {
 		busy := false
 		for _, p := range g.partitions {

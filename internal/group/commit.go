@@ -10,8 +10,8 @@ import (
 	"github.com/kafkasync/kafkasync/internal/rdkafka"
 )
 
-// IsSettled reports whether all assigned partitions are read, and all that is done is committed.
-func (a *Assignment[P]) IsSettled() bool { return a.waiting == nil && !a.Committing && !a.all }
+// IsIdle reports whether all assigned partitions are read, and all that is done is committed.
+func (a *Assignment[P]) IsIdle() bool { return a.waiting == nil && !a.Committing && !a.all }
 
 // Commit sends the offsets that have changed to the group, if Work.Every has passed and no other commit is under way. With all, it sends the
 // others as well.

@@ -115,12 +115,12 @@ func (p *Producer) Produce(b *Batch, from int) (int, error) {
 	return int(done.taken), failure(done.err)
 }
 
-// Settled tells the producer that the reports of all records have been polled, so that none has to wait for another one. Without that, a
+// Drained tells the producer that the reports of all records have been polled, so that none has to wait for another one. Without that, a
 // record could wait for ever (ErrAlone). After an outage of more than metadata.max.age.ms, librdkafka does not know a topic's partitions. If
 // the topic has grown meanwhile, a first record goes to another partition than expected, and its acknowledgement frees only that one.
-func (p *Producer) Settled() {
+func (p *Producer) Drained() {
 	for _, t := range p.topics {
-		C.ks_settled(t.handle)
+		C.ks_drained(t.handle)
 	}
 }
 

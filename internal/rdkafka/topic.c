@@ -113,7 +113,7 @@ int ks_recall(ks_topic *t, int32_t partition, int64_t end) {
   return s != NULL;
 }
 
-void ks_settled(ks_topic *t) {
+void ks_drained(ks_topic *t) {
   pthread_mutex_lock(&t->lock);
   for (int32_t i = 0; i < t->known; i++)
     t->states[i].alone = 0;

@@ -128,7 +128,7 @@ func (s *Sink) handOver(ctx context.Context) error {
 		}
 		if errors.Is(err, rdkafka.ErrAlone) {
 			if held == 0 { // then nothing comes that it could wait for
-				s.producer.Settled()
+				s.producer.Drained()
 			}
 			if err := s.wait(ctx, max(0, held-1)); err != nil {
 				return err
