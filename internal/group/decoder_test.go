@@ -2,8 +2,10 @@ package group
 
 import (
 	"fmt"
+	"reflect"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/kafkasync/kafkasync"
 )
@@ -37,5 +39,23 @@ func TestWhatADecoderKeepsIsBounded(t *testing.T) {
 		if len(s) > maxInterned {
 			t.Errorf("got a text of %d bytes kept, want none", len(s))
 		}
+	}
+}
+
+// A header that the decoder does not know would be in Extra, and its field empty.
+func TestEveryHeaderOfAMessageIsReadIntoItsField(t *testing.T) {
+	want := kafkasync.Message{
+		Op: kafkasync.Updated, Pipeline: "shop", Table: "public.products", Seq: 7, Committed: time.UnixMilli(1).UTC(), Pos: "0/1",
+		Delay: time.Minute, Sweep: 5, For: "indexer", Xid: 1 << 31,
+	}
+	written, _ := want.AppendHeaders(nil, nil)
+	var headers []Header
+	for _, h := range written {
+		headers = append(headers, Header{[]byte(h.Key), h.Value})
+	}
+	var got kafkasync.Message
+	err := new(Decoder).Read(&got, headers, func(name string, _ []byte) { t.Errorf("got the header %s as an unknown one", name) })
+	if err != nil || !reflect.DeepEqual(got, want) {
+		t.Errorf("got %+v and the error %v, want %+v", got, err, want)
 	}
 }

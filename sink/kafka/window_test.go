@@ -31,6 +31,8 @@ func TestOnlyMessagesWithTheSameHeadersAreAlike(t *testing.T) {
 			*value = []kafkasync.Header{{Key: "new", Value: []byte("1")}}
 		case *kafkasync.Op:
 			*value = kafkasync.Created
+		case *uint32:
+			*value++
 		default:
 			field.SetInt(field.Int() + 1)
 		}
