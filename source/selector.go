@@ -1,6 +1,33 @@
 package source
 
-import "context"
+import (
+	"context"
+)
+
+// Selector decides which tables and columns are captured. It is implemented by the rules.
+type Selector interface {
+	// Captures reports whether changes of the table are wanted.
+	Captures(table string) bool
+	// Columns returns the columns of a captured table whose values are wanted, given all its
+	// columns and its primary key in key order. It fails if a rule names a column that the table does
+	// not have, or if there is no key.
+	Columns(table string, columns, primaryKey []string) ([]string, error)
+	// Key returns the columns of the message's key, given the primary key in key
+	// order. A source refuses a table if the log does not hold their old values when a row is deleted or its key changes.
+	Key(table string, primaryKey []string) []string
+}
+
+// Repeating is implemented by a Selector whose rules let messages come again after a delay.
+type Repeating interface {
+	// Repeats reports whether each message of a captured table comes again. Then it also puts right what consumers have read too early.
+	Repeats(table string) bool
+}
+
+// Repeats reports whether the rules let each message of a table come again.
+func Repeats(s Selector, table string) bool {
+	r, ok := s.(Repeating)
+	return ok && r.Repeats(table)
+}
 
 // Touching is implemented by a Selector whose rules have touches: changes of one table that count as changes of rows of another one.
 type Touching interface {
@@ -48,4 +75,19 @@ const (
 func (f Form) Printed(other Form) bool {
 	integer := func(f Form) bool { return f == FormInt || f == FormBigInt }
 	return f != FormUnknown && f == other || integer(f) && integer(other)
+}
+
+// Ignoring is implemented by a Selector whose rules ignore the changes of some columns.
+type Ignoring interface {
+	// Ignored returns the columns of a captured table that matter to no message, given its primary key. A source skips an
+	// update that has changed nothing else, if the log holds the whole old row. Most tables have none.
+	Ignored(table string, primaryKey []string) []string
+}
+
+// IgnoredColumns returns the columns of a table whose changes are ignored.
+func IgnoredColumns(s Selector, table string, primaryKey []string) []string {
+	if i, ok := s.(Ignoring); ok {
+		return i.Ignored(table, primaryKey)
+	}
+	return nil
 }
