@@ -56,6 +56,8 @@ type Router interface {
 	AppendTouched(dst []kafkasync.Message, buf *route.Buffer, c *source.Change) ([]kafkasync.Message, error)
 	// Needed returns the lookups of rows that are touched, and that only the database can name.
 	Needed(l *route.Lookups) []route.Lookup
+	// Unpublished reports whether the rows of a table have no messages.
+	Unpublished(table string) bool
 }
 
 // Config holds the parts and settings of a Runner. All but Rate, Again and Wake must be set.

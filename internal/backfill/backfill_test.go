@@ -124,6 +124,20 @@ func TestAGapSaysThatTheDatabaseRefusesTheLogin(t *testing.T) {
 	})
 }
 
+// A loss of log is a gap of every table, also of a join table without a key.
+func TestTheGapOfATableWithoutMessagesIsClosedWithoutReadingIt(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		w := newWorld(10)
+		w.view.Gaps, w.unread = []source.Gap{gap(items)}, &kafkasync.Fault{Class: kafkasync.Wait, What: "it has no key"}
+		router, err := route.New("shop", []route.Rule{{Match: items, Unpublished: true}}, route.Encoding{})
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer w.run(t, func(c *backfill.Config) { c.Router = router })()
+		w.until(t, 5*time.Second, "the gap is closed", w.healed)
+	})
+}
+
 // New rows have messages of their own.
 func TestABackfillEndsAlthoughItsTableGrowsFasterThanTheRate(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {

@@ -39,7 +39,9 @@ func (s *schedule) unclosed(gaps []source.Gap, taken map[source.Gap]bool) (now, 
 		}
 	}
 	s.closable = still
-	if len(open) > 0 && s.asked.IsZero() {
+	if len(open) == 0 {
+		s.unsettled = nil // it would be out of date at the next gap
+	} else if s.asked.IsZero() {
 		s.settler.requests <- open // never blocks: there is only one request at a time
 		s.asked = time.Now()
 	}

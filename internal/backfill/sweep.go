@@ -13,8 +13,7 @@ import (
 	"github.com/kafkasync/kafkasync/source"
 )
 
-// finish ends a backfill. If that was of the whole table, it publishes the sweep after the last row, unless that has to wait. Then it closes
-// the gaps.
+// finish ends a backfill. If that was of the whole table, it publishes the sweep after the last row, unless that has to wait.
 func (w *worker) finish(ctx context.Context, b *active) error {
 	if b.sweeps() {
 		if held, err := w.hold(ctx, b); held || err != nil {
@@ -24,6 +23,11 @@ func (w *worker) finish(ctx context.Context, b *active) error {
 			return fmt.Errorf("ending the backfill of %s: %w", b.Table, err)
 		}
 	}
+	return w.complete(ctx, b)
+}
+
+// complete stores that a backfill has sent everything, and closes its gaps in the same step.
+func (w *worker) complete(ctx context.Context, b *active) error {
 	closed := b.Gaps
 	level := slog.LevelInfo
 	if b.selects() { // there may be several a second

@@ -122,6 +122,9 @@ func (w *worker) turn(ctx context.Context, b *active) error {
 			return err
 		}
 	}
+	if w.Router.Unpublished(b.Table) { // there is nothing to send, and the table may have no key by which it could be read
+		return w.complete(ctx, b)
+	}
 	var before *rows
 	began := time.Now()
 	after, until := b.After, began.Add(turnTime)
