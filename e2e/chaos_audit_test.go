@@ -15,7 +15,7 @@ type auditor struct {
 	chaos   *chaos
 	read    offsets
 	order   *order
-	twins   *healing
+	healing *healing
 	earlier map[uint64]bool // places of transactions that were judged
 	newest  int64           // of those
 	epoch   uint64
@@ -29,7 +29,7 @@ type auditor struct {
 }
 
 func newAuditor(c *chaos) *auditor {
-	a := &auditor{chaos: c, read: offsets{}, order: newOrder(), twins: newHealing(), earlier: map[uint64]bool{}}
+	a := &auditor{chaos: c, read: offsets{}, order: newOrder(), healing: newHealing(), earlier: map[uint64]bool{}}
 	p, err := c.any().pipeline(c.t.Context())
 	c.must(err)
 	a.epoch = p.Epoch
@@ -58,7 +58,7 @@ func (a *auditor) audit() {
 	problems = append(problems, wrong...)
 	problems = append(problems, e.early(whole)...)
 	problems = append(problems, a.order.problems(1+int(p.Epoch-a.epoch))...)
-	problems = append(problems, a.twins.problems()...)
+	problems = append(problems, a.healing.problems()...)
 	problems = append(problems, c.bulks.wrong...)
 	problems = append(problems, c.fills.problems()...)
 	problems = append(problems, c.seen.problems()...)
@@ -80,20 +80,20 @@ func (a *auditor) take() {
 		m := parse(c.t, r)
 		if m.Op == kafkasync.Refreshed { // of a row, at no place of the log
 			if m.Delayed != 0 {
-				a.twins.twin(&m, 0)
+				a.healing.delayed(&m, 0)
 				return
 			}
-			a.twins.instant(&m, 0)
+			a.healing.instant(&m, 0)
 			c.fills.take(&m)
 			return
 		}
 		lsn := a.lsn(m.Pos)
 		if m.Delayed != 0 {
-			a.twins.twin(&m, lsn)
+			a.healing.delayed(&m, lsn)
 			return
 		}
 		a.instants++
-		a.twins.instant(&m, lsn)
+		a.healing.instant(&m, lsn)
 		a.order.follow(&m, lsn)
 		if m.Topic == c.bulks.topic {
 			c.bulks.take(&m, lsn)
@@ -150,7 +150,7 @@ func (a *auditor) forget(whole []completed, held []int64, epoch uint64) {
 	clear(a.chaos.bulks.sweeps)
 }
 
-// healed waits for all twins.
+// healed waits for all delay messages.
 func (a *auditor) healed() {
 	c := a.chaos
 	c.t.Helper()
@@ -159,7 +159,7 @@ func (a *auditor) healed() {
 	const patience = time.Minute // the longest delay, and the session of a member that was killed, several times
 	for {
 		a.take()
-		missing = a.twins.missing(time.Now().Add(time.Hour))
+		missing = a.healing.missing(time.Now().Add(time.Hour))
 		if len(missing) == 0 || time.Since(moved) > patience {
 			break
 		}
@@ -169,7 +169,7 @@ func (a *auditor) healed() {
 		moment(c.t, 200*time.Millisecond)
 	}
 	if len(missing) > 0 {
-		c.t.Log(c.delayers(a.twins.owing()))
+		c.t.Log(c.delayers(a.healing.owing()))
 	}
-	report(c.t, append(a.twins.problems(), missing...))
+	report(c.t, append(a.healing.problems(), missing...))
 }

@@ -261,7 +261,7 @@ func (c *chaos) end() {
 	c.t.Helper()
 	c.auditor.healed()
 	c.samples.end()
-	c.t.Log(c.tally.report(c.auditor.twins, c.fills.judged))
+	c.t.Log(c.tally.report(c.auditor.healing, c.fills.judged))
 	c.warnings(c.t)
 	for _, id := range trioIDs {
 		c.terminate(c.t, id)

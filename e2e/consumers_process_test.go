@@ -59,7 +59,7 @@ type entry struct {
 	id      int64
 	row     string // "": it is gone
 	version int64
-	twin    bool // a delay message has made us look
+	delayed bool // a delay message has made us look
 }
 
 // errOld sends the batch round again, which loads its rows again.
@@ -148,7 +148,7 @@ func (f *follower) handle(ctx context.Context, batch []kafkasync.Message) error 
 		Delete: func(ctx context.Context, missing []consumer.Ref[int64]) error {
 			var all []entry
 			for _, one := range missing {
-				all = append(all, entry{id: one.ID, version: one.Version, twin: one.Message.Delayed > 0})
+				all = append(all, entry{id: one.ID, version: one.Version, delayed: one.Message.Delayed > 0})
 			}
 			return f.write(ctx, loaded, all)
 		},
@@ -177,7 +177,7 @@ func (f *follower) load(ctx context.Context, ids []int64) (map[int64]string, err
 
 func (f *follower) write(ctx context.Context, loaded time.Time, all []entry) error {
 	until := loaded.Add(f.Fresh)
-	worth := len(all) >= leastHeld && !slices.ContainsFunc(all, func(e entry) bool { return e.twin || e.row == "" })
+	worth := len(all) >= leastHeld && !slices.ContainsFunc(all, func(e entry) bool { return e.delayed || e.row == "" })
 	if worth && f.keeps.CompareAndSwap(true, false) {
 		say("keeping %d", len(all))
 		<-ctx.Done()

@@ -21,28 +21,28 @@ import (
 type index struct{ *postgres }
 
 // A row is healed if a delay message has changed it, and no instant message has come to it since.
-const indexSchema = `CREATE TABLE docs (id bigint PRIMARY KEY, content text, version bigint NOT NULL, twin boolean NOT NULL, healed boolean NOT NULL,
+const indexSchema = `CREATE TABLE docs (id bigint PRIMARY KEY, content text, version bigint NOT NULL, delayed boolean NOT NULL, healed boolean NOT NULL,
 	words tsvector GENERATED ALWAYS AS (to_tsvector('simple', coalesce(content, ''))) STORED);
 	CREATE INDEX ON docs USING gin (words); CREATE INDEX ON docs (version)`
 
 func (x index) write(ctx context.Context, all []entry) (refused int, err error) {
-	ids, rows, versions, twins := make([]int64, len(all)), make([]*string, len(all)), make([]int64, len(all)), make([]bool, len(all))
+	ids, rows, versions, delayed := make([]int64, len(all)), make([]*string, len(all)), make([]int64, len(all)), make([]bool, len(all))
 	for i, e := range all {
-		ids[i], versions[i], twins[i] = e.id, e.version, e.twin
+		ids[i], versions[i], delayed[i] = e.id, e.version, e.delayed
 		if e.row != "" {
 			rows[i] = new(e.row)
 		}
 	}
-	written, err := x.exec(ctx, `INSERT INTO docs AS old (id, content, version, twin, healed)
-		SELECT id, content, version, twin, twin AND content IS NOT NULL FROM unnest($1::bigint[], $2::text[], $3::bigint[], $4::boolean[]) AS n (id, content, version, twin) ORDER BY id
-		ON CONFLICT (id) DO UPDATE SET content = excluded.content, version = excluded.version, twin = excluded.twin,
-			healed = excluded.twin AND (old.healed OR old.content IS DISTINCT FROM excluded.content)
-		WHERE old.version <= excluded.version`, ids, rows, versions, twins)
+	written, err := x.exec(ctx, `INSERT INTO docs AS old (id, content, version, delayed, healed)
+		SELECT id, content, version, delayed, delayed AND content IS NOT NULL FROM unnest($1::bigint[], $2::text[], $3::bigint[], $4::boolean[]) AS n (id, content, version, delayed) ORDER BY id
+		ON CONFLICT (id) DO UPDATE SET content = excluded.content, version = excluded.version, delayed = excluded.delayed,
+			healed = excluded.delayed AND (old.healed OR old.content IS DISTINCT FROM excluded.content)
+		WHERE old.version <= excluded.version`, ids, rows, versions, delayed)
 	return len(all) - int(written), err
 }
 
 func (x index) truncate(ctx context.Context, version int64) error {
-	_, err := x.exec(ctx, "UPDATE docs SET content = NULL, version = $1, twin = false, healed = false WHERE version < $1", version)
+	_, err := x.exec(ctx, "UPDATE docs SET content = NULL, version = $1, delayed = false, healed = false WHERE version < $1", version)
 	return err
 }
 
@@ -88,9 +88,9 @@ func (c *cache) healed() string { return c.name + ":healed" }
 // What is said of the index about healed rows is true here as well.
 const cacheScript = `local healed = ARGV[1]
 for i = 2, #KEYS do
-	local row, twin = ARGV[2 * i - 2], ARGV[2 * i - 1]
+	local row, delayed = ARGV[2 * i - 2], ARGV[2 * i - 1]
 	if row == '' then row = false end
-	if twin ~= 'true' then redis.call('SREM', healed, KEYS[i])
+	if delayed ~= 'true' then redis.call('SREM', healed, KEYS[i])
 	elseif redis.call('GET', KEYS[i]) ~= row then redis.call('SADD', healed, KEYS[i]) end
 	if row then redis.call('SET', KEYS[i], row) else redis.call('DEL', KEYS[i]) end
 end`
@@ -98,7 +98,7 @@ end`
 func (c *cache) write(ctx context.Context, all []entry) (refused int, err error) {
 	keys, args := []string{c.healed()}, []string{c.healed()}
 	for _, e := range all {
-		keys, args = append(keys, c.key(e.id)), append(args, e.row, strconv.FormatBool(e.twin))
+		keys, args = append(keys, c.key(e.id)), append(args, e.row, strconv.FormatBool(e.delayed))
 	}
 	_, err = c.redis.do(ctx, append(append([]string{"EVAL", cacheScript, strconv.Itoa(len(keys))}, keys...), args...)...)
 	return 0, err

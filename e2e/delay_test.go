@@ -56,13 +56,13 @@ func (d *delays) write(table string, from, rows int) {
 	execute(d.t, d.url, fmt.Sprintf("INSERT INTO %s SELECT generate_series(%d, %d)", table, from, from+rows-1))
 }
 
-// messages are those of a table with a delay, by seq: the instant ones, or their twins.
-func (d *delays) messages(table string, delay time.Duration, twins bool) map[int64]message {
+// messages are those of a table with a delay, by seq: the instant ones, or their delay messages.
+func (d *delays) messages(table string, delay time.Duration, repeats bool) map[int64]message {
 	d.t.Helper()
 	found := map[int64]message{}
 	readTo(d.t, d.brokers, ends(d.t, d.brokers, d.topic), func(r *kgo.Record) {
 		m := parse(d.t, r)
-		if m.Table != "public."+table || m.Delay+m.Delayed != delay || (m.Delayed != 0) != twins {
+		if m.Table != "public."+table || m.Delay+m.Delayed != delay || (m.Delayed != 0) != repeats {
 			return
 		}
 		if again, ok := found[m.Seq]; ok {
@@ -73,30 +73,30 @@ func (d *delays) messages(table string, delay time.Duration, twins bool) map[int
 	return found
 }
 
-// resent waits for the twins of all rows that were written with a delay, and looks at each. late is how late one may be.
+// resent waits for the delay messages of all rows that were written with a delay, and looks at each. late is how late one may be.
 func (d *delays) resent(table string, delay time.Duration, rows int, late time.Duration) {
 	d.t.Helper()
-	var twins map[int64]message
+	var repeats map[int64]message
 	eventually(d.t, time.Minute, func() string {
-		if twins = d.messages(table, delay, true); len(twins) < rows {
-			return fmt.Sprintf("%d of %d rows of %s have their twin after %s", len(twins), rows, table, delay)
+		if repeats = d.messages(table, delay, true); len(repeats) < rows {
+			return fmt.Sprintf("%d of %d rows of %s have their delay message after %s", len(repeats), rows, table, delay)
 		}
 		return ""
 	})
 	first := d.messages(table, delay, false)
-	if len(first) != rows || len(twins) != rows {
-		d.t.Errorf("got %d messages of %s and %d twins with the delay %s, want %d of each", len(first), table, len(twins), delay, rows)
+	if len(first) != rows || len(repeats) != rows {
+		d.t.Errorf("got %d messages of %s and %d delay messages with the delay %s, want %d of each", len(first), table, len(repeats), delay, rows)
 	}
-	for seq, twin := range twins {
+	for seq, delayed := range repeats {
 		m, ok := first[seq]
-		switch after := twin.appended.Sub(m.appended); {
+		switch after := delayed.appended.Sub(m.appended); {
 		case !ok:
-			d.t.Errorf("%s: a twin of nothing", where(&twin))
+			d.t.Errorf("%s: a delay message of nothing", where(&delayed))
 		case after < delay || after > delay+late:
-			d.t.Errorf("%s: came %s after its message, want %s, and at most %s later", where(&twin), after, delay, late)
-		case string(twin.Key) != string(m.Key) || string(twin.Value) != string(m.Value) || twin.Op != m.Op ||
-			twin.Pipeline != m.Pipeline || twin.Pos != m.Pos || !twin.Committed.Equal(m.Committed) || twin.Partition != m.Partition:
-			d.t.Errorf("got the twin %+v, want what its message is: %+v", twin, m)
+			d.t.Errorf("%s: came %s after its message, want %s, and at most %s later", where(&delayed), after, delay, late)
+		case string(delayed.Key) != string(m.Key) || string(delayed.Value) != string(m.Value) || delayed.Op != m.Op ||
+			delayed.Pipeline != m.Pipeline || delayed.Pos != m.Pos || !delayed.Committed.Equal(m.Committed) || delayed.Partition != m.Partition:
+			d.t.Errorf("got the delay message %+v, want what its message is: %+v", delayed, m)
 		}
 	}
 }
@@ -140,15 +140,15 @@ func TestTwoRulesWithDifferentDelaysOnOneTopicAreEachOnTime(t *testing.T) {
 	d.resent("a", 2*time.Second, 501, 20*aSecond) // the first of each came late, if its group was still forming
 	d.resent("b", 3*time.Second, 501, 20*aSecond)
 	for table, delay := range map[string]time.Duration{"a": 2 * time.Second, "b": 3 * time.Second} {
-		first, twins := d.messages(table, delay, false), d.messages(table, delay, true)
+		first, repeats := d.messages(table, delay, false), d.messages(table, delay, true)
 		late := 0
-		for seq, twin := range twins {
-			if string(twin.Key) != "1" && twin.appended.Sub(first[seq].appended) > delay+aSecond {
+		for seq, delayed := range repeats {
+			if string(delayed.Key) != "1" && delayed.appended.Sub(first[seq].appended) > delay+aSecond {
 				late++
 			}
 		}
 		if late > 0 {
-			t.Errorf("%d of %d twins of %s came more than a second late", late, len(twins), table)
+			t.Errorf("%d of %d delay messages of %s came more than a second late", late, len(repeats), table)
 		}
 	}
 	eventually(t, time.Minute, func() string {

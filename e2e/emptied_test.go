@@ -19,6 +19,7 @@ func TestAnEmptiedTableEmptiesNoStore(t *testing.T) {
 	for name, start := range map[string]func(*testing.T) *origin{
 		"postgres": postgresOrigin,
 		"mysql":    func(t *testing.T) *origin { devtest.MySQL(t); return mysqlOrigin(t, devstack.StartMySQL) },
+		"mariadb":  func(t *testing.T) *origin { devtest.MariaDB(t); return mysqlOrigin(t, devstack.StartMariaDB) },
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel() // each waits for minutes: for the slot to come back, and until the program looks at the table again

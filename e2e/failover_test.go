@@ -11,16 +11,16 @@ import (
 	"github.com/kafkasync/kafkasync/internal/devstack/devtest"
 )
 
-// twins are a primary and a standby that becomes the primary, with a database shop.
-type twins struct {
+// postgresPair is a primary and a standby that becomes the primary, with a database shop.
+type postgresPair struct {
 	primary, standby *devstack.Postgres
 	url              string // of the one that accepts writes
 }
 
-func newTwins(t *testing.T, version string) *twins {
+func newPostgresPair(t *testing.T, version string) *postgresPair {
 	t.Helper()
 	devtest.PostgresVersion(t, version) // installs it
-	var w twins
+	var w postgresPair
 	var err error
 	w.primary, err = devstack.StartPostgres(t.Context(), devstack.PostgresConfig{
 		Version: version, Settings: map[string]string{"fsync": "off", "max_connections": "50"},
@@ -41,7 +41,7 @@ func newTwins(t *testing.T, version string) *twins {
 }
 
 // fail ends the primary as a power cut would, and makes the standby the primary.
-func (w *twins) fail(t *testing.T) {
+func (w *postgresPair) fail(t *testing.T) {
 	t.Helper()
 	if err := w.primary.Kill(); err != nil {
 		t.Fatal(err)
@@ -68,7 +68,7 @@ func (s *site) onTimeline(t *testing.T, timeline string) {
 
 func TestAPromotedStandbyIsFollowedWithoutAnOperator(t *testing.T) {
 	t.Parallel()
-	w := newTwins(t, "18")
+	w := newPostgresPair(t, "18")
 	// Else the log that is published could be ahead of what the new primary has.
 	execute(t, w.primary.URL("postgres"), fmt.Sprintf("ALTER SYSTEM SET synchronized_standby_slots = '%s'", w.standby.StandbySlot()), "SELECT pg_reload_conf()")
 	l := newLoad(w.url, devtest.Topic(t), seeded(t))
@@ -109,7 +109,7 @@ func TestAPromotedStandbyIsFollowedWithoutAnOperator(t *testing.T) {
 
 // oldOneComesBack starts the old primary beside the new one. It is the first in the URL and
 // accepts writes, so it is what a node finds that starts now; which must not read it.
-func (w *twins) oldOneComesBack(t *testing.T, s *site, n *node, l *load) {
+func (w *postgresPair) oldOneComesBack(t *testing.T, s *site, n *node, l *load) {
 	t.Helper()
 	if err := w.primary.Start(t.Context()); err != nil {
 		t.Fatal(err)
@@ -156,7 +156,7 @@ func (w *twins) oldOneComesBack(t *testing.T, s *site, n *node, l *load) {
 
 func TestAPromotedStandbyWithoutTheSlotEndsInOneMessageWhoseCommandWorks(t *testing.T) {
 	t.Parallel()
-	w := newTwins(t, "") // whose slots stay where they are
+	w := newPostgresPair(t, "") // whose slots stay where they are
 	s := newTaleAt(t, w.standby, "left_behind", w.url)
 	s.begin()
 	s.keep()

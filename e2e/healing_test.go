@@ -46,8 +46,8 @@ func (w *healing) instant(m *message, lsn uint64) {
 	}
 }
 
-// twin takes a delay message, which settles all that is owed of its row up to its seq.
-func (w *healing) twin(m *message, lsn uint64) {
+// delayed takes a delay message, which pays all that is owed of its row up to its seq.
+func (w *healing) delayed(m *message, lsn uint64) {
 	w.count++
 	r := rowOf(m)
 	left := w.owed[r][:0]
@@ -72,10 +72,10 @@ func (w *healing) compare(m *message, lsn uint64, d debt) {
 	late := m.appended.Sub(d.appended) - d.delay
 	switch {
 	case m.Op != d.op || lsn != d.lsn || m.Delayed != d.delay:
-		w.wrong = append(w.wrong, fmt.Sprintf("%s: got the twin of %s at %s after %s, want one of %s at %s after %s",
+		w.wrong = append(w.wrong, fmt.Sprintf("%s: got the delay message of %s at %s after %s, want one of %s at %s after %s",
 			where(m), m.Op, m.Pos, m.Delayed, d.op, formatLSN(d.lsn), d.delay))
 	case late < 0:
-		w.wrong = append(w.wrong, fmt.Sprintf("%s: the twin came %s before its time", where(m), -late))
+		w.wrong = append(w.wrong, fmt.Sprintf("%s: the delay message came %s before its time", where(m), -late))
 	}
 	w.late = append(w.late, late)
 }
@@ -87,19 +87,19 @@ func (w *healing) problems() []string {
 	return wrong
 }
 
-// missing says of what there is no twin that had to be there by then.
+// missing says of what there is no delay message that had to be there by then.
 func (w *healing) missing(by time.Time) (problems []string) {
 	for r, all := range w.owed {
 		for _, d := range all {
 			if d.appended.Add(d.delay).Before(by) {
-				problems = append(problems, fmt.Sprintf("%s of %s %q with seq %d at %s: neither its twin nor that of a later message is in Kafka: NOT HEALED", d.op, r.topic, r.key, d.seq, formatLSN(d.lsn)))
+				problems = append(problems, fmt.Sprintf("%s of %s %q with seq %d at %s: neither its delay message nor that of a later message is in Kafka: NOT HEALED", d.op, r.topic, r.key, d.seq, formatLSN(d.lsn)))
 			}
 		}
 	}
 	return problems
 }
 
-// owing is on which topics messages with which delay have no twin yet.
+// owing is on which topics messages with which delay have no delay message yet.
 func (w *healing) owing() map[time.Duration]map[string]bool {
 	found := map[time.Duration]map[string]bool{}
 	for r, all := range w.owed {
@@ -126,12 +126,12 @@ func (w *healing) lateness() [3]time.Duration {
 }
 
 // A judge that never finds anything would let every run pass.
-func TestTheTwinsAreMissed(t *testing.T) {
+func TestTheDelayMessagesAreMissed(t *testing.T) {
 	begin := time.UnixMilli(1_700_000_000_000)
 	msg := func(key string, seq int64, ms int) message {
 		return message{appended: begin.Add(time.Duration(ms) * time.Millisecond), Message: kafkasync.Message{Topic: "items", Key: []byte(key), Op: 'u', Seq: seq, Delay: 2 * time.Second}}
 	}
-	twin := func(key string, seq int64, ms int) message {
+	delayed := func(key string, seq int64, ms int) message {
 		m := msg(key, seq, ms)
 		m.Delay, m.Delayed = 0, m.Delay
 		return m
@@ -141,19 +141,19 @@ func TestTheTwinsAreMissed(t *testing.T) {
 		messages []message
 		want     int // problems
 	}{
-		{"each has its twin", []message{msg("1", 1, 0), msg("2", 2, 0), twin("1", 1, 2000), twin("2", 2, 2001)}, 0},
-		{"a later one stands in", []message{msg("1", 1, 0), msg("1", 2, 0), twin("1", 2, 2000)}, 0},
-		{"it comes again", []message{msg("1", 1, 0), twin("1", 1, 2000), twin("1", 1, 2300)}, 0},
-		{"none came", []message{msg("1", 1, 0), msg("2", 2, 0), twin("1", 1, 2000)}, 1},
-		{"only that of an earlier one came", []message{msg("1", 1, 0), msg("1", 2, 0), twin("1", 1, 2000)}, 1},
-		{"it came early", []message{msg("1", 1, 0), twin("1", 1, 1999)}, 1},
+		{"each has its delay message", []message{msg("1", 1, 0), msg("2", 2, 0), delayed("1", 1, 2000), delayed("2", 2, 2001)}, 0},
+		{"a later one stands in", []message{msg("1", 1, 0), msg("1", 2, 0), delayed("1", 2, 2000)}, 0},
+		{"it comes again", []message{msg("1", 1, 0), delayed("1", 1, 2000), delayed("1", 1, 2300)}, 0},
+		{"none came", []message{msg("1", 1, 0), msg("2", 2, 0), delayed("1", 1, 2000)}, 1},
+		{"only that of an earlier one came", []message{msg("1", 1, 0), msg("1", 2, 0), delayed("1", 1, 2000)}, 1},
+		{"it came early", []message{msg("1", 1, 0), delayed("1", 1, 1999)}, 1},
 	}
 	for _, tt := range tests {
 		t.Run(tt.name, func(t *testing.T) {
 			w := newHealing()
 			for i := range tt.messages {
 				if m := &tt.messages[i]; m.Delayed != 0 {
-					w.twin(m, 7)
+					w.delayed(m, 7)
 				} else {
 					w.instant(m, 7)
 				}

@@ -2,8 +2,7 @@ package e2e_test
 
 import (
 	"fmt"
-	"slices"
-	"strconv"
+	"maps"
 	"strings"
 	"testing"
 	"time"
@@ -47,90 +46,153 @@ func TestAStoreEqualsItsPostgresAfterEachLoss(t *testing.T) {
 	site.mirrored(t, items)
 }
 
-func TestOrdinaryDaysSendNothingAgain(t *testing.T) {
+// Rows change and go without a message each time, and nobody gives a command. A purged log is in TestAStoreEqualsItsTable.
+func TestAStoreEqualsItsTableWhateverTheLogOfMySQLLacks(t *testing.T) {
 	t.Parallel()
-	w := newTwins(t, "18")
-	execute(t, w.primary.URL("postgres"), fmt.Sprintf("ALTER SYSTEM SET synchronized_standby_slots = '%s'", w.standby.StandbySlot()), "SELECT pg_reload_conf()")
-	execute(t, w.url, "CREATE TABLE items (id int PRIMARY KEY, name varchar(20))", insertion("items", 1, 500),
-		"CREATE TABLE logs (id int PRIMARY KEY)", "INSERT INTO logs VALUES (1)", "CREATE TABLE old (id int PRIMARY KEY)", "INSERT INTO old VALUES (1)")
-	s := newSite(t, raced, fmt.Sprintf("brokers: [%s]", devtest.Kafka(t).Brokers()),
-		strings.Replace(pipelineText("quiet", w.url, fmt.Sprintf("- {match: public.*, topic: '%s-{table}', delay: 0}", devtest.Topic(t))), "backfill: off", "backfill: all", 1))
-	s.guard(t)
-	n := s.start(t)
-	n.reaches(t, "streaming")
-	// A standby that has found no slot looks again only after half a minute, unless it has just started.
-	if err := w.standby.Restart(t.Context(), devstack.Fast); err != nil {
-		t.Fatal(err)
-	}
-	if err := w.standby.WaitSlot(t.Context(), "kafkasync_quiet", "0/0"); err != nil {
-		t.Fatal(err)
-	}
-	first := s.filled(t)
-	if first < 500+1+1 {
-		t.Fatalf("got %d rows sent at first, want all", first)
-	}
+	for name, start := range map[string]func(*testing.T) *origin{
+		"mysql":   func(t *testing.T) *origin { devtest.MySQL(t); return mysqlOrigin(t, devstack.StartMySQL) },
+		"mariadb": func(t *testing.T) *origin { devtest.MariaDB(t); return mysqlOrigin(t, devstack.StartMariaDB) },
+	} {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			p := start(t)
+			const create = "CREATE TABLE items (id BIGINT PRIMARY KEY, name VARCHAR(20))"
+			p.exec(create + "; " + insertion("items", 1, 1000))
+			topic := devtest.Topic(t)
+			site := newSite(t, raced, fmt.Sprintf("brokers: [%s]\ntopics: {partitions: 2}", devtest.Kafka(t).Brokers()),
+				strings.Replace(p.pipeline(fmt.Sprintf("- {match: %s.*, topic: '%s-{table}', delay: 0}", p.schema, topic)), "backfill: off", "backfill: all", 1))
+			site.guard(t)
+			n := site.start(t)
+			n.reaches(t, "streaming")
+			items := followFrom(t, p, "items", 0, "items", topic)
+			site.mirrored(t, items)
 
-	execute(t, w.url,
-		"ALTER TABLE items ADD extra int DEFAULT 7", "ALTER TABLE items RENAME extra TO more", "ALTER TABLE items DROP more",
-		"ALTER TABLE items ALTER name TYPE varchar(40)", "CREATE INDEX CONCURRENTLY by_name ON items (name)", "DROP INDEX by_name",
-		"VACUUM FULL items", "CLUSTER items USING items_pkey", "TRUNCATE logs", "DROP TABLE old", "UPDATE items SET name = 'new' WHERE id < 10")
-	s.covers(t, w.url, "late")
-	if now := s.filled(t); now != first {
-		t.Errorf("got %d rows sent again by migrations", now-first)
+			p.exec("SET binlog_format = STATEMENT; UPDATE items SET name = 'unlogged' WHERE id % 10 = 0; DELETE FROM items WHERE id % 10 = 1")
+			site.mirrored(t, items)
+			p.exec("DROP TABLE IF EXISTS items; " + create + "; " + insertion("items", 300, 1100)) // as a dump does
+			site.mirrored(t, items)
+
+			if code := n.terminate(t); code != 0 {
+				t.Fatalf("got exit status %d after SIGTERM, want 0", code)
+			}
+			reset := map[string]string{"mysql": "RESET BINARY LOGS AND GTIDS", "mariadb": "RESET MASTER"}[name]
+			p.exec("DELETE FROM items WHERE id % 10 = 2; " + reset + "; UPDATE items SET name = 'later' WHERE id % 10 = 3")
+			n = site.start(t)
+			n.heals(t)
+			site.mirrored(t, items)
+		})
 	}
-	for round := range 6 {
-		if round%2 == 0 {
-			n.kill(t)
-		} else if code := n.terminate(t); code != 0 {
-			t.Errorf("got exit status %d after SIGTERM, want 0", code)
+}
+
+// Nobody gives a command.
+func TestAStoreEqualsItsTableAfterLossesOfEachDatabase(t *testing.T) {
+	t.Parallel()
+	onEachDatabase(t, "", func(t *testing.T, flavour string, l *lineage) {
+		l.exec("CREATE TABLE items (id BIGINT PRIMARY KEY, name VARCHAR(20) NOT NULL); " + insertion("items", 1, 1000) + "; UPDATE items SET name = concat('item ', id)")
+		unreadable := "SET binlog_row_image = MINIMAL; DELETE FROM items WHERE id % 10 = 1" // without the key of its messages
+		if flavour == "postgres" {
+			l.exec("ALTER TABLE items REPLICA IDENTITY FULL")
+			unreadable = "BEGIN; ALTER TABLE items REPLICA IDENTITY DEFAULT; DELETE FROM items WHERE id % 10 = 1; ALTER TABLE items REPLICA IDENTITY FULL; COMMIT"
 		}
-		n = s.start(t)
+		topic := devtest.Topic(t)
+		site := l.site(t, topic, ", key: [name]")
+		n := site.start(t)
 		n.reaches(t, "streaming")
-	}
-	s.covers(t, w.url, "later")
-	w.fail(t)
-	s.onTimeline(t, "2")
-	s.covers(t, w.url, "last")
-	if again := s.filled(t); again != 0 {
-		t.Errorf("got %d rows sent again after restarts and a failover, want none:\n%s", again, n.Log())
-	}
+		site.mirrored(t)
+
+		t.Log("Kafka loses the first fill before a consumer has read it")
+		deleteTopic(t, devtest.Kafka(t).Brokers(), topic+"-items")
+		l.exec("INSERT INTO items VALUES (1001, 'item 1001')")
+		items := followFrom(t, l.origin, "items", 0, "items", topic)
+		site.mirrored(t, items)
+
+		t.Log("rows cannot be read")
+		l.exec(unreadable)
+		site.mirrored(t, items)
+
+		t.Log("a failover to a server that lacks the last transactions, and the slot")
+		standby := l.standby()
+		standby.catchUp()
+		standby.promote()
+		l.exec("DELETE FROM items WHERE id % 10 = 2; INSERT INTO items VALUES (1002, 'item 1002')")
+		site.mirrored(t, items)
+		standby.succeed()
+		l.exec("DELETE FROM items WHERE id % 10 = 3")
+		site.mirrored(t, items)
+
+		if flavour == "mysql" {
+			return
+		}
+		t.Log("the slot is invalidated, or a domain of GTIDs deleted")
+		if flavour == "mariadb" {
+			l.exec("SET gtid_domain_id = 9; DELETE FROM items WHERE id % 10 = 4")
+			site.mirrored(t, items)
+		}
+		if code := n.terminate(t); code != 0 {
+			t.Fatalf("got exit status %d after SIGTERM, want 0", code)
+		}
+		l.exec("DELETE FROM items WHERE id % 10 = 5")
+		if flavour == "mariadb" {
+			l.lose()
+			l.exec("FLUSH BINARY LOGS DELETE_DOMAIN_ID = (9)")
+		} else {
+			invalidate(t, l.origin)
+		}
+		site.start(t).heals(t)
+		site.mirrored(t, items)
+	})
 }
 
-// covers creates a table and waits until it is covered, so that everything before has been noticed, and then until its first row is published.
-func (s *site) covers(t *testing.T, url, table string) {
+// invalidate lets Postgres give up the log of its slot.
+func invalidate(t *testing.T, p *origin) {
 	t.Helper()
-	execute(t, url, "CREATE TABLE "+table+" (id int PRIMARY KEY)")
+	p.exec("ALTER SYSTEM SET max_slot_wal_keep_size = '1MB'")
+	p.exec("SELECT pg_reload_conf()")
 	eventually(t, time.Minute, func() string {
-		p, err := s.pipeline(t.Context())
-		if err != nil || !slices.Contains(p.Tables, "public."+table) {
-			return fmt.Sprintf("got the tables %v (%v), want public.%s", p.Tables, err, table)
+		p.exec("SELECT pg_logical_emit_message(false, 'log', 'that goes on'), pg_switch_wal()")
+		p.exec("CHECKPOINT")
+		if slots, err := p.rows(t.Context(), "SELECT 1, wal_status FROM pg_replication_slots WHERE slot_type = 'logical'"); err != nil || slots[1] != "lost" {
+			return fmt.Sprintf("got %v and %v, want a slot that is lost", slots, err)
 		}
 		return ""
 	})
-	execute(t, url, "INSERT INTO "+table+" VALUES (1)")
-	s.measures(t, fmt.Sprintf(`kafkasync_pipeline_changes_total{op="c",pipeline="quiet",table="public.%s"} 1`, table))
+	p.exec("ALTER SYSTEM RESET max_slot_wal_keep_size")
+	p.exec("SELECT pg_reload_conf()")
 }
 
-// filled waits until no gap is open, and returns how many messages of backfills the node has published.
-func (s *site) filled(t *testing.T) (sum int) {
-	t.Helper()
-	eventually(t, 3*time.Minute, func() string {
-		status, err := s.everything(t.Context())
-		if err != nil || len(status.Gaps) > 0 {
-			return fmt.Sprintf("got the gaps %+v, %v, want none; the pipelines are %+v, the backfills %+v", status.Gaps, err, status.Pipelines, status.Backfills)
+// A standby that was promoted for a test takes writes, and has the identity of its former primary.
+func TestAForgottenStandbyIsNotFollowed(t *testing.T) {
+	t.Parallel()
+	onEachDatabase(t, "", func(t *testing.T, flavour string, l *lineage) {
+		l.exec("CREATE TABLE items (id BIGINT PRIMARY KEY, name VARCHAR(20)); " + insertion("items", 1, 900))
+		forgotten := l.standby()
+		forgotten.catchUp()
+		forgotten.promote()
+		l.exec(insertion("items", 901, 1000))
+		topic := devtest.Topic(t)
+		site := l.site(t, topic, "")
+		n := site.start(t)
+		n.reaches(t, "streaming")
+		items := follow(t, l.origin, "items", topic)
+		site.mirrored(t, items)
+		before := items.all()
+
+		forgotten.succeed()
+		l.exec("UPDATE items SET name = 'of a test'")
+		eventually(t, 5*time.Minute, func() string {
+			if p, err := site.pipeline(t.Context()); err != nil || p.State != "stopped" {
+				return fmt.Sprintf("got %+v and %v, want a pipeline that has stopped", p, err)
+			}
+			return ""
+		})
+		n.reaches(t, "stopped", map[string]string{"postgres": "has never had the log", "mysql": "lacks transactions", "mariadb": "lacks transactions"}[flavour])
+		if gaps := site.gaps(t); len(gaps) > 0 || !maps.Equal(items.all(), before) {
+			t.Errorf("got the gaps %+v and %d rows in the store, want no gap, and the store as it was", gaps, len(items.all()))
 		}
-		return ""
+		if flavour == "postgres" {
+			if slots, err := l.rows(t.Context(), "SELECT 1, slot_name::text FROM pg_replication_slots"); err != nil || len(slots) > 0 {
+				t.Errorf("got the slots %v and %v, want that none was made", slots, err)
+			}
+		}
 	})
-	_, body, err := s.get(t.Context(), "/metrics")
-	if err != nil {
-		t.Fatal(err)
-	}
-	for _, line := range linesWith(string(body), `kafkasync_pipeline_changes_total{op="r"`) {
-		n, err := strconv.Atoi(line[strings.LastIndexByte(line, ' ')+1:])
-		if err != nil {
-			t.Fatal(err)
-		}
-		sum += n
-	}
-	return sum
 }

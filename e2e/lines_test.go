@@ -184,6 +184,7 @@ func breakOff(conn *net.TCPConn) {
 type front struct {
 	lines           *lines
 	address, server string
+	moved           func() string                    // returns where the server is now; nil if it stays at server
 	to              string                           // the end that the server is
 	from            func(client *net.TCPConn) string // the end that a client is; "" for one that is never cut off
 }
@@ -260,7 +261,11 @@ func (f *front) admit(ctx context.Context, client *net.TCPConn) error {
 }
 
 func (f *front) dial(ctx context.Context) (*net.TCPConn, error) {
-	conn, err := (&net.Dialer{Timeout: time.Minute}).DialContext(ctx, "tcp", f.server)
+	server := f.server
+	if f.moved != nil {
+		server = f.moved()
+	}
+	conn, err := (&net.Dialer{Timeout: time.Minute}).DialContext(ctx, "tcp", server)
 	if err != nil {
 		return nil, err
 	}

@@ -137,7 +137,7 @@ func TestWhatCannotBePublishedIsSkippedByCommand(t *testing.T) {
 	})
 	s.url = s.server.URL(ascii)
 	s.sql(taleSchema)
-	s.settle(s.url, fmt.Sprintf("- {match: public.products, topic: %s-products, payload: [id, name]}\n- {match: public.orders, topic: %[1]s-orders}", s.topic))
+	s.configure(s.url, fmt.Sprintf("- {match: public.products, topic: %s-products, payload: [id, name]}\n- {match: public.orders, topic: %[1]s-orders}", s.topic))
 	s.begin()
 	unreadable := func() (beyond string) {
 		s.keep()
@@ -245,7 +245,7 @@ func TestATableIsForgottenAndAPipelineDropped(t *testing.T) {
 	s.begin()
 	s.keep()
 	s.end()
-	s.settle(s.url, "- {match: public.products, topic: "+s.topic+"-products}")
+	s.configure(s.url, "- {match: public.products, topic: "+s.topic+"-products}")
 	s.start()
 	message := s.halted("waiting", "public.orders is covered by this pipeline, and no rule of the file mentions it any more")
 	_, rest, _ := strings.Cut(message, "kafkasync table forget ")

@@ -58,12 +58,12 @@ func newTaleAt(t *testing.T, server *devstack.Postgres, name, url string) *tale 
 	t.Helper()
 	s := &tale{t: t, server: server, name: name, url: url, topic: devtest.Topic(t)}
 	s.sql(taleSchema)
-	s.settle(s.url, "- {match: public.*, topic: '"+s.topic+"-{table}'}")
+	s.configure(s.url, "- {match: public.*, topic: '"+s.topic+"-{table}'}")
 	return s
 }
 
-// settle writes the file, whose folder and address stay.
-func (s *tale) settle(url, rules string) {
+// configure writes the file, whose folder and address stay.
+func (s *tale) configure(url, rules string) {
 	s.t.Helper()
 	kafka := fmt.Sprintf("brokers: [%s]\ntopics: {partitions: 1}", devtest.Kafka(s.t).Brokers())
 	if s.site == nil {

@@ -35,6 +35,9 @@ func TestATopicThatItsTableHasLeftIsNamed(t *testing.T) {
 	if out, _, code := s.command(t, "status"); code != 0 || !strings.Contains(out, topic+" (without a table now)") {
 		t.Errorf("got exit status %d and %s, want the topic marked", code, out)
 	}
+	if gaps := s.gaps(t); len(gaps) != 1 || gaps[0].Table != "public.products" || !strings.Contains(gaps[0].Cause, topic+"-new") {
+		t.Errorf("got the gaps %+v, want one of the table, whose new topic lacks its rows", gaps)
+	}
 	execute(t, url, "INSERT INTO products VALUES (2)")
 	drained(t, url, "kafkasync_moved")
 	execute(t, url, "ALTER TABLE products RENAME TO items")

@@ -15,14 +15,16 @@ const catalogue = `CREATE TABLE categories (id BIGINT PRIMARY KEY, name VARCHAR(
 	CREATE TABLE products (id BIGINT PRIMARY KEY, name VARCHAR(20), category_id BIGINT);
 	CREATE TABLE variants (id BIGINT PRIMARY KEY, product_id INT, price INT);
 	CREATE TABLE images (id BIGINT PRIMARY KEY, variant_id BIGINT);
+	CREATE TABLE bundles (first_id BIGINT, second_id BIGINT);
 	CREATE INDEX of_category ON products (category_id);
 	CREATE INDEX of_product ON variants (product_id);
 	CREATE INDEX of_variant ON images (variant_id);
 	CREATE VIEW documents AS SELECT id, CONCAT(name, ' in ', COALESCE((SELECT c.name FROM categories c WHERE c.id = p.category_id), 'none'),
 		' for ', COALESCE((SELECT SUM(v.price) FROM variants v WHERE v.product_id = p.id), 0),
-		' with ', (SELECT COUNT(*) FROM variants v JOIN images i ON i.variant_id = v.id WHERE v.product_id = p.id)) AS name FROM products p`
+		' with ', (SELECT COUNT(*) FROM variants v JOIN images i ON i.variant_id = v.id WHERE v.product_id = p.id),
+		' in bundles: ', (SELECT COUNT(*) FROM bundles b WHERE p.id IN (b.first_id, b.second_id))) AS name FROM products p`
 
-// catalogueRules publish only products. An image touches its variant, and through it the product.
+// catalogueRules publish only products. An image touches its variant, and through it the product. Bundles have no key.
 const catalogueRules = `- match: %[1]s.products
   topic: '%[2]s-products'
   delay: 0
@@ -35,13 +37,16 @@ const catalogueRules = `- match: %[1]s.products
   touches: [{%[1]s.products: {id: product_id}}]
 - match: %[1]s.images
   publish: false
-  touches: [{%[1]s.variants: {id: variant_id}}]`
+  touches: [{%[1]s.variants: {id: variant_id}}]
+- match: %[1]s.bundles
+  publish: false
+  touches: [{%[1]s.products: {where: 'id IN ($first_id, $second_id)'}}]`
 
 // changeCatalogue is one random statement of an application.
 func changeCatalogue(r *rand.Rand, n int) string {
 	const products, variants, categories = 200, 600, 10
 	one := func(format string, args ...any) string { return fmt.Sprintf(format, args...) }
-	switch r.IntN(12) {
+	switch r.IntN(14) {
 	case 0:
 		return one("UPDATE categories SET name = 'category %d' WHERE id = %d", n, r.IntN(categories))
 	case 1:
@@ -64,6 +69,10 @@ func changeCatalogue(r *rand.Rand, n int) string {
 		return one("UPDATE images SET variant_id = %d WHERE id = %d", r.IntN(variants), r.IntN(variants))
 	case 10:
 		return one("UPDATE variants SET price = price + 1 WHERE id %% 50 = %d", r.IntN(50))
+	case 11:
+		return one("INSERT INTO bundles VALUES (%d, NULL), (%d, %d)", r.IntN(products), r.IntN(products), r.IntN(products))
+	case 12:
+		return one("DELETE FROM bundles WHERE first_id %% 10 = %d", r.IntN(10))
 	default:
 		id := 1_000_000 + n
 		return one("INSERT INTO variants VALUES (%d, %d, 7); INSERT INTO images VALUES (%[1]d, %[1]d)", id, r.IntN(products))
@@ -82,7 +91,7 @@ func TestDocumentsOfSeveralTablesEqualTheirQuery(t *testing.T) {
 			r := rand.New(rand.NewPCG(seeded(t), 1))
 			p.exec(catalogue)
 			if name == "postgres" {
-				p.exec("ALTER TABLE variants REPLICA IDENTITY FULL; ALTER TABLE images REPLICA IDENTITY FULL")
+				p.exec("ALTER TABLE variants REPLICA IDENTITY FULL; ALTER TABLE images REPLICA IDENTITY FULL; ALTER TABLE bundles REPLICA IDENTITY FULL")
 			}
 			var rows strings.Builder
 			for id := range 600 {

@@ -210,7 +210,7 @@ func operationStories() []story {
 			rule:   route.Rule{Match: "public.*", Key: []string{"title"}, Payload: column("title")},
 			change: change(titled, kafkasync.Updated, row(number("43"), text("Tea")), row(number("42"), text("Tea"))),
 		},
-		{name: "a truncate has no twin", rule: plain, change: change(ids, kafkasync.Truncated, nil, nil)},
+		{name: "a truncate has no delay message", rule: plain, change: change(ids, kafkasync.Truncated, nil, nil)},
 		{name: "a truncate with tombstones", rule: graves, change: change(ids, kafkasync.Truncated, nil, nil)},
 		{name: "a truncate of a composite key", rule: route.Rule{Match: "public.*"}, change: change(lines, kafkasync.Truncated, nil, nil)},
 		{
