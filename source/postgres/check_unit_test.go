@@ -87,8 +87,8 @@ func TestASettingIsNotChangedByAlterSystemWhereThatHasNoEffect(t *testing.T) {
 		facts serverFacts
 		want  string
 	}{
-		"on the command line, where test servers have their port": {facts, "set port = '1' on the command line"},
-		"refused":                         {serverFacts{NoAlterSystem: true}, "set port = '1' in the configuration"},
+		"on the command line, where test servers have their port": {facts, "set port = 1 on the command line"},
+		"refused":                         {serverFacts{NoAlterSystem: true}, "set port = 1 in the configuration"},
 		"with the roles of a dump of RDS": {serverFacts{ProviderRoles: []string{"rds_superuser"}, Superuser: true}, "ALTER SYSTEM SET port"},
 	} {
 		if got := c.facts.set(setting{name: "port", value: "1"}); !strings.HasPrefix(got, c.want) {

@@ -3,6 +3,7 @@ package postgres
 import (
 	"fmt"
 	"slices"
+	"strconv"
 	"strings"
 )
 
@@ -107,7 +108,10 @@ func (s *serverFacts) set(to setting) string {
 	}
 	remarks = slices.DeleteFunc(remarks, func(r string) bool { return r == "" })
 	join := func(first ...string) string { return strings.Join(append(first, remarks...), "; ") }
-	assign := fmt.Sprintf("%s = %s", to.name, quoteText(to.value))
+	assign := to.name + " = " + quoteText(to.value)
+	if _, err := strconv.Atoi(to.value); err == nil {
+		assign = to.name + " = " + to.value
+	}
 	switch {
 	case p.name == patroni:
 		return fmt.Sprintf("patronictl edit-config --pg %s # %s", quoteText(to.name+"="+to.value), join("see "+hostedPage))

@@ -21,7 +21,7 @@ func TestAFixSaysWhatCanBeDoneAtTheProvider(t *testing.T) {
 		logical, keep, replicates string
 	}{
 		{"not known", "nobody_knows", "", "ALTER SYSTEM SET wal_level = 'logical';", "ALTER SYSTEM SET max_slot_wal_keep_size", attribute},
-		{"RDS", "rds_superuser", "", "rds.logical_replication = 1 in the parameter group of the instance", "'51200' in the parameter group of the instance", "GRANT rds_replication TO"},
+		{"RDS", "rds_superuser", "", "rds.logical_replication = 1 in the parameter group of the instance", "= 51200 in the parameter group of the instance", "GRANT rds_replication TO"},
 		{"Aurora", "rds_superuser", aurora, "rds.logical_replication = 1 in the parameter group of the cluster", "parameter group of the cluster", "GRANT rds_replication TO"},
 		{"Cloud SQL", "cloudsqlsuperuser", "", "cloudsql.logical_decoding = on", "database flag", attribute},
 		{"Azure", "azure_pg_admin", "", "wal_level = 'logical' under Server parameters", "Azure drops a slot", attribute},
