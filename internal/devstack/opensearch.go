@@ -121,7 +121,7 @@ func (s *OpenSearch) Start(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	return proc.ready(ctx, s.answers)
+	return proc.readyWithin(ctx, 4*startTimeout, s.answers) // it loads classes for half a minute on an idle machine
 }
 
 func (s *OpenSearch) answers(ctx context.Context) bool {

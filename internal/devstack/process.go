@@ -89,7 +89,12 @@ func serverEnv() []string {
 // ready calls ask until it returns true. If the server ends before, or takes too long,
 // the error shows the end of its log.
 func (p *Process) ready(ctx context.Context, ask func(context.Context) bool) error {
-	ctx, cancel := context.WithTimeoutCause(ctx, startTimeout, fmt.Errorf("no answer for %s", startTimeout))
+	return p.readyWithin(ctx, startTimeout, ask)
+}
+
+// readyWithin is like ready, for a server that needs longer.
+func (p *Process) readyWithin(ctx context.Context, limit time.Duration, ask func(context.Context) bool) error {
+	ctx, cancel := context.WithTimeoutCause(ctx, limit, fmt.Errorf("no answer for %s", limit))
 	defer cancel()
 	for !ask(ctx) {
 		select {
