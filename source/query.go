@@ -1,8 +1,11 @@
 package source
 
-import "context"
+import (
+	"context"
+	"slices"
+)
 
-// Examiner is a Loader that can ask its database about a query.
+// Examiner is a source that can ask its database about a query.
 type Examiner interface {
 	// Examine returns what a query reads. It does not run the query.
 	Examine(ctx context.Context, q Query) (*Reading, error)
@@ -23,6 +26,20 @@ type Reading struct {
 	// Opaque are the parts of which the database does not tell what they read, such as "the function public.price".
 	Opaque []string
 	Quote  string // around a name in the SQL of the database
+}
+
+// Read notes that a column is read.
+func (r *Reading) Read(c UsedColumn) {
+	if c.Use != Constant && !slices.Contains(r.Uses[c.Use].Columns, c.Name) {
+		r.Uses[c.Use].Columns = append(r.Uses[c.Use].Columns, c.Name)
+	}
+}
+
+// Join notes that two columns are read, and have to be equal.
+func (r *Reading) Join(a, b UsedColumn) {
+	r.Read(a)
+	r.Read(b)
+	r.Equal = append(r.Equal, [2]UsedColumn{a, b})
 }
 
 // Use is one place where a query names a table.

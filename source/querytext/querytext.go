@@ -153,10 +153,3 @@ func Changing(t Token, called bool) string {
 	}
 	return ""
 }
-
-// examples matches the end of a list of example ids.
-var examples = regexp.MustCompile(`/\*ids\*/\s*\)`)
-
-// ForAnyRow returns a query in which the lists of example ids hold for every row. A planner that knows the one id compares each table
-// with it, and no longer shows how they are joined.
-func ForAnyRow(query string) string { return examples.ReplaceAllString(query, ") IS NOT NULL") }

@@ -89,7 +89,8 @@ func (e *exam) stale(id, what, why, instead string) {
 // checkTouches reports the tables whose changes do not reach the documents.
 func (e *exam) checkTouches() {
 	for _, need := range e.needs() {
-		e.warn("S05", "changes of "+need.Table+" do not reach its documents", "they keep the old values until their own row changes", e.paste(need))
+		where, lines := need.Paste(e.rules)
+		e.warn("S05", need.Problem(), "they keep the old values until their own row changes", where+":\n"+lines)
 	}
 	for use, u := range e.Uses {
 		if why := e.obstacle(use); !e.root[use] && why != "" && len(e.covering(use)) == 0 {
@@ -108,30 +109,6 @@ func (e *exam) checkTouches() {
 			}
 		}
 	}
-}
-
-// paste says where the lines of a need belong in the file.
-func (e *exam) paste(need Need) string {
-	var lines strings.Builder
-	for _, t := range need.Touches {
-		lines.WriteString("\n    " + Line(t))
-	}
-	rule, mentioned := e.rules.Rule(need.Table)
-	_, _, literal := route.ParseMatch(rule.Match)
-	match := "\n- match: " + scalar(need.Table)
-	switch {
-	case !mentioned:
-		return "add to the tables of the pipeline:" + match + "\n  publish: false\n  touches:" + lines.String()
-	case rule.Skip && literal:
-		return "replace the rule that skips it with:" + match + "\n  publish: false\n  touches:" + lines.String()
-	case rule.Skip:
-		return "add above the rule for " + rule.Match + ":" + match + "\n  publish: false\n  touches:" + lines.String()
-	case !literal:
-		return "add above the rule for " + rule.Match + ", with the other keys of that rule:" + match + "\n  touches:" + lines.String()
-	case len(rule.Touches) > 0:
-		return "add to the touches of its rule:" + lines.String()
-	}
-	return "add to its rule:\n  touches:" + lines.String()
 }
 
 // checkColumns reports the columns that the query reads and whose changes the rules leave out.
@@ -235,14 +212,16 @@ func (e *exam) scanFix(table string, hasIDs bool) string {
 			key = e.Uses[0].Columns
 		}
 	}
+	fix, columns := "", e.names(key)
 	if key == nil {
-		return "find its rows from the row of " + e.own + ", through columns with an index: with a join or a subselect of the form column = column"
+		fix = "find its rows through columns with an index, by joins of the form column = column; or, if it has columns with the key of " + e.own + ", "
+		columns = strings.Repeat("COLUMN, ", len(e.Uses[0].Columns)-1) + "COLUMN"
 	}
-	place := e.names(key) + " IN (42 /*ids*/)"
-	if len(key) > 1 {
-		place = "(" + e.names(key) + ") IN ((" + strings.Repeat("42, ", len(key)-1) + "42) /*ids*/)"
+	place := columns + " IN (42 /*ids*/)"
+	if n := len(e.Uses[0].Columns); n > 1 {
+		place = "(" + columns + ") IN ((" + strings.Repeat("42, ", n-1) + "42) /*ids*/)"
 	}
-	fix := "write WHERE " + place + " into the part of the query that reads " + table + ", with the key of any row for 42: kafkasync puts the keys that it loads there"
+	fix += "write WHERE " + place + " into the part of the query that reads " + table + ", with the key of any row for 42: kafkasync puts the keys that it loads there"
 	if hasIDs {
 		fix += "; if it has that already, let the database ANALYZE the table"
 	}
@@ -268,6 +247,6 @@ func (e *exam) checkUnseen() {
 	}
 	for _, part := range e.Opaque {
 		e.stale("S10", "changes of what "+part+" reads may not reach its documents",
-			"the database does not tell which tables that are", "write it as joins and subselects with column = column")
+			"the database does not tell which tables that are", "write it as a join, a subselect or an EXISTS with column = column")
 	}
 }

@@ -16,6 +16,33 @@ type Need struct {
 	Touches []route.Touch
 }
 
+// Problem says what happens without the touches.
+func (n Need) Problem() string { return "changes of " + n.Table + " do not reach its documents" }
+
+// Paste returns the lines for the file, indented as if a rule began at the margin, and where they belong.
+func (n Need) Paste(rules *route.Router) (where, lines string) {
+	for _, t := range n.Touches {
+		lines += "\n    " + Line(t)
+	}
+	rule, mentioned := rules.Rule(n.Table)
+	_, _, literal := route.ParseMatch(rule.Match)
+	match := "- match: " + scalar(n.Table)
+	unpublished := match + "\n  publish: false\n  touches:" + lines
+	switch {
+	case !mentioned:
+		return "add to the tables of the pipeline", unpublished
+	case rule.Skip && literal:
+		return "replace the rule that skips it with", unpublished
+	case rule.Skip:
+		return "add above the rule for " + rule.Match, unpublished
+	case !literal:
+		return "add above the rule for " + rule.Match + ", with the other keys of that rule", match + "\n  touches:" + lines
+	case len(rule.Touches) > 0:
+		return "add to the touches of its rule", lines[1:]
+	}
+	return "add to its rule", "  touches:" + lines
+}
+
 // Needs returns the touches that bring the changes of the other tables of a query to its documents, as far as the rules lack them.
 func Needs(r *source.Reading, rules *route.Router) []Need { return newExam(r, rules).needs() }
 
@@ -88,8 +115,9 @@ func (e *exam) touch(use int) route.Touch {
 	t.Columns, t.Where = nil, strings.Join(equal, " AND ")
 	if u := e.Uses[use]; !u.Whole { // else a counter in a category would send all of its products at each step
 		if t.Changed = without(u.Columns, s.own); len(t.Changed) == 0 {
-			t.Changed = s.own
+			t.Changed = slices.Clone(s.own)
 		}
+		slices.Sort(t.Changed)
 	}
 	for through := s.to; !e.root[through]; through = s.to {
 		s = e.steps[through]
