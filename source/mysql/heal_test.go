@@ -172,7 +172,8 @@ func TestAnOlderCopyIsNotReadOn(t *testing.T) {
 	onOwn(t, nil, func(t *testing.T, server *devstack.MySQL) {
 		db, p := readOne(t, server)
 		purge(t, db)
-		beyond := map[string]source.Position{"mysql": "mysql:3e11fa47-71ca-11e1-9e33-c80aa9429562:1-23," + p.pos[len("mysql:"):], "mariadb": p.pos + ",8-77-100"}[server.Flavour()]
+		// A position lists its servers in order, and the UUID of this one is made from the time.
+		beyond := map[string]source.Position{"mysql": p.pos + ",ffffffff-ffff-ffff-ffff-ffffffffffff:1-23", "mariadb": p.pos + ",8-77-100"}[server.Flavour()]
 		_, err := db.open(t, db.suite()).Renew(t.Context(), beyond, beyond, sourcetest.Fresh())
 		wantStop(t, err, "lacks transactions")
 		var fault *kafkasync.Fault
