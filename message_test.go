@@ -19,6 +19,7 @@ const headersFile = "testdata/headers.golden"
 
 // messages returns one message of each kind, by name.
 func messages() map[string]kafkasync.Message {
+	const gtid = "3E11FA47-71CA-11E1-9E33-C80AA9429562:23"
 	instant := kafkasync.Message{
 		Op: kafkasync.Updated, Pipeline: "shop", Table: "public.products", Seq: 1_700_000_000_123_456,
 		Committed: time.UnixMilli(1_700_000_000_123).UTC(), Pos: "0/16B3748", Xid: 731, Delay: 5 * time.Minute,
@@ -33,7 +34,7 @@ func messages() map[string]kafkasync.Message {
 		"twin":     with(func(m *kafkasync.Message) { m.Delay, m.Delayed = 0, m.Delay }),
 		"both":     with(func(m *kafkasync.Message) { m.Delayed = m.Delay }), // Delayed wins: no delay message follows another one
 		"created":  with(func(m *kafkasync.Message) { m.Op, m.Delay = kafkasync.Created, 0 }),
-		"deleted":  with(func(m *kafkasync.Message) { m.Op, m.Pos, m.Xid = kafkasync.Deleted, "3E11FA47-71CA-11E1-9E33-C80AA9429562:23", 0 }),
+		"deleted":  with(func(m *kafkasync.Message) { m.Op, m.Pos, m.Xid = kafkasync.Deleted, gtid, 0 }),
 		"truncate": with(func(m *kafkasync.Message) { m.Op, m.Delay = kafkasync.Truncated, 0 }),
 		"backfill": with(func(m *kafkasync.Message) { m.Op, m.Delay, m.Pos, m.Xid = kafkasync.Refreshed, 0, "", 0 }),
 		"sweep": with(func(m *kafkasync.Message) {

@@ -13,8 +13,9 @@ import (
 
 // AppendKey implements source.Spelling.
 func (r *Router) AppendKey(dst []byte, values []source.Value) ([]byte, error) {
-	out, problem, open := dst, "", byte('[')
+	out, open := dst, byte('[')
 	for i := range values {
+		var problem string
 		switch {
 		case values[i].Kind == source.Null:
 			problem = "NULL"

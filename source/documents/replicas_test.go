@@ -3,14 +3,17 @@ package documents_test
 import (
 	"context"
 	"errors"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"testing"
 	"time"
 
+	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/internal/devstack"
 	"github.com/kafkasync/kafkasync/internal/devstack/devtest"
 	"github.com/kafkasync/kafkasync/internal/route"
+	"github.com/kafkasync/kafkasync/internal/wait"
 	"github.com/kafkasync/kafkasync/source"
 	"github.com/kafkasync/kafkasync/source/mysql"
 	"github.com/kafkasync/kafkasync/source/sourcetest"
@@ -141,6 +144,12 @@ func (p pair) commitWithoutReplica(t *testing.T) source.Position {
 	}
 	commit("UPDATE t SET v = 'new'")
 	commits := next()
+	for p.kind == mysql.MySQL && wait.For(t.Context(), time.Millisecond) { // without GTIDs, a commit shows only once it waits
+		rows, err := p.server.(*devstack.MySQL).Query(t.Context(), "", "SHOW GLOBAL STATUS LIKE 'Rpl_semi_sync_source_wait_sessions'")
+		if must(t, err); rows[0][1] != "0" {
+			break
+		}
+	}
 	wantWaiting(t, d, commits)
 	commit("INSERT INTO t VALUES (2, 'behind it')") // from now on MariaDB does not say where its log ends
 	wantWaiting(t, d, commits)
@@ -166,13 +175,13 @@ func (p pair) failOver(t *testing.T, old source.Position) {
 	replica, promote := p.replica()
 	var checkpoint atomic.Value
 	checkpoint.Store(old)
-	open := func(db database, others ...server) source.Documents {
-		l := db.source(t, route.Encoding{}, nil, others...).NewLoader(func() source.Position { return checkpoint.Load().(source.Position) })
+	open := func(db database, hosts ...string) source.Documents {
+		l := db.source(t, route.Encoding{}, nil, hosts...).NewLoader(func() source.Position { return checkpoint.Load().(source.Position) })
 		t.Cleanup(func() { l.Close(context.Background()) })
 		return l.Documents(source.Query{Table: p.table("t")})
 	}
 	promoted := database{p.kind, replica, p.name}
-	both, onlyOld := open(p.database, replica), open(p.database)
+	both, onlyOld := open(p.database, p.server.Addr(), replica.Addr()), open(p.database)
 	wants(t, both, "1", `{"id":1,"v":"new"}`)
 
 	must(t, promote(t.Context()))
@@ -187,9 +196,8 @@ func (p pair) failOver(t *testing.T, old source.Position) {
 	checkpoint.Store(head)
 	must(t, both.Await(t.Context(), commits))
 	wants(t, both, "1", `{"id":1,"v":"newest"}`)
-	if got, err := load(t.Context(), onlyOld, "1"); err == nil {
-		t.Errorf("got %s from the old primary, want an error", got)
-	} else {
-		t.Log(err)
+	var fault *kafkasync.Fault
+	if got, err := load(t.Context(), onlyOld, "1"); !errors.As(err, &fault) || !strings.Contains(fault.What, "whose log is being read") {
+		t.Errorf("got %s and %v from the old primary, want that it is refused as that", got, err)
 	}
 }

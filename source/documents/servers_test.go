@@ -87,16 +87,15 @@ type loadable interface {
 
 var serverIDs atomic.Uint32
 
-// source returns a source for all tables. Its URL names others after the database's own server.
-func (db database) source(t testing.TB, enc route.Encoding, rules []route.Rule, others ...server) loadable {
+// source returns a source for all tables. Its URL names these hosts; without any, the database's own server.
+func (db database) source(t testing.TB, enc route.Encoding, rules []route.Rule, hosts ...string) loadable {
 	t.Helper()
 	router, err := route.New("shop", append(rules, route.Rule{Match: db.table("*")}), enc)
 	must(t, err)
-	hosts := db.server.Addr()
-	for _, other := range others {
-		hosts += "," + other.Addr()
+	if hosts == nil {
+		hosts = []string{db.server.Addr()}
 	}
-	url, log := strings.Replace(db.server.URL(db.either(db.name, "")), db.server.Addr(), hosts, 1), slog.New(slog.DiscardHandler)
+	url, log := strings.Replace(db.server.URL(db.either(db.name, "")), db.server.Addr(), strings.Join(hosts, ","), 1), slog.New(slog.DiscardHandler)
 	if db.kind == pg {
 		s, err := postgres.New(postgres.Config{URL: url, Slot: db.name, Publication: db.name}, postgres.Options{Pipeline: "shop", Application: "test", Selector: router, Logger: log})
 		must(t, err)

@@ -159,7 +159,8 @@ func (w *commitWatch) askGTIDs(ctx context.Context, c *session) (a documents.Ans
 	return a, err
 }
 
-// askWaits asks a MySQL without GTIDs, which shows only how many transactions wait for a replica. Those of the first question have to end.
+// askWaits asks a MySQL without GTIDs, which shows only how many groups of commits wait for a replica. Those of the first question have to
+// end, and the group that may be in the log behind them.
 func (w *commitWatch) askWaits(ctx context.Context, c *session) (documents.Answer, error) {
 	now, err := c.acknowledged(ctx)
 	if err != nil {
@@ -168,7 +169,7 @@ func (w *commitWatch) askWaits(ctx context.Context, c *session) (documents.Answe
 	if w.waits == nil {
 		w.waits = &now
 	}
-	return documents.Answer{Running: now.waiting > 0 && now.ended < w.waits.ended+w.waits.waiting}, nil
+	return documents.Answer{Running: now.waiting > 0 && now.ended <= w.waits.ended+w.waits.waiting}, nil
 }
 
 // askMariaDB waits until a MariaDB has committed all that its log held at the first question. It does not show which GTIDs are committed.

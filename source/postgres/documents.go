@@ -2,6 +2,7 @@ package postgres
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"maps"
 	"slices"
@@ -11,6 +12,7 @@ import (
 	"github.com/jackc/pglogrepl"
 	"github.com/jackc/pgx/v5/pgconn"
 
+	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/source"
 	"github.com/kafkasync/kafkasync/source/documents"
 )
@@ -51,7 +53,13 @@ func (s *Source) connectToLoad(ctx context.Context, checkpoint source.Position) 
 		"max_parallel_workers_per_gather": "0",
 	})
 	reader, err := (&Source{conn: settings, selector: documents.KeyColumns{Selector: s.selector}}).Read(ctx)
-	if err != nil {
+	if errors.Is(err, errOtherServer) || errors.Is(err, pgconn.ErrStandbyConnection) {
+		_, found := kafkasync.FaultOf(err)
+		return nil, &kafkasync.Fault{
+			Class: kafkasync.Wait, What: "no server of the URL is the primary whose log is being read", Err: found.Err,
+			Fix: "none during a failover; else add the primary to source.postgres.url",
+		}
+	} else if err != nil {
 		return nil, err
 	}
 	c.pages, _ = reader.(*pages)

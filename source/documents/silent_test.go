@@ -1,0 +1,79 @@
+package documents_test
+
+import (
+	"context"
+	"errors"
+	"io"
+	"net"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/kafkasync/kafkasync/internal/route"
+	"github.com/kafkasync/kafkasync/source"
+)
+
+// muted passes bytes on to a connection, and drops them while silent is set.
+type muted struct {
+	to     net.Conn
+	silent *atomic.Bool
+}
+
+func (m muted) Write(p []byte) (int, error) {
+	if m.silent.Load() {
+		return len(p), nil
+	}
+	return m.to.Write(p)
+}
+
+// relay returns an address that leads to the server. Its answers are lost while silent is set.
+func relay(t *testing.T, server string, silent *atomic.Bool) string {
+	t.Helper()
+	listener, err := new(net.ListenConfig).Listen(t.Context(), "tcp", "127.0.0.1:0")
+	must(t, err)
+	var all sync.WaitGroup
+	t.Cleanup(func() { _ = listener.Close(); all.Wait() })
+	all.Go(func() {
+		for client, err := listener.Accept(); err == nil; client, err = listener.Accept() {
+			conn, err := new(net.Dialer).DialContext(t.Context(), "tcp", server)
+			if err != nil {
+				_ = client.Close()
+				continue
+			}
+			context.AfterFunc(t.Context(), func() { _, _ = client.Close(), conn.Close() })
+			all.Go(func() { _, _ = io.Copy(conn, client); _ = conn.Close() })
+			all.Go(func() { _, _ = io.Copy(muted{client, silent}, conn); _ = client.Close() })
+		}
+	})
+	return listener.Addr().String()
+}
+
+// The loader's own limit is a context, too: see TestASilentServerIsGivenUpAndGetsTwoConnectionsAtMost.
+func TestEachCallToASilentServerEndsWithItsContext(t *testing.T) {
+	onAll(t, func(t *testing.T, db database) {
+		db.run(t, "CREATE TABLE t (id int PRIMARY KEY)", "INSERT INTO t VALUES (1)")
+		var silent atomic.Bool
+		l := db.source(t, route.Encoding{}, nil, relay(t, db.server.Addr(), &silent)).NewLoader(func() source.Position { return "" })
+		defer l.Close(t.Context())
+		d := l.Documents(source.Query{Table: db.table("t")})
+		for name, call := range map[string]func(context.Context) error{
+			"Load":              func(ctx context.Context) error { _, err := load(ctx, d, "1"); return err },
+			"Load without keys": func(ctx context.Context) error { return d.Load(ctx, nil, nil) },
+			"Keys":              func(ctx context.Context) error { _, _, err := d.Keys(ctx, "", 1); return err },
+			"Await":             func(ctx context.Context) error { return d.Await(ctx, []source.Commit{{Pos: "0/1", Xid: 7}}) },
+		} {
+			wants(t, d, "1", `{"id":1}`)
+			silent.Store(true)
+			must(t, d.Await(t.Context(), []source.Commit{{At: time.Now()}})) // of a backfill, about which the server is not asked
+			for _, connection := range []string{"an open", "a new"} {
+				ctx, cancel := context.WithTimeout(t.Context(), 100*time.Millisecond)
+				if err := call(ctx); !errors.Is(err, context.DeadlineExceeded) {
+					t.Errorf("%s over %s connection: got %v, want the end of its context", name, connection, err)
+				}
+				cancel()
+			}
+			silent.Store(false)
+		}
+	})
+}
