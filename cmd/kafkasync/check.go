@@ -151,7 +151,7 @@ func inspect(ctx context.Context, cfg *config.Config) ([]finding, error) {
 		}
 	}
 	others := sync.OnceValues(func() (*web.Status, error) { return statusOfOthers(ctx, cfg) })
-	wanted := topics{at: map[string]int{}}
+	wanted := topics{at: map[string]int{}, pipelines: node.PipelineNames(cfg)}
 	for _, p := range cfg.Pipelines {
 		router, err := route.New(p.Name, p.Rules, p.Encoding)
 		if err != nil {

@@ -93,6 +93,8 @@ type topics struct {
 	all []kafka.Topic
 	at  map[string]int // by name
 	by  []reached
+
+	pipelines []string // all of the file
 }
 
 // reached are the topics of one pipeline, sorted by name.
@@ -109,6 +111,9 @@ func (t *topics) add(pipeline string, found []route.Topic) {
 			i = len(t.all)
 			t.at[f.Name] = i
 			t.all = append(t.all, kafka.Topic{Name: f.Name})
+		}
+		if !f.Named { // else it may be shared with another file on purpose
+			t.all[i].Pipelines = t.pipelines
 		}
 		t.all[i].Delay = max(t.all[i].Delay, f.Delay)
 		t.all[i].Tombstones = t.all[i].Tombstones || f.Tombstones

@@ -1,6 +1,7 @@
 package node
 
 import (
+	"cmp"
 	"context"
 	"log/slog"
 	"strings"
@@ -35,8 +36,16 @@ type consumers struct {
 
 // groupSeen is the state of a group when it was last looked at.
 type groupSeen struct {
-	done, behind int64
-	at, movedAt  time.Time
+	behind  int64
+	at      time.Time
+	waiting map[position]time.Time // the partitions in which messages are left, and since when the group is at that offset
+}
+
+// position is where a group is in a partition.
+type position struct {
+	topic     string
+	partition int32
+	offset    int64
 }
 
 // run asks until ctx ends.
@@ -93,20 +102,23 @@ func (c *consumers) look(ctx context.Context) error {
 func (c *consumers) update(groups []kafka.Group, now time.Time) {
 	all, seen := make([]web.Consumer, 0, len(groups)), make(map[string]groupSeen, len(groups))
 	for _, g := range groups {
-		one, state := web.Consumer{Group: g.Name, Running: g.Running}, groupSeen{at: now, movedAt: now}
+		one, state := web.Consumer{Group: g.Name, Running: g.Running}, groupSeen{at: now, waiting: map[position]time.Time{}}
+		before, known := c.seen[g.Name]
 		for _, t := range g.Topics {
 			one.Topics = append(one.Topics, web.ConsumerTopic{Topic: t.Topic, Behind: t.Behind})
 			one.Behind += t.Behind
-			state.done += t.Done
-		}
-		state.behind = one.Behind
-		if before, known := c.seen[g.Name]; known && one.Behind > 0 {
-			one.CatchUpSeconds = timeLeft(before.behind, one.Behind, now.Sub(before.at).Seconds())
-			if state.done == before.done && before.behind > 0 {
-				state.movedAt = before.movedAt
+			// Each partition counts by itself: a message that always fails holds up one, while the others go on.
+			for p, next := range t.Next {
+				if at := (position{t.Topic, p, next}); next < t.Ends[p] {
+					state.waiting[at] = cmp.Or(before.waiting[at], now)
+					one.IdleSeconds = max(one.IdleSeconds, now.Sub(state.waiting[at]).Seconds())
+				}
 			}
 		}
-		one.IdleSeconds = now.Sub(state.movedAt).Seconds()
+		state.behind = one.Behind
+		if known && one.Behind > 0 {
+			one.CatchUpSeconds = timeLeft(before.behind, one.Behind, now.Sub(before.at).Seconds())
+		}
 		all, seen[g.Name] = append(all, one), state
 	}
 	c.seen = seen

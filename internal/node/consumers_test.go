@@ -7,7 +7,8 @@ import (
 	"github.com/kafkasync/kafkasync/sink/kafka"
 )
 
-func TestAConsumerThatStandsStillIsTold(t *testing.T) {
+// Partition 1 goes on all the time.
+func TestAConsumerThatStandsStillInOnePartitionIsTold(t *testing.T) {
 	c, start := &consumers{}, time.Date(2026, 11, 21, 10, 0, 0, 0, time.UTC)
 	for _, tt := range []struct {
 		name         string
@@ -26,7 +27,7 @@ func TestAConsumerThatStandsStillIsTold(t *testing.T) {
 		{"something is written", 80, 1290, 10, 0, -1},
 	} {
 		c.update([]kafka.Group{{Name: "indexer", Topics: []kafka.GroupTopic{
-			{Topic: "a", Done: tt.done - 100, Behind: tt.behind}, {Topic: "b", Done: 100},
+			{Topic: "a", Behind: tt.behind, Next: map[int32]int64{0: tt.done, 1: int64(tt.at)}, Ends: map[int32]int64{0: tt.done + tt.behind, 1: int64(tt.at)}},
 		}}}, start.Add(time.Duration(tt.at)*time.Second))
 		got, left := c.status()[0], -1.0
 		if got.CatchUpSeconds != nil {

@@ -107,6 +107,7 @@ func (n *Node) add(p config.Pipeline) (managedPipeline, error) {
 		return managedPipeline{}, err
 	}
 	var pipe *pipeline.Pipeline
+	writers := &otherWriters{cfg: n.cfg, log: log}
 	for _, one := range router.Namings() {
 		n.namings = append(n.namings, raftstate.Naming(one))
 	}
@@ -117,6 +118,7 @@ func (n *Node) add(p config.Pipeline) (managedPipeline, error) {
 			if err := describeTouched(ctx, router, source); err != nil {
 				return nil, err
 			}
+			writers.look(ctx, router, source.Tables())
 			return topicsOf(router, source.Tables())
 		},
 		Carried: func(tables []string) map[string][]string {
@@ -134,7 +136,7 @@ func (n *Node) add(p config.Pipeline) (managedPipeline, error) {
 	if err != nil {
 		return managedPipeline{}, err
 	}
-	run := withClaims(router, pipe.Run)
+	run := withClaims(router, writers.around(pipe.Run))
 	run = withReplacementGaps(p.Name, func() []managedPipeline { return n.pipelines }, n.raft.Status, run)
 	run = n.withNamings(run)
 	run = withPauses(pausedRun{name: p.Name, source: source, status: pipe.Status(), log: log}, n.raft.PausedSince, run)

@@ -131,7 +131,7 @@ func (c *Consumer) Doing() string {
 	case c.Behind == 0:
 		return "has everything"
 	case c.IdleSeconds >= idleLimit:
-		return "has done nothing for " + Seconds(c.IdleSeconds)
+		return "has done nothing for " + Seconds(c.IdleSeconds) + " in a partition"
 	case c.CatchUpSeconds != nil && *c.CatchUpSeconds >= catchUpLimit:
 		return "catches up, about " + Seconds(*c.CatchUpSeconds) + " left"
 	default:

@@ -141,7 +141,7 @@ type Consumer struct {
 	Running bool            `json:"running"` // whether it has members
 	Behind  int64           `json:"behind"`  // messages in all topics that are left to do
 	Topics  []ConsumerTopic `json:"topics"`
-	// IdleSeconds is for how long it has been behind without any progress; 0 if it moves or has nothing to do.
+	// IdleSeconds is for how long it has been behind in a partition without any progress there; 0 if it moves in all or has nothing to do.
 	IdleSeconds float64 `json:"idle_seconds"`
 	// CatchUpSeconds is when it will have caught up if it goes on like this; null if it does not get closer.
 	CatchUpSeconds *float64 `json:"catch_up_seconds"`

@@ -263,8 +263,8 @@ func (s *Status) idleConsumers() (found []Problem) {
 			continue
 		}
 		one := Problem{
-			What: fmt.Sprintf("Consumer %s has done nothing for %s, and %s wait for it", c.Group, Seconds(c.IdleSeconds), Count(int(c.Behind), "message")),
-			Fix:  "look at the log of its processes: they run, and commit no offsets",
+			What: fmt.Sprintf("Consumer %s has done nothing for %s in at least one partition, and %s wait for it", c.Group, Seconds(c.IdleSeconds), Count(int(c.Behind), "message")),
+			Fix:  "look at the log of its processes: they run, and commit no offsets there. kafkasync consumer lag " + c.Group + " shows the partitions",
 		}
 		if !c.Running {
 			one.What = fmt.Sprintf("Consumer %s does not run, and %s wait for it", c.Group, Count(int(c.Behind), "message"))

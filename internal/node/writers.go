@@ -1,0 +1,64 @@
+package node
+
+import (
+	"context"
+	"log/slog"
+
+	"github.com/kafkasync/kafkasync/config"
+	"github.com/kafkasync/kafkasync/internal/pipeline"
+	"github.com/kafkasync/kafkasync/internal/route"
+	"github.com/kafkasync/kafkasync/sink/kafka"
+)
+
+// otherWriters warns, at a pipeline's first run in this process, if a pipeline of another file writes to its topics. Only the goroutine of
+// the runs uses it.
+type otherWriters struct {
+	cfg *config.Config
+	log *slog.Logger
+
+	fresh  bool // the run is the pipeline's very first
+	looked bool
+}
+
+// around returns a run that notes whether it is the very first.
+func (o *otherWriters) around(run func(context.Context, pipeline.Lease) error) func(context.Context, pipeline.Lease) error {
+	return func(ctx context.Context, lease pipeline.Lease) error {
+		o.fresh = lease.Position() == ""
+		return run(ctx, lease)
+	}
+}
+
+// look reads the last messages of the topics. The very first run waits for that, because it is about to publish all rows behind them. Any
+// other one does not: it may be a failover.
+func (o *otherWriters) look(ctx context.Context, router *route.Router, tables []string) {
+	if o.looked {
+		return
+	}
+	o.looked = true
+	found, _ := router.Topics(tables) // the run reports the error
+	var topics []kafka.Topic
+	for _, t := range found {
+		if !t.Named {
+			topics = append(topics, kafka.Topic{Name: t.Name, Pipelines: PipelineNames(o.cfg)})
+		}
+	}
+	warn := func() {
+		for _, f := range kafka.CheckWriters(ctx, o.cfg.Kafka, topics) {
+			o.log.WarnContext(ctx, "topics are shared with another file", "what", f.What, "why", f.Why, "fix", f.Fix)
+		}
+	}
+	if o.fresh {
+		warn()
+	} else {
+		go warn() // it ends with the run, or after 10 s
+	}
+}
+
+// PipelineNames returns the names of the file's pipelines.
+func PipelineNames(cfg *config.Config) []string {
+	names := make([]string, len(cfg.Pipelines))
+	for i := range cfg.Pipelines {
+		names[i] = cfg.Pipelines[i].Name
+	}
+	return names
+}
