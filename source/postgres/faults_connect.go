@@ -148,6 +148,9 @@ func networkFault(err error) *kafkasync.Fault {
 			Unreachable: true, // the primary, among those that answer
 		}
 	}
+	if errors.Is(err, errOtherServer) {
+		return &kafkasync.Fault{What: "the URL leads to another server than before", Fix: "none after a failover: the pipeline starts again on the new primary"}
+	}
 	if errors.Is(err, errPooled) {
 		return &kafkasync.Fault{Class: kafkasync.Wait, What: "there is a connection pooler before the server", Fix: fixPooler}
 	}

@@ -163,6 +163,7 @@ func TestEachNetworkErrorHasItsClassAndItsText(t *testing.T) {
 		{"TLS alert", &net.OpError{Op: "remote error", Err: tls.AlertError(70)}, kafkasync.Wait, "TLS"},
 		{"no TLS", errors.New("server refused TLS connection"), kafkasync.Wait, "TLS"},
 		{"no TLS, then only standbys", errors.Join(errors.New("server refused TLS connection"), pgconn.ErrReadOnlyConnection), kafkasync.Wait, "accepts writes"},
+		{"no TLS, then another server", errors.Join(errors.New("server refused TLS connection"), errOtherServer), kafkasync.Retry, "another server"},
 		{"no TLS, then refused", errors.Join(errors.New("server refused TLS connection"), syscall.ECONNREFUSED), kafkasync.Retry, "nothing listens"},
 		{"only standbys", fmt.Errorf("ValidateConnect failed: %w", pgconn.ErrReadOnlyConnection), kafkasync.Wait, "accepts writes"},
 		{"one down, one a standby", errors.Join(syscall.ECONNREFUSED, pgconn.ErrStandbyConnection), kafkasync.Wait, "accepts writes"},
