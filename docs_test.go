@@ -73,10 +73,12 @@ func TestTheManualExplainsEveryMetric(t *testing.T) {
 		slices.Sort(found)
 		return found
 	}
-	// A test of package web compares this file with what a node exports.
-	want := names("internal/web/testdata/metrics.txt", `(?m)^# TYPE (\w+)`)
-	if got := names("docs/operations.md", "(?m)^\\| `(kafkasync_\\w+)`"); !slices.Equal(got, want) {
-		t.Errorf("the table in docs/operations.md has\n%q\nwant\n%q", got, want)
+	// Tests of package web compare these files with what a node exports.
+	for file, page := range map[string]string{"metrics.txt": "docs/operations.md", "metrics_stores.txt": "docs/stores.md"} {
+		want := names("internal/web/testdata/"+file, `(?m)^# TYPE (\w+)`)
+		if got := names(page, "(?m)^\\| `(kafkasync_\\w+)`"); !slices.Equal(got, want) {
+			t.Errorf("the table in %s has\n%q\nwant\n%q", page, got, want)
+		}
 	}
 }
 

@@ -30,7 +30,7 @@ func mayImport() map[string][]string {
 	)
 	everyone := []string{
 		".", "config", "source", "source/postgres", "source/mysql", "sink", "sink/kafka", "raftstate", "delayer", "consumer",
-		"internal/route", "internal/pipeline", "internal/backfill", "internal/web", "internal/histogram", "internal/typo", "internal/wait",
+		"internal/route", "internal/pipeline", "internal/backfill", "internal/web", "internal/store/record", "internal/histogram", "internal/typo", "internal/wait",
 	}
 	return map[string][]string{
 		// The terms and interfaces.
@@ -48,6 +48,10 @@ func mayImport() map[string][]string {
 		"source/findings": {".", "internal/typo"},
 		"source/faults":   {"."},
 
+		// What the databases have in common for stores: loading documents, and the text of queries.
+		"source/documents": {".", "source", "internal/wait"},
+		"source/querytext": nil,
+
 		// Notices that the machine at the other end of a connection is gone.
 		"source/peer": nil,
 
@@ -57,11 +61,14 @@ func mayImport() map[string][]string {
 		// Files for what memory does not hold.
 		"source/scratch": nil,
 
+		// What the cluster remembers of a store, and what its processes report.
+		"internal/store/record": {".", "source"},
+
 		// The path of a change, independent of the database and of Kafka.
 		"internal/route":    {".", "source", "internal/glob"},
 		"internal/pipeline": {".", "source", "sink", "internal/route", "internal/histogram", "internal/wait"},
 		"internal/backfill": {".", "source", "internal/route", "internal/wait"},
-		"internal/web":      {".", "source", "internal/pipeline", "internal/histogram", "internal/renewed", "github.com/prometheus"},
+		"internal/web":      {".", "source", "internal/pipeline", "internal/store/record", "internal/histogram", "internal/renewed", "github.com/prometheus"},
 
 		// The client for librdkafka.
 		"internal/rdkafka": {".", kafka},
@@ -94,8 +101,8 @@ func mayImport() map[string][]string {
 		"source/mysql/rows":   {"source", "source/mysql/ddl", gomysql, "golang.org/x/text"},
 
 		// Adapters: one outside system each, and never one another.
-		"source/postgres": {".", "source", "internal/wait", "source/findings", "source/faults", "source/peer", "source/postgres/pgoutput", pgx, "github.com/jackc/pglogrepl"},
-		"source/mysql":    {".", "source", "internal/wait", "source/findings", "source/faults", "source/peer", "source/mysql/events", "source/mysql/ddl", "source/mysql/rows", "internal/gtid", "internal/renewed", gomysql},
+		"source/postgres": {".", "source", "internal/wait", "source/findings", "source/faults", "source/documents", "source/querytext", "source/peer", "source/postgres/pgoutput", pgx, "github.com/jackc/pglogrepl"},
+		"source/mysql":    {".", "source", "internal/wait", "source/findings", "source/faults", "source/documents", "source/querytext", "source/peer", "source/mysql/events", "source/mysql/ddl", "source/mysql/rows", "internal/gtid", "internal/renewed", gomysql},
 		"sink/kafka":      {".", "sink", "internal/rdkafka", "internal/wait", kafka},
 		"raftstate":       {".", "source", "raftstate/state", "raftstate/internal/codec", "internal/glob", "internal/wait", raft, "go.etcd.io/bbolt"},
 
@@ -109,7 +116,8 @@ func mayImport() map[string][]string {
 		"consumer/consumertest":    {".", "consumer", "consumer/internal/broker", "internal/group", "internal/group/grouptest", "internal/rdkafka"},
 
 		// Keeps the documents of a store equal to a query, and the search engines that hold them.
-		"internal/store":            {".", "source", "internal/route", "internal/wait", "consumer"},
+		"internal/store/query":      {".", "source", "internal/route"},
+		"internal/store":            {".", "source", "internal/route", "internal/wait", "internal/store/record", "consumer", "github.com/cespare/xxhash/v2"},
 		"internal/store/opensearch": {".", "internal/store"},
 
 		// The other targets of a store, and the test suite that all must pass.
@@ -137,14 +145,14 @@ func mayImport() map[string][]string {
 		"internal/route/routetest": {"source", "internal/route"},
 
 		// The configuration, the node that connects all parts, and the programs.
-		"config":                    {".", "source/mysql", "source/postgres", "sink/kafka", "internal/route", "internal/store/opensearch", "internal/typo", "github.com/goccy/go-yaml"},
+		"config":                    {".", "source/mysql", "source/postgres", "sink/kafka", "internal/route", "internal/store/opensearch", "internal/store/redis", "internal/store/webhook", "internal/typo", "github.com/goccy/go-yaml"},
 		"internal/node":             append(everyone, "github.com/prometheus"),
 		"internal/devstack":         {pgx, gomysql, kafka, embedded},
 		"internal/devstack/devtest": {"internal/devstack", pgx, kafka},
 		"internal/devstack/devfake": {embedded},
 		"internal/devstack/servers": {"internal/devstack"},
 		"internal/demo":             {".", "consumer", "internal/devstack", "internal/tail", pgx, gomysql, embedded, "golang.org/x/term"},
-		"cmd/kafkasync":             append(everyone, "internal/node", "internal/store", "internal/store/opensearch", "internal/demo", "internal/devstack", "internal/tail", "internal/rdkafka", pgx, kafka, embedded, "github.com/spf13/cobra", "golang.org/x/sys/unix", "golang.org/x/term"),
+		"cmd/kafkasync":             append(everyone, "internal/node", "internal/store", "internal/store/query", "internal/store/opensearch", "internal/store/redis", "internal/store/webhook", "internal/demo", "internal/devstack", "internal/tail", "internal/rdkafka", pgx, kafka, embedded, "github.com/spf13/cobra", "golang.org/x/sys/unix", "golang.org/x/term"),
 		"deploy":                    nil,
 		"bench":                     {".", "internal/web", "internal/devstack", "internal/tail", pgx, gomysql, kafka, embedded},
 		"e2e":                       append(everyone, "internal/node", "internal/devstack", "internal/tail", pgx, kafka, embedded),

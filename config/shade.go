@@ -22,12 +22,12 @@ const (
 
 func classOf(key string) class {
 	switch key {
-	case "cluster", "nodes", "tls", "kafka", "config", "topics", "pipelines", "source", "postgres", "mysql", "mariadb", "tables", "stores", "opensearch", "elasticsearch":
+	case "cluster", "nodes", "tls", "kafka", "config", "topics", "pipelines", "source", "postgres", "mysql", "mariadb", "tables", "stores", "opensearch", "elasticsearch", "redis":
 		return classGroup
 	case "name", "data_dir", "id", "raft", "http", "raft_listen", "http_listen", "cert", "key", "ca",
 		"election_timeout", "listen", "brokers", "create", "partitions", "replication", "slot", "publication", "server_id",
 		"bigint", "binary", "match", "skip", "topic", "delay", "truncate", "tombstones",
-		"pipeline", "table", "index", "settings", "backfill", "backfill_rate", "recover", "refresh", "publish":
+		"pipeline", "table", "index", "settings", "prefix", "backfill", "backfill_rate", "recover", "refresh", "publish":
 		return classPlain
 	case "url":
 		return classURL
@@ -274,7 +274,7 @@ func (v *view) revealProperties(text string) bool {
 // isKnown reports whether a word is a key of the configuration, also one with a secret value.
 func isKnown(word string) bool {
 	switch word {
-	case "token", "read_token", "password":
+	case "token", "read_token", "password", "api_key":
 		return true
 	}
 	return classOf(word) != classSecret

@@ -5,17 +5,35 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/goccy/go-yaml/token"
+
 	"github.com/kafkasync/kafkasync/internal/store/opensearch"
+	"github.com/kafkasync/kafkasync/internal/store/redis"
+	"github.com/kafkasync/kafkasync/internal/store/webhook"
 	"github.com/kafkasync/kafkasync/internal/typo"
 )
 
-// Store is one entry under stores: an index that kafkasync keeps equal to a query.
+// Store is one entry under stores: documents that kafkasync keeps equal to a query.
 type Store struct {
-	Name       string // its consumer groups begin with it
-	Pipeline   string
-	Table      string // a document for each of its rows
-	Query      string // "": the row itself
+	Name     string
+	Pipeline string
+	Table    string // a document for each of its rows
+	Query    string // "": the row itself
+	QueryAt  Place  // of the query's first character
+
+	// Target is the key of the target: opensearch, elasticsearch, redis or http. It says which of the following is set.
+	Target     string
 	OpenSearch opensearch.Config
+	Redis      redis.Config
+	HTTP       webhook.Config
+}
+
+// Place is a place in the file.
+type Place struct {
+	File         string
+	Line, Column int // from 1
+	// Block is set if the lines of the text stand in the file as they are, each with the same indentation.
+	Block bool
 }
 
 // stores reads the stores. Their problems are kept apart: a mistake there must not keep a node from reading the log.
@@ -27,7 +45,7 @@ func (r *reader) stores(o *object, c *Config) {
 			r.problems = r.problems[:before]
 		}
 	}()
-	const fix = "write stores: with a list below it, each entry with name, table and opensearch"
+	const fix = "write stores: with a list below it, each entry with name, table and a target, such as opensearch"
 	f, ok := o.get("stores")
 	if !ok {
 		return
@@ -35,7 +53,7 @@ func (r *reader) stores(o *object, c *Config) {
 	entries, _ := r.list(f, fix)
 	names := map[string]bool{}
 	for _, entry := range entries {
-		s := r.object(entry, "name", "pipeline", "table", "query", "opensearch", "elasticsearch")
+		s := r.object(entry, "name", "pipeline", "table", "query", "opensearch", "elasticsearch", "redis", "http")
 		var one Store
 		s.need("name", "name the store, such as name: search")
 		if t, ok := s.text("name"); ok {
@@ -57,9 +75,12 @@ func (r *reader) stores(o *object, c *Config) {
 			}
 		}
 		if t, ok := s.text("query"); ok {
-			one.Query = t.value
+			one.Query, one.QueryAt = t.value, r.placeOf(t)
 		}
-		one.OpenSearch = r.openSearch(s)
+		r.target(s, &one)
+		if at := slices.IndexFunc(c.Stores, func(other Store) bool { return other.shares(&one) }); at >= 0 {
+			r.report(s.at, fmt.Sprintf("the stores %s and %s write to the same place", c.Stores[at].Name, one.Name), "give each an index or a prefix of its own")
+		}
 		c.Stores = append(c.Stores, one)
 	}
 }
@@ -82,28 +103,81 @@ func (r *reader) storePipeline(s *object, c *Config) string {
 	return t.value
 }
 
-func (r *reader) openSearch(s *object) opensearch.Config {
-	var cfg opensearch.Config
-	f, ok := s.get("opensearch")
-	other, both := s.get("elasticsearch")
-	switch {
-	case ok && both:
-		r.report(other.key, s.path+" names two search engines", "make a store of its own for each")
-	case both:
-		f = other
-	case !ok && !s.bad:
-		r.report(s.at, s.path+" names no search engine", "write opensearch: or elasticsearch: with url and index below it")
-		return cfg
+// shares reports whether two stores would overwrite or delete each other's documents.
+func (s *Store) shares(other *Store) bool {
+	a, b := &s.Redis, &other.Redis
+	return s.OpenSearch.URL != "" && s.OpenSearch.URL == other.OpenSearch.URL && s.OpenSearch.Index == other.OpenSearch.Index ||
+		a.URL != "" && a.URL == b.URL && a.Prefix == b.Prefix
+}
+
+// placeOf returns where a text begins in the file. That of a block (| or >) begins in the next line.
+func (r *reader) placeOf(t text) Place {
+	at := Place{File: r.file, Line: 1, Column: 1}
+	if t.at == nil || t.at.Position == nil {
+		return at
 	}
-	e := r.object(f, "url", "index", "settings", "username", "password", "ca")
-	e.need("url", "write its address, such as url: https://search:9200")
+	at.Line, at.Column = t.at.Position.Line, t.at.Position.Column
+	switch t.at.Type {
+	case token.LiteralType, token.FoldedType:
+		at.Line, at.Block = at.Line+1, t.at.Type == token.LiteralType
+		for _, line := range r.view.lines[min(at.Line-1, len(r.view.lines)):] {
+			if indent := slices.IndexFunc(line, func(c rune) bool { return c != ' ' && c != '\r' }); indent >= 0 {
+				at.Column = indent + 1
+				break
+			}
+		}
+	case token.SingleQuoteType, token.DoubleQuoteType:
+		at.Column++
+	default:
+	}
+	return at
+}
+
+// target reads the one target of a store.
+func (r *reader) target(s *object, one *Store) {
+	for _, key := range []string{"opensearch", "elasticsearch", "redis", "http"} {
+		f, ok := s.get(key)
+		switch {
+		case !ok:
+			continue
+		case one.Target != "":
+			r.report(f.key, s.path+" names two targets", "make a store of its own for each")
+			continue
+		case key == "redis":
+			e := r.object(f, "url", "prefix", "password", "ca")
+			r.address(e, "redis://cache:6379", "redis://", "rediss://")
+			e.need("prefix", `write the beginning of the keys, such as prefix: "products:"`)
+			e.texts(map[string]*string{"url": &one.Redis.URL, "prefix": &one.Redis.Prefix, "password": &one.Redis.Password, "ca": &one.Redis.CA})
+		case key == "http":
+			e := r.object(f, "url", "token", "ca")
+			r.address(e, "https://shop/documents", "http://", "https://")
+			e.texts(map[string]*string{"url": &one.HTTP.URL, "token": &one.HTTP.Token, "ca": &one.HTTP.CA})
+		default:
+			one.OpenSearch = r.openSearch(f)
+		}
+		one.Target = key
+	}
+	if one.Target == "" && !s.bad {
+		r.report(s.at, s.path+" names no target", "write opensearch: or elasticsearch: with url and index below it, redis: with url and prefix, or http: with url")
+	}
+}
+
+// address requires the url of a target, with one of two schemes.
+func (r *reader) address(e *object, example, plain, secure string) {
+	fix := "write its address, such as url: " + example
+	e.need("url", fix)
+	if t, ok := e.text("url"); ok && !strings.HasPrefix(t.value, plain) && !strings.HasPrefix(t.value, secure) {
+		r.report(t.at, fmt.Sprintf("%s.url begins with neither %s nor %s", e.path, plain, secure), fix)
+	}
+}
+
+func (r *reader) openSearch(f field) (cfg opensearch.Config) {
+	e := r.object(f, "url", "index", "settings", "username", "password", "api_key", "ca")
+	r.address(e, "https://search:9200", "http://", "https://")
 	e.need("index", "name the index that is searched, such as index: products")
 	e.texts(map[string]*string{
-		"url": &cfg.URL, "index": &cfg.Index, "settings": &cfg.Settings, "username": &cfg.Username, "password": &cfg.Password, "ca": &cfg.CA,
+		"url": &cfg.URL, "index": &cfg.Index, "settings": &cfg.Settings, "username": &cfg.Username, "password": &cfg.Password, "api_key": &cfg.APIKey, "ca": &cfg.CA,
 	})
-	if t, ok := e.text("url"); ok && !strings.HasPrefix(t.value, "http://") && !strings.HasPrefix(t.value, "https://") {
-		r.report(t.at, e.path+".url begins with neither http:// nor https://", "write its address, such as https://search:9200")
-	}
 	if t, ok := e.text("index"); ok && (t.value != strings.ToLower(t.value) || strings.ContainsAny(t.value, `\/*?"<>| ,#:`) || strings.IndexAny(t.value, "-_+.") == 0) {
 		r.report(t.at, fmt.Sprintf("the search engine takes no index %s", t.quoted), "use lower case, without blanks and \\/*?\"<>|,#: and not -, _, + or . at the beginning")
 	}

@@ -21,12 +21,16 @@ func TestAMistakeInAStoreKeepsNoNodeFromStarting(t *testing.T) {
 	for text, want := range map[string]string{
 		"  - {table: public.products, opensearch: {url: http://s:9200, index: products}}":                              "stores[0]",
 		"  - {name: s, table: products, opensearch: {url: http://s:9200, index: products}}":                            "such as public.products",
-		"  - {name: s, table: public.products}":                                                                        "names no search engine",
+		"  - {name: s, table: public.products}":                                                                        "names no target",
 		"  - {name: s, table: public.products, pipeline: shpo, opensearch: {url: http://s:9200, index: p}}":            "there is no pipeline",
 		"  - {name: s, table: public.products, opensearch: {url: s:9200, index: p}}":                                   "neither http:// nor https://",
 		"  - {name: s, table: public.products, opensearch: {url: http://s, index: Products}}":                          "takes no index",
-		"  - {name: s, table: public.products, opensearch: {url: http://s, index: p}, elasticsearch: {url: http://s}}": "two search engines",
+		"  - {name: s, table: public.products, opensearch: {url: http://s, index: p}, elasticsearch: {url: http://s}}": "two targets",
 		"  - {name: s, table: public.products, querry: SELECT 1, opensearch: {url: http://s:9200, index: products}}":   `did you mean "query"?`,
+		"  - {name: s, table: public.products, redis: {url: redis://r}}":                                               "write the beginning of the keys",
+		"  - {name: s, table: public.products, redis: {url: r:6379, prefix: p}}":                                       "neither redis:// nor rediss://",
+		"  - {name: s, table: public.products, http: {token: t}}":                                                      "write its address",
+		"  - {name: s, table: a.b, redis: &r {url: redis://r, prefix: p}}\n  - {name: t, table: a.c, redis: *r}":       "s and t write to the same place",
 	} {
 		cfg, err := config.Parse("f.yaml", []byte(oneTable+text), func(string) (string, bool) { return "", false })
 		if err != nil {
@@ -40,5 +44,20 @@ func TestAMistakeInAStoreKeepsNoNodeFromStarting(t *testing.T) {
 	cfg, err := config.Parse("f.yaml", []byte(oneTable+"  - {name: s, table: public.products, elasticsearch: {url: http://s:9200, index: products}}"), nil)
 	if err != nil || cfg.StoresProblem != nil || len(cfg.Stores) != 1 || cfg.Stores[0].Pipeline != "shop" || cfg.Stores[0].OpenSearch.Index != "products" {
 		t.Errorf("got %+v, %v, want the store of the only pipeline", cfg, err)
+	}
+}
+
+func TestAQueryKnowsItsPlaceInTheFile(t *testing.T) {
+	const store = "  - name: s\n    table: public.products\n    http: {url: http://s}\n    query: "
+	for text, want := range map[string]config.Place{
+		"SELECT 1":                  {File: "f.yaml", Line: 11, Column: 12},
+		`"SELECT 1"`:                {File: "f.yaml", Line: 11, Column: 13},
+		"|\n      SELECT\n       1": {File: "f.yaml", Line: 12, Column: 7, Block: true},
+		">-\n        SELECT 1":      {File: "f.yaml", Line: 12, Column: 9},
+	} {
+		cfg, err := config.Parse("f.yaml", []byte(oneTable+store+text+"\n"), nil)
+		if err != nil || cfg.StoresProblem != nil || cfg.Stores[0].QueryAt != want {
+			t.Errorf("%q: got %+v, %v, want %+v", text, cfg, err, want)
+		}
 	}
 }

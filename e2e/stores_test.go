@@ -1,129 +1,278 @@
 package e2e_test
 
 import (
-	"bytes"
 	"context"
 	"encoding/json"
 	"fmt"
 	"io"
-	"maps"
-	"math/rand/v2"
 	"net/http"
 	"os"
 	"path/filepath"
 	"reflect"
+	"slices"
 	"strings"
 	"testing"
 	"time"
 
 	"github.com/jackc/pgx/v5"
+	"github.com/twmb/franz-go/pkg/kgo"
 
+	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/internal/devstack/devtest"
+	"github.com/kafkasync/kafkasync/internal/web"
+	"github.com/kafkasync/kafkasync/sink/kafka"
 )
 
 const shopSchema = `
 	CREATE TABLE categories (id BIGINT PRIMARY KEY, name TEXT NOT NULL);
-	CREATE TABLE products (id BIGINT PRIMARY KEY, name TEXT NOT NULL, price NUMERIC(10, 2), category_id BIGINT, tags TEXT[]);
+	CREATE TABLE products (id BIGINT PRIMARY KEY, name TEXT NOT NULL, price NUMERIC(14, 2), category_id BIGINT, tags TEXT[]);
 	CREATE TABLE variants (id BIGINT PRIMARY KEY, product_id BIGINT NOT NULL, sku TEXT NOT NULL);
 	CREATE INDEX ON variants (product_id);
 	CREATE INDEX ON products (category_id);
 	ALTER TABLE variants REPLICA IDENTITY FULL;
 	ALTER TABLE categories REPLICA IDENTITY FULL;
 	INSERT INTO categories SELECT n, 'category ' || n FROM generate_series(1, 20) n;
-	INSERT INTO products SELECT n, 'product ' || n, n / 4.0, n % 25, ARRAY['a', 'b "c"'] FROM generate_series(1, 2000) n;
-	INSERT INTO variants SELECT n, n % 2000 + 1, 'sku-' || n FROM generate_series(1, 5000) n`
+	INSERT INTO products SELECT n, 'product ' || n, n / 4.0, n % 25, ARRAY['a', 'b "c"'] FROM generate_series(1, 600) n;
+	INSERT INTO variants SELECT n, n % 600 + 1, 'sku-' || n FROM generate_series(1, 1500) n`
 
 const shopQuery = `SELECT p.id, p.name, p.price, p.tags, c.name AS category,
        (SELECT json_agg(v.sku ORDER BY v.id) FROM variants v WHERE v.product_id = p.id) AS skus
 FROM products p LEFT JOIN categories c ON c.id = p.category_id -- one row for each product`
 
-// shopWrites are what an application does, each with three random numbers.
-func shopWrites() []string {
-	return []string{
-		"INSERT INTO products VALUES (%d + 2000, 'new', %d, %d) ON CONFLICT (id) DO UPDATE SET name = products.name || '!'",
-		"UPDATE products SET price = %[2]d, name = 'changed' WHERE id = %[1]d AND %[3]d > 0",
-		"DELETE FROM products WHERE id = %d AND %d > 0 AND %d > 0",
-		"UPDATE variants SET product_id = %[1]d WHERE id = %[2]d AND %[3]d > 0",
-		"DELETE FROM variants WHERE id = %d AND %d > 0 AND %d > 0",
-		"UPDATE categories SET name = 'renamed %[2]d' WHERE id = %[1]d %% 20 AND %[3]d > 0",
-		"UPDATE products SET category_id = NULL WHERE id = %d AND %d > 0 AND %d > 0",
-	}
+// searchShop is a node with one store: an index over three tables of Postgres.
+type searchShop struct {
+	*site
+	t        *testing.T
+	database string
+	search   searchIndex
+	topic    string
+	plain    string // the file without stores
+	node     *node
 }
 
-// An index over three tables is filled and follows them, and nobody has written code for it.
-func TestAStoreEqualsItsQuery(t *testing.T) {
-	t.Parallel()
-	search := devtest.OpenSearch(t)
-	url := devtest.DatabaseOn(t, devtest.Postgres(t))
-	execute(t, url, shopSchema)
-	topic := devtest.Topic(t)
-	s := newSite(t, raced, fmt.Sprintf("brokers: [%s]\ntopics: {partitions: 3}", devtest.Kafka(t).Brokers()),
-		strings.Replace(pipelineText("shop"+fmt.Sprint(sites.Add(1)), url, fmt.Sprintf(`
+func newSearchShop(t *testing.T) *searchShop {
+	s := &searchShop{t: t, database: devtest.DatabaseOn(t, devtest.Postgres(t)), topic: devtest.Topic(t)}
+	s.search = searchIndex{devtest.OpenSearch(t).URL(), strings.ToLower(s.topic)}
+	execute(t, s.database, shopSchema)
+	s.site = newSite(t, raced, fmt.Sprintf("brokers: [%s]\ntopics: {partitions: 3}", devtest.Kafka(t).Brokers()),
+		strings.Replace(pipelineText("shop"+fmt.Sprint(sites.Add(1)), s.database, fmt.Sprintf(`
 - match: public.products
-  topic: %[1]s-products
+  topic: %s
+  delay: 0
 - match: public.variants
   publish: false
   touches: [{public.products: {id: product_id}}]
 - match: public.categories
   publish: false
-  touches: [{public.products: {where: "category_id = $id", changed: [name]}}]`, topic)), "backfill: off", "backfill: all", 1))
+  touches: [{public.products: {where: "category_id = $id", changed: [name]}}]`, s.topic)), "backfill: off", "backfill: all", 1))
 	s.guard(t)
-	index := strings.ToLower(topic)
-	write := func(query string) {
-		t.Helper()
-		text, err := os.ReadFile(s.file)
-		if err != nil {
-			t.Fatal(err)
-		}
-		plain, _, _ := strings.Cut(string(text), "stores:")
-		settings := filepath.Join(s.dir, "index.json")
-		if err := os.WriteFile(settings, []byte(`{"settings": {"number_of_replicas": 0}, "mappings": {"properties": {"price": {"type": "double"}}}}`), 0o600); err != nil {
-			t.Fatal(err)
-		}
-		s.write(t, fmt.Sprintf("%sstores:\n- name: search\n  table: public.products\n  query: |\n%s\n  opensearch: {url: %q, index: %s, settings: %s}\n",
-			plain, indent(indent(query)), search.URL(), index, settings))
+	text, err := os.ReadFile(s.file)
+	if err != nil {
+		t.Fatal(err)
 	}
-	write(shopQuery)
-	n := s.start(t) // which also starts the process that keeps the store
-	n.reaches(t, "streaming")
-
-	r := rand.New(rand.NewPCG(seeded(t), 7))
-	for range 500 {
-		execute(t, url, fmt.Sprintf(shopWrites()[r.IntN(len(shopWrites()))], 1+r.IntN(2000), 1+r.IntN(5000), 1+r.IntN(20)))
-	}
-	sameDocuments(t, url, search.URL(), index, shopQuery)
-
-	n.kill(t)
-	execute(t, url, "DELETE FROM products WHERE id % 7 = 0")
-	execute(t, url, "UPDATE categories SET name = upper(name)")
-	changed := strings.Replace(shopQuery, "p.name,", "upper(p.name) AS name,", 1)
-	write(changed) // another query gets another index, which takes the place of the first when it is full
-	s.start(t)
-	sameDocuments(t, url, search.URL(), index, changed)
+	s.plain = string(text)
+	return s
 }
 
-// sameDocuments waits until the documents that a search finds equal what the query returns.
-func sameDocuments(t *testing.T, database, engine, index, query string) {
+// run starts the node anew, with a store of this query; "": without one. It starts the process of the stores itself.
+func (s *searchShop) run(query string) {
+	s.t.Helper()
+	if s.node != nil {
+		s.node.kill(s.t)
+	}
+	settings, text := filepath.Join(s.dir, "index.json"), s.plain
+	if err := os.WriteFile(settings, []byte(`{"mappings": {"properties": {"price": {"type": "integer"}}}}`), 0o600); err != nil {
+		s.t.Fatal(err)
+	}
+	if query != "" {
+		text += fmt.Sprintf("stores:\n- name: search\n  table: public.products\n  query: |\n%s\n  opensearch: {url: %q, index: %s, settings: %s}\n",
+			indent(indent(query)), s.search.url, s.search.alias, settings)
+	}
+	s.write(s.t, text)
+	s.node = s.start(s.t)
+}
+
+// lists waits until 'store list' says all of this.
+func (s *searchShop) lists(parts ...string) {
+	s.t.Helper()
+	s.stores(s.t, fmt.Sprint(parts), func(stores []web.Store) bool {
+		text := ""
+		for i := range stores {
+			text += fmt.Sprint(stores[i].State, stores[i].Problems(), stores[i].Activities())
+		}
+		return contains("", text, parts...) == ""
+	})
+}
+
+// stores waits until the stores of the status are as wanted.
+func (s *site) stores(t testing.TB, what string, are func([]web.Store) bool) {
 	t.Helper()
 	eventually(t, 3*time.Minute, func() string {
-		want, err := queried(t.Context(), database, query)
-		if err != nil {
+		moment(t, 100*time.Millisecond)
+		status, err := s.everything(t.Context())
+		switch {
+		case err != nil:
 			return err.Error()
-		}
-		got, err := searched(t.Context(), engine, index)
-		if err != nil {
-			return err.Error()
-		}
-		for id, doc := range want {
-			if !reflect.DeepEqual(got[id], doc) {
-				return fmt.Sprintf("document %s of %d: got %v, want %v", id, len(got), got[id], doc)
-			}
-		}
-		maps.DeleteFunc(got, func(id string, _ map[string]any) bool { return want[id] != nil })
-		if len(got) > 0 {
-			return fmt.Sprintf("got %d documents too many, of %d: %.300v", len(got), len(want), got)
+		case status.Cluster.Leader == "" || !are(status.Stores):
+			text, _ := json.Marshal(status.Stores)
+			return fmt.Sprintf("got the stores %s, want %s", text, what)
 		}
 		return ""
+	})
+}
+
+// follows waits until all stores follow their tables, and nothing is wrong with them.
+func (s *site) follows(t testing.TB) {
+	t.Helper()
+	s.stores(t, "that they follow", func(stores []web.Store) bool {
+		return len(stores) > 0 && !slices.ContainsFunc(stores, func(one web.Store) bool { return one.State != web.StoreFollowing || len(one.Refused) > 0 })
+	})
+}
+
+// equals waits until the documents that a search finds equal what the query returns.
+func (s *searchShop) equals(query string) {
+	s.t.Helper()
+	eventually(s.t, 3*time.Minute, func() string {
+		moment(s.t, 200*time.Millisecond)
+		want, err := queried(s.t.Context(), s.database, query)
+		if err != nil {
+			return err.Error()
+		}
+		got, err := s.search.all(s.t.Context())
+		if err != nil {
+			return err.Error()
+		}
+		return differenceOf(got, want)
+	})
+}
+
+// differenceOf returns a difference between documents, "" if there is none.
+func differenceOf(got, want map[string]map[string]any) string {
+	for id, doc := range want {
+		if !reflect.DeepEqual(got[id], doc) {
+			return fmt.Sprintf("document %s of %d: got %v, want %v", id, len(got), got[id], doc)
+		}
+	}
+	for id, doc := range got {
+		if want[id] == nil {
+			return fmt.Sprintf("got the document %s among %d, want none: %v", id, len(got), doc)
+		}
+	}
+	return ""
+}
+
+// The life of an index for which nobody has written code.
+func TestAStoreLooksAfterItself(t *testing.T) {
+	t.Parallel()
+	s := newSearchShop(t)
+
+	// The index that the application has searched so far is replaced only by order.
+	s.search.must(t, http.MethodPut, "/_doc/old?refresh=true", `{"name": "by hand"}`)
+	s.run(shopQuery)
+	s.lists("waiting", "kafkasync has not made", "kafkasync store adopt search")
+	if _, _, code := s.command(t, "store", "adopt", "search"); code != 1 {
+		t.Errorf("got exit status %d without --yes, want 1", code)
+	}
+	s.search.must(t, http.MethodGet, "/_doc/old", "")
+	s.succeeds(t, "store", "adopt", "search", "--yes")
+	s.follows(t)
+	s.equals(shopQuery)
+	s.measures(t, `kafkasync_store_documents{store="search"} 600`, `kafkasync_store_waiting{store="search"} 0`)
+
+	// A refused document holds up no other, and is taken once its row is right.
+	execute(t, s.database, "UPDATE products SET price = 1e11 WHERE id = 7", "UPDATE categories SET name = 'cups' WHERE id = 8")
+	s.lists("refuses 1 document, such as 7", "out of range")
+	if problem := contains("store list", s.succeeds(t, "store", "list"), "following", "such as 7", "kafkasync store retry search"); problem != "" {
+		t.Error(problem)
+	}
+	execute(t, s.database, "UPDATE products SET price = 1 WHERE id = 7")
+	s.follows(t)
+	s.equals(shopQuery)
+
+	// More are refused than are listed. No message tells that they are right again, so it takes an order.
+	execute(t, s.database, "UPDATE products SET price = 1e11 WHERE id <= 150")
+	s.lists("refuses more than 100 documents")
+	execute(t, s.database, "UPDATE products SET price = 2 WHERE id <= 150")
+	s.succeeds(t, "store", "retry", "search")
+	s.follows(t)
+	s.equals(shopQuery)
+
+	s.search.must(t, http.MethodDelete, "-2*", "")
+	s.equals(shopQuery)
+	s.follows(t)
+	s.changesItsQuery()
+	s.isDropped()
+}
+
+func (s *searchShop) changesItsQuery() {
+	t := s.t
+	// A query that returns nearly nothing does not empty the search. The former index stays current, by its own query.
+	s.run(shopQuery + "\nWHERE p.id < 10")
+	s.lists("the new index has 9 documents and the present one 600")
+	execute(t, s.database, "DELETE FROM products WHERE id % 7 = 0", "UPDATE categories SET name = upper(name)", "UPDATE variants SET product_id = 1 WHERE id < 9")
+	s.equals(shopQuery)
+
+	s.run(strings.Replace(shopQuery, "p.name,", "p.nmae,", 1))
+	s.lists("waiting", "nmae")
+	execute(t, s.database, "UPDATE products SET name = 'teapot' WHERE id = 1")
+	s.equals(shopQuery)
+
+	changed := strings.Replace(shopQuery, "p.name,", "upper(p.name) AS name,", 1)
+	s.run(changed)
+	s.equals(changed)
+	s.follows(t)
+	eventually(t, time.Minute, func() string {
+		indexes, groups := s.search.must(t, http.MethodGet, "-*/_alias", ""), s.groups()
+		if strings.Count(indexes, `"aliases"`) != 1 || len(groups) != 1 {
+			return fmt.Sprintf("got the indexes %s and the consumer groups %q, want one of each", indexes, groups)
+		}
+		return ""
+	})
+}
+
+func (s *searchShop) groups() (names []string) {
+	groups := kafka.NewGroups(kafka.Config{Brokers: []string{devtest.Kafka(s.t).Brokers()}})
+	defer groups.Close()
+	ctx, cancel := context.WithTimeout(s.t.Context(), time.Minute)
+	defer cancel()
+	found, err := groups.Find(ctx, map[string]bool{s.topic: true}, func(name string) bool { return !strings.HasPrefix(name, s.name) })
+	if err != nil {
+		s.t.Fatal(err)
+	}
+	for _, g := range found {
+		names = append(names, g.Name)
+	}
+	return names
+}
+
+func (s *searchShop) isDropped() {
+	t := s.t
+	if _, said, code := s.command(t, "store", "drop", "search", "--yes"); code != 1 || !strings.Contains(said, "still in the file") {
+		t.Errorf("got %d %s, want that a store of the file is not dropped", code, said)
+	}
+	s.run("")
+	s.lists("not in the file any more", "kafkasync store drop search")
+	s.succeeds(t, "store", "drop", "search", "--yes")
+	s.stores(t, "none", func(stores []web.Store) bool { return len(stores) == 0 })
+	s.search.must(t, http.MethodGet, "/_doc/1", "")
+}
+
+// At a first start the pipeline sends all rows anyway. A store that ordered them once more would load each of them twice.
+func TestTheFirstFillOfAStoreNeedsNoBackfillOfItsOwn(t *testing.T) {
+	t.Parallel()
+	s := newSearchShop(t)
+	s.plain = strings.Replace(s.plain, "backfill: all", "backfill: all\n    backfill_rate: 1", 1)
+	s.run(shopQuery)
+	s.stores(t, "that it has a document", func(stores []web.Store) bool { return stores[0].Filling != nil && stores[0].Documents > 0 })
+	s.plain = strings.Replace(s.plain, "backfill_rate: 1", "backfill_rate: max", 1)
+	s.run(shopQuery)
+	s.follows(t)
+	s.equals(shopQuery)
+	brokers := devtest.Kafka(t).Brokers()
+	readTo(t, brokers, ends(t, brokers, s.topic), func(r *kgo.Record) {
+		if m := parse(t, r); m.Op == kafkasync.Refreshed && m.For != "" {
+			t.Fatalf("got row %s for %s, want only the rows of the first start", m.Key, m.For)
+		}
 	})
 }
 
@@ -149,12 +298,15 @@ func queried(ctx context.Context, database, query string) (map[string]map[string
 	return all, err
 }
 
-// searched returns all documents of an index, by id, without their versions.
-func searched(ctx context.Context, engine, index string) (map[string]map[string]any, error) {
-	if _, err := post(ctx, engine+"/"+index+"/_refresh", ""); err != nil {
+// searchIndex is an alias of OpenSearch, as an application uses it.
+type searchIndex struct{ url, alias string }
+
+// all returns all documents by their ids, without the field of kafkasync.
+func (x searchIndex) all(ctx context.Context) (map[string]map[string]any, error) {
+	if _, err := x.ask(ctx, http.MethodPost, "/_refresh", ""); err != nil {
 		return nil, err
 	}
-	body, err := post(ctx, engine+"/"+index+"/_search", `{"size": 10000}`)
+	body, err := x.ask(ctx, http.MethodPost, "/_search", `{"size": 10000}`)
 	if err != nil {
 		return nil, err
 	}
@@ -166,31 +318,41 @@ func searched(ctx context.Context, engine, index string) (map[string]map[string]
 			} `json:"hits"`
 		} `json:"hits"`
 	}
-	if err := json.Unmarshal(body, &answer); err != nil {
+	if err := json.Unmarshal([]byte(body), &answer); err != nil {
 		return nil, err
 	}
 	all := map[string]map[string]any{}
 	for _, hit := range answer.Hits.Hits {
-		delete(hit.Source, "kafkasync_version")
+		delete(hit.Source, "kafkasync")
 		all[hit.ID] = hit.Source
 	}
 	return all, nil
 }
 
-func post(ctx context.Context, url, body string) ([]byte, error) {
-	request, err := http.NewRequestWithContext(ctx, http.MethodPost, url, bytes.NewReader([]byte(body)))
+func (x searchIndex) must(t testing.TB, method, path, body string) string {
+	t.Helper()
+	answer, err := x.ask(t.Context(), method, path, body)
 	if err != nil {
-		return nil, err
+		t.Fatal(err)
+	}
+	return answer
+}
+
+// ask sends a request whose path follows the alias.
+func (x searchIndex) ask(ctx context.Context, method, path, body string) (string, error) {
+	request, err := http.NewRequestWithContext(ctx, method, x.url+"/"+x.alias+path, strings.NewReader(body))
+	if err != nil {
+		return "", err
 	}
 	request.Header.Set("Content-Type", "application/json")
 	response, err := http.DefaultClient.Do(request)
 	if err != nil {
-		return nil, err
+		return "", err
 	}
 	defer response.Body.Close()
 	answer, err := io.ReadAll(response.Body)
-	if err == nil && response.StatusCode != http.StatusOK {
-		err = fmt.Errorf("%s: %d %.300s", url, response.StatusCode, answer)
+	if err == nil && response.StatusCode >= http.StatusMultipleChoices {
+		err = fmt.Errorf("%s %s: %d %.300s", method, request.URL, response.StatusCode, answer)
 	}
-	return answer, err
+	return string(answer), err
 }

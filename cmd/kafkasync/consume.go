@@ -180,9 +180,9 @@ func plain(text []byte) string {
 	return s
 }
 
-// record is a message as --json shows it: headers that it does not carry are
+// jsonMessage is a message as --json shows it: headers that it does not carry are
 // absent, times are milliseconds.
-type record struct {
+type jsonMessage struct {
 	Topic     string          `json:"topic"`
 	Partition int32           `json:"partition"`
 	Offset    int64           `json:"offset"`
@@ -203,7 +203,7 @@ type record struct {
 
 // writeMessageJSON prints a message as one line of JSON.
 func writeMessageJSON(w io.Writer, m kafkasync.Message) error {
-	r := record{
+	r := jsonMessage{
 		Topic: m.Topic, Partition: m.Partition, Offset: m.Offset, Pipeline: m.Pipeline, Table: m.Table,
 		Seq: m.Seq, Pos: m.Pos, Xid: m.Xid, Delay: m.Delay.Milliseconds(), Delayed: m.Delayed.Milliseconds(), For: m.For, Sweep: m.Sweep,
 	}

@@ -87,7 +87,7 @@ It is set up in one file, which 'kafkasync init' writes.`,
 	}
 	root.SetOut(stdout)
 	root.SetErr(stderr)
-	root.AddCommand(newRun(), newStores(), newCheck(), newStatus(), newConsume(), newRecover(), newPosition(), newBackfill(), newGap(), newTable(), newPipeline(), newConsumer(), newDLQ(), newMember(),
+	root.AddCommand(newRun(), newStores(), newStore(), newCheck(), newStatus(), newConsume(), newRecover(), newPosition(), newBackfill(), newGap(), newTable(), newPipeline(), newConsumer(), newDLQ(), newMember(),
 		newDemo(), newVersion(), newInit(), newManual())
 	addVersionFlag(root)
 	root.SetHelpCommand(newHelp())

@@ -20,6 +20,7 @@ func writeStatus(w io.Writer, s web.Status, now time.Time) error {
 	for i := range s.Pipelines {
 		appendPipeline(&text, &s, &s.Pipelines[i], now)
 	}
+	appendStores(&text, s.Stores)
 	appendSection(&text, consumerRows(&s))
 	appendDelays(&text, s.Delays, now)
 	appendSection(&text, backfillRows(underWay(s.Backfills), now))

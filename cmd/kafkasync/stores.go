@@ -2,24 +2,34 @@ package main
 
 import (
 	"context"
+	"crypto/rand"
+	"crypto/sha256"
+	"encoding/hex"
+	"encoding/json"
 	"errors"
 	"fmt"
+	"io"
 	"log/slog"
+	"os"
 	"slices"
+	"strings"
 	"sync"
+	"sync/atomic"
 
 	"github.com/spf13/cobra"
 
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/config"
-	"github.com/kafkasync/kafkasync/consumer"
+	"github.com/kafkasync/kafkasync/internal/node"
 	"github.com/kafkasync/kafkasync/internal/route"
 	"github.com/kafkasync/kafkasync/internal/store"
 	"github.com/kafkasync/kafkasync/internal/store/opensearch"
+	"github.com/kafkasync/kafkasync/internal/store/query"
+	"github.com/kafkasync/kafkasync/internal/store/record"
+	"github.com/kafkasync/kafkasync/internal/store/redis"
+	"github.com/kafkasync/kafkasync/internal/store/webhook"
 	"github.com/kafkasync/kafkasync/internal/web"
-	"github.com/kafkasync/kafkasync/sink/kafka"
 	"github.com/kafkasync/kafkasync/source"
-	"github.com/kafkasync/kafkasync/source/postgres"
 )
 
 func newStores() *cobra.Command {
@@ -27,9 +37,9 @@ func newStores() *cobra.Command {
 	var level slog.Level
 	cmd := &cobra.Command{
 		Use:   "stores",
-		Short: "Keep search indexes equal to their tables, until SIGTERM or SIGINT",
-		Long: `Fills the search indexes under stores: in the file, and keeps them current. It asks a
-running node to send all rows for a new index.
+		Short: "Keep the stores of the file equal to their queries, until SIGTERM or SIGINT",
+		Long: `Fills the search indexes and other stores under stores: in the file, and keeps them
+current. It reports to the nodes, so 'kafkasync status' shows how it gets on.
 
 A node without others starts this process itself, see 'kafkasync run --help'. In a
 cluster, run as many of them as you like: they share the work.`,
@@ -64,86 +74,62 @@ func runStores(ctx context.Context, cfg *config.Config, node *client, log *slog.
 	case cfg.StoresProblem != nil:
 		return cfg.StoresProblem
 	case len(cfg.Stores) == 0:
-		return &kafkasync.Fault{What: "the file has no stores", Fix: "list them under stores: with name, table and opensearch"}
+		return &kafkasync.Fault{What: "the file has no stores", Fix: "kafkasync init --store opensearch=URL --table TABLE # prints what to add"}
 	case cfg.HTTP.Token == "":
 		return errNoToken()
 	}
-	made, err := openStores(cfg, log)
+	opened, err := openStores(cfg, log)
+	defer opened.close(ctx)
 	if err != nil {
 		return err
 	}
-	defer made.close(ctx)
+	host, _ := os.Hostname() // only a help for people
+	process := fmt.Sprintf("%s/%d/%s", host, os.Getpid(), rand.Text()[:4])
 	var running sync.WaitGroup
-	for i := range made.all {
-		one, log := &made.all[i], log.With("store", made.all[i].Name)
-		refused := cfg.Name + "-" + one.Name + "-refused"
-		if err := makeTopic(ctx, cfg.Kafka, refused); err != nil {
-			return fmt.Errorf("creating the topic %s: %w", refused, err)
-		}
-		running.Go(func() {
-			_ = store.New(store.Config{ // it ends only with ctx
-				Name: cfg.Name + "-" + one.Name, Table: one.Table, Index: one.index, Encoding: one.encoding, Logger: log, Documents: one.documents,
-				Consumer: consumer.Config{
-					Brokers: cfg.Kafka.Brokers, Kafka: cfg.Kafka.Properties, Topics: []string{one.topic}, DeadLetters: refused, Retries: 1, Logger: log,
-				},
-				Backfill: func(ctx context.Context, name string) error {
-					_, err := node.order(ctx, "/api/backfills", web.StartBackfill{Pipeline: one.Pipeline, Table: one.Table, For: name})
-					return err
-				},
-				Filled: func(ctx context.Context, name string) (bool, error) { return backfilled(ctx, node, name) },
-			}).Run(ctx)
+	for i := range opened.all {
+		one, node := &opened.all[i], *node // a client remembers which node has answered, so goroutines do not share one
+		keeper := store.New(store.Config{
+			Cluster: cfg.Name, Name: one.Name, Process: process, Definition: one.definition, Brokers: cfg.Kafka.Brokers, Kafka: cfg.Kafka.Properties,
+			Documents: one.loader.Documents, Encoding: one.encoding, Target: one.target, Examine: one.examine, Logger: log.With("store", one.Name),
+			Report: func(ctx context.Context, r *record.Report) (record.Answer, error) { return one.report(ctx, &node, r) },
 		})
+		running.Go(func() { _ = keeper.Run(ctx) }) // it ends only with ctx
 	}
 	running.Wait()
 	return nil
 }
 
-// backfilled reports whether all rows that were ordered for a consumer have been sent. The nodes forget a backfill some time after its end.
-func backfilled(ctx context.Context, node *client, consumer string) (bool, error) {
-	status, err := askLed(ctx, node)
-	if err != nil {
-		return false, err
-	}
-	var newest web.Backfill
-	for _, b := range status.Backfills {
-		if b.For == consumer && b.ID > newest.ID {
-			newest = b
-		}
-	}
-	if newest.State == "canceled" || newest.State == "failed" {
-		return false, &kafkasync.Fault{
-			Class: kafkasync.Wait, What: fmt.Sprintf("the backfill %d of %s, which fills this index, is %s", newest.ID, newest.Table, newest.State),
-			Fix: "kafkasync consumer rebuild " + consumer,
-		}
-	}
-	return newest.ID == 0 || newest.State == "done", nil
+func errNoToken() error {
+	return &kafkasync.Fault{Class: kafkasync.Stop, What: "stores need http.token, which the file does not set", Fix: "set http.token to a long random text, and start the nodes again"}
 }
 
 // openStore is a store of the file with its parts.
 type openStore struct {
 	config.Store
+	*storeSource
 
-	topic     string
-	encoding  route.Encoding
-	documents source.Documents
-	index     *opensearch.Index
+	definition record.Definition
+	documents  source.Documents
+	target     store.Target
 }
 
-// openedStores are the stores of a file. Those of one pipeline share the connections to its database.
+// storeSource is the database of a pipeline, whose connections its stores share.
+type storeSource struct {
+	router     *route.Router
+	encoding   route.Encoding
+	loader     source.Loader
+	checkpoint atomic.Pointer[source.Position] // as the leader has told it last
+}
+
+// openedStores are the stores of a file.
 type openedStores struct {
 	all     []openStore
-	loaders map[string]source.Loader // by pipeline
+	sources map[string]*storeSource // by pipeline
 }
 
-func (o *openedStores) close(ctx context.Context) {
-	for _, l := range o.loaders {
-		l.Close(ctx)
-	}
-}
-
-// openStores connects the parts of the stores; it asks no server.
+// openStores connects the parts of the stores; it asks no server. Beside an error it returns the other stores.
 func openStores(cfg *config.Config, log *slog.Logger) (*openedStores, error) {
-	o := &openedStores{loaders: map[string]source.Loader{}}
+	o := &openedStores{sources: map[string]*storeSource{}}
 	var errs []error
 	for _, one := range cfg.Stores {
 		if err := o.add(cfg, one, log); err != nil {
@@ -153,89 +139,114 @@ func openStores(cfg *config.Config, log *slog.Logger) (*openedStores, error) {
 	return o, errors.Join(errs...)
 }
 
-func (o *openedStores) add(cfg *config.Config, one config.Store, log *slog.Logger) error {
-	p := cfg.Pipelines[slices.IndexFunc(cfg.Pipelines, func(p config.Pipeline) bool { return p.Name == one.Pipeline })]
-	if p.Postgres.URL == "" {
-		return &kafkasync.Fault{
-			Class: kafkasync.Stop, What: "stores follow tables of Postgres, and pipeline " + p.Name + " reads another database",
-			Fix: "write a consumer for this index, for example with the Go library, and take the store out of the file",
+func (o *openedStores) close(ctx context.Context) {
+	for _, s := range o.sources {
+		s.loader.Close(ctx)
+	}
+	for i := range o.all {
+		if c, ok := o.all[i].target.Writer.(io.Closer); ok {
+			_ = c.Close() // the process ends
 		}
 	}
-	router, err := route.New(p.Name, p.Rules, p.Encoding)
-	if err != nil {
-		return err
-	}
-	topic, err := topicOf(router, one.Table)
-	if err != nil {
-		return err
-	}
-	if o.loaders[p.Name] == nil {
-		db, err := postgres.New(p.Postgres, postgres.Options{Pipeline: p.Name, Application: cfg.Name + " stores", Selector: router, Logger: log})
-		if err != nil {
+}
+
+func (o *openedStores) add(cfg *config.Config, entry config.Store, log *slog.Logger) error {
+	p := cfg.Pipelines[slices.IndexFunc(cfg.Pipelines, func(p config.Pipeline) bool { return p.Name == entry.Pipeline })]
+	if o.sources[p.Name] == nil {
+		s := &storeSource{encoding: p.Encoding}
+		s.checkpoint.Store(new(source.Position))
+		var err error
+		if s.router, err = route.New(p.Name, p.Rules, p.Encoding); err != nil {
 			return err
 		}
-		o.loaders[p.Name] = db.NewLoader(func() source.Position { return "" })
+		if s.loader, err = node.NewLoader(cfg, p, s.router, func() source.Position { return *s.checkpoint.Load() }, log); err != nil {
+			return err
+		}
+		o.sources[p.Name] = s
 	}
-	index, err := opensearch.New(one.OpenSearch, fmt.Sprintf("%s\n%s\n%v\n", one.Table, one.Query, p.Encoding))
-	if err != nil {
+	one := openStore{Store: entry, storeSource: o.sources[p.Name]}
+	one.documents = one.loader.Documents(source.Query{Table: one.Table, SQL: one.Query})
+	if err := one.define(); err != nil {
 		return err
 	}
-	o.all = append(o.all, openStore{one, topic, p.Encoding, o.loaders[p.Name].Documents(source.Query{Table: one.Table, SQL: one.Query}), index})
+	o.all = append(o.all, one)
 	return nil
 }
 
-// checkStores examines the stores of the file: their settings, their queries and their search engines.
-func checkStores(ctx context.Context, cfg *config.Config) []finding {
-	var all []finding
-	report := func(id string, one string, err error, fine string) {
-		if err != nil {
-			all = append(all, finding{Finding: kafkasync.FindingOf(id, fmt.Errorf("store %s: %w", one, err))})
-			return
+// define opens the target, and makes the definition of the store. Address and login are no part of it: they change no document.
+func (o *openStore) define() (err error) {
+	d := record.Definition{Pipeline: o.Pipeline, Table: o.Table, Query: strings.TrimSpace(o.Query), Place: o.Target}
+	if d.Topic, err = topicOf(o.router, o.Table); err != nil {
+		return err
+	}
+	settings := ""
+	switch o.Target {
+	case "redis":
+		o.target, err = redis.New(o.Redis)
+		d.Place += " " + o.Redis.Prefix
+	case "http":
+		o.target, err = webhook.New(o.HTTP, o.Name)
+	default:
+		var index *opensearch.Index
+		if index, err = opensearch.New(o.OpenSearch, o.Name); err == nil {
+			o.target, settings, d.Booleans = index.Target(), index.Settings(), index.Booleans()
 		}
-		all = append(all, finding{Finding: kafkasync.Finding{ID: id, Severity: kafkasync.SeverityOK, What: "store " + one + ": " + fine}})
+		d.Place += " " + o.OpenSearch.Index
 	}
-	if cfg.StoresProblem != nil {
-		return []finding{{Finding: kafkasync.Finding{ID: "S01", Severity: kafkasync.SeverityError, What: cfg.StoresProblem.Error(), Why: "no store is filled until this is fixed"}}}
-	}
-	if len(cfg.Stores) > 0 && cfg.HTTP.Token == "" {
-		report("S01", cfg.Stores[0].Name, errNoToken(), "")
-	}
-	made, err := openStores(cfg, slog.New(slog.DiscardHandler))
-	for _, err := range separate(err) {
-		all = append(all, finding{Finding: kafkasync.FindingOf("S01", err)})
-	}
-	defer made.close(ctx)
-	for i := range made.all {
-		one := &made.all[i]
-		err := one.documents.Load(ctx, nil, nil)
-		report("S02", one.Name, err, "the database takes its query")
-		report("S03", one.Name, one.index.Check(ctx), "the search engine answers")
-	}
-	return all
-}
-
-func errNoToken() error {
-	return &kafkasync.Fault{Class: kafkasync.Stop, What: "stores need http.token, which the file does not set", Fix: "set http.token to a long random text, and start the nodes again"}
+	d.InPlace = o.target.Switch == nil
+	rule, _ := o.router.Rule(o.Table)
+	// Each part is named: a new field in one of these structs must not have all stores filled anew after an upgrade.
+	hash := sha256.Sum256(fmt.Appendf(nil, "%q %q %t %t", []string{d.Pipeline, d.Table, d.Topic, d.Query, d.Place, settings}, rule.Key,
+		o.encoding.BigintAsString, o.encoding.BinaryAsBase64))
+	d.Hash = hex.EncodeToString(hash[:8])
+	o.definition = d
+	return err
 }
 
 // topicOf returns the topic of a table.
 func topicOf(router *route.Router, table string) (string, error) {
 	topics, err := router.Topics([]string{table})
 	for _, t := range topics {
-		if slices.Contains(t.Tables, table) {
+		if slices.Contains(t.Tables, table) && !router.Unpublished(table) {
 			return t.Name, nil
 		}
 	}
 	return "", errors.Join(err, &kafkasync.Fault{What: "no rule publishes the table " + table, Fix: "add a rule for it to the pipeline: - match: " + table})
 }
 
-// makeTopic creates the topic for the documents that a store refuses.
-func makeTopic(ctx context.Context, cfg kafka.Config, name string) (err error) {
-	cfg.Topics.Create, cfg.Topics.Partitions, cfg.Topics.Delay = true, 1, 0 // also if topics are made by hand: nobody knows this name
-	out, err := kafka.Open(ctx, cfg, kafka.Options{})
-	if err != nil {
-		return err
+// examine returns what is wrong with the query of a store, or with the way of changes to its documents.
+func (o *openStore) examine(ctx context.Context) ([]kafkasync.Finding, error) {
+	if err := o.documents.Load(ctx, nil, nil); err != nil {
+		return nil, err
 	}
-	defer func() { err = errors.Join(err, out.Close()) }()
-	return out.Prepare(ctx, []string{name})
+	examiner, ok := o.loader.(source.Examiner)
+	if !ok {
+		return nil, nil
+	}
+	found, err := query.Examine(ctx, examiner, o.router, source.Query{Table: o.Table, SQL: o.Query})
+	if err != nil { // the documents can be loaded all the same
+		unknown := kafkasync.FindingOf("", fmt.Errorf("it is not known which tables its query reads: %w", err))
+		unknown.Severity = kafkasync.SeverityWarning
+		found = append(found, unknown)
+	}
+	return found, nil
+}
+
+// report sends the report of a store to a node, which passes it on to the leader.
+func (o *openStore) report(ctx context.Context, node *client, r *record.Report) (answer record.Answer, err error) {
+	text, err := json.Marshal(r)
+	if err != nil {
+		return answer, fmt.Errorf("encoding the report: %w", err)
+	}
+	result, err := node.order(ctx, storePath(o.Name, "report"), web.ReportStore{Report: text})
+	if err != nil {
+		return answer, err
+	}
+	if err := json.Unmarshal(result.Answer, &answer); err != nil {
+		return answer, fmt.Errorf("reading the answer: %w", err)
+	}
+	if answer.Position != "" {
+		o.checkpoint.Store(&answer.Position)
+	}
+	return answer, nil
 }

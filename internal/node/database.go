@@ -53,6 +53,8 @@ type logSource interface {
 	source.Readable
 	source.Describer
 	database
+	// NewLoader returns what loads the documents of stores, from the server that the checkpoint belongs to.
+	NewLoader(checkpoint func() source.Position) source.Loader
 	// Tables names the tables whose changes are read, as of the last Open; nil before it.
 	Tables() []string
 }
@@ -107,6 +109,15 @@ func Check(ctx context.Context, cfg *config.Config, p config.Pipeline, sel sourc
 	o.backfill = backfill.Mode(p.Backfill.Mode) != backfill.Off
 	kind := engineOf(cfg, p)
 	return append(kind.check(ctx, sel, o), checkTouches(ctx, kind, sel, o)...)
+}
+
+// NewLoader returns the loader of the documents of a pipeline's stores. It connects to nothing.
+func NewLoader(cfg *config.Config, p config.Pipeline, sel source.Selector, checkpoint func() source.Position, log *slog.Logger) (source.Loader, error) {
+	db, err := engineOf(cfg, p).open(openOptions{Pipeline: p.Name, Application: applicationOf(cfg, p.Name) + " stores", Node: "stores", Selector: sel, Logger: log})
+	if err != nil {
+		return nil, err
+	}
+	return db.NewLoader(checkpoint), nil
 }
 
 // slotsOf returns the names of the slots of all pipelines in the file.

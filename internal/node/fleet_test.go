@@ -54,7 +54,7 @@ func newFleet(mentioned map[string][]string) *fleet {
 		view := view{f, id}
 		log := slog.New(slog.NewTextHandler(&f.log, nil)).With("node", id)
 		report := &report{
-			peers: view, ready: view.ready, address: id + ":7480", pipelines: pipelines, delays: &delays{}, history: &history{}, consumers: &consumers{},
+			peers: view, ready: view.ready, address: id + ":7480", pipelines: pipelines, delays: &delays{}, history: &history{}, consumers: &consumers{}, stores: noStores(),
 			kafka: func(context.Context) error { return f.answer(id, "Kafka") },
 		}
 		f.nodes[id] = &Node{

@@ -6,6 +6,7 @@ import (
 	"log/slog"
 	"maps"
 	"slices"
+	"sync/atomic"
 
 	"github.com/kafkasync/kafkasync/internal/pipeline"
 	"github.com/kafkasync/kafkasync/internal/route"
@@ -26,6 +27,16 @@ type managedPipeline struct {
 	mentions   func(table string) bool // whether a rule matches the table, even if only to skip it
 	supervisor *supervisor
 	backfills  *backfills
+	outlet     *atomic.Pointer[pipeline.Outlet] // of the run; holds nil while there is none
+}
+
+// withOutlet returns a function that keeps the outlet of a run for as long as beside runs.
+func withOutlet(kept *atomic.Pointer[pipeline.Outlet], beside func(context.Context, *pipeline.Outlet) error) func(context.Context, *pipeline.Outlet) error {
+	return func(ctx context.Context, out *pipeline.Outlet) error {
+		kept.Store(out)
+		defer kept.Store(nil)
+		return beside(ctx, out)
+	}
 }
 
 // tables returns the names of the covered tables, without those whose coverage is interrupted.

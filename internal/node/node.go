@@ -13,6 +13,7 @@ import (
 	"log/slog"
 	"maps"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
@@ -70,10 +71,11 @@ func New(cfg *config.Config, log *slog.Logger) (*Node, error) {
 		n.pipelines = append(n.pipelines, managed)
 	}
 	n.report.peers, n.report.ready, n.report.pipelines = n.raft, n.raft.Ready, n.pipelines
-	n.operator = &operator{peers: n.raft, membership: n.raft, pipelines: n.pipelines, hold: n.raft.Hold, log: log}
+	n.report.stores = newStores(cfg, n.raft, n.report.leads, log)
+	n.operator = &operator{peers: n.raft, membership: n.raft, pipelines: n.pipelines, hold: n.raft.Hold, stores: n.report.stores, log: log}
 	n.handover = &handover{report: n.report, transfer: n.raft.Transfer, log: log}
 	registry := prometheus.NewRegistry()
-	registry.MustRegister(metrics, collectors.NewGoCollector(),
+	registry.MustRegister(metrics, web.NewStoreMetrics(n.report.storeFigures), collectors.NewGoCollector(),
 		collectors.NewProcessCollector(collectors.ProcessCollectorOpts{}))
 	n.web, err = web.New(web.Config{
 		Listen: cfg.HTTP.Listen, Token: cfg.HTTP.Token, ReadToken: cfg.HTTP.ReadToken,
@@ -108,11 +110,12 @@ func (n *Node) add(p config.Pipeline) (managedPipeline, error) {
 	}
 	var pipe *pipeline.Pipeline
 	writers := &otherWriters{cfg: n.cfg, log: log}
+	outlet := &atomic.Pointer[pipeline.Outlet]{}
 	for _, one := range router.Namings() {
 		n.namings = append(n.namings, raftstate.Naming(one))
 	}
 	pipe, err = pipeline.New(pipeline.Config{
-		Name: p.Name, Source: source, Router: router, Logger: n.log, Beside: withDescriptions(beside, router, source, log),
+		Name: p.Name, Source: source, Router: router, Logger: n.log, Beside: withOutlet(outlet, withDescriptions(beside, router, source, log)),
 		LookUp: lookUp(stored, router, wake),
 		Topics: func(ctx context.Context) ([]string, error) {
 			if err := describeTouched(ctx, router, source); err != nil {
@@ -147,7 +150,7 @@ func (n *Node) add(p config.Pipeline) (managedPipeline, error) {
 	return managedPipeline{
 		name: p.Name, status: pipe.Status(), source: source, slotless: !kind.slots(), captures: router.Captures, mentions: router.Mentions, backfills: stored,
 		supervisor: &supervisor{name: p.Name, hold: n.raft.Hold, run: run, renewal: repair, source: source, status: pipe.Status(), log: n.log, orders: newOrders()},
-		topics:     router.Topics,
+		topics:     router.Topics, outlet: outlet,
 	}, nil
 }
 
@@ -264,6 +267,7 @@ func (n *Node) Run(ctx context.Context) error {
 		deserted.run,
 		n.report.history.run,
 		n.report.consumers.run,
+		n.report.stores.run,
 	} {
 		services.Go(func() { run(ctx) })
 	}

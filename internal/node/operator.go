@@ -23,6 +23,7 @@ type operator struct {
 	membership membership
 	pipelines  []managedPipeline
 	hold       func(ctx context.Context, pipeline string, fn func(context.Context, *raftstate.Lease) error) error
+	stores     *stores
 	log        *slog.Logger
 }
 
@@ -73,6 +74,9 @@ func (op *operator) carryOut(ctx context.Context, o web.Order) (web.Result, erro
 	kind, err := kindOfOrder(o)
 	if err == nil {
 		result, err = kind.carryOut(op, ctx, o)
+	}
+	if _, report := o.(web.ReportStore); report { // each process sends one a second, and logs its errors itself
+		return result, err
 	}
 	about := fmt.Sprintf("%#v", o)
 	switch {

@@ -24,6 +24,7 @@ type report struct {
 	kafka       func(context.Context) error // returns nil if Kafka can be reached
 	history     *history
 	consumers   *consumers
+	stores      *stores
 	unreached   atomic.Pointer[reach] // which servers this node reaches; nil unless it leads and a pipeline waits for one that does not answer
 }
 
@@ -98,6 +99,15 @@ func timeOrNil(t time.Time) *time.Time {
 		return nil
 	}
 	return new(t.Truncate(time.Millisecond))
+}
+
+// storeFigures returns the stores for the metrics; none unless this node leads.
+func (r *report) storeFigures() []web.Store {
+	var status web.Status
+	if r.leads() {
+		r.stores.addTo(&status)
+	}
+	return status.Stores
 }
 
 // measured returns the delays as the metrics show them.

@@ -40,6 +40,7 @@ func (r *report) Status(ctx context.Context) web.Status {
 func (r *report) clusterStatus(ctx context.Context) web.Status {
 	state := r.peers.Status()
 	status := r.local(state)
+	r.stores.addTo(&status)
 	r.addNodes(ctx, &status, state)
 	return status
 }

@@ -176,7 +176,7 @@ func (w *world) start(t *testing.T) {
 
 // report is the report of the node.
 func (w *world) report() *report {
-	return &report{peers: w.raft, ready: w.raft.Ready, delays: &delays{}, pipelines: w.pipelines, history: &history{}, consumers: &consumers{}}
+	return &report{peers: w.raft, ready: w.raft.Ready, delays: &delays{}, pipelines: w.pipelines, history: &history{}, consumers: &consumers{}, stores: noStores()}
 }
 
 // until waits for a state of the pipeline.

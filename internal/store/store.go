@@ -1,148 +1,269 @@
-// Package store keeps the documents of a store equal to what a query returns for the rows of a table. It is a consumer of the
-// table's topic: it loads the documents of changed rows, and writes them with versions that an older write cannot pass.
+// Package store keeps the documents in a target equal to what a query returns for the rows of a table. It consumes the table's topic: it
+// loads the documents of changed rows, and writes them with versions that an older write cannot pass.
 //
-// A store is filled into an index of its own, beside the one that is searched. Once it equals the table, it takes the other's place.
+// The leading node remembers which fills a store has (package record). A process reports to it every second, and runs the fills that the
+// answer names:
+//
+//	store.go     reports, and starts and ends fills
+//	fill.go      the life of a fill: it is created, followed, swept and served
+//	write.go     from messages to written documents
+//	verify.go    compares the target with the query
 package store
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"log/slog"
+	"maps"
+	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
+	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/consumer"
 	"github.com/kafkasync/kafkasync/internal/route"
+	"github.com/kafkasync/kafkasync/internal/store/record"
 	"github.com/kafkasync/kafkasync/internal/wait"
 	"github.com/kafkasync/kafkasync/source"
 )
 
-// Stage says how far a fill is.
-type Stage string
-
-// The stages of a fill, in their order.
-const (
-	Created Stage = "created" // there is an index, and nothing is sent to it yet
-	Filling Stage = "filling" // all rows are on their way
-	Served  Stage = "served"  // searches find it
-)
-
-// Fill is one index of a store. A changed query, and each order to rebuild, makes another one.
-type Fill struct {
-	Name  string // "products-3f2a91c0-2"
-	Stage Stage
-}
-
-// Index is where the documents are.
-type Index interface {
-	// Newest returns the newest fill of this definition, and creates the first one.
-	Newest(ctx context.Context) (Fill, error)
-	// Reach stores that a fill has reached a stage, unless it is further already. With Served, searches find it from then on, and no other fill.
-	Reach(ctx context.Context, f Fill, stage Stage) error
-	// Write writes documents, unless the index has a newer version of them. refused says which ones it does not take, by ID. The error is
-	// ErrGone if the index does not exist any more.
-	Write(ctx context.Context, f Fill, docs []Document) (refused map[string]error, err error)
-	// Older returns the IDs of some documents that are stored with a lower version.
-	Older(ctx context.Context, f Fill, version int64) ([]string, error)
-}
-
-// ErrGone is returned for an index that was deleted.
-var ErrGone = errors.New("the index does not exist any more")
-
 // Config holds the parts of a store.
 type Config struct {
-	Name, Table string
-	Consumer    consumer.Config // without Name, which is that of the fill
-	Documents   source.Documents
-	Encoding    route.Encoding
-	Index       Index
-	// Backfill orders that all rows of the table are sent to one consumer.
-	Backfill func(ctx context.Context, consumer string) error
-	// Filled reports whether all of these rows are in Kafka, and the sweep behind them.
-	Filled func(ctx context.Context, consumer string) (bool, error)
+	Cluster, Name string // the names of the file and of the store
+	Process       string // tells this process from the others
+	Definition    record.Definition
+
+	Brokers []string
+	Kafka   map[string]string // properties of librdkafka
+
+	Documents func(source.Query) source.Documents
+	Encoding  route.Encoding
+	Target    Target
+	// Examine looks at the query of the definition. No document is loaded with it while that finds an error.
+	Examine func(ctx context.Context) ([]kafkasync.Finding, error)
+	// Report sends a report to the leading node. It is called for one report at a time.
+	Report func(ctx context.Context, r *record.Report) (record.Answer, error)
 	Logger *slog.Logger
 }
 
 // Store is one entry under stores of the file.
-type Store struct{ cfg Config }
+type Store struct {
+	cfg Config
+	// writers holds a token for each batch that is being loaded or written.
+	writers chan struct{}
+
+	reporting sync.Mutex                      // held for a report, so that no answer replaces a newer one
+	answer    atomic.Pointer[record.Answer]   // the last one; it is not changed
+	examined  atomic.Bool                     // the target has answered, and the database has taken the query
+	harmful   atomic.Pointer[kafkasync.Fault] // why the query must not run; nil if it may
+
+	mu       sync.Mutex
+	fills    map[string]*fill // by name; those that run
+	troubles map[string]error // by the task that has failed last time
+	warnings []kafkasync.Fault
+}
+
+const (
+	// writersAtOnce is how many batches a store loads and writes at the same time. With mostBytes it bounds the memory for documents.
+	writersAtOnce = 4
+	// reportLimit is how long a node may take to answer.
+	reportLimit = 15 * time.Second
+	// examineEvery is how often the query is examined again: indexes are dropped, and tables grow.
+	examineEvery = 10 * time.Minute
+)
 
 // New returns a store; it starts nothing.
-func New(cfg Config) *Store { return &Store{cfg} }
+func New(cfg Config) *Store {
+	s := &Store{cfg: cfg, writers: make(chan struct{}, writersAtOnce), fills: map[string]*fill{}, troubles: map[string]error{}}
+	s.answer.Store(&record.Answer{})
+	return s
+}
 
-// Run fills the store and keeps it current until ctx ends. A store or a database that is away only delays it.
+// Run keeps the store current until ctx ends. A target, a database or a node that is away only delays it.
 func (s *Store) Run(ctx context.Context) error {
-	attempts := wait.Attempts{}
-	for ctx.Err() == nil {
-		began := time.Now()
-		err := s.run(ctx)
-		pause, news := attempts.Failed(err, began)
-		if news && ctx.Err() == nil {
-			s.cfg.Logger.WarnContext(ctx, "the store waits, and begins again", "err", err)
-		}
-		wait.For(ctx, pause)
-	}
+	var tasks sync.WaitGroup
+	defer tasks.Wait()
+	tasks.Go(func() { s.repeat(ctx, "examine", examineEvery, s.examine) })
+	tasks.Go(func() { s.repeat(ctx, "remove", record.ReportEvery, s.removeFormer) })
+	s.repeat(ctx, "report", record.ReportEvery, func(ctx context.Context) error {
+		_, err := s.report(ctx, record.Report{})
+		s.arrange(ctx, &tasks) // also after an error: the answer to an event may have brought news
+		return err
+	})
 	return context.Cause(ctx)
 }
 
-// run follows the newest fill, until it is gone or something fails.
-func (s *Store) run(ctx context.Context) error {
-	fill, err := s.cfg.Index.Newest(ctx)
-	if err != nil {
-		return err
-	}
-	cfg := s.cfg.Consumer
-	cfg.Name = s.cfg.Name + "-" + fill.Name
-	if fill.Stage == Created {
-		if fill, err = s.begin(ctx, fill, cfg); err != nil {
-			return err
+// repeat runs a task until ctx ends, with a pause between two runs. The error of its last run is the trouble that the store reports.
+func (s *Store) repeat(ctx context.Context, task string, every time.Duration, run func(context.Context) error) {
+	defer s.setTrouble(task, nil)
+	for attempts := (wait.Attempts{}); ; {
+		began, pause, news := time.Now(), every, false
+		err := run(ctx)
+		if ctx.Err() != nil {
+			return
+		}
+		s.setTrouble(task, err)
+		if err == nil {
+			attempts = wait.Attempts{}
+		} else if pause, news = attempts.Failed(err, began); news {
+			s.cfg.Logger.WarnContext(ctx, "the store waits", "err", err)
+		}
+		if !wait.For(ctx, min(pause, max(every, retryLimit))) {
+			return
 		}
 	}
-	cfg.OnGap = s.resend(cfg.Name)
-	c, err := consumer.New(cfg)
+}
+
+// retryLimit is the longest pause after an error of a task that runs often. The leader takes a process for dead after some more seconds.
+const retryLimit = 3 * time.Second
+
+func (s *Store) setTrouble(task string, err error) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if err == nil {
+		delete(s.troubles, task)
+		return
+	}
+	s.troubles[task] = err
+}
+
+// tell returns once the cluster has stored an event.
+func (s *Store) tell(ctx context.Context, e record.Event) error {
+	_, err := s.report(ctx, record.Report{Event: &e})
+	return err
+}
+
+// report completes a report with the state of this process, and sends it.
+func (s *Store) report(ctx context.Context, r record.Report) (*record.Answer, error) {
+	s.reporting.Lock()
+	defer s.reporting.Unlock()
+	ctx, cancel := context.WithTimeout(ctx, reportLimit)
+	defer cancel()
+	s.describe(&r)
+	answer, err := s.cfg.Report(ctx, &r)
+	if err != nil {
+		return nil, fmt.Errorf("reporting to the nodes: %w", err)
+	}
+	s.answer.Store(&answer)
+	return &answer, nil
+}
+
+func (s *Store) describe(r *record.Report) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	r.Process, r.Definition, r.Verifiable = s.cfg.Process, s.cfg.Definition, s.cfg.Target.Reader != nil
+	r.Warnings, r.Fills = s.warnings, map[string]record.Progress{}
+	var trouble error
+	for _, name := range slices.Sorted(maps.Keys(s.fills)) {
+		progress, err := s.fills[name].progress()
+		r.Fills[name] = progress
+		if err != nil && !errors.Is(err, ErrLost) { // a new fill repairs that
+			trouble = err
+		}
+	}
+	for _, task := range slices.Sorted(maps.Keys(s.troubles)) {
+		if task != "report" { // this report arrives, or nobody reads it
+			trouble = cmp.Or(trouble, s.troubles[task])
+		}
+	}
+	if trouble != nil {
+		doing, fault := kafkasync.FaultOf(trouble)
+		r.Trouble = &kafkasync.Fault{What: shortened(doing+fault.Summary(), mostTrouble), Risk: fault.Risk, Fix: fault.Fix}
+	}
+}
+
+// mostTrouble is how many bytes of an error are reported.
+const mostTrouble = 2000
+
+// arrange starts the fills of the last answer that this process can keep, and ends the others.
+func (s *Store) arrange(ctx context.Context, tasks *sync.WaitGroup) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	known := &s.answer.Load().Record
+	for name, f := range s.fills {
+		if known.Fill(name) == nil {
+			f.end()
+			delete(s.fills, name)
+		}
+	}
+	for _, one := range known.Fills() {
+		d, own := &one.Definition, &s.cfg.Definition
+		if s.fills[one.Name] != nil || d.Place != own.Place || d.Pipeline != own.Pipeline {
+			continue
+		}
+		running, end := context.WithCancel(ctx)
+		f := newFill(s, one, end)
+		s.fills[one.Name] = f
+		tasks.Go(func() { f.run(running) })
+	}
+}
+
+// consumerOf returns the settings of a fill's consumer.
+func (s *Store) consumerOf(f *record.Fill) consumer.Config {
+	// The partitions of a process that was killed wait for the end of its session, which takes 45 s by default.
+	properties := map[string]string{"session.timeout.ms": "10000"}
+	maps.Copy(properties, s.cfg.Kafka)
+	return consumer.Config{
+		Brokers: s.cfg.Brokers, Kafka: properties, Topics: []string{f.Definition.Topic}, Name: record.Group(s.cfg.Cluster, s.cfg.Name, f.Name),
+		Memory: 16 << 20, RetryMax: 5 * time.Second, Drain: 5 * time.Second, SkipForeign: true, Logger: s.cfg.Logger,
+	}
+}
+
+// examine finds out whether the target answers and the query may run, and which changes do not reach its documents.
+func (s *Store) examine(ctx context.Context) error {
+	if err := s.cfg.Target.Writer.Try(ctx, Document{}); err != nil {
+		return err
+	}
+	found, err := s.cfg.Examine(ctx)
 	if err != nil {
 		return err
 	}
-	ctx, cancel := context.WithCancelCause(ctx)
-	h := &handler{cfg: &s.cfg, fill: fill, end: cancel}
-	var watching sync.WaitGroup
-	watching.Go(func() { h.watch(ctx, cfg) })
-	defer watching.Wait()
-	defer cancel(nil)
-	s.cfg.Logger.InfoContext(ctx, "the store follows its table", "index", fill.Name, "stage", string(fill.Stage))
-	if err := c.Run(ctx, h.sync()); err != nil {
-		return errors.Join(context.Cause(ctx), err)
+	var warnings []kafkasync.Fault
+	var harmful *kafkasync.Fault
+	for _, f := range found {
+		fault := kafkasync.Fault{Class: kafkasync.Wait, What: f.What, Risk: f.Why, Fix: f.Fix}
+		switch f.Severity {
+		case kafkasync.SeverityError:
+			harmful = &fault
+		case kafkasync.SeverityWarning:
+			warnings = append(warnings, fault)
+		case kafkasync.SeverityOK:
+		}
+	}
+	s.harmful.Store(harmful)
+	s.examined.Store(true)
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for _, w := range warnings {
+		if !slices.Contains(s.warnings, w) {
+			s.cfg.Logger.WarnContext(ctx, "the store may become stale, or slow", "err", &w)
+		}
+	}
+	s.warnings = warnings
+	if harmful != nil {
+		return harmful
 	}
 	return nil
 }
 
-// begin orders all rows for a new fill. First the place is stored from which its consumer reads: changes between the two come twice, and not
-// never. Each step can be repeated by another process.
-func (s *Store) begin(ctx context.Context, fill Fill, cfg consumer.Config) (Fill, error) {
-	if _, err := consumer.Reset(ctx, cfg, consumer.Latest()); err != nil {
-		return fill, fmt.Errorf("storing where the consumer %s begins: %w", cfg.Name, err)
+// removeFormer deletes the documents of the fills that were replaced.
+func (s *Store) removeFormer(ctx context.Context) error {
+	answer := s.answer.Load()
+	if !answer.InCharge {
+		return nil
 	}
-	if err := s.cfg.Backfill(ctx, cfg.Name); err != nil {
-		return fill, fmt.Errorf("ordering the rows of %s: %w", s.cfg.Table, err)
-	}
-	fill.Stage = Filling
-	return fill, s.cfg.Index.Reach(ctx, fill, Filling)
-}
-
-// resend returns a function for consumer.Config.OnGap that orders all rows again: the store was away for longer than the topic keeps its
-// messages. It is called for each partition, and one backfill is enough.
-func (s *Store) resend(consumerName string) func(context.Context, consumer.Gap) error {
-	var mu sync.Mutex
-	ordered := false
-	return func(ctx context.Context, gap consumer.Gap) error {
-		mu.Lock()
-		defer mu.Unlock()
-		if ordered {
-			return nil
+	for _, name := range answer.Record.Former {
+		if to := s.cfg.Target.Switch; to != nil {
+			if err := to.Remove(ctx, name); err != nil {
+				return fmt.Errorf("deleting the former fill %s: %w", name, err)
+			}
 		}
-		s.cfg.Logger.WarnContext(ctx, "the store has missed messages, and gets all rows again", "topic", gap.Topic, "cause", gap.Cause)
-		err := s.cfg.Backfill(ctx, consumerName)
-		ordered = err == nil
-		return err
+		if err := s.tell(ctx, record.Event{Fill: name, Removed: true}); err != nil {
+			return err
+		}
 	}
+	return nil
 }

@@ -36,6 +36,7 @@ func (a *api) routes(metrics prometheus.Gatherer) http.Handler {
 	read.HandleFunc("GET /tables", a.tables)
 	read.HandleFunc("GET /api/status", a.status)
 	read.HandleFunc("GET /api/backfills", a.backfills)
+	read.HandleFunc("GET /api/stores", a.stores)
 	read.Handle("GET /metrics", promhttp.HandlerFor(metrics, promhttp.HandlerOpts{
 		ErrorLog: slog.NewLogLogger(a.log.Handler(), slog.LevelWarn),
 	}))

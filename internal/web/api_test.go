@@ -72,10 +72,11 @@ func exampleStatus() web.Status {
 	}
 }
 
-// withRemoved returns the example with a pipeline that the file does not name any more.
+// withRemoved returns the example with a pipeline that the file does not name any more, and with stores.
 func withRemoved() web.Status {
 	s := exampleStatus()
 	s.Pipelines = append(s.Pipelines, web.Pipeline{Name: "store", State: "stopped", Epoch: 1, Tables: []string{"public.products"}, Uncovered: []web.Uncovered{}, Removed: true})
+	s.Stores = exampleStores()
 	return s
 }
 

@@ -19,7 +19,8 @@ type Operator interface {
 	Operate(ctx context.Context, order Order) (Result, error)
 }
 
-// Order is one of Recover, SetPosition, Forget, Drop, Pause, Resume, Members, Transfer, StartBackfill, SteerBackfill and CloseGap.
+// Order is one of Recover, SetPosition, Forget, Drop, Pause, Resume, Members, Transfer, StartBackfill, SteerBackfill, CloseGap,
+// SteerStore and ReportStore.
 type Order interface{ order() }
 
 // Recover restarts a stopped pipeline, and records the lost changes as gaps. One of
@@ -93,6 +94,10 @@ type Result struct {
 	Left []string `json:"left"` // statements that an operator has to run on the server
 	// Backfills are those that the order has started or changed.
 	Backfills []Backfill `json:"backfills,omitempty"`
+	// Verification is the ID of the verification of a store that the order has begun.
+	Verification int `json:"verification,omitempty"`
+	// Answer is the record.Answer to a ReportStore.
+	Answer json.RawMessage `json:"answer,omitempty"`
 }
 
 // Refusal is why an order was not carried out. Nothing was changed.
@@ -113,8 +118,8 @@ type Failure struct {
 	Fix   string `json:"fix"`
 }
 
-// maxOrder bounds the body of a request.
-const maxOrder = 64 << 10
+// maxOrder bounds the body of a request, and maxReport that of the report of a store, which has its query and up to a hundred refused documents.
+const maxOrder, maxReport = 64 << 10, 1 << 20
 
 // orderRoutes adds the routes for the orders of an operator. guardWrites has already checked the token there.
 func (a *api) orderRoutes(mux *http.ServeMux) {
@@ -127,6 +132,7 @@ func (a *api) orderRoutes(mux *http.ServeMux) {
 	route(a, mux, "gaps/close", func(*CloseGap, *http.Request) {})
 	route(a, mux, "backfills", func(*StartBackfill, *http.Request) {})
 	route(a, mux, "members", func(*Members, *http.Request) {})
+	a.storeRoutes(mux)
 	route(a, mux, "transfer", func(*Transfer, *http.Request) {})
 	for _, do := range []string{"pause", "resume", "cancel"} {
 		mux.HandleFunc("POST /api/backfills/{id}/"+do, func(w http.ResponseWriter, r *http.Request) {
@@ -169,7 +175,11 @@ func operate[O Order](a *api, w http.ResponseWriter, r *http.Request, complete f
 // readOrder decodes the body of a request. It refuses unknown fields: an order that is carried out without
 // one of its fields could do the opposite of its purpose.
 func readOrder(w http.ResponseWriter, r *http.Request, order any) error {
-	dec := json.NewDecoder(http.MaxBytesReader(w, r.Body, maxOrder))
+	limit := int64(maxOrder)
+	if _, report := order.(*ReportStore); report {
+		limit = maxReport
+	}
+	dec := json.NewDecoder(http.MaxBytesReader(w, r.Body, limit))
 	dec.DisallowUnknownFields()
 	err := dec.Decode(order)
 	if errors.Is(err, io.EOF) {

@@ -44,6 +44,9 @@ func TestOrdersArriveAsTheyWereGiven(t *testing.T) {
 		{"/api/tables/forget", `{"pipeline": "shop", "table": "public.t"}`, web.Forget{Pipeline: "shop", Table: "public.t"}},
 		{"/api/members", `{"add": "d", "raft": "10.0.0.4:7400", "dry_run": true}`, web.Members{Add: "d", Raft: "10.0.0.4:7400", DryRun: true}},
 		{"/api/members", `{"remove": "d"}`, web.Members{Remove: "d"}},
+		{"/api/stores/search/verify", `{"repair": true}`, web.SteerStore{Store: "search", Do: "verify", Repair: true}},
+		{"/api/stores/search/rebuild", `{"store": "other", "do": "drop"}`, web.SteerStore{Store: "search", Do: "rebuild"}},
+		{"/api/stores/search/report", `{"report":{}` + strings.Repeat(" ", 1<<17) + "}", web.ReportStore{Store: "search", Report: []byte("{}")}},
 		{"/api/transfer", `{}`, web.Transfer{}},
 		{"/api/transfer", `{"to": "b", "dry_run": true}`, web.Transfer{To: "b", DryRun: true}},
 	}

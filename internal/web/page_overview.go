@@ -16,6 +16,7 @@ type overview struct {
 	More      []Problem // the next ones
 	Hidden    int       // how many more there are
 	Pipelines []pipelineView
+	Stores    []Store
 	Consumers []consumerView
 	Idle      int // consumers that are not listed
 	Delays    []delayView
@@ -59,7 +60,7 @@ type gapView struct {
 }
 
 func newOverview(s *Status, history map[string][]Minute, now time.Time) *overview {
-	o := &overview{frame: newFrame(s, now)}
+	o := &overview{frame: newFrame(s, now), Stores: s.Stores}
 	o.Live = true
 	if problems := o.Verdict.Problems; len(problems) > 0 {
 		o.Top = &problems[0]

@@ -20,6 +20,7 @@ type Status struct {
 	Backfills []Backfill `json:"backfills"`
 	Consumers []Consumer `json:"consumers"`
 	Repairs   []Repair   `json:"repairs"`
+	Stores    []Store    `json:"stores"`
 }
 
 // Cluster is the cluster as its leader sees it; without a leader, as the answering node does.
@@ -177,7 +178,7 @@ type statusJSON struct {
 
 // MarshalJSON writes nil lists as [], so that clients need not handle null as well.
 func (s Status) MarshalJSON() ([]byte, error) {
-	s.Cluster.Nodes = list(s.Cluster.Nodes)
+	s.Cluster.Nodes, s.Stores = list(s.Cluster.Nodes), StoresJSON(s.Stores)
 	s.Delays, s.Gaps, s.Backfills, s.Consumers, s.Repairs = list(s.Delays), list(s.Gaps), list(s.Backfills), list(s.Consumers), list(s.Repairs)
 	all, removed := s.Pipelines, []Pipeline{}
 	s.Pipelines = []Pipeline{}

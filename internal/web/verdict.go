@@ -40,7 +40,7 @@ func (s *Status) Judge(now time.Time) Verdict {
 	var found []Problem
 	for _, look := range []func() []Problem{
 		s.brokenPipelines, s.silentNodes, s.slowPipelines, s.missingTables, func() []Problem { return s.failedBackfills(now) },
-		s.openGaps, s.troubledDelays, s.desertedTopics, s.idleConsumers,
+		s.troubledStores, s.openGaps, s.troubledDelays, s.desertedTopics, s.idleConsumers,
 	} {
 		found = append(found, look()...)
 	}
@@ -69,6 +69,8 @@ func (s *Status) Judge(now time.Time) Verdict {
 		v.Text = "No pipeline is known yet"
 	case len(starting) > 0:
 		v.Text = pipelinesText(starting, "is starting", "are starting")
+	case len(s.unfilled()) > 0:
+		v.Text = "New changes are published, and store " + Joined(s.unfilled(), 3) + " is being filled"
 	case s.sending() != "":
 		v.Text = "New changes are published, and " + s.sending()
 	case len(s.Pipelines) == 1:

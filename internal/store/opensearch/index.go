@@ -1,138 +1,86 @@
 package opensearch
 
 import (
-	"cmp"
 	"context"
-	"crypto/sha256"
-	"encoding/hex"
+	"crypto/rand"
 	"encoding/json"
+	"errors"
 	"fmt"
+	"maps"
 	"net/http"
 	"net/url"
 	"os"
 	"slices"
-	"strconv"
 	"strings"
 
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/internal/store"
 )
 
-// Index implements store.Index.
+// Index is the alias that applications search, with the indexes of its fills.
 type Index struct {
-	client *client
-	alias  string
-	// family begins the names of the fills that were made by the same definition.
-	family   string
-	settings map[string]any // of a new index
+	client   *client
+	alias    string
+	store    string
+	settings []byte // of a new index: a JSON object
 }
 
-// New reads the settings file. definition is the text that decides what the documents look like: another one needs an index of its own.
-func New(cfg Config, definition string) (*Index, error) {
+// New reads the files of the configuration; it connects to nothing. name is that of the store.
+func New(cfg Config, name string) (*Index, error) {
 	c, err := newClient(cfg)
 	if err != nil {
 		return nil, err
 	}
-	x := &Index{client: c, alias: cfg.Index, settings: map[string]any{}}
+	x := &Index{client: c, alias: cfg.Index, store: name}
+	settings := map[string]any{}
 	if cfg.Settings != "" {
 		text, err := os.ReadFile(cfg.Settings)
 		if err != nil {
 			return nil, fmt.Errorf("reading the settings of index %s: %w", cfg.Index, err)
 		}
-		if err := json.Unmarshal(text, &x.settings); err != nil {
-			return nil, fmt.Errorf("reading the settings of index %s: %s is no JSON object: %w", cfg.Index, cfg.Settings, err)
+		if settings, err = objectOf(text); err != nil {
+			return nil, &kafkasync.Fault{
+				Class: kafkasync.Stop, What: fmt.Sprintf("the settings of index %s in %s are no JSON object", cfg.Index, cfg.Settings), Err: err,
+				Fix: `write them as for creating an index: {"settings": {...}, "mappings": {"properties": {...}}}`,
+			}
 		}
-		definition += string(text)
 	}
-	hash := sha256.Sum256([]byte(definition))
-	x.family = cfg.Index + "-" + hex.EncodeToString(hash[:4]) + "-"
-	return x, nil
+	x.settings, err = json.Marshal(settings) // without blanks and in order, so that formatting the file begins no new fill
+	return x, err
 }
 
-// meta is what the mapping of an index keeps for us.
-type meta struct {
-	Stage  store.Stage `json:"stage"`
-	Number int         `json:"number"` // grows with each fill of the alias, of any definition
-}
-
-// found is an index of the alias.
-type found struct {
-	name string
-	meta meta
-}
-
-// fills returns the indexes that were made for the alias, the newest first.
-func (x *Index) fills(ctx context.Context) ([]found, error) {
-	var answer map[string]struct {
-		Mappings struct {
-			Meta struct {
-				Kafkasync *meta `json:"kafkasync"`
-			} `json:"_meta"`
-		} `json:"mappings"`
-	}
-	if err := x.client.send(ctx, http.MethodGet, "/"+url.PathEscape(x.alias)+"-*/_mapping", nil, &answer); err != nil {
+// objectOf reads a JSON object, with its numbers as they are written. Editors on Windows put a byte order mark before it.
+func objectOf(text []byte) (map[string]any, error) {
+	object, d := map[string]any{}, json.NewDecoder(strings.NewReader(strings.TrimPrefix(string(text), "\ufeff")))
+	d.UseNumber()
+	if err := d.Decode(&object); err != nil {
 		return nil, err
 	}
-	var all []found
-	for name, index := range answer {
-		if m := index.Mappings.Meta.Kafkasync; m != nil {
-			all = append(all, found{name, *m})
+	if d.More() || object == nil {
+		return nil, errors.New("want one object, and nothing after it")
+	}
+	return object, nil
+}
+
+// Target returns the index as the target of a store.
+func (x *Index) Target() store.Target {
+	return store.Target{Writer: x, Marker: x, Reader: x, Switch: x}
+}
+
+// Settings returns the settings and mappings of a new index. Other ones need a new fill.
+func (x *Index) Settings() string { return string(x.settings) }
+
+// Booleans returns the fields that the mapping has as boolean. MySQL and MariaDB have only numbers for them, which the engine refuses.
+func (x *Index) Booleans() (names []string) {
+	settings, _ := objectOf(x.settings) // New has made the text
+	for name, field := range child(child(settings, "mappings"), "properties") {
+		if field, ok := field.(map[string]any); ok && field["type"] == "boolean" {
+			names = append(names, name)
 		}
 	}
-	slices.SortFunc(all, func(a, b found) int { return cmp.Compare(b.meta.Number, a.meta.Number) })
-	return all, nil
+	slices.Sort(names)
+	return names
 }
-
-// Check returns nil if the engine answers and accepts the login.
-func (x *Index) Check(ctx context.Context) error {
-	_, err := x.fills(ctx)
-	return err
-}
-
-// Newest implements store.Index.
-func (x *Index) Newest(ctx context.Context) (store.Fill, error) {
-	all, err := x.fills(ctx)
-	if err != nil {
-		return store.Fill{}, err
-	}
-	number := 1
-	for _, f := range all {
-		number = max(number, f.meta.Number+1)
-		if strings.HasPrefix(f.name, x.family) {
-			return store.Fill{Name: f.name, Stage: f.meta.Stage}, nil
-		}
-	}
-	f := store.Fill{Name: x.family + strconv.Itoa(number), Stage: store.Created}
-	err = x.create(ctx, f, number)
-	if isKind(err, "resource_already_exists_exception") { // another process was faster
-		err = nil
-	}
-	return f, err
-}
-
-// create makes the index of a fill. Documents are written through an alias of its own: without the index, a write to its name would make one
-// with guessed settings.
-func (x *Index) create(ctx context.Context, f store.Fill, number int) error {
-	settings := clone(x.settings)
-	index := child(settings, "settings")
-	if _, set := index["index.gc_deletes"]; !set {
-		index["index.gc_deletes"] = "1h" // how long a deleted document's version keeps an older write from bringing it back
-	}
-	mappings := child(settings, "mappings")
-	child(mappings, "_meta")["kafkasync"] = meta{f.Stage, number}
-	child(child(mappings, "properties"), versionField)["type"] = "long"
-	child(settings, "aliases")[writeAlias(f)] = map[string]any{}
-	body, err := json.Marshal(settings)
-	if err != nil {
-		return fmt.Errorf("making the settings of index %s: %w", f.Name, err)
-	}
-	return x.client.send(ctx, http.MethodPut, "/"+url.PathEscape(f.Name), body, nil)
-}
-
-// versionField holds the version of a document: the engine's own _version cannot be searched.
-const versionField = "kafkasync_version"
-
-func writeAlias(f store.Fill) string { return f.Name + "-write" }
 
 // child returns the object under a key, which it adds if it is missing.
 func child(of map[string]any, key string) map[string]any {
@@ -144,81 +92,168 @@ func child(of map[string]any, key string) map[string]any {
 	return inner
 }
 
-// clone copies an object with all objects in it.
-func clone(of map[string]any) map[string]any {
-	out := make(map[string]any, len(of))
-	for key, value := range of {
-		if inner, ok := value.(map[string]any); ok {
-			value = clone(inner)
-		}
-		out[key] = value
-	}
-	return out
+// indexOf returns the name of a fill's index.
+func (x *Index) indexOf(fill string) string { return x.alias + "-" + fill }
+
+// writeAlias returns the name under which a fill is written to. If its index was deleted, a write to the name of that would make a new one
+// with guessed settings, and nobody would notice.
+func (x *Index) writeAlias(fill string) string { return x.indexOf(fill) + "-write" }
+
+func pathOf(name, rest string) string { return "/" + url.PathEscape(name) + rest }
+
+// meta is what the mapping of an index keeps for kafkasync, under that name in its _meta.
+type meta struct {
+	Mark int64 `json:"mark"`
 }
 
-// Reach implements store.Index.
-func (x *Index) Reach(ctx context.Context, f store.Fill, stage store.Stage) error {
-	all, err := x.fills(ctx)
-	if err != nil {
-		return err
+// Create implements store.Marker.
+func (x *Index) Create(ctx context.Context, fill string) error {
+	body, _ := objectOf(x.settings) // New has made the text
+	// For so long the version of a deleted document keeps an older write from bringing it back. The default is a minute.
+	if !strings.Contains(string(x.settings), "gc_deletes") {
+		child(body, "settings")["index.gc_deletes"] = "1h"
 	}
-	at := slices.IndexFunc(all, func(one found) bool { return one.name == f.Name })
-	stages := []store.Stage{store.Created, store.Filling, store.Served}
+	mappings := child(body, "mappings")
+	child(mappings, "_meta")["kafkasync"] = meta{}
+	// The engine's own _version cannot be searched, so v repeats it.
+	child(mappings, "properties")["kafkasync"] = json.RawMessage(
+		`{"properties": {"v": {"type": "long", "doc_values": false}, "h": {"type": "keyword", "index": false, "doc_values": false}}}`)
+	child(body, "aliases")[x.writeAlias(fill)] = struct{}{}
+	err := x.client.send(ctx, http.MethodPut, pathOf(x.indexOf(fill), ""), body, nil)
+	var refused *failure
 	switch {
-	case at < 0:
-		return store.ErrGone
-	case slices.Index(stages, stage) <= slices.Index(stages, all[at].meta.Stage): // another process was faster
+	case isKind(err, "resource_already_exists_exception"):
 		return nil
-	case stage == store.Served && at > 0: // a newer fill takes the alias, or has it
-		return nil
-	case stage == store.Served:
-		if err := x.serve(ctx, all); err != nil {
-			return err
+	case errors.As(err, &refused) && refused.status == http.StatusBadRequest:
+		return &kafkasync.Fault{
+			Class: kafkasync.Wait, What: "the search engine makes no index for " + x.alias, Err: refused,
+			Fix: "correct the file that settings: names, or what else the engine complains of",
 		}
 	}
-	now := all[at].meta
-	now.Stage = stage
-	body, err := json.Marshal(map[string]any{"_meta": map[string]any{"kafkasync": now}})
-	if err != nil {
-		return fmt.Errorf("storing how far index %s is: %w", f.Name, err)
-	}
-	return x.client.send(ctx, http.MethodPut, "/"+url.PathEscape(f.Name)+"/_mapping", body, nil)
+	return err
 }
 
-// serve moves the alias to the first of the fills in one step, and deletes those that it does not need any more: the one that was served before
-// stays as the way back.
-func (x *Index) serve(ctx context.Context, all []found) error {
-	type action map[string]map[string]string
-	actions := []action{}
-	for _, old := range all[1:] {
-		if old.meta.Stage == store.Served {
-			actions = append(actions, action{"remove": {"index": old.name, "alias": x.alias}})
-		}
+// metas returns the _meta of each index that a name stands for, by the name of the index.
+func (x *Index) metas(ctx context.Context, name string) (map[string]map[string]json.RawMessage, error) {
+	var answer map[string]struct {
+		Mappings struct {
+			Meta map[string]json.RawMessage `json:"_meta"`
+		} `json:"mappings"`
 	}
-	actions = append(actions, action{"add": {"index": all[0].name, "alias": x.alias}})
-	body, err := json.Marshal(map[string]any{"actions": actions})
-	if err != nil {
-		return fmt.Errorf("moving the alias %s: %w", x.alias, err)
+	if err := x.client.send(ctx, http.MethodGet, pathOf(name, "/_mapping"), nil, &answer); err != nil {
+		return nil, err
 	}
-	err = x.client.send(ctx, http.MethodPost, "/_aliases", body, nil)
-	if isKind(err, "invalid_alias_name_exception") {
-		return &kafkasync.Fault{
-			Class: kafkasync.Wait, What: fmt.Sprintf("there is an index %s, which kafkasync has not made, in the place of the alias", x.alias), Err: err,
-			Fix: "give the store another index: in the file; or delete that index if nobody needs it, and the new one takes its place at once",
-		}
+	all := map[string]map[string]json.RawMessage{}
+	for index, one := range answer {
+		all[index] = one.Mappings.Meta
 	}
+	return all, nil
+}
+
+// Mark implements store.Marker.
+func (x *Index) Mark(ctx context.Context, fill string, least, next int64) error {
+	all, err := x.metas(ctx, x.indexOf(fill))
 	if err != nil {
 		return err
 	}
-	served := false
-	for _, old := range all[1:] {
-		if old.meta.Stage == store.Served && !served {
-			served = true
-			continue
-		}
-		if err := x.client.send(ctx, http.MethodDelete, "/"+url.PathEscape(old.name), nil, nil); err != nil && !isKind(err, "index_not_found_exception") {
-			return err
+	kept := all[x.indexOf(fill)]
+	var ours meta
+	if json.Unmarshal(kept["kafkasync"], &ours) != nil || ours.Mark < least {
+		return store.ErrLost
+	}
+	if ours.Mark >= next {
+		return nil
+	}
+	body := map[string]any{} // a new _meta replaces the whole of the former
+	for key, value := range kept {
+		body[key] = value
+	}
+	body["kafkasync"] = meta{next}
+	return x.client.send(ctx, http.MethodPut, pathOf(x.indexOf(fill), "/_mapping"), map[string]any{"_meta": body}, nil)
+}
+
+// served returns the _meta of the indexes that a search finds, by their names.
+func (x *Index) served(ctx context.Context) (map[string]map[string]json.RawMessage, error) {
+	all, err := x.metas(ctx, x.alias)
+	if errors.Is(err, store.ErrLost) {
+		return nil, nil
+	}
+	return all, err
+}
+
+// Serve implements store.Switch.
+func (x *Index) Serve(ctx context.Context, fill string, adopt bool) error {
+	served, err := x.served(ctx)
+	if err != nil {
+		return err
+	}
+	type action map[string]map[string]string
+	own := x.indexOf(fill)
+	actions := []action{{"add": {"index": own, "alias": x.alias}}}
+	for _, index := range slices.Sorted(maps.Keys(served)) {
+		switch ours := served[index]["kafkasync"] != nil; {
+		case index == own:
+		case ours && index > own && !adopt: // this process was frozen, or the clocks of the nodes were wrong once
+			return x.occupied(fmt.Sprintf("searches go to the index %s, which is newer than %s", index, own), "")
+		case !ours && !adopt && index == x.alias:
+			return x.occupied(fmt.Sprintf("the new index is complete, but there is an index %s that kafkasync has not made", index), ", which deletes that index")
+		case !ours && !adopt:
+			return x.occupied(fmt.Sprintf("the new index is complete, but the alias %s stands for %s, which kafkasync has not made", x.alias, index), ", which leaves that index")
+		case index == x.alias:
+			actions = append(actions, action{"remove_index": {"index": index}})
+		default:
+			actions = append(actions, action{"remove": {"index": index, "alias": x.alias}})
 		}
 	}
-	return nil
+	if err := x.refresh(ctx, fill); err != nil {
+		return err
+	}
+	return x.client.send(ctx, http.MethodPost, "/_aliases", map[string]any{"actions": actions}, nil)
+}
+
+func (x *Index) occupied(what, effect string) error {
+	return &kafkasync.Fault{
+		Class: kafkasync.Wait, What: what,
+		Fix: "to put the new one in its place: kafkasync store adopt " + x.store + effect + "; or give the store another index: in the file",
+	}
+}
+
+// Remove implements store.Switch. It refuses to delete the index that is searched.
+func (x *Index) Remove(ctx context.Context, fill string) error {
+	served, err := x.served(ctx)
+	if err != nil {
+		return err
+	}
+	if _, searched := served[x.indexOf(fill)]; searched {
+		return fmt.Errorf("searches still go to the index %s", x.indexOf(fill))
+	}
+	return x.delete(ctx, fill)
+}
+
+func (x *Index) delete(ctx context.Context, fill string) error {
+	err := x.client.send(ctx, http.MethodDelete, pathOf(x.indexOf(fill), ""), nil, nil)
+	if errors.Is(err, store.ErrLost) {
+		return nil
+	}
+	return err
+}
+
+// Try implements store.Writer, with an index that it deletes again.
+func (x *Index) Try(ctx context.Context, doc store.Document) (err error) {
+	if _, err := x.served(ctx); err != nil || doc.Body == nil {
+		return err
+	}
+	fill := "trial-" + strings.ToLower(rand.Text()[:8])
+	defer func() { err = errors.Join(err, x.delete(context.WithoutCancel(ctx), fill)) }()
+	if err := x.Create(ctx, fill); err != nil {
+		return err
+	}
+	refused, err := x.Write(ctx, fill, []store.Document{doc})
+	if why := refused[doc.ID]; why != nil {
+		return &kafkasync.Fault{
+			Class: kafkasync.Wait, What: "the search engine does not take the document " + doc.ID, Err: why,
+			Fix: "make the query and the mapping fit each other",
+		}
+	}
+	return err
 }

@@ -1,7 +1,14 @@
 package opensearch_test
 
 import (
+	"context"
+	"encoding/json"
+	"encoding/pem"
+	"errors"
 	"fmt"
+	"io"
+	"net/http"
+	"net/http/httptest"
 	"os"
 	"path/filepath"
 	"slices"
@@ -11,134 +18,243 @@ import (
 	"github.com/kafkasync/kafkasync/internal/devstack/devtest"
 	"github.com/kafkasync/kafkasync/internal/store"
 	"github.com/kafkasync/kafkasync/internal/store/opensearch"
+	"github.com/kafkasync/kafkasync/internal/store/storetest"
 )
 
 func TestMain(m *testing.M) { devtest.Main(m) }
 
-// open returns an index with one fill.
-func open(t *testing.T, settings string) (*opensearch.Index, store.Fill) {
+// engine is an alias of its own on the shared server.
+type engine struct {
+	*opensearch.Index
+	url, alias string
+}
+
+func open(t *testing.T, settings string) engine {
 	t.Helper()
-	cfg := opensearch.Config{URL: devtest.OpenSearch(t).URL(), Index: strings.ToLower(devtest.Topic(t))}
+	e := engine{url: devtest.OpenSearch(t).URL(), alias: strings.ToLower(devtest.Topic(t))}
+	e.Index = indexAt(t, opensearch.Config{URL: e.url, Index: e.alias}, settings)
+	return e
+}
+
+func indexAt(t *testing.T, cfg opensearch.Config, settings string) *opensearch.Index {
+	t.Helper()
 	if settings != "" {
 		cfg.Settings = filepath.Join(t.TempDir(), "settings.json")
-		if err := os.WriteFile(cfg.Settings, []byte(settings), 0o600); err != nil {
-			t.Fatal(err)
+		must(t, os.WriteFile(cfg.Settings, []byte(settings), 0o600))
+	}
+	x, err := opensearch.New(cfg, "search")
+	must(t, err)
+	return x
+}
+
+func must(t *testing.T, err error) {
+	t.Helper()
+	if err != nil {
+		t.Fatal(err)
+	}
+}
+
+func says(t *testing.T, err error, parts ...string) {
+	t.Helper()
+	for _, part := range parts {
+		if err == nil || !strings.Contains(err.Error(), part) {
+			t.Fatalf("got %v, want an error with %q", err, part)
 		}
 	}
-	x, err := opensearch.New(cfg, "a definition")
-	if err != nil {
-		t.Fatal(err)
-	}
-	f, err := x.Newest(t.Context())
-	if err != nil || f.Stage != store.Created {
-		t.Fatalf("got %+v %v, want a new fill", f, err)
-	}
-	return x, f
 }
 
-func write(t *testing.T, x *opensearch.Index, f store.Fill, docs ...store.Document) map[string]error {
+// ask sends a request as another program would.
+func (e engine) ask(t *testing.T, method, path, body string) string {
 	t.Helper()
-	refused, err := x.Write(t.Context(), f, docs)
-	if err != nil {
-		t.Fatal(err)
+	request, err := http.NewRequestWithContext(t.Context(), method, e.url+"/"+strings.ReplaceAll(path, "ALIAS", e.alias), strings.NewReader(strings.ReplaceAll(body, "ALIAS", e.alias)))
+	must(t, err)
+	request.Header.Set("Content-Type", "application/json")
+	response, err := http.DefaultClient.Do(request)
+	must(t, err)
+	defer response.Body.Close()
+	answer, err := io.ReadAll(response.Body)
+	if err != nil || response.StatusCode >= 300 {
+		t.Fatalf("%s %s: got %d %s, %v", method, path, response.StatusCode, answer, err)
 	}
-	return refused
+	return string(answer)
 }
 
-func older(t *testing.T, x *opensearch.Index, f store.Fill, version int64) string {
+// fill creates a fill with one document, whose ID is the name of the fill.
+func (e engine) fill(t *testing.T, name string) {
 	t.Helper()
-	ids, err := x.Older(t.Context(), f, version)
-	if err != nil {
-		t.Fatal(err)
-	}
-	slices.Sort(ids)
-	return strings.Join(ids, " ")
+	must(t, e.Create(t.Context(), name))
+	refused, err := e.Write(t.Context(), name, []store.Document{doc(name)})
+	must(t, errors.Join(err, refused[name]))
 }
 
-func doc(id string, version int64) store.Document {
-	return store.Document{ID: id, Version: version, Body: fmt.Appendf(nil, `{"name":"%s at %d"}`, id, version)}
+func doc(id string) store.Document {
+	return store.Document{ID: id, Version: 10, Body: []byte(`{"name":"teapot"}`)}
 }
 
-func TestAnOlderVersionChangesNothing(t *testing.T) {
-	x, f := open(t, "")
-	gone := func(id string, version int64) store.Document { return store.Document{ID: id, Version: version} }
-	write(t, x, f, doc("1", 20), doc("2", 20), doc("3", 40), gone("4", 20), store.Document{ID: `["a b/ü",7]`, Version: 10, Body: []byte("{}")})
-	write(t, x, f, doc("1", 10), gone("2", 30), gone("3", 30), doc("4", 10))
-	if got := older(t, x, f, 1000); got != `1 3 ["a b/ü",7]` {
-		t.Errorf("got the documents %s, want those that no newer delete has removed", got)
+// finds checks which documents a search of the alias finds.
+func (e engine) finds(t *testing.T, want ...string) {
+	t.Helper()
+	var answer struct {
+		Hits struct {
+			Hits []struct {
+				ID string `json:"_id"`
+			}
+		}
 	}
-	if got := older(t, x, f, 40); got != `1 ["a b/ü",7]` {
-		t.Errorf("got %s as older than 40, want 1 and the one with a composite key", got)
+	must(t, json.Unmarshal([]byte(e.ask(t, "GET", "ALIAS/_search", "")), &answer))
+	var got []string
+	for _, hit := range answer.Hits.Hits {
+		got = append(got, hit.ID)
 	}
-	write(t, x, f, doc("2", 25))
-	if got := older(t, x, f, 30); !strings.HasPrefix(got, "1 [") {
-		t.Errorf("got %s, want that a deleted document does not come back", got)
+	if !slices.Equal(got, want) {
+		t.Fatalf("a search finds %q, want %q", got, want)
 	}
+}
+
+func TestItIsATarget(t *testing.T) {
+	storetest.Run(t, func(t *testing.T) store.Target {
+		// The documents of the suite have fields of any type, which the engine is not to guess.
+		return open(t, `{"mappings": {"dynamic": false}}`).Target()
+	})
 }
 
 func TestADocumentThatIsRefusedHoldsUpNoOther(t *testing.T) {
-	x, f := open(t, `{"mappings": {"properties": {"price": {"type": "integer"}}}}`)
-	refused := write(t, x, f, doc("1", 2), store.Document{ID: "2", Version: 2, Body: []byte(`{"price":"cheap"}`)}, doc(strings.Repeat("x", 600), 2), doc("3", 2))
-	if len(refused) != 2 || !strings.Contains(fmt.Sprint(refused["2"]), "price") {
-		t.Errorf("got %v, want the wrong price and the long key refused", refused)
+	e := open(t, "\ufeff"+`{"mappings": {"properties": {"price": {"type": "integer"}}}}`)
+	must(t, e.Create(t.Context(), "1"))
+	cheap, long := store.Document{ID: "2", Version: 2, Body: []byte(`{"price":"cheap"}`)}, strings.Repeat("x", 600)
+	refused, err := e.Write(t.Context(), "1", []store.Document{doc("1"), cheap, doc(long), doc(""), doc("3"), {ID: long + "y", Version: 2}})
+	must(t, err)
+	says(t, refused["2"], "price", "cheap")
+	says(t, refused[long], "600 bytes")
+	if len(refused) != 3 {
+		t.Errorf("got %v, want the wrong price, the long key and the empty one refused", refused)
 	}
-	if got := older(t, x, f, 1000); got != "1 3" {
-		t.Errorf("got the documents %s, want 1 and 3", got)
+	must(t, e.Serve(t.Context(), "1", false))
+	e.finds(t, "1", "3")
+	says(t, e.Try(t.Context(), cheap), "does not take the document 2", "price")
+	if left := e.ask(t, "GET", "_cat/indices/ALIAS-trial*", ""); left != "" {
+		t.Errorf("got the index %s, want none left by a try", left)
 	}
 }
 
-func TestTheNewestFillIsServed(t *testing.T) {
-	url := devtest.OpenSearch(t).URL()
-	alias := strings.ToLower(devtest.Topic(t))
-	fill := func(definition string) (*opensearch.Index, store.Fill) {
-		t.Helper()
-		x, err := opensearch.New(opensearch.Config{URL: url, Index: alias}, definition)
-		if err != nil {
-			t.Fatal(err)
-		}
-		f, err := x.Newest(t.Context())
-		if err != nil {
-			t.Fatal(err)
-		}
-		return x, f
-	}
-	served := func(want string) {
-		t.Helper()
-		searched, err := opensearch.New(opensearch.Config{URL: url, Index: alias}, "")
-		if err != nil {
-			t.Fatal(err)
-		}
-		if got := older(t, searched, store.Fill{Name: alias}, 1000); got != want {
-			t.Errorf("a search finds %q, want %q", got, want)
-		}
-	}
-	reach := func(x *opensearch.Index, f store.Fill, stage store.Stage) {
-		t.Helper()
-		if err := x.Reach(t.Context(), f, stage); err != nil {
-			t.Fatal(err)
-		}
-	}
-	first, one := fill("one")
-	write(t, first, one, doc("1", 2))
-	reach(first, one, store.Served)
-	served("1")
+func TestTheAliasMovesOnlyToANewerFill(t *testing.T) {
+	e := open(t, "")
+	e.fill(t, "1")
+	e.fill(t, "2")
+	must(t, e.Serve(t.Context(), "1", false))
+	e.finds(t, "1")
+	says(t, e.Remove(t.Context(), "1"), "searches still go to")
+	must(t, e.Serve(t.Context(), "2", false))
+	must(t, e.Serve(t.Context(), "2", false))
+	says(t, e.Serve(t.Context(), "1", false), "newer") // a process that was frozen
+	e.finds(t, "2")
+	must(t, e.Remove(t.Context(), "1"))
+	must(t, e.Remove(t.Context(), "1"))
+}
 
-	second, two := fill("two")
-	write(t, second, two, doc("2", 2))
-	if _, again := fill("one"); again.Name != one.Name || again.Stage != store.Served { // a process with the former file goes on
-		t.Errorf("got %+v, want %s", again, one.Name)
+func TestWhatSomebodyElseHasMadeIsReplacedOnlyByOrder(t *testing.T) {
+	for name, c := range map[string]struct{ index, settings, left string }{
+		"an index": {"ALIAS", "{}", ""},
+		"an alias": {"ALIAS_theirs", `{"aliases": {"ALIAS": {}}}`, "_theirs"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			e := open(t, "")
+			e.ask(t, "PUT", c.index, c.settings)
+			e.ask(t, "PUT", c.index+"/_doc/theirs?refresh=true", "{}")
+			e.fill(t, "1")
+			says(t, e.Serve(t.Context(), "1", false), "kafkasync has not made", "kafkasync store adopt search")
+			e.finds(t, "theirs")
+			must(t, e.Serve(t.Context(), "1", true))
+			e.finds(t, "1")
+			if c.left != "" {
+				e.ask(t, "GET", c.index+"/_doc/theirs", "")
+			}
+		})
 	}
-	served("1")
-	reach(second, two, store.Served)
-	served("2")
-	reach(first, one, store.Served) // it is late
-	served("2")
+}
 
-	third, three := fill("three")
-	write(t, third, three, doc("3", 2))
-	reach(third, three, store.Served)
-	served("3")
-	if _, err := first.Write(t.Context(), one, []store.Document{doc("1", 4)}); err == nil || !strings.Contains(err.Error(), store.ErrGone.Error()) {
-		t.Errorf("got %v for the fill before the last one, want that it is gone", err)
+func TestADocumentThatSomebodyElseHasWrittenHasNoHash(t *testing.T) {
+	e := open(t, `{"mappings": {"_meta": {"owner": "shop"}}}`)
+	e.fill(t, "1")
+	_, err := e.Write(t.Context(), "1", []store.Document{doc("edited")})
+	must(t, err)
+	e.ask(t, "POST", "ALIAS-1/_update/edited", `{"doc": {"name": "kettle"}}`)
+	e.ask(t, "PUT", "ALIAS-1/_doc/added", `{"name": "cup"}`)
+	got, err := e.Hashes(t.Context(), "1", []string{"1", "edited", "added", "absent", ""})
+	if want := fmt.Sprint(map[string]uint64{"1": store.Hash(doc("1").Body), "edited": 0, "added": 0}); err != nil || fmt.Sprint(got) != want {
+		t.Errorf("got %v and %v, want %s", got, err, want)
+	}
+	if ids, _, err := e.List(t.Context(), "1", 5, ""); err != nil || !slices.Equal(ids, []string{"added"}) {
+		t.Errorf("got %q and %v as older than all of ours, want the one without a version", ids, err)
+	}
+	must(t, e.Mark(t.Context(), "1", 0, 1))
+	if mapping := e.ask(t, "GET", "ALIAS-1/_mapping", ""); !strings.Contains(mapping, `"owner":"shop"`) {
+		t.Errorf("got %s, want the _meta of the settings beside the mark", mapping)
+	}
+}
+
+func TestAnIndexThatTakesNothingRefusesNoDocument(t *testing.T) {
+	for name, block := range map[string][3]string{
+		"a full disk": {"PUT", "ALIAS-1/_settings", `{"index.blocks.read_only_allow_delete": true}`},
+		"read only":   {"PUT", "ALIAS-1/_settings", `{"index.blocks.write": true}`},
+		"closed":      {"POST", "ALIAS-1/_close", ""},
+	} {
+		e := open(t, "")
+		e.fill(t, "1")
+		e.ask(t, block[0], block[1], block[2])
+		if refused, err := e.Write(t.Context(), "1", []store.Document{doc("2")}); err == nil || errors.Is(err, store.ErrLost) || len(refused) > 0 {
+			t.Errorf("%s: got %v and the refusals %v, want an error after which the store waits", name, err, refused)
+		}
+	}
+}
+
+func TestWrongSettingsAreExplained(t *testing.T) {
+	says(t, open(t, `{"mappings": {"properties": {"price": {"type": "money"}}}}`).Create(t.Context(), "1"), "money", "settings:")
+	path := filepath.Join(t.TempDir(), "settings.json")
+	for _, text := range []string{"", "[]", "null", `{"a": 1,}`, "{} {}"} {
+		must(t, os.WriteFile(path, []byte(text), 0o600))
+		_, err := opensearch.New(opensearch.Config{Index: "products", Settings: path}, "search")
+		says(t, err, path, "no JSON object")
+	}
+}
+
+func TestFormattingTheSettingsChangesNothing(t *testing.T) {
+	one := indexAt(t, opensearch.Config{}, `{"settings":{"a":1.0},"mappings":{"properties":{"on":{"type":"boolean"},"n":{"type":"long"}}}}`)
+	other := indexAt(t, opensearch.Config{}, "{\r\n\"mappings\": {\"properties\": {\"n\": {\"type\": \"long\"}, \"on\": {\"type\": \"boolean\"}}},\r\n\"settings\": {\"a\": 1.0}}\r\n")
+	if one.Settings() != other.Settings() || !slices.Equal(one.Booleans(), []string{"on"}) {
+		t.Errorf("got %s and %s with the booleans %q, want the same, and on", one.Settings(), other.Settings(), one.Booleans())
+	}
+}
+
+// The server of the tests has no login and takes 100 MB, and Elasticsearch cannot run here. So these answers are scripted.
+func TestLoginsTLSAndLargeRequests(t *testing.T) {
+	server := httptest.NewTLSServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		user, password, _ := r.BasicAuth()
+		switch {
+		case r.Header.Get("Authorization") != "ApiKey a2V5" && user+":"+password != "sync:secret":
+			http.Error(w, `{"error":{"type":"security_exception","reason":"missing authentication credentials"},"status":401}`, http.StatusUnauthorized)
+		case r.ContentLength > 1000:
+			w.WriteHeader(http.StatusRequestEntityTooLarge)
+		default:
+			_, _ = io.WriteString(w, `{"errors":false,"items":[{"index":{"_id":"1","status":201}}]}`)
+		}
+	}))
+	defer server.Close()
+	ca := filepath.Join(t.TempDir(), "ca.pem")
+	must(t, os.WriteFile(ca, pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: server.Certificate().Raw}), 0o600))
+	docs := slices.Repeat([]store.Document{doc("1")}, 20)
+	docs[7] = store.Document{ID: "large", Version: 2, Body: fmt.Appendf(nil, `{"text":"%1000s"}`, "")}
+	write := func(cfg opensearch.Config) (map[string]error, error) {
+		cfg.URL, cfg.Index = server.URL, "products"
+		return indexAt(t, cfg, "").Write(context.Background(), "1", docs)
+	}
+	_, err := write(opensearch.Config{})
+	says(t, err, "is not trusted", "set ca:")
+	_, err = write(opensearch.Config{CA: ca, Username: "sync", Password: "wrong"})
+	says(t, err, "refuses the login", "missing authentication")
+	for _, login := range []opensearch.Config{{CA: ca, Username: "sync", Password: "secret"}, {CA: ca, APIKey: "a2V5"}} {
+		if refused, err := write(login); err != nil || len(refused) != 1 || refused["large"] == nil {
+			t.Errorf("got %v and the refusals %v, want only the large document refused", err, refused)
+		}
 	}
 }

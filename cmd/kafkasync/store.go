@@ -1,0 +1,197 @@
+package main
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"net/url"
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/spf13/cobra"
+
+	"github.com/kafkasync/kafkasync/internal/store/record"
+	"github.com/kafkasync/kafkasync/internal/wait"
+	"github.com/kafkasync/kafkasync/internal/web"
+)
+
+func newStore() *cobra.Command {
+	order := func(do, short, long string) *cobra.Command {
+		return &cobra.Command{Use: do + " STORE", Short: short, Long: long, Example: "  kafkasync store " + do + " search", Args: needArgs("STORE")}
+	}
+	plain := func(cmd *cobra.Command) *cobra.Command {
+		return ordering(cmd, (*remote).stores, func(args []string) (string, any) { return storePath(args[0], cmd.Name()), web.SteerStore{} })
+	}
+	grave := func(cmd *cobra.Command) *cobra.Command {
+		return confirmed(cmd, (*remote).stores, func(args []string, dry bool) (string, any) {
+			return storePath(args[0], cmd.Name()), web.SteerStore{DryRun: dry}
+		})
+	}
+	return family("store", "Look after the stores: list, verify, rebuild, retry, adopt, drop", "",
+		`  kafkasync store list
+  kafkasync store verify search`,
+		newStoreList(), newStoreVerify(),
+		plain(order("rebuild", "Fill a store anew", `Fills a new index beside the one that is searched, and moves the alias once it is
+complete. In Redis and behind HTTP, all documents are written again. A changed query,
+and a target that has lost its documents, need no order.`)),
+		plain(order("retry", "Load the refused documents of a store again", `A refused document is loaded again with each change of its row, and every ten minutes.
+This does it now. If there are more than the store lists, all rows are sent to it.`)),
+		grave(order("adopt", "Let the new index of a store replace what is searched now", `A store does not replace an index or an alias that kafkasync has not made, nor its own
+index by one with less than half of the documents. This allows it, for one new index.`)),
+		grave(order("drop", "Forget a store that is not in the file any more", "Its consumer groups are deleted. Its documents stay where they are.")))
+}
+
+// storePath returns the path for an order about a store.
+func storePath(name, what string) string { return "/api/stores/" + url.PathEscape(name) + "/" + what }
+
+// stores completes the first argument with the names of the stores that a node knows.
+func (r *remote) stores(cmd *cobra.Command, args []string, _ string) ([]cobra.Completion, cobra.ShellCompDirective) {
+	var names []string
+	if node, err := r.node(cmd); err == nil && len(args) == 0 {
+		status, _ := askLed(cmd.Context(), node) // without an answer, nothing is completed
+		for i := range status.Stores {
+			names = append(names, status.Stores[i].Name)
+		}
+	}
+	return names, cobra.ShellCompDirectiveNoFileComp
+}
+
+func newStoreList() *cobra.Command {
+	var r remote
+	cmd := &cobra.Command{
+		Use:     "list",
+		Short:   "Show the stores: their documents, how far behind they are, and what they refuse",
+		Example: "  kafkasync store list\n  kafkasync store list --json | jq '.[].refused'",
+		Args:    cobra.NoArgs,
+		RunE: func(cmd *cobra.Command, _ []string) error {
+			node, err := r.node(cmd)
+			if err != nil {
+				return err
+			}
+			status, err := askLed(cmd.Context(), node)
+			if err != nil {
+				return err
+			}
+			if r.asJSON {
+				return writeJSON(cmd.OutOrStdout(), web.StoresJSON(status.Stores))
+			}
+			var text strings.Builder
+			if appendStores(&text, status.Stores); text.Len() == 0 {
+				text.WriteString("There are no stores. 'kafkasync init --help' shows how to add one.\n")
+			}
+			_, err = io.WriteString(cmd.OutOrStdout(), strings.TrimPrefix(text.String(), "\n"))
+			return err
+		},
+	}
+	r.addFlags(cmd)
+	return cmd
+}
+
+// appendStores prints the stores as a table, and below it what each of them does and what is wrong with it.
+func appendStores(text *strings.Builder, stores []web.Store) {
+	const mostRefused = 10
+	rows := [][]string{{"STORE", "TABLE", "STATE", "DOCUMENTS", "BEHIND", "PROCESSES"}}
+	for i := range stores {
+		s := &stores[i]
+		rows = append(rows, []string{s.Name, s.Table, s.State, s.DocumentsText(), web.Seconds(s.BehindSeconds), strconv.Itoa(s.Processes)})
+	}
+	appendSection(text, rows)
+	for i := range stores {
+		s := &stores[i]
+		var lines []string
+		for _, a := range s.Activities() {
+			lines = append(lines, "Store "+s.Name+" "+a.Text)
+		}
+		for _, p := range s.Problems() {
+			lines = append(lines, p.What)
+			for _, advice := range riskAndFix(p.Risk, p.Fix) {
+				lines = append(lines, "  "+advice)
+			}
+		}
+		for _, r := range s.Refused[min(1, len(s.Refused)):min(mostRefused, len(s.Refused))] { // the problem names the first
+			lines = append(lines, fmt.Sprintf("  also refused: %s: %s", r.ID, r.Why))
+		}
+		if len(lines) > 0 {
+			text.WriteString("\n" + strings.Join(lines, "\n") + "\n")
+		}
+	}
+}
+
+func newStoreVerify() *cobra.Command {
+	var r remote
+	var order web.SteerStore
+	cmd := &cobra.Command{
+		Use:   "verify STORE",
+		Short: "Compare a store with its query",
+		Long: `Loads every document from the database and compares it with the store, while both go on
+changing. It says how many are missing, different or too many, and exits with 1 if some
+of them are wrong in the end. It takes no lock, and reads 20,000 rows a second at most.
+
+The comparison goes on if this command is interrupted; 'kafkasync store list' shows the
+result. Each store is also compared and repaired once a week, slowly.`,
+		Example: "  kafkasync store verify search\n  kafkasync store verify search --repair",
+		Args:    needArgs("STORE"),
+		RunE: func(cmd *cobra.Command, args []string) error {
+			node, err := r.node(cmd, "http.token")
+			if err != nil {
+				return err
+			}
+			result, err := node.order(cmd.Context(), storePath(args[0], "verify"), order)
+			if err != nil {
+				return err
+			}
+			v, err := awaitVerification(cmd.Context(), node, cmd.ErrOrStderr(), args[0], result.Verification)
+			if err != nil {
+				return err
+			}
+			return writeVerification(cmd.OutOrStdout(), args[0], v, r.asJSON)
+		},
+	}
+	r.addFlags(cmd)
+	cmd.ValidArgsFunction = r.stores
+	cmd.Flags().BoolVar(&order.Repair, "repair", false, "write the wrong documents anew, and delete those that are too many")
+	return cmd
+}
+
+// awaitVerification returns a verification once it has ended. Meanwhile it tells a person how far that is, and what it waits for.
+func awaitVerification(ctx context.Context, node *client, progress io.Writer, name string, id int) (*record.Verification, error) {
+	for told := ""; wait.For(ctx, redraw/2); {
+		now := ""
+		status, err := askLed(ctx, node)
+		at := slices.IndexFunc(status.Stores, func(s web.Store) bool { return s.Name == name })
+		switch {
+		case err != nil: // the verification outlives a node
+			now = err.Error()
+		case at < 0, status.Stores[at].Verification == nil, status.Stores[at].Verification.ID > id:
+			return nil, errors.New("the verification has ended without a result: another one was ordered, or the store is filled anew")
+		case !status.Stores[at].Verification.Runs() && status.Stores[at].Verification.ID == id:
+			return status.Stores[at].Verification, nil
+		case status.Stores[at].Error != "":
+			now = "Store " + name + " waits: " + status.Stores[at].Error
+		case isTerminal(progress):
+			now = web.Count(int(status.Stores[at].Verification.Checked), "document") + " compared"
+		}
+		if now != told && now != "" {
+			_, _ = fmt.Fprintln(progress, now) // the result matters, not this
+		}
+		told = now
+	}
+	return nil, context.Cause(ctx)
+}
+
+func writeVerification(w io.Writer, name string, v *record.Verification, asJSON bool) (err error) {
+	switch text := "Store " + name + ": " + web.Verified(&v.Counts) + ".\n"; {
+	case asJSON:
+		err = writeJSON(w, v)
+	case v.Wrong() > 0 && !v.Repair:
+		_, err = io.WriteString(w, text+"To put that right: kafkasync store verify "+name+" --repair\n")
+	default:
+		_, err = io.WriteString(w, text)
+	}
+	if err == nil && v.Wrong() > v.Repaired {
+		return errReported
+	}
+	return err
+}

@@ -1,0 +1,398 @@
+package e2e_test
+
+import (
+	"context"
+	"encoding/json"
+	"fmt"
+	"maps"
+	"math/rand/v2"
+	"net/http"
+	"net/http/httptest"
+	"net/http/httputil"
+	"net/url"
+	"strconv"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"syscall"
+	"testing"
+	"time"
+
+	goredis "github.com/redis/go-redis/v9"
+
+	"github.com/kafkasync/kafkasync/internal/devstack"
+	"github.com/kafkasync/kafkasync/internal/devstack/devtest"
+	"github.com/kafkasync/kafkasync/internal/store/record"
+	"github.com/kafkasync/kafkasync/internal/web"
+)
+
+// Deleting a product deletes its variants. A brand that is deleted leaves its products, which only Postgres and the newest MySQL log.
+const storeSchema = `CREATE TABLE brands (id BIGINT PRIMARY KEY);
+	CREATE TABLE categories (id BIGINT PRIMARY KEY, name VARCHAR(20));
+	CREATE TABLE products (id BIGINT PRIMARY KEY, name VARCHAR(20), category_id BIGINT, brand_id BIGINT, FOREIGN KEY (brand_id) REFERENCES brands (id) ON DELETE SET NULL);
+	CREATE TABLE variants (id BIGINT PRIMARY KEY, product_id BIGINT, price INT, FOREIGN KEY (product_id) REFERENCES products (id) ON DELETE CASCADE);
+	CREATE INDEX of_category ON products (category_id);
+	CREATE INDEX of_product ON variants (product_id);
+	INSERT INTO brands VALUES (1)`
+
+// storeQuery is SQL of all three databases. A product without a name has no document.
+const storeQuery = `SELECT p.id, CONCAT(p.name, ' in ', COALESCE(c.name, 'none'), ' by ', COALESCE(p.brand_id, 0),
+  ' for ', COALESCE((SELECT SUM(v.price) FROM variants v WHERE v.product_id = p.id), 0)) AS text
+FROM products p LEFT JOIN categories c ON c.id = p.category_id WHERE p.name IS NOT NULL`
+
+// No delay message mends what a store gets wrong.
+const storeRules = `- match: %[1]s.products
+  topic: '%[2]s'
+  delay: 0
+- match: %[1]s.categories
+  publish: false
+  touches: [{%[1]s.products: {where: category_id = $id, changed: [name]}}]
+- match: %[1]s.variants
+  publish: false
+  touches: [{%[1]s.products: {id: product_id}}]`
+
+// changeShop is one random change of an application, as statements of all three databases.
+func changeShop(r *rand.Rand, n int) string {
+	const products, variants, categories = 400, 1200, 12
+	product, variant, category := r.IntN(products), r.IntN(variants), r.IntN(categories)
+	absent := func(table string, id int) string {
+		return fmt.Sprintf("NOT EXISTS (SELECT 1 FROM %s x WHERE x.id = %d)", table, id)
+	}
+	all := []string{
+		fmt.Sprintf("INSERT INTO categories SELECT %d, 'new %d' FROM brands WHERE %s", category, n, absent("categories", category)),
+		fmt.Sprintf("UPDATE categories SET name = 'category %d' WHERE id = %d", n, category),
+		fmt.Sprintf("DELETE FROM categories WHERE id = %d AND id %% 3 = 0", category),
+		fmt.Sprintf("UPDATE products SET name = 'product %d' WHERE id = %d", n, product),
+		fmt.Sprintf("UPDATE products SET name = NULL WHERE id = %d", product),
+		fmt.Sprintf("UPDATE products SET category_id = %d WHERE id = %d", category, product),
+		fmt.Sprintf("UPDATE products SET category_id = NULL WHERE id = %d", product),
+		fmt.Sprintf("DELETE FROM products WHERE id = %d", product),
+		fmt.Sprintf("UPDATE variants SET product_id = (SELECT id FROM products WHERE id = %d) WHERE id = %d", product, variant),
+		fmt.Sprintf("UPDATE variants SET price = price + 1 WHERE id %% 100 = %d", variant%100),
+		fmt.Sprintf("DELETE FROM variants WHERE id = %d", variant),
+		fmt.Sprintf("BEGIN; UPDATE products SET name = 'never' WHERE id = %d; DELETE FROM variants WHERE product_id = %[1]d; ROLLBACK", product),
+	}
+	for range 3 {
+		all = append(all, fmt.Sprintf("INSERT INTO products SELECT %d, 'product %d', %d, id FROM brands WHERE %s", product, n, category, absent("products", product)),
+			fmt.Sprintf("INSERT INTO variants SELECT %d, id, %d FROM products WHERE id = %d AND %s", variant, n%97, product, absent("variants", variant)))
+	}
+	if change := all[r.IntN(len(all))]; !strings.HasPrefix(change, "BEGIN") {
+		return "BEGIN; " + change + "; COMMIT"
+	}
+	return all[11]
+}
+
+// receiver is an application behind the target http, by the contract of docs/store-http.md.
+type receiver struct {
+	mu       sync.Mutex
+	docs     map[string]map[string]any
+	versions map[string]int64
+}
+
+func (a *receiver) ServeHTTP(w http.ResponseWriter, r *http.Request) {
+	var request struct {
+		Write []struct {
+			ID       string
+			Version  int64
+			Document map[string]any
+		}
+		DeleteOlder int64 `json:"delete_older"`
+	}
+	if err := json.NewDecoder(r.Body).Decode(&request); err != nil {
+		http.Error(w, err.Error(), http.StatusBadRequest)
+		return
+	}
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	for _, one := range request.Write {
+		if one.Version >= a.versions[one.ID] {
+			a.versions[one.ID], a.docs[one.ID] = one.Version, one.Document
+		}
+	}
+	maps.DeleteFunc(a.docs, func(id string, doc map[string]any) bool { return doc == nil || a.versions[id] < request.DeleteOlder })
+}
+
+// storeWorld is three nodes, two processes for the stores, and a store of one query in each kind of target.
+type storeWorld struct {
+	*trio
+	t       *testing.T
+	db      *origin
+	r       *rand.Rand
+	changes int
+	rules   string
+	keepers [2]process
+
+	search searchIndex
+	redis  *devstack.Redis
+	cache  *goredis.Client
+	app    *receiver
+	// refusing is the status with which OpenSearch and the application answer everything; 0 while they are well.
+	refusing atomic.Int64
+}
+
+func newStoreWorld(t *testing.T, db *origin) *storeWorld {
+	topic := devtest.Topic(t)
+	w := &storeWorld{
+		t: t, db: db, r: rand.New(rand.NewPCG(seeded(t), 7)), rules: fmt.Sprintf(storeRules, db.schema, topic),
+		search: searchIndex{devtest.OpenSearch(t).URL(), strings.ToLower(topic)}, redis: devtest.OwnRedis(t, devstack.RedisConfig{}),
+		app: &receiver{docs: map[string]map[string]any{}, versions: map[string]int64{}},
+	}
+	w.cache = goredis.NewClient(&goredis.Options{Addr: w.redis.Addr()})
+	t.Cleanup(func() { closed(t, w.cache.Close()) })
+	engine, err := url.Parse(w.search.url)
+	if err != nil {
+		t.Fatal(err)
+	}
+	w.trio = newTrio(t, raced, fmt.Sprintf("brokers: [%s]\ntopics: {partitions: 4}", devtest.Kafka(t).Brokers()), "")
+	w.text += "stores:\n"
+	for name, target := range map[string]string{
+		"search": fmt.Sprintf("opensearch: {url: %q, index: %s}", w.front(httputil.NewSingleHostReverseProxy(engine)), w.search.alias),
+		"cache":  fmt.Sprintf("redis: {url: %q, prefix: 'products:'}", w.redis.URL()),
+		"app":    fmt.Sprintf("http: {url: %q}", w.front(w.app)),
+	} {
+		w.text += fmt.Sprintf("- name: %s\n  table: %s.products\n  query: |\n%s\n  %s\n", name, db.schema, indent(indent(storeQuery)), target)
+	}
+	return w
+}
+
+// front returns the address of a server that passes requests on, unless it is refusing.
+func (w *storeWorld) front(behind http.Handler) string {
+	server := httptest.NewServer(http.HandlerFunc(func(out http.ResponseWriter, r *http.Request) {
+		if status := w.refusing.Load(); status != 0 {
+			out.WriteHeader(int(status))
+			return
+		}
+		behind.ServeHTTP(out, r)
+	}))
+	w.t.Cleanup(server.Close)
+	return server.URL
+}
+
+// startNodes starts all nodes anew with the rules.
+func (w *storeWorld) startNodes() {
+	for _, id := range trioIDs {
+		if w.nodes[id] != nil {
+			w.kill(w.t, id)
+		}
+		w.rewrite(w.t, id, strings.Replace(w.db.pipeline(w.rules), "backfill: off", "backfill: all", 1))
+		w.start(w.t, id)
+	}
+	w.whole(w.t)
+}
+
+func (w *storeWorld) startKeeper(i int) {
+	w.keepers[i] = launch(w.t, "kafkasync stores", w.sites["a"].prepare(context.WithoutCancel(w.t.Context()), "stores"))
+}
+
+// change makes so many random changes.
+func (w *storeWorld) change(count int) {
+	for count > 0 {
+		var script []string
+		for ; count > 0 && len(script) < 50; count-- {
+			w.changes++
+			script = append(script, changeShop(w.r, w.changes))
+		}
+		w.db.exec(strings.Join(script, ";"))
+	}
+}
+
+// equal waits until each target has what the query returns. It asks kafkasync nothing.
+func (w *storeWorld) equal(after string) {
+	w.t.Helper()
+	eventually(w.t, 5*time.Minute, func() string {
+		moment(w.t, 200*time.Millisecond)
+		rows, err := w.db.rows(w.t.Context(), storeQuery)
+		if err != nil {
+			return err.Error()
+		}
+		want := map[string]map[string]any{}
+		for id, text := range rows {
+			want[strconv.FormatInt(id, 10)] = map[string]any{"id": float64(id), "text": text}
+		}
+		for name, all := range map[string]func(context.Context) (map[string]map[string]any, error){"search": w.search.all, "cache": w.cached, "app": w.received} {
+			got, err := all(w.t.Context())
+			if err != nil {
+				return err.Error()
+			}
+			if problem := differenceOf(got, want); problem != "" {
+				return fmt.Sprintf("after %s, store %s: %s", after, name, problem)
+			}
+		}
+		return ""
+	})
+}
+
+func (w *storeWorld) cached(ctx context.Context) (map[string]map[string]any, error) {
+	keys, err := w.cache.Keys(ctx, "products:[0-9]*").Result()
+	all := map[string]map[string]any{}
+	if err != nil || len(keys) == 0 {
+		return all, err
+	}
+	values, err := w.cache.MGet(ctx, keys...).Result()
+	for i, value := range values {
+		var doc map[string]any
+		if text, exists := value.(string); exists && json.Unmarshal([]byte(text), &doc) == nil {
+			all[strings.TrimPrefix(keys[i], "products:")] = doc
+		}
+	}
+	return all, err
+}
+
+func (w *storeWorld) received(context.Context) (map[string]map[string]any, error) {
+	w.app.mu.Lock()
+	defer w.app.mu.Unlock()
+	return maps.Clone(w.app.docs), nil
+}
+
+// storeFault is something that goes wrong while the tables change. end puts it right.
+type storeFault struct {
+	name  string
+	begin func() (end func())
+}
+
+func (w *storeWorld) faults() []storeFault {
+	t := w.t
+	freeze := func(p process, noticed func()) func() {
+		p.signal(t, syscall.SIGSTOP)
+		return func() {
+			noticed()
+			p.signal(t, syscall.SIGCONT)
+		}
+	}
+	return []storeFault{
+		{"a killed leader", func() func() {
+			id := w.leader(t)
+			w.kill(t, id)
+			return func() { w.start(t, id) }
+		}},
+		{"a frozen leader", func() func() {
+			id := w.whole(t)
+			frozen := w.nodes[id]
+			delete(w.nodes, id)
+			return freeze(frozen.process, func() { w.equal("a leader that is still frozen"); w.nodes[id] = frozen })
+		}},
+		{"a killed process", func() func() {
+			w.keepers[0].kill(t)
+			return func() { w.startKeeper(0) }
+		}},
+		// It wakes up with old documents in its hands, after the other one has written newer ones.
+		{"a frozen process", func() func() { return freeze(w.keepers[1], func() { w.equal("a process that is still frozen") }) }},
+		{"targets that are overloaded", func() func() {
+			w.refusing.Store(http.StatusTooManyRequests)
+			return func() {
+				w.any().stores(t, "that search waits", func(all []web.Store) bool { return strings.Contains(all[2].Error, "429") })
+				w.refusing.Store(0)
+			}
+		}},
+		{"a Redis that comes back empty", func() func() {
+			closed(t, w.redis.Kill())
+			return func() { closed(t, w.redis.Start(t.Context())) }
+		}},
+		{"a rebuild", func() func() {
+			w.whole(t)
+			for _, name := range []string{"search", "cache", "app"} {
+				w.any().succeeds(t, "store", "rebuild", name)
+			}
+			return func() { w.any().follows(t) }
+		}},
+		{"a truncate of the variants", func() func() { return func() { w.db.exec("TRUNCATE TABLE variants") } }},
+		{"a truncate of the products", func() func() {
+			truncate := "TRUNCATE TABLE products CASCADE"
+			if w.db.schema != "public" {
+				truncate = "SET foreign_key_checks = 0; TRUNCATE TABLE variants; TRUNCATE TABLE products"
+			}
+			w.db.exec(truncate)
+			return func() {}
+		}},
+	}
+}
+
+// verify runs 'store verify', and checks what it finds.
+func (w *storeWorld) verify(name string, want record.Counts, flags ...string) {
+	w.t.Helper()
+	out, said, code := w.any().command(w.t, append([]string{"store", "verify", name, "--json"}, flags...)...)
+	var got record.Counts
+	if err := json.Unmarshal([]byte(out), &got); err != nil {
+		w.t.Fatalf("store verify %s: got %d %s %s", name, code, out, said)
+	}
+	want.Checked, want.Examples = got.Checked, got.Examples
+	if fmt.Sprint(got) != fmt.Sprint(want) || got.Checked == 0 || (code == 0) != (want.Wrong() == want.Repaired) {
+		w.t.Errorf("store verify %s %s: got %+v and the exit status %d, want %+v", name, flags, got, code, want)
+	}
+}
+
+// findsPlantedDifferences changes the targets behind the back of their stores.
+func (w *storeWorld) findsPlantedDifferences() {
+	t := w.t
+	w.db.exec("INSERT INTO products (id, name) VALUES (5001, 'planted'), (5002, 'planted')")
+	w.equal("two new rows")
+	w.search.must(t, http.MethodDelete, "/_doc/5001", "")
+	w.search.must(t, http.MethodPost, "/_update/5002", `{"doc": {"text": "edited"}}`)
+	w.search.must(t, http.MethodPut, "/_doc/5003", `{"text": "added"}`)
+	closed(t, w.cache.Del(t.Context(), "products:5001").Err())
+	closed(t, w.cache.Set(t.Context(), "products:5002", "{}", 0).Err())
+	w.verify("search", record.Counts{Missing: 1, Different: 1, Extra: 1})
+	w.verify("search", record.Counts{Missing: 1, Different: 1, Extra: 1, Repaired: 3}, "--repair")
+	w.verify("cache", record.Counts{Missing: 1, Different: 1, Repaired: 2}, "--repair")
+	w.equal("a repair")
+}
+
+// verifiesUnderLoad finds no difference in documents whose messages are on their way.
+func (w *storeWorld) verifiesUnderLoad() {
+	_, order, _ := w.any().post(w.t, "/api/stores/search/verify", "{}")
+	w.any().stores(w.t, "the end of the verification", func(all []web.Store) bool {
+		w.change(20)
+		v := all[2].Verification
+		if ended := v != nil && v.ID == order.Verification && !v.Runs(); !ended {
+			return false
+		}
+		if v.Wrong() > 0 || v.Checked == 0 {
+			w.t.Errorf("got %+v while the tables change, want documents and no difference", v.Counts)
+		}
+		return true
+	})
+}
+
+func TestStoresEqualTheirQueryWhateverHappens(t *testing.T) {
+	t.Parallel()
+	for name, start := range map[string]func(*testing.T) *origin{
+		"postgres": postgresOrigin,
+		"mysql":    func(t *testing.T) *origin { devtest.MySQL(t); return mysqlOrigin(t, devstack.StartMySQL) },
+		"mariadb":  func(t *testing.T) *origin { devtest.MariaDB(t); return mysqlOrigin(t, devstack.StartMariaDB) },
+	} {
+		t.Run(name, func(t *testing.T) {
+			w := newStoreWorld(t, start(t))
+			w.db.exec(storeSchema)
+			if name == "postgres" {
+				w.db.exec("ALTER TABLE variants REPLICA IDENTITY FULL; ALTER TABLE categories REPLICA IDENTITY FULL")
+			}
+			w.change(1000)
+			w.startNodes()
+			w.startKeeper(0)
+			w.startKeeper(1)
+			w.any().follows(t)
+			w.equal("the first fill")
+
+			faults := w.faults()
+			each := number(t, "E2E_STORES", 2700) / len(faults)
+			for _, i := range w.r.Perm(len(faults)) {
+				w.change(each / 3)
+				end := faults[i].begin()
+				w.change(each - each/3)
+				end()
+				w.equal(faults[i].name)
+			}
+			w.whole(t)
+			w.any().follows(t)
+			w.verifiesUnderLoad()
+			w.findsPlantedDifferences()
+
+			w.db.exec("DELETE FROM brands")
+			if name == "mariadb" {
+				w.rules = strings.Replace(w.rules, "delay: 0", "delay: 0\n  refresh: 1m", 1)
+				w.startNodes()
+			}
+			w.equal("a cascade")
+		})
+	}
+}

@@ -1,0 +1,164 @@
+package node
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"maps"
+	"net/http"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/kafkasync/kafkasync/internal/store/record"
+	"github.com/kafkasync/kafkasync/internal/typo"
+	"github.com/kafkasync/kafkasync/internal/web"
+)
+
+// storeOrder is an operator's order about a store that the cluster remembers.
+type storeOrder struct {
+	web.SteerStore
+	op     *operator
+	known  record.Record
+	living []record.Report
+}
+
+// steerStore carries out an order about a store. All but drop only change its record, and a process does the rest.
+func (op *operator) steerStore(ctx context.Context, o web.SteerStore) (web.Result, error) {
+	if err := op.requireLeading(); err != nil {
+		return web.Result{}, err
+	}
+	all := op.stores.records.Stores()
+	if all[o.Store] == "" {
+		names := slices.Sorted(maps.Keys(all))
+		fix := "a store is known once 'kafkasync stores' has run with it: 'kafkasync store list' shows them"
+		return web.Result{}, refuse(http.StatusNotFound, "there is no store "+o.Store, "", typo.Fix(o.Store, names, fix))
+	}
+	h, living := op.stores.of(o.Store, nil)
+	h.changing.Lock()
+	defer h.changing.Unlock()
+	known, err := recordOf(op.stores.records.Stores()[o.Store])
+	if err != nil || known.Newest() == nil {
+		return web.Result{}, cmp.Or(err, refuse(http.StatusNotFound, "store "+o.Store+" was dropped", "", ""))
+	}
+	order := &storeOrder{o, op, known, living}
+	do := map[string]func(context.Context) (web.Result, error){
+		"rebuild": order.rebuild, "verify": order.verify, "retry": order.retry, "adopt": order.adopt, "drop": order.drop,
+	}[o.Do]
+	if do == nil {
+		return web.Result{}, refuse(http.StatusBadRequest, fmt.Sprintf("a store cannot be told to %q", o.Do), "", "say rebuild, verify, retry, adopt or drop")
+	}
+	return do(ctx)
+}
+
+// done stores a change of the record, unless the order is a dry run.
+func (o *storeOrder) done(ctx context.Context, text string, edit func(*record.Record)) (web.Result, error) {
+	if o.DryRun {
+		return web.Result{Text: text}, nil
+	}
+	if len(o.living) == 0 && o.Do != "drop" {
+		text += " No process keeps the store now: it begins once 'kafkasync stores' runs."
+	}
+	_, err := o.op.stores.change(ctx, o.Store, edit)
+	return web.Result{Done: err == nil, Text: text}, err
+}
+
+func (o *storeOrder) rebuild(ctx context.Context) (web.Result, error) {
+	text := "Store %s is filled into a new index. Searches go to the present one, which stays current, until the new one is complete."
+	if o.known.Newest().Definition.InPlace {
+		text = "All documents of store %s are written again, and then those are deleted that the query does not return."
+	}
+	return o.done(ctx, fmt.Sprintf(text, o.Store)+" 'kafkasync store list' shows how far that is.", func(r *record.Record) {
+		newest := r.Newest()
+		newest.Outdated = "an operator has ordered it"
+		r.Want(newest.Definition, time.Now())
+	})
+}
+
+func (o *storeOrder) verify(ctx context.Context) (web.Result, error) {
+	switch {
+	case len(o.living) > 0 && !o.living[0].Verifiable:
+		return web.Result{}, refuse(http.StatusConflict, "the documents of store "+o.Store+" cannot be read back from its target", "",
+			"to send all of them again: kafkasync store rebuild "+o.Store)
+	case o.known.Served == nil:
+		return web.Result{}, refuse(http.StatusConflict, "store "+o.Store+" is still being filled", "", "try again once 'kafkasync store list' shows that it follows its table")
+	}
+	id := 0
+	result, err := o.done(ctx, fmt.Sprintf("Store %s is compared with its query. 'kafkasync store list' shows the result.", o.Store), func(r *record.Record) {
+		id = r.Verify(o.Repair, time.Now().UTC().Truncate(time.Millisecond)).ID
+	})
+	result.Verification = id
+	return result, err
+}
+
+// retry has the refused documents loaded again. If a fill does not list all of them, that takes a backfill of its table.
+func (o *storeOrder) retry(ctx context.Context) (web.Result, error) {
+	text := fmt.Sprintf("Store %s has no refused documents.", o.Store)
+	for _, f := range o.known.Fills() {
+		switch {
+		case f.MoreRefused && !o.DryRun:
+			m, err := o.op.pipeline(f.Definition.Pipeline)
+			if err == nil {
+				err = o.op.stores.orderRows(ctx, o.Store, f, m)
+			}
+			if err != nil {
+				return web.Result{}, err
+			}
+			fallthrough
+		case f.MoreRefused:
+			text = fmt.Sprintf("Store %s has refused more documents than it lists, so all rows of %s are sent to it again.", o.Store, f.Definition.Table)
+		case len(f.Refused) > 0:
+			text = fmt.Sprintf("The refused documents of store %s are loaded again. 'kafkasync store list' shows those that it still refuses.", o.Store)
+		}
+	}
+	return o.done(ctx, text, func(r *record.Record) {
+		for _, f := range r.Fills() {
+			f.Retried = time.Time{}
+			if ordered := o.known.Fill(f.Name); ordered != nil && ordered.MoreRefused {
+				f.Refused, f.MoreRefused, f.Backfill = nil, false, ordered.Backfill
+				if f == r.Next { // it is not complete before these rows have come
+					f.Stage = record.Filling
+				}
+			}
+		}
+	})
+}
+
+func (o *storeOrder) adopt(ctx context.Context) (web.Result, error) {
+	if next := o.known.Next; next == nil || next.Definition.InPlace {
+		return web.Result{}, refuse(http.StatusConflict, "store "+o.Store+" has no new index that could take the place of another", "", "'kafkasync store list' shows what it does")
+	}
+	text := fmt.Sprintf("Once the new index of store %s is complete, it takes the place of whatever is searched now, however many documents either has. "+
+		"An index that has the very name of index: in the file is deleted then.", o.Store)
+	return o.done(ctx, text, func(r *record.Record) {
+		if r.Next != nil {
+			r.Next.Adopt = true
+		}
+	})
+}
+
+// drop forgets a store that has left the file. Nobody knows the address of its target any more, so the documents stay.
+func (o *storeOrder) drop(ctx context.Context) (web.Result, error) {
+	if len(o.living) > 0 || o.op.stores.inFile(o.Store) {
+		return web.Result{}, refuse(http.StatusConflict, "store "+o.Store+" is still in the file of this node, or of a process that runs", "",
+			"take it out of the file, and start the nodes and 'kafkasync stores' again")
+	}
+	fills := o.known.Former
+	for _, f := range o.known.Fills() {
+		fills = append(fills, f.Name)
+	}
+	for _, fill := range fills {
+		if o.DryRun {
+			break
+		}
+		if err := o.op.stores.deleteGroup(ctx, o.Store, fill); err != nil {
+			o.op.log.WarnContext(ctx, "the consumer group of a dropped store stays until Kafka forgets it", "store", o.Store, "err", err)
+		}
+	}
+	kind, place, _ := strings.Cut(o.known.Newest().Definition.Place, " ")
+	text := fmt.Sprintf("The cluster forgets store %s, and deletes its consumer groups. Its documents stay in %s, and nobody keeps them current", o.Store, kind)
+	if place != "" {
+		text += ": delete what begins with " + place + " there, if nobody needs it"
+	}
+	return o.done(ctx, text+".", func(r *record.Record) { *r = record.Record{} })
+}

@@ -1,0 +1,139 @@
+package node
+
+import (
+	"cmp"
+	"maps"
+	"slices"
+	"time"
+
+	"github.com/kafkasync/kafkasync"
+	"github.com/kafkasync/kafkasync/config"
+	"github.com/kafkasync/kafkasync/internal/store/record"
+	"github.com/kafkasync/kafkasync/internal/web"
+)
+
+func (s *stores) inFile(name string) bool {
+	return slices.ContainsFunc(s.cfg.Stores, func(one config.Store) bool { return one.Name == name })
+}
+
+// addTo adds the stores of the file and those that the cluster remembers to the status of the leader. Their consumer groups leave the list of
+// the consumers: the stores say how far they are.
+func (s *stores) addTo(status *web.Status) {
+	records, shown := s.records.Stores(), map[string]web.Store{}
+	for name := range records {
+		shown[name] = web.Store{Name: name}
+	}
+	for _, one := range s.cfg.Stores {
+		shown[one.Name] = web.Store{Name: one.Name, Pipeline: one.Pipeline, Table: one.Table}
+	}
+	if s.cfg.StoresProblem != nil && len(shown) == 0 {
+		shown[""] = web.Store{}
+	}
+	for _, name := range slices.Sorted(maps.Keys(shown)) {
+		one := shown[name]
+		known, err := recordOf(records[name])
+		s.show(&one, &known, err)
+		fills := known.Former
+		for _, f := range known.Fills() {
+			fills = append(fills, f.Name)
+		}
+		status.Consumers = slices.DeleteFunc(slices.Clone(status.Consumers), func(c web.Consumer) bool {
+			return slices.ContainsFunc(fills, func(fill string) bool { return c.Group == record.Group(s.cfg.Name, name, fill) })
+		})
+		if next := known.Next; next != nil {
+			one.Filling.Total = totalOf(status.Backfills, next)
+		}
+		status.Stores = append(status.Stores, one)
+	}
+}
+
+// totalOf returns about how many rows a fill gets; -1 while that is not known.
+func totalOf(all []web.Backfill, f *record.Fill) int64 {
+	for i := range all {
+		b := &all[i]
+		if b.ID == f.Backfill || f.Backfill == 0 && b.Why == "gap" && b.Pipeline == f.Definition.Pipeline && b.Table == f.Definition.Table {
+			if b.State == "done" {
+				return b.Rows
+			}
+			return cmp.Or(b.Total, -1)
+		}
+	}
+	return -1
+}
+
+// show completes the status of one store. unread is why its record cannot be read, or nil.
+func (s *stores) show(one *web.Store, known *record.Record, unread error) {
+	h, living := s.of(one.Name, nil)
+	s.mu.Lock()
+	trouble, heardAll := cmp.Or(unread, h.trouble), !s.since.IsZero() && time.Since(s.since) > silentAfter
+	s.mu.Unlock()
+	one.Processes, one.Documents, one.BehindSeconds = len(living), -1, -1
+	showFills(one, known, living)
+	for i := range living {
+		if r := &living[i]; r.Trouble != nil {
+			trouble = cmp.Or(trouble, error(r.Trouble))
+		}
+		one.Warnings = living[0].Warnings
+	}
+	switch {
+	case len(living) > 0 && differ(living):
+		one.Warnings = append(slices.Clone(one.Warnings), kafkasync.Fault{
+			What: "its processes have different files, and a new query counts once all have it", Fix: "start the others again with the new file",
+		})
+	case len(living) > 0:
+	case s.cfg.StoresProblem != nil:
+		trouble = &kafkasync.Fault{What: "something is wrong under stores: in the file", Fix: "kafkasync check # says what"}
+	case !heardAll:
+		one.State = web.StoreStarting
+	case s.inFile(one.Name):
+		trouble = &kafkasync.Fault{What: "no process keeps it", Fix: "start one with 'kafkasync stores'; if one runs, look at its log"}
+	default:
+		one.Removed = true
+		trouble = &kafkasync.Fault{What: "it is not in the file any more, and its documents become stale", Fix: "put it back; or: kafkasync store drop " + one.Name}
+	}
+	if trouble != nil {
+		one.State, one.Trouble = web.StoreWaiting, web.TroubleOf(trouble)
+	}
+}
+
+// showFills adds what the record and the processes know of the fills.
+func showFills(one *web.Store, known *record.Record, living []record.Report) {
+	one.State = web.StoreStarting
+	if newest := known.Newest(); newest != nil {
+		one.Pipeline, one.Table = newest.Definition.Pipeline, newest.Definition.Table
+	}
+	for _, f := range known.Fills() {
+		p := progressOf(f.Name, known, living)
+		if f == known.Served || known.Served == nil { // what the applications see, or will see first
+			one.Documents = p.Documents
+			if len(living) > 0 {
+				one.BehindSeconds = p.Behind.Seconds()
+			}
+		}
+		if len(f.Refused) > 0 || f.MoreRefused {
+			one.Refused, one.MoreRefused = f.Refused, f.MoreRefused
+		}
+		if f == known.Next {
+			one.State, one.Filling = web.StoreFilling, &web.StoreFill{Why: f.Why, Documents: p.Documents}
+			continue
+		}
+		one.State = web.StoreFollowing
+		if v := known.Verification; v != nil && !v.Began.IsZero() {
+			one.Verification = v
+			v.Checked = max(v.Checked, p.Checked)
+		}
+	}
+}
+
+// progressOf joins what the processes have reported of a fill.
+func progressOf(fill string, known *record.Record, living []record.Report) record.Progress {
+	all := record.Progress{Documents: -1}
+	for i := range living {
+		p, has := living[i].Fills[fill]
+		all.Behind = max(all.Behind, p.Behind)
+		if has && living[i].Process == inCharge(living, known) { // the numbers of a process that was in charge before are old
+			all.Documents, all.Checked = p.Documents, p.Checked
+		}
+	}
+	return all
+}

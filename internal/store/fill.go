@@ -1,0 +1,326 @@
+package store
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/kafkasync/kafkasync"
+	"github.com/kafkasync/kafkasync/consumer"
+	"github.com/kafkasync/kafkasync/internal/store/record"
+	"github.com/kafkasync/kafkasync/internal/wait"
+	"github.com/kafkasync/kafkasync/source"
+)
+
+// fill is this process's part in one fill of a store. Every process follows the table. The one in charge also does the other tasks.
+type fill struct {
+	store     *Store
+	name      string
+	def       record.Definition
+	target    Target
+	documents source.Documents
+	group     consumer.Config
+	end       context.CancelFunc
+
+	consumer atomic.Pointer[consumer.Consumer] // nil while it does not follow
+	counted  atomic.Int64                      // documents in the target; -1: not known
+	checked  atomic.Int64                      // by the verification that runs
+	fitting  atomic.Int64                      // how many documents fit into mostBytes, as far as known
+	// inHand holds, by partition, when the oldest message of a batch was published that is not done.
+	inHand sync.Map
+	// truncating is held for a truncate. Each partition brings it, and only the first finds much to do.
+	truncating sync.Mutex
+}
+
+const (
+	// stepEvery is how often a task looks into the leader's last answer for something to do.
+	stepEvery = 100 * time.Millisecond
+	// lookEvery is how often the target's mark is compared, and its documents are counted.
+	lookEvery = 5 * time.Second
+	// markEvery is how often the mark is raised. What a target loses of less than that, the delay messages bring back.
+	markEvery = time.Minute
+	// retryEvery is how often refused documents are loaded again: a mapping may have been changed.
+	retryEvery = 10 * time.Minute
+)
+
+func newFill(s *Store, known *record.Fill, end context.CancelFunc) *fill {
+	d := known.Definition
+	f := &fill{
+		store: s, name: known.Name, def: d, target: s.cfg.Target, group: s.consumerOf(known), end: end,
+		documents: s.cfg.Documents(source.Query{Table: d.Table, SQL: d.Query}),
+	}
+	f.counted.Store(-1)
+	f.fitting.Store(mostKeys)
+	return f
+}
+
+// task is something that a fill does again and again, given the leader's last answer and the fill in it.
+type task func(ctx context.Context, answer *record.Answer, known *record.Fill) error
+
+func (f *fill) run(ctx context.Context) {
+	var tasks sync.WaitGroup
+	defer tasks.Wait()
+	start := func(name string, every time.Duration, byAll bool, do task) {
+		tasks.Go(func() {
+			f.store.repeat(ctx, name+" "+f.name, every, func(ctx context.Context) error {
+				answer := f.store.answer.Load()
+				if known := answer.Record.Fill(f.name); known != nil && (byAll || answer.InCharge) {
+					return f.unlessLost(ctx, do(ctx, answer, known))
+				}
+				return nil
+			})
+		})
+	}
+	start("create", stepEvery, false, f.create)
+	start("follow", stepEvery, true, f.follow)
+	start("finish", stepEvery, false, f.finish)
+	start("look", lookEvery, false, f.look)
+	start("retry", stepEvery, false, f.retry)
+	start("verify", stepEvery, false, f.verify)
+}
+
+// known returns the fill as the leader has told it last. Of one that was replaced it returns nothing.
+func (f *fill) known() *record.Fill {
+	return cmp.Or(f.store.answer.Load().Record.Fill(f.name), &record.Fill{})
+}
+
+// unlessLost returns err, unless that says that the target has lost documents. Then it asks for a new fill.
+func (f *fill) unlessLost(ctx context.Context, err error) error {
+	if !errors.Is(err, ErrLost) {
+		return err
+	}
+	return f.outdate(ctx, ErrLost.Error())
+}
+
+// outdate asks for a new fill in place of this one.
+func (f *fill) outdate(ctx context.Context, why string) error {
+	if known := f.known(); known.Name == "" || known.Outdated != "" {
+		return nil
+	}
+	f.store.cfg.Logger.WarnContext(ctx, "the store is filled anew", "fill", f.name, "why", why)
+	return f.store.tell(ctx, record.Event{Fill: f.name, Outdated: why})
+}
+
+// create makes the place of a new fill, once its query is known to work. Only then the leader orders the rows.
+func (f *fill) create(ctx context.Context, _ *record.Answer, known *record.Fill) error {
+	// Only a process with the fill's own file knows the settings of its index.
+	if known.Stage != record.Planned || f.def.Hash != f.store.cfg.Definition.Hash || !f.store.examined.Load() || f.store.harmful.Load() != nil {
+		return nil
+	}
+	if f.target.Marker != nil {
+		if err := f.target.Marker.Create(ctx, f.name); err != nil {
+			return err
+		}
+	}
+	return f.store.tell(ctx, record.Event{Fill: f.name, Created: true})
+}
+
+// follow consumes the table's topic until ctx ends.
+func (f *fill) follow(ctx context.Context, _ *record.Answer, known *record.Fill) error {
+	if known.Stage == record.Planned || known.Stage == record.Created { // where the group begins is not set yet
+		return nil
+	}
+	lags, err := consumer.Lag(ctx, f.group)
+	if lags == nil && err != nil {
+		return err
+	}
+	if len(lags) > 0 && !slices.ContainsFunc(lags, func(l consumer.PartitionLag) bool { return l.Done >= 0 }) {
+		if err := f.outdate(ctx, "Kafka has forgotten how far it had read"); err != nil {
+			return err
+		}
+	}
+	cfg := f.group
+	cfg.OnGap = func(ctx context.Context, gap consumer.Gap) error {
+		if gap.From == gap.To { // Kafka has lost the messages, and the pipeline sends all rows again by itself
+			return nil
+		}
+		return f.outdate(ctx, "it was away for longer than Kafka keeps its messages")
+	}
+	c, err := consumer.New(cfg)
+	if err != nil {
+		return err
+	}
+	f.store.setTrouble("follow "+f.name, nil) // from now on the consumer's status tells it
+	f.store.cfg.Logger.InfoContext(ctx, "the store follows its table", "table", f.def.Table, "fill", f.name)
+	f.consumer.Store(c)
+	defer f.consumer.Store(nil)
+	return c.Run(ctx, f)
+}
+
+// progress returns how far the fill is, and why its consumer waits.
+func (f *fill) progress() (record.Progress, error) {
+	p := record.Progress{Documents: f.counted.Load(), Checked: f.checked.Load()}
+	c := f.consumer.Load()
+	if c == nil {
+		return p, nil
+	}
+	status := c.Status()
+	err := status.Err
+	for _, one := range status.Partitions {
+		if since, ok := f.inHand.Load(one.Partition); ok {
+			p.Behind = max(p.Behind, time.Since(since.(time.Time)))
+		}
+		err = cmp.Or(err, one.Failing)
+	}
+	return p, err
+}
+
+// finish carries out the sweep that the consumers have read, and serves a new fill. Both wait until every partition is past the rows of the
+// backfill: before that, the sweep would load again what the other partitions are about to bring.
+func (f *fill) finish(ctx context.Context, answer *record.Answer, known *record.Fill) error {
+	isNew := known == answer.Record.Next
+	if known.Stage != record.Sent || !isNew && known.Sweep == known.Swept {
+		return nil
+	}
+	if err := consumer.Barrier(ctx, f.group); err != nil {
+		return err
+	}
+	if known.Sweep > known.Swept {
+		if err := f.sweep(ctx, 2*known.Sweep); err != nil {
+			return fmt.Errorf("looking for documents whose rows are gone: %w", err)
+		}
+		if err := f.store.tell(ctx, record.Event{Fill: f.name, Swept: known.Sweep}); err != nil {
+			return err
+		}
+	}
+	// A process tells of a sweep before it commits the offset. So after the barrier, the leader knows the sweep of the fill's own backfill.
+	answer, err := f.store.report(ctx, record.Report{})
+	if err != nil {
+		return err
+	}
+	if next := answer.Record.Next; next != nil && next.Name == f.name && next.Sweep == next.Swept && next.Outdated == "" {
+		return f.serve(ctx, next, answer.Record.Served)
+	}
+	return nil
+}
+
+// sweep removes the documents whose rows were deleted while no message told of it. Only those from before a backfill can be among them.
+func (f *fill) sweep(ctx context.Context, version int64) error {
+	if f.target.Reader == nil {
+		return f.target.Writer.DeleteOlder(ctx, f.name, version)
+	}
+	return f.list(ctx, version, func(ids []string) error { return f.write(ctx, withVersion(ids, version)) })
+}
+
+// list calls each with some IDs at a time, of all documents with a version below the given one.
+func (f *fill) list(ctx context.Context, below int64, each func(ids []string) error) error {
+	for after := ""; ; {
+		ids, next, err := f.target.Reader.List(ctx, f.name, below, after)
+		if err != nil {
+			return err
+		}
+		if err := each(ids); err != nil || next == "" {
+			return err
+		}
+		after = next
+	}
+}
+
+// serve lets the applications see a complete fill in place of the former one, which may be nil.
+func (f *fill) serve(ctx context.Context, next, former *record.Fill) error {
+	if err := f.look(ctx, f.store.answer.Load(), next); err != nil {
+		return err
+	}
+	if to := f.target.Switch; to != nil {
+		if err := f.requireBetter(ctx, next, former); err != nil {
+			return err
+		}
+		if err := to.Serve(ctx, f.name, next.Adopt); err != nil {
+			return err
+		}
+	}
+	if err := f.store.tell(ctx, record.Event{Fill: f.name, Served: true}); err != nil {
+		return err
+	}
+	f.store.cfg.Logger.InfoContext(ctx, "the store is filled", "table", f.def.Table, "fill", f.name)
+	return nil
+}
+
+// requireBetter keeps a mistake in a changed query or mapping from emptying a search that works.
+func (f *fill) requireBetter(ctx context.Context, next, former *record.Fill) error {
+	if former == nil || next.Adopt {
+		return nil
+	}
+	had, err := f.target.Reader.Count(ctx, former.Name)
+	if err != nil && !errors.Is(err, ErrLost) {
+		return err
+	}
+	fault := &kafkasync.Fault{
+		Class: kafkasync.Wait,
+		Fix:   "correct the query or the settings in the file; or, if it is right as it is: kafkasync store adopt " + f.store.cfg.Name,
+	}
+	switch has := f.counted.Load(); {
+	case 2*has < had:
+		fault.What = fmt.Sprintf("the new index has %d documents and the present one %d, so searches still go to the present one", has, had)
+	case next.MoreRefused && !former.MoreRefused && had > 0:
+		fault.What = fmt.Sprintf("the new index refuses more than %d documents, so searches still go to the present one", record.MostRefused)
+	default:
+		return nil
+	}
+	return fault
+}
+
+// look notices a target that has lost documents, and counts those that it has.
+func (f *fill) look(ctx context.Context, answer *record.Answer, known *record.Fill) error {
+	if known.Stage == record.Planned {
+		return nil
+	}
+	if f.target.Marker != nil && known.Outdated == "" {
+		next := known.Mark
+		if answer.Now.Sub(known.Marked) >= markEvery {
+			next++
+		}
+		if err := f.target.Marker.Mark(ctx, f.name, known.Mark, next); err != nil {
+			return err
+		}
+		if next > known.Mark {
+			if err := f.store.tell(ctx, record.Event{Fill: f.name, Mark: next}); err != nil {
+				return err
+			}
+		}
+	}
+	if f.target.Reader == nil {
+		return nil
+	}
+	n, err := f.target.Reader.Count(ctx, f.name)
+	if err == nil || errors.Is(err, ErrLost) {
+		f.counted.Store(n)
+	}
+	return err
+}
+
+// retry loads the refused documents again.
+func (f *fill) retry(ctx context.Context, answer *record.Answer, known *record.Fill) error {
+	if len(known.Refused) == 0 || answer.Now.Sub(known.Retried) < retryEvery {
+		return nil
+	}
+	var ids []string
+	for _, r := range known.Refused {
+		ids = append(ids, r.ID)
+	}
+	if err := f.rewrite(ctx, ids); err != nil {
+		return err
+	}
+	return f.store.tell(ctx, record.Event{Fill: f.name, Retried: true})
+}
+
+// rewrite loads and writes documents of which no message tells. Their version is drawn before they are loaded, so it passes all that the
+// target has, and every later change passes it.
+func (f *fill) rewrite(ctx context.Context, ids []string) error {
+	for {
+		answer, err := f.store.report(ctx, record.Report{Number: true})
+		switch {
+		case err != nil:
+			return err
+		case answer.Seq > 0:
+			return f.write(ctx, withVersion(ids, 2*answer.Seq))
+		case !wait.For(ctx, record.ReportEvery): // the pipeline does not read, and the status says why
+			return context.Cause(ctx)
+		}
+	}
+}

@@ -1,0 +1,253 @@
+// Package record holds what the cluster remembers of a store, and what the processes of the store tell the leading node about it. It knows no
+// Raft, Kafka or target.
+//
+// The leader alone changes a record. So any number of processes can keep a store, and each of them may die between any two steps.
+package record
+
+import (
+	"slices"
+	"time"
+)
+
+// Record is the stored state of one store. Its JSON is in the Raft log: fields are only ever added.
+type Record struct {
+	Served *Fill `json:"served,omitempty"` // complete, and seen by the applications
+	Next   *Fill `json:"next,omitempty"`   // being filled, to take the place of Served
+	// Former names the fills whose documents and consumer groups are still to be deleted.
+	Former       []string      `json:"former,omitempty"`
+	Verification *Verification `json:"verification,omitempty"` // the last one
+}
+
+// Definition says what the documents of a store are. A fill keeps its own, so that it stays current after the file has changed.
+type Definition struct {
+	// Hash covers all that the documents depend on, also what is not kept here, such as the settings of an index.
+	Hash     string `json:"hash"`
+	Pipeline string `json:"pipeline"`
+	Table    string `json:"table"`
+	Topic    string `json:"topic"`
+	Query    string `json:"query,omitempty"`
+	// Booleans are the fields that the target wants as true or false.
+	Booleans []string `json:"booleans,omitempty"`
+	// Place names the target without address and login: "opensearch products".
+	Place string `json:"place"`
+	// InPlace is set if a new fill writes over the documents of the former one.
+	InPlace bool `json:"in_place,omitempty"`
+}
+
+// Stage says how far a fill is.
+type Stage string
+
+// The stages of a fill, in their order.
+const (
+	Planned Stage = "planned" // a process has to create its place in the target
+	Created Stage = "created" // the leader has to set where its consumer group begins, and to order the rows
+	Filling Stage = "filling" // the rows are on their way to Kafka
+	Sent    Stage = "sent"    // Kafka has all rows, and the sweep behind them
+)
+
+// Fill is one copy of all documents, with a consumer group of its own that keeps it current.
+type Fill struct {
+	Name       string     `json:"name"` // when it began, so a later fill has a higher name: "20261121-103000"
+	Definition Definition `json:"definition"`
+	Why        string     `json:"why,omitempty"` // why it replaces another fill
+	Stage      Stage      `json:"stage"`
+	// Backfill is the ID of the backfill that sends its rows; 0: the pipeline sends them to everybody, at its first start.
+	Backfill uint64 `json:"backfill,omitempty"`
+	// Adopt is set once an operator has allowed it to replace whatever the applications see.
+	Adopt bool `json:"adopt,omitempty"`
+	// Outdated says why another fill has to replace it; "" if none has to.
+	Outdated string `json:"outdated,omitempty"`
+
+	// Mark is the number that the target has confirmed last, at Marked. A target with a lower one has lost writes.
+	Mark   int64     `json:"mark,omitempty"`
+	Marked time.Time `json:"marked,omitzero"`
+
+	// Sweep is the highest sweep that its consumers have read, and Swept the highest one that was carried out.
+	Sweep int64 `json:"sweep,omitempty"`
+	Swept int64 `json:"swept,omitempty"`
+
+	// Refused lists up to MostRefused documents that are missing or old, and MoreRefused says whether there are others.
+	Refused     []Refusal `json:"refused,omitempty"`
+	MoreRefused bool      `json:"more_refused,omitempty"`
+	Retried     time.Time `json:"retried,omitzero"` // when they were last loaded again; zero: they are due
+}
+
+// Refusal is a document that the query cannot make, or that the target does not take.
+type Refusal struct {
+	ID  string `json:"id"`
+	Why string `json:"why"`
+}
+
+// MostRefused bounds the refused documents that a fill lists. If there are more, the cause is the query or the mapping.
+const MostRefused = 100
+
+// Verification compares the served fill with the query.
+type Verification struct {
+	ID        int       `json:"id"`
+	Automatic bool      `json:"automatic"` // nobody has ordered it
+	Repair    bool      `json:"repair"`    // differences are put right
+	Began     time.Time `json:"began"`
+	Ended     time.Time `json:"ended,omitzero"`
+	Counts
+}
+
+// Counts are the result of a verification.
+type Counts struct {
+	Checked   int64    `json:"checked"`   // documents that the query returns
+	Missing   int64    `json:"missing"`   // of those, the ones that the store lacks
+	Different int64    `json:"different"` // of those, the ones that it has with another content
+	Extra     int64    `json:"extra"`     // documents in the store that the query does not return
+	Repaired  int64    `json:"repaired"`
+	Examples  []string `json:"examples,omitempty"` // some IDs
+}
+
+// Wrong returns the number of differences.
+func (c *Counts) Wrong() int64 { return c.Missing + c.Different + c.Extra }
+
+// Fills returns the fills that are kept current, the newest last.
+func (r *Record) Fills() (all []*Fill) {
+	for _, f := range []*Fill{r.Served, r.Next} {
+		if f != nil {
+			all = append(all, f)
+		}
+	}
+	return all
+}
+
+// Newest returns the fill that began last; nil if there is none.
+func (r *Record) Newest() *Fill {
+	if r.Next != nil {
+		return r.Next
+	}
+	return r.Served
+}
+
+// Fill returns the fill of a name; nil if it is not kept current any more.
+func (r *Record) Fill(name string) *Fill {
+	for _, f := range r.Fills() {
+		if f.Name == name {
+			return f
+		}
+	}
+	return nil
+}
+
+// Group returns the name of a fill's consumer group. cluster is the name of the file.
+func Group(cluster, store, fill string) string { return cluster + "-store-" + store + "-" + fill }
+
+// Want begins a new fill unless the newest one is of this definition and in order. This is the one repair of a store.
+func (r *Record) Want(d Definition, now time.Time) {
+	next := &Fill{Name: now.UTC().Format(nameLayout), Definition: d, Stage: Planned}
+	if newest := r.Newest(); newest != nil {
+		switch {
+		case newest.Definition.Hash != d.Hash:
+			next.Why = "its query or its settings have changed"
+		case newest.Outdated != "":
+			next.Why = newest.Outdated
+		default:
+			return
+		}
+		// Two fills may begin in one second, and the clock of a new leader may be behind.
+		if began, err := time.Parse(nameLayout, newest.Name); err == nil && next.Name <= newest.Name {
+			next.Name = began.Add(time.Second).Format(nameLayout)
+		}
+	}
+	r.retire(r.Next)
+	r.Next = next
+	if d.InPlace { // both fills would write to the same keys, each with its own query
+		r.retire(r.Served)
+		r.Served = nil
+	}
+}
+
+const nameLayout = "20060102-150405"
+
+// retire ends a fill, if there is one.
+func (r *Record) retire(f *Fill) {
+	const most = 20 // beyond that, deleting fails for good, as without the right to it
+	if f == nil {
+		return
+	}
+	r.Former = append(r.Former, f.Name)
+	r.Former = r.Former[max(0, len(r.Former)-most):]
+}
+
+// Apply takes in an event. One of a fill that has been replaced meanwhile changes nothing.
+func (r *Record) Apply(e *Event, now time.Time) {
+	if e.Removed {
+		r.Former = slices.DeleteFunc(r.Former, func(name string) bool { return name == e.Fill })
+	}
+	f := r.Fill(e.Fill)
+	if f == nil {
+		return
+	}
+	if e.Created && f.Stage == Planned {
+		f.Stage, f.Marked = Created, now
+	}
+	if f.Outdated == "" {
+		f.Outdated = e.Outdated
+	}
+	if e.Mark > f.Mark {
+		f.Mark, f.Marked = e.Mark, now
+	}
+	f.Sweep, f.Swept = max(f.Sweep, e.Sweep), max(f.Swept, e.Swept)
+	f.refuse(e, now)
+	if e.Served && f == r.Next {
+		r.retire(r.Served)
+		r.Served, r.Next = f, nil
+		if v := r.Verification; v != nil && !v.Ended.IsZero() { // its result is that of another fill
+			r.Verification = &Verification{ID: v.ID}
+		}
+	}
+	if v := r.Verification; v != nil && e.Verified != nil && e.Verified.ID == v.ID && v.Runs() {
+		v.Counts, v.Ended = e.Verified.Counts, now
+	}
+}
+
+func (f *Fill) refuse(e *Event, now time.Time) {
+	f.Refused = slices.DeleteFunc(f.Refused, func(r Refusal) bool { return slices.Contains(e.Accepted, r.ID) })
+	if e.Retried || len(f.Refused) == 0 && len(e.Refused) > 0 {
+		f.Retried = now
+	}
+	for _, one := range e.Refused {
+		switch at := slices.IndexFunc(f.Refused, func(r Refusal) bool { return r.ID == one.ID }); {
+		case at >= 0:
+			f.Refused[at] = one
+		case len(f.Refused) < MostRefused:
+			f.Refused = append(f.Refused, one)
+		default:
+			f.MoreRefused = true
+		}
+	}
+	f.MoreRefused = f.MoreRefused || e.MoreRefused
+}
+
+// Runs reports whether a verification has begun and not ended.
+func (v *Verification) Runs() bool { return v != nil && !v.Began.IsZero() && v.Ended.IsZero() }
+
+// Verify begins a verification, in place of one that runs.
+func (r *Record) Verify(repair bool, now time.Time) *Verification {
+	next := &Verification{ID: 1, Repair: repair, Began: now}
+	if r.Verification != nil {
+		next.ID += r.Verification.ID
+	}
+	r.Verification = next
+	return next
+}
+
+// verifyEvery is the time between two verifications that nobody orders.
+const verifyEvery = 7 * 24 * time.Hour
+
+// VerifyIfDue begins a verification if the served fill has had none for long. It finds what no message tells of, such as a wrong touches line.
+func (r *Record) VerifyIfDue(now time.Time) {
+	if r.Served == nil || r.Next != nil || r.Verification.Runs() {
+		return
+	}
+	last, _ := time.Parse(nameLayout, r.Served.Name) // Want has made the name
+	if v := r.Verification; v != nil && v.Ended.After(last) {
+		last = v.Ended
+	}
+	if now.Sub(last) >= verifyEvery {
+		r.Verify(true, now).Automatic = true
+	}
+}

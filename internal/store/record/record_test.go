@@ -1,0 +1,138 @@
+package record_test
+
+import (
+	"encoding/json"
+	"fmt"
+	"slices"
+	"strconv"
+	"testing"
+	"time"
+
+	"github.com/kafkasync/kafkasync/internal/store/record"
+)
+
+var (
+	noon     = time.Date(2026, 11, 21, 12, 0, 0, 0, time.UTC)
+	one, two = record.Definition{Hash: "one"}, record.Definition{Hash: "two"}
+)
+
+// served returns a record whose first fill is complete.
+func served(d record.Definition) *record.Record {
+	r := &record.Record{}
+	r.Want(d, noon)
+	r.Apply(&record.Event{Fill: r.Next.Name, Served: true}, noon)
+	return r
+}
+
+func fills(r *record.Record) string {
+	name := func(f *record.Fill) string {
+		if f == nil {
+			return "none"
+		}
+		return f.Name[len("20261121-"):] + " " + f.Definition.Hash
+	}
+	return fmt.Sprintf("served %s, next %s, %d former", name(r.Served), name(r.Next), len(r.Former))
+}
+
+func TestWhenANewFillBegins(t *testing.T) {
+	later := noon.Add(time.Hour)
+	inPlace := record.Definition{Hash: "two", InPlace: true}
+	for name, c := range map[string]struct {
+		do   func(*record.Record)
+		want string
+	}{
+		"never for the same definition": {func(r *record.Record) { r.Want(one, later) }, "served 120000 one, next none, 0 former"},
+		"for another one, once":         {func(r *record.Record) { r.Want(two, later); r.Want(two, later) }, "served 120000 one, next 130000 two, 0 former"},
+		"for the former one again":      {func(r *record.Record) { r.Want(two, later); r.Want(one, later) }, "served 120000 one, next 130001 one, 1 former"},
+		"with a clock that is behind":   {func(r *record.Record) { r.Want(two, noon.Add(-time.Hour)) }, "served 120000 one, next 120001 two, 0 former"},
+		"in place of the served one":    {func(r *record.Record) { r.Want(inPlace, later) }, "served none, next 130000 two, 1 former"},
+		"after a loss, once": {func(r *record.Record) {
+			for range 2 {
+				r.Apply(&record.Event{Fill: r.Served.Name, Outdated: "lost"}, later)
+				r.Want(one, later)
+			}
+		}, "served 120000 one, next 130000 one, 0 former"},
+		"not for the loss of a fill that was replaced": {func(r *record.Record) {
+			former := r.Served.Name
+			r.Want(two, later)
+			r.Apply(&record.Event{Fill: r.Next.Name, Served: true}, later)
+			r.Apply(&record.Event{Fill: former, Outdated: "lost", Served: true, Removed: true}, later)
+			r.Want(two, later)
+		}, "served 130000 two, next none, 0 former"},
+	} {
+		r := served(one)
+		if c.do(r); fills(r) != c.want {
+			t.Errorf("%s: got %s, want %s", name, fills(r), c.want)
+		}
+	}
+}
+
+func TestAnEventThatComesLateUndoesNothing(t *testing.T) {
+	r := served(one)
+	f := r.Served
+	f.Stage = record.Sent
+	r.Apply(&record.Event{Fill: f.Name, Mark: 5, Sweep: 70, Swept: 60}, noon)
+	r.Apply(&record.Event{Fill: f.Name, Created: true, Mark: 4, Sweep: 50, Swept: 50}, noon.Add(time.Hour))
+	if f.Stage != record.Sent || f.Mark != 5 || !f.Marked.Equal(noon) || f.Sweep != 70 || f.Swept != 60 {
+		t.Errorf("got %+v, want what the first event has said", f)
+	}
+}
+
+func TestRefusedDocumentsAreListedUpToALimit(t *testing.T) {
+	r := served(one)
+	f := r.Served
+	refuse := func(from, to int, why string) {
+		for id := from; id < to; id++ {
+			r.Apply(&record.Event{Fill: f.Name, Refused: []record.Refusal{{ID: strconv.Itoa(id), Why: why}}}, noon)
+		}
+	}
+	refuse(0, 2, "old")
+	refuse(1, 3, "new")
+	r.Apply(&record.Event{Fill: f.Name, Accepted: []string{"0", "9"}}, noon)
+	if want := []record.Refusal{{ID: "1", Why: "new"}, {ID: "2", Why: "new"}}; !slices.Equal(f.Refused, want) || f.MoreRefused {
+		t.Errorf("got %v, want %v", f.Refused, want)
+	}
+	refuse(1, 2+record.MostRefused, "new")
+	r.Apply(&record.Event{Fill: f.Name, Accepted: []string{"1"}}, noon)
+	if len(f.Refused) != record.MostRefused-1 || !f.MoreRefused {
+		t.Errorf("got %d and more: %t, want that the one which found no room is not forgotten", len(f.Refused), f.MoreRefused)
+	}
+}
+
+func TestAStoreIsVerifiedOnceAWeek(t *testing.T) {
+	const day = 24 * time.Hour
+	r := served(one)
+	if r.VerifyIfDue(noon.Add(6 * day)); r.Verification != nil {
+		t.Fatalf("got %+v after six days, want none", r.Verification)
+	}
+	r.VerifyIfDue(noon.Add(7 * day))
+	if v := r.Verification; !v.Runs() || !v.Automatic || !v.Repair {
+		t.Fatalf("got %+v, want one that repairs", v)
+	}
+	end := func(id int) {
+		r.Apply(&record.Event{Fill: r.Served.Name, Verified: &record.Verification{ID: id, Counts: record.Counts{Missing: int64(id)}}}, noon.Add(8*day))
+	}
+	ordered := r.Verify(false, noon.Add(7*day)).ID
+	end(ordered - 1)
+	end(ordered)
+	if r.VerifyIfDue(noon.Add(14 * day)); r.Verification.Runs() || r.Verification.Missing != int64(ordered) {
+		t.Errorf("got %+v, want the result of the ordered one, and no other within a week of it", r.Verification)
+	}
+}
+
+// The text is what the first release with stores has written into the Raft log.
+func TestAStoredRecordIsReadWhole(t *testing.T) {
+	const text = `{"served":{"name":"20261121-120000","definition":{"hash":"h","pipeline":"shop","table":"public.products","topic":"products","query":"SELECT 1",` +
+		`"booleans":["on"],"place":"redis products:","in_place":true},"why":"lost","stage":"sent","backfill":7,"adopt":true,"outdated":"ordered","mark":3,` +
+		`"marked":"2026-11-21T12:00:00Z","sweep":70,"swept":60,"refused":[{"id":"1","why":"no"}],"more_refused":true,"retried":"2026-11-21T12:00:00Z"},` +
+		`"next":{"name":"20261121-130000","definition":{"hash":"","pipeline":"","table":"","topic":"","place":""},"stage":"planned"},"former":["20261121-110000"],` +
+		`"verification":{"id":2,"automatic":true,"repair":true,"began":"2026-11-21T12:00:00Z","ended":"2026-11-21T12:00:01Z","checked":5,"missing":1,"different":2,` +
+		`"extra":3,"repaired":4,"examples":["1"]}}`
+	var r record.Record
+	if err := json.Unmarshal([]byte(text), &r); err != nil {
+		t.Fatal(err)
+	}
+	if again, err := json.Marshal(r); err != nil || string(again) != text {
+		t.Errorf("got  %s, %v\nwant %s", again, err, text)
+	}
+}

@@ -1,0 +1,75 @@
+package record
+
+import (
+	"time"
+
+	"github.com/kafkasync/kafkasync"
+	"github.com/kafkasync/kafkasync/source"
+)
+
+// ReportEvery is how often a process reports if nothing has happened.
+const ReportEvery = time.Second
+
+// Report is what a process tells the leader about one store. A node ignores the fields that it does not know.
+type Report struct {
+	Process    string     `json:"process"`    // tells it from the other processes
+	Definition Definition `json:"definition"` // as its file has it
+	Verifiable bool       `json:"verifiable"` // the documents can be read back from the target
+
+	// Trouble says why the process waits; nil if it does not.
+	Trouble *kafkasync.Fault `json:"trouble,omitempty"`
+	// Warnings say which changes do not reach the documents.
+	Warnings []kafkasync.Fault `json:"warnings,omitempty"`
+	// Fills holds the progress by the name of the fill.
+	Fills map[string]Progress `json:"fills,omitempty"`
+
+	// Event is stored before the leader answers; nil if nothing has happened.
+	Event *Event `json:"event,omitempty"`
+	// Number asks for Answer.Seq.
+	Number bool `json:"number,omitempty"`
+}
+
+// Progress is how far one process is with a fill.
+type Progress struct {
+	Behind    time.Duration `json:"behind"`    // the age of the oldest message in its hands
+	Documents int64         `json:"documents"` // in the target; -1: it has not counted them
+	Checked   int64         `json:"checked"`   // by the verification that it runs
+}
+
+// Event is something that has happened to a fill. To tell it twice does no harm.
+type Event struct {
+	Fill string `json:"fill"`
+
+	Created  bool   `json:"created,omitempty"`  // the target has a place for it
+	Served   bool   `json:"served,omitempty"`   // the applications see it
+	Removed  bool   `json:"removed,omitempty"`  // the target has it no more
+	Outdated string `json:"outdated,omitempty"` // why it lacks changes
+
+	Mark  int64 `json:"mark,omitempty"`  // the target has this mark
+	Sweep int64 `json:"sweep,omitempty"` // a message with this sweep was read
+	Swept int64 `json:"swept,omitempty"` // this sweep was carried out
+
+	Refused     []Refusal `json:"refused,omitempty"`
+	MoreRefused bool      `json:"more_refused,omitempty"` // beside those in Refused
+	Accepted    []string  `json:"accepted,omitempty"`     // IDs that were refused before
+	Retried     bool      `json:"retried,omitempty"`      // all refused documents were loaded again
+
+	Verified *Verification `json:"verified,omitempty"`
+}
+
+// Answer is what the leader answers to a report.
+type Answer struct {
+	Record Record    `json:"record"`
+	Now    time.Time `json:"now"` // by the leader's clock, like all times of the record
+	// InCharge is set for one of the processes, which does what has to be done only once. If two of them do it, that costs only time.
+	InCharge bool `json:"in_charge"`
+
+	// Position is the checkpoint of the pipeline. It says which server the documents are loaded from.
+	Position source.Position `json:"position"`
+	// Unpublished is the age of the oldest change that Kafka does not have yet; -1 while the pipeline does not read.
+	Unpublished time.Duration `json:"unpublished"`
+	// Lookups are the IDs of the backfills that still have to publish touched rows.
+	Lookups []uint64 `json:"lookups,omitempty"`
+	// Seq is higher than that of every message so far, and lower than that of every later change; 0 while the pipeline does not read.
+	Seq int64 `json:"seq,omitempty"`
+}

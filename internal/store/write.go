@@ -1,0 +1,250 @@
+package store
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/kafkasync/kafkasync"
+	"github.com/kafkasync/kafkasync/consumer"
+	"github.com/kafkasync/kafkasync/internal/route"
+	"github.com/kafkasync/kafkasync/internal/store/record"
+	"github.com/kafkasync/kafkasync/source"
+)
+
+const (
+	// mostKeys and mostBytes bound the documents that are loaded and written at once. A single document may be larger.
+	mostKeys  = 1000
+	mostBytes = 4 << 20
+	// mostAge is how old loaded documents may be when they are written. A target remembers the version of a deleted document only for a while,
+	// so a process that was frozen for longer could bring it back.
+	mostAge = time.Minute
+	// mostReason is how many bytes of the reason for a refusal are kept, and mostID how long an ID may be for its document to be listed.
+	mostReason = 300
+	mostID     = 1000
+)
+
+// Handle implements consumer.Handler. The database decides whether a document is written or deleted, and not the operation of a message.
+func (f *fill) Handle(ctx context.Context, batch []kafkasync.Message) error {
+	partition := batch[0].Partition
+	f.inHand.Store(partition, batch[0].Committed.Add(batch[0].Delayed))
+	if err := f.carryOut(ctx, f.workOf(batch)); err != nil {
+		return cmp.Or(f.unlessLost(ctx, err), err) // the batch is not done in any case
+	}
+	f.inHand.Delete(partition)
+	return nil
+}
+
+// work is what a batch of messages asks for.
+type work struct {
+	docs     []Document      // each once, and without a body yet
+	commits  []source.Commit // the transactions that the documents have to show
+	truncate int64           // the version of the last truncate; 0 if there is none
+	sweep    int64           // the highest one; 0 if there is none
+}
+
+func (f *fill) workOf(batch []kafkasync.Message) work {
+	w, at := work{docs: make([]Document, 0, len(batch))}, make(map[string]int, len(batch))
+	for i := range batch {
+		m := &batch[i]
+		if m.Table != f.def.Table || m.Pipeline != f.def.Pipeline { // several tables may share the topic
+			continue
+		}
+		version := consumer.Version(m)
+		if m.Op == kafkasync.Truncated {
+			w.truncate = max(w.truncate, version)
+			continue
+		}
+		w.sweep = max(w.sweep, m.Sweep)
+		commit := source.Commit{Pos: m.Pos, Xid: m.Xid, At: m.Committed}
+		if m.Pos != "" && (len(w.commits) == 0 || w.commits[len(w.commits)-1] != commit) {
+			w.commits = append(w.commits, commit)
+		}
+		// The consumer keeps both messages of a row if their payloads differ.
+		if n, known := at[string(m.Key)]; known {
+			w.docs[n].Version = max(w.docs[n].Version, version)
+			continue
+		}
+		id := string(m.Key)
+		at[id], w.docs = len(w.docs), append(w.docs, Document{ID: id, Version: version})
+	}
+	return w
+}
+
+func (f *fill) carryOut(ctx context.Context, w work) error {
+	if err := f.documents.Await(ctx, w.commits); err != nil {
+		return err
+	}
+	if err := f.write(ctx, w.docs); err != nil {
+		return err
+	}
+	if w.truncate > 0 { // the documents of later messages have higher versions, and stay
+		f.truncating.Lock()
+		err := f.target.Writer.DeleteOlder(ctx, f.name, w.truncate)
+		f.truncating.Unlock()
+		if err != nil {
+			return fmt.Errorf("deleting the documents of the truncated table %s: %w", f.def.Table, err)
+		}
+	}
+	if w.sweep > f.known().Sweep {
+		return f.store.tell(ctx, record.Event{Fill: f.name, Sweep: w.sweep})
+	}
+	return nil
+}
+
+func withVersion(ids []string, version int64) []Document {
+	docs := make([]Document, len(ids))
+	for i, id := range ids {
+		docs[i] = Document{ID: id, Version: version}
+	}
+	return docs
+}
+
+// write loads documents and writes them; those that the query does not return are deleted. A refused document holds up no other: the
+// cluster notes it, and it is done.
+func (f *fill) write(ctx context.Context, docs []Document) error {
+	return f.load(ctx, docs, func(loaded []Document, refused map[string]error, began time.Time) error {
+		taken := loaded
+		if len(refused) > 0 {
+			taken = slices.DeleteFunc(slices.Clone(loaded), func(d Document) bool { return refused[d.ID] != nil })
+		}
+		// By the wall clock, since the monotonic one stands still while the machine sleeps.
+		if age := time.Now().Round(0).Sub(began); age > mostAge {
+			return fmt.Errorf("the documents were loaded %s ago, and are loaded again", age.Round(time.Second))
+		}
+		if len(taken) > 0 {
+			untaken, err := f.target.Writer.Write(ctx, f.name, taken)
+			if err != nil {
+				return err
+			}
+			maps.Copy(refused, untaken)
+		}
+		return f.noteRefusals(ctx, loaded, refused)
+	})
+}
+
+// load calls use for one part of docs after the other, with their bodies; a body is nil if the query does not return the document. refused
+// says why it could not make some of them. The bodies are valid only during the call.
+func (f *fill) load(ctx context.Context, docs []Document, use func(loaded []Document, refused map[string]error, began time.Time) error) error {
+	if len(docs) == 0 {
+		return nil
+	}
+	if harmful := f.store.harmful.Load(); harmful != nil && f.def.Query == f.store.cfg.Definition.Query {
+		return harmful
+	}
+	select {
+	case f.store.writers <- struct{}{}:
+		defer func() { <-f.store.writers }()
+	case <-ctx.Done():
+		return context.Cause(ctx)
+	}
+	for most := f.fitting.Load(); len(docs) > 0; {
+		part, began := slices.Clone(docs[:min(len(docs), int(most))]), time.Now()
+		refused, size, err := f.loadPart(ctx, part)
+		switch {
+		case errors.Is(err, errTooMany):
+			most = int64(len(part) / 2)
+			f.fitting.Store(most)
+			continue
+		case err != nil:
+			return err
+		case len(part) == int(most) && size < mostBytes/4:
+			most = min(mostKeys, 2*most)
+			f.fitting.Store(most)
+		}
+		if err := use(part, refused, began); err != nil {
+			return err
+		}
+		docs = docs[len(part):]
+	}
+	return nil
+}
+
+// errTooMany says that documents have to be loaded in smaller parts.
+var errTooMany = errors.New("too many documents at once")
+
+// loadPart sets the bodies of docs, and returns their size.
+func (f *fill) loadPart(ctx context.Context, docs []Document) (refused map[string]error, size int, err error) {
+	refused = map[string]error{}
+	// A panic would end this process, and then each one that gets the same messages. Smaller parts find the document that causes it.
+	defer func() {
+		switch cause := recover(); {
+		case cause == nil:
+		case len(docs) > 1:
+			err = errTooMany
+		default:
+			refused[docs[0].ID], err = fmt.Errorf("kafkasync fails on it, which is a bug: %v", cause), nil
+		}
+	}()
+	keys := make([]string, len(docs))
+	for i := range docs {
+		keys[i] = docs[i].ID
+	}
+	var scratch []byte
+	err = f.documents.Load(ctx, keys, func(i int, fields []source.Field, why error) error {
+		if why == nil {
+			scratch, why = route.AppendDocument(scratch[:0], fields, f.store.cfg.Encoding, f.def.Booleans)
+		}
+		if why != nil {
+			refused[keys[i]] = why
+			return nil
+		}
+		if size += len(scratch); size > mostBytes && len(docs) > 1 {
+			return errTooMany
+		}
+		docs[i].Body = slices.Clone(scratch)
+		delete(refused, keys[i])
+		return nil
+	})
+	return refused, size, err
+}
+
+// noteRefusals tells the cluster which of the documents are refused, and which are refused no more.
+func (f *fill) noteRefusals(ctx context.Context, docs []Document, refused map[string]error) error {
+	known := f.known()
+	if len(refused) == 0 && len(known.Refused) == 0 {
+		return nil
+	}
+	before := make(map[string]string, len(known.Refused))
+	for _, r := range known.Refused {
+		before[r.ID] = r.Why
+	}
+	e, room := record.Event{Fill: f.name}, record.MostRefused-len(known.Refused)
+	for i := range docs {
+		id := docs[i].ID
+		was, listed := before[id]
+		if refused[id] == nil {
+			if listed {
+				e.Accepted = append(e.Accepted, id)
+			}
+			continue
+		}
+		switch why := shortened(refused[id].Error(), mostReason); {
+		case listed && why == was:
+		case listed, len(e.Refused) < room && len(id) <= mostID:
+			e.Refused = append(e.Refused, record.Refusal{ID: id, Why: why})
+		default:
+			e.MoreRefused = !known.MoreRefused
+		}
+	}
+	if len(e.Refused) == 0 && len(e.Accepted) == 0 && !e.MoreRefused {
+		return nil
+	}
+	if len(e.Refused) > 0 {
+		f.store.cfg.Logger.WarnContext(ctx, "documents are refused", "fill", f.name, "count", len(refused), "id", e.Refused[0].ID, "why", e.Refused[0].Why)
+	}
+	return f.store.tell(ctx, e)
+}
+
+// shortened returns at most so many bytes of a text.
+func shortened(text string, most int) string {
+	if len(text) > most {
+		text = text[:most-len("...")] + "..."
+	}
+	return strings.ToValidUTF8(text, "")
+}

@@ -1,0 +1,247 @@
+package store
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"maps"
+	"slices"
+	"strconv"
+	"strings"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/kafkasync/kafkasync"
+	"github.com/kafkasync/kafkasync/internal/store/record"
+	"github.com/kafkasync/kafkasync/internal/wait"
+	"github.com/kafkasync/kafkasync/source"
+)
+
+// shelf is a table, a target and a leader in memory. Some texts of a row make things go wrong: see Load and Write.
+type shelf struct {
+	rows    map[string]string
+	docs    map[string]Document
+	record  record.Record
+	fill    *fill
+	awaited []source.Commit
+	largest int   // bytes in one Write
+	away    error // of the leader
+	failing error // of the target
+	loading time.Duration
+}
+
+func newShelf(rows map[string]string) *shelf {
+	s := &shelf{rows: rows, docs: map[string]Document{}}
+	d := record.Definition{Pipeline: "shop", Table: "public.t"}
+	s.record.Want(d, time.Now())
+	store := New(Config{
+		Definition: d, Documents: func(source.Query) source.Documents { return s }, Target: Target{Writer: s}, Logger: slog.New(slog.DiscardHandler),
+		Report: func(_ context.Context, r *record.Report) (record.Answer, error) {
+			if r.Event != nil && s.away == nil {
+				s.record.Apply(r.Event, time.Now())
+			}
+			return record.Answer{Record: s.record}, s.away
+		},
+	})
+	store.answer.Store(&record.Answer{Record: s.record})
+	s.fill = newFill(store, s.record.Next, func() {})
+	return s
+}
+
+func (s *shelf) Await(_ context.Context, commits []source.Commit) error {
+	s.awaited = append(s.awaited, commits...)
+	return nil
+}
+
+func (s *shelf) Load(ctx context.Context, keys []string, each func(int, []source.Field, error) error) error {
+	wait.For(ctx, s.loading)
+	for i, key := range keys {
+		row, exists := s.rows[key]
+		if !exists {
+			continue
+		}
+		if row == "panic" {
+			panic("index out of range")
+		}
+		err := each(i, []source.Field{{Name: "name", Value: source.Value{Kind: source.Text, Bytes: []byte(row)}}}, nil)
+		if row == "twice" && err == nil {
+			err = each(i, nil, errors.New("several rows"))
+		}
+		if err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func (s *shelf) Keys(context.Context, string, int) ([]string, string, error) { return nil, "", nil }
+
+func (s *shelf) Write(_ context.Context, _ string, docs []Document) (map[string]error, error) {
+	if s.failing != nil {
+		return nil, s.failing
+	}
+	refused, size := map[string]error{}, 0
+	for _, d := range docs {
+		size += len(d.Body)
+		switch {
+		case strings.Contains(string(d.Body), "ugly"):
+			refused[d.ID] = errors.New("ugly")
+		case d.Body == nil:
+			delete(s.docs, d.ID)
+		default:
+			s.docs[d.ID] = d
+		}
+	}
+	s.largest = max(s.largest, size)
+	return refused, nil
+}
+
+func (s *shelf) DeleteOlder(_ context.Context, _ string, version int64) error {
+	maps.DeleteFunc(s.docs, func(_ string, d Document) bool { return d.Version < version })
+	return nil
+}
+
+func (s *shelf) Try(context.Context, Document) error { return nil }
+
+func (s *shelf) handle(t *testing.T, batch ...kafkasync.Message) {
+	t.Helper()
+	if err := s.fill.Handle(t.Context(), batch); err != nil {
+		t.Fatal(err)
+	}
+}
+
+func (s *shelf) has(t *testing.T, want string) {
+	t.Helper()
+	var all []string
+	for _, id := range slices.Sorted(maps.Keys(s.docs)) {
+		all = append(all, fmt.Sprintf("%s=%s@%d", id, s.docs[id].Body, s.docs[id].Version))
+	}
+	if got := strings.Join(all, " "); got != want {
+		t.Errorf("got  %s\nwant %s", got, want)
+	}
+}
+
+func message(key string, op kafkasync.Op, seq int64) kafkasync.Message {
+	return kafkasync.Message{Pipeline: "shop", Table: "public.t", Key: []byte(key), Op: op, Seq: seq}
+}
+
+func TestTheTableDecidesWhatBecomesOfADocument(t *testing.T) {
+	s := newShelf(map[string]string{"1": "one", `["a",2]`: "two", "8": "eight", "9": "nine"})
+	s.docs["5"] = Document{ID: "5", Version: 2, Body: []byte("{}")}
+	delayed, otherTable, otherPipeline := message("1", 'd', 10), message("8", 'u', 15), message("9", 'u', 16)
+	delayed.Delayed, otherTable.Table, otherPipeline.Pipeline = time.Minute, "public.other", "other"
+	s.handle(t, delayed, message("1", 'u', 9), message(`["a",2]`, 'c', 11), message("5", 'u', 14), otherTable, otherPipeline)
+	s.has(t, `1={"name":"one"}@21 ["a",2]={"name":"two"}@22`)
+}
+
+func TestATruncateLeavesTheRowsThatCameAfterIt(t *testing.T) {
+	s := newShelf(map[string]string{"1": "again", "3": "new"})
+	s.docs["9"] = Document{ID: "9", Version: 2, Body: []byte("{}")}
+	s.handle(t, message("1", 'u', 10), message("2", 'u', 11), message("", 't', 12), message("1", 'c', 13), message("3", 'c', 14))
+	s.has(t, `1={"name":"again"}@26 3={"name":"new"}@28`)
+}
+
+func TestEachTransactionIsAwaitedOnce(t *testing.T) {
+	s := newShelf(nil)
+	batch := []kafkasync.Message{message("1", 'u', 1), message("2", 'u', 2), message("3", 'r', 3), message("4", 'u', 4)}
+	batch[0].Pos, batch[0].Xid, batch[1].Pos, batch[1].Xid, batch[3].Pos, batch[3].Xid = "0/1", 7, "0/1", 7, "0/2", 8
+	s.handle(t, batch...)
+	if want := []source.Commit{{Pos: "0/1", Xid: 7}, {Pos: "0/2", Xid: 8}}; !slices.Equal(s.awaited, want) {
+		t.Errorf("got %v, want %v", s.awaited, want)
+	}
+}
+
+func TestARefusedDocumentIsNotedAndHoldsUpNoOther(t *testing.T) {
+	s := newShelf(map[string]string{"1": "one", "2": "twice", "3": "ugly", "4": "panic", "5": "five"})
+	s.docs["2"] = Document{ID: "2", Version: 2, Body: []byte("{}")}
+	var batch []kafkasync.Message
+	for id := range 5 {
+		batch = append(batch, message(strconv.Itoa(id+1), 'u', 10))
+	}
+	s.handle(t, batch...)
+	s.has(t, `1={"name":"one"}@20 2={}@2 5={"name":"five"}@20`)
+	if got, want := fmt.Sprint(s.record.Next.Refused), "[{2 several rows} {3 ugly} {4 kafkasync fails on it, which is a bug: index out of range}]"; got != want {
+		t.Errorf("got  %s\nwant %s", got, want)
+	}
+	s.rows["2"] = "two"
+	delete(s.rows, "3")
+	s.handle(t, batch...)
+	if got := s.record.Next.Refused; len(got) != 1 || got[0].ID != "4" {
+		t.Errorf("got %v, want only 4 still refused", got)
+	}
+}
+
+// The offset of a message is committed once Handle has returned nil.
+func TestAMessageIsNotDoneBeforeTheClusterKnowsWhatItLeavesToDo(t *testing.T) {
+	sweep := message("1", 'r', 30)
+	sweep.Sweep = 20
+	for name, m := range map[string]kafkasync.Message{"a refusal": message("2", 'u', 10), "a sweep": sweep} {
+		s := newShelf(map[string]string{"1": "one", "2": "ugly"})
+		s.away = errors.New("no node answers")
+		if err := s.fill.Handle(t.Context(), []kafkasync.Message{m}); !errors.Is(err, s.away) {
+			t.Errorf("%s: got %v, want %v", name, err, s.away)
+		}
+		s.away = nil
+		s.handle(t, m)
+		if f := s.record.Next; f.Sweep != m.Sweep || len(f.Refused) == 0 == (m.Sweep == 0) {
+			t.Errorf("%s: got %+v, want it noted", name, f)
+		}
+	}
+}
+
+func TestLargeDocumentsAreLoadedInParts(t *testing.T) {
+	s := newShelf(map[string]string{})
+	var batch []kafkasync.Message
+	for id := range 300 {
+		s.rows[strconv.Itoa(id)] = strings.Repeat("x", 100_000)
+		batch = append(batch, message(strconv.Itoa(id), 'r', 10))
+	}
+	s.handle(t, batch...)
+	if len(s.docs) != len(batch) || s.largest > mostBytes {
+		t.Errorf("got %d documents and %d bytes at once, want all, and %d at most", len(s.docs), s.largest, mostBytes)
+	}
+	s.rows["7"] = strings.Repeat("x", 2*mostBytes)
+	s.handle(t, batch...)
+	if len(s.docs["7"].Body) < 2*mostBytes {
+		t.Errorf("got %d bytes, want a document that is larger than the limit to be written alone", len(s.docs["7"].Body))
+	}
+}
+
+func TestDocumentsThatWereLoadedLongAgoAreNotWritten(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := newShelf(map[string]string{"1": "one"})
+		s.loading = mostAge + time.Second
+		if err := s.fill.Handle(t.Context(), []kafkasync.Message{message("1", 'u', 10)}); err == nil {
+			t.Error("got no error, want that the batch comes again")
+		}
+		s.has(t, "")
+	})
+}
+
+func TestATargetThatHasLostItsDocumentsGetsANewFill(t *testing.T) {
+	s := newShelf(map[string]string{"1": "one"})
+	s.failing = fmt.Errorf("writing: %w", ErrLost)
+	if err := s.fill.Handle(t.Context(), []kafkasync.Message{message("1", 'u', 10)}); err == nil || s.record.Next.Outdated == "" {
+		t.Errorf("got %v and %+v, want an error and an outdated fill", err, s.record.Next)
+	}
+}
+
+func TestAQueryThatWouldHarmTheDatabaseDoesNotRun(t *testing.T) {
+	s := newShelf(map[string]string{"1": "one"})
+	found := []kafkasync.Finding{{Severity: kafkasync.SeverityError, What: "it reads public.reviews as a whole"}, {Severity: kafkasync.SeverityWarning, What: "now()"}}
+	store := s.fill.store
+	store.cfg.Examine = func(context.Context) ([]kafkasync.Finding, error) { return found, nil }
+	batch := []kafkasync.Message{message("1", 'u', 10)}
+	if err := errors.Join(store.examine(t.Context()), s.fill.Handle(t.Context(), batch)); err == nil || strings.Count(err.Error(), "as a whole") != 2 {
+		t.Errorf("got %v, want the reason from both", err)
+	}
+	s.has(t, "")
+	found = found[1:]
+	if err := store.examine(t.Context()); err != nil || len(store.warnings) != 1 {
+		t.Errorf("got %v and the warnings %v, want one warning", err, store.warnings)
+	}
+	s.handle(t, batch...)
+	s.has(t, `1={"name":"one"}@20`)
+}

@@ -1,0 +1,59 @@
+package web_test
+
+import (
+	"net/http"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/prometheus/client_golang/prometheus"
+
+	"github.com/kafkasync/kafkasync"
+	"github.com/kafkasync/kafkasync/internal/store/record"
+	"github.com/kafkasync/kafkasync/internal/web"
+)
+
+func exampleStores() []web.Store {
+	began := time.Date(2026, 11, 21, 10, 30, 0, 0, time.UTC)
+	return []web.Store{{
+		Name: "search", Pipeline: "shop", Table: "public.products", State: web.StoreFilling, Processes: 2, Documents: 19998, BehindSeconds: 0.25,
+		Filling:  &web.StoreFill{Why: "an operator has ordered it", Documents: 5000, Total: 20000},
+		Refused:  []record.Refusal{{ID: "7", Why: "<price> is out of range"}},
+		Warnings: []kafkasync.Fault{{What: "changes of public.brands do not reach its documents", Fix: "add a rule with touches"}},
+		Verification: &record.Verification{
+			ID: 2, Began: began, Ended: began.Add(time.Second), Counts: record.Counts{Checked: 19999, Missing: 1, Examples: []string{"7"}},
+		},
+	}, {
+		Name: "cache", Pipeline: "shop", Table: "public.products", State: web.StoreWaiting, Documents: -1, BehindSeconds: -1,
+		Trouble: trouble("no process keeps it", "", "start one with 'kafkasync stores'"), Refused: []record.Refusal{}, Warnings: []kafkasync.Fault{},
+	}}
+}
+
+func TestThePageAndTheMetricsShowTheStores(t *testing.T) {
+	status := web.Status{Pipelines: []web.Pipeline{{Name: "shop", State: "streaming"}}, Stores: exampleStores()}
+	registry := prometheus.NewPedanticRegistry()
+	registry.MustRegister(web.NewStoreMetrics(exampleStores))
+	url := start(t, web.Config{}, &reporter{status: status}, registry)
+	page := ask(t, http.MethodGet, url+"/", "").body
+	for _, want := range []string{
+		"Store search refuses 1 document, such as 7: &lt;price&gt; is out of range", "kafkasync store retry search", "19,998", "0.2 s",
+		"is being filled anew, because an operator has ordered it: 5,000 documents of about 20,000", `value="0.250"`,
+		"Store search differs from its query: of 19,999 documents, 1 missing and 0 different; 0 too many (such as 7)",
+		"Store search: changes of public.brands do not reach its documents", "Store cache waits: no process keeps it",
+	} {
+		if !strings.Contains(page, want) {
+			t.Errorf("the page lacks %q", want)
+		}
+	}
+	golden(t, "metrics_stores.txt", ask(t, http.MethodGet, url+"/metrics", "").body)
+}
+
+func TestAllIsNotWellBeforeTheStoresAreFilled(t *testing.T) {
+	status := web.Status{Pipelines: []web.Pipeline{{Name: "shop", State: "streaming", Tables: []string{"public.products"}}}, Stores: []web.Store{{Name: "search"}}}
+	for state, want := range map[string]string{web.StoreFilling: "store search is being filled", web.StoreFollowing: "All is well"} {
+		status.Stores[0].State = state
+		if got := status.Judge(time.Now()).Text; !strings.Contains(got, want) {
+			t.Errorf("%s: got %q, want %q", state, got, want)
+		}
+	}
+}

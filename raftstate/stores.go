@@ -1,0 +1,32 @@
+package raftstate
+
+import (
+	"context"
+	"fmt"
+
+	"github.com/kafkasync/kafkasync/raftstate/state"
+)
+
+// Stores returns the records of the stores by their names, as far as this node has applied the log.
+func (n *Node) Stores() map[string]string {
+	n.machine.mu.RLock()
+	defer n.machine.mu.RUnlock()
+	return n.machine.state.Stores()
+}
+
+// ChangeStore replaces the record of a store by what change makes of it, and returns once a quorum has stored that. "" stands for no record.
+// Only the leader may call it, for one change of a store at a time.
+func (n *Node) ChangeStore(ctx context.Context, name string, change func(record string) (string, error)) error {
+	// Without the barrier, a node that has just begun to lead would change a record that its predecessor has replaced.
+	if err := n.barrier(ctx); err != nil {
+		return fmt.Errorf("reading the record of store %s: %w", name, err)
+	}
+	changed, err := change(n.Stores()[name])
+	if err != nil {
+		return err
+	}
+	if _, err := n.propose(ctx, state.KeepStore(name, changed)); err != nil {
+		return fmt.Errorf("storing the record of store %s: %w", name, err)
+	}
+	return nil
+}
