@@ -145,21 +145,21 @@ func TestThePackageRunsFromAnEmptyRoot(t *testing.T) {
 		t.Errorf("got exit status %d after SIGTERM, want 0", code)
 	}
 
-	root.dpkg(t, "daemon-reload\ntry-restart kafkasync.service", "-i", packed)
+	root.dpkg(t, "daemon-reload\ntry-restart kafkasync.service kafkasync-stores.service", "-i", packed)
 	if got := root.read(t, "etc/kafkasync/environment"); got != "PGPASSWORD='x'\n" {
 		t.Errorf("the file of the passwords after an upgrade: got %q, want what was written into it", got)
 	}
-	if said := root.dpkg(t, "disable --now kafkasync.service\ndaemon-reload", "-r", "kafkasync"); !strings.Contains(said, "pg_drop_replication_slot") {
+	if said := root.dpkg(t, "disable --now kafkasync.service kafkasync-stores.service\ndaemon-reload", "-r", "kafkasync"); !strings.Contains(said, "pg_drop_replication_slot") {
 		t.Errorf("removing the package: got %q, want to hear of the slots", said)
 	}
 	if err := os.Rename(root.file("etc/kafkasync"), root.file("kept")); err != nil {
 		t.Fatal(err)
 	}
-	root.dpkg(t, "daemon-reload\ntry-restart kafkasync.service", "-i", packed) // dpkg still knows the version that was removed
+	root.dpkg(t, "daemon-reload\ntry-restart kafkasync.service kafkasync-stores.service", "-i", packed) // dpkg still knows the version that was removed
 	if err := os.Rename(root.file("kept/kafkasync.yaml"), root.file("etc/kafkasync/kafkasync.yaml")); err != nil {
 		t.Errorf("installing the package again without its folder: %v", err)
 	}
-	root.dpkg(t, "disable --now kafkasync.service\ndaemon-reload\ndaemon-reload", "-P", "kafkasync")
+	root.dpkg(t, "disable --now kafkasync.service kafkasync-stores.service\ndaemon-reload\ndaemon-reload", "-P", "kafkasync")
 	for file, stays := range map[string]bool{"etc/kafkasync/kafkasync.yaml": true, "etc/kafkasync/environment": false, "var/lib/kafkasync": false, "usr/bin/kafkasync": false} {
 		if _, err := os.Lstat(root.file(file)); (err == nil) != stays {
 			t.Errorf("%s after a purge: got %v, want it there: %t", file, err, stays)

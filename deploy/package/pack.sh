@@ -39,6 +39,7 @@ licences() {
 
 install -D -m 0755 "$program" "$PREFIX/bin/kafkasync"
 put lib/systemd/system/kafkasync.service <deploy/systemd/kafkasync.service
+put lib/systemd/system/kafkasync-stores.service <deploy/systemd/kafkasync-stores.service
 put share/kafkasync/environment <deploy/package/environment
 "$texts" completion bash | put share/bash-completion/completions/kafkasync
 "$texts" completion zsh | put share/zsh/site-functions/_kafkasync

@@ -13,5 +13,5 @@ esac
 [ -d "$DPKG_ROOT/run/systemd/system" ] || exit 0
 systemctl daemon-reload
 case "$1:$2" in
-configure:?* | 2:*) systemctl try-restart kafkasync.service || : ;;
+configure:?* | 2:*) systemctl try-restart kafkasync.service kafkasync-stores.service || : ;;
 esac

@@ -6,7 +6,7 @@ remove | 0) ;;
 *) exit 0 ;;
 esac
 if [ -d "$DPKG_ROOT/run/systemd/system" ]; then
-	systemctl disable --now kafkasync.service || :
+	systemctl disable --now kafkasync.service kafkasync-stores.service || :
 fi
 if grep -qs 'postgres:' "$DPKG_ROOT/etc/kafkasync/kafkasync.yaml"; then
 	cat <<-'EOF'
