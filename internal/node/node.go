@@ -124,14 +124,7 @@ func (n *Node) add(p config.Pipeline) (managedPipeline, error) {
 			writers.look(ctx, router, source.Tables())
 			return topicsOf(router, source.Tables())
 		},
-		Carried: func(tables []string) map[string][]string {
-			carried := map[string][]string{}
-			topics, _ := router.Topics(tables) // the error is that of Topics above
-			for _, t := range topics {
-				carried[t.Name] = t.Tables
-			}
-			return carried
-		},
+		Carried: func(tables []string) map[string][]string { return carriedBy(router, tables) },
 		OpenSink: func(ctx context.Context) (sink.Sink, error) {
 			return openSink(ctx, n.cfg.Kafka, kafka.Options{Logger: log, Appended: n.clock.Appended}, pipe.Status())
 		},
@@ -206,6 +199,16 @@ func topicsOf(router *route.Router, tables []string) ([]string, error) {
 		names[i] = t.Name
 	}
 	return names, err
+}
+
+// carriedBy returns which of the tables each topic carries.
+func carriedBy(router *route.Router, tables []string) map[string][]string {
+	carried := map[string][]string{}
+	topics, _ := router.Topics(tables) // topicsOf reports the error
+	for _, t := range topics {
+		carried[t.Name] = t.Tables
+	}
+	return carried
 }
 
 const (
