@@ -133,6 +133,18 @@ func TestOtherProgramsAreComparedWithinARound(t *testing.T) {
 	}
 }
 
+func TestStoresAreComparedWithinARound(t *testing.T) {
+	got := storesReport(10, []side{{name: "ours"}, {name: "limit"}}, [][]figures{
+		{{fillRate: 100, storeMemory: 7}, {fillRate: 900, storeMemory: 9}, {fillRate: 200, storeMemory: 8}},
+		{{fillRate: 200}, {fillRate: 1000}, {fillRate: 800}},
+	})
+	for _, want := range []string{"| " + fillRate + " | 200 | 800 (0.50) |\n", "| " + storeMemory + " | 8 | |\n"} {
+		if !strings.Contains(got, want) {
+			t.Errorf("got\n%s\nwant %q in it", got, want)
+		}
+	}
+}
+
 func TestMedianOfAnEvenNumberOfRounds(t *testing.T) {
 	l := &line{}
 	for _, n := range []int{400, 100, 300, 200} {
@@ -148,12 +160,13 @@ func TestSizesThatDoNotFitAreRefused(t *testing.T) {
 		"-rows 0", "-rounds 0", "-rows 10 -txs 11", "-rows 1000 -txs 10 -rate 100 -latency 10s", "-latency -1s", "-rest -1s",
 		"-only consume", "-only readers,consume", "-only latency -latency 0", "-only readers -rows 10",
 		"-source oracle", "-peer maxwell", "-peer debezium -only readers",
+		"-products 199", "-only stores -products 0", "-only stores -source mysql", "-peer pgsync -only commit",
 	} {
 		if o, err := parse(strings.Fields(args), io.Discard); err == nil {
 			t.Errorf("got %+v for %s, want an error", o, args)
 		}
 	}
-	for _, args := range []string{"", "-only latency", "-only commit -peer debezium", "-rows 20001 -txs 0", "-only commit -rows 10", "-source mariadb"} {
+	for _, args := range []string{"", "-only latency", "-only commit -peer debezium", "-rows 20001 -txs 0", "-only commit -rows 10", "-source mariadb", "-only stores -peer pgsync"} {
 		if _, err := parse(strings.Fields(args), io.Discard); err != nil {
 			t.Errorf("got %v for %q", err, args)
 		}
@@ -172,7 +185,7 @@ func TestTheWholeComparison(t *testing.T) {
 		name, args string
 		want       []string
 	}{
-		{"postgres", "-rest 0 -rows 3000 -txs 500 -rounds 1 -rate 200 -latency 2s", []string{
+		{"postgres", "-rest 0 -products 0 -rows 3000 -txs 500 -rounds 1 -rate 200 -latency 2s", []string{
 			"| one UPDATE of 3000 rows | " + recvlogical + " |", "| one UPDATE of 3000 rows | " + ours + " |",
 			"| 500 transactions of one row | " + recvlogical + " |", "| 500 transactions of one row | " + ours + " |",
 			"| " + bareProducer + " |", "400 messages a round",
@@ -180,6 +193,9 @@ func TestTheWholeComparison(t *testing.T) {
 		}},
 		{"debezium", "-rest 0 -peer debezium -only commit,latency -rows 3000 -txs 0 -rounds 1 -rate 200 -latency 2s", []string{
 			"\n| " + ours + " | ", "\n| Debezium " + devstack.DebeziumVersion + " | ", "\n| Debezium " + devstack.DebeziumVersion + ", tuned | ",
+		}},
+		{"stores", "-rest 0 -peer pgsync -only stores -products 2000 -rounds 1", []string{
+			"| | kafkasync | `_bulk` alone | the database alone | PGSync 7.3 |", "| " + categoryTime + " | ",
 		}},
 		// Only the readers depend on the kind of log. MariaDB stands for MySQL too, which takes longer to start.
 		{"mariadb", "-rest 0 -source mariadb -only readers -rows 3000 -txs 0 -rounds 1", []string{

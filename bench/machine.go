@@ -36,7 +36,11 @@ func (b *bench) describe(ctx context.Context) ([][2]string, error) {
 		{"load average before", loadAverage()},
 	}
 	version, width, err := b.db.about(ctx)
-	return append(about, [2]string{b.db.names().server, version}, [2]string{"rows", fmt.Sprintf("%d of %.0f bytes in 11 columns", b.o.rows, width)}), err
+	about = append(about, [2]string{b.db.names().server, version})
+	if len(b.o.parts()) > 0 {
+		about = append(about, [2]string{"rows", fmt.Sprintf("%d of %.0f bytes in 11 columns", b.o.rows, width)})
+	}
+	return about, err
 }
 
 // version returns the revision from which kafkasync was built.

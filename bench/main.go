@@ -1,7 +1,7 @@
 // Program bench compares kafkasync with programs that do only the necessary minimum:
 // for reading a log, pg_recvlogical, Postgres' own reader, with its output to /dev/null; for
-// Kafka, a bare loop over librdkafka. With -peer, it also compares it with another program
-// for the same purpose. `make bench`.
+// Kafka, a bare loop over librdkafka; for a store, finished documents sent to OpenSearch.
+// With -peer, it also compares it with another program for the same purpose. `make bench`.
 //
 // All sides of a comparison are measured in one run, in turns, on the same log of the
 // same real database or on the same topic, and a real Kafka acknowledges every row. A lost
@@ -17,6 +17,7 @@ import (
 	"os"
 	"os/signal"
 	"path/filepath"
+	"slices"
 	"strconv"
 	"strings"
 	"syscall"
@@ -26,10 +27,11 @@ import (
 // options holds the values of the command line; parse explains them.
 type options struct {
 	rows, txs, rounds, rate int
+	products                int
 	latency, rest           time.Duration
 	source                  string // a key of kinds
 	only                    string // parts, with commas between them; "": all
-	peer                    string // peerDebezium, or "": none
+	peer                    string // peerDebezium, peerPGSync, or "": none
 	out, binary             string
 	command                 string // the command line, for the report
 }
@@ -55,13 +57,14 @@ func parse(args []string, out io.Writer) (options, error) {
 	flags.SetOutput(out)
 	flags.IntVar(&o.rows, "rows", 1_000_000, "`rows` of the table, all changed by the bulk UPDATE, and messages of a topic")
 	flags.IntVar(&o.txs, "txs", 200_000, "`transactions` of one row each; 0: leave this part out")
+	flags.IntVar(&o.products, "products", 200_000, "`documents` of the store, which is measured on Postgres; 0: leave this part out")
 	flags.IntVar(&o.rounds, "rounds", 3, "how `often` all is measured; the median counts")
 	flags.IntVar(&o.rate, "rate", 1000, "transactions a second while the latency is measured")
 	flags.DurationVar(&o.latency, "latency", 20*time.Second, "how long the latency is measured in each round; 0: leave this part out")
 	flags.DurationVar(&o.rest, "rest", 30*time.Second, "how `long` to wait at most, before each measurement, for a machine that does nothing else; 0: not at all")
 	flags.StringVar(&o.source, "source", "postgres", "the `database` whose log is read: "+sources)
 	flags.StringVar(&o.only, "only", "", "measure these `parts` alone, with commas between: "+strings.Join(partNames(), ", "))
-	flags.StringVar(&o.peer, "peer", "", "measure another `program` too, in the parts commit and latency: "+peerDebezium)
+	flags.StringVar(&o.peer, "peer", "", "measure another `program` too: "+peerDebezium+" in the parts commit and latency, "+peerPGSync+" in stores")
 	flags.StringVar(&o.out, "out", "bench/out/result.md", "write the result into this `file` as well; \"\": nowhere")
 	flags.StringVar(&o.binary, "binary", "", "measure this kafkasync `program` instead of one built now")
 	if err := flags.Parse(args); err != nil {
@@ -84,17 +87,19 @@ func (o options) check() error {
 	if _, ok := kinds()[o.source]; !ok {
 		return fmt.Errorf("-source is %q: want %s", o.source, sources)
 	}
-	if o.peer != "" && o.peer != peerDebezium {
-		return fmt.Errorf("-peer is %q: want %s", o.peer, peerDebezium)
-	}
-	if o.peer != "" && !o.has(partCommit) && !o.has(partLatency) {
+	switch {
+	case o.products != 0 && o.products < minProducts:
+		return fmt.Errorf("-products is %d: want 0, or at least %d", o.products, minProducts)
+	case o.peer != "" && o.peer != peerDebezium && o.peer != peerPGSync:
+		return fmt.Errorf("-peer is %q: want %s or %s", o.peer, peerDebezium, peerPGSync)
+	case o.peer == peerDebezium && !o.has(partCommit) && !o.has(partLatency):
 		return fmt.Errorf("-peer is measured in the parts %s and %s: want one of them in -only", partCommit, partLatency)
+	case o.peer == peerPGSync && !o.has(partStores):
+		return fmt.Errorf("-peer is measured in the part %s: want it in -only, on Postgres and with -products", partStores)
+	case o.only != "" && slices.ContainsFunc(strings.Split(o.only, ","), func(name string) bool { return !o.has(name) }):
+		return fmt.Errorf("-only is %s: want of %s, and a source and sizes that leave none of them out", o.only, strings.Join(partNames(), ", "))
 	}
-	parts := o.parts()
-	if o.only != "" && len(parts) != strings.Count(o.only, ",")+1 {
-		return fmt.Errorf("-only is %s: want of %s, and sizes that leave none of them out", o.only, strings.Join(partNames(), ", "))
-	}
-	for _, p := range parts {
+	for _, p := range o.parts() {
 		if p.name == partReaders && o.txs > o.rows || (p.name == partLatency || p.name == partBackfill) && o.updates() >= o.rows {
 			return fmt.Errorf("-txs (%d) and -rate times -latency (%d) take one row each: want more -rows than %d", o.txs, o.updates(), o.rows)
 		}

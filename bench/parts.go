@@ -36,52 +36,73 @@ func partNames() []string {
 	for _, p := range allParts() {
 		names = append(names, p.name)
 	}
-	return names
+	return append(names, partStores)
 }
 
-// parts returns the parts that the options do not exclude.
+// parts returns the parts of a round that the options do not exclude.
 func (o options) parts() []part {
 	var parts []part
 	for _, p := range allParts() {
-		asked := o.only == "" || slices.Contains(strings.Split(o.only, ","), p.name)
-		if asked && (p.name != partLatency || o.latency > 0) {
+		if o.asks(p.name) && (p.name != partLatency || o.latency > 0) {
 			parts = append(parts, p)
 		}
 	}
 	return parts
 }
 
+func (o options) asks(name string) bool {
+	return o.only == "" || slices.Contains(strings.Split(o.only, ","), name)
+}
+
+// has reports whether a part is measured.
 func (o options) has(name string) bool {
+	if name == partStores {
+		return o.asks(name) && o.products > 0 && o.source == "postgres"
+	}
 	return slices.ContainsFunc(o.parts(), func(p part) bool { return p.name == name })
 }
 
-// compare measures all parts in each round and returns the report. Each round begins with the bare producer, which the others are compared with.
+// compare measures all parts and returns the report.
 func (b *bench) compare(ctx context.Context) (string, error) {
 	about, err := b.describe(ctx)
 	if err != nil {
 		return "", err
 	}
 	r := newResult(about)
+	if len(b.o.parts()) > 0 {
+		if err := b.measureRounds(ctx, r); err != nil {
+			return "", err
+		}
+	}
+	if !b.o.has(partStores) {
+		return r.markdown(), nil
+	}
+	stores, err := b.compareStores(ctx)
+	return r.markdown() + stores, err
+}
+
+// measureRounds measures the parts of each round. Each round begins with the bare producer, which the others are compared with.
+func (b *bench) measureRounds(ctx context.Context, r *result) error {
 	for _, p := range b.publishers() {
 		r.programs = append(r.programs, p.name)
 	}
 	if err := b.warmKafka(ctx); err != nil {
-		return "", err
+		return err
 	}
 	if err := b.rehearse(ctx); err != nil {
-		return "", err
+		return err
 	}
 	for round := 1; round <= b.o.rounds; round++ {
 		if err := b.compareProducer(ctx, round, r); err != nil {
-			return "", fmt.Errorf("round %d of %s: %w", round, bareProducer, err)
+			return fmt.Errorf("round %d of %s: %w", round, bareProducer, err)
 		}
 		for _, p := range b.o.parts() {
 			if err := p.measure(b, ctx, round, r); err != nil {
-				return "", fmt.Errorf("round %d of the %s: %w", round, p.name, err)
+				return fmt.Errorf("round %d of the %s: %w", round, p.name, err)
 			}
 		}
 	}
-	return r.markdown(), nil
+	return nil
 }
 
 // rehearse measures once what follows a log, without counting it. That sends Kafka other requests than records in bulk do, and while Java

@@ -110,6 +110,9 @@ func (r *result) markdown() string {
 	for _, a := range r.about {
 		fmt.Fprintf(&text, "| %s | %s |\n", a[0], a[1])
 	}
+	if len(r.lines) == 0 { // only the stores were measured
+		return text.String()
+	}
 	text.WriteString("\nMedians; in brackets the slowest and the fastest round. A ratio is the median of the rounds' ratios.\n" +
 		"All others are Kafka, where it takes part, this program, and strangers: beside a bare reader of a log, next to nothing on a quiet machine.\n\n")
 	r.readers(&text)
@@ -122,9 +125,6 @@ func (r *result) markdown() string {
 }
 
 func (r *result) readers(text *strings.Builder) {
-	if len(r.lines) == 0 {
-		return
-	}
 	text.WriteString("| workload | reader | rows/s | ratio | to " + bareProducer + " | CPU us/row | of it librdkafka's threads | the server's sender CPU us/row | all others CPU us/row | peak memory MB |\n")
 	text.WriteString("|---|---|---|---|---|---|---|---|---|---|\n")
 	slices.SortStableFunc(r.lines, func(a, b *line) int {

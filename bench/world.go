@@ -46,6 +46,12 @@ func (b *bench) open(ctx context.Context) (err error) {
 	if b.o.peer == peerDebezium {
 		wanted = append(wanted, devstack.ComponentDebezium)
 	}
+	if b.o.peer == peerPGSync {
+		wanted = append(wanted, devstack.ComponentRedis)
+	}
+	if b.o.has(partStores) {
+		wanted = append(wanted, devstack.ComponentOpenSearch)
+	}
 	if err := devstack.Install(ctx, b.progress, wanted...); err != nil {
 		return err
 	}
@@ -69,6 +75,9 @@ func (b *bench) open(ctx context.Context) (err error) {
 	}
 	if b.db, err = kind.start(ctx); err != nil {
 		return err
+	}
+	if len(b.o.parts()) == 0 {
+		b.o.rows = 1 // the stores have tables of their own
 	}
 	b.say("filling a table with %d rows", b.o.rows)
 	if err := b.db.create(ctx, b.o.rows); err != nil {

@@ -78,6 +78,16 @@ func (i *instance) begin(c command) (*Process, error) {
 	return proc, nil
 }
 
+// pid returns the process id of the newest run; 0 after a stop.
+func (i *instance) pid() int {
+	i.mu.Lock()
+	defer i.mu.Unlock()
+	if i.proc == nil {
+		return 0
+	}
+	return i.proc.PID()
+}
+
 // Dir returns the server's folder.
 func (i *instance) Dir() string { return i.dir }
 

@@ -55,11 +55,18 @@ func installOpenSearch(ctx context.Context, log io.Writer) error {
 type OpenSearch struct {
 	*instance
 	home string
+	java string // the options of Java
 	port int
 }
 
 // StartOpenSearch starts a server and returns once it answers. ctx limits only the start; the server then runs until Close.
 func StartOpenSearch(ctx context.Context) (*OpenSearch, error) {
+	// Only Java's first compiler: the server starts faster, and tests are too short to gain from the second one.
+	return StartOpenSearchWith(ctx, "-Xms512m -Xmx512m -XX:TieredStopAtLevel=1")
+}
+
+// StartOpenSearchWith is like StartOpenSearch, with these options of Java.
+func StartOpenSearchWith(ctx context.Context, java string) (*OpenSearch, error) {
 	dir, err := openSearchDir()
 	if err != nil || !exists(dir) {
 		return nil, errors.Join(err, errors.New("this machine has no OpenSearch: devstack.Install was not called"))
@@ -68,7 +75,7 @@ func StartOpenSearch(ctx context.Context) (*OpenSearch, error) {
 	if err != nil {
 		return nil, err
 	}
-	s := &OpenSearch{instance: inst, home: filepath.Join(dir, "libexec", "opensearch")}
+	s := &OpenSearch{instance: inst, home: filepath.Join(dir, "libexec", "opensearch"), java: java}
 	if err := onFreePorts(ctx, 2, func(ports []int) error {
 		s.port = ports[0]
 		if err := s.configure(ctx, ports[1]); err != nil {
@@ -111,7 +118,7 @@ func (s *OpenSearch) configure(ctx context.Context, transport int) error {
 // Start starts the server again after Kill, on the same port and folder.
 func (s *OpenSearch) Start(ctx context.Context) error {
 	c := command{line: []string{
-		"env", "HOME=" + s.dir, "OPENSEARCH_PATH_CONF=" + filepath.Join(s.dir, "config"), "OPENSEARCH_JAVA_OPTS=-Xms512m -Xmx512m -XX:TieredStopAtLevel=1",
+		"env", "HOME=" + s.dir, "OPENSEARCH_PATH_CONF=" + filepath.Join(s.dir, "config"), "OPENSEARCH_JAVA_OPTS=" + s.java,
 		"OPENSEARCH_JAVA_HOME=" + filepath.Join(s.home, "..", "..", "lib", "jvm"), filepath.Join(s.home, "bin", "opensearch"),
 	}}
 	if os.Geteuid() == 0 {

@@ -150,14 +150,7 @@ func (p *Program) Name() string { return p.name }
 func (p *Program) Addr() string { return loopback(p.ports[0]) }
 
 // PID returns the process id of the newest run; 0 after Kill.
-func (p *Program) PID() int {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	if p.proc == nil {
-		return 0
-	}
-	return p.proc.PID()
-}
+func (p *Program) PID() int { return p.pid() }
 
 // Ended returns a channel that is closed when the newest process of the program exits. After Kill it returns nil.
 func (p *Program) Ended() <-chan struct{} {

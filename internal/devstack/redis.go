@@ -90,6 +90,9 @@ func (r *Redis) URL() string {
 // CA returns the file with the certificate of the authority that has signed the server's. It exists only if the configuration has TLS.
 func (r *Redis) CA() string { return filepath.Join(r.dir, caCertFile) }
 
+// PID returns the process id; 0 after Kill.
+func (r *Redis) PID() int { return r.pid() }
+
 // Kill ends the server with SIGKILL.
 func (r *Redis) Kill() error { return r.end(syscall.SIGKILL) }
 

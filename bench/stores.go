@@ -1,0 +1,247 @@
+package main
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"math/rand/v2"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/jackc/pgx/v5"
+
+	"github.com/kafkasync/kafkasync/internal/devstack"
+)
+
+// partStores follows the rounds of the other parts, because its search engine would take the processors from them.
+const partStores = "stores"
+
+// minProducts gives each category a product, and the latency some samples.
+const minProducts = 200
+
+// shopTables creates %d products in 100 categories, with 2.5 variants each.
+const shopTables = `
+	CREATE TABLE categories (id bigint PRIMARY KEY, name text NOT NULL);
+	CREATE TABLE products (id bigint PRIMARY KEY, name text NOT NULL, price numeric(10,2) NOT NULL, category_id bigint);
+	CREATE TABLE variants (id bigint PRIMARY KEY, product_id bigint NOT NULL, sku text NOT NULL);
+	INSERT INTO categories SELECT n, 'Category ' || n FROM generate_series(1, 100) n;
+	INSERT INTO products SELECT n, 'Product number ' || n, n %% 900 + 0.99, n %% 100 + 1 FROM generate_series(1, %[1]d) n;
+	INSERT INTO variants SELECT n, n %% %[1]d + 1, 'SKU-' || n FROM generate_series(1, %[1]d * 5 / 2) n;
+	CREATE INDEX ON products (category_id);
+	CREATE INDEX ON variants (product_id);
+	ALTER TABLE products ADD FOREIGN KEY (category_id) REFERENCES categories;
+	ALTER TABLE variants ADD FOREIGN KEY (product_id) REFERENCES products`
+
+const shopQuery = `SELECT p.id, p.name, p.price, c.name AS category, (SELECT json_agg(v.sku ORDER BY v.id) FROM variants v WHERE v.product_id = p.id) AS skus ` +
+	`FROM products p LEFT JOIN categories c ON c.id = p.category_id`
+
+// The lines of the report.
+const (
+	fillRate     = "first fill, documents/s"
+	variantP50   = "from COMMIT of a variant to its product's document, p50 ms"
+	variantP99   = "the same, p99 ms"
+	pricesTime   = "half of all prices changed, from COMMIT to the last document, s"
+	updateTime   = "that UPDATE itself, s"
+	categoryTime = "a renamed category of 1% of the products, s"
+	storeMemory  = "peak memory MB"
+	otherMemory  = "beside it, that of the node or of Redis, MB"
+)
+
+// figures holds what was measured of one side in one round, by the line of the report.
+type figures map[string]float64
+
+// side is a column of the report.
+type side struct {
+	name    string
+	measure func(context.Context, *shop) (figures, error)
+}
+
+// shop is a database and an index that one side has to itself for one round.
+type shop struct {
+	postgresSession
+	index
+	server   *devstack.Postgres
+	products int
+}
+
+// compareStores measures all sides in each round, and returns the report. Round 0 does not count: Java compiles the code of Kafka and OpenSearch in it.
+func (b *bench) compareStores(ctx context.Context) (_ string, err error) {
+	b.say("starting OpenSearch")
+	engine, err := devstack.StartOpenSearchWith(ctx, "-Xms1g -Xmx1g")
+	if err != nil {
+		return "", err
+	}
+	defer func() { err = errors.Join(err, engine.Close()) }()
+	sides := []side{{"kafkasync", b.following(b.startStore)}, {"`_bulk` alone", b.bulkAlone}, {"the database alone", b.databaseAlone}}
+	if b.o.peer == peerPGSync {
+		sides = append(sides, side{"PGSync 7.3", b.following(b.startPGSync)})
+	}
+	rounds := make([][]figures, len(sides))
+	for round := range b.o.rounds + 1 {
+		for turn := range sides {
+			i := (turn + round) % len(sides)
+			s := &shop{index: index{engine.URL(), fmt.Sprintf("shop%d%d", round, i)}, server: b.db.(*postgres).server, products: b.o.products}
+			if round == 0 {
+				s.products = max(s.products/4, minProducts)
+			}
+			f, err := s.with(ctx, sides[i].measure)
+			if err != nil {
+				return "", fmt.Errorf("round %d of the %s: %s: %w", round, partStores, sides[i].name, err)
+			}
+			b.say("round %d: %s: %s: %.0f documents/s in the first fill", round, partStores, sides[i].name, f[fillRate])
+			if round > 0 {
+				rounds[i] = append(rounds[i], f)
+			}
+		}
+	}
+	return storesReport(b.o.products, sides, rounds), nil
+}
+
+// with creates the database, measures, and removes the database and the indexes.
+func (s *shop) with(ctx context.Context, measure func(context.Context, *shop) (figures, error)) (_ figures, err error) {
+	if err := s.server.CreateDatabase(ctx, s.name); err != nil {
+		return nil, err
+	}
+	if s.conn, err = pgx.Connect(ctx, s.server.URL(s.name)); err != nil {
+		return nil, fmt.Errorf("connecting to Postgres: %w", err)
+	}
+	defer func() { err = errors.Join(err, s.close(ctx), s.server.DropDatabase(ctx, s.name), s.remove(ctx)) }()
+	for _, sql := range []string{fmt.Sprintf(shopTables, s.products), "VACUUM ANALYZE", "CHECKPOINT"} {
+		if err := s.exec(ctx, sql); err != nil {
+			return nil, fmt.Errorf("creating the tables: %w", err)
+		}
+	}
+	return measure(ctx, s)
+}
+
+// changePrices changes half of all prices, so that they are above all others, and returns how many seconds that took.
+func (s *shop) changePrices(ctx context.Context) (float64, error) {
+	began := time.Now()
+	err := s.exec(ctx, fmt.Sprintf("UPDATE products SET price = price + 1000 WHERE id <= %d", s.products/2))
+	return time.Since(began).Seconds(), err
+}
+
+// follower is a program that fills an index and keeps it current.
+type follower struct {
+	began       time.Time // when its first process was started
+	main, other int       // the process that writes the documents, and the one that it needs beside it
+	alive       func() error
+	end         func() error
+}
+
+// following returns the measurement of a follower.
+func (b *bench) following(start func(context.Context, *shop) (*follower, error)) func(context.Context, *shop) (figures, error) {
+	return func(ctx context.Context, s *shop) (_ figures, err error) {
+		p, err := start(ctx, s)
+		if err != nil {
+			return nil, err
+		}
+		defer func() { err = errors.Join(err, p.end()) }()
+		if err := s.await(ctx, p, "*", s.products); err != nil {
+			return nil, fmt.Errorf("filling: %w", err)
+		}
+		f := figures{fillRate: float64(s.products) / time.Since(p.began).Seconds()}
+		for _, change := range []func(context.Context, *follower, figures) error{s.variants, s.prices, s.category} {
+			if err := b.rest(ctx); err != nil {
+				return nil, err
+			}
+			if err := change(ctx, p, f); err != nil {
+				return nil, err
+			}
+		}
+		for line, pid := range map[string]int{storeMemory: p.main, otherMemory: p.other} {
+			peak, err := peakMemory(pid)
+			if err != nil {
+				return nil, err
+			}
+			f[line] = megabytes(peak)
+		}
+		return f, nil
+	}
+}
+
+// variants changes one variant after the other. The first does not count, since it waits for whatever follows the fill.
+func (s *shop) variants(ctx context.Context, p *follower, f figures) error {
+	var took []time.Duration
+	for n := range min(200, s.products/20) + 1 {
+		select { // at random, or each change would meet a program that polls at the same point of its pause
+		case <-time.After(rand.N(150 * time.Millisecond)):
+		case <-ctx.Done():
+			return context.Cause(ctx)
+		}
+		variant, sku := 1+rand.IntN(s.products), fmt.Sprintf("changed-%d.", n)
+		if err := s.exec(ctx, fmt.Sprintf("UPDATE variants SET sku = '%s' WHERE id = %d", sku, variant)); err != nil {
+			return fmt.Errorf("changing a variant: %w", err)
+		}
+		committed := time.Now()
+		if err := s.awaitText(ctx, p, variant%s.products+1, sku); err != nil {
+			return fmt.Errorf("waiting for a changed variant: %w", err)
+		}
+		took = append(took, time.Since(committed))
+	}
+	took = slices.Sorted(slices.Values(took[1:]))
+	f[variantP50], f[variantP99] = milliseconds(percentile(took, 50)), milliseconds(percentile(took, 99))
+	return nil
+}
+
+func (s *shop) prices(ctx context.Context, p *follower, f figures) (err error) {
+	if f[updateTime], err = s.changePrices(ctx); err != nil {
+		return fmt.Errorf("changing prices: %w", err)
+	}
+	committed := time.Now()
+	if err := s.await(ctx, p, "price:>=1000", s.products/2); err != nil {
+		return fmt.Errorf("waiting for changed prices: %w", err)
+	}
+	f[pricesTime] = time.Since(committed).Seconds()
+	return nil
+}
+
+func (s *shop) category(ctx context.Context, p *follower, f figures) error {
+	if err := s.exec(ctx, "UPDATE categories SET name = 'renamed' WHERE id = 1"); err != nil {
+		return fmt.Errorf("renaming a category: %w", err)
+	}
+	committed := time.Now()
+	if err := s.await(ctx, p, "category:renamed", s.products/100); err != nil {
+		return fmt.Errorf("waiting for a renamed category: %w", err)
+	}
+	f[categoryTime] = time.Since(committed).Seconds()
+	return nil
+}
+
+// storesReport returns a table with a column for each side. rounds has the figures of each side, round by round.
+func storesReport(products int, sides []side, rounds [][]figures) string {
+	var text strings.Builder
+	fmt.Fprintf(&text, "\nA store of %d products in OpenSearch. In brackets, kafkasync's figure divided by this one: the median of the rounds' ratios.\n\n| |", products)
+	for _, s := range sides {
+		text.WriteString(" " + s.name + " |")
+	}
+	text.WriteString("\n|---" + strings.Repeat("|---", len(sides)) + "|\n")
+	for _, line := range []struct{ name, format string }{
+		{fillRate, " %.0f"},
+		{variantP50, " %.0f"},
+		{variantP99, " %.0f"},
+		{pricesTime, " %.1f"},
+		{updateTime, " %.2f"},
+		{categoryTime, " %.2f"},
+		{storeMemory, " %.0f"},
+		{otherMemory, " %.0f"},
+	} {
+		text.WriteString("| " + line.name + " |")
+		for i, all := range rounds {
+			if _, measured := all[0][line.name]; measured {
+				fmt.Fprintf(&text, line.format, middle(sorted(all, func(f figures) float64 { return f[line.name] })))
+				var ratios []float64
+				for round, f := range all {
+					ratios = append(ratios, rounds[0][round][line.name]/f[line.name])
+				}
+				if slices.Sort(ratios); i > 0 {
+					fmt.Fprintf(&text, " (%.2f)", middle(ratios))
+				}
+			}
+			text.WriteString(" |")
+		}
+		text.WriteString("\n")
+	}
+	return text.String()
+}

@@ -1,0 +1,94 @@
+package main
+
+import (
+	"bytes"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"net/http"
+	"net/url"
+	"time"
+)
+
+// index is an index of OpenSearch, or an alias.
+type index struct{ engine, name string }
+
+// errNotThere says that an index or a document does not exist.
+var errNotThere = errors.New("404 Not Found")
+
+// ask sends a request. path follows the name of the index.
+func (x index) ask(ctx context.Context, method, path string, body []byte) ([]byte, error) {
+	request, err := http.NewRequestWithContext(ctx, method, x.engine+"/"+x.name+path, bytes.NewReader(body))
+	if err != nil {
+		return nil, fmt.Errorf("asking OpenSearch: %w", err)
+	}
+	request.Header.Set("Content-Type", "application/json")
+	response, err := http.DefaultClient.Do(request)
+	if err != nil {
+		return nil, fmt.Errorf("asking OpenSearch: %w", err)
+	}
+	answer, err := io.ReadAll(response.Body)
+	switch err = errors.Join(err, response.Body.Close()); {
+	case err != nil:
+	case response.StatusCode == http.StatusNotFound || response.StatusCode == http.StatusServiceUnavailable: // the second: it is being created
+		err = errNotThere
+	case response.StatusCode != http.StatusOK:
+		err = fmt.Errorf("%s: %.300s", response.Status, answer)
+	default:
+		return answer, nil
+	}
+	return nil, fmt.Errorf("asking OpenSearch for %s %s%s: %w", method, x.name, path, err)
+}
+
+// remove deletes the index, or those behind the alias.
+func (x index) remove(ctx context.Context) error {
+	_, err := x.ask(ctx, http.MethodDelete, "*", nil)
+	return err
+}
+
+// count returns how many documents match a query, with those that were just written; 0 if there is no index.
+func (x index) count(ctx context.Context, query string) (int, error) {
+	answer, err := x.ask(ctx, http.MethodPost, "/_refresh", nil)
+	if err == nil {
+		answer, err = x.ask(ctx, http.MethodGet, "/_count?q="+url.QueryEscape(query), nil)
+	}
+	if errors.Is(err, errNotThere) {
+		return 0, nil
+	} else if err != nil {
+		return 0, err
+	}
+	var found struct{ Count int }
+	err = json.Unmarshal(answer, &found)
+	return found.Count, err
+}
+
+// storePatience is how long a follower may take for a change, or for its fill, which no search finds before it is complete.
+const storePatience = 20 * time.Minute
+
+// await waits until so many documents match a query. Counting takes time from the engine, so the pauses grow: they are 5% of the time so far.
+func (x index) await(ctx context.Context, p *follower, query string, want int) error {
+	began := time.Now()
+	next := began
+	return every(ctx, 20*time.Millisecond, func() (bool, error) {
+		if time.Now().Before(next) {
+			return false, nil
+		}
+		got, err := x.count(ctx, query)
+		if next = time.Now().Add(time.Since(began) / 20); err == nil && (got > want || time.Since(began) > storePatience) {
+			err = fmt.Errorf("got %d documents with %s, want %d", got, query, want)
+		}
+		return got == want, errors.Join(err, p.alive())
+	})
+}
+
+// awaitText reads a document by its id until it has a text.
+func (x index) awaitText(ctx context.Context, p *follower, id int, text string) error {
+	ctx, cancel := context.WithTimeout(ctx, storePatience)
+	defer cancel()
+	return every(ctx, 2*time.Millisecond, func() (bool, error) {
+		body, err := x.ask(ctx, http.MethodGet, fmt.Sprint("/_source/", id), nil)
+		return bytes.Contains(body, []byte(text)), errors.Join(err, p.alive())
+	})
+}

@@ -1,0 +1,179 @@
+package main
+
+import (
+	"context"
+	_ "embed" // for the packages of PGSync
+	"errors"
+	"fmt"
+	"net"
+	"net/http"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"strings"
+	"sync"
+	"syscall"
+	"time"
+
+	"github.com/jackc/pgx/v5"
+
+	"github.com/kafkasync/kafkasync/internal/devstack"
+)
+
+const storeConfig = `
+name: %[1]s
+data_dir: %[2]s
+http: {listen: %[3]q, token: bench}
+kafka:
+  brokers: [%[4]q]
+pipelines:
+  - name: %[1]s
+    source: {postgres: {url: %[5]q}}
+    backfill_rate: max
+    tables:
+      - {match: public.products, topic: %[1]s, delay: %[6]s}
+      - {match: public.variants, publish: false, touches: [{public.products: {id: product_id}}]}
+      - {match: public.categories, publish: false, touches: [{public.products: {where: "category_id = $id", changed: [name]}}]}
+stores:
+  - {name: search, table: public.products, query: %[7]q, opensearch: {url: %[8]q, index: %[1]s}}
+`
+
+// startStore starts a node, and the process of its store.
+func (b *bench) startStore(ctx context.Context, s *shop) (*follower, error) {
+	address, err := freeAddress(ctx)
+	if err != nil {
+		return nil, err
+	}
+	file := filepath.Join(b.dir, s.name+".yaml")
+	text := fmt.Sprintf(storeConfig, s.name, file+".data", address, b.kafka.Brokers(), s.server.URL(s.name), noDelay, shopQuery, s.engine)
+	err = errors.Join(os.WriteFile(file, []byte(text), 0o600), s.exec(ctx, "ALTER TABLE variants REPLICA IDENTITY FULL; ALTER TABLE categories REPLICA IDENTITY FULL"), b.rest(ctx))
+	if err != nil {
+		return nil, fmt.Errorf("preparing: %w", err)
+	}
+	began := time.Now()
+	node, err := devstack.StartProcess("kafkasync", exec.CommandContext(ctx, b.binary, "run", "--stores=false", "-c", file), file+".node.log")
+	if err != nil {
+		return nil, err
+	}
+	stores, err := devstack.StartProcess("kafkasync stores", exec.CommandContext(ctx, b.binary, "stores", "-c", file), file+".stores.log")
+	if err != nil {
+		return nil, errors.Join(err, node.End(syscall.SIGKILL))
+	}
+	return &follower{
+		began: began, main: stores.PID(), other: node.PID(),
+		alive: func() error { return errors.Join(process{stores}.alive(), process{node}.alive()) },
+		end:   func() error { return errors.Join(stores.End(syscall.SIGKILL), node.End(syscall.SIGKILL)) },
+	}, nil
+}
+
+// peerPGSync is the value of -peer for PGSync.
+const peerPGSync = "pgsync"
+
+//go:embed pgsync.txt
+var pgsyncPackages []byte
+
+// pgsyncSchema describes the same documents as shopQuery.
+const pgsyncSchema = `[{"database": %[1]q, "index": %[1]q, "nodes": {"table": "products", "columns": ["id", "name", "price"], "children": [
+  {"table": "categories", "label": "category", "columns": ["name"], "relationship": {"type": "one_to_one", "variant": "scalar"}},
+  {"table": "variants", "label": "skus", "columns": ["sku"], "relationship": {"type": "one_to_many", "variant": "scalar"}}]}}]`
+
+// startPGSync lets PGSync create its triggers and its slot, which is not measured, and starts it with a Redis of its own.
+func (b *bench) startPGSync(ctx context.Context, s *shop) (_ *follower, err error) {
+	python, err := devstack.PythonPackages(ctx, b.progress, peerPGSync, pgsyncPackages)
+	if err != nil {
+		return nil, err
+	}
+	redis, err := devstack.StartRedis(ctx, devstack.RedisConfig{})
+	if err != nil {
+		return nil, err
+	}
+	defer func() {
+		if err != nil {
+			err = errors.Join(err, redis.Close())
+		}
+	}()
+	// With its default timeout of 10 s, the first fill breaks off on a busy machine.
+	env := []string{"PG_USER=postgres", "OPENSEARCH=true", "ELASTICSEARCH=false", "ELASTICSEARCH_TIMEOUT=180"}
+	for name, addr := range map[string]string{"PG": s.server.Addr(), "ELASTICSEARCH": strings.TrimPrefix(s.engine, "http://"), "REDIS": redis.Addr()} {
+		host, port, _ := net.SplitHostPort(addr)
+		env = append(env, name+"_HOST="+host, name+"_PORT="+port)
+	}
+	file := filepath.Join(b.dir, s.name+".json")
+	command := func(program string, args ...string) *exec.Cmd {
+		cmd := exec.CommandContext(ctx, filepath.Join(filepath.Dir(python), program), append(args, "--config", file)...)
+		cmd.Dir, cmd.Env = b.dir, env // no variable of the user can lead it to another server
+		return cmd
+	}
+	if err := os.WriteFile(file, fmt.Appendf(nil, pgsyncSchema, s.name), 0o600); err != nil {
+		return nil, fmt.Errorf("writing the schema: %w", err)
+	}
+	if out, err := command("bootstrap").CombinedOutput(); err != nil {
+		return nil, fmt.Errorf("running bootstrap: %w\n%s", err, out)
+	}
+	if err := b.rest(ctx); err != nil {
+		return nil, err
+	}
+	began := time.Now()
+	daemon, err := devstack.StartProcess("PGSync", command("pgsync", "--daemon"), file+".log")
+	if err != nil {
+		return nil, err
+	}
+	return &follower{
+		began: began, main: daemon.PID(), other: redis.PID(), alive: process{daemon}.alive,
+		end: func() error { return errors.Join(daemon.End(syscall.SIGKILL), redis.Close()) },
+	}, nil
+}
+
+// bulkAlone sends finished documents: 5,000 in a request, on four connections, to an index that is refreshed only at the end.
+func (b *bench) bulkAlone(ctx context.Context, s *shop) (figures, error) {
+	rows, _ := s.conn.Query(ctx, `SELECT string_agg(format(E'{"index":{"_id":"%s"}}\n%s\n', id, to_jsonb(q)), '') FROM (`+shopQuery+`) q GROUP BY (id - 1) / 5000`)
+	bodies, err := pgx.CollectRows(rows, pgx.RowTo[[]byte])
+	if err != nil {
+		return nil, fmt.Errorf("making the documents: %w", err)
+	}
+	if _, err := s.ask(ctx, http.MethodPut, "", []byte(`{"settings": {"refresh_interval": -1}}`)); err != nil {
+		return nil, err
+	}
+	if err := b.rest(ctx); err != nil {
+		return nil, err
+	}
+	began := time.Now()
+	errs := make([]error, 4)
+	var senders sync.WaitGroup
+	for n := range errs {
+		senders.Go(func() {
+			for i := n; i < len(bodies) && errs[n] == nil; i += len(errs) {
+				_, errs[n] = s.ask(ctx, http.MethodPost, "/_bulk?filter_path=errors", bodies[i])
+			}
+		})
+	}
+	senders.Wait()
+	got, err := s.count(ctx, "*")
+	if err = errors.Join(append(errs, err)...); err == nil && got != s.products {
+		err = fmt.Errorf("got %d documents, want %d", got, s.products)
+	}
+	return figures{fillRate: float64(got) / time.Since(began).Seconds()}, err
+}
+
+// databaseAlone reads all documents into nowhere, on one connection and with the statement of a store, and changes the prices while nothing follows them.
+func (b *bench) databaseAlone(ctx context.Context, s *shop) (f figures, err error) {
+	const load = `SELECT i.n, d.* FROM unnest($1::bigint[]) WITH ORDINALITY i(id, n) CROSS JOIN LATERAL (SELECT * FROM (` + shopQuery + `) q WHERE q.id = i.id OFFSET 0) d`
+	if err := errors.Join(s.exec(ctx, "SET jit = off"), b.rest(ctx)); err != nil {
+		return nil, err
+	}
+	began := time.Now()
+	for first := 1; first <= s.products; first += 1000 {
+		ids := make([]int64, min(1000, s.products-first+1))
+		for i := range ids {
+			ids[i] = int64(first + i)
+		}
+		if tag, err := s.conn.Exec(ctx, load, ids); err != nil {
+			return nil, fmt.Errorf("reading documents: %w", err)
+		} else if tag.RowsAffected() != int64(len(ids)) {
+			return nil, fmt.Errorf("reading documents: got %d, want %d", tag.RowsAffected(), len(ids))
+		}
+	}
+	f = figures{fillRate: float64(s.products) / time.Since(began).Seconds()}
+	f[updateTime], err = s.changePrices(ctx)
+	return f, err
+}
