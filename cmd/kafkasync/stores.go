@@ -117,7 +117,7 @@ type openStore struct {
 type storeSource struct {
 	router     *route.Router
 	encoding   route.Encoding
-	loader     source.Loader
+	loader     node.Loader
 	checkpoint atomic.Pointer[source.Position] // as the leader has told it last
 }
 
@@ -219,11 +219,7 @@ func (o *openStore) examine(ctx context.Context) ([]kafkasync.Finding, error) {
 	if err := o.documents.Load(ctx, nil, nil); err != nil {
 		return nil, err
 	}
-	examiner, ok := o.loader.(source.Examiner)
-	if !ok {
-		return nil, nil
-	}
-	found, err := query.Examine(ctx, examiner, o.router, source.Query{Table: o.Table, SQL: o.Query})
+	found, err := query.Examine(ctx, o.loader, o.router, source.Query{Table: o.Table, SQL: o.Query})
 	if err != nil { // the documents can be loaded all the same
 		unknown := kafkasync.FindingOf("", fmt.Errorf("it is not known which tables its query reads: %w", err))
 		unknown.Severity = kafkasync.SeverityWarning

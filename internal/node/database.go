@@ -49,6 +49,7 @@ type slots interface {
 
 // logSource is a source with all that a node and its pipeline need of it.
 type logSource interface {
+	source.Examiner
 	source.Source
 	source.Readable
 	source.Describer
@@ -111,13 +112,19 @@ func Check(ctx context.Context, cfg *config.Config, p config.Pipeline, sel sourc
 	return append(kind.check(ctx, sel, o), checkTouches(ctx, kind, sel, o)...)
 }
 
+// Loader loads the documents of a pipeline's stores, and examines their queries.
+type Loader struct {
+	source.Loader
+	source.Examiner
+}
+
 // NewLoader returns the loader of the documents of a pipeline's stores. It connects to nothing.
-func NewLoader(cfg *config.Config, p config.Pipeline, sel source.Selector, checkpoint func() source.Position, log *slog.Logger) (source.Loader, error) {
+func NewLoader(cfg *config.Config, p config.Pipeline, sel source.Selector, checkpoint func() source.Position, log *slog.Logger) (Loader, error) {
 	db, err := engineOf(cfg, p).open(openOptions{Pipeline: p.Name, Application: applicationOf(cfg, p.Name) + " stores", Node: "stores", Selector: sel, Logger: log})
 	if err != nil {
-		return nil, err
+		return Loader{}, err
 	}
-	return db.NewLoader(checkpoint), nil
+	return Loader{db.NewLoader(checkpoint), db}, nil
 }
 
 // slotsOf returns the names of the slots of all pipelines in the file.
