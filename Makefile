@@ -22,7 +22,7 @@ DELIVERED   := ^Test(TheLinters|ThePackageRuns|GoInstallWorks|TheDemo$$)
 OUTAGES     := ^Test(NothingIsLostWhileAServerIsAway|AnAccidentOfAServer|ASwitchOfTheSemiSynchronousPrimary|APromotedStandbyIsFollowed|$\
 	WhatWasDueWhileKafkaWasAway|KafkaMayBeAway|EveryMemberComesBack|PublishOutlivesTheDeath|WhatANewPrimaryWrites|ReadingGoesOnAtAPromotedStandby|$\
 	AServerThatCannotBeReached|AServerIsNotGivenUp|AServerThatIsSilent|AServerThatFallsSilent|TheLogGoesOnAfterTheServer|$\
-	AStoreEqualsItsTable|AStoreEqualsItsPostgres|AnEmptiedTable)
+	AStoreEqualsItsTable|AStoreEqualsItsPostgres|AnEmptiedTable|AForgottenStandby|OrdinaryDaysSendNothing|StoresEqualTheirQuery)
 ARCHS       ?= amd64 arm64
 export CGO_ENABLED := 1
 .DEFAULT_GOAL := help
@@ -62,9 +62,9 @@ delivery: ## What a change has to pass as well: the packages, go install, the de
 	go test $(RACE) -vet=off -shuffle=on -timeout 30m ./internal/devstack/...
 	cd examples && go test -vet=off -shuffle=on -timeout 10m ./...
 
-soak: ## The tests that make test leaves out, and the long variants of others: 100 kills, 5 million rows in one transaction, 100,000 changes of documents made of several tables, Kafka away for long
+soak: ## The tests that make test leaves out, and the long variants of others: 100 kills, 5 million rows in one transaction, 100,000 changes of documents made of several tables, 100 restarts and 20 failovers that send nothing again, Kafka away for long
 	go test -race -count=1 -timeout 90m -run '$(LONG)' ./e2e ./source/... ./delayer ./bench ./raftstate ./internal/pipeline ./internal/backfill ./consumer
-	E2E_KILLS=100 E2E_ROWS=5000000 E2E_TOUCHES=100000 E2E_SOAK=1 go test -count=1 -v -timeout 90m ./e2e
+	E2E_KILLS=100 E2E_ROWS=5000000 E2E_TOUCHES=100000 E2E_STORES=100000 E2E_RESTARTS=100 E2E_FAILOVERS=20 E2E_SOAK=1 go test -count=1 -v -timeout 150m ./e2e
 	E2E_SOAK=1 go test -count=1 -v -timeout 20m -run TestUnderLoad ./delayer
 
 chaos: ## Three nodes under load and faults of every kind, MINUTES=30 of them, at random: SEED=... repeats the choices; SOURCE=mysql, SOURCE=mariadb
