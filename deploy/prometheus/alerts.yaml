@@ -134,3 +134,42 @@ groups:
             Kafka deleted them before they were due, so a consumer that failed meanwhile may store old rows. Send the tables of
             this topic again with `kafkasync backfill start`, and raise `retention.ms` of the topic.
           runbook_url: https://github.com/kafkasync/kafkasync/blob/main/docs/operations.md#delay-messages
+
+  # These have no metrics, and so do not fire, while the file has no stores.
+  - name: kafkasync-stores
+    rules:
+      - alert: KafkasyncStoreWaits
+        expr: max by (job, store) (kafkasync_store_waiting) == 1
+        for: 5m
+        labels: {severity: critical}
+        annotations:
+          summary: The store {{ $labels.store }} waits
+          description: >-
+            Its documents may become stale. `kafkasync store list` says whether it waits for its target, the database, a process
+            or an order, and what to do.
+          runbook_url: https://github.com/kafkasync/kafkasync/blob/main/docs/stores.md#processes
+
+      - alert: KafkasyncStoreBehind
+        # 60: how old your search index may be, in seconds.
+        expr: >-
+          max by (job, store) (kafkasync_store_behind_seconds) > 60
+          unless max by (job, store) (kafkasync_store_filling + kafkasync_store_waiting) > 0
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: The store {{ $labels.store }} is {{ $value | humanizeDuration }} behind
+          description: >-
+            If the lag shrinks, many rows have changed at once: wait. Else look at the load of its target and of the database, or
+            run more processes of `kafkasync stores`.
+          runbook_url: https://github.com/kafkasync/kafkasync/blob/main/docs/stores.md#processes
+
+      - alert: KafkasyncStoreWrong
+        expr: max by (job, store) (kafkasync_store_refused + kafkasync_store_differences) > 0
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: Documents of the store {{ $labels.store }} are missing or old
+          description: >-
+            They were refused, or a verification has found them wrong. `kafkasync store list` names them, with the reason and the
+            command that puts them right.
+          runbook_url: https://github.com/kafkasync/kafkasync/blob/main/docs/stores.md#documents

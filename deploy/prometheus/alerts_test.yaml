@@ -140,3 +140,31 @@ tests:
         eval_time: 100m
         exp_samples: [{labels: 'ALERTS{alertname="KafkasyncDelayMessagesLost", alertstate="firing", delay="300000", job="k", severity="warning", topic="lost"}', value: 1}]
       - {expr: 'ALERTS{alertstate="firing"}', eval_time: 160m, exp_samples: []}
+
+  - name: stores that wait, are behind or refuse documents, beside one that is being filled and one whose troubles pass
+    interval: 1m
+    input_series:
+      - {series: 'kafkasync_leader{job="k", instance="a"}', values: 1x60}
+      - {series: 'kafkasync_store_waiting{job="k", instance="a", store="away"}', values: 1x60}
+      - {series: 'kafkasync_store_filling{job="k", instance="a", store="away"}', values: 0x60}
+      - {series: 'kafkasync_store_behind_seconds{job="k", instance="a", store="away"}', values: 0+60x60}
+      - {series: 'kafkasync_store_refused{job="k", instance="a", store="away"}', values: 0x60}
+      - {series: 'kafkasync_store_differences{job="k", instance="a", store="away"}', values: 0x60}
+      - {series: 'kafkasync_store_waiting{job="k", instance="a", store="slow"}', values: 0x60}
+      - {series: 'kafkasync_store_filling{job="k", instance="a", store="slow"}', values: 0x60}
+      - {series: 'kafkasync_store_behind_seconds{job="k", instance="a", store="slow"}', values: 90x60}
+      - {series: 'kafkasync_store_waiting{job="k", instance="a", store="new"}', values: 0x60}
+      - {series: 'kafkasync_store_filling{job="k", instance="a", store="new"}', values: 1x60}
+      - {series: 'kafkasync_store_behind_seconds{job="k", instance="a", store="new"}', values: 900x60}
+      - {series: 'kafkasync_store_refused{job="k", instance="a", store="picky"}', values: 2x60}
+      - {series: 'kafkasync_store_differences{job="k", instance="a", store="picky"}', values: 0x60}
+      - {series: 'kafkasync_store_waiting{job="k", instance="a", store="mended"}', values: 0x27 1x2 0x30}
+      - {series: 'kafkasync_store_refused{job="k", instance="a", store="mended"}', values: 0x20 2x12 0x30}
+      - {series: 'kafkasync_store_differences{job="k", instance="a", store="mended"}', values: 0x60}
+    promql_expr_test:
+      - expr: ALERTS{alertstate="firing"}
+        eval_time: 30m
+        exp_samples:
+          - {labels: 'ALERTS{alertname="KafkasyncStoreWaits", alertstate="firing", job="k", severity="critical", store="away"}', value: 1}
+          - {labels: 'ALERTS{alertname="KafkasyncStoreBehind", alertstate="firing", job="k", severity="warning", store="slow"}', value: 1}
+          - {labels: 'ALERTS{alertname="KafkasyncStoreWrong", alertstate="firing", job="k", severity="warning", store="picky"}', value: 1}
