@@ -92,7 +92,7 @@ func lastLines(text string, n int) string {
 
 // rubyPackages are the packages of ComponentRuby. RubyGems is not asked for anything.
 func rubyPackages() []string {
-	return []string{"ruby", "ruby-activerecord", "ruby-pg", "ruby-sqlite3", "ruby-ffi", "librdkafka1"}
+	return []string{"ruby", "ruby-activerecord", "ruby-railties", "puma", "ruby-pg", "ruby-sqlite3", "ruby-ffi", "librdkafka1"}
 }
 
 func rubyInstalled() bool {

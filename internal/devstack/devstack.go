@@ -39,7 +39,7 @@ const (
 	ComponentMariaDB   Component = "mariadb"    // that of Debian 12 (10.11), unpacked in the same way
 	ComponentSystemd   Component = "systemd"    // for systemd-analyze; no service is started
 	ComponentRedis     Component = "redis"      // Debian's package of the server
-	ComponentRuby      Component = "ruby"       // with ActiveRecord, its drivers, and the C library of the gem rdkafka
+	ComponentRuby      Component = "ruby"       // with Rails, Puma, the drivers of ActiveRecord, and the C library of the gem rdkafka
 
 	ComponentOpenSearch Component = "opensearch" // the search engine, from conda-forge
 

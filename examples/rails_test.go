@@ -1,0 +1,123 @@
+package examples_test
+
+import (
+	"context"
+	"fmt"
+	"math"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"github.com/jackc/pgx/v5"
+	"github.com/jackc/pgx/v5/pgxpool"
+
+	"github.com/kafkasync/kafkasync/internal/devstack"
+	"github.com/kafkasync/kafkasync/internal/devstack/devtest"
+	"github.com/kafkasync/kafkasync/internal/store"
+	"github.com/kafkasync/kafkasync/internal/store/storetest"
+	"github.com/kafkasync/kafkasync/internal/store/webhook"
+)
+
+// received reads the table in which the Rails application keeps its documents. It is a store.Reader.
+type received struct{ db *pgxpool.Pool }
+
+func (r received) Hashes(ctx context.Context, _ string, ids []string) (map[string]uint64, error) {
+	rows, _ := r.db.Query(ctx, "SELECT id, document::text FROM product_documents WHERE document IS NOT NULL AND id = ANY($1)", ids)
+	hashes := map[string]uint64{}
+	var id, body string
+	_, err := pgx.ForEachRow(rows, []any{&id, &body}, func() error { hashes[id] = store.Hash([]byte(body)); return nil })
+	return hashes, err
+}
+
+func (r received) List(ctx context.Context, _ string, below int64, _ string) ([]string, string, error) {
+	rows, _ := r.db.Query(ctx, "SELECT id FROM product_documents WHERE document IS NOT NULL AND version < $1", below)
+	ids, err := pgx.CollectRows(rows, pgx.RowTo[string])
+	return ids, "", err
+}
+
+func (r received) Count(ctx context.Context, fill string) (int64, error) {
+	ids, _, err := r.List(ctx, fill, math.MaxInt64, "")
+	return int64(len(ids)), err
+}
+
+func TestRailsReceivesAStore(t *testing.T) {
+	w := &world{url: devtest.Database(t)}
+	if err := devstack.Install(t.Context(), t.Output(), devstack.ComponentRuby); err != nil {
+		t.Fatal(err)
+	}
+	var err error
+	if w.primary, err = pgxpool.New(t.Context(), w.url); err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(w.primary.Close)
+	rails := w.run(t, "rails", 1, func(_ string, ports []int) []string {
+		return []string{
+			"env", "RAILS_ENV=production", "RUBYOPT=-W0", "STORE_TOKEN=secret", "DATABASE_URL=" + w.url,
+			"puma", "-b", fmt.Sprintf("tcp://127.0.0.1:%d", ports[0]), absolute(t, "testdata/rails/config.ru"),
+		}
+	}, answers("/"))
+	open := func(t *testing.T, token string) store.Target {
+		w.exec(t, "TRUNCATE product_documents")
+		target, err := webhook.New(webhook.Config{URL: "http://" + rails.Addr() + "/kafkasync/products", Token: token}, "rails")
+		if err != nil {
+			t.Fatal(err)
+		}
+		target.Reader = received{w.primary}
+		return target
+	}
+
+	storetest.Run(t, func(t *testing.T) store.Target { return open(t, "secret") })
+
+	t.Run("it refuses a wrong token, and a document that is not valid", func(t *testing.T) {
+		docs := []store.Document{{ID: "1", Version: 2, Body: []byte(`{"price":-1}`)}, {ID: "it's ?", Version: 2, Body: []byte(`{"price":1}`)}}
+		if _, err := open(t, "wrong").Writer.Write(t.Context(), "fill", docs); err == nil || !strings.Contains(err.Error(), "correct token:") {
+			t.Errorf("got %v, want that the token is wrong", err)
+		}
+		target := open(t, "secret")
+		refused, err := target.Writer.Write(t.Context(), "fill", docs)
+		if err != nil || len(refused) != 1 || !strings.Contains(fmt.Sprint(refused["1"]), "The price is negative") {
+			t.Errorf("got %v and %v, want the first document refused with its reason", refused, err)
+		}
+		if n, err := target.Reader.Count(t.Context(), "fill"); n != 1 {
+			t.Errorf("got %d documents (%v), want the other one", n, err)
+		}
+	})
+
+	t.Run("it follows the table", func(t *testing.T) {
+		w.exec(t, "TRUNCATE product_documents")
+		w.feeds(t, rails)
+	})
+}
+
+// feeds runs kafkasync with the store of the README, and compares the documents with the table after each kind of change.
+func (w *world) feeds(t *testing.T, rails *devstack.Program) {
+	w.bin, w.brokers, w.topic = t.TempDir(), devtest.Kafka(t).Brokers(), devtest.Topic(t)
+	build(t, "..", w.bin, "./cmd/kafkasync")
+	w.exec(t, string(block(t, "sql")))
+	w.exec(t, insertSome, 2000)
+	w.exec(t, `INSERT INTO product_documents VALUES ('77000000', '{"name": "deleted unseen"}', 2, now())`)
+	_, stores, _ := strings.Cut(string(content(t, "README.md")), "```yaml\nstores:")
+	stores, _, _ = strings.Cut(stores, "```")
+	stores = "stores:" + strings.Replace(stores, "127.0.0.1:3000", rails.Addr(), 1)
+	w.run(t, "kafkasync", 1, func(dir string, ports []int) []string {
+		file := w.file(t, dir, ports[0])
+		if err := os.WriteFile(file, append(content(t, file), stores...), 0o600); err != nil {
+			t.Fatal(err)
+		}
+		return []string{"env", "STORE_TOKEN=secret", filepath.Join(w.bin, "kafkasync"), "run", "-c", file}
+	}, answers("/healthz"))
+
+	equal := func() string {
+		var wrong int
+		err := w.primary.QueryRow(t.Context(), `SELECT count(*) FROM products p FULL JOIN (SELECT * FROM product_documents WHERE document IS NOT NULL) d ON d.id = p.id::text
+			WHERE d.document::jsonb IS DISTINCT FROM jsonb_build_object('id', p.id, 'name', p.name, 'price', p.price)`).Scan(&wrong)
+		return problem(err, wrong == 0, "%d documents are not as in the table", wrong)
+	}
+	w.eventually(t, equal)
+	w.busy(t, 1, "UPDATE products SET price = price * 0.9", "DELETE FROM products WHERE id % 10 = 0")
+	w.eventually(t, equal)
+	w.exec(t, "TRUNCATE products")
+	w.exec(t, insertSome, 100)
+	w.eventually(t, equal)
+}
