@@ -151,7 +151,7 @@ func mayImport() map[string][]string {
 		"internal/devstack/devtest": {"internal/devstack", pgx, kafka},
 		"internal/devstack/devfake": {embedded},
 		"internal/devstack/servers": {"internal/devstack"},
-		"internal/demo":             {".", "consumer", "internal/devstack", "internal/tail", pgx, gomysql, embedded, "golang.org/x/term"},
+		"internal/demo":             {".", "internal/devstack", "internal/tail", pgx, gomysql, embedded, "github.com/redis/go-redis/v9", "golang.org/x/term"},
 		"cmd/kafkasync":             append(everyone, "internal/node", "internal/store", "internal/store/query", "internal/store/opensearch", "internal/store/redis", "internal/store/webhook", "internal/demo", "internal/devstack", "internal/tail", "internal/rdkafka", pgx, kafka, embedded, "github.com/spf13/cobra", "golang.org/x/sys/unix", "golang.org/x/term"),
 		"deploy":                    nil,
 		"bench":                     {".", "internal/web", "internal/devstack", "internal/tail", pgx, gomysql, kafka, embedded},

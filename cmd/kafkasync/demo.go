@@ -17,9 +17,10 @@ func newDemo() *cobra.Command {
 		Use:   "demo",
 		Short: "Show the whole system on this machine, in under a minute",
 		Long: `Starts a real Postgres, MySQL or MariaDB, an embedded Kafka, three nodes that form a
-cluster, and a consumer, in temporary folders; changes rows, kills the node that leads
-in the middle of a bulk update, and counts what arrives. It installs the database where
-there is none, and fails if a changed row is missing. Everything that it started ends with it.`,
+cluster, and a store in a real Redis or OpenSearch, in temporary folders; changes rows,
+kills the node that leads in the middle of a bulk update, counts what arrives, and compares
+the store with a join of three tables. It installs the servers that are missing, and fails
+if a changed row is missing or a document differs. Everything that it started ends with it.`,
 		Example: `  kafkasync demo
   kafkasync demo --source mysql
   kafkasync demo --keep      leave it up, to play with`,
@@ -31,6 +32,9 @@ there is none, and fails if a changed row is missing. Everything that it started
 			if sources := []string{"postgres", "mysql", "mariadb"}; !slices.Contains(sources, cfg.Source) {
 				return usageErrorf("--source cannot be %q: want %s", cfg.Source, strings.Join(sources, ", "))
 			}
+			if stores := []string{"redis", "opensearch"}; cfg.Store != "" && !slices.Contains(stores, cfg.Store) {
+				return usageErrorf("--store cannot be %q: want %s", cfg.Store, strings.Join(stores, ", "))
+			}
 			executable, err := os.Executable()
 			if err != nil {
 				return fmt.Errorf("looking for this program's own file: %w", err)
@@ -40,6 +44,7 @@ there is none, and fails if a changed row is missing. Everything that it started
 		},
 	}
 	cmd.Flags().StringVar(&cfg.Source, "source", "postgres", "the `DATABASE`: postgres, mysql or mariadb")
+	cmd.Flags().StringVar(&cfg.Store, "store", "", "the `TARGET` of the store: redis or opensearch (default: opensearch if it is installed)")
 	cmd.Flags().BoolVar(&cfg.Keep, "keep", false, "stay up afterwards until Ctrl-C")
 	cmd.Flags().IntVar(&cfg.Rows, "rows", demo.DefaultRows, "change `N` rows in the bulk update")
 	return cmd

@@ -59,6 +59,7 @@ func TestWrongUsageExitsWith2AndSaysWhy(t *testing.T) {
 		{[]string{"demo", "extra"}, `"extra"`},
 		{[]string{"demo", "--rows", "many"}, `"--rows" flag`},
 		{[]string{"demo", "--source", "oracle"}, "want postgres, mysql, mariadb"},
+		{[]string{"demo", "--store", "solr"}, "want redis, opensearch"},
 		{[]string{"demo", "--rows", "999"}, "--rows cannot be 999"},
 		{[]string{"version", "extra"}, `"extra"`},
 		{[]string{"help", "nosuch"}, `unknown command "nosuch"`},

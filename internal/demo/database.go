@@ -10,14 +10,14 @@ import (
 // onStock says that one in this many products is on stock.
 const onStock = 200
 
-// database is the server with the table that the demo changes: database shop, table products.
+// database is the server with the tables that the demo changes: products, categories and variants in the database shop.
 type database interface {
 	about() about
 	// do runs a statement that inserts or updates rows of products, as one transaction. It reads from the
 	// table which rows have changed.
 	do(ctx context.Context, sql string) (*change, error)
-	// load returns the existing rows with these ids, or all rows if ids is nil, with all columns as text. It is safe for concurrent use, also with do.
-	load(ctx context.Context, ids []int64) (map[int64]string, error)
+	// query runs a statement, and returns its rows as text. NULL is "".
+	query(ctx context.Context, sql string) ([][]string, error)
 	// done returns the place in the log up to which the pipeline has published everything. position is that of its checkpoint.
 	done(ctx context.Context, position string) (uint64, error)
 	close() error
@@ -27,7 +27,8 @@ type database interface {
 type about struct {
 	version, addr string
 	source        []string // the lines below source:
-	table, match  string   // the name of products in the source, and a pattern for all tables of its schema
+	schema        string   // that of the tables, as the file names it
+	skus          string   // the aggregate that collects v.sku into a JSON array
 	shell         string   // the command that opens a client
 }
 

@@ -1,9 +1,9 @@
 // Package demo shows the whole system on this machine: a real Postgres, MySQL or MariaDB, an
 // embedded Kafka, three nodes in separate processes, a consumer that counts messages, and
-// another one that keeps an index.
+// a store in a real Redis or OpenSearch.
 //
 // All figures that it prints are measured, or counted from the messages that have
-// arrived. It fails if the message of a single changed row is missing or if the index differs from the table.
+// arrived. It fails if the message of a single changed row is missing or if the store differs from the tables.
 // No server or node that it has started outlives it, even if it is killed, and it never
 // touches other servers.
 package demo
@@ -28,8 +28,9 @@ const MinRows = 1000
 
 // Config holds the settings of the demo.
 type Config struct {
-	Executable string // the program that runs a node with `run -c FILE`
+	Executable string // the program that runs a node with `run -c FILE`, and the store with `stores -c FILE`
 	Source     string // the kind of database: postgres, mysql or mariadb; "": postgres
+	Store      string // the kind of target: redis or opensearch; "": OpenSearch if it is installed, else Redis
 	Call       string // how the user calls that program, for the commands that are printed
 	Rows       int    // the number of rows of the bulk update; at least MinRows
 	Keep       bool   // keep everything running afterwards until ctx ends
@@ -42,13 +43,12 @@ type demo struct {
 	say     *screen
 	stack   *stack
 	ledger  *ledger
-	index   *index
 	changes []*change // all changes of the table so far
 
 	bulk     *change
 	killed   *devstack.Program // the node that led when it was killed
 	failover time.Duration     // from the kill until the consumer had a message of another node
-	indexed  comparison        // the index at the end
+	stored   comparison        // the store at the end
 }
 
 // Run runs the demo. It returns nil if the messages of all changed rows arrived; with
@@ -61,19 +61,25 @@ func Run(ctx context.Context, cfg Config) (err error) {
 	if err != nil {
 		return err
 	}
+	t, err := targetOf(cfg.Store)
+	if err != nil {
+		return err
+	}
 	d := &demo{cfg: cfg, say: newScreen(cfg.Out), ledger: newLedger(k.place)}
-	d.say.line("%s: a real %s, an embedded Kafka, three nodes of kafkasync and a consumer,", d.say.bold("kafkasync demo"), k.name)
+	d.say.line("%s: a real %s, an embedded Kafka, three nodes of kafkasync and a real %s,", d.say.bold("kafkasync demo"), k.name, t.name)
 	d.say.line("in temporary folders. All of it ends with this program.")
-	if err := devstack.Install(ctx, cfg.Out, k.component); err != nil {
+	if err := devstack.Install(ctx, cfg.Out, k.component, t.component); err != nil {
 		return interrupted(ctx, err)
 	}
-	d.stack, err = d.start(ctx, k)
+	d.stack, err = d.start(ctx, k, t)
 	if err != nil {
 		return interrupted(ctx, err)
 	}
 	defer func() { err = errors.Join(err, d.stack.close()) }()
-	d.index = newIndex(d.stack)
 	shown := d.show(ctx)
+	if shown == nil {
+		shown = d.otherTables(ctx) // the ledger has stopped counting: it knows only changes of products
+	}
 	if shown != nil && !errors.Is(shown, errMissing) {
 		return interrupted(ctx, d.stack.explain(shown))
 	}
@@ -88,36 +94,29 @@ func Run(ctx context.Context, cfg Config) (err error) {
 	return d.say.err
 }
 
-// show runs the scenes, while one consumer counts messages and another one keeps an index.
+// show runs the scenes, while a consumer counts messages.
 func (d *demo) show(ctx context.Context) error {
 	ctx, cancel := context.WithCancelCause(ctx)
-	count := func(ctx context.Context) error { return d.stack.consume(ctx, d.ledger) }
-	ended := make(chan error, 2)
-	var consumers sync.WaitGroup
+	var consumer sync.WaitGroup
+	var failed error
 	err := d.scenes(ctx, func() {
-		for _, follow := range []func(context.Context) error{count, d.index.follow} {
-			consumers.Go(func() {
-				err := follow(ctx)
-				cancel(err) // ends the scene that waits for messages, with the cause
-				ended <- err
-			})
-		}
+		consumer.Go(func() {
+			failed = d.stack.consume(ctx, d.ledger)
+			cancel(failed) // ends the scene that waits for messages, with the cause
+		})
 	})
 	if err != nil && ctx.Err() != nil {
 		err = context.Cause(ctx)
 	}
 	cancel(errDone)
-	consumers.Wait()
-	close(ended)
-	for failed := range ended {
-		if err == nil && !errors.Is(failed, errDone) {
-			err = failed
-		}
+	consumer.Wait()
+	if err == nil && !errors.Is(failed, errDone) {
+		return failed
 	}
 	return err
 }
 
-// errDone is the cause with which the consumers end after the last scene.
+// errDone is the cause with which the consumer ends after the last scene.
 var errDone = errors.New("the demo is over")
 
 func (d *demo) scenes(ctx context.Context, consume func()) error {
@@ -134,19 +133,14 @@ func (d *demo) scenes(ctx context.Context, consume func()) error {
 			return err
 		}
 	}
-	if err := d.settle(ctx); err != nil {
-		return err
-	}
-	var err error
-	d.indexed, err = d.index.compare(ctx)
-	return err
+	return d.awaitPublished(ctx)
 }
 
 // start starts the servers and the nodes, and prints their addresses.
-func (d *demo) start(ctx context.Context, k kind) (*stack, error) {
+func (d *demo) start(ctx context.Context, k kind, t targetKind) (*stack, error) {
 	d.say.title("Starting")
 	began := time.Now()
-	s, err := startStack(ctx, d.cfg, k)
+	s, err := startStack(ctx, d.cfg, k, t)
 	if err != nil {
 		return nil, err
 	}
@@ -155,8 +149,9 @@ func (d *demo) start(ctx context.Context, k kind) (*stack, error) {
 		return nil, errors.Join(s.explain(err), s.close())
 	}
 	db := s.db.about()
-	d.say.line("  %-16s %-26s database shop, table products with %s rows", k.name+" "+db.version, db.addr, grouped(d.cfg.Rows))
+	d.say.line("  %-16s %-26s database shop: %s products, their categories and variants", k.name+" "+db.version, db.addr, grouped(d.cfg.Rows))
 	d.say.line("  Kafka            %-26s embedded in this program, empty", s.brokers())
+	d.say.line("  %-16s %-26s empty", t.name, s.target.about().addr)
 	for _, n := range s.nodes.All {
 		role := "follows"
 		if n == leader {
@@ -164,6 +159,7 @@ func (d *demo) start(ctx context.Context, k kind) (*stack, error) {
 		}
 		d.say.line("  kafkasync %s      %-26s process %d, %s", n.Name(), page(n), n.PID(), role)
 	}
+	d.say.line("  %-43s process %d, fills %s and keeps it current", "kafkasync stores", s.stores.All[0].PID(), t.name)
 	d.say.faint("  up after %s; each node has a status page of the whole cluster there", span(time.Since(began)))
 	if k.seconds {
 		d.say.faint("  %s writes the time of a commit by the second, so times after it may be shown up to a second too long", k.name)

@@ -169,15 +169,17 @@ func run(t *testing.T, commands, text, more string) string {
 
 func TestTheDemo(t *testing.T) {
 	program := build(t)
-	for source, client := range map[string]string{"postgres": "psql|-Atc", "mysql": "/mysql |-N -e", "mariadb": "/mariadb |-N -e"} {
-		t.Run("counts every row of "+source+" and stays until Ctrl-C", func(t *testing.T) { countsAndStays(t, program, source, client) })
+	for _, c := range []struct{ source, store, client string }{
+		{"postgres", "opensearch", "psql|-Atc"}, {"mysql", "redis", "/mysql |-N -e"}, {"mariadb", "redis", "/mariadb |-N -e"},
+	} {
+		t.Run("counts every row of "+c.source+" and stays until Ctrl-C", func(t *testing.T) { countsAndStays(t, program, c.source, c.store, c.client) })
 	}
 	t.Run("interrupted, says so and leaves nothing", func(t *testing.T) { interrupted(t, program) })
 	t.Run("killed, leaves nothing", func(t *testing.T) { killed(t, program) })
 }
 
-func countsAndStays(t *testing.T, program, source, client string) {
-	s := begin(t, program, "--source", source, "--keep", "--rows", strconv.Itoa(rows))
+func countsAndStays(t *testing.T, program, source, store, client string) {
+	s := begin(t, program, "--source", source, "--store", store, "--keep", "--rows", strconv.Itoa(rows))
 	printed := s.until(t, "Status page of node c:")
 
 	if strings.Contains(printed, "\x1b") {
@@ -193,11 +195,13 @@ func countsAndStays(t *testing.T, program, source, client string) {
 	if instant, repeated := figure(t, printed, "instant"), figure(t, printed, "repeated"); instant != changed+repeated {
 		t.Errorf("got %d messages, %d of them repeated, want every row once besides", instant, repeated)
 	}
-	if got := figure(t, printed, "index"); got != rows+2 {
-		t.Errorf("index: got %d rows as in the table, want all %d", got, rows+2)
+	if got := figure(t, printed, "store"); got != rows+2 {
+		t.Errorf("store: got %d documents as in the tables, want all %d", got, rows+2)
 	}
-	if want := "an index that began empty equals the table: all 20,000 rows"; !strings.Contains(printed, want) {
-		t.Errorf("got %s, want %q before anything was changed", printed, want)
+	for _, want := range []string{"began empty, and has all 20,000 documents", `"category":"category 1"`, `"category":"teapots"`, "equals the join of products, categories and variants"} {
+		if !strings.Contains(printed, want) {
+			t.Errorf("got %s, want %q", printed, want)
+		}
 	}
 	expectFailover(t, printed)
 
@@ -238,6 +242,10 @@ func runsAsPrinted(t *testing.T, s *showing, commands, client string) {
 	if got, want := run(t, commands, client, option+" 'SELECT count(*) FROM products'"), strconv.Itoa(rows+2); strings.TrimSpace(got) != want {
 		t.Errorf("the printed client of the database: got %q, want %s rows", got, want)
 	}
+	if got := run(t, commands, regexp.MustCompile(`(redis-cli|curl) `).FindString(commands), ""); !strings.Contains(got, "200-blue") {
+		t.Errorf("the printed client of the store: got %q, want a document with its new variant", got)
+	}
+	run(t, commands, "store verify", "")
 	// Try again for a while, because on a very busy machine the leader may just be changing.
 	for deadline := time.Now().Add(time.Minute); ; {
 		got := run(t, commands, "status -c", "")
@@ -253,7 +261,7 @@ func runsAsPrinted(t *testing.T, s *showing, commands, client string) {
 }
 
 func interrupted(t *testing.T, program string) {
-	s := begin(t, program, "--rows", strconv.Itoa(rows))
+	s := begin(t, program, "--store", "redis", "--rows", strconv.Itoa(rows))
 	s.until(t, "reading the log of Postgres")
 	exit, _ := s.end(t, syscall.SIGTERM)
 	if exit != 1 || !strings.Contains(s.stderr.String(), "interrupted; everything is stopped") {
@@ -265,7 +273,7 @@ func interrupted(t *testing.T, program string) {
 }
 
 func killed(t *testing.T, program string) {
-	s := begin(t, program, "--rows", strconv.Itoa(rows))
+	s := begin(t, program, "--store", "redis", "--rows", strconv.Itoa(rows))
 	s.until(t, "reading the log of Postgres")
 	if left := s.left(t); len(left) < 4 { // at least two folders and their processes; with fewer, left would not find everything
 		t.Fatalf("got %q while it runs, want its folders and processes", left)
@@ -285,6 +293,14 @@ func TestAnUnknownSourceIsRefused(t *testing.T) {
 	var out bytes.Buffer
 	err := demo.Run(t.Context(), demo.Config{Rows: demo.MinRows, Source: "oracle", Out: &out})
 	if err == nil || !strings.Contains(err.Error(), "want postgres, mysql or mariadb") || out.Len() != 0 {
+		t.Errorf("got %v and %q, want a refusal before anything is started", err, out.String())
+	}
+}
+
+func TestAnUnknownStoreIsRefused(t *testing.T) {
+	var out bytes.Buffer
+	err := demo.Run(t.Context(), demo.Config{Rows: demo.MinRows, Store: "solr", Out: &out})
+	if err == nil || !strings.Contains(err.Error(), "want redis or opensearch") || out.Len() != 0 {
 		t.Errorf("got %v and %q, want a refusal before anything is started", err, out.String())
 	}
 }

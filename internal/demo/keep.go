@@ -48,6 +48,8 @@ func (d *demo) showCommands(ctx context.Context) error {
 	d.say.title("All of it stays up until Ctrl-C. In other terminals:")
 	d.say.line("  %s consume %s --brokers %s", d.cfg.Call, topic, d.stack.brokers())
 	d.say.line("  %s", d.stack.db.about().shell)
+	d.say.line("  %s%d", d.stack.target.about().read, onStock)
+	d.say.line("  %s store verify %s -c %s", d.cfg.Call, storeName, d.stack.file)
 	d.say.line("  %s status -c %s   %s", d.cfg.Call, d.stack.file, d.say.dim("# of whichever node answers"))
 	d.say.line("  kill -9 %d   %s", leader.PID(), d.say.dim("# node "+leader.Name()+", which leads; whichever node ends is started again"))
 	for _, n := range d.stack.nodes.All {

@@ -115,28 +115,6 @@ func TestRowsThatExistAreNoChanges(t *testing.T) {
 	}
 }
 
-func TestTheIndexIsComparedRowByRow(t *testing.T) {
-	table := map[int64]string{1: "one", 2: "two", 3: "three"}
-	for name, tt := range map[string]struct {
-		index map[int64]string
-		wrong int
-	}{
-		"equal":       {map[int64]string{1: "one", 2: "two", 3: "three"}, 0},
-		"empty":       {nil, 3},
-		"an old row":  {map[int64]string{1: "one", 2: "old", 3: "three"}, 1},
-		"one deleted": {map[int64]string{1: "one", 2: "two", 3: "three", 4: "four"}, 1},
-		"another row": {map[int64]string{1: "one", 2: "two", 4: "four"}, 2},
-	} {
-		got := compare(table, tt.index)
-		if want := (comparison{rows: 3, wrong: tt.wrong}); got != want {
-			t.Errorf("%s: got %+v, want %+v", name, got, want)
-		}
-		if err := got.verdict(); (err != nil) != (tt.wrong > 0) {
-			t.Errorf("%s: got the verdict %v with %d wrong rows", name, err, tt.wrong)
-		}
-	}
-}
-
 func TestTheLedgerMeasuresToTheLastNewRow(t *testing.T) {
 	l, c := newLedger(parseLSN), changed(0x10, 0x20, 1, 2)
 	committed := time.Now().Add(-time.Hour)

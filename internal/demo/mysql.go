@@ -6,22 +6,18 @@ import (
 	"fmt"
 	"strconv"
 	"strings"
-	"sync"
 
 	"github.com/go-mysql-org/go-mysql/client"
 
 	"github.com/kafkasync/kafkasync/internal/devstack"
 )
 
-// mysql is a MySQL or MariaDB server with the application's connections.
+// mysql is a MySQL or MariaDB server with the application's connection.
 type mysql struct {
 	server  *devstack.MySQL
 	app     *client.Conn
 	version string
 	shell   []string
-
-	mu      sync.Mutex // a connection runs one statement at a time
-	loading *client.Conn
 }
 
 func mysqlStarter(start func(context.Context, devstack.MySQLConfig) (*devstack.MySQL, error)) func(context.Context, int) (database, error) {
@@ -47,20 +43,20 @@ func (m *mysql) prepare(ctx context.Context, rows int) (err error) {
 	}
 	err = m.server.Exec(ctx, "shop", fmt.Sprintf(`
 		CREATE TABLE products (
-			id       BIGINT AUTO_INCREMENT PRIMARY KEY,
-			name     VARCHAR(100) NOT NULL,
-			price    DECIMAL(12, 4) NOT NULL DEFAULT 10,
-			on_stock BOOLEAN NOT NULL DEFAULT FALSE,
-			featured BOOLEAN NOT NULL DEFAULT FALSE
+			id          BIGINT AUTO_INCREMENT PRIMARY KEY,
+			name        VARCHAR(100) NOT NULL,
+			price       DECIMAL(12, 4) NOT NULL DEFAULT 10,
+			on_stock    BOOLEAN NOT NULL DEFAULT FALSE,
+			featured    BOOLEAN NOT NULL DEFAULT FALSE,
+			category_id BIGINT
 		);
-		INSERT INTO products (id, name, on_stock) %s`, numbered(rows)))
+		INSERT INTO products (id, name, on_stock, category_id) %s;
+		%s
+		ANALYZE TABLE products, categories, variants`, numbered(rows), relatedTables))
 	if err != nil {
-		return fmt.Errorf("creating table products: %w", err)
+		return fmt.Errorf("creating the tables: %w", err)
 	}
 	if m.app, err = m.server.Connect(ctx, "shop"); err != nil {
-		return err
-	}
-	if m.loading, err = m.server.Connect(ctx, "shop"); err != nil {
 		return err
 	}
 	m.version, _, _ = strings.Cut(strings.TrimPrefix(m.app.GetServerVersion(), "5.5.5-"), "-")
@@ -80,23 +76,21 @@ func numbered(rows int) string {
 		tables += fmt.Sprintf("%s d%d", digit, i)
 		power *= 10
 	}
-	return fmt.Sprintf("SELECT n, CONCAT('product ', n), n %% %d = 0 FROM (SELECT %s AS n FROM %s) numbers WHERE n <= %d ORDER BY n", onStock, number, tables, rows)
+	return fmt.Sprintf("SELECT n, CONCAT('product ', n), n %% %d = 0, n %% %d + 1 FROM (SELECT %s AS n FROM %s) numbers WHERE n <= %d ORDER BY n",
+		onStock, categories, number, tables, rows)
 }
 
 func (m *mysql) close() error {
-	var errs []error
-	for _, conn := range []*client.Conn{m.app, m.loading} {
-		if conn != nil {
-			errs = append(errs, conn.Close())
-		}
+	if m.app == nil {
+		return m.server.Close()
 	}
-	return errors.Join(append(errs, m.server.Close())...)
+	return errors.Join(m.app.Close(), m.server.Close())
 }
 
 func (m *mysql) about() about {
 	return about{
 		version: m.version, addr: m.server.Addr(), source: []string{m.server.Flavour() + ":", "  url: " + strconv.Quote(m.server.URL(""))},
-		table: "shop.products", match: "shop.*", shell: strings.Join(m.shell, " "),
+		schema: "shop", skus: "JSON_ARRAYAGG(v.sku)", shell: strings.Join(m.shell, " "),
 	}
 }
 
@@ -116,7 +110,7 @@ func (m *mysql) do(ctx context.Context, sql string) (_ *change, err error) {
 	if err := m.app.Begin(); err != nil {
 		return nil, err
 	}
-	before, err := products(m.app, "")
+	before, err := m.products(ctx)
 	if err != nil {
 		return nil, err
 	}
@@ -124,13 +118,13 @@ func (m *mysql) do(ctx context.Context, sql string) (_ *change, err error) {
 	if err != nil {
 		return nil, err
 	}
-	after, err := products(m.app, "")
+	after, err := m.products(ctx)
 	if err != nil {
 		return nil, err
 	}
 	for id, row := range after {
 		if before[id] != row {
-			c.rows[fmt.Sprintf(`{"id":%d}`, id)] = true
+			c.rows[fmt.Sprintf(`{"id":%s}`, id)] = true
 		}
 	}
 	if uint64(len(c.rows)) != result.AffectedRows {
@@ -144,37 +138,31 @@ func (m *mysql) do(ctx context.Context, sql string) (_ *change, err error) {
 	return c, err
 }
 
-func (m *mysql) load(_ context.Context, ids []int64) (map[int64]string, error) {
-	where := ""
-	if ids != nil {
-		texts := make([]string, len(ids))
-		for i, id := range ids {
-			texts[i] = strconv.FormatInt(id, 10)
-		}
-		where = " WHERE id IN (" + strings.Join(texts, ", ") + ")"
-	}
-	m.mu.Lock()
-	defer m.mu.Unlock()
-	return products(m.loading, where)
-}
-
-// products returns rows as text, by id.
-func products(conn *client.Conn, where string) (map[int64]string, error) {
-	result, err := conn.Execute("SELECT id, CONCAT_WS(',', id, name, price, on_stock, featured) FROM products" + where)
-	if err != nil {
+func (m *mysql) query(_ context.Context, sql string) ([][]string, error) {
+	result, err := m.app.Execute(sql)
+	if err != nil || !result.HasResultset() {
 		return nil, err
 	}
-	rows := make(map[int64]string, result.RowNumber())
-	for i := range result.RowNumber() {
-		id, err := result.GetInt(i, 0)
-		if err != nil {
-			return nil, err
-		}
-		if rows[id], err = result.GetString(i, 1); err != nil {
-			return nil, err
+	rows := make([][]string, result.RowNumber())
+	for i := range rows {
+		rows[i] = make([]string, result.ColumnNumber())
+		for column := range rows[i] {
+			if rows[i][column], err = result.GetString(i, column); err != nil {
+				return nil, err
+			}
 		}
 	}
 	return rows, nil
+}
+
+// products returns all rows as text, by id.
+func (m *mysql) products(ctx context.Context) (map[string]string, error) {
+	rows, err := m.query(ctx, "SELECT id, CONCAT_WS(',', name, price, on_stock, featured) FROM products")
+	byID := make(map[string]string, len(rows))
+	for _, row := range rows {
+		byID[row[0]] = row[1]
+	}
+	return byID, err
 }
 
 // next returns the number of the next transaction.

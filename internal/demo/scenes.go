@@ -8,10 +8,10 @@ import (
 	"github.com/kafkasync/kafkasync/internal/devstack"
 )
 
-// fill waits until the rows that existed before kafkasync started are in the index, which is empty at first. It calls consume, which starts
-// the consumers, as soon as the topic exists, so that they have joined their groups before the later scenes measure anything.
+// fill waits until the rows that existed before kafkasync started are in the store, which is empty at first. It calls consume, which starts
+// the consumer, as soon as the topic exists, so that it is reading before the later scenes measure anything.
 func (d *demo) fill(ctx context.Context, consume func()) error {
-	d.say.title("The rows that were there before, for a new index")
+	d.say.title("The rows that were there before, for a new store")
 	ok, err := until(ctx, func() (bool, int) { return d.stack.published() > 0, 0 })
 	if err != nil {
 		return err
@@ -33,20 +33,10 @@ func (d *demo) fill(ctx context.Context, consume func()) error {
 	}
 	d.list(first[:2], false)
 	d.say.line("  ... and the rest: %s messages with op=r, though nobody has changed a row", grouped(rows))
-	// Wait for their delay messages, which would disturb the next measurements.
-	if err := d.healed(ctx); err != nil {
+	if err := d.storeFilled(ctx); err != nil {
 		return err
 	}
-	index, err := d.index.compare(ctx)
-	if err != nil {
-		return err
-	}
-	if err := index.verdict(); err != nil {
-		return err
-	}
-	_, grew := d.index.progress()
-	d.say.line("  an index that began empty equals the table: all %s rows, %s after the first was read", grouped(index.rows), span(grew.Sub(first[0].Committed)))
-	return d.say.err
+	return d.healed(ctx) // their delay messages would disturb the next measurements
 }
 
 // firstRow inserts one row.

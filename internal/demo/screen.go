@@ -94,12 +94,13 @@ func (d *demo) summary() error {
 		d.row("unasked for", grouped(total.unexpected), verdict, "about rows that nobody changed")
 	}
 	d.row("lost", grouped(total.lost), verdict, "rows of which no message arrived")
-	if d.indexed.rows > 0 {
+	if d.stored.rows > 0 {
 		style := d.say.green
-		if d.indexed.verdict() != nil {
+		if d.stored.verdict() != nil {
 			style = d.say.red
 		}
-		d.row("index", grouped(d.indexed.rows-d.indexed.wrong), style, "rows are as in the table, which has "+grouped(d.indexed.rows)+"; it began empty")
+		d.row("store", grouped(d.stored.rows-d.stored.wrong), style,
+			fmt.Sprintf("documents in %s equal the join of three tables, which has %s rows", d.stack.target.about().name, grouped(d.stored.rows)))
 	}
 	if d.failover > 0 {
 		d.row("failover time", span(d.failover), plain, "from kill -9 of the leader until the next message, from another node")
@@ -116,7 +117,7 @@ func (d *demo) summary() error {
 	if d.say.err != nil {
 		return d.say.err
 	}
-	return cmp.Or(total.verdict(), d.indexed.verdict())
+	return cmp.Or(total.verdict(), d.stored.verdict())
 }
 
 // row prints a figure and its meaning.

@@ -2,6 +2,7 @@ package demo
 
 import (
 	"context"
+	"crypto/rand"
 	"errors"
 	"fmt"
 	"net"
@@ -27,14 +28,16 @@ const (
 
 // stack holds the servers and the nodes.
 type stack struct {
-	kind  kind
-	db    database // the server, and the connections of the application
-	kafka *kfake.Cluster
-	nodes *devstack.Programs
-	file  string // the nodes' configuration
+	kind   kind
+	db     database // the server, and the connection of the application
+	kafka  *kfake.Cluster
+	target target
+	nodes  *devstack.Programs
+	stores *devstack.Programs // the one process of the store
+	file   string             // the configuration of all processes
 }
 
-func startStack(ctx context.Context, cfg Config, k kind) (_ *stack, err error) {
+func startStack(ctx context.Context, cfg Config, k kind, t targetKind) (_ *stack, err error) {
 	s := &stack{kind: k}
 	defer func() {
 		if err != nil {
@@ -44,6 +47,9 @@ func startStack(ctx context.Context, cfg Config, k kind) (_ *stack, err error) {
 	if s.db, err = k.start(ctx, cfg.Rows); err != nil {
 		return nil, err
 	}
+	if s.target, err = t.start(ctx); err != nil {
+		return nil, err
+	}
 	// The embedded Kafka runs in this process, so it cannot outlive the demo, and listens only on the loopback interface.
 	if s.kafka, err = kfake.NewCluster(kfake.NumBrokers(1)); err != nil {
 		return nil, fmt.Errorf("starting the embedded Kafka: %w", err)
@@ -51,8 +57,21 @@ func startStack(ctx context.Context, cfg Config, k kind) (_ *stack, err error) {
 	if err := s.startNodes(ctx, cfg.Executable); err != nil {
 		return nil, err
 	}
+	s.stores, err = devstack.StartPrograms(ctx, devstack.ProgramsConfig{
+		Name: "Stores", Names: []string{"stores"},
+		Lines: func(string, [][]int) ([][]string, error) {
+			return [][]string{{cfg.Executable, "stores", "-c", s.file}}, nil
+		},
+		Ready: func(context.Context, []int) bool { return true }, // the nodes say how far the store is
+	})
+	if err != nil {
+		return nil, err
+	}
 	return s, nil
 }
+
+// query returns the query of the store.
+func (s *stack) query() string { return fmt.Sprintf(storeQuery, s.db.about().skus) }
 
 func (s *stack) brokers() string { return strings.Join(s.kafka.ListenAddrs(), ",") }
 
@@ -75,7 +94,7 @@ func (s *stack) consume(ctx context.Context, l *ledger) error {
 		func(m kafkasync.Message) error { return l.add(m) })
 }
 
-// explain adds the end of the nodes' logs to an error that they may have caused.
+// explain adds the end of the processes' logs to an error that they may have caused.
 func (s *stack) explain(err error) error {
 	if s.nodes == nil {
 		return err // if the nodes did not start, the error already contains their log
@@ -83,14 +102,22 @@ func (s *stack) explain(err error) error {
 	for _, n := range s.nodes.All {
 		err = fmt.Errorf("%w\nthe end of the log of node %s:\n  %s", err, n.Name(), lastLines(n, 5))
 	}
+	if s.stores != nil {
+		err = fmt.Errorf("%w\nthe end of the log of the store:\n  %s", err, lastLines(s.stores.All[0], 5))
+	}
 	return err
 }
 
-// close stops everything, the nodes first.
+// close stops everything, the processes of kafkasync first.
 func (s *stack) close() error {
 	var errs []error
-	if s.nodes != nil {
-		errs = append(errs, s.nodes.Close())
+	for _, programs := range []*devstack.Programs{s.stores, s.nodes} {
+		if programs != nil {
+			errs = append(errs, programs.Close())
+		}
+	}
+	if s.target != nil {
+		errs = append(errs, s.target.Close())
 	}
 	if s.kafka != nil {
 		s.kafka.Close()
@@ -123,6 +150,7 @@ func (s *stack) startNodes(ctx context.Context, executable string) (err error) {
 func (s *stack) configure(dir string, names []string, ports [][]int) error {
 	lines := []string{
 		"data_dir: " + strconv.Quote(filepath.Join(dir, "data")),
+		"http: {token: " + rand.Text() + "}   # with it, the store asks the nodes for all rows",
 		"cluster:",
 		"  nodes:",
 	}
@@ -143,8 +171,20 @@ func (s *stack) configure(dir string, names []string, ports [][]int) error {
 	lines = append(lines,
 		"    backfill_rate: max   # instead of 20000 rows a second, so that nobody has to wait",
 		"    tables:",
-		"      - match: "+db.match,
+		"      - match: "+db.schema+".variants",
+		"        publish: false",
+		"        touches: [{"+db.schema+".products: {id: product_id}}]",
+		"      - match: "+db.schema+".categories",
+		"        publish: false",
+		"        touches: [{"+db.schema+`.products: {where: "category_id = $id", changed: [name]}}]`,
+		"      - match: "+db.schema+".*",
 		"        delay: "+delay.String()+"   # instead of 5m, so that there is something to see",
+		"stores:",
+		"  - name: "+storeName,
+		"    table: "+db.schema+".products",
+		"    query: |",
+		"      "+strings.ReplaceAll(s.query(), "\n", "\n      "),
+		"    "+s.target.about().line,
 		"",
 	)
 	if err := os.WriteFile(s.file, []byte(strings.Join(lines, "\n")), 0o600); err != nil {
@@ -173,6 +213,13 @@ type status struct {
 		State, Error, Position string
 		Epoch                  uint64
 	}
+	Stores []storeStatus
+}
+
+// storeStatus is what the nodes say of the store.
+type storeStatus struct {
+	State, Error string
+	Documents    int
 }
 
 // role returns a node's role; "" if the node does not answer.

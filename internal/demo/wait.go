@@ -5,6 +5,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"io"
 	"net/http"
 	"time"
 )
@@ -16,20 +17,26 @@ const patience = 30 * time.Second
 var errMissing = errors.New("messages are missing")
 
 // get sends a GET request to a node and decodes the JSON into answer, unless that is nil.
-func get(ctx context.Context, addr, path string, answer any) (err error) {
+func get(ctx context.Context, addr, path string, answer any) error {
 	ctx, cancel := context.WithTimeout(ctx, 2*time.Second)
 	defer cancel()
-	req, err := http.NewRequestWithContext(ctx, http.MethodGet, "http://"+addr+path, http.NoBody)
+	return send(ctx, http.MethodGet, "http://"+addr+path, http.NoBody, answer)
+}
+
+// send sends a request with a body of JSON, and decodes the JSON that comes back into answer, unless that is nil.
+func send(ctx context.Context, method, url string, body io.Reader, answer any) (err error) {
+	req, err := http.NewRequestWithContext(ctx, method, url, body)
 	if err != nil {
 		return err
 	}
+	req.Header.Set("Content-Type", "application/json")
 	resp, err := http.DefaultClient.Do(req)
 	if err != nil {
 		return err
 	}
 	defer func() { err = errors.Join(err, resp.Body.Close()) }()
 	if resp.StatusCode != http.StatusOK {
-		return fmt.Errorf("GET %s: got status %s", path, resp.Status)
+		return fmt.Errorf("%s %s: got status %s", method, url, resp.Status)
 	}
 	if answer == nil {
 		return nil
@@ -40,7 +47,12 @@ func get(ctx context.Context, addr, path string, answer any) (err error) {
 // until calls ask until it returns done. It returns false if progress does not change
 // for as long as patience.
 func until(ctx context.Context, ask func() (done bool, progress int)) (bool, error) {
-	tick := time.NewTicker(2 * time.Millisecond)
+	return untilWithin(ctx, patience, 2*time.Millisecond, ask)
+}
+
+// untilWithin is like until, with another limit than patience, and another time between two calls.
+func untilWithin(ctx context.Context, limit, every time.Duration, ask func() (done bool, progress int)) (bool, error) {
+	tick := time.NewTicker(every)
 	defer tick.Stop()
 	last, moved := 0, time.Now()
 	for {
@@ -50,7 +62,7 @@ func until(ctx context.Context, ask func() (done bool, progress int)) (bool, err
 		}
 		if progress != last {
 			last, moved = progress, time.Now()
-		} else if time.Since(moved) > patience {
+		} else if time.Since(moved) > limit {
 			return false, nil
 		}
 		select {
@@ -94,9 +106,9 @@ func (d *demo) arrive(ctx context.Context, c *change) error {
 	return nil
 }
 
-// settle waits until the nodes have no changes left: until the position that is confirmed to Postgres, or the pipeline's checkpoint, is
+// awaitPublished waits until the nodes have no changes left: until the position that is confirmed to Postgres, or the pipeline's checkpoint, is
 // behind all messages that have arrived.
-func (d *demo) settle(ctx context.Context) error {
+func (d *demo) awaitPublished(ctx context.Context) error {
 	var failed error
 	ok, err := until(ctx, func() (bool, int) {
 		answer, ok := d.stack.ask(ctx)

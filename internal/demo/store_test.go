@@ -1,0 +1,50 @@
+package demo
+
+import (
+	"context"
+	"maps"
+	"testing"
+	"testing/synctest"
+	"time"
+)
+
+// fixed is a target whose documents do not change.
+type fixed struct {
+	target
+	bodies map[string][]byte
+}
+
+func (f fixed) get(context.Context, []string) (map[string][]byte, error) { return f.bodies, nil }
+func (f fixed) count(context.Context) (int, error)                       { return len(f.bodies), nil }
+
+func TestOnlyAStoreThatEqualsTheJoinPasses(t *testing.T) {
+	want := map[string]document{"1": {"pot", 9, "tea", []string{"a", "b"}}, "2": {Name: "cup", Price: 1}}
+	right := map[string][]byte{
+		"1": []byte(`{"name":"pot","price":9.00,"category":"tea","skus":["b","a"]}`),
+		"2": []byte(`{"name":"cup","price":1,"category":null,"skus":null}`),
+	}
+	for _, test := range []struct {
+		name, id, body string
+		want           comparison
+	}{
+		{"equal", "", "", comparison{2, 0, 2}},
+		{"missing", "2", "", comparison{2, 1, 1}},
+		{"too much", "3", `{}`, comparison{2, 0, 3}},
+		{"an old price", "1", `{"name":"pot","price":10,"category":"tea","skus":["a","b"]}`, comparison{2, 1, 2}},
+		{"an old category", "1", `{"name":"pot","price":9,"category":"old","skus":["a","b"]}`, comparison{2, 1, 2}},
+		{"a variant too few", "1", `{"name":"pot","price":9,"category":"tea","skus":["a"]}`, comparison{2, 1, 2}},
+	} {
+		t.Run(test.name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				bodies := maps.Clone(right)
+				if bodies[test.id] = []byte(test.body); test.body == "" {
+					delete(bodies, test.id)
+				}
+				got, err := compare(t.Context(), fixed{bodies: bodies}, want, time.Second)
+				if err != nil || got != test.want || (got.verdict() == nil) != (test.name == "equal") {
+					t.Errorf("got %+v, the verdict %v and %v, want %+v", got, got.verdict(), err, test.want)
+				}
+			})
+		})
+	}
+}
