@@ -84,6 +84,19 @@ func TestRailsReceivesAStore(t *testing.T) {
 		}
 	})
 
+	t.Run("it forgets old deletes", func(t *testing.T) {
+		target := open(t, "secret")
+		w.exec(t, "INSERT INTO product_documents VALUES ('old', NULL, 2, now() - interval '1 day'), ('recent', NULL, 2, now())")
+		err := target.Writer.DeleteOlder(t.Context(), "fill", 4)
+		var left string
+		if err == nil {
+			err = w.primary.QueryRow(t.Context(), "SELECT string_agg(id, ' ') FROM product_documents").Scan(&left)
+		}
+		if left != "recent" {
+			t.Errorf("got %q and %v, want only the recent delete", left, err)
+		}
+	})
+
 	t.Run("it follows the table", func(t *testing.T) {
 		w.exec(t, "TRUNCATE product_documents")
 		w.feeds(t, rails)

@@ -18,9 +18,9 @@ class ProductDocument < ActiveRecord::Base
     SQL
   end
 
-  # Deletes all documents with a lower version, and forgets those that were deleted more than an hour ago.
+  # Forgets the documents that were deleted more than an hour ago, and deletes all with a lower version.
   def self.delete_older(version)
-    where("version < ?", version).update_all(["document = NULL, version = ?, updated_at = now()", version])
     where(document: nil).where("updated_at < now() - interval '1 hour'").delete_all
+    where("version < ?", version).update_all(["document = NULL, version = ?, updated_at = now()", version])
   end
 end
