@@ -127,6 +127,10 @@ func (e *exam) checkColumns() {
 		if len(touches) == 0 || slices.ContainsFunc(touches, func(t route.Touch) bool { return len(t.Changed) == 0 }) {
 			continue
 		}
+		if u.Whole {
+			e.warn("S06", "its query may read any column of "+u.Table+", and changed: lists only some", why, "take changed: out of the touches of "+u.Table)
+			continue
+		}
 		lacking := u.Columns
 		for _, t := range touches {
 			lacking = without(lacking, union(t.Changed, sources(t)))

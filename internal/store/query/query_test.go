@@ -45,10 +45,10 @@ func (s *shop) wantTouches(t *testing.T, sql string, want []string, left ...stri
 		t.Fatal(err)
 	}
 	var got []string
-	rules := onlyProducts
+	rules := []string{onlyProducts}
 	for _, need := range query.Needs(r, router) {
 		_, lines := need.Paste(router)
-		rules += "\n" + lines
+		rules = append(rules, lines)
 		for _, touch := range need.Touches {
 			got = append(got, s.plain(strings.TrimPrefix(need.Table, s.schema+".")+" "+query.Line(touch)))
 			if touch.Where != "" {
@@ -59,7 +59,7 @@ func (s *shop) wantTouches(t *testing.T, sql string, want []string, left ...stri
 	if slices.Sort(got); !slices.Equal(got, want) {
 		t.Errorf("got\n\t%s\nwant\n\t%s\nfrom %+v %v", strings.Join(got, "\n\t"), strings.Join(want, "\n\t"), r.Uses, r.Equal)
 	}
-	s.want(t, s.problems(t, rules, sql, "S05", "S06", "S10"), left...)
+	s.want(t, s.problems(t, strings.Join(rules, "\n"), sql, "S05", "S06", "S10"), left...)
 }
 
 func TestTheJoinsOfAQueryBecomeTouches(t *testing.T) {
@@ -272,6 +272,8 @@ func TestTheRulesAreComparedWithTheQuery(t *testing.T) {
 	} {
 		s.want(t, s.problems(t, rules, sql, "S05", "S06"), want...)
 	}
+	const whole = "SELECT p.id, to_json(c) AS c FROM products p JOIN categories c ON c.id = p.category_id"
+	s.want(t, s.problems(t, onlyProducts+categories, whole, "S05", "S06"), "may read any column of shop.categories")
 	const setting = "SELECT p.id, s.currency FROM products p, settings s"
 	s.want(t, s.problems(t, onlyProducts+"\n- {match: shop.settings, touches: [{shop.products: {where: \"TRUE\"}}]}", setting, "S05", "S06"))
 }

@@ -52,7 +52,7 @@ func onPostgres(t *testing.T) *shop {
 		"ALTER DEFAULT PRIVILEGES GRANT SELECT ON TABLES TO "+name)
 	t.Cleanup(func() {
 		s.run(t, "DROP OWNED BY "+name, "DROP ROLE "+name)
-		conn.Close(ctx)
+		_ = conn.Close(ctx)
 	})
 	return s
 }
@@ -65,7 +65,7 @@ func onMySQL(t *testing.T, server *devstack.MySQL, privileges string) *shop {
 		t.Fatal(err)
 	}
 	user := "u" + name[max(0, len(name)-20):]
-	s := &shop{kind: string(server.Flavour()), url: "mysql://" + user + "@" + server.Addr() + "/", schema: name, exec: func(sql string) error {
+	s := &shop{kind: server.Flavour(), url: "mysql://" + user + "@" + server.Addr() + "/", schema: name, exec: func(sql string) error {
 		_, err := conn.Execute(sql)
 		return err
 	}}
