@@ -1,41 +1,156 @@
 package main
 
 import (
+	"bytes"
 	"context"
+	"errors"
 	"fmt"
 	"log/slog"
+	"slices"
 
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/config"
+	"github.com/kafkasync/kafkasync/internal/route"
 	"github.com/kafkasync/kafkasync/internal/store"
+	"github.com/kafkasync/kafkasync/internal/store/query"
+	"github.com/kafkasync/kafkasync/source"
 )
 
-// checkStores examines the stores of the file: their settings, their queries and their targets.
+// sampleRows is how many documents check loads.
+const sampleRows = 100
+
+// checkStores examines the stores of the file: their settings, their queries, some of their documents, and their targets.
 func checkStores(ctx context.Context, cfg *config.Config) []finding {
-	var all []finding
-	report := func(id string, one string, err error, fine string) {
-		if err != nil {
-			all = append(all, finding{Finding: kafkasync.FindingOf(id, fmt.Errorf("store %s: %w", one, err))})
-			return
-		}
-		all = append(all, finding{Finding: kafkasync.Finding{ID: id, Severity: kafkasync.SeverityOK, What: "store " + one + ": " + fine}})
-	}
-	if cfg.StoresProblem != nil {
-		return []finding{{Finding: kafkasync.Finding{ID: "S01", Severity: kafkasync.SeverityError, What: cfg.StoresProblem.Error(), Why: "no store is filled until this is fixed"}}}
+	var found []kafkasync.Finding
+	var problems config.Problems
+	errors.As(cfg.StoresProblem, &problems)
+	for _, p := range problems {
+		found = append(found, kafkasync.Finding{
+			ID: "S01", Severity: kafkasync.SeverityError, What: fmt.Sprintf("%s:%d:%d: %s", p.File, p.Line, p.Column, p.What),
+			Why: "no store is filled until this is fixed", Fix: p.Fix,
+		})
 	}
 	if len(cfg.Stores) > 0 && cfg.HTTP.Token == "" {
-		report("S01", cfg.Stores[0].Name, errNoToken(), "")
+		found = append(found, kafkasync.FindingOf("S01", errNoToken()))
 	}
-	made, err := openStores(cfg, slog.New(slog.DiscardHandler))
+	opened, err := openStores(cfg, slog.New(slog.DiscardHandler))
+	defer opened.close(ctx)
 	for _, err := range separate(err) {
-		all = append(all, finding{Finding: kafkasync.FindingOf("S01", err)})
+		found = append(found, kafkasync.FindingOf("S01", err))
 	}
-	defer made.close(ctx)
-	for i := range made.all {
-		one := &made.all[i]
-		err := one.documents.Load(ctx, nil, nil)
-		report("S02", one.Name, err, "the database takes its query")
-		report("S03", one.Name, one.target.Writer.Try(ctx, store.Document{}), "its target answers")
+	for i := range opened.all {
+		for _, f := range checkStore(ctx, &opened.all[i]) {
+			f.What = "store " + opened.all[i].Name + ": " + f.What
+			found = append(found, f)
+		}
+	}
+	all := make([]finding, len(found))
+	for i, f := range found {
+		all[i].Finding = f
 	}
 	return all
+}
+
+// checkStore loads documents only if the query is right and does the database no harm. The target is tried in any case.
+func checkStore(ctx context.Context, one *openStore) (found []kafkasync.Finding) {
+	var trial store.Document
+	if err := one.documents.Load(ctx, nil, nil); err != nil {
+		found = append(found, queryFinding(err, one.QueryAt))
+	} else {
+		found = append(examineQuery(ctx, one), passed("S02", "the database takes its query"))
+	}
+	if !slices.ContainsFunc(found, func(f kafkasync.Finding) bool { return f.Severity == kafkasync.SeverityError }) {
+		var f kafkasync.Finding
+		f, trial = checkDocuments(ctx, one)
+		found = append(found, f)
+	}
+	switch err := one.target.Writer.Try(ctx, trial); {
+	case err != nil:
+		return append(found, kafkasync.FindingOf("S03", err))
+	case trial.Body == nil:
+		return append(found, passed("S03", one.Target+" answers"))
+	}
+	return append(found, passed("S03", one.Target+" answers, and takes the document "+trial.ID))
+}
+
+func passed(id, what string) kafkasync.Finding {
+	return kafkasync.Finding{ID: id, Severity: kafkasync.SeverityOK, What: what}
+}
+
+// queryFinding returns why documents cannot be loaded, with the place of a mistake in the file whose query begins at a place.
+func queryFinding(err error, at config.Place) kafkasync.Finding {
+	f := kafkasync.FindingOf("S02", err)
+	var mistake *source.QueryError
+	if !errors.As(err, &mistake) || at.File == "" {
+		return f
+	}
+	switch {
+	case mistake.Line > 0 && at.Block:
+		at.Line, at.Column = at.Line+mistake.Line-1, at.Column+max(mistake.Column, 1)-1
+	case mistake.Line > 0: // YAML may have joined its lines
+		f.What += fmt.Sprintf(" (line %d, column %d of the query)", mistake.Line, max(mistake.Column, 1))
+	}
+	f.What = fmt.Sprintf("%s:%d:%d: %s", at.File, at.Line, at.Column, f.What)
+	return f
+}
+
+// examineQuery returns what the database tells about a query that it takes. The store runs also if it tells nothing.
+func examineQuery(ctx context.Context, one *openStore) []kafkasync.Finding {
+	found, err := query.Examine(ctx, one.loader, one.router, source.Query{Table: one.Table, SQL: one.Query})
+	if err != nil {
+		f := kafkasync.FindingOf("S05", err)
+		f.Severity, f.Why = kafkasync.SeverityWarning, "nobody sees whether the changes of all of its tables reach the documents"
+		return []kafkasync.Finding{f}
+	}
+	return found
+}
+
+// checkDocuments loads the first documents of a store, and returns the largest of them for a trial of the target.
+func checkDocuments(ctx context.Context, one *openStore) (kafkasync.Finding, store.Document) {
+	keys, _, err := one.documents.Keys(ctx, "", sampleRows)
+	var loads [3][][]byte // a row that the application changes meanwhile differs only between two of them
+	for i := 0; i < len(loads) && err == nil; i++ {
+		loads[i], err = loadSample(ctx, one, keys)
+	}
+	if err != nil {
+		return kafkasync.FindingOf("S04", err), store.Document{}
+	}
+	f, trial := kafkasync.Finding{ID: "S04"}, store.Document{Version: 1}
+	documents := 0
+	for i, body := range loads[0] {
+		if body != nil {
+			documents++
+		}
+		if len(body) > len(trial.Body) {
+			trial.ID, trial.Body = keys[i], body
+		}
+		if f.What == "" && !bytes.Equal(body, loads[1][i]) && !bytes.Equal(loads[1][i], loads[2][i]) {
+			f.Severity, f.What = kafkasync.SeverityWarning, "its query returns another document each time for the row "+keys[i]
+			f.Why = "unless the application has just changed that row, 'store verify' finds differences that nothing repairs"
+			f.Fix = "leave the time and random values out of the query, and give lists an ORDER BY"
+		}
+	}
+	switch {
+	case f.What != "":
+	case len(keys) == 0:
+		f = passed("S04", one.Table+" has no row yet to try its query with")
+	default:
+		f = passed("S04", fmt.Sprintf("its query makes %s of the first %s, the same each time", count(documents, "document"), count(len(keys), "row")))
+	}
+	return f, trial
+}
+
+// loadSample returns the document of each key; nil where the query returns none. A row of which no document can be made is an error.
+func loadSample(ctx context.Context, one *openStore, keys []string) ([][]byte, error) {
+	bodies, refused := make([][]byte, len(keys)), make([]error, len(keys))
+	err := one.documents.Load(ctx, keys, func(i int, fields []source.Field, why error) error {
+		if refused[i] = why; why == nil {
+			bodies[i], refused[i] = route.AppendDocument(nil, fields, one.encoding, one.definition.Booleans)
+		}
+		return nil
+	})
+	if at := slices.IndexFunc(refused, func(why error) bool { return why != nil }); at >= 0 && err == nil {
+		err = &kafkasync.Fault{What: "the row " + keys[at] + " of " + one.Table + " has no usable document", Err: refused[at], Risk: "such rows are missing in the store"}
+	}
+	return bodies, err
 }

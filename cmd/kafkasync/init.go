@@ -1,7 +1,6 @@
 package main
 
 import (
-	"bufio"
 	"cmp"
 	"context"
 	"errors"
@@ -14,7 +13,6 @@ import (
 	"strings"
 
 	"github.com/spf13/cobra"
-	"golang.org/x/term"
 
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/internal/route"
@@ -29,6 +27,11 @@ func newInit() *cobra.Command {
 comments that 'kafkasync check' accepts. What the servers lack is printed with the
 statement that fixes it. It changes nothing on them, and overwrites no file.
 
+With --store, the file also keeps a search index, Redis or a receiver equal to a query:
+a document for each row of --table. The database says which tables the query reads,
+and init writes the rules that follow them all. Beside an existing file, it prints
+what to add.
+
 On a terminal it asks for what no flag says. The password is never written: the file
 names the variable or the file that holds it. Values may be references themselves, as
 in --database '${DATABASE_URL}'.
@@ -38,6 +41,7 @@ KAFKASYNC_TOKEN if that is set. Otherwise init writes a random token, and only t
 owner may read the file.`,
 		Example: `  kafkasync init
   kafkasync init --database postgres://cdc@127.0.0.1:5432/shop --brokers 127.0.0.1:9092
+  kafkasync init --store opensearch=http://127.0.0.1:9200 --table products --query products.sql
   PGPASSWORD=... kafkasync init --database postgres://cdc@db/shop --tables 'public.*' -c /etc/kafkasync/kafkasync.yaml`,
 		Args: cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
@@ -52,7 +56,10 @@ owner may read the file.`,
 	flags.StringVar(&i.passwordFile, "password-file", "", "its password is in `FILE`")
 	flags.StringVar(&i.brokers, "brokers", "", "publish to Kafka at `HOST:PORT,...` (default 127.0.0.1:9092)")
 	flags.StringArrayVar(&i.properties, "kafka-config", nil, "set a property of librdkafka, for TLS and SASL: `KEY=VALUE`; may be repeated")
-	flags.StringSliceVar(&i.tables, "tables", nil, "capture the tables `SCHEMA.TABLE,...`, with * for any text (default all)")
+	flags.StringSliceVar(&i.tables, "tables", nil, "capture the tables `SCHEMA.TABLE,...`, with * for any text (default all; with --store, those that it needs)")
+	flags.StringVar(&i.store, "store", "", "keep documents in `TARGET=URL`; TARGET is opensearch, elasticsearch, redis or http")
+	flags.StringVar(&i.table, "table", "", "the store has a document for each row of `TABLE`")
+	flags.StringVar(&i.queryFile, "query", "", "the SELECT in `FILE` makes the documents; it returns the key of the table, too (default the row itself)")
 	flags.StringVar(&i.pipeline, "pipeline", "", "call the pipeline `NAME` (default that of the database)")
 	flags.StringVar(&i.dataDir, "data-dir", "", "keep the node's state in `FOLDER` (default ./data, for a file below /etc /var/lib/kafkasync)")
 	flags.StringVar(&i.listen, "listen", "127.0.0.1:7480", "serve the status page at `HOST:PORT`")
@@ -63,11 +70,19 @@ owner may read the file.`,
 type initializer struct {
 	file, url, passwordVariable, passwordFile string
 	brokers, pipeline, dataDir, listen        string
+	store, table, queryFile                   string
 	properties, tables                        []string
 	ask                                       questions
 }
 
 func (i *initializer) run(ctx context.Context, out io.Writer) error {
+	store, err := i.draftStore()
+	if err != nil {
+		return err
+	}
+	if _, err := os.Lstat(i.file); err == nil && store != nil {
+		return i.printAddition(ctx, out, store)
+	}
 	if err := vacant(i.file); err != nil {
 		return err
 	}
@@ -75,15 +90,9 @@ func (i *initializer) run(ctx context.Context, out io.Writer) error {
 	if err != nil {
 		return err
 	}
-	found, err := d.look(ctx)
-	if err != nil {
+	if err := i.chooseTables(ctx, d, store); err != nil {
 		return err
 	}
-	patterns, err := i.patterns(ctx, d, found)
-	if err != nil {
-		return err
-	}
-	d.choose(found, patterns)
 	cfg, err := d.parse(i.file)
 	if err != nil {
 		return err
@@ -106,6 +115,31 @@ func (i *initializer) run(ctx context.Context, out io.Writer) error {
 		return err
 	}
 	return d.report(out, i.file, findings)
+}
+
+// chooseTables asks the database for its tables, and makes the rules. store may be nil.
+func (i *initializer) chooseTables(ctx context.Context, d *draft, store *draftStore) error {
+	found, err := d.look(ctx)
+	if err != nil {
+		return err
+	}
+	if store != nil {
+		if err := store.setTable(cmp.Or(map[string]string{"postgres": "public"}[d.Kind], d.database), found.tables); err != nil {
+			return err
+		}
+		if !slices.ContainsFunc(i.tables, func(pattern string) bool { return route.Covers(pattern, store.Table) }) {
+			i.tables = append(i.tables, store.Table)
+		}
+	}
+	patterns, err := i.patterns(ctx, d, found)
+	if err != nil {
+		return err
+	}
+	d.choose(found, patterns)
+	if store == nil {
+		return nil
+	}
+	return d.addStore(ctx, store, i.file)
 }
 
 // patterns returns those of the tables to capture.
@@ -172,6 +206,9 @@ func (d *draft) report(out io.Writer, file string, findings []finding) error {
 		publishes = "will publish the tables that its user can see, and there is none yet"
 	}
 	fmt.Fprintf(&text, "wrote %s: the pipeline %s %s\n", file, d.Pipeline, publishes)
+	if d.store != nil {
+		fmt.Fprintf(&text, "the store %s follows %s\n", d.store.Name, say(append([]string{d.store.Table}, d.touching...)))
+	}
 	if len(d.left) > 0 {
 		fmt.Fprintf(&text, "left out, for reasons that are in the file: %s\n", say(d.left))
 	}
@@ -191,7 +228,13 @@ func (d *draft) report(out io.Writer, file string, findings []finding) error {
 	if d.typed != "" {
 		fmt.Fprintf(&text, "  read -rs %s && export %[1]s   # the password, which is not in the file\n", d.variable)
 	}
+	if len(problems) > 0 {
+		text.WriteString("  # do what stands after \"to fix\" above; statements are for the owner of the tables\n")
+	}
 	text.WriteString(nextCommands(file))
+	if d.store != nil {
+		text.WriteString(d.store.outcome())
+	}
 	_, err := io.WriteString(out, text.String())
 	return err
 }
@@ -271,93 +314,4 @@ func (i *initializer) setPassword(ctx context.Context, d *draft) error {
 		d.Password = "${" + d.variable + "}"
 	}
 	return nil
-}
-
-// questions asks a person on a terminal.
-type questions struct {
-	terminal *os.File // nil if there is nobody to ask
-	in       *bufio.Reader
-	out      io.Writer
-}
-
-func newQuestions(in io.Reader, out io.Writer) questions {
-	q := questions{in: bufio.NewReader(in), out: out}
-	if file, ok := in.(*os.File); ok && term.IsTerminal(int(file.Fd())) {
-		q.terminal = file
-	}
-	return q
-}
-
-func (q *questions) possible() bool { return q.terminal != nil }
-
-// text asks for a line. An empty one stands for the usual answer; if there is none, the question comes again.
-func (q *questions) text(ctx context.Context, question, usual string) (string, error) {
-	if usual != "" {
-		question += " [" + usual + "]"
-	}
-	for {
-		if _, err := fmt.Fprintf(q.out, "%s: ", question); err != nil {
-			return "", fmt.Errorf("asking: %w", err)
-		}
-		line, err := answered(ctx, func() (string, error) { return q.in.ReadString('\n') })
-		if line = strings.TrimSpace(line); line != "" {
-			return line, nil
-		}
-		if err != nil {
-			return "", fmt.Errorf("reading the answer: %w", err)
-		}
-		if usual != "" {
-			return usual, nil
-		}
-	}
-}
-
-// list is text for answers with commas between them.
-func (q *questions) list(ctx context.Context, question string, usual []string) ([]string, error) {
-	answer, err := q.text(ctx, question, strings.Join(usual, ","))
-	if err != nil {
-		return nil, err
-	}
-	return strings.FieldsFunc(answer, func(r rune) bool { return r == ',' || r == ' ' }), nil
-}
-
-// secret asks for a line that the terminal does not show. It may be empty.
-func (q *questions) secret(ctx context.Context, question string) (string, error) {
-	if _, err := fmt.Fprintf(q.out, "%s: ", question); err != nil {
-		return "", fmt.Errorf("asking: %w", err)
-	}
-	terminal := int(q.terminal.Fd())
-	shown, err := term.GetState(terminal)
-	if err != nil {
-		return "", fmt.Errorf("asking: %w", err)
-	}
-	answer, err := answered(ctx, func() ([]byte, error) { return term.ReadPassword(terminal) })
-	if ctx.Err() != nil { // the terminal would go on to hide what is typed
-		err = errors.Join(err, term.Restore(terminal, shown))
-	}
-	_, end := fmt.Fprintln(q.out) // the terminal has not shown that of the answer
-	if err := errors.Join(err, end); err != nil {
-		return "", fmt.Errorf("reading the password: %w", err)
-	}
-	return string(answer), nil
-}
-
-// answered returns what read returns, or an error once ctx ends, as with Ctrl-C: a read from a terminal cannot be ended. Its goroutine
-// ends with the program.
-func answered[T any](ctx context.Context, read func() (T, error)) (T, error) {
-	type answer struct {
-		text T
-		err  error
-	}
-	given := make(chan answer, 1)
-	go func() {
-		text, err := read()
-		given <- answer{text, err}
-	}()
-	select {
-	case a := <-given:
-		return a.text, a.err
-	case <-ctx.Done():
-		return *new(T), fmt.Errorf("interrupted: %w", context.Cause(ctx))
-	}
 }

@@ -31,12 +31,15 @@ type draft struct {
 	URL             string // without a password
 	Password        string // a reference, or ""
 	Rules           []draftRule
+	Store           string // its entry below stores:, or ""
 
 	database string   // that the URL of a MySQL named
 	variable string   // that Password refers to
 	typed    string   // the password, if no variable or file has it yet
 	captured int      // how many tables the rules publish
 	left     []string // tables that cannot be published
+	store    *draftStore
+	touching []string // tables whose changes touch its documents
 }
 
 type property struct{ Key, Value string }
@@ -45,6 +48,8 @@ type property struct{ Key, Value string }
 type draftRule struct {
 	Match, Topic string
 	Skip         bool
+	Unpublished  bool
+	Touches      []string // as YAML
 	Comments     []string
 }
 
@@ -89,8 +94,19 @@ pipelines:
 {{- if .Topic}}
         topic: {{yaml .Topic}}
 {{- end}}
+{{- if .Unpublished}}
+        publish: false   # no messages of its own
 {{- end}}
-`
+{{- if .Touches}}
+        touches:
+{{- range .Touches}}
+          {{.}}
+{{- end}}
+{{- end}}
+{{- end}}
+{{if .Store}}
+stores:
+{{.Store}}{{end}}`
 
 // setToken creates the token, so that recover works in the first incident, or refers to the one in the environment.
 func (d *draft) setToken() {
@@ -108,10 +124,13 @@ func (d *draft) mode() fs.FileMode {
 	return 0o600
 }
 
-func (d *draft) text() (string, error) {
+func (d *draft) text() (string, error) { return fill(draftText, d) }
+
+// fill fills a template for the file.
+func fill(form string, values any) (string, error) {
 	var text strings.Builder
-	parsed := template.Must(template.New("").Funcs(template.FuncMap{"yaml": scalar}).Parse(draftText))
-	if err := parsed.Execute(&text, d); err != nil {
+	parsed := template.Must(template.New("").Funcs(template.FuncMap{"yaml": scalar}).Parse(form))
+	if err := parsed.Execute(&text, values); err != nil {
 		return "", fmt.Errorf("writing the configuration: %w", err)
 	}
 	return text.String(), nil
@@ -146,7 +165,7 @@ func (d *draft) parse(file string) (*config.Config, error) {
 		return os.LookupEnv(name)
 	})
 	var problems config.Problems
-	if errors.As(err, &problems) { // their places are of no use: there is no file yet
+	if errors.As(err, &problems) || err == nil && errors.As(cfg.StoresProblem, &problems) { // their places are of no use: there is no file yet
 		return nil, usageError{&kafkasync.Fault{Class: kafkasync.Stop, What: problems[0].What, Fix: problems[0].Fix}}
 	}
 	return cfg, err

@@ -1,0 +1,257 @@
+package main
+
+import (
+	"cmp"
+	"context"
+	"crypto/rand"
+	"errors"
+	"fmt"
+	"io"
+	"log/slog"
+	"os"
+	"regexp"
+	"slices"
+	"strings"
+
+	"github.com/kafkasync/kafkasync"
+	"github.com/kafkasync/kafkasync/config"
+	"github.com/kafkasync/kafkasync/internal/node"
+	"github.com/kafkasync/kafkasync/internal/route"
+	"github.com/kafkasync/kafkasync/internal/store/query"
+	"github.com/kafkasync/kafkasync/internal/typo"
+	"github.com/kafkasync/kafkasync/source"
+)
+
+// draftStore is the store that init writes.
+type draftStore struct {
+	Name, Table string
+	Pipeline    string // "" if the file has only one
+	Query       string
+	Target, URL string // opensearch, elasticsearch, redis or http, and its address
+
+	queryFile string
+}
+
+// urlPassword matches a URL with a password that is no reference.
+var urlPassword = regexp.MustCompile(`^[a-z]+://[^/@:]*:([^$/@]|\$[^{])[^/]*@`)
+
+// draftStore reads the flags for a store; it returns nil without them.
+func (i *initializer) draftStore() (*draftStore, error) {
+	if i.store == "" && i.table == "" && i.queryFile == "" {
+		return nil, nil
+	}
+	s := &draftStore{Table: route.TableName(i.table), queryFile: i.queryFile}
+	s.Target, s.URL, _ = strings.Cut(i.store, "=")
+	switch {
+	case !slices.Contains([]string{"opensearch", "elasticsearch", "redis", "http"}, s.Target) || s.URL == "":
+		return nil, usageErrorf("where do the documents go? Say it with --store opensearch=URL, elasticsearch=URL, redis=URL or http=URL")
+	case urlPassword.MatchString(s.URL):
+		return nil, usageErrorf("--store has a password, which would be a secret in the file: put it into a variable, and write '%s=SCHEME://USER:${STORE_PASSWORD}@HOST'", s.Target)
+	case s.Table == "":
+		return nil, usageErrorf("which table has a row for each document? Say it with --table TABLE")
+	}
+	if i.queryFile != "" {
+		text, err := os.ReadFile(i.queryFile)
+		if err != nil {
+			return nil, usageErrorf("--query needs a file with the SELECT that makes the documents: %w", err)
+		}
+		s.Query = strings.TrimPrefix(strings.ReplaceAll(string(text), "\r\n", "\n"), "\ufeff")
+	}
+	return s, nil
+}
+
+// setTable completes the name of the table, and names the store after it. tables are those of the database, if they are known.
+func (s *draftStore) setTable(schema string, tables []string) error {
+	if !strings.Contains(s.Table, ".") {
+		named := slices.DeleteFunc(slices.Clone(tables), func(full string) bool { _, name := source.SplitName(full); return name != s.Table })
+		if len(named) == 1 {
+			schema, _ = source.SplitName(named[0])
+		}
+		if schema == "" {
+			return usageErrorf("in which database is the table? Write --table DATABASE.%s", s.Table)
+		}
+		s.Table = source.FullName(schema, s.Table)
+	}
+	if tables != nil && !slices.Contains(tables, s.Table) {
+		return usageErrorf("the database has no table %s that its user may see: %s", s.Table, typo.Fix(s.Table, tables, "it has "+say(tables)))
+	}
+	_, name := source.SplitName(s.Table)
+	s.Name = pipelineName(name)
+	return nil
+}
+
+// text returns the store as an entry below stores:.
+func (s *draftStore) text() (string, error) { return fill(draftStoreText, s) }
+
+const draftStoreText = `  - name: {{yaml .Name}}
+{{- if .Pipeline}}
+    pipeline: {{yaml .Pipeline}}
+{{- end}}
+    table: {{yaml .Table}}   # a document for each of its rows
+{{- if .Query}}
+    query: |   # after a change, kafkasync check says which touches it needs
+{{.Block}}
+{{- end}}
+    {{.Target}}:
+      url: {{yaml .URL}}
+{{- if eq .Target "redis"}}
+      prefix: "{{.Name}}:"
+{{- else if ne .Target "http"}}
+      index: {{yaml .Name}}
+      # settings: {{.Name}}.json   # a file with its settings and mappings; without it, the engine guesses the types
+{{- end}}
+`
+
+// Block returns the query as the lines of a block of YAML, whose first line sets the indentation.
+func (s *draftStore) Block() string {
+	const margin = "      "
+	return margin + indent(margin, strings.ReplaceAll(strings.TrimSpace(s.Query), "${", "$${"))
+}
+
+// read asks the database of a pipeline what the query reads. It returns the rules of that pipeline, too.
+func (s *draftStore) read(ctx context.Context, cfg *config.Config, p config.Pipeline) (*source.Reading, *route.Router, error) {
+	rules, err := route.New(p.Name, p.Rules, p.Encoding)
+	if err != nil {
+		return nil, nil, fmt.Errorf("reading the rules of pipeline %s: %w", p.Name, err)
+	}
+	db, err := node.NewLoader(cfg, p, rules, func() source.Position { return "" }, slog.New(slog.DiscardHandler))
+	if err != nil {
+		return nil, nil, err
+	}
+	defer db.Close(ctx)
+	r, err := db.Examine(ctx, source.Query{Table: s.Table, SQL: s.Query})
+	if errors.As(err, new(*source.QueryError)) {
+		f := queryFinding(err, config.Place{File: s.queryFile, Line: 1, Column: 1, Block: true})
+		err = &kafkasync.Fault{Class: kafkasync.Stop, What: f.What, Fix: f.Fix}
+	}
+	return r, rules, err
+}
+
+// addStore gives a draft its store, and the rules that bring the changes of all tables of the query to the documents.
+func (d *draft) addStore(ctx context.Context, s *draftStore, file string) error {
+	cfg, err := d.parse(file)
+	if err != nil {
+		return err
+	}
+	r, rules, err := s.read(ctx, cfg, cfg.Pipelines[0])
+	if err != nil {
+		return fmt.Errorf("no file is written: %w", err)
+	}
+	var above []draftRule // of the rules with wildcards
+	for _, need := range query.Needs(r, rules) {
+		one := draftRule{Match: need.Table, Unpublished: !rules.Captures(need.Table), Comments: []string{"a change of one of its rows changes documents of " + s.Table}}
+		if rule, _ := rules.Rule(need.Table); !one.Unpublished {
+			one.Topic = d.Rules[slices.IndexFunc(d.Rules, func(r draftRule) bool { return r.Match == rule.Match })].Topic
+		}
+		for _, t := range need.Touches {
+			one.Touches = append(one.Touches, query.Line(t))
+		}
+		above = append(above, one)
+		d.touching = append(d.touching, need.Table)
+	}
+	others := slices.DeleteFunc(d.Rules, func(r draftRule) bool { return slices.Contains(d.touching, r.Match) })
+	at := slices.IndexFunc(others, func(r draftRule) bool { return strings.ContainsAny(r.Match, "*?") })
+	if at < 0 {
+		at = len(others)
+	}
+	d.Rules, d.store = slices.Insert(others, at, above...), s
+	if d.Store, err = s.text(); err != nil {
+		return err
+	}
+	_, err = d.parse(file)
+	return err
+}
+
+// outcome says what becomes of the store once a node runs.
+func (s *draftStore) outcome() string {
+	where := "as the index " + s.Name
+	switch s.Target {
+	case "redis":
+		where = "under the keys " + s.Name + ":ID"
+	case "http":
+		where = "at your receiver"
+	}
+	return fmt.Sprintf("\nrun fills the store, and keeps it current. The documents appear %s; 'kafkasync status' shows how far it is.\n", where)
+}
+
+// printAddition prints what an existing file needs for a store, and what the database needs.
+func (i *initializer) printAddition(ctx context.Context, out io.Writer, s *draftStore) error {
+	cfg, err := config.Load(i.file)
+	if err != nil {
+		return err
+	}
+	p, err := i.pipelineOf(cfg, s)
+	if err != nil {
+		return err
+	}
+	var text strings.Builder
+	fmt.Fprintf(&text, "# %s is there, and stays as it is. For the store, it needs what follows.\n", i.file)
+	if cfg.HTTP.Token == "" {
+		fmt.Fprintf(&text, "\n# Add below http:, and start the nodes again:\n  token: %s\n", rand.Text())
+	}
+	rules, err := route.New(p.Name, p.Rules, p.Encoding)
+	if err != nil {
+		return fmt.Errorf("reading the rules of pipeline %s: %w", p.Name, err)
+	}
+	if !rules.Captures(s.Table) || rules.Unpublished(s.Table) {
+		p.Rules = append([]route.Rule{{Match: s.Table}}, p.Rules...)
+		fmt.Fprintf(&text, "\n# In pipeline %s, %s has to be published. Add as the first of its tables:\n      - match: %[2]s\n", p.Name, s.Table)
+	}
+	r, rules, err := s.read(ctx, cfg, p)
+	if err != nil {
+		return err
+	}
+	needs := query.Needs(r, rules)
+	for _, need := range needs {
+		where, lines := need.Paste(rules)
+		fmt.Fprintf(&text, "\n# For %s in pipeline %s, %s:\n      %s\n", need.Table, p.Name, where, indent("      ", lines))
+	}
+	entry, err := s.text()
+	if err != nil {
+		return err
+	}
+	if len(cfg.Stores) > 0 || cfg.StoresProblem != nil {
+		text.WriteString("\n# Add below stores:\n" + entry)
+	} else {
+		text.WriteString("\n# Add at the end:\nstores:\n" + entry)
+	}
+	var problems []finding
+	for _, f := range query.Findings(r, rules, source.Query{Table: s.Table, SQL: s.Query}) {
+		if f.Severity != kafkasync.SeverityOK && !slices.ContainsFunc(needs, func(n query.Need) bool { return f.What == n.Problem() }) {
+			problems = append(problems, finding{Finding: f})
+		}
+	}
+	if len(problems) > 0 {
+		text.WriteString("\nWhat the query needs beside that:\n\n")
+		appendFindings(&text, problems)
+	}
+	text.WriteString("\nNext, after the edit; a node that runs has to be started again:\n" + nextCommands(i.file) + s.outcome())
+	_, err = io.WriteString(out, text.String())
+	return err
+}
+
+// pipelineOf returns the pipeline of an existing file to which a new store belongs, and completes the names of the store.
+func (i *initializer) pipelineOf(cfg *config.Config, s *draftStore) (config.Pipeline, error) {
+	var names []string
+	for _, p := range cfg.Pipelines {
+		names = append(names, p.Name)
+	}
+	at := slices.Index(names, cmp.Or(i.pipeline, names[0]))
+	if at < 0 || i.pipeline == "" && len(names) > 1 {
+		return config.Pipeline{}, usageErrorf("which pipeline of %s has the table? Say it with --pipeline %s", i.file, strings.Join(names, " or "))
+	}
+	p, schema := cfg.Pipelines[at], ""
+	if len(names) > 1 {
+		s.Pipeline = p.Name
+	}
+	if p.Postgres.URL != "" {
+		schema = "public"
+	}
+	if err := s.setTable(schema, nil); err != nil {
+		return p, err
+	}
+	for n, name := 2, s.Name; slices.ContainsFunc(cfg.Stores, func(other config.Store) bool { return other.Name == s.Name }); n++ {
+		s.Name = fmt.Sprintf("%.36s_%d", name, n)
+	}
+	return p, nil
+}

@@ -1,0 +1,106 @@
+package e2e_test
+
+import (
+	"cmp"
+	"fmt"
+	"io"
+	"net/http"
+	"net/http/httptest"
+	"os"
+	"path/filepath"
+	"regexp"
+	"strings"
+	"sync/atomic"
+	"testing"
+
+	"github.com/kafkasync/kafkasync/internal/devstack/devtest"
+)
+
+func TestInitAndCheckLeadToAStoreOverThreeTables(t *testing.T) {
+	t.Parallel()
+	url := devtest.Database(t)
+	execute(t, url, "CREATE TABLE products (id bigint PRIMARY KEY, name text, category_id bigint)", "CREATE TABLE categories (id bigint PRIMARY KEY, name text, counter int)",
+		"CREATE TABLE variants (id bigint PRIMARY KEY, product_id bigint, sku text)", "CREATE TABLE others (id int PRIMARY KEY)",
+		"INSERT INTO products VALUES (1, 'teapot', 1); INSERT INTO categories VALUES (1, 'kitchen', 0); INSERT INTO variants VALUES (1, 1, 'a'), (2, 1, 'b')")
+	var tried atomic.Value
+	receiver := httptest.NewServer(http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) {
+		body, _ := io.ReadAll(r.Body)
+		tried.Store(string(body))
+	}))
+	defer receiver.Close()
+	s := &site{binary: binary(t, raced), dir: t.TempDir()}
+	s.file = filepath.Join(s.dir, "kafkasync.yaml")
+	write := func(file, text string) {
+		t.Helper()
+		if err := os.WriteFile(filepath.Join(s.dir, file), []byte(text), 0o600); err != nil {
+			t.Fatal(err)
+		}
+	}
+	read := func() string {
+		t.Helper()
+		text, err := os.ReadFile(s.file)
+		if err != nil {
+			t.Fatal(err)
+		}
+		return string(text)
+	}
+	says := func(wantCode int, args []string, want ...string) string {
+		t.Helper()
+		out, errs, code := s.command(t, args...)
+		if problem := contains("what "+args[0]+" says", out+errs, want...); problem != "" || code != wantCode {
+			t.Fatalf("got exit status %d, want %d: %s", code, wantCode, cmp.Or(problem, out+errs))
+		}
+		return out
+	}
+	const sql = "  -- costs ${price}\nSELECT p.id, p.name, c.name AS category,\n\t(SELECT json_agg(sku ORDER BY id) FROM variants WHERE product_id = p.id) AS skus\n" +
+		"FROM products p LEFT JOIN categories c ON c.id = p.category_id;\n"
+	initialize := []string{
+		"init", "--store", "http=" + receiver.URL, "--table", "products", "--query", "products.sql",
+		"--database", url, "--brokers", devtest.Kafka(t).Brokers(), "--listen", freeAddress(t),
+	}
+	check := []string{"check"}
+
+	write("products.sql", strings.Replace(sql, "p.name", "p.nam", 1))
+	says(1, initialize, "no file is written", "products.sql:2:14:", "column p.nam does not exist")
+
+	write("products.sql", sql)
+	said := says(0, initialize, "follows public.products, public.categories, public.variants", "kafkasync check")
+	file := read()
+	if problem := contains("the file", file, "publish: false", "- public.products: {id: product_id}", `- public.products: {where: "category_id = $id", changed: [name]}`); problem != "" || strings.Contains(file, "others") {
+		t.Fatalf("%s: want the three tables and no other in\n%s", problem, file)
+	}
+	for _, statement := range regexp.MustCompile(`to fix: ((?:ALTER TABLE|CREATE INDEX) .*)`).FindAllStringSubmatch(said, -1) {
+		execute(t, url, statement[1])
+	}
+	if said := says(0, check, "takes the document 1"); regexp.MustCompile(`(?m)^S\d+ +warning`).MatchString(said) {
+		t.Errorf("check warns after the statements of init:\n%s", said)
+	}
+	if problem := contains("the request", tried.Load().(string), `"try"`, `"category":"kitchen"`); problem != "" {
+		t.Error(problem)
+	}
+
+	says(0, initialize, "stays as it is", "Add below stores:", "name: products_2")
+	if read() != file {
+		t.Errorf("init has changed the file:\n%s", read())
+	}
+	write("kafkasync.yaml", file[:strings.Index(file, "      # a change of one of its rows")])
+	says(0, initialize, "      - match: public.variants\n        publish: false\n        touches:\n          - public.products: {id: product_id}\n", "\nstores:\n")
+
+	before := file[:strings.Index(file, "p.name")]
+	place := fmt.Sprintf("kafkasync.yaml:%d:%d:", strings.Count(before, "\n")+1, len(before)-strings.LastIndex(before, "\n"))
+	for _, tt := range []struct {
+		old, instead string
+		code         int
+		want         []string
+	}{
+		{"p.name", "p.nam", 1, []string{"S02", place, "column p.nam does not exist"}},
+		{"p.name", "c.counter", 0, []string{"S06", "changed: [name, counter]"}},
+		{"p.name", "random() AS luck", 0, []string{"another document each time for the row 1", "S10"}},
+		{"FROM products p", "FROM products p JOIN variants v ON v.product_id = p.id", 1, []string{"S04", "the row 1 of public.products", "several rows"}},
+		{"    table: public", "    tabel: public", 1, []string{"S01", "tabel"}},
+		{"  token:", "  # token:", 1, []string{"S01", "http.token"}},
+	} {
+		write("kafkasync.yaml", strings.Replace(file, tt.old, tt.instead, 1))
+		says(tt.code, check, tt.want...)
+	}
+}
