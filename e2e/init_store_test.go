@@ -69,10 +69,10 @@ func TestInitAndCheckLeadToAStoreOverThreeTables(t *testing.T) {
 	if problem := contains("the file", file, "publish: false", "- public.products: {id: product_id}", `- public.products: {where: "category_id = $id", changed: [name]}`); problem != "" || strings.Contains(file, "others") {
 		t.Fatalf("%s: want the three tables and no other in\n%s", problem, file)
 	}
-	for _, statement := range regexp.MustCompile(`to fix: ((?:ALTER TABLE|CREATE INDEX) .*)`).FindAllStringSubmatch(said, -1) {
+	for _, statement := range regexp.MustCompile(`(?m)^    ([A-Z].*;)$`).FindAllStringSubmatch(said, -1) {
 		execute(t, url, statement[1])
 	}
-	if said := says(0, check, "takes the document 1"); regexp.MustCompile(`(?m)^S\d+ +warning`).MatchString(said) {
+	if said := says(0, check, "takes the document 1"); regexp.MustCompile(`(?m)^(S\d+|P3[45]) +warning`).MatchString(said) {
 		t.Errorf("check warns after the statements of init:\n%s", said)
 	}
 	if problem := contains("the request", tried.Load().(string), `"try"`, `"category":"kitchen"`); problem != "" {
@@ -80,6 +80,7 @@ func TestInitAndCheckLeadToAStoreOverThreeTables(t *testing.T) {
 	}
 
 	says(0, initialize, "stays as it is", "Add below stores:", "name: products_2")
+	says(0, []string{"init", "--store", "http=" + receiver.URL, "--table", "variants"}, "take publish: false out of the rule for public.variants")
 	if read() != file {
 		t.Errorf("init has changed the file:\n%s", read())
 	}

@@ -228,12 +228,10 @@ func (d *draft) report(out io.Writer, file string, findings []finding) error {
 	if d.typed != "" {
 		fmt.Fprintf(&text, "  read -rs %s && export %[1]s   # the password, which is not in the file\n", d.variable)
 	}
-	if len(problems) > 0 {
-		text.WriteString("  # do what stands after \"to fix\" above; statements are for the owner of the tables\n")
-	}
-	text.WriteString(nextCommands(file))
-	if d.store != nil {
-		text.WriteString(d.store.outcome())
+	if d.store == nil {
+		text.WriteString(nextCommands(file))
+	} else {
+		text.WriteString(d.store.next(file, problems))
 	}
 	_, err := io.WriteString(out, text.String())
 	return err

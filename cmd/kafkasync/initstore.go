@@ -162,8 +162,22 @@ func (d *draft) addStore(ctx context.Context, s *draftStore, file string) error 
 	return err
 }
 
-// outcome says what becomes of the store once a node runs.
-func (s *draftStore) outcome() string {
+// statement matches the statements in a fix that add what a store needs. Others, such as for a setting or a foreign key, take a decision.
+var statement = regexp.MustCompile(`(?m)^(?:CREATE (?:INDEX|PUBLICATION) |GRANT |ALTER (?:TABLE .* (?:REPLICA IDENTITY|ADD INDEX)|PUBLICATION .* ADD TABLE) )[^;]*;`)
+
+// next returns the steps from the file to the documents.
+func (s *draftStore) next(file string, problems []finding) string {
+	var steps []string
+	for _, f := range problems {
+		for _, sql := range statement.FindAllString(f.Fix, -1) {
+			if line := "    " + sql + "\n"; !slices.Contains(steps, line) {
+				steps = append(steps, line)
+			}
+		}
+	}
+	if len(steps) > 0 {
+		steps = slices.Insert(steps, 0, "  in the database, as the owner of the tables:\n")
+	}
 	where := "as the index " + s.Name
 	switch s.Target {
 	case "redis":
@@ -171,7 +185,8 @@ func (s *draftStore) outcome() string {
 	case "http":
 		where = "at your receiver"
 	}
-	return fmt.Sprintf("\nrun fills the store, and keeps it current. The documents appear %s; 'kafkasync status' shows how far it is.\n", where)
+	return strings.Join(steps, "") + nextCommands(file) +
+		fmt.Sprintf("\nrun fills the store, and keeps it current. The documents appear %s; 'kafkasync status' shows how far it is.\n", where)
 }
 
 // printAddition prints what an existing file needs for a store, and what the database needs.
@@ -189,14 +204,7 @@ func (i *initializer) printAddition(ctx context.Context, out io.Writer, s *draft
 	if cfg.HTTP.Token == "" {
 		fmt.Fprintf(&text, "\n# Add below http:, and start the nodes again:\n  token: %s\n", rand.Text())
 	}
-	rules, err := route.New(p.Name, p.Rules, p.Encoding)
-	if err != nil {
-		return fmt.Errorf("reading the rules of pipeline %s: %w", p.Name, err)
-	}
-	if !rules.Captures(s.Table) || rules.Unpublished(s.Table) {
-		p.Rules = append([]route.Rule{{Match: s.Table}}, p.Rules...)
-		fmt.Fprintf(&text, "\n# In pipeline %s, %s has to be published. Add as the first of its tables:\n      - match: %[2]s\n", p.Name, s.Table)
-	}
+	text.WriteString(publish(&p, s.Table))
 	r, rules, err := s.read(ctx, cfg, p)
 	if err != nil {
 		return err
@@ -225,9 +233,25 @@ func (i *initializer) printAddition(ctx context.Context, out io.Writer, s *draft
 		text.WriteString("\nWhat the query needs beside that:\n\n")
 		appendFindings(&text, problems)
 	}
-	text.WriteString("\nNext, after the edit; a node that runs has to be started again:\n" + nextCommands(i.file) + s.outcome())
+	text.WriteString("\nNext, after the edit; a node that runs has to be started again:\n" + s.next(i.file, problems))
 	_, err = io.WriteString(out, text.String())
 	return err
+}
+
+// publish changes the rules of a pipeline so that they publish a table, and says how; "" if they do that already.
+func publish(p *config.Pipeline, table string) string {
+	at := slices.IndexFunc(p.Rules, func(r route.Rule) bool { return route.Covers(r.Match, table) })
+	how := "add as the first of its tables:\n      - match: " + table
+	switch {
+	case at >= 0 && p.Rules[at].Unpublished: // its touches have to stay
+		p.Rules = slices.Clone(p.Rules)
+		p.Rules[at].Unpublished, how = false, "take publish: false out of the rule for "+p.Rules[at].Match
+	case at < 0 || p.Rules[at].Skip:
+		p.Rules = append([]route.Rule{{Match: table}}, p.Rules...)
+	default:
+		return ""
+	}
+	return fmt.Sprintf("\n# To publish %s in pipeline %s, %s\n", table, p.Name, how)
 }
 
 // pipelineOf returns the pipeline of an existing file to which a new store belongs, and completes the names of the store.

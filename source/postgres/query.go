@@ -2,12 +2,15 @@ package postgres
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 	"strings"
 
 	"github.com/jackc/pgx/v5"
+	"github.com/jackc/pgx/v5/pgconn"
 
+	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/source"
 	"github.com/kafkasync/kafkasync/source/querytext"
 )
@@ -19,9 +22,18 @@ func (s *Source) Examine(ctx context.Context, q source.Query) (r *source.Reading
 	defer loader.Close(ctx)
 	err = loader.Use(ctx, func(ctx context.Context, c *documentConn) error {
 		statement, err := c.statement(ctx, q)
-		if err == nil {
-			r, err = examine(ctx, c.conn, statement)
+		var refused *pgconn.PgError
+		if errors.As(err, &refused) && refused.Code == "42501" && refused.Routine == "aclcheck_error" { // a privilege is missing; row security has the same code
+			schema, _ := source.SplitName(q.Table)
+			return &kafkasync.Fault{
+				Class: kafkasync.Wait, What: "role " + s.conn.User + " may not run the query: " + refused.Message,
+				Fix: "GRANT SELECT ON ALL TABLES IN SCHEMA " + quoteName(schema) + " TO " + quoteName(s.conn.User) + "; -- or on each table that the query reads",
+			}
 		}
+		if err != nil {
+			return err
+		}
+		r, err = examine(ctx, c.conn, statement)
 		return classify(err, "examining the query for "+q.Table)
 	})
 	return r, err

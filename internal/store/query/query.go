@@ -144,24 +144,20 @@ func (e *exam) checkColumns() {
 	}
 }
 
-// checkOldRows reports the touches that need more of the old row than the log holds.
+// checkOldRows reports what the missing touches will need of the log. Once a rule has them, the checks of the source do that.
 func (e *exam) checkOldRows() {
-	for use, u := range e.Uses {
-		table, touches := e.table(use), e.covering(use)
-		if e.root[use] || table.OldFix == "" {
+	for _, need := range e.needs() {
+		table := e.Tables[need.Table]
+		if table.OldFix == "" {
 			continue
 		}
-		if len(touches) == 0 && e.obstacle(use) == "" {
-			touches = []route.Touch{e.touch(use)}
-		}
-		for _, t := range touches {
-			// Once a rule has the touch, the checks of the source report this.
-			if lacking := without(sources(t), union(table.Old, e.rules.Touching(u.Table))); len(lacking) > 0 {
-				e.warn("S07", fmt.Sprintf("the log does not hold the former %s of a row of %s that is deleted or moves", strings.Join(lacking, ", "), u.Table),
+		for _, t := range need.Touches {
+			if lacking := without(sources(t), table.Old); len(lacking) > 0 {
+				e.warn("S07", fmt.Sprintf("the log does not hold the former %s of a row of %s that is deleted or moves", strings.Join(lacking, ", "), need.Table),
 					"with its touches, each such change would send all rows of "+e.own, table.OldFix)
-			} else if len(t.Changed) > 0 && len(without(sources(t), table.Old)) == 0 {
-				e.warn("S07", "the log does not say which columns an update of "+u.Table+" has changed",
-					"changed: has no effect: each update of a row loads all documents that hold it", table.OldFix)
+			} else if len(t.Changed) > 0 {
+				e.warn("S07", "the log does not say which columns an update of "+need.Table+" has changed",
+					"changed: would have no effect: each update of a row would load all documents that hold it", table.OldFix)
 			}
 		}
 	}

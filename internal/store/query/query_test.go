@@ -334,17 +334,21 @@ func TestACascadeThatIsNotLoggedNeedsARefresh(t *testing.T) {
 	s.want(t, s.problems(t, "- {match: shop.products, refresh: 1d}"+touch, sql, "S05"))
 }
 
-func TestAViewOfMySQLNeedsAPrivilege(t *testing.T) {
-	s := onMySQL(t, devtest.MySQL(t), "SELECT")
-	s.run(t, catalog...)
-	db, router := s.open(t, onlyProducts)
-	q := source.Query{Table: s.schema + ".products", SQL: "SELECT * FROM named"}
-	_, err := query.Examine(t.Context(), db, router, q)
-	if err == nil {
-		t.Fatal("got no error, want one that names the privilege")
-	}
-	s.run(t, kafkasync.FindingOf("S05", err).Fix)
-	if _, err := query.Examine(t.Context(), db, router, q); err != nil {
-		t.Errorf("got %v after the fix, want no error", err)
+func TestAMissingPrivilegeComesWithItsStatement(t *testing.T) {
+	postgres, mysql := onPostgres(t), onMySQL(t, devtest.MySQL(t), "SELECT") // a view needs SHOW VIEW
+	postgres.run(t, catalog...)
+	postgres.run(t, "DO $$ BEGIN EXECUTE 'REVOKE SELECT ON named FROM ' || current_database(); END $$")
+	mysql.run(t, catalog...)
+	for _, s := range []*shop{postgres, mysql} {
+		db, router := s.open(t, onlyProducts)
+		q := source.Query{Table: s.schema + ".products", SQL: "SELECT * FROM named"}
+		_, err := query.Examine(t.Context(), db, router, q)
+		if err == nil {
+			t.Fatalf("%s: got no error, want one that names the privilege", s.kind)
+		}
+		s.run(t, kafkasync.FindingOf("S05", err).Fix)
+		if _, err := query.Examine(t.Context(), db, router, q); err != nil {
+			t.Errorf("%s: got %v after the fix, want no error", s.kind, err)
+		}
 	}
 }
