@@ -81,6 +81,7 @@ func TestInitAndCheckLeadToAStoreOverThreeTables(t *testing.T) {
 
 	says(0, initialize, "stays as it is", "Add below stores:", "name: products_2")
 	says(0, []string{"init", "--store", "http=" + receiver.URL, "--table", "variants"}, "take publish: false out of the rule for public.variants")
+	says(1, []string{"init", "--store", "http=" + receiver.URL, "--table", "nothing"}, "there is no table public.nothing", "correct the table of the store")
 	if read() != file {
 		t.Errorf("init has changed the file:\n%s", read())
 	}

@@ -14,6 +14,7 @@ import (
 	"github.com/jackc/pgx/v5/pgconn"
 	"github.com/jackc/pgx/v5/pgtype"
 
+	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/source"
 	"github.com/kafkasync/kafkasync/source/documents"
 	"github.com/kafkasync/kafkasync/source/postgres/pgoutput"
@@ -48,6 +49,10 @@ func (c *documentConn) Prepare(ctx context.Context, q source.Query) (documents.S
 
 func (c *documentConn) statement(ctx context.Context, q source.Query) (*documentStatement, error) {
 	t, _, err := findTable(ctx, c.conn, q.Table)
+	var missing *kafkasync.Fault
+	if errors.As(err, &missing) && missing.What == "there is no table "+q.Table { // its fix is about a backfill
+		missing.Fix = "correct the table of the store, or create it"
+	}
 	if err != nil {
 		return nil, err
 	}
