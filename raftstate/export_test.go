@@ -63,3 +63,6 @@ func (n *Node) TakeSnapshot() error {
 	}
 	return r.Snapshot().Error()
 }
+
+// MemberID returns the ID of this node's incarnation. The node must have opened its folder.
+func (n *Node) MemberID() string { return string(n.memberID()) }

@@ -155,6 +155,10 @@ func (c *cluster) awaitVoters(ids ...string) {
 			if len(members) != len(ids) || len(incarnations) != len(ids) {
 				return false
 			}
+			// A node that has lost its folder receives the old entries first, in which its former incarnation votes.
+			if slices.Contains(ids, id) && incarnations[n.MemberID()] == "" {
+				return false
+			}
 			for _, suffrage := range incarnations {
 				if suffrage != "Voter" {
 					return false
