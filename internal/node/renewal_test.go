@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/kafkasync/kafkasync"
+	"github.com/kafkasync/kafkasync/config"
 	"github.com/kafkasync/kafkasync/internal/pipeline"
 	"github.com/kafkasync/kafkasync/source"
 )
@@ -53,6 +54,24 @@ var errSlotLost = source.Lost(&kafkasync.Fault{Class: kafkasync.Stop, What: "the
 func newRenewal(server *shortenedServer, kafka error) *renewal {
 	return &renewal{
 		source: server, kafka: func(context.Context) error { return kafka }, status: pipeline.NewStatus("shop"), log: slog.New(slog.DiscardHandler),
+	}
+}
+
+func TestTheFileSaysWhetherALossIsGivenUpWithoutAnOperator(t *testing.T) {
+	for line, heals := range map[string]bool{"": true, "recover: auto": true, "backfill: gaps": true, "recover: manual": false, "backfill: off": false} {
+		text := "kafka: {brokers: [127.0.0.1:9092]}\npipelines:\n  - name: shop\n    source: {postgres: {url: postgres://cdc@127.0.0.1/shop}}\n    tables: [{match: public.*}]\n    " + line
+		cfg, err := config.Parse("kafkasync.yaml", []byte(text), func(string) (string, bool) { return "", false })
+		if err != nil {
+			t.Fatal(err)
+		}
+		n, err := New(cfg, slog.New(slog.DiscardHandler))
+		if err != nil {
+			t.Fatal(err)
+		}
+		err = n.pipelines[0].supervisor.renewal.after(t.Context(), &skippingLease{}, errSlotLost)
+		if stops := kafkasync.ClassOf(err) == kafkasync.Stop; stops == heals {
+			t.Errorf("%q: got %v, want a stop: %t", line, err, !heals)
+		}
 	}
 }
 
