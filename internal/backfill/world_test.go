@@ -31,6 +31,7 @@ type world struct {
 	mu sync.Mutex
 
 	tables   map[string][]int64           // ids, in order
+	last     *source.Table                // of the row that was read last: the router plans anew for each other one
 	columns  []string                     // of every table
 	unread   error                        // error with which reading a page of items fails
 	refused  string                       // condition that the server cannot use
@@ -168,21 +169,20 @@ func (r reader) Next(_ context.Context, page source.Page, b *source.Batch) (sour
 		return p, errors.New("the table has another key by now")
 	}
 	after := number(page.After) // 0 for the first page
-	for _, id := range r.tables[page.Table] {
-		if p.More = r.large > 0 && p.Read == r.large; p.More {
+	first, _ := slices.BinarySearch(r.tables[page.Table], after+1)
+	for _, id := range r.tables[page.Table][first:] {
+		if p.More = r.large > 0 && p.Read == r.large; p.More || p.Read == page.Limit {
 			break
 		}
-		if id > after && p.Read < page.Limit {
-			p.Read, p.Last = p.Read+1, strconv.FormatInt(id, 10)
-			if end, is := strings.CutPrefix(page.Where, "id <= "); is && number(end) < id {
-				continue
-			}
-			b.Changes = append(b.Changes, r.row(page.Table, id))
-			if r.large > 0 {
-				b.Copy(make([]byte, source.MaxBatchBytes/r.large+1))
-			}
-			r.read[p.Last] = r.seq
+		p.Read, p.Last = p.Read+1, strconv.FormatInt(id, 10)
+		if end, is := strings.CutPrefix(page.Where, "id <= "); is && number(end) < id {
+			continue
 		}
+		b.Changes = append(b.Changes, r.row(page.Table, id))
+		if r.large > 0 {
+			b.Copy(make([]byte, source.MaxBatchBytes/r.large+1))
+		}
+		r.read[p.Last] = r.seq
 	}
 	if p.More {
 		r.thrown += min(page.Limit, len(r.tables[page.Table])) - p.Read
@@ -211,8 +211,11 @@ func (r reader) Blank(_ context.Context, table string, b *source.Batch) error {
 }
 
 func (w *world) row(table string, id int64) source.Change {
+	if w.last == nil || w.last.Name != table {
+		w.last = &source.Table{Name: table, Columns: []string{"id"}, PrimaryKey: []string{"id"}}
+	}
 	return source.Change{
-		Table: &source.Table{Name: table, Columns: []string{"id"}, PrimaryKey: []string{"id"}},
+		Table: w.last,
 		Op:    kafkasync.Refreshed, Committed: time.Now(), New: []source.Value{{Kind: source.Int, Bytes: strconv.AppendInt(nil, id, 10)}},
 	}
 }
@@ -342,7 +345,8 @@ func pass(d time.Duration) { time.Sleep(d) } //nolint:forbidigo // no real time
 // until lets the bubble's time pass until the condition holds.
 func (w *world) until(t *testing.T, limit time.Duration, what string, is func() bool) {
 	t.Helper()
-	for end := time.Now().Add(limit); ; pass(10 * time.Millisecond) {
+	began := time.Now()
+	for end := began.Add(limit); ; pass(max(10*time.Millisecond, time.Since(began)/200)) {
 		synctest.Wait()
 		w.mu.Lock()
 		done := is()
