@@ -284,9 +284,13 @@ func (w *storeWorld) faults() []storeFault {
 				w.refusing.Store(0)
 			}
 		}},
-		{"a Redis that comes back empty", func() func() {
-			closed(t, w.redis.Kill())
-			return func() { closed(t, w.redis.Start(t.Context())) }
+		{"a Redis that comes back from a snapshot", func() func() {
+			closed(t, w.cache.Save(t.Context()).Err())
+			return func() {
+				w.equal("a snapshot")
+				closed(t, w.redis.Kill())
+				closed(t, w.redis.Start(t.Context()))
+			}
 		}},
 		{"a rebuild", func() func() {
 			w.whole(t)

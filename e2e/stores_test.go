@@ -92,15 +92,11 @@ func (s *searchShop) run(query string) {
 	s.node = s.start(s.t)
 }
 
-// lists waits until 'store list' says all of this.
+// lists waits until the status says all of this about the store.
 func (s *searchShop) lists(parts ...string) {
 	s.t.Helper()
 	s.stores(s.t, fmt.Sprint(parts), func(stores []web.Store) bool {
-		text := ""
-		for i := range stores {
-			text += fmt.Sprint(stores[i].State, stores[i].Problems(), stores[i].Activities())
-		}
-		return contains("", text, parts...) == ""
+		return len(stores) == 1 && contains("", fmt.Sprint(stores[0].State, stores[0].Problems(), stores[0].Activities()), parts...) == ""
 	})
 }
 
@@ -125,7 +121,9 @@ func (s *site) stores(t testing.TB, what string, are func([]web.Store) bool) {
 func (s *site) follows(t testing.TB) {
 	t.Helper()
 	s.stores(t, "that they follow", func(stores []web.Store) bool {
-		return len(stores) > 0 && !slices.ContainsFunc(stores, func(one web.Store) bool { return one.State != web.StoreFollowing || len(one.Refused) > 0 })
+		return len(stores) > 0 && !slices.ContainsFunc(stores, func(one web.Store) bool {
+			return one.State != web.StoreFollowing || len(one.Refused) > 0 || one.MoreRefused
+		})
 	})
 }
 
@@ -189,10 +187,11 @@ func TestAStoreLooksAfterItself(t *testing.T) {
 	s.follows(t)
 	s.equals(shopQuery)
 
-	// More are refused than are listed. No message tells that they are right again, so it takes an order.
-	execute(t, s.database, "UPDATE products SET price = 1e11 WHERE id <= 150")
-	s.lists("refuses more than 100 documents")
+	// More are refused than are listed, for a cause that no message tells the end of.
+	s.search.must(t, http.MethodPut, "/_settings", `{"index.default_pipeline": "absent"}`)
 	execute(t, s.database, "UPDATE products SET price = 2 WHERE id <= 150")
+	s.lists("refuses more than 100 documents", "absent")
+	s.search.must(t, http.MethodPut, "/_settings", `{"index.default_pipeline": null}`)
 	s.succeeds(t, "store", "retry", "search")
 	s.follows(t)
 	s.equals(shopQuery)
@@ -212,8 +211,8 @@ func (s *searchShop) changesItsQuery() {
 	execute(t, s.database, "DELETE FROM products WHERE id % 7 = 0", "UPDATE categories SET name = upper(name)", "UPDATE variants SET product_id = 1 WHERE id < 9")
 	s.equals(shopQuery)
 
-	s.run(strings.Replace(shopQuery, "p.name,", "p.nmae,", 1))
-	s.lists("waiting", "nmae")
+	s.run(strings.Replace(shopQuery, "p.name,", "p.title,", 1))
+	s.lists("waiting", "p.title does not exist")
 	execute(t, s.database, "UPDATE products SET name = 'teapot' WHERE id = 1")
 	s.equals(shopQuery)
 
@@ -250,6 +249,10 @@ func (s *searchShop) isDropped() {
 	if _, said, code := s.command(t, "store", "drop", "search", "--yes"); code != 1 || !strings.Contains(said, "still in the file") {
 		t.Errorf("got %d %s, want that a store of the file is not dropped", code, said)
 	}
+	s.write(t, s.plain+"stores: [{name: search, table: public.products, opensearch: {url: 'http://127.0.0.1:1', index: x, settings: absent.json}}]")
+	s.node.kill(t)
+	s.node = s.start(t)
+	s.lists("waiting", "absent.json")
 	s.run("")
 	s.lists("not in the file any more", "kafkasync store drop search")
 	s.succeeds(t, "store", "drop", "search", "--yes")

@@ -28,6 +28,7 @@ import (
 	"github.com/kafkasync/kafkasync/internal/store/record"
 	"github.com/kafkasync/kafkasync/internal/store/redis"
 	"github.com/kafkasync/kafkasync/internal/store/webhook"
+	"github.com/kafkasync/kafkasync/internal/wait"
 	"github.com/kafkasync/kafkasync/internal/web"
 	"github.com/kafkasync/kafkasync/source"
 )
@@ -81,7 +82,7 @@ func runStores(ctx context.Context, cfg *config.Config, node *client, log *slog.
 	opened, err := openStores(cfg, log)
 	defer opened.close(ctx)
 	if err != nil {
-		return err
+		log.ErrorContext(ctx, "not every store can be kept", "err", err)
 	}
 	host, _ := os.Hostname() // only a help for people
 	process := fmt.Sprintf("%s/%d/%s", host, os.Getpid(), rand.Text()[:4])
@@ -95,8 +96,22 @@ func runStores(ctx context.Context, cfg *config.Config, node *client, log *slog.
 		})
 		running.Go(func() { _ = keeper.Run(ctx) }) // it ends only with ctx
 	}
+	for i, err := range opened.broken {
+		one, node := &openStore{Store: cfg.Stores[i]}, *node
+		running.Go(func() { one.complain(ctx, &node, process, err) })
+	}
 	running.Wait()
 	return nil
+}
+
+// complain reports until ctx ends why a store cannot be set up, so that the status says it. The other stores go on.
+func (o *openStore) complain(ctx context.Context, node *client, process string, why error) {
+	trouble := web.TroubleOf(why).Fault
+	trouble.Fix = strings.TrimPrefix(trouble.Fix+"; then start 'kafkasync stores' again, or the node that has started it", "; then ")
+	for wait.For(ctx, record.ReportEvery) {
+		// The log has the reason already, whether or not a node answers.
+		_, _ = o.report(ctx, node, &record.Report{Process: process, Definition: record.Definition{Pipeline: o.Pipeline}, Trouble: trouble})
+	}
 }
 
 func errNoToken() error {
@@ -124,15 +139,17 @@ type storeSource struct {
 // openedStores are the stores of a file.
 type openedStores struct {
 	all     []openStore
+	broken  map[int]error           // why the others cannot be set up, by their index in the file
 	sources map[string]*storeSource // by pipeline
 }
 
 // openStores connects the parts of the stores; it asks no server. Beside an error it returns the other stores.
 func openStores(cfg *config.Config, log *slog.Logger) (*openedStores, error) {
-	o := &openedStores{sources: map[string]*storeSource{}}
+	o := &openedStores{broken: map[int]error{}, sources: map[string]*storeSource{}}
 	var errs []error
-	for _, one := range cfg.Stores {
+	for i, one := range cfg.Stores {
 		if err := o.add(cfg, one, log); err != nil {
+			o.broken[i] = err
 			errs = append(errs, fmt.Errorf("setting up store %s: %w", one.Name, err))
 		}
 	}
@@ -191,7 +208,7 @@ func (o *openStore) define() (err error) {
 		if index, err = opensearch.New(o.OpenSearch, o.Name); err == nil {
 			o.target, settings, d.Booleans = index.Target(), index.Settings(), index.Booleans()
 		}
-		d.Place += " " + o.OpenSearch.Index
+		d.Place = "index " + o.OpenSearch.Index // of either engine
 	}
 	d.InPlace = o.target.Switch == nil
 	rule, _ := o.router.Rule(o.Table)
@@ -220,10 +237,8 @@ func (o *openStore) examine(ctx context.Context) ([]kafkasync.Finding, error) {
 		return nil, err
 	}
 	found, err := query.Examine(ctx, o.loader, o.router, source.Query{Table: o.Table, SQL: o.Query})
-	if err != nil { // the documents can be loaded all the same
-		unknown := kafkasync.FindingOf("", fmt.Errorf("it is not known which tables its query reads: %w", err))
-		unknown.Severity = kafkasync.SeverityWarning
-		found = append(found, unknown)
+	if err != nil {
+		return nil, fmt.Errorf("%w: %w", store.ErrUnexamined, err)
 	}
 	return found, nil
 }
@@ -241,7 +256,7 @@ func (o *openStore) report(ctx context.Context, node *client, r *record.Report) 
 	if err := json.Unmarshal(result.Answer, &answer); err != nil {
 		return answer, fmt.Errorf("reading the answer: %w", err)
 	}
-	if answer.Position != "" {
+	if answer.Position != "" && o.storeSource != nil {
 		o.checkpoint.Store(&answer.Position)
 	}
 	return answer, nil

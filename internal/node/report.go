@@ -103,7 +103,7 @@ func timeOrNil(t time.Time) *time.Time {
 
 // storeFigures returns the stores for the metrics; none unless this node leads.
 func (r *report) storeFigures() []web.Store {
-	var status web.Status
+	status := web.Status{Consumers: r.consumers.status()}
 	if r.leads() {
 		r.stores.addTo(&status)
 	}

@@ -11,16 +11,12 @@ import (
 	"sync"
 	"time"
 
-	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/config"
-	"github.com/kafkasync/kafkasync/consumer"
 	"github.com/kafkasync/kafkasync/internal/backfill"
 	"github.com/kafkasync/kafkasync/internal/pipeline"
 	"github.com/kafkasync/kafkasync/internal/store/record"
 	"github.com/kafkasync/kafkasync/internal/wait"
 	"github.com/kafkasync/kafkasync/internal/web"
-	"github.com/kafkasync/kafkasync/sink/kafka"
-	"github.com/kafkasync/kafkasync/source"
 )
 
 // storeRecords keeps the records of the stores in the Raft state. It is implemented by *raftstate.Node.
@@ -100,6 +96,13 @@ func (s *stores) of(name string, latest *record.Report) (*storeHeard, []record.R
 	return h, living
 }
 
+// heardAll reports whether this node has led for long enough to have heard of every living process.
+func (s *stores) heardAll() bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return !s.since.IsZero() && time.Since(s.since) > silentAfter
+}
+
 func recordOf(text string) (r record.Record, err error) {
 	if text == "" {
 		return r, nil
@@ -163,14 +166,18 @@ func (s *stores) answer(ctx context.Context, name string, r *record.Report, m *m
 	if e := r.Event; e != nil && e.Removed {
 		e.Removed = s.endGroup(ctx, h, name, e.Fill)
 	}
+	// During a deployment, processes with the old file and with the new one would replace each other's fills. A new leader has to hear all of
+	// them first, unless there is no fill to be replaced.
+	agreed := !differ(living) && (s.heardAll() || s.records.Stores()[name] == "")
 	var err error
 	answer.Record, err = s.change(ctx, name, func(known *record.Record) {
 		if r.Event != nil {
 			known.Apply(r.Event, answer.Now)
 		}
-		// During a deployment, processes with the old file and with the new one would replace each other's fills.
-		if !differ(living) {
+		if agreed && r.Ready {
 			known.Want(r.Definition, answer.Now)
+		} else if newest := known.Newest(); newest != nil {
+			known.Want(newest.Definition, answer.Now)
 		}
 		if r.Verifiable {
 			known.VerifyIfDue(answer.Now)
@@ -180,10 +187,12 @@ func (s *stores) answer(ctx context.Context, name string, r *record.Report, m *m
 		return answer, err
 	}
 	answer.InCharge = inCharge(living, &answer.Record) == r.Process
-	trouble := s.advance(ctx, name, &answer.Record, m)
-	s.mu.Lock()
-	h.trouble = trouble
-	s.mu.Unlock()
+	if answer.InCharge {
+		trouble := cmp.Or(s.cancelRows(ctx, name, answer.Record.Former, m), s.resendRefused(ctx, name, &answer.Record, m), s.advance(ctx, name, &answer.Record, m))
+		s.mu.Lock()
+		h.trouble = trouble
+		s.mu.Unlock()
+	}
 	m.describe(ctx, &answer, r.Number)
 	return answer, nil
 }
@@ -216,122 +225,4 @@ func (m *managedPipeline) describe(ctx context.Context, answer *record.Answer, n
 	if out := m.outlet.Load(); out != nil && number {
 		answer.Seq, _ = out.Number(ctx, 1) // 0 after an error, which also ends the run; the process asks again
 	}
-}
-
-// advance takes the next fill through the stages that are the leader's.
-func (s *stores) advance(ctx context.Context, name string, known *record.Record, m *managedPipeline) error {
-	if known.Next == nil || known.Next.Definition.Pipeline != m.name {
-		return nil
-	}
-	f := *known.Next
-	view := m.backfills.View()
-	var err error
-	switch f.Stage {
-	case record.Created:
-		err = s.begin(ctx, name, &f, m, &view)
-	case record.Filling:
-		err = s.watch(ctx, name, &f, m, &view)
-	case record.Planned, record.Sent:
-	}
-	if err != nil || f.Stage == known.Next.Stage && f.Backfill == known.Next.Backfill {
-		return err
-	}
-	changed, err := s.change(ctx, name, func(r *record.Record) {
-		if same := r.Fill(f.Name); same != nil {
-			same.Stage, same.Backfill = f.Stage, f.Backfill
-		}
-	})
-	if err == nil {
-		*known = changed
-	}
-	return err
-}
-
-// stepLimit bounds a step that asks Kafka. The report of a process waits for it.
-const stepLimit = 5 * time.Second
-
-// begin sets where the consumer group of a fill begins, and then orders its rows. In the other order, the changes in between would be lost.
-func (s *stores) begin(ctx context.Context, name string, f *record.Fill, m *managedPipeline, view *backfill.View) error {
-	if table := f.Definition.Table; !slices.Contains(tables(view.Covered), table) {
-		return &kafkasync.Fault{Class: kafkasync.Wait, What: fmt.Sprintf("pipeline %s does not publish %s", m.name, table), Fix: otherTables(table, view.Covered)}
-	}
-	ctx, cancel := context.WithTimeout(ctx, stepLimit)
-	defer cancel()
-	group := consumer.Config{
-		Brokers: s.cfg.Kafka.Brokers, Kafka: s.cfg.Kafka.Properties, Topics: []string{f.Definition.Topic}, Name: record.Group(s.cfg.Name, name, f.Name),
-	}
-	f.Stage = record.Filling
-	// At its first start a pipeline sends all rows by itself. If the topic still has all of its messages, a second backfill would only
-	// make the store load each row twice.
-	if sendsExisting(m, view, f.Definition.Table) {
-		lags, err := consumer.Reset(ctx, group, consumer.Earliest())
-		if err != nil || !slices.ContainsFunc(lags, func(l consumer.PartitionLag) bool { return l.Begin > 0 }) {
-			return err
-		}
-	}
-	if _, err := consumer.Reset(ctx, group, consumer.Latest()); err != nil {
-		return err
-	}
-	return s.orderRows(ctx, name, f, m)
-}
-
-// sendsExisting reports whether a pipeline still has to send the rows that a table had at its first start.
-func sendsExisting(m *managedPipeline, view *backfill.View, table string) bool {
-	return slices.ContainsFunc(view.Gaps, func(g source.Gap) bool {
-		return g.Table == table && g.Cause == source.Existing && m.backfills.mode.Closes(g)
-	})
-}
-
-// orderRows starts a backfill for the consumer group of a fill alone.
-func (s *stores) orderRows(ctx context.Context, name string, f *record.Fill, m *managedPipeline) error {
-	if err := backfillsReady(ctx, m); err != nil {
-		return err
-	}
-	started, err := m.startAll(ctx, []string{f.Definition.Table}, web.StartBackfill{For: record.Group(s.cfg.Name, name, f.Name)})
-	if err == nil {
-		f.Backfill = started[0].ID
-	}
-	return err
-}
-
-// watch notices when Kafka has all rows of a fill.
-func (s *stores) watch(ctx context.Context, name string, f *record.Fill, m *managedPipeline, view *backfill.View) error {
-	at := slices.IndexFunc(view.Backfills, func(j backfill.Backfill) bool { return j.ID == f.Backfill })
-	switch table := f.Definition.Table; {
-	case f.Backfill == 0 && sendsExisting(m, view, table):
-	case f.Backfill == 0 && slices.ContainsFunc(view.Backfills, func(j backfill.Backfill) bool { return j.Table == table && j.Recorded() }):
-		f.Stage = record.Sent
-	case at < 0: // its end was forgotten while no process reported, or the rows of the first start will not come
-		return s.orderRows(ctx, name, f, m)
-	case view.Backfills[at].State == backfill.Done:
-		f.Stage = record.Sent
-	case view.Backfills[at].State == backfill.Canceled, view.Backfills[at].State == backfill.Failed:
-		return &kafkasync.Fault{
-			Class: kafkasync.Wait, What: fmt.Sprintf("the backfill %d, which sends its rows, is %s", f.Backfill, view.Backfills[at].State), Fix: "kafkasync store rebuild " + name,
-		}
-	}
-	return nil
-}
-
-// endGroup deletes the consumer group of a former fill, and reports whether nothing more has to be done about it. Kafka refuses as long as the
-// group has members, and for good without the right to it.
-func (s *stores) endGroup(ctx context.Context, h *storeHeard, name, fill string) bool {
-	const tries = 60
-	err := s.deleteGroup(ctx, name, fill)
-	if h.refusals[fill]++; err != nil && h.refusals[fill] < tries {
-		return false
-	}
-	delete(h.refusals, fill)
-	if err != nil {
-		s.log.WarnContext(ctx, "the consumer group of a former fill stays until Kafka forgets it", "store", name, "err", err)
-	}
-	return true
-}
-
-func (s *stores) deleteGroup(ctx context.Context, name, fill string) error {
-	ctx, cancel := context.WithTimeout(ctx, stepLimit)
-	defer cancel()
-	groups := kafka.NewGroups(s.cfg.Kafka)
-	defer groups.Close()
-	return groups.Delete(ctx, record.Group(s.cfg.Name, name, fill))
 }

@@ -3,11 +3,11 @@ package node
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"maps"
 	"net/http"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/kafkasync/kafkasync/internal/store/record"
@@ -70,7 +70,7 @@ func (o *storeOrder) rebuild(ctx context.Context) (web.Result, error) {
 	}
 	return o.done(ctx, fmt.Sprintf(text, o.Store)+" 'kafkasync store list' shows how far that is.", func(r *record.Record) {
 		newest := r.Newest()
-		newest.Outdated = "an operator has ordered it"
+		newest.Outdated = record.Ordered
 		r.Want(newest.Definition, time.Now())
 	})
 }
@@ -91,20 +91,11 @@ func (o *storeOrder) verify(ctx context.Context) (web.Result, error) {
 	return result, err
 }
 
-// retry has the refused documents loaded again. If a fill does not list all of them, that takes a backfill of its table.
+// retry has the refused documents loaded again. If a fill does not list all of them, it forgets those that it lists: see resendRefused.
 func (o *storeOrder) retry(ctx context.Context) (web.Result, error) {
 	text := fmt.Sprintf("Store %s has no refused documents.", o.Store)
 	for _, f := range o.known.Fills() {
 		switch {
-		case f.MoreRefused && !o.DryRun:
-			m, err := o.op.pipeline(f.Definition.Pipeline)
-			if err == nil {
-				err = o.op.stores.orderRows(ctx, o.Store, f, m)
-			}
-			if err != nil {
-				return web.Result{}, err
-			}
-			fallthrough
 		case f.MoreRefused:
 			text = fmt.Sprintf("Store %s has refused more documents than it lists, so all rows of %s are sent to it again.", o.Store, f.Definition.Table)
 		case len(f.Refused) > 0:
@@ -113,12 +104,8 @@ func (o *storeOrder) retry(ctx context.Context) (web.Result, error) {
 	}
 	return o.done(ctx, text, func(r *record.Record) {
 		for _, f := range r.Fills() {
-			f.Retried = time.Time{}
-			if ordered := o.known.Fill(f.Name); ordered != nil && ordered.MoreRefused {
-				f.Refused, f.MoreRefused, f.Backfill = nil, false, ordered.Backfill
-				if f == r.Next { // it is not complete before these rows have come
-					f.Stage = record.Filling
-				}
+			if f.Retried = (time.Time{}); f.MoreRefused {
+				f.Refused = nil
 			}
 		}
 	})
@@ -147,18 +134,24 @@ func (o *storeOrder) drop(ctx context.Context) (web.Result, error) {
 	for _, f := range o.known.Fills() {
 		fills = append(fills, f.Name)
 	}
+	if !o.DryRun {
+		o.endFills(ctx, fills)
+	}
+	text := fmt.Sprintf("The cluster forgets store %s, and deletes its consumer groups. Its documents stay (%s), and nobody keeps them current: "+
+		"delete them if nobody needs them.", o.Store, o.known.Newest().Definition.Place)
+	return o.done(ctx, text, func(r *record.Record) { *r = record.Record{} })
+}
+
+// endFills ends the backfills and the consumer groups of fills. What it cannot end, ends by itself some time later.
+func (o *storeOrder) endFills(ctx context.Context, fills []string) {
+	var errs []error
+	for i := range o.op.pipelines {
+		errs = append(errs, o.op.stores.cancelRows(ctx, o.Store, fills, &o.op.pipelines[i]))
+	}
 	for _, fill := range fills {
-		if o.DryRun {
-			break
-		}
-		if err := o.op.stores.deleteGroup(ctx, o.Store, fill); err != nil {
-			o.op.log.WarnContext(ctx, "the consumer group of a dropped store stays until Kafka forgets it", "store", o.Store, "err", err)
-		}
+		errs = append(errs, o.op.stores.deleteGroup(ctx, o.Store, fill))
 	}
-	kind, place, _ := strings.Cut(o.known.Newest().Definition.Place, " ")
-	text := fmt.Sprintf("The cluster forgets store %s, and deletes its consumer groups. Its documents stay in %s, and nobody keeps them current", o.Store, kind)
-	if place != "" {
-		text += ": delete what begins with " + place + " there, if nobody needs it"
+	if err := errors.Join(errs...); err != nil {
+		o.op.log.WarnContext(ctx, "a backfill or a consumer group of a dropped store stays for now", "store", o.Store, "err", err)
 	}
-	return o.done(ctx, text+".", func(r *record.Record) { *r = record.Record{} })
 }

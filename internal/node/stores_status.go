@@ -2,9 +2,9 @@ package node
 
 import (
 	"cmp"
+	"fmt"
 	"maps"
 	"slices"
-	"time"
 
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/config"
@@ -38,6 +38,10 @@ func (s *stores) addTo(status *web.Status) {
 			fills = append(fills, f.Name)
 		}
 		status.Consumers = slices.DeleteFunc(slices.Clone(status.Consumers), func(c web.Consumer) bool {
+			// The processes know only the messages in their hands, and one that reaches no node tells nothing at all.
+			if known.Served != nil && c.Group == record.Group(s.cfg.Name, name, known.Served.Name) && c.IdleSeconds > 0 {
+				one.BehindSeconds = max(one.BehindSeconds, c.IdleSeconds)
+			}
 			return slices.ContainsFunc(fills, func(fill string) bool { return c.Group == record.Group(s.cfg.Name, name, fill) })
 		})
 		if next := known.Next; next != nil {
@@ -65,7 +69,7 @@ func totalOf(all []web.Backfill, f *record.Fill) int64 {
 func (s *stores) show(one *web.Store, known *record.Record, unread error) {
 	h, living := s.of(one.Name, nil)
 	s.mu.Lock()
-	trouble, heardAll := cmp.Or(unread, h.trouble), !s.since.IsZero() && time.Since(s.since) > silentAfter
+	trouble := cmp.Or(unread, h.trouble)
 	s.mu.Unlock()
 	one.Processes, one.Documents, one.BehindSeconds = len(living), -1, -1
 	showFills(one, known, living)
@@ -75,6 +79,7 @@ func (s *stores) show(one *web.Store, known *record.Record, unread error) {
 		}
 		one.Warnings = living[0].Warnings
 	}
+	trouble = cmp.Or(trouble, staleness(one.Name, known))
 	switch {
 	case len(living) > 0 && differ(living):
 		one.Warnings = append(slices.Clone(one.Warnings), kafkasync.Fault{
@@ -83,7 +88,7 @@ func (s *stores) show(one *web.Store, known *record.Record, unread error) {
 	case len(living) > 0:
 	case s.cfg.StoresProblem != nil:
 		trouble = &kafkasync.Fault{What: "something is wrong under stores: in the file", Fix: "kafkasync check # says what"}
-	case !heardAll:
+	case !s.heardAll():
 		one.State = web.StoreStarting
 	case s.inFile(one.Name):
 		trouble = &kafkasync.Fault{What: "no process keeps it", Fix: "start one with 'kafkasync stores'; if one runs, look at its log"}
@@ -94,6 +99,24 @@ func (s *stores) show(one *web.Store, known *record.Record, unread error) {
 	if trouble != nil {
 		one.State, one.Trouble = web.StoreWaiting, web.TroubleOf(trouble)
 	}
+}
+
+// staleness returns why the documents that the applications see are not current; nil if they are.
+func staleness(name string, known *record.Record) error {
+	newest, served := known.Newest(), known.Served
+	switch {
+	case newest != nil && newest.Lost():
+		return &kafkasync.Fault{
+			What: fmt.Sprintf("%s, and not for the first time: it is filled anew at %s", newest.Outdated, newest.Replaceable().Format("15:04:05 MST")),
+			Fix:  "find out what deletes its documents, or whether its processes have different addresses for it. To fill it now: kafkasync store rebuild " + name,
+		}
+	case served == nil || served == newest:
+	case served.Lost():
+		return &kafkasync.Fault{What: served.Outdated + ", so searches lack documents until the new index is complete"}
+	case newest.Definition.Place != served.Definition.Place || newest.Definition.Pipeline != served.Definition.Pipeline:
+		return &kafkasync.Fault{What: "its index or its pipeline is another one now, so the former index is not kept current until the new one is complete"}
+	}
+	return nil
 }
 
 // showFills adds what the record and the processes know of the fills.

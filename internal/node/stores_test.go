@@ -2,31 +2,225 @@ package node
 
 import (
 	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
 	"log/slog"
-	"maps"
+	"strings"
+	"sync/atomic"
+	"testing"
+	"time"
 
+	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/config"
+	"github.com/kafkasync/kafkasync/internal/backfill"
+	"github.com/kafkasync/kafkasync/internal/pipeline"
+	"github.com/kafkasync/kafkasync/internal/store/record"
+	"github.com/kafkasync/kafkasync/internal/web"
 )
 
-// recordsInMemory are the records of stores without Raft.
-type recordsInMemory struct {
-	texts   map[string]string
-	changes int
-}
+// noRecords is a cluster that has never had a store.
+type noRecords struct{}
 
-func (r *recordsInMemory) Ready() error { return nil }
-
-func (r *recordsInMemory) Stores() map[string]string { return maps.Clone(r.texts) }
-
-func (r *recordsInMemory) ChangeStore(_ context.Context, name string, change func(string) (string, error)) error {
-	text, err := change(r.texts[name])
-	r.changes++
-	if r.texts[name] = text; text == "" {
-		delete(r.texts, name)
-	}
-	return err
+func (noRecords) Ready() error              { return nil }
+func (noRecords) Stores() map[string]string { return nil }
+func (noRecords) ChangeStore(context.Context, string, func(string) (string, error)) error {
+	return errors.ErrUnsupported
 }
 
 func noStores() *stores {
-	return newStores(&config.Config{Name: "kafkasync"}, &recordsInMemory{texts: map[string]string{}}, func() bool { return true }, slog.New(slog.DiscardHandler))
+	return newStores(&config.Config{}, noRecords{}, func() bool { return true }, slog.New(slog.DiscardHandler))
+}
+
+// storeWorld is a leader with the store "search". It has no Kafka, so a test takes a fill past the stage Created itself.
+type storeWorld struct {
+	*world
+	t *testing.T
+}
+
+func newStoreWorld(t *testing.T) *storeWorld {
+	w := &storeWorld{newWorld(t), t}
+	w.lead()
+	w.stores.since = time.Now().Add(-time.Minute)
+	return w
+}
+
+// lead starts the node, which then has heard of no process.
+func (w *storeWorld) lead() {
+	w.start(w.t)
+	w.until(w.t, pipeline.Streaming)
+	w.eventually(w.t, "the node to be ready", func() bool { return w.raft.Ready() == nil })
+	w.pipelines[0].outlet = &atomic.Pointer[pipeline.Outlet]{}
+	cfg := &config.Config{Name: "k", Stores: []config.Store{{Name: "search"}}}
+	w.stores = newStores(cfg, w.raft, func() bool { return true }, slog.New(slog.DiscardHandler))
+	w.stores.since = time.Now()
+}
+
+func fileWith(query string) record.Definition {
+	return record.Definition{Hash: query, Pipeline: "shop", Table: "public.t", InPlace: strings.HasPrefix(query, "redis")}
+}
+
+func (w *storeWorld) hears(r record.Report) record.Answer {
+	w.t.Helper()
+	text, err := json.Marshal(r)
+	result, failed := w.Operate(w.t.Context(), web.ReportStore{Store: "search", Report: text})
+	var answer record.Answer
+	if err := errors.Join(err, failed, json.Unmarshal(result.Answer, &answer)); err != nil {
+		w.t.Fatal(err)
+	}
+	return answer
+}
+
+// newest returns the query of the newest fill after a report of a process that is ready.
+func (w *storeWorld) newest(process, query string) string {
+	w.t.Helper()
+	answer := w.hears(record.Report{Process: process, Definition: fileWith(query), Ready: true})
+	return answer.Record.Newest().Definition.Hash
+}
+
+func (w *storeWorld) edit(change func(*record.Record)) {
+	w.t.Helper()
+	if _, err := w.stores.change(w.t.Context(), "search", change); err != nil {
+		w.t.Fatal(err)
+	}
+}
+
+func (w *storeWorld) shown(consumers ...web.Consumer) web.Store {
+	status := web.Status{Consumers: consumers}
+	w.stores.addTo(&status)
+	return status.Stores[0]
+}
+
+func (w *storeWorld) says(want string) {
+	w.t.Helper()
+	if got := w.shown(); !strings.Contains(fmt.Sprint(got.State, got.Problems()), want) {
+		w.t.Errorf("got %s %v, want %q", got.State, got.Problems(), want)
+	}
+}
+
+func TestANewQueryCountsOnceAllProcessesHaveItAndItWorks(t *testing.T) {
+	w := newStoreWorld(t)
+	w.says("no process keeps it")
+	if got := w.hears(record.Report{Process: "1", Definition: fileWith("typo")}); got.Record.Newest() != nil {
+		t.Errorf("got %+v, want no fill of a query that does not work", got.Record)
+	}
+	steps := []string{w.newest("1", "old"), w.newest("2", "new"), w.newest("1", "old")}
+	w.says("different files")
+	steps = append(steps, w.newest("1", "new"))
+
+	w.stop()
+	w.lead()
+	w.says("starting[]")
+	steps = append(steps, w.newest("3", "old"), w.newest("2", "new")) // a new leader hears a straggler first
+	if got, want := fmt.Sprint(steps), "[old old old new new new]"; got != want {
+		t.Errorf("got %s, want %s", got, want)
+	}
+	for process, want := range map[string]bool{"2": true, "3": false} {
+		query := map[string]string{"2": "new", "3": "old"}[process]
+		if got := w.hears(record.Report{Process: process, Definition: fileWith(query)}).InCharge; got != want {
+			t.Errorf("process %s: got in charge: %t, want that only for the one with the newest fill's file", process, got)
+		}
+	}
+}
+
+func TestAReportThatChangesNothingIsNotStored(t *testing.T) {
+	w := newStoreWorld(t)
+	w.newest("1", "old")
+	before := w.raft.Status().Applied
+	for range 50 {
+		w.newest("1", "old")
+	}
+	if got := w.raft.Status().Applied - before; got > 10 { // the pipeline has entries of its own
+		t.Errorf("got %d entries in the Raft log for 50 reports, want none", got)
+	}
+}
+
+// filling returns the backfill of a new fill.
+func (w *storeWorld) filling(query string) backfill.Backfill {
+	w.t.Helper()
+	w.newest("1", query)
+	w.edit(func(r *record.Record) { r.Next.Stage, r.Next.Backfill = record.Filling, 999 })
+	next := w.hears(record.Report{Process: "1", Definition: fileWith(query)}).Record.Next
+	all := w.pipelines[0].backfills.View().Backfills
+	if last := all[len(all)-1]; last.ID == next.Backfill && last.For == "k-store-search-"+next.Name {
+		return last
+	}
+	w.t.Fatalf("got %+v for %+v, want another backfill for one that the cluster has forgotten", all, next)
+	return backfill.Backfill{}
+}
+
+// becomes changes a backfill as its worker or an operator would, and returns the stage of the fill afterwards.
+func (w *storeWorld) becomes(b *backfill.Backfill, query string, state backfill.State, rows int64, fault *kafkasync.Fault) record.Stage {
+	w.t.Helper()
+	b.State, b.Rows = state, rows
+	b.SetFault(fault)
+	var err error
+	if *b, err = w.pipelines[0].backfills.Save(w.t.Context(), *b, nil); err != nil {
+		w.t.Fatal(err)
+	}
+	return w.hears(record.Report{Process: "1", Definition: fileWith(query)}).Record.Next.Stage
+}
+
+func TestAFillSaysWhyItsRowsDoNotCome(t *testing.T) {
+	w := newStoreWorld(t)
+	b := w.filling("old")
+	w.says("filling[]")
+	w.becomes(&b, "old", backfill.Running, 0, &kafkasync.Fault{What: "no right to read", Fix: "GRANT SELECT"})
+	w.says("GRANT SELECT")
+	w.becomes(&b, "old", backfill.Paused, 5, nil)
+	w.says("kafkasync backfill resume")
+	w.becomes(&b, "old", backfill.Canceled, 5, nil)
+	w.says("kafkasync store rebuild search")
+	if got := w.becomes(&b, "old", backfill.Done, 10, nil); got != record.Sent {
+		t.Errorf("got the stage %s, want sent", got)
+	}
+	w.says("filling[]")
+}
+
+func TestTheBackfillOfAReplacedFillEnds(t *testing.T) {
+	w := newStoreWorld(t)
+	w.filling("old")
+	w.newest("1", "new")
+	if got := w.pipelines[0].backfills.View().Backfills[0].State; got != backfill.Canceled {
+		t.Errorf("got a backfill that is %s, want it canceled", got)
+	}
+}
+
+func TestAnEmptiedTableEmptiesNoCacheByItself(t *testing.T) {
+	w := newStoreWorld(t)
+	b := w.filling("redis")
+	w.becomes(&b, "redis", backfill.Done, 1000, nil)
+	w.edit(func(r *record.Record) { r.Next.Outdated = "it was away for too long" })
+	b = w.filling("redis")
+	if got := w.becomes(&b, "redis", backfill.Done, 3, nil); got != record.Filling {
+		t.Errorf("got the stage %s, want that the sweep waits", got)
+	}
+	w.says("public.t has 3 rows and had 1,000")
+	if _, err := w.Operate(t.Context(), web.SteerStore{Store: "search", Do: "rebuild"}); err != nil {
+		t.Fatal(err)
+	}
+	b = w.filling("redis")
+	if got := w.becomes(&b, "redis", backfill.Done, 3, nil); got != record.Sent {
+		t.Errorf("got the stage %s after an order, want sent", got)
+	}
+}
+
+func TestTheStatusTellsOfAStoreThatIsNotCurrent(t *testing.T) {
+	w := newStoreWorld(t)
+	w.newest("1", "old")
+	served := ""
+	w.edit(func(r *record.Record) {
+		served = r.Next.Name
+		r.Apply(&record.Event{Fill: served, Served: true}, time.Now())
+	})
+	w.says("following[]")
+	if got := w.shown(web.Consumer{Group: "k-store-search-" + served, Behind: 7, IdleSeconds: 300}); got.BehindSeconds != 300 {
+		t.Errorf("got %v seconds behind, want those for which its group has stood still", got.BehindSeconds)
+	}
+	w.newest("2", "new") // files that differ do not hold up a repair
+	answer := w.hears(record.Report{Process: "1", Definition: fileWith("old"), Event: &record.Event{Fill: served, Outdated: "it was deleted"}})
+	if next := answer.Record.Next; next == nil || next.Definition.Hash != "old" {
+		t.Errorf("got the next fill %+v, want one of the same query", next)
+	}
+	w.says("it was deleted, so searches lack documents")
 }

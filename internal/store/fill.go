@@ -35,6 +35,8 @@ type fill struct {
 	inHand sync.Map
 	// truncating is held for a truncate. Each partition brings it, and only the first finds much to do.
 	truncating sync.Mutex
+	// verifier is the verification that was begun last. Only its task uses it.
+	verifier *verifier
 }
 
 const (
@@ -42,7 +44,7 @@ const (
 	stepEvery = 100 * time.Millisecond
 	// lookEvery is how often the target's mark is compared, and its documents are counted.
 	lookEvery = 5 * time.Second
-	// markEvery is how often the mark is raised. What a target loses of less than that, the delay messages bring back.
+	// markEvery is how often the mark is raised. A backup that is restored is older than that.
 	markEvery = time.Minute
 	// retryEvery is how often refused documents are loaded again: a mapping may have been changed.
 	retryEvery = 10 * time.Minute
@@ -79,7 +81,7 @@ func (f *fill) run(ctx context.Context) {
 	start("create", stepEvery, false, f.create)
 	start("follow", stepEvery, true, f.follow)
 	start("finish", stepEvery, false, f.finish)
-	start("look", lookEvery, false, f.look)
+	start("look", lookEvery, true, f.look)
 	start("retry", stepEvery, false, f.retry)
 	start("verify", stepEvery, false, f.verify)
 }
@@ -106,10 +108,10 @@ func (f *fill) outdate(ctx context.Context, why string) error {
 	return f.store.tell(ctx, record.Event{Fill: f.name, Outdated: why})
 }
 
-// create makes the place of a new fill, once its query is known to work. Only then the leader orders the rows.
+// create makes the place of a new fill. Only then the leader orders the rows.
 func (f *fill) create(ctx context.Context, _ *record.Answer, known *record.Fill) error {
 	// Only a process with the fill's own file knows the settings of its index.
-	if known.Stage != record.Planned || f.def.Hash != f.store.cfg.Definition.Hash || !f.store.examined.Load() || f.store.harmful.Load() != nil {
+	if known.Stage != record.Planned || f.def.Hash != f.store.cfg.Definition.Hash {
 		return nil
 	}
 	if f.target.Marker != nil {
@@ -122,8 +124,9 @@ func (f *fill) create(ctx context.Context, _ *record.Answer, known *record.Fill)
 
 // follow consumes the table's topic until ctx ends.
 func (f *fill) follow(ctx context.Context, _ *record.Answer, known *record.Fill) error {
-	if known.Stage == record.Planned || known.Stage == record.Created { // where the group begins is not set yet
-		return nil
+	// Before these stages are over, it is not set where the group begins. And a process that cannot load is to take no partition from the others.
+	if known.Stage == record.Planned || known.Stage == record.Created || f.store.mayRun(f.def.Query) != nil {
+		return nil //nolint:nilerr // the task that examines reports why
 	}
 	lags, err := consumer.Lag(ctx, f.group)
 	if lags == nil && err != nil {
@@ -162,11 +165,16 @@ func (f *fill) progress() (record.Progress, error) {
 	status := c.Status()
 	err := status.Err
 	for _, one := range status.Partitions {
-		if since, ok := f.inHand.Load(one.Partition); ok {
-			p.Behind = max(p.Behind, time.Since(since.(time.Time)))
-		}
 		err = cmp.Or(err, one.Failing)
 	}
+	f.inHand.Range(func(partition, since any) bool {
+		if slices.ContainsFunc(status.Partitions, func(one consumer.PartitionStatus) bool { return one.Partition == partition }) {
+			p.Behind = max(p.Behind, time.Since(since.(time.Time)))
+		} else {
+			f.inHand.Delete(partition) // another process has it now
+		}
+		return true
+	})
 	return p, err
 }
 
@@ -193,8 +201,8 @@ func (f *fill) finish(ctx context.Context, answer *record.Answer, known *record.
 	if err != nil {
 		return err
 	}
-	if next := answer.Record.Next; next != nil && next.Name == f.name && next.Sweep == next.Swept && next.Outdated == "" {
-		return f.serve(ctx, next, answer.Record.Served)
+	if next := answer.Record.Next; next != nil && next.Name == f.name && next.Stage == record.Sent && next.Sweep == next.Swept && next.Outdated == "" && answer.InCharge {
+		return f.serve(ctx, answer)
 	}
 	return nil
 }
@@ -221,9 +229,10 @@ func (f *fill) list(ctx context.Context, below int64, each func(ids []string) er
 	}
 }
 
-// serve lets the applications see a complete fill in place of the former one, which may be nil.
-func (f *fill) serve(ctx context.Context, next, former *record.Fill) error {
-	if err := f.look(ctx, f.store.answer.Load(), next); err != nil {
+// serve lets the applications see a complete fill in place of the former one, if there is one.
+func (f *fill) serve(ctx context.Context, answer *record.Answer) error {
+	next, former := answer.Record.Next, answer.Record.Served
+	if err := f.look(ctx, answer, next); err != nil {
 		return err
 	}
 	if to := f.target.Switch; to != nil {
@@ -265,14 +274,14 @@ func (f *fill) requireBetter(ctx context.Context, next, former *record.Fill) err
 	return fault
 }
 
-// look notices a target that has lost documents, and counts those that it has.
+// look notices a target that has lost documents. The process in charge also raises the mark, and counts the documents.
 func (f *fill) look(ctx context.Context, answer *record.Answer, known *record.Fill) error {
 	if known.Stage == record.Planned {
 		return nil
 	}
 	if f.target.Marker != nil && known.Outdated == "" {
 		next := known.Mark
-		if answer.Now.Sub(known.Marked) >= markEvery {
+		if answer.InCharge && answer.Now.Sub(known.Marked) >= markEvery {
 			next++
 		}
 		if err := f.target.Marker.Mark(ctx, f.name, known.Mark, next); err != nil {
@@ -284,7 +293,7 @@ func (f *fill) look(ctx context.Context, answer *record.Answer, known *record.Fi
 			}
 		}
 	}
-	if f.target.Reader == nil {
+	if f.target.Reader == nil || !answer.InCharge {
 		return nil
 	}
 	n, err := f.target.Reader.Count(ctx, f.name)

@@ -42,7 +42,7 @@ type Config struct {
 	Documents func(source.Query) source.Documents
 	Encoding  route.Encoding
 	Target    Target
-	// Examine looks at the query of the definition. No document is loaded with it while that finds an error.
+	// Examine looks at the query of the definition. No document is loaded with it while that finds an error. See ErrUnexamined.
 	Examine func(ctx context.Context) ([]kafkasync.Finding, error)
 	// Report sends a report to the leading node. It is called for one report at a time.
 	Report func(ctx context.Context, r *record.Report) (record.Answer, error)
@@ -55,15 +55,15 @@ type Store struct {
 	// writers holds a token for each batch that is being loaded or written.
 	writers chan struct{}
 
-	reporting sync.Mutex                      // held for a report, so that no answer replaces a newer one
-	answer    atomic.Pointer[record.Answer]   // the last one; it is not changed
-	examined  atomic.Bool                     // the target has answered, and the database has taken the query
-	harmful   atomic.Pointer[kafkasync.Fault] // why the query must not run; nil if it may
+	reporting sync.Mutex                    // held for a report, so that no answer replaces a newer one
+	answer    atomic.Pointer[record.Answer] // the last one; it is not changed
 
 	mu       sync.Mutex
 	fills    map[string]*fill // by name; those that run
 	troubles map[string]error // by the task that has failed last time
 	warnings []kafkasync.Fault
+	barred   error // why the query of this process's file must not run; nil if it may
+	tried    bool  // the target has passed Try
 }
 
 const (
@@ -77,7 +77,7 @@ const (
 
 // New returns a store; it starts nothing.
 func New(cfg Config) *Store {
-	s := &Store{cfg: cfg, writers: make(chan struct{}, writersAtOnce), fills: map[string]*fill{}, troubles: map[string]error{}}
+	s := &Store{cfg: cfg, writers: make(chan struct{}, writersAtOnce), fills: map[string]*fill{}, troubles: map[string]error{}, barred: errNotYet}
 	s.answer.Store(&record.Answer{})
 	return s
 }
@@ -86,6 +86,7 @@ func New(cfg Config) *Store {
 func (s *Store) Run(ctx context.Context) error {
 	var tasks sync.WaitGroup
 	defer tasks.Wait()
+	tasks.Go(func() { s.repeat(ctx, "try", examineEvery, s.try) })
 	tasks.Go(func() { s.repeat(ctx, "examine", examineEvery, s.examine) })
 	tasks.Go(func() { s.repeat(ctx, "remove", record.ReportEvery, s.removeFormer) })
 	s.repeat(ctx, "report", record.ReportEvery, func(ctx context.Context) error {
@@ -100,7 +101,7 @@ func (s *Store) Run(ctx context.Context) error {
 func (s *Store) repeat(ctx context.Context, task string, every time.Duration, run func(context.Context) error) {
 	defer s.setTrouble(task, nil)
 	for attempts := (wait.Attempts{}); ; {
-		began, pause, news := time.Now(), every, false
+		began, pause := time.Now(), every
 		err := run(ctx)
 		if ctx.Err() != nil {
 			return
@@ -108,8 +109,11 @@ func (s *Store) repeat(ctx context.Context, task string, every time.Duration, ru
 		s.setTrouble(task, err)
 		if err == nil {
 			attempts = wait.Attempts{}
-		} else if pause, news = attempts.Failed(err, began); news {
-			s.cfg.Logger.WarnContext(ctx, "the store waits", "err", err)
+		} else {
+			var news bool
+			if pause, news = attempts.Failed(err, began); news {
+				s.cfg.Logger.WarnContext(ctx, "the store waits", "err", err)
+			}
 		}
 		if !wait.For(ctx, min(pause, max(every, retryLimit))) {
 			return
@@ -155,12 +159,12 @@ func (s *Store) describe(r *record.Report) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	r.Process, r.Definition, r.Verifiable = s.cfg.Process, s.cfg.Definition, s.cfg.Target.Reader != nil
-	r.Warnings, r.Fills = s.warnings, map[string]record.Progress{}
+	r.Ready, r.Warnings, r.Fills = s.tried && s.barred == nil, s.warnings, map[string]record.Progress{}
 	var trouble error
 	for _, name := range slices.Sorted(maps.Keys(s.fills)) {
 		progress, err := s.fills[name].progress()
 		r.Fills[name] = progress
-		if err != nil && !errors.Is(err, ErrLost) { // a new fill repairs that
+		if err != nil && !errors.Is(err, ErrLost) && !errors.Is(err, errNotYet) { // the leader, and the task that examines, say more of these
 			trouble = err
 		}
 	}
@@ -212,41 +216,60 @@ func (s *Store) consumerOf(f *record.Fill) consumer.Config {
 	}
 }
 
-// examine finds out whether the target answers and the query may run, and which changes do not reach its documents.
+// try finds out whether the target answers, and can keep documents.
+func (s *Store) try(ctx context.Context) error {
+	err := s.cfg.Target.Writer.Try(ctx, Document{})
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.tried = err == nil
+	return err
+}
+
+// ErrUnexamined is in the error of Config.Examine if the database takes the query, but does not tell what it reads.
+var ErrUnexamined = errors.New("it is not known which tables its query reads")
+
+var errNotYet = errors.New("the query has not been examined yet")
+
+// examine finds out whether the query may run, and which changes do not reach its documents.
 func (s *Store) examine(ctx context.Context) error {
-	if err := s.cfg.Target.Writer.Try(ctx, Document{}); err != nil {
-		return err
-	}
 	found, err := s.cfg.Examine(ctx)
-	if err != nil {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	switch {
+	case err == nil:
+	case !errors.Is(err, ErrUnexamined):
 		return err
+	case s.barred != nil && !errors.Is(s.barred, errNotYet): // the query may be the very reason why the database does not answer
+		return s.barred
+	default:
+		found = []kafkasync.Finding{kafkasync.FindingOf("", err)}
+		found[0].Severity = kafkasync.SeverityWarning
 	}
-	var warnings []kafkasync.Fault
-	var harmful *kafkasync.Fault
+	before := s.warnings
+	s.warnings, s.barred = nil, nil
 	for _, f := range found {
 		fault := kafkasync.Fault{Class: kafkasync.Wait, What: f.What, Risk: f.Why, Fix: f.Fix}
 		switch f.Severity {
 		case kafkasync.SeverityError:
-			harmful = &fault
+			s.barred = &fault
 		case kafkasync.SeverityWarning:
-			warnings = append(warnings, fault)
+			if s.warnings = append(s.warnings, fault); !slices.Contains(before, fault) {
+				s.cfg.Logger.WarnContext(ctx, "the store may become stale, or slow", "err", &fault)
+			}
 		case kafkasync.SeverityOK:
 		}
 	}
-	s.harmful.Store(harmful)
-	s.examined.Store(true)
+	return s.barred
+}
+
+// mayRun returns nil if documents may be loaded with a query. That of a former fill was examined by the processes of its time.
+func (s *Store) mayRun(query string) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	for _, w := range warnings {
-		if !slices.Contains(s.warnings, w) {
-			s.cfg.Logger.WarnContext(ctx, "the store may become stale, or slow", "err", &w)
-		}
+	if query != s.cfg.Definition.Query {
+		return nil
 	}
-	s.warnings = warnings
-	if harmful != nil {
-		return harmful
-	}
-	return nil
+	return s.barred
 }
 
 // removeFormer deletes the documents of the fills that were replaced.

@@ -30,6 +30,8 @@ const (
 type verifier struct {
 	*fill
 	result   record.Verification
+	after    string // where the walk through the table goes on
+	walked   bool   // that walk has ended
 	suspects map[string]pair
 	// wrong holds the IDs of the extra documents that were found: a listing may return one twice.
 	wrong map[string]bool
@@ -43,16 +45,20 @@ type state struct {
 	hash   uint64
 }
 
-// errReplaced ends a verification when another one has been ordered.
-var errReplaced = errors.New("another verification was ordered")
+// errReplaced ends a verification when another one has been ordered, or another process is in charge.
+var errReplaced = errors.New("another verification runs")
 
 // verify runs the verification that the record asks for.
 func (f *fill) verify(ctx context.Context, answer *record.Answer, known *record.Fill) error {
 	if known != answer.Record.Served || f.target.Reader == nil || !answer.Record.Verification.Runs() {
 		return nil
 	}
-	defer f.checked.Store(0)
-	v := &verifier{fill: f, result: *answer.Record.Verification, suspects: map[string]pair{}, wrong: map[string]bool{}}
+	// After an error it goes on where it was: a large table would else never be done.
+	if wanted := answer.Record.Verification; f.verifier == nil || f.verifier.result.ID != wanted.ID {
+		f.verifier = &verifier{fill: f, result: *wanted, suspects: map[string]pair{}, wrong: map[string]bool{}}
+		f.checked.Store(0)
+	}
+	v := f.verifier
 	switch err := v.run(ctx); {
 	case errors.Is(err, errReplaced):
 		return nil
@@ -66,17 +72,15 @@ func (f *fill) verify(ctx context.Context, answer *record.Answer, known *record.
 
 // run walks through the table for what is missing or different, and then through the target for what is extra. So the two need no common order.
 func (v *verifier) run(ctx context.Context) error {
-	for after := ""; ; {
-		keys, next, err := v.documents.Keys(ctx, after, mostKeys)
+	for !v.walked {
+		keys, next, err := v.documents.Keys(ctx, v.after, mostKeys)
 		if err != nil {
 			return err
 		}
 		if err := v.page(ctx, keys, true); err != nil {
 			return err
 		}
-		if after = next; next == "" {
-			break
-		}
+		v.after, v.walked = next, next == ""
 	}
 	if err := v.confirm(ctx); err != nil {
 		return err
@@ -96,10 +100,15 @@ func (v *verifier) run(ctx context.Context) error {
 
 // page compares some documents, whose IDs are from the table or from the target. Each walk takes the differences that the other one cannot find.
 func (v *verifier) page(ctx context.Context, ids []string, ofTable bool) error {
-	began := time.Now()
-	if running := v.store.answer.Load().Record.Verification; !running.Runs() || running.ID != v.result.ID {
+	if a := v.store.answer.Load(); !a.InCharge || !a.Record.Verification.Runs() || a.Record.Verification.ID != v.result.ID {
 		return errReplaced
 	}
+	if len(v.suspects) >= mostSuspects {
+		if err := v.confirm(ctx); err != nil {
+			return err
+		}
+	}
+	began := time.Now()
 	pairs, err := v.compare(ctx, ids)
 	if err != nil {
 		return err
@@ -113,9 +122,6 @@ func (v *verifier) page(ctx context.Context, ids []string, ofTable bool) error {
 		}
 	}
 	v.checked.Store(v.result.Checked)
-	if len(v.suspects) >= mostSuspects {
-		return v.confirm(ctx)
-	}
 	rate := time.Duration(orderedRate)
 	if v.result.Automatic {
 		rate = automaticRate

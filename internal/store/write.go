@@ -24,9 +24,8 @@ const (
 	// mostAge is how old loaded documents may be when they are written. A target remembers the version of a deleted document only for a while,
 	// so a process that was frozen for longer could bring it back.
 	mostAge = time.Minute
-	// mostReason is how many bytes of the reason for a refusal are kept, and mostID how long an ID may be for its document to be listed.
+	// mostReason is how many bytes of the reason for a refusal are kept.
 	mostReason = 300
-	mostID     = 1000
 )
 
 // Handle implements consumer.Handler. The database decides whether a document is written or deleted, and not the operation of a message.
@@ -134,8 +133,8 @@ func (f *fill) load(ctx context.Context, docs []Document, use func(loaded []Docu
 	if len(docs) == 0 {
 		return nil
 	}
-	if harmful := f.store.harmful.Load(); harmful != nil && f.def.Query == f.store.cfg.Definition.Query {
-		return harmful
+	if err := f.store.mayRun(f.def.Query); err != nil {
+		return err
 	}
 	select {
 	case f.store.writers <- struct{}{}:
@@ -192,7 +191,7 @@ func (f *fill) loadPart(ctx context.Context, docs []Document) (refused map[strin
 		}
 		if why != nil {
 			refused[keys[i]] = why
-			return nil
+			return nil //nolint:nilerr // a refused document holds up no other
 		}
 		if size += len(scratch); size > mostBytes && len(docs) > 1 {
 			return errTooMany
@@ -226,7 +225,7 @@ func (f *fill) noteRefusals(ctx context.Context, docs []Document, refused map[st
 		}
 		switch why := shortened(refused[id].Error(), mostReason); {
 		case listed && why == was:
-		case listed, len(e.Refused) < room && len(id) <= mostID:
+		case listed, len(e.Refused) < room:
 			e.Refused = append(e.Refused, record.Refusal{ID: id, Why: why})
 		default:
 			e.MoreRefused = !known.MoreRefused

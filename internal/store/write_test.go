@@ -46,6 +46,7 @@ func newShelf(rows map[string]string) *shelf {
 		},
 	})
 	store.answer.Store(&record.Answer{Record: s.record})
+	store.barred = nil
 	s.fill = newFill(store, s.record.Next, func() {})
 	return s
 }
@@ -237,8 +238,14 @@ func TestAQueryThatWouldHarmTheDatabaseDoesNotRun(t *testing.T) {
 	if err := errors.Join(store.examine(t.Context()), s.fill.Handle(t.Context(), batch)); err == nil || strings.Count(err.Error(), "as a whole") != 2 {
 		t.Errorf("got %v, want the reason from both", err)
 	}
+	store.cfg.Examine = func(context.Context) ([]kafkasync.Finding, error) {
+		return nil, fmt.Errorf("%w: timeout", ErrUnexamined)
+	}
+	if err := errors.Join(store.examine(t.Context()), s.fill.Handle(t.Context(), batch)); err == nil || strings.Count(err.Error(), "as a whole") != 2 {
+		t.Errorf("got %v while the database does not answer, want the reason from before", err)
+	}
 	s.has(t, "")
-	found = found[1:]
+	store.cfg.Examine = func(context.Context) ([]kafkasync.Finding, error) { return found[1:], nil }
 	if err := store.examine(t.Context()); err != nil || len(store.warnings) != 1 {
 		t.Errorf("got %v and the warnings %v, want one warning", err, store.warnings)
 	}

@@ -160,7 +160,11 @@ func (s *Store) Problems() (found []Problem) {
 		found = append(found, one)
 	}
 	if v := s.Verification; v != nil && v.Wrong() > v.Repaired {
-		found = append(found, Problem{What: about + " differs from its query: " + Verified(&v.Counts), Fix: "kafkasync store verify " + s.Name + " --repair"})
+		one := Problem{What: about + " differs from its query: " + Verified(&v.Counts), Fix: "kafkasync store verify " + s.Name + " --repair"}
+		if v.Emptied() {
+			one.Fix = "look whether its table was emptied by mistake. Only if the rows are gone for good: " + one.Fix
+		}
+		found = append(found, one)
 	}
 	for _, w := range s.Warnings {
 		found = append(found, Problem{What: about + ": " + w.What, Risk: w.Risk, Fix: w.Fix})

@@ -112,7 +112,7 @@ func TestABadKeyOrRowIsRefusedAlone(t *testing.T) {
 		db.run(t, "CREATE TABLE t (id int PRIMARY KEY)", "INSERT INTO t VALUES (1), (2), (3), (4), (5)",
 			"CREATE TABLE u (t int, n int)", "CREATE INDEX u_t ON u (t)", "INSERT INTO u VALUES (1, 1), (2, 1), (2, 2), (3, 0)")
 		wants(t, db.documents(t, "t", "SELECT id FROM t LEFT JOIN u ON u.t = t.id"),
-			"1", `{"id":1}`, "2", "refused: several rows", "x'", "refused: is no key", "[1,2]", "refused: is no key", "99999999999", db.either("refused: out of range", "none"), "4", `{"id":4}`)
+			"1", `{"id":1}`, "2", "refused: several rows", "x'", "none", "[1,2]", "none", "99999999999", db.either("refused: out of range", "none"), "4", `{"id":4}`)
 		wants(t, db.documents(t, "t", "SELECT id, (SELECT 6 / n FROM u WHERE u.t = t.id) AS v FROM t"),
 			"1", `{"id":1,"v":`+db.either("6}", "6.0000}"), "2", "refused: more than", "3", db.either("refused: division by zero", `{"id":3,"v":null}`), "5", `{"id":5,"v":null}`)
 	})

@@ -196,8 +196,7 @@ func (l *load[C]) attempt(ctx context.Context, k *link[C], from, to int) error {
 	for i := from; i < to; i++ {
 		key, err := l.spelling.ParseKey(&k.values, l.keys[i], kinds)
 		if err != nil {
-			l.hand(i, nil, fmt.Errorf("%.100q is no key of %s: %w", l.keys[i], l.query.Table, err))
-			continue
+			continue // no row has it: another program has written the document, or the table had another key
 		}
 		keys, indexes = append(keys, key), append(indexes, i)
 	}

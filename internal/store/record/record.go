@@ -16,6 +16,8 @@ type Record struct {
 	// Former names the fills whose documents and consumer groups are still to be deleted.
 	Former       []string      `json:"former,omitempty"`
 	Verification *Verification `json:"verification,omitempty"` // the last one
+	// Rows is how many rows the table had when a fill last got all of them.
+	Rows int64 `json:"rows,omitempty"`
 }
 
 // Definition says what the documents of a store are. A fill keeps its own, so that it stays current after the file has changed.
@@ -28,7 +30,7 @@ type Definition struct {
 	Query    string `json:"query,omitempty"`
 	// Booleans are the fields that the target wants as true or false.
 	Booleans []string `json:"booleans,omitempty"`
-	// Place names the target without address and login: "opensearch products".
+	// Place names the target without address and login: "index products", "redis products:".
 	Place string `json:"place"`
 	// InPlace is set if a new fill writes over the documents of the former one.
 	InPlace bool `json:"in_place,omitempty"`
@@ -57,6 +59,8 @@ type Fill struct {
 	Adopt bool `json:"adopt,omitempty"`
 	// Outdated says why another fill has to replace it; "" if none has to.
 	Outdated string `json:"outdated,omitempty"`
+	// Losses counts the fills before it that were lost in a row, each within an hour of its beginning.
+	Losses int `json:"losses,omitempty"`
 
 	// Mark is the number that the target has confirmed last, at Marked. A target with a lower one has lost writes.
 	Mark   int64     `json:"mark,omitempty"`
@@ -70,6 +74,27 @@ type Fill struct {
 	Refused     []Refusal `json:"refused,omitempty"`
 	MoreRefused bool      `json:"more_refused,omitempty"`
 	Retried     time.Time `json:"retried,omitzero"` // when they were last loaded again; zero: they are due
+}
+
+// Ordered is Fill.Outdated after an operator's order. Every other text tells of a loss.
+const Ordered = "an operator has ordered it"
+
+// Lost reports whether the fill lacks documents or changes.
+func (f *Fill) Lost() bool { return f.Outdated != "" && f.Outdated != Ordered }
+
+// began returns the time in the name of the fill.
+func (f *Fill) began() time.Time {
+	at, _ := time.Parse(nameLayout, f.Name) // Want has made the name
+	return at
+}
+
+// Replaceable returns from when on a lost fill is replaced. A target that loses its documents again and again, such as a cache that the
+// application flushes, must not keep the database sending all rows.
+func (f *Fill) Replaceable() time.Time {
+	if f.Losses == 0 {
+		return time.Time{}
+	}
+	return f.began().Add(15 * time.Second << min(f.Losses-1, 7)) // up to half an hour
 }
 
 // Refusal is a document that the query cannot make, or that the target does not take.
@@ -103,6 +128,9 @@ type Counts struct {
 
 // Wrong returns the number of differences.
 func (c *Counts) Wrong() int64 { return c.Missing + c.Different + c.Extra }
+
+// Emptied reports whether the query returns less than half of the documents in the store. The table may have been emptied by mistake.
+func (c *Counts) Emptied() bool { return c.Extra > c.Checked }
 
 // Fills returns the fills that are kept current, the newest last.
 func (r *Record) Fills() (all []*Fill) {
@@ -142,14 +170,19 @@ func (r *Record) Want(d Definition, now time.Time) {
 		switch {
 		case newest.Definition.Hash != d.Hash:
 			next.Why = "its query or its settings have changed"
-		case newest.Outdated != "":
+		case newest.Outdated == Ordered:
+			next.Why, next.Adopt = Ordered, d.InPlace // for an index, the order does not mean that a smaller one may take its place
+		case newest.Lost() && !now.Before(newest.Replaceable()):
 			next.Why = newest.Outdated
+			if now.Sub(newest.began()) < time.Hour {
+				next.Losses = newest.Losses + 1
+			}
 		default:
 			return
 		}
 		// Two fills may begin in one second, and the clock of a new leader may be behind.
-		if began, err := time.Parse(nameLayout, newest.Name); err == nil && next.Name <= newest.Name {
-			next.Name = began.Add(time.Second).Format(nameLayout)
+		if next.Name <= newest.Name {
+			next.Name = newest.began().Add(time.Second).Format(nameLayout)
 		}
 	}
 	r.retire(r.Next)
@@ -243,7 +276,7 @@ func (r *Record) VerifyIfDue(now time.Time) {
 	if r.Served == nil || r.Next != nil || r.Verification.Runs() {
 		return
 	}
-	last, _ := time.Parse(nameLayout, r.Served.Name) // Want has made the name
+	last := r.Served.began()
 	if v := r.Verification; v != nil && v.Ended.After(last) {
 		last = v.Ended
 	}

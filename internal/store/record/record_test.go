@@ -67,6 +67,27 @@ func TestWhenANewFillBegins(t *testing.T) {
 	}
 }
 
+func TestATargetThatIsLostAgainAndAgainIsFilledEverLater(t *testing.T) {
+	r, now := served(one), noon.Add(24*time.Hour)
+	var pauses []time.Duration
+	for range 10 {
+		lost, at := r.Newest(), now
+		r.Apply(&record.Event{Fill: lost.Name, Outdated: "flushed"}, now)
+		for r.Want(one, now); r.Newest() == lost; r.Want(one, now) {
+			now = now.Add(time.Second)
+		}
+		pauses = append(pauses, now.Sub(at))
+	}
+	if got, want := fmt.Sprint(pauses), "[0s 0s 16s 30s 1m0s 2m0s 4m0s 8m0s 16m0s 32m0s]"; got != want {
+		t.Errorf("got  %s\nwant %s", got, want)
+	}
+	lost := r.Next
+	lost.Outdated = record.Ordered
+	if r.Want(one, now); r.Next == lost {
+		t.Error("got no new fill, want one at once after an order")
+	}
+}
+
 func TestAnEventThatComesLateUndoesNothing(t *testing.T) {
 	r := served(one)
 	f := r.Served
@@ -123,11 +144,11 @@ func TestAStoreIsVerifiedOnceAWeek(t *testing.T) {
 // The text is what the first release with stores has written into the Raft log.
 func TestAStoredRecordIsReadWhole(t *testing.T) {
 	const text = `{"served":{"name":"20261121-120000","definition":{"hash":"h","pipeline":"shop","table":"public.products","topic":"products","query":"SELECT 1",` +
-		`"booleans":["on"],"place":"redis products:","in_place":true},"why":"lost","stage":"sent","backfill":7,"adopt":true,"outdated":"ordered","mark":3,` +
+		`"booleans":["on"],"place":"redis products:","in_place":true},"why":"lost","stage":"sent","backfill":7,"adopt":true,"outdated":"ordered","losses":1,"mark":3,` +
 		`"marked":"2026-11-21T12:00:00Z","sweep":70,"swept":60,"refused":[{"id":"1","why":"no"}],"more_refused":true,"retried":"2026-11-21T12:00:00Z"},` +
 		`"next":{"name":"20261121-130000","definition":{"hash":"","pipeline":"","table":"","topic":"","place":""},"stage":"planned"},"former":["20261121-110000"],` +
 		`"verification":{"id":2,"automatic":true,"repair":true,"began":"2026-11-21T12:00:00Z","ended":"2026-11-21T12:00:01Z","checked":5,"missing":1,"different":2,` +
-		`"extra":3,"repaired":4,"examples":["1"]}}`
+		`"extra":3,"repaired":4,"examples":["1"]},"rows":9}`
 	var r record.Record
 	if err := json.Unmarshal([]byte(text), &r); err != nil {
 		t.Fatal(err)

@@ -14,6 +14,7 @@ const ReportEvery = time.Second
 type Report struct {
 	Process    string     `json:"process"`    // tells it from the other processes
 	Definition Definition `json:"definition"` // as its file has it
+	Ready      bool       `json:"ready"`      // the target has answered, and the query may run
 	Verifiable bool       `json:"verifiable"` // the documents can be read back from the target
 
 	// Trouble says why the process waits; nil if it does not.

@@ -3,7 +3,7 @@
 // A document is plain JSON under the prefix and its ID, so an application reads it with GET. The other keys begin with the prefix too, so that
 // one pattern in an ACL covers all, and whoever deletes all keys of the prefix also deletes the mark:
 //
-//	PREFIXkafkasync:fill        hash: the name of the newest fill, its mark, and the floor, below which all versions were deleted
+//	PREFIXkafkasync:fill        hash: the name of the newest fill, its mark, the number of writes, and the floor, below which all versions were deleted
 //	PREFIXkafkasync:versions    sorted set: the ID of each document, with its version as the score
 //	PREFIXkafkasync:deleted:ID  the version of a document that was deleted within the last hour
 //
@@ -53,6 +53,8 @@ var quiet = sync.OnceFunc(logging.Disable) //nolint:gochecknoglobals // the libr
 type target struct {
 	client *goredis.Client
 	prefix string
+
+	written written
 }
 
 // New connects to nothing. The Writer is an io.Closer, which closes the connections.
@@ -65,7 +67,7 @@ func New(cfg Config) (store.Target, error) {
 		return store.Target{}, err
 	}
 	quiet()
-	t := &target{goredis.NewClient(options), cfg.Prefix}
+	t := &target{client: goredis.NewClient(options), prefix: cfg.Prefix}
 	return store.Target{Writer: t, Marker: t, Reader: t}, nil
 }
 

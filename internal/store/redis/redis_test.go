@@ -158,6 +158,28 @@ func TestARestoredOrFlushedRedisIsLost(t *testing.T) {
 	}
 }
 
+func TestALossOfSomeWritesIsNoticedBetweenTwoMarks(t *testing.T) {
+	target, server, client := filled(t)
+	ctx := t.Context()
+	restart := func() {
+		must(t, server.Kill())
+		must(t, server.Start(ctx))
+	}
+	must(t, write(t, target, doc("1", 2)))
+	must(t, client.Save(ctx).Err())
+	restart()
+	must(t, target.Marker.Mark(ctx, fill, 0, 0))
+	must(t, write(t, target, doc("2", 2)))
+	restart()
+	for _, err := range []error{target.Marker.Mark(ctx, fill, 0, 0), write(t, target, doc("3", 2))} {
+		if !errors.Is(err, store.ErrLost) {
+			t.Errorf("got %v, want ErrLost", err)
+		}
+	}
+	must(t, target.Marker.Create(ctx, fill+"0"))
+	must(t, target.Marker.Mark(ctx, fill+"0", 0, 0))
+}
+
 func TestAServerThatDoesNotKeepDocumentsSaysWhatToDo(t *testing.T) {
 	target, server, client := filled(t)
 	ctx := t.Context()

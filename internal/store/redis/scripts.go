@@ -3,6 +3,8 @@ package redis
 import (
 	"context"
 	"fmt"
+	"slices"
+	"sync"
 	"time"
 
 	"github.com/kafkasync/kafkasync"
@@ -14,10 +16,12 @@ import (
 // Lua prints a number with 14 digits, and a version has 16. So the scripts only compare numbers, and store the texts that they were given.
 
 // ofFill begins each script that works for a fill. KEYS are the hash of the fill and the sorted set of the versions, and ARGV[1] is the name of
-// the fill. If Redis has another fill, the script returns its name, or "" for none.
+// the fill. If Redis has another fill, the script returns its name, or "" for none. It also returns "" if Redis has counted fewer writes than
+// the last of ARGV: it has restarted from a snapshot, or a replica that was behind has taken over.
 const ofFill = `
-local fill, mark, floor = unpack(redis.call('HMGET', KEYS[1], 'name', 'mark', 'floor'))
+local fill, mark, floor, writes = unpack(redis.call('HMGET', KEYS[1], 'name', 'mark', 'floor', 'writes'))
 if fill ~= ARGV[1] then return fill or '' end
+if (tonumber(writes) or 0) < tonumber(ARGV[#ARGV]) then return '' end
 floor = tonumber(floor) or -math.huge
 `
 
@@ -34,9 +38,9 @@ if below(mark, ARGV[3]) then redis.call('HSET', KEYS[1], 'mark', ARGV[3]) end
 return 1`
 
 // writeScript takes the prefix of the documents, that of the deleted ones, and for how many seconds a delete is remembered. Then follow ID,
-// score and body of each document; an empty body deletes it.
+// score and body of each document; an empty body deletes it. It returns the number of this write.
 const writeScript = ofFill + `
-for i = 5, #ARGV, 3 do
+for i = 5, #ARGV - 1, 3 do
 	local id, score, body = ARGV[i], ARGV[i + 1], ARGV[i + 2]
 	local stored = redis.call('ZSCORE', KEYS[2], id) or redis.call('GET', ARGV[3] .. id)
 	if tonumber(score) >= math.max(floor, tonumber(stored) or floor) then
@@ -50,7 +54,7 @@ for i = 5, #ARGV, 3 do
 		end
 	end
 end
-return 0`
+return redis.call('HINCRBY', KEYS[1], 'writes', 1)`
 
 // deleteOlderScript takes the prefix of the documents, a score, and the most documents to delete. It returns how many it has deleted. The floor
 // keeps them from coming back, without a key for each. It is set last, because a full Redis refuses a script that adds before it deletes.
@@ -84,9 +88,31 @@ const (
 // score returns what stands for a version in Redis. Scores and the numbers of Lua are exact from -2^53 to 2^53, and versions go up to 2^54.
 func score(version int64) int64 { return version - 1<<53 }
 
+// written is the highest number that Redis has given to a write of this process. The mark is raised only once a minute, and Redis often
+// loses less than that.
+type written struct {
+	mu     sync.Mutex
+	fill   string // the newest one; a new fill may have begun in an empty Redis
+	number int64
+}
+
+// highest takes in the number of a write, and returns the highest one of the fill.
+func (w *written) highest(fill string, number int64) int64 {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	switch {
+	case fill < w.fill:
+		return 0
+	case fill > w.fill:
+		w.fill, w.number = fill, 0
+	}
+	w.number = max(w.number, number)
+	return w.number
+}
+
 // run runs a script that begins with ofFill, and returns its number.
 func (t *target) run(ctx context.Context, doing, script, fill string, args ...any) (int64, error) {
-	result, err := t.client.Eval(ctx, script, []string{t.fillKey(), t.versionsKey()}, append([]any{fill}, args...)...).Result()
+	result, err := t.client.Eval(ctx, script, []string{t.fillKey(), t.versionsKey()}, slices.Concat([]any{fill}, args, []any{t.written.highest(fill, 0)})...).Result()
 	if err != nil {
 		return 0, t.explain(doing, err)
 	}
@@ -137,9 +163,11 @@ func (t *target) Write(ctx context.Context, fill string, docs []store.Document) 
 				refused[doc.ID] = err
 			}
 		}
-		if _, err := t.run(ctx, "writing documents to", writeScript, fill, args...); err != nil {
+		number, err := t.run(ctx, "writing documents to", writeScript, fill, args...)
+		if err != nil {
 			return nil, err
 		}
+		t.written.highest(fill, number)
 	}
 	return refused, nil
 }
