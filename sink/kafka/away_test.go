@@ -45,14 +45,14 @@ func (l *link) Read(b []byte) (int, error) {
 }
 
 // gated starts a fake of Kafka with a gate before each broker.
-func gated(t *testing.T, opts ...kfake.Opt) (cluster *kfake.Cluster, cfg kafka.Config, gates []*gate) {
+func gated(t *testing.T, opts ...kfake.Opt) (cfg kafka.Config, gates []*gate) {
 	t.Helper()
-	cluster, cfg = fake(t, append(opts, kfake.ListenFn(func(network, address string) (net.Listener, error) {
+	_, cfg = fake(t, append(opts, kfake.ListenFn(func(network, address string) (net.Listener, error) {
 		listener, err := new(net.ListenConfig).Listen(t.Context(), network, address)
 		gates = append(gates, &gate{Listener: listener})
 		return gates[len(gates)-1], err
 	}))...)
-	return cluster, cfg, gates
+	return cfg, gates
 }
 
 func (g *gate) Accept() (net.Conn, error) {
@@ -84,7 +84,7 @@ func (g *gate) close() {
 }
 
 func TestWhoAsksForATopicDoesNotStormABrokerThatIsAwayAndGoesOnWhenItIsBack(t *testing.T) {
-	_, cfg, gates := gated(t, kfake.SeedTopics(3, "products", "orders"))
+	cfg, gates := gated(t, kfake.SeedTopics(3, "products", "orders"))
 	broker := gates[0]
 	heard, done := make(chan error, 100), make(chan error, 1)
 	s := open(t, cfg, kafka.Options{Notify: func(err error) { heard <- err }})
@@ -127,7 +127,7 @@ func TestWhoAsksForATopicDoesNotStormABrokerThatIsAwayAndGoesOnWhenItIsBack(t *t
 // So it is when a broker loses power, or a load balancer forgets a connection.
 func TestADeadConnectionIsGivenUpSoon(t *testing.T) {
 	t.Parallel()
-	_, cfg, gates := gated(t)
+	cfg, gates := gated(t)
 	s := open(t, cfg, kafka.Options{})
 	if err := s.Publish(t.Context(), sinktest.Messages("products", 1, 1)); err != nil {
 		t.Fatal(err)
@@ -146,7 +146,7 @@ func TestADeadConnectionIsGivenUpSoon(t *testing.T) {
 
 func TestABrokerThatThisNodeDoesNotReachIsNamed(t *testing.T) {
 	t.Parallel()
-	_, cfg, gates := gated(t, kfake.NumBrokers(3))
+	cfg, gates := gated(t, kfake.NumBrokers(3))
 	if got, _ := find(kafka.Check(t.Context(), cfg, nil), "K01"); !strings.HasSuffix(got.What, "answers: 3 brokers") {
 		t.Errorf("got %+v, want that all answer", got)
 	}
@@ -171,7 +171,7 @@ func TestAPasswordThatHasExpiredIsNotCalledAnOutage(t *testing.T) {
 	t.Parallel()
 	cluster, cfg := fake(t, kfake.EnableSASL(), kfake.Superuser("PLAIN", "cdc", secret))
 	heard := make(chan error, 1000)
-	s := open(t, login(cfg, secret), kafka.Options{Notify: func(err error) { heard <- err }})
+	s := open(t, login(cfg), kafka.Options{Notify: func(err error) { heard <- err }})
 	if err := s.Publish(t.Context(), sinktest.Messages("products", 1, 1)); err != nil {
 		t.Fatal(err)
 	}

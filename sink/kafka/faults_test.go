@@ -42,9 +42,9 @@ func fake(t *testing.T, opts ...kfake.Opt) (*kfake.Cluster, kafka.Config) {
 	}
 }
 
-func login(cfg kafka.Config, password string) kafka.Config {
+func login(cfg kafka.Config) kafka.Config {
 	cfg.Properties = map[string]string{
-		"security.protocol": "sasl_plaintext", "sasl.mechanism": "PLAIN", "sasl.username": "cdc", "sasl.password": password,
+		"security.protocol": "sasl_plaintext", "sasl.mechanism": "PLAIN", "sasl.username": "cdc", "sasl.password": secret,
 	}
 	return cfg
 }
@@ -133,7 +133,7 @@ func TestARefusedLoginIsShownWithoutThePassword(t *testing.T) {
 	_, cfg := fake(t, kfake.EnableSASL(), kfake.Superuser("PLAIN", "cdc", "another"))
 	ctx, cancel := context.WithCancel(t.Context())
 	defer cancel()
-	heard, returned := publishing(t, ctx, login(cfg, secret), "products")
+	heard, returned := publishing(t, ctx, login(cfg), "products")
 	told := next(t, heard, "a word about the login")
 	for !strings.Contains(told.Error(), "refuses the login") { // after the first second the cause may not be known yet
 		told = next(t, heard, "a word about the login")
@@ -218,7 +218,7 @@ func TestAMissingGrantWaitsAndNamesTheGrant(t *testing.T) {
 		t.Run(test.name, func(t *testing.T) {
 			_, cfg := fake(t, kfake.EnableSASL(), kfake.EnableACLs(), kfake.SeedTopics(1, "products"),
 				kfake.Superuser("PLAIN", "admin", "admin"), kfake.User("PLAIN", "cdc", secret, test.acls...))
-			_, returned := publishing(t, t.Context(), login(cfg, secret), test.topic)
+			_, returned := publishing(t, t.Context(), login(cfg), test.topic)
 			err := next(t, returned, "Publish")
 			var fault *kafkasync.Fault
 			if !errors.As(err, &fault) || fault.Class != kafkasync.Wait {

@@ -49,7 +49,7 @@ func TestWhetherKafkaIsReached(t *testing.T) {
 		{"a broker answers", answers, time.Minute, "", false},
 		{"nobody listens", kafka.Config{Brokers: []string{"127.0.0.1:1"}}, time.Second, "Kafka at 127.0.0.1:1 is unreachable", true},
 		{"a broker is silent", kafka.Config{Brokers: []string{silent}}, time.Second, "Kafka at " + silent + " is unreachable", true},
-		{"a broker refuses the login", login(refuses, secret), 2 * time.Second, "refuses the login", false},
+		{"a broker refuses the login", login(refuses), 2 * time.Second, "refuses the login", false},
 		{"there are no brokers", kafka.Config{}, time.Second, "correct them in the file", false},
 	}
 	for _, tt := range tests {
