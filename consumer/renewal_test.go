@@ -7,6 +7,7 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+	"time"
 
 	ck "github.com/confluentinc/confluent-kafka-go/v2/kafka"
 	"github.com/twmb/franz-go/pkg/kfake"
@@ -28,7 +29,7 @@ func TestAMemberWithAnOldCertificateMakesWayForANewOne(t *testing.T) {
 	cert := filepath.Join(t.TempDir(), "cert.pem")
 	writeFile(t, cert, "old")
 	m := &member{
-		cfg: &Config{Kafka: map[string]string{"security.protocol": "SSL"}}, log: slog.New(slog.DiscardHandler), status: newStatus(),
+		cfg: &Config{Kafka: map[string]string{"security.protocol": "SSL"}}, log: slog.New(slog.DiscardHandler), status: newStatus(), warned: map[string]time.Time{},
 		files: rdkafka.FilesOf(map[string]string{"ssl.certificate.location": cert}),
 	}
 	refused := ck.NewError(ck.ErrTransport, "Receive failed: SSL routines::tlsv13 alert certificate expired", false)
