@@ -95,7 +95,7 @@ lint: $(LINT) ## golangci-lint, with the import rules
 fmt: $(LINT) ## Formats the code and fixes what can be fixed by itself
 	$(LINT) run --fix ./...
 
-bench: ## The comparison benchmarks; results in bench/out; SOURCE=mysql, SOURCE=mariadb; PEER=debezium measures Debezium too
+bench: ## The comparison benchmarks; results in bench/out; SOURCE=mysql, SOURCE=mariadb; PEER=debezium or PEER=pgsync measures that too
 	go run ./bench -source $(or $(SOURCE),postgres) -peer '$(PEER)'
 
 servers: ## Real Postgres and Kafka on this machine, to play with, until Ctrl-C; SOURCE=mysql, SOURCE=mariadb

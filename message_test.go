@@ -31,7 +31,7 @@ func messages() map[string]kafkasync.Message {
 	}
 	return map[string]kafkasync.Message{
 		"instant":  instant,
-		"twin":     with(func(m *kafkasync.Message) { m.Delay, m.Delayed = 0, m.Delay }),
+		"delayed":     with(func(m *kafkasync.Message) { m.Delay, m.Delayed = 0, m.Delay }),
 		"both":     with(func(m *kafkasync.Message) { m.Delayed = m.Delay }), // Delayed wins: no delay message follows another one
 		"created":  with(func(m *kafkasync.Message) { m.Op, m.Delay = kafkasync.Created, 0 }),
 		"deleted":  with(func(m *kafkasync.Message) { m.Op, m.Pos, m.Xid = kafkasync.Deleted, gtid, 0 }),
@@ -48,7 +48,7 @@ func messages() map[string]kafkasync.Message {
 }
 
 // The order of the kinds in the golden file.
-var kinds = []string{"instant", "twin", "both", "created", "deleted", "truncate", "backfill", "sweep", "limits"}
+var kinds = []string{"instant", "delayed", "both", "created", "deleted", "truncate", "backfill", "sweep", "limits"}
 
 func TestHeadersAreAsTheContractSays(t *testing.T) {
 	var got strings.Builder

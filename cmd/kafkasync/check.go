@@ -26,8 +26,8 @@ func newCheck() *cobra.Command {
 		Use:   "check",
 		Short: "Test the file, the databases, Kafka and this machine",
 		Long: `Reads the file, then looks at the databases, at Kafka and at this machine, and
-changes nothing. It prints everything that it found, each with what fixes it, and
-fails if anything is an error.
+changes nothing; an index that it makes to try a store, it deletes again. It prints
+everything that it found, each with what fixes it, and fails if anything is an error.
 
 With several nodes in the file, --node says which of them this machine is to run.`,
 		Example: `  kafkasync check
