@@ -15,6 +15,8 @@ type database interface {
 	restart(ctx context.Context, crash bool) error
 	// lose takes away the log that the pipeline needs next, while no node runs.
 	lose(t testing.TB)
+	// garble deletes rows of the table store so that the log does not tell which.
+	garble(t testing.TB)
 	// pipeline is the text of the pipeline that reads it at an address. From one version of it to the next, some
 	// tables have another delay.
 	pipeline(address string, version int) string

@@ -2,16 +2,42 @@ package e2e_test
 
 import (
 	"fmt"
+	"maps"
+	"slices"
 	"testing"
 	"time"
 )
 
-// loses takes log away that the pipeline has not read, kills a node while it goes on, and waits until the store equals its table again. Nobody
-// gives a command. What the log had is missing in Kafka for good, so the ledger rests, and the store alone is the proof.
+// loses has one loss after the other, kills a node while each heals, and waits until the store equals its table again. Nobody gives a command.
+// What is lost is missing in Kafka for good, so the ledger rests, and the store alone is the proof. Every round drops and loads its table, too.
 func (c *chaos) loses() {
 	c.t.Helper()
-	c.tally.rounds++
-	c.store.renew()
+	for _, loss := range []struct {
+		name   string
+		happen func()
+		heals  time.Duration // in about this time
+	}{
+		{"rows cannot be read", func() { c.db.garble(c.t) }, 5 * time.Second},
+		{"Kafka loses a topic", func() { deleteTopic(c.t, c.brokers, c.store.cfg.Topics[0]) }, 20 * time.Second},
+		{"the log is lost", c.loseLog, 70 * time.Second},
+	} {
+		c.tally.rounds++
+		c.store.renew()
+		c.store.writesOn()
+		c.store.covered()
+		loss.happen()
+		c.t.Logf("%s  %s", time.Now().Format("15:04:05.000"), loss.name)
+		moment(c.t, upTo(c.dice, loss.heals)) // before, while or after it heals
+		c.inflict(faultsOf(c.t, "kill -9 of the leader")[0])
+		c.complete()
+		c.store.rest()
+		c.flows()
+		c.store.judge()
+	}
+}
+
+// loseLog takes log away that the pipeline has not read.
+func (c *chaos) loseLog() {
 	for _, id := range trioIDs {
 		c.kill(c.t, id)
 	}
@@ -19,13 +45,36 @@ func (c *chaos) loses() {
 	c.db.lose(c.t)
 	c.store.writesOn()
 	c.start(c.t, trioIDs...)
-	c.t.Logf("%s  the log is lost", time.Now().Format("15:04:05.000"))
-	moment(c.t, upTo(c.dice, 70*time.Second)) // before, while or after it is given up
-	c.inflict(faultsOf(c.t, "kill -9 of the leader")[0])
-	c.complete()
-	c.store.rest()
+}
+
+// covered waits until the backfill of the new table has ended, which would else mend the next loss as well.
+func (s *chaosStore) covered() {
+	c := s.chaos
 	c.flows()
-	c.store.judge()
+	eventually(c.t, 5*time.Minute, func() string {
+		status, err := c.any().status(c.t.Context())
+		sent := slices.Contains(slices.Collect(maps.Values(s.all())), fmt.Sprintf("round %d", s.rounds))
+		if err != nil || len(s.without(status.Gaps)) < len(status.Gaps) || !sent {
+			return fmt.Sprintf("got the gaps %+v and %v, want the rows of round %d", status.Gaps, err, s.rounds)
+		}
+		return ""
+	})
+}
+
+// garbled deletes rows of the store's table.
+const garbled = "DELETE FROM store WHERE id > 200 AND id % 50 = 7"
+
+// The log has another column of the deleted rows in place of their key.
+func (p *postgresDatabase) garble(t testing.TB) {
+	t.Helper()
+	execute(t, p.url, `BEGIN; ALTER TABLE store ADD other BIGINT; UPDATE store SET other = id; ALTER TABLE store ALTER other SET NOT NULL;
+		CREATE UNIQUE INDEX other ON store (other); ALTER TABLE store REPLICA IDENTITY USING INDEX other; `+garbled+`;
+		ALTER TABLE store REPLICA IDENTITY DEFAULT; ALTER TABLE store DROP other; COMMIT`)
+}
+
+func (m *mysqlDatabase) garble(t testing.TB) {
+	t.Helper()
+	executeMySQL(t, m.server, m.database, "SET binlog_format = STATEMENT; "+garbled)
 }
 
 // writesOn waits until the application has written some more.

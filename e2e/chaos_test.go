@@ -73,6 +73,7 @@ func TestChaosOfMySQLAndMariaDB(t *testing.T) {
 		t.Run(source, func(t *testing.T) {
 			c := newChaos(t, chaoticRaced, source, fewRows)
 			c.once(faultsOf(t, "kill -9 of the leader", "the database restarts, as in a crash", "SIGSTOP of the leader", "two nodes are down"))
+			c.loses()
 			c.end()
 		})
 	}
