@@ -41,7 +41,7 @@ type fill struct {
 
 const (
 	// stepEvery is how often a task looks into the leader's last answer for something to do.
-	stepEvery = 100 * time.Millisecond
+	stepEvery = 200 * time.Millisecond
 	// lookEvery is how often the target's mark is compared, and its documents are counted.
 	lookEvery = 5 * time.Second
 	// markEvery is how often the mark is raised. A backup that is restored is older than that.

@@ -89,8 +89,16 @@ func (s *Store) Run(ctx context.Context) error {
 	tasks.Go(func() { s.repeat(ctx, "try", examineEvery, s.try) })
 	tasks.Go(func() { s.repeat(ctx, "examine", examineEvery, s.examine) })
 	tasks.Go(func() { s.repeat(ctx, "remove", record.ReportEvery, s.removeFormer) })
-	s.repeat(ctx, "report", record.ReportEvery, func(ctx context.Context) error {
+	var reported time.Time
+	s.repeat(ctx, "report", stepEvery, func(ctx context.Context) error {
+		// The leader takes the steps of a new fill when it gets a report, so each of them would cost a second.
+		if known := &s.answer.Load().Record; known.Served != nil && known.Next == nil && time.Since(reported) < record.ReportEvery {
+			return nil
+		}
 		_, err := s.report(ctx, record.Report{})
+		if err == nil {
+			reported = time.Now()
+		}
 		s.arrange(ctx, &tasks) // also after an error: the answer to an event may have brought news
 		return err
 	})

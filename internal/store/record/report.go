@@ -7,7 +7,7 @@ import (
 	"github.com/kafkasync/kafkasync/source"
 )
 
-// ReportEvery is how often a process reports if nothing has happened.
+// ReportEvery is how often a process reports while a store only follows its table.
 const ReportEvery = time.Second
 
 // Report is what a process tells the leader about one store. A node ignores the fields that it does not know.
