@@ -55,6 +55,7 @@ type Description struct {
 	Definition
 
 	Forms map[string]Form // by column
+	Types map[string]Type // by column
 	// Padded are the columns whose values end in blanks that do not count, as those of a CHAR of Postgres do. The same text in
 	// another column has no such blanks.
 	Padded []string

@@ -23,6 +23,7 @@ type Position string
 type Table struct {
 	Name       string   // as the source names it: "public.products"
 	Columns    []string // the columns of the rows in a Change, in their order
+	Types      []Type   // by index in Columns
 	PrimaryKey []string // in the order of the key; empty if the table has none
 	// LacksOld is set if the log does not hold all old values of the columns that Touching names. Then one of them may have
 	// changed although Change.Old is nil.

@@ -319,16 +319,17 @@ func (s *Source) Describe(ctx context.Context, names []string) (map[string]sourc
 		if info == nil {
 			continue
 		}
-		rows, err := c.askTexts(ctx, "asking for the types of "+name,
+		columns, err := c.askTexts(ctx, "asking for the types of "+name,
 			"SELECT COLUMN_NAME, DATA_TYPE, COLUMN_TYPE, COALESCE(COLLATION_NAME, '') FROM information_schema.COLUMNS"+inCatalog(schema, table))
 		if err != nil {
 			return nil, s.explain(err)
 		}
-		forms := map[string]source.Form{}
-		for _, row := range rows {
+		forms, types := map[string]source.Form{}, map[string]source.Type{}
+		for _, row := range columns {
+			types[row[0]] = rows.TypeNamed(strings.ToLower(row[1]), row[2])
 			forms[row[0]] = formOf(strings.ToLower(row[1]), strings.ToLower(row[2]), row[3])
 		}
-		described[name] = source.Description{Definition: info.Definition(), Forms: forms}
+		described[name] = source.Description{Definition: info.Definition(), Forms: forms, Types: types}
 	}
 	return described, nil
 }

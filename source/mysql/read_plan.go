@@ -109,6 +109,7 @@ func (s *Source) planOf(table string, facts *tableFacts) (*plan, error) {
 			return nil, ruleFault(table, fmt.Errorf("there is no column %q", name))
 		}
 		p.list, p.types = append(p.list, quoteName(name)), append(p.types, c.dataType)
+		p.table.Types = append(p.table.Types, rows.TypeNamed(c.dataType, c.definition))
 	}
 	shape := sha256.New()
 	_, _ = fmt.Fprintf(shape, "%q\n", primary)

@@ -123,7 +123,11 @@ func (s *Source) Describe(ctx context.Context, names []string) (map[string]sourc
 	}
 	described := map[string]source.Description{}
 	for i := range found {
-		described[found[i].Name] = found[i].describe()
+		d := found[i].describe()
+		if d.Types, err = found[i].columnTypes(ctx, conn); err != nil {
+			return nil, err
+		}
+		described[found[i].Name] = d
 	}
 	return described, nil
 }

@@ -70,12 +70,17 @@ func (p *pages) planOf(ctx context.Context, name string) (*pagePlan, error) {
 	if plan.unreadable, err = unreadable(ctx, p.conn, p.source.selector, []table{*t}); err != nil {
 		return nil, err
 	}
+	types, err := t.columnTypes(ctx, p.conn)
+	if err != nil {
+		return nil, err
+	}
 	shape := fnv.New64a()
 	for _, column := range slices.Concat(wanted, order) {
 		a := &t.Columns[slices.IndexFunc(t.Columns, func(a attribute) bool { return a.Name == column })]
 		shape.Write(fmt.Appendf(nil, "%q %s,", column, a.TypeName)) // never fails
 		if len(plan.wanted) < len(wanted) {
 			plan.wanted, plan.types = append(plan.wanted, quoteName(column)), append(plan.types, a.TypeOID)
+			plan.table.Types = append(plan.table.Types, types[column])
 			continue
 		}
 		plan.key, plan.casts = append(plan.key, quoteName(column)), append(plan.casts, a.TypeName)

@@ -38,6 +38,7 @@ type relation struct {
 type column struct {
 	name     string
 	typeOID  uint32
+	modifier int32
 	identity bool // part of the replica identity
 	slot     int  // its index in a row of the table; -1: not wanted
 	codec         // set if the column is wanted
@@ -63,11 +64,11 @@ func parseRelation(r *reader) relationMessage {
 	n := int(r.uint16())
 	for range n {
 		flags, name, typeOID := r.byte(), r.text(), r.uint32()
-		r.uint32() // type modifier
+		modifier := int32(r.uint32())
 		if r.broken {
 			break
 		}
-		m.columns = append(m.columns, column{name: name, typeOID: typeOID, identity: flags&1 != 0, slot: -1})
+		m.columns = append(m.columns, column{name: name, typeOID: typeOID, modifier: modifier, identity: flags&1 != 0, slot: -1})
 	}
 	return m
 }
@@ -139,20 +140,21 @@ func (d *Decoder) choose(ctx context.Context, rel *relation, name string) error 
 		return fmt.Errorf("choosing the columns of %s: %w", name, err)
 	}
 	rel.columns, rel.last = m.columns, -1
+	types := make([]source.Type, len(wanted))
 	for slot, want := range wanted {
 		i := slices.Index(columns, want)
 		if i < 0 {
 			continue // the table had no such column when the rows were written
 		}
 		c := &rel.columns[i]
-		c.slot = slot
+		c.slot, types[slot] = slot, d.typeOf(c)
 		if c.codec, err = d.codecOf(ctx, c.typeOID); err != nil {
 			return fmt.Errorf("looking at column %q of %s: %w", want, name, err)
 		}
 		rel.last = max(rel.last, i)
 	}
 	rel.ignored = ignoredOf(d.Selector, name, columns, primary)
-	rel.table = &source.Table{Name: name, Columns: wanted, PrimaryKey: primary, LacksOld: d.lacksOld(rel, source.TouchColumns(d.Selector, name))}
+	rel.table = &source.Table{Name: name, Columns: wanted, Types: types, PrimaryKey: primary, LacksOld: d.lacksOld(rel, source.TouchColumns(d.Selector, name))}
 	rel.resolved = true
 	return nil
 }

@@ -1,0 +1,73 @@
+package rows
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/go-mysql-org/go-mysql/mysql"
+
+	"github.com/kafkasync/kafkasync/source"
+)
+
+// Types returns the types of the rows that are handed out. info is the one that the layout was made with.
+func (l *Layout) Types(info *TableInfo) []source.Type {
+	types := make([]source.Type, len(l.new))
+	for i := range l.columns {
+		if c := &l.columns[i]; c.slot >= 0 {
+			types[c.slot] = typeOf(c.field, &info.Columns[i])
+		}
+	}
+	return types
+}
+
+// TypeNamed returns the type of a column as the log gives it, from DATA_TYPE and COLUMN_TYPE of information_schema.
+func TypeNamed(dataType, columnType string) source.Type {
+	codes := typesOf(dataType)
+	if len(codes) == 0 {
+		return source.Type{Base: source.TypeText}
+	}
+	var size, scale int
+	_, _ = fmt.Sscanf(strings.ToLower(columnType), dataType+"(%d,%d)", &size, &scale) // a number that the type lacks stays 0
+	info := DescribeColumn("", dataType, columnType, "")
+	if dataType == "vector" { // MariaDB logs it as a VARBINARY
+		info.Charset = charsetBinary
+	}
+	return typeOf(field{code: codes[0], meta: uint16(size<<8 | scale), width: (size + 7) / 8}, &info)
+}
+
+// typeOf returns the type of the values that decoderOf gives.
+func typeOf(f field, info *ColumnInfo) source.Type {
+	base := source.TypeText
+	switch f.code {
+	case mysql.MYSQL_TYPE_NEWDECIMAL:
+		return source.DecimalType(int(f.meta>>8), int(f.meta&0xff))
+	case mysql.MYSQL_TYPE_TINY, mysql.MYSQL_TYPE_SHORT, mysql.MYSQL_TYPE_INT24, mysql.MYSQL_TYPE_LONG, mysql.MYSQL_TYPE_YEAR:
+		base = source.TypeInt
+	case mysql.MYSQL_TYPE_LONGLONG:
+		if base = source.TypeBigInt; info.Unsigned {
+			base = source.TypeUnsigned
+		}
+	case mysql.MYSQL_TYPE_BIT:
+		if base = source.TypeInt; f.width > 4 {
+			base = source.TypeUnsigned
+		}
+	case mysql.MYSQL_TYPE_FLOAT, mysql.MYSQL_TYPE_DOUBLE:
+		base = source.TypeFloat
+	case mysql.MYSQL_TYPE_DATE, mysql.MYSQL_TYPE_NEWDATE:
+		base = source.TypeDate
+	case mysql.MYSQL_TYPE_TIME, mysql.MYSQL_TYPE_TIME2:
+		base = source.TypeTime
+	case mysql.MYSQL_TYPE_DATETIME, mysql.MYSQL_TYPE_DATETIME2:
+		base = source.TypeLocalTimestamp
+	case mysql.MYSQL_TYPE_TIMESTAMP, mysql.MYSQL_TYPE_TIMESTAMP2:
+		base = source.TypeTimestamp
+	case mysql.MYSQL_TYPE_GEOMETRY, mysql.MYSQL_TYPE_VECTOR:
+		base = source.TypeBinary
+	case mysql.MYSQL_TYPE_STRING, mysql.MYSQL_TYPE_VARCHAR, mysql.MYSQL_TYPE_VAR_STRING, mysql.MYSQL_TYPE_BLOB:
+		if info.Charset == charsetBinary && !slices.Contains([]string{"uuid", "inet4", "inet6"}, info.DataType) {
+			base = source.TypeBinary
+		}
+	}
+	return source.Type{Base: base}
+}

@@ -1,0 +1,40 @@
+package postgres
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+
+	"github.com/jackc/pgx/v5"
+
+	"github.com/kafkasync/kafkasync/source"
+	"github.com/kafkasync/kafkasync/source/postgres/pgoutput"
+)
+
+// firstMadeOID is above the oids of all built-in types.
+const firstMadeOID = 10000
+
+// columnTypes returns the types of the table's columns by name, as the log gives them.
+func (t *table) columnTypes(ctx context.Context, conn *pgx.Conn) (map[string]source.Type, error) {
+	var made []uint32
+	for i := range t.Columns {
+		if oid := t.Columns[i].TypeOID; oid >= firstMadeOID {
+			made = append(made, oid)
+		}
+	}
+	var bases map[uint32]baseType
+	if len(made) > 0 {
+		var err error
+		if bases, err = baseTypes(ctx, conn, made); err != nil {
+			return nil, err
+		}
+	}
+	types := map[string]source.Type{}
+	for i := range t.Columns {
+		a := &t.Columns[i]
+		var precision, scale int
+		_, _ = fmt.Sscanf(a.TypeName, "numeric(%d,%d)", &precision, &scale) // both stay 0 for every other type
+		types[a.Name] = pgoutput.TypeOf(cmp.Or(bases[a.TypeOID].oid, a.TypeOID), precision, scale)
+	}
+	return types, nil
+}
