@@ -31,6 +31,7 @@ func mayImport() map[string][]string {
 	everyone := []string{
 		".", "config", "source", "source/postgres", "source/mysql", "sink", "sink/kafka", "raftstate", "delayer", "consumer",
 		"internal/route", "internal/pipeline", "internal/backfill", "internal/web", "internal/store/record", "internal/histogram", "internal/typo", "internal/wait",
+		"internal/schema",
 	}
 	return map[string][]string{
 		// The terms and interfaces.
@@ -69,6 +70,9 @@ func mayImport() map[string][]string {
 		"internal/pipeline": {".", "source", "sink", "internal/route", "internal/histogram", "internal/wait"},
 		"internal/backfill": {".", "source", "internal/route", "internal/wait"},
 		"internal/web":      {".", "source", "internal/pipeline", "internal/store/record", "internal/histogram", "internal/renewed", "github.com/prometheus"},
+
+		// Values with a schema, and the registry of the schemas.
+		"internal/schema": {".", "source", "internal/route", "github.com/twmb/franz-go/pkg/sr"},
 
 		// The client for librdkafka.
 		"internal/rdkafka": {".", kafka},
@@ -142,10 +146,10 @@ func mayImport() map[string][]string {
 		"source/mysql/internal/rowstest": {"source"},
 
 		// Compares the messages of a row from the log with those from its table.
-		"internal/route/routetest": {"source", "internal/route"},
+		"internal/route/routetest": {"source", "internal/route", "internal/schema"},
 
 		// The configuration, the node that connects all parts, and the programs.
-		"config":                    {".", "source/mysql", "source/postgres", "sink/kafka", "internal/route", "internal/store/opensearch", "internal/store/redis", "internal/store/webhook", "internal/typo", "github.com/goccy/go-yaml"},
+		"config":                    {".", "source/mysql", "source/postgres", "sink/kafka", "internal/route", "internal/schema", "internal/store/opensearch", "internal/store/redis", "internal/store/webhook", "internal/typo", "github.com/goccy/go-yaml"},
 		"internal/node":             append(everyone, "github.com/prometheus"),
 		"internal/devstack":         {pgx, gomysql, kafka, embedded},
 		"internal/devstack/devtest": {"internal/devstack", pgx, kafka},

@@ -21,6 +21,7 @@ import (
 	"strings"
 
 	"github.com/kafkasync/kafkasync/internal/route"
+	"github.com/kafkasync/kafkasync/internal/schema"
 	"github.com/kafkasync/kafkasync/sink/kafka"
 	"github.com/kafkasync/kafkasync/source/mysql"
 	"github.com/kafkasync/kafkasync/source/postgres"
@@ -36,7 +37,8 @@ type Config struct {
 	Cluster     Cluster
 	HTTP        HTTP
 	Kafka       kafka.Config
-	Pipelines   []Pipeline // at least one
+	Registry    schema.Config // has no URL if the file names none
+	Pipelines   []Pipeline    // at least one
 	Stores      []Store
 	// StoresProblem says what is wrong below stores; nil if nothing is. Then there are no Stores, and the nodes run all the same.
 	StoresProblem error
@@ -174,7 +176,7 @@ func (c *Config) nodeNames() string {
 }
 
 func (r *reader) config(root field) *Config {
-	o := r.object(root, "name", "data_dir", "cluster", "http", "kafka", "pipelines", "stores")
+	o := r.object(root, "name", "data_dir", "cluster", "http", "kafka", "registry", "pipelines", "stores")
 	c := &Config{
 		Name:    "kafkasync",
 		DataDir: "./data",
@@ -203,7 +205,9 @@ func (r *reader) config(root field) *Config {
 		c.NodeID = ""
 	}
 	r.kafka(o, &c.Kafka)
+	r.registry(o, &c.Registry)
 	c.Pipelines = r.pipelines(o, c)
 	r.stores(o, c)
+	r.storeKeys(o, c)
 	return c
 }

@@ -18,6 +18,8 @@ var missingBlank = regexp.MustCompile(`^[a-z_]+:[^\s/]`)
 
 // reader reads the values of the YAML tree and collects their problems.
 type reader struct {
+	hasRegistry bool // the file has the key registry
+
 	file     string
 	env      func(string) (string, bool)
 	used     func(key string) bool // reports whether the program uses a key, such as pipelines.name; nil: it uses all

@@ -21,7 +21,8 @@ import (
 // reads the one that equals the key.
 //
 // For a composite id, T is a struct of such fields, each with the name of its column or with a json tag that names it. A
-// tombstone has only a key: its parts are read in the order of the fields.
+// tombstone has only a key: its parts are read in the order of the fields. So is the key of a message in Avro or Protobuf,
+// which is why ID needs no schema registry.
 func ID[T comparable](m *kafkasync.Message) (T, error) {
 	plan, err := planOf[T]()
 	if err != nil {
@@ -210,10 +211,10 @@ func readID[T comparable](p *idPlan, m *kafkasync.Message) (id T, err error) {
 		return id, fmt.Errorf("it truncates %s and names no row", m.Table)
 	}
 	value := reflect.ValueOf(&id).Elem()
-	if m.Value == nil {
+	if payload := payloadOf(m.Value); payload == nil {
 		err = p.fromKey(value, m.Key)
 	} else {
-		err = p.fromPayload(value, m)
+		err = p.fromPayload(value, m.Key, payload)
 	}
 	if err != nil {
 		return id, fmt.Errorf("reading its id: %w", err)
@@ -227,15 +228,28 @@ type column struct {
 	raw  json.RawMessage
 }
 
-func (p *idPlan) fromPayload(into reflect.Value, m *kafkasync.Message) error {
-	columns, err := columnsOf(m.Value)
+// payloadOf returns the JSON in a value; nil for a tombstone, and for a value in Avro or Protobuf. A value with a schema begins with a
+// zero and four bytes of the schema's id. After them, neither Avro nor Protobuf of kafkasync begins with a brace.
+func payloadOf(value []byte) []byte {
+	const header = 5
+	switch {
+	case len(value) <= header || value[0] != 0:
+		return value
+	case value[header] == '{':
+		return value[header:]
+	}
+	return nil
+}
+
+func (p *idPlan) fromPayload(into reflect.Value, key, payload []byte) error {
+	columns, err := columnsOf(payload)
 	if err != nil {
-		return fmt.Errorf("the payload %.200q is no JSON object: %w", m.Value, err)
+		return fmt.Errorf("the payload %.200q is no JSON object: %w", payload, err)
 	}
 	if len(p.fields) == 0 {
 		var unfit error
 		for _, c := range columns {
-			if len(columns) > 1 && text(c.raw) != string(m.Key) {
+			if len(columns) > 1 && text(c.raw) != string(key) {
 				continue
 			}
 			err := readColumn(into, c)
@@ -249,7 +263,7 @@ func (p *idPlan) fromPayload(into reflect.Value, m *kafkasync.Message) error {
 		if unfit != nil {
 			return unfit
 		}
-		return fmt.Errorf("none of the columns of the payload %.200q is the key %.200q: a composite id is a struct", m.Value, m.Key)
+		return fmt.Errorf("none of the columns of the payload %.200q is the key %.200q: a composite id is a struct", payload, key)
 	}
 	for _, f := range p.fields {
 		found := false
@@ -263,13 +277,13 @@ func (p *idPlan) fromPayload(into reflect.Value, m *kafkasync.Message) error {
 		}
 		if !found {
 			return fmt.Errorf("the payload %.200q has no column %s, as the id type %s wants it: name the column in the field's json tag, "+
-				"or list it in the rule's payload", m.Value, f.column, p.of)
+				"or list it in the rule's payload", payload, f.column, p.of)
 		}
 	}
 	return nil
 }
 
-// fromKey reads the id of a tombstone, which has no payload.
+// fromKey reads the id of a message that has no payload in JSON.
 func (p *idPlan) fromKey(into reflect.Value, key []byte) error {
 	if len(p.fields) == 0 {
 		quoted, err := json.Marshal(string(key))

@@ -165,6 +165,9 @@ func inspect(ctx context.Context, cfg *config.Config) ([]finding, error) {
 		for _, f := range slotInData(node.Check(ctx, cfg, p, seen, opts), p, cfg.DataDir, others) {
 			findings = append(findings, finding{f, p.Name})
 		}
+		for _, f := range node.CheckSchemas(ctx, cfg, p, router, seen.tables) {
+			findings = append(findings, finding{f, p.Name})
+		}
 		findings = append(findings, missing(running, p.Name)...)
 		found, err := router.Topics(seen.tables)
 		for _, problem := range separate(err) {

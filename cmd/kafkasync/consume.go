@@ -51,7 +51,8 @@ it; the value of a tombstone is null.`,
 				return usageErrorf("--limit cannot be %d: want a positive number, or 0 for no limit", options.Limit)
 			}
 			options.Topic, options.Brokers = args[0], brokers
-			if len(brokers) == 0 || cmd.Flags().Changed("config") {
+			hasFile := len(brokers) == 0 || cmd.Flags().Changed("config")
+			if hasFile {
 				cfg, err := loadPart(cmd, file, "kafka.brokers", "kafka.config")
 				if err != nil {
 					return err
@@ -61,7 +62,7 @@ it; the value of a tombstone is null.`,
 					options.Brokers = cfg.Kafka.Brokers
 				}
 			}
-			err := tail.Run(cmd.Context(), options, printer(cmd.OutOrStdout(), asJSON))
+			err := tail.Run(cmd.Context(), options, withSchemas(cmd, file, hasFile, printer(cmd.OutOrStdout(), asJSON)))
 			if cmd.Context().Err() != nil {
 				return nil //nolint:nilerr // interrupted, which is how the command normally ends
 			}

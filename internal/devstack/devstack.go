@@ -42,6 +42,7 @@ const (
 	ComponentRuby      Component = "ruby"       // with Rails, Puma, the drivers of ActiveRecord, and the C library of the gem rdkafka
 
 	ComponentOpenSearch Component = "opensearch" // the search engine, from conda-forge
+	ComponentRegistry   Component = "registry"   // Apicurio, a schema registry, from Maven
 
 	ComponentPrometheus Component = "prometheus" // the server and promtool: see PrometheusProgram
 	ComponentDebezium   Component = "debezium"   // its connectors, and Kafka Connect to run them: see DebeziumJars
@@ -63,6 +64,7 @@ func installers() map[Component]installer {
 		ComponentPrometheus: {prometheusInstalled, installPrometheus},
 		ComponentRuby:       {rubyInstalled, installRuby},
 		ComponentOpenSearch: {openSearchInstalled, installOpenSearch},
+		ComponentRegistry:   {registryInstalled, installRegistry},
 		ComponentKcat:       fromApt("kcat", "kcat"),
 		ComponentSystemd:    fromApt("systemd-analyze", "systemd"),
 		ComponentPgBouncer:  serverFromApt(pgBouncerInstalled, "pgbouncer"),

@@ -99,13 +99,8 @@ func jarsInstalled(libs string) bool { return exists(libs) && onPath("java") }
 
 // installJars downloads the jars of a pom.xml, with all that they depend on, with Maven.
 func installJars(ctx context.Context, log io.Writer, what, libs string, pom []byte) error {
-	for program, pkg := range map[string]string{"java": "default-jre-headless", "mvn": "maven"} {
-		if onPath(program) {
-			continue
-		}
-		if err := aptInstall(ctx, log, pkg); err != nil {
-			return err
-		}
+	if err := installMaven(ctx, log); err != nil {
+		return err
 	}
 	if exists(libs) {
 		return nil // only Java was missing
@@ -117,4 +112,17 @@ func installJars(ctx context.Context, log io.Writer, what, libs string, pom []by
 		}
 		return run(ctx, work, "mvn", "-q", "-B", "dependency:copy-dependencies", "-DoutputDirectory="+whole)
 	})
+}
+
+// installMaven installs Java and Maven, if they are missing.
+func installMaven(ctx context.Context, log io.Writer) error {
+	for program, pkg := range map[string]string{"java": "default-jre-headless", "mvn": "maven"} {
+		if onPath(program) {
+			continue
+		}
+		if err := aptInstall(ctx, log, pkg); err != nil {
+			return err
+		}
+	}
+	return nil
 }

@@ -133,6 +133,7 @@ func (n *Node) add(p config.Pipeline) (managedPipeline, error) {
 		return managedPipeline{}, err
 	}
 	run := withClaims(router, writers.around(pipe.Run))
+	run = withSchemas(n.cfg.Registry, p, router, log, run)
 	run = withReplacementGaps(p.Name, func() []managedPipeline { return n.pipelines }, n.raft.Status, run)
 	run = n.withNamings(run)
 	run = withPauses(pausedRun{name: p.Name, source: source, status: pipe.Status(), log: log}, n.raft.PausedSince, run)

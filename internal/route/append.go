@@ -151,6 +151,9 @@ func (p *plan) append(dst []kafkasync.Message, buf *Buffer, c *source.Change, op
 
 // appendValue appends the payload without the columns that the log lacks.
 func (p *plan) appendValue(buf *Buffer, row, rest []source.Value) error {
+	if p.encoder != nil {
+		return p.appendFormatted(buf, row, rest)
+	}
 	out := append(buf.bytes, '{')
 	first := true
 	for i := range p.payload {

@@ -154,6 +154,9 @@ func isNumber(b []byte) bool {
 
 // appendKey appends the key of a row's message: a single column bare, several as a JSON array.
 func (p *plan) appendKey(buf *Buffer, row, rest []source.Value) error {
+	if p.keyTexts != nil {
+		return p.appendFormattedKey(buf, row, rest)
+	}
 	if len(p.key) == 1 {
 		i := p.key[0]
 		v, err := p.keyValue(i, row, rest)

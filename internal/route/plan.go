@@ -20,6 +20,10 @@ type plan struct {
 	identity []int  // columns whose change makes another row: those of the key, and those of the primary key in the payload
 	nulls    []byte // the value of a truncate
 
+	encoder  Encoder        // nil unless the rule has a Format
+	values   []source.Value // of the payload, for the encoder
+	keyTexts []string       // nil unless the rule has a KeyFormat
+
 	touched bool       // a rule touches the table
 	touches *touchPlan // nil until the first change
 }
@@ -63,7 +67,11 @@ func (r *Router) newPlan(table *source.Table) (*plan, error) {
 	if err != nil {
 		return nil, err
 	}
-	return r.planOf(table, one, topic, key, payload), nil
+	p, types := r.planOf(table, one, topic, key, payload), map[string]source.Type{}
+	for i, t := range table.Types {
+		types[table.Columns[i]] = t
+	}
+	return p, p.useFormat(payload, types)
 }
 
 // planOf returns the plan of a table whose topic, key and payload are chosen.
@@ -72,6 +80,9 @@ func (r *Router) planOf(table *source.Table, one *rule, topic string, key []stri
 	p.blank = kafkasync.Message{Topic: topic, Pipeline: r.pipeline, Table: table.Name, Delay: one.Delay}
 	for _, name := range key {
 		p.key = append(p.key, slices.Index(table.Columns, name))
+	}
+	if one.KeyFormat != "" {
+		p.keyTexts = r.keyTexts(table.Name, one)
 	}
 	p.identity = slices.Clone(p.key)
 	for _, c := range payload {

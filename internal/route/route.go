@@ -2,9 +2,9 @@
 // the file say.
 //
 // It promises that a message follows from the rule and the change alone, that
-// every value it writes is valid JSON, and that a key is never guessed: a key
+// every value without a Format is valid JSON, and that a key is never guessed: a key
 // that the log does not hold is an error, and no change is passed over. It does
-// no I/O and allocates nothing per row.
+// no I/O of its own and allocates nothing per row.
 package route
 
 import (
@@ -25,6 +25,8 @@ type Router struct {
 
 	described atomic.Pointer[map[string]source.Description] // the tables that take part in touches
 	outdated  atomic.Bool                                   // one of them may have changed since
+
+	encoderOf atomic.Pointer[func(Payload) (Encoder, error)] // see UseSchemas
 
 	named map[string]claim // the topics of tables that rules name in full, by topic
 

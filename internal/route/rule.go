@@ -25,6 +25,9 @@ type Rule struct {
 	Tombstones bool
 	Refresh    time.Duration // within which all rows are published again; 0: never. Package backfill does it
 
+	Format    Format
+	KeyFormat string // template over the columns of Key, in their order, and {pipeline}, {schema}, {table}; see KeyColumns
+
 	Ignore []string // columns: an update that changes nothing else is not published
 
 	Touches     []Touch

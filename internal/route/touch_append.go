@@ -204,5 +204,9 @@ func (p *plan) planDirect(t *touch, given *Touch, described map[string]source.De
 		}
 		cells = append(cells, c)
 	}
-	t.direct, t.cells, t.row = p.router.planOf(table, rule, topic, key, payload), cells, make([]source.Value, len(cells))
+	direct := p.router.planOf(table, rule, topic, key, payload)
+	if direct.useFormat(payload, parent.Types) != nil {
+		return // the lookup reports it, and is tried again
+	}
+	t.direct, t.cells, t.row = direct, cells, make([]source.Value, len(cells))
 }

@@ -68,6 +68,7 @@ var (
 	kafka    shared[*devstack.Kafka]
 	search   shared[*devstack.OpenSearch]
 	redis    shared[*devstack.Redis]
+	registry shared[*devstack.Registry]
 	serial   atomic.Int64
 )
 
@@ -121,7 +122,7 @@ func stackOf(test string) string {
 // Without it the guards of package devstack stop the servers, but the test process does not wait for that.
 func Main(m *testing.M, last ...func() error) {
 	code := m.Run()
-	for _, stop := range append([]func() error{closePostgres, mysql.close, mariadb.close, kafka.close, search.close, redis.close}, last...) {
+	for _, stop := range append([]func() error{closePostgres, mysql.close, mariadb.close, kafka.close, search.close, redis.close, registry.close}, last...) {
 		if err := stop(); err != nil {
 			fmt.Fprintln(os.Stderr, err)
 			code = max(code, 1)
@@ -190,6 +191,12 @@ func Kafka(t testing.TB) *devstack.Kafka {
 func OpenSearch(t testing.TB) *devstack.OpenSearch {
 	t.Helper()
 	return search.get(t, devstack.StartOpenSearch, devstack.ComponentOpenSearch)
+}
+
+// Registry returns the process's schema registry. Each test uses subjects of its own, such as those that begin with Topic.
+func Registry(t testing.TB) *devstack.Registry {
+	t.Helper()
+	return registry.get(t, devstack.StartRegistry, devstack.ComponentRegistry)
 }
 
 // Redis returns the process's Redis. Each test uses keys of its own, such as those that begin with Topic. A test that stops, configures or

@@ -13,7 +13,7 @@ import (
 
 // SameMessages reads tables page by page, and fails the test unless their rows give the same messages as the
 // changes of the log: the same topic, key and value, byte for byte, under every encoding. The changes must
-// have created all rows of their tables.
+// have created all rows of their tables. Their values must also survive every format with a schema.
 func SameMessages(t *testing.T, s source.Readable, rules []route.Rule, created []source.Change) {
 	t.Helper()
 	logged := map[string][]source.Change{}
@@ -31,6 +31,7 @@ func SameMessages(t *testing.T, s source.Readable, rules []route.Rule, created [
 	}()
 	for table, changes := range logged {
 		read := readTable(t, reader, table, len(changes))
+		surviveFormats(t, s, rules, changes, read)
 		for _, enc := range []route.Encoding{{}, {BigintAsString: true, BinaryAsBase64: true}} {
 			got, want := messages(t, rules, enc, read), messages(t, rules, enc, changes)
 			for _, m := range got {

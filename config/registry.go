@@ -1,0 +1,139 @@
+package config
+
+import (
+	"fmt"
+	"net/url"
+	"slices"
+	"strings"
+
+	"github.com/goccy/go-yaml/token"
+
+	"github.com/kafkasync/kafkasync/internal/route"
+	"github.com/kafkasync/kafkasync/internal/schema"
+)
+
+// registry reads the settings of the schema registry.
+func (r *reader) registry(o *object, c *schema.Config) {
+	f, ok := o.get("registry")
+	if r.hasRegistry = ok; !ok {
+		return
+	}
+	e := r.object(f, "url", "username", "password", "token", "ca")
+	r.address(e, "https://registry:8081", "http://", "https://")
+	e.texts(map[string]*string{"url": &c.URL, "username": &c.Username, "password": &c.Password, "token": &c.Token, "ca": &c.CA})
+	c.URL = strings.TrimRight(c.URL, "/")
+	if t, ok := e.text("url"); ok {
+		if u, err := url.Parse(t.value); err != nil || strings.ContainsAny(t.value, "@?#") || u.Scheme != "" && u.Opaque == "" && u.Host == "" {
+			r.report(t.at, "registry.url must have a host, and no login or parameters", "write its address, such as https://registry:8081, and the login under username and password")
+		}
+	}
+	_, named := e.get("username")
+	if token, ok := e.get("token"); ok && named {
+		r.report(token.key, "registry has a username and a token", "remove one of the two")
+	}
+	if password, ok := e.get("password"); ok && !named {
+		r.report(password.key, "registry has a password and no username", "add username:, which is the API key on Confluent Cloud")
+	}
+}
+
+// format reads how a rule writes keys and values. Its key and payload have been read.
+func (r *reader) format(o *object, one *routed) {
+	rule := &one.rule
+	r.keyFormat(o, rule)
+	rule.Format.Bare = o.choice("schema_id", "prefix", "none")
+	rule.Format.Subject = o.oneOf("subject", route.SubjectTopic, route.SubjectRecord, route.SubjectTopicRecord)
+	name := o.oneOf("format", "json", route.Avro, route.Protobuf, route.JSONSchema)
+	at := func(key string) *token.Token { return o.fields[key].key }
+	if _, given := o.get("format"); given && name == "" {
+		return
+	}
+	if name == "" || name == "json" {
+		for _, key := range []string{"subject", "schema_id"} {
+			if f, ok := o.get(key); ok {
+				r.report(f.key, f.path+" has no effect without a schema", "remove it, or add format: avro")
+			}
+		}
+		return
+	}
+	rule.Format.Name = name
+	if !r.hasRegistry {
+		r.report(at("format"), fmt.Sprintf("format %s needs a schema registry", name), "write registry: with url: below it, beside kafka:")
+	}
+	if rule.Format.Bare {
+		r.checkBare(o, rule)
+		return
+	}
+	// Consumers of such values take the id from the key. So the key has to be the id, and nothing else.
+	inPayload := func(column string) bool {
+		return slices.ContainsFunc(rule.Payload, func(c route.Column) bool { return c.Source == column })
+	}
+	switch {
+	case rule.KeyFormat != "":
+		r.conflict(at("key_format"), o.path+" has key_format and values that begin with the id of their schema, which KaufmannEx would read as a wrong value",
+			"add schema_id: none with format: avro, or remove format or key_format")
+	case name != route.JSONSchema && slices.ContainsFunc(rule.Key, func(column string) bool { return !inPayload(column) }):
+		r.conflict(at("key"), fmt.Sprintf("with format %s, the payload of %s must hold the columns of its key", name, o.path),
+			fmt.Sprintf("list them under payload, such as payload: [%s]", strings.Join(rule.Key, ", ")))
+	}
+}
+
+// checkBare checks a rule with schema_id: none. Its readers find the schema by the name that the key begins with.
+func (r *reader) checkBare(o *object, rule *route.Rule) {
+	at := o.fields["schema_id"].key
+	event, _, found := strings.Cut(rule.KeyFormat, "#")
+	_, hasColumn := route.KeyColumns(event)
+	switch {
+	case rule.Format.Name != route.Avro:
+		r.conflict(at, o.path+".schema_id: none needs format: avro", "write format: avro; for JSON without the id, remove format and schema_id")
+	case !found || event == "" || hasColumn == nil:
+		r.conflict(at, o.path+".schema_id: none needs a key that begins with the subject and a #", `write a key such as key_format: "products#{id}"`)
+	case rule.Format.Subject != "":
+		r.conflict(o.fields["subject"].key, o.path+".subject has no effect beside schema_id: none", "remove it: the subject is what stands before the # of key_format")
+	}
+}
+
+// keyFormat reads the template of the key, whose columns are the rule's key.
+func (r *reader) keyFormat(o *object, rule *route.Rule) {
+	t, ok := o.text("key_format")
+	if !ok {
+		return
+	}
+	if f, both := o.get("key"); both {
+		r.report(f.key, o.path+" has key and key_format", "remove key: the columns in key_format are the key")
+	}
+	columns, err := route.KeyColumns(t.value)
+	if err != nil {
+		r.report(t.at, fmt.Sprintf("%s.key_format cannot be %s: %v", o.path, t.quoted, err), `write a text with the columns of the key in braces, such as "products#{id}"`)
+	}
+	rule.Key, rule.KeyFormat = columns, t.value
+}
+
+// oneOf reads one of several words; "" if the key is missing or has a problem.
+func (o *object) oneOf(key string, words ...string) string {
+	t, ok := o.text(key)
+	if word := strings.ToLower(t.value); !ok || slices.Contains(words, word) {
+		return word
+	}
+	last := len(words) - 1
+	o.cannotBe(key, t, fmt.Sprintf("write %s or %s", strings.Join(words[:last], ", "), words[last]))
+	return ""
+}
+
+// storeKeys refuses stores of tables with a key_format: a store takes the key of a message for the id of its row.
+func (r *reader) storeKeys(o *object, c *Config) {
+	before := len(r.problems)
+	for _, s := range c.Stores {
+		at := slices.IndexFunc(c.Pipelines, func(p Pipeline) bool { return p.Name == s.Pipeline })
+		if at < 0 {
+			continue
+		}
+		router, _ := route.New(s.Pipeline, c.Pipelines[at].Rules, route.Encoding{}) // its error is about topics
+		if rule, _ := router.Rule(s.Table); rule.KeyFormat != "" {
+			r.report(o.fields["stores"].key, fmt.Sprintf("store %s cannot follow %s, whose rule has key_format: a store reads the ids from the keys", s.Name, s.Table),
+				"publish the table in a second pipeline, to another topic and without key_format, and name that pipeline in the store")
+		}
+	}
+	if found := slices.Clone(r.problems[before:]); len(found) > 0 { // as in stores, the nodes run all the same
+		c.Stores, c.StoresProblem, r.problems = nil, found, r.problems[:before]
+	}
+}

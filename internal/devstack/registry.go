@@ -1,0 +1,100 @@
+package devstack
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"net/http"
+	"os"
+	"path/filepath"
+	"syscall"
+)
+
+// registryVersion is a version of Apicurio Registry that Maven Central has as a program.
+const registryVersion = "2.3.1.Final"
+
+// registryDir returns the folder of the installed program.
+func registryDir() (string, error) {
+	cache, err := cacheDir()
+	return filepath.Join(cache, "apicurio-"+registryVersion), err
+}
+
+func registryInstalled() bool {
+	dir, err := registryDir()
+	return err == nil && jarsInstalled(dir)
+}
+
+func installRegistry(ctx context.Context, log io.Writer) error {
+	dir, err := registryDir()
+	if err != nil {
+		return err
+	}
+	if err := installMaven(ctx, log); err != nil || exists(dir) {
+		return err
+	}
+	announce(log, "Apicurio Registry %s (Maven, 101 MB) into %s", registryVersion, dir)
+	return complete(dir, func(work, whole string) error {
+		if err := os.Mkdir(whole, 0o755); err != nil {
+			return fmt.Errorf("creating the folder of the registry: %w", err)
+		}
+		if err := run(ctx, work, "mvn", "-q", "-B", "dependency:copy", "-Dartifact=io.apicurio:apicurio-registry-app:"+registryVersion+":tar.gz:all", "-DoutputDirectory="+work); err != nil {
+			return err
+		}
+		return run(ctx, whole, "tar", "xzf", filepath.Join(work, "apicurio-registry-app-"+registryVersion+"-all.tar.gz"))
+	})
+}
+
+// Registry is a schema registry with Confluent's API, without a login. It keeps its schemas in memory, and takes every
+// version unless its subject was given a level of compatibility.
+type Registry struct {
+	*instance
+	port int
+}
+
+// StartRegistry starts a server and returns once it answers. ctx limits only the start; the server then runs until Close.
+func StartRegistry(ctx context.Context) (*Registry, error) {
+	dir, err := registryDir()
+	if err != nil || !exists(dir) {
+		return nil, errors.Join(err, errors.New("this machine has no schema registry: devstack.Install was not called"))
+	}
+	inst, err := newInstance("Registry", "", "KILL")
+	if err != nil {
+		return nil, err
+	}
+	r := &Registry{instance: inst}
+	if err := onFreePorts(ctx, 1, func(ports []int) error {
+		r.port = ports[0]
+		proc, err := r.begin(command{line: []string{
+			"java", "-Xmx256m", "-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1", "-Djava.io.tmpdir=" + r.dir,
+			"-Dquarkus.http.host=127.0.0.1", fmt.Sprintf("-Dquarkus.http.port=%d", r.port),
+			"-Dquarkus.datasource.jdbc.initial-size=1", "-Dquarkus.datasource.jdbc.min-size=1",
+			"-jar", filepath.Join(dir, "apicurio-registry-app-"+registryVersion+"-runner.jar"),
+		}})
+		if err != nil {
+			return err
+		}
+		return proc.readyWithin(ctx, 4*startTimeout, r.answers)
+	}); err != nil {
+		return nil, errors.Join(err, r.Close())
+	}
+	return r, nil
+}
+
+func (r *Registry) answers(ctx context.Context) bool {
+	request, err := http.NewRequestWithContext(ctx, http.MethodGet, r.URL()+"/subjects", nil)
+	if err != nil {
+		return false
+	}
+	response, err := http.DefaultClient.Do(request)
+	if err != nil {
+		return false
+	}
+	return response.Body.Close() == nil && response.StatusCode == http.StatusOK
+}
+
+// URL returns the address of Confluent's API.
+func (r *Registry) URL() string { return "http://" + loopback(r.port) + "/apis/ccompat/v6" }
+
+// Close kills the server and removes its folder.
+func (r *Registry) Close() error { return r.close(syscall.SIGKILL) }

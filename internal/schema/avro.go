@@ -1,0 +1,171 @@
+package schema
+
+import (
+	"encoding/binary"
+	"encoding/json"
+
+	"github.com/kafkasync/kafkasync/source"
+)
+
+// Every field is a union. Its first branch is null, and its second the field's type. Types that cannot hold all values of their column
+// have a third, with the text that JSON would have.
+const (
+	branchNull = iota
+	branchTyped
+	branchText
+)
+
+type avroRecord struct {
+	Type      string      `json:"type"`
+	Name      string      `json:"name"`
+	Namespace string      `json:"namespace"`
+	Fields    []avroField `json:"fields"`
+}
+
+type avroField struct {
+	Name    string `json:"name"`
+	Type    []any  `json:"type"`
+	Default any    `json:"default"`
+}
+
+// avroUnion returns the type of a field.
+func avroUnion(t source.Type) []any {
+	logical := func(base, name string) []any {
+		return []any{"null", map[string]any{"type": base, "logicalType": name}, "string"}
+	}
+	switch t.Base {
+	case source.TypeBigInt:
+		return []any{"null", "long"}
+	case source.TypeUnsigned:
+		return []any{"null", "long", "string"}
+	case source.TypeFloat:
+		return []any{"null", "double"}
+	case source.TypeBool:
+		return []any{"null", "boolean"}
+	case source.TypeBinary:
+		return []any{"null", "bytes"}
+	case source.TypeDecimal:
+		return []any{"null", map[string]any{"type": "bytes", "logicalType": "decimal", "precision": t.Precision, "scale": t.Scale}, "string"}
+	case source.TypeDate:
+		return logical("int", "date")
+	case source.TypeTime:
+		return logical("long", "time-micros")
+	case source.TypeLocalTimestamp:
+		return logical("long", "local-timestamp-micros")
+	case source.TypeTimestamp:
+		return logical("long", "timestamp-micros")
+	default:
+		return []any{"null", "string"}
+	}
+}
+
+func (s *Schema) avroText() string {
+	record := avroRecord{Type: "record", Fields: []avroField{}}
+	record.Namespace, record.Name = s.splitName()
+	for _, f := range s.fields {
+		record.Fields = append(record.Fields, avroField{Name: f.name, Type: avroUnion(f.Type)})
+	}
+	return marshal(record)
+}
+
+func (s *Schema) parseAvro(text string) bool {
+	var record avroRecord
+	if json.Unmarshal([]byte(text), &record) != nil || record.Type != "record" {
+		return false
+	}
+	for _, f := range record.Fields {
+		var digits struct{ Precision, Scale int }
+		if len(f.Type) > branchTyped {
+			_ = json.Unmarshal([]byte(marshal(f.Type[branchTyped])), &digits) // it fails for types without digits
+		}
+		t, ok := typeWritten(marshal(f.Type), source.DecimalType(digits.Precision, digits.Scale), func(t source.Type) string { return marshal(avroUnion(t)) })
+		if !ok {
+			return false
+		}
+		s.fields = append(s.fields, field{name: f.Name, Type: t})
+	}
+	return true
+}
+
+// appendAvro appends a row, or returns the slot whose value does not fit.
+func (w *Writer) appendAvro(dst []byte, row []source.Value) ([]byte, *slot) {
+	for i := range w.slots {
+		one := &w.slots[i]
+		if one.column < 0 || isNull(&row[one.column]) {
+			dst = binary.AppendVarint(dst, branchNull)
+			continue
+		}
+		v := &row[one.column]
+		out, ok := appendAvroTyped(binary.AppendVarint(dst, branchTyped), one.Type, v)
+		switch {
+		case ok:
+			dst = out
+		case (one.Base == source.TypeUnsigned || one.Base > source.TypeText) && isText(v):
+			dst = appendAvroBytes(binary.AppendVarint(dst, branchText), v.Bytes)
+		default:
+			return dst, one
+		}
+	}
+	return dst, nil
+}
+
+func appendAvroTyped(dst []byte, t source.Type, v *source.Value) ([]byte, bool) {
+	switch t.Base {
+	case source.TypeBigInt, source.TypeUnsigned:
+		n, ok := asInt(v)
+		return binary.AppendVarint(dst, n), ok
+	case source.TypeFloat:
+		return appendDouble(dst, v)
+	case source.TypeBool:
+		return appendBool(dst, v)
+	case source.TypeBinary:
+		return appendAvroBytes(dst, v.Bytes), v.Kind == source.Binary
+	case source.TypeText:
+		return appendAvroBytes(dst, v.Bytes), isText(v)
+	case source.TypeDecimal:
+		return appendDecimal(dst, t, v)
+	default:
+		n, ok := asTime(t.Base, v)
+		return binary.AppendVarint(dst, n), ok
+	}
+}
+
+func appendAvroBytes(dst, b []byte) []byte {
+	return append(binary.AppendVarint(dst, int64(len(b))), b...)
+}
+
+func (s *Schema) readAvro(r *reader, row []source.Value) {
+	for i, f := range s.fields {
+		switch r.long() {
+		case branchNull:
+		case branchTyped:
+			row[i] = r.avroTyped(f.Type)
+		case branchText:
+			row[i] = source.Value{Kind: source.Text, Bytes: r.take(uint64(r.long()))}
+			if _, ok := asUnsigned(&row[i]); ok && f.Base == source.TypeUnsigned {
+				row[i].Kind = source.BigInt
+			}
+		default:
+			r.fail()
+		}
+	}
+}
+
+func (r *reader) avroTyped(t source.Type) source.Value {
+	switch t.Base {
+	case source.TypeBigInt, source.TypeUnsigned:
+		return integer(r.long())
+	case source.TypeFloat:
+		return r.double()
+	case source.TypeBool:
+		return r.bool()
+	case source.TypeBinary:
+		return source.Value{Kind: source.Binary, Bytes: r.take(uint64(r.long()))}
+	case source.TypeText:
+		return source.Value{Kind: source.Text, Bytes: r.take(uint64(r.long()))}
+	case source.TypeDecimal:
+		return source.Value{Kind: source.Text, Bytes: decimalText(r.take(uint64(r.long())), t.Scale)}
+	default:
+		return source.Value{Kind: source.Text, Bytes: timeText(t.Base, r.long())}
+	}
+}

@@ -1,0 +1,162 @@
+package schema
+
+import (
+	"context"
+	"crypto/tls"
+	"crypto/x509"
+	"errors"
+	"fmt"
+	"net/http"
+	"os"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/sr"
+
+	"github.com/kafkasync/kafkasync"
+	"github.com/kafkasync/kafkasync/internal/route"
+)
+
+// Config holds the settings under registry.
+type Config struct {
+	URL                string // without a login; "": there is no registry
+	Username, Password string
+	Token              string // a bearer token, in place of a name and a password
+	CA                 string // a file with the certificates to trust; default: those of the system
+}
+
+// String returns the settings without the secrets.
+func (c Config) String() string {
+	return fmt.Sprintf("{URL:%s Username:%s CA:%s}", c.URL, c.Username, c.CA)
+}
+
+// GoString returns String, so that %#v shows no secret either.
+func (c Config) GoString() string { return c.String() }
+
+// MarshalText returns String, so that no encoder shows a secret either.
+func (c Config) MarshalText() ([]byte, error) { return []byte(c.String()), nil }
+
+const requestLimit = 10 * time.Second
+
+// client asks a registry. Its errors are Faults.
+type client struct {
+	url string
+	api *sr.Client
+}
+
+func newClient(cfg Config) (*client, error) {
+	if cfg.URL == "" {
+		return nil, errors.New("setting up the schema registry: it has no url")
+	}
+	options := []sr.ClientOpt{sr.URLs(cfg.URL), sr.UserAgent("kafkasync"), sr.HTTPClient(&http.Client{Timeout: requestLimit})}
+	switch {
+	case cfg.Token != "":
+		options = append(options, sr.BearerToken(cfg.Token))
+	case cfg.Username != "":
+		options = append(options, sr.BasicAuth(cfg.Username, cfg.Password))
+	}
+	if cfg.CA != "" {
+		pem, err := os.ReadFile(cfg.CA)
+		if trusted := x509.NewCertPool(); err == nil && trusted.AppendCertsFromPEM(pem) {
+			options = append(options, sr.DialTLSConfig(&tls.Config{RootCAs: trusted, MinVersion: tls.VersionTLS12}))
+		} else {
+			return nil, &kafkasync.Fault{
+				Class: kafkasync.Wait, What: "no certificate can be read from " + cfg.CA, Err: err, Fix: "name a file with certificates in PEM format under registry.ca",
+			}
+		}
+	}
+	api, err := sr.NewClient(options...)
+	if err != nil {
+		return nil, fmt.Errorf("setting up the schema registry: %w", err)
+	}
+	return &client{url: cfg.URL, api: api}, nil
+}
+
+// version is a schema in the registry.
+type version struct {
+	id     int
+	schema *Schema // nil: somebody else has written it, in a way that Parse does not read
+}
+
+// latest returns the latest version of a subject, as a schema of this format; nil if the subject has none.
+func (c *client) latest(ctx context.Context, subject, format string) (*version, error) {
+	found, err := c.api.SchemaByVersion(ctx, subject, -1)
+	if statusOf(err) == http.StatusNotFound {
+		return nil, nil
+	}
+	if err != nil {
+		return nil, c.fault("asking for subject "+subject, err)
+	}
+	// The type of the answer is not compared: some registries leave it out, and the text of one format is none of another.
+	if s, ok := Parse(format, found.Schema.Schema); ok {
+		return &version{found.ID, s}, nil
+	}
+	return &version{id: found.ID}, nil
+}
+
+// register returns the id of a schema, which becomes a version of the subject unless it is one. refused is the registry's reason not to take it.
+func (c *client) register(ctx context.Context, subject string, s *Schema) (id int, refused, err error) {
+	id, err = c.api.RegisterSchema(ctx, subject, s.request(), -1, -1)
+	if status := statusOf(err); status == http.StatusConflict || status == http.StatusUnprocessableEntity {
+		return 0, brief(err), nil
+	}
+	return id, nil, c.fault("registering a schema under subject "+subject, err)
+}
+
+// try is register without a change of the registry, for a subject that has a version. The id is 0.
+func (c *client) try(ctx context.Context, subject string, s *Schema) (id int, refused, err error) {
+	result, err := c.api.CheckCompatibility(ctx, subject, -1, s.request())
+	switch status := statusOf(err); {
+	case status == http.StatusConflict || status == http.StatusUnprocessableEntity:
+		return 0, brief(err), nil
+	case err == nil && !result.Is:
+		return 0, errors.New("it is not compatible with the latest version"), nil
+	}
+	return 0, nil, c.fault("trying a schema under subject "+subject, err)
+}
+
+func (s *Schema) request() sr.Schema {
+	kinds := map[string]sr.SchemaType{route.Avro: sr.TypeAvro, route.Protobuf: sr.TypeProtobuf, route.JSONSchema: sr.TypeJSON}
+	return sr.Schema{Schema: s.Text(), Type: kinds[s.format]}
+}
+
+// statusOf returns the HTTP status of an error; 0 if it has none.
+func statusOf(err error) int {
+	if answer, ok := errors.AsType[*sr.ResponseError](err); ok {
+		return answer.StatusCode
+	}
+	return 0
+}
+
+// brief shortens an answer, which may be the whole page of a proxy.
+func brief(err error) error {
+	return fmt.Errorf("HTTP %d %.300q", statusOf(err), err.Error())
+}
+
+// fault returns the error of a request with its fix; nil for nil.
+func (c *client) fault(doing string, err error) error {
+	if err == nil {
+		return nil
+	}
+	f := &kafkasync.Fault{
+		Class: kafkasync.Retry, What: fmt.Sprintf("%s: the schema registry at %s does not answer", doing, c.url), Err: err,
+		Fix: "start the registry, or correct registry.url; the changes stay in the log until it answers",
+	}
+	if _, untrusted := errors.AsType[*tls.CertificateVerificationError](err); untrusted {
+		f.Class, f.What = kafkasync.Wait, fmt.Sprintf("%s: the certificate of the schema registry at %s is not trusted", doing, c.url)
+		f.Fix = "name the file of its authority under registry.ca, and write the host of its certificate in registry.url"
+	}
+	switch status := statusOf(err); status {
+	case 0:
+		return f
+	case http.StatusUnauthorized, http.StatusForbidden:
+		f.Class, f.What = kafkasync.Wait, fmt.Sprintf("%s: the schema registry at %s refuses the login", doing, c.url)
+		f.Fix = "correct registry.username and registry.password, or registry.token; the login must be allowed to read and write the subject"
+	case http.StatusNotFound, http.StatusMethodNotAllowed:
+		f.Class, f.What = kafkasync.Wait, fmt.Sprintf("%s: there is no schema registry at %s", doing, c.url)
+		f.Fix = "correct registry.url; that of Apicurio ends with /apis/ccompat/v7, or v6"
+	default:
+		f.What, f.Fix = fmt.Sprintf("%s: the schema registry at %s has failed", doing, c.url), "see the log of the registry"
+	}
+	f.Err = brief(err)
+	return f
+}

@@ -1,0 +1,136 @@
+package schema
+
+import (
+	"encoding/binary"
+	"fmt"
+	"regexp"
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/kafkasync/kafkasync/source"
+)
+
+func protobufType(t source.Type) string {
+	switch t.Base {
+	case source.TypeBigInt:
+		return "int64"
+	case source.TypeUnsigned:
+		return "uint64"
+	case source.TypeFloat:
+		return "double"
+	case source.TypeBool:
+		return "bool"
+	case source.TypeBinary:
+		return "bytes"
+	default:
+		return "string"
+	}
+}
+
+// tag returns what stands before the field's value: its number, and how the length of the value is found.
+func (f *field) tag() uint64 {
+	const varint, fixed64, counted = 0, 1, 2
+	switch f.Base {
+	case source.TypeFloat:
+		return uint64(f.number)<<3 | fixed64
+	case source.TypeBinary, source.TypeText:
+		return uint64(f.number)<<3 | counted
+	default:
+		return uint64(f.number)<<3 | varint
+	}
+}
+
+// protobufText returns a file with one message. Its fields are optional, so that a reader can tell null from 0.
+func (s *Schema) protobufText() string {
+	namespace, name := s.splitName()
+	text := fmt.Appendf(nil, "syntax = \"proto3\";\npackage %s;\n\nmessage %s {\n", namespace, name)
+	for _, f := range s.fields {
+		text = fmt.Appendf(text, "  optional %s %s = %d;\n", protobufType(f.Type), f.name, f.number)
+	}
+	return string(text) + "}\n"
+}
+
+var (
+	protobufFile  = regexp.MustCompile(`^\s*syntax\s*=\s*"proto3";\s*package [\w.]+;\s*message \w+\s*\{([^{}]*)\}\s*$`)
+	protobufField = regexp.MustCompile(`optional (\w+) (\w+) = (\d{1,9});`)
+	comments      = regexp.MustCompile(`//.*`)
+)
+
+func (s *Schema) parseProtobuf(text string) bool {
+	file := protobufFile.FindStringSubmatch(comments.ReplaceAllString(text, ""))
+	if file == nil || strings.TrimSpace(protobufField.ReplaceAllString(file[1], "")) != "" {
+		return false
+	}
+	for _, f := range protobufField.FindAllStringSubmatch(file[1], -1) {
+		t, ok := typeWritten(f[1], source.Type{}, protobufType)
+		if !ok {
+			return false
+		}
+		number, _ := strconv.Atoi(f[3]) // at most nine digits
+		s.fields = append(s.fields, field{name: f[2], number: number, Type: t})
+	}
+	return true
+}
+
+// appendProtobuf appends a row, or returns the slot whose value does not fit.
+func (w *Writer) appendProtobuf(dst []byte, row []source.Value) ([]byte, *slot) {
+	dst = append(dst, 0) // the value is of the first message in the file
+	for i := range w.slots {
+		one := &w.slots[i]
+		if v := &row[one.column]; !isNull(v) {
+			var ok bool
+			if dst, ok = appendProtobufValue(append(dst, one.label...), one.Base, v); !ok {
+				return dst, one
+			}
+		}
+	}
+	return dst, nil
+}
+
+func appendProtobufValue(dst []byte, base source.Base, v *source.Value) ([]byte, bool) {
+	switch base {
+	case source.TypeBigInt:
+		n, ok := asInt(v)
+		return binary.AppendUvarint(dst, uint64(n)), ok
+	case source.TypeUnsigned:
+		n, ok := asUnsigned(v)
+		return binary.AppendUvarint(dst, n), ok
+	case source.TypeFloat:
+		return appendDouble(dst, v)
+	case source.TypeBool:
+		return appendBool(dst, v)
+	case source.TypeBinary:
+		return append(binary.AppendUvarint(dst, uint64(len(v.Bytes))), v.Bytes...), v.Kind == source.Binary
+	default:
+		return append(binary.AppendUvarint(dst, uint64(len(v.Bytes))), v.Bytes...), isText(v)
+	}
+}
+
+func (s *Schema) readProtobuf(r *reader, row []source.Value) {
+	if r.uvarint() != 0 {
+		r.fail()
+	}
+	for len(r.rest) > 0 {
+		tag := r.uvarint()
+		at := slices.IndexFunc(s.fields, func(f field) bool { return f.tag() == tag })
+		if at < 0 {
+			r.fail()
+			return
+		}
+		switch s.fields[at].Base {
+		case source.TypeBigInt:
+			row[at] = integer(int64(r.uvarint()))
+		case source.TypeUnsigned:
+			row[at] = source.Value{Kind: source.BigInt, Bytes: strconv.AppendUint(nil, r.uvarint(), 10)}
+		case source.TypeFloat:
+			row[at] = r.double()
+		case source.TypeBool:
+			row[at] = r.bool()
+		case source.TypeBinary:
+			row[at] = source.Value{Kind: source.Binary, Bytes: r.take(r.uvarint())}
+		default:
+			row[at] = source.Value{Kind: source.Text, Bytes: r.take(r.uvarint())}
+		}
+	}
+}

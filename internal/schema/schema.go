@@ -1,0 +1,213 @@
+// Package schema writes the values of messages as Avro, Protobuf or JSON with a schema, and keeps the schemas in a registry
+// that has Confluent's API.
+//
+// A schema is a flat record whose fields may all be null. It is made from the columns of the payload and from the latest version
+// of its subject: fields keep their place, and a field that has left the payload stays, as null. So only a column
+// that gets another type can make a version that old readers do not understand.
+package schema
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/kafkasync/kafkasync"
+	"github.com/kafkasync/kafkasync/internal/route"
+	"github.com/kafkasync/kafkasync/source"
+)
+
+// Schema is a record in one of the formats. It is immutable.
+type Schema struct {
+	format string // route.Avro, route.Protobuf or route.JSONSchema
+	name   string // of the record, with its namespace
+	fields []field
+}
+
+// field is one field of a record.
+type field struct {
+	name   string
+	number int // Protobuf only
+	// Type is the same for all columns that the format does not tell apart: see typeIn.
+	source.Type
+}
+
+// Of returns the schema of a payload for a subject that has no version yet. It leaves out columns whose type is not known.
+func Of(p *route.Payload) (*Schema, error) {
+	s := &Schema{format: p.Format.Name, name: recordName(p)}
+	columns := map[string]string{}
+	for i, column := range p.Names {
+		name := s.fieldName(column)
+		if other, taken := columns[name]; taken {
+			return nil, &kafkasync.Fault{
+				Class: kafkasync.Stop,
+				What:  fmt.Sprintf("the columns %q and %q of %s would both be the field %s, because a name in %s has only A-Z, a-z, 0-9 and _", other, column, p.Table, name, s.format),
+				Fix:   fmt.Sprintf("rename one under payload: in the rule for %s, as {new_name: %q}", p.Table, column),
+			}
+		}
+		columns[name] = column
+		if p.Types[i].Base != source.TypeUnknown {
+			s.put(field{name: name, Type: typeIn(s.format, p.Types[i], p.Encoding)})
+		}
+	}
+	return s, nil
+}
+
+// Parse reads a schema as Text writes it. It reports false for any other, such as one with a nested record or a field that cannot be null.
+func Parse(format, text string) (*Schema, bool) {
+	s := &Schema{format: format}
+	switch format {
+	case route.Avro:
+		return s, s.parseAvro(text)
+	case route.Protobuf:
+		return s, s.parseProtobuf(text)
+	default:
+		return s, s.parseJSON(text)
+	}
+}
+
+// Text returns the schema as a registry takes it.
+func (s *Schema) Text() string {
+	switch s.format {
+	case route.Avro:
+		return s.avroText()
+	case route.Protobuf:
+		return s.protobufText()
+	default:
+		return s.jsonText()
+	}
+}
+
+// after returns s as the version that follows latest.
+func (s *Schema) after(latest *Schema) *Schema {
+	next := &Schema{format: s.format, name: s.name, fields: slices.Clone(latest.fields)}
+	for _, f := range s.fields {
+		next.put(f)
+	}
+	return next
+}
+
+// put adds a field at the end, or gives its type to the field of that name.
+func (s *Schema) put(f field) {
+	if at := s.find(f.name); at >= 0 {
+		s.fields[at].Type = f.Type
+		return
+	}
+	if f.number = 0; s.format == route.Protobuf {
+		for _, other := range s.fields {
+			f.number = max(f.number, other.number)
+		}
+		f.number++
+	}
+	s.fields = append(s.fields, f)
+}
+
+// find returns the index of a field; -1 if there is none.
+func (s *Schema) find(name string) int {
+	return slices.IndexFunc(s.fields, func(f field) bool { return f.name == name })
+}
+
+// changes says how the fields of s differ from those of latest; "" if they do not.
+func (s *Schema) changes(latest *Schema) string {
+	var all []string
+	for _, f := range s.fields {
+		if at := latest.find(f.name); at < 0 {
+			all = append(all, f.name+" is new")
+		} else if was := latest.fields[at].Type; was != f.Type {
+			all = append(all, fmt.Sprintf("%s was %s and is %s", f.name, typeName(was), typeName(f.Type)))
+		}
+	}
+	return strings.Join(all, ", ")
+}
+
+// typeIn returns the type that a column has in a format. All integers have 64 bits, so that the commonest migration of an id, to
+// bigint, needs no new version.
+func typeIn(format string, t source.Type, enc route.Encoding) source.Type {
+	big := t.Base == source.TypeBigInt || t.Base == source.TypeUnsigned
+	json := format == route.JSONSchema
+	switch {
+	case json && (big && enc.BigintAsString || t.Base == source.TypeBinary), format != route.Avro && t.Base > source.TypeText:
+		return source.Type{Base: source.TypeText}
+	case t.Base == source.TypeInt, json && big:
+		return source.Type{Base: source.TypeBigInt}
+	}
+	return t
+}
+
+// typeName names a type for an operator.
+func typeName(t source.Type) string {
+	if t.Base == source.TypeDecimal {
+		return fmt.Sprintf("decimal(%d,%d)", t.Precision, t.Scale)
+	}
+	return map[source.Base]string{
+		source.TypeBigInt: "an integer", source.TypeUnsigned: "an unsigned integer", source.TypeFloat: "a float", source.TypeBool: "a boolean",
+		source.TypeBinary: "bytes", source.TypeText: "text", source.TypeDate: "a date", source.TypeTime: "a time",
+		source.TypeLocalTimestamp: "a timestamp without a zone", source.TypeTimestamp: "a timestamp",
+	}[t.Base]
+}
+
+// Subject returns the subject under which the schema of a payload is registered.
+func Subject(p *route.Payload) string {
+	switch {
+	case p.Format.Bare: // a reader has only the key to find the schema by
+		return p.Event
+	case p.Format.Subject == route.SubjectRecord:
+		return recordName(p)
+	case p.Format.Subject == route.SubjectTopicRecord:
+		return p.Topic + "-" + recordName(p)
+	}
+	return p.Topic + "-value"
+}
+
+// recordName returns the full name of a payload's record. A registry refuses a version with another name. So the name
+// depends on the table only if the subject does: tables can share a topic, and a table can be renamed.
+func recordName(p *route.Payload) string {
+	switch {
+	case p.Format.Bare:
+		return "kafkasync." + identifier(p.Event)
+	case p.Format.Subject == route.SubjectRecord, p.Format.Subject == route.SubjectTopicRecord:
+		schema, table := source.SplitName(p.Table)
+		return identifier(p.Pipeline) + "." + identifier(schema) + "." + identifier(table)
+	}
+	return "kafkasync." + identifier(p.Topic)
+}
+
+// splitName returns the namespace of the record, and its name within it.
+func (s *Schema) splitName() (namespace, name string) {
+	at := strings.LastIndexByte(s.name, '.')
+	return s.name[:at], s.name[at+1:]
+}
+
+// fieldName returns the name of a column's field.
+func (s *Schema) fieldName(column string) string {
+	if s.format == route.JSONSchema {
+		return column
+	}
+	return identifier(column)
+}
+
+// identifier returns a name that Avro and Protobuf allow.
+func identifier(name string) string {
+	name = strings.Map(func(r rune) rune {
+		if r >= 'a' && r <= 'z' || r >= 'A' && r <= 'Z' || r >= '0' && r <= '9' {
+			return r
+		}
+		return '_'
+	}, name)
+	if name == "" || name[0] <= '9' {
+		return "_" + name
+	}
+	return name
+}
+
+// typeWritten returns the type that a format writes as text. decimal is the one decimal that it may be. Text comes first, because some formats write
+// many types as text.
+func typeWritten(text string, decimal source.Type, write func(source.Type) string) (source.Type, bool) {
+	candidates := []source.Type{{Base: source.TypeText}, decimal}
+	for base := source.TypeBigInt; base <= source.TypeTimestamp; base++ {
+		if base != source.TypeDecimal {
+			candidates = append(candidates, source.Type{Base: base})
+		}
+	}
+	at := slices.IndexFunc(candidates, func(t source.Type) bool { return write(t) == text })
+	return candidates[max(at, 0)], at >= 0
+}
