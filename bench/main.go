@@ -32,6 +32,7 @@ type options struct {
 	source                  string // a key of kinds
 	only                    string // parts, with commas between them; "": all
 	peer                    string // peerDebezium, peerPGSync, or "": none
+	format                  string // of the values, as a rule names it
 	out, binary             string
 	command                 string // the command line, for the report
 }
@@ -63,6 +64,7 @@ func parse(args []string, out io.Writer) (options, error) {
 	flags.DurationVar(&o.latency, "latency", 20*time.Second, "how long the latency is measured in each round; 0: leave this part out")
 	flags.DurationVar(&o.rest, "rest", 30*time.Second, "how `long` to wait at most, before each measurement, for a machine that does nothing else; 0: not at all")
 	flags.StringVar(&o.source, "source", "postgres", "the `database` whose log is read: "+sources)
+	flags.StringVar(&o.format, "format", "json", "the `format` of the values, in all parts but stores: json, avro, protobuf or json_schema")
 	flags.StringVar(&o.only, "only", "", "measure these `parts` alone, with commas between: "+strings.Join(partNames(), ", "))
 	flags.StringVar(&o.peer, "peer", "", "measure another `program` too: "+peerDebezium+" in the parts commit and latency, "+peerPGSync+" in stores")
 	flags.StringVar(&o.out, "out", "bench/out/result.md", "write the result into this `file` as well; \"\": nowhere")
@@ -88,6 +90,8 @@ func (o options) check() error {
 		return fmt.Errorf("-source is %q: want %s", o.source, sources)
 	}
 	switch {
+	case !slices.Contains([]string{"json", "avro", "protobuf", "json_schema"}, o.format):
+		return fmt.Errorf("-format is %q: want json, avro, protobuf or json_schema", o.format)
 	case o.products != 0 && o.products < minProducts:
 		return fmt.Errorf("-products is %d: want 0, or at least %d", o.products, minProducts)
 	case o.peer != "" && o.peer != peerDebezium && o.peer != peerPGSync:

@@ -36,7 +36,7 @@ pipelines:
     backfill: off
     backfill_rate: max
     tables:
-      - {match: %q, topic: %s, delay: %s}
+      - {match: %q, topic: %s, delay: %s%s}
 `
 
 // program is a built kafkasync with its configuration.
@@ -68,7 +68,11 @@ func (b *bench) configure(ctx context.Context, pipeline, topic, notes string) (*
 		return nil, err
 	}
 	table := b.db.names().table
-	text := fmt.Sprintf(configText, pipeline, filepath.Join(b.dir, pipeline+".data"), p.address, token, b.kafka.Brokers(), pipeline, b.db.source(), table, topic, noDelay)
+	var format, registry string // the program of -binary may be older than these keys
+	if b.registry != nil {
+		format, registry = ", format: "+b.o.format, fmt.Sprintf("registry: {url: %q}", b.registry.URL())
+	}
+	text := registry + fmt.Sprintf(configText, pipeline, filepath.Join(b.dir, pipeline+".data"), p.address, token, b.kafka.Brokers(), pipeline, b.db.source(), table, topic, noDelay, format)
 	if notes != "" {
 		text += fmt.Sprintf("      - {match: %q, publish: false, touches: [{%s: {id: product_id}}]}\n", notes, table)
 	}

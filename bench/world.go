@@ -25,8 +25,9 @@ type bench struct {
 	progress io.Writer
 	dir      string
 	kafka    *devstack.Kafka
-	admin    *kgo.Client // asks Kafka how many records a topic has
-	binary   string      // the path of kafkasync
+	registry *devstack.Registry // nil with -format json
+	admin    *kgo.Client        // asks Kafka how many records a topic has
+	binary   string             // the path of kafkasync
 	db       database
 	program  *program
 }
@@ -70,6 +71,9 @@ func (b *bench) open(ctx context.Context) (err error) {
 	if err := b.createTopic(ctx, topic); err != nil {
 		return err
 	}
+	if err := b.startRegistry(ctx); err != nil {
+		return err
+	}
 	if b.binary, err = b.build(ctx); err != nil {
 		return err
 	}
@@ -87,6 +91,18 @@ func (b *bench) open(ctx context.Context) (err error) {
 	return err
 }
 
+// startRegistry starts a schema registry, if the format needs one.
+func (b *bench) startRegistry(ctx context.Context) (err error) {
+	if b.o.format == "json" {
+		return nil
+	}
+	if err := devstack.Install(ctx, b.progress, devstack.ComponentRegistry); err != nil {
+		return err
+	}
+	b.registry, err = devstack.StartRegistry(ctx)
+	return err
+}
+
 // close stops the servers and removes the folder, also if ctx has ended.
 func (b *bench) close(ctx context.Context) error {
 	var errs []error
@@ -98,6 +114,9 @@ func (b *bench) close(ctx context.Context) error {
 	}
 	if b.kafka != nil {
 		errs = append(errs, b.kafka.Close())
+	}
+	if b.registry != nil {
+		errs = append(errs, b.registry.Close())
 	}
 	if b.dir != "" {
 		errs = append(errs, os.RemoveAll(b.dir))
