@@ -193,7 +193,7 @@ func backfillRows(all []web.Backfill, now time.Time) [][]string {
 		if b.For != "" {
 			table += " for " + b.For
 		}
-		rows = append(rows, []string{strconv.FormatUint(b.ID, 10), b.Pipeline, table, b.Why, b.Shown(), b.Progress(), note})
+		rows = append(rows, []string{strconv.FormatUint(b.ID, 10), b.Pipeline, table, b.Reason(), b.Shown(), b.Progress(), note})
 	}
 	return rows
 }
@@ -202,11 +202,12 @@ func backfillRows(all []web.Backfill, now time.Time) [][]string {
 const mostBackfills = 20
 
 // underWay returns the backfills for the status: those that run, are paused, or have an error. A refresh
-// always runs, so it is listed only with an error.
+// always runs, so it is listed only with an error. The text of the error is left to the problems.
 func underWay(all []web.Backfill) []web.Backfill {
 	var shown []web.Backfill
 	for _, b := range all {
 		if b.Error != "" || b.Why != "refresh" && (b.State == "running" || b.State == "paused") {
+			b.State, b.Trouble = b.Shown(), web.Trouble{}
 			shown = append(shown, b)
 		}
 	}

@@ -15,6 +15,7 @@ import (
 	"github.com/kafkasync/kafkasync"
 	main "github.com/kafkasync/kafkasync/cmd/kafkasync"
 	"github.com/kafkasync/kafkasync/internal/web"
+	"github.com/kafkasync/kafkasync/source"
 )
 
 // moment is when the tests look, where it matters.
@@ -102,9 +103,42 @@ func delayed() web.Status {
 	}
 }
 
+// firstStart is a healthy node alone, which still sends the rows that exist.
+func firstStart() web.Status {
+	return web.Status{
+		Cluster:   web.Cluster{ID: "6c1e", Leader: "a", Nodes: []web.Node{{ID: "a", Role: "leader", Address: "127.0.0.1:7480", Reachable: true}}},
+		Pipelines: []web.Pipeline{{Name: "shop", State: "streaming", Holder: "a", Position: "7301/1/0/16B3748", Tables: []string{"public.orders", "public.products"}}},
+		Gaps: []web.Gap{
+			{Pipeline: "shop", Table: "public.orders", Cause: source.Existing, Closing: true},
+			{Pipeline: "shop", Table: "public.products", Cause: source.Existing, Closing: true},
+		},
+		Backfills:      []web.Backfill{{ID: 1, Pipeline: "shop", Table: "public.products", Why: "gap", FirstFill: true, State: "running", Rows: 5, Total: 20}},
+		ConsumersKnown: true,
+	}
+}
+
+// kafkaAway is a status in which a pipeline, a delay and a store wait for Kafka. The store also lacks a rule.
+func kafkaAway() web.Status {
+	away := func(words string) web.Trouble {
+		return trouble("Kafka at k:9092 is unreachable: "+words, "", "start Kafka")
+	}
+	s := firstStart()
+	s.Gaps, s.Backfills, s.ConsumersKnown = nil, nil, false
+	s.Pipelines[0].State, s.Pipelines[0].Trouble = "waiting", away("k:9092/bootstrap: Connect to ipv4#10.0.0.9:9092 failed")
+	s.Delays = []web.Delay{{Topic: "products", DelayMS: 300000, Waiting: -1, Trouble: away("2/2 brokers are down")}}
+	s.Stores = []web.Store{{
+		Name: "search", Table: "public.products", State: web.StoreWaiting, Processes: 1, Trouble: away("timed out"),
+		Warnings: []kafkasync.Fault{{
+			What: "changes of public.brands do not reach its documents",
+			Fix:  "add to the tables of the pipeline:\n- match: public.brands\n  publish: false\n  touches:\n    - {table: public.products}",
+		}},
+	}}
+	return s
+}
+
 func TestStatusText(t *testing.T) {
 	for name, s := range map[string]web.Status{
-		"status.txt": troubled(), "status_delays.txt": delayed(), "status_empty.txt": {},
+		"status.txt": troubled(), "status_delays.txt": delayed(), "status_empty.txt": {}, "status_first.txt": firstStart(), "status_away.txt": kafkaAway(),
 	} {
 		var out bytes.Buffer
 		if err := main.WriteStatus(&out, s, moment()); err != nil {
@@ -168,7 +202,7 @@ func TestStatusOfThousandsOfDelayedTopicsShowsTheWorst(t *testing.T) {
 	if len(topics) != 20 || strings.Join(topics[17:], " ") != "t100 t200 t300" {
 		t.Errorf("got the topics %s, want 20, at their end the three that differ", topics)
 	}
-	for _, want := range []string{"and 1980 more  5m     1,980 ", "\n\ndelay 5m\n  error: Kafka is away\n  to fix: start it\n"} {
+	for _, want := range []string{"and 1980 more  5m     1,980 ", "Kafka is away", "The delay messages (5m) wait: Kafka is away\n  to fix: start it\n"} {
 		if strings.Count(out.String(), want) != 1 {
 			t.Errorf("got %s, want %q in it once", out.String(), want)
 		}
@@ -193,8 +227,8 @@ func TestStatusOfThousandsOfTablesIsShort(t *testing.T) {
 			t.Errorf("got %s, want %q in it", out.String(), want)
 		}
 	}
-	if got := strings.Count(out.String(), "\n"); got > 60 {
-		t.Errorf("got %d lines, want at most 60", got)
+	if got := strings.Count(out.String(), "\n"); got > 70 {
+		t.Errorf("got %d lines, want at most 70", got)
 	}
 }
 

@@ -12,42 +12,52 @@ import (
 	"github.com/kafkasync/kafkasync/internal/web"
 )
 
-// writeStatus prints a status as text: first whether all is well, then the pipelines, then the other sections.
+// writeStatus prints a status as text: first whether all is well or what is wrong, then the pipelines, then the other sections. These do not
+// repeat the problems.
 func writeStatus(w io.Writer, s web.Status, now time.Time) error {
 	var text strings.Builder
 	appendVerdict(&text, s.Judge(now))
-	appendSection(&text, pipelineRows(s.Pipelines))
+	appendSection(&text, pipelineRows(&s))
 	for i := range s.Pipelines {
 		appendPipeline(&text, &s, &s.Pipelines[i], now)
 	}
 	appendStores(&text, s.Stores)
 	appendSection(&text, consumerRows(&s))
+	if len(s.Consumers) == 0 && !s.ConsumersKnown {
+		text.WriteString("\nconsumers: not known until Kafka answers the node that leads\n")
+	}
 	appendDelays(&text, s.Delays, now)
 	appendSection(&text, backfillRows(underWay(s.Backfills), now))
-	appendSection(&text, gapRows(s.Gaps))
+	appendSection(&text, gapRows(slices.DeleteFunc(slices.Clone(s.Gaps), func(g web.Gap) bool { return g.FirstFill() })))
 	appendSection(&text, repairRows(s.Repairs))
-	fmt.Fprintf(&text, "\ncluster %s, %s\n", cmp.Or(s.Cluster.ID, "without an id yet"), headline(s.Cluster))
-	appendSection(&text, nodeRows(s.Cluster))
-	for _, n := range s.Cluster.Nodes {
-		appendNodeError(&text, n)
-	}
+	appendCluster(&text, s.Cluster)
 	_, err := io.WriteString(w, text.String())
 	return err
 }
 
-// appendVerdict prints whether all is well, and else what to do about the gravest problem. The others are only counted:
-// each has its place in the rest of the status.
+// appendVerdict prints that all is well, or the problems, the gravest first.
 func appendVerdict(text *strings.Builder, v web.Verdict) {
-	text.WriteString(v.Text + "\n")
 	if len(v.Problems) == 0 {
-		return
+		text.WriteString(v.Text + "\n")
 	}
-	for _, line := range riskAndFix(v.Problems[0].Risk, v.Problems[0].Fix) {
-		text.WriteString("  " + line + "\n")
+	for i := range v.Problems {
+		if i > 0 {
+			text.WriteByte('\n')
+		}
+		appendProblem(text, &v.Problems[i])
 	}
-	if more := len(v.Problems) - 1; more > 0 {
-		fmt.Fprintf(text, "  and %s, see below\n", count(more, "more problem"))
+}
+
+// appendProblem prints a problem: its sentence, and below it the rest.
+func appendProblem(text *strings.Builder, p *web.Problem) {
+	lines := []string{p.What}
+	if p.Detail != "" {
+		lines = append(lines, indent("  ", labelled("details", p.Detail)))
 	}
+	if len(p.Also) > 0 {
+		lines = append(lines, labelled("the same for", web.Joined(p.Also, 5)))
+	}
+	text.WriteString(strings.Join(append(lines, riskAndFix(p.Risk, p.Fix)...), "\n  ") + "\n")
 }
 
 // appendSection prints a table after an empty line, unless it has only a heading.
@@ -58,10 +68,27 @@ func appendSection(text *strings.Builder, rows [][]string) {
 	}
 }
 
-func nodeRows(c web.Cluster) [][]string {
+// appendCluster prints the nodes. The id of the cluster and the entries of Raft help only while something is wrong with it.
+func appendCluster(text *strings.Builder, c web.Cluster) {
 	rows := [][]string{{"NODE", "ROLE", "BEHIND", "ADDRESS"}}
 	for _, n := range c.Nodes {
 		rows = append(rows, []string{n.ID, n.Role, web.EntriesBehind(n, c.Leader), cmp.Or(n.Address, "not known")})
+	}
+	name := "cluster " + cmp.Or(c.ID, "without an id yet")
+	if !c.Troubled() {
+		name, rows = count(len(c.Nodes), "node"), withoutColumns(rows, "BEHIND")
+	}
+	fmt.Fprintf(text, "\n%s, %s\n", name, headline(c))
+	appendSection(text, rows)
+}
+
+// withoutColumns takes the columns with these headings out of a table.
+func withoutColumns(rows [][]string, headings ...string) [][]string {
+	for _, heading := range headings {
+		at := slices.Index(rows[0], heading)
+		for i := range rows {
+			rows[i] = slices.Delete(rows[i], at, at+1)
+		}
 	}
 	return rows
 }
@@ -94,13 +121,17 @@ func headline(c web.Cluster) string {
 	return text
 }
 
-func pipelineRows(pipelines []web.Pipeline) [][]string {
+// pipelineRows returns the pipelines, with their positions only if one of them does not stream.
+func pipelineRows(s *web.Status) [][]string {
 	rows := [][]string{{"PIPELINE", "STATE", "BEHIND", "FOR", "NODE", "EPOCH", "POSITION"}}
-	for _, p := range pipelines {
+	for _, p := range s.Pipelines {
 		rows = append(rows, []string{
 			p.Name, p.Shown(), web.Size(p.LagBytes), web.Seconds(p.LagSeconds), cmp.Or(p.Holder, "none"),
 			strconv.FormatUint(p.Epoch, 10), cmp.Or(p.Position, "none yet"),
 		})
+	}
+	if !slices.ContainsFunc(s.Pipelines, func(p web.Pipeline) bool { return p.State != "streaming" }) {
+		return withoutColumns(rows, "EPOCH", "POSITION")
 	}
 	return rows
 }
@@ -118,14 +149,15 @@ func appendPipeline(text *strings.Builder, s *web.Status, p *web.Pipeline, now t
 		}
 		fmt.Fprintf(text, "  %s\n", line)
 	}
+	if len(p.Uncovered) < 2 { // the problem tells of one
+		return
+	}
 	for _, u := range p.Uncovered[:min(mostTables, len(p.Uncovered))] {
-		fmt.Fprintf(text, "  %s\n", indent("  ", labelled("not covered", u.Table+": "+u.Why)))
+		why := u.Problem()
+		fmt.Fprintf(text, "  %s\n", indent("  ", labelled("not covered", strings.TrimSuffix(u.Table+": "+why.What+": "+why.Detail, ": "))))
 	}
 	if more := len(p.Uncovered) - mostTables; more > 0 {
 		fmt.Fprintf(text, "  and %d more that are not covered\n", more)
-	}
-	if p.Error != "" {
-		appendError(text, p.Trouble)
 	}
 }
 
@@ -146,23 +178,13 @@ func abridged(tables []string) string {
 	return strings.Join(tables, ", ")
 }
 
-// appendDelays prints the delays, the shortest first, and their errors below them.
+// appendDelays prints the delays, the shortest first.
 func appendDelays(text *strings.Builder, all []web.Delay, now time.Time) {
-	sums := web.SumDelays(all)
 	var shown []web.Delay
-	for _, sum := range sums {
+	for _, sum := range web.SumDelays(all) {
 		shown = append(shown, sum.Worst()...)
 	}
 	appendSection(text, delayRows(shown, now))
-	for _, sum := range sums {
-		for _, problem := range sum.Errors {
-			fmt.Fprintf(text, "\ndelay %s\n", web.Span(sum.DelayMS))
-			if len(problem.Topics) < len(sum.Topics) {
-				fmt.Fprintf(text, "  topics: %s\n", abridged(problem.Topics))
-			}
-			appendError(text, problem.Trouble)
-		}
-	}
 }
 
 func delayRows(delays []web.Delay, now time.Time) [][]string {

@@ -78,7 +78,12 @@ func newStoreList() *cobra.Command {
 				return writeJSON(cmd.OutOrStdout(), web.StoresJSON(status.Stores))
 			}
 			var text strings.Builder
-			if appendStores(&text, status.Stores); text.Len() == 0 {
+			appendStores(&text, status.Stores)
+			for _, p := range web.StoreProblems(status.Stores) {
+				text.WriteByte('\n')
+				appendProblem(&text, &p)
+			}
+			if text.Len() == 0 {
 				text.WriteString("There are no stores. 'kafkasync init --help' shows how to add one.\n")
 			}
 			_, err = io.WriteString(cmd.OutOrStdout(), strings.TrimPrefix(text.String(), "\n"))
@@ -89,7 +94,7 @@ func newStoreList() *cobra.Command {
 	return cmd
 }
 
-// appendStores prints the stores as a table, and below it what each of them does and what is wrong with it.
+// appendStores prints the stores as a table, and below it what each of them does.
 func appendStores(text *strings.Builder, stores []web.Store) {
 	const mostRefused = 10
 	rows := [][]string{{"STORE", "TABLE", "STATE", "DOCUMENTS", "BEHIND", "PROCESSES"}}
@@ -104,14 +109,8 @@ func appendStores(text *strings.Builder, stores []web.Store) {
 		for _, a := range s.Activities() {
 			lines = append(lines, "Store "+s.Name+" "+a.Text)
 		}
-		for _, p := range s.Problems() {
-			lines = append(lines, p.What)
-			for _, advice := range riskAndFix(p.Risk, p.Fix) {
-				lines = append(lines, "  "+advice)
-			}
-		}
 		for _, r := range s.Refused[min(1, len(s.Refused)):min(mostRefused, len(s.Refused))] { // the problem names the first
-			lines = append(lines, fmt.Sprintf("  also refused: %s: %s", r.ID, r.Why))
+			lines = append(lines, fmt.Sprintf("Store %s also refuses %s: %s", s.Name, r.ID, r.Why))
 		}
 		if len(lines) > 0 {
 			text.WriteString("\n" + strings.Join(lines, "\n") + "\n")

@@ -62,7 +62,7 @@ func (a *api) guardWrites(next http.Handler) http.Handler {
 }
 
 // guardReads requires http.read_token, if one is set, for everything that shows the cluster. http.token is
-// accepted as well. A browser cannot send a bearer token, so either may also be the password of basic authentication. For
+// accepted as well. A browser sends no bearer token when it opens a page, so either may also be the password of basic authentication. For
 // changes that is not so: a browser adds the password to the requests of foreign pages too.
 func (a *api) guardReads(next http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
@@ -141,7 +141,9 @@ func indented(v any) ([]byte, error) {
 
 func (a *api) overview(w http.ResponseWriter, r *http.Request) {
 	status := a.report.Status(r.Context())
-	a.html(w, "overview", newOverview(&status, a.report.History(), time.Now()))
+	o := newOverview(&status, a.report.History(), time.Now())
+	o.TakesOrders = a.cfg.Token != ""
+	a.html(w, "overview", o)
 }
 
 func (a *api) tables(w http.ResponseWriter, r *http.Request) {

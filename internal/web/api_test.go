@@ -76,7 +76,9 @@ func exampleStatus() web.Status {
 func withRemoved() web.Status {
 	s := exampleStatus()
 	s.Pipelines = append(s.Pipelines, web.Pipeline{Name: "store", State: "stopped", Epoch: 1, Tables: []string{"public.products"}, Uncovered: []web.Uncovered{}, Removed: true})
-	s.Stores = exampleStores()
+	s.Stores, s.ConsumersKnown = exampleStores(), true
+	s.Pipelines[0].Topics = map[string]string{"public.products": "products"}
+	s.Pipelines[0].TouchesOnly = map[string][]string{"public.order_lines": {"public.products"}}
 	return s
 }
 

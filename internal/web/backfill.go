@@ -20,6 +20,8 @@ type Backfill struct {
 	Total    int64      `json:"total"` // about how many rows the table has; -1 while that is not known
 	Began    *time.Time `json:"began"` // null before its first row
 	Ended    *time.Time `json:"ended"` // null while it may go on
+	// FirstFill is set if it only sends the rows from before the first start. Why is gap then, although no change is missing.
+	FirstFill bool `json:"first_fill"`
 }
 
 // Shown returns the state for a person: waiting instead of running, if an error keeps it from its rows.
@@ -28,6 +30,14 @@ func (b *Backfill) Shown() string {
 		return "waiting"
 	}
 	return b.State
+}
+
+// Reason returns Why for a person.
+func (b *Backfill) Reason() string {
+	if b.FirstFill {
+		return "first fill"
+	}
+	return b.Why
 }
 
 // Share is the part of the table that was published, from 0 to 1; -1 while that is not known.
@@ -63,15 +73,13 @@ type CloseGap struct {
 	DryRun   bool   `json:"dry_run"`
 }
 
-func (StartBackfill) order() {}
-func (SteerBackfill) order() {}
-func (CloseGap) order()      {}
-
 // Activity is something that a pipeline does beside following the log.
 type Activity struct {
 	Text  string
 	Share float64 // the part that is done, from 0 to 1; -1 while that is not known
 	Left  string  // the time that is left; "" while that is not known
+
+	Buttons []Button
 }
 
 const (
@@ -94,9 +102,9 @@ func (s *Status) Activities(p *Pipeline, now time.Time) (all []Activity) {
 			if p.LagBytes > 0 {
 				text += ", " + Size(p.LagBytes) + " of log left"
 			}
-			all = append(all, Activity{text, -1, left})
+			all = append(all, Activity{Text: text, Share: -1, Left: left})
 		case p.LagSeconds >= catchUpLimit && p.LagBytes > 0:
-			all = append(all, Activity{fmt.Sprintf("catches up: %s of log left", Size(p.LagBytes)), -1, left})
+			all = append(all, Activity{Text: fmt.Sprintf("catches up: %s of log left", Size(p.LagBytes)), Share: -1, Left: left})
 		}
 	}
 	var begun, waiting []*Backfill
@@ -115,25 +123,47 @@ func (s *Status) Activities(p *Pipeline, now time.Time) (all []Activity) {
 		all = append(all, b.activity(now))
 	}
 	if more := len(begun) - mostFilled; more > 0 {
-		all = append(all, Activity{fmt.Sprintf("then publishes the rows of %s", Count(more, "more table")), -1, ""})
+		all = append(all, Activity{Text: "then publishes the rows of " + Count(more, "more table"), Share: -1})
+	}
+	return append(all, s.firstFills(p, begun)...)
+}
+
+// firstFills tells of the tables whose rows from before the first start none of the backfills sends.
+func (s *Status) firstFills(p *Pipeline, backfills []*Backfill) (all []Activity) {
+	sent := make(map[string]bool, len(backfills))
+	for _, b := range backfills {
+		sent[b.Table] = true
+	}
+	for _, gaps := range alike(s.Gaps, func(g *Gap) (closing, has bool) {
+		return g.Closing, g.Pipeline == p.Name && g.FirstFill() && !sent[g.Table]
+	}) {
+		tables := make([]string, len(gaps))
+		for i, g := range gaps {
+			tables[i] = g.Table
+		}
+		text := "will publish the rows of " + Joined(tables, 3)
+		if !gaps[0].Closing {
+			text = fmt.Sprintf("has not published the rows that were in %s at its first start (%s)", Joined(tables, 3), gaps[0].Advice())
+		}
+		all = append(all, Activity{Text: text, Share: -1})
 	}
 	return all
 }
 
 func (b *Backfill) activity(now time.Time) Activity {
-	text := "publishes the rows of " + b.Table
+	a := Activity{Text: "publishes the rows of " + b.Table, Share: b.Share()}
 	switch b.Shown() {
 	case "waiting":
-		text = "cannot publish the rows of " + b.Table + " yet"
+		a.Text = "cannot publish the rows of " + b.Table + " yet"
 	case "paused":
-		text = fmt.Sprintf("has paused the rows of %s (kafkasync backfill resume %d)", b.Table, b.ID)
+		a.Text = fmt.Sprintf("has paused the rows of %s (kafkasync backfill resume %d)", b.Table, b.ID)
+		a.Buttons = []Button{resumeBackfillButton(b.ID)}
 	}
-	text += ": " + b.Progress()
-	left := ""
+	a.Text += ": " + b.Progress()
 	if _, rest := b.Pace(now); rest > 0 {
-		left = "about " + Seconds(rest.Seconds())
+		a.Left = "about " + Seconds(rest.Seconds())
 	}
-	return Activity{text, b.Share(), left}
+	return a
 }
 
 // Progress says how many rows were published, and of how many.

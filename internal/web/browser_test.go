@@ -4,7 +4,6 @@ package web_test
 
 import (
 	"fmt"
-	"html"
 	"net/http"
 	"net/http/httptest"
 	"net/http/httputil"
@@ -41,6 +40,9 @@ func TestPageInABrowser(t *testing.T) {
 	well.Pipelines = well.Pipelines[:1]
 	well.Pipelines[0].Uncovered, well.Gaps, well.Backfills, well.Consumers = nil, nil, well.Backfills[:1], well.Consumers[:1]
 	well.Delays, well.Cluster.Nodes = well.Delays[:2], well.Cluster.Nodes[:2]
+	well.Stores = withButtons().Stores[:1]
+	well.Stores[0].Refused, well.Stores[0].Warnings, well.Stores[0].Verification.Missing = nil, nil, 0
+	well.Pipelines[0].Topics = map[string]string{"public.order_lines": "orders"}
 	many := exampleStatus()
 	for i := range 10_000 {
 		many.Pipelines[0].Tables = append(many.Pipelines[0].Tables, fmt.Sprintf("a_schema_with_a_long_name.and_a_table_with_a_longer_one_%05d", i))
@@ -49,15 +51,56 @@ func TestPageInABrowser(t *testing.T) {
 	for _, view := range []struct {
 		name, path string
 		status     web.Status
-	}{{"well", "/", well}, {"trouble", "/", exampleStatus()}, {"many", "/", many}, {"tables", "/tables", many}} {
+	}{{"well", "/", well}, {"first", "/", firstStart()}, {"away", "/", kafkaAway()}, {"trouble", "/", withButtons()}, {"many", "/", many}, {"tables", "/tables", many}} {
 		site := framed(t, start(t, web.Config{}, &reporter{status: view.status, hours: hour}, prometheus.NewRegistry()))
 		for _, scheme := range []string{"dark", "light"} {
 			t.Run(view.name+"-"+scheme, func(t *testing.T) {
-				show(t, site+"/frame?path="+url.QueryEscape(view.path), view.name, scheme)
+				got := show(t, site+"/frame?path="+url.QueryEscape(view.path), view.name, scheme)
+				if want := "width 390, As of; width 1200, As of; "; got != want {
+					t.Errorf("got %q, want %q: the page is no wider than the screen, and its script runs", got, want)
+				}
 			})
 		}
 	}
+	t.Run("buttons", pressButtons)
 }
+
+// pressButtons presses every button on a phone, the first one also with a wrong token.
+func pressButtons(t *testing.T) {
+	r := &reporter{status: withButtons(), result: web.Result{Done: true, Text: "Done."}}
+	site := framed(t, start(t, web.Config{Token: "s3cret"}, r, prometheus.NewRegistry()))
+	got := show(t, site+"/frame?path=/&token=s3cret", "buttons", "light")
+	want := "width 390, As of; width 1200, As of; Resume billing: That is not the token.; Resume billing: Done.; Retry: Done.; Repair: Done.; " +
+		"Acknowledge: Done.; Resume: Done.; Verify: Done.; Rebuild: Done.; Rebuild: Done.; "
+	if got != want || len(r.ordered) != 8 {
+		t.Errorf("got %q and the orders %v, want %q and one order for each button", got, r.ordered, want)
+	}
+}
+
+// frameScript measures the framed pages. With a token it presses their buttons, and leaves the last dialog open for the picture.
+const frameScript = `
+const note = (text) => document.querySelector("pre").append(text + "; ");
+async function press(page, button, token) {
+  page.getElementById("order").close();
+  button.click();
+  const form = page.querySelector("dialog[open] form"), outcome = page.getElementById("order-outcome");
+  const answered = new Promise((resolve) => new MutationObserver(resolve).observe(outcome, { childList: true }));
+  form.elements.token.value = token;
+  form.elements.give.click();
+  await answered;
+  note(button.textContent + ": " + outcome.textContent);
+}
+const frames = [...document.querySelectorAll("iframe")], query = new URLSearchParams(location.search);
+Promise.all(frames.map((frame) => new Promise((resolve) => Object.assign(frame, { onload: resolve, src: query.get("path") })))).then(async () => {
+  for (const { contentDocument: page } of frames) {
+    note("width " + page.documentElement.scrollWidth + ", " + page.getElementById("updated").textContent.slice(0, 5));
+  }
+  const page = frames[0].contentDocument, buttons = () => page.querySelectorAll("button[data-path]");
+  if (!query.has("token")) return;
+  await press(page, buttons()[0], "wrong");
+  for (let i = 0; i < buttons().length; i++) await press(page, buttons()[i], query.get("token"));
+}).catch(note).finally(() => fetch("/finished"));
+`
 
 // framed serves a node's pages together with /frame, which shows one of them as wide as a phone and as wide as a desk, and
 // writes down what it measures. Only for that the pages may be framed.
@@ -77,24 +120,26 @@ func framed(t *testing.T, node string) string {
 	}
 	mux := http.NewServeMux()
 	mux.Handle("/", proxy)
-	mux.HandleFunc("/frame", func(w http.ResponseWriter, r *http.Request) {
-		path := html.EscapeString(r.FormValue("path"))
-		fmt.Fprintf(w, `<!doctype html><style>body { margin: 0 } iframe { border: 0 }</style>
-<iframe src="%s" width="390" height="1700"></iframe><iframe src="%s" width="1200" height="1700"></iframe><pre></pre><script>
-onload = () => {
-  for (const { contentDocument: page } of document.querySelectorAll("iframe")) {
-    document.querySelector("pre").append("width " + page.documentElement.scrollWidth + ", " + page.getElementById("updated").textContent.slice(0, 5) + "; ");
-  }
-};
-</script>`, path, path)
+	// Chromium ends once all is loaded, so a picture keeps loading until the script has finished.
+	finished := make(chan struct{}, 1)
+	mux.HandleFunc("/finished", func(http.ResponseWriter, *http.Request) { finished <- struct{}{} })
+	mux.HandleFunc("/held", func(_ http.ResponseWriter, r *http.Request) {
+		select {
+		case <-finished:
+		case <-r.Context().Done():
+		}
+	})
+	mux.HandleFunc("/frame", func(w http.ResponseWriter, _ *http.Request) {
+		fmt.Fprintf(w, `<!doctype html><style>body { margin: 0 } iframe { border: 0 }</style><link rel="icon" href="data:,">
+<iframe width="390" height="1700"></iframe><iframe width="1200" height="1700"></iframe><pre></pre><img src="/held"><script>%s</script>`, frameScript)
 	})
 	server := httptest.NewServer(mux)
 	t.Cleanup(server.Close)
 	return server.URL
 }
 
-// show opens an address in Chromium, checks what /frame has measured, and takes a picture.
-func show(t *testing.T, address, name, scheme string) {
+// show opens an address in Chromium, takes a picture, and returns what /frame has written down.
+func show(t *testing.T, address, name, scheme string) string {
 	t.Helper()
 	picture, err := filepath.Abs(filepath.Join(pictures, name+"-"+scheme+".png"))
 	if err != nil {
@@ -118,13 +163,10 @@ func show(t *testing.T, address, name, scheme string) {
 	if err != nil {
 		t.Fatalf("running chromium, which Debian has as a package: %v\n%s", err, said.String())
 	}
-	measured := between(t, string(dom), "<pre>", "</pre>")
-	if want := "width 390, As of; width 1200, As of; "; measured != want {
-		t.Errorf("got %q, want %q: the page is no wider than the screen, and its script runs", measured, want)
-	}
 	for line := range strings.Lines(said.String()) {
 		if strings.Contains(line, "CONSOLE") {
 			t.Errorf("the browser complains: %s", line)
 		}
 	}
+	return between(t, string(dom), "<pre>", "</pre>")
 }

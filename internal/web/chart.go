@@ -10,8 +10,7 @@ import (
 type chart struct {
 	Title string // what the chart shows, as a sentence for a screen reader
 	Now   string
-	Most  string // the highest bar; "" if there is none
-	Since string // how much of the hour is known, if that is not all of it; else ""
+	Most  string // the highest bar
 	Bars  []bar
 }
 
@@ -33,7 +32,7 @@ func rateChart(p *Pipeline, minutes []Minute, now time.Time) chart {
 	if p.MessagesPerSecond != nil {
 		c.Now = PerSecond(*p.MessagesPerSecond)
 	}
-	c.Title = fmt.Sprintf("Messages published by %s in the last hour: now %s, at most %s", p.Name, c.Now, c.Most)
+	c.Title = fmt.Sprintf("Messages published by %s in the last hour: now %s, peak %s", p.Name, c.Now, c.Most)
 	return c
 }
 
@@ -45,7 +44,7 @@ func lagChart(p *Pipeline, minutes []Minute, now time.Time) chart {
 	}
 	c := newChart(minutes, now, func(m Minute) float64 { return m.Lag }, Seconds)
 	c.Now = Seconds(p.LagSeconds)
-	c.Title = fmt.Sprintf("How far %s was behind in the last hour: now %s, at most %s", p.Name, c.Now, c.Most)
+	c.Title = fmt.Sprintf("How far %s was behind in the last hour: now %s, peak %s", p.Name, c.Now, c.Most)
 	return c
 }
 
@@ -61,7 +60,7 @@ func newChart(minutes []Minute, now time.Time, value func(Minute) float64, text 
 	for _, m := range minutes {
 		most = max(most, value(m))
 	}
-	c, first := chart{Most: text(most)}, ChartMinutes
+	c := chart{Most: text(most)}
 	for _, m := range minutes {
 		ago, v := age(m), value(m)
 		height := float64(leastBar)
@@ -73,11 +72,7 @@ func newChart(minutes []Minute, now time.Time, value func(Minute) float64, text 
 			when = fmt.Sprintf("%d min ago", ago)
 		}
 		at := ChartMinutes - 1 - ago
-		first = min(first, at)
 		c.Bars = append(c.Bars, bar{X: float64(at * barStep), Y: chartHeight - height, Height: height, Text: when + ": " + text(v)})
-	}
-	if known := ChartMinutes - first; known < ChartMinutes-1 {
-		c.Since = fmt.Sprintf("known for %d min", known)
 	}
 	return c
 }

@@ -14,7 +14,7 @@ type DelaySum struct {
 	Waiting     int64 // upper bound; -1 if it is not known of some topic
 	NextDue     *time.Time
 	LateSeconds float64 // of the latest topic
-	Lost        int64
+	Lost        int64   // and not acknowledged
 	Errors      []DelayError
 }
 
@@ -30,6 +30,7 @@ func SumDelays(all []Delay) (sums []DelaySum) {
 	all = slices.Clone(all)
 	slices.SortStableFunc(all, func(a, b Delay) int { return cmp.Compare(a.DelayMS, b.DelayMS) })
 	for _, d := range all {
+		d.Lost, d.Acknowledged = d.Lost-d.Acknowledged, 0 // people are shown only what is left to deal with
 		if n := len(sums); n == 0 || sums[n-1].DelayMS != d.DelayMS {
 			sums = append(sums, DelaySum{DelayMS: d.DelayMS})
 		}
@@ -59,6 +60,16 @@ func (sum *DelaySum) add(d *Delay) {
 		at, sum.Errors = len(sum.Errors), append(sum.Errors, DelayError{Trouble: d.Trouble})
 	}
 	sum.Errors[at].Topics = append(sum.Errors[at].Topics, d.Topic)
+}
+
+// lossy returns the topics that have lost messages.
+func (sum *DelaySum) lossy() (topics []string) {
+	for i := range sum.Topics {
+		if sum.Topics[i].Lost > 0 {
+			topics = append(topics, sum.Topics[i].Topic)
+		}
+	}
+	return topics
 }
 
 // mostDelayed is how many topics of one delay are listed one by one: thousands of

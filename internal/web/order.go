@@ -19,9 +19,12 @@ type Operator interface {
 	Operate(ctx context.Context, order Order) (Result, error)
 }
 
-// Order is one of Recover, SetPosition, Forget, Drop, Pause, Resume, Members, Transfer, StartBackfill, SteerBackfill, CloseGap,
+// Order is one of Recover, SetPosition, Forget, Drop, Pause, Resume, Members, Transfer, Acknowledge, StartBackfill, SteerBackfill, CloseGap,
 // SteerStore and ReportStore.
-type Order interface{ order() }
+type Order interface {
+	// Command returns the command line that gives the order, for the log and the page.
+	Command() string
+}
 
 // Recover restarts a stopped pipeline, and records the lost changes as gaps. One of
 // NewSlot, AdoptSlot and SkipTo is set.
@@ -77,14 +80,8 @@ type Transfer struct {
 	DryRun bool   `json:"dry_run"`
 }
 
-func (Recover) order()     {}
-func (SetPosition) order() {}
-func (Forget) order()      {}
-func (Drop) order()        {}
-func (Pause) order()       {}
-func (Resume) order()      {}
-func (Members) order()     {}
-func (Transfer) order()    {}
+// Acknowledge takes the delay messages that were lost so far as dealt with.
+type Acknowledge struct{}
 
 // Result is the outcome of an order. As for Status, its JSON is a public contract.
 type Result struct {
@@ -132,6 +129,7 @@ func (a *api) orderRoutes(mux *http.ServeMux) {
 	route(a, mux, "gaps/close", func(*CloseGap, *http.Request) {})
 	route(a, mux, "backfills", func(*StartBackfill, *http.Request) {})
 	route(a, mux, "members", func(*Members, *http.Request) {})
+	route(a, mux, "acknowledge", func(*Acknowledge, *http.Request) {})
 	a.storeRoutes(mux)
 	route(a, mux, "transfer", func(*Transfer, *http.Request) {})
 	for _, do := range []string{"pause", "resume", "cancel"} {

@@ -29,6 +29,7 @@ type page struct {
 func newPage() (*page, error) {
 	t, err := template.New("page").Funcs(template.FuncMap{
 		"size": Size, "seconds": Seconds, "span": Span, "grouped": Grouped, "count": Count, "joined": Joined,
+		"steps": newFixReader().steps,
 	}).Parse(pageHTML)
 	if err != nil {
 		return nil, fmt.Errorf("parsing the status page: %w", err)

@@ -1,6 +1,7 @@
 "use strict";
 
 // The node renders the page. This script fetches it again, and puts the sections that have changed into place.
+// It also gives the orders of the buttons.
 
 const PERIOD = 3000;
 let updated = new Date(), timer = 0, newest = 0;
@@ -11,7 +12,7 @@ function isSelected(section) {
   return !selection.isCollapsed && selection.containsNode(section, true);
 }
 
-const controls = (section) => [...section.querySelectorAll("a, summary")];
+const controls = (section) => [...section.querySelectorAll("a, summary, button")];
 
 // Opened details stay open, and the focus stays on the same control.
 function replace(section, fresh) {
@@ -65,7 +66,7 @@ async function refresh() {
 
 document.addEventListener("visibilitychange", () => { if (!document.hidden) refresh(); });
 
-const form = document.querySelector("form");
+const form = document.querySelector("main form");
 if (form) {
   form.querySelector("button").hidden = true;
   form.addEventListener("submit", (event) => event.preventDefault());
@@ -73,6 +74,61 @@ if (form) {
     history.replaceState(null, "", "?" + new URLSearchParams(new FormData(form)));
     clearTimeout(timer);
     timer = setTimeout(refresh, 150);
+  });
+}
+
+// The token goes as a bearer token, and is kept only in its field. A node takes no order with the password that the browser has saved for
+// reading, because the browser would also add that to the requests of other sites.
+async function give(path, body, token) {
+  const answer = await fetch(new URL(path, location.href), {
+    method: "POST",
+    headers: { Authorization: "Bearer " + token, "Content-Type": "application/json" },
+    body: JSON.stringify(body),
+    signal: AbortSignal.timeout(30000),
+  }).catch((problem) => {
+    throw new Error("No answer (" + problem.message + "). The order may have been carried out.");
+  });
+  if (answer.status === 401) throw new Error("That is not the token.");
+  if (answer.headers.get("Content-Type") !== "application/json") throw new Error("HTTP " + answer.status + ": " + await answer.text());
+  const result = await answer.json();
+  if (!answer.ok) throw new Error(result.error + (result.fix && "\nTo do: " + result.fix));
+  return result.text;
+}
+
+const dialog = document.getElementById("order");
+if (dialog) {
+  const asking = dialog.querySelector("form"), { token, give: submit, leave } = asking.elements;
+  const outcome = document.getElementById("order-outcome");
+  let order;
+  document.body.classList.add("scripted");
+  // The buttons come and go with their sections, so the document listens for them.
+  document.addEventListener("click", ({ target }) => {
+    if (!target.dataset?.path) return;
+    order = { ...target.dataset };
+    document.getElementById("order-title").textContent = target.textContent;
+    document.getElementById("order-effect").textContent = order.effect;
+    document.getElementById("order-command").textContent = order.command;
+    outcome.textContent = "";
+    if (submit) Object.assign(submit, { textContent: target.textContent, disabled: false });
+    dialog.showModal();
+  });
+  leave.addEventListener("click", () => dialog.close());
+  asking.addEventListener("submit", async (event) => {
+    event.preventDefault();
+    const given = order, told = [];
+    let refused = false;
+    submit.disabled = true; // also afterwards: a second click would begin a rebuild anew
+    try {
+      for (const body of JSON.parse(given.bodies)) told.push(await give(given.path, body, token.value));
+    } catch (problem) {
+      told.push(problem.message);
+      refused = true;
+    }
+    refresh();
+    if (given !== order) return; // the dialog is about another order by now
+    outcome.textContent = told.join("\n");
+    outcome.classList.toggle("refused", refused);
+    submit.disabled = !refused;
   });
 }
 

@@ -23,6 +23,9 @@ type overview struct {
 	Nodes     []nodeView
 	Gaps      []gapView
 	Repairs   []RepairSum
+
+	ConsumersKnown bool
+	TakesOrders    bool // this node has http.token
 }
 
 type pipelineView struct {
@@ -35,6 +38,8 @@ type consumerView struct {
 	Consumer
 	Note  string
 	Worst string // the topic in which most is left to do; "" if there is only one
+
+	Buttons []Button
 }
 
 type delayView struct {
@@ -60,7 +65,7 @@ type gapView struct {
 }
 
 func newOverview(s *Status, history map[string][]Minute, now time.Time) *overview {
-	o := &overview{frame: newFrame(s, now), Stores: s.Stores}
+	o := &overview{frame: newFrame(s, now), Stores: s.Stores, ConsumersKnown: s.ConsumersKnown}
 	o.Live = true
 	if problems := o.Verdict.Problems; len(problems) > 0 {
 		o.Top = &problems[0]
@@ -115,7 +120,7 @@ func (o *overview) addConsumers(s *Status) {
 	var worst []Consumer
 	worst, o.Idle = s.WorstConsumers()
 	for _, c := range worst {
-		shown := consumerView{Consumer: c, Note: c.Doing()}
+		shown := consumerView{Consumer: c, Note: c.Doing(), Buttons: s.rebuildButtons(&c)}
 		if len(c.Topics) > 1 && c.Behind > 0 {
 			worst := slices.MaxFunc(c.Topics, func(a, b ConsumerTopic) int { return cmp.Compare(a.Behind, b.Behind) })
 			shown.Worst = fmt.Sprintf("%s of them in %s", Grouped(worst.Behind), worst.Topic)
@@ -148,6 +153,9 @@ func groupGaps(all []Gap) (groups []gapView) {
 	tables := map[kind][]string{}
 	var kinds []kind
 	for _, g := range all {
+		if g.FirstFill() {
+			continue
+		}
 		k := kind{g.Pipeline, g.Cause, g.Closing}
 		if tables[k] == nil {
 			kinds = append(kinds, k)

@@ -8,8 +8,6 @@ import (
 	"strconv"
 	"strings"
 	"time"
-
-	"github.com/kafkasync/kafkasync/source"
 )
 
 // tablesPerPage is how many tables one page lists.
@@ -95,22 +93,25 @@ func tableRows(s *Status) []tableRow {
 	for _, p := range s.Pipelines {
 		for _, table := range p.Tables {
 			r := at(p.Name, table)
-			r.State, r.rank = "published", 3
+			r.State, r.rank = p.destination(table), 3
 		}
 		for _, u := range p.Uncovered {
-			at(p.Name, u.Table).warn(u.problem())
+			at(p.Name, u.Table).warn(u.Problem())
 		}
 	}
 	for _, b := range s.Backfills {
 		if b.State == "running" && b.Why != "refresh" {
 			r := at(b.Pipeline, b.Table)
-			r.State, r.Share, r.rank = "published; its rows are being sent: "+b.Progress(), b.Share(), min(r.rank, 2)
+			r.State, r.Share, r.rank = r.State+"; its rows are being sent: "+b.Progress(), b.Share(), min(r.rank, 2)
 		}
 	}
 	for _, g := range s.Gaps {
 		from, to := cmp.Or(g.From, "its beginning"), cmp.Or(g.To, "now")
 		note := Problem{What: "changes from " + from + " to " + to + " were not published: " + g.Cause, Fix: g.Advice()}
-		if r := at(g.Pipeline, g.Table); g.Closing || g.Cause == source.Existing {
+		if g.FirstFill() {
+			note.What = "the rows from before the first start have not all been sent yet"
+		}
+		if r := at(g.Pipeline, g.Table); g.Closing || g.FirstFill() {
 			r.Notes, r.rank = append(r.Notes, note), min(r.rank, 2)
 		} else {
 			r.warn(note)
@@ -124,6 +125,17 @@ func tableRows(s *Status) []tableRow {
 		return cmp.Or(cmp.Compare(a.rank, b.rank), cmp.Compare(a.Table, b.Table), cmp.Compare(a.Pipeline, b.Pipeline))
 	})
 	return all
+}
+
+// destination says where the changes of a covered table go.
+func (p *Pipeline) destination(table string) string {
+	if touched, only := p.TouchesOnly[table]; only {
+		return "touches " + Joined(touched, 3)
+	}
+	if topic := p.Topics[table]; topic != "" {
+		return "published to " + topic
+	}
+	return "published" // a leader of an earlier release tells no more
 }
 
 func (r *tableRow) warn(p Problem) {

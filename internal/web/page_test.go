@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"net/http"
 	"regexp"
+	"slices"
 	"strings"
 	"testing"
 	"time"
@@ -13,6 +14,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/kafkasync/kafkasync/internal/web"
+	"github.com/kafkasync/kafkasync/source"
 )
 
 // pageAt returns a page of a node with this state.
@@ -48,13 +50,13 @@ func textOf(html string) string {
 func TestPageSaysFirstWhatToDo(t *testing.T) {
 	body := pageAt(t, "/", &reporter{status: exampleStatus()}).body
 	_, main, _ := strings.Cut(body, "<main>")
-	const want = `Pipeline billing has stopped: the replication slot kafkasync_shop does not exist: ERROR: replication slot "kafkasync_shop" does not exist <42704>` +
+	const want = `Pipeline billing has stopped: the replication slot kafkasync_shop does not exist ERROR: replication slot "kafkasync_shop" does not exist <42704>` +
 		` At risk changes since 0/16B3748 To do kafkasync recover shop --new-slot --accept-gap`
 	if got := textOf(main); !strings.HasPrefix(got, want) {
 		t.Errorf("got the text %q, want it to begin with %q", got, want)
 	}
 	for _, section := range []struct{ id, want string }{
-		{"problems", "Node c: the node does not answer: connection refused"},
+		{"problems", "Node c: the node does not answer connection refused"},
 		{"pipelines", "streaming on node a"},
 		{"pipelines", "publishes the rows of public.products: 1,500 of about 20,000 rows"},
 		{"consumers", "indexer 1,250 does not run 1,200 of them in products"},
@@ -68,10 +70,58 @@ func TestPageSaysFirstWhatToDo(t *testing.T) {
 	}
 }
 
+// firstStart is a healthy node alone, which still sends the rows that exist.
+func firstStart() web.Status {
+	return web.Status{
+		Cluster: web.Cluster{ID: "6c1e", Leader: "a", Nodes: []web.Node{{ID: "a", Role: "leader", Address: "127.0.0.1:7490", Reachable: true}}},
+		Pipelines: []web.Pipeline{{
+			Name: "shop", State: "streaming", Position: "7301/1/0/16B3748", Tables: []string{"public.categories", "public.orders", "public.products"},
+			Topics:      map[string]string{"public.orders": "orders", "public.products": "products"},
+			TouchesOnly: map[string][]string{"public.categories": {"public.products"}},
+		}},
+		Gaps: []web.Gap{
+			{Pipeline: "shop", Table: "public.orders", Cause: source.Existing, Closing: true},
+			{Pipeline: "shop", Table: "public.products", Cause: source.Existing, Closing: true},
+		},
+		Backfills:      []web.Backfill{{ID: 1, Pipeline: "shop", Table: "public.products", Why: "gap", FirstFill: true, State: "running", Rows: 5, Total: 20}},
+		ConsumersKnown: true,
+	}
+}
+
+func TestPageSaysWhatIsSoAndNoMore(t *testing.T) {
+	silent := firstStart()
+	silent.Cluster.Nodes = append(silent.Cluster.Nodes, web.Node{ID: "b"})
+	for name, tt := range map[string]struct {
+		status     web.Status
+		path       string
+		has, lacks []string
+	}{
+		"a first start": {
+			firstStart(), "/",
+			[]string{"public.products: 5 of about 20 rows", "will publish the rows of public.orders", "No consumer group has begun"},
+			[]string{source.Existing, "16B3748", "6c1e", "Entries behind"},
+		},
+		"its tables": {
+			firstStart(), "/tables",
+			[]string{"public.categories shop touches public.products", "public.orders shop published to orders"},
+			[]string{"were not published"},
+		},
+		"a silent node": {silent, "/", []string{"6c1e", "Entries behind"}, nil},
+		"Kafka is away": {kafkaAway(), "/", []string{"Consumers Not known", "The same for pipeline billing"}, []string{"No consumer group"}},
+	} {
+		got := textOf(between(t, pageAt(t, tt.path, &reporter{status: tt.status}).body, "<main>", "</main>"))
+		for _, part := range append(tt.has, tt.lacks...) {
+			if want := slices.Contains(tt.has, part); strings.Contains(got, part) != want {
+				t.Errorf("%s: got %q; %q in it: want %t", name, got, part, want)
+			}
+		}
+	}
+}
+
 func TestPageNeedsNothingFromElsewhere(t *testing.T) {
 	for _, path := range []string{"/", "/tables"} {
 		body := pageAt(t, path, &reporter{status: exampleStatus()}).body
-		if found := regexp.MustCompile(`(?i)\w+://|src=|@import|url\(|(href|action)="/`).FindString(body); found != "" {
+		if found := regexp.MustCompile(`(?i)\w+://|src=|@import|(?-i:url)\(|(href|action)="/`).FindString(body); found != "" {
 			t.Errorf("%s refers to something outside itself, or not relative to itself: %q", path, found)
 		}
 	}
@@ -125,7 +175,7 @@ func TestChartsShowTheLastHour(t *testing.T) {
 	}
 	for _, want := range []string{
 		"<title>40 min ago: 100 messages/s</title>", "<title>39 min ago: 2,000 messages/s</title>", "<title>2 min ago: 0 messages/s</title>",
-		"at most 2,000 messages/s", "<title>39 min ago: 1.5 min</title>", "at most 1.5 min", "known for 41 min",
+		"peak 2,000 messages/s", "<title>39 min ago: 1.5 min</title>", "peak 1.5 min", "<span>1 h ago</span><span>30 min</span><span>now</span>",
 	} {
 		if !strings.Contains(shop, want) {
 			t.Errorf("got %s, want %q in it", shop, want)

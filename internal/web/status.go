@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/kafkasync/kafkasync"
+	"github.com/kafkasync/kafkasync/source"
 )
 
 // Status is what GET /api/status answers and `status --json` prints. Its JSON is
@@ -21,6 +22,8 @@ type Status struct {
 	Consumers []Consumer `json:"consumers"`
 	Repairs   []Repair   `json:"repairs"`
 	Stores    []Store    `json:"stores"`
+	// ConsumersKnown is false while Kafka has not answered the leader. Consumers is empty then, although there may be some.
+	ConsumersKnown bool `json:"consumers_known"`
 }
 
 // Cluster is the cluster as its leader sees it; without a leader, as the answering node does.
@@ -28,6 +31,12 @@ type Cluster struct {
 	ID     string `json:"id"`
 	Leader string `json:"leader"` // the leader's node id; "" while there is none
 	Nodes  []Node `json:"nodes"`
+}
+
+// Troubled reports whether something is wrong with the cluster itself. Only then its id and the entries of Raft are of use to a person.
+func (c Cluster) Troubled() bool {
+	const farBehind = 1000 // entries; a node that is well is a few behind at most
+	return c.Leader == "" || slices.ContainsFunc(c.Nodes, func(n Node) bool { return n.Error != "" || !n.Reachable || n.Behind >= farBehind })
 }
 
 // Node is a member of the cluster.
@@ -57,6 +66,10 @@ type Pipeline struct {
 	// that no program meets a state that it does not know.
 	PausedSince *time.Time `json:"paused_since,omitempty"`
 	Tables      []string   `json:"tables"` // that are covered
+	// Topics has the topic of each covered table, unless its rule says publish: false. TouchesOnly has those tables, with the tables whose
+	// rows their changes touch.
+	Topics      map[string]string   `json:"topics,omitempty"`
+	TouchesOnly map[string][]string `json:"touches_only,omitempty"`
 	// Uncovered are tables that a rule captures, and whose changes may be missing all the same.
 	Uncovered []Uncovered `json:"uncovered"`
 	// MessagesPerSecond is the speed of the last 30 seconds; null while it is not known.
@@ -101,7 +114,8 @@ func UncoveredOf(table string, why error) Uncovered {
 	return Uncovered{table, t.Error, t.Fault}
 }
 
-func (u Uncovered) problem() Problem { return Trouble{u.Why, u.Fault}.problem("") }
+// Problem returns why the table is not covered.
+func (u Uncovered) Problem() Problem { return Trouble{u.Why, u.Fault}.problem("table "+u.Table, "") }
 
 // Delay is one delay of one topic.
 type Delay struct {
@@ -113,6 +127,8 @@ type Delay struct {
 	Trouble                // of the delayer of this delay
 	Lost        int64      `json:"lost"`     // delay messages known not to have been re-sent: the sum over the nodes that answer, each since its start
 	Deserted    bool       `json:"deserted"` // no table is published to the topic any more
+	// Acknowledged is the part of Lost that an operator has dealt with.
+	Acknowledged int64 `json:"acknowledged"`
 }
 
 // Gap is a range of changes known not to have been published.
@@ -127,6 +143,9 @@ type Gap struct {
 	// Fault is why the backfill waits or has failed that is to close it; Fix is then the whole text. Null if there is no such backfill.
 	Fault *kafkasync.Fault `json:"fault"`
 }
+
+// FirstFill reports whether the gap only stands for the rows from before the first start. No change is missing then, so people are told of no gap.
+func (g *Gap) FirstFill() bool { return g.Cause == source.Existing }
 
 // Advice returns the fix for a person.
 func (g *Gap) Advice() string {

@@ -4,6 +4,7 @@ import (
 	"encoding/json"
 	"fmt"
 	"net/http"
+	"slices"
 
 	"github.com/prometheus/client_golang/prometheus"
 
@@ -62,9 +63,6 @@ type ReportStore struct {
 	Report json.RawMessage `json:"report"` // a record.Report, of which a node may not know all fields
 }
 
-func (SteerStore) order()  {}
-func (ReportStore) order() {}
-
 func (a *api) storeRoutes(mux *http.ServeMux) {
 	route(a, mux, "stores/{name}/report", func(o *ReportStore, r *http.Request) { o.Store = r.PathValue("name") })
 	for _, do := range []string{"rebuild", "verify", "retry", "adopt", "drop"} {
@@ -117,7 +115,11 @@ func (s *Store) Activities() (all []Activity) {
 		}
 		all = append(all, a)
 	case v != nil:
-		all = append(all, Activity{Text: "was verified " + v.Ended.UTC().Format("2006-01-02 15:04 UTC") + ": " + Verified(&v.Counts), Share: -1})
+		a := Activity{Text: "was verified " + v.Ended.UTC().Format("2006-01-02 15:04 UTC"), Share: -1}
+		if !s.differs() { // else a problem has the numbers
+			a.Text += ": " + Verified(&v.Counts)
+		}
+		all = append(all, a)
 	}
 	return all
 }
@@ -139,9 +141,9 @@ func (s *Store) Problems() (found []Problem) {
 	about := "Store " + s.Name
 	switch {
 	case s.Name == "":
-		found = append(found, s.problem("No store is kept: "))
+		found = append(found, s.problem("the stores", "No store is kept: "))
 	case s.Error != "":
-		found = append(found, s.problem(about+" waits: "))
+		found = append(found, s.problem("store "+s.Name, about+" waits: "))
 	case s.BehindSeconds >= behindLimit && s.Filling == nil:
 		found = append(found, Problem{
 			What: about + " is " + Seconds(s.BehindSeconds) + " behind its topic",
@@ -149,28 +151,55 @@ func (s *Store) Problems() (found []Problem) {
 		})
 	}
 	if len(s.Refused) > 0 || s.MoreRefused {
-		one := Problem{What: about + " refuses " + Count(len(s.Refused), "document"), Fix: "correct the rows, the query or the mapping; then: kafkasync store retry " + s.Name}
-		if s.MoreRefused {
-			one.What = about + " refuses more than " + Count(len(s.Refused), "document")
-		}
-		if len(s.Refused) > 0 {
-			one.What += ", such as " + s.Refused[0].ID + ": " + s.Refused[0].Why
-		}
-		one.Risk = "they are missing, or stay as they were"
-		found = append(found, one)
+		found = append(found, s.refusals())
 	}
-	if v := s.Verification; v != nil && v.Wrong() > v.Repaired {
-		one := Problem{What: about + " differs from its query: " + Verified(&v.Counts), Fix: "kafkasync store verify " + s.Name + " --repair"}
-		if v.Emptied() {
-			one.Fix = "look whether its table was emptied by mistake. Only if the rows are gone for good: " + one.Fix
-		}
-		found = append(found, one)
+	if s.differs() {
+		found = append(found, s.difference())
 	}
 	for _, w := range s.Warnings {
-		found = append(found, Problem{What: about + ": " + w.What, Risk: w.Risk, Fix: w.Fix})
+		found = append(found, Trouble{Fault: &w}.problem("store "+s.Name, about+": "))
 	}
 	return found
 }
+
+func (s *Store) refusals() Problem {
+	b := storeButton("Retry", "The refused documents are loaded and written again.", SteerStore{Store: s.Name, Do: "retry"})
+	p := Problem{
+		What: "Store " + s.Name + " refuses " + Count(len(s.Refused), "document"), Risk: "they are missing, or stay as they were",
+		Fix: "correct the rows, the query or the mapping\nthen: " + b.Command, Buttons: []Button{b},
+	}
+	if s.MoreRefused {
+		p.What = "Store " + s.Name + " refuses more than " + Count(len(s.Refused), "document")
+	}
+	if len(s.Refused) > 0 {
+		p.Detail = "such as " + s.Refused[0].ID + ": " + s.Refused[0].Why
+	}
+	return p
+}
+
+func (s *Store) difference() Problem {
+	b := storeButton("Repair", "The store is compared with its query again. Wrong documents are written anew, and those that are too many are deleted.",
+		SteerStore{Store: s.Name, Do: "verify", Repair: true})
+	p := Problem{What: "Store " + s.Name + " differs from its query", Detail: Verified(&s.Verification.Counts), Fix: b.Command, Buttons: []Button{b}}
+	if s.Verification.Emptied() {
+		p.Fix = "look whether its table was emptied by mistake\nonly if the rows are gone for good: " + p.Fix
+	}
+	return p
+}
+
+// differs reports whether the last verification has left documents wrong, other than the refused ones: a repair would not help those.
+func (s *Store) differs() bool {
+	v := s.Verification
+	if v == nil || v.Wrong() <= v.Repaired {
+		return false
+	}
+	return v.Wrong()-v.Repaired > int64(len(s.Refused)) || slices.ContainsFunc(v.Examples, func(id string) bool {
+		return !slices.ContainsFunc(s.Refused, func(r record.Refusal) bool { return r.ID == id })
+	})
+}
+
+// StoreProblems returns what is wrong with the stores, each cause once.
+func StoreProblems(stores []Store) []Problem { return once((&Status{Stores: stores}).troubledStores()) }
 
 func (s *Status) troubledStores() (found []Problem) {
 	for i := range s.Stores {

@@ -36,16 +36,26 @@ func TestThePageAndTheMetricsShowTheStores(t *testing.T) {
 	url := start(t, web.Config{}, &reporter{status: status}, registry)
 	page := ask(t, http.MethodGet, url+"/", "").body
 	for _, want := range []string{
-		"Store search refuses 1 document, such as 7: &lt;price&gt; is out of range", "kafkasync store retry search", "19,998", "0.2 s",
+		"Store search refuses 1 document", "such as 7: &lt;price&gt; is out of range", "kafkasync store retry search", "19,998", "0.2 s",
 		"is being filled anew, because an operator has ordered it: 5,000 documents of about 20,000", `value="0.250"`,
-		"Store search differs from its query: of 19,999 documents, 1 missing and 0 different; 0 too many (such as 7)",
+		"UTC: of 19,999 documents, 1 missing and 0 different; 0 too many (such as 7)",
 		"Store search: changes of public.brands do not reach its documents", "Store cache waits: no process keeps it",
 	} {
 		if !strings.Contains(page, want) {
 			t.Errorf("the page lacks %q", want)
 		}
 	}
+	if strings.Contains(page, "differs from its query") {
+		t.Error("the refused document is told again, as a difference that a repair would mend")
+	}
 	golden(t, "metrics_stores.txt", ask(t, http.MethodGet, url+"/metrics", "").body)
+}
+
+func TestADifferenceIsToldOnce(t *testing.T) {
+	page := pageAt(t, "/", &reporter{status: withButtons()}).body
+	if !strings.Contains(page, "Store search differs from its query") || strings.Count(page, "1 missing") != 1 {
+		t.Errorf("got %s, want the difference as a problem, with its numbers once", textOf(between(t, page, "<main>", "</main>")))
+	}
 }
 
 func TestAllIsNotWellBeforeTheStoresAreFilled(t *testing.T) {

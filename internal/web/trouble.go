@@ -31,9 +31,3 @@ func (t Trouble) Known() kafkasync.Fault {
 	}
 	return *t.Fault
 }
-
-// problem makes a problem of the trouble, after an introduction.
-func (t Trouble) problem(about string) Problem {
-	fault := t.Known()
-	return Problem{What: about + fault.What, Risk: fault.Risk, Fix: fault.Fix}
-}

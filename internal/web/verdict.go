@@ -5,8 +5,6 @@ import (
 	"slices"
 	"strings"
 	"time"
-
-	"github.com/kafkasync/kafkasync/source"
 )
 
 const (
@@ -27,14 +25,6 @@ type Verdict struct {
 	Problems []Problem // the gravest first; none if all is well
 }
 
-// Problem is something that is wrong, in the words of an operator.
-type Problem struct {
-	Grave bool   // changes are not published because of it
-	What  string // a sentence, without a full stop
-	Risk  string // which data may be lost; "" if none
-	Fix   string // what to do; "" if it is not known
-}
-
 // Judge looks for everything in the status that somebody should know of.
 func (s *Status) Judge(now time.Time) Verdict {
 	var found []Problem
@@ -53,7 +43,7 @@ func (s *Status) Judge(now time.Time) Verdict {
 		}
 		return 1
 	})
-	v := Verdict{Problems: found}
+	v := Verdict{Problems: once(found)}
 	if len(found) > 0 {
 		v.Text = found[0].What
 		return v
@@ -87,7 +77,7 @@ func (s *Status) sending() string {
 	for _, g := range s.Gaps {
 		switch {
 		case !g.Closing:
-		case g.Cause == source.Existing:
+		case g.FirstFill():
 			return "the rows that exist are still being sent"
 		default:
 			text = "tables with missed changes are still being sent again"
@@ -146,9 +136,14 @@ func (s *Status) brokenPipelines() (found []Problem) {
 		default:
 			about = pipelinesText(names, "waits: ", "wait: ")
 		}
-		p := group[0].problem(about)
+		p := group[0].problem("pipeline "+Joined(names, 5), about)
+		for _, name := range names {
+			if b := resumeButton(name); strings.HasSuffix(p.Fix, b.Command) {
+				p.Buttons = append(p.Buttons, b)
+			}
+		}
 		if p.Fix == "" && state != "stopped" {
-			p.Fix = "wait: it is tried again all the time. If it lasts, run 'kafkasync check', which tests the database and Kafka"
+			p.Fix = "wait: it is tried again all the time\nif it lasts, run 'kafkasync check', which tests the database and Kafka"
 		}
 		p.Grave = grave
 		found = append(found, p)
@@ -180,7 +175,8 @@ func (s *Status) silentNodes() (found []Problem) {
 		if n.Error == "" {
 			continue
 		}
-		one := n.problem("")
+		one := n.problem("", "")
+		one.cause = ""                                          // "it" is another node each time
 		if does, ok := strings.CutPrefix(one.What, "it "); ok { // "it does not answer"
 			one.What = "Node " + n.ID + " " + does
 		} else {
@@ -214,22 +210,25 @@ func (s *Status) slowPipelines() (found []Problem) {
 func (s *Status) troubledDelays() (found []Problem) {
 	for _, d := range SumDelays(s.Delays) {
 		for _, e := range d.Errors {
-			about := "Messages with the delay " + Span(d.DelayMS)
+			which := "(" + Span(d.DelayMS) + ")"
 			if len(e.Topics) < len(d.Topics) {
-				about += " of " + Joined(e.Topics, 3)
+				which = "of " + Joined(e.Topics, 3) + " " + which
 			}
-			found = append(found, e.problem(about+": "))
+			found = append(found, e.problem("the delay messages "+which, "The delay messages "+which+" wait: "))
 		}
 		if d.LateSeconds >= behindLimit && len(d.Errors) == 0 {
 			found = append(found, Problem{
-				What: fmt.Sprintf("Messages with the delay %s are %s late", Span(d.DelayMS), Seconds(d.LateSeconds)),
+				What: fmt.Sprintf("The delay messages (%s) are %s late", Span(d.DelayMS), Seconds(d.LateSeconds)),
 				Fix:  "if it does not get better, look at the logs of the nodes and at the load of Kafka",
 			})
 		}
 		if d.Lost > 0 {
 			found = append(found, Problem{
-				What: fmt.Sprintf("%s with the delay %s were lost, because Kafka had deleted them", Count(int(d.Lost), "message"), Span(d.DelayMS)),
-				Fix:  "send the rows of the table again with 'kafkasync backfill start'. The number stays until the nodes have restarted",
+				What:   "Kafka has deleted " + Count(int(d.Lost), "message") + " whose delay messages (" + Span(d.DelayMS) + ") had not been sent",
+				Detail: "in " + Joined(d.lossy(), 3),
+				Fix: "unless the rows were sent again since, send them with 'kafkasync backfill start'\n" +
+					"then, or if no consumer needs them: " + Acknowledge{}.Command(),
+				Buttons: []Button{acknowledgeButton()},
 			})
 		}
 	}
@@ -253,8 +252,8 @@ func (s *Status) desertedTopics() (found []Problem) {
 		which = "the topics " + Joined(topics, 3)
 	}
 	return []Problem{{
-		What: "Consumers of " + which + " get no new messages: no table is published there any more",
-		Fix:  "if the table was renamed, let them read its new topic, or write topic: " + topics[0] + " into its rule. If it was dropped, nothing has to be done",
+		What: "Consumers of " + which + " get no new messages", Detail: "no table is published there any more",
+		Fix: "if the table was renamed, let them read its new topic, or write topic: " + topics[0] + " into its rule\nif it was dropped, nothing has to be done",
 	}}
 }
 
@@ -266,11 +265,11 @@ func (s *Status) idleConsumers() (found []Problem) {
 		}
 		one := Problem{
 			What: fmt.Sprintf("Consumer %s has done nothing for %s in at least one partition, and %s wait for it", c.Group, Seconds(c.IdleSeconds), Count(int(c.Behind), "message")),
-			Fix:  "look at the log of its processes: they run, and commit no offsets there. kafkasync consumer lag " + c.Group + " shows the partitions",
+			Fix:  "look at the log of its processes: they run, and commit no offsets there\nto see the partitions: " + commandLine{"consumer", "lag", c.Group}.String(),
 		}
 		if !c.Running {
 			one.What = fmt.Sprintf("Consumer %s does not run, and %s wait for it", c.Group, Count(int(c.Behind), "message"))
-			one.Fix = "start it. If it is not wanted any more, delete its consumer group"
+			one.Fix = "start it\nif it is not wanted any more, delete its consumer group"
 		}
 		found = append(found, one)
 	}

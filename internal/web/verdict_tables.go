@@ -5,8 +5,6 @@ import (
 	"slices"
 	"strings"
 	"time"
-
-	"github.com/kafkasync/kafkasync/source"
 )
 
 // mostFixes is how many fixes of one problem are listed.
@@ -16,8 +14,8 @@ func (s *Status) missingTables() (found []Problem) {
 	for _, p := range s.Pipelines {
 		if p.State == "streaming" && len(p.Tables)+len(p.Uncovered) == 0 {
 			found = append(found, Problem{
-				What: "Pipeline " + p.Name + " publishes nothing: no table matches its rules, or its user may not see them",
-				Fix:  "kafkasync check",
+				What: "Pipeline " + p.Name + " publishes nothing", Detail: "no table matches its rules, or its user may not see them",
+				Fix: "kafkasync check",
 			})
 		}
 		if len(p.Uncovered) == 0 {
@@ -25,16 +23,17 @@ func (s *Status) missingTables() (found []Problem) {
 		}
 		all := make([]Problem, len(p.Uncovered))
 		for i, u := range p.Uncovered {
-			all[i] = u.problem()
-			if !strings.Contains(all[i].What, u.Table) {
-				all[i].What = u.Table + ": " + all[i].What
+			all[i] = u.Problem()
+			all[i].Detail = extended(all[i].What, ": ", all[i].Detail)
+			if len(all) > 1 && !strings.Contains(all[i].Detail, u.Table) {
+				all[i].Detail = u.Table + ": " + all[i].Detail
 			}
 		}
 		one := merged(all)
+		one.What = fmt.Sprintf("Table %s of pipeline %s is not published, or only in part", p.Uncovered[0].Table, p.Name)
 		if len(all) > 1 {
-			one.What = fmt.Sprintf("%s of pipeline %s are not published, or only in part, such as this one: %s", Count(len(all), "table"), p.Name, one.What)
-		} else {
-			one.What = "A table of pipeline " + p.Name + " is not published, or only in part: " + one.What
+			one.What = fmt.Sprintf("%s of pipeline %s are not published, or only in part", Count(len(all), "table"), p.Name)
+			one.Detail, one.cause = "such as this one: "+one.Detail, "" // the others may have other causes
 		}
 		found = append(found, one)
 	}
@@ -102,7 +101,7 @@ func (s *Status) failedBackfills(now time.Time) (found []Problem) {
 	}) {
 		all := make([]Problem, len(of))
 		for i, b := range of {
-			all[i] = b.problem("that of " + b.Table + ": ")
+			all[i] = b.problem(Count(len(of), "backfill"), "that of "+b.Table+": ")
 		}
 		does, do := "waits", "wait"
 		if of[0].Ended != nil {
@@ -110,9 +109,13 @@ func (s *Status) failedBackfills(now time.Time) (found []Problem) {
 		}
 		one := merged(all)
 		if len(of) > 1 {
-			one.What = fmt.Sprintf("%s of pipeline %s %s, such as %s", Count(len(of), "backfill"), of[0].Pipeline, do, one.What)
+			one.Detail = "such as " + extended(one.What, ": ", one.Detail)
+			one.What = fmt.Sprintf("%s of pipeline %s %s", one.who, of[0].Pipeline, do)
+			if slices.ContainsFunc(all, func(p Problem) bool { return p.cause != one.cause }) {
+				one.cause = ""
+			}
 		} else {
-			one = of[0].problem(fmt.Sprintf("Backfill %d of %s %s: ", of[0].ID, of[0].Table, does))
+			one = of[0].problem("the backfill of "+of[0].Table, fmt.Sprintf("Backfill %d of %s %s: ", of[0].ID, of[0].Table, does))
 		}
 		found = append(found, one)
 	}
@@ -123,13 +126,13 @@ func (s *Status) failedBackfills(now time.Time) (found []Problem) {
 // an error is a problem of its own.
 func (s *Status) openGaps() (found []Problem) {
 	for _, gaps := range alike(s.Gaps, func(g *Gap) ([2]string, bool) {
-		return [2]string{g.Pipeline, g.Cause}, !g.Closing && g.Cause != source.Existing && g.Fault == nil
+		return [2]string{g.Pipeline, g.Cause}, !g.Closing && !g.FirstFill() && g.Fault == nil
 	}) {
 		first, n := gaps[0], len(gaps)
-		one := Problem{What: fmt.Sprintf("Changes of %s were not published: %s", first.Table, first.Cause), Fix: first.Fix}
+		one := Problem{What: fmt.Sprintf("Changes of %s were not published", first.Table), Detail: first.Cause, Fix: first.Fix}
 		if n > 1 {
-			one.What = fmt.Sprintf("Changes of %s of pipeline %s were not published: %s", Count(n, "table"), first.Pipeline, first.Cause)
-			one.Fix += ", and the same for the others"
+			one.What = fmt.Sprintf("Changes of %s of pipeline %s were not published", Count(n, "table"), first.Pipeline)
+			one.Fix += "\nand the same for the others"
 		}
 		found = append(found, one)
 	}

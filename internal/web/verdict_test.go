@@ -27,7 +27,7 @@ func TestVerdict(t *testing.T) {
 	tests := []struct {
 		name     string
 		status   web.Status
-		want     string // text, and the fix of the first problem
+		want     string // text, and the small print and the fix of the first problem
 		problems int
 		grave    bool
 	}{
@@ -56,7 +56,7 @@ func TestVerdict(t *testing.T) {
 		{
 			"a wait of seconds", web.Status{Pipelines: with(func(p *web.Pipeline) {
 				p.State, p.LagSeconds, p.Trouble = "waiting", 2, trouble("Kafka is busy", "", "")
-			})}, "Pipeline shop waits: Kafka is busy | wait: it is tried again all the time. If it lasts, run 'kafkasync check', which tests the database and Kafka", 1, false,
+			})}, "Pipeline shop waits: Kafka is busy | wait: it is tried again all the time\nif it lasts, run 'kafkasync check', which tests the database and Kafka", 1, false,
 		},
 		{
 			"a backlog that shrinks", web.Status{Pipelines: with(func(p *web.Pipeline) {
@@ -66,7 +66,7 @@ func TestVerdict(t *testing.T) {
 		{
 			"a table without a key", web.Status{Pipelines: with(func(p *web.Pipeline) {
 				p.Uncovered = []web.Uncovered{web.UncoveredOf("public.notes", &kafkasync.Fault{What: "public.notes has no primary key", Fix: "ALTER TABLE"})}
-			})}, "A table of pipeline shop is not published, or only in part: public.notes has no primary key | ALTER TABLE", 1, false,
+			})}, "Table public.notes of pipeline shop is not published, or only in part: public.notes has no primary key | ALTER TABLE", 1, false,
 		},
 		{
 			"a paused pipeline", web.Status{Pipelines: with(func(p *web.Pipeline) {
@@ -80,7 +80,7 @@ func TestVerdict(t *testing.T) {
 					web.UncoveredOf("b", &kafkasync.Fault{What: "no right", Fix: "ADD b; -- as a superuser"}),
 					web.UncoveredOf("c", &kafkasync.Fault{What: "no right", Fix: "ADD c; -- as a superuser"}),
 				}
-			})}, "3 tables of pipeline shop are not published, or only in part, such as this one: b: no right | ADD b;\nADD c; -- as a superuser", 1, false,
+			})}, "3 tables of pipeline shop are not published, or only in part: such as this one: b: no right | ADD b;\nADD c; -- as a superuser", 1, false,
 		},
 		{
 			"tables that lack different things, and many of them", web.Status{Pipelines: with(func(p *web.Pipeline) {
@@ -90,7 +90,7 @@ func TestVerdict(t *testing.T) {
 						p.Uncovered = append(p.Uncovered, web.UncoveredOf("b", &kafkasync.Fault{What: "no right", Fix: strconv.Itoa(i)}))
 					}
 				}
-			})}, "43 tables of pipeline shop are not published, or only in part, such as this one: a is odd | " +
+			})}, "43 tables of pipeline shop are not published, or only in part: such as this one: a is odd | " +
 				"mend a; -- slow\n0\n1\n2\n3\n4\n5\n6\n7\n8\n9\n10\n11\n12\n13\n14\n15\n16\n17\n18\n-- and 2 more, which are shown once these are done", 1, false,
 		},
 		{
@@ -102,7 +102,7 @@ func TestVerdict(t *testing.T) {
 			"backfills that lack the same", web.Status{Pipelines: well, Backfills: []web.Backfill{
 				{ID: 1, Pipeline: "shop", Table: "t", State: "running", Trouble: trouble("no right to read t", "", "GRANT t;")},
 				{ID: 2, Pipeline: "shop", Table: "u", State: "running", Trouble: trouble("no right to read u", "", "GRANT u;")},
-			}}, "2 backfills of pipeline shop wait, such as that of t: no right to read t | GRANT t;\nGRANT u;", 1, false,
+			}}, "2 backfills of pipeline shop wait: such as that of t: no right to read t | GRANT t;\nGRANT u;", 1, false,
 		},
 		{
 			"a topic that its table has left", web.Status{Pipelines: well, Delays: []web.Delay{
@@ -111,7 +111,7 @@ func TestVerdict(t *testing.T) {
 				{Topic: "new", DelayMS: 1000, Waiting: 1},
 				{Topic: "oldest", DelayMS: 1000, Deserted: true},
 			}}, "Consumers of topic old get no new messages: no table is published there any more | if the table was renamed, let them read its new topic, " +
-				"or write topic: old into its rule. If it was dropped, nothing has to be done", 1, false,
+				"or write topic: old into its rule\nif it was dropped, nothing has to be done", 1, false,
 		},
 		{
 			"the first fill", web.Status{Pipelines: well, Gaps: []web.Gap{
@@ -134,7 +134,7 @@ func TestVerdict(t *testing.T) {
 			"gaps that nobody closes", web.Status{Pipelines: well, Gaps: []web.Gap{
 				{Pipeline: "shop", Table: "t", Cause: "a lost slot", Fix: "start t"},
 				{Pipeline: "shop", Table: "u", Cause: "a lost slot", Fix: "start u"},
-			}}, "Changes of 2 tables of pipeline shop were not published: a lost slot | start t, and the same for the others", 1, false,
+			}}, "Changes of 2 tables of pipeline shop were not published: a lost slot | start t\nand the same for the others", 1, false,
 		},
 		{
 			"a backfill that failed, and one that another has replaced", web.Status{Pipelines: well, Backfills: []web.Backfill{
@@ -150,13 +150,13 @@ func TestVerdict(t *testing.T) {
 				{Group: "restarting", Behind: 5, IdleSeconds: 20},
 				{Group: "done", IdleSeconds: 9000},
 				{Group: "indexer", Behind: 1200, IdleSeconds: 600},
-			}}, "Consumer indexer does not run, and 1,200 messages wait for it | start it. If it is not wanted any more, delete its consumer group", 1, false,
+			}}, "Consumer indexer does not run, and 1,200 messages wait for it | start it\nif it is not wanted any more, delete its consumer group", 1, false,
 		},
 		{
 			"a delay that is refused", web.Status{Pipelines: well, Delays: []web.Delay{
 				{Topic: "a", DelayMS: 300000, Trouble: trouble("no right", "", "allow it")},
 				{Topic: "b", DelayMS: 300000},
-			}}, "Messages with the delay 5m of a: no right | allow it", 1, false,
+			}}, "The delay messages of a (5m) wait: no right | allow it", 1, false,
 		},
 	}
 	for _, tt := range tests {
@@ -164,6 +164,7 @@ func TestVerdict(t *testing.T) {
 			got := tt.status.Judge(now)
 			text, grave := got.Text, false
 			if len(got.Problems) > 0 {
+				text = strings.TrimSuffix(text+": "+got.Problems[0].Detail, ": ")
 				text, grave = strings.TrimSuffix(text+" | "+got.Problems[0].Fix, " | "), got.Problems[0].Grave
 			}
 			if text != tt.want || len(got.Problems) != tt.problems || grave != tt.grave {

@@ -1,0 +1,90 @@
+package web
+
+import (
+	"cmp"
+	"slices"
+	"strings"
+)
+
+// Problem is something that is wrong, in the words of an operator.
+type Problem struct {
+	Grave   bool     // changes are not published because of it
+	What    string   // one short sentence, without a full stop
+	Detail  string   // the small print, such as the words of a driver; "" if there is none
+	Also    []string // the other parts of the cluster that have the same cause: "store search"
+	Risk    string   // which data may be lost; "" if none
+	Fix     string   // what to do; "" if it is not known
+	Buttons []Button // the orders of Fix that the page can give
+
+	who   string // the part that has the problem, as Also names it
+	cause string // What without who; "" if no other part can have the same
+}
+
+// problem makes a problem of the trouble of a part, after an introduction.
+func (t Trouble) problem(who, about string) Problem {
+	fault := t.Known()
+	cause, detail := brief(fault.What, fault.Fix != "" || fault.Risk != "")
+	return Problem{What: about + cause, Detail: detail, Risk: fault.Risk, Fix: fault.Fix, who: who, cause: cause}
+}
+
+// brief cuts the text of an error into its cause and the small print. Such a text is a chain: where it was found ("node a: "), what was being
+// done ("opening the log: "), the sentence of a Fault, and the words of a library. It is cut as text, because earlier releases, stored backfills
+// and the processes of stores pass it on in one piece.
+//
+// An error that is not explained has no such sentence. Then the cause is that what was being done fails.
+func brief(text string, explained bool) (cause, detail string) {
+	const link = ": "
+	parts := strings.Split(text, link)
+	from := 0
+	for from < len(parts)-1 && (isPlace(parts[from]) || explained && isDoing(parts[from])) {
+		from++
+	}
+	to := from + 1
+	if to < len(parts) && isDoing(parts[from]) {
+		cause = parts[from] + " fails"
+		return cause, strings.Join(slices.Delete(parts, from, to), link)
+	}
+	for to < len(parts) && len(strings.Fields(strings.Join(parts[from:to], link))) < 3 { // "ERROR" or "dial tcp" is no sentence
+		to++
+	}
+	cause = strings.Join(parts[from:to], link)
+	return cause, strings.Join(slices.Delete(parts, from, to), link)
+}
+
+func isPlace(part string) bool {
+	return strings.HasPrefix(part, "node ") && strings.Count(part, " ") == 1
+}
+
+// isDoing reports whether a part of an error names an operation. A table may also be called "billing", but a verb follows it then.
+func isDoing(part string) bool {
+	first, rest, _ := strings.Cut(part, " ")
+	second, _, _ := strings.Cut(rest, " ")
+	return strings.HasSuffix(first, "ing") && !strings.HasSuffix(first, "thing") && !strings.Contains(first, ".") &&
+		!slices.Contains([]string{"is", "has", "was", "does", "cannot"}, second)
+}
+
+// once joins the problems that have the same cause into the first of them. A Kafka that is away holds up pipelines, delay messages and stores.
+func once(all []Problem) (joined []Problem) {
+	for _, p := range all {
+		at := slices.IndexFunc(joined, func(first Problem) bool { return p.cause != "" && first.cause == p.cause })
+		if at < 0 {
+			joined = append(joined, p)
+			continue
+		}
+		first := &joined[at]
+		if p.who != first.who && !slices.Contains(first.Also, p.who) {
+			first.Also = append(first.Also, p.who)
+		}
+		first.Detail, first.Buttons = cmp.Or(first.Detail, p.Detail), append(first.Buttons, p.Buttons...)
+		first.Risk, first.Fix = extended(first.Risk, "; ", p.Risk), extended(first.Fix, "\n", p.Fix)
+	}
+	return joined
+}
+
+// extended adds more to a text, unless the text has it already.
+func extended(text, between, more string) string {
+	if more == "" || strings.Contains(between+text+between, between+more+between) {
+		return text
+	}
+	return strings.TrimPrefix(text+between, between) + more
+}

@@ -1,0 +1,98 @@
+package web_test
+
+import (
+	"errors"
+	"fmt"
+	"slices"
+	"testing"
+	"time"
+
+	"github.com/kafkasync/kafkasync"
+	"github.com/kafkasync/kafkasync/internal/web"
+)
+
+const driversWords = "127.0.0.1:25036/bootstrap: Connect to ipv4#127.0.0.1:25036 failed: Connection refused (after 0ms in state CONNECT, 1 identical error(s) suppressed)"
+
+func unreachable(risk, words string) error {
+	return &kafkasync.Fault{
+		What: "Kafka at 127.0.0.1:25036 is unreachable", Risk: risk, Err: errors.New(words),
+		Fix: "start Kafka, or correct kafka.brokers, or let the connection through the firewall",
+	}
+}
+
+// kafkaAway is a status in which everything waits for Kafka, each part with words of its own.
+func kafkaAway() web.Status {
+	late := web.TroubleOf(unreachable("delay messages come late", "2/2 brokers are down")).In("node b: ")
+	return web.Status{
+		Cluster: web.Cluster{ID: "6c1e", Leader: "a", Nodes: []web.Node{{ID: "a", Role: "leader", Address: "127.0.0.1:7490", Reachable: true}}},
+		Pipelines: []web.Pipeline{
+			{Name: "shop", State: "waiting", LagSeconds: 30, Trouble: web.TroubleOf(unreachable("", driversWords))},
+			{Name: "billing", State: "waiting", LagSeconds: 30, Trouble: web.TroubleOf(fmt.Errorf("opening the sink: %w", unreachable("", "context deadline exceeded")))},
+		},
+		Delays: []web.Delay{{Topic: "products", DelayMS: 300000, Trouble: late}},
+		Stores: []web.Store{{Name: "search", Table: "public.products", State: web.StoreWaiting, Processes: 1, Trouble: web.TroubleOf(unreachable("", "timed out"))}},
+	}
+}
+
+func TestTheHeadlineIsTheCauseAndTheRestIsSmallPrint(t *testing.T) {
+	for _, tt := range []struct{ what, fix, headline, detail string }{
+		{"Kafka at k:9092 is unreachable: " + driversWords, "start it", "Kafka at k:9092 is unreachable", driversWords},
+		{
+			"node a: opening the log: connecting: the server refuses the password of role cdc: it is wrong: FATAL", "set it",
+			"the server refuses the password of role cdc", "node a: opening the log: connecting: it is wrong: FATAL",
+		},
+		{"reading the log: read tcp 10.0.0.1:5432: connection reset", "", "reading the log fails", "read tcp 10.0.0.1:5432: connection reset"},
+		{"ERROR: out of memory: 53200", "", "ERROR: out of memory", "53200"},
+		{"something is wrong in the file: line 3", "mend it", "something is wrong in the file", "line 3"},
+		{"billing has no key: none is unique", "add one", "billing has no key", "none is unique"},
+		{"closing", "", "closing", ""},
+	} {
+		s := web.Status{Pipelines: []web.Pipeline{{Name: "shop", State: "waiting", Trouble: trouble(tt.what, "", tt.fix)}}}
+		if got := s.Judge(time.Now()); got.Text != "Pipeline shop waits: "+tt.headline || got.Problems[0].Detail != tt.detail {
+			t.Errorf("got %q and %q, want %q and %q", got.Text, got.Problems[0].Detail, tt.headline, tt.detail)
+		}
+	}
+}
+
+func TestTheSameCauseStandsOnce(t *testing.T) {
+	s := kafkaAway()
+	all := s.Judge(time.Now()).Problems
+	if len(all) != 1 {
+		t.Fatalf("got %+v, want one problem", all)
+	}
+	got, also := all[0], []string{"pipeline billing", "store search", "the delay messages (5m)"}
+	if !slices.Equal(got.Also, also) || got.Risk != "delay messages come late" || got.Fix != s.Pipelines[0].Fault.Fix {
+		t.Errorf("got %+v, want it also for %q, with every risk, and the fix once", got, also)
+	}
+}
+
+func TestJoinedProblemsLoseNoFix(t *testing.T) {
+	warned := func(name, fix string) web.Store {
+		return web.Store{Name: name, Warnings: []kafkasync.Fault{{What: "changes of public.brands do not reach its documents", Fix: fix}}}
+	}
+	const one, other = "add:\n  - {table: a}", "add:\n  - {table: b}"
+	if got := web.StoreProblems([]web.Store{warned("a", one), warned("b", other), warned("c", one)}); len(got) != 1 || got[0].Fix != one+"\n"+other {
+		t.Errorf("got %+v, want one problem with both fixes", got)
+	}
+	silent := trouble("it does not answer", "", "start it")
+	s := web.Status{Cluster: web.Cluster{Nodes: []web.Node{{ID: "b", Trouble: silent}, {ID: "c", Trouble: silent}}}}
+	if got := s.Judge(time.Now()).Problems; len(got) != 2 {
+		t.Errorf("got %+v, want a problem for each node", got)
+	}
+}
+
+func TestOnlyLossesThatAreNotAcknowledgedAreAProblem(t *testing.T) {
+	for acknowledged, want := range map[int64]string{
+		0:  "Kafka has deleted 12 messages whose delay messages (5m) had not been sent",
+		9:  "Kafka has deleted 3 messages whose delay messages (5m) had not been sent",
+		12: "All is well: pipeline shop publishes every change",
+	} {
+		s := web.Status{
+			Pipelines: []web.Pipeline{{Name: "shop", State: "streaming", Tables: []string{"public.t"}}},
+			Delays:    []web.Delay{{Topic: "t", DelayMS: 300000, Lost: 12, Acknowledged: acknowledged}},
+		}
+		if got := s.Judge(time.Now()).Text; got != want {
+			t.Errorf("got %q, want %q", got, want)
+		}
+	}
+}
