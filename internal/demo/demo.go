@@ -14,6 +14,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"os"
 	"sync"
 	"time"
 
@@ -45,6 +46,7 @@ type demo struct {
 	ledger  *ledger
 	changes []*change // all changes of the table so far
 
+	began    usage // of the machine, before the first scene
 	bulk     *change
 	killed   *devstack.Program // the node that led when it was killed
 	failover time.Duration     // from the kill until the consumer had a message of another node
@@ -76,6 +78,7 @@ func Run(ctx context.Context, cfg Config) (err error) {
 		return interrupted(ctx, err)
 	}
 	defer func() { err = errors.Join(err, d.stack.close()) }()
+	d.began = usageOf(os.DirFS("/proc"), os.Getpid())
 	shown := d.show(ctx)
 	if shown == nil {
 		shown = d.otherTables(ctx) // the ledger has stopped counting: it knows only changes of products

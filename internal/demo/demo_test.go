@@ -186,6 +186,9 @@ func countsAndStays(t *testing.T, program, source, store, client string) {
 		t.Errorf("got %q, want no colours outside a terminal", printed)
 	}
 	changed := 1 + rows/200 + (rows + 1) + 1 // the inserted row, the example's bulk update, the large one, which includes the inserted row, and the row after the kill
+	if !regexp.MustCompile(`other load +\d+%`).MatchString(printed) {
+		t.Errorf("got %s, want the load of other programs in the summary", printed)
+	}
 	if got := figure(t, printed, "rows changed"); got != changed {
 		t.Errorf("rows changed: got %d, want %d", got, changed)
 	}

@@ -113,6 +113,9 @@ func (d *demo) summary() error {
 		}
 		d.row("to the last", span(last), plain, meaning)
 	}
+	if figure, meaning := usageOf(os.DirFS("/proc"), os.Getpid()).others(d.began); figure != "" {
+		d.row("other load", figure, plain, meaning)
+	}
 	d.say.line("  %-13s%s   %s", "status page", page(d.stack.nodes.All[0]), d.say.dim("of the whole cluster, while this program runs"))
 	if d.say.err != nil {
 		return d.say.err
