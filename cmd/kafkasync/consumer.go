@@ -287,7 +287,7 @@ Sync.Stale.`,
 			}
 			switch {
 			case follow:
-				return followBackfills(cmd.Context(), node, cmd.OutOrStdout(), g.asJSON, ids)
+				return g.followRebuild(cmd, node, args[0], ids)
 			case g.asJSON:
 				return writeJSON(cmd.OutOrStdout(), begun)
 			}
@@ -297,7 +297,7 @@ Sync.Stale.`,
 	g.addFlags(cmd)
 	cmd.Flags().StringVar(&address, "address", "", "ask the node at `HOST:PORT`; the file is read for its tokens")
 	cmd.Flags().IntVar(&rate, "rate", 0, "at most `N` rows a second of each table; more than backfill_rate of the file has no effect")
-	cmd.Flags().BoolVarP(&follow, "watch", "w", false, "show how far it is until it has ended")
+	cmd.Flags().BoolVarP(&follow, "watch", "w", false, "show how far it is until the consumer has read the rows")
 	return cmd
 }
 

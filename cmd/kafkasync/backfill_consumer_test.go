@@ -1,0 +1,65 @@
+package main_test
+
+import (
+	"bytes"
+	"context"
+	"encoding/json"
+	"net/http"
+	"strings"
+	"testing"
+
+	"github.com/twmb/franz-go/pkg/kfake"
+
+	main "github.com/kafkasync/kafkasync/cmd/kafkasync"
+	"github.com/kafkasync/kafkasync/internal/web"
+)
+
+// heard is an output that calls a function with each text that is written to it.
+type heard func(text string)
+
+func (h heard) Write(text []byte) (int, error) {
+	h(string(text))
+	return len(text), nil
+}
+
+func TestWatchingARebuildGoesOnUntilTheConsumerHasTheRows(t *testing.T) {
+	t.Parallel()
+	cluster, err := kfake.NewCluster(kfake.NumBrokers(1), kfake.SeedTopics(1, "products"))
+	if err != nil {
+		t.Fatalf("starting a Kafka: %v", err)
+	}
+	t.Cleanup(cluster.Close)
+	broker := cluster.ListenAddrs()[0]
+	publish(t, broker, messages()[:4])
+	sent := []web.Backfill{{ID: 1, Pipeline: "shop", Table: "public.products", Why: "order", State: "done", Rows: 4}}
+	address := node(t, func(w http.ResponseWriter, r *http.Request) {
+		var answer any = web.Result{Done: true, Backfills: sent}
+		if r.Method == http.MethodGet {
+			answer = web.Status{Cluster: web.Cluster{Leader: "a"}, Pipelines: []web.Pipeline{{Name: "shop", Tables: []string{"public.products"}}}, Backfills: sent}
+		}
+		if err := json.NewEncoder(w).Encode(answer); err != nil {
+			t.Errorf("answering: %v", err)
+		}
+	})
+	path := file(t, "kafkasync.yaml", "http: {listen: '"+address+"', token: s3cret}\nkafka: {brokers: ['"+broker+"']}\n"+
+		"pipelines:\n  - {name: shop, source: {postgres: {url: 'postgres://cdc@127.0.0.1/shop'}}, tables: [{match: public.products}]}\n")
+	ctx, interrupt := context.WithCancel(t.Context())
+	defer interrupt()
+	var out, errs bytes.Buffer
+	exit := main.Run(ctx, []string{"consumer", "rebuild", "indexer", "--topic", "products", "--watch", "-c", path}, heard(func(text string) {
+		out.WriteString(text)
+		switch {
+		case strings.Contains(text, "4 messages left"): // the consumer reads them, and newer changes come
+			if got := command(ctx, "consumer", "reset", "indexer", "--brokers", broker, "--topic", "products", "--to", "latest", "--yes"); got.exit != 0 {
+				t.Errorf("moving the consumer: got %+v", got)
+				interrupt()
+			}
+			publish(t, broker, messages()[4:6])
+		case strings.Contains(text, "messages left"):
+			interrupt()
+		}
+	}), &errs)
+	if got := out.String(); exit != 0 || !strings.Contains(got, "indexer has 4 messages left.\n") || !strings.HasSuffix(got, "indexer has read all that was sent.\n") {
+		t.Errorf("got exit status %d and %s%s, want what the consumer has left, and then that it has read it", exit, got, &errs)
+	}
+}
