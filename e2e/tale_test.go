@@ -164,7 +164,7 @@ func (s *tale) halted(state string, parts ...string) (message string) {
 	eventually(s.t, time.Minute, func() string { // a pipeline that waits is starting for a moment, whenever it tries again
 		var code int
 		out, _, code = s.site.command(s.t, "status")
-		if problem := contains("status", out, s.name, state, "error: "+what, fix); problem != "" || code != 0 {
+		if problem := contains("status", unfolded(out), append(strings.Split(unfolded(what), ": "), s.name, state, unfolded(fix))...); problem != "" || code != 0 {
 			return fmt.Sprintf("got exit status %d, want 0; %s", code, problem)
 		}
 		return ""

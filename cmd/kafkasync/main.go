@@ -88,7 +88,7 @@ It is set up in one file, which 'kafkasync init' writes.`,
 	root.SetOut(stdout)
 	root.SetErr(stderr)
 	root.AddCommand(newRun(), newStores(), newStore(), newCheck(), newStatus(), newConsume(), newRecover(), newPosition(), newBackfill(), newGap(), newTable(), newPipeline(), newConsumer(), newDLQ(), newMember(),
-		newDemo(), newVersion(), newInit(), newManual())
+		newAcknowledge(), newDemo(), newVersion(), newInit(), newManual())
 	addVersionFlag(root)
 	root.SetHelpCommand(newHelp())
 	root.InitDefaultCompletionCmd()
@@ -192,14 +192,17 @@ func addVersionFlag(root *cobra.Command) {
 	root.Flags().BoolP("version", "v", false, "print the version")
 }
 
+// release is the name of a release, which the linker sets: -ldflags "-X main.release=2026-11-30". Go takes only semantic versions from a tag.
+var release string //nolint:gochecknoglobals // the linker can set nothing else
+
 func readBuild() build {
 	_, librdkafka := ck.LibraryVersion()
-	b := build{Version: "devel", Go: runtime.Version(), Platform: runtime.GOOS + "/" + runtime.GOARCH, Librdkafka: librdkafka}
+	b := build{Version: cmp.Or(release, "devel"), Go: runtime.Version(), Platform: runtime.GOOS + "/" + runtime.GOARCH, Librdkafka: librdkafka}
 	info, ok := debug.ReadBuildInfo()
 	if !ok {
 		return b
 	}
-	b.Version = cmp.Or(strings.Trim(info.Main.Version, "()"), b.Version)
+	b.Version = cmp.Or(release, strings.Trim(info.Main.Version, "()"), b.Version)
 	for _, s := range info.Settings {
 		switch s.Key {
 		case "vcs.revision":

@@ -1,6 +1,7 @@
 package backfill_test
 
 import (
+	"log/slog"
 	"strings"
 	"testing"
 	"testing/synctest"
@@ -41,6 +42,23 @@ func TestAGapIsClosedBehindEveryRowAndTheSweep(t *testing.T) {
 					t.Errorf("got %d messages, want each row once and the sweep: %d", w.came(), want)
 				}
 			})
+		})
+	}
+}
+
+func TestAFirstFillIsNotLoggedAsAGap(t *testing.T) {
+	for cause, want := range map[string]string{source.Existing: `"the first fill is complete" table=` + items + " rows=3\n", "a lost slot": "why=gap gaps=1\n"} {
+		synctest.Test(t, func(t *testing.T) {
+			w, one := newWorld(3), gap(items)
+			one.Cause = cause
+			w.view.Gaps = []source.Gap{one}
+			var log strings.Builder
+			end := w.run(t, func(c *backfill.Config) { c.Logger = slog.New(slog.NewTextHandler(&log, nil)) })
+			w.until(t, time.Minute, "the gap is closed", func() bool { return len(w.closed) > 0 })
+			end()
+			if !strings.HasSuffix(log.String(), want) {
+				t.Errorf("got %s, want %s", &log, want)
+			}
 		})
 	}
 }

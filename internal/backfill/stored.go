@@ -144,6 +144,9 @@ func (b *Backfill) Repairs() bool {
 	return slices.ContainsFunc(b.Gaps, func(g source.Gap) bool { return g.Cause != source.Existing })
 }
 
+// FirstFill reports whether the backfill only sends the rows from before a first start.
+func (b *Backfill) FirstFill() bool { return b.Why == Closing && len(b.Gaps) > 0 && !b.Repairs() }
+
 // Rested returns when the next backfill of the table may begin by itself. The longer this one took, the later: else a cause that returns would keep
 // a large table on its way to the consumers for ever.
 func (b *Backfill) Rested() time.Time {

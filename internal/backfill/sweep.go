@@ -33,7 +33,11 @@ func (w *worker) complete(ctx context.Context, b *active) error {
 	if b.selects() { // there may be several a second
 		level = slog.LevelDebug
 	}
-	w.Logger.Log(ctx, level, "a backfill is complete", "table", b.Table, "rows", b.Rows, "why", string(b.Why), "gaps", len(closed))
+	if b.FirstFill() { // "gap" would read as if changes had been lost
+		w.Logger.InfoContext(ctx, "the first fill is complete", "table", b.Table, "rows", b.Rows)
+	} else {
+		w.Logger.Log(ctx, level, "a backfill is complete", "table", b.Table, "rows", b.Rows, "why", string(b.Why), "gaps", len(closed))
+	}
 	switch {
 	case b.Why == Ordered:
 		b.State, b.Ended = Done, time.Now()

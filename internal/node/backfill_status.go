@@ -159,6 +159,7 @@ func backfillOf(pipeline string, one *backfill.Backfill) web.Backfill {
 	b := web.Backfill{
 		ID: one.ID, Pipeline: pipeline, Table: one.Table, Where: one.Where, For: one.For, Rate: one.Rate, Why: string(one.Why),
 		State: string(one.State), Trouble: web.Trouble{Error: one.Error, Fault: one.Fault}, Rows: one.Rows, Total: max(one.Total, -1),
+		FirstFill: one.FirstFill(),
 	}
 	if !one.Began.IsZero() && one.Since != 0 {
 		b.Began = new(one.Began.UTC().Truncate(time.Millisecond))

@@ -133,6 +133,7 @@ func (c *consumers) readAll(topic string) time.Time {
 	return time.Time{}
 }
 
+// status returns the consumers; nil while they are not known, and an empty list if there are none.
 func (c *consumers) status() []web.Consumer {
 	if found := c.found.Load(); found != nil {
 		return *found

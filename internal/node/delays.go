@@ -40,6 +40,8 @@ type runningDelayer struct {
 	delayer *delayer.Delayer
 	end     context.CancelFunc
 	ended   chan struct{}
+	// acknowledged has by topic how many lost messages an operator has dealt with. The map is replaced under delays.mu, and never changed.
+	acknowledged map[string]uint64
 }
 
 // run starts and ends delayers as the pairs change, until ctx ends. It returns when all delayers have ended.
@@ -189,6 +191,8 @@ type snapshot struct {
 	delay  time.Duration
 	counts []delayer.Counts
 	err    error
+
+	acknowledged map[string]uint64
 }
 
 // snapshots returns the state of each delayer, the shortest delay first.
@@ -196,7 +200,7 @@ func (d *delays) snapshots() (found []snapshot) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	for _, delay := range slices.Sorted(maps.Keys(d.running)) {
-		one := snapshot{delay: delay}
+		one := snapshot{delay: delay, acknowledged: d.running[delay].acknowledged}
 		one.counts, one.err = d.running[delay].delayer.Status().Snapshot()
 		found = append(found, one)
 	}
@@ -209,6 +213,7 @@ func (d *delays) status() (all []web.Delay) {
 		for _, c := range s.counts {
 			one := web.Delay{
 				Topic: c.Topic, DelayMS: s.delay.Milliseconds(), Waiting: c.Waiting, Lost: int64(c.Lost), Trouble: web.TroubleOf(s.err),
+				Acknowledged: int64(min(c.Lost, s.acknowledged[c.Topic])),
 			}
 			if !c.NextDue.IsZero() {
 				due := c.NextDue.UTC()
@@ -264,7 +269,7 @@ func mergeDelays(first string, all []nodeDelays) []web.Delay {
 				continue
 			}
 			m := &merged[i]
-			m.Lost += d.Lost
+			m.Lost, m.Acknowledged = m.Lost+d.Lost, m.Acknowledged+d.Acknowledged
 			if m.Waiting < 0 {
 				m.Waiting, m.NextDue, m.LateSeconds = d.Waiting, d.NextDue, d.LateSeconds
 			}

@@ -78,6 +78,7 @@ func (b *book) Release(_ context.Context, topic string, delay time.Duration, rev
 type delaysWorld struct {
 	t      *testing.T
 	cfg    kafka.Config
+	kafka  *kfake.Cluster
 	book   *book
 	delays *delays
 	out    sink.Sink
@@ -91,7 +92,7 @@ func newDelaysWorld(t *testing.T) *delaysWorld {
 		t.Fatal(err)
 	}
 	t.Cleanup(cluster.Close)
-	w := &delaysWorld{t: t, book: &book{changed: make(chan struct{})}}
+	w := &delaysWorld{t: t, kafka: cluster, book: &book{changed: make(chan struct{})}}
 	w.cfg = kafka.Config{Brokers: []string{strings.Join(cluster.ListenAddrs(), ",")}, Topics: kafka.Topics{Create: true, Partitions: 2}}
 	log, clock := slog.New(slog.DiscardHandler), delayer.NewClock(time.Now)
 	open := func(ctx context.Context) (sink.Sink, error) {

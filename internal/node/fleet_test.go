@@ -17,6 +17,7 @@ import (
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/internal/backfill"
 	"github.com/kafkasync/kafkasync/internal/pipeline"
+	"github.com/kafkasync/kafkasync/internal/route"
 	"github.com/kafkasync/kafkasync/internal/web"
 	"github.com/kafkasync/kafkasync/raftstate"
 	"github.com/kafkasync/kafkasync/source"
@@ -59,7 +60,7 @@ func newFleet(mentioned map[string][]string) *fleet {
 		}
 		f.nodes[id] = &Node{
 			log: log, pipelines: pipelines, report: report,
-			operator: &operator{peers: view, membership: view, pipelines: pipelines, log: log},
+			operator: &operator{peers: view, membership: view, pipelines: pipelines, delays: report.delays, log: log},
 			handover: &handover{report: report, transfer: view.Transfer, log: log},
 		}
 	}
@@ -74,7 +75,7 @@ func (f *fleet) waiting(id, name string, tables []string) managedPipeline {
 	log := &testLog{Memory: sourcetest.NewMemory(1, func(sourcetest.Point) error { return nil })}
 	log.unreached = func() error { return f.answer(id, name) }
 	return managedPipeline{
-		name: name, status: status, mentions: mentions, captures: mentions, source: log, supervisor: &supervisor{name: name},
+		name: name, status: status, mentions: mentions, captures: mentions, source: log, router: &route.Router{}, supervisor: &supervisor{name: name},
 		backfills: &backfills{pipeline: name, mode: backfill.All, store: view{f, id}},
 	}
 }
@@ -222,7 +223,7 @@ func TestTheStatusKeepsTheFixOfANodeThatCanHaveNoLeader(t *testing.T) {
 		return &kafkasync.Fault{Class: kafkasync.Stop, What: "two folders are lost", Fix: "recover by force"}
 	}
 	status := r.Status(t.Context())
-	if got := status.Judge(time.Now()).Problems[0]; !strings.HasSuffix(got.What, "two folders are lost") || got.Fix != "recover by force" {
+	if got := status.Judge(time.Now()).Problems[0]; got.Detail != "two folders are lost" || got.Fix != "recover by force" {
 		t.Errorf("got %+v, want the fix of the node", got)
 	}
 }

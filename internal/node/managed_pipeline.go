@@ -21,6 +21,7 @@ type managedPipeline struct {
 	name       string
 	status     *pipeline.Status
 	topics     func(tables []string) ([]route.Topic, error)
+	router     *route.Router
 	source     database
 	slotless   bool // the database has no replication slots
 	captures   func(table string) bool
@@ -48,6 +49,25 @@ func tables(covered []source.Coverage) []string {
 		}
 	}
 	return names
+}
+
+// destinations returns the topic of each of the tables that has one, and what the others touch.
+func destinations(router *route.Router, tables []string) (topics map[string]string, touchesOnly map[string][]string) {
+	topics, touchesOnly = make(map[string]string, len(tables)), map[string][]string{}
+	for _, table := range tables {
+		if router.Unpublished(table) {
+			touchesOnly[table] = router.Touched(table)
+		}
+	}
+	found, _ := router.Topics(tables) // the pipeline itself fails if a table has no topic
+	for _, t := range found {
+		for _, table := range t.Tables {
+			if touchesOnly[table] == nil {
+				topics[table] = t.Name
+			}
+		}
+	}
+	return topics, touchesOnly
 }
 
 // uncovered lists the tables of which the source says that changes may be missing, with the reason.

@@ -72,7 +72,7 @@ func New(cfg *config.Config, log *slog.Logger) (*Node, error) {
 	}
 	n.report.peers, n.report.ready, n.report.pipelines = n.raft, n.raft.Ready, n.pipelines
 	n.report.stores = newStores(cfg, n.raft, n.report.leads, log)
-	n.operator = &operator{peers: n.raft, membership: n.raft, pipelines: n.pipelines, hold: n.raft.Hold, stores: n.report.stores, log: log}
+	n.operator = &operator{peers: n.raft, membership: n.raft, pipelines: n.pipelines, hold: n.raft.Hold, stores: n.report.stores, delays: n.delays, log: log}
 	n.handover = &handover{report: n.report, transfer: n.raft.Transfer, log: log}
 	registry := prometheus.NewRegistry()
 	registry.MustRegister(metrics, web.NewStoreMetrics(n.report.storeFigures), collectors.NewGoCollector(),
@@ -144,7 +144,7 @@ func (n *Node) add(p config.Pipeline) (managedPipeline, error) {
 	return managedPipeline{
 		name: p.Name, status: pipe.Status(), source: source, slotless: !kind.slots(), captures: router.Captures, mentions: router.Mentions, backfills: stored,
 		supervisor: &supervisor{name: p.Name, hold: n.raft.Hold, run: run, renewal: repair, source: source, status: pipe.Status(), log: n.log, orders: newOrders()},
-		topics:     router.Topics, outlet: outlet,
+		topics:     router.Topics, router: router, outlet: outlet,
 	}, nil
 }
 

@@ -24,6 +24,7 @@ type operator struct {
 	pipelines  []managedPipeline
 	hold       func(ctx context.Context, pipeline string, fn func(context.Context, *raftstate.Lease) error) error
 	stores     *stores
+	delays     *delays
 	log        *slog.Logger
 }
 
@@ -78,12 +79,11 @@ func (op *operator) carryOut(ctx context.Context, o web.Order) (web.Result, erro
 	if _, report := o.(web.ReportStore); report { // each process sends one a second, and logs its errors itself
 		return result, err
 	}
-	about := fmt.Sprintf("%#v", o)
 	switch {
 	case err != nil:
-		op.log.InfoContext(ctx, "an operator's order was not carried out", "order", about, "err", err)
+		op.log.InfoContext(ctx, "an operator's order was not carried out", "order", o.Command(), "err", err)
 	case result.Done:
-		op.log.WarnContext(ctx, "an operator's order was carried out", "order", about, "result", result.Text)
+		op.log.InfoContext(ctx, "an operator's order was carried out", "order", o.Command(), "result", result.Text)
 	}
 	return result, err
 }

@@ -108,6 +108,7 @@ func orderKinds() []orderKind {
 		kindOf("backfill", (*operator).startBackfill, nil),
 		kindOf("backfill/steer", (*operator).steerBackfill, nil),
 		kindOf("gap/close", (*operator).closeGap, nil),
+		kindOf("acknowledge", (*operator).acknowledge, nil),
 		kindOf("store/steer", (*operator).steerStore, nil),
 		kindOf("store/report", (*operator).reportStore, nil),
 		kindOf("", (*operator).changeMembers, nil), // raftstate forwards these two

@@ -78,7 +78,7 @@ func TestAStoppedPipelineGoesOnWhenItIsResumed(t *testing.T) {
 	w := newStreaming(t)
 	w.write(t, 1, true)
 	w.breakDown(t, "a message is too large")
-	if got := w.report().Status(t.Context()).Pipelines[0].Error; !strings.HasSuffix(got, "to fix: skip it; if the pipeline does not go on after that: start the nodes again if you changed the file, else kafkasync pipeline resume shop") {
+	if got := w.report().Status(t.Context()).Pipelines[0].Error; !strings.HasSuffix(got, "to fix: skip it\nif you changed the file: restart the nodes\nif you changed something else, and the pipeline does not go on: kafkasync pipeline resume shop") {
 		t.Errorf("got %q, want what makes it go on, also after a change of the file", got)
 	}
 	w.broken.fault.Store(nil)

@@ -24,6 +24,8 @@ const (
 	askReach   = "reach/1"   // to any node: its reach, with the part of the given tables that its file does not mention
 	askLead    = "lead/1"    // to the node that is to lead next: the handoverReason; answered with true
 	askDropped = "dropped/1" // to any node: the name of a pipeline that is being dropped; answered with whether its file has it
+
+	askAcknowledge = "acknowledge/1" // to any node: an operator has dealt with its lost delay messages; answered with their number
 )
 
 // question is the message that one node sends to another.
@@ -67,6 +69,8 @@ func (n *Node) answer(ctx context.Context, payload []byte) ([]byte, error) {
 		return json.Marshal(n.report.self())
 	case askHistory:
 		return json.Marshal(n.report.history.lastHour())
+	case askAcknowledge:
+		return json.Marshal(n.report.delays.acknowledge())
 	case askOrder:
 		return answering(q, func(d forwarded) (orderReply, error) {
 			order, err := d.order()

@@ -86,10 +86,12 @@ func (r *report) local(state raftstate.Status) web.Status {
 		if t := s.Transaction; t.Rows >= web.LargeTransaction && s.LagBytes != 0 {
 			shown.Transaction = &web.Transaction{Rows: t.Rows, Committed: t.Committed.UTC()}
 		}
+		shown.Topics, shown.TouchesOnly = destinations(r.pipelines[i].router, shown.Tables)
 		shown.MessagesPerSecond, shown.CatchUpSeconds = r.history.speed(s.Name)
 		status.Pipelines = append(status.Pipelines, shown)
 	}
 	status.Consumers = r.consumers.status()
+	status.ConsumersKnown = status.Consumers != nil
 	status.Pipelines = append(status.Pipelines, showRemoved(removedFrom(r.pipelines, state.Pipelines))...)
 	return status
 }

@@ -95,7 +95,7 @@ func withResume(name string, err error) error {
 	if fault.Fix == "" || strings.HasPrefix(fault.Fix, "kafkasync recover ") {
 		return err
 	}
-	fault.Fix = strings.TrimSuffix(fault.Fix, ";") + "; if the pipeline does not go on after that: start the nodes again if you changed the file, else " + resumeText(name)
+	fault.Fix += "\nif you changed the file: restart the nodes\nif you changed something else, and the pipeline does not go on: " + resumeText(name)
 	return fmt.Errorf("%s%w", doing, &fault)
 }
 

@@ -153,7 +153,7 @@ func (w *world) start(t *testing.T) {
 	s := &supervisor{name: w.name, hold: raft.Hold, run: run, source: w.log, status: pipe.Status(), log: quiet, orders: newOrders()}
 	w.raft = raft
 	w.operator = &operator{peers: raft, membership: raft, log: quiet, hold: raft.Hold, pipelines: []managedPipeline{{
-		name: w.name, status: pipe.Status(), source: w.log, supervisor: s, slotless: w.slotless,
+		name: w.name, status: pipe.Status(), source: w.log, router: &route.Router{}, supervisor: s, slotless: w.slotless,
 		backfills: &backfills{pipeline: w.name, mode: backfill.All, store: raft},
 		captures:  func(string) bool { return w.captured.Load() }, mentions: func(string) bool { return w.captured.Load() },
 	}}}

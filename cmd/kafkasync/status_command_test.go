@@ -1,0 +1,53 @@
+package main_test
+
+import (
+	"context"
+	"log/slog"
+	"os/exec"
+	"strings"
+	"testing"
+
+	"github.com/prometheus/client_golang/prometheus"
+
+	"github.com/kafkasync/kafkasync/internal/web"
+)
+
+// echo is an operator that refuses each order, with the command that it logs as the reason.
+type echo struct{}
+
+func (echo) Operate(_ context.Context, o web.Order) (web.Result, error) {
+	refusal := &web.Refusal{Code: 409}
+	refusal.Fault.What = o.Command()
+	return web.Result{}, refusal
+}
+
+func TestAnOrderIsLoggedAsTheCommandThatWasTyped(t *testing.T) {
+	server, err := web.New(web.Config{Listen: "127.0.0.1:0", Token: "s3cret"}, nil, echo{}, prometheus.NewRegistry(), slog.New(slog.DiscardHandler))
+	if err != nil {
+		t.Fatal(err)
+	}
+	ln, err := server.Listen(t.Context())
+	if err != nil {
+		t.Fatal(err)
+	}
+	served := make(chan error)
+	go func() { served <- server.Serve(t.Context(), ln) }()
+	t.Cleanup(func() { <-served })
+	path := settings(t, "http: {listen: '"+ln.Addr().String()+"', token: s3cret}")
+	for _, typed := range []string{
+		"recover shop --new-slot", "recover shop --adopt-slot", "recover shop --skip-to 1:1:0/16B3748 --accept-gap", "position set shop 1:1:0/16B3748 --yes",
+		"table forget shop public.t --yes", "pipeline drop shop", "pipeline pause shop", "pipeline resume shop", "member add d 10.0.0.4:7400 --yes",
+		"member remove c --yes", "member transfer --yes", "member transfer b", "acknowledge", "backfill cancel 7", "gap close shop public.t --yes",
+		`backfill start shop --table 'public.*' --where 'name = '\''a b'\''' --for indexer --rate 5`, "store verify search --repair",
+		"store rebuild search", "store drop search --yes",
+	} {
+		words, err := exec.CommandContext(t.Context(), "sh", "-c", `printf '%s\n' `+typed).Output()
+		if err != nil {
+			t.Fatal(err)
+		}
+		got := command(t.Context(), append(strings.Split(strings.TrimSpace(string(words)), "\n"), "-c", path)...)
+		if want := "kafkasync: kafkasync " + typed + "\n"; got.stderr != want {
+			t.Errorf("got %+v, want %q", got, want)
+		}
+	}
+}
