@@ -6,8 +6,10 @@ ENV GOCACHE=/var/cache/go-build
 COPY go.mod go.sum ./
 RUN go mod download
 COPY . .
+# The name of a release, for --version. The build has no git to ask.
+ARG RELEASE
 RUN --mount=type=cache,target=/var/cache/go-build \
-    CGO_ENABLED=1 go build -trimpath -o /out/kafkasync ./cmd/kafkasync
+    CGO_ENABLED=1 go build -trimpath -ldflags "-X main.release=${RELEASE}" -o /out/kafkasync ./cmd/kafkasync
 
 FROM debian:bookworm-slim
 # ca-certificates has no version here: the newest authorities are the right ones, and an old version leaves Debian's archive.
@@ -18,6 +20,7 @@ RUN apt-get update \
     && groupadd --system --gid 10001 kafkasync \
     && useradd --system --uid 10001 --gid kafkasync --no-create-home --home-dir /var/lib/kafkasync --shell /usr/sbin/nologin kafkasync \
     && install -d -o kafkasync -g kafkasync -m 0700 /var/lib/kafkasync
+LABEL org.opencontainers.image.source=https://github.com/kafkasync/kafkasync
 COPY --from=build /out/kafkasync /usr/local/bin/kafkasync
 # By number, so that Kubernetes sees that it is not root.
 USER 10001:10001

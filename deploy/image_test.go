@@ -32,13 +32,16 @@ func line(t *testing.T, text string) []string {
 	return words
 }
 
+// release is the name with which the program of the image is built.
+const release = "2031-01-05"
+
 // built is the program, by the command of the Dockerfile; but -trimpath would compile all that it is made of once more.
 func built(t *testing.T, dockerfile string) string {
 	t.Helper()
 	program := filepath.Join(t.TempDir(), "kafkasync")
 	command := swap(t, one(t, `^ +(CGO_ENABLED=1 go build .*)$`, dockerfile), "/out/kafkasync", program)
 	cmd := exec.CommandContext(t.Context(), "sh", "-ec", swap(t, command, " -trimpath ", " "))
-	cmd.Dir = root
+	cmd.Dir, cmd.Env = root, append(os.Environ(), "RELEASE="+release)
 	if said, err := cmd.CombinedOutput(); err != nil {
 		t.Fatalf("%s: %v\n%s", command, err, said)
 	}
@@ -49,6 +52,9 @@ func built(t *testing.T, dockerfile string) string {
 func TestTheCommandLinesAreUnderstood(t *testing.T) {
 	dockerfile := read(t, "Dockerfile")
 	program := built(t, dockerfile)
+	if said, err := exec.CommandContext(t.Context(), program, "--version").Output(); err != nil || one(t, `^kafkasync +(.*)$`, string(said)) != release {
+		t.Errorf("--version: got %s (%v), want the release %s", said, err, release)
+	}
 	entry := line(t, one(t, `^ENTRYPOINT (.*)$`, dockerfile))
 	unit := read(t, "deploy/systemd/kafkasync.service")
 	pod := manifests(t, read(t, "deploy/kubernetes/kafkasync.yaml"))["StatefulSet"].Spec.Template.Spec.Containers[0]

@@ -15,6 +15,7 @@ import (
 // linter is what knows one kind of file.
 type linter struct {
 	file string // below the root
+	also string // another file of the kind; "" if there is none
 	line []string
 	env  []string
 	// silent linters print only problems. They exit with 0 even after an unknown key, so any output is a failure.
@@ -58,25 +59,36 @@ func linters(t *testing.T) map[string]linter {
 	if err != nil {
 		t.Fatal(err)
 	}
+	actionlint, err := devstack.CondaProgram(t.Context(), t.Output(), "actionlint", "1.7.12")
+	if err != nil {
+		t.Fatal(err)
+	}
+	shellcheck, err := devstack.CondaProgram(t.Context(), t.Output(), "shellcheck", "0.10.0") // for the scripts of the workflow
+	if err != nil {
+		t.Fatal(err)
+	}
 	program := func(name string) string { return filepath.Join(filepath.Dir(python), name) }
 	const (
-		manifests = "deploy/kubernetes/kafkasync.yaml"
-		unit      = "deploy/systemd/kafkasync.service"
+		manifests       = "deploy/kubernetes/kafkasync.yaml"
+		unit            = "deploy/systemd/kafkasync.service"
+		storesManifests = "deploy/kubernetes/stores.yaml"
+		storesUnit      = "deploy/systemd/kafkasync-stores.service"
 	)
 	tools := []string{"go", "-C", filepath.Join(root, "deploy", "lint")}
 	return map[string]linter{
-		"hadolint": {file: "Dockerfile", line: []string{program("hadolint"), "--failure-threshold", "style"}},
+		"actionlint": {file: workflow, line: []string{actionlint, "-shellcheck", shellcheck}},
+		"hadolint":   {file: "Dockerfile", line: []string{program("hadolint"), "--failure-threshold", "style"}},
 		"compose": {
 			file: "compose.yaml", line: append(tools[:3:3], "run", "."),
 			env: []string{"POSTGRES_PASSWORD=x", "CDC_PASSWORD=y", "KAFKASYNC_TOKEN=z"},
 		},
-		"kubernetes-validate": {file: manifests, line: []string{program("kubernetes-validate"), "--strict", "--quiet"}},
+		"kubernetes-validate": {file: manifests, also: storesManifests, line: []string{program("kubernetes-validate"), "--strict", "--quiet"}},
 		// A tag stands for one image, so nothing is pulled again; logs are no reason to end a node.
-		"kube-score": {file: manifests, line: append(tools[:3:3], "tool", "kube-score", "score", "--kubernetes-version", "v1.37",
+		"kube-score": {file: manifests, also: storesManifests, line: append(tools[:3:3], "tool", "kube-score", "score", "--kubernetes-version", "v1.37",
 			"--ignore-container-cpu-limit", "--ignore-test", "container-image-pull-policy",
 			"--ignore-test", "container-ephemeral-storage-request-and-limit")},
-		"systemd-analyze verify":   {file: unit, line: []string{"systemd-analyze", "verify", "--man=no"}, silent: true},
-		"systemd-analyze security": {file: unit, line: []string{"systemd-analyze", "security", "--no-pager", "--offline=true", "--threshold=20"}},
+		"systemd-analyze verify":   {file: unit, also: storesUnit, line: []string{"systemd-analyze", "verify", "--man=no"}, silent: true},
+		"systemd-analyze security": {file: unit, also: storesUnit, line: []string{"systemd-analyze", "security", "--no-pager", "--offline=true", "--threshold=20"}},
 	}
 }
 
@@ -102,8 +114,10 @@ func (l linter) text(t *testing.T) string {
 func TestTheLintersHaveNoObjection(t *testing.T) {
 	for name, l := range linters(t) {
 		t.Run(name, func(t *testing.T) {
-			if said := l.object(t, l.text(t)); said != "" {
-				t.Errorf("%s: got %s", l.file, said)
+			for ; l.file != ""; l.file, l.also = l.also, "" {
+				if said := l.object(t, l.text(t)); said != "" {
+					t.Errorf("%s: got %s", l.file, said)
+				}
 			}
 		})
 	}
@@ -113,6 +127,9 @@ func TestTheLintersHaveNoObjection(t *testing.T) {
 func TestTheLintersSeeMistakes(t *testing.T) {
 	all := linters(t)
 	tests := []struct{ linter, old, with, want string }{
+		{"actionlint", "needs: [packages, image]", "needs: [package, image]", "does not exist"},
+		{"actionlint", "github.ref_name", "github.refname", "refname"},
+		{"actionlint", `docker login --username "$GITHUB_ACTOR"`, "docker login --username $GITHUB_ACTOR", "SC2086"},
 		{"hadolint", "debian:bookworm-slim", "debian:latest", "DL3007"},
 		{"hadolint", "WORKDIR /src", "WORKDIR src", "DL3000"},
 		{"hadolint", "ENTRYPOINT [\"kafkasync\"]", "ENTRYPOINT kafkasync", "DL3025"},

@@ -1,5 +1,5 @@
-# Three nodes of kafkasync beside a Postgres and a Kafka that you have. Put their addresses into the ConfigMap, the image that
-# the Dockerfile makes into the StatefulSet, the secrets into the namespace, and then this file:
+# Three nodes of kafkasync beside a Postgres and a Kafka that you have. Put their addresses into the ConfigMap, the secrets
+# into the namespace, and then this file:
 #
 #   kubectl create secret generic kafkasync --from-literal=PGPASSWORD=... --from-literal=KAFKASYNC_TOKEN="$(openssl rand -hex 16)"
 #   kubectl apply -f kafkasync.yaml
@@ -114,7 +114,7 @@ spec:
         seccompProfile: {type: RuntimeDefault}
       containers:
         - name: kafkasync
-          image: kafkasync:2026-11-30
+          image: ghcr.io/kafkasync/kafkasync:2026-11-30
           args: [run, --log-format, json]
           env:
             - name: KAFKASYNC_NODE

@@ -1,5 +1,25 @@
 # The processes that keep the stores, for a ConfigMap in kafkasync.yaml that has stores:. Add the secrets of their targets to env, here
 # and in the StatefulSet, and files such as the settings of an index to the ConfigMap.
+apiVersion: networking.k8s.io/v1
+kind: NetworkPolicy
+metadata:
+  name: kafkasync-stores
+  labels: {app.kubernetes.io/name: kafkasync-stores}
+spec:
+  podSelector:
+    matchLabels: {app.kubernetes.io/name: kafkasync-stores}
+  policyTypes: [Ingress] # none is allowed: they listen on no port
+---
+apiVersion: policy/v1
+kind: PodDisruptionBudget
+metadata:
+  name: kafkasync-stores
+  labels: {app.kubernetes.io/name: kafkasync-stores}
+spec:
+  maxUnavailable: 1
+  selector:
+    matchLabels: {app.kubernetes.io/name: kafkasync-stores}
+---
 apiVersion: apps/v1
 kind: Deployment
 metadata:
@@ -14,6 +34,15 @@ spec:
       labels: {app.kubernetes.io/name: kafkasync-stores}
     spec:
       automountServiceAccountToken: false
+      affinity:
+        podAntiAffinity:
+          # Apart if there is room, so that the loss of a machine leaves one of them.
+          preferredDuringSchedulingIgnoredDuringExecution:
+            - weight: 100
+              podAffinityTerm:
+                topologyKey: kubernetes.io/hostname
+                labelSelector:
+                  matchLabels: {app.kubernetes.io/name: kafkasync-stores}
       securityContext:
         runAsNonRoot: true
         runAsUser: 10001
@@ -21,7 +50,7 @@ spec:
         seccompProfile: {type: RuntimeDefault}
       containers:
         - name: kafkasync
-          image: kafkasync:2026-11-30
+          image: ghcr.io/kafkasync/kafkasync:2026-11-30
           args: [stores, --log-format, json]
           env:
             - name: PGPASSWORD

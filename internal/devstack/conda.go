@@ -1,0 +1,21 @@
+package devstack
+
+import (
+	"context"
+	"io"
+	"path/filepath"
+)
+
+// CondaProgram installs a package of conda-forge, and returns the path of the program that has its name.
+func CondaProgram(ctx context.Context, log io.Writer, name, version string) (string, error) {
+	cache, err := cacheDir()
+	if err != nil {
+		return "", err
+	}
+	dir := filepath.Join(cache, name+"-"+version)
+	program := filepath.Join(dir, "bin", name)
+	return program, once(ctx, func() bool { return exists(program) }, func() error {
+		announce(log, "%s %s (conda-forge)", name, version)
+		return fromConda(ctx, dir, name+"="+version)
+	})
+}
