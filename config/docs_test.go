@@ -1,6 +1,7 @@
 package config_test
 
 import (
+	"fmt"
 	"os"
 	"path/filepath"
 	"regexp"
@@ -24,7 +25,7 @@ func TestFilesOfTheManualAreTaken(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		for _, block := range yamlBlock.FindAllStringSubmatch(string(text), -1) {
+		for i, block := range yamlBlock.FindAllStringSubmatch(string(text), -1) {
 			file := block[1]
 			if !strings.Contains(file, "pipelines:") {
 				continue // an example for another program
@@ -32,10 +33,11 @@ func TestFilesOfTheManualAreTaken(t *testing.T) {
 			if !strings.Contains(file, "kafka:") {
 				file = "kafka: {brokers: [127.0.0.1:9092]}\n" + file
 			}
-			files[page] = file
+			name := fmt.Sprintf("%s, block %d", page, i+1)
+			files[name] = file
 			before, _, _ := strings.Cut(file, "      postgres:\n")
 			if _, after, found := strings.Cut(file, "      # mysql:"); found {
-				files[page+", MySQL"] = before + strings.ReplaceAll("\n      # mysql:"+after, "\n      # ", "\n      ")
+				files[name+", MySQL"] = before + strings.ReplaceAll("\n      # mysql:"+after, "\n      # ", "\n      ")
 			}
 		}
 	}
@@ -43,8 +45,10 @@ func TestFilesOfTheManualAreTaken(t *testing.T) {
 		t.Errorf("got %d files, want those of README.md, configuration.md (two) and mysql.md", len(files))
 	}
 	for name, file := range files {
-		if _, err := config.Parse(name, []byte(file), func(string) (string, bool) { return "secret", true }); err != nil {
+		if cfg, err := config.Parse(name, []byte(file), func(string) (string, bool) { return "secret", true }); err != nil {
 			t.Error(err)
+		} else if cfg.StoresProblem != nil {
+			t.Error(cfg.StoresProblem)
 		}
 	}
 }

@@ -9,24 +9,32 @@ import (
 )
 
 // What a newcomer copies must work.
-func TestTheFileOfTheReadmeIsLegalAndShort(t *testing.T) {
+func TestTheFilesOfTheReadmeAreLegalAndShort(t *testing.T) {
 	readme, err := os.ReadFile("../README.md")
 	if err != nil {
 		t.Fatal(err)
 	}
-	_, after, ok := strings.Cut(string(readme), "```yaml\n")
-	file, _, ended := strings.Cut(after, "```")
-	if !ok || !ended {
-		t.Fatal("README.md has no file in YAML")
+	wants := []struct{ lines, rules, stores int }{{20, 3, 1}, {10, 1, 0}}
+	blocks := strings.Split(string(readme), "```yaml\n")[1:]
+	if len(blocks) != len(wants) {
+		t.Fatalf("got %d files in README.md, want one with a store and one without", len(blocks))
 	}
-	if lines := strings.Count(file, "\n"); lines > 10 {
-		t.Errorf("got %d lines, want at most 10", lines)
-	}
-	cfg, err := config.Parse("README.md", []byte(file), func(name string) (string, bool) { return "secret", name == "PGPASSWORD" })
-	if err != nil {
-		t.Fatal(err)
-	}
-	if len(cfg.Pipelines) != 1 || cfg.Pipelines[0].Name != "shop" || len(cfg.Pipelines[0].Rules) != 1 {
-		t.Errorf("got %+v, want the pipeline shop with one rule", cfg.Pipelines)
+	for i, want := range wants {
+		file, _, _ := strings.Cut(blocks[i], "```")
+		if lines := strings.Count(file, "\n"); lines > want.lines {
+			t.Errorf("file %d: got %d lines, want at most %d", i+1, lines, want.lines)
+		}
+		cfg, err := config.Parse("README.md", []byte(file), func(name string) (string, bool) {
+			return "a-secret-that-is-long-enough", name == "PGPASSWORD" || name == "KAFKASYNC_TOKEN"
+		})
+		if err != nil {
+			t.Fatal(err)
+		}
+		if cfg.StoresProblem != nil {
+			t.Fatal(cfg.StoresProblem)
+		}
+		if len(cfg.Pipelines) != 1 || len(cfg.Pipelines[0].Rules) != want.rules || len(cfg.Stores) != want.stores {
+			t.Errorf("file %d: got %+v and %+v, want one pipeline with %d rules, and %d stores", i+1, cfg.Pipelines, cfg.Stores, want.rules, want.stores)
+		}
 	}
 }
