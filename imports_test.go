@@ -126,6 +126,7 @@ func mayImport() map[string][]string {
 
 		// The other targets of a store, and the test suite that all must pass.
 		"internal/store/redis":     {".", "internal/store", "github.com/redis/go-redis/v9"},
+		"internal/store/redstream": {".", "internal/store", "internal/store/redis", "github.com/redis/go-redis/v9"},
 		"internal/store/webhook":   {".", "internal/store"},
 		"internal/store/storetest": {"internal/store"},
 
@@ -149,14 +150,14 @@ func mayImport() map[string][]string {
 		"internal/route/routetest": {"source", "internal/route", "internal/schema"},
 
 		// The configuration, the node that connects all parts, and the programs.
-		"config":                    {".", "source/mysql", "source/postgres", "sink/kafka", "internal/route", "internal/schema", "internal/store/opensearch", "internal/store/redis", "internal/store/webhook", "internal/typo", "github.com/goccy/go-yaml"},
+		"config":                    {".", "source/mysql", "source/postgres", "sink/kafka", "internal/route", "internal/schema", "internal/store/opensearch", "internal/store/redis", "internal/store/redstream", "internal/store/webhook", "internal/typo", "github.com/goccy/go-yaml"},
 		"internal/node":             append(everyone, "github.com/prometheus"),
 		"internal/devstack":         {pgx, gomysql, kafka, embedded},
 		"internal/devstack/devtest": {"internal/devstack", pgx, kafka},
 		"internal/devstack/devfake": {embedded},
 		"internal/devstack/servers": {"internal/devstack"},
 		"internal/demo":             {".", "internal/devstack", "internal/tail", pgx, gomysql, embedded, "github.com/redis/go-redis/v9", "golang.org/x/term"},
-		"cmd/kafkasync":             append(everyone, "internal/node", "internal/store", "internal/store/query", "internal/store/opensearch", "internal/store/redis", "internal/store/webhook", "internal/demo", "internal/devstack", "internal/tail", "internal/rdkafka", pgx, kafka, embedded, "github.com/spf13/cobra", "golang.org/x/sys/unix", "golang.org/x/term"),
+		"cmd/kafkasync":             append(everyone, "internal/node", "internal/store", "internal/store/query", "internal/store/opensearch", "internal/store/redis", "internal/store/redstream", "internal/store/webhook", "internal/demo", "internal/devstack", "internal/tail", "internal/rdkafka", pgx, kafka, embedded, "github.com/spf13/cobra", "golang.org/x/sys/unix", "golang.org/x/term"),
 		"deploy":                    nil,
 		"bench":                     {".", "internal/web", "internal/devstack", "internal/tail", pgx, gomysql, kafka, embedded},
 		"e2e":                       append(everyone, "internal/node", "internal/devstack", "internal/tail", pgx, kafka, embedded),

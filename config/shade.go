@@ -22,13 +22,13 @@ const (
 
 func classOf(key string) class {
 	switch key {
-	case "cluster", "nodes", "tls", "kafka", "registry", "config", "topics", "pipelines", "source", "postgres", "mysql", "mariadb", "tables", "stores", "opensearch", "elasticsearch", "redis":
+	case "cluster", "nodes", "tls", "kafka", "registry", "config", "topics", "pipelines", "source", "postgres", "mysql", "mariadb", "tables", "stores", "opensearch", "elasticsearch", "redis", "redstream":
 		return classGroup
 	case "name", "data_dir", "id", "raft", "http", "raft_listen", "http_listen", "cert", "key", "ca",
 		"election_timeout", "listen", "brokers", "create", "partitions", "replication", "slot", "publication", "server_id",
 		"bigint", "binary", "match", "skip", "topic", "delay", "truncate", "tombstones",
 		"pipeline", "table", "index", "settings", "prefix", "backfill", "backfill_rate", "recover", "refresh", "publish",
-		"format", "subject", "schema_id", "key_format":
+		"format", "subject", "schema_id", "key_format", "stream", "consumers", "namespace", "shards", "max_length":
 		return classPlain
 	case "url":
 		return classURL

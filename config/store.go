@@ -9,6 +9,7 @@ import (
 
 	"github.com/kafkasync/kafkasync/internal/store/opensearch"
 	"github.com/kafkasync/kafkasync/internal/store/redis"
+	"github.com/kafkasync/kafkasync/internal/store/redstream"
 	"github.com/kafkasync/kafkasync/internal/store/webhook"
 	"github.com/kafkasync/kafkasync/internal/typo"
 )
@@ -21,10 +22,11 @@ type Store struct {
 	Query    string // "": the row itself
 	QueryAt  Place  // of the query's first character
 
-	// Target is the key of the target: opensearch, elasticsearch, redis or http. It says which of the following is set.
+	// Target is the key of the target: opensearch, elasticsearch, redis, redstream or http. It says which of the following is set.
 	Target     string
 	OpenSearch opensearch.Config
 	Redis      redis.Config
+	Redstream  redstream.Config
 	HTTP       webhook.Config
 }
 
@@ -53,7 +55,7 @@ func (r *reader) stores(o *object, c *Config) {
 	entries, _ := r.list(f, fix)
 	names := map[string]bool{}
 	for _, entry := range entries {
-		s := r.object(entry, "name", "pipeline", "table", "query", "opensearch", "elasticsearch", "redis", "http")
+		s := r.object(entry, "name", "pipeline", "table", "query", "opensearch", "elasticsearch", "redis", "redstream", "http")
 		var one Store
 		s.need("name", "name the store, such as name: search")
 		if t, ok := s.text("name"); ok {
@@ -79,7 +81,7 @@ func (r *reader) stores(o *object, c *Config) {
 		}
 		r.target(s, &one)
 		if at := slices.IndexFunc(c.Stores, func(other Store) bool { return other.shares(&one) }); at >= 0 {
-			r.report(s.at, fmt.Sprintf("the stores %s and %s write to the same place", c.Stores[at].Name, one.Name), "give each an index or a prefix of its own")
+			r.report(s.at, fmt.Sprintf("the stores %s and %s write to the same place", c.Stores[at].Name, one.Name), "give each an index, a prefix or a stream of its own")
 		}
 		c.Stores = append(c.Stores, one)
 	}
@@ -105,9 +107,10 @@ func (r *reader) storePipeline(s *object, c *Config) string {
 
 // shares reports whether two stores would overwrite or delete each other's documents.
 func (s *Store) shares(other *Store) bool {
-	a, b := &s.Redis, &other.Redis
+	a, b, c, d := &s.Redis, &other.Redis, &s.Redstream, &other.Redstream
 	return s.OpenSearch.URL != "" && s.OpenSearch.URL == other.OpenSearch.URL && s.OpenSearch.Index == other.OpenSearch.Index ||
-		a.URL != "" && a.URL == b.URL && a.Prefix == b.Prefix
+		a.URL != "" && a.URL == b.URL && a.Prefix == b.Prefix ||
+		c.URL != "" && c.URL == d.URL && c.Namespace == d.Namespace && c.Stream == d.Stream
 }
 
 // placeOf returns where a text begins in the file. That of a block (| or >) begins in the next line.
@@ -135,7 +138,7 @@ func (r *reader) placeOf(t text) Place {
 
 // target reads the one target of a store.
 func (r *reader) target(s *object, one *Store) {
-	for _, key := range []string{"opensearch", "elasticsearch", "redis", "http"} {
+	for _, key := range []string{"opensearch", "elasticsearch", "redis", "redstream", "http"} {
 		f, ok := s.get(key)
 		switch {
 		case !ok:
@@ -148,6 +151,8 @@ func (r *reader) target(s *object, one *Store) {
 			r.address(e, "redis://cache:6379", "redis://", "rediss://")
 			e.need("prefix", `write the beginning of the keys, such as prefix: "products:"`)
 			e.texts(map[string]*string{"url": &one.Redis.URL, "prefix": &one.Redis.Prefix, "password": &one.Redis.Password, "ca": &one.Redis.CA})
+		case key == "redstream":
+			one.Redstream = r.redstream(s, f)
 		case key == "http":
 			e := r.object(f, "url", "token", "ca")
 			r.address(e, "https://shop/documents", "http://", "https://")
@@ -158,7 +163,7 @@ func (r *reader) target(s *object, one *Store) {
 		one.Target = key
 	}
 	if one.Target == "" && !s.bad {
-		r.report(s.at, s.path+" names no target", "write opensearch: or elasticsearch: with url and index below it, redis: with url and prefix, or http: with url")
+		r.report(s.at, s.path+" names no target", "write opensearch: or elasticsearch: with url and index below it, redis: with url and prefix, redstream: with url, stream and consumers, or http: with url")
 	}
 }
 
@@ -169,6 +174,27 @@ func (r *reader) address(e *object, example, plain, secure string) {
 	if t, ok := e.text("url"); ok && !strings.HasPrefix(t.value, plain) && !strings.HasPrefix(t.value, secure) {
 		r.report(t.at, fmt.Sprintf("%s.url begins with neither %s nor %s", e.path, plain, secure), fix)
 	}
+}
+
+// redstream reads the target f of the store s.
+func (r *reader) redstream(s *object, f field) (cfg redstream.Config) {
+	if query, ok := s.get("query"); ok {
+		r.report(query.key, s.path+" has a query, but redstream gets only ids: its consumers load the rows", "remove query; for more columns in an entry, write payload: in the rule of the table")
+	}
+	e := r.object(f, "url", "stream", "consumers", "namespace", "shards", "max_length", "password", "ca")
+	r.address(e, "redis://127.0.0.1:6379", "redis://", "rediss://")
+	e.need("stream", "write the stream_name of its consumers, such as stream: products")
+	e.texts(map[string]*string{"url": &cfg.URL, "stream": &cfg.Stream, "namespace": &cfg.Namespace, "password": &cfg.Password, "ca": &cfg.CA})
+	const fix = "list the name of each Redstream::Consumer, such as consumers: [indexer]: an entry is deleted once all of them have read it"
+	if consumers, ok := e.need("consumers", fix); ok {
+		cfg.Consumers = r.columns(consumers, fix)
+	}
+	cfg.MaxLength, _ = e.number("max_length", false)
+	if cfg.Shards, _ = e.number("shards", false); cfg.Shards > redstream.MostShards {
+		t, _ := e.text("shards")
+		e.cannotBe("shards", t, fmt.Sprintf("write a whole number from 1 to %d", redstream.MostShards))
+	}
+	return cfg
 }
 
 func (r *reader) openSearch(f field) (cfg opensearch.Config) {

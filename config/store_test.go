@@ -30,6 +30,12 @@ func TestAMistakeInAStoreKeepsNoNodeFromStarting(t *testing.T) {
 		"  - {name: s, table: public.products, redis: {url: redis://r}}":                                               "write the beginning of the keys",
 		"  - {name: s, table: public.products, redis: {url: r:6379, prefix: p}}":                                       "neither redis:// nor rediss://",
 		"  - {name: s, table: public.products, http: {token: t}}":                                                      "write its address",
+		"  - {name: s, table: a.b, query: SELECT 1, redstream: {url: redis://r, stream: b, consumers: [c]}}":           "redstream gets only ids",
+		"  - {name: s, table: a.b, redstream: {url: redis://r, consumers: [c]}}":                                       "write the stream_name",
+		"  - {name: s, table: a.b, redstream: {url: redis://r, stream: b}}":                                            "such as consumers: [indexer]",
+		"  - {name: s, table: a.b, redstream: {url: redis://r, stream: b, consumers: []}}":                             "such as consumers: [indexer]",
+		"  - {name: s, table: a.b, redstream: {url: redis://r, stream: b, consumers: [c], shards: 1025}}":              "from 1 to 1024",
+		"  - &s {name: s, table: a.b, redstream: {url: redis://r, stream: b, consumers: [c]}}\n  - *s":                 "write to the same place",
 		"  - {name: s, table: a.b, redis: &r {url: redis://r, prefix: p}}\n  - {name: t, table: a.c, redis: *r}":       "s and t write to the same place",
 	} {
 		cfg, err := config.Parse("f.yaml", []byte(oneTable+text), func(string) (string, bool) { return "", false })

@@ -51,9 +51,23 @@ func checkStores(ctx context.Context, cfg *config.Config) []finding {
 	return all
 }
 
-// checkStore loads documents only if the query is right and does the database no harm. The target is tried in any case.
+// checkStore tries the target also if the query is wrong, or if the store has none.
 func checkStore(ctx context.Context, one *openStore) (found []kafkasync.Finding) {
 	var trial store.Document
+	if !one.definition.Queue {
+		found, trial = checkQuery(ctx, one)
+	}
+	switch err := one.target.Writer.Try(ctx, trial); {
+	case err != nil:
+		return append(found, kafkasync.FindingOf("S03", err))
+	case trial.Body == nil:
+		return append(found, passed("S03", one.Target+" answers"))
+	}
+	return append(found, passed("S03", one.Target+" answers, and takes the document "+trial.ID))
+}
+
+// checkQuery loads documents only if the query is right and does the database no harm. trial is one of them.
+func checkQuery(ctx context.Context, one *openStore) (found []kafkasync.Finding, trial store.Document) {
 	if err := one.documents.Load(ctx, nil, nil); err != nil {
 		found = append(found, queryFinding(err, one.QueryAt))
 	} else {
@@ -64,13 +78,7 @@ func checkStore(ctx context.Context, one *openStore) (found []kafkasync.Finding)
 		f, trial = checkDocuments(ctx, one)
 		found = append(found, f)
 	}
-	switch err := one.target.Writer.Try(ctx, trial); {
-	case err != nil:
-		return append(found, kafkasync.FindingOf("S03", err))
-	case trial.Body == nil:
-		return append(found, passed("S03", one.Target+" answers"))
-	}
-	return append(found, passed("S03", one.Target+" answers, and takes the document "+trial.ID))
+	return found, trial
 }
 
 func passed(id, what string) kafkasync.Finding {

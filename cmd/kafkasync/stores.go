@@ -12,6 +12,7 @@ import (
 	"log/slog"
 	"os"
 	"slices"
+	"strconv"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -27,6 +28,7 @@ import (
 	"github.com/kafkasync/kafkasync/internal/store/query"
 	"github.com/kafkasync/kafkasync/internal/store/record"
 	"github.com/kafkasync/kafkasync/internal/store/redis"
+	"github.com/kafkasync/kafkasync/internal/store/redstream"
 	"github.com/kafkasync/kafkasync/internal/store/webhook"
 	"github.com/kafkasync/kafkasync/internal/wait"
 	"github.com/kafkasync/kafkasync/internal/web"
@@ -201,6 +203,16 @@ func (o *openStore) define() (err error) {
 	case "redis":
 		o.target, err = redis.New(o.Redis)
 		d.Place += " " + o.Redis.Prefix
+	case "redstream":
+		if o.router.Formatted(o.Table) {
+			return &kafkasync.Fault{
+				What: "the rule of " + o.Table + " has a format, and the consumers of redstream read plain JSON",
+				Fix:  "publish the table in a second pipeline, to another topic and without format, and name that pipeline in the store",
+			}
+		}
+		o.target, err = redstream.New(o.Redstream)
+		d.Place += " " + strings.TrimPrefix(o.Redstream.Namespace+":redstream:stream:", ":") + o.Redstream.Stream
+		settings = strconv.Itoa(o.Redstream.Shards)
 	case "http":
 		o.target, err = webhook.New(o.HTTP, o.Name)
 	default:
@@ -210,7 +222,7 @@ func (o *openStore) define() (err error) {
 		}
 		d.Place = "index " + o.OpenSearch.Index // of either engine
 	}
-	d.InPlace = o.target.Switch == nil
+	d.InPlace, d.Queue = o.target.Switch == nil, o.target.Queue != nil
 	rule, _ := o.router.Rule(o.Table)
 	// Each part is named: a new field in one of these structs must not have all stores filled anew after an upgrade.
 	hash := sha256.Sum256(fmt.Appendf(nil, "%q %q %t %t", []string{d.Pipeline, d.Table, d.Topic, d.Query, d.Place, settings}, rule.Key,
@@ -233,6 +245,9 @@ func topicOf(router *route.Router, table string) (string, error) {
 
 // examine returns what is wrong with the query of a store, or with the way of changes to its documents.
 func (o *openStore) examine(ctx context.Context) ([]kafkasync.Finding, error) {
+	if o.definition.Queue { // it loads nothing
+		return nil, nil
+	}
 	if err := o.documents.Load(ctx, nil, nil); err != nil {
 		return nil, err
 	}

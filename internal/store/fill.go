@@ -82,6 +82,7 @@ func (f *fill) run(ctx context.Context) {
 	start("follow", stepEvery, true, f.follow)
 	start("finish", stepEvery, false, f.finish)
 	start("look", lookEvery, true, f.look)
+	start("trim", time.Second, true, f.trim)
 	start("retry", stepEvery, false, f.retry)
 	start("verify", stepEvery, false, f.verify)
 }

@@ -8,6 +8,7 @@
 //	fill.go      the life of a fill: it is created, followed, swept and served
 //	write.go     from messages to written documents
 //	verify.go    compares the target with the query
+//	queue.go     passes the messages on, for a target whose consumers load the rows
 package store
 
 import (
@@ -59,11 +60,12 @@ type Store struct {
 	answer    atomic.Pointer[record.Answer] // the last one; it is not changed
 
 	mu       sync.Mutex
-	fills    map[string]*fill // by name; those that run
-	troubles map[string]error // by the task that has failed last time
-	warnings []kafkasync.Fault
-	barred   error // why the query of this process's file must not run; nil if it may
-	tried    bool  // the target has passed Try
+	fills    map[string]*fill  // by name; those that run
+	troubles map[string]error  // by the task that has failed last time
+	warnings []kafkasync.Fault // about the query
+	ofQueue  []kafkasync.Fault // the warnings of a Queue
+	barred   error             // why the query of this process's file must not run; nil if it may
+	tried    bool              // the target has passed Try
 }
 
 const (
@@ -167,7 +169,7 @@ func (s *Store) describe(r *record.Report) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	r.Process, r.Definition, r.Verifiable = s.cfg.Process, s.cfg.Definition, s.cfg.Target.Reader != nil
-	r.Ready, r.Warnings, r.Fills = s.tried && s.barred == nil, s.warnings, map[string]record.Progress{}
+	r.Ready, r.Warnings, r.Fills = s.tried && s.barred == nil, slices.Concat(s.warnings, s.ofQueue), map[string]record.Progress{}
 	var trouble error
 	for _, name := range slices.Sorted(maps.Keys(s.fills)) {
 		progress, err := s.fills[name].progress()

@@ -22,6 +22,8 @@ type Target struct {
 	Reader Reader
 	// Switch is nil if all fills write to the same place. Then a new fill writes over the documents of the former one.
 	Switch Switch
+	// Queue is nil if the target holds documents.
+	Queue Queue
 }
 
 // Writer changes the documents of a target.

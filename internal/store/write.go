@@ -32,7 +32,7 @@ const (
 func (f *fill) Handle(ctx context.Context, batch []kafkasync.Message) error {
 	partition := batch[0].Partition
 	f.inHand.Store(partition, batch[0].Committed.Add(batch[0].Delayed))
-	if err := f.carryOut(ctx, f.workOf(batch)); err != nil {
+	if err := f.carryOut(ctx, batch); err != nil {
 		return cmp.Or(f.unlessLost(ctx, err), err) // the batch is not done in any case
 	}
 	f.inHand.Delete(partition)
@@ -75,7 +75,11 @@ func (f *fill) workOf(batch []kafkasync.Message) work {
 	return w
 }
 
-func (f *fill) carryOut(ctx context.Context, w work) error {
+func (f *fill) carryOut(ctx context.Context, batch []kafkasync.Message) error {
+	if f.target.Queue != nil {
+		return f.enqueue(ctx, batch)
+	}
+	w := f.workOf(batch)
 	if err := f.documents.Await(ctx, w.commits); err != nil {
 		return err
 	}

@@ -34,6 +34,8 @@ type Definition struct {
 	Place string `json:"place"`
 	// InPlace is set if a new fill writes over the documents of the former one.
 	InPlace bool `json:"in_place,omitempty"`
+	// Queue is set if the target gets the messages themselves, and its own consumers load the rows.
+	Queue bool `json:"queue,omitempty"`
 }
 
 // Stage says how far a fill is.
@@ -82,8 +84,8 @@ const Ordered = "an operator has ordered it"
 // Lost reports whether the fill lacks documents or changes.
 func (f *Fill) Lost() bool { return f.Outdated != "" && f.Outdated != Ordered }
 
-// began returns the time in the name of the fill.
-func (f *Fill) began() time.Time {
+// Began returns the time in the name of the fill.
+func (f *Fill) Began() time.Time {
 	at, _ := time.Parse(nameLayout, f.Name) // Want has made the name
 	return at
 }
@@ -94,7 +96,7 @@ func (f *Fill) Replaceable() time.Time {
 	if f.Losses == 0 {
 		return time.Time{}
 	}
-	return f.began().Add(15 * time.Second << min(f.Losses-1, 7)) // up to half an hour
+	return f.Began().Add(15 * time.Second << min(f.Losses-1, 7)) // up to half an hour
 }
 
 // Refusal is a document that the query cannot make, or that the target does not take.
@@ -174,7 +176,7 @@ func (r *Record) Want(d Definition, now time.Time) {
 			next.Why, next.Adopt = Ordered, d.InPlace // for an index, the order does not mean that a smaller one may take its place
 		case newest.Lost() && !now.Before(newest.Replaceable()):
 			next.Why = newest.Outdated
-			if now.Sub(newest.began()) < time.Hour {
+			if now.Sub(newest.Began()) < time.Hour {
 				next.Losses = newest.Losses + 1
 			}
 		default:
@@ -182,7 +184,7 @@ func (r *Record) Want(d Definition, now time.Time) {
 		}
 		// Two fills may begin in one second, and the clock of a new leader may be behind.
 		if next.Name <= newest.Name {
-			next.Name = newest.began().Add(time.Second).Format(nameLayout)
+			next.Name = newest.Began().Add(time.Second).Format(nameLayout)
 		}
 	}
 	r.retire(r.Next)
@@ -276,7 +278,7 @@ func (r *Record) VerifyIfDue(now time.Time) {
 	if r.Served == nil || r.Next != nil || r.Verification.Runs() {
 		return
 	}
-	last := r.Served.began()
+	last := r.Served.Began()
 	if v := r.Verification; v != nil && v.Ended.After(last) {
 		last = v.Ended
 	}

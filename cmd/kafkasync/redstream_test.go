@@ -1,0 +1,33 @@
+package main
+
+import (
+	"fmt"
+	"log/slog"
+	"strings"
+	"testing"
+
+	"github.com/kafkasync/kafkasync/config"
+)
+
+// The consumers of the gem would fail on the first entry for ever.
+func TestRedstreamGetsNoValueWithASchema(t *testing.T) {
+	cfg, err := config.Parse("f.yaml", []byte(`
+kafka: {brokers: [127.0.0.1:9092]}
+registry: {url: "http://127.0.0.1:8081"}
+pipelines:
+  - name: shop
+    source: {postgres: {url: "postgres://cdc@127.0.0.1/shop"}}
+    tables: [{match: public.a, format: avro}, {match: public.b}]
+stores:
+  - {name: a, table: public.a, redstream: {url: "redis://127.0.0.1", stream: a, consumers: [indexer]}}
+  - {name: b, table: public.b, redstream: {url: "redis://127.0.0.1", stream: b, consumers: [indexer]}}
+`), nil)
+	if err != nil {
+		t.Fatal(err)
+	}
+	opened, err := openStores(cfg, slog.New(slog.DiscardHandler))
+	defer opened.close(t.Context())
+	if len(opened.all) != 1 || !strings.Contains(fmt.Sprint(err), "the rule of public.a has a format") {
+		t.Errorf("got %d stores and %v, want one, and the other refused for its format", len(opened.all), err)
+	}
+}

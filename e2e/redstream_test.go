@@ -1,0 +1,72 @@
+package e2e_test
+
+import (
+	"fmt"
+	"maps"
+	"os"
+	"strings"
+	"testing"
+	"time"
+
+	goredis "github.com/redis/go-redis/v9"
+
+	"github.com/kafkasync/kafkasync/internal/devstack"
+	"github.com/kafkasync/kafkasync/internal/devstack/devtest"
+)
+
+// The test reads as a consumer of the gem redstream does: after its offset, which it then sets.
+func TestTheConsumersOfRedstreamGetEveryID(t *testing.T) {
+	t.Parallel()
+	const stream, offset = "shop:redstream:stream:products", "shop:redstream:offset:products:indexer"
+	database, server := devtest.DatabaseOn(t, devtest.Postgres(t)), devtest.OwnRedis(t, devstack.RedisConfig{})
+	client := goredis.NewClient(&goredis.Options{Addr: server.Addr()})
+	t.Cleanup(func() { closed(t, client.Close()) })
+	execute(t, database, "CREATE TABLE products (id BIGINT PRIMARY KEY); INSERT INTO products VALUES (1), (2), (3)")
+	rules := fmt.Sprintf("- match: public.products\n  topic: %s\n  delay: 1s", devtest.Topic(t))
+	s := &searchShop{t: t, site: newSite(t, raced, fmt.Sprintf("brokers: [%s]\ntopics: {partitions: 2}", devtest.Kafka(t).Brokers()),
+		strings.Replace(pipelineText("shop"+fmt.Sprint(sites.Add(1)), database, rules), "backfill: off", "backfill: all", 1))}
+	s.guard(t)
+	text, err := os.ReadFile(s.file)
+	if err != nil {
+		t.Fatal(err)
+	}
+	s.write(t, fmt.Sprintf("%sstores:\n- {name: gem, table: public.products, redstream: {url: %q, namespace: shop, stream: products, consumers: [indexer]}}\n", text, server.URL()))
+	s.start(t)
+
+	// reads waits until an entry has come for each of the rows, and the store has trimmed all entries.
+	reads := func(ids ...int) {
+		t.Helper()
+		missing := map[any]bool{}
+		for _, id := range ids {
+			missing[fmt.Sprintf(`{"id":%d}`, id)] = true
+		}
+		eventually(t, 3*time.Minute, func() string {
+			moment(t, 50*time.Millisecond)
+			entries, err := client.XRange(t.Context(), stream, "-", "+").Result()
+			for _, e := range entries {
+				if e.Values["payload"] == `{"id":null}` {
+					t.Fatalf("got %v, want no entry for a truncate", e)
+				}
+				delete(missing, e.Values["payload"])
+				err = client.Set(t.Context(), offset, e.ID, 0).Err()
+			}
+			if err != nil || len(missing) > 0 || len(entries) > 0 {
+				return fmt.Sprintf("got %v, %v, want %v and then an empty stream", entries, err, maps.Clone(missing))
+			}
+			return ""
+		})
+	}
+	reads(1, 2, 3)
+	s.follows(t)
+	execute(t, database, "INSERT INTO products VALUES (4); DELETE FROM products WHERE id = 1")
+	reads(4, 1)
+
+	// All ids come again, also that of a row whose delay message has long come.
+	closed(t, client.FlushAll(t.Context()).Err())
+	reads(2, 3, 4)
+	s.follows(t)
+
+	execute(t, database, "TRUNCATE products; INSERT INTO products VALUES (5)")
+	reads(5)
+	s.lists("following", "its table was truncated")
+}

@@ -1,0 +1,51 @@
+package store
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"testing"
+	"time"
+
+	"github.com/kafkasync/kafkasync"
+)
+
+// tape is a Queue that lists what it gets.
+type tape struct {
+	Writer
+	Queue
+
+	got []string
+}
+
+func (q *tape) Write(_ context.Context, _ string, docs []Document) (map[string]error, error) {
+	for _, d := range docs {
+		q.got = append(q.got, d.ID+"="+string(d.Body))
+	}
+	return nil, nil
+}
+
+func (q *tape) DeleteOlder(_ context.Context, _ string, version int64) error {
+	q.got = append(q.got, fmt.Sprint("truncate@", version))
+	return nil
+}
+
+func TestAQueueGetsTheMessagesOfItsTableAndNothingIsLoaded(t *testing.T) {
+	s, q := newShelf(nil), &tape{}
+	s.fill.target, s.fill.documents = Target{Writer: q, Queue: q}, nil
+	with := func(key string, op kafkasync.Op, value string) kafkasync.Message {
+		m := message(key, op, 5)
+		m.Value = []byte(value)
+		return m
+	}
+	other, delayed, sweep := with("9", kafkasync.Updated, `{"id":9}`), with("1", kafkasync.Updated, `{"id":1,"shop":8}`), with("3", kafkasync.Updated, `{"id":3}`)
+	other.Table, delayed.Delayed, sweep.Sweep = "public.other", time.Minute, 4
+	tombstone := message("2", kafkasync.Deleted, 5)
+	s.handle(t, with("", kafkasync.Truncated, `{"id":null}`), with("1", kafkasync.Updated, `{"id":1,"shop":7}`), other, with("2", kafkasync.Deleted, `{"id":2}`), tombstone, delayed, sweep)
+	if want := []string{"truncate@10", `1={"id":1,"shop":7}`, `2={"id":2}`, `1={"id":1,"shop":8}`, `3={"id":3}`}; !slices.Equal(q.got, want) {
+		t.Errorf("got %q, want %q", q.got, want)
+	}
+	if got := s.record.Next.Sweep; got != 0 {
+		t.Errorf("got the sweep %d, want none: it would pass for a truncate", got)
+	}
+}

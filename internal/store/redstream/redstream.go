@@ -1,0 +1,111 @@
+// Package redstream appends the messages of a table to streams in Redis 6.2 or later, as the Ruby gem redstream does, so that the gem's
+// consumers read them. All keys begin with "redstream:", or with "NAMESPACE:redstream:":
+//
+//	stream:NAME                an entry for each message, with the one field payload; with shards, NAME-0, NAME-1 and so on
+//	offset:NAME:CONSUMER       the last entry that a consumer has done; the gem writes it
+//	kafkasync:fill:NAME        hash: the name of the newest fill, its mark, and the number of writes of each process
+//	kafkasync:truncated:NAME   exists for a day after a truncate
+//
+// Redis may lose writes that it has acknowledged, in a crash or a failover. So each write also counts itself in the hash. A process that finds
+// less there than it was told has noticed a loss, however short; the mark notices the losses that no process remembers.
+package redstream
+
+import (
+	"cmp"
+	"context"
+	"crypto/rand"
+	"crypto/sha1"
+	"encoding/binary"
+	"fmt"
+	"strconv"
+
+	"github.com/kafkasync/kafkasync/internal/store"
+	"github.com/kafkasync/kafkasync/internal/store/redis"
+)
+
+// Config holds the settings under stores[].redstream in the configuration file.
+type Config struct {
+	URL, Password, CA string // as in redis.Config
+
+	Namespace string   // the gem's Redstream.namespace; "": none
+	Stream    string   // the gem's stream_name, without the number of a shard
+	Shards    int      // 0: one stream, without a number
+	Consumers []string // the names of the gem's consumers; an entry is deleted once all of them have done it
+	MaxLength int      // nothing is appended to a stream that has so many entries; 0: a million
+}
+
+// MostShards bounds Config.Shards: each write names all streams.
+const MostShards = 1024
+
+// defaultMaxLength is about 26 MB of entries that hold a number.
+const defaultMaxLength = 1_000_000
+
+// streams implements the parts of a store.Target.
+type streams struct {
+	cfg     Config
+	server  *redis.Server
+	prefix  string
+	names   []string // of the streams, by shard
+	keys    []string // of each script: the hash of the fill, and then the streams
+	process string   // the field of the hash that counts the writes of this process
+
+	// turn holds an element while a script runs, and guards the fields below. With two writes under way, one could make up for the count of
+	// the other, which Redis has lost.
+	turn   chan struct{}
+	fill   string // that writes is about
+	writes int64  // as Redis has told it last
+}
+
+// New connects to nothing. The Writer is an io.Closer, which closes the connections.
+func New(cfg Config) (store.Target, error) {
+	if cfg.Stream == "" || len(cfg.Consumers) == 0 || cfg.Shards < 0 || cfg.Shards > MostShards {
+		return store.Target{}, fmt.Errorf("redstream wants a stream, its consumers, and at most %d shards", MostShards)
+	}
+	cfg.MaxLength = cmp.Or(cfg.MaxLength, defaultMaxLength)
+	s := &streams{cfg: cfg, prefix: "redstream:", process: "writes:" + rand.Text()[:10], turn: make(chan struct{}, 1)}
+	if cfg.Namespace != "" {
+		s.prefix = cfg.Namespace + ":" + s.prefix
+	}
+	s.names = cfg.names()
+	s.keys = []string{s.prefix + "kafkasync:fill:" + cfg.Stream}
+	for _, name := range s.names {
+		s.keys = append(s.keys, s.streamKey(name))
+	}
+	var err error
+	if s.server, err = redis.NewServer(redis.Config{URL: cfg.URL, Password: cfg.Password, CA: cfg.CA, Prefix: s.prefix}); err != nil {
+		return store.Target{}, err
+	}
+	return store.Target{Writer: s, Marker: s, Queue: s}, nil
+}
+
+// names returns the names of the streams, by shard.
+func (c *Config) names() []string {
+	if c.Shards == 0 {
+		return []string{c.Stream}
+	}
+	names := make([]string, c.Shards)
+	for i := range names {
+		names[i] = c.Stream + "-" + strconv.Itoa(i)
+	}
+	return names
+}
+
+// shardOf returns the shard of a row as the gem's README computes it: the first four hex digits of the SHA-1 of its id, modulo the shards.
+func (s *streams) shardOf(id string) int {
+	if len(s.names) == 1 {
+		return 0
+	}
+	sum := sha1.Sum([]byte(id))
+	return int(binary.BigEndian.Uint16(sum[:])) % len(s.names)
+}
+
+func (s *streams) streamKey(name string) string { return s.prefix + "stream:" + name }
+func (s *streams) truncatedKey() string         { return s.prefix + "kafkasync:truncated:" + s.cfg.Stream }
+
+// Try implements store.Writer. Redis takes any entry.
+func (s *streams) Try(ctx context.Context, _ store.Document) error { return s.server.Try(ctx) }
+
+// Close closes the connections.
+func (s *streams) Close() error {
+	return s.server.Explain("closing the connections to", s.server.Close())
+}

@@ -1,0 +1,271 @@
+package redstream_test
+
+import (
+	"errors"
+	"fmt"
+	"io"
+	"strconv"
+	"strings"
+	"testing"
+
+	goredis "github.com/redis/go-redis/v9"
+
+	"github.com/kafkasync/kafkasync"
+	"github.com/kafkasync/kafkasync/internal/devstack"
+	"github.com/kafkasync/kafkasync/internal/devstack/devtest"
+	"github.com/kafkasync/kafkasync/internal/store"
+	"github.com/kafkasync/kafkasync/internal/store/redstream"
+)
+
+// The keys and the entries in these tests are those that the Consumer of redstream 0.6.1 reads and writes.
+
+func TestMain(m *testing.M) { devtest.Main(m) }
+
+const (
+	fill, newer = "20261121-103000", "20261121-103001"
+	products    = "redstream:stream:products"
+)
+
+func must(t *testing.T, err error) {
+	t.Helper()
+	if err != nil {
+		t.Fatal(err)
+	}
+}
+
+// shop is a target with one fill, on a server of its own, and a client as an application has it.
+type shop struct {
+	store.Target
+
+	t      *testing.T
+	cfg    redstream.Config
+	server *devstack.Redis
+	client *goredis.Client
+}
+
+func newShop(t *testing.T, cfg redstream.Config) *shop {
+	t.Helper()
+	s := &shop{t: t, cfg: cfg, server: devtest.OwnRedis(t, devstack.RedisConfig{})}
+	s.cfg.URL, s.cfg.Stream, s.cfg.Consumers = s.server.URL(), "products", []string{"indexer", "cacher"}
+	s.client = goredis.NewClient(&goredis.Options{Addr: s.server.Addr(), Protocol: 2})
+	t.Cleanup(func() { must(t, s.client.Close()) })
+	s = s.otherProcess()
+	must(t, s.Marker.Create(t.Context(), fill))
+	return s
+}
+
+func (s *shop) otherProcess() *shop {
+	s.t.Helper()
+	other := *s
+	var err error
+	other.Target, err = redstream.New(s.cfg)
+	must(s.t, err)
+	s.t.Cleanup(func() { must(s.t, other.Writer.(io.Closer).Close()) })
+	return &other
+}
+
+func (s *shop) do(command ...any) {
+	s.t.Helper()
+	must(s.t, s.client.Do(s.t.Context(), command...).Err())
+}
+
+func (s *shop) write(ids ...string) error {
+	var docs []store.Document
+	for _, id := range ids {
+		docs = append(docs, store.Document{ID: id, Version: 2, Body: []byte(`{"id":` + id + `}`)})
+	}
+	_, err := s.Writer.Write(s.t.Context(), fill, docs)
+	return err
+}
+
+// has checks the fields of all entries of a stream.
+func (s *shop) has(key string, ids ...string) {
+	s.t.Helper()
+	entries, err := s.client.XRange(s.t.Context(), key, "-", "+").Result()
+	must(s.t, err)
+	var got, want []map[string]any
+	for _, e := range entries {
+		got = append(got, e.Values)
+	}
+	for _, id := range ids {
+		want = append(want, map[string]any{"payload": `{"id":` + id + `}`})
+	}
+	if fmt.Sprint(got) != fmt.Sprint(want) {
+		s.t.Fatalf("%s: got %v, want %v", key, got, want)
+	}
+}
+
+// trim returns the warnings as one text.
+func (s *shop) trim() (text string) {
+	s.t.Helper()
+	warnings, err := s.Queue.Trim(s.t.Context(), fill)
+	must(s.t, err)
+	for _, w := range warnings {
+		text += w.Error() + "\n"
+	}
+	return text
+}
+
+// crash kills Redis, which comes back with what it had at the last SAVE.
+func (s *shop) crash() {
+	s.t.Helper()
+	must(s.t, s.server.Kill())
+	must(s.t, s.server.Start(s.t.Context()))
+}
+
+func says(t *testing.T, got any, parts ...string) {
+	t.Helper()
+	for _, part := range parts {
+		if !strings.Contains(fmt.Sprint(got), part) {
+			t.Errorf("got %q, want it to say %q", fmt.Sprint(got), part)
+		}
+	}
+}
+
+func isLost(t *testing.T, err error) {
+	t.Helper()
+	if !errors.Is(err, store.ErrLost) {
+		t.Errorf("got %v, want the loss to be noticed", err)
+	}
+}
+
+func TestAnEntryHasThePayloadAlone(t *testing.T) {
+	s := newShop(t, redstream.Config{})
+	s.has(products)
+	must(t, s.Writer.Try(t.Context(), store.Document{}))
+	must(t, s.write("7", "3", "7"))
+	s.has(products, "7", "3", "7")
+}
+
+func TestShardsAndNamespaceAreThoseOfTheGem(t *testing.T) {
+	s := newShop(t, redstream.Config{Namespace: "my_app", Shards: 3})
+	must(t, s.write("1", "2", "3", "4", "5", "42"))
+	// Ruby: Digest::SHA1.hexdigest(id.to_s)[0, 4].to_i(16) % 3
+	s.has("my_app:redstream:stream:products-0", "1")
+	s.has("my_app:redstream:stream:products-1", "4")
+	s.has("my_app:redstream:stream:products-2", "2", "3", "5", "42")
+
+	last := s.client.XRevRangeN(t.Context(), "my_app:redstream:stream:products-2", "+", "-", 1).Val()[0].ID
+	s.do("MSET", "my_app:redstream:offset:products-2:indexer", last, "my_app:redstream:offset:products-2:cacher", last)
+	s.trim()
+	s.has("my_app:redstream:stream:products-1", "4")
+	s.has("my_app:redstream:stream:products-2")
+}
+
+func TestOnlyWhatAllConsumersHaveDoneIsTrimmed(t *testing.T) {
+	s := newShop(t, redstream.Config{})
+	var ids []string
+	for n := range 12 {
+		ids = append(ids, strconv.Itoa(n))
+		s.do("XADD", products, "1000-"+ids[n], "payload", `{"id":`+ids[n]+`}`)
+	}
+	s.do("SET", "redstream:offset:products:indexer", "1000-11")
+	says(t, s.trim(), "consumer cacher is more than 10 minutes behind", "it has never read this stream")
+	s.has(products, ids...)
+
+	s.do("SET", "redstream:offset:products:cacher", "1000-9") // as text, that is behind 1000-11
+	says(t, s.trim(), "consumer cacher is more than 10 minutes behind")
+	s.has(products, "10", "11")
+
+	s.do("SET", "redstream:offset:products:cacher", "1000-11")
+	must(t, s.write("12"))
+	if got := s.trim(); got != "" {
+		t.Errorf("got %q, want no warning about an entry of this moment", got)
+	}
+	s.has(products, "12")
+}
+
+func TestAFullStreamMakesTheStoreWaitAndRepeatsNothing(t *testing.T) {
+	s := newShop(t, redstream.Config{Shards: 3, MaxLength: 2})
+	must(t, s.write("2", "3"))
+	last := s.client.XRevRangeN(t.Context(), products+"-2", "+", "-", 1).Val()[0].ID
+	s.do("SET", "redstream:offset:products-2:indexer", last)
+	err := s.write("1", "5")
+	if says(t, err, "products-2 has reached its max_length of 2", "consumer cacher"); kafkasync.ClassOf(err) != kafkasync.Wait {
+		t.Errorf("got %v, want a wait", err)
+	}
+	s.has(products + "-0")
+
+	s.do("SET", "redstream:offset:products-2:cacher", last)
+	s.do("CONFIG", "SET", "maxmemory", "1") // a Redis without room still has to be trimmed
+	s.trim()
+	says(t, s.write("1", "5"), "raise its maxmemory")
+	s.do("CONFIG", "SET", "maxmemory", "0")
+	must(t, s.write("1", "5"))
+	s.has(products+"-0", "1")
+	s.has(products+"-2", "5")
+}
+
+func TestTheLossOfOneWriteIsNoticed(t *testing.T) {
+	s := newShop(t, redstream.Config{})
+	other := s.otherProcess()
+	must(t, s.write("1"))
+	s.do("SAVE")
+	s.crash()
+	must(t, s.write("2")) // nothing was lost so far
+
+	s.crash()
+	must(t, other.write("3")) // the writes of another process make up for nothing
+	must(t, other.write("4"))
+	_, err := s.Queue.Trim(t.Context(), fill)
+	isLost(t, err)
+	isLost(t, s.write("5"))
+
+	must(t, other.Marker.Create(t.Context(), newer))
+	_, err = s.Writer.Write(t.Context(), newer, []store.Document{{ID: "6", Body: []byte(`{"id":6}`)}})
+	must(t, err)
+	says(t, s.write("7"), "belongs to the fill "+newer)
+	says(t, s.Marker.Create(t.Context(), fill), "belongs to the fill "+newer)
+	s.has(products, "1", "3", "4", "6")
+}
+
+func TestANewProcessNoticesALoss(t *testing.T) {
+	for name, lose := range map[string]func(*shop){
+		"an old snapshot":  (*shop).crash,
+		"a deleted stream": func(s *shop) { s.do("DEL", products+"-1") },
+		"FLUSHALL":         func(s *shop) { s.do("FLUSHALL") },
+	} {
+		t.Run(name, func(t *testing.T) {
+			s := newShop(t, redstream.Config{Shards: 2})
+			s.do("SAVE")
+			must(t, s.Marker.Mark(t.Context(), fill, 0, 1))
+			must(t, s.Marker.Create(t.Context(), fill)) // a repeat changes nothing
+			must(t, s.Marker.Mark(t.Context(), fill, 1, 1))
+			lose(s)
+			s = s.otherProcess()
+			isLost(t, s.Marker.Mark(t.Context(), fill, 1, 1))
+			must(t, s.Marker.Create(t.Context(), newer))
+			must(t, s.Marker.Mark(t.Context(), newer, 0, 1))
+		})
+	}
+}
+
+func TestATruncateAndTheGemsTrimmerAreWarnedOf(t *testing.T) {
+	s := newShop(t, redstream.Config{})
+	must(t, s.write("1"))
+	must(t, s.Writer.DeleteOlder(t.Context(), fill, 9))
+	s.has(products, "1")
+	says(t, s.otherProcess().trim(), "its table was truncated")
+	if ttl := s.client.TTL(t.Context(), "redstream:kafkasync:truncated:products").Val(); ttl <= 0 {
+		t.Errorf("got %s, want the warning to end", ttl)
+	}
+	s.do("SET", "redstream:lock:trimmer:products", "8f14e45f")
+	says(t, s.trim(), "a Redstream::Trimmer runs")
+}
+
+func TestTheRightsThatAnErrorNamesAreEnough(t *testing.T) {
+	s := newShop(t, redstream.Config{})
+	s.do("ACL", "SETUSER", "sync", "on", ">secret", "+info")
+	s.cfg.URL, s.cfg.Password, s.cfg.Namespace = strings.Replace(s.cfg.URL, "//", "//sync@", 1), "secret", "app"
+	s = s.otherProcess()
+	_, fault := kafkasync.FaultOf(s.Writer.Try(t.Context(), store.Document{}))
+	var command []any
+	for word := range strings.FieldsSeq(fault.Fix) {
+		command = append(command, word)
+	}
+	s.do(command...)
+	must(t, errors.Join(s.Writer.Try(t.Context(), store.Document{}), s.Marker.Create(t.Context(), fill), s.write("1"), s.Writer.DeleteOlder(t.Context(), fill, 9)))
+	s.do("MSET", "app:redstream:offset:products:indexer", "1-1", "app:redstream:offset:products:cacher", "1-1")
+	s.trim()
+	s.has("app:"+products, "1")
+}

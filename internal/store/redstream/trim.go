@@ -1,0 +1,138 @@
+package redstream
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"math"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	goredis "github.com/redis/go-redis/v9"
+
+	"github.com/kafkasync/kafkasync"
+)
+
+// lateAfter is how long an entry may wait for a consumer before the status says so.
+const lateAfter = 10 * time.Minute
+
+// entryID is the id of an entry, such as 1798011281700-11. As text, that one would come before 1798011281700-9.
+type entryID struct{ millisecond, number uint64 }
+
+// parseID returns the zero ID, which is before all entries, for a text that is no id.
+func parseID(text string) entryID {
+	first, second, _ := strings.Cut(text, "-")
+	millisecond, err1 := strconv.ParseUint(first, 10, 64)
+	number, err2 := strconv.ParseUint(cmp.Or(second, "0"), 10, 64)
+	if err1 != nil || err2 != nil {
+		return entryID{}
+	}
+	return entryID{millisecond, number}
+}
+
+func (a entryID) compare(b entryID) int {
+	return cmp.Or(cmp.Compare(a.millisecond, b.millisecond), cmp.Compare(a.number, b.number))
+}
+
+// slowest is the consumer of a stream that has done the least.
+type slowest struct {
+	stream, consumer string
+	done             entryID // its last entry; zero if it has done none
+}
+
+// slowestOf returns the slowest consumer of each of some streams.
+func (s *streams) slowestOf(ctx context.Context, names []string) ([]slowest, error) {
+	var keys []string
+	for _, name := range names {
+		for _, consumer := range s.cfg.Consumers {
+			keys = append(keys, s.prefix+"offset:"+name+":"+consumer)
+		}
+	}
+	offsets, err := s.server.MGet(ctx, keys...).Result()
+	if err != nil {
+		return nil, s.server.Explain("reading the offsets of the consumers in", err)
+	}
+	all := make([]slowest, len(names))
+	for i, name := range names {
+		for j, consumer := range s.cfg.Consumers {
+			text, _ := offsets[i*len(s.cfg.Consumers)+j].(string)
+			if done := parseID(text); j == 0 || done.compare(all[i].done) < 0 {
+				all[i] = slowest{name, consumer, done}
+			}
+		}
+	}
+	return all, nil
+}
+
+// fix returns what to do about a consumer that holds up its stream.
+func (c slowest) fix() string {
+	fix := fmt.Sprintf("run a Redstream::Consumer with name: %q and stream_name: %q, or make it faster; if it is gone for good, take it out of consumers: in the file", c.consumer, c.stream)
+	if c.done == (entryID{}) {
+		return "it has never read this stream, so compare namespace:, stream: and shards: with the application; " + fix
+	}
+	return fix
+}
+
+// full returns the error for a shard that takes no more entries.
+func (s *streams) full(ctx context.Context, shard int) error {
+	found, err := s.slowestOf(ctx, s.names[shard:shard+1])
+	if err != nil {
+		return err
+	}
+	c := found[0]
+	return &kafkasync.Fault{
+		Class: kafkasync.Wait, What: fmt.Sprintf("the stream %s has reached its max_length of %d entries, which wait for its consumer %s", c.stream, s.cfg.MaxLength, c.consumer),
+		Risk: "further changes wait in Kafka, also for the other consumers", Fix: c.fix(),
+	}
+}
+
+// Trim implements store.Queue. A consumer without an offset has done nothing, so all entries stay for it.
+func (s *streams) Trim(ctx context.Context, fill string) ([]kafkasync.Fault, error) {
+	if _, err := s.run(ctx, "looking for lost entries in", intact+"return 0", fill); err != nil {
+		return nil, err
+	}
+	all, err := s.slowestOf(ctx, s.names)
+	if err != nil {
+		return nil, err
+	}
+	pipe := s.server.Pipeline()
+	oldest, locks := make([]*goredis.XMessageSliceCmd, len(all)), make([]string, len(all))
+	for i, c := range all {
+		if c.done != (entryID{}) {
+			pipe.XTrimMinID(ctx, s.streamKey(c.stream), fmt.Sprintf("%d-%d", c.done.millisecond, min(c.done.number, math.MaxUint64-1)+1))
+		}
+		oldest[i], locks[i] = pipe.XRangeN(ctx, s.streamKey(c.stream), "-", "+", 1), s.prefix+"lock:trimmer:"+c.stream
+	}
+	trimmers, truncated := pipe.Exists(ctx, locks...), pipe.Exists(ctx, s.truncatedKey())
+	if _, err := pipe.Exec(ctx); err != nil {
+		return nil, s.server.Explain("trimming the streams in", err)
+	}
+	var warnings []kafkasync.Fault
+	if at := slices.IndexFunc(oldest, isLate); at >= 0 {
+		warnings = append(warnings, kafkasync.Fault{
+			What: fmt.Sprintf("its consumer %s is more than %.0f minutes behind in the stream %s", all[at].consumer, lateAfter.Minutes(), all[at].stream),
+			Risk: fmt.Sprintf("at %d entries, further changes wait in Kafka, also for the other consumers", s.cfg.MaxLength), Fix: all[at].fix(),
+		})
+	}
+	if trimmers.Val() > 0 {
+		warnings = append(warnings, kafkasync.Fault{
+			What: "a Redstream::Trimmer runs for the stream " + s.cfg.Stream,
+			Risk: "it deletes entries that a consumer has not read, once more than ten are written in a millisecond", Fix: "stop it: the store trims",
+		})
+	}
+	if truncated.Val() > 0 {
+		warnings = append(warnings, kafkasync.Fault{
+			What: "its table was truncated within the last day, and no entry can say so",
+			Risk: "the consumers of the stream " + s.cfg.Stream + " keep the rows that are gone", Fix: "delete those rows from what the consumers store",
+		})
+	}
+	return warnings, nil
+}
+
+// isLate reports whether the oldest entry of a stream has waited for too long.
+func isLate(oldest *goredis.XMessageSliceCmd) bool {
+	entries := oldest.Val()
+	return len(entries) > 0 && parseID(entries[0].ID).millisecond < uint64(time.Now().Add(-lateAfter).UnixMilli())
+}

@@ -1,0 +1,120 @@
+package redstream
+
+import (
+	"context"
+	"fmt"
+	"time"
+
+	"github.com/kafkasync/kafkasync"
+	"github.com/kafkasync/kafkasync/internal/store"
+)
+
+// The KEYS of each script are streams.keys. ARGV begins with the name of the fill, the field that counts the writes of this process, and the
+// least that this field has to hold. If Redis has another fill, a script returns its name; if Redis has lost something, "".
+
+// intact looks for a loss. A stream whose entries were all trimmed still exists, so one that is missing was deleted.
+const intact = `
+local fill, mark, writes = unpack(redis.call('HMGET', KEYS[1], 'name', 'mark', ARGV[2]))
+if fill ~= ARGV[1] then return fill or '' end
+if (tonumber(writes) or 0) < tonumber(ARGV[3]) or redis.call('EXISTS', unpack(KEYS)) < #KEYS then return '' end
+`
+
+// createScript makes ARGV[1] the fill, unless Redis has that fill or a newer one. It makes the streams by way of a group, which adds no entry.
+const createScript = `
+if (redis.call('HGET', KEYS[1], 'name') or '') < ARGV[1] then
+	for i = 2, #KEYS do
+		if redis.call('EXISTS', KEYS[i]) == 0 then
+			redis.call('XGROUP', 'CREATE', KEYS[i], 'kafkasync', '$', 'MKSTREAM')
+			redis.call('XGROUP', 'DESTROY', KEYS[i], 'kafkasync')
+		end
+	end
+	redis.call('DEL', KEYS[1])
+	redis.call('HSET', KEYS[1], 'name', ARGV[1], 'mark', '0')
+end
+local fill = redis.call('HGET', KEYS[1], 'name')
+return fill == ARGV[1] and 0 or fill`
+
+// markScript finds a loss if the mark is below ARGV[4], and else raises it to ARGV[5].
+const markScript = intact + `
+if (tonumber(mark) or -1) < tonumber(ARGV[4]) then return '' end
+if tonumber(mark) < tonumber(ARGV[5]) then redis.call('HSET', KEYS[1], 'mark', ARGV[5]) end
+return 0`
+
+// writeScript takes the most entries of a stream, and then the shard and the payload of each entry. It returns the new count of writes. If
+// one of these shards is full it returns -1 - shard, and appends to none: each new attempt would append to the others once more.
+const writeScript = intact + `
+local fits = {}
+for i = 5, #ARGV, 2 do
+	local shard = ARGV[i]
+	if not fits[shard] and redis.call('XLEN', KEYS[shard + 2]) >= tonumber(ARGV[4]) then return -1 - shard end
+	fits[shard] = true
+end
+for i = 5, #ARGV, 2 do
+	redis.call('XADD', KEYS[ARGV[i] + 2], '*', 'payload', ARGV[i + 1])
+end
+return redis.call('HINCRBY', KEYS[1], ARGV[2], 1)`
+
+// run runs a script and returns its number. One above 0 is the count of the writes of this process.
+func (s *streams) run(ctx context.Context, doing, script, fill string, args ...any) (int64, error) {
+	select {
+	case s.turn <- struct{}{}:
+		defer func() { <-s.turn }()
+	case <-ctx.Done():
+		return 0, context.Cause(ctx)
+	}
+	least := int64(0)
+	if fill == s.fill {
+		least = s.writes
+	}
+	result, err := s.server.Eval(ctx, script, s.keys, append([]any{fill, s.process, least}, args...)...).Result()
+	if err != nil {
+		return 0, s.server.Explain(doing, err)
+	}
+	if n, ok := result.(int64); ok {
+		if n > 0 {
+			s.fill, s.writes = fill, n
+		}
+		return n, nil
+	}
+	where := fmt.Sprintf("the stream %s in Redis at %s", s.streamKey(s.cfg.Stream), s.server.Options().Addr)
+	if other, _ := result.(string); other > fill { // the names of fills sort by their age
+		return 0, &kafkasync.Fault{
+			Class: kafkasync.Wait, What: fmt.Sprintf("%s belongs to the fill %s, which is newer than %s", where, other, fill),
+			Fix: "nothing while a new file is deployed; else give each store a stream or a namespace of its own, and run kafkasync store rebuild",
+		}
+	}
+	return 0, fmt.Errorf("%s: %w", where, store.ErrLost)
+}
+
+// Create implements store.Marker. The entries that are there stay, and the former fill can append no more.
+func (s *streams) Create(ctx context.Context, fill string) error {
+	_, err := s.run(ctx, "making the streams in", createScript, fill)
+	return err
+}
+
+// Mark implements store.Marker.
+func (s *streams) Mark(ctx context.Context, fill string, least, next int64) error {
+	_, err := s.run(ctx, "comparing the mark in", markScript, fill, least, next)
+	return err
+}
+
+// Write implements store.Writer for a store.Queue. It appends all entries or none.
+func (s *streams) Write(ctx context.Context, fill string, docs []store.Document) (map[string]error, error) {
+	args := append(make([]any, 0, 1+2*len(docs)), s.cfg.MaxLength)
+	for i := range docs {
+		args = append(args, s.shardOf(docs[i].ID), docs[i].Body)
+	}
+	n, err := s.run(ctx, "appending entries in", writeScript, fill, args...)
+	if n < 0 {
+		return nil, s.full(ctx, int(-1-n))
+	}
+	return nil, err
+}
+
+// truncatedFor is how long Trim tells of a truncate: as long as the status shows a gap that is closed.
+const truncatedFor = 24 * time.Hour
+
+// DeleteOlder implements store.Writer. No entry can tell the consumers of a truncate, so Trim tells the operator.
+func (s *streams) DeleteOlder(ctx context.Context, _ string, _ int64) error {
+	return s.server.Explain("noting a truncate in", s.server.Set(ctx, s.truncatedKey(), "", truncatedFor).Err())
+}
