@@ -30,7 +30,9 @@ func TestTheConsumersOfRedstreamGetEveryID(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	s.write(t, fmt.Sprintf("%sstores:\n- {name: gem, table: public.products, redstream: {url: %q, namespace: shop, stream: products, consumers: [indexer]}}\n", text, server.URL()))
+	_, entry, _ := strings.Cut(s.succeeds(t, "init", "--store", "redstream="+server.URL(), "--table", "products"), "# Add at the end:\n")
+	entry, _, _ = strings.Cut(entry, "\n\n")
+	s.write(t, string(text)+entry+"\n      namespace: shop\n")
 	s.start(t)
 
 	// reads waits until an entry has come for each of the rows, and the store has trimmed all entries.
@@ -58,6 +60,9 @@ func TestTheConsumersOfRedstreamGetEveryID(t *testing.T) {
 	}
 	reads(1, 2, 3)
 	s.follows(t)
+	if out := s.succeeds(t, "check"); !strings.Contains(out, "store products: redstream answers") || strings.Contains(out, "its query") {
+		t.Errorf("got %s, want the target to be checked, and no query", out)
+	}
 	execute(t, database, "INSERT INTO products VALUES (4); DELETE FROM products WHERE id = 1")
 	reads(4, 1)
 

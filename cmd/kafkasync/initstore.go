@@ -27,7 +27,7 @@ type draftStore struct {
 	Name, Table string
 	Pipeline    string // "" if the file has only one
 	Query       string
-	Target, URL string // opensearch, elasticsearch, redis or http, and its address
+	Target, URL string // opensearch, elasticsearch, redis, redstream or http, and its address
 
 	queryFile string
 }
@@ -43,12 +43,14 @@ func (i *initializer) draftStore() (*draftStore, error) {
 	s := &draftStore{Table: route.TableName(i.table), queryFile: i.queryFile}
 	s.Target, s.URL, _ = strings.Cut(i.store, "=")
 	switch {
-	case !slices.Contains([]string{"opensearch", "elasticsearch", "redis", "http"}, s.Target) || s.URL == "":
-		return nil, usageErrorf("where do the documents go? Say it with --store opensearch=URL, elasticsearch=URL, redis=URL or http=URL")
+	case !slices.Contains([]string{"opensearch", "elasticsearch", "redis", "redstream", "http"}, s.Target) || s.URL == "":
+		return nil, usageErrorf("where do the documents go? Say it with --store opensearch=URL, elasticsearch=URL, redis=URL, redstream=URL or http=URL")
 	case urlPassword.MatchString(s.URL):
 		return nil, usageErrorf("--store has a password, which would be a secret in the file: put it into a variable, and write '%s=SCHEME://USER:${STORE_PASSWORD}@HOST'", s.Target)
 	case s.Table == "":
 		return nil, usageErrorf("which table has a row for each document? Say it with --table TABLE")
+	case s.Target == "redstream" && i.queryFile != "":
+		return nil, usageErrorf("redstream gets only ids, and its consumers load the rows: leave --query out")
 	}
 	if i.queryFile != "" {
 		text, err := os.ReadFile(i.queryFile)
@@ -96,6 +98,9 @@ const draftStoreText = `  - name: {{yaml .Name}}
       url: {{yaml .URL}}
 {{- if eq .Target "redis"}}
       prefix: "{{.Name}}:"
+{{- else if eq .Target "redstream"}}
+      stream: {{yaml .Name}}
+      consumers: [indexer]   # the name of each Redstream::Consumer; an entry is deleted once all have read it
 {{- else if ne .Target "http"}}
       index: {{yaml .Name}}
       # settings: {{.Name}}.json   # a file with its settings and mappings; without it, the engine guesses the types
@@ -182,6 +187,8 @@ func (s *draftStore) next(file string, problems []finding) string {
 	switch s.Target {
 	case "redis":
 		where = "under the keys " + s.Name + ":ID"
+	case "redstream":
+		where = "as ids in the stream " + s.Name
 	case "http":
 		where = "at your receiver"
 	}

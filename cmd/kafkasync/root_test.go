@@ -59,6 +59,7 @@ func TestWrongUsageExitsWith2AndSaysWhy(t *testing.T) {
 		{[]string{"demo", "extra"}, `"extra"`},
 		{[]string{"demo", "--rows", "many"}, `"--rows" flag`},
 		{[]string{"demo", "--source", "oracle"}, "want postgres, mysql, mariadb"},
+		{[]string{"init", "--store", "redstream=redis://r", "--table", "t", "--query", "t.sql"}, "leave --query out"},
 		{[]string{"demo", "--store", "solr"}, "want redis, opensearch"},
 		{[]string{"demo", "--rows", "999"}, "--rows cannot be 999"},
 		{[]string{"version", "extra"}, `"extra"`},
