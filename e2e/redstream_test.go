@@ -69,7 +69,7 @@ func TestTheConsumersOfRedstreamGetEveryID(t *testing.T) {
 	// All ids come again, also that of a row whose delay message has long come.
 	closed(t, client.FlushAll(t.Context()).Err())
 	reads(2, 3, 4)
-	s.follows(t)
+	s.lists("following", "rows that were deleted")
 
 	execute(t, database, "TRUNCATE products; INSERT INTO products VALUES (5)")
 	reads(5)

@@ -117,7 +117,7 @@ func (s *stores) watch(ctx context.Context, name string, f *record.Fill, before 
 		return before, s.orderRows(ctx, name, f, m)
 	case b.State != backfill.Done:
 		fault.Fix = "kafkasync store rebuild " + name
-	case f.Definition.InPlace && !f.Adopt && 2*b.Rows < before: // its sweep would delete what the applications read
+	case f.Definition.InPlace && !f.Definition.Queue && !f.Adopt && 2*b.Rows < before: // its sweep would delete what the applications read
 		fault.What = fmt.Sprintf("%s has %s rows and had %s, so the other documents are not deleted yet", table, web.Grouped(b.Rows), web.Grouped(before))
 		fault.Fix = "if the rows are gone for good, or once they are back: kafkasync store rebuild " + name
 	default:

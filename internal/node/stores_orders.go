@@ -65,7 +65,9 @@ func (o *storeOrder) done(ctx context.Context, text string, edit func(*record.Re
 
 func (o *storeOrder) rebuild(ctx context.Context) (web.Result, error) {
 	text := "Store %s is filled into a new index. Searches go to the present one, which stays current, until the new one is complete."
-	if o.known.Newest().Definition.InPlace {
+	if d := &o.known.Newest().Definition; d.Queue {
+		text = "The consumers of store %s get the ids of all rows again."
+	} else if d.InPlace {
 		text = "All documents of store %s are written again, and then those are deleted that the query does not return."
 	}
 	return o.done(ctx, fmt.Sprintf(text, o.Store)+" 'kafkasync store list' shows how far that is.", func(r *record.Record) {

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"maps"
 	"slices"
+	"time"
 
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/config"
@@ -33,6 +34,7 @@ func (s *stores) addTo(status *web.Status) {
 		one := shown[name]
 		known, err := recordOf(records[name])
 		s.show(&one, &known, err)
+		one.Warnings = slices.Concat(one.Warnings, unseenDeletes(known.Newest(), status.Repairs, time.Now()))
 		fills := known.Former
 		for _, f := range known.Fills() {
 			fills = append(fills, f.Name)
