@@ -2,8 +2,6 @@ package e2e_test
 
 import (
 	"fmt"
-	"maps"
-	"slices"
 	"testing"
 	"time"
 )
@@ -22,9 +20,8 @@ func (c *chaos) loses() {
 		{"the log is lost", c.loseLog, 70 * time.Second},
 	} {
 		c.tally.rounds++
-		c.store.renew()
+		c.store.resume() // with a new table, its backfill would mend the loss as well
 		c.store.writesOn()
-		c.store.covered()
 		loss.happen()
 		c.t.Logf("%s  %s", time.Now().Format("15:04:05.000"), loss.name)
 		moment(c.t, upTo(c.dice, loss.heals)) // before, while or after it heals
@@ -45,20 +42,6 @@ func (c *chaos) loseLog() {
 	c.db.lose(c.t)
 	c.store.writesOn()
 	c.start(c.t, trioIDs...)
-}
-
-// covered waits until the backfill of the new table has ended, which would else mend the next loss as well.
-func (s *chaosStore) covered() {
-	c := s.chaos
-	c.flows()
-	eventually(c.t, 5*time.Minute, func() string {
-		status, err := c.any().status(c.t.Context())
-		sent := slices.Contains(slices.Collect(maps.Values(s.all())), fmt.Sprintf("round %d", s.rounds))
-		if err != nil || len(s.without(status.Gaps)) < len(status.Gaps) || !sent {
-			return fmt.Sprintf("got the gaps %+v and %v, want the rows of round %d", status.Gaps, err, s.rounds)
-		}
-		return ""
-	})
 }
 
 // garbled deletes rows of the store's table.

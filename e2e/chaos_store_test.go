@@ -51,9 +51,14 @@ func (s *chaosStore) renew() {
 	c.must(s.write(c.t.Context(), fmt.Sprintf(`CREATE TABLE draft (id BIGINT PRIMARY KEY, name VARCHAR(20)); %s;
 		DELETE FROM draft WHERE id > %d AND id %% 9 = %d; UPDATE draft SET name = 'round %d';
 		DROP TABLE IF EXISTS store; ALTER TABLE draft RENAME TO store`, insertion("draft", 1, storeRows), kept, s.rounds%9, s.rounds)))
+	s.resume()
+}
+
+// resume writes to the table until rest.
+func (s *chaosStore) resume() {
 	s.stop = make(chan struct{})
 	s.wrote.Store(0)
-	dice := rand.New(rand.NewPCG(c.load.seed, uint64(s.rounds)))
+	dice := rand.New(rand.NewPCG(s.chaos.load.seed, uint64(s.chaos.tally.rounds)))
 	s.wait.Go(func() { s.disturb(dice) })
 }
 

@@ -127,7 +127,7 @@ func (f *fill) create(ctx context.Context, _ *record.Answer, known *record.Fill)
 func (f *fill) follow(ctx context.Context, _ *record.Answer, known *record.Fill) error {
 	// Before these stages are over, it is not set where the group begins. And a process that cannot load is to take no partition from the others.
 	if known.Stage == record.Planned || known.Stage == record.Created || f.store.mayRun(f.def.Query) != nil {
-		return nil //nolint:nilerr // the task that examines reports why
+		return nil
 	}
 	lags, err := consumer.Lag(ctx, f.group)
 	if lags == nil && err != nil {
