@@ -56,13 +56,13 @@ func newClient(cfg Config) (*client, error) {
 	}
 	if cfg.CA != "" {
 		pem, err := os.ReadFile(cfg.CA)
-		if trusted := x509.NewCertPool(); err == nil && trusted.AppendCertsFromPEM(pem) {
-			options = append(options, sr.DialTLSConfig(&tls.Config{RootCAs: trusted, MinVersion: tls.VersionTLS12}))
-		} else {
+		trusted := x509.NewCertPool()
+		if err != nil || !trusted.AppendCertsFromPEM(pem) {
 			return nil, &kafkasync.Fault{
 				Class: kafkasync.Wait, What: "no certificate can be read from " + cfg.CA, Err: err, Fix: "name a file with certificates in PEM format under registry.ca",
 			}
 		}
+		options = append(options, sr.DialTLSConfig(&tls.Config{RootCAs: trusted, MinVersion: tls.VersionTLS12}))
 	}
 	api, err := sr.NewClient(options...)
 	if err != nil {
