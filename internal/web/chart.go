@@ -63,10 +63,7 @@ func newChart(minutes []Minute, now time.Time, value func(Minute) float64, text 
 	c := chart{Most: text(most)}
 	for _, m := range minutes {
 		ago, v := age(m), value(m)
-		height := float64(leastBar)
-		if most > 0 {
-			height = max(leastBar, chartHeight*v/most)
-		}
+		height := max(leastBar, chartHeight*v/max(most, 1)) // a lag of milliseconds is not to fill the chart
 		when := "this minute"
 		if ago > 0 {
 			when = fmt.Sprintf("%d min ago", ago)

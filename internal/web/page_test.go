@@ -186,6 +186,13 @@ func TestChartsShowTheLastHour(t *testing.T) {
 	}
 }
 
+func TestATinyLagMakesATinyBar(t *testing.T) {
+	r := &reporter{status: firstStart(), hours: map[string][]web.Minute{"shop": {{Start: time.Now().Truncate(time.Minute), Lag: 0.01}}}}
+	if got := between(t, pageAt(t, "/", r).body, "<rect", ">"); !strings.HasSuffix(got, `height="0.5"`) {
+		t.Errorf("got the bar %s, want the lowest", got)
+	}
+}
+
 func TestThousandsOfTablesPushNothingAway(t *testing.T) {
 	s := exampleStatus()
 	for i := range 10_000 {

@@ -33,8 +33,7 @@ func (t Trouble) problem(who, about string) Problem {
 //
 // An error that is not explained has no such sentence. Then the cause is that what was being done fails.
 func brief(text string, explained bool) (cause, detail string) {
-	const link = ": "
-	parts := strings.Split(text, link)
+	parts := chain(text)
 	from := 0
 	for from < len(parts)-1 && (isPlace(parts[from]) || explained && isDoing(parts[from])) {
 		from++
@@ -49,6 +48,26 @@ func brief(text string, explained bool) (cause, detail string) {
 	}
 	cause = strings.Join(parts[from:to], link)
 	return cause, strings.Join(slices.Delete(parts, from, to), link)
+}
+
+// link joins the parts of the text of an error.
+const link = ": "
+
+// chain cuts the text of an error into its parts. A colon ends none within brackets or quotes, nor after a key of the file that a sentence names.
+func chain(text string) (parts []string) {
+	goesOn := func(part string) bool {
+		last := part[strings.LastIndexByte(part, ' ')+1:]
+		return strings.Count(part, "(") > strings.Count(part, ")") || strings.Count(part, `"`)%2 == 1 ||
+			!isDoing(part) && slices.Contains([]string{"changed", "publish", "stores", "touches"}, last)
+	}
+	for piece := range strings.SplitSeq(text, link) {
+		if last := len(parts) - 1; last >= 0 && goesOn(parts[last]) {
+			parts[last] += link + piece
+		} else {
+			parts = append(parts, piece)
+		}
+	}
+	return parts
 }
 
 func isPlace(part string) bool {
@@ -81,9 +100,9 @@ func once(all []Problem) (joined []Problem) {
 	return joined
 }
 
-// extended adds more to a text, unless the text has it already.
+// extended adds more to a text, unless the text has it already, as a whole part or as its first case.
 func extended(text, between, more string) string {
-	if more == "" || strings.Contains(between+text+between, between+more+between) {
+	if more == "" || strings.Contains(between+text+between, between+more+between) || strings.HasPrefix(text, more+"; ") {
 		return text
 	}
 	return strings.TrimPrefix(text+between, between) + more

@@ -45,6 +45,9 @@ func TestTheHeadlineIsTheCauseAndTheRestIsSmallPrint(t *testing.T) {
 		{"ERROR: out of memory: 53200", "", "ERROR: out of memory", "53200"},
 		{"something is wrong in the file: line 3", "mend it", "something is wrong in the file", "line 3"},
 		{"billing has no key: none is unique", "add one", "billing has no key", "none is unique"},
+		{`choosing columns: t has no column "a: b", which its rule (match: t) needs: 42703`, "mend it", `t has no column "a: b", which its rule (match: t) needs`, "choosing columns: 42703"},
+		{"something is wrong under stores: in the file", "mend it", "something is wrong under stores: in the file", ""},
+		{"looking at the tables of touches: t has publish: false: no", "mend it", "t has publish: false", "looking at the tables of touches: no"},
 		{"closing", "", "closing", ""},
 	} {
 		s := web.Status{Pipelines: []web.Pipeline{{Name: "shop", State: "waiting", Trouble: trouble(tt.what, "", tt.fix)}}}
@@ -63,6 +66,17 @@ func TestTheSameCauseStandsOnce(t *testing.T) {
 	got, also := all[0], []string{"pipeline billing", "store search", "the delay messages (5m)"}
 	if !slices.Equal(got.Also, also) || got.Risk != "delay messages come late" || got.Fix != s.Pipelines[0].Fault.Fix {
 		t.Errorf("got %+v, want it also for %q, with every risk, and the fix once", got, also)
+	}
+}
+
+func TestAColumnThatStopsAPipelineIsOneProblem(t *testing.T) {
+	const what, fix = `t has no column "a", which its rule (match: t) needs`, "correct the rule; or wait\nthen: kafkasync pipeline resume shop"
+	s := web.Status{Pipelines: []web.Pipeline{{
+		Name: "shop", State: "stopped", Trouble: trouble("choosing the columns of t: "+what, "", fix),
+		Uncovered: []web.Uncovered{web.UncoveredOf("t", &kafkasync.Fault{What: what, Fix: "correct the rule"})},
+	}}}
+	if got := s.Judge(time.Now()).Problems; len(got) != 1 || got[0].What != "Pipeline shop has stopped: "+what || got[0].Fix != fix {
+		t.Errorf("got %+v, want one problem, with its fix once", got)
 	}
 }
 

@@ -221,7 +221,7 @@ func (o *skippedTables) loseRow(ctx context.Context, oid uint32, name string, wh
 func unskippable(why, refused error) error {
 	doing, fault := kafkasync.FaultOf(why)
 	fault.What = doing + fault.What
-	if _, read := kafkasync.FaultOf(refused); read.Fix != "" {
+	if _, read := kafkasync.FaultOf(refused); read.Fix != "" && read.Fix != fault.Fix {
 		fault.Fix += "; or let its table be sent again instead, after: " + read.Fix
 	}
 	return &fault
