@@ -45,7 +45,7 @@ func CheckSchemas(ctx context.Context, cfg *config.Config, p config.Pipeline, ro
 	quiet := slog.New(slog.DiscardHandler)
 	registry, err := schema.New(cfg.Registry, quiet)
 	if err != nil {
-		return []kafkasync.Finding{kafkasync.FindingOf("R01", err)}
+		return []kafkasync.Finding{kafkasync.FindingOf("F01", err)}
 	}
 	tables = slices.Compact(slices.Sorted(slices.Values(tables)))
 	tables = slices.DeleteFunc(tables, func(table string) bool { return !router.Formatted(table) })

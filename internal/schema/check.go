@@ -11,9 +11,9 @@ import (
 // Check asks whether the registry answers, and whether it takes the schemas of the payloads. It registers nothing.
 func (r *Registry) Check(ctx context.Context, payloads []route.Payload) []kafkasync.Finding {
 	if _, err := r.client.api.SupportedTypes(ctx); err != nil {
-		return []kafkasync.Finding{kafkasync.FindingOf("R01", r.client.fault("asking for its formats", err))}
+		return []kafkasync.Finding{kafkasync.FindingOf("F01", r.client.fault("asking for its formats", err))}
 	}
-	found := []kafkasync.Finding{{ID: "R01", Severity: kafkasync.SeverityOK, What: "the schema registry at " + r.client.url + " answers"}}
+	found := []kafkasync.Finding{{ID: "F01", Severity: kafkasync.SeverityOK, What: "the schema registry at " + r.client.url + " answers"}}
 	for i := range payloads {
 		found = append(found, r.check(ctx, &payloads[i]))
 	}
@@ -23,7 +23,7 @@ func (r *Registry) Check(ctx context.Context, payloads []route.Payload) []kafkas
 func (r *Registry) check(ctx context.Context, p *route.Payload) kafkasync.Finding {
 	wanted, err := Of(p)
 	if err != nil {
-		return kafkasync.FindingOf("R02", err)
+		return kafkasync.FindingOf("F02", err)
 	}
 	what := fmt.Sprintf("subject %s has the schema of %s", Subject(p), p.Table)
 	made, err := r.offer(ctx, p, wanted, func(ctx context.Context, subject string, s *Schema) (id int, refused, err error) {
@@ -35,11 +35,11 @@ func (r *Registry) check(ctx context.Context, p *route.Payload) kafkasync.Findin
 	})
 	switch {
 	case err != nil:
-		return kafkasync.FindingOf("R02", err)
+		return kafkasync.FindingOf("F02", err)
 	case made.refusal != nil:
-		f := kafkasync.FindingOf("R02", made.refusal)
+		f := kafkasync.FindingOf("F02", made.refusal)
 		f.Why = "rows are written in the former schema for as long as they fit it; at the first that does not, the whole pipeline waits"
 		return f
 	}
-	return kafkasync.Finding{ID: "R02", Severity: kafkasync.SeverityOK, What: what}
+	return kafkasync.Finding{ID: "F02", Severity: kafkasync.SeverityOK, What: what}
 }

@@ -131,15 +131,15 @@ func TestOrdinaryMigrationsAreBackwardCompatible(t *testing.T) {
 		t.Run(format, func(t *testing.T) {
 			g, topic := newGate(t), devtest.Topic(t)
 			r, p := g.registry(), payloadOf(format, topic, typed(source.TypeInt), words)
-			has(t, g.checked(p), "R01 ok", "R02 ok", "with its next message")
+			has(t, g.checked(p), "F01 ok", "F02 ok", "with its next message")
 			has(t, g.through(r, p, one, two), `{"a":1,"b":"two"}`)
 			g.level(p, sr.CompatBackward)
 
 			p = payloadOf(format, topic, number, words)
-			has(t, g.checked(p), "R02 ok", "has the schema")
+			has(t, g.checked(p), "F02 ok", "has the schema")
 
 			p.Names, p.Types = []string{"c", "a"}, []source.Type{typed(source.TypeFloat), number} // b has left, and c stands first
-			has(t, g.checked(p), "R02 ok", "with its next message")
+			has(t, g.checked(p), "F02 ok", "with its next message")
 			want := map[bool]string{false: `{"a":1,"b":null,"c":0.5}`, true: `{"c":0.5,"a":1}`}[format == route.JSONSchema]
 			has(t, g.through(r, p, value(source.Float, "0.5"), one), want)
 
@@ -161,7 +161,7 @@ func TestARefusedMigrationHoldsUpOnlyValuesThatDoNotFit(t *testing.T) {
 			g.level(before, sr.CompatBackward)
 
 			says := []string{"a was an integer and is text", `{"compatibility":"NONE"}' ` + g.cfg.URL + "/config/" + topic + "-value"}
-			has(t, g.checked(after), append(says, "R02 error")...)
+			has(t, g.checked(after), append(says, "F02 error")...)
 			has(t, g.through(r, after, value(source.Text, "2")), `{"a":2}`)
 			has(t, g.log.String(), "WARN", says[0])
 			has(t, g.through(r, after, two), append(says, "wait: ", "a value of a does not fit")...)
@@ -212,7 +212,7 @@ func TestARegistryThatIsAwayHoldsUpOnlyNewSchemas(t *testing.T) {
 	g := newGate(t)
 	r, p := g.registry(), payloadOf(route.Avro, devtest.Topic(t), number)
 	g.away.Store(true)
-	has(t, g.checked(p), "R01 error", "does not answer")
+	has(t, g.checked(p), "F01 error", "does not answer")
 	has(t, g.through(r, p, one), "retry: ", "does not answer")
 	g.away.Store(false)
 	has(t, g.through(r, p, one), `{"a":1}`)
@@ -238,7 +238,7 @@ func TestAWrongSettingIsNamed(t *testing.T) {
 		change(&g.cfg)
 		got := g.through(g.registry(), p, one)
 		has(t, got, "wait: ", want)
-		has(t, g.checked(p), "R01 error", want)
+		has(t, g.checked(p), "F01 error", want)
 		if shown := fmt.Sprintf("%s %v %#v", got, g.cfg, g.cfg); strings.Contains(shown, g.cfg.Password) {
 			t.Errorf("got the password in %s", shown)
 		}
