@@ -28,6 +28,7 @@ type managedPipeline struct {
 	mentions   func(table string) bool // whether a rule matches the table, even if only to skip it
 	supervisor *supervisor
 	backfills  *backfills
+	schemas    *schemas
 	outlet     *atomic.Pointer[pipeline.Outlet] // of the run; holds nil while there is none
 }
 

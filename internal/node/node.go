@@ -132,8 +132,8 @@ func (n *Node) add(p config.Pipeline) (managedPipeline, error) {
 	if err != nil {
 		return managedPipeline{}, err
 	}
-	run := withClaims(router, writers.around(pipe.Run))
-	run = withSchemas(n.cfg.Registry, p, router, log, run)
+	formats := &schemas{}
+	run := formats.around(n.cfg.Registry, p, router, log, withClaims(router, writers.around(pipe.Run)))
 	run = withReplacementGaps(p.Name, func() []managedPipeline { return n.pipelines }, n.raft.Status, run)
 	run = n.withNamings(run)
 	run = withPauses(pausedRun{name: p.Name, source: source, status: pipe.Status(), log: log}, n.raft.PausedSince, run)
@@ -144,7 +144,7 @@ func (n *Node) add(p config.Pipeline) (managedPipeline, error) {
 	return managedPipeline{
 		name: p.Name, status: pipe.Status(), source: source, slotless: !kind.slots(), captures: router.Captures, mentions: router.Mentions, backfills: stored,
 		supervisor: &supervisor{name: p.Name, hold: n.raft.Hold, run: run, renewal: repair, source: source, status: pipe.Status(), log: n.log, orders: newOrders()},
-		topics:     router.Topics, router: router, outlet: outlet,
+		topics:     router.Topics, router: router, outlet: outlet, schemas: formats,
 	}, nil
 }
 

@@ -87,6 +87,7 @@ func (r *report) local(state raftstate.Status) web.Status {
 			shown.Transaction = &web.Transaction{Rows: t.Rows, Committed: t.Committed.UTC()}
 		}
 		shown.Topics, shown.TouchesOnly = destinations(r.pipelines[i].router, shown.Tables)
+		shown.RefusedSchemas = r.pipelines[i].schemas.refusals()
 		shown.MessagesPerSecond, shown.CatchUpSeconds = r.history.speed(s.Name)
 		status.Pipelines = append(status.Pipelines, shown)
 	}

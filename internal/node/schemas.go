@@ -4,6 +4,7 @@ import (
 	"context"
 	"log/slog"
 	"slices"
+	"sync/atomic"
 
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/config"
@@ -16,25 +17,38 @@ func hasFormats(p config.Pipeline) bool {
 	return slices.ContainsFunc(p.Rules, func(r route.Rule) bool { return r.Format.Name != "" })
 }
 
-// withSchemas returns a run whose router gets its encoders from the registry. The ids of schemas outlive a run, so that
-// a registry that is away holds up only the schemas that are new.
-func withSchemas(cfg schema.Config, p config.Pipeline, router *route.Router, log *slog.Logger, run func(context.Context, pipeline.Lease) error,
+// schemas holds the registry of a pipeline from its first run on. The ids of schemas outlive a run, so that a registry that is away holds up only
+// the schemas that are new.
+type schemas struct {
+	registry atomic.Pointer[schema.Registry]
+}
+
+// around returns a run whose router gets its encoders from the registry.
+func (s *schemas) around(cfg schema.Config, p config.Pipeline, router *route.Router, log *slog.Logger, run func(context.Context, pipeline.Lease) error,
 ) func(context.Context, pipeline.Lease) error {
 	if !hasFormats(p) {
 		return run
 	}
-	var registry *schema.Registry
 	return func(ctx context.Context, lease pipeline.Lease) error {
+		registry := s.registry.Load()
 		if registry == nil {
-			made, err := schema.New(cfg, log)
-			if err != nil {
+			var err error
+			if registry, err = schema.New(cfg, log); err != nil {
 				return err
 			}
-			registry = made
+			s.registry.Store(registry)
 		}
 		router.UseSchemas(func(p route.Payload) (route.Encoder, error) { return registry.Encoder(ctx, &p) })
 		return run(ctx, lease)
 	}
+}
+
+// refusals returns the migrations that the registry has refused, and that hold up nothing yet.
+func (s *schemas) refusals() []kafkasync.Fault {
+	if s == nil || s.registry.Load() == nil {
+		return nil
+	}
+	return s.registry.Load().Refusals()
 }
 
 // CheckSchemas checks the registry, and the schemas of those tables of a pipeline whose rules have a format.

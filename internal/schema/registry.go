@@ -6,6 +6,8 @@ import (
 	"fmt"
 	"log/slog"
 	"net/url"
+	"slices"
+	"strings"
 	"sync"
 	"time"
 
@@ -25,6 +27,8 @@ type Registry struct {
 
 	mu    sync.Mutex         // held while the registry is asked, so that the log and a backfill do not both make the next version
 	known map[string]*choice // by subject and the schema that Of gives
+
+	refusals sync.Map // *kafkasync.Fault by table; apart from mu, because the status must not wait for the registry
 }
 
 // choice is the version in which a payload is written.
@@ -53,7 +57,13 @@ func (r *Registry) Encoder(ctx context.Context, p *route.Payload) (route.Encoder
 	key := Subject(p) + "\n" + wanted.Text()
 	e := &encoder{
 		askAgain: r.askAgain, payload: p,
-		choose: func() (*choice, error) { return r.choose(ctx, key, p, wanted) },
+		choose: func() (*choice, error) {
+			chosen, err := r.choose(ctx, key, p, wanted)
+			if err == nil {
+				r.refusals.Store(p.Table, chosen.refusal)
+			}
+			return chosen, err
+		},
 		forget: func() {
 			r.mu.Lock()
 			defer r.mu.Unlock()
@@ -61,6 +71,18 @@ func (r *Registry) Encoder(ctx context.Context, p *route.Payload) (route.Encoder
 		},
 	}
 	return e, e.renew()
+}
+
+// Refusals returns why tables are written in a former schema, sorted by what they say. Each may become a wait with the next change.
+func (r *Registry) Refusals() (all []kafkasync.Fault) {
+	r.refusals.Range(func(_, value any) bool {
+		if f := value.(*kafkasync.Fault); f != nil {
+			all = append(all, kafkasync.Fault{What: f.Summary(), Risk: "the pipeline waits at the first value that does not fit the former schema", Fix: f.Fix})
+		}
+		return true
+	})
+	slices.SortFunc(all, func(a, b kafkasync.Fault) int { return strings.Compare(a.What, b.What) })
+	return all
 }
 
 // choose returns what is known about a schema, or else asks the registry.

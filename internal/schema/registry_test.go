@@ -164,6 +164,7 @@ func TestARefusedMigrationHoldsUpOnlyValuesThatDoNotFit(t *testing.T) {
 			has(t, g.checked(after), append(says, "F02 error")...)
 			has(t, g.through(r, after, value(source.Text, "2")), `{"a":2}`)
 			has(t, g.log.String(), "WARN", says[0])
+			has(t, fmt.Sprint(r.Refusals()), says...)
 			has(t, g.through(r, after, two), append(says, "wait: ", "a value of a does not fit")...)
 
 			patient := g.registry()
@@ -178,6 +179,9 @@ func TestARefusedMigrationHoldsUpOnlyValuesThatDoNotFit(t *testing.T) {
 
 			g.level(after, sr.CompatNone)
 			has(t, g.through(r, after, two), `{"a":"two"}`)
+			if left := r.Refusals(); len(left) > 0 {
+				t.Errorf("got %v, want no refusal once the schema is taken", left)
+			}
 			has(t, g.written(running, value(source.Text, "4")), `{"a":"4"}`)
 		})
 	}

@@ -72,6 +72,8 @@ type Pipeline struct {
 	TouchesOnly map[string][]string `json:"touches_only,omitempty"`
 	// Uncovered are tables that a rule captures, and whose changes may be missing all the same.
 	Uncovered []Uncovered `json:"uncovered"`
+	// RefusedSchemas says which tables are written in a former schema, because the registry refuses the new one; absent if none is.
+	RefusedSchemas []kafkasync.Fault `json:"refused_schemas,omitempty"`
 	// MessagesPerSecond is the speed of the last 30 seconds; null while it is not known.
 	MessagesPerSecond *float64 `json:"messages_per_second"`
 	// CatchUpSeconds is when lag_bytes will be gone if it goes on shrinking like in the last 30 seconds; null if it does not shrink.

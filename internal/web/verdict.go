@@ -29,7 +29,7 @@ type Verdict struct {
 func (s *Status) Judge(now time.Time) Verdict {
 	var found []Problem
 	for _, look := range []func() []Problem{
-		s.brokenPipelines, s.silentNodes, s.slowPipelines, s.missingTables, func() []Problem { return s.failedBackfills(now) },
+		s.brokenPipelines, s.silentNodes, s.slowPipelines, s.missingTables, s.refusedSchemas, func() []Problem { return s.failedBackfills(now) },
 		s.troubledStores, s.openGaps, s.troubledDelays, s.desertedTopics, s.idleConsumers,
 	} {
 		found = append(found, look()...)

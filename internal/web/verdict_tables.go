@@ -40,6 +40,19 @@ func (s *Status) missingTables() (found []Problem) {
 	return found
 }
 
+// refusedSchemas tells of migrations before they make their pipeline wait. Then its error does.
+func (s *Status) refusedSchemas() (found []Problem) {
+	for i := range s.Pipelines {
+		p := &s.Pipelines[i]
+		for _, f := range p.RefusedSchemas {
+			if p.Error == "" {
+				found = append(found, Problem{What: "The schema registry refuses a migration of pipeline " + p.Name, Detail: f.What, Risk: f.Risk, Fix: f.Fix})
+			}
+		}
+	}
+	return found
+}
+
 // merged makes one problem of several of a kind: the first one that somebody has to fix, with the fixes of all.
 func merged(all []Problem) Problem {
 	one := all[max(0, slices.IndexFunc(all, func(p Problem) bool { return p.Fix != "" }))]

@@ -177,3 +177,11 @@ func TestVerdict(t *testing.T) {
 func trouble(what, risk, fix string) web.Trouble {
 	return web.TroubleOf(&kafkasync.Fault{What: what, Risk: risk, Fix: fix})
 }
+
+func TestARefusedSchemaIsToldBeforeItsPipelineWaits(t *testing.T) {
+	refused := kafkasync.Fault{What: "subject products-value does not take the schema", Fix: "give the rule another topic"}
+	status := web.Status{Pipelines: []web.Pipeline{{Name: "shop", State: "streaming", Tables: []string{"public.products"}, RefusedSchemas: []kafkasync.Fault{refused}}}}
+	if got := status.Judge(time.Now()).Problems; len(got) != 1 || got[0].Detail != refused.What || got[0].Fix != refused.Fix {
+		t.Errorf("got %+v, want the refusal with its fix", got)
+	}
+}
