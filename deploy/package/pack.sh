@@ -16,7 +16,11 @@ work=$(mktemp -d)
 trap 'rm -rf "$work"' EXIT
 PREFIX=$work/usr
 VERSION=$("$texts" --version | sed -n 's/^kafkasync *//p')
-[[ $VERSION == v* ]] || VERSION=v0.0.0-$VERSION # built without git
+case $VERSION in
+v*) ;;
+????-??-??) VERSION=${VERSION//-/.} ;; # a release; in a package, a hyphen would begin the name of a pre-release
+*) VERSION=v0.0.0-$VERSION ;;          # built without git
+esac
 # The time of all files, so that the same commit makes the same packages.
 SOURCE_DATE_EPOCH=$(git log -1 --format=%ct 2>/dev/null || date +%s)
 export ARCH PREFIX VERSION SOURCE_DATE_EPOCH
