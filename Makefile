@@ -42,7 +42,7 @@ package: build ## dist/: a tarball, a .deb and an .rpm for amd64 and arm64; ARCH
 try-packages: ## Unpacks what is in dist/ and runs it, also that for another processor
 	deploy/package/try.sh
 
-demo: build ## The whole system on this machine, in under a minute
+demo: build ## The whole system on this machine, in a minute or two
 	bin/kafkasync demo
 
 test: ## What a change has to pass, beside make lint: the tests against real servers that it starts itself; RACE=-race with the race detector

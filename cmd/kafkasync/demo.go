@@ -15,7 +15,7 @@ func newDemo() *cobra.Command {
 	cfg := demo.Config{Call: os.Args[0]}
 	cmd := &cobra.Command{
 		Use:   "demo",
-		Short: "Show the whole system on this machine, in under a minute",
+		Short: "Show the whole system on this machine, in a minute or two",
 		Long: `Starts a real Postgres, MySQL or MariaDB, an embedded Kafka, three nodes that form a
 cluster, and a store in a real Redis or OpenSearch, in temporary folders; changes rows,
 kills the node that leads in the middle of a bulk update, counts what arrives, and compares
