@@ -4,6 +4,8 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"log/slog"
+	"math/bits"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -215,7 +217,11 @@ func (w *worker) finish(ctx context.Context, p *partition, b *batch) bool {
 		}
 		wait := group.Backoff(n, w.cfg.RetryMin, w.cfg.RetryMax)
 		w.status.failed(p, n, err)
-		w.cfg.Logger.WarnContext(ctx, "handling messages failed", "consumer", w.cfg.Name, "topic", p.Topic, "partition", p.Number,
+		level := slog.LevelDebug
+		if bits.OnesCount(uint(n)) == 1 { // attempts 1, 2, 4, 8 and so on: a target that is away fails every partition again and again
+			level = slog.LevelWarn
+		}
+		w.cfg.Logger.Log(ctx, level, "handling messages failed", "consumer", w.cfg.Name, "topic", p.Topic, "partition", p.Number,
 			"offset", b.done(), "attempt", n, "again_in", wait.String(), "err", err)
 		select {
 		case <-p.stop:

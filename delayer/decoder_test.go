@@ -93,7 +93,7 @@ func TestOnlyWhatCarriesOurDelayIsHeld(t *testing.T) {
 
 		{"a truncate with a delay", "op:t pipeline:shop table:t seq:7 ts:1 delay:300000", false, "truncate"},
 		{"a delay message with a delay", ours + "delayed:300000 delay:300000", false, "delayed"},
-		{"nothing but a delay", "delay:300000", false, "lacks"},
+		{"nothing but a delay", "delay:300000", false, "has none"},
 		{"an op that is not known", "op:x pipeline:shop table:t seq:7 ts:1 delay:300000", false, "op"},
 		{"a seq that is none", "op:u pipeline:shop table:t seq:-7 ts:1 delay:300000", false, "seq"},
 		{"a time that is none", "op:u pipeline:shop table:t seq:7 ts:now delay:300000", false, "ts"},

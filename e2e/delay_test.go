@@ -198,14 +198,17 @@ func TestWhatWaitsIsDeliveredWhateverBecomesOfItsRule(t *testing.T) {
 	if got := len(d.messages("a", 0, false)); got != 100 {
 		t.Errorf("got %d messages of a without a delay, want 100", got)
 	}
-	var known []int64
-	for _, one := range d.shown() {
-		known = append(known, one.DelayMS)
-	}
-	slices.Sort(known)
-	if want := []int64{2000, 4000, 5000}; !slices.Equal(known, want) {
-		t.Errorf("got the delays %v shown, want %v: what may still wait is shown", known, want)
-	}
+	eventually(t, time.Minute, func() string {
+		var known []int64
+		for _, one := range d.shown() {
+			known = append(known, one.DelayMS)
+		}
+		slices.Sort(known)
+		if want := []int64{2000, 4000, 5000}; !slices.Equal(known, want) {
+			return fmt.Sprintf("got the delays %v shown, want %v: what may still wait is shown", known, want)
+		}
+		return ""
+	})
 	if code := n.terminate(t); code != 0 {
 		t.Errorf("got exit status %d after SIGTERM, want 0", code)
 	}

@@ -168,7 +168,7 @@ func (d *draft) addStore(ctx context.Context, s *draftStore, file string) error 
 }
 
 // statement matches the statements in a fix that add what a store needs. Others, such as for a setting or a foreign key, take a decision.
-var statement = regexp.MustCompile(`(?m)^(?:CREATE (?:INDEX|PUBLICATION) |GRANT |ALTER (?:TABLE .* (?:REPLICA IDENTITY|ADD INDEX)|PUBLICATION .* ADD TABLE) )[^;]*;`)
+var statement = regexp.MustCompile(`(?m)^(?:CREATE (?:INDEX|PUBLICATION) |GRANT |ALTER ROLE .* REPLICATION|ALTER (?:TABLE .* (?:REPLICA IDENTITY|ADD INDEX)|PUBLICATION .* ADD TABLE) )[^;]*;`)
 
 // next returns the steps from the file to the documents.
 func (s *draftStore) next(file string, problems []finding) string {
@@ -181,7 +181,7 @@ func (s *draftStore) next(file string, problems []finding) string {
 		}
 	}
 	if len(steps) > 0 {
-		steps = slices.Insert(steps, 0, "  in the database, as the owner of the tables:\n")
+		steps = slices.Insert(steps, 0, "  in the database, as the owner of the tables or an administrator:\n")
 	}
 	where := "as the index " + s.Name
 	switch s.Target {

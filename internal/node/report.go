@@ -106,10 +106,12 @@ func timeOrNil(t time.Time) *time.Time {
 
 // storeFigures returns the stores for the metrics; none unless this node leads.
 func (r *report) storeFigures() []web.Store {
-	status := web.Status{Consumers: r.consumers.status()}
-	if r.leads() {
-		r.stores.addTo(&status)
+	state := r.peers.Status()
+	if !leading(state) {
+		return nil
 	}
+	status := r.local(state)
+	r.stores.addTo(&status)
 	return status.Stores
 }
 

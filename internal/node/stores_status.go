@@ -9,6 +9,7 @@ import (
 
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/config"
+	"github.com/kafkasync/kafkasync/internal/pipeline"
 	"github.com/kafkasync/kafkasync/internal/store/record"
 	"github.com/kafkasync/kafkasync/internal/web"
 )
@@ -35,21 +36,36 @@ func (s *stores) addTo(status *web.Status) {
 		known, err := recordOf(records[name])
 		s.show(&one, &known, err)
 		one.Warnings = slices.Concat(one.Warnings, unseenDeletes(known.Newest(), status.Repairs, time.Now()))
-		fills := known.Former
-		for _, f := range known.Fills() {
-			fills = append(fills, f.Name)
-		}
+		showPipeline(&one, status.Pipelines)
 		status.Consumers = slices.DeleteFunc(slices.Clone(status.Consumers), func(c web.Consumer) bool {
 			// The processes know only the messages in their hands, and one that reaches no node tells nothing at all.
 			if known.Served != nil && c.Group == record.Group(s.cfg.Name, name, known.Served.Name) && c.IdleSeconds > 0 {
 				one.BehindSeconds = max(one.BehindSeconds, c.IdleSeconds)
 			}
-			return slices.ContainsFunc(fills, func(fill string) bool { return c.Group == record.Group(s.cfg.Name, name, fill) })
+			return record.IsGroup(c.Group, s.cfg.Name, name)
 		})
 		if next := known.Next; next != nil {
 			one.Filling.Total = totalOf(status.Backfills, next)
 		}
 		status.Stores = append(status.Stores, one)
+	}
+}
+
+// showPipeline adds what the processes of a store cannot know: to them, a pipeline that publishes nothing looks like a table that nobody changes.
+func showPipeline(one *web.Store, pipelines []web.Pipeline) {
+	i := slices.IndexFunc(pipelines, func(p web.Pipeline) bool { return p.Name == one.Pipeline })
+	if i < 0 {
+		return
+	}
+	p := &pipelines[i]
+	if one.BehindSeconds >= 0 {
+		one.BehindSeconds = max(one.BehindSeconds, p.LagSeconds)
+	}
+	if one.Fault == nil && (p.State == string(pipeline.Waiting) || p.State == string(pipeline.Stopped)) {
+		one.State = web.StoreWaiting
+		one.Trouble = web.TroubleOf(&kafkasync.Fault{
+			What: fmt.Sprintf("its pipeline %s is %s, so no change reaches it", p.Name, p.Shown()), Fix: "kafkasync status # says why",
+		})
 	}
 }
 

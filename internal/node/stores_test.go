@@ -123,6 +123,27 @@ func TestANewQueryCountsOnceAllProcessesHaveItAndItWorks(t *testing.T) {
 	}
 }
 
+func TestAStoreIsNoFresherThanItsPipeline(t *testing.T) {
+	w := newStoreWorld(t)
+	w.newest("1", "old")
+	for state, want := range map[string]string{"streaming": "filling 40", "stopped": "waiting 40", "waiting": "waiting 40"} {
+		status := web.Status{Pipelines: []web.Pipeline{{Name: "other", State: "stopped", LagSeconds: 90}, {Name: "shop", State: state, LagSeconds: 40}}}
+		w.stores.addTo(&status)
+		if got := status.Stores[0]; fmt.Sprint(got.State, " ", got.BehindSeconds) != want {
+			t.Errorf("beside a pipeline that is %s: got %s, %v s behind, want %s", state, got.State, got.BehindSeconds, want)
+		}
+	}
+}
+
+func TestTheGroupOfAForgottenFillIsNoConsumer(t *testing.T) {
+	w := newStoreWorld(t)
+	status := web.Status{Consumers: []web.Consumer{{Group: "k-store-search-20261121-103000"}, {Group: "k-store-search-by-hand"}}}
+	w.stores.addTo(&status)
+	if got := status.Consumers; len(got) != 1 || got[0].Group != "k-store-search-by-hand" {
+		t.Errorf("got the consumers %+v, want only the one that is no fill", got)
+	}
+}
+
 func TestAReportThatChangesNothingIsNotStored(t *testing.T) {
 	w := newStoreWorld(t)
 	w.newest("1", "old")

@@ -142,7 +142,7 @@ func (r *rule) missing(table string, columns, key []string, payload []Column) er
 	return &kafkasync.Fault{
 		Class: kafkasync.Stop,
 		What:  fmt.Sprintf("%s has no column %s, which its rule (match: %s) needs", table, strings.Join(lacks, ", "), r.Match),
-		Fix:   fmt.Sprintf("correct key:, payload: and touches: of the rule; the columns are %s", strings.Join(columns, ", ")),
+		Fix:   fmt.Sprintf("correct key:, payload: and touches: (also its changed:) of the rule; the columns are %s", strings.Join(columns, ", ")),
 	}
 }
 

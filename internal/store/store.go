@@ -174,7 +174,13 @@ func (s *Store) describe(r *record.Report) {
 	for _, name := range slices.Sorted(maps.Keys(s.fills)) {
 		progress, err := s.fills[name].progress()
 		r.Fills[name] = progress
-		if err != nil && !errors.Is(err, ErrLost) && !errors.Is(err, errNotYet) { // the leader, and the task that examines, say more of these
+		var mistake *source.QueryError
+		switch {
+		case err == nil:
+		case errors.Is(err, ErrLost) || errors.Is(err, errNotYet): // the leader, and the task that examines, say more of these
+		case errors.As(err, &mistake) && s.fills[name].def.Query != s.cfg.Definition.Query: // there is nothing left to correct
+			trouble = &kafkasync.Fault{What: "its former query does not run any more, so its documents are stale until the new query has filled it"}
+		default:
 			trouble = err
 		}
 	}

@@ -18,7 +18,10 @@ func Mistake(q source.Query, at int, err error) error {
 		mistake.Line = strings.Count(before, "\n") + 1
 		mistake.Column = utf8.RuneCountInString(before[strings.LastIndexByte(before, '\n')+1:]) + 1
 	}
-	return &kafkasync.Fault{Class: kafkasync.Wait, What: "the query for " + q.Table + " cannot be used", Err: mistake, Fix: "correct the query, or the tables and privileges that it needs"}
+	return &kafkasync.Fault{
+		Class: kafkasync.Wait, What: "the query for " + q.Table + " cannot be used", Err: mistake,
+		Fix: "correct the tables and privileges that it needs; or correct the query in the file, and start kafkasync again",
+	}
 }
 
 // Text is a query without the semicolon at its end, cut at its places for the ids.

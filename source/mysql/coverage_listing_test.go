@@ -89,8 +89,9 @@ func TestTablesThatWereRestoredFromADumpHaveAGap(t *testing.T) {
 	db := newDatabase(t, ownServer(t, "MySQL", nil), "CREATE TABLE t (id int PRIMARY KEY)")
 	tables := columns{"t": nil, "restored": nil}
 	p := db.follow(t, db.open(t, db.selector(tables)))
+	// The table appears with its row: a listing between a CREATE TABLE and an INSERT would find it empty, and an empty table has no gap.
 	db.run(t, "SET sql_log_bin = 0", "SET GLOBAL gtid_purged = '+3e11fa47-71ca-11e1-9e33-c80aa9429562:1-5'", "INSERT INTO t VALUES (1)",
-		"CREATE TABLE restored (id int PRIMARY KEY)", "INSERT INTO restored VALUES (1)")
+		"CREATE TABLE restored (id int PRIMARY KEY) SELECT 1 AS id")
 	p.readUntil(t, func() bool {
 		missing := map[string]bool{}
 		for _, g := range p.memory.Gaps() {

@@ -359,7 +359,7 @@ func TestTheProgramsOwnRulesAreUnderstood(t *testing.T) {
 			`ALTER TABLE "public"."notes" ADD COLUMN "id" bigint GENERATED ALWAYS AS IDENTITY PRIMARY KEY; ` +
 			`-- rewrites the table; or, in its rule, name unique columns under key:, or write skip: true`,
 		`T03 public.products has no column "title", which its rule (match: public.products) needs -> ` +
-			`correct key:, payload: and touches: of the rule; the columns are id, name, on_stock, price`,
+			`correct key:, payload: and touches: (also its changed:) of the rule; the columns are id, name, on_stock, price`,
 		`P12 public.tags cannot be published: its replica identity lacks name -> ` +
 			`ALTER TABLE "public"."tags" REPLICA IDENTITY FULL; -- puts the whole old row into the log`,
 		// Without public.cache: the server would refuse the statement with an unlogged table.

@@ -6,6 +6,7 @@ package record
 
 import (
 	"slices"
+	"strings"
 	"time"
 )
 
@@ -164,6 +165,13 @@ func (r *Record) Fill(name string) *Fill {
 
 // Group returns the name of a fill's consumer group. cluster is the name of the file.
 func Group(cluster, store, fill string) string { return cluster + "-store-" + store + "-" + fill }
+
+// IsGroup reports whether a consumer group is that of any fill of a store, also of one that has been forgotten.
+func IsGroup(group, cluster, store string) bool {
+	fill, found := strings.CutPrefix(group, Group(cluster, store, ""))
+	_, err := time.Parse(nameLayout, fill)
+	return found && err == nil
+}
 
 // Want begins a new fill unless the newest one is of this definition and in order. This is the one repair of a store.
 func (r *Record) Want(d Definition, now time.Time) {
