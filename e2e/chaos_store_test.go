@@ -100,8 +100,9 @@ func (s *chaosStore) rest() {
 func (s *chaosStore) judge() {
 	c := s.chaos
 	c.t.Helper()
-	s.equals(c.t, 3*time.Minute)
-	eventually(c.t, time.Minute, func() string {
+	const limit = 8 * time.Minute // a table rests between two repairs, and here one follows the other
+	s.equals(c.t, limit)
+	eventually(c.t, limit, func() string {
 		status, err := c.any().status(c.t.Context())
 		if err != nil {
 			return err.Error()
