@@ -31,7 +31,7 @@ func messages() map[string]kafkasync.Message {
 	}
 	return map[string]kafkasync.Message{
 		"instant":  instant,
-		"delayed":     with(func(m *kafkasync.Message) { m.Delay, m.Delayed = 0, m.Delay }),
+		"delayed":  with(func(m *kafkasync.Message) { m.Delay, m.Delayed = 0, m.Delay }),
 		"both":     with(func(m *kafkasync.Message) { m.Delayed = m.Delay }), // Delayed wins: no delay message follows another one
 		"created":  with(func(m *kafkasync.Message) { m.Op, m.Delay = kafkasync.Created, 0 }),
 		"deleted":  with(func(m *kafkasync.Message) { m.Op, m.Pos, m.Xid = kafkasync.Deleted, gtid, 0 }),
