@@ -161,7 +161,7 @@ func (b *bench) following(start func(context.Context, *shop) (*follower, error))
 	}
 }
 
-// variants changes one variant after the other. The first does not count, since it waits for whatever follows the fill.
+// variants changes one variant after the other. The first does not count, since it waits for the work that is left from the fill.
 func (s *shop) variants(ctx context.Context, p *follower, f figures) error {
 	var took []time.Duration
 	for n := range min(200, s.products/20) + 1 {

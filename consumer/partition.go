@@ -90,7 +90,7 @@ func (p *partition) take() *batch {
 		p.readErr = fmt.Errorf("taking records: %w", err)
 	}
 	if b.next == 0 {
-		if reached { // no batch is under way: whoever takes the next one has finished the last
+		if reached { // no batch is under way: the caller asks for the next batch only after it has finished the last
 			p.done.Store(max(p.done.Load(), end))
 		}
 		return nil

@@ -241,11 +241,7 @@ func insertion(table string, first, last int) string {
 
 func TestAStoreEqualsItsTable(t *testing.T) {
 	t.Parallel()
-	for name, start := range map[string]func(*testing.T) *origin{
-		"postgres": postgresOrigin,
-		"mysql":    func(t *testing.T) *origin { devtest.MySQL(t); return mysqlOrigin(t, devstack.StartMySQL) },
-		"mariadb":  func(t *testing.T) *origin { devtest.MariaDB(t); return mysqlOrigin(t, devstack.StartMariaDB) },
-	} {
+	for name, start := range origins() {
 		t.Run(name, func(t *testing.T) {
 			p := start(t)
 			r := rand.New(rand.NewPCG(seeded(t), 1))
@@ -329,5 +325,14 @@ func (m *mirror) equals(t testing.TB, limit time.Duration) {
 	if len(m.wrong) > 0 {
 		t.Errorf("%d rows were missing for a moment, the first: %s", len(m.wrong), m.wrong[0])
 		m.wrong = nil
+	}
+}
+
+// origins returns, by name, what starts each of the three databases.
+func origins() map[string]func(*testing.T) *origin {
+	return map[string]func(*testing.T) *origin{
+		"postgres": postgresOrigin,
+		"mysql":    func(t *testing.T) *origin { devtest.MySQL(t); return mysqlOrigin(t, devstack.StartMySQL) },
+		"mariadb":  func(t *testing.T) *origin { devtest.MariaDB(t); return mysqlOrigin(t, devstack.StartMariaDB) },
 	}
 }

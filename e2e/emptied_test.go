@@ -8,7 +8,6 @@ import (
 	"testing"
 	"time"
 
-	"github.com/kafkasync/kafkasync/internal/devstack"
 	"github.com/kafkasync/kafkasync/internal/devstack/devtest"
 	"github.com/kafkasync/kafkasync/internal/web"
 )
@@ -16,11 +15,7 @@ import (
 // A restore that fails leaves empty tables, and perhaps a server that the log does not reach back to.
 func TestAnEmptiedTableEmptiesNoStore(t *testing.T) {
 	t.Parallel()
-	for name, start := range map[string]func(*testing.T) *origin{
-		"postgres": postgresOrigin,
-		"mysql":    func(t *testing.T) *origin { devtest.MySQL(t); return mysqlOrigin(t, devstack.StartMySQL) },
-		"mariadb":  func(t *testing.T) *origin { devtest.MariaDB(t); return mysqlOrigin(t, devstack.StartMariaDB) },
-	} {
+	for name, start := range origins() {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel() // each waits for minutes: for the slot to come back, and until the program looks at the table again
 			const rows = 1500

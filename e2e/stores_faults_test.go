@@ -359,11 +359,7 @@ func (w *storeWorld) verifiesUnderLoad() {
 
 func TestStoresEqualTheirQueryWhateverHappens(t *testing.T) {
 	t.Parallel()
-	for name, start := range map[string]func(*testing.T) *origin{
-		"postgres": postgresOrigin,
-		"mysql":    func(t *testing.T) *origin { devtest.MySQL(t); return mysqlOrigin(t, devstack.StartMySQL) },
-		"mariadb":  func(t *testing.T) *origin { devtest.MariaDB(t); return mysqlOrigin(t, devstack.StartMariaDB) },
-	} {
+	for name, start := range origins() {
 		t.Run(name, func(t *testing.T) {
 			w := newStoreWorld(t, start(t))
 			w.db.exec(storeSchema)

@@ -6,7 +6,6 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/kafkasync/kafkasync/internal/devstack"
 	"github.com/kafkasync/kafkasync/internal/devstack/devtest"
 )
 
@@ -81,11 +80,7 @@ func changeCatalogue(r *rand.Rand, n int) string {
 
 func TestDocumentsOfSeveralTablesEqualTheirQuery(t *testing.T) {
 	t.Parallel()
-	for name, start := range map[string]func(*testing.T) *origin{
-		"postgres": postgresOrigin,
-		"mysql":    func(t *testing.T) *origin { devtest.MySQL(t); return mysqlOrigin(t, devstack.StartMySQL) },
-		"mariadb":  func(t *testing.T) *origin { devtest.MariaDB(t); return mysqlOrigin(t, devstack.StartMariaDB) },
-	} {
+	for name, start := range origins() {
 		t.Run(name, func(t *testing.T) {
 			p := start(t)
 			r := rand.New(rand.NewPCG(seeded(t), 1))

@@ -121,7 +121,7 @@ func (s *schedule) awaitWork(ctx context.Context) {
 func (s *schedule) adopt(one *Backfill) {
 	b := s.backfills[key(one)]
 	if one.Why != Touched && (b == nil || b.Revision < one.Revision) {
-		delete(s.rests, one.Table) // the operator who has changed the backfill may have raised the server's limits, too
+		delete(s.rests, one.Table) // an operator has changed the backfill, and may have raised the server's limits too
 	}
 	switch {
 	case b == nil:

@@ -58,7 +58,7 @@ type Fill struct {
 	Stage      Stage      `json:"stage"`
 	// Backfill is the ID of the backfill that sends its rows; 0: the pipeline sends them to everybody, at its first start.
 	Backfill uint64 `json:"backfill,omitempty"`
-	// Adopt is set once an operator has allowed it to replace whatever the applications see.
+	// Adopt is set once an operator has allowed this fill to replace the documents that the applications see.
 	Adopt bool `json:"adopt,omitempty"`
 	// Outdated says why another fill has to replace it; "" if none has to.
 	Outdated string `json:"outdated,omitempty"`

@@ -1,7 +1,7 @@
 // Package redis keeps the documents of a store in Redis 6.2 or later.
 //
 // A document is plain JSON under the prefix and its ID, so an application reads it with GET. The other keys begin with the prefix too, so that
-// one pattern in an ACL covers all, and whoever deletes all keys of the prefix also deletes the mark:
+// one pattern in an ACL covers all, and a deletion of all keys of the prefix also deletes the mark:
 //
 //	PREFIXkafkasync:fill        hash: the name of the newest fill, its mark, the number of writes, and the floor, below which all versions were deleted
 //	PREFIXkafkasync:versions    sorted set: the ID of each document, with its version as the score
