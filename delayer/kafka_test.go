@@ -1,6 +1,7 @@
 package delayer_test
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -38,11 +39,38 @@ type stage struct {
 	partitions int
 	admin      *ck.AdminClient
 	client     *kgo.Client
-	dropped    places // the ends of the topic when it was deleted
+	dropped    places    // the ends of the topic when it was deleted
+	watch      stopwatch // the time of the delayers in this process
 
 	mu   sync.Mutex // seq and sink
 	sink *kafka.Sink
 	seq  int64
+}
+
+// stopwatch is a clock that can be stopped. While it stands no message becomes due, however long a busy machine takes for a step of the test.
+type stopwatch struct {
+	mu      sync.Mutex
+	stopped time.Time // zero while it runs
+	behind  time.Duration
+}
+
+func (w *stopwatch) now() time.Time {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	return cmp.Or(w.stopped, time.Now()).Add(-w.behind)
+}
+
+// stop stops the clock. resume lets it go on from the same time.
+func (w *stopwatch) stop() (resume func()) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	w.stopped = time.Now()
+	return func() {
+		w.mu.Lock()
+		defer w.mu.Unlock()
+		w.behind += time.Since(w.stopped)
+		w.stopped = time.Time{}
+	}
 }
 
 // newStage creates a topic. Only the stage and delayers write to it.
@@ -375,7 +403,7 @@ func parse(t testing.TB, r *kgo.Record) entry {
 
 // settings returns the Config of a delayer for the stage.
 func (s *stage) settings(name string, pairs ...kafkasync.Pair) delayer.Config {
-	clock := delayer.NewClock(time.Now)
+	clock := delayer.NewClock(s.watch.now)
 	return delayer.Config{
 		Name: s.topic, Delay: s.delay, Brokers: []string{s.brokers}, Clock: clock,
 		Properties: map[string]string{"client.id": name},

@@ -111,7 +111,7 @@ func judge(all []entry, delay time.Duration, holes ...hole) *verdict {
 	return v
 }
 
-// delay message checks the delay message of i. done holds the earlier delay messages of the partition. delay message reports whether it is no repetition of those.
+// delayMessage checks the delay message of i. done holds the earlier delay messages of the partition. It reports whether it is no repetition of those.
 func (v *verdict) delayMessage(delayMessage, i *entry, done []*entry) bool {
 	if i == nil {
 		v.complain("%s is no message's delay message", show(delayMessage))

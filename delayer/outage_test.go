@@ -30,12 +30,15 @@ func TestWhatWasDueWhileKafkaWasAwayIsSentWhenItIsBack(t *testing.T) {
 	s.drained(t)
 	var holes []hole
 	for n, stop := range []func() error{server.Stop, server.Kill} {
+		resume := s.watch.stop()
 		s.publish(t, 1000*(n+1), 500)
 		written := time.Now()
 		s.waiting(t)
 		if err := stop(); err != nil {
 			t.Fatal(err)
 		}
+		resume()
+		allDue := time.Now().Add(s.delay + time.Second)
 		// When the broker is back, the member's session has ended. The batch that was
 		// published when it became due is written but not committed, and comes once more.
 		holes = append(holes, hole{written.Add(s.delay), []int32{0, 1, 2}})
@@ -45,7 +48,7 @@ func TestWhatWasDueWhileKafkaWasAwayIsSentWhenItIsBack(t *testing.T) {
 			}
 			return ""
 		})
-		passes(t, written.Add(s.delay+time.Second)) // all messages are due
+		passes(t, allDue)
 		if err := server.Start(t.Context()); err != nil {
 			t.Fatal(err)
 		}
@@ -65,11 +68,13 @@ func TestWhatWasDueWhileKafkaWasAwayIsSentWhenItIsBack(t *testing.T) {
 	}
 
 	// A run that is ended while Kafka is away does not wait for Kafka. Its uncommitted delay messages come again.
+	resume := s.watch.stop()
 	s.publish(t, 5000, 100)
 	s.waiting(t)
 	if err := server.Kill(); err != nil {
 		t.Fatal(err)
 	}
+	resume()
 	began, ended := time.Now(), make(chan struct{})
 	go func() {
 		defer close(ended)
@@ -151,25 +156,14 @@ func says(log *text, wanted ...string) string {
 func TestRecordsThatAreDeletedUnderTheReaderAreCountedAndTheRestIsSent(t *testing.T) {
 	t.Parallel()
 	const messages, left = 60_000, 5_000 // many more than are fetched ahead
-	var s *stage
-	var r *running
-	for delay := 5 * time.Second; ; {
-		s = newStage(t, devtest.Kafka(t).Brokers(), 1, delay)
-		r = s.run(t, s.locate(t))
-		s.held(t, "here")
-		began := time.Now()
-		s.publish(t, 0, messages)
-		took := time.Since(began)
-		if 2*took < delay {
-			break
-		}
-		// There are delay messages between the messages, or will be before most are deleted, so the lost messages could not be counted.
-		t.Logf("writing %d messages took %s: once more, with a longer delay than %s", messages, took, delay)
-		r.end()
-		delay = (4 * took).Truncate(time.Second)
-	}
+	s := newStage(t, devtest.Kafka(t).Brokers(), 1, time.Second)
+	resume := s.watch.stop()
+	r := s.run(t, s.locate(t))
+	s.held(t, "here")
+	s.publish(t, 0, messages)
 	s.waiting(t)
 	s.cut(t, 0, messages-left)
+	resume()
 	s.drained(t)
 	all := s.read(t)
 	resent := delayMessages(all)
@@ -270,6 +264,7 @@ func TestATopicThatIsCreatedAgainIsReadFromItsBeginning(t *testing.T) {
 			r := s.run(t, pair)
 			s.publish(t, 0, 100)
 			s.drained(t)
+			resume := s.watch.stop()
 			s.publish(t, 100, old)
 			s.waiting(t)
 			s.drop(t)
@@ -280,12 +275,11 @@ func TestATopicThatIsCreatedAgainIsReadFromItsBeginning(t *testing.T) {
 				left = s.run(t, pair) // with the pair of the old topic, as the cluster still has it
 			}
 			eventually(t, time.Minute, func() string { return says(left.log, "the topic was deleted and created again", s.topic) })
+			resume()
 			s.drained(t)
 			v := judge(s.read(t), s.delay)
 			for _, problem := range v.problems {
-				if !strings.Contains(problem, "is no message's delay message") && !strings.Contains(problem, "AGAIN") { // the old topic's, which were in flight
-					t.Error(problem)
-				}
+				t.Error(problem)
 			}
 			lost := left.counts(s).Lost
 			t.Logf("%d messages of the new topic, %d delay messages, %d again; %d of the old one counted as lost; late at most %s", v.instants, v.delayMessages, v.repeats, lost, v.percentile(100))
