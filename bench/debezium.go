@@ -117,7 +117,7 @@ func (b *bench) debeziumCommand(ctx context.Context, heap, table string, tuned b
 	if err != nil {
 		return nil, fmt.Errorf("creating a folder for Debezium: %w", err)
 	}
-	address, err := freeAddress(ctx)
+	address, err := devstack.FreeAddress(ctx)
 	if err != nil {
 		return nil, err
 	}

@@ -6,7 +6,6 @@ import (
 	"encoding/json"
 	"fmt"
 	"io"
-	"net"
 	"net/http"
 	"os"
 	"os/exec"
@@ -64,7 +63,7 @@ func (b *bench) build(ctx context.Context) (binary string, err error) {
 func (b *bench) configure(ctx context.Context, pipeline, topic, notes string) (*program, error) {
 	p := &program{binary: b.binary, file: filepath.Join(b.dir, pipeline+".yaml"), log: filepath.Join(b.dir, pipeline+".log"), placeOf: b.db.placeOf}
 	var err error
-	if p.address, err = freeAddress(ctx); err != nil {
+	if p.address, err = devstack.FreeAddress(ctx); err != nil {
 		return nil, err
 	}
 	table := b.db.names().table
@@ -80,15 +79,6 @@ func (b *bench) configure(ctx context.Context, pipeline, topic, notes string) (*
 		return nil, fmt.Errorf("writing the configuration: %w", err)
 	}
 	return p, nil
-}
-
-func freeAddress(ctx context.Context) (string, error) {
-	var config net.ListenConfig
-	l, err := config.Listen(ctx, "tcp", "127.0.0.1:0")
-	if err != nil {
-		return "", fmt.Errorf("looking for a free port: %w", err)
-	}
-	return l.Addr().String(), l.Close()
 }
 
 // process is a program that is measured.

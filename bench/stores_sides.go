@@ -40,7 +40,7 @@ stores:
 
 // startStore starts a node, and the process of its store.
 func (b *bench) startStore(ctx context.Context, s *shop) (*follower, error) {
-	address, err := freeAddress(ctx)
+	address, err := devstack.FreeAddress(ctx)
 	if err != nil {
 		return nil, err
 	}

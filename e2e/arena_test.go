@@ -13,6 +13,7 @@ import (
 	"testing"
 
 	"github.com/kafkasync/kafkasync/internal/devstack"
+	"github.com/kafkasync/kafkasync/internal/devstack/devtest"
 )
 
 // arena is a cluster under load to which everything may be done: its servers are its own, each node has a disk of its own, and
@@ -61,7 +62,7 @@ func (a *arena) rule(id string, version int) {
 func (a *arena) startKafka(t testing.TB) (fronts []string) {
 	t.Helper()
 	for range trioIDs {
-		fronts = append(fronts, freeAddress(t))
+		fronts = append(fronts, devtest.Address(t))
 	}
 	var err error
 	a.kafka, err = devstack.StartKafka(t.Context(), devstack.KafkaConfig{
@@ -81,12 +82,12 @@ func (a *arena) startKafka(t testing.TB) (fronts []string) {
 func (a *arena) connect(t testing.TB, id, kafka string) {
 	t.Helper()
 	this := func(*net.TCPConn) string { return id }
-	server := freeAddress(t)
+	server := devtest.Address(t)
 	a.lines.front(t, front{address: server, server: a.db.addr(), to: toDatabase, from: this})
 	a.lines.front(t, front{address: kafka, server: a.kafka.Behind(kafka), to: toKafka, from: this})
 	a.sites[id].env = append(a.sites[id].env, "DATABASE="+server, "KAFKA="+kafka)
 
-	listens, reached := a.raft[id], freeAddress(t)
+	listens, reached := a.raft[id], devtest.Address(t)
 	a.lines.front(t, front{address: reached, server: listens, to: id, from: func(c *net.TCPConn) string { return a.dialler(t, c) }})
 	a.text = strings.Replace(a.text, fmt.Sprintf("raft: %q", listens), fmt.Sprintf("raft: %q, raft_listen: %q", reached, listens), 1)
 	a.raft[id] = reached

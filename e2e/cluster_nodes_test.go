@@ -13,6 +13,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/kafkasync/kafkasync/internal/devstack/devtest"
 	"github.com/kafkasync/kafkasync/internal/web"
 )
 
@@ -34,9 +35,9 @@ func newTrio(t testing.TB, f flavour, kafka, pipelines string) *trio {
 	dir := t.TempDir()
 	var list []string
 	for _, id := range trioIDs {
-		s := &site{binary: binary(t, f), dir: filepath.Join(dir, id), http: freeAddress(t), env: []string{"KAFKASYNC_NODE=" + id}}
+		s := &site{binary: binary(t, f), dir: filepath.Join(dir, id), http: devtest.Address(t), env: []string{"KAFKASYNC_NODE=" + id}}
 		s.file = filepath.Join(dir, "kafkasync-"+id+".yaml")
-		c.sites[id], c.raft[id] = s, freeAddress(t)
+		c.sites[id], c.raft[id] = s, devtest.Address(t)
 		if err := os.MkdirAll(s.dir, 0o700); err != nil {
 			t.Fatal(err)
 		}

@@ -56,7 +56,7 @@ func TestInitAndCheckLeadToAStoreOverThreeTables(t *testing.T) {
 		"FROM products p LEFT JOIN categories c ON c.id = p.category_id;\n"
 	initialize := []string{
 		"init", "--store", "http=" + receiver.URL, "--table", "products", "--query", "products.sql",
-		"--database", url, "--brokers", devtest.Kafka(t).Brokers(), "--listen", freeAddress(t),
+		"--database", url, "--brokers", devtest.Kafka(t).Brokers(), "--listen", devtest.Address(t),
 	}
 	check := []string{"check"}
 

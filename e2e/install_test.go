@@ -128,7 +128,7 @@ func TestThePackageRunsFromAnEmptyRoot(t *testing.T) {
 	}
 
 	execute(t, url, "CREATE TABLE lamps_of_the_package (id int PRIMARY KEY)")
-	s := &site{binary: program, dir: root.dir, file: root.file("etc/kafkasync/kafkasync.yaml"), http: freeAddress(t)}
+	s := &site{binary: program, dir: root.dir, file: root.file("etc/kafkasync/kafkasync.yaml"), http: devtest.Address(t)}
 	if _, errs, code := s.command(t, "run"); code != 1 || !strings.Contains(errs, "kafkasync init") {
 		t.Errorf("run without a file: got exit status %d and %q, want 1 and kafkasync init", code, errs)
 	}
@@ -213,7 +213,7 @@ func TestInitWritesAFileThatCheckAccepts(t *testing.T) {
 			s := &site{binary: binary(t, raced), dir: t.TempDir()}
 			s.file = filepath.Join(s.dir, "kafkasync.yaml")
 			// As an application has it: with password and database, and mysql:// also for a MariaDB.
-			said := s.succeeds(t, "init", "--database", fmt.Sprintf("mysql://%s:pass%%2Fword@%s/%s", user, server.Addr(), name), "--brokers", brokers, "--listen", freeAddress(t))
+			said := s.succeeds(t, "init", "--database", fmt.Sprintf("mysql://%s:pass%%2Fword@%s/%s", user, server.Addr(), name), "--brokers", brokers, "--listen", devtest.Address(t))
 			text, err := os.ReadFile(s.file)
 			if err != nil {
 				t.Fatal(err)

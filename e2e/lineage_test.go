@@ -42,7 +42,7 @@ func onEachDatabase(t *testing.T, version string, test func(t *testing.T, flavou
 
 // movable returns an address that leads to the server that primary names.
 func movable(t *testing.T, primary func() string) string {
-	address := freeAddress(t)
+	address := devtest.Address(t)
 	newLines(t).front(t, front{address: address, moved: primary, to: toDatabase, from: func(*net.TCPConn) string { return "" }})
 	return address
 }

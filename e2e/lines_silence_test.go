@@ -11,12 +11,14 @@ import (
 	"syscall"
 	"testing"
 	"time"
+
+	"github.com/kafkasync/kafkasync/internal/devstack/devtest"
 )
 
 // A network that loses or doubles anything would break more than it is to break.
 func TestWhatASilentLineHoldsBackArrivesOnceAndInOrder(t *testing.T) {
 	l := newLines(t)
-	server, address, unharmed := listen(t, "127.0.0.1:0"), freeAddress(t), freeAddress(t)
+	server, address, unharmed := listen(t, "127.0.0.1:0"), devtest.Address(t), devtest.Address(t)
 	l.front(t, front{address: address, server: server.Addr().String(), to: "b", from: func(*net.TCPConn) string { return "a" }})
 	l.front(t, front{address: unharmed, server: server.Addr().String(), to: toKafka, from: func(*net.TCPConn) string { return "a" }})
 	client, served := connection(t, address, server)
@@ -61,7 +63,7 @@ func TestWhatASilentLineHoldsBackArrivesOnceAndInOrder(t *testing.T) {
 // Who talks to a front hears of its server's end, in whichever way that was.
 func TestAFrontIsAsAliveAsItsServer(t *testing.T) {
 	l := newLines(t)
-	behind, address := freeAddress(t), freeAddress(t)
+	behind, address := devtest.Address(t), devtest.Address(t)
 	l.front(t, front{address: address, server: behind, to: "b", from: func(*net.TCPConn) string { return "a" }})
 	refused := func() string {
 		conn, err := dial(t, address)

@@ -7,8 +7,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"math/rand/v2"
-	"net"
 	"net/http"
 	"os"
 	"os/exec"
@@ -16,12 +14,12 @@ import (
 	"slices"
 	"strconv"
 	"strings"
-	"sync"
 	"sync/atomic"
 	"syscall"
 	"testing"
 	"time"
 
+	"github.com/kafkasync/kafkasync/internal/devstack/devtest"
 	"github.com/kafkasync/kafkasync/internal/web"
 	"github.com/kafkasync/kafkasync/source"
 )
@@ -41,7 +39,7 @@ type site struct {
 // below kafka: and pipelines:, at the left margin.
 func newSite(t testing.TB, f flavour, kafka, pipelines string) *site {
 	t.Helper()
-	s := &site{binary: binary(t, f), dir: t.TempDir(), http: freeAddress(t)}
+	s := &site{binary: binary(t, f), dir: t.TempDir(), http: devtest.Address(t)}
 	s.file = filepath.Join(s.dir, "kafkasync.yaml")
 	// A name of its own: the tests share a Kafka, and a name is the prefix of consumer groups.
 	s.name = fmt.Sprintf("e2e-%d-%d", os.Getpid(), sites.Add(1))
@@ -78,30 +76,6 @@ func (s *site) guard(t testing.TB) {
 func indent(text string) string {
 	return "  " + strings.ReplaceAll(strings.Trim(text, "\n"), "\n", "\n  ")
 }
-
-// freeAddress returns an address below the range of outgoing connections, so
-// that it is still free after a kill. None is returned twice.
-func freeAddress(t testing.TB) string {
-	t.Helper()
-	var listener net.ListenConfig
-	for range 100 {
-		address := net.JoinHostPort("127.0.0.1", strconv.Itoa(30000+rand.IntN(2000)))
-		if _, given := addresses.LoadOrStore(address, true); given {
-			continue
-		}
-		l, err := listener.Listen(t.Context(), "tcp", address)
-		if err == nil {
-			if err := l.Close(); err != nil {
-				t.Fatal(err)
-			}
-			return address
-		}
-	}
-	t.Fatal("there is no free port")
-	return ""
-}
-
-var addresses sync.Map // that were given to somebody, or were taken
 
 // command runs kafkasync to its end and returns what it printed and its exit status.
 func (s *site) command(t testing.TB, args ...string) (stdout, stderr string, code int) {

@@ -17,6 +17,7 @@ import (
 	"github.com/kafkasync/kafkasync"
 	main "github.com/kafkasync/kafkasync/cmd/kafkasync"
 	"github.com/kafkasync/kafkasync/config"
+	"github.com/kafkasync/kafkasync/internal/devstack/devtest"
 	"github.com/kafkasync/kafkasync/internal/web"
 	"github.com/kafkasync/kafkasync/source"
 	"github.com/kafkasync/kafkasync/source/postgres"
@@ -113,7 +114,7 @@ func TestFindingsThatCannotBePrintedAreAFailure(t *testing.T) {
 }
 
 func TestCheckLooksAtEverythingAlthoughTheDatabaseIsAway(t *testing.T) {
-	path := settingsOf(t, embedded(t), "http: {listen: '"+freeAddress(t)+"'}", "data_dir: '"+t.TempDir()+"'")
+	path := settingsOf(t, embedded(t), "http: {listen: '"+devtest.Address(t)+"'}", "data_dir: '"+t.TempDir()+"'")
 	got := checked(t, path)
 	for id, want := range map[string]string{"P04": "error shop", "K01": "ok ", "K02": "ok ", "C02": "ok ", "C05": "ok "} {
 		if got[id] != want {
@@ -280,7 +281,7 @@ func TestOnlyTheOtherNodesAreAskedForTheCluster(t *testing.T) {
 	if got, err := main.StatusOfOthers(t.Context(), cfg); err != nil || len(got.Pipelines) != 0 {
 		t.Errorf("a node alone: got %+v, %v, want an empty status", got, err)
 	}
-	cfg.Cluster.Nodes = []config.Node{{ID: "a", HTTP: own}, {ID: "b", HTTP: closedPort(t)}, {ID: "c", HTTP: node(t, answering(t, troubled()))}}
+	cfg.Cluster.Nodes = []config.Node{{ID: "a", HTTP: own}, {ID: "b", HTTP: devtest.Address(t)}, {ID: "c", HTTP: node(t, answering(t, troubled()))}}
 	if got, err := main.StatusOfOthers(t.Context(), cfg); err != nil || len(got.Pipelines) != 3 {
 		t.Errorf("got %+v, %v, want the status of node c", got, err)
 	}
@@ -309,7 +310,7 @@ func TestTheNodeIsAskedForTheCheckpoint(t *testing.T) {
 	if got, err := main.CheckpointOf(config.HTTP{Listen: node(t, answering(t, status))}, "shop")(t.Context()); err == nil || !strings.Contains(err.Error(), "no node leads") {
 		t.Errorf("got %q, %v, want nothing of a node that may not know the newest one", got, err)
 	}
-	if _, err := main.CheckpointOf(config.HTTP{Listen: closedPort(t)}, "shop")(t.Context()); err == nil {
+	if _, err := main.CheckpointOf(config.HTTP{Listen: devtest.Address(t)}, "shop")(t.Context()); err == nil {
 		t.Error("got no error although nobody answers")
 	}
 }

@@ -12,6 +12,7 @@ import (
 
 	"github.com/kafkasync/kafkasync"
 	main "github.com/kafkasync/kafkasync/cmd/kafkasync"
+	"github.com/kafkasync/kafkasync/internal/devstack/devtest"
 	"github.com/kafkasync/kafkasync/sink/kafka"
 )
 
@@ -87,7 +88,7 @@ func TestConsumeEndsInOrderWhenItIsInterrupted(t *testing.T) {
 	ctx, interrupt := context.WithCancel(t.Context())
 	interrupt()
 	// With a group, nothing is asked of the broker before the first look.
-	got := command(ctx, "consume", "products", "--brokers", closedPort(t), "--group", "g")
+	got := command(ctx, "consume", "products", "--brokers", devtest.Address(t), "--group", "g")
 	if got.exit != 0 || got.stdout+got.stderr != "" {
 		t.Errorf("got %+v, want success and nothing printed", got)
 	}

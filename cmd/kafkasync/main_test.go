@@ -4,17 +4,16 @@ import (
 	"bytes"
 	"context"
 	"flag"
-	"fmt"
 	"net"
 	"os"
 	"path/filepath"
 	"strings"
-	"syscall"
 	"testing"
 
 	"github.com/twmb/franz-go/pkg/kfake"
 
 	main "github.com/kafkasync/kafkasync/cmd/kafkasync"
+	"github.com/kafkasync/kafkasync/internal/devstack/devtest"
 )
 
 var update = flag.Bool("update", false, "write the golden files anew")
@@ -60,32 +59,6 @@ func file(t *testing.T, name, content string) string {
 	return path
 }
 
-// closedPort returns an address of this machine at which no program listens. It stays taken, so that nobody else gets it.
-func closedPort(t *testing.T) string {
-	t.Helper()
-	socket, err := syscall.Socket(syscall.AF_INET, syscall.SOCK_STREAM, 0)
-	if err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() { _ = syscall.Close(socket) })
-	if err := syscall.Bind(socket, &syscall.SockaddrInet4{Addr: [4]byte{127, 0, 0, 1}}); err != nil {
-		t.Fatal(err)
-	}
-	address, err := syscall.Getsockname(socket)
-	if err != nil {
-		t.Fatal(err)
-	}
-	return fmt.Sprintf("127.0.0.1:%d", address.(*syscall.SockaddrInet4).Port)
-}
-
-// freeAddress returns an address of this machine at which a program can listen. Two calls may return the same one.
-func freeAddress(t *testing.T) string {
-	t.Helper()
-	ln := listen(t)
-	defer ln.Close()
-	return ln.Addr().String()
-}
-
 func listen(t *testing.T) net.Listener {
 	t.Helper()
 	var lc net.ListenConfig
@@ -99,7 +72,7 @@ func listen(t *testing.T) net.Listener {
 // settings returns a file whose servers nobody runs, with further lines at its end.
 func settings(t *testing.T, lines ...string) string {
 	t.Helper()
-	return settingsOf(t, closedPort(t), lines...)
+	return settingsOf(t, devtest.Address(t), lines...)
 }
 
 // settingsOf is settings with Kafka at the address.
@@ -110,7 +83,7 @@ func settingsOf(t *testing.T, broker string, lines ...string) string {
 		"  brokers: ['" + broker + "']",
 		"pipelines:",
 		"  - name: shop",
-		"    source: {postgres: {url: 'postgres://cdc@" + closedPort(t) + "/shop'}}",
+		"    source: {postgres: {url: 'postgres://cdc@" + devtest.Address(t) + "/shop'}}",
 		"    tables:",
 		"      - {match: public.products, topic: products}",
 		"      - {match: public.*}",

@@ -7,6 +7,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/kafkasync/kafkasync/internal/devstack/devtest"
 	"github.com/kafkasync/kafkasync/internal/web"
 )
 
@@ -27,7 +28,7 @@ func trio(t *testing.T, http ...string) string {
 	t.Helper()
 	var nodes []string
 	for i, address := range http {
-		nodes = append(nodes, fmt.Sprintf("{id: n%d, raft: '%s', http: '%s'}", i+1, closedPort(t), address))
+		nodes = append(nodes, fmt.Sprintf("{id: n%d, raft: '%s', http: '%s'}", i+1, devtest.Address(t), address))
 	}
 	return settings(t, "http: {token: s3cret}", "cluster: {nodes: ["+strings.Join(nodes, ", ")+"]}")
 }
@@ -52,12 +53,12 @@ func TestMembersAreListed(t *testing.T) {
 
 func TestAnotherNodeOfTheFileIsAskedIfOneDoesNotAnswer(t *testing.T) {
 	alive := node(t, answering(t, troubled()))
-	got := command(t.Context(), "status", "-c", trio(t, closedPort(t), alive, closedPort(t)))
+	got := command(t.Context(), "status", "-c", trio(t, devtest.Address(t), alive, devtest.Address(t)))
 	if got.exit != 0 || got.stderr != "" {
 		t.Errorf("got %+v, want the status of the node that answers", got)
 	}
-	first, second := closedPort(t), closedPort(t)
-	got = command(t.Context(), "status", "-c", trio(t, first, second, closedPort(t)))
+	first, second := devtest.Address(t), devtest.Address(t)
+	got = command(t.Context(), "status", "-c", trio(t, first, second, devtest.Address(t)))
 	if want := "no node answers at " + first + ", nor at " + second + ", nor at "; got.exit != 1 || !strings.Contains(got.stderr, want) {
 		t.Errorf("got %+v, want exit 1 and %q", got, want)
 	}
@@ -67,11 +68,11 @@ func TestANodeThatHearsOfNoLeaderIsNotBelievedAlone(t *testing.T) {
 	lost := troubled()
 	lost.Cluster.Leader = ""
 	alone, led := node(t, answering(t, lost)), node(t, answering(t, troubled()))
-	got := command(t.Context(), "status", "-c", trio(t, alone, closedPort(t), led))
+	got := command(t.Context(), "status", "-c", trio(t, alone, devtest.Address(t), led))
 	if got.exit != 0 || !strings.Contains(got.stdout, "leader a") {
 		t.Errorf("got %+v, want what the node says that knows the leader", got)
 	}
-	got = command(t.Context(), "status", "-c", trio(t, alone, closedPort(t), closedPort(t)))
+	got = command(t.Context(), "status", "-c", trio(t, alone, devtest.Address(t), devtest.Address(t)))
 	if got.exit != 0 || !strings.Contains(got.stdout, "no leader") {
 		t.Errorf("got %+v, want what there is", got)
 	}
@@ -93,9 +94,9 @@ func TestAFrozenNodeIsNotWaitedFor(t *testing.T) {
 		command    []string
 		want       string
 	}{
-		{"the first of the file", trio(t, frozen(), led, closedPort(t)), []string{"status"}, "leader a"},
+		{"the first of the file", trio(t, frozen(), led, devtest.Address(t)), []string{"status"}, "leader a"},
 		{"two", trio(t, frozen(), alone, frozen()), []string{"member", "list"}, "10.0.0.1:7480"},
-		{"an order", trio(t, frozen(), obeys, closedPort(t)), []string{"member", "transfer", "--yes"}, "Done."},
+		{"an order", trio(t, frozen(), obeys, devtest.Address(t)), []string{"member", "transfer", "--yes"}, "Done."},
 	}
 	for _, tt := range tests {
 		t.Run(tt.name, func(t *testing.T) {
@@ -111,7 +112,7 @@ func TestAFrozenNodeIsNotWaitedFor(t *testing.T) {
 func TestAnOrderGoesToAnotherNodeOnlyIfNobodyHasHeardIt(t *testing.T) {
 	var path, body string
 	obeys := node(t, obeying(t, web.Result{Done: true, Text: "Done."}, &path, &body))
-	got := command(t.Context(), "member", "transfer", "--yes", "-c", trio(t, closedPort(t), obeys, closedPort(t)))
+	got := command(t.Context(), "member", "transfer", "--yes", "-c", trio(t, devtest.Address(t), obeys, devtest.Address(t)))
 	if got.exit != 0 || path != "POST /api/transfer" {
 		t.Errorf("got %+v and %q, want it given to the node that answers", got, path)
 	}
@@ -121,7 +122,7 @@ func TestAnOrderGoesToAnotherNodeOnlyIfNobodyHasHeardIt(t *testing.T) {
 			panic(http.ErrAbortHandler)
 		}
 	})
-	got = command(t.Context(), "member", "transfer", "--yes", "-c", trio(t, hangsUp, obeys, closedPort(t)))
+	got = command(t.Context(), "member", "transfer", "--yes", "-c", trio(t, hangsUp, obeys, devtest.Address(t)))
 	if got.exit != 1 || path != "" || !strings.Contains(got.stderr, "no node answers at "+hangsUp) {
 		t.Errorf("got %+v and %q, want it given to nobody else", got, path)
 	}
@@ -137,7 +138,7 @@ func TestAnOrderGoesToANodeThatKnowsALeader(t *testing.T) {
 		}
 		http.Error(w, "not ready: no leader is known", http.StatusServiceUnavailable)
 	})
-	got := command(t.Context(), "recover", "shop", "--new-slot", "-c", trio(t, alone, obeys, closedPort(t)))
+	got := command(t.Context(), "recover", "shop", "--new-slot", "-c", trio(t, alone, obeys, devtest.Address(t)))
 	if got.exit != 0 || path != "POST /api/pipelines/shop/recover" {
 		t.Errorf("got %+v and %q, want it given to the node that is ready", got, path)
 	}
@@ -164,10 +165,10 @@ func TestWhichOfSeveralNodesIsMeantMustBeSaid(t *testing.T) {
 }
 
 func TestCheckLooksForTheOtherNodes(t *testing.T) {
-	free, other := freeAddress(t), listen(t)
+	free, other := devtest.Address(t), listen(t)
 	defer other.Close()
 	text := fmt.Sprintf("cluster: {nodes: [{id: a, raft: '%s', http: '%s'}, {id: b, raft: '%s', http: '10.0.0.2:1'}, {id: c, raft: '%s', http: '10.0.0.3:1'}]}",
-		free, closedPort(t), other.Addr(), closedPort(t))
+		free, devtest.Address(t), other.Addr(), devtest.Address(t))
 	file := settingsOf(t, embedded(t), text, "data_dir: '"+t.TempDir()+"'")
 	got := command(t.Context(), "check", "-c", file, "--node", "a")
 	for _, want := range []string{
@@ -189,7 +190,7 @@ func TestAnEvenNumberOfNodesIsOnlyAWarning(t *testing.T) {
 	for n := 1; n <= 4; n++ {
 		var nodes []string
 		for i := range n {
-			nodes = append(nodes, fmt.Sprintf("{id: n%d, raft: '%s', http: '%s'}", i+1, closedPort(t), closedPort(t)))
+			nodes = append(nodes, fmt.Sprintf("{id: n%d, raft: '%s', http: '%s'}", i+1, devtest.Address(t), devtest.Address(t)))
 		}
 		file := settingsOf(t, broker, "cluster: {nodes: ["+strings.Join(nodes, ", ")+"]}", "data_dir: '"+t.TempDir()+"'")
 		got := checked(t, file, "--node", "n1")["C09"]

@@ -9,6 +9,7 @@ import (
 	"testing"
 
 	main "github.com/kafkasync/kafkasync/cmd/kafkasync"
+	"github.com/kafkasync/kafkasync/internal/devstack/devtest"
 	"github.com/kafkasync/kafkasync/internal/web"
 )
 
@@ -162,7 +163,7 @@ func TestAnOrderThatIsNotCarriedOutSaysWhatToDo(t *testing.T) {
 			}
 		})
 	}
-	address := closedPort(t)
+	address := devtest.Address(t)
 	got := command(t.Context(), "recover", "shop", "--new-slot", "-c", settings(t, "http: {listen: '"+address+"', token: s3cret}"))
 	if got.exit != 1 || !strings.Contains(got.stderr, "no node answers at "+address) {
 		t.Errorf("nobody there: got %+v", got)

@@ -16,6 +16,7 @@ import (
 
 	main "github.com/kafkasync/kafkasync/cmd/kafkasync"
 	"github.com/kafkasync/kafkasync/config"
+	"github.com/kafkasync/kafkasync/internal/devstack/devtest"
 )
 
 func TestABadFileIsRefusedWithAllItsProblems(t *testing.T) {
@@ -164,7 +165,7 @@ pipelines:
 
 // A node runs, shows itself and ends in order although neither of its servers answers.
 func TestANodeRunsUntilItIsInterrupted(t *testing.T) {
-	address := freeAddress(t)
+	address := devtest.Address(t)
 	folder := "data_dir: '" + t.TempDir() + "'"
 	path := settings(t, "http: {listen: '"+address+"', read_token: secret}", folder)
 	ctx, interrupt := context.WithCancel(t.Context())
@@ -189,7 +190,7 @@ func TestANodeRunsUntilItIsInterrupted(t *testing.T) {
 	broker := embedded(t)
 	for name, tt := range map[string]struct{ http, dataDir, folder, address string }{
 		"the same file":    {address, folder, "ok ", "ok "},
-		"another address":  {freeAddress(t), folder, "error ", "ok "},
+		"another address":  {devtest.Address(t), folder, "error ", "ok "},
 		"another data_dir": {address, "data_dir: '" + t.TempDir() + "'", "ok ", "error "},
 	} {
 		got := checked(t, settingsOf(t, broker, "http: {listen: '"+tt.http+"'}", tt.dataDir, "cluster: {nodes: [{id: n1}]}"))

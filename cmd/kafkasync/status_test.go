@@ -14,6 +14,7 @@ import (
 
 	"github.com/kafkasync/kafkasync"
 	main "github.com/kafkasync/kafkasync/cmd/kafkasync"
+	"github.com/kafkasync/kafkasync/internal/devstack/devtest"
 	"github.com/kafkasync/kafkasync/internal/web"
 	"github.com/kafkasync/kafkasync/source"
 )
@@ -251,7 +252,7 @@ func TestStatusJSONIsTheNodesAnswer(t *testing.T) {
 
 func TestStatusWithNobodyThereSaysHowToStartANode(t *testing.T) {
 	t.Chdir(t.TempDir())
-	address := closedPort(t)
+	address := devtest.Address(t)
 	byFile := settings(t, "http: {listen: '"+address+"'}")
 	for _, args := range [][]string{{"--address", address}, {"-c", byFile}, {"-c", byFile, "--json"}} {
 		got := command(t.Context(), append([]string{"status"}, args...)...)

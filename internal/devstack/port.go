@@ -6,9 +6,9 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"net"
-	"slices"
 	"strconv"
 	"strings"
+	"syscall"
 )
 
 // The range of the ports is below the one that systems use for outgoing connections.
@@ -19,22 +19,51 @@ const (
 	ports     = 10000
 )
 
-// freePort returns a loopback port on which no process listens. Another process may
+// FreeAddress returns a loopback address at which no process listens, and which no other caller gets, in any process, until this one ends.
+func FreeAddress(ctx context.Context) (string, error) {
+	port, err := freePort(ctx)
+	return loopback(port), err
+}
+
+// freePort returns a claimed port on which no process listens. A program that knows no claims may
 // still take it before the server does: onFreePort tries again then.
 func freePort(ctx context.Context) (int, error) {
 	var listener net.ListenConfig
+	var err error
 	for range 100 {
 		port := firstPort + rand.IntN(ports)
-		l, err := listener.Listen(ctx, "tcp", loopback(port))
-		if err != nil {
-			continue // taken
+		if err = claim(port); err != nil {
+			continue
+		}
+		var l net.Listener
+		if l, err = listener.Listen(ctx, "tcp", loopback(port)); err != nil {
+			continue
 		}
 		if err := l.Close(); err != nil {
 			return 0, fmt.Errorf("freeing port %d: %w", port, err)
 		}
 		return port, nil
 	}
-	return 0, errors.New("finding a free port: 100 tries met only taken ones")
+	return 0, fmt.Errorf("finding a free port in 100 tries: %w", err)
+}
+
+// claim reserves a port until this process ends. Without that, a test stops its server, another test finds the port free and starts its
+// own there, and the first server cannot start again. The claim is a UDP socket with the same number, which is never closed: it does not
+// hinder a TCP listener, only one process can have it, and the system frees it however the process ends.
+func claim(port int) error {
+	syscall.ForkLock.RLock() // a child that is started before CloseOnExec would keep the socket
+	socket, err := syscall.Socket(syscall.AF_INET, syscall.SOCK_DGRAM, 0)
+	if err == nil {
+		syscall.CloseOnExec(socket)
+	}
+	syscall.ForkLock.RUnlock()
+	if err != nil {
+		return fmt.Errorf("opening a socket: %w", err)
+	}
+	if err := syscall.Bind(socket, &syscall.SockaddrInet4{Port: port, Addr: [4]byte{127, 0, 0, 1}}); err != nil {
+		return errors.Join(fmt.Errorf("claiming port %d: %w", port, err), syscall.Close(socket))
+	}
+	return nil
 }
 
 func loopback(port int) string { return net.JoinHostPort("127.0.0.1", strconv.Itoa(port)) }
@@ -48,14 +77,11 @@ func onFreePort(ctx context.Context, start func(port int) error) error {
 // It recognizes that by the text of the error, which contains the server's log. Postgres, Java and Go spell it differently.
 func onFreePorts(ctx context.Context, n int, start func(ports []int) error) error {
 	for try := 1; ; try++ {
-		ports := make([]int, 0, n)
-		for len(ports) < n {
-			port, err := freePort(ctx)
-			if err != nil {
+		ports := make([]int, n)
+		for i := range ports {
+			var err error
+			if ports[i], err = freePort(ctx); err != nil {
 				return err
-			}
-			if !slices.Contains(ports, port) {
-				ports = append(ports, port)
 			}
 		}
 		err := start(ports)

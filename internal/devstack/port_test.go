@@ -2,8 +2,28 @@ package devstack
 
 import (
 	"errors"
+	"net"
 	"testing"
 )
+
+// By chance alone, 500 ports of 10,000 contain a dozen pairs.
+func TestThePortOfAStoppedServerIsGivenToNobodyElse(t *testing.T) {
+	given := map[string]bool{}
+	for range 500 {
+		address, err := FreeAddress(t.Context())
+		if err != nil || given[address] {
+			t.Fatalf("got %s (%v), want an address that nobody has got before", address, err)
+		}
+		given[address] = true
+		server, err := new(net.ListenConfig).Listen(t.Context(), "tcp", address)
+		if err != nil {
+			t.Fatalf("listening at a claimed address: %v", err)
+		}
+		if err := server.Close(); err != nil {
+			t.Fatal(err)
+		}
+	}
+}
 
 func TestAPortThatAStrangerTookIsReplacedByAnother(t *testing.T) {
 	taken := errors.New(`could not bind IPv4 address "127.0.0.1": Address already in use`)

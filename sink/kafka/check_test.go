@@ -218,7 +218,7 @@ func TestTombstonesAndADelayOfTwoRulesDoNotShareATopic(t *testing.T) {
 }
 
 func TestARefusalIsKnownAtOnce(t *testing.T) {
-	for name, brokers := range map[string][]string{"nobody listens": {free(t), free(t)}, "no such host": {"kafka.invalid:9092"}} {
+	for name, brokers := range map[string][]string{"nobody listens": {devtest.Address(t), devtest.Address(t)}, "no such host": {"kafka.invalid:9092"}} {
 		t.Run(name, func(t *testing.T) {
 			started := time.Now()
 			findings := kafka.Check(t.Context(), kafka.Config{Brokers: brokers}, []kafka.Topic{{Name: "a"}})
@@ -260,7 +260,7 @@ func TestCheckOfAMissingTopicDoesNotCreateIt(t *testing.T) {
 }
 
 func TestCheckOfAnUnreachableKafkaSaysSoOnce(t *testing.T) {
-	cfg := kafka.Config{Brokers: []string{silent(t), free(t)}} // the first may only be slow
+	cfg := kafka.Config{Brokers: []string{silent(t), devtest.Address(t)}} // the first may only be slow
 	started := time.Now()
 	findings := kafka.Check(t.Context(), cfg, []kafka.Topic{{Name: "a"}, {Name: "b"}})
 	if len(findings) != 1 || findings[0].ID != "K01" || findings[0].Severity != kafkasync.SeverityError ||

@@ -6,10 +6,9 @@ import (
 	"crypto/x509"
 	"encoding/pem"
 	"errors"
-	"fmt"
-	"net"
 	"net/http"
 	"net/http/httptest"
+	"net/netip"
 	"os"
 	"path/filepath"
 	"strings"
@@ -22,6 +21,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kversion"
 
 	"github.com/kafkasync/kafkasync"
+	"github.com/kafkasync/kafkasync/internal/devstack/devtest"
 	"github.com/kafkasync/kafkasync/sink/kafka"
 	"github.com/kafkasync/kafkasync/sink/sinktest"
 )
@@ -79,16 +79,9 @@ func next(t *testing.T, from <-chan error, what string) error {
 }
 
 func TestPublishWaitsWhileKafkaIsUnreachableAndSaysSo(t *testing.T) {
-	free, err := new(net.ListenConfig).Listen(t.Context(), "tcp", "127.0.0.1:0")
-	if err != nil {
-		t.Fatal(err)
-	}
-	port := free.Addr().(*net.TCPAddr).Port
-	if err := free.Close(); err != nil {
-		t.Fatal(err)
-	}
+	address := devtest.Address(t)
 	cfg := kafka.Config{
-		Brokers:    []string{fmt.Sprintf("127.0.0.1:%d", port)},
+		Brokers:    []string{address},
 		Properties: map[string]string{"reconnect.backoff.max.ms": "500"},
 		Topics:     kafka.Topics{Create: true, Partitions: 1},
 	}
@@ -98,7 +91,7 @@ func TestPublishWaitsWhileKafkaIsUnreachableAndSaysSo(t *testing.T) {
 		!strings.Contains(told.Error(), "start Kafka, or correct kafka.brokers") {
 		t.Errorf("got told %v, want that Kafka is unreachable, and what to look at", told)
 	}
-	fake(t, kfake.Ports(port))
+	fake(t, kfake.Ports(int(netip.MustParseAddrPort(address).Port())))
 	if err := next(t, returned, "Publish"); err != nil {
 		t.Errorf("once Kafka is there: got %v, want nil", err)
 	}

@@ -206,14 +206,3 @@ func silent(t testing.TB) string {
 	t.Cleanup(func() { _ = listener.Close() })
 	return listener.Addr().String()
 }
-
-// free returns an address at which no server listens.
-func free(t testing.TB) string {
-	t.Helper()
-	listener, err := new(net.ListenConfig).Listen(t.Context(), "tcp", "127.0.0.1:0")
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer func() { _ = listener.Close() }()
-	return listener.Addr().String()
-}

@@ -269,6 +269,16 @@ func Topic(t testing.TB) string {
 	return fmt.Sprintf("t%d-%.100s", serial.Add(1), strings.ReplaceAll(label(t), "_", "-"))
 }
 
+// Address returns a loopback address at which nothing listens, and which no other test gets, also none of another process.
+func Address(t testing.TB) string {
+	t.Helper()
+	address, err := devstack.FreeAddress(t.Context())
+	if err != nil {
+		t.Fatal(err)
+	}
+	return address
+}
+
 // label returns the test's name in lower case, with an underscore for everything but letters and digits.
 func label(t testing.TB) string {
 	return regexp.MustCompile(`[^a-z0-9]+`).ReplaceAllString(strings.ToLower(t.Name()), "_")
