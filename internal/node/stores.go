@@ -58,9 +58,6 @@ type heardReport struct {
 	at time.Time
 }
 
-// silentAfter is when a process that has not reported is taken for dead.
-const silentAfter = 10 * time.Second
-
 // run forgets what was heard while this node does not lead.
 func (s *stores) run(ctx context.Context) {
 	for wait.For(ctx, record.ReportEvery) {
@@ -88,7 +85,7 @@ func (s *stores) of(name string, latest *record.Report) (*storeHeard, []record.R
 	if latest != nil {
 		h.reports[latest.Process] = heardReport{*latest, time.Now()}
 	}
-	maps.DeleteFunc(h.reports, func(_ string, r heardReport) bool { return time.Since(r.at) > silentAfter })
+	maps.DeleteFunc(h.reports, func(_ string, r heardReport) bool { return time.Since(r.at) > record.SilentAfter })
 	var living []record.Report
 	for _, process := range slices.Sorted(maps.Keys(h.reports)) {
 		living = append(living, h.reports[process].Report)
@@ -100,7 +97,7 @@ func (s *stores) of(name string, latest *record.Report) (*storeHeard, []record.R
 func (s *stores) heardAll() bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return !s.since.IsZero() && time.Since(s.since) > silentAfter
+	return !s.since.IsZero() && time.Since(s.since) > record.SilentAfter
 }
 
 func recordOf(text string) (r record.Record, err error) {
@@ -202,14 +199,21 @@ func differ(living []record.Report) bool {
 	return slices.ContainsFunc(living, func(r record.Report) bool { return r.Definition.Hash != living[0].Definition.Hash })
 }
 
-// inCharge returns the first of the processes whose file has the definition of the newest fill, else the first of all.
+// inCharge returns the first of the processes that are best able to do the work: above all its file has the definition of the newest fill,
+// and then it is ready.
 func inCharge(living []record.Report, known *record.Record) string {
-	for i := range living {
-		if newest := known.Newest(); newest != nil && living[i].Definition.Hash == newest.Definition.Hash {
-			return living[i].Process
+	able := living
+	for _, wanted := range []func(record.Report) bool{
+		func(r record.Report) bool {
+			return known.Newest() != nil && r.Definition.Hash == known.Newest().Definition.Hash
+		},
+		func(r record.Report) bool { return r.Ready },
+	} {
+		if slices.ContainsFunc(able, wanted) {
+			able = slices.DeleteFunc(slices.Clone(able), func(r record.Report) bool { return !wanted(r) })
 		}
 	}
-	return living[0].Process
+	return able[0].Process
 }
 
 // describe adds to an answer how far the pipeline is, and draws a sequence number if that is wanted.

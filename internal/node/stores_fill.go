@@ -144,7 +144,8 @@ func (s *stores) resendRefused(ctx context.Context, name string, known *record.R
 				return
 			}
 			same.MoreRefused, same.Backfill = false, f.Backfill
-			if same == r.Next { // it is not complete before these rows have come
+			same.Swept = same.Sweep // a sweep that has waited for this is replaced by the one behind these rows
+			if same == r.Next {     // it is not complete before these rows have come
 				same.Stage = record.Filling
 			}
 		})

@@ -123,6 +123,17 @@ func TestANewQueryCountsOnceAllProcessesHaveItAndItWorks(t *testing.T) {
 	}
 }
 
+func TestAProcessThatCannotReachTheTargetLeavesTheChargeToOneThatCan(t *testing.T) {
+	w := newStoreWorld(t)
+	w.newest("2", "query")
+	if w.hears(record.Report{Process: "1", Definition: fileWith("query")}).InCharge {
+		t.Error("got the process in charge that is not ready, want the other")
+	}
+	if !w.hears(record.Report{Process: "2", Definition: fileWith("query"), Ready: true}).InCharge {
+		t.Error("got nobody in charge, want the process that is ready")
+	}
+}
+
 func TestAStoreIsNoFresherThanItsPipeline(t *testing.T) {
 	w := newStoreWorld(t)
 	w.newest("1", "old")

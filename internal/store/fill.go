@@ -211,9 +211,26 @@ func (f *fill) finish(ctx context.Context, answer *record.Answer, known *record.
 // sweep removes the documents whose rows were deleted while no message told of it. Only those from before a backfill can be among them.
 func (f *fill) sweep(ctx context.Context, version int64) error {
 	if f.target.Reader == nil {
-		return f.target.Writer.DeleteOlder(ctx, f.name, version)
+		return f.sweepUnseen(ctx, version)
 	}
 	return f.list(ctx, version, func(ids []string) error { return f.write(ctx, withVersion(ids, version)) })
+}
+
+// sweepUnseen is sweep for a target that cannot be read back. It also deletes the refused documents, since they have kept their old
+// versions. So it waits while those are many, or a mistake in the query would empty the target.
+func (f *fill) sweepUnseen(ctx context.Context, version int64) error {
+	answer, err := f.store.report(ctx, record.Report{}) // the refusals of all processes
+	if err != nil {
+		return err
+	}
+	if known := answer.Record.Fill(f.name); known != nil && known.MoreRefused && (known != answer.Record.Next || !known.Adopt) {
+		return &kafkasync.Fault{
+			Class: kafkasync.Wait,
+			What:  fmt.Sprintf("more than %d documents are refused, and would be deleted with those whose rows are gone, so none is deleted yet", record.MostRefused),
+			Fix:   "correct the query or the receiver; or, if the refused documents may go: kafkasync store rebuild " + f.store.cfg.Name,
+		}
+	}
+	return f.target.Writer.DeleteOlder(ctx, f.name, version)
 }
 
 // list calls each with some IDs at a time, of all documents with a version below the given one.

@@ -98,8 +98,12 @@ func (s *Store) Run(ctx context.Context) error {
 			return nil
 		}
 		_, err := s.report(ctx, record.Report{})
-		if err == nil {
+		switch {
+		case err == nil:
 			reported = time.Now()
+		case s.cfg.Target.Marker == nil && time.Since(reported) > record.SilentAfter:
+			// The leader takes this process for dead, and may begin a fill with another query. This target would take the writes of both.
+			s.answer.Store(&record.Answer{})
 		}
 		s.arrange(ctx, &tasks) // also after an error: the answer to an event may have brought news
 		return err

@@ -135,7 +135,7 @@ func (v *verifier) page(ctx context.Context, ids []string, ofTable bool) error {
 // compare returns both hashes of each document. A document that the query cannot make always counts as different.
 func (v *verifier) compare(ctx context.Context, ids []string) (map[string]pair, error) {
 	pairs := make(map[string]pair, len(ids))
-	err := v.load(ctx, withVersion(ids, 0), func(loaded []Document, refused map[string]error, _ time.Time) error {
+	err := v.load(ctx, withVersion(ids, 0), func(loaded []Document, refused map[string]error) error {
 		part := make([]string, len(loaded))
 		for i := range loaded {
 			part[i] = loaded[i].ID

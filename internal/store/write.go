@@ -111,14 +111,10 @@ func withVersion(ids []string, version int64) []Document {
 // write loads documents and writes them; those that the query does not return are deleted. A refused document holds up no other: the
 // cluster notes it, and it is done.
 func (f *fill) write(ctx context.Context, docs []Document) error {
-	return f.load(ctx, docs, func(loaded []Document, refused map[string]error, began time.Time) error {
+	return f.load(ctx, docs, func(loaded []Document, refused map[string]error) error {
 		taken := loaded
 		if len(refused) > 0 {
 			taken = slices.DeleteFunc(slices.Clone(loaded), func(d Document) bool { return refused[d.ID] != nil })
-		}
-		// By the wall clock, since the monotonic one stands still while the machine sleeps.
-		if age := time.Now().Round(0).Sub(began); age > mostAge {
-			return fmt.Errorf("the documents were loaded %s ago, and are loaded again", age.Round(time.Second))
 		}
 		if len(taken) > 0 {
 			untaken, err := f.target.Writer.Write(ctx, f.name, taken)
@@ -133,7 +129,7 @@ func (f *fill) write(ctx context.Context, docs []Document) error {
 
 // load calls use for one part of docs after the other, with their bodies; a body is nil if the query does not return the document. refused
 // says why it could not make some of them. The bodies are valid only during the call.
-func (f *fill) load(ctx context.Context, docs []Document, use func(loaded []Document, refused map[string]error, began time.Time) error) error {
+func (f *fill) load(ctx context.Context, docs []Document, use func(loaded []Document, refused map[string]error) error) error {
 	if len(docs) == 0 {
 		return nil
 	}
@@ -146,26 +142,51 @@ func (f *fill) load(ctx context.Context, docs []Document, use func(loaded []Docu
 	case <-ctx.Done():
 		return context.Cause(ctx)
 	}
+	listed := reasonsOf(f.known())
 	for most := f.fitting.Load(); len(docs) > 0; {
-		part, began := slices.Clone(docs[:min(len(docs), int(most))]), time.Now()
+		part, began := firstPart(docs, int(most), listed), time.Now()
 		refused, size, err := f.loadPart(ctx, part)
+		age := time.Now().Round(0).Sub(began) // by the wall clock, since the monotonic one stands still while the machine sleeps
 		switch {
-		case errors.Is(err, errTooMany):
+		case errors.Is(err, errTooMany), err == nil && age > mostAge && len(part) > 1: // the search for a few slow rows can take that long
 			most = int64(len(part) / 2)
 			f.fitting.Store(most)
 			continue
 		case err != nil:
 			return err
+		case age > mostAge:
+			return fmt.Errorf("a document was loaded %s ago, and is loaded again", age.Round(time.Second))
 		case len(part) == int(most) && size < mostBytes/4:
 			most = min(mostKeys, 2*most)
 			f.fitting.Store(most)
 		}
-		if err := use(part, refused, began); err != nil {
+		if err := use(part, refused); err != nil {
 			return err
 		}
 		docs = docs[len(part):]
 	}
 	return nil
+}
+
+// firstPart returns a copy of the documents to be loaded next. One that is listed as refused is loaded alone: if its row is slow, it would
+// make the statement for the others fail, and several such rows in a row would be blamed on the query.
+func firstPart(docs []Document, most int, listed map[string]string) []Document {
+	docs = docs[:min(len(docs), most)]
+	for i := range docs {
+		if _, refused := listed[docs[i].ID]; refused {
+			return slices.Clone(docs[:max(i, 1)])
+		}
+	}
+	return slices.Clone(docs)
+}
+
+// reasonsOf returns by ID why the documents are refused that a fill lists.
+func reasonsOf(known *record.Fill) map[string]string {
+	reasons := make(map[string]string, len(known.Refused))
+	for _, r := range known.Refused {
+		reasons[r.ID] = r.Why
+	}
+	return reasons
 }
 
 // errTooMany says that documents have to be loaded in smaller parts.
@@ -213,10 +234,7 @@ func (f *fill) noteRefusals(ctx context.Context, docs []Document, refused map[st
 	if len(refused) == 0 && len(known.Refused) == 0 {
 		return nil
 	}
-	before := make(map[string]string, len(known.Refused))
-	for _, r := range known.Refused {
-		before[r.ID] = r.Why
-	}
+	before := reasonsOf(known)
 	e, room := record.Event{Fill: f.name}, record.MostRefused-len(known.Refused)
 	for i := range docs {
 		id := docs[i].ID

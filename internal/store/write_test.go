@@ -6,9 +6,11 @@ import (
 	"fmt"
 	"log/slog"
 	"maps"
+	"math/bits"
 	"slices"
 	"strconv"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -42,7 +44,7 @@ func newShelf(rows map[string]string) *shelf {
 			if r.Event != nil && s.away == nil {
 				s.record.Apply(r.Event, time.Now())
 			}
-			return record.Answer{Record: s.record}, s.away
+			return record.Answer{Record: s.record, Seq: 100}, s.away
 		},
 	})
 	store.answer.Store(&record.Answer{Record: s.record})
@@ -58,11 +60,23 @@ func (s *shelf) Await(_ context.Context, commits []source.Commit) error {
 
 func (s *shelf) Load(ctx context.Context, keys []string, each func(int, []source.Field, error) error) error {
 	wait.For(ctx, s.loading)
+	slow := 0
 	for i, key := range keys {
 		row, exists := s.rows[key]
 		if !exists {
 			continue
 		}
+		if row == "slow" { // as package documents does it: each halving of the keys costs a timeout, and five slow rows in a row are a fault
+			wait.For(ctx, 5*time.Second*time.Duration(bits.Len(uint(len(keys)))))
+			if slow++; slow == 5 {
+				return errors.New("the query is slow")
+			}
+			if err := each(i, nil, errors.New("slow")); err != nil {
+				return err
+			}
+			continue
+		}
+		slow = 0
 		if row == "panic" {
 			panic("index out of range")
 		}
@@ -218,6 +232,74 @@ func TestDocumentsThatWereLoadedLongAgoAreNotWritten(t *testing.T) {
 			t.Error("got no error, want that the batch comes again")
 		}
 		s.has(t, "")
+	})
+}
+
+func TestSlowRowsHoldUpNeitherTheirBatchNorTheRetryOfOthers(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := newShelf(map[string]string{})
+		var batch []kafkasync.Message
+		for id := range 1000 {
+			s.rows[strconv.Itoa(id)] = map[bool]string{true: "slow", false: "row"}[id%150 == 0]
+			batch = append(batch, message(strconv.Itoa(id), 'r', 10))
+		}
+		s.rows["999"] = "ugly"
+		s.handle(t, batch...)
+		if refused := s.record.Next.Refused; len(s.docs) != 992 || len(refused) != 8 {
+			t.Fatalf("got %d documents and the refused %v, want all but seven slow ones and an ugly one", len(s.docs), refused)
+		}
+		s.rows["999"] = "row"
+		s.fill.fitting.Store(mostKeys)
+		if err := s.fill.retry(t.Context(), &record.Answer{Now: time.Now().Add(retryEvery)}, s.record.Next); err != nil || len(s.docs) != 993 {
+			t.Errorf("got %v and %d documents, want the one that is ugly no more", err, len(s.docs))
+		}
+	})
+}
+
+// The target of a shelf cannot be read back, like one behind HTTP.
+func TestASweepDoesNotDeleteMassesOfRefusedDocuments(t *testing.T) {
+	s := newShelf(map[string]string{})
+	var batch []kafkasync.Message
+	for n := range record.MostRefused + 1 {
+		id := strconv.Itoa(n)
+		s.rows[id], s.docs[id] = "twice", Document{ID: id, Version: 2, Body: []byte("{}")}
+		batch = append(batch, message(id, 'r', 10))
+	}
+	s.handle(t, batch...)
+	if err := s.fill.sweep(t.Context(), 20); kafkasync.ClassOf(err) != kafkasync.Wait || len(s.docs) != len(batch) {
+		t.Errorf("got %v and %d documents, want that the sweep waits and all stay", err, len(s.docs))
+	}
+	s.record.Next.Adopt = true
+	if err := s.fill.sweep(t.Context(), 20); err != nil || len(s.docs) != 0 {
+		t.Errorf("got %v and %d documents in a fill that an operator has ordered, want none", err, len(s.docs))
+	}
+}
+
+func TestAProcessThatIsTakenForDeadLeavesATargetWithoutAMarkToOthers(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s, cut := newShelf(nil), atomic.Bool{}
+		store := s.fill.store
+		store.cfg.Examine = func(context.Context) ([]kafkasync.Finding, error) { return nil, nil }
+		store.cfg.Report = func(context.Context, *record.Report) (record.Answer, error) {
+			if cut.Load() {
+				return record.Answer{}, errors.New("the token is refused")
+			}
+			return record.Answer{Record: s.record}, nil
+		}
+		go func() { _ = store.Run(t.Context()) }()
+		fillsAfter := func(d time.Duration) int {
+			time.Sleep(d)
+			var r record.Report
+			store.describe(&r)
+			return len(r.Fills)
+		}
+		got := []int{fillsAfter(time.Minute)}
+		cut.Store(true)
+		got = append(got, fillsAfter(record.SilentAfter/2), fillsAfter(record.SilentAfter))
+		cut.Store(false)
+		if got = append(got, fillsAfter(time.Minute)); !slices.Equal(got, []int{1, 1, 0, 1}) {
+			t.Errorf("got %v fills, want one but while the nodes have not answered for long", got)
+		}
 	})
 }
 

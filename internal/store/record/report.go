@@ -10,6 +10,9 @@ import (
 // ReportEvery is how often a process reports while a store only follows its table.
 const ReportEvery = time.Second
 
+// SilentAfter is when the leader takes a process that has not reported for dead.
+const SilentAfter = 10 * time.Second
+
 // Report is what a process tells the leader about one store. A node ignores the fields that it does not know.
 type Report struct {
 	Process    string     `json:"process"`    // tells it from the other processes
