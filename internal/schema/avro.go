@@ -100,7 +100,7 @@ func (w *Writer) appendAvro(dst []byte, row []source.Value) ([]byte, *slot) {
 		switch {
 		case ok:
 			dst = out
-		case (one.Base == source.TypeUnsigned || one.Base > source.TypeText) && isText(v):
+		case one.orText && isText(v):
 			dst = appendAvroBytes(binary.AppendVarint(dst, branchText), v.Bytes)
 		default:
 			return dst, one

@@ -11,13 +11,13 @@ import (
 )
 
 // appendDecimal appends a decimal of Avro: its digits without the point, as a big-endian number in two's complement. It reports false
-// for NaN, and for a number with other digits than the type has.
+// for NaN, for a number with other digits than the type has, and for a text such as 007, which is not the number 7.
 func appendDecimal(dst []byte, t source.Type, v *source.Value) ([]byte, bool) {
 	text, negative := bytes.CutPrefix(v.Bytes, []byte("-"))
 	whole, fraction, _ := bytes.Cut(text, []byte("."))
 	var room [40]byte
 	digits := append(append(room[:0], whole...), fraction...)
-	if v.Kind == source.Binary || len(whole) == 0 || len(fraction) != t.Scale || len(bytes.TrimLeft(digits, "0")) > t.Precision ||
+	if v.Kind == source.Binary || len(whole) == 0 || len(whole) > 1 && whole[0] == '0' || len(fraction) != t.Scale || len(bytes.TrimLeft(digits, "0")) > t.Precision ||
 		len(bytes.TrimLeft(digits, "0123456789")) > 0 {
 		return dst, false
 	}

@@ -1,6 +1,7 @@
 package schema
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 
@@ -16,6 +17,41 @@ func (r *Registry) Check(ctx context.Context, payloads []route.Payload) []kafkas
 	found := []kafkasync.Finding{{ID: "F01", Severity: kafkasync.SeverityOK, What: "the schema registry at " + r.client.url + " answers"}}
 	for i := range payloads {
 		found = append(found, r.check(ctx, &payloads[i]))
+	}
+	return append(found, conflicts(payloads)...)
+}
+
+// conflicts warns of tables that share a subject and cannot share its schema. The registry cannot tell that while the subject is empty.
+func conflicts(payloads []route.Payload) (found []kafkasync.Finding) {
+	shared := map[string]*Schema{} // by subject, with the fields of the tables so far
+	for i := range payloads {
+		p := &payloads[i]
+		own, err := Of(p)
+		if err != nil { // check has reported it
+			continue
+		}
+		subject := Subject(p)
+		others := cmp.Or(shared[subject], own)
+		if !p.Format.Bare { // a new field only makes a new version
+			others = others.after(own)
+		}
+		shared[subject] = others
+		changes := own.changes(others)
+		if changes == "" && p.Format.Bare {
+			changes = others.changes(own)
+		}
+		if changes == "" {
+			continue
+		}
+		f := kafkasync.Finding{
+			ID: "F02", Severity: kafkasync.SeverityWarning, What: fmt.Sprintf("%s shares the subject %s with a table that needs another schema (%s)", p.Table, subject, changes),
+			Why: "the table that changes first decides; if the other's schema is refused, the whole pipeline waits at its first value that does not fit",
+			Fix: "give the rule another topic:, or subject: topic_record",
+		}
+		if p.Format.Bare {
+			f.Fix = "write another name before the # of its key_format, such as {table}"
+		}
+		found = append(found, f)
 	}
 	return found
 }

@@ -135,7 +135,7 @@ func (r *Registry) offer(ctx context.Context, p *route.Payload, wanted *Schema,
 	if refused == nil {
 		return &choice{version: version{id, wanted}}, nil
 	}
-	fault := r.refusal(p, changes, refused)
+	fault := r.refusal(p, wanted, changes, refused)
 	if !usable {
 		return nil, fault
 	}
@@ -145,19 +145,22 @@ func (r *Registry) offer(ctx context.Context, p *route.Payload, wanted *Schema,
 var errBare = errors.New("with schema_id: none, readers use the latest version, and would misread the messages that were written in this one")
 
 // refusal returns the Fault for a schema that cannot become a version of its subject.
-func (r *Registry) refusal(p *route.Payload, changes string, why error) *kafkasync.Fault {
+func (r *Registry) refusal(p *route.Payload, wanted *Schema, changes string, why error) *kafkasync.Fault {
 	subject := Subject(p)
 	f := &kafkasync.Fault{
 		Class: kafkasync.Wait, What: fmt.Sprintf("subject %s does not take the schema of %s", subject, p.Table), Err: why,
 		Fix: fmt.Sprintf("once its consumers can read the new schema, let the registry take it: "+
-			`curl -X PUT -H 'Content-Type: application/json' -d '{"compatibility":"NONE"}' %s/config/%s, and set the level back afterwards; `+
+			`curl -X PUT -H 'Content-Type: application/json' -d '{"compatibility":"NONE"}' %s/config/%s, and set the level back once kafkasync check says that the subject has the schema; `+
 			"or give the rule another topic: or subject:", r.client.url, url.PathEscape(subject)),
 	}
 	if changes != "" {
 		f.What += " (" + changes + ")"
 	}
 	if p.Format.Bare {
-		f.Fix = fmt.Sprintf("write another name before the # of key_format, such as %s_v2, and let the consumers handle both events", p.Event)
+		// Rows from before the migration may be read again. If one came first, the new subject would get the former schema, and refuse as well.
+		f.Fix = fmt.Sprintf("register the new schema under another name: curl -H 'Content-Type: application/json' -d '%s' %s/subjects/%s_v2/versions; "+
+			"then write %s_v2 before the # of key_format, and let the consumers handle both events",
+			marshal(map[string]string{"schema": wanted.Text()}), r.client.url, url.PathEscape(subject), subject)
 	}
 	return f
 }

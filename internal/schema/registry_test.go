@@ -10,6 +10,7 @@ import (
 	"net/url"
 	"os"
 	"path/filepath"
+	"regexp"
 	"strings"
 	"sync/atomic"
 	"testing"
@@ -210,6 +211,22 @@ func TestASubjectWithoutIDsGetsNoSecondVersion(t *testing.T) {
 	if got := g.through(r, bare(number, words), one, source.Value{Kind: source.Null}); got != "\x02\x02" {
 		t.Errorf("got %q, want the bytes of the first version", got)
 	}
+
+	// The way past it also works if a row from before the migration is read again.
+	command := regexp.MustCompile(`-d '(.*)' (\S+);`).FindStringSubmatch(g.through(r, bare(number, words), one, two))
+	address := strings.Replace(command[2], g.cfg.URL, devtest.Registry(t).URL(), 1)
+	request, err := http.NewRequestWithContext(t.Context(), http.MethodPost, address, strings.NewReader(command[1]))
+	if err != nil {
+		t.Fatal(err)
+	}
+	request.Header.Set("Content-Type", "application/json")
+	response, err := http.DefaultClient.Do(request)
+	if err != nil || response.Body.Close() != nil || response.StatusCode != http.StatusOK {
+		t.Fatalf("registering the schema of the fix: got %v, %v", response, err)
+	}
+	event += "_v2"
+	has(t, g.through(r, bare(number), one), "\x02\x02\x00")
+	has(t, g.through(r, bare(number, words), one, two), "\x02\x02\x02\x06two")
 }
 
 func TestARegistryThatIsAwayHoldsUpOnlyNewSchemas(t *testing.T) {

@@ -31,7 +31,9 @@ type Writer struct {
 // slot is a field with the column that fills it.
 type slot struct {
 	field
-	column int    // of the payload; -1: none
+	column int // of the payload; -1: none
+	// orText is set if Avro may write as text what the type cannot hold.
+	orText bool
 	label  []byte // what stands before its value: the tag of Protobuf, or the name in JSON with its colon
 }
 
@@ -51,7 +53,10 @@ func (s *Schema) Writer(p *route.Payload, id int) *Writer {
 	}
 	for i, column := range p.Names {
 		if at := s.find(s.fieldName(column)); at >= 0 {
-			w.slots[at].column = i
+			one := &w.slots[at]
+			// After a refused migration that would be every value, and KaufmannEx cannot tell the bytes of a text from those of a decimal.
+			retyped := p.Format.Bare && typeIn(s.format, p.Types[i], p.Encoding) != one.Type
+			one.column, one.orText = i, (one.Base == source.TypeUnsigned || one.Base > source.TypeText) && !retyped
 		} else {
 			w.lacking = append(w.lacking, slot{field: field{name: column}, column: i})
 		}

@@ -3,6 +3,7 @@ package schema
 import (
 	"cmp"
 	"encoding/hex"
+	"fmt"
 	"strings"
 	"testing"
 
@@ -118,6 +119,42 @@ func TestAValueOfAnotherTypeIsWrittenOnlyWithoutALoss(t *testing.T) {
 			if (err != nil) != (tt.want == "") || err == nil && string(got) != tt.want {
 				t.Errorf("%s as %s in %s: got %q, %v, want %q", tt.value.Bytes, typeName(typed(tt.field)), format, got, err, tt.want)
 			}
+		}
+	}
+}
+
+func TestADecimalFieldChangesNoValueOfAMigratedColumn(t *testing.T) {
+	former := schemaOf(t, payloadOf(route.Avro, "products", source.DecimalType(5, 0)))
+	p := payloadOf(route.Avro, "products", typed(source.TypeText))
+	got, err := former.Writer(p, 1).Append(nil, []source.Value{value(source.Text, "01234")})
+	if err == nil {
+		got, err = former.JSON(got[headerSize:], route.Encoding{})
+	}
+	if want := `{"a":"01234"}`; err != nil || string(got) != want {
+		t.Errorf("got %s, %v, want %s", got, err, want)
+	}
+	p.Format.Bare, p.Types[0] = true, source.DecimalType(7, 2)
+	if got, err := former.Writer(p, 1).Append(nil, []source.Value{value(source.Text, "9.90")}); err == nil {
+		t.Errorf("got %q, which KaufmannEx would take for the bytes of a decimal, want that it does not fit", got)
+	}
+}
+
+func TestTablesThatCannotShareASchemaAreNamed(t *testing.T) {
+	for _, tt := range []struct {
+		first, second []source.Type
+		bare          bool
+		want          string // "": no finding
+	}{
+		{[]source.Type{number}, []source.Type{words}, false, "a was an integer and is text"},
+		{[]source.Type{number}, []source.Type{number, words}, false, ""},
+		{[]source.Type{number}, []source.Type{number, words}, true, "b is new"},
+		{[]source.Type{number, words}, []source.Type{number}, true, "b is new"},
+		{[]source.Type{number}, []source.Type{typed(source.TypeInt)}, true, ""},
+	} {
+		all := []route.Payload{*payloadOf(route.Avro, "events", tt.first...), *payloadOf(route.Avro, "events", tt.second...), *payloadOf(route.Avro, "other", words)}
+		all[0].Format.Bare, all[1].Format.Bare = tt.bare, tt.bare
+		if got := conflicts(all); len(got) != min(1, len(tt.want)) || !strings.Contains(fmt.Sprint(got), tt.want) {
+			t.Errorf("%+v: got %v", tt, got)
 		}
 	}
 }
