@@ -128,7 +128,8 @@ func (c *checkup) checkServer() bool {
 		return false
 	}
 	if s.ReadOnly { // a run starts all the same, because an administrator may have made the publication
-		fix := "ALTER SYSTEM RESET default_transaction_read_only; SELECT pg_reload_conf(); -- once it is put right why it was set: a full disk, a failover; " + orHosted
+		fix := "ALTER SYSTEM RESET default_transaction_read_only; -- once it is put right why it was set: a full disk, a failover\n" +
+			"SELECT pg_reload_conf(); -- " + orHosted
 		if p := s.provider(); p.name != "" {
 			fix = p.advice("put right why it has made the server read-only, such as a full disk or a failover")
 		}

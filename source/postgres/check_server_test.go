@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"os"
+	"os/exec"
 	"slices"
 	"strings"
 	"testing"
@@ -61,6 +62,12 @@ func TestEachProblemOfTheServerIsCuredByTheStatementThatItPrints(t *testing.T) {
 			release := c.hold(t)
 			fix := p.diagnosed(t, c.severity, c.id, c.what).Fix
 			release()
+			// psql -c runs its argument in one transaction.
+			for line := range strings.Lines(fix) {
+				if out, err := exec.CommandContext(t.Context(), p.psql, "-X", "-c", line, p.adminURL).CombinedOutput(); err != nil {
+					t.Errorf("psql -c %q: got %v: %s, want each line of a fix to run", line, err, out)
+				}
+			}
 			apply(fix)
 			eventually(t, func() bool { return len(p.problems(t)) == 0 })
 		})

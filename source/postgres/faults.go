@@ -28,7 +28,7 @@ const (
 	fixPooler    = "point source.postgres.url at the Postgres server itself, not at a pooler such as PgBouncer or RDS Proxy"
 	fixStandby   = "list all servers in source.postgres.url and add target_session_attrs=read-write"
 	fixReadOnly  = "if it is a standby: " + fixStandby + "; if it is the primary, put right why its configuration makes it read-only " +
-		"(a full disk, a failover), then: ALTER SYSTEM RESET default_transaction_read_only; SELECT pg_reload_conf(); -- " + orHosted
+		"(a full disk, a failover), then: ALTER SYSTEM RESET default_transaction_read_only;\nSELECT pg_reload_conf(); -- " + orHosted
 	fixLocks = "raise max_locks_per_transaction, which is 64 by default, and restart Postgres"
 )
 

@@ -124,7 +124,7 @@ func (s *serverFacts) set(to setting) string {
 	case s.NoAlterSystem:
 		return join("set "+assign+" in the configuration of the server, which refuses ALTER SYSTEM") + "; " + orHosted
 	}
-	reload := " SELECT pg_reload_conf();"
+	reload := "\nSELECT pg_reload_conf();" // a line of its own: psql -c makes a transaction of two statements, and ALTER SYSTEM runs in none
 	if to.restart {
 		reload = ""
 	}
