@@ -264,7 +264,7 @@ func (s *tale) gapsBetween(least, most int) []web.Gap {
 	})
 	out, _, _ := s.site.command(s.t, "status")
 	for _, g := range gaps {
-		if problem := contains("status", unfolded(out), "GAP IN", g.Table, g.From, g.To, g.Cause, g.Fix); problem != "" {
+		if problem := contains("status", unfolded(out), g.Table, g.From, g.To, g.Cause, g.Fix); problem != "" {
 			s.t.Error(problem)
 		}
 	}

@@ -217,19 +217,37 @@ func TestStatusOfThousandsOfTablesIsShort(t *testing.T) {
 		table := fmt.Sprintf("public.t%d", i)
 		s.Pipelines[0].Tables = append(s.Pipelines[0].Tables, table)
 		s.Gaps = append(s.Gaps, web.Gap{Pipeline: "shop", Table: table, From: "0/1", To: "0/2", Cause: "a lost slot", Fix: "refresh " + table})
+		s.Gaps = append(s.Gaps, web.Gap{Pipeline: "shop", Table: table, From: "0/4", To: "0/5", Cause: "a purged log", Closing: true})
 	}
 	s.Gaps = append(s.Gaps, web.Gap{Pipeline: "shop", Table: "public.late", To: "0/3", Cause: "covered late"})
 	var out bytes.Buffer
 	if err := main.WriteStatus(&out, s, moment()); err != nil {
 		t.Fatal(err)
 	}
-	for _, want := range []string{"public.t99 and 1900 more\n", "public.t19 ", "and 1980 more", "kafkasync status --json lists them all", "public.late"} {
+	for _, want := range []string{"public.t99 and 1900 more\n", "refresh public.t19\n", "and 1,980 more", "public.late", "public.t19 ", "and 1980 more", "kafkasync status --json lists them all"} {
 		if !strings.Contains(out.String(), want) {
 			t.Errorf("got %s, want %q in it", out.String(), want)
 		}
 	}
 	if got := strings.Count(out.String(), "\n"); got > 70 {
 		t.Errorf("got %d lines, want at most 70", got)
+	}
+}
+
+func TestTheCauseAndTheFixOfAGapAreShownOnce(t *testing.T) {
+	for _, closing := range []bool{false, true} {
+		s := web.Status{Pipelines: []web.Pipeline{{Name: "shop", State: "streaming"}}, Gaps: []web.Gap{
+			{Pipeline: "shop", Table: "public.a", From: "0/1", To: "0/2", Cause: "a lost slot", Fix: "send it again", Closing: closing},
+		}}
+		var out bytes.Buffer
+		if err := main.WriteStatus(&out, s, moment()); err != nil {
+			t.Fatal(err)
+		}
+		for _, want := range []string{"public.a", "0/1", "0/2", "a lost slot", "send it again"} {
+			if strings.Count(out.String(), want) != 1 {
+				t.Errorf("got %s, want %q in it once", out.String(), want)
+			}
+		}
 	}
 }
 

@@ -28,7 +28,7 @@ func writeStatus(w io.Writer, s web.Status, now time.Time) error {
 	}
 	appendDelays(&text, s.Delays, now)
 	appendSection(&text, backfillRows(underWay(s.Backfills), now))
-	appendSection(&text, gapRows(slices.DeleteFunc(slices.Clone(s.Gaps), func(g web.Gap) bool { return g.FirstFill() })))
+	appendSection(&text, gapRows(slices.DeleteFunc(slices.Clone(s.Gaps), func(g web.Gap) bool { return g.FirstFill() || g.IsProblem() })))
 	appendSection(&text, repairRows(s.Repairs))
 	appendCluster(&text, s.Cluster)
 	_, err := io.WriteString(w, text.String())

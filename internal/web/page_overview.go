@@ -153,7 +153,7 @@ func groupGaps(all []Gap) (groups []gapView) {
 	tables := map[kind][]string{}
 	var kinds []kind
 	for _, g := range all {
-		if g.FirstFill() {
+		if g.FirstFill() || g.IsProblem() {
 			continue
 		}
 		k := kind{g.Pipeline, g.Cause, g.Closing}

@@ -149,6 +149,10 @@ type Gap struct {
 // FirstFill reports whether the gap only stands for the rows from before the first start. No change is missing then, so people are told of no gap.
 func (g *Gap) FirstFill() bool { return g.Cause == source.Existing }
 
+// IsProblem reports whether the gap is among the problems of the verdict, so that no list repeats it. It is if nobody closes it. The rows from
+// before a first start lack no changes, and a backfill with an error is a problem of its own.
+func (g *Gap) IsProblem() bool { return !g.Closing && !g.FirstFill() && g.Fault == nil }
+
 // Advice returns the fix for a person.
 func (g *Gap) Advice() string {
 	if g.Fault != nil && g.Fault.Fix != "" {

@@ -1,6 +1,7 @@
 package web
 
 import (
+	"cmp"
 	"fmt"
 	"slices"
 	"strings"
@@ -135,19 +136,44 @@ func (s *Status) failedBackfills(now time.Time) (found []Problem) {
 	return found
 }
 
-// openGaps returns the gaps that nobody closes. The rows from before a first start lack no changes, and a backfill with
-// an error is a problem of its own.
+// openGaps returns the gaps that nobody closes, as one problem for each cause.
 func (s *Status) openGaps() (found []Problem) {
-	for _, gaps := range alike(s.Gaps, func(g *Gap) ([2]string, bool) {
-		return [2]string{g.Pipeline, g.Cause}, !g.Closing && !g.FirstFill() && g.Fault == nil
-	}) {
-		first, n := gaps[0], len(gaps)
-		one := Problem{What: fmt.Sprintf("Changes of %s were not published", first.Table), Detail: first.Cause, Fix: first.Fix}
-		if n > 1 {
-			one.What = fmt.Sprintf("Changes of %s of pipeline %s were not published", Count(n, "table"), first.Pipeline)
-			one.Fix += "\nand the same for the others"
+	for _, gaps := range alike(s.Gaps, func(g *Gap) ([2]string, bool) { return [2]string{g.Pipeline, g.Cause}, g.IsProblem() }) {
+		first, tables := gaps[0], map[string]bool{}
+		var fixes []string
+		for _, g := range gaps {
+			tables[g.Table], fixes = true, append(fixes, g.Fix)
 		}
-		found = append(found, one)
+		what := first.Table
+		if len(tables) > 1 {
+			what = Count(len(tables), "table") + " of pipeline " + first.Pipeline
+		}
+		found = append(found, Problem{
+			What: "Changes of " + what + " were not published", Detail: first.Cause + " (" + ranges(gaps, len(tables) > 1) + ")", Fix: joinedFixes(fixes),
+		})
 	}
 	return found
+}
+
+// ranges says from where to where gaps reach; with named, also in which tables.
+func ranges(gaps []*Gap, named bool) string {
+	const most = 10
+	var texts []string
+	all := alike(gaps, func(g **Gap) ([2]string, bool) { return [2]string{(*g).From, (*g).To}, true })
+	for _, same := range all[:min(len(all), most)] {
+		first := *same[0]
+		text := "from " + cmp.Or(first.From, "the beginning") + " to " + cmp.Or(first.To, "now")
+		if named {
+			tables := make([]string, len(same))
+			for i, g := range same {
+				tables[i] = (*g).Table
+			}
+			text = Joined(tables, 3) + " " + text
+		}
+		texts = append(texts, text)
+	}
+	if len(all) > most {
+		texts = append(texts, "kafkasync status --json lists the others")
+	}
+	return strings.Join(texts, "; ")
 }

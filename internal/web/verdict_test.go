@@ -134,7 +134,7 @@ func TestVerdict(t *testing.T) {
 			"gaps that nobody closes", web.Status{Pipelines: well, Gaps: []web.Gap{
 				{Pipeline: "shop", Table: "t", Cause: "a lost slot", Fix: "start t"},
 				{Pipeline: "shop", Table: "u", Cause: "a lost slot", Fix: "start u"},
-			}}, "Changes of 2 tables of pipeline shop were not published: a lost slot | start t\nand the same for the others", 1, false,
+			}}, "Changes of 2 tables of pipeline shop were not published: a lost slot (t and u from the beginning to now) | start t\nstart u", 1, false,
 		},
 		{
 			"a backfill that failed, and one that another has replaced", web.Status{Pipelines: well, Backfills: []web.Backfill{
