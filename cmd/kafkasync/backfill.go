@@ -22,7 +22,7 @@ func newBackfill() *cobra.Command {
 		newBackfillStart(), newBackfillList(),
 		steering("pause", "Pause a backfill", ""),
 		steering("resume", "Let a backfill go on that was paused", ""),
-		steering("cancel", "End a backfill", "The rows that it has published stay published. Gaps that it was to close stay open."))
+		steering("cancel", "End a backfill", "The rows that it has published stay published. Gaps that it was to close stay open.\nOf a backfill that has failed, this ends the report in the status."))
 }
 
 func newBackfillStart() *cobra.Command {

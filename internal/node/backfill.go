@@ -127,7 +127,7 @@ func otherTables(table string, covered []source.Coverage) string {
 	return typo.Fix(table, names, "its tables are "+joined(shortened(names)))
 }
 
-// steerBackfill pauses, resumes or cancels a backfill.
+// steerBackfill pauses, resumes or cancels a backfill. To cancel one that has failed takes its failure as dealt with.
 func (op *operator) steerBackfill(ctx context.Context, o web.SteerBackfill) (web.Result, error) {
 	if err := op.requireLeading(); err != nil {
 		return web.Result{}, err
@@ -137,7 +137,8 @@ func (op *operator) steerBackfill(ctx context.Context, o web.SteerBackfill) (web
 		if m == nil {
 			return web.Result{}, refuse(http.StatusNotFound, fmt.Sprintf("there is no backfill %d", o.ID), "", "'kafkasync backfill list' shows those that there are")
 		}
-		if one.State != backfill.Running && one.State != backfill.Paused {
+		failed := one.State == backfill.Failed && one.Table != "" // without a table, it is one that only a later release can read
+		if one.State != backfill.Running && one.State != backfill.Paused && (!failed || o.Do != "cancel") {
 			return web.Result{}, refuse(http.StatusConflict, fmt.Sprintf("backfill %d is %s", o.ID, one.State), "", "start another one: 'kafkasync backfill start'")
 		}
 		result := web.Result{Done: true, Text: fmt.Sprintf("Backfill %d of %s goes on.", o.ID, one.Table)}
@@ -149,9 +150,15 @@ func (op *operator) steerBackfill(ctx context.Context, o web.SteerBackfill) (web
 			one.State = backfill.Running
 			one.SetFault(nil)
 		case "cancel":
+			if failed {
+				one.Gaps = nil // a canceled backfill keeps others from closing its gaps, which the failed one did not
+			}
 			one.State, one.Ended = backfill.Canceled, time.Now()
 			one.SetFault(nil) // an error would show it as failed
 			result.Text = fmt.Sprintf("Backfill %d of %s has ended. Gaps that it was to close stay open.", o.ID, one.Table)
+			if failed {
+				result.Text = fmt.Sprintf("The failure of backfill %d of %s is not reported any more. Nothing is sent, and no gap is closed.", o.ID, one.Table)
+			}
 			if one.Why == backfill.Refresh {
 				result.Text = fmt.Sprintf("This refresh of %s has ended. The next one begins at its time, unless you take refresh: out of the rule.", one.Table)
 			}

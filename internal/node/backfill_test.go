@@ -5,7 +5,9 @@ import (
 	"strings"
 	"sync/atomic"
 	"testing"
+	"time"
 
+	"github.com/kafkasync/kafkasync/internal/backfill"
 	"github.com/kafkasync/kafkasync/internal/web"
 	"github.com/kafkasync/kafkasync/raftstate"
 	"github.com/kafkasync/kafkasync/source"
@@ -67,5 +69,29 @@ func TestACanceledBackfillHasNoError(t *testing.T) {
 	}
 	if got := w.order(t, web.SteerBackfill{ID: id, Do: "cancel"}).Backfills[0]; got.State != "canceled" || got.Error != "" {
 		t.Errorf("got %+v, want it canceled, without an error", got)
+	}
+}
+
+func TestCancelingAFailedBackfillEndsItsReportAndLeavesItsGapsToOthers(t *testing.T) {
+	t.Parallel()
+	w := newStreaming(t)
+	store := w.pipelines[0].backfills
+	failed := backfill.Backfill{
+		Table: sourcetest.Items, Why: backfill.Ordered, State: backfill.Failed, Ended: time.Now(), Error: "Kafka refuses a row",
+		Gaps: []source.Gap{{Table: sourcetest.Items, From: "1", To: "2", Cause: "a lost slot"}},
+	}
+	failed, err := store.Save(t.Context(), failed, nil)
+	if err != nil {
+		t.Fatal(err)
+	}
+	if _, err := w.Operate(t.Context(), web.SteerBackfill{ID: failed.ID, Do: "resume"}); err == nil {
+		t.Error("got it resumed, want a refusal")
+	}
+	shown := web.Status{Backfills: w.order(t, web.SteerBackfill{ID: failed.ID, Do: "cancel"}).Backfills}
+	if got := shown.Judge(time.Now()).Problems; len(got) != 0 {
+		t.Errorf("got %+v, want no problem", got)
+	}
+	if got := store.View().Backfills[0]; got.State != backfill.Canceled || len(got.Gaps) != 0 {
+		t.Errorf("got %+v, want it canceled, without gaps", got)
 	}
 }

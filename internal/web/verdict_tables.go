@@ -131,9 +131,24 @@ func (s *Status) failedBackfills(now time.Time) (found []Problem) {
 		} else {
 			one = of[0].problem("the backfill of "+of[0].Table, fmt.Sprintf("Backfill %d of %s %s: ", of[0].ID, of[0].Table, does))
 		}
+		one.Fix = extended(one.Fix, "\n", dismissal(of))
 		found = append(found, one)
 	}
 	return found
+}
+
+// dismissal says how the report of failed backfills is ended; "" if they only wait.
+func dismissal(all []*Backfill) string {
+	var commands []string
+	for _, b := range all {
+		if b.State == "failed" && b.Table != "" { // without a table, it is one that only a later release can read
+			commands = append(commands, SteerBackfill{ID: b.ID, Do: "cancel"}.Command())
+		}
+	}
+	if len(commands) == 0 {
+		return ""
+	}
+	return "to take the failure as dealt with: " + joinedFixes(commands)
 }
 
 // openGaps returns the gaps that nobody closes, as one problem for each cause.

@@ -143,7 +143,7 @@ func TestVerdict(t *testing.T) {
 				{ID: 3, Pipeline: "shop", Table: "u", State: "failed", Trouble: trouble("old", "", ""), Ended: &yesterday},
 				{ID: 5, Pipeline: "shop", Table: "w", State: "failed", Why: "touch", Trouble: trouble("no index", "", ""), Ended: &earlier},
 				{ID: 4, Pipeline: "shop", Table: "v", State: "failed", Trouble: trouble("a column is missing", "", ""), Ended: &now},
-			}}, "Backfill 4 of v has failed: a column is missing", 1, false,
+			}}, "Backfill 4 of v has failed: a column is missing | to take the failure as dealt with: kafkasync backfill cancel 4", 1, false,
 		},
 		{
 			"consumers that stand still", web.Status{Pipelines: well, Consumers: []web.Consumer{
