@@ -168,7 +168,9 @@ func awaitVerification(ctx context.Context, node *client, progress io.Writer, na
 		case !status.Stores[at].Verification.Runs() && status.Stores[at].Verification.ID == id:
 			return status.Stores[at].Verification, nil
 		case status.Stores[at].Error != "":
-			now = "Store " + name + " waits: " + status.Stores[at].Error
+			var text strings.Builder
+			appendProblem(&text, new(status.Stores[at].Waiting()))
+			now = strings.TrimSuffix(text.String(), "\n")
 		case isTerminal(progress):
 			now = web.Count(int(status.Stores[at].Verification.Checked), "document") + " compared"
 		}

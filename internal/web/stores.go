@@ -1,6 +1,7 @@
 package web
 
 import (
+	"cmp"
 	"encoding/json"
 	"fmt"
 	"net/http"
@@ -143,7 +144,7 @@ func (s *Store) Problems() (found []Problem) {
 	case s.Name == "":
 		found = append(found, s.problem("the stores", "No store is kept: "))
 	case s.Error != "":
-		found = append(found, s.problem("store "+s.Name, about+" waits: "))
+		found = append(found, s.Waiting())
 	case s.BehindSeconds >= behindLimit && s.Filling == nil:
 		found = append(found, Problem{
 			What: about + " is " + Seconds(s.BehindSeconds) + " behind its topic",
@@ -160,6 +161,13 @@ func (s *Store) Problems() (found []Problem) {
 		found = append(found, Trouble{Fault: &w}.problem("store "+s.Name, about+": "))
 	}
 	return found
+}
+
+// Waiting returns the problem of a store that has an error.
+func (s *Store) Waiting() Problem {
+	p := s.problem("store "+s.Name, "Store "+s.Name+" waits: ")
+	p.Fix = cmp.Or(p.Fix, fixWait)
+	return p
 }
 
 func (s *Store) refusals() Problem {

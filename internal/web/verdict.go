@@ -19,6 +19,9 @@ const (
 	touchLimit = time.Hour
 )
 
+// fixWait is the fix of an error that has none of its own, and that may pass.
+const fixWait = "wait: it is tried again all the time\nif it lasts, run 'kafkasync check', which tests the file and the servers"
+
 // Verdict says whether all is well.
 type Verdict struct {
 	Text     string    // one sentence, without a full stop
@@ -143,7 +146,7 @@ func (s *Status) brokenPipelines() (found []Problem) {
 			}
 		}
 		if p.Fix == "" && state != "stopped" {
-			p.Fix = "wait: it is tried again all the time\nif it lasts, run 'kafkasync check', which tests the database and Kafka"
+			p.Fix = fixWait
 		}
 		p.Grave = grave
 		found = append(found, p)

@@ -56,7 +56,7 @@ func TestVerdict(t *testing.T) {
 		{
 			"a wait of seconds", web.Status{Pipelines: with(func(p *web.Pipeline) {
 				p.State, p.LagSeconds, p.Trouble = "waiting", 2, trouble("Kafka is busy", "", "")
-			})}, "Pipeline shop waits: Kafka is busy | wait: it is tried again all the time\nif it lasts, run 'kafkasync check', which tests the database and Kafka", 1, false,
+			})}, "Pipeline shop waits: Kafka is busy | wait: it is tried again all the time\nif it lasts, run 'kafkasync check', which tests the file and the servers", 1, false,
 		},
 		{
 			"a backlog that shrinks", web.Status{Pipelines: with(func(p *web.Pipeline) {

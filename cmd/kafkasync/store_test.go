@@ -1,0 +1,40 @@
+package main_test
+
+import (
+	"encoding/json"
+	"errors"
+	"net/http"
+	"strings"
+	"sync/atomic"
+	"testing"
+
+	"github.com/kafkasync/kafkasync/internal/store/record"
+	"github.com/kafkasync/kafkasync/internal/web"
+)
+
+func TestAPassingErrorOfAVerificationSaysWhatToDo(t *testing.T) {
+	var looks atomic.Int32
+	address := node(t, func(w http.ResponseWriter, r *http.Request) {
+		store := web.Store{Name: "search", Verification: &record.Verification{ID: 1, Began: moment()}}
+		var answer any = web.Result{Done: true, Verification: 1}
+		if r.URL.Path == "/api/status" {
+			if looks.Add(1) <= 2 {
+				store.Trouble = web.TroubleOf(errors.New("verifying: unexpected EOF"))
+			} else {
+				store.Verification.Ended = moment()
+			}
+			answer = web.Status{Cluster: web.Cluster{Leader: "a"}, Stores: []web.Store{store}}
+		}
+		if err := json.NewEncoder(w).Encode(answer); err != nil {
+			t.Errorf("answering: %v", err)
+		}
+	})
+	const want = "Store search waits: verifying fails\n  details: unexpected EOF\n  to fix: wait: it is tried again"
+	if got := command(t.Context(), "status", "--address", address); !strings.Contains(got.stdout, want) {
+		t.Errorf("status: got %+v, want %q", got, want)
+	}
+	file := settings(t, "http: {listen: '"+address+"', token: s3cret}")
+	if got := command(t.Context(), "store", "verify", "search", "-c", file); got.exit != 0 || !strings.Contains(got.stderr, want) {
+		t.Errorf("store verify: got %+v, want success, and %q before it", got, want)
+	}
+}
