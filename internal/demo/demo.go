@@ -142,6 +142,7 @@ func (d *demo) scenes(ctx context.Context, consume func()) error {
 // start starts the servers and the nodes, and prints their addresses.
 func (d *demo) start(ctx context.Context, k kind, t targetKind) (*stack, error) {
 	d.say.title("Starting")
+	d.say.faint("  waiting for %s with %s rows, for %s and for the nodes", k.name, grouped(d.cfg.Rows), t.name)
 	began := time.Now()
 	s, err := startStack(ctx, d.cfg, k, t)
 	if err != nil {

@@ -12,7 +12,10 @@ import (
 // the consumer, as soon as the topic exists, so that it is reading before the later scenes measure anything.
 func (d *demo) fill(ctx context.Context, consume func()) error {
 	d.say.title("The rows that were there before, for a new store")
-	ok, err := until(ctx, func() (bool, int) { return d.stack.published() > 0, 0 })
+	ok, err := until(ctx, func() (bool, int) {
+		d.say.waiting("the first message")
+		return d.stack.published() > 0, 0
+	})
 	if err != nil {
 		return err
 	}
@@ -22,6 +25,7 @@ func (d *demo) fill(ctx context.Context, consume func()) error {
 	consume()
 	ok, err = until(ctx, func() (bool, int) {
 		rows, _, over := d.ledger.filled()
+		d.say.waiting("the messages: %s of %s rows", grouped(rows), grouped(d.cfg.Rows))
 		return over && rows >= d.cfg.Rows, rows
 	})
 	rows, first, _ := d.ledger.filled()
@@ -148,6 +152,7 @@ func (d *demo) killedInTheMiddle(ctx context.Context) error {
 func (d *demo) partly(ctx context.Context, before int) error {
 	ok, err := until(ctx, func() (bool, int) {
 		n := d.stack.published() - before
+		d.say.waiting("a part of it to be in Kafka: %s messages so far", grouped(n))
 		return float64(n) >= killAt*float64(len(d.bulk.rows)), n
 	})
 	if err == nil && !ok {
@@ -168,6 +173,7 @@ func (d *demo) takenOver(ctx context.Context, killed time.Time, held uint64) err
 		return err
 	}
 	ok, err := until(ctx, func() (bool, int) {
+		d.say.waiting("another node to take over")
 		first := d.ledger.failedOver()
 		d.failover = first.Sub(killed)
 		return !first.IsZero(), d.ledger.count()
@@ -232,6 +238,7 @@ func (d *demo) joined(ctx context.Context, node *devstack.Program) (leader strin
 		if answer, ok := d.stack.ask(ctx); ok {
 			leader, role = answer.Cluster.Leader, answer.role(node.Name())
 		}
+		d.say.waiting("node %s to come back", node.Name())
 		return role == "follower" || role == "leader", 0
 	})
 	if err == nil && !ok {

@@ -17,6 +17,7 @@ type screen struct {
 	out    io.Writer
 	colour bool
 	err    error
+	last   time.Time // when the last line was printed
 }
 
 func newScreen(out io.Writer) *screen {
@@ -31,6 +32,17 @@ func isTerminal(out io.Writer) bool {
 func (s *screen) line(format string, args ...any) {
 	if s.err == nil {
 		_, s.err = fmt.Fprintf(s.out, format+"\n", args...)
+	}
+	s.last = time.Now()
+}
+
+// silence is how long a wait lasts before the demo says what it waits for.
+const silence = 10 * time.Second
+
+// waiting says what the demo waits for, unless it has printed something a moment ago. A wait calls it with each look.
+func (s *screen) waiting(format string, args ...any) {
+	if time.Since(s.last) >= silence {
+		s.faint("  waiting for "+format, args...)
 	}
 }
 

@@ -90,9 +90,10 @@ func (c comparison) verdict() error {
 }
 
 // compare waits until the store has each of these documents, or has come no closer for as long as limit, and says what is left.
-func compare(ctx context.Context, t target, want map[string]document, limit time.Duration) (c comparison, err error) {
+func compare(ctx context.Context, say *screen, t target, want map[string]document, limit time.Duration) (c comparison, err error) {
 	left := slices.Collect(maps.Keys(want))
 	for moved := time.Now(); len(left) > 0 && time.Since(moved) <= limit; {
+		say.waiting("the store to equal the tables: %s of %s documents do", grouped(len(want)-len(left)), grouped(len(want)))
 		ids := slices.Clone(left[:min(len(left), 1000)])
 		bodies, err := t.get(ctx, ids)
 		if err != nil {
@@ -123,7 +124,7 @@ func (d *demo) compareStore(ctx context.Context) (comparison, error) {
 	if err != nil {
 		return comparison{}, err
 	}
-	return compare(ctx, d.stack.target, want, storePatience)
+	return compare(ctx, d.say, d.stack.target, want, storePatience)
 }
 
 // storeFilled waits until the nodes say that the store is filled, and compares it.
@@ -133,6 +134,7 @@ func (d *demo) storeFilled(ctx context.Context) error {
 		if answer, ok := d.stack.ask(ctx); ok && len(answer.Stores) == 1 {
 			last = answer.Stores[0]
 		}
+		d.say.waiting("the store to be filled: %s of %s documents", grouped(max(0, last.Documents)), grouped(d.cfg.Rows))
 		return last.State == "following", last.Documents
 	})
 	if err == nil && !ok {

@@ -2,7 +2,9 @@ package demo
 
 import (
 	"context"
+	"io"
 	"maps"
+	"strings"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -40,11 +42,29 @@ func TestOnlyAStoreThatEqualsTheJoinPasses(t *testing.T) {
 				if bodies[test.id] = []byte(test.body); test.body == "" {
 					delete(bodies, test.id)
 				}
-				got, err := compare(t.Context(), fixed{bodies: bodies}, want, time.Second)
+				got, err := compare(t.Context(), newScreen(io.Discard), fixed{bodies: bodies}, want, time.Second)
 				if err != nil || got != test.want || (got.verdict() == nil) != (test.name == "equal") {
 					t.Errorf("got %+v, the verdict %v and %v, want %+v", got, got.verdict(), err, test.want)
 				}
 			})
 		})
+	}
+}
+
+func TestALongWaitSaysWhatItIsFor(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var out strings.Builder
+		say := newScreen(&out)
+		say.line("sent")
+		_, err := compare(t.Context(), say, fixed{}, map[string]document{"1": {Name: "pot"}}, 2*silence+time.Second)
+		if want := "sent\n" + strings.Repeat("  waiting for the store to equal the tables: 0 of 1 documents do\n", 2); err != nil || out.String() != want {
+			t.Errorf("got %q and %v, want %q", out.String(), err, want)
+		}
+	})
+}
+
+func TestTheStoreIsRedisWhateverIsInstalled(t *testing.T) {
+	if got, err := targetOf(""); err != nil || got.name != "Redis" {
+		t.Errorf("got %q and %v, want Redis", got.name, err)
 	}
 }

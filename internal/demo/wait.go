@@ -77,6 +77,7 @@ func untilWithin(ctx context.Context, limit, every time.Duration, ask func() (do
 func (d *demo) healed(ctx context.Context) error {
 	ok, err := until(ctx, func() (bool, int) {
 		_, behind := d.ledger.resent()
+		d.say.waiting("the delay messages: %s rows left", grouped(behind))
 		return behind == 0, behind
 	})
 	if err != nil {
@@ -94,6 +95,7 @@ func (d *demo) healed(ctx context.Context) error {
 func (d *demo) arrive(ctx context.Context, c *change) error {
 	ok, err := until(ctx, func() (bool, int) {
 		n := d.ledger.arrived(c)
+		d.say.waiting("the messages: %s of %s rows", grouped(n), grouped(len(c.rows)))
 		return n >= len(c.rows), d.ledger.count()
 	})
 	if err != nil {
@@ -111,6 +113,7 @@ func (d *demo) arrive(ctx context.Context, c *change) error {
 func (d *demo) awaitPublished(ctx context.Context) error {
 	var failed error
 	ok, err := until(ctx, func() (bool, int) {
+		d.say.waiting("the nodes to store their position")
 		answer, ok := d.stack.ask(ctx)
 		if !ok {
 			return false, d.ledger.count()
