@@ -130,9 +130,11 @@ func staleness(name string, known *record.Record) error {
 		}
 	case served == nil || served == newest:
 	case served.Lost():
-		return &kafkasync.Fault{What: served.Outdated + ", so searches lack documents until the new index is complete"}
+		return &kafkasync.Fault{What: served.Outdated + ", so searches lack documents until the new index is complete", Fix: record.FixFilling}
 	case newest.Definition.Place != served.Definition.Place || newest.Definition.Pipeline != served.Definition.Pipeline:
-		return &kafkasync.Fault{What: "its index or its pipeline is another one now, so the former index is not kept current until the new one is complete"}
+		return &kafkasync.Fault{
+			What: "its index or its pipeline is another one now, so the former index is not kept current until the new one is complete", Fix: record.FixFilling,
+		}
 	}
 	return nil
 }

@@ -183,7 +183,7 @@ func (s *Store) describe(r *record.Report) {
 		case err == nil:
 		case errors.Is(err, ErrLost) || errors.Is(err, errNotYet): // the leader, and the task that examines, say more of these
 		case errors.As(err, &mistake) && s.fills[name].def.Query != s.cfg.Definition.Query: // there is nothing left to correct
-			trouble = &kafkasync.Fault{What: "its former query does not run any more, so its documents are stale until the new query has filled it"}
+			trouble = &kafkasync.Fault{What: "its former query does not run any more, so its documents are stale until the new query has filled it", Fix: record.FixFilling}
 		default:
 			trouble = err
 		}

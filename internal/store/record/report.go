@@ -13,6 +13,9 @@ const ReportEvery = time.Second
 // SilentAfter is when the leader takes a process that has not reported for dead.
 const SilentAfter = 10 * time.Second
 
+// FixFilling is the fix of a trouble that ends with the new fill.
+const FixFilling = "nothing: 'kafkasync store list' shows how far the new fill is"
+
 // Report is what a process tells the leader about one store. A node ignores the fields that it does not know.
 type Report struct {
 	Process    string     `json:"process"`    // tells it from the other processes
