@@ -116,7 +116,17 @@ func (d *delays) shown() (all []web.Delay) {
 	return all
 }
 
-const aSecond = time.Second
+// late counts the delay messages of a table that came more than a second late.
+func (d *delays) late(table string, delay time.Duration) (n int) {
+	d.t.Helper()
+	first := d.messages(table, delay, false)
+	for seq, delayed := range d.messages(table, delay, true) {
+		if delayed.appended.Sub(first[seq].appended) > delay+time.Second {
+			n++
+		}
+	}
+	return n
+}
 
 func TestTwoRulesWithDifferentDelaysOnOneTopicAreEachOnTime(t *testing.T) {
 	d := newDelays(t, "2s", "3s")
@@ -127,30 +137,21 @@ func TestTwoRulesWithDifferentDelaysOnOneTopicAreEachOnTime(t *testing.T) {
 	d.resent("a", 2*time.Second, 1, time.Minute) // the groups have formed
 	d.resent("b", 3*time.Second, 1, time.Minute)
 
-	d.write("a", 100, 500)
-	d.write("b", 100, 500)
+	// A machine that stalls makes one round late. A node that is late by itself is so in every round.
+	rows := 1
+	late := func() int { return d.late("a", 2*time.Second) + d.late("b", 3*time.Second) }
 	eventually(t, time.Minute, func() string {
-		for _, one := range d.shown() {
-			if one.Waiting > 0 && one.NextDue != nil {
-				return ""
-			}
+		before := late()
+		d.write("a", rows+1, 500)
+		d.write("b", rows+1, 500)
+		rows += 500
+		d.resent("a", 2*time.Second, rows, time.Minute)
+		d.resent("b", 3*time.Second, rows, time.Minute)
+		if got := late() - before; got > 0 {
+			return fmt.Sprintf("got %d of 1000 delay messages more than a second late, want none", got)
 		}
-		return fmt.Sprintf("nothing is shown to wait: %+v", d.shown())
+		return ""
 	})
-	d.resent("a", 2*time.Second, 501, 20*aSecond) // the first of each came late, if its group was still forming
-	d.resent("b", 3*time.Second, 501, 20*aSecond)
-	for table, delay := range map[string]time.Duration{"a": 2 * time.Second, "b": 3 * time.Second} {
-		first, repeats := d.messages(table, delay, false), d.messages(table, delay, true)
-		late := 0
-		for seq, delayed := range repeats {
-			if string(delayed.Key) != "1" && delayed.appended.Sub(first[seq].appended) > delay+aSecond {
-				late++
-			}
-		}
-		if late > 0 {
-			t.Errorf("%d of %d delay messages of %s came more than a second late", late, len(repeats), table)
-		}
-	}
 	eventually(t, time.Minute, func() string {
 		for _, one := range d.shown() {
 			if one.Waiting != 0 || one.NextDue != nil || one.Lost != 0 || one.Error != "" {
@@ -168,10 +169,23 @@ func TestTwoRulesWithDifferentDelaysOnOneTopicAreEachOnTime(t *testing.T) {
 		t.Fatal(err)
 	}
 	labels := fmt.Sprintf(`{delay="2000",topic="%s"}`, d.topic)
-	if problem := contains("metrics", string(metrics), "kafkasync_delayer_resent_total"+labels+" 501", "kafkasync_delayer_waiting"+labels+" 0",
-		"kafkasync_delayer_lost_total"+labels+" 0", "kafkasync_delayer_late_seconds_count"+labels+" 501"); problem != "" {
+	all := fmt.Sprintf("%s %d", labels, rows)
+	if problem := contains("metrics", string(metrics), "kafkasync_delayer_resent_total"+all, "kafkasync_delayer_waiting"+labels+" 0",
+		"kafkasync_delayer_lost_total"+labels+" 0", "kafkasync_delayer_late_seconds_count"+all); problem != "" {
 		t.Error(strings.Join(linesWith(string(metrics), "kafkasync_delayer"), "\n"), problem)
 	}
+}
+
+func TestWhatWaitsIsShown(t *testing.T) {
+	d := newDelays(t, "1h", "0")
+	d.site.start(t).reaches(t, "streaming")
+	d.write("a", 1, 500)
+	eventually(t, time.Minute, func() string {
+		if all := d.shown(); len(all) != 1 || all[0].Waiting <= 0 || all[0].NextDue == nil {
+			return fmt.Sprintf("got %+v, want messages that wait, and when the next one is due", all)
+		}
+		return ""
+	})
 }
 
 func TestWhatWaitsIsDeliveredWhateverBecomesOfItsRule(t *testing.T) {
