@@ -97,9 +97,15 @@ func passesAt(t *testing.T, topic string, p primary) {
 	if err := from.Await(t.Context(), pos); err != nil {
 		t.Errorf("got %v, want that it is published", err)
 	}
-	if err := passes(pos, time.Second); !errors.Is(err, context.DeadlineExceeded) || !strings.Contains(err.Error(), "has not passed offset") {
-		t.Errorf("got %v while the handler is busy, want that the time is over", err)
-	}
+	eventually(t, time.Minute, func() string { // on a busy machine the second may be over before the barrier has seen the offsets
+		err := passes(pos, time.Second)
+		if err == nil {
+			t.Error("got an open barrier while the handler is busy, want it closed")
+		} else if !errors.Is(err, context.DeadlineExceeded) || !strings.Contains(err.Error(), "has not passed offset") {
+			return fmt.Sprintf("got %v while the handler is busy, want that the time is over", err)
+		}
+		return ""
+	})
 	close(release)
 	err = passes(pos, time.Minute)
 	if _, is := handled.Load("2"); err != nil || !is {
