@@ -6,6 +6,8 @@ import (
 	"time"
 
 	"golang.org/x/sys/unix"
+
+	"github.com/kafkasync/kafkasync/source/sourcetest"
 )
 
 // Package peer tests what the option does.
@@ -33,6 +35,24 @@ func TestEveryConnectionEndsWhenTheMachineOfTheServerIsGone(t *testing.T) {
 		if err != nil || ms == 0 {
 			t.Errorf("%s: got a limit of %d ms and %v, want one", name, ms, err)
 		}
+	}
+}
+
+func TestFeedbackIsSentThriceWithinTheTimeoutOfTheServer(t *testing.T) {
+	r := newReading(t, "CREATE TABLE t (id int PRIMARY KEY)")
+	r.run(t, "ALTER ROLE postgres IN DATABASE "+quoteName(r.conn.Config().Database)+" SET wal_sender_timeout = '12s'")
+	s, memory := r.source(t, everything{}), sourcetest.Fresh()
+	head, err := s.Head(t.Context(), memory)
+	if err != nil {
+		t.Fatal(err)
+	}
+	opened, err := s.Open(t.Context(), head, memory.Again())
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer opened.Close()
+	if got, want := opened.(*stream).feedbackEvery, 4*time.Second; got != want {
+		t.Errorf("got feedback every %s, want every %s", got, want)
 	}
 }
 

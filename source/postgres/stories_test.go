@@ -10,7 +10,6 @@ import (
 	"time"
 
 	"github.com/jackc/pglogrepl"
-	"github.com/jackc/pgx/v5"
 
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/source"
@@ -239,27 +238,28 @@ func TestTablesOfEveryShape(t *testing.T) {
 	}
 }
 
-// Next is not called for longer than wal_sender_timeout, so only feedback keeps the server from closing the connection.
+// While Next is not called, only feedback keeps the server from closing the connection. TestFeedbackIsSentThriceWithinTheTimeoutOfTheServer
+// tests how often it is sent.
 func TestTheServerHearsFromUsWhileNobodyReads(t *testing.T) {
 	db := newDatabase(t, "CREATE TABLE t (id int PRIMARY KEY)")
-	role := "ALTER ROLE postgres IN DATABASE " + pgx.Identifier{db.conn.Config().Database}.Sanitize()
-	db.run(t, role+" SET wal_sender_timeout = '1s'")
 	p := db.begin(t, columns{"public.t": nil})
-	since := db.asked(t)
-	for db.asked(t).Sub(since) < 3*time.Second {
-		// The time is measured by the server's clock, with a query each time.
-		db.run(t, "SELECT pg_sleep(0.5)")
+	const replied = "SELECT reply_time FROM pg_stat_replication JOIN pg_replication_slots ON active_pid = pid WHERE slot_name = current_database()"
+	var last time.Time
+	for range 2 { // the first reply may belong to the start
+		eventually(t, func() bool {
+			var at *time.Time
+			if err := db.conn.QueryRow(t.Context(), replied).Scan(&at); err != nil {
+				t.Fatal(err)
+			}
+			if at == nil || !at.After(last) {
+				return false
+			}
+			last = *at
+			return true
+		})
 	}
 	db.run(t, "INSERT INTO t VALUES (1)")
 	p.wants(t, "public.t c id=1")
-}
-
-func (db *database) asked(t *testing.T) (now time.Time) {
-	t.Helper()
-	if err := db.conn.QueryRow(t.Context(), "SELECT clock_timestamp()").Scan(&now); err != nil {
-		t.Fatal(err)
-	}
-	return now
 }
 
 func TestWhatWouldLoseChangesStops(t *testing.T) {
