@@ -1,6 +1,7 @@
 package postgres_test
 
 import (
+	"context"
 	"fmt"
 	"net"
 	"strings"
@@ -60,6 +61,71 @@ func catchUp(t *testing.T, primary, standby *devstack.Postgres) {
 	}
 }
 
+// persist calls try until it succeeds, three times at most, and returns its last error.
+func persist(t *testing.T, try func() error) error {
+	t.Helper()
+	err := try()
+	for n := 1; n < 3 && err != nil && kafkasync.ClassOf(err) != kafkasync.Stop; n++ {
+		t.Logf("once more after: %v", err)
+		err = try()
+	}
+	return err
+}
+
+// beginPersistently is begin for connections with short time limits, which a busy machine may miss during a login. Until the first change
+// has come, for which the decoder logs in too, it begins again after an error, as a pipeline does.
+func (db *database) beginPersistently(t *testing.T, selector source.Selector) *tape {
+	t.Helper()
+	s, p := db.open(t, selector), &tape{memory: sourcetest.Fresh()}
+	if err := persist(t, func() (err error) {
+		p.pos, err = s.Head(t.Context(), p.memory)
+		return err
+	}); err != nil {
+		t.Fatalf("Head: %v", err)
+	}
+	head, r := p.pos, &reopening{t: t}
+	r.open = func() error {
+		p.memory = p.memory.Again()
+		stream, err := s.Open(t.Context(), head, p.memory)
+		if err == nil {
+			t.Cleanup(func() { _ = stream.Close() })
+			r.Stream, r.broken = stream, false
+		}
+		return err
+	}
+	if err := persist(t, r.open); err != nil {
+		t.Fatalf("Open: %v", err)
+	}
+	p.stream = r
+	return p
+}
+
+// reopening is a stream that is opened again if it fails before its first change.
+type reopening struct {
+	source.Stream
+
+	t             *testing.T
+	open          func() error
+	broken, begun bool
+}
+
+func (r *reopening) Next(ctx context.Context, b *source.Batch) error {
+	if r.begun {
+		return r.Stream.Next(ctx, b)
+	}
+	return persist(r.t, func() error {
+		if r.broken {
+			_ = r.Close() // its error is known
+			if err := r.open(); err != nil {
+				return err
+			}
+		}
+		err := r.Stream.Next(ctx, b)
+		r.broken, r.begun = err != nil, err == nil && len(b.Changes) > 0
+		return err
+	})
+}
+
 func TestOfSeveralHostsThePrimaryIsReadAndNoOther(t *testing.T) {
 	t.Parallel()
 	db, primary, standby := pair(t)
@@ -78,7 +144,7 @@ func TestOfSeveralHostsThePrimaryIsReadAndNoOther(t *testing.T) {
 			catchUp(t, primary, standby) // otherwise the database may not exist there yet
 			db.url = strings.Replace(direct, up, c.hosts, 1) + "?" + c.attrs
 			db.run(t, "TRUNCATE t")
-			p := db.begin(t, columns{"public.t": nil})
+			p := db.beginPersistently(t, columns{"public.t": nil})
 			db.run(t, "INSERT INTO t VALUES (1)") // the decoder describes the table over another connection
 			p.wants(t, "public.t c id=1")
 			ours := "SELECT count(*)::text FROM pg_stat_activity WHERE application_name LIKE 'kafkasync test%'"
@@ -141,7 +207,7 @@ func TestNoSettingOfTheDatabaseCutsALargeTransactionOff(t *testing.T) {
 	}
 	db.run(t, fmt.Sprintf("ALTER DATABASE %s SET default_transaction_read_only = on", name))
 	db.url += "?target_session_attrs=read-write"
-	p := db.begin(t, columns{"public.t": nil})
+	p := db.beginPersistently(t, columns{"public.t": nil})
 	// The transaction does not fit into the buffers between the server and us, so the server has to wait in the middle of it.
 	db.run(t, fmt.Sprintf("INSERT INTO t SELECT n, repeat('x', 1000) FROM generate_series(1, %d) n", rows))
 
