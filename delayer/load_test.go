@@ -34,6 +34,15 @@ const (
 type hole struct {
 	at         time.Time
 	partitions []int32
+	committed  places // the group's offsets at that time; nil if they are not known
+}
+
+// repeats reports whether the hole explains that the delay message of i came again. It was due at due, and had come first at first.
+func (h hole) repeats(i *entry, due, first time.Time) bool {
+	if h.committed == nil {
+		return h.covers(i.Partition, first, uncommitted, uncommitted) || h.covers(i.Partition, due, uncommitted, uncommitted)
+	}
+	return slices.Contains(h.partitions, i.Partition) && i.Offset >= h.committed[i.Partition] && !due.After(h.at)
 }
 
 // covers reports whether due lies in the partition's hole, from before it until after it.
@@ -133,7 +142,7 @@ func (v *verdict) delayMessage(delayMessage, i *entry, done []*entry) bool {
 	}
 	v.repeats++
 	for _, h := range v.holes { // only the loss of a process may cause a repetition
-		if h.covers(delayMessage.Partition, done[n].at, uncommitted, uncommitted) || h.covers(delayMessage.Partition, due, uncommitted, uncommitted) {
+		if h.repeats(i, due, done[n].at) {
 			v.reach = max(v.reach, h.at.Sub(done[n].at))
 			return false
 		}
@@ -289,13 +298,16 @@ func TestTheJudgeSeesEveryBrokenPromise(t *testing.T) {
 		}, nil, "out of order"},
 		{"a truncate has a delay message", func(all []entry) []entry { return append(all, record(9, 10_030, "", 't', 4, "delayed")) }, nil, "delay message of a truncate"},
 		{"a delay message comes again", again, nil, "AGAIN"},
-		{"a delay message comes again because a process was lost", again, []hole{{begin.Add(10_500 * time.Millisecond), []int32{0}}}, ""},
+		{"a delay message comes again because a process was lost", again, []hole{{at: begin.Add(10_500 * time.Millisecond), partitions: []int32{0}}}, ""},
 		{"a delay message that came late comes again because a process was lost", func(all []entry) []entry {
 			all[6].at, all[7].at, all[8].at = all[6].at.Add(5*time.Second), all[7].at.Add(5*time.Second), all[8].at.Add(5*time.Second)
 			return again(all)
-		}, []hole{{begin.Add(15_500 * time.Millisecond), []int32{0}}}, ""},
-		{"a delay message comes again because a process was lost, but later", again, []hole{{begin.Add(14 * time.Second), []int32{0}}}, "AGAIN"},
-		{"a delay message comes again because a process was lost, but of another partition", again, []hole{{begin.Add(10_500 * time.Millisecond), []int32{1}}}, "AGAIN"},
+		}, []hole{{at: begin.Add(15_500 * time.Millisecond), partitions: []int32{0}}}, ""},
+		{"a delay message comes again because a process was lost, but later", again, []hole{{at: begin.Add(14 * time.Second), partitions: []int32{0}}}, "AGAIN"},
+		{"a delay message comes again because a process was lost, but of another partition", again, []hole{{at: begin.Add(10_500 * time.Millisecond), partitions: []int32{1}}}, "AGAIN"},
+		{"a delay message comes again that was long not committed", again, []hole{{begin.Add(19 * time.Second), []int32{0}, places{0: 1}}}, ""},
+		{"a delay message comes again that was committed", again, []hole{{begin.Add(11 * time.Second), []int32{0}, places{0: 2}}}, "AGAIN"},
+		{"a delay message comes again that was not due at the loss", again, []hole{{begin.Add(10 * time.Second), []int32{0}, places{0: 1}}}, "AGAIN"},
 	}
 	for _, test := range tests {
 		t.Run(test.name, func(t *testing.T) {
@@ -314,7 +326,7 @@ func TestTheJudgeSeesEveryBrokenPromise(t *testing.T) {
 	if v := judge(slow, delay); v.punctual() != 75 {
 		t.Errorf("got %.1f%% in time, want 75%%: one of four was 1.46 s late", v.punctual())
 	}
-	if v := judge(slow, delay, hole{begin.Add(9 * time.Second), []int32{0}}); v.excused != 4 || len(v.late) != 0 {
+	if v := judge(slow, delay, hole{at: begin.Add(9 * time.Second), partitions: []int32{0}}); v.excused != 4 || len(v.late) != 0 {
 		t.Errorf("got %d excused, want all 4 that were due while nobody saw to them", v.excused)
 	}
 }
@@ -473,7 +485,7 @@ func TestUnderLoadEveryMessageIsSentAgainInTimeWhileProcessesAreLost(t *testing.
 	lose := func(name string, how func(testing.TB)) {
 		partitions := s.holders(t)[name]
 		how(t)
-		holes = append(holes, hole{time.Now(), partitions})
+		holes = append(holes, hole{at: time.Now(), partitions: partitions})
 		t.Logf("%s: %s is lost, with %d partitions", time.Since(began).Round(time.Second), name, len(partitions))
 	}
 	lose("a", a.kill)

@@ -34,6 +34,7 @@ func TestWhatWasDueWhileKafkaWasAwayIsSentWhenItIsBack(t *testing.T) {
 		s.publish(t, 1000*(n+1), 500)
 		written := time.Now()
 		s.waiting(t)
+		committed := s.committed(t)
 		if err := stop(); err != nil {
 			t.Fatal(err)
 		}
@@ -41,7 +42,7 @@ func TestWhatWasDueWhileKafkaWasAwayIsSentWhenItIsBack(t *testing.T) {
 		allDue := time.Now().Add(s.delay + time.Second)
 		// When the broker is back, the member's session has ended. The batch that was
 		// published when it became due is written but not committed, and comes once more.
-		holes = append(holes, hole{written.Add(s.delay), []int32{0, 1, 2}})
+		holes = append(holes, hole{written.Add(s.delay), []int32{0, 1, 2}, committed})
 		eventually(t, time.Minute, func() string {
 			if _, problem := r.Status().Snapshot(); problem == nil || !strings.Contains(problem.Error(), "Kafka at "+server.Brokers()+" is unreachable") {
 				return fmt.Sprintf("got the problem %q, want that Kafka is unreachable", problem)

@@ -263,8 +263,8 @@ func TestWhatAKilledProcessHadSentAndNotCommittedComesOnceMore(t *testing.T) {
 	s.held(t, "a")
 	s.publish(t, 0, 1000)
 	a.dies(t)
-	lost := hole{time.Now(), []int32{0, 1, 2}}
 	committed := s.committed(t)
+	lost := hole{time.Now(), []int32{0, 1, 2}, committed}
 	all := s.read(t)
 	before := delayMessages(all)
 	uncommitted := 0
@@ -322,7 +322,7 @@ func TestAFrozenProcessSendsNoMoreThanItHadInFlightWhenItWakes(t *testing.T) {
 	back := s.monotonic(t)
 	l := startLoad(t, s)
 	a.stopped(t)
-	lost := hole{time.Now(), partitions}
+	lost := hole{time.Now(), partitions, s.committed(t)}
 	s.held(t, "b")
 	passes(t, time.Now().Add(s.delay)) // so that messages become due that it must not send
 	a.wake(t)
