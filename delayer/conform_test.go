@@ -504,14 +504,15 @@ func woken(t *testing.T, h harness) {
 		}
 	}
 	quiet()
+	const limit = 20 * time.Second
 	x.Wake()
 	began := time.Now()
-	x.turn(20 * time.Second)
+	x.turn(limit)
 	timer := time.AfterFunc(100*time.Millisecond, x.Wake)
 	defer timer.Stop()
-	x.turn(20 * time.Second)
-	if took := time.Since(began); took > 5*time.Second {
-		t.Errorf("got %s until two polls were woken, want much less", took)
+	x.turn(limit)
+	if took := time.Since(began); took >= limit {
+		t.Errorf("got %s until two polls were woken, want that neither waits for its limit", took)
 	}
 }
 

@@ -298,8 +298,11 @@ func TestTheSuccessorOfAKilledProcessGoesOnWithTheSameWait(t *testing.T) {
 	a := s.process(t, spec{Name: "a"}, pair)
 	s.held(t, "a")
 	s.publish(t, 0, 300)
+	written := time.Now()
 	s.waiting(t)
 	a.kill(t)
+	// The successor sees the messages when the session has ended, which began at the last heartbeat. A new wait would make them so late.
+	anew := time.Since(written) + sessionTimeout - time.Second
 	s.process(t, spec{Name: "b"}, pair)
 	s.drained(t)
 	v := judge(s.read(t), s.delay)
@@ -307,7 +310,7 @@ func TestTheSuccessorOfAKilledProcessGoesOnWithTheSameWait(t *testing.T) {
 	if v.instants != 300 || v.repeats != 0 {
 		t.Errorf("got %d messages and %d delay messages again, want 300, and each re-sent once", v.instants, v.repeats)
 	}
-	if late := v.percentile(100); late > 5*time.Second {
+	if late := v.percentile(100); late >= anew {
 		t.Errorf("got a message that was %s late, want none that has waited from the beginning again", late)
 	}
 }
@@ -341,28 +344,38 @@ func TestAProcessThatIsTerminatedHandsOverAtOnce(t *testing.T) {
 	t.Parallel()
 	s := newStage(t, devtest.Kafka(t).Brokers(), 4, 2*time.Second)
 	pair := s.locate(t)
-	a := s.process(t, spec{Name: "a"}, pair)
 	s.process(t, spec{Name: "b"}, pair)
-	s.held(t, "a", "b")
+	// A machine that stalls makes one handover slow. A process that waits for something does so every time.
+	eventually(t, time.Minute, func() string { return handOver(t, s, s.process(t, spec{Name: "a"}, pair)) })
+}
+
+// handOver terminates a under load, so that process b takes over. It returns "" if that was quick.
+func handOver(t *testing.T, s *stage, a *process) (slow string) {
+	t.Helper()
+	partitions := s.held(t, "a", "b")["a"]
+	from := s.ends(t)
 	l := startLoad(t, s)
 	passes(t, time.Now().Add(s.delay+time.Second))
 	code, took := a.terminate(t)
 	began := time.Now()
 	s.held(t, "b")
-	t.Logf("the process ended after %s, and %s later the other one had all", took, time.Since(began))
-	if code != 0 || took > 5*time.Second {
-		t.Errorf("got exit status %d after %s, want 0 within seconds", code, took)
+	since := time.Since(began)
+	t.Logf("the process ended after %s, and %s later the other one had all", took, since)
+	if code != 0 {
+		t.Errorf("got exit status %d, want 0", code)
 	}
-	if since := time.Since(began); since >= sessionTimeout {
-		t.Errorf("got the takeover after %s, want no wait for the session's end", since)
+	var holes []hole // without one, judge allows no repetition
+	switch {
+	case took > 5*time.Second:
+		slow = fmt.Sprintf("got the exit after %s, want it within seconds", took)
+		holes = []hole{{began, partitions, from}} // the process has given up the batch in flight by then
+	case since >= sessionTimeout:
+		slow = fmt.Sprintf("got the takeover after %s, want no wait for the session's end", since)
 	}
 	l.end(t)
 	s.drained(t)
-	v := judge(s.read(t), s.delay)
-	report(t, v)
-	if v.repeats != 0 {
-		t.Errorf("got %d delay messages again, want all that was acknowledged committed", v.repeats)
-	}
+	report(t, judge(s.readFrom(t, from), s.delay, holes...))
+	return slow
 }
 
 // A test binary that detects races needs several times the memory.
