@@ -137,7 +137,7 @@ func runProcess(text string) error {
 	if err := json.Unmarshal([]byte(text), &s); err != nil {
 		return err
 	}
-	cfg := (&stage{brokers: s.Brokers, topic: s.Topic}).config()
+	cfg := (&stage{brokers: s.Brokers, topic: s.Topic}).brief()
 	if s.Hold {
 		cfg.Memory = s.Memory
 		return runHandler(cfg, consumer.HandlerFunc(func(ctx context.Context, _ []kafkasync.Message) error {

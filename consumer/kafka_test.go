@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"slices"
+	"strconv"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -92,25 +93,29 @@ func TestABatchThatFailsHoldsUpItsPartitionAlone(t *testing.T) {
 	}
 }
 
-// The handler takes longer than a session, which lasts 6 s.
+// The handler takes longer than a session.
 func TestASlowHandlerStopsNoHeartbeat(t *testing.T) {
+	t.Parallel()
+	const session = 15 * time.Second // longer than a stall of a busy machine
 	s := newStage(t, 2)
+	cfg := s.config()
+	cfg.Kafka["session.timeout.ms"] = strconv.FormatInt(session.Milliseconds(), 10)
 	s.publish(t, 0, 0, 1)
 	var r recorder
 	began := time.Now()
 	var calls atomic.Int32
-	run(t, s.config(), consumer.HandlerFunc(func(ctx context.Context, batch []kafkasync.Message) error {
+	run(t, cfg, consumer.HandlerFunc(func(ctx context.Context, batch []kafkasync.Message) error {
 		if batch[0].Partition == 0 && batch[0].Offset == 0 {
 			calls.Add(1)
 			select {
-			case <-time.After(9 * time.Second):
+			case <-time.After(session + 3*time.Second):
 			case <-ctx.Done():
 				t.Errorf("the partition was taken away after %s: %v", time.Since(began), context.Cause(ctx))
 			}
 		}
 		return r.Handle(ctx, batch)
 	}))
-	for n := 1; time.Since(began) < 8*time.Second; n++ {
+	for n := 1; time.Since(began) < session+2*time.Second; n++ {
 		s.publish(t, 1, 0, 1)
 		eventually(t, "the other partition goes on", func() bool { return len(r.offsets(1)) == n })
 	}
@@ -206,7 +211,6 @@ func TestAStaticMemberComesBackUnnoticed(t *testing.T) {
 	s := newStage(t, 2)
 	one, two := s.config(), s.config()
 	one.Instance, two.Instance = "one", "two"
-	one.Kafka["session.timeout.ms"], two.Kafka["session.timeout.ms"] = "30000", "30000"
 	var a, b, again recorder
 	first := run(t, one, &a)
 	second := run(t, two, &b)

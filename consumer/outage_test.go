@@ -28,7 +28,7 @@ func TestKafkaMayBeAwayForAWhile(t *testing.T) {
 	inside, release := make(chan struct{}), make(chan struct{})
 	var r recorder
 	first := true
-	c := run(t, s.config(), consumer.HandlerFunc(func(ctx context.Context, batch []kafkasync.Message) error {
+	c := run(t, s.brief(), consumer.HandlerFunc(func(ctx context.Context, batch []kafkasync.Message) error {
 		if first { // only one partition has messages
 			first = false
 			close(inside)
@@ -80,7 +80,7 @@ func TestEveryMemberComesBackWhenKafkaDoes(t *testing.T) {
 	var all []*running
 	for group := range 10 {
 		for range 2 {
-			cfg := s.config()
+			cfg := s.brief()
 			cfg.Name += strconv.Itoa(group)
 			all = append(all, run(t, cfg, consumer.HandlerFunc(func(context.Context, []kafkasync.Message) error {
 				<-time.After(20 * time.Millisecond)

@@ -151,12 +151,19 @@ func (s *stage) raw(t testing.TB, records ...*kgo.Record) {
 	}
 }
 
-// config returns the configuration that each test varies.
+// config returns the configuration that each test varies. Its session outlasts a stall of a busy machine.
 func (s *stage) config() consumer.Config {
 	return consumer.Config{
 		Brokers: []string{s.brokers}, Topics: []string{s.topic}, Name: s.topic, RetryMin: 10 * time.Millisecond, RetryMax: 100 * time.Millisecond,
-		Kafka: map[string]string{"session.timeout.ms": "6000", "heartbeat.interval.ms": "200"},
+		Kafka: map[string]string{"session.timeout.ms": "30000", "heartbeat.interval.ms": "200"},
 	}
+}
+
+// brief is config with the shortest session that the brokers allow, for a test in which one is to end.
+func (s *stage) brief() consumer.Config {
+	cfg := s.config()
+	cfg.Kafka["session.timeout.ms"] = "6000"
+	return cfg
 }
 
 // running is a consumer that a test has started.
