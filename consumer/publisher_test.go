@@ -9,6 +9,7 @@ import (
 	"strings"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/kafkasync/kafkasync"
@@ -113,6 +114,15 @@ func answering(t *testing.T, answer func(w http.ResponseWriter, r *http.Request)
 	return strings.TrimPrefix(server.URL, "http://")
 }
 
+// nodes answers requests by their host without a network, so that the time can be simulated.
+type nodes map[string]http.HandlerFunc
+
+func (n nodes) RoundTrip(r *http.Request) (*http.Response, error) {
+	w := httptest.NewRecorder()
+	n[r.URL.Host](w, r)
+	return w.Result(), nil
+}
+
 // A node that the others do not reach has the position of the time when it was cut off.
 func TestANodeWithoutALeaderIsNotTheOnlyOneThatIsAsked(t *testing.T) {
 	status := func(leader, position string) http.HandlerFunc {
@@ -122,7 +132,7 @@ func TestANodeWithoutALeaderIsNotTheOnlyOneThatIsAsked(t *testing.T) {
 	}
 	old, fresh := answering(t, status("", "738:1:0/FF")), answering(t, status("b", "738:1:0/200"))
 	p := consumer.Publisher{Nodes: []string{old, fresh}}
-	soon, cancel := context.WithTimeout(t.Context(), 5*time.Second)
+	soon, cancel := context.WithTimeout(t.Context(), patience)
 	defer cancel()
 	if err := p.Await(soon, "0/100"); err != nil {
 		t.Errorf("got %v, want what the node with a leader knows", err)
@@ -135,11 +145,11 @@ func TestANodeWithoutALeaderIsNotTheOnlyOneThatIsAsked(t *testing.T) {
 
 func TestAPublisherIsAskedUntilItIsFarEnough(t *testing.T) {
 	var asked, down atomic.Int64
-	away := answering(t, func(w http.ResponseWriter, _ *http.Request) {
+	away := func(w http.ResponseWriter, _ *http.Request) {
 		down.Add(1)
 		http.Error(w, "encoding the status: see the log of this node", http.StatusInternalServerError)
-	})
-	node := answering(t, func(w http.ResponseWriter, r *http.Request) {
+	}
+	node := func(w http.ResponseWriter, r *http.Request) {
 		if r.URL.Path != "/api/status" || r.Header.Get("Authorization") != "Bearer secret" {
 			http.Error(w, "this needs http.read_token as a bearer token", http.StatusUnauthorized)
 			return
@@ -149,20 +159,24 @@ func TestAPublisherIsAskedUntilItIsFarEnough(t *testing.T) {
 			position = "738:1:0/101"
 		}
 		_, _ = fmt.Fprintf(w, `{"pipelines": [{"name": "blog", "position": "mysql:"}, {"name": "shop", "state": "streaming", "position": %q, "more": {}}]}`, position)
-	})
-	p := consumer.Publisher{Nodes: []string{away, "http://" + node + "/"}, Pipeline: "shop", Token: "secret"}
-	if err := p.Await(t.Context(), "0/100"); err != nil || asked.Load() != 4 || down.Load() != 4 {
-		t.Errorf("got %v after %d looks, want to pass at the fourth one, with a node beside it that fails (%d times)", err, asked.Load(), down.Load())
 	}
-	soon, cancel := context.WithTimeout(t.Context(), 300*time.Millisecond)
-	defer cancel()
-	err := p.Await(soon, "7/0")
-	for _, want := range []string{"everything up to 7/0", `pipeline shop is streaming, its position is "738:1:0/101"`} {
-		if !errors.Is(err, context.DeadlineExceeded) || !strings.Contains(err.Error(), want) {
-			t.Errorf("got %v, want that the time is over, and %q", err, want)
+	synctest.Test(t, func(t *testing.T) {
+		client := &http.Client{Transport: nodes{"away": away, "node": node}}
+		p := consumer.Publisher{Nodes: []string{"away", "http://node/"}, Pipeline: "shop", Token: "secret", Client: client}
+		if err := p.Await(t.Context(), "0/100"); err != nil || asked.Load() != 4 || down.Load() != 4 {
+			t.Errorf("got %v after %d looks, want to pass at the fourth one, with a node beside it that fails (%d times)", err, asked.Load(), down.Load())
 		}
-	}
+		soon, cancel := context.WithTimeout(t.Context(), 300*time.Millisecond)
+		defer cancel()
+		err := p.Await(soon, "7/0")
+		for _, want := range []string{"everything up to 7/0", `pipeline shop is streaming, its position is "738:1:0/101"`} {
+			if !errors.Is(err, context.DeadlineExceeded) || !strings.Contains(err.Error(), want) {
+				t.Errorf("got %v, want that the time is over, and %q", err, want)
+			}
+		}
+	})
 
+	p := consumer.Publisher{Nodes: []string{answering(t, away), "http://" + answering(t, node) + "/"}, Pipeline: "shop", Token: "secret"}
 	tests := []struct {
 		name   string
 		change func(*consumer.Publisher)
