@@ -37,8 +37,11 @@ func TestAReplicaIsAwaitedUntilItShowsTheChange(t *testing.T) {
 		t.Fatal(err)
 	}
 	execute(t, here, "SELECT pg_wal_replay_pause()")
-	execute(t, there, "INSERT INTO products VALUES (1)")
-	// The commit record begins here or later, and ends behind it.
+	// The commit record begins here or later, and ends behind it. The place is taken after the pause: the primary also writes
+	// records by itself, with which the replica may have passed an earlier one.
+	if err := there.QueryRow(t.Context(), "INSERT INTO products VALUES (1) RETURNING pg_current_wal_insert_lsn()::text").Scan(&before); err != nil {
+		t.Fatal(err)
+	}
 	batch := []kafkasync.Message{{Op: kafkasync.Created, Pos: before}, {Op: kafkasync.Updated}}
 
 	if err := consumer.AwaitReplica(t.Context(), batch, asking(there)); err != nil {
