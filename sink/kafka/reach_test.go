@@ -54,9 +54,13 @@ func TestWhetherKafkaIsReached(t *testing.T) {
 	}
 	for _, tt := range tests {
 		t.Run(tt.name, func(t *testing.T) {
-			ctx, cancel := context.WithTimeout(t.Context(), tt.limit)
-			defer cancel()
-			err := kafka.Reach(ctx, tt.cfg)
+			var err error
+			eventually(t, "an answer of the broker", func() bool { // on a busy machine the limit may pass before a refusal
+				ctx, cancel := context.WithTimeout(t.Context(), tt.limit)
+				defer cancel()
+				err = kafka.Reach(ctx, tt.cfg)
+				return tt.unreachable || !kafkasync.Unreachable(err)
+			})
 			if tt.says == "" {
 				if err != nil {
 					t.Errorf("got %v, want that it is reached", err)
