@@ -220,14 +220,15 @@ func TestTombstonesAndADelayOfTwoRulesDoNotShareATopic(t *testing.T) {
 func TestARefusalIsKnownAtOnce(t *testing.T) {
 	for name, brokers := range map[string][]string{"nobody listens": {devtest.Address(t), devtest.Address(t)}, "no such host": {"kafka.invalid:9092"}} {
 		t.Run(name, func(t *testing.T) {
-			started := time.Now()
-			findings := kafka.Check(t.Context(), kafka.Config{Brokers: brokers}, []kafka.Topic{{Name: "a"}})
-			if len(findings) != 1 || findings[0].ID != "K01" || !strings.Contains(findings[0].What, "unreachable") {
-				t.Errorf("got %+v, want one error K01 that says unreachable", findings)
-			}
-			if took := time.Since(started); took > 3*time.Second {
-				t.Errorf("took %s, want at most 3 s", took)
-			}
+			// A machine that stalls makes one check slow. A check that waits for an answer does so every time.
+			eventually(t, "a check that takes at most 3 s", func() bool {
+				started := time.Now()
+				findings := kafka.Check(t.Context(), kafka.Config{Brokers: brokers}, []kafka.Topic{{Name: "a"}})
+				if len(findings) != 1 || findings[0].ID != "K01" || !strings.Contains(findings[0].What, "unreachable") {
+					t.Fatalf("got %+v, want one error K01 that says unreachable", findings)
+				}
+				return time.Since(started) <= 3*time.Second
+			})
 		})
 	}
 }

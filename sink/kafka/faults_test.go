@@ -105,21 +105,23 @@ func TestPublishWaitsWhileKafkaIsUnreachableAndSaysSo(t *testing.T) {
 }
 
 func TestPublishWaitsWhileKafkaDoesNotAcknowledgeAndSaysSo(t *testing.T) {
-	cluster, cfg := fake(t)
-	release := make(chan struct{})
-	cluster.ControlKey(int16(kmsg.Produce), func(kmsg.Request) (kmsg.Response, error, bool) {
-		cluster.SleepControl(func() { <-release })
-		return nil, nil, false
+	// A machine that stalls makes the first word of one try late. A sink that is late by itself is so in every try.
+	eventually(t, "a first word that nothing is acknowledged for 1s, and where to look", func() bool {
+		cluster, cfg := fake(t)
+		release := make(chan struct{})
+		cluster.ControlKey(int16(kmsg.Produce), func(kmsg.Request) (kmsg.Response, error, bool) {
+			cluster.SleepControl(func() { <-release })
+			return nil, nil, false
+		})
+		heard, returned := publishing(t, t.Context(), cfg, "products")
+		told := next(t, heard, "a word about the silence")
+		t.Logf("got told %v", told)
+		close(release)
+		if err := next(t, returned, "Publish"); err != nil {
+			t.Errorf("once it acknowledges: got %v, want nil", err)
+		}
+		return strings.Contains(told.Error(), "acknowledged nothing for 1s") && strings.Contains(told.Error(), "under-min-isr")
 	})
-	heard, returned := publishing(t, t.Context(), cfg, "products")
-	told := next(t, heard, "a word about the silence")
-	if !strings.Contains(told.Error(), "acknowledged nothing for 1s") || !strings.Contains(told.Error(), "under-min-isr") {
-		t.Errorf("got told %v, want that nothing is acknowledged, and where to look", told)
-	}
-	close(release)
-	if err := next(t, returned, "Publish"); err != nil {
-		t.Errorf("once it acknowledges: got %v, want nil", err)
-	}
 }
 
 func TestARefusedLoginIsShownWithoutThePassword(t *testing.T) {

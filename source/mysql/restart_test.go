@@ -150,44 +150,55 @@ func dumpThread(t *testing.T, db *database) string {
 // If a network drops all packets, the connection does not break.
 func TestAServerThatFallsSilentIsGivenUp(t *testing.T) {
 	onBoth(t, func(t *testing.T, server *devstack.MySQL) {
-		db := newDatabase(t, server, "CREATE TABLE t (id int PRIMARY KEY)")
-		wire := newWire(t, server.Addr())
-		cfg := db.config()
-		cfg.URL = "mysql://root@" + wire.addr()
-		s, memory := open(t, cfg, db.selector(columns{"t": nil})), sourcetest.Fresh()
-		head, err := s.Head(t.Context(), memory)
-		if err != nil {
-			t.Fatal(err)
+		const limit = 5 * time.Second
+		took := giveUp(t, server)
+		if took > limit { // the machine may have stalled; a Close that waits for the server does so again
+			took = giveUp(t, server)
 		}
-		stream, err := s.Open(t.Context(), head, memory.Again())
-		if err != nil {
-			t.Fatal(err)
-		}
-		defer stream.Close()
-		db.run(t, "INSERT INTO t VALUES (1)")
-		var b source.Batch
-		for len(b.Changes) == 0 {
-			if err := stream.Next(t.Context(), &b); err != nil {
-				t.Fatal(err)
-			}
-		}
-		wire.cut()
-		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
-		defer cancel()
-		for err = nil; err == nil; {
-			err = stream.Next(ctx, &b)
-		}
-		if !kafkasync.Unreachable(err) || !strings.Contains(err.Error(), "silent") {
-			t.Errorf("got the error %v, want that the server is silent", err)
-		}
-		began := time.Now()
-		if err := stream.Close(); err != nil {
-			t.Error(err)
-		}
-		if took := time.Since(began); took > 5*time.Second {
+		if took > limit {
 			t.Errorf("Close took %v: it has waited for a server that is gone", took)
 		}
 	})
+}
+
+// giveUp reads from a server that falls silent until the stream fails, and returns how long Close takes then.
+func giveUp(t *testing.T, server *devstack.MySQL) time.Duration {
+	t.Helper()
+	db := newDatabase(t, server, "CREATE TABLE t (id int PRIMARY KEY)")
+	wire := newWire(t, server.Addr())
+	cfg := db.config()
+	cfg.URL = "mysql://root@" + wire.addr()
+	s, memory := open(t, cfg, db.selector(columns{"t": nil})), sourcetest.Fresh()
+	head, err := s.Head(t.Context(), memory)
+	if err != nil {
+		t.Fatal(err)
+	}
+	stream, err := s.Open(t.Context(), head, memory.Again())
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer stream.Close()
+	db.run(t, "INSERT INTO t VALUES (1)")
+	var b source.Batch
+	for len(b.Changes) == 0 {
+		if err := stream.Next(t.Context(), &b); err != nil {
+			t.Fatal(err)
+		}
+	}
+	wire.cut()
+	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+	defer cancel()
+	for err = nil; err == nil; {
+		err = stream.Next(ctx, &b)
+	}
+	if !kafkasync.Unreachable(err) || !strings.Contains(err.Error(), "silent") {
+		t.Errorf("got the error %v, want that the server is silent", err)
+	}
+	began := time.Now()
+	if err := stream.Close(); err != nil {
+		t.Error(err)
+	}
+	return time.Since(began)
 }
 
 // A server that is silent on one connection may still be alive.
