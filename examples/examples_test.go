@@ -12,6 +12,7 @@ import (
 	"slices"
 	"strconv"
 	"testing"
+	"time"
 
 	"github.com/redis/go-redis/v9"
 
@@ -225,19 +226,26 @@ func (w *world) freshens(t *testing.T, cache *devstack.Program, entries *redis.C
 		t.Fatal(err)
 	}
 	page, key := fmt.Sprintf("http://%s/products/%d", cache.Addr(), id), fmt.Sprintf("product:%d", id)
-	_, old, err := get(t.Context(), page)
-	if err != nil {
-		t.Fatal(err)
-	}
-	w.exec(t, "UPDATE products SET name = 'parasol' WHERE id = $1", id)
+	var old []byte
 	w.eventually(t, func() string {
-		n, err := entries.Exists(t.Context(), key).Result()
-		return problem(err, n == 0, "%s was changed and is still in the cache", key)
+		var err error
+		if _, old, err = get(t.Context(), page); err != nil {
+			t.Fatal(err)
+		}
+		began := time.Now()
+		w.exec(t, "UPDATE products SET name = name || ' again' WHERE id = $1", id)
+		w.eventually(t, func() string {
+			n, err := entries.Exists(t.Context(), key).Result()
+			return problem(err, n == 0, "%s was changed and is still in the cache", key)
+		})
+		// The slow reader: it has loaded the row before the change.
+		if err := entries.Set(t.Context(), key, old, 0).Err(); err != nil {
+			t.Fatal(err)
+		}
+		// A reader that is slower than the delay, as on a machine that stalls, may come after the delay message. That needs another change.
+		took := time.Since(began)
+		return problem(nil, took < delay, "the old row was back %s after the change, want it before the delay message", took)
 	})
-	// The slow reader: it has loaded the row before the change.
-	if err := entries.Set(t.Context(), key, old, 0).Err(); err != nil {
-		t.Fatal(err)
-	}
 	w.eventually(t, func() string {
 		_, body, err := get(t.Context(), page)
 		return problem(err, string(body) != string(old), "the cache answers with %s, which is old", body)

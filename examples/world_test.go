@@ -27,6 +27,9 @@ import (
 // patience is how long a test waits for what has to happen.
 const patience = time.Minute
 
+// delay is that of the table products.
+const delay = 8 * time.Second
+
 // world is a Postgres with the table products, a Kafka, and a node of kafkasync between them.
 type world struct {
 	bin      string // where what is built here is
@@ -74,7 +77,7 @@ func build(t *testing.T, module, dir string, packages ...string) {
 func (w *world) file(t *testing.T, dir string, port int) string {
 	t.Helper()
 	path := filepath.Join(dir, "kafkasync.yaml")
-	rules := strings.Replace(string(block(t, "yaml")), "- match: public.products\n", fmt.Sprintf("- {match: public.products, topic: %s, delay: 8s}\n", w.topic), 1)
+	rules := strings.Replace(string(block(t, "yaml")), "- match: public.products\n", fmt.Sprintf("- {match: public.products, topic: %s, delay: %s}\n", w.topic, delay), 1)
 	text := fmt.Sprintf(`
 name: examples
 data_dir: %s
