@@ -503,16 +503,24 @@ func woken(t *testing.T, h harness) {
 			x.turn(time.Second)
 		}
 	}
-	quiet()
-	const limit = 20 * time.Second
-	x.Wake()
-	began := time.Now()
-	x.turn(limit)
-	timer := time.AfterFunc(100*time.Millisecond, x.Wake)
-	defer timer.Stop()
-	x.turn(limit)
-	if took := time.Since(began); took >= limit {
-		t.Errorf("got %s until two polls were woken, want that neither waits for its limit", took)
+	wake := func() time.Duration {
+		quiet()
+		x.Wake()
+		began := time.Now()
+		x.turn(20 * time.Second)
+		timer := time.AfterFunc(100*time.Millisecond, x.Wake)
+		defer timer.Stop()
+		x.turn(20 * time.Second)
+		return time.Since(began)
+	}
+	// The limit must be short, because other events end a poll too. So a stall of the machine needs a second try.
+	const limit = 5 * time.Second
+	took := wake()
+	if took > limit {
+		took = wake()
+	}
+	if took > limit {
+		t.Errorf("got %s until two polls were woken, want much less", took)
 	}
 }
 
