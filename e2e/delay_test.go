@@ -148,6 +148,7 @@ func TestTwoRulesWithDifferentDelaysOnOneTopicAreEachOnTime(t *testing.T) {
 		d.resent("a", 2*time.Second, rows, time.Minute)
 		d.resent("b", 3*time.Second, rows, time.Minute)
 		if got := late() - before; got > 0 {
+			t.Logf("%d delay messages of this round were late", got)
 			return fmt.Sprintf("got %d of 1000 delay messages more than a second late, want none", got)
 		}
 		return ""
