@@ -193,7 +193,9 @@ func (c *checkup) warnOfAbandoned(id string, s standby) bool {
 	if c.slot != nil {
 		most += c.slot.Retained
 	}
-	if synchronises := c.server.Version >= 170000 && !s.SyncOff; !synchronises && s.Slot.Retained < most {
+	synchronises := c.server.Version >= 170000 && !s.SyncOff
+	ignored := c.server.Patroni && !s.Feedback // Patroni switches hot_standby_feedback on where it copies a slot
+	if !synchronises && !ignored && s.Slot.Retained < most {
 		return false // another program may copy it
 	}
 	c.Warnf(id, "it keeps its log for that slot until its disk is full, and the slot of the primary is missing after a failover to it",

@@ -57,6 +57,18 @@ func TestASlotThatNobodyMovesIsToldFromACopy(t *testing.T) {
 	}
 }
 
+// With ignore_slots, each switchover leaves the slot on the former primary.
+func TestASlotThatPatroniHasLeftBehindIsNotTakenForACopy(t *testing.T) {
+	for _, feedback := range []bool{false, true} {
+		checks := &checkup{server: serverFacts{Version: 150000, Patroni: true}, slot: &slotState{}}
+		checks.checkCopies([]standby{{Address: "db1:5432", Slot: &slotState{Name: "kafkasync_shop"}, Feedback: feedback}})
+		got := checks.All()
+		if len(got) != 1 || strings.HasPrefix(got[0].Fix, "SELECT pg_drop_replication_slot(") == feedback {
+			t.Errorf("hot_standby_feedback %t: got %+v, want the statement that drops the slot: %t", feedback, got, !feedback)
+		}
+	}
+}
+
 // No server as old as this is at hand for tests.
 func TestAnOldServerIsWarnedOfATableWhosePartitionsAloneHaveKeys(t *testing.T) {
 	key := []index{{Primary: true, Usable: true, Columns: []string{"id"}}}
