@@ -69,6 +69,18 @@ func TestASlotThatPatroniHasLeftBehindIsNotTakenForACopy(t *testing.T) {
 	}
 }
 
+// patronictl edit-config gives all members one value. After a switchover, the new primary would wait for its own slot, and send nothing.
+func TestWithPatroniEachMemberNamesTheStandbysThatItWaitsFor(t *testing.T) {
+	for _, listed := range [][]string{nil, {"db1"}} {
+		checks := &checkup{server: serverFacts{Version: 180000, Patroni: true}}
+		checks.checkWaiting(true, []physicalSlot{{Name: "db2", Active: true}}, listed)
+		got := checks.All()
+		if len(got) != 1 || strings.Contains(got[0].Fix, "edit-config") || !strings.Contains(got[0].Fix, "each member") || !strings.Contains(got[0].Fix, "'db2'") {
+			t.Errorf("with %q listed: got %+v, want a setting in the file of each member, 'db2' on this one", listed, got)
+		}
+	}
+}
+
 // No server as old as this is at hand for tests.
 func TestAnOldServerIsWarnedOfATableWhosePartitionsAloneHaveKeys(t *testing.T) {
 	key := []index{{Primary: true, Usable: true, Columns: []string{"id"}}}

@@ -113,6 +113,9 @@ func (s *serverFacts) set(to setting) string {
 		assign = to.name + " = " + to.value
 	}
 	switch {
+	case p.name == patroni && to.name == "synchronized_standby_slots": // with one value for all, a promoted standby would wait for itself
+		return p.advice(join("set " + to.name + " under postgresql.parameters in the file of each member, to the slots of the others (on the primary: " +
+			quoteText(to.value) + "), then patronictl reload"))
 	case p.name == patroni:
 		return fmt.Sprintf("patronictl edit-config --pg %s # %s", quoteText(to.name+"="+to.value), join("see "+hostedPage))
 	case to.name == "wal_level" && p.logical != "":
