@@ -248,8 +248,8 @@ func (c *checkup) hintUnlisted(ctx context.Context, conn *pgx.Conn) {
 	}
 }
 
-// checkPatroni says how to keep Patroni from dropping the slot. Whenever it or Postgres starts, it drops the slots that nobody reads at
-// that moment and that its configuration does not name. The server does not show that configuration.
+// checkPatroni says how to keep Patroni from dropping the slot. Whenever it or Postgres starts, it drops the slots that its
+// configuration does not name, each as soon as nobody reads it. The server does not show that configuration.
 func (c *checkup) checkPatroni() {
 	if !c.server.Patroni {
 		return
