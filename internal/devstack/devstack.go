@@ -41,7 +41,7 @@ const (
 	ComponentRedis     Component = "redis"      // Debian's package of the server
 	ComponentRuby      Component = "ruby"       // with Rails, Puma, the drivers of ActiveRecord, and the C library of the gem rdkafka
 
-	ComponentOpenSearch Component = "opensearch" // the search engine, from conda-forge
+	ComponentOpenSearch Component = "opensearch" // the search engine, from conda-forge; in its place: ElasticsearchVersion
 	ComponentRegistry   Component = "registry"   // Apicurio, a schema registry, from Maven
 
 	ComponentPrometheus Component = "prometheus" // the server and promtool: see PrometheusProgram
@@ -63,7 +63,7 @@ func installers() map[Component]installer {
 		ComponentMariaDB:    {flavourMariaDB().installed, flavourMariaDB().install},
 		ComponentPrometheus: {prometheusInstalled, installPrometheus},
 		ComponentRuby:       {rubyInstalled, installRuby},
-		ComponentOpenSearch: {openSearchInstalled, installOpenSearch},
+		ComponentOpenSearch: {openSearch().installed, installOpenSearch},
 		ComponentRegistry:   {registryInstalled, installRegistry},
 		ComponentKcat:       fromApt("kcat", "kcat"),
 		ComponentSystemd:    fromApt("systemd-analyze", "systemd"),
@@ -72,6 +72,10 @@ func installers() map[Component]installer {
 	}
 	for _, r := range postgresReleases() {
 		all[PostgresVersion(r.version)] = installer{r.installed, r.install}
+	}
+	for version := range elasticsearchReleases() {
+		install := func(ctx context.Context, log io.Writer) error { return installElasticsearch(ctx, log, version) }
+		all[ElasticsearchVersion(version)] = installer{elasticsearch(version).installed, install}
 	}
 	return all
 }

@@ -16,32 +16,57 @@ const (
 	openSearchVersion = "3.5.0"
 	// nobody is the user of the server, which refuses to run as root.
 	nobody = 65534
+	// quickSearch has only Java's first compiler: the server starts faster, and tests are too short to gain from the second one.
+	quickSearch = "-Xms512m -Xmx512m -XX:TieredStopAtLevel=1"
 )
 
-// openSearchDir returns the folder of the installed program, which the user nobody can read.
-func openSearchDir() (string, error) {
-	if os.Geteuid() == 0 {
-		return "/var/cache/kafkasync/opensearch-" + openSearchVersion, nil
-	}
-	cache, err := cacheDir()
-	return filepath.Join(cache, "opensearch-"+openSearchVersion), err
+// searchEngine is what differs between OpenSearch and Elasticsearch. Its folders are relative to searchCache.
+type searchEngine struct {
+	name     string // in lower case, also that of its program and of its file of settings
+	prefix   string // of its environment variables
+	folder   string // exists once it is installed
+	home     string // has bin and config
+	jvm      string // has the package of conda-forge with its Java
+	settings string // beside those that both have
 }
 
-func openSearchInstalled() bool {
-	dir, err := openSearchDir()
-	return err == nil && exists(dir)
+func openSearch() searchEngine {
+	const folder = "opensearch-" + openSearchVersion
+	return searchEngine{name: "OpenSearch", prefix: "OPENSEARCH", folder: folder, home: filepath.Join(folder, "libexec", "opensearch"), jvm: folder}
+}
+
+// searchCache returns the folder of the installed programs, which the user nobody can read.
+func searchCache() (string, error) {
+	if os.Geteuid() == 0 {
+		return "/var/cache/kafkasync", nil
+	}
+	return cacheDir()
+}
+
+func createSearchCache() (string, error) {
+	cache, err := searchCache()
+	if err != nil {
+		return "", err
+	}
+	if err := errors.Join(os.MkdirAll(cache, 0o755), os.Chmod(cache, 0o755)); err != nil {
+		return "", fmt.Errorf("creating the cache folder: %w", err)
+	}
+	return cache, nil
+}
+
+func (e searchEngine) installed() bool {
+	cache, err := searchCache()
+	return err == nil && exists(filepath.Join(cache, e.folder))
 }
 
 // installOpenSearch installs the package of conda-forge, which has its own Java.
 func installOpenSearch(ctx context.Context, log io.Writer) error {
-	dir, err := openSearchDir()
+	cache, err := createSearchCache()
 	if err != nil {
 		return err
 	}
+	dir := filepath.Join(cache, openSearch().folder)
 	announce(log, "OpenSearch %s (740 MB) into %s", openSearchVersion, dir)
-	if err := errors.Join(os.MkdirAll(filepath.Dir(dir), 0o755), os.Chmod(filepath.Dir(dir), 0o755)); err != nil {
-		return fmt.Errorf("creating the cache folder: %w", err)
-	}
 	if err := fromConda(ctx, dir, "opensearch="+openSearchVersion); err != nil {
 		return err
 	}
@@ -51,31 +76,35 @@ func installOpenSearch(ctx context.Context, log io.Writer) error {
 	return nil
 }
 
-// OpenSearch is a search engine of one node, without a login.
+// OpenSearch is a search engine of one node, without a login. StartElasticsearch returns one that is Elasticsearch.
 type OpenSearch struct {
 	*instance
-	home string
-	java string // the options of Java
-	port int
+	engine searchEngine
+	cache  string // what searchCache returns
+	java   string // the options of Java
+	port   int
 }
 
 // StartOpenSearch starts a server and returns once it answers. ctx limits only the start; the server then runs until Close.
 func StartOpenSearch(ctx context.Context) (*OpenSearch, error) {
-	// Only Java's first compiler: the server starts faster, and tests are too short to gain from the second one.
-	return StartOpenSearchWith(ctx, "-Xms512m -Xmx512m -XX:TieredStopAtLevel=1")
+	return StartOpenSearchWith(ctx, quickSearch)
 }
 
 // StartOpenSearchWith is like StartOpenSearch, with these options of Java.
 func StartOpenSearchWith(ctx context.Context, java string) (*OpenSearch, error) {
-	dir, err := openSearchDir()
-	if err != nil || !exists(dir) {
-		return nil, errors.Join(err, errors.New("this machine has no OpenSearch: devstack.Install was not called"))
+	return openSearch().start(ctx, java)
+}
+
+func (e searchEngine) start(ctx context.Context, java string) (*OpenSearch, error) {
+	cache, err := searchCache()
+	if err != nil || !e.installed() {
+		return nil, errors.Join(err, fmt.Errorf("this machine has no %s: devstack.Install was not called", e.name))
 	}
-	inst, err := newInstance("OpenSearch", "", "KILL")
+	inst, err := newInstance(e.name, "", "KILL")
 	if err != nil {
 		return nil, err
 	}
-	s := &OpenSearch{instance: inst, home: filepath.Join(dir, "libexec", "opensearch"), java: java}
+	s := &OpenSearch{instance: inst, engine: e, cache: cache, java: java}
 	if err := onFreePorts(ctx, 2, func(ports []int) error {
 		s.port = ports[0]
 		if err := s.configure(ctx, ports[1]); err != nil {
@@ -92,22 +121,22 @@ func StartOpenSearchWith(ctx context.Context, java string) (*OpenSearch, error) 
 func (s *OpenSearch) configure(ctx context.Context, transport int) error {
 	file := func(name string) string { return filepath.Join(s.dir, name) }
 	if err := os.RemoveAll(file("config")); err != nil {
-		return fmt.Errorf("configuring OpenSearch: %w", err)
+		return fmt.Errorf("configuring %s: %w", s.name, err)
 	}
-	if err := run(ctx, "", "cp", "-r", filepath.Join(s.home, "config"), file("config")); err != nil {
+	if err := run(ctx, "", "cp", "-r", filepath.Join(s.cache, s.engine.home, "config"), file("config")); err != nil {
 		return err
 	}
 	settings := fmt.Sprintf("discovery.type: single-node\nnetwork.host: 127.0.0.1\nhttp.port: %d\ntransport.port: %d\npath.data: %s\npath.logs: %s\n"+
-		"cluster.routing.allocation.disk.threshold_enabled: false\n", s.port, transport, file("data"), file("logs"))
+		"cluster.routing.allocation.disk.threshold_enabled: false\n", s.port, transport, file("data"), file("logs")) + s.engine.settings
 	java, err := os.ReadFile(file("config/jvm.options"))
 	if err != nil {
-		return fmt.Errorf("configuring OpenSearch: %w", err)
+		return fmt.Errorf("configuring %s: %w", s.name, err)
 	}
 	options := strings.NewReplacer("logs/gc.log", file("logs/gc.log"), "logs/hs_err", file("logs/hs_err"), "-XX:HeapDumpPath=data", "-XX:HeapDumpPath="+file("data")).Replace(string(java))
-	err = errors.Join(os.WriteFile(file("config/opensearch.yml"), []byte(settings), 0o644), os.WriteFile(file("config/jvm.options"), []byte(options), 0o644),
-		os.MkdirAll(file("data"), 0o755), os.MkdirAll(file("logs"), 0o755))
+	err = errors.Join(os.WriteFile(file("config/"+strings.ToLower(s.name)+".yml"), []byte(settings), 0o644), os.WriteFile(file("config/jvm.options"), []byte(options), 0o644),
+		os.MkdirAll(file("data"), 0o755), os.MkdirAll(file("logs"), 0o755), os.MkdirAll(file("tmp"), 0o755))
 	if err != nil {
-		return fmt.Errorf("configuring OpenSearch: %w", err)
+		return fmt.Errorf("configuring %s: %w", s.name, err)
 	}
 	if os.Geteuid() != 0 {
 		return nil
@@ -117,9 +146,11 @@ func (s *OpenSearch) configure(ctx context.Context, transport int) error {
 
 // Start starts the server again after Kill, on the same port and folder.
 func (s *OpenSearch) Start(ctx context.Context) error {
+	e := s.engine
 	c := command{line: []string{
-		"env", "HOME=" + s.dir, "OPENSEARCH_PATH_CONF=" + filepath.Join(s.dir, "config"), "OPENSEARCH_JAVA_OPTS=" + s.java,
-		"OPENSEARCH_JAVA_HOME=" + filepath.Join(s.home, "..", "..", "lib", "jvm"), filepath.Join(s.home, "bin", "opensearch"),
+		"env", "HOME=" + s.dir, e.prefix + "_PATH_CONF=" + filepath.Join(s.dir, "config"), e.prefix + "_JAVA_OPTS=" + s.java,
+		e.prefix + "_TMPDIR=" + filepath.Join(s.dir, "tmp"), // or each start would leave a folder among the temporary files of the system
+		e.prefix + "_JAVA_HOME=" + filepath.Join(s.cache, e.jvm, "lib", "jvm"), filepath.Join(s.cache, e.home, "bin", strings.ToLower(e.name)),
 	}}
 	if os.Geteuid() == 0 {
 		c.user = &syscall.Credential{Uid: nobody, Gid: nobody}
@@ -147,7 +178,15 @@ func (s *OpenSearch) answers(ctx context.Context) bool {
 func (s *OpenSearch) URL() string { return "http://" + loopback(s.port) }
 
 // Kill ends the server with SIGKILL.
-func (s *OpenSearch) Kill() error { return s.end(syscall.SIGKILL) }
+func (s *OpenSearch) Kill() error {
+	pid := s.pid()
+	if pid == 0 {
+		return nil
+	}
+	// From Elasticsearch 8 on, the server is a child of the program. Left alone it would stop cleanly, and write to its folder meanwhile.
+	children := childrenOf(pid)
+	return errors.Join(s.end(syscall.SIGKILL), killAll(children))
+}
 
 // Close kills the server and removes its folder.
-func (s *OpenSearch) Close() error { return s.close(syscall.SIGKILL) }
+func (s *OpenSearch) Close() error { return errors.Join(s.Kill(), s.close(syscall.SIGKILL)) }

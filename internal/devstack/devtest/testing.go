@@ -187,9 +187,17 @@ func Kafka(t testing.TB) *devstack.Kafka {
 	}, devstack.ComponentKafka)
 }
 
-// OpenSearch returns the process's OpenSearch.
+// elasticsearchVariable is the environment variable with a version of Elasticsearch that takes the place of OpenSearch: "7.17", "8.15" or "9.1".
+const elasticsearchVariable = "DEVTEST_ELASTICSEARCH"
+
+// OpenSearch returns the process's OpenSearch, or the Elasticsearch that DEVTEST_ELASTICSEARCH names.
 func OpenSearch(t testing.TB) *devstack.OpenSearch {
 	t.Helper()
+	if version := os.Getenv(elasticsearchVariable); version != "" {
+		return search.get(t, func(ctx context.Context) (*devstack.OpenSearch, error) {
+			return devstack.StartElasticsearch(ctx, version)
+		}, devstack.ElasticsearchVersion(version))
+	}
 	return search.get(t, devstack.StartOpenSearch, devstack.ComponentOpenSearch)
 }
 
