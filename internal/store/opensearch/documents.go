@@ -2,6 +2,7 @@ package opensearch
 
 import (
 	"bytes"
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -82,9 +83,15 @@ const hashBase = 36
 
 // bulk sends one request, and adds the documents that the engine does not take to refused.
 func (x *Index) bulk(ctx context.Context, fill string, body []byte, refused map[string]error) error {
+	const bulk = "/_bulk?require_alias=true&filter_path=errors,items.*._id,items.*.status,items.*.error,items.delete._index"
+	alias := x.writeAlias(fill)
 	var answer json.RawMessage
-	if err := x.client.send(ctx, http.MethodPost, pathOf(x.writeAlias(fill), "/_bulk?require_alias=true&filter_path=errors,items.*._id,items.*.status,items.*.error"), body, &answer); err != nil {
+	if err := x.client.send(ctx, http.MethodPost, pathOf(alias, bulk), body, &answer); err != nil {
 		return err
+	}
+	// require_alias does not hold for deletes. If the alias is gone, the engine makes an index of its name to keep their versions, and reports success.
+	if bytes.Contains(answer, []byte(`"_index":"`+alias+`"`)) {
+		return cmp.Or(x.client.send(ctx, http.MethodDelete, pathOf(alias, ""), nil, nil), store.ErrLost)
 	}
 	if bytes.HasPrefix(answer, []byte(`{"errors":false`)) { // to decode the items would take as long as to make the documents
 		return nil

@@ -208,6 +208,21 @@ func TestAnIndexThatTakesNothingRefusesNoDocument(t *testing.T) {
 	}
 }
 
+func TestAWriteToADeletedIndexMakesNoOther(t *testing.T) {
+	gone := store.Document{ID: "1", Version: 11}
+	for name, docs := range map[string][]store.Document{"a document": {doc("2")}, "a delete": {gone}, "both": {gone, doc("2")}} {
+		e := open(t, "")
+		e.fill(t, "1")
+		e.ask(t, "DELETE", "ALIAS-1", "")
+		if _, err := e.Write(t.Context(), "1", docs); !errors.Is(err, store.ErrLost) {
+			t.Errorf("%s: got %v, want %v", name, err, store.ErrLost)
+		}
+		if left := e.ask(t, "GET", "_cat/indices/ALIAS-*", ""); left != "" {
+			t.Errorf("%s: got the index %s, want none", name, left)
+		}
+	}
+}
+
 func TestWrongSettingsAreExplained(t *testing.T) {
 	says(t, open(t, `{"mappings": {"properties": {"price": {"type": "money"}}}}`).Create(t.Context(), "1"), "money", "settings:")
 	path := filepath.Join(t.TempDir(), "settings.json")
@@ -226,7 +241,7 @@ func TestFormattingTheSettingsChangesNothing(t *testing.T) {
 	}
 }
 
-// The server of the tests has no login and takes 100 MB, and Elasticsearch cannot run here. So these answers are scripted.
+// The server of the tests has no login and takes 100 MB. So these answers are scripted.
 func TestLoginsTLSAndLargeRequests(t *testing.T) {
 	server := httptest.NewTLSServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		user, password, _ := r.BasicAuth()
