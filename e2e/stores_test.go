@@ -196,7 +196,9 @@ func TestAStoreLooksAfterItself(t *testing.T) {
 	s.follows(t)
 	s.equals(shopQuery)
 
-	s.search.must(t, http.MethodDelete, "-2*", "")
+	// By its name, since Elasticsearch from 8 on deletes nothing by a wildcard.
+	index := strings.TrimSpace(searchIndex{s.search.url, "_cat/indices/"}.must(t, http.MethodGet, s.search.alias+"?h=index", ""))
+	searchIndex{s.search.url, index}.must(t, http.MethodDelete, "", "")
 	s.equals(shopQuery)
 	s.follows(t)
 	s.changesItsQuery()
