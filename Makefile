@@ -77,12 +77,14 @@ chaos-consumers: ## An index and a cache fed by consumers that are killed, froze
 page: ## The status page in Chromium, which has to be installed (apt-get install chromium): checks, and pictures in .cache/page
 	go test -tags browser -count=1 -run '^TestPageInABrowser$$' ./internal/web
 
-versions: ## The tests of the Postgres source on each version from 14 to 18
+versions: ## The tests of the Postgres source on each version from 14 to 18, and those of stores on Elasticsearch 7.17, 8.15 and 9.1
 	@# 14 has no publication with row filters, column lists or whole schemas.
 	DEVTEST_POSTGRES=14 go test -count=1 ./source/postgres -skip 'TestAPublicationIsReadWithWhatItHides|TestATableOfAPublishedSchemaJoinsByItself|/a_column_list|/a_row_filter|/a_publication_with_a_filter|/its_schema_is_published'
 	for v in 15 16; do DEVTEST_POSTGRES=$$v go test -count=1 ./source/postgres; done
 	@# From 17 on a physical slot, in the place of ours, is taken for that of a standby as well.
 	for v in 17 18; do DEVTEST_POSTGRES=$$v go test -count=1 ./source/postgres -skip '/a_physical_slot'; done
+	for v in 7.17 8.15 9.1; do export DEVTEST_ELASTICSEARCH=$$v; go test -count=1 ./internal/store/opensearch; \
+		go test -count=1 -timeout 20m ./e2e -run '^Test(AStoreLooksAfterItself|TheFirstFillOfAStore|StoresEqualTheirQuery)/^postgres$$'; done
 
 short: ## The unit tests only: no servers, seconds
 	go test -short -shuffle=on ./...
