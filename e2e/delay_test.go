@@ -73,8 +73,8 @@ func (d *delays) messages(table string, delay time.Duration, repeats bool) map[i
 	return found
 }
 
-// resent waits for the delay messages of all rows that were written with a delay, and looks at each. late is how late one may be.
-func (d *delays) resent(table string, delay time.Duration, rows int, late time.Duration) {
+// resent waits for the delay messages of all rows that were written with a delay, and looks at each.
+func (d *delays) resent(table string, delay time.Duration, rows int) {
 	d.t.Helper()
 	var repeats map[int64]message
 	eventually(d.t, time.Minute, func() string {
@@ -92,8 +92,8 @@ func (d *delays) resent(table string, delay time.Duration, rows int, late time.D
 		switch after := delayed.appended.Sub(m.appended); {
 		case !ok:
 			d.t.Errorf("%s: a delay message of nothing", where(&delayed))
-		case after < delay || after > delay+late:
-			d.t.Errorf("%s: came %s after its message, want %s, and at most %s later", where(&delayed), after, delay, late)
+		case after < delay || after > delay+time.Minute:
+			d.t.Errorf("%s: came %s after its message, want %s, and at most a minute later", where(&delayed), after, delay)
 		case string(delayed.Key) != string(m.Key) || string(delayed.Value) != string(m.Value) || delayed.Op != m.Op ||
 			delayed.Pipeline != m.Pipeline || delayed.Pos != m.Pos || !delayed.Committed.Equal(m.Committed) || delayed.Partition != m.Partition:
 			d.t.Errorf("got the delay message %+v, want what its message is: %+v", delayed, m)
@@ -134,8 +134,8 @@ func TestTwoRulesWithDifferentDelaysOnOneTopicAreEachOnTime(t *testing.T) {
 	n.reaches(t, "streaming")
 	d.write("a", 1, 1)
 	d.write("b", 1, 1)
-	d.resent("a", 2*time.Second, 1, time.Minute) // the groups have formed
-	d.resent("b", 3*time.Second, 1, time.Minute)
+	d.resent("a", 2*time.Second, 1) // the groups have formed
+	d.resent("b", 3*time.Second, 1)
 
 	// A machine that stalls makes one round late. A node that is late by itself is so in every round.
 	rows := 1
@@ -145,8 +145,8 @@ func TestTwoRulesWithDifferentDelaysOnOneTopicAreEachOnTime(t *testing.T) {
 		d.write("a", rows+1, 500)
 		d.write("b", rows+1, 500)
 		rows += 500
-		d.resent("a", 2*time.Second, rows, time.Minute)
-		d.resent("b", 3*time.Second, rows, time.Minute)
+		d.resent("a", 2*time.Second, rows)
+		d.resent("b", 3*time.Second, rows)
 		if got := late() - before; got > 0 {
 			t.Logf("%d delay messages of this round were late", got)
 			return fmt.Sprintf("got %d of 1000 delay messages more than a second late, want none", got)
@@ -207,9 +207,9 @@ func TestWhatWaitsIsDeliveredWhateverBecomesOfItsRule(t *testing.T) {
 	n = d.site.start(t)
 	n.reaches(t, "streaming")
 
-	d.resent("a", 4*time.Second, 200, time.Minute)
-	d.resent("b", 5*time.Second, 200, time.Minute)
-	d.resent("b", 2*time.Second, 100, time.Minute)
+	d.resent("a", 4*time.Second, 200)
+	d.resent("b", 5*time.Second, 200)
+	d.resent("b", 2*time.Second, 100)
 	if got := len(d.messages("a", 0, false)); got != 100 {
 		t.Errorf("got %d messages of a without a delay, want 100", got)
 	}

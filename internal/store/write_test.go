@@ -288,7 +288,7 @@ func TestAProcessThatIsTakenForDeadLeavesATargetWithoutAMarkToOthers(t *testing.
 		}
 		go func() { _ = store.Run(t.Context()) }()
 		fillsAfter := func(d time.Duration) int {
-			time.Sleep(d)
+			wait.For(t.Context(), d)
 			var r record.Report
 			store.describe(&r)
 			return len(r.Fills)
