@@ -151,7 +151,7 @@ func (op *operator) steerBackfill(ctx context.Context, o web.SteerBackfill) (web
 			one.SetFault(nil)
 		case "cancel":
 			if failed {
-				one.Gaps = nil // a canceled backfill keeps others from closing its gaps, which the failed one did not
+				one.Gaps = nil // the gaps of a canceled backfill are not closed by themselves, and these still should be
 			}
 			one.State, one.Ended = backfill.Canceled, time.Now()
 			one.SetFault(nil) // an error would show it as failed

@@ -54,7 +54,7 @@ func (s *Schema) Writer(p *route.Payload, id int) *Writer {
 	for i, column := range p.Names {
 		if at := s.find(s.fieldName(column)); at >= 0 {
 			one := &w.slots[at]
-			// After a refused migration that would be every value, and KaufmannEx cannot tell the bytes of a text from those of a decimal.
+			// If the type of the column has changed, every value could become text, which KaufmannEx would read as the bytes of a decimal.
 			retyped := p.Format.Bare && typeIn(s.format, p.Types[i], p.Encoding) != one.Type
 			one.column, one.orText = i, (one.Base == source.TypeUnsigned || one.Base > source.TypeText) && !retyped
 		} else {

@@ -223,7 +223,10 @@ func (f *fill) sweepUnseen(ctx context.Context, version int64) error {
 	if err != nil {
 		return err
 	}
-	if known := answer.Record.Fill(f.name); known != nil && known.MoreRefused && (known != answer.Record.Next || !known.Adopt) {
+	switch known := answer.Record.Fill(f.name); {
+	case known == nil, 2*known.Swept >= version: // meanwhile the leader has replaced the fill, or has ordered all rows again for the refused ones
+		return nil
+	case known.MoreRefused && (known != answer.Record.Next || !known.Adopt):
 		return &kafkasync.Fault{
 			Class: kafkasync.Wait,
 			What:  fmt.Sprintf("more than %d documents are refused, and would be deleted with those whose rows are gone, so none is deleted yet", record.MostRefused),

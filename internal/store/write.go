@@ -148,7 +148,7 @@ func (f *fill) load(ctx context.Context, docs []Document, use func(loaded []Docu
 		refused, size, err := f.loadPart(ctx, part)
 		age := time.Now().Round(0).Sub(began) // by the wall clock, since the monotonic one stands still while the machine sleeps
 		switch {
-		case errors.Is(err, errTooMany), err == nil && age > mostAge && len(part) > 1: // the search for a few slow rows can take that long
+		case errors.Is(err, errTooMany), err == nil && age > mostAge && len(part) > 1: // too old to be written: a smaller part is faster
 			most = int64(len(part) / 2)
 			f.fitting.Store(most)
 			continue
