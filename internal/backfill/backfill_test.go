@@ -120,6 +120,22 @@ func TestAGapWaitsForTransactionsThatWereOpen(t *testing.T) {
 	})
 }
 
+func TestAnOperatorStopsABackfillThatWaitsForATransaction(t *testing.T) {
+	for _, state := range []backfill.State{backfill.Paused, backfill.Canceled} {
+		synctest.Test(t, func(t *testing.T) {
+			w := newWorld(10)
+			w.view.Gaps = []source.Gap{gap(items)}
+			w.unsettle = time.Hour
+			defer w.run(t, nil)()
+			w.until(t, time.Hour, "it says what it waits for", func() bool { return len(w.view.Backfills) == 1 })
+			w.steer(t, state)
+			if pass(3 * time.Hour); w.came() != 0 || len(w.View().Backfills) != 1 {
+				t.Errorf("got %d messages and %+v, want only the backfill that is %s", w.came(), w.View().Backfills, state)
+			}
+		})
+	}
+}
+
 // The connection of the log stays open when a password is changed, so nothing else fails.
 func TestAGapSaysThatTheDatabaseRefusesTheLogin(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {

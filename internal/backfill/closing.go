@@ -15,12 +15,15 @@ import (
 // longOpen is how long a gap waits for open transactions before the status says so.
 const longOpen = 10 * time.Minute
 
-// unclosed returns the tables with gaps that a backfill is to close and that none has taken: those that it can close now, and those that wait
-// for the settler.
-func (s *schedule) unclosed(gaps []source.Gap, taken map[source.Gap]bool) (now, later map[string]bool) {
+// gapsByTable holds gaps by the name of their table.
+type gapsByTable map[string][]source.Gap
+
+// unclosed returns the gaps that a backfill is to close and that none has taken: those that it can close now, and those that wait for the
+// settler.
+func (s *schedule) unclosed(gaps []source.Gap, taken map[source.Gap]bool) (now, later gapsByTable) {
 	s.receiveClosable()
 	var open []source.Gap
-	now, later = map[string]bool{}, map[string]bool{}
+	now, later = gapsByTable{}, gapsByTable{}
 	still := map[source.Gap]bool{}
 	s.early = map[string]bool{}
 	for _, g := range gaps {
@@ -35,7 +38,7 @@ func (s *schedule) unclosed(gaps []source.Gap, taken map[source.Gap]bool) (now, 
 			s.early[g.Table] = true
 		}
 		if s.Mode.Closes(g) && !taken[g] {
-			tables[g.Table] = true
+			tables[g.Table] = append(tables[g.Table], g)
 		}
 	}
 	s.closable = still
@@ -71,8 +74,8 @@ func (s *schedule) receiveClosable() {
 
 // beginClosing begins a backfill for each of the tables, and drops those whose gaps were closed otherwise. If the last one has
 // repaired the table a moment ago, the cause seems to return: then it rests first, and more gaps may gather.
-func (s *schedule) beginClosing(tables map[string]bool) {
-	maps.DeleteFunc(s.backfills, func(_ string, b *active) bool { return b.ID == 0 && !tables[b.Table] })
+func (s *schedule) beginClosing(tables gapsByTable) {
+	maps.DeleteFunc(s.backfills, func(_ string, b *active) bool { return b.ID == 0 && tables[b.Table] == nil })
 	for table := range tables {
 		one := Backfill{Table: table, Why: Closing, State: Running}
 		if s.backfills[key(&one)] == nil {
@@ -85,13 +88,14 @@ func (s *schedule) beginClosing(tables map[string]bool) {
 	}
 }
 
-// reportUnsettled stores a backfill that waits for each of the tables, so that status and metrics say why their gaps stay open.
-func (s *schedule) reportUnsettled(ctx context.Context, tables map[string]bool) {
+// reportUnsettled stores a backfill that waits for each of the tables, so that status and metrics say why their gaps stay open. It takes
+// the gaps, or another one would begin for them if an operator paused or canceled it.
+func (s *schedule) reportUnsettled(ctx context.Context, tables gapsByTable) {
 	if s.unsettled == nil || len(tables) == 0 || s.Store.Ready(ctx, false) != nil {
 		return
 	}
-	for table := range tables {
-		b := &active{Backfill: Backfill{Table: table, Why: Closing, State: Running, Total: -1}}
+	for table, gaps := range tables {
+		b := &active{Backfill: Backfill{Table: table, Why: Closing, State: Running, Total: -1, Gaps: gaps}}
 		b.SetFault(s.unsettled)
 		if err := s.save(ctx, b, nil); err != nil {
 			s.Logger.DebugContext(ctx, "storing why a backfill waits", "table", table, "err", err)

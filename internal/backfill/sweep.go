@@ -190,7 +190,8 @@ func (w *worker) outdated(b *active) bool {
 	if before := w.schedule.complete[b.Table].Rows; 2*b.Rows < before && 2*b.Total >= before {
 		return true
 	}
-	return b.Why == Closing && slices.ContainsFunc(w.Store.View().Gaps, func(g source.Gap) bool {
+	// One that has found no row reads from the beginning at each look anyway. If it began again, so would the hour that its sweep waits.
+	return b.Why == Closing && b.Rows > 0 && slices.ContainsFunc(w.Store.View().Gaps, func(g source.Gap) bool {
 		return g.Table == b.Table && w.schedule.closable[g] && !slices.Contains(b.Gaps, g)
 	})
 }

@@ -155,6 +155,21 @@ func TestTheSweepOfAnEmptyTableWaitsAnHourIfItIsNotKnownWhatItHad(t *testing.T) 
 	}
 }
 
+// A job empties a queue again and again, with a statement that is logged without its rows.
+func TestNewLossesDoNotPutOffTheSweepOfAnEmptyTable(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		w := newWorld(0)
+		defer w.run(t, nil)()
+		for n := range 7 {
+			w.lose(source.Position(strconv.Itoa(n)), "a statement was logged without its rows")
+			pass(10 * time.Minute)
+		}
+		if got := w.sweeps(); got != 1 {
+			t.Errorf("got %d sweeps in 70 minutes, want one", got)
+		}
+	})
+}
+
 // Its rows came as changes, so no backfill has counted them.
 func TestATableThatWasEmptyAtFirstIsNotTakenForOneThatAlwaysWas(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
