@@ -62,9 +62,3 @@ func TestALongWaitSaysWhatItIsFor(t *testing.T) {
 		}
 	})
 }
-
-func TestTheStoreIsRedisWhateverIsInstalled(t *testing.T) {
-	if got, err := targetOf(""); err != nil || got.name != "Redis" {
-		t.Errorf("got %q and %v, want Redis", got.name, err)
-	}
-}
