@@ -256,13 +256,7 @@ func (s *stage) committedOf(t testing.TB, topic string, partitions int) []int64 
 // eventually waits for a condition.
 func eventually(t testing.TB, what string, is func() bool) {
 	t.Helper()
-	for deadline := time.Now().Add(patience); time.Now().Before(deadline); {
-		if is() {
-			return
-		}
-		<-time.After(5 * time.Millisecond)
-	}
-	t.Fatalf("waited in vain: %s", what)
+	devtest.Until(t, patience, what, is)
 }
 
 // text is a buffer that several goroutines may write to.

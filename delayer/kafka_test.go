@@ -492,17 +492,7 @@ func (r *running) counts(s *stage) delayer.Counts {
 // eventually asks until the answer is "", and fails the test with the last answer if that takes too long.
 func eventually(t testing.TB, limit time.Duration, problem func() string) {
 	t.Helper()
-	deadline := time.NewTimer(limit)
-	defer deadline.Stop()
-	tick := time.NewTicker(20 * time.Millisecond)
-	defer tick.Stop()
-	for said := problem(); said != ""; said = problem() {
-		select {
-		case <-tick.C:
-		case <-deadline.C:
-			t.Fatalf("after %s: %s", limit, said)
-		}
-	}
+	devtest.Eventually(t, limit, problem)
 }
 
 // passes waits until a given time, such as the end of a delay.

@@ -138,23 +138,7 @@ func seeded(t testing.TB) uint64 {
 // The limit is generous: it is there for what never happens.
 func eventually(t testing.TB, limit time.Duration, ask func() (problem string)) {
 	t.Helper()
-	deadline := time.Now().Add(limit)
-	tick := time.NewTicker(20 * time.Millisecond)
-	defer tick.Stop()
-	for {
-		problem := ask()
-		if problem == "" {
-			return
-		}
-		if time.Now().After(deadline) {
-			t.Fatalf("after %s: %s", limit, problem)
-		}
-		select {
-		case <-tick.C:
-		case <-t.Context().Done():
-			t.Fatal(problem)
-		}
-	}
+	devtest.Eventually(t, limit, ask)
 }
 
 // contains is an answer for eventually: what of the wanted parts is not in text.

@@ -266,11 +266,7 @@ func problem(err error, good bool, format string, args ...any) string {
 // eventually asks until the answer is "", and fails the test if that takes too long or a program ends.
 func (w *world) eventually(t *testing.T, ask func() (problem string)) {
 	t.Helper()
-	var answer string
-	for deadline := time.Now().Add(patience); time.Now().Before(deadline); {
-		if answer = ask(); answer == "" {
-			return
-		}
+	devtest.Eventually(t, patience, func() string {
 		for _, p := range w.programs {
 			select {
 			case <-p.Ended():
@@ -278,9 +274,8 @@ func (w *world) eventually(t *testing.T, ask func() (problem string)) {
 			default:
 			}
 		}
-		<-time.After(20 * time.Millisecond)
-	}
-	t.Fatalf("waited in vain: %s", answer)
+		return ask()
+	})
 }
 
 // terminate ends a program as a supervisor does, and waits.

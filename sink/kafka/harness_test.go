@@ -1,7 +1,6 @@
 package kafka_test
 
 import (
-	"context"
 	"fmt"
 	"net"
 	"strings"
@@ -183,17 +182,7 @@ func exists(t testing.TB, a *ck.AdminClient, name string) bool {
 // eventually waits for a condition.
 func eventually(t testing.TB, what string, ok func() bool) {
 	t.Helper()
-	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
-	defer cancel()
-	tick := time.NewTicker(20 * time.Millisecond)
-	defer tick.Stop()
-	for !ok() {
-		select {
-		case <-tick.C:
-		case <-ctx.Done():
-			t.Fatalf("waited too long: %s", what)
-		}
-	}
+	devtest.Until(t, time.Minute, what, ok)
 }
 
 // silent returns the address of a server that accepts connections and never answers.

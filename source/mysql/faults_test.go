@@ -358,18 +358,8 @@ func TestAnotherReaderWithOurServerIDStopsNothing(t *testing.T) {
 
 func eventually(t *testing.T, done func() bool) {
 	t.Helper()
-	const limit = 3 * time.Minute // the pause between two listings of the tables is 50 times as long as a listing takes on a busy machine
-	ctx, cancel := context.WithTimeout(t.Context(), limit)
-	defer cancel()
-	tick := time.NewTicker(50 * time.Millisecond)
-	defer tick.Stop()
-	for !done() {
-		select {
-		case <-ctx.Done():
-			t.Fatalf("waited %s in vain", limit)
-		case <-tick.C:
-		}
-	}
+	// The pause between two listings of the tables is 50 times as long as a listing takes on a busy machine.
+	devtest.Until(t, 3*time.Minute, "a condition", done)
 }
 
 // A replica that was made from a backup has nothing in its log of a domain in which nothing was written since.

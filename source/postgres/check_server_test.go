@@ -93,18 +93,7 @@ func replica(t *testing.T, url, kind string) func() {
 // eventually waits until done returns true.
 func eventually(t *testing.T, done func() bool) {
 	t.Helper()
-	const patience = 2 * time.Minute
-	ctx, cancel := context.WithTimeout(t.Context(), patience)
-	defer cancel()
-	tick := time.NewTicker(50 * time.Millisecond)
-	defer tick.Stop()
-	for !done() {
-		select {
-		case <-ctx.Done():
-			t.Fatalf("waited %s in vain", patience)
-		case <-tick.C:
-		}
-	}
+	devtest.Until(t, 2*time.Minute, "a condition", done)
 }
 
 func TestALoginThatTheServerRefusesIsCuredByWhatIsPrinted(t *testing.T) {
