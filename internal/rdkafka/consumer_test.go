@@ -22,7 +22,8 @@ func filled(t *testing.T, n int) string {
 	t.Helper()
 	cluster := broker(t, 2)
 	brokers := strings.Join(cluster.ListenAddrs(), ",")
-	p := open(t, map[string]string{"bootstrap.servers": brokers})
+	// A fetch brings at least one whole batch. Without a limit, their size depends on timing, up to 10,000 records.
+	p := open(t, map[string]string{"bootstrap.servers": brokers, "batch.num.messages": "500"})
 	products := topic(t, p)
 	var batch rdkafka.Batch
 	for i := range n {

@@ -96,6 +96,7 @@ func readFrom(t testing.TB, brokers []string, topic string, n int) []record {
 				continue
 			}
 			records = append(records, decode(t, e))
+			deadline = time.Now().Add(time.Minute) // a busy machine reads slowly: only a minute without a record is a failure
 		case ck.PartitionEOF:
 			ended[e.Partition] = true
 		case ck.Error:
