@@ -53,6 +53,15 @@ func (i *instance) end(sig syscall.Signal) error {
 	return errors.Join(err, i.guard.forget())
 }
 
+// kill ends the process and its children with SIGKILL.
+func (i *instance) kill() error {
+	var children []int
+	if pid := i.pid(); pid != 0 {
+		children = childrenOf(pid)
+	}
+	return errors.Join(i.end(syscall.SIGKILL), killAll(children))
+}
+
 // close stops the process and the guard, which removes a temporary folder.
 func (i *instance) close(sig syscall.Signal) error {
 	return errors.Join(i.end(sig), i.guard.close())

@@ -177,16 +177,9 @@ func (s *OpenSearch) answers(ctx context.Context) bool {
 // URL returns the server's address; it stays the same after a restart.
 func (s *OpenSearch) URL() string { return "http://" + loopback(s.port) }
 
-// Kill ends the server with SIGKILL.
-func (s *OpenSearch) Kill() error {
-	pid := s.pid()
-	if pid == 0 {
-		return nil
-	}
-	// From Elasticsearch 8 on, the server is a child of the program. Left alone it would stop cleanly, and write to its folder meanwhile.
-	children := childrenOf(pid)
-	return errors.Join(s.end(syscall.SIGKILL), killAll(children))
-}
+// Kill ends the server with SIGKILL. From Elasticsearch 8 on, the server is a child of the program. Left alone it would stop cleanly, and write
+// to its folder meanwhile.
+func (s *OpenSearch) Kill() error { return s.kill() }
 
 // Close kills the server and removes its folder.
 func (s *OpenSearch) Close() error { return errors.Join(s.Kill(), s.close(syscall.SIGKILL)) }

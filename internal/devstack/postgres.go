@@ -213,16 +213,7 @@ func (p *Postgres) Restart(ctx context.Context, how Shutdown) error {
 }
 
 // Kill ends all processes of the server with SIGKILL, as in a crash.
-func (p *Postgres) Kill() error {
-	p.mu.Lock()
-	var children []int
-	if p.proc != nil {
-		children = childrenOf(p.proc.PID())
-	}
-	p.mu.Unlock()
-	err := p.end(syscall.SIGKILL)
-	return errors.Join(err, killAll(children))
-}
+func (p *Postgres) Kill() error { return p.kill() }
 
 // Close stops the server at once and removes its folder, if that is temporary.
 func (p *Postgres) Close() error { return p.close(syscall.Signal(Immediate)) }

@@ -199,21 +199,19 @@ func differ(living []record.Report) bool {
 	return slices.ContainsFunc(living, func(r record.Report) bool { return r.Definition.Hash != living[0].Definition.Hash })
 }
 
-// inCharge returns the first of the processes that are best able to do the work: above all its file has the definition of the newest fill,
-// and then it is ready.
+// inCharge returns the first of the processes that are best able to do the work. It counts most that its file has the definition of the
+// newest fill, and then that it is ready.
 func inCharge(living []record.Report, known *record.Record) string {
-	able := living
-	for _, wanted := range []func(record.Report) bool{
-		func(r record.Report) bool {
-			return known.Newest() != nil && r.Definition.Hash == known.Newest().Definition.Hash
-		},
-		func(r record.Report) bool { return r.Ready },
-	} {
-		if slices.ContainsFunc(able, wanted) {
-			able = slices.DeleteFunc(slices.Clone(able), func(r record.Report) bool { return !wanted(r) })
+	rank := func(r record.Report) (n int) {
+		if newest := known.Newest(); newest != nil && r.Definition.Hash == newest.Definition.Hash {
+			n += 2
 		}
+		if r.Ready {
+			n++
+		}
+		return n
 	}
-	return able[0].Process
+	return slices.MaxFunc(living, func(a, b record.Report) int { return cmp.Compare(rank(a), rank(b)) }).Process
 }
 
 // describe adds to an answer how far the pipeline is, and draws a sequence number if that is wanted.

@@ -156,32 +156,33 @@ func (s *Status) openGaps() (found []Problem) {
 	for _, gaps := range alike(s.Gaps, func(g *Gap) ([2]string, bool) { return [2]string{g.Pipeline, g.Cause}, g.IsProblem() }) {
 		first, tables := gaps[0], map[string]bool{}
 		var fixes []string
+		var all []Gap
 		for _, g := range gaps {
-			tables[g.Table], fixes = true, append(fixes, g.Fix)
+			tables[g.Table], fixes, all = true, append(fixes, g.Fix), append(all, *g)
 		}
 		what := first.Table
 		if len(tables) > 1 {
 			what = Count(len(tables), "table") + " of pipeline " + first.Pipeline
 		}
 		found = append(found, Problem{
-			What: "Changes of " + what + " were not published", Detail: first.Cause + " (" + ranges(gaps, len(tables) > 1) + ")", Fix: joinedFixes(fixes),
+			What: "Changes of " + what + " were not published", Detail: first.Cause + " (" + ranges(all, len(tables) > 1) + ")", Fix: joinedFixes(fixes),
 		})
 	}
 	return found
 }
 
 // ranges says from where to where gaps reach; with named, also in which tables.
-func ranges(gaps []*Gap, named bool) string {
+func ranges(gaps []Gap, named bool) string {
 	const most = 10
 	var texts []string
-	all := alike(gaps, func(g **Gap) ([2]string, bool) { return [2]string{(*g).From, (*g).To}, true })
+	all := alike(gaps, func(g *Gap) ([2]string, bool) { return [2]string{g.From, g.To}, true })
 	for _, same := range all[:min(len(all), most)] {
-		first := *same[0]
+		first := same[0]
 		text := "from " + cmp.Or(first.From, "the beginning") + " to " + cmp.Or(first.To, "now")
 		if named {
 			tables := make([]string, len(same))
 			for i, g := range same {
-				tables[i] = (*g).Table
+				tables[i] = g.Table
 			}
 			text = Joined(tables, 3) + " " + text
 		}

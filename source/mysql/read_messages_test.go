@@ -14,7 +14,6 @@ import (
 	"github.com/kafkasync/kafkasync/source"
 	"github.com/kafkasync/kafkasync/source/mysql"
 	"github.com/kafkasync/kafkasync/source/mysql/internal/rowstest"
-	"github.com/kafkasync/kafkasync/source/sourcetest"
 )
 
 // TestARowHasTheSameMessageFromTheLogAndFromItsTable reads a table with a column of each type, and a table for each
@@ -69,16 +68,7 @@ func (db *database) published(t *testing.T, rules []route.Rule) (s *mysql.Source
 		t.Fatal(err)
 	}
 	s = db.open(t, router)
-	memory := sourcetest.Fresh()
-	head, err := s.Head(t.Context(), memory)
-	if err != nil {
-		t.Fatal(err)
-	}
-	stream, err := s.Open(t.Context(), head, memory.Again())
-	if err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() { _ = stream.Close() })
+	stream := db.follow(t, s).stream
 	return s, func(table string) (all []source.Change) {
 		t.Helper()
 		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)

@@ -168,16 +168,7 @@ func giveUp(t *testing.T, server *devstack.MySQL) time.Duration {
 	wire := newWire(t, server.Addr())
 	cfg := db.config()
 	cfg.URL = "mysql://root@" + wire.addr()
-	s, memory := open(t, cfg, db.selector(columns{"t": nil})), sourcetest.Fresh()
-	head, err := s.Head(t.Context(), memory)
-	if err != nil {
-		t.Fatal(err)
-	}
-	stream, err := s.Open(t.Context(), head, memory.Again())
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer stream.Close()
+	stream := db.follow(t, open(t, cfg, db.selector(columns{"t": nil}))).stream
 	db.run(t, "INSERT INTO t VALUES (1)")
 	var b source.Batch
 	for len(b.Changes) == 0 {
@@ -188,7 +179,8 @@ func giveUp(t *testing.T, server *devstack.MySQL) time.Duration {
 	wire.cut()
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	defer cancel()
-	for err = nil; err == nil; {
+	var err error
+	for err == nil {
 		err = stream.Next(ctx, &b)
 	}
 	if !kafkasync.Unreachable(err) || !strings.Contains(err.Error(), "silent") {
