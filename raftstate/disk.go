@@ -41,9 +41,10 @@ func newDisk(file *raftboltdb.BoltStore, c Config) *disk {
 	return &disk{BoltStore: file, dir: c.Dir, before: c.Disk, limit: c.DiskLimit, failed: make(chan struct{}), released: make(chan struct{})}
 }
 
-// Close closes the file, unless a write hangs: it would wait for that. Then the folder stays locked until the process ends.
+// Close closes the file, after a write that is under way. It does not wait for one that was given up: then the folder stays locked until the
+// process ends.
 func (d *disk) Close() error {
-	if d.pending.Load() > 0 {
+	if d.pending.Load() > 0 && errors.Is(d.failure(), errHangs) {
 		return nil
 	}
 	return d.BoltStore.Close()

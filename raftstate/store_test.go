@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"log/slog"
 	"os"
 	"path/filepath"
 	"reflect"
@@ -194,5 +195,34 @@ func lead(t *testing.T, n *Node, fn func(context.Context, *Lease, *Node) error) 
 	cancel()
 	if err := <-ended; err != nil {
 		t.Fatalf("running: %v", err)
+	}
+}
+
+// The Raft library stores the term of a heartbeat in the goroutine of the connection, for which its Shutdown does not wait.
+func TestAWriteThatIsUnderWayKeepsNoFolderLocked(t *testing.T) {
+	cfg := Config{ID: "a", Dir: t.TempDir(), Disk: func() error { return nil }, DiskLimit: time.Hour, Logger: slog.New(slog.DiscardHandler)}
+	s, err := openStore(cfg)
+	if err != nil {
+		t.Fatal(err)
+	}
+	begun, ended := make(chan struct{}), make(chan struct{})
+	s.log.before = func() error {
+		close(begun)
+		<-ended
+		return nil
+	}
+	s.log.takePart(func() bool { return false })
+	go func() { _ = s.log.SetUint64([]byte(keyTerm), 2) }()
+	<-begun
+	err = s.close()
+	close(ended)
+	if err == nil {
+		s, err = openStore(cfg)
+	}
+	if err != nil {
+		t.Fatalf("got %v, want the folder closed and opened again", err)
+	}
+	if err := s.close(); err != nil {
+		t.Error(err)
 	}
 }
