@@ -32,7 +32,8 @@ func TestTheServerIsWatchedWhileItsTablesAreListed(t *testing.T) {
 	const lists = "SELECT TABLE_SCHEMA, TABLE_NAME FROM information_schema.TABLES"
 	var listing [][]string
 	p.readUntil(t, func() bool { // a listing that was done before CREATE TABLE began has to be taken before the next one
-		listing = running(lists)
+		// Only one that waits for the lock: another one may be about to end.
+		listing = db.query(t, "SELECT ID FROM information_schema.PROCESSLIST WHERE INFO LIKE '"+lists+"%' AND STATE = 'Waiting for table metadata lock'")
 		return len(listing) == 1
 	})
 	db.run(t, "INSERT INTO t VALUES (1)")
