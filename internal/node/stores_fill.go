@@ -16,27 +16,30 @@ import (
 	"github.com/kafkasync/kafkasync/source"
 )
 
-// advance takes the next fill through the stages that are the leader's.
-func (s *stores) advance(ctx context.Context, name string, known *record.Record, m *managedPipeline) error {
+// advance takes the next fill through the stages that are the leader's. r is the report of the process in charge.
+func (s *stores) advance(ctx context.Context, name string, known *record.Record, r *record.Report, m *managedPipeline) error {
 	if known.Next == nil || known.Next.Definition.Pipeline != m.name {
 		return nil
 	}
-	f, rows := *known.Next, known.Rows
+	f, rows := *known.Next, int64(0)
 	view := m.backfills.View()
 	var err error
 	switch f.Stage {
 	case record.Created:
 		err = s.begin(ctx, name, &f, m, &view)
 	case record.Filling:
-		rows, err = s.watch(ctx, name, &f, rows, m, &view)
+		rows, err = s.watch(ctx, name, &f, rowsBefore(known, r), m, &view)
 	case record.Planned, record.Sent:
 	}
 	if err != nil || f.Stage == known.Next.Stage && f.Backfill == known.Next.Backfill {
 		return err
 	}
-	changed, err := s.change(ctx, name, func(r *record.Record) {
-		if same := r.Fill(f.Name); same != nil {
-			same.Stage, same.Backfill, r.Rows = f.Stage, f.Backfill, rows
+	changed, err := s.change(ctx, name, func(stored *record.Record) {
+		if same := stored.Fill(f.Name); same != nil {
+			same.Stage, same.Backfill = f.Stage, f.Backfill
+			if f.Stage == record.Sent {
+				stored.Rows = rows
+			}
 		}
 	})
 	if err == nil {
@@ -92,7 +95,16 @@ func (s *stores) orderRows(ctx context.Context, name string, f *record.Fill, m *
 	return err
 }
 
-// watch notices when Kafka has all rows of a fill, and returns their number then. Until then it returns before, that of the last fill.
+// rowsBefore returns how many rows the table had before the next fill, as far as known. The last fill may be long ago: if the table has shrunk
+// since, the store has followed it, and a target that can be counted shows that.
+func rowsBefore(known *record.Record, r *record.Report) int64 {
+	if p, runs := r.Fills[known.Next.Name]; runs && p.Documents >= 0 {
+		return min(known.Rows, p.Documents)
+	}
+	return known.Rows
+}
+
+// watch notices when Kafka has all rows of a fill, and returns their number then. before is how many rows the table had.
 func (s *stores) watch(ctx context.Context, name string, f *record.Fill, before int64, m *managedPipeline, view *backfill.View) (rows int64, err error) {
 	table := f.Definition.Table
 	at := slices.IndexFunc(view.Backfills, func(b backfill.Backfill) bool {
@@ -100,21 +112,21 @@ func (s *stores) watch(ctx context.Context, name string, f *record.Fill, before 
 	})
 	switch {
 	case at < 0 && f.Backfill == 0 && sendsExisting(m, view, table): // it has not begun yet
-		return before, nil
+		return 0, nil
 	case at < 0: // its end was forgotten while no process reported, or the rows of the first start will not come
-		return before, s.orderRows(ctx, name, f, m)
+		return 0, s.orderRows(ctx, name, f, m)
 	}
 	b := &view.Backfills[at]
 	fault := &kafkasync.Fault{Class: kafkasync.Wait, What: fmt.Sprintf("the backfill %d, which sends its rows, is %s", b.ID, b.State)}
 	switch {
 	case b.State == backfill.Running && b.Fault == nil:
-		return before, nil
+		return 0, nil
 	case b.State == backfill.Running:
-		return before, b.Fault
+		return 0, b.Fault
 	case b.State == backfill.Paused:
 		fault.Fix = fmt.Sprintf("kafkasync backfill resume %d", b.ID)
 	case b.State != backfill.Done && f.Backfill == 0:
-		return before, s.orderRows(ctx, name, f, m)
+		return 0, s.orderRows(ctx, name, f, m)
 	case b.State != backfill.Done:
 		fault.Fix = "kafkasync store rebuild " + name
 	case f.Definition.InPlace && !f.Definition.Queue && !f.Adopt && 2*b.Rows < before: // its sweep would delete what the applications read
@@ -124,7 +136,7 @@ func (s *stores) watch(ctx context.Context, name string, f *record.Fill, before 
 		f.Stage = record.Sent
 		return b.Rows, nil
 	}
-	return before, fault
+	return 0, fault
 }
 
 // resendRefused orders all rows for a fill that has refused more documents than it lists, once it takes all of the listed ones: then the cause

@@ -237,6 +237,26 @@ func TestAnEmptiedTableEmptiesNoCacheByItself(t *testing.T) {
 	}
 }
 
+func TestACacheThatHasShrunkWithItsTableIsFilledByItself(t *testing.T) {
+	w := newStoreWorld(t)
+	b := w.filling("redis")
+	w.becomes(&b, "redis", backfill.Done, 1000, nil)
+	w.edit(func(r *record.Record) { r.Next.Outdated = "it was restored from a backup" })
+	b = w.filling("redis")
+	w.becomes(&b, "redis", backfill.Done, 300, nil)
+	next := w.hears(record.Report{Process: "1", Definition: fileWith("redis")}).Record.Next.Name
+	for _, c := range []struct {
+		documents int64
+		want      record.Stage
+		rows      int64
+	}{{-1, record.Filling, 1000}, {601, record.Filling, 1000}, {600, record.Sent, 300}} {
+		got := w.hears(record.Report{Process: "1", Definition: fileWith("redis"), Fills: map[string]record.Progress{next: {Documents: c.documents}}}).Record
+		if got.Next.Stage != c.want || got.Rows != c.rows {
+			t.Errorf("with %d documents for 300 rows: got the stage %s and %d rows, want %s and %d", c.documents, got.Next.Stage, got.Rows, c.want, c.rows)
+		}
+	}
+}
+
 func TestTheStatusTellsOfAStoreThatIsNotCurrent(t *testing.T) {
 	w := newStoreWorld(t)
 	w.newest("1", "old")
