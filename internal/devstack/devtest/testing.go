@@ -84,12 +84,15 @@ func Version() string { return os.Getenv(versionVariable) }
 // the -timeout of go test ends such a test, which all tests of a package share.
 const limitVariable = "DEVTEST_LIMIT"
 
-var limited sync.Map //nolint:gochecknoglobals // the tests that have a limit
+var limited sync.Map //nolint:gochecknoglobals // by test, when its limit ends
 
 // limit ends the process if the test takes too long. The error names the test, and shows where it waits.
 func limit(t testing.TB) {
 	longest, err := time.ParseDuration(os.Getenv(limitVariable))
-	if _, has := limited.LoadOrStore(t, true); has || err != nil {
+	if err != nil {
+		return
+	}
+	if _, has := limited.LoadOrStore(t, time.Now().Add(longest)); has {
 		return
 	}
 	timer := time.AfterFunc(longest, func() {
@@ -98,6 +101,12 @@ func limit(t testing.TB) {
 		panic(fmt.Sprintf("%s still runs after %s. It waits here:\n\n%s\n\nall goroutines:", t.Name(), longest, stackOf(t.Name())))
 	})
 	t.Cleanup(func() { timer.Stop() })
+}
+
+// nearLimit reports whether limit will end the process within a minute.
+func nearLimit(t testing.TB) bool {
+	end, has := limited.Load(t)
+	return has && time.Until(end.(time.Time)) < time.Minute
 }
 
 // stackOf returns the stacks of the goroutines that run a test or its subtests.

@@ -7,6 +7,7 @@ import (
 	"regexp"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/go-mysql-org/go-mysql/mysql"
 	"github.com/jackc/pgx/v5"
@@ -97,5 +98,18 @@ func TestATestThatHangsEndsWithItsName(t *testing.T) {
 		if err == nil || !strings.Contains(said, want) {
 			t.Errorf("got %v and\n%s\nwant %q in it", err, said, want)
 		}
+	}
+}
+
+func TestAWaitSaysWhatIsWrongBeforeTheLimitOfItsTest(t *testing.T) {
+	const child = "DEVTEST_WAITS"
+	devtest.Postgres(t)
+	if os.Getenv(child) != "" {
+		devtest.Until(t, time.Hour, "what never comes", func() bool { return false })
+	}
+	cmd := exec.CommandContext(t.Context(), os.Args[0], "-test.run=^"+t.Name()+"$", "-test.timeout=5m")
+	cmd.Env = append(os.Environ(), child+"=1", "DEVTEST_LIMIT=1m")
+	if out, err := cmd.CombinedOutput(); err == nil || !strings.Contains(string(out), "waited in vain: what never comes") {
+		t.Errorf("got %v and\n%s\nwant what it has waited for", err, out)
 	}
 }

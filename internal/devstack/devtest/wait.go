@@ -9,7 +9,8 @@ import (
 )
 
 // Eventually asks until the answer is "", and fails the test with the last answer once the limit has passed. The limit is that for a quiet
-// machine: while the processors are overloaded, as when all tests run at once, up to five seconds count as one.
+// machine: while the processors are overloaded, as when all tests run at once, up to five seconds count as one. It gives up before DEVTEST_LIMIT
+// ends the process, which would show neither the answer nor the logs.
 func Eventually(t testing.TB, limit time.Duration, ask func() (problem string)) {
 	t.Helper()
 	tick := time.NewTicker(20 * time.Millisecond)
@@ -22,7 +23,7 @@ func Eventually(t testing.TB, limit time.Duration, ask func() (problem string)) 
 		}
 		loads, _ := os.ReadFile("/proc/loadavg") // a system without the file counts as quiet
 		counted += time.Since(last) / slowness(string(loads), runtime.NumCPU())
-		if last = time.Now(); counted > limit {
+		if last = time.Now(); counted > limit || nearLimit(t) {
 			t.Fatalf("after %s: %s", time.Since(began).Round(time.Second), problem)
 		}
 		<-tick.C
