@@ -12,6 +12,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/kafkasync/kafkasync"
+	"github.com/kafkasync/kafkasync/internal/devstack/devtest"
 )
 
 // offsets are the ends of partitions, by topic.
@@ -196,4 +197,6 @@ func createTopic(t testing.TB, brokers, name string) {
 	if err != nil {
 		t.Fatalf("creating topic %s: %v", name, err)
 	}
+	// The controller answers before the broker knows the topic.
+	devtest.Until(t, time.Minute, "the broker knows the topic "+name, func() bool { return len(ends(t, brokers, name)[name]) == int(topic.NumPartitions) })
 }

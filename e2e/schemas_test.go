@@ -103,9 +103,10 @@ func (s *schemaShop) failsRow(id int) (value string) {
 		s.t.Fatal(err)
 	}
 	ctx, cancel := context.WithCancel(s.t.Context())
-	ended := make(chan error, 1)
+	ended := make(chan struct{})
 	go func() {
-		ended <- c.Run(ctx, consumer.HandlerFunc(func(_ context.Context, batch []kafkasync.Message) (failed error) {
+		defer close(ended)
+		err := c.Run(ctx, consumer.HandlerFunc(func(_ context.Context, batch []kafkasync.Message) (failed error) {
 			for i := range batch {
 				if got, err := consumer.ID[int](&batch[i]); err == nil && got == id {
 					failed = errors.Join(failed, consumer.Failed(batch[i], errors.New("not wanted")))
@@ -113,13 +114,16 @@ func (s *schemaShop) failsRow(id int) (value string) {
 			}
 			return failed
 		}))
+		if ctx.Err() == nil {
+			s.t.Errorf("the consumer has ended: %v", err)
+		}
 	}()
 	defer func() { cancel(); <-ended }()
 	eventually(s.t, 2*time.Minute, func() string {
 		for _, value = range s.valuesOf(dead, fmt.Sprint(id)) {
 			return ""
 		}
-		return "there is no dead letter"
+		return fmt.Sprintf("there is no dead letter; the consumer says %+v", c.Status())
 	})
 	return value
 }
