@@ -40,8 +40,23 @@ func postgresOrigin(t *testing.T) *origin {
 		pipeline: func(rules string) string { return pipelineText(name, url, rules) },
 		exec:     func(sql string) { execute(t, url, sql) },
 		rows:     db.rows,
-		lose:     func() { execute(t, url, "SELECT pg_drop_replication_slot('kafkasync_"+name+"')") },
+		lose:     func() { dropSlot(t, url, "kafkasync_"+name) },
 	}
+}
+
+// released waits until a slot is free whose reader has gone. A node that ends waits only a second for that.
+func released(t testing.TB, url, slot string) {
+	t.Helper()
+	devtest.Until(t, time.Minute, "the server has released the slot "+slot, func() bool {
+		return !query[bool](t, url, "SELECT active FROM pg_replication_slots WHERE slot_name = '"+slot+"'")
+	})
+}
+
+// dropSlot drops a slot whose reader has gone.
+func dropSlot(t testing.TB, url, slot string) {
+	t.Helper()
+	released(t, url, slot)
+	execute(t, url, "SELECT pg_drop_replication_slot('"+slot+"')")
 }
 
 // rows returns what a query of two columns finds.

@@ -43,7 +43,7 @@ func TestADataFolderThatIsGone(t *testing.T) {
 		s.begin()
 		s.keep()
 		forget(s)
-		s.sql("SELECT pg_drop_replication_slot('" + s.slot() + "')")
+		dropSlot(s.t, s.url, s.slot())
 		s.lose()
 		s.start()
 		s.node.reaches(t, "streaming")
@@ -58,6 +58,7 @@ func TestADataFolderThatIsGone(t *testing.T) {
 // how often it confirms what it has read; at 0 it does not.
 func (s *tale) intrude(fsync string) process {
 	s.t.Helper()
+	released(s.t, s.url, s.slot())
 	program := filepath.Join(s.server.BinDir(), "pg_recvlogical")
 	r := launch(s.t, "pg_recvlogical", exec.CommandContext(context.WithoutCancel(s.t.Context()), program, "-d", s.url, "-S", s.slot(), "--start", "--no-loop",
 		"-f", os.DevNull, "-F", fsync, "-s", fsync, "-o", "proto_version=1", "-o", "publication_names="+s.slot()))

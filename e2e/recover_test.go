@@ -27,7 +27,7 @@ func accidents() []accident {
 	dropped := func(s *tale) {
 		s.endReader() // first: it would send what is written to a node that is only frozen, which publishes it later
 		s.lose()
-		s.sql("SELECT pg_drop_replication_slot('" + s.slot() + "')")
+		dropSlot(s.t, s.url, s.slot())
 		s.lose()
 	}
 	anew := func(plugin string) func(s *tale) {
