@@ -3,7 +3,6 @@ package e2e_test
 import (
 	"fmt"
 	"slices"
-	"strings"
 	"testing"
 	"time"
 
@@ -20,6 +19,7 @@ type delays struct {
 	brokers string
 	topic   string
 	site    *site
+	killed  time.Time // when a node was last killed; zero if none was
 }
 
 func newDelays(t *testing.T, a, b string) *delays {
@@ -59,16 +59,20 @@ func (d *delays) write(table string, from, rows int) {
 // messages are those of a table with a delay, by seq: the instant ones, or their delay messages.
 func (d *delays) messages(table string, delay time.Duration, repeats bool) map[int64]message {
 	d.t.Helper()
-	found := map[int64]message{}
+	found, repeated := map[int64]message{}, map[int64]bool{}
 	readTo(d.t, d.brokers, ends(d.t, d.brokers, d.topic), func(r *kgo.Record) {
 		m := parse(d.t, r)
 		if m.Table != "public."+table || m.Delay+m.Delayed != delay || (m.Delayed != 0) != repeats {
 			return
 		}
-		if again, ok := found[m.Seq]; ok {
-			d.t.Errorf("%s: seq %d is there already at %s", where(&m), m.Seq, where(&again))
+		switch first, again := found[m.Seq]; {
+		case !again:
+			found[m.Seq] = m
+		case repeats && !repeated[m.Seq] && m.Committed.Add(delay).Before(d.killed): // the killed node had sent it, and not committed that yet
+			repeated[m.Seq] = true
+		default:
+			d.t.Errorf("%s: seq %d is there already at %s", where(&m), m.Seq, where(&first))
 		}
-		found[m.Seq] = m
 	})
 	return found
 }
@@ -165,16 +169,11 @@ func TestTwoRulesWithDifferentDelaysOnOneTopicAreEachOnTime(t *testing.T) {
 	if problem := contains("status", out, "DELAYED TOPIC", d.topic, "2s", "3s"); problem != "" {
 		t.Error(problem)
 	}
-	_, metrics, err := d.site.get(t.Context(), "/metrics")
-	if err != nil {
-		t.Fatal(err)
-	}
+	// A survey is shown once it has ended, so the one that has found nothing waiting may be from before the last round.
 	labels := fmt.Sprintf(`{delay="2000",topic="%s"}`, d.topic)
 	all := fmt.Sprintf("%s %d", labels, rows)
-	if problem := contains("metrics", string(metrics), "kafkasync_delayer_resent_total"+all, "kafkasync_delayer_waiting"+labels+" 0",
-		"kafkasync_delayer_lost_total"+labels+" 0", "kafkasync_delayer_late_seconds_count"+all); problem != "" {
-		t.Error(strings.Join(linesWith(string(metrics), "kafkasync_delayer"), "\n"), problem)
-	}
+	d.site.measures(t, "kafkasync_delayer_resent_total"+all, "kafkasync_delayer_waiting"+labels+" 0",
+		"kafkasync_delayer_lost_total"+labels+" 0", "kafkasync_delayer_late_seconds_count"+all)
 }
 
 func TestWhatWaitsIsShown(t *testing.T) {
@@ -204,6 +203,7 @@ func TestWhatWaitsIsDeliveredWhateverBecomesOfItsRule(t *testing.T) {
 	// A killed node's delayer is not missed for longer than its session.
 	drained(t, d.url, "kafkasync_delayed")
 	n.kill(t)
+	d.killed = time.Now()
 	n = d.site.start(t)
 	n.reaches(t, "streaming")
 
