@@ -69,7 +69,7 @@ func (s *site) waitsFor(t *testing.T, why string) {
 // shows waits until the status is as wanted.
 func (s *site) shows(t *testing.T, what string, is func(*web.Status) bool) {
 	t.Helper()
-	eventually(t, time.Minute, func() string {
+	eventually(t, 3*time.Minute, func() string { // a repair is healed after two looks at the consumers, up to a minute apart if Kafka was slow
 		status, err := s.everything(t.Context())
 		switch {
 		case err != nil:

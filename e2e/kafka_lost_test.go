@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/jackc/pgx/v5"
+	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
 
 	"github.com/kafkasync/kafkasync/consumer"
@@ -230,6 +231,10 @@ func deleteTopic(t testing.TB, brokers, name string) {
 	t.Helper()
 	client := newClient(t, brokers)
 	defer client.Close()
+	deleted := topicID(t, client, name)
+	if deleted == [16]byte{} {
+		t.Fatalf("there is no topic %s to delete", name)
+	}
 	req := kmsg.NewPtrDeleteTopicsRequest()
 	req.TopicNames = []string{name}
 	topic := kmsg.NewDeleteTopicsRequestTopic()
@@ -238,10 +243,21 @@ func deleteTopic(t testing.TB, brokers, name string) {
 	if _, err := req.RequestWith(t.Context(), client); err != nil {
 		t.Fatalf("deleting topic %s: %v", name, err)
 	}
-	eventually(t, time.Minute, func() string {
-		if len(partitionsOf(t.Context(), t, client, []string{name})) > 0 {
-			return "the topic is still there"
-		}
-		return ""
-	})
+	// By its id: a node may make the topic anew before the test has seen that it is gone.
+	devtest.Until(t, time.Minute, "the topic "+name+" is gone", func() bool { return topicID(t, client, name) != deleted })
+}
+
+// topicID returns zero if there is no such topic.
+func topicID(t testing.TB, client *kgo.Client, name string) [16]byte {
+	t.Helper()
+	req := kmsg.NewPtrMetadataRequest()
+	req.AllowAutoTopicCreation = false
+	topic := kmsg.NewMetadataRequestTopic()
+	topic.Topic = new(name)
+	req.Topics = append(req.Topics, topic)
+	resp, err := req.RequestWith(t.Context(), client)
+	if err != nil {
+		t.Fatalf("asking for topic %s: %v", name, err)
+	}
+	return resp.Topics[0].TopicID
 }

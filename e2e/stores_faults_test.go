@@ -10,6 +10,7 @@ import (
 	"net/http/httptest"
 	"net/http/httputil"
 	"net/url"
+	"slices"
 	"strconv"
 	"strings"
 	"sync"
@@ -295,7 +296,9 @@ func (w *storeWorld) faults() []storeFault {
 		{"a rebuild", func() func() {
 			w.whole(t)
 			for _, name := range []string{"search", "cache", "app"} {
-				w.any().succeeds(t, "store", "rebuild", name)
+				if out, said, code := w.order("store", "rebuild", name); code != 0 {
+					t.Fatalf("store rebuild %s: got exit status %d, want 0:\n%s%s", name, code, out, said)
+				}
 			}
 			return func() { w.any().follows(t) }
 		}},
@@ -311,10 +314,28 @@ func (w *storeWorld) faults() []storeFault {
 	}
 }
 
+// metElection reports whether an order has failed because the nodes vote, as they do whenever the leader stalls for half a second.
+func metElection(said string) bool {
+	return slices.ContainsFunc([]string{"does not lead the cluster", "no node leads the cluster", "the order was given to the leader"},
+		func(part string) bool { return strings.Contains(unfolded(said), part) })
+}
+
+// order runs a command, and again if an election has left it without a result.
+func (w *storeWorld) order(args ...string) (out, said string, code int) {
+	w.t.Helper()
+	eventually(w.t, 3*time.Minute, func() string {
+		if out, said, code = w.any().command(w.t, args...); code != 0 && out == "" && metElection(said) {
+			return said
+		}
+		return ""
+	})
+	return out, said, code
+}
+
 // verify runs 'store verify', and checks what it finds.
 func (w *storeWorld) verify(name string, want record.Counts, flags ...string) {
 	w.t.Helper()
-	out, said, code := w.any().command(w.t, append([]string{"store", "verify", name, "--json"}, flags...)...)
+	out, said, code := w.order(append([]string{"store", "verify", name, "--json"}, flags...)...)
 	var got record.Counts
 	if err := json.Unmarshal([]byte(out), &got); err != nil {
 		w.t.Fatalf("store verify %s: got %d %s %s", name, code, out, said)
@@ -343,7 +364,18 @@ func (w *storeWorld) findsPlantedDifferences() {
 
 // verifiesUnderLoad finds no difference in documents whose messages are on their way.
 func (w *storeWorld) verifiesUnderLoad() {
-	_, order, _ := w.any().post(w.t, "/api/stores/search/verify", "{}")
+	var order web.Result
+	eventually(w.t, time.Minute, func() string {
+		code, result, said := w.any().post(w.t, "/api/stores/search/verify", "{}")
+		switch {
+		case code == http.StatusOK:
+			order = result
+			return ""
+		case !metElection(said):
+			w.t.Fatalf("ordering a verification: got %d %s", code, said)
+		}
+		return said
+	})
 	w.any().stores(w.t, "the end of the verification", func(all []web.Store) bool {
 		w.change(20)
 		v := all[2].Verification

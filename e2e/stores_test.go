@@ -180,9 +180,9 @@ func TestAStoreLooksAfterItself(t *testing.T) {
 	// A refused document holds up no other, and is taken once its row is right.
 	execute(t, s.database, "UPDATE products SET price = 1e11 WHERE id = 7", "UPDATE categories SET name = 'cups' WHERE id = 8")
 	s.lists("refuses 1 document", "such as 7", "out of range")
-	if problem := contains("store list", s.succeeds(t, "store", "list"), "following", "such as 7", "kafkasync store retry search"); problem != "" {
-		t.Error(problem)
-	}
+	eventually(t, time.Minute, func() string { // a store whose process has stalled waits until that reports again
+		return contains("store list", s.succeeds(t, "store", "list"), "following", "such as 7", "kafkasync store retry search")
+	})
 	execute(t, s.database, "UPDATE products SET price = 1 WHERE id = 7")
 	s.follows(t)
 	s.equals(shopQuery)
