@@ -3,6 +3,7 @@ package e2e_test
 import (
 	"fmt"
 	"slices"
+	"strings"
 	"testing"
 	"time"
 
@@ -72,6 +73,10 @@ func TestOrdinaryDaysSendNothingAgain(t *testing.T) {
 		}
 		for _, statement := range migrations(flavour) {
 			l.exec(statement)
+			// A node that finds a new file and an altered column looks at a row. If CLUSTER has locked the table then, it has to assume a gap.
+			if strings.HasPrefix(statement, "VACUUM") {
+				s.covers(t, l.origin, "after_vacuum")
+			}
 		}
 		quiet("migrations")
 		for round := range number(t, "E2E_RESTARTS", 4) {
