@@ -75,8 +75,13 @@ func (s *stage) create(t testing.TB, topic string, partitions int) {
 	if err := kerr.ErrorForCode(resp.Topics[0].ErrorCode); err != nil {
 		t.Fatalf("creating topic %s: %v", topic, err)
 	}
-	// The broker answers before all of its parts know the new topic.
-	eventually(t, "the topic is there", func() bool {
+	s.awaitPartitions(t, topic, partitions)
+}
+
+// awaitPartitions waits until the broker shows new partitions. Kafka answers the request for them before all of its parts know them.
+func (s *stage) awaitPartitions(t testing.TB, topic string, partitions int) {
+	t.Helper()
+	eventually(t, "the partitions are there", func() bool {
 		found := s.lookUp(t, topic)
 		return found.ErrorCode == 0 && len(found.Partitions) == partitions &&
 			!slices.ContainsFunc(found.Partitions, func(p kmsg.MetadataResponseTopicPartition) bool { return p.ErrorCode != 0 })

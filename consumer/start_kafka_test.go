@@ -92,6 +92,7 @@ func TestAPartitionThatIsAddedIsReadFromItsBeginning(t *testing.T) {
 	if err := kerr.ErrorForCode(request[*kmsg.CreatePartitionsResponse](t, s, req).Topics[0].ErrorCode); err != nil {
 		t.Fatal(err)
 	}
+	s.awaitPartitions(t, s.topic, 2)
 	s.connect(t)          // the old producer knows only one partition
 	s.publish(t, 1, 0, 4) // most likely before the consumer has found the partition
 	eventually(t, "all of it is handed over", func() bool { return slices.Equal(r.offsets(1), upTo(4)) })

@@ -110,6 +110,18 @@ func kafkaHarness(t *testing.T, brokers string, name func() string) harness {
 			if err != nil || made[0].Error.Code() != ck.ErrNoError {
 				t.Fatal(made, err)
 			}
+			// The controller answers before the broker knows the topic, and the broker shows the partitions before it leads them.
+			devtest.Eventually(t, time.Minute, func() string {
+				offsets := rdkafka.Offsets{Admin: admin}
+				found, err := offsets.Partitions(t.Context(), []string{topic})
+				if err == nil {
+					err = offsets.Bounds(t.Context(), found)
+				}
+				if err != nil || len(found) != 2 {
+					return fmt.Sprintf("got %v, error %v, want the offsets of two partitions", found, err)
+				}
+				return ""
+			})
 			return topic
 		},
 		write: func(t *testing.T, topic string, partition int32, n int) { produce(t, brokers, topic, partition, n) },
