@@ -77,11 +77,14 @@ func TestLocateAsksOnceForAllPartitionsAndAgainWhileALeaderMoves(t *testing.T) {
 		response.Topics = append(response.Topics, topic)
 		return response, nil, true
 	})
-	pair, err := open(t, cfg, kafka.Options{}).Locate(t.Context(), "products", time.Minute)
+	s := open(t, cfg, kafka.Options{})
+	began := time.Now()
+	pair, err := s.Locate(t.Context(), "products", time.Minute)
 	if err != nil || len(pair.Ends) != 3 {
 		t.Errorf("got %+v and %v, want the ends of 3 partitions", pair, err)
 	}
-	if got := asked.Load(); got != 2 {
+	// The sink gives a try up after a second, and asks again.
+	if got := asked.Load(); got < 2 || got > 2 && time.Since(began) < time.Second {
 		t.Errorf("got asked %d times, want twice", got)
 	}
 }

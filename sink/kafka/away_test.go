@@ -91,6 +91,9 @@ func TestWhoAsksForATopicDoesNotStormABrokerThatIsAwayAndGoesOnWhenItIsBack(t *t
 	if _, err := s.Locate(t.Context(), "products", time.Minute); err != nil {
 		t.Fatal(err)
 	}
+	for len(heard) > 0 { // on a busy machine that took a second, which was told
+		<-heard
+	}
 	broker.close()
 	go func() {
 		_, err := s.Locate(t.Context(), "orders", time.Minute)

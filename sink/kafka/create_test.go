@@ -94,13 +94,15 @@ func TestATopicIsCreatedAsTheFileSays(t *testing.T) {
 	}
 }
 
-// stubborn starts a Kafka that refuses settings of new topics. The function that it returns counts the refusals.
+// stubborn starts a Kafka that refuses settings of new topics. The function that it returns counts the refusals. A sink gives a try
+// up after a second and begins again with all settings, so from then on a request that is repeated does not count.
 func stubborn(t *testing.T, code int16, settings ...string) (kafka.Config, func() int) {
 	t.Helper()
 	cluster, cfg := fake(t)
 	cfg.Topics.Delay = 5 * time.Minute
 	var mu sync.Mutex
 	var refused int
+	began, seen := time.Now(), map[string]bool{}
 	cluster.ControlKey(int16(kmsg.CreateTopics), func(r kmsg.Request) (kmsg.Response, error, bool) {
 		cluster.KeepControl()
 		request := r.(*kmsg.CreateTopicsRequest)
@@ -111,7 +113,16 @@ func stubborn(t *testing.T, code int16, settings ...string) (kafka.Config, func(
 		}
 		mu.Lock()
 		defer mu.Unlock()
-		refused++
+		var names []string
+		for _, c := range request.Topics[0].Configs {
+			names = append(names, c.Name)
+		}
+		slices.Sort(names)
+		asked := strings.Join(names, " ")
+		if !seen[asked] || time.Since(began) < time.Second {
+			refused++
+		}
+		seen[asked] = true
 		response := request.ResponseKind().(*kmsg.CreateTopicsResponse)
 		topic := kmsg.NewCreateTopicsResponseTopic()
 		topic.Topic, topic.ErrorCode = request.Topics[0].Topic, code

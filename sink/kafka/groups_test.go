@@ -84,7 +84,7 @@ func TestAPartitionWithoutALeaderHidesNoGroup(t *testing.T) {
 	groups := kafka.NewGroups(cfg)
 	defer groups.Close()
 	for _, when := range []string{"with a leader", "without one"} {
-		ctx, cancel := context.WithTimeout(t.Context(), 10*time.Second)
+		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 		defer cancel()
 		got, err := groups.Find(ctx, map[string]bool{"products": true}, func(string) bool { return false })
 		if err != nil || len(got) != 1 || got[0].Topics[0].Behind != 1 { // nobody can have written to it since

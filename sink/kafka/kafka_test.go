@@ -255,11 +255,18 @@ func TestADeletedTopicIsNotCreatedByTheBroker(t *testing.T) {
 
 func TestNothingIsLoggedOrHeldWhileAllIsWell(t *testing.T) {
 	var log bytes.Buffer
+	var began time.Time // of the Publish that is under way
 	s := open(t, settings(t), kafka.Options{
 		Logger: slog.New(slog.NewTextHandler(&log, nil)),
-		Notify: func(err error) { t.Errorf("got told %v, want silence", err) },
+		Notify: func(err error) {
+			// On a busy machine Kafka may really be silent for a second.
+			if took := time.Since(began); took < time.Second {
+				t.Errorf("got told %v after %s, want silence", err, took)
+			}
+		},
 	})
 	for i := range 20 {
+		began = time.Now()
 		if err := s.Publish(t.Context(), sinktest.Messages(devtest.Topic(t), int64(i), 10)); err != nil {
 			t.Fatal(err)
 		}

@@ -86,7 +86,9 @@ func TestWhetherKafkaAnswersIsAskedWithoutItsTopics(t *testing.T) {
 		}
 		return nil, nil, false
 	})
-	if err := kafka.Reach(t.Context(), cfg); err != nil {
+	ctx, cancel := context.WithTimeout(t.Context(), time.Minute) // without a deadline, Reach waits for only two seconds
+	defer cancel()
+	if err := kafka.Reach(ctx, cfg); err != nil {
 		t.Error(err)
 	}
 	if err := open(t, cfg, kafka.Options{}).Prepare(t.Context(), nil); err != nil {
