@@ -69,7 +69,7 @@ func TestANodeWithoutAMajorityIsNotReady(t *testing.T) {
 // A node that is cut off does not know which entries it lacks; the leader does.
 func TestWhatANodeLacksShowsBesideTheLeadersStatus(t *testing.T) {
 	t.Parallel()
-	c := startCluster(t)
+	c := startSteadyCluster(t)
 	held := receive(t, c.compete("shop"))
 	away := c.follower()
 	eventually(t, "the follower to have everything", func() bool {
@@ -93,7 +93,7 @@ func TestWhatANodeLacksShowsBesideTheLeadersStatus(t *testing.T) {
 
 func TestALeaderThatStopsHandsOver(t *testing.T) {
 	t.Parallel()
-	c := startCluster(t)
+	c := startSteadyCluster(t)
 	granted := c.compete("shop")
 	first := receive(t, granted)
 	c.stop(first.node)

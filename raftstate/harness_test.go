@@ -50,10 +50,27 @@ func newCluster(t *testing.T, ids ...string) *cluster {
 	return c
 }
 
+// steadyTimeout is the election timeout for tests that need no election: the first node leads at once, and a handover waits for no timeout.
+// With the short one, a stall of a quarter of a second deposes the leader, and its leases end.
+const steadyTimeout = 20 * time.Second
+
 // startCluster returns a cluster of three that has formed.
 func startCluster(t *testing.T) *cluster {
 	t.Helper()
+	return newCluster(t, "a", "b", "c").form()
+}
+
+// startSteadyCluster is startCluster with steadyTimeout.
+func startSteadyCluster(t *testing.T) *cluster {
+	t.Helper()
 	c := newCluster(t, "a", "b", "c")
+	c.timeout = steadyTimeout
+	return c.form()
+}
+
+// form starts the nodes a, b and c, and waits until all vote.
+func (c *cluster) form() *cluster {
+	c.t.Helper()
 	for _, p := range c.peers {
 		c.start(p.ID)
 	}

@@ -18,6 +18,7 @@ func TestNodesFormOneClusterInWhateverOrderTheyStart(t *testing.T) {
 		t.Run(order, func(t *testing.T) {
 			t.Parallel()
 			c := newCluster(t, "a", "b", "c")
+			c.timeout = steadyTimeout
 			for id := range strings.SplitSeq(order, "") {
 				c.start(id)
 			}

@@ -15,7 +15,7 @@ import (
 
 func TestANodeIsAddedAndAnotherRemoved(t *testing.T) {
 	t.Parallel()
-	c := startCluster(t)
+	c := startSteadyCluster(t)
 	granted := c.compete("shop")
 	first := receive(t, granted)
 	if err := first.lease.Commit(t.Context(), "p1"); err != nil {
@@ -102,7 +102,7 @@ func TestANodeThatWasRemovedNoticesAndSaysSo(t *testing.T) {
 
 func TestANodeIsNotRemovedIfTooFewWouldBeLeft(t *testing.T) {
 	t.Parallel()
-	c := startCluster(t)
+	c := startSteadyCluster(t)
 	granted := c.compete("shop")
 	first := receive(t, granted)
 	down := c.follower()
@@ -236,6 +236,7 @@ func TestALoneNodeBecomesACluster(t *testing.T) {
 func TestTheLeaderAnswersForTheClusterAndEveryMemberForItself(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t, "a", "b", "c")
+	c.timeout = steadyTimeout
 	c.adjust = func(cfg *raftstate.Config) {
 		cfg.Answer = func(_ context.Context, payload []byte) ([]byte, error) {
 			if string(payload) == "fail" {

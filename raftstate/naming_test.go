@@ -157,7 +157,7 @@ func TestWhatANodeNamesIsComparedWithWhatIsStored(t *testing.T) {
 
 func TestEveryNodeNamesItsPairs(t *testing.T) {
 	t.Parallel()
-	c := startCluster(t)
+	c := startSteadyCluster(t)
 	leader := receive(t, c.compete("shop"))
 	if err := leader.lease.Use(t.Context(), products); err != nil {
 		t.Fatal(err)

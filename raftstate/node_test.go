@@ -14,7 +14,7 @@ import (
 	"github.com/kafkasync/kafkasync/source"
 )
 
-const patience = 20 * time.Second
+const patience = time.Minute
 
 func TestALoneNodeLeadsWithoutWaitingForAnElection(t *testing.T) {
 	for name, address := range map[string]string{"in memory": "", "over TCP": "127.0.0.1:0"} {

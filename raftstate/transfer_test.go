@@ -53,7 +53,7 @@ func TestLeadershipIsHandedToWhomeverOneNames(t *testing.T) {
 
 func TestAHandOverThatFailsChangesNothing(t *testing.T) {
 	t.Parallel()
-	c := startCluster(t)
+	c := startSteadyCluster(t)
 	granted := c.compete("shop")
 	first := receive(t, granted)
 	down := c.follower()

@@ -82,6 +82,7 @@ func TestANodeThatIsAloneInItsFileFormsNoSecondCluster(t *testing.T) {
 func TestANodeThatLostItsFolderGetsASnapshotAndStartsFromIt(t *testing.T) {
 	t.Parallel()
 	c := newCluster(t, "a", "b", "c")
+	c.timeout = steadyTimeout
 	c.adjust = func(cfg *raftstate.Config) { cfg.SnapshotThreshold = 5 }
 	for _, p := range c.peers {
 		c.start(p.ID)
