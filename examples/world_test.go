@@ -153,7 +153,7 @@ func answers(path string) func(ctx context.Context, ports []int) bool {
 }
 
 func get(ctx context.Context, url string) (code int, body []byte, err error) {
-	ctx, cancel := context.WithTimeout(ctx, 10*time.Second)
+	ctx, cancel := context.WithTimeout(ctx, patience)
 	defer cancel()
 	req, err := http.NewRequestWithContext(ctx, http.MethodGet, url, nil)
 	if err != nil {

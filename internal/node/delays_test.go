@@ -13,6 +13,7 @@ import (
 
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/delayer"
+	"github.com/kafkasync/kafkasync/internal/devstack/devtest"
 	"github.com/kafkasync/kafkasync/internal/web"
 	"github.com/kafkasync/kafkasync/raftstate"
 	"github.com/kafkasync/kafkasync/sink"
@@ -149,47 +150,37 @@ func (w *delaysWorld) publish(topic string, delay time.Duration) {
 // shows waits until the status of a pair is as wanted.
 func (w *delaysWorld) shows(topic string, delay time.Duration, what string, is func(web.Delay) bool) {
 	w.t.Helper()
-	deadline := time.Now().Add(30 * time.Second)
-	tick := time.NewTicker(10 * time.Millisecond)
-	defer tick.Stop()
-	for time.Now().Before(deadline) {
-		for _, d := range w.delays.status() {
+	devtest.Eventually(w.t, 30*time.Second, func() string {
+		all := w.delays.status()
+		for _, d := range all {
 			if d.Topic == topic && d.DelayMS == delay.Milliseconds() && is(d) {
-				return
+				return ""
 			}
 		}
-		<-tick.C
-	}
-	w.t.Fatalf("got %+v, want %s with %s: %s", w.delays.status(), topic, delay, what)
+		return fmt.Sprintf("got %+v, want %s with %s: %s", all, topic, delay, what)
+	})
 }
 
 // runs waits until only the delayer of that delay is left.
 func (w *delaysWorld) runs(delay time.Duration) {
 	w.t.Helper()
-	deadline := time.Now().Add(30 * time.Second)
-	tick := time.NewTicker(time.Millisecond)
-	defer tick.Stop()
-	for time.Now().Before(deadline) {
-		if left := w.delays.snapshots(); len(left) == 1 && left[0].delay == delay {
-			return
+	devtest.Eventually(w.t, 30*time.Second, func() string {
+		if left := w.delays.snapshots(); len(left) != 1 || left[0].delay != delay {
+			return fmt.Sprintf("got %+v, want the delayer of %s alone", left, delay)
 		}
-		<-tick.C
-	}
-	w.t.Errorf("got %+v, want the delayer of %s alone", w.delays.snapshots(), delay)
+		return ""
+	})
 }
 
 // settles waits until it is known that nothing of the pair waits.
 func (w *delaysWorld) settles(p kafkasync.Pair) {
 	w.t.Helper()
-	deadline := time.Now().Add(30 * time.Second)
-	tick := time.NewTicker(10 * time.Millisecond)
-	defer tick.Stop()
-	for !w.delays.empty(p) {
-		if time.Now().After(deadline) {
-			w.t.Fatalf("got %+v, want nothing of %+v to wait", w.delays.snapshots(), p)
+	devtest.Eventually(w.t, 30*time.Second, func() string {
+		if !w.delays.empty(p) {
+			return fmt.Sprintf("got %+v, want nothing of %+v to wait", w.delays.snapshots(), p)
 		}
-		<-tick.C
-	}
+		return ""
+	})
 }
 
 func nothingWaits(d web.Delay) bool { return d.Waiting == 0 && d.NextDue == nil && d.Error == "" }

@@ -3,6 +3,7 @@ package node
 import (
 	"context"
 	"errors"
+	"fmt"
 	"log/slog"
 	"strconv"
 	"sync"
@@ -12,6 +13,7 @@ import (
 
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/internal/backfill"
+	"github.com/kafkasync/kafkasync/internal/devstack/devtest"
 	"github.com/kafkasync/kafkasync/internal/pipeline"
 	"github.com/kafkasync/kafkasync/internal/route"
 	"github.com/kafkasync/kafkasync/internal/web"
@@ -187,15 +189,12 @@ func (w *world) until(t *testing.T, want pipeline.State) {
 
 func (w *world) eventually(t *testing.T, what string, is func() bool) {
 	t.Helper()
-	tick := time.NewTicker(2 * time.Millisecond)
-	defer tick.Stop()
-	for deadline := time.After(patience); !is(); {
-		select {
-		case <-tick.C:
-		case <-deadline:
-			t.Fatalf("waited %s in vain for %s; the pipeline is %+v", patience, what, w.pipelines[0].status.Snapshot(time.Now()))
+	devtest.Eventually(t, patience, func() string {
+		if is() {
+			return ""
 		}
-	}
+		return fmt.Sprintf("waited in vain for %s; the pipeline is %+v", what, w.pipelines[0].status.Snapshot(time.Now()))
+	})
 }
 
 // write commits an item and, unless the pipeline does not run, waits until its position is past it.

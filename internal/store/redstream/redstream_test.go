@@ -7,6 +7,7 @@ import (
 	"strconv"
 	"strings"
 	"testing"
+	"time"
 
 	goredis "github.com/redis/go-redis/v9"
 
@@ -47,7 +48,8 @@ func newShop(t *testing.T, cfg redstream.Config) *shop {
 	t.Helper()
 	s := &shop{t: t, cfg: cfg, server: devtest.OwnRedis(t, devstack.RedisConfig{})}
 	s.cfg.URL, s.cfg.Stream, s.cfg.Consumers = s.server.URL(), "products", []string{"indexer", "cacher"}
-	s.client = goredis.NewClient(&goredis.Options{Addr: s.server.Addr(), Protocol: 2})
+	// By default the client repeats a command after a few seconds without an answer, and Redis refuses the second XADD of an id.
+	s.client = goredis.NewClient(&goredis.Options{Addr: s.server.Addr(), Protocol: 2, ReadTimeout: time.Minute})
 	t.Cleanup(func() { must(t, s.client.Close()) })
 	s = s.otherProcess()
 	must(t, s.Marker.Create(t.Context(), fill))
