@@ -7,12 +7,14 @@ import (
 	"log/slog"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/jackc/pglogrepl"
 	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgconn"
 
 	"github.com/kafkasync/kafkasync"
+	"github.com/kafkasync/kafkasync/internal/devstack/devtest"
 	"github.com/kafkasync/kafkasync/source"
 	"github.com/kafkasync/kafkasync/source/postgres"
 	"github.com/kafkasync/kafkasync/source/sourcetest"
@@ -64,7 +66,9 @@ func TestTheSlotAndTheServerAreComparedWithTheCheckpoint(t *testing.T) {
 	}
 	before := p.at(t, 0)
 	p.remember(before)
+	p.awaitUnread(t) // else the last check would be taken for the node
 	p.healthy(t)
+	p.awaitUnread(t)
 
 	// Another program reads the slot.
 	p.do(t, fmt.Sprintf(`SELECT pg_logical_emit_message(true, 'x', 'x');
@@ -72,8 +76,15 @@ func TestTheSlotAndTheServerAreComparedWithTheCheckpoint(t *testing.T) {
 	if fix := p.diagnosed(t, fails, "P18", "beyond the checkpoint").Fix; !strings.HasPrefix(fix, "kafkasync recover shop --adopt-slot") {
 		t.Errorf("got the fix %q, want the command", fix)
 	}
-	p.remember(before, before, p.at(t, 0)) // a follower learns the latest checkpoint a moment later
-	p.healthy(t)
+	devtest.Eventually(t, time.Minute, func() string { // the check waits for two seconds, which a stall may use up
+		p.remember(before, before, p.at(t, 0)) // a follower learns the latest checkpoint a moment later
+		left := p.problems(t)
+		p.awaitUnread(t)
+		if len(left) > 0 {
+			return fmt.Sprintf("got %+v, want no problem", left)
+		}
+		return ""
+	})
 
 	system, rest, _ := strings.Cut(before, ":")
 	for name, c := range map[string]struct{ at, what, way string }{
@@ -161,7 +172,12 @@ func TestASlotThatFallsBehindIsWarnedOfBeforeItIsLost(t *testing.T) {
 	p.do(t, fix)
 	eventually(t, func() bool { return len(p.problems(t)) == 0 })
 
-	p.do(t, fall+strings.Repeat(write, 5)+"CHECKPOINT; ALTER SYSTEM SET max_slot_wal_keep_size = '1GB'; SELECT pg_reload_conf();")
+	p.do(t, fall+strings.Repeat(write, 5))
+	eventually(t, func() bool { // the checkpointer learns of the limit some time after the reload
+		p.do(t, "CHECKPOINT;")
+		return query(t, p.adminURL, "SELECT wal_status FROM pg_replication_slots") == "lost"
+	})
+	p.do(t, "ALTER SYSTEM SET max_slot_wal_keep_size = '1GB'; SELECT pg_reload_conf();")
 	if fix := p.diagnosed(t, fails, "P16", "was invalidated").Fix; !strings.Contains(fix, "--new-slot") {
 		t.Errorf("got the fix %q, want the command", fix)
 	}

@@ -46,6 +46,7 @@ func TestDecodingOverTheDiskIsCuredByMoreMemory(t *testing.T) {
 	p := admit(t, sharedDatabase(t))
 	p.withSlot(t)
 	p.healthy(t)
+	p.awaitUnread(t)
 	p.do(t, fmt.Sprintf(`INSERT INTO products SELECT i, repeat('x', 100) FROM generate_series(1, 5000) i;
 		SET logical_decoding_work_mem = '64kB';
 		SELECT count(*) FROM pg_logical_slot_get_binary_changes('%s', NULL, NULL, 'proto_version', '1', 'publication_names', 'shop');`, p.cfg.Slot))

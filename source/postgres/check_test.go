@@ -107,6 +107,7 @@ func admit(t *testing.T, adminURL string) *patient {
 		CREATE TABLE products (id bigint PRIMARY KEY, name text NOT NULL, on_stock bool, price numeric);
 		ALTER TABLE products OWNER TO %[1]s;`, p.role, p.database))
 	t.Cleanup(func() {
+		p.awaitUnread(t)
 		p.do(t, fmt.Sprintf(`SELECT pg_drop_replication_slot(slot_name) FROM pg_replication_slots WHERE slot_name = '%s';
 			DROP OWNED BY %s CASCADE; DROP ROLE %[2]s;`, p.cfg.Slot, p.role))
 	})
@@ -127,6 +128,18 @@ func (p *patient) try(t testing.TB, sql string) (string, error) {
 	cmd.Stdin = strings.NewReader(sql)
 	out, err := cmd.CombinedOutput()
 	return string(out), err
+}
+
+// awaitUnread waits until no walsender holds the slot. A check that has read its heartbeat waits for that only a second.
+func (p *patient) awaitUnread(t *testing.T) {
+	t.Helper()
+	eventually(t, func() bool {
+		out, err := p.try(t, fmt.Sprintf("SELECT 'still held' FROM pg_replication_slots WHERE slot_name = '%s' AND active;", p.cfg.Slot))
+		if err != nil {
+			t.Fatalf("looking at the slot: %v\n%s", err, out)
+		}
+		return !strings.Contains(out, "still held")
+	})
 }
 
 func (p *patient) check(t testing.TB) []kafkasync.Finding {

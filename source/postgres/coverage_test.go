@@ -169,9 +169,9 @@ func TestATableIsNotCoveredBeforeTheNewestTransactionHasEnded(t *testing.T) {
 	eventually(t, func() bool {
 		return slices.Contains(covered(p.memory), "public.late") || strings.Contains(fmt.Sprint(s.Uncovered()["public.late"]), "it is published, and covered once")
 	})
+	end := query(t, db.url, "SELECT pg_current_wal_insert_lsn()") // after the commit, the log may already have grown beyond the gap
 	open.run(t, "COMMIT")
-	end := query(t, db.url, "SELECT pg_current_wal_lsn()")
-	if gap := gapOf(t, p.memory, "public.late"); lsnOf(t, db.url, string(gap.To)) < lsnOf(t, db.url, end) {
+	if gap := gapOf(t, p.memory, "public.late"); lsnOf(t, db.url, string(gap.To)) <= lsnOf(t, db.url, end) {
 		t.Errorf("got the gap %+v, want it to end behind the transaction that was open, at %s", gap, end)
 	}
 }
@@ -182,8 +182,10 @@ func TestATableThatLeftThePublicationForAWhileHasAGap(t *testing.T) {
 	publication := pgx.Identifier{db.conn.Config().Database}.Sanitize()
 	db.run(t, "INSERT INTO t VALUES (1)", "INSERT INTO u VALUES (1)")
 	p.wants(t, "public.t c id=1", "public.u c id=1")
-	db.run(t, "ALTER PUBLICATION "+publication+" DROP TABLE t", "INSERT INTO t VALUES (2)", "ALTER PUBLICATION "+publication+" ADD TABLE t")
-	missing := query(t, db.url, "SELECT pg_current_wal_lsn()")
+	// In one transaction, because a refresh in between would add the table itself, and end the gap before missing is read.
+	db.run(t, "BEGIN", "ALTER PUBLICATION "+publication+" DROP TABLE t", "INSERT INTO t VALUES (2)", "ALTER PUBLICATION "+publication+" ADD TABLE t")
+	missing := query(t, db.url, "SELECT pg_current_wal_insert_lsn()")
+	db.run(t, "COMMIT")
 	db.gapHolds(t, p.memory, missing)
 	if got, want := covered(p.memory), []string{"public.t", "public.u"}; !slices.Equal(got, want) {
 		t.Errorf("got %q covered, want %q", got, want)
@@ -208,9 +210,7 @@ func TestATableDroppedAndCreatedAgainHasAGap(t *testing.T) {
 	// Consumers still have the rows of u, so the new one has a gap although it is empty, also after a restart.
 	db.run(t, "DROP TABLE u")
 	eventually(t, func() bool { return slices.Equal(covered(p.memory), []string{"public.t"}) })
-	if err := p.stream.Close(); err != nil {
-		t.Fatal(err)
-	}
+	db.closeTape(t, p)
 	p = openTape(t, db.open(t, columns{"public.t": nil, "public.u": nil}), p.pos, p.memory.Again())
 	db.run(t, "CREATE TABLE u (id int PRIMARY KEY)")
 	if gap := gapOf(t, p.memory, "public.u"); gap.Cause != source.Recreated || gap.To == "" {
@@ -261,9 +261,7 @@ func TestOperationsLeftOutForAMomentLeaveGaps(t *testing.T) {
 			db.run(t, "INSERT INTO t VALUES (1)")
 			p.wants(t, "public.t c id=1")
 			if !reading {
-				if err := p.stream.Close(); err != nil {
-					t.Fatal(err)
-				}
+				db.closeTape(t, p)
 			}
 			publication := pgx.Identifier{db.conn.Config().Database}.Sanitize()
 			// In one transaction, because a refresh in between would see the change and end the stream.
@@ -318,9 +316,7 @@ func TestATableThatLeftThePublicationBetweenTwoRunsHasAGap(t *testing.T) {
 	wanted := columns{"public.t": nil}
 	p := db.begin(t, wanted)
 	publication := pgx.Identifier{db.conn.Config().Database}.Sanitize()
-	if err := p.stream.Close(); err != nil {
-		t.Fatal(err)
-	}
+	db.closeTape(t, p)
 	db.run(t, "ALTER PUBLICATION "+publication+" DROP TABLE t", "INSERT INTO t VALUES (3)", "ALTER PUBLICATION "+publication+" ADD TABLE t")
 	missing := query(t, db.url, "SELECT pg_current_wal_lsn()")
 	db.gapHolds(t, openTape(t, db.open(t, wanted), p.pos, p.memory.Again()).memory, missing)

@@ -149,12 +149,9 @@ func TestOfSeveralHostsThePrimaryIsReadAndNoOther(t *testing.T) {
 			p.wants(t, "public.t c id=1")
 			ours := "SELECT count(*)::text FROM pg_stat_activity WHERE application_name LIKE 'kafkasync test%'"
 			eventually(t, func() bool { return query(t, primary.URL("postgres"), ours) == "2" }) // walsender and monitor
-			if got := query(t, standby.URL("postgres"), ours); got != "0" {
-				t.Errorf("got %s connections to the standby, want none", got)
-			}
-			if err := p.stream.Close(); err != nil {
-				t.Fatal(err)
-			}
+			// The backend of a connection that was only tried ends some time after it.
+			devtest.Until(t, 2*time.Minute, "no connection to the standby", func() bool { return query(t, standby.URL("postgres"), ours) == "0" })
+			db.closeTape(t, p)
 			db.forget(t)
 		})
 	}

@@ -20,6 +20,7 @@ import (
 	"github.com/jackc/pgx/v5/pgtype"
 
 	"github.com/kafkasync/kafkasync"
+	"github.com/kafkasync/kafkasync/internal/devstack/devtest"
 	"github.com/kafkasync/kafkasync/internal/patch"
 	"github.com/kafkasync/kafkasync/internal/wait"
 	"github.com/kafkasync/kafkasync/source"
@@ -181,9 +182,14 @@ func TestTheServerTellsWhetherAWalsenderDecodes(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer hangUp(t.Context(), conn)
-	if busy, err := decodes(t.Context(), s.conn, conn.PID()); busy || err != nil {
-		t.Errorf("got %t and %v for a walsender that waits for us, want that it is not busy", busy, err)
-	}
+	// It says that it is ready a moment before it waits.
+	devtest.Until(t, time.Minute, "a walsender that waits for us is not busy", func() bool {
+		busy, err := decodes(t.Context(), s.conn, conn.PID())
+		if err != nil {
+			t.Fatal(err)
+		}
+		return !busy
+	})
 	ctx, cancel := context.WithCancel(t.Context())
 	var work sync.WaitGroup
 	work.Go(func() { _, _ = conn.Exec(ctx, "SELECT pg_sleep(60)").ReadAll() }) // ends with ctx

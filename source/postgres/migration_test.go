@@ -233,18 +233,14 @@ func TestATableIsReadToItsEndAlthoughItWasDropped(t *testing.T) {
 		"CREATE TABLE whole (id int PRIMARY KEY, n int)", "ALTER TABLE whole REPLICA IDENTITY FULL")
 	wanted := columns{"public.t": nil, "public.pair": nil, "public.whole": nil}
 	p := db.begin(t, wanted)
-	if err := p.stream.Close(); err != nil {
-		t.Fatal(err)
-	}
+	db.closeTape(t, p)
 	db.run(t, "INSERT INTO pair VALUES (1, 'a')", "INSERT INTO whole VALUES (1, 1)", "DROP TABLE pair", "DROP TABLE whole", "INSERT INTO t VALUES (1)")
 	want := []string{"public.pair c tenant=a line=1", "public.whole c id=1", "public.t c id=1"}
 	for range 2 { // the first stream confirms nothing, so the second one must still know the dropped tables
 		p = openTape(t, db.open(t, wanted), p.pos, p.memory.Again())
 		from := p.pos
 		p.wants(t, want...)
-		if err := p.stream.Close(); err != nil {
-			t.Fatal(err)
-		}
+		db.closeTape(t, p)
 		p.pos = from
 	}
 	if got := covered(p.memory); !slices.Equal(got, []string{"public.t"}) {
@@ -294,9 +290,7 @@ func TestRowsThatGetOtherIDsAreAGap(t *testing.T) {
 				p := db.begin(t, file(t, c.rules...))
 				eventually(t, func() bool { return strings.HasSuffix(p.memory.Covered()[0].ID, `["id"]`) })
 				if down {
-					if err := p.stream.Close(); err != nil {
-						t.Fatal(err)
-					}
+					db.closeTape(t, p)
 				}
 				db.run(t, c.work, "CREATE TABLE another (id int PRIMARY KEY)")
 				if down {

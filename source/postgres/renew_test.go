@@ -38,9 +38,7 @@ func TestReadingGoesOnAfterALossOfLog(t *testing.T) {
 			p := openTape(t, s, head, memory)
 			db.run(t, "INSERT INTO t VALUES (1)")
 			p.wants(t, "public.t c id=1")
-			if err := p.stream.Close(); err != nil {
-				t.Fatal(err)
-			}
+			db.closeTape(t, p)
 			db.run(t, "INSERT INTO t VALUES (2)")
 			db.run(t, c.cause(pgx.Identifier{db.conn.Config().Database}.Sanitize())...)
 			db.run(t, "INSERT INTO t VALUES (4)")
@@ -55,6 +53,7 @@ func TestReadingGoesOnAfterALossOfLog(t *testing.T) {
 			if !source.IsLost(err) || kafkasync.ClassOf(err) != kafkasync.Stop || !strings.Contains(err.Error(), c.what) {
 				t.Fatalf("got %v, want a loss, because %q", err, c.what)
 			}
+			db.awaitUnread(t)
 			to, err := s.Renew(t.Context(), p.pos, head, memory)
 			if err != nil {
 				t.Fatal(err)
@@ -115,6 +114,7 @@ func loses(t *testing.T, db *database, p *tape, earlier source.Position, what st
 	if !source.IsLost(err) || !strings.Contains(err.Error(), what) {
 		t.Fatalf("got %v, want a loss, because %q", err, what)
 	}
+	db.awaitUnread(t)
 	to, err := s.Renew(t.Context(), p.pos, earlier, memory)
 	if err != nil {
 		t.Fatal(err)
@@ -132,16 +132,10 @@ func TestReadingGoesOnAfterTheServerHasLostFiles(t *testing.T) {
 	db := connectTo(t, server.url("shop"), "CREATE TABLE t (id int PRIMARY KEY)")
 	p := db.begin(t, columns{"public.t": nil})
 	head := p.pos
-	closes := func() {
-		t.Helper()
-		if err := p.stream.Close(); err != nil {
-			t.Fatal(err)
-		}
-	}
 
 	db.run(t, "INSERT INTO t VALUES (1)")
 	p.wants(t, "public.t c id=1")
-	closes()
+	db.closeTape(t, p)
 	segment := query(t, db.url, "SELECT pg_walfile_name(restart_lsn) FROM pg_replication_slots")
 	db.run(t, "INSERT INTO t VALUES (2)", "SELECT pg_switch_wal()", "INSERT INTO t VALUES (3)")
 	if err := os.Remove(filepath.Join(folder, "pg_wal", segment)); err != nil {
@@ -150,7 +144,7 @@ func TestReadingGoesOnAfterTheServerHasLostFiles(t *testing.T) {
 	p = loses(t, db, p, head, "has removed log that is still needed")
 	db.run(t, "INSERT INTO t VALUES (4)")
 	p.wants(t, "public.t c id=4")
-	closes()
+	db.closeTape(t, p)
 
 	db.run(t, "ALTER SYSTEM SET max_slot_wal_keep_size = '1MB'", "SELECT pg_reload_conf()")
 	eventually(t, func() bool {
@@ -160,7 +154,7 @@ func TestReadingGoesOnAfterTheServerHasLostFiles(t *testing.T) {
 	p = loses(t, db, p, head, "was invalidated")
 	db.run(t, "ALTER SYSTEM RESET max_slot_wal_keep_size", "SELECT pg_reload_conf()", "INSERT INTO t VALUES (5)")
 	p.wants(t, "public.t c id=5")
-	closes()
+	db.closeTape(t, p)
 
 	// The server gets its files of a moment ago.
 	earlier := p.pos
@@ -171,7 +165,7 @@ func TestReadingGoesOnAfterTheServerHasLostFiles(t *testing.T) {
 	p = openTape(t, db.open(t, columns{"public.t": nil}), p.pos, p.memory.Again())
 	db.run(t, "INSERT INTO t SELECT generate_series(10, 9999)")
 	p.read(t, 9990)
-	closes()
+	db.closeTape(t, p)
 	server.stop(t)
 	if err := os.RemoveAll(folder); err != nil {
 		t.Fatal(err)
@@ -193,9 +187,7 @@ func copied(t *testing.T, from, to string) {
 func TestAnotherNameForTheSlotIsNoLossWhileTheFormerOneIsThere(t *testing.T) {
 	db := newDatabase(t, "CREATE TABLE t (id int PRIMARY KEY)")
 	p := db.begin(t, columns{"public.t": nil})
-	if err := p.stream.Close(); err != nil {
-		t.Fatal(err)
-	}
+	db.closeTape(t, p)
 	name := db.conn.Config().Database
 	renamed, err := postgres.New(postgres.Config{URL: db.url, Slot: name + "_2", Publication: name},
 		postgres.Options{Pipeline: "shop", Selector: columns{"public.t": nil}, Logger: slog.New(slog.DiscardHandler)})

@@ -255,9 +255,7 @@ func TestTablesThatTheRoleMayNotPublishHoldUpNoRecovery(t *testing.T) {
 	eventually(t, func() bool { return strings.Contains(strings.Join(covered(p.memory), " "), "public.removed until") })
 	before := covered(p.memory)
 	p.stream.Close()
-	eventually(t, func() bool {
-		return query(t, db.url, "SELECT NOT active FROM pg_replication_slots WHERE slot_name = current_database()") == "t"
-	})
+	db.awaitUnread(t)
 	db.run(t, "SELECT pg_drop_replication_slot(current_database())")
 
 	s, memory := limited.open(t, wanted), p.memory.Again()

@@ -9,6 +9,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/jackc/pglogrepl"
+
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/internal/patch"
 	"github.com/kafkasync/kafkasync/internal/route"
@@ -225,21 +227,37 @@ func tablesWithUnreadableRows(t *testing.T) *database {
 func TestNoPositionPassesASkippedRowBeforeItsGapIsStored(t *testing.T) {
 	db := tablesWithUnreadableRows(t)
 	p := unreadable(t, db, db.url, true)
+	// Unlike query and lsnOf, these two open no connection, which may take most of that second.
+	parse := func(text string) pglogrepl.LSN {
+		lsn, err := pglogrepl.ParseLSN(text[strings.LastIndexByte(text, ':')+1:])
+		if err != nil {
+			t.Fatal(err)
+		}
+		return lsn
+	}
+	ask := func(sql string) pglogrepl.LSN {
+		var text string
+		if err := db.conn.QueryRow(t.Context(), sql).Scan(&text); err != nil {
+			t.Fatal(err)
+		}
+		return parse(text)
+	}
 	began := time.Now()
 	for range 3 {
-		db.run(t, "UPDATE t SET code = code + 1")
-		end := lsnOf(t, db.url, query(t, db.url, "SELECT pg_current_wal_lsn()"))
+		// The commit lies between these two. The gap may end before end, because others write to the log too.
+		row := ask("UPDATE t SET code = code + 1 RETURNING pg_current_wal_insert_lsn()::text")
+		end := ask("SELECT pg_current_wal_lsn()::text")
 		db.run(t, "INSERT INTO u SELECT count(*) FROM u")
 		var b source.Batch
 		for behind := false; !behind; {
 			if err := p.stream.Next(t.Context(), &b); err != nil {
 				t.Fatal(err)
 			}
-			behind = b.Pos != "" && lsnOf(t, db.url, string(b.Pos)) > end
+			behind = b.Pos != "" && parse(string(b.Pos)) > end
 		}
 		gaps := p.memory.Gaps()
-		if len(gaps) == 0 || gaps[len(gaps)-1].Table != "public.t" || lsnOf(t, db.url, string(gaps[len(gaps)-1].To)) < end {
-			t.Fatalf("got the position %s and the gaps %+v, want one of public.t that holds the row before %d", b.Pos, gaps, end)
+		if len(gaps) == 0 || gaps[len(gaps)-1].Table != "public.t" || parse(string(gaps[len(gaps)-1].To)) <= row {
+			t.Fatalf("got the position %s and the gaps %+v, want one of public.t that holds the row before %s", b.Pos, gaps, row)
 		}
 	}
 	if n, most := len(p.memory.Gaps()), int(time.Since(began)/time.Second)+1; n > most {

@@ -67,6 +67,27 @@ func openTape(t *testing.T, s source.Source, from source.Position, memory *sourc
 	return &tape{stream: stream, memory: memory, pos: from}
 }
 
+// closeTape closes a stream, and waits until its slot is free.
+func (db *database) closeTape(t *testing.T, p *tape) {
+	t.Helper()
+	if err := p.stream.Close(); err != nil {
+		t.Fatal(err)
+	}
+	db.awaitUnread(t)
+}
+
+// awaitUnread waits until no walsender holds the database's slot. Close waits for that only a second, and not at all after an error.
+func (db *database) awaitUnread(t *testing.T) {
+	t.Helper()
+	eventually(t, func() bool {
+		var held bool
+		if err := db.conn.QueryRow(t.Context(), "SELECT EXISTS (SELECT FROM pg_replication_slots WHERE slot_name = current_database() AND active)").Scan(&held); err != nil {
+			t.Fatal(err)
+		}
+		return !held
+	})
+}
+
 // read reads until there are n lines and a position after the last of them.
 func (p *tape) read(t *testing.T, n int) []string {
 	t.Helper()
@@ -342,9 +363,7 @@ func TestALaterTableWithoutAKeyHoldsUpNoOther(t *testing.T) {
 	db := newDatabase(t, "CREATE TABLE t (id int PRIMARY KEY)")
 	wanted := columns{"public.t": nil, "public.keyless": nil, "public.late": nil}
 	p := db.begin(t, wanted)
-	if err := p.stream.Close(); err != nil {
-		t.Fatal(err)
-	}
+	db.closeTape(t, p)
 	db.run(t, "CREATE TABLE keyless (n int)", "CREATE TABLE late (id int PRIMARY KEY)")
 	s := db.open(t, wanted)
 	p = openTape(t, s, p.pos, p.memory.Again())

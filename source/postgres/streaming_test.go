@@ -225,6 +225,7 @@ func TestChangesBeyondTheMemoryAreInAFileOrReadLater(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
+		defer db.awaitUnread(t)
 		defer stream.Close()
 		for b := (source.Batch{}); n < rows; n += len(b.Changes) {
 			if err := stream.Next(t.Context(), &b); err != nil {

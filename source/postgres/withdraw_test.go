@@ -118,9 +118,7 @@ func TestATableThatLosesItsKeyCanBeUpdatedAlsoWhileNothingIsRead(t *testing.T) {
 	db := newDatabase(t, "CREATE TABLE t (id int PRIMARY KEY, v int)", "CREATE TABLE u (id int PRIMARY KEY)", "INSERT INTO t VALUES (1, 0)")
 	wanted := columns{"public.t": nil, "public.u": nil}
 	p := db.begin(t, wanted)
-	if err := p.stream.Close(); err != nil {
-		t.Fatal(err)
-	}
+	db.closeTape(t, p)
 	s := db.open(t, wanted)
 	db.run(t, "ALTER TABLE t DROP CONSTRAINT t_pkey")
 	elsewhere := "1" + p.pos // on another server, whose publication may not be ours
