@@ -13,7 +13,6 @@ import (
 	"github.com/kafkasync/kafkasync/internal/devstack"
 	"github.com/kafkasync/kafkasync/internal/devstack/devtest"
 	"github.com/kafkasync/kafkasync/internal/route"
-	"github.com/kafkasync/kafkasync/internal/wait"
 	"github.com/kafkasync/kafkasync/source"
 	"github.com/kafkasync/kafkasync/source/mysql"
 	"github.com/kafkasync/kafkasync/source/sourcetest"
@@ -144,13 +143,13 @@ func (p pair) commitWithoutReplica(t *testing.T) source.Position {
 	}
 	commit("UPDATE t SET v = 'new'")
 	commits := next()
-	for p.kind == mysql.MySQL && wait.For(t.Context(), time.Millisecond) { // without GTIDs, a commit shows only once it waits
-		rows, err := p.server.(*devstack.MySQL).Query(t.Context(), "", "SHOW GLOBAL STATUS LIKE 'Rpl_semi_sync_source_wait_sessions'")
-		if must(t, err); rows[0][1] != "0" {
-			break
-		}
+	if p.kind == mysql.MySQL { // without GTIDs, a commit shows only once it waits
+		p.awaitWaitingCommit(t, "source")
 	}
 	wantWaiting(t, d, commits)
+	if p.kind == mysql.MariaDB { // until then, Await would ask where the log ends, and hang behind the next commit
+		p.awaitWaitingCommit(t, "master")
+	}
 	commit("INSERT INTO t VALUES (2, 'behind it')") // from now on MariaDB does not say where its log ends
 	wantWaiting(t, d, commits)
 	var waiting sync.WaitGroup
@@ -167,6 +166,16 @@ func (p pair) commitWithoutReplica(t *testing.T) source.Position {
 	wants(t, d, "1", `{"id":1,"v":"old"}`) // those who wait leave the connections to others
 	p.hold(false)
 	return head
+}
+
+// awaitWaitingCommit waits until a commit waits for a replica. primary is the server's word in the name of that counter.
+func (p pair) awaitWaitingCommit(t *testing.T, primary string) {
+	t.Helper()
+	devtest.Until(t, time.Minute, "a commit that waits for a replica", func() bool {
+		rows, err := p.server.(*devstack.MySQL).Query(t.Context(), "", "SHOW GLOBAL STATUS LIKE 'Rpl_semi_sync_"+primary+"_wait_sessions'")
+		must(t, err)
+		return rows[0][1] != "0"
+	})
 }
 
 // failOver promotes a replica while the old primary still answers and takes writes.

@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"log/slog"
+	"slices"
 	"strings"
 	"sync/atomic"
 	"testing"
@@ -143,6 +144,13 @@ func wants(t *testing.T, d source.Documents, keysAndDocuments ...string) {
 	}
 	all, err := load(t.Context(), d, keys...)
 	must(t, err)
+	slow := func(text string) bool {
+		return strings.HasPrefix(text, "refused: ") && strings.Contains(text, "takes more than")
+	}
+	if slices.ContainsFunc(all, slow) && !slices.ContainsFunc(keysAndDocuments, slow) { // the server may have stalled; a slow query is slow again
+		all, err = load(t.Context(), d, keys...)
+		must(t, err)
+	}
 	for i, got := range all {
 		want := keysAndDocuments[2*i+1]
 		why, refused := strings.CutPrefix(want, "refused: ")

@@ -6,6 +6,7 @@ import (
 	"reflect"
 	"slices"
 	"strings"
+	"sync"
 	"testing"
 	"time"
 
@@ -51,16 +52,24 @@ func TestTheServerIsWatchedWhileItsTablesAreListed(t *testing.T) {
 func (p *tape) readUntil(t *testing.T, done func() bool) {
 	t.Helper()
 	ctx, cancel := context.WithCancel(t.Context())
-	read := make(chan struct{})
-	go func() {
-		defer close(read)
+	var reads sync.WaitGroup
+	defer reads.Wait()
+	defer cancel()
+	failed := make(chan error, 1)
+	reads.Go(func() {
 		for ctx.Err() == nil {
-			_ = p.stream.Next(ctx, new(source.Batch))
+			if err := p.stream.Next(ctx, new(source.Batch)); err != nil {
+				failed <- err
+				return
+			}
 		}
-	}()
-	eventually(t, done)
-	cancel()
-	<-read
+	})
+	eventually(t, func() bool {
+		if len(failed) > 0 {
+			t.Fatalf("Next: %v", <-failed)
+		}
+		return done()
+	})
 }
 
 // A user who gets the right to see a table later finds it covered, with a gap for the rows that it had.

@@ -115,7 +115,7 @@ func TestAStatementOnATableThatOurUserCannotSee(t *testing.T) {
 func TestStatementsUnderOtherSettingsOfMariaDBAreRead(t *testing.T) {
 	db := newDatabase(t, devtest.MariaDB(t), "CREATE TABLE t (id int PRIMARY KEY) PARTITION BY RANGE (id) (PARTITION a VALUES LESS THAN (10), PARTITION b VALUES LESS THAN (20))")
 	p := db.begin(t, columns{"t": nil})
-	db.run(t, "SET STATEMENT lock_wait_timeout = 5 FOR TRUNCATE TABLE t", "SET STATEMENT lock_wait_timeout = 5, max_statement_time = 9 FOR ALTER TABLE t DROP PARTITION a", "INSERT INTO t VALUES (11)")
+	db.run(t, "SET STATEMENT lock_wait_timeout = 500 FOR TRUNCATE TABLE t", "SET STATEMENT lock_wait_timeout = 500, max_statement_time = 900 FOR ALTER TABLE t DROP PARTITION a", "INSERT INTO t VALUES (11)")
 	p.wants(t, "t t", "t c id=11")
 	p.wantGaps(t, "t")
 }

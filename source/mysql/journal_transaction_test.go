@@ -73,6 +73,7 @@ func TestTablesAreCoveredWhileAnXATransactionIsPrepared(t *testing.T) {
 				t.Fatal(err)
 			}
 		}
+		p.readUntil(t, func() bool { return slices.Contains(p.covered(), "late") }) // the row may come before the end of its transaction
 		p.wantCovered(t, "late", "t")
 		p.wantGaps(t, "late")
 		db.run(t, "XA COMMIT "+id)
