@@ -86,3 +86,14 @@ func (a *Attempts) Failed(err error, began time.Time) (pause time.Duration, news
 	// At random, so that nodes and pipelines do not all reconnect to a server at once.
 	return pause/2 + rand.N(pause/2+1), a.news.Is(err)
 }
+
+// Share keeps a task that runs again and again, such as the listing of very many tables, to a fiftieth of the time.
+type Share struct{ last time.Duration }
+
+// Pause returns how long to pause after a run. The shorter of the last two runs counts: a single slow one has waited for a lock or for a
+// stalled server, and says nothing about what the task costs.
+func (s *Share) Pause(took time.Duration) time.Duration {
+	usual := min(took, s.last)
+	s.last = took
+	return 50 * usual
+}

@@ -75,3 +75,18 @@ func TestThePausesBetweenAttemptsGrowUntilOneHasLasted(t *testing.T) {
 		}
 	})
 }
+
+func TestOnlyATaskThatStaysSlowPausesForLong(t *testing.T) {
+	var share wait.Share
+	for i, run := range []struct{ took, want time.Duration }{
+		{time.Minute, 0},
+		{time.Millisecond, 50 * time.Millisecond},
+		{10 * time.Second, 50 * time.Millisecond},
+		{time.Second, 50 * time.Second},
+		{2 * time.Second, 50 * time.Second},
+	} {
+		if got := share.Pause(run.took); got != run.want {
+			t.Errorf("run %d, of %s: got a pause of %s, want %s", i, run.took, got, run.want)
+		}
+	}
+}

@@ -21,8 +21,7 @@ const (
 	askEvery     = 100 * time.Millisecond
 	queryTimeout = 10 * time.Second
 	listEvery    = 5 * time.Second  // pause between two listings of the tables
-	listFactor   = 50               // the pause is at least this many times as long as the last listing took,
-	listAtMost   = 10 * time.Minute // but no longer than this
+	listAtMost   = 10 * time.Minute // the longest pause, however long the listings take
 	listTimeout  = 2 * time.Minute  // a server with very many tables needs long to list them
 )
 
@@ -252,6 +251,7 @@ func endsBefore(file string, at uint64, read end) bool {
 // may take minutes: on MariaDB, it waits for a running CREATE TABLE ... SELECT.
 func (m *monitor) watchTables(ctx context.Context) {
 	lastWarning := ""
+	var listings wait.Share
 	for rest := time.Duration(0); wait.For(ctx, rest); {
 		rest = listEvery
 		if m.listing.Load() != nil {
@@ -266,7 +266,7 @@ func (m *monitor) watchTables(ctx context.Context) {
 			m.log.WarnContext(ctx, "the tables of the database cannot be listed; trying again", "err", err)
 			lastWarning = err.Error()
 		}
-		rest = min(max(listEvery, listFactor*time.Since(began)), listAtMost)
+		rest = min(max(listEvery, listings.Pause(time.Since(began))), listAtMost)
 	}
 }
 

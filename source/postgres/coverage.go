@@ -19,9 +19,8 @@ import (
 )
 
 const (
-	refreshEvery  = 2 * time.Second  // pause between two calls of refresh, and so how late a new table is noticed
-	refreshFactor = 50               // the pause is at least this many times as long as the last refresh took
-	retryEvery    = 30 * time.Second // pause before a table that could not be covered is tried again
+	refreshEvery = 2 * time.Second  // the shortest pause between two calls of refresh, and so how late a new table is noticed
+	retryEvery   = 30 * time.Second // pause before a table that could not be covered is tried again
 )
 
 // Causes of a gap, as an operator reads them.

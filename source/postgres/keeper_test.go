@@ -126,18 +126,6 @@ func TestAPartitionWithoutAKeyTakesTheWholeTableOutOfThePublication(t *testing.T
 	}
 }
 
-func TestALookThatTakesLongIsTakenMoreRarely(t *testing.T) {
-	began := time.Date(2026, 11, 21, 0, 0, 0, 0, time.UTC)
-	for took, want := range map[time.Duration]time.Duration{
-		10 * time.Millisecond: 10*time.Millisecond + 2*time.Second,
-		time.Second:           51 * time.Second,
-	} {
-		if got := nextRefresh(began, began.Add(took)).Sub(began); got != want {
-			t.Errorf("a look of %v: got the next one after %v, want %v", took, got, want)
-		}
-	}
-}
-
 // Migrations fill a new table and give it the name of the old one. The log does not hold the rows of the new table under that name.
 func TestATableThatTakesTheNameOfACoveredOneHasAGap(t *testing.T) {
 	all := columnsOf{"public.t": nil, "public.old": nil, "public.fresh": nil}

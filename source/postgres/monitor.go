@@ -98,14 +98,14 @@ func (m *monitor) watch(ctx context.Context, at func() pglogrepl.LSN) error {
 	defer hangUp(ctx, conn)
 	last, since := at(), time.Now()
 	var refreshAt, slotCheckedAt time.Time
+	var refreshes wait.Share
 	for {
 		if !time.Now().Before(refreshAt) {
 			if err := m.refreshCoverage(ctx, conn); err != nil {
 				return err
 			}
 			// Only the time for reading the catalog counts, not the wait for a lock to change the publication.
-			now := time.Now()
-			refreshAt = nextRefresh(now.Add(-m.keeper.refreshTook), now)
+			refreshAt = time.Now().Add(max(refreshEvery, refreshes.Pause(m.keeper.refreshTook)))
 		}
 		if time.Since(slotCheckedAt) >= slotEvery {
 			if err := m.slot.check(ctx, conn); err != nil {
@@ -132,12 +132,6 @@ func (m *monitor) watch(ctx context.Context, at func() pglogrepl.LSN) error {
 			return ctx.Err()
 		}
 	}
-}
-
-// nextRefresh returns when to refresh the coverage again. The pause grows with the duration of the last refresh, so that
-// refreshes take only a small part of the time if the database has very many tables.
-func nextRefresh(began, ended time.Time) time.Time {
-	return ended.Add(max(refreshEvery, refreshFactor*ended.Sub(began)))
 }
 
 // refreshCoverage calls keeper.refresh, and ends the stream if its error demands that.
