@@ -47,9 +47,12 @@ func postgresOrigin(t *testing.T) *origin {
 // released waits until a slot is free whose reader has gone. A node that ends waits only a second for that.
 func released(t testing.TB, url, slot string) {
 	t.Helper()
-	devtest.Until(t, time.Minute, "the server has released the slot "+slot, func() bool {
-		return !query[bool](t, url, "SELECT active FROM pg_replication_slots WHERE slot_name = '"+slot+"'")
-	})
+	devtest.Until(t, time.Minute, "the server has released the slot "+slot, func() bool { return !hasReader(t, url, slot) })
+}
+
+func hasReader(t testing.TB, url, slot string) bool {
+	t.Helper()
+	return query[bool](t, url, "SELECT active FROM pg_replication_slots WHERE slot_name = '"+slot+"'")
 }
 
 // dropSlot drops a slot whose reader has gone.

@@ -62,12 +62,7 @@ func (s *tale) intrude(fsync string) process {
 	program := filepath.Join(s.server.BinDir(), "pg_recvlogical")
 	r := launch(s.t, "pg_recvlogical", exec.CommandContext(context.WithoutCancel(s.t.Context()), program, "-d", s.url, "-S", s.slot(), "--start", "--no-loop",
 		"-f", os.DevNull, "-F", fsync, "-s", fsync, "-o", "proto_version=1", "-o", "publication_names="+s.slot()))
-	eventually(s.t, time.Minute, func() string {
-		if !query[bool](s.t, s.url, "SELECT active FROM pg_replication_slots WHERE slot_name = '"+s.slot()+"'") {
-			return "pg_recvlogical does not read the slot"
-		}
-		return ""
-	})
+	devtest.Until(s.t, time.Minute, "pg_recvlogical reads the slot", func() bool { return hasReader(s.t, s.url, s.slot()) })
 	return r
 }
 

@@ -218,12 +218,18 @@ func TestTheBackfillOfAReplacedFillEnds(t *testing.T) {
 	}
 }
 
-func TestAnEmptiedTableEmptiesNoCacheByItself(t *testing.T) {
-	w := newStoreWorld(t)
+// refilling returns the backfill of a cache that was filled with 1,000 rows, and then has lost documents.
+func (w *storeWorld) refilling() backfill.Backfill {
+	w.t.Helper()
 	b := w.filling("redis")
 	w.becomes(&b, "redis", backfill.Done, 1000, nil)
 	w.edit(func(r *record.Record) { r.Next.Outdated = "it was away for too long" })
-	b = w.filling("redis")
+	return w.filling("redis")
+}
+
+func TestAnEmptiedTableEmptiesNoCacheByItself(t *testing.T) {
+	w := newStoreWorld(t)
+	b := w.refilling()
 	if got := w.becomes(&b, "redis", backfill.Done, 3, nil); got != record.Filling {
 		t.Errorf("got the stage %s, want that the sweep waits", got)
 	}
@@ -239,10 +245,7 @@ func TestAnEmptiedTableEmptiesNoCacheByItself(t *testing.T) {
 
 func TestACacheThatHasShrunkWithItsTableIsFilledByItself(t *testing.T) {
 	w := newStoreWorld(t)
-	b := w.filling("redis")
-	w.becomes(&b, "redis", backfill.Done, 1000, nil)
-	w.edit(func(r *record.Record) { r.Next.Outdated = "it was restored from a backup" })
-	b = w.filling("redis")
+	b := w.refilling()
 	w.becomes(&b, "redis", backfill.Done, 300, nil)
 	next := w.hears(record.Report{Process: "1", Definition: fileWith("redis")}).Record.Next.Name
 	for _, c := range []struct {

@@ -215,9 +215,7 @@ func TestAnotherReaderOfTheSlotIsNamed(t *testing.T) {
 	conn = read("kafkasync a 7.1")
 	p.healthy(t)
 	_ = conn.Close(t.Context())
-	eventually(t, func() bool {
-		return query(t, p.adminURL, "SELECT count(*) FROM pg_replication_slots WHERE active AND slot_name = '"+p.cfg.Slot+"'") == "0"
-	})
+	p.awaitUnread(t)
 }
 
 // A temporary slot always has a reader: the session that made it.

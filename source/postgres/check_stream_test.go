@@ -128,9 +128,7 @@ func (p *patient) follow(t *testing.T, confirms bool) (stop func()) {
 			t.Errorf("reading the slot: %v", err)
 		}
 		_ = conn.Close(context.WithoutCancel(t.Context()))
-		eventually(t, func() bool {
-			return query(t, p.adminURL, "SELECT count(*) FROM pg_replication_slots WHERE active AND slot_name = '"+p.cfg.Slot+"'") == "0"
-		})
+		p.awaitUnread(t)
 	}
 }
 

@@ -90,9 +90,7 @@ func waitsForTheDirectAddress(t *testing.T, pooled string) {
 	db := newDatabase(t, "CREATE TABLE t (id int PRIMARY KEY)")
 	wanted := columns{"public.t": nil}
 	p := db.begin(t, wanted)
-	if err := p.stream.Close(); err != nil {
-		t.Fatal(err)
-	}
+	db.closeTape(t, p)
 	name := quoted(db.conn.Config().Database)
 	db.url = strings.Replace(db.url, devtest.Postgres(t).Addr(), pooled, 1) + "?sslmode=disable"
 	again := runThrough(t, db, wanted, p.pos)
