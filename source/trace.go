@@ -1,0 +1,98 @@
+package source
+
+import (
+	"context"
+	"errors"
+)
+
+// Tracer is a source that can derive which documents of a query a changed row affects.
+type Tracer interface {
+	// Trace analyzes a query without running it. The key is that of the table's messages, as for a Loader. A query that a Loader would
+	// refuse fails with the same Fault. SQL that the analysis does not understand is no error: its tables are untraced.
+	Trace(ctx context.Context, q Query) (*Trace, error)
+	// NewFinder returns a Finder with its own connections; it does not connect. checkpoint returns the committed position of the pipeline,
+	// or "" if any primary will do.
+	NewFinder(checkpoint func() Position) Finder
+}
+
+// Trace holds the dependencies of a query. It is stored as JSON.
+type Trace struct {
+	// Fingerprint changes if documents can change without a change of a row: with a view, a function, a column or an enum label.
+	Fingerprint string       `json:"fingerprint"`
+	Key         []string     `json:"key"`    // the key columns of the root table
+	Tables      []Dependency `json:"tables"` // sorted by name; includes the root table
+	// Volatile lists why documents can change without an entry in the log, such as "it calls now()". Such a query needs regular passes.
+	Volatile []string `json:"volatile,omitempty"`
+	// Warnings are mistakes in the query that the database accepts, such as /*ids*/ below a window function.
+	Warnings []Advice `json:"warnings,omitempty"`
+}
+
+// Dependency is a table that a query reads.
+type Dependency struct {
+	Table string `json:"table"` // as the log names it: a partitioned table, not its partitions
+	Reads Reads  `json:"reads"` // of all occurrences
+	// Lookups has an entry for each traced occurrence of the table, except where a row of the root table affects only its own document.
+	Lookups []Lookup `json:"lookups,omitempty"`
+	// Untraced is the reason why Lookups can miss documents; "" if the table is traced.
+	Untraced string `json:"untraced,omitempty"`
+	// Unlogged is set if the log has no changes of the table, such as a materialized view. It is untraced, and named in Trace.Volatile.
+	Unlogged bool `json:"unlogged,omitempty"`
+	// Scanned estimates the rows that are read to load one document, if the plan scans the whole table; else 0.
+	Scanned int64    `json:"scanned,omitempty"`
+	Advice  []Advice `json:"advice,omitempty"`
+}
+
+// Reads is a set of columns. An update that changes none of them affects no document. A generated column is replaced by its inputs.
+type Reads struct {
+	Columns []string `json:"columns,omitempty"`
+	All     bool     `json:"all,omitempty"` // any column, also one that is added later
+}
+
+// Lookup finds the keys of the documents that a row is part of. It has to run for the old and for the new version of a changed row.
+type Lookup struct {
+	Reads  Reads    `json:"reads"`  // of this occurrence
+	Inputs []string `json:"inputs"` // the columns whose values the lookup needs
+	// Direct is set if the Inputs are the root key, in its order and printed alike, so that no SQL has to run. The Kind of an integer may
+	// differ. A row with a NULL input affects no document.
+	Direct bool `json:"direct,omitempty"`
+	// LacksOld is set if the log lacks the old value of an input. Then the lookup serves new rows, and an update or delete needs a pass.
+	LacksOld bool `json:"lacks_old,omitempty"`
+	// Scans is set if the statement reads a large table as a whole, so that many rows cost little more than one.
+	Scans bool `json:"scans,omitempty"`
+	// SQL and Types are for the Finder. A Direct lookup has them too.
+	SQL   string   `json:"sql"`
+	Types []string `json:"types"`
+}
+
+// AdviceKind classifies Advice.
+type AdviceKind string
+
+// The kinds of advice.
+const (
+	AdviceIndex    AdviceKind = "index"    // a load or a lookup scans a large table
+	AdviceIdentity AdviceKind = "identity" // the log lacks old values
+	AdviceIDs      AdviceKind = "ids"      // /*ids*/ changes the result of the query
+)
+
+// Advice says what would make a store faster, or its query right.
+type Advice struct {
+	Kind AdviceKind `json:"kind"`
+	What string     `json:"what"`
+	Fix  string     `json:"fix,omitempty"` // for AdviceIndex and AdviceIdentity, SQL that runs as printed; "" if none is known
+}
+
+// ErrLookupFailed is in the chain of the error for a lookup that the server refuses, or that times out for a single row. A retry will not
+// help: the documents need a pass, and the query a new Trace.
+var ErrLookupFailed = errors.New("the lookup failed")
+
+// Finder runs lookups over read-only connections with a statement timeout. Its methods may be called concurrently.
+type Finder interface {
+	// Await returns once other sessions see these transactions. A lookup is right only after that.
+	Await(ctx context.Context, commits []Commit) error
+	// Find runs a lookup of the query for a root table. Each row holds the values of l.Inputs as the log gives them, and none is Absent.
+	// found gets the keys in batches of bounded size, with the values and kinds of the log; a key may come again in another batch. found
+	// may block and may keep the keys. Its error ends Find, which returns that error unchanged.
+	Find(ctx context.Context, table string, l *Lookup, rows [][]Value, found func(keys [][]Value) error) error
+	// Close ends the connections.
+	Close(ctx context.Context)
+}
