@@ -31,7 +31,7 @@ func mayImport() map[string][]string {
 	everyone := []string{
 		".", "config", "source", "source/postgres", "source/mysql", "sink", "sink/kafka", "raftstate", "delayer", "consumer",
 		"internal/route", "internal/pipeline", "internal/backfill", "internal/web", "internal/store/record", "internal/histogram", "internal/typo", "internal/wait",
-		"internal/schema",
+		"internal/schema", "internal/api", "internal/api/client", "internal/status/health", "internal/human",
 	}
 	return map[string][]string{
 		// The terms and interfaces.
@@ -69,7 +69,13 @@ func mayImport() map[string][]string {
 		"internal/route":    {".", "source", "internal/glob"},
 		"internal/pipeline": {".", "source", "sink", "internal/route", "internal/histogram", "internal/wait"},
 		"internal/backfill": {".", "source", "internal/route", "internal/wait"},
-		"internal/web":      {".", "source", "internal/pipeline", "internal/store/record", "internal/histogram", "internal/renewed", "github.com/prometheus"},
+
+		// The admin API: its JSON, the verdict on a status, the server and the client.
+		"internal/human":         nil,
+		"internal/api":           {".", "source", "internal/store/record", "internal/histogram", "internal/human"},
+		"internal/status/health": {".", "internal/api", "internal/store/record", "internal/human"},
+		"internal/api/client":    {".", "config", "internal/api"},
+		"internal/web":           {".", "internal/api", "internal/status/health", "internal/human", "internal/pipeline", "internal/store/record", "internal/histogram", "internal/renewed", "github.com/prometheus"},
 
 		// Values with a schema, and the registry of the schemas.
 		"internal/schema": {".", "source", "internal/route", "github.com/twmb/franz-go/pkg/sr"},
@@ -159,7 +165,7 @@ func mayImport() map[string][]string {
 		"internal/demo":             {".", "internal/devstack", "internal/tail", pgx, gomysql, embedded, "github.com/redis/go-redis/v9", "golang.org/x/term"},
 		"cmd/kafkasync":             append(everyone, "internal/node", "internal/store", "internal/store/query", "internal/store/opensearch", "internal/store/redis", "internal/store/redstream", "internal/store/webhook", "internal/demo", "internal/devstack", "internal/tail", "internal/rdkafka", pgx, kafka, embedded, "github.com/spf13/cobra", "golang.org/x/sys/unix", "golang.org/x/term"),
 		"deploy":                    nil,
-		"bench":                     {".", "internal/web", "internal/devstack", "internal/tail", pgx, gomysql, kafka, embedded},
+		"bench":                     {".", "internal/api", "internal/human", "internal/devstack", "internal/tail", pgx, gomysql, kafka, embedded},
 		"e2e":                       append(everyone, "internal/node", "internal/devstack", "internal/tail", pgx, kafka, embedded),
 	}
 }

@@ -8,7 +8,7 @@ import (
 	"os"
 	"time"
 
-	"github.com/kafkasync/kafkasync/internal/web"
+	"github.com/kafkasync/kafkasync/internal/api"
 )
 
 // usualRate is the default of backfill_rate.
@@ -112,10 +112,10 @@ func (b *bench) keepFilling(ctx context.Context, node process, rate int) error {
 }
 
 // publishTable runs a backfill with at most rate rows per second, 0: no limit, and returns it once it is done.
-func (b *bench) publishTable(ctx context.Context, node process, rate int) (done web.Backfill, err error) {
-	var started web.Result
+func (b *bench) publishTable(ctx context.Context, node process, rate int) (done api.Backfill, err error) {
+	var started api.Result
 	err = every(ctx, 100*time.Millisecond, func() (bool, error) { // retries until the node knows the table
-		code, err := b.program.ask(ctx, http.MethodPost, "/api/backfills", web.StartBackfill{Pipeline: databaseName, Table: b.db.names().table, Rate: rate}, &started)
+		code, err := b.program.ask(ctx, http.MethodPost, "/api/backfills", api.StartBackfill{Pipeline: databaseName, Table: b.db.names().table, Rate: rate}, &started)
 		return code == http.StatusOK, errors.Join(node.alive(), err)
 	})
 	if err != nil || len(started.Backfills) != 1 {
@@ -123,7 +123,7 @@ func (b *bench) publishTable(ctx context.Context, node process, rate int) (done 
 	}
 	id := started.Backfills[0].ID
 	err = every(ctx, 100*time.Millisecond, func() (bool, error) {
-		var all []web.Backfill
+		var all []api.Backfill
 		if _, err := b.program.ask(ctx, http.MethodGet, "/api/backfills", nil, &all); err != nil {
 			return false, errors.Join(node.alive(), err)
 		}

@@ -13,8 +13,8 @@ import (
 	"syscall"
 	"time"
 
+	"github.com/kafkasync/kafkasync/internal/api"
 	"github.com/kafkasync/kafkasync/internal/devstack"
-	"github.com/kafkasync/kafkasync/internal/web"
 )
 
 // token is the http.token of the measured node, which starting a backfill needs.
@@ -118,7 +118,7 @@ func (p process) stop() error {
 func (p *program) reached(ctx context.Context) (place, error) {
 	ctx, cancel := context.WithTimeout(ctx, 10*time.Second)
 	defer cancel()
-	var status web.Status
+	var status api.Status
 	if _, err := p.ask(ctx, http.MethodGet, "/api/status", nil, &status); err != nil {
 		return 0, err
 	}

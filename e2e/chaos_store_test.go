@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"github.com/kafkasync/kafkasync/consumer"
-	"github.com/kafkasync/kafkasync/internal/web"
+	"github.com/kafkasync/kafkasync/internal/api"
 )
 
 // storeRows is how many rows the table of a store has at most.
@@ -115,6 +115,6 @@ func (s *chaosStore) judge() {
 }
 
 // without leaves out the gaps of the table.
-func (s *chaosStore) without(gaps []web.Gap) []web.Gap {
-	return slices.DeleteFunc(slices.Clone(gaps), func(g web.Gap) bool { return g.Table == s.table })
+func (s *chaosStore) without(gaps []api.Gap) []api.Gap {
+	return slices.DeleteFunc(slices.Clone(gaps), func(g api.Gap) bool { return g.Table == s.table })
 }

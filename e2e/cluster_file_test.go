@@ -9,8 +9,8 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kgo"
 
+	"github.com/kafkasync/kafkasync/internal/api"
 	"github.com/kafkasync/kafkasync/internal/devstack/devtest"
-	"github.com/kafkasync/kafkasync/internal/web"
 )
 
 // The nodes of this cluster prove to one another who they are. A table is added to the file of one node after the other. While the files differ, only who has the newest
@@ -96,7 +96,7 @@ func (c *trio) renew(t testing.TB, id, pipelines string) {
 // waits waits until the pipeline does, because of a table that no rule mentions, and returns who leads.
 func (c *trio) waits(t testing.TB) string {
 	t.Helper()
-	var status web.Status
+	var status api.Status
 	eventually(t, time.Minute, func() (problem string) {
 		var err error
 		if status, err = c.any().status(t.Context()); err != nil {

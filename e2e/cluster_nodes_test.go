@@ -13,8 +13,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/kafkasync/kafkasync/internal/api"
 	"github.com/kafkasync/kafkasync/internal/devstack/devtest"
-	"github.com/kafkasync/kafkasync/internal/web"
 )
 
 // trio is three nodes that are to be one cluster, each with its own copy of the one file.
@@ -174,7 +174,7 @@ func (c *trio) whole(t testing.TB) string {
 }
 
 // post gives an order to a node, over HTTP.
-func (s *site) post(t testing.TB, path, body string) (code int, answer web.Result, said string) {
+func (s *site) post(t testing.TB, path, body string) (code int, answer api.Result, said string) {
 	t.Helper()
 	req, err := http.NewRequestWithContext(t.Context(), http.MethodPost, "http://"+s.http+path, strings.NewReader(body))
 	if err != nil {

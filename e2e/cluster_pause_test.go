@@ -4,7 +4,7 @@ import (
 	"fmt"
 	"time"
 
-	"github.com/kafkasync/kafkasync/internal/web"
+	"github.com/kafkasync/kafkasync/internal/api"
 )
 
 // isPausedThroughout pauses the pipeline on one node, ends the leader with kill -9 and then all nodes, and resumes it on
@@ -30,7 +30,7 @@ func (s *stand) isPausedThroughout() {
 
 // paused waits until all running nodes agree on a leader that holds the paused pipeline and has looked at the log that its
 // server keeps.
-func (s *stand) paused() (p web.Pipeline) {
+func (s *stand) paused() (p api.Pipeline) {
 	s.t.Helper()
 	for id := range s.nodes {
 		eventually(s.t, time.Minute, func() string {

@@ -8,8 +8,8 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kgo"
 
+	"github.com/kafkasync/kafkasync/internal/api"
 	"github.com/kafkasync/kafkasync/internal/devstack/devtest"
-	"github.com/kafkasync/kafkasync/internal/web"
 )
 
 // delays are two tables that share a topic, each with a rule of its own.
@@ -106,7 +106,7 @@ func (d *delays) resent(table string, delay time.Duration, rows int) {
 }
 
 // shown returns what the node says of the topic's delays.
-func (d *delays) shown() (all []web.Delay) {
+func (d *delays) shown() (all []api.Delay) {
 	d.t.Helper()
 	status, err := d.site.status(d.t.Context())
 	if err != nil {

@@ -8,8 +8,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/kafkasync/kafkasync/internal/api"
 	"github.com/kafkasync/kafkasync/internal/devstack/devtest"
-	"github.com/kafkasync/kafkasync/internal/web"
 )
 
 // A restore that fails leaves empty tables, and perhaps a server that the log does not reach back to.
@@ -51,8 +51,8 @@ func TestAnEmptiedTableEmptiesNoStore(t *testing.T) {
 				p.exec("ANALYZE parts") // as the server does by itself within minutes
 			}
 			site.mirrored(t, items, parts)
-			site.shows(t, "both tables as healed", func(s *web.Status) bool {
-				return len(s.Repairs) == 2 && s.Repairs[0].State == web.Healed && s.Repairs[1].State == web.Healed
+			site.shows(t, "both tables as healed", func(s *api.Status) bool {
+				return len(s.Repairs) == 2 && s.Repairs[0].State == api.Healed && s.Repairs[1].State == api.Healed
 			})
 		})
 	}
@@ -61,13 +61,13 @@ func TestAnEmptiedTableEmptiesNoStore(t *testing.T) {
 // waitsFor waits until a backfill waits, with an error that begins like this.
 func (s *site) waitsFor(t *testing.T, why string) {
 	t.Helper()
-	s.shows(t, "a backfill that waits: "+why, func(s *web.Status) bool {
-		return slices.ContainsFunc(s.Backfills, func(b web.Backfill) bool { return strings.HasPrefix(b.Error, why) })
+	s.shows(t, "a backfill that waits: "+why, func(s *api.Status) bool {
+		return slices.ContainsFunc(s.Backfills, func(b api.Backfill) bool { return strings.HasPrefix(b.Error, why) })
 	})
 }
 
 // shows waits until the status is as wanted.
-func (s *site) shows(t *testing.T, what string, is func(*web.Status) bool) {
+func (s *site) shows(t *testing.T, what string, is func(*api.Status) bool) {
 	t.Helper()
 	eventually(t, 3*time.Minute, func() string { // a repair is healed after two looks at the consumers, up to a minute apart if Kafka was slow
 		status, err := s.everything(t.Context())

@@ -8,7 +8,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/kafkasync/kafkasync/internal/web"
+	"github.com/kafkasync/kafkasync/internal/api"
 )
 
 // span is a range of the log, without its end.
@@ -114,7 +114,7 @@ func (l *load) present(name string) life {
 
 // excuses gives every table that is still there the gaps that are registered, and
 // returns what they excuse. A gap of a table that nobody touched is a problem.
-func (c *crew) excuses(gaps []web.Gap) (excused, []string) {
+func (c *crew) excuses(gaps []api.Gap) (excused, []string) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	var problems []string
@@ -142,7 +142,7 @@ func (c *crew) excuses(gaps []web.Gap) (excused, []string) {
 }
 
 // spansOf returns the gaps of a table. One that has no end yet is an error.
-func spansOf(gaps []web.Gap, name string) ([]span, error) {
+func spansOf(gaps []api.Gap, name string) ([]span, error) {
 	var spans []span
 	for _, g := range gaps {
 		if g.Table != "public."+name {

@@ -10,8 +10,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/kafkasync/kafkasync/internal/api"
 	"github.com/kafkasync/kafkasync/internal/devstack/devtest"
-	"github.com/kafkasync/kafkasync/internal/web"
 )
 
 func TestANodeTellsHowItIs(t *testing.T) {
@@ -64,7 +64,7 @@ func TestANodeTellsHowItIs(t *testing.T) {
 func (s *site) statusAgrees(t *testing.T) {
 	t.Helper()
 	out, _, code := s.command(t, "status", "--json")
-	var status web.Status
+	var status api.Status
 	if err := json.Unmarshal([]byte(out), &status); err != nil || code != 0 || len(status.Pipelines) != 1 {
 		t.Fatalf("status --json: got exit status %d, %v and %s", code, err, out)
 	}

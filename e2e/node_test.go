@@ -19,8 +19,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/kafkasync/kafkasync/internal/api"
 	"github.com/kafkasync/kafkasync/internal/devstack/devtest"
-	"github.com/kafkasync/kafkasync/internal/web"
 	"github.com/kafkasync/kafkasync/source"
 )
 
@@ -149,41 +149,41 @@ func (s *site) get(ctx context.Context, path string) (code int, body []byte, err
 
 // status returns what the node says of itself and of its only pipeline, but for gaps in which no change is missing: the rows
 // from before the first start, and those that ALTER TABLE wrote without a change.
-func (s *site) status(ctx context.Context) (web.Status, error) {
+func (s *site) status(ctx context.Context) (api.Status, error) {
 	status, err := s.everything(ctx)
-	status.Gaps = slices.DeleteFunc(status.Gaps, func(g web.Gap) bool {
+	status.Gaps = slices.DeleteFunc(status.Gaps, func(g api.Gap) bool {
 		return g.Cause == source.Existing || strings.HasPrefix(g.Cause, "ALTER TABLE computed its rows anew")
 	})
 	return status, err
 }
 
 // everything is status with those.
-func (s *site) everything(ctx context.Context) (web.Status, error) {
+func (s *site) everything(ctx context.Context) (api.Status, error) {
 	code, body, err := s.get(ctx, "/api/status")
 	if err != nil {
-		return web.Status{}, err
+		return api.Status{}, err
 	}
-	var status web.Status
+	var status api.Status
 	if err := json.Unmarshal(body, &status); err != nil {
-		return web.Status{}, fmt.Errorf("status %d: %w: %s", code, err, body)
+		return api.Status{}, fmt.Errorf("status %d: %w: %s", code, err, body)
 	}
 	if len(status.Pipelines) != 1 {
-		return web.Status{}, fmt.Errorf("got %d pipelines, want 1: %s", len(status.Pipelines), body)
+		return api.Status{}, fmt.Errorf("got %d pipelines, want 1: %s", len(status.Pipelines), body)
 	}
 	return status, nil
 }
 
 // pipeline returns the state of the node's only pipeline.
-func (s *site) pipeline(ctx context.Context) (web.Pipeline, error) {
+func (s *site) pipeline(ctx context.Context) (api.Pipeline, error) {
 	status, err := s.status(ctx)
 	if err != nil {
-		return web.Pipeline{}, err
+		return api.Pipeline{}, err
 	}
 	return status.Pipelines[0], nil
 }
 
 // gaps returns those that are registered.
-func (s *site) gaps(t testing.TB) []web.Gap {
+func (s *site) gaps(t testing.TB) []api.Gap {
 	t.Helper()
 	status, err := s.status(t.Context())
 	if err != nil {

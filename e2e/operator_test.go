@@ -10,8 +10,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/kafkasync/kafkasync/internal/api"
 	"github.com/kafkasync/kafkasync/internal/devstack/devtest"
-	"github.com/kafkasync/kafkasync/internal/web"
 )
 
 func TestADataFolderThatIsGone(t *testing.T) {
@@ -184,7 +184,7 @@ func TestAnOrderThatDoesHarmIsRefused(t *testing.T) {
 	s := newTale(t, devtest.Postgres(t), "healthy")
 	s.begin()
 	s.keep()
-	var p web.Pipeline
+	var p api.Pipeline
 	eventually(t, time.Minute, func() string { // the position may move between the two questions
 		var err error
 		if p, err = s.site.pipeline(t.Context()); err != nil {

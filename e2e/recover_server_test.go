@@ -11,9 +11,9 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
+	"github.com/kafkasync/kafkasync/internal/api"
 	"github.com/kafkasync/kafkasync/internal/devstack"
 	"github.com/kafkasync/kafkasync/internal/devstack/devtest"
-	"github.com/kafkasync/kafkasync/internal/web"
 )
 
 // These accidents happen to whole servers, so that they need some of their own, which
@@ -209,7 +209,7 @@ func (s *tale) renewedGaps() (all int) {
 		system, _, _ := strings.Cut(p.Position, ":")
 		gaps := s.status().Gaps
 		for _, table := range taleTables {
-			if !slices.ContainsFunc(gaps, func(g web.Gap) bool { return g.Table == "public."+table && strings.HasPrefix(g.To, system) }) {
+			if !slices.ContainsFunc(gaps, func(g api.Gap) bool { return g.Table == "public."+table && strings.HasPrefix(g.To, system) }) {
 				return fmt.Sprintf("got the gaps %+v, want one of %s that ends in system %s", gaps, table, system)
 			}
 		}
@@ -221,7 +221,7 @@ func (s *tale) renewedGaps() (all int) {
 
 // judgedRewound is judged for a log that has begun again: only the last row that was lost and
 // the last that was kept can be told by their places, from the end of the last gaps.
-func (s *tale) judgedRewound(gaps []web.Gap, wide bool) {
+func (s *tale) judgedRewound(gaps []api.Gap, wide bool) {
 	s.t.Helper()
 	var lost, kept mark
 	for _, m := range s.marks {

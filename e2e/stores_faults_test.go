@@ -21,10 +21,10 @@ import (
 
 	goredis "github.com/redis/go-redis/v9"
 
+	"github.com/kafkasync/kafkasync/internal/api"
 	"github.com/kafkasync/kafkasync/internal/devstack"
 	"github.com/kafkasync/kafkasync/internal/devstack/devtest"
 	"github.com/kafkasync/kafkasync/internal/store/record"
-	"github.com/kafkasync/kafkasync/internal/web"
 )
 
 // Deleting a product deletes its variants. A brand that is deleted leaves its products, which only Postgres and the newest MySQL log.
@@ -281,7 +281,7 @@ func (w *storeWorld) faults() []storeFault {
 		{"targets that are overloaded", func() func() {
 			w.refusing.Store(http.StatusTooManyRequests)
 			return func() {
-				w.any().stores(t, "that search waits", func(all []web.Store) bool { return strings.Contains(all[2].Error, "429") })
+				w.any().stores(t, "that search waits", func(all []api.Store) bool { return strings.Contains(all[2].Error, "429") })
 				w.refusing.Store(0)
 			}
 		}},
@@ -364,7 +364,7 @@ func (w *storeWorld) findsPlantedDifferences() {
 
 // verifiesUnderLoad finds no difference in documents whose messages are on their way.
 func (w *storeWorld) verifiesUnderLoad() {
-	var order web.Result
+	var order api.Result
 	eventually(w.t, time.Minute, func() string {
 		code, result, said := w.any().post(w.t, "/api/stores/search/verify", "{}")
 		switch {
@@ -376,7 +376,7 @@ func (w *storeWorld) verifiesUnderLoad() {
 		}
 		return said
 	})
-	w.any().stores(w.t, "the end of the verification", func(all []web.Store) bool {
+	w.any().stores(w.t, "the end of the verification", func(all []api.Store) bool {
 		w.change(20)
 		v := all[2].Verification
 		if ended := v != nil && v.ID == order.Verification && !v.Runs(); !ended {

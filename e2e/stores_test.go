@@ -18,8 +18,9 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/kafkasync/kafkasync"
+	"github.com/kafkasync/kafkasync/internal/api"
 	"github.com/kafkasync/kafkasync/internal/devstack/devtest"
-	"github.com/kafkasync/kafkasync/internal/web"
+	"github.com/kafkasync/kafkasync/internal/status/health"
 	"github.com/kafkasync/kafkasync/sink/kafka"
 )
 
@@ -95,13 +96,13 @@ func (s *searchShop) run(query string) {
 // lists waits until the status says all of this about the store.
 func (s *searchShop) lists(parts ...string) {
 	s.t.Helper()
-	s.stores(s.t, fmt.Sprint(parts), func(stores []web.Store) bool {
-		return len(stores) == 1 && contains("", fmt.Sprint(stores[0].State, stores[0].Problems(), stores[0].Activities()), parts...) == ""
+	s.stores(s.t, fmt.Sprint(parts), func(stores []api.Store) bool {
+		return len(stores) == 1 && contains("", fmt.Sprint(stores[0].State, health.ProblemsOf(&stores[0]), health.StoreActivities(&stores[0])), parts...) == ""
 	})
 }
 
 // stores waits until the stores of the status are as wanted.
-func (s *site) stores(t testing.TB, what string, are func([]web.Store) bool) {
+func (s *site) stores(t testing.TB, what string, are func([]api.Store) bool) {
 	t.Helper()
 	eventually(t, 3*time.Minute, func() string {
 		moment(t, 100*time.Millisecond)
@@ -120,9 +121,9 @@ func (s *site) stores(t testing.TB, what string, are func([]web.Store) bool) {
 // follows waits until all stores follow their tables, and nothing is wrong with them.
 func (s *site) follows(t testing.TB) {
 	t.Helper()
-	s.stores(t, "that they follow", func(stores []web.Store) bool {
-		return len(stores) > 0 && !slices.ContainsFunc(stores, func(one web.Store) bool {
-			return one.State != web.StoreFollowing || len(one.Refused) > 0 || one.MoreRefused
+	s.stores(t, "that they follow", func(stores []api.Store) bool {
+		return len(stores) > 0 && !slices.ContainsFunc(stores, func(one api.Store) bool {
+			return one.State != api.StoreFollowing || len(one.Refused) > 0 || one.MoreRefused
 		})
 	})
 }
@@ -258,7 +259,7 @@ func (s *searchShop) isDropped() {
 	s.run("")
 	s.lists("not in the file any more", "kafkasync store drop search")
 	s.succeeds(t, "store", "drop", "search", "--yes")
-	s.stores(t, "none", func(stores []web.Store) bool { return len(stores) == 0 })
+	s.stores(t, "none", func(stores []api.Store) bool { return len(stores) == 0 })
 	s.search.must(t, http.MethodGet, "/_doc/1", "")
 }
 
@@ -268,7 +269,7 @@ func TestTheFirstFillOfAStoreNeedsNoBackfillOfItsOwn(t *testing.T) {
 	s := newSearchShop(t)
 	s.plain = strings.Replace(s.plain, "backfill: all", "backfill: all\n    backfill_rate: 1", 1)
 	s.run(shopQuery)
-	s.stores(t, "that it has a document", func(stores []web.Store) bool { return stores[0].Filling != nil && stores[0].Documents > 0 })
+	s.stores(t, "that it has a document", func(stores []api.Store) bool { return stores[0].Filling != nil && stores[0].Documents > 0 })
 	s.plain = strings.Replace(s.plain, "backfill_rate: 1", "backfill_rate: max", 1)
 	s.run(shopQuery)
 	s.follows(t)

@@ -11,9 +11,9 @@ import (
 
 	"github.com/twmb/franz-go/pkg/kgo"
 
+	"github.com/kafkasync/kafkasync/internal/api"
 	"github.com/kafkasync/kafkasync/internal/devstack"
 	"github.com/kafkasync/kafkasync/internal/devstack/devtest"
-	"github.com/kafkasync/kafkasync/internal/web"
 )
 
 const operatorToken = "token-of-the-operator"
@@ -236,7 +236,7 @@ func (s *tale) obey(args ...string) (out string) {
 	return out
 }
 
-func (s *tale) status() web.Status {
+func (s *tale) status() api.Status {
 	s.t.Helper()
 	status, err := s.site.status(s.t.Context())
 	if err != nil {
@@ -246,17 +246,17 @@ func (s *tale) status() web.Status {
 }
 
 // gaps returns the gaps, of which there are so many, after a look at all places that show them.
-func (s *tale) gaps(want int) []web.Gap {
+func (s *tale) gaps(want int) []api.Gap {
 	s.t.Helper()
 	return s.gapsBetween(want, want)
 }
 
-func (s *tale) gapsBetween(least, most int) []web.Gap {
+func (s *tale) gapsBetween(least, most int) []api.Gap {
 	s.t.Helper()
-	var gaps []web.Gap
+	var gaps []api.Gap
 	eventually(s.t, time.Minute, func() string { // a table that joins again takes a moment
 		gaps = s.status().Gaps
-		open := slices.ContainsFunc(gaps, func(g web.Gap) bool { return g.To == "" })
+		open := slices.ContainsFunc(gaps, func(g api.Gap) bool { return g.To == "" })
 		if len(gaps) < least || len(gaps) > most || open {
 			return fmt.Sprintf("got the gaps %+v, want %d to %d with an end", gaps, least, most)
 		}
@@ -311,7 +311,7 @@ func (s *tale) arrived() {
 
 // judged holds every mark against Kafka and the gaps: what was lost is in a gap, and what is in a
 // gap was lost, unless the gaps may be wider than that.
-func (s *tale) judged(gaps []web.Gap, wide bool) {
+func (s *tale) judged(gaps []api.Gap, wide bool) {
 	s.t.Helper()
 	s.arrived()
 	for _, table := range taleTables {
@@ -325,7 +325,7 @@ func (s *tale) judged(gaps []web.Gap, wide bool) {
 }
 
 // within says whether a mark lies in a gap of the table, or may.
-func (s *tale) within(gaps []web.Gap, table string, m mark) (in, partly bool) {
+func (s *tale) within(gaps []api.Gap, table string, m mark) (in, partly bool) {
 	s.t.Helper()
 	for _, g := range gaps {
 		if g.Table != table {

@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"github.com/kafkasync/kafkasync"
-	"github.com/kafkasync/kafkasync/internal/web"
+	"github.com/kafkasync/kafkasync/internal/api"
 )
 
 // A judge that never finds anything would let every run pass.
@@ -124,8 +124,8 @@ func TestTheLedgerSettlesWhatACommitLeftOpen(t *testing.T) {
 func TestOnlyATableThatSomebodyTouchedMayHaveAGap(t *testing.T) {
 	l := newLoad("", "t", 1)
 	l.interrupt("swapped", 0x5)
-	gap := func(table, from, to string) []web.Gap {
-		return []web.Gap{{Table: "public." + table, From: from, To: to}}
+	gap := func(table, from, to string) []api.Gap {
+		return []api.Gap{{Table: "public." + table, From: from, To: to}}
 	}
 	out, problems := l.excuses(gap("swapped", "7:1:0/4", "7:1:0/8"))
 	if len(problems) != 0 || !out.at("t-swapped", 4) || out.at("t-swapped", 8) || out.at("t-swapped", 3) || out.at("t-items", 4) {

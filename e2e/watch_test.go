@@ -11,7 +11,7 @@ import (
 	"github.com/jackc/pgx/v5"
 	"github.com/twmb/franz-go/pkg/kgo"
 
-	"github.com/kafkasync/kafkasync/internal/web"
+	"github.com/kafkasync/kafkasync/internal/api"
 )
 
 // watcher takes samples of how much log has been given up, until it is stopped.
@@ -129,7 +129,7 @@ func drains(t testing.TB, url, slot string, look func()) {
 
 // judge reads all of Kafka and returns what contradicts the guarantees. runs is how often
 // the log was begun anew, by another process or after an error.
-func judge(t testing.TB, l *load, brokers string, gaps []web.Gap, samples []sample, runs int) (proved, []string) {
+func judge(t testing.TB, l *load, brokers string, gaps []api.Gap, samples []sample, runs int) (proved, []string) {
 	t.Helper()
 	held := queryAll[int64](t, l.url, "SELECT id FROM ledger")
 	e := &evidence{ledgerTopic: l.topic("ledger"), samples: samples, runs: runs}

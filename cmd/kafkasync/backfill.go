@@ -12,7 +12,9 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/kafkasync/kafkasync/internal/web"
+	"github.com/kafkasync/kafkasync/internal/api"
+	"github.com/kafkasync/kafkasync/internal/api/client"
+	"github.com/kafkasync/kafkasync/internal/human"
 )
 
 func newBackfill() *cobra.Command {
@@ -27,7 +29,7 @@ func newBackfill() *cobra.Command {
 
 func newBackfillStart() *cobra.Command {
 	var r remote
-	var order web.StartBackfill
+	var order api.StartBackfill
 	var follow bool
 	cmd := &cobra.Command{
 		Use:   "start PIPELINE --table TABLE",
@@ -53,7 +55,7 @@ that exist no more. It goes on by itself when nodes, the database or Kafka are a
 			if err != nil {
 				return err
 			}
-			result, err := node.order(cmd.Context(), "/api/backfills", order)
+			result, err := node.Order(cmd.Context(), "/api/backfills", order)
 			if err != nil {
 				return err
 			}
@@ -91,12 +93,12 @@ func newBackfillList() *cobra.Command {
 			if follow {
 				return followBackfills(cmd.Context(), node, cmd.OutOrStdout(), r.asJSON, nil)
 			}
-			status, err := askLed(cmd.Context(), node)
+			status, err := node.LeaderStatus(cmd.Context())
 			if err != nil {
 				return err
 			}
 			if r.asJSON {
-				return writeJSON(cmd.OutOrStdout(), append([]web.Backfill{}, status.Backfills...)) // never null
+				return writeJSON(cmd.OutOrStdout(), append([]api.Backfill{}, status.Backfills...)) // never null
 			}
 			return writeBackfills(cmd.OutOrStdout(), &status, time.Now())
 		},
@@ -119,7 +121,7 @@ func steering(do, short, long string) *cobra.Command {
 }
 
 // progressLine returns a backfill as one line, with a bar if the number of rows is known.
-func progressLine(b *web.Backfill, now time.Time) string {
+func progressLine(b *api.Backfill, now time.Time) string {
 	const width = 24
 	share := b.Share()
 	line := fmt.Sprintf("%s  %s  %s", b.Table, b.State, b.Progress())
@@ -137,16 +139,16 @@ func progressLine(b *web.Backfill, now time.Time) string {
 }
 
 // leftText returns the rate so far, and the time that is left at that rate; "" if that is not known.
-func leftText(b *web.Backfill, now time.Time) string {
+func leftText(b *api.Backfill, now time.Time) string {
 	pace, left := b.Pace(now)
 	if left == 0 {
 		return ""
 	}
-	return fmt.Sprintf("%s rows/s, %s left", web.Grouped(int64(pace)), web.Span(left.Round(time.Second).Milliseconds()))
+	return fmt.Sprintf("%s rows/s, %s left", human.Grouped(int64(pace)), human.Span(left.Round(time.Second).Milliseconds()))
 }
 
 // writeBackfills prints all backfills, and the tables whose rows none of them sends yet.
-func writeBackfills(w io.Writer, s *web.Status, now time.Time) error {
+func writeBackfills(w io.Writer, s *api.Status, now time.Time) error {
 	var text strings.Builder
 	if len(s.Backfills) > 0 {
 		appendTable(&text, backfillRows(s.Backfills, now))
@@ -161,7 +163,7 @@ func writeBackfills(w io.Writer, s *web.Status, now time.Time) error {
 
 // unsent returns a line that names the tables whose rows are still to be sent by a backfill that has not begun; "" if there are none. Such a
 // backfill is listed only once it has begun, and an open transaction can delay that for hours.
-func unsent(s *web.Status) string {
+func unsent(s *api.Status) string {
 	seen := map[[2]string]bool{}
 	for i := range s.Backfills {
 		if b := &s.Backfills[i]; b.State == "running" && b.Where == "" && b.For == "" && b.Why != "refresh" {
@@ -177,11 +179,11 @@ func unsent(s *web.Status) string {
 	if len(tables) == 0 {
 		return ""
 	}
-	return "The rows of " + web.Joined(tables, 3) + " are still to be sent.\n"
+	return "The rows of " + human.Joined(tables, 3) + " are still to be sent.\n"
 }
 
 // backfillRows returns the backfills as a table.
-func backfillRows(all []web.Backfill, now time.Time) [][]string {
+func backfillRows(all []api.Backfill, now time.Time) [][]string {
 	rows := [][]string{{"BACKFILL", "PIPELINE", "TABLE", "WHY", "STATE", "ROWS", ""}}
 	for i := range all {
 		b := &all[i]
@@ -203,11 +205,11 @@ const mostBackfills = 20
 
 // underWay returns the backfills for the status: those that run, are paused, or have an error. A refresh
 // always runs, so it is listed only with an error. The text of the error is left to the problems.
-func underWay(all []web.Backfill) []web.Backfill {
-	var shown []web.Backfill
+func underWay(all []api.Backfill) []api.Backfill {
+	var shown []api.Backfill
 	for _, b := range all {
 		if b.Error != "" || b.Why != "refresh" && (b.State == "running" || b.State == "paused") {
-			b.State, b.Trouble = b.Shown(), web.Trouble{}
+			b.State, b.Trouble = b.Shown(), api.Trouble{}
 			shown = append(shown, b)
 		}
 	}
@@ -216,7 +218,7 @@ func underWay(all []web.Backfill) []web.Backfill {
 
 // followBackfills shows the progress of backfills until they have ended. If ids is nil, it shows all backfills, and also waits for rows that none
 // of them sends yet. It returns an error if one has failed meanwhile.
-func followBackfills(ctx context.Context, node *client, out io.Writer, asJSON bool, ids []uint64) error {
+func followBackfills(ctx context.Context, node *client.Client, out io.Writer, asJSON bool, ids []uint64) error {
 	f := follower{out: out, asJSON: asJSON, ids: ids, told: map[uint64]string{}}
 	if ids != nil { // they have just begun
 		f.seen = outcome{old: map[uint64]bool{}, missed: map[uint64]int{}}
@@ -227,14 +229,14 @@ func followBackfills(ctx context.Context, node *client, out io.Writer, asJSON bo
 	tick := time.NewTicker(redraw)
 	defer tick.Stop()
 	for {
-		answer, err := ask(ctx, node)
+		answer, err := node.Status(ctx)
 		if ctx.Err() != nil {
 			return nil // interrupted, which ends --watch and not the backfill
 		}
 		if err != nil {
 			return err
 		}
-		ended, err := f.look(&answer.status)
+		ended, err := f.look(&answer.Status)
 		if err != nil {
 			return err
 		}
@@ -260,20 +262,20 @@ type follower struct {
 }
 
 // look shows a status, and reports whether all backfills have ended.
-func (f *follower) look(s *web.Status) (ended bool, err error) {
+func (f *follower) look(s *api.Status) (ended bool, err error) {
 	if s.Cluster.Leader == "" { // a node that has just started may not know of them yet
 		return false, f.show(nil, "No node leads the cluster now, and only the one that leads knows the backfills.\n")
 	}
 	all, rest := s.Backfills, unsent(s)
 	if f.ids != nil {
-		all, rest = slices.DeleteFunc(all, func(b web.Backfill) bool { return !slices.Contains(f.ids, b.ID) }), ""
+		all, rest = slices.DeleteFunc(all, func(b api.Backfill) bool { return !slices.Contains(f.ids, b.ID) }), ""
 	}
 	ended = f.seen.add(all) && rest == ""
 	return ended, f.show(all, rest)
 }
 
 // show prints the backfills, and a line for a person below them.
-func (f *follower) show(all []web.Backfill, below string) error {
+func (f *follower) show(all []api.Backfill, below string) error {
 	const ofBelow = 0 // the id of no backfill
 	var text strings.Builder
 	redrawn := isTerminal(f.out)
@@ -315,7 +317,7 @@ type outcome struct {
 }
 
 // add takes in a listing, and reports whether all backfills have ended. Refreshes do not count, because they never end.
-func (o *outcome) add(all []web.Backfill) (ended bool) {
+func (o *outcome) add(all []api.Backfill) (ended bool) {
 	first := o.old == nil
 	if first {
 		o.old = map[uint64]bool{}

@@ -9,12 +9,13 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/kafkasync/kafkasync/consumer"
+	"github.com/kafkasync/kafkasync/internal/api/client"
+	"github.com/kafkasync/kafkasync/internal/human"
 	"github.com/kafkasync/kafkasync/internal/wait"
-	"github.com/kafkasync/kafkasync/internal/web"
 )
 
 // followRebuild shows the backfills of a consumer until Kafka has their rows, and then the consumer until it has them.
-func (g *group) followRebuild(cmd *cobra.Command, node *client, name string, ids []uint64) error {
+func (g *group) followRebuild(cmd *cobra.Command, node *client.Client, name string, ids []uint64) error {
 	ctx, out := cmd.Context(), cmd.OutOrStdout()
 	if err := followBackfills(ctx, node, out, g.asJSON, ids); err != nil {
 		return err
@@ -49,7 +50,7 @@ func followConsumer(ctx context.Context, out io.Writer, name string, lag func() 
 			p.End = min(p.End, ends[key])
 			left += p.Behind()
 		}
-		now := fmt.Sprintf("Kafka has the rows; %s has %s left.", name, web.Count(int(left), "message"))
+		now := fmt.Sprintf("Kafka has the rows; %s has %s left.", name, human.Count(int(left), "message"))
 		switch {
 		case err != nil || slices.ContainsFunc(all, isLeaderless): // the consumer outlives that
 			now = "Kafka does not tell how far " + name + " is; asking again."

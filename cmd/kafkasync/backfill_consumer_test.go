@@ -11,7 +11,7 @@ import (
 	"github.com/twmb/franz-go/pkg/kfake"
 
 	main "github.com/kafkasync/kafkasync/cmd/kafkasync"
-	"github.com/kafkasync/kafkasync/internal/web"
+	"github.com/kafkasync/kafkasync/internal/api"
 )
 
 // heard is an output that calls a function with each text that is written to it.
@@ -31,11 +31,11 @@ func TestWatchingARebuildGoesOnUntilTheConsumerHasTheRows(t *testing.T) {
 	t.Cleanup(cluster.Close)
 	broker := cluster.ListenAddrs()[0]
 	publish(t, broker, messages()[:4])
-	sent := []web.Backfill{{ID: 1, Pipeline: "shop", Table: "public.products", Why: "order", State: "done", Rows: 4}}
+	sent := []api.Backfill{{ID: 1, Pipeline: "shop", Table: "public.products", Why: "order", State: "done", Rows: 4}}
 	address := node(t, func(w http.ResponseWriter, r *http.Request) {
-		var answer any = web.Result{Done: true, Backfills: sent}
+		var answer any = api.Result{Done: true, Backfills: sent}
 		if r.Method == http.MethodGet {
-			answer = web.Status{Cluster: web.Cluster{Leader: "a"}, Pipelines: []web.Pipeline{{Name: "shop", Tables: []string{"public.products"}}}, Backfills: sent}
+			answer = api.Status{Cluster: api.Cluster{Leader: "a"}, Pipelines: []api.Pipeline{{Name: "shop", Tables: []string{"public.products"}}}, Backfills: sent}
 		}
 		if err := json.NewEncoder(w).Encode(answer); err != nil {
 			t.Errorf("answering: %v", err)

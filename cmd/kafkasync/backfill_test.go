@@ -7,43 +7,43 @@ import (
 	"sync/atomic"
 	"testing"
 
-	"github.com/kafkasync/kafkasync/internal/web"
+	"github.com/kafkasync/kafkasync/internal/api"
 )
 
 func TestWatchingBackfillsEndsWithThemAndFailsIfOneFailedMeanwhile(t *testing.T) {
-	of := func(id uint64, why, state string) web.Backfill {
-		return web.Backfill{ID: id, Pipeline: "shop", Table: "public.products", Why: why, State: state}
+	of := func(id uint64, why, state string) api.Backfill {
+		return api.Backfill{ID: id, Pipeline: "shop", Table: "public.products", Why: why, State: state}
 	}
-	led := func(all ...web.Backfill) web.Status {
-		return web.Status{Cluster: web.Cluster{Leader: "a"}, Backfills: all}
+	led := func(all ...api.Backfill) api.Status {
+		return api.Status{Cluster: api.Cluster{Leader: "a"}, Backfills: all}
 	}
 	unsent := led()
-	unsent.Gaps = []web.Gap{{Pipeline: "shop", Table: "public.products", To: "0/1", Closing: true}}
+	unsent.Gaps = []api.Gap{{Pipeline: "shop", Table: "public.products", To: "0/1", Closing: true}}
 	start, list := []string{"backfill", "start", "shop", "--table", "public.*", "--watch"}, []string{"backfill", "list", "--watch"}
 	for name, tt := range map[string]struct {
 		command []string
-		looks   []web.Status
+		looks   []api.Status
 		exit    int
 	}{
-		"all well":                     {start, []web.Status{led(of(1, "order", "done"), of(2, "order", "done"))}, 0},
-		"a failure at the first look":  {start, []web.Status{led(of(1, "order", "failed"), of(2, "order", "done"))}, 1},
-		"a failure that is gone later": {start, []web.Status{led(of(1, "order", "failed"), of(2, "order", "running")), led(of(2, "order", "done"))}, 1},
-		"a failure of another one":     {start, []web.Status{led(of(1, "order", "done"), of(2, "order", "done"), of(3, "order", "failed"))}, 0},
-		"a node that has just started": {start, []web.Status{{}, led(), led(of(1, "order", "done"), of(2, "order", "failed"))}, 1},
+		"all well":                     {start, []api.Status{led(of(1, "order", "done"), of(2, "order", "done"))}, 0},
+		"a failure at the first look":  {start, []api.Status{led(of(1, "order", "failed"), of(2, "order", "done"))}, 1},
+		"a failure that is gone later": {start, []api.Status{led(of(1, "order", "failed"), of(2, "order", "running")), led(of(2, "order", "done"))}, 1},
+		"a failure of another one":     {start, []api.Status{led(of(1, "order", "done"), of(2, "order", "done"), of(3, "order", "failed"))}, 0},
+		"a node that has just started": {start, []api.Status{{}, led(), led(of(1, "order", "done"), of(2, "order", "failed"))}, 1},
 		"a list with an old failure": {
-			list, []web.Status{led(of(1, "order", "failed"), of(2, "gap", "running")), led(of(1, "order", "failed"), of(2, "gap", "done"))}, 0,
+			list, []api.Status{led(of(1, "order", "failed"), of(2, "gap", "running")), led(of(1, "order", "failed"), of(2, "gap", "done"))}, 0,
 		},
 		"a list with a new failure": {
-			list, []web.Status{led(of(1, "order", "done"), of(2, "gap", "running")), led(of(1, "order", "done"), of(2, "gap", "failed"))}, 1,
+			list, []api.Status{led(of(1, "order", "done"), of(2, "gap", "running")), led(of(1, "order", "done"), of(2, "gap", "failed"))}, 1,
 		},
-		"a list with nothing but refresh":                 {list, []web.Status{led(of(1, "refresh", "running"), of(2, "refresh", "paused"))}, 0},
-		"a list without a backfill that has yet to begin": {list, []web.Status{unsent, led(of(1, "gap", "done"))}, 0},
+		"a list with nothing but refresh":                 {list, []api.Status{led(of(1, "refresh", "running"), of(2, "refresh", "paused"))}, 0},
+		"a list without a backfill that has yet to begin": {list, []api.Status{unsent, led(of(1, "gap", "done"))}, 0},
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			var looked atomic.Int32
 			address := node(t, func(w http.ResponseWriter, r *http.Request) {
-				var answer any = web.Result{Done: true, Backfills: []web.Backfill{of(1, "order", "running"), of(2, "order", "running")}}
+				var answer any = api.Result{Done: true, Backfills: []api.Backfill{of(1, "order", "running"), of(2, "order", "running")}}
 				if r.Method == http.MethodGet {
 					answer = tt.looks[min(int(looked.Add(1)), len(tt.looks))-1]
 				}
@@ -60,7 +60,7 @@ func TestWatchingBackfillsEndsWithThemAndFailsIfOneFailedMeanwhile(t *testing.T)
 }
 
 func TestTheListSaysWhatNoBackfillSendsYet(t *testing.T) {
-	var s web.Status
+	var s api.Status
 	address := node(t, func(w http.ResponseWriter, _ *http.Request) {
 		if err := json.NewEncoder(w).Encode(s); err != nil {
 			t.Errorf("answering: %v", err)
@@ -75,13 +75,13 @@ func TestTheListSaysWhatNoBackfillSendsYet(t *testing.T) {
 	lists(1, "no node leads the cluster") // it may have just started, and not know them yet
 	s.Cluster.Leader = "a"
 	lists(0, "There are no backfills.\n")
-	s.Gaps = []web.Gap{
+	s.Gaps = []api.Gap{
 		{Pipeline: "shop", Table: "public.a", To: "0/1", Closing: true},
 		{Pipeline: "shop", Table: "public.a", To: "0/2", Closing: true},
 		{Pipeline: "shop", Table: "public.b", Closing: true},
 		{Pipeline: "shop", Table: "public.c", To: "0/1"},
 		{Pipeline: "shop", Table: "public.d", To: "0/1", Closing: true},
 	}
-	s.Backfills = []web.Backfill{{ID: 1, Pipeline: "shop", Table: "public.d", Why: "gap", State: "running"}}
+	s.Backfills = []api.Backfill{{ID: 1, Pipeline: "shop", Table: "public.d", Why: "gap", State: "running"}}
 	lists(0, "\nThe rows of public.a are still to be sent.\n")
 }

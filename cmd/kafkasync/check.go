@@ -12,9 +12,10 @@ import (
 
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/config"
+	"github.com/kafkasync/kafkasync/internal/api"
+	"github.com/kafkasync/kafkasync/internal/api/client"
 	"github.com/kafkasync/kafkasync/internal/node"
 	"github.com/kafkasync/kafkasync/internal/route"
-	"github.com/kafkasync/kafkasync/internal/web"
 	"github.com/kafkasync/kafkasync/sink/kafka"
 	"github.com/kafkasync/kafkasync/source"
 )
@@ -144,13 +145,13 @@ func inspect(ctx context.Context, cfg *config.Config) ([]finding, error) {
 	for _, f := range machine {
 		findings = append(findings, finding{Finding: f})
 	}
-	running := &web.Status{}
+	running := &api.Status{}
 	if answers {
 		if status, err := statusOf(ctx, cfg.HTTP); err == nil { // else the check of the checkpoint reports the error
 			running = status
 		}
 	}
-	others := sync.OnceValues(func() (*web.Status, error) { return statusOfOthers(ctx, cfg) })
+	others := sync.OnceValues(func() (*api.Status, error) { return statusOfOthers(ctx, cfg) })
 	wanted := topics{at: map[string]int{}, pipelines: node.PipelineNames(cfg)}
 	for _, p := range cfg.Pipelines {
 		router, err := route.New(p.Name, p.Rules, p.Encoding)
@@ -182,26 +183,26 @@ func inspect(ctx context.Context, cfg *config.Config) ([]finding, error) {
 }
 
 // statusOf asks the node at the file's address for its status.
-func statusOf(ctx context.Context, cfg config.HTTP) (*web.Status, error) {
-	node, err := newClient(cfg)
+func statusOf(ctx context.Context, cfg config.HTTP) (*api.Status, error) {
+	node, err := client.New(cfg)
 	if err != nil {
 		return nil, err
 	}
-	a, err := ask(ctx, node)
+	a, err := node.Status(ctx)
 	if err != nil {
 		return nil, err
 	}
-	return &a.status, nil
+	return &a.Status, nil
 }
 
 // checkpointOf returns a function that asks the node at the file's address for the position of a pipeline.
 func checkpointOf(cfg config.HTTP, pipeline string) func(context.Context) (source.Position, error) {
 	return func(ctx context.Context) (source.Position, error) {
-		node, err := newClient(cfg)
+		node, err := client.New(cfg)
 		if err != nil {
 			return "", err
 		}
-		status, err := askLed(ctx, node) // the position that another node knows may be older than the confirmed one
+		status, err := node.LeaderStatus(ctx) // the position that another node knows may be older than the confirmed one
 		if err != nil {
 			return "", err
 		}

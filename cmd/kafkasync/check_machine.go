@@ -18,6 +18,7 @@ import (
 
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/config"
+	"github.com/kafkasync/kafkasync/internal/api/client"
 	"github.com/kafkasync/kafkasync/internal/web"
 )
 
@@ -123,11 +124,11 @@ func checkHTTP(ctx context.Context, cfg config.HTTP, held bool) (_ kafkasync.Fin
 }
 
 func lives(ctx context.Context, cfg config.HTTP) bool {
-	c, err := newClient(cfg)
+	c, err := client.New(cfg)
 	if err != nil {
 		return false
 	}
-	_, err = c.get(ctx, "/healthz")
+	_, err = c.Get(ctx, "/healthz")
 	return err == nil
 }
 

@@ -8,8 +8,9 @@ import (
 
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/config"
+	"github.com/kafkasync/kafkasync/internal/api"
+	"github.com/kafkasync/kafkasync/internal/api/client"
 	"github.com/kafkasync/kafkasync/internal/route"
-	"github.com/kafkasync/kafkasync/internal/web"
 	"github.com/kafkasync/kafkasync/sink/kafka"
 	"github.com/kafkasync/kafkasync/source"
 )
@@ -17,7 +18,7 @@ import (
 // slotInData corrects the finding about the slot, because the server does not know whose slot it is. If the slot
 // exists and no node has ever used data_dir, only the other nodes can tell: see slotWithoutData. A node would also
 // stop if it has a checkpoint and the slot is missing.
-func slotInData(found []kafkasync.Finding, p config.Pipeline, dataDir string, others func() (*web.Status, error)) []kafkasync.Finding {
+func slotInData(found []kafkasync.Finding, p config.Pipeline, dataDir string, others func() (*api.Status, error)) []kafkasync.Finding {
 	at := slices.IndexFunc(found, func(f kafkasync.Finding) bool { return f.ID == "P15" && f.Severity == kafkasync.SeverityOK })
 	if at < 0 {
 		return found
@@ -45,7 +46,7 @@ func slotInData(found []kafkasync.Finding, p config.Pipeline, dataDir string, ot
 // slotWithoutData returns the finding about a slot that exists although no node has ever used data_dir. The slot is
 // that of the cluster if the other nodes have a checkpoint of the pipeline: this node is new, or has lost its folder,
 // and receives their state. Dropping the slot would then lose changes, so that is advised only if they have none.
-func slotWithoutData(p config.Pipeline, dataDir string, others func() (*web.Status, error)) kafkasync.Finding {
+func slotWithoutData(p config.Pipeline, dataDir string, others func() (*api.Status, error)) kafkasync.Finding {
 	f := kafkasync.Finding{ID: "P15", Severity: kafkasync.SeverityError}
 	slot := p.Postgres.Slot
 	status, err := others()
@@ -57,7 +58,7 @@ func slotWithoutData(p config.Pipeline, dataDir string, others func() (*web.Stat
 			"or start kafkasync and run kafkasync recover %s --adopt-slot, which records a gap for each table", p.Name)
 		return f
 	}
-	if slices.ContainsFunc(status.Pipelines, func(other web.Pipeline) bool { return other.Name == p.Name && other.Position != "" }) {
+	if slices.ContainsFunc(status.Pipelines, func(other api.Pipeline) bool { return other.Name == p.Name && other.Position != "" }) {
 		f.Severity, f.What = kafkasync.SeverityOK, fmt.Sprintf("slot %s is that of the cluster, whose state this node receives once it runs", slot)
 		return f
 	}
@@ -70,7 +71,7 @@ func slotWithoutData(p config.Pipeline, dataDir string, others func() (*web.Stat
 }
 
 // statusOfOthers asks the other nodes of the file for the status of the cluster. It is empty if there are none.
-func statusOfOthers(ctx context.Context, cfg *config.Config) (*web.Status, error) {
+func statusOfOthers(ctx context.Context, cfg *config.Config) (*api.Status, error) {
 	var addresses []string
 	for _, n := range cfg.Cluster.Nodes {
 		if n.ID != cfg.NodeID {
@@ -78,13 +79,13 @@ func statusOfOthers(ctx context.Context, cfg *config.Config) (*web.Status, error
 		}
 	}
 	if len(addresses) == 0 {
-		return &web.Status{}, nil
+		return &api.Status{}, nil
 	}
-	node, err := newClient(cfg.HTTP, addresses...)
+	node, err := client.New(cfg.HTTP, addresses...)
 	if err != nil {
 		return nil, err
 	}
-	status, err := askLed(ctx, node) // a node that does not know the leader may have no state yet
+	status, err := node.LeaderStatus(ctx) // a node that does not know the leader may have no state yet
 	return &status, err
 }
 
@@ -156,8 +157,8 @@ func (r reached) sharedWith(other reached) []string {
 
 // missing returns the findings about the gaps of a pipeline that no backfill closes by itself. Rows from
 // before a first start, which an operator has chosen not to send, are kept apart from changes that were lost.
-func missing(status *web.Status, pipeline string) []finding {
-	var unsent, lost []web.Gap
+func missing(status *api.Status, pipeline string) []finding {
+	var unsent, lost []api.Gap
 	for _, g := range status.Gaps {
 		switch {
 		case g.Pipeline != pipeline || !strings.HasPrefix(g.Fix, "kafkasync "): // a backfill closes it, or says what it waits for
@@ -168,7 +169,7 @@ func missing(status *web.Status, pipeline string) []finding {
 		}
 	}
 	var found []finding
-	add := func(severity kafkasync.Severity, what, why string, gaps []web.Gap) {
+	add := func(severity kafkasync.Severity, what, why string, gaps []api.Gap) {
 		if len(gaps) == 0 {
 			return
 		}
@@ -181,7 +182,7 @@ func missing(status *web.Status, pipeline string) []finding {
 }
 
 // distinct lists the tables of gaps, and the commands that close them, each once.
-func distinct(gaps []web.Gap) (tables, fixes string) {
+func distinct(gaps []api.Gap) (tables, fixes string) {
 	const most = 20
 	var names, commands []string
 	for _, g := range gaps {

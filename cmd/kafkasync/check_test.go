@@ -17,8 +17,8 @@ import (
 	"github.com/kafkasync/kafkasync"
 	main "github.com/kafkasync/kafkasync/cmd/kafkasync"
 	"github.com/kafkasync/kafkasync/config"
+	"github.com/kafkasync/kafkasync/internal/api"
 	"github.com/kafkasync/kafkasync/internal/devstack/devtest"
-	"github.com/kafkasync/kafkasync/internal/web"
 	"github.com/kafkasync/kafkasync/source"
 	"github.com/kafkasync/kafkasync/source/postgres"
 )
@@ -236,15 +236,15 @@ func TestTheSlotIsJudgedByWhatTheNodesKnow(t *testing.T) {
 	if err := os.WriteFile(filepath.Join(used, "n1", main.StateFile), nil, 0o600); err != nil {
 		t.Fatal(err)
 	}
-	others := func(pipelines ...web.Pipeline) func() (*web.Status, error) {
-		return func() (*web.Status, error) { return &web.Status{Pipelines: pipelines}, nil }
+	others := func(pipelines ...api.Pipeline) func() (*api.Status, error) {
+		return func() (*api.Status, error) { return &api.Status{Pipelines: pipelines}, nil }
 	}
-	silent := func() (*web.Status, error) { return nil, &kafkasync.Fault{What: "no node answers at 10.0.0.2:7480"} }
+	silent := func() (*api.Status, error) { return nil, &kafkasync.Fault{What: "no node answers at 10.0.0.2:7480"} }
 	const drop = "pg_drop_replication_slot('kafkasync_shop')"
 	tests := []struct {
 		name, dataDir string
 		found         []kafkasync.Finding
-		others        func() (*web.Status, error)
+		others        func() (*api.Status, error)
 		want          kafkasync.Severity
 		fix           string
 	}{
@@ -255,8 +255,8 @@ func TestTheSlotIsJudgedByWhatTheNodesKnow(t *testing.T) {
 		{"no slot, used", used, missing, silent, kafkasync.SeverityWarning, "kafkasync recover shop --new-slot"},
 		{"no slot, and a node was asked", used, append(slices.Clone(missing), asked), silent, kafkasync.SeverityOK, ""},
 		{"a slot of another plugin, never used", t.TempDir(), foreign, silent, kafkasync.SeverityError, "another name"},
-		{"a slot of the cluster, new node", t.TempDir(), there, others(web.Pipeline{Name: "shop", Position: "7301:1:0/16B3748"}), kafkasync.SeverityOK, ""},
-		{"a slot that the cluster does not know, new node", t.TempDir(), there, others(web.Pipeline{Name: "shop"}, web.Pipeline{Name: "crm", Position: "1"}), kafkasync.SeverityError, drop},
+		{"a slot of the cluster, new node", t.TempDir(), there, others(api.Pipeline{Name: "shop", Position: "7301:1:0/16B3748"}), kafkasync.SeverityOK, ""},
+		{"a slot that the cluster does not know, new node", t.TempDir(), there, others(api.Pipeline{Name: "shop"}, api.Pipeline{Name: "crm", Position: "1"}), kafkasync.SeverityError, drop},
 		{"a slot, new node, and no other one answers", t.TempDir(), there, silent, kafkasync.SeverityError, "start the other nodes"},
 	}
 	for _, tt := range tests {
@@ -285,7 +285,7 @@ func TestOnlyTheOtherNodesAreAskedForTheCluster(t *testing.T) {
 	if got, err := main.StatusOfOthers(t.Context(), cfg); err != nil || len(got.Pipelines) != 3 {
 		t.Errorf("got %+v, %v, want the status of node c", got, err)
 	}
-	cfg.Cluster.Nodes[2].HTTP = node(t, answering(t, web.Status{}))
+	cfg.Cluster.Nodes[2].HTTP = node(t, answering(t, api.Status{}))
 	if got, err := main.StatusOfOthers(t.Context(), cfg); err == nil {
 		t.Errorf("got %+v of a node without a leader, which may know nothing yet", got)
 	}
@@ -293,7 +293,7 @@ func TestOnlyTheOtherNodesAreAskedForTheCluster(t *testing.T) {
 
 func TestTheNodeIsAskedForTheCheckpoint(t *testing.T) {
 	const at = "7380012345678901234:1:0/16B3748"
-	status := web.Status{Cluster: web.Cluster{Leader: "a"}, Pipelines: []web.Pipeline{{Name: "other"}, {Name: "shop", Position: at}}}
+	status := api.Status{Cluster: api.Cluster{Leader: "a"}, Pipelines: []api.Pipeline{{Name: "other"}, {Name: "shop", Position: at}}}
 	address := node(t, answering(t, status))
 	cfg := config.HTTP{Listen: address}
 	if got, err := main.CheckpointOf(cfg, "shop")(t.Context()); err != nil || got != at {
@@ -316,10 +316,10 @@ func TestTheNodeIsAskedForTheCheckpoint(t *testing.T) {
 }
 
 func TestWhatNoBackfillSendsByItselfIsTold(t *testing.T) {
-	gap := func(pipeline, table, cause, fix string) web.Gap {
-		return web.Gap{Pipeline: pipeline, Table: table, To: "2", Cause: cause, Fix: fix}
+	gap := func(pipeline, table, cause, fix string) api.Gap {
+		return api.Gap{Pipeline: pipeline, Table: table, To: "2", Cause: cause, Fix: fix}
 	}
-	got := main.Missing(&web.Status{Gaps: []web.Gap{
+	got := main.Missing(&api.Status{Gaps: []api.Gap{
 		gap("shop", "public.a", source.Existing, "kafkasync backfill start shop --table public.a"),
 		gap("shop", "public.b", "a lost slot", "kafkasync backfill start shop --table public.b"),
 		gap("shop", "public.b", "a lost slot", "kafkasync backfill start shop --table public.b"),

@@ -13,9 +13,10 @@ import (
 
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/consumer"
+	"github.com/kafkasync/kafkasync/internal/api"
+	"github.com/kafkasync/kafkasync/internal/api/client"
 	"github.com/kafkasync/kafkasync/internal/rdkafka"
 	"github.com/kafkasync/kafkasync/internal/route"
-	"github.com/kafkasync/kafkasync/internal/web"
 	"github.com/kafkasync/kafkasync/sink/kafka"
 )
 
@@ -273,11 +274,11 @@ Sync.Stale.`,
 			if err != nil {
 				return err
 			}
-			var begun []web.Backfill
+			var begun []api.Backfill
 			var ids []uint64
 			for _, order := range orders {
 				order.Rate = rate
-				result, err := node.order(cmd.Context(), "/api/backfills", order)
+				result, err := node.Order(cmd.Context(), "/api/backfills", order)
 				if err != nil {
 					return err
 				}
@@ -302,7 +303,7 @@ Sync.Stale.`,
 }
 
 // rebuild returns a backfill for each table that is published to a topic of the consumer.
-func (g *group) rebuild(cmd *cobra.Command, name string, node *client) ([]web.StartBackfill, error) {
+func (g *group) rebuild(cmd *cobra.Command, name string, node *client.Client) ([]api.StartBackfill, error) {
 	ctx, cancel := context.WithTimeout(cmd.Context(), groupLimit)
 	defer cancel()
 	_, all, err := g.lag(ctx, cmd, name)
@@ -319,13 +320,13 @@ func (g *group) rebuild(cmd *cobra.Command, name string, node *client) ([]web.St
 	if err != nil {
 		return nil, err
 	}
-	now, err := askLed(ctx, node)
+	now, err := node.LeaderStatus(ctx)
 	if err != nil {
 		return nil, err
 	}
-	var orders []web.StartBackfill
+	var orders []api.StartBackfill
 	for _, p := range cfg.Pipelines {
-		at := slices.IndexFunc(now.Pipelines, func(s web.Pipeline) bool { return s.Name == p.Name })
+		at := slices.IndexFunc(now.Pipelines, func(s api.Pipeline) bool { return s.Name == p.Name })
 		if at < 0 {
 			continue
 		}
@@ -338,7 +339,7 @@ func (g *group) rebuild(cmd *cobra.Command, name string, node *client) ([]web.St
 		for _, t := range reached {
 			for _, table := range t.Tables {
 				if slices.Contains(topics, t.Name) && slices.Contains(tables, table) {
-					orders = append(orders, web.StartBackfill{Pipeline: p.Name, Table: table, For: name})
+					orders = append(orders, api.StartBackfill{Pipeline: p.Name, Table: table, For: name})
 				}
 			}
 		}

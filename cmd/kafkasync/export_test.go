@@ -29,9 +29,6 @@ var (
 	Fold             = fold
 	WriteMessage     = writeMessage
 	WriteMessageJSON = writeMessageJSON
-	Reachable        = reachable
-	TrustFix         = trustFix
-	IsLocal          = isLocal
 	ReadBuild        = readBuild
 	Scalar           = scalar
 	PipelineName     = pipelineName

@@ -8,7 +8,8 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/kafkasync/kafkasync/internal/web"
+	"github.com/kafkasync/kafkasync/internal/api"
+	"github.com/kafkasync/kafkasync/internal/status/health"
 )
 
 func newMember() *cobra.Command {
@@ -37,24 +38,24 @@ was added and has not joined yet.`,
 			if err != nil {
 				return err
 			}
-			answer, err := ask(cmd.Context(), node)
+			answer, err := node.Status(cmd.Context())
 			if err != nil {
 				return err
 			}
 			if r.asJSON {
-				return writeJSON(cmd.OutOrStdout(), append([]web.Node{}, answer.status.Cluster.Nodes...)) // never null
+				return writeJSON(cmd.OutOrStdout(), append([]api.Node{}, answer.Status.Cluster.Nodes...)) // never null
 			}
-			return writeMembers(cmd.OutOrStdout(), answer.status.Cluster)
+			return writeMembers(cmd.OutOrStdout(), answer.Status.Cluster)
 		},
 	}
 	r.addFlags(cmd)
 	return cmd
 }
 
-func writeMembers(w io.Writer, c web.Cluster) error {
+func writeMembers(w io.Writer, c api.Cluster) error {
 	rows := [][]string{{"NODE", "ROLE", "BEHIND", "HTTP", "RAFT"}}
 	for _, n := range c.Nodes {
-		rows = append(rows, []string{n.ID, n.Role, web.EntriesBehind(n, c.Leader), cmp.Or(n.Address, "not known"), cmp.Or(n.Raft, "nowhere")})
+		rows = append(rows, []string{n.ID, n.Role, health.EntriesBehind(n, c.Leader), cmp.Or(n.Address, "not known"), cmp.Or(n.Raft, "nowhere")})
 	}
 	var text strings.Builder
 	appendTable(&text, rows)
@@ -80,7 +81,7 @@ of every node: one that has lost its data folder finds the others only there.`,
   kafkasync member add d 10.0.0.4:7400 --yes`,
 		Args: needArgs("NODE", "RAFT-ADDRESS"),
 	}, nil, func(args []string, dry bool) (path string, order any) {
-		return "/api/members", web.Members{Add: args[0], Raft: args[1], DryRun: dry}
+		return "/api/members", api.Members{Add: args[0], Raft: args[1], DryRun: dry}
 	})
 }
 
@@ -97,7 +98,7 @@ It is refused if those that are left and answer would be no majority.`,
   kafkasync member remove c --yes`,
 		Args: needArgs("NODE"),
 	}, (*remote).nodes, func(args []string, dry bool) (path string, order any) {
-		return "/api/members", web.Members{Remove: args[0], DryRun: dry}
+		return "/api/members", api.Members{Remove: args[0], DryRun: dry}
 	})
 }
 
@@ -118,12 +119,12 @@ Before a node is stopped this is not needed: it hands over by itself.`,
 			return nil
 		},
 	}, (*remote).nodes, func(args []string, dry bool) (path string, order any) {
-		return "/api/transfer", web.Transfer{To: strings.Join(args, ""), DryRun: dry}
+		return "/api/transfer", api.Transfer{To: strings.Join(args, ""), DryRun: dry}
 	})
 }
 
 // appendNodeError prints the error of a node, if it has one.
-func appendNodeError(text *strings.Builder, n web.Node) {
+func appendNodeError(text *strings.Builder, n api.Node) {
 	if n.Error != "" {
 		fmt.Fprintf(text, "\nnode %s\n", n.ID)
 		appendError(text, n.Trouble)

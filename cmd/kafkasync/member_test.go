@@ -7,8 +7,8 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/kafkasync/kafkasync/internal/api"
 	"github.com/kafkasync/kafkasync/internal/devstack/devtest"
-	"github.com/kafkasync/kafkasync/internal/web"
 )
 
 // memberOrders are the orders that change the cluster.
@@ -41,11 +41,11 @@ func TestMembersAreListed(t *testing.T) {
 	}
 	golden(t, "members.txt", got.stdout)
 	asJSON := command(t.Context(), "member", "list", "--address", address, "--json")
-	var nodes []web.Node
+	var nodes []api.Node
 	if err := json.Unmarshal([]byte(asJSON.stdout), &nodes); err != nil || len(nodes) != 3 || nodes[1].ID != "bravo" {
 		t.Errorf("got %+v, %v, want the three nodes", asJSON, err)
 	}
-	none := command(t.Context(), "member", "list", "--json", "--address", node(t, answering(t, web.Status{})))
+	none := command(t.Context(), "member", "list", "--json", "--address", node(t, answering(t, api.Status{})))
 	if none.stdout != "[]\n" {
 		t.Errorf("got %q, want an empty list", none.stdout)
 	}
@@ -88,7 +88,7 @@ func TestAFrozenNodeIsNotWaitedFor(t *testing.T) {
 	lost.Cluster.Leader = ""
 	alone := node(t, answering(t, lost))
 	var path, body string
-	obeys := node(t, obeying(t, web.Result{Done: true, Text: "Done."}, &path, &body))
+	obeys := node(t, obeying(t, api.Result{Done: true, Text: "Done."}, &path, &body))
 	tests := []struct {
 		name, file string
 		command    []string
@@ -111,7 +111,7 @@ func TestAFrozenNodeIsNotWaitedFor(t *testing.T) {
 
 func TestAnOrderGoesToAnotherNodeOnlyIfNobodyHasHeardIt(t *testing.T) {
 	var path, body string
-	obeys := node(t, obeying(t, web.Result{Done: true, Text: "Done."}, &path, &body))
+	obeys := node(t, obeying(t, api.Result{Done: true, Text: "Done."}, &path, &body))
 	got := command(t.Context(), "member", "transfer", "--yes", "-c", trio(t, devtest.Address(t), obeys, devtest.Address(t)))
 	if got.exit != 0 || path != "POST /api/transfer" {
 		t.Errorf("got %+v and %q, want it given to the node that answers", got, path)
@@ -131,7 +131,7 @@ func TestAnOrderGoesToAnotherNodeOnlyIfNobodyHasHeardIt(t *testing.T) {
 // Its HTTP works, and the other nodes do not reach it: it would refuse the order for a wrong reason.
 func TestAnOrderGoesToANodeThatKnowsALeader(t *testing.T) {
 	var path, body string
-	obeys := node(t, obeying(t, web.Result{Done: true, Text: "Done."}, &path, &body))
+	obeys := node(t, obeying(t, api.Result{Done: true, Text: "Done."}, &path, &body))
 	alone := node(t, func(w http.ResponseWriter, r *http.Request) {
 		if r.Method == http.MethodPost {
 			t.Error("the order was given to the node without a leader")

@@ -2,19 +2,15 @@ package main
 
 import (
 	"cmp"
-	"context"
-	"encoding/json"
-	"fmt"
 	"io"
-	"net/http"
 	"net/url"
 	"slices"
 	"strings"
 
 	"github.com/spf13/cobra"
 
-	"github.com/kafkasync/kafkasync"
-	"github.com/kafkasync/kafkasync/internal/web"
+	"github.com/kafkasync/kafkasync/internal/api"
+	"github.com/kafkasync/kafkasync/internal/api/client"
 )
 
 // remote holds the flags that select the node for a command.
@@ -30,7 +26,7 @@ func (r *remote) addFlags(cmd *cobra.Command) {
 }
 
 // node returns a client of the node. An order needs the key http.token.
-func (r *remote) node(cmd *cobra.Command, keys ...string) (*client, error) {
+func (r *remote) node(cmd *cobra.Command, keys ...string) (*client.Client, error) {
 	return nodeOf(cmd, r.file, r.address, keys...)
 }
 
@@ -90,7 +86,7 @@ func (r *remote) order(cmd *cobra.Command, path string, order any) error {
 	if err != nil {
 		return err
 	}
-	result, err := node.order(cmd.Context(), path, order)
+	result, err := node.Order(cmd.Context(), path, order)
 	if err != nil {
 		return err
 	}
@@ -110,58 +106,8 @@ func pipelinePath(name, what string) string {
 	return "/api/pipelines/" + url.PathEscape(name) + "/" + what
 }
 
-// order sends an order and returns its result, or why it was not carried out.
-func (c *client) order(ctx context.Context, path string, order any) (web.Result, error) {
-	if c.writeToken == "" {
-		return web.Result{}, &kafkasync.Fault{
-			What: "changing something needs http.token, which the file does not set",
-			Fix:  "set http.token in the node's file, start the node again, and name that file with -c FILE",
-		}
-	}
-	body, err := json.Marshal(order)
-	if err != nil {
-		return web.Result{}, fmt.Errorf("encoding the order: %w", err)
-	}
-	if err := c.findReady(ctx); err != nil {
-		return web.Result{}, err
-	}
-	code, answer, err := c.send(ctx, http.MethodPost, path, body)
-	if err != nil {
-		return web.Result{}, err
-	}
-	var result web.Result
-	if code == http.StatusOK {
-		if err := json.Unmarshal(answer, &result); err != nil {
-			return result, fmt.Errorf("reading the result: what answers at %s is not a kafkasync node: %w", c.address, err)
-		}
-		return result, nil
-	}
-	return result, c.refused(code, path, answer)
-}
-
-// refused returns why a node has not carried an order out.
-func (c *client) refused(code int, path string, answer []byte) error {
-	var failure web.Failure
-	switch err := json.Unmarshal(answer, &failure); {
-	case err == nil && failure.Error != "":
-		return &kafkasync.Fault{What: failure.Error, Risk: failure.Risk, Fix: failure.Fix}
-	case code == http.StatusForbidden:
-		return &kafkasync.Fault{
-			What: fmt.Sprintf("the node at %s was started without http.token, so nothing can be changed", c.address),
-			Fix:  "set http.token in its file and start it again",
-		}
-	case code == http.StatusUnauthorized:
-		return &kafkasync.Fault{
-			What: fmt.Sprintf("the node at %s does not accept the token", c.address),
-			Fix:  "set http.token in the file to that of the node, and name the file with -c FILE",
-		}
-	default:
-		return c.unexpected(code, path, answer)
-	}
-}
-
 // writeResult prints the result of an order for a person.
-func writeResult(w io.Writer, r web.Result) error {
+func writeResult(w io.Writer, r api.Result) error {
 	var text strings.Builder
 	text.WriteString(fold(r.Text, 80) + "\n")
 	appendSection(&text, gapRows(r.Gaps))

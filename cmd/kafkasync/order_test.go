@@ -9,12 +9,12 @@ import (
 	"testing"
 
 	main "github.com/kafkasync/kafkasync/cmd/kafkasync"
+	"github.com/kafkasync/kafkasync/internal/api"
 	"github.com/kafkasync/kafkasync/internal/devstack/devtest"
-	"github.com/kafkasync/kafkasync/internal/web"
 )
 
 // obeying is a node that answers every order with a result, and remembers what it was sent.
-func obeying(t *testing.T, result web.Result, path, body *string) http.HandlerFunc {
+func obeying(t *testing.T, result api.Result, path, body *string) http.HandlerFunc {
 	return func(w http.ResponseWriter, r *http.Request) {
 		if r.URL.Path == "/readyz" {
 			return
@@ -33,10 +33,10 @@ func obeying(t *testing.T, result web.Result, path, body *string) http.HandlerFu
 	}
 }
 
-func recovered() web.Result {
-	return web.Result{
+func recovered() api.Result {
+	return api.Result{
 		Done: true, Text: "Pipeline shop begins anew with a slot of its own. What was written after 7301:1:0/16B3748 and before that slot's beginning is not published. Refresh it later.",
-		Gaps: []web.Gap{
+		Gaps: []api.Gap{
 			{Pipeline: "shop", Table: "public.products", From: "7301:1:0/16B3748", Cause: "the slot was lost", Fix: "wait: a backfill closes it"},
 			{Pipeline: "shop", Table: "public.late", To: "7301:1:0/16B3748", Cause: "covered late", Fix: "refresh it"},
 		},
@@ -50,7 +50,7 @@ type sent struct {
 }
 
 func TestOrdersAreSentToTheNode(t *testing.T) {
-	done := web.Result{Done: true, Text: "Done."}
+	done := api.Result{Done: true, Text: "Done."}
 	tests := []sent{
 		{[]string{"recover", "shop", "--new-slot"}, "POST /api/pipelines/shop/recover", `{"new_slot":true,"adopt_slot":false,"skip_to":"","accept_gap":false}`},
 		{
@@ -84,21 +84,21 @@ func TestOrdersAreSentToTheNode(t *testing.T) {
 
 func TestAnOrderThatOnlySaysWhatItWouldDoFails(t *testing.T) {
 	var path, body string
-	address := node(t, obeying(t, web.Result{Text: "Will do it.", Left: []string{"DROP;"}}, &path, &body))
+	address := node(t, obeying(t, api.Result{Text: "Will do it.", Left: []string{"DROP;"}}, &path, &body))
 	file := settings(t, "http: {listen: '"+address+"', token: s3cret}")
 	got := command(t.Context(), "pipeline", "drop", "shop", "-c", file)
 	if got.exit != 1 || got.stderr != "" || !strings.HasSuffix(got.stdout, "\nNothing has been done. Repeat the command with --yes to do it.\n") {
 		t.Errorf("got %+v, want exit 1, and that nothing has been done", got)
 	}
 	got = command(t.Context(), "pipeline", "drop", "shop", "-c", file, "--json")
-	var result web.Result
+	var result api.Result
 	if err := json.Unmarshal([]byte(got.stdout), &result); err != nil || got.exit != 1 || result.Done || result.Text != "Will do it." {
 		t.Errorf("got %+v, %v, want exit 1 and the node's answer", got, err)
 	}
 }
 
 func TestResultsForAPerson(t *testing.T) {
-	for name, result := range map[string]web.Result{
+	for name, result := range map[string]api.Result{
 		"result_recovered.txt": recovered(),
 		"result_forget.txt": {
 			Text: "Pipeline shop will not remember any more that it covers public.t, nor the gaps of it.",

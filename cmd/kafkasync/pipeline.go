@@ -10,15 +10,15 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/kafkasync/kafkasync"
+	"github.com/kafkasync/kafkasync/internal/api"
 	"github.com/kafkasync/kafkasync/internal/typo"
-	"github.com/kafkasync/kafkasync/internal/web"
 )
 
 func newPipeline() *cobra.Command {
 	return family("pipeline", "Pause a pipeline for maintenance, or drop one that is no longer wanted", "",
 		"  kafkasync pipeline pause shop\n  kafkasync pipeline drop shop",
-		newPipelineOrder("pause", "Read and publish nothing until the pipeline is resumed", pauseText, web.Pause{}),
-		newPipelineOrder("resume", "Let a pipeline that is paused or has stopped go on where it was", "", web.Resume{}),
+		newPipelineOrder("pause", "Read and publish nothing until the pipeline is resumed", pauseText, api.Pause{}),
+		newPipelineOrder("resume", "Let a pipeline that is paused or has stopped go on where it was", "", api.Resume{}),
 		newPipelineDrop())
 }
 
@@ -55,7 +55,7 @@ slot is then looked for on the servers of the other pipelines.`,
   kafkasync pipeline drop shop --yes`,
 		Args: needArgs("PIPELINE"),
 	}, (*remote).pipelines, func(args []string, dry bool) (path string, order any) {
-		return pipelinePath(args[0], "drop"), web.Drop{DryRun: dry}
+		return pipelinePath(args[0], "drop"), api.Drop{DryRun: dry}
 	})
 }
 
@@ -78,7 +78,7 @@ the statement that takes it out is printed.`,
   kafkasync table forget shop public.products --yes`,
 		Args: needArgs("PIPELINE", "TABLE"),
 	}, (*remote).pipelines, func(args []string, dry bool) (path string, order any) {
-		return "/api/tables/forget", web.Forget{Pipeline: args[0], Table: args[1], DryRun: dry}
+		return "/api/tables/forget", api.Forget{Pipeline: args[0], Table: args[1], DryRun: dry}
 	})
 }
 
@@ -97,7 +97,7 @@ has filled in another way.`,
   kafkasync gap close shop public.products --yes`,
 		Args: needArgs("PIPELINE", "TABLE"),
 	}, (*remote).pipelines, func(args []string, dry bool) (path string, order any) {
-		return "/api/gaps/close", web.CloseGap{Pipeline: args[0], Table: args[1], DryRun: dry}
+		return "/api/gaps/close", api.CloseGap{Pipeline: args[0], Table: args[1], DryRun: dry}
 	})
 }
 
@@ -122,11 +122,11 @@ func newPositionShow() *cobra.Command {
 			if err != nil {
 				return err
 			}
-			answer, err := ask(cmd.Context(), node)
+			answer, err := node.Status(cmd.Context())
 			if err != nil {
 				return err
 			}
-			p, err := pipelineNamed(answer.status, args[0])
+			p, err := pipelineNamed(answer.Status, args[0])
 			if err != nil {
 				return err
 			}
@@ -154,7 +154,7 @@ each covered table.`,
   kafkasync position set shop 7380012345678901234:1:0/16B3748 --yes`,
 		Args: needArgs("PIPELINE", "POSITION"),
 	}, (*remote).pipelines, func(args []string, dry bool) (path string, order any) {
-		return pipelinePath(args[0], "position"), web.SetPosition{Position: args[1], DryRun: dry}
+		return pipelinePath(args[0], "position"), api.SetPosition{Position: args[1], DryRun: dry}
 	})
 }
 
@@ -186,7 +186,7 @@ func writePosition(w io.Writer, p position) error {
 }
 
 // pipelineNamed finds a pipeline in the status of a node.
-func pipelineNamed(s web.Status, name string) (web.Pipeline, error) {
+func pipelineNamed(s api.Status, name string) (api.Pipeline, error) {
 	var names []string
 	for _, p := range s.Pipelines {
 		if p.Name == name {
@@ -195,11 +195,11 @@ func pipelineNamed(s web.Status, name string) (web.Pipeline, error) {
 		names = append(names, p.Name)
 	}
 	fix := typo.Fix(name, names, "the node's pipelines are: "+strings.Join(names, ", "))
-	return web.Pipeline{}, &kafkasync.Fault{What: fmt.Sprintf("there is no pipeline %s", name), Fix: fix}
+	return api.Pipeline{}, &kafkasync.Fault{What: fmt.Sprintf("there is no pipeline %s", name), Fix: fix}
 }
 
 func newRecover() *cobra.Command {
-	var order web.Recover
+	var order api.Recover
 	cmd := ordering(&cobra.Command{
 		Use:   "recover PIPELINE (--new-slot | --adopt-slot | --skip-to POSITION --accept-gap)",
 		Short: "Restart a stopped pipeline, and record the lost changes as gaps",
@@ -244,7 +244,7 @@ may go on without any loss; it is only recovered with --accept-gap.`,
 }
 
 // chosen counts the ways that an order names.
-func chosen(order web.Recover) (ways int) {
+func chosen(order api.Recover) (ways int) {
 	for _, way := range []bool{order.NewSlot, order.AdoptSlot, order.SkipTo != ""} {
 		if way {
 			ways++

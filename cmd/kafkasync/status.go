@@ -10,6 +10,7 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/kafkasync/kafkasync/config"
+	"github.com/kafkasync/kafkasync/internal/api/client"
 )
 
 // redraw is the time between two updates of --watch.
@@ -43,7 +44,7 @@ With --json --watch every look is one line.`,
 			if follow {
 				return watch(cmd.Context(), node, s)
 			}
-			answer, err := ask(cmd.Context(), node)
+			answer, err := node.Status(cmd.Context())
 			if err != nil {
 				return err
 			}
@@ -60,10 +61,10 @@ With --json --watch every look is one line.`,
 // the command uses beyond what reading from a node takes.
 //
 // Nobody has named the installed file, so an address that is none of its own is asked as without a file, and gets no order.
-func nodeOf(cmd *cobra.Command, file, address string, keys ...string) (*client, error) {
+func nodeOf(cmd *cobra.Command, file, address string, keys ...string) (*client.Client, error) {
 	path, err := locate(cmd, file)
 	if err != nil && address != "" {
-		return newClient(config.HTTP{}, address)
+		return client.New(config.HTTP{}, address)
 	}
 	if err != nil {
 		return nil, err
@@ -75,18 +76,18 @@ func nodeOf(cmd *cobra.Command, file, address string, keys ...string) (*client, 
 			return nil, err
 		}
 		if !use {
-			return newClient(config.HTTP{}, address)
+			return client.New(config.HTTP{}, address)
 		}
 	}
 	cfg, err := config.LoadPart(path, append(keys, "cluster.nodes", "http.listen", "http.read_token", "http.tls.cert")...)
 	if err != nil && unnamed && len(keys) == 0 {
-		return newClient(config.HTTP{}, address) // it may need no token
+		return client.New(config.HTTP{}, address) // it may need no token
 	}
 	if err != nil {
 		return nil, err
 	}
 	if address != "" {
-		return newClient(cfg.HTTP, address)
+		return client.New(cfg.HTTP, address)
 	}
 	var addresses []string
 	if len(cfg.Cluster.Nodes) > 1 {
@@ -94,11 +95,11 @@ func nodeOf(cmd *cobra.Command, file, address string, keys ...string) (*client, 
 			addresses = append(addresses, n.HTTP)
 		}
 	}
-	return newClient(cfg.HTTP, addresses...)
+	return client.New(cfg.HTTP, addresses...)
 }
 
 // watch shows the status again and again until ctx ends. It also shows when no node answers, and goes on.
-func watch(ctx context.Context, node *client, s screen) error {
+func watch(ctx context.Context, node *client.Client, s screen) error {
 	if !s.asJSON && isTerminal(s.out) {
 		t := &terminal{out: s.out}
 		defer t.close()
@@ -107,7 +108,7 @@ func watch(ctx context.Context, node *client, s screen) error {
 	tick := time.NewTicker(redraw)
 	defer tick.Stop()
 	for {
-		answer, err := ask(ctx, node)
+		answer, err := node.Status(ctx)
 		if ctx.Err() != nil {
 			return nil // interrupted, which is how --watch normally ends
 		}
@@ -133,18 +134,18 @@ type screen struct {
 	asJSON, follow bool
 }
 
-func (s screen) show(a answer) error {
+func (s screen) show(a client.Answer) error {
 	var text bytes.Buffer
 	var err error
 	switch {
 	case s.asJSON && s.follow:
-		err = json.Compact(&text, a.raw)
+		err = json.Compact(&text, a.Raw)
 		text.WriteByte('\n')
 	case s.asJSON:
-		text.Write(append(bytes.TrimSpace(a.raw), '\n'))
+		text.Write(append(bytes.TrimSpace(a.Raw), '\n'))
 	default:
 		text.WriteString(s.top())
-		err = writeStatus(&text, a.status, time.Now())
+		err = writeStatus(&text, a.Status, time.Now())
 	}
 	if err != nil {
 		return err

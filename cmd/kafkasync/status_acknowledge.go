@@ -3,7 +3,7 @@ package main
 import (
 	"github.com/spf13/cobra"
 
-	"github.com/kafkasync/kafkasync/internal/web"
+	"github.com/kafkasync/kafkasync/internal/api"
 )
 
 func newAcknowledge() *cobra.Command {
@@ -15,5 +15,5 @@ the status reports that loss. This ends the report, once the rows have been sent
 or nobody needs them. It sends nothing, and a later loss is reported again.`,
 		Example: "  kafkasync acknowledge",
 		Args:    cobra.NoArgs,
-	}, nil, func([]string) (string, any) { return "/api/acknowledge", web.Acknowledge{} })
+	}, nil, func([]string) (string, any) { return "/api/acknowledge", api.Acknowledge{} })
 }

@@ -9,16 +9,17 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
+	"github.com/kafkasync/kafkasync/internal/api"
 	"github.com/kafkasync/kafkasync/internal/web"
 )
 
 // echo is an operator that refuses each order, with the command that it logs as the reason.
 type echo struct{}
 
-func (echo) Operate(_ context.Context, o web.Order) (web.Result, error) {
-	refusal := &web.Refusal{Code: 409}
+func (echo) Operate(_ context.Context, o api.Order) (api.Result, error) {
+	refusal := &api.Refusal{Code: 409}
 	refusal.Fault.What = o.Command()
-	return web.Result{}, refusal
+	return api.Result{}, refusal
 }
 
 func TestAnOrderIsLoggedAsTheCommandThatWasTyped(t *testing.T) {

@@ -14,8 +14,8 @@ import (
 
 	"github.com/kafkasync/kafkasync"
 	main "github.com/kafkasync/kafkasync/cmd/kafkasync"
+	"github.com/kafkasync/kafkasync/internal/api"
 	"github.com/kafkasync/kafkasync/internal/devstack/devtest"
-	"github.com/kafkasync/kafkasync/internal/web"
 	"github.com/kafkasync/kafkasync/source"
 )
 
@@ -23,10 +23,10 @@ import (
 func moment() time.Time { return time.Date(2026, 11, 21, 10, 30, 0, 250e6, time.UTC) }
 
 // troubled is a status with an example of everything. Its text does not depend on the time.
-func troubled() web.Status {
+func troubled() api.Status {
 	due := time.Date(2024, 11, 21, 10, 30, 0, 0, time.UTC) // past
-	return web.Status{
-		Cluster: web.Cluster{ID: "6c1e", Leader: "a", Nodes: []web.Node{
+	return api.Status{
+		Cluster: api.Cluster{ID: "6c1e", Leader: "a", Nodes: []api.Node{
 			{ID: "a", Address: "10.0.0.1:7480", Raft: "10.0.0.1:7400", Role: "leader", Reachable: true},
 			{
 				ID: "bravo", Address: "10.0.0.2:7480", Raft: "10.0.0.2:7400", Role: "follower", Behind: 3, Reachable: true,
@@ -34,28 +34,28 @@ func troubled() web.Status {
 			},
 			{ID: "c", Raft: "10.0.0.3:7400", Role: "follower", Trouble: trouble("it does not answer: connection refused", "", "start it, or see why it cannot be reached")},
 		}},
-		Pipelines: []web.Pipeline{
+		Pipelines: []api.Pipeline{
 			{
 				Name: "shop", State: "streaming", Holder: "a", Epoch: 7, Position: "7301/1/0/16B3748",
 				LagBytes: 4096, LagSeconds: 0.25, Tables: []string{"public.products", "public.order_lines"},
-				Uncovered: []web.Uncovered{web.UncoveredOf("public.notes", &kafkasync.Fault{What: "public.notes cannot be published: it has no primary key", Fix: "ALTER TABLE public.notes ADD PRIMARY KEY (id);"})},
+				Uncovered: []api.Uncovered{api.UncoveredOf("public.notes", &kafkasync.Fault{What: "public.notes cannot be published: it has no primary key", Fix: "ALTER TABLE public.notes ADD PRIMARY KEY (id);"})},
 			},
 			{Name: "billing", State: "stopped", Epoch: 2, LagBytes: 3 << 30, LagSeconds: 5400, Trouble: trouble("the slot is gone: ERROR 42704", "changes since 0/16B3748", "kafkasync recover billing")},
 			{Name: "audit", State: "waiting", LagBytes: -1, LagSeconds: -1, Trouble: trouble("dial tcp: refused", "", "")},
 		},
-		Delays: []web.Delay{
+		Delays: []api.Delay{
 			{Topic: "products", DelayMS: 300000, Waiting: 12, NextDue: &due, LateSeconds: 0.5},
 			{Topic: "orders", DelayMS: 5000, Trouble: trouble("dial tcp: refused", "", "")},
 		},
-		Gaps: []web.Gap{
+		Gaps: []api.Gap{
 			{Pipeline: "shop", Table: "public.products", From: "0/1", To: "0/2", Cause: "a lost slot", Fix: "kafkasync backfill start shop"},
 			{Pipeline: "shop", Table: "public.t", From: "0/1", Cause: "covered late"},
 		},
-		Repairs: []web.Repair{
-			{Pipeline: "shop", Table: "public.orders", To: "0/3", Cause: "a lost slot", Rows: 1200, Ended: moment().Add(-time.Hour), State: web.SentAgain},
-			{Pipeline: "shop", Table: "public.orders", To: "0/4", Cause: "a lost slot", Rows: 1200, Ended: moment().Add(-time.Hour), State: web.SentAgain},
-			{Pipeline: "shop", Table: "public.people", To: "0/4", Cause: "a lost slot", Rows: 300, Ended: moment().Add(-time.Minute), State: web.SentAgain},
-			{Pipeline: "shop", Table: "public.prices", To: "0/4", Cause: "a lost slot", Rows: 5, Ended: moment().Add(-time.Minute), State: web.Healed},
+		Repairs: []api.Repair{
+			{Pipeline: "shop", Table: "public.orders", To: "0/3", Cause: "a lost slot", Rows: 1200, Ended: moment().Add(-time.Hour), State: api.SentAgain},
+			{Pipeline: "shop", Table: "public.orders", To: "0/4", Cause: "a lost slot", Rows: 1200, Ended: moment().Add(-time.Hour), State: api.SentAgain},
+			{Pipeline: "shop", Table: "public.people", To: "0/4", Cause: "a lost slot", Rows: 300, Ended: moment().Add(-time.Minute), State: api.SentAgain},
+			{Pipeline: "shop", Table: "public.prices", To: "0/4", Cause: "a lost slot", Rows: 5, Ended: moment().Add(-time.Minute), State: api.Healed},
 		},
 	}
 }
@@ -68,7 +68,7 @@ func node(t *testing.T, handler http.HandlerFunc) string {
 	return server.Listener.Addr().String()
 }
 
-func answering(t *testing.T, s web.Status) http.HandlerFunc {
+func answering(t *testing.T, s api.Status) http.HandlerFunc {
 	return func(w http.ResponseWriter, r *http.Request) {
 		if r.URL.Path != "/api/status" {
 			t.Errorf("got a request for %s, want /api/status", r.URL.Path)
@@ -81,16 +81,16 @@ func answering(t *testing.T, s web.Status) http.HandlerFunc {
 
 // delayed is a status of several delays: one whose delayer is in trouble, one that
 // has trouble with a topic, one that has just begun.
-func delayed() web.Status {
+func delayed() api.Status {
 	in := func(d time.Duration) *time.Time {
 		at := moment().Add(d)
 		return &at
 	}
 	refused := trouble("the consumer group kafkasync-delayer-3600000 may not be used: Broker: Group authorization failed", "nothing: the topics keep the delay messages for 7d", "allow READ on this group")
 	another := trouble("the topic invoices is another one than before: it was deleted and created again", "1200 delay messages that the old one held", "")
-	return web.Status{
-		Pipelines: []web.Pipeline{{Name: "shop", State: "streaming", Tables: []string{"public.products"}}},
-		Delays: []web.Delay{
+	return api.Status{
+		Pipelines: []api.Pipeline{{Name: "shop", State: "streaming", Tables: []string{"public.products"}}},
+		Delays: []api.Delay{
 			{Topic: "products", DelayMS: 300000, Waiting: 250000, NextDue: in(-12 * time.Second), LateSeconds: 12},
 			{Topic: "products", DelayMS: 3600000, Waiting: 1204, NextDue: in(41*time.Minute + 6*time.Second + 1), Trouble: refused},
 			{Topic: "order_lines", DelayMS: 300000, Waiting: 812, NextDue: in(4*time.Minute + 12*time.Second)},
@@ -105,30 +105,30 @@ func delayed() web.Status {
 }
 
 // firstStart is a healthy node alone, which still sends the rows that exist.
-func firstStart() web.Status {
-	return web.Status{
-		Cluster:   web.Cluster{ID: "6c1e", Leader: "a", Nodes: []web.Node{{ID: "a", Role: "leader", Address: "127.0.0.1:7480", Reachable: true}}},
-		Pipelines: []web.Pipeline{{Name: "shop", State: "streaming", Holder: "a", Position: "7301/1/0/16B3748", Tables: []string{"public.orders", "public.products"}}},
-		Gaps: []web.Gap{
+func firstStart() api.Status {
+	return api.Status{
+		Cluster:   api.Cluster{ID: "6c1e", Leader: "a", Nodes: []api.Node{{ID: "a", Role: "leader", Address: "127.0.0.1:7480", Reachable: true}}},
+		Pipelines: []api.Pipeline{{Name: "shop", State: "streaming", Holder: "a", Position: "7301/1/0/16B3748", Tables: []string{"public.orders", "public.products"}}},
+		Gaps: []api.Gap{
 			{Pipeline: "shop", Table: "public.orders", Cause: source.Existing, Closing: true},
 			{Pipeline: "shop", Table: "public.products", Cause: source.Existing, Closing: true},
 		},
-		Backfills:      []web.Backfill{{ID: 1, Pipeline: "shop", Table: "public.products", Why: "gap", FirstFill: true, State: "running", Rows: 5, Total: 20}},
+		Backfills:      []api.Backfill{{ID: 1, Pipeline: "shop", Table: "public.products", Why: "gap", FirstFill: true, State: "running", Rows: 5, Total: 20}},
 		ConsumersKnown: true,
 	}
 }
 
 // kafkaAway is a status in which a pipeline, a delay and a store wait for Kafka. The store also lacks a rule.
-func kafkaAway() web.Status {
-	away := func(words string) web.Trouble {
+func kafkaAway() api.Status {
+	away := func(words string) api.Trouble {
 		return trouble("Kafka at k:9092 is unreachable: "+words, "", "start Kafka")
 	}
 	s := firstStart()
 	s.Gaps, s.Backfills, s.ConsumersKnown = nil, nil, false
 	s.Pipelines[0].State, s.Pipelines[0].Trouble = "waiting", away("k:9092/bootstrap: Connect to ipv4#10.0.0.9:9092 failed")
-	s.Delays = []web.Delay{{Topic: "products", DelayMS: 300000, Waiting: -1, Trouble: away("2/2 brokers are down")}}
-	s.Stores = []web.Store{{
-		Name: "search", Table: "public.products", State: web.StoreWaiting, Processes: 1, Trouble: away("timed out"),
+	s.Delays = []api.Delay{{Topic: "products", DelayMS: 300000, Waiting: -1, Trouble: away("2/2 brokers are down")}}
+	s.Stores = []api.Store{{
+		Name: "search", Table: "public.products", State: api.StoreWaiting, Processes: 1, Trouble: away("timed out"),
 		Warnings: []kafkasync.Fault{{
 			What: "changes of public.brands do not reach its documents",
 			Fix:  "add to the tables of the pipeline:\n- match: public.brands\n  publish: false\n  touches:\n    - {table: public.products}",
@@ -138,7 +138,7 @@ func kafkaAway() web.Status {
 }
 
 func TestStatusText(t *testing.T) {
-	for name, s := range map[string]web.Status{
+	for name, s := range map[string]api.Status{
 		"status.txt": troubled(), "status_delays.txt": delayed(), "status_empty.txt": {}, "status_first.txt": firstStart(), "status_away.txt": kafkaAway(),
 	} {
 		var out bytes.Buffer
@@ -150,28 +150,28 @@ func TestStatusText(t *testing.T) {
 }
 
 func TestTheHeadlineSaysWhetherThereCanBeALeader(t *testing.T) {
-	nodes := func(roles ...string) (all []web.Node) {
+	nodes := func(roles ...string) (all []api.Node) {
 		for i, role := range roles {
 			role, away := strings.CutSuffix(role, " away")
-			all = append(all, web.Node{ID: string(rune('a' + i)), Role: role, Reachable: !away, Behind: uint64(i)})
+			all = append(all, api.Node{ID: string(rune('a' + i)), Role: role, Reachable: !away, Behind: uint64(i)})
 		}
 		return all
 	}
 	for _, tt := range []struct {
-		c    web.Cluster
+		c    api.Cluster
 		want string
 	}{
-		{web.Cluster{Leader: "a", Nodes: nodes("leader", "follower", "follower")}, ", leader a\n"},
-		{web.Cluster{Leader: "a", Nodes: nodes("leader", "follower", "follower away")}, ", leader a, 1 of 3 nodes not answering: c\n"},
-		{web.Cluster{Nodes: nodes("follower away", "candidate", "follower")}, ", no leader, 1 of 3 nodes not answering: a\n"},
-		{web.Cluster{Nodes: nodes("follower away", "candidate", "follower away")}, ", no leader, no majority, 2 of 3 nodes not answering: a, c\n"},
-		{web.Cluster{Nodes: nodes("follower away", "follower", "follower", "learner away", "awaited away")}, ", no leader, 3 of 5 nodes not answering: a, d, e\n"},
-		{web.Cluster{Nodes: nodes("starting")}, ", no leader\n"},
-		{web.Cluster{Nodes: nodes("follower", "candidate", "follower away")}, "b     candidate  at least 1  not known\n"},
-		{web.Cluster{Nodes: nodes("follower", "candidate", "follower away")}, "a     follower   not known   not known\n"},
+		{api.Cluster{Leader: "a", Nodes: nodes("leader", "follower", "follower")}, ", leader a\n"},
+		{api.Cluster{Leader: "a", Nodes: nodes("leader", "follower", "follower away")}, ", leader a, 1 of 3 nodes not answering: c\n"},
+		{api.Cluster{Nodes: nodes("follower away", "candidate", "follower")}, ", no leader, 1 of 3 nodes not answering: a\n"},
+		{api.Cluster{Nodes: nodes("follower away", "candidate", "follower away")}, ", no leader, no majority, 2 of 3 nodes not answering: a, c\n"},
+		{api.Cluster{Nodes: nodes("follower away", "follower", "follower", "learner away", "awaited away")}, ", no leader, 3 of 5 nodes not answering: a, d, e\n"},
+		{api.Cluster{Nodes: nodes("starting")}, ", no leader\n"},
+		{api.Cluster{Nodes: nodes("follower", "candidate", "follower away")}, "b     candidate  at least 1  not known\n"},
+		{api.Cluster{Nodes: nodes("follower", "candidate", "follower away")}, "a     follower   not known   not known\n"},
 	} {
 		var out bytes.Buffer
-		if err := main.WriteStatus(&out, web.Status{Cluster: tt.c}, moment()); err != nil {
+		if err := main.WriteStatus(&out, api.Status{Cluster: tt.c}, moment()); err != nil {
 			t.Fatal(err)
 		}
 		if !strings.Contains(out.String(), tt.want) {
@@ -183,9 +183,9 @@ func TestTheHeadlineSaysWhetherThereCanBeALeader(t *testing.T) {
 // Every table has a topic and the default delay, unless its rule says otherwise.
 func TestStatusOfThousandsOfDelayedTopicsShowsTheWorst(t *testing.T) {
 	next := moment().Add(time.Minute)
-	var s web.Status
+	var s api.Status
 	for i := range 2000 {
-		s.Delays = append(s.Delays, web.Delay{
+		s.Delays = append(s.Delays, api.Delay{
 			Topic: fmt.Sprintf("t%d", i), DelayMS: 300000, Waiting: 1, NextDue: &next, Trouble: trouble("Kafka is away", "", "start it"),
 		})
 	}
@@ -212,14 +212,14 @@ func TestStatusOfThousandsOfDelayedTopicsShowsTheWorst(t *testing.T) {
 
 // A recovery records a gap for each table; of thousands, the others could not be read.
 func TestStatusOfThousandsOfTablesIsShort(t *testing.T) {
-	s := web.Status{Pipelines: []web.Pipeline{{Name: "shop", State: "streaming"}}}
+	s := api.Status{Pipelines: []api.Pipeline{{Name: "shop", State: "streaming"}}}
 	for i := range 2000 {
 		table := fmt.Sprintf("public.t%d", i)
 		s.Pipelines[0].Tables = append(s.Pipelines[0].Tables, table)
-		s.Gaps = append(s.Gaps, web.Gap{Pipeline: "shop", Table: table, From: "0/1", To: "0/2", Cause: "a lost slot", Fix: "refresh " + table})
-		s.Gaps = append(s.Gaps, web.Gap{Pipeline: "shop", Table: table, From: "0/4", To: "0/5", Cause: "a purged log", Closing: true})
+		s.Gaps = append(s.Gaps, api.Gap{Pipeline: "shop", Table: table, From: "0/1", To: "0/2", Cause: "a lost slot", Fix: "refresh " + table})
+		s.Gaps = append(s.Gaps, api.Gap{Pipeline: "shop", Table: table, From: "0/4", To: "0/5", Cause: "a purged log", Closing: true})
 	}
-	s.Gaps = append(s.Gaps, web.Gap{Pipeline: "shop", Table: "public.late", To: "0/3", Cause: "covered late"})
+	s.Gaps = append(s.Gaps, api.Gap{Pipeline: "shop", Table: "public.late", To: "0/3", Cause: "covered late"})
 	var out bytes.Buffer
 	if err := main.WriteStatus(&out, s, moment()); err != nil {
 		t.Fatal(err)
@@ -236,7 +236,7 @@ func TestStatusOfThousandsOfTablesIsShort(t *testing.T) {
 
 func TestTheCauseAndTheFixOfAGapAreShownOnce(t *testing.T) {
 	for _, closing := range []bool{false, true} {
-		s := web.Status{Pipelines: []web.Pipeline{{Name: "shop", State: "streaming"}}, Gaps: []web.Gap{
+		s := api.Status{Pipelines: []api.Pipeline{{Name: "shop", State: "streaming"}}, Gaps: []api.Gap{
 			{Pipeline: "shop", Table: "public.a", From: "0/1", To: "0/2", Cause: "a lost slot", Fix: "send it again", Closing: closing},
 		}}
 		var out bytes.Buffer
@@ -362,17 +362,6 @@ func TestWatchPrintsOneLookBelowTheOther(t *testing.T) {
 	golden(t, "status.txt", rest)
 }
 
-func TestAnAddressToListenOnIsReachable(t *testing.T) {
-	for listen, want := range map[string]string{
-		"127.0.0.1:7480": "127.0.0.1:7480", ":7480": "127.0.0.1:7480", "0.0.0.0:1": "127.0.0.1:1", "[::]:1": "[::1]:1",
-		"node.example:7480": "node.example:7480", "nonsense": "nonsense",
-	} {
-		if got := main.Reachable(listen); got != want {
-			t.Errorf("%s: got %s, want %s", listen, got, want)
-		}
-	}
-}
-
-func trouble(what, risk, fix string) web.Trouble {
-	return web.TroubleOf(&kafkasync.Fault{What: what, Risk: risk, Fix: fix})
+func trouble(what, risk, fix string) api.Trouble {
+	return api.TroubleOf(&kafkasync.Fault{What: what, Risk: risk, Fix: fix})
 }

@@ -9,14 +9,16 @@ import (
 	"strings"
 	"time"
 
-	"github.com/kafkasync/kafkasync/internal/web"
+	"github.com/kafkasync/kafkasync/internal/api"
+	"github.com/kafkasync/kafkasync/internal/human"
+	"github.com/kafkasync/kafkasync/internal/status/health"
 )
 
 // writeStatus prints a status as text: first whether all is well or what is wrong, then the pipelines, then the other sections. These do not
 // repeat the problems.
-func writeStatus(w io.Writer, s web.Status, now time.Time) error {
+func writeStatus(w io.Writer, s api.Status, now time.Time) error {
 	var text strings.Builder
-	appendVerdict(&text, s.Judge(now))
+	appendVerdict(&text, health.Judge(&s, now))
 	appendSection(&text, pipelineRows(&s))
 	for i := range s.Pipelines {
 		appendPipeline(&text, &s, &s.Pipelines[i], now)
@@ -28,7 +30,7 @@ func writeStatus(w io.Writer, s web.Status, now time.Time) error {
 	}
 	appendDelays(&text, s.Delays, now)
 	appendSection(&text, backfillRows(underWay(s.Backfills), now))
-	appendSection(&text, gapRows(slices.DeleteFunc(slices.Clone(s.Gaps), func(g web.Gap) bool { return g.FirstFill() || g.IsProblem() })))
+	appendSection(&text, gapRows(slices.DeleteFunc(slices.Clone(s.Gaps), func(g api.Gap) bool { return g.FirstFill() || g.IsProblem() })))
 	appendSection(&text, repairRows(s.Repairs))
 	appendCluster(&text, s.Cluster)
 	_, err := io.WriteString(w, text.String())
@@ -36,7 +38,7 @@ func writeStatus(w io.Writer, s web.Status, now time.Time) error {
 }
 
 // appendVerdict prints that all is well, or the problems, the gravest first.
-func appendVerdict(text *strings.Builder, v web.Verdict) {
+func appendVerdict(text *strings.Builder, v health.Verdict) {
 	if len(v.Problems) == 0 {
 		text.WriteString(v.Text + "\n")
 	}
@@ -49,13 +51,13 @@ func appendVerdict(text *strings.Builder, v web.Verdict) {
 }
 
 // appendProblem prints a problem: its sentence, and below it the rest.
-func appendProblem(text *strings.Builder, p *web.Problem) {
+func appendProblem(text *strings.Builder, p *health.Problem) {
 	lines := []string{p.What}
 	if p.Detail != "" {
 		lines = append(lines, indent("  ", labelled("details", p.Detail)))
 	}
 	if len(p.Also) > 0 {
-		lines = append(lines, labelled("the same for", web.Joined(p.Also, 5)))
+		lines = append(lines, labelled("the same for", human.Joined(p.Also, 5)))
 	}
 	text.WriteString(strings.Join(append(lines, riskAndFix(p.Risk, p.Fix)...), "\n  ") + "\n")
 }
@@ -69,10 +71,10 @@ func appendSection(text *strings.Builder, rows [][]string) {
 }
 
 // appendCluster prints the nodes. The id of the cluster and the entries of Raft help only while something is wrong with it.
-func appendCluster(text *strings.Builder, c web.Cluster) {
+func appendCluster(text *strings.Builder, c api.Cluster) {
 	rows := [][]string{{"NODE", "ROLE", "BEHIND", "ADDRESS"}}
 	for _, n := range c.Nodes {
-		rows = append(rows, []string{n.ID, n.Role, web.EntriesBehind(n, c.Leader), cmp.Or(n.Address, "not known")})
+		rows = append(rows, []string{n.ID, n.Role, health.EntriesBehind(n, c.Leader), cmp.Or(n.Address, "not known")})
 	}
 	name := "cluster " + cmp.Or(c.ID, "without an id yet")
 	if !c.Troubled() {
@@ -94,7 +96,7 @@ func withoutColumns(rows [][]string, headings ...string) [][]string {
 }
 
 // headline names the leader and the nodes that do not answer.
-func headline(c web.Cluster) string {
+func headline(c api.Cluster) string {
 	text, voters := "leader "+c.Leader, 0
 	var silent, lost []string
 	for _, n := range c.Nodes {
@@ -122,27 +124,27 @@ func headline(c web.Cluster) string {
 }
 
 // pipelineRows returns the pipelines, with their positions only if one of them does not stream.
-func pipelineRows(s *web.Status) [][]string {
+func pipelineRows(s *api.Status) [][]string {
 	rows := [][]string{{"PIPELINE", "STATE", "BEHIND", "FOR", "NODE", "EPOCH", "POSITION"}}
 	for _, p := range s.Pipelines {
 		rows = append(rows, []string{
-			p.Name, p.Shown(), web.Size(p.LagBytes), web.Seconds(p.LagSeconds), cmp.Or(p.Holder, "none"),
+			p.Name, p.Shown(), human.Size(p.LagBytes), human.Seconds(p.LagSeconds), cmp.Or(p.Holder, "none"),
 			strconv.FormatUint(p.Epoch, 10), cmp.Or(p.Position, "none yet"),
 		})
 	}
-	if !slices.ContainsFunc(s.Pipelines, func(p web.Pipeline) bool { return p.State != "streaming" }) {
+	if !slices.ContainsFunc(s.Pipelines, func(p api.Pipeline) bool { return p.State != "streaming" }) {
 		return withoutColumns(rows, "EPOCH", "POSITION")
 	}
 	return rows
 }
 
 // appendPipeline prints the details of a pipeline that do not fit into its row.
-func appendPipeline(text *strings.Builder, s *web.Status, p *web.Pipeline, now time.Time) {
+func appendPipeline(text *strings.Builder, s *api.Status, p *api.Pipeline, now time.Time) {
 	fmt.Fprintf(text, "\n%s\n  tables: %s\n", p.Name, cmp.Or(abridged(p.Tables), "none yet"))
 	if p.MessagesPerSecond != nil {
-		fmt.Fprintf(text, "  published: %s\n", web.PerSecond(*p.MessagesPerSecond))
+		fmt.Fprintf(text, "  published: %s\n", human.PerSecond(*p.MessagesPerSecond))
 	}
-	for _, a := range s.Activities(p, now) {
+	for _, a := range health.Activities(s, p, now) {
 		line := a.Text
 		if a.Left != "" {
 			line += ", " + a.Left + " left"
@@ -153,7 +155,7 @@ func appendPipeline(text *strings.Builder, s *web.Status, p *web.Pipeline, now t
 		return
 	}
 	for _, u := range p.Uncovered[:min(mostTables, len(p.Uncovered))] {
-		why := u.Problem()
+		why := health.UncoveredProblem(u)
 		fmt.Fprintf(text, "  %s\n", indent("  ", labelled("not covered", strings.TrimSuffix(u.Table+": "+why.What+": "+why.Detail, ": "))))
 	}
 	if more := len(p.Uncovered) - mostTables; more > 0 {
@@ -162,7 +164,7 @@ func appendPipeline(text *strings.Builder, s *web.Status, p *web.Pipeline, now t
 }
 
 // appendError prints an error of the status.
-func appendError(text *strings.Builder, t web.Trouble) {
+func appendError(text *strings.Builder, t api.Trouble) {
 	fault := t.Known()
 	lines := append([]string{indent("  ", labelled("error", fault.What))}, riskAndFix(fault.Risk, fault.Fix)...)
 	fmt.Fprintf(text, "  %s\n", strings.Join(lines, "\n  "))
@@ -179,24 +181,24 @@ func abridged(tables []string) string {
 }
 
 // appendDelays prints the delays, the shortest first.
-func appendDelays(text *strings.Builder, all []web.Delay, now time.Time) {
-	var shown []web.Delay
-	for _, sum := range web.SumDelays(all) {
+func appendDelays(text *strings.Builder, all []api.Delay, now time.Time) {
+	var shown []api.Delay
+	for _, sum := range health.SumDelays(all) {
 		shown = append(shown, sum.Worst()...)
 	}
 	appendSection(text, delayRows(shown, now))
 }
 
-func delayRows(delays []web.Delay, now time.Time) [][]string {
+func delayRows(delays []api.Delay, now time.Time) [][]string {
 	rows := [][]string{{"DELAYED TOPIC", "DELAY", "WAITING, AT MOST", "NEXT DUE", "LATE"}}
-	lossy := slices.ContainsFunc(delays, func(d web.Delay) bool { return d.Lost > 0 })
+	lossy := slices.ContainsFunc(delays, func(d api.Delay) bool { return d.Lost > 0 })
 	if lossy {
 		rows[0] = append(rows[0], "LOST")
 	}
 	for _, d := range delays {
-		waiting, next := "not known yet", web.Due(d.NextDue, now)
+		waiting, next := "not known yet", human.Due(d.NextDue, now)
 		if d.Waiting >= 0 {
-			waiting = web.Grouped(d.Waiting)
+			waiting = human.Grouped(d.Waiting)
 		} else if d.NextDue == nil {
 			next = waiting // "nothing" would say that no message waits
 		}
@@ -204,20 +206,20 @@ func delayRows(delays []web.Delay, now time.Time) [][]string {
 		if d.Deserted {
 			topic += " (without a table now)"
 		}
-		row := []string{topic, web.Span(d.DelayMS), waiting, next, web.Seconds(d.LateSeconds)}
+		row := []string{topic, human.Span(d.DelayMS), waiting, next, human.Seconds(d.LateSeconds)}
 		if lossy {
-			row = append(row, web.Grouped(d.Lost))
+			row = append(row, human.Grouped(d.Lost))
 		}
 		rows = append(rows, row)
 	}
 	return rows
 }
 
-func consumerRows(s *web.Status) [][]string {
+func consumerRows(s *api.Status) [][]string {
 	rows := [][]string{{"CONSUMER", "MESSAGES LEFT", "STATE"}}
 	worst, more := s.WorstConsumers()
 	for i := range worst {
-		rows = append(rows, []string{worst[i].Group, web.Grouped(worst[i].Behind), worst[i].Doing()})
+		rows = append(rows, []string{worst[i].Group, human.Grouped(worst[i].Behind), health.ConsumerState(&worst[i])})
 	}
 	if more > 0 {
 		rows = append(rows, []string{fmt.Sprintf("and %d more", more), "", "kafkasync status --json lists them all"})
@@ -229,7 +231,7 @@ func consumerRows(s *web.Status) [][]string {
 // records one for each table, of which there may be thousands.
 const mostAlike = 20
 
-func gapRows(gaps []web.Gap) [][]string {
+func gapRows(gaps []api.Gap) [][]string {
 	rows := [][]string{{"GAP IN", "TABLE", "FROM", "TO", "CAUSE"}}
 	alike := map[[4]string]int{}
 	for _, g := range gaps {
@@ -258,13 +260,13 @@ func gapRows(gaps []web.Gap) [][]string {
 }
 
 // repairRows returns what was repaired in the last day.
-func repairRows(repairs []web.Repair) [][]string {
+func repairRows(repairs []api.Repair) [][]string {
 	rows := [][]string{{"REPAIRED IN", "TABLES", "ROWS", "STATE", "ENDED", "CAUSE"}}
-	for _, s := range web.SumRepairs(repairs) {
-		rows = append(rows, []string{s.Pipeline, web.Joined(s.Tables, 3), web.Grouped(s.Rows), s.State, s.Ended.UTC().Format("2006-01-02 15:04 UTC"), fold(s.Cause, 72)})
+	for _, s := range health.SumRepairs(repairs) {
+		rows = append(rows, []string{s.Pipeline, human.Joined(s.Tables, 3), human.Grouped(s.Rows), s.State, s.Ended.UTC().Format("2006-01-02 15:04 UTC"), fold(s.Cause, 72)})
 	}
 	return rows
 }
 
 // likeness returns the fields that gaps have in common which were recorded together.
-func likeness(g web.Gap) [4]string { return [4]string{g.Pipeline, g.From, g.To, g.Cause} }
+func likeness(g api.Gap) [4]string { return [4]string{g.Pipeline, g.From, g.To, g.Cause} }

@@ -12,9 +12,12 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/kafkasync/kafkasync/internal/api"
+	"github.com/kafkasync/kafkasync/internal/api/client"
+	"github.com/kafkasync/kafkasync/internal/human"
+	"github.com/kafkasync/kafkasync/internal/status/health"
 	"github.com/kafkasync/kafkasync/internal/store/record"
 	"github.com/kafkasync/kafkasync/internal/wait"
-	"github.com/kafkasync/kafkasync/internal/web"
 )
 
 func newStore() *cobra.Command {
@@ -22,11 +25,11 @@ func newStore() *cobra.Command {
 		return &cobra.Command{Use: do + " STORE", Short: short, Long: long, Example: "  kafkasync store " + do + " search", Args: needArgs("STORE")}
 	}
 	plain := func(cmd *cobra.Command) *cobra.Command {
-		return ordering(cmd, (*remote).stores, func(args []string) (string, any) { return storePath(args[0], cmd.Name()), web.SteerStore{} })
+		return ordering(cmd, (*remote).stores, func(args []string) (string, any) { return storePath(args[0], cmd.Name()), api.SteerStore{} })
 	}
 	grave := func(cmd *cobra.Command) *cobra.Command {
 		return confirmed(cmd, (*remote).stores, func(args []string, dry bool) (string, any) {
-			return storePath(args[0], cmd.Name()), web.SteerStore{DryRun: dry}
+			return storePath(args[0], cmd.Name()), api.SteerStore{DryRun: dry}
 		})
 	}
 	return family("store", "Look after the stores: list, verify, rebuild, retry, adopt, drop", "",
@@ -50,7 +53,7 @@ func storePath(name, what string) string { return "/api/stores/" + url.PathEscap
 func (r *remote) stores(cmd *cobra.Command, args []string, _ string) ([]cobra.Completion, cobra.ShellCompDirective) {
 	var names []string
 	if node, err := r.node(cmd); err == nil && len(args) == 0 {
-		status, _ := askLed(cmd.Context(), node) // without an answer, nothing is completed
+		status, _ := node.LeaderStatus(cmd.Context()) // without an answer, nothing is completed
 		for i := range status.Stores {
 			names = append(names, status.Stores[i].Name)
 		}
@@ -70,16 +73,16 @@ func newStoreList() *cobra.Command {
 			if err != nil {
 				return err
 			}
-			status, err := askLed(cmd.Context(), node)
+			status, err := node.LeaderStatus(cmd.Context())
 			if err != nil {
 				return err
 			}
 			if r.asJSON {
-				return writeJSON(cmd.OutOrStdout(), web.StoresJSON(status.Stores))
+				return writeJSON(cmd.OutOrStdout(), api.StoresJSON(status.Stores))
 			}
 			var text strings.Builder
 			appendStores(&text, status.Stores)
-			for _, p := range web.StoreProblems(status.Stores) {
+			for _, p := range health.StoreProblems(status.Stores) {
 				text.WriteByte('\n')
 				appendProblem(&text, &p)
 			}
@@ -95,18 +98,18 @@ func newStoreList() *cobra.Command {
 }
 
 // appendStores prints the stores as a table, and below it what each of them does.
-func appendStores(text *strings.Builder, stores []web.Store) {
+func appendStores(text *strings.Builder, stores []api.Store) {
 	const mostRefused = 10
 	rows := [][]string{{"STORE", "TABLE", "STATE", "DOCUMENTS", "BEHIND", "PROCESSES"}}
 	for i := range stores {
 		s := &stores[i]
-		rows = append(rows, []string{s.Name, s.Table, s.State, s.DocumentsText(), web.Seconds(s.BehindSeconds), strconv.Itoa(s.Processes)})
+		rows = append(rows, []string{s.Name, s.Table, s.State, s.DocumentsText(), human.Seconds(s.BehindSeconds), strconv.Itoa(s.Processes)})
 	}
 	appendSection(text, rows)
 	for i := range stores {
 		s := &stores[i]
 		var lines []string
-		for _, a := range s.Activities() {
+		for _, a := range health.StoreActivities(s) {
 			lines = append(lines, "Store "+s.Name+" "+a.Text)
 		}
 		for _, r := range s.Refused[min(1, len(s.Refused)):min(mostRefused, len(s.Refused))] { // the problem names the first
@@ -120,7 +123,7 @@ func appendStores(text *strings.Builder, stores []web.Store) {
 
 func newStoreVerify() *cobra.Command {
 	var r remote
-	var order web.SteerStore
+	var order api.SteerStore
 	cmd := &cobra.Command{
 		Use:   "verify STORE",
 		Short: "Compare a store with its query",
@@ -137,7 +140,7 @@ result. Each store is also compared and repaired once a week, slowly.`,
 			if err != nil {
 				return err
 			}
-			result, err := node.order(cmd.Context(), storePath(args[0], "verify"), order)
+			result, err := node.Order(cmd.Context(), storePath(args[0], "verify"), order)
 			if err != nil {
 				return err
 			}
@@ -155,11 +158,11 @@ result. Each store is also compared and repaired once a week, slowly.`,
 }
 
 // awaitVerification returns a verification once it has ended. Meanwhile it tells a person how far that is, and what it waits for.
-func awaitVerification(ctx context.Context, node *client, progress io.Writer, name string, id int) (*record.Verification, error) {
+func awaitVerification(ctx context.Context, node *client.Client, progress io.Writer, name string, id int) (*record.Verification, error) {
 	for told := ""; wait.For(ctx, redraw/2); {
 		now := ""
-		status, err := askLed(ctx, node)
-		at := slices.IndexFunc(status.Stores, func(s web.Store) bool { return s.Name == name })
+		status, err := node.LeaderStatus(ctx)
+		at := slices.IndexFunc(status.Stores, func(s api.Store) bool { return s.Name == name })
 		switch {
 		case err != nil: // the verification outlives a node
 			now = err.Error()
@@ -169,10 +172,10 @@ func awaitVerification(ctx context.Context, node *client, progress io.Writer, na
 			return status.Stores[at].Verification, nil
 		case status.Stores[at].Error != "":
 			var text strings.Builder
-			appendProblem(&text, new(status.Stores[at].Waiting()))
+			appendProblem(&text, new(health.WaitingProblem(&status.Stores[at])))
 			now = strings.TrimSuffix(text.String(), "\n")
 		case isTerminal(progress):
-			now = web.Count(int(status.Stores[at].Verification.Checked), "document") + " compared"
+			now = human.Count(int(status.Stores[at].Verification.Checked), "document") + " compared"
 		}
 		if now != told && now != "" {
 			_, _ = fmt.Fprintln(progress, now) // the result matters, not this
@@ -183,7 +186,7 @@ func awaitVerification(ctx context.Context, node *client, progress io.Writer, na
 }
 
 func writeVerification(w io.Writer, name string, v *record.Verification, asJSON bool) (err error) {
-	switch text := "Store " + name + ": " + web.Verified(&v.Counts) + ".\n"; {
+	switch text := "Store " + name + ": " + health.Verified(&v.Counts) + ".\n"; {
 	case asJSON:
 		err = writeJSON(w, v)
 	case v.Wrong() > 0 && !v.Repair:

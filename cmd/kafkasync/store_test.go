@@ -8,22 +8,22 @@ import (
 	"sync/atomic"
 	"testing"
 
+	"github.com/kafkasync/kafkasync/internal/api"
 	"github.com/kafkasync/kafkasync/internal/store/record"
-	"github.com/kafkasync/kafkasync/internal/web"
 )
 
 func TestAPassingErrorOfAVerificationSaysWhatToDo(t *testing.T) {
 	var looks atomic.Int32
 	address := node(t, func(w http.ResponseWriter, r *http.Request) {
-		store := web.Store{Name: "search", Verification: &record.Verification{ID: 1, Began: moment()}}
-		var answer any = web.Result{Done: true, Verification: 1}
+		store := api.Store{Name: "search", Verification: &record.Verification{ID: 1, Began: moment()}}
+		var answer any = api.Result{Done: true, Verification: 1}
 		if r.URL.Path == "/api/status" {
 			if looks.Add(1) <= 2 {
-				store.Trouble = web.TroubleOf(errors.New("verifying: unexpected EOF"))
+				store.Trouble = api.TroubleOf(errors.New("verifying: unexpected EOF"))
 			} else {
 				store.Verification.Ended = moment()
 			}
-			answer = web.Status{Cluster: web.Cluster{Leader: "a"}, Stores: []web.Store{store}}
+			answer = api.Status{Cluster: api.Cluster{Leader: "a"}, Stores: []api.Store{store}}
 		}
 		if err := json.NewEncoder(w).Encode(answer); err != nil {
 			t.Errorf("answering: %v", err)

@@ -21,6 +21,8 @@ import (
 
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/config"
+	"github.com/kafkasync/kafkasync/internal/api"
+	"github.com/kafkasync/kafkasync/internal/api/client"
 	"github.com/kafkasync/kafkasync/internal/node"
 	"github.com/kafkasync/kafkasync/internal/route"
 	"github.com/kafkasync/kafkasync/internal/store"
@@ -31,7 +33,6 @@ import (
 	"github.com/kafkasync/kafkasync/internal/store/redstream"
 	"github.com/kafkasync/kafkasync/internal/store/webhook"
 	"github.com/kafkasync/kafkasync/internal/wait"
-	"github.com/kafkasync/kafkasync/internal/web"
 	"github.com/kafkasync/kafkasync/source"
 )
 
@@ -72,7 +73,7 @@ cluster, run as many of them as you like: they share the work.`,
 }
 
 // runStores runs all stores of the file until ctx ends.
-func runStores(ctx context.Context, cfg *config.Config, node *client, log *slog.Logger) error {
+func runStores(ctx context.Context, cfg *config.Config, node *client.Client, log *slog.Logger) error {
 	switch {
 	case cfg.StoresProblem != nil:
 		return cfg.StoresProblem
@@ -107,8 +108,8 @@ func runStores(ctx context.Context, cfg *config.Config, node *client, log *slog.
 }
 
 // complain reports until ctx ends why a store cannot be set up, so that the status says it. The other stores go on.
-func (o *openStore) complain(ctx context.Context, node *client, process string, why error) {
-	trouble := web.TroubleOf(why).Fault
+func (o *openStore) complain(ctx context.Context, node *client.Client, process string, why error) {
+	trouble := api.TroubleOf(why).Fault
 	trouble.Fix = strings.TrimPrefix(trouble.Fix+"; then start 'kafkasync stores' again, or the node that has started it", "; then ")
 	for wait.For(ctx, record.ReportEvery) {
 		// The log has the reason already, whether or not a node answers.
@@ -259,12 +260,12 @@ func (o *openStore) examine(ctx context.Context) ([]kafkasync.Finding, error) {
 }
 
 // report sends the report of a store to a node, which passes it on to the leader.
-func (o *openStore) report(ctx context.Context, node *client, r *record.Report) (answer record.Answer, err error) {
+func (o *openStore) report(ctx context.Context, node *client.Client, r *record.Report) (answer record.Answer, err error) {
 	text, err := json.Marshal(r)
 	if err != nil {
 		return answer, fmt.Errorf("encoding the report: %w", err)
 	}
-	result, err := node.order(ctx, storePath(o.Name, "report"), web.ReportStore{Report: text})
+	result, err := node.Order(ctx, storePath(o.Name, "report"), api.ReportStore{Report: text})
 	if err != nil {
 		return answer, err
 	}

@@ -4,11 +4,12 @@ import (
 	"context"
 	"slices"
 
-	"github.com/kafkasync/kafkasync/internal/web"
+	"github.com/kafkasync/kafkasync/internal/api"
+	"github.com/kafkasync/kafkasync/internal/human"
 )
 
 // acknowledge takes the delay messages that were lost so far as dealt with. Each node counts its own losses, in memory, so each is told.
-func (op *operator) acknowledge(ctx context.Context, _ web.Acknowledge) (web.Result, error) {
+func (op *operator) acknowledge(ctx context.Context, _ api.Acknowledge) (api.Result, error) {
 	lost := op.delays.acknowledge()
 	var untold []string
 	for id, r := range survey[uint64](ctx, op.peers, others(op.peers.Status()), askAcknowledge, nil) {
@@ -16,9 +17,9 @@ func (op *operator) acknowledge(ctx context.Context, _ web.Acknowledge) (web.Res
 			untold = append(untold, id)
 		}
 	}
-	result := web.Result{Done: true, Text: "No lost delay message is left to acknowledge."}
+	result := api.Result{Done: true, Text: "No lost delay message is left to acknowledge."}
 	if lost > 0 {
-		result.Text = "The loss of " + web.Count(int(lost), "delay message") + " is acknowledged."
+		result.Text = "The loss of " + human.Count(int(lost), "delay message") + " is acknowledged."
 	}
 	if slices.Sort(untold); len(untold) > 0 {
 		result.Text += " Node " + joined(untold) + " did not answer, or is of an earlier release: what it has lost is still shown."

@@ -5,7 +5,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/kafkasync/kafkasync/internal/web"
+	"github.com/kafkasync/kafkasync/internal/api"
 )
 
 func TestALossThatAFollowerHasCountedIsAcknowledged(t *testing.T) {
@@ -18,16 +18,16 @@ func TestALossThatAFollowerHasCountedIsAcknowledged(t *testing.T) {
 		}
 	}
 	w.book.set(pair)
-	w.shows("t", time.Hour, "a lost message", func(d web.Delay) bool { return d.Lost == 1 && d.Acknowledged == 0 })
+	w.shows("t", time.Hour, "a lost message", func(d api.Delay) bool { return d.Lost == 1 && d.Acknowledged == 0 })
 
 	f := newFleet(map[string][]string{"a": {"t"}, "b": {"t"}, "c": {"t"}})
 	f.nodes["b"].report.delays, f.gone["c"] = w.delays, true
 	for _, want := range []string{"The loss of 1 delay message is acknowledged. Node c did not answer", "No lost delay message is left"} {
-		if result, err := f.nodes["b"].operator.Operate(t.Context(), web.Acknowledge{}); err != nil || !strings.HasPrefix(result.Text, want) {
+		if result, err := f.nodes["b"].operator.Operate(t.Context(), api.Acknowledge{}); err != nil || !strings.HasPrefix(result.Text, want) {
 			t.Errorf("got %q (%v), want %q", result.Text, err, want)
 		}
 	}
-	merged := mergeDelays("a", []nodeDelays{{"a", []web.Delay{{Topic: "t", DelayMS: 3600000}}}, {"b", w.delays.status()}})
+	merged := mergeDelays("a", []nodeDelays{{"a", []api.Delay{{Topic: "t", DelayMS: 3600000}}}, {"b", w.delays.status()}})
 	if len(merged) != 1 || merged[0].Lost != 1 || merged[0].Acknowledged != 1 {
 		t.Errorf("got %+v, want the loss still counted, and acknowledged", merged)
 	}

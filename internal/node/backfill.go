@@ -12,11 +12,11 @@ import (
 
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/config"
+	"github.com/kafkasync/kafkasync/internal/api"
 	"github.com/kafkasync/kafkasync/internal/backfill"
 	"github.com/kafkasync/kafkasync/internal/pipeline"
 	"github.com/kafkasync/kafkasync/internal/route"
 	"github.com/kafkasync/kafkasync/internal/typo"
-	"github.com/kafkasync/kafkasync/internal/web"
 	"github.com/kafkasync/kafkasync/source"
 )
 
@@ -38,23 +38,23 @@ func backfillsReady(ctx context.Context, m *managedPipeline) error {
 	err := m.backfills.Ready(ctx, false)
 	var fault *kafkasync.Fault
 	if errors.As(err, &fault) {
-		return &web.Refusal{Code: http.StatusServiceUnavailable, Fault: *fault}
+		return &api.Refusal{Code: http.StatusServiceUnavailable, Fault: *fault}
 	}
 	return err
 }
 
 // startBackfill stores a backfill for each table that the order names. The pipeline's run finds them in the
 // Raft state.
-func (op *operator) startBackfill(ctx context.Context, o web.StartBackfill) (web.Result, error) {
+func (op *operator) startBackfill(ctx context.Context, o api.StartBackfill) (api.Result, error) {
 	if err := op.requireLeading(); err != nil {
-		return web.Result{}, err
+		return api.Result{}, err
 	}
 	m, err := op.pipeline(o.Pipeline)
 	if err != nil {
-		return web.Result{}, err
+		return api.Result{}, err
 	}
 	if err := backfillsReady(ctx, m); err != nil {
-		return web.Result{}, err
+		return api.Result{}, err
 	}
 	o.Table = fullName(o.Table)
 	view := m.backfills.View()
@@ -65,30 +65,30 @@ func (op *operator) startBackfill(ctx context.Context, o web.StartBackfill) (web
 		}
 	}
 	if len(names) == 0 {
-		return web.Result{}, refuse(http.StatusNotFound, fmt.Sprintf("pipeline %s publishes no table %s", m.name, o.Table), "", otherTables(o.Table, view.Covered))
+		return api.Result{}, refuse(http.StatusNotFound, fmt.Sprintf("pipeline %s publishes no table %s", m.name, o.Table), "", otherTables(o.Table, view.Covered))
 	}
 	if o.Rate < 0 {
-		return web.Result{}, refuse(http.StatusBadRequest, fmt.Sprintf("a rate of %d rows a second", o.Rate), "", "give a number above 0, or none for that of the pipeline")
+		return api.Result{}, refuse(http.StatusBadRequest, fmt.Sprintf("a rate of %d rows a second", o.Rate), "", "give a number above 0, or none for that of the pipeline")
 	}
 	started, err := m.startAll(ctx, names, o)
 	if err != nil {
-		return web.Result{}, err
+		return api.Result{}, err
 	}
 	text := fmt.Sprintf("The rows of %s will be published. 'kafkasync backfill list' shows how far that is.", joined(shortened(names)))
 	if most := m.backfills.rate; most > 0 && o.Rate > most {
 		text += fmt.Sprintf(" It takes no more than %d rows a second: that is backfill_rate of the pipeline.", most)
 	}
-	return web.Result{Done: true, Text: text, Backfills: started}, nil
+	return api.Result{Done: true, Text: text, Backfills: started}, nil
 }
 
 // startsAtOnce is how many backfills are stored at the same time. Raft commits those that wait together, so thousands take a second or two.
 const startsAtOnce = 64
 
 // startAll stores a backfill for each of the tables. It goes on if ctx ends, because a client that has left would else leave a part of them.
-func (m *managedPipeline) startAll(ctx context.Context, tables []string, o web.StartBackfill) ([]web.Backfill, error) {
+func (m *managedPipeline) startAll(ctx context.Context, tables []string, o api.StartBackfill) ([]api.Backfill, error) {
 	ctx, cancel := context.WithTimeoutCause(context.WithoutCancel(ctx), orderLimit, errLate)
 	defer cancel()
-	started, errs := make([]web.Backfill, len(tables)), make([]error, len(tables))
+	started, errs := make([]api.Backfill, len(tables)), make([]error, len(tables))
 	free := make(chan struct{}, startsAtOnce)
 	var storing sync.WaitGroup
 	for i, table := range tables {
@@ -128,20 +128,20 @@ func otherTables(table string, covered []source.Coverage) string {
 }
 
 // steerBackfill pauses, resumes or cancels a backfill. To cancel one that has failed takes its failure as dealt with.
-func (op *operator) steerBackfill(ctx context.Context, o web.SteerBackfill) (web.Result, error) {
+func (op *operator) steerBackfill(ctx context.Context, o api.SteerBackfill) (api.Result, error) {
 	if err := op.requireLeading(); err != nil {
-		return web.Result{}, err
+		return api.Result{}, err
 	}
 	for tries := 0; ; tries++ {
 		m, one := op.findBackfill(o.ID)
 		if m == nil {
-			return web.Result{}, refuse(http.StatusNotFound, fmt.Sprintf("there is no backfill %d", o.ID), "", "'kafkasync backfill list' shows those that there are")
+			return api.Result{}, refuse(http.StatusNotFound, fmt.Sprintf("there is no backfill %d", o.ID), "", "'kafkasync backfill list' shows those that there are")
 		}
 		failed := one.State == backfill.Failed && one.Table != "" // without a table, it is one that only a later release can read
 		if one.State != backfill.Running && one.State != backfill.Paused && (!failed || o.Do != "cancel") {
-			return web.Result{}, refuse(http.StatusConflict, fmt.Sprintf("backfill %d is %s", o.ID, one.State), "", "start another one: 'kafkasync backfill start'")
+			return api.Result{}, refuse(http.StatusConflict, fmt.Sprintf("backfill %d is %s", o.ID, one.State), "", "start another one: 'kafkasync backfill start'")
 		}
-		result := web.Result{Done: true, Text: fmt.Sprintf("Backfill %d of %s goes on.", o.ID, one.Table)}
+		result := api.Result{Done: true, Text: fmt.Sprintf("Backfill %d of %s goes on.", o.ID, one.Table)}
 		switch o.Do {
 		case "pause":
 			one.State = backfill.Paused
@@ -163,13 +163,13 @@ func (op *operator) steerBackfill(ctx context.Context, o web.SteerBackfill) (web
 				result.Text = fmt.Sprintf("This refresh of %s has ended. The next one begins at its time, unless you take refresh: out of the rule.", one.Table)
 			}
 		default:
-			return web.Result{}, refuse(http.StatusBadRequest, fmt.Sprintf("a backfill cannot be told to %q", o.Do), "", "say pause, resume or cancel")
+			return api.Result{}, refuse(http.StatusBadRequest, fmt.Sprintf("a backfill cannot be told to %q", o.Do), "", "say pause, resume or cancel")
 		}
 		stored, err := m.backfills.Save(ctx, one, nil)
 		if errors.Is(err, backfill.ErrChanged) && tries < 10 { // the backfill stores its progress once a second
 			continue
 		}
-		result.Backfills = []web.Backfill{backfillOf(m.name, &stored)}
+		result.Backfills = []api.Backfill{backfillOf(m.name, &stored)}
 		return result, leaderError(err)
 	}
 }
@@ -186,32 +186,32 @@ func (op *operator) findBackfill(id uint64) (*managedPipeline, backfill.Backfill
 }
 
 // closeGap deletes the gaps of a table that an operator has dealt with. Gaps that have not ended stay.
-func (op *operator) closeGap(ctx context.Context, o web.CloseGap) (web.Result, error) {
+func (op *operator) closeGap(ctx context.Context, o api.CloseGap) (api.Result, error) {
 	m, err := op.pipeline(o.Pipeline)
 	if err != nil {
-		return web.Result{}, err
+		return api.Result{}, err
 	}
 	o.Table = fullName(o.Table)
 	var closed []source.Gap
-	var shown []web.Gap
+	var shown []api.Gap
 	for _, g := range m.backfills.View().Gaps {
 		if g.Table == o.Table && g.To != "" {
 			closed, shown = append(closed, g), append(shown, gapOf(m.name, g, m.backfills.mode))
 		}
 	}
 	if len(closed) == 0 {
-		return web.Result{}, refuse(http.StatusNotFound, fmt.Sprintf("%s of pipeline %s has no gap that has ended", o.Table, m.name), "", "'kafkasync status' shows the gaps")
+		return api.Result{}, refuse(http.StatusNotFound, fmt.Sprintf("%s of pipeline %s has no gap that has ended", o.Table, m.name), "", "'kafkasync status' shows the gaps")
 	}
 	if o.DryRun {
-		return web.Result{Gaps: shown, Text: fmt.Sprintf("The gaps of %s will be taken as dealt with. Their record is deleted, and no backfill will close them. "+
+		return api.Result{Gaps: shown, Text: fmt.Sprintf("The gaps of %s will be taken as dealt with. Their record is deleted, and no backfill will close them. "+
 			"To send the rows again instead: kafkasync backfill start %s --table %s", o.Table, m.name, o.Table)}, nil
 	}
 	if err := op.requireLeading(); err != nil {
-		return web.Result{}, err
+		return api.Result{}, err
 	}
 	if err := backfillsReady(ctx, m); err != nil {
-		return web.Result{}, err
+		return api.Result{}, err
 	}
 	_, err = m.backfills.Save(ctx, backfill.Backfill{}, closed)
-	return web.Result{Done: true, Text: fmt.Sprintf("The gaps of %s are closed.", o.Table)}, leaderError(err)
+	return api.Result{Done: true, Text: fmt.Sprintf("The gaps of %s are closed.", o.Table)}, leaderError(err)
 }

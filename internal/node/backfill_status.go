@@ -7,15 +7,16 @@ import (
 	"time"
 
 	"github.com/kafkasync/kafkasync"
+	"github.com/kafkasync/kafkasync/internal/api"
 	"github.com/kafkasync/kafkasync/internal/backfill"
-	"github.com/kafkasync/kafkasync/internal/web"
+	"github.com/kafkasync/kafkasync/internal/human"
 	"github.com/kafkasync/kafkasync/raftstate"
 	"github.com/kafkasync/kafkasync/source"
 )
 
 // addBackfills adds the backfills to the status, and the gaps, each with the command or the backfill that
 // closes it.
-func (r *report) addBackfills(status *web.Status, state raftstate.Status) {
+func (r *report) addBackfills(status *api.Status, state raftstate.Status) {
 	for _, p := range state.Pipelines {
 		closedBy, mode := map[source.Gap]backfill.Backfill{}, modeOf(r.pipelines, p.Name)
 		rested := map[string]time.Time{} // by table, when the next backfill may begin that closes gaps
@@ -42,27 +43,27 @@ func (r *report) addBackfills(status *web.Status, state raftstate.Status) {
 				shown.Fix, shown.Closing = cmp.Or(gapFix(p.Name, &one), shown.Fix), one.State == backfill.Running && one.Error == ""
 				shown.Fault = one.Fault
 			} else if left := time.Until(rested[g.Table]); shown.Closing && left > 0 {
-				shown.Fix = fmt.Sprintf("wait: a backfill closes it in %s, since the last one has just ended", web.Seconds(left.Seconds()))
+				shown.Fix = fmt.Sprintf("wait: a backfill closes it in %s, since the last one has just ended", human.Seconds(left.Seconds()))
 			}
 			status.Gaps = append(status.Gaps, shown)
 		}
 	}
-	slices.SortStableFunc(status.Backfills, func(a, b web.Backfill) int { return cmp.Compare(a.ID, b.ID) })
+	slices.SortStableFunc(status.Backfills, func(a, b api.Backfill) int { return cmp.Compare(a.ID, b.ID) })
 }
 
 // repairsOf returns the gaps that a backfill has closed, unless that is long ago.
-func (r *report) repairsOf(pipeline string, one *backfill.Backfill) (all []web.Repair) {
+func (r *report) repairsOf(pipeline string, one *backfill.Backfill) (all []api.Repair) {
 	const shownFor = 24 * time.Hour
 	if !one.Repairs() || time.Since(one.Ended) > shownFor {
 		return nil
 	}
-	state := web.SentAgain
+	state := api.SentAgain
 	if one.Ended.Before(r.consumers.readAll(one.Topic)) {
-		state = web.Healed
+		state = api.Healed
 	}
 	for _, g := range one.Gaps {
 		if g.Cause != source.Existing {
-			all = append(all, web.Repair{
+			all = append(all, api.Repair{
 				Pipeline: pipeline, Table: g.Table, From: string(g.From), To: string(g.To), Cause: g.Cause, State: state, Rows: one.Rows,
 				Began: one.Began.UTC().Truncate(time.Millisecond), Ended: one.Ended.UTC().Truncate(time.Millisecond),
 			})
@@ -83,7 +84,7 @@ func (r *report) backfillsOf(p raftstate.Pipeline) []backfill.Backfill {
 
 // countBackfills counts the backfills that have not ended, by state. A refresh never ends, so one that runs
 // without an error is not counted.
-func countBackfills(all []backfill.Backfill) (n web.BackfillCounts) {
+func countBackfills(all []backfill.Backfill) (n api.BackfillCounts) {
 	for i := range all {
 		switch one := &all[i]; {
 		case one.State == backfill.Paused:
@@ -98,7 +99,7 @@ func countBackfills(all []backfill.Backfill) (n web.BackfillCounts) {
 }
 
 // gapOf returns a gap for the status, with the fix for as long as no backfill closes it.
-func gapOf(pipeline string, g source.Gap, mode backfill.Mode) web.Gap {
+func gapOf(pipeline string, g source.Gap, mode backfill.Mode) api.Gap {
 	fix, closing := "wait: a backfill closes it", true
 	switch {
 	case g.To == "":
@@ -109,11 +110,11 @@ func gapOf(pipeline string, g source.Gap, mode backfill.Mode) web.Gap {
 	case !mode.Closes(g):
 		fix, closing = startText(pipeline, g.Table), false
 	}
-	return web.Gap{Pipeline: pipeline, Table: g.Table, From: string(g.From), To: string(g.To), Cause: g.Cause, Fix: fix, Closing: closing}
+	return api.Gap{Pipeline: pipeline, Table: g.Table, From: string(g.From), To: string(g.To), Cause: g.Cause, Fix: fix, Closing: closing}
 }
 
 // delayClosing gives the gaps that a backfill would close the reason why none begins; nil if nothing is in its way.
-func delayClosing(gaps []web.Gap, unread *kafkasync.Fault) {
+func delayClosing(gaps []api.Gap, unread *kafkasync.Fault) {
 	for i := range gaps {
 		if g := &gaps[i]; unread != nil && g.Closing {
 			g.Fix, g.Closing = unread.Fix+": "+unread.What, false
@@ -155,10 +156,10 @@ func gapFix(pipeline string, one *backfill.Backfill) string {
 	return ""
 }
 
-func backfillOf(pipeline string, one *backfill.Backfill) web.Backfill {
-	b := web.Backfill{
+func backfillOf(pipeline string, one *backfill.Backfill) api.Backfill {
+	b := api.Backfill{
 		ID: one.ID, Pipeline: pipeline, Table: one.Table, Where: one.Where, For: one.For, Rate: one.Rate, Why: string(one.Why),
-		State: string(one.State), Trouble: web.Trouble{Error: one.Error, Fault: one.Fault}, Rows: one.Rows, Total: max(one.Total, -1),
+		State: string(one.State), Trouble: api.Trouble{Error: one.Error, Fault: one.Fault}, Rows: one.Rows, Total: max(one.Total, -1),
 		FirstFill: one.FirstFill(),
 	}
 	if !one.Began.IsZero() && one.Since != 0 {

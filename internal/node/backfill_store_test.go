@@ -6,8 +6,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/kafkasync/kafkasync/internal/api"
 	"github.com/kafkasync/kafkasync/internal/backfill"
-	"github.com/kafkasync/kafkasync/internal/web"
 	"github.com/kafkasync/kafkasync/raftstate"
 	"github.com/kafkasync/kafkasync/source"
 )
@@ -29,7 +29,7 @@ func TestNoBackfillBeginsBeforeAllNodesKnowThem(t *testing.T) {
 		t.Errorf("got %v, want later ones not to wait for a node that is away", err)
 	}
 	f.backfilled, f.gone["b"], f.older["a"] = false, false, true
-	if _, err := f.nodes["b"].operator.Operate(t.Context(), web.StartBackfill{Pipeline: "shop", Table: "t"}); err == nil || !strings.HasSuffix(err.Error(), "node a is of a release that knows no backfills; to fix: upgrade all nodes to this release") {
+	if _, err := f.nodes["b"].operator.Operate(t.Context(), api.StartBackfill{Pipeline: "shop", Table: "t"}); err == nil || !strings.HasSuffix(err.Error(), "node a is of a release that knows no backfills; to fix: upgrade all nodes to this release") {
 		t.Errorf("got %v, want the leader that would not know the order", err)
 	}
 	f.older["a"] = false
@@ -86,7 +86,7 @@ func TestBackfillsAreCountedByWhatBecomesOfThem(t *testing.T) {
 	} {
 		fills = append(fills, raftstate.Backfill{ID: uint64(i + 1), Revision: 1, Data: data})
 	}
-	if got, want := countBackfills((&backfills{}).decoded(fills)), (web.BackfillCounts{Running: 2, Waiting: 2, Paused: 1}); got != want {
+	if got, want := countBackfills((&backfills{}).decoded(fills)), (api.BackfillCounts{Running: 2, Waiting: 2, Paused: 1}); got != want {
 		t.Errorf("got %+v, want %+v", got, want)
 	}
 }
@@ -98,7 +98,7 @@ func TestAGapWhoseBackfillWasCanceledNamesTheCommandThatClosesIt(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		var status web.Status
+		var status api.Status
 		r := &report{pipelines: []managedPipeline{{name: "shop", backfills: &backfills{mode: backfill.All}}}}
 		r.addBackfills(&status, raftstate.Status{Pipelines: []raftstate.Pipeline{{Name: "shop", Gaps: []source.Gap{gap}, Backfills: []raftstate.Backfill{{ID: 7, Revision: 1, Data: string(data)}}}}})
 		if len(status.Gaps) != 1 || status.Gaps[0].Fix != want {
@@ -114,9 +114,9 @@ func TestWhatWasRepairedIsShownForADay(t *testing.T) {
 		ended, read time.Time
 		want        string
 	}{
-		"no consumer is known to have read it": {began.Add(time.Minute), time.Time{}, web.SentAgain},
-		"a consumer has not read it all":       {began.Add(time.Minute), began.Add(30 * time.Second), web.SentAgain},
-		"all have read it":                     {began.Add(time.Minute), began.Add(2 * time.Minute), web.Healed},
+		"no consumer is known to have read it": {began.Add(time.Minute), time.Time{}, api.SentAgain},
+		"a consumer has not read it all":       {began.Add(time.Minute), began.Add(30 * time.Second), api.SentAgain},
+		"all have read it":                     {began.Add(time.Minute), began.Add(2 * time.Minute), api.Healed},
 		"two days ago":                         {began.Add(-48 * time.Hour), began, ""},
 	} {
 		data, err := json.Marshal(backfill.Backfill{Table: "public.items", Why: backfill.Closing, State: backfill.Done, Topic: "items", Gaps: gaps, Rows: 7, Began: began, Ended: tt.ended})
@@ -125,7 +125,7 @@ func TestWhatWasRepairedIsShownForADay(t *testing.T) {
 		}
 		r := &report{consumers: &consumers{}}
 		r.consumers.read.Store(&readByAll{"items": {read: tt.read}})
-		var status web.Status
+		var status api.Status
 		r.addBackfills(&status, raftstate.Status{Pipelines: []raftstate.Pipeline{{Name: "shop", Backfills: []raftstate.Backfill{{ID: 7, Revision: 1, Data: string(data)}}}}})
 		got := ""
 		if len(status.Repairs) > 0 {

@@ -7,8 +7,9 @@ import (
 	"testing"
 	"time"
 
+	"github.com/kafkasync/kafkasync/internal/api"
 	"github.com/kafkasync/kafkasync/internal/backfill"
-	"github.com/kafkasync/kafkasync/internal/web"
+	"github.com/kafkasync/kafkasync/internal/status/health"
 	"github.com/kafkasync/kafkasync/raftstate"
 	"github.com/kafkasync/kafkasync/source"
 	"github.com/kafkasync/kafkasync/source/sourcetest"
@@ -43,13 +44,13 @@ func TestBackfillsOfManyTablesAreStartedTogetherAndAlsoForAClientThatHasLeft(t *
 	left, leave := context.WithCancel(t.Context())
 	leave()
 	tables := []string{sourcetest.Items, sourcetest.Lines}
-	started, err := m.startAll(left, tables, web.StartBackfill{Rate: 5})
+	started, err := m.startAll(left, tables, api.StartBackfill{Rate: 5})
 	if err != nil || len(started) != 2 || started[0].Table != tables[0] || started[1].Table != tables[1] || len(w.state("shop").Backfills) != 2 {
 		t.Fatalf("got %+v, %v, want a backfill for each table", started, err)
 	}
 	m.backfills.store, m.backfills.rate = w.raft, 1000
 	for rate, told := range map[int]bool{1000: false, 1001: true} {
-		got := w.order(t, web.StartBackfill{Pipeline: "shop", Table: sourcetest.Items, Rate: rate})
+		got := w.order(t, api.StartBackfill{Pipeline: "shop", Table: sourcetest.Items, Rate: rate})
 		if strings.Contains(got.Text, "no more than 1000 rows a second") != told {
 			t.Errorf("at %d rows a second: got %q", rate, got.Text)
 		}
@@ -60,14 +61,14 @@ func TestBackfillsOfManyTablesAreStartedTogetherAndAlsoForAClientThatHasLeft(t *
 func TestACanceledBackfillHasNoError(t *testing.T) {
 	t.Parallel()
 	w := newStreaming(t)
-	id := w.order(t, web.StartBackfill{Pipeline: "shop", Table: sourcetest.Items}).Backfills[0].ID
+	id := w.order(t, api.StartBackfill{Pipeline: "shop", Table: sourcetest.Items}).Backfills[0].ID
 	store := w.pipelines[0].backfills
 	waits := store.View().Backfills[0]
 	waits.Error = "the user may not read items"
 	if _, err := store.Save(t.Context(), waits, nil); err != nil {
 		t.Fatal(err)
 	}
-	if got := w.order(t, web.SteerBackfill{ID: id, Do: "cancel"}).Backfills[0]; got.State != "canceled" || got.Error != "" {
+	if got := w.order(t, api.SteerBackfill{ID: id, Do: "cancel"}).Backfills[0]; got.State != "canceled" || got.Error != "" {
 		t.Errorf("got %+v, want it canceled, without an error", got)
 	}
 }
@@ -84,11 +85,11 @@ func TestCancelingAFailedBackfillEndsItsReportAndLeavesItsGapsToOthers(t *testin
 	if err != nil {
 		t.Fatal(err)
 	}
-	if _, err := w.Operate(t.Context(), web.SteerBackfill{ID: failed.ID, Do: "resume"}); err == nil {
+	if _, err := w.Operate(t.Context(), api.SteerBackfill{ID: failed.ID, Do: "resume"}); err == nil {
 		t.Error("got it resumed, want a refusal")
 	}
-	shown := web.Status{Backfills: w.order(t, web.SteerBackfill{ID: failed.ID, Do: "cancel"}).Backfills}
-	if got := shown.Judge(time.Now()).Problems; len(got) != 0 {
+	shown := api.Status{Backfills: w.order(t, api.SteerBackfill{ID: failed.ID, Do: "cancel"}).Backfills}
+	if got := health.Judge(&shown, time.Now()).Problems; len(got) != 0 {
 		t.Errorf("got %+v, want no problem", got)
 	}
 	if got := store.View().Backfills[0]; got.State != backfill.Canceled || len(got.Gaps) != 0 {

@@ -8,8 +8,8 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/kafkasync/kafkasync/internal/api"
 	"github.com/kafkasync/kafkasync/internal/wait"
-	"github.com/kafkasync/kafkasync/internal/web"
 	"github.com/kafkasync/kafkasync/sink/kafka"
 )
 
@@ -29,7 +29,7 @@ type consumers struct {
 	pause  func() // releases what ask keeps between two questions
 	log    *slog.Logger
 
-	found atomic.Pointer[[]web.Consumer] // nil while nothing is known
+	found atomic.Pointer[[]api.Consumer] // nil while nothing is known
 	seen  map[string]groupSeen           // by group; only run uses it
 	read  atomic.Pointer[readByAll]      // nil while nothing is known
 }
@@ -100,12 +100,12 @@ func (c *consumers) look(ctx context.Context) error {
 
 // update compares the groups with what was seen before.
 func (c *consumers) update(groups []kafka.Group, now time.Time) {
-	all, seen := make([]web.Consumer, 0, len(groups)), make(map[string]groupSeen, len(groups))
+	all, seen := make([]api.Consumer, 0, len(groups)), make(map[string]groupSeen, len(groups))
 	for _, g := range groups {
-		one, state := web.Consumer{Group: g.Name, Running: g.Running}, groupSeen{at: now, waiting: map[position]time.Time{}}
+		one, state := api.Consumer{Group: g.Name, Running: g.Running}, groupSeen{at: now, waiting: map[position]time.Time{}}
 		before, known := c.seen[g.Name]
 		for _, t := range g.Topics {
-			one.Topics = append(one.Topics, web.ConsumerTopic{Topic: t.Topic, Behind: t.Behind})
+			one.Topics = append(one.Topics, api.ConsumerTopic{Topic: t.Topic, Behind: t.Behind})
 			one.Behind += t.Behind
 			// Each partition counts by itself: a message that always fails holds up one, while the others go on.
 			for p, next := range t.Next {
@@ -134,7 +134,7 @@ func (c *consumers) readAll(topic string) time.Time {
 }
 
 // status returns the consumers; nil while they are not known, and an empty list if there are none.
-func (c *consumers) status() []web.Consumer {
+func (c *consumers) status() []api.Consumer {
 	if found := c.found.Load(); found != nil {
 		return *found
 	}

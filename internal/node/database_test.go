@@ -8,9 +8,9 @@ import (
 	"testing"
 
 	"github.com/kafkasync/kafkasync/config"
+	"github.com/kafkasync/kafkasync/internal/api"
 	"github.com/kafkasync/kafkasync/internal/pipeline"
 	"github.com/kafkasync/kafkasync/internal/route"
-	"github.com/kafkasync/kafkasync/internal/web"
 	"github.com/kafkasync/kafkasync/source/mysql"
 	"github.com/kafkasync/kafkasync/source/postgres"
 )
@@ -23,15 +23,15 @@ func TestADatabaseWithoutSlotsBeginsAnewAtThePresent(t *testing.T) {
 	w.until(t, pipeline.Streaming)
 	w.write(t, 1, true)
 	w.lose(t)
-	if got := w.refused(t, web.Recover{Pipeline: "shop", AdoptSlot: true}); got.Code != http.StatusBadRequest || !strings.Contains(got.Fault.Fix, "kafkasync recover shop --new-slot") {
+	if got := w.refused(t, api.Recover{Pipeline: "shop", AdoptSlot: true}); got.Code != http.StatusBadRequest || !strings.Contains(got.Fault.Fix, "kafkasync recover shop --new-slot") {
 		t.Errorf("got %d %v, want to hear that there is no slot, and what to do", got.Code, got)
 	}
-	result := w.order(t, web.Recover{Pipeline: "shop", NewSlot: true})
+	result := w.order(t, api.Recover{Pipeline: "shop", NewSlot: true})
 	if !result.Done || !strings.Contains(result.Text, "begins anew where the log ends when it streams again") || len(result.Gaps) == 0 {
 		t.Errorf("got %+v, want it done, with gaps", result)
 	}
 	w.until(t, pipeline.Streaming)
-	if got := w.order(t, web.Drop{Pipeline: "shop", DryRun: true}); strings.Contains(got.Text, "slot") || !strings.Contains(got.Text, "nothing to be removed") {
+	if got := w.order(t, api.Drop{Pipeline: "shop", DryRun: true}); strings.Contains(got.Text, "slot") || !strings.Contains(got.Text, "nothing to be removed") {
 		t.Errorf("got %q, want no word of a slot", got.Text)
 	}
 }

@@ -12,8 +12,8 @@ import (
 
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/delayer"
+	"github.com/kafkasync/kafkasync/internal/api"
 	"github.com/kafkasync/kafkasync/internal/wait"
-	"github.com/kafkasync/kafkasync/internal/web"
 	"github.com/kafkasync/kafkasync/raftstate"
 )
 
@@ -208,11 +208,11 @@ func (d *delays) snapshots() (found []snapshot) {
 }
 
 // status returns the delays as the status shows them.
-func (d *delays) status() (all []web.Delay) {
+func (d *delays) status() (all []api.Delay) {
 	for _, s := range d.snapshots() {
 		for _, c := range s.counts {
-			one := web.Delay{
-				Topic: c.Topic, DelayMS: s.delay.Milliseconds(), Waiting: c.Waiting, Lost: int64(c.Lost), Trouble: web.TroubleOf(s.err),
+			one := api.Delay{
+				Topic: c.Topic, DelayMS: s.delay.Milliseconds(), Waiting: c.Waiting, Lost: int64(c.Lost), Trouble: api.TroubleOf(s.err),
 				Acknowledged: int64(min(c.Lost, s.acknowledged[c.Topic])),
 			}
 			if !c.NextDue.IsZero() {
@@ -226,10 +226,10 @@ func (d *delays) status() (all []web.Delay) {
 }
 
 // metrics returns the delays as the metrics show them.
-func (d *delays) metrics() (all []web.Delayed) {
+func (d *delays) metrics() (all []api.Delayed) {
 	for _, s := range d.snapshots() {
 		for _, c := range s.counts {
-			all = append(all, web.Delayed{
+			all = append(all, api.Delayed{
 				Topic: c.Topic, Delay: s.delay, Resent: c.Resent, Collapsed: c.Collapsed, Lost: c.Lost, Late: c.Late, Waiting: c.Waiting,
 			})
 		}
@@ -240,14 +240,14 @@ func (d *delays) metrics() (all []web.Delayed) {
 // nodeDelays holds the delays as one node reports them.
 type nodeDelays struct {
 	node   string
-	delays []web.Delay
+	delays []api.Delay
 }
 
 // mergeDelays merges the reports of the nodes into one entry for each topic and delay. Waiting and NextDue
 // come from the consumer group, so they are the same on every node; the report of the node with the ID first
 // is preferred, unless it lacks them. Lost messages are counted by each node for itself, and added up. An
 // error may concern a single node, so it names the node.
-func mergeDelays(first string, all []nodeDelays) []web.Delay {
+func mergeDelays(first string, all []nodeDelays) []api.Delay {
 	type key struct {
 		topic string
 		delay int64
@@ -255,7 +255,7 @@ func mergeDelays(first string, all []nodeDelays) []web.Delay {
 	slices.SortStableFunc(all, func(a, b nodeDelays) int {
 		return cmp.Compare(rank(a.node == first), rank(b.node == first))
 	})
-	var merged []web.Delay
+	var merged []api.Delay
 	at := map[key]int{}
 	for _, of := range all {
 		for _, d := range of.delays {

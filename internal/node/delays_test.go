@@ -13,8 +13,8 @@ import (
 
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/delayer"
+	"github.com/kafkasync/kafkasync/internal/api"
 	"github.com/kafkasync/kafkasync/internal/devstack/devtest"
-	"github.com/kafkasync/kafkasync/internal/web"
 	"github.com/kafkasync/kafkasync/raftstate"
 	"github.com/kafkasync/kafkasync/sink"
 	"github.com/kafkasync/kafkasync/sink/kafka"
@@ -148,7 +148,7 @@ func (w *delaysWorld) publish(topic string, delay time.Duration) {
 }
 
 // shows waits until the status of a pair is as wanted.
-func (w *delaysWorld) shows(topic string, delay time.Duration, what string, is func(web.Delay) bool) {
+func (w *delaysWorld) shows(topic string, delay time.Duration, what string, is func(api.Delay) bool) {
 	w.t.Helper()
 	devtest.Eventually(w.t, 30*time.Second, func() string {
 		all := w.delays.status()
@@ -183,14 +183,14 @@ func (w *delaysWorld) settles(p kafkasync.Pair) {
 	})
 }
 
-func nothingWaits(d web.Delay) bool { return d.Waiting == 0 && d.NextDue == nil && d.Error == "" }
+func nothingWaits(d api.Delay) bool { return d.Waiting == 0 && d.NextDue == nil && d.Error == "" }
 
 func TestAPairLeavesOnceNobodyNamesItAndNothingOfItWaits(t *testing.T) {
 	w := newDelaysWorld(t)
 	w.book.set(w.pair("done", time.Second), w.pair("waits", time.Hour))
 	w.publish("done", time.Second)
 	w.publish("waits", time.Hour)
-	w.shows("done", time.Second, "nothing waits", func(d web.Delay) bool {
+	w.shows("done", time.Second, "nothing waits", func(d api.Delay) bool {
 		for _, m := range w.delays.metrics() {
 			if m.Topic == "done" && m.Resent == 1 {
 				return nothingWaits(d)
@@ -198,7 +198,7 @@ func TestAPairLeavesOnceNobodyNamesItAndNothingOfItWaits(t *testing.T) {
 		}
 		return false
 	})
-	w.shows("waits", time.Hour, "one waits", func(d web.Delay) bool { return d.Waiting == 1 && d.NextDue != nil })
+	w.shows("waits", time.Hour, "one waits", func(d api.Delay) bool { return d.Waiting == 1 && d.NextDue != nil })
 
 	w.settles(kafkasync.Pair{Topic: "done", Delay: time.Second})
 
@@ -229,7 +229,7 @@ func TestAPairLeavesOnceNobodyNamesItAndNothingOfItWaits(t *testing.T) {
 	if got := look(3 * time.Hour); len(got) != 1 || got[0].Topic != "waits" {
 		t.Errorf("got %+v, want only the pair of which a message waits", got)
 	}
-	w.shows("waits", time.Hour, "still seen to", func(d web.Delay) bool { return d.Waiting == 1 })
+	w.shows("waits", time.Hour, "still seen to", func(d api.Delay) bool { return d.Waiting == 1 })
 	w.runs(time.Hour)
 }
 
@@ -253,13 +253,13 @@ func TestADelayThatBecomesKnownIsSeenToAndOneThatLeavesIsNot(t *testing.T) {
 	one := w.pair("t", time.Second)
 	w.book.set(one)
 	w.publish("t", time.Second)
-	w.shows("t", time.Second, "re-sent", func(web.Delay) bool {
+	w.shows("t", time.Second, "re-sent", func(api.Delay) bool {
 		all := w.delays.metrics()
 		return len(all) == 1 && all[0].Resent == 1
 	})
 	w.book.set(one, w.pair("t", 2*time.Second))
 	w.publish("t", 2*time.Second)
-	w.shows("t", 2*time.Second, "re-sent", func(web.Delay) bool {
+	w.shows("t", 2*time.Second, "re-sent", func(api.Delay) bool {
 		all := w.delays.metrics()
 		return len(all) == 2 && all[1].Resent == 1
 	})

@@ -8,7 +8,7 @@ import (
 	"time"
 
 	"github.com/kafkasync/kafkasync"
-	"github.com/kafkasync/kafkasync/internal/web"
+	"github.com/kafkasync/kafkasync/internal/api"
 	"github.com/kafkasync/kafkasync/raftstate"
 )
 
@@ -64,7 +64,7 @@ func (d *deserted) check(ctx context.Context) {
 }
 
 // markDeserted marks the deserted topics in the delays of a status.
-func (r *report) markDeserted(all []web.Delay, state raftstate.Status) {
+func (r *report) markDeserted(all []api.Delay, state raftstate.Status) {
 	if len(all) == 0 {
 		return
 	}

@@ -6,9 +6,9 @@ import (
 	"time"
 
 	"github.com/kafkasync/kafkasync"
+	"github.com/kafkasync/kafkasync/internal/api"
 	"github.com/kafkasync/kafkasync/internal/pipeline"
 	"github.com/kafkasync/kafkasync/internal/route"
-	"github.com/kafkasync/kafkasync/internal/web"
 )
 
 func TestATopicThatItsTableHasLeftIsLoggedOnceAndShown(t *testing.T) {
@@ -30,7 +30,7 @@ func TestATopicThatItsTableHasLeftIsLoggedOnceAndShown(t *testing.T) {
 		f.log.Reset()
 		d.check(t.Context())
 		d.check(t.Context())
-		delays := []web.Delay{{Topic: "lines"}, {Topic: "products"}}
+		delays := []api.Delay{{Topic: "lines"}, {Topic: "products"}}
 		n.report.markDeserted(delays, n.report.peers.Status())
 		for _, one := range delays {
 			if one.Deserted {

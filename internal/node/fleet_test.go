@@ -15,10 +15,11 @@ import (
 	"time"
 
 	"github.com/kafkasync/kafkasync"
+	"github.com/kafkasync/kafkasync/internal/api"
 	"github.com/kafkasync/kafkasync/internal/backfill"
 	"github.com/kafkasync/kafkasync/internal/pipeline"
 	"github.com/kafkasync/kafkasync/internal/route"
-	"github.com/kafkasync/kafkasync/internal/web"
+	"github.com/kafkasync/kafkasync/internal/status/health"
 	"github.com/kafkasync/kafkasync/raftstate"
 	"github.com/kafkasync/kafkasync/source"
 	"github.com/kafkasync/kafkasync/source/sourcetest"
@@ -190,7 +191,7 @@ func TestAFollowerAnswersForTheWholeCluster(t *testing.T) {
 		if got.Cluster.Leader != "a" || len(got.Cluster.Nodes) != 3 || got.Pipelines[0].State != "streaming" {
 			t.Fatalf("node %s: got %+v, want the leader's view", id, got)
 		}
-		want := []web.Node{
+		want := []api.Node{
 			{ID: "a", Address: "a:7480", Raft: "a:7400", Role: "leader", Reachable: true},
 			{ID: "b", Address: "b:7480", Raft: "b:7400", Role: "follower", Reachable: true},
 			{ID: "c", Raft: "c:7400", Role: "follower", Trouble: trouble("it does not answer: nothing listens at c:7400", "", "start it: kafkasync run --node c; if it runs, see why it cannot be reached at c:7400")},
@@ -223,7 +224,7 @@ func TestTheStatusKeepsTheFixOfANodeThatCanHaveNoLeader(t *testing.T) {
 		return &kafkasync.Fault{Class: kafkasync.Stop, What: "two folders are lost", Fix: "recover by force"}
 	}
 	status := r.Status(t.Context())
-	if got := status.Judge(time.Now()).Problems[0]; got.Detail != "two folders are lost" || got.Fix != "recover by force" {
+	if got := health.Judge(&status, time.Now()).Problems[0]; got.Detail != "two folders are lost" || got.Fix != "recover by force" {
 		t.Errorf("got %+v, want the fix of the node", got)
 	}
 }
@@ -298,10 +299,10 @@ func TestOnlyTheLeaderKnowsTheLag(t *testing.T) {
 func TestWhatTheNodesSayOfADelayIsJoined(t *testing.T) {
 	due := time.Unix(1_700_000_000, 0).UTC()
 	got := mergeDelays("b", []nodeDelays{
-		{"a", []web.Delay{{Topic: "x", DelayMS: 5, Waiting: 1, Lost: 2}, {Topic: "y", DelayMS: 5, Waiting: 3, NextDue: &due, LateSeconds: 1, Trouble: trouble("no", "", "")}}},
-		{"b", []web.Delay{{Topic: "x", DelayMS: 5, Waiting: 7, Lost: 40}, {Topic: "y", DelayMS: 5, Waiting: -1}, {Topic: "x", DelayMS: 9}}},
+		{"a", []api.Delay{{Topic: "x", DelayMS: 5, Waiting: 1, Lost: 2}, {Topic: "y", DelayMS: 5, Waiting: 3, NextDue: &due, LateSeconds: 1, Trouble: trouble("no", "", "")}}},
+		{"b", []api.Delay{{Topic: "x", DelayMS: 5, Waiting: 7, Lost: 40}, {Topic: "y", DelayMS: 5, Waiting: -1}, {Topic: "x", DelayMS: 9}}},
 	})
-	want := []web.Delay{
+	want := []api.Delay{
 		{Topic: "x", DelayMS: 5, Waiting: 7, Lost: 42},
 		{Topic: "y", DelayMS: 5, Waiting: 3, NextDue: &due, LateSeconds: 1, Trouble: trouble("node a: no", "", "")},
 		{Topic: "x", DelayMS: 9},
@@ -313,32 +314,32 @@ func TestWhatTheNodesSayOfADelayIsJoined(t *testing.T) {
 
 func TestAnOrderIsCarriedOutByTheLeaderAsIfItHadBeenAsked(t *testing.T) {
 	f := newFleet(map[string][]string{"a": {"t"}, "b": {"t"}})
-	for _, order := range []web.Order{
-		web.Recover{Pipeline: "shop"},
-		web.Recover{Pipeline: "shpo", NewSlot: true},
-		web.SetPosition{Pipeline: "shop"},
-		web.SetPosition{Pipeline: "shop", Position: "memory:1", DryRun: true},
-		web.Forget{Pipeline: "shop", Table: "t"},
-		web.Drop{Pipeline: "shop", DryRun: true},
+	for _, order := range []api.Order{
+		api.Recover{Pipeline: "shop"},
+		api.Recover{Pipeline: "shpo", NewSlot: true},
+		api.SetPosition{Pipeline: "shop"},
+		api.SetPosition{Pipeline: "shop", Position: "memory:1", DryRun: true},
+		api.Forget{Pipeline: "shop", Table: "t"},
+		api.Drop{Pipeline: "shop", DryRun: true},
 	} {
 		want, wantErr := f.nodes["a"].operator.Operate(t.Context(), order)
 		got, err := f.nodes["b"].operator.Operate(t.Context(), order)
 		if got.Text != want.Text || got.Done != want.Done || fmt.Sprint(err) != fmt.Sprint(wantErr) {
 			t.Errorf("%#v: got %+v, %v, want %+v, %v", order, got, err, want, wantErr)
 		}
-		var refusal, wantRefusal *web.Refusal
+		var refusal, wantRefusal *api.Refusal
 		if errors.As(wantErr, &wantRefusal) != errors.As(err, &refusal) || refusal != nil && refusal.Code != wantRefusal.Code {
 			t.Errorf("%#v: got %#v, want %#v", order, err, wantErr)
 		}
 	}
 	f.gone["a"] = true
-	_, err := f.nodes["b"].operator.Operate(t.Context(), web.Drop{Pipeline: "shop"})
+	_, err := f.nodes["b"].operator.Operate(t.Context(), api.Drop{Pipeline: "shop"})
 	if err == nil || !strings.Contains(err.Error(), "may have been carried out") {
 		t.Errorf("got %v, want that nobody knows", err)
 	}
 	f.leader = ""
-	_, err = f.nodes["b"].operator.Operate(t.Context(), web.Drop{Pipeline: "shop"})
-	if refusal := (*web.Refusal)(nil); !errors.As(err, &refusal) || refusal.Code != 503 {
+	_, err = f.nodes["b"].operator.Operate(t.Context(), api.Drop{Pipeline: "shop"})
+	if refusal := (*api.Refusal)(nil); !errors.As(err, &refusal) || refusal.Code != 503 {
 		t.Errorf("got %v, want a refusal", err)
 	}
 }
@@ -346,19 +347,19 @@ func TestAnOrderIsCarriedOutByTheLeaderAsIfItHadBeenAsked(t *testing.T) {
 func TestAVerdictComesBackAsItWasGiven(t *testing.T) {
 	fault := kafkasync.Fault{Class: kafkasync.Stop, What: "the slot is gone", Risk: "changes", Fix: "make one", Err: errors.New("42704")}
 	for _, want := range []error{
-		errors.New("reset"), &fault, fmt.Errorf("seeking: %w", &fault), fmt.Errorf("seeking: %w", &web.Refusal{Code: 409, Fault: fault}),
+		errors.New("reset"), &fault, fmt.Errorf("seeking: %w", &fault), fmt.Errorf("seeking: %w", &api.Refusal{Code: 409, Fault: fault}),
 	} {
-		got := orderReplyOf(web.Result{}, want).failure()
+		got := orderReplyOf(api.Result{}, want).failure()
 		var a, b *kafkasync.Fault
 		if got.Error() != want.Error() || errors.As(got, &a) != errors.As(want, &b) || a != nil && (a.Risk != b.Risk || a.Fix != b.Fix) {
 			t.Errorf("got %#v, want %#v", got, want)
 		}
 	}
-	if err := orderReplyOf(web.Result{}, nil).failure(); err != nil {
+	if err := orderReplyOf(api.Result{}, nil).failure(); err != nil {
 		t.Errorf("got %v, want no error", err)
 	}
 	older := orderReply{Error: "seeking: gone: 42704; to fix: make one", Code: 409, Fault: &kafkasync.Fault{What: "gone", Fix: "make one"}}
-	if refusal := (*web.Refusal)(nil); !errors.As(older.failure(), &refusal) || refusal.Code != 409 || refusal.Error() != older.Error {
+	if refusal := (*api.Refusal)(nil); !errors.As(older.failure(), &refusal) || refusal.Code != 409 || refusal.Error() != older.Error {
 		t.Errorf("got %#v of an earlier release, want its whole text", older.failure())
 	}
 }
@@ -375,6 +376,6 @@ func TestWhatAVersionDoesNotKnowIsRefused(t *testing.T) {
 	}
 }
 
-func trouble(what, risk, fix string) web.Trouble {
-	return web.TroubleOf(&kafkasync.Fault{What: what, Risk: risk, Fix: fix})
+func trouble(what, risk, fix string) api.Trouble {
+	return api.TroubleOf(&kafkasync.Fault{What: what, Risk: risk, Fix: fix})
 }

@@ -7,26 +7,26 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/kafkasync/kafkasync/internal/api"
 	"github.com/kafkasync/kafkasync/internal/typo"
-	"github.com/kafkasync/kafkasync/internal/web"
 	"github.com/kafkasync/kafkasync/raftstate"
 	"github.com/kafkasync/kafkasync/source"
 )
 
 // forget ends the coverage of a table: its changes are not published any more, and its gaps are deleted.
-func (op *operator) forget(ctx context.Context, o web.Forget) (web.Result, error) {
+func (op *operator) forget(ctx context.Context, o api.Forget) (api.Result, error) {
 	m, err := op.pipeline(o.Pipeline)
 	if err != nil {
-		return web.Result{}, err
+		return api.Result{}, err
 	}
 	o.Table = fullName(o.Table)
 	if err := op.checkForgettable(m, o.Table); err != nil {
-		return web.Result{}, err
+		return api.Result{}, err
 	}
 	if err := op.checkOtherNodes(ctx, o); err != nil {
-		return web.Result{}, err
+		return api.Result{}, err
 	}
-	result := web.Result{Done: !o.DryRun, Left: m.withdraw(o.Table)}
+	result := api.Result{Done: !o.DryRun, Left: m.withdraw(o.Table)}
 	if o.DryRun {
 		result.Text = fmt.Sprintf("Pipeline %s will not remember any more that it covers %s, nor the gaps of it. If a rule captures the table again later, "+
 			"what was changed until then is recorded as a gap.", m.name, o.Table)
@@ -61,7 +61,7 @@ func (op *operator) checkForgettable(m *managedPipeline, table string) error {
 
 // checkOtherNodes refuses a table that the rules of another node capture: that node would cover it again as
 // soon as it leads.
-func (op *operator) checkOtherNodes(ctx context.Context, o web.Forget) error {
+func (op *operator) checkOtherNodes(ctx context.Context, o api.Forget) error {
 	for id, r := range survey[bool](ctx, op.peers, others(op.peers.Status()), askForget, o) {
 		if r.err == nil && r.answer {
 			return refuse(http.StatusConflict, fmt.Sprintf("in the file of node %s, a rule of pipeline %s captures %s", id, o.Pipeline, o.Table), "",
@@ -74,7 +74,7 @@ func (op *operator) checkOtherNodes(ctx context.Context, o web.Forget) error {
 // drop removes a pipeline from its server and from the Raft state. The server comes first: a crash in between
 // leaves a position without a slot, which stops the pipeline, and the order can be given again. The other way
 // round a crash would leave a slot that no pipeline knows, and for which the server keeps its log for ever.
-func (op *operator) drop(ctx context.Context, o web.Drop) (web.Result, error) {
+func (op *operator) drop(ctx context.Context, o api.Drop) (api.Result, error) {
 	m, err := op.pipeline(o.Pipeline)
 	if err != nil {
 		for _, p := range removedFrom(op.pipelines, op.peers.Status().Pipelines) {
@@ -82,18 +82,18 @@ func (op *operator) drop(ctx context.Context, o web.Drop) (web.Result, error) {
 				return op.dropRemoved(ctx, o, p)
 			}
 		}
-		return web.Result{}, err
+		return api.Result{}, err
 	}
 	if o.DryRun {
 		removed := "Its slot and its publication will be removed from the server (a publication that another program may read stays), and "
 		if m.slotless {
 			removed = "On the server there is nothing to be removed; "
 		}
-		return web.Result{Text: fmt.Sprintf("Pipeline %s, which stands at %s, will be stopped. "+removed+
+		return api.Result{Text: fmt.Sprintf("Pipeline %s, which stands at %s, will be stopped. "+removed+
 			"its position, its covered tables and its gaps will be forgotten by the cluster. Topics and consumers stay as they are.",
 			m.name, positionText(op.state(m.name).Position))}, nil
 	}
-	result := web.Result{Done: true}
+	result := api.Result{Done: true}
 	err = op.submit(ctx, m, func(ctx context.Context, l *raftstate.Lease) error {
 		result.Text = fmt.Sprintf("Pipeline %s was dropped. Take it out of the file of every node; or start every node again, and it begins anew at the present.", m.name)
 		if l.Declared() {

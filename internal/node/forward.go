@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"github.com/kafkasync/kafkasync"
-	"github.com/kafkasync/kafkasync/internal/web"
+	"github.com/kafkasync/kafkasync/internal/api"
 	"github.com/kafkasync/kafkasync/raftstate"
 )
 
@@ -24,7 +24,7 @@ type forwarded struct {
 	Order    json.RawMessage `json:"order"`
 }
 
-func forwardedOf(o web.Order) (forwarded, error) {
+func forwardedOf(o api.Order) (forwarded, error) {
 	kind, err := kindOfOrder(o)
 	if err == nil && kind.name == "" {
 		err = fmt.Errorf("an order of type %T is not for the leader", o)
@@ -36,7 +36,7 @@ func forwardedOf(o web.Order) (forwarded, error) {
 }
 
 // order returns the order that was forwarded.
-func (f forwarded) order() (web.Order, error) {
+func (f forwarded) order() (api.Order, error) {
 	kinds := orderKinds()
 	at := slices.IndexFunc(kinds, func(k orderKind) bool { return k.name == f.Kind && f.Kind != "" })
 	if at < 0 {
@@ -47,24 +47,24 @@ func (f forwarded) order() (web.Order, error) {
 
 // orderReply is the outcome of an order, which the leader returns to the node that forwarded it.
 type orderReply struct {
-	Result web.Result       `json:"result"`
+	Result api.Result       `json:"result"`
 	Error  string           `json:"error"` // "": the order was carried out
 	Code   int              `json:"code"`  // HTTP status of a refusal; 0 if Error is none
 	Fault  *kafkasync.Fault `json:"fault"` // Error as data; nil if it is no Fault
 }
 
-func orderReplyOf(result web.Result, err error) orderReply {
+func orderReplyOf(result api.Result, err error) orderReply {
 	v := orderReply{Result: result}
 	if err == nil {
 		return v
 	}
 	v.Error = err.Error()
-	var refused *web.Refusal
+	var refused *api.Refusal
 	if errors.As(err, &refused) {
 		v.Code = refused.Code
 	}
 	if found := (*kafkasync.Fault)(nil); errors.As(err, &found) {
-		v.Fault = web.TroubleOf(err).Fault
+		v.Fault = api.TroubleOf(err).Fault
 	}
 	return v
 }
@@ -80,26 +80,26 @@ func (r orderReply) failure() error {
 		r.Fault = &kafkasync.Fault{What: r.Error}
 	}
 	if r.Code != 0 {
-		return &web.Refusal{Code: r.Code, Fault: *r.Fault}
+		return &api.Refusal{Code: r.Code, Fault: *r.Fault}
 	}
 	return r.Fault
 }
 
 // forward sends an order to the leader and returns the outcome.
-func (op *operator) forward(ctx context.Context, o web.Order) (web.Result, error) {
+func (op *operator) forward(ctx context.Context, o api.Order) (api.Result, error) {
 	d, err := forwardedOf(o)
 	if err != nil {
-		return web.Result{}, err
+		return api.Result{}, err
 	}
 	ctx, cancel := context.WithTimeout(ctx, forwardLimit)
 	defer cancel()
 	v, err := ask[orderReply](ctx, op.peers.Ask, askOrder, d)
 	switch {
 	case errors.Is(err, raftstate.ErrNoLeader), errors.Is(err, raftstate.ErrLeadershipLost), errors.Is(err, raftstate.ErrStopped):
-		return web.Result{}, refuse(http.StatusServiceUnavailable, fmt.Sprintf("no node leads the cluster, as far as node %s knows", op.peers.Status().ID), "",
+		return api.Result{}, refuse(http.StatusServiceUnavailable, fmt.Sprintf("no node leads the cluster, as far as node %s knows", op.peers.Status().ID), "",
 			"try again once one does: kafkasync status")
 	case err != nil:
-		return web.Result{}, fmt.Errorf("the order was given to the leader, and may have been carried out; look at 'kafkasync status': %w", err)
+		return api.Result{}, fmt.Errorf("the order was given to the leader, and may have been carried out; look at 'kafkasync status': %w", err)
 	}
 	return v.Result, v.failure()
 }
@@ -112,7 +112,7 @@ var errDeposed = errors.New("it leads no more")
 
 // askLeader asks the leader for the status of the cluster. It gives up with errDeposed once this node knows
 // that the leader has changed: a leader that is frozen would never answer.
-func (r *report) askLeader(ctx context.Context, leader string) (web.Status, error) {
+func (r *report) askLeader(ctx context.Context, leader string) (api.Status, error) {
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
 	go func() {
@@ -129,7 +129,7 @@ func (r *report) askLeader(ctx context.Context, leader string) (web.Status, erro
 			}
 		}
 	}()
-	status, err := ask[web.Status](ctx, r.peers.Ask, askStatus, nil)
+	status, err := ask[api.Status](ctx, r.peers.Ask, askStatus, nil)
 	if err != nil && errors.Is(context.Cause(ctx), errDeposed) {
 		err = errDeposed
 	}

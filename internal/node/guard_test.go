@@ -3,8 +3,8 @@ package node
 import (
 	"testing"
 
+	"github.com/kafkasync/kafkasync/internal/api"
 	"github.com/kafkasync/kafkasync/internal/pipeline"
-	"github.com/kafkasync/kafkasync/internal/web"
 )
 
 func TestTablesAreKeptWritableWhileThePipelineDoesNotRun(t *testing.T) {
@@ -20,9 +20,9 @@ func TestTablesAreKeptWritableWhileThePipelineDoesNotRun(t *testing.T) {
 	if n := w.log.protected.Load(); n != 0 {
 		t.Errorf("got %d looks while the pipeline streams, want none: the source does it", n)
 	}
-	w.order(t, web.Pause{Pipeline: "shop"})
+	w.order(t, api.Pause{Pipeline: "shop"})
 	looks("during a pause")
-	w.order(t, web.Resume{Pipeline: "shop"})
+	w.order(t, api.Resume{Pipeline: "shop"})
 	w.until(t, pipeline.Streaming)
 	w.breakDown(t, "a row that cannot be read")
 	looks("after a stop")

@@ -10,9 +10,9 @@ import (
 	"strings"
 	"time"
 
+	"github.com/kafkasync/kafkasync/internal/api"
 	"github.com/kafkasync/kafkasync/internal/pipeline"
 	"github.com/kafkasync/kafkasync/internal/wait"
-	"github.com/kafkasync/kafkasync/internal/web"
 	"github.com/kafkasync/kafkasync/raftstate"
 )
 
@@ -291,6 +291,6 @@ func (r *report) lacking(covered tablesByPipeline) tablesByPipeline {
 }
 
 // captures reports whether this node would cover a table again after it was forgotten.
-func (r *report) captures(o web.Forget) bool {
+func (r *report) captures(o api.Forget) bool {
 	return slices.ContainsFunc(r.pipelines, func(m managedPipeline) bool { return m.name == o.Pipeline && m.captures(o.Table) })
 }

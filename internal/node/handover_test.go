@@ -7,8 +7,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/kafkasync/kafkasync/internal/api"
 	"github.com/kafkasync/kafkasync/internal/pipeline"
-	"github.com/kafkasync/kafkasync/internal/web"
 )
 
 func TestLeadershipGoesToANodeWhoseFileHasWhatIsCovered(t *testing.T) {
@@ -77,12 +77,12 @@ func TestATableThatAnotherFileCapturesIsNotForgotten(t *testing.T) {
 	f := newFleet(map[string][]string{"a": {}, "b": {"t"}})
 	f.covered["shop"] = []string{"t"}
 	f.leader = "a"
-	_, err := f.nodes["a"].operator.Operate(t.Context(), web.Forget{Pipeline: "shop", Table: "t", DryRun: true})
+	_, err := f.nodes["a"].operator.Operate(t.Context(), api.Forget{Pipeline: "shop", Table: "t", DryRun: true})
 	if err == nil || !strings.Contains(err.Error(), "in the file of node b, a rule of pipeline shop captures t") {
 		t.Errorf("got %v, want a refusal that names node b", err)
 	}
 	f.gone["b"] = true
-	if result, err := f.nodes["a"].operator.Operate(t.Context(), web.Forget{Pipeline: "shop", Table: "t", DryRun: true}); err != nil || result.Done {
+	if result, err := f.nodes["a"].operator.Operate(t.Context(), api.Forget{Pipeline: "shop", Table: "t", DryRun: true}); err != nil || result.Done {
 		t.Errorf("got %+v, %v, want it to be possible", result, err)
 	}
 }

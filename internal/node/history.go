@@ -7,8 +7,8 @@ import (
 	"sync"
 	"time"
 
+	"github.com/kafkasync/kafkasync/internal/api"
 	"github.com/kafkasync/kafkasync/internal/pipeline"
-	"github.com/kafkasync/kafkasync/internal/web"
 )
 
 const (
@@ -23,10 +23,10 @@ const (
 type history struct {
 	leads  func() bool
 	pulses func(now time.Time) map[string]pipeline.Pulse              // of this node's pipelines, by name
-	fetch  func(ctx context.Context) (map[string][]web.Minute, error) // asks the leader for its minutes
+	fetch  func(ctx context.Context) (map[string][]api.Minute, error) // asks the leader for its minutes
 
 	mu      sync.Mutex
-	minutes map[string][]web.Minute // by pipeline, the oldest first
+	minutes map[string][]api.Minute // by pipeline, the oldest first
 	recent  map[string][]pulseAt    // the pulses of the last recentSpan, by pipeline; only on the leader
 }
 
@@ -45,12 +45,12 @@ func newHistory(r *report) *history {
 			}
 			return all
 		},
-		fetch: func(ctx context.Context) (map[string][]web.Minute, error) {
+		fetch: func(ctx context.Context) (map[string][]api.Minute, error) {
 			ctx, cancel := context.WithTimeout(ctx, leaderLimit)
 			defer cancel()
-			return ask[map[string][]web.Minute](ctx, r.peers.Ask, askHistory, nil)
+			return ask[map[string][]api.Minute](ctx, r.peers.Ask, askHistory, nil)
 		},
-		minutes: map[string][]web.Minute{}, recent: map[string][]pulseAt{},
+		minutes: map[string][]api.Minute{}, recent: map[string][]pulseAt{},
 	}
 }
 
@@ -93,7 +93,7 @@ func (h *history) measure(now time.Time) {
 		minutes := h.minutes[name]
 		start := now.Truncate(time.Minute)
 		if n := len(minutes); n == 0 || minutes[n-1].Start.Before(start) {
-			minutes = append(minutes, web.Minute{Start: start.UTC()})
+			minutes = append(minutes, api.Minute{Start: start.UTC()})
 		}
 		minute := &minutes[len(minutes)-1]
 		minute.Lag = max(minute.Lag, pulse.LagSeconds)
@@ -108,13 +108,13 @@ func (h *history) measure(now time.Time) {
 }
 
 // adopt takes the minutes of the leader, and keeps older ones that it does not have.
-func (h *history) adopt(leaders map[string][]web.Minute, now time.Time) {
+func (h *history) adopt(leaders map[string][]api.Minute, now time.Time) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	clear(h.recent)
 	for name, minutes := range leaders {
 		if len(minutes) > 0 {
-			older := slices.DeleteFunc(h.minutes[name], func(m web.Minute) bool { return !m.Start.Before(minutes[0].Start) })
+			older := slices.DeleteFunc(h.minutes[name], func(m api.Minute) bool { return !m.Start.Before(minutes[0].Start) })
 			h.minutes[name] = append(older, minutes...)
 		}
 	}
@@ -126,13 +126,13 @@ func (h *history) adopt(leaders map[string][]web.Minute, now time.Time) {
 }
 
 // charted drops the minutes that are too old for the charts.
-func charted(minutes []web.Minute, now time.Time) []web.Minute {
-	minutes = slices.DeleteFunc(minutes, func(m web.Minute) bool { return now.Sub(m.Start) >= (web.ChartMinutes+1)*time.Minute })
-	return minutes[max(0, len(minutes)-web.ChartMinutes-1):]
+func charted(minutes []api.Minute, now time.Time) []api.Minute {
+	minutes = slices.DeleteFunc(minutes, func(m api.Minute) bool { return now.Sub(m.Start) >= (api.ChartMinutes+1)*time.Minute })
+	return minutes[max(0, len(minutes)-api.ChartMinutes-1):]
 }
 
 // lastHour returns a copy of the minutes of every pipeline.
-func (h *history) lastHour() map[string][]web.Minute {
+func (h *history) lastHour() map[string][]api.Minute {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	all := maps.Clone(h.minutes)

@@ -4,8 +4,8 @@ import (
 	"testing"
 	"time"
 
+	"github.com/kafkasync/kafkasync/internal/api"
 	"github.com/kafkasync/kafkasync/internal/pipeline"
-	"github.com/kafkasync/kafkasync/internal/web"
 )
 
 func TestTheChartsOfANewLeaderGoOn(t *testing.T) {
@@ -14,7 +14,7 @@ func TestTheChartsOfANewLeaderGoOn(t *testing.T) {
 	node := func() *history {
 		return &history{
 			pulses:  func(time.Time) map[string]pipeline.Pulse { return map[string]pipeline.Pulse{"shop": pulse} },
-			minutes: map[string][]web.Minute{}, recent: map[string][]pulseAt{},
+			minutes: map[string][]api.Minute{}, recent: map[string][]pulseAt{},
 		}
 	}
 	old, next := node(), node()
@@ -39,7 +39,7 @@ func TestTheChartsOfANewLeaderGoOn(t *testing.T) {
 	pulse.Messages += 50
 	next.measure(end.Add(time.Second))
 	got := next.lastHour()["shop"]
-	want := []web.Minute{
+	want := []api.Minute{
 		{Start: start, Messages: 5900, Seconds: 59, Lag: 59},
 		{Start: start.Add(time.Minute), Messages: 6000, Seconds: 60, Lag: 59},
 		{Start: end, Messages: 50, Seconds: 1, Lag: 2},
@@ -54,7 +54,7 @@ func TestTheChartsOfANewLeaderGoOn(t *testing.T) {
 	}
 
 	// A leader that knows less does not take away what this node knows, and an hour later nothing is left.
-	next.adopt(map[string][]web.Minute{"shop": {{Start: end, Messages: 60, Seconds: 2}}}, end)
+	next.adopt(map[string][]api.Minute{"shop": {{Start: end, Messages: 60, Seconds: 2}}}, end)
 	if got := next.lastHour()["shop"]; len(got) != 3 || got[2].Messages != 60 {
 		t.Errorf("got %v, want the two older minutes, and the last one as the leader has it", got)
 	}
@@ -65,13 +65,13 @@ func TestTheChartsOfANewLeaderGoOn(t *testing.T) {
 }
 
 func TestTheHistoryIsBounded(t *testing.T) {
-	h := &history{minutes: map[string][]web.Minute{}, recent: map[string][]pulseAt{}}
+	h := &history{minutes: map[string][]api.Minute{}, recent: map[string][]pulseAt{}}
 	h.pulses = func(time.Time) map[string]pipeline.Pulse { return map[string]pipeline.Pulse{"shop": {}} }
 	start := time.Date(2026, 11, 21, 10, 0, 0, 0, time.UTC)
 	for i := range 24 * 60 * 6 {
 		h.measure(start.Add(time.Duration(i) * 10 * time.Second))
 	}
-	if minutes, recent := len(h.minutes["shop"]), len(h.recent["shop"]); minutes > web.ChartMinutes+1 || recent > 4 {
-		t.Errorf("got %d minutes and %d pulses after a day, want %d and 4 at most", minutes, recent, web.ChartMinutes+1)
+	if minutes, recent := len(h.minutes["shop"]), len(h.recent["shop"]); minutes > api.ChartMinutes+1 || recent > 4 {
+		t.Errorf("got %d minutes and %d pulses after a day, want %d and 4 at most", minutes, recent, api.ChartMinutes+1)
 	}
 }

@@ -8,9 +8,9 @@ import (
 	"slices"
 	"sync/atomic"
 
+	"github.com/kafkasync/kafkasync/internal/api"
 	"github.com/kafkasync/kafkasync/internal/pipeline"
 	"github.com/kafkasync/kafkasync/internal/route"
-	"github.com/kafkasync/kafkasync/internal/web"
 	"github.com/kafkasync/kafkasync/sink"
 	"github.com/kafkasync/kafkasync/sink/kafka"
 	"github.com/kafkasync/kafkasync/source"
@@ -72,11 +72,11 @@ func destinations(router *route.Router, tables []string) (topics map[string]stri
 }
 
 // uncovered lists the tables of which the source says that changes may be missing, with the reason.
-func uncovered(s database) []web.Uncovered {
-	var list []web.Uncovered
+func uncovered(s database) []api.Uncovered {
+	var list []api.Uncovered
 	why := s.Uncovered()
 	for _, table := range slices.Sorted(maps.Keys(why)) {
-		list = append(list, web.UncoveredOf(table, why[table]))
+		list = append(list, api.UncoveredOf(table, why[table]))
 	}
 	return list
 }

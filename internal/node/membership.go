@@ -10,8 +10,8 @@ import (
 	"strings"
 	"time"
 
+	"github.com/kafkasync/kafkasync/internal/api"
 	"github.com/kafkasync/kafkasync/internal/typo"
-	"github.com/kafkasync/kafkasync/internal/web"
 	"github.com/kafkasync/kafkasync/raftstate"
 )
 
@@ -24,12 +24,12 @@ type membership interface {
 	Transfer(ctx context.Context, to string) error
 }
 
-func (op *operator) changeMembers(ctx context.Context, o web.Members) (web.Result, error) {
+func (op *operator) changeMembers(ctx context.Context, o api.Members) (api.Result, error) {
 	ctx, cancel := context.WithTimeoutCause(ctx, orderLimit, errLate)
 	defer cancel()
 	switch {
 	case (o.Add == "") == (o.Remove == ""):
-		return web.Result{}, refuse(http.StatusBadRequest, "members needs exactly one of add and remove", "", "say which")
+		return api.Result{}, refuse(http.StatusBadRequest, "members needs exactly one of add and remove", "", "say which")
 	case o.Add != "":
 		return op.addMember(ctx, o)
 	default:
@@ -37,32 +37,32 @@ func (op *operator) changeMembers(ctx context.Context, o web.Members) (web.Resul
 	}
 }
 
-func (op *operator) addMember(ctx context.Context, o web.Members) (web.Result, error) {
+func (op *operator) addMember(ctx context.Context, o api.Members) (api.Result, error) {
 	if _, _, err := net.SplitHostPort(o.Raft); err != nil {
-		return web.Result{}, refuse(http.StatusBadRequest, fmt.Sprintf("node %s cannot be reached at %q", o.Add, o.Raft), "",
+		return api.Result{}, refuse(http.StatusBadRequest, fmt.Sprintf("node %s cannot be reached at %q", o.Add, o.Raft), "",
 			"name the host and the port that the other nodes reach it at, such as 10.0.0.4:7400")
 	}
 	for _, m := range op.peers.Status().Nodes {
 		if m.ID == o.Add || m.Address == o.Raft {
-			return web.Result{}, refuse(http.StatusConflict, fmt.Sprintf("node %s at %s is a member already", m.ID, m.Address), "",
+			return api.Result{}, refuse(http.StatusConflict, fmt.Sprintf("node %s at %s is a member already", m.ID, m.Address), "",
 				"to take it back with an empty data folder, start it; to give its place to another one, remove it first")
 		}
 	}
 	start := fmt.Sprintf("List it under cluster.nodes in the file of every node: one that has lost its data folder finds the others only there. "+
 		"Then start it with an empty data folder: kafkasync run --node %s. It votes once it has received everything.", o.Add)
 	if o.DryRun {
-		return web.Result{Text: fmt.Sprintf("Node %s will be a member of the cluster, at %s. %s", o.Add, o.Raft, start)}, nil
+		return api.Result{Text: fmt.Sprintf("Node %s will be a member of the cluster, at %s. %s", o.Add, o.Raft, start)}, nil
 	}
 	if err := op.membership.AddMember(ctx, raftstate.Peer{ID: o.Add, Address: o.Raft}); err != nil {
-		return web.Result{}, leaderError(err)
+		return api.Result{}, leaderError(err)
 	}
-	return web.Result{Done: true, Text: fmt.Sprintf("Node %s is a member of the cluster, at %s. %s", o.Add, o.Raft, start)}, nil
+	return api.Result{Done: true, Text: fmt.Sprintf("Node %s is a member of the cluster, at %s. %s", o.Add, o.Raft, start)}, nil
 }
 
-func (op *operator) removeMember(ctx context.Context, o web.Members) (web.Result, error) {
+func (op *operator) removeMember(ctx context.Context, o api.Members) (api.Result, error) {
 	state := op.peers.Status()
 	if err := op.checkRemovable(ctx, state, o.Remove); err != nil {
-		return web.Result{}, err
+		return api.Result{}, err
 	}
 	before := ""
 	if state.Leader == o.Remove {
@@ -70,12 +70,12 @@ func (op *operator) removeMember(ctx context.Context, o web.Members) (web.Result
 	}
 	after := fmt.Sprintf("Take it out of cluster.nodes, and move its data folder away: it can come back only as a new one, after kafkasync member add %s RAFT-ADDRESS.", o.Remove)
 	if o.DryRun {
-		return web.Result{Text: fmt.Sprintf("Node %s will be no member of the cluster any more, and end if it runs.%s %s", o.Remove, before, after)}, nil
+		return api.Result{Text: fmt.Sprintf("Node %s will be no member of the cluster any more, and end if it runs.%s %s", o.Remove, before, after)}, nil
 	}
 	if err := op.membership.RemoveMember(ctx, o.Remove); err != nil {
-		return web.Result{}, leaderError(err)
+		return api.Result{}, leaderError(err)
 	}
-	return web.Result{Done: true, Text: fmt.Sprintf("Node %s is no member of the cluster any more, and ends if it runs. %s", o.Remove, after)}, nil
+	return api.Result{Done: true, Text: fmt.Sprintf("Node %s is no member of the cluster any more, and ends if it runs. %s", o.Remove, after)}, nil
 }
 
 // checkRemovable refuses to remove a voter if those of the remaining voters that answer are no majority: the
@@ -120,7 +120,7 @@ func memberNamed(state raftstate.Status, id string) (raftstate.Member, error) {
 }
 
 // transfer makes another node lead.
-func (op *operator) transfer(ctx context.Context, o web.Transfer) (web.Result, error) {
+func (op *operator) transfer(ctx context.Context, o api.Transfer) (api.Result, error) {
 	ctx, cancel := context.WithTimeoutCause(ctx, orderLimit, errLate)
 	defer cancel()
 	state := op.peers.Status()
@@ -129,24 +129,24 @@ func (op *operator) transfer(ctx context.Context, o web.Transfer) (web.Result, e
 		m, err := memberNamed(state, o.To)
 		switch {
 		case err != nil:
-			return web.Result{}, err
+			return api.Result{}, err
 		case m.ID == state.Leader:
-			return web.Result{}, refuse(http.StatusConflict, fmt.Sprintf("node %s leads already", m.ID), "", "")
+			return api.Result{}, refuse(http.StatusConflict, fmt.Sprintf("node %s leads already", m.ID), "", "")
 		case m.Role != "follower":
-			return web.Result{}, refuse(http.StatusConflict, fmt.Sprintf("node %s does not vote yet, and cannot lead", m.ID), "", "wait until it has received everything: kafkasync status")
+			return api.Result{}, refuse(http.StatusConflict, fmt.Sprintf("node %s does not vote yet, and cannot lead", m.ID), "", "wait until it has received everything: kafkasync status")
 		}
 		to = "node " + m.ID
 	}
 	if !slices.ContainsFunc(state.Nodes, func(m raftstate.Member) bool { return m.Role == "follower" }) {
-		return web.Result{}, refuse(http.StatusConflict, "there is no other node that could lead", "", "")
+		return api.Result{}, refuse(http.StatusConflict, "there is no other node that could lead", "", "")
 	}
 	if o.DryRun {
-		return web.Result{Text: fmt.Sprintf("Leadership will go from node %s to %s. The pipelines end in order and go on there: nothing is published twice.", state.Leader, to)}, nil
+		return api.Result{Text: fmt.Sprintf("Leadership will go from node %s to %s. The pipelines end in order and go on there: nothing is published twice.", state.Leader, to)}, nil
 	}
 	if err := op.membership.Transfer(ctx, o.To); err != nil {
-		return web.Result{}, leaderError(err)
+		return api.Result{}, leaderError(err)
 	}
-	return web.Result{Done: true, Text: fmt.Sprintf("Leadership went from node %s to %s.", state.Leader, op.newLeader(ctx, state.Leader, to))}, nil
+	return api.Result{Done: true, Text: fmt.Sprintf("Leadership went from node %s to %s.", state.Leader, op.newLeader(ctx, state.Leader, to))}, nil
 }
 
 // newLeader waits until this node knows a leader other than before, and returns its name. If that takes too

@@ -10,8 +10,8 @@ import (
 	"strings"
 
 	"github.com/kafkasync/kafkasync"
+	"github.com/kafkasync/kafkasync/internal/api"
 	"github.com/kafkasync/kafkasync/internal/typo"
-	"github.com/kafkasync/kafkasync/internal/web"
 	"github.com/kafkasync/kafkasync/raftstate"
 	"github.com/kafkasync/kafkasync/source"
 )
@@ -29,17 +29,17 @@ type operator struct {
 }
 
 // Operate is described at web.Operator.
-func (op *operator) Operate(ctx context.Context, o web.Order) (web.Result, error) {
+func (op *operator) Operate(ctx context.Context, o api.Order) (api.Result, error) {
 	switch o.(type) {
-	case web.Members, web.Transfer: // raftstate forwards these to the leader
+	case api.Members, api.Transfer: // raftstate forwards these to the leader
 	default:
 		switch s := op.peers.Status(); {
 		case leading(s):
 		case s.Leader == "": // what this node knows of the pipelines may be old, and so would be the reason of another refusal
-			return web.Result{}, op.requireLeading()
+			return api.Result{}, op.requireLeading()
 		default:
 			if err := op.checkReleases(ctx, o); err != nil {
-				return web.Result{}, err
+				return api.Result{}, err
 			}
 			return op.forward(ctx, o)
 		}
@@ -49,14 +49,14 @@ func (op *operator) Operate(ctx context.Context, o web.Order) (web.Result, error
 
 // checkReleases refuses a pause, or an order about backfills, while a node of an earlier release may lead: it would not
 // know the order, and could not explain that.
-func (op *operator) checkReleases(ctx context.Context, o web.Order) error {
+func (op *operator) checkReleases(ctx context.Context, o api.Order) error {
 	var pipeline string
 	switch o := o.(type) {
-	case web.StartBackfill:
+	case api.StartBackfill:
 		pipeline = o.Pipeline
-	case web.CloseGap:
+	case api.CloseGap:
 		pipeline = o.Pipeline
-	case web.Pause:
+	case api.Pause:
 		_, err := op.pausesObeyed(ctx)
 		return err
 	default:
@@ -70,13 +70,13 @@ func (op *operator) checkReleases(ctx context.Context, o web.Order) error {
 }
 
 // carryOut carries an order out on this node, and logs the outcome.
-func (op *operator) carryOut(ctx context.Context, o web.Order) (web.Result, error) {
-	var result web.Result
+func (op *operator) carryOut(ctx context.Context, o api.Order) (api.Result, error) {
+	var result api.Result
 	kind, err := kindOfOrder(o)
 	if err == nil {
 		result, err = kind.carryOut(op, ctx, o)
 	}
-	if _, report := o.(web.ReportStore); report { // each process sends one a second, and logs its errors itself
+	if _, report := o.(api.ReportStore); report { // each process sends one a second, and logs its errors itself
 		return result, err
 	}
 	switch {
@@ -145,8 +145,8 @@ func (op *operator) requireLeading() error {
 
 // newGaps lists the gaps of a pipeline that an order has made, which are not among those before, and those
 // that have not ended.
-func (op *operator) newGaps(name string, before []source.Gap) []web.Gap {
-	var gaps []web.Gap
+func (op *operator) newGaps(name string, before []source.Gap) []api.Gap {
+	var gaps []api.Gap
 	for _, g := range op.state(name).Gaps {
 		if g.To == "" || !slices.Contains(before, g) {
 			gaps = append(gaps, gapOf(name, g, modeOf(op.pipelines, name)))
@@ -156,7 +156,7 @@ func (op *operator) newGaps(name string, before []source.Gap) []web.Gap {
 }
 
 func refuse(code int, what, risk, fix string) error {
-	return &web.Refusal{Code: code, Fault: kafkasync.Fault{Class: kafkasync.Stop, What: what, Risk: risk, Fix: fix}}
+	return &api.Refusal{Code: code, Fault: kafkasync.Fault{Class: kafkasync.Stop, What: what, Risk: risk, Fix: fix}}
 }
 
 // positionText returns a position for a sentence.

@@ -11,28 +11,28 @@ import (
 	"time"
 
 	"github.com/kafkasync/kafkasync"
+	"github.com/kafkasync/kafkasync/internal/api"
 	"github.com/kafkasync/kafkasync/internal/pipeline"
-	"github.com/kafkasync/kafkasync/internal/web"
 	"github.com/kafkasync/kafkasync/raftstate"
 	"github.com/kafkasync/kafkasync/source"
 	"github.com/kafkasync/kafkasync/source/sourcetest"
 )
 
 // gapsOf are the gaps of both tables of the log.
-func gapsOf(from, to, cause string) []web.Gap {
+func gapsOf(from, to, cause string) []api.Gap {
 	fix := "wait: a backfill closes it"
 	if to == "" {
 		fix = "wait until the table's changes are read again: a backfill closes it then"
 	}
-	var gaps []web.Gap
+	var gaps []api.Gap
 	for _, table := range []string{sourcetest.Items, sourcetest.Lines} {
-		gaps = append(gaps, web.Gap{Pipeline: "shop", Table: table, From: from, To: to, Cause: cause, Fix: fix, Closing: strings.HasPrefix(fix, "wait")})
+		gaps = append(gaps, api.Gap{Pipeline: "shop", Table: table, From: from, To: to, Cause: cause, Fix: fix, Closing: strings.HasPrefix(fix, "wait")})
 	}
 	return gaps
 }
 
 // existing are the gaps of a pipeline that has begun at a position.
-func existing(at string) []web.Gap { return gapsOf("", at, source.Existing) }
+func existing(at string) []api.Gap { return gapsOf("", at, source.Existing) }
 
 func TestANewSlotGetsAPipelineGoingAndTheGapNamesWhatIsMissing(t *testing.T) {
 	t.Parallel()
@@ -45,14 +45,14 @@ func TestANewSlotGetsAPipelineGoingAndTheGapNamesWhatIsMissing(t *testing.T) {
 	w.write(t, 2, false)
 
 	w.log.foreign = errors.New("the slot is not of this pipeline")
-	for _, o := range []web.Order{web.Recover{Pipeline: "shop", NewSlot: true}, web.Drop{Pipeline: "shop"}} {
+	for _, o := range []api.Order{api.Recover{Pipeline: "shop", NewSlot: true}, api.Drop{Pipeline: "shop"}} {
 		if _, err := w.Operate(t.Context(), o); err == nil || !strings.Contains(err.Error(), w.log.foreign.Error()) {
 			t.Errorf("%T with somebody else's slot: got %v, want it refused", o, err)
 		}
 		w.until(t, pipeline.Stopped)
 	}
 	w.log.foreign = nil
-	result := w.order(t, web.Recover{Pipeline: "shop", NewSlot: true})
+	result := w.order(t, api.Recover{Pipeline: "shop", NewSlot: true})
 	if !reflect.DeepEqual(result.Left, w.log.was) {
 		t.Errorf("got %q left, want %q", result.Left, w.log.was)
 	}
@@ -71,7 +71,7 @@ func TestANewSlotGetsAPipelineGoingAndTheGapNamesWhatIsMissing(t *testing.T) {
 	if got, want := report.Status(t.Context()).Gaps, append(existing("memory:0"), gapsOf("memory:1", "memory:2", "the slot does not exist")...); !reflect.DeepEqual(got, want) {
 		t.Errorf("got the gaps %+v, want %+v", got, want)
 	}
-	if got := report.figures()["shop"]; got != (web.Figures{GapsOpen: 2, RetainedBytes: 4096}) {
+	if got := report.figures()["shop"]; got != (api.Figures{GapsOpen: 2, RetainedBytes: 4096}) {
 		t.Errorf("got %+v, want 2 gaps and what the log says that it keeps", got)
 	}
 	if got := report.Status(t.Context()).Pipelines[0]; !reflect.DeepEqual(got.Tables, []string{sourcetest.Items, sourcetest.Lines}) || got.Position != "memory:3" {
@@ -88,7 +88,7 @@ func TestASlotThatIsThereIsAdopted(t *testing.T) {
 	w.write(t, 1, false)
 	w.start(t)
 	w.until(t, pipeline.Stopped)
-	result := w.order(t, web.Recover{Pipeline: "shop", AdoptSlot: true})
+	result := w.order(t, api.Recover{Pipeline: "shop", AdoptSlot: true})
 	if !result.Done || !strings.Contains(result.Text, "the slot that is there") {
 		t.Errorf("got %+v", result)
 	}
@@ -111,11 +111,11 @@ func TestASlotThatThePipelineHasNotMadeIsNotRemoved(t *testing.T) {
 	}
 	w.start(t)
 	w.until(t, pipeline.Stopped)
-	if got := w.refused(t, web.Recover{Pipeline: "shop", NewSlot: true}); got.Code != http.StatusConflict || !strings.Contains(got.Fault.What, "somebody else's") {
+	if got := w.refused(t, api.Recover{Pipeline: "shop", NewSlot: true}); got.Code != http.StatusConflict || !strings.Contains(got.Fault.What, "somebody else's") {
 		t.Errorf("got %+v, want it refused, because the slot is somebody else's", got)
 	}
 	w.until(t, pipeline.Stopped)
-	if result := w.order(t, web.Drop{Pipeline: "shop"}); !result.Done || !strings.Contains(result.Text, "nothing was removed") {
+	if result := w.order(t, api.Drop{Pipeline: "shop"}); !result.Done || !strings.Contains(result.Text, "nothing was removed") {
 		t.Errorf("got %+v, want the pipeline dropped and the server left alone", result)
 	}
 	if _, err := w.log.Head(t.Context(), sourcetest.Fresh()); kafkasync.ClassOf(err) != kafkasync.Stop {
@@ -129,16 +129,16 @@ func TestWhatCannotBeReadIsSkipped(t *testing.T) {
 	at := string(w.breakDown(t, "this change cannot be read"))
 	w.write(t, 2, false)
 
-	if got := w.refused(t, web.Recover{Pipeline: "shop", SkipTo: at, AcceptGap: true}); !strings.Contains(got.Fault.What, "skips nothing") {
+	if got := w.refused(t, api.Recover{Pipeline: "shop", SkipTo: at, AcceptGap: true}); !strings.Contains(got.Fault.What, "skips nothing") {
 		t.Errorf("got %v, want it to say that nothing is skipped", got)
 	}
 	w.until(t, pipeline.Stopped)
-	_, err := w.Operate(t.Context(), web.Recover{Pipeline: "shop", SkipTo: "memory:9", AcceptGap: true})
+	_, err := w.Operate(t.Context(), api.Recover{Pipeline: "shop", SkipTo: "memory:9", AcceptGap: true})
 	if err == nil || !strings.Contains(err.Error(), "moving pipeline shop: position 9 is not in the log") {
 		t.Errorf("got %v, want the server's refusal", err)
 	}
 	w.until(t, pipeline.Stopped)
-	result := w.order(t, web.Recover{Pipeline: "shop", SkipTo: "memory:2", AcceptGap: true})
+	result := w.order(t, api.Recover{Pipeline: "shop", SkipTo: "memory:2", AcceptGap: true})
 	if want := gapsOf(at, "memory:2", "this change cannot be read"); !reflect.DeepEqual(result.Gaps, want) {
 		t.Errorf("got the gaps %+v, want %+v", result.Gaps, want)
 	}
@@ -153,19 +153,19 @@ func TestRecoverIsRefusedWhileThePipelineCouldGoOnWithout(t *testing.T) {
 		name  string
 		state pipeline.State
 		err   error
-		order web.Recover
+		order api.Recover
 		want  string
 	}{
-		{"it streams", pipeline.Streaming, nil, web.Recover{NewSlot: true, AcceptGap: true}, "nothing to recover"},
-		{"it starts", pipeline.Starting, nil, web.Recover{NewSlot: true, AcceptGap: true}, "is starting"},
+		{"it streams", pipeline.Streaming, nil, api.Recover{NewSlot: true, AcceptGap: true}, "nothing to recover"},
+		{"it starts", pipeline.Starting, nil, api.Recover{NewSlot: true, AcceptGap: true}, "is starting"},
 		{
 			"it waits", pipeline.Waiting, &kafkasync.Fault{What: "Kafka is away", Risk: "none", Fix: "start it"},
-			web.Recover{AdoptSlot: true},
+			api.Recover{AdoptSlot: true},
 			"once this is over: Kafka is away",
 		},
-		{"no way is named", pipeline.Stopped, errors.New("gone"), web.Recover{}, "exactly one"},
-		{"two ways are named", pipeline.Stopped, errors.New("gone"), web.Recover{NewSlot: true, SkipTo: "x"}, "exactly one"},
-		{"a gap is not accepted", pipeline.Stopped, errors.New("gone"), web.Recover{SkipTo: "x"}, "accept_gap"},
+		{"no way is named", pipeline.Stopped, errors.New("gone"), api.Recover{}, "exactly one"},
+		{"two ways are named", pipeline.Stopped, errors.New("gone"), api.Recover{NewSlot: true, SkipTo: "x"}, "exactly one"},
+		{"a gap is not accepted", pipeline.Stopped, errors.New("gone"), api.Recover{SkipTo: "x"}, "accept_gap"},
 	}
 	w := newWorld(t) // which does not run: an order that is not refused would hang
 	w.start(t)
@@ -204,25 +204,25 @@ func TestAPositionIsSetByHand(t *testing.T) {
 	w := newStreaming(t)
 	w.write(t, 1, true)
 	epoch := w.state("shop").Epoch
-	plan := w.order(t, web.SetPosition{Pipeline: "shop", Position: "memory:2", DryRun: true})
+	plan := w.order(t, api.SetPosition{Pipeline: "shop", Position: "memory:2", DryRun: true})
 	if plan.Done || !strings.Contains(plan.Text, "stands at memory:1") || w.state("shop").Epoch != epoch {
 		t.Errorf("got %+v with epoch %d, want a plan and nothing done", plan, w.state("shop").Epoch)
 	}
 	for _, at := range []string{"", "memory:1"} {
-		if got := w.refused(t, web.SetPosition{Pipeline: "shop", Position: at}); w.state("shop").Epoch != epoch {
+		if got := w.refused(t, api.SetPosition{Pipeline: "shop", Position: at}); w.state("shop").Epoch != epoch {
 			t.Errorf("%q: got %v and epoch %d, want it to be refused before anything is interrupted", at, got, w.state("shop").Epoch)
 		}
 	}
 	from := string(w.breakDown(t, "slow"))
 	w.write(t, 3, false)
-	on := w.order(t, web.SetPosition{Pipeline: "shop", Position: "memory:3"})
+	on := w.order(t, api.SetPosition{Pipeline: "shop", Position: "memory:3"})
 	if want := gapsOf(from, "memory:3", "the position was set by hand"); !on.Done || !reflect.DeepEqual(on.Gaps, want) {
 		t.Errorf("got %+v, want the gaps %+v", on, want)
 	}
 	w.until(t, pipeline.Stopped)
 	w.write(t, 4, false)
 	w.log.back = true
-	back := w.order(t, web.SetPosition{Pipeline: "shop", Position: "memory:4"})
+	back := w.order(t, api.SetPosition{Pipeline: "shop", Position: "memory:4"})
 	if !back.Done || len(back.Gaps) != 0 || !strings.Contains(back.Text, "published again") || w.state("shop").Position != "memory:4" {
 		t.Errorf("got %+v at %s, want no gap", back, w.state("shop").Position)
 	}
@@ -231,7 +231,7 @@ func TestAPositionIsSetByHand(t *testing.T) {
 func TestATableIsForgottenOnceNoRuleCapturesIt(t *testing.T) {
 	t.Parallel()
 	w := newStreaming(t)
-	order := web.Forget{Pipeline: "shop", Table: sourcetest.Items}
+	order := api.Forget{Pipeline: "shop", Table: sourcetest.Items}
 	if got := w.refused(t, order); got.Code != http.StatusConflict || !strings.Contains(got.Fault.Fix, "{match: items, skip: true}") {
 		t.Errorf("got %d %v, want 409 and what to write into the file", got.Code, got)
 	}
@@ -268,10 +268,10 @@ func TestADroppedPipelineStaysStoppedAndBeginsAnewWithTheNextStart(t *testing.T)
 	w.start(t)
 	w.until(t, pipeline.Streaming)
 	w.write(t, 1, true)
-	if got := w.order(t, web.Drop{Pipeline: "shop", DryRun: true}); got.Done || w.log.Confirmed() == "" || !strings.Contains(got.Text, "memory:1") {
+	if got := w.order(t, api.Drop{Pipeline: "shop", DryRun: true}); got.Done || w.log.Confirmed() == "" || !strings.Contains(got.Text, "memory:1") {
 		t.Errorf("got %+v, want a plan", got)
 	}
-	got := w.order(t, web.Drop{Pipeline: "shop"})
+	got := w.order(t, api.Drop{Pipeline: "shop"})
 	if !got.Done || !reflect.DeepEqual(got.Left, append(w.log.left, w.log.was...)) || w.log.Confirmed() != "" {
 		t.Errorf("got %+v, confirmed %q, want no slot and what is left to do", got, w.log.Confirmed())
 	}
@@ -282,7 +282,7 @@ func TestADroppedPipelineStaysStoppedAndBeginsAnewWithTheNextStart(t *testing.T)
 	if s.State != pipeline.Stopped || !strings.Contains(fmt.Sprint(s.Err), "was dropped; to fix: take it out of the file of every node; or start every node again") {
 		t.Errorf("got %s %q, want it stopped and what to do", s.State, fmt.Sprint(s.Err))
 	}
-	if _, err := w.Operate(t.Context(), web.Recover{Pipeline: "shop", NewSlot: true}); err == nil || !strings.Contains(err.Error(), "was dropped") {
+	if _, err := w.Operate(t.Context(), api.Recover{Pipeline: "shop", NewSlot: true}); err == nil || !strings.Contains(err.Error(), "was dropped") {
 		t.Errorf("got %v from another order, want to hear that it was dropped", err)
 	}
 	w.stop()
@@ -328,7 +328,7 @@ func TestADroppedPipelineDoesNotBeginAnewWhereItIsStillInTheFile(t *testing.T) {
 	f := newFleet(map[string][]string{"b": nil, "c": nil})
 	f.gone["c"] = true
 	w.peers = together{w.raft, view{f, "b"}}
-	if got := w.order(t, web.Drop{Pipeline: "shop"}); !strings.Contains(got.Text, "could not be told (c) begins it anew") {
+	if got := w.order(t, api.Drop{Pipeline: "shop"}); !strings.Contains(got.Text, "could not be told (c) begins it anew") {
 		t.Errorf("got %q, want the node that does not answer", got.Text)
 	}
 	b := f.nodes["b"].pipelines[0].supervisor
@@ -345,8 +345,8 @@ func TestAPipelineThatIsNotThereIsNamed(t *testing.T) {
 	t.Parallel()
 	w := newStreaming(t)
 	for name, want := range map[string]string{"shpo": "did you mean shop?", "other": "the pipelines of this node's file are: shop"} {
-		for _, o := range []web.Order{
-			web.Recover{Pipeline: name, NewSlot: true}, web.SetPosition{Pipeline: name, Position: "x"}, web.Forget{Pipeline: name}, web.Drop{Pipeline: name},
+		for _, o := range []api.Order{
+			api.Recover{Pipeline: name, NewSlot: true}, api.SetPosition{Pipeline: name, Position: "x"}, api.Forget{Pipeline: name}, api.Drop{Pipeline: name},
 		} {
 			if got := w.refused(t, o); got.Code != http.StatusNotFound || got.Fault.Fix != want {
 				t.Errorf("%#v: got %d %v, want 404 and %q", o, got.Code, got, want)
@@ -354,7 +354,7 @@ func TestAPipelineThatIsNotThereIsNamed(t *testing.T) {
 		}
 	}
 	w.pipelines[0].name = "renamed" // in the file, since
-	if got := w.refused(t, web.Recover{Pipeline: "shop", NewSlot: true}); !strings.Contains(got.Fault.What, "not in this node's file any more") {
+	if got := w.refused(t, api.Recover{Pipeline: "shop", NewSlot: true}); !strings.Contains(got.Fault.What, "not in this node's file any more") {
 		t.Errorf("got %v, want to hear that the cluster knows it and the file does not", got)
 	}
 }
@@ -362,10 +362,10 @@ func TestAPipelineThatIsNotThereIsNamed(t *testing.T) {
 func TestClosedGapsAreListedOnlyBeforeTheyAreClosed(t *testing.T) {
 	t.Parallel()
 	w := newStreaming(t)
-	if got := w.order(t, web.CloseGap{Pipeline: "shop", Table: sourcetest.Items, DryRun: true}); got.Done || !reflect.DeepEqual(got.Gaps, existing("memory:0")[:1]) {
+	if got := w.order(t, api.CloseGap{Pipeline: "shop", Table: sourcetest.Items, DryRun: true}); got.Done || !reflect.DeepEqual(got.Gaps, existing("memory:0")[:1]) {
 		t.Errorf("got %+v, want the gap that would be closed", got)
 	}
-	got := w.order(t, web.CloseGap{Pipeline: "shop", Table: sourcetest.Items})
+	got := w.order(t, api.CloseGap{Pipeline: "shop", Table: sourcetest.Items})
 	if left := w.state("shop").Gaps; !got.Done || len(got.Gaps) != 0 || len(left) != 1 || left[0].Table != sourcetest.Lines {
 		t.Errorf("got %+v with the gaps %+v left, want the gap closed and not listed as if it were open", got, left)
 	}
@@ -374,14 +374,14 @@ func TestClosedGapsAreListedOnlyBeforeTheyAreClosed(t *testing.T) {
 func TestAnOrderNeedsTheLeader(t *testing.T) {
 	t.Parallel()
 	w := newStreaming(t)
-	id := w.order(t, web.StartBackfill{Pipeline: "shop", Table: sourcetest.Items}).Backfills[0].ID
+	id := w.order(t, api.StartBackfill{Pipeline: "shop", Table: sourcetest.Items}).Backfills[0].ID
 	w.stop()
-	for _, o := range []web.Order{
-		web.Drop{Pipeline: "shop"},
-		web.Recover{Pipeline: "shop", NewSlot: true}, // although it is not known what is wrong with the pipeline
-		web.StartBackfill{Pipeline: "shop", Table: sourcetest.Items},
-		web.SteerBackfill{ID: id, Do: "pause"},
-		web.CloseGap{Pipeline: "shop", Table: sourcetest.Items},
+	for _, o := range []api.Order{
+		api.Drop{Pipeline: "shop"},
+		api.Recover{Pipeline: "shop", NewSlot: true}, // although it is not known what is wrong with the pipeline
+		api.StartBackfill{Pipeline: "shop", Table: sourcetest.Items},
+		api.SteerBackfill{ID: id, Do: "pause"},
+		api.CloseGap{Pipeline: "shop", Table: sourcetest.Items},
 	} {
 		if got := w.refused(t, o); got.Code != http.StatusServiceUnavailable {
 			t.Errorf("%#v: got %d %v, want 503", o, got.Code, got)

@@ -10,7 +10,7 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/kafkasync/kafkasync/internal/web"
+	"github.com/kafkasync/kafkasync/internal/api"
 	"github.com/kafkasync/kafkasync/raftstate"
 )
 
@@ -90,21 +90,21 @@ func (o *orders) close() { close(o.ended) }
 // orderKind is how a node reads, forwards and carries out one kind of order.
 type orderKind struct {
 	name     string // among nodes, also of other releases, so it never changes; "": the order is not forwarded
-	is       func(o web.Order) bool
-	forward  func(o web.Order) (forwarded, error)
-	read     func(f forwarded) (web.Order, error)
-	carryOut func(op *operator, ctx context.Context, o web.Order) (web.Result, error)
+	is       func(o api.Order) bool
+	forward  func(o api.Order) (forwarded, error)
+	read     func(f forwarded) (api.Order, error)
+	carryOut func(op *operator, ctx context.Context, o api.Order) (api.Result, error)
 }
 
 // orderKinds lists all kinds. A new one also needs a route in package web.
 func orderKinds() []orderKind {
 	return []orderKind{
-		kindOf("recover", (*operator).recover, func(o *web.Recover) *string { return &o.Pipeline }),
-		kindOf("position", (*operator).setPosition, func(o *web.SetPosition) *string { return &o.Pipeline }),
+		kindOf("recover", (*operator).recover, func(o *api.Recover) *string { return &o.Pipeline }),
+		kindOf("position", (*operator).setPosition, func(o *api.SetPosition) *string { return &o.Pipeline }),
 		kindOf("forget", (*operator).forget, nil),
-		kindOf("drop", (*operator).drop, func(o *web.Drop) *string { return &o.Pipeline }),
-		kindOf("pause", (*operator).pause, func(o *web.Pause) *string { return &o.Pipeline }),
-		kindOf("resume", (*operator).resume, func(o *web.Resume) *string { return &o.Pipeline }),
+		kindOf("drop", (*operator).drop, func(o *api.Drop) *string { return &o.Pipeline }),
+		kindOf("pause", (*operator).pause, func(o *api.Pause) *string { return &o.Pipeline }),
+		kindOf("resume", (*operator).resume, func(o *api.Resume) *string { return &o.Pipeline }),
 		kindOf("backfill", (*operator).startBackfill, nil),
 		kindOf("backfill/steer", (*operator).steerBackfill, nil),
 		kindOf("gap/close", (*operator).closeGap, nil),
@@ -118,14 +118,14 @@ func orderKinds() []orderKind {
 
 // kindOf returns a kind of order, given the method that carries it out. apart returns the pipeline of an order whose JSON lacks it,
 // because over HTTP it stands in the path.
-func kindOf[O web.Order](name string, do func(*operator, context.Context, O) (web.Result, error), apart func(*O) *string) orderKind {
+func kindOf[O api.Order](name string, do func(*operator, context.Context, O) (api.Result, error), apart func(*O) *string) orderKind {
 	return orderKind{
 		name: name,
-		is: func(o web.Order) bool {
+		is: func(o api.Order) bool {
 			_, ok := o.(O)
 			return ok
 		},
-		forward: func(o web.Order) (f forwarded, err error) {
+		forward: func(o api.Order) (f forwarded, err error) {
 			order := o.(O)
 			f.Kind = name
 			if apart != nil {
@@ -136,7 +136,7 @@ func kindOf[O web.Order](name string, do func(*operator, context.Context, O) (we
 		},
 		// Like the HTTP API, this refuses unknown fields: an order that is carried out without one of its fields could do the opposite
 		// of its purpose.
-		read: func(f forwarded) (web.Order, error) {
+		read: func(f forwarded) (api.Order, error) {
 			var order O
 			dec := json.NewDecoder(strings.NewReader(string(f.Order)))
 			dec.DisallowUnknownFields()
@@ -148,12 +148,12 @@ func kindOf[O web.Order](name string, do func(*operator, context.Context, O) (we
 			}
 			return order, nil
 		},
-		carryOut: func(op *operator, ctx context.Context, o web.Order) (web.Result, error) { return do(op, ctx, o.(O)) },
+		carryOut: func(op *operator, ctx context.Context, o api.Order) (api.Result, error) { return do(op, ctx, o.(O)) },
 	}
 }
 
 // kindOfOrder returns the kind of an order.
-func kindOfOrder(o web.Order) (orderKind, error) {
+func kindOfOrder(o api.Order) (orderKind, error) {
 	kinds := orderKinds()
 	at := slices.IndexFunc(kinds, func(k orderKind) bool { return k.is(o) })
 	if at < 0 {

@@ -9,8 +9,8 @@ import (
 	"time"
 
 	"github.com/kafkasync/kafkasync"
+	"github.com/kafkasync/kafkasync/internal/api"
 	"github.com/kafkasync/kafkasync/internal/pipeline"
-	"github.com/kafkasync/kafkasync/internal/web"
 	"github.com/kafkasync/kafkasync/raftstate"
 	"github.com/kafkasync/kafkasync/source"
 )
@@ -63,23 +63,23 @@ func pausedFault(name string, since time.Time, risk string) *kafkasync.Fault {
 	}
 }
 
-func (op *operator) pause(ctx context.Context, o web.Pause) (web.Result, error) {
+func (op *operator) pause(ctx context.Context, o api.Pause) (api.Result, error) {
 	return op.setPaused(ctx, o.Pipeline, true)
 }
 
-func (op *operator) resume(ctx context.Context, o web.Resume) (web.Result, error) {
+func (op *operator) resume(ctx context.Context, o api.Resume) (api.Result, error) {
 	return op.setPaused(ctx, o.Pipeline, false)
 }
 
 // setPaused pauses a pipeline, or ends its pause. The order interrupts the run, and the next run finds the new state. A pipeline
 // that has stopped begins a new run as well when it is resumed.
-func (op *operator) setPaused(ctx context.Context, name string, pause bool) (web.Result, error) {
+func (op *operator) setPaused(ctx context.Context, name string, pause bool) (api.Result, error) {
 	m, err := op.pipeline(name)
 	if err != nil {
-		return web.Result{}, err
+		return api.Result{}, err
 	}
 	since, stopped := op.state(name).Paused, m.status.Snapshot(time.Now()).State == pipeline.Stopped
-	result := web.Result{Done: true}
+	result := api.Result{Done: true}
 	text := "Pipeline %s goes on at %s."
 	switch {
 	case pause && !since.IsZero():
@@ -91,7 +91,7 @@ func (op *operator) setPaused(ctx context.Context, name string, pause bool) (web
 	case pause:
 		silent, err := op.pausesObeyed(ctx)
 		if err != nil {
-			return web.Result{}, err
+			return api.Result{}, err
 		}
 		text = "Pipeline %s is paused at %s, also after a restart, until '" + resumeText(name) + "'. Nothing is lost as long as the server keeps its log from there on: 'kafkasync status' shows the danger."
 		if len(silent) > 0 {

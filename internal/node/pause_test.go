@@ -10,15 +10,15 @@ import (
 	"time"
 
 	"github.com/kafkasync/kafkasync"
+	"github.com/kafkasync/kafkasync/internal/api"
 	"github.com/kafkasync/kafkasync/internal/pipeline"
-	"github.com/kafkasync/kafkasync/internal/web"
 )
 
 func TestAPausedPipelineRestsAlsoAfterARestartAndLosesNothing(t *testing.T) {
 	t.Parallel()
 	w := newStreaming(t)
 	w.write(t, 1, true)
-	if got := w.order(t, web.Pause{Pipeline: "shop"}); !got.Done || !strings.Contains(got.Text, "kafkasync pipeline resume shop") {
+	if got := w.order(t, api.Pause{Pipeline: "shop"}); !got.Done || !strings.Contains(got.Text, "kafkasync pipeline resume shop") {
 		t.Errorf("got %+v, want the command that ends the pause", got)
 	}
 	w.until(t, pipeline.Paused)
@@ -37,17 +37,17 @@ func TestAPausedPipelineRestsAlsoAfterARestartAndLosesNothing(t *testing.T) {
 	if !report.figures()["shop"].Paused {
 		t.Error("want the metric to say that it is paused")
 	}
-	if got := w.refused(t, web.Recover{Pipeline: "shop", NewSlot: true, AcceptGap: true}); !strings.Contains(got.Fault.What, "is paused") {
+	if got := w.refused(t, api.Recover{Pipeline: "shop", NewSlot: true, AcceptGap: true}); !strings.Contains(got.Fault.What, "is paused") {
 		t.Errorf("got %+v, want no changes given up for a pause", got)
 	}
-	if got := w.order(t, web.Pause{Pipeline: "shop"}); !strings.Contains(got.Text, "was paused already") {
+	if got := w.order(t, api.Pause{Pipeline: "shop"}); !strings.Contains(got.Text, "was paused already") {
 		t.Errorf("got %+v, want the first pause to go on", got)
 	}
 	if got := w.published(); !reflect.DeepEqual(got, []string{"1"}) {
 		t.Errorf("got %v published during the pause, want only what came before", got)
 	}
 
-	w.order(t, web.Resume{Pipeline: "shop"})
+	w.order(t, api.Resume{Pipeline: "shop"})
 	w.write(t, 4, true)
 	if got := w.published(); !reflect.DeepEqual(got, []string{"1", "2", "3", "4"}) {
 		t.Errorf("got %v published, want all in their order", got)
@@ -61,12 +61,12 @@ func TestALogThatIsLostDuringAPauseStopsThePipeline(t *testing.T) {
 	t.Parallel()
 	w := newStreaming(t)
 	w.log.gone.Store(&kafkasync.Fault{Class: kafkasync.Stop, What: "the slot does not exist", Fix: "recover"})
-	w.order(t, web.Pause{Pipeline: "shop"})
+	w.order(t, api.Pause{Pipeline: "shop"})
 	w.until(t, pipeline.Stopped)
 	if got := w.report().Status(t.Context()).Pipelines[0]; got.State != "stopped" || got.Shown() != "stopped" || !strings.Contains(got.Error, "the slot does not exist") {
 		t.Errorf("got %+v, want the loss shown, not the pause", got)
 	}
-	w.order(t, web.Drop{Pipeline: "shop"})
+	w.order(t, api.Drop{Pipeline: "shop"})
 	if since := w.raft.PausedSince("shop"); !since.IsZero() {
 		t.Errorf("paused since %v, want a dropped pipeline to begin anew without the pause", since)
 	}
@@ -82,14 +82,14 @@ func TestAStoppedPipelineGoesOnWhenItIsResumed(t *testing.T) {
 		t.Errorf("got %q, want what makes it go on, also after a change of the file", got)
 	}
 	w.broken.fault.Store(nil)
-	if got := w.order(t, web.Resume{Pipeline: "shop"}); !strings.Contains(got.Text, "goes on at memory:") {
+	if got := w.order(t, api.Resume{Pipeline: "shop"}); !strings.Contains(got.Text, "goes on at memory:") {
 		t.Errorf("got %+v, want it to go on", got)
 	}
 	w.write(t, 2, true)
 	if got := w.published(); !reflect.DeepEqual(got, []string{"1", "100", "2"}) {
 		t.Errorf("got %v published, want all in their order", got)
 	}
-	if got := w.order(t, web.Resume{Pipeline: "shop"}); !strings.Contains(got.Text, "is not paused") {
+	if got := w.order(t, api.Resume{Pipeline: "shop"}); !strings.Contains(got.Text, "is not paused") {
 		t.Errorf("got %+v, want a pipeline that streams left alone", got)
 	}
 }
@@ -121,12 +121,12 @@ func TestALogThatIsLostWhileThePipelineHasStoppedIsShown(t *testing.T) {
 func TestAPauseNeedsNodesThatObeyIt(t *testing.T) {
 	f := newFleet(map[string][]string{"a": {"t"}, "b": {"t"}, "c": {"t"}})
 	f.older["c"], f.gone["b"] = true, true
-	_, err := f.nodes["a"].operator.Operate(t.Context(), web.Pause{Pipeline: "shop"})
+	_, err := f.nodes["a"].operator.Operate(t.Context(), api.Pause{Pipeline: "shop"})
 	if err == nil || codeOfRefusal(err) != http.StatusServiceUnavailable || !strings.Contains(err.Error(), "knows no pauses runs on node c") {
 		t.Errorf("got %v, want the older node, which would run the pipeline", err)
 	}
 	f.older["c"], f.gone["b"], f.older["a"] = false, false, true
-	if _, err := f.nodes["b"].operator.Operate(t.Context(), web.Pause{Pipeline: "shop"}); err == nil || !strings.Contains(err.Error(), "runs on node a") {
+	if _, err := f.nodes["b"].operator.Operate(t.Context(), api.Pause{Pipeline: "shop"}); err == nil || !strings.Contains(err.Error(), "runs on node a") {
 		t.Errorf("got %v, want the leader that would not know the order", err)
 	}
 	f.gone["b"] = true
@@ -136,4 +136,4 @@ func TestAPauseNeedsNodesThatObeyIt(t *testing.T) {
 	}
 }
 
-func codeOfRefusal(err error) int { return orderReplyOf(web.Result{}, err).Code }
+func codeOfRefusal(err error) int { return orderReplyOf(api.Result{}, err).Code }

@@ -7,7 +7,7 @@ import (
 	"sync"
 	"time"
 
-	"github.com/kafkasync/kafkasync/internal/web"
+	"github.com/kafkasync/kafkasync/internal/api"
 	"github.com/kafkasync/kafkasync/raftstate"
 )
 
@@ -82,7 +82,7 @@ func (n *Node) answer(ctx context.Context, payload []byte) ([]byte, error) {
 	case askLacks:
 		return answering(q, func(c tablesByPipeline) (tablesByPipeline, error) { return n.report.lacking(c), nil })
 	case askForget:
-		return answering(q, func(o web.Forget) (bool, error) { return n.report.captures(o), nil })
+		return answering(q, func(o api.Forget) (bool, error) { return n.report.captures(o), nil })
 	case askReach:
 		return answering(q, func(c tablesByPipeline) (reach, error) { return n.report.reach(ctx, c), nil })
 	case askLead:
@@ -143,7 +143,7 @@ type selfReport struct {
 	Applied   uint64           `json:"applied"`   // index of the last log entry that it has applied
 	Committed uint64           `json:"committed"` // of the last one that it knows to be committed
 	Lacks     tablesByPipeline `json:"lacks"`     // covered tables, as far as it knows them, that its file does not mention
-	Delays    []web.Delay      `json:"delays"`
+	Delays    []api.Delay      `json:"delays"`
 	Level     int              `json:"level"` // see raftstate.Level
 }
 

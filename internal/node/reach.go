@@ -10,8 +10,8 @@ import (
 	"time"
 
 	"github.com/kafkasync/kafkasync"
+	"github.com/kafkasync/kafkasync/internal/api"
 	"github.com/kafkasync/kafkasync/internal/pipeline"
-	"github.com/kafkasync/kafkasync/internal/web"
 	"github.com/kafkasync/kafkasync/raftstate"
 )
 
@@ -20,7 +20,7 @@ const reachLimit = 2 * time.Second
 
 // serverAnswer is the result of asking a server whether it answers.
 type serverAnswer struct {
-	web.Trouble      // none: it answers and accepts this node
+	api.Trouble      // none: it answers and accepts this node
 	Unreachable bool `json:"unreachable,omitempty"` // it does not answer at all
 }
 
@@ -53,7 +53,7 @@ func (r *report) reach(ctx context.Context, covered tablesByPipeline) reach {
 }
 
 func outcome(err error) serverAnswer {
-	return serverAnswer{web.TroubleOf(err), kafkasync.Unreachable(err)}
+	return serverAnswer{api.TroubleOf(err), kafkasync.Unreachable(err)}
 }
 
 // database returns the answer of a pipeline's database. It counts as unreachable if the node's file does not
@@ -62,7 +62,7 @@ func (r *reach) database(pipeline string) serverAnswer {
 	if found, ok := r.Databases[pipeline]; ok {
 		return found
 	}
-	return serverAnswer{web.Trouble{Error: "its file has no pipeline " + pipeline}, true}
+	return serverAnswer{api.Trouble{Error: "its file has no pipeline " + pipeline}, true}
 }
 
 // unreachable names those of the servers of these pipelines that do not answer.

@@ -7,8 +7,8 @@ import (
 	"time"
 
 	"github.com/kafkasync/kafkasync"
+	"github.com/kafkasync/kafkasync/internal/api"
 	"github.com/kafkasync/kafkasync/internal/pipeline"
-	"github.com/kafkasync/kafkasync/internal/web"
 	"github.com/kafkasync/kafkasync/raftstate"
 	"github.com/kafkasync/kafkasync/source"
 )
@@ -22,23 +22,23 @@ const refreshLater = "Once the pipeline streams, a backfill sends the rows of th
 
 // recover gives changes up so that a pipeline can go on. It refuses while the pipeline could go on without a
 // loss.
-func (op *operator) recover(ctx context.Context, o web.Recover) (web.Result, error) {
+func (op *operator) recover(ctx context.Context, o api.Recover) (api.Result, error) {
 	m, err := op.pipeline(o.Pipeline)
 	if err != nil {
-		return web.Result{}, err
+		return api.Result{}, err
 	}
 	if err := checkRecover(o); err != nil {
-		return web.Result{}, err
+		return api.Result{}, err
 	}
 	if o.AdoptSlot && m.slotless {
-		return web.Result{}, refuse(http.StatusBadRequest, fmt.Sprintf("the database of pipeline %s has no slots, so there is none to adopt", m.name), "",
+		return api.Result{}, refuse(http.StatusBadRequest, fmt.Sprintf("the database of pipeline %s has no slots, so there is none to adopt", m.name), "",
 			"to begin anew at the present: kafkasync recover "+m.name+" --new-slot; or at a position that you know: --skip-to POSITION --accept-gap")
 	}
 	cause, err := recoveryCause(m.status.Snapshot(time.Now()), o.AcceptGap)
 	if err != nil {
-		return web.Result{}, err
+		return api.Result{}, err
 	}
-	result := web.Result{Done: true}
+	result := api.Result{Done: true}
 	err = op.submit(ctx, m, func(ctx context.Context, l *raftstate.Lease) error {
 		before := op.state(m.name).Gaps
 		var err error
@@ -56,7 +56,7 @@ func (op *operator) recover(ctx context.Context, o web.Recover) (web.Result, err
 	return result, err
 }
 
-func checkRecover(o web.Recover) error {
+func checkRecover(o api.Recover) error {
 	ways := 0
 	for _, chosen := range []bool{o.NewSlot, o.AdoptSlot, o.SkipTo != ""} {
 		if chosen {
@@ -168,23 +168,23 @@ func skipTo(ctx context.Context, m *managedPipeline, l *raftstate.Lease, to sour
 }
 
 // setPosition moves a pipeline to another place of the log, back or on.
-func (op *operator) setPosition(ctx context.Context, o web.SetPosition) (web.Result, error) {
+func (op *operator) setPosition(ctx context.Context, o api.SetPosition) (api.Result, error) {
 	m, err := op.pipeline(o.Pipeline)
 	if err != nil {
-		return web.Result{}, err
+		return api.Result{}, err
 	}
 	now, to := op.state(m.name).Position, source.Position(o.Position)
 	switch {
 	case to == "":
-		return web.Result{}, refuse(http.StatusBadRequest, "a position is needed", "", "see 'kafkasync position show "+m.name+"' for what one looks like")
+		return api.Result{}, refuse(http.StatusBadRequest, "a position is needed", "", "see 'kafkasync position show "+m.name+"' for what one looks like")
 	case to == now:
-		return web.Result{}, refuse(http.StatusConflict, fmt.Sprintf("pipeline %s stands at %s already", m.name, to), "", "")
+		return api.Result{}, refuse(http.StatusConflict, fmt.Sprintf("pipeline %s stands at %s already", m.name, to), "", "")
 	case o.DryRun:
-		return web.Result{Text: fmt.Sprintf("Pipeline %s, which stands at %s, will be interrupted and go on at %s. "+
+		return api.Result{Text: fmt.Sprintf("Pipeline %s, which stands at %s, will be interrupted and go on at %s. "+
 			"If that lies further back, what is between is published again. If it lies ahead, what is between is not published, "+
 			"and recorded as a gap of each covered table. The server must still hold its log from there on.", m.name, positionText(now), to)}, nil
 	}
-	result := web.Result{Done: true}
+	result := api.Result{Done: true}
 	err = op.submit(ctx, m, func(ctx context.Context, l *raftstate.Lease) error {
 		from, before := l.Position(), op.state(m.name).Gaps
 		skips, err := m.source.Seek(ctx, from, to)

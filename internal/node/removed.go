@@ -10,8 +10,8 @@ import (
 	"time"
 
 	"github.com/kafkasync/kafkasync"
+	"github.com/kafkasync/kafkasync/internal/api"
 	"github.com/kafkasync/kafkasync/internal/pipeline"
-	"github.com/kafkasync/kafkasync/internal/web"
 	"github.com/kafkasync/kafkasync/raftstate"
 	"github.com/kafkasync/kafkasync/source"
 )
@@ -40,11 +40,11 @@ func removedFault(name string) *kafkasync.Fault {
 }
 
 // showRemoved returns removed pipelines as the status shows them.
-func showRemoved(removed []raftstate.Pipeline) (shown []web.Pipeline) {
+func showRemoved(removed []raftstate.Pipeline) (shown []api.Pipeline) {
 	for _, p := range removed {
-		shown = append(shown, web.Pipeline{
+		shown = append(shown, api.Pipeline{
 			Name: p.Name, State: string(pipeline.Stopped), Holder: p.Holder, Epoch: p.Epoch, Position: string(p.Position),
-			LagBytes: -1, LagSeconds: -1, Trouble: web.TroubleOf(removedFault(p.Name)), Tables: tables(p.Covered), Removed: true,
+			LagBytes: -1, LagSeconds: -1, Trouble: api.TroubleOf(removedFault(p.Name)), Tables: tables(p.Covered), Removed: true,
 		})
 	}
 	return shown
@@ -76,10 +76,10 @@ func (n *Node) warnOfRemoved(ctx context.Context) {
 
 // dropRemoved is drop for a pipeline that the file does not name. The Raft state does not hold the address of
 // its server, so the slot is looked for on the servers of the file.
-func (op *operator) dropRemoved(ctx context.Context, o web.Drop, p raftstate.Pipeline) (web.Result, error) {
+func (op *operator) dropRemoved(ctx context.Context, o api.Drop, p raftstate.Pipeline) (api.Result, error) {
 	for _, c := range p.Covered {
-		if err := op.checkOtherNodes(ctx, web.Forget{Pipeline: p.Name, Table: c.Table}); err != nil {
-			return web.Result{}, err
+		if err := op.checkOtherNodes(ctx, api.Forget{Pipeline: p.Name, Table: c.Table}); err != nil {
+			return api.Result{}, err
 		}
 	}
 	heir := op.heirOf(p)
@@ -89,15 +89,15 @@ func (op *operator) dropRemoved(ctx context.Context, o web.Drop, p raftstate.Pip
 		if heir != "" {
 			removed = fmt.Sprintf("Its slot and its publication stay, because pipeline %s reads the slot.", heir)
 		}
-		return web.Result{Text: fmt.Sprintf("Pipeline %s, which stands at %s and is not in the file any more, will be forgotten by the cluster. %s "+
+		return api.Result{Text: fmt.Sprintf("Pipeline %s, which stands at %s and is not in the file any more, will be forgotten by the cluster. %s "+
 			"Topics and consumers stay as they are.", p.Name, positionText(p.Position), removed)}, nil
 	}
 	if err := op.requireLeading(); err != nil {
-		return web.Result{}, err
+		return api.Result{}, err
 	}
 	ctx, cancel := context.WithTimeoutCause(ctx, orderLimit, errLate)
 	defer cancel()
-	result := web.Result{Done: true}
+	result := api.Result{Done: true}
 	err := op.hold(ctx, p.Name, func(ctx context.Context, l *raftstate.Lease) error {
 		if heir != "" {
 			result.Text = fmt.Sprintf("Pipeline %s was dropped. Its slot and its publication stay, because pipeline %s reads the slot.", p.Name, heir)
@@ -115,7 +115,7 @@ func (op *operator) dropRemoved(ctx context.Context, o web.Drop, p raftstate.Pip
 		return op.dropState(ctx, p.Name, l, &result)
 	})
 	if errors.Is(err, raftstate.ErrHeld) {
-		return web.Result{}, refuse(http.StatusConflict, errBusy.Error(), "", "try again in a moment")
+		return api.Result{}, refuse(http.StatusConflict, errBusy.Error(), "", "try again in a moment")
 	}
 	return result, err
 }
@@ -237,7 +237,7 @@ func (op *operator) markDropped(pipeline string) bool {
 
 // dropState makes the cluster forget a pipeline. All nodes are told before, so that none begins it anew, also if this one ends in between.
 // The result names those that could not be told.
-func (op *operator) dropState(ctx context.Context, pipeline string, l *raftstate.Lease, result *web.Result) error {
+func (op *operator) dropState(ctx context.Context, pipeline string, l *raftstate.Lease, result *api.Result) error {
 	op.markDropped(pipeline)
 	var silent []string
 	for id, r := range survey[bool](ctx, op.peers, others(op.peers.Status()), askDropped, pipeline) {

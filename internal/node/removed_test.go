@@ -6,8 +6,8 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/kafkasync/kafkasync/internal/api"
 	"github.com/kafkasync/kafkasync/internal/pipeline"
-	"github.com/kafkasync/kafkasync/internal/web"
 	"github.com/kafkasync/kafkasync/source"
 	"github.com/kafkasync/kafkasync/source/sourcetest"
 )
@@ -37,8 +37,8 @@ func TestARenamedPipelineHasAGapFromWhereTheOldOneEndedAndTheOldOneIsNamedUntilI
 	if got := missed(); !reflect.DeepEqual(got, want) {
 		t.Errorf("got the gaps %+v, want %+v", got, want)
 	}
-	listed := func() map[string]web.Pipeline {
-		all := map[string]web.Pipeline{}
+	listed := func() map[string]api.Pipeline {
+		all := map[string]api.Pipeline{}
 		for _, p := range w.report().Status(t.Context()).Pipelines {
 			all[p.Name] = p
 		}
@@ -50,13 +50,13 @@ func TestARenamedPipelineHasAGapFromWhereTheOldOneEndedAndTheOldOneIsNamedUntilI
 	if all := w.report().figures(); !all["shop"].Removed || all["store"].Removed {
 		t.Errorf("got the metrics %+v, want the old pipeline, and only that, as removed", all)
 	}
-	if got := w.order(t, web.Drop{Pipeline: "shop", DryRun: true}); got.Done || w.state("shop").Position != "memory:1" {
+	if got := w.order(t, api.Drop{Pipeline: "shop", DryRun: true}); got.Done || w.state("shop").Position != "memory:1" {
 		t.Errorf("got %+v, want a plan", got)
 	}
 	w.log.left = []string{"DROP PUBLICATION p;"}
 	f := newFleet(map[string][]string{"b": nil}) // its file still has the old pipeline
 	w.peers = together{w.raft, view{f, "b"}}
-	if got := w.order(t, web.Drop{Pipeline: "shop"}); !got.Done || !reflect.DeepEqual(got.Left, w.log.left) || got.Text != "Pipeline shop was dropped." {
+	if got := w.order(t, api.Drop{Pipeline: "shop"}); !got.Done || !reflect.DeepEqual(got.Left, w.log.left) || got.Text != "Pipeline shop was dropped." {
 		t.Errorf("got %+v, want it dropped, and what is left to do", got)
 	}
 	if err := f.nodes["b"].pipelines[0].supervisor.dropped.refusal("shop", recalled{}); err == nil {
@@ -85,7 +85,7 @@ func TestTheSlotOfARemovedPipelineStaysIfARenamedOneReadsIt(t *testing.T) {
 	w.start(t)
 	w.until(t, pipeline.Streaming)
 	for _, dry := range []bool{true, false} {
-		got := w.order(t, web.Drop{Pipeline: "shop", DryRun: dry})
+		got := w.order(t, api.Drop{Pipeline: "shop", DryRun: dry})
 		if got.Done == dry || got.Left != nil || !strings.Contains(got.Text, "stay, because pipeline store reads the slot") {
 			t.Errorf("got %+v, want the slot left alone", got)
 		}

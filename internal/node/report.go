@@ -6,8 +6,8 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/kafkasync/kafkasync/internal/api"
 	"github.com/kafkasync/kafkasync/internal/pipeline"
-	"github.com/kafkasync/kafkasync/internal/web"
 	"github.com/kafkasync/kafkasync/raftstate"
 	"github.com/kafkasync/kafkasync/source"
 )
@@ -32,7 +32,7 @@ type report struct {
 func (r *report) Ready() error { return r.ready() }
 
 // History is described at web.Reporter.
-func (r *report) History() map[string][]web.Minute { return r.history.lastHour() }
+func (r *report) History() map[string][]api.Minute { return r.history.lastHour() }
 
 // snapshots returns the state of each pipeline, in the order of r.pipelines. The lag is not known unless this node leads: one that lost
 // leadership between two runs would report what it measured until then, as if the pipeline had stood still since.
@@ -64,8 +64,8 @@ func (r *report) self() selfReport {
 
 // local returns the status as this node knows it without asking others: the Raft state as far as it has
 // applied it, and the state of its own runs.
-func (r *report) local(state raftstate.Status) web.Status {
-	status := web.Status{Cluster: web.Cluster{ID: state.ClusterID, Leader: state.Leader}}
+func (r *report) local(state raftstate.Status) api.Status {
+	status := api.Status{Cluster: api.Cluster{ID: state.ClusterID, Leader: state.Leader}}
 	remembered := make(map[string]raftstate.Pipeline)
 	for _, p := range state.Pipelines {
 		remembered[p.Name] = p
@@ -78,13 +78,13 @@ func (r *report) local(state raftstate.Status) web.Status {
 		if state == pipeline.Paused {
 			state = pipeline.Waiting // see web.Pipeline.PausedSince
 		}
-		shown := web.Pipeline{
+		shown := api.Pipeline{
 			Name: s.Name, State: string(state), PausedSince: timeOrNil(p.Paused), Holder: p.Holder, Epoch: p.Epoch,
 			Position: string(p.Position), LagBytes: s.LagBytes, LagSeconds: s.LagSeconds,
-			Trouble: web.TroubleOf(s.Err), Tables: tables(p.Covered), Uncovered: uncovered(r.pipelines[i].source),
+			Trouble: api.TroubleOf(s.Err), Tables: tables(p.Covered), Uncovered: uncovered(r.pipelines[i].source),
 		}
-		if t := s.Transaction; t.Rows >= web.LargeTransaction && s.LagBytes != 0 {
-			shown.Transaction = &web.Transaction{Rows: t.Rows, Committed: t.Committed.UTC()}
+		if t := s.Transaction; t.Rows >= api.LargeTransaction && s.LagBytes != 0 {
+			shown.Transaction = &api.Transaction{Rows: t.Rows, Committed: t.Committed.UTC()}
 		}
 		shown.Topics, shown.TouchesOnly = destinations(r.pipelines[i].router, shown.Tables)
 		shown.RefusedSchemas = r.pipelines[i].schemas.refusals()
@@ -105,7 +105,7 @@ func timeOrNil(t time.Time) *time.Time {
 }
 
 // storeFigures returns the stores for the metrics; none unless this node leads.
-func (r *report) storeFigures() []web.Store {
+func (r *report) storeFigures() []api.Store {
 	state := r.peers.Status()
 	if !leading(state) {
 		return nil
@@ -116,19 +116,19 @@ func (r *report) storeFigures() []web.Store {
 }
 
 // measured returns the delays as the metrics show them.
-func (r *report) measured() []web.Delayed { return r.delays.metrics() }
+func (r *report) measured() []api.Delayed { return r.delays.metrics() }
 
 // lacksChanges reports whether a gap lacks changes. The rows from before a first start lack none.
 func lacksChanges(g source.Gap) bool { return g.Cause != source.Existing }
 
 // figures returns, by pipeline, the metrics that do not come from its runs.
-func (r *report) figures() map[string]web.Figures {
-	all := make(map[string]web.Figures)
+func (r *report) figures() map[string]api.Figures {
+	all := make(map[string]api.Figures)
 	state := r.peers.Status()
 	for _, m := range r.pipelines {
 		// A node that does not lead any more has only an old value.
 		if leading(state) {
-			all[m.name] = web.Figures{RetainedBytes: m.source.RetainedBytes()}
+			all[m.name] = api.Figures{RetainedBytes: m.source.RetainedBytes()}
 		}
 	}
 	for _, p := range state.Pipelines {

@@ -11,14 +11,15 @@ import (
 	"time"
 
 	"github.com/kafkasync/kafkasync"
+	"github.com/kafkasync/kafkasync/internal/api"
+	"github.com/kafkasync/kafkasync/internal/human"
 	"github.com/kafkasync/kafkasync/internal/pipeline"
-	"github.com/kafkasync/kafkasync/internal/web"
 	"github.com/kafkasync/kafkasync/raftstate"
 )
 
 // Status returns the status of the whole cluster, as its leader sees it. If no leader answers, it is the
 // status as far as this node knows it, and the errors of the pipelines say so.
-func (r *report) Status(ctx context.Context) web.Status {
+func (r *report) Status(ctx context.Context) api.Status {
 	asking, cancel := context.WithTimeout(ctx, leaderLimit)
 	defer cancel()
 	for {
@@ -37,7 +38,7 @@ func (r *report) Status(ctx context.Context) web.Status {
 }
 
 // clusterStatus returns the status of the cluster. It is called on the leader.
-func (r *report) clusterStatus(ctx context.Context) web.Status {
+func (r *report) clusterStatus(ctx context.Context) api.Status {
 	state := r.peers.Status()
 	status := r.local(state)
 	r.stores.addTo(&status)
@@ -47,7 +48,7 @@ func (r *report) clusterStatus(ctx context.Context) web.Status {
 
 // leaderlessStatus returns the status of the cluster when this node does not lead and no leader answers. Such
 // a node does not know whether the pipelines run, so it shows all of them as waiting or starting.
-func (r *report) leaderlessStatus(ctx context.Context, asked string, cause error) web.Status {
+func (r *report) leaderlessStatus(ctx context.Context, asked string, cause error) api.Status {
 	state := r.peers.Status()
 	state.Leader = ""
 	status := r.local(state)
@@ -66,13 +67,13 @@ func (r *report) leaderlessStatus(ctx context.Context, asked string, cause error
 	}
 	for i := range status.Pipelines {
 		p := &status.Pipelines[i]
-		p.State, p.Trouble, p.LagBytes, p.LagSeconds = string(shows), web.TroubleOf(fault), -1, -1
+		p.State, p.Trouble, p.LagBytes, p.LagSeconds = string(shows), api.TroubleOf(fault), -1, -1
 	}
 	return status
 }
 
 // noLeader returns an error that says whether the nodes that answer can elect a leader, with a fix.
-func noLeader(id, asked string, nodes []web.Node, cause error) *kafkasync.Fault {
+func noLeader(id, asked string, nodes []api.Node, cause error) *kafkasync.Fault {
 	var answer, silent []string
 	for _, n := range nodes {
 		switch {
@@ -104,7 +105,7 @@ func noLeader(id, asked string, nodes []web.Node, cause error) *kafkasync.Fault 
 }
 
 // addNodes asks the nodes for their state, and adds it and their delays to the status.
-func (r *report) addNodes(ctx context.Context, status *web.Status, state raftstate.Status) {
+func (r *report) addNodes(ctx context.Context, status *api.Status, state raftstate.Status) {
 	replies := survey[selfReport](ctx, r.peers, others(state), askSelf, nil)
 	if leading(state) && !state.Backfilled {
 		delayClosing(status.Gaps, backfillsUnread(replies))
@@ -120,22 +121,22 @@ func (r *report) addNodes(ctx context.Context, status *web.Status, state raftsta
 			m.Role = "follower" // it was the leader, and does not answer
 		}
 		reply, asked := replies[m.ID]
-		node := web.Node{ID: m.ID, Address: cmp.Or(reply.answer.Address, r.listed[m.ID]), Raft: m.Address, Role: m.Role}
+		node := api.Node{ID: m.ID, Address: cmp.Or(reply.answer.Address, r.listed[m.ID]), Raft: m.Address, Role: m.Role}
 		switch {
 		case !asked:
-			node.Trouble = web.TroubleOf(notJoined(m.ID))
+			node.Trouble = api.TroubleOf(notJoined(m.ID))
 		case reply.err != nil:
-			node.Trouble = web.TroubleOf(silent(m, reply.err))
+			node.Trouble = api.TroubleOf(silent(m, reply.err))
 		default:
 			node.Reachable, node.Behind = true, committed-min(committed, reply.answer.Applied)
 			if lacks := reply.answer.Lacks; len(lacks) > 0 && len(state.Nodes) > 1 { // the errors of its pipelines say it if the node is alone
-				node.Trouble = web.TroubleOf(&kafkasync.Fault{
+				node.Trouble = api.TroubleOf(&kafkasync.Fault{
 					What: fmt.Sprintf("its file does not mention %s, which is covered: it hands leadership over to a node whose file does", lacks),
 					Fix:  "start it with the file of the others; or, if that is not wanted any more, see kafkasync table forget --help and kafkasync pipeline drop --help",
 				})
 			}
 			if m.ID == state.ID && leading(state) && node.Error == "" {
-				node.Trouble = web.TroubleOf(r.notAdded(state.Nodes))
+				node.Trouble = api.TroubleOf(r.notAdded(state.Nodes))
 			}
 			if m.Role == "follower" && reply.answer.Role != "leader" {
 				node.Role = reply.answer.Role
@@ -196,7 +197,7 @@ func (r *report) notAdded(members []raftstate.Member) error {
 		}
 	}
 	return &kafkasync.Fault{
-		What: fmt.Sprintf("its file lists %d nodes, but the cluster has %d: it lacks %s", len(r.peersListed), len(members), web.Joined(ids, len(ids))),
+		What: fmt.Sprintf("its file lists %d nodes, but the cluster has %d: it lacks %s", len(r.peersListed), len(members), human.Joined(ids, len(ids))),
 		Fix:  strings.Join(commands, " && ") + "; or take what is not wanted out of cluster.nodes, and start this node again",
 	}
 }

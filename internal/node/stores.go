@@ -12,11 +12,11 @@ import (
 	"time"
 
 	"github.com/kafkasync/kafkasync/config"
+	"github.com/kafkasync/kafkasync/internal/api"
 	"github.com/kafkasync/kafkasync/internal/backfill"
 	"github.com/kafkasync/kafkasync/internal/pipeline"
 	"github.com/kafkasync/kafkasync/internal/store/record"
 	"github.com/kafkasync/kafkasync/internal/wait"
-	"github.com/kafkasync/kafkasync/internal/web"
 )
 
 // storeRecords keeps the records of the stores in the Raft state. It is implemented by *raftstate.Node.
@@ -133,24 +133,24 @@ func (s *stores) change(ctx context.Context, name string, edit func(*record.Reco
 }
 
 // reportStore answers the report of a process.
-func (op *operator) reportStore(ctx context.Context, o web.ReportStore) (web.Result, error) {
+func (op *operator) reportStore(ctx context.Context, o api.ReportStore) (api.Result, error) {
 	var r record.Report
 	if err := json.Unmarshal(o.Report, &r); err != nil {
-		return web.Result{}, fmt.Errorf("reading the report of store %s: %w", o.Store, err)
+		return api.Result{}, fmt.Errorf("reading the report of store %s: %w", o.Store, err)
 	}
 	m, err := op.pipeline(r.Definition.Pipeline)
 	if err != nil {
-		return web.Result{}, err
+		return api.Result{}, err
 	}
 	if err := cmp.Or(op.requireLeading(), op.stores.records.Ready()); err != nil { // before that, the record may be an old one
-		return web.Result{}, err
+		return api.Result{}, err
 	}
 	answer, err := op.stores.answer(ctx, o.Store, &r, m)
 	if err != nil {
-		return web.Result{}, err
+		return api.Result{}, err
 	}
 	answer.Position = op.state(m.name).Position
-	var result web.Result
+	var result api.Result
 	result.Answer, err = json.Marshal(answer)
 	return result, err
 }

@@ -9,9 +9,10 @@ import (
 
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/consumer"
+	"github.com/kafkasync/kafkasync/internal/api"
 	"github.com/kafkasync/kafkasync/internal/backfill"
+	"github.com/kafkasync/kafkasync/internal/human"
 	"github.com/kafkasync/kafkasync/internal/store/record"
-	"github.com/kafkasync/kafkasync/internal/web"
 	"github.com/kafkasync/kafkasync/sink/kafka"
 	"github.com/kafkasync/kafkasync/source"
 )
@@ -88,7 +89,7 @@ func (s *stores) orderRows(ctx context.Context, name string, f *record.Fill, m *
 	if err := backfillsReady(ctx, m); err != nil {
 		return err
 	}
-	started, err := m.startAll(ctx, []string{f.Definition.Table}, web.StartBackfill{For: record.Group(s.cfg.Name, name, f.Name)})
+	started, err := m.startAll(ctx, []string{f.Definition.Table}, api.StartBackfill{For: record.Group(s.cfg.Name, name, f.Name)})
 	if err == nil {
 		f.Backfill = started[0].ID
 	}
@@ -130,7 +131,7 @@ func (s *stores) watch(ctx context.Context, name string, f *record.Fill, before 
 	case b.State != backfill.Done:
 		fault.Fix = "kafkasync store rebuild " + name
 	case f.Definition.InPlace && !f.Definition.Queue && !f.Adopt && 2*b.Rows < before: // its sweep would delete what the applications read
-		fault.What = fmt.Sprintf("%s has %s rows and had %s, so the other documents are not deleted yet", table, web.Grouped(b.Rows), web.Grouped(before))
+		fault.What = fmt.Sprintf("%s has %s rows and had %s, so the other documents are not deleted yet", table, human.Grouped(b.Rows), human.Grouped(before))
 		fault.Fix = "if the rows are gone for good, or once they are back: kafkasync store rebuild " + name
 	default:
 		f.Stage = record.Sent

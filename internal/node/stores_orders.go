@@ -10,60 +10,60 @@ import (
 	"slices"
 	"time"
 
+	"github.com/kafkasync/kafkasync/internal/api"
 	"github.com/kafkasync/kafkasync/internal/store/record"
 	"github.com/kafkasync/kafkasync/internal/typo"
-	"github.com/kafkasync/kafkasync/internal/web"
 )
 
 // storeOrder is an operator's order about a store that the cluster remembers.
 type storeOrder struct {
-	web.SteerStore
+	api.SteerStore
 	op     *operator
 	known  record.Record
 	living []record.Report
 }
 
 // steerStore carries out an order about a store. All but drop only change its record, and a process does the rest.
-func (op *operator) steerStore(ctx context.Context, o web.SteerStore) (web.Result, error) {
+func (op *operator) steerStore(ctx context.Context, o api.SteerStore) (api.Result, error) {
 	if err := op.requireLeading(); err != nil {
-		return web.Result{}, err
+		return api.Result{}, err
 	}
 	all := op.stores.records.Stores()
 	if all[o.Store] == "" {
 		names := slices.Sorted(maps.Keys(all))
 		fix := "a store is known once 'kafkasync stores' has run with it: 'kafkasync store list' shows them"
-		return web.Result{}, refuse(http.StatusNotFound, "there is no store "+o.Store, "", typo.Fix(o.Store, names, fix))
+		return api.Result{}, refuse(http.StatusNotFound, "there is no store "+o.Store, "", typo.Fix(o.Store, names, fix))
 	}
 	h, living := op.stores.of(o.Store, nil)
 	h.changing.Lock()
 	defer h.changing.Unlock()
 	known, err := recordOf(op.stores.records.Stores()[o.Store])
 	if err != nil || known.Newest() == nil {
-		return web.Result{}, cmp.Or(err, refuse(http.StatusNotFound, "store "+o.Store+" was dropped", "", ""))
+		return api.Result{}, cmp.Or(err, refuse(http.StatusNotFound, "store "+o.Store+" was dropped", "", ""))
 	}
 	order := &storeOrder{o, op, known, living}
-	do := map[string]func(context.Context) (web.Result, error){
+	do := map[string]func(context.Context) (api.Result, error){
 		"rebuild": order.rebuild, "verify": order.verify, "retry": order.retry, "adopt": order.adopt, "drop": order.drop,
 	}[o.Do]
 	if do == nil {
-		return web.Result{}, refuse(http.StatusBadRequest, fmt.Sprintf("a store cannot be told to %q", o.Do), "", "say rebuild, verify, retry, adopt or drop")
+		return api.Result{}, refuse(http.StatusBadRequest, fmt.Sprintf("a store cannot be told to %q", o.Do), "", "say rebuild, verify, retry, adopt or drop")
 	}
 	return do(ctx)
 }
 
 // done stores a change of the record, unless the order is a dry run.
-func (o *storeOrder) done(ctx context.Context, text string, edit func(*record.Record)) (web.Result, error) {
+func (o *storeOrder) done(ctx context.Context, text string, edit func(*record.Record)) (api.Result, error) {
 	if o.DryRun {
-		return web.Result{Text: text}, nil
+		return api.Result{Text: text}, nil
 	}
 	if len(o.living) == 0 && o.Do != "drop" {
 		text += " No process keeps the store now: it begins once 'kafkasync stores' runs."
 	}
 	_, err := o.op.stores.change(ctx, o.Store, edit)
-	return web.Result{Done: err == nil, Text: text}, err
+	return api.Result{Done: err == nil, Text: text}, err
 }
 
-func (o *storeOrder) rebuild(ctx context.Context) (web.Result, error) {
+func (o *storeOrder) rebuild(ctx context.Context) (api.Result, error) {
 	text := "Store %s is filled into a new index. Searches go to the present one, which stays current, until the new one is complete."
 	if d := &o.known.Newest().Definition; d.Queue {
 		text = "The consumers of store %s get the ids of all rows again."
@@ -77,13 +77,13 @@ func (o *storeOrder) rebuild(ctx context.Context) (web.Result, error) {
 	})
 }
 
-func (o *storeOrder) verify(ctx context.Context) (web.Result, error) {
+func (o *storeOrder) verify(ctx context.Context) (api.Result, error) {
 	switch {
 	case len(o.living) > 0 && !o.living[0].Verifiable:
-		return web.Result{}, refuse(http.StatusConflict, "the documents of store "+o.Store+" cannot be read back from its target", "",
+		return api.Result{}, refuse(http.StatusConflict, "the documents of store "+o.Store+" cannot be read back from its target", "",
 			"to send all of them again: kafkasync store rebuild "+o.Store)
 	case o.known.Served == nil:
-		return web.Result{}, refuse(http.StatusConflict, "store "+o.Store+" is still being filled", "", "try again once 'kafkasync store list' shows that it follows its table")
+		return api.Result{}, refuse(http.StatusConflict, "store "+o.Store+" is still being filled", "", "try again once 'kafkasync store list' shows that it follows its table")
 	}
 	id := 0
 	result, err := o.done(ctx, fmt.Sprintf("Store %s is compared with its query. 'kafkasync store list' shows the result.", o.Store), func(r *record.Record) {
@@ -94,7 +94,7 @@ func (o *storeOrder) verify(ctx context.Context) (web.Result, error) {
 }
 
 // retry has the refused documents loaded again. If a fill does not list all of them, it forgets those that it lists: see resendRefused.
-func (o *storeOrder) retry(ctx context.Context) (web.Result, error) {
+func (o *storeOrder) retry(ctx context.Context) (api.Result, error) {
 	text := fmt.Sprintf("Store %s has no refused documents.", o.Store)
 	for _, f := range o.known.Fills() {
 		switch {
@@ -113,9 +113,9 @@ func (o *storeOrder) retry(ctx context.Context) (web.Result, error) {
 	})
 }
 
-func (o *storeOrder) adopt(ctx context.Context) (web.Result, error) {
+func (o *storeOrder) adopt(ctx context.Context) (api.Result, error) {
 	if next := o.known.Next; next == nil || next.Definition.InPlace {
-		return web.Result{}, refuse(http.StatusConflict, "store "+o.Store+" has no new index that could take the place of another", "", "'kafkasync store list' shows what it does")
+		return api.Result{}, refuse(http.StatusConflict, "store "+o.Store+" has no new index that could take the place of another", "", "'kafkasync store list' shows what it does")
 	}
 	text := fmt.Sprintf("Once the new index of store %s is complete, it takes the place of whatever is searched now, however many documents either has. "+
 		"An index that has the very name of index: in the file is deleted then.", o.Store)
@@ -127,9 +127,9 @@ func (o *storeOrder) adopt(ctx context.Context) (web.Result, error) {
 }
 
 // drop forgets a store that has left the file. Nobody knows the address of its target any more, so the documents stay.
-func (o *storeOrder) drop(ctx context.Context) (web.Result, error) {
+func (o *storeOrder) drop(ctx context.Context) (api.Result, error) {
 	if len(o.living) > 0 || o.op.stores.inFile(o.Store) {
-		return web.Result{}, refuse(http.StatusConflict, "store "+o.Store+" is still in the file of this node, or of a process that runs", "",
+		return api.Result{}, refuse(http.StatusConflict, "store "+o.Store+" is still in the file of this node, or of a process that runs", "",
 			"take it out of the file, and start the nodes and 'kafkasync stores' again")
 	}
 	fills := o.known.Former

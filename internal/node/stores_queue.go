@@ -5,20 +5,20 @@ import (
 	"time"
 
 	"github.com/kafkasync/kafkasync"
+	"github.com/kafkasync/kafkasync/internal/api"
 	"github.com/kafkasync/kafkasync/internal/store/record"
-	"github.com/kafkasync/kafkasync/internal/web"
 )
 
 // unseenDeletes returns a warning, for a day, if the consumers of a queue may have missed deletes. They get the ids of all rows that exist again,
 // but nothing can make them look for the rows that are gone. f is the newest fill of a store, or nil.
-func unseenDeletes(f *record.Fill, repairs []web.Repair, now time.Time) []kafkasync.Fault {
+func unseenDeletes(f *record.Fill, repairs []api.Repair, now time.Time) []kafkasync.Fault {
 	if f == nil || !f.Definition.Queue {
 		return nil
 	}
 	const shownFor = 24 * time.Hour // like the repairs
 	var what string
 	switch d := &f.Definition; {
-	case slices.ContainsFunc(repairs, func(r web.Repair) bool { return r.Pipeline == d.Pipeline && r.Table == d.Table }):
+	case slices.ContainsFunc(repairs, func(r api.Repair) bool { return r.Pipeline == d.Pipeline && r.Table == d.Table }):
 		what = d.Table + " had a gap, and rows that were deleted in it have no entry"
 	case f.Why != "" && now.Sub(f.Began()) < shownFor:
 		what = "it began anew at " + f.Began().Format("2006-01-02 15:04 UTC") + ", because " + f.Why + "; rows that were deleted before that may have no entry"

@@ -6,17 +6,17 @@ import (
 	"testing"
 	"time"
 
+	"github.com/kafkasync/kafkasync/internal/api"
 	"github.com/kafkasync/kafkasync/internal/store/record"
-	"github.com/kafkasync/kafkasync/internal/web"
 )
 
 func TestAQueueIsWarnedOfDeletesThatItMayHaveMissed(t *testing.T) {
 	began := time.Date(2026, 11, 21, 10, 30, 0, 0, time.UTC)
-	gap, elsewhere := []web.Repair{{Pipeline: "shop", Table: "public.t"}}, []web.Repair{{Pipeline: "shop", Table: "public.other"}}
+	gap, elsewhere := []api.Repair{{Pipeline: "shop", Table: "public.t"}}, []api.Repair{{Pipeline: "shop", Table: "public.other"}}
 	for name, test := range map[string]struct {
 		queue   bool
 		why     string
-		repairs []web.Repair
+		repairs []api.Repair
 		after   time.Duration
 		want    string
 	}{

@@ -9,9 +9,9 @@ import (
 
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/config"
+	"github.com/kafkasync/kafkasync/internal/api"
 	"github.com/kafkasync/kafkasync/internal/pipeline"
 	"github.com/kafkasync/kafkasync/internal/store/record"
-	"github.com/kafkasync/kafkasync/internal/web"
 )
 
 func (s *stores) inFile(name string) bool {
@@ -20,16 +20,16 @@ func (s *stores) inFile(name string) bool {
 
 // addTo adds the stores of the file and those that the cluster remembers to the status of the leader. Their consumer groups leave the list of
 // the consumers: the stores say how far they are.
-func (s *stores) addTo(status *web.Status) {
-	records, shown := s.records.Stores(), map[string]web.Store{}
+func (s *stores) addTo(status *api.Status) {
+	records, shown := s.records.Stores(), map[string]api.Store{}
 	for name := range records {
-		shown[name] = web.Store{Name: name}
+		shown[name] = api.Store{Name: name}
 	}
 	for _, one := range s.cfg.Stores {
-		shown[one.Name] = web.Store{Name: one.Name, Pipeline: one.Pipeline, Table: one.Table}
+		shown[one.Name] = api.Store{Name: one.Name, Pipeline: one.Pipeline, Table: one.Table}
 	}
 	if s.cfg.StoresProblem != nil && len(shown) == 0 {
-		shown[""] = web.Store{}
+		shown[""] = api.Store{}
 	}
 	for _, name := range slices.Sorted(maps.Keys(shown)) {
 		one := shown[name]
@@ -37,7 +37,7 @@ func (s *stores) addTo(status *web.Status) {
 		s.show(&one, &known, err)
 		one.Warnings = slices.Concat(one.Warnings, unseenDeletes(known.Newest(), status.Repairs, time.Now()))
 		showPipeline(&one, status.Pipelines)
-		status.Consumers = slices.DeleteFunc(slices.Clone(status.Consumers), func(c web.Consumer) bool {
+		status.Consumers = slices.DeleteFunc(slices.Clone(status.Consumers), func(c api.Consumer) bool {
 			// The processes know only the messages in their hands, and one that reaches no node tells nothing at all.
 			if known.Served != nil && c.Group == record.Group(s.cfg.Name, name, known.Served.Name) && c.IdleSeconds > 0 {
 				one.BehindSeconds = max(one.BehindSeconds, c.IdleSeconds)
@@ -52,8 +52,8 @@ func (s *stores) addTo(status *web.Status) {
 }
 
 // showPipeline adds what the processes of a store cannot know: to them, a pipeline that publishes nothing looks like a table that nobody changes.
-func showPipeline(one *web.Store, pipelines []web.Pipeline) {
-	i := slices.IndexFunc(pipelines, func(p web.Pipeline) bool { return p.Name == one.Pipeline })
+func showPipeline(one *api.Store, pipelines []api.Pipeline) {
+	i := slices.IndexFunc(pipelines, func(p api.Pipeline) bool { return p.Name == one.Pipeline })
 	if i < 0 {
 		return
 	}
@@ -62,15 +62,15 @@ func showPipeline(one *web.Store, pipelines []web.Pipeline) {
 		one.BehindSeconds = max(one.BehindSeconds, p.LagSeconds)
 	}
 	if one.Fault == nil && (p.State == string(pipeline.Waiting) || p.State == string(pipeline.Stopped)) {
-		one.State = web.StoreWaiting
-		one.Trouble = web.TroubleOf(&kafkasync.Fault{
+		one.State = api.StoreWaiting
+		one.Trouble = api.TroubleOf(&kafkasync.Fault{
 			What: fmt.Sprintf("its pipeline %s is %s, so no change reaches it", p.Name, p.Shown()), Fix: "kafkasync status # says why",
 		})
 	}
 }
 
 // totalOf returns about how many rows a fill gets; -1 while that is not known.
-func totalOf(all []web.Backfill, f *record.Fill) int64 {
+func totalOf(all []api.Backfill, f *record.Fill) int64 {
 	for i := range all {
 		b := &all[i]
 		if b.ID == f.Backfill || f.Backfill == 0 && b.Why == "gap" && b.Pipeline == f.Definition.Pipeline && b.Table == f.Definition.Table {
@@ -84,7 +84,7 @@ func totalOf(all []web.Backfill, f *record.Fill) int64 {
 }
 
 // show completes the status of one store. unread is why its record cannot be read, or nil.
-func (s *stores) show(one *web.Store, known *record.Record, unread error) {
+func (s *stores) show(one *api.Store, known *record.Record, unread error) {
 	h, living := s.of(one.Name, nil)
 	s.mu.Lock()
 	trouble := cmp.Or(unread, h.trouble)
@@ -107,7 +107,7 @@ func (s *stores) show(one *web.Store, known *record.Record, unread error) {
 	case s.cfg.StoresProblem != nil:
 		trouble = &kafkasync.Fault{What: "something is wrong under stores: in the file", Fix: "kafkasync check # says what"}
 	case !s.heardAll():
-		one.State = web.StoreStarting
+		one.State = api.StoreStarting
 	case s.inFile(one.Name):
 		trouble = &kafkasync.Fault{What: "no process keeps it", Fix: "start one with 'kafkasync stores'; if one runs, look at its log"}
 	default:
@@ -115,7 +115,7 @@ func (s *stores) show(one *web.Store, known *record.Record, unread error) {
 		trouble = &kafkasync.Fault{What: "it is not in the file any more, and its documents become stale", Fix: "put it back; or: kafkasync store drop " + one.Name}
 	}
 	if trouble != nil {
-		one.State, one.Trouble = web.StoreWaiting, web.TroubleOf(trouble)
+		one.State, one.Trouble = api.StoreWaiting, api.TroubleOf(trouble)
 	}
 }
 
@@ -140,8 +140,8 @@ func staleness(name string, known *record.Record) error {
 }
 
 // showFills adds what the record and the processes know of the fills.
-func showFills(one *web.Store, known *record.Record, living []record.Report) {
-	one.State = web.StoreStarting
+func showFills(one *api.Store, known *record.Record, living []record.Report) {
+	one.State = api.StoreStarting
 	if newest := known.Newest(); newest != nil {
 		one.Pipeline, one.Table = newest.Definition.Pipeline, newest.Definition.Table
 	}
@@ -157,10 +157,10 @@ func showFills(one *web.Store, known *record.Record, living []record.Report) {
 			one.Refused, one.MoreRefused = f.Refused, f.MoreRefused
 		}
 		if f == known.Next {
-			one.State, one.Filling = web.StoreFilling, &web.StoreFill{Why: f.Why, Documents: p.Documents}
+			one.State, one.Filling = api.StoreFilling, &api.StoreFill{Why: f.Why, Documents: p.Documents}
 			continue
 		}
-		one.State = web.StoreFollowing
+		one.State = api.StoreFollowing
 		if v := known.Verification; v != nil && !v.Began.IsZero() {
 			one.Verification = v
 			v.Checked = max(v.Checked, p.Checked)

@@ -13,10 +13,11 @@ import (
 
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/config"
+	"github.com/kafkasync/kafkasync/internal/api"
 	"github.com/kafkasync/kafkasync/internal/backfill"
 	"github.com/kafkasync/kafkasync/internal/pipeline"
+	"github.com/kafkasync/kafkasync/internal/status/health"
 	"github.com/kafkasync/kafkasync/internal/store/record"
-	"github.com/kafkasync/kafkasync/internal/web"
 )
 
 // noRecords is a cluster that has never had a store.
@@ -63,7 +64,7 @@ func fileWith(query string) record.Definition {
 func (w *storeWorld) hears(r record.Report) record.Answer {
 	w.t.Helper()
 	text, err := json.Marshal(r)
-	result, failed := w.Operate(w.t.Context(), web.ReportStore{Store: "search", Report: text})
+	result, failed := w.Operate(w.t.Context(), api.ReportStore{Store: "search", Report: text})
 	var answer record.Answer
 	if err := errors.Join(err, failed, json.Unmarshal(result.Answer, &answer)); err != nil {
 		w.t.Fatal(err)
@@ -85,16 +86,16 @@ func (w *storeWorld) edit(change func(*record.Record)) {
 	}
 }
 
-func (w *storeWorld) shown(consumers ...web.Consumer) web.Store {
-	status := web.Status{Consumers: consumers}
+func (w *storeWorld) shown(consumers ...api.Consumer) api.Store {
+	status := api.Status{Consumers: consumers}
 	w.stores.addTo(&status)
 	return status.Stores[0]
 }
 
 func (w *storeWorld) says(want string) {
 	w.t.Helper()
-	if got := w.shown(); !strings.Contains(fmt.Sprint(got.State, got.Problems()), want) {
-		w.t.Errorf("got %s %v, want %q", got.State, got.Problems(), want)
+	if got := w.shown(); !strings.Contains(fmt.Sprint(got.State, health.ProblemsOf(&got)), want) {
+		w.t.Errorf("got %s %v, want %q", got.State, health.ProblemsOf(&got), want)
 	}
 }
 
@@ -138,7 +139,7 @@ func TestAStoreIsNoFresherThanItsPipeline(t *testing.T) {
 	w := newStoreWorld(t)
 	w.newest("1", "old")
 	for state, want := range map[string]string{"streaming": "filling 40", "stopped": "waiting 40", "waiting": "waiting 40"} {
-		status := web.Status{Pipelines: []web.Pipeline{{Name: "other", State: "stopped", LagSeconds: 90}, {Name: "shop", State: state, LagSeconds: 40}}}
+		status := api.Status{Pipelines: []api.Pipeline{{Name: "other", State: "stopped", LagSeconds: 90}, {Name: "shop", State: state, LagSeconds: 40}}}
 		w.stores.addTo(&status)
 		if got := status.Stores[0]; fmt.Sprint(got.State, " ", got.BehindSeconds) != want {
 			t.Errorf("beside a pipeline that is %s: got %s, %v s behind, want %s", state, got.State, got.BehindSeconds, want)
@@ -148,7 +149,7 @@ func TestAStoreIsNoFresherThanItsPipeline(t *testing.T) {
 
 func TestTheGroupOfAForgottenFillIsNoConsumer(t *testing.T) {
 	w := newStoreWorld(t)
-	status := web.Status{Consumers: []web.Consumer{{Group: "k-store-search-20261121-103000"}, {Group: "k-store-search-by-hand"}}}
+	status := api.Status{Consumers: []api.Consumer{{Group: "k-store-search-20261121-103000"}, {Group: "k-store-search-by-hand"}}}
 	w.stores.addTo(&status)
 	if got := status.Consumers; len(got) != 1 || got[0].Group != "k-store-search-by-hand" {
 		t.Errorf("got the consumers %+v, want only the one that is no fill", got)
@@ -234,7 +235,7 @@ func TestAnEmptiedTableEmptiesNoCacheByItself(t *testing.T) {
 		t.Errorf("got the stage %s, want that the sweep waits", got)
 	}
 	w.says("public.t has 3 rows and had 1,000")
-	if _, err := w.Operate(t.Context(), web.SteerStore{Store: "search", Do: "rebuild"}); err != nil {
+	if _, err := w.Operate(t.Context(), api.SteerStore{Store: "search", Do: "rebuild"}); err != nil {
 		t.Fatal(err)
 	}
 	b = w.filling("redis")
@@ -269,7 +270,7 @@ func TestTheStatusTellsOfAStoreThatIsNotCurrent(t *testing.T) {
 		r.Apply(&record.Event{Fill: served, Served: true}, time.Now())
 	})
 	w.says("following[]")
-	if got := w.shown(web.Consumer{Group: "k-store-search-" + served, Behind: 7, IdleSeconds: 300}); got.BehindSeconds != 300 {
+	if got := w.shown(api.Consumer{Group: "k-store-search-" + served, Behind: 7, IdleSeconds: 300}); got.BehindSeconds != 300 {
 		t.Errorf("got %v seconds behind, want those for which its group has stood still", got.BehindSeconds)
 	}
 	w.newest("2", "new") // files that differ do not hold up a repair

@@ -12,11 +12,11 @@ import (
 	"time"
 
 	"github.com/kafkasync/kafkasync"
+	"github.com/kafkasync/kafkasync/internal/api"
 	"github.com/kafkasync/kafkasync/internal/backfill"
 	"github.com/kafkasync/kafkasync/internal/devstack/devtest"
 	"github.com/kafkasync/kafkasync/internal/pipeline"
 	"github.com/kafkasync/kafkasync/internal/route"
-	"github.com/kafkasync/kafkasync/internal/web"
 	"github.com/kafkasync/kafkasync/raftstate"
 	"github.com/kafkasync/kafkasync/sink"
 	"github.com/kafkasync/kafkasync/sink/sinktest"
@@ -233,7 +233,7 @@ func (w *world) published() (ids []string) {
 }
 
 // order carries out an order that must succeed.
-func (w *world) order(t *testing.T, o web.Order) web.Result {
+func (w *world) order(t *testing.T, o api.Order) api.Result {
 	t.Helper()
 	result, err := w.Operate(t.Context(), o)
 	if err != nil {
@@ -243,10 +243,10 @@ func (w *world) order(t *testing.T, o web.Order) web.Result {
 }
 
 // refused carries out an order that must be refused, and returns the refusal.
-func (w *world) refused(t *testing.T, o web.Order) *web.Refusal {
+func (w *world) refused(t *testing.T, o api.Order) *api.Refusal {
 	t.Helper()
 	_, err := w.Operate(t.Context(), o)
-	var refusal *web.Refusal
+	var refusal *api.Refusal
 	if !errors.As(err, &refusal) {
 		t.Fatalf("%#v: got %v, want a refusal", o, err)
 	}

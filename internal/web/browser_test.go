@@ -17,6 +17,7 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
+	"github.com/kafkasync/kafkasync/internal/api"
 	"github.com/kafkasync/kafkasync/internal/web"
 )
 
@@ -29,11 +30,11 @@ func TestPageInABrowser(t *testing.T) {
 	if err := os.MkdirAll(pictures, 0o750); err != nil {
 		t.Fatal(err)
 	}
-	hour := map[string][]web.Minute{}
+	hour := map[string][]api.Minute{}
 	for ago := 59; ago >= 0; ago-- {
 		at := time.Now().UTC().Truncate(time.Minute).Add(-time.Duration(ago) * time.Minute)
 		for _, name := range []string{"shop", "billing"} {
-			hour[name] = append(hour[name], web.Minute{Start: at, Messages: uint64(6000 * (60 + ago%17*ago%23)), Seconds: 60, Lag: float64(ago * ago % 90)})
+			hour[name] = append(hour[name], api.Minute{Start: at, Messages: uint64(6000 * (60 + ago%17*ago%23)), Seconds: 60, Lag: float64(ago * ago % 90)})
 		}
 	}
 	well := exampleStatus()
@@ -46,11 +47,11 @@ func TestPageInABrowser(t *testing.T) {
 	many := exampleStatus()
 	for i := range 10_000 {
 		many.Pipelines[0].Tables = append(many.Pipelines[0].Tables, fmt.Sprintf("a_schema_with_a_long_name.and_a_table_with_a_longer_one_%05d", i))
-		many.Delays = append(many.Delays, web.Delay{Topic: fmt.Sprintf("and_a_table_with_a_longer_one_%05d", i), DelayMS: 300000})
+		many.Delays = append(many.Delays, api.Delay{Topic: fmt.Sprintf("and_a_table_with_a_longer_one_%05d", i), DelayMS: 300000})
 	}
 	for _, view := range []struct {
 		name, path string
-		status     web.Status
+		status     api.Status
 	}{{"well", "/", well}, {"first", "/", firstStart()}, {"away", "/", kafkaAway()}, {"trouble", "/", withButtons()}, {"many", "/", many}, {"tables", "/tables", many}} {
 		site := framed(t, start(t, web.Config{}, &reporter{status: view.status, hours: hour}, prometheus.NewRegistry()))
 		for _, scheme := range []string{"dark", "light"} {
@@ -67,7 +68,7 @@ func TestPageInABrowser(t *testing.T) {
 
 // pressButtons presses every button on a phone, the first one also with a wrong token.
 func pressButtons(t *testing.T) {
-	r := &reporter{status: withButtons(), result: web.Result{Done: true, Text: "Done."}}
+	r := &reporter{status: withButtons(), result: api.Result{Done: true, Text: "Done."}}
 	site := framed(t, start(t, web.Config{Token: "s3cret"}, r, prometheus.NewRegistry()))
 	got := show(t, site+"/frame?path=/&token=s3cret", "buttons", "light")
 	want := "width 390, As of; width 1200, As of; Resume billing: That is not the token.; Resume billing: Done.; Retry: Done.; Repair: Done.; " +

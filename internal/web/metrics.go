@@ -7,33 +7,18 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
+	"github.com/kafkasync/kafkasync/internal/api"
 	"github.com/kafkasync/kafkasync/internal/histogram"
 	"github.com/kafkasync/kafkasync/internal/pipeline"
 )
-
-// Figures holds the metrics of a pipeline that do not come from its runs.
-type Figures struct {
-	GapsOpen      int
-	RetainedBytes int64 // of log that the server keeps for the pipeline
-	Backfills     BackfillCounts
-	Paused        bool
-	Removed       bool // the file does not name it any more, and it was not dropped
-}
-
-// BackfillCounts counts the backfills that have not ended.
-type BackfillCounts struct {
-	Running int // without refreshes, which have no end
-	Waiting int // their table cannot be read until an operator puts something right
-	Paused  int
-}
 
 // Metrics is a prometheus.Collector for the state of the node, its pipelines and its delayers. The names and
 // labels of the metrics are a public contract. Every collection takes new snapshots.
 type Metrics struct {
 	leads     func() bool
 	pipelines func() []pipeline.Snapshot
-	figures   func() map[string]Figures
-	delays    func() []Delayed
+	figures   func() map[string]api.Figures
+	delays    func() []api.Delayed
 
 	raftCommit prometheus.Histogram
 
@@ -48,7 +33,7 @@ type Metrics struct {
 // pipelines returns those that run, or last ran, on this node; figures returns their other metrics, by name;
 // delays returns the metrics of this node's delayers, each topic and delay once.
 func NewMetrics(
-	leads func() bool, pipelines func() []pipeline.Snapshot, figures func() map[string]Figures, delays func() []Delayed,
+	leads func() bool, pipelines func() []pipeline.Snapshot, figures func() map[string]api.Figures, delays func() []api.Delayed,
 ) *Metrics {
 	desc := func(name, help string, labels ...string) *prometheus.Desc {
 		return prometheus.NewDesc("kafkasync_"+name, help, labels, nil)
@@ -178,16 +163,6 @@ func sendHistogram(ch chan<- prometheus.Metric, d *prometheus.Desc, h histogram.
 	ch <- metric
 }
 
-// Delayed holds this node's metrics of one delay of one topic. It is declared here so that this package does
-// not import the delayer.
-type Delayed struct {
-	Topic                   string
-	Delay                   time.Duration
-	Resent, Collapsed, Lost uint64              // delay messages, since the process started
-	Late                    histogram.Histogram // one observation for each delay message that was re-sent
-	Waiting                 int64               // upper bound; -1: not known yet, and then the gauge is left out
-}
-
 // delayMetrics holds the descriptions of the metrics in a Delayed.
 type delayMetrics struct {
 	resent, collapsed, lost, waiting, late *prometheus.Desc
@@ -212,7 +187,7 @@ func (m *delayMetrics) describe(ch chan<- *prometheus.Desc) {
 	}
 }
 
-func (m *delayMetrics) collect(ch chan<- prometheus.Metric, d *Delayed) {
+func (m *delayMetrics) collect(ch chan<- prometheus.Metric, d *api.Delayed) {
 	// In milliseconds, as in the header delay and in the name of the consumer group.
 	delay := strconv.FormatInt(d.Delay.Milliseconds(), 10)
 	send(ch, m.resent, prometheus.CounterValue, float64(d.Resent), d.Topic, delay)

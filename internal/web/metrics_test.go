@@ -9,6 +9,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/kafkasync/kafkasync"
+	"github.com/kafkasync/kafkasync/internal/api"
 	"github.com/kafkasync/kafkasync/internal/histogram"
 	"github.com/kafkasync/kafkasync/internal/pipeline"
 	"github.com/kafkasync/kafkasync/internal/web"
@@ -23,9 +24,9 @@ func scrape(t *testing.T, m *web.Metrics) answer {
 	return ask(t, http.MethodGet, start(t, web.Config{}, &reporter{}, registry)+"/metrics", "")
 }
 
-func nothingElse() map[string]web.Figures { return nil }
+func nothingElse() map[string]api.Figures { return nil }
 
-func noDelays() []web.Delayed { return nil }
+func noDelays() []api.Delayed { return nil }
 
 func TestMetricsAreTheContract(t *testing.T) {
 	snapshots := []pipeline.Snapshot{
@@ -46,7 +47,7 @@ func TestMetricsAreTheContract(t *testing.T) {
 			CommitToPublishSeconds: histogram.Histogram{Bounds: []float64{1}, Counts: []uint64{0, 0}},
 		},
 	}
-	delays := []web.Delayed{
+	delays := []api.Delayed{
 		{
 			Topic: "products", Delay: 5 * time.Minute, Resent: 40, Collapsed: 3, Lost: 2, Waiting: 12,
 			Late: histogram.Histogram{Bounds: []float64{1, 60}, Counts: []uint64{38, 1, 1}, Sum: 99.5, Count: 40},
@@ -55,9 +56,9 @@ func TestMetricsAreTheContract(t *testing.T) {
 		{Topic: "products", Delay: 1500 * time.Millisecond, Waiting: -1, Late: histogram.New(1)},
 	}
 	m := web.NewMetrics(func() bool { return true }, func() []pipeline.Snapshot { return snapshots },
-		func() map[string]web.Figures {
-			return map[string]web.Figures{"billing": {Paused: true}, "store": {Removed: true}, "shop": {GapsOpen: 2, RetainedBytes: 1 << 30, Backfills: web.BackfillCounts{Running: 3, Waiting: 1, Paused: 2}}}
-		}, func() []web.Delayed { return delays })
+		func() map[string]api.Figures {
+			return map[string]api.Figures{"billing": {Paused: true}, "store": {Removed: true}, "shop": {GapsOpen: 2, RetainedBytes: 1 << 30, Backfills: api.BackfillCounts{Running: 3, Waiting: 1, Paused: 2}}}
+		}, func() []api.Delayed { return delays })
 	m.ObserveRaftCommit(250 * time.Millisecond)
 	m.ObserveRaftCommit(500 * time.Millisecond)
 	got := scrape(t, m)
@@ -110,9 +111,9 @@ func TestMetricThatCannotBeMadeFailsTheScrape(t *testing.T) {
 }
 
 func TestDelayThatIsToldTwiceFailsTheScrape(t *testing.T) {
-	twice := func() []web.Delayed {
-		one := web.Delayed{Topic: "products", Delay: time.Minute, Late: histogram.New()}
-		return []web.Delayed{one, one}
+	twice := func() []api.Delayed {
+		one := api.Delayed{Topic: "products", Delay: time.Minute, Late: histogram.New()}
+		return []api.Delayed{one, one}
 	}
 	got := scrape(t, web.NewMetrics(func() bool { return true }, func() []pipeline.Snapshot { return nil }, nothingElse, twice))
 	if got.code != http.StatusInternalServerError {

@@ -12,6 +12,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/kafkasync/kafkasync"
+	"github.com/kafkasync/kafkasync/internal/api"
 	"github.com/kafkasync/kafkasync/internal/web"
 )
 
@@ -31,31 +32,31 @@ func TestOrdersArriveAsTheyWereGiven(t *testing.T) {
 	url := start(t, web.Config{Token: "s3cret"}, r, prometheus.NewRegistry())
 	tests := []struct {
 		path, body string
-		want       web.Order
+		want       api.Order
 	}{
-		{"/api/pipelines/shop/recover", `{"new_slot": true}`, web.Recover{Pipeline: "shop", NewSlot: true}},
-		{"/api/pipelines/a%2Fb/recover", `{"adopt_slot": true, "accept_gap": true}`, web.Recover{Pipeline: "a/b", AdoptSlot: true, AcceptGap: true}},
-		{"/api/pipelines/shop/recover", `{"skip_to": "7:1:0/1", "accept_gap": true}`, web.Recover{Pipeline: "shop", SkipTo: "7:1:0/1", AcceptGap: true}},
-		{"/api/pipelines/shop/position", `{"position": "7:1:0/1", "dry_run": true}`, web.SetPosition{Pipeline: "shop", Position: "7:1:0/1", DryRun: true}},
-		{"/api/pipelines/shop/drop", `{}`, web.Drop{Pipeline: "shop"}},
-		{"/api/pipelines/shop/drop", `{"dry_run": true}`, web.Drop{Pipeline: "shop", DryRun: true}},
-		{"/api/pipelines/shop/pause", `{}`, web.Pause{Pipeline: "shop"}},
-		{"/api/pipelines/shop/resume", `{}`, web.Resume{Pipeline: "shop"}},
-		{"/api/tables/forget", `{"pipeline": "shop", "table": "public.t"}`, web.Forget{Pipeline: "shop", Table: "public.t"}},
-		{"/api/members", `{"add": "d", "raft": "10.0.0.4:7400", "dry_run": true}`, web.Members{Add: "d", Raft: "10.0.0.4:7400", DryRun: true}},
-		{"/api/members", `{"remove": "d"}`, web.Members{Remove: "d"}},
-		{"/api/stores/search/verify", `{"repair": true}`, web.SteerStore{Store: "search", Do: "verify", Repair: true}},
-		{"/api/stores/search/rebuild", `{"store": "other", "do": "drop"}`, web.SteerStore{Store: "search", Do: "rebuild"}},
-		{"/api/stores/search/report", `{"report":{}` + strings.Repeat(" ", 1<<17) + "}", web.ReportStore{Store: "search", Report: []byte("{}")}},
-		{"/api/transfer", `{}`, web.Transfer{}},
-		{"/api/transfer", `{"to": "b", "dry_run": true}`, web.Transfer{To: "b", DryRun: true}},
+		{"/api/pipelines/shop/recover", `{"new_slot": true}`, api.Recover{Pipeline: "shop", NewSlot: true}},
+		{"/api/pipelines/a%2Fb/recover", `{"adopt_slot": true, "accept_gap": true}`, api.Recover{Pipeline: "a/b", AdoptSlot: true, AcceptGap: true}},
+		{"/api/pipelines/shop/recover", `{"skip_to": "7:1:0/1", "accept_gap": true}`, api.Recover{Pipeline: "shop", SkipTo: "7:1:0/1", AcceptGap: true}},
+		{"/api/pipelines/shop/position", `{"position": "7:1:0/1", "dry_run": true}`, api.SetPosition{Pipeline: "shop", Position: "7:1:0/1", DryRun: true}},
+		{"/api/pipelines/shop/drop", `{}`, api.Drop{Pipeline: "shop"}},
+		{"/api/pipelines/shop/drop", `{"dry_run": true}`, api.Drop{Pipeline: "shop", DryRun: true}},
+		{"/api/pipelines/shop/pause", `{}`, api.Pause{Pipeline: "shop"}},
+		{"/api/pipelines/shop/resume", `{}`, api.Resume{Pipeline: "shop"}},
+		{"/api/tables/forget", `{"pipeline": "shop", "table": "public.t"}`, api.Forget{Pipeline: "shop", Table: "public.t"}},
+		{"/api/members", `{"add": "d", "raft": "10.0.0.4:7400", "dry_run": true}`, api.Members{Add: "d", Raft: "10.0.0.4:7400", DryRun: true}},
+		{"/api/members", `{"remove": "d"}`, api.Members{Remove: "d"}},
+		{"/api/stores/search/verify", `{"repair": true}`, api.SteerStore{Store: "search", Do: "verify", Repair: true}},
+		{"/api/stores/search/rebuild", `{"store": "other", "do": "drop"}`, api.SteerStore{Store: "search", Do: "rebuild"}},
+		{"/api/stores/search/report", `{"report":{}` + strings.Repeat(" ", 1<<17) + "}", api.ReportStore{Store: "search", Report: []byte("{}")}},
+		{"/api/transfer", `{}`, api.Transfer{}},
+		{"/api/transfer", `{"to": "b", "dry_run": true}`, api.Transfer{To: "b", DryRun: true}},
 	}
 	for _, tt := range tests {
 		r.ordered = nil
 		if got := post(t, url+tt.path, tt.body); got.code != http.StatusOK {
 			t.Errorf("%s %s: got %d %s, want 200", tt.path, tt.body, got.code, got.body)
 		}
-		if !reflect.DeepEqual(r.ordered, []web.Order{tt.want}) {
+		if !reflect.DeepEqual(r.ordered, []api.Order{tt.want}) {
 			t.Errorf("%s %s: got %#v, want %#v", tt.path, tt.body, r.ordered, tt.want)
 		}
 	}
@@ -91,37 +92,37 @@ func TestAnOrderThatIsNotUnderstoodIsNotCarriedOut(t *testing.T) {
 }
 
 func TestTheAnswerToAnOrderIsTheContract(t *testing.T) {
-	r := &reporter{result: web.Result{
+	r := &reporter{result: api.Result{
 		Done: true, Text: "Pipeline shop begins anew.", Left: []string{`DROP PUBLICATION "p";`},
-		Gaps: []web.Gap{{Pipeline: "shop", Table: "public.t", From: "7:1:0/1", Cause: "a lost slot", Fix: "refresh it"}},
+		Gaps: []api.Gap{{Pipeline: "shop", Table: "public.t", From: "7:1:0/1", Cause: "a lost slot", Fix: "refresh it"}},
 	}}
 	url := start(t, web.Config{Token: "s3cret"}, r, prometheus.NewRegistry())
 	golden(t, "result.json", post(t, url+"/api/pipelines/shop/recover", `{"new_slot": true}`).body)
-	r.result = web.Result{Text: "Would do it."}
+	r.result = api.Result{Text: "Would do it."}
 	golden(t, "result_dry.json", post(t, url+"/api/pipelines/shop/drop", `{"dry_run": true}`).body)
 }
 
 func TestARefusalSaysWhatAndWhy(t *testing.T) {
 	fault := kafkasync.Fault{What: "pipeline shop is streaming", Risk: "all of it", Fix: "leave it", Err: errors.New("so it is")}
-	said := web.Failure{Error: "pipeline shop is streaming: so it is", Risk: "all of it", Fix: "leave it"}
+	said := api.Failure{Error: "pipeline shop is streaming: so it is", Risk: "all of it", Fix: "leave it"}
 	wrapped := said
 	wrapped.Error = "seeking: " + said.Error
 	tests := []struct {
 		name string
 		err  error
 		code int
-		want web.Failure
+		want api.Failure
 	}{
-		{"a refusal", &web.Refusal{Code: http.StatusNotFound, Fault: fault}, 404, said},
-		{"a refusal with its context", fmt.Errorf("seeking: %w", &web.Refusal{Code: http.StatusConflict, Fault: fault}), 409, wrapped},
+		{"a refusal", &api.Refusal{Code: http.StatusNotFound, Fault: fault}, 404, said},
+		{"a refusal with its context", fmt.Errorf("seeking: %w", &api.Refusal{Code: http.StatusConflict, Fault: fault}), 409, wrapped},
 		{"a fault of the server", fmt.Errorf("seeking: %w", &fault), 409, wrapped},
-		{"a fault in the middle", fmt.Errorf("seeking (%w)", &fault), 409, web.Failure{Error: "seeking (" + fault.Error() + ")"}},
-		{"anything else", errors.New("connection reset"), 500, web.Failure{Error: "connection reset"}},
+		{"a fault in the middle", fmt.Errorf("seeking (%w)", &fault), 409, api.Failure{Error: "seeking (" + fault.Error() + ")"}},
+		{"anything else", errors.New("connection reset"), 500, api.Failure{Error: "connection reset"}},
 	}
 	for _, tt := range tests {
 		url := start(t, web.Config{Token: "s3cret"}, &reporter{refuse: tt.err}, prometheus.NewRegistry())
 		got := post(t, url+"/api/pipelines/shop/drop", "{}")
-		var failure web.Failure
+		var failure api.Failure
 		if err := json.Unmarshal([]byte(got.body), &failure); err != nil || got.code != tt.code || failure != tt.want {
 			t.Errorf("%s: got %d %s (%v), want %d %+v", tt.name, got.code, got.body, err, tt.code, tt.want)
 		}

@@ -8,6 +8,10 @@ import (
 	"fmt"
 	"html/template"
 	"time"
+
+	"github.com/kafkasync/kafkasync/internal/api"
+	"github.com/kafkasync/kafkasync/internal/human"
+	"github.com/kafkasync/kafkasync/internal/status/health"
 )
 
 //go:embed page.html
@@ -28,7 +32,7 @@ type page struct {
 
 func newPage() (*page, error) {
 	t, err := template.New("page").Funcs(template.FuncMap{
-		"size": Size, "seconds": Seconds, "span": Span, "grouped": Grouped, "count": Count, "joined": Joined,
+		"size": human.Size, "seconds": human.Seconds, "span": human.Span, "grouped": human.Grouped, "count": human.Count, "joined": human.Joined,
 		"steps": newFixReader().steps,
 	}).Parse(pageHTML)
 	if err != nil {
@@ -50,14 +54,14 @@ func hashSource(text string) string {
 type frame struct {
 	Title   string
 	Live    bool // without its script, the browser loads the page again and again; a search would lose what is being typed
-	Cluster Cluster
-	Verdict Verdict
+	Cluster api.Cluster
+	Verdict health.Verdict
 	CSS     template.CSS
 	JS      template.JS
 }
 
-func newFrame(s *Status, now time.Time) frame {
-	f := frame{Cluster: s.Cluster, Verdict: s.Judge(now), CSS: template.CSS(pageCSS), JS: template.JS(pageJS)}
+func newFrame(s *api.Status, now time.Time) frame {
+	f := frame{Cluster: s.Cluster, Verdict: health.Judge(s, now), CSS: template.CSS(pageCSS), JS: template.JS(pageJS)}
 	f.Title = f.Verdict.Text + " · kafkasync"
 	return f
 }

@@ -11,6 +11,7 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
+	"github.com/kafkasync/kafkasync/internal/api"
 	"github.com/kafkasync/kafkasync/internal/web"
 )
 
@@ -34,7 +35,7 @@ func TestToDoIsProseWithWhatIsPastedApart(t *testing.T) {
 		{"add to the tables of the pipeline:\n" + touchLines, "add to the tables of the pipeline:|«" + touchLines + "»"},
 		{"add to its rule:\n  touches:\n    - {table: a}", "add to its rule:|«  touches:\n    - {table: a}»"},
 	} {
-		s := web.Status{Pipelines: []web.Pipeline{{Name: "shop", State: "waiting", Trouble: trouble("it is odd", "", tt.fix)}}}
+		s := api.Status{Pipelines: []api.Pipeline{{Name: "shop", State: "waiting", Trouble: trouble("it is odd", "", tt.fix)}}}
 		shown := between(t, pageAt(t, "/", &reporter{status: s}).body, "<b>To do</b><div>", "</div>")
 		if got := html.UnescapeString(marks.Replace(shown)); got != tt.want {
 			t.Errorf("got %q, want %q", got, tt.want)
@@ -43,13 +44,13 @@ func TestToDoIsProseWithWhatIsPastedApart(t *testing.T) {
 }
 
 // withButtons is a status for which the page has every kind of button.
-func withButtons() web.Status {
+func withButtons() api.Status {
 	s := exampleStatus()
 	s.Pipelines[0].Topics = map[string]string{"public.products": "products", "public.order_lines": "lines"}
 	s.Pipelines[1].Trouble = trouble("the column name of public.categories is gone", "", "correct the rule\nif you changed the file: restart the nodes\nelse: kafkasync pipeline resume billing")
 	s.Backfills[0].State = "paused"
 	s.Stores = exampleStores()
-	s.Stores[0].State, s.Stores[0].Filling, s.Stores[0].Verification.Examples = web.StoreFollowing, nil, []string{"8"}
+	s.Stores[0].State, s.Stores[0].Filling, s.Stores[0].Verification.Examples = api.StoreFollowing, nil, []string{"8"}
 	s.Stores[0].Warnings[0].Fix = "add to the tables of the pipeline:\n" + touchLines
 	return s
 }

@@ -5,6 +5,10 @@ import (
 	"fmt"
 	"slices"
 	"time"
+
+	"github.com/kafkasync/kafkasync/internal/api"
+	"github.com/kafkasync/kafkasync/internal/human"
+	"github.com/kafkasync/kafkasync/internal/status/health"
 )
 
 const mostProblems = 10
@@ -12,49 +16,55 @@ const mostProblems = 10
 // overview is the data of the status page.
 type overview struct {
 	frame
-	Top       *Problem  // the gravest problem; nil if there is none
-	More      []Problem // the next ones
-	Hidden    int       // how many more there are
+	Top       *health.Problem  // the gravest problem; nil if there is none
+	More      []health.Problem // the next ones
+	Hidden    int              // how many more there are
 	Pipelines []pipelineView
-	Stores    []Store
+	Stores    []storeView
 	Consumers []consumerView
 	Idle      int // consumers that are not listed
 	Delays    []delayView
 	Nodes     []nodeView
 	Gaps      []gapView
-	Repairs   []RepairSum
+	Repairs   []health.RepairSum
 
 	ConsumersKnown bool
 	TakesOrders    bool // this node has http.token
 }
 
 type pipelineView struct {
-	Pipeline
-	Activities []Activity
+	api.Pipeline
+	Activities []health.Activity
 	Rate, Lag  chart
 }
 
+type storeView struct {
+	api.Store
+	Activities []health.Activity
+	Buttons    []health.Button
+}
+
 type consumerView struct {
-	Consumer
+	api.Consumer
 	Note  string
 	Worst string // the topic in which most is left to do; "" if there is only one
 
-	Buttons []Button
+	Buttons []health.Button
 }
 
 type delayView struct {
-	DelaySum
+	health.DelaySum
 	Due    string
 	Topics []topicView
 }
 
 type topicView struct {
-	Delay
+	api.Delay
 	Due string
 }
 
 type nodeView struct {
-	Node
+	api.Node
 	Behind string
 }
 
@@ -64,8 +74,8 @@ type gapView struct {
 	Closing                 bool
 }
 
-func newOverview(s *Status, history map[string][]Minute, now time.Time) *overview {
-	o := &overview{frame: newFrame(s, now), Stores: s.Stores, ConsumersKnown: s.ConsumersKnown}
+func newOverview(s *api.Status, history map[string][]api.Minute, now time.Time) *overview {
+	o := &overview{frame: newFrame(s, now), ConsumersKnown: s.ConsumersKnown}
 	o.Live = true
 	if problems := o.Verdict.Problems; len(problems) > 0 {
 		o.Top = &problems[0]
@@ -75,11 +85,15 @@ func newOverview(s *Status, history map[string][]Minute, now time.Time) *overvie
 	for i := range s.Pipelines {
 		p := &s.Pipelines[i]
 		o.Pipelines = append(o.Pipelines, pipelineView{
-			Pipeline: *p, Activities: s.Activities(p, now), Rate: rateChart(p, history[p.Name], now), Lag: lagChart(p, history[p.Name], now),
+			Pipeline: *p, Activities: health.Activities(s, p, now), Rate: rateChart(p, history[p.Name], now), Lag: lagChart(p, history[p.Name], now),
 		})
 	}
+	for i := range s.Stores {
+		store := &s.Stores[i]
+		o.Stores = append(o.Stores, storeView{Store: *store, Activities: health.StoreActivities(store), Buttons: health.StoreButtons(store)})
+	}
 	o.addConsumers(s)
-	for _, d := range SumDelays(s.Delays) {
+	for _, d := range health.SumDelays(s.Delays) {
 		shown := delayView{DelaySum: d, Due: dueText(d.Waiting, d.NextDue, now)}
 		for _, topic := range d.Worst() {
 			shown.Topics = append(shown.Topics, topicView{topic, dueText(topic.Waiting, topic.NextDue, now)})
@@ -87,9 +101,9 @@ func newOverview(s *Status, history map[string][]Minute, now time.Time) *overvie
 		o.Delays = append(o.Delays, shown)
 	}
 	for _, n := range s.Cluster.Nodes {
-		o.Nodes = append(o.Nodes, nodeView{n, EntriesBehind(n, s.Cluster.Leader)})
+		o.Nodes = append(o.Nodes, nodeView{n, health.EntriesBehind(n, s.Cluster.Leader)})
 	}
-	o.Gaps, o.Repairs = groupGaps(s.Gaps), SumRepairs(s.Repairs)
+	o.Gaps, o.Repairs = groupGaps(s.Gaps), health.SumRepairs(s.Repairs)
 	return o
 }
 
@@ -98,54 +112,23 @@ func dueText(waiting int64, next *time.Time, now time.Time) string {
 	if waiting < 0 && next == nil {
 		return "not known yet" // "nothing" would say that no message waits
 	}
-	return Due(next, now)
+	return human.Due(next, now)
 }
 
-// EntriesBehind says how many entries of the Raft log a node has not applied. Without a leader only the node itself is asked,
-// so it may be more.
-func EntriesBehind(n Node, leader string) string {
-	switch {
-	case !n.Reachable:
-		return "no answer"
-	case leader != "":
-		return fmt.Sprint(n.Behind)
-	case n.Behind > 0:
-		return fmt.Sprintf("at least %d", n.Behind)
-	default:
-		return "not known"
-	}
-}
-
-func (o *overview) addConsumers(s *Status) {
-	var worst []Consumer
+func (o *overview) addConsumers(s *api.Status) {
+	var worst []api.Consumer
 	worst, o.Idle = s.WorstConsumers()
 	for _, c := range worst {
-		shown := consumerView{Consumer: c, Note: c.Doing(), Buttons: s.rebuildButtons(&c)}
+		shown := consumerView{Consumer: c, Note: health.ConsumerState(&c), Buttons: health.RebuildButtons(s, &c)}
 		if len(c.Topics) > 1 && c.Behind > 0 {
-			worst := slices.MaxFunc(c.Topics, func(a, b ConsumerTopic) int { return cmp.Compare(a.Behind, b.Behind) })
-			shown.Worst = fmt.Sprintf("%s of them in %s", Grouped(worst.Behind), worst.Topic)
+			worst := slices.MaxFunc(c.Topics, func(a, b api.ConsumerTopic) int { return cmp.Compare(a.Behind, b.Behind) })
+			shown.Worst = fmt.Sprintf("%s of them in %s", human.Grouped(worst.Behind), worst.Topic)
 		}
 		o.Consumers = append(o.Consumers, shown)
 	}
 }
 
-// Doing says in a few words how a consumer gets on.
-func (c *Consumer) Doing() string {
-	switch {
-	case !c.Running:
-		return "does not run"
-	case c.Behind == 0:
-		return "has everything"
-	case c.IdleSeconds >= idleLimit:
-		return "has done nothing for " + Seconds(c.IdleSeconds) + " in a partition"
-	case c.CatchUpSeconds != nil && *c.CatchUpSeconds >= catchUpLimit:
-		return "catches up, about " + Seconds(*c.CatchUpSeconds) + " left"
-	default:
-		return "reads"
-	}
-}
-
-func groupGaps(all []Gap) (groups []gapView) {
+func groupGaps(all []api.Gap) (groups []gapView) {
 	type kind struct {
 		pipeline, cause string
 		closing         bool
@@ -165,7 +148,7 @@ func groupGaps(all []Gap) (groups []gapView) {
 		}
 	}
 	for _, k := range kinds {
-		groups = append(groups, gapView{k.pipeline, k.cause, Joined(tables[k], 3), k.closing})
+		groups = append(groups, gapView{k.pipeline, k.cause, human.Joined(tables[k], 3), k.closing})
 	}
 	return groups
 }

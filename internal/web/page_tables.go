@@ -8,6 +8,10 @@ import (
 	"strconv"
 	"strings"
 	"time"
+
+	"github.com/kafkasync/kafkasync/internal/api"
+	"github.com/kafkasync/kafkasync/internal/human"
+	"github.com/kafkasync/kafkasync/internal/status/health"
 )
 
 // tablesPerPage is how many tables one page lists.
@@ -30,13 +34,13 @@ type tableRow struct {
 	Pipeline, Table string
 	State           string
 	Bad             bool
-	Notes           []Problem
+	Notes           []health.Problem
 	Share           float64 // of the rows that a backfill has published; -1: no backfill runs, or its size is not known
 	rank            int     // by which tables with a problem come first
 }
 
 // newTablesPage returns the tables that match the words of the search, those with a problem first.
-func newTablesPage(s *Status, query url.Values, now time.Time) *tablesPage {
+func newTablesPage(s *api.Status, query url.Values, now time.Time) *tablesPage {
 	t := &tablesPage{frame: newFrame(s, now), Search: strings.TrimSpace(query.Get("q")), Pipeline: query.Get("pipeline")}
 	t.Title = "Tables · kafkasync"
 	for _, p := range s.Pipelines {
@@ -57,7 +61,7 @@ func newTablesPage(s *Status, query url.Values, now time.Time) *tablesPage {
 	last := min(len(rows), first+tablesPerPage)
 	t.Rows = rows[first:last]
 	if len(t.Rows) < len(rows) {
-		t.Range = fmt.Sprintf("%s to %s", Grouped(int64(first+1)), Grouped(int64(last)))
+		t.Range = fmt.Sprintf("%s to %s", human.Grouped(int64(first+1)), human.Grouped(int64(last)))
 	}
 	if first > 0 {
 		t.Back = t.link(number - 1)
@@ -80,7 +84,7 @@ func (t *tablesPage) link(page int) string {
 }
 
 // tableRows returns every table of the status, sorted by its problems, then by its name.
-func tableRows(s *Status) []tableRow {
+func tableRows(s *api.Status) []tableRow {
 	type key struct{ pipeline, table string }
 	rows := map[key]*tableRow{}
 	at := func(pipeline, table string) *tableRow {
@@ -93,10 +97,10 @@ func tableRows(s *Status) []tableRow {
 	for _, p := range s.Pipelines {
 		for _, table := range p.Tables {
 			r := at(p.Name, table)
-			r.State, r.rank = p.destination(table), 3
+			r.State, r.rank = destination(&p, table), 3
 		}
 		for _, u := range p.Uncovered {
-			at(p.Name, u.Table).warn(u.Problem())
+			at(p.Name, u.Table).warn(health.UncoveredProblem(u))
 		}
 	}
 	for _, b := range s.Backfills {
@@ -107,7 +111,7 @@ func tableRows(s *Status) []tableRow {
 	}
 	for _, g := range s.Gaps {
 		from, to := cmp.Or(g.From, "its beginning"), cmp.Or(g.To, "now")
-		note := Problem{What: "changes from " + from + " to " + to + " were not published: " + g.Cause, Fix: g.Advice()}
+		note := health.Problem{What: "changes from " + from + " to " + to + " were not published: " + g.Cause, Fix: g.Advice()}
 		if g.FirstFill() {
 			note.What = "the rows from before the first start have not all been sent yet"
 		}
@@ -128,9 +132,9 @@ func tableRows(s *Status) []tableRow {
 }
 
 // destination says where the changes of a covered table go.
-func (p *Pipeline) destination(table string) string {
+func destination(p *api.Pipeline, table string) string {
 	if touched, only := p.TouchesOnly[table]; only {
-		return "touches " + Joined(touched, 3)
+		return "touches " + human.Joined(touched, 3)
 	}
 	if topic := p.Topics[table]; topic != "" {
 		return "published to " + topic
@@ -138,6 +142,6 @@ func (p *Pipeline) destination(table string) string {
 	return "published" // a leader of an earlier release tells no more
 }
 
-func (r *tableRow) warn(p Problem) {
+func (r *tableRow) warn(p health.Problem) {
 	r.Notes, r.Bad, r.rank = append(r.Notes, p), true, 0
 }

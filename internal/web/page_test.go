@@ -13,6 +13,7 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
+	"github.com/kafkasync/kafkasync/internal/api"
 	"github.com/kafkasync/kafkasync/internal/web"
 	"github.com/kafkasync/kafkasync/source"
 )
@@ -71,28 +72,28 @@ func TestPageSaysFirstWhatToDo(t *testing.T) {
 }
 
 // firstStart is a healthy node alone, which still sends the rows that exist.
-func firstStart() web.Status {
-	return web.Status{
-		Cluster: web.Cluster{ID: "6c1e", Leader: "a", Nodes: []web.Node{{ID: "a", Role: "leader", Address: "127.0.0.1:7490", Reachable: true}}},
-		Pipelines: []web.Pipeline{{
+func firstStart() api.Status {
+	return api.Status{
+		Cluster: api.Cluster{ID: "6c1e", Leader: "a", Nodes: []api.Node{{ID: "a", Role: "leader", Address: "127.0.0.1:7490", Reachable: true}}},
+		Pipelines: []api.Pipeline{{
 			Name: "shop", State: "streaming", Position: "7301/1/0/16B3748", Tables: []string{"public.categories", "public.orders", "public.products"},
 			Topics:      map[string]string{"public.orders": "orders", "public.products": "products"},
 			TouchesOnly: map[string][]string{"public.categories": {"public.products"}},
 		}},
-		Gaps: []web.Gap{
+		Gaps: []api.Gap{
 			{Pipeline: "shop", Table: "public.orders", Cause: source.Existing, Closing: true},
 			{Pipeline: "shop", Table: "public.products", Cause: source.Existing, Closing: true},
 		},
-		Backfills:      []web.Backfill{{ID: 1, Pipeline: "shop", Table: "public.products", Why: "gap", FirstFill: true, State: "running", Rows: 5, Total: 20}},
+		Backfills:      []api.Backfill{{ID: 1, Pipeline: "shop", Table: "public.products", Why: "gap", FirstFill: true, State: "running", Rows: 5, Total: 20}},
 		ConsumersKnown: true,
 	}
 }
 
 func TestPageSaysWhatIsSoAndNoMore(t *testing.T) {
 	silent := firstStart()
-	silent.Cluster.Nodes = append(silent.Cluster.Nodes, web.Node{ID: "b"})
+	silent.Cluster.Nodes = append(silent.Cluster.Nodes, api.Node{ID: "b"})
 	for name, tt := range map[string]struct {
-		status     web.Status
+		status     api.Status
 		path       string
 		has, lacks []string
 	}{
@@ -148,9 +149,9 @@ func TestPagePolicyAllowsItsOwnScriptAndStyleOnly(t *testing.T) {
 
 func TestPageShowsMarkupInNamesAsText(t *testing.T) {
 	const evil = `"></title></script><script>alert(1)</script><!--`
-	s := web.Status{
-		Pipelines: []web.Pipeline{{Name: evil, Trouble: trouble(evil, "", ""), Tables: []string{evil}}},
-		Consumers: []web.Consumer{{Group: evil}},
+	s := api.Status{
+		Pipelines: []api.Pipeline{{Name: evil, Trouble: trouble(evil, "", ""), Tables: []string{evil}}},
+		Consumers: []api.Consumer{{Group: evil}},
 	}
 	for _, path := range []string{"/", "/tables", "/tables?q=%22%3E%3Cscript%3Ealert(1)"} {
 		body := pageAt(t, path, &reporter{status: s}).body
@@ -164,10 +165,10 @@ func TestChartsShowTheLastHour(t *testing.T) {
 	var shop string
 	for now := (time.Time{}); !now.Equal(time.Now().UTC().Truncate(time.Minute)); { // again if a minute ended meanwhile
 		now = time.Now().UTC().Truncate(time.Minute)
-		minute := func(ago int, messages uint64, lag float64) web.Minute {
-			return web.Minute{Start: now.Add(-time.Duration(ago) * time.Minute), Messages: messages, Seconds: 60, Lag: lag}
+		minute := func(ago int, messages uint64, lag float64) api.Minute {
+			return api.Minute{Start: now.Add(-time.Duration(ago) * time.Minute), Messages: messages, Seconds: 60, Lag: lag}
 		}
-		r := &reporter{status: exampleStatus(), hours: map[string][]web.Minute{"shop": {
+		r := &reporter{status: exampleStatus(), hours: map[string][]api.Minute{"shop": {
 			minute(90, 1e9, 1e9), // older than the chart
 			minute(40, 6000, 0), minute(39, 120_000, 90), minute(2, 0, 0),
 		}}}
@@ -187,7 +188,7 @@ func TestChartsShowTheLastHour(t *testing.T) {
 }
 
 func TestATinyLagMakesATinyBar(t *testing.T) {
-	r := &reporter{status: firstStart(), hours: map[string][]web.Minute{"shop": {{Start: time.Now().Truncate(time.Minute), Lag: 0.01}}}}
+	r := &reporter{status: firstStart(), hours: map[string][]api.Minute{"shop": {{Start: time.Now().Truncate(time.Minute), Lag: 0.01}}}}
 	if got := between(t, pageAt(t, "/", r).body, "<rect", ">"); !strings.HasSuffix(got, `height="0.5"`) {
 		t.Errorf("got the bar %s, want the lowest", got)
 	}
@@ -197,9 +198,9 @@ func TestThousandsOfTablesPushNothingAway(t *testing.T) {
 	s := exampleStatus()
 	for i := range 10_000 {
 		s.Pipelines[0].Tables = append(s.Pipelines[0].Tables, fmt.Sprintf("app.t%05d", i))
-		s.Delays = append(s.Delays, web.Delay{Topic: fmt.Sprintf("t%05d", i), DelayMS: 300000})
-		s.Gaps = append(s.Gaps, web.Gap{Pipeline: "shop", Table: fmt.Sprintf("app.t%05d", i), Cause: "a lost slot", Closing: true})
-		s.Backfills = append(s.Backfills, web.Backfill{ID: uint64(10 + i), Pipeline: "shop", Table: fmt.Sprintf("app.t%05d", i), State: "running", Why: "gap", Total: -1})
+		s.Delays = append(s.Delays, api.Delay{Topic: fmt.Sprintf("t%05d", i), DelayMS: 300000})
+		s.Gaps = append(s.Gaps, api.Gap{Pipeline: "shop", Table: fmt.Sprintf("app.t%05d", i), Cause: "a lost slot", Closing: true})
+		s.Backfills = append(s.Backfills, api.Backfill{ID: uint64(10 + i), Pipeline: "shop", Table: fmt.Sprintf("app.t%05d", i), State: "running", Why: "gap", Total: -1})
 	}
 	r := &reporter{status: s}
 	body := pageAt(t, "/", r).body
@@ -236,5 +237,18 @@ func TestThousandsOfTablesPushNothingAway(t *testing.T) {
 		if tt.count > 0 && len(rows) != tt.count {
 			t.Errorf("%s: got %d rows, want %d", tt.query, len(rows), tt.count)
 		}
+	}
+}
+
+// kafkaAway is a status in which two pipelines and a store wait for Kafka.
+func kafkaAway() api.Status {
+	away := trouble("Kafka at 127.0.0.1:25036 is unreachable", "", "start Kafka, or correct kafka.brokers")
+	return api.Status{
+		Cluster: api.Cluster{ID: "6c1e", Leader: "a", Nodes: []api.Node{{ID: "a", Role: "leader", Address: "127.0.0.1:7490", Reachable: true}}},
+		Pipelines: []api.Pipeline{
+			{Name: "shop", State: "waiting", LagSeconds: 30, Trouble: away},
+			{Name: "billing", State: "waiting", LagSeconds: 30, Trouble: away},
+		},
+		Stores: []api.Store{{Name: "search", Table: "public.products", State: api.StoreWaiting, Processes: 1, Trouble: away}},
 	}
 }

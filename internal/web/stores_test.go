@@ -9,28 +9,30 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/kafkasync/kafkasync"
+	"github.com/kafkasync/kafkasync/internal/api"
+	"github.com/kafkasync/kafkasync/internal/status/health"
 	"github.com/kafkasync/kafkasync/internal/store/record"
 	"github.com/kafkasync/kafkasync/internal/web"
 )
 
-func exampleStores() []web.Store {
+func exampleStores() []api.Store {
 	began := time.Date(2026, 11, 21, 10, 30, 0, 0, time.UTC)
-	return []web.Store{{
-		Name: "search", Pipeline: "shop", Table: "public.products", State: web.StoreFilling, Processes: 2, Documents: 19998, BehindSeconds: 0.25,
-		Filling:  &web.StoreFill{Why: "an operator has ordered it", Documents: 5000, Total: 20000},
+	return []api.Store{{
+		Name: "search", Pipeline: "shop", Table: "public.products", State: api.StoreFilling, Processes: 2, Documents: 19998, BehindSeconds: 0.25,
+		Filling:  &api.StoreFill{Why: "an operator has ordered it", Documents: 5000, Total: 20000},
 		Refused:  []record.Refusal{{ID: "7", Why: "<price> is out of range"}},
 		Warnings: []kafkasync.Fault{{What: "changes of public.brands do not reach its documents", Fix: "add a rule with touches"}},
 		Verification: &record.Verification{
 			ID: 2, Began: began, Ended: began.Add(time.Second), Counts: record.Counts{Checked: 19999, Missing: 1, Examples: []string{"7"}},
 		},
 	}, {
-		Name: "cache", Pipeline: "shop", Table: "public.products", State: web.StoreWaiting, Documents: -1, BehindSeconds: -1,
+		Name: "cache", Pipeline: "shop", Table: "public.products", State: api.StoreWaiting, Documents: -1, BehindSeconds: -1,
 		Trouble: trouble("no process keeps it", "", "start one with 'kafkasync stores'"), Refused: []record.Refusal{}, Warnings: []kafkasync.Fault{},
 	}}
 }
 
 func TestThePageAndTheMetricsShowTheStores(t *testing.T) {
-	status := web.Status{Pipelines: []web.Pipeline{{Name: "shop", State: "streaming"}}, Stores: exampleStores()}
+	status := api.Status{Pipelines: []api.Pipeline{{Name: "shop", State: "streaming"}}, Stores: exampleStores()}
 	registry := prometheus.NewPedanticRegistry()
 	registry.MustRegister(web.NewStoreMetrics(exampleStores))
 	url := start(t, web.Config{}, &reporter{status: status}, registry)
@@ -59,10 +61,10 @@ func TestADifferenceIsToldOnce(t *testing.T) {
 }
 
 func TestAllIsNotWellBeforeTheStoresAreFilled(t *testing.T) {
-	status := web.Status{Pipelines: []web.Pipeline{{Name: "shop", State: "streaming", Tables: []string{"public.products"}}}, Stores: []web.Store{{Name: "search"}}}
-	for state, want := range map[string]string{web.StoreFilling: "store search is being filled", web.StoreFollowing: "All is well"} {
+	status := api.Status{Pipelines: []api.Pipeline{{Name: "shop", State: "streaming", Tables: []string{"public.products"}}}, Stores: []api.Store{{Name: "search"}}}
+	for state, want := range map[string]string{api.StoreFilling: "store search is being filled", api.StoreFollowing: "All is well"} {
 		status.Stores[0].State = state
-		if got := status.Judge(time.Now()).Text; !strings.Contains(got, want) {
+		if got := health.Judge(&status, time.Now()).Text; !strings.Contains(got, want) {
 			t.Errorf("%s: got %q, want %q", state, got, want)
 		}
 	}

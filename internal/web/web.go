@@ -22,6 +22,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/kafkasync/kafkasync"
+	"github.com/kafkasync/kafkasync/internal/api"
 	"github.com/kafkasync/kafkasync/internal/renewed"
 )
 
@@ -47,9 +48,9 @@ func (c Config) GoString() string { return c.String() }
 type Reporter interface {
 	// Status returns the status of the whole cluster. It asks other nodes and waits a few seconds at most.
 	// Without an answer it returns the status as far as this node knows it.
-	Status(ctx context.Context) Status
+	Status(ctx context.Context) api.Status
 	// History returns what this node knows of the last hour, by pipeline, the oldest minute first. It asks nobody.
-	History() map[string][]Minute
+	History() map[string][]api.Minute
 	// Ready returns nil when the quorum is reachable and this node has caught up with it.
 	Ready() error
 }
@@ -74,8 +75,8 @@ func New(cfg Config, report Reporter, operator Operator, metrics prometheus.Gath
 	if err != nil {
 		return nil, err
 	}
-	a := api{cfg: cfg, report: report, operator: operator, page: page, log: log}
-	return &Server{cfg: cfg, handler: a.routes(metrics), log: log}, nil
+	h := handlers{cfg: cfg, report: report, operator: operator, page: page, log: log}
+	return &Server{cfg: cfg, handler: h.routes(metrics), log: log}, nil
 }
 
 // Listen opens the configured address. It is separate from Serve so that a caller can know the port, or that

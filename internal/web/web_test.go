@@ -25,6 +25,7 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/kafkasync/kafkasync"
+	"github.com/kafkasync/kafkasync/internal/api"
 	"github.com/kafkasync/kafkasync/internal/web"
 )
 
@@ -32,23 +33,23 @@ var update = flag.Bool("update", false, "write the golden files anew")
 
 // reporter is a Reporter and an Operator with fixed answers.
 type reporter struct {
-	status web.Status
+	status api.Status
 	ready  error
-	hours  map[string][]web.Minute
+	hours  map[string][]api.Minute
 	asked  chan struct{} // if set: receives a value when Status is called
 	answer chan struct{} // if set: Status waits until it is closed
 
-	ordered []web.Order // the orders received
-	result  web.Result
+	ordered []api.Order // the orders received
+	result  api.Result
 	refuse  error
 }
 
-func (r *reporter) Operate(_ context.Context, o web.Order) (web.Result, error) {
+func (r *reporter) Operate(_ context.Context, o api.Order) (api.Result, error) {
 	r.ordered = append(r.ordered, o)
 	return r.result, r.refuse
 }
 
-func (r *reporter) Status(context.Context) web.Status {
+func (r *reporter) Status(context.Context) api.Status {
 	if r.asked != nil {
 		r.asked <- struct{}{}
 		<-r.answer
@@ -56,7 +57,7 @@ func (r *reporter) Status(context.Context) web.Status {
 	return r.status
 }
 
-func (r *reporter) History() map[string][]web.Minute { return r.hours }
+func (r *reporter) History() map[string][]api.Minute { return r.hours }
 
 func (r *reporter) Ready() error { return r.ready }
 

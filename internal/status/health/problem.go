@@ -1,9 +1,11 @@
-package web
+package health
 
 import (
 	"cmp"
 	"slices"
 	"strings"
+
+	"github.com/kafkasync/kafkasync/internal/api"
 )
 
 // Problem is something that is wrong, in the words of an operator.
@@ -20,8 +22,8 @@ type Problem struct {
 	cause string // What without who; "" if no other part can have the same
 }
 
-// problem makes a problem of the trouble of a part, after an introduction.
-func (t Trouble) problem(who, about string) Problem {
+// problemOf makes a problem of the trouble of a part, after an introduction.
+func problemOf(t api.Trouble, who, about string) Problem {
 	fault := t.Known()
 	cause, detail := brief(fault.What, fault.Fix != "" || fault.Risk != "")
 	return Problem{What: about + cause, Detail: detail, Risk: fault.Risk, Fix: fault.Fix, who: who, cause: cause}
@@ -106,4 +108,9 @@ func extended(text, between, more string) string {
 		return text
 	}
 	return strings.TrimPrefix(text+between, between) + more
+}
+
+// UncoveredProblem returns why the table is not covered.
+func UncoveredProblem(u api.Uncovered) Problem {
+	return problemOf(api.Trouble{Error: u.Why, Fault: u.Fault}, "table "+u.Table, "")
 }

@@ -1,4 +1,6 @@
-package web
+// Package api defines the JSON types of the admin API, for servers and clients: the status of the cluster, and the
+// operator's commands with their results. The JSON is a public contract: fields are only ever added.
+package api
 
 import (
 	"bytes"
@@ -116,9 +118,6 @@ func UncoveredOf(table string, why error) Uncovered {
 	return Uncovered{table, t.Error, t.Fault}
 }
 
-// Problem returns why the table is not covered.
-func (u Uncovered) Problem() Problem { return Trouble{u.Why, u.Fault}.problem("table "+u.Table, "") }
-
 // Delay is one delay of one topic.
 type Delay struct {
 	Topic       string     `json:"topic"`
@@ -203,12 +202,12 @@ type statusJSON struct {
 
 // MarshalJSON writes nil lists as [], so that clients need not handle null as well.
 func (s Status) MarshalJSON() ([]byte, error) {
-	s.Cluster.Nodes, s.Stores = list(s.Cluster.Nodes), StoresJSON(s.Stores)
-	s.Delays, s.Gaps, s.Backfills, s.Consumers, s.Repairs = list(s.Delays), list(s.Gaps), list(s.Backfills), list(s.Consumers), list(s.Repairs)
+	s.Cluster.Nodes, s.Stores = List(s.Cluster.Nodes), StoresJSON(s.Stores)
+	s.Delays, s.Gaps, s.Backfills, s.Consumers, s.Repairs = List(s.Delays), List(s.Gaps), List(s.Backfills), List(s.Consumers), List(s.Repairs)
 	all, removed := s.Pipelines, []Pipeline{}
 	s.Pipelines = []Pipeline{}
 	for _, p := range all {
-		p.Tables, p.Uncovered = list(p.Tables), list(p.Uncovered)
+		p.Tables, p.Uncovered = List(p.Tables), List(p.Uncovered)
 		if p.Removed {
 			removed = append(removed, p)
 		} else {
@@ -237,7 +236,7 @@ func (s *Status) UnmarshalJSON(text []byte) error {
 	return nil
 }
 
-func list[T any](l []T) []T {
+func List[T any](l []T) []T {
 	if l == nil {
 		return []T{}
 	}

@@ -1,16 +1,18 @@
-package web
+package health
 
 import (
 	"cmp"
 	"fmt"
 	"slices"
 	"time"
+
+	"github.com/kafkasync/kafkasync/internal/api"
 )
 
 // DelaySum is one delay with all of its topics.
 type DelaySum struct {
 	DelayMS     int64
-	Topics      []Delay
+	Topics      []api.Delay
 	Waiting     int64 // upper bound; -1 if it is not known of some topic
 	NextDue     *time.Time
 	LateSeconds float64 // of the latest topic
@@ -21,14 +23,14 @@ type DelaySum struct {
 // DelayError is an error of a delay, with the topics that it concerns. A delay has one delayer for all of its topics, so
 // most errors concern all of them.
 type DelayError struct {
-	Trouble
+	api.Trouble
 	Topics []string
 }
 
 // SumDelays groups the delays, the shortest first.
-func SumDelays(all []Delay) (sums []DelaySum) {
+func SumDelays(all []api.Delay) (sums []DelaySum) {
 	all = slices.Clone(all)
-	slices.SortStableFunc(all, func(a, b Delay) int { return cmp.Compare(a.DelayMS, b.DelayMS) })
+	slices.SortStableFunc(all, func(a, b api.Delay) int { return cmp.Compare(a.DelayMS, b.DelayMS) })
 	for _, d := range all {
 		d.Lost, d.Acknowledged = d.Lost-d.Acknowledged, 0 // people are shown only what is left to deal with
 		if n := len(sums); n == 0 || sums[n-1].DelayMS != d.DelayMS {
@@ -41,7 +43,7 @@ func SumDelays(all []Delay) (sums []DelaySum) {
 	return sums
 }
 
-func (sum *DelaySum) add(d *Delay) {
+func (sum *DelaySum) add(d *api.Delay) {
 	sum.Lost += d.Lost
 	sum.LateSeconds = max(sum.LateSeconds, d.LateSeconds)
 	if d.Waiting < 0 || sum.Waiting < 0 {
@@ -72,26 +74,26 @@ func (sum *DelaySum) lossy() (topics []string) {
 	return topics
 }
 
-// mostDelayed is how many topics of one delay are listed one by one: thousands of
+// maxListedTopics is how many topics of one delay are listed one by one: thousands of
 // tables may have a topic each, and by default all have the same delay.
-const mostDelayed = 20
+const maxListedTopics = 20
 
 // Worst returns the topics of the delay. Of very many it keeps the worst, in their order, so that a display that is
 // drawn again and again does not jump; a last one sums up the others.
-func (sum *DelaySum) Worst() []Delay {
-	more := len(sum.Topics) - mostDelayed
+func (sum *DelaySum) Worst() []api.Delay {
+	more := len(sum.Topics) - maxListedTopics
 	if more <= 0 {
 		return sum.Topics
 	}
 	worst := slices.Clone(sum.Topics)
-	slices.SortStableFunc(worst, func(a, b Delay) int {
+	slices.SortStableFunc(worst, func(a, b api.Delay) int {
 		return cmp.Or(cmp.Compare(b.Lost, a.Lost), cmp.Compare(b.LateSeconds, a.LateSeconds), cmp.Compare(b.Waiting, a.Waiting))
 	})
-	kept := make(map[string]bool, mostDelayed)
-	for _, d := range worst[:mostDelayed] {
+	kept := make(map[string]bool, maxListedTopics)
+	for _, d := range worst[:maxListedTopics] {
 		kept[d.Topic] = true
 	}
-	shown := make([]Delay, 0, mostDelayed+1)
+	shown := make([]api.Delay, 0, maxListedTopics+1)
 	var rest DelaySum
 	for _, d := range sum.Topics {
 		if kept[d.Topic] {
@@ -100,7 +102,7 @@ func (sum *DelaySum) Worst() []Delay {
 			rest.add(&d)
 		}
 	}
-	return append(shown, Delay{
+	return append(shown, api.Delay{
 		Topic: fmt.Sprintf("and %d more", more), DelayMS: sum.DelayMS,
 		Waiting: rest.Waiting, NextDue: rest.NextDue, LateSeconds: rest.LateSeconds, Lost: rest.Lost,
 	})

@@ -1,19 +1,19 @@
-package web_test
+package human_test
 
 import (
 	"testing"
 
-	"github.com/kafkasync/kafkasync/internal/web"
+	"github.com/kafkasync/kafkasync/internal/human"
 )
 
 func TestNumbersForPeople(t *testing.T) {
 	for n, want := range map[int64]string{-1: "not known", 0: "0 B", 1023: "1023 B", 1024: "1.0 KiB", 5 << 20: "5.0 MiB", 3 << 40: "3.0 TiB", 2 << 50: "2048.0 TiB"} {
-		if got := web.Size(n); got != want {
+		if got := human.Size(n); got != want {
 			t.Errorf("%d bytes: got %q, want %q", n, got, want)
 		}
 	}
 	for s, want := range map[float64]string{-1: "not known", 0: "0 s", 0.25: "0.2 s", 42.4: "42 s", 90: "1.5 min", 5400: "1.5 h"} {
-		if got := web.Seconds(s); got != want {
+		if got := human.Seconds(s); got != want {
 			t.Errorf("%g seconds: got %q, want %q", s, got, want)
 		}
 	}

@@ -13,10 +13,11 @@ import (
 	"github.com/prometheus/client_golang/prometheus"
 
 	"github.com/kafkasync/kafkasync"
+	"github.com/kafkasync/kafkasync/internal/api"
 	"github.com/kafkasync/kafkasync/internal/web"
 )
 
-func exampleStatus() web.Status {
+func exampleStatus() api.Status {
 	due := time.Date(2026, 11, 21, 10, 30, 0, 250e6, time.UTC)
 	fault := &kafkasync.Fault{
 		Class: kafkasync.Stop,
@@ -25,25 +26,25 @@ func exampleStatus() web.Status {
 		Fix:   "kafkasync recover shop --new-slot --accept-gap",
 		Err:   errors.New(`ERROR: replication slot "kafkasync_shop" does not exist <42704>`),
 	}
-	return web.Status{
-		Cluster: web.Cluster{
+	return api.Status{
+		Cluster: api.Cluster{
 			ID: "6c1e", Leader: "a",
-			Nodes: []web.Node{
+			Nodes: []api.Node{
 				{ID: "a", Address: "10.0.0.1:7480", Raft: "10.0.0.1:7400", Role: "leader", Reachable: true},
 				{ID: "b", Address: "10.0.0.2:7480", Raft: "10.0.0.2:7400", Role: "follower", Behind: 3, Reachable: true},
 				{ID: "c", Raft: "10.0.0.3:7400", Role: "follower", Trouble: trouble("the node does not answer: connection refused", "", "")},
 			},
 		},
-		Pipelines: []web.Pipeline{
+		Pipelines: []api.Pipeline{
 			{
 				Name: "shop", State: "streaming", Holder: "a", Epoch: 7, Position: "7301/1/0/16B3748",
 				LagBytes: 4096, LagSeconds: 0.25, Tables: []string{"public.products", "public.order_lines"},
-				Uncovered:         []web.Uncovered{web.UncoveredOf("public.notes", errors.New("public.notes cannot be published: it has no primary key"))},
-				MessagesPerSecond: new(1204.5), CatchUpSeconds: new(2.5), Transaction: &web.Transaction{Rows: 250000, Committed: due},
+				Uncovered:         []api.Uncovered{api.UncoveredOf("public.notes", errors.New("public.notes cannot be published: it has no primary key"))},
+				MessagesPerSecond: new(1204.5), CatchUpSeconds: new(2.5), Transaction: &api.Transaction{Rows: 250000, Committed: due},
 			},
-			{Name: "billing", State: "stopped", Epoch: 2, Trouble: web.TroubleOf(fault)},
+			{Name: "billing", State: "stopped", Epoch: 2, Trouble: api.TroubleOf(fault)},
 		},
-		Delays: []web.Delay{
+		Delays: []api.Delay{
 			{Topic: "products", DelayMS: 300000, Waiting: 12, NextDue: &due, LateSeconds: 0.5},
 			{Topic: "orders", DelayMS: 60000},
 			{
@@ -51,31 +52,31 @@ func exampleStatus() web.Status {
 				Trouble: trouble("the consumer group kafkasync-delayer-3600000 may not be used", "", "allow READ on it"),
 			},
 		},
-		Gaps: []web.Gap{{
+		Gaps: []api.Gap{{
 			Pipeline: "billing", Table: "public.invoices", From: "7301/1/0/16B3748", To: "7301/1/0/20A0000",
 			Cause: "the slot was lost", Fix: "kafkasync backfill start billing --table public.invoices",
 		}},
-		Repairs: []web.Repair{
-			{Pipeline: "shop", Table: "public.orders", To: "7301/1/0/20A0000", Cause: "the slot was lost", Rows: 1200, Began: due, Ended: due.Add(time.Minute), State: web.Healed},
+		Repairs: []api.Repair{
+			{Pipeline: "shop", Table: "public.orders", To: "7301/1/0/20A0000", Cause: "the slot was lost", Rows: 1200, Began: due, Ended: due.Add(time.Minute), State: api.Healed},
 		},
-		Backfills: []web.Backfill{
+		Backfills: []api.Backfill{
 			{ID: 3, Pipeline: "shop", Table: "public.products", Why: "gap", State: "running", Rows: 1500, Total: 20000, Began: &due},
 			{
 				ID: 4, Pipeline: "shop", Table: "public.order_lines", Where: "shop_id = 7", For: "search", Rate: 500, Why: "order",
 				State: "failed", Trouble: trouble("column \"shop_id\" does not exist", "", ""), Total: -1, Ended: &due,
 			},
 		},
-		Consumers: []web.Consumer{
-			{Group: "cache", Running: true, Topics: []web.ConsumerTopic{{Topic: "orders"}}},
-			{Group: "indexer", Behind: 1250, IdleSeconds: 600, Topics: []web.ConsumerTopic{{Topic: "orders", Behind: 50}, {Topic: "products", Behind: 1200}}},
+		Consumers: []api.Consumer{
+			{Group: "cache", Running: true, Topics: []api.ConsumerTopic{{Topic: "orders"}}},
+			{Group: "indexer", Behind: 1250, IdleSeconds: 600, Topics: []api.ConsumerTopic{{Topic: "orders", Behind: 50}, {Topic: "products", Behind: 1200}}},
 		},
 	}
 }
 
 // withRemoved returns the example with a pipeline that the file does not name any more, and with stores.
-func withRemoved() web.Status {
+func withRemoved() api.Status {
 	s := exampleStatus()
-	s.Pipelines = append(s.Pipelines, web.Pipeline{Name: "store", State: "stopped", Epoch: 1, Tables: []string{"public.products"}, Uncovered: []web.Uncovered{}, Removed: true})
+	s.Pipelines = append(s.Pipelines, api.Pipeline{Name: "store", State: "stopped", Epoch: 1, Tables: []string{"public.products"}, Uncovered: []api.Uncovered{}, Removed: true})
 	s.Stores, s.ConsumersKnown = exampleStores(), true
 	s.Pipelines[0].Topics = map[string]string{"public.products": "products"}
 	s.Pipelines[0].TouchesOnly = map[string][]string{"public.order_lines": {"public.products"}}
@@ -85,11 +86,11 @@ func withRemoved() web.Status {
 func TestStatusJSONIsTheContract(t *testing.T) {
 	tests := []struct {
 		name   string
-		status web.Status
+		status api.Status
 		file   string
 	}{
 		{"a cluster with everything", withRemoved(), "status.json"},
-		{"a node that has just started has lists, not nulls", web.Status{Pipelines: []web.Pipeline{{Name: "shop", State: "starting"}}}, "status_empty.json"},
+		{"a node that has just started has lists, not nulls", api.Status{Pipelines: []api.Pipeline{{Name: "shop", State: "starting"}}}, "status_empty.json"},
 	}
 	for _, tt := range tests {
 		t.Run(tt.name, func(t *testing.T) {
@@ -111,11 +112,11 @@ func TestStatusReadsBackEqual(t *testing.T) {
 	if want.Pipelines[1].Tables != nil {
 		t.Error("encoding changed the caller's status")
 	}
-	var got web.Status
+	var got api.Status
 	if err := json.Unmarshal(text, &got); err != nil {
 		t.Fatalf("decoding: %v", err)
 	}
-	want.Pipelines[1].Tables, want.Pipelines[1].Uncovered = []string{}, []web.Uncovered{} // a nil list is written as []
+	want.Pipelines[1].Tables, want.Pipelines[1].Uncovered = []string{}, []api.Uncovered{} // a nil list is written as []
 	if !reflect.DeepEqual(got, want) {
 		t.Errorf("got %+v, want %+v", got, want)
 	}
@@ -222,4 +223,8 @@ func TestStoppedPipelineDoesNotBlockReadiness(t *testing.T) {
 	if got.code != http.StatusOK || got.body != "ready\n" {
 		t.Errorf("got %d %q, want 200 ready", got.code, got.body)
 	}
+}
+
+func trouble(what, risk, fix string) api.Trouble {
+	return api.TroubleOf(&kafkasync.Fault{What: what, Risk: risk, Fix: fix})
 }

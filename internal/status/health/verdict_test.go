@@ -1,4 +1,4 @@
-package web_test
+package health_test
 
 import (
 	"errors"
@@ -8,7 +8,8 @@ import (
 	"time"
 
 	"github.com/kafkasync/kafkasync"
-	"github.com/kafkasync/kafkasync/internal/web"
+	"github.com/kafkasync/kafkasync/internal/api"
+	"github.com/kafkasync/kafkasync/internal/status/health"
 	"github.com/kafkasync/kafkasync/source"
 )
 
@@ -17,77 +18,77 @@ func TestVerdict(t *testing.T) {
 	yesterday := now.Add(-25 * time.Hour)
 	earlier := now.Add(-2 * time.Hour)
 	soon := 300.0
-	shop := web.Pipeline{Name: "shop", State: "streaming", LagBytes: 100, LagSeconds: 0.2, Tables: []string{"public.t"}}
-	with := func(change func(*web.Pipeline)) []web.Pipeline {
+	shop := api.Pipeline{Name: "shop", State: "streaming", LagBytes: 100, LagSeconds: 0.2, Tables: []string{"public.t"}}
+	with := func(change func(*api.Pipeline)) []api.Pipeline {
 		p := shop
 		change(&p)
-		return []web.Pipeline{p}
+		return []api.Pipeline{p}
 	}
-	well := []web.Pipeline{shop}
+	well := []api.Pipeline{shop}
 	tests := []struct {
 		name     string
-		status   web.Status
+		status   api.Status
 		want     string // text, and the small print and the fix of the first problem
 		problems int
 		grave    bool
 	}{
-		{"one pipeline streams", web.Status{Pipelines: well}, "All is well: pipeline shop publishes every change", 0, false},
-		{"several do", web.Status{Pipelines: []web.Pipeline{shop, shop}}, "All is well: 2 pipelines publish every change", 0, false},
-		{"one starts", web.Status{Pipelines: []web.Pipeline{{Name: "shop", State: "starting", LagSeconds: -1}}}, "Pipeline shop is starting", 0, false},
+		{"one pipeline streams", api.Status{Pipelines: well}, "All is well: pipeline shop publishes every change", 0, false},
+		{"several do", api.Status{Pipelines: []api.Pipeline{shop, shop}}, "All is well: 2 pipelines publish every change", 0, false},
+		{"one starts", api.Status{Pipelines: []api.Pipeline{{Name: "shop", State: "starting", LagSeconds: -1}}}, "Pipeline shop is starting", 0, false},
 		{
-			"the gravest is first", web.Status{
-				Cluster: web.Cluster{Leader: "a", Nodes: []web.Node{{ID: "b", Trouble: trouble("it does not answer", "", "start it")}}},
-				Pipelines: with(func(p *web.Pipeline) {
+			"the gravest is first", api.Status{
+				Cluster: api.Cluster{Leader: "a", Nodes: []api.Node{{ID: "b", Trouble: trouble("it does not answer", "", "start it")}}},
+				Pipelines: with(func(p *api.Pipeline) {
 					p.State, p.Trouble = "stopped", trouble("the slot is gone", "changes", "kafkasync recover shop")
 				}),
 			}, "Pipeline shop has stopped: the slot is gone | kafkasync recover shop", 2, true,
 		},
 		{
 			"a node of an earlier release",
-			web.Status{Cluster: web.Cluster{Nodes: []web.Node{{ID: "b", Trouble: web.Trouble{Error: "it is odd; to fix: mend it"}}}}},
+			api.Status{Cluster: api.Cluster{Nodes: []api.Node{{ID: "b", Trouble: api.Trouble{Error: "it is odd; to fix: mend it"}}}}},
 			"Node b is odd; to fix: mend it", 1, false,
 		},
 		{
-			"pipelines with one cause", web.Status{Pipelines: []web.Pipeline{
+			"pipelines with one cause", api.Status{Pipelines: []api.Pipeline{
 				{Name: "a", State: "waiting", Trouble: trouble("Kafka is away", "", "start it")},
 				{Name: "b", State: "waiting", LagSeconds: 30, Trouble: trouble("Kafka is away", "", "start it")},
 			}}, "Pipelines a and b wait: Kafka is away | start it", 1, true,
 		},
 		{
-			"a wait of seconds", web.Status{Pipelines: with(func(p *web.Pipeline) {
+			"a wait of seconds", api.Status{Pipelines: with(func(p *api.Pipeline) {
 				p.State, p.LagSeconds, p.Trouble = "waiting", 2, trouble("Kafka is busy", "", "")
 			})}, "Pipeline shop waits: Kafka is busy | wait: it is tried again all the time\nif it lasts, run 'kafkasync check', which tests the file and the servers", 1, false,
 		},
 		{
-			"a backlog that shrinks", web.Status{Pipelines: with(func(p *web.Pipeline) {
+			"a backlog that shrinks", api.Status{Pipelines: with(func(p *api.Pipeline) {
 				p.LagSeconds, p.CatchUpSeconds = 7200, &soon
 			})}, "Pipeline shop is 2.0 h behind its database | wait: it will have caught up in about 5.0 min", 1, false,
 		},
 		{
-			"a table without a key", web.Status{Pipelines: with(func(p *web.Pipeline) {
-				p.Uncovered = []web.Uncovered{web.UncoveredOf("public.notes", &kafkasync.Fault{What: "public.notes has no primary key", Fix: "ALTER TABLE"})}
+			"a table without a key", api.Status{Pipelines: with(func(p *api.Pipeline) {
+				p.Uncovered = []api.Uncovered{api.UncoveredOf("public.notes", &kafkasync.Fault{What: "public.notes has no primary key", Fix: "ALTER TABLE"})}
 			})}, "Table public.notes of pipeline shop is not published, or only in part: public.notes has no primary key | ALTER TABLE", 1, false,
 		},
 		{
-			"a paused pipeline", web.Status{Pipelines: with(func(p *web.Pipeline) {
+			"a paused pipeline", api.Status{Pipelines: with(func(p *api.Pipeline) {
 				p.State, p.PausedSince, p.Trouble = "waiting", &now, trouble("paused by an operator since today", "", "resume it")
 			})}, "Pipeline shop has been paused by an operator since today | resume it", 1, false,
 		},
 		{
-			"several tables that lack the same", web.Status{Pipelines: with(func(p *web.Pipeline) {
-				p.Uncovered = []web.Uncovered{
-					web.UncoveredOf("a", errors.New("it is published, and covered once a transaction has ended")),
-					web.UncoveredOf("b", &kafkasync.Fault{What: "no right", Fix: "ADD b; -- as a superuser"}),
-					web.UncoveredOf("c", &kafkasync.Fault{What: "no right", Fix: "ADD c; -- as a superuser"}),
+			"several tables that lack the same", api.Status{Pipelines: with(func(p *api.Pipeline) {
+				p.Uncovered = []api.Uncovered{
+					api.UncoveredOf("a", errors.New("it is published, and covered once a transaction has ended")),
+					api.UncoveredOf("b", &kafkasync.Fault{What: "no right", Fix: "ADD b; -- as a superuser"}),
+					api.UncoveredOf("c", &kafkasync.Fault{What: "no right", Fix: "ADD c; -- as a superuser"}),
 				}
 			})}, "3 tables of pipeline shop are not published, or only in part: such as this one: b: no right | ADD b;\nADD c; -- as a superuser", 1, false,
 		},
 		{
-			"tables that lack different things, and many of them", web.Status{Pipelines: with(func(p *web.Pipeline) {
-				p.Uncovered = []web.Uncovered{web.UncoveredOf("a", &kafkasync.Fault{What: "a is odd", Fix: "mend a; -- slow"})}
+			"tables that lack different things, and many of them", api.Status{Pipelines: with(func(p *api.Pipeline) {
+				p.Uncovered = []api.Uncovered{api.UncoveredOf("a", &kafkasync.Fault{What: "a is odd", Fix: "mend a; -- slow"})}
 				for range 2 {
 					for i := range 21 {
-						p.Uncovered = append(p.Uncovered, web.UncoveredOf("b", &kafkasync.Fault{What: "no right", Fix: strconv.Itoa(i)}))
+						p.Uncovered = append(p.Uncovered, api.UncoveredOf("b", &kafkasync.Fault{What: "no right", Fix: strconv.Itoa(i)}))
 					}
 				}
 			})}, "43 tables of pipeline shop are not published, or only in part: such as this one: a is odd | " +
@@ -95,17 +96,17 @@ func TestVerdict(t *testing.T) {
 		},
 		{
 			"no table at all",
-			web.Status{Pipelines: with(func(p *web.Pipeline) { p.Tables = nil })},
+			api.Status{Pipelines: with(func(p *api.Pipeline) { p.Tables = nil })},
 			"Pipeline shop publishes nothing: no table matches its rules, or its user may not see them | kafkasync check", 1, false,
 		},
 		{
-			"backfills that lack the same", web.Status{Pipelines: well, Backfills: []web.Backfill{
+			"backfills that lack the same", api.Status{Pipelines: well, Backfills: []api.Backfill{
 				{ID: 1, Pipeline: "shop", Table: "t", State: "running", Trouble: trouble("no right to read t", "", "GRANT t;")},
 				{ID: 2, Pipeline: "shop", Table: "u", State: "running", Trouble: trouble("no right to read u", "", "GRANT u;")},
 			}}, "2 backfills of pipeline shop wait: such as that of t: no right to read t | GRANT t;\nGRANT u;", 1, false,
 		},
 		{
-			"a topic that its table has left", web.Status{Pipelines: well, Delays: []web.Delay{
+			"a topic that its table has left", api.Status{Pipelines: well, Delays: []api.Delay{
 				{Topic: "old", DelayMS: 1000, Waiting: 1, Deserted: true},
 				{Topic: "old", DelayMS: 2000, Waiting: 1, Deserted: true},
 				{Topic: "new", DelayMS: 1000, Waiting: 1},
@@ -114,30 +115,30 @@ func TestVerdict(t *testing.T) {
 				"or write topic: old into its rule\nif it was dropped, nothing has to be done", 1, false,
 		},
 		{
-			"the first fill", web.Status{Pipelines: well, Gaps: []web.Gap{
+			"the first fill", api.Status{Pipelines: well, Gaps: []api.Gap{
 				{Pipeline: "shop", Table: "t", Cause: "a lost slot", Closing: true},
 				{Pipeline: "shop", Table: "t", Cause: source.Existing, Closing: true},
 			}}, "New changes are published, and the rows that exist are still being sent", 0, false,
 		},
 		{
-			"a gap that closes by itself, and rows from before the start", web.Status{Pipelines: well, Gaps: []web.Gap{
+			"a gap that closes by itself, and rows from before the start", api.Status{Pipelines: well, Gaps: []api.Gap{
 				{Pipeline: "shop", Table: "t", Cause: "a lost slot", Closing: true},
 				{Pipeline: "shop", Table: "t", Cause: source.Existing},
 			}}, "New changes are published, and tables with missed changes are still being sent again", 0, false,
 		},
 		{
-			"rows from before the start that nobody asked for", web.Status{Pipelines: well, Gaps: []web.Gap{
+			"rows from before the start that nobody asked for", api.Status{Pipelines: well, Gaps: []api.Gap{
 				{Pipeline: "shop", Table: "t", Cause: source.Existing, Fix: "kafkasync backfill start shop --table t"},
 			}}, "All is well: pipeline shop publishes every change", 0, false,
 		},
 		{
-			"gaps that nobody closes", web.Status{Pipelines: well, Gaps: []web.Gap{
+			"gaps that nobody closes", api.Status{Pipelines: well, Gaps: []api.Gap{
 				{Pipeline: "shop", Table: "t", Cause: "a lost slot", Fix: "start t"},
 				{Pipeline: "shop", Table: "u", Cause: "a lost slot", Fix: "start u"},
 			}}, "Changes of 2 tables of pipeline shop were not published: a lost slot (t and u from the beginning to now) | start t\nstart u", 1, false,
 		},
 		{
-			"a backfill that failed, and one that another has replaced", web.Status{Pipelines: well, Backfills: []web.Backfill{
+			"a backfill that failed, and one that another has replaced", api.Status{Pipelines: well, Backfills: []api.Backfill{
 				{ID: 1, Pipeline: "shop", Table: "t", State: "failed", Trouble: trouble("no", "", ""), Ended: &now},
 				{ID: 2, Pipeline: "shop", Table: "t", State: "done", Ended: &now},
 				{ID: 3, Pipeline: "shop", Table: "u", State: "failed", Trouble: trouble("old", "", ""), Ended: &yesterday},
@@ -146,14 +147,14 @@ func TestVerdict(t *testing.T) {
 			}}, "Backfill 4 of v has failed: a column is missing | to take the failure as dealt with: kafkasync backfill cancel 4", 1, false,
 		},
 		{
-			"consumers that stand still", web.Status{Pipelines: well, Consumers: []web.Consumer{
+			"consumers that stand still", api.Status{Pipelines: well, Consumers: []api.Consumer{
 				{Group: "restarting", Behind: 5, IdleSeconds: 20},
 				{Group: "done", IdleSeconds: 9000},
 				{Group: "indexer", Behind: 1200, IdleSeconds: 600},
 			}}, "Consumer indexer does not run, and 1,200 messages wait for it | start it\nif it is not wanted any more, delete its consumer group", 1, false,
 		},
 		{
-			"a delay that is refused", web.Status{Pipelines: well, Delays: []web.Delay{
+			"a delay that is refused", api.Status{Pipelines: well, Delays: []api.Delay{
 				{Topic: "a", DelayMS: 300000, Trouble: trouble("no right", "", "allow it")},
 				{Topic: "b", DelayMS: 300000},
 			}}, "The delay messages of a (5m) wait: no right | allow it", 1, false,
@@ -161,7 +162,7 @@ func TestVerdict(t *testing.T) {
 	}
 	for _, tt := range tests {
 		t.Run(tt.name, func(t *testing.T) {
-			got := tt.status.Judge(now)
+			got := health.Judge(&tt.status, now)
 			text, grave := got.Text, false
 			if len(got.Problems) > 0 {
 				text = strings.TrimSuffix(text+": "+got.Problems[0].Detail, ": ")
@@ -174,14 +175,14 @@ func TestVerdict(t *testing.T) {
 	}
 }
 
-func trouble(what, risk, fix string) web.Trouble {
-	return web.TroubleOf(&kafkasync.Fault{What: what, Risk: risk, Fix: fix})
+func trouble(what, risk, fix string) api.Trouble {
+	return api.TroubleOf(&kafkasync.Fault{What: what, Risk: risk, Fix: fix})
 }
 
 func TestARefusedSchemaIsToldBeforeItsPipelineWaits(t *testing.T) {
 	refused := kafkasync.Fault{What: "subject products-value does not take the schema", Fix: "give the rule another topic"}
-	status := web.Status{Pipelines: []web.Pipeline{{Name: "shop", State: "streaming", Tables: []string{"public.products"}, RefusedSchemas: []kafkasync.Fault{refused}}}}
-	if got := status.Judge(time.Now()).Problems; len(got) != 1 || got[0].Detail != refused.What || got[0].Fix != refused.Fix {
+	status := api.Status{Pipelines: []api.Pipeline{{Name: "shop", State: "streaming", Tables: []string{"public.products"}, RefusedSchemas: []kafkasync.Fault{refused}}}}
+	if got := health.Judge(&status, time.Now()).Problems; len(got) != 1 || got[0].Detail != refused.What || got[0].Fix != refused.Fix {
 		t.Errorf("got %+v, want the refusal with its fix", got)
 	}
 }

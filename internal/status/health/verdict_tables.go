@@ -1,4 +1,4 @@
-package web
+package health
 
 import (
 	"cmp"
@@ -6,12 +6,15 @@ import (
 	"slices"
 	"strings"
 	"time"
+
+	"github.com/kafkasync/kafkasync/internal/api"
+	"github.com/kafkasync/kafkasync/internal/human"
 )
 
-// mostFixes is how many fixes of one problem are listed.
-const mostFixes = 20
+// maxFixes is how many fixes of one problem are listed.
+const maxFixes = 20
 
-func (s *Status) missingTables() (found []Problem) {
+func missingTables(s *api.Status) (found []Problem) {
 	for _, p := range s.Pipelines {
 		if p.State == "streaming" && len(p.Tables)+len(p.Uncovered) == 0 {
 			found = append(found, Problem{
@@ -24,7 +27,7 @@ func (s *Status) missingTables() (found []Problem) {
 		}
 		all := make([]Problem, len(p.Uncovered))
 		for i, u := range p.Uncovered {
-			all[i] = u.Problem()
+			all[i] = UncoveredProblem(u)
 			all[i].Detail = extended(all[i].What, ": ", all[i].Detail)
 			if len(all) > 1 && !strings.Contains(all[i].Detail, u.Table) {
 				all[i].Detail = u.Table + ": " + all[i].Detail
@@ -33,7 +36,7 @@ func (s *Status) missingTables() (found []Problem) {
 		one := merged(all)
 		one.What = fmt.Sprintf("Table %s of pipeline %s is not published, or only in part", p.Uncovered[0].Table, p.Name)
 		if len(all) > 1 {
-			one.What = fmt.Sprintf("%s of pipeline %s are not published, or only in part", Count(len(all), "table"), p.Name)
+			one.What = fmt.Sprintf("%s of pipeline %s are not published, or only in part", human.Count(len(all), "table"), p.Name)
 			one.Detail, one.cause = "such as this one: "+one.Detail, "" // the others may have other causes
 		}
 		found = append(found, one)
@@ -42,7 +45,7 @@ func (s *Status) missingTables() (found []Problem) {
 }
 
 // refusedSchemas tells of migrations before they make their pipeline wait. Then its error does.
-func (s *Status) refusedSchemas() (found []Problem) {
+func refusedSchemas(s *api.Status) (found []Problem) {
 	for i := range s.Pipelines {
 		p := &s.Pipelines[i]
 		for _, f := range p.RefusedSchemas {
@@ -79,7 +82,7 @@ func joinedFixes(fixes []string) string {
 	if len(different) == 0 {
 		return ""
 	}
-	listed := different[:min(len(different), mostFixes)]
+	listed := different[:min(len(different), maxFixes)]
 	before := listed[:len(listed)-1]
 	_, last := cutLast(listed[len(before)], remark)
 	if !slices.ContainsFunc(before, func(fix string) bool { return !strings.HasSuffix(fix, remark+last) }) {
@@ -89,14 +92,14 @@ func joinedFixes(fixes []string) string {
 	}
 	text := strings.Join(listed, "\n")
 	if more := len(different) - len(listed); more > 0 {
-		text += fmt.Sprintf("\n-- and %s more, which are shown once these are done", Grouped(int64(more)))
+		text += fmt.Sprintf("\n-- and %s more, which are shown once these are done", human.Grouped(int64(more)))
 	}
 	return text
 }
 
 // failedBackfills returns the errors of the backfills, without those that a newer one of the same table has replaced.
 // Several of a pipeline are one problem: mostly they lack the same.
-func (s *Status) failedBackfills(now time.Time) (found []Problem) {
+func failedBackfills(s *api.Status, now time.Time) (found []Problem) {
 	type kind struct {
 		pipeline string
 		ended    bool
@@ -106,7 +109,7 @@ func (s *Status) failedBackfills(now time.Time) (found []Problem) {
 		key := [3]string{b.Pipeline, b.Table, b.For}
 		replaced[b.ID], newer[key] = newer[key], true
 	}
-	for _, of := range alike(s.Backfills, func(b *Backfill) (kind, bool) {
+	for _, of := range alike(s.Backfills, func(b *api.Backfill) (kind, bool) {
 		limit := failedLimit
 		if b.Why == "touch" {
 			limit = touchLimit
@@ -115,7 +118,7 @@ func (s *Status) failedBackfills(now time.Time) (found []Problem) {
 	}) {
 		all := make([]Problem, len(of))
 		for i, b := range of {
-			all[i] = b.problem(Count(len(of), "backfill"), "that of "+b.Table+": ")
+			all[i] = problemOf(b.Trouble, human.Count(len(of), "backfill"), "that of "+b.Table+": ")
 		}
 		does, do := "waits", "wait"
 		if of[0].Ended != nil {
@@ -129,7 +132,7 @@ func (s *Status) failedBackfills(now time.Time) (found []Problem) {
 				one.cause = ""
 			}
 		} else {
-			one = of[0].problem("the backfill of "+of[0].Table, fmt.Sprintf("Backfill %d of %s %s: ", of[0].ID, of[0].Table, does))
+			one = problemOf(of[0].Trouble, "the backfill of "+of[0].Table, fmt.Sprintf("Backfill %d of %s %s: ", of[0].ID, of[0].Table, does))
 		}
 		one.Fix = extended(one.Fix, "\n", dismissal(of))
 		found = append(found, one)
@@ -138,11 +141,11 @@ func (s *Status) failedBackfills(now time.Time) (found []Problem) {
 }
 
 // dismissal says how the report of failed backfills is ended; "" if they only wait.
-func dismissal(all []*Backfill) string {
+func dismissal(all []*api.Backfill) string {
 	var commands []string
 	for _, b := range all {
 		if b.State == "failed" && b.Table != "" { // without a table, it is one that only a later release can read
-			commands = append(commands, SteerBackfill{ID: b.ID, Do: "cancel"}.Command())
+			commands = append(commands, api.SteerBackfill{ID: b.ID, Do: "cancel"}.Command())
 		}
 	}
 	if len(commands) == 0 {
@@ -152,17 +155,17 @@ func dismissal(all []*Backfill) string {
 }
 
 // openGaps returns the gaps that nobody closes, as one problem for each cause.
-func (s *Status) openGaps() (found []Problem) {
-	for _, gaps := range alike(s.Gaps, func(g *Gap) ([2]string, bool) { return [2]string{g.Pipeline, g.Cause}, g.IsProblem() }) {
+func openGaps(s *api.Status) (found []Problem) {
+	for _, gaps := range alike(s.Gaps, func(g *api.Gap) ([2]string, bool) { return [2]string{g.Pipeline, g.Cause}, g.IsProblem() }) {
 		first, tables := gaps[0], map[string]bool{}
 		var fixes []string
-		var all []Gap
+		var all []api.Gap
 		for _, g := range gaps {
 			tables[g.Table], fixes, all = true, append(fixes, g.Fix), append(all, *g)
 		}
 		what := first.Table
 		if len(tables) > 1 {
-			what = Count(len(tables), "table") + " of pipeline " + first.Pipeline
+			what = human.Count(len(tables), "table") + " of pipeline " + first.Pipeline
 		}
 		found = append(found, Problem{
 			What: "Changes of " + what + " were not published", Detail: first.Cause + " (" + ranges(all, len(tables) > 1) + ")", Fix: joinedFixes(fixes),
@@ -172,10 +175,10 @@ func (s *Status) openGaps() (found []Problem) {
 }
 
 // ranges says from where to where gaps reach; with named, also in which tables.
-func ranges(gaps []Gap, named bool) string {
+func ranges(gaps []api.Gap, named bool) string {
 	const most = 10
 	var texts []string
-	all := alike(gaps, func(g *Gap) ([2]string, bool) { return [2]string{g.From, g.To}, true })
+	all := alike(gaps, func(g *api.Gap) ([2]string, bool) { return [2]string{g.From, g.To}, true })
 	for _, same := range all[:min(len(all), most)] {
 		first := same[0]
 		text := "from " + cmp.Or(first.From, "the beginning") + " to " + cmp.Or(first.To, "now")
@@ -184,7 +187,7 @@ func ranges(gaps []Gap, named bool) string {
 			for i, g := range same {
 				tables[i] = g.Table
 			}
-			text = Joined(tables, 3) + " " + text
+			text = human.Joined(tables, 3) + " " + text
 		}
 		texts = append(texts, text)
 	}

@@ -1,4 +1,4 @@
-package web_test
+package health_test
 
 import (
 	"errors"
@@ -8,7 +8,8 @@ import (
 	"time"
 
 	"github.com/kafkasync/kafkasync"
-	"github.com/kafkasync/kafkasync/internal/web"
+	"github.com/kafkasync/kafkasync/internal/api"
+	"github.com/kafkasync/kafkasync/internal/status/health"
 )
 
 const driversWords = "127.0.0.1:25036/bootstrap: Connect to ipv4#127.0.0.1:25036 failed: Connection refused (after 0ms in state CONNECT, 1 identical error(s) suppressed)"
@@ -21,16 +22,16 @@ func unreachable(risk, words string) error {
 }
 
 // kafkaAway is a status in which everything waits for Kafka, each part with words of its own.
-func kafkaAway() web.Status {
-	late := web.TroubleOf(unreachable("delay messages come late", "2/2 brokers are down")).In("node b: ")
-	return web.Status{
-		Cluster: web.Cluster{ID: "6c1e", Leader: "a", Nodes: []web.Node{{ID: "a", Role: "leader", Address: "127.0.0.1:7490", Reachable: true}}},
-		Pipelines: []web.Pipeline{
-			{Name: "shop", State: "waiting", LagSeconds: 30, Trouble: web.TroubleOf(unreachable("", driversWords))},
-			{Name: "billing", State: "waiting", LagSeconds: 30, Trouble: web.TroubleOf(fmt.Errorf("opening the sink: %w", unreachable("", "context deadline exceeded")))},
+func kafkaAway() api.Status {
+	late := api.TroubleOf(unreachable("delay messages come late", "2/2 brokers are down")).In("node b: ")
+	return api.Status{
+		Cluster: api.Cluster{ID: "6c1e", Leader: "a", Nodes: []api.Node{{ID: "a", Role: "leader", Address: "127.0.0.1:7490", Reachable: true}}},
+		Pipelines: []api.Pipeline{
+			{Name: "shop", State: "waiting", LagSeconds: 30, Trouble: api.TroubleOf(unreachable("", driversWords))},
+			{Name: "billing", State: "waiting", LagSeconds: 30, Trouble: api.TroubleOf(fmt.Errorf("opening the sink: %w", unreachable("", "context deadline exceeded")))},
 		},
-		Delays: []web.Delay{{Topic: "products", DelayMS: 300000, Trouble: late}},
-		Stores: []web.Store{{Name: "search", Table: "public.products", State: web.StoreWaiting, Processes: 1, Trouble: web.TroubleOf(unreachable("", "timed out"))}},
+		Delays: []api.Delay{{Topic: "products", DelayMS: 300000, Trouble: late}},
+		Stores: []api.Store{{Name: "search", Table: "public.products", State: api.StoreWaiting, Processes: 1, Trouble: api.TroubleOf(unreachable("", "timed out"))}},
 	}
 }
 
@@ -50,8 +51,8 @@ func TestTheHeadlineIsTheCauseAndTheRestIsSmallPrint(t *testing.T) {
 		{"looking at the tables of touches: t has publish: false: no", "mend it", "t has publish: false", "looking at the tables of touches: no"},
 		{"closing", "", "closing", ""},
 	} {
-		s := web.Status{Pipelines: []web.Pipeline{{Name: "shop", State: "waiting", Trouble: trouble(tt.what, "", tt.fix)}}}
-		if got := s.Judge(time.Now()); got.Text != "Pipeline shop waits: "+tt.headline || got.Problems[0].Detail != tt.detail {
+		s := api.Status{Pipelines: []api.Pipeline{{Name: "shop", State: "waiting", Trouble: trouble(tt.what, "", tt.fix)}}}
+		if got := health.Judge(&s, time.Now()); got.Text != "Pipeline shop waits: "+tt.headline || got.Problems[0].Detail != tt.detail {
 			t.Errorf("got %q and %q, want %q and %q", got.Text, got.Problems[0].Detail, tt.headline, tt.detail)
 		}
 	}
@@ -59,7 +60,7 @@ func TestTheHeadlineIsTheCauseAndTheRestIsSmallPrint(t *testing.T) {
 
 func TestTheSameCauseStandsOnce(t *testing.T) {
 	s := kafkaAway()
-	all := s.Judge(time.Now()).Problems
+	all := health.Judge(&s, time.Now()).Problems
 	if len(all) != 1 {
 		t.Fatalf("got %+v, want one problem", all)
 	}
@@ -71,26 +72,26 @@ func TestTheSameCauseStandsOnce(t *testing.T) {
 
 func TestAColumnThatStopsAPipelineIsOneProblem(t *testing.T) {
 	const what, fix = `t has no column "a", which its rule (match: t) needs`, "correct the rule; or wait\nthen: kafkasync pipeline resume shop"
-	s := web.Status{Pipelines: []web.Pipeline{{
+	s := api.Status{Pipelines: []api.Pipeline{{
 		Name: "shop", State: "stopped", Trouble: trouble("choosing the columns of t: "+what, "", fix),
-		Uncovered: []web.Uncovered{web.UncoveredOf("t", &kafkasync.Fault{What: what, Fix: "correct the rule"})},
+		Uncovered: []api.Uncovered{api.UncoveredOf("t", &kafkasync.Fault{What: what, Fix: "correct the rule"})},
 	}}}
-	if got := s.Judge(time.Now()).Problems; len(got) != 1 || got[0].What != "Pipeline shop has stopped: "+what || got[0].Fix != fix {
+	if got := health.Judge(&s, time.Now()).Problems; len(got) != 1 || got[0].What != "Pipeline shop has stopped: "+what || got[0].Fix != fix {
 		t.Errorf("got %+v, want one problem, with its fix once", got)
 	}
 }
 
 func TestJoinedProblemsLoseNoFix(t *testing.T) {
-	warned := func(name, fix string) web.Store {
-		return web.Store{Name: name, Warnings: []kafkasync.Fault{{What: "changes of public.brands do not reach its documents", Fix: fix}}}
+	warned := func(name, fix string) api.Store {
+		return api.Store{Name: name, Warnings: []kafkasync.Fault{{What: "changes of public.brands do not reach its documents", Fix: fix}}}
 	}
 	const one, other = "add:\n  - {table: a}", "add:\n  - {table: b}"
-	if got := web.StoreProblems([]web.Store{warned("a", one), warned("b", other), warned("c", one)}); len(got) != 1 || got[0].Fix != one+"\n"+other {
+	if got := health.StoreProblems([]api.Store{warned("a", one), warned("b", other), warned("c", one)}); len(got) != 1 || got[0].Fix != one+"\n"+other {
 		t.Errorf("got %+v, want one problem with both fixes", got)
 	}
 	silent := trouble("it does not answer", "", "start it")
-	s := web.Status{Cluster: web.Cluster{Nodes: []web.Node{{ID: "b", Trouble: silent}, {ID: "c", Trouble: silent}}}}
-	if got := s.Judge(time.Now()).Problems; len(got) != 2 {
+	s := api.Status{Cluster: api.Cluster{Nodes: []api.Node{{ID: "b", Trouble: silent}, {ID: "c", Trouble: silent}}}}
+	if got := health.Judge(&s, time.Now()).Problems; len(got) != 2 {
 		t.Errorf("got %+v, want a problem for each node", got)
 	}
 }
@@ -101,11 +102,11 @@ func TestOnlyLossesThatAreNotAcknowledgedAreAProblem(t *testing.T) {
 		9:  "Kafka has deleted 3 messages whose delay messages (5m) had not been sent",
 		12: "All is well: pipeline shop publishes every change",
 	} {
-		s := web.Status{
-			Pipelines: []web.Pipeline{{Name: "shop", State: "streaming", Tables: []string{"public.t"}}},
-			Delays:    []web.Delay{{Topic: "t", DelayMS: 300000, Lost: 12, Acknowledged: acknowledged}},
+		s := api.Status{
+			Pipelines: []api.Pipeline{{Name: "shop", State: "streaming", Tables: []string{"public.t"}}},
+			Delays:    []api.Delay{{Topic: "t", DelayMS: 300000, Lost: 12, Acknowledged: acknowledged}},
 		}
-		if got := s.Judge(time.Now()).Text; got != want {
+		if got := health.Judge(&s, time.Now()).Text; got != want {
 			t.Errorf("got %q, want %q", got, want)
 		}
 	}

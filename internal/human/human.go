@@ -1,8 +1,11 @@
-package web
+// Package human formats numbers, durations and lists for people.
+package human
 
 import (
 	"fmt"
+	"slices"
 	"strconv"
+	"strings"
 	"time"
 )
 
@@ -103,4 +106,16 @@ func Count(n int, what string) string {
 		return "1 " + what
 	}
 	return Grouped(int64(n)) + " " + what + "s"
+}
+
+// Joined lists names as part of a sentence, and only counts those beyond most.
+func Joined(names []string, most int) string {
+	if more := len(names) - most; more > 0 {
+		names = append(slices.Clone(names[:most]), Grouped(int64(more))+" more")
+	}
+	last := len(names) - 1
+	if last < 1 {
+		return strings.Join(names, "")
+	}
+	return strings.Join(names[:last], ", ") + " and " + names[last]
 }

@@ -1,27 +1,10 @@
-package web
+package health
 
 import (
 	"slices"
 	"time"
-)
 
-// Repair is a gap of the last day that a backfill has closed.
-type Repair struct {
-	Pipeline string    `json:"pipeline"`
-	Table    string    `json:"table"`
-	From     string    `json:"from"` // as of the gap
-	To       string    `json:"to"`
-	Cause    string    `json:"cause"`
-	Rows     int64     `json:"rows"` // that were sent again
-	Began    time.Time `json:"began"`
-	Ended    time.Time `json:"ended"`
-	State    string    `json:"state"` // see SentAgain and Healed
-}
-
-// The states of a repair.
-const (
-	SentAgain = "sent again" // Kafka has all rows of the table, and the sweep
-	Healed    = "healed"     // all consumers that are known have read them, too
+	"github.com/kafkasync/kafkasync/internal/api"
 )
 
 // RepairSum joins the repairs of one cause that are in the same state.
@@ -34,7 +17,7 @@ type RepairSum struct {
 }
 
 // SumRepairs joins repairs, in their order. A table with several gaps was sent once for all of them, so its rows count once.
-func SumRepairs(all []Repair) (sums []RepairSum) {
+func SumRepairs(all []api.Repair) (sums []RepairSum) {
 	for _, r := range all {
 		at := slices.IndexFunc(sums, func(s RepairSum) bool { return s.Pipeline == r.Pipeline && s.Cause == r.Cause && s.State == r.State })
 		if at < 0 {

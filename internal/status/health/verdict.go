@@ -1,10 +1,15 @@
-package web
+// Package health decides from a status what is healthy. It lists the problems, each with its cause, risk and fix, and the
+// work in progress. The status page and the CLI show the same verdict, since both get it here.
+package health
 
 import (
 	"fmt"
 	"slices"
 	"strings"
 	"time"
+
+	"github.com/kafkasync/kafkasync/internal/api"
+	"github.com/kafkasync/kafkasync/internal/human"
 )
 
 const (
@@ -29,14 +34,11 @@ type Verdict struct {
 }
 
 // Judge looks for everything in the status that somebody should know of.
-func (s *Status) Judge(now time.Time) Verdict {
-	var found []Problem
-	for _, look := range []func() []Problem{
-		s.brokenPipelines, s.silentNodes, s.slowPipelines, s.missingTables, s.refusedSchemas, func() []Problem { return s.failedBackfills(now) },
-		s.troubledStores, s.openGaps, s.troubledDelays, s.desertedTopics, s.idleConsumers,
-	} {
-		found = append(found, look()...)
-	}
+func Judge(s *api.Status, now time.Time) Verdict {
+	found := slices.Concat(
+		brokenPipelines(s), silentNodes(s), slowPipelines(s), missingTables(s), refusedSchemas(s), failedBackfills(s, now),
+		troubledStores(s), openGaps(s), troubledDelays(s), desertedTopics(s), idleConsumers(s),
+	)
 	slices.SortStableFunc(found, func(a, b Problem) int {
 		switch {
 		case a.Grave == b.Grave:
@@ -62,20 +64,20 @@ func (s *Status) Judge(now time.Time) Verdict {
 		v.Text = "No pipeline is known yet"
 	case len(starting) > 0:
 		v.Text = pipelinesText(starting, "is starting", "are starting")
-	case len(s.unfilled()) > 0:
-		v.Text = "New changes are published, and store " + Joined(s.unfilled(), 3) + " is being filled"
-	case s.sending() != "":
-		v.Text = "New changes are published, and " + s.sending()
+	case len(unfilled(s)) > 0:
+		v.Text = "New changes are published, and store " + human.Joined(unfilled(s), 3) + " is being filled"
+	case sending(s) != "":
+		v.Text = "New changes are published, and " + sending(s)
 	case len(s.Pipelines) == 1:
 		v.Text = "All is well: pipeline " + s.Pipelines[0].Name + " publishes every change"
 	default:
-		v.Text = fmt.Sprintf("All is well: %s publish every change", Count(len(s.Pipelines), "pipeline"))
+		v.Text = fmt.Sprintf("All is well: %s publish every change", human.Count(len(s.Pipelines), "pipeline"))
 	}
 	return v
 }
 
 // sending says what backfills still send to close gaps, "" if they close none. Until then, consumers lack rows.
-func (s *Status) sending() string {
+func sending(s *api.Status) string {
 	text := ""
 	for _, g := range s.Gaps {
 		switch {
@@ -118,8 +120,8 @@ func alike[T any, K comparable](all []T, kindOf func(*T) (kind K, has bool)) (gr
 
 // brokenPipelines returns the errors of the pipelines. Pipelines often share their error, such as a Kafka that does not
 // answer or a cluster without a leader.
-func (s *Status) brokenPipelines() (found []Problem) {
-	for _, group := range alike(s.Pipelines, func(p *Pipeline) ([2]string, bool) { return [2]string{p.Shown(), p.Error}, p.Error != "" }) {
+func brokenPipelines(s *api.Status) (found []Problem) {
+	for _, group := range alike(s.Pipelines, func(p *api.Pipeline) ([2]string, bool) { return [2]string{p.Shown(), p.Error}, p.Error != "" }) {
 		var names []string
 		grave := false
 		for _, p := range group {
@@ -139,7 +141,7 @@ func (s *Status) brokenPipelines() (found []Problem) {
 		default:
 			about = pipelinesText(names, "waits: ", "wait: ")
 		}
-		p := group[0].problem("pipeline "+Joined(names, 5), about)
+		p := problemOf(group[0].Trouble, "pipeline "+human.Joined(names, 5), about)
 		for _, name := range names {
 			if b := resumeButton(name); strings.HasSuffix(p.Fix, b.Command) {
 				p.Buttons = append(p.Buttons, b)
@@ -158,27 +160,15 @@ func pipelinesText(names []string, one, several string) string {
 	if len(names) == 1 {
 		return "Pipeline " + names[0] + " " + one
 	}
-	return "Pipelines " + Joined(names, 5) + " " + several
+	return "Pipelines " + human.Joined(names, 5) + " " + several
 }
 
-// Joined lists names as part of a sentence, and only counts those beyond most.
-func Joined(names []string, most int) string {
-	if more := len(names) - most; more > 0 {
-		names = append(slices.Clone(names[:most]), Grouped(int64(more))+" more")
-	}
-	last := len(names) - 1
-	if last < 1 {
-		return strings.Join(names, "")
-	}
-	return strings.Join(names[:last], ", ") + " and " + names[last]
-}
-
-func (s *Status) silentNodes() (found []Problem) {
+func silentNodes(s *api.Status) (found []Problem) {
 	for _, n := range s.Cluster.Nodes {
 		if n.Error == "" {
 			continue
 		}
-		one := n.problem("", "")
+		one := problemOf(n.Trouble, "", "")
 		one.cause = ""                                          // "it" is another node each time
 		if does, ok := strings.CutPrefix(one.What, "it "); ok { // "it does not answer"
 			one.What = "Node " + n.ID + " " + does
@@ -190,16 +180,16 @@ func (s *Status) silentNodes() (found []Problem) {
 	return found
 }
 
-func (s *Status) slowPipelines() (found []Problem) {
+func slowPipelines(s *api.Status) (found []Problem) {
 	for i := range s.Pipelines {
 		p := &s.Pipelines[i]
 		if p.Error != "" || p.LagSeconds < behindLimit {
 			continue
 		}
-		one := Problem{What: fmt.Sprintf("Pipeline %s is %s behind its database", p.Name, Seconds(p.LagSeconds))}
+		one := Problem{What: fmt.Sprintf("Pipeline %s is %s behind its database", p.Name, human.Seconds(p.LagSeconds))}
 		switch {
 		case p.CatchUpSeconds != nil:
-			one.Fix = "wait: it will have caught up in about " + Seconds(*p.CatchUpSeconds)
+			one.Fix = "wait: it will have caught up in about " + human.Seconds(*p.CatchUpSeconds)
 		case p.Transaction != nil:
 			one.Fix = "wait: it publishes a large transaction"
 		default:
@@ -210,27 +200,27 @@ func (s *Status) slowPipelines() (found []Problem) {
 	return found
 }
 
-func (s *Status) troubledDelays() (found []Problem) {
+func troubledDelays(s *api.Status) (found []Problem) {
 	for _, d := range SumDelays(s.Delays) {
 		for _, e := range d.Errors {
-			which := "(" + Span(d.DelayMS) + ")"
+			which := "(" + human.Span(d.DelayMS) + ")"
 			if len(e.Topics) < len(d.Topics) {
-				which = "of " + Joined(e.Topics, 3) + " " + which
+				which = "of " + human.Joined(e.Topics, 3) + " " + which
 			}
-			found = append(found, e.problem("the delay messages "+which, "The delay messages "+which+" wait: "))
+			found = append(found, problemOf(e.Trouble, "the delay messages "+which, "The delay messages "+which+" wait: "))
 		}
 		if d.LateSeconds >= behindLimit && len(d.Errors) == 0 {
 			found = append(found, Problem{
-				What: fmt.Sprintf("The delay messages (%s) are %s late", Span(d.DelayMS), Seconds(d.LateSeconds)),
+				What: fmt.Sprintf("The delay messages (%s) are %s late", human.Span(d.DelayMS), human.Seconds(d.LateSeconds)),
 				Fix:  "if it does not get better, look at the logs of the nodes and at the load of Kafka",
 			})
 		}
 		if d.Lost > 0 {
 			found = append(found, Problem{
-				What:   "Kafka has deleted " + Count(int(d.Lost), "message") + " whose delay messages (" + Span(d.DelayMS) + ") had not been sent",
-				Detail: "in " + Joined(d.lossy(), 3),
+				What:   "Kafka has deleted " + human.Count(int(d.Lost), "message") + " whose delay messages (" + human.Span(d.DelayMS) + ") had not been sent",
+				Detail: "in " + human.Joined(d.lossy(), 3),
 				Fix: "unless the rows were sent again since, send them with 'kafkasync backfill start'\n" +
-					"then, or if no consumer needs them: " + Acknowledge{}.Command(),
+					"then, or if no consumer needs them: " + api.Acknowledge{}.Command(),
 				Buttons: []Button{acknowledgeButton()},
 			})
 		}
@@ -240,7 +230,7 @@ func (s *Status) troubledDelays() (found []Problem) {
 
 // desertedTopics names the topics that their tables have left, as long as delay messages from before that wait: the
 // topics of dropped tables stay in the status.
-func (s *Status) desertedTopics() (found []Problem) {
+func desertedTopics(s *api.Status) (found []Problem) {
 	var topics []string
 	for _, d := range s.Delays {
 		if d.Deserted && d.Waiting > 0 && !slices.Contains(topics, d.Topic) {
@@ -252,7 +242,7 @@ func (s *Status) desertedTopics() (found []Problem) {
 	}
 	which := "topic " + topics[0]
 	if len(topics) > 1 {
-		which = "the topics " + Joined(topics, 3)
+		which = "the topics " + human.Joined(topics, 3)
 	}
 	return []Problem{{
 		What: "Consumers of " + which + " get no new messages", Detail: "no table is published there any more",
@@ -260,18 +250,18 @@ func (s *Status) desertedTopics() (found []Problem) {
 	}}
 }
 
-func (s *Status) idleConsumers() (found []Problem) {
+func idleConsumers(s *api.Status) (found []Problem) {
 	for i := range s.Consumers {
 		c := &s.Consumers[i]
 		if c.Behind == 0 || c.IdleSeconds < idleLimit {
 			continue
 		}
 		one := Problem{
-			What: fmt.Sprintf("Consumer %s has done nothing for %s in at least one partition, and %s wait for it", c.Group, Seconds(c.IdleSeconds), Count(int(c.Behind), "message")),
-			Fix:  "look at the log of its processes: they run, and commit no offsets there\nto see the partitions: " + commandLine{"consumer", "lag", c.Group}.String(),
+			What: fmt.Sprintf("Consumer %s has done nothing for %s in at least one partition, and %s wait for it", c.Group, human.Seconds(c.IdleSeconds), human.Count(int(c.Behind), "message")),
+			Fix:  "look at the log of its processes: they run, and commit no offsets there\nto see the partitions: " + api.CommandLine{"consumer", "lag", c.Group}.String(),
 		}
 		if !c.Running {
-			one.What = fmt.Sprintf("Consumer %s does not run, and %s wait for it", c.Group, Count(int(c.Behind), "message"))
+			one.What = fmt.Sprintf("Consumer %s does not run, and %s wait for it", c.Group, human.Count(int(c.Behind), "message"))
 			one.Fix = "start it\nif it is not wanted any more, delete its consumer group"
 		}
 		found = append(found, one)

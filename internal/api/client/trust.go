@@ -1,0 +1,98 @@
+package client
+
+import (
+	"context"
+	"crypto/tls"
+	"crypto/x509"
+	"encoding/pem"
+	"errors"
+	"fmt"
+	"net"
+	"net/http"
+	"os"
+)
+
+// trust decides which certificates of nodes are accepted: those that an authority of this machine has signed, and the one under
+// http.tls of the file, which no authority may have signed.
+type trust struct {
+	roots *x509.CertPool
+	name  string // the first name in the file's certificate; "" if it has none
+	own   bool   // the node of the file is asked, and not one at another address
+}
+
+func newTrust(file string, own bool) (trust, error) {
+	text, err := os.ReadFile(file)
+	if err != nil {
+		return trust{}, fmt.Errorf("reading http.tls.cert: %w", err)
+	}
+	t := trust{own: own}
+	if t.roots, err = x509.SystemCertPool(); err != nil {
+		t.roots = x509.NewCertPool() // a machine without authorities
+	}
+	if !t.roots.AppendCertsFromPEM(text) {
+		return trust{}, fmt.Errorf("reading http.tls.cert: %s holds no PEM certificate", file)
+	}
+	t.name, err = nameIn(text)
+	return t, err
+}
+
+// dial returns a function that connects to a node over TLS. The address at which this machine reaches its own node, such as 127.0.0.1, is
+// rarely a name in the certificate. There the name in the file's certificate is accepted as well.
+func (t trust) dial(dialer *net.Dialer) func(ctx context.Context, network, address string) (net.Conn, error) {
+	return func(ctx context.Context, network, address string) (net.Conn, error) {
+		as := func(name string) (net.Conn, error) {
+			d := tls.Dialer{NetDialer: dialer, Config: &tls.Config{RootCAs: t.roots, ServerName: name, MinVersion: tls.VersionTLS12}}
+			return d.DialContext(ctx, network, address)
+		}
+		if t.name != "" && (t.own || isLocal(address)) {
+			conn, err := as(t.name)
+			if other := (x509.HostnameError{}); !errors.As(err, &other) {
+				return conn, err
+			}
+		}
+		return as("") // for the address
+	}
+}
+
+// isLocal reports whether an address is one at which only this machine can be reached.
+func isLocal(address string) bool {
+	host, _, err := net.SplitHostPort(address)
+	ip := net.ParseIP(host)
+	return err == nil && (host == "localhost" || ip != nil && ip.IsLoopback())
+}
+
+// trustFix returns what helps against an error of TLS; "" for any other error.
+func trustFix(err error) string {
+	var refused *tls.CertificateVerificationError
+	var expired x509.CertificateInvalidError
+	var misnamed x509.HostnameError
+	switch {
+	case errors.Is(err, http.ErrSchemeMismatch):
+		return "start the node again, if http.tls was added to the file since; or name its own file with -c FILE"
+	case errors.As(err, &expired) && expired.Reason == x509.Expired:
+		return "renew the certificate: the node reads the new one by itself"
+	case errors.As(err, &misnamed):
+		return "ask at an address that the certificate is for, with --address HOST:PORT; or get one that is for this address as well"
+	case errors.As(err, &refused):
+		return "set http.tls.cert in the file to the certificate of the node, or name the node's own file with -c FILE"
+	}
+	return ""
+}
+
+// nameIn returns the first name that a PEM certificate is for.
+func nameIn(text []byte) (string, error) {
+	block, _ := pem.Decode(text)
+	if block == nil {
+		return "", errors.New("reading http.tls.cert: it holds no PEM certificate")
+	}
+	cert, err := x509.ParseCertificate(block.Bytes)
+	switch {
+	case err != nil:
+		return "", fmt.Errorf("reading http.tls.cert: %w", err)
+	case len(cert.DNSNames) > 0:
+		return cert.DNSNames[0], nil
+	case len(cert.IPAddresses) > 0:
+		return cert.IPAddresses[0].String(), nil
+	}
+	return "", nil
+}

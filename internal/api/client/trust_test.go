@@ -1,0 +1,36 @@
+package client
+
+import (
+	"crypto/tls"
+	"crypto/x509"
+	"errors"
+	"net/http"
+	"strings"
+	"testing"
+)
+
+func TestEachErrorOfTLSHasItsFix(t *testing.T) {
+	refused := func(err error) error { return &tls.CertificateVerificationError{Err: err} }
+	for want, err := range map[string]error{
+		"":                  errors.New("connection refused"),
+		"renew":             refused(x509.CertificateInvalidError{Reason: x509.Expired}),
+		"--address":         refused(x509.HostnameError{Certificate: &x509.Certificate{}, Host: "10.0.0.1"}),
+		"set http.tls.cert": refused(x509.UnknownAuthorityError{}),
+		"start the node":    http.ErrSchemeMismatch,
+	} {
+		if got := trustFix(err); !strings.Contains(got, want) || (got == "") != (want == "") {
+			t.Errorf("%v: got %q, want %q", err, got, want)
+		}
+	}
+}
+
+// Anywhere else, the certificate has to be for the address.
+func TestOnlyOnThisMachineTheNameInTheCertificateIsEnough(t *testing.T) {
+	for address, want := range map[string]bool{
+		"localhost:1": true, "127.0.0.2:1": true, "[::1]:1": true, "10.0.0.1:1": false, "node.example:1": false, "localhost.example:1": false, "nonsense": false,
+	} {
+		if got := isLocal(address); got != want {
+			t.Errorf("%s: got %t, want %t", address, got, want)
+		}
+	}
+}

@@ -1,0 +1,111 @@
+package api
+
+import (
+	"strconv"
+	"strings"
+)
+
+// CommandLine is a command of kafkasync, word by word.
+type CommandLine []string
+
+// With adds a flag and its value, unless that is "".
+func (c CommandLine) With(flag, value string) CommandLine {
+	if value == "" {
+		return c
+	}
+	return append(c, flag, value)
+}
+
+// When adds a flag if it is set.
+func (c CommandLine) When(set bool, flag string) CommandLine {
+	if !set {
+		return c
+	}
+	return append(c, flag)
+}
+
+// String returns the line as a shell takes it.
+func (c CommandLine) String() string {
+	const plain = "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789_-.,:/@"
+	var line strings.Builder
+	line.WriteString("kafkasync")
+	for _, word := range c {
+		if word == "" || strings.Trim(word, plain) != "" {
+			word = "'" + strings.ReplaceAll(word, "'", `'\''`) + "'"
+		}
+		line.WriteString(" " + word)
+	}
+	return line.String()
+}
+
+// Command is described at Order.
+func (o Recover) Command() string {
+	return CommandLine{"recover", o.Pipeline}.When(o.NewSlot, "--new-slot").When(o.AdoptSlot, "--adopt-slot").
+		With("--skip-to", o.SkipTo).When(o.AcceptGap, "--accept-gap").String()
+}
+
+// Command is described at Order.
+func (o SetPosition) Command() string {
+	return CommandLine{"position", "set", o.Pipeline, o.Position}.When(!o.DryRun, "--yes").String()
+}
+
+// Command is described at Order.
+func (o Forget) Command() string {
+	return CommandLine{"table", "forget", o.Pipeline, o.Table}.When(!o.DryRun, "--yes").String()
+}
+
+// Command is described at Order.
+func (o Drop) Command() string {
+	return CommandLine{"pipeline", "drop", o.Pipeline}.When(!o.DryRun, "--yes").String()
+}
+
+// Command is described at Order.
+func (o Pause) Command() string { return CommandLine{"pipeline", "pause", o.Pipeline}.String() }
+
+// Command is described at Order.
+func (o Resume) Command() string { return CommandLine{"pipeline", "resume", o.Pipeline}.String() }
+
+// Command is described at Order.
+func (o Members) Command() string {
+	line := CommandLine{"member", "add", o.Add, o.Raft}
+	if o.Add == "" {
+		line = CommandLine{"member", "remove", o.Remove}
+	}
+	return line.When(!o.DryRun, "--yes").String()
+}
+
+// Command is described at Order.
+func (o Transfer) Command() string {
+	return CommandLine{"member", "transfer"}.When(o.To != "", o.To).When(!o.DryRun, "--yes").String()
+}
+
+// Command is described at Order.
+func (Acknowledge) Command() string { return CommandLine{"acknowledge"}.String() }
+
+// Command is described at Order.
+func (o StartBackfill) Command() string {
+	line := CommandLine{"backfill", "start", o.Pipeline, "--table", o.Table}.With("--where", o.Where).With("--for", o.For)
+	if o.Rate != 0 {
+		line = line.With("--rate", strconv.Itoa(o.Rate))
+	}
+	return line.String()
+}
+
+// Command is described at Order.
+func (o SteerBackfill) Command() string {
+	return CommandLine{"backfill", o.Do, strconv.FormatUint(o.ID, 10)}.String()
+}
+
+// Command is described at Order.
+func (o CloseGap) Command() string {
+	return CommandLine{"gap", "close", o.Pipeline, o.Table}.When(!o.DryRun, "--yes").String()
+}
+
+// Command is described at Order.
+func (o SteerStore) Command() string {
+	grave := o.Do == "adopt" || o.Do == "drop"
+	return CommandLine{"store", o.Do, o.Store}.When(o.Repair, "--repair").When(grave && !o.DryRun, "--yes").String()
+}
+
+// Command returns the command that sends reports.
+func (ReportStore) Command() string { return CommandLine{"stores"}.String() }

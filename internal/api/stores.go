@@ -1,0 +1,78 @@
+package api
+
+import (
+	"encoding/json"
+
+	"github.com/kafkasync/kafkasync"
+	"github.com/kafkasync/kafkasync/internal/human"
+	"github.com/kafkasync/kafkasync/internal/store/record"
+)
+
+// Store is an entry under stores of the file, or one that was.
+type Store struct {
+	Name      string `json:"name"`
+	Pipeline  string `json:"pipeline"`
+	Table     string `json:"table"`
+	State     string `json:"state"`     // see StoreStarting
+	Processes int    `json:"processes"` // that keep it
+	Documents int64  `json:"documents"` // in the target; -1 while that is not known
+	// BehindSeconds is the age of the oldest message that is not carried out; -1 while that is not known.
+	BehindSeconds float64 `json:"behind_seconds"`
+	Trouble
+	// Filling is the new fill; null if there is none.
+	Filling *StoreFill `json:"filling"`
+	// Refused lists documents that are missing or old; MoreRefused says whether there are others.
+	Refused     []record.Refusal `json:"refused"`
+	MoreRefused bool             `json:"more_refused"`
+	// Warnings say which changes do not reach the documents.
+	Warnings     []kafkasync.Fault    `json:"warnings"`
+	Verification *record.Verification `json:"verification"` // the last one; null if there was none
+	Removed      bool                 `json:"removed"`      // the file does not name it any more
+}
+
+// The states of a store.
+const (
+	StoreStarting  = "starting"  // no process has reported yet
+	StoreFilling   = "filling"   // a new fill gets all rows; a former one stays current meanwhile
+	StoreFollowing = "following" // it is complete, and takes the changes
+	StoreWaiting   = "waiting"   // the error says for what
+)
+
+// StoreFill is the progress of a new fill.
+type StoreFill struct {
+	Why       string `json:"why"`       // why it replaces another one; "" for the first
+	Documents int64  `json:"documents"` // in the target; -1 while that is not known
+	Total     int64  `json:"total"`     // about how many rows the table has; -1 while that is not known
+}
+
+// SteerStore is an operator's order about a store.
+type SteerStore struct {
+	Store  string `json:"store"`
+	Do     string `json:"do"`     // rebuild, verify, retry, adopt or drop
+	Repair bool   `json:"repair"` // verify puts the differences right
+	DryRun bool   `json:"dry_run"`
+}
+
+// ReportStore is the report of a process that keeps a store. It is carried like an order, but is no part of the public contract.
+type ReportStore struct {
+	Store  string          `json:"store"`
+	Report json.RawMessage `json:"report"` // a record.Report, of which a node may not know all fields
+}
+
+// StoresJSON returns stores without a nil list, which would be null.
+func StoresJSON(stores []Store) []Store {
+	all := make([]Store, len(stores))
+	for i, s := range stores {
+		s.Refused, s.Warnings = List(s.Refused), List(s.Warnings)
+		all[i] = s
+	}
+	return all
+}
+
+// DocumentsText returns the number of documents for a person.
+func (s *Store) DocumentsText() string {
+	if s.Documents < 0 {
+		return "not known"
+	}
+	return human.Grouped(s.Documents)
+}

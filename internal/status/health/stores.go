@@ -1,0 +1,146 @@
+package health
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+
+	"github.com/kafkasync/kafkasync/internal/api"
+	"github.com/kafkasync/kafkasync/internal/human"
+	"github.com/kafkasync/kafkasync/internal/store/record"
+)
+
+// StoreActivities returns what a store does beside following its table, and the result of its last verification.
+func StoreActivities(s *api.Store) (all []Activity) {
+	if f := s.Filling; f != nil {
+		a := Activity{Text: "is being filled", Share: -1}
+		if f.Why != "" {
+			a.Text += " anew, because " + f.Why
+		}
+		if f.Documents >= 0 {
+			a.Text += ": " + human.Count(int(f.Documents), "document")
+		}
+		if f.Documents >= 0 && f.Total > f.Documents {
+			a.Text, a.Share = a.Text+" of about "+human.Grouped(f.Total), float64(f.Documents)/float64(f.Total)
+		}
+		all = append(all, a)
+	}
+	switch v := s.Verification; {
+	case v.Runs():
+		a := Activity{Text: "is being verified: " + human.Count(int(v.Checked), "document") + " so far", Share: -1}
+		if s.Documents > 0 {
+			a.Share = min(1, float64(v.Checked)/float64(s.Documents))
+		}
+		all = append(all, a)
+	case v != nil:
+		a := Activity{Text: "was verified " + v.Ended.UTC().Format("2006-01-02 15:04 UTC"), Share: -1}
+		if !differs(s) { // else a problem has the numbers
+			a.Text += ": " + Verified(&v.Counts)
+		}
+		all = append(all, a)
+	}
+	return all
+}
+
+// ProblemsOf returns what is wrong with a store.
+func ProblemsOf(s *api.Store) (found []Problem) {
+	about := "Store " + s.Name
+	switch {
+	case s.Name == "":
+		found = append(found, problemOf(s.Trouble, "the stores", "No store is kept: "))
+	case s.Error != "":
+		found = append(found, WaitingProblem(s))
+	case s.BehindSeconds >= behindLimit && s.Filling == nil:
+		found = append(found, Problem{
+			What: about + " is " + human.Seconds(s.BehindSeconds) + " behind its topic",
+			Fix:  "if it does not get better, look at the load of its target and of the database, or run more processes of 'kafkasync stores'",
+		})
+	}
+	if len(s.Refused) > 0 || s.MoreRefused {
+		found = append(found, refusals(s))
+	}
+	if differs(s) {
+		found = append(found, difference(s))
+	}
+	for _, w := range s.Warnings {
+		found = append(found, problemOf(api.Trouble{Fault: &w}, "store "+s.Name, about+": "))
+	}
+	return found
+}
+
+// WaitingProblem returns the problem of a store that has an error.
+func WaitingProblem(s *api.Store) Problem {
+	p := problemOf(s.Trouble, "store "+s.Name, "Store "+s.Name+" waits: ")
+	p.Fix = cmp.Or(p.Fix, fixWait)
+	return p
+}
+
+func refusals(s *api.Store) Problem {
+	b := storeButton("Retry", "The refused documents are loaded and written again.", api.SteerStore{Store: s.Name, Do: "retry"})
+	p := Problem{
+		What: "Store " + s.Name + " refuses " + human.Count(len(s.Refused), "document"), Risk: "they are missing, or stay as they were",
+		Fix: "correct the rows, the query or the mapping\nthen: " + b.Command, Buttons: []Button{b},
+	}
+	if s.MoreRefused {
+		p.What = "Store " + s.Name + " refuses more than " + human.Count(len(s.Refused), "document")
+	}
+	if len(s.Refused) > 0 {
+		p.Detail = "such as " + s.Refused[0].ID + ": " + s.Refused[0].Why
+	}
+	return p
+}
+
+func difference(s *api.Store) Problem {
+	b := storeButton("Repair", "The store is compared with its query again. Wrong documents are written anew, and those that are too many are deleted.",
+		api.SteerStore{Store: s.Name, Do: "verify", Repair: true})
+	p := Problem{What: "Store " + s.Name + " differs from its query", Detail: Verified(&s.Verification.Counts), Fix: b.Command, Buttons: []Button{b}}
+	if s.Verification.Emptied() {
+		p.Fix = "look whether its table was emptied by mistake\nonly if the rows are gone for good: " + p.Fix
+	}
+	return p
+}
+
+// differs reports whether the last verification has left documents wrong, other than the refused ones: a repair would not help those.
+func differs(s *api.Store) bool {
+	v := s.Verification
+	if v == nil || v.Wrong() <= v.Repaired {
+		return false
+	}
+	return v.Wrong()-v.Repaired > int64(len(s.Refused)) || slices.ContainsFunc(v.Examples, func(id string) bool {
+		return !slices.ContainsFunc(s.Refused, func(r record.Refusal) bool { return r.ID == id })
+	})
+}
+
+// Verified returns the result of a verification for a person.
+func Verified(c *record.Counts) string {
+	if c.Wrong() == 0 {
+		return "it equals its query, with " + human.Count(int(c.Checked), "document")
+	}
+	text := fmt.Sprintf("of %s, %s missing and %s different; %s too many", human.Count(int(c.Checked), "document"), human.Grouped(c.Missing), human.Grouped(c.Different), human.Grouped(c.Extra))
+	if c.Repaired > 0 {
+		text += "; " + human.Grouped(c.Repaired) + " repaired"
+	}
+	return text + " (such as " + human.Joined(c.Examples, len(c.Examples)) + ")"
+}
+
+// StoreProblems returns what is wrong with the stores, each cause once.
+func StoreProblems(stores []api.Store) []Problem {
+	return once(troubledStores(&api.Status{Stores: stores}))
+}
+
+func troubledStores(s *api.Status) (found []Problem) {
+	for i := range s.Stores {
+		found = append(found, ProblemsOf(&s.Stores[i])...)
+	}
+	return found
+}
+
+// unfilled returns the names of the stores that are not complete yet.
+func unfilled(s *api.Status) (names []string) {
+	for i := range s.Stores {
+		if s.Stores[i].State != api.StoreFollowing {
+			names = append(names, s.Stores[i].Name)
+		}
+	}
+	return names
+}
