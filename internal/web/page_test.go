@@ -247,7 +247,7 @@ func kafkaAway() api.Status {
 		Cluster: api.Cluster{ID: "6c1e", Leader: "a", Nodes: []api.Node{{ID: "a", Role: "leader", Address: "127.0.0.1:7490", Reachable: true}}},
 		Pipelines: []api.Pipeline{
 			{Name: "shop", State: "waiting", LagSeconds: 30, Trouble: away},
-			{Name: "billing", State: "waiting", LagSeconds: 30, Trouble: away},
+			{Name: "billing", State: "waiting", LagSeconds: 30, Trouble: away.In("opening the sink: ")},
 		},
 		Stores: []api.Store{{Name: "search", Table: "public.products", State: api.StoreWaiting, Processes: 1, Trouble: away}},
 	}
