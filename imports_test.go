@@ -31,7 +31,7 @@ func mayImport() map[string][]string {
 	everyone := []string{
 		".", "config", "source", "source/postgres", "source/mysql", "sink", "sink/kafka", "raftstate", "delayer", "consumer",
 		"internal/route", "internal/pipeline", "internal/backfill", "internal/web", "internal/store/record", "internal/histogram", "internal/typo", "internal/wait",
-		"internal/schema", "internal/api", "internal/api/client", "internal/status/health", "internal/human",
+		"internal/schema", "internal/api", "internal/api/client", "internal/status/health", "internal/human", "internal/database",
 	}
 	return map[string][]string{
 		// The terms and interfaces.
@@ -155,9 +155,19 @@ func mayImport() map[string][]string {
 		// Compares the messages of a row from the log with those from its table.
 		"internal/route/routetest": {"source", "internal/route", "internal/schema"},
 
+		// The control plane of a node.
+		"internal/cluster":            {".", "source", "raftstate", "internal/api", "internal/human", "internal/typo"},
+		"internal/backfill/raftstore": {".", "source", "raftstate", "internal/api", "internal/backfill", "internal/cluster"},
+		"internal/supervisor":         {".", "source", "raftstate", "internal/api", "internal/backfill", "internal/backfill/raftstore", "internal/cluster", "internal/pipeline", "internal/route", "internal/typo", "internal/wait"},
+		"internal/delays":             {".", "delayer", "raftstate", "internal/api", "internal/wait"},
+		"internal/database":           {".", "config", "source", "source/mysql", "source/postgres", "internal/backfill", "internal/route", "internal/schema"},
+		"internal/status":             {".", "source", "sink/kafka", "raftstate", "internal/api", "internal/backfill", "internal/backfill/raftstore", "internal/cluster", "internal/human", "internal/pipeline", "internal/route", "internal/supervisor", "internal/wait"},
+		"internal/admin":              {".", "source", "raftstate", "internal/api", "internal/backfill", "internal/cluster", "internal/database", "internal/human", "internal/pipeline", "internal/route", "internal/status", "internal/supervisor", "internal/typo"},
+		"internal/store/leader":       {".", "config", "consumer", "source", "sink/kafka", "internal/api", "internal/backfill", "internal/cluster", "internal/human", "internal/pipeline", "internal/store/record", "internal/supervisor", "internal/typo", "internal/wait"},
+
 		// The configuration, the node that connects all parts, and the programs.
 		"config":                    {".", "source/mysql", "source/postgres", "sink/kafka", "internal/route", "internal/schema", "internal/store/opensearch", "internal/store/redis", "internal/store/redstream", "internal/store/webhook", "internal/typo", "github.com/goccy/go-yaml"},
-		"internal/node":             append(everyone, "github.com/prometheus"),
+		"internal/node":             append(everyone, "internal/admin", "internal/backfill/raftstore", "internal/cluster", "internal/delays", "internal/status", "internal/store/leader", "internal/supervisor", "github.com/prometheus"),
 		"internal/devstack":         {pgx, gomysql, kafka, embedded},
 		"internal/devstack/devtest": {"internal/devstack", pgx, kafka},
 		"internal/devstack/devfake": {embedded},

@@ -14,7 +14,7 @@ import (
 	"github.com/kafkasync/kafkasync/config"
 	"github.com/kafkasync/kafkasync/internal/api"
 	"github.com/kafkasync/kafkasync/internal/api/client"
-	"github.com/kafkasync/kafkasync/internal/node"
+	"github.com/kafkasync/kafkasync/internal/database"
 	"github.com/kafkasync/kafkasync/internal/route"
 	"github.com/kafkasync/kafkasync/sink/kafka"
 	"github.com/kafkasync/kafkasync/source"
@@ -152,21 +152,21 @@ func inspect(ctx context.Context, cfg *config.Config) ([]finding, error) {
 		}
 	}
 	others := sync.OnceValues(func() (*api.Status, error) { return statusOfOthers(ctx, cfg) })
-	wanted := topics{at: map[string]int{}, pipelines: node.PipelineNames(cfg)}
+	wanted := topics{at: map[string]int{}, pipelines: database.PipelineNames(cfg)}
 	for _, p := range cfg.Pipelines {
 		router, err := route.New(p.Name, p.Rules, p.Encoding)
 		if err != nil {
 			return nil, fmt.Errorf("reading the rules of pipeline %s: %w", p.Name, err)
 		}
 		seen := &tableRecorder{Router: router}
-		var opts node.CheckOptions
+		var opts database.CheckOptions
 		if answers {
 			opts.Checkpoint = checkpointOf(cfg.HTTP, p.Name)
 		}
-		for _, f := range slotInData(node.Check(ctx, cfg, p, seen, opts), p, cfg.DataDir, others) {
+		for _, f := range slotInData(database.Check(ctx, cfg, p, seen, opts), p, cfg.DataDir, others) {
 			findings = append(findings, finding{f, p.Name})
 		}
-		for _, f := range node.CheckSchemas(ctx, cfg, p, router, seen.tables) {
+		for _, f := range database.CheckSchemas(ctx, cfg, p, router, seen.tables) {
 			findings = append(findings, finding{f, p.Name})
 		}
 		findings = append(findings, missing(running, p.Name)...)

@@ -9,7 +9,7 @@ import (
 	"strings"
 
 	"github.com/kafkasync/kafkasync"
-	"github.com/kafkasync/kafkasync/internal/node"
+	"github.com/kafkasync/kafkasync/internal/database"
 	"github.com/kafkasync/kafkasync/internal/route"
 	"github.com/kafkasync/kafkasync/source"
 )
@@ -52,7 +52,7 @@ func (d *draft) lookAs(ctx context.Context) (catalog, error) {
 		return catalog{}, fmt.Errorf("reading the rules: %w", err)
 	}
 	seen := &tableRecorder{Router: router}
-	findings := node.Check(ctx, cfg, p, seen, node.CheckOptions{})
+	findings := database.Check(ctx, cfg, p, seen, database.CheckOptions{})
 	if err := ctx.Err(); err != nil {
 		return catalog{}, fmt.Errorf("looking at the database: interrupted: %w", context.Cause(ctx))
 	}

@@ -15,7 +15,7 @@ import (
 
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/config"
-	"github.com/kafkasync/kafkasync/internal/node"
+	"github.com/kafkasync/kafkasync/internal/database"
 	"github.com/kafkasync/kafkasync/internal/route"
 	"github.com/kafkasync/kafkasync/internal/store/query"
 	"github.com/kafkasync/kafkasync/internal/typo"
@@ -119,7 +119,7 @@ func (s *draftStore) read(ctx context.Context, cfg *config.Config, p config.Pipe
 	if err != nil {
 		return nil, nil, fmt.Errorf("reading the rules of pipeline %s: %w", p.Name, err)
 	}
-	db, err := node.NewLoader(cfg, p, rules, func() source.Position { return "" }, slog.New(slog.DiscardHandler))
+	db, err := database.NewLoader(cfg, p, rules, func() source.Position { return "" }, slog.New(slog.DiscardHandler))
 	if err != nil {
 		return nil, nil, err
 	}

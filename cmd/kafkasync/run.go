@@ -71,7 +71,7 @@ func runNode(ctx context.Context, log *slog.Logger, file, id string, beside func
 	if err := cfg.UseNode(id); err != nil {
 		return usageError{err}
 	}
-	n, err := node.New(cfg, log)
+	n, err := node.New(cfg, node.PartsOf(cfg), log)
 	if err != nil {
 		return err
 	}

@@ -23,7 +23,7 @@ import (
 	"github.com/kafkasync/kafkasync/config"
 	"github.com/kafkasync/kafkasync/internal/api"
 	"github.com/kafkasync/kafkasync/internal/api/client"
-	"github.com/kafkasync/kafkasync/internal/node"
+	"github.com/kafkasync/kafkasync/internal/database"
 	"github.com/kafkasync/kafkasync/internal/route"
 	"github.com/kafkasync/kafkasync/internal/store"
 	"github.com/kafkasync/kafkasync/internal/store/opensearch"
@@ -135,7 +135,7 @@ type openStore struct {
 type storeSource struct {
 	router     *route.Router
 	encoding   route.Encoding
-	loader     node.Loader
+	loader     database.Loader
 	checkpoint atomic.Pointer[source.Position] // as the leader has told it last
 }
 
@@ -179,7 +179,7 @@ func (o *openedStores) add(cfg *config.Config, entry config.Store, log *slog.Log
 		if s.router, err = route.New(p.Name, p.Rules, p.Encoding); err != nil {
 			return err
 		}
-		if s.loader, err = node.NewLoader(cfg, p, s.router, func() source.Position { return *s.checkpoint.Load() }, log); err != nil {
+		if s.loader, err = database.NewLoader(cfg, p, s.router, func() source.Position { return *s.checkpoint.Load() }, log); err != nil {
 			return err
 		}
 		o.sources[p.Name] = s

@@ -84,6 +84,14 @@ type Result struct {
 	Answer json.RawMessage `json:"answer,omitempty"`
 }
 
+// The codes of a Refusal. They are HTTP status codes, also between nodes.
+const (
+	Invalid     = 400
+	NotFound    = 404
+	Conflict    = 409
+	Unavailable = 503
+)
+
 // Refusal is why an order was not carried out. Nothing was changed.
 type Refusal struct { //nolint:errname // a word of the domain, as Fault is
 	Code  int // of the HTTP answer
@@ -100,4 +108,9 @@ type Failure struct {
 	Error string `json:"error"`
 	Risk  string `json:"risk"`
 	Fix   string `json:"fix"`
+}
+
+// Refuse returns a Refusal with one of the codes above.
+func Refuse(code int, what, risk, fix string) error {
+	return &Refusal{Code: code, Fault: kafkasync.Fault{Class: kafkasync.Stop, What: what, Risk: risk, Fix: fix}}
 }

@@ -119,3 +119,6 @@ func Joined(names []string, most int) string {
 	}
 	return strings.Join(names[:last], ", ") + " and " + names[last]
 }
+
+// List lists all names as part of a sentence.
+func List(names []string) string { return Joined(names, len(names)) }

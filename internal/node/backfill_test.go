@@ -9,6 +9,7 @@ import (
 
 	"github.com/kafkasync/kafkasync/internal/api"
 	"github.com/kafkasync/kafkasync/internal/backfill"
+	"github.com/kafkasync/kafkasync/internal/backfill/raftstore"
 	"github.com/kafkasync/kafkasync/internal/status/health"
 	"github.com/kafkasync/kafkasync/raftstate"
 	"github.com/kafkasync/kafkasync/source"
@@ -17,7 +18,7 @@ import (
 
 // meeting stores a backfill only once another one is on its way.
 type meeting struct {
-	backfillStore
+	raftstore.Raft
 
 	first atomic.Bool // has come
 	both  chan struct{}
@@ -29,7 +30,7 @@ func (m *meeting) StoreBackfill(ctx context.Context, pipeline string, f raftstat
 	}
 	select {
 	case <-m.both:
-		return m.backfillStore.StoreBackfill(ctx, pipeline, f, closed)
+		return m.Raft.StoreBackfill(ctx, pipeline, f, closed)
 	case <-ctx.Done():
 		return f, context.Cause(ctx)
 	}
@@ -39,16 +40,16 @@ func (m *meeting) StoreBackfill(ctx context.Context, pipeline string, f raftstat
 func TestBackfillsOfManyTablesAreStartedTogetherAndAlsoForAClientThatHasLeft(t *testing.T) {
 	t.Parallel()
 	w := newStreaming(t)
-	m := &w.pipelines[0]
-	m.backfills.store = &meeting{backfillStore: w.raft, both: make(chan struct{})}
+	m := &w.Pipelines[0]
+	m.Backfills.Raft = &meeting{Raft: w.raft, both: make(chan struct{})}
 	left, leave := context.WithCancel(t.Context())
 	leave()
 	tables := []string{sourcetest.Items, sourcetest.Lines}
-	started, err := m.startAll(left, tables, api.StartBackfill{Rate: 5})
+	started, err := m.Backfills.Start(left, tables, api.StartBackfill{Rate: 5})
 	if err != nil || len(started) != 2 || started[0].Table != tables[0] || started[1].Table != tables[1] || len(w.state("shop").Backfills) != 2 {
 		t.Fatalf("got %+v, %v, want a backfill for each table", started, err)
 	}
-	m.backfills.store, m.backfills.rate = w.raft, 1000
+	m.Backfills.Raft, m.Backfills.Rate = w.raft, 1000
 	for rate, told := range map[int]bool{1000: false, 1001: true} {
 		got := w.order(t, api.StartBackfill{Pipeline: "shop", Table: sourcetest.Items, Rate: rate})
 		if strings.Contains(got.Text, "no more than 1000 rows a second") != told {
@@ -62,7 +63,7 @@ func TestACanceledBackfillHasNoError(t *testing.T) {
 	t.Parallel()
 	w := newStreaming(t)
 	id := w.order(t, api.StartBackfill{Pipeline: "shop", Table: sourcetest.Items}).Backfills[0].ID
-	store := w.pipelines[0].backfills
+	store := w.Pipelines[0].Backfills
 	waits := store.View().Backfills[0]
 	waits.Error = "the user may not read items"
 	if _, err := store.Save(t.Context(), waits, nil); err != nil {
@@ -76,7 +77,7 @@ func TestACanceledBackfillHasNoError(t *testing.T) {
 func TestCancelingAFailedBackfillEndsItsReportAndLeavesItsGapsToOthers(t *testing.T) {
 	t.Parallel()
 	w := newStreaming(t)
-	store := w.pipelines[0].backfills
+	store := w.Pipelines[0].Backfills
 	failed := backfill.Backfill{
 		Table: sourcetest.Items, Why: backfill.Ordered, State: backfill.Failed, Ended: time.Now(), Error: "Kafka refuses a row",
 		Gaps: []source.Gap{{Table: sourcetest.Items, From: "1", To: "2", Cause: "a lost slot"}},

@@ -15,11 +15,15 @@ import (
 	"time"
 
 	"github.com/kafkasync/kafkasync"
+	"github.com/kafkasync/kafkasync/internal/admin"
 	"github.com/kafkasync/kafkasync/internal/api"
 	"github.com/kafkasync/kafkasync/internal/backfill"
+	"github.com/kafkasync/kafkasync/internal/backfill/raftstore"
 	"github.com/kafkasync/kafkasync/internal/pipeline"
 	"github.com/kafkasync/kafkasync/internal/route"
+	"github.com/kafkasync/kafkasync/internal/status"
 	"github.com/kafkasync/kafkasync/internal/status/health"
+	"github.com/kafkasync/kafkasync/internal/supervisor"
 	"github.com/kafkasync/kafkasync/raftstate"
 	"github.com/kafkasync/kafkasync/source"
 	"github.com/kafkasync/kafkasync/source/sourcetest"
@@ -52,32 +56,47 @@ type fleet struct {
 func newFleet(mentioned map[string][]string) *fleet {
 	f := &fleet{leader: "a", roles: map[string]string{}, nodes: map[string]*Node{}, gone: map[string]bool{}, older: map[string]bool{}, covered: map[string][]string{}, applied: map[string]uint64{}, committed: map[string]uint64{}, unreached: map[string]bool{}}
 	for id, tables := range mentioned {
-		pipelines := []managedPipeline{f.waiting(id, "shop", tables)}
+		pipelines := supervisor.Pipelines{f.waiting(id, "shop", tables)}
 		view := view{f, id}
 		log := slog.New(slog.NewTextHandler(&f.log, nil)).With("node", id)
-		report := &report{
-			peers: view, ready: view.ready, address: id + ":7480", pipelines: pipelines, delays: &delays{}, history: &history{}, consumers: &consumers{}, stores: noStores(),
-			kafka: func(context.Context) error { return f.answer(id, "Kafka") },
-		}
+		delays := &lostMessages{}
+		report := status.New(status.Config{
+			Peers: view, CheckReady: view.ready, Address: id + ":7480", Pipelines: pipelines, Delays: delays, Stores: noStores{},
+			ReachKafka: func(context.Context) error { return f.answer(id, "Kafka") },
+		})
 		f.nodes[id] = &Node{
 			log: log, pipelines: pipelines, report: report,
-			operator: &operator{peers: view, membership: view, pipelines: pipelines, delays: report.delays, log: log},
+			operator: &admin.Operator{Peers: view, Membership: view, Pipelines: pipelines, Delays: delays, Logger: log},
 			handover: &handover{report: report, transfer: view.Transfer, log: log},
 		}
 	}
 	return f
 }
 
+type noStores struct{}
+
+func (noStores) AddTo(*api.Status) {}
+
+// lostMessages are delayers that have only lost delay messages.
+type lostMessages struct{ unacknowledged uint64 }
+
+func (*lostMessages) Status() []api.Delay { return nil }
+
+func (l *lostMessages) Acknowledge() (lost uint64) {
+	lost, l.unacknowledged = l.unacknowledged, 0
+	return lost
+}
+
 // waiting returns a pipeline of a node that waits.
-func (f *fleet) waiting(id, name string, tables []string) managedPipeline {
+func (f *fleet) waiting(id, name string, tables []string) supervisor.Pipeline {
 	status := pipeline.NewStatus(name)
 	status.SetState(pipeline.Waiting, errors.New("a table is not mentioned"))
 	mentions := func(table string) bool { return slices.Contains(tables, table) }
 	log := &testLog{Memory: sourcetest.NewMemory(1, func(sourcetest.Point) error { return nil })}
 	log.unreached = func() error { return f.answer(id, name) }
-	return managedPipeline{
-		name: name, status: status, mentions: mentions, captures: mentions, source: log, router: &route.Router{}, supervisor: &supervisor{name: name},
-		backfills: &backfills{pipeline: name, mode: backfill.All, store: view{f, id}},
+	return supervisor.Pipeline{
+		Name: name, Status: status, Mentions: mentions, Captures: mentions, Source: log, Router: &route.Router{}, Supervisor: &supervisor.Supervisor{},
+		Backfills: &raftstore.Store{Pipeline: name, Mode: backfill.All, Raft: view{f, id}},
 	}
 }
 
@@ -185,7 +204,7 @@ func TestAFollowerAnswersForTheWholeCluster(t *testing.T) {
 	f := newFleet(map[string][]string{"a": {"t"}, "b": {"t"}, "c": {"t"}})
 	f.covered["shop"] = []string{"t"}
 	f.gone["c"], f.roles["b"] = true, "follower"
-	f.nodes["a"].pipelines[0].status.SetState(pipeline.Streaming, nil)
+	f.nodes["a"].pipelines[0].Status.SetState(pipeline.Streaming, nil)
 	for _, id := range []string{"a", "b"} {
 		got := f.nodes[id].report.Status(t.Context())
 		if got.Cluster.Leader != "a" || len(got.Cluster.Nodes) != 3 || got.Pipelines[0].State != "streaming" {
@@ -205,7 +224,7 @@ func TestAFollowerAnswersForTheWholeCluster(t *testing.T) {
 func TestTheStatusNamesTheNodesOfTheFileThatWereNeverAdded(t *testing.T) {
 	f := newFleet(map[string][]string{"a": {"t"}})
 	r := f.nodes["a"].report
-	r.peersListed = []raftstate.Peer{{ID: "a", Address: "a:7400"}, {ID: "b", Address: "b:7400"}, {ID: "c", Address: "c:7400"}}
+	r.ListedPeers = []raftstate.Peer{{ID: "a", Address: "a:7400"}, {ID: "b", Address: "b:7400"}, {ID: "c", Address: "c:7400"}}
 	got := r.Status(t.Context()).Cluster.Nodes[0].Known()
 	if !strings.HasSuffix(got.What, "it lacks b and c") || !strings.HasPrefix(got.Fix, "kafkasync member add b b:7400 --yes && kafkasync member add c c:7400 --yes;") {
 		t.Errorf("got %+v, want the commands that add b and c", got)
@@ -220,7 +239,7 @@ func TestTheStatusKeepsTheFixOfANodeThatCanHaveNoLeader(t *testing.T) {
 	f := newFleet(map[string][]string{"a": {"t"}})
 	f.leader = ""
 	r := f.nodes["a"].report
-	r.ready = func() error {
+	r.CheckReady = func() error {
 		return &kafkasync.Fault{Class: kafkasync.Stop, What: "two folders are lost", Fix: "recover by force"}
 	}
 	status := r.Status(t.Context())
@@ -288,27 +307,11 @@ func TestOnlyTheLeaderKnowsTheLag(t *testing.T) {
 	for _, leader := range []string{"a", "b"} {
 		f.leader = leader
 		for id, n := range f.nodes {
-			n.pipelines[0].status.Rest(leased{}, time.Now().Add(-time.Hour), errors.New("the database does not answer"))
-			if got := n.report.snapshots()[0]; (got.LagSeconds >= 3600) != (id == leader) || (got.LagSeconds == -1) == (id == leader) || got.LagBytes != -1 {
+			n.pipelines[0].Status.Rest(leased{}, time.Now().Add(-time.Hour), errors.New("the database does not answer"))
+			if got := n.report.Snapshots()[0]; (got.LagSeconds >= 3600) != (id == leader) || (got.LagSeconds == -1) == (id == leader) || got.LagBytes != -1 {
 				t.Errorf("%s leads, and node %s says %v s and %d bytes", leader, id, got.LagSeconds, got.LagBytes)
 			}
 		}
-	}
-}
-
-func TestWhatTheNodesSayOfADelayIsJoined(t *testing.T) {
-	due := time.Unix(1_700_000_000, 0).UTC()
-	got := mergeDelays("b", []nodeDelays{
-		{"a", []api.Delay{{Topic: "x", DelayMS: 5, Waiting: 1, Lost: 2}, {Topic: "y", DelayMS: 5, Waiting: 3, NextDue: &due, LateSeconds: 1, Trouble: trouble("no", "", "")}}},
-		{"b", []api.Delay{{Topic: "x", DelayMS: 5, Waiting: 7, Lost: 40}, {Topic: "y", DelayMS: 5, Waiting: -1}, {Topic: "x", DelayMS: 9}}},
-	})
-	want := []api.Delay{
-		{Topic: "x", DelayMS: 5, Waiting: 7, Lost: 42},
-		{Topic: "y", DelayMS: 5, Waiting: 3, NextDue: &due, LateSeconds: 1, Trouble: trouble("node a: no", "", "")},
-		{Topic: "x", DelayMS: 9},
-	}
-	if !reflect.DeepEqual(got, want) {
-		t.Errorf("got %+v, want %+v", got, want)
 	}
 }
 
@@ -341,26 +344,6 @@ func TestAnOrderIsCarriedOutByTheLeaderAsIfItHadBeenAsked(t *testing.T) {
 	_, err = f.nodes["b"].operator.Operate(t.Context(), api.Drop{Pipeline: "shop"})
 	if refusal := (*api.Refusal)(nil); !errors.As(err, &refusal) || refusal.Code != 503 {
 		t.Errorf("got %v, want a refusal", err)
-	}
-}
-
-func TestAVerdictComesBackAsItWasGiven(t *testing.T) {
-	fault := kafkasync.Fault{Class: kafkasync.Stop, What: "the slot is gone", Risk: "changes", Fix: "make one", Err: errors.New("42704")}
-	for _, want := range []error{
-		errors.New("reset"), &fault, fmt.Errorf("seeking: %w", &fault), fmt.Errorf("seeking: %w", &api.Refusal{Code: 409, Fault: fault}),
-	} {
-		got := orderReplyOf(api.Result{}, want).failure()
-		var a, b *kafkasync.Fault
-		if got.Error() != want.Error() || errors.As(got, &a) != errors.As(want, &b) || a != nil && (a.Risk != b.Risk || a.Fix != b.Fix) {
-			t.Errorf("got %#v, want %#v", got, want)
-		}
-	}
-	if err := orderReplyOf(api.Result{}, nil).failure(); err != nil {
-		t.Errorf("got %v, want no error", err)
-	}
-	older := orderReply{Error: "seeking: gone: 42704; to fix: make one", Code: 409, Fault: &kafkasync.Fault{What: "gone", Fix: "make one"}}
-	if refusal := (*api.Refusal)(nil); !errors.As(older.failure(), &refusal) || refusal.Code != 409 || refusal.Error() != older.Error {
-		t.Errorf("got %#v of an earlier release, want its whole text", older.failure())
 	}
 }
 

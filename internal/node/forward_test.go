@@ -2,16 +2,14 @@ package node
 
 import (
 	"context"
-	"errors"
-	"fmt"
 	"slices"
 	"strings"
 	"sync/atomic"
-	"syscall"
 	"testing"
 	"testing/synctest"
 	"time"
 
+	"github.com/kafkasync/kafkasync/internal/cluster"
 	"github.com/kafkasync/kafkasync/raftstate"
 )
 
@@ -93,12 +91,12 @@ func TestWhoIsToAnswerIsAskedAsSoonAsItLeads(t *testing.T) {
 		f := newFleet(map[string][]string{"a": {"t"}, "b": {"t"}, "c": {"t"}})
 		f.leader, f.gone["a"] = "c", true
 		b := &frozen{view: view{f, "b"}, elected: make(chan struct{})}
-		f.nodes["b"].report.peers = b
+		f.nodes["b"].report.Peers = b
 		const after = 700 * time.Millisecond
 		time.AfterFunc(after, func() { close(b.elected) })
 		began := time.Now()
 		got := f.nodes["b"].report.Status(t.Context())
-		if took := time.Since(began); got.Cluster.Leader != "c" || took > after+2*lookEvery {
+		if took := time.Since(began); got.Cluster.Leader != "c" || took > after+2*cluster.LeaderPollInterval {
 			t.Errorf("got the leader %q after %s, want c after %s", got.Cluster.Leader, took, after)
 		}
 
@@ -106,21 +104,8 @@ func TestWhoIsToAnswerIsAskedAsSoonAsItLeads(t *testing.T) {
 		b.asked.Store(false)
 		began = time.Now()
 		got = f.nodes["b"].report.Status(t.Context())
-		if took := time.Since(began); got.Cluster.Leader != "" || took > leaderLimit {
-			t.Errorf("got the leader %q after %s, want none within %s", got.Cluster.Leader, took, leaderLimit)
+		if took := time.Since(began); got.Cluster.Leader != "" || took > cluster.LeaderTimeout {
+			t.Errorf("got the leader %q after %s, want none within %s", got.Cluster.Leader, took, cluster.LeaderTimeout)
 		}
 	})
-}
-
-func TestAFrozenNodeIsToldFromOneThatDoesNotRun(t *testing.T) {
-	m := raftstate.Member{ID: "c", Address: "c:7400"}
-	for err, want := range map[error]string{
-		context.DeadlineExceeded: "nothing came within 1s; to fix: see whether its machine lives, its process hangs, or a network drops what is sent to c:7400",
-		syscall.ECONNREFUSED:     "nothing listens at c:7400; to fix: start it: kafkasync run --node c",
-		errors.New("no route"):   "no route; to fix: start it: kafkasync run --node c; if it runs, see why it cannot be reached at c:7400",
-	} {
-		if got := silent(m, fmt.Errorf("asking: %w", err)).Error(); !strings.Contains(got, want) {
-			t.Errorf("%v: got %q, want %q", err, got, want)
-		}
-	}
 }

@@ -5,13 +5,11 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
-	"maps"
-	"slices"
 	"strings"
 	"time"
 
-	"github.com/kafkasync/kafkasync/internal/api"
-	"github.com/kafkasync/kafkasync/internal/pipeline"
+	"github.com/kafkasync/kafkasync/internal/cluster"
+	"github.com/kafkasync/kafkasync/internal/status"
 	"github.com/kafkasync/kafkasync/internal/wait"
 	"github.com/kafkasync/kafkasync/raftstate"
 )
@@ -20,18 +18,18 @@ const (
 	handoverEvery = 500 * time.Millisecond
 	// handoverAgain is how long a node waits after it has tried to hand over, or has found no node to hand
 	// over to, before it asks the others again.
-	handoverAgain = 5 * time.Second
-	transferLimit = 10 * time.Second
-	// unreachedTransferLimit is shorter: there is no use in waiting for messages in flight to servers that do
+	handoverAgain   = 5 * time.Second
+	transferTimeout = 10 * time.Second
+	// unreachedTransferTimeout is shorter: there is no use in waiting for messages in flight to servers that do
 	// not answer.
-	unreachedTransferLimit = 3 * time.Second
+	unreachedTransferTimeout = 3 * time.Second
 )
 
 // handoverReason says why another node is to lead. The leader sends it to that node.
 type handoverReason struct {
-	From      string           `json:"from"`
-	Lacks     tablesByPipeline `json:"lacks"`               // covered tables that the file of From does not mention
-	Unreached string           `json:"unreached,omitempty"` // servers that do not answer From
+	From      string         `json:"from"`
+	Lacks     cluster.Tables `json:"lacks"`               // covered tables that the file of From does not mention
+	Unreached string         `json:"unreached,omitempty"` // servers that do not answer From
 }
 
 // logText returns the parts of a log message about the reason: the fault of this node, the advantage of the
@@ -48,7 +46,7 @@ func (r handoverReason) logText() (wrong, right string, about []any) {
 // the rules of the leader add to the covered tables. Tables that no file mentions, such as those of a pipeline that
 // was removed and not dropped, are no reason. The other reason to hand over is in reach.go.
 type handover struct {
-	report   *report
+	report   *status.Collector
 	transfer func(ctx context.Context, to string) error
 	log      *slog.Logger
 
@@ -70,8 +68,8 @@ func (h *handover) run(ctx context.Context) {
 // check hands leadership over if there is a reason to. It reports whether it has done that, or servers do not
 // answer this node.
 func (h *handover) check(ctx context.Context) bool {
-	state := h.report.peers.Status()
-	if !leading(state) {
+	state := h.report.Peers.Status()
+	if !cluster.Leading(state) {
 		h.reset()
 		return false
 	}
@@ -81,9 +79,9 @@ func (h *handover) check(ctx context.Context) bool {
 // checkCoverage hands over if this node's file does not mention a covered table, and another one mentions more. It
 // reports whether it has.
 func (h *handover) checkCoverage(ctx context.Context, state raftstate.Status) bool {
-	covered, lacks := coveredBy(state.Pipelines), tablesByPipeline{}
-	if !h.report.streams(state) {
-		lacks = h.report.lacking(covered)
+	covered, lacks := cluster.CoveredBy(state.Pipelines), cluster.Tables{}
+	if !h.report.Streams(state) {
+		lacks = h.report.Pipelines.Lacking(covered)
 	}
 	if len(lacks) == 0 {
 		h.loggedObstacle = ""
@@ -94,13 +92,13 @@ func (h *handover) checkCoverage(ctx context.Context, state raftstate.Status) bo
 	}
 	h.askAgain = time.Now().Add(handoverAgain)
 	voters := followers(state)
-	replies := survey[tablesByPipeline](ctx, h.report.peers, voters, askLacks, covered)
+	replies := cluster.Poll[cluster.Tables](ctx, h.report.Peers, voters, cluster.AskLacks, covered)
 	return h.offer(ctx, voters, handoverReason{From: state.ID, Lacks: lacks}, func(id string) string {
-		theirs := replies[id].answer
-		if len(theirs.without(lacks)) == 0 && len(lacks.without(theirs)) > 0 {
+		theirs := replies[id].Answer
+		if len(theirs.Without(lacks)) == 0 && len(lacks.Without(theirs)) > 0 {
 			theirs = nil // what it lacks, this node lacks as well
 		}
-		return unfit(id, replies[id].err, theirs)
+		return unfit(id, replies[id].Err, theirs)
 	})
 }
 
@@ -116,7 +114,7 @@ func followers(state raftstate.Status) (ids []string) {
 
 // unfit returns why a node cannot lead; "" if it can. lacks are the covered tables that speak against it, because
 // its file lacks them, and err is the error of asking it for them.
-func unfit(id string, err error, lacks tablesByPipeline) string {
+func unfit(id string, err error, lacks cluster.Tables) string {
 	switch {
 	case err != nil:
 		return fmt.Sprintf("node %s does not answer", id)
@@ -156,14 +154,14 @@ func (h *handover) offer(ctx context.Context, voters []string, why handoverReaso
 }
 
 func (h *handover) handOver(ctx context.Context, to string, why handoverReason) error {
-	ctx, cancel := context.WithTimeout(ctx, transferLimit)
+	ctx, cancel := context.WithTimeout(ctx, transferTimeout)
 	defer cancel()
-	if _, err := ask[bool](ctx, asking(h.report.peers, to), askLead, why); err != nil {
+	if _, err := cluster.Ask[bool](ctx, cluster.To(h.report.Peers, to), cluster.AskLead, why); err != nil {
 		return err
 	}
-	limit := transferLimit
+	limit := transferTimeout
 	if why.Unreached != "" {
-		limit = unreachedTransferLimit
+		limit = unreachedTransferTimeout
 	}
 	limited, end := context.WithTimeout(ctx, limit)
 	defer end()
@@ -178,9 +176,9 @@ func (h *handover) handOver(ctx context.Context, to string, why handoverReason) 
 // ended. A transfer that has timed out may still happen: raftstate hands over then without waiting any longer
 // for runs that have not ended.
 func (h *handover) awaitAnother(ctx context.Context) bool {
-	tick := time.NewTicker(lookEvery)
+	tick := time.NewTicker(cluster.LeaderPollInterval)
 	defer tick.Stop()
-	for leading(h.report.peers.Status()) {
+	for cluster.Leading(h.report.Peers.Status()) {
 		select {
 		case <-tick.C:
 		case <-ctx.Done():
@@ -198,99 +196,4 @@ func (h *handover) announced(ctx context.Context, why handoverReason) {
 		return
 	}
 	h.log.InfoContext(ctx, "this node is to lead in place of one whose configuration file does not mention all covered tables", "instead_of", why.From, "lacks", why.Lacks.String())
-}
-
-// streams reports whether this node streams every pipeline that has covered tables. Its file then lacks none
-// of them.
-func (r *report) streams(state raftstate.Status) bool {
-	streaming := map[string]bool{}
-	for _, s := range r.snapshots() {
-		streaming[s.Name] = s.State == pipeline.Streaming
-	}
-	for _, p := range state.Pipelines {
-		if len(p.Covered) > 0 && !streaming[p.Name] {
-			return false
-		}
-	}
-	return true
-}
-
-// tablesByPipeline holds names of tables by the name of their pipeline.
-type tablesByPipeline map[string][]string
-
-// coveredBy returns the tables that the Raft state holds as covered, also those whose coverage is
-// interrupted.
-func coveredBy(pipelines []raftstate.Pipeline) tablesByPipeline {
-	covered := tablesByPipeline{}
-	for _, p := range pipelines {
-		for _, c := range p.Covered {
-			covered[p.Name] = append(covered[p.Name], c.Table)
-		}
-	}
-	return covered
-}
-
-// without returns the tables of c that other does not have.
-func (c tablesByPipeline) without(other tablesByPipeline) tablesByPipeline {
-	rest := tablesByPipeline{}
-	for pipeline, tables := range c {
-		has := make(map[string]bool, len(other[pipeline])) // a map, because there may be thousands of tables
-		for _, table := range other[pipeline] {
-			has[table] = true
-		}
-		for _, table := range tables {
-			if !has[table] {
-				rest[pipeline] = append(rest[pipeline], table)
-			}
-		}
-	}
-	return rest
-}
-
-// mostLacking is how many tables a message names; it only counts the others.
-const mostLacking = 5
-
-// String lists the tables as part of a sentence.
-func (c tablesByPipeline) String() string {
-	var all []string
-	for _, pipeline := range slices.Sorted(maps.Keys(c)) {
-		for _, table := range c[pipeline] {
-			all = append(all, fmt.Sprintf("%s of pipeline %s", table, pipeline))
-		}
-	}
-	if more := len(all) - mostLacking; more > 0 {
-		all = append(all[:mostLacking], fmt.Sprintf("%d more", more))
-	}
-	return joined(all)
-}
-
-// joined lists names as part of a sentence.
-func joined(names []string) string {
-	if last := len(names) - 1; last > 0 {
-		return strings.Join(names[:last], ", ") + " and " + names[last]
-	}
-	return strings.Join(names, "")
-}
-
-// lacking returns the covered tables that no rule of this node's file mentions. If this node led, their
-// pipelines would wait, or not run at all because the file does not have them.
-func (r *report) lacking(covered tablesByPipeline) tablesByPipeline {
-	lacks := tablesByPipeline{}
-	for pipeline, tables := range covered {
-		mentions := func(string) bool { return false }
-		if i := slices.IndexFunc(r.pipelines, func(m managedPipeline) bool { return m.name == pipeline }); i >= 0 {
-			mentions = r.pipelines[i].mentions
-		}
-		for _, table := range tables {
-			if !mentions(table) {
-				lacks[pipeline] = append(lacks[pipeline], table)
-			}
-		}
-	}
-	return lacks
-}
-
-// captures reports whether this node would cover a table again after it was forgotten.
-func (r *report) captures(o api.Forget) bool {
-	return slices.ContainsFunc(r.pipelines, func(m managedPipeline) bool { return m.name == o.Pipeline && m.captures(o.Table) })
 }

@@ -29,7 +29,7 @@ func TestLeadershipGoesToANodeWhoseFileHasWhatIsCovered(t *testing.T) {
 		{"who has it does not take it", map[string][]string{"a": old, "b": both, "c": old}, func(f *fleet) { f.refuses = errors.New("too far behind") }, []string{"b"}, "node b does not take it: too far behind"},
 		{"another node leads", map[string][]string{"a": old, "b": both}, func(f *fleet) { f.leader = "b" }, nil, ""},
 		{"its pipeline streams", map[string][]string{"a": old, "b": both}, func(f *fleet) {
-			f.nodes["a"].pipelines[0].status.SetState(pipeline.Streaming, nil)
+			f.nodes["a"].pipelines[0].Status.SetState(pipeline.Streaming, nil)
 		}, nil, ""},
 		{"a pipeline is not in its file", map[string][]string{"a": both, "b": both}, func(f *fleet) { f.covered["audit"] = []string{"x"} }, nil, "x of pipeline audit"},
 	}
@@ -84,18 +84,5 @@ func TestATableThatAnotherFileCapturesIsNotForgotten(t *testing.T) {
 	f.gone["b"] = true
 	if result, err := f.nodes["a"].operator.Operate(t.Context(), api.Forget{Pipeline: "shop", Table: "t", DryRun: true}); err != nil || result.Done {
 		t.Errorf("got %+v, %v, want it to be possible", result, err)
-	}
-}
-
-func TestManyTablesAreSaidInAFewWords(t *testing.T) {
-	for want, c := range map[string]tablesByPipeline{
-		"":                                    {},
-		"t of pipeline p":                     {"p": {"t"}},
-		"t of pipeline p and u of pipeline q": {"q": {"u"}, "p": {"t"}},
-		"1 of pipeline p, 2 of pipeline p, 3 of pipeline p, 4 of pipeline p, 5 of pipeline p and 2 more": {"p": {"1", "2", "3", "4", "5", "6", "7"}},
-	} {
-		if got := c.String(); got != want {
-			t.Errorf("got %q, want %q", got, want)
-		}
 	}
 }

@@ -12,6 +12,7 @@ import (
 
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/internal/api"
+	"github.com/kafkasync/kafkasync/internal/cluster"
 	"github.com/kafkasync/kafkasync/internal/pipeline"
 	"github.com/kafkasync/kafkasync/raftstate"
 	"github.com/kafkasync/kafkasync/source"
@@ -71,7 +72,7 @@ func TestANewSlotGetsAPipelineGoingAndTheGapNamesWhatIsMissing(t *testing.T) {
 	if got, want := report.Status(t.Context()).Gaps, append(existing("memory:0"), gapsOf("memory:1", "memory:2", "the slot does not exist")...); !reflect.DeepEqual(got, want) {
 		t.Errorf("got the gaps %+v, want %+v", got, want)
 	}
-	if got := report.figures()["shop"]; got != (api.Figures{GapsOpen: 2, RetainedBytes: 4096}) {
+	if got := report.Figures()["shop"]; got != (api.Figures{GapsOpen: 2, RetainedBytes: 4096}) {
 		t.Errorf("got %+v, want 2 gaps and what the log says that it keeps", got)
 	}
 	if got := report.Status(t.Context()).Pipelines[0]; !reflect.DeepEqual(got.Tables, []string{sourcetest.Items, sourcetest.Lines}) || got.Position != "memory:3" {
@@ -170,9 +171,9 @@ func TestRecoverIsRefusedWhileThePipelineCouldGoOnWithout(t *testing.T) {
 	w := newWorld(t) // which does not run: an order that is not refused would hang
 	w.start(t)
 	w.stop()
-	w.peers = alone{w.raft}
+	w.Peers = alone{w.raft}
 	for _, tt := range tests {
-		w.pipelines[0].status.SetState(tt.state, tt.err)
+		w.Pipelines[0].Status.SetState(tt.state, tt.err)
 		tt.order.Pipeline = "shop"
 		if got := w.refused(t, tt.order); !strings.Contains(got.Fault.What, tt.want) || got.Fault.Fix == "" {
 			t.Errorf("%s: got %v, want %q and a fix", tt.name, got, tt.want)
@@ -181,22 +182,12 @@ func TestRecoverIsRefusedWhileThePipelineCouldGoOnWithout(t *testing.T) {
 }
 
 // alone is a node that leads, also after its end.
-type alone struct{ peers }
+type alone struct{ cluster.Peers }
 
 func (a alone) Status() raftstate.Status {
-	s := a.peers.Status()
+	s := a.Peers.Status()
 	s.Leader = s.ID
 	return s
-}
-
-func TestWhyItStoppedIsKeptInAFewWords(t *testing.T) {
-	status := pipeline.NewStatus("shop")
-	fault := &kafkasync.Fault{What: strings.Repeat("ö", 2*maxCause), Risk: "all", Fix: "none"}
-	status.SetState(pipeline.Stopped, fmt.Errorf("opening the source: %w", fault))
-	cause, err := recoveryCause(status.Snapshot(time.Now()), false)
-	if want := strings.Repeat("ö", maxCause) + "..."; err != nil || cause != want {
-		t.Errorf("got %q, %v, want %q", cause, err, want)
-	}
 }
 
 func TestAPositionIsSetByHand(t *testing.T) {
@@ -278,7 +269,7 @@ func TestADroppedPipelineStaysStoppedAndBeginsAnewWithTheNextStart(t *testing.T)
 	if p := w.state("shop"); p.Position != "" || p.Declared || len(p.Covered)+len(p.Gaps) != 0 {
 		t.Errorf("got %+v, want it forgotten", p)
 	}
-	s := w.pipelines[0].status.Snapshot(time.Now())
+	s := w.Pipelines[0].Status.Snapshot(time.Now())
 	if s.State != pipeline.Stopped || !strings.Contains(fmt.Sprint(s.Err), "was dropped; to fix: take it out of the file of every node; or start every node again") {
 		t.Errorf("got %s %q, want it stopped and what to do", s.State, fmt.Sprint(s.Err))
 	}
@@ -313,31 +304,17 @@ func (c together) AskNode(ctx context.Context, id string, payload []byte) ([]byt
 	return c.fleet.AskNode(ctx, id, payload)
 }
 
-// recalled is what the cluster remembers of a pipeline.
-type recalled struct {
-	position source.Position
-	declared bool
-}
-
-func (s recalled) Position() source.Position { return s.position }
-func (s recalled) Declared() bool            { return s.declared }
-
 func TestADroppedPipelineDoesNotBeginAnewWhereItIsStillInTheFile(t *testing.T) {
 	t.Parallel()
 	w := newStreaming(t)
 	f := newFleet(map[string][]string{"b": nil, "c": nil})
 	f.gone["c"] = true
-	w.peers = together{w.raft, view{f, "b"}}
+	w.Peers = together{w.raft, view{f, "b"}}
 	if got := w.order(t, api.Drop{Pipeline: "shop"}); !strings.Contains(got.Text, "could not be told (c) begins it anew") {
 		t.Errorf("got %q, want the node that does not answer", got.Text)
 	}
-	b := f.nodes["b"].pipelines[0].supervisor
-	if err := b.dropped.refusal("shop", recalled{}); err == nil || !strings.Contains(err.Error(), "pipeline shop was dropped") {
-		t.Errorf("got %v, want node b not to run it", err)
-	}
-	// A node that was started since has begun it anew.
-	if err := b.dropped.refusal("shop", recalled{declared: true}); err != nil {
-		t.Errorf("got %v, want node b to run it as well", err)
+	if log := f.log.String(); !strings.Contains(log, `it will not run here" node=b`) {
+		t.Errorf("got the log %q, want node b not to run it", log)
 	}
 }
 
@@ -353,7 +330,7 @@ func TestAPipelineThatIsNotThereIsNamed(t *testing.T) {
 			}
 		}
 	}
-	w.pipelines[0].name = "renamed" // in the file, since
+	w.Pipelines[0].Name = "renamed" // in the file, since
 	if got := w.refused(t, api.Recover{Pipeline: "shop", NewSlot: true}); !strings.Contains(got.Fault.What, "not in this node's file any more") {
 		t.Errorf("got %v, want to hear that the cluster knows it and the file does not", got)
 	}
@@ -386,5 +363,26 @@ func TestAnOrderNeedsTheLeader(t *testing.T) {
 		if got := w.refused(t, o); got.Code != http.StatusServiceUnavailable {
 			t.Errorf("%#v: got %d %v, want 503", o, got.Code, got)
 		}
+	}
+}
+
+func TestADatabaseWithoutSlotsBeginsAnewAtThePresent(t *testing.T) {
+	t.Parallel()
+	w := newWorld(t)
+	w.slotless = true
+	w.start(t)
+	w.until(t, pipeline.Streaming)
+	w.write(t, 1, true)
+	w.lose(t)
+	if got := w.refused(t, api.Recover{Pipeline: "shop", AdoptSlot: true}); got.Code != http.StatusBadRequest || !strings.Contains(got.Fault.Fix, "kafkasync recover shop --new-slot") {
+		t.Errorf("got %d %v, want to hear that there is no slot, and what to do", got.Code, got)
+	}
+	result := w.order(t, api.Recover{Pipeline: "shop", NewSlot: true})
+	if !result.Done || !strings.Contains(result.Text, "begins anew where the log ends when it streams again") || len(result.Gaps) == 0 {
+		t.Errorf("got %+v, want it done, with gaps", result)
+	}
+	w.until(t, pipeline.Streaming)
+	if got := w.order(t, api.Drop{Pipeline: "shop", DryRun: true}); strings.Contains(got.Text, "slot") || !strings.Contains(got.Text, "nothing to be removed") {
+		t.Errorf("got %q, want no word of a slot", got.Text)
 	}
 }

@@ -1,13 +1,11 @@
 package node
 
 import (
-	"fmt"
+	"errors"
 	"net/http"
 	"reflect"
 	"strings"
 	"testing"
-	"testing/synctest"
-	"time"
 
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/internal/api"
@@ -34,7 +32,7 @@ func TestAPausedPipelineRestsAlsoAfterARestartAndLosesNothing(t *testing.T) {
 	if got := report.Status(t.Context()).Pipelines[0]; got.State != "waiting" || got.PausedSince == nil || got.Shown() != "paused" || got.Position != "memory:1" {
 		t.Errorf("got %+v, want it paused at its position, in a state that every release knows", got)
 	}
-	if !report.figures()["shop"].Paused {
+	if !report.Figures()["shop"].Paused {
 		t.Error("want the metric to say that it is paused")
 	}
 	if got := w.refused(t, api.Recover{Pipeline: "shop", NewSlot: true, AcceptGap: true}); !strings.Contains(got.Fault.What, "is paused") {
@@ -94,30 +92,6 @@ func TestAStoppedPipelineGoesOnWhenItIsResumed(t *testing.T) {
 	}
 }
 
-func TestALogThatIsLostWhileThePipelineHasStoppedIsShown(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		tr := newTrial(func(int) error { return &kafkasync.Fault{Class: kafkasync.Stop, What: "a message is too large"} })
-		server := &testLog{}
-		tr.source = server
-		var lost pipeline.Snapshot
-		time.AfterFunc(time.Hour, func() { server.gone.Store(&kafkasync.Fault{Class: kafkasync.Stop, What: "the slot does not exist"}) })
-		time.AfterFunc(2*time.Hour, func() {
-			lost = tr.status.Snapshot(time.Now())
-			server.gone.Store(nil) // it was missing during a switchover
-		})
-		tr.superviseFor(t, 3*time.Hour)
-		if lost.State != pipeline.Stopped || fmt.Sprint(lost.Err) != "the slot does not exist" {
-			t.Errorf("got %s %q, want stopped for the lost log", lost.State, fmt.Sprint(lost.Err))
-		}
-		if got := tr.status.Snapshot(time.Now()); got.State != pipeline.Stopped || fmt.Sprint(got.Err) != "a message is too large" {
-			t.Errorf("got %s %q once the log is there, want the first reason again", got.State, fmt.Sprint(got.Err))
-		}
-		if got := tr.said.String(); strings.Count(got, "the pipeline has stopped") != 3 || strings.Count(got, "retained_bytes=4096") != 1 {
-			t.Errorf("got the log %q, want each reason when it is shown, and the size of the log once", got)
-		}
-	})
-}
-
 func TestAPauseNeedsNodesThatObeyIt(t *testing.T) {
 	f := newFleet(map[string][]string{"a": {"t"}, "b": {"t"}, "c": {"t"}})
 	f.older["c"], f.gone["b"] = true, true
@@ -129,11 +103,17 @@ func TestAPauseNeedsNodesThatObeyIt(t *testing.T) {
 	if _, err := f.nodes["b"].operator.Operate(t.Context(), api.Pause{Pipeline: "shop"}); err == nil || !strings.Contains(err.Error(), "runs on node a") {
 		t.Errorf("got %v, want the leader that would not know the order", err)
 	}
-	f.gone["b"] = true
-	f.older["a"] = false
-	if silent, err := f.nodes["a"].operator.pausesObeyed(t.Context()); err != nil || !reflect.DeepEqual(silent, []string{"b"}) {
-		t.Errorf("got %v, %v; want a node that is down to be named, and no reason to refuse", silent, err)
+	f.gone["b"], f.older["a"] = true, false
+	w := newStreaming(t)
+	w.Peers = together{w.raft, view{f, "c"}}
+	if got := w.order(t, api.Pause{Pipeline: "shop"}); !strings.Contains(got.Text, "Node b did not answer") {
+		t.Errorf("got %q, want a node that is down to be named, and no reason to refuse", got.Text)
 	}
 }
 
-func codeOfRefusal(err error) int { return orderReplyOf(api.Result{}, err).Code }
+func codeOfRefusal(err error) int {
+	if refusal, ok := errors.AsType[*api.Refusal](err); ok {
+		return refusal.Code
+	}
+	return 0
+}

@@ -8,6 +8,7 @@ import (
 
 	"github.com/kafkasync/kafkasync/internal/api"
 	"github.com/kafkasync/kafkasync/internal/pipeline"
+	"github.com/kafkasync/kafkasync/internal/supervisor"
 	"github.com/kafkasync/kafkasync/source"
 	"github.com/kafkasync/kafkasync/source/sourcetest"
 )
@@ -32,7 +33,7 @@ func TestARenamedPipelineHasAGapFromWhereTheOldOneEndedAndTheOldOneIsNamedUntilI
 		{Table: sourcetest.Lines, From: "memory:1", To: "memory:2", Cause: cause},
 	}
 	missed := func() []source.Gap {
-		return slices.DeleteFunc(slices.Clone(w.state("store").Gaps), func(g source.Gap) bool { return !lacksChanges(g) })
+		return slices.DeleteFunc(slices.Clone(w.state("store").Gaps), func(g source.Gap) bool { return !supervisor.LacksChanges(g) })
 	}
 	if got := missed(); !reflect.DeepEqual(got, want) {
 		t.Errorf("got the gaps %+v, want %+v", got, want)
@@ -47,7 +48,7 @@ func TestARenamedPipelineHasAGapFromWhereTheOldOneEndedAndTheOldOneIsNamedUntilI
 	if got := listed()["shop"]; got.State != "stopped" || !strings.Contains(got.Error, "kafkasync pipeline drop shop --yes") {
 		t.Errorf("got %+v, want the old pipeline with the command that ends it", got)
 	}
-	if all := w.report().figures(); !all["shop"].Removed || all["store"].Removed {
+	if all := w.report().Figures(); !all["shop"].Removed || all["store"].Removed {
 		t.Errorf("got the metrics %+v, want the old pipeline, and only that, as removed", all)
 	}
 	if got := w.order(t, api.Drop{Pipeline: "shop", DryRun: true}); got.Done || w.state("shop").Position != "memory:1" {
@@ -55,11 +56,11 @@ func TestARenamedPipelineHasAGapFromWhereTheOldOneEndedAndTheOldOneIsNamedUntilI
 	}
 	w.log.left = []string{"DROP PUBLICATION p;"}
 	f := newFleet(map[string][]string{"b": nil}) // its file still has the old pipeline
-	w.peers = together{w.raft, view{f, "b"}}
+	w.Peers = together{w.raft, view{f, "b"}}
 	if got := w.order(t, api.Drop{Pipeline: "shop"}); !got.Done || !reflect.DeepEqual(got.Left, w.log.left) || got.Text != "Pipeline shop was dropped." {
 		t.Errorf("got %+v, want it dropped, and what is left to do", got)
 	}
-	if err := f.nodes["b"].pipelines[0].supervisor.dropped.refusal("shop", recalled{}); err == nil {
+	if !strings.Contains(f.log.String(), `it will not run here" node=b`) {
 		t.Error("node b would begin the old pipeline anew")
 	}
 	if got := listed(); len(got) != 1 || got["store"].State != "streaming" {
@@ -68,7 +69,7 @@ func TestARenamedPipelineHasAGapFromWhereTheOldOneEndedAndTheOldOneIsNamedUntilI
 	if got := missed(); !reflect.DeepEqual(got, want) {
 		t.Errorf("got the gaps %+v after the drop, want %+v", got, want)
 	}
-	if w.report().figures()["shop"].Removed {
+	if w.report().Figures()["shop"].Removed {
 		t.Error("the metrics still have the pipeline that was dropped")
 	}
 }
@@ -92,20 +93,5 @@ func TestTheSlotOfARemovedPipelineStaysIfARenamedOneReadsIt(t *testing.T) {
 	}
 	if p := w.state("shop"); p.Position != "" {
 		t.Errorf("got %+v, want it forgotten", p)
-	}
-}
-
-func TestAPipelineWhoseServerIsUnknownIsForgottenWithTheStatementsForIt(t *testing.T) {
-	const at = "7380012345678901234:1:0/16B3748"
-	want := []string{"SELECT pg_drop_replication_slot('kafkasync_shop');", `DROP PUBLICATION IF EXISTS "kafkasync_shop";`}
-	if got := remainsOf("shop", at); len(got) != 3 || !reflect.DeepEqual(got[:2], want) || !strings.HasPrefix(got[2], "SELECT slot_name") {
-		t.Errorf("got %q, want %q, and a query for a slot of another name", got, want)
-	}
-	m := managedPipeline{name: "shop", slotless: true} // the file has given the pipeline a MySQL since
-	if got, err := m.leftBehind(t.Context(), at); err != nil || len(got) != 3 || !reflect.DeepEqual(got[:2], want) {
-		t.Errorf("got %q, %v, want %q also of a pipeline that reads another kind of database now", got, err, want)
-	}
-	if got := remainsOf("shop", "3e11fa47-71ca-11e1-9e33-c80aa9429562:1-23"); got != nil {
-		t.Errorf("got %q of a MySQL, want nothing", got)
 	}
 }

@@ -2,13 +2,15 @@ package node
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"log/slog"
 	"sync"
 	"time"
 
-	"github.com/kafkasync/kafkasync"
+	"github.com/kafkasync/kafkasync/config"
 	"github.com/kafkasync/kafkasync/internal/backfill"
+	"github.com/kafkasync/kafkasync/internal/database"
 	"github.com/kafkasync/kafkasync/internal/pipeline"
 	"github.com/kafkasync/kafkasync/internal/route"
 	"github.com/kafkasync/kafkasync/source"
@@ -33,7 +35,7 @@ func lookUp(store backfill.Store, router *route.Router, wake chan<- struct{}) fu
 
 // describeTouched tells the router how the tables that take part in touches are defined. With that it makes the messages of most touched
 // rows without asking the database.
-func describeTouched(ctx context.Context, router *route.Router, db logSource) error {
+func describeTouched(ctx context.Context, router *route.Router, db database.Source) error {
 	if !router.HasTouches() {
 		return nil
 	}
@@ -46,7 +48,7 @@ func describeTouched(ctx context.Context, router *route.Router, db logSource) er
 }
 
 // withDescriptions returns a function that runs beside, and meanwhile describes tables again that were altered.
-func withDescriptions(beside func(context.Context, *pipeline.Outlet) error, router *route.Router, db logSource, log *slog.Logger,
+func withDescriptions(beside func(context.Context, *pipeline.Outlet) error, router *route.Router, db database.Source, log *slog.Logger,
 ) func(context.Context, *pipeline.Outlet) error {
 	if !router.HasTouches() {
 		return beside
@@ -79,27 +81,15 @@ func withDescriptions(beside func(context.Context, *pipeline.Outlet) error, rout
 	}
 }
 
-// touchSelector is a selector whose rules may have touches. *route.Router is one.
-type touchSelector interface {
-	source.Selector
-	HasTouches() bool
-	Related(tables []string) []string
-	CheckTouches(described map[string]source.Description) []kafkasync.Finding
-}
-
-// checkTouches checks that the touched tables are as the rules say.
-func checkTouches(ctx context.Context, kind engine, sel source.Selector, o CheckOptions) []kafkasync.Finding {
-	rules, ok := sel.(touchSelector)
-	if !ok || !rules.HasTouches() {
-		return nil
-	}
-	db, err := kind.open(openOptions{Pipeline: o.pipeline, Application: o.application, Selector: sel, Logger: slog.New(slog.DiscardHandler)})
+// besideOf returns the function that runs the backfills of a pipeline, beside the reading of its log.
+func besideOf(p config.Pipeline, router *route.Router, db source.Readable, store backfill.Store, wake <-chan struct{}, log *slog.Logger) (func(context.Context, *pipeline.Outlet) error, error) {
+	runner, err := backfill.New(backfill.Config{
+		Pipeline: p.Name, Source: db, Router: router, Store: store, Mode: backfill.Mode(p.Backfill.Mode), Rate: p.Backfill.Rate, Wake: wake, Logger: log,
+		Refresh: router.Refresh,
+		Again:   func(err error) bool { return errors.Is(err, pipeline.ErrReadAgain) },
+	})
 	if err != nil {
-		return nil // the checks of the database report it
+		return nil, err
 	}
-	described, err := db.Describe(ctx, rules.Related(nil))
-	if err != nil {
-		return nil // as above
-	}
-	return rules.CheckTouches(described)
+	return func(ctx context.Context, out *pipeline.Outlet) error { return runner.Run(ctx, out) }, nil
 }

@@ -12,11 +12,16 @@ import (
 	"time"
 
 	"github.com/kafkasync/kafkasync"
+	"github.com/kafkasync/kafkasync/internal/admin"
 	"github.com/kafkasync/kafkasync/internal/api"
 	"github.com/kafkasync/kafkasync/internal/backfill"
+	"github.com/kafkasync/kafkasync/internal/backfill/raftstore"
+	"github.com/kafkasync/kafkasync/internal/cluster"
 	"github.com/kafkasync/kafkasync/internal/devstack/devtest"
 	"github.com/kafkasync/kafkasync/internal/pipeline"
 	"github.com/kafkasync/kafkasync/internal/route"
+	"github.com/kafkasync/kafkasync/internal/status"
+	"github.com/kafkasync/kafkasync/internal/supervisor"
 	"github.com/kafkasync/kafkasync/raftstate"
 	"github.com/kafkasync/kafkasync/sink"
 	"github.com/kafkasync/kafkasync/sink/sinktest"
@@ -104,7 +109,7 @@ func (b *broken) hook(p sourcetest.Point) error {
 
 // world is a node with one pipeline, "shop", from a log in memory to a sink in memory.
 type world struct {
-	*operator
+	*admin.Operator
 
 	raft     *raftstate.Node
 	log      *testLog
@@ -150,14 +155,15 @@ func (w *world) start(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	run := withReplacementGaps(w.name, func() []managedPipeline { return w.pipelines }, raft.Status, pipe.Run)
-	run = withPauses(pausedRun{name: w.name, source: w.log, status: pipe.Status(), log: quiet}, raft.PausedSince, run)
-	s := &supervisor{name: w.name, hold: raft.Hold, run: run, source: w.log, status: pipe.Status(), log: quiet, orders: newOrders()}
+	s := supervisor.New(supervisor.Config{
+		Name: w.name, Raft: raft, Run: pipe.Run, Source: w.log, Status: pipe.Status(), Logger: quiet,
+		Siblings: func() supervisor.Pipelines { return w.Pipelines },
+	})
 	w.raft = raft
-	w.operator = &operator{peers: raft, membership: raft, log: quiet, hold: raft.Hold, pipelines: []managedPipeline{{
-		name: w.name, status: pipe.Status(), source: w.log, router: &route.Router{}, supervisor: s, slotless: w.slotless,
-		backfills: &backfills{pipeline: w.name, mode: backfill.All, store: raft},
-		captures:  func(string) bool { return w.captured.Load() }, mentions: func(string) bool { return w.captured.Load() },
+	w.Operator = &admin.Operator{Peers: raft, Membership: raft, Logger: quiet, Hold: raft.Hold, Pipelines: supervisor.Pipelines{{
+		Name: w.name, Status: pipe.Status(), Source: w.log, Router: &route.Router{}, Supervisor: s, Slotless: w.slotless,
+		Backfills: &raftstore.Store{Pipeline: w.name, Mode: backfill.All, Raft: raft},
+		Captures:  func(string) bool { return w.captured.Load() }, Mentions: func(string) bool { return w.captured.Load() },
 	}}}
 	late, closeRaft := context.WithCancel(context.WithoutCancel(t.Context()))
 	ctx, cancel := context.WithCancel(late)
@@ -167,7 +173,7 @@ func (w *world) start(t *testing.T) {
 			t.Errorf("keeping the state: %v", err)
 		}
 	})
-	pipelines.Go(func() { s.supervise(ctx) })
+	pipelines.Go(func() { s.Run(ctx) })
 	w.stop = sync.OnceFunc(func() {
 		cancel()
 		pipelines.Wait()
@@ -177,14 +183,14 @@ func (w *world) start(t *testing.T) {
 }
 
 // report is the report of the node.
-func (w *world) report() *report {
-	return &report{peers: w.raft, ready: w.raft.Ready, delays: &delays{}, pipelines: w.pipelines, history: &history{}, consumers: &consumers{}, stores: noStores()}
+func (w *world) report() *status.Collector {
+	return status.New(status.Config{Peers: w.raft, CheckReady: w.raft.Ready, Delays: &lostMessages{}, Pipelines: w.Pipelines, Stores: noStores{}})
 }
 
 // until waits for a state of the pipeline.
 func (w *world) until(t *testing.T, want pipeline.State) {
 	t.Helper()
-	w.eventually(t, "the pipeline to be "+string(want), func() bool { return w.pipelines[0].status.Snapshot(time.Now()).State == want })
+	w.eventually(t, "the pipeline to be "+string(want), func() bool { return w.Pipelines[0].Status.Snapshot(time.Now()).State == want })
 }
 
 func (w *world) eventually(t *testing.T, what string, is func() bool) {
@@ -193,7 +199,7 @@ func (w *world) eventually(t *testing.T, what string, is func() bool) {
 		if is() {
 			return ""
 		}
-		return fmt.Sprintf("waited in vain for %s; the pipeline is %+v", what, w.pipelines[0].status.Snapshot(time.Now()))
+		return fmt.Sprintf("waited in vain for %s; the pipeline is %+v", what, w.Pipelines[0].Status.Snapshot(time.Now()))
 	})
 }
 
@@ -262,3 +268,5 @@ func (idOnly) Append(dst []kafkasync.Message, _ *route.Buffer, c *source.Change)
 	id, err := strconv.Atoi(string(c.New[0].Bytes))
 	return append(dst, kafkasync.Message{Topic: c.Table.Name, Op: c.Op, Table: c.Table.Name, Key: strconv.AppendInt(nil, int64(id), 10)}), err
 }
+
+func (w *world) state(name string) raftstate.Pipeline { return cluster.StateOf(w.Peers, name) }

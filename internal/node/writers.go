@@ -5,6 +5,7 @@ import (
 	"log/slog"
 
 	"github.com/kafkasync/kafkasync/config"
+	"github.com/kafkasync/kafkasync/internal/database"
 	"github.com/kafkasync/kafkasync/internal/pipeline"
 	"github.com/kafkasync/kafkasync/internal/route"
 	"github.com/kafkasync/kafkasync/sink/kafka"
@@ -39,7 +40,7 @@ func (o *otherWriters) look(ctx context.Context, router *route.Router, tables []
 	var topics []kafka.Topic
 	for _, t := range found {
 		if !t.Named {
-			topics = append(topics, kafka.Topic{Name: t.Name, Pipelines: PipelineNames(o.cfg)})
+			topics = append(topics, kafka.Topic{Name: t.Name, Pipelines: database.PipelineNames(o.cfg)})
 		}
 	}
 	warn := func() {
@@ -52,13 +53,4 @@ func (o *otherWriters) look(ctx context.Context, router *route.Router, tables []
 	} else {
 		go warn() // it ends with the run, or after 10 s
 	}
-}
-
-// PipelineNames returns the names of the file's pipelines.
-func PipelineNames(cfg *config.Config) []string {
-	names := make([]string, len(cfg.Pipelines))
-	for i := range cfg.Pipelines {
-		names[i] = cfg.Pipelines[i].Name
-	}
-	return names
 }

@@ -1,0 +1,29 @@
+package admin
+
+import (
+	"context"
+	"slices"
+
+	"github.com/kafkasync/kafkasync/internal/api"
+	"github.com/kafkasync/kafkasync/internal/cluster"
+	"github.com/kafkasync/kafkasync/internal/human"
+)
+
+// acknowledge takes the delay messages that were lost so far as dealt with. Each node counts its own losses, in memory, so each is told.
+func (op *Operator) acknowledge(ctx context.Context, _ api.Acknowledge) (api.Result, error) {
+	lost := op.Delays.Acknowledge()
+	var untold []string
+	for id, r := range cluster.Poll[uint64](ctx, op.Peers, cluster.Others(op.Peers.Status()), cluster.AskAcknowledge, nil) {
+		if lost += r.Answer; r.Err != nil {
+			untold = append(untold, id)
+		}
+	}
+	result := api.Result{Done: true, Text: "No lost delay message is left to acknowledge."}
+	if lost > 0 {
+		result.Text = "The loss of " + human.Count(int(lost), "delay message") + " is acknowledged."
+	}
+	if slices.Sort(untold); len(untold) > 0 {
+		result.Text += " Node " + human.List(untold) + " did not answer, or is of an earlier release: what it has lost is still shown."
+	}
+	return result, nil
+}

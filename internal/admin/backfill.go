@@ -1,0 +1,147 @@
+package admin
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/kafkasync/kafkasync/internal/api"
+	"github.com/kafkasync/kafkasync/internal/backfill"
+	"github.com/kafkasync/kafkasync/internal/cluster"
+	"github.com/kafkasync/kafkasync/internal/route"
+	"github.com/kafkasync/kafkasync/internal/status"
+	"github.com/kafkasync/kafkasync/internal/supervisor"
+	"github.com/kafkasync/kafkasync/source"
+)
+
+// startBackfill stores a backfill for each table that the order names. The pipeline's run finds them in the
+// Raft state.
+func (op *Operator) startBackfill(ctx context.Context, o api.StartBackfill) (api.Result, error) {
+	if err := cluster.RequireLeading(op.Peers); err != nil {
+		return api.Result{}, err
+	}
+	m, err := op.Pipelines.Require(op.Peers, o.Pipeline)
+	if err != nil {
+		return api.Result{}, err
+	}
+	if err := m.Backfills.RequireReady(ctx); err != nil {
+		return api.Result{}, err
+	}
+	o.Table = fullName(o.Table)
+	view := m.Backfills.View()
+	var names []string
+	for _, c := range view.Covered {
+		if o.Table == c.Table || route.Covers(o.Table, c.Table) {
+			names = append(names, c.Table)
+		}
+	}
+	if len(names) == 0 {
+		return api.Result{}, api.Refuse(api.NotFound, fmt.Sprintf("pipeline %s publishes no table %s", m.Name, o.Table), "", cluster.UnknownTableFix(o.Table, view.Covered))
+	}
+	if o.Rate < 0 {
+		return api.Result{}, api.Refuse(api.Invalid, fmt.Sprintf("a rate of %d rows a second", o.Rate), "", "give a number above 0, or none for that of the pipeline")
+	}
+	started, err := m.Backfills.Start(ctx, names, o)
+	if err != nil {
+		return api.Result{}, err
+	}
+	text := fmt.Sprintf("The rows of %s will be published. 'kafkasync backfill list' shows how far that is.", cluster.TableList(names))
+	if most := m.Backfills.Rate; most > 0 && o.Rate > most {
+		text += fmt.Sprintf(" It takes no more than %d rows a second: that is backfill_rate of the pipeline.", most)
+	}
+	result := api.Result{Done: true, Text: text}
+	for i := range started {
+		result.Backfills = append(result.Backfills, status.BackfillOf(m.Name, &started[i]))
+	}
+	return result, nil
+}
+
+// steerBackfill pauses, resumes or cancels a backfill. To cancel one that has failed takes its failure as dealt with.
+func (op *Operator) steerBackfill(ctx context.Context, o api.SteerBackfill) (api.Result, error) {
+	if err := cluster.RequireLeading(op.Peers); err != nil {
+		return api.Result{}, err
+	}
+	for tries := 0; ; tries++ {
+		m, one := op.findBackfill(o.ID)
+		if m == nil {
+			return api.Result{}, api.Refuse(api.NotFound, fmt.Sprintf("there is no backfill %d", o.ID), "", "'kafkasync backfill list' shows those that there are")
+		}
+		failed := one.State == backfill.Failed && one.Table != "" // without a table, it is one that only a later release can read
+		if one.State != backfill.Running && one.State != backfill.Paused && (!failed || o.Do != "cancel") {
+			return api.Result{}, api.Refuse(api.Conflict, fmt.Sprintf("backfill %d is %s", o.ID, one.State), "", "start another one: 'kafkasync backfill start'")
+		}
+		result := api.Result{Done: true, Text: fmt.Sprintf("Backfill %d of %s goes on.", o.ID, one.Table)}
+		switch o.Do {
+		case "pause":
+			one.State = backfill.Paused
+			result.Text = fmt.Sprintf("Backfill %d of %s is paused. 'kafkasync backfill resume %d' lets it go on.", o.ID, one.Table, o.ID)
+		case "resume":
+			one.State = backfill.Running
+			one.SetFault(nil)
+		case "cancel":
+			if failed {
+				one.Gaps = nil // the gaps of a canceled backfill are not closed by themselves, and these still should be
+			}
+			one.State, one.Ended = backfill.Canceled, time.Now()
+			one.SetFault(nil) // an error would show it as failed
+			result.Text = fmt.Sprintf("Backfill %d of %s has ended. Gaps that it was to close stay open.", o.ID, one.Table)
+			if failed {
+				result.Text = fmt.Sprintf("The failure of backfill %d of %s is not reported any more. Nothing is sent, and no gap is closed.", o.ID, one.Table)
+			}
+			if one.Why == backfill.Refresh {
+				result.Text = fmt.Sprintf("This refresh of %s has ended. The next one begins at its time, unless you take refresh: out of the rule.", one.Table)
+			}
+		default:
+			return api.Result{}, api.Refuse(api.Invalid, fmt.Sprintf("a backfill cannot be told to %q", o.Do), "", "say pause, resume or cancel")
+		}
+		stored, err := m.Backfills.Save(ctx, one, nil)
+		if errors.Is(err, backfill.ErrChanged) && tries < 10 { // the backfill stores its progress once a second
+			continue
+		}
+		result.Backfills = []api.Backfill{status.BackfillOf(m.Name, &stored)}
+		return result, cluster.LeaderError(err)
+	}
+}
+
+func (op *Operator) findBackfill(id uint64) (*supervisor.Pipeline, backfill.Backfill) {
+	for i := range op.Pipelines {
+		for _, one := range op.Pipelines[i].Backfills.View().Backfills {
+			if one.ID == id {
+				return &op.Pipelines[i], one
+			}
+		}
+	}
+	return nil, backfill.Backfill{}
+}
+
+// closeGap deletes the gaps of a table that an operator has dealt with. Gaps that have not ended stay.
+func (op *Operator) closeGap(ctx context.Context, o api.CloseGap) (api.Result, error) {
+	m, err := op.Pipelines.Require(op.Peers, o.Pipeline)
+	if err != nil {
+		return api.Result{}, err
+	}
+	o.Table = fullName(o.Table)
+	var closed []source.Gap
+	var shown []api.Gap
+	for _, g := range m.Backfills.View().Gaps {
+		if g.Table == o.Table && g.To != "" {
+			closed, shown = append(closed, g), append(shown, status.GapOf(m.Name, g, m.Backfills.Mode))
+		}
+	}
+	if len(closed) == 0 {
+		return api.Result{}, api.Refuse(api.NotFound, fmt.Sprintf("%s of pipeline %s has no gap that has ended", o.Table, m.Name), "", "'kafkasync status' shows the gaps")
+	}
+	if o.DryRun {
+		return api.Result{Gaps: shown, Text: fmt.Sprintf("The gaps of %s will be taken as dealt with. Their record is deleted, and no backfill will close them. "+
+			"To send the rows again instead: kafkasync backfill start %s --table %s", o.Table, m.Name, o.Table)}, nil
+	}
+	if err := cluster.RequireLeading(op.Peers); err != nil {
+		return api.Result{}, err
+	}
+	if err := m.Backfills.RequireReady(ctx); err != nil {
+		return api.Result{}, err
+	}
+	_, err = m.Backfills.Save(ctx, backfill.Backfill{}, closed)
+	return api.Result{Done: true, Text: fmt.Sprintf("The gaps of %s are closed.", o.Table)}, cluster.LeaderError(err)
+}

@@ -1,0 +1,170 @@
+package admin
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+
+	"github.com/kafkasync/kafkasync/internal/api"
+	"github.com/kafkasync/kafkasync/internal/cluster"
+	"github.com/kafkasync/kafkasync/internal/database"
+	"github.com/kafkasync/kafkasync/internal/human"
+	"github.com/kafkasync/kafkasync/internal/supervisor"
+	"github.com/kafkasync/kafkasync/raftstate"
+	"github.com/kafkasync/kafkasync/source"
+)
+
+// dropRemoved is drop for a pipeline that the file does not name. The Raft state does not hold the address of
+// its server, so the slot is looked for on the servers of the file.
+func (op *Operator) dropRemoved(ctx context.Context, o api.Drop, p raftstate.Pipeline) (api.Result, error) {
+	for _, c := range p.Covered {
+		if err := op.checkOtherNodes(ctx, api.Forget{Pipeline: p.Name, Table: c.Table}); err != nil {
+			return api.Result{}, err
+		}
+	}
+	heir := op.heirOf(p)
+	if o.DryRun {
+		removed := "Its slot and its publication will be removed if a pipeline of the file reads the same server " +
+			"(a publication that another program may read stays)."
+		if heir != "" {
+			removed = fmt.Sprintf("Its slot and its publication stay, because pipeline %s reads the slot.", heir)
+		}
+		return api.Result{Text: fmt.Sprintf("Pipeline %s, which stands at %s and is not in the file any more, will be forgotten by the cluster. %s "+
+			"Topics and consumers stay as they are.", p.Name, positionText(p.Position), removed)}, nil
+	}
+	if err := cluster.RequireLeading(op.Peers); err != nil {
+		return api.Result{}, err
+	}
+	ctx, cancel := context.WithTimeoutCause(ctx, cluster.CommandTimeout, cluster.ErrTimeout)
+	defer cancel()
+	result := api.Result{Done: true}
+	err := op.Hold(ctx, p.Name, func(ctx context.Context, l *raftstate.Lease) error {
+		if heir != "" {
+			result.Text = fmt.Sprintf("Pipeline %s was dropped. Its slot and its publication stay, because pipeline %s reads the slot.", p.Name, heir)
+			return op.dropState(ctx, p.Name, l, &result)
+		}
+		here, left, err := op.dismantle(ctx, p.Name, l)
+		if err != nil {
+			return fmt.Errorf("removing what pipeline %s made on its server: %w", p.Name, err)
+		}
+		result.Left = left
+		result.Text = fmt.Sprintf("Pipeline %s was dropped.", p.Name)
+		if !here && len(left) > 0 {
+			result.Text += " Its slot was not found on the servers of the file: if its server still exists, it keeps its log for that slot until it is dropped there."
+		}
+		return op.dropState(ctx, p.Name, l, &result)
+	})
+	if errors.Is(err, raftstate.ErrHeld) {
+		return api.Result{}, api.Refuse(api.Conflict, supervisor.ErrBusy.Error(), "", "try again in a moment")
+	}
+	return result, err
+}
+
+// heirOf returns the pipeline of the file that reads the slot of a removed one, "" if there is none.
+func (op *Operator) heirOf(p raftstate.Pipeline) string {
+	for _, m := range op.Pipelines {
+		if m.Source.HasSlotOf(p.Name, p.Position, cluster.StateOf(op.Peers, m.Name).Position) {
+			return m.Name
+		}
+	}
+	return ""
+}
+
+// dismantle removes the slot and the publication of a removed pipeline, if they are on one of the servers of
+// the file. Otherwise here is false, and left are the statements that remove them.
+func (op *Operator) dismantle(ctx context.Context, name string, l *raftstate.Lease) (here bool, left []string, err error) {
+	var errs []error
+	for _, m := range op.Pipelines {
+		if here, left, err = m.Source.DismantleRemoved(ctx, name, l.Position(), l.Covered()); here {
+			return true, left, err
+		}
+		errs = append(errs, err) // the slot may be on the server that failed
+	}
+	return false, database.Remains(name, l.Position()), errors.Join(errs...)
+}
+
+// MarkDropped notes that a pipeline is being dropped, and reports whether this node's file has it.
+func (op *Operator) MarkDropped(pipeline string) bool {
+	m := op.Pipelines.Find(pipeline)
+	if m != nil {
+		m.Supervisor.MarkDropped()
+	}
+	return m != nil
+}
+
+// dropState makes the cluster forget a pipeline. All nodes are told before, so that none begins it anew, also if this one ends in between.
+// The result names those that could not be told.
+func (op *Operator) dropState(ctx context.Context, pipeline string, l *raftstate.Lease, result *api.Result) error {
+	op.MarkDropped(pipeline)
+	var silent []string
+	for id, r := range cluster.Poll[bool](ctx, op.Peers, cluster.Others(op.Peers.Status()), cluster.AskDropped, pipeline) {
+		if r.Err != nil {
+			silent = append(silent, id)
+		}
+	}
+	if len(silent) > 0 {
+		slices.Sort(silent)
+		result.Text += fmt.Sprintf(" A node that could not be told (%s) begins it anew as soon as it leads, unless it is out of that node's file by then.", human.List(silent))
+	}
+	return l.Drop(ctx)
+}
+
+// drop removes a pipeline from its server and from the Raft state. The server comes first: a crash in between
+// leaves a position without a slot, which stops the pipeline, and the order can be given again. The other way
+// round a crash would leave a slot that no pipeline knows, and for which the server keeps its log for ever.
+func (op *Operator) drop(ctx context.Context, o api.Drop) (api.Result, error) {
+	m, err := op.Pipelines.Require(op.Peers, o.Pipeline)
+	if err != nil {
+		for _, p := range op.Pipelines.Removed(op.Peers.Status().Pipelines) {
+			if p.Name == o.Pipeline {
+				return op.dropRemoved(ctx, o, p)
+			}
+		}
+		return api.Result{}, err
+	}
+	if o.DryRun {
+		removed := "Its slot and its publication will be removed from the server (a publication that another program may read stays), and "
+		if m.Slotless {
+			removed = "On the server there is nothing to be removed; "
+		}
+		return api.Result{Text: fmt.Sprintf("Pipeline %s, which stands at %s, will be stopped. "+removed+
+			"its position, its covered tables and its gaps will be forgotten by the cluster. Topics and consumers stay as they are.",
+			m.Name, positionText(cluster.StateOf(op.Peers, m.Name).Position))}, nil
+	}
+	result := api.Result{Done: true}
+	err = op.submit(ctx, m, func(ctx context.Context, l *raftstate.Lease) error {
+		result.Text = fmt.Sprintf("Pipeline %s was dropped. Take it out of the file of every node; or start every node again, and it begins anew at the present.", m.Name)
+		if l.Declared() {
+			if err := m.Source.RequireOwnSlot(ctx, l.Position()); err != nil {
+				return err
+			}
+			left, err := m.Source.Dismantle(ctx)
+			if err != nil {
+				return fmt.Errorf("removing what pipeline %s made on its server: %w", m.Name, err)
+			}
+			behind, err := leftBehind(ctx, m, l.Position())
+			if err != nil {
+				return err
+			}
+			result.Left = append(left, behind...)
+		} else {
+			result.Text = fmt.Sprintf("Pipeline %s was dropped. It had made nothing on its server, so nothing was removed there. Take it out of the file.", m.Name)
+		}
+		return op.dropState(ctx, m.Name, l, &result)
+	})
+	return result, err
+}
+
+// leftBehind returns the statements that remove what the pipeline may have made before the file was changed, given its position:
+// an earlier slot, or all that it had on a Postgres if it reads another kind of database now.
+func leftBehind(ctx context.Context, m *supervisor.Pipeline, at source.Position) ([]string, error) {
+	if m.Slotless {
+		return database.Remains(m.Name, at), nil
+	}
+	statements, err := m.Source.Outdated(ctx)
+	if err != nil {
+		return nil, fmt.Errorf("looking for an earlier slot of pipeline %s: %w", m.Name, err)
+	}
+	return statements, nil
+}

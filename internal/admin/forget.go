@@ -1,0 +1,90 @@
+package admin
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/kafkasync/kafkasync/internal/api"
+	"github.com/kafkasync/kafkasync/internal/cluster"
+	"github.com/kafkasync/kafkasync/internal/supervisor"
+	"github.com/kafkasync/kafkasync/internal/typo"
+	"github.com/kafkasync/kafkasync/raftstate"
+	"github.com/kafkasync/kafkasync/source"
+)
+
+// forget ends the coverage of a table: its changes are not published any more, and its gaps are deleted.
+func (op *Operator) forget(ctx context.Context, o api.Forget) (api.Result, error) {
+	m, err := op.Pipelines.Require(op.Peers, o.Pipeline)
+	if err != nil {
+		return api.Result{}, err
+	}
+	o.Table = fullName(o.Table)
+	if err := op.checkForgettable(m, o.Table); err != nil {
+		return api.Result{}, err
+	}
+	if err := op.checkOtherNodes(ctx, o); err != nil {
+		return api.Result{}, err
+	}
+	result := api.Result{Done: !o.DryRun, Left: withdraw(m, o.Table)}
+	if o.DryRun {
+		result.Text = fmt.Sprintf("Pipeline %s will not remember any more that it covers %s, nor the gaps of it. If a rule captures the table again later, "+
+			"what was changed until then is recorded as a gap.", m.Name, o.Table)
+		return result, nil
+	}
+	result.Text = fmt.Sprintf("Pipeline %s has forgotten %s.", m.Name, o.Table)
+	return result, op.submit(ctx, m, func(ctx context.Context, l *raftstate.Lease) error {
+		return l.Cover(ctx, slices.DeleteFunc(l.Covered(), func(c source.Coverage) bool { return c.Table == o.Table }), nil)
+	})
+}
+
+// checkForgettable refuses a table that is not covered, or that this node would cover again at once.
+func (op *Operator) checkForgettable(m *supervisor.Pipeline, table string) error {
+	covered := cluster.StateOf(op.Peers, m.Name).Covered
+	names := make([]string, len(covered))
+	for i, c := range covered {
+		names[i] = c.Table
+	}
+	if !slices.Contains(names, table) {
+		fix := "it covers nothing"
+		if len(names) > 0 {
+			fix = typo.Fix(table, names, "it covers: "+strings.Join(names, ", "))
+		}
+		return api.Refuse(api.NotFound, fmt.Sprintf("pipeline %s does not cover %s", m.Name, table), "", fix)
+	}
+	if m.Captures(table) {
+		return api.Refuse(api.Conflict, fmt.Sprintf("a rule of pipeline %s captures %s", m.Name, table), "",
+			fmt.Sprintf("take its rule out of the file, or write {match: %s, skip: true} before the others; start the node again; then repeat this", table))
+	}
+	return nil
+}
+
+// checkOtherNodes refuses a table that the rules of another node capture: that node would cover it again as
+// soon as it leads.
+func (op *Operator) checkOtherNodes(ctx context.Context, o api.Forget) error {
+	for id, r := range cluster.Poll[bool](ctx, op.Peers, cluster.Others(op.Peers.Status()), cluster.AskForget, o) {
+		if r.Err == nil && r.Answer {
+			return api.Refuse(api.Conflict, fmt.Sprintf("in the file of node %s, a rule of pipeline %s captures %s", id, o.Pipeline, o.Table), "",
+				"start that node with the file of this one; then repeat this")
+		}
+	}
+	return nil
+}
+
+// fullName gives a table's name back the quotes that a shell has removed.
+func fullName(table string) string {
+	if strings.Count(table, ".") > 1 {
+		return source.FullName(source.SplitName(table))
+	}
+	return table
+}
+
+// withdraw returns the statements that end the publishing of a forgotten table. An operator has to run them:
+// forget does not change the publication.
+func withdraw(m *supervisor.Pipeline, table string) []string {
+	if statement := m.Source.Withdraw(table); statement != "" {
+		return []string{statement}
+	}
+	return nil
+}

@@ -1,0 +1,94 @@
+package admin
+
+import (
+	"context"
+	"encoding/json"
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/kafkasync/kafkasync/internal/api"
+)
+
+// orderKind is how a node reads, forwards and carries out one kind of order.
+type orderKind struct {
+	name     string // among nodes, also of other releases, so it never changes; "": the order is not forwarded
+	is       func(o api.Order) bool
+	forward  func(o api.Order) (Forwarded, error)
+	read     func(f Forwarded) (api.Order, error)
+	carryOut func(op *Operator, ctx context.Context, o api.Order) (api.Result, error)
+}
+
+// orderKinds lists all kinds. A new one also needs a route in package web.
+func orderKinds() []orderKind {
+	return []orderKind{
+		kindOf("recover", (*Operator).recover, func(o *api.Recover) *string { return &o.Pipeline }),
+		kindOf("position", (*Operator).setPosition, func(o *api.SetPosition) *string { return &o.Pipeline }),
+		kindOf("forget", (*Operator).forget, nil),
+		kindOf("drop", (*Operator).drop, func(o *api.Drop) *string { return &o.Pipeline }),
+		kindOf("pause", (*Operator).pause, func(o *api.Pause) *string { return &o.Pipeline }),
+		kindOf("resume", (*Operator).resume, func(o *api.Resume) *string { return &o.Pipeline }),
+		kindOf("backfill", (*Operator).startBackfill, nil),
+		kindOf("backfill/steer", (*Operator).steerBackfill, nil),
+		kindOf("gap/close", (*Operator).closeGap, nil),
+		kindOf("acknowledge", (*Operator).acknowledge, nil),
+		kindOf("store/steer", (*Operator).steerStore, nil),
+		kindOf("store/report", (*Operator).reportStore, nil),
+		kindOf("", (*Operator).changeMembers, nil), // raftstate forwards these two
+		kindOf("", (*Operator).transfer, nil),
+	}
+}
+
+// kindOf returns a kind of order, given the method that carries it out. apart returns the pipeline of an order whose JSON lacks it,
+// because over HTTP it stands in the path.
+func kindOf[O api.Order](name string, do func(*Operator, context.Context, O) (api.Result, error), apart func(*O) *string) orderKind {
+	return orderKind{
+		name: name,
+		is: func(o api.Order) bool {
+			_, ok := o.(O)
+			return ok
+		},
+		forward: func(o api.Order) (f Forwarded, err error) {
+			order := o.(O)
+			f.Kind = name
+			if apart != nil {
+				f.Pipeline = *apart(&order)
+			}
+			f.Order, err = json.Marshal(order)
+			return f, err
+		},
+		// Like the HTTP API, this refuses unknown fields: an order that is carried out without one of its fields could do the opposite
+		// of its purpose.
+		read: func(f Forwarded) (api.Order, error) {
+			var order O
+			dec := json.NewDecoder(strings.NewReader(string(f.Order)))
+			dec.DisallowUnknownFields()
+			if err := dec.Decode(&order); err != nil {
+				return nil, fmt.Errorf("reading an order of kind %s: %w", name, err)
+			}
+			if apart != nil {
+				*apart(&order) = f.Pipeline
+			}
+			return order, nil
+		},
+		carryOut: func(op *Operator, ctx context.Context, o api.Order) (api.Result, error) { return do(op, ctx, o.(O)) },
+	}
+}
+
+// kindOfOrder returns the kind of an order.
+func kindOfOrder(o api.Order) (orderKind, error) {
+	kinds := orderKinds()
+	at := slices.IndexFunc(kinds, func(k orderKind) bool { return k.is(o) })
+	if at < 0 {
+		return orderKind{}, fmt.Errorf("an order of type %T is unknown", o)
+	}
+	return kinds[at], nil
+}
+
+func (op *Operator) steerStore(ctx context.Context, o api.SteerStore) (api.Result, error) {
+	return op.Stores.Steer(ctx, o)
+}
+
+func (op *Operator) reportStore(ctx context.Context, o api.ReportStore) (api.Result, error) {
+	return op.Stores.Report(ctx, o)
+}

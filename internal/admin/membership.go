@@ -1,0 +1,168 @@
+package admin
+
+import (
+	"context"
+	"fmt"
+	"net"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/kafkasync/kafkasync/internal/api"
+	"github.com/kafkasync/kafkasync/internal/cluster"
+	"github.com/kafkasync/kafkasync/internal/typo"
+	"github.com/kafkasync/kafkasync/raftstate"
+)
+
+// Membership adds and removes nodes, and transfers leadership. It is implemented by *raftstate.Node, which
+// asks the leader on its own. So the operator does not forward these orders to the leader: one that is to be
+// removed might end before it has answered.
+type Membership interface {
+	AddMember(ctx context.Context, p raftstate.Peer) error
+	RemoveMember(ctx context.Context, id string) error
+	Transfer(ctx context.Context, to string) error
+}
+
+func (op *Operator) changeMembers(ctx context.Context, o api.Members) (api.Result, error) {
+	ctx, cancel := context.WithTimeoutCause(ctx, cluster.CommandTimeout, cluster.ErrTimeout)
+	defer cancel()
+	switch {
+	case (o.Add == "") == (o.Remove == ""):
+		return api.Result{}, api.Refuse(api.Invalid, "members needs exactly one of add and remove", "", "say which")
+	case o.Add != "":
+		return op.addMember(ctx, o)
+	default:
+		return op.removeMember(ctx, o)
+	}
+}
+
+func (op *Operator) addMember(ctx context.Context, o api.Members) (api.Result, error) {
+	if _, _, err := net.SplitHostPort(o.Raft); err != nil {
+		return api.Result{}, api.Refuse(api.Invalid, fmt.Sprintf("node %s cannot be reached at %q", o.Add, o.Raft), "",
+			"name the host and the port that the other nodes reach it at, such as 10.0.0.4:7400")
+	}
+	for _, m := range op.Peers.Status().Nodes {
+		if m.ID == o.Add || m.Address == o.Raft {
+			return api.Result{}, api.Refuse(api.Conflict, fmt.Sprintf("node %s at %s is a member already", m.ID, m.Address), "",
+				"to take it back with an empty data folder, start it; to give its place to another one, remove it first")
+		}
+	}
+	start := fmt.Sprintf("List it under cluster.nodes in the file of every node: one that has lost its data folder finds the others only there. "+
+		"Then start it with an empty data folder: kafkasync run --node %s. It votes once it has received everything.", o.Add)
+	if o.DryRun {
+		return api.Result{Text: fmt.Sprintf("Node %s will be a member of the cluster, at %s. %s", o.Add, o.Raft, start)}, nil
+	}
+	if err := op.Membership.AddMember(ctx, raftstate.Peer{ID: o.Add, Address: o.Raft}); err != nil {
+		return api.Result{}, cluster.LeaderError(err)
+	}
+	return api.Result{Done: true, Text: fmt.Sprintf("Node %s is a member of the cluster, at %s. %s", o.Add, o.Raft, start)}, nil
+}
+
+func (op *Operator) removeMember(ctx context.Context, o api.Members) (api.Result, error) {
+	state := op.Peers.Status()
+	if err := op.checkRemovable(ctx, state, o.Remove); err != nil {
+		return api.Result{}, err
+	}
+	before := ""
+	if state.Leader == o.Remove {
+		before = " It hands leadership over first."
+	}
+	after := fmt.Sprintf("Take it out of cluster.nodes, and move its data folder away: it can come back only as a new one, after kafkasync member add %s RAFT-ADDRESS.", o.Remove)
+	if o.DryRun {
+		return api.Result{Text: fmt.Sprintf("Node %s will be no member of the cluster any more, and end if it runs.%s %s", o.Remove, before, after)}, nil
+	}
+	if err := op.Membership.RemoveMember(ctx, o.Remove); err != nil {
+		return api.Result{}, cluster.LeaderError(err)
+	}
+	return api.Result{Done: true, Text: fmt.Sprintf("Node %s is no member of the cluster any more, and ends if it runs. %s", o.Remove, after)}, nil
+}
+
+// checkRemovable refuses to remove a voter if those of the remaining voters that answer are no majority: the
+// cluster could not commit the removal, nor anything else until it is committed.
+func (op *Operator) checkRemovable(ctx context.Context, state raftstate.Status, id string) error {
+	m, err := memberNamed(state, id)
+	if err != nil {
+		return err
+	}
+	if m.Role != "leader" && m.Role != "follower" {
+		return nil // it does not vote
+	}
+	replies := cluster.Poll[cluster.SelfReport](ctx, op.Peers, cluster.Others(state), cluster.AskSelf, nil)
+	voters, answering := 0, 0
+	for _, m := range state.Nodes {
+		if m.ID == id || m.Role != "leader" && m.Role != "follower" {
+			continue
+		}
+		voters++
+		if r, asked := replies[m.ID]; m.ID == state.ID || asked && r.Err == nil {
+			answering++
+		}
+	}
+	if answering > voters/2 {
+		return nil
+	}
+	return api.Refuse(api.Conflict, fmt.Sprintf("without node %s, %d of the %d nodes that are left would answer, which is no majority", id, answering, voters),
+		"the whole cluster, which would stand still", "start the nodes that do not answer, or add another one, first: kafkasync member list")
+}
+
+// memberNamed finds a node of the cluster by its ID.
+func memberNamed(state raftstate.Status, id string) (raftstate.Member, error) {
+	var ids []string
+	for _, m := range state.Nodes {
+		if m.ID == id {
+			return m, nil
+		}
+		ids = append(ids, m.ID)
+	}
+	fix := typo.Fix(id, ids, "the members are: "+strings.Join(ids, ", "))
+	return raftstate.Member{}, api.Refuse(api.NotFound, fmt.Sprintf("node %s is no member of the cluster", id), "", fix)
+}
+
+// transfer makes another node lead.
+func (op *Operator) transfer(ctx context.Context, o api.Transfer) (api.Result, error) {
+	ctx, cancel := context.WithTimeoutCause(ctx, cluster.CommandTimeout, cluster.ErrTimeout)
+	defer cancel()
+	state := op.Peers.Status()
+	to := "the node that has received most"
+	if o.To != "" {
+		m, err := memberNamed(state, o.To)
+		switch {
+		case err != nil:
+			return api.Result{}, err
+		case m.ID == state.Leader:
+			return api.Result{}, api.Refuse(api.Conflict, fmt.Sprintf("node %s leads already", m.ID), "", "")
+		case m.Role != "follower":
+			return api.Result{}, api.Refuse(api.Conflict, fmt.Sprintf("node %s does not vote yet, and cannot lead", m.ID), "", "wait until it has received everything: kafkasync status")
+		}
+		to = "node " + m.ID
+	}
+	if !slices.ContainsFunc(state.Nodes, func(m raftstate.Member) bool { return m.Role == "follower" }) {
+		return api.Result{}, api.Refuse(api.Conflict, "there is no other node that could lead", "", "")
+	}
+	if o.DryRun {
+		return api.Result{Text: fmt.Sprintf("Leadership will go from node %s to %s. The pipelines end in order and go on there: nothing is published twice.", state.Leader, to)}, nil
+	}
+	if err := op.Membership.Transfer(ctx, o.To); err != nil {
+		return api.Result{}, cluster.LeaderError(err)
+	}
+	return api.Result{Done: true, Text: fmt.Sprintf("Leadership went from node %s to %s.", state.Leader, op.newLeader(ctx, state.Leader, to))}, nil
+}
+
+// newLeader waits until this node knows a leader other than before, and returns its name. If that takes too
+// long, it returns otherwise.
+func (op *Operator) newLeader(ctx context.Context, before, otherwise string) string {
+	ctx, cancel := context.WithTimeout(ctx, cluster.LeaderTimeout)
+	defer cancel()
+	tick := time.NewTicker(10 * time.Millisecond)
+	defer tick.Stop()
+	for {
+		if leader := op.Peers.Status().Leader; leader != "" && leader != before {
+			return "node " + leader
+		}
+		select {
+		case <-tick.C:
+		case <-ctx.Done():
+			return otherwise
+		}
+	}
+}

@@ -1,0 +1,80 @@
+package admin
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/kafkasync/kafkasync/internal/api"
+	"github.com/kafkasync/kafkasync/internal/cluster"
+	"github.com/kafkasync/kafkasync/internal/human"
+	"github.com/kafkasync/kafkasync/internal/pipeline"
+	"github.com/kafkasync/kafkasync/internal/supervisor"
+	"github.com/kafkasync/kafkasync/raftstate"
+)
+
+func (op *Operator) pause(ctx context.Context, o api.Pause) (api.Result, error) {
+	return op.setPaused(ctx, o.Pipeline, true)
+}
+
+func (op *Operator) resume(ctx context.Context, o api.Resume) (api.Result, error) {
+	return op.setPaused(ctx, o.Pipeline, false)
+}
+
+// setPaused pauses a pipeline, or ends its pause. The order interrupts the run, and the next run finds the new state. A pipeline
+// that has stopped begins a new run as well when it is resumed.
+func (op *Operator) setPaused(ctx context.Context, name string, pause bool) (api.Result, error) {
+	m, err := op.Pipelines.Require(op.Peers, name)
+	if err != nil {
+		return api.Result{}, err
+	}
+	since, stopped := cluster.StateOf(op.Peers, name).Paused, m.Status.Snapshot(time.Now()).State == pipeline.Stopped
+	result := api.Result{Done: true}
+	text := "Pipeline %s goes on at %s."
+	switch {
+	case pause && !since.IsZero():
+		result.Text = fmt.Sprintf("Pipeline %s was paused already, at %s.", name, since.Format(time.DateTime+" MST"))
+		return result, cluster.RequireLeading(op.Peers)
+	case !pause && since.IsZero() && !stopped:
+		result.Text = fmt.Sprintf("Pipeline %s is not paused.", name)
+		return result, cluster.RequireLeading(op.Peers)
+	case pause:
+		silent, err := op.pausesObeyed(ctx)
+		if err != nil {
+			return api.Result{}, err
+		}
+		text = "Pipeline %s is paused at %s, also after a restart, until '" + supervisor.ResumeCommand(name) + "'. Nothing is lost as long as the server keeps its log from there on: 'kafkasync status' shows the danger."
+		if len(silent) > 0 {
+			text += " Node " + human.List(silent) + " did not answer: if it is of an earlier release, it must not lead meanwhile, because it would run the pipeline."
+		}
+		since = time.Now()
+	default:
+		since = time.Time{}
+	}
+	err = op.submit(ctx, m, func(ctx context.Context, l *raftstate.Lease) error {
+		result.Text = fmt.Sprintf(text, name, positionText(l.Position()))
+		return l.Pause(ctx, since)
+	})
+	return result, err
+}
+
+// pausesObeyed refuses a pause while a node of an earlier release could lead: it would run the pipeline. It returns
+// the nodes that do not answer. They are no reason to refuse, since a node may be down for the same maintenance.
+func (op *Operator) pausesObeyed(ctx context.Context) (silent []string, err error) {
+	var older []string
+	for id, r := range cluster.Poll[cluster.SelfReport](ctx, op.Peers, cluster.Others(op.Peers.Status()), cluster.AskSelf, nil) {
+		switch {
+		case r.Err != nil:
+			silent = append(silent, id)
+		case r.Answer.Level < raftstate.PausesSince:
+			older = append(older, id)
+		}
+	}
+	slices.Sort(silent)
+	slices.Sort(older)
+	if len(older) > 0 {
+		return nil, api.Refuse(api.Unavailable, "a release that knows no pauses runs on node "+human.List(older), "", "upgrade all nodes to this release")
+	}
+	return silent, nil
+}

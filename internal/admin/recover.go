@@ -1,0 +1,196 @@
+package admin
+
+import (
+	"context"
+	"fmt"
+	"time"
+
+	"github.com/kafkasync/kafkasync"
+	"github.com/kafkasync/kafkasync/internal/api"
+	"github.com/kafkasync/kafkasync/internal/cluster"
+	"github.com/kafkasync/kafkasync/internal/pipeline"
+	"github.com/kafkasync/kafkasync/internal/supervisor"
+	"github.com/kafkasync/kafkasync/raftstate"
+	"github.com/kafkasync/kafkasync/source"
+)
+
+// refreshLater is added to a result where a gap has no end yet. Changes are missed until the pipeline
+// streams, and a refresh that has ended by then does not contain them.
+const refreshLater = "Once the pipeline streams, a backfill sends the rows of these tables again, unless backfills are off: 'kafkasync status' shows how far it is."
+
+// recover gives changes up so that a pipeline can go on. It refuses while the pipeline could go on without a
+// loss.
+func (op *Operator) recover(ctx context.Context, o api.Recover) (api.Result, error) {
+	m, err := op.Pipelines.Require(op.Peers, o.Pipeline)
+	if err != nil {
+		return api.Result{}, err
+	}
+	if err := checkRecover(o); err != nil {
+		return api.Result{}, err
+	}
+	if o.AdoptSlot && m.Slotless {
+		return api.Result{}, api.Refuse(api.Invalid, fmt.Sprintf("the database of pipeline %s has no slots, so there is none to adopt", m.Name), "",
+			"to begin anew at the present: kafkasync recover "+m.Name+" --new-slot; or at a position that you know: --skip-to POSITION --accept-gap")
+	}
+	cause, err := recoveryCause(m.Status.Snapshot(time.Now()), o.AcceptGap)
+	if err != nil {
+		return api.Result{}, err
+	}
+	result := api.Result{Done: true}
+	err = op.submit(ctx, m, func(ctx context.Context, l *raftstate.Lease) error {
+		before := cluster.StateOf(op.Peers, m.Name).Gaps
+		var err error
+		switch {
+		case o.NewSlot:
+			result.Text, result.Left, err = newSlot(ctx, m, l, cause)
+		case o.AdoptSlot:
+			result.Text, err = adoptSlot(ctx, m, l, cause)
+		default:
+			result.Text, err = skipTo(ctx, m, l, source.Position(o.SkipTo), cause)
+		}
+		result.Gaps = op.newGaps(m.Name, before)
+		return err
+	})
+	return result, err
+}
+
+func checkRecover(o api.Recover) error {
+	ways := 0
+	for _, chosen := range []bool{o.NewSlot, o.AdoptSlot, o.SkipTo != ""} {
+		if chosen {
+			ways++
+		}
+	}
+	switch {
+	case ways != 1:
+		return api.Refuse(api.Invalid, "recover needs exactly one of new_slot, adopt_slot and skip_to", "", "say which")
+	case o.SkipTo != "" && !o.AcceptGap:
+		return api.Refuse(api.Invalid, "skip_to gives changes up, which accept_gap has to allow",
+			"what was written before "+o.SkipTo+" and is not published yet", "add --accept-gap")
+	}
+	return nil
+}
+
+// recoveryCause returns why a pipeline does not run, as it is stored with the gaps. It refuses if the
+// pipeline runs, or, unless accept is set, if it may go on without a loss.
+func recoveryCause(s pipeline.Snapshot, accept bool) (cause string, err error) {
+	if s.Err != nil {
+		_, fault := kafkasync.FaultOf(s.Err)
+		cause = fault.What
+	}
+	switch {
+	case s.State == pipeline.Streaming:
+		return "", api.Refuse(api.Conflict, fmt.Sprintf("pipeline %s is streaming: there is nothing to recover", s.Name), "",
+			"to move its position by hand: kafkasync position set "+s.Name+" POSITION")
+	case s.State == pipeline.Paused:
+		return "", api.Refuse(api.Conflict, fmt.Sprintf("pipeline %s is paused: nothing is known to be wrong with it", s.Name), "", supervisor.ResumeCommand(s.Name))
+	case s.Err == nil:
+		return "", api.Refuse(api.Conflict, fmt.Sprintf("pipeline %s is starting: nothing is known to be wrong with it", s.Name), "",
+			"look again in a moment: kafkasync status")
+	case s.State != pipeline.Stopped && !accept:
+		return "", api.Refuse(api.Conflict, fmt.Sprintf("pipeline %s has not stopped: it goes on without loss once this is over: %s", s.Name, cause),
+			"all changes since its position, if it is recovered now",
+			"put that right; or, if it cannot be, give the changes up by adding --accept-gap")
+	}
+	return supervisor.ShortCause(cause), nil
+}
+
+// newSlot makes the next run begin anew, at the present. If the database has slots, the old slot is removed
+// before the position is given up. In the other order, the next run after a crash in between would adopt the
+// slot that is to be thrown away. As it is, a crash leaves a position without a slot, which stops the
+// pipeline as before, and the order can be given again.
+//
+// left are the statements that remove what the pipeline may have made under earlier settings.
+func newSlot(ctx context.Context, m *supervisor.Pipeline, l *raftstate.Lease, cause string) (text string, left []string, err error) {
+	if !l.Declared() && m.Slotless {
+		return "", nil, api.Refuse(api.Conflict, fmt.Sprintf("pipeline %s has not begun yet, so there is nothing to begin anew", m.Name), "", "put right what it says: "+cause)
+	}
+	if !l.Declared() {
+		return "", nil, api.Refuse(api.Conflict, fmt.Sprintf("pipeline %s has not made a slot yet; one that is there is somebody else's, and is not dropped", m.Name), "",
+			"put right what it says: "+cause)
+	}
+	from := l.Position()
+	if err := m.Source.RequireOwnSlot(ctx, from); err != nil {
+		return "", nil, err
+	}
+	if err := m.Source.Release(ctx); err != nil {
+		return "", nil, fmt.Errorf("releasing the old slot: %w", err)
+	}
+	if left, err = leftBehind(ctx, m, from); err != nil {
+		return "", nil, err
+	}
+	if err := l.Skip(ctx, "", cause); err != nil {
+		return "", nil, err
+	}
+	if m.Slotless {
+		return fmt.Sprintf("Pipeline %s begins anew where the log ends when it streams again. What was written%s before that is not published. %s",
+			m.Name, afterText(from), refreshLater), left, nil
+	}
+	return fmt.Sprintf("Pipeline %s begins anew with a slot of its own, which begins once all transactions have ended that are open now. "+
+		"What was written%s before that slot's beginning is not published. %s", m.Name, afterText(from), refreshLater), left, nil
+}
+
+// adoptSlot makes the next run go on where the slot on the server stands. It is a single Raft command, so a
+// crash cannot leave half of it.
+func adoptSlot(ctx context.Context, m *supervisor.Pipeline, l *raftstate.Lease, cause string) (string, error) {
+	from := l.Position()
+	if err := l.Skip(ctx, "", cause); err != nil {
+		return "", err
+	}
+	return fmt.Sprintf("Pipeline %s goes on with the slot that is there, where that slot stands. What was written%s before that place is taken as not published. %s",
+		m.Name, afterText(from), refreshLater), nil
+}
+
+func skipTo(ctx context.Context, m *supervisor.Pipeline, l *raftstate.Lease, to source.Position, cause string) (string, error) {
+	from := l.Position()
+	skips, err := m.Source.Seek(ctx, from, to)
+	if err != nil {
+		return "", fmt.Errorf("moving pipeline %s: %w", m.Name, err)
+	}
+	if !skips {
+		return "", api.Refuse(api.Conflict, fmt.Sprintf("position %s skips nothing: it is not beyond %s, where the pipeline stands", to, positionText(from)), "",
+			"to read from there again: kafkasync position set "+m.Name+" "+string(to))
+	}
+	if err := l.Skip(ctx, to, cause); err != nil {
+		return "", err
+	}
+	return fmt.Sprintf("Pipeline %s goes on at %s. What was written%s before that is not published.", m.Name, to, afterText(from)), nil
+}
+
+// setPosition moves a pipeline to another place of the log, back or on.
+func (op *Operator) setPosition(ctx context.Context, o api.SetPosition) (api.Result, error) {
+	m, err := op.Pipelines.Require(op.Peers, o.Pipeline)
+	if err != nil {
+		return api.Result{}, err
+	}
+	now, to := cluster.StateOf(op.Peers, m.Name).Position, source.Position(o.Position)
+	switch {
+	case to == "":
+		return api.Result{}, api.Refuse(api.Invalid, "a position is needed", "", "see 'kafkasync position show "+m.Name+"' for what one looks like")
+	case to == now:
+		return api.Result{}, api.Refuse(api.Conflict, fmt.Sprintf("pipeline %s stands at %s already", m.Name, to), "", "")
+	case o.DryRun:
+		return api.Result{Text: fmt.Sprintf("Pipeline %s, which stands at %s, will be interrupted and go on at %s. "+
+			"If that lies further back, what is between is published again. If it lies ahead, what is between is not published, "+
+			"and recorded as a gap of each covered table. The server must still hold its log from there on.", m.Name, positionText(now), to)}, nil
+	}
+	result := api.Result{Done: true}
+	err = op.submit(ctx, m, func(ctx context.Context, l *raftstate.Lease) error {
+		from, before := l.Position(), cluster.StateOf(op.Peers, m.Name).Gaps
+		skips, err := m.Source.Seek(ctx, from, to)
+		if err != nil {
+			return fmt.Errorf("moving pipeline %s: %w", m.Name, err)
+		}
+		if !skips {
+			result.Text = fmt.Sprintf("Pipeline %s goes on at %s. What was written between that and %s is published again.", m.Name, to, positionText(from))
+			return l.Commit(ctx, to)
+		}
+		result.Text = fmt.Sprintf("Pipeline %s goes on at %s. What was written%s before that is not published.", m.Name, to, afterText(from))
+		if err := l.Skip(ctx, to, "the position was set by hand"); err != nil {
+			return err
+		}
+		result.Gaps = op.newGaps(m.Name, before)
+		return nil
+	})
+	return result, err
+}

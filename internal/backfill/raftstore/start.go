@@ -1,0 +1,53 @@
+package raftstore
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"sync"
+
+	"github.com/kafkasync/kafkasync"
+	"github.com/kafkasync/kafkasync/internal/api"
+	"github.com/kafkasync/kafkasync/internal/backfill"
+	"github.com/kafkasync/kafkasync/internal/cluster"
+)
+
+// RequireReady refuses to store anything about backfills in Raft until every node can read that.
+func (b *Store) RequireReady(ctx context.Context) error {
+	err := b.Ready(ctx, false)
+	var fault *kafkasync.Fault
+	if errors.As(err, &fault) {
+		return &api.Refusal{Code: api.Unavailable, Fault: *fault}
+	}
+	return err
+}
+
+// startsAtOnce is how many backfills are stored at the same time. Raft commits those that wait together, so thousands take a second or two.
+const startsAtOnce = 64
+
+// Start stores an ordered backfill for each of the tables. Start continues if ctx ends: a client that disconnects must not leave only some of them.
+func (b *Store) Start(ctx context.Context, tables []string, o api.StartBackfill) ([]backfill.Backfill, error) {
+	ctx, cancel := context.WithTimeoutCause(context.WithoutCancel(ctx), cluster.CommandTimeout, cluster.ErrTimeout)
+	defer cancel()
+	started, errs := make([]backfill.Backfill, len(tables)), make([]error, len(tables))
+	free := make(chan struct{}, startsAtOnce)
+	var storing sync.WaitGroup
+	for i, table := range tables {
+		free <- struct{}{}
+		storing.Go(func() {
+			defer func() { <-free }()
+			started[i], errs[i] = b.Save(ctx, backfill.Backfill{Table: table, Where: o.Where, For: o.For, Rate: o.Rate, Why: backfill.Ordered, State: backfill.Running}, nil)
+		})
+	}
+	storing.Wait()
+	failed := slices.DeleteFunc(errs, func(err error) bool { return err == nil })
+	switch {
+	case len(failed) == 0:
+		return started, nil
+	case len(failed) == len(tables):
+		return nil, cluster.LeaderError(failed[0])
+	default:
+		return nil, fmt.Errorf("%d of %d backfills could not be started; the others run: %w", len(failed), len(tables), failed[0])
+	}
+}

@@ -1,0 +1,65 @@
+package cluster
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/kafkasync/kafkasync/internal/api"
+	"github.com/kafkasync/kafkasync/raftstate"
+)
+
+// Leading reports whether s is the status of the leader.
+func Leading(s raftstate.Status) bool { return s.Leader != "" && s.Leader == s.ID }
+
+// Peers is the cluster: its state, and a way to ask its nodes. It is implemented by *raftstate.Node.
+type Peers interface {
+	Status() raftstate.Status
+	Ask(ctx context.Context, payload []byte) ([]byte, error)
+	AskNode(ctx context.Context, id string, payload []byte) ([]byte, error)
+}
+
+// Others returns the IDs of the other nodes, without those that were added and have not come yet.
+func Others(s raftstate.Status) (ids []string) {
+	for _, m := range s.Nodes {
+		if m.ID != s.ID && m.Role != "awaited" {
+			ids = append(ids, m.ID)
+		}
+	}
+	return ids
+}
+
+// LeaderError returns the error of storing a change in the cluster, as a refusal if no leader can.
+func LeaderError(err error) error {
+	if errors.Is(err, raftstate.ErrNoLeader) || errors.Is(err, raftstate.ErrLeadershipLost) || errors.Is(err, raftstate.ErrStopped) {
+		return api.Refuse(api.Unavailable, "no node leads the cluster now", "", "try again once one does: kafkasync status")
+	}
+	return err
+}
+
+// LeaderPollInterval is how often a node checks who leads while it waits for a leader or its answer.
+const LeaderPollInterval = 20 * time.Millisecond
+
+// StateOf returns the Raft state of a pipeline, with the name "" if there is none.
+func StateOf(peers Peers, name string) raftstate.Pipeline {
+	for _, p := range peers.Status().Pipelines {
+		if p.Name == name {
+			return p
+		}
+	}
+	return raftstate.Pipeline{}
+}
+
+// RequireLeading refuses a command if this node does not lead.
+func RequireLeading(peers Peers) error {
+	s := peers.Status()
+	if Leading(s) {
+		return nil
+	}
+	fix := "try again once a leader is known"
+	if s.Leader != "" {
+		fix = "ask node " + s.Leader
+	}
+	return api.Refuse(api.Unavailable, fmt.Sprintf("node %s does not lead the cluster", s.ID), "", fix)
+}

@@ -1,0 +1,151 @@
+// Package database chooses the source adapter for a pipeline of the config file. No other package tells Postgres from MySQL.
+package database
+
+import (
+	"context"
+	"log/slog"
+	"path/filepath"
+
+	"github.com/kafkasync/kafkasync"
+	"github.com/kafkasync/kafkasync/config"
+	"github.com/kafkasync/kafkasync/source"
+	"github.com/kafkasync/kafkasync/source/mysql"
+	"github.com/kafkasync/kafkasync/source/postgres"
+)
+
+// Source is a source with all that a node and its pipeline need of it.
+type Source interface {
+	source.Examiner
+	source.Source
+	source.Readable
+	source.Describer
+	source.Server
+	// NewLoader returns what loads the documents of stores, from the server that the checkpoint belongs to.
+	NewLoader(checkpoint func() source.Position) source.Loader
+	// Tables names the tables whose changes are read, as of the last Open; nil before it.
+	Tables() []string
+}
+
+// engine is a kind of database, with the settings for one database.
+type engine interface {
+	open(o openOptions) (Source, error)
+	check(ctx context.Context, sel source.Selector, o CheckOptions) []kafkasync.Finding
+	slots() bool // whether the server has replication slots, for which it keeps its log
+}
+
+// openOptions complements a source's settings in the file.
+type openOptions struct {
+	Pipeline    string
+	Application string // the name under which the server lists our connections
+	Node        string
+	Selector    source.Selector
+	Logger      *slog.Logger
+	Slots       []string // of all pipelines in the file
+	Skips       bool     // what cannot be read is skipped, and a backfill sends its table again; else the pipeline stops there
+}
+
+// engineOf returns the engine for the database of a pipeline. It is the only place that tells the kinds of
+// databases apart.
+func engineOf(cfg *config.Config, p config.Pipeline) engine {
+	folder := filepath.Join(cfg.DataDir, cfg.NodeID)
+	if p.MySQL.Flavour != "" {
+		return mysqlEngine{p.MySQL, cfg.NodeNumber(), folder}
+	}
+	return postgresEngine{p.Postgres, folder}
+}
+
+// New returns the source of a pipeline for this node. It connects to nothing. With skips, the source skips what it cannot decode
+// and records a gap; otherwise the pipeline stops there.
+func New(cfg *config.Config, p config.Pipeline, sel source.Selector, skips bool, log *slog.Logger) (Source, error) {
+	return engineOf(cfg, p).open(openOptions{
+		Pipeline: p.Name, Application: applicationOf(cfg, p.Name), Node: cfg.NodeID, Selector: sel, Logger: log, Slots: slotsOf(cfg), Skips: skips,
+	})
+}
+
+// HasSlots reports whether the database of a pipeline has replication slots.
+func HasSlots(cfg *config.Config, p config.Pipeline) bool { return engineOf(cfg, p).slots() }
+
+// Loader loads the documents of a pipeline's stores, and examines their queries.
+type Loader struct {
+	source.Loader
+	source.Examiner
+}
+
+// NewLoader returns the loader of the documents of a pipeline's stores. It connects to nothing.
+func NewLoader(cfg *config.Config, p config.Pipeline, sel source.Selector, checkpoint func() source.Position, log *slog.Logger) (Loader, error) {
+	db, err := engineOf(cfg, p).open(openOptions{Pipeline: p.Name, Application: applicationOf(cfg, p.Name) + " stores", Node: "stores", Selector: sel, Logger: log})
+	if err != nil {
+		return Loader{}, err
+	}
+	return Loader{db.NewLoader(checkpoint), db}, nil
+}
+
+// slotsOf returns the names of the slots of all pipelines in the file.
+func slotsOf(cfg *config.Config) (slots []string) {
+	for _, p := range cfg.Pipelines {
+		if p.Postgres.Slot != "" {
+			slots = append(slots, p.Postgres.Slot)
+		}
+	}
+	return slots
+}
+
+// applicationOf returns the name under which a server lists the connections of a pipeline.
+func applicationOf(cfg *config.Config, pipeline string) string {
+	return "kafkasync " + cfg.Name + "/" + pipeline
+}
+
+type postgresEngine struct {
+	cfg    postgres.Config
+	folder string // of the node, for temporary files
+}
+
+func (e postgresEngine) open(o openOptions) (Source, error) {
+	return postgres.New(e.cfg, postgres.Options{
+		Pipeline: o.Pipeline, Application: o.Application, Node: o.Node, Selector: o.Selector, Logger: o.Logger, Folder: e.folder, Slots: o.Slots, Skips: o.Skips,
+	})
+}
+
+func (e postgresEngine) check(ctx context.Context, sel source.Selector, o CheckOptions) []kafkasync.Finding {
+	return postgres.Check(ctx, e.cfg, sel, postgres.CheckOptions{
+		Pipeline: o.pipeline, Checkpoint: o.Checkpoint, Pipelines: o.pipelines, Slots: o.slots, Backfill: o.backfill,
+	})
+}
+
+func (postgresEngine) slots() bool { return true }
+
+// Remains returns the statements that remove the slot and the publication of a pipeline that stood at the
+// position. Only Postgres has them, so there are none for a position of another database.
+func Remains(pipeline string, at source.Position) []string { return postgres.Remains(pipeline, at) }
+
+type mysqlEngine struct {
+	cfg    mysql.Config
+	number int    // of the node
+	folder string // of the node, for temporary files
+}
+
+// open gives each node a server ID of its own, because two nodes read at the same time while one takes over
+// from the other.
+func (e mysqlEngine) open(o openOptions) (Source, error) {
+	e.cfg.ServerID += uint32(e.number)
+	return mysql.New(e.cfg, mysql.Options{
+		Pipeline: o.Pipeline, Application: o.Application, Node: o.Node, Selector: o.Selector, Logger: o.Logger, Folder: e.folder, Skips: o.Skips,
+	})
+}
+
+func (e mysqlEngine) check(ctx context.Context, sel source.Selector, o CheckOptions) []kafkasync.Finding {
+	return mysql.Check(ctx, e.cfg, sel, mysql.CheckOptions{
+		Pipeline: o.pipeline, Application: o.application, Nodes: o.nodes, Checkpoint: o.Checkpoint, Backfill: o.backfill,
+	})
+}
+
+func (mysqlEngine) slots() bool { return false }
+
+// PipelineNames returns the names of the file's pipelines.
+func PipelineNames(cfg *config.Config) []string {
+	names := make([]string, len(cfg.Pipelines))
+	for i := range cfg.Pipelines {
+		names[i] = cfg.Pipelines[i].Name
+	}
+	return names
+}

@@ -1,0 +1,78 @@
+package delays
+
+import (
+	"context"
+	"errors"
+	"maps"
+	"slices"
+	"time"
+
+	"github.com/kafkasync/kafkasync"
+	"github.com/kafkasync/kafkasync/delayer"
+	"github.com/kafkasync/kafkasync/raftstate"
+)
+
+// releaseChecks is how often a pair is checked within releaseAfter.
+const releaseChecks = 6
+
+// pairKey identifies a pair.
+type pairKey struct {
+	topic string
+	delay time.Duration
+}
+
+// release removes the pairs that no node's rules name any more from the Raft state, once no delay message of
+// theirs waits. It runs on every node. Where the node does not lead it fails, and that error is ignored.
+func (d *Runner) release(ctx context.Context) {
+	since := map[pairKey]time.Time{} // since when no rule names the pair and no message of it waits
+	tick := time.NewTicker(d.releaseAfter / releaseChecks)
+	defer tick.Stop()
+	for {
+		select {
+		case <-tick.C:
+		case <-ctx.Done():
+			return
+		}
+		d.releaseNow(ctx, since, time.Now())
+	}
+}
+
+func (d *Runner) releaseNow(ctx context.Context, since map[pairKey]time.Time, now time.Time) {
+	unnamed, revision := d.registry.Unnamed()
+	seen := map[pairKey]bool{}
+	for _, p := range unnamed {
+		key := pairKey{p.Topic, p.Delay}
+		seen[key] = true
+		// The pair must have been empty at every check since then: a broker may for a moment not know a topic
+		// that exists.
+		if _, ok := since[key]; !ok || !d.empty(p) {
+			since[key] = now
+		}
+		if now.Sub(since[key]) < d.releaseAfter {
+			continue
+		}
+		err := d.registry.Release(ctx, p.Topic, p.Delay, revision)
+		switch {
+		case err == nil:
+			d.log.InfoContext(ctx, "a delay is not used any more on a topic, and nothing waits there", "topic", p.Topic, "delay", p.Delay.String())
+			return // this release has changed the revision; the other pairs follow at the next tick
+		case errors.Is(err, raftstate.ErrChanged), errors.Is(err, raftstate.ErrLeadershipLost), errors.Is(err, raftstate.ErrStopped):
+		default:
+			d.log.WarnContext(ctx, "an unused delay could not be released; trying again", "topic", p.Topic, "delay", p.Delay.String(), "err", err)
+		}
+	}
+	maps.DeleteFunc(since, func(key pairKey, _ time.Time) bool { return !seen[key] })
+}
+
+// empty reports whether it is known that no delay message of the pair waits.
+func (d *Runner) empty(p kafkasync.Pair) bool {
+	d.mu.Lock()
+	one := d.running[p.Delay]
+	d.mu.Unlock()
+	if one == nil {
+		return false
+	}
+	counts, err := one.delayer.Status().Snapshot()
+	at := slices.IndexFunc(counts, func(c delayer.Counts) bool { return c.Topic == p.Topic })
+	return err == nil && at >= 0 && counts[at].Settled
+}

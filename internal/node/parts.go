@@ -1,0 +1,48 @@
+package node
+
+import (
+	"context"
+	"log/slog"
+	"time"
+
+	"github.com/kafkasync/kafkasync/config"
+	"github.com/kafkasync/kafkasync/internal/database"
+	"github.com/kafkasync/kafkasync/internal/pipeline"
+	"github.com/kafkasync/kafkasync/internal/status"
+	"github.com/kafkasync/kafkasync/raftstate"
+	"github.com/kafkasync/kafkasync/sink"
+	"github.com/kafkasync/kafkasync/sink/kafka"
+	"github.com/kafkasync/kafkasync/source"
+)
+
+// Timing holds the intervals that are policy, and no bound on which safety depends.
+type Timing struct {
+	RecoverAfter      time.Duration // see supervisor.Recovery
+	ReleaseDelayAfter time.Duration // see delays.New
+}
+
+// Parts are the outside systems of a node, and its timing. Tests replace them.
+type Parts struct {
+	// NewSource returns the source of a pipeline, as database.New does.
+	NewSource func(cfg *config.Config, p config.Pipeline, sel source.Selector, skips bool, log *slog.Logger) (database.Source, error)
+	// OpenSink opens the sink of a pipeline.
+	OpenSink   func(ctx context.Context, o kafka.Options, status *pipeline.Status) (sink.Sink, error)
+	ReachKafka func(ctx context.Context) error
+	Groups     status.Groups
+	Raft       raftstate.Config
+	Timing     Timing
+}
+
+// PartsOf returns the real parts of the node that cfg describes.
+func PartsOf(cfg *config.Config) Parts {
+	return Parts{
+		NewSource: database.New,
+		OpenSink: func(ctx context.Context, o kafka.Options, status *pipeline.Status) (sink.Sink, error) {
+			return openSink(ctx, cfg.Kafka, o, status)
+		},
+		ReachKafka: func(ctx context.Context) error { return kafka.Reach(ctx, cfg.Kafka) },
+		Groups:     kafka.NewGroups(cfg.Kafka),
+		Raft:       clusterOf(cfg),
+		Timing:     Timing{RecoverAfter: time.Minute, ReleaseDelayAfter: time.Minute},
+	}
+}

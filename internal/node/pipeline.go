@@ -1,0 +1,125 @@
+package node
+
+import (
+	"context"
+	"fmt"
+	"sync/atomic"
+
+	"github.com/kafkasync/kafkasync/config"
+	"github.com/kafkasync/kafkasync/internal/backfill"
+	"github.com/kafkasync/kafkasync/internal/backfill/raftstore"
+	"github.com/kafkasync/kafkasync/internal/cluster"
+	"github.com/kafkasync/kafkasync/internal/database"
+	"github.com/kafkasync/kafkasync/internal/pipeline"
+	"github.com/kafkasync/kafkasync/internal/route"
+	"github.com/kafkasync/kafkasync/internal/supervisor"
+	"github.com/kafkasync/kafkasync/raftstate"
+	"github.com/kafkasync/kafkasync/sink"
+	"github.com/kafkasync/kafkasync/sink/kafka"
+)
+
+// withOutlet returns a function that keeps the outlet of a run for as long as beside runs.
+func withOutlet(kept *atomic.Pointer[pipeline.Outlet], beside func(context.Context, *pipeline.Outlet) error) func(context.Context, *pipeline.Outlet) error {
+	return func(ctx context.Context, out *pipeline.Outlet) error {
+		kept.Store(out)
+		defer kept.Store(nil)
+		return beside(ctx, out)
+	}
+}
+
+// newPipeline creates a pipeline from its entry in the file.
+func (n *Node) newPipeline(p config.Pipeline) (supervisor.Pipeline, error) {
+	router, err := route.New(p.Name, p.Rules, p.Encoding)
+	if err != nil {
+		return supervisor.Pipeline{}, err
+	}
+	log := n.log.With("pipeline", p.Name)
+	heals := !p.ByHand && backfill.Mode(p.Backfill.Mode) != backfill.Off
+	source, err := n.parts.NewSource(n.cfg, p, router, heals, log)
+	if err != nil {
+		return supervisor.Pipeline{}, err
+	}
+	stored := &raftstore.Store{Pipeline: p.Name, Mode: backfill.Mode(p.Backfill.Mode), Rate: p.Backfill.Rate, Raft: n.raft}
+	wake := make(chan struct{}, 1)
+	beside, err := besideOf(p, router, source, stored, wake, log)
+	if err != nil {
+		return supervisor.Pipeline{}, err
+	}
+	var pipe *pipeline.Pipeline
+	writers := &otherWriters{cfg: n.cfg, log: log}
+	outlet := &atomic.Pointer[pipeline.Outlet]{}
+	for _, one := range router.Namings() {
+		n.namings = append(n.namings, raftstate.Naming(one))
+	}
+	pipe, err = pipeline.New(pipeline.Config{
+		Name: p.Name, Source: source, Router: router, Logger: n.log, Beside: withOutlet(outlet, withDescriptions(beside, router, source, log)),
+		LookUp: lookUp(stored, router, wake),
+		Topics: func(ctx context.Context) ([]string, error) {
+			if err := describeTouched(ctx, router, source); err != nil {
+				return nil, err
+			}
+			writers.look(ctx, router, source.Tables())
+			return topicsOf(router, source.Tables())
+		},
+		Carried: func(tables []string) map[string][]string { return carriedBy(router, tables) },
+		OpenSink: func(ctx context.Context) (sink.Sink, error) {
+			return n.parts.OpenSink(ctx, kafka.Options{Logger: log, Appended: n.clock.Appended}, pipe.Status())
+		},
+	})
+	if err != nil {
+		return supervisor.Pipeline{}, err
+	}
+	formats := &schemas{}
+	run := formats.around(n.cfg.Registry, p, router, log, withClaims(router, writers.around(pipe.Run)))
+	supervised := supervisor.Config{
+		Name: p.Name, Raft: n.raft, Run: n.withNamings(run), Source: source, Status: pipe.Status(), Logger: n.log,
+		Siblings: func() supervisor.Pipelines { return n.pipelines },
+	}
+	if heals {
+		supervised.Recovery = &supervisor.Recovery{After: n.parts.Timing.RecoverAfter, ReachKafka: n.parts.ReachKafka}
+	}
+	return supervisor.Pipeline{
+		Name: p.Name, Status: pipe.Status(), Source: source, Slotless: !database.HasSlots(n.cfg, p), Backfills: stored, Outlet: outlet,
+		Router: router, Topics: router.Topics, Captures: router.Captures, Mentions: router.Mentions, RefusedSchemas: formats.refusals,
+		Supervisor: supervisor.New(supervised),
+	}, nil
+}
+
+// withNamings returns a run that first stores this node's namings in Raft. The cluster releases a pair of
+// topic and delay only if no rule names it, so no pair is released between two messages of the run.
+func (n *Node) withNamings(run func(context.Context, pipeline.Lease) error) func(context.Context, pipeline.Lease) error {
+	return func(ctx context.Context, lease pipeline.Lease) error {
+		if err := n.raft.Name(ctx, n.namings); err != nil {
+			return fmt.Errorf("storing which delays the rules name: %w", err)
+		}
+		return run(ctx, lease)
+	}
+}
+
+// withClaims returns a run that begins without the topics that tables claimed in earlier runs.
+func withClaims(router *route.Router, run func(context.Context, pipeline.Lease) error) func(context.Context, pipeline.Lease) error {
+	return func(ctx context.Context, lease pipeline.Lease) error {
+		router.BeginRun(func() []string { return cluster.TableNames(lease.Covered()) })
+		return run(ctx, lease)
+	}
+}
+
+// topicsOf returns the names of the topics of the covered tables.
+func topicsOf(router *route.Router, tables []string) ([]string, error) {
+	topics, err := router.Topics(tables)
+	names := make([]string, len(topics))
+	for i, t := range topics {
+		names[i] = t.Name
+	}
+	return names, err
+}
+
+// carriedBy returns which of the tables each topic carries.
+func carriedBy(router *route.Router, tables []string) map[string][]string {
+	carried := map[string][]string{}
+	topics, _ := router.Topics(tables) // topicsOf reports the error
+	for _, t := range topics {
+		carried[t.Name] = t.Tables
+	}
+	return carried
+}

@@ -1,0 +1,161 @@
+package status
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/kafkasync/kafkasync"
+	"github.com/kafkasync/kafkasync/internal/api"
+	"github.com/kafkasync/kafkasync/internal/backfill"
+	"github.com/kafkasync/kafkasync/internal/backfill/raftstore"
+	"github.com/kafkasync/kafkasync/internal/human"
+	"github.com/kafkasync/kafkasync/raftstate"
+	"github.com/kafkasync/kafkasync/source"
+)
+
+// addBackfills adds the backfills to the status, and the gaps, each with the command or the backfill that
+// closes it.
+func (r *Collector) addBackfills(status *api.Status, state raftstate.Status) {
+	for _, p := range state.Pipelines {
+		closedBy, mode := map[source.Gap]backfill.Backfill{}, r.Pipelines.BackfillMode(p.Name)
+		rested := map[string]time.Time{} // by table, when the next backfill may begin that closes gaps
+		for _, one := range r.backfillsOf(p) {
+			if one.Recorded() {
+				if one.Repairs() {
+					rested[one.Table] = one.Rested()
+				}
+				status.Repairs = append(status.Repairs, r.repairsOf(p.Name, &one)...)
+				continue
+			}
+			status.Backfills = append(status.Backfills, BackfillOf(p.Name, &one))
+			if one.State == backfill.Done { // the same gap may have been recorded again
+				status.Repairs = append(status.Repairs, r.repairsOf(p.Name, &one)...)
+				continue
+			}
+			for _, g := range one.Gaps {
+				closedBy[g] = one
+			}
+		}
+		for _, g := range p.Gaps {
+			shown := GapOf(p.Name, g, mode)
+			if one, known := closedBy[g]; known {
+				shown.Fix, shown.Closing = cmp.Or(gapFix(p.Name, &one), shown.Fix), one.State == backfill.Running && one.Error == ""
+				shown.Fault = one.Fault
+			} else if left := time.Until(rested[g.Table]); shown.Closing && left > 0 {
+				shown.Fix = fmt.Sprintf("wait: a backfill closes it in %s, since the last one has just ended", human.Seconds(left.Seconds()))
+			}
+			status.Gaps = append(status.Gaps, shown)
+		}
+	}
+	slices.SortStableFunc(status.Backfills, func(a, b api.Backfill) int { return cmp.Compare(a.ID, b.ID) })
+}
+
+// repairsOf returns the gaps that a backfill has closed, unless that is long ago.
+func (r *Collector) repairsOf(pipeline string, one *backfill.Backfill) (all []api.Repair) {
+	const shownFor = 24 * time.Hour
+	if !one.Repairs() || time.Since(one.Ended) > shownFor {
+		return nil
+	}
+	state := api.SentAgain
+	if one.Ended.Before(r.consumers.readAll(one.Topic)) {
+		state = api.Healed
+	}
+	for _, g := range one.Gaps {
+		if g.Cause != source.Existing {
+			all = append(all, api.Repair{
+				Pipeline: pipeline, Table: g.Table, From: string(g.From), To: string(g.To), Cause: g.Cause, State: state, Rows: one.Rows,
+				Began: one.Began.UTC().Truncate(time.Millisecond), Ended: one.Ended.UTC().Truncate(time.Millisecond),
+			})
+		}
+	}
+	return all
+}
+
+// backfillsOf returns the stored backfills of a pipeline, also of one that the file does not name any more.
+func (r *Collector) backfillsOf(p raftstate.Pipeline) []backfill.Backfill {
+	if m := r.Pipelines.Find(p.Name); m != nil {
+		return m.Backfills.Decode(p.Backfills)
+	}
+	return (&raftstore.Store{}).Decode(p.Backfills)
+}
+
+// countBackfills counts the backfills that have not ended, by state. A refresh never ends, so one that runs
+// without an error is not counted.
+func countBackfills(all []backfill.Backfill) (n api.BackfillCounts) {
+	for i := range all {
+		switch one := &all[i]; {
+		case one.State == backfill.Paused:
+			n.Paused++
+		case one.State == backfill.Running && one.Error != "":
+			n.Waiting++
+		case one.State == backfill.Running && one.Why != backfill.Refresh:
+			n.Running++
+		}
+	}
+	return n
+}
+
+// GapOf returns a gap for the status, with the fix for as long as no backfill closes it.
+func GapOf(pipeline string, g source.Gap, mode backfill.Mode) api.Gap {
+	fix, closing := "wait: a backfill closes it", true
+	switch {
+	case g.To == "":
+		fix = "wait until the table's changes are read again: a backfill closes it then"
+		if mode == backfill.Off {
+			fix, closing = "once the table's changes are read again: "+startText(pipeline, g.Table), false
+		}
+	case !mode.Closes(g):
+		fix, closing = startText(pipeline, g.Table), false
+	}
+	return api.Gap{Pipeline: pipeline, Table: g.Table, From: string(g.From), To: string(g.To), Cause: g.Cause, Fix: fix, Closing: closing}
+}
+
+// delayClosing gives the gaps that a backfill would close the reason why none begins; nil if nothing is in its way.
+func delayClosing(gaps []api.Gap, unread *kafkasync.Fault) {
+	for i := range gaps {
+		if g := &gaps[i]; unread != nil && g.Closing {
+			g.Fix, g.Closing = unread.Fix+": "+unread.What, false
+		}
+	}
+}
+
+func startText(pipeline, table string) string {
+	return fmt.Sprintf("kafkasync backfill start %s --table %s", pipeline, table)
+}
+
+// gapFix returns the fix for the gaps that a backfill is to close; "" if the backfill has none to offer.
+func gapFix(pipeline string, one *backfill.Backfill) string {
+	switch {
+	case one.State == backfill.Canceled: // no other backfill begins automatically
+		return startText(pipeline, one.Table)
+	case one.Error != "":
+		return one.Error
+	case one.State == backfill.Running && !one.Sent.IsZero():
+		return fmt.Sprintf("wait: backfill %d closes it. It has sent %d rows, and ends within an hour: the table is empty, or still being loaded", one.ID, one.Rows)
+	case one.State == backfill.Running && one.Total > 0:
+		return fmt.Sprintf("wait: backfill %d closes it, and has sent %d of about %d rows", one.ID, one.Rows, max(one.Total, one.Rows))
+	case one.State == backfill.Running:
+		return fmt.Sprintf("wait: backfill %d closes it, and has sent %d rows", one.ID, one.Rows)
+	case one.State == backfill.Paused:
+		return fmt.Sprintf("kafkasync backfill resume %d", one.ID)
+	}
+	return ""
+}
+
+// BackfillOf returns a backfill as the API shows it.
+func BackfillOf(pipeline string, one *backfill.Backfill) api.Backfill {
+	b := api.Backfill{
+		ID: one.ID, Pipeline: pipeline, Table: one.Table, Where: one.Where, For: one.For, Rate: one.Rate, Why: string(one.Why),
+		State: string(one.State), Trouble: api.Trouble{Error: one.Error, Fault: one.Fault}, Rows: one.Rows, Total: max(one.Total, -1),
+		FirstFill: one.FirstFill(),
+	}
+	if !one.Began.IsZero() && one.Since != 0 {
+		b.Began = new(one.Began.UTC().Truncate(time.Millisecond))
+	}
+	if !one.Ended.IsZero() {
+		b.Ended = new(one.Ended.UTC().Truncate(time.Millisecond))
+	}
+	return b
+}

@@ -1,0 +1,205 @@
+package status
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"syscall"
+	"time"
+
+	"github.com/kafkasync/kafkasync"
+	"github.com/kafkasync/kafkasync/internal/api"
+	"github.com/kafkasync/kafkasync/internal/backfill/raftstore"
+	"github.com/kafkasync/kafkasync/internal/cluster"
+	"github.com/kafkasync/kafkasync/internal/human"
+	"github.com/kafkasync/kafkasync/internal/pipeline"
+	"github.com/kafkasync/kafkasync/raftstate"
+)
+
+// Status returns the status of the whole cluster, as its leader sees it. If no leader answers, it is the
+// status as far as this node knows it, and the errors of the pipelines say so.
+func (r *Collector) Status(ctx context.Context) api.Status {
+	asking, cancel := context.WithTimeout(ctx, cluster.LeaderTimeout)
+	defer cancel()
+	for {
+		state := r.Peers.Status()
+		if cluster.Leading(state) {
+			return r.ClusterStatus(ctx)
+		}
+		status, err := r.askLeader(asking, state.Leader)
+		switch {
+		case err == nil:
+			return status
+		case !errors.Is(err, errDeposed) || !r.awaitLeader(asking):
+			return r.leaderlessStatus(ctx, state.Leader, err)
+		}
+	}
+}
+
+// ClusterStatus returns the status of the cluster. It is called on the leader.
+func (r *Collector) ClusterStatus(ctx context.Context) api.Status {
+	state := r.Peers.Status()
+	status := r.local(state)
+	r.Stores.AddTo(&status)
+	r.addNodes(ctx, &status, state)
+	return status
+}
+
+// leaderlessStatus returns the status of the cluster when this node does not lead and no leader answers. Such
+// a node does not know whether the pipelines run, so it shows all of them as waiting or starting.
+func (r *Collector) leaderlessStatus(ctx context.Context, asked string, cause error) api.Status {
+	state := r.Peers.Status()
+	state.Leader = ""
+	status := r.local(state)
+	r.addNodes(ctx, &status, state)
+	shows, fault := pipeline.Waiting, noLeader(state.ID, asked, status.Cluster.Nodes, cause)
+	switch err := r.CheckReady(); {
+	case errors.Is(err, raftstate.ErrHungUp) && errors.Is(err, raftstate.ErrNoLeader):
+		fault.Err = err
+	case err != nil && !errors.Is(err, raftstate.ErrNoLeader): // the node is not ready for another reason, which may have a fix
+		doing, why := kafkasync.FaultOf(err)
+		why.What = fmt.Sprintf("node %s gets no answer from a leader: %s%s", state.ID, doing, why.What)
+		fault = &why
+	}
+	if state.Role == "starting" {
+		shows = pipeline.Starting
+	}
+	for i := range status.Pipelines {
+		p := &status.Pipelines[i]
+		p.State, p.Trouble, p.LagBytes, p.LagSeconds = string(shows), api.TroubleOf(fault), -1, -1
+	}
+	return status
+}
+
+// noLeader returns an error that says whether the nodes that answer can elect a leader, with a fix.
+func noLeader(id, asked string, nodes []api.Node, cause error) *kafkasync.Fault {
+	var answer, silent []string
+	for _, n := range nodes {
+		switch {
+		case n.Role == "learner" || n.Role == "awaited":
+		case n.Reachable:
+			answer = append(answer, n.ID)
+		default:
+			silent = append(silent, n.ID)
+		}
+	}
+	voters := len(answer) + len(silent)
+	fault := &kafkasync.Fault{Class: kafkasync.Wait, Err: raftstate.ErrNoLeader}
+	switch majority := voters/2 + 1; {
+	case len(answer) < majority:
+		reached := "nobody else"
+		if others := slices.DeleteFunc(slices.Clone(answer), func(one string) bool { return one == id }); len(others) > 0 {
+			reached = "only " + strings.Join(others, " and ")
+		}
+		fault.What = fmt.Sprintf("no node can lead: of the %d nodes that vote, %d must reach one another, and node %s reaches %s", voters, majority, id, reached)
+		fault.Fix = "start, or connect again, node " + strings.Join(silent, " or node ")
+	case asked != "":
+		fault.What, fault.Err = fmt.Sprintf("node %s, which leads as far as node %s knows, gives no answer", asked, id), cause
+		fault.Fix = "wait for seconds: a majority of the nodes is there, so that another one takes over; if none does, look at the logs of the nodes"
+	default:
+		fault.What = fmt.Sprintf("no node leads yet, and %s are a majority", strings.Join(answer, " and "))
+		fault.Fix = "wait for seconds: they vote; if none leads then, see whether they reach one another, and look at their logs"
+	}
+	return fault
+}
+
+// addNodes asks the nodes for their state, and adds it and their delays to the status.
+func (r *Collector) addNodes(ctx context.Context, status *api.Status, state raftstate.Status) {
+	replies := cluster.Poll[cluster.SelfReport](ctx, r.Peers, cluster.Others(state), cluster.AskSelf, nil)
+	if cluster.Leading(state) && !state.Backfilled {
+		delayClosing(status.Gaps, raftstore.Unsupported(replies))
+	}
+	replies[state.ID] = cluster.Reply[cluster.SelfReport]{Answer: r.Self()}
+	if len(state.Nodes) == 0 { // this node has not joined the cluster yet
+		state.Nodes = []raftstate.Member{{ID: state.ID, Role: state.Role}}
+	}
+	committed := committedBy(state, replies)
+	var delays []nodeDelays
+	for _, m := range state.Nodes {
+		if m.Role == "leader" && m.ID != state.Leader {
+			m.Role = "follower" // it was the leader, and does not answer
+		}
+		reply, asked := replies[m.ID]
+		node := api.Node{ID: m.ID, Address: cmp.Or(reply.Answer.Address, r.Addresses[m.ID]), Raft: m.Address, Role: m.Role}
+		switch {
+		case !asked:
+			node.Trouble = api.TroubleOf(notJoined(m.ID))
+		case reply.Err != nil:
+			node.Trouble = api.TroubleOf(silent(m, reply.Err))
+		default:
+			node.Reachable, node.Behind = true, committed-min(committed, reply.Answer.Applied)
+			if lacks := reply.Answer.Lacks; len(lacks) > 0 && len(state.Nodes) > 1 { // the errors of its pipelines say it if the node is alone
+				node.Trouble = api.TroubleOf(&kafkasync.Fault{
+					What: fmt.Sprintf("its file does not mention %s, which is covered: it hands leadership over to a node whose file does", lacks),
+					Fix:  "start it with the file of the others; or, if that is not wanted any more, see kafkasync table forget --help and kafkasync pipeline drop --help",
+				})
+			}
+			if m.ID == state.ID && cluster.Leading(state) && node.Error == "" {
+				node.Trouble = api.TroubleOf(r.notAdded(state.Nodes))
+			}
+			if m.Role == "follower" && reply.Answer.Role != "leader" {
+				node.Role = reply.Answer.Role
+			}
+			delays = append(delays, nodeDelays{m.ID, reply.Answer.Delays})
+		}
+		status.Cluster.Nodes = append(status.Cluster.Nodes, node)
+	}
+	status.Delays = mergeDelays(state.ID, delays)
+	r.markDeserted(status.Delays, state)
+}
+
+// committedBy returns the index up to which a node must have applied the log not to be behind. On the leader
+// it is the commit index from before the others were asked, so that entries committed meanwhile do not count.
+// Without a leader it is the highest index that any node reports: a node that is cut off does not know of
+// later entries.
+func committedBy(state raftstate.Status, replies map[string]cluster.Reply[cluster.SelfReport]) uint64 {
+	committed := state.Committed
+	if cluster.Leading(state) {
+		return committed
+	}
+	for _, r := range replies {
+		committed = max(committed, r.Answer.Committed)
+	}
+	return committed
+}
+
+// silent returns the error of a node that does not answer.
+func silent(m raftstate.Member, err error) *kafkasync.Fault {
+	start := "kafkasync run --node " + m.ID
+	fault := &kafkasync.Fault{
+		What: "it does not answer", Err: err,
+		Fix: fmt.Sprintf("start it: %s; if it runs, see why it cannot be reached at %s", start, m.Address),
+	}
+	switch {
+	case errors.Is(err, context.DeadlineExceeded): // the library's text would not help
+		fault.Err = fmt.Errorf("nothing came within %s", cluster.PollTimeout/time.Second*time.Second)
+		fault.Fix = fmt.Sprintf("see whether its machine lives, its process hangs, or a network drops what is sent to %s; to start it again is safe: %s", m.Address, start)
+	case errors.Is(err, syscall.ECONNREFUSED):
+		fault.Err = fmt.Errorf("nothing listens at %s", m.Address)
+	}
+	return fault
+}
+
+func notJoined(id string) *kafkasync.Fault {
+	return &kafkasync.Fault{What: "it was added and has not joined yet", Fix: "start it: kafkasync run --node " + id}
+}
+
+// notAdded returns an error if the cluster has fewer members than this node's file lists: a node is not let in just because it is listed.
+func (r *Collector) notAdded(members []raftstate.Member) error {
+	if len(members) >= len(r.ListedPeers) {
+		return nil
+	}
+	var ids, commands []string
+	for _, p := range r.ListedPeers {
+		if !slices.ContainsFunc(members, func(m raftstate.Member) bool { return m.ID == p.ID }) {
+			ids, commands = append(ids, p.ID), append(commands, p.AddCommand())
+		}
+	}
+	return &kafkasync.Fault{
+		What: fmt.Sprintf("its file lists %d nodes, but the cluster has %d: it lacks %s", len(r.ListedPeers), len(members), human.Joined(ids, len(ids))),
+		Fix:  strings.Join(commands, " && ") + "; or take what is not wanted out of cluster.nodes, and start this node again",
+	}
+}

@@ -1,0 +1,65 @@
+package status
+
+import (
+	"testing"
+	"time"
+
+	"github.com/kafkasync/kafkasync/sink/kafka"
+)
+
+// Partition 1 goes on all the time.
+func TestAConsumerThatStandsStillInOnePartitionIsTold(t *testing.T) {
+	c, start := &consumers{}, time.Date(2026, 11, 21, 10, 0, 0, 0, time.UTC)
+	for _, tt := range []struct {
+		name         string
+		at           int // seconds
+		done, behind int64
+		idle, left   float64 // left: -1 if it is not known
+	}{
+		{"it is seen for the first time", 0, 100, 1000, 0, -1},
+		{"it reads", 10, 200, 900, 0, 90},
+		{"it reads more slowly than is written", 20, 300, 950, 0, -1},
+		{"it stands still", 30, 300, 990, 10, -1},
+		{"and still", 40, 300, 990, 20, -1},
+		{"it goes on", 50, 400, 890, 0, 89},
+		{"it has everything", 60, 1290, 0, 0, -1},
+		{"nothing is written", 70, 1290, 0, 0, -1},
+		{"something is written", 80, 1290, 10, 0, -1},
+	} {
+		c.update([]kafka.Group{{Name: "indexer", Topics: []kafka.GroupTopic{
+			{Topic: "a", Behind: tt.behind, Next: map[int32]int64{0: tt.done, 1: int64(tt.at)}, Ends: map[int32]int64{0: tt.done + tt.behind, 1: int64(tt.at)}},
+		}}}, start.Add(time.Duration(tt.at)*time.Second))
+		got, left := c.status()[0], -1.0
+		if got.CatchUpSeconds != nil {
+			left = *got.CatchUpSeconds
+		}
+		if got.Behind != tt.behind || got.IdleSeconds != tt.idle || left != tt.left {
+			t.Errorf("%s: got %d behind, idle for %v s, %v s left; want %d, %v, %v", tt.name, got.Behind, got.IdleSeconds, left, tt.behind, tt.idle, tt.left)
+		}
+	}
+}
+
+// A partition that is ahead must not make up for another one that is behind.
+func TestAllHaveReadATopicOnceEachIsPastEveryEnd(t *testing.T) {
+	start := time.Date(2026, 11, 21, 10, 0, 0, 0, time.UTC)
+	at := func(minute int) time.Time { return start.Add(time.Duration(minute) * time.Minute) }
+	var known readByAll
+	for minute, tt := range []struct {
+		end, fast, slow int64 // offsets in partition 0; in partition 1, all are at the end
+		read            time.Time
+	}{
+		{100, 100, 50, time.Time{}},
+		{200, 200, 99, time.Time{}},
+		{300, 250, 100, at(0)},
+		{400, 400, 299, at(0)},
+		{400, 400, 300, at(2)},
+	} {
+		var groups []kafka.Group
+		for _, next := range []int64{tt.fast, tt.slow} {
+			groups = append(groups, kafka.Group{Topics: []kafka.GroupTopic{{Topic: "a", Next: map[int32]int64{0: next, 1: 9000}, Ends: map[int32]int64{0: tt.end, 1: 9000}}}})
+		}
+		if known = known.update(groups, at(minute)); !known["a"].read.Equal(tt.read) {
+			t.Errorf("minute %d: got that all have read what came before %s, want %s", minute, known["a"].read, tt.read)
+		}
+	}
+}

@@ -1,0 +1,171 @@
+package status
+
+import (
+	"context"
+	"maps"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/kafkasync/kafkasync/internal/api"
+	"github.com/kafkasync/kafkasync/internal/cluster"
+	"github.com/kafkasync/kafkasync/internal/pipeline"
+)
+
+const (
+	pulseEvery = 2 * time.Second
+	copyEvery  = 10 * time.Second
+	recentSpan = 30 * time.Second // over which the speed of a pipeline is measured
+)
+
+// history remembers the last hour of every pipeline for the charts of the status page. The leader measures, and the
+// other nodes copy its measurements: so the charts of a new leader go on where those of the old one ended. Nothing is
+// stored on disk. The memory is bounded, because minutes that the charts do not show are dropped.
+type history struct {
+	leads  func() bool
+	pulses func(now time.Time) map[string]pipeline.Pulse              // of this node's pipelines, by name
+	fetch  func(ctx context.Context) (map[string][]api.Minute, error) // asks the leader for its minutes
+
+	mu      sync.Mutex
+	minutes map[string][]api.Minute // by pipeline, the oldest first
+	recent  map[string][]pulseAt    // the pulses of the last recentSpan, by pipeline; only on the leader
+}
+
+type pulseAt struct {
+	pipeline.Pulse
+	at time.Time
+}
+
+func newHistory(r *Collector) *history {
+	return &history{
+		leads: r.Leads,
+		pulses: func(now time.Time) map[string]pipeline.Pulse {
+			all := make(map[string]pipeline.Pulse, len(r.Pipelines))
+			for _, m := range r.Pipelines {
+				all[m.Name] = m.Status.Pulse(now)
+			}
+			return all
+		},
+		fetch: func(ctx context.Context) (map[string][]api.Minute, error) {
+			ctx, cancel := context.WithTimeout(ctx, cluster.LeaderTimeout)
+			defer cancel()
+			return cluster.Ask[map[string][]api.Minute](ctx, r.Peers.Ask, cluster.AskHistory, nil)
+		},
+		minutes: map[string][]api.Minute{}, recent: map[string][]pulseAt{},
+	}
+}
+
+// run measures or copies until ctx ends.
+func (h *history) run(ctx context.Context) {
+	tick := time.NewTicker(pulseEvery)
+	defer tick.Stop()
+	var copied time.Time
+	for {
+		now := time.Now()
+		switch {
+		case h.leads():
+			h.measure(now)
+		case now.Sub(copied) >= copyEvery:
+			// Without an answer there is no leader, or one of a release without charts: the old minutes stay.
+			minutes, err := h.fetch(ctx)
+			if err == nil {
+				copied = now
+			}
+			h.adopt(minutes, now)
+		}
+		select {
+		case <-tick.C:
+		case <-ctx.Done():
+			return
+		}
+	}
+}
+
+// measure adds the present state of the pipelines that this node runs.
+func (h *history) measure(now time.Time) {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	for name, pulse := range h.pulses(now) {
+		if pulse.LagSeconds < 0 { // another node runs it
+			delete(h.recent, name)
+			continue
+		}
+		recent := h.recent[name]
+		minutes := h.minutes[name]
+		start := now.Truncate(time.Minute)
+		if n := len(minutes); n == 0 || minutes[n-1].Start.Before(start) {
+			minutes = append(minutes, api.Minute{Start: start.UTC()})
+		}
+		minute := &minutes[len(minutes)-1]
+		minute.Lag = max(minute.Lag, pulse.LagSeconds)
+		if n := len(recent); n > 0 {
+			minute.Messages += pulse.Messages - recent[n-1].Messages
+			minute.Seconds += now.Sub(recent[n-1].at).Seconds()
+		}
+		h.minutes[name] = charted(minutes, now)
+		recent = append(recent, pulseAt{pulse, now})
+		h.recent[name] = slices.DeleteFunc(recent, func(p pulseAt) bool { return now.Sub(p.at) > recentSpan })
+	}
+}
+
+// adopt takes the minutes of the leader, and keeps older ones that it does not have.
+func (h *history) adopt(leaders map[string][]api.Minute, now time.Time) {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	clear(h.recent)
+	for name, minutes := range leaders {
+		if len(minutes) > 0 {
+			older := slices.DeleteFunc(h.minutes[name], func(m api.Minute) bool { return !m.Start.Before(minutes[0].Start) })
+			h.minutes[name] = append(older, minutes...)
+		}
+	}
+	for name, minutes := range h.minutes {
+		if h.minutes[name] = charted(minutes, now); len(h.minutes[name]) == 0 {
+			delete(h.minutes, name) // of a pipeline that was removed
+		}
+	}
+}
+
+// charted drops the minutes that are too old for the charts.
+func charted(minutes []api.Minute, now time.Time) []api.Minute {
+	minutes = slices.DeleteFunc(minutes, func(m api.Minute) bool { return now.Sub(m.Start) >= (api.ChartMinutes+1)*time.Minute })
+	return minutes[max(0, len(minutes)-api.ChartMinutes-1):]
+}
+
+// lastHour returns a copy of the minutes of every pipeline.
+func (h *history) lastHour() map[string][]api.Minute {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	all := maps.Clone(h.minutes)
+	for name := range all {
+		all[name] = slices.Clone(all[name])
+	}
+	return all
+}
+
+// speed returns how many messages a second a pipeline publishes now, and in how many seconds it will have caught up
+// if it goes on like this. Each is nil while it is not known; left also while the pipeline does not catch up.
+func (h *history) speed(name string) (rate, left *float64) {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	recent := h.recent[name]
+	if len(recent) < 2 {
+		return nil, nil
+	}
+	first, last := recent[0], recent[len(recent)-1]
+	took := last.at.Sub(first.at).Seconds()
+	rate = new(float64(last.Messages-first.Messages) / took)
+	if first.LagBytes >= 0 && last.LagBytes > 0 {
+		left = timeLeft(first.LagBytes, last.LagBytes, took)
+	}
+	return rate, left
+}
+
+// timeLeft returns in how many seconds a backlog that shrank from one size to another within some seconds is gone. It
+// returns nil if it did not shrink.
+func timeLeft(from, to int64, seconds float64) *float64 {
+	if to >= from || seconds <= 0 {
+		return nil
+	}
+	return new(float64(to) / (float64(from-to) / seconds))
+}

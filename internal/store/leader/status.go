@@ -1,0 +1,182 @@
+package leader
+
+import (
+	"cmp"
+	"fmt"
+	"maps"
+	"slices"
+	"time"
+
+	"github.com/kafkasync/kafkasync"
+	"github.com/kafkasync/kafkasync/config"
+	"github.com/kafkasync/kafkasync/internal/api"
+	"github.com/kafkasync/kafkasync/internal/pipeline"
+	"github.com/kafkasync/kafkasync/internal/store/record"
+)
+
+func (s *Leader) inFile(name string) bool {
+	return slices.ContainsFunc(s.cfg.Stores, func(one config.Store) bool { return one.Name == name })
+}
+
+// AddTo adds the stores of the file and those that the cluster remembers to the status of the leader. Their consumer groups leave the list of
+// the consumers: the stores say how far they are.
+func (s *Leader) AddTo(status *api.Status) {
+	records, shown := s.records.Stores(), map[string]api.Store{}
+	for name := range records {
+		shown[name] = api.Store{Name: name}
+	}
+	for _, one := range s.cfg.Stores {
+		shown[one.Name] = api.Store{Name: one.Name, Pipeline: one.Pipeline, Table: one.Table}
+	}
+	if s.cfg.StoresProblem != nil && len(shown) == 0 {
+		shown[""] = api.Store{}
+	}
+	for _, name := range slices.Sorted(maps.Keys(shown)) {
+		one := shown[name]
+		known, err := recordOf(records[name])
+		s.show(&one, &known, err)
+		one.Warnings = slices.Concat(one.Warnings, unseenDeletes(known.Newest(), status.Repairs, time.Now()))
+		showPipeline(&one, status.Pipelines)
+		status.Consumers = slices.DeleteFunc(slices.Clone(status.Consumers), func(c api.Consumer) bool {
+			// The processes know only the messages in their hands, and one that reaches no node tells nothing at all.
+			if known.Served != nil && c.Group == record.Group(s.cfg.Name, name, known.Served.Name) && c.IdleSeconds > 0 {
+				one.BehindSeconds = max(one.BehindSeconds, c.IdleSeconds)
+			}
+			return record.IsGroup(c.Group, s.cfg.Name, name)
+		})
+		if next := known.Next; next != nil {
+			one.Filling.Total = totalOf(status.Backfills, next)
+		}
+		status.Stores = append(status.Stores, one)
+	}
+}
+
+// showPipeline adds what the processes of a store cannot know: to them, a pipeline that publishes nothing looks like a table that nobody changes.
+func showPipeline(one *api.Store, pipelines []api.Pipeline) {
+	i := slices.IndexFunc(pipelines, func(p api.Pipeline) bool { return p.Name == one.Pipeline })
+	if i < 0 {
+		return
+	}
+	p := &pipelines[i]
+	if one.BehindSeconds >= 0 {
+		one.BehindSeconds = max(one.BehindSeconds, p.LagSeconds)
+	}
+	if one.Fault == nil && (p.State == string(pipeline.Waiting) || p.State == string(pipeline.Stopped)) {
+		one.State = api.StoreWaiting
+		one.Trouble = api.TroubleOf(&kafkasync.Fault{
+			What: fmt.Sprintf("its pipeline %s is %s, so no change reaches it", p.Name, p.Shown()), Fix: "kafkasync status # says why",
+		})
+	}
+}
+
+// totalOf returns about how many rows a fill gets; -1 while that is not known.
+func totalOf(all []api.Backfill, f *record.Fill) int64 {
+	for i := range all {
+		b := &all[i]
+		if b.ID == f.Backfill || f.Backfill == 0 && b.Why == "gap" && b.Pipeline == f.Definition.Pipeline && b.Table == f.Definition.Table {
+			if b.State == "done" {
+				return b.Rows
+			}
+			return cmp.Or(b.Total, -1)
+		}
+	}
+	return -1
+}
+
+// show completes the status of one store. unread is why its record cannot be read, or nil.
+func (s *Leader) show(one *api.Store, known *record.Record, unread error) {
+	h, living := s.of(one.Name, nil)
+	s.mu.Lock()
+	trouble := cmp.Or(unread, h.trouble)
+	s.mu.Unlock()
+	one.Processes, one.Documents, one.BehindSeconds = len(living), -1, -1
+	showFills(one, known, living)
+	for i := range living {
+		if r := &living[i]; r.Trouble != nil {
+			trouble = cmp.Or(trouble, error(r.Trouble))
+		}
+		one.Warnings = living[0].Warnings
+	}
+	trouble = cmp.Or(trouble, staleness(one.Name, known))
+	switch {
+	case len(living) > 0 && differ(living):
+		one.Warnings = append(slices.Clone(one.Warnings), kafkasync.Fault{
+			What: "its processes have different files, and a new query counts once all have it", Fix: "start the others again with the new file",
+		})
+	case len(living) > 0:
+	case s.cfg.StoresProblem != nil:
+		trouble = &kafkasync.Fault{What: "something is wrong under stores: in the file", Fix: "kafkasync check # says what"}
+	case !s.heardAll():
+		one.State = api.StoreStarting
+	case s.inFile(one.Name):
+		trouble = &kafkasync.Fault{What: "no process keeps it", Fix: "start one with 'kafkasync stores'; if one runs, look at its log"}
+	default:
+		one.Removed = true
+		trouble = &kafkasync.Fault{What: "it is not in the file any more, and its documents become stale", Fix: "put it back; or: kafkasync store drop " + one.Name}
+	}
+	if trouble != nil {
+		one.State, one.Trouble = api.StoreWaiting, api.TroubleOf(trouble)
+	}
+}
+
+// staleness returns why the documents that the applications see are not current; nil if they are.
+func staleness(name string, known *record.Record) error {
+	newest, served := known.Newest(), known.Served
+	switch {
+	case newest != nil && newest.Lost():
+		return &kafkasync.Fault{
+			What: fmt.Sprintf("%s, and not for the first time: it is filled anew at %s", newest.Outdated, newest.Replaceable().Format("15:04:05 MST")),
+			Fix:  "find out what deletes its documents, or whether its processes have different addresses for it. To fill it now: kafkasync store rebuild " + name,
+		}
+	case served == nil || served == newest:
+	case served.Lost():
+		return &kafkasync.Fault{What: served.Outdated + ", so searches lack documents until the new index is complete", Fix: record.FixFilling}
+	case newest.Definition.Place != served.Definition.Place || newest.Definition.Pipeline != served.Definition.Pipeline:
+		return &kafkasync.Fault{
+			What: "its index or its pipeline is another one now, so the former index is not kept current until the new one is complete", Fix: record.FixFilling,
+		}
+	}
+	return nil
+}
+
+// showFills adds what the record and the processes know of the fills.
+func showFills(one *api.Store, known *record.Record, living []record.Report) {
+	one.State = api.StoreStarting
+	if newest := known.Newest(); newest != nil {
+		one.Pipeline, one.Table = newest.Definition.Pipeline, newest.Definition.Table
+	}
+	for _, f := range known.Fills() {
+		p := progressOf(f.Name, known, living)
+		if f == known.Served || known.Served == nil { // what the applications see, or will see first
+			one.Documents = p.Documents
+			if len(living) > 0 {
+				one.BehindSeconds = p.Behind.Seconds()
+			}
+		}
+		if len(f.Refused) > 0 || f.MoreRefused {
+			one.Refused, one.MoreRefused = f.Refused, f.MoreRefused
+		}
+		if f == known.Next {
+			one.State, one.Filling = api.StoreFilling, &api.StoreFill{Why: f.Why, Documents: p.Documents}
+			continue
+		}
+		one.State = api.StoreFollowing
+		if v := known.Verification; v != nil && !v.Began.IsZero() {
+			one.Verification = v
+			v.Checked = max(v.Checked, p.Checked)
+		}
+	}
+}
+
+// progressOf joins what the processes have reported of a fill.
+func progressOf(fill string, known *record.Record, living []record.Report) record.Progress {
+	all := record.Progress{Documents: -1}
+	for i := range living {
+		p, has := living[i].Fills[fill]
+		all.Behind = max(all.Behind, p.Behind)
+		if has && living[i].Process == inCharge(living, known) { // the numbers of a process that was in charge before are old
+			all.Documents, all.Checked = p.Documents, p.Checked
+		}
+	}
+	return all
+}

@@ -1,0 +1,81 @@
+package supervisor
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"sync/atomic"
+	"time"
+
+	"github.com/kafkasync/kafkasync/internal/cluster"
+	"github.com/kafkasync/kafkasync/raftstate"
+)
+
+var (
+	errOrdered = errors.New("an operator's order is carried out")
+	// ErrBusy is returned while another command for the same pipeline runs.
+	ErrBusy = errors.New("another order for this pipeline is being carried out")
+)
+
+// order is a function to be called under a pipeline's lease, while the pipeline does not run.
+type order struct {
+	do       func(ctx context.Context, l *raftstate.Lease) error
+	deadline time.Time
+	done     chan error // gets one value once the order has been received
+}
+
+// carryOut calls do under a lease that hold takes.
+func (o *order) carryOut(ctx context.Context, name string,
+	hold func(context.Context, string, func(context.Context, *raftstate.Lease) error) error,
+) error {
+	ctx, cancel := context.WithDeadlineCause(ctx, o.deadline, cluster.ErrTimeout)
+	defer cancel()
+	err := hold(ctx, name, o.do)
+	if err != nil && ctx.Err() != nil && errors.Is(err, ctx.Err()) {
+		return fmt.Errorf("%w: %w", context.Cause(ctx), err) // libraries return only "deadline exceeded"
+	}
+	return err
+}
+
+// orders hands orders to a supervisor, one at a time.
+type orders struct {
+	busy  atomic.Bool
+	queue chan *order
+	ended chan struct{} // closed when the supervisor receives no more orders
+}
+
+func newOrders() *orders { return &orders{queue: make(chan *order), ended: make(chan struct{})} }
+
+// submit hands an order to the supervisor and returns the outcome. Once the supervisor has received it, the
+// order is carried out even if ctx ends: half of it would be worse than all.
+func (o *orders) submit(ctx context.Context, do func(context.Context, *raftstate.Lease) error) error {
+	if !o.busy.CompareAndSwap(false, true) {
+		return ErrBusy
+	}
+	defer o.busy.Store(false)
+	ctx, cancel := context.WithTimeoutCause(ctx, cluster.CommandTimeout, cluster.ErrTimeout)
+	defer cancel()
+	deadline, _ := ctx.Deadline()
+	given := &order{do: do, deadline: deadline, done: make(chan error, 1)}
+	select {
+	case o.queue <- given:
+		return <-given.done
+	case <-o.ended:
+		return raftstate.ErrStopped
+	case <-ctx.Done():
+		return context.Cause(ctx)
+	}
+}
+
+// next waits for an order, and returns nil when ctx has ended or the pause is over.
+func (o *orders) next(ctx context.Context, over <-chan time.Time) *order {
+	select {
+	case next := <-o.queue:
+		return next
+	case <-over:
+	case <-ctx.Done():
+	}
+	return nil
+}
+
+func (o *orders) close() { close(o.ended) }

@@ -1,0 +1,99 @@
+package supervisor
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+	"sync/atomic"
+
+	"github.com/kafkasync/kafkasync"
+	"github.com/kafkasync/kafkasync/internal/api"
+	"github.com/kafkasync/kafkasync/internal/backfill"
+	"github.com/kafkasync/kafkasync/internal/backfill/raftstore"
+	"github.com/kafkasync/kafkasync/internal/cluster"
+	"github.com/kafkasync/kafkasync/internal/pipeline"
+	"github.com/kafkasync/kafkasync/internal/route"
+	"github.com/kafkasync/kafkasync/internal/typo"
+	"github.com/kafkasync/kafkasync/raftstate"
+	"github.com/kafkasync/kafkasync/source"
+)
+
+// Pipeline is a pipeline of this node's config file, as commands and the status see it.
+type Pipeline struct {
+	Name       string
+	Status     *pipeline.Status
+	Router     *route.Router
+	Source     source.Server
+	Slotless   bool // the database has no replication slots
+	Supervisor *Supervisor
+	Backfills  *raftstore.Store
+	Outlet     *atomic.Pointer[pipeline.Outlet] // of the current run; holds nil between runs
+
+	Topics   func(tables []string) ([]route.Topic, error)
+	Captures func(table string) bool
+	Mentions func(table string) bool // whether a rule matches the table, even if only to skip it
+	// RefusedSchemas returns the migrations that the schema registry has rejected. It is nil for a pipeline without schemas.
+	RefusedSchemas func() []kafkasync.Fault
+}
+
+// Pipelines are all pipelines of this node's config file.
+type Pipelines []Pipeline
+
+// Find returns the pipeline with a name, or nil.
+func (all Pipelines) Find(name string) *Pipeline {
+	if i := slices.IndexFunc(all, func(p Pipeline) bool { return p.Name == name }); i >= 0 {
+		return &all[i]
+	}
+	return nil
+}
+
+// Removed returns the pipelines that the Raft state holds and the config file does not name, because they were renamed or
+// deleted. Postgres retains WAL for the slot of each.
+func (all Pipelines) Removed(remembered []raftstate.Pipeline) (removed []raftstate.Pipeline) {
+	for _, p := range remembered {
+		if all.Find(p.Name) == nil && (p.Declared || p.Position != "") {
+			removed = append(removed, p)
+		}
+	}
+	return removed
+}
+
+// BackfillMode returns which gaps of a pipeline are closed automatically: none if the config file lacks the pipeline.
+func (all Pipelines) BackfillMode(name string) backfill.Mode {
+	if p := all.Find(name); p != nil {
+		return p.Backfills.Mode
+	}
+	return backfill.Off
+}
+
+// Lacking returns the covered tables that no rule of the config file mentions. If this node led, their pipelines would wait, or
+// not run at all.
+func (all Pipelines) Lacking(covered cluster.Tables) cluster.Tables {
+	lacks := cluster.Tables{}
+	for name, tables := range covered {
+		p := all.Find(name)
+		for _, table := range tables {
+			if p == nil || !p.Mentions(table) {
+				lacks[name] = append(lacks[name], table)
+			}
+		}
+	}
+	return lacks
+}
+
+// Require is Find for a command. It returns a refusal that says what the operator may have meant.
+func (all Pipelines) Require(peers cluster.Peers, name string) (*Pipeline, error) {
+	if p := all.Find(name); p != nil {
+		return p, nil
+	}
+	if cluster.StateOf(peers, name).Name != "" {
+		return nil, api.Refuse(api.NotFound, fmt.Sprintf("pipeline %s is not in this node's file any more", name), "",
+			"put it back into the file and start the node, so that its server can be reached; or, if it is not wanted any more: kafkasync pipeline drop "+name)
+	}
+	names := make([]string, len(all))
+	for i := range all {
+		names[i] = all[i].Name
+	}
+	fix := typo.Fix(name, names, "the pipelines of this node's file are: "+strings.Join(names, ", "))
+	return nil, api.Refuse(api.NotFound, "there is no pipeline "+name, "", fix)
+}
