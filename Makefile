@@ -13,25 +13,19 @@ SEED        ?=
 RACE        ?=
 # A single test that takes longer hangs: it ends the run with its name.
 LIMIT       := 15m
-# These tests repeat what others test once: many faults one after the other, very many rows, builds with planted bugs.
-LONG        := ^Test(Chaos|ThePlantedBugs|Planted|AHugeTransaction|ConsumersFollowTheTable|$\
-	TheWholeComparison|SkippingTheFirstBatch|UnderLoad|ABacklogIsHeld|KfakeIsAGroup|EventsWithVeryManyRows|ATransactionOf300000Rows)
-# These build tools and the program once more. They try what is delivered beside the program: manifests, packages, go install, the demo.
-DELIVERED   := ^Test(TheLinters|ThePackageRuns|GoInstallWorks|TheDemo$$)
-# In these, servers are away, fall silent, are replaced by others, or have lost what is needed. They wait for a minute and more.
-OUTAGES     := ^Test(NothingIsLostWhileAServerIsAway|AnAccidentOfAServer|ASwitchOfTheSemiSynchronousPrimary|APromotedStandbyIsFollowed|$\
-	WhatWasDueWhileKafkaWasAway|KafkaMayBeAway|EveryMemberComesBack|PublishOutlivesTheDeath|WhatANewPrimaryWrites|ReadingGoesOnAtAPromotedStandby|$\
-	AServerThatCannotBeReached|AServerIsNotGivenUp|AServerThatIsSilent|AServerThatFallsSilent|TheLogGoesOnAfterTheServer|$\
-	AStoreEqualsItsTable|AStoreEqualsItsPostgres|AnEmptiedTable|AForgottenStandby|OrdinaryDaysSendNothing|StoresEqualTheirQuery)
+# The tiers of internal/tier that make test runs beside the unit tests.
+TIERS       ?= smoke
+# The longest packages first, or they would run alone at the end.
+PACKAGES    ?= ./e2e ./source/mysql ./source/postgres ./delayer ./consumer ./sink/kafka ./...
 ARCHS       ?= amd64 arm64
 export CGO_ENABLED := 1
 .DEFAULT_GOAL := help
-.PHONY: help all build package try-packages demo page test outages delivery soak chaos chaos-consumers short lint fmt bench servers fuzz versions
+.PHONY: help all build package try-packages demo page test test-all soak chaos chaos-consumers short lint fmt bench servers fuzz versions
 
 help: ## What there is
 	@sed -n 's/^\([a-z-]*\):.*## /  make \1	/p' Makefile | expand -t 24
 
-all: lint test outages delivery build ## Everything a change has to pass, and the binary
+all: lint test-all build ## Everything a change has to pass, and the binary
 
 build: ## bin/kafkasync
 	go build -trimpath -o bin/kafkasync ./cmd/kafkasync
@@ -45,25 +39,18 @@ try-packages: ## Unpacks what is in dist/ and runs it, also that for another pro
 demo: build ## The whole system on this machine, in a minute or two
 	bin/kafkasync demo
 
-test: ## What a change has to pass, beside make lint: the tests against real servers that it starts itself; RACE=-race with the race detector
-	@# The longest packages first, or they would run alone in the end. Five at a time, since tests wait for most of their time.
+test: ## The unit tests and a smoke test of each real server; TIERS=integration,outage,delivery selects others, RACE=-race adds the race detector
 	@# The servers are installed while the tests are compiled; a test that needs one waits for it, or installs it.
 	@# Without go vet, which is part of make lint.
 	go build -o bin/servers ./internal/devstack/servers && { bin/servers -install & } && \
-	DEVTEST_LIMIT=$(LIMIT) go test $(RACE) -vet=off -shuffle=on -p 5 -timeout 40m -skip '$(LONG)|$(DELIVERED)|$(OUTAGES)' \
-		./e2e ./source/mysql ./source/postgres ./delayer ./consumer ./sink/kafka $$(go list ./... | grep -v /internal/devstack)
+	TEST_TIERS=$(TIERS) DEVTEST_LIMIT=$(LIMIT) go test $(RACE) -vet=off -shuffle=on -p 3 -parallel 4 -timeout 60m $(PACKAGES)
+	$(if $(findstring delivery,$(TIERS)),cd examples && go test -vet=off -shuffle=on -timeout 10m ./...)
 
-outages: ## What a change has to pass as well: the tests in which databases and Kafka are killed, away for long, silent, replaced by a standby, or without what is needed of them
-	@# Four at a time, since they wait for most of their time.
-	DEVTEST_LIMIT=$(LIMIT) go test $(RACE) -vet=off -shuffle=on -parallel 4 -timeout 40m -run '$(OUTAGES)' ./e2e ./source/postgres ./source/mysql ./delayer ./consumer ./sink/kafka
+test-all: ## What a change has to pass, beside make lint: all tiers but soak
+	$(MAKE) test TIERS=smoke,integration,outage,delivery
 
-delivery: ## What a change has to pass as well: the packages, go install, the demo, the files of deploy/ and the examples, as their users have them, and the servers of the tests
-	go test $(RACE) -vet=off -timeout 30m -run '$(DELIVERED)' ./deploy ./e2e ./internal/demo
-	go test $(RACE) -vet=off -shuffle=on -timeout 30m ./internal/devstack/...
-	cd examples && go test -vet=off -shuffle=on -timeout 10m ./...
-
-soak: ## The tests that make test leaves out, and the long variants of others: 100 kills, 5 million rows in one transaction, 100,000 changes of documents made of several tables, 100 restarts and 20 failovers that send nothing again, Kafka away for long
-	go test -race -count=1 -timeout 90m -run '$(LONG)' ./e2e ./source/... ./delayer ./bench ./raftstate ./internal/pipeline ./internal/backfill ./consumer
+soak: ## The tier soak, and the long variants of other tests: 100 kills, 5 million rows in one transaction, 100 restarts, 20 failovers, Kafka away for long
+	TEST_TIERS=soak go test -race -count=1 -timeout 90m ./...
 	E2E_KILLS=100 E2E_ROWS=5000000 E2E_TOUCHES=100000 E2E_STORES=100000 E2E_RESTARTS=100 E2E_FAILOVERS=20 E2E_SOAK=1 go test -count=1 -v -timeout 150m ./e2e
 	E2E_SOAK=1 go test -count=1 -v -timeout 20m -run TestUnderLoad ./delayer
 

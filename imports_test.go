@@ -144,7 +144,10 @@ func mayImport() map[string][]string {
 		"sink/sinktest":     {".", "sink"},
 
 		// Builds packages with the bugs that tests plant in them.
-		"internal/patch": nil,
+		"internal/patch": {"internal/tier"},
+
+		// Which tests a run selects.
+		"internal/tier": nil,
 
 		// Messages of Postgres' log, made by hand.
 		"source/postgres/internal/pgoutputtest": nil,
@@ -169,7 +172,7 @@ func mayImport() map[string][]string {
 		"config":                    {".", "source/mysql", "source/postgres", "sink/kafka", "internal/route", "internal/schema", "internal/store/opensearch", "internal/store/redis", "internal/store/redstream", "internal/store/webhook", "internal/typo", "github.com/goccy/go-yaml"},
 		"internal/node":             append(everyone, "internal/admin", "internal/backfill/raftstore", "internal/cluster", "internal/delays", "internal/status", "internal/store/leader", "internal/supervisor", "github.com/prometheus"),
 		"internal/devstack":         {pgx, gomysql, kafka, embedded},
-		"internal/devstack/devtest": {"internal/devstack", pgx, kafka},
+		"internal/devstack/devtest": {"internal/devstack", "internal/tier", pgx, kafka},
 		"internal/devstack/devfake": {embedded},
 		"internal/devstack/servers": {"internal/devstack"},
 		"internal/demo":             {".", "internal/devstack", "internal/tail", pgx, gomysql, embedded, "github.com/redis/go-redis/v9", "golang.org/x/term"},

@@ -12,6 +12,7 @@ import (
 
 	"github.com/kafkasync/kafkasync/internal/devstack"
 	"github.com/kafkasync/kafkasync/internal/devstack/devtest"
+	"github.com/kafkasync/kafkasync/internal/tier"
 )
 
 func TestMain(m *testing.M) { devtest.Main(m) }
@@ -175,8 +176,8 @@ func TestSizesThatDoNotFitAreRefused(t *testing.T) {
 
 // This test runs the whole benchmark with small sizes on real servers. It succeeds only if every row was published.
 func TestTheWholeComparison(t *testing.T) {
-	devtest.Postgres(t) // skips the test under -short, and installs Postgres if it is missing
-	devtest.Kafka(t)
+	tier.Set(t, tier.Soak)
+	devtest.Need(t, devstack.ComponentPostgres, devstack.ComponentKafka)
 	binary := filepath.Join(t.TempDir(), "kafkasync")
 	if out, err := exec.CommandContext(t.Context(), "go", "build", "-o", binary, "github.com/kafkasync/kafkasync/cmd/kafkasync").CombinedOutput(); err != nil {
 		t.Fatalf("building kafkasync: %v\n%s", err, out)

@@ -8,6 +8,7 @@ import (
 
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/consumer"
+	"github.com/kafkasync/kafkasync/internal/tier"
 )
 
 func TestBadSettingsSayWhatWouldBeRight(t *testing.T) {
@@ -80,6 +81,7 @@ func TestTheLibraryBringsNoRaftAndNoDatabaseDriver(t *testing.T) {
 }
 
 func TestKafkaMayBeAwayAtTheStart(t *testing.T) {
+	tier.Set(t, tier.Outage)
 	cfg := consumer.Config{Brokers: []string{"127.0.0.1:1"}, Topics: []string{"b"}, Name: "a", Kafka: map[string]string{"socket.timeout.ms": "1000"}}
 	c := run(t, cfg, &recorder{})
 	eventually(t, "it says so", func() bool {

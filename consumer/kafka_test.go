@@ -13,9 +13,11 @@ import (
 
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/consumer"
+	"github.com/kafkasync/kafkasync/internal/tier"
 )
 
 func TestEveryMessageIsHandedOverAndARestartGoesOn(t *testing.T) {
+	tier.Set(t, tier.Smoke)
 	s := newStage(t, 2)
 	s.publish(t, 0, 0, 2500)
 	s.publish(t, 1, 0, 10)

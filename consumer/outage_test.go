@@ -13,11 +13,13 @@ import (
 	"github.com/kafkasync/kafkasync/consumer"
 	"github.com/kafkasync/kafkasync/internal/devstack"
 	"github.com/kafkasync/kafkasync/internal/devstack/devtest"
+	"github.com/kafkasync/kafkasync/internal/tier"
 )
 
 func TestKafkaMayBeAwayForAWhile(t *testing.T) {
+	tier.Set(t, tier.Outage)
 	t.Parallel()
-	devtest.Kafka(t) // installs it
+	devtest.Need(t, devstack.ComponentKafka)
 	k, err := devstack.StartKafka(t.Context(), devstack.KafkaConfig{})
 	if err != nil {
 		t.Fatal(err)
@@ -69,8 +71,9 @@ func TestKafkaMayBeAwayForAWhile(t *testing.T) {
 // Commits are under way when Kafka stops, and the sessions end before it is back. Before rdkafka.Consumer.seek made librdkafka connect
 // again, sometimes one of twenty members did not come back; four restarts in a row were enough to see it.
 func TestEveryMemberComesBackWhenKafkaDoes(t *testing.T) {
+	tier.Set(t, tier.Outage)
 	t.Parallel()
-	devtest.Kafka(t) // installs it
+	devtest.Need(t, devstack.ComponentKafka)
 	k, err := devstack.StartKafka(t.Context(), devstack.KafkaConfig{})
 	if err != nil {
 		t.Fatal(err)

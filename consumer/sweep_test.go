@@ -14,6 +14,7 @@ import (
 	"github.com/kafkasync/kafkasync/consumer"
 	"github.com/kafkasync/kafkasync/consumer/consumertest"
 	"github.com/kafkasync/kafkasync/internal/patch"
+	"github.com/kafkasync/kafkasync/internal/tier"
 )
 
 // versioned is a primary and a store that refuses lower versions.
@@ -160,6 +161,7 @@ func TestASweepSurvivesANewerMessageOfItsRow(t *testing.T) {
 }
 
 func TestPlantedBugInFoldIsCaught(t *testing.T) {
+	tier.Set(t, tier.Soak)
 	patch.Breaks(t, "testdata/fold_without_sweep.patch", []string{"."}, "TestASweepSurvivesANewerMessageOfItsRow")
 }
 

@@ -17,6 +17,7 @@ import (
 	"github.com/kafkasync/kafkasync/internal/group"
 	"github.com/kafkasync/kafkasync/internal/group/grouptest"
 	"github.com/kafkasync/kafkasync/internal/rdkafka"
+	"github.com/kafkasync/kafkasync/internal/tier"
 )
 
 // conformDelay is the delay of the suite's groups.
@@ -66,9 +67,7 @@ func TestMemoryIsAGroup(t *testing.T) {
 }
 
 func TestKafkaIsAGroup(t *testing.T) {
-	if testing.Short() {
-		t.Skip("needs a real server, and -short starts none")
-	}
+	tier.Set(t, tier.Smoke)
 	conform(t, func(t *testing.T, run func(*testing.T, harness)) {
 		run(t, kafkaHarness(t, devtest.Kafka(t).Brokers(), func() string { return devtest.Topic(t) }))
 	})
@@ -76,6 +75,7 @@ func TestKafkaIsAGroup(t *testing.T) {
 
 // kfake is a broker in this process that understands librdkafka and starts at once.
 func TestKfakeIsAGroup(t *testing.T) {
+	tier.Set(t, tier.Soak)
 	t.Parallel()
 	conform(t, func(t *testing.T, run func(*testing.T, harness)) {
 		t.Parallel() // the tests wait for most of their time

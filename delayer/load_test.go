@@ -18,6 +18,7 @@ import (
 
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/internal/devstack/devtest"
+	"github.com/kafkasync/kafkasync/internal/tier"
 )
 
 const (
@@ -467,6 +468,7 @@ func (s *stage) monotonic(t testing.TB) (verdict func()) {
 
 // The acceptance test of the delayer. With E2E_SOAK=1 it takes five minutes, with a delay of 10 s.
 func TestUnderLoadEveryMessageIsSentAgainInTimeWhileProcessesAreLost(t *testing.T) {
+	tier.Set(t, tier.Soak)
 	delay, calm, least := 3*time.Second, time.Duration(0), 95.0
 	soak := os.Getenv("E2E_SOAK") != ""
 	if soak {

@@ -11,11 +11,13 @@ import (
 
 	"github.com/kafkasync/kafkasync/internal/devstack"
 	"github.com/kafkasync/kafkasync/internal/devstack/devtest"
+	"github.com/kafkasync/kafkasync/internal/tier"
 )
 
 func TestWhatWasDueWhileKafkaWasAwayIsSentWhenItIsBack(t *testing.T) {
+	tier.Set(t, tier.Outage)
 	t.Parallel()
-	devtest.Kafka(t) // installs it, or skips under -short
+	devtest.Need(t, devstack.ComponentKafka)
 	server, err := devstack.StartKafka(t.Context(), devstack.KafkaConfig{
 		// A killed broker may join again only when the controller has given up its earlier session.
 		Settings: map[string]string{"broker.session.timeout.ms": "3000", "broker.heartbeat.interval.ms": "500"},

@@ -22,6 +22,7 @@ import (
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/delayer"
 	"github.com/kafkasync/kafkasync/internal/devstack/devtest"
+	"github.com/kafkasync/kafkasync/internal/tier"
 	"github.com/kafkasync/kafkasync/sink"
 )
 
@@ -415,6 +416,7 @@ func (s *stage) bytesOf(t *testing.T, dir string) (sum int64) {
 }
 
 func TestABacklogIsHeldAndSentInBoundedMemoryAndFetchedOnce(t *testing.T) {
+	tier.Set(t, tier.Soak)
 	const messages, most = 600_000, 150_000_000 / 1024
 	server := devtest.Kafka(t)
 	s := newStage(t, server.Brokers(), 12, 30*time.Second)

@@ -10,6 +10,7 @@ import (
 	"testing"
 
 	"github.com/kafkasync/kafkasync/internal/devstack"
+	"github.com/kafkasync/kafkasync/internal/tier"
 )
 
 // linter is what knows one kind of file.
@@ -49,9 +50,6 @@ func (l linter) object(t *testing.T, text string) string {
 // linters returns all of them, by name.
 func linters(t *testing.T) map[string]linter {
 	t.Helper()
-	if testing.Short() {
-		t.Skip("installs linters, and -short installs nothing")
-	}
 	if err := devstack.Install(t.Context(), t.Output(), devstack.ComponentSystemd); err != nil {
 		t.Fatal(err)
 	}
@@ -112,6 +110,7 @@ func (l linter) text(t *testing.T) string {
 }
 
 func TestTheLintersHaveNoObjection(t *testing.T) {
+	tier.Set(t, tier.Delivery)
 	for name, l := range linters(t) {
 		t.Run(name, func(t *testing.T) {
 			for ; l.file != ""; l.file, l.also = l.also, "" {
@@ -125,6 +124,7 @@ func TestTheLintersHaveNoObjection(t *testing.T) {
 
 // Each linter must reject copies with a mistake. A linter that accepts every file would prove nothing.
 func TestTheLintersSeeMistakes(t *testing.T) {
+	tier.Set(t, tier.Delivery)
 	all := linters(t)
 	tests := []struct{ linter, old, with, want string }{
 		{"actionlint", "needs: [packages, image]", "needs: [package, image]", "does not exist"},

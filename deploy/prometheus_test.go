@@ -8,12 +8,11 @@ import (
 	"testing"
 
 	"github.com/kafkasync/kafkasync/internal/devstack"
+	"github.com/kafkasync/kafkasync/internal/tier"
 )
 
 func TestTheAlertsFireWhenTheyShould(t *testing.T) {
-	if testing.Short() {
-		t.Skip("installs Prometheus, and -short installs nothing")
-	}
+	tier.Set(t, tier.Delivery)
 	if err := devstack.Install(t.Context(), t.Output(), devstack.ComponentPrometheus); err != nil {
 		t.Fatal(err)
 	}

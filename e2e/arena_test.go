@@ -36,9 +36,7 @@ type arena struct {
 // newArena starts Kafka and writes the files, and starts no node.
 func newArena(t testing.TB, f flavour, db database) *arena {
 	t.Helper()
-	if err := devstack.Install(t.Context(), os.Stderr, devstack.ComponentKafka); err != nil {
-		t.Fatal(err)
-	}
+	devtest.Need(t, devstack.ComponentKafka)
 	a := &arena{t: t, db: db, load: db.writers(), lines: newLines(t), disks: map[string]*disk{}, frozen: map[string]*node{}}
 	fronts := a.startKafka(t)
 	a.trio = newTrio(t, f, fmt.Sprintf("brokers: ['${KAFKA}']\ntopics: {partitions: %d}", partitions), "")

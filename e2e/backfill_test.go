@@ -17,6 +17,7 @@ import (
 	"github.com/kafkasync/kafkasync/consumer"
 	"github.com/kafkasync/kafkasync/internal/devstack"
 	"github.com/kafkasync/kafkasync/internal/devstack/devtest"
+	"github.com/kafkasync/kafkasync/internal/tier"
 )
 
 // origin is a database whose tables are mirrored.
@@ -258,6 +259,7 @@ func insertion(table string, first, last int) string {
 }
 
 func TestAStoreEqualsItsTable(t *testing.T) {
+	tier.Set(t, tier.Outage)
 	t.Parallel()
 	for name, start := range origins() {
 		t.Run(name, func(t *testing.T) {

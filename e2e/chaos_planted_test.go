@@ -8,13 +8,13 @@ import (
 	"strings"
 	"syscall"
 	"testing"
+
+	"github.com/kafkasync/kafkasync/internal/tier"
 )
 
 // TestChaos must fail when the nodes have a planted bug: else it would prove nothing.
 func TestThePlantedBugsAreFoundByTheChaos(t *testing.T) {
-	if testing.Short() {
-		t.Skip("needs real servers, and -short starts none")
-	}
+	tier.Set(t, tier.Soak)
 	self, err := os.Executable()
 	if err != nil {
 		t.Fatal(err)

@@ -4,7 +4,6 @@ import (
 	"context"
 	"fmt"
 	"math/rand/v2"
-	"os"
 	"strings"
 	"testing"
 	"time"
@@ -24,9 +23,7 @@ type postgresDatabase struct {
 func startPostgresDatabase(t testing.TB, rows int) *postgresDatabase {
 	t.Helper()
 	version := devtest.Version()
-	if err := devstack.Install(t.Context(), os.Stderr, devstack.ComponentPostgres, devstack.PostgresVersion(version)); err != nil {
-		t.Fatal(err)
-	}
+	devtest.Need(t, devstack.ComponentPostgres, devstack.PostgresVersion(version))
 	server, err := devstack.StartPostgres(t.Context(), devstack.PostgresConfig{
 		Version:  version,
 		Settings: map[string]string{"fsync": "off", "wal_sender_timeout": "15s", "max_connections": "100"},

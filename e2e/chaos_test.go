@@ -10,6 +10,8 @@ import (
 	"slices"
 	"testing"
 	"time"
+
+	"github.com/kafkasync/kafkasync/internal/tier"
 )
 
 // chaos is an arena in which faults happen, round after round. After each round everything is healed, the load rests,
@@ -47,6 +49,7 @@ const (
 
 // TestChaos takes every fault once, in a fixed order, unless it is told to go on: see `make chaos`.
 func TestChaos(t *testing.T) {
+	tier.Set(t, tier.Soak)
 	minutes := number(t, chaosMinutes, 0)
 	if minutes == 0 {
 		f := chaoticRaced
@@ -69,6 +72,7 @@ func TestChaos(t *testing.T) {
 
 // A MySQL and a MariaDB take the faults that have most to do with their log. E2E_CHAOS_SOURCE lets TestChaos have all of them.
 func TestChaosOfMySQLAndMariaDB(t *testing.T) {
+	tier.Set(t, tier.Soak)
 	for _, source := range []string{"mysql", "mariadb"} {
 		t.Run(source, func(t *testing.T) {
 			c := newChaos(t, chaoticRaced, source, fewRows)
@@ -82,9 +86,6 @@ func TestChaosOfMySQLAndMariaDB(t *testing.T) {
 // newChaos starts the cluster. The large table is filled before anybody looks.
 func newChaos(t testing.TB, f flavour, source string, rows int) *chaos {
 	t.Helper()
-	if testing.Short() {
-		t.Skip("needs real servers, and -short starts none")
-	}
 	c := &chaos{hurt: map[string]bool{}, tally: &tally{rows: rows}}
 	c.arena = newArena(t, f, startDatabase(t, source, rows))
 	c.dice = rand.New(rand.NewPCG(c.load.seed, 1))

@@ -6,7 +6,6 @@ import (
 	"maps"
 	"math/rand/v2"
 	"net"
-	"os"
 	"slices"
 	"strconv"
 	"testing"
@@ -18,6 +17,7 @@ import (
 	"github.com/kafkasync/kafkasync/consumer"
 	"github.com/kafkasync/kafkasync/internal/devstack"
 	"github.com/kafkasync/kafkasync/internal/devstack/devtest"
+	"github.com/kafkasync/kafkasync/internal/tier"
 )
 
 // consumersMinutes is the variable of the environment that says how long TestConsumersFollowTheTable goes on, at random.
@@ -50,14 +50,13 @@ const (
 
 // TestConsumersFollowTheTable has every fault once, unless it is told to go on: see `make chaos-consumers`.
 func TestConsumersFollowTheTable(t *testing.T) {
+	tier.Set(t, tier.Soak)
 	minutes := number(t, consumersMinutes, 0)
 	if minutes == 0 {
 		newFollowing(t, devtest.Kafka(t), 12*time.Second).fixedSet()
 		return
 	}
-	if err := devstack.Install(t.Context(), os.Stderr, devstack.ComponentKafka); err != nil {
-		t.Fatal(err)
-	}
+	devtest.Need(t, devstack.ComponentKafka)
 	kafka, err := devstack.StartKafka(t.Context(), devstack.KafkaConfig{})
 	if err != nil {
 		t.Fatal(err)
@@ -94,9 +93,7 @@ func newFollowing(t testing.TB, kafka *devstack.Kafka, delay time.Duration) *fol
 // startRedis returns its address.
 func startRedis(t testing.TB) string {
 	t.Helper()
-	if err := devstack.Install(t.Context(), os.Stderr, devstack.ComponentRedis); err != nil {
-		t.Fatal(err)
-	}
+	devtest.Need(t, devstack.ComponentRedis)
 	started, err := devstack.StartPrograms(t.Context(), devstack.ProgramsConfig{
 		Name: "redis", Names: []string{"redis"}, Ports: 1,
 		Lines: func(_ string, ports [][]int) ([][]string, error) {

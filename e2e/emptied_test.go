@@ -10,10 +10,12 @@ import (
 
 	"github.com/kafkasync/kafkasync/internal/api"
 	"github.com/kafkasync/kafkasync/internal/devstack/devtest"
+	"github.com/kafkasync/kafkasync/internal/tier"
 )
 
 // A restore that fails leaves empty tables, and perhaps a server that the log does not reach back to.
 func TestAnEmptiedTableEmptiesNoStore(t *testing.T) {
+	tier.Set(t, tier.Outage)
 	t.Parallel()
 	for name, start := range origins() {
 		t.Run(name, func(t *testing.T) {

@@ -9,6 +9,7 @@ import (
 
 	"github.com/kafkasync/kafkasync/internal/devstack"
 	"github.com/kafkasync/kafkasync/internal/devstack/devtest"
+	"github.com/kafkasync/kafkasync/internal/tier"
 )
 
 // postgresPair is a primary and a standby that becomes the primary, with a database shop.
@@ -19,7 +20,7 @@ type postgresPair struct {
 
 func newPostgresPair(t *testing.T, version string) *postgresPair {
 	t.Helper()
-	devtest.PostgresVersion(t, version) // installs it
+	devtest.Need(t, devstack.PostgresVersion(version))
 	var w postgresPair
 	var err error
 	w.primary, err = devstack.StartPostgres(t.Context(), devstack.PostgresConfig{
@@ -67,6 +68,7 @@ func (s *site) onTimeline(t *testing.T, timeline string) {
 }
 
 func TestAPromotedStandbyIsFollowedWithoutAnOperator(t *testing.T) {
+	tier.Set(t, tier.Outage)
 	t.Parallel()
 	w := newPostgresPair(t, "18")
 	// Else the log that is published could be ahead of what the new primary has.

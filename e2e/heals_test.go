@@ -9,10 +9,12 @@ import (
 
 	"github.com/kafkasync/kafkasync/internal/devstack"
 	"github.com/kafkasync/kafkasync/internal/devstack/devtest"
+	"github.com/kafkasync/kafkasync/internal/tier"
 )
 
 // Each loss leaves rows in the store that the table no longer has, until its backfill.
 func TestAStoreEqualsItsPostgresAfterEachLoss(t *testing.T) {
+	tier.Set(t, tier.Outage)
 	t.Parallel()
 	p := postgresOrigin(t)
 	slot := "kafkasync_" + p.name
@@ -48,6 +50,7 @@ func TestAStoreEqualsItsPostgresAfterEachLoss(t *testing.T) {
 
 // Rows change and go without a message each time, and nobody gives a command. A purged log is in TestAStoreEqualsItsTable.
 func TestAStoreEqualsItsTableWhateverTheLogOfMySQLLacks(t *testing.T) {
+	tier.Set(t, tier.Outage)
 	t.Parallel()
 	for name, start := range map[string]func(*testing.T) *origin{
 		"mysql":   func(t *testing.T) *origin { devtest.MySQL(t); return mysqlOrigin(t, devstack.StartMySQL) },
@@ -86,6 +89,7 @@ func TestAStoreEqualsItsTableWhateverTheLogOfMySQLLacks(t *testing.T) {
 
 // Nobody gives a command.
 func TestAStoreEqualsItsTableAfterLossesOfEachDatabase(t *testing.T) {
+	tier.Set(t, tier.Outage)
 	t.Parallel()
 	onEachDatabase(t, "", func(t *testing.T, flavour string, l *lineage) {
 		l.exec("CREATE TABLE items (id BIGINT PRIMARY KEY, name VARCHAR(20) NOT NULL); " + insertion("items", 1, 1000) + "; UPDATE items SET name = concat('item ', id)")
@@ -162,6 +166,7 @@ func invalidate(t *testing.T, p *origin) {
 
 // A standby that was promoted for a test takes writes, and has the identity of its former primary.
 func TestAForgottenStandbyIsNotFollowed(t *testing.T) {
+	tier.Set(t, tier.Outage)
 	t.Parallel()
 	onEachDatabase(t, "", func(t *testing.T, flavour string, l *lineage) {
 		l.exec("CREATE TABLE items (id BIGINT PRIMARY KEY, name VARCHAR(20)); " + insertion("items", 1, 900))

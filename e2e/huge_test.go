@@ -11,6 +11,7 @@ import (
 
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/internal/devstack/devtest"
+	"github.com/kafkasync/kafkasync/internal/tier"
 )
 
 // maxMemory is the promise for a transaction of any size, in kB as the kernel counts: 100 MB, and 30 MB
@@ -18,6 +19,7 @@ import (
 const maxMemory = 130_000_000 / 1024
 
 func TestAHugeTransactionPassesInBoundedMemory(t *testing.T) {
+	tier.Set(t, tier.Soak)
 	rows := number(t, "E2E_ROWS", 500_000)
 	brokers, url, topic := devtest.Kafka(t).Brokers(), devtest.Database(t), devtest.Topic(t)
 	execute(t, url,

@@ -17,6 +17,7 @@ import (
 	"github.com/kafkasync/kafkasync/config"
 	"github.com/kafkasync/kafkasync/internal/devstack"
 	"github.com/kafkasync/kafkasync/internal/devstack/devtest"
+	"github.com/kafkasync/kafkasync/internal/tier"
 )
 
 // output runs a program in the root of the repository, with further variables, and returns its output.
@@ -85,11 +86,10 @@ func (r *emptyRoot) dpkg(t testing.TB, called string, args ...string) string {
 
 // The way of somebody new: install, init, check, run.
 func TestThePackageRunsFromAnEmptyRoot(t *testing.T) {
+	tier.Set(t, tier.Delivery)
 	t.Parallel()
 	url, brokers := devtest.Database(t), devtest.Kafka(t).Brokers()
-	if err := devstack.Install(t.Context(), t.Output(), devstack.ComponentSystemd); err != nil {
-		t.Fatal(err)
-	}
+	devtest.Need(t, devstack.ComponentSystemd)
 	built, arch := binary(t, plain), output(t, nil, "go", "env", "GOARCH")
 	packed := output(t, nil, "deploy/package/pack.sh", built, arch, t.TempDir(), "deb")
 	root := newEmptyRoot(t)
@@ -236,10 +236,8 @@ func TestInitWritesAFileThatCheckAccepts(t *testing.T) {
 
 // The command of the README, against a repository on this machine with the files as they are now.
 func TestGoInstallWorksFromTheModulePath(t *testing.T) {
+	tier.Set(t, tier.Delivery)
 	t.Parallel()
-	if testing.Short() {
-		t.Skip("builds the program from its module path")
-	}
 	const module = "github.com/kafkasync/kafkasync"
 	repository, modules, bin := t.TempDir(), t.TempDir(), t.TempDir()
 	git := []string{"git", "--git-dir=" + repository, "--work-tree=.", "-c", "user.name=test", "-c", "user.email=test@localhost", "-c", "commit.gpgsign=false"}

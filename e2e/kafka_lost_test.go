@@ -18,6 +18,7 @@ import (
 	"github.com/kafkasync/kafkasync/consumer"
 	"github.com/kafkasync/kafkasync/internal/devstack"
 	"github.com/kafkasync/kafkasync/internal/devstack/devtest"
+	"github.com/kafkasync/kafkasync/internal/tier"
 )
 
 // keptIndex is a store that refuses lower versions.
@@ -76,11 +77,10 @@ type forgettingKafka struct {
 
 // TestAStoreEqualsItsTableAfterKafkaHasLostMessages gives no command after a loss.
 func TestAStoreEqualsItsTableAfterKafkaHasLostMessages(t *testing.T) {
+	tier.Set(t, tier.Outage)
 	t.Parallel()
 	url := devtest.Database(t)
-	if err := devstack.Install(t.Context(), os.Stderr, devstack.ComponentKafka); err != nil {
-		t.Fatal(err)
-	}
+	devtest.Need(t, devstack.ComponentKafka)
 	f := &forgettingKafka{dir: t.TempDir(), copies: t.TempDir(), topic: devtest.Topic(t), url: url, store: keptIndex{rows: map[int64]keptRow{}}}
 	var err error
 	if f.kafka, err = devstack.StartKafka(t.Context(), devstack.KafkaConfig{Dir: f.dir}); err != nil {

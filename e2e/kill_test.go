@@ -9,9 +9,11 @@ import (
 
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/internal/devstack/devtest"
+	"github.com/kafkasync/kafkasync/internal/tier"
 )
 
 func TestNothingIsLostWhenTheProcessIsKilledAgainAndAgain(t *testing.T) {
+	tier.Set(t, tier.Smoke)
 	r := newKillRun(t, raced)
 	r.dba = startDBA(t, r.load, r.site, killSlot)
 	proved, problems := r.kill(t, number(t, "E2E_KILLS", 10))
@@ -38,6 +40,7 @@ func TestNothingIsLostWhenTheProcessIsKilledAgainAndAgain(t *testing.T) {
 // The binary of this test passes over what it reads first after it was killed, as a
 // careless change might. If that were not seen, the test above would prove nothing.
 func TestSkippingTheFirstBatchIsSeen(t *testing.T) {
+	tier.Set(t, tier.Soak)
 	r := newKillRun(t, skipping)
 	const kills = 2
 	for range kills {

@@ -55,7 +55,7 @@ func must(t *testing.T, err error) {
 }
 
 func postgresLineage(t *testing.T, version string) *lineage {
-	devtest.PostgresVersion(t, version) // installs it
+	devtest.Need(t, devstack.PostgresVersion(version))
 	first, err := devstack.StartPostgres(t.Context(), devstack.PostgresConfig{Version: version, Settings: map[string]string{"fsync": "off", "max_connections": "50"}})
 	must(t, err)
 	t.Cleanup(func() { closed(t, first.Close()) })

@@ -121,11 +121,8 @@ const rolePassword = "kept in a safe"
 // that is done, the node that was started too early goes on by itself.
 func TestAMistakeIsNamedAndMended(t *testing.T) {
 	t.Parallel()
-	if testing.Short() {
-		t.Skip("needs real servers, and -short starts none")
-	}
 	kafka := devtest.Kafka(t)
-	devtest.Postgres(t) // installs what is needed
+	devtest.Need(t, devstack.ComponentPostgres)
 	server, err := devstack.StartPostgres(t.Context(), devstack.PostgresConfig{
 		Password: "superuser", Settings: map[string]string{"max_replication_slots": "3", "fsync": "off"},
 	})

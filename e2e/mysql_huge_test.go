@@ -9,12 +9,14 @@ import (
 
 	"github.com/kafkasync/kafkasync/internal/devstack"
 	"github.com/kafkasync/kafkasync/internal/devstack/devtest"
+	"github.com/kafkasync/kafkasync/internal/tier"
 )
 
 // maxMySQLMemory is the promise for a transaction of any size, also one that MySQL has compressed as a whole, in kB as the kernel counts.
 const maxMySQLMemory = 150_000_000 / 1024
 
 func TestAHugeTransactionOfMySQLPassesInBoundedMemory(t *testing.T) {
+	tier.Set(t, tier.Soak)
 	rows := number(t, "E2E_ROWS", 50_000)
 	for _, c := range []struct {
 		flavour  string

@@ -3,7 +3,6 @@ package e2e_test
 import (
 	"context"
 	"fmt"
-	"os"
 	"slices"
 	"strconv"
 	"strings"
@@ -16,6 +15,7 @@ import (
 	"github.com/kafkasync/kafkasync/internal/devstack"
 	"github.com/kafkasync/kafkasync/internal/devstack/devtest"
 	"github.com/kafkasync/kafkasync/internal/gtid"
+	"github.com/kafkasync/kafkasync/internal/tier"
 )
 
 // mysqlPair are a primary and a semi-synchronous replica that becomes the primary, under load.
@@ -52,16 +52,11 @@ func newMySQLPair(t *testing.T, flavour string) *mysqlPair {
 // ownMySQL starts a server that is the test's alone.
 func ownMySQL(t testing.TB, flavour string, settings map[string]string) *devstack.MySQL {
 	t.Helper()
-	if testing.Short() {
-		t.Skip("needs a real server, and -short starts none")
-	}
 	start, component := devstack.StartMySQL, devstack.ComponentMySQL
 	if flavour == "mariadb" {
 		start, component = devstack.StartMariaDB, devstack.ComponentMariaDB
 	}
-	if err := devstack.Install(t.Context(), os.Stderr, component); err != nil {
-		t.Fatal(err)
-	}
+	devtest.Need(t, component)
 	server, err := start(t.Context(), devstack.MySQLConfig{Settings: settings})
 	if err != nil {
 		t.Fatal(err)
@@ -125,6 +120,7 @@ func (l *ledger) of(row string) outcome {
 // A primary that is promoted lacks what its predecessor had written, sent to us, and not acknowledged to anybody: messages of
 // transactions that have never been. They must not be in the way.
 func TestASwitchOfTheSemiSynchronousPrimaryLosesNothing(t *testing.T) {
+	tier.Set(t, tier.Outage)
 	t.Parallel()
 	for _, c := range []struct {
 		name, flavour string

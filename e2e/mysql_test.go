@@ -21,7 +21,7 @@ func TestAPurgedLogOfMySQLIsRecoveredFrom(t *testing.T) {
 		"mysql": devstack.StartMySQL, "mariadb": devstack.StartMariaDB,
 	} {
 		t.Run(flavour, func(t *testing.T) {
-			map[string]func(testing.TB) *devstack.MySQL{"mysql": devtest.MySQL, "mariadb": devtest.MariaDB}[flavour](t) // which installs it
+			devtest.Need(t, devstack.Component(flavour))
 			server, err := start(t.Context(), devstack.MySQLConfig{})
 			if err != nil {
 				t.Fatal(err)

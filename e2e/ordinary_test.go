@@ -11,6 +11,7 @@ import (
 
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/internal/devstack/devtest"
+	"github.com/kafkasync/kafkasync/internal/tier"
 )
 
 // migrations returns what applications and their operators do to a database, and what loses no change.
@@ -42,6 +43,7 @@ func migrations(flavour string) []string {
 
 // E2E_RESTARTS and E2E_FAILOVERS say how many there are.
 func TestOrdinaryDaysSendNothingAgain(t *testing.T) {
+	tier.Set(t, tier.Outage)
 	t.Parallel()
 	onEachDatabase(t, "18", func(t *testing.T, flavour string, l *lineage) {
 		l.exec("CREATE TABLE items (id int PRIMARY KEY, name varchar(20)); " + insertion("items", 1, 500))

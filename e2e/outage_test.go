@@ -9,6 +9,7 @@ import (
 
 	"github.com/kafkasync/kafkasync/internal/devstack"
 	"github.com/kafkasync/kafkasync/internal/devstack/devtest"
+	"github.com/kafkasync/kafkasync/internal/tier"
 )
 
 // outage is a node under load between servers of its own.
@@ -21,6 +22,7 @@ type outage struct {
 }
 
 func TestNothingIsLostWhileAServerIsAway(t *testing.T) {
+	tier.Set(t, tier.Outage)
 	t.Parallel()
 	o := newOutage(t)
 	t.Run("Kafka", o.kafkaAway)
@@ -30,17 +32,14 @@ func TestNothingIsLostWhileAServerIsAway(t *testing.T) {
 // The binary of this test confirms what it has read and not yet published, as a careless change might. If that were not seen, the test
 // above would prove nothing.
 func TestPlantedBugIsSeenWhileKafkaIsAway(t *testing.T) {
+	tier.Set(t, tier.Soak)
 	t.Parallel()
 	newOutage(t).confirmingTooEarly(t)
 }
 
 func newOutage(t *testing.T) *outage {
 	t.Helper()
-	if testing.Short() {
-		t.Skip("needs real servers, and -short starts none")
-	}
-	devtest.Postgres(t) // they install what is needed
-	devtest.Kafka(t)
+	devtest.Need(t, devstack.ComponentPostgres, devstack.ComponentKafka)
 	o := &outage{}
 	var err error
 	o.postgres, err = devstack.StartPostgres(t.Context(), devstack.PostgresConfig{

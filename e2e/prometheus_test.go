@@ -66,9 +66,7 @@ func TestTheDashboardAndTheAlertsFindTheirMetrics(t *testing.T) {
 // startPrometheus starts a Prometheus with the alerts, which scrapes a node, and returns its address.
 func startPrometheus(t *testing.T, target string) string {
 	t.Helper()
-	if err := devstack.Install(t.Context(), t.Output(), devstack.ComponentPrometheus); err != nil {
-		t.Fatal(err)
-	}
+	devtest.Need(t, devstack.ComponentPrometheus)
 	program, err := devstack.PrometheusProgram("prometheus")
 	if err != nil {
 		t.Fatal(err)

@@ -14,11 +14,13 @@ import (
 	"github.com/kafkasync/kafkasync/internal/api"
 	"github.com/kafkasync/kafkasync/internal/devstack"
 	"github.com/kafkasync/kafkasync/internal/devstack/devtest"
+	"github.com/kafkasync/kafkasync/internal/tier"
 )
 
 // These accidents happen to whole servers, so that they need some of their own, which
 // bound the log that a slot keeps.
 func TestAnAccidentOfAServerEndsInOneMessageWhoseCommandWorks(t *testing.T) {
+	tier.Set(t, tier.Outage)
 	t.Parallel()
 	server, newest := ownPostgres(t, ""), ownPostgres(t, "18")
 	t.Run("a position is set back", func(t *testing.T) { setBack(newTale(t, server, "set_back")) })
@@ -36,7 +38,7 @@ func TestAnAccidentOfAServerEndsInOneMessageWhoseCommandWorks(t *testing.T) {
 // ownPostgres starts a server that the test may stop and put another one in the place of.
 func ownPostgres(t *testing.T, version string) *devstack.Postgres {
 	t.Helper()
-	devtest.PostgresVersion(t, version) // installs it
+	devtest.Need(t, devstack.PostgresVersion(version))
 	server, err := devstack.StartPostgres(t.Context(), devstack.PostgresConfig{Version: version, Settings: map[string]string{
 		"fsync": "off", "max_slot_wal_keep_size": "16MB", "min_wal_size": "32MB", "max_wal_size": "64MB",
 	}})

@@ -25,6 +25,7 @@ import (
 	"github.com/kafkasync/kafkasync/internal/devstack"
 	"github.com/kafkasync/kafkasync/internal/devstack/devtest"
 	"github.com/kafkasync/kafkasync/internal/store/record"
+	"github.com/kafkasync/kafkasync/internal/tier"
 )
 
 // Deleting a product deletes its variants. A brand that is deleted leaves its products, which only Postgres and the newest MySQL log.
@@ -390,6 +391,7 @@ func (w *storeWorld) verifiesUnderLoad() {
 }
 
 func TestStoresEqualTheirQueryWhateverHappens(t *testing.T) {
+	tier.Set(t, tier.Outage)
 	t.Parallel()
 	for name, start := range origins() {
 		t.Run(name, func(t *testing.T) {

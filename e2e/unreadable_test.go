@@ -12,7 +12,7 @@ import (
 
 func TestABackfillWaitsUntilItsTableMayBeRead(t *testing.T) {
 	t.Parallel()
-	devtest.MariaDB(t)
+	devtest.Need(t, devstack.ComponentMariaDB)
 	p := mysqlOrigin(t, devstack.StartMariaDB)
 	p.exec("CREATE TABLE items (id BIGINT PRIMARY KEY, name VARCHAR(20)); INSERT INTO items VALUES (1, 'old'), (2, 'old'); " +
 		"CREATE USER cdc; GRANT REPLICATION SLAVE, BINLOG MONITOR ON *.* TO cdc; GRANT INSERT ON items TO cdc")

@@ -18,6 +18,7 @@ import (
 
 	"github.com/kafkasync/kafkasync/internal/devstack"
 	"github.com/kafkasync/kafkasync/internal/devstack/devtest"
+	"github.com/kafkasync/kafkasync/internal/tier"
 )
 
 func TestMain(m *testing.M) { devtest.Main(m) }
@@ -30,6 +31,7 @@ type follower struct {
 }
 
 func TestEveryExampleFollowsTheTable(t *testing.T) {
+	tier.Set(t, tier.Delivery)
 	w := newWorld(t)
 	python, modules := packages(t)
 	dir := t.TempDir()

@@ -17,6 +17,7 @@ import (
 	"github.com/kafkasync/kafkasync/internal/store"
 	"github.com/kafkasync/kafkasync/internal/store/storetest"
 	"github.com/kafkasync/kafkasync/internal/store/webhook"
+	"github.com/kafkasync/kafkasync/internal/tier"
 )
 
 // received reads the table in which the Rails application keeps its documents. It is a store.Reader.
@@ -42,6 +43,7 @@ func (r received) Count(ctx context.Context, fill string) (int64, error) {
 }
 
 func TestRailsReceivesAStore(t *testing.T) {
+	tier.Set(t, tier.Delivery)
 	w := &world{url: devtest.Database(t)}
 	if err := devstack.Install(t.Context(), t.Output(), devstack.ComponentRuby); err != nil {
 		t.Fatal(err)

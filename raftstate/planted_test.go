@@ -4,11 +4,13 @@ import (
 	"testing"
 
 	"github.com/kafkasync/kafkasync/internal/patch"
+	"github.com/kafkasync/kafkasync/internal/tier"
 )
 
 // TestPlantedBugsAreCaught builds this package and package state with a bug, and expects the tests that should find it
 // to fail: tests that cannot fail prove nothing.
 func TestPlantedBugsAreCaught(t *testing.T) {
+	tier.Set(t, tier.Soak)
 	t.Parallel()
 	for bug, finders := range map[string][]string{
 		"ignore_epoch":    {"TestWhatIsRefusedChangesNothing", "TestTheStateDoesWhatTheModelDoes", "TestALeaseIsFencedOnceAnotherIsGranted"},

@@ -29,6 +29,7 @@ import (
 	"github.com/kafkasync/kafkasync/internal/devstack"
 	"github.com/kafkasync/kafkasync/internal/devstack/devtest"
 	"github.com/kafkasync/kafkasync/internal/tail"
+	"github.com/kafkasync/kafkasync/internal/tier"
 )
 
 func TestMain(m *testing.M) { devtest.Main(m) }
@@ -61,6 +62,7 @@ const (
 )
 
 func TestConfluentsDeserializersReadEveryFormat(t *testing.T) {
+	tier.Set(t, tier.Delivery)
 	brokers, registry, topic := devtest.Kafka(t).Brokers(), devtest.Registry(t).URL(), devtest.Topic(t)
 	wants := map[string]struct{ inGo, inPython string }{
 		"avro": {

@@ -11,6 +11,7 @@ import (
 	"github.com/kafkasync/kafkasync/internal/backfill"
 	"github.com/kafkasync/kafkasync/internal/patch"
 	"github.com/kafkasync/kafkasync/internal/route"
+	"github.com/kafkasync/kafkasync/internal/tier"
 	"github.com/kafkasync/kafkasync/source"
 )
 
@@ -445,6 +446,7 @@ func TestNoPageIsPassedOverThatWasNotPublished(t *testing.T) {
 }
 
 func TestPlantedBugsAreCaught(t *testing.T) {
+	tier.Set(t, tier.Soak)
 	for bug, found := range map[string]struct{ by, with string }{
 		"progress_before_page": {"TestAFailoverGoesOnWhereTheLastNodeWas", "the sweep came, and row"},
 		"number_after_read":    {"TestAGapIsClosedBehindEveryRowAndTheSweep", "was read before its number"},

@@ -16,6 +16,7 @@ import (
 	"time"
 
 	"github.com/kafkasync/kafkasync/internal/demo"
+	"github.com/kafkasync/kafkasync/internal/tier"
 )
 
 const rows = 20_000
@@ -32,9 +33,6 @@ type showing struct {
 // build builds the program and returns its path.
 func build(t *testing.T) string {
 	t.Helper()
-	if testing.Short() {
-		t.Skip("needs a real server (postgresql), and -short starts none")
-	}
 	program := filepath.Join(t.TempDir(), "kafkasync")
 	if out, err := exec.CommandContext(t.Context(), "go", "build", "-o", program, "../../cmd/kafkasync").CombinedOutput(); err != nil {
 		t.Fatalf("building the program: %v\n%s", err, out)
@@ -168,6 +166,7 @@ func run(t *testing.T, commands, text, more string) string {
 }
 
 func TestTheDemo(t *testing.T) {
+	tier.Set(t, tier.Delivery)
 	program := build(t)
 	for _, c := range []struct{ source, store, client string }{
 		{"postgres", "opensearch", "psql|-Atc"}, {"mysql", "redis", "/mysql |-N -e"}, {"mariadb", "redis", "/mariadb |-N -e"},

@@ -10,6 +10,7 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"github.com/kafkasync/kafkasync/internal/devstack"
+	"github.com/kafkasync/kafkasync/internal/tier"
 )
 
 func TestMain(m *testing.M) {
@@ -21,9 +22,7 @@ func TestMain(m *testing.M) {
 
 func install(t *testing.T, what ...devstack.Component) {
 	t.Helper()
-	if testing.Short() {
-		t.Skip("-short starts no servers")
-	}
+	tier.Default(t, tier.Delivery)
 	if err := devstack.Install(t.Context(), os.Stderr, what...); err != nil {
 		t.Fatal(err)
 	}

@@ -15,14 +15,19 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+
+	"github.com/kafkasync/kafkasync/internal/tier"
 )
 
 // Breaks runs tests of the packages with the bug that a patch plants. The test t fails unless each of them fails.
 // Breaks returns their output.
 func Breaks(t testing.TB, patch string, packages []string, tests ...string) (output string) {
 	t.Helper()
+	tier.Default(t, tier.Integration)
 	args := append([]string{"test", "-vet=off", Overlay(t, patch), "-count", "1", "-run", "^(" + strings.Join(tests, "|") + ")$"}, packages...)
-	out, err := exec.CommandContext(t.Context(), "go", args...).CombinedOutput()
+	cmd := exec.CommandContext(t.Context(), "go", args...)
+	cmd.Env = append(os.Environ(), tier.Variable+"=") // the named tests run whatever their tier is
+	out, err := cmd.CombinedOutput()
 	var exit *exec.ExitError
 	if !errors.As(err, &exit) {
 		t.Fatalf("go test with %s: got the error %v, want failing tests\n%s", patch, err, out)

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/kafkasync/kafkasync/internal/patch"
+	"github.com/kafkasync/kafkasync/internal/tier"
 	"github.com/kafkasync/kafkasync/sink"
 	"github.com/kafkasync/kafkasync/source"
 	"github.com/kafkasync/kafkasync/source/sourcetest"
@@ -252,6 +253,7 @@ func TestCrashPoints(t *testing.T) {
 // TestPlantedBugIsCaught builds the loop with a committer that runs ahead of Kafka, then with a run that skips its
 // first batch, and expects the crash points to fail: a test that cannot fail proves nothing.
 func TestPlantedBugIsCaught(t *testing.T) {
+	tier.Set(t, tier.Soak)
 	for bug, want := range map[string]string{
 		"confirm_before_ack": "ledger: committing",
 		"skip_first_batch":   "was published before",

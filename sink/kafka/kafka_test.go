@@ -20,12 +20,14 @@ import (
 
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/internal/devstack/devtest"
+	"github.com/kafkasync/kafkasync/internal/tier"
 	"github.com/kafkasync/kafkasync/sink"
 	"github.com/kafkasync/kafkasync/sink/kafka"
 	"github.com/kafkasync/kafkasync/sink/sinktest"
 )
 
 func TestKafkaIsASink(t *testing.T) {
+	tier.Set(t, tier.Smoke)
 	sinktest.Run(t, sinktest.Harness{
 		Open: func(t *testing.T) sink.Sink {
 			return open(t, settings(t), kafka.Options{InFlight: 1 << 20})

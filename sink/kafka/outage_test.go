@@ -6,13 +6,15 @@ import (
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/internal/devstack"
 	"github.com/kafkasync/kafkasync/internal/devstack/devtest"
+	"github.com/kafkasync/kafkasync/internal/tier"
 	"github.com/kafkasync/kafkasync/sink/kafka"
 	"github.com/kafkasync/kafkasync/sink/sinktest"
 )
 
 func TestPublishOutlivesTheDeathOfTheBroker(t *testing.T) {
+	tier.Set(t, tier.Outage)
 	t.Parallel()
-	devtest.Kafka(t) // installs Kafka; the broker that dies is one of this test's own
+	devtest.Need(t, devstack.ComponentKafka)
 	broker, err := devstack.StartKafka(t.Context(), devstack.KafkaConfig{})
 	if err != nil {
 		t.Fatal(err)

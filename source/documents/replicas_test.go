@@ -30,7 +30,7 @@ func newPair(t *testing.T, kind string, settings map[string]string) pair {
 	t.Helper()
 	ctx, p := t.Context(), pair{database: database{kind: kind, name: "shop"}}
 	if kind == pg {
-		devtest.Postgres(t) // installs it, and knows about -short
+		devtest.Need(t, devstack.PostgresVersion(devtest.Version()))
 		s, err := devstack.StartPostgres(ctx, devstack.PostgresConfig{Version: devtest.Version(), Settings: map[string]string{"fsync": "off"}})
 		must(t, err)
 		t.Cleanup(func() { _ = s.Close() })

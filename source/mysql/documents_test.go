@@ -9,6 +9,7 @@ import (
 	"github.com/kafkasync/kafkasync/internal/devstack"
 	"github.com/kafkasync/kafkasync/internal/route"
 	"github.com/kafkasync/kafkasync/internal/route/routetest"
+	"github.com/kafkasync/kafkasync/internal/tier"
 	"github.com/kafkasync/kafkasync/source"
 	"github.com/kafkasync/kafkasync/source/mysql/internal/rowstest"
 )
@@ -16,6 +17,7 @@ import (
 // Package documents has the tests that all databases share.
 
 func TestEveryTypeCanBeInADocumentAndInItsKey(t *testing.T) {
+	tier.Set(t, tier.Smoke)
 	onBoth(t, func(t *testing.T, server *devstack.MySQL) {
 		db := newDatabase(t, server)
 		types := slices.DeleteFunc(rowstest.Types(), func(k rowstest.Type) bool {

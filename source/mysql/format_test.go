@@ -7,6 +7,7 @@ import (
 
 	"github.com/kafkasync/kafkasync/internal/devstack"
 	"github.com/kafkasync/kafkasync/internal/devstack/devtest"
+	"github.com/kafkasync/kafkasync/internal/tier"
 	"github.com/kafkasync/kafkasync/source/mysql"
 )
 
@@ -184,5 +185,6 @@ func TestTypesThatOnlyTheCatalogTellsApart(t *testing.T) {
 }
 
 func TestEventsWithVeryManyRowsComeInBoundedBatches(t *testing.T) {
+	tier.Set(t, tier.Soak)
 	onOwn(t, map[string]string{"binlog_row_event_max_size": "4194304"}, func(t *testing.T, server *devstack.MySQL) { bulk(t, server, "") })
 }

@@ -12,6 +12,7 @@ import (
 	"github.com/kafkasync/kafkasync/internal/devstack"
 	"github.com/kafkasync/kafkasync/internal/devstack/devtest"
 	"github.com/kafkasync/kafkasync/internal/patch"
+	"github.com/kafkasync/kafkasync/internal/tier"
 	"github.com/kafkasync/kafkasync/source"
 	"github.com/kafkasync/kafkasync/source/mysql"
 	"github.com/kafkasync/kafkasync/source/sourcetest"
@@ -241,7 +242,8 @@ func TestGapsAreStoredOnceASecondAndBeforeThePosition(t *testing.T) {
 }
 
 func TestThePlantedBugsOfGapsAreFound(t *testing.T) {
-	devtest.MySQL(t) // installs it, and knows about -short
+	tier.Set(t, tier.Soak)
+	devtest.Need(t, devstack.ComponentMySQL)
 	patch.Breaks(t, "testdata/position_before_gap.patch", []string{"."}, "TestGapsAreStoredOnceASecondAndBeforeThePosition")
 }
 

@@ -4,6 +4,7 @@ import (
 	"context"
 	"log/slog"
 	"strconv"
+	"strings"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -13,6 +14,7 @@ import (
 
 	"github.com/kafkasync/kafkasync/internal/devstack"
 	"github.com/kafkasync/kafkasync/internal/devstack/devtest"
+	"github.com/kafkasync/kafkasync/internal/tier"
 	"github.com/kafkasync/kafkasync/source"
 	"github.com/kafkasync/kafkasync/source/mysql"
 	"github.com/kafkasync/kafkasync/source/sourcetest"
@@ -126,7 +128,7 @@ func ownServer(t *testing.T, flavour string, settings map[string]string) *devsta
 
 func ownServerWith(t *testing.T, flavour string, cfg devstack.MySQLConfig) *devstack.MySQL {
 	t.Helper()
-	flavours[flavour](t) // installs it, and knows about -short
+	devtest.Need(t, devstack.Component(strings.ToLower(flavour)))
 	start := devstack.StartMySQL
 	if flavour == "MariaDB" {
 		start = devstack.StartMariaDB
@@ -149,8 +151,15 @@ func onOwn(t *testing.T, settings map[string]string, test func(t *testing.T, ser
 	onEach(t, test, func(t *testing.T, flavour string) *devstack.MySQL { return ownServer(t, flavour, settings) })
 }
 
-func TestMySQLIsASource(t *testing.T)   { conform(t, devtest.MySQL(t)) }
-func TestMariaDBIsASource(t *testing.T) { conform(t, devtest.MariaDB(t)) }
+func TestMySQLIsASource(t *testing.T) {
+	tier.Set(t, tier.Smoke)
+	conform(t, devtest.MySQL(t))
+}
+
+func TestMariaDBIsASource(t *testing.T) {
+	tier.Set(t, tier.Smoke)
+	conform(t, devtest.MariaDB(t))
+}
 
 func TestAServerOfAGaleraClusterIsASource(t *testing.T) {
 	t.Parallel()

@@ -11,6 +11,7 @@ import (
 	"github.com/kafkasync/kafkasync/internal/devstack"
 	"github.com/kafkasync/kafkasync/internal/route"
 	"github.com/kafkasync/kafkasync/internal/route/routetest"
+	"github.com/kafkasync/kafkasync/internal/tier"
 	"github.com/kafkasync/kafkasync/source"
 	"github.com/kafkasync/kafkasync/source/mysql"
 	"github.com/kafkasync/kafkasync/source/mysql/internal/rowstest"
@@ -19,6 +20,7 @@ import (
 // TestARowHasTheSameMessageFromTheLogAndFromItsTable reads a table with a column of each type, and a table for each
 // type that can be a primary key.
 func TestARowHasTheSameMessageFromTheLogAndFromItsTable(t *testing.T) {
+	tier.Set(t, tier.Smoke)
 	onBoth(t, func(t *testing.T, server *devstack.MySQL) {
 		db := newDatabase(t, server)
 		types := slices.DeleteFunc(rowstest.Types(), func(k rowstest.Type) bool { return k.Only != "" && k.Only != server.Flavour() })

@@ -13,6 +13,7 @@ import (
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/internal/devstack"
 	"github.com/kafkasync/kafkasync/internal/devstack/devtest"
+	"github.com/kafkasync/kafkasync/internal/tier"
 	"github.com/kafkasync/kafkasync/source"
 	"github.com/kafkasync/kafkasync/source/mysql"
 	"github.com/kafkasync/kafkasync/source/sourcetest"
@@ -35,6 +36,7 @@ func (db *database) retry(t *testing.T, from source.Position, memory *sourcetest
 }
 
 func TestTheLogGoesOnAfterTheServerWasRestartedOrKilled(t *testing.T) {
+	tier.Set(t, tier.Outage)
 	t.Parallel()
 	onOwn(t, nil, func(t *testing.T, server *devstack.MySQL) {
 		db, p := readOne(t, server)
@@ -149,6 +151,7 @@ func dumpThread(t *testing.T, db *database) string {
 
 // If a network drops all packets, the connection does not break.
 func TestAServerThatFallsSilentIsGivenUp(t *testing.T) {
+	tier.Set(t, tier.Outage)
 	onBoth(t, func(t *testing.T, server *devstack.MySQL) {
 		const limit = 5 * time.Second
 		took := giveUp(t, server)
@@ -195,6 +198,7 @@ func giveUp(t *testing.T, server *devstack.MySQL) time.Duration {
 
 // A server that is silent on one connection may still be alive.
 func TestAServerThatIsSilentAndAnswersOthersIsNotGivenUp(t *testing.T) {
+	tier.Set(t, tier.Outage)
 	onBoth(t, func(t *testing.T, server *devstack.MySQL) {
 		db := newDatabase(t, server, "CREATE TABLE t (id int PRIMARY KEY)")
 		wire := newWire(t, server.Addr())

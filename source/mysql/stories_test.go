@@ -15,6 +15,7 @@ import (
 	"github.com/kafkasync/kafkasync/internal/devstack"
 	"github.com/kafkasync/kafkasync/internal/devstack/devtest"
 	"github.com/kafkasync/kafkasync/internal/gtid"
+	"github.com/kafkasync/kafkasync/internal/tier"
 	"github.com/kafkasync/kafkasync/source"
 	"github.com/kafkasync/kafkasync/source/mysql"
 	"github.com/kafkasync/kafkasync/source/sourcetest"
@@ -416,6 +417,7 @@ func TestAKeyThatTheRowImageLacksStops(t *testing.T) {
 }
 
 func TestATransactionOf300000RowsComesInBoundedBatches(t *testing.T) {
+	tier.Set(t, tier.Soak)
 	onBoth(t, func(t *testing.T, server *devstack.MySQL) {
 		for _, setting := range []string{"", "SET binlog_transaction_compression = ON"} {
 			if setting != "" && server.Flavour() == "mariadb" {

@@ -17,6 +17,7 @@ import (
 
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/internal/devstack"
+	"github.com/kafkasync/kafkasync/internal/devstack/devtest"
 	"github.com/kafkasync/kafkasync/source"
 	"github.com/kafkasync/kafkasync/source/mysql"
 	"github.com/kafkasync/kafkasync/source/sourcetest"
@@ -26,7 +27,7 @@ func TestTLS(t *testing.T) {
 	t.Parallel()
 	for flavour := range flavours {
 		t.Run(flavour, func(t *testing.T) {
-			flavours[flavour](t) // installs it
+			devtest.Need(t, devstack.Component(strings.ToLower(flavour)))
 			start := devstack.StartMySQL
 			if flavour == "MariaDB" {
 				start = devstack.StartMariaDB

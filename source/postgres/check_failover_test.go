@@ -17,7 +17,7 @@ import (
 // failoverPair is a primary of version 18 and a standby, both in the URL.
 func failoverPair(t *testing.T) (p, standby *patient, primary, second server) {
 	t.Helper()
-	devtest.PostgresVersion(t, "18") // installs it
+	devtest.Need(t, devstack.PostgresVersion("18"))
 	settings := map[string]string{"max_slot_wal_keep_size": slotLimit, "fsync": "off", "wal_receiver_status_interval": "1s"}
 	one, err := devstack.StartPostgres(t.Context(), devstack.PostgresConfig{Version: "18", Settings: settings})
 	if err != nil {

@@ -184,9 +184,7 @@ func TestAnUnknownEncodingIsWarnedOf(t *testing.T) {
 
 func TestAPoolerIsRecognised(t *testing.T) {
 	p := admit(t, sharedDatabase(t))
-	if err := devstack.Install(t.Context(), t.Output(), devstack.ComponentPgBouncer); err != nil {
-		t.Fatal(err)
-	}
+	devtest.Need(t, devstack.ComponentPgBouncer)
 	// Settings that administrators let PgBouncer ignore, so that ordinary programs can connect.
 	const passes = "statement_timeout,lock_timeout,idle_in_transaction_session_timeout,extra_float_digits,bytea_output,IntervalStyle"
 	direct := p.cfg.URL

@@ -11,12 +11,14 @@ import (
 
 	"github.com/kafkasync/kafkasync/internal/route"
 	"github.com/kafkasync/kafkasync/internal/route/routetest"
+	"github.com/kafkasync/kafkasync/internal/tier"
 	"github.com/kafkasync/kafkasync/source"
 )
 
 // Package documents has the tests that all databases share.
 
 func TestEveryTypeCanBeInADocumentAndInItsKey(t *testing.T) {
+	tier.Set(t, tier.Smoke)
 	schema, columns, tables := []string{madeTypes}, []string{"id serial PRIMARY KEY"}, []string{"public.v"}
 	payload := []route.Column{{Name: "id", Source: "id"}}
 	var inserts []string

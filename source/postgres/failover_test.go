@@ -13,6 +13,7 @@ import (
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/internal/devstack"
 	"github.com/kafkasync/kafkasync/internal/devstack/devtest"
+	"github.com/kafkasync/kafkasync/internal/tier"
 	"github.com/kafkasync/kafkasync/source"
 	"github.com/kafkasync/kafkasync/source/postgres"
 	"github.com/kafkasync/kafkasync/source/sourcetest"
@@ -32,7 +33,7 @@ type follower struct {
 
 func newFollower(t *testing.T) *follower {
 	t.Helper()
-	devtest.PostgresVersion(t, newest) // installs it
+	devtest.Need(t, devstack.PostgresVersion(newest))
 	primary, err := devstack.StartPostgres(t.Context(), devstack.PostgresConfig{
 		Version: newest, Settings: map[string]string{"fsync": "off", "max_slot_wal_keep_size": slotLimit},
 	})
@@ -166,6 +167,7 @@ func load(t *testing.T, url string, first int) (end func()) {
 }
 
 func TestReadingGoesOnAtAPromotedStandbyUnderLoad(t *testing.T) {
+	tier.Set(t, tier.Outage)
 	t.Parallel() // it waits for the standby
 	f := newFollower(t)
 	plain := f.adoptPlainSlot(t)
@@ -218,6 +220,7 @@ func (f *follower) adoptPlainSlot(t *testing.T) func(t *testing.T) {
 }
 
 func TestWhatANewPrimaryWritesWhereTheOldOneWasAheadIsNotPassedOver(t *testing.T) {
+	tier.Set(t, tier.Outage)
 	t.Parallel() // it waits for the standby
 	f := newFollower(t)
 	insert := func(server *devstack.Postgres, from, to int) {

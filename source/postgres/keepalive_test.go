@@ -22,6 +22,7 @@ import (
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/internal/devstack/devtest"
 	"github.com/kafkasync/kafkasync/internal/patch"
+	"github.com/kafkasync/kafkasync/internal/tier"
 	"github.com/kafkasync/kafkasync/internal/wait"
 	"github.com/kafkasync/kafkasync/source"
 	"github.com/kafkasync/kafkasync/source/postgres/internal/pgoutputtest"
@@ -205,6 +206,7 @@ func TestTheServerTellsWhetherAWalsenderDecodes(t *testing.T) {
 // TestPlantedBugIsCaught runs the test above with a stream whose position moves past an open
 // transaction, and checks that it fails: a test that cannot fail proves nothing.
 func TestPlantedBugIsCaught(t *testing.T) {
+	tier.Set(t, tier.Soak)
 	out := patch.Breaks(t, "testdata/keepalive_over_open_transaction.patch", []string{"."}, "TestAKeepaliveInsideATransactionIsNoPosition")
 	if !strings.Contains(out, `the position "1:1:0/5000"`) {
 		t.Errorf("got\n%s\nwant a position inside the transaction", out)

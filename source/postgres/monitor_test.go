@@ -14,6 +14,7 @@ import (
 
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/internal/devstack/devtest"
+	"github.com/kafkasync/kafkasync/internal/tier"
 	"github.com/kafkasync/kafkasync/source"
 	"github.com/kafkasync/kafkasync/source/postgres"
 	"github.com/kafkasync/kafkasync/source/sourcetest"
@@ -259,6 +260,7 @@ func behind(t *testing.T) (*network, *database, *postgres.Source, *tape) {
 }
 
 func TestAServerThatCannotBeReachedAnyMoreIsGivenUp(t *testing.T) {
+	tier.Set(t, tier.Outage)
 	t.Parallel()
 	const all = 1 << 30
 	n, db, s, p := behind(t)
@@ -291,6 +293,7 @@ func TestAServerThatCannotBeReachedAnyMoreIsGivenUp(t *testing.T) {
 
 // A walsender that decodes a huge transaction is silent for minutes, but its server accepts new connections.
 func TestAServerIsNotGivenUpThatAnswersANewConnection(t *testing.T) {
+	tier.Set(t, tier.Outage)
 	t.Parallel()
 	n, db, _, p := behind(t)
 	before := n.soFar()

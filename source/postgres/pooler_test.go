@@ -25,9 +25,7 @@ const lenient = "statement_timeout,lock_timeout,idle_in_transaction_session_time
 
 func TestARunThroughPgBouncerWaitsForTheDirectAddress(t *testing.T) {
 	server := devtest.Postgres(t)
-	if err := devstack.Install(t.Context(), t.Output(), devstack.ComponentPgBouncer); err != nil {
-		t.Fatal(err)
-	}
+	devtest.Need(t, devstack.ComponentPgBouncer)
 	for _, c := range []struct{ name, mode, ignores string }{
 		{"session pooling", "session", ""},
 		{"transaction pooling", "transaction", ""},

@@ -11,6 +11,7 @@ import (
 
 	"github.com/kafkasync/kafkasync/internal/devstack"
 	"github.com/kafkasync/kafkasync/internal/devstack/devtest"
+	"github.com/kafkasync/kafkasync/internal/tier"
 	"github.com/kafkasync/kafkasync/source"
 	"github.com/kafkasync/kafkasync/source/postgres"
 	"github.com/kafkasync/kafkasync/source/sourcetest"
@@ -106,6 +107,7 @@ func (db *database) transact(t *testing.T, tx sourcetest.Tx, end string) {
 }
 
 func TestPostgresIsASource(t *testing.T) {
+	tier.Set(t, tier.Smoke)
 	conform(t, devtest.Postgres(t), "")
 }
 

@@ -12,6 +12,7 @@ import (
 	"github.com/jackc/pglogrepl"
 
 	"github.com/kafkasync/kafkasync"
+	"github.com/kafkasync/kafkasync/internal/tier"
 	"github.com/kafkasync/kafkasync/source"
 	"github.com/kafkasync/kafkasync/source/sourcetest"
 )
@@ -156,6 +157,7 @@ func rowOf(table *source.Table, row []source.Value) string {
 }
 
 func TestEveryTypeArrivesAsTheContractSays(t *testing.T) {
+	tier.Set(t, tier.Smoke)
 	db := newDatabase(t, `CREATE TABLE types (id bigint PRIMARY KEY, s smallint, i integer, t text, v varchar(20), c char(5),
 		u uuid, b boolean, ts timestamp, tz timestamptz)`)
 	p := db.begin(t, columns{"public.types": {"id", "s", "i", "t", "v", "c", "u", "b", "ts", "tz"}})

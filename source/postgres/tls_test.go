@@ -109,7 +109,7 @@ func tryEach(t *testing.T, patients map[string]*patient, entrances []entrance) {
 // client certificate, and scram_cdc with a password.
 func guarded(t *testing.T) (*devstack.Postgres, map[string]*patient) {
 	t.Helper()
-	devtest.Postgres(t) // installs Postgres, and skips the test with -short
+	devtest.Need(t, devstack.PostgresVersion(devtest.Version()))
 	s, err := devstack.StartPostgres(t.Context(), devstack.PostgresConfig{
 		Version:  devtest.Version(),
 		Settings: map[string]string{"max_slot_wal_keep_size": slotLimit, "fsync": "off"},

@@ -10,10 +10,12 @@ import (
 
 	"github.com/kafkasync/kafkasync/internal/route"
 	"github.com/kafkasync/kafkasync/internal/route/routetest"
+	"github.com/kafkasync/kafkasync/internal/tier"
 	"github.com/kafkasync/kafkasync/source"
 )
 
 func TestEveryTypeIsReadInBothFormsAsTheContractSays(t *testing.T) {
+	tier.Set(t, tier.Smoke)
 	all := kinds()
 	schema := []string{madeTypes}
 	for i, k := range all {

@@ -3,7 +3,7 @@
 // and stopped with the process.
 //
 // Tests in one process do not interfere, because each gets databases and topics of its
-// own. The package skips a test only under -short, which starts no servers.
+// own. A test that asks for a server is in tier.Integration, unless it has declared another tier.
 package devtest
 
 import (
@@ -21,6 +21,7 @@ import (
 	"time"
 
 	"github.com/kafkasync/kafkasync/internal/devstack"
+	"github.com/kafkasync/kafkasync/internal/tier"
 )
 
 // shared is a server that the tests of this process share. A failed start is not
@@ -34,9 +35,7 @@ type shared[S interface{ Close() error }] struct {
 
 func (s *shared[S]) get(t testing.TB, start func(context.Context) (S, error), need ...devstack.Component) S {
 	t.Helper()
-	if testing.Short() {
-		t.Skipf("needs a real server (%s), and -short starts none", need[0])
-	}
+	tier.Default(t, tier.Integration)
 	s.once.Do(func() {
 		// The server must outlive the test that starts it.
 		ctx, cancel := context.WithTimeout(context.WithoutCancel(t.Context()), 10*time.Minute)
@@ -138,6 +137,16 @@ func Main(m *testing.M, last ...func() error) {
 		}
 	}
 	os.Exit(code)
+}
+
+// Need installs components for a test that starts its own servers. It starts no shared server.
+func Need(t testing.TB, components ...devstack.Component) {
+	t.Helper()
+	tier.Default(t, tier.Integration)
+	if err := devstack.Install(t.Context(), os.Stderr, components...); err != nil {
+		t.Fatal(err)
+	}
+	limit(t)
 }
 
 // Postgres returns the process's Postgres. A test that stops or configures its server

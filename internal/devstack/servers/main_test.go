@@ -13,12 +13,11 @@ import (
 	"testing"
 
 	"github.com/kafkasync/kafkasync/config"
+	"github.com/kafkasync/kafkasync/internal/tier"
 )
 
 func TestTheServersRunUntilTheyAreInterrupted(t *testing.T) {
-	if testing.Short() {
-		t.Skip("-short starts no servers")
-	}
+	tier.Default(t, tier.Delivery)
 	for source, want := range map[string]string{"postgres": "UPDATE 10", "mysql": "10", "mariadb": "10"} {
 		t.Run(source, func(t *testing.T) { runUntilInterrupted(t, source, want) })
 	}

@@ -19,6 +19,7 @@ import (
 	"github.com/kafkasync/kafkasync/internal/store"
 	"github.com/kafkasync/kafkasync/internal/store/opensearch"
 	"github.com/kafkasync/kafkasync/internal/store/storetest"
+	"github.com/kafkasync/kafkasync/internal/tier"
 )
 
 func TestMain(m *testing.M) { devtest.Main(m) }
@@ -112,6 +113,7 @@ func (e engine) finds(t *testing.T, want ...string) {
 }
 
 func TestItIsATarget(t *testing.T) {
+	tier.Set(t, tier.Smoke)
 	storetest.Run(t, func(t *testing.T) store.Target {
 		// The documents of the suite have fields of any type, which the engine is not to guess.
 		return open(t, `{"mappings": {"dynamic": false}}`).Target()

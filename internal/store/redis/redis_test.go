@@ -16,6 +16,7 @@ import (
 	"github.com/kafkasync/kafkasync/internal/store"
 	"github.com/kafkasync/kafkasync/internal/store/redis"
 	"github.com/kafkasync/kafkasync/internal/store/storetest"
+	"github.com/kafkasync/kafkasync/internal/tier"
 )
 
 func TestMain(m *testing.M) { devtest.Main(m) }
@@ -70,6 +71,7 @@ func fixedBy(t *testing.T, err error, fix string) {
 }
 
 func TestItIsATarget(t *testing.T) {
+	tier.Set(t, tier.Smoke)
 	storetest.Run(t, func(t *testing.T) store.Target {
 		target, err := redis.New(redis.Config{URL: devtest.Redis(t).URL(), Prefix: devtest.Topic(t) + ":"})
 		must(t, err)

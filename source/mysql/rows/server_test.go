@@ -39,7 +39,7 @@ func wantRows(t *testing.T, got []string, want ...string) {
 // oldMariaDB has rows compressed, and times as they were before 10.1.
 func oldMariaDB(t *testing.T) *rowLog {
 	t.Helper()
-	devtest.MariaDB(t) // installs it
+	devtest.Need(t, devstack.ComponentMariaDB)
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	defer cancel()
 	server, err := devstack.StartMariaDB(ctx, devstack.MySQLConfig{Settings: map[string]string{

@@ -9,6 +9,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/kafkasync/kafkasync/internal/tier"
 	"github.com/kafkasync/kafkasync/source"
 	"github.com/kafkasync/kafkasync/source/mysql/internal/rowstest"
 )
@@ -29,6 +30,7 @@ func (r *rowLog) clarify(t testing.TB, table string, info *TableInfo) {
 
 // TestEveryTypeIsReadAsTheContractSays reads a table with a column for each type. Each row has a value in one of them.
 func TestEveryTypeIsReadAsTheContractSays(t *testing.T) {
+	tier.Set(t, tier.Smoke)
 	servers(t, func(t *testing.T, r *rowLog) {
 		kinds := slices.DeleteFunc(rowstest.Types(), func(k rowstest.Type) bool { return k.Only != "" && k.Only != r.server.Flavour() })
 		columns, inserts, prints, samples := []string{"id int PRIMARY KEY"}, []string{}, []string{}, []sampleOf{}

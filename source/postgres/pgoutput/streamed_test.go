@@ -12,6 +12,7 @@ import (
 	"github.com/jackc/pgx/v5/pgtype"
 
 	"github.com/kafkasync/kafkasync/internal/patch"
+	"github.com/kafkasync/kafkasync/internal/tier"
 	"github.com/kafkasync/kafkasync/source"
 )
 
@@ -122,6 +123,7 @@ func TestAStreamedTransactionIsReadWhenItCommits(t *testing.T) {
 }
 
 func TestPlantedBugOfStreamsIsCaught(t *testing.T) {
+	tier.Set(t, tier.Soak)
 	patch.Breaks(t, "testdata/kept_savepoint.patch", []string{"."}, "TestAStreamedTransactionIsReadWhenItCommits")
 }
 

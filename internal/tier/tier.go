@@ -1,0 +1,85 @@
+// Package tier sorts tests by what they cost, so that a run can select some of them.
+//
+// A test that needs no server declares nothing, and is part of every run. A test that gets a server from package devtest is in
+// Integration, unless it declares another tier in its first line:
+//
+//	tier.Set(t, tier.Outage)
+//
+// The environment variable TEST_TIERS selects tiers, for example "smoke,outage". Without the variable, go test runs all tiers;
+// with -short, none.
+package tier
+
+import (
+	"fmt"
+	"os"
+	"slices"
+	"strings"
+	"sync"
+	"testing"
+)
+
+// Variable is the environment variable that selects tiers.
+const Variable = "TEST_TIERS"
+
+// Tier is a class of tests.
+type Tier string
+
+// The tiers. CI runs all but Soak on every change.
+const (
+	// Smoke is the part of the real-server tests that make test runs: conformance suites, type tables, a kill and a store on each
+	// database. Together with the unit tests, the tier has a budget of 600 CPU seconds.
+	Smoke Tier = "smoke"
+	// Integration holds the other tests against real servers, and the planted bugs that are quick to find.
+	Integration Tier = "integration"
+	// Outage tests kill, silence or replace servers, and mostly wait for timeouts.
+	Outage Tier = "outage"
+	// Delivery tests what is shipped beside the program: packages, manifests, the demo, the examples, the test servers.
+	Delivery Tier = "delivery"
+	// Soak repeats what other tests do once: many faults, millions of rows, the slower planted bugs. It runs nightly.
+	Soak Tier = "soak"
+)
+
+var declared sync.Map //nolint:gochecknoglobals // the names of the running tests that are in a selected tier; testing.TB holds no values
+
+// Set puts a test and its subtests into a tier, and skips the test unless the run selects the tier.
+func Set(t testing.TB, tier Tier) {
+	t.Helper()
+	if testing.Short() {
+		t.Skipf("-short leaves out the tier %s", tier)
+	}
+	selected, err := selects(os.Getenv(Variable), tier)
+	if err != nil {
+		t.Fatal(err)
+	}
+	if !selected {
+		t.Skipf("%s leaves out the tier %s", Variable, tier)
+	}
+	declared.Store(t.Name(), tier)
+	t.Cleanup(func() { declared.Delete(t.Name()) })
+}
+
+// Default is Set for helpers. It does nothing if the test or one of its parents has a tier already.
+func Default(t testing.TB, tier Tier) {
+	t.Helper()
+	for name := t.Name(); name != ""; name = name[:max(strings.LastIndexByte(name, '/'), 0)] {
+		if _, ok := declared.Load(name); ok {
+			return
+		}
+	}
+	Set(t, tier)
+}
+
+// selects reports whether a value of TEST_TIERS includes a tier. A misspelled name is an error: it would skip tests silently.
+func selects(list string, tier Tier) (bool, error) {
+	if list == "" {
+		return true, nil
+	}
+	all := []Tier{Smoke, Integration, Outage, Delivery, Soak}
+	names := strings.Split(list, ",")
+	for _, name := range names {
+		if !slices.Contains(all, Tier(name)) {
+			return false, fmt.Errorf("%s: unknown tier %q, want some of %s, separated by commas", Variable, name, all)
+		}
+	}
+	return slices.Contains(names, string(tier)), nil
+}
