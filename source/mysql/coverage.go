@@ -65,13 +65,13 @@ type coverage struct {
 	registered map[string]source.Coverage
 }
 
-// newCoverage compares the register with the existing tables. end is where the log ended before they were listed.
-func (s *Source) newCoverage(memory source.Memory, catalog lookup, from source.Position, tables []string, end place) *coverage {
+// newCoverage compares the register with the existing tables.
+func (s *Source) newCoverage(memory source.Memory, catalog lookup, from source.Position, l *listing) *coverage {
 	c := &coverage{
-		memory: memory, selector: s.selector, catalog: catalog, log: s.log, omitted: &s.omitted, from: from, unregistered: map[string]bool{}, target: end,
-		listed: slices.Clone(tables), skips: s.skips, readable: map[string]bool{}, noted: map[string]source.Gap{}, warned: s.warned, former: s.former,
+		memory: memory, selector: s.selector, catalog: catalog, log: s.log, omitted: &s.omitted, from: from, unregistered: map[string]bool{}, target: l.end,
+		listed: slices.Clone(l.tables), skips: s.skips, readable: map[string]bool{}, noted: map[string]source.Gap{}, warned: s.warned, former: s.former,
 	}
-	for _, table := range tables {
+	for _, table := range l.tables {
 		if !c.knows(table) {
 			c.unregistered[table] = false
 		}
@@ -166,12 +166,6 @@ func (c *coverage) reached(ctx context.Context, at place) error {
 	return c.join(ctx, tables, c.from, causeLate)
 }
 
-// listing holds the captured tables that the server showed, and where its log ended after that.
-type listing struct {
-	tables []string
-	end    place
-}
-
 // regains reports whether a listing shows a table that is left out, and was not in the listing before: our user may have got the
 // right to see it.
 func (c *coverage) regains(l *listing) bool {
@@ -185,6 +179,8 @@ func (c *coverage) regains(l *listing) bool {
 // discover registers the tables that are new in a listing once the stream has reached its end. The log does not show
 // them if our user got the right to see them after the stream began.
 func (c *coverage) discover(ctx context.Context, l *listing, at place) error {
+	// A GTID that was owned at an earlier listing and is neither owned nor executed now was rolled back: the binlog will never have it.
+	c.target.set = c.target.set.Intersect(l.end.set)
 	removed := c.removed
 	c.removed = nil
 	if len(removed) > maxKnown { // not all were noted: the next listing will do

@@ -48,6 +48,44 @@ func TestTheServerIsWatchedWhileItsTablesAreListed(t *testing.T) {
 	<-made
 }
 
+// MySQL lists a new table a moment before the GTID of its CREATE TABLE is in gtid_executed. No statement can stop a commit there, so the test
+// builds the same state: one session owns a GTID, and another one creates the table outside the binlog.
+func TestATableThatIsListedBeforeItsGTIDIsExecutedHasNoGap(t *testing.T) {
+	t.Parallel()
+	server := ownServer(t, "MySQL", nil)
+	const create = "CREATE TABLE made (id int PRIMARY KEY); INSERT INTO made VALUES (1)"
+	listedEarly := func(t *testing.T, id string) (p *tape, owner, unlogged *database) {
+		owner = newDatabase(t, server, "CREATE TABLE t (id int PRIMARY KEY)")
+		wanted := columns{"t": nil, "made": nil}
+		p = owner.begin(t, wanted)
+		if err := p.stream.Close(); err != nil {
+			t.Fatal(err)
+		}
+		unlogged = &database{server: server, name: owner.name}
+		unlogged.connect(t)
+		owner.run(t, "INSERT INTO t VALUES (1)", "SET gtid_next = '"+id+"'")
+		unlogged.run(t, "SET sql_log_bin = 0", create)
+		p = owner.reopen(t, wanted, p.pos, p.memory) // lists the tables
+		p.wants(t, "t c id=1")                       // reaches gtid_executed
+		p.wantGaps(t)
+		return p, owner, unlogged
+	}
+	t.Run("the statement is committed", func(t *testing.T) {
+		p, owner, unlogged := listedEarly(t, "3e11fa47-71ca-11e1-9e33-c80aa9429562:1")
+		unlogged.run(t, "DROP TABLE made")
+		owner.run(t, "CREATE TABLE made (id int PRIMARY KEY)", "SET gtid_next = AUTOMATIC", "INSERT INTO made VALUES (1)")
+		p.wants(t, "made c id=1")
+		p.wantCovered(t, "made", "t")
+		p.wantGaps(t)
+	})
+	t.Run("the GTID is rolled back", func(t *testing.T) {
+		p, owner, _ := listedEarly(t, "3e11fa47-71ca-11e1-9e33-c80aa9429562:2")
+		owner.run(t, "ROLLBACK", "SET gtid_next = AUTOMATIC")
+		p.readUntil(t, func() bool { return slices.Equal(p.covered(), []string{"made", "t"}) })
+		p.wantGaps(t, "made")
+	})
+}
+
 // readUntil reads on until done returns true, also while no change comes.
 func (p *tape) readUntil(t *testing.T, done func() bool) {
 	t.Helper()

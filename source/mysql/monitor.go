@@ -279,15 +279,11 @@ func (m *monitor) list(ctx context.Context) error {
 		return err
 	}
 	defer c.close()
-	tables, err := m.server.source.captured(ctx, c)
+	l, err := m.server.source.list(ctx, c)
 	if err != nil {
 		return err
 	}
-	end, err := c.end(ctx, m.server.source.mariaDB())
-	if err != nil {
-		return err
-	}
-	m.listing.Store(&listing{tables, end})
+	m.listing.Store(l)
 	signal(m.listed)
 	return nil
 }

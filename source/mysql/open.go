@@ -42,10 +42,6 @@ func (s *Source) open(ctx context.Context, at place, memory source.Memory) (*str
 		}
 	}
 	defer c.close()
-	end, err := c.end(ctx, s.mariaDB())
-	if err != nil {
-		return nil, err
-	}
 	r, err := c.role(ctx, s.mariaDB())
 	if err != nil {
 		return nil, err
@@ -56,7 +52,7 @@ func (s *Source) open(ctx context.Context, at place, memory source.Memory) (*str
 	if err := s.requireWhole(ctx, c, memory, at); err != nil {
 		return nil, err
 	}
-	tables, err := s.captured(ctx, c)
+	listed, err := s.list(ctx, c)
 	if err != nil {
 		return nil, err
 	}
@@ -68,7 +64,7 @@ func (s *Source) open(ctx context.Context, at place, memory source.Memory) (*str
 	if err != nil {
 		return nil, err
 	}
-	register := s.newCoverage(memory, lookup{s, c.server}, at.position(), tables, end)
+	register := s.newCoverage(memory, lookup{s, c.server}, at.position(), listed)
 	st := s.newStream(c.server, d, at, register, r.semiSync)
 	st.journal.moved = at.position() != position.position() // the next start must not meet the former one again
 	err = register.begin(ctx, at)
@@ -77,7 +73,7 @@ func (s *Source) open(ctx context.Context, at place, memory source.Memory) (*str
 		d.close()
 		return nil, err
 	}
-	tables = slices.DeleteFunc(tables, func(table string) bool { return register.omits(table) })
+	tables := slices.DeleteFunc(listed.tables, func(table string) bool { return register.omits(table) })
 	s.tables.Store(&tables)
 	s.reads.Store(&c.server)
 	s.lostAt = ""
