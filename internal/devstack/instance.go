@@ -64,6 +64,9 @@ func (i *instance) kill() error {
 
 // close stops the process and the guard, which removes a temporary folder.
 func (i *instance) close(sig syscall.Signal) error {
+	if i.guard == nil { // the server belongs to a Share
+		return nil
+	}
 	return errors.Join(i.end(sig), i.guard.close())
 }
 

@@ -1,8 +1,8 @@
 // Package devtest provides tests with the real servers of package devstack: one of
 // each kind and version per test process, started by the first test that needs it,
-// and stopped with the process.
+// and stopped with the process. Under make test, processes also share the servers of a devstack.Share.
 //
-// Tests in one process do not interfere, because each gets databases and topics of its
+// Tests do not interfere, because each gets databases and topics of its
 // own. A test that asks for a server is in tier.Integration, unless it has declared another tier.
 package devtest
 
@@ -196,13 +196,11 @@ func MariaDB(t testing.TB) *devstack.MySQL {
 	}, devstack.ComponentMariaDB)
 }
 
-// Kafka returns the process's Kafka, which creates a topic when a record is written to it.
+// Kafka returns the process's Kafka, which creates a topic when a record is written to it. A test that stops its broker must start its
+// own one with devstack.StartKafka.
 func Kafka(t testing.TB) *devstack.Kafka {
 	t.Helper()
-	return kafka.get(t, func(ctx context.Context) (*devstack.Kafka, error) {
-		// Only Java's first compiler: the server starts faster, and tests are too short to gain from the second one.
-		return devstack.StartKafka(ctx, devstack.KafkaConfig{})
-	}, devstack.ComponentKafka)
+	return kafka.get(t, devstack.SharedKafka, devstack.ComponentKafka)
 }
 
 // elasticsearchVariable is the environment variable with a version of Elasticsearch that takes the place of OpenSearch: "7.17", "8.15" or "9.1".
@@ -216,13 +214,13 @@ func OpenSearch(t testing.TB) *devstack.OpenSearch {
 			return devstack.StartElasticsearch(ctx, version)
 		}, devstack.ElasticsearchVersion(version))
 	}
-	return search.get(t, devstack.StartOpenSearch, devstack.ComponentOpenSearch)
+	return search.get(t, devstack.SharedOpenSearch, devstack.ComponentOpenSearch)
 }
 
 // Registry returns the process's schema registry. Each test uses subjects of its own, such as those that begin with Topic.
 func Registry(t testing.TB) *devstack.Registry {
 	t.Helper()
-	return registry.get(t, devstack.StartRegistry, devstack.ComponentRegistry)
+	return registry.get(t, devstack.SharedRegistry, devstack.ComponentRegistry)
 }
 
 // Redis returns the process's Redis. Each test uses keys of its own, such as those that begin with Topic. A test that stops, configures or
@@ -288,11 +286,11 @@ func create(t testing.TB, server interface {
 	return name
 }
 
-// Topic returns a name for a topic, or a prefix for several, that no other test of this
-// process uses. It does not create the topic.
+// Topic returns a name for a topic, or a prefix for several, that no other test uses,
+// in any process. It does not create the topic.
 func Topic(t testing.TB) string {
 	t.Helper()
-	return fmt.Sprintf("t%d-%.100s", serial.Add(1), strings.ReplaceAll(label(t), "_", "-"))
+	return fmt.Sprintf("t%d-%.90s-%d", serial.Add(1), strings.ReplaceAll(label(t), "_", "-"), os.Getpid())
 }
 
 // Address returns a loopback address at which nothing listens, and which no other test gets, also none of another process.

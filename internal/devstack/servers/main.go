@@ -3,6 +3,8 @@
 //
 // It writes a kafkasync.yaml for them, and prints commands to try. It overwrites only
 // files that it has written itself, and leaves no data behind.
+//
+// With -share it runs the tests of `make test` instead, and starts the servers that their processes share.
 package main
 
 import (
@@ -37,12 +39,15 @@ func run(ctx context.Context, args []string, out io.Writer) (err error) {
 	dir := flags.String("dir", ".", "write kafkasync.yaml into this `folder`")
 	source := flags.String("source", "postgres", "start this kind of `database`: postgres, mysql or mariadb")
 	install := flags.Bool("install", false, "only install the servers of the tests")
+	share := flags.String("share", "", "run the command after the flags; its test processes share these `servers`: kafka,opensearch,registry")
 	if err := flags.Parse(args); err != nil {
 		return err
 	}
-	if *install { // in the order in which the tests need them
-		return devstack.Install(ctx, out, devstack.ComponentPostgres, devstack.ComponentKafka, devstack.ComponentMySQL, devstack.ComponentMariaDB,
-			devstack.PostgresVersion("18"))
+	if *install {
+		return installForTests(ctx, out)
+	}
+	if *share != "" {
+		return runShared(ctx, *share, flags.Args(), out)
 	}
 	kind, err := kindOf(*source)
 	if err != nil {

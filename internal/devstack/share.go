@@ -1,0 +1,175 @@
+package devstack
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"net"
+	"net/http"
+	"os"
+	"strings"
+	"sync"
+	"time"
+)
+
+// ShareVariable is the environment variable with the URL of a Share.
+const ShareVariable = "DEVTEST_SHARE"
+
+// Share starts each server once for all test processes of a run, when the first one asks for it. It knows the servers that run on Java, whose
+// start takes many CPU seconds. Databases are not shared: they start in a moment, and a test would read the binlog or WAL of all others.
+type Share struct {
+	servers map[Component]*sharedServer
+	http    *http.Server
+	url     string
+	cancel  context.CancelFunc
+}
+
+type sharedServer struct {
+	once    sync.Once
+	address sharedAddress
+	close   func() error // nil unless the server has started
+	err     error
+}
+
+// sharedAddress is the answer of a Share.
+type sharedAddress struct {
+	Dir  string
+	Port int
+}
+
+// StartShare listens for requests for these servers until Close.
+func StartShare(ctx context.Context, components ...Component) (*Share, error) {
+	s := &Share{servers: map[Component]*sharedServer{}}
+	for _, c := range components {
+		if c != ComponentKafka && c != ComponentOpenSearch && c != ComponentRegistry {
+			return nil, fmt.Errorf("sharing %s: want %s, %s or %s", c, ComponentKafka, ComponentOpenSearch, ComponentRegistry)
+		}
+		s.servers[c] = &sharedServer{}
+	}
+	listener, err := new(net.ListenConfig).Listen(ctx, "tcp", loopback(0))
+	if err != nil {
+		return nil, fmt.Errorf("sharing servers: %w", err)
+	}
+	ctx, s.cancel = context.WithCancel(ctx)
+	s.url = "http://" + listener.Addr().String()
+	s.http = &http.Server{ReadHeaderTimeout: time.Minute, Handler: http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		s.answer(ctx, w, Component(strings.TrimPrefix(r.URL.Path, "/"))) // not the request's context: others wait for the same start
+	})}
+	go func() { _ = s.http.Serve(listener) }() // ends with Close
+	return s, nil
+}
+
+// URL returns the value for ShareVariable.
+func (s *Share) URL() string { return s.url }
+
+func (s *Share) answer(ctx context.Context, w http.ResponseWriter, c Component) {
+	server, ok := s.servers[c]
+	if !ok {
+		w.WriteHeader(http.StatusNotFound)
+		return
+	}
+	server.once.Do(func() { server.err = server.start(ctx, c) })
+	if server.err != nil {
+		http.Error(w, server.err.Error(), http.StatusInternalServerError)
+		return
+	}
+	_ = json.NewEncoder(w).Encode(server.address) // the client reports a broken connection
+}
+
+func (s *sharedServer) start(ctx context.Context, c Component) error {
+	if err := Install(ctx, os.Stderr, c); err != nil {
+		return err
+	}
+	switch c {
+	case ComponentKafka:
+		k, err := StartKafka(ctx, KafkaConfig{})
+		if err != nil {
+			return err
+		}
+		s.address, s.close = sharedAddress{k.dir, k.port}, k.Close
+	case ComponentOpenSearch:
+		o, err := StartOpenSearch(ctx)
+		if err != nil {
+			return err
+		}
+		s.address, s.close = sharedAddress{o.dir, o.port}, o.Close
+	default:
+		r, err := StartRegistry(ctx)
+		if err != nil {
+			return err
+		}
+		s.address, s.close = sharedAddress{r.dir, r.port}, r.Close
+	}
+	return nil
+}
+
+// Close stops the servers.
+func (s *Share) Close() error {
+	s.cancel()
+	err := s.http.Close()
+	for _, server := range s.servers {
+		server.once.Do(func() { server.err = net.ErrClosed }) // waits for a start in progress
+		if server.close != nil {
+			err = errors.Join(err, server.close())
+		}
+	}
+	return err
+}
+
+// askShare returns a server of the Share that the environment names. The instance has no process: stopping it does nothing. It is nil if
+// there is no Share, or the Share does not have the component.
+func askShare(ctx context.Context, c Component) (_ *instance, port int, err error) {
+	url := os.Getenv(ShareVariable)
+	if url == "" {
+		return nil, 0, nil
+	}
+	request, err := http.NewRequestWithContext(ctx, http.MethodGet, url+"/"+string(c), nil)
+	if err != nil {
+		return nil, 0, fmt.Errorf("%s: %w", ShareVariable, err)
+	}
+	response, err := http.DefaultClient.Do(request)
+	if err != nil {
+		return nil, 0, fmt.Errorf("asking for the shared %s: %w", c, err)
+	}
+	body, err := io.ReadAll(response.Body)
+	if err = errors.Join(err, response.Body.Close()); err != nil {
+		return nil, 0, fmt.Errorf("asking for the shared %s: %w", c, err)
+	}
+	if response.StatusCode == http.StatusNotFound {
+		return nil, 0, nil
+	}
+	var address sharedAddress
+	if response.StatusCode != http.StatusOK || json.Unmarshal(body, &address) != nil {
+		return nil, 0, fmt.Errorf("asking for the shared %s: %s", c, body)
+	}
+	return &instance{name: string(c), dir: address.Dir}, address.Port, nil
+}
+
+// SharedKafka returns the Kafka of the run's Share, or else starts one with the default settings.
+func SharedKafka(ctx context.Context) (*Kafka, error) {
+	inst, port, err := askShare(ctx, ComponentKafka)
+	if inst == nil && err == nil {
+		return StartKafka(ctx, KafkaConfig{})
+	}
+	return &Kafka{instance: inst, port: port}, err
+}
+
+// SharedOpenSearch returns the OpenSearch of the run's Share, or else starts one.
+func SharedOpenSearch(ctx context.Context) (*OpenSearch, error) {
+	inst, port, err := askShare(ctx, ComponentOpenSearch)
+	if inst == nil && err == nil {
+		return StartOpenSearch(ctx)
+	}
+	return &OpenSearch{instance: inst, port: port}, err
+}
+
+// SharedRegistry returns the schema registry of the run's Share, or else starts one.
+func SharedRegistry(ctx context.Context) (*Registry, error) {
+	inst, port, err := askShare(ctx, ComponentRegistry)
+	if inst == nil && err == nil {
+		return StartRegistry(ctx)
+	}
+	return &Registry{instance: inst, port: port}, err
+}
