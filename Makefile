@@ -17,8 +17,12 @@ LIMIT       := 15m
 TIERS       ?= smoke
 # The longest packages first, or they would run alone at the end.
 PACKAGES    ?= ./e2e ./source/mysql ./source/postgres ./delayer ./consumer ./sink/kafka ./...
+# The servers that start once for all packages.
+SHARED      ?= kafka,opensearch,registry
 ARCHS       ?= amd64 arm64
 export CGO_ENABLED := 1
+# By default a program built with -race sleeps for a second before it exits, and the tests run hundreds of commands.
+export GORACE := atexit_sleep_ms=0
 .DEFAULT_GOAL := help
 .PHONY: help all build package try-packages demo page test test-all soak chaos chaos-consumers short lint fmt bench servers fuzz versions
 
@@ -40,14 +44,15 @@ demo: build ## The whole system on this machine, in a minute or two
 	bin/kafkasync demo
 
 test: ## The unit tests and a smoke test of each real server; TIERS=integration,outage,delivery selects others, RACE=-race adds the race detector
-	@# The servers are installed while the tests are compiled; a test that needs one waits for it, or installs it.
+	go build $(RACE) -ldflags='-s -w' -o bin/servers ./internal/devstack/servers
 	@# Without go vet, which is part of make lint.
-	go build -o bin/servers ./internal/devstack/servers && { bin/servers -install & } && \
-	TEST_TIERS=$(TIERS) DEVTEST_LIMIT=$(LIMIT) go test $(RACE) -vet=off -shuffle=on -p 3 -parallel 4 -timeout 60m $(PACKAGES)
+	TEST_TIERS=$(TIERS) DEVTEST_LIMIT=$(LIMIT) bin/servers -share $(SHARED) \
+		go test $(RACE) -vet=off -shuffle=on -p 3 -parallel 4 -timeout 60m $(PACKAGES)
 	$(if $(findstring delivery,$(TIERS)),cd examples && go test -vet=off -shuffle=on -timeout 10m ./...)
 
 test-all: ## What a change has to pass, beside make lint: all tiers but soak
-	$(MAKE) test TIERS=smoke,integration,outage,delivery
+	@# A Kafka for each package: a node polls all consumer groups of its broker, and a full run leaves hundreds.
+	$(MAKE) test TIERS=smoke,integration,outage,delivery SHARED=opensearch,registry
 
 soak: ## The tier soak, and the long variants of other tests: 100 kills, 5 million rows in one transaction, 100 restarts, 20 failovers, Kafka away for long
 	TEST_TIERS=soak go test -race -count=1 -timeout 90m ./...

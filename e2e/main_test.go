@@ -94,7 +94,7 @@ func binary(t testing.TB, f flavour) string {
 	if built {
 		return path
 	}
-	args := []string{"build", "-o", path, fmt.Sprintf("-race=%t", f.race)}
+	args := []string{"build", "-ldflags=-s -w", "-o", path, fmt.Sprintf("-race=%t", f.race)}
 	if f.patches != "" {
 		args = append(args, patch.Overlay(t, strings.Fields(f.patches)...))
 	}

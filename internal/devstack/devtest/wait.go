@@ -13,8 +13,6 @@ import (
 // ends the process, which would show neither the answer nor the logs.
 func Eventually(t testing.TB, limit time.Duration, ask func() (problem string)) {
 	t.Helper()
-	tick := time.NewTicker(20 * time.Millisecond)
-	defer tick.Stop()
 	began := time.Now()
 	for last, counted := began, time.Duration(0); ; {
 		problem := ask()
@@ -26,8 +24,14 @@ func Eventually(t testing.TB, limit time.Duration, ask func() (problem string)) 
 		if last = time.Now(); counted > limit || nearLimit(t) {
 			t.Fatalf("after %s: %s", time.Since(began).Round(time.Second), problem)
 		}
-		<-tick.C
+		<-time.After(pollPause(time.Since(began)))
 	}
+}
+
+// pollPause grows with the wait. A poll often costs a connection and a query, and a test that waits out a one-minute timeout would
+// otherwise keep a core busy.
+func pollPause(waited time.Duration) time.Duration {
+	return min(max(waited/20, 20*time.Millisecond), 250*time.Millisecond)
 }
 
 // slowness returns how many times longer everything may take, given the text of /proc/loadavg.
