@@ -15,8 +15,8 @@ import (
 
 // linter is what knows one kind of file.
 type linter struct {
-	file string // below the root
-	also string // another file of the kind; "" if there is none
+	file string   // below the root
+	also []string // other files of the kind
 	line []string
 	env  []string
 	// silent linters print only problems. They exit with 0 even after an unknown key, so any output is a failure.
@@ -72,21 +72,22 @@ func linters(t *testing.T) map[string]linter {
 		storesManifests = "deploy/kubernetes/stores.yaml"
 		storesUnit      = "deploy/systemd/kafkasync-stores.service"
 	)
+	workflows := []string{".github/workflows/ci.yml", ".github/workflows/nightly.yml", ".github/workflows/make.yml"}
 	tools := []string{"go", "-C", filepath.Join(root, "deploy", "lint")}
 	return map[string]linter{
-		"actionlint": {file: workflow, line: []string{actionlint, "-shellcheck", shellcheck}},
+		"actionlint": {file: workflow, also: workflows, line: []string{actionlint, "-shellcheck", shellcheck}},
 		"hadolint":   {file: "Dockerfile", line: []string{program("hadolint"), "--failure-threshold", "style"}},
 		"compose": {
 			file: "compose.yaml", line: append(tools[:3:3], "run", "."),
 			env: []string{"POSTGRES_PASSWORD=x", "CDC_PASSWORD=y", "KAFKASYNC_TOKEN=z"},
 		},
-		"kubernetes-validate": {file: manifests, also: storesManifests, line: []string{program("kubernetes-validate"), "--strict", "--quiet"}},
+		"kubernetes-validate": {file: manifests, also: []string{storesManifests}, line: []string{program("kubernetes-validate"), "--strict", "--quiet"}},
 		// A tag stands for one image, so nothing is pulled again; logs are no reason to end a node.
-		"kube-score": {file: manifests, also: storesManifests, line: append(tools[:3:3], "tool", "kube-score", "score", "--kubernetes-version", "v1.37",
+		"kube-score": {file: manifests, also: []string{storesManifests}, line: append(tools[:3:3], "tool", "kube-score", "score", "--kubernetes-version", "v1.37",
 			"--ignore-container-cpu-limit", "--ignore-test", "container-image-pull-policy",
 			"--ignore-test", "container-ephemeral-storage-request-and-limit")},
-		"systemd-analyze verify":   {file: unit, also: storesUnit, line: []string{"systemd-analyze", "verify", "--man=no"}, silent: true},
-		"systemd-analyze security": {file: unit, also: storesUnit, line: []string{"systemd-analyze", "security", "--no-pager", "--offline=true", "--threshold=20"}},
+		"systemd-analyze verify":   {file: unit, also: []string{storesUnit}, line: []string{"systemd-analyze", "verify", "--man=no"}, silent: true},
+		"systemd-analyze security": {file: unit, also: []string{storesUnit}, line: []string{"systemd-analyze", "security", "--no-pager", "--offline=true", "--threshold=20"}},
 	}
 }
 
@@ -113,7 +114,7 @@ func TestTheLintersHaveNoObjection(t *testing.T) {
 	tier.Set(t, tier.Delivery)
 	for name, l := range linters(t) {
 		t.Run(name, func(t *testing.T) {
-			for ; l.file != ""; l.file, l.also = l.also, "" {
+			for _, l.file = range append([]string{l.file}, l.also...) {
 				if said := l.object(t, l.text(t)); said != "" {
 					t.Errorf("%s: got %s", l.file, said)
 				}

@@ -18,7 +18,7 @@ jobs:
     # As in the Dockerfile: the program runs on no glibc that is older than the one it was linked with.
     container: golang:1.26-bookworm
     steps:
-      - uses: actions/checkout@v4
+      - uses: actions/checkout@v7
       - name: See that the manifests and the changelog name this release
         run: |
           grep -Fx "## $RELEASE" CHANGELOG.md
@@ -33,7 +33,7 @@ jobs:
           make package
           bin/kafkasync-amd64 --version | grep -Ex "kafkasync +$RELEASE"
           cd dist && sha256sum kafkasync_* >checksums.txt
-      - uses: actions/upload-artifact@v4
+      - uses: actions/upload-artifact@v7
         with: {name: packages, path: dist, if-no-files-found: error}
 
   # Each processor builds its own image: the C code would take very long under emulation.
@@ -51,7 +51,7 @@ jobs:
     env:
       ARCH: ${{ matrix.arch }}
     steps:
-      - uses: actions/checkout@v4
+      - uses: actions/checkout@v7
       - name: Build the image
         run: |
           docker build --build-arg RELEASE --tag "$IMAGE:$RELEASE-$ARCH" .
@@ -72,8 +72,8 @@ jobs:
     env:
       GH_TOKEN: ${{ github.token }}
     steps:
-      - uses: actions/checkout@v4
-      - uses: actions/download-artifact@v4
+      - uses: actions/checkout@v7
+      - uses: actions/download-artifact@v8
         with: {name: packages, path: dist}
       - name: Give the images one name
         run: |

@@ -1,0 +1,47 @@
+# Runs make on a Debian, from which the tests install their servers. ci.yml and nightly.yml call this workflow.
+name: make
+
+on:
+  workflow_call:
+    inputs:
+      arguments:
+        description: The targets and variables for make
+        type: string
+        required: true
+      minutes:
+        description: The timeout of the job
+        type: number
+        required: true
+
+permissions:
+  contents: read
+
+jobs:
+  make:
+    runs-on: ubuntu-24.04
+    timeout-minutes: ${{ inputs.minutes }}
+    container:
+      image: golang:1.26-bookworm
+      # An init process reaps the children of killed servers, and Postgres needs more than Docker's 64 MB of shared memory.
+      options: --init --shm-size=1g
+    steps:
+      - uses: actions/checkout@v7
+        with: {persist-credentials: false}
+      - uses: mamba-org/setup-micromamba@v3 # for OpenSearch and some versions of Postgres
+        with: {init-shell: none}
+      - uses: actions/cache@v6
+        with:
+          path: |
+            /go/pkg/mod
+            ~/.cache/go-build
+          key: go ${{ inputs.arguments }} ${{ hashFiles('**/go.sum') }}
+          restore-keys: go ${{ inputs.arguments }}
+      - name: Run make
+        shell: bash
+        env:
+          ARGUMENTS: ${{ inputs.arguments }}
+        run: |
+          git config --global --add safe.directory "$PWD" # the checkout belongs to another user, and Go asks git for the commit
+          apt-get update # the image has no package lists
+          read -ra arguments <<<"$ARGUMENTS"
+          make "${arguments[@]}"

@@ -1,0 +1,28 @@
+# What takes too long for each change. Together with ci.yml, this runs every tier and every planted bug.
+name: nightly
+
+on:
+  schedule:
+    - cron: "17 2 * * *"
+  workflow_dispatch:
+
+permissions:
+  contents: read
+
+jobs:
+  check:
+    strategy:
+      fail-fast: false
+      matrix:
+        arguments:
+          - soak
+          - chaos SOURCE=postgres
+          - chaos SOURCE=mysql
+          - chaos SOURCE=mariadb
+          - chaos-consumers
+          - versions
+          - fuzz
+    uses: ./.github/workflows/make.yml
+    with:
+      arguments: ${{ matrix.arguments }}
+      minutes: 300
