@@ -136,6 +136,9 @@ func mayImport() map[string][]string {
 		"internal/store/webhook":   {".", "internal/store"},
 		"internal/store/storetest": {"internal/store"},
 
+		// The table of all targets.
+		"internal/store/targets": {"internal/store", "internal/store/opensearch", "internal/store/redis", "internal/store/redstream", "internal/store/webhook"},
+
 		// Shows a topic in the terminal.
 		"internal/tail": {".", kafka},
 
@@ -169,14 +172,14 @@ func mayImport() map[string][]string {
 		"internal/store/leader":       {".", "config", "consumer", "source", "sink/kafka", "internal/api", "internal/backfill", "internal/cluster", "internal/human", "internal/pipeline", "internal/store/record", "internal/supervisor", "internal/typo", "internal/wait"},
 
 		// The configuration, the node that connects all parts, and the programs.
-		"config":                    {".", "source/mysql", "source/postgres", "sink/kafka", "internal/route", "internal/schema", "internal/store/opensearch", "internal/store/redis", "internal/store/redstream", "internal/store/webhook", "internal/typo", "github.com/goccy/go-yaml"},
+		"config":                    {".", "source/mysql", "source/postgres", "sink/kafka", "internal/route", "internal/schema", "internal/store/targets", "internal/typo", "github.com/goccy/go-yaml"},
 		"internal/node":             append(everyone, "internal/admin", "internal/backfill/raftstore", "internal/cluster", "internal/delays", "internal/status", "internal/store/leader", "internal/supervisor", "github.com/prometheus"),
 		"internal/devstack":         {pgx, gomysql, kafka, embedded},
 		"internal/devstack/devtest": {"internal/devstack", "internal/tier", pgx, kafka},
 		"internal/devstack/devfake": {embedded},
 		"internal/devstack/servers": {"internal/devstack"},
 		"internal/demo":             {".", "internal/devstack", "internal/tail", pgx, gomysql, embedded, "github.com/redis/go-redis/v9", "golang.org/x/term"},
-		"cmd/kafkasync":             append(everyone, "internal/node", "internal/store", "internal/store/query", "internal/store/opensearch", "internal/store/redis", "internal/store/redstream", "internal/store/webhook", "internal/demo", "internal/devstack", "internal/tail", "internal/rdkafka", pgx, kafka, embedded, "github.com/spf13/cobra", "golang.org/x/sys/unix", "golang.org/x/term"),
+		"cmd/kafkasync":             append(everyone, "internal/node", "internal/store", "internal/store/query", "internal/store/targets", "internal/demo", "internal/devstack", "internal/tail", "internal/rdkafka", pgx, kafka, embedded, "github.com/spf13/cobra", "golang.org/x/sys/unix", "golang.org/x/term"),
 		"deploy":                    nil,
 		"bench":                     {".", "internal/api", "internal/human", "internal/devstack", "internal/tail", pgx, gomysql, kafka, embedded},
 		"e2e":                       append(everyone, "internal/node", "internal/devstack", "internal/tail", pgx, kafka, embedded),

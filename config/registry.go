@@ -137,3 +137,12 @@ func (r *reader) storeKeys(o *object, c *Config) {
 		c.Stores, c.StoresProblem, r.problems = nil, found, r.problems[:before]
 	}
 }
+
+// address requires the key url, with one of two schemes.
+func (r *reader) address(e *object, example, plain, secure string) {
+	fix := "write its address, such as url: " + example
+	e.need("url", fix)
+	if t, ok := e.text("url"); ok && !strings.HasPrefix(t.value, plain) && !strings.HasPrefix(t.value, secure) {
+		r.report(t.at, fmt.Sprintf("%s.url begins with neither %s nor %s", e.path, plain, secure), fix)
+	}
+}

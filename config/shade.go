@@ -6,6 +6,7 @@ import (
 
 	"github.com/goccy/go-yaml/token"
 
+	"github.com/kafkasync/kafkasync/internal/store/targets"
 	"github.com/kafkasync/kafkasync/sink/kafka"
 )
 
@@ -22,13 +23,13 @@ const (
 
 func classOf(key string) class {
 	switch key {
-	case "cluster", "nodes", "tls", "kafka", "registry", "config", "topics", "pipelines", "source", "postgres", "mysql", "mariadb", "tables", "stores", "opensearch", "elasticsearch", "redis", "redstream":
+	case "cluster", "nodes", "tls", "kafka", "registry", "config", "topics", "pipelines", "source", "postgres", "mysql", "mariadb", "tables", "stores":
 		return classGroup
 	case "name", "data_dir", "id", "raft", "http", "raft_listen", "http_listen", "cert", "key", "ca",
 		"election_timeout", "listen", "brokers", "create", "partitions", "replication", "slot", "publication", "server_id",
 		"bigint", "binary", "match", "skip", "topic", "delay", "truncate", "tombstones",
-		"pipeline", "table", "index", "settings", "prefix", "backfill", "backfill_rate", "recover", "refresh", "publish",
-		"format", "subject", "schema_id", "key_format", "stream", "consumers", "namespace", "shards", "max_length":
+		"pipeline", "table", "backfill", "backfill_rate", "recover", "refresh", "publish",
+		"format", "subject", "schema_id", "key_format":
 		return classPlain
 	case "url":
 		return classURL
@@ -38,7 +39,27 @@ func classOf(key string) class {
 	if kafka.Refused(key) != "" {
 		return classPlain
 	}
-	return classSecret
+	c, _ := targetClass(key)
+	return c
+}
+
+// targetClass returns the class of a target's name or of one of its keys, and whether there is such a target or key.
+func targetClass(word string) (_ class, known bool) {
+	for _, kind := range targets.All() {
+		if kind.Name == word {
+			return classGroup, true
+		}
+		for _, key := range kind.Keys {
+			if key.Name == word && key.Type == targets.Secret {
+				return classSecret, true
+			}
+			known = known || key.Name == word
+		}
+	}
+	if known {
+		return classPlain, true
+	}
+	return classSecret, false
 }
 
 // shader walks the tokens of a file that parses, and reveals those that an excerpt may show.
@@ -275,8 +296,9 @@ func (v *view) revealProperties(text string) bool {
 // isKnown reports whether a word is a key of the configuration, also one with a secret value.
 func isKnown(word string) bool {
 	switch word {
-	case "token", "read_token", "password", "api_key":
+	case "token", "read_token", "password":
 		return true
 	}
-	return classOf(word) != classSecret
+	_, known := targetClass(word)
+	return known || classOf(word) != classSecret
 }

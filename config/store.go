@@ -3,14 +3,12 @@ package config
 import (
 	"fmt"
 	"slices"
+	"strconv"
 	"strings"
 
 	"github.com/goccy/go-yaml/token"
 
-	"github.com/kafkasync/kafkasync/internal/store/opensearch"
-	"github.com/kafkasync/kafkasync/internal/store/redis"
-	"github.com/kafkasync/kafkasync/internal/store/redstream"
-	"github.com/kafkasync/kafkasync/internal/store/webhook"
+	"github.com/kafkasync/kafkasync/internal/store/targets"
 	"github.com/kafkasync/kafkasync/internal/typo"
 )
 
@@ -21,13 +19,7 @@ type Store struct {
 	Table    string // a document for each of its rows
 	Query    string // "": the row itself
 	QueryAt  Place  // of the query's first character
-
-	// Target is the key of the target: opensearch, elasticsearch, redis, redstream or http. It says which of the following is set.
-	Target     string
-	OpenSearch opensearch.Config
-	Redis      redis.Config
-	Redstream  redstream.Config
-	HTTP       webhook.Config
+	Target   targets.Config
 }
 
 // Place is a place in the file.
@@ -55,7 +47,7 @@ func (r *reader) stores(o *object, c *Config) {
 	entries, _ := r.list(f, fix)
 	names := map[string]bool{}
 	for _, entry := range entries {
-		s := r.object(entry, "name", "pipeline", "table", "query", "opensearch", "elasticsearch", "redis", "redstream", "http")
+		s := r.object(entry, append([]string{"name", "pipeline", "table", "query"}, targets.Names()...)...)
 		var one Store
 		s.need("name", "name the store, such as name: search")
 		if t, ok := s.text("name"); ok {
@@ -80,7 +72,7 @@ func (r *reader) stores(o *object, c *Config) {
 			one.Query, one.QueryAt = t.value, r.placeOf(t)
 		}
 		r.target(s, &one)
-		if at := slices.IndexFunc(c.Stores, func(other Store) bool { return other.shares(&one) }); at >= 0 {
+		if at := slices.IndexFunc(c.Stores, func(other Store) bool { return other.Target.Overlaps(one.Target) }); at >= 0 {
 			r.report(s.at, fmt.Sprintf("the stores %s and %s write to the same place", c.Stores[at].Name, one.Name), "give each an index, a prefix or a stream of its own")
 		}
 		c.Stores = append(c.Stores, one)
@@ -103,14 +95,6 @@ func (r *reader) storePipeline(s *object, c *Config) string {
 		r.report(t.at, fmt.Sprintf("there is no pipeline %s", t.quoted), typo.Fix(t.value, names, "the pipelines are "+strings.Join(names, ", ")))
 	}
 	return t.value
-}
-
-// shares reports whether two stores would overwrite or delete each other's documents.
-func (s *Store) shares(other *Store) bool {
-	a, b, c, d := &s.Redis, &other.Redis, &s.Redstream, &other.Redstream
-	return s.OpenSearch.URL != "" && s.OpenSearch.URL == other.OpenSearch.URL && s.OpenSearch.Index == other.OpenSearch.Index ||
-		a.URL != "" && a.URL == b.URL && a.Prefix == b.Prefix ||
-		c.URL != "" && c.URL == d.URL && c.Namespace == d.Namespace && c.Stream == d.Stream
 }
 
 // placeOf returns where a text begins in the file. That of a block (| or >) begins in the next line.
@@ -138,74 +122,58 @@ func (r *reader) placeOf(t text) Place {
 
 // target reads the one target of a store.
 func (r *reader) target(s *object, one *Store) {
-	for _, key := range []string{"opensearch", "elasticsearch", "redis", "redstream", "http"} {
-		f, ok := s.get(key)
-		switch {
-		case !ok:
+	for _, kind := range targets.All() {
+		f, ok := s.get(kind.Name)
+		if !ok {
 			continue
-		case one.Target != "":
+		}
+		if one.Target.Kind != "" {
 			r.report(f.key, s.path+" names two targets", "make a store of its own for each")
 			continue
-		case key == "redis":
-			e := r.object(f, "url", "prefix", "password", "ca")
-			r.address(e, "redis://cache:6379", "redis://", "rediss://")
-			e.need("prefix", `write the beginning of the keys, such as prefix: "products:"`)
-			e.texts(map[string]*string{"url": &one.Redis.URL, "prefix": &one.Redis.Prefix, "password": &one.Redis.Password, "ca": &one.Redis.CA})
-		case key == "redstream":
-			one.Redstream = r.redstream(s, f)
-		case key == "http":
-			e := r.object(f, "url", "token", "ca")
-			r.address(e, "https://shop/documents", "http://", "https://")
-			e.texts(map[string]*string{"url": &one.HTTP.URL, "token": &one.HTTP.Token, "ca": &one.HTTP.CA})
-		default:
-			one.OpenSearch = r.openSearch(f)
 		}
-		one.Target = key
+		if query, ok := s.get("query"); ok && kind.IDsOnly {
+			r.report(query.key, fmt.Sprintf("%s has a query, but %s gets only ids: its consumers load the rows", s.path, kind.Name),
+				"remove query; for more columns in an entry, write payload: in the rule of the table")
+		}
+		one.Target.Kind = kind.Name
+		o := r.object(f, kind.KeyNames()...)
+		for _, key := range kind.Keys {
+			r.targetKey(o, key, &one.Target)
+		}
 	}
-	if one.Target == "" && !s.bad {
-		r.report(s.at, s.path+" names no target", "write opensearch: or elasticsearch: with url and index below it, redis: with url and prefix, redstream: with url, stream and consumers, or http: with url")
+	if one.Target.Kind == "" && !s.bad {
+		r.report(s.at, s.path+" names no target", "write one of "+strings.Join(targets.Names(), ", ")+", with url below it")
 	}
 }
 
-// address requires the url of a target, with one of two schemes.
-func (r *reader) address(e *object, example, plain, secure string) {
-	fix := "write its address, such as url: " + example
-	e.need("url", fix)
-	if t, ok := e.text("url"); ok && !strings.HasPrefix(t.value, plain) && !strings.HasPrefix(t.value, secure) {
-		r.report(t.at, fmt.Sprintf("%s.url begins with neither %s nor %s", e.path, plain, secure), fix)
+// targetKey validates one key of a target, and stores its value.
+func (r *reader) targetKey(o *object, key targets.Key, into *targets.Config) {
+	if key.Required {
+		o.need(key.Name, key.Fix)
 	}
-}
-
-// redstream reads the target f of the store s.
-func (r *reader) redstream(s *object, f field) (cfg redstream.Config) {
-	if query, ok := s.get("query"); ok {
-		r.report(query.key, s.path+" has a query, but redstream gets only ids: its consumers load the rows", "remove query; for more columns in an entry, write payload: in the rule of the table")
+	switch key.Type {
+	case targets.List:
+		if f, ok := o.get(key.Name); ok {
+			into.Set(key.Name, r.columns(f, key.Fix)...)
+		}
+	case targets.Number:
+		n, _ := o.number(key.Name, false)
+		if key.Max > 0 && n > key.Max {
+			t, _ := o.text(key.Name)
+			o.cannotBe(key.Name, t, fmt.Sprintf("write a whole number from 1 to %d", key.Max))
+		}
+		into.Set(key.Name, strconv.Itoa(n))
+	case targets.Text, targets.Secret:
+		t, ok := o.text(key.Name)
+		if !ok {
+			return
+		}
+		into.Set(key.Name, t.value)
+		if key.Check == nil {
+			return
+		}
+		if what, fix := key.Check(join(o.path, key.Name), t.value, t.quoted); what != "" {
+			r.report(t.at, what, fix)
+		}
 	}
-	e := r.object(f, "url", "stream", "consumers", "namespace", "shards", "max_length", "password", "ca")
-	r.address(e, "redis://127.0.0.1:6379", "redis://", "rediss://")
-	e.need("stream", "write the stream_name of its consumers, such as stream: products")
-	e.texts(map[string]*string{"url": &cfg.URL, "stream": &cfg.Stream, "namespace": &cfg.Namespace, "password": &cfg.Password, "ca": &cfg.CA})
-	const fix = "list the name of each Redstream::Consumer, such as consumers: [indexer]: an entry is deleted once all of them have read it"
-	if consumers, ok := e.need("consumers", fix); ok {
-		cfg.Consumers = r.columns(consumers, fix)
-	}
-	cfg.MaxLength, _ = e.number("max_length", false)
-	if cfg.Shards, _ = e.number("shards", false); cfg.Shards > redstream.MostShards {
-		t, _ := e.text("shards")
-		e.cannotBe("shards", t, fmt.Sprintf("write a whole number from 1 to %d", redstream.MostShards))
-	}
-	return cfg
-}
-
-func (r *reader) openSearch(f field) (cfg opensearch.Config) {
-	e := r.object(f, "url", "index", "settings", "username", "password", "api_key", "ca")
-	r.address(e, "https://search:9200", "http://", "https://")
-	e.need("index", "name the index that is searched, such as index: products")
-	e.texts(map[string]*string{
-		"url": &cfg.URL, "index": &cfg.Index, "settings": &cfg.Settings, "username": &cfg.Username, "password": &cfg.Password, "api_key": &cfg.APIKey, "ca": &cfg.CA,
-	})
-	if t, ok := e.text("index"); ok && (t.value != strings.ToLower(t.value) || strings.ContainsAny(t.value, `\/*?"<>| ,#:`) || strings.IndexAny(t.value, "-_+.") == 0) {
-		r.report(t.at, fmt.Sprintf("the search engine takes no index %s", t.quoted), "use lower case, without blanks and \\/*?\"<>|,#: and not -, _, + or . at the beginning")
-	}
-	return cfg
 }

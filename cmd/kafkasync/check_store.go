@@ -61,9 +61,9 @@ func checkStore(ctx context.Context, one *openStore) (found []kafkasync.Finding)
 	case err != nil:
 		return append(found, kafkasync.FindingOf("S03", err))
 	case trial.Body == nil:
-		return append(found, passed("S03", one.Target+" answers"))
+		return append(found, passed("S03", one.Target.Kind+" answers"))
 	}
-	return append(found, passed("S03", one.Target+" answers, and takes the document "+trial.ID))
+	return append(found, passed("S03", one.Target.Kind+" answers, and takes the document "+trial.ID))
 }
 
 // checkQuery loads documents only if the query is right and does the database no harm. trial is one of them.

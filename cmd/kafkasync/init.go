@@ -16,6 +16,7 @@ import (
 
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/internal/route"
+	"github.com/kafkasync/kafkasync/internal/store/targets"
 )
 
 func newInit() *cobra.Command {
@@ -57,7 +58,7 @@ owner may read the file.`,
 	flags.StringVar(&i.brokers, "brokers", "", "publish to Kafka at `HOST:PORT,...` (default 127.0.0.1:9092)")
 	flags.StringArrayVar(&i.properties, "kafka-config", nil, "set a property of librdkafka, for TLS and SASL: `KEY=VALUE`; may be repeated")
 	flags.StringSliceVar(&i.tables, "tables", nil, "capture the tables `SCHEMA.TABLE,...`, with * for any text (default all; with --store, those that it needs)")
-	flags.StringVar(&i.store, "store", "", "keep documents in `TARGET=URL`; TARGET is opensearch, elasticsearch, redis, redstream or http")
+	flags.StringVar(&i.store, "store", "", "keep documents in `TARGET=URL`; TARGET is one of "+strings.Join(targets.Names(), ", "))
 	flags.StringVar(&i.table, "table", "", "the store has a document for each row of `TABLE`")
 	flags.StringVar(&i.queryFile, "query", "", "the SELECT in `FILE` makes the documents; it returns the key of the table, too (default the row itself)")
 	flags.StringVar(&i.pipeline, "pipeline", "", "call the pipeline `NAME` (default that of the database)")

@@ -18,6 +18,7 @@ import (
 	"github.com/kafkasync/kafkasync/internal/database"
 	"github.com/kafkasync/kafkasync/internal/route"
 	"github.com/kafkasync/kafkasync/internal/store/query"
+	"github.com/kafkasync/kafkasync/internal/store/targets"
 	"github.com/kafkasync/kafkasync/internal/typo"
 	"github.com/kafkasync/kafkasync/source"
 )
@@ -27,7 +28,7 @@ type draftStore struct {
 	Name, Table string
 	Pipeline    string // "" if the file has only one
 	Query       string
-	Target, URL string // opensearch, elasticsearch, redis, redstream or http, and its address
+	Target, URL string // the name of the target, and its address
 
 	queryFile string
 }
@@ -42,15 +43,16 @@ func (i *initializer) draftStore() (*draftStore, error) {
 	}
 	s := &draftStore{Table: route.TableName(i.table), queryFile: i.queryFile}
 	s.Target, s.URL, _ = strings.Cut(i.store, "=")
+	kind, known := targets.Find(s.Target)
 	switch {
-	case !slices.Contains([]string{"opensearch", "elasticsearch", "redis", "redstream", "http"}, s.Target) || s.URL == "":
-		return nil, usageErrorf("where do the documents go? Say it with --store opensearch=URL, elasticsearch=URL, redis=URL, redstream=URL or http=URL")
+	case !known || s.URL == "":
+		return nil, usageErrorf("where do the documents go? Say it with --store %s=URL", strings.Join(targets.Names(), "=URL, "))
 	case urlPassword.MatchString(s.URL):
 		return nil, usageErrorf("--store has a password, which would be a secret in the file: put it into a variable, and write '%s=SCHEME://USER:${STORE_PASSWORD}@HOST'", s.Target)
 	case s.Table == "":
 		return nil, usageErrorf("which table has a row for each document? Say it with --table TABLE")
-	case s.Target == "redstream" && i.queryFile != "":
-		return nil, usageErrorf("redstream gets only ids, and its consumers load the rows: leave --query out")
+	case kind.IDsOnly && i.queryFile != "":
+		return nil, usageErrorf("%s gets only ids, and its consumers load the rows: leave --query out", s.Target)
 	}
 	if i.queryFile != "" {
 		text, err := os.ReadFile(i.queryFile)
@@ -83,7 +85,14 @@ func (s *draftStore) setTable(schema string, tables []string) error {
 }
 
 // text returns the store as an entry below stores:.
-func (s *draftStore) text() (string, error) { return fill(draftStoreText, s) }
+func (s *draftStore) text() (string, error) {
+	kind, _ := targets.Find(s.Target)
+	form := draftStoreText
+	for line := range strings.Lines(kind.Template) {
+		form += "      " + strings.TrimSuffix(line, "\n") + "\n"
+	}
+	return fill(form, s)
+}
 
 const draftStoreText = `  - name: {{yaml .Name}}
 {{- if .Pipeline}}
@@ -96,15 +105,6 @@ const draftStoreText = `  - name: {{yaml .Name}}
 {{- end}}
     {{.Target}}:
       url: {{yaml .URL}}
-{{- if eq .Target "redis"}}
-      prefix: "{{.Name}}:"
-{{- else if eq .Target "redstream"}}
-      stream: {{yaml .Name}}
-      consumers: [indexer]   # the name of each Redstream::Consumer; an entry is deleted once all have read it
-{{- else if ne .Target "http"}}
-      index: {{yaml .Name}}
-      # settings: {{.Name}}.json   # a file with its settings and mappings; without it, the engine guesses the types
-{{- end}}
 `
 
 // Block returns the query as the lines of a block of YAML, whose first line sets the indentation.
@@ -183,15 +183,8 @@ func (s *draftStore) next(file string, problems []finding) string {
 	if len(steps) > 0 {
 		steps = slices.Insert(steps, 0, "  in the database, as the owner of the tables or an administrator:\n")
 	}
-	where := "as the index " + s.Name
-	switch s.Target {
-	case "redis":
-		where = "under the keys " + s.Name + ":ID"
-	case "redstream":
-		where = "as ids in the stream " + s.Name
-	case "http":
-		where = "at your receiver"
-	}
+	kind, _ := targets.Find(s.Target)
+	where, _ := fill(kind.Destination, s) // a test executes every template of the table
 	return strings.Join(steps, "") + nextCommands(file) +
 		fmt.Sprintf("\nrun fills the store, and keeps it current. The documents appear %s; 'kafkasync status' shows how far it is.\n", where)
 }

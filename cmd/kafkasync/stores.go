@@ -12,7 +12,6 @@ import (
 	"log/slog"
 	"os"
 	"slices"
-	"strconv"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -26,12 +25,9 @@ import (
 	"github.com/kafkasync/kafkasync/internal/database"
 	"github.com/kafkasync/kafkasync/internal/route"
 	"github.com/kafkasync/kafkasync/internal/store"
-	"github.com/kafkasync/kafkasync/internal/store/opensearch"
 	"github.com/kafkasync/kafkasync/internal/store/query"
 	"github.com/kafkasync/kafkasync/internal/store/record"
-	"github.com/kafkasync/kafkasync/internal/store/redis"
-	"github.com/kafkasync/kafkasync/internal/store/redstream"
-	"github.com/kafkasync/kafkasync/internal/store/webhook"
+	"github.com/kafkasync/kafkasync/internal/store/targets"
 	"github.com/kafkasync/kafkasync/internal/wait"
 	"github.com/kafkasync/kafkasync/source"
 )
@@ -195,42 +191,30 @@ func (o *openedStores) add(cfg *config.Config, entry config.Store, log *slog.Log
 
 // define opens the target, and makes the definition of the store. Address and login are no part of it: they change no document.
 func (o *openStore) define() (err error) {
-	d := record.Definition{Pipeline: o.Pipeline, Table: o.Table, Query: strings.TrimSpace(o.Query), Place: o.Target}
+	d := record.Definition{Pipeline: o.Pipeline, Table: o.Table, Query: strings.TrimSpace(o.Query)}
 	if d.Topic, err = topicOf(o.router, o.Table); err != nil {
 		return err
 	}
-	settings := ""
-	switch o.Target {
-	case "redis":
-		o.target, err = redis.New(o.Redis)
-		d.Place += " " + o.Redis.Prefix
-	case "redstream":
-		if o.router.Formatted(o.Table) {
-			return &kafkasync.Fault{
-				What: "the rule of " + o.Table + " has a format, and the consumers of redstream read plain JSON",
-				Fix:  "publish the table in a second pipeline, to another topic and without format, and name that pipeline in the store",
-			}
+	kind, _ := targets.Find(o.Target.Kind) // the parser accepts no other kind
+	if kind.IDsOnly && o.router.Formatted(o.Table) {
+		return &kafkasync.Fault{
+			What: "the rule of " + o.Table + " has a format, and the consumers of " + kind.Name + " read plain JSON",
+			Fix:  "publish the table in a second pipeline, to another topic and without format, and name that pipeline in the store",
 		}
-		o.target, err = redstream.New(o.Redstream)
-		d.Place += " " + strings.TrimPrefix(o.Redstream.Namespace+":redstream:stream:", ":") + o.Redstream.Stream
-		settings = strconv.Itoa(o.Redstream.Shards)
-	case "http":
-		o.target, err = webhook.New(o.HTTP, o.Name)
-	default:
-		var index *opensearch.Index
-		if index, err = opensearch.New(o.OpenSearch, o.Name); err == nil {
-			o.target, settings, d.Booleans = index.Target(), index.Settings(), index.Booleans()
-		}
-		d.Place = "index " + o.OpenSearch.Index // of either engine
 	}
+	opened, err := kind.Open(o.Target, o.Name)
+	if err != nil {
+		return err
+	}
+	o.target, d.Place, d.Booleans = opened.Target, opened.Place, opened.Booleans
 	d.InPlace, d.Queue = o.target.Switch == nil, o.target.Queue != nil
 	rule, _ := o.router.Rule(o.Table)
 	// Each part is named: a new field in one of these structs must not have all stores filled anew after an upgrade.
-	hash := sha256.Sum256(fmt.Appendf(nil, "%q %q %t %t", []string{d.Pipeline, d.Table, d.Topic, d.Query, d.Place, settings}, rule.Key,
+	hash := sha256.Sum256(fmt.Appendf(nil, "%q %q %t %t", []string{d.Pipeline, d.Table, d.Topic, d.Query, d.Place, opened.Settings}, rule.Key,
 		o.encoding.BigintAsString, o.encoding.BinaryAsBase64))
 	d.Hash = hex.EncodeToString(hash[:8])
 	o.definition = d
-	return err
+	return nil
 }
 
 // topicOf returns the topic of a table.

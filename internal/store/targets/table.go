@@ -1,0 +1,129 @@
+package targets
+
+import (
+	"fmt"
+	"strconv"
+	"strings"
+
+	"github.com/kafkasync/kafkasync/internal/store/opensearch"
+	"github.com/kafkasync/kafkasync/internal/store/redis"
+	"github.com/kafkasync/kafkasync/internal/store/redstream"
+	"github.com/kafkasync/kafkasync/internal/store/webhook"
+)
+
+// All returns the table.
+func All() []Kind {
+	return []Kind{searchEngine("opensearch"), searchEngine("elasticsearch"), redisCache(), redstreamQueue(), httpReceiver()}
+}
+
+// urlKey returns the required key url, which has one of two schemes.
+func urlKey(example, plain, secure string) Key {
+	fix := "write its address, such as url: " + example
+	return Key{Name: "url", Required: true, Fix: fix, Check: func(path, value, _ string) (string, string) {
+		if strings.HasPrefix(value, plain) || strings.HasPrefix(value, secure) {
+			return "", ""
+		}
+		return fmt.Sprintf("%s begins with neither %s nor %s", path, plain, secure), fix
+	}}
+}
+
+func searchEngine(name string) Kind {
+	return Kind{
+		Name: name,
+		Keys: []Key{
+			urlKey("https://search:9200", "http://", "https://"),
+			{Name: "index", Required: true, Fix: "name the index that is searched, such as index: products", Check: checkIndexName},
+			{Name: "settings"},
+			{Name: "username", Type: Secret},
+			{Name: "password", Type: Secret},
+			{Name: "api_key", Type: Secret},
+			{Name: "ca"},
+		},
+		Namespace: []string{"index"},
+		Template: `index: {{yaml .Name}}
+# settings: {{.Name}}.json   # a file with its settings and mappings; without it, the engine guesses the types`,
+		Destination: "as the index {{.Name}}",
+		Open: func(c Config, storeName string) (Opened, error) {
+			index, err := opensearch.New(opensearch.Config{
+				URL: c.Text("url"), Index: c.Text("index"), Settings: c.Text("settings"),
+				Username: c.Text("username"), Password: c.Text("password"), APIKey: c.Text("api_key"), CA: c.Text("ca"),
+			}, storeName)
+			if err != nil {
+				return Opened{}, err
+			}
+			// Place is the same for both engines, so a move from one to the other keeps the definition.
+			return Opened{Target: index.Target(), Place: "index " + c.Text("index"), Settings: index.Settings(), Booleans: index.Booleans()}, nil
+		},
+	}
+}
+
+func checkIndexName(_, name, quoted string) (what, fix string) {
+	if name == strings.ToLower(name) && !strings.ContainsAny(name, `\/*?"<>| ,#:`) && strings.IndexAny(name, "-_+.") != 0 {
+		return "", ""
+	}
+	return "the search engine takes no index " + quoted, `use lower case, without blanks and \/*?"<>|,#: and not -, _, + or . at the beginning`
+}
+
+func redisCache() Kind {
+	return Kind{
+		Name: "redis",
+		Keys: []Key{
+			urlKey("redis://cache:6379", "redis://", "rediss://"),
+			{Name: "prefix", Required: true, Fix: `write the beginning of the keys, such as prefix: "products:"`},
+			{Name: "password", Type: Secret},
+			{Name: "ca"},
+		},
+		Namespace:   []string{"prefix"},
+		Template:    `prefix: "{{.Name}}:"`,
+		Destination: "under the keys {{.Name}}:ID",
+		Open: func(c Config, _ string) (Opened, error) {
+			target, err := redis.New(redis.Config{URL: c.Text("url"), Prefix: c.Text("prefix"), Password: c.Text("password"), CA: c.Text("ca")})
+			return Opened{Target: target, Place: "redis " + c.Text("prefix")}, err
+		},
+	}
+}
+
+func redstreamQueue() Kind {
+	return Kind{
+		Name: "redstream",
+		Keys: []Key{
+			urlKey("redis://127.0.0.1:6379", "redis://", "rediss://"),
+			{Name: "stream", Required: true, Fix: "write the stream_name of its consumers, such as stream: products"},
+			{
+				Name: "consumers", Type: List, Required: true,
+				Fix: "list the name of each Redstream::Consumer, such as consumers: [indexer]: an entry is deleted once all of them have read it",
+			},
+			{Name: "namespace"},
+			{Name: "shards", Type: Number, Max: redstream.MostShards},
+			{Name: "max_length", Type: Number},
+			{Name: "password", Type: Secret},
+			{Name: "ca"},
+		},
+		IDsOnly:   true,
+		Namespace: []string{"namespace", "stream"},
+		Template: `stream: {{yaml .Name}}
+consumers: [indexer]   # the name of each Redstream::Consumer; an entry is deleted once all have read it`,
+		Destination: "as ids in the stream {{.Name}}",
+		Open: func(c Config, _ string) (Opened, error) {
+			cfg := redstream.Config{
+				URL: c.Text("url"), Password: c.Text("password"), CA: c.Text("ca"), Namespace: c.Text("namespace"), Stream: c.Text("stream"),
+				Shards: c.Number("shards"), Consumers: c.List("consumers"), MaxLength: c.Number("max_length"),
+			}
+			target, err := redstream.New(cfg)
+			place := "redstream " + strings.TrimPrefix(cfg.Namespace+":redstream:stream:", ":") + cfg.Stream
+			return Opened{Target: target, Place: place, Settings: strconv.Itoa(cfg.Shards)}, err
+		},
+	}
+}
+
+func httpReceiver() Kind {
+	return Kind{
+		Name:        "http",
+		Keys:        []Key{urlKey("https://shop/documents", "http://", "https://"), {Name: "token", Type: Secret}, {Name: "ca"}},
+		Destination: "at your receiver",
+		Open: func(c Config, storeName string) (Opened, error) {
+			target, err := webhook.New(webhook.Config{URL: c.Text("url"), Token: c.Text("token"), CA: c.Text("ca")}, storeName)
+			return Opened{Target: target, Place: "http"}, err
+		},
+	}
+}

@@ -1,0 +1,132 @@
+// Package targets is the table of the targets that a store can have. The config parser, init and the store worker all read this table,
+// so a new target is one package and one row in table.go.
+package targets
+
+import (
+	"fmt"
+	"io"
+	"slices"
+	"strconv"
+
+	"github.com/kafkasync/kafkasync/internal/store"
+)
+
+// Kind is one row of the table.
+type Kind struct {
+	Name string // the target's key in a store
+	Keys []Key  // the keys below Name
+	// IDsOnly is set if the target gets the messages instead of documents. Its store has no query.
+	IDsOnly bool
+	// Namespace lists the keys that identify the documents on the server at url. Two stores must differ in url or in one of these keys.
+	// It is empty if stores may share a url.
+	Namespace []string
+	// Template holds the lines that init writes below url, as a text/template. .Name is the name of the store.
+	Template string
+	// Destination completes "The documents appear ...", as a template like Template.
+	Destination string
+	// Open builds the target. It may read files, and connects to nothing.
+	Open func(cfg Config, storeName string) (Opened, error)
+}
+
+// Type is the type of a key's value.
+type Type int
+
+// The types of values.
+const (
+	Text   Type = iota
+	Secret      // text that no error or excerpt of the config file shows
+	Number      // a whole number from 1 to Key.Max
+	List        // distinct names, at least one
+)
+
+// Key describes one key of a target in the config file.
+type Key struct {
+	Name     string
+	Type     Type
+	Required bool
+	Fix      string // the advice if the key is missing, or a List is malformed
+	Max      int    // of a Number; 0: no limit
+	// Check validates a Text, and returns a problem and its fix; what is "" for a valid value. path is the path of the key, and quoted is
+	// the value as a problem may show it.
+	Check func(path, value, quoted string) (what, fix string)
+}
+
+// Opened is a target with its contribution to the store's definition.
+type Opened struct {
+	Target store.Target
+	// Place names the target without address and credentials. Place and Settings are part of the definition's hash, so a change of
+	// either format reindexes every existing store.
+	Place    string
+	Settings string
+	Booleans []string // fields that the target wants as true or false
+}
+
+// Find returns the row of a target.
+func Find(name string) (Kind, bool) {
+	all := All()
+	at := slices.IndexFunc(all, func(k Kind) bool { return k.Name == name })
+	if at < 0 {
+		return Kind{}, false
+	}
+	return all[at], true
+}
+
+// Names returns the names of all targets.
+func Names() (names []string) {
+	for _, k := range All() {
+		names = append(names, k.Name)
+	}
+	return names
+}
+
+// KeyNames returns the names of the target's keys.
+func (k Kind) KeyNames() (names []string) {
+	for _, key := range k.Keys {
+		names = append(names, key.Name)
+	}
+	return names
+}
+
+// Config holds the validated values of a store's target.
+type Config struct {
+	Kind   string // Kind.Name
+	values map[string][]string
+}
+
+// Set stores the value of a key.
+func (c *Config) Set(key string, value ...string) {
+	if c.values == nil {
+		c.values = map[string][]string{}
+	}
+	c.values[key] = value
+}
+
+// List returns the value of a List key.
+func (c Config) List(key string) []string { return c.values[key] }
+
+// Text returns the value of a Text or Secret key, or "".
+func (c Config) Text(key string) string {
+	if len(c.values[key]) == 0 {
+		return ""
+	}
+	return c.values[key][0]
+}
+
+// Number returns the value of a Number key, or 0.
+func (c Config) Number(key string) int {
+	n, _ := strconv.Atoi(c.Text(key)) // the parser has validated it
+	return n
+}
+
+// Format prints only the kind, because values may be secrets.
+func (c Config) Format(f fmt.State, _ rune) { _, _ = io.WriteString(f, c.Kind) }
+
+// Overlaps reports whether two targets would overwrite or delete each other's documents.
+func (c Config) Overlaps(other Config) bool {
+	a, _ := Find(c.Kind)
+	b, _ := Find(other.Kind)
+	if len(a.Namespace) == 0 || !slices.Equal(a.Namespace, b.Namespace) || c.Text("url") == "" || c.Text("url") != other.Text("url") {
+		return false
+	}
+	return !slices.ContainsFunc(a.Namespace, func(key string) bool { return c.Text(key) != other.Text(key) })
+}
