@@ -14,11 +14,13 @@ package config
 import (
 	"errors"
 	"fmt"
+	"io"
 	"io/fs"
 	"os"
 	"slices"
 	"strconv"
 	"strings"
+	"syscall"
 
 	"github.com/kafkasync/kafkasync/internal/route"
 	"github.com/kafkasync/kafkasync/internal/schema"
@@ -85,25 +87,29 @@ func LoadPart(path string, keys ...string) (*Config, error) {
 }
 
 func load(path string, used func(key string) bool) (*Config, error) {
-	info, err := os.Stat(path)
-	if errors.Is(err, fs.ErrNotExist) {
+	data, err := readFile(path)
+	switch {
+	case errors.Is(err, fs.ErrNotExist):
 		return nil, fmt.Errorf("reading the configuration: there is no file %s: kafkasync init writes one; or name another with -c FILE", path)
-	}
-	if err != nil {
-		return nil, fmt.Errorf("reading the configuration: %w", err)
-	}
-	if info.IsDir() || info.Size() > maxFile {
-		return nil, fmt.Errorf("reading the configuration: %s is not a YAML file of at most 1 MiB", path)
-	}
-	data, err := os.ReadFile(path)
-	if errors.Is(err, fs.ErrPermission) {
+	case errors.Is(err, fs.ErrPermission):
 		return nil, fmt.Errorf("reading the configuration: %w: the file may hold a token: run the command as its owner, such as with sudo", err)
-	}
-	if err != nil {
+	case errors.Is(err, syscall.EISDIR), len(data) > maxFile:
+		return nil, fmt.Errorf("reading the configuration: %s is not a YAML file of at most 1 MiB", path)
+	case err != nil:
 		return nil, fmt.Errorf("reading the configuration: %w", err)
 	}
 	r := &reader{file: path, env: os.LookupEnv, used: used}
 	return r.read(data)
+}
+
+// readFile reads at most one byte more than maxFile. The size is not known beforehand: path may be a pipe or a device.
+func readFile(path string) ([]byte, error) {
+	f, err := os.Open(path)
+	if err != nil {
+		return nil, err
+	}
+	defer func() { _ = f.Close() }() // only read
+	return io.ReadAll(io.LimitReader(f, maxFile+1))
 }
 
 // Parse parses data, the content of the file. It uses the file's name only in

@@ -295,7 +295,13 @@ func joinAddresses(tokens token.Tokens) token.Tokens {
 
 // keyBefore returns the key at the end of tokens, which comments and an anchor may follow.
 func keyBefore(tokens token.Tokens) string {
-	tokens = slices.DeleteFunc(slices.Clone(tokens), func(tk *token.Token) bool { return tk.Type == token.CommentType })
+	var last token.Tokens
+	for i := len(tokens) - 1; i >= 0 && len(last) < 4; i-- {
+		if tokens[i].Type != token.CommentType {
+			last = slices.Insert(last, 0, tokens[i])
+		}
+	}
+	tokens = last
 	if n := len(tokens); n > 1 && tokens[n-2].Type == token.AnchorType {
 		tokens = tokens[:n-2]
 	}

@@ -44,8 +44,18 @@ func (ps Problems) Error() string {
 	return strings.Join(blocks, "\n\n")
 }
 
+const (
+	// maxProblems is how many problems of a file are reported.
+	maxProblems = 100
+	// maxExcerpt is the length of the longest line that an excerpt shows.
+	maxExcerpt = 2000
+)
+
 // report adds a problem at a token; nil stands for the start of the file.
 func (r *reader) report(at *token.Token, what, fix string) {
+	if len(r.problems) >= maxProblems {
+		return
+	}
 	line, column := 1, 1
 	if at != nil && at.Position != nil {
 		line, column = max(at.Position.Line, 1), max(at.Position.Column, 1)
@@ -143,11 +153,11 @@ func (v *view) drop(line, column int) {
 // at returns the line with a caret below the column, after the nearest line
 // before it that holds more than a comment.
 func (v *view) at(line, column int) string {
-	if v == nil || line > len(v.lines) {
+	if v == nil || line > len(v.lines) || len(v.lines[line-1]) > maxExcerpt {
 		return ""
 	}
 	var out []string
-	for before := line - 1; before >= 1; before-- {
+	for before := line - 1; before >= 1 && len(v.lines[before-1]) <= maxExcerpt; before-- {
 		if text, _ := v.render(before, 1); text != "" {
 			out = append(out, fmt.Sprintf("  %4d | %s", before, text))
 			break

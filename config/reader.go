@@ -26,6 +26,7 @@ type reader struct {
 	view     *view
 	anchors  map[string]ast.Node
 	problems Problems
+	resolved int  // how many values were read, with aliases expanded
 	leftOut  bool // a value could not be replaced that the program does not use
 }
 
@@ -131,8 +132,15 @@ func (r *reader) unknown(path string, key *token.Token, known []string) {
 	r.report(key, fmt.Sprintf("%s has no key %q", named(path), key.Value), fix)
 }
 
+// maxValues bounds the work for a small file whose aliases expand to a huge one. A file without aliases stays below it.
+const maxValues = maxFile
+
 // resolve follows anchors and aliases. It returns nil if it has reported a problem.
 func (r *reader) resolve(node ast.Node) (target ast.Node, aliased bool) {
+	if r.resolved++; r.resolved > maxValues {
+		r.report(nil, "with its aliases expanded, the file has more than a million values", "use wildcards in match, or fewer aliases")
+		return nil, false
+	}
 	for range maxNesting {
 		switch n := node.(type) {
 		case *ast.AnchorNode:
