@@ -6,18 +6,12 @@ import (
 	"io"
 	"slices"
 	"strings"
-	"sync"
 
 	"github.com/spf13/cobra"
 
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/config"
-	"github.com/kafkasync/kafkasync/internal/api"
-	"github.com/kafkasync/kafkasync/internal/api/client"
-	"github.com/kafkasync/kafkasync/internal/database"
-	"github.com/kafkasync/kafkasync/internal/route"
-	"github.com/kafkasync/kafkasync/sink/kafka"
-	"github.com/kafkasync/kafkasync/source"
+	"github.com/kafkasync/kafkasync/internal/setup"
 )
 
 func newCheck() *cobra.Command {
@@ -47,7 +41,7 @@ With several nodes in the file, --node says which of them this machine is to run
 			if err := cfg.UseNode(nodeID); err != nil {
 				return usageError{err}
 			}
-			findings, err := inspect(cmd.Context(), cfg)
+			findings, err := setup.Check(cmd.Context(), cfg)
 			if err != nil {
 				return err
 			}
@@ -63,18 +57,11 @@ With several nodes in the file, --node says which of them this machine is to run
 	return cmd
 }
 
-// finding is a Finding and the pipeline that it is about; "" if it is about all.
-type finding struct {
-	kafkasync.Finding
-
-	Pipeline string `json:"pipeline,omitempty"`
-}
-
 // hint is the level of a finding that is ok and has a fix all the same. JSON has only its severity.
 const hint kafkasync.Severity = "hint"
 
 // level returns the severity as it is printed.
-func (f *finding) level() kafkasync.Severity {
+func level(f *setup.Finding) kafkasync.Severity {
 	if f.Severity == kafkasync.SeverityOK && f.Fix != "" {
 		return hint
 	}
@@ -82,14 +69,14 @@ func (f *finding) level() kafkasync.Severity {
 }
 
 // reportFindings prints the findings, errors first, and returns errReported if there is an error among them.
-func reportFindings(w io.Writer, findings []finding, asJSON bool) error {
+func reportFindings(w io.Writer, findings []setup.Finding, asJSON bool) error {
 	levels := []kafkasync.Severity{kafkasync.SeverityError, kafkasync.SeverityWarning, hint, kafkasync.SeverityOK}
-	slices.SortStableFunc(findings, func(a, b finding) int {
-		return slices.Index(levels, a.level()) - slices.Index(levels, b.level())
+	slices.SortStableFunc(findings, func(a, b setup.Finding) int {
+		return slices.Index(levels, level(&a)) - slices.Index(levels, level(&b))
 	})
 	var err error
 	if asJSON {
-		err = writeJSON(w, append([]finding{}, findings...)) // never null
+		err = writeJSON(w, append([]setup.Finding{}, findings...)) // never null
 	} else {
 		err = writeFindings(w, findings)
 	}
@@ -99,7 +86,7 @@ func reportFindings(w io.Writer, findings []finding, asJSON bool) error {
 	return err
 }
 
-func writeFindings(w io.Writer, findings []finding) error {
+func writeFindings(w io.Writer, findings []setup.Finding) error {
 	var text strings.Builder
 	appendFindings(&text, findings)
 	fmt.Fprintf(&text, "\n%s, %s, %d ok\n", count(tally(findings, kafkasync.SeverityError), "error"),
@@ -108,7 +95,7 @@ func writeFindings(w io.Writer, findings []finding) error {
 	return err
 }
 
-func appendFindings(text *strings.Builder, findings []finding) {
+func appendFindings(text *strings.Builder, findings []setup.Finding) {
 	rows := make([][]string, len(findings))
 	for i, f := range findings {
 		said := f.What
@@ -123,12 +110,12 @@ func appendFindings(text *strings.Builder, findings []finding) {
 		if f.Fix != "" && (!again || findings[i-1].Fix != f.Fix) {
 			said += "\n" + labelled("to fix", f.Fix)
 		}
-		rows[i] = []string{f.ID, string(f.level()), said}
+		rows[i] = []string{f.ID, string(level(&f)), said}
 	}
 	appendTable(text, rows)
 }
 
-func tally(findings []finding, severity kafkasync.Severity) int {
+func tally(findings []setup.Finding, severity kafkasync.Severity) int {
 	n := 0
 	for _, f := range findings {
 		if f.Severity == severity {
@@ -136,109 +123,4 @@ func tally(findings []finding, severity kafkasync.Severity) int {
 		}
 	}
 	return n
-}
-
-// inspect checks everything that the file names.
-func inspect(ctx context.Context, cfg *config.Config) ([]finding, error) {
-	var findings []finding
-	machine, answers := checkMachine(ctx, cfg)
-	for _, f := range machine {
-		findings = append(findings, finding{Finding: f})
-	}
-	running := &api.Status{}
-	if answers {
-		if status, err := statusOf(ctx, cfg.HTTP); err == nil { // else the check of the checkpoint reports the error
-			running = status
-		}
-	}
-	others := sync.OnceValues(func() (*api.Status, error) { return statusOfOthers(ctx, cfg) })
-	wanted := topics{at: map[string]int{}, pipelines: database.PipelineNames(cfg)}
-	for _, p := range cfg.Pipelines {
-		router, err := route.New(p.Name, p.Rules, p.Encoding)
-		if err != nil {
-			return nil, fmt.Errorf("reading the rules of pipeline %s: %w", p.Name, err)
-		}
-		seen := &tableRecorder{Router: router}
-		var opts database.CheckOptions
-		if answers {
-			opts.Checkpoint = checkpointOf(cfg.HTTP, p.Name)
-		}
-		for _, f := range slotInData(database.Check(ctx, cfg, p, seen, opts), p, cfg.DataDir, others) {
-			findings = append(findings, finding{f, p.Name})
-		}
-		for _, f := range database.CheckSchemas(ctx, cfg, p, router, seen.tables) {
-			findings = append(findings, finding{f, p.Name})
-		}
-		findings = append(findings, missing(running, p.Name)...)
-		found, err := router.Topics(seen.tables)
-		for _, problem := range separate(err) {
-			findings = append(findings, finding{kafkasync.FindingOf("K02", problem), p.Name})
-		}
-		wanted.add(p.Name, found)
-	}
-	for _, f := range append(wanted.shared(), kafka.Check(ctx, cfg.Kafka, wanted.all)...) {
-		findings = append(findings, finding{Finding: f})
-	}
-	return append(findings, checkStores(ctx, cfg)...), nil
-}
-
-// statusOf asks the node at the file's address for its status.
-func statusOf(ctx context.Context, cfg config.HTTP) (*api.Status, error) {
-	node, err := client.New(cfg)
-	if err != nil {
-		return nil, err
-	}
-	a, err := node.Status(ctx)
-	if err != nil {
-		return nil, err
-	}
-	return &a.Status, nil
-}
-
-// checkpointOf returns a function that asks the node at the file's address for the position of a pipeline.
-func checkpointOf(cfg config.HTTP, pipeline string) func(context.Context) (source.Position, error) {
-	return func(ctx context.Context) (source.Position, error) {
-		node, err := client.New(cfg)
-		if err != nil {
-			return "", err
-		}
-		status, err := node.LeaderStatus(ctx) // the position that another node knows may be older than the confirmed one
-		if err != nil {
-			return "", err
-		}
-		p, err := pipelineNamed(status, pipeline)
-		if err != nil {
-			return "", fmt.Errorf("the running node was started with another file: %w", err)
-		}
-		return source.Position(p.Position), nil
-	}
-}
-
-// tableRecorder is a Router that records the captured tables of the database, because only they tell which
-// topics a rule such as public.* needs.
-type tableRecorder struct {
-	*route.Router
-
-	tables []string
-}
-
-// Captures reports whether changes of the table are wanted.
-func (w *tableRecorder) Captures(table string) bool {
-	captured := w.Router.Captures(table)
-	if captured {
-		w.tables = append(w.tables, table)
-	}
-	return captured
-}
-
-// separate returns the errors that were joined.
-func separate(err error) []error {
-	if err == nil {
-		return nil
-	}
-	joined, ok := err.(interface{ Unwrap() []error }) // this very error, not one that it wraps
-	if !ok {
-		return []error{err}
-	}
-	return joined.Unwrap()
 }

@@ -12,13 +12,12 @@ import (
 
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/config"
+	"github.com/kafkasync/kafkasync/internal/setup"
 )
 
 const (
-	// localFile is the configuration in the working directory.
-	localFile = "kafkasync.yaml"
-	// installedFile is the configuration of the node that a package has installed.
-	installedFile = "/etc/kafkasync/kafkasync.yaml"
+	localFile     = setup.LocalFile
+	installedFile = setup.InstalledFile
 )
 
 var errNoFile = errors.New("reading the configuration: there is no file " + localFile + " in this folder, and no " + installedFile +

@@ -27,10 +27,8 @@ func newQuestions(in io.Reader, out io.Writer) questions {
 	return q
 }
 
-func (q *questions) possible() bool { return q.terminal != nil }
-
-// text asks for a line. An empty one stands for the usual answer; if there is none, the question comes again.
-func (q *questions) text(ctx context.Context, question, usual string) (string, error) {
+// Text asks for a line. An empty one stands for the usual answer; if there is none, the question comes again.
+func (q *questions) Text(ctx context.Context, question, usual string) (string, error) {
 	if usual != "" {
 		question += " [" + usual + "]"
 	}
@@ -51,17 +49,8 @@ func (q *questions) text(ctx context.Context, question, usual string) (string, e
 	}
 }
 
-// list is text for answers with commas between them.
-func (q *questions) list(ctx context.Context, question string, usual []string) ([]string, error) {
-	answer, err := q.text(ctx, question, strings.Join(usual, ","))
-	if err != nil {
-		return nil, err
-	}
-	return strings.FieldsFunc(answer, func(r rune) bool { return r == ',' || r == ' ' }), nil
-}
-
-// secret asks for a line that the terminal does not show. It may be empty.
-func (q *questions) secret(ctx context.Context, question string) (string, error) {
+// Secret asks for a line that the terminal does not show. It may be empty.
+func (q *questions) Secret(ctx context.Context, question string) (string, error) {
 	if _, err := fmt.Fprintf(q.out, "%s: ", question); err != nil {
 		return "", fmt.Errorf("asking: %w", err)
 	}

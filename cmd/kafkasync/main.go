@@ -22,6 +22,8 @@ import (
 	ck "github.com/confluentinc/confluent-kafka-go/v2/kafka"
 	"github.com/spf13/cobra"
 	"github.com/spf13/cobra/doc"
+
+	"github.com/kafkasync/kafkasync/internal/setup"
 )
 
 func main() {
@@ -57,7 +59,7 @@ func run(ctx context.Context, args []string, stdout, stderr io.Writer) int {
 		return exitOK
 	case errors.Is(err, errReported):
 		return exitFailure
-	case !understood || errors.As(err, &usage):
+	case !understood || errors.As(err, &usage) || errors.As(err, new(setup.UsageError)):
 		complain(stderr, fmt.Errorf("%w\nrun '%s --help' to see how it is used", err, cmd.CommandPath()))
 		return exitUsage
 	default:

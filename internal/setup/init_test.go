@@ -1,9 +1,6 @@
-package main_test
+package setup_test
 
 import (
-	"context"
-	"errors"
-	"io"
 	"io/fs"
 	"os"
 	"path/filepath"
@@ -13,8 +10,8 @@ import (
 
 	"github.com/goccy/go-yaml"
 
-	main "github.com/kafkasync/kafkasync/cmd/kafkasync"
 	"github.com/kafkasync/kafkasync/config"
+	"github.com/kafkasync/kafkasync/internal/setup"
 )
 
 func TestAnyTextCanStandInTheFile(t *testing.T) {
@@ -22,7 +19,7 @@ func TestAnyTextCanStandInTheFile(t *testing.T) {
 		"", "public.*", "*.*", `public."v1.orders"`, "public.größe", "a b.c: d", "x # y", "- x", "yes", "NULL", "1.5", ".5", "2024", "0x10", "@x", "a,b", "{schema}.{table}",
 		"127.0.0.1:9092", "[::1]:9092", "${PGPASSWORD}", "${file:/run/a b}", "postgres://cdc@db1,db2/shop?sslmode=verify-full", "./data", "/var/lib", "line\nline", "C:\\x", "a:",
 	} {
-		written, err := main.Scalar(text)
+		written, err := setup.Scalar(text)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -48,7 +45,7 @@ func TestAPipelineIsNamedAfterItsDatabase(t *testing.T) {
 		"shop": "shop", "Shop-Production": "shop_production", "": "main", "größe": "gr_e", "*": "main",
 		"a_name_of_a_database_that_is_longer_than_it_may_be": "a_name_of_a_database_that_is_longer_than",
 	} {
-		if got := main.PipelineName(database); got != want || !legal.MatchString(got) {
+		if got := setup.PipelineName(database); got != want || !legal.MatchString(got) {
 			t.Errorf("%q: got %q, want %q", database, got, want)
 		}
 	}
@@ -58,7 +55,7 @@ func TestTheFileHasATokenThatOnlyItsOwnerReads(t *testing.T) {
 	written := func(variable string) (token string, mode fs.FileMode) {
 		t.Setenv("KAFKASYNC_TOKEN", variable)
 		file := filepath.Join(t.TempDir(), "kafkasync.yaml")
-		if err := main.WriteInitialFile(file); err != nil {
+		if err := setup.WriteInitialFile(file); err != nil {
 			t.Fatal(err)
 		}
 		cfg, err := config.Load(file)
@@ -92,12 +89,12 @@ func TestThePasswordOfAURLIsNotWritten(t *testing.T) {
 		"postgres://cdc:${SHOP}@db/shop":                              {"postgres://cdc@db/shop", "${SHOP}"},
 		"mysql://cdc:hunter2@db/shop?tls=required":                    {"mysql://cdc@db/?tls=required", "hunter2"},
 	} {
-		written, password, err := main.InitialURL(address)
+		written, password, err := setup.InitialURL(address)
 		if err != nil || written != want[0] || password != want[1] {
 			t.Errorf("%s: got %q, %q and %v, want %q", address, written, password, err, want)
 		}
 	}
-	if _, _, err := main.InitialURL("postgres://cdc@db/shop?sslkey=k&sslpassword=hunter2"); err == nil || strings.Contains(err.Error(), "hunter2") {
+	if _, _, err := setup.InitialURL("postgres://cdc@db/shop?sslkey=k&sslpassword=hunter2"); err == nil || strings.Contains(err.Error(), "hunter2") {
 		t.Errorf("got %v, want the passphrase of the key refused, and not shown", err)
 	}
 }
@@ -108,18 +105,8 @@ func TestInitSaysWhatToTypeNext(t *testing.T) {
 		"b.yaml":                        "  kafkasync check -c b.yaml\n  kafkasync run -c b.yaml\n",
 		"/etc/kafkasync/kafkasync.yaml": "  kafkasync check -c /etc/kafkasync/kafkasync.yaml\n  systemctl enable --now kafkasync   # it reads passwords from /etc/kafkasync/environment\n",
 	} {
-		if got := main.NextCommands(file); got != want {
+		if got := setup.NextCommands(file); got != want {
 			t.Errorf("%s: got %q, want %q", file, got, want)
 		}
-	}
-}
-
-func TestAQuestionEndsWithCtrlC(t *testing.T) {
-	terminal, nothing := io.Pipe()
-	defer nothing.Close()
-	ctx, cancel := context.WithCancel(t.Context())
-	cancel()
-	if _, err := main.Ask(ctx, terminal, io.Discard); !errors.Is(err, context.Canceled) {
-		t.Errorf("got %v, want %v", err, context.Canceled)
 	}
 }

@@ -1,4 +1,4 @@
-package main
+package setup
 
 import (
 	"context"
@@ -10,6 +10,7 @@ import (
 	"github.com/kafkasync/kafkasync/config"
 	"github.com/kafkasync/kafkasync/internal/api"
 	"github.com/kafkasync/kafkasync/internal/api/client"
+	"github.com/kafkasync/kafkasync/internal/human"
 	"github.com/kafkasync/kafkasync/internal/route"
 	"github.com/kafkasync/kafkasync/sink/kafka"
 	"github.com/kafkasync/kafkasync/source"
@@ -134,7 +135,7 @@ func (t *topics) shared() []kafkasync.Finding {
 			}
 			found = append(found, kafkasync.Finding{
 				ID: "K09", Severity: kafkasync.SeverityWarning,
-				What: fmt.Sprintf("pipelines %s and %s share %s by accident: %s", one.pipeline, other.pipeline, count(len(both), "topic"), say(both)),
+				What: fmt.Sprintf("pipelines %s and %s share %s by accident: %s", one.pipeline, other.pipeline, human.Count(len(both), "topic"), say(both)),
 				Why:  "a consumer could take rows of one for rows of the other, and after a TRUNCATE in one database remove those of both; with tombstones, a row that is deleted in one takes that of the other with the same key out of the topic",
 				Fix:  `write topic: "{pipeline}.{table}" in the rules of one of them, and let its consumers read the new topics; or, to share them on purpose, name each topic in both pipelines: {match: public.products, topic: products}`,
 			})
@@ -157,7 +158,7 @@ func (r reached) sharedWith(other reached) []string {
 
 // missing returns the findings about the gaps of a pipeline that no backfill closes by itself. Rows from
 // before a first start, which an operator has chosen not to send, are kept apart from changes that were lost.
-func missing(status *api.Status, pipeline string) []finding {
+func missing(status *api.Status, pipeline string) []Finding {
 	var unsent, lost []api.Gap
 	for _, g := range status.Gaps {
 		switch {
@@ -168,13 +169,13 @@ func missing(status *api.Status, pipeline string) []finding {
 			lost = append(lost, g)
 		}
 	}
-	var found []finding
+	var found []Finding
 	add := func(severity kafkasync.Severity, what, why string, gaps []api.Gap) {
 		if len(gaps) == 0 {
 			return
 		}
 		tables, fixes := distinct(gaps)
-		found = append(found, finding{kafkasync.Finding{ID: "C08", Severity: severity, What: what + tables, Why: why, Fix: fixes}, pipeline})
+		found = append(found, Finding{kafkasync.Finding{ID: "C08", Severity: severity, What: what + tables, Why: why, Fix: fixes}, pipeline})
 	}
 	add(kafkasync.SeverityWarning, "changes were missed, and no backfill closes the gap by itself: ", "consumers lack them until the table is sent again", lost)
 	add(kafkasync.SeverityOK, "the rows from before the first start were never sent: ", "a consumer has only those that were changed since", unsent)

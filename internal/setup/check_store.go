@@ -1,4 +1,4 @@
-package main
+package setup
 
 import (
 	"bytes"
@@ -10,9 +10,11 @@ import (
 
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/config"
+	"github.com/kafkasync/kafkasync/internal/human"
 	"github.com/kafkasync/kafkasync/internal/route"
 	"github.com/kafkasync/kafkasync/internal/store"
 	"github.com/kafkasync/kafkasync/internal/store/query"
+	"github.com/kafkasync/kafkasync/internal/store/worker"
 	"github.com/kafkasync/kafkasync/source"
 )
 
@@ -20,7 +22,7 @@ import (
 const sampleRows = 100
 
 // checkStores examines the stores of the file: their settings, their queries, some of their documents, and their targets.
-func checkStores(ctx context.Context, cfg *config.Config) []finding {
+func checkStores(ctx context.Context, cfg *config.Config) []Finding {
 	var found []kafkasync.Finding
 	var problems config.Problems
 	errors.As(cfg.StoresProblem, &problems)
@@ -31,20 +33,20 @@ func checkStores(ctx context.Context, cfg *config.Config) []finding {
 		})
 	}
 	if len(cfg.Stores) > 0 && cfg.HTTP.Token == "" {
-		found = append(found, kafkasync.FindingOf("S01", errNoToken()))
+		found = append(found, kafkasync.FindingOf("S01", worker.ErrNoToken()))
 	}
-	opened, err := openStores(cfg, slog.New(slog.DiscardHandler))
-	defer opened.close(ctx)
+	opened, err := worker.Open(cfg, slog.New(slog.DiscardHandler))
+	defer opened.Close(ctx)
 	for _, err := range separate(err) {
 		found = append(found, kafkasync.FindingOf("S01", err))
 	}
-	for i := range opened.all {
-		for _, f := range checkStore(ctx, &opened.all[i]) {
-			f.What = "store " + opened.all[i].Name + ": " + f.What
+	for i := range opened.All {
+		for _, f := range checkStore(ctx, &opened.All[i]) {
+			f.What = "store " + opened.All[i].Name + ": " + f.What
 			found = append(found, f)
 		}
 	}
-	all := make([]finding, len(found))
+	all := make([]Finding, len(found))
 	for i, f := range found {
 		all[i].Finding = f
 	}
@@ -52,23 +54,23 @@ func checkStores(ctx context.Context, cfg *config.Config) []finding {
 }
 
 // checkStore tries the target also if the query is wrong, or if the store has none.
-func checkStore(ctx context.Context, one *openStore) (found []kafkasync.Finding) {
+func checkStore(ctx context.Context, one *worker.Store) (found []kafkasync.Finding) {
 	var trial store.Document
-	if !one.definition.Queue {
+	if !one.Definition.Queue {
 		found, trial = checkQuery(ctx, one)
 	}
-	switch err := one.target.Writer.Try(ctx, trial); {
+	switch err := one.Target.Writer.Try(ctx, trial); {
 	case err != nil:
 		return append(found, kafkasync.FindingOf("S03", err))
 	case trial.Body == nil:
-		return append(found, passed("S03", one.Target.Kind+" answers"))
+		return append(found, passed("S03", one.Store.Target.Kind+" answers"))
 	}
-	return append(found, passed("S03", one.Target.Kind+" answers, and takes the document "+trial.ID))
+	return append(found, passed("S03", one.Store.Target.Kind+" answers, and takes the document "+trial.ID))
 }
 
 // checkQuery loads documents only if the query is right and does the database no harm. trial is one of them.
-func checkQuery(ctx context.Context, one *openStore) (found []kafkasync.Finding, trial store.Document) {
-	if err := one.documents.Load(ctx, nil, nil); err != nil {
+func checkQuery(ctx context.Context, one *worker.Store) (found []kafkasync.Finding, trial store.Document) {
+	if err := one.Documents.Load(ctx, nil, nil); err != nil {
 		found = append(found, queryFinding(err, one.QueryAt))
 	} else {
 		found = append(examineQuery(ctx, one), passed("S02", "the database takes its query"))
@@ -103,8 +105,8 @@ func queryFinding(err error, at config.Place) kafkasync.Finding {
 }
 
 // examineQuery returns what the database tells about a query that it takes. The store runs also if it tells nothing.
-func examineQuery(ctx context.Context, one *openStore) []kafkasync.Finding {
-	found, err := query.Examine(ctx, one.loader, one.router, source.Query{Table: one.Table, SQL: one.Query})
+func examineQuery(ctx context.Context, one *worker.Store) []kafkasync.Finding {
+	found, err := query.Examine(ctx, one.Loader, one.Router, source.Query{Table: one.Table, SQL: one.Query})
 	if err != nil {
 		f := kafkasync.FindingOf("S05", err)
 		f.Severity, f.Why = kafkasync.SeverityWarning, "nobody sees whether the changes of all of its tables reach the documents"
@@ -114,8 +116,8 @@ func examineQuery(ctx context.Context, one *openStore) []kafkasync.Finding {
 }
 
 // checkDocuments loads the first documents of a store, and returns the largest of them for a trial of the target.
-func checkDocuments(ctx context.Context, one *openStore) (kafkasync.Finding, store.Document) {
-	keys, _, err := one.documents.Keys(ctx, "", sampleRows)
+func checkDocuments(ctx context.Context, one *worker.Store) (kafkasync.Finding, store.Document) {
+	keys, _, err := one.Documents.Keys(ctx, "", sampleRows)
 	var loads [3][][]byte // a row that the application changes meanwhile differs only between two of them
 	for i := 0; i < len(loads) && err == nil; i++ {
 		loads[i], err = loadSample(ctx, one, keys)
@@ -143,17 +145,17 @@ func checkDocuments(ctx context.Context, one *openStore) (kafkasync.Finding, sto
 	case len(keys) == 0:
 		f = passed("S04", one.Table+" has no row yet to try its query with")
 	default:
-		f = passed("S04", fmt.Sprintf("its query makes %s of the first %s, the same each time", count(documents, "document"), count(len(keys), "row")))
+		f = passed("S04", fmt.Sprintf("its query makes %s of the first %s, the same each time", human.Count(documents, "document"), human.Count(len(keys), "row")))
 	}
 	return f, trial
 }
 
 // loadSample returns the document of each key; nil where the query returns none. A row of which no document can be made is an error.
-func loadSample(ctx context.Context, one *openStore, keys []string) ([][]byte, error) {
+func loadSample(ctx context.Context, one *worker.Store, keys []string) ([][]byte, error) {
 	bodies, refused := make([][]byte, len(keys)), make([]error, len(keys))
-	err := one.documents.Load(ctx, keys, func(i int, fields []source.Field, why error) error {
+	err := one.Documents.Load(ctx, keys, func(i int, fields []source.Field, why error) error {
 		if refused[i] = why; why == nil {
-			bodies[i], refused[i] = route.AppendDocument(nil, fields, one.encoding, one.definition.Booleans)
+			bodies[i], refused[i] = route.AppendDocument(nil, fields, one.Encoding, one.Definition.Booleans)
 		}
 		return nil
 	})

@@ -1,4 +1,4 @@
-package main
+package setup
 
 import (
 	"cmp"
@@ -6,7 +6,6 @@ import (
 	"crypto/rand"
 	"errors"
 	"fmt"
-	"io"
 	"log/slog"
 	"os"
 	"regexp"
@@ -37,12 +36,12 @@ type draftStore struct {
 var urlPassword = regexp.MustCompile(`^[a-z]+://[^/@:]*:([^$/@]|\$[^{])[^/]*@`)
 
 // draftStore reads the flags for a store; it returns nil without them.
-func (i *initializer) draftStore() (*draftStore, error) {
-	if i.store == "" && i.table == "" && i.queryFile == "" {
+func (i *Init) draftStore() (*draftStore, error) {
+	if i.Store == "" && i.Table == "" && i.QueryFile == "" {
 		return nil, nil
 	}
-	s := &draftStore{Table: route.TableName(i.table), queryFile: i.queryFile}
-	s.Target, s.URL, _ = strings.Cut(i.store, "=")
+	s := &draftStore{Table: route.TableName(i.Table), queryFile: i.QueryFile}
+	s.Target, s.URL, _ = strings.Cut(i.Store, "=")
 	kind, known := targets.Find(s.Target)
 	switch {
 	case !known || s.URL == "":
@@ -51,11 +50,11 @@ func (i *initializer) draftStore() (*draftStore, error) {
 		return nil, usageErrorf("--store has a password, which would be a secret in the file: put it into a variable, and write '%s=SCHEME://USER:${STORE_PASSWORD}@HOST'", s.Target)
 	case s.Table == "":
 		return nil, usageErrorf("which table has a row for each document? Say it with --table TABLE")
-	case kind.IDsOnly && i.queryFile != "":
+	case kind.IDsOnly && i.QueryFile != "":
 		return nil, usageErrorf("%s gets only ids, and its consumers load the rows: leave --query out", s.Target)
 	}
-	if i.queryFile != "" {
-		text, err := os.ReadFile(i.queryFile)
+	if i.QueryFile != "" {
+		text, err := os.ReadFile(i.QueryFile)
 		if err != nil {
 			return nil, usageErrorf("--query needs a file with the SELECT that makes the documents: %w", err)
 		}
@@ -171,7 +170,7 @@ func (d *draft) addStore(ctx context.Context, s *draftStore, file string) error 
 var statement = regexp.MustCompile(`(?m)^(?:CREATE (?:INDEX|PUBLICATION) |GRANT |ALTER ROLE .* REPLICATION|ALTER (?:TABLE .* (?:REPLICA IDENTITY|ADD INDEX)|PUBLICATION .* ADD TABLE) )[^;]*;`)
 
 // next returns the steps from the file to the documents.
-func (s *draftStore) next(file string, problems []finding) string {
+func (s *draftStore) next(file string, problems []Finding) string {
 	var steps []string
 	for _, f := range problems {
 		for _, sql := range statement.FindAllString(f.Fix, -1) {
@@ -189,25 +188,25 @@ func (s *draftStore) next(file string, problems []finding) string {
 		fmt.Sprintf("\nrun fills the store, and keeps it current. The documents appear %s; 'kafkasync status' shows how far it is.\n", where)
 }
 
-// printAddition prints what an existing file needs for a store, and what the database needs.
-func (i *initializer) printAddition(ctx context.Context, out io.Writer, s *draftStore) error {
-	cfg, err := config.Load(i.file)
+// addition returns what an existing file needs for a store, and what the database needs.
+func (i *Init) addition(ctx context.Context, s *draftStore) (*Result, error) {
+	cfg, err := config.Load(i.File)
 	if err != nil {
-		return err
+		return nil, err
 	}
 	p, err := i.pipelineOf(cfg, s)
 	if err != nil {
-		return err
+		return nil, err
 	}
 	var text strings.Builder
-	fmt.Fprintf(&text, "# %s is there, and stays as it is. For the store, it needs what follows.\n", i.file)
+	fmt.Fprintf(&text, "# %s is there, and stays as it is. For the store, it needs what follows.\n", i.File)
 	if cfg.HTTP.Token == "" {
 		fmt.Fprintf(&text, "\n# Add below http:, and start the nodes again:\n  token: %s\n", rand.Text())
 	}
 	text.WriteString(publish(&p, s.Table))
 	r, rules, err := s.read(ctx, cfg, p)
 	if err != nil {
-		return err
+		return nil, err
 	}
 	needs := query.Needs(r, rules)
 	for _, need := range needs {
@@ -216,26 +215,23 @@ func (i *initializer) printAddition(ctx context.Context, out io.Writer, s *draft
 	}
 	entry, err := s.text()
 	if err != nil {
-		return err
+		return nil, err
 	}
 	if len(cfg.Stores) > 0 || cfg.StoresProblem != nil {
 		text.WriteString("\n# Add below stores:\n" + entry)
 	} else {
 		text.WriteString("\n# Add at the end:\nstores:\n" + entry)
 	}
-	var problems []finding
+	var problems []Finding
 	for _, f := range query.Findings(r, rules, source.Query{Table: s.Table, SQL: s.Query}) {
 		if f.Severity != kafkasync.SeverityOK && !slices.ContainsFunc(needs, func(n query.Need) bool { return f.What == n.Problem() }) {
-			problems = append(problems, finding{Finding: f})
+			problems = append(problems, Finding{Finding: f})
 		}
 	}
-	if len(problems) > 0 {
-		text.WriteString("\nWhat the query needs beside that:\n\n")
-		appendFindings(&text, problems)
-	}
-	text.WriteString("\nNext, after the edit; a node that runs has to be started again:\n" + s.next(i.file, problems))
-	_, err = io.WriteString(out, text.String())
-	return err
+	return &Result{
+		Summary: text.String(), Heading: "What the query needs beside that:", Problems: problems,
+		Next: "Next, after the edit; a node that runs has to be started again:\n" + s.next(i.File, problems),
+	}, nil
 }
 
 // publish changes the rules of a pipeline so that they publish a table, and says how; "" if they do that already.
@@ -255,14 +251,14 @@ func publish(p *config.Pipeline, table string) string {
 }
 
 // pipelineOf returns the pipeline of an existing file to which a new store belongs, and completes the names of the store.
-func (i *initializer) pipelineOf(cfg *config.Config, s *draftStore) (config.Pipeline, error) {
+func (i *Init) pipelineOf(cfg *config.Config, s *draftStore) (config.Pipeline, error) {
 	var names []string
 	for _, p := range cfg.Pipelines {
 		names = append(names, p.Name)
 	}
-	at := slices.Index(names, cmp.Or(i.pipeline, names[0]))
-	if at < 0 || i.pipeline == "" && len(names) > 1 {
-		return config.Pipeline{}, usageErrorf("which pipeline of %s has the table? Say it with --pipeline %s", i.file, strings.Join(names, " or "))
+	at := slices.Index(names, cmp.Or(i.Pipeline, names[0]))
+	if at < 0 || i.Pipeline == "" && len(names) > 1 {
+		return config.Pipeline{}, usageErrorf("which pipeline of %s has the table? Say it with --pipeline %s", i.File, strings.Join(names, " or "))
 	}
 	p, schema := cfg.Pipelines[at], ""
 	if len(names) > 1 {

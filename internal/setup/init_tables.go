@@ -1,4 +1,4 @@
-package main
+package setup
 
 import (
 	"cmp"
@@ -10,6 +10,7 @@ import (
 
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/internal/database"
+	"github.com/kafkasync/kafkasync/internal/human"
 	"github.com/kafkasync/kafkasync/internal/route"
 	"github.com/kafkasync/kafkasync/source"
 )
@@ -148,7 +149,7 @@ func (d *draft) choose(c catalog, patterns []string) {
 	for _, p := range patterns {
 		comment := "no table yet"
 		if names := matched[p]; len(names) > 0 {
-			comment = count(len(names), "table") + ": " + oneLine(say(names))
+			comment = human.Count(len(names), "table") + ": " + oneLine(say(names))
 		}
 		rules = append(rules, draftRule{Match: p, Topic: topic, Comments: []string{comment}})
 	}

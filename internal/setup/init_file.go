@@ -1,4 +1,4 @@
-package main
+package setup
 
 import (
 	"cmp"
@@ -166,7 +166,7 @@ func (d *draft) parse(file string) (*config.Config, error) {
 	})
 	var problems config.Problems
 	if errors.As(err, &problems) || err == nil && errors.As(cfg.StoresProblem, &problems) { // their places are of no use: there is no file yet
-		return nil, usageError{&kafkasync.Fault{Class: kafkasync.Stop, What: problems[0].What, Fix: problems[0].Fix}}
+		return nil, UsageError{&kafkasync.Fault{Class: kafkasync.Stop, What: problems[0].What, Fix: problems[0].Fix}}
 	}
 	return cfg, err
 }
@@ -281,3 +281,6 @@ func say(names []string) string {
 	}
 	return strings.Join(names, ", ")
 }
+
+// indent begins every line of text but the first with blanks.
+func indent(blanks, text string) string { return strings.ReplaceAll(text, "\n", "\n"+blanks) }

@@ -1,4 +1,4 @@
-package main
+package worker
 
 import (
 	"log/slog"
@@ -54,13 +54,13 @@ func TestDefinitionHashesAreStable(t *testing.T) {
 		if err != nil || cfg.StoresProblem != nil {
 			t.Fatalf("%s: %v, %+v", tt.store, err, cfg)
 		}
-		opened, err := openStores(cfg, slog.New(slog.DiscardHandler))
+		opened, err := Open(cfg, slog.New(slog.DiscardHandler))
 		if err != nil {
 			t.Fatalf("%s: %v", tt.store, err)
 		}
-		if got := opened.all[0].definition.Hash; got != tt.want {
+		if got := opened.All[0].Definition.Hash; got != tt.want {
 			t.Errorf("%s: got hash %s, want %s", tt.store, got, tt.want)
 		}
-		opened.close(t.Context())
+		opened.Close(t.Context())
 	}
 }

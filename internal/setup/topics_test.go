@@ -1,12 +1,12 @@
-package main_test
+package setup_test
 
 import (
 	"strings"
 	"testing"
 
 	"github.com/kafkasync/kafkasync"
-	main "github.com/kafkasync/kafkasync/cmd/kafkasync"
 	"github.com/kafkasync/kafkasync/config"
+	"github.com/kafkasync/kafkasync/internal/setup"
 )
 
 func TestTopicsThatTwoPipelinesShareByAccidentAreAWarning(t *testing.T) {
@@ -28,7 +28,7 @@ pipelines:
 			if err != nil {
 				t.Fatal(err)
 			}
-			got, err := main.SharedTopics(cfg, tables)
+			got, err := setup.SharedTopics(cfg, tables)
 			switch {
 			case err != nil:
 				t.Fatal(err)

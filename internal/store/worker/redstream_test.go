@@ -1,4 +1,4 @@
-package main
+package worker
 
 import (
 	"fmt"
@@ -25,9 +25,9 @@ stores:
 	if err != nil {
 		t.Fatal(err)
 	}
-	opened, err := openStores(cfg, slog.New(slog.DiscardHandler))
-	defer opened.close(t.Context())
-	if len(opened.all) != 1 || !strings.Contains(fmt.Sprint(err), "the rule of public.a has a format") {
-		t.Errorf("got %d stores and %v, want one, and the other refused for its format", len(opened.all), err)
+	opened, err := Open(cfg, slog.New(slog.DiscardHandler))
+	defer opened.Close(t.Context())
+	if len(opened.All) != 1 || !strings.Contains(fmt.Sprint(err), "the rule of public.a has a format") {
+		t.Errorf("got %d stores and %v, want one, and the other refused for its format", len(opened.All), err)
 	}
 }

@@ -1,0 +1,130 @@
+// Package setup holds the logic of `kafkasync init` and `kafkasync check`. It changes nothing on the servers, and prints nothing.
+package setup
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"sync"
+
+	"github.com/kafkasync/kafkasync"
+	"github.com/kafkasync/kafkasync/config"
+	"github.com/kafkasync/kafkasync/internal/api"
+	"github.com/kafkasync/kafkasync/internal/api/client"
+	"github.com/kafkasync/kafkasync/internal/database"
+	"github.com/kafkasync/kafkasync/internal/route"
+	"github.com/kafkasync/kafkasync/sink/kafka"
+	"github.com/kafkasync/kafkasync/source"
+)
+
+// Finding is a kafkasync.Finding and the pipeline that it is about; "" if it is about all.
+type Finding struct {
+	kafkasync.Finding
+
+	Pipeline string `json:"pipeline,omitempty"`
+}
+
+// Check checks everything that the file names.
+func Check(ctx context.Context, cfg *config.Config) ([]Finding, error) {
+	var findings []Finding
+	machine, answers := checkMachine(ctx, cfg)
+	for _, f := range machine {
+		findings = append(findings, Finding{Finding: f})
+	}
+	running := &api.Status{}
+	if answers {
+		if status, err := statusOf(ctx, cfg.HTTP); err == nil { // else the check of the checkpoint reports the error
+			running = status
+		}
+	}
+	others := sync.OnceValues(func() (*api.Status, error) { return statusOfOthers(ctx, cfg) })
+	wanted := topics{at: map[string]int{}, pipelines: database.PipelineNames(cfg)}
+	for _, p := range cfg.Pipelines {
+		router, err := route.New(p.Name, p.Rules, p.Encoding)
+		if err != nil {
+			return nil, fmt.Errorf("reading the rules of pipeline %s: %w", p.Name, err)
+		}
+		seen := &tableRecorder{Router: router}
+		var opts database.CheckOptions
+		if answers {
+			opts.Checkpoint = checkpointOf(cfg.HTTP, p.Name)
+		}
+		for _, f := range slotInData(database.Check(ctx, cfg, p, seen, opts), p, cfg.DataDir, others) {
+			findings = append(findings, Finding{f, p.Name})
+		}
+		for _, f := range database.CheckSchemas(ctx, cfg, p, router, seen.tables) {
+			findings = append(findings, Finding{f, p.Name})
+		}
+		findings = append(findings, missing(running, p.Name)...)
+		found, err := router.Topics(seen.tables)
+		for _, problem := range separate(err) {
+			findings = append(findings, Finding{kafkasync.FindingOf("K02", problem), p.Name})
+		}
+		wanted.add(p.Name, found)
+	}
+	for _, f := range append(wanted.shared(), kafka.Check(ctx, cfg.Kafka, wanted.all)...) {
+		findings = append(findings, Finding{Finding: f})
+	}
+	return append(findings, checkStores(ctx, cfg)...), nil
+}
+
+// statusOf asks the node at the file's address for its status.
+func statusOf(ctx context.Context, cfg config.HTTP) (*api.Status, error) {
+	node, err := client.New(cfg)
+	if err != nil {
+		return nil, err
+	}
+	a, err := node.Status(ctx)
+	if err != nil {
+		return nil, err
+	}
+	return &a.Status, nil
+}
+
+// checkpointOf returns a function that asks the node at the file's address for the position of a pipeline.
+func checkpointOf(cfg config.HTTP, pipeline string) func(context.Context) (source.Position, error) {
+	return func(ctx context.Context) (source.Position, error) {
+		node, err := client.New(cfg)
+		if err != nil {
+			return "", err
+		}
+		status, err := node.LeaderStatus(ctx) // the position that another node knows may be older than the confirmed one
+		if err != nil {
+			return "", err
+		}
+		at := slices.IndexFunc(status.Pipelines, func(p api.Pipeline) bool { return p.Name == pipeline })
+		if at < 0 {
+			return "", fmt.Errorf("the running node was started with another file: it has no pipeline %s", pipeline)
+		}
+		return source.Position(status.Pipelines[at].Position), nil
+	}
+}
+
+// tableRecorder is a Router that records the captured tables of the database, because only they tell which
+// topics a rule such as public.* needs.
+type tableRecorder struct {
+	*route.Router
+
+	tables []string
+}
+
+// Captures reports whether changes of the table are wanted.
+func (w *tableRecorder) Captures(table string) bool {
+	captured := w.Router.Captures(table)
+	if captured {
+		w.tables = append(w.tables, table)
+	}
+	return captured
+}
+
+// separate returns the errors that were joined.
+func separate(err error) []error {
+	if err == nil {
+		return nil
+	}
+	joined, ok := err.(interface{ Unwrap() []error }) // this very error, not one that it wraps
+	if !ok {
+		return []error{err}
+	}
+	return joined.Unwrap()
+}

@@ -1,0 +1,294 @@
+package setup
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+
+	"github.com/kafkasync/kafkasync"
+	"github.com/kafkasync/kafkasync/internal/human"
+	"github.com/kafkasync/kafkasync/internal/route"
+)
+
+// The usual places of the config file.
+const (
+	LocalFile     = "kafkasync.yaml"                // in the working directory
+	InstalledFile = "/etc/kafkasync/kafkasync.yaml" // of the node that a package has installed
+)
+
+// Init holds the flags of init.
+type Init struct {
+	File, URL, PasswordVariable, PasswordFile string
+	Brokers, Pipeline, DataDir, Listen        string
+	Store, Table, QueryFile                   string
+	Properties, Tables                        []string
+	Ask                                       Asker // nil without a terminal
+}
+
+// Asker asks the user for what no flag says.
+type Asker interface {
+	// Text asks for a line. An empty line stands for usual.
+	Text(ctx context.Context, question, usual string) (string, error)
+	// Secret asks for a line that is not echoed. It may be empty.
+	Secret(ctx context.Context, question string) (string, error)
+}
+
+// Result is what init has to tell the user.
+type Result struct {
+	Summary  string // what was written, or what an existing file needs
+	Heading  string // of Problems
+	Problems []Finding
+	Next     string // the next steps
+}
+
+// UsageError is the error of a wrong flag or answer.
+type UsageError struct{ error }
+
+func (e UsageError) Unwrap() error { return e.error }
+
+func usageErrorf(format string, args ...any) error { return UsageError{fmt.Errorf(format, args...)} }
+
+// Run writes the config file. If that exists, it returns what to add for a store.
+func (i *Init) Run(ctx context.Context) (*Result, error) {
+	store, err := i.draftStore()
+	if err != nil {
+		return nil, err
+	}
+	if _, err := os.Lstat(i.File); err == nil && store != nil {
+		return i.addition(ctx, store)
+	}
+	if err := vacant(i.File); err != nil {
+		return nil, err
+	}
+	d, err := i.draft(ctx)
+	if err != nil {
+		return nil, err
+	}
+	if err := i.chooseTables(ctx, d, store); err != nil {
+		return nil, err
+	}
+	cfg, err := d.parse(i.File)
+	if err != nil {
+		return nil, err
+	}
+	findings, err := Check(ctx, cfg)
+	if err != nil {
+		return nil, err
+	}
+	if err := ctx.Err(); err != nil {
+		return nil, fmt.Errorf("looking at the servers: interrupted: %w", context.Cause(ctx))
+	}
+	if at := slices.IndexFunc(findings, func(f Finding) bool { return f.ID == "K01" && f.Severity == kafkasync.SeverityError }); at >= 0 {
+		return nil, notWritten(findings[at].Finding)
+	}
+	text, err := d.text()
+	if err != nil {
+		return nil, err
+	}
+	if err := create(i.File, text, d.mode()); err != nil {
+		return nil, err
+	}
+	return d.report(i.File, findings), nil
+}
+
+// chooseTables asks the database for its tables, and makes the rules. store may be nil.
+func (i *Init) chooseTables(ctx context.Context, d *draft, store *draftStore) error {
+	found, err := d.look(ctx)
+	if err != nil {
+		return err
+	}
+	if store != nil {
+		if err := store.setTable(cmp.Or(map[string]string{"postgres": "public"}[d.Kind], d.database), found.tables); err != nil {
+			return err
+		}
+		if !slices.ContainsFunc(i.Tables, func(pattern string) bool { return route.Covers(pattern, store.Table) }) {
+			i.Tables = append(i.Tables, store.Table)
+		}
+	}
+	patterns, err := i.patterns(ctx, d, found)
+	if err != nil {
+		return err
+	}
+	d.choose(found, patterns)
+	if store == nil {
+		return nil
+	}
+	return d.addStore(ctx, store, i.File)
+}
+
+// patterns returns those of the tables to capture.
+func (i *Init) patterns(ctx context.Context, d *draft, found catalog) ([]string, error) {
+	patterns := i.Tables
+	switch all := d.everything(found.tables); {
+	case len(patterns) > 0:
+	case len(found.tables) > 0 && i.Ask != nil:
+		question := fmt.Sprintf("It has %s: %s\nWhich of them", human.Count(len(found.tables), "table"), say(found.tables))
+		answer, err := i.Ask.Text(ctx, question, strings.Join(all, ","))
+		if err != nil {
+			return nil, err
+		}
+		patterns = strings.FieldsFunc(answer, func(r rune) bool { return r == ',' || r == ' ' })
+	default:
+		return all, nil
+	}
+	for _, pattern := range patterns {
+		if err := route.ValidMatch(pattern); err != nil {
+			return nil, usageErrorf("the tables cannot be %q: %w; write SCHEMA.TABLE, such as public.*", pattern, err)
+		}
+	}
+	return patterns, nil
+}
+
+// vacant returns an error if the file exists, or cannot be created because its folder is missing.
+func vacant(file string) error {
+	if _, err := os.Lstat(file); err == nil {
+		return fmt.Errorf("%s is there, and init overwrites no file: move it away, or name another with -c FILE", file)
+	} else if !errors.Is(err, fs.ErrNotExist) {
+		return fmt.Errorf("looking for %s: %w", file, err)
+	}
+	if _, err := os.Stat(filepath.Dir(file)); err != nil {
+		return fmt.Errorf("looking at the folder of %s: %w", file, err)
+	}
+	return nil
+}
+
+func create(file, text string, mode fs.FileMode) error {
+	f, err := os.OpenFile(file, os.O_WRONLY|os.O_CREATE|os.O_EXCL, mode)
+	if err != nil {
+		return fmt.Errorf("writing the configuration: %w", err)
+	}
+	_, err = f.WriteString(text)
+	if err := errors.Join(err, f.Close()); err != nil {
+		return fmt.Errorf("writing the configuration: %w", err)
+	}
+	return nil
+}
+
+// notWritten is the error for a server that cannot be looked at.
+func notWritten(f kafkasync.Finding) error {
+	fault := &kafkasync.Fault{Class: kafkasync.Stop, What: f.What, Fix: f.Fix}
+	if f.Why != "" {
+		fault.Err = errors.New(f.Why)
+	}
+	return fmt.Errorf("no file is written: %w", fault)
+}
+
+// report returns what has been written, what is left to fix, and the next commands.
+func (d *draft) report(file string, findings []Finding) *Result {
+	var text strings.Builder
+	publishes := "publishes " + human.Count(d.captured, "table")
+	if d.captured == 0 {
+		publishes = "will publish the tables that its user can see, and there is none yet"
+	}
+	fmt.Fprintf(&text, "wrote %s: the pipeline %s %s\n", file, d.Pipeline, publishes)
+	if d.store != nil {
+		fmt.Fprintf(&text, "the store %s follows %s\n", d.store.Name, say(append([]string{d.store.Table}, d.touching...)))
+	}
+	if len(d.left) > 0 {
+		fmt.Fprintf(&text, "left out, for reasons that are in the file: %s\n", say(d.left))
+	}
+	var problems []Finding
+	for _, severity := range []kafkasync.Severity{kafkasync.SeverityError, kafkasync.SeverityWarning} {
+		for _, f := range findings {
+			if f.Severity == severity {
+				problems = append(problems, f)
+			}
+		}
+	}
+	result := &Result{Summary: text.String(), Heading: "What check finds on the servers:", Problems: problems}
+	text.Reset()
+	text.WriteString("Next:\n")
+	if d.typed != "" {
+		fmt.Fprintf(&text, "  read -rs %s && export %[1]s   # the password, which is not in the file\n", d.variable)
+	}
+	if d.store == nil {
+		text.WriteString(nextCommands(file))
+	} else {
+		text.WriteString(d.store.next(file, problems))
+	}
+	result.Next = text.String()
+	return result
+}
+
+// nextCommands returns what to type once the file is written.
+func nextCommands(file string) string {
+	switch file {
+	case LocalFile:
+		return "  kafkasync check\n  kafkasync run\n"
+	case InstalledFile: // that of the unit for systemd
+		return "  kafkasync check -c " + file + "\n  systemctl enable --now kafkasync   # it reads passwords from /etc/kafkasync/environment\n"
+	}
+	return fmt.Sprintf("  kafkasync check -c %s\n  kafkasync run -c %[1]s\n", file)
+}
+
+// draft makes the draft of everything that can be said before the servers are asked.
+func (i *Init) draft(ctx context.Context) (*draft, error) {
+	var err error
+	if i.URL == "" {
+		if i.Ask == nil {
+			return nil, usageErrorf("which database? Nobody can be asked here: say it with --database URL")
+		}
+		if i.URL, err = i.Ask.Text(ctx, "Database, such as postgres://cdc@127.0.0.1:5432/shop or mysql://cdc@127.0.0.1:3306", ""); err != nil {
+			return nil, err
+		}
+	}
+	d := &draft{DataDir: i.DataDir, Listen: i.Listen, Pipeline: i.Pipeline}
+	if err := d.setDatabase(i.URL); err != nil {
+		return nil, err
+	}
+	if err := i.setPassword(ctx, d); err != nil {
+		return nil, err
+	}
+	const local = "127.0.0.1:9092"
+	if i.Brokers == "" && i.Ask != nil {
+		if i.Brokers, err = i.Ask.Text(ctx, "Kafka", local); err != nil {
+			return nil, err
+		}
+	}
+	d.Brokers = strings.Split(cmp.Or(i.Brokers, local), ",")
+	if d.Properties, err = properties(i.Properties); err != nil {
+		return nil, err
+	}
+	if d.DataDir == "" {
+		d.DataDir = "./data"
+		if path, err := filepath.Abs(i.File); err == nil && strings.HasPrefix(path, "/etc/") {
+			d.DataDir = "/var/lib/kafkasync" // that of the unit for systemd
+		}
+	}
+	d.setToken()
+	return d, nil
+}
+
+// setPassword finds out where the file is to say that the password is.
+func (i *Init) setPassword(ctx context.Context, d *draft) error {
+	d.variable = cmp.Or(i.PasswordVariable, map[string]string{"postgres": "PGPASSWORD"}[d.Kind], "MYSQL_PASSWORD")
+	_, set := os.LookupEnv(d.variable)
+	switch {
+	case i.PasswordFile != "":
+		path, err := filepath.Abs(i.PasswordFile)
+		if err != nil {
+			return fmt.Errorf("finding the file with the password: %w", err)
+		}
+		d.Password, d.typed = "${file:"+path+"}", ""
+		return nil
+	case d.Password != "" && i.PasswordVariable == "": // the URL has a reference
+		return nil
+	case !set && i.PasswordVariable != "":
+		return usageErrorf("the environment variable %s of --password-env is not set", i.PasswordVariable)
+	case !set && d.typed == "" && !strings.HasPrefix(d.URL, "${") && i.Ask != nil:
+		var err error
+		if d.typed, err = i.Ask.Secret(ctx, "Its password, if it needs one"); err != nil {
+			return err
+		}
+	}
+	if set || d.typed != "" {
+		d.Password = "${" + d.variable + "}"
+	}
+	return nil
+}

@@ -1,0 +1,54 @@
+package worker
+
+import (
+	"crypto/sha256"
+	"encoding/hex"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/kafkasync/kafkasync"
+	"github.com/kafkasync/kafkasync/internal/route"
+	"github.com/kafkasync/kafkasync/internal/store/record"
+	"github.com/kafkasync/kafkasync/internal/store/targets"
+)
+
+// define opens the target, and makes the definition of the store. Address and login are no part of it: they change no document.
+func (o *Store) define() (err error) {
+	d := record.Definition{Pipeline: o.Pipeline, Table: o.Table, Query: strings.TrimSpace(o.Query)}
+	if d.Topic, err = topicOf(o.Router, o.Table); err != nil {
+		return err
+	}
+	kind, _ := targets.Find(o.Store.Target.Kind) // the parser accepts no other kind
+	if kind.IDsOnly && o.Router.Formatted(o.Table) {
+		return &kafkasync.Fault{
+			What: "the rule of " + o.Table + " has a format, and the consumers of " + kind.Name + " read plain JSON",
+			Fix:  "publish the table in a second pipeline, to another topic and without format, and name that pipeline in the store",
+		}
+	}
+	opened, err := kind.Open(o.Store.Target, o.Name)
+	if err != nil {
+		return err
+	}
+	o.Target, d.Place, d.Booleans = opened.Target, opened.Place, opened.Booleans
+	d.InPlace, d.Queue = o.Target.Switch == nil, o.Target.Queue != nil
+	rule, _ := o.Router.Rule(o.Table)
+	// Each part is named: a new field in one of these structs must not have all stores filled anew after an upgrade.
+	hash := sha256.Sum256(fmt.Appendf(nil, "%q %q %t %t", []string{d.Pipeline, d.Table, d.Topic, d.Query, d.Place, opened.Settings}, rule.Key,
+		o.Encoding.BigintAsString, o.Encoding.BinaryAsBase64))
+	d.Hash = hex.EncodeToString(hash[:8])
+	o.Definition = d
+	return nil
+}
+
+// topicOf returns the topic of a table.
+func topicOf(router *route.Router, table string) (string, error) {
+	topics, err := router.Topics([]string{table})
+	for _, t := range topics {
+		if slices.Contains(t.Tables, table) && !router.Unpublished(table) {
+			return t.Name, nil
+		}
+	}
+	return "", errors.Join(err, &kafkasync.Fault{What: "no rule publishes the table " + table, Fix: "add a rule for it to the pipeline: - match: " + table})
+}

@@ -1,0 +1,110 @@
+// Package worker is the process `kafkasync stores`. It builds each store of the config file from a loader, a target and a definition, and
+// runs the stores. check uses the same parts to try them.
+package worker
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"log/slog"
+	"slices"
+	"sync/atomic"
+
+	"github.com/kafkasync/kafkasync"
+	"github.com/kafkasync/kafkasync/config"
+	"github.com/kafkasync/kafkasync/internal/database"
+	"github.com/kafkasync/kafkasync/internal/route"
+	"github.com/kafkasync/kafkasync/internal/store"
+	"github.com/kafkasync/kafkasync/internal/store/query"
+	"github.com/kafkasync/kafkasync/internal/store/record"
+	"github.com/kafkasync/kafkasync/source"
+)
+
+// Store is a store of the file with its parts.
+type Store struct {
+	config.Store
+	*Source
+
+	Definition record.Definition
+	Documents  source.Documents
+	Target     store.Target // built from Store.Target
+}
+
+// Source is the database of a pipeline, whose connections its stores share.
+type Source struct {
+	Router     *route.Router
+	Encoding   route.Encoding
+	Loader     database.Loader
+	checkpoint atomic.Pointer[source.Position] // as the leader has told it last
+}
+
+// Set holds the stores of a file.
+type Set struct {
+	All     []Store
+	broken  map[int]error      // why the others cannot be set up, by their index in the file
+	sources map[string]*Source // by pipeline
+}
+
+// Open connects the parts of the stores; it asks no server. Beside an error it returns the other stores.
+func Open(cfg *config.Config, log *slog.Logger) (*Set, error) {
+	o := &Set{broken: map[int]error{}, sources: map[string]*Source{}}
+	var errs []error
+	for i, one := range cfg.Stores {
+		if err := o.add(cfg, one, log); err != nil {
+			o.broken[i] = err
+			errs = append(errs, fmt.Errorf("setting up store %s: %w", one.Name, err))
+		}
+	}
+	return o, errors.Join(errs...)
+}
+
+// Close closes the connections of the stores.
+func (o *Set) Close(ctx context.Context) {
+	for _, s := range o.sources {
+		s.Loader.Close(ctx)
+	}
+	for i := range o.All {
+		if c, ok := o.All[i].Target.Writer.(io.Closer); ok {
+			_ = c.Close() // the process ends
+		}
+	}
+}
+
+func (o *Set) add(cfg *config.Config, entry config.Store, log *slog.Logger) error {
+	p := cfg.Pipelines[slices.IndexFunc(cfg.Pipelines, func(p config.Pipeline) bool { return p.Name == entry.Pipeline })]
+	if o.sources[p.Name] == nil {
+		s := &Source{Encoding: p.Encoding}
+		s.checkpoint.Store(new(source.Position))
+		var err error
+		if s.Router, err = route.New(p.Name, p.Rules, p.Encoding); err != nil {
+			return err
+		}
+		if s.Loader, err = database.NewLoader(cfg, p, s.Router, func() source.Position { return *s.checkpoint.Load() }, log); err != nil {
+			return err
+		}
+		o.sources[p.Name] = s
+	}
+	one := Store{Store: entry, Source: o.sources[p.Name]}
+	one.Documents = one.Loader.Documents(source.Query{Table: one.Table, SQL: one.Query})
+	if err := one.define(); err != nil {
+		return err
+	}
+	o.All = append(o.All, one)
+	return nil
+}
+
+// examine returns what is wrong with the query of a store, or with the way of changes to its documents.
+func (o *Store) examine(ctx context.Context) ([]kafkasync.Finding, error) {
+	if o.Definition.Queue { // it loads nothing
+		return nil, nil
+	}
+	if err := o.Documents.Load(ctx, nil, nil); err != nil {
+		return nil, err
+	}
+	found, err := query.Examine(ctx, o.Loader, o.Router, source.Query{Table: o.Table, SQL: o.Query})
+	if err != nil {
+		return nil, fmt.Errorf("%w: %w", store.ErrUnexamined, err)
+	}
+	return found, nil
+}
