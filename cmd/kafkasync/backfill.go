@@ -100,6 +100,7 @@ func newBackfillList() *cobra.Command {
 			if r.asJSON {
 				return writeJSON(cmd.OutOrStdout(), append([]api.Backfill{}, status.Backfills...)) // never null
 			}
+			escapeNewlines(&status)
 			return writeBackfills(cmd.OutOrStdout(), &status, time.Now())
 		},
 	}
@@ -280,7 +281,9 @@ func (f *follower) show(all []api.Backfill, below string) error {
 	var text strings.Builder
 	redrawn := isTerminal(f.out)
 	if redrawn && f.drawn > 0 {
-		fmt.Fprintf(&text, "\x1b[%dA\x1b[J", f.drawn)
+		if _, err := fmt.Fprintf(unescaped(f.out), "\x1b[%dA\x1b[J", f.drawn); err != nil {
+			return err
+		}
 	}
 	f.drawn = len(all)
 	for i := range all {
@@ -297,6 +300,7 @@ func (f *follower) show(all []api.Backfill, below string) error {
 			}
 			text.WriteString(string(line) + "\n")
 		} else {
+			escapeNewlines(b)
 			text.WriteString(progressLine(b, time.Now()) + "\n")
 		}
 	}

@@ -61,11 +61,10 @@ func followConsumer(ctx context.Context, out io.Writer, name string, lag func() 
 		if now == told || ctx.Err() != nil {
 			continue
 		}
-		erase := ""
 		if told != "" && isTerminal(out) {
-			erase = "\x1b[A\x1b[J"
+			_, _ = io.WriteString(unescaped(out), "\x1b[A\x1b[J") // the next write reports an error
 		}
-		if _, err := fmt.Fprintln(out, erase+now); err != nil {
+		if _, err := fmt.Fprintln(out, now); err != nil {
 			return err
 		}
 		told = now

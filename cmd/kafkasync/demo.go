@@ -39,7 +39,7 @@ if a changed row is missing or a document differs. Everything that it started en
 			if err != nil {
 				return fmt.Errorf("looking for this program's own file: %w", err)
 			}
-			cfg.Executable, cfg.Out = executable, cmd.OutOrStdout()
+			cfg.Executable, cfg.Out = executable, unescaped(cmd.OutOrStdout())
 			return demo.Run(cmd.Context(), cfg)
 		},
 	}

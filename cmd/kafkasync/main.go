@@ -41,6 +41,7 @@ const (
 
 // run executes one command line and returns the exit status. Errors are printed here, once, and nowhere else.
 func run(ctx context.Context, args []string, stdout, stderr io.Writer) int {
+	stdout, stderr = escaper{stdout}, escaper{stderr}
 	root := newRoot(stdout, stderr) //nolint:contextcheck // cobra hands the context to each command
 	root.SetArgs(args)
 	if len(args) == 0 {

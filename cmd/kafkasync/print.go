@@ -181,6 +181,6 @@ func fit(text string, columns, rows int) string {
 }
 
 func isTerminal(out io.Writer) bool {
-	file, ok := out.(*os.File)
+	file, ok := unescaped(out).(*os.File)
 	return ok && term.IsTerminal(int(file.Fd()))
 }

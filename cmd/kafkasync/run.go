@@ -43,13 +43,13 @@ It prints nothing but its log, on the standard error.`,
   KAFKASYNC_NODE=a kafkasync run`,
 		Args: cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			log, err := newLogger(cmd.ErrOrStderr(), format, level)
+			log, err := newLogger(unescaped(cmd.ErrOrStderr()), format, level)
 			if err != nil {
 				return err
 			}
 			return runNode(cmd.Context(), log, file, nodeID, func(ctx context.Context, cfg *config.Config) {
 				if stores && len(cfg.Stores) > 0 && len(cfg.Cluster.Nodes) < 2 {
-					superviseStores(ctx, log, cmd.ErrOrStderr(), "-c", file, "--log-format", format, "--log-level", level.String())
+					superviseStores(ctx, log, unescaped(cmd.ErrOrStderr()), "-c", file, "--log-format", format, "--log-level", level.String())
 				}
 			})
 		},

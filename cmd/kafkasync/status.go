@@ -101,9 +101,9 @@ func nodeOf(cmd *cobra.Command, file, address string, keys ...string) (*client.C
 // watch shows the status again and again until ctx ends. It also shows when no node answers, and goes on.
 func watch(ctx context.Context, node *client.Client, s screen) error {
 	if !s.asJSON && isTerminal(s.out) {
-		t := &terminal{out: s.out}
+		t := &terminal{out: unescaped(s.out)}
 		defer t.close()
-		s.out = t
+		s.out = escaper{t}
 	}
 	tick := time.NewTicker(redraw)
 	defer tick.Stop()
@@ -169,7 +169,7 @@ func (s screen) showError(problem error) error {
 
 // top separates the looks that follow one another, unless each replaces the one before it.
 func (s screen) top() string {
-	if _, redrawn := s.out.(*terminal); redrawn || !s.follow {
+	if _, redrawn := unescaped(s.out).(*terminal); redrawn || !s.follow {
 		return ""
 	}
 	return time.Now().Format(time.TimeOnly) + "\n"

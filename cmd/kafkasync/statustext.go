@@ -17,6 +17,7 @@ import (
 // writeStatus prints a status as text: first whether all is well or what is wrong, then the pipelines, then the other sections. These do not
 // repeat the problems.
 func writeStatus(w io.Writer, s api.Status, now time.Time) error {
+	escapeNewlines(&s)
 	var text strings.Builder
 	appendVerdict(&text, health.Judge(&s, now))
 	appendSection(&text, pipelineRows(&s))

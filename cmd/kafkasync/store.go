@@ -80,6 +80,7 @@ func newStoreList() *cobra.Command {
 			if r.asJSON {
 				return writeJSON(cmd.OutOrStdout(), api.StoresJSON(status.Stores))
 			}
+			escapeNewlines(&status)
 			var text strings.Builder
 			appendStores(&text, status.Stores)
 			for _, p := range health.StoreProblems(status.Stores) {
@@ -171,6 +172,7 @@ func awaitVerification(ctx context.Context, node *client.Client, progress io.Wri
 		case !status.Stores[at].Verification.Runs() && status.Stores[at].Verification.ID == id:
 			return status.Stores[at].Verification, nil
 		case status.Stores[at].Error != "":
+			escapeNewlines(&status)
 			var text strings.Builder
 			appendProblem(&text, new(health.WaitingProblem(&status.Stores[at])))
 			now = strings.TrimSuffix(text.String(), "\n")
@@ -186,6 +188,9 @@ func awaitVerification(ctx context.Context, node *client.Client, progress io.Wri
 }
 
 func writeVerification(w io.Writer, name string, v *record.Verification, asJSON bool) (err error) {
+	if !asJSON {
+		escapeNewlines(v)
+	}
 	switch text := "Store " + name + ": " + health.Verified(&v.Counts) + ".\n"; {
 	case asJSON:
 		err = writeJSON(w, v)

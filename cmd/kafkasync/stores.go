@@ -24,7 +24,7 @@ cluster, run as many of them as you like: they share the work.`,
   kafkasync stores -c /etc/kafkasync.yaml --log-format json`,
 		Args: cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			log, err := newLogger(cmd.ErrOrStderr(), format, level)
+			log, err := newLogger(unescaped(cmd.ErrOrStderr()), format, level)
 			if err != nil {
 				return err
 			}
