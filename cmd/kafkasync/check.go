@@ -22,7 +22,7 @@ func newCheck() *cobra.Command {
 		Short: "Test the file, the databases, Kafka and this machine",
 		Long: `Reads the file, then looks at the databases, at Kafka and at this machine, and
 changes nothing; an index that it makes to try a store, it deletes again. It prints
-everything that it found, each with what fixes it, and fails if anything is an error.
+all findings, the warnings and errors last, each with its fix, and fails on an error.
 
 With several nodes in the file, --node says which of them this machine is to run.`,
 		Example: `  kafkasync check
@@ -68,9 +68,13 @@ func level(f *setup.Finding) kafkasync.Severity {
 	return f.Severity
 }
 
-// reportFindings prints the findings, errors first, and returns errReported if there is an error among them.
+// reportFindings prints the findings, and returns errReported if there is an error among them. JSON has the errors first. Text has them
+// last, where a terminal shows them.
 func reportFindings(w io.Writer, findings []setup.Finding, asJSON bool) error {
-	levels := []kafkasync.Severity{kafkasync.SeverityError, kafkasync.SeverityWarning, hint, kafkasync.SeverityOK}
+	levels := []kafkasync.Severity{kafkasync.SeverityOK, hint, kafkasync.SeverityWarning, kafkasync.SeverityError}
+	if asJSON {
+		slices.Reverse(levels)
+	}
 	slices.SortStableFunc(findings, func(a, b setup.Finding) int {
 		return slices.Index(levels, level(&a)) - slices.Index(levels, level(&b))
 	})

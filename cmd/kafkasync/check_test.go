@@ -31,7 +31,7 @@ func findings() []main.Finding {
 	}
 }
 
-func TestFindingsAreReportedErrorsFirst(t *testing.T) {
+func TestTextEndsWithTheErrorsAndJSONBeginsWithThem(t *testing.T) {
 	for name, asJSON := range map[string]bool{"check.txt": false, "check.json": true} {
 		var out bytes.Buffer
 		if err := main.ReportFindings(&out, findings(), asJSON); !errors.Is(err, main.ErrReported) {
