@@ -23,8 +23,7 @@ const maxNesting = 100
 
 // document parses the file and returns its root, or reports why it cannot.
 func (r *reader) document(source string) (field, bool) {
-	source = strings.TrimPrefix(decode(source), "\ufeff")
-	source = strings.NewReplacer("\r\n", "\n", "\r", "\n").Replace(source) // the lexer miscounts lines with other line ends
+	source = Decode(source) // the lexer miscounts lines with other line ends
 	if at := strings.IndexFunc(source, isControl); at >= 0 {
 		r.report(position(source[:at]), "here the file holds a character that is no text", "save it as UTF-8 text")
 		return field{}, false
@@ -131,6 +130,11 @@ func (r *reader) syntax(err error) {
 		}
 	}
 	r.report(at, what, fix)
+}
+
+// Decode returns the content of a text file as UTF-8, without a byte order mark, and with \n as its line end.
+func Decode(source string) string {
+	return strings.NewReplacer("\r\n", "\n", "\r", "\n").Replace(strings.TrimPrefix(decode(source), "\ufeff"))
 }
 
 // decode converts a file with the byte order mark of UTF-16, which PowerShell writes, to UTF-8.

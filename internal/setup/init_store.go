@@ -7,7 +7,6 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
-	"os"
 	"regexp"
 	"slices"
 	"strings"
@@ -54,11 +53,10 @@ func (i *Init) draftStore() (*draftStore, error) {
 		return nil, usageErrorf("%s gets only ids, and its consumers load the rows: leave --query out", s.Target)
 	}
 	if i.QueryFile != "" {
-		text, err := os.ReadFile(i.QueryFile)
-		if err != nil {
-			return nil, usageErrorf("--query needs a file with the SELECT that makes the documents: %w", err)
+		var err error
+		if s.Query, err = readQuery(i.QueryFile); err != nil {
+			return nil, err
 		}
-		s.Query = strings.TrimPrefix(strings.ReplaceAll(string(text), "\r\n", "\n"), "\ufeff")
 	}
 	return s, nil
 }

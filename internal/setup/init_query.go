@@ -1,0 +1,43 @@
+package setup
+
+import (
+	"io"
+	"os"
+	"regexp"
+	"strings"
+	"unicode/utf8"
+
+	"github.com/kafkasync/kafkasync/config"
+)
+
+// maxQueryBytes leaves room in the config file, which holds the query and is limited to 1 MiB.
+const maxQueryBytes = 256 << 10
+
+// onlyComments matches SQL without a statement.
+var onlyComments = regexp.MustCompile(`^(\s|;|(--|#)[^\n]*(\n|$)|/\*([^*]|\*+[^*/])*\*+/)*$`)
+
+// readQuery reads the file of --query, in UTF-8 or in UTF-16 with a byte order mark.
+func readQuery(path string) (string, error) {
+	f, err := os.Open(path)
+	if err != nil {
+		return "", usageErrorf("--query needs a file with the SELECT that makes the documents: %w", err)
+	}
+	defer func() { _ = f.Close() }() // only read
+	data, err := io.ReadAll(io.LimitReader(f, maxQueryBytes+1))
+	if err != nil {
+		return "", usageErrorf("--query needs a file with the SELECT that makes the documents: %w", err)
+	}
+	if len(data) > maxQueryBytes {
+		return "", usageErrorf("the query file %s is larger than %d KiB", path, maxQueryBytes>>10)
+	}
+	query := config.Decode(string(data))
+	for n, line := range strings.Split(query, "\n") {
+		if !utf8.ValidString(line) || strings.ContainsRune(line, 0) {
+			return "", usageErrorf("%s:%d: the query file is not UTF-8 text: save it as UTF-8", path, n+1)
+		}
+	}
+	if onlyComments.MatchString(query) {
+		return "", usageErrorf("the query file %s has no SELECT; for documents with all columns of the table, leave --query out", path)
+	}
+	return query, nil
+}
