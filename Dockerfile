@@ -30,8 +30,9 @@ WORKDIR /etc/kafkasync
 VOLUME ["/var/lib/kafkasync"]
 # Raft, and the status page.
 EXPOSE 7400 7480
-# That the node answers. Whether it has caught up is said by /readyz.
-HEALTHCHECK --interval=10s --timeout=5s --start-period=15s CMD ["kafkasync", "status", "--address", "127.0.0.1:7480"]
+# That the node answers. Whether it has caught up is said by /readyz. `kafkasync stores` listens on no port: it is healthy while it runs.
+HEALTHCHECK --interval=10s --timeout=5s --start-period=15s \
+    CMD ["sh", "-c", "grep -qzx stores /proc/1/cmdline || kafkasync status --address 127.0.0.1:7480"]
 # Not through a shell, which would keep SIGTERM to itself.
 ENTRYPOINT ["kafkasync"]
 CMD ["run"]

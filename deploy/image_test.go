@@ -60,7 +60,7 @@ func TestTheCommandLinesAreUnderstood(t *testing.T) {
 	pod := manifests(t, read(t, "deploy/kubernetes/kafkasync.yaml"))["StatefulSet"].Spec.Template.Spec.Containers[0]
 	tests := map[string][]string{
 		"image":        append(entry[:1:1], line(t, one(t, `^CMD (.*)$`, dockerfile))...),
-		"health check": line(t, one(t, `^HEALTHCHECK .*CMD (.*)$`, dockerfile)),
+		"health check": strings.Fields(one(t, `\|\| (.*)$`, healthCheck(t)[2])),
 		"pod":          append(entry[:1:1], pod.Args...),
 		"unit":         strings.Fields(one(t, `^ExecStart=(.*)$`, unit)),
 	}
@@ -81,6 +81,30 @@ func TestTheCommandLinesAreUnderstood(t *testing.T) {
 		}
 		if said, err := exec.CommandContext(t.Context(), program, append(words[1:], "--no-such-flag", "--help")...).CombinedOutput(); err == nil {
 			t.Errorf("%s: %q: a flag that does not exist is understood:\n%s", name, words, said)
+		}
+	}
+}
+
+func healthCheck(t *testing.T) []string {
+	t.Helper()
+	return line(t, one(t, `^HEALTHCHECK .*\\\n +CMD (.*)$`, read(t, "Dockerfile")))
+}
+
+// Swarm replaces a container that fails its health check, and no node answers in the container of the stores.
+func TestTheHealthCheckAsksOnlyNodes(t *testing.T) {
+	check, cmdline := healthCheck(t), filepath.Join(t.TempDir(), "cmdline")
+	script := "kafkasync() { return 1; }; " + swap(t, check[2], "/proc/1/cmdline", cmdline)
+	for command, healthy := range map[string]bool{
+		"kafkasync stores --log-format json":    true,
+		"/sbin/docker-init -- kafkasync stores": true,
+		"kafkasync run":                         false,
+		"kafkasync run --stores=false":          false,
+	} {
+		if err := os.WriteFile(cmdline, []byte(strings.ReplaceAll(command+" ", " ", "\x00")), 0o600); err != nil {
+			t.Fatal(err)
+		}
+		if err := exec.CommandContext(t.Context(), check[0], check[1], script).Run(); (err == nil) != healthy {
+			t.Errorf("%s: got %v, want healthy: %t", command, err, healthy)
 		}
 	}
 }
