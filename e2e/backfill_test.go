@@ -80,12 +80,8 @@ func (p *postgres) rows(ctx context.Context, sql string) (map[int64]string, erro
 }
 
 // mysqlOrigin has a server of its own, because its log is purged.
-func mysqlOrigin(t *testing.T, start func(context.Context, devstack.MySQLConfig) (*devstack.MySQL, error)) *origin {
-	server, err := start(t.Context(), devstack.MySQLConfig{})
-	if err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() { closed(t, server.Close()) })
+func mysqlOrigin(t *testing.T, flavour string) *origin {
+	server := ownMySQL(t, flavour, nil)
 	executeMySQL(t, server, "", "CREATE DATABASE shop")
 	return &origin{
 		name:     "shop",
@@ -352,7 +348,7 @@ func (m *mirror) equals(t testing.TB, limit time.Duration) {
 func origins() map[string]func(*testing.T) *origin {
 	return map[string]func(*testing.T) *origin{
 		"postgres": postgresOrigin,
-		"mysql":    func(t *testing.T) *origin { devtest.MySQL(t); return mysqlOrigin(t, devstack.StartMySQL) },
-		"mariadb":  func(t *testing.T) *origin { devtest.MariaDB(t); return mysqlOrigin(t, devstack.StartMariaDB) },
+		"mysql":    func(t *testing.T) *origin { return mysqlOrigin(t, "mysql") },
+		"mariadb":  func(t *testing.T) *origin { return mysqlOrigin(t, "mariadb") },
 	}
 }

@@ -7,7 +7,6 @@ import (
 	"testing"
 	"time"
 
-	"github.com/kafkasync/kafkasync/internal/devstack"
 	"github.com/kafkasync/kafkasync/internal/devstack/devtest"
 	"github.com/kafkasync/kafkasync/internal/tier"
 )
@@ -53,8 +52,8 @@ func TestAStoreEqualsItsTableWhateverTheLogOfMySQLLacks(t *testing.T) {
 	tier.Set(t, tier.Outage)
 	t.Parallel()
 	for name, start := range map[string]func(*testing.T) *origin{
-		"mysql":   func(t *testing.T) *origin { devtest.MySQL(t); return mysqlOrigin(t, devstack.StartMySQL) },
-		"mariadb": func(t *testing.T) *origin { devtest.MariaDB(t); return mysqlOrigin(t, devstack.StartMariaDB) },
+		"mysql":   func(t *testing.T) *origin { return mysqlOrigin(t, "mysql") },
+		"mariadb": func(t *testing.T) *origin { return mysqlOrigin(t, "mariadb") },
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()

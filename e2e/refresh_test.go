@@ -8,15 +8,14 @@ import (
 	"github.com/twmb/franz-go/pkg/kgo"
 
 	"github.com/kafkasync/kafkasync"
-	"github.com/kafkasync/kafkasync/internal/devstack"
 	"github.com/kafkasync/kafkasync/internal/devstack/devtest"
 )
 
 func TestARefreshHealsWhatNoLogHas(t *testing.T) {
 	t.Parallel()
 	for name, start := range map[string]func(*testing.T) *origin{
-		"mysql":   func(t *testing.T) *origin { devtest.MySQL(t); return mysqlOrigin(t, devstack.StartMySQL) },
-		"mariadb": func(t *testing.T) *origin { devtest.MariaDB(t); return mysqlOrigin(t, devstack.StartMariaDB) },
+		"mysql":   func(t *testing.T) *origin { return mysqlOrigin(t, "mysql") },
+		"mariadb": func(t *testing.T) *origin { return mysqlOrigin(t, "mariadb") },
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel() // each waits for a round, of a minute

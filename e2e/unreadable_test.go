@@ -6,14 +6,12 @@ import (
 	"testing"
 	"time"
 
-	"github.com/kafkasync/kafkasync/internal/devstack"
 	"github.com/kafkasync/kafkasync/internal/devstack/devtest"
 )
 
 func TestABackfillWaitsUntilItsTableMayBeRead(t *testing.T) {
 	t.Parallel()
-	devtest.Need(t, devstack.ComponentMariaDB)
-	p := mysqlOrigin(t, devstack.StartMariaDB)
+	p := mysqlOrigin(t, "mariadb")
 	p.exec("CREATE TABLE items (id BIGINT PRIMARY KEY, name VARCHAR(20)); INSERT INTO items VALUES (1, 'old'), (2, 'old'); " +
 		"CREATE USER cdc; GRANT REPLICATION SLAVE, BINLOG MONITOR ON *.* TO cdc; GRANT INSERT ON items TO cdc")
 	topic := devtest.Topic(t)

@@ -1,0 +1,73 @@
+package e2e_test
+
+import (
+	"fmt"
+	"math/rand/v2"
+	"net/http/httptest"
+	"os"
+	"strconv"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/kafkasync/kafkasync/internal/devstack/devtest"
+	"github.com/kafkasync/kafkasync/internal/tier"
+)
+
+// The short form of TestStoresEqualTheirQueryWhateverHappens, for make test: one node, one store, one fault.
+func TestAStoreOfEachDatabaseSurvivesAKill(t *testing.T) {
+	tier.Set(t, tier.Smoke)
+	t.Parallel()
+	for name, start := range origins() {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			db := start(t)
+			app := &receiver{docs: map[string]map[string]any{}, versions: map[string]int64{}}
+			target := httptest.NewServer(app)
+			t.Cleanup(target.Close)
+			w := &storeWorld{t: t, db: db, r: rand.New(rand.NewPCG(seeded(t), 7)), app: app}
+			db.exec(storeSchema)
+			if name == "postgres" {
+				db.exec("ALTER TABLE variants REPLICA IDENTITY FULL; ALTER TABLE categories REPLICA IDENTITY FULL")
+			}
+			w.change(200)
+
+			s := newSite(t, raced, fmt.Sprintf("brokers: [%s]\ntopics: {partitions: 2}", devtest.Kafka(t).Brokers()),
+				strings.Replace(db.pipeline(fmt.Sprintf(storeRules, db.schema, devtest.Topic(t))), "backfill: off", "backfill: all", 1))
+			s.guard(t)
+			text, err := os.ReadFile(s.file)
+			must(t, err)
+			s.write(t, string(text)+fmt.Sprintf("stores:\n- name: app\n  table: %s.products\n  query: |\n%s\n  http: {url: %q}\n",
+				db.schema, indent(indent(storeQuery)), target.URL))
+			n := s.start(t)
+			s.follows(t)
+			w.appEquals("the first fill")
+
+			w.change(100)
+			n.kill(t)
+			w.change(100)
+			s.start(t)
+			w.appEquals("a kill")
+		})
+	}
+}
+
+// appEquals waits until the HTTP target has what the query returns.
+func (w *storeWorld) appEquals(after string) {
+	w.t.Helper()
+	rows, err := w.db.rows(w.t.Context(), storeQuery)
+	if err != nil || len(rows) == 0 {
+		w.t.Fatalf("got %d rows and %v, want documents", len(rows), err)
+	}
+	want := map[string]map[string]any{}
+	for id, text := range rows {
+		want[strconv.FormatInt(id, 10)] = map[string]any{"id": float64(id), "text": text}
+	}
+	eventually(w.t, 3*time.Minute, func() string {
+		got, _ := w.received(w.t.Context()) // never fails
+		if problem := differenceOf(got, want); problem != "" {
+			return "after " + after + ": " + problem
+		}
+		return ""
+	})
+}
