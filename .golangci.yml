@@ -3,7 +3,7 @@
 version: "2"
 
 run:
-  timeout: 40m # a busy machine with two cores takes a quarter of an hour
+  timeout: 80m # in CI the linter runs beside the tests, at the lowest priority
   tests: true
 
 linters:

@@ -45,9 +45,9 @@ demo: build ## The whole system on this machine, in a minute or two
 
 test: ## The unit tests and a smoke test of each real server; TIERS=integration,outage,delivery selects others, RACE=-race adds the race detector
 	go build $(RACE) -ldflags='-s -w' -o bin/servers ./internal/devstack/servers
-	@# Without go vet, which is part of make lint.
+	@# Most tests wait for much of their time. With more at once, nodes on two cores miss their election timeout. go vet is part of make lint.
 	TEST_TIERS=$(TIERS) DEVTEST_LIMIT=$(LIMIT) bin/servers -share $(SHARED) \
-		go test $(RACE) -vet=off -shuffle=on -p 3 -parallel 4 -timeout 60m $(PACKAGES)
+		go test $(RACE) -vet=off -shuffle=on -p 4 -parallel 4 -timeout 60m $(PACKAGES)
 	$(if $(findstring delivery,$(TIERS)),cd examples && go test -vet=off -shuffle=on -timeout 10m ./...)
 
 test-all: ## What a change has to pass, beside make lint: all tiers but soak
