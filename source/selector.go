@@ -2,6 +2,7 @@ package source
 
 import (
 	"context"
+	"slices"
 )
 
 // Selector decides which tables and columns are captured. It is implemented by the rules.
@@ -42,6 +43,27 @@ func TouchColumns(s Selector, table string) []string {
 		return t.Touching(table)
 	}
 	return nil
+}
+
+// Observing is implemented by a Selector that wants columns beyond those of the messages, to follow the dependencies of stores. These
+// columns are optional: one that the log lacks or that cannot be decoded is never an error.
+type Observing interface {
+	// Observed returns those of a captured table's columns that the queries of stores read.
+	Observed(table string, columns []string) []string
+}
+
+// ObservedColumns returns those of a table's columns that the queries of stores read.
+func ObservedColumns(s Selector, table string, columns []string) []string {
+	if o, ok := s.(Observing); ok {
+		return o.Observed(table, columns)
+	}
+	return nil
+}
+
+// WithObserved returns the wanted columns followed by the other observed ones among the logged columns, and how many it has added.
+func WithObserved(s Selector, table string, wanted, logged []string) (all []string, optional int) {
+	added := without(ObservedColumns(s, table, logged), wanted)
+	return append(slices.Clip(wanted), added...), len(added)
 }
 
 // Describer is a source that can describe tables as they are now.

@@ -28,6 +28,10 @@ type Table struct {
 	// LacksOld is set if the log does not hold all old values of the columns that Touching names. Then one of them may have
 	// changed although Change.Old is nil.
 	LacksOld bool
+	// Optional is the number of columns at the end of Columns that only Observing asks for.
+	Optional int
+	// OldUnknown names the observed columns whose old values are not in the log, whatever Change.Old holds for them.
+	OldUnknown []string
 }
 
 // Kind is the type of a Value, and so the format of its bytes.
@@ -43,6 +47,9 @@ const (
 	Bool   // "true" or "false"
 	Text   // UTF-8
 	Binary // raw bytes
+	// Undecoded is a value of an optional column (Table.Optional) that cannot be decoded. Its bytes are those of the log, so it can
+	// only be compared. Without bytes nothing is known about it.
+	Undecoded
 )
 
 // Value is the value of one column. Bytes belongs to the Batch that contains the value.

@@ -240,6 +240,8 @@ func (t *tables) read(ctx context.Context, e *events.Event, schema, table string
 			Class: kafkasync.Stop, What: "the rows of " + name + " cannot be read", Err: err, Risk: "its changes", Fix: "take the column out of its rule, or alter the table as it says",
 		}, true}
 	}
+	d.table.Columns, d.table.Optional = source.WithObserved(t.selector, name, d.table.Columns, info.Definition().Columns)
+	d.layout.Observe(info, d.table.Columns[len(ordinals):])
 	d.fromCatalog, d.table.Types = !complete, d.layout.Types(info)
 	d.layout.Ignore(source.IgnoredColumns(t.selector, name, d.table.PrimaryKey))
 	return d, nil

@@ -61,6 +61,7 @@ func (s *Source) wantedTypes(t *table) []uint32 {
 	if err != nil {
 		return nil
 	}
+	wanted, _ = source.WithObserved(s.selector, t.Name, wanted, attributeNames(t.Columns))
 	var oids []uint32
 	for _, a := range t.Columns {
 		if slices.Contains(wanted, a.Name) {

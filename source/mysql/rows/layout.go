@@ -9,6 +9,7 @@ import (
 	"errors"
 	"fmt"
 	"math/bits"
+	"slices"
 
 	"github.com/go-mysql-org/go-mysql/replication"
 
@@ -37,6 +38,7 @@ type column struct {
 	slot    int     // its place in a row that is handed out; -1: not wanted
 	decode  decoder // set where it is wanted
 	ignored bool    // an update that changes only such columns is skipped
+	optional bool // see Observe
 }
 
 // NewLayout makes the layout of the rows that follow a table map. wanted are the places of the wanted columns in the log,
@@ -86,6 +88,25 @@ func (l *Layout) want(info *TableInfo, wanted []int) error {
 		}
 	}
 	return nil
+}
+
+// Observe appends optional columns to the rows that are handed out. A value of theirs that cannot be decoded is source.Undecoded.
+func (l *Layout) Observe(info *TableInfo, names []string) {
+	for _, name := range names {
+		if i := slices.IndexFunc(l.columns, func(c column) bool { return c.name == name }); i >= 0 {
+			c := &l.columns[i]
+			c.slot, c.optional = len(l.old), true
+			var err error
+			if c.decode, err = decoderOf(c.field, &info.Columns[i]); err != nil {
+				c.decode = undecoded
+			}
+		}
+		l.old, l.new = append(l.old, source.Value{}), append(l.new, source.Value{})
+	}
+}
+
+func undecoded(_ *arena, wire []byte) (source.Value, error) {
+	return source.Value{Kind: source.Undecoded, Bytes: wire}, nil
 }
 
 // Rows decodes the rows of an event's body, without the checksum. each gets a row before and after the change: old is
@@ -185,11 +206,17 @@ func (l *Layout) image(r *rowReader, present []byte, count int, partial []byte, 
 		case isPartial && len(wire) == 0: // nothing has changed in it
 			row[c.slot] = l.old[c.slot]
 			continue
+		case isPartial && c.optional:
+			row[c.slot] = source.Value{Kind: source.Undecoded}
+			continue
 		case isPartial:
 			return fmt.Errorf("column %q: %w", c.name, ErrPartial)
 		}
 		var err error
-		if row[c.slot], err = c.decode(&l.arena, wire); err != nil {
+		if row[c.slot], err = c.decode(&l.arena, wire); err != nil && c.optional {
+			row[c.slot], err = undecoded(nil, wire)
+		}
+		if err != nil {
 			return fmt.Errorf("column %q: %w", c.name, err)
 		}
 	}

@@ -326,7 +326,13 @@ func (rel *relation) row(b *source.Batch, r *reader, whole bool) ([]source.Value
 			return row, nil
 		}
 		c := &rel.columns[i]
+		before := *r
 		value, err := c.value(b, r)
+		if err != nil && c.optional {
+			if _, raw := before.field(); raw != nil {
+				value, err = source.Value{Kind: source.Undecoded, Bytes: b.Copy(raw)}, nil
+			}
+		}
 		if err != nil {
 			return nil, fmt.Errorf("decoding the log: column %q of %s: %w", c.name, rel.table.Name, err)
 		}
@@ -347,6 +353,9 @@ func (c *column) value(b *source.Batch, r *reader) (source.Value, error) {
 	case omitted:
 		if c.slot < 0 {
 			return source.Value{}, nil
+		}
+		if c.optional {
+			return source.Value{Kind: source.Undecoded}, nil
 		}
 		return source.Value{}, errOmitted
 	case 't':

@@ -5,6 +5,8 @@ import (
 	"encoding/binary"
 	"fmt"
 	"slices"
+
+	"github.com/kafkasync/kafkasync/source"
 )
 
 // The rows of a streamed transaction are kept in a packed form until it commits: without the columns that nobody wants, and
@@ -147,6 +149,7 @@ func (d *Decoder) layoutOf(m *relationMessage) *layout {
 		identity = d.Catalog.LastKey(m.oid, m.holds)
 	}
 	wanted, err := d.Selector.Columns(m.tableName(), columns, identity)
+	wanted, _ = source.WithObserved(d.Selector, m.tableName(), wanted, columns)
 	for i, name := range columns {
 		if err != nil || len(identity) == 0 || slices.Contains(wanted, name) {
 			keep[i] = 1

@@ -41,6 +41,7 @@ type column struct {
 	modifier int32
 	identity bool // part of the replica identity
 	slot     int  // its index in a row of the table; -1: not wanted
+	optional bool // see source.Table.Optional
 	codec         // set if the column is wanted
 }
 
@@ -105,8 +106,8 @@ func (d *Decoder) addPartitions(rel *relation, partitions []uint32) {
 			continue
 		}
 		rel.partitions, rel.logsKeys = append(rel.partitions, oid), false
-		if rel.table != nil && len(source.TouchColumns(d.Selector, rel.table.Name)) > 0 {
-			rel.resolved = false // table.LacksOld depends on the replica identity of each partition
+		if rel.table != nil && len(source.TouchColumns(d.Selector, rel.table.Name))+len(d.observed(rel)) > 0 {
+			rel.resolved = false // table.LacksOld and table.OldUnknown depend on the replica identity of each partition
 		}
 	}
 }
@@ -139,6 +140,7 @@ func (d *Decoder) choose(ctx context.Context, rel *relation, name string) error 
 	if err != nil {
 		return fmt.Errorf("choosing the columns of %s: %w", name, err)
 	}
+	wanted, optional := source.WithObserved(d.Selector, name, wanted, columns)
 	rel.columns, rel.last = m.columns, -1
 	types := make([]source.Type, len(wanted))
 	for slot, want := range wanted {
@@ -147,7 +149,7 @@ func (d *Decoder) choose(ctx context.Context, rel *relation, name string) error 
 			continue // the table had no such column when the rows were written
 		}
 		c := &rel.columns[i]
-		c.slot, types[slot] = slot, d.typeOf(c)
+		c.slot, c.optional, types[slot] = slot, slot >= len(wanted)-optional, d.typeOf(c)
 		if c.codec, err = d.codecOf(ctx, c.typeOID); err != nil {
 			return fmt.Errorf("looking at column %q of %s: %w", want, name, err)
 		}
@@ -155,8 +157,15 @@ func (d *Decoder) choose(ctx context.Context, rel *relation, name string) error 
 	}
 	rel.ignored = ignoredOf(d.Selector, name, columns, primary)
 	rel.table = &source.Table{Name: name, Columns: wanted, Types: types, PrimaryKey: primary, LacksOld: d.lacksOld(rel, source.TouchColumns(d.Selector, name))}
+	rel.table.Optional = optional
+	rel.table.OldUnknown = slices.DeleteFunc(d.observed(rel), func(column string) bool { return !d.lacksOld(rel, []string{column}) })
 	rel.resolved = true
 	return nil
+}
+
+// observed returns the columns of the relation's table that the queries of stores read. The slice belongs to the caller.
+func (d *Decoder) observed(rel *relation) []string {
+	return slices.Clone(source.ObservedColumns(d.Selector, rel.table.Name, rel.table.Columns))
 }
 
 func (m *relationMessage) tableName() string { return source.FullName(m.schema, m.name) }
@@ -177,7 +186,7 @@ func (d *Decoder) requireKeys(rel *relation) error {
 		return nil
 	}
 	t := rel.table
-	columns := Identifying(d.Selector.Key(t.Name, t.PrimaryKey), t.PrimaryKey, t.Columns)
+	columns := Identifying(d.Selector.Key(t.Name, t.PrimaryKey), t.PrimaryKey, t.Columns[:len(t.Columns)-t.Optional])
 	for _, oid := range d.heaps(rel) {
 		if err := d.relations[oid].message.requireIdentity(t.Name, columns); err != nil {
 			return err
