@@ -26,12 +26,12 @@ func (p *Pipeline) carry(ctx context.Context, lease *runLease, from source.Posit
 	touched := &touchedRows{lookUp: p.cfg.LookUp, lease: lease, log: p.log}
 	read := &reader{stream: stream, status: p.status}
 	publish := &publisher{
-		router: p.cfg.Router, sink: out, lease: lease, acked: acked, status: p.status,
+		router: p.cfg.Router, dependents: p.cfg.Dependents, sink: out, lease: lease, acked: acked, status: p.status,
 		seq: newSequence(lease.Floor()), pairs: newPairRegistry(out, lease), tombstones: newRecentTombstones(), changed: newChangedRows(), touched: touched,
 	}
 	commit := &committer{
 		every: p.cfg.CommitEvery, lease: lease, stream: stream, acked: acked, status: p.status, touched: touched,
-		committed: from, confirmed: from, // opening the stream confirmed it
+		dependents: p.cfg.Dependents, committed: from, confirmed: from, // opening the stream confirmed it
 	}
 
 	// These are all the batches of a run. While one is published, the reader gets at most one ahead.
@@ -56,15 +56,17 @@ func (p *Pipeline) carry(ctx context.Context, lease *runLease, from source.Posit
 	})
 	start(func() error { return commit.run(ctx) })
 	start(func() error { return topics.watch(ctx) })
-	var outlet *Outlet
+	// Lookups have an outlet of their own, so that they do not wait behind the pages of a backfill.
+	backfills, lookups := p.newOutlet(lease, publish, end), p.newOutlet(lease, publish, end)
+	defer p.close("sink of the outlet", backfills)
+	defer p.close("sink of the lookups", lookups)
+	start(func() error { return p.cfg.Dependents.Run(ctx, lookups) })
 	if p.cfg.Beside != nil {
-		outlet = &Outlet{open: p.cfg.OpenSink, lease: lease, seq: publish.seq, tombstones: publish.tombstones, changed: publish.changed, status: p.status, fail: end}
-		defer p.close("sink of the outlet", outlet)
-		start(func() error { return p.cfg.Beside(ctx, outlet) })
+		start(func() error { return p.cfg.Beside(ctx, backfills) })
 	}
 	all.Wait()
 
-	if err := p.commitLast(ctx, commit, topics, outlet); err != nil {
+	if err := p.commitLast(ctx, commit, topics, backfills, lookups); err != nil {
 		// Expected when the lease is lost: the next run publishes again what came after the last checkpoint.
 		p.log.Info("the last checkpoint was not committed", "err", err)
 	}
@@ -72,7 +74,7 @@ func (p *Pipeline) carry(ctx context.Context, lease *runLease, from source.Posit
 }
 
 // commitLast commits and confirms the position that was acknowledged since the last tick, and stores what the topics hold.
-func (p *Pipeline) commitLast(ctx context.Context, c *committer, topics *topicMemory, beside *Outlet) error {
+func (p *Pipeline) commitLast(ctx context.Context, c *committer, topics *topicMemory, beside ...*Outlet) error {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), lastCommitLimit)
 	defer cancel()
 	return errors.Join(c.checkpoint(ctx), topics.end(ctx, beside))
@@ -131,6 +133,7 @@ func (r *reader) run(ctx context.Context, free <-chan *source.Batch, full chan<-
 // publisher publishes batches one after the other.
 type publisher struct {
 	router     Router
+	dependents Dependents
 	sink       sink.Sink
 	lease      Ceiling
 	acked      *progress
@@ -201,6 +204,7 @@ func (p *publisher) route(b *source.Batch) error {
 		if p.msgs, err = p.router.Append(p.msgs, &p.buf, c); err != nil {
 			return fmt.Errorf("routing a change of %s at %s: %w", c.Table.Name, c.Place, err)
 		}
+		p.msgs = p.dependents.Append(p.msgs, &p.buf, c)
 	}
 	return nil
 }
@@ -215,7 +219,32 @@ type committer struct {
 	status  *Status
 	touched *touchedRows
 
+	dependents Dependents
+	held       heldPosition
+
 	committed, confirmed source.Position
+}
+
+// heldPosition is an acknowledged position that waits for the lookups of its changes. They exist only in memory, so a crash must
+// read these changes again.
+type heldPosition struct {
+	pos  source.Position // "": none waits
+	mark uint64
+}
+
+// settled returns the newest acknowledged position whose lookups are known to be done; "" if there is none since the last call.
+func (c *committer) settled() (pos source.Position) {
+	if c.held.pos != "" {
+		if !c.dependents.Done(c.held.mark) {
+			return ""
+		}
+		pos = c.held.pos
+	}
+	c.held.pos = c.acked.newest() // before the mark: the lookups of a batch are queued before its position is acknowledged
+	if c.held.mark = c.dependents.Queued(); c.dependents.Done(c.held.mark) {
+		pos, c.held.pos = c.held.pos, ""
+	}
+	return pos
 }
 
 // run commits until ctx ends or a commit fails.
@@ -236,7 +265,7 @@ func (c *committer) run(ctx context.Context) error {
 
 // checkpoint commits the newest acknowledged position, if it is a new one, and confirms the committed position to the source.
 func (c *committer) checkpoint(ctx context.Context) error {
-	if newest := c.acked.newest(); newest != "" && newest != c.committed {
+	if newest := c.settled(); newest != "" && newest != c.committed {
 		if err := c.touched.store(ctx, newest); err != nil {
 			return err
 		}

@@ -42,6 +42,19 @@ type Outlet struct {
 	parts [maxParts][]kafkasync.Message // reused
 }
 
+func (p *Pipeline) newOutlet(lease Lease, of *publisher, fail func(error)) *Outlet {
+	return &Outlet{open: p.cfg.OpenSink, lease: lease, seq: of.seq, tombstones: of.tombstones, changed: of.changed, status: p.status, fail: fail}
+}
+
+// Send numbers messages and returns once they are durable. It does not yield to the log, and is not for a topic with tombstones. Its
+// errors end the run as those of Publish do.
+func (o *Outlet) Send(ctx context.Context, messages []kafkasync.Message) error {
+	if err := o.seq.stamp(ctx, o.lease, messages, time.Now()); err != nil {
+		return err
+	}
+	return o.deliver(ctx, messages)
+}
+
 // Number reserves n sequence numbers and returns the first. If they are reserved before a row is read, each later
 // change of the row is published with a higher number.
 func (o *Outlet) Number(ctx context.Context, n int64) (int64, error) {
@@ -105,6 +118,10 @@ func (o *Outlet) publishPart(ctx context.Context, messages []kafkasync.Message) 
 	if err != nil || len(messages) == 0 {
 		return err
 	}
+	return o.deliver(ctx, messages)
+}
+
+func (o *Outlet) deliver(ctx context.Context, messages []kafkasync.Message) error {
 	if err := o.publish(ctx, messages); err != nil {
 		err = fmt.Errorf("publishing rows that exist: %w", err)
 		// A sink may not open in the middle of the renewal of a certificate, while that of the changes goes on with the old one.

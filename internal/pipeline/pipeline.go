@@ -40,7 +40,7 @@ type Router interface {
 	touches
 }
 
-// Config holds the parts of a pipeline. All but Topics, Carried, Beside, LookUp and CommitEvery must be set.
+// Config holds the parts of a pipeline. All but Topics, Carried, Beside, LookUp, Dependents and CommitEvery must be set.
 type Config struct {
 	Name     string
 	Source   source.Source
@@ -56,6 +56,7 @@ type Config struct {
 	// LookUp stores that the rows of a lookup have to be published, which Beside does. If it fails, a gap of the table is stored instead.
 	// A Fault means that no lookup can be stored now.
 	LookUp      func(ctx context.Context, l route.Lookup) error
+	Dependents  Dependents
 	CommitEvery time.Duration // between two checkpoints; default 200 ms
 	Logger      *slog.Logger
 }
@@ -85,6 +86,9 @@ func New(cfg Config) (*Pipeline, error) {
 	if cfg.Carried == nil {
 		cfg.Carried = func([]string) map[string][]string { return nil }
 	}
+	if cfg.Dependents == nil {
+		cfg.Dependents = noDependents{}
+	}
 	return &Pipeline{cfg: cfg, log: cfg.Logger.With("pipeline", cfg.Name), status: NewStatus(cfg.Name)}, nil
 }
 
@@ -101,6 +105,10 @@ func (p *Pipeline) Run(ctx context.Context, lease Lease) error {
 	if ctx.Err() != nil && errors.Is(err, ctx.Err()) {
 		err = context.Cause(ctx) // libraries return "context canceled"; the cause is the real reason
 	}
+	if errors.Is(err, ErrRestart) {
+		p.status.SetState(Starting, nil)
+		return err
+	}
 	shown := err
 	if ctx.Err() != nil && errors.Is(err, context.Cause(ctx)) {
 		shown = nil // the caller ended the run, so this is no failure
@@ -110,7 +118,10 @@ func (p *Pipeline) Run(ctx context.Context, lease Lease) error {
 }
 
 func (p *Pipeline) run(ctx context.Context, held Lease) error {
-	lease, fresh := &runLease{Lease: held, router: p.cfg.Router}, held.Position() == ""
+	lease, fresh := &runLease{Lease: held, router: p.cfg.Router, dependents: p.cfg.Dependents}, held.Position() == ""
+	if err := p.cfg.Dependents.Prepare(ctx, lease); err != nil {
+		return err
+	}
 	out, err := p.cfg.OpenSink(ctx)
 	if err != nil {
 		return fmt.Errorf("opening the sink: %w", err)
@@ -144,6 +155,7 @@ func (p *Pipeline) run(ctx context.Context, held Lease) error {
 	if err := known.begin(ctx); err != nil {
 		return err
 	}
+	p.cfg.Dependents.Begin(ctx)
 	p.status.SetState(Streaming, nil)
 	return p.carry(ctx, lease, from, stream, out, known)
 }

@@ -195,13 +195,15 @@ func (m *topicMemory) survey(ctx context.Context, names []string) ([]sink.Topic,
 }
 
 // end stores what Kafka has acknowledged to the sinks of a run, for the next one.
-func (m *topicMemory) end(ctx context.Context, beside *Outlet) error {
+func (m *topicMemory) end(ctx context.Context, beside []*Outlet) error {
 	if m.sink == nil {
 		return nil
 	}
 	m.acknowledged(m.sink)
-	if beside != nil && beside.sink != nil {
-		m.acknowledged(beside.sink)
+	for _, one := range beside {
+		if one.sink != nil {
+			m.acknowledged(one.sink)
+		}
 	}
 	return m.keep(ctx)
 }
@@ -235,6 +237,7 @@ func (m *topicMemory) keep(ctx context.Context) error {
 	for _, table := range slices.Sorted(maps.Keys(routes)) {
 		texts = append(texts, routeMark+routes[table]+" "+table)
 	}
+	texts = append(texts, slices.DeleteFunc(slices.Clone(m.stored), func(text string) bool { return !isCaptured(text) })...)
 	if slices.Equal(texts, m.stored) {
 		return nil
 	}

@@ -88,6 +88,7 @@ type runLease struct {
 	Lease
 
 	router touches
+	dependents Dependents
 	mu     sync.Mutex // held while the coverage is stored, so that addGaps cannot bring an older one back
 }
 
@@ -111,6 +112,12 @@ func covers(covered []source.Coverage, table string) bool {
 }
 
 func (l *runLease) cover(ctx context.Context, covered []source.Coverage, gaps []source.Gap) error {
+	if len(gaps) > 0 {
+		var err error
+		if gaps, err = l.dependents.Gaps(ctx, l.Covered(), gaps); err != nil {
+			return err
+		}
+	}
 	if !l.router.HasTouches() {
 		return l.Lease.Cover(ctx, covered, gaps)
 	}

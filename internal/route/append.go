@@ -251,7 +251,7 @@ func (r *recentRows) add(m *kafkasync.Message) bool {
 	for _, part := range [...][]byte{m.Key, m.Value} {
 		r.bytes = append(append(r.bytes, part...), 0)
 	}
-	r.bytes = append(r.bytes, m.Table...)
+	r.bytes = append(append(append(r.bytes, m.Table...), 0), m.For...)
 	hash := maphash.Bytes(r.seed, r.bytes[at:])
 	if known, found := r.rows[hash]; found && bytes.Equal(r.bytes[known[0]:known[1]], r.bytes[at:]) {
 		r.bytes = r.bytes[:at]

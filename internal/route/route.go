@@ -22,6 +22,7 @@ type Router struct {
 	pipeline string
 	enc      Encoding
 	rules    []*rule
+	needs    atomic.Pointer[needs] // of the stores; nil before SetNeeds
 
 	described atomic.Pointer[map[string]source.Description] // the tables that take part in touches
 	outdated  atomic.Bool                                   // one of them may have changed since
@@ -47,7 +48,7 @@ func New(pipeline string, rules []Rule, enc Encoding) (*Router, error) {
 // Captures reports whether changes of the table are wanted.
 func (r *Router) Captures(table string) bool { return r.find(table) != nil }
 
-// Rule returns the rule that decides about the table, which may be one to skip
+// Rule returns the written rule that decides about the table, which may be one to skip
 // it; false if there is none.
 func (r *Router) Rule(table string) (Rule, bool) {
 	for _, one := range r.rules {
@@ -58,10 +59,10 @@ func (r *Router) Rule(table string) (Rule, bool) {
 	return Rule{}, false
 }
 
-// Mentions reports whether a rule decides about the table, also to skip it.
+// Mentions reports whether a rule decides about the table, also to skip it, or whether stores have needed the table.
 func (r *Router) Mentions(table string) bool {
 	_, ok := r.Rule(table)
-	return ok
+	return ok || r.implied(table) != nil || r.Releases(table)
 }
 
 // Refresh is the time within which all rows of a table are published again; 0: never.
@@ -75,11 +76,14 @@ func (r *Router) Refresh(table string) time.Duration {
 // Key names the columns of the message key of a captured table, given its
 // primary key in key order.
 func (r *Router) Key(table string, primaryKey []string) []string {
-	one := r.find(table)
-	if one == nil || len(one.Key) == 0 {
+	switch one := r.find(table); {
+	case one != nil && one.observedOnly:
+		return nil
+	case one == nil || len(one.Key) == 0:
 		return primaryKey
+	default:
+		return one.Key
 	}
-	return one.Key
 }
 
 // Unmatched returns the tables that rules name in full, to capture them, and
@@ -105,5 +109,5 @@ func (r *Router) find(table string) *rule {
 		}
 		return one
 	}
-	return nil
+	return r.implied(table)
 }

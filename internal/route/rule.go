@@ -61,6 +61,8 @@ type rule struct {
 	Rule
 	match pattern
 	fixed bool // see FixedTopic
+	// observedOnly is set for the tables that are captured only as dependencies of stores. They need no key and no column.
+	observedOnly bool
 }
 
 func compile(given []Rule) []*rule {
@@ -81,6 +83,9 @@ func (r *rule) covers(table string) bool {
 // choose returns the key and the payload of a table, given its columns (at
 // least those that the rule names) and its primary key in key order.
 func (r *rule) choose(table string, columns, primaryKey []string) (key []string, payload []Column, err error) {
+	if r.observedOnly {
+		return nil, nil, nil
+	}
 	key, payload = r.Key, r.Payload
 	if len(key) == 0 {
 		key = primaryKey

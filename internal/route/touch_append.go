@@ -185,24 +185,11 @@ func (p *plan) planDirect(t *touch, given *Touch, described map[string]source.De
 	if why, _ := p.router.indirect(given, own, parent); why != "" {
 		return
 	}
-	table := &source.Table{Name: t.table, Columns: slices.Clone(key), PrimaryKey: parent.PrimaryKey}
-	for _, c := range payload {
-		if !slices.Contains(table.Columns, c.Source) {
-			table.Columns = append(table.Columns, c.Source)
-		}
-	}
+	table := &source.Table{Name: t.table, Columns: keyThenPayload(key, payload), PrimaryKey: parent.PrimaryKey}
 	var cells []cell
 	for _, name := range table.Columns {
 		at := slices.IndexFunc(given.Columns, func(c Column) bool { return c.Name == name })
-		c := cell{column: slices.Index(p.table.Columns, given.Columns[at].Source)}
-		switch parent.Forms[name] {
-		case source.FormInt:
-			c.kind = source.Int
-		case source.FormBigInt:
-			c.kind = source.BigInt
-		default: // the value keeps its kind
-		}
-		cells = append(cells, c)
+		cells = append(cells, cell{column: slices.Index(p.table.Columns, given.Columns[at].Source), kind: integerKind(parent.Forms[name])})
 	}
 	direct := p.router.planOf(table, rule, topic, key, payload)
 	if direct.useFormat(payload, parent.Types) != nil {

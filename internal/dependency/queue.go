@@ -1,0 +1,240 @@
+package dependency
+
+import (
+	"encoding/binary"
+	"maps"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/kafkasync/kafkasync/source"
+)
+
+const (
+	// maxRows bounds the distinct rows of a job, and maxCommits its transactions.
+	maxRows, maxCommits = 1000, 1000
+	// maxBytes bounds the queue. Further changes request a pass.
+	maxBytes = 64 << 20
+	// rowOverhead and commitBytes estimate the memory of a row besides its values, and of a commit.
+	rowOverhead, commitBytes = 48, 96
+	// maxWait bounds the time from queueing a lookup to its end, and so how long the checkpoint is held. Then a pass replaces the lookup.
+	maxWait = time.Minute
+)
+
+// lane holds what the jobs of one lookup of a fill share, or those that request its passes. queue.mu guards the fields from open on.
+type lane struct {
+	to     *follower
+	table  string
+	lookup *source.Lookup // nil: the jobs request passes
+
+	open    *job      // still takes rows; nil if none does
+	readyAt time.Time // no job starts earlier, unless it has expired
+	// suspendedUntil ends the time in which changes request a pass instead of this lookup.
+	suspendedUntil time.Time
+}
+
+// job is a batch of rows for one lookup, or one request for a pass.
+type job struct {
+	id      uint64
+	lane    *lane
+	created time.Time
+	bytes   int
+
+	rows    map[string]struct{} // packed
+	commits []source.Commit     // of a request, only the last one
+	why     string              // of a request
+}
+
+func (j *job) expires() time.Time { return j.created.Add(maxWait) }
+
+// queue holds the jobs that are not done. The publisher adds to it, and one worker takes from it.
+type queue struct {
+	wake chan struct{} // holds an element after a job was added
+
+	mu     sync.Mutex
+	jobs   []*job // by id; includes the one that runs
+	last   uint64 // the highest id so far
+	bytes  int
+	newest bool   // the job that was taken last was the newest one
+	packed []byte // reused
+}
+
+func newQueue() *queue { return &queue{wake: make(chan struct{}, 1)} }
+
+// reset drops the jobs of an earlier run. Their changes are read again.
+func (q *queue) reset() {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	q.jobs, q.bytes = nil, 0
+}
+
+// add queues the inputs of a row for a lookup.
+func (q *queue) add(l *lane, commit source.Commit, inputs []source.Value) {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	if q.bytes >= maxBytes {
+		q.request(l.to, commit, l.table, "has more changes than the queue of lookups holds")
+		return
+	}
+	if !l.suspendedUntil.IsZero() && time.Now().Before(l.suspendedUntil) {
+		q.request(l.to, commit, l.table, "has changed, and its lookup fails")
+		return
+	}
+	if l.open == nil || len(l.open.rows) >= maxRows || len(l.open.commits) >= maxCommits {
+		q.open(l).rows = map[string]struct{}{}
+	}
+	j, size := l.open, 0
+	if n := len(j.commits); n == 0 || j.commits[n-1] != commit {
+		j.commits, size = append(j.commits, commit), commitBytes
+	}
+	q.packed = pack(q.packed[:0], inputs)
+	if _, known := j.rows[string(q.packed)]; !known {
+		j.rows[string(q.packed)] = struct{}{}
+		size += len(q.packed) + rowOverhead
+	}
+	j.bytes, q.bytes = j.bytes+size, q.bytes+size
+}
+
+// requestPass queues a request for a pass. Its reason is the table, followed by what has happened to it.
+func (q *queue) requestPass(f *follower, commit source.Commit, table, happened string) {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	q.request(f, commit, table, happened)
+}
+
+func (q *queue) request(f *follower, commit source.Commit, table, happened string) {
+	if f.passes.open == nil {
+		q.open(&f.passes).why = table + " " + happened
+	}
+	f.passes.open.commits = append(f.passes.open.commits[:0], commit)
+}
+
+// open begins a job in a lane.
+func (q *queue) open(l *lane) *job {
+	q.last++
+	l.open = &job{id: q.last, lane: l, created: time.Now()}
+	q.jobs = append(q.jobs, l.open)
+	select {
+	case q.wake <- struct{}{}:
+	default:
+	}
+	return l.open
+}
+
+// take returns a job that may start, or else when one will; the zero time if there is none. It alternates between the oldest and the
+// newest job, so that a single edit overtakes a bulk change, and the checkpoint still advances.
+func (q *queue) take() (_ *job, next time.Time) {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	order, now := slices.All(q.jobs), time.Now()
+	if !q.newest {
+		order = slices.Backward(q.jobs)
+	}
+	for _, j := range order {
+		at := j.lane.readyAt
+		if at.After(j.expires()) {
+			at = j.expires()
+		}
+		if !at.After(now) {
+			if q.newest = !q.newest; j.lane.open == j {
+				j.lane.open = nil
+			}
+			return j, time.Time{}
+		}
+		if next.IsZero() || at.Before(next) {
+			next = at
+		}
+	}
+	return nil, next
+}
+
+// rest keeps the jobs of a lane from starting for some time.
+func (q *queue) rest(l *lane, d time.Duration) {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	l.readyAt = time.Now().Add(d)
+}
+
+// suspend lets the changes of a lane request passes for some time.
+func (q *queue) suspend(l *lane) {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	l.suspendedUntil = time.Now().Add(suspendFor)
+}
+
+// finish removes a job that is done.
+func (q *queue) finish(j *job) {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	q.jobs = slices.DeleteFunc(q.jobs, func(other *job) bool { return other == j })
+	q.bytes -= j.bytes
+}
+
+// replace removes the jobs of a lane up to one whose last commit a stored pass waits for.
+func (q *queue) replace(last *job) {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	q.jobs = slices.DeleteFunc(q.jobs, func(j *job) bool {
+		replaced := j.lane == last.lane && j.id <= last.id
+		if replaced {
+			q.bytes -= j.bytes
+		}
+		return replaced
+	})
+}
+
+// seal returns the newest job of a lane, which takes no more rows.
+func (q *queue) seal(l *lane) (newest *job) {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	l.open = nil
+	for _, j := range q.jobs {
+		if j.lane == l {
+			newest = j
+		}
+	}
+	return newest
+}
+
+func (q *queue) mark() uint64 {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	return q.last
+}
+
+func (q *queue) done(mark uint64) bool {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	return len(q.jobs) == 0 || q.jobs[0].id > mark
+}
+
+func (q *queue) age() time.Duration {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	if len(q.jobs) == 0 {
+		return 0
+	}
+	return time.Since(q.jobs[0].created)
+}
+
+// pack appends values, each as its kind, its length and its bytes.
+func pack(dst []byte, values []source.Value) []byte {
+	for _, v := range values {
+		dst = append(binary.BigEndian.AppendUint32(append(dst, byte(v.Kind)), uint32(len(v.Bytes))), v.Bytes...)
+	}
+	return dst
+}
+
+// unpack returns the rows of a job.
+func (j *job) unpack() [][]source.Value {
+	const header = 5
+	rows := make([][]source.Value, len(j.rows))
+	for i, packed := range slices.Sorted(maps.Keys(j.rows)) {
+		for rest := []byte(packed); len(rest) > 0; {
+			end := header + int(binary.BigEndian.Uint32(rest[1:]))
+			rows[i] = append(rows[i], source.Value{Kind: source.Kind(rest[0]), Bytes: rest[header:end:end]})
+			rest = rest[end:]
+		}
+	}
+	return rows
+}

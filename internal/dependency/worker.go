@@ -1,0 +1,140 @@
+package dependency
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"time"
+
+	"github.com/kafkasync/kafkasync"
+	"github.com/kafkasync/kafkasync/internal/pipeline"
+	"github.com/kafkasync/kafkasync/internal/route"
+	"github.com/kafkasync/kafkasync/internal/wait"
+	"github.com/kafkasync/kafkasync/source"
+)
+
+const (
+	// requestEvery is the least time between two requests for a pass of one fill. Each is a write to the Raft log.
+	requestEvery = time.Second
+	// retryAfter is the pause of a lookup after an error that may pass, such as a lost connection.
+	retryAfter = time.Second
+	// suspendFor is how long passes replace a lookup that the server has refused, or that has timed out.
+	suspendFor = time.Minute
+	// scanRest is how many times as long as it took a lookup rests that scans a table. So it takes 5% of a connection, like passes.
+	scanRest = 19
+)
+
+// worker runs the jobs of a queue, one at a time.
+type worker struct {
+	queue   *queue
+	finder  source.Finder
+	records Records
+	out     pipeline.Sender
+	log     *slog.Logger
+
+	failed   wait.News
+	buf      route.Buffer
+	messages []kafkasync.Message
+}
+
+// run works until ctx ends, or until the cluster does not store a request.
+func (w *worker) run(ctx context.Context) error {
+	for ctx.Err() == nil {
+		j, next := w.queue.take()
+		var err error
+		switch {
+		case j == nil:
+			w.await(ctx, next)
+		case j.lane.lookup == nil:
+			err = w.requestPass(ctx, j, j.why)
+			w.queue.rest(j.lane, requestEvery)
+		default:
+			err = w.lookUp(ctx, j)
+		}
+		if err != nil {
+			return err
+		}
+	}
+	return context.Cause(ctx)
+}
+
+// await returns when a job was added, or at a time if that is not zero.
+func (w *worker) await(ctx context.Context, until time.Time) {
+	var due <-chan time.Time
+	if !until.IsZero() {
+		timer := time.NewTimer(time.Until(until))
+		defer timer.Stop()
+		due = timer.C
+	}
+	select {
+	case <-w.queue.wake:
+	case <-due:
+	case <-ctx.Done():
+	}
+}
+
+// requestPass stores a request for a pass in place of a job, and of the earlier jobs of its lane.
+func (w *worker) requestPass(ctx context.Context, j *job, why string) error {
+	f := &j.lane.to.Fill
+	if err := w.records.RequestPass(ctx, f, why, j.commits[len(j.commits)-1]); err != nil {
+		return fmt.Errorf("requesting a pass of store %s: %w", f.Store, err)
+	}
+	w.queue.replace(j)
+	return nil
+}
+
+// lookUp runs a lookup. After an error, the job stays in the queue for a retry, or a pass replaces all jobs of the lane.
+func (w *worker) lookUp(ctx context.Context, j *job) error {
+	l := j.lane
+	if !time.Now().Before(j.expires()) {
+		return w.requestPass(ctx, w.queue.seal(l), "the lookups for "+l.table+" took longer than "+maxWait.String())
+	}
+	took, err := w.find(ctx, j)
+	switch {
+	case err == nil:
+		if l.lookup.Scans {
+			w.queue.rest(l, scanRest*took)
+		}
+		w.queue.finish(j)
+		return nil
+	case ctx.Err() != nil:
+		return context.Cause(ctx)
+	case w.failed.Is(err):
+		w.log.WarnContext(ctx, "a lookup has failed; a retry or a pass replaces it", "store", l.to.Store, "table", l.table, "err", err)
+	}
+	if !errors.Is(err, source.ErrLookupFailed) && kafkasync.ClassOf(err) != kafkasync.Stop {
+		w.queue.rest(l, retryAfter)
+		return nil
+	}
+	w.queue.suspend(l)
+	return w.requestPass(ctx, w.queue.seal(l), "the lookup for "+l.table+" has failed")
+}
+
+// find publishes the messages of the documents that the rows of a job are part of. took is the time that the database has needed.
+func (w *worker) find(ctx context.Context, j *job) (took time.Duration, err error) {
+	// The deadline is not for Kafka: a publish that is canceled ends the run.
+	limited, cancel := context.WithDeadline(ctx, j.expires())
+	defer cancel()
+	if err := w.finder.Await(limited, j.commits); err != nil {
+		return 0, fmt.Errorf("waiting for commits: %w", err)
+	}
+	to, began := j.lane.to, time.Now()
+	cause := &source.Change{Committed: j.commits[0].At}
+	var sending time.Duration
+	err = w.finder.Find(limited, to.Table, j.lane.lookup, j.unpack(), func(keys [][]source.Value) (err error) {
+		defer func(since time.Time) { sending += time.Since(since) }(time.Now())
+		w.buf.Reset()
+		w.messages = w.messages[:0]
+		for _, key := range keys {
+			if w.messages, err = to.found.Append(w.messages, &w.buf, cause, key); err != nil {
+				return fmt.Errorf("%w: %w", source.ErrLookupFailed, err)
+			}
+		}
+		if len(w.messages) == 0 {
+			return nil
+		}
+		return w.out.Send(ctx, w.messages)
+	})
+	return time.Since(began) - sending, err
+}
