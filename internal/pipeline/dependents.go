@@ -53,8 +53,11 @@ const capturedMark = "+ "
 func isCaptured(text string) bool { return strings.HasPrefix(text, capturedMark) }
 
 // Captured implements Capture.
-func (l *runLease) Captured() (tables []string) {
-	for _, text := range l.Topics() {
+func (l *runLease) Captured() []string { return CapturedIn(l.Topics()) }
+
+// CapturedIn returns the tables that only stores have needed, given the stored texts of Topics.
+func CapturedIn(texts []string) (tables []string) {
+	for _, text := range texts {
 		if table, is := strings.CutPrefix(text, capturedMark); is {
 			tables = append(tables, table)
 		}
