@@ -70,6 +70,9 @@ func mayImport() map[string][]string {
 		"internal/pipeline": {".", "source", "sink", "internal/route", "internal/histogram", "internal/wait"},
 		"internal/backfill": {".", "source", "internal/route", "internal/wait"},
 
+		// Carries the changes of the tables that stores read to their documents.
+		"internal/dependency": {".", "source", "internal/pipeline", "internal/route", "internal/wait"},
+
 		// The admin API: its JSON, the verdict on a status, the server and the client.
 		"internal/human":         nil,
 		"internal/api":           {".", "source", "internal/store/record", "internal/histogram", "internal/human"},

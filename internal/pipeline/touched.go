@@ -87,9 +87,9 @@ func (t *touchedRows) store(ctx context.Context, at source.Position) error {
 type runLease struct {
 	Lease
 
-	router touches
+	router     touches
 	dependents Dependents
-	mu     sync.Mutex // held while the coverage is stored, so that addGaps cannot bring an older one back
+	mu         sync.Mutex // held while the coverage is stored, so that addGaps cannot bring an older one back
 }
 
 // Cover is described at source.Register.

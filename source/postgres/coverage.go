@@ -245,6 +245,7 @@ func (k *keeper) reconcile(ctx context.Context, conn *pgx.Conn, inv *inventory) 
 			return err
 		}
 		k.skipped.invalidate() // rows of a table that is no longer covered may have to be skipped
+		k.release(ctx, conn, before)
 	}
 	return incomplete
 }
@@ -273,6 +274,10 @@ func (k *keeper) compare(ctx context.Context, c source.Coverage, inv *inventory,
 	case !k.source.selector.Captures(e.Name):
 		if e.Name != c.Table {
 			log.WarnContext(ctx, "a covered table was renamed to a name without a rule; its changes are no longer published", "table", c.Table, "now", e.Name)
+			return c, false, nil
+		}
+		if rules, ok := k.source.selector.(releasing); ok && rules.Releases(c.Table) {
+			log.InfoContext(ctx, "no store needs a table any more, so it is no longer captured", "table", c.Table)
 			return c, false, nil
 		}
 		if err := k.requireRule(c.Table); err != nil {

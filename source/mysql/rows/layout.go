@@ -35,10 +35,10 @@ type Layout struct {
 type column struct {
 	name string
 	field
-	slot    int     // its place in a row that is handed out; -1: not wanted
-	decode  decoder // set where it is wanted
-	ignored bool    // an update that changes only such columns is skipped
-	optional bool // see Observe
+	slot     int     // its place in a row that is handed out; -1: not wanted
+	decode   decoder // set where it is wanted
+	ignored  bool    // an update that changes only such columns is skipped
+	optional bool    // see Observe
 }
 
 // NewLayout makes the layout of the rows that follow a table map. wanted are the places of the wanted columns in the log,
