@@ -28,6 +28,8 @@ func shown(row []source.Value) string {
 			all = append(all, fmt.Sprintf("%q", v.Bytes))
 		case source.Binary:
 			all = append(all, fmt.Sprintf("%x", v.Bytes))
+		case source.Undecoded:
+			all = append(all, fmt.Sprintf("undecoded:%x", v.Bytes))
 		}
 	}
 	return strings.Join(all, " ")
@@ -91,6 +93,18 @@ func TestOnlyWhatIsWantedIsDecoded(t *testing.T) {
 		got := r.changes(t, "id", "e")
 		if want := `- -> 1 "b"`; len(got) != 1 || got[0] != want {
 			t.Errorf("got %q, want %s", got, want)
+		}
+
+		// An observed column in a character set that cannot be read is no error.
+		r.run(t, `INSERT INTO a VALUES ('abc', 2, 'xyz', 'b')`)
+		e := r.events(t)[0]
+		info, _, _ := TableInfoOf(e.table, r.mariaDB())
+		info.Columns[0].Charset = "unknown"
+		l := r.layout(t, e, "id")
+		l.Observe(info, []string{"c", "e", "gone"})
+		rows, err := copyRows(l, e)
+		if want := `2 undecoded:616263 "b" absent`; err != nil || len(rows) != 1 || shown(rows[0].new) != want {
+			t.Errorf("got %v and %v, want %s", rows, err, want)
 		}
 	})
 }
