@@ -8,6 +8,8 @@ import (
 	"slices"
 	"strings"
 	"time"
+
+	"github.com/kafkasync/kafkasync/source"
 )
 
 // Record is the stored state of one store. Its JSON is in the Raft log: fields are only ever added.
@@ -77,6 +79,8 @@ type Fill struct {
 	Refused     []Refusal `json:"refused,omitempty"`
 	MoreRefused bool      `json:"more_refused,omitempty"`
 	Retried     time.Time `json:"retried,omitzero"` // when they were last loaded again; zero: they are due
+
+	Passes Passes `json:"passes,omitzero"`
 }
 
 // Ordered is Fill.Outdated after an operator's order. Every other text tells of a loss.
@@ -235,6 +239,15 @@ func (r *Record) Apply(e *Event, now time.Time) {
 	}
 	f.Sweep, f.Swept = max(f.Sweep, e.Sweep), max(f.Swept, e.Swept)
 	f.refuse(e, now)
+	if e.Regular != nil {
+		f.Passes.Regular = *e.Regular
+	}
+	if e.Pass != nil {
+		f.Passes.Apply(e.Pass, now)
+	}
+	if e.RequestPass != "" {
+		f.RequestPass(e.RequestPass, source.Commit{})
+	}
 	if e.Served && f == r.Next {
 		r.retire(r.Served)
 		r.Served, r.Next = f, nil
@@ -244,6 +257,9 @@ func (r *Record) Apply(e *Event, now time.Time) {
 	}
 	if v := r.Verification; v != nil && e.Verified != nil && e.Verified.ID == v.ID && v.Runs() {
 		v.Counts, v.Ended = e.Verified.Counts, now
+		if v.Repair && !v.Automatic {
+			f.Passes.confirm(now)
+		}
 	}
 }
 

@@ -62,6 +62,10 @@ type Event struct {
 	Retried     bool      `json:"retried,omitempty"`      // all refused documents were loaded again
 
 	Verified *Verification `json:"verified,omitempty"`
+
+	Regular     *string    `json:"regular,omitempty"`      // the new value of Passes.Regular
+	RequestPass string     `json:"request_pass,omitempty"` // why the fill needs one more pass
+	Pass        *PassEvent `json:"pass,omitempty"`
 }
 
 // Answer is what the leader answers to a report.

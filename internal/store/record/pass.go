@@ -1,0 +1,178 @@
+package record
+
+import (
+	"time"
+
+	"github.com/kafkasync/kafkasync/source"
+)
+
+// Passes is the reconciliation state of a fill. A pass walks the table, and writes or deletes the documents that differ from the query.
+// Only the served fill gets passes, so a request for the next fill waits until that fill is served.
+type Passes struct {
+	// Regular says why the fill needs one pass after another; "" if it needs only the requested ones.
+	Regular string `json:"regular,omitempty"`
+	// Requested is the request for one more pass; nil if there is none. A pass that is already running does not satisfy it.
+	Requested *Request `json:"requested,omitempty"`
+
+	Current *Pass `json:"current,omitempty"` // nil between passes
+	Last    *Pass `json:"last,omitempty"`    // the last complete pass
+	// Rewritten is the start of the last complete pass with Pass.Rewrite.
+	Rewritten time.Time   `json:"rewritten,omitzero"`
+	Guard     DeleteGuard `json:"guard,omitzero"`
+}
+
+// Request is the reason for a pass.
+type Request struct {
+	Why string `json:"why"`
+	// The transaction that has to be visible before the pass reads, as in source.Commit. All three may be zero.
+	Pos       string    `json:"pos,omitempty"`
+	Xid       uint32    `json:"xid,omitempty"`
+	Committed time.Time `json:"committed,omitzero"`
+}
+
+// Commits returns the transactions that a pass waits for.
+func (r *Request) Commits() []source.Commit {
+	if r.Pos == "" && r.Xid == 0 {
+		return nil
+	}
+	return []source.Commit{{Pos: r.Pos, Xid: r.Xid, At: r.Committed}}
+}
+
+// Pass is one walk through the table.
+type Pass struct {
+	ID int `json:"id"`
+	Request
+	Began time.Time `json:"began"`
+	Ended time.Time `json:"ended,omitzero"`
+	// Rewrite is set if the pass also writes the unstable documents.
+	Rewrite bool `json:"rewrite,omitempty"`
+	// Backfill is the ID of the backfill that replaces the walk for a target that cannot be read back.
+	Backfill uint64 `json:"backfill,omitempty"`
+	PassProgress
+}
+
+// PassProgress is the part of a pass that the process in charge reports.
+type PassProgress struct {
+	Cursor string `json:"cursor,omitempty"` // where the walk resumes: see source.Documents.Keys
+	Walked bool   `json:"walked,omitempty"` // the walk has reached the end of the table
+
+	Checked int64 `json:"checked,omitempty"` // documents that the query returns
+	Written int64 `json:"written,omitempty"`
+	Deleted int64 `json:"deleted,omitempty"`
+	Held    int64 `json:"held,omitempty"` // deletes that the DeleteGuard has refused
+	// Unstable counts the documents that differ on every load, and UnstableField names a field that does.
+	Unstable      int64  `json:"unstable,omitempty"`
+	UnstableField string `json:"unstable_field,omitempty"`
+}
+
+// PassEvent starts, advances or ends the pass with an ID.
+type PassEvent struct {
+	ID int `json:"id"`
+	// Documents is the number of documents in the target at the start of the pass.
+	Documents int64         `json:"documents,omitempty"`
+	Progress  *PassProgress `json:"progress,omitempty"` // nil starts the pass
+	Ended     bool          `json:"ended,omitempty"`
+}
+
+const (
+	// PassGap is the minimum time between two passes.
+	PassGap = 5 * time.Second
+	// RewriteEvery is how often regular passes write the unstable documents.
+	RewriteEvery = time.Hour
+	// DefaultShare is the default share of one connection's time that passes take.
+	DefaultShare = 0.05
+)
+
+// RequestPass asks for a pass that starts after this call, and after the commit is visible. The commit may be zero. Requests merge until
+// the pass starts.
+func (f *Fill) RequestPass(why string, commit source.Commit) {
+	if f.Definition.Queue { // its consumers load the rows
+		return
+	}
+	if f.Passes.Requested != nil && commit.Pos == "" && commit.Xid == 0 {
+		return
+	}
+	f.Passes.Requested = &Request{Why: why, Pos: commit.Pos, Xid: commit.Xid, Committed: commit.At}
+}
+
+// Due reports whether a pass should start now. Passes repeat while deletes are held, because the rows may come back.
+func (p *Passes) Due(now time.Time) bool {
+	wanted := p.Requested != nil || p.Regular != "" || p.Held() > 0
+	return wanted && p.Current == nil && (p.Last == nil || now.Sub(p.Last.Ended) >= PassGap)
+}
+
+// NextID returns the ID of the pass that starts next.
+func (p *Passes) NextID() int {
+	if p.Last == nil {
+		return 1
+	}
+	return p.Last.ID + 1
+}
+
+// Held returns how many deletes wait for an operator.
+func (p *Passes) Held() (n int64) {
+	for _, one := range []*Pass{p.Last, p.Current} {
+		if one != nil {
+			n = max(n, one.Held)
+		}
+	}
+	return n
+}
+
+// Apply takes in an event. A repeated event, and an event of another pass, change nothing.
+func (p *Passes) Apply(e *PassEvent, now time.Time) {
+	switch {
+	case e.ID != p.NextID():
+	case e.Progress == nil && p.Current == nil:
+		p.start(e, now)
+	case e.Progress != nil && p.Current != nil:
+		p.Guard.Deleted += max(0, e.Progress.Deleted-p.Current.Deleted)
+		pass := *p.Current
+		pass.PassProgress = *e.Progress
+		if p.Current = &pass; !e.Ended {
+			return
+		}
+		pass.Ended, pass.Cursor = now, ""
+		if p.Current, p.Last = nil, &pass; pass.Rewrite {
+			p.Rewritten = pass.Began
+		}
+	}
+}
+
+func (p *Passes) start(e *PassEvent, now time.Time) {
+	pass := &Pass{ID: e.ID, Request: Request{Why: p.Regular}, Began: now, Rewrite: now.Sub(p.Rewritten) >= RewriteEvery}
+	if p.Requested != nil {
+		pass.Request, pass.Rewrite = *p.Requested, true
+	}
+	if now.Sub(p.Guard.Since) >= 24*time.Hour && p.Held() == 0 {
+		p.Guard = DeleteGuard{Since: now}
+	}
+	p.Guard.Peak = max(p.Guard.Peak, e.Documents)
+	p.Current, p.Requested = pass, nil
+}
+
+// confirm resets the guard after an operator has had the held deletes carried out.
+func (p *Passes) confirm(now time.Time) {
+	p.Guard = DeleteGuard{Since: now}
+	for _, one := range []*Pass{p.Last, p.Current} {
+		if one != nil {
+			one.Held = 0
+		}
+	}
+}
+
+// DeleteGuard keeps passes from emptying a target, for example after a materialized view was emptied by mistake.
+type DeleteGuard struct {
+	Since   time.Time `json:"since,omitzero"`    // the start of its day
+	Peak    int64     `json:"peak,omitempty"`    // the highest number of documents since then
+	Deleted int64     `json:"deleted,omitempty"` // by passes since then
+}
+
+// MinGuarded is the number of documents from which a target is guarded. A smaller one halves in ordinary use.
+const MinGuarded = 100
+
+// Allows reports whether n more deletes may leave the target with so many documents. Both limits must be crossed for a refusal: a store
+// of the last hour's orders deletes many times its size in a day, and an application may delete most of a table.
+func (g *DeleteGuard) Allows(n, left int64) bool {
+	return g.Peak < MinGuarded || 2*(g.Deleted+n) <= g.Peak || 2*left >= g.Peak
+}
