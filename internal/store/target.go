@@ -58,6 +58,24 @@ type Reader interface {
 	Count(ctx context.Context, fill string) (int64, error)
 }
 
+// Stored is what a target knows of a document without its body.
+type Stored struct {
+	Version int64
+	Hash    uint64 // 0 if another program has written or changed the document
+}
+
+// VersionReader is a Reader that also returns versions, at less cost than a write.
+type VersionReader interface {
+	// Versions returns the documents that exist. Unlike Reader.Hashes, it sees every acknowledged write.
+	Versions(ctx context.Context, fill string, ids []string) (map[string]Stored, error)
+}
+
+// Refresher is a Reader whose writes become searchable only after a while.
+type Refresher interface {
+	// Refresh makes all acknowledged writes searchable.
+	Refresh(ctx context.Context, fill string) error
+}
+
 // Switch decides which of several fills the applications see.
 type Switch interface {
 	// Serve lets applications see this fill, and no other, in one step. It replaces what another program has made only with adopt.
