@@ -37,6 +37,8 @@ type fill struct {
 	truncating sync.Mutex
 	// verifier is the verification that was begun last. Only its task uses it.
 	verifier *verifier
+	// pass is the pass that this process runs, or nil. Only its task uses it.
+	pass *pass
 }
 
 const (
@@ -85,6 +87,8 @@ func (f *fill) run(ctx context.Context) {
 	start("trim", time.Second, true, f.trim)
 	start("retry", stepEvery, false, f.retry)
 	start("verify", stepEvery, false, f.verify)
+	start("regular", time.Second, false, f.markRegular)
+	start("reconcile", stepEvery, false, f.reconcile)
 }
 
 // known returns the fill as the leader has told it last. Of one that was replaced it returns nothing.
@@ -186,7 +190,7 @@ func (f *fill) finish(ctx context.Context, answer *record.Answer, known *record.
 	if known.Stage != record.Sent || !isNew && known.Sweep == known.Swept {
 		return nil
 	}
-	if err := consumer.Barrier(ctx, f.group); err != nil {
+	if err := f.store.barrier(ctx, f.group); err != nil {
 		return err
 	}
 	if known.Sweep > known.Swept {
@@ -339,18 +343,26 @@ func (f *fill) retry(ctx context.Context, answer *record.Answer, known *record.F
 	return f.store.tell(ctx, record.Event{Fill: f.name, Retried: true})
 }
 
-// rewrite loads and writes documents of which no message tells. Their version is drawn before they are loaded, so it passes all that the
-// target has, and every later change passes it.
+// rewrite loads and writes documents of which no message tells.
 func (f *fill) rewrite(ctx context.Context, ids []string) error {
+	version, err := f.drawVersion(ctx)
+	if err != nil {
+		return err
+	}
+	return f.write(ctx, withVersion(ids, version))
+}
+
+// drawVersion returns a version for documents that are loaded afterwards. It is above all that the target has, and below every later change.
+func (f *fill) drawVersion(ctx context.Context) (int64, error) {
 	for {
 		answer, err := f.store.report(ctx, record.Report{Number: true})
 		switch {
 		case err != nil:
-			return err
+			return 0, err
 		case answer.Seq > 0:
-			return f.write(ctx, withVersion(ids, 2*answer.Seq))
+			return 2 * answer.Seq, nil
 		case !wait.For(ctx, record.ReportEvery): // the pipeline does not read, and the status says why
-			return context.Cause(ctx)
+			return 0, context.Cause(ctx)
 		}
 	}
 }

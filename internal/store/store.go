@@ -7,7 +7,10 @@
 //	store.go     reports, and starts and ends fills
 //	fill.go      the life of a fill: it is created, followed, swept and served
 //	write.go     from messages to written documents
-//	verify.go    compares the target with the query
+//	examine.go   decides whether the query may run
+//	scan.go      compares the whole target with the query
+//	verify.go    counts the differences that a scan finds
+//	pass.go      reconciliation: writes the differences that a scan finds
 //	queue.go     passes the messages on, for a target whose consumers load the rows
 package store
 
@@ -43,6 +46,8 @@ type Config struct {
 	Documents func(source.Query) source.Documents
 	Encoding  route.Encoding
 	Target    Target
+	// PassShare is the share of one connection's time that passes take, up to 1. 0 means record.DefaultShare.
+	PassShare float64
 	// Examine looks at the query of the definition. No document is loaded with it while that finds an error. See ErrUnexamined.
 	Examine func(ctx context.Context) ([]kafkasync.Finding, error)
 	// Report sends a report to the leading node. It is called for one report at a time.
@@ -55,6 +60,8 @@ type Store struct {
 	cfg Config
 	// writers holds a token for each batch that is being loaded or written.
 	writers chan struct{}
+	pacer   *pacer                                       // of the passes
+	barrier func(context.Context, consumer.Config) error // consumer.Barrier, except in tests
 
 	reporting sync.Mutex                    // held for a report, so that no answer replaces a newer one
 	answer    atomic.Pointer[record.Answer] // the last one; it is not changed
@@ -65,6 +72,7 @@ type Store struct {
 	warnings []kafkasync.Fault // about the query
 	ofQueue  []kafkasync.Fault // the warnings of a Queue
 	barred   error             // why the query of this process's file must not run; nil if it may
+	untraced string            // why some changes do not reach the documents through messages
 	tried    bool              // the target has passed Try
 }
 
@@ -80,6 +88,7 @@ const (
 // New returns a store; it starts nothing.
 func New(cfg Config) *Store {
 	s := &Store{cfg: cfg, writers: make(chan struct{}, writersAtOnce), fills: map[string]*fill{}, troubles: map[string]error{}, barred: errNotYet}
+	s.pacer, s.barrier = &pacer{share: cmp.Or(cfg.PassShare, record.DefaultShare)}, consumer.Barrier
 	s.answer.Store(&record.Answer{})
 	return s
 }
@@ -243,53 +252,6 @@ func (s *Store) try(ctx context.Context) error {
 	defer s.mu.Unlock()
 	s.tried = err == nil
 	return err
-}
-
-// ErrUnexamined is in the error of Config.Examine if the database takes the query, but does not tell what it reads.
-var ErrUnexamined = errors.New("it is not known which tables its query reads")
-
-var errNotYet = errors.New("the query has not been examined yet")
-
-// examine finds out whether the query may run, and which changes do not reach its documents.
-func (s *Store) examine(ctx context.Context) error {
-	found, err := s.cfg.Examine(ctx)
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	switch {
-	case err == nil:
-	case !errors.Is(err, ErrUnexamined):
-		return err
-	case s.barred != nil && !errors.Is(s.barred, errNotYet): // the query may be the very reason why the database does not answer
-		return s.barred
-	default:
-		found = []kafkasync.Finding{kafkasync.FindingOf("", err)}
-		found[0].Severity = kafkasync.SeverityWarning
-	}
-	before := s.warnings
-	s.warnings, s.barred = nil, nil
-	for _, f := range found {
-		fault := kafkasync.Fault{Class: kafkasync.Wait, What: f.What, Risk: f.Why, Fix: f.Fix}
-		switch f.Severity {
-		case kafkasync.SeverityError:
-			s.barred = &fault
-		case kafkasync.SeverityWarning:
-			if s.warnings = append(s.warnings, fault); !slices.Contains(before, fault) {
-				s.cfg.Logger.WarnContext(ctx, "the store may become stale, or slow", "err", &fault)
-			}
-		case kafkasync.SeverityOK:
-		}
-	}
-	return s.barred
-}
-
-// mayRun returns nil if documents may be loaded with a query. That of a former fill was examined by the processes of its time.
-func (s *Store) mayRun(query string) error {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	if query != s.cfg.Definition.Query {
-		return nil
-	}
-	return s.barred
 }
 
 // removeFormer deletes the documents of the fills that were replaced.

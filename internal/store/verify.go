@@ -5,18 +5,16 @@ import (
 	"errors"
 	"fmt"
 	"maps"
-	"math"
 	"slices"
 	"time"
 
-	"github.com/kafkasync/kafkasync/consumer"
 	"github.com/kafkasync/kafkasync/internal/store/record"
 	"github.com/kafkasync/kafkasync/internal/wait"
 )
 
 const (
 	// The most rows that a verification loads in a second, if an operator has ordered it and if nobody has.
-	orderedRate, automaticRate = 20_000, 1000
+	orderedRate, automaticRate = 100_000, 1000
 	// mostSuspects is how many documents that seem to differ are collected before they are looked at again.
 	mostSuspects = 10_000
 	// looks is how often a suspect is looked at again. One look would do, but for a row that is changed and changed back meanwhile.
@@ -30,23 +28,15 @@ const (
 type verifier struct {
 	*fill
 	result   record.Verification
-	after    string // where the walk through the table goes on
-	walked   bool   // that walk has ended
+	scan     scan
+	had      int64 // documents in the target after the walk
 	suspects map[string]pair
 	// wrong holds the IDs of the extra documents that were found: a listing may return one twice.
 	wrong map[string]bool
 }
 
-// pair holds the hashes of one document, as the query makes it and as the target has it.
-type pair struct{ want, got state }
-
-type state struct {
-	exists bool
-	hash   uint64
-}
-
-// errReplaced ends a verification when another one has been ordered, or another process is in charge.
-var errReplaced = errors.New("another verification runs")
+// errReplaced ends a verification or a pass when another one has been ordered, or another process is in charge.
+var errReplaced = errors.New("another scan has replaced this one")
 
 // verify runs the verification that the record asks for.
 func (f *fill) verify(ctx context.Context, answer *record.Answer, known *record.Fill) error {
@@ -56,6 +46,10 @@ func (f *fill) verify(ctx context.Context, answer *record.Answer, known *record.
 	// After an error it goes on where it was: a large table would else never be done.
 	if wanted := answer.Record.Verification; f.verifier == nil || f.verifier.result.ID != wanted.ID {
 		f.verifier = &verifier{fill: f, result: *wanted, suspects: map[string]pair{}, wrong: map[string]bool{}}
+		f.verifier.scan.fill, f.verifier.scan.pacer = f, &pacer{share: 1, rate: orderedRate}
+		if wanted.Automatic {
+			f.verifier.scan.pacer.rate = automaticRate
+		}
 		f.checked.Store(0)
 	}
 	v := f.verifier
@@ -70,36 +64,28 @@ func (f *fill) verify(ctx context.Context, answer *record.Answer, known *record.
 	return f.store.tell(ctx, record.Event{Fill: f.name, Verified: r})
 }
 
-// run walks through the table for what is missing or different, and then through the target for what is extra. So the two need no common order.
-func (v *verifier) run(ctx context.Context) error {
-	for !v.walked {
-		keys, next, err := v.documents.Keys(ctx, v.after, mostKeys)
-		if err != nil {
-			return err
-		}
-		if err := v.page(ctx, keys, true); err != nil {
-			return err
-		}
-		v.after, v.walked = next, next == ""
+// run takes the missing and different documents from the walk, and the extra ones from the listing.
+func (v *verifier) run(ctx context.Context) (err error) {
+	if err := v.scan.walk(ctx, func(pairs map[string]pair) error { return v.page(ctx, pairs, true) }); err != nil {
+		return err
 	}
 	if err := v.confirm(ctx); err != nil {
 		return err
 	}
-	has, err := v.target.Reader.Count(ctx, v.name)
-	if err != nil {
+	if v.had, err = v.target.Reader.Count(ctx, v.name); err != nil {
 		return err
 	}
-	if v.result.Automatic && 2*v.result.Checked < has { // the table may have been emptied by mistake, and only a person may decide that
+	if v.result.Automatic && 2*v.result.Checked < v.had { // the table may have been emptied by mistake, and only a person may decide that
 		v.result.Repair = false
 	}
-	if err := v.list(ctx, math.MaxInt64, func(ids []string) error { return v.page(ctx, ids, false) }); err != nil {
+	if err := v.scan.listUnseen(ctx, func(pairs map[string]pair) error { return v.page(ctx, pairs, false) }); err != nil {
 		return err
 	}
 	return v.confirm(ctx)
 }
 
-// page compares some documents, whose IDs are from the table or from the target. Each walk takes the differences that the other one cannot find.
-func (v *verifier) page(ctx context.Context, ids []string, ofTable bool) error {
+// page collects the suspects among documents whose IDs are from the table or from the target.
+func (v *verifier) page(ctx context.Context, pairs map[string]pair, ofTable bool) error {
 	if a := v.store.answer.Load(); !a.InCharge || !a.Record.Verification.Runs() || a.Record.Verification.ID != v.result.ID {
 		return errReplaced
 	}
@@ -107,11 +93,6 @@ func (v *verifier) page(ctx context.Context, ids []string, ofTable bool) error {
 		if err := v.confirm(ctx); err != nil {
 			return err
 		}
-	}
-	began := time.Now()
-	pairs, err := v.compare(ctx, ids)
-	if err != nil {
-		return err
 	}
 	for id, p := range pairs {
 		if ofTable && p.want.exists {
@@ -122,39 +103,7 @@ func (v *verifier) page(ctx context.Context, ids []string, ofTable bool) error {
 		}
 	}
 	v.checked.Store(v.result.Checked)
-	rate := time.Duration(orderedRate)
-	if v.result.Automatic {
-		rate = automaticRate
-	}
-	if !wait.For(ctx, time.Duration(len(ids))*time.Second/rate-time.Since(began)) {
-		return context.Cause(ctx)
-	}
 	return nil
-}
-
-// compare returns both hashes of each document. A document that the query cannot make always counts as different.
-func (v *verifier) compare(ctx context.Context, ids []string) (map[string]pair, error) {
-	pairs := make(map[string]pair, len(ids))
-	err := v.load(ctx, withVersion(ids, 0), func(loaded []Document, refused map[string]error) error {
-		part := make([]string, len(loaded))
-		for i := range loaded {
-			part[i] = loaded[i].ID
-		}
-		hashes, err := v.target.Reader.Hashes(ctx, v.name, part)
-		for _, d := range loaded {
-			var p pair
-			p.got.hash, p.got.exists = hashes[d.ID]
-			switch {
-			case refused[d.ID] != nil:
-				p.want = state{exists: true, hash: 2} // a Hash is odd
-			case d.Body != nil:
-				p.want = state{exists: true, hash: Hash(d.Body)}
-			}
-			pairs[d.ID] = p
-		}
-		return err
-	})
-	return pairs, err
 }
 
 // confirm finds out which of the suspects are wrong, counts them, and repairs them if it is to.
@@ -188,6 +137,9 @@ func (v *verifier) confirm(ctx context.Context) error {
 		}
 	}
 	clear(v.suspects)
+	if r.Automatic && 2*r.Extra > v.had { // the query has lost its rows since the walk
+		r.Repair = false
+	}
 	if !r.Repair || len(ids) == 0 {
 		return nil
 	}
@@ -227,7 +179,7 @@ func (v *verifier) catchUp(ctx context.Context) error {
 			return err
 		}
 	}
-	return consumer.Barrier(ctx, v.group)
+	return v.store.barrier(ctx, v.group)
 }
 
 // await asks the leader until its answer is as wanted.

@@ -111,20 +111,23 @@ func withVersion(ids []string, version int64) []Document {
 // write loads documents and writes them; those that the query does not return are deleted. A refused document holds up no other: the
 // cluster notes it, and it is done.
 func (f *fill) write(ctx context.Context, docs []Document) error {
-	return f.load(ctx, docs, func(loaded []Document, refused map[string]error) error {
-		taken := loaded
-		if len(refused) > 0 {
-			taken = slices.DeleteFunc(slices.Clone(loaded), func(d Document) bool { return refused[d.ID] != nil })
+	return f.load(ctx, docs, func(loaded []Document, refused map[string]error) error { return f.writeLoaded(ctx, loaded, refused) })
+}
+
+// writeLoaded writes the documents that the query could make, and adds those that the target does not take to refused.
+func (f *fill) writeLoaded(ctx context.Context, loaded []Document, refused map[string]error) error {
+	taken := loaded
+	if len(refused) > 0 {
+		taken = slices.DeleteFunc(slices.Clone(loaded), func(d Document) bool { return refused[d.ID] != nil })
+	}
+	if len(taken) > 0 {
+		untaken, err := f.target.Writer.Write(ctx, f.name, taken)
+		if err != nil {
+			return err
 		}
-		if len(taken) > 0 {
-			untaken, err := f.target.Writer.Write(ctx, f.name, taken)
-			if err != nil {
-				return err
-			}
-			maps.Copy(refused, untaken)
-		}
-		return f.noteRefusals(ctx, loaded, refused)
-	})
+		maps.Copy(refused, untaken)
+	}
+	return f.noteRefusals(ctx, loaded, refused)
 }
 
 // load calls use for one part of docs after the other, with their bodies; a body is nil if the query does not return the document. refused
@@ -205,10 +208,7 @@ func (f *fill) loadPart(ctx context.Context, docs []Document) (refused map[strin
 			refused[docs[0].ID], err = fmt.Errorf("kafkasync fails on it, which is a bug: %v", cause), nil
 		}
 	}()
-	keys := make([]string, len(docs))
-	for i := range docs {
-		keys[i] = docs[i].ID
-	}
+	keys := idsOf(docs)
 	var scratch []byte
 	err = f.documents.Load(ctx, keys, func(i int, fields []source.Field, why error) error {
 		if why == nil {

@@ -1,0 +1,76 @@
+package store
+
+import (
+	"context"
+	"errors"
+	"slices"
+
+	"github.com/kafkasync/kafkasync"
+	"github.com/kafkasync/kafkasync/internal/store/record"
+)
+
+// ErrUnexamined is in the error of Config.Examine if the database takes the query, but does not tell what it reads.
+var ErrUnexamined = errors.New("it is not known which tables its query reads")
+
+var errNotYet = errors.New("the query has not been examined yet")
+
+// examine finds out whether the query may run, and which changes do not reach its documents.
+func (s *Store) examine(ctx context.Context) error {
+	found, err := s.cfg.Examine(ctx)
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	switch {
+	case err == nil:
+	case !errors.Is(err, ErrUnexamined):
+		return err
+	case s.barred != nil && !errors.Is(s.barred, errNotYet): // the query may be the very reason why the database does not answer
+		return s.barred
+	default:
+		found = []kafkasync.Finding{kafkasync.FindingOf("S05", err)}
+		found[0].Severity = kafkasync.SeverityWarning
+	}
+	before := s.warnings
+	s.warnings, s.barred, s.untraced = nil, nil, ""
+	for _, f := range found {
+		fault := kafkasync.Fault{Class: kafkasync.Wait, What: f.What, Risk: f.Why, Fix: f.Fix}
+		switch f.Severity {
+		case kafkasync.SeverityError:
+			s.barred = &fault
+		case kafkasync.SeverityWarning:
+			if s.untraced == "" && (f.ID == "S05" || f.ID == "S06" || f.ID == "S10") {
+				s.untraced = shortened(f.What, mostReason)
+			}
+			if s.warnings = append(s.warnings, fault); !slices.Contains(before, fault) {
+				s.cfg.Logger.WarnContext(ctx, "the store may become stale, or slow", "err", &fault)
+			}
+		case kafkasync.SeverityOK:
+		}
+	}
+	return s.barred
+}
+
+// mayRun returns nil if documents may be loaded with a query. That of a former fill was examined by the processes of its time.
+func (s *Store) mayRun(query string) error {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if query != s.cfg.Definition.Query {
+		return nil
+	}
+	return s.barred
+}
+
+// markRegular asks for regular passes while some changes do not reach the documents through messages.
+func (f *fill) markRegular(ctx context.Context, _ *record.Answer, known *record.Fill) error {
+	s := f.store
+	s.mu.Lock()
+	why, examined := s.untraced, s.barred == nil
+	s.mu.Unlock()
+	if !examined || f.def.Hash != s.cfg.Definition.Hash || why == known.Passes.Regular {
+		return nil
+	}
+	e := record.Event{Fill: f.name, Regular: &why}
+	if why == "" {
+		e.RequestPass = "its changes are traced from now on"
+	}
+	return s.tell(ctx, e)
+}

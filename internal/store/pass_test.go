@@ -1,0 +1,223 @@
+package store
+
+import (
+	"context"
+	"slices"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/kafkasync/kafkasync"
+	"github.com/kafkasync/kafkasync/internal/store/record"
+	"github.com/kafkasync/kafkasync/internal/wait"
+	"github.com/kafkasync/kafkasync/source"
+)
+
+func withRig(t *testing.T, rows int, test func(*testing.T, *rig)) {
+	t.Helper()
+	synctest.Test(t, func(t *testing.T) { test(t, newRig(t, rows)) })
+}
+
+// reconcile waits for the gap between passes, runs the pass that is due, and returns the last complete one.
+func (r *rig) reconcile() record.Pass {
+	r.t.Helper()
+	wait.For(r.t.Context(), record.PassGap)
+	if err := r.run(r.t.Context(), r.fill.reconcile); err != nil {
+		r.t.Fatal(err)
+	}
+	if last := r.record.Served.Passes.Last; last != nil {
+		return *last
+	}
+	return record.Pass{}
+}
+
+func (r *rig) verify(repair bool) record.Counts {
+	r.t.Helper()
+	r.record.Verify(repair, time.Now())
+	if err := r.run(r.t.Context(), r.fill.verify); err != nil {
+		r.t.Fatal(err)
+	}
+	return r.record.Verification.Counts
+}
+
+func TestAPassWritesOnlyWhatDiffers(t *testing.T) {
+	withRig(t, 2500, func(t *testing.T, r *rig) {
+		r.set(0, 3, "new")
+		r.set(1500, 1502, "hidden")
+		r.set(2000, 2004, "") // as a cascade that is not logged
+		r.set(2500, 2505, "inserted")
+		if got := r.reconcile(); got.ID != 0 {
+			t.Fatalf("got %+v, want no pass without a request", got)
+		}
+		commit := source.Commit{Pos: "0/1", Xid: 7}
+		r.record.Served.RequestPass("public.tags has changed", commit)
+		want := record.PassProgress{Walked: true, Checked: 2499, Written: 8, Deleted: 6}
+		if got := r.reconcile(); got.PassProgress != want || r.differences() != 0 || r.writes != 14 {
+			t.Errorf("got %+v, %d differences and %d writes, want %+v, none and 14", got, r.differences(), r.writes, want)
+		}
+		if r.loads > 2550 || !slices.Equal(r.awaited, []source.Commit{commit}) {
+			t.Errorf("got %d loads after waiting for %v, want about one for each row, after %v", r.loads, r.awaited, commit)
+		}
+		if got := r.reconcile(); got.ID != 1 {
+			t.Errorf("got %+v, want one pass for one request", got)
+		}
+	})
+}
+
+func TestARequestDuringAPassGetsAnotherPass(t *testing.T) {
+	withRig(t, 10, func(t *testing.T, r *rig) {
+		r.record.Served.RequestPass("first", source.Commit{})
+		r.afterLoad = func() {
+			r.afterLoad = func() {}
+			r.set(0, 1, "new")
+			r.record.Served.RequestPass("second", source.Commit{})
+		}
+		r.reconcile()
+		if got := r.reconcile(); got.Why != "second" || r.differences() != 0 {
+			t.Errorf("got %+v and %d differences, want that the second pass brings the change", got, r.differences())
+		}
+	})
+}
+
+func TestAPassNeitherOverwritesALaterChangeNorAnInvisibleOne(t *testing.T) {
+	withRig(t, 2, func(t *testing.T, r *rig) {
+		r.set(0, 2, "untraced")
+		r.record.Served.Passes.Regular = "now()"
+		r.barrier = func() {
+			r.set(0, 1, "published before the version was drawn, and visible only now")
+			r.afterLoad = func() {
+				r.afterLoad = func() {}
+				r.set(1, 2, "changed after the load")
+				r.seq++
+				if err := r.fill.Handle(t.Context(), []kafkasync.Message{message(key(1), 'u', r.seq)}); err != nil {
+					t.Error(err)
+				}
+			}
+		}
+		if r.reconcile(); r.differences() != 0 {
+			t.Errorf("got %s and %s, want both changes", r.docs[key(0)].Body, r.docs[key(1)].Body)
+		}
+	})
+}
+
+func TestAPassTakesItsShareAndResumesAfterARestart(t *testing.T) {
+	withRig(t, 10*mostKeys, func(t *testing.T, r *rig) {
+		r.loading = time.Second // so a page and its rest take 20 s
+		r.set(0, 1, "new")
+		r.set(9999, 10000, "new")
+		r.record.Served.Passes.Regular = "now()"
+		ctx, cancel := context.WithTimeout(t.Context(), 150*time.Second)
+		defer cancel()
+		if err := r.run(ctx, r.fill.reconcile); err == nil || r.loads > 8*mostKeys+1 || r.loads < 6*mostKeys {
+			t.Fatalf("got %v and %d loads in 150 s, want 5%% of that time spent on them", err, r.loads)
+		}
+		r.restart()
+		r.loads = 0
+		if got := r.reconcile(); got.ID != 1 || got.Checked != 10*mostKeys || got.Written != 2 || r.differences() != 0 {
+			t.Errorf("got %+v and %d differences, want the first pass complete", got, r.differences())
+		}
+	})
+}
+
+func TestAResumedPassStartsAtItsCursor(t *testing.T) {
+	withRig(t, 10, func(t *testing.T, r *rig) {
+		r.record.Served.Passes.Current = &record.Pass{ID: 1, PassProgress: record.PassProgress{Cursor: key(6), Checked: 7}}
+		if got := r.reconcile(); got.Checked != 10 {
+			t.Errorf("got %+v, want the three rows after the cursor added", got)
+		}
+		r.record.Served.Passes.Current = &record.Pass{ID: 2, PassProgress: record.PassProgress{Walked: true}}
+		r.set(0, 1, "")
+		r.reconcile()
+		if got := r.reconcile(); got.ID != 3 || r.differences() != 0 {
+			t.Errorf("got %+v, want that another pass makes up for the interrupted listing", got)
+		}
+	})
+}
+
+func TestPassesDoNotEmptyATarget(t *testing.T) {
+	for name, row := range map[string]string{"the query": "hidden", "the table": ""} {
+		t.Run(name, func(t *testing.T) {
+			withRig(t, 4000, func(t *testing.T, r *rig) {
+				r.loading, r.record.Served.Passes.Regular = time.Second, "a materialized view"
+				r.set(0, 1600, row)
+				if got := r.reconcile(); got.Deleted != 1600 || got.Held != 0 {
+					t.Fatalf("got %+v, want 40%% deleted", got)
+				}
+				r.restart()
+				r.set(1600, 2600, row) // less than half of the rest
+				r.set(3999, 4000, "new")
+				for range 2 {
+					if got := r.reconcile(); len(r.existing()) < 2000 || got.Held != int64(r.differences()) || got.Held == 0 {
+						t.Fatalf("got %+v and %d documents, want half of them kept, and all else current", got, len(r.existing()))
+					}
+					wait.For(t.Context(), 25*time.Hour)
+				}
+				if r.verify(true); r.differences() != 0 || r.record.Served.Passes.Held() != 0 {
+					t.Fatalf("got %d differences after an operator's repair, want none", r.differences())
+				}
+				r.set(2600, 2610, row)
+				if got := r.reconcile(); got.Deleted != 10 {
+					t.Errorf("got %+v, want that passes delete again", got)
+				}
+			})
+		})
+	}
+}
+
+func TestAStoreWithAHighTurnoverIsNotHeld(t *testing.T) {
+	withRig(t, 200, func(t *testing.T, r *rig) {
+		r.record.Served.Passes.Regular = "now()"
+		for i := 0; i < 600; i += 60 {
+			r.set(i, i+60, "hidden")
+			r.set(200+i, 260+i, "new")
+			if got := r.reconcile(); r.differences() != 0 {
+				t.Fatalf("got %+v after %d deletes, want none held", got, i)
+			}
+		}
+	})
+}
+
+func TestAnUnstableFieldIsNamedAndSeldomWritten(t *testing.T) {
+	withRig(t, 20, func(t *testing.T, r *rig) {
+		r.record.Served.Passes.Regular = "random()"
+		r.set(0, 10, "random")
+		r.reconcile()
+		r.set(10, 11, "new")
+		if got := r.reconcile(); got.Unstable != 10 || got.UnstableField != "name" || got.Written != 1 || r.writes != 11 {
+			t.Errorf("got %+v and %d writes, want that the second pass writes only the stable change", got, r.writes)
+		}
+		wait.For(t.Context(), record.RewriteEvery)
+		if got := r.reconcile(); got.Written != 10 {
+			t.Errorf("got %+v after an hour, want the unstable documents written", got)
+		}
+	})
+}
+
+func TestAVerificationLoadsEachRowOnce(t *testing.T) {
+	withRig(t, 3000, func(t *testing.T, r *rig) {
+		if got := r.verify(false); got.Checked != 3000 || got.Wrong() != 0 || r.loads != 3000 {
+			t.Errorf("got %+v and %d loads, want 3000 equal documents, each loaded once", got, r.loads)
+		}
+		r.set(0, 1, "new")
+		r.set(1, 3, "hidden")
+		r.set(3, 4, "")
+		r.set(3000, 3002, "inserted")
+		if got := r.verify(false); got.Different != 1 || got.Extra != 3 || got.Missing != 2 || r.writes != 0 {
+			t.Errorf("got %+v and %d writes, want 1 different, 3 extra, 2 missing and no write", got, r.writes)
+		}
+	})
+}
+
+func TestAnUntracedQueryGetsRegularPasses(t *testing.T) {
+	withRig(t, 1, func(t *testing.T, r *rig) {
+		for _, found := range []kafkasync.Finding{{ID: "S10", Severity: kafkasync.SeverityWarning, What: "now()"}, {ID: "S10"}} {
+			r.fill.store.cfg.Examine = func(context.Context) ([]kafkasync.Finding, error) { return []kafkasync.Finding{found}, nil }
+			if err := r.fill.store.examine(t.Context()); err != nil {
+				t.Fatal(err)
+			}
+			if err := r.run(t.Context(), r.fill.markRegular); err != nil || r.record.Served.Passes.Regular != found.What {
+				t.Errorf("got %v and %+v, want regular passes for %q", err, r.record.Served.Passes, found.What)
+			}
+		}
+	})
+}

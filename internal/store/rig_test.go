@@ -1,0 +1,214 @@
+package store
+
+import (
+	"context"
+	"encoding/json"
+	"fmt"
+	"log/slog"
+	"maps"
+	"slices"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/kafkasync/kafkasync/consumer"
+	"github.com/kafkasync/kafkasync/internal/store/record"
+	"github.com/kafkasync/kafkasync/internal/wait"
+	"github.com/kafkasync/kafkasync/source"
+)
+
+// rig is a table, a versioned target that can be read back, and a leader with a served fill, all in memory.
+type rig struct {
+	t    *testing.T
+	fill *fill
+
+	mu      sync.Mutex
+	rows    map[string]string   // the row "hidden" has no document, and the document of "random" differs on every load
+	docs    map[string]Document // a delete leaves its version
+	record  record.Record
+	seq     int64
+	loads   int // of single rows
+	writes  int // of single documents
+	awaited []source.Commit
+
+	loading   time.Duration // what a statement takes
+	afterLoad func()
+	barrier   func()
+}
+
+// newRig returns a rig whose target equals its n rows.
+func newRig(t *testing.T, n int) *rig {
+	r := &rig{t: t, rows: map[string]string{}, docs: map[string]Document{}, seq: 100, afterLoad: func() {}, barrier: func() {}}
+	for i := range n {
+		r.rows[key(i)], r.docs[key(i)] = "old", Document{ID: key(i), Version: 2, Body: body("old")}
+	}
+	r.record.Want(record.Definition{Pipeline: "shop", Table: "public.t"}, time.Now())
+	r.record.Apply(&record.Event{Fill: r.record.Next.Name, Served: true}, time.Now())
+	r.restart()
+	return r
+}
+
+func key(i int) string       { return fmt.Sprintf("%06d", i) }
+func body(row string) []byte { return fmt.Appendf(nil, `{"id":"x","name":%q}`, row) }
+
+// restart replaces the process, and keeps the record.
+func (r *rig) restart() {
+	s := New(Config{
+		Definition: r.record.Served.Definition, Documents: func(source.Query) source.Documents { return r },
+		Target: Target{Writer: r, Reader: r}, Report: r.report, Logger: slog.New(slog.DiscardHandler),
+	})
+	s.barred, s.barrier = nil, func(context.Context, consumer.Config) error { r.barrier(); return nil }
+	r.fill = newFill(s, r.record.Served, func() {})
+}
+
+func (r *rig) report(_ context.Context, report *record.Report) (answer record.Answer, err error) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if report.Event != nil {
+		r.record.Apply(report.Event, time.Now())
+	}
+	r.seq++
+	data, err := json.Marshal(record.Answer{Record: r.record, Now: time.Now(), InCharge: true, Seq: r.seq})
+	if err != nil {
+		return answer, err
+	}
+	return answer, json.Unmarshal(data, &answer)
+}
+
+// run calls a task of the fill once, with a fresh answer.
+func (r *rig) run(ctx context.Context, do task) error {
+	answer, err := r.fill.store.report(ctx, record.Report{})
+	if err != nil {
+		return err
+	}
+	return do(ctx, answer, answer.Record.Served)
+}
+
+// set changes the rows from one index up to another, without messages. "" deletes them.
+func (r *rig) set(from, to int, row string) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	for i := from; i < to; i++ {
+		if r.rows[key(i)] = row; row == "" {
+			delete(r.rows, key(i))
+		}
+	}
+}
+
+// differences returns the number of documents that are wrong, missing or extra.
+func (r *rig) differences() (n int) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	for id, row := range r.rows {
+		if row != "hidden" && string(r.docs[id].Body) != string(body(row)) {
+			n++
+		}
+	}
+	for id, d := range r.docs {
+		if row := r.rows[id]; d.Body != nil && (row == "" || row == "hidden") {
+			n++
+		}
+	}
+	return n
+}
+
+func (r *rig) Await(_ context.Context, commits []source.Commit) error {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.awaited = append(r.awaited, commits...)
+	return nil
+}
+
+func (r *rig) Load(ctx context.Context, keys []string, each func(int, []source.Field, error) error) error {
+	if !wait.For(ctx, r.loading) {
+		return context.Cause(ctx)
+	}
+	defer r.afterLoad()
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	text := func(name, value string) source.Field {
+		return source.Field{Name: name, Value: source.Value{Kind: source.Text, Bytes: []byte(value)}}
+	}
+	for i, id := range keys {
+		r.loads++
+		row := r.rows[id]
+		if row == "random" {
+			row = fmt.Sprint(r.loads)
+		}
+		if row == "" || row == "hidden" {
+			continue
+		}
+		if err := each(i, []source.Field{text("id", "x"), text("name", row)}, nil); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+func (r *rig) Keys(_ context.Context, after string, most int) ([]string, string, error) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	keys, next := pageOf(slices.Collect(maps.Keys(r.rows)), after, most)
+	return keys, next, nil
+}
+
+func pageOf(ids []string, after string, most int) (page []string, next string) {
+	ids = slices.DeleteFunc(ids, func(id string) bool { return id <= after })
+	if slices.Sort(ids); len(ids) > most {
+		return ids[:most], ids[most-1]
+	}
+	return ids, ""
+}
+
+func (r *rig) Write(_ context.Context, _ string, docs []Document) (map[string]error, error) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	for _, d := range docs {
+		if r.writes++; d.Version >= r.docs[d.ID].Version {
+			r.docs[d.ID] = d
+		}
+	}
+	return map[string]error{}, nil
+}
+
+func (r *rig) DeleteOlder(context.Context, string, int64) error { return nil }
+func (r *rig) Try(context.Context, Document) error              { return nil }
+
+func (r *rig) Versions(_ context.Context, _ string, ids []string) (map[string]Stored, error) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	stored := map[string]Stored{}
+	for _, id := range ids {
+		if d := r.docs[id]; d.Body != nil {
+			stored[id] = Stored{Version: d.Version, Hash: Hash(d.Body)}
+		}
+	}
+	return stored, nil
+}
+
+func (r *rig) Hashes(ctx context.Context, fill string, ids []string) (map[string]uint64, error) {
+	stored, err := r.Versions(ctx, fill, ids)
+	hashes := map[string]uint64{}
+	for id, one := range stored {
+		hashes[id] = one.Hash
+	}
+	return hashes, err
+}
+
+func (r *rig) existing() (ids []string) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	for id, d := range r.docs {
+		if d.Body != nil {
+			ids = append(ids, id)
+		}
+	}
+	return ids
+}
+
+func (r *rig) List(_ context.Context, _ string, _ int64, after string) ([]string, string, error) {
+	ids, next := pageOf(r.existing(), after, mostKeys)
+	return ids, next, nil
+}
+
+func (r *rig) Count(context.Context, string) (int64, error) { return int64(len(r.existing())), nil }
