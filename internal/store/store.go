@@ -7,6 +7,7 @@
 //	store.go     reports, and starts and ends fills
 //	fill.go      the life of a fill: it is created, followed, swept and served
 //	write.go     from messages to written documents
+//	delay.go     skips the delay messages that would change nothing
 //	examine.go   decides whether the query may run
 //	scan.go      compares the whole target with the query
 //	verify.go    counts the differences that a scan finds

@@ -120,6 +120,10 @@ func (f *fill) writeLoaded(ctx context.Context, loaded []Document, refused map[s
 	if len(refused) > 0 {
 		taken = slices.DeleteFunc(slices.Clone(loaded), func(d Document) bool { return refused[d.ID] != nil })
 	}
+	taken, err := f.withoutRedundant(ctx, taken)
+	if err != nil {
+		return err
+	}
 	if len(taken) > 0 {
 		untaken, err := f.target.Writer.Write(ctx, f.name, taken)
 		if err != nil {

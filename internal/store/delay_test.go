@@ -1,0 +1,57 @@
+package store
+
+import (
+	"testing"
+	"time"
+
+	"github.com/kafkasync/kafkasync"
+	"github.com/kafkasync/kafkasync/internal/patch"
+	"github.com/kafkasync/kafkasync/internal/store/record"
+)
+
+func (r *rig) handle(batch ...kafkasync.Message) {
+	r.t.Helper()
+	if err := r.fill.Handle(r.t.Context(), batch); err != nil {
+		r.t.Fatal(err)
+	}
+}
+
+func delayed(m kafkasync.Message) kafkasync.Message {
+	m.Delayed = time.Minute
+	return m
+}
+
+func TestADelayMessageWritesOnlyIfSomethingIsWrong(t *testing.T) {
+	r := newRig(t, 3)
+	r.set(0, 3, "new")
+	batch := []kafkasync.Message{message(key(0), 'u', 10), message(key(1), 'u', 11), message(key(2), 'u', 12)}
+	r.handle(batch...)
+	r.set(1, 2, "visible only later")
+	r.record.Served.Refused = []record.Refusal{{ID: key(2), Why: "a timeout"}}
+	r.fill.store.answer.Store(&record.Answer{Record: r.record})
+	r.handle(delayed(batch[0]), delayed(batch[1]), delayed(batch[2]))
+	if refused := r.record.Served.Refused; r.writes != 4 || r.differences() != 0 || len(refused) > 0 {
+		t.Errorf("got %d writes, %d differences and the refused %v, want one write for three delay messages", r.writes, r.differences(), refused)
+	}
+	if r.handle(batch[0]); r.writes != 5 {
+		t.Errorf("got %d writes, want that an instant message is always written", r.writes)
+	}
+}
+
+// The consumer folds a message into its delay message if both are in one batch, so the delay message may be the only one.
+func TestASlowWriterLosesAgainstADelayMessage(t *testing.T) {
+	for name, row := range map[string]string{"changed and changed back": "old", "inserted and deleted": ""} {
+		r := newRig(t, 1)
+		if r.set(0, 1, row); row == "" {
+			clear(r.docs)
+		}
+		r.handle(delayed(message(key(0), 'u', 15)))
+		if _, err := r.Write(t.Context(), "", []Document{{ID: key(0), Version: 20, Body: body("in between")}}); err != nil || r.differences() != 0 {
+			t.Errorf("%s: got %v and %s, want that the late write is refused", name, err, r.docs[key(0)].Body)
+		}
+	}
+}
+
+func TestPlantedBugInSkippingIsCaught(t *testing.T) {
+	patch.Breaks(t, "testdata/skip_by_hash_alone.patch", []string{"."}, "TestASlowWriterLosesAgainstADelayMessage")
+}
