@@ -87,6 +87,7 @@ func (f *fill) run(ctx context.Context) {
 	start("trim", time.Second, true, f.trim)
 	start("retry", stepEvery, false, f.retry)
 	start("verify", stepEvery, false, f.verify)
+	start("take over", time.Second, false, f.takeOverQuery)
 	start("regular", time.Second, false, f.markRegular)
 	start("reconcile", stepEvery, false, f.reconcile)
 }

@@ -101,14 +101,7 @@ func (s *scan) walk(ctx context.Context, each func(map[string]pair) error) error
 
 func (s *scan) loadPages(ctx context.Context, cursor string, pages chan<- tablePage) {
 	for {
-		var page tablePage
-		page.err = s.pacer.do(ctx, func() (rows int, err error) {
-			var keys []string
-			if keys, page.next, err = s.fill.documents.Keys(ctx, cursor, mostKeys); err == nil {
-				page.pairs, err = s.fill.loadHashes(ctx, keys)
-			}
-			return len(keys), err
-		})
+		page := s.fill.loadPage(ctx, s.pacer, cursor)
 		select {
 		case pages <- page:
 		case <-ctx.Done():
@@ -118,6 +111,17 @@ func (s *scan) loadPages(ctx context.Context, cursor string, pages chan<- tableP
 			return
 		}
 	}
+}
+
+func (f *fill) loadPage(ctx context.Context, pace *pacer, cursor string) (page tablePage) {
+	page.err = pace.do(ctx, func() (rows int, err error) {
+		var keys []string
+		if keys, page.next, err = f.documents.Keys(ctx, cursor, mostKeys); err == nil {
+			page.pairs, err = f.loadHashes(ctx, keys)
+		}
+		return len(keys), err
+	})
+	return page
 }
 
 // listUnseen calls each for the documents of the target that the walk may not have seen.

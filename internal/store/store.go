@@ -9,6 +9,7 @@
 //	write.go     from messages to written documents
 //	delay.go     skips the delay messages that would change nothing
 //	examine.go   decides whether the query may run
+//	change.go    guards and bridges a change of the query
 //	scan.go      compares the whole target with the query
 //	verify.go    counts the differences that a scan finds
 //	pass.go      reconciliation: writes the differences that a scan finds
@@ -45,8 +46,10 @@ type Config struct {
 	Kafka   map[string]string // properties of librdkafka
 
 	Documents func(source.Query) source.Documents
-	Encoding  route.Encoding
-	Target    Target
+	// Fields returns the field names of a query's documents.
+	Fields   func(context.Context, source.Query) ([]string, error)
+	Encoding route.Encoding
+	Target   Target
 	// PassShare is the share of one connection's time that passes take, up to 1. 0 means record.DefaultShare.
 	PassShare float64
 	// Examine looks at the query of the definition. No document is loaded with it while that finds an error. See ErrUnexamined.
@@ -74,6 +77,7 @@ type Store struct {
 	ofQueue  []kafkasync.Fault // the warnings of a Queue
 	barred   error             // why the query of this process's file must not run; nil if it may
 	untraced string            // why some changes do not reach the documents through messages
+	trial    trial             // of this process's query, if it would overwrite the documents of another
 	tried    bool              // the target has passed Try
 }
 
@@ -101,6 +105,7 @@ func (s *Store) Run(ctx context.Context) error {
 	tasks.Go(func() { s.repeat(ctx, "try", examineEvery, s.try) })
 	tasks.Go(func() { s.repeat(ctx, "examine", examineEvery, s.examine) })
 	tasks.Go(func() { s.repeat(ctx, "remove", record.ReportEvery, s.removeFormer) })
+	tasks.Go(func() { s.repeat(ctx, "trial", record.ReportEvery, s.tryQuery) })
 	var reported time.Time
 	s.repeat(ctx, "report", stepEvery, func(ctx context.Context) error {
 		// The leader takes the steps of a new fill when it gets a report, so each of them would cost a second.
@@ -184,6 +189,8 @@ func (s *Store) describe(r *record.Report) {
 	defer s.mu.Unlock()
 	r.Process, r.Definition, r.Verifiable = s.cfg.Process, s.cfg.Definition, s.cfg.Target.Reader != nil
 	r.Ready, r.Warnings, r.Fills = s.tried && s.barred == nil, slices.Concat(s.warnings, s.ofQueue), map[string]record.Progress{}
+	may, held := s.mayReplace()
+	r.Ready, r.Shrinks = r.Ready && may, held
 	var trouble error
 	for _, name := range slices.Sorted(maps.Keys(s.fills)) {
 		progress, err := s.fills[name].progress()
@@ -218,7 +225,7 @@ func (s *Store) arrange(ctx context.Context, tasks *sync.WaitGroup) {
 	defer s.mu.Unlock()
 	known := &s.answer.Load().Record
 	for name, f := range s.fills {
-		if known.Fill(name) == nil {
+		if one := known.Fill(name); one == nil || one.Definition.Query != f.def.Query { // see takeOverQuery
 			f.end()
 			delete(s.fills, name)
 		}

@@ -21,6 +21,8 @@ type Record struct {
 	Verification *Verification `json:"verification,omitempty"` // the last one
 	// Rows is how many rows the table had when a fill last got all of them.
 	Rows int64 `json:"rows,omitempty"`
+	// Adopted is the hash of a definition that an operator has allowed to delete most documents in place, until its fill begins.
+	Adopted string `json:"adopted,omitempty"`
 }
 
 // Definition says what the documents of a store are. A fill keeps its own, so that it stays current after the file has changed.
@@ -79,6 +81,9 @@ type Fill struct {
 	Refused     []Refusal `json:"refused,omitempty"`
 	MoreRefused bool      `json:"more_refused,omitempty"`
 	Retried     time.Time `json:"retried,omitzero"` // when they were last loaded again; zero: they are due
+
+	// Fields are the sorted field names of its documents; nil until a process has reported them, and for a fill in place.
+	Fields []string `json:"fields,omitempty"`
 
 	Passes Passes `json:"passes,omitzero"`
 }
@@ -199,6 +204,9 @@ func (r *Record) Want(d Definition, now time.Time) {
 			next.Name = newest.Began().Add(time.Second).Format(nameLayout)
 		}
 	}
+	if r.Adopted == d.Hash && d.Hash != "" {
+		next.Adopt, r.Adopted = true, ""
+	}
 	r.retire(r.Next)
 	r.Next = next
 	if d.InPlace { // both fills would write to the same keys, each with its own query
@@ -239,6 +247,12 @@ func (r *Record) Apply(e *Event, now time.Time) {
 	}
 	f.Sweep, f.Swept = max(f.Sweep, e.Sweep), max(f.Swept, e.Swept)
 	f.refuse(e, now)
+	if e.Fields != nil {
+		f.Fields = e.Fields
+	}
+	if e.TakeOver != "" && f == r.Served && r.Next != nil && r.Next.Definition.Hash == e.TakeOver {
+		f.Definition.Query = r.Next.Definition.Query
+	}
 	if e.Regular != nil {
 		f.Passes.Regular = *e.Regular
 	}

@@ -22,6 +22,8 @@ type Report struct {
 	Definition Definition `json:"definition"` // as its file has it
 	Ready      bool       `json:"ready"`      // the target has answered, and the query may run
 	Verifiable bool       `json:"verifiable"` // the documents can be read back from the target
+	// Shrinks is set while the query would delete more than half of the documents in place. The process is not ready until Record.Adopted.
+	Shrinks bool `json:"shrinks,omitempty"`
 
 	// Trouble says why the process waits; nil if it does not.
 	Trouble *kafkasync.Fault `json:"trouble,omitempty"`
@@ -62,6 +64,10 @@ type Event struct {
 	Retried     bool      `json:"retried,omitempty"`      // all refused documents were loaded again
 
 	Verified *Verification `json:"verified,omitempty"`
+
+	Fields []string `json:"fields,omitempty"` // see Fill.Fields
+	// TakeOver is the hash of the next fill's definition, whose query the served fill uses from now on.
+	TakeOver string `json:"take_over,omitempty"`
 
 	Regular     *string    `json:"regular,omitempty"`      // the new value of Passes.Regular
 	RequestPass string     `json:"request_pass,omitempty"` // why the fill needs one more pass

@@ -1,0 +1,156 @@
+package store
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/kafkasync/kafkasync"
+	"github.com/kafkasync/kafkasync/internal/store/record"
+	"github.com/kafkasync/kafkasync/source"
+)
+
+// trial is the result of comparing a new query with the fill that it would overwrite.
+type trial struct {
+	against string // the hash of that fill's definition
+	at      time.Time
+	fault   *kafkasync.Fault // nil if the new query has passed
+}
+
+// overwritten returns the fill whose documents this process's query would overwrite without an operator's consent; nil if there is none.
+func (s *Store) overwritten(known *record.Record) *record.Fill {
+	own, newest := &s.cfg.Definition, known.Newest()
+	if !own.InPlace || own.Queue || newest == nil || known.Adopted == own.Hash {
+		return nil
+	}
+	if d := &newest.Definition; d.Place != own.Place || d.Query == own.Query && d.Table == own.Table {
+		return nil
+	}
+	return newest
+}
+
+// mayReplace reports whether the leader may start a fill with this process's query, and whether that waits for an operator. The caller
+// holds s.mu.
+func (s *Store) mayReplace() (may, held bool) {
+	answer := s.answer.Load()
+	if s.cfg.Definition.InPlace && answer.Now.IsZero() { // the record is not known yet
+		return false, false
+	}
+	former := s.overwritten(&answer.Record)
+	if former == nil {
+		return true, false
+	}
+	tried := s.trial.against == former.Definition.Hash
+	return tried && s.trial.fault == nil, tried && s.trial.fault != nil
+}
+
+// tryQuery keeps a wrong WHERE from emptying a target without a Switch. A fill deletes there from its first page on, so the documents of
+// the new query are counted before the fill starts. Meanwhile the former query keeps the target current.
+func (s *Store) tryQuery(ctx context.Context) error {
+	known := &s.answer.Load().Record
+	former := s.overwritten(known)
+	if former == nil || s.mayRun(s.cfg.Definition.Query) != nil {
+		return nil
+	}
+	s.mu.Lock()
+	last := s.trial
+	s.mu.Unlock()
+	if last.against != former.Definition.Hash || last.fault != nil && time.Since(last.at) >= examineEvery {
+		fault, err := s.compareCounts(ctx, former, known.Rows)
+		if err != nil {
+			return fmt.Errorf("counting the documents of the new query: %w", err)
+		}
+		last = trial{against: former.Definition.Hash, at: time.Now(), fault: fault}
+		s.mu.Lock()
+		s.trial = last
+		s.mu.Unlock()
+	}
+	if last.fault != nil {
+		return last.fault
+	}
+	return nil
+}
+
+// compareCounts returns a fault if the new query has less than half of the documents of a fill. rows is the last known size of the table.
+func (s *Store) compareCounts(ctx context.Context, former *record.Fill, rows int64) (fault *kafkasync.Fault, err error) {
+	had, reader := rows, s.cfg.Target.Reader
+	if reader != nil {
+		if had, err = reader.Count(ctx, former.Name); err != nil && !errors.Is(err, ErrLost) {
+			return nil, err
+		}
+	}
+	has, err := s.countDocuments(ctx, s.cfg.Definition, (had+1)/2)
+	if err != nil || 2*has >= had && (has > 0 || reader != nil) {
+		return nil, err
+	}
+	present := fmt.Sprint(had)
+	if reader == nil { // the receiver has what the former query returns
+		var mistake *source.QueryError
+		switch n, err := s.countDocuments(ctx, former.Definition, 2*has+1); {
+		case errors.As(err, &mistake): // as after a migration; the size of the table is the best guess
+		case err != nil:
+			return nil, err
+		default:
+			had, present = n, fmt.Sprintf("at least %d", n)
+		}
+	}
+	if 2*has >= had {
+		return nil, nil
+	}
+	return &kafkasync.Fault{
+		Class: kafkasync.Wait,
+		What:  fmt.Sprintf("the new query returns %d documents and the store has %s, so the former query stays in use", has, present),
+		Fix:   "correct the query in the config file; or, if the other documents may be deleted: kafkasync store adopt " + s.cfg.Name,
+	}, nil
+}
+
+// countDocuments counts the documents of a definition. It stops early, after a page, once it has found some and enough.
+func (s *Store) countDocuments(ctx context.Context, d record.Definition, enough int64) (n int64, err error) {
+	f, pace := newFill(s, &record.Fill{Definition: d}, nil), &pacer{share: 1, rate: orderedRate}
+	for cursor := ""; ; {
+		page := f.loadPage(ctx, pace, cursor)
+		for _, p := range page.pairs {
+			if p.want.exists && p.want.hash != refusedHash {
+				n++
+			}
+		}
+		if cursor = page.next; page.err != nil || cursor == "" || n >= max(enough, 1) {
+			return n, page.err
+		}
+	}
+}
+
+// fieldNames returns the sorted field names of a definition's documents.
+func (s *Store) fieldNames(ctx context.Context, d *record.Definition) ([]string, error) {
+	names, err := s.cfg.Fields(ctx, source.Query{Table: d.Table, SQL: d.Query})
+	slices.Sort(names)
+	return names, err
+}
+
+// takeOverQuery keeps the served index current after a migration has broken its query, such as by renaming a column: if the next fill's
+// query has the same fields, the served fill uses that query from then on. The fields are recorded while the former query still runs.
+func (f *fill) takeOverQuery(ctx context.Context, answer *record.Answer, known *record.Fill) error {
+	s, next := f.store, answer.Record.Next
+	own := &s.cfg.Definition
+	replaced := next != nil && next != known && next.Definition.Hash == own.Hash && f.def.Query != own.Query && f.def.Table == own.Table
+	if f.def.InPlace || s.cfg.Fields == nil || known.Fields != nil && !replaced {
+		return nil
+	}
+	fields, err := s.fieldNames(ctx, &f.def)
+	var mistake *source.QueryError
+	switch {
+	case err == nil && known.Fields == nil:
+		return s.tell(ctx, record.Event{Fill: f.name, Fields: fields})
+	case !errors.As(err, &mistake):
+		return err
+	case !replaced || s.mayRun(own.Query) != nil:
+		return nil // the consumer reports the mistake
+	}
+	if fields, err = s.fieldNames(ctx, own); err != nil || !slices.Equal(fields, known.Fields) {
+		return err
+	}
+	s.cfg.Logger.InfoContext(ctx, "the former query no longer runs, so the new query also feeds the served index", "fill", f.name)
+	return s.tell(ctx, record.Event{Fill: f.name, TakeOver: own.Hash})
+}

@@ -1,0 +1,96 @@
+package store
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/kafkasync/kafkasync/internal/store/record"
+	"github.com/kafkasync/kafkasync/source"
+)
+
+// ready sends a report, and returns what the next one says.
+func (r *rig) ready() (report record.Report) {
+	r.t.Helper()
+	if _, err := r.fill.store.report(r.t.Context(), record.Report{}); err != nil {
+		r.t.Fatal(err)
+	}
+	r.fill.store.describe(&report)
+	return report
+}
+
+func TestAQueryThatWouldEmptyATargetInPlaceWaitsForAnOperator(t *testing.T) {
+	for name, test := range map[string]struct {
+		http          bool
+		before, after int // documents, of 3000 rows
+		held          bool
+	}{
+		"redis, none":           {before: 3000, after: 0, held: true},
+		"redis, less than half": {before: 3000, after: 1499, held: true},
+		"redis, half":           {before: 3000, after: 1500},
+		"http, none":            {http: true, before: 3000, after: 0, held: true},
+		"http, less than half":  {http: true, before: 100, after: 49, held: true},
+		"http, as few as ever":  {http: true, before: 100, after: 100},
+	} {
+		t.Run(name, func(t *testing.T) {
+			withRig(t, 3000, func(t *testing.T, r *rig) {
+				changed, s := newRig(t, 3000), r.fill.store
+				r.set(0, 3000-test.before, "hidden")
+				changed.set(0, 3000-test.after, "hidden") // the documents are at the end of the table, where no sample finds them
+				r.record.Rows, s.tried = 3000, true
+				s.cfg.Definition.Query, s.cfg.Definition.Hash, s.cfg.Definition.InPlace = "new", "new", true
+				r.record.Served.Definition.Hash = "former"
+				s.cfg.Documents = func(q source.Query) source.Documents { return map[string]*rig{"": r, "new": changed}[q.SQL] }
+				if test.http {
+					s.cfg.Target.Reader = nil
+				}
+				var first record.Report
+				if s.describe(&first); first.Ready || r.ready().Ready {
+					t.Fatal("got a process that is ready before the trial")
+				}
+				err := s.tryQuery(t.Context())
+				if got := r.ready(); got.Ready == test.held || got.Shrinks != test.held || strings.Contains(fmt.Sprint(err), "store adopt") != test.held {
+					t.Fatalf("got %v and %+v, want held: %t", err, got, test.held)
+				}
+				r.record.Adopted = "new"
+				if got := r.ready(); !got.Ready || s.tryQuery(t.Context()) != nil {
+					t.Errorf("got %+v after the order, want a process that is ready", got)
+				}
+				if r.record.Want(s.cfg.Definition, time.Now()); r.record.Adopted != "" || !r.record.Next.Adopt {
+					t.Errorf("got %+v, want that the order counts for one fill", r.record)
+				}
+			})
+		})
+	}
+}
+
+func TestTheNewQueryFeedsTheServedIndexOnceTheFormerOneFails(t *testing.T) {
+	for fields, want := range map[string]string{"name id": "new", "id title": ""} {
+		r, migrated := newRig(t, 0), false
+		s := r.fill.store
+		s.cfg.Fields = func(_ context.Context, q source.Query) ([]string, error) {
+			switch {
+			case q.SQL == "new":
+				return strings.Fields(fields), nil
+			case migrated:
+				return nil, &source.QueryError{Err: errors.New("column name does not exist")}
+			}
+			return []string{"id", "name"}, nil
+		}
+		step := func(want string) {
+			t.Helper()
+			if err := r.run(t.Context(), r.fill.takeOverQuery); err != nil || r.record.Served.Definition.Query != want {
+				t.Errorf("%s: got %v and %+v, want the query %q", fields, err, r.record.Served, want)
+			}
+		}
+		step("")
+		s.cfg.Definition.Query, s.cfg.Definition.Hash = "new", "new"
+		r.record.Want(s.cfg.Definition, time.Now())
+		step("")
+		migrated = true
+		step(want)
+	}
+}
