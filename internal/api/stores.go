@@ -28,6 +28,8 @@ type Store struct {
 	Warnings     []kafkasync.Fault    `json:"warnings"`
 	Verification *record.Verification `json:"verification"` // the last one; null if there was none
 	Removed      bool                 `json:"removed"`      // the file does not name it any more
+	// Reconciliation is absent if the served fill has never needed a pass.
+	Reconciliation *Reconciliation `json:"reconciliation,omitempty"`
 }
 
 // The states of a store.

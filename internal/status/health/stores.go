@@ -39,7 +39,7 @@ func StoreActivities(s *api.Store) (all []Activity) {
 		}
 		all = append(all, a)
 	}
-	return all
+	return append(all, passActivities(s.Reconciliation)...)
 }
 
 // ProblemsOf returns what is wrong with a store.
@@ -62,6 +62,7 @@ func ProblemsOf(s *api.Store) (found []Problem) {
 	if differs(s) {
 		found = append(found, difference(s))
 	}
+	found = append(found, passProblems(s)...)
 	for _, w := range s.Warnings {
 		found = append(found, problemOf(api.Trouble{Fault: &w}, "store "+s.Name, about+": "))
 	}
