@@ -348,8 +348,12 @@ func (w *storeWorld) verify(name string, want record.Counts, flags ...string) {
 }
 
 // findsPlantedDifferences changes the targets behind the back of their stores.
-func (w *storeWorld) findsPlantedDifferences(reconciled bool) {
-	t := w.t
+func (w *storeWorld) findsPlantedDifferences() {
+	t, reconciled := w.t, false
+	w.any().stores(t, "that no requested pass is pending", func(all []api.Store) bool {
+		reconciled = slices.ContainsFunc(all, func(s api.Store) bool { return s.Reconciliation != nil && s.Reconciliation.Regular != "" })
+		return !slices.ContainsFunc(all[1:], func(s api.Store) bool { return s.Reconciliation != nil && s.Reconciliation.Pending != "" })
+	})
 	w.db.exec("INSERT INTO products (id, name) VALUES (5001, 'planted'), (5002, 'planted')")
 	w.equal("two new rows")
 	w.search.must(t, http.MethodDelete, "/_doc/5001", "")
@@ -423,7 +427,7 @@ func TestStoresEqualTheirQueryWhateverHappens(t *testing.T) {
 			w.whole(t)
 			w.any().follows(t)
 			w.verifiesUnderLoad()
-			w.findsPlantedDifferences(name == "mariadb")
+			w.findsPlantedDifferences()
 
 			w.db.exec("DELETE FROM brands")
 			if name == "mariadb" {

@@ -191,6 +191,9 @@ func (f *fill) finish(ctx context.Context, answer *record.Answer, known *record.
 	if known.Stage != record.Sent || !isNew && known.Sweep == known.Swept {
 		return nil
 	}
+	if f.target.Reader == nil && known.Passes.HoldsSweep() {
+		return nil
+	}
 	if err := f.store.barrier(ctx, f.group); err != nil {
 		return err
 	}

@@ -190,7 +190,7 @@ func (s *Store) describe(r *record.Report) {
 	r.Process, r.Definition, r.Verifiable = s.cfg.Process, s.cfg.Definition, s.cfg.Target.Reader != nil
 	r.Ready, r.Warnings, r.Fills = s.tried && s.barred == nil, slices.Concat(s.warnings, s.ofQueue), map[string]record.Progress{}
 	may, held := s.mayReplace()
-	r.Ready, r.Shrinks = r.Ready && may, held
+	r.Ready, r.Shrinks, r.PassShare = r.Ready && may, held, s.cfg.PassShare
 	var trouble error
 	for _, name := range slices.Sorted(maps.Keys(s.fills)) {
 		progress, err := s.fills[name].progress()

@@ -29,6 +29,9 @@ func passProblems(s *api.Store) (found []Problem) {
 	if r.HeldDeletes > 0 {
 		b := storeButton("Repair", "The store is compared with its query, and all documents that the query does not return are deleted.",
 			api.SteerStore{Store: s.Name, Do: "verify", Repair: true})
+		if s.Documents < 0 { // its target cannot be read back
+			b = storeButton("Rebuild", "All documents are sent again, and the others are deleted.", api.SteerStore{Store: s.Name, Do: "rebuild"})
+		}
 		found = append(found, Problem{
 			What: "Store " + s.Name + " keeps " + human.Count(int(r.HeldDeletes), "document") + " that its query no longer returns",
 			Risk: "deleting them would leave less than half of the store", Buttons: []Button{b},

@@ -114,6 +114,10 @@ func (o *storeOrder) retry(ctx context.Context) (api.Result, error) {
 }
 
 func (o *storeOrder) adopt(ctx context.Context) (api.Result, error) {
+	if at := slices.IndexFunc(o.living, func(r record.Report) bool { return r.Shrinks }); at >= 0 {
+		text := fmt.Sprintf("Store %s is filled with its new query, and the documents that this query does not return are deleted.", o.Store)
+		return o.done(ctx, text, func(r *record.Record) { r.Adopted = o.living[at].Definition.Hash })
+	}
 	if next := o.known.Next; next == nil || next.Definition.InPlace {
 		return api.Result{}, api.Refuse(api.Conflict, "store "+o.Store+" has no new index that could take the place of another", "", "'kafkasync store list' shows what it does")
 	}

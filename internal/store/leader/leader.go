@@ -192,6 +192,7 @@ func (s *Leader) answer(ctx context.Context, name string, r *record.Report, m *s
 	answer.InCharge = inCharge(living, &answer.Record) == r.Process
 	if answer.InCharge {
 		trouble := cmp.Or(s.cancelRows(ctx, name, answer.Record.Former, m), s.resendRefused(ctx, name, &answer.Record, m), s.advance(ctx, name, &answer.Record, r, m))
+		trouble = cmp.Or(trouble, s.resend(ctx, name, &answer.Record, r, m))
 		s.mu.Lock()
 		h.trouble = trouble
 		s.mu.Unlock()

@@ -160,7 +160,7 @@ func showFills(one *api.Store, known *record.Record, living []record.Report) {
 			one.State, one.Filling = api.StoreFilling, &api.StoreFill{Why: f.Why, Documents: p.Documents}
 			continue
 		}
-		one.State = api.StoreFollowing
+		one.State, one.Reconciliation = api.StoreFollowing, api.ReconciliationOf(&f.Passes, time.Now())
 		if v := known.Verification; v != nil && !v.Began.IsZero() {
 			one.Verification = v
 			v.Checked = max(v.Checked, p.Checked)

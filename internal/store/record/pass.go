@@ -119,6 +119,10 @@ func (p *Passes) Held() (n int64) {
 	return n
 }
 
+// HoldsSweep reports whether the sweep of a target that cannot be read back has to wait: the table may have been emptied by mistake, and
+// that is known only when the pass's backfill has ended.
+func (p *Passes) HoldsSweep() bool { return p.Current != nil || p.Held() > 0 }
+
 // Apply takes in an event. A repeated event, and an event of another pass, change nothing.
 func (p *Passes) Apply(e *PassEvent, now time.Time) {
 	switch {

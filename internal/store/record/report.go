@@ -22,6 +22,8 @@ type Report struct {
 	Definition Definition `json:"definition"` // as its file has it
 	Ready      bool       `json:"ready"`      // the target has answered, and the query may run
 	Verifiable bool       `json:"verifiable"` // the documents can be read back from the target
+	// PassShare is the share of time that passes may take; 0 means DefaultShare.
+	PassShare float64 `json:"pass_share,omitempty"`
 	// Shrinks is set while the query would delete more than half of the documents in place. The process is not ready until Record.Adopted.
 	Shrinks bool `json:"shrinks,omitempty"`
 

@@ -1,0 +1,67 @@
+package leader
+
+import (
+	"testing"
+	"time"
+
+	"github.com/kafkasync/kafkasync/internal/api"
+	"github.com/kafkasync/kafkasync/internal/backfill"
+	"github.com/kafkasync/kafkasync/internal/store/record"
+	"github.com/kafkasync/kafkasync/source"
+)
+
+func TestAPassOverATargetThatCannotBeReadIsABackfill(t *testing.T) {
+	w := newStoreWorld(t)
+	report := func(behind time.Duration) *record.Fill {
+		r := record.Report{Process: "1", Definition: fileWith("http"), Fills: map[string]record.Progress{}}
+		r.Fills[w.hears(r).Record.Served.Name] = record.Progress{Behind: behind, Documents: -1}
+		return w.hears(r).Record.Served
+	}
+	w.newest("1", "http")
+	w.edit(func(r *record.Record) {
+		r.Served, r.Next, r.Rows = r.Next, nil, 1000
+		r.Served.Passes.Regular = "now()"
+	})
+	if f := report(0); f.Passes.Current != nil {
+		t.Fatalf("got %+v, want no regular pass within an hour of the fill", f.Passes)
+	}
+	w.edit(func(r *record.Record) { r.Served.RequestPass("public.tags has changed", source.Commit{}) })
+	f, backfills := report(time.Minute), w.pipelines[0].Backfills
+	b := backfills.View().Backfills[0]
+	if b.ID != f.Passes.Current.Backfill || b.For != record.Group("k", "search", f.Name) || !f.Passes.HoldsSweep() {
+		t.Fatalf("got %+v for %+v, want a backfill for this fill alone, whose sweep waits", b, f.Passes.Current)
+	}
+	b.State, b.Rows = backfill.Done, 3
+	if _, err := backfills.Save(t.Context(), b, nil); err != nil {
+		t.Fatal(err)
+	}
+	if f = report(0); f.Passes.Held() != 997 || !f.Passes.HoldsSweep() {
+		t.Errorf("got %+v, want that an emptied table holds the sweep", f.Passes.Last)
+	}
+	w.says("kafkasync store rebuild search")
+}
+
+func TestBackfillPassesKeepToTheirShare(t *testing.T) {
+	ended := time.Now()
+	f := &record.Fill{Passes: record.Passes{Requested: &record.Request{}, Last: &record.Pass{Began: ended.Add(-time.Minute), Ended: ended}}}
+	if resendDue(f, 0.05, ended.Add(18*time.Minute)) || !resendDue(f, 0.05, ended.Add(20*time.Minute)) {
+		t.Error("want a pause of 19 minutes after a pass of one")
+	}
+	if f.Sweep = 1; resendDue(f, 0.05, ended.Add(time.Hour)) {
+		t.Error("want no pass before the last one's sweep")
+	}
+}
+
+func TestAdoptAllowsAQueryThatShrinksATargetInPlace(t *testing.T) {
+	w := newStoreWorld(t)
+	w.newest("1", "redis")
+	adopt := api.SteerStore{Store: "search", Do: "adopt"}
+	if _, err := w.Steer(t.Context(), adopt); err == nil {
+		t.Error("got no error, want a refusal while nothing waits")
+	}
+	shrinks := record.Report{Process: "1", Definition: fileWith("redis, with less"), Shrinks: true}
+	w.hears(shrinks)
+	if _, err := w.Steer(t.Context(), adopt); err != nil || w.hears(shrinks).Record.Adopted != shrinks.Definition.Hash {
+		t.Errorf("got %v, want the new query adopted", err)
+	}
+}
