@@ -213,29 +213,29 @@ func (l *Lease) Skip(ctx context.Context, p source.Position, cause string) error
 // Pause returns once a quorum has stored that the pipeline is paused since then; the zero time ends the pause. It
 // takes effect with the next lease. A member below the level PausesSince would ignore it.
 func (l *Lease) Pause(ctx context.Context, since time.Time) error {
-	if _, err := l.node.propose(ctx, state.Pause(l.pipeline, since)); err != nil {
+	if _, err := l.node.propose(ctx, state.Pauses().Put(l.pipeline, since)); err != nil {
 		return fmt.Errorf("storing whether pipeline %q is paused: %w", l.pipeline, err)
 	}
 	return nil
 }
 
 // Overflows returns what KeepOverflows has stored last, under any lease.
-func (l *Lease) Overflows() []time.Time { return l.node.machine.overflows(l.pipeline) }
+func (l *Lease) Overflows() []time.Time { return get(l.node.machine, state.Overflows(), l.pipeline) }
 
 // KeepOverflows returns once a quorum has stored when the pipeline went on after its log had endangered the server's disk.
 func (l *Lease) KeepOverflows(ctx context.Context, times []time.Time) error {
-	if _, err := l.node.propose(ctx, state.KeepOverflows(l.pipeline, times)); err != nil {
+	if _, err := l.node.propose(ctx, state.Overflows().Put(l.pipeline, times)); err != nil {
 		return fmt.Errorf("storing that pipeline %q goes on after an overflow: %w", l.pipeline, err)
 	}
 	return nil
 }
 
 // Topics returns what KeepTopics has stored last, under any lease.
-func (l *Lease) Topics() []string { return l.node.machine.topics(l.pipeline) }
+func (l *Lease) Topics() []string { return get(l.node.machine, state.Topics(), l.pipeline) }
 
 // KeepTopics returns once a quorum has stored what Kafka has acknowledged of the pipeline's topics. See pipeline.Topics.
 func (l *Lease) KeepTopics(ctx context.Context, topics []string) error {
-	if _, err := l.node.propose(ctx, state.KeepTopics(l.pipeline, topics)); err != nil {
+	if _, err := l.node.propose(ctx, state.Topics().Put(l.pipeline, topics)); err != nil {
 		return fmt.Errorf("storing what Kafka has acknowledged to pipeline %q: %w", l.pipeline, err)
 	}
 	return nil

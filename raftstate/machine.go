@@ -9,7 +9,6 @@ import (
 	"maps"
 	"slices"
 	"sync"
-	"time"
 
 	"github.com/hashicorp/raft"
 
@@ -128,27 +127,6 @@ func (m *machine) epoch(pipeline string) uint64 {
 	m.mu.RLock()
 	defer m.mu.RUnlock()
 	return m.state.Record(pipeline).Epoch
-}
-
-// pausedSince returns since when the pipeline is paused, as far as this node has applied the log.
-func (m *machine) pausedSince(pipeline string) time.Time {
-	m.mu.RLock()
-	defer m.mu.RUnlock()
-	return m.state.PausedSince(pipeline)
-}
-
-// overflows returns when the pipeline went on after an overflow, as far as this node has applied the log.
-func (m *machine) overflows(pipeline string) []time.Time {
-	m.mu.RLock()
-	defer m.mu.RUnlock()
-	return m.state.Overflows(pipeline)
-}
-
-// topics returns what was last stored of the pipeline's topics, as far as this node has applied the log.
-func (m *machine) topics(pipeline string) []string {
-	m.mu.RLock()
-	defer m.mu.RUnlock()
-	return m.state.Topics(pipeline)
 }
 
 func (m *machine) failure() error {
@@ -285,4 +263,11 @@ func translate(err error) error {
 	default:
 		return err
 	}
+}
+
+// get returns the value of a key, as far as this node has applied the log.
+func get[T any](m *machine, bucket state.Bucket[T], key string) T {
+	m.mu.RLock()
+	defer m.mu.RUnlock()
+	return bucket.Get(&m.state, key)
 }

@@ -10,6 +10,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/kafkasync/kafkasync"
+	"github.com/kafkasync/kafkasync/raftstate/state"
 )
 
 // Status is the state of the cluster as this node knows it. On a node that does not lead it may be out of date.
@@ -35,7 +36,9 @@ type Member struct {
 
 // PausedSince returns since when a pipeline is paused, as far as this node has applied the log; the zero time if it is
 // not. Under a lease of the pipeline it misses no pause.
-func (n *Node) PausedSince(pipeline string) time.Time { return n.machine.pausedSince(pipeline) }
+func (n *Node) PausedSince(pipeline string) time.Time {
+	return get(n.machine, state.Pauses(), pipeline)
+}
 
 // Status returns a copy of the current state. It does not block.
 func (n *Node) Status() Status {

@@ -11,7 +11,7 @@ import (
 func (n *Node) Stores() map[string]string {
 	n.machine.mu.RLock()
 	defer n.machine.mu.RUnlock()
-	return n.machine.state.Stores()
+	return state.Stores().All(&n.machine.state)
 }
 
 // ChangeStore replaces the record of a store by what change makes of it, and returns once a quorum has stored that. "" stands for no record.
@@ -25,7 +25,7 @@ func (n *Node) ChangeStore(ctx context.Context, name string, change func(record 
 	if err != nil {
 		return err
 	}
-	if _, err := n.propose(ctx, state.KeepStore(name, changed)); err != nil {
+	if _, err := n.propose(ctx, state.Stores().Put(name, changed)); err != nil {
 		return fmt.Errorf("storing the record of store %s: %w", name, err)
 	}
 	return nil

@@ -31,7 +31,7 @@ func (s *State) Pipelines() []Pipeline {
 		all = append(all, Pipeline{
 			Name: name, Holder: r.holder, Epoch: r.Epoch, Position: r.Position, Ceiling: r.Ceiling, Declared: r.Declared,
 			Covered: present, Gaps: r.presentGaps(), Backfills: r.Backfills,
-			Paused: s.PausedSince(name),
+			Paused: Pauses().Get(s, name),
 		})
 	}
 	return all

@@ -12,12 +12,12 @@ import (
 // The first release reads a pause as the namings of a member, and must neither stop at it nor keep a pair for it.
 func TestAPauseIsStoredAsEveryReleaseCanReadIt(t *testing.T) {
 	since := time.Date(2026, 12, 1, 8, 30, 0, 123000, time.UTC)
-	data := Encode(Pause("shop", since))
+	data := Encode(Pauses().Put("shop", since))
 	if want := append([]byte{10, 1, 0, 0, 0, 11}, "paused/shop"...); !bytes.HasPrefix(data, want) {
 		t.Errorf("got the command %q, want one that begins with %q", data, want)
 	}
 	s := New()
-	for _, c := range []Command{Grant{Pipeline: "shop", Holder: "a"}, Grant{Pipeline: "other", Holder: "a"}, Pause("shop", since)} {
+	for _, c := range []Command{Grant{Pipeline: "shop", Holder: "a"}, Grant{Pipeline: "other", Holder: "a"}, Pauses().Put("shop", since)} {
 		decoded, err := Decode(Encode(c))
 		if err != nil {
 			t.Fatal(err)
@@ -41,19 +41,19 @@ func TestAPauseIsStoredAsEveryReleaseCanReadIt(t *testing.T) {
 			t.Errorf("%+v names a topic", n)
 		}
 	}
-	if _, err := restored.Apply(Pause("shop", time.Time{})); err != nil || len(restored.Namings()) != 0 {
+	if _, err := restored.Apply(Pauses().Put("shop", time.Time{})); err != nil || len(restored.Namings()) != 0 {
 		t.Errorf("got %v and %v, want nothing left of the pause", err, restored.Namings())
 	}
 }
 
 func TestTopicsAreStoredAsEveryReleaseCanReadThem(t *testing.T) {
 	texts := []string{"products 5f2XQw 12,0", "variants  7"}
-	data := Encode(KeepTopics("shop", texts))
+	data := Encode(Topics().Put("shop", texts))
 	if want := append([]byte{10, 1, 0, 0, 0, 11}, "topics/shop"...); !bytes.HasPrefix(data, want) {
 		t.Errorf("got the command %q, want one that begins with %q", data, want)
 	}
 	s := New()
-	for _, c := range []Command{KeepTopics("shop", []string{"products 5f2XQw 11,0"}), KeepTopics("shop", texts)} {
+	for _, c := range []Command{Topics().Put("shop", []string{"products 5f2XQw 11,0"}), Topics().Put("shop", texts)} {
 		if _, err := s.Apply(c); err != nil {
 			t.Fatal(err)
 		}
@@ -62,7 +62,7 @@ func TestTopicsAreStoredAsEveryReleaseCanReadThem(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if got := restored.Topics("shop"); !slices.Equal(got, texts) || restored.Topics("other") != nil {
+	if got := Topics().Get(&restored, "shop"); !slices.Equal(got, texts) || Topics().Get(&restored, "other") != nil {
 		t.Errorf("got %q, want %q, and nothing of another pipeline", got, texts)
 	}
 	for _, n := range restored.Namings()["topics/shop"] {
@@ -83,12 +83,12 @@ func TestTopicsAreStoredAsEveryReleaseCanReadThem(t *testing.T) {
 func TestOverflowsAreKeptInASnapshot(t *testing.T) {
 	times := []time.Time{time.Date(2026, 12, 1, 8, 0, 0, 0, time.UTC), time.Date(2026, 12, 1, 9, 0, 0, 5, time.UTC)}
 	s := New()
-	if _, err := s.Apply(KeepOverflows("shop", times)); err != nil {
+	if _, err := s.Apply(Overflows().Put("shop", times)); err != nil {
 		t.Fatal(err)
 	}
 	restored, err := DecodeSnapshot(EncodeSnapshot(s))
-	if err != nil || !slices.Equal(restored.Overflows("shop"), times) {
-		t.Errorf("got %v, %v, want %v", restored.Overflows("shop"), err, times)
+	if err != nil || !slices.Equal(Overflows().Get(&restored, "shop"), times) {
+		t.Errorf("got %v, %v, want %v", Overflows().Get(&restored, "shop"), err, times)
 	}
 	for _, forget := range Forget("shop") {
 		if _, err := restored.Apply(forget); err != nil {
@@ -97,5 +97,21 @@ func TestOverflowsAreKeptInASnapshot(t *testing.T) {
 	}
 	if left := restored.Namings(); len(left) != 0 {
 		t.Errorf("got %v after the pipeline was dropped, want nothing", left)
+	}
+}
+
+func TestAStoreRecordIsStoredAsEveryReleaseCanReadIt(t *testing.T) {
+	put := Stores().Put("search", `{"rows":3}`)
+	if want := []Naming{{Topics: ` {"rows":3}`}}; put.Member != "stores/search" || !slices.Equal(put.Namings, want) {
+		t.Errorf("got %+v, want the namings %+v of stores/search", put, want)
+	}
+	s := New()
+	for _, c := range []Command{put, Stores().Put("cache", "{}"), Topics().Put("search", []string{"t 1"}), Stores().Put("cache", "")} {
+		if _, err := s.Apply(c); err != nil {
+			t.Fatal(err)
+		}
+	}
+	if got := Stores().All(&s); len(got) != 1 || got["search"] != `{"rows":3}` {
+		t.Errorf("got %q, want only the record of search", got)
 	}
 }
