@@ -25,10 +25,17 @@ type Answer struct {
 }
 
 // Status asks the nodes for the status until one answers that knows a leader. If none does, it returns the
-// answer of a node without a leader.
+// answer of a node without a leader, preferably of a member of the cluster.
 func (c *Client) Status(ctx context.Context) (Answer, error) {
-	led := func(a Answer) bool { return a.Status.Cluster.Leader != "" }
-	return firstOf(ctx, c, askOne, led)
+	return firstOf(ctx, c, askOne, func(a Answer) rank {
+		switch {
+		case a.Status.Cluster.Leader != "":
+			return enough
+		case a.Status.Cluster.ID != "": // a member can tell why there is no leader; a node with an empty data directory cannot
+			return better
+		}
+		return fallback
+	})
 }
 
 // LeaderStatus is Status for what only a leader is sure to know: a node that has just started answers as if there were nothing.
@@ -61,9 +68,23 @@ func (c *Client) findReady(ctx context.Context) error {
 	_, err := firstOf(ctx, c, func(ctx context.Context, node *Client) (ready bool, err error) {
 		code, _, err := node.send(ctx, http.MethodGet, "/readyz", nil)
 		return code == http.StatusOK, err
-	}, func(ready bool) bool { return ready })
+	}, func(ready bool) rank {
+		if ready {
+			return enough
+		}
+		return fallback
+	})
 	return err
 }
+
+// rank says how useful an answer is.
+type rank int
+
+const (
+	fallback rank = iota
+	better
+	enough // no further node is asked
+)
 
 // reply is the result of asking one node.
 type reply[T any] struct {
@@ -72,10 +93,10 @@ type reply[T any] struct {
 	err     error
 }
 
-// firstOf asks one node after the other, and returns the first answer that is enough, else the last one. The
+// firstOf asks one node after the other, and returns the first answer that is enough, else the best one. The
 // next node is asked once the one before has failed, has not answered enough, or has been silent for askNext.
 // The node that gave the answer is asked first the next time.
-func firstOf[T any](ctx context.Context, node *Client, one func(context.Context, *Client) (T, error), enough func(T) bool) (T, error) {
+func firstOf[T any](ctx context.Context, node *Client, one func(context.Context, *Client) (T, error), rankOf func(T) rank) (T, error) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	left := append([]string{node.address}, node.others...)
@@ -100,11 +121,13 @@ func firstOf[T any](ctx context.Context, node *Client, one func(context.Context,
 		case l := <-replies:
 			waiting--
 			switch {
-			case l.err == nil && enough(l.answer):
+			case l.err == nil && rankOf(l.answer) == enough:
 				node.prefer(l.address)
 				return l.answer, nil
 			case l.err == nil:
-				best = &l
+				if best == nil || rankOf(l.answer) >= rankOf(best.answer) {
+					best = &l
+				}
 			case !kafkasync.Unreachable(l.err):
 				return l.answer, l.err // the node does answer, and another one would answer the same
 			case failed == nil || strings.HasPrefix(failed.What, noAnswer): // that TLS fails says more than that nobody listens
