@@ -220,7 +220,7 @@ streams, backfills close these gaps, unless that is off. Before that changes are
 still missed: a new slot begins when all transactions have ended that are open.
 
 It acts at once, and is refused while the pipeline streams. A pipeline that waits
-may go on without any loss; it is only recovered with --accept-gap.`,
+for anything but lost WAL or binlog may resume without loss, and needs --accept-gap.`,
 		Example: `  kafkasync recover shop --new-slot
   kafkasync recover shop --adopt-slot
   kafkasync recover shop --skip-to 7380012345678901234:1:0/16B3748 --accept-gap`,

@@ -87,6 +87,8 @@ func recoveryCause(s pipeline.Snapshot, accept bool) (cause string, err error) {
 	case s.Err == nil:
 		return "", api.Refuse(api.Conflict, fmt.Sprintf("pipeline %s is starting: nothing is known to be wrong with it", s.Name), "",
 			"look again in a moment: kafkasync status")
+	case s.Loss != "": // the pipeline only waits for its automatic recovery, which would give up the same changes
+		cause = s.Loss
 	case s.State != pipeline.Stopped && !accept:
 		return "", api.Refuse(api.Conflict, fmt.Sprintf("pipeline %s has not stopped: it goes on without loss once this is over: %s", s.Name, cause),
 			"all changes since its position, if it is recovered now",

@@ -1,6 +1,7 @@
 package pipeline
 
 import (
+	"errors"
 	"maps"
 	"sync"
 	"time"
@@ -49,6 +50,8 @@ type Snapshot struct {
 	Changes    map[TableOp]uint64 // published changes, since the process started
 	Published  map[string]uint64  // published messages by topic, since the process started
 	Restarts   map[string]uint64  // by cause, since the process started
+	// Loss says which WAL or binlog the server has lost, if Err is due to a source.LostError; "" otherwise.
+	Loss string
 	// Transaction is the one of which a part is published and more may follow; zero if there is none.
 	Transaction Transaction
 	// PublishSeconds has one observation for each batch, CommitToPublishSeconds one for each change.
@@ -78,7 +81,8 @@ type Status struct {
 	name      string
 	state     State
 	err       error
-	stall     error // why the run waits for its sink; nil while it does not
+	loss      string // see Snapshot.Loss
+	stall     error  // why the run waits for its sink; nil while it does not
 	epoch     uint64
 	position  source.Position
 	changes   map[TableOp]uint64
@@ -109,10 +113,14 @@ func NewStatus(name string) *Status {
 func (s *Status) SetState(state State, err error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.state, s.err, s.stall = state, nil, nil
+	s.state, s.err, s.loss, s.stall = state, nil, "", nil
 	if err != nil {
 		_, fault := kafkasync.FaultOf(err) // the log has which step has failed
 		s.err = &fault
+	}
+	if lost, ok := errors.AsType[*source.LostError](err); ok {
+		_, fault := kafkasync.FaultOf(lost)
+		s.loss = fault.What
 	}
 }
 
@@ -156,6 +164,7 @@ func (s *Status) Snapshot(now time.Time) Snapshot {
 		LagBytes:               s.lag.bytes(),
 		LagSeconds:             s.lag.seconds(now),
 		Err:                    err,
+		Loss:                   s.loss,
 		Changes:                maps.Clone(s.changes),
 		Published:              maps.Clone(s.published),
 		Restarts:               maps.Clone(s.restarts),

@@ -68,7 +68,7 @@ func (r *renewal) after(ctx context.Context, lease lossyLease, err error) error 
 		due = rested
 	}
 	if lost.After == "" && time.Now().Before(due) {
-		return awaited(err, due)
+		return pendingLoss{awaited(err, due), lost}
 	}
 	return r.renew(ctx, lease, lost)
 }
@@ -93,6 +93,24 @@ func recentOf(overflows []time.Time, now time.Time) []time.Time {
 // refused reports whether the pipeline has stopped because a loss of log could not be given up.
 func (r *renewal) refused() bool { return r != nil && r.found != "" }
 
+// pendingLoss is the reason why the recovery from a loss waits. The text and the class are those of the reason, and errors.As finds the
+// loss as well: an operator may recover the pipeline meanwhile.
+type pendingLoss struct { //nolint:errname // it only annotates an error
+	error
+
+	lost *source.LostError
+}
+
+func (e pendingLoss) Unwrap() error { return e.error }
+
+func (e pendingLoss) As(target any) bool {
+	lost, ok := target.(**source.LostError)
+	if ok {
+		*lost = e.lost
+	}
+	return ok
+}
+
 // awaited returns the Fault of a loss that may still pass.
 func awaited(err error, until time.Time) error {
 	_, fault := kafkasync.FaultOf(err)
@@ -108,11 +126,11 @@ func (r *renewal) renew(ctx context.Context, lease lossyLease, lost *source.Lost
 	if to == "" {
 		// Kafka must answer first: for a new slot, the server would keep its log although nobody can read it.
 		if err := r.kafka(ctx); err != nil {
-			return fmt.Errorf("%s: %w", doing, err)
+			return pendingLoss{fmt.Errorf("%s: %w", doing, err), lost}
 		}
 		var err error
 		if to, err = r.source.Renew(ctx, from, lease.Earlier(), lease); err != nil {
-			return fmt.Errorf("%s: %w", doing, err)
+			return pendingLoss{fmt.Errorf("%s: %w", doing, err), lost}
 		}
 	}
 	if lost.Overflow {
