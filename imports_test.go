@@ -149,6 +149,9 @@ func mayImport() map[string][]string {
 		"source/sourcetest": {".", "source"},
 		"sink/sinktest":     {".", "sink"},
 
+		// A network in memory, for tests in simulated time.
+		"internal/simnet": nil,
+
 		// Builds packages with the bugs that tests plant in them.
 		"internal/patch": {"internal/tier"},
 

@@ -70,6 +70,8 @@ type Config struct {
 
 	// Dial connects to an address; nil is TCP. It is for tests that cut nodes off.
 	Dial func(ctx context.Context, address string) (net.Conn, error)
+	// NewListener listens on an address; nil is TCP. It is for tests on a simulated network, and needs Dial.
+	NewListener func(ctx context.Context, address string) (net.Listener, error)
 	// Disk is called before each write to the log, and its error fails the write. It is for tests of a disk that breaks.
 	Disk func() error
 	// DiskLimit is how long a write to the log may take, if the other nodes can go on without this one. Default 10 s.
@@ -140,9 +142,7 @@ func (c Config) withDefaults() Config {
 		c.Listen = c.Address
 	}
 	if c.Dial == nil {
-		c.Dial = func(ctx context.Context, address string) (net.Conn, error) {
-			return (&net.Dialer{}).DialContext(ctx, "tcp", address)
-		}
+		c.Dial = dialTCP
 	}
 	if c.Disk == nil {
 		c.Disk = func() error { return nil }

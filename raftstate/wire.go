@@ -44,8 +44,11 @@ type wire struct {
 
 // listen opens the wire. Connections are dialed only until ctx ends.
 func (n *Node) listen(ctx context.Context, s *store) (*wire, error) {
-	var listening net.ListenConfig
-	l, err := listening.Listen(ctx, "tcp", n.cfg.Listen)
+	listen, dialSelf := listenTCP, dialTCP
+	if n.cfg.NewListener != nil {
+		listen, dialSelf = n.cfg.NewListener, n.cfg.Dial
+	}
+	l, err := listen(ctx, n.cfg.Listen)
 	if err != nil {
 		return nil, fmt.Errorf("listening on %s: %w", n.cfg.Listen, err)
 	}
@@ -64,15 +67,21 @@ func (n *Node) listen(ctx context.Context, s *store) (*wire, error) {
 		if own, _ := splitAddress(w.self); address == own {
 			// The library asks this node itself to stand for election when it is the only voter. The
 			// others may reach it by an address that means nothing here, behind a proxy or NAT.
-			cfg.Dial = func(ctx context.Context, _ string) (net.Conn, error) {
-				return (&net.Dialer{}).DialContext(ctx, "tcp", l.Addr().String())
-			}
+			cfg.Dial = func(ctx context.Context, _ string) (net.Conn, error) { return dialSelf(ctx, l.Addr().String()) }
 		}
 		return dialNode(ctx, cfg, address)
 	}
 	w.greet = n.greet
 	w.answer = func(c net.Conn) { n.answer(ctx, c) }
 	return w, nil
+}
+
+func listenTCP(ctx context.Context, address string) (net.Listener, error) {
+	return (&net.ListenConfig{}).Listen(ctx, "tcp", address)
+}
+
+func dialTCP(ctx context.Context, address string) (net.Conn, error) {
+	return (&net.Dialer{}).DialContext(ctx, "tcp", address)
 }
 
 // dialNode connects to a node, with TLS if the cluster has it.

@@ -86,6 +86,9 @@ func New(cfg *config.Config, parts Parts, log *slog.Logger) (*Node, error) {
 	if err != nil {
 		return nil, fmt.Errorf("setting up HTTP: %w", err)
 	}
+	if parts.ListenHTTP == nil {
+		n.parts.ListenHTTP = n.web.Listen
+	}
 	return n, nil
 }
 
@@ -96,7 +99,7 @@ func New(cfg *config.Config, parts Parts, log *slog.Logger) (*Node, error) {
 // leadership to another node without waiting for the delayers to leave their consumer groups. HTTP answers
 // until everything else has ended.
 func (n *Node) Run(ctx context.Context) error {
-	listener, err := n.web.Listen(ctx) // first, so that a second process fails before it touches anything
+	listener, err := n.parts.ListenHTTP(ctx) // first, so that a second process fails before it touches anything
 	if err != nil {
 		return err
 	}

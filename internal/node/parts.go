@@ -3,8 +3,10 @@ package node
 import (
 	"context"
 	"log/slog"
+	"net"
 	"time"
 
+	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/config"
 	"github.com/kafkasync/kafkasync/internal/database"
 	"github.com/kafkasync/kafkasync/internal/pipeline"
@@ -26,8 +28,11 @@ type Parts struct {
 	// NewSource returns the source of a pipeline, as database.New does.
 	NewSource func(cfg *config.Config, p config.Pipeline, sel source.Selector, skips bool, log *slog.Logger) (database.Source, error)
 	// OpenSink opens the sink of a pipeline.
-	OpenSink   func(ctx context.Context, o kafka.Options, status *pipeline.Status) (sink.Sink, error)
-	ReachKafka func(ctx context.Context) error
+	OpenSink     func(ctx context.Context, o kafka.Options, status *pipeline.Status) (sink.Sink, error)
+	ReachKafka   func(ctx context.Context) error
+	CheckWriters func(ctx context.Context, topics []kafka.Topic) []kafkasync.Finding // see kafka.CheckWriters
+	// ListenHTTP replaces the listener of http.listen; nil listens there.
+	ListenHTTP func(ctx context.Context) (net.Listener, error)
 	Groups     status.Groups
 	Raft       raftstate.Config
 	Timing     Timing
@@ -41,8 +46,11 @@ func PartsOf(cfg *config.Config) Parts {
 			return openSink(ctx, cfg.Kafka, o, status)
 		},
 		ReachKafka: func(ctx context.Context) error { return kafka.Reach(ctx, cfg.Kafka) },
-		Groups:     kafka.NewGroups(cfg.Kafka),
-		Raft:       clusterOf(cfg),
-		Timing:     Timing{RecoverAfter: time.Minute, ReleaseDelayAfter: time.Minute},
+		CheckWriters: func(ctx context.Context, topics []kafka.Topic) []kafkasync.Finding {
+			return kafka.CheckWriters(ctx, cfg.Kafka, topics)
+		},
+		Groups: kafka.NewGroups(cfg.Kafka),
+		Raft:   clusterOf(cfg),
+		Timing: Timing{RecoverAfter: time.Minute, ReleaseDelayAfter: time.Minute},
 	}
 }

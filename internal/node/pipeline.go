@@ -46,7 +46,7 @@ func (n *Node) newPipeline(p config.Pipeline) (supervisor.Pipeline, error) {
 		return supervisor.Pipeline{}, err
 	}
 	var pipe *pipeline.Pipeline
-	writers := &otherWriters{cfg: n.cfg, log: log}
+	writers := &otherWriters{cfg: n.cfg, check: n.parts.CheckWriters, log: log}
 	outlet := &atomic.Pointer[pipeline.Outlet]{}
 	for _, one := range router.Namings() {
 		n.namings = append(n.namings, raftstate.Naming(one))

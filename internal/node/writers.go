@@ -4,6 +4,7 @@ import (
 	"context"
 	"log/slog"
 
+	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/config"
 	"github.com/kafkasync/kafkasync/internal/database"
 	"github.com/kafkasync/kafkasync/internal/pipeline"
@@ -14,8 +15,9 @@ import (
 // otherWriters warns, at a pipeline's first run in this process, if a pipeline of another file writes to its topics. Only the goroutine of
 // the runs uses it.
 type otherWriters struct {
-	cfg *config.Config
-	log *slog.Logger
+	cfg   *config.Config
+	check func(context.Context, []kafka.Topic) []kafkasync.Finding
+	log   *slog.Logger
 
 	fresh  bool // the run is the pipeline's very first
 	looked bool
@@ -44,7 +46,7 @@ func (o *otherWriters) look(ctx context.Context, router *route.Router, tables []
 		}
 	}
 	warn := func() {
-		for _, f := range kafka.CheckWriters(ctx, o.cfg.Kafka, topics) {
+		for _, f := range o.check(ctx, topics) {
 			o.log.WarnContext(ctx, "topics are shared with another file", "what", f.What, "why", f.Why, "fix", f.Fix)
 		}
 	}

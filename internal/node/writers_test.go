@@ -35,7 +35,7 @@ func TestTheLogWarnsOnceOfAPipelineOfAnotherFile(t *testing.T) {
 	}
 	var logged strings.Builder
 	cfg := &config.Config{Kafka: kafka.Config{Brokers: cluster.ListenAddrs()}, Pipelines: []config.Pipeline{{Name: "shop"}}}
-	o := &otherWriters{cfg: cfg, log: slog.New(slog.NewTextHandler(&logged, nil)), fresh: true}
+	o := &otherWriters{cfg: cfg, check: PartsOf(cfg).CheckWriters, log: slog.New(slog.NewTextHandler(&logged, nil)), fresh: true}
 	for range 2 {
 		o.look(t.Context(), router, []string{"public.products", "public.orders"})
 	}

@@ -32,8 +32,9 @@ const (
 // Memory is a database in memory with one replication slot, and also its own source. It keeps its log
 // until that is confirmed, and allows one open stream at a time.
 type Memory struct {
-	limit int
-	hook  func(Point) error
+	limit  int
+	hook   func(Point) error
+	prefix string // of the names of the tables
 
 	mu        sync.Mutex
 	log       []*transaction // numbered from 1; a stream cannot be opened before the confirmed one
@@ -67,6 +68,15 @@ func NewMemory(limit int, hook func(Point) error) *Memory {
 	m := &Memory{limit: max(1, limit), hook: hook, tables: make(map[string]*source.Table), moved: make(chan struct{})}
 	for _, name := range []string{Items, Lines} {
 		m.tables[name] = &source.Table{Name: name, Columns: columnsOf(name), PrimaryKey: keyOf(name)}
+	}
+	return m
+}
+
+// InSchema qualifies the names of the tables, as rules expect. It has to be called before any other method.
+func (m *Memory) InSchema(schema string) *Memory {
+	m.prefix = schema + "."
+	for name, table := range m.tables {
+		table.Name = m.prefix + name
 	}
 	return m
 }
@@ -171,7 +181,7 @@ func (m *Memory) Head(ctx context.Context, memory source.Memory) (source.Positio
 			return "", err
 		}
 	}
-	if err := memory.Cover(ctx, []source.Coverage{{Table: Items, ID: "1"}, {Table: Lines, ID: "2"}}, nil); err != nil {
+	if err := memory.Cover(ctx, []source.Coverage{{Table: m.prefix + Items, ID: "1"}, {Table: m.prefix + Lines, ID: "2"}}, nil); err != nil {
 		return "", err
 	}
 	at := m.slot()
@@ -222,7 +232,7 @@ func (m *Memory) attach(from source.Position) (*memoryStream, error) {
 	defer m.mu.Unlock()
 	switch {
 	case !m.prepared:
-		return nil, &kafkasync.Fault{Class: kafkasync.Stop, What: "the slot does not exist"}
+		return nil, source.Lost(&kafkasync.Fault{Class: kafkasync.Stop, What: "the slot does not exist"})
 	case m.stream != nil:
 		return nil, &kafkasync.Fault{Class: kafkasync.Wait, What: "the slot is in use"}
 	case number < m.confirmed || number > len(m.log):

@@ -1,0 +1,318 @@
+package node_test
+
+import (
+	"bytes"
+	"context"
+	"encoding/json"
+	"fmt"
+	"log/slog"
+	"maps"
+	"net"
+	"net/http"
+	"os"
+	"slices"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/kafkasync/kafkasync"
+	"github.com/kafkasync/kafkasync/config"
+	"github.com/kafkasync/kafkasync/internal/api"
+	"github.com/kafkasync/kafkasync/internal/database"
+	"github.com/kafkasync/kafkasync/internal/node"
+	"github.com/kafkasync/kafkasync/internal/pipeline"
+	"github.com/kafkasync/kafkasync/internal/simnet"
+	"github.com/kafkasync/kafkasync/internal/status/health"
+	"github.com/kafkasync/kafkasync/sink"
+	"github.com/kafkasync/kafkasync/sink/kafka"
+	"github.com/kafkasync/kafkasync/sink/sinktest"
+	"github.com/kafkasync/kafkasync/source"
+	"github.com/kafkasync/kafkasync/source/sourcetest"
+)
+
+// simulation is a cluster of whole nodes in simulated time, with the intervals of production. Raft, HTTP, the supervisor, the pipeline,
+// the router and backfills are the real ones; the database, Kafka and the network are in memory.
+type simulation struct {
+	t       *testing.T
+	network simnet.Network
+	db      *simDatabase
+	kafka   *simKafka
+	config  string
+	dir     string
+	running map[string]func() error // by ID: stops the node, and returns the error of Run
+	log     lockedBuffer
+	lastID  int64 // of the rows written
+}
+
+const simToken = "token-of-the-simulation"
+
+// simulate runs a story on three nodes, whose pipeline shop streams. options are further keys of the pipeline.
+func simulate(t *testing.T, options string, story func(s *simulation)) {
+	t.Helper()
+	synctest.Test(t, func(t *testing.T) {
+		s := &simulation{
+			t: t, dir: t.TempDir(), running: map[string]func() error{}, kafka: &simKafka{},
+			db: &simDatabase{Memory: sourcetest.NewMemory(100, nil).InSchema("public")},
+		}
+		s.config = `
+kafka: {brokers: ["kafka:9092"]}
+http: {token: ` + simToken + `}
+cluster:
+  nodes:
+    - {id: a, raft: "a:7400", http: "a:7480"}
+    - {id: b, raft: "b:7400", http: "b:7480"}
+    - {id: c, raft: "c:7400", http: "c:7480"}
+pipelines:
+  - name: shop
+    source: {postgres: {url: "postgres://cdc@db/shop"}}
+    tables: [{match: public.*, delay: 0}]
+    ` + options
+		// The sweep of a table that is empty after a loss waits for an hour.
+		s.insert(1)
+		s.db.Commit(sourcetest.Tx{{Kind: sourcetest.Insert, Row: sourcetest.Line(1, 1, "a line")}})
+		defer s.close()
+		s.start("a", "b", "c")
+		s.await(time.Minute, "three voters and a pipeline that streams", func(status api.Status) bool {
+			votes := func(n api.Node) bool { return n.Role == "leader" || n.Role == "follower" }
+			nodes := status.Cluster.Nodes
+			return streams(status) && len(nodes) == 3 && votes(nodes[0]) && votes(nodes[1]) && votes(nodes[2])
+		})
+		story(s)
+	})
+}
+
+func (s *simulation) start(ids ...string) {
+	s.t.Helper()
+	for _, id := range ids {
+		cfg, err := config.Parse("kafkasync.yaml", []byte("data_dir: "+s.dir+s.config), os.LookupEnv)
+		if err == nil {
+			err = cfg.UseNode(id)
+		}
+		if err != nil {
+			s.t.Fatal(err)
+		}
+		n, err := node.New(cfg, s.parts(cfg), slog.New(slog.NewTextHandler(&s.log, nil)).With("on", id))
+		if err != nil {
+			s.t.Fatal(err)
+		}
+		ctx, cancel := context.WithCancel(s.t.Context())
+		ended := make(chan error, 1)
+		go func() { ended <- n.Run(ctx) }()
+		s.running[id] = func() error {
+			cancel()
+			return <-ended
+		}
+	}
+	synctest.Wait()
+}
+
+func (s *simulation) parts(cfg *config.Config) node.Parts {
+	parts := node.PartsOf(cfg)
+	parts.NewSource = func(*config.Config, config.Pipeline, source.Selector, bool, *slog.Logger) (database.Source, error) {
+		return s.db, nil
+	}
+	parts.OpenSink = func(ctx context.Context, _ kafka.Options, _ *pipeline.Status) (sink.Sink, error) {
+		return s.kafka.Open(ctx)
+	}
+	parts.ReachKafka, parts.Groups = s.kafka.reach, s.kafka
+	parts.CheckWriters = func(context.Context, []kafka.Topic) []kafkasync.Finding { return nil }
+	parts.ListenHTTP = func(ctx context.Context) (net.Listener, error) { return s.network.Listen(ctx, cfg.NodeID+":7480") }
+	parts.Raft.NewListener, parts.Raft.Dial = s.network.Listen, s.network.Dialer(cfg.NodeID)
+	return parts
+}
+
+// stop shuts a node down, and returns the error with which the node has ended.
+func (s *simulation) stop(id string) error {
+	stop := s.running[id]
+	delete(s.running, id)
+	return stop()
+}
+
+func (s *simulation) close() {
+	for id := range s.running {
+		if err := s.stop(id); err != nil {
+			s.t.Errorf("node %s: %v", id, err)
+		}
+	}
+	pass(time.Minute) // the connections of Raft end with their timeouts
+	if s.t.Failed() {
+		s.t.Log(s.log.String())
+	}
+}
+
+func pass(d time.Duration) {
+	time.Sleep(d) //nolint:forbidigo // the bubble's time
+}
+
+// request sends an HTTP request to a node, decodes the response into answer, and returns its status code.
+func (s *simulation) request(id, method, path string, body, answer any) int {
+	s.t.Helper()
+	text, err := json.Marshal(body)
+	if err != nil {
+		s.t.Fatal(err)
+	}
+	req, err := http.NewRequestWithContext(s.t.Context(), method, "http://"+id+":7480"+path, bytes.NewReader(text))
+	if err != nil {
+		s.t.Fatal(err)
+	}
+	req.Header.Set("Authorization", "Bearer "+simToken)
+	dial := func(ctx context.Context, _, address string) (net.Conn, error) {
+		return s.network.Dialer("")(ctx, address)
+	}
+	resp, err := (&http.Transport{DialContext: dial, DisableKeepAlives: true}).RoundTrip(req)
+	if err != nil {
+		s.t.Fatal(err)
+	}
+	defer resp.Body.Close()
+	if err := json.NewDecoder(resp.Body).Decode(answer); err != nil {
+		s.t.Fatal(err)
+	}
+	return resp.StatusCode
+}
+
+func (s *simulation) statusOf(id string) (status api.Status) {
+	s.t.Helper()
+	s.request(id, http.MethodGet, "/api/status", nil, &status)
+	return status
+}
+
+// status returns the status from the first node that knows a leader, or from the last node.
+func (s *simulation) status() (status api.Status) {
+	s.t.Helper()
+	for _, id := range slices.Sorted(maps.Keys(s.running)) {
+		if status = s.statusOf(id); status.Cluster.Leader != "" {
+			break
+		}
+	}
+	return status
+}
+
+// command sends an operator's command to a follower. It returns the error of a refusal, or "".
+func (s *simulation) command(path string, command api.Order) string {
+	s.t.Helper()
+	leader := s.status().Cluster.Leader
+	followers := slices.DeleteFunc(slices.Sorted(maps.Keys(s.running)), func(id string) bool { return id == leader })
+	var failure api.Failure
+	s.request(followers[0], http.MethodPost, "/api/"+path, command, &failure)
+	return failure.Error
+}
+
+// await polls the status until it meets a condition, and returns how long that took.
+func (s *simulation) await(timeout time.Duration, what string, met func(api.Status) bool) time.Duration {
+	s.t.Helper()
+	for began := time.Now(); ; pass(250 * time.Millisecond) {
+		status := s.status()
+		if met(status) {
+			return time.Since(began)
+		}
+		if time.Since(began) > timeout {
+			s.t.Fatalf("got %+v after %s, want %s", status, timeout, what)
+		}
+	}
+}
+
+func streams(status api.Status) bool { return status.Pipelines[0].State == "streaming" }
+
+func healthy(status api.Status) bool {
+	return strings.HasPrefix(health.Judge(&status, time.Now()).Text, "All is well")
+}
+
+// insert commits rows, one in each transaction.
+func (s *simulation) insert(rows int) {
+	for range rows {
+		s.lastID++
+		s.db.Commit(sourcetest.Tx{{Kind: sourcetest.Insert, Row: sourcetest.Item(s.lastID, "an item")}})
+	}
+}
+
+// unpublished returns the IDs of the rows that have no message.
+func (s *simulation) unpublished() (ids []int64) {
+	published := map[string]bool{}
+	for _, m := range s.kafka.Records() {
+		published[m.Topic+" "+string(m.Key)] = true
+	}
+	for id := int64(1); id <= s.lastID; id++ {
+		if !published[fmt.Sprint("items ", id)] {
+			ids = append(ids, id)
+		}
+	}
+	return ids
+}
+
+// converges waits until Kafka has a message for every row.
+func (s *simulation) converges(timeout time.Duration) {
+	s.t.Helper()
+	s.await(timeout, "a message for every row, and no gap", func(status api.Status) bool { return len(s.unpublished()) == 0 && len(status.Gaps) == 0 })
+}
+
+// loseSlot drops the replication slot, and then writes rows that only a backfill can publish.
+func (s *simulation) loseSlot() {
+	s.t.Helper()
+	s.db.Disconnect()
+	if err := s.db.Release(s.t.Context()); err != nil {
+		s.t.Fatal(err)
+	}
+	s.insert(3)
+	s.await(10*time.Second, "the loss", func(status api.Status) bool {
+		return strings.Contains(status.Pipelines[0].Error, "the slot does not exist")
+	})
+}
+
+// simDatabase is a healthy server around a log in memory. No story here has a store or a touch, so the embedded Source is never called.
+type simDatabase struct {
+	*sourcetest.Memory
+	unused
+}
+
+type unused struct{ database.Source }
+
+func (*simDatabase) Tables() []string                                      { return []string{"public.items", "public.order_lines"} }
+func (*simDatabase) Reach(context.Context) error                           { return nil }
+func (*simDatabase) Uncovered() map[string]error                           { return nil }
+func (*simDatabase) RetainedBytes() int64                                  { return 0 }
+func (*simDatabase) KeepWritable(context.Context, source.Position) error   { return nil }
+func (*simDatabase) RequireOwnSlot(context.Context, source.Position) error { return nil }
+func (*simDatabase) Outdated(context.Context) ([]string, error)            { return nil, nil }
+
+func (*simDatabase) Guard(context.Context, source.Position, time.Time) (source.Kept, error) {
+	return source.Kept{Bytes: -1}, nil
+}
+
+// simKafka is a Kafka without consumer groups.
+type simKafka struct {
+	sinktest.Memory
+
+	unreachable atomic.Bool // for the probe before a recovery
+}
+
+func (k *simKafka) reach(context.Context) error {
+	if k.unreachable.Load() {
+		return &kafkasync.Fault{Class: kafkasync.Wait, What: "Kafka is unreachable", Unreachable: true}
+	}
+	return nil
+}
+
+func (*simKafka) Find(context.Context, map[string]bool, func(string) bool) ([]kafka.Group, error) {
+	return nil, nil
+}
+func (*simKafka) Close() {}
+
+type lockedBuffer struct {
+	mu   sync.Mutex
+	text strings.Builder
+}
+
+func (b *lockedBuffer) Write(p []byte) (int, error) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	return b.text.Write(p)
+}
+
+func (b *lockedBuffer) String() string {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	return b.text.String()
+}

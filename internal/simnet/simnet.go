@@ -1,0 +1,156 @@
+// Package simnet is a network in memory, on which servers and clients run in the simulated time of testing/synctest.
+package simnet
+
+import (
+	"bytes"
+	"context"
+	"net"
+	"strings"
+	"sync"
+	"syscall"
+)
+
+// Network connects listeners and dialers by address. The zero value is an empty network.
+type Network struct {
+	mu        sync.Mutex
+	listeners map[string]*listener
+	isolated  map[string]bool // by host
+	links     map[*link]bool
+}
+
+// Listen listens on an address of the form host:port.
+func (n *Network) Listen(_ context.Context, address string) (net.Listener, error) {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	if n.listeners[address] != nil {
+		return nil, syscall.EADDRINUSE
+	}
+	if n.listeners == nil {
+		n.listeners, n.isolated, n.links = map[string]*listener{}, map[string]bool{}, map[*link]bool{}
+	}
+	l := &listener{network: n, address: addr(address), incoming: make(chan net.Conn), closed: make(chan struct{})}
+	n.listeners[address] = l
+	return l, nil
+}
+
+// Dialer returns the dial function of a host. The host "" is never cut off from another one.
+func (n *Network) Dialer(host string) func(ctx context.Context, address string) (net.Conn, error) {
+	return func(ctx context.Context, address string) (net.Conn, error) {
+		peer, _, _ := strings.Cut(address, ":")
+		joined := &link{from: host, to: peer}
+		client, server := joined.open()
+		n.mu.Lock()
+		l := n.listeners[address]
+		refused := l == nil || n.separates(joined)
+		if !refused {
+			n.links[joined] = true
+		}
+		n.mu.Unlock()
+		err := error(syscall.ECONNREFUSED)
+		if !refused {
+			select {
+			case l.incoming <- server:
+				return client, nil
+			case <-l.closed:
+			case <-ctx.Done():
+				err = context.Cause(ctx)
+			}
+		}
+		joined.close()
+		return nil, err
+	}
+}
+
+// Isolate cuts a host off from the other hosts, and resets its connections to them; or it connects the host again.
+func (n *Network) Isolate(host string, isolated bool) {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	n.isolated[host] = isolated
+	for l := range n.links {
+		if n.separates(l) {
+			l.close()
+			delete(n.links, l)
+		}
+	}
+}
+
+func (n *Network) separates(l *link) bool {
+	return l.from != "" && l.from != l.to && (n.isolated[l.from] || n.isolated[l.to])
+}
+
+type addr string
+
+func (addr) Network() string  { return "sim" }
+func (a addr) String() string { return string(a) }
+
+type listener struct {
+	network  *Network
+	address  addr
+	incoming chan net.Conn
+	closed   chan struct{}
+}
+
+func (l *listener) Addr() net.Addr { return l.address }
+
+func (l *listener) Accept() (net.Conn, error) {
+	select {
+	case conn := <-l.incoming:
+		return conn, nil
+	case <-l.closed:
+		return nil, net.ErrClosed
+	}
+}
+
+func (l *listener) Close() error {
+	l.network.mu.Lock()
+	defer l.network.mu.Unlock()
+	if l.network.listeners[string(l.address)] == l {
+		delete(l.network.listeners, string(l.address))
+		close(l.closed)
+	}
+	return nil
+}
+
+// link is a connection: two pipes, with a buffer in each direction between them. A write to a bare net.Pipe waits for the peer's
+// read, so two peers that write at the same time would block each other, which they do not with TCP.
+type link struct {
+	from, to string
+	inner    [2]net.Conn
+}
+
+func (l *link) open() (client, server net.Conn) {
+	client, l.inner[0] = net.Pipe()
+	server, l.inner[1] = net.Pipe()
+	forward(l.inner[0], l.inner[1])
+	forward(l.inner[1], l.inner[0])
+	return client, server
+}
+
+func (l *link) close() {
+	for _, end := range l.inner {
+		_ = end.Close() // closing a pipe cannot fail
+	}
+}
+
+// forward copies from one pipe to another until either is closed, and then closes the destination.
+func forward(from, to net.Conn) {
+	const chunkBytes, maxChunks = 4 << 10, 64
+	chunks := make(chan []byte, maxChunks)
+	go func() {
+		defer close(chunks)
+		buffer := make([]byte, chunkBytes)
+		for {
+			n, err := from.Read(buffer)
+			if err != nil {
+				return
+			}
+			chunks <- bytes.Clone(buffer[:n])
+		}
+	}()
+	go func() {
+		for chunk := range chunks {
+			_, _ = to.Write(chunk) // fails only if the peer has closed; the other direction then closes from
+		}
+		_ = to.Close() // as above
+	}()
+}

@@ -1,0 +1,80 @@
+package sourcetest
+
+import (
+	"context"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+
+	"github.com/kafkasync/kafkasync"
+	"github.com/kafkasync/kafkasync/source"
+)
+
+var _ source.Readable = (*Memory)(nil)
+
+// Read implements source.Readable. The rows of a table are what the whole log leaves of them.
+func (m *Memory) Read(context.Context) (source.Reader, error) { return memoryReader{m}, nil }
+
+type memoryReader struct{ m *Memory }
+
+func (memoryReader) Settle(context.Context) error { return nil }
+func (memoryReader) Close() error                 { return nil }
+
+func (r memoryReader) Next(_ context.Context, page source.Page, b *source.Batch) (source.Progress, error) {
+	b.Reset()
+	progress := source.Progress{Last: page.After, Shape: "memory"}
+	if page.Where != "" {
+		return progress, fmt.Errorf("reading %s: a database in memory evaluates no condition", page.Table)
+	}
+	rows := r.m.rows(page.Table)
+	progress.Total = int64(len(rows))
+	for _, key := range slices.Sorted(maps.Keys(rows)) {
+		if key > page.After && progress.Read < page.Limit {
+			row := rows[key]
+			row.op, row.old = kafkasync.Refreshed, nil
+			b.Changes = append(b.Changes, row.read(b))
+			progress.Read, progress.Last = progress.Read+1, key
+		}
+	}
+	return progress, nil
+}
+
+func (r memoryReader) Blank(_ context.Context, table string, b *source.Batch) error {
+	b.Reset()
+	name := strings.TrimPrefix(table, r.m.prefix)
+	r.m.mu.Lock()
+	defer r.m.mu.Unlock()
+	row := change{table: r.m.tables[name], op: kafkasync.Refreshed, key: make([]int64, len(keyOf(name)))}
+	b.Changes = append(b.Changes, row.read(b))
+	return nil
+}
+
+// read returns a row as a query does: without a transaction.
+func (c *change) read(b *source.Batch) source.Change {
+	row := c.in(b, &transaction{}, 0)
+	row.Place = ""
+	return row
+}
+
+// rows returns the last change of each row of a table, by a text that sorts like its key.
+func (m *Memory) rows(table string) map[string]change {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	rows := map[string]change{}
+	for _, t := range m.log {
+		for _, c := range t.rows {
+			if c.table.Name != table {
+				continue
+			}
+			if c.op == kafkasync.Truncated {
+				clear(rows)
+			}
+			delete(rows, fmt.Sprintf("%020d", c.old))
+			if c.key != nil {
+				rows[fmt.Sprintf("%020d", c.key)] = c
+			}
+		}
+	}
+	return rows
+}
