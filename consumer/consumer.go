@@ -16,6 +16,7 @@ import (
 	"context"
 	"errors"
 	"log/slog"
+	"sync/atomic"
 	"time"
 
 	"github.com/kafkasync/kafkasync"
@@ -49,12 +50,16 @@ var ErrRevoked = errors.New("the partition was taken away")
 // ErrDrain is in the error that Run returns if a handler still runs then, because it did not end within Config.Drain.
 var ErrDrain = errors.New("a handler did not end in time")
 
+// ErrRunning is the error of a Run that is called while another Run of the same Consumer is active.
+var ErrRunning = errors.New("consumer: Run is already active; one Run handles its partitions concurrently")
+
 // Consumer reads topics as a member of a group.
 type Consumer struct {
 	cfg    Config
 	broker broker.Broker
 	log    *slog.Logger
 	status *status
+	active atomic.Bool // a Run has not returned yet
 
 	surveyEvery time.Duration
 	// The goroutine of Run uses these, over all of its memberships.
@@ -100,12 +105,16 @@ const (
 
 // Run hands messages to h until ctx ends or a permanent error occurs, and returns that cause. After a transient error
 // it joins the group again. Before it returns, running handlers have Config.Drain to end, and what they did is
-// committed. If h has a method Validate() error, Run calls it first and returns its error. Only one Run may be
-// active at a time.
+// committed. If h has a method Validate() error, Run calls it first and returns its error. While one Run is
+// active, another returns ErrRunning at once.
 func (c *Consumer) Run(ctx context.Context, h Handler) error {
 	if h == nil {
 		return errors.New("consumer: there is no handler")
 	}
+	if c.active.Swap(true) {
+		return ErrRunning
+	}
+	defer c.active.Store(false)
 	if v, ok := h.(interface{ Validate() error }); ok {
 		if err := v.Validate(); err != nil {
 			return err
