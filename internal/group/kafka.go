@@ -2,8 +2,10 @@ package group
 
 import (
 	"context"
+	"fmt"
 	"log/slog"
 	"maps"
+	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -69,10 +71,11 @@ type Kafka struct {
 	*rdkafka.Consumer
 	*rdkafka.Offsets
 
-	log  *slog.Logger
-	name string
-	size int
-	pace *pace
+	log        *slog.Logger
+	name       string
+	properties map[string]string
+	size       int
+	pace       *pace
 }
 
 // Join opens a membership for about size partitions. It does not wait for a broker. The membership closes admin, also if Join fails.
@@ -88,7 +91,7 @@ func Join(admin *ck.AdminClient, brokers []string, group string, size int, s Set
 	chosen := s.User[wait] != "" && s.Fixed[wait] == ""
 	return &Kafka{
 		Consumer: consumer, Offsets: &rdkafka.Offsets{Admin: admin, Consumer: consumer}, log: log, name: group, size: size,
-		pace: newPace(time.Duration(ms)*time.Millisecond, size, chosen),
+		properties: properties, pace: newPace(time.Duration(ms)*time.Millisecond, size, chosen),
 	}, nil
 }
 
@@ -121,9 +124,25 @@ func (k *Kafka) WaitLonger() { k.pace.remoteUntil = time.Now().Add(remoteFor) }
 // Size implements Events.
 func (k *Kafka) Size() int { return k.size }
 
-// Unclaimed implements Claims.
+// Unclaimed implements Claims. It opens a client for the call: the call is rare, and is made when the member's own client is in doubt.
 func (k *Kafka) Unclaimed(ctx context.Context, places []rdkafka.Place) ([]rdkafka.Place, error) {
-	return k.Offsets.Unclaimed(ctx, k.name, places)
+	admin, err := rdkafka.NewGroupAdmin(k.properties)
+	if err != nil {
+		return nil, err
+	}
+	defer admin.Close()
+	described, err := admin.Describe(ctx, k.name)
+	if err != nil {
+		return nil, fmt.Errorf("asking for the members of group %s: %w", k.name, err)
+	}
+	if !described.Stable {
+		return nil, nil
+	}
+	self := k.MemberID()
+	return slices.DeleteFunc(slices.Clone(places), func(p rdkafka.Place) bool {
+		owner, assigned := described.Owners[p.Key()]
+		return assigned && owner != self
+	}), nil
 }
 
 // Wake implements Member.

@@ -1,11 +1,18 @@
 package group_test
 
 import (
+	"context"
 	"log/slog"
+	"slices"
 	"testing"
+	"time"
 
 	ck "github.com/confluentinc/confluent-kafka-go/v2/kafka"
+	"github.com/twmb/franz-go/pkg/kfake"
+	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/kmsg"
 
+	"github.com/kafkasync/kafkasync/internal/devstack/devfake"
 	"github.com/kafkasync/kafkasync/internal/group"
 	"github.com/kafkasync/kafkasync/internal/rdkafka"
 )
@@ -27,5 +34,42 @@ func TestAMemberStartsWithPropertiesThatSuitAProducer(t *testing.T) {
 			}
 			m.Close()
 		})
+	}
+}
+
+// librdkafka aborts the process if an admin request times out while the coordinator is looked up (confluentinc/librdkafka#4605).
+func TestUnclaimedTimesOutWithoutAborting(t *testing.T) {
+	cluster, err := kfake.NewCluster(kfake.NumBrokers(3), kfake.SeedTopics(1, "products"))
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer cluster.Close()
+	other, err := kgo.NewClient(kgo.SeedBrokers(cluster.ListenAddrs()...), kgo.ConsumerGroup("g"), kgo.ConsumeTopics("products"))
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer other.Close()
+	if _, err := cluster.WaitGroupStable(t.Context(), "g", 1); err != nil {
+		t.Fatal(err)
+	}
+	admin, err := ck.NewAdminClient(rdkafka.AdminConfig("test", cluster.ListenAddrs(), nil))
+	if err != nil {
+		t.Fatal(err)
+	}
+	m, err := group.Join(admin, cluster.ListenAddrs(), "g", 1, group.Settings{}, slog.New(slog.DiscardHandler))
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer m.Close()
+	hurry := devfake.Delay(cluster, 20*time.Millisecond, kmsg.FindCoordinator, kmsg.ConsumerGroupDescribe, kmsg.DescribeGroups)
+	places := []rdkafka.Place{{Topic: "products"}, {Topic: "orders"}}
+	for timeout := time.Millisecond; timeout < 100*time.Millisecond; timeout += timeout / 2 { // the deadline passes in every phase
+		ctx, cancel := context.WithTimeout(t.Context(), timeout)
+		_, _ = m.Unclaimed(ctx, places)
+		cancel()
+	}
+	hurry()
+	if got, err := m.Unclaimed(t.Context(), places); err != nil || !slices.Equal(got, places[1:]) {
+		t.Errorf("got %v, %v, want only the partition that the other member does not have", got, err)
 	}
 }

@@ -234,8 +234,8 @@ func (c *Consumer) Fetched(topic string, partition int32) int64 {
 	return max(-1, int64(high))
 }
 
-// memberID returns the ID that the group's coordinator has given to this member, or "" if this client is no member now.
-func (c *Consumer) memberID() string {
+// MemberID returns the ID that the group's coordinator has given to this member, or "" if this client is no member now.
+func (c *Consumer) MemberID() string {
 	id := C.rd_kafka_memberid(c.handle)
 	if id == nil {
 		return ""
@@ -246,10 +246,6 @@ func (c *Consumer) memberID() string {
 
 // Committed returns the offsets and metadata that the group has committed, in the order of places, with
 // the offset -1 for a partition without a commit. It ends with ctx, or after limit. It is safe for concurrent use.
-//
-// An admin client must not be used for this: in librdkafka 2.15 its ListConsumerGroupOffsets reads
-// a null pointer when the coordinator is not ready (rd_kafka_handle_OffsetFetch treats every client
-// as a member of a group).
 func (c *Consumer) Committed(ctx context.Context, places []Place, limit time.Duration) ([]Place, error) {
 	list := listOf(places)
 	var found []Place
@@ -367,5 +363,13 @@ func takeError(e *C.rd_kafka_error_t) error {
 		return nil
 	}
 	defer C.rd_kafka_error_destroy(e)
+	return errorOf(e)
+}
+
+// errorOf converts an error object of librdkafka, which may be nil.
+func errorOf(e *C.rd_kafka_error_t) error {
+	if e == nil {
+		return nil
+	}
 	return ck.NewError(ck.ErrorCode(C.rd_kafka_error_code(e)), C.GoString(C.rd_kafka_error_string(e)), C.rd_kafka_error_is_fatal(e) != 0)
 }

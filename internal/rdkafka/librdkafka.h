@@ -24,6 +24,23 @@ typedef int rd_kafka_conf_res_t; // the same
 
 typedef struct rd_kafka_error_s rd_kafka_error_t;
 
+typedef struct rd_kafka_AdminOptions_s rd_kafka_AdminOptions_t;
+typedef struct rd_kafka_group_result_s rd_kafka_group_result_t;
+typedef struct rd_kafka_ConsumerGroupListing_s rd_kafka_ConsumerGroupListing_t;
+typedef struct rd_kafka_ConsumerGroupDescription_s rd_kafka_ConsumerGroupDescription_t;
+typedef struct rd_kafka_MemberDescription_s rd_kafka_MemberDescription_t;
+typedef struct rd_kafka_MemberAssignment_s rd_kafka_MemberAssignment_t;
+typedef struct rd_kafka_DeleteGroup_s rd_kafka_DeleteGroup_t;
+typedef struct rd_kafka_ListConsumerGroupOffsets_s rd_kafka_ListConsumerGroupOffsets_t;
+
+typedef enum rd_kafka_admin_op_t { RD_KAFKA_ADMIN_OP_ANY } rd_kafka_admin_op_t;
+
+typedef enum {
+  RD_KAFKA_CONSUMER_GROUP_STATE_STABLE = 3,
+  RD_KAFKA_CONSUMER_GROUP_STATE_DEAD,
+  RD_KAFKA_CONSUMER_GROUP_STATE_EMPTY
+} rd_kafka_consumer_group_state_t;
+
 typedef enum rd_kafka_type_t { RD_KAFKA_PRODUCER, RD_KAFKA_CONSUMER } rd_kafka_type_t;
 
 typedef enum rd_kafka_timestamp_type_t {
@@ -94,9 +111,15 @@ struct rd_kafka_metadata_topic {
   rd_kafka_resp_err_t err;
 };
 
+struct rd_kafka_metadata_broker {
+  int32_t id;
+  char *host;
+  int port;
+};
+
 struct rd_kafka_metadata {
   int broker_cnt;
-  void *brokers;
+  struct rd_kafka_metadata_broker *brokers;
   int topic_cnt;
   struct rd_kafka_metadata_topic *topics;
   int32_t orig_broker_id;
@@ -120,6 +143,10 @@ AT(rd_kafka_topic_partition_t, err, 48);
 _Static_assert(sizeof(rd_kafka_topic_partition_t) == 64, "partitions of a list are not 64 bytes apart");
 AT(rd_kafka_topic_partition_list_t, cnt, 0);
 AT(rd_kafka_topic_partition_list_t, elems, 8);
+AT(struct rd_kafka_metadata, broker_cnt, 0);
+AT(struct rd_kafka_metadata, brokers, 8);
+AT(struct rd_kafka_metadata_broker, id, 0);
+_Static_assert(sizeof(struct rd_kafka_metadata_broker) == 24, "brokers of a list are not 24 bytes apart");
 AT(struct rd_kafka_metadata, topic_cnt, 16);
 AT(struct rd_kafka_metadata, topics, 24);
 AT(struct rd_kafka_metadata_topic, partition_cnt, 8);
@@ -135,6 +162,8 @@ _Static_assert(RD_KAFKA_PURGE_F_QUEUE == 1 && RD_KAFKA_PURGE_F_INFLIGHT == 2 && 
 _Static_assert(RD_KAFKA_EVENT_DR == 1 && RD_KAFKA_EVENT_LOG == 4 && RD_KAFKA_EVENT_ERROR == 8 &&
   RD_KAFKA_EVENT_REBALANCE == 0x10 && RD_KAFKA_EVENT_OFFSET_COMMIT == 0x20 && RD_KAFKA_EVENT_STATS == 0x40 &&
   RD_KAFKA_EVENT_OAUTHBEARER_TOKEN_REFRESH == 0x100, "numbers differ");
+_Static_assert(RD_KAFKA_ADMIN_OP_ANY == 0 && RD_KAFKA_CONSUMER_GROUP_STATE_STABLE == 3 && RD_KAFKA_CONSUMER_GROUP_STATE_DEAD == 4 &&
+  RD_KAFKA_CONSUMER_GROUP_STATE_EMPTY == 5, "numbers differ");
 
 rd_kafka_conf_t *rd_kafka_conf_new(void);
 void rd_kafka_conf_destroy(rd_kafka_conf_t *conf);
@@ -228,5 +257,43 @@ void rd_kafka_error_destroy(rd_kafka_error_t *error);
 
 rd_kafka_topic_partition_list_t *rd_kafka_event_topic_partition_list(rd_kafka_event_t *rkev);
 const char *rd_kafka_event_stats(rd_kafka_event_t *rkev);
+
+// The result types of admin requests are typedefs of rd_kafka_event_t.
+rd_kafka_AdminOptions_t *rd_kafka_AdminOptions_new(rd_kafka_t *rk, rd_kafka_admin_op_t for_api);
+void rd_kafka_AdminOptions_destroy(rd_kafka_AdminOptions_t *options);
+rd_kafka_resp_err_t rd_kafka_AdminOptions_set_request_timeout(rd_kafka_AdminOptions_t *options, int timeout_ms, char *errstr, size_t size);
+rd_kafka_resp_err_t rd_kafka_AdminOptions_set_broker(rd_kafka_AdminOptions_t *options, int32_t broker_id, char *errstr, size_t size);
+const rd_kafka_error_t *rd_kafka_group_result_error(const rd_kafka_group_result_t *group);
+const rd_kafka_topic_partition_list_t *rd_kafka_group_result_partitions(const rd_kafka_group_result_t *group);
+
+void rd_kafka_ListConsumerGroups(rd_kafka_t *rk, const rd_kafka_AdminOptions_t *options, rd_kafka_queue_t *rkqu);
+const rd_kafka_ConsumerGroupListing_t **rd_kafka_ListConsumerGroups_result_valid(const rd_kafka_event_t *result, size_t *count);
+const rd_kafka_error_t **rd_kafka_ListConsumerGroups_result_errors(const rd_kafka_event_t *result, size_t *count);
+const char *rd_kafka_ConsumerGroupListing_group_id(const rd_kafka_ConsumerGroupListing_t *group);
+rd_kafka_consumer_group_state_t rd_kafka_ConsumerGroupListing_state(const rd_kafka_ConsumerGroupListing_t *group);
+
+rd_kafka_ListConsumerGroupOffsets_t *rd_kafka_ListConsumerGroupOffsets_new(const char *group,
+                                                                           const rd_kafka_topic_partition_list_t *partitions);
+void rd_kafka_ListConsumerGroupOffsets_destroy(rd_kafka_ListConsumerGroupOffsets_t *request);
+void rd_kafka_ListConsumerGroupOffsets(rd_kafka_t *rk, rd_kafka_ListConsumerGroupOffsets_t **requests, size_t count,
+                                       const rd_kafka_AdminOptions_t *options, rd_kafka_queue_t *rkqu);
+const rd_kafka_group_result_t **rd_kafka_ListConsumerGroupOffsets_result_groups(const rd_kafka_event_t *result, size_t *count);
+
+void rd_kafka_DescribeConsumerGroups(rd_kafka_t *rk, const char **groups, size_t count, const rd_kafka_AdminOptions_t *options,
+                                     rd_kafka_queue_t *rkqu);
+const rd_kafka_ConsumerGroupDescription_t **rd_kafka_DescribeConsumerGroups_result_groups(const rd_kafka_event_t *result, size_t *count);
+const rd_kafka_error_t *rd_kafka_ConsumerGroupDescription_error(const rd_kafka_ConsumerGroupDescription_t *group);
+rd_kafka_consumer_group_state_t rd_kafka_ConsumerGroupDescription_state(const rd_kafka_ConsumerGroupDescription_t *group);
+size_t rd_kafka_ConsumerGroupDescription_member_count(const rd_kafka_ConsumerGroupDescription_t *group);
+const rd_kafka_MemberDescription_t *rd_kafka_ConsumerGroupDescription_member(const rd_kafka_ConsumerGroupDescription_t *group, size_t i);
+const char *rd_kafka_MemberDescription_consumer_id(const rd_kafka_MemberDescription_t *member);
+const rd_kafka_MemberAssignment_t *rd_kafka_MemberDescription_assignment(const rd_kafka_MemberDescription_t *member);
+const rd_kafka_topic_partition_list_t *rd_kafka_MemberAssignment_partitions(const rd_kafka_MemberAssignment_t *assignment);
+
+rd_kafka_DeleteGroup_t *rd_kafka_DeleteGroup_new(const char *group);
+void rd_kafka_DeleteGroup_destroy(rd_kafka_DeleteGroup_t *request);
+void rd_kafka_DeleteGroups(rd_kafka_t *rk, rd_kafka_DeleteGroup_t **requests, size_t count, const rd_kafka_AdminOptions_t *options,
+                           rd_kafka_queue_t *rkqu);
+const rd_kafka_group_result_t **rd_kafka_DeleteGroups_result_groups(const rd_kafka_event_t *result, size_t *count);
 
 #endif

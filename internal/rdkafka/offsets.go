@@ -4,8 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"maps"
-	"slices"
 	"strings"
 	"time"
 
@@ -31,7 +29,7 @@ type Standing struct {
 // Offsets asks the brokers for partitions and their offsets. Each answer takes at most answerLimit. It is safe for concurrent use.
 type Offsets struct {
 	Admin    *ck.AdminClient
-	Consumer *Consumer // asked for the committed offsets, for the reason given at Consumer.Committed; only Survey needs it
+	Consumer *Consumer // asked for the committed offsets; only Survey needs it
 	// KeepLeaderless lets Survey return partitions without a leader too. Otherwise it fails if there is one.
 	KeepLeaderless bool
 }
@@ -52,14 +50,21 @@ func Config(clientID string, brokers []string, properties map[string]string) ck.
 // AdminConfig returns the settings of an admin client.
 func AdminConfig(clientID string, brokers []string, properties map[string]string) *ck.ConfigMap {
 	m := Config(clientID, brokers, properties)
-	maps.Copy(m, ck.ConfigMap{
+	for name, value := range adminProperties() {
+		m[name] = value
+	}
+	return &m
+}
+
+// adminProperties returns the properties that every client for admin requests needs.
+func adminProperties() map[string]string {
+	return map[string]string{
 		"statistics.interval.ms": "0", // nobody reads the client's events, so reports would fill the memory
 		// false: librdkafka connects to all brokers, not only to those that it has a request for. With true, while a request
 		// waits for an unreachable broker, librdkafka would follow each failed connection with the next one at once, 16,000 a second:
 		// rd_kafka_broker_get_async asks for a connection whenever a broker's state changes, and a failure is such a change.
 		"enable.sparse.connections": "false",
-	})
-	return &m
+	}
 }
 
 // PartitionKey identifies a partition in a map. confluent-kafka-go's TopicPartition holds a pointer, so equal ones differ.
@@ -224,32 +229,6 @@ func (o *Offsets) list(ctx context.Context, partitions []Standing, spec ck.Offse
 		return nil, ck.NewError(ck.ErrTimedOut, fmt.Sprintf("the leaders of %d of %d partitions have not answered", len(asked)-answered, len(asked)), false)
 	}
 	return found, nil
-}
-
-// Unclaimed returns those of places that a group has assigned to no member other than this one. While the group is
-// rebalancing, it returns none.
-func (o *Offsets) Unclaimed(ctx context.Context, group string, places []Place) (_ []Place, err error) {
-	ctx, end := inTime(ctx, &err)
-	defer end()
-	answer, err := o.Admin.DescribeConsumerGroups(ctx, []string{group}, RequestTimeout(ctx))
-	if err != nil {
-		return nil, fmt.Errorf("asking for the members of group %s: %w", group, err)
-	}
-	claimed, me := map[PartitionKey]bool{}, o.Consumer.memberID()
-	for _, g := range answer.ConsumerGroupDescriptions {
-		switch {
-		case g.Error.Code() != ck.ErrNoError:
-			return nil, fmt.Errorf("asking for the members of group %s: %w", group, g.Error)
-		case g.State != ck.ConsumerGroupStateStable:
-			return nil, nil
-		}
-		for _, m := range g.Members {
-			for _, p := range m.Assignment.TopicPartitions {
-				claimed[PartitionKey{*p.Topic, p.Partition}] = m.ConsumerID != me
-			}
-		}
-	}
-	return slices.DeleteFunc(slices.Clone(places), func(p Place) bool { return claimed[p.Key()] }), nil
 }
 
 // RequestTimeout makes librdkafka end a request with ctx too. Otherwise the request would go on for a minute.

@@ -2,7 +2,6 @@ package kafka
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"maps"
 	"slices"
@@ -35,11 +34,11 @@ const (
 	groupsAtOne = 8
 )
 
-// Groups looks for consumer groups. Its client stays open between two looks, until one of them fails. Only one goroutine
+// Groups looks for consumer groups. Its clients stay open between two looks, until one of them fails. Only one goroutine
 // may use it.
 type Groups struct {
 	cfg    Config
-	client *ck.Consumer // nil: none is open
+	groups *rdkafka.GroupAdmin // nil: the clients are closed
 	admin  *ck.AdminClient
 	// known holds the bounds of the partitions as the last look has found them. They stay true while a partition has no leader, because
 	// nobody can write to it then.
@@ -51,41 +50,33 @@ func NewGroups(cfg Config) *Groups {
 	return &Groups{cfg: cfg, known: map[rdkafka.PartitionKey]rdkafka.Standing{}}
 }
 
-// Close closes the client. The next look opens another one.
+// Close closes the clients. The next look opens new ones.
 func (g *Groups) Close() {
-	if g.client == nil {
+	if g.groups == nil {
 		return
 	}
-	client, admin := g.client, g.admin
-	g.client, g.admin = nil, nil
-	rdkafka.Release(func() {
-		admin.Close()
-		_ = client.Close()
-	})
+	g.groups.Close()
+	rdkafka.Release(g.admin.Close)
+	g.groups, g.admin = nil, nil
 }
 
 func (g *Groups) open() error {
-	if g.client != nil {
+	if g.groups != nil {
 		return nil
 	}
-	properties := rdkafka.AdminConfig("kafkasync", g.cfg.Brokers, g.cfg.Properties)
-	// A consumer that joins no group: an admin client of its own would crash in librdkafka 2.15 while a group has no
-	// coordinator, because it has no state of a group to update (rd_kafka_handle_OffsetFetch).
-	for name, value := range map[string]string{"group.id": "kafkasync", "enable.auto.commit": "false"} {
-		if err := properties.SetKey(name, value); err != nil {
-			return fmt.Errorf("setting %s: %w", name, err)
-		}
-	}
-	client, err := ck.NewConsumer(properties)
+	properties := rdkafka.Defaults("kafkasync")
+	maps.Copy(properties, g.cfg.Properties)
+	properties["bootstrap.servers"], properties["group.id"] = g.cfg.brokers(), "kafkasync"
+	groups, err := rdkafka.NewGroupAdmin(properties)
 	if err != nil {
-		return fmt.Errorf("opening a client of Kafka: %w", err)
+		return err
 	}
-	admin, err := ck.NewAdminClientFromConsumer(client)
+	admin, err := ck.NewAdminClient(rdkafka.AdminConfig("kafkasync", g.cfg.Brokers, g.cfg.Properties))
 	if err != nil {
-		rdkafka.Release(func() { _ = client.Close() })
+		groups.Close()
 		return fmt.Errorf("opening Kafka's admin client: %w", err)
 	}
-	g.client, g.admin = client, admin
+	g.groups, g.admin = groups, admin
 	return nil
 }
 
@@ -107,7 +98,7 @@ func (g *Groups) Topics(ctx context.Context, group string) ([]string, error) {
 	if err := g.open(); err != nil {
 		return nil, err
 	}
-	committed, err := committedIn(ctx, g.admin, group)
+	committed, err := g.groups.Committed(ctx, group)
 	if err != nil {
 		g.Close()
 		return nil, fmt.Errorf("asking for the offsets of group %s: %w", group, err)
@@ -124,13 +115,7 @@ func (g *Groups) Delete(ctx context.Context, group string) error {
 	if err := g.open(); err != nil {
 		return err
 	}
-	answer, err := g.admin.DeleteConsumerGroups(ctx, []string{group}, rdkafka.RequestTimeout(ctx))
-	for _, r := range answer.ConsumerGroupResults {
-		if code := r.Error.Code(); code != ck.ErrNoError && code != ck.ErrGroupIDNotFound {
-			err = r.Error
-		}
-	}
-	if err != nil {
+	if err := g.groups.Delete(ctx, group); err != nil && !rdkafka.IsCode(err, ck.ErrGroupIDNotFound) {
 		g.Close()
 		return fmt.Errorf("deleting group %s: %w", group, err)
 	}
@@ -138,17 +123,13 @@ func (g *Groups) Delete(ctx context.Context, group string) error {
 }
 
 func (g *Groups) find(ctx context.Context, topics map[string]bool, skip func(group string) bool) ([]Group, error) {
-	listed, err := g.admin.ListConsumerGroups(ctx, rdkafka.RequestTimeout(ctx))
-	if err == nil && len(listed.Valid) == 0 { // a broker that is down does not hide the groups of the others
-		err = errors.Join(listed.Errors...)
-	}
+	listed, err := g.groups.List(ctx)
 	if err != nil {
 		return nil, fmt.Errorf("asking for the consumer groups: %w", err)
 	}
-	groups := slices.DeleteFunc(listed.Valid, func(g ck.ConsumerGroupListing) bool { return skip(g.GroupID) })
-	slices.SortFunc(groups, func(a, b ck.ConsumerGroupListing) int { return strings.Compare(a.GroupID, b.GroupID) })
+	groups := slices.DeleteFunc(listed, func(g rdkafka.GroupListing) bool { return skip(g.Name) })
 	groups = groups[:min(len(groups), mostGroups)]
-	committed, err := committedBy(ctx, g.admin, groups, topics)
+	committed, err := committedBy(ctx, g.groups, groups, topics)
 	if err != nil {
 		return nil, err
 	}
@@ -156,7 +137,7 @@ func (g *Groups) find(ctx context.Context, topics map[string]bool, skip func(gro
 }
 
 // committedBy returns the offsets that each of the groups has committed for partitions of the topics.
-func committedBy(ctx context.Context, admin *ck.AdminClient, groups []ck.ConsumerGroupListing, topics map[string]bool) ([]map[rdkafka.PartitionKey]int64, error) {
+func committedBy(ctx context.Context, admin *rdkafka.GroupAdmin, groups []rdkafka.GroupListing, topics map[string]bool) ([]map[rdkafka.PartitionKey]int64, error) {
 	all, errs := make([]map[rdkafka.PartitionKey]int64, len(groups)), make([]error, len(groups))
 	free := make(chan struct{}, groupsAtOne)
 	var asked sync.WaitGroup
@@ -164,7 +145,7 @@ func committedBy(ctx context.Context, admin *ck.AdminClient, groups []ck.Consume
 		free <- struct{}{}
 		asked.Go(func() {
 			defer func() { <-free }()
-			all[i], errs[i] = committedIn(ctx, admin, groups[i].GroupID)
+			all[i], errs[i] = admin.Committed(ctx, groups[i].Name)
 			maps.DeleteFunc(all[i], func(p rdkafka.PartitionKey, _ int64) bool { return !topics[p.Topic] })
 			if rdkafka.IsCode(errs[i], ck.ErrGroupAuthorizationFailed, ck.ErrGroupIDNotFound) {
 				errs[i] = nil
@@ -174,31 +155,15 @@ func committedBy(ctx context.Context, admin *ck.AdminClient, groups []ck.Consume
 	asked.Wait()
 	for i, err := range errs {
 		if err != nil {
-			return nil, fmt.Errorf("asking for the offsets of group %s: %w", groups[i].GroupID, err)
+			return nil, fmt.Errorf("asking for the offsets of group %s: %w", groups[i].Name, err)
 		}
 	}
 	return all, nil
 }
 
-func committedIn(ctx context.Context, admin *ck.AdminClient, group string) (map[rdkafka.PartitionKey]int64, error) {
-	answer, err := admin.ListConsumerGroupOffsets(ctx, []ck.ConsumerGroupTopicPartitions{{Group: group}}, rdkafka.RequestTimeout(ctx))
-	if err != nil {
-		return nil, err
-	}
-	committed := map[rdkafka.PartitionKey]int64{}
-	for _, g := range answer.ConsumerGroupsTopicPartitions {
-		for _, p := range g.Partitions {
-			if p.Error == nil && p.Offset >= 0 {
-				committed[rdkafka.KeyOf(*p.Topic, p.Partition)] = int64(p.Offset)
-			}
-		}
-	}
-	return committed, nil
-}
-
 // standings compares the committed offsets with those that the topics have. Like `kafkasync consumer lag` it counts every
 // partition of a topic that the group has begun with, from the oldest record that still exists.
-func (g *Groups) standings(ctx context.Context, groups []ck.ConsumerGroupListing, committed []map[rdkafka.PartitionKey]int64) ([]Group, error) {
+func (g *Groups) standings(ctx context.Context, groups []rdkafka.GroupListing, committed []map[rdkafka.PartitionKey]int64) ([]Group, error) {
 	var names []string
 	for _, of := range committed {
 		for p := range of {
@@ -239,7 +204,7 @@ func (g *Groups) standings(ctx context.Context, groups []ck.ConsumerGroupListing
 		if len(topics) == 0 {
 			continue
 		}
-		one := Group{Name: listed.GroupID, Running: listed.State != ck.ConsumerGroupStateEmpty && listed.State != ck.ConsumerGroupStateDead}
+		one := Group{Name: listed.Name, Running: listed.Running}
 		for _, t := range topics {
 			one.Topics = append(one.Topics, *t)
 		}

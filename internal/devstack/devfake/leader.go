@@ -7,6 +7,7 @@ import (
 	"strconv"
 	"sync/atomic"
 	"testing"
+	"time"
 
 	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kfake"
@@ -52,4 +53,19 @@ func Unlead(t testing.TB, cluster *kfake.Cluster, topic string, partitions ...in
 		return response, nil, true
 	})
 	return func() { led.Store(true) }
+}
+
+// Delay makes a cluster wait before it answers each request of these kinds, as a busy broker does, until hurry is called.
+func Delay(cluster *kfake.Cluster, delay time.Duration, keys ...kmsg.Key) (hurry func()) {
+	var hurried atomic.Bool
+	for _, key := range keys {
+		cluster.ControlKey(key.Int16(), func(kmsg.Request) (kmsg.Response, error, bool) {
+			cluster.KeepControl()
+			if !hurried.Load() {
+				cluster.SleepControl(func() { <-time.After(delay) })
+			}
+			return nil, nil, false
+		})
+	}
+	return func() { hurried.Store(true) }
 }

@@ -1,0 +1,101 @@
+package kafka_test
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kfake"
+	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/kmsg"
+
+	"github.com/kafkasync/kafkasync/internal/devstack/devfake"
+	"github.com/kafkasync/kafkasync/sink/kafka"
+	"github.com/kafkasync/kafkasync/sink/sinktest"
+)
+
+// withGroups returns a cluster of three brokers, on which n groups have committed an offset for the topic products.
+func withGroups(t *testing.T, n int) (*kfake.Cluster, kafka.Config) {
+	t.Helper()
+	cluster, cfg := fake(t, kfake.NumBrokers(3), kfake.SeedTopics(1, "products"))
+	if err := open(t, cfg, kafka.Options{}).Publish(t.Context(), sinktest.Messages("products", 1, 1)); err != nil {
+		t.Fatal(err)
+	}
+	client, err := kgo.NewClient(kgo.SeedBrokers(cfg.Brokers...))
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer client.Close()
+	for i := range n {
+		request := kmsg.NewPtrOffsetCommitRequest()
+		request.Group = fmt.Sprintf("app%d", i)
+		request.Topics = []kmsg.OffsetCommitRequestTopic{{
+			Topic: "products", TopicID: cluster.TopicInfo("products").TopicID, Partitions: []kmsg.OffsetCommitRequestTopicPartition{{LeaderEpoch: -1}},
+		}}
+		if _, err := request.RequestWith(t.Context(), client); err != nil {
+			t.Fatal(err)
+		}
+	}
+	return cluster, cfg
+}
+
+// librdkafka aborts the process if an admin request times out while the coordinator is looked up (confluentinc/librdkafka#4605).
+func TestRequestsForGroupsTimeOutWithoutAborting(t *testing.T) {
+	const n = 200
+	cluster, cfg := withGroups(t, n)
+	var lookups atomic.Int32
+	cluster.ControlKey(kmsg.FindCoordinator.Int16(), func(r kmsg.Request) (kmsg.Response, error, bool) {
+		cluster.KeepControl()
+		if r.(*kmsg.FindCoordinatorRequest).CoordinatorKey != "kafkasync" { // the group.id of the client, which is no admin request
+			lookups.Add(1)
+		}
+		return nil, nil, false
+	})
+	hurry := devfake.Delay(cluster, 3*time.Millisecond,
+		kmsg.FindCoordinator, kmsg.Metadata, kmsg.ListGroups, kmsg.OffsetFetch, kmsg.DeleteGroups, kmsg.ListOffsets)
+	groups := kafka.NewGroups(cfg)
+	defer groups.Close()
+	find := func(ctx context.Context) ([]kafka.Group, error) {
+		return groups.Find(ctx, map[string]bool{"products": true}, func(string) bool { return false })
+	}
+	for timeout := time.Millisecond; timeout < 150*time.Millisecond; timeout += timeout / 2 { // the deadline passes in every phase
+		for _, call := range []func(context.Context){
+			func(ctx context.Context) { _, _ = find(ctx) },
+			func(ctx context.Context) { _, _ = groups.Topics(ctx, "app1") },
+			func(ctx context.Context) { _ = groups.Delete(ctx, "absent") },
+		} {
+			ctx, cancel := context.WithTimeout(t.Context(), timeout)
+			call(ctx)
+			cancel()
+		}
+	}
+	hurry()
+	if found, err := find(t.Context()); err != nil || len(found) != n {
+		t.Errorf("got %d groups, %v, want %d", len(found), err, n)
+	}
+	if lookups.Load() > 0 {
+		t.Errorf("librdkafka has looked up %d coordinators for admin requests, want none: each of them can abort the process", lookups.Load())
+	}
+}
+
+func TestAGroupIsFoundAfterItsCoordinatorHasMoved(t *testing.T) {
+	cluster, cfg := withGroups(t, 12)
+	groups := kafka.NewGroups(cfg)
+	defer groups.Close()
+	found, err := groups.Find(t.Context(), map[string]bool{"products": true}, func(string) bool { return false })
+	if err != nil || len(found) != 12 {
+		t.Fatalf("got %d groups, %v, want 12", len(found), err)
+	}
+	cluster.RehashCoordinators()
+	for _, g := range found {
+		if topics, err := groups.Topics(t.Context(), g.Name); err != nil || !slices.Equal(topics, []string{"products"}) {
+			t.Errorf("group %s: got topics %v, %v, want products", g.Name, topics, err)
+		}
+		if err := groups.Delete(t.Context(), g.Name); err != nil || cluster.GroupInfo(g.Name) != nil {
+			t.Errorf("group %s: got %v, want it deleted", g.Name, err)
+		}
+	}
+}
