@@ -78,6 +78,8 @@ linters:
           msg: return an error
         - pattern: ^time\.Sleep$
           msg: wait for a condition, or for a timer beside ctx.Done(); a test uses testing/synctest
+        - pattern: \.((Describe|Delete)ConsumerGroups|(List|Alter|Delete)ConsumerGroupOffsets)$
+          msg: librdkafka aborts the process if this request times out; use rdkafka.GroupAdmin
         - pattern: ^context\.(Background|TODO)$
           msg: only cmd and tests start a context; everyone else is handed one
     # imports_test.go is the import rule, package by package. What stands here is the part of it that an
@@ -162,6 +164,10 @@ linters:
       - path: _test\.go$
         linters: [forbidigo]
         text: (context\.(Background|TODO)|panic)
+      # A test may inspect a healthy broker with a client that is independent of rdkafka.GroupAdmin.
+      - path: _test\.go$
+        linters: [forbidigo]
+        text: use rdkafka\.GroupAdmin
       - path: _test\.go$
         linters: [contextcheck]
       # A test's verdict never hangs on closing what the test only read.
