@@ -114,10 +114,15 @@ func commit(t *testing.T, cfg kafka.Config, group, topic string, offset ck.Offse
 		if end == 0 {
 			continue
 		}
-		if _, err := c.CommitOffsets([]ck.TopicPartition{{Topic: &topic, Partition: partition, Offset: offset}}); err != nil {
-			t.Fatal(err)
+		for { // on a new broker, the first group creates __consumer_offsets, and the coordinator then loads it
+			_, err := c.CommitOffsets([]ck.TopicPartition{{Topic: &topic, Partition: partition, Offset: offset}})
+			if err == nil {
+				return
+			}
+			if !rdkafka.IsCode(err, ck.ErrCoordinatorLoadInProgress) {
+				t.Fatal(err)
+			}
 		}
-		return
 	}
 	t.Fatalf("topic %s has no records", topic)
 }
