@@ -53,6 +53,10 @@ func mayImport() map[string][]string {
 		"source/documents": {".", "source", "internal/wait"},
 		"source/querytext": nil,
 
+		// Which documents of a query a changed row affects, and the parser for that.
+		"source/sqltree": nil,
+		"source/trace":   {".", "source", "source/documents", "source/sqltree"},
+
 		// Notices that the machine at the other end of a connection is gone.
 		"source/peer": nil,
 
@@ -114,8 +118,8 @@ func mayImport() map[string][]string {
 		"source/mysql/rows":   {"source", "source/mysql/ddl", gomysql, "golang.org/x/text"},
 
 		// Adapters: one outside system each, and never one another.
-		"source/postgres": {".", "source", "internal/wait", "source/findings", "source/faults", "source/documents", "source/querytext", "source/peer", "source/postgres/pgoutput", pgx, "github.com/jackc/pglogrepl"},
-		"source/mysql":    {".", "source", "internal/wait", "source/findings", "source/faults", "source/documents", "source/querytext", "source/peer", "source/mysql/events", "source/mysql/ddl", "source/mysql/rows", "internal/gtid", "internal/renewed", gomysql},
+		"source/postgres": {".", "source", "internal/wait", "source/findings", "source/faults", "source/documents", "source/querytext", "source/peer", "source/sqltree", "source/trace", "source/postgres/pgoutput", pgx, "github.com/jackc/pglogrepl"},
+		"source/mysql":    {".", "source", "internal/wait", "source/findings", "source/faults", "source/documents", "source/querytext", "source/peer", "source/sqltree", "source/trace", "source/mysql/events", "source/mysql/ddl", "source/mysql/rows", "internal/gtid", "internal/renewed", gomysql},
 		"sink/kafka":      {".", "sink", "internal/rdkafka", "internal/wait", kafka},
 		"raftstate":       {".", "source", "raftstate/state", "raftstate/internal/codec", "internal/glob", "internal/wait", raft, "go.etcd.io/bbolt"},
 

@@ -59,9 +59,14 @@ type Lookup struct {
 	LacksOld bool `json:"lacks_old,omitempty"`
 	// Scans is set if the statement reads a large table as a whole, so that many rows cost little more than one.
 	Scans bool `json:"scans,omitempty"`
-	// SQL and Types are for the Finder. A Direct lookup has them too.
-	SQL   string   `json:"sql"`
-	Types []string `json:"types"`
+	// Equals is set if the lookup is no more than root.Equals[i] = Inputs[i] for each input.
+	Equals []string `json:"equals,omitempty"`
+
+	// The other fields are for the Finder. A Direct lookup has them too.
+	SQL        string   `json:"sql"`
+	Types      []string `json:"types"`          // of the inputs
+	Step       string   `json:"step,omitempty"` // for a tree: the recursive SELECT that extends the changed rows
+	KeyColumns int      `json:"key_columns"`
 }
 
 // AdviceKind classifies Advice.

@@ -1,0 +1,206 @@
+package mysql
+
+import (
+	"context"
+	"encoding/hex"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/go-mysql-org/go-mysql/mysql"
+
+	"github.com/kafkasync/kafkasync/source"
+	"github.com/kafkasync/kafkasync/source/trace"
+)
+
+const tracing = "tracing the query"
+
+// Trace implements source.Tracer.
+func (s *Source) Trace(ctx context.Context, q source.Query) (t *source.Trace, err error) {
+	loader := s.newLoader(func() source.Position { return "" })
+	defer loader.Close(ctx)
+	err = loader.Use(ctx, func(ctx context.Context, c *documentConn) error {
+		schema, name := source.SplitName(q.Table)
+		catalog, err := newTraceCatalog(ctx, c, schema)
+		if err != nil {
+			return err
+		}
+		statement, err := c.statement(ctx, q)
+		if err != nil {
+			if root, _ := catalog.Relation(ctx, []string{schema, name}); root != nil && root.View != "" {
+				return trace.ViewFault(root)
+			}
+			return err
+		}
+		plan, err := catalog.loadPlans(ctx, statement)
+		if err == nil {
+			t, err = trace.Analyze(ctx, catalog, trace.Input{Dialect: catalog.dialect, Table: q.Table, Key: statement.key, SQL: statement.query, Plan: plan})
+		}
+		return err
+	})
+	return t, err
+}
+
+// loadPlans returns the plans of the statement for one document and for several: MariaDB may scan a table for only one of them.
+func (c *traceCatalog) loadPlans(ctx context.Context, s *documentStatement) (all []trace.Access, err error) {
+	const several = 3
+	keys, err := s.c.someKeys(ctx, s.of.Table, several)
+	if err != nil || len(keys) == 0 {
+		return nil, err
+	}
+	for _, n := range []int{1, len(keys)} {
+		sql, err := s.sql(keys[:n])
+		if err != nil {
+			return nil, err
+		}
+		plan, err := c.accesses(ctx, sql)
+		if errors.Is(err, source.ErrLookupFailed) { // the user may not see a view, or the query fails for these rows
+			break
+		} else if err != nil {
+			return nil, err
+		}
+		all = append(all, plan...)
+	}
+	return all, nil
+}
+
+// Explain implements trace.Catalog.
+func (c *traceCatalog) Explain(ctx context.Context, l *source.Lookup) ([]trace.Access, error) {
+	return c.accesses(ctx, lookupSQL(trace.Page{Lookup: l}))
+}
+
+// accesses returns the steps of a plan, which name their tables only by alias.
+func (c *traceCatalog) accesses(ctx context.Context, sql string) ([]trace.Access, error) {
+	explain := "EXPLAIN FORMAT=TRADITIONAL "
+	if c.mariaDB {
+		explain = "EXPLAIN "
+	}
+	result, err := ask(ctx, c.session.conn, tracing, explain+sql)
+	if err != nil {
+		return nil, lookupFailure(err)
+	}
+	plan := make([]trace.Access, result.RowNumber())
+	for i := range plan {
+		alias, aliasErr := result.GetStringByName(i, "table")
+		access, accessErr := result.GetStringByName(i, "type")
+		rows, rowsErr := result.GetStringByName(i, "rows")
+		if err := errors.Join(aliasErr, accessErr, rowsErr); err != nil {
+			return nil, fmt.Errorf("%s: reading a plan: %w", tracing, err)
+		}
+		if plan[i].Alias = strings.Clone(alias); access == "ALL" || access == "index" || access == "range" {
+			plan[i].Scanned, _ = strconv.ParseInt(rows, 10, 64) // NULL where no table is read
+		}
+	}
+	return plan, nil
+}
+
+// NewFinder implements source.Tracer.
+func (s *Source) NewFinder(checkpoint func() source.Position) source.Finder {
+	return trace.Finder[*documentConn]{Loader: s.newLoader(checkpoint)}
+}
+
+// The entries of Lookup.Types that are not the type of a column of JSON_TABLE. A literal would not do for any type: it compares by other
+// rules than the column from which its value comes.
+const (
+	passedHex       = "hex "      // followed by the type of the hex digits
+	passedTimestamp = "timestamp" // followed by its precision
+	passedCast      = "cast "     // followed by the type to which the text is cast
+)
+
+// inputSQL returns the type of an input in JSON_TABLE, and the expression that makes the column's value of it.
+func inputSQL(passed, name string) (columnType, value string) {
+	if digits, ok := strings.CutPrefix(passed, passedHex); ok {
+		return digits + " CHARACTER SET ascii", "UNHEX(" + name + ")"
+	}
+	if precision, ok := strings.CutPrefix(passed, passedTimestamp); ok { // CONVERT_TZ returns NULL for a zero date
+		return "datetime" + precision, "COALESCE(CONVERT_TZ(" + name + ", '+00:00', @@session.time_zone), " + name + ")"
+	}
+	if to, ok := strings.CutPrefix(passed, passedCast); ok {
+		return "longtext CHARACTER SET utf8mb4", "CAST(" + name + " AS " + to + ")"
+	}
+	return passed, name
+}
+
+// changedRowsJSON returns rows as an array of objects. A NULL is left out, since MariaDB converts a JSON null to the type of the column.
+func changedRowsJSON(l *source.Lookup, rows [][]source.Value) []byte {
+	objects := make([]map[string]string, len(rows))
+	for n, row := range rows {
+		objects[n] = map[string]string{}
+		for i, v := range row {
+			text := string(v.Bytes)
+			switch passed := l.Types[i]; {
+			case v.Kind == source.Null:
+				continue
+			case strings.HasPrefix(passed, passedHex):
+				text = hex.EncodeToString(v.Bytes)
+			case strings.HasPrefix(passed, passedTimestamp), strings.HasPrefix(passed, "datetime"):
+				text = strings.Replace(strings.TrimSuffix(text, "Z"), "T", " ", 1)
+			}
+			objects[n]["c"+strconv.Itoa(i+1)] = text
+		}
+	}
+	text, _ := json.Marshal(objects) // maps of strings cannot fail
+	return text
+}
+
+// lookupSQL returns the statement for one page of a lookup. It returns the cursor of each key, and its columns. The cursor is a hash, since
+// the servers sort by only the first bytes of a long value.
+func lookupSQL(page trace.Page) string {
+	var columns, values, parts []string
+	for i, passed := range page.Lookup.Types {
+		name := "c" + strconv.Itoa(i+1)
+		columnType, value := inputSQL(passed, name)
+		columns = append(columns, fmt.Sprintf("%s %s PATH '$.%[1]s' NULL ON EMPTY ERROR ON ERROR", name, columnType))
+		values = append(values, value+" AS "+name)
+	}
+	for i := range page.Lookup.KeyColumns {
+		parts = append(parts, fmt.Sprintf("HEX(CAST(k.k%d AS BINARY))", i+1))
+	}
+	cursor := "SHA2(CONCAT_WS(',', " + strings.Join(parts, ", ") + "), 256)"
+	rows := fmt.Sprintf("SELECT %s FROM JSON_TABLE(_utf8mb4 X'%x', '$[*]' COLUMNS (%s)) j",
+		strings.Join(values, ", "), changedRowsJSON(page.Lookup, page.Rows), strings.Join(columns, ", "))
+	return trace.With(page.Lookup, rows) + fmt.Sprintf("SELECT DISTINCT %s AS page, k.* FROM (%s) k WHERE %[1]s > _utf8mb4 X'%[3]x' ORDER BY 1 LIMIT %d",
+		cursor, page.Lookup.SQL, page.After, trace.PageKeys)
+}
+
+// Find implements trace.Conn.
+func (c *documentConn) Find(ctx context.Context, page trace.Page) (keys [][]source.Value, last string, err error) {
+	s := &documentStatement{c: c}
+	s.schema, _ = source.SplitName(page.Table)
+	stmt, err := s.open(ctx, lookupSQL(page))
+	if err == nil {
+		err = c.session.withContext(ctx, func() error {
+			defer stmt.Close() //nolint:errcheck // it has no answer; the next use notices a broken connection
+			s.columns = make([]mysql.Field, len(stmt.RawColumnFields))
+			for i, raw := range stmt.RawColumnFields {
+				if err := s.columns[i].Parse(raw); err != nil {
+					return err
+				}
+			}
+			var values source.Batch
+			return s.execute(stmt, func(row []source.Value) {
+				key := slices.Clone(row[1:])
+				for i := range key {
+					key[i].Bytes = values.Copy(key[i].Bytes)
+				}
+				keys, last = append(keys, key), string(row[0].Bytes)
+			})
+		})
+	}
+	if err = lookupFailure(err); err != nil && !errors.Is(err, source.ErrLookupFailed) {
+		err = classify(err, "looking up documents of "+page.Table)
+	}
+	return keys, last, err
+}
+
+// lookupFailure returns a *trace.Failure if a statement has caused an error, and not the connection, a lock or the state of the server.
+func lookupFailure(err error) error {
+	var answer *mysql.MyError
+	if slow := hasCode(err, erMySQLTimeout, erMariaDBTimeout); errors.As(err, &answer) && (slow || isMistake(answer)) {
+		return &trace.Failure{Slow: slow, Err: serverWords{answer}}
+	}
+	return err
+}

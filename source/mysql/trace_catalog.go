@@ -1,0 +1,204 @@
+package mysql
+
+import (
+	"context"
+	"fmt"
+	"regexp"
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/kafkasync/kafkasync/source"
+	"github.com/kafkasync/kafkasync/source/sqltree"
+	"github.com/kafkasync/kafkasync/source/trace"
+)
+
+// traceCatalog implements trace.Catalog.
+type traceCatalog struct {
+	session *session
+	mariaDB bool
+	schema  string // of the tables whose names have none
+	dialect trace.Dialect
+
+	imageFix         string // makes the binlog hold whole rows; "" if it does
+	unloggedCascades bool
+}
+
+func newTraceCatalog(ctx context.Context, conn *documentConn, schema string) (*traceCatalog, error) {
+	c := &traceCatalog{session: conn.session, mariaDB: conn.source.mariaDB(), schema: schema}
+	server, err := lookAtServer(ctx, c.session.conn, c.session.server.host)
+	if err != nil {
+		return nil, err
+	}
+	if !server.is("binlog_row_image", "FULL", "FULL_NODUP") {
+		c.imageFix = server.set("", "binlog_row_image = 'FULL'")
+	}
+	c.unloggedCascades = c.mariaDB || !server.atLeast(loggedMajor, loggedMinor) || server.on("innodb_native_foreign_keys")
+	rows, err := c.session.askTexts(ctx, tracing, "SELECT @@session.sql_mode, @@lower_case_table_names")
+	if err != nil {
+		return nil, err
+	}
+	modes := strings.Split(rows[0][0], ",")
+	c.dialect.Syntax = sqltree.Syntax{MySQL: true, ANSIQuotes: slices.Contains(modes, "ANSI_QUOTES"), PipesAsConcat: slices.Contains(modes, "PIPES_AS_CONCAT")}
+	c.dialect.FoldAliases = rows[0][1] != "0"
+	return c, nil
+}
+
+// Relation implements trace.Catalog.
+func (c *traceCatalog) Relation(ctx context.Context, path []string) (*trace.Relation, error) {
+	path = append([]string{c.schema}, path...)
+	schema, name := path[len(path)-2], path[len(path)-1]
+	if c.dialect.FoldAliases {
+		schema, name = strings.ToLower(schema), strings.ToLower(name)
+	}
+	where := inCatalog(schema, name)
+	tables, err := c.session.askTexts(ctx, tracing, "SELECT TABLE_TYPE, ENGINE FROM information_schema.TABLES"+where)
+	if err != nil || len(tables) == 0 {
+		return nil, err
+	}
+	r := &trace.Relation{Name: source.FullName(schema, name), SQL: quoteName(schema) + "." + quoteName(name)}
+	if r.Columns, err = c.columns(ctx, where); err != nil {
+		return nil, err
+	}
+	switch kind, engine := tables[0][0], strings.ToUpper(tables[0][1]); {
+	case slices.Contains(SystemSchemas(), schema):
+		r.Unlogged = "a system table"
+	case kind == "VIEW":
+		views, err := c.session.askTexts(ctx, tracing, "SELECT VIEW_DEFINITION FROM information_schema.VIEWS"+where)
+		if len(views) > 0 {
+			r.View = views[0][0]
+		}
+		if r.View == "" {
+			r.Unlogged = fmt.Sprintf("a view whose definition is hidden (GRANT SHOW VIEW ON %s TO %s)", r.SQL, c.session.server.user)
+		}
+		return r, err
+	case slices.Contains([]string{"FEDERATED", "CONNECT", "SPIDER", "MRG_MYISAM"}, engine):
+		r.Unlogged = "a table of the engine " + tables[0][1]
+	}
+	r.WholeRow, r.IdentityFix = c.imageFix == "", c.imageFix
+	if err := c.addIndexes(ctx, r, where); err != nil {
+		return nil, err
+	}
+	return r, c.addCascades(ctx, r, schema)
+}
+
+func (c *traceCatalog) columns(ctx context.Context, where string) ([]trace.Column, error) {
+	rows, err := c.session.askTexts(ctx, tracing, "SELECT COLUMN_NAME, LOWER(DATA_TYPE), COLUMN_TYPE, CHARACTER_SET_NAME, COLLATION_NAME, "+
+		"CHARACTER_MAXIMUM_LENGTH, IS_NULLABLE, EXTRA, GENERATION_EXPRESSION FROM information_schema.COLUMNS"+where+" ORDER BY ORDINAL_POSITION")
+	columns := make([]trace.Column, len(rows))
+	for i, row := range rows {
+		length, _ := strconv.Atoi(row[5]) // NULL unless it is a string
+		column := tracedColumn(row[1], row[2], row[3], row[4], length)
+		column.Name, column.NotNull, column.Hidden = row[0], row[6] == "NO", strings.Contains(row[7], "INVISIBLE")
+		column.Definition = row[2] + " " + row[8]
+		columns[i] = column
+	}
+	return columns, err
+}
+
+// tracedColumn says how the values of a column compare, and how they are passed to a lookup.
+func tracedColumn(dataType, columnType, charset, collation string, length int) trace.Column {
+	c := trace.Column{Family: dataType, Type: columnType}
+	const longestInRow = 4000 // JSON_TABLE has the limit of a table on the size of a row
+	switch dataType {
+	case "tinyint", "smallint", "mediumint", "int", "bigint":
+		c.Family, c.Exact = "integer", !strings.Contains(columnType, "zerofill")
+		c.Bits = map[string]int{"tinyint": 7, "smallint": 15, "mediumint": 23, "int": 31, "bigint": 63}[dataType]
+		if strings.Contains(columnType, "unsigned") {
+			c.Bits++
+		}
+	case "decimal", "date", "time", "datetime", "timestamp":
+		c.Type, _, _ = strings.Cut(columnType, " /*") // MariaDB marks its old temporal formats with a comment
+		c.Family, c.Exact = c.Type, true
+	case "float", "double", "year":
+	case "char", "varchar", "tinytext", "text", "mediumtext", "longtext", "enum", "set":
+		c.Enum, c.Prefix = dataType == "enum" || dataType == "set", strings.HasSuffix(dataType, "text")
+		if c.Type = fmt.Sprintf("varchar(%d)", max(length, 1)); length > longestInRow {
+			c.Type = "longtext"
+		}
+		c.Type += " CHARACTER SET " + charset + " COLLATE " + collation
+		c.Family, c.Textual = "text "+collation, true
+		c.Exact = !c.Enum && (strings.HasSuffix(collation, "_0900_bin") || strings.HasSuffix(collation, "_nopad_bin"))
+		if c.Enum {
+			c.Family += " " + columnType
+		}
+	case "binary", "varbinary", "tinyblob", "blob", "mediumblob", "longblob":
+		if c.Type = fmt.Sprintf("%svarchar(%d)", passedHex, max(2*length, 1)); length > longestInRow {
+			c.Type = passedHex + "longtext"
+		}
+		c.Family, c.Exact, c.Textual, c.Prefix = "binary", true, true, strings.HasSuffix(dataType, "blob")
+	case "json", "uuid", "inet4", "inet6":
+		c.Type, c.Exact = passedCast+dataType, dataType != "json"
+	default: // the log's form of BIT, geometry and VECTOR does not convert back
+		c.Type, c.Textual = "", true
+	}
+	return c
+}
+
+func (c *traceCatalog) addIndexes(ctx context.Context, r *trace.Relation, where string) error {
+	rows, err := c.session.askTexts(ctx, tracing, "SELECT INDEX_NAME, COLUMN_NAME FROM information_schema.STATISTICS"+where+
+		" AND INDEX_TYPE IN ('BTREE', 'HASH') ORDER BY INDEX_NAME, SEQ_IN_INDEX")
+	for i, row := range rows {
+		if i == 0 || rows[i-1][0] != row[0] {
+			r.Indexes = append(r.Indexes, nil)
+		}
+		last := &r.Indexes[len(r.Indexes)-1]
+		if *last = append(*last, row[1]); row[0] == primaryIndex {
+			r.Identity = *last
+		}
+	}
+	return err
+}
+
+// cascadeLine matches a foreign key as SHOW CREATE TABLE prints it: its columns, the parent, the parent's columns and the actions.
+var cascadeLine = regexp.MustCompile("(?m)^  CONSTRAINT .* FOREIGN KEY \\((.*)\\) REFERENCES (.+) \\(([^()]*)\\)(.*)$")
+
+// addCascades reads the table's definition, because information_schema shows a foreign key only to a user who may change the table.
+func (c *traceCatalog) addCascades(ctx context.Context, r *trace.Relation, schema string) error {
+	if !c.unloggedCascades || r.Unlogged != "" {
+		return nil
+	}
+	rows, err := c.session.askTexts(ctx, tracing, "SHOW CREATE TABLE "+r.SQL)
+	if denied(err) { // the user has privileges only on columns
+		r.Cascades = []trace.Cascade{{Parent: "an unknown table", Deletes: true}}
+		return nil
+	} else if err != nil {
+		return err
+	}
+	for _, match := range cascadeLine.FindAllStringSubmatch(rows[0][1], -1) {
+		if foreignKeyAction.MatchString(match[4]) {
+			parent := append([]string{schema}, c.identifiers(match[2])...)
+			r.Cascades = append(r.Cascades, trace.Cascade{
+				Columns: c.identifiers(match[1]), ParentColumns: c.identifiers(match[3]),
+				Parent:  source.FullName(parent[max(len(parent)-2, 0)], parent[len(parent)-1]),
+				Deletes: strings.Contains(match[4], "ON DELETE CASCADE"),
+			})
+		}
+	}
+	return nil
+}
+
+// identifiers returns all parts of the names in a list that the server has printed.
+func (c *traceCatalog) identifiers(list string) (names []string) {
+	tokens, _ := sqltree.Lex(list, c.dialect.Syntax) // without names, a cascade is never taken for harmless
+	for _, t := range tokens {
+		names = append(names, t.Path...)
+	}
+	return names
+}
+
+// Function implements trace.Catalog.
+func (c *traceCatalog) Function(ctx context.Context, t *sqltree.Token) (f trace.Function, err error) {
+	if t.Is("avg", "bit_and", "bit_or", "bit_xor", "count", "group_concat", "json_arrayagg", "json_objectagg", "max", "min", "st_collect", "std",
+		"stddev", "stddev_pop", "stddev_samp", "sum", "var_pop", "var_samp", "variance", "grouping") {
+		return trace.Function{Aggregate: true}, nil
+	}
+	rows, err := c.session.askTexts(ctx, tracing, "SELECT ROUTINE_DEFINITION FROM information_schema.ROUTINES WHERE ROUTINE_TYPE = 'FUNCTION' AND "+
+		"LOWER(ROUTINE_NAME) = "+quoteText(strings.ToLower(t.Path[len(t.Path)-1]))+" AND ROUTINE_SCHEMA <> 'sys' ORDER BY ROUTINE_SCHEMA")
+	// A view has the names of stored functions in quotes, and may call one that the user cannot see.
+	f.Volatile = len(rows) == 0 && t.Word == ""
+	for _, row := range rows {
+		f.Volatile, f.Bodies = f.Volatile || row[0] == "", append(f.Bodies, row[0])
+	}
+	return f, err
+}

@@ -1,0 +1,249 @@
+package postgres
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"regexp"
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/jackc/pgx/v5"
+	"github.com/jackc/pgx/v5/pgconn"
+
+	"github.com/kafkasync/kafkasync"
+	"github.com/kafkasync/kafkasync/source"
+	"github.com/kafkasync/kafkasync/source/postgres/pgoutput"
+	"github.com/kafkasync/kafkasync/source/sqltree"
+	"github.com/kafkasync/kafkasync/source/trace"
+)
+
+// Trace implements source.Tracer.
+func (s *Source) Trace(ctx context.Context, q source.Query) (t *source.Trace, err error) {
+	loader := s.newLoader(func() source.Position { return "" }) // its own, because the planner's settings are changed
+	defer loader.Close(ctx)
+	err = loader.Use(ctx, func(ctx context.Context, c *documentConn) error {
+		catalog := &traceCatalog{conn: c.conn}
+		statement, err := c.statement(ctx, q)
+		if err != nil {
+			return s.untraceable(ctx, catalog, q, err)
+		}
+		if t, err = catalog.analyze(ctx, statement); err != nil {
+			return statement.fault(err)
+		}
+		return nil
+	})
+	return t, err
+}
+
+// untraceable explains two common reasons why a query cannot be prepared.
+func (s *Source) untraceable(ctx context.Context, catalog *traceCatalog, q source.Query, err error) error {
+	schema, name := source.SplitName(q.Table)
+	var refused *pgconn.PgError
+	if errors.As(err, &refused) && refused.Code == "42501" && refused.Routine == "aclcheck_error" { // row security has the same code
+		return &kafkasync.Fault{
+			Class: kafkasync.Wait, What: "role " + s.conn.User + " may not run the query: " + refused.Message,
+			Fix: "GRANT SELECT ON ALL TABLES IN SCHEMA " + quoteName(schema) + " TO " + quoteName(s.conn.User) + "; -- or on each table that the query reads",
+		}
+	}
+	if root, _ := catalog.Relation(ctx, []string{schema, name}); root != nil && root.View != "" {
+		return trace.ViewFault(root)
+	}
+	return err
+}
+
+// indexesFirst makes the planner use an index wherever it can. A table that is scanned all the same lacks one, whatever its statistics.
+const indexesFirst = "SET enable_seqscan = off; SET enable_hashjoin = off; SET enable_mergejoin = off"
+
+func (c *traceCatalog) analyze(ctx context.Context, s *documentStatement) (*source.Trace, error) {
+	if _, err := c.conn.Exec(ctx, indexesFirst+"; DISCARD PLANS"); err != nil {
+		return nil, err
+	}
+	plan, err := c.accesses(ctx, "EXECUTE "+s.name+"('{}'"+strings.Repeat(", '{}'", len(s.key)-1)+")")
+	if err != nil {
+		return nil, err
+	}
+	for i := range plan {
+		plan[i].Alias = ""
+	}
+	return trace.Analyze(ctx, c, trace.Input{Table: s.of.Table, Key: s.key, SQL: s.query, Plan: plan})
+}
+
+// Explain implements trace.Catalog.
+func (c *traceCatalog) Explain(ctx context.Context, l *source.Lookup) ([]trace.Access, error) {
+	plan, err := c.accesses(ctx, lookupSQL(l, func(int) string { return "(SELECT '{}'::text[])" }, "''")) // arrays of unknown length
+	return plan, lookupFailure(err)
+}
+
+// planStep is a node of EXPLAIN (VERBOSE, FORMAT JSON).
+type planStep struct {
+	Type      string `json:"Node Type"`
+	Schema    string
+	Relation  string `json:"Relation Name"`
+	Alias     string
+	Index     string `json:"Index Name"`
+	IndexCond string `json:"Index Cond"`
+	Filter    string
+	Plans     []*planStep
+}
+
+// scans returns the steps that read a relation. It leaves a mark on those that end after a few rows.
+func (s *planStep) scans() (all []*planStep) {
+	if s.Relation != "" {
+		all = append(all, s)
+	}
+	for _, child := range s.Plans {
+		if s.Type == "Limit" && child.Filter == "" {
+			child.Type, child.Index = "Limit", ""
+		}
+		all = append(all, child.scans()...)
+	}
+	return all
+}
+
+// readsAll reports whether a step reads a whole table or a whole index. leading has the first column of each B-tree index.
+func (s *planStep) readsAll(alias string, leading map[string]string) bool {
+	if s.Index == "" {
+		return s.Type == "Seq Scan" || slices.ContainsFunc(s.Plans, func(child *planStep) bool {
+			return strings.HasPrefix(child.Type, "Bitmap") && child.Relation == "" && child.readsAll(alias, leading)
+		})
+	}
+	var names func(t sqltree.Token) bool
+	names = func(t sqltree.Token) bool {
+		return slices.Equal(t.Path, []string{alias, leading[s.Index]}) || slices.ContainsFunc(t.Inner, names)
+	}
+	condition, err := sqltree.Lex(s.IndexCond, sqltree.Syntax{})
+	return s.IndexCond == "" || err == nil && leading[s.Index] != "" && !slices.ContainsFunc(condition, names)
+}
+
+// scannedSQL takes the number of rows also from the statistics of activity, because a table may have been filled since it was analyzed.
+const scannedSQL = `SELECT rn.nspname, r.relname, greatest(c.reltuples, pg_stat_get_live_tuples(c.oid), 1)::bigint,
+		(SELECT json_object_agg(x.relname, a.attname) FROM pg_index i JOIN pg_class x ON x.oid = i.indexrelid
+			JOIN pg_am m ON m.oid = x.relam AND m.amname = 'btree'
+			JOIN pg_attribute a ON a.attrelid = c.oid AND a.attnum = i.indkey[0] WHERE i.indrelid = c.oid)
+	FROM unnest($1::text[], $2::text[]) WITH ORDINALITY asked (nspname, relname, n)
+	JOIN pg_namespace n ON n.nspname = asked.nspname JOIN pg_class c ON c.relnamespace = n.oid AND c.relname = asked.relname
+	JOIN pg_class r ON r.oid = coalesce(pg_partition_root(c.oid), c.oid) JOIN pg_namespace rn ON rn.oid = r.relnamespace ORDER BY asked.n`
+
+// aliasSuffix is what EXPLAIN appends to an alias that is used again, as by each partition.
+var aliasSuffix = regexp.MustCompile(`(_\d+)+$`)
+
+// accesses returns the tables in the plan of a statement. The scans of a table's partitions are added up.
+func (c *traceCatalog) accesses(ctx context.Context, sql string) (all []trace.Access, err error) {
+	var plans []struct{ Plan *planStep }
+	if err := c.conn.QueryRow(ctx, "EXPLAIN (VERBOSE, FORMAT JSON) "+sql, pgx.QueryExecModeExec).Scan(&plans); err != nil {
+		return nil, err
+	}
+	scans := plans[0].Plan.scans()
+	var schemas, names []string
+	for _, step := range scans {
+		schemas, names = append(schemas, step.Schema), append(names, step.Relation)
+	}
+	type scanned struct {
+		Schema, Root string
+		Rows         int64
+		Leading      map[string]string
+	}
+	rows, _ := c.conn.Query(ctx, scannedSQL, schemas, names) // CollectRows returns the error
+	relations, err := pgx.CollectRows(rows, pgx.RowToStructByPos[scanned])
+	if err != nil {
+		return nil, err
+	}
+	if len(relations) != len(scans) {
+		return nil, errors.New("a table of the plan was dropped a moment ago")
+	}
+	counted := map[[3]string]bool{}
+	for i, step := range scans {
+		r := relations[i]
+		access := trace.Access{Table: source.FullName(r.Schema, r.Root), Alias: aliasSuffix.ReplaceAllString(step.Alias, "")}
+		at := slices.IndexFunc(all, func(other trace.Access) bool { return other.Table == access.Table && other.Alias == access.Alias })
+		if at < 0 {
+			at, all = len(all), append(all, access)
+		}
+		if scan := [3]string{step.Schema, step.Relation, access.Alias}; !counted[scan] && step.readsAll(step.Alias, r.Leading) {
+			all[at].Scanned, counted[scan] = all[at].Scanned+r.Rows, true
+		}
+	}
+	return all, nil
+}
+
+// NewFinder implements source.Tracer.
+func (s *Source) NewFinder(checkpoint func() source.Position) source.Finder {
+	return trace.Finder[*documentConn]{Loader: s.newLoader(checkpoint)}
+}
+
+// lookupSQL returns the statement for one page of a lookup. It returns the cursor of each key, and its columns. array returns the SQL for
+// the values of an input, as a text[].
+func lookupSQL(l *source.Lookup, array func(input int) string, after string) string {
+	var arrays, names, typed []string
+	for i, typeName := range l.Types {
+		name := "c" + strconv.Itoa(i+1)
+		arrays, names, typed = append(arrays, array(i)), append(names, name), append(typed, name+"::"+typeName+" AS "+name)
+	}
+	const cursor = `ROW(k.*)::text COLLATE "C"`
+	// OFFSET 0 makes the server convert each value once.
+	rows := fmt.Sprintf("SELECT %s FROM unnest(%s) u (%s) OFFSET 0", strings.Join(typed, ", "), strings.Join(arrays, ", "), strings.Join(names, ", "))
+	return trace.With(l, rows) + fmt.Sprintf("SELECT DISTINCT %s, k.* FROM (%s) k WHERE %[1]s > %[3]s ORDER BY 1 LIMIT %d", cursor, l.SQL, after, trace.PageKeys)
+}
+
+// Find implements trace.Conn.
+func (c *documentConn) Find(ctx context.Context, page trace.Page) (keys [][]source.Value, last string, err error) {
+	var params [][]byte
+	for i := range page.Lookup.Types {
+		params = append(params, nullableArray(page.Rows, i))
+	}
+	params = append(params, append([]byte{}, page.After...)) // nil would be NULL
+	sql := lookupSQL(page.Lookup, func(i int) string { return fmt.Sprintf("$%d::text[]", i+1) }, fmt.Sprintf("$%d", len(params)))
+	result := c.conn.PgConn().ExecParams(ctx, sql, params, nil, nil, nil).Read()
+	if result.Err != nil {
+		if err = lookupFailure(result.Err); !errors.Is(err, source.ErrLookupFailed) {
+			err = classify(err, "looking up documents of "+page.Table)
+		}
+		return nil, "", err
+	}
+	var values source.Batch
+	var decoders []pgoutput.ValueDecoder
+	for _, f := range result.FieldDescriptions {
+		decoders = append(decoders, pgoutput.TextDecoder(f.DataTypeOID))
+	}
+	for _, row := range result.Rows {
+		key := values.Row(len(row) - 1)
+		for i := range key {
+			if key[i].Kind = source.Null; row[i+1] != nil {
+				if key[i], err = decoders[i+1](&values, row[i+1]); err != nil {
+					return nil, "", &trace.Failure{Err: err}
+				}
+			}
+		}
+		keys, last = append(keys, key), string(row[0])
+	}
+	return keys, last, nil
+}
+
+// nullableArray returns one column of some rows as a value of type text[].
+func nullableArray(rows [][]source.Value, column int) []byte {
+	array := []byte{'{'}
+	for n, row := range rows {
+		if n > 0 {
+			array = append(array, ',')
+		}
+		if row[column].Kind == source.Null {
+			array = append(array, "NULL"...)
+			continue
+		}
+		one := textArray(rows[n:n+1], column)
+		array = append(array, one[1:len(one)-1]...)
+	}
+	return append(array, '}')
+}
+
+// lookupFailure returns a *trace.Failure if a lookup has caused an error, and not the connection, a lock or the state of the server.
+func lookupFailure(err error) error {
+	var refused *pgconn.PgError
+	if !errors.As(err, &refused) || refused.SeverityUnlocalized != "ERROR" || refused.Code == lockNotAvailable || strings.HasPrefix(refused.Code, "40") {
+		return err
+	}
+	const canceled = "57014"
+	return &trace.Failure{Slow: refused.Code == canceled, Err: serverWords{refused}}
+}

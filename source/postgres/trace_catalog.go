@@ -1,0 +1,176 @@
+package postgres
+
+import (
+	"context"
+	"errors"
+	"slices"
+	"strings"
+
+	"github.com/jackc/pgx/v5"
+
+	"github.com/kafkasync/kafkasync/source"
+	"github.com/kafkasync/kafkasync/source/sqltree"
+	"github.com/kafkasync/kafkasync/source/trace"
+)
+
+// traceCatalog implements trace.Catalog.
+type traceCatalog struct{ conn *pgx.Conn }
+
+const namedRelationSQL = `SELECT c.oid FROM pg_class c JOIN pg_namespace n ON n.oid = c.relnamespace
+	WHERE c.relname = $2::name AND CASE $1::text WHEN '' THEN pg_table_is_visible(c.oid) ELSE n.nspname = $1::name END`
+
+// Relation implements trace.Catalog.
+func (c *traceCatalog) Relation(ctx context.Context, path []string) (*trace.Relation, error) {
+	path = append([]string{""}, path...)
+	var oid uint32
+	err := c.conn.QueryRow(ctx, namedRelationSQL, path[len(path)-2], path[len(path)-1]).Scan(&oid)
+	if errors.Is(err, pgx.ErrNoRows) {
+		return nil, nil
+	} else if err != nil {
+		return nil, err
+	}
+	return c.relation(ctx, oid)
+}
+
+// relationSQL describes a relation. Its partitions may have indexes that it has not. The indexes of partial ones count too: advice must not
+// ask for an index that exists.
+const relationSQL = `WITH RECURSIVE tree (oid) AS (SELECT $1::oid UNION SELECT i.inhrelid FROM tree t JOIN pg_inherits i ON i.inhparent = t.oid)
+	SELECT n.nspname, c.relname, rn.nspname, r.relname, c.relkind::text,
+		CASE c.relkind WHEN 'v' THEN pg_get_viewdef(c.oid) ELSE '' END,
+		ARRAY(SELECT oid FROM tree WHERE oid <> c.oid AND c.relkind <> 'p' ORDER BY oid),
+		(SELECT json_agg(ARRAY(SELECT coalesce(a.attname::text, '') FROM unnest(i.indkey::int2[]) WITH ORDINALITY k (attnum, n)
+				LEFT JOIN pg_attribute a ON a.attrelid = i.indrelid AND a.attnum = k.attnum WHERE k.n <= i.indnkeyatts ORDER BY k.n))
+			FROM pg_index i WHERE i.indisvalid AND i.indrelid = ANY(ARRAY(SELECT oid FROM tree WHERE oid = c.oid OR c.relkind = 'p')))
+	FROM pg_class c JOIN pg_namespace n ON n.oid = c.relnamespace
+	JOIN pg_class r ON r.oid = coalesce(pg_partition_root(c.oid), c.oid) JOIN pg_namespace rn ON rn.oid = r.relnamespace WHERE c.oid = $1`
+
+func (c *traceCatalog) relation(ctx context.Context, oid uint32) (*trace.Relation, error) {
+	r := &trace.Relation{}
+	var schema, name, rootSchema, root, kind string
+	var children []uint32
+	err := c.conn.QueryRow(ctx, relationSQL, oid).Scan(&schema, &name, &rootSchema, &root, &kind, &r.View, &children, &r.Indexes)
+	if err != nil {
+		return nil, err
+	}
+	r.Name, r.SQL, r.Partitioned = source.FullName(rootSchema, root), pgx.Identifier{schema, name}.Sanitize(), kind == "p"
+	if r.Columns, err = c.columns(ctx, oid, len(children) > 0); err != nil {
+		return nil, err
+	}
+	for _, oid := range children {
+		child, err := c.relation(ctx, oid)
+		if err != nil {
+			return nil, err
+		}
+		r.Children = append(r.Children, child)
+	}
+	if r.Unlogged = map[string]string{"m": "a materialized view", "f": "a foreign table", "S": "a sequence"}[kind]; r.Unlogged != "" || kind == "v" {
+		return r, nil
+	}
+	return r, c.addIdentity(ctx, r, rootSchema, root)
+}
+
+// addIdentity sets what the log holds of the rows of a table.
+func (c *traceCatalog) addIdentity(ctx context.Context, r *trace.Relation, schema, name string) error {
+	heaps, err := queryHeaps(ctx, c.conn, findTableSQL, schema, name)
+	if err != nil || len(heaps) == 0 {
+		r.Unlogged = "a system table"
+		return err
+	}
+	t := &table{heap: heaps[0].heap}
+	if err = t.addDetails(ctx, c.conn); err == nil && t.Kind == 'p' {
+		err = t.addLeaves(ctx, c.conn)
+	}
+	switch {
+	case t.unlogged():
+		r.Unlogged = "an unlogged table"
+	case slices.ContainsFunc(t.Leaves, func(h heap) bool { return h.Kind == 'f' }):
+		r.Unlogged = "a table with a foreign partition"
+	}
+	partial := slices.DeleteFunc(t.heaps(), func(h heap) bool { return h.Identity == 'f' })
+	r.Identity, r.WholeRow = t.identityColumns(), len(partial) == 0
+	if !slices.ContainsFunc(partial, func(h heap) bool { return h.UnsentIfFull }) { // else FULL could make UPDATE and DELETE fail
+		for _, h := range partial {
+			r.IdentityFix = strings.TrimSpace(r.IdentityFix + "\n" + h.fullFix())
+		}
+	}
+	return err
+}
+
+// tracedColumnsSQL describes each column by the base type of its domain. The last value has the labels of the enums and the fields of the
+// composite types in that type.
+const tracedColumnsSQL = `SELECT a.attname, format_type(a.atttypid, a.atttypmod), format_type(b.oid, NULL), b.typtype = 'e',
+		CASE WHEN a.attcollation IN (0, t.typcollation) THEN '' ELSE ' COLLATE ' || a.attcollation::regcollation END,
+		coalesce(l.collisdeterministic, true), a.attnotnull AND nn.oid IS NULL,
+		coalesce((SELECT pg_get_expr(d.adbin, d.adrelid) FROM pg_attrdef d WHERE a.attgenerated <> '' AND d.adrelid = a.attrelid AND d.adnum = a.attnum), ''),
+		concat(ARRAY(SELECT e.enumlabel FROM pg_enum e WHERE e.enumtypid IN (b.oid, b.typelem) ORDER BY e.enumsortorder),
+			ARRAY(SELECT f.attname FROM pg_attribute f WHERE f.attrelid = b.typrelid AND f.attnum > 0 ORDER BY f.attnum))
+	FROM pg_attribute a JOIN pg_type t ON t.oid = a.atttypid JOIN pg_type b ON b.oid = coalesce(nullif(t.typbasetype, 0), t.oid)
+	LEFT JOIN pg_collation l ON l.oid = a.attcollation` + joinUnvalidated + `
+	WHERE a.attrelid = $1 AND a.attnum > 0 AND NOT a.attisdropped ORDER BY a.attnum`
+
+func (c *traceCatalog) columns(ctx context.Context, oid uint32, inherited bool) ([]trace.Column, error) {
+	rows, _ := c.conn.Query(ctx, tracedColumnsSQL, oid) // CollectRows returns the error
+	return pgx.CollectRows(rows, func(row pgx.CollectableRow) (column trace.Column, err error) {
+		var base, collate string
+		var enum, deterministic bool
+		err = row.Scan(&column.Name, &column.Type, &base, &enum, &collate, &deterministic, &column.NotNull, &column.Generated, &column.Definition)
+		column.Type, column.Family = column.Type+collate, base
+		column.NotNull = column.NotNull && !inherited // a child may have dropped the constraint
+		switch base {
+		case "smallint", "integer", "bigint":
+			column.Family, column.Exact, column.Bits = "integer", true, map[string]int{"smallint": 15, "integer": 31, "bigint": 63}[base]
+		case "uuid", "boolean", "bytea", "date", "time without time zone", "timestamp without time zone", "timestamp with time zone":
+			column.Exact = true
+		case "numeric", "real", "double precision", "interval":
+		case "text", "character varying":
+			column.Family, column.Exact, column.Textual = trace.FamilyText, deterministic, true
+			if !deterministic {
+				column.Family += collate + " nondeterministic"
+			}
+		default:
+			column.Family, column.Exact, column.Textual = base+collate, enum, !enum
+		}
+		return column, err
+	})
+}
+
+// functionsSQL describes the functions of a name, those behind an operator of that name, and for :: those behind the casts of users. An
+// aggregate comes with its support functions. Those of the server and of extensions are trusted to declare their volatility.
+const functionsSQL = `WITH named AS (
+		SELECT oid FROM pg_proc WHERE proname = $1::name
+		UNION SELECT oprcode FROM pg_operator WHERE oprname = $1::name AND oid >= 16384
+		UNION SELECT castfunc FROM pg_cast WHERE $1::name IN ('::', 'cast') AND oid >= 16384)
+	SELECT p.prokind IN ('a', 'w'), p.proretset, p.provolatile::text, l.lanname::text,
+		p.oid < 16384 OR EXISTS (SELECT FROM pg_depend d WHERE d.classid = 'pg_proc'::regclass AND d.objid = p.oid AND d.deptype = 'e'),
+		CASE WHEN p.oid < 16384 THEN '' ELSE concat(pg_get_function_arguments(p.oid), E';\n', p.prosrc, pg_get_function_sqlbody(p.oid)) END
+	FROM pg_proc p JOIN pg_language l ON l.oid = p.prolang
+	WHERE p.oid = ANY(ARRAY(SELECT oid FROM named
+		UNION SELECT unnest(ARRAY[aggtransfn, aggfinalfn]::oid[]) FROM pg_aggregate WHERE aggfnoid IN (SELECT oid FROM named WHERE oid >= 16384)))
+	ORDER BY p.oid`
+
+// Function implements trace.Catalog.
+func (c *traceCatalog) Function(ctx context.Context, t *sqltree.Token) (f trace.Function, err error) {
+	name := t.Text
+	if t.Kind == sqltree.Name {
+		name = t.Path[len(t.Path)-1]
+	}
+	var aggregate, set, trusted bool
+	var volatility, language, body string
+	rows, _ := c.conn.Query(ctx, functionsSQL, name) // ForEachRow returns the error
+	_, err = pgx.ForEachRow(rows, []any{&aggregate, &set, &volatility, &language, &trusted, &body}, func() error {
+		f.Aggregate, f.SetReturning = f.Aggregate || aggregate, f.SetReturning || set && t.Kind == sqltree.Name
+		compiled := language == "c" || language == "internal"
+		switch {
+		case body == "": // a stable function of the server depends on its settings, unless it reads tables or the catalog
+			reads := strings.Contains(name, "_to_xml") || strings.HasPrefix(name, "pg_") || strings.HasSuffix(name, "_description")
+			f.Volatile = f.Volatile || volatility == "v" || volatility == "s" && reads
+		case trusted && volatility == "i":
+		case compiled:
+			f.Volatile = f.Volatile || volatility == "v"
+		default:
+			f.Volatile, f.Bodies = f.Volatile || language != "sql" && language != "plpgsql", append(f.Bodies, body)
+		}
+		return nil
+	})
+	return f, err
+}

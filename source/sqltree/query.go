@@ -1,0 +1,320 @@
+package sqltree
+
+import (
+	"errors"
+	"fmt"
+	"slices"
+	"strconv"
+)
+
+// Query is a SELECT, or a set operation over other queries.
+type Query struct {
+	With      []CTE
+	Recursive bool
+	Select    *Select  // nil for a set operation
+	Operands  []*Query // one for a query in parentheses
+	Operators []string // between the operands: "union", "union all", "except" and so on
+	OrderBy   [][]Token
+	Limit     []Token // LIMIT, OFFSET and FETCH, with their keywords
+}
+
+// CTE is a query of a WITH clause.
+type CTE struct {
+	Name    string
+	Columns []string
+	Query   *Query
+}
+
+// Select is one query block.
+type Select struct {
+	Distinct   bool
+	DistinctOn [][]Token
+	Outputs    []Output
+	From       []*From
+	Where      []Token
+	GroupBy    [][]Token
+	WithRollup bool
+	Having     []Token
+	Windows    []Token // the WINDOW clause without its keyword
+}
+
+// Output is an entry of a select list.
+type Output struct {
+	Expr  []Token
+	Alias string
+	// Guessed is set if the alias has no AS. Without a grammar of expressions, it may be the operand of an unknown keyword instead.
+	Guessed bool
+}
+
+// parser reads the tokens of one level of parentheses. After the first error it has no more tokens, so that all loops end.
+type parser struct {
+	Syntax
+
+	rest []Token
+	err  error
+}
+
+// Parse parses the tokens of a query.
+func Parse(tokens []Token, syntax Syntax) (*Query, error) {
+	p := &parser{Syntax: syntax, rest: tokens}
+	q := p.query()
+	for p.take(";") {
+	}
+	p.end()
+	return q, p.err
+}
+
+// IsQuery reports whether the tokens of a group are a query, and not an expression or a join.
+func IsQuery(tokens []Token) bool {
+	switch {
+	case len(tokens) == 0:
+		return false
+	case tokens[0].Parens():
+		return (len(tokens) == 1 || tokens[1].Is("union", "intersect", "except", "order", "limit", "offset", "fetch")) && IsQuery(tokens[0].Inner)
+	}
+	return tokens[0].Is("select", "with", "values", "table")
+}
+
+func (p *parser) peek(n int) *Token {
+	if n < len(p.rest) {
+		return &p.rest[n]
+	}
+	return &Token{}
+}
+
+func (p *parser) next() *Token {
+	t := p.peek(0)
+	p.rest = p.rest[min(1, len(p.rest)):]
+	return t
+}
+
+// take consumes a sequence of keywords if all of them follow.
+func (p *parser) take(words ...string) bool {
+	for i, word := range words {
+		if !p.peek(i).Is(word) {
+			return false
+		}
+	}
+	p.rest = p.rest[len(words):]
+	return true
+}
+
+func (p *parser) fail(err error) {
+	if p.err == nil && err != nil {
+		p.err, p.rest = err, nil
+	}
+}
+
+func (p *parser) unsupported() {
+	if len(p.rest) == 0 {
+		p.fail(errors.New("unexpected end of a clause"))
+		return
+	}
+	p.fail(fmt.Errorf("unsupported syntax at %.40q", p.rest[0].Text))
+}
+
+func (p *parser) end() {
+	if len(p.rest) > 0 {
+		p.unsupported()
+	}
+}
+
+// parens consumes a group in parentheses, and returns its tokens.
+func (p *parser) parens() []Token {
+	if !p.peek(0).Parens() {
+		p.unsupported()
+	}
+	return p.next().Inner
+}
+
+func (p *parser) subquery() *Query {
+	q, err := Parse(p.parens(), p.Syntax)
+	p.fail(err)
+	return q
+}
+
+func (p *parser) identifier() string {
+	if len(p.peek(0).Path) != 1 {
+		p.unsupported()
+		return ""
+	}
+	return p.next().Path[0]
+}
+
+// names returns the first name of each entry of a list in parentheses. A type may follow it.
+func (p *parser) names() (names []string) {
+	for _, entry := range Split(p.parens()) {
+		if len(entry) == 0 || len(entry[0].Path) != 1 {
+			p.fail(errors.New("unsupported list of columns"))
+			return nil
+		}
+		names = append(names, entry[0].Path[0])
+	}
+	return names
+}
+
+func (p *parser) query() *Query {
+	q := &Query{}
+	if p.take("with") {
+		q.Recursive = p.take("recursive")
+		for more := true; more; more = p.take(",") {
+			q.With = append(q.With, p.cte())
+		}
+	}
+	parenthesized := p.peek(0).Parens()
+	q.Operands = []*Query{p.operand()}
+	for p.peek(0).Is("union", "intersect", "except") {
+		operator := p.next().Word
+		if p.take("all") {
+			operator += " all"
+		}
+		p.take("distinct")
+		q.Operators, q.Operands = append(q.Operators, operator), append(q.Operands, p.operand())
+	}
+	if first := q.Operands[0]; len(q.Operands) == 1 && !parenthesized && first.Select != nil {
+		q.Select, q.Operands = first.Select, nil
+	}
+	if p.take("order", "by") {
+		q.OrderBy = Split(p.clause())
+	}
+	for p.peek(0).Is("limit", "offset", "fetch") {
+		q.Limit = append(q.Limit, *p.next())
+		q.Limit = append(q.Limit, p.clause()...)
+	}
+	return q
+}
+
+func (p *parser) cte() CTE {
+	c := CTE{Name: p.identifier()}
+	if p.peek(0).Parens() {
+		c.Columns = p.names()
+	}
+	if !p.take("as", "materialized") && !p.take("as", "not", "materialized") && !p.take("as") {
+		p.unsupported()
+	}
+	c.Query = p.subquery()
+	return c
+}
+
+func (p *parser) operand() *Query {
+	switch {
+	case p.take("select"):
+		return &Query{Select: p.block()}
+	case p.take("values"):
+		return p.values()
+	case p.peek(0).Parens():
+		return p.subquery()
+	}
+	p.unsupported()
+	return &Query{}
+}
+
+// values returns a VALUES list as the UNION ALL of its rows.
+func (p *parser) values() *Query {
+	q := &Query{}
+	for more := true; more; more = p.take(",") {
+		prefix, first := "column", 1
+		if p.take("row") {
+			prefix, first = "column_", 0
+		}
+		row := &Select{}
+		for i, value := range Split(p.parens()) {
+			row.Outputs = append(row.Outputs, Output{Expr: value, Alias: prefix + strconv.Itoa(first+i)})
+		}
+		q.Operands, q.Operators = append(q.Operands, &Query{Select: row}), append(q.Operators, "union all")
+	}
+	q.Operators = q.Operators[1:]
+	return q
+}
+
+func (p *parser) block() *Select {
+	s := &Select{}
+	if p.take("distinct", "on") {
+		s.DistinctOn = Split(p.parens())
+	}
+	for p.peek(0).Is("all", "distinct") || p.MySQL && p.peek(0).Is("distinctrow", "high_priority", "straight_join", "sql_small_result",
+		"sql_big_result", "sql_buffer_result", "sql_cache", "sql_no_cache", "sql_calc_found_rows") {
+		s.Distinct = p.next().Is("distinct", "distinctrow") || s.Distinct
+	}
+	for _, entry := range Split(p.clause()) {
+		s.Outputs = append(s.Outputs, p.output(entry))
+	}
+	if p.take("from") {
+		s.From = p.fromList(p.clause())
+	}
+	if p.take("where") {
+		s.Where = p.clause()
+	}
+	if p.take("group", "by") {
+		s.GroupBy, s.WithRollup = Split(p.clause()), p.take("with", "rollup")
+	}
+	if p.take("having") {
+		s.Having = p.clause()
+	}
+	if p.take("window") {
+		s.Windows = p.clause()
+	}
+	return s
+}
+
+// clause consumes the tokens up to the keyword of the next clause.
+func (p *parser) clause() []Token {
+	n := 0
+	for n < len(p.rest) && !p.beginsClause(n) {
+		n++
+	}
+	tokens := p.rest[:n]
+	p.rest = p.rest[n:]
+	return tokens
+}
+
+func (p *parser) beginsClause(n int) bool {
+	if n > 0 && p.rest[n-1].Is("as", ".") {
+		return false
+	}
+	switch next := p.peek(n + 1); p.rest[n].Word {
+	case "from":
+		return n < 2 || !p.rest[n-1].Is("distinct") || !p.rest[n-2].Is("is", "not")
+	case "where", "having", "limit", "union", "intersect", "except", "into", ";":
+		return true
+	case "group", "order":
+		return next.Is("by")
+	case "with":
+		return next.Is("rollup", "cube")
+	case "window":
+		return p.peek(n + 2).Is("as")
+	case "offset":
+		return !p.MySQL || next.Kind == Number
+	case "fetch":
+		return next.Is("first", "next")
+	case "for":
+		return next.Is("update", "share", "no", "key")
+	case "lock", "qualify", "procedure":
+		return p.MySQL
+	}
+	return false
+}
+
+// output separates the alias from an entry of a select list.
+func (p *parser) output(entry []Token) Output {
+	n := len(entry)
+	if n < 2 {
+		return Output{Expr: entry}
+	}
+	last, before := &entry[n-1], &entry[n-2]
+	switch {
+	case before.Is("as") && len(last.Path) == 1:
+		return Output{Expr: entry[:n-2], Alias: last.Path[0]}
+	case before.Is("as") && last.Kind == String:
+		return Output{Expr: entry[:n-2], Alias: last.Text[1 : len(last.Text)-1]}
+	case len(last.Path) != 1, before.Kind == Operator,
+		last.Is("end", "null", "true", "false", "unknown", "isnull", "notnull", "precision", "varying", "zone", "array", "document", "normalized"),
+		before.Is("and", "or", "xor", "not", "is", "like", "ilike", "rlike", "regexp", "escape", "to", "from", "div", "mod", "collate", "over",
+			"binary", "zone", "at"),
+		before.Parens() && n > 2 && entry[n-3].Is("operator"),
+		slices.ContainsFunc(entry, func(t Token) bool { return t.Is("interval") }) &&
+			last.Is("year", "quarter", "month", "week", "day", "hour", "minute", "second", "microsecond"):
+		return Output{Expr: entry}
+	}
+	return Output{Expr: entry[:n-1], Alias: last.Path[0], Guessed: true}
+}

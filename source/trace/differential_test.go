@@ -1,0 +1,111 @@
+package trace_test
+
+import (
+	"flag"
+	"maps"
+	"math/rand/v2"
+	"strings"
+	"testing"
+
+	"github.com/kafkasync/kafkasync/source"
+)
+
+var (
+	seed    = flag.Uint64("seed", 1, "of the generated queries and changes")
+	queries = flag.Int("queries", 40, "how many queries are generated")
+	batches = flag.Int("batches", 30, "how many batches of changes each query sees")
+)
+
+// follower is a store: it keeps the documents of a query with nothing but the query's trace.
+type follower struct {
+	sql     string
+	trace   *source.Trace
+	index   map[string]string
+	current map[string]string // what the query returns
+	pending [][]change        // whose lookups have not run yet
+}
+
+// tally counts the batches that lookups alone had to cover.
+type tally struct{ changed, loaded int }
+
+// follow handles a batch of changes. If late is set, its lookups wait for the next batch. Then the newer ones run first, and the older
+// ones see later rows than their changes.
+func (f *follower) follow(t *testing.T, w *world, changes []change, late bool, counts *tally) {
+	before := f.current
+	f.current = w.documents(t, f.sql)
+	if w.needsPass(f.trace, changes) {
+		f.index, f.pending = maps.Clone(f.current), nil
+		return
+	}
+	counts.changed += len(differing(before, f.current))
+	if late && len(f.pending) == 0 {
+		f.pending = append(f.pending, changes)
+		return
+	}
+	load := func(changes []change) {
+		for _, key := range w.affected(t, f.trace, changes) {
+			f.index[key] = f.current[key]
+			counts.loaded++
+		}
+	}
+	load(changes)
+	if late {
+		return
+	}
+	for _, earlier := range f.pending {
+		load(earlier)
+	}
+	if f.pending = nil; len(differing(f.index, f.current)) > 0 {
+		t.Errorf("documents %v are stale\n%s\nrows: %v%s", differing(f.index, f.current), f.sql, w.state, describe(f.trace))
+		f.index = maps.Clone(f.current)
+	}
+}
+
+func TestGeneratedQueriesMissNoDocument(t *testing.T) {
+	onAll(t, func(t *testing.T, db *database) {
+		w, g := newWorld(t, db), &generator{Rand: rand.New(rand.NewPCG(*seed, 0)), kind: db.kind}
+		start := state{}
+		for range 2 * idRange {
+			for _, table := range worldTables {
+				g.mutate(start, table)
+			}
+		}
+		w.move(t, start)
+		var followers []*follower
+		for n := 0; len(followers) < *queries; n++ {
+			sql := g.query()
+			if _, err := db.query(sql); err == nil { // MariaDB refuses a few, such as GROUP BY x, x beside an alias x
+				followers = append(followers, &follower{sql: sql})
+			} else if n > 2**queries {
+				t.Fatalf("%s: %v", sql, err)
+			}
+		}
+		traced := 0
+		for _, f := range followers {
+			f.trace, f.current = db.trace(t, "r", f.sql), w.documents(t, f.sql)
+			if f.index = maps.Clone(f.current); untraced(f.trace) == "" {
+				traced++
+			}
+			if text := describe(f.trace); len(f.trace.Volatile) > 0 || strings.Contains(text, source.ErrLookupFailed.Error()) {
+				t.Errorf("the analysis has failed for\n%s%s", f.sql, text)
+			}
+		}
+		var counts tally
+		for n := range *batches {
+			next := maps.Clone(w.state)
+			tables := []string{g.pick(worldTables...), g.pick(worldTables...)}
+			for range 1 + g.IntN(5) {
+				g.mutate(next, g.pick(tables...))
+			}
+			changes, late := w.move(t, next), g.chance(30) && n < *batches-1
+			for _, f := range followers {
+				f.follow(t, w, changes, late, &counts)
+			}
+		}
+		t.Logf("%d of %d queries are fully traced; %d documents were loaded for %d changed ones", traced, len(followers), counts.loaded, counts.changed)
+		// Without these limits, an analysis would pass that gives up, or that returns all keys.
+		if traced*100 < len(followers)*50 || counts.changed < len(followers)**batches/8 || counts.loaded > 4*counts.changed {
+			t.Error("want at least half of the queries traced, a changed document for every eighth batch, and at most four loads for each")
+		}
+	})
+}

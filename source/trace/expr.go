@@ -1,0 +1,321 @@
+package trace
+
+import (
+	"slices"
+
+	"github.com/kafkasync/kafkasync/source/sqltree"
+)
+
+// expr is a sequence of tokens in which the columns and subqueries are resolved. It is never modified.
+type expr []node
+
+// node is a token of an expr.
+type node struct {
+	sqltree.Token
+
+	inner expr  // of a group
+	ref   ref   // of a column
+	sub   *item // of a subquery
+
+	opaque    bool // a copy in a lookup might have another value: the clock, a whole row, a name that could not be resolved with certainty
+	aggregate bool // the name of an aggregate or a window function, or OVER
+	expands   bool // the name of a set-returning function
+}
+
+func keyword(word string) node {
+	return node{Token: sqltree.Token{Kind: sqltree.Operator, Text: word, Word: word, Space: true}}
+}
+
+func column(r ref) expr { return expr{{Token: sqltree.Token{Kind: sqltree.Name, Space: true}, ref: r}} }
+
+func parens(e expr) node {
+	return node{Token: sqltree.Token{Kind: sqltree.Group, Text: "(", Space: true}, inner: e}
+}
+
+// operand returns an expression as one node.
+func operand(e expr) node {
+	if len(e) == 1 && e[0].ref.item != nil {
+		return e[0]
+	}
+	return parens(e)
+}
+
+func equal(a, b expr) expr { return expr{operand(a), keyword("="), operand(b)} }
+
+func isNull(e expr) expr { return expr{operand(e), keyword("is"), keyword("null")} }
+
+// joined returns expressions with a keyword or a comma between them.
+func joined(parts []expr, separator string) (e expr) {
+	for i, part := range parts {
+		if i > 0 {
+			e = append(e, keyword(separator))
+		}
+		e = append(e, part...)
+	}
+	return e
+}
+
+// has reports whether a node meets a condition, also within parentheses, but not within subqueries.
+func (e expr) has(is func(*node) bool) bool {
+	for i := range e {
+		if is(&e[i]) || e[i].inner.has(is) {
+			return true
+		}
+	}
+	return false
+}
+
+func (e expr) each(do func(*node)) { e.has(func(n *node) bool { do(n); return false }) }
+
+func (e expr) hasSubquery() bool { return e.has(func(n *node) bool { return n.sub != nil }) }
+
+// opaque reports whether an expression, with its subqueries, must not be copied.
+func (e expr) opaque() bool {
+	return e.has(func(n *node) bool {
+		return n.opaque || n.sub != nil && slices.ContainsFunc(n.sub.query.exprs(), expr.opaque)
+	})
+}
+
+// scalar reports whether an expression can be evaluated for one row in a lookup.
+func (e expr) scalar() bool {
+	return !e.opaque() && !e.has(func(n *node) bool { return n.aggregate || n.expands })
+}
+
+// plain reports whether an output can replace a reference to it.
+func (e expr) plain() bool { return !e.hasSubquery() && e.scalar() }
+
+// refs returns the columns that an expression names, without those that its subqueries define.
+func (e expr) refs() (all []ref) {
+	e.each(func(n *node) {
+		if n.ref.item != nil {
+			all = append(all, n.ref)
+		} else if n.sub != nil {
+			all = append(all, n.sub.query.freeRefs()...)
+		}
+	})
+	return all
+}
+
+// namesAny reports whether an expression names an item that meets a condition.
+func (e expr) namesAny(is func(*item) bool) bool {
+	return slices.ContainsFunc(e.refs(), func(r ref) bool { return is(r.item) })
+}
+
+func (e expr) names(it *item) bool { return e.namesAny(func(other *item) bool { return other == it }) }
+
+func (e expr) markRead() {
+	for _, r := range e.refs() {
+		r.markRead()
+	}
+}
+
+// same reports whether two expressions are written alike.
+func (e expr) same(other expr) bool {
+	return slices.EqualFunc(e.unwrap(), other.unwrap(), func(a, b node) bool {
+		if a.ref.item != nil || b.ref.item != nil {
+			return a.ref == b.ref
+		}
+		return a.sub == b.sub && (a.Text == b.Text || a.Is(b.Word)) && a.inner.same(b.inner)
+	})
+}
+
+// unwrap removes the parentheses around an expression, but not those of a row.
+func (e expr) unwrap() expr {
+	for len(e) == 1 && e[0].Parens() && e[0].sub == nil && len(e[0].inner.split(",")) == 1 {
+		e = e[0].inner
+	}
+	return e
+}
+
+// row returns the fields of a row constructor; the expression itself if it is none.
+func (e expr) row() []expr {
+	if e = e.unwrap(); len(e) == 2 && e[0].Is("row") {
+		e = e[1:]
+	}
+	if len(e) == 1 && e[0].Parens() && e[0].sub == nil {
+		return e[0].inner.split(",")
+	}
+	return []expr{e}
+}
+
+// bare returns the column that an expression is. Postgres prints a varchar in a view with a cast to text, which changes nothing.
+func (e expr) bare() (ref, bool) {
+	e = e.unwrap()
+	if len(e) == 3 && e[1].Is("::") && e[2].Is("text") {
+		if c := e[:1].describe(); c != nil && c.Family == FamilyText {
+			return e[:1].bare()
+		}
+	}
+	if len(e) == 1 && e[0].ref.item != nil && !e[0].opaque {
+		return e[0].ref, true
+	}
+	return ref{}, false
+}
+
+// FamilyText is the Family of the text and varchar columns of Postgres that have a deterministic collation.
+const FamilyText = "text"
+
+func (e expr) describe() *Column {
+	if r, ok := e.bare(); ok {
+		return r.describe()
+	}
+	return nil
+}
+
+func (e expr) notNull() bool {
+	c := e.describe()
+	return c != nil && c.NotNull
+}
+
+// split cuts an expression at a keyword that is outside of CASE and does not belong to BETWEEN.
+func (e expr) split(word string) (parts []expr) {
+	from, cases, betweens := 0, 0, 0
+	for i := range e {
+		switch n := &e[i]; {
+		case n.Is("case"):
+			cases++
+		case n.Is("end") && cases > 0:
+			cases--
+		case cases > 0:
+		case n.Is("between"):
+			betweens++
+		case n.Is("and") && betweens > 0:
+			betweens--
+		case n.Is(word):
+			parts, from = append(parts, e[from:i]), i+1
+		}
+	}
+	return append(parts, e[from:])
+}
+
+// terms returns conditions that are all true if and only if a condition is.
+func (e expr) terms() (all []expr) {
+	if e = e.unwrap(); len(e) == 0 {
+		return nil
+	}
+	if len(e.split("or")) > 1 || len(e.split("xor")) > 1 {
+		return []expr{e}
+	}
+	if parts := e.split("and"); len(parts) > 1 {
+		for _, part := range parts {
+			all = append(all, part.terms()...)
+		}
+		return all
+	}
+	if left, right, ok := e.equality(); ok {
+		if as, bs := left.row(), right.row(); len(as) > 1 && len(as) == len(bs) {
+			for i := range as {
+				all = append(all, equal(as[i], bs[i]))
+			}
+			return all
+		}
+	}
+	return []expr{e}
+}
+
+// simple reports whether an expression has only operators that bind more tightly than a comparison.
+func (e expr) simple() bool {
+	for i := range e {
+		switch n := &e[i]; {
+		case n.Is("=", "<", ">", "<=", ">=", "<>", "!=", "<=>", ":=", "!", ",", "and", "or", "not", "is", "in", "xor", "like", "between", "all",
+			"exists", "case", "regexp", "rlike", "ilike", "of", "escape", "overlaps", "distinct", "operator", "interval"):
+			return false
+		case n.Kind != sqltree.Name, n.ref.item != nil:
+		case i+1 < len(e) && (e[i+1].Kind == sqltree.Group || e[i+1].Kind == sqltree.String): // a function, or the type of a literal
+		case i > 0 && e[i-1].Is("::"), n.Is("varying", "precision", "with", "without", "time", "zone", "true", "false"):
+		default:
+			return false
+		}
+	}
+	return len(e) > 0
+}
+
+// equality returns the sides of a = b. The right one may be ANY (...). Such a term is not true if a side is NULL.
+func (e expr) equality() (left, right expr, ok bool) {
+	sides := e.unwrap().split("=")
+	if len(sides) != 2 || !sides[0].simple() || !sides[1].simple() {
+		return nil, nil, false
+	}
+	return sides[0], sides[1], true
+}
+
+// sides calls do with the sides of an equality, in both orders.
+func (e expr) sides(do func(side, other expr)) {
+	if left, right, ok := e.equality(); ok {
+		do(left, right)
+		do(right, left)
+	}
+}
+
+// quantified returns the argument of ANY (...).
+func (e expr) quantified() (*node, bool) {
+	if len(e) == 2 && e[0].Is("any", "some") {
+		return &e[1], true
+	}
+	return nil, false
+}
+
+// tested returns the operand e of `e [NOT] IN (subquery)` or `e = ANY (subquery)`, whose subquery is the node at an index. whole is set if
+// the test is the whole expression, and not negated.
+func (e expr) tested(at int) (left expr, whole bool) {
+	end, negated := at-1, false
+	switch {
+	case at > 2 && e[at-1].Is("in") && e[at-2].Is("not"), at > 2 && e[at-1].Is("all") && e[at-2].Is("<>", "!="):
+		end, negated = at-2, true
+	case at > 2 && e[at-1].Is("any", "some") && e[at-2].Is("="):
+		end = at - 2
+	case at < 2 || !e[at-1].Is("in"):
+		return nil, false
+	}
+	from := end
+	for from > 0 && !e[from-1].Is(",", "and", "or", "not", "when", "then", "else") {
+		from--
+	}
+	if left = e[from:end]; !left.simple() || !left.plain() || len(left.row()) != len(e[at].sub.query.names) {
+		return nil, false
+	}
+	return left, !negated && from == 0 && at == len(e)-1
+}
+
+// semiJoin returns the subquery of a term that is true only if the subquery has a row, and what the outputs of that row then equal.
+func (e expr) semiJoin() (sub *item, equals []expr) {
+	e = e.unwrap()
+	last := len(e) - 1
+	if last == 1 && e[0].Is("exists") && e[1].sub != nil {
+		return e[1].sub, nil
+	}
+	if last > 0 && e[last].sub != nil {
+		if left, whole := e.tested(last); whole {
+			return e[last].sub, left.row()
+		}
+	}
+	e.sides(func(side, other expr) {
+		if side = side.unwrap(); len(side) == 1 && side[0].sub != nil && other.plain() && len(side[0].sub.query.names) == len(other.row()) {
+			if _, quantified := other.quantified(); !quantified {
+				sub, equals = side[0].sub, other.row()
+			}
+		}
+	})
+	return sub, equals
+}
+
+// substitute replaces the references to an item by outputs. It fails if an output is not plain, or if a subquery names the item.
+func (e expr) substitute(it *item, outputs []expr) (expr, bool) {
+	result := slices.Clone(e)
+	for i := range result {
+		ok := true
+		switch n := &result[i]; {
+		case n.ref.item == it:
+			output := outputs[n.ref.column]
+			*n, ok = operand(output), output.plain()
+		case n.sub != nil:
+			ok = !e[i : i+1].names(it)
+		default:
+			n.inner, ok = n.inner.substitute(it, outputs)
+		}
+		if !ok {
+			return nil, false
+		}
+	}
+	return result, true
+}

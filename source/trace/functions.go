@@ -1,0 +1,110 @@
+package trace
+
+import (
+	"slices"
+	"strings"
+
+	"github.com/kafkasync/kafkasync/source/sqltree"
+)
+
+// call marks the name of a function, or an operator, with what the catalog says about it.
+func (b *binder) call(n *node) {
+	f := b.function(&n.Token)
+	n.aggregate, n.expands = n.aggregate || f.Aggregate, f.SetReturning
+	if !f.Volatile {
+		return
+	}
+	n.opaque = true
+	what := n.Text + "()"
+	if n.Kind == sqltree.Operator {
+		what = "a function behind " + n.Text
+	}
+	if len(f.Bodies) > 0 {
+		what += ", which may read a table or the clock"
+	}
+	b.noteVolatile("it calls " + what)
+}
+
+// function describes a function. Its declared volatility is not trusted if its source can be read: IMMUTABLE functions do read tables.
+func (b *binder) function(name *sqltree.Token) Function {
+	if name.Is("and", "or", "not", "in", "exists", "any", "all", "over", "filter", "group", "when", "then", "else", "as", "by", "array", "row") {
+		return Function{}
+	}
+	f, known := b.functions[name.Text]
+	if known || b.failed() {
+		return f
+	}
+	f, b.err = b.askFunction(name)
+	b.functions[name.Text] = f // ends the recursion of a function that calls itself
+	for _, body := range f.Bodies {
+		b.definitions = append(b.definitions, body)
+		tokens, err := sqltree.Lex(body, b.Syntax)
+		f.Volatile = err != nil || b.impure(tokens, &sqltree.Token{}) || f.Volatile
+	}
+	b.functions[name.Text] = f
+	return f
+}
+
+// impure reports whether the body of a function may read anything but its arguments. It visits all functions that the body calls, since
+// their source is part of the fingerprint.
+func (b *binder) impure(tokens []sqltree.Token, called *sqltree.Token) bool {
+	found := false
+	for i := range tokens {
+		t, before, after := &tokens[i], neighbor(tokens, i-1), neighbor(tokens, i+1)
+		switch {
+		case t.Is("from"):
+			found = found || !before.Is("distinct") && !called.Is("extract", "substring", "trim", "overlay")
+		case t.Is("table", "execute", "call", "fetch", "show"), b.clock(t, after) != "":
+			found = true
+		case t.Kind == sqltree.Name && after.Parens():
+			found = b.function(t).Volatile || found
+		default:
+			found = b.impure(t.Inner, before) || found
+		}
+	}
+	return found
+}
+
+// changes reports whether a token has a value that changes by itself, and notes that.
+func (b *binder) changes(t, after *sqltree.Token) bool {
+	what := b.clock(t, after)
+	if what != "" {
+		b.noteVolatile("it uses " + what)
+	}
+	return what != ""
+}
+
+// clock names a token that stands for the present time, a random value or a variable; "" if it is none of these.
+func (b *binder) clock(t, after *sqltree.Token) string {
+	name := ""
+	if t.Kind == sqltree.Name && after.Parens() {
+		name = strings.ToLower(t.Path[len(t.Path)-1])
+	}
+	switch {
+	case t.Is("current_date", "current_time", "current_timestamp", "localtime", "localtimestamp"),
+		b.MySQL && t.Is("utc_date", "utc_time", "utc_timestamp"):
+		return strings.ToUpper(t.Text)
+	case b.MySQL && t.Is("@"):
+		return "a variable"
+	case !b.MySQL && t.Kind == sqltree.String && relativeTime(t.Text):
+		return t.Text
+	case name == "age" && len(sqltree.Split(after.Inner)) == 1, name == "unix_timestamp" && len(after.Inner) == 0,
+		slices.Contains([]string{
+			"now", "statement_timestamp", "transaction_timestamp", "curdate", "curtime", "sysdate", "rand", "uuid", "uuid_short", "sys_guid",
+			"random_bytes", "lastval", "load_file", "current_setting",
+		}, name):
+		return name + "()"
+	}
+	return ""
+}
+
+// relativeTime reports whether Postgres would read a string literal as a time that depends on the clock, such as 'today 12:00'.
+func relativeTime(literal string) bool {
+	return slices.Contains([]string{"now", "today", "tomorrow", "yesterday"}, strings.Trim(strings.ToLower(literal), "' 0123456789:"))
+}
+
+func (b *binder) noteVolatile(reason string) {
+	if !slices.Contains(b.volatile, reason) {
+		b.volatile = append(b.volatile, reason)
+	}
+}

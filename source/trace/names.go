@@ -1,0 +1,266 @@
+package trace
+
+import (
+	"fmt"
+	"slices"
+
+	"github.com/kafkasync/kafkasync/source/sqltree"
+)
+
+// scope holds the names that are visible at one place of a query. It is never modified, so that a block can be bound again.
+type scope struct {
+	parent *scope
+	namespace
+
+	ctes []*cte
+	// aliases are those of the select list. MySQL lets later clauses and subqueries name them, with a precedence that depends on the clause.
+	aliases []string
+}
+
+// namespace holds what a FROM clause, or a part of it, defines.
+type namespace struct {
+	tables []tableName
+	fields []field // for names without a qualifier; a column of USING is there once
+}
+
+// tableName is what a qualifier stands for.
+type tableName struct {
+	alias  string
+	fields []field
+	item   *item // nil for a join, and behind one that is wrapped
+	open   bool  // it may have columns that are not known
+}
+
+type field struct {
+	name   string
+	value  expr
+	hidden bool
+}
+
+func (n namespace) plus(other namespace) namespace {
+	return namespace{slices.Concat(n.tables, other.tables), slices.Concat(n.fields, other.fields)}
+}
+
+func (s *scope) with(n namespace) *scope { return &scope{parent: s, namespace: n} }
+
+func (b *binder) field(fields []field, name string) expr {
+	for _, f := range fields {
+		if b.sameColumn(f.name, name) {
+			return f.value
+		}
+	}
+	return nil
+}
+
+// table returns the innermost table with an alias.
+func (b *binder) table(s *scope, alias string) *tableName {
+	for ; s != nil; s = s.parent {
+		for i := range s.tables {
+			if b.sameAlias(s.tables[i].alias, alias) {
+				return &s.tables[i]
+			}
+		}
+	}
+	return nil
+}
+
+// qualified resolves table.column and schema.table.column.
+func (b *binder) qualified(s *scope, t *sqltree.Token) expr {
+	alias, name := t.Path[len(t.Path)-2], t.Path[len(t.Path)-1]
+	for ; s != nil; s = s.parent {
+		matches := slices.DeleteFunc(slices.Clone(s.tables), func(other tableName) bool { return !b.sameAlias(other.alias, alias) })
+		if len(matches) == 0 {
+			continue
+		}
+		switch table := &matches[0]; {
+		case len(matches) > 1: // tables of the same name in two schemas
+		case name == "":
+			return wholeRow(table)
+		case b.field(table.fields, name) != nil:
+			return b.field(table.fields, name)
+		case table.item != nil && table.item.call != nil:
+			return column(ref{item: table.item, name: name})
+		case b.MySQL && !table.open: // unlike Postgres, it goes on to an outer table with the same alias
+			continue
+		}
+		break
+	}
+	b.unsupported(fmt.Errorf("cannot resolve %.80s", t.Text))
+	return nil
+}
+
+// unqualified resolves a name to a column or a whole row; nil if it is neither, and so a keyword.
+func (b *binder) unqualified(from *scope, name string) expr {
+	var open []*tableName // that may have such a column, and would hide those of outer blocks
+	aliased := false
+	for s := from; s != nil; s = s.parent {
+		aliased = aliased || slices.ContainsFunc(s.aliases, func(alias string) bool { return b.sameColumn(alias, name) })
+		if value := b.field(s.fields, name); value != nil {
+			if aliased || len(open) > 0 {
+				return uncertain(value)
+			}
+			return value
+		}
+		for i := range s.tables {
+			if s.tables[i].open {
+				open = append(open, &s.tables[i])
+			}
+		}
+	}
+	if table := b.table(from, name); table != nil && !b.MySQL {
+		return wholeRow(table)
+	}
+	switch {
+	case len(open) == 1 && !aliased && open[0].item != nil && open[0].item.call != nil:
+		return column(ref{item: open[0].item, name: name})
+	case len(open) > 0 || aliased:
+		return uncertain(nil)
+	}
+	return nil
+}
+
+// uncertain returns an expression that counts as reading a value, and is never copied.
+func uncertain(value expr) expr {
+	n := parens(value)
+	n.opaque = true
+	return expr{n, keyword("?")} // the second node keeps unwrap from dropping the first
+}
+
+func wholeRow(table *tableName) expr {
+	if table.item != nil && table.item.call != nil {
+		return column(ref{item: table.item})
+	}
+	if table.item != nil {
+		table.item.readsAll = true
+	}
+	var values expr
+	for _, f := range table.fields {
+		values = append(values, f.value...)
+	}
+	return uncertain(values)
+}
+
+// expr resolves the names and subqueries of an expression, and marks its columns as read.
+func (b *binder) expr(s *scope, tokens []sqltree.Token) expr {
+	e := b.tokens(s, tokens, nil)
+	e.markRead()
+	return e
+}
+
+// tokens is expr without the marks. called is the token before the parentheses that hold the tokens.
+//
+// Without a grammar, a word can be mistaken in two ways, and both are safe. A keyword that is taken for a column makes a lookup that the
+// server refuses. A word that is taken for a keyword still counts as a read of a column of that name.
+func (b *binder) tokens(s *scope, tokens []sqltree.Token, called *sqltree.Token) expr {
+	e := make(expr, 0, len(tokens))
+	for i := range tokens {
+		t, before, after := &tokens[i], neighbor(tokens, i-1), neighbor(tokens, i+1)
+		n := node{Token: *t}
+		n.opaque, n.aggregate = b.changes(t, after), t.Is("over") && before.Parens()
+		switch {
+		case t.Is("select", "table") && !before.Is("as", "."):
+			b.unsupported(fmt.Errorf("unsupported syntax at %q", t.Text))
+		case t.Is("columns") && called != nil && called.Is("json_table") && b.MySQL:
+			return append(e, verbatim(tokens[i:])...)
+		case t.Parens() && sqltree.IsQuery(t.Inner):
+			n.sub = b.subquery(s, t.Inner, before.Is("exists"))
+		case t.Kind == sqltree.Group && before.Is("operator"):
+			n.inner = verbatim(t.Inner)
+		case t.Kind == sqltree.Group:
+			n.inner, n.opaque = b.tokens(s, t.Inner, before), t.IDs
+		case t.Kind == sqltree.Operator:
+			n = b.operator(n)
+		case t.Kind != sqltree.Name:
+		case t.Is("from") && called != nil && called.Is("extract"):
+		case after.Parens():
+			b.call(&n)
+		default:
+			keyword := before.Is("::", "as", "collate", "over", "using", ".", "@") || after.Is("=>") || after.Kind == sqltree.String && !b.MySQL ||
+				i == 0 && called != nil && called.Is("extract", "timestampdiff", "timestampadd") || endsOperand(e)
+			n = b.name(s, n, keyword, before)
+		}
+		e = append(e, n)
+	}
+	return e
+}
+
+func neighbor(tokens []sqltree.Token, i int) *sqltree.Token {
+	if i < 0 || i >= len(tokens) {
+		return &sqltree.Token{}
+	}
+	return &tokens[i]
+}
+
+func verbatim(tokens []sqltree.Token) (e expr) {
+	for _, t := range tokens {
+		e = append(e, node{Token: t, inner: verbatim(t.Inner)})
+	}
+	return e
+}
+
+// endsOperand reports whether a word that follows an expression cannot be a column.
+func endsOperand(e expr) bool {
+	if len(e) == 0 {
+		return false
+	}
+	switch last := &e[len(e)-1]; last.Kind {
+	case sqltree.Group:
+		return len(e) < 2 || !e[len(e)-2].Is("operator")
+	case sqltree.Name:
+		return last.ref.item != nil || last.Is("null", "true", "false", "end", "at", "with", "without") || len(e) > 1 && e[len(e)-2].Is("::") ||
+			last.Is("time") && len(e) > 1 && e[len(e)-2].Is("at", "with", "without")
+	default:
+		return last.Kind != sqltree.Operator
+	}
+}
+
+// name resolves a name that is no function. keyword is set if no column can stand at its place.
+func (b *binder) name(s *scope, n node, keyword bool, before *sqltree.Token) node {
+	var value expr
+	switch {
+	case before.Is("::", "as", "collate", "."):
+	case len(n.Path) > 1:
+		if !keyword || b.table(s, n.Path[len(n.Path)-2]) != nil { // else the type of a literal
+			value = b.qualified(s, &n.Token)
+		}
+	case n.opaque || n.Is("and", "or", "not", "null", "true", "false", "is", "in", "like", "case", "when", "then", "else", "distinct", "from",
+		"order", "asc", "desc", "where", "as", "all", "using", "collate", "limit", "group"):
+	case keyword:
+		for ; s != nil; s = s.parent {
+			b.field(s.fields, n.Path[0]).markRead()
+		}
+	default:
+		value = b.unqualified(s, n.Path[0])
+	}
+	if value == nil {
+		return n
+	}
+	return operand(value)
+}
+
+// operator gives the logical operators of MySQL their standard names, and marks what may be a function of the user.
+func (b *binder) operator(n node) node {
+	switch {
+	case b.MySQL && n.Is("&&"):
+		n.Word = "and"
+	case b.MySQL && n.Is("||") && !b.PipesAsConcat:
+		n.Word = "or"
+	case !b.MySQL && !n.Is(",", ".", ":"):
+		b.call(&n)
+	}
+	return n
+}
+
+// subquery binds a query within an expression.
+func (b *binder) subquery(s *scope, tokens []sqltree.Token, exists bool) *item {
+	parsed, err := sqltree.Parse(tokens, b.Syntax)
+	if err != nil {
+		b.unsupported(err)
+		parsed = &sqltree.Query{Select: &sqltree.Select{}}
+	}
+	it := b.newItem("")
+	if it.query = b.query(s, parsed); !exists {
+		it.query.markAllRead()
+	}
+	return it
+}

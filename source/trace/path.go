@@ -1,0 +1,267 @@
+package trace
+
+import (
+	"slices"
+)
+
+const (
+	// maxPaths bounds the SELECTs of one lookup.
+	maxPaths = 16
+	// maxInlined bounds the operands of a set operation that becomes one path for each.
+	maxInlined = 4
+)
+
+// path is a join that leads from the changed rows of one occurrence to the key. It may return more keys than are affected, never fewer.
+type path struct {
+	*pathFinder
+
+	items   []*item // in the order in which they were reached
+	pending []*item
+	outer   map[*item]bool // joined with their whole ON
+	where   []expr
+
+	inlined  map[*item][]expr // derived tables that their own items replace, with the values of their outputs
+	borrowed map[*item]bool   // these items
+	optional []expr           // their conditions, which join the path once they name one of its items
+	used     map[ref]bool
+
+	choices, options []int // which operand was taken of each inlined set operation, and of how many
+	retry            bool  // the pathFinder has learned something that makes this path invalid
+}
+
+// pathFinder makes the paths of one occurrence.
+type pathFinder struct {
+	changed   *item
+	available func(term expr, column int) bool // reports whether a term can use a column of the changed rows
+	banned    map[*item]bool                   // cannot be copied; terms that name them are dropped
+	verbatim  map[*item]bool                   // must not be inlined
+}
+
+// findPaths returns joins that together find all affected keys; nil if one of them does not reach the key.
+func findPaths(changed, key *item, available func(expr, int) bool) []*path {
+	f := &pathFinder{changed: changed, available: available, banned: map[*item]bool{}, verbatim: map[*item]bool{}}
+	for _, it := range changed.view.hidden {
+		f.banned[it] = true
+	}
+	var all []*path
+	for choices := []int{}; choices != nil; {
+		p := f.build(choices)
+		if p.retry { // each retry adds an item to banned or verbatim, so they end
+			all, choices = nil, []int{}
+			continue
+		}
+		if all = append(all, p); !slices.Contains(p.items, key) || len(all) > maxPaths {
+			return nil
+		}
+		choices = p.nextChoices()
+	}
+	return all
+}
+
+// nextChoices counts through all combinations of operands. It returns nil after the last.
+func (p *path) nextChoices() []int {
+	for i, options := range slices.Backward(p.options) {
+		if p.choices[i]+1 < options {
+			return append(slices.Clone(p.choices[:i]), p.choices[i]+1)
+		}
+	}
+	return nil
+}
+
+func (f *pathFinder) newPath() *path {
+	return &path{
+		pathFinder: f, items: []*item{f.changed},
+		outer: map[*item]bool{}, inlined: map[*item][]expr{}, borrowed: map[*item]bool{}, used: map[ref]bool{},
+	}
+}
+
+func (f *pathFinder) build(choices []int) *path {
+	p := f.newPath()
+	p.choices = choices
+	p.addAll(f.changed.guards)
+	for !p.retry {
+		if i := slices.IndexFunc(p.optional, func(e expr) bool { return e.namesAny(p.has) }); i >= 0 {
+			term := p.optional[i]
+			p.optional = slices.Delete(p.optional, i, i+1)
+			p.add(term)
+			continue
+		}
+		if len(p.pending) == 0 {
+			break
+		}
+		// The latest read comes first, so that all terms that name an item are known when it is joined.
+		it := slices.MaxFunc(p.pending, func(a, b *item) int { return a.seq - b.seq })
+		p.pending = slices.DeleteFunc(p.pending, func(other *item) bool { return other == it })
+		p.join(it)
+	}
+	return p
+}
+
+func (p *path) has(it *item) bool { return slices.Contains(p.items, it) }
+
+func (p *path) addAll(terms []expr) {
+	for _, term := range terms {
+		p.add(term)
+	}
+}
+
+// add adds a term to WHERE, unless it has to be dropped.
+func (p *path) add(term expr) {
+	sub, equals := term.semiJoin()
+	if sub != nil && p.inlineSubquery(sub, equals) {
+		return
+	}
+	if term.scalar() && (sub != nil || !term.hasSubquery()) && p.allows(term) && !slices.ContainsFunc(p.where, term.same) {
+		p.where = append(p.where, term)
+		p.use(term)
+	}
+}
+
+// allows reports whether the path can have all columns of an expression.
+func (p *path) allows(e expr) bool {
+	return !slices.ContainsFunc(e.refs(), func(r ref) bool { return p.banned[r.item] || r.item == p.changed && !p.available(e, r.column) })
+}
+
+// use adds the items that an expression names.
+func (p *path) use(e expr) {
+	for _, r := range e.refs() {
+		p.used[r] = true
+		outputs, inlined := p.inlined[r.item]
+		switch {
+		case inlined && (outputs[r.column] == nil || !p.allows(outputs[r.column])):
+			p.verbatim[r.item], p.retry = true, true
+		case inlined:
+			p.use(outputs[r.column])
+		case !p.has(r.item):
+			p.items, p.pending = append(p.items, r.item), append(p.pending, r.item)
+		}
+	}
+}
+
+// resolve returns the column that an expression is, behind all inlined tables.
+func (p *path) resolve(e expr) (ref, bool) {
+	r, ok := e.bare()
+	if outputs, inlined := p.inlined[r.item]; inlined {
+		return p.resolve(outputs[r.column])
+	}
+	return r, ok
+}
+
+// join decides how an item is joined. An outer join stays one, with its whole ON, unless WHERE rejects its row of NULLs.
+func (p *path) join(it *item) {
+	outer, conditions := it.staysOuter() && !slices.Contains(p.changed.view.matching, it), it.guards
+	if p.borrowed[it] {
+		outer, conditions = it.outer, it.on
+	}
+	for _, term := range p.where {
+		term.sides(func(side, _ expr) {
+			r, _ := p.resolve(side)
+			outer = outer && r.item != it
+		})
+	}
+	copied := it.body()
+	if outer {
+		p.outer[it], copied = true, slices.Concat(copied, joined(it.on, "and"))
+	} else if p.addAll(conditions); p.inlineDerived(it) {
+		return
+	}
+	if recursion := it.relation == nil && it.body() == nil; recursion || copied.opaque() || !p.allows(copied) {
+		p.banned[it], p.retry = true, true
+		return
+	}
+	p.use(copied)
+}
+
+// inlineDerived replaces a derived table by its items, without its grouping, windows and LIMIT. That only adds rows, and lets the server
+// use the indexes of the tables.
+func (p *path) inlineDerived(it *item) bool {
+	if it.query == nil || p.verbatim[it] {
+		return false
+	}
+	var used []int
+	for i := range it.query.names {
+		if p.used[ref{item: it, column: i}] {
+			used = append(used, i)
+		}
+	}
+	outputs := p.inline(it.query, used, false)
+	if outputs == nil {
+		return false
+	}
+	p.inlined[it] = outputs
+	for _, i := range used {
+		p.use(column(ref{item: it, column: i}))
+	}
+	return true
+}
+
+// inlineSubquery writes EXISTS, IN or `= (subquery)` as a join.
+func (p *path) inlineSubquery(sub *item, equals []expr) bool {
+	if _, done := p.inlined[sub]; done {
+		return false
+	}
+	used := make([]int, len(equals))
+	for i := range used {
+		used[i] = i
+	}
+	outputs := p.inline(sub.query, used, len(equals) > 0)
+	if outputs == nil {
+		return false
+	}
+	p.inlined[sub] = outputs
+	for i, value := range equals {
+		p.optional = append(p.optional, equal(value, outputs[i]))
+	}
+	return true
+}
+
+// inline adds the conditions of one operand of a query, and returns its outputs; nil if the query has to be copied as it is.
+func (p *path) inline(q *query, used []int, rejectsNull bool) []expr {
+	blocks := q.blocks()
+	if q.recursion != nil || len(blocks) > maxInlined ||
+		len(blocks) > 1 && slices.ContainsFunc(used, func(i int) bool { return q.describe(i) == nil }) ||
+		slices.ContainsFunc(blocks, func(b *block) bool { return b.witness(used, rejectsNull) == nil }) {
+		return nil
+	}
+	if len(p.choices) == len(p.options) {
+		p.choices = append(p.choices, 0)
+	}
+	b := blocks[p.choices[len(p.options)]]
+	p.options = append(p.options, len(blocks))
+	for _, it := range b.items {
+		p.borrowed[it] = true
+	}
+	p.optional = append(p.optional, b.where...)
+	return b.witness(used, rejectsNull)
+}
+
+// witness returns expressions over one input row that have the values of the used outputs of a result row; nil if there may be no such row.
+func (b *block) witness(used []int, rejectsNull bool) []expr {
+	if b.full || b.rollup {
+		return nil
+	}
+	outputs := make([]expr, len(b.outputs))
+	extremes := 0
+	for _, i := range used {
+		switch e := b.outputs[i].unwrap(); {
+		case e.plain():
+			outputs[i] = e
+		case len(e) == 2 && e[0].Is("min", "max") && e[1].inner.describe() != nil:
+			outputs[i], extremes = e[1].inner, extremes+1
+		default:
+			return nil
+		}
+	}
+	switch {
+	case b.synthetic && (!rejectsNull || extremes != 1 || len(used) != 1), extremes > 1:
+		return nil
+	case extremes == 1: // the row with the extreme has the other outputs only if all rows of its group have
+		for _, i := range used {
+			c := b.outputs[i].describe()
+			if b.outputs[i].plain() && (c == nil || !c.Exact || len(b.partitions) != 1 || !slices.ContainsFunc(b.partitions[0], b.outputs[i].same)) {
+				return nil
+			}
+		}
+	}
+	return outputs
+}

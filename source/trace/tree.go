@@ -1,0 +1,91 @@
+package trace
+
+import "slices"
+
+// walk turns the lookup of an occurrence into a recursive one. It starts with the changed row's value of the column from, and adds that of
+// each row whose column to holds a value found so far. The guard of the occurrence applies to all of these values.
+type walk struct {
+	of       *item // the occurrence whose columns the query reads
+	from, to int
+}
+
+// step is the recursive operand of a CTE that follows the edges of one table: `table.joined = previous.output`, where the step returns
+// table.passed as that output.
+type step struct {
+	table          *item
+	output         int
+	joined, passed int
+}
+
+// tree places the reads of a recursive CTE. If the CTE does not have the form of a step, it places nothing, and so its tables are untraced.
+func (p *planner) tree(q *query, self *item, guards []expr, v view) {
+	s, ok := findStep(q)
+	if !ok {
+		return
+	}
+	anchor, recursive := q.operands[0].block, q.operands[1].block
+	// A guard on an output that each step copies holds for the anchor.
+	carried := slices.DeleteFunc(slices.Clone(guards), func(g expr) bool {
+		return g.namesColumn(self, func(at int) bool { return !recursive.outputs[at].same(column(ref{item: q.recursion, column: at})) })
+	})
+	linked := func(e expr) bool { return e.namesAny(isLinked) }
+	start := anchor.outputs[s.output]
+	if slices.ContainsFunc(carried, linked) || slices.ContainsFunc(anchor.where, linked) {
+		// The reads go from the anchor along the edges, so the lookup goes back to the anchor.
+		if start.plain() && !anchor.synthetic {
+			p.block(anchor, self, carried, v)
+			s.table.walk = &walk{of: s.table, from: s.joined, to: s.passed}
+			p.mark(s.table, []expr{equal(column(ref{item: s.table, column: s.joined}), start)}, v)
+		}
+		return
+	}
+	// The guards select the last row of a chain. The reads go from there back to the anchor, so the lookup follows the edges.
+	r, bare := start.bare()
+	if !bare || !simpleBlock(anchor, 1) || r.item != anchor.items[0] || !sameTable(r.item, s.table) || r.column != s.passed {
+		return
+	}
+	p.block(anchor, self, guards, v)
+	p.block(recursive, self, guards, v.hide(q.recursion))
+	for _, of := range []*item{r.item, s.table} {
+		earlier := &item{id: -1 - of.id, relation: of.relation, only: of.only}
+		earlier.walk = &walk{of: of, from: s.passed, to: s.joined}
+		p.mark(earlier, []expr{equal(column(ref{item: earlier, column: s.passed}), column(ref{item: s.table, column: s.joined}))}, v)
+	}
+}
+
+func sameTable(a, b *item) bool {
+	return a.relation != nil && a.relation.SQL == b.relation.SQL && a.only == b.only
+}
+
+// simpleBlock reports whether a block only joins and filters a number of items.
+func simpleBlock(b *block, items int) bool {
+	return len(b.items) == items && len(b.partitions) == 0 && !b.tail.hasSubquery() &&
+		!slices.ContainsFunc(b.items, func(it *item) bool { return it.outer }) &&
+		!slices.ContainsFunc(slices.Concat(b.where, b.outputs), expr.hasSubquery)
+}
+
+func findStep(q *query) (s step, found bool) {
+	if len(q.operands) != 2 || q.operands[0].block == nil || q.operands[1].block == nil || len(q.tail) > 0 {
+		return s, false
+	}
+	b := q.operands[1].block
+	at := slices.Index(b.items, q.recursion)
+	if at < 0 || !simpleBlock(b, 2) || b.items[1-at].relation == nil {
+		return s, false
+	}
+	table := b.items[1-at]
+	for _, t := range b.where {
+		t.sides(func(side, other expr) {
+			joined, _ := side.bare()
+			previous, _ := other.bare()
+			if found || joined.item != table || previous.item != q.recursion {
+				return
+			}
+			passed, _ := b.outputs[previous.column].bare()
+			if c := q.describe(previous.column); passed.item == table && c != nil && c.Family == joined.describe().Family {
+				s, found = step{table, previous.column, joined.column, passed.column}, true
+			}
+		})
+	}
+	return s, found
+}
