@@ -50,3 +50,6 @@ type Delayed struct {
 	Late                    histogram.Histogram // one observation for each delay message that was re-sent
 	Waiting                 int64               // upper bound; -1: not known yet, and then the gauge is left out
 }
+
+// StoreSeries returns the key of a store in a history, whose other keys are pipelines. The Messages of its minutes are documents.
+func StoreSeries(store string) string { return "stores/" + store }

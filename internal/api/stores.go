@@ -2,6 +2,7 @@ package api
 
 import (
 	"encoding/json"
+	"strings"
 
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/internal/human"
@@ -16,6 +17,12 @@ type Store struct {
 	State     string `json:"state"`     // see StoreStarting
 	Processes int    `json:"processes"` // that keep it
 	Documents int64  `json:"documents"` // in the target; -1 while that is not known
+	// Kind is the key of the target in the config file, Target its index or prefix, and Fill the fill that applications read.
+	Kind   string `json:"kind,omitempty"`
+	Target string `json:"target,omitempty"`
+	Fill   string `json:"fill,omitempty"`
+	// WritesPerSecond is the rate of written and deleted documents in the last 30 seconds; absent while it is not known.
+	WritesPerSecond *float64 `json:"writes_per_second,omitempty"`
 	// BehindSeconds is the age of the oldest message that is not carried out; -1 while that is not known.
 	BehindSeconds float64 `json:"behind_seconds"`
 	Trouble
@@ -77,4 +84,12 @@ func (s *Store) DocumentsText() string {
 		return "not known"
 	}
 	return human.Grouped(s.Documents)
+}
+
+// TargetText returns the target for a person: "opensearch index products".
+func (s *Store) TargetText() string {
+	if strings.HasPrefix(s.Target, s.Kind) {
+		return s.Target
+	}
+	return strings.TrimSpace(s.Kind + " " + s.Target)
 }

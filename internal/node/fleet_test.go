@@ -75,7 +75,8 @@ func newFleet(mentioned map[string][]string) *fleet {
 
 type noStores struct{}
 
-func (noStores) AddTo(*api.Status) {}
+func (noStores) AddTo(*api.Status)                          {}
+func (noStores) Pulses(time.Time) map[string]pipeline.Pulse { return nil }
 
 // lostMessages are delayers that have only lost delay messages.
 type lostMessages struct{ unacknowledged uint64 }

@@ -44,6 +44,9 @@ func (r *Collector) ClusterStatus(ctx context.Context) api.Status {
 	state := r.Peers.Status()
 	status := r.local(state)
 	r.Stores.AddTo(&status)
+	for i := range status.Stores {
+		status.Stores[i].WritesPerSecond, _ = r.history.speed(api.StoreSeries(status.Stores[i].Name))
+	}
 	r.addNodes(ctx, &status, state)
 	return status
 }

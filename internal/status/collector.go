@@ -45,9 +45,10 @@ type Delays interface {
 	Status() []api.Delay
 }
 
-// Stores adds the stores to the status of the leader.
+// Stores reports on the stores, which only the leader knows.
 type Stores interface {
 	AddTo(status *api.Status)
+	Pulses(now time.Time) map[string]pipeline.Pulse
 }
 
 // Groups lists the consumer groups of topics. It is implemented by *kafka.Groups.

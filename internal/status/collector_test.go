@@ -8,6 +8,7 @@ import (
 	"maps"
 	"slices"
 	"testing"
+	"time"
 
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/internal/api"
@@ -87,3 +88,5 @@ func newLeader(covered ...string) (*Collector, *alone) {
 func trouble(what, risk, fix string) api.Trouble {
 	return api.TroubleOf(&kafkasync.Fault{What: what, Risk: risk, Fix: fix})
 }
+
+func (*alone) Pulses(time.Time) map[string]pipeline.Pulse { return nil }

@@ -18,7 +18,7 @@ const (
 	recentSpan = 30 * time.Second // over which the speed of a pipeline is measured
 )
 
-// history remembers the last hour of every pipeline for the charts of the status page. The leader measures, and the
+// history remembers the last hour of every pipeline and store for the charts of the status page. The leader measures, and the
 // other nodes copy its measurements: so the charts of a new leader go on where those of the old one ended. Nothing is
 // stored on disk. The memory is bounded, because minutes that the charts do not show are dropped.
 type history struct {
@@ -43,6 +43,9 @@ func newHistory(r *Collector) *history {
 			all := make(map[string]pipeline.Pulse, len(r.Pipelines))
 			for _, m := range r.Pipelines {
 				all[m.Name] = m.Status.Pulse(now)
+			}
+			for name, pulse := range r.Stores.Pulses(now) {
+				all[api.StoreSeries(name)] = pulse
 			}
 			return all
 		},
@@ -91,6 +94,9 @@ func (h *history) measure(now time.Time) {
 			continue
 		}
 		recent := h.recent[name]
+		if n := len(recent); n > 0 && pulse.Messages < recent[n-1].Messages { // a store counts from 0 in each term of the leader
+			recent = nil
+		}
 		minutes := h.minutes[name]
 		start := now.Truncate(time.Minute)
 		if n := len(minutes); n == 0 || minutes[n-1].Start.Before(start) {

@@ -39,6 +39,7 @@ func (f *fill) enqueue(ctx context.Context, batch []kafkasync.Message) error {
 		if _, err := f.target.Writer.Write(ctx, f.name, part); err != nil {
 			return err
 		}
+		f.store.written.Add(uint64(len(part)))
 	}
 	return nil
 }

@@ -69,6 +69,7 @@ type Store struct {
 
 	reporting sync.Mutex                    // held for a report, so that no answer replaces a newer one
 	answer    atomic.Pointer[record.Answer] // the last one; it is not changed
+	written   atomic.Uint64                 // see record.Report.Written
 
 	mu       sync.Mutex
 	fills    map[string]*fill  // by name; those that run
@@ -189,6 +190,7 @@ func (s *Store) describe(r *record.Report) {
 	defer s.mu.Unlock()
 	r.Process, r.Definition, r.Verifiable = s.cfg.Process, s.cfg.Definition, s.cfg.Target.Reader != nil
 	r.Ready, r.Warnings, r.Fills = s.tried && s.barred == nil, slices.Concat(s.warnings, s.ofQueue), map[string]record.Progress{}
+	r.Written = s.written.Load()
 	may, held := s.mayReplace()
 	r.Ready, r.Shrinks, r.PassShare = r.Ready && may, held, s.cfg.PassShare
 	var trouble error

@@ -130,6 +130,7 @@ func (f *fill) writeLoaded(ctx context.Context, loaded []Document, refused map[s
 			return err
 		}
 		maps.Copy(refused, untaken)
+		f.store.written.Add(uint64(len(taken) - len(untaken)))
 	}
 	return f.noteRefusals(ctx, loaded, refused)
 }

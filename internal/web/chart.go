@@ -29,25 +29,26 @@ const (
 	leastBar    = 0.5 // so that a minute with 0 differs from one that is not known
 )
 
-func rateChart(p *api.Pipeline, minutes []api.Minute, now time.Time) chart {
+// rateChart draws a rate. what says of what, and current is nil while the rate is not known.
+func rateChart(what string, current *float64, minutes []api.Minute, now time.Time) chart {
 	c := newChart(minutes, now, api.Minute.Rate, human.PerSecond)
 	c.Now = "not known"
-	if p.MessagesPerSecond != nil {
-		c.Now = human.PerSecond(*p.MessagesPerSecond)
+	if current != nil {
+		c.Now = human.PerSecond(*current)
 	}
-	c.Title = fmt.Sprintf("Messages published by %s in the last hour: now %s, peak %s", p.Name, c.Now, c.Most)
+	c.Title = fmt.Sprintf("%s in the last hour: now %s, peak %s", what, c.Now, c.Most)
 	return c
 }
 
-func lagChart(p *api.Pipeline, minutes []api.Minute, now time.Time) chart {
+func lagChart(name string, current float64, minutes []api.Minute, now time.Time) chart {
 	last := len(minutes) - 1
 	if last >= 0 && minutes[last].Start.Equal(now.Truncate(time.Minute)) { // the status is newer than the last measurement
 		minutes = slices.Clone(minutes)
-		minutes[last].Lag = max(minutes[last].Lag, p.LagSeconds)
+		minutes[last].Lag = max(minutes[last].Lag, current)
 	}
 	c := newChart(minutes, now, func(m api.Minute) float64 { return m.Lag }, human.Seconds)
-	c.Now = human.Seconds(p.LagSeconds)
-	c.Title = fmt.Sprintf("How far %s was behind in the last hour: now %s, peak %s", p.Name, c.Now, c.Most)
+	c.Now = human.Seconds(current)
+	c.Title = fmt.Sprintf("How far %s was behind in the last hour: now %s, peak %s", name, c.Now, c.Most)
 	return c
 }
 

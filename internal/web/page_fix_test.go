@@ -78,8 +78,8 @@ func TestEachButtonGivesTheOrderOfItsCommand(t *testing.T) {
 		shown = append(shown, strings.TrimPrefix(b[3], "kafkasync "))
 	}
 	want := []string{
-		"pipeline resume billing", "store retry search", "store verify search --repair", "acknowledge", "backfill resume 3",
-		"store verify search", "store rebuild search", "consumer rebuild indexer",
+		"pipeline resume billing", "store retry search", "store verify search --repair", "acknowledge",
+		"store verify search", "store rebuild search", "backfill resume 3", "consumer rebuild indexer",
 	}
 	if !slices.Equal(shown, want) {
 		t.Errorf("got the buttons %q, want %q", shown, want)

@@ -40,6 +40,7 @@ type pipelineView struct {
 
 type storeView struct {
 	api.Store
+	Rate, Lag  chart
 	Activities []health.Activity
 	Buttons    []health.Button
 }
@@ -85,12 +86,19 @@ func newOverview(s *api.Status, history map[string][]api.Minute, now time.Time) 
 	for i := range s.Pipelines {
 		p := &s.Pipelines[i]
 		o.Pipelines = append(o.Pipelines, pipelineView{
-			Pipeline: *p, Activities: health.Activities(s, p, now), Rate: rateChart(p, history[p.Name], now), Lag: lagChart(p, history[p.Name], now),
+			Pipeline: *p, Activities: health.Activities(s, p, now),
+			Rate: rateChart("Messages published by "+p.Name, p.MessagesPerSecond, history[p.Name], now),
+			Lag:  lagChart(p.Name, p.LagSeconds, history[p.Name], now),
 		})
 	}
 	for i := range s.Stores {
 		store := &s.Stores[i]
-		o.Stores = append(o.Stores, storeView{Store: *store, Activities: health.StoreActivities(store), Buttons: health.StoreButtons(store)})
+		minutes := history[api.StoreSeries(store.Name)]
+		o.Stores = append(o.Stores, storeView{
+			Store: *store, Activities: health.StoreActivities(store), Buttons: health.StoreButtons(store),
+			Rate: rateChart("Documents written by "+store.Name, store.WritesPerSecond, minutes, now),
+			Lag:  lagChart(store.Name, store.BehindSeconds, minutes, now),
+		})
 	}
 	o.addConsumers(s)
 	for _, d := range health.SumDelays(s.Delays) {

@@ -10,6 +10,7 @@ import (
 
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/internal/api"
+	"github.com/kafkasync/kafkasync/internal/human"
 	"github.com/kafkasync/kafkasync/internal/status/health"
 	"github.com/kafkasync/kafkasync/internal/store/record"
 	"github.com/kafkasync/kafkasync/internal/web"
@@ -66,6 +67,29 @@ func TestAllIsNotWellBeforeTheStoresAreFilled(t *testing.T) {
 		status.Stores[0].State = state
 		if got := health.Judge(&status, time.Now()).Text; !strings.Contains(got, want) {
 			t.Errorf("%s: got %q, want %q", state, got, want)
+		}
+	}
+}
+
+func TestThePageBeginsWithTheStoresAndChartsThem(t *testing.T) {
+	search := api.Store{
+		Name: "search", Table: "public.products", State: api.StoreFollowing, Documents: 7, BehindSeconds: 2,
+		Kind: "opensearch", Target: "index products", Fill: "20261121-103000", WritesPerSecond: new(40.0),
+	}
+	r := &reporter{
+		status: api.Status{Pipelines: []api.Pipeline{{Name: "shop", State: "streaming", Tables: []string{"public.products"}}}, Stores: []api.Store{search}},
+		hours: map[string][]api.Minute{
+			api.StoreSeries("search"): {{Start: time.Now().Add(-5 * time.Minute).Truncate(time.Minute), Messages: 6000, Seconds: 60, Lag: 9}},
+		},
+	}
+	page := pageAt(t, "/", r).body
+	got := textOf(between(t, page, "<main>", `<section id="pipelines">`))
+	for _, want := range []string{
+		"store search is in sync", "opensearch index products", "fill 20261121-103000",
+		"Written " + human.PerSecond(40) + " peak " + human.PerSecond(100), "Lag " + human.Seconds(2) + " peak " + human.Seconds(9),
+	} {
+		if !strings.Contains(got, want) {
+			t.Errorf("got %q, want %q in it", got, want)
 		}
 	}
 }

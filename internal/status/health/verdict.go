@@ -69,11 +69,22 @@ func Judge(s *api.Status, now time.Time) Verdict {
 	case sending(s) != "":
 		v.Text = "New changes are published, and " + sending(s)
 	case len(s.Pipelines) == 1:
-		v.Text = "All is well: pipeline " + s.Pipelines[0].Name + " publishes every change"
+		v.Text = "All is well: pipeline " + s.Pipelines[0].Name + " publishes every change" + following(s.Stores)
 	default:
-		v.Text = fmt.Sprintf("All is well: %s publish every change", human.Count(len(s.Pipelines), "pipeline"))
+		v.Text = fmt.Sprintf("All is well: %s publish every change", human.Count(len(s.Pipelines), "pipeline")) + following(s.Stores)
 	}
 	return v
+}
+
+// following ends the verdict with the stores, all of which are complete.
+func following(stores []api.Store) string {
+	switch len(stores) {
+	case 0:
+		return ""
+	case 1:
+		return ", and store " + stores[0].Name + " is in sync"
+	}
+	return ", and " + human.Count(len(stores), "store") + " are in sync"
 }
 
 // sending says what backfills still send to close gaps, "" if they close none. Until then, consumers lack rows.

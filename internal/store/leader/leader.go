@@ -50,10 +50,11 @@ func New(cfg *config.Config, records Records, pipelines supervisor.Pipelines, lo
 	return &Leader{cfg: cfg, records: records, pipelines: pipelines, log: log, heard: map[string]*storeHeard{}}
 }
 
-// storeHeard is what the leader knows of a store beside its record. stores.mu guards reports and trouble.
+// storeHeard is what the leader knows of a store beside its record. stores.mu guards reports, trouble and written.
 type storeHeard struct {
 	reports map[string]heardReport // the last one of each process
 	trouble error                  // why the leader's own step has failed
+	written uint64                 // documents, by all processes since this node leads
 
 	changing sync.Mutex     // held while the record is changed; it guards refusals
 	refusals map[string]int // by former fill, how often Kafka has not deleted its consumer group
@@ -89,6 +90,9 @@ func (s *Leader) of(name string, latest *record.Report) (*storeHeard, []record.R
 		s.heard[name] = h
 	}
 	if latest != nil {
+		if before, known := h.reports[latest.Process]; known && latest.Written > before.Written {
+			h.written += latest.Written - before.Written
+		}
 		h.reports[latest.Process] = heardReport{*latest, time.Now()}
 	}
 	maps.DeleteFunc(h.reports, func(_ string, r heardReport) bool { return time.Since(r.at) > record.SilentAfter })

@@ -294,3 +294,22 @@ func TestTheStatusTellsOfAStoreThatIsNotCurrent(t *testing.T) {
 	}
 	w.says("it was deleted, so searches lack documents")
 }
+
+func TestTheWritesOfAllProcessesAreAddedUp(t *testing.T) {
+	w := newStoreWorld(t)
+	for _, r := range []record.Report{
+		{Process: "1", Written: 500}, // from before this node led
+		{Process: "2"},
+		{Process: "1", Written: 530},
+		{Process: "2", Written: 12, Fills: map[string]record.Progress{"f": {Behind: 3 * time.Second}}},
+	} {
+		r.Definition = fileWith("query")
+		w.hears(r)
+	}
+	if got := w.Pulses(time.Now())["search"]; got.Messages != 42 || got.LagSeconds != 3 {
+		t.Errorf("got %+v, want 42 documents and a lag of 3 s", got)
+	}
+	if got := w.Pulses(time.Now().Add(time.Hour))["search"]; got.LagSeconds != -1 {
+		t.Errorf("got %+v without a process, want the lag unknown", got)
+	}
+}

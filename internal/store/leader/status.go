@@ -26,7 +26,7 @@ func (s *Leader) AddTo(status *api.Status) {
 		shown[name] = api.Store{Name: name}
 	}
 	for _, one := range s.cfg.Stores {
-		shown[one.Name] = api.Store{Name: one.Name, Pipeline: one.Pipeline, Table: one.Table}
+		shown[one.Name] = api.Store{Name: one.Name, Kind: one.Target.Kind, Pipeline: one.Pipeline, Table: one.Table}
 	}
 	if s.cfg.StoresProblem != nil && len(shown) == 0 {
 		shown[""] = api.Store{}
@@ -148,7 +148,7 @@ func showFills(one *api.Store, known *record.Record, living []record.Report) {
 	for _, f := range known.Fills() {
 		p := progressOf(f.Name, known, living)
 		if f == known.Served || known.Served == nil { // what the applications see, or will see first
-			one.Documents = p.Documents
+			one.Documents, one.Target, one.Fill = p.Documents, f.Definition.Place, f.Name
 			if len(living) > 0 {
 				one.BehindSeconds = p.Behind.Seconds()
 			}

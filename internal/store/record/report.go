@@ -31,6 +31,8 @@ type Report struct {
 	Trouble *kafkasync.Fault `json:"trouble,omitempty"`
 	// Warnings say which changes do not reach the documents.
 	Warnings []kafkasync.Fault `json:"warnings,omitempty"`
+	// Written counts the documents that the process has written or deleted since its start.
+	Written uint64 `json:"written,omitempty"`
 	// Fills holds the progress by the name of the fill.
 	Fills map[string]Progress `json:"fills,omitempty"`
 
