@@ -22,6 +22,23 @@ type Field struct {
 	As    Notation
 }
 
+// ResultColumn is a column of a query's result.
+type ResultColumn struct {
+	Name string
+	// Type is that of the elements for an array. TypeDecimal is any decimal that can have fractions. JSON, and decimals without fractions,
+	// which may have any number of digits, are TypeUnknown.
+	Type Base
+	Key  bool // part of the document's key
+}
+
+// SessionDifference is a session setting that a Loader sets to another value than a client of the database gets by default.
+type SessionDifference struct {
+	Setting, Value, Default string
+	// Effect says how the setting changes the result of a query; "" if no change was found.
+	Effect string
+	Fix    string
+}
+
 // Commit names a transaction by the headers pos, xid and ts of one of its messages. Each of them may be zero.
 type Commit struct {
 	Pos string
@@ -59,6 +76,10 @@ type Spelling interface {
 type Loader interface {
 	// Documents returns the documents of a query. It does not connect.
 	Documents(q Query) Documents
+	// Columns returns the columns of a query's result.
+	Columns(ctx context.Context, q Query) ([]ResultColumn, error)
+	// SessionDifferences returns the settings that differ from a client's, with their effects on the documents of a few keys.
+	SessionDifferences(ctx context.Context, q Query, keys []string) ([]SessionDifference, error)
 	// Close ends the connections.
 	Close(ctx context.Context)
 }

@@ -30,6 +30,8 @@ type Key = []source.Value
 type Statement interface {
 	// Kinds returns those of the columns of the key.
 	Kinds() []source.Kind
+	// Columns returns the columns of the query, in the order of the fields.
+	Columns() []source.ResultColumn
 	// Run calls found for each row, with the index of the key that is printed exactly like the row's. It returns a RowError if
 	// other keys might succeed, and the connection is still usable.
 	Run(ctx context.Context, keys []Key, found func(n int, fields []source.Field)) error
@@ -75,6 +77,19 @@ func (l *Loader[C]) Documents(q source.Query) source.Documents {
 	d := &documents[C]{Loader: l, query: q}
 	d.most.Store(mostKeys)
 	return d
+}
+
+// Columns implements source.Loader.
+func (l *Loader[C]) Columns(ctx context.Context, q source.Query) (columns []source.ResultColumn, err error) {
+	err = l.use(ctx, func(ctx context.Context, k *link[C]) error {
+		delete(k.statements, q) // a statement notices a migration only when it runs
+		statement, err := k.statement(ctx, q)
+		if err == nil {
+			columns = statement.Columns()
+		}
+		return err
+	})
+	return columns, err
 }
 
 func (d *documents[C]) spelling() (source.Spelling, error) {

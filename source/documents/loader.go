@@ -1,5 +1,6 @@
 // Package documents is the part of a source.Loader that Postgres, MySQL and MariaDB have in common: the two connections (loader.go), the
-// search for the keys that make a statement fail (load.go), waiting for commits (await.go), and the text of a query (text.go).
+// search for the keys that make a statement fail (load.go), waiting for commits (await.go), the text of a query (text.go), and the effect
+// of the session's settings (session.go).
 //
 // It never uses a connection to another server than the one whose log is read, and no call waits for a silent server without a limit.
 package documents
@@ -31,6 +32,10 @@ type Conn interface {
 	Belongs(ctx context.Context, checkpoint source.Position) (bool, error)
 	// Prepare makes the statement for a query, in place of an earlier one for it.
 	Prepare(ctx context.Context, q source.Query) (Statement, error)
+	// Overrides returns the session settings that can change a result, and whose value is not a client's default.
+	Overrides(ctx context.Context) ([]Override, error)
+	// Set changes a setting that Overrides has returned.
+	Set(ctx context.Context, name, value string) error
 }
 
 // Database is what a Loader needs to know of a kind of database.

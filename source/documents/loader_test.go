@@ -29,6 +29,9 @@ func (s *script) Belongs(context.Context, source.Position) (bool, error)   { ret
 func (s *script) Prepare(context.Context, source.Query) (Statement, error) { return s, nil }
 func (s *script) Kinds() []source.Kind                                     { return []source.Kind{source.Int} }
 func (s *script) Close() error                                             { s.open.Add(-1); return nil }
+func (s *script) Columns() []source.ResultColumn                           { return nil }
+func (s *script) Overrides(context.Context) ([]Override, error)            { return nil, nil }
+func (s *script) Set(context.Context, string, string) error                { return nil }
 
 func (s *script) Run(ctx context.Context, keys []Key, found func(int, []source.Field)) error {
 	if err := s.run(ctx, keys); err != nil {

@@ -60,10 +60,7 @@ func (c *documentConn) setUp(ctx context.Context, checkpoint source.Position) er
 	if c.source.mariaDB() { // it would turn a long list into a subquery, and may then read the whole table
 		own = fmt.Sprintf("max_statement_time = %g, in_predicate_conversion_threshold = 0", documents.Timeout.Seconds())
 	}
-	// Quotes and || mean what they do in the client where the query was tried. An aggregate is cut off at group_concat_max_len without an error.
-	const asInClients = `sql_mode = CONCAT_WS(',', @@sql_mode, IF(FIND_IN_SET('ANSI_QUOTES', @@global.sql_mode), 'ANSI_QUOTES', NULL),
-		IF(FIND_IN_SET('PIPES_AS_CONCAT', @@global.sql_mode), 'PIPES_AS_CONCAT', NULL))`
-	for _, setting := range append(c.source.readSettings(), "SESSION group_concat_max_len = 268435456, "+asInClients+", "+own) {
+	for _, setting := range append(c.source.readSettings(), "SESSION "+groupConcatSetting+", "+sqlModeSetting()+", "+own) {
 		if _, err := ask(ctx, c.session.conn, "preparing to load documents", "SET "+setting); err != nil {
 			return err
 		}

@@ -34,6 +34,7 @@ type documentStatement struct {
 	sql, name string
 	decoders  []pgoutput.ValueDecoder // of the columns that follow the number
 	fields    []source.Field
+	columns   []source.ResultColumn
 }
 
 // shapeSuffix ends the name of a second prepared statement, which returns the columns of the query and no row. The server refuses to run it
@@ -159,11 +160,14 @@ func printedLike(oid uint32) uint32 {
 
 // columnType is the type of a column of a result. For a domain, that is its base type.
 type columnType struct {
-	Name   string // without a length, to which a cast would cut a value
-	Nested bool   // an array or a row, which the server turns into JSON
+	Name    string // without a length, to which a cast would cut a value
+	Nested  bool   // an array or a row, which the server turns into JSON
+	Element uint32 // the type of an array's elements; 0 for any other type
 }
 
-const describeTypesSQL = `SELECT format_type(t.oid, -1), t.typcategory IN ('A', 'C') OR t.oid IN ('record'::regtype, 'record[]'::regtype)
+const describeTypesSQL = `SELECT format_type(t.oid, -1), t.typcategory IN ('A', 'C') OR t.oid IN ('record'::regtype, 'record[]'::regtype),
+		coalesce((SELECT coalesce(nullif(e.typbasetype, 0), e.oid) FROM pg_type e
+			WHERE e.oid = t.typelem AND t.typcategory = 'A' AND e.typcategory NOT IN ('A', 'C', 'P')), 0)
 	FROM unnest($1::oid[]) WITH ORDINALITY c (oid, n) JOIN pg_type t ON t.oid = c.oid ORDER BY c.n`
 
 func describeTypes(ctx context.Context, conn *pgx.Conn, columns []pgconn.FieldDescription) ([]columnType, error) {
@@ -199,6 +203,7 @@ func (s *documentStatement) wrap(columns []pgconn.FieldDescription, types []colu
 			field.As = source.Decimal
 		}
 		list, s.fields, s.decoders = append(list, column), append(s.fields, field), append(s.decoders, pgoutput.TextDecoder(f.DataTypeOID))
+		s.columns = append(s.columns, source.ResultColumn{Name: f.Name, Type: resultType(f, types[i]), Key: slices.Contains(places, i)})
 	}
 	// One key at a time is a constant to the planner, which then uses indexes also within subqueries and aggregates. OFFSET 0 keeps it from
 	// turning the whole into a join, which would read their tables.

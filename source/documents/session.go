@@ -1,0 +1,144 @@
+package documents
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/kafkasync/kafkasync/source"
+)
+
+// Override is a session setting whose value is not the one that a client gets by default.
+type Override struct {
+	Name, Value, Default string
+	// Trials are values to try beside Default, because a few rows may not show its effect: a date changes only near midnight.
+	Trials []string
+	// Formats are the types whose output format the setting changes. Documents have their own format for them, so that is no difference.
+	Formats []source.Base
+	Fix     string
+}
+
+// SessionDifferences implements source.Loader. It runs the query under each value, so it also sees into views and functions.
+func (l *Loader[C]) SessionDifferences(ctx context.Context, q source.Query, keys []string) ([]source.SessionDifference, error) {
+	d := &documents[C]{Loader: l, query: q}
+	var overrides []Override
+	err := l.Use(ctx, func(ctx context.Context, c C) (err error) {
+		overrides, err = c.Overrides(ctx)
+		return err
+	})
+	if err != nil {
+		return nil, err
+	}
+	all := make([]source.SessionDifference, len(overrides))
+	for i, o := range overrides {
+		all[i] = source.SessionDifference{Setting: o.Name, Value: o.Value, Default: o.Default, Fix: o.Fix}
+		for _, value := range append([]string{o.Default}, o.Trials...) {
+			err := l.use(ctx, func(ctx context.Context, k *link[C]) (err error) {
+				all[i].Effect, err = d.effectOf(ctx, k, &o, value, keys)
+				return err
+			})
+			if err != nil {
+				return nil, fmt.Errorf("running the query with %s = %s: %w", o.Name, value, err)
+			}
+			if all[i].Effect != "" {
+				break
+			}
+		}
+	}
+	return all, nil
+}
+
+// sample holds the values of each key's document as text; nil for a key without a document.
+type sample [][]string
+
+// effectOf says how the documents change under another value of a setting. After an error the connection is closed, so no later load
+// runs under that value.
+func (d *documents[C]) effectOf(ctx context.Context, k *link[C], o *Override, value string, keys []string) (string, error) {
+	before, columns, err := d.sample(ctx, k, keys)
+	if err != nil {
+		return "", err
+	}
+	if slices.ContainsFunc(columns, func(c source.ResultColumn) bool { return c.Key && slices.Contains(o.Formats, c.Type) }) {
+		return "", nil // rows are matched by their printed key, so none would be found
+	}
+	if err := k.conn.Set(ctx, o.Name, value); err != nil {
+		return "", err
+	}
+	trial, _, failed := d.sample(ctx, k, keys)
+	if err := k.conn.Set(ctx, o.Name, o.Value); err != nil {
+		return "", errors.Join(failed, err)
+	}
+	after, _, err := d.sample(ctx, k, keys)
+	mistake, isMistake := errors.AsType[*source.QueryError](failed)
+	switch {
+	case err != nil:
+		return "", err
+	case isMistake:
+		return "the query fails: " + mistake.Error(), nil
+	case errors.As(failed, new(*RowError)): // the decoders may not read this output format
+		return "", nil
+	case failed != nil:
+		return "", failed
+	}
+	for n, key := range keys {
+		if !slices.Equal(before[n], after[n]) { // the row was changed meanwhile
+			continue
+		}
+		if (before[n] == nil) != (trial[n] == nil) {
+			return "it decides whether the row " + key + " has a document", nil
+		}
+		for i := range min(len(columns), len(before[n]), len(trial[n])) {
+			if !o.equal(columns[i].Type, before[n][i], trial[n][i]) {
+				return fmt.Sprintf("it changes the field %q of the document %s", columns[i].Name, key), nil
+			}
+		}
+	}
+	return "", nil
+}
+
+// sample prepares the statement again, because settings also apply when a statement is parsed, and runs it.
+func (d *documents[C]) sample(ctx context.Context, k *link[C], keys []string) (sample, []source.ResultColumn, error) {
+	spelling, err := d.spelling()
+	if err != nil {
+		return nil, nil, err
+	}
+	delete(k.statements, d.query)
+	statement, err := k.statement(ctx, d.query)
+	if err != nil {
+		return nil, nil, err
+	}
+	docs := make(sample, len(keys))
+	l := &load[C]{documents: d, spelling: spelling, keys: keys, each: func(n int, fields []source.Field, _ error) error {
+		docs[n] = nil
+		for _, f := range fields {
+			text := "null"
+			if f.Value.Kind != source.Null {
+				text = "=" + string(f.Value.Bytes)
+			}
+			docs[n] = append(docs[n], text)
+		}
+		return nil
+	}}
+	return docs, statement.Columns(), l.attempt(ctx, k, 0, len(keys))
+}
+
+// equal compares a value of a sample with the same value under a trial. Timestamps that are printed with an offset are compared as
+// instants: date_trunc('day', ...) returns another one in each time zone.
+func (o *Override) equal(t source.Base, ours, trial string) bool {
+	if ours == trial || !slices.Contains(o.Formats, t) {
+		return ours == trial
+	}
+	utc, err := time.Parse("="+time.RFC3339Nano, ours)
+	if err != nil || strings.HasSuffix(trial, "Z") {
+		return true
+	}
+	for _, offset := range []string{"-07", "-07:00"} {
+		if local, err := time.Parse("=2006-01-02T15:04:05.999999"+offset, trial); err == nil {
+			return local.Equal(utc)
+		}
+	}
+	return true
+}

@@ -1,0 +1,125 @@
+package documents_test
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/kafkasync/kafkasync/internal/devstack"
+	"github.com/kafkasync/kafkasync/internal/devstack/devtest"
+	"github.com/kafkasync/kafkasync/internal/route"
+	"github.com/kafkasync/kafkasync/source"
+	"github.com/kafkasync/kafkasync/source/mysql"
+)
+
+func TestStringAggregatesAreCompleteInsideOtherExpressions(t *testing.T) {
+	onAll(t, func(t *testing.T, db database) {
+		db.run(t, "CREATE TABLE t (id int PRIMARY KEY)", "INSERT INTO t VALUES (1)")
+		for _, charset := range strings.Fields(db.either("utf8", "utf8mb4 utf8mb3 latin1")) {
+			db.run(t, fmt.Sprintf("CREATE TABLE %s_tags (t int, name varchar(50) %s)", charset, db.either("", "CHARACTER SET "+charset)),
+				"INSERT INTO "+charset+"_tags VALUES (1, 'red'), (1, 'big')")
+			wants(t, db.documents(t, "t", fmt.Sprintf(`
+				SELECT t.id, (SELECT %[1]s FROM %[2]s_tags s WHERE s.t = t.id) AS a, COALESCE(%[1]s, '') AS b, CONCAT('[', %[1]s, ']') AS c,
+					UPPER(CONCAT('[', COALESCE((SELECT %[1]s FROM %[2]s_tags s WHERE s.t = t.id), ''), ']')) AS d
+				FROM t JOIN %[2]s_tags g ON g.t = t.id GROUP BY t.id`,
+				db.either("string_agg(name, ',' ORDER BY name)", "GROUP_CONCAT(name ORDER BY name)"), charset)),
+				"1", `{"id":1,"a":"big,red","b":"big,red","c":"[big,red]","d":"[BIG,RED]"}`)
+		}
+	})
+}
+
+func TestColumnsHaveTheTypesOfTheResult(t *testing.T) {
+	onAll(t, func(t *testing.T, db database) {
+		db.run(t, "CREATE TABLE t (id bigint PRIMARY KEY, price decimal(8, 2), whole decimal(30, 0), weight double precision, code varchar(9), "+
+			"day date, data json, seen "+db.either("timestamptz", "timestamp NULL")+")")
+		want := []source.ResultColumn{
+			{Name: "id", Type: source.TypeBigInt, Key: true},
+			{Name: "price", Type: source.TypeDecimal},
+			{Name: "whole"},
+			{Name: "weight", Type: source.TypeFloat},
+			{Name: "code", Type: source.TypeText},
+			{Name: "day", Type: source.TypeDate},
+			{Name: "data"},
+			{Name: "seen", Type: source.TypeTimestamp},
+			{Name: "mean", Type: source.TypeDecimal},
+		}
+		sql := "SELECT t.*, (SELECT avg(id) FROM t) AS mean"
+		if db.kind == pg {
+			sql += ", ARRAY[price] AS prices, ARRAY[code] AS codes, ARRAY[t] AS nested, ARRAY[weight::real] AS embedding"
+			want = append(want, source.ResultColumn{Name: "prices", Type: source.TypeDecimal}, source.ResultColumn{Name: "codes", Type: source.TypeText},
+				source.ResultColumn{Name: "nested"}, source.ResultColumn{Name: "embedding"})
+		}
+		got, err := db.loader(t, route.Encoding{}).Columns(t.Context(), source.Query{Table: db.table("t"), SQL: sql + " FROM t"})
+		if err != nil || !slices.Equal(got, want) {
+			t.Errorf("got %v and %v, want %v", got, err, want)
+		}
+	})
+}
+
+// effects returns the settings that change the documents of table t, each with its effect.
+func effects(t *testing.T, db database, l source.Loader, sql string) string {
+	t.Helper()
+	all, err := l.SessionDifferences(t.Context(), source.Query{Table: db.table("t"), SQL: sql}, []string{"1"})
+	must(t, err)
+	var found []string
+	for _, d := range all {
+		if d.Effect != "" {
+			found = append(found, strings.ToLower(strings.ReplaceAll(d.Setting, "_", ""))+": "+d.Effect)
+		}
+	}
+	return strings.Join(found, "; ")
+}
+
+func TestSessionSettingsAreReportedWhereTheyChangeADocument(t *testing.T) {
+	t.Parallel()
+	for _, kind := range []string{pg, mysql.MySQL, mysql.MariaDB} {
+		t.Run(kind, func(t *testing.T) {
+			t.Parallel()
+			var db database
+			if kind == pg {
+				db = newDatabase(t, pg)
+				for _, setting := range []string{"TimeZone = 'UTC-1'", "DateStyle = German", "bytea_output = escape", "extra_float_digits = 0"} {
+					db.run(t, "ALTER DATABASE "+db.name+" SET "+setting)
+				}
+			} else { // these defaults belong to the whole server
+				install, start := devtest.MySQL, devstack.StartMySQL
+				if kind == mysql.MariaDB {
+					install, start = devtest.MariaDB, devstack.StartMariaDB
+				}
+				install(t)
+				own, err := start(t.Context(), devstack.MySQLConfig{})
+				must(t, err)
+				t.Cleanup(func() { _ = own.Close() })
+				db = database{kind, own, "shop"}
+				must(t, own.CreateDatabase(t.Context(), db.name))
+				db.run(t, "SET GLOBAL time_zone = '+01:00', sql_mode = 'NO_BACKSLASH_ESCAPES,NO_UNSIGNED_SUBTRACTION'")
+			}
+			db.run(t, "CREATE TABLE t (id int PRIMARY KEY, seen "+db.either("timestamptz", "timestamp NULL")+", day date, n double precision)",
+				"INSERT INTO t VALUES (1, '2026-03-02 12:00:00', '2026-03-02', 0.30000000000000004)",
+				"CREATE VIEW days AS SELECT id, CAST(seen AS date) AS d FROM t")
+			cases := map[string]string{
+				"":                   "",
+				"SELECT * FROM days": `timezone: it changes the field "d" of the document 1`,
+				"SELECT id FROM t WHERE seen >= '2026-03-02 11:30:00'": "timezone: it decides whether the row 1 has a document",
+			}
+			if kind == pg {
+				cases["SELECT id, date_trunc('day', seen) AS d FROM t"] = `timezone: it changes the field "d" of the document 1`
+				cases["SELECT id, (seen AT TIME ZONE 'UTC-1')::date AS d, '\\x00'::bytea AS b FROM t"] = ""
+				cases["SELECT id, day::text FROM t"] = `datestyle: it changes the field "day" of the document 1`
+			} else {
+				cases["SELECT id, DATE(CONVERT_TZ(seen, @@session.time_zone, '+01:00')) AS d FROM t"] = ""
+				cases["SELECT id, CAST(id AS UNSIGNED) - 2 AS d FROM t"] = ""
+				cases[`SELECT id, 'a\\b' AS d FROM t`] = `sqlmode: it changes the field "d" of the document 1`
+			}
+			l := db.loader(t, route.Encoding{})
+			for sql, want := range cases {
+				if got := effects(t, db, l, sql); got != want {
+					t.Errorf("%s: got %q, want %q", sql, got, want)
+				}
+			}
+			wants(t, l.Documents(source.Query{Table: db.table("t"), SQL: "SELECT id, seen, day FROM t"}),
+				"1", `{"id":1,"seen":"2026-03-02T11:00:00Z","day":"2026-03-02"}`)
+		})
+	}
+}

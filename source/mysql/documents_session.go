@@ -1,0 +1,86 @@
+package mysql
+
+import (
+	"context"
+	"encoding/hex"
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/go-mysql-org/go-mysql/mysql"
+
+	"github.com/kafkasync/kafkasync/source"
+	"github.com/kafkasync/kafkasync/source/documents"
+)
+
+// groupConcatSetting keeps the server from truncating an aggregate, which it does without an error. The value must not be near a power
+// of two: MySQL multiplies it by the bytes of a character, once for each enclosing expression, to size the column of a derived table
+// in 32 bits. With 2^28 that size wrapped around to 0, and the aggregate was "".
+const groupConcatSetting = "group_concat_max_len = 250000000"
+
+// sqlModeSetting adds the server's modes that change the meaning of a query, but not of the loader's own statements. The others stay off:
+// NO_ZERO_DATE would hide rows whose key is such a date, and PAD_CHAR_TO_FULL_LENGTH would change keys.
+func sqlModeSetting() string {
+	modes := []string{"@@sql_mode"}
+	for _, mode := range []string{
+		"ANSI_QUOTES", "PIPES_AS_CONCAT", "REAL_AS_FLOAT", "NO_UNSIGNED_SUBTRACTION", "TIME_TRUNCATE_FRACTIONAL", "TIME_ROUND_FRACTIONAL",
+	} {
+		modes = append(modes, fmt.Sprintf("IF(FIND_IN_SET('%[1]s', @@global.sql_mode), '%[1]s', NULL)", mode))
+	}
+	return "sql_mode = CONCAT_WS(',', " + strings.Join(modes, ", ") + ")"
+}
+
+// Overrides implements documents.Conn. UTC has many names, so a time zone is compared by its offsets in two seasons.
+func (c *documentConn) Overrides(ctx context.Context) ([]documents.Override, error) {
+	rows, err := c.session.askTexts(ctx, "reading the default session settings", `SELECT @@session.sql_mode, @@global.sql_mode,
+		@@session.time_zone, @@global.time_zone,
+		CONVERT_TZ(NOW(), '+00:00', @@global.time_zone) = NOW() AND
+		CONVERT_TZ(NOW() + INTERVAL 6 MONTH, '+00:00', @@global.time_zone) = NOW() + INTERVAL 6 MONTH`)
+	if err != nil {
+		return nil, err
+	}
+	row := rows[0]
+	all := []documents.Override{{
+		Name: "sql_mode", Value: row[0], Default: row[1],
+		Fix: "write the query so that it does not depend on sql_mode, or on zero and invalid dates",
+	}}
+	if row[4] != "1" {
+		all = append(all, documents.Override{
+			Name: "time_zone", Value: row[2], Default: row[3], Trials: []string{"+13:00", "-12:00"}, Formats: []source.Base{source.TypeTimestamp},
+			Fix: "name the time zone in the query, as in DATE(CONVERT_TZ(created_at, @@session.time_zone, 'Europe/Berlin'))",
+		})
+	}
+	return all, nil
+}
+
+// Set implements documents.Conn. The value is in hex, because the rules for quotes depend on sql_mode.
+func (c *documentConn) Set(ctx context.Context, name, value string) error {
+	_, err := ask(ctx, c.session.conn, "setting "+name, "SET SESSION "+name+" = _utf8mb4 X'"+hex.EncodeToString([]byte(value))+"'")
+	return err
+}
+
+// Columns implements documents.Statement.
+func (s *documentStatement) Columns() []source.ResultColumn {
+	columns := make([]source.ResultColumn, len(s.columns))
+	for i, f := range s.fields {
+		columns[i] = source.ResultColumn{Name: f.Name, Key: slices.Contains(s.places, i)}
+		if f.As != source.JSON {
+			columns[i].Type = resultType(&s.columns[i])
+		}
+	}
+	return columns
+}
+
+// resultType returns source.ResultColumn.Type for a column that is not JSON.
+func resultType(f *mysql.Field) source.Base {
+	switch t := typeOf(f); {
+	case f.Type == mysql.MYSQL_TYPE_NULL, t == sentDecimal && f.Decimal == 0:
+		return source.TypeUnknown
+	default:
+		return map[sentType]source.Base{
+			sentText: source.TypeText, sentBinary: source.TypeBinary, sentInteger: source.TypeBigInt, sentDecimal: source.TypeDecimal,
+			sentFloat: source.TypeFloat, sentDouble: source.TypeFloat, sentDate: source.TypeDate, sentTime: source.TypeTime,
+			sentDatetime: source.TypeLocalTimestamp, sentTimestamp: source.TypeTimestamp,
+		}[t]
+	}
+}

@@ -1,0 +1,89 @@
+package postgres
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+
+	"github.com/jackc/pgx/v5/pgconn"
+	"github.com/jackc/pgx/v5/pgtype"
+
+	"github.com/kafkasync/kafkasync/source"
+	"github.com/kafkasync/kafkasync/source/documents"
+	"github.com/kafkasync/kafkasync/source/postgres/pgoutput"
+)
+
+// overridable returns the settings of the loader's session that can change the result of a query, without their values.
+func overridable() []documents.Override {
+	return []documents.Override{
+		{
+			Name: "TimeZone", Trials: []string{"UTC-13", "UTC+12"}, Formats: []source.Base{source.TypeTimestamp},
+			Fix: "name the time zone in the query, as in (created_at AT TIME ZONE 'Europe/Berlin')::date",
+		},
+		{
+			Name: "DateStyle", Formats: []source.Base{source.TypeDate, source.TypeLocalTimestamp, source.TypeTimestamp},
+			Fix: "format dates with to_char, and write literals as '2026-11-21'",
+		},
+		{Name: "IntervalStyle", Fix: "format intervals with to_char or extract"},
+		{Name: "bytea_output", Formats: []source.Base{source.TypeBinary}, Fix: "format bytea with encode"},
+		{Name: "extra_float_digits", Formats: []source.Base{source.TypeFloat}, Fix: "round floats, or format them with to_char"},
+		{Name: "standard_conforming_strings", Fix: `write strings with backslashes as E'...'`},
+	}
+}
+
+// Overrides implements documents.Conn. Connection parameters replace the defaults of the server, the database and the role, even in
+// pg_settings.reset_val. So the defaults are read over a second connection, which has none of these parameters.
+func (c *documentConn) Overrides(ctx context.Context) ([]documents.Override, error) {
+	const doing = "reading the default session settings"
+	settings := c.source.conn.Copy()
+	for _, o := range overridable() {
+		delete(settings.RuntimeParams, o.Name)
+	}
+	client, err := connect(ctx, settings)
+	if err != nil {
+		return nil, err
+	}
+	defer hangUp(ctx, client)
+	var differing []documents.Override
+	for _, o := range overridable() {
+		// UTC has many names, so a time zone is compared by its offsets.
+		sql := fmt.Sprintf(`SELECT current_setting('%s'), extract(timezone FROM now()) = 0 AND extract(timezone FROM now() + '6 months') = 0`, o.Name)
+		theirs, err := askRow(ctx, client.PgConn(), sql, 2)
+		if err != nil {
+			return nil, classify(err, doing)
+		}
+		ours, err := askRow(ctx, c.conn.PgConn(), sql, 2)
+		if err != nil {
+			return nil, classify(err, doing)
+		}
+		if o.Value, o.Default = ours[0], theirs[0]; o.Value != o.Default && (o.Name != "TimeZone" || theirs[1] != "t") {
+			differing = append(differing, o)
+		}
+	}
+	return differing, nil
+}
+
+// Set implements documents.Conn.
+func (c *documentConn) Set(ctx context.Context, name, value string) error {
+	result := c.conn.PgConn().ExecParams(ctx, "SELECT set_config($1, $2, false)", [][]byte{[]byte(name), []byte(value)}, nil, nil, nil).Read()
+	return classify(result.Err, "setting "+name)
+}
+
+// Columns implements documents.Statement.
+func (s *documentStatement) Columns() []source.ResultColumn { return s.columns }
+
+// resultType returns source.ResultColumn.Type for a column of a result.
+func resultType(f pgconn.FieldDescription, t columnType) source.Base {
+	const header, scaleBits = 4, 0x7ff // of the type modifier of a numeric
+	switch oid := cmp.Or(t.Element, f.DataTypeOID); {
+	case t.Nested && t.Element == 0, oid == pgtype.JSONOID, oid == pgtype.JSONBOID:
+		return source.TypeUnknown
+	case t.Element == pgtype.Float4OID: // an embedding, which Elasticsearch recognizes only if it has no mapping
+		return source.TypeUnknown
+	case oid != pgtype.NumericOID:
+		return pgoutput.TypeOf(oid, 0, 0).Base
+	case f.TypeModifier >= header && (f.TypeModifier-header)&scaleBits == 0:
+		return source.TypeUnknown
+	}
+	return source.TypeDecimal
+}
