@@ -92,6 +92,12 @@ func Rereads(sel any, table string) bool {
 	return ok && rules.Rereads(table)
 }
 
+// Publishes reports whether the changes of a captured table become messages under the rules of a source.Selector.
+func Publishes(sel any, table string) bool {
+	rules, ok := sel.(interface{ Unpublished(table string) bool })
+	return !ok || !rules.Unpublished(table)
+}
+
 // Names joins the names for a single line. It shortens a long list.
 func Names(all []string) string {
 	const most = 50

@@ -183,6 +183,9 @@ func (c *checkup) checkKey(t *checkedTable, column *checkedColumn) {
 	if slices.Contains(t.prefixed, column.name) {
 		c.Hintf("M21", "the message's key holds all of it", "", "the primary key of %s holds only a beginning of %q", t.full(), column.name)
 	}
+	if !findings.Publishes(c.sel, t.full()) { // no consumer sees its key
+		return
+	}
 	const binary = "; -- with what else its definition says; or have consumers fold case before they look rows up"
 	switch {
 	case column.dataType == "float":

@@ -55,7 +55,11 @@ type rules struct {
 	ignored []string // columns whose changes alone are ignored
 	changed []string // columns that the touches of every table name under changed
 	where   []string // conditions by which every table is touched
+
+	unpublished string // a table with publish: false
 }
+
+func (r rules) Unpublished(table string) bool { return table == r.unpublished }
 
 func (r rules) Compared(string) []string { return slices.Clone(r.changed) }
 
@@ -454,6 +458,15 @@ func TestAKeyThatTellsRowsApartAsTheDatabaseDoesIsNoProblem(t *testing.T) {
 		p := newCheckTarget(t, server)
 		p.do(t, `CREATE TABLE sizes (a ENUM('S', 'M') COLLATE utf8mb4_general_ci, b SET('x', 'y') COLLATE utf8mb4_general_ci, c DOUBLE, PRIMARY KEY (a, b, c))`)
 		p.rules.payload[p.table("sizes")] = nil
+		p.wantNoProblem(t)
+	})
+}
+
+func TestTheKeyOfATableWithoutMessagesNeedNotTellRowsApart(t *testing.T) {
+	onBoth(t, func(t *testing.T, server *devstack.MySQL) {
+		p := newCheckTarget(t, server)
+		p.do(t, `CREATE TABLE codes (a VARCHAR(9) CHARACTER SET utf8mb4 COLLATE utf8mb4_general_ci, b FLOAT, PRIMARY KEY (a, b))`)
+		p.rules.payload[p.table("codes")], p.rules.unpublished = nil, p.table("codes")
 		p.wantNoProblem(t)
 	})
 }
