@@ -122,8 +122,7 @@ func (t *target) Try(ctx context.Context, doc store.Document) error {
 	if info["Cluster"]["cluster_enabled"] == "1" {
 		return t.isCluster(nil)
 	}
-	// A policy volatile-* drops only keys that expire, which no document does.
-	if memory := info["Memory"]; strings.HasPrefix(memory["maxmemory_policy"], "allkeys") && memory["maxmemory"] != "0" {
+	if memory := info["Memory"]; evictsDocuments(memory["maxmemory_policy"]) && memory["maxmemory"] != "0" {
 		return &kafkasync.Fault{
 			Class: kafkasync.Wait,
 			What:  fmt.Sprintf("Redis at %s drops keys when it is full: its maxmemory-policy is %s", t.client.Options().Addr, memory["maxmemory_policy"]),
@@ -131,7 +130,14 @@ func (t *target) Try(ctx context.Context, doc store.Document) error {
 			Fix:   "CONFIG SET maxmemory-policy noeviction, also in its file; or give the store a Redis that is no cache",
 		}
 	}
-	return t.explain("trying to write to", t.client.Eval(ctx, tryScript, []string{t.prefix + reserved + "try"}).Err())
+	keys := []string{t.prefix + reserved + "try", t.fillKey(), t.versionsKey()}
+	return t.explain("trying to write to", t.client.Eval(ctx, tryScript, keys).Err())
+}
+
+// evictsDocuments reports whether a maxmemory-policy evicts keys without a TTL. It lists the safe policies, because other servers have
+// their own names for eviction: "eviction" in Dragonfly, "optimistic-volatile" in Upstash. Some servers report no policy.
+func evictsDocuments(policy string) bool {
+	return policy != "" && policy != "noeviction" && !strings.HasPrefix(policy, "volatile-")
 }
 
 func checkID(id string) error {
@@ -160,12 +166,14 @@ func (t *target) explain(doing string, err error) error {
 	case says("NOAUTH", "WRONGPASS", "ERR AUTH"):
 		fault.Fix = "correct the user in url:, and password:, in the store of the file"
 	case says("NOPERM", "The user executing the script"):
-		fault.Fix = fmt.Sprintf("ACL SETUSER %s ~%s* +@read +@write +eval +info +select", cmp.Or(t.client.Options().Username, "default"), t.prefix)
+		// A key pattern does not restrict the commands that empty a database.
+		fault.Fix = fmt.Sprintf("ACL SETUSER %s ~%s* +@read +@write -flushall -flushdb -swapdb +eval +info +select",
+			cmp.Or(t.client.Options().Username, "default"), t.prefix)
 	case says("OOM command"):
 		fault.Fix = "raise its maxmemory, or make room in it"
 	case says("READONLY"):
 		fault.Fix = "give url: the address of the primary"
-	case says("CROSSSLOT", "MOVED ", "CLUSTERDOWN"):
+	case says("CROSSSLOT", "MOVED ", "CLUSTERDOWN", "not allowed in cluster mode"):
 		return t.isCluster(err)
 	default:
 		return fmt.Errorf("%s: %w", fault.What, err)

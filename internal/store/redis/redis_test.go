@@ -214,6 +214,8 @@ func TestRedisClusterIsRefused(t *testing.T) {
 	target := open(t, redis.Config{URL: server.URL(), Prefix: "p:"})
 	fixedBy(t, target.Writer.Try(t.Context(), store.Document{}), "give the store a Redis without cluster mode")
 	fixedBy(t, target.Marker.Create(t.Context(), fill), "give the store a Redis without cluster mode")
+	withDatabase := open(t, redis.Config{URL: "redis://" + server.Addr() + "/3", Prefix: "p:"})
+	fixedBy(t, withDatabase.Writer.Try(t.Context(), store.Document{}), "give the store a Redis without cluster mode")
 }
 
 func TestTheRightsThatAFaultNamesAreEnough(t *testing.T) {
@@ -229,6 +231,13 @@ func TestTheRightsThatAFaultNamesAreEnough(t *testing.T) {
 		command = append(command, word)
 	}
 	must(t, client.Do(t.Context(), command...).Err())
+	user := goredis.NewClient(&goredis.Options{Addr: server.Addr(), Username: "sync", Password: "secret", Protocol: 2})
+	defer user.Close()
+	for _, command := range [][]any{{"FLUSHALL"}, {"FLUSHDB"}, {"SWAPDB", 0, 1}} {
+		if err := user.Do(t.Context(), command...).Err(); err == nil || !strings.Contains(err.Error(), "NOPERM") {
+			t.Errorf("%v: got %v, want NOPERM", command, err)
+		}
+	}
 	storetest.Run(t, func(t *testing.T) store.Target {
 		must(t, client.FlushAll(t.Context()).Err())
 		target, err := redis.New(cfg)

@@ -7,15 +7,19 @@ import (
 	"sync"
 	"time"
 
+	goredis "github.com/redis/go-redis/v9"
+
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/internal/store"
 )
 
 // The scripts are sent whole with each call: they are small beside a batch, and so no server has to remember them.
 //
+// Every key that a script uses is in KEYS. Redis asks for that, and Dragonfly enforces it.
+//
 // Lua prints a number with 14 digits, and a version has 16. So the scripts only compare numbers, and store the texts that they were given.
 
-// ofFill begins each script that works for a fill. KEYS are the hash of the fill and the sorted set of the versions, and ARGV[1] is the name of
+// ofFill begins each script that works for a fill. KEYS begin with the hash of the fill and the sorted set of the versions, and ARGV[1] is the name of
 // the fill. If Redis has another fill, the script returns its name, or "" for none. It also returns "" if Redis has counted fewer writes than
 // the last of ARGV: it has restarted from a snapshot, or a replica that was behind has taken over.
 const ofFill = `
@@ -37,38 +41,42 @@ if not mark or below(mark, ARGV[2]) then return 0 end
 if below(mark, ARGV[3]) then redis.call('HSET', KEYS[1], 'mark', ARGV[3]) end
 return 1`
 
-// writeScript takes the prefix of the documents, that of the deleted ones, and for how many seconds a delete is remembered. Then follow ID,
-// score and body of each document; an empty body deletes it. It returns the number of this write.
+// writeScript takes for how many seconds a delete is remembered. Then follow ID, score and body of each document; an empty body deletes it.
+// KEYS has the key of each document, and that of its delete. It returns the number of this write.
 const writeScript = ofFill + `
-for i = 5, #ARGV - 1, 3 do
-	local id, score, body = ARGV[i], ARGV[i + 1], ARGV[i + 2]
-	local stored = redis.call('ZSCORE', KEYS[2], id) or redis.call('GET', ARGV[3] .. id)
+for n = 1, #KEYS / 2 - 1 do
+	local key, deleted = KEYS[2 * n + 1], KEYS[2 * n + 2]
+	local id, score, body = ARGV[3 * n], ARGV[3 * n + 1], ARGV[3 * n + 2]
+	local stored = redis.call('ZSCORE', KEYS[2], id) or redis.call('GET', deleted)
 	if tonumber(score) >= math.max(floor, tonumber(stored) or floor) then
 		if body == '' then
-			redis.call('UNLINK', ARGV[2] .. id)
+			redis.call('UNLINK', key)
 			redis.call('ZREM', KEYS[2], id)
-			redis.call('SET', ARGV[3] .. id, score, 'EX', ARGV[4])
+			redis.call('SET', deleted, score, 'EX', ARGV[2])
 		else
 			redis.call('ZADD', KEYS[2], score, id)
-			redis.call('SET', ARGV[2] .. id, body)
+			redis.call('SET', key, body)
 		end
 	end
 end
 return redis.call('HINCRBY', KEYS[1], 'writes', 1)`
 
-// deleteOlderScript takes the prefix of the documents, a score, and the most documents to delete. It returns how many it has deleted. The floor
-// keeps them from coming back, without a key for each. It is set last, because a full Redis refuses a script that adds before it deletes.
+// deleteOlderScript takes a score and IDs, with their keys in KEYS. It deletes those documents that are still below the score, and returns
+// how many others are left below it. The floor keeps them from coming back, without a key for each. It is set last, because a full Redis
+// refuses a script that adds before it deletes.
 const deleteOlderScript = ofFill + `
-local ids = redis.call('ZRANGEBYSCORE', KEYS[2], '-inf', '(' .. ARGV[3], 'LIMIT', 0, ARGV[4])
-for _, id in ipairs(ids) do
-	redis.call('UNLINK', ARGV[2] .. id)
-	redis.call('ZREM', KEYS[2], id)
+for i = 3, #KEYS do
+	local stored = redis.call('ZSCORE', KEYS[2], ARGV[i])
+	if stored and tonumber(stored) < tonumber(ARGV[2]) then
+		redis.call('UNLINK', KEYS[i])
+		redis.call('ZREM', KEYS[2], ARGV[i])
+	end
 end
-if tonumber(ARGV[3]) > floor then redis.call('HSET', KEYS[1], 'floor', ARGV[3]) end
-return #ids`
+if tonumber(ARGV[2]) > floor then redis.call('HSET', KEYS[1], 'floor', ARGV[2]) end
+return redis.call('ZCOUNT', KEYS[2], '-inf', '(' .. ARGV[2])`
 
 // tryScript writes a key of each type that the store uses. It adds first, so that a full Redis refuses it. That key expires, for a user
-// who may not delete it.
+// who may not delete it. The other KEYS make a server that shards behind one address refuse it, as it would refuse a write.
 const tryScript = `
 for _, command in ipairs({{'SET', KEYS[1], '', 'PX', 1}, {'ZADD', KEYS[1], 0, ''}, {'HSET', KEYS[1], '', ''}}) do
 	redis.call(unpack(command))
@@ -111,8 +119,9 @@ func (w *written) highest(fill string, number int64) int64 {
 }
 
 // run runs a script that begins with ofFill, and returns its number.
-func (t *target) run(ctx context.Context, doing, script, fill string, args ...any) (int64, error) {
-	result, err := t.client.Eval(ctx, script, []string{t.fillKey(), t.versionsKey()}, slices.Concat([]any{fill}, args, []any{t.written.highest(fill, 0)})...).Result()
+func (t *target) run(ctx context.Context, doing, script, fill string, keys []string, args ...any) (int64, error) {
+	keys = append([]string{t.fillKey(), t.versionsKey()}, keys...)
+	result, err := t.client.Eval(ctx, script, keys, slices.Concat([]any{fill}, args, []any{t.written.highest(fill, 0)})...).Result()
 	if err != nil {
 		return 0, t.explain(doing, err)
 	}
@@ -136,13 +145,13 @@ func (t *target) lost() error {
 
 // Create implements store.Marker. The new fill takes over the documents of the former one, which can write no more.
 func (t *target) Create(ctx context.Context, fill string) error {
-	_, err := t.run(ctx, "beginning a fill in", createScript, fill)
+	_, err := t.run(ctx, "beginning a fill in", createScript, fill, nil)
 	return err
 }
 
 // Mark implements store.Marker.
 func (t *target) Mark(ctx context.Context, fill string, least, next int64) error {
-	found, err := t.run(ctx, "comparing the mark in", markScript, fill, least, next)
+	found, err := t.run(ctx, "comparing the mark in", markScript, fill, nil, least, next)
 	if err == nil && found == 0 {
 		return t.lost()
 	}
@@ -153,17 +162,19 @@ func (t *target) Mark(ctx context.Context, fill string, least, next int64) error
 func (t *target) Write(ctx context.Context, fill string, docs []store.Document) (map[string]error, error) {
 	refused := map[string]error{}
 	for len(docs) > 0 {
-		args := []any{t.prefix, t.prefix + reserved + "deleted:", int(deletedFor.Seconds())}
+		var keys []string
+		args := []any{int(deletedFor.Seconds())}
 		for n, size := 0, 0; len(docs) > 0 && n < mostDocuments && size < mostBytes; n, docs = n+1, docs[1:] {
 			doc := docs[0]
 			if err := checkID(doc.ID); err == nil {
+				keys = append(keys, t.prefix+doc.ID, t.prefix+reserved+"deleted:"+doc.ID)
 				args = append(args, doc.ID, score(doc.Version), doc.Body)
 				size += len(doc.Body)
 			} else if doc.Body != nil {
 				refused[doc.ID] = err
 			}
 		}
-		number, err := t.run(ctx, "writing documents to", writeScript, fill, args...)
+		number, err := t.run(ctx, "writing documents to", writeScript, fill, keys, args...)
 		if err != nil {
 			return nil, err
 		}
@@ -174,9 +185,19 @@ func (t *target) Write(ctx context.Context, fill string, docs []store.Document) 
 
 // DeleteOlder implements store.Writer.
 func (t *target) DeleteOlder(ctx context.Context, fill string, version int64) error {
+	const doing = "deleting old documents in"
+	older := &goredis.ZRangeBy{Min: "-inf", Max: fmt.Sprint("(", score(version)), Count: mostDocuments}
 	for {
-		deleted, err := t.run(ctx, "deleting old documents in", deleteOlderScript, fill, t.prefix, score(version), mostDocuments)
-		if err != nil || deleted < mostDocuments {
+		ids, err := t.client.ZRangeByScore(ctx, t.versionsKey(), older).Result()
+		if err != nil {
+			return t.explain(doing, err)
+		}
+		var keys []string
+		args := []any{score(version)}
+		for _, id := range ids {
+			keys, args = append(keys, t.prefix+id), append(args, id)
+		}
+		if left, err := t.run(ctx, doing, deleteOlderScript, fill, keys, args...); err != nil || left == 0 {
 			return err
 		}
 	}

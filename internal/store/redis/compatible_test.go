@@ -1,0 +1,75 @@
+package redis
+
+import (
+	"context"
+	"strings"
+	"testing"
+
+	goredis "github.com/redis/go-redis/v9"
+
+	"github.com/kafkasync/kafkasync/internal/devstack/devtest"
+	"github.com/kafkasync/kafkasync/internal/store"
+	"github.com/kafkasync/kafkasync/internal/store/storetest"
+)
+
+// around is a hook that wraps each command, to make Redis behave like a compatible server.
+type around func(cmd goredis.Cmder, run func() error) error
+
+func (around) DialHook(next goredis.DialHook) goredis.DialHook { return next }
+
+func (around) ProcessPipelineHook(next goredis.ProcessPipelineHook) goredis.ProcessPipelineHook {
+	return next
+}
+
+func (a around) ProcessHook(next goredis.ProcessHook) goredis.ProcessHook {
+	return func(ctx context.Context, cmd goredis.Cmder) error {
+		return a(cmd, func() error { return next(ctx, cmd) })
+	}
+}
+
+func hooked(t *testing.T, hook around) store.Target {
+	t.Helper()
+	made, err := New(Config{URL: devtest.Redis(t).URL(), Prefix: devtest.Topic(t) + ":"})
+	if err != nil {
+		t.Fatal(err)
+	}
+	made.Writer.(*target).client.AddHook(hook)
+	return made
+}
+
+func TestScriptsDeclareEveryKeyAsDragonflyRequires(t *testing.T) {
+	const strict = `
+local declared, call = {}, redis.call
+for _, key in ipairs(KEYS) do declared[key] = true end
+local redis = {call = function(command, key, ...)
+	if not declared[key] then error('script tried accessing undeclared key ' .. key) end
+	return call(command, key, ...)
+end}
+`
+	storetest.Run(t, func(t *testing.T) store.Target {
+		return hooked(t, func(cmd goredis.Cmder, run func() error) error {
+			if args := cmd.Args(); cmd.Name() == "eval" {
+				args[1] = strict + args[1].(string)
+			}
+			return run()
+		})
+	})
+}
+
+func TestEvictionIsRefusedUnderAnyName(t *testing.T) {
+	for policy, evicts := range map[string]bool{"eviction": true, "optimistic-volatile": true, "noeviction": false, "volatile-ttl": false, "": false} {
+		made := hooked(t, func(cmd goredis.Cmder, run func() error) error {
+			if info, ok := cmd.(*goredis.InfoCmd); ok {
+				info.SetVal(map[string]map[string]string{"Memory": {"maxmemory": "1000000", "maxmemory_policy": policy}})
+				return nil
+			}
+			return run()
+		})
+		if err := made.Writer.Try(t.Context(), store.Document{}); (err != nil) != evicts || evicts && !strings.Contains(err.Error(), policy) {
+			t.Errorf("%q: got %v, want an error that names the policy: %t", policy, err, evicts)
+		}
+		if err := made.Writer.(*target).Close(); err != nil {
+			t.Error(err)
+		}
+	}
+}
