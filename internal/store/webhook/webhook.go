@@ -109,12 +109,24 @@ func (r *receiver) post(ctx context.Context, body []byte) (refused map[string]st
 		return nil, fmt.Errorf("%s: %w", doing, failure(response.StatusCode, answer))
 	}
 	var said struct {
-		Refused map[string]string `json:"refused"`
+		Refused refusals `json:"refused"`
 	}
 	if len(bytes.TrimSpace(answer)) > 0 && json.Unmarshal(answer, &said) != nil {
 		return nil, r.misunderstood(fmt.Sprintf("with %q", shorten(string(answer), 100)))
 	}
 	return said.Refused, nil
+}
+
+// refusals holds the reasons of refused documents by ID.
+type refusals map[string]string
+
+// UnmarshalJSON also takes an empty array, which is how PHP's json_encode writes an empty map.
+func (r *refusals) UnmarshalJSON(text []byte) error {
+	var list []any
+	if json.Unmarshal(text, &list) == nil && len(list) == 0 {
+		return nil
+	}
+	return json.Unmarshal(text, (*map[string]string)(r))
 }
 
 // failure returns the error for an answer that is no success.

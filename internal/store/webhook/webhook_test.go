@@ -157,6 +157,7 @@ func TestTheAnswerDecides(t *testing.T) {
 		{204, "", "", ""},
 		{200, " \n", "", ""},
 		{200, `{"ok":true}`, "", ""},
+		{200, `{"refused": [ ]}`, "", ""},
 		{200, `{"refused":{"1":"Name is\ntoo long"}}`, "refuses it: Name is too long", ""},
 		{200, `{"refused":{"one":"no"}}`, "", `refuses "one", which is no id of the request`},
 		{200, `{"refused":["1"]}`, "", "let the receiver answer without a body"},
