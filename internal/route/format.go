@@ -15,6 +15,8 @@ type Format struct {
 	Name    string // Avro, Protobuf or JSONSchema
 	Subject string // SubjectTopic, SubjectRecord or SubjectTopicRecord
 	Bare    bool   // the id of the schema does not stand before the value
+	// Nullable gives the unions of Avro only two branches, as Kafka Connect needs them. A value that its type cannot hold is then null.
+	Nullable bool
 }
 
 // The names of formats, and the strategies that name a subject, as the file has them.

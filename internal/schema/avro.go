@@ -3,12 +3,14 @@ package schema
 import (
 	"encoding/binary"
 	"encoding/json"
+	"fmt"
 
+	"github.com/kafkasync/kafkasync/internal/route"
 	"github.com/kafkasync/kafkasync/source"
 )
 
 // Every field is a union. Its first branch is null, and its second the field's type. Types that cannot hold all values of their column
-// have a third, with the text that JSON would have.
+// have a third, with the text that JSON would have, unless the format is Nullable.
 const (
 	branchNull = iota
 	branchTyped
@@ -28,7 +30,28 @@ type avroField struct {
 	Default any    `json:"default"`
 }
 
-// avroUnion returns the type of a field.
+// isLogical reports whether Avro writes a type as a logical type.
+func isLogical(t source.Type) bool { return t.Base > source.TypeText }
+
+// misread returns an error if a reader with the schema s would silently misread the values of latest, or the other way round.
+// Registries compare only the underlying types: they take a decimal of another scale, and days in place of microseconds.
+func (s *Schema) misread(latest *Schema) error {
+	for _, f := range s.fields {
+		at := latest.find(f.name)
+		if at < 0 || s.format != route.Avro {
+			continue
+		}
+		switch was := latest.fields[at].Type; {
+		case was.Base == f.Base && was.Scale == f.Scale, !isLogical(was) && !isLogical(f.Type):
+		case was.Base == source.TypeText && f.textBranch: // the former values are read as that branch
+		default:
+			return fmt.Errorf("consumers would misread %s, and a registry does not compare logical types", f.name)
+		}
+	}
+	return nil
+}
+
+// avroUnion returns the type of a field, with its text branch if it can have one.
 func avroUnion(t source.Type) []any {
 	logical := func(base, name string) []any {
 		return []any{"null", map[string]any{"type": base, "logicalType": name}, "string"}
@@ -63,7 +86,11 @@ func (s *Schema) avroText() string {
 	record := avroRecord{Type: "record", Fields: []avroField{}}
 	record.Namespace, record.Name = s.splitName()
 	for _, f := range s.fields {
-		record.Fields = append(record.Fields, avroField{Name: f.name, Type: avroUnion(f.Type)})
+		union := avroUnion(f.Type)
+		if !f.textBranch {
+			union = union[:branchText]
+		}
+		record.Fields = append(record.Fields, avroField{Name: f.name, Type: union})
 	}
 	return marshal(record)
 }
@@ -78,11 +105,17 @@ func (s *Schema) parseAvro(text string) bool {
 		if len(f.Type) > branchTyped {
 			_ = json.Unmarshal([]byte(marshal(f.Type[branchTyped])), &digits) // it fails for types without digits
 		}
-		t, ok := typeWritten(marshal(f.Type), source.DecimalType(digits.Precision, digits.Scale), func(t source.Type) string { return marshal(avroUnion(t)) })
+		textBranch := len(f.Type) > branchText
+		t, ok := typeWritten(marshal(f.Type), source.DecimalType(digits.Precision, digits.Scale), func(t source.Type) string {
+			if textBranch {
+				return marshal(avroUnion(t))
+			}
+			return marshal(avroUnion(t)[:branchText])
+		})
 		if !ok {
 			return false
 		}
-		s.fields = append(s.fields, field{name: f.Name, Type: t})
+		s.fields = append(s.fields, field{name: f.Name, Type: t, textBranch: textBranch})
 	}
 	return true
 }
@@ -102,6 +135,8 @@ func (w *Writer) appendAvro(dst []byte, row []source.Value) ([]byte, *slot) {
 			dst = out
 		case one.orText && isText(v):
 			dst = appendAvroBytes(binary.AppendVarint(dst, branchText), v.Bytes)
+		case one.orNull:
+			dst = binary.AppendVarint(dst, branchNull)
 		default:
 			return dst, one
 		}

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"slices"
 
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/internal/route"
@@ -76,6 +77,18 @@ func (r *Registry) check(ctx context.Context, p *route.Payload) kafkasync.Findin
 		f := kafkasync.FindingOf("F02", made.refusal)
 		f.Why = "rows are written in the former schema for as long as they fit it; at the first that does not, the whole pipeline waits"
 		return f
+	case p.Format.Name == route.Protobuf:
+		names := made.schema.names()
+		for i, name := range names {
+			if at := slices.IndexFunc(names[:i], func(other string) bool { return clash(other, name) }); at >= 0 {
+				return kafkasync.Finding{
+					ID: "F02", Severity: kafkasync.SeverityWarning,
+					What: fmt.Sprintf("the schema of %s has the fields %s and %s, whose JSON names clash", p.Table, names[at], name),
+					Why:  "protoc, and consumers that load the schema with it, refuse the schema",
+					Fix:  "if both are columns, rename one under payload: in the rule; if the subject has both already, give the rule another topic:",
+				}
+			}
+		}
 	}
 	return kafkasync.Finding{ID: "F02", Severity: kafkasync.SeverityOK, What: what}
 }

@@ -1,6 +1,7 @@
 package schema
 
 import (
+	"cmp"
 	"context"
 	"crypto/tls"
 	"crypto/x509"
@@ -8,6 +9,7 @@ import (
 	"fmt"
 	"net/http"
 	"os"
+	"strings"
 	"time"
 
 	"github.com/twmb/franz-go/pkg/sr"
@@ -75,6 +77,7 @@ func newClient(cfg Config) (*client, error) {
 type version struct {
 	id     int
 	schema *Schema // nil: somebody else has written it, in a way that Parse does not read
+	text   string  // as the registry has it; only of a version that was read from there
 }
 
 // latest returns the latest version of a subject, as a schema of this format; nil if the subject has none.
@@ -86,30 +89,93 @@ func (c *client) latest(ctx context.Context, subject, format string) (*version, 
 	if err != nil {
 		return nil, c.fault("asking for subject "+subject, err)
 	}
+	if rule := transformOnWrite(found.SchemaRuleSet); rule != "" {
+		return nil, &kafkasync.Fault{
+			Class: kafkasync.Wait, What: fmt.Sprintf("subject %s has the rule %q, which its producers have to run, and kafkasync runs no rules", subject, rule),
+			Risk: "a field that the subject wants encrypted would be published in plain text",
+			Fix:  "register a version without the rule; or give the table another topic: or subject:",
+		}
+	}
 	// The type of the answer is not compared: some registries leave it out, and the text of one format is none of another.
 	if s, ok := Parse(format, found.Schema.Schema); ok {
-		return &version{found.ID, s}, nil
+		return &version{id: found.ID, schema: s}, nil
 	}
-	return &version{id: found.ID}, nil
+	return &version{id: found.ID, text: found.Schema.Schema}, nil
+}
+
+// transformOnWrite returns the name of a rule of Confluent's data contracts that changes values before they are written; "" if there is none.
+func transformOnWrite(rules *sr.SchemaRuleSet) string {
+	if rules == nil {
+		return ""
+	}
+	for _, rule := range rules.DomainRules {
+		if !rule.Disabled && rule.Kind == sr.SchemaRuleKindTransform && (rule.Mode == sr.SchemaRuleModeWrite || rule.Mode == sr.SchemaRuleModeWriteRead) {
+			return cmp.Or(rule.Name, rule.Type)
+		}
+	}
+	return ""
+}
+
+// takesAnything reports whether the compatibility level of a subject is NONE. A level that the login may not read is not.
+func (c *client) takesAnything(ctx context.Context, subject string) (bool, error) {
+	got := c.api.Compatibility(sr.WithParams(ctx, sr.DefaultToGlobal), subject)[0]
+	if statusOf(got.Err) == http.StatusNotFound { // not every registry knows defaultToGlobal
+		got = c.api.Compatibility(ctx)[0]
+	}
+	if status := statusOf(got.Err); status >= http.StatusBadRequest && status < http.StatusInternalServerError {
+		return false, nil
+	}
+	return got.Level == sr.CompatNone, c.fault("asking for the compatibility level of subject "+subject, got.Err)
+}
+
+// rejectedError is a registry's reason not to take a schema that has nothing to do with compatibility.
+type rejectedError struct {
+	error
+	fix string
+}
+
+// refusalOf returns the reason of a registry that does not take a schema; nil for any other error.
+func refusalOf(err error) error {
+	answer, ok := errors.AsType[*sr.ResponseError](err)
+	if !ok || answer.StatusCode != http.StatusConflict && answer.StatusCode != http.StatusUnprocessableEntity {
+		return nil
+	}
+	const invalid, notPermitted, tooLarge = 42201, 42205, 42209
+	switch answer.ErrorCode {
+	case invalid:
+		return &rejectedError{brief(err), "rename or leave out the column that the registry names, under payload: in the rule"}
+	case notPermitted:
+		return &rejectedError{brief(err), "set the mode of the subject or the registry back to READWRITE; after a move, set registry.url to the new registry"}
+	case tooLarge:
+		return &rejectedError{brief(err), "list fewer columns under payload: in the rule, with another topic: or subject:"}
+	}
+	return brief(err)
 }
 
 // register returns the id of a schema, which becomes a version of the subject unless it is one. refused is the registry's reason not to take it.
 func (c *client) register(ctx context.Context, subject string, s *Schema) (id int, refused, err error) {
 	id, err = c.api.RegisterSchema(ctx, subject, s.request(), -1, -1)
-	if status := statusOf(err); status == http.StatusConflict || status == http.StatusUnprocessableEntity {
-		return 0, brief(err), nil
+	if refused := refusalOf(err); refused != nil {
+		return 0, refused, nil
 	}
 	return id, nil, c.fault("registering a schema under subject "+subject, err)
 }
 
 // try is register without a change of the registry, for a subject that has a version. The id is 0.
 func (c *client) try(ctx context.Context, subject string, s *Schema) (id int, refused, err error) {
-	result, err := c.api.CheckCompatibility(ctx, subject, -1, s.request())
-	switch status := statusOf(err); {
-	case status == http.StatusConflict || status == http.StatusUnprocessableEntity:
-		return 0, brief(err), nil
+	const latest, asRegistration = -1, -2 // the second also covers the _TRANSITIVE levels, but not every registry has it
+	ctx = sr.WithParams(ctx, sr.Verbose)
+	result, err := c.api.CheckCompatibility(ctx, subject, asRegistration, s.request())
+	if statusOf(err) != 0 && refusalOf(err) == nil {
+		result, err = c.api.CheckCompatibility(ctx, subject, latest, s.request())
+	}
+	switch refused := refusalOf(err); {
+	case refused != nil:
+		return 0, refused, nil
+	case err == nil && !result.Is && len(result.Messages) > 0:
+		return 0, fmt.Errorf("it is not compatible: %.300q", strings.Join(result.Messages, "; ")), nil
 	case err == nil && !result.Is:
-		return 0, errors.New("it is not compatible with the latest version"), nil
+		return 0, errors.New("it is not compatible with the subject's versions"), nil
 	}
 	return 0, nil, c.fault("trying a schema under subject "+subject, err)
 }

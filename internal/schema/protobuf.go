@@ -2,11 +2,8 @@ package schema
 
 import (
 	"encoding/binary"
-	"fmt"
-	"regexp"
 	"slices"
 	"strconv"
-	"strings"
 
 	"github.com/kafkasync/kafkasync/source"
 )
@@ -39,38 +36,6 @@ func (f *field) tag() uint64 {
 	default:
 		return uint64(f.number)<<3 | varint
 	}
-}
-
-// protobufText returns a file with one message. Its fields are optional, so that a reader can tell null from 0.
-func (s *Schema) protobufText() string {
-	namespace, name := s.splitName()
-	text := fmt.Appendf(nil, "syntax = \"proto3\";\npackage %s;\n\nmessage %s {\n", namespace, name)
-	for _, f := range s.fields {
-		text = fmt.Appendf(text, "  optional %s %s = %d;\n", protobufType(f.Type), f.name, f.number)
-	}
-	return string(text) + "}\n"
-}
-
-var (
-	protobufFile  = regexp.MustCompile(`^\s*syntax\s*=\s*"proto3";\s*package [\w.]+;\s*message \w+\s*\{([^{}]*)\}\s*$`)
-	protobufField = regexp.MustCompile(`optional (\w+) (\w+) = (\d{1,9});`)
-	comments      = regexp.MustCompile(`//.*`)
-)
-
-func (s *Schema) parseProtobuf(text string) bool {
-	file := protobufFile.FindStringSubmatch(comments.ReplaceAllString(text, ""))
-	if file == nil || strings.TrimSpace(protobufField.ReplaceAllString(file[1], "")) != "" {
-		return false
-	}
-	for _, f := range protobufField.FindAllStringSubmatch(file[1], -1) {
-		t, ok := typeWritten(f[1], source.Type{}, protobufType)
-		if !ok {
-			return false
-		}
-		number, _ := strconv.Atoi(f[3]) // at most nine digits
-		s.fields = append(s.fields, field{name: f[2], number: number, Type: t})
-	}
-	return true
 }
 
 // appendProtobuf appends a row, or returns the slot whose value does not fit.

@@ -126,20 +126,41 @@ func (r *Registry) offer(ctx context.Context, p *route.Payload, wanted *Schema,
 		wanted = wanted.after(latest.schema)
 	}
 	var id int
-	var refused error
-	if p.Format.Bare && latest != nil {
-		refused = errBare
-	} else if id, refused, err = register(ctx, subject, wanted); err != nil {
+	refused, err := r.veto(ctx, p, wanted, latest)
+	if refused == nil && err == nil {
+		id, refused, err = register(ctx, subject, wanted)
+	}
+	if err != nil {
 		return nil, err
 	}
 	if refused == nil {
-		return &choice{version: version{id, wanted}}, nil
+		return &choice{version: version{id: id, schema: wanted}}, nil
 	}
 	fault := r.refusal(p, wanted, changes, refused)
 	if !usable {
 		return nil, fault
 	}
 	return &choice{version: *latest, refusal: fault}, nil
+}
+
+// veto returns a reason not to register a schema that a registry may take, although it would break consumers.
+func (r *Registry) veto(ctx context.Context, p *route.Payload, wanted *Schema, latest *version) (refused, err error) {
+	switch {
+	case latest == nil:
+	case p.Format.Bare:
+		return errBare, nil
+	case latest.schema != nil:
+		refused = wanted.misread(latest.schema)
+	case p.Format.Name == route.Protobuf:
+		refused = wanted.renumbers(latest.text)
+	}
+	if refused == nil {
+		return nil, nil
+	}
+	if anything, err := r.client.takesAnything(ctx, Subject(p)); anything || err != nil {
+		return nil, err
+	}
+	return refused, nil
 }
 
 var errBare = errors.New("with schema_id: none, readers use the latest version, and would misread the messages that were written in this one")
@@ -150,13 +171,15 @@ func (r *Registry) refusal(p *route.Payload, wanted *Schema, changes string, why
 	f := &kafkasync.Fault{
 		Class: kafkasync.Wait, What: fmt.Sprintf("subject %s does not take the schema of %s", subject, p.Table), Err: why,
 		Fix: fmt.Sprintf("once its consumers can read the new schema, let the registry take it: "+
-			`curl -X PUT -H 'Content-Type: application/json' -d '{"compatibility":"NONE"}' %s/config/%s, and set the level back once kafkasync check says that the subject has the schema; `+
+			`curl -X PUT -H 'Content-Type: application/json' -d '{"compatibility":"NONE"}' %s/config/%s and set the level back once kafkasync check says that the subject has the schema; `+
 			"or give the rule another topic: or subject:", r.client.url, url.PathEscape(subject)),
 	}
 	if changes != "" {
 		f.What += " (" + changes + ")"
 	}
-	if p.Format.Bare {
+	if rejected, ok := errors.AsType[*rejectedError](why); ok {
+		f.Fix = rejected.fix
+	} else if p.Format.Bare {
 		// Rows from before the migration may be read again. If one came first, the new subject would get the former schema, and refuse as well.
 		f.Fix = fmt.Sprintf("register the new schema under another name: curl -H 'Content-Type: application/json' -d '%s' %s/subjects/%s_v2/versions; "+
 			"then write %s_v2 before the # of key_format, and let the consumers handle both events",

@@ -21,6 +21,10 @@ type Schema struct {
 	format string // route.Avro, route.Protobuf or route.JSONSchema
 	name   string // of the record, with its namespace
 	fields []field
+
+	// What the subject's owner has added to a Protobuf schema, and the next version keeps.
+	options  []string // statements of the file
+	reserved []string // statements of the message
 }
 
 // field is one field of a record.
@@ -29,6 +33,7 @@ type field struct {
 	number int // Protobuf only
 	// Type is the same for all columns that the format does not tell apart: see typeIn.
 	source.Type
+	textBranch bool // Avro only: the union has a third branch
 }
 
 // Of returns the schema of a payload for a subject that has no version yet. It leaves out columns whose type is not known.
@@ -46,10 +51,23 @@ func Of(p *route.Payload) (*Schema, error) {
 		}
 		columns[name] = column
 		if p.Types[i].Base != source.TypeUnknown {
-			s.put(field{name: name, Type: typeIn(s.format, p.Types[i], p.Encoding)})
+			s.put(s.fieldOf(p, i))
 		}
 	}
 	return s, nil
+}
+
+// fieldOf returns the field that a column of a payload needs, without a number.
+func (s *Schema) fieldOf(p *route.Payload, column int) field {
+	f := field{name: s.fieldName(p.Names[column]), Type: typeIn(s.format, p.Types[column], p.Encoding)}
+	switch {
+	case s.format != route.Avro:
+	case !p.Format.Nullable:
+		f.textBranch = f.Base == source.TypeUnsigned || isLogical(f.Type)
+	case f.Base == source.TypeUnsigned: // a long would make ids from 2^63 on null
+		f.Type = source.DecimalType(len("18446744073709551615"), 0)
+	}
+	return f
 }
 
 // Parse reads a schema as Text writes it. It reports false for any other, such as one with a nested record or a field that cannot be null.
@@ -79,24 +97,33 @@ func (s *Schema) Text() string {
 
 // after returns s as the version that follows latest.
 func (s *Schema) after(latest *Schema) *Schema {
-	next := &Schema{format: s.format, name: s.name, fields: slices.Clone(latest.fields)}
+	next := &Schema{format: s.format, name: s.name, fields: slices.Clone(latest.fields), options: latest.options, reserved: latest.reserved}
+	names := s.names()
 	for _, f := range s.fields {
+		if at := latest.match(f.name, names); at >= 0 {
+			f.name = latest.fields[at].name
+		}
 		next.put(f)
 	}
 	return next
 }
 
+func (s *Schema) names() []string {
+	names := make([]string, len(s.fields))
+	for i, f := range s.fields {
+		names[i] = f.name
+	}
+	return names
+}
+
 // put adds a field at the end, or gives its type to the field of that name.
 func (s *Schema) put(f field) {
 	if at := s.find(f.name); at >= 0 {
-		s.fields[at].Type = f.Type
+		s.fields[at].Type, s.fields[at].textBranch = f.Type, f.textBranch
 		return
 	}
 	if f.number = 0; s.format == route.Protobuf {
-		for _, other := range s.fields {
-			f.number = max(f.number, other.number)
-		}
-		f.number++
+		f.number = s.nextNumber()
 	}
 	s.fields = append(s.fields, f)
 }
@@ -106,14 +133,28 @@ func (s *Schema) find(name string) int {
 	return slices.IndexFunc(s.fields, func(f field) bool { return f.name == name })
 }
 
+// match returns the index of the field that a column is written to; -1 if there is none. all are the field names of the whole payload.
+// In Protobuf a column that was renamed from userId to user_id keeps its field, because protoc refuses a message with both names.
+func (s *Schema) match(name string, all []string) int {
+	at := s.find(name)
+	if at >= 0 || s.format != route.Protobuf || slices.ContainsFunc(all, func(other string) bool { return other != name && clash(other, name) }) {
+		return at
+	}
+	return slices.IndexFunc(s.fields, func(f field) bool { return clash(f.name, name) })
+}
+
 // changes says how the fields of s differ from those of latest; "" if they do not.
 func (s *Schema) changes(latest *Schema) string {
 	var all []string
+	names := s.names()
 	for _, f := range s.fields {
-		if at := latest.find(f.name); at < 0 {
+		switch at := latest.match(f.name, names); {
+		case at < 0:
 			all = append(all, f.name+" is new")
-		} else if was := latest.fields[at].Type; was != f.Type {
-			all = append(all, fmt.Sprintf("%s was %s and is %s", f.name, typeName(was), typeName(f.Type)))
+		case latest.fields[at].Type != f.Type:
+			all = append(all, fmt.Sprintf("%s was %s and is %s", f.name, typeName(latest.fields[at].Type), typeName(f.Type)))
+		case latest.fields[at].textBranch != f.textBranch:
+			all = append(all, f.name+" has another union")
 		}
 	}
 	return strings.Join(all, ", ")

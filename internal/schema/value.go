@@ -34,6 +34,7 @@ type slot struct {
 	column int // of the payload; -1: none
 	// orText is set if Avro may write as text what the type cannot hold.
 	orText bool
+	orNull bool   // or else as null, because the union has no text branch
 	label  []byte // what stands before its value: the tag of Protobuf, or the name in JSON with its colon
 }
 
@@ -51,12 +52,17 @@ func (s *Schema) Writer(p *route.Payload, id int) *Writer {
 	for _, f := range s.fields {
 		w.slots = append(w.slots, slot{field: f, column: -1})
 	}
+	names := make([]string, len(p.Names))
 	for i, column := range p.Names {
-		if at := s.find(s.fieldName(column)); at >= 0 {
+		names[i] = s.fieldName(column)
+	}
+	for i, column := range p.Names {
+		if at := s.match(names[i], names); at >= 0 {
 			one := &w.slots[at]
 			// If the type of the column has changed, every value could become text, which KaufmannEx would read as the bytes of a decimal.
-			retyped := p.Format.Bare && typeIn(s.format, p.Types[i], p.Encoding) != one.Type
-			one.column, one.orText = i, (one.Base == source.TypeUnsigned || one.Base > source.TypeText) && !retyped
+			retyped := s.fieldOf(p, i).Type != one.Type
+			one.column, one.orText = i, one.textBranch && (!p.Format.Bare || !retyped)
+			one.orNull = p.Format.Nullable && isLogical(one.Type) && !retyped
 		} else {
 			w.lacking = append(w.lacking, slot{field: field{name: column}, column: i})
 		}

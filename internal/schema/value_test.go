@@ -220,7 +220,7 @@ func appender(t testing.TB, format string, wide bool) (rows int, each func()) {
 		t.Fatal(err)
 	}
 	router.UseSchemas(func(p route.Payload) (route.Encoder, error) {
-		e := &encoder{payload: &p, choose: func() (*choice, error) { return &choice{version: version{1, schemaOf(t, &p)}}, nil }}
+		e := &encoder{payload: &p, choose: func() (*choice, error) { return &choice{version: version{id: 1, schema: schemaOf(t, &p)}}, nil }}
 		return e, e.renew()
 	})
 	change := &source.Change{Table: table, Op: kafkasync.Created, New: []source.Value{

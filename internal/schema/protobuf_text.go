@@ -1,0 +1,137 @@
+package schema
+
+import (
+	"fmt"
+	"regexp"
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/kafkasync/kafkasync/source"
+)
+
+// protobufText returns a file with one message. Its fields are optional, so that a reader can tell null from 0.
+func (s *Schema) protobufText() string {
+	namespace, name := s.splitName()
+	text := fmt.Appendf(nil, "syntax = \"proto3\";\npackage %s;\n", namespace)
+	for _, option := range s.options {
+		text = fmt.Appendf(text, "%s;\n", option)
+	}
+	text = fmt.Appendf(text, "\nmessage %s {\n", name)
+	for _, reserved := range s.reserved {
+		text = fmt.Appendf(text, "  %s;\n", reserved)
+	}
+	for _, f := range s.fields {
+		text = fmt.Appendf(text, "  optional %s %s = %d;\n", protobufType(f.Type), f.name, f.number)
+	}
+	return string(text) + "}\n"
+}
+
+const protobufString = `"(?:[^"\\]|\\.)*"|'(?:[^'\\]|\\.)*'`
+
+var (
+	protobufToken  = regexp.MustCompile(`(?s)` + protobufString + `|//[^\n]*|/\*.*?\*/|[\w.]+|\S`)
+	protobufField  = regexp.MustCompile(`^optional (\w+) (\w+) = (\d{1,9})(?: \[.*\])?$`)
+	protobufNumber = regexp.MustCompile(`^(?:optional |repeated |required )?(?:map <.*>|[\w.]+) (\w+) = (\d{1,9})(?: \[.*\])?$`)
+	reservedRange  = regexp.MustCompile(` (\d{1,9})(?: to (\d{1,9}))?`)
+)
+
+// protobufStatements splits a file at its semicolons and at the braces of its blocks. Tokens are joined by one space, and comments
+// are dropped. The head of a block ends with " {", and its end is the statement "}".
+func protobufStatements(text string) (statements []string) {
+	var tokens []string
+	inValue := 0 // open braces of an option's value
+	for _, token := range protobufToken.FindAllString(text, -1) {
+		switch {
+		case strings.HasPrefix(token, "//"), strings.HasPrefix(token, "/*"):
+			continue
+		case token == "{" && slices.Contains(tokens, "="):
+			inValue++
+		case token == "}" && inValue > 0:
+			inValue--
+		case inValue > 0:
+		case token == "{", token == "}":
+			statements, tokens = append(statements, strings.Join(append(tokens, token), " ")), nil
+			continue
+		case token == ";":
+			statements, tokens = append(statements, strings.Join(tokens, " ")), nil
+			continue
+		}
+		tokens = append(tokens, token)
+	}
+	return append(statements, strings.Join(tokens, " "))
+}
+
+// parseProtobuf reads past options, imports and reserved numbers, which teams add who keep the schema in their own repository.
+func (s *Schema) parseProtobuf(text string) bool {
+	proto3, messages, inMessage := false, 0, false
+	for _, statement := range protobufStatements(text) {
+		switch keyword, _, _ := strings.Cut(statement, " "); {
+		case statement == `syntax = "proto3"`:
+			proto3 = true
+		case keyword == "option" && !inMessage && !strings.HasPrefix(statement, "option ("): // a custom option would need its import
+			s.options = append(s.options, statement)
+		case keyword == "", keyword == "package", keyword == "import", keyword == "option":
+		case keyword == "message", statement == "}":
+			if inMessage = keyword == "message"; inMessage {
+				messages++
+			}
+		case keyword == "reserved":
+			s.reserved = append(s.reserved, statement)
+		default:
+			f := protobufField.FindStringSubmatch(statement)
+			if f == nil || !inMessage {
+				return false
+			}
+			t, ok := typeWritten(f[1], source.Type{}, protobufType)
+			if !ok {
+				return false
+			}
+			number, _ := strconv.Atoi(f[3]) // at most nine digits
+			s.fields = append(s.fields, field{name: f[2], number: number, Type: t})
+		}
+	}
+	return proto3 && messages == 1 && !inMessage
+}
+
+// nextNumber returns the lowest number above those of all fields that is not reserved.
+func (s *Schema) nextNumber() int {
+	next := 1
+	for _, f := range s.fields {
+		next = max(next, f.number+1)
+	}
+	ranges := reservedRange.FindAllStringSubmatch(strings.Join(s.reserved, " "), -1)
+	for range ranges { // they are in any order, so each round may skip one more
+		for _, r := range ranges {
+			from, _ := strconv.Atoi(r[1])
+			to, _ := strconv.Atoi(r[2]) // 0 for a single number
+			if to = max(from, to); from <= next && next <= to {
+				next = to + 1
+			}
+		}
+	}
+	return next
+}
+
+// renumbers returns an error if s gives a field's number to another name than a file does that Parse cannot read. Registries take
+// that for a rename, and generated classes would read one column as another.
+func (s *Schema) renumbers(text string) error {
+	for _, statement := range protobufStatements(text) {
+		theirs := protobufNumber.FindStringSubmatch(statement)
+		if theirs == nil {
+			continue
+		}
+		for _, f := range s.fields {
+			if (f.name == theirs[1]) != (strconv.Itoa(f.number) == theirs[2]) {
+				return fmt.Errorf("the latest version has %s = %s, and this one would have %s = %d", theirs[1], theirs[2], f.name, f.number)
+			}
+		}
+	}
+	return nil
+}
+
+// clash reports whether protoc refuses two names in one proto3 message, because of their JSON names. This is the rule of protoc 3.21,
+// which is stricter than later ones.
+func clash(a, b string) bool {
+	return strings.EqualFold(strings.ReplaceAll(a, "_", ""), strings.ReplaceAll(b, "_", ""))
+}
