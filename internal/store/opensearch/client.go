@@ -5,35 +5,40 @@ package opensearch
 
 import (
 	"bytes"
-	"cmp"
 	"context"
-	"crypto/tls"
 	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
+	"net"
 	"net/http"
-	"net/url"
 	"strings"
 	"time"
 
-	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/internal/store"
+	"github.com/kafkasync/kafkasync/source"
 )
 
 // Config holds the settings under stores[].opensearch in the configuration file.
 type Config struct {
 	URL      string // https://search:9200
 	Index    string // the alias through which the documents are searched
-	Settings string // path of a JSON file with settings and mappings; "": the engine guesses the fields' types
+	Settings string // path of a JSON file with settings and mappings; "": none
 	Username string
 	Password string `json:"-"`
 	APIKey   string `json:"-"` // of Elasticsearch, encoded, in place of a username
 	CA       string // path of a file with the certificates that are trusted beside those of the system; "": none
+
+	// Columns returns the columns of the store's query, from which the mapping is derived. nil: the engine guesses all types.
+	Columns func(ctx context.Context) ([]source.ResultColumn, error) `json:"-"`
 }
 
-// requestTimeout bounds a request. An engine that is overloaded may need long for a bulk.
-const requestTimeout = time.Minute
+const (
+	// requestTimeout bounds a request. An engine that is overloaded may need long for a bulk.
+	requestTimeout = time.Minute
+	// connectTimeout is shorter, so that an unreachable engine is not taken for a slow one.
+	connectTimeout = 15 * time.Second
+)
 
 // client sends requests to the engine.
 type client struct {
@@ -48,46 +53,19 @@ func newClient(cfg Config) (*client, error) {
 	}
 	transport := &http.Transport{
 		Proxy: http.ProxyFromEnvironment, TLSClientConfig: trusted, MaxIdleConnsPerHost: 8, IdleConnTimeout: time.Minute,
+		DialContext: (&net.Dialer{Timeout: connectTimeout}).DialContext, TLSHandshakeTimeout: connectTimeout,
 		DisableCompression: true, // the answers are small, and the engine's time is better spent on documents
 	}
-	return &client{cfg, &http.Client{Transport: transport, Timeout: requestTimeout}}, nil
-}
-
-// cause is an error as the engine describes it.
-type cause struct {
-	Type     string `json:"type"`
-	Reason   string `json:"reason"`
-	CausedBy *cause `json:"caused_by"`
-}
-
-const indexNotFound = "index_not_found_exception"
-
-func (c *cause) text() string {
-	if c.CausedBy == nil || strings.Contains(c.Reason, c.CausedBy.Reason) {
-		return c.Reason
-	}
-	return c.Reason + ": " + c.CausedBy.text()
-}
-
-// failure is an answer of the engine that is no success.
-type failure struct {
-	status int
-	cause  cause
-}
-
-func (f *failure) Error() string {
-	return fmt.Sprintf("%d %s", f.status, cmp.Or(f.cause.text(), http.StatusText(f.status)))
-}
-
-// isKind reports whether the engine has refused a request with this type of error.
-func isKind(err error, kind string) bool {
-	var f *failure
-	return errors.As(err, &f) && f.cause.Type == kind
+	// After a 301 or 302, net/http repeats a PUT as a GET, and the answer to that reads as "the index was deleted".
+	noRedirect := func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse }
+	return &client{cfg, &http.Client{Transport: transport, CheckRedirect: noRedirect}}, nil
 }
 
 // send sends a request, and reads the answer into result if that is not nil. body is nil, JSON as bytes, or a value to be encoded. The error
 // for an index that does not exist is store.ErrLost.
 func (c *client) send(ctx context.Context, method, path string, body, result any) error {
+	ctx, cancel := context.WithTimeoutCause(ctx, requestTimeout, errTimeout)
+	defer cancel()
 	request, err := c.request(ctx, method, path, body)
 	if err != nil {
 		return err
@@ -95,24 +73,14 @@ func (c *client) send(ctx context.Context, method, path string, body, result any
 	doing := fmt.Sprintf("asking the search engine at %s for %s %s", request.URL.Host, method, request.URL.Path)
 	response, err := c.http.Do(request)
 	if err != nil {
-		if failed := (*url.Error)(nil); errors.As(err, &failed) {
-			err = failed.Err // the rest is the URL, which may hold a password
-		}
-		fault := &kafkasync.Fault{
-			Class: kafkasync.Wait, What: "the search engine at " + request.URL.Host + " does not answer", Err: err, Unreachable: true,
-			Fix: "start it, or correct the url of the store in the file",
-		}
-		if errors.As(err, new(*tls.CertificateVerificationError)) {
-			fault.What, fault.Fix = "the certificate of the search engine at "+request.URL.Host+" is not trusted", "set ca: beside url: to a file with the certificate that has signed it"
-		}
-		return fault
+		return transportFault(ctx, request.URL.Host, err)
 	}
 	answer, err := io.ReadAll(response.Body)
 	if err := errors.Join(err, response.Body.Close()); err != nil {
-		return fmt.Errorf("%s: %w", doing, err)
+		return transportFault(ctx, request.URL.Host, err)
 	}
 	if response.StatusCode >= http.StatusMultipleChoices {
-		return failureOf(doing, response.StatusCode, answer)
+		return c.responseError(doing, response, answer)
 	}
 	switch result := result.(type) {
 	case nil:
@@ -148,25 +116,4 @@ func (c *client) request(ctx context.Context, method, path string, body any) (*h
 		request.SetBasicAuth(c.cfg.Username, c.cfg.Password)
 	}
 	return request, nil
-}
-
-func failureOf(doing string, status int, answer []byte) error {
-	var said struct {
-		Error cause `json:"error"`
-	}
-	_ = json.Unmarshal(answer, &said) // a proxy answers in its own way, and then the status is all that is known
-	f := &failure{status, said.Error}
-	switch {
-	case f.cause.Type == indexNotFound:
-		return store.ErrLost
-	case status == http.StatusUnauthorized:
-		return &kafkasync.Fault{
-			Class: kafkasync.Wait, What: "the search engine refuses the login", Err: f, Fix: "correct username: and password:, or api_key:, of the store in the file",
-		}
-	case status == http.StatusForbidden:
-		return &kafkasync.Fault{
-			Class: kafkasync.Wait, What: doing, Err: f, Fix: "allow the user everything on the store's index: and on all whose names begin with it",
-		}
-	}
-	return fmt.Errorf("%s: %w", doing, f)
 }

@@ -5,13 +5,13 @@ import (
 	"crypto/rand"
 	"encoding/json"
 	"errors"
-	"fmt"
 	"maps"
 	"net/http"
 	"net/url"
-	"os"
 	"slices"
 	"strings"
+	"sync"
+	"sync/atomic"
 
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/internal/store"
@@ -22,7 +22,10 @@ type Index struct {
 	client   *client
 	alias    string
 	store    string
-	settings []byte // of a new index: a JSON object
+	settings []byte // see Settings
+
+	bulkSize  atomic.Int64 // documents in a bulk request, at most
+	switching sync.Mutex   // held while aliases are read in order to change them
 }
 
 // New reads the files of the configuration; it connects to nothing. name is that of the store.
@@ -32,34 +35,11 @@ func New(cfg Config, name string) (*Index, error) {
 		return nil, err
 	}
 	x := &Index{client: c, alias: cfg.Index, store: name}
-	settings := map[string]any{}
-	if cfg.Settings != "" {
-		text, err := os.ReadFile(cfg.Settings)
-		if err != nil {
-			return nil, fmt.Errorf("reading the settings of index %s: %w", cfg.Index, err)
-		}
-		if settings, err = objectOf(text); err != nil {
-			return nil, &kafkasync.Fault{
-				Class: kafkasync.Stop, What: fmt.Sprintf("the settings of index %s in %s are no JSON object", cfg.Index, cfg.Settings), Err: err,
-				Fix: `write them as for creating an index: {"settings": {...}, "mappings": {"properties": {...}}}`,
-			}
-		}
-	}
-	x.settings, err = json.Marshal(settings) // without blanks and in order, so that formatting the file begins no new fill
-	return x, err
-}
-
-// objectOf reads a JSON object, with its numbers as they are written. Editors on Windows put a byte order mark before it.
-func objectOf(text []byte) (map[string]any, error) {
-	object, d := map[string]any{}, json.NewDecoder(strings.NewReader(strings.TrimPrefix(string(text), "\ufeff")))
-	d.UseNumber()
-	if err := d.Decode(&object); err != nil {
+	x.bulkSize.Store(maxBulkSize)
+	if x.settings, err = readSettings(cfg); err != nil {
 		return nil, err
 	}
-	if d.More() || object == nil {
-		return nil, errors.New("want one object, and nothing after it")
-	}
-	return object, nil
+	return x, nil
 }
 
 // Target returns the index as the target of a store.
@@ -67,39 +47,21 @@ func (x *Index) Target() store.Target {
 	return store.Target{Writer: x, Marker: x, Reader: x, Switch: x}
 }
 
-// Settings returns the settings and mappings of a new index. Other ones need a new fill.
-func (x *Index) Settings() string { return string(x.settings) }
-
-// Booleans returns the fields that the mapping has as boolean. MySQL and MariaDB have only numbers for them, which the engine refuses.
-func (x *Index) Booleans() (names []string) {
-	settings, _ := objectOf(x.settings) // New has made the text
-	for name, field := range child(child(settings, "mappings"), "properties") {
-		if field, ok := field.(map[string]any); ok && field["type"] == "boolean" {
-			names = append(names, name)
-		}
-	}
-	slices.Sort(names)
-	return names
-}
-
-// child returns the object under a key, which it adds if it is missing.
-func child(of map[string]any, key string) map[string]any {
-	inner, ok := of[key].(map[string]any)
-	if !ok {
-		inner = map[string]any{}
-		of[key] = inner
-	}
-	return inner
-}
-
 // indexOf returns the name of a fill's index.
 func (x *Index) indexOf(fill string) string { return x.alias + "-" + fill }
 
+const writeSuffix = "-write"
+
 // writeAlias returns the name under which a fill is written to. If its index was deleted, a write to the name of that would make a new one
 // with guessed settings, and nobody would notice.
-func (x *Index) writeAlias(fill string) string { return x.indexOf(fill) + "-write" }
+func (x *Index) writeAlias(fill string) string { return x.indexOf(fill) + writeSuffix }
 
 func pathOf(name, rest string) string { return "/" + url.PathEscape(name) + rest }
+
+func quote(text string) []byte {
+	quoted, _ := json.Marshal(text) // never fails for a string
+	return quoted
+}
 
 // meta is what the mapping of an index keeps for kafkasync, under that name in its _meta.
 type meta struct {
@@ -108,126 +70,138 @@ type meta struct {
 
 // Create implements store.Marker.
 func (x *Index) Create(ctx context.Context, fill string) error {
-	body, _ := objectOf(x.settings) // New has made the text
-	// For so long the version of a deleted document keeps an older write from bringing it back. The default is a minute.
-	if !strings.Contains(string(x.settings), "gc_deletes") {
-		child(body, "settings")["index.gc_deletes"] = "1h"
+	columns, err := x.columns(ctx)
+	if err != nil {
+		return err
 	}
+	body := x.userBody()
 	mappings := child(body, "mappings")
-	child(mappings, "_meta")["kafkasync"] = meta{}
+	addDerived(mappings, columns)
 	// The engine's own _version cannot be searched, so v repeats it.
-	child(mappings, "properties")["kafkasync"] = json.RawMessage(
-		`{"properties": {"v": {"type": "long", "doc_values": false}, "h": {"type": "keyword", "index": false, "doc_values": false}}}`)
-	child(body, "aliases")[x.writeAlias(fill)] = struct{}{}
-	err := x.client.send(ctx, http.MethodPut, pathOf(x.indexOf(fill), ""), body, nil)
-	var refused *failure
-	switch {
-	case isKind(err, "resource_already_exists_exception"):
-		return nil
-	case errors.As(err, &refused) && refused.status == http.StatusBadRequest:
-		return &kafkasync.Fault{
-			Class: kafkasync.Wait, What: "the search engine makes no index for " + x.alias, Err: refused,
-			Fix: "correct the file that settings: names, or what else the engine complains of",
-		}
+	child(mappings, "properties")["kafkasync"] = json.RawMessage(`{"properties": {"v": {"type": "long"}, "h": {"type": "keyword", "index": false}}}`)
+	child(mappings, "_meta")["kafkasync"] = meta{}
+	plan := aliasPlan{Aliases: aliases{}, Unchecked: true}
+	for name := range child(body, "aliases") {
+		plan.Aliases[name] = child(child(body, "aliases"), name)
 	}
-	return err
+	child(mappings, "_meta")[aliasesKey] = plan
+	body["aliases"] = aliases{x.writeAlias(fill): {}}
+	switch err := x.createIndex(ctx, fill, body); {
+	case err == nil, isKind(err, "resource_already_exists_exception"):
+		return x.deferTemplateAliases(ctx, fill)
+	case statusOf(err) == http.StatusBadRequest:
+		return x.notCreated(err)
+	default:
+		return err
+	}
 }
 
-// metas returns the _meta of each index that a name stands for, by the name of the index.
-func (x *Index) metas(ctx context.Context, name string) (map[string]map[string]json.RawMessage, error) {
-	var answer map[string]struct {
-		Mappings struct {
-			Meta map[string]json.RawMessage `json:"_meta"`
-		} `json:"mappings"`
+// createIndex adds gc_deletes, unless the user sets it or the engine forbids it, as Elastic Serverless does. For so long the version of a
+// deleted document keeps an older write from bringing the document back. The default is a minute.
+func (x *Index) createIndex(ctx context.Context, fill string, body map[string]any) error {
+	const gcDeletes = "index.gc_deletes"
+	path := pathOf(x.indexOf(fill), "")
+	if !strings.Contains(string(x.settings), "gc_deletes") {
+		child(body, "settings")[gcDeletes] = "1h"
+		err := x.client.send(ctx, http.MethodPut, path, body, nil)
+		if statusOf(err) != http.StatusBadRequest || !strings.Contains(err.Error(), gcDeletes) {
+			return err
+		}
+		delete(child(body, "settings"), gcDeletes)
 	}
-	if err := x.client.send(ctx, http.MethodGet, pathOf(name, "/_mapping"), nil, &answer); err != nil {
+	return x.client.send(ctx, http.MethodPut, path, body, nil)
+}
+
+func (x *Index) notCreated(err error) error {
+	answer, _ := errors.AsType[*failure](err)
+	fault := &kafkasync.Fault{
+		Class: kafkasync.Wait, What: "the search engine makes no index for " + x.alias, Err: answer,
+		Fix: "correct the file that settings: names, or what else the engine complains of",
+	}
+	if strings.Contains(err.Error(), "data streams only") {
+		fault.Fix = "an index template reserves names of this form for data streams: give the store another index: in the config file"
+	}
+	return fault
+}
+
+// UsableName returns a name for the alias whose indexes match none of Elasticsearch's built-in templates for data streams.
+func UsableName(name string) string {
+	first, _, _ := strings.Cut(name, "-")
+	if slices.Contains([]string{"logs", "metrics", "synthetics", "traces"}, first) {
+		return "search_" + name
+	}
+	return name
+}
+
+// indexInfo is the part of the response to GET /index that is used.
+type indexInfo struct {
+	name string
+
+	Aliases  aliases `json:"aliases"`
+	Mappings struct {
+		Meta       map[string]json.RawMessage `json:"_meta"`
+		Templates  []map[string]any           `json:"dynamic_templates"`
+		Properties map[string]fieldInfo       `json:"properties"`
+	} `json:"mappings"`
+}
+
+type fieldInfo struct {
+	Type string `json:"type"`
+}
+
+func (i *indexInfo) isOurs() bool { return i.Mappings.Meta["kafkasync"] != nil }
+
+// describe returns the indexes that a name stands for, sorted by name.
+func (x *Index) describe(ctx context.Context, name string) ([]*indexInfo, error) {
+	var answer map[string]indexInfo
+	if err := x.client.send(ctx, http.MethodGet, pathOf(name, ""), nil, &answer); err != nil {
 		return nil, err
 	}
-	all := map[string]map[string]json.RawMessage{}
-	for index, one := range answer {
-		all[index] = one.Mappings.Meta
+	var all []*indexInfo
+	for _, name := range slices.Sorted(maps.Keys(answer)) {
+		index := answer[name]
+		index.name = name
+		all = append(all, &index)
 	}
 	return all, nil
 }
 
+// describeFill returns the index of a fill, or store.ErrLost.
+func (x *Index) describeFill(ctx context.Context, fill string) (*indexInfo, error) {
+	all, err := x.describe(ctx, x.indexOf(fill))
+	if err != nil {
+		return nil, err
+	}
+	if len(all) != 1 || all[0].name != x.indexOf(fill) {
+		return nil, store.ErrLost
+	}
+	return all[0], nil
+}
+
+// putMeta sets one key of _meta. The engine replaces _meta as a whole, so the other keys are sent as they were read.
+func (x *Index) putMeta(ctx context.Context, index *indexInfo, key string, value any) error {
+	all := map[string]any{}
+	for other, kept := range index.Mappings.Meta {
+		all[other] = kept
+	}
+	all[key] = value
+	return x.client.send(ctx, http.MethodPut, pathOf(index.name, "/_mapping"), map[string]any{"_meta": all}, nil)
+}
+
 // Mark implements store.Marker.
 func (x *Index) Mark(ctx context.Context, fill string, least, next int64) error {
-	all, err := x.metas(ctx, x.indexOf(fill))
+	index, err := x.describeFill(ctx, fill)
 	if err != nil {
 		return err
 	}
-	kept := all[x.indexOf(fill)]
 	var ours meta
-	if json.Unmarshal(kept["kafkasync"], &ours) != nil || ours.Mark < least {
+	if json.Unmarshal(index.Mappings.Meta["kafkasync"], &ours) != nil || ours.Mark < least {
 		return store.ErrLost
 	}
 	if ours.Mark >= next {
 		return nil
 	}
-	body := map[string]any{} // a new _meta replaces the whole of the former
-	for key, value := range kept {
-		body[key] = value
-	}
-	body["kafkasync"] = meta{next}
-	return x.client.send(ctx, http.MethodPut, pathOf(x.indexOf(fill), "/_mapping"), map[string]any{"_meta": body}, nil)
-}
-
-// served returns the _meta of the indexes that a search finds, by their names.
-func (x *Index) served(ctx context.Context) (map[string]map[string]json.RawMessage, error) {
-	all, err := x.metas(ctx, x.alias)
-	if errors.Is(err, store.ErrLost) {
-		return nil, nil
-	}
-	return all, err
-}
-
-// Serve implements store.Switch.
-func (x *Index) Serve(ctx context.Context, fill string, adopt bool) error {
-	served, err := x.served(ctx)
-	if err != nil {
-		return err
-	}
-	type action map[string]map[string]string
-	own := x.indexOf(fill)
-	actions := []action{{"add": {"index": own, "alias": x.alias}}}
-	for _, index := range slices.Sorted(maps.Keys(served)) {
-		switch ours := served[index]["kafkasync"] != nil; {
-		case index == own:
-		case ours && index > own && !adopt: // this process was frozen, or the clocks of the nodes were wrong once
-			return x.occupied(fmt.Sprintf("searches go to the index %s, which is newer than %s", index, own), "")
-		case !ours && !adopt && index == x.alias:
-			return x.occupied(fmt.Sprintf("the new index is complete, but there is an index %s that kafkasync has not made", index), ", which deletes that index")
-		case !ours && !adopt:
-			return x.occupied(fmt.Sprintf("the new index is complete, but the alias %s stands for %s, which kafkasync has not made", x.alias, index), ", which leaves that index")
-		case index == x.alias:
-			actions = append(actions, action{"remove_index": {"index": index}})
-		default:
-			actions = append(actions, action{"remove": {"index": index, "alias": x.alias}})
-		}
-	}
-	if err := x.refresh(ctx, fill); err != nil {
-		return err
-	}
-	return x.client.send(ctx, http.MethodPost, "/_aliases", map[string]any{"actions": actions}, nil)
-}
-
-func (x *Index) occupied(what, effect string) error {
-	return &kafkasync.Fault{
-		Class: kafkasync.Wait, What: what,
-		Fix: "to put the new one in its place: kafkasync store adopt " + x.store + effect + "; or give the store another index: in the file",
-	}
-}
-
-// Remove implements store.Switch. It refuses to delete the index that is searched.
-func (x *Index) Remove(ctx context.Context, fill string) error {
-	served, err := x.served(ctx)
-	if err != nil {
-		return err
-	}
-	if _, searched := served[x.indexOf(fill)]; searched {
-		return fmt.Errorf("searches still go to the index %s", x.indexOf(fill))
-	}
-	return x.delete(ctx, fill)
+	return x.putMeta(ctx, index, "kafkasync", meta{next})
 }
 
 func (x *Index) delete(ctx context.Context, fill string) error {
@@ -240,6 +214,12 @@ func (x *Index) delete(ctx context.Context, fill string) error {
 
 // Try implements store.Writer, with an index that it deletes again.
 func (x *Index) Try(ctx context.Context, doc store.Document) (err error) {
+	if u, err := url.Parse(x.client.cfg.URL); err == nil && strings.Contains(strings.ToLower(u.Hostname()), ".aoss.amazonaws.") {
+		return &kafkasync.Fault{
+			Class: kafkasync.Wait, What: u.Hostname() + " is Amazon OpenSearch Serverless, which has neither the scroll nor the refresh API",
+			Risk: "truncates and verification would not work", Fix: "use a domain of Amazon OpenSearch Service",
+		}
+	}
 	if _, err := x.served(ctx); err != nil || doc.Body == nil {
 		return err
 	}

@@ -11,6 +11,7 @@ import (
 	"net/http/httptest"
 	"os"
 	"path/filepath"
+	"regexp"
 	"slices"
 	"strings"
 	"testing"
@@ -112,6 +113,16 @@ func (e engine) finds(t *testing.T, want ...string) {
 	}
 }
 
+// follow sends the request that the fix of an error names.
+func (e engine) follow(t *testing.T, err error) {
+	t.Helper()
+	request := regexp.MustCompile(`to fix: .*?(PUT|POST|DELETE) /([^ ,]+)( \{.*\})?`).FindStringSubmatch(fmt.Sprint(err))
+	if request == nil {
+		t.Fatalf("got %v, want a fix with a request", err)
+	}
+	e.ask(t, request[1], request[2], request[3])
+}
+
 func TestItIsATarget(t *testing.T) {
 	tier.Set(t, tier.Smoke)
 	storetest.Run(t, func(t *testing.T) store.Target {
@@ -199,14 +210,22 @@ func TestAnIndexThatTakesNothingRefusesNoDocument(t *testing.T) {
 	for name, block := range map[string][3]string{
 		"a full disk": {"PUT", "ALIAS-1/_settings", `{"index.blocks.read_only_allow_delete": true}`},
 		"read only":   {"PUT", "ALIAS-1/_settings", `{"index.blocks.write": true}`},
+		"frozen":      {"PUT", "ALIAS-1/_settings", `{"index.blocks.read_only": true}`},
 		"closed":      {"POST", "ALIAS-1/_close", ""},
 	} {
 		e := open(t, "")
 		e.fill(t, "1")
 		e.ask(t, block[0], block[1], block[2])
-		if refused, err := e.Write(t.Context(), "1", []store.Document{doc("2")}); err == nil || errors.Is(err, store.ErrLost) || len(refused) > 0 {
+		refused, err := e.Write(t.Context(), "1", []store.Document{doc("2"), {ID: "1", Version: 11}})
+		if err == nil || errors.Is(err, store.ErrLost) || len(refused) > 0 {
 			t.Errorf("%s: got %v and the refusals %v, want an error after which the store waits", name, err, refused)
 		}
+		if name == "a full disk" {
+			says(t, err, "free some space")
+			continue
+		}
+		e.follow(t, err)
+		e.fill(t, "1")
 	}
 }
 
@@ -232,6 +251,11 @@ func TestWrongSettingsAreExplained(t *testing.T) {
 		must(t, os.WriteFile(path, []byte(text), 0o600))
 		_, err := opensearch.New(opensearch.Config{Index: "products", Settings: path}, "search")
 		says(t, err, path, "no JSON object")
+	}
+	for want, text := range map[string]string{"line 3": "{\n\"a\": 1\n\"b\": 2}", "larger than 16 MiB": "{}" + strings.Repeat(" ", 16<<20)} {
+		must(t, os.WriteFile(path, []byte(text), 0o600))
+		_, err := opensearch.New(opensearch.Config{Index: "products", Settings: path}, "search")
+		says(t, err, path, want)
 	}
 }
 

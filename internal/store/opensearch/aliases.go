@@ -1,0 +1,237 @@
+package opensearch
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"maps"
+	"net/http"
+	"slices"
+
+	"github.com/kafkasync/kafkasync"
+	"github.com/kafkasync/kafkasync/internal/store"
+)
+
+// aliases holds the definitions (filter, routing, is_write_index) of aliases by name.
+type aliases map[string]map[string]any
+
+// aliasesKey is the key of an aliasPlan in _meta. It is apart from the mark, which earlier releases rewrite as a whole.
+const aliasesKey = "kafkasync_aliases"
+
+// aliasPlan holds the aliases that an index gets when it is served. On an index that is still filling, they would show every hit twice.
+type aliasPlan struct {
+	Aliases aliases `json:"aliases"` // from the settings file and from index templates
+	// Unchecked is set until Create has taken the aliases of index templates off the index.
+	Unchecked bool `json:"unchecked,omitempty"`
+}
+
+func (i *indexInfo) plan() aliasPlan {
+	var plan aliasPlan
+	_ = json.Unmarshal(i.Mappings.Meta[aliasesKey], &plan) // an index of an earlier release has none
+	if plan.Aliases == nil {
+		plan.Aliases = aliases{}
+	}
+	return plan
+}
+
+// aliasAction is an action of POST /_aliases.
+type aliasAction map[string]map[string]any
+
+func addAlias(index, alias string, definition map[string]any) aliasAction {
+	fields := map[string]any{"index": index, "alias": alias}
+	maps.Copy(fields, definition)
+	return aliasAction{"add": fields}
+}
+
+func removeAlias(index, alias string) aliasAction {
+	return aliasAction{"remove": {"index": index, "alias": alias}}
+}
+
+// updateAliases applies all actions atomically.
+func (x *Index) updateAliases(ctx context.Context, actions []aliasAction) error {
+	if len(actions) == 0 {
+		return nil
+	}
+	return x.client.send(ctx, http.MethodPost, "/_aliases", map[string]any{"actions": actions}, nil)
+}
+
+// deferTemplateAliases moves the aliases that index templates have put on a new index into its plan.
+func (x *Index) deferTemplateAliases(ctx context.Context, fill string) error {
+	index, err := x.describeFill(ctx, fill)
+	if err != nil {
+		return err
+	}
+	plan := index.plan()
+	if !plan.Unchecked { // Create was repeated, and the index may be served by now
+		return nil
+	}
+	var actions []aliasAction
+	for name, definition := range index.Aliases {
+		if name == x.writeAlias(fill) {
+			continue
+		}
+		actions = append(actions, removeAlias(index.name, name))
+		if _, inFile := plan.Aliases[name]; !inFile {
+			plan.Aliases[name] = definition
+		}
+	}
+	if len(actions) > 0 { // saved first, so that a crash loses no alias
+		if err := x.putMeta(ctx, index, aliasesKey, plan); err != nil {
+			return err
+		}
+	}
+	if err := x.updateAliases(ctx, actions); err != nil {
+		return err
+	}
+	plan.Unchecked = false
+	return x.putMeta(ctx, index, aliasesKey, plan)
+}
+
+// served returns the indexes that a search finds.
+func (x *Index) served(ctx context.Context) ([]*indexInfo, error) {
+	all, err := x.describe(ctx, x.alias)
+	if errors.Is(err, store.ErrLost) {
+		return nil, nil
+	}
+	return all, err
+}
+
+// Serve implements store.Switch. All aliases of the indexes that it replaces move to the new index in the same request.
+func (x *Index) Serve(ctx context.Context, fill string, adopt bool) error {
+	x.switching.Lock()
+	defer x.switching.Unlock()
+	own, err := x.describeFill(ctx, fill)
+	if err != nil {
+		return err
+	}
+	served, err := x.served(ctx)
+	if err != nil {
+		return err
+	}
+	wanted := own.plan().Aliases
+	var actions []aliasAction
+	for _, former := range served {
+		if former.name == own.name {
+			continue
+		}
+		if !adopt {
+			if err := x.mayReplace(former, own.name); err != nil {
+				return err
+			}
+		}
+		actions = append(actions, x.takeAliases(former, wanted)...)
+	}
+	if err := x.Refresh(ctx, fill); err != nil {
+		return err
+	}
+	return x.updateAliases(ctx, append(x.missingAliases(own, wanted), actions...))
+}
+
+// mayReplace returns an error if only an operator may take searches away from an index.
+func (x *Index) mayReplace(former *indexInfo, own string) error {
+	const complete = "the new index is complete, but "
+	what, effect := "", ""
+	switch {
+	case former.isOurs() && former.name < own:
+		return nil
+	case former.isOurs(): // this process was frozen, or the clocks of the nodes were wrong once
+		what = fmt.Sprintf("searches go to the index %s, which is newer than %s", former.name, own)
+	case former.name == x.alias:
+		what, effect = fmt.Sprintf(complete+"there is an index %s that kafkasync has not made", former.name), ", which deletes that index"
+	default:
+		what = fmt.Sprintf(complete+"the alias %s stands for %s, which kafkasync has not made", x.alias, former.name)
+		effect = ", which leaves that index"
+	}
+	return &kafkasync.Fault{
+		Class: kafkasync.Wait, What: what,
+		Fix: "to put the new one in its place: kafkasync store adopt " + x.store + effect + "; or give the store another index: in the file",
+	}
+}
+
+// takeAliases returns the actions that take the aliases off an index, and adds those that were made by hand to wanted. An alias from
+// a settings file or an index template is not inherited: the new index has its own plan, from which the alias may have been removed.
+func (x *Index) takeAliases(former *indexInfo, wanted aliases) (actions []aliasAction) {
+	planned := former.plan().Aliases
+	for _, name := range slices.Sorted(maps.Keys(former.Aliases)) {
+		if name == former.name+writeSuffix {
+			continue
+		}
+		actions = append(actions, removeAlias(former.name, name))
+		_, wasPlanned := planned[name]
+		if _, isWanted := wanted[name]; !wasPlanned && !isWanted {
+			wanted[name] = former.Aliases[name]
+		}
+	}
+	if former.name == x.alias { // an index and an alias cannot share a name
+		return []aliasAction{{"remove_index": {"index": former.name}}}
+	}
+	return actions
+}
+
+// missingAliases returns the actions that give an index the store's alias and the wanted ones.
+func (x *Index) missingAliases(index *indexInfo, wanted aliases) (actions []aliasAction) {
+	all := aliases{x.alias: nil}
+	maps.Copy(all, wanted)
+	for _, name := range slices.Sorted(maps.Keys(all)) {
+		if _, has := index.Aliases[name]; !has {
+			actions = append(actions, addAlias(index.name, name, all[name]))
+		}
+	}
+	return actions
+}
+
+// Watch implements store.Switch. It restores deleted aliases. It does not move the store's alias back from another index, because an
+// operator may have moved it on purpose, as a rollback.
+func (x *Index) Watch(ctx context.Context, fill, next string) error {
+	x.switching.Lock() // or Serve could move the alias between the read and the restore, which would put it on two indexes
+	defer x.switching.Unlock()
+	served, err := x.served(ctx)
+	if err != nil {
+		return err
+	}
+	var own *indexInfo
+	for _, index := range served {
+		switch index.name {
+		case x.indexOf(fill):
+			own = index
+		case x.indexOf(next): // the record does not know of Serve yet
+			return nil
+		default:
+			return x.diverted(index.name, x.indexOf(fill))
+		}
+	}
+	if own == nil {
+		if own, err = x.describeFill(ctx, fill); err != nil {
+			return err
+		}
+	}
+	if err := x.updateAliases(ctx, x.missingAliases(own, own.plan().Aliases)); err != nil {
+		return fmt.Errorf("restoring the aliases of %s: %w", own.name, err)
+	}
+	return nil
+}
+
+func (x *Index) diverted(other, own string) error {
+	request := fmt.Sprintf("DELETE /%s/_alias/%s", other, x.alias)
+	if other == x.alias {
+		request = "DELETE /" + other
+	}
+	return &kafkasync.Fault{
+		Class: kafkasync.Wait, What: fmt.Sprintf("searches of %s go to the index %s, but the store keeps %s current", x.alias, other, own),
+		Risk: "searches return documents that are stale, or not the store's",
+		Fix:  request + ", and kafkasync restores the alias; or give the store another index: in the config file",
+	}
+}
+
+// Remove implements store.Switch. It refuses to delete the index that is searched.
+func (x *Index) Remove(ctx context.Context, fill string) error {
+	served, err := x.served(ctx)
+	if err != nil {
+		return err
+	}
+	if slices.ContainsFunc(served, func(i *indexInfo) bool { return i.name == x.indexOf(fill) }) {
+		return fmt.Errorf("searches still go to the index %s", x.indexOf(fill))
+	}
+	return x.delete(ctx, fill)
+}

@@ -1,0 +1,149 @@
+package opensearch
+
+import (
+	"cmp"
+	"context"
+	"crypto/tls"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"net/http"
+	"net/url"
+	"regexp"
+	"strings"
+
+	"github.com/kafkasync/kafkasync"
+	"github.com/kafkasync/kafkasync/internal/store"
+)
+
+// Error types of the engine.
+const (
+	indexNotFound = "index_not_found_exception"
+	indexClosed   = "index_closed_exception"
+	clusterBlock  = "cluster_block_exception"
+)
+
+var errTimeout = fmt.Errorf("timeout after %s", requestTimeout)
+
+const timeoutFix = "none if the engine is only slow: bulk requests get smaller; else check the engine's load and the network"
+
+// cause is an error as the engine describes it.
+type cause struct {
+	Type     string `json:"type"`
+	Reason   string `json:"reason"`
+	Index    string `json:"index"`
+	CausedBy *cause `json:"caused_by"`
+}
+
+func (c *cause) text() string {
+	if c.CausedBy == nil || strings.Contains(c.Reason, c.CausedBy.Reason) {
+		return c.Reason
+	}
+	return c.Reason + ": " + c.CausedBy.text()
+}
+
+// has reports whether the error or one of its causes is of this type.
+func (c *cause) has(kind string) bool { return c != nil && (c.Type == kind || c.CausedBy.has(kind)) }
+
+// failure is an error response of the engine.
+type failure struct {
+	status int
+	cause  cause
+}
+
+func (f *failure) Error() string {
+	return fmt.Sprintf("%d %s", f.status, cmp.Or(f.cause.text(), http.StatusText(f.status)))
+}
+
+// isKind reports whether the engine has refused a request with this type of error.
+func isKind(err error, kind string) bool {
+	f, ok := errors.AsType[*failure](err)
+	return ok && f.cause.Type == kind
+}
+
+// statusOf returns the HTTP status of an error response; 0 for any other error.
+func statusOf(err error) int {
+	if f, ok := errors.AsType[*failure](err); ok {
+		return f.status
+	}
+	return 0
+}
+
+// isTimeout reports whether this client or a proxy has given up waiting for the engine.
+func isTimeout(err error) bool {
+	return errors.Is(err, errTimeout) || statusOf(err) == http.StatusGatewayTimeout
+}
+
+// transportFault explains a request that got no complete response. ctx is that of the request.
+func transportFault(ctx context.Context, host string, err error) error {
+	if failed, ok := errors.AsType[*url.Error](err); ok {
+		err = failed.Err // the rest is the URL, which may hold a password
+	}
+	if errors.Is(context.Cause(ctx), errTimeout) {
+		return &kafkasync.Fault{Class: kafkasync.Wait, What: "a request to the search engine at " + host + " has failed", Err: errTimeout, Fix: timeoutFix}
+	}
+	fault := &kafkasync.Fault{
+		Class: kafkasync.Wait, What: "the search engine at " + host + " does not answer", Err: err, Unreachable: true,
+		Fix: "start it, or correct the url of the store in the file",
+	}
+	if errors.As(err, new(*tls.CertificateVerificationError)) {
+		fault.What = "the certificate of the search engine at " + host + " is not trusted"
+		fault.Fix = "set ca: beside url: to a file with the certificate that has signed it"
+	}
+	return fault
+}
+
+// responseError explains a response whose status is no success.
+func (c *client) responseError(doing string, response *http.Response, body []byte) error {
+	var said struct {
+		Error cause `json:"error"`
+	}
+	_ = json.Unmarshal(body, &said) // a proxy answers in its own way, and then the status is all that is known
+	f := &failure{response.StatusCode, said.Error}
+	fault := &kafkasync.Fault{Class: kafkasync.Wait, What: doing, Err: f, Fix: c.advice(f)}
+	switch {
+	case f.cause.Type == indexNotFound:
+		return store.ErrLost
+	case f.status == http.StatusUnauthorized:
+		fault.What = "the search engine refuses the login"
+	case f.status < http.StatusBadRequest:
+		fault.Fix = "redirects are not followed: set url: to the engine's own address"
+		if to, err := response.Location(); err == nil {
+			fault.Fix += fmt.Sprintf("; this one leads to %s://%s", to.Scheme, to.Host) // the rest may hold a token
+		}
+	case fault.Fix == "":
+		return fmt.Errorf("%s: %w", doing, f)
+	}
+	return fault
+}
+
+// indexBlock matches the reason of an error from an index.blocks setting, with the index and the id of the block.
+var indexBlock = regexp.MustCompile(`^index \[(.+?)\] blocked by: \[FORBIDDEN/(5|7|8|9|12)/`)
+
+// advice returns what an operator can do about an error of a request or of a bulk item; "" if that is not known.
+func (c *client) advice(f *failure) string {
+	index, block := cmp.Or(f.cause.Index, c.cfg.Index+"-*"), indexBlock.FindStringSubmatch(f.cause.Reason)
+	switch blocked := f.cause.Type == clusterBlock; {
+	case f.cause.Type == indexClosed, blocked && strings.Contains(f.cause.Reason, "index closed"):
+		return "the index is closed; open it: POST /" + index + "/_open"
+	case blocked && f.status == http.StatusTooManyRequests:
+		return "a disk of the engine is full (GET /_cat/allocation?v): free some space, and the engine lifts the block by itself"
+	case blocked && block != nil:
+		setting := map[string]string{"5": "read_only", "7": "read", "8": "write", "9": "metadata", "12": "read_only_allow_delete"}[block[2]]
+		return fmt.Sprintf(`remove the block from the index: PUT /%s/_settings {"index.blocks.%s": null}`, block[1], setting)
+	case blocked:
+		return "the cluster is blocked: see GET /_cluster/health, and cluster.blocks in GET /_cluster/settings"
+	case f.status == http.StatusUnauthorized:
+		return "correct username: and password:, or api_key:, of the store in the file"
+	case f.status == http.StatusForbidden:
+		return fmt.Sprintf("grant the user all privileges on the indexes %[1]s and %[1]s-* and on their aliases; on OpenSearch also the "+
+			"cluster permissions cluster_composite_ops and indices:data/read/scroll/clear", c.cfg.Index)
+	case f.status == http.StatusTooManyRequests:
+		return "none if it passes: the engine is overloaded, and the store retries; else lower backfill_rate, or add capacity"
+	case f.status == http.StatusServiceUnavailable:
+		return "none while a node of the engine restarts; else see GET /_cluster/allocation/explain"
+	case f.status == http.StatusGatewayTimeout:
+		return timeoutFix
+	}
+	return ""
+}

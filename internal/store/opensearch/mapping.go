@@ -1,0 +1,135 @@
+package opensearch
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/kafkasync/kafkasync"
+	"github.com/kafkasync/kafkasync/source"
+)
+
+// derivedPrefix begins the names of the dynamic templates that are derived from column types.
+const derivedPrefix = "kafkasync_column_"
+
+func (x *Index) columns(ctx context.Context) ([]source.ResultColumn, error) {
+	if x.client.cfg.Columns == nil {
+		return nil, nil
+	}
+	columns, err := x.client.cfg.Columns(ctx)
+	if err != nil {
+		return nil, fmt.Errorf("reading the column types for the mapping: %w", err)
+	}
+	return columns, nil
+}
+
+// fieldMapping returns the mapping for a type of column; "" leaves the field to the engine. Text is mapped as the engine maps a string.
+func fieldMapping(t source.Base) string {
+	switch t {
+	case source.TypeInt, source.TypeBigInt:
+		return `{"type": "long"}`
+	case source.TypeFloat, source.TypeDecimal:
+		return `{"type": "double"}`
+	case source.TypeBool:
+		return `{"type": "boolean"}`
+	case source.TypeDate, source.TypeLocalTimestamp, source.TypeTimestamp:
+		return `{"type": "date"}`
+	case source.TypeText, source.TypeBinary, source.TypeTime:
+		return `{"type": "text", "fields": {"keyword": {"type": "keyword", "ignore_above": 256}}}`
+	default:
+		return ""
+	}
+}
+
+// addDerived corrects the types that the engine would guess from a column's first value: long for the price 10, float for 9.90, date
+// for the text 2024-01-15, text for the date infinity. The corrections are dynamic templates and come last, so the user's properties,
+// dynamic templates and "dynamic": false all take precedence, also those of an index template.
+func addDerived(mappings map[string]any, columns []source.ResultColumn) {
+	templates, _ := mappings["dynamic_templates"].([]any)
+	for _, c := range columns {
+		mapping, _ := objectOf([]byte(fieldMapping(c.Type))) // nil for a type without a mapping
+		template := map[string]any{"path_match": c.Name, "mapping": mapping}
+		switch kind := mapping["type"]; {
+		case strings.Contains(c.Name, "*"): // path_match has no way to escape it
+			continue
+		case kind == "double":
+		case kind == "text":
+			template["match_mapping_type"] = "date"
+		case kind == "date" && mappings["date_detection"] != false:
+			template["match_mapping_type"] = "string"
+		default:
+			continue
+		}
+		templates = append(templates, map[string]any{derivedPrefix + c.Name: template})
+	}
+	if len(templates) > 0 {
+		mappings["dynamic_templates"] = templates
+	}
+}
+
+// isDerived reports whether an element of dynamic_templates is from addDerived.
+func isDerived(template any) bool {
+	named, _ := template.(map[string]any)
+	for name := range named {
+		return strings.HasPrefix(name, derivedPrefix)
+	}
+	return false
+}
+
+// StarterSettings returns a settings file to edit, with a line for each column whose type is known.
+func StarterSettings(columns []source.ResultColumn) string {
+	var lines []string
+	for _, c := range columns {
+		if mapping := fieldMapping(c.Type); mapping != "" {
+			lines = append(lines, fmt.Sprintf("\n      %s: %s", quote(c.Name), mapping))
+		}
+	}
+	return "{\n  \"settings\": {},\n  \"mappings\": {\n    \"properties\": {" + strings.Join(lines, ",") + "\n    }\n  }\n}\n"
+}
+
+// CheckMapping implements store.Mapper. It looks at the index that searches use, if kafkasync has created that index.
+func (x *Index) CheckMapping(ctx context.Context) ([]kafkasync.Finding, error) {
+	served, err := x.served(ctx)
+	if len(served) == 0 {
+		return nil, err
+	}
+	columns, err := x.columns(ctx)
+	if err != nil {
+		return nil, err
+	}
+	var found []kafkasync.Finding
+	inFile := child(child(x.userBody(), "mappings"), "properties")
+	for _, index := range served {
+		for _, c := range columns {
+			declared, _ := inFile[c.Name].(map[string]any)
+			mapped := index.Mappings.Properties[c.Name].Type
+			f := kafkasync.Finding{ID: "S16", Severity: kafkasync.SeverityWarning, Fix: "kafkasync store rebuild " + x.store}
+			f.What = fmt.Sprintf("the index %s maps the field %q as %s, ", index.name, c.Name, mapped)
+			switch {
+			case !index.isOurs():
+				continue
+			case (c.Type == source.TypeFloat || c.Type == source.TypeDecimal) && isInteger(mapped):
+				f.What, f.Why = f.What+"but the column can have fractions", "filters, sorting and aggregations see 9.90 as 9"
+				if declared["type"] == mapped || index.hasDerived(c.Name) { // the user has chosen the type, so a reindex would keep it
+					f.Fix = `map it as {"type": "double"} in the settings file; or cast the column to an integer in the query`
+				}
+			case c.Type == source.TypeText && mapped == "date" && declared == nil && !index.hasDerived(c.Name):
+				f.What, f.Why = f.What+"but the column is text", "a document is refused if its value is no date"
+			default:
+				continue
+			}
+			found = append(found, f)
+		}
+	}
+	return found, nil
+}
+
+func isInteger(fieldType string) bool {
+	return slices.Contains([]string{"long", "integer", "short", "byte", "unsigned_long"}, fieldType)
+}
+
+// hasDerived reports whether the index was created with a derived template for the column.
+func (i *indexInfo) hasDerived(column string) bool {
+	return slices.ContainsFunc(i.Mappings.Templates, func(named map[string]any) bool { return named[derivedPrefix+column] != nil })
+}

@@ -1,0 +1,149 @@
+package opensearch_test
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"regexp"
+	"slices"
+	"strconv"
+	"strings"
+	"testing"
+
+	"github.com/kafkasync/kafkasync/internal/store"
+	"github.com/kafkasync/kafkasync/internal/store/opensearch"
+	"github.com/kafkasync/kafkasync/source"
+)
+
+var columns = []source.ResultColumn{
+	{Name: "price", Type: source.TypeDecimal},
+	{Name: "weight", Type: source.TypeFloat},
+	{Name: "code", Type: source.TypeText},
+	{Name: "day", Type: source.TypeDate},
+	{Name: "data"},
+}
+
+// typed returns the same alias as a store sees it whose query returns columns.
+func (e engine) typed(t *testing.T, settings string) engine {
+	t.Helper()
+	describe := func(context.Context) ([]source.ResultColumn, error) { return columns, nil }
+	e.Index = indexAt(t, opensearch.Config{URL: e.url, Index: e.alias, Columns: describe}, settings)
+	return e
+}
+
+// serve creates and serves a fill, and returns the documents that it refuses. They are numbered from 0.
+func (e engine) serve(t *testing.T, fill string, bodies ...string) map[string]error {
+	t.Helper()
+	must(t, e.Create(t.Context(), fill))
+	var docs []store.Document
+	for i, body := range bodies {
+		docs = append(docs, store.Document{ID: strconv.Itoa(i), Version: 2, Body: []byte(body)})
+	}
+	refused, err := e.Write(t.Context(), fill, docs)
+	must(t, errors.Join(err, e.Serve(t.Context(), fill, false)))
+	return refused
+}
+
+func (e engine) counts(t *testing.T, name, query string, want int) {
+	t.Helper()
+	if got := e.ask(t, "POST", name+"/_count", `{"query": `+query+`}`); !strings.HasPrefix(got, fmt.Sprintf(`{"count":%d,`, want)) {
+		t.Errorf("%s in %s: got %s, want %d", query, name, got, want)
+	}
+}
+
+const (
+	misleading = `{"price":10,"weight":1,"code":"2024-01-15"}`
+	ordinary   = `{"price":9.90,"weight":16777217.5,"code":"AB-12","day":"2026-11-21"}`
+)
+
+func TestTheFirstValueDoesNotDecideTheTypeOfAField(t *testing.T) {
+	for _, settings := range []string{"", opensearch.StarterSettings(columns)} {
+		e := open(t, "").typed(t, settings)
+		if refused := e.serve(t, "1", `{"day":"infinity"}`, misleading, ordinary); len(refused) != 1 || refused["0"] == nil {
+			t.Errorf("got the refusals %v, want only the date that the engine cannot hold", refused)
+		}
+		e.counts(t, "ALIAS", `{"range": {"price": {"gte": 9.5, "lte": 9.99}}}`, 1)
+		e.counts(t, "ALIAS", `{"range": {"weight": {"gt": 16777217.4, "lt": 16777217.6}}}`, 1)
+		e.counts(t, "ALIAS", `{"terms": {"code.keyword": ["2024-01-15", "AB-12"]}}`, 2)
+		if settings == "" && e.Settings() != "{}" {
+			t.Errorf("got %s for the hash of the definition, want {} as in earlier releases", e.Settings())
+		}
+	}
+}
+
+func TestTheUsersMappingWinsOverTheDerivedOne(t *testing.T) {
+	const (
+		property = `{"mappings": {"properties": {"price": {"type": "float"}}}}`
+		dynamic  = `{"mappings": {"dynamic_templates": [{"numbers": {"match_mapping_type": "long", "mapping": {"type": "float"}}}]}}`
+	)
+	for _, c := range []struct{ settings, template, want string }{
+		{property, "", "float"}, {dynamic, "", "float"}, {"", property, "float"}, {"", dynamic, "float"}, {`{"mappings": {"dynamic": false}}`, "", ""},
+	} {
+		e := open(t, "").typed(t, c.settings)
+		if c.template != "" {
+			e.ask(t, "PUT", "_index_template/ALIAS", `{"index_patterns": ["ALIAS-*"], "template": `+c.template+`}`)
+		}
+		e.serve(t, "1", misleading)
+		got := regexp.MustCompile(`"type":"(\w+)"|$`).FindStringSubmatch(e.ask(t, "GET", "ALIAS/_mapping/field/price", ""))[1]
+		if got != c.want {
+			t.Errorf("settings %s, template %s: got the type %q, want %q", c.settings, c.template, got, c.want)
+		}
+	}
+}
+
+func TestAnIndexWithGuessedTypesIsReportedUntilItIsRebuilt(t *testing.T) {
+	warnings := func(e engine) (all []string) {
+		found, err := e.CheckMapping(t.Context())
+		must(t, err)
+		for _, f := range found {
+			all = append(all, strings.Split(f.What, `"`)[1]+": "+f.Fix[:9])
+		}
+		return all
+	}
+	earlier := open(t, "")
+	earlier.serve(t, "1", misleading)
+	e := earlier.typed(t, "")
+	if got := warnings(e); !slices.Equal(got, []string{"price: kafkasync", "weight: kafkasync", "code: kafkasync"}) {
+		t.Errorf("got %q, want a rebuild advised for three fields", got)
+	}
+	e.serve(t, "2", misleading)
+	if got := warnings(e); got != nil {
+		t.Errorf("got %q after the rebuild, want no warning", got)
+	}
+	e = e.typed(t, `{"mappings": {"properties": {"price": {"type": "long"}, "code": {"type": "date"}}}}`)
+	e.serve(t, "3", misleading)
+	if got := warnings(e); !slices.Equal(got, []string{"price: map it as"}) {
+		t.Errorf("got %q, want only the price, with the advice to edit the settings file", got)
+	}
+}
+
+func TestTheResponseToGetIndexWorksAsASettingsFile(t *testing.T) {
+	const settings = `{"settings": {"analysis": {"analyzer": {"default": {"tokenizer": "standard"}}}}, "mappings": {"properties": {"on": {"type": "boolean"}}}}`
+	original := open(t, "").typed(t, settings)
+	original.serve(t, "1", ordinary)
+	original.ask(t, "PUT", "ALIAS-1/_settings", `{"index.blocks.write": true}`)
+	for i, query := range []string{"", "?flat_settings=true"} {
+		e, fill := original.typed(t, original.ask(t, "GET", "ALIAS-1"+query, "")), strconv.Itoa(i+2)
+		must(t, e.Try(t.Context(), doc("1")))
+		if refused := e.serve(t, fill, ordinary); len(refused) > 0 || !slices.Equal(e.Booleans(), []string{"on"}) {
+			t.Errorf("got the refusals %v and the booleans %q, want none and on", refused, e.Booleans())
+		}
+		e.counts(t, "ALIAS", `{"match": {"code": "AB"}}`, 1)
+		e.counts(t, "ALIAS", `{"match": {"code": "ab"}}`, 0) // the pasted analyzer does not fold case
+		e.counts(t, "ALIAS-1-write", `{"match_all": {}}`, 1)
+	}
+}
+
+func TestTheSettingsFileOfTheManualWorks(t *testing.T) {
+	page, err := os.ReadFile("../../../docs/store-opensearch.md")
+	must(t, err)
+	e := open(t, "")
+	if !strings.Contains(e.ask(t, "GET", "_nodes/plugins", ""), "analysis-common") {
+		t.Skip("this distribution lacks the module with the token filters")
+	}
+	example := regexp.MustCompile("(?s)```json\n(.*?)```").FindSubmatch(page)[1]
+	e = e.typed(t, strings.ReplaceAll(string(example), `"catalog"`, `"`+e.alias+`_catalog"`))
+	e.serve(t, "1", `{"name":"Red Sofas"}`)
+	e.counts(t, "ALIAS_catalog", `{"match": {"name": "couch"}}`, 1)
+}

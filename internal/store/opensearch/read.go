@@ -1,0 +1,134 @@
+package opensearch
+
+import (
+	"context"
+	"fmt"
+	"net/http"
+	"slices"
+	"strconv"
+	"time"
+
+	"github.com/kafkasync/kafkasync/internal/store"
+)
+
+const (
+	// listed is how many IDs List returns at once.
+	listed = 1000
+	// scrollFor is how long the engine keeps a scroll open between two calls.
+	scrollFor = "10m"
+	// clearTimeout bounds the clearing of a scroll, which also runs while the process shuts down.
+	clearTimeout = 2 * time.Second
+)
+
+// Refresh makes all that was written to a fill visible to searches.
+func (x *Index) Refresh(ctx context.Context, fill string) error {
+	return x.client.send(ctx, http.MethodPost, pathOf(x.indexOf(fill), "/_refresh"), nil, nil)
+}
+
+// searchResult is the response to a search or a scroll.
+type searchResult struct {
+	Scroll string               `json:"_scroll_id"`
+	Shards struct{ Failed int } `json:"_shards"`
+	Hits   struct {
+		Hits []struct {
+			ID string `json:"_id"`
+		} `json:"hits"`
+	} `json:"hits"`
+}
+
+// List implements store.Reader. It uses a scroll, which is the one way through a whole index that both engines have.
+func (x *Index) List(ctx context.Context, fill string, below int64, after string) (ids []string, next string, err error) {
+	result := searchResult{Scroll: after}
+	if after == "" {
+		err = x.openScroll(ctx, fill, below, &result)
+	} else {
+		err = x.client.send(ctx, http.MethodPost, "/_search/scroll", map[string]string{"scroll": scrollFor, "scroll_id": after}, &result)
+	}
+	if err == nil && result.Shards.Failed > 0 {
+		err = fmt.Errorf("listing the documents of %s: %d shards have failed", x.indexOf(fill), result.Shards.Failed)
+	}
+	if err != nil {
+		x.EndList(ctx, result.Scroll)
+		return nil, "", err
+	}
+	for _, hit := range result.Hits.Hits {
+		ids = append(ids, hit.ID)
+	}
+	if len(ids) == listed {
+		return ids, result.Scroll, nil
+	}
+	x.EndList(ctx, result.Scroll)
+	return ids, "", nil
+}
+
+// openScroll returns the first page of a listing. It asks the primary shards, because under OpenSearch's segment replication a
+// replica may lag behind a refresh. Elasticsearch, which has no segment replication, rejects that preference.
+func (x *Index) openScroll(ctx context.Context, fill string, below int64, result *searchResult) error {
+	if err := x.Refresh(ctx, fill); err != nil {
+		return err
+	}
+	path := pathOf(x.indexOf(fill), "/_search?allow_partial_search_results=false&scroll="+scrollFor)
+	body := fmt.Appendf(nil, `{"size":%d,"_source":false,"sort":["_doc"],"query":{"bool":{"must_not":{"range":{"kafkasync.v":{"gte":%d}}}}}}`,
+		listed, below)
+	err := x.client.send(ctx, http.MethodPost, path+"&preference=_primary", body, result)
+	if statusOf(err) == http.StatusBadRequest {
+		return x.client.send(ctx, http.MethodPost, path, body, result)
+	}
+	return err
+}
+
+// EndList implements store.Reader. A node has room for 500 scrolls, which all clients share.
+func (x *Index) EndList(ctx context.Context, next string) {
+	if next == "" {
+		return
+	}
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), clearTimeout)
+	defer cancel()
+	// If this fails, the scroll expires after scrollFor.
+	_ = x.client.send(ctx, http.MethodDelete, "/_search/scroll", map[string]string{"scroll_id": next}, nil)
+}
+
+// Hashes implements store.Reader. Any write of another program raises the engine's version of a document above the one in its field.
+func (x *Index) Hashes(ctx context.Context, fill string, ids []string) (map[string]uint64, error) {
+	hashes := make(map[string]uint64, len(ids))
+	if ids = slices.DeleteFunc(slices.Clone(ids), func(id string) bool { return !isID(id) }); len(ids) == 0 {
+		return hashes, nil
+	}
+	var answer struct {
+		Docs []struct {
+			ID      string `json:"_id"`
+			Found   bool   `json:"found"`
+			Version int64  `json:"_version"`
+			Error   cause  `json:"error"`
+			Source  struct {
+				Kafkasync struct {
+					V int64  `json:"v"`
+					H string `json:"h"`
+				} `json:"kafkasync"`
+			} `json:"_source"`
+		} `json:"docs"`
+	}
+	if err := x.client.send(ctx, http.MethodPost, pathOf(x.indexOf(fill), "/_mget?_source_includes=kafkasync"), map[string]any{"ids": ids}, &answer); err != nil {
+		return nil, err
+	}
+	for _, doc := range answer.Docs {
+		switch ours := doc.Source.Kafkasync; {
+		case doc.Error.Type == indexNotFound:
+			return nil, store.ErrLost
+		case doc.Error.Type != "":
+			return nil, fmt.Errorf("reading document %s of %s: %s", doc.ID, x.indexOf(fill), doc.Error.text())
+		case doc.Found && ours.V == doc.Version:
+			hashes[doc.ID], _ = strconv.ParseUint(ours.H, hashBase, 64) // 0 if it is none of ours
+		case doc.Found:
+			hashes[doc.ID] = 0
+		}
+	}
+	return hashes, nil
+}
+
+// Count implements store.Reader. It counts what a search finds, so the documents since the engine's last refresh are missing.
+func (x *Index) Count(ctx context.Context, fill string) (int64, error) {
+	var answer struct{ Count int64 }
+	err := x.client.send(ctx, http.MethodGet, pathOf(x.indexOf(fill), "/_count"), nil, &answer)
+	return answer.Count, err
+}

@@ -1,0 +1,207 @@
+package opensearch
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"net/http"
+	"net/http/httptest"
+	"slices"
+	"strings"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/kafkasync/kafkasync"
+	"github.com/kafkasync/kafkasync/internal/store"
+	"github.com/kafkasync/kafkasync/internal/wait"
+)
+
+// script stands in for engines and failures that the test server cannot show. It gets each request as "METHOD URI BODY".
+type script func(ctx context.Context, request string) (status int, body string)
+
+func (s script) RoundTrip(r *http.Request) (*http.Response, error) {
+	body, err := io.ReadAll(r.Body)
+	if err != nil {
+		return nil, err
+	}
+	status, answer := s(r.Context(), r.Method+" "+r.URL.RequestURI()+" "+string(body))
+	if err := r.Context().Err(); err != nil {
+		return nil, err
+	}
+	w := httptest.NewRecorder()
+	w.Header().Set("Location", "https://search.example/secret")
+	w.WriteHeader(status)
+	_, _ = w.WriteString(answer)
+	response := w.Result()
+	response.Request = r
+	return response, nil
+}
+
+func scripted(t *testing.T, url string, s script) *Index {
+	t.Helper()
+	x, err := New(Config{URL: url, Index: "p"}, "search")
+	if err != nil {
+		t.Fatal(err)
+	}
+	x.client.http.Transport = s
+	return x
+}
+
+const anyURL = "http://search.example"
+
+func contains(err error, want string) bool {
+	return (err != nil) == (want != "") && strings.Contains(fmt.Sprint(err), want)
+}
+
+func TestOnlyAVersionConflictCountsAsWrittenAndOnlyABadDocumentAsRefused(t *testing.T) {
+	for name, c := range map[string]struct{ item, refused, err string }{
+		"a newer version": {item: `"index":{"_id":"7","status":409,"error":{"type":"version_conflict_engine_exception"}}`},
+		"a model that is not deployed": {
+			item: `"index":{"_id":"7","status":409,"error":{"type":"status_exception","reason":"model is not deployed"}}`, err: "409 model is not deployed",
+		},
+		"a fail processor": {
+			item: `"index":{"_id":"7","status":500,"error":{"type":"fail_processor_exception","reason":"no price"}}`, refused: "no price",
+		},
+		"a fail processor in a nested pipeline": {
+			item:    `"index":{"_id":"7","status":500,"error":{"type":"exception","caused_by":{"type":"fail_processor_exception","reason":"no price"}}}`,
+			refused: "no price",
+		},
+		"another processor": {
+			item: `"index":{"_id":"7","status":500,"error":{"type":"null_pointer_exception"}}`, err: `cannot write the document "7" to p-1`,
+		},
+		"a delete on an overloaded shard": {
+			item: `"delete":{"_id":"7","_index":"p-1-write","status":429,"error":{"type":"es_rejected_execution_exception"}}`, err: "overloaded",
+		},
+	} {
+		x := scripted(t, anyURL, func(_ context.Context, request string) (int, string) {
+			if !strings.HasPrefix(request, "POST /p-1-write/_bulk") {
+				t.Errorf("%s: got the request %s, want only the bulk", name, request)
+			}
+			return http.StatusOK, `{"errors":true,"items":[{` + c.item + `}]}`
+		})
+		refused, err := x.Write(t.Context(), "1", []store.Document{{ID: "7", Version: 2}})
+		if !contains(err, c.err) || !contains(refused["7"], c.refused) {
+			t.Errorf("%s: got %v and the refusals %v, want %q and %q", name, err, refused, c.err, c.refused)
+		}
+	}
+}
+
+func TestTheBulkSizeFollowsTheSpeedOfTheEngine(t *testing.T) {
+	for _, proxyTimeout := range []time.Duration{time.Hour, 30 * time.Second} {
+		synctest.Test(t, func(t *testing.T) {
+			perDocument, written, largest := 400*time.Millisecond, 0, 0
+			x := scripted(t, anyURL, func(ctx context.Context, request string) (int, string) {
+				n := strings.Count(request, `{"index"`)
+				takes := time.Duration(n) * perDocument
+				if !wait.For(ctx, min(takes, proxyTimeout)) || takes > proxyTimeout {
+					return http.StatusGatewayTimeout, ""
+				}
+				written, largest = written+n, max(largest, n)
+				return http.StatusOK, `{"errors":false}`
+			})
+			docs := slices.Repeat([]store.Document{{ID: "1", Version: 2, Body: []byte("{}")}}, 1000)
+			write := func() error {
+				_, err := x.Write(t.Context(), "1", docs)
+				return err
+			}
+			for failures, err := 0, write(); err != nil; failures, err = failures+1, write() {
+				if failures == 4 || kafkasync.Unreachable(err) || !strings.Contains(strings.ToLower(err.Error()), "timeout") {
+					t.Fatalf("got %v after %d failures, want a few timeouts", err, failures)
+				}
+			}
+			if err := write(); err != nil || written != 2000 {
+				t.Fatalf("got %v and %d documents, want 2000 and no further timeout", err, written)
+			}
+			perDocument = time.Millisecond
+			if err := errors.Join(write(), write()); err != nil || largest < 900 {
+				t.Errorf("got %v and bulks of at most %d, want large ones again from a fast engine", err, largest)
+			}
+		})
+	}
+}
+
+func TestARedirectIsNotFollowed(t *testing.T) {
+	requests := 0
+	err := scripted(t, anyURL, func(context.Context, string) (int, string) {
+		if requests++; requests > 1 {
+			return http.StatusNotFound, `{"error":{"type":"index_not_found_exception"}}`
+		}
+		return http.StatusMovedPermanently, ""
+	}).Create(t.Context(), "1")
+	if requests != 1 || !contains(err, "leads to https://search.example") || strings.Contains(err.Error(), "secret") {
+		t.Errorf("got %v after %d requests, want the new host after one", err, requests)
+	}
+}
+
+func TestElasticServerlessGetsAnIndexWithoutGCDeletes(t *testing.T) {
+	created := false
+	err := scripted(t, anyURL, func(_ context.Context, request string) (int, string) {
+		if strings.Contains(request, "gc_deletes") {
+			return http.StatusBadRequest, `{"error":{"reason":"Settings [index.gc_deletes] are not available when running in serverless mode"}}`
+		}
+		created = created || strings.HasPrefix(request, "PUT /p-1 ")
+		return http.StatusOK, `{"p-1":{}}`
+	}).Create(t.Context(), "1")
+	if err != nil || !created {
+		t.Errorf("got %v, want the index created", err)
+	}
+}
+
+func TestOpenSearchServerlessIsRefusedWithoutARequest(t *testing.T) {
+	err := scripted(t, "https://abc.eu-west-1.aoss.amazonaws.com", func(context.Context, string) (int, string) {
+		t.Error("got a request, want none")
+		return http.StatusForbidden, ""
+	}).Try(t.Context(), store.Document{})
+	if !contains(err, "OpenSearch Serverless") {
+		t.Errorf("got %v, want that Serverless does not work", err)
+	}
+}
+
+func TestErrorsOfOtherInstallationsHaveAFix(t *testing.T) {
+	for fix, c := range map[string]struct {
+		status int
+		reason string
+	}{
+		"cluster_composite_ops and indices:data/read/scroll/clear": {http.StatusForbidden, "no permissions for [indices:data/write/bulk]"},
+		"give the store another index:":                            {http.StatusBadRequest, "it matches with template [logs] that creates data streams only"},
+	} {
+		err := scripted(t, anyURL, func(context.Context, string) (int, string) {
+			return c.status, `{"error":{"reason":"` + c.reason + `"}}`
+		}).Create(t.Context(), "1")
+		if !contains(err, fix) {
+			t.Errorf("got %v, want %q", err, fix)
+		}
+	}
+	if got := UsableName("logs") + " " + UsableName("logs_2026"); got != "search_logs logs_2026" {
+		t.Errorf("got %q, want only the name of a built-in template changed", got)
+	}
+}
+
+func TestAListingReadsThePrimariesWhereItCanAndLeavesNoScrollOpen(t *testing.T) {
+	page := `{"_scroll_id":"s","hits":{"hits":[` + string(bytes.Repeat([]byte(`{"_id":"1"},`), listed-1)) + `{"_id":"1"}]}}`
+	for _, failing := range []string{"/_bulk", "POST /_search/scroll"} {
+		for _, elasticsearch := range []bool{false, true} {
+			open, primary := 0, false
+			err := scripted(t, anyURL, func(_ context.Context, request string) (int, string) {
+				switch onPrimary := strings.Contains(request, "preference=_primary"); {
+				case strings.Contains(request, failing):
+					return http.StatusServiceUnavailable, ""
+				case onPrimary && elasticsearch:
+					return http.StatusBadRequest, `{"error":{"reason":"no Preference for [_primary]"}}`
+				case strings.HasPrefix(request, "POST /p-1/_search"):
+					open, primary = open+1, onPrimary
+					return http.StatusOK, page
+				case request == `DELETE /_search/scroll {"scroll_id":"s"}`:
+					open--
+				}
+				return http.StatusOK, `{"errors":false}`
+			}).DeleteOlder(t.Context(), "1", 5)
+			if !contains(err, "503") || open != 0 || primary == elasticsearch {
+				t.Errorf("%s fails, Elasticsearch %t: got %v, %d open scrolls, primaries %t", failing, elasticsearch, err, open, primary)
+			}
+		}
+	}
+}

@@ -1,0 +1,130 @@
+package opensearch
+
+import (
+	"bytes"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"maps"
+	"os"
+	"slices"
+	"strings"
+
+	"github.com/kafkasync/kafkasync"
+)
+
+// maxSettingsBytes leaves room for inline synonyms. The engine keeps the settings in its cluster state, on every node.
+const maxSettingsBytes = 16 << 20
+
+// readSettings returns the settings file without whitespace and with sorted keys, so that formatting the file starts no reindex.
+func readSettings(cfg Config) ([]byte, error) {
+	if cfg.Settings == "" {
+		return []byte("{}"), nil
+	}
+	file, err := os.Open(cfg.Settings)
+	if err != nil {
+		return nil, fmt.Errorf("reading the settings of index %s: %w", cfg.Index, err)
+	}
+	text, err := io.ReadAll(io.LimitReader(file, maxSettingsBytes+1))
+	if err := errors.Join(err, file.Close()); err != nil {
+		return nil, fmt.Errorf("reading the settings of index %s: %w", cfg.Index, err)
+	}
+	what := fmt.Sprintf("the settings of index %s in %s", cfg.Index, cfg.Settings)
+	if len(text) > maxSettingsBytes {
+		return nil, &kafkasync.Fault{
+			Class: kafkasync.Stop, What: fmt.Sprintf("%s are larger than %d MiB", what, maxSettingsBytes>>20),
+			Fix: "check that settings: names the right file; move long lists of synonyms to a file on the engine's nodes (synonyms_path)",
+		}
+	}
+	settings, err := objectOf(text)
+	if err != nil {
+		return nil, &kafkasync.Fault{
+			Class: kafkasync.Stop, What: what + " are no JSON object", Err: err,
+			Fix: `write them as for creating an index: {"settings": {...}, "mappings": {"properties": {...}}}`,
+		}
+	}
+	return json.Marshal(settings)
+}
+
+// objectOf reads a JSON object, with its numbers as they are written. Editors on Windows put a byte order mark before it.
+func objectOf(text []byte) (map[string]any, error) {
+	text = bytes.TrimPrefix(text, []byte("\ufeff"))
+	object, d := map[string]any{}, json.NewDecoder(bytes.NewReader(text))
+	d.UseNumber()
+	if err := d.Decode(&object); err != nil {
+		if syntax, ok := errors.AsType[*json.SyntaxError](err); ok {
+			before := text[:min(max(syntax.Offset-1, 0), int64(len(text)))]
+			return nil, fmt.Errorf("line %d: %w", 1+bytes.Count(before, []byte("\n")), err)
+		}
+		return nil, err
+	}
+	if d.More() || object == nil {
+		return nil, errors.New("want one object, and nothing after it")
+	}
+	return object, nil
+}
+
+// child returns the object under a key, which it adds if it is missing.
+func child(of map[string]any, key string) map[string]any {
+	inner, ok := of[key].(map[string]any)
+	if !ok {
+		inner = map[string]any{}
+		of[key] = inner
+	}
+	return inner
+}
+
+// Settings returns the settings file in its normal form. It is part of the definition's hash, so it holds nothing that is derived.
+func (x *Index) Settings() string { return string(x.settings) }
+
+// userBody returns a copy of the settings file as the body of a create index request. The file may be the response to GET /index,
+// which wraps the body in the name of the index, and includes what the engine and kafkasync have added to that index.
+func (x *Index) userBody() map[string]any {
+	body, _ := objectOf(x.settings) // readSettings has made the text
+	for key, value := range body {
+		if inner, ok := value.(map[string]any); ok && len(body) == 1 && !isSection(key) && slices.ContainsFunc(slices.Collect(maps.Keys(inner)), isSection) {
+			body = inner
+			delete(child(body, "aliases"), key+writeSuffix)
+			break
+		}
+	}
+	dropGenerated(child(body, "settings"), "")
+	maps.DeleteFunc(child(body, "aliases"), func(name string, _ any) bool {
+		return strings.HasPrefix(name, x.alias+"-") && strings.HasSuffix(name, writeSuffix)
+	})
+	mappings := child(body, "mappings")
+	if templates, ok := mappings["dynamic_templates"].([]any); ok {
+		mappings["dynamic_templates"] = slices.DeleteFunc(templates, isDerived)
+	}
+	return body
+}
+
+func isSection(key string) bool { return key == "settings" || key == "mappings" || key == "aliases" }
+
+// dropGenerated removes the settings that describe one existing index. Keys may be nested or dotted, with or without "index.".
+func dropGenerated(settings map[string]any, path string) {
+	generated := []string{
+		"uuid", "history.uuid", "creation_date", "creation_date_string", "provided_name", "version", "resize", "shrink", "blocks",
+		"verified_before_close", "verified_read_only", "routing.allocation.initial_recovery", "remote_store",
+	}
+	for key, value := range settings {
+		name := strings.TrimPrefix(path+key+".", "index.")
+		if slices.ContainsFunc(generated, func(prefix string) bool { return strings.HasPrefix(name, prefix+".") }) {
+			delete(settings, key)
+		} else if inner, ok := value.(map[string]any); ok {
+			dropGenerated(inner, name)
+		}
+	}
+}
+
+// Booleans returns the fields that the settings file maps as boolean. MySQL and MariaDB have only numbers for them, which the engine refuses.
+func (x *Index) Booleans() (names []string) {
+	for name, field := range child(child(x.userBody(), "mappings"), "properties") {
+		if field, ok := field.(map[string]any); ok && field["type"] == "boolean" {
+			names = append(names, name)
+		}
+	}
+	slices.Sort(names)
+	return names
+}

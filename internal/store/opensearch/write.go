@@ -1,0 +1,185 @@
+package opensearch
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"net/http"
+	"strconv"
+	"time"
+
+	"github.com/kafkasync/kafkasync"
+	"github.com/kafkasync/kafkasync/internal/store"
+)
+
+const (
+	// maxIDBytes is the engine's limit for an ID. A longer ID, or an empty one, fails the whole bulk request.
+	maxIDBytes = 512
+	// maxBulkSize is the number of documents in a bulk request, until one times out.
+	maxBulkSize = 10_000
+)
+
+func isID(id string) bool { return id != "" && len(id) <= maxIDBytes }
+
+// Write implements store.Writer. The bulk size is halved after a timeout and doubled after a fast request: an ingest pipeline that
+// computes embeddings may index only a few documents a second.
+func (x *Index) Write(ctx context.Context, fill string, docs []store.Document) (map[string]error, error) {
+	refused := map[string]error{}
+	for len(docs) > 0 {
+		limit, began := x.bulkSize.Load(), time.Now()
+		n := min(int64(len(docs)), limit)
+		switch err := x.write(ctx, fill, docs[:n], refused); {
+		case isTimeout(err):
+			x.bulkSize.CompareAndSwap(limit, max(n/2, 1))
+			return refused, err // the store loads the documents again, so no retry writes a body that is many timeouts old
+		case err != nil:
+			return refused, err
+		case n == limit && time.Since(began) < requestTimeout/4:
+			x.bulkSize.CompareAndSwap(limit, min(2*limit, maxBulkSize))
+		}
+		docs = docs[n:]
+	}
+	return refused, nil
+}
+
+// write sends one bulk request, or smaller ones if the engine finds it too large.
+func (x *Index) write(ctx context.Context, fill string, docs []store.Document, refused map[string]error) error {
+	const lines = 160 // the bytes that a document takes beside its ID and its body
+	size := 0
+	for i := range docs {
+		size += lines + len(docs[i].ID) + len(docs[i].Body)
+	}
+	body := make([]byte, 0, size)
+	for i := range docs {
+		switch doc := &docs[i]; {
+		case isID(doc.ID):
+			body = appendDocument(body, doc)
+		case doc.Body != nil:
+			refused[doc.ID] = fmt.Errorf("its key has %d bytes, and the search engine takes 1 to %d", len(doc.ID), maxIDBytes)
+		}
+	}
+	if len(body) == 0 {
+		return nil
+	}
+	err := x.bulk(ctx, fill, body, refused)
+	if statusOf(err) != http.StatusRequestEntityTooLarge {
+		return err
+	}
+	if len(docs) == 1 {
+		refused[docs[0].ID] = fmt.Errorf("it has %d bytes, which is too large for the search engine", len(docs[0].Body))
+		return nil
+	}
+	if err := x.write(ctx, fill, docs[:len(docs)/2], refused); err != nil {
+		return err
+	}
+	return x.write(ctx, fill, docs[len(docs)/2:], refused)
+}
+
+// appendDocument appends the two lines of a document, or the one line of a document to be deleted.
+func appendDocument(body []byte, doc *store.Document) []byte {
+	do := `{"index":{"_id":`
+	if doc.Body == nil {
+		do = `{"delete":{"_id":`
+	}
+	body = append(append(append(body, do...), quote(doc.ID)...), `,"version_type":"external_gte","version":`...)
+	body = append(strconv.AppendInt(body, doc.Version, 10), "}}\n"...)
+	if doc.Body == nil {
+		return body
+	}
+	body = append(body, doc.Body[:len(doc.Body)-1]...)
+	if len(doc.Body) > len("{}") {
+		body = append(body, ',')
+	}
+	body = strconv.AppendInt(append(body, `"kafkasync":{"v":`...), doc.Version, 10)
+	return append(strconv.AppendUint(append(body, `,"h":"`...), store.Hash(doc.Body), hashBase), "\"}}\n"...)
+}
+
+const hashBase = 36
+
+// bulkItem is the result for one document of a bulk request.
+type bulkItem struct {
+	ID     string `json:"_id"`
+	Index  string `json:"_index"` // only of a delete
+	Status int    `json:"status"`
+	Error  cause  `json:"error"`
+}
+
+// bulk sends one request, and adds the documents that the engine rejects to refused.
+func (x *Index) bulk(ctx context.Context, fill string, body []byte, refused map[string]error) error {
+	const bulk = "/_bulk?require_alias=true&filter_path=errors,items.*._id,items.*.status,items.*.error,items.delete._index"
+	alias := x.writeAlias(fill)
+	var answer json.RawMessage
+	if err := x.client.send(ctx, http.MethodPost, pathOf(alias, bulk), body, &answer); err != nil {
+		return err
+	}
+	// Decoding the items would take as long as making the documents.
+	if bytes.HasPrefix(answer, []byte(`{"errors":false`)) && !bytes.Contains(answer, []byte(`"_index":"`+alias+`"`)) {
+		return nil
+	}
+	var all struct {
+		Items []map[string]bulkItem `json:"items"`
+	}
+	if err := json.Unmarshal(answer, &all); err != nil || len(all.Items) == 0 {
+		return fmt.Errorf("writing documents: it is no OpenSearch or Elasticsearch that answers %.100q", answer)
+	}
+	var failed error
+	for _, actions := range all.Items {
+		for _, item := range actions {
+			// require_alias does not apply to deletes: if the alias is gone, the engine creates an index of its name for the tombstones.
+			// A failed item names the alias too, because Elasticsearch then echoes the name of the request.
+			if item.Index == alias && item.Error.Type == "" {
+				return cmp.Or(x.client.send(ctx, http.MethodDelete, pathOf(alias, ""), nil, nil), store.ErrLost)
+			}
+			if item.rejected() {
+				refused[item.ID] = errors.New(item.Error.text())
+			} else if failed == nil {
+				failed = x.itemError(fill, &item)
+			}
+		}
+	}
+	return failed
+}
+
+// rejected reports whether the document itself is the reason for the error, so that a retry would fail again.
+func (i *bulkItem) rejected() bool {
+	return i.Error.has("fail_processor_exception") || // status 500
+		i.Status == http.StatusBadRequest && i.Error.Type != "" && i.Error.Type != indexClosed
+}
+
+// itemError returns nil if the document is written, or the index has a newer version. Status 409 alone does not say that:
+// Elasticsearch also sends it while an inference model is not deployed.
+func (x *Index) itemError(fill string, item *bulkItem) error {
+	switch item.Error.Type {
+	case "", "version_conflict_engine_exception":
+		return nil
+	case indexNotFound:
+		return store.ErrLost
+	}
+	f := &failure{item.Status, item.Error}
+	return &kafkasync.Fault{
+		Class: kafkasync.Wait, What: fmt.Sprintf("the search engine cannot write the document %q to %s", item.ID, x.indexOf(fill)), Err: f,
+		Fix: cmp.Or(x.client.advice(f), "see the engine's log; if the error is from an ingest pipeline or its model, repair that, or add on_failure to the pipeline"),
+	}
+}
+
+// DeleteOlder implements store.Writer. Each document is deleted with the version, so that no older write brings it back.
+func (x *Index) DeleteOlder(ctx context.Context, fill string, version int64) error {
+	for after := ""; ; {
+		ids, next, err := x.List(ctx, fill, version, after)
+		if err != nil {
+			return err
+		}
+		docs := make([]store.Document, len(ids))
+		for i, id := range ids {
+			docs[i] = store.Document{ID: id, Version: version}
+		}
+		if _, err := x.Write(ctx, fill, docs); err != nil || next == "" {
+			x.EndList(ctx, next)
+			return err
+		}
+		after = next
+	}
+}
