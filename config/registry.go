@@ -41,11 +41,15 @@ func (r *reader) format(o *object, one *routed) {
 	rule := &one.rule
 	r.keyFormat(o, rule)
 	rule.Format.Bare = o.choice("schema_id", "prefix", "none")
+	rule.Format.Nullable = o.choice("avro_unions", "text_fallback", "nullable")
 	rule.Format.Subject = o.oneOf("subject", route.SubjectTopic, route.SubjectRecord, route.SubjectTopicRecord)
 	name := o.oneOf("format", "json", route.Avro, route.Protobuf, route.JSONSchema)
 	at := func(key string) *token.Token { return o.fields[key].key }
 	if _, given := o.get("format"); given && name == "" {
 		return
+	}
+	if f, ok := o.get("avro_unions"); ok && name != route.Avro {
+		r.report(f.key, f.path+" has an effect only on Avro", "remove it, or write format: avro")
 	}
 	if name == "" || name == "json" {
 		for _, key := range []string{"subject", "schema_id"} {

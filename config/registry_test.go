@@ -27,6 +27,16 @@ func TestFormatsReachTheirRules(t *testing.T) {
 	expect(t, "the password is printed", strings.Contains(fmt.Sprint(c), "hunter2"), false)
 }
 
+func TestAvroUnionsAreOnlyForAvro(t *testing.T) {
+	const registry = "registry: {url: 'https://registry'}\n"
+	c := mustParse(t, registry+withRules("{match: public.a, format: avro, avro_unions: nullable}"))
+	expect(t, "format", c.Pipelines[0].Rules[0].Format, route.Format{Name: route.Avro, Nullable: true})
+	_, err := config.Parse("kafkasync.yaml", []byte(registry+withRules("{match: public.a, format: protobuf, avro_unions: nullable}")), env())
+	if got := fmt.Sprint(err); !strings.Contains(got, "has an effect only on Avro") {
+		t.Errorf("got %s, want that the key needs Avro", got)
+	}
+}
+
 func TestAFormatNeedsARegistry(t *testing.T) {
 	_, err := config.Parse("kafkasync.yaml", []byte(withRules("{match: public.a, format: avro}")), env())
 	if got := fmt.Sprint(err); !strings.Contains(got, "format avro needs a schema registry") {

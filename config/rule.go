@@ -57,7 +57,7 @@ func (r *reader) rules(f field, fix string, pipeline text, spares []string, rout
 }
 
 func (r *reader) rule(f field, pipeline text, routes *routes) routed {
-	unlessSkipped := []string{"topic", "payload", "key", "delay", "truncate", "tombstones", "refresh", "ignore", "touches", "publish", "format", "subject", "schema_id", "key_format"}
+	unlessSkipped := []string{"topic", "payload", "key", "delay", "truncate", "tombstones", "refresh", "ignore", "touches", "publish", "format", "subject", "schema_id", "avro_unions", "key_format"}
 	o := r.object(f, append([]string{"match", "skip"}, unlessSkipped...)...)
 	one := routed{pipeline: pipeline, path: f.path, at: o.at}
 	one.rule.Topic = "{table}"
@@ -275,7 +275,7 @@ func (r *reader) unpublished(o *object, one *routed) bool {
 		f, _ := o.get("publish")
 		r.report(f.key, f.path+": false leaves nothing to publish", "write skip: true, or add touches:")
 	}
-	for _, key := range []string{"topic", "payload", "delay", "truncate", "tombstones", "refresh", "format", "subject", "schema_id", "key_format"} {
+	for _, key := range []string{"topic", "payload", "delay", "truncate", "tombstones", "refresh", "format", "subject", "schema_id", "avro_unions", "key_format"} {
 		if other, ok := o.get(key); ok {
 			r.report(other.key, fmt.Sprintf("%s has no effect beside publish: false", other.path), "remove one of the two; the rule of a touched table decides about its messages")
 		}

@@ -29,7 +29,7 @@ func classOf(key string) class {
 		"election_timeout", "listen", "brokers", "create", "partitions", "replication", "slot", "publication", "server_id",
 		"bigint", "binary", "match", "skip", "topic", "delay", "truncate", "tombstones",
 		"pipeline", "table", "backfill", "backfill_rate", "recover", "refresh", "publish",
-		"format", "subject", "schema_id", "key_format":
+		"format", "subject", "schema_id", "avro_unions", "key_format":
 		return classPlain
 	case "url":
 		return classURL
