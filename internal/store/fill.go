@@ -31,6 +31,7 @@ type fill struct {
 	counted  atomic.Int64                      // documents in the target; -1: not known
 	checked  atomic.Int64                      // by the verification that runs
 	fitting  atomic.Int64                      // how many documents fit into mostBytes, as far as known
+	mapping  atomic.Pointer[mappingCheck]      // the last one; nil before the first
 	// inHand holds, by partition, when the oldest message of a batch was published that is not done.
 	inHand sync.Map
 	// truncating is held for a truncate. Each partition brings it, and only the first finds much to do.
@@ -84,6 +85,8 @@ func (f *fill) run(ctx context.Context) {
 	start("follow", stepEvery, true, f.follow)
 	start("finish", stepEvery, false, f.finish)
 	start("look", lookEvery, true, f.look)
+	start("watch", lookEvery, false, f.watch)
+	start("mapping", stepEvery, true, f.checkMapping)
 	start("trim", time.Second, true, f.trim)
 	start("retry", stepEvery, false, f.retry)
 	start("verify", stepEvery, false, f.verify)
@@ -252,6 +255,9 @@ func (f *fill) list(ctx context.Context, below int64, each func(ids []string) er
 			return err
 		}
 		if err := each(ids); err != nil || next == "" {
+			if reader, ok := f.target.Reader.(ListEnder); ok && next != "" {
+				reader.EndList(ctx, next)
+			}
 			return err
 		}
 		after = next

@@ -197,6 +197,9 @@ func (s *Store) describe(r *record.Report) {
 	for _, name := range slices.Sorted(maps.Keys(s.fills)) {
 		progress, err := s.fills[name].progress()
 		r.Fills[name] = progress
+		if check := s.fills[name].mapping.Load(); check != nil {
+			r.Warnings = append(r.Warnings, check.warnings...)
+		}
 		var mistake *source.QueryError
 		switch {
 		case err == nil:

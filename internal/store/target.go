@@ -9,6 +9,8 @@ import (
 	"os"
 
 	"github.com/cespare/xxhash/v2"
+
+	"github.com/kafkasync/kafkasync"
 )
 
 // Target is where the documents of a store are. The methods of its parts take the name of a fill, such as "20261121-103000". Several
@@ -24,6 +26,8 @@ type Target struct {
 	Switch Switch
 	// Queue is nil if the target holds documents.
 	Queue Queue
+	// Mapper is nil if the target gives fields no types.
+	Mapper Mapper
 }
 
 // Writer changes the documents of a target.
@@ -76,10 +80,24 @@ type Refresher interface {
 	Refresh(ctx context.Context, fill string) error
 }
 
+// ListEnder is a Reader whose listings hold resources in the target.
+type ListEnder interface {
+	// EndList abandons a listing. next is what List has returned last. A List that fails has ended its listing.
+	EndList(ctx context.Context, next string)
+}
+
+// Mapper is the part of a target that gives each field a type.
+type Mapper interface {
+	// CheckMapping returns a warning for each served field whose type does not hold the values of its column.
+	CheckMapping(ctx context.Context) ([]kafkasync.Finding, error)
+}
+
 // Switch decides which of several fills the applications see.
 type Switch interface {
 	// Serve lets applications see this fill, and no other, in one step. It replaces what another program has made only with adopt.
 	Serve(ctx context.Context, fill string, adopt bool) error
+	// Watch makes sure that applications still see the served fill, or returns an error. next is the fill that is to replace it, or "".
+	Watch(ctx context.Context, fill, next string) error
 	// Remove deletes a fill with its documents.
 	Remove(ctx context.Context, fill string) error
 }

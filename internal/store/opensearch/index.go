@@ -24,8 +24,9 @@ type Index struct {
 	store    string
 	settings []byte // see Settings
 
-	bulkSize  atomic.Int64 // documents in a bulk request, at most
-	switching sync.Mutex   // held while aliases are read in order to change them
+	bulkSize  atomic.Int64              // documents in a bulk request, at most
+	docValues atomic.Pointer[docValues] // of the fill that was read last
+	switching sync.Mutex                // held while aliases are read in order to change them
 }
 
 // New reads the files of the configuration; it connects to nothing. name is that of the store.
@@ -44,7 +45,7 @@ func New(cfg Config, name string) (*Index, error) {
 
 // Target returns the index as the target of a store.
 func (x *Index) Target() store.Target {
-	return store.Target{Writer: x, Marker: x, Reader: x, Switch: x}
+	return store.Target{Writer: x, Marker: x, Reader: x, Switch: x, Mapper: x}
 }
 
 // indexOf returns the name of a fill's index.
@@ -146,7 +147,9 @@ type indexInfo struct {
 }
 
 type fieldInfo struct {
-	Type string `json:"type"`
+	Type       string               `json:"type"`
+	DocValues  *bool                `json:"doc_values"` // nil: the default, true
+	Properties map[string]fieldInfo `json:"properties"`
 }
 
 func (i *indexInfo) isOurs() bool { return i.Mappings.Meta["kafkasync"] != nil }

@@ -193,7 +193,13 @@ func TestADocumentThatSomebodyElseHasWrittenHasNoHash(t *testing.T) {
 	must(t, err)
 	e.ask(t, "POST", "ALIAS-1/_update/edited", `{"doc": {"name": "kettle"}}`)
 	e.ask(t, "PUT", "ALIAS-1/_doc/added", `{"name": "cup"}`)
-	got, err := e.Hashes(t.Context(), "1", []string{"1", "edited", "added", "absent", ""})
+	ids := []string{"1", "edited", "added", "absent", ""}
+	stored, err := e.Versions(t.Context(), "1", ids) // before any refresh
+	if want := fmt.Sprint(map[string]store.Stored{"1": {Version: 10, Hash: store.Hash(doc("1").Body)}, "edited": {Version: 11}, "added": {Version: 1}}); err != nil || fmt.Sprint(stored) != want {
+		t.Errorf("got %v and %v, want %s", stored, err, want)
+	}
+	must(t, e.Refresh(t.Context(), "1"))
+	got, err := e.Hashes(t.Context(), "1", ids)
 	if want := fmt.Sprint(map[string]uint64{"1": store.Hash(doc("1").Body), "edited": 0, "added": 0}); err != nil || fmt.Sprint(got) != want {
 		t.Errorf("got %v and %v, want %s", got, err, want)
 	}
@@ -203,6 +209,26 @@ func TestADocumentThatSomebodyElseHasWrittenHasNoHash(t *testing.T) {
 	must(t, e.Mark(t.Context(), "1", 0, 1))
 	if mapping := e.ask(t, "GET", "ALIAS-1/_mapping", ""); !strings.Contains(mapping, `"owner":"shop"`) {
 		t.Errorf("got %s, want the _meta of the settings beside the mark", mapping)
+	}
+}
+
+func TestHashesAreReadFromAnyIndex(t *testing.T) {
+	const released = `{"aliases": {"ALIAS-1-write": {}}, "mappings": {"_meta": {"kafkasync": {"mark": 0}}, "properties": {"kafkasync": {"properties": {
+		"v": {"type": "long", "doc_values": false}, "h": {"type": "keyword", "index": false, "doc_values": false}}}}}}`
+	for name, c := range map[string]struct{ existing, settings string }{
+		"of an earlier release":    {existing: released},
+		"with a small window":      {settings: `{"settings": {"max_result_window": 1}}`},
+		"that has only doc values": {settings: `{"mappings": {"_source": {"excludes": ["kafkasync"]}}}`},
+	} {
+		e := open(t, c.settings)
+		if c.existing != "" {
+			e.ask(t, "PUT", "ALIAS-1", c.existing)
+		}
+		e.fill(t, "1")
+		must(t, e.Serve(t.Context(), "1", false))
+		if got, err := e.Hashes(t.Context(), "1", []string{"1", "2"}); err != nil || len(got) != 1 || got["1"] != store.Hash(doc("1").Body) {
+			t.Errorf("an index %s: got %v and %v, want one hash", name, got, err)
+		}
 	}
 }
 

@@ -20,7 +20,7 @@ const (
 	clearTimeout = 2 * time.Second
 )
 
-// Refresh makes all that was written to a fill visible to searches.
+// Refresh implements store.Refresher.
 func (x *Index) Refresh(ctx context.Context, fill string) error {
 	return x.client.send(ctx, http.MethodPost, pathOf(x.indexOf(fill), "/_refresh"), nil, nil)
 }
@@ -31,7 +31,12 @@ type searchResult struct {
 	Shards struct{ Failed int } `json:"_shards"`
 	Hits   struct {
 		Hits []struct {
-			ID string `json:"_id"`
+			ID      string `json:"_id"`
+			Version int64  `json:"_version"`
+			Fields  struct {
+				V [1]int64  `json:"kafkasync.v"`
+				H [1]string `json:"kafkasync.h"`
+			} `json:"fields"`
 		} `json:"hits"`
 	} `json:"hits"`
 }
@@ -77,7 +82,7 @@ func (x *Index) openScroll(ctx context.Context, fill string, below int64, result
 	return err
 }
 
-// EndList implements store.Reader. A node has room for 500 scrolls, which all clients share.
+// EndList implements store.ListEnder. A node has room for 500 scrolls, which all clients share.
 func (x *Index) EndList(ctx context.Context, next string) {
 	if next == "" {
 		return
@@ -88,11 +93,86 @@ func (x *Index) EndList(ctx context.Context, next string) {
 	_ = x.client.send(ctx, http.MethodDelete, "/_search/scroll", map[string]string{"scroll_id": next}, nil)
 }
 
-// Hashes implements store.Reader. Any write of another program raises the engine's version of a document above the one in its field.
+// Hashes implements store.Reader. It reads doc values, which costs a fraction of reading _source, and so sees what a search sees.
 func (x *Index) Hashes(ctx context.Context, fill string, ids []string) (map[string]uint64, error) {
-	hashes := make(map[string]uint64, len(ids))
+	ids = slices.DeleteFunc(slices.Clone(ids), func(id string) bool { return !isID(id) })
+	fast, err := x.hasDocValues(ctx, fill)
+	if err != nil {
+		return nil, err
+	}
+	var stored map[string]store.Stored
+	if fast {
+		stored, err = x.searchVersions(ctx, fill, ids)
+	}
+	if !fast || statusOf(err) == http.StatusBadRequest { // the user may have lowered index.max_result_window
+		stored, err = x.Versions(ctx, fill, ids)
+	}
+	hashes := make(map[string]uint64, len(stored))
+	for id, one := range stored {
+		hashes[id] = one.Hash
+	}
+	return hashes, err
+}
+
+// docValues remembers whether the index of a fill has doc values for the hash. The indexes of earlier releases have none.
+type docValues struct {
+	fill    string
+	present bool
+}
+
+func (x *Index) hasDocValues(ctx context.Context, fill string) (bool, error) {
+	if known := x.docValues.Load(); known != nil && known.fill == fill {
+		return known.present, nil
+	}
+	index, err := x.describeFill(ctx, fill)
+	if err != nil {
+		return false, err
+	}
+	enabled := index.Mappings.Properties["kafkasync"].Properties["h"].DocValues
+	known := &docValues{fill, enabled == nil || *enabled}
+	x.docValues.Store(known)
+	return known.present, nil
+}
+
+// storedOf takes the engine's version of a document and the two values of its field kafkasync. Any write of another program raises the
+// engine's version above the one in the field.
+func storedOf(version, ours int64, hash string) store.Stored {
+	stored := store.Stored{Version: version}
+	if ours == version {
+		stored.Hash, _ = strconv.ParseUint(hash, hashBase, 64) // 0 if it is none of ours
+	}
+	return stored
+}
+
+// searchVersions is Versions as of the last refresh.
+func (x *Index) searchVersions(ctx context.Context, fill string, ids []string) (map[string]store.Stored, error) {
+	if len(ids) == 0 {
+		return nil, nil
+	}
+	var result searchResult
+	path := "/_search?allow_partial_search_results=false&filter_path=_shards.failed,hits.hits._id,hits.hits._version,hits.hits.fields"
+	err := x.client.send(ctx, http.MethodPost, pathOf(x.indexOf(fill), path), map[string]any{
+		"size": len(ids), "_source": false, "version": true, "track_total_hits": false,
+		"docvalue_fields": []string{"kafkasync.v", "kafkasync.h"}, "query": map[string]any{"ids": map[string]any{"values": ids}},
+	}, &result)
+	if err != nil {
+		return nil, err
+	}
+	if result.Shards.Failed > 0 {
+		return nil, fmt.Errorf("reading the hashes of %s: %d shards have failed", x.indexOf(fill), result.Shards.Failed)
+	}
+	stored := make(map[string]store.Stored, len(ids))
+	for _, hit := range result.Hits.Hits {
+		stored[hit.ID] = storedOf(hit.Version, hit.Fields.V[0], hit.Fields.H[0])
+	}
+	return stored, nil
+}
+
+// Versions implements store.VersionReader.
+func (x *Index) Versions(ctx context.Context, fill string, ids []string) (map[string]store.Stored, error) {
+	stored := make(map[string]store.Stored, len(ids))
 	if ids = slices.DeleteFunc(slices.Clone(ids), func(id string) bool { return !isID(id) }); len(ids) == 0 {
-		return hashes, nil
+		return stored, nil
 	}
 	var answer struct {
 		Docs []struct {
@@ -117,13 +197,11 @@ func (x *Index) Hashes(ctx context.Context, fill string, ids []string) (map[stri
 			return nil, store.ErrLost
 		case doc.Error.Type != "":
 			return nil, fmt.Errorf("reading document %s of %s: %s", doc.ID, x.indexOf(fill), doc.Error.text())
-		case doc.Found && ours.V == doc.Version:
-			hashes[doc.ID], _ = strconv.ParseUint(ours.H, hashBase, 64) // 0 if it is none of ours
 		case doc.Found:
-			hashes[doc.ID] = 0
+			stored[doc.ID] = storedOf(doc.Version, ours.V, ours.H)
 		}
 	}
-	return hashes, nil
+	return stored, nil
 }
 
 // Count implements store.Reader. It counts what a search finds, so the documents since the engine's last refresh are missing.

@@ -74,9 +74,6 @@ func (t *target) List(ctx context.Context, _ string, below int64, after string) 
 	return ids, next, nil
 }
 
-// EndList implements store.Reader. Redis keeps no state for a scan.
-func (*target) EndList(context.Context, string) {}
-
 // Count implements store.Reader.
 func (t *target) Count(ctx context.Context, _ string) (int64, error) {
 	n, err := t.client.ZCard(ctx, t.versionsKey()).Result()

@@ -1,0 +1,76 @@
+package store
+
+import (
+	"context"
+	"errors"
+	"slices"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/kafkasync/kafkasync"
+	"github.com/kafkasync/kafkasync/internal/store/record"
+	"github.com/kafkasync/kafkasync/internal/wait"
+)
+
+// engine adds to a rig what only a search engine has.
+type engine struct {
+	*rig
+	Switch
+
+	watched []string
+	ended   []string
+	found   []kafkasync.Finding
+}
+
+func newEngine(t *testing.T, rows int) *engine {
+	e := &engine{rig: newRig(t, rows)}
+	e.fill.target = Target{Writer: e, Reader: e, Switch: e, Mapper: e}
+	e.fill.store.fills[e.fill.name] = e.fill
+	return e
+}
+
+var errMoved = errors.New("the alias was moved")
+
+func (e *engine) Watch(_ context.Context, fill, next string) error {
+	e.watched = append(e.watched, fill, next)
+	return errMoved
+}
+
+func (e *engine) EndList(_ context.Context, next string) { e.ended = append(e.ended, next) }
+
+func (e *engine) CheckMapping(context.Context) ([]kafkasync.Finding, error) { return e.found, nil }
+
+func TestOnlyTheServedFillIsWatched(t *testing.T) {
+	e := newEngine(t, 0)
+	answer := &record.Answer{Record: record.Record{Served: e.record.Served, Next: &record.Fill{Name: "next"}}}
+	if err := e.fill.watch(t.Context(), answer, answer.Record.Next); err != nil {
+		t.Errorf("got %v for a fill that is not served, want no error", err)
+	}
+	if err := e.fill.watch(t.Context(), answer, answer.Record.Served); !errors.Is(err, errMoved) || !slices.Equal(e.watched, []string{e.fill.name, "next"}) {
+		t.Errorf("got %v after watching %q, want the error for the served fill", err, e.watched)
+	}
+}
+
+func TestAWrongMappingIsReportedWhileItLasts(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		e := newEngine(t, 0)
+		for _, found := range [][]kafkasync.Finding{{{What: "price is a long"}}, nil} {
+			e.found = found
+			err := e.run(t.Context(), e.fill.checkMapping)
+			var r record.Report
+			if e.fill.store.describe(&r); err != nil || len(r.Warnings) != len(found) {
+				t.Errorf("got the warnings %v and %v, want %v", r.Warnings, err, found)
+			}
+			wait.For(t.Context(), examineEvery+time.Second)
+		}
+	})
+}
+
+func TestAListingThatIsAbandonedIsEnded(t *testing.T) {
+	e, failed := newEngine(t, mostKeys+1), errors.New("the database is away")
+	err := e.fill.list(t.Context(), 10, func([]string) error { return failed })
+	if !errors.Is(err, failed) || !slices.Equal(e.ended, []string{key(mostKeys - 1)}) {
+		t.Errorf("got %v and ended %q, want the error and one listing ended", err, e.ended)
+	}
+}
