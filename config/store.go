@@ -163,7 +163,7 @@ func (r *reader) targetKey(o *object, key targets.Key, into *targets.Config) {
 			o.cannotBe(key.Name, t, fmt.Sprintf("write a whole number from 1 to %d", key.Max))
 		}
 		into.Set(key.Name, strconv.Itoa(n))
-	case targets.Text, targets.Secret:
+	case targets.Text, targets.Secret, targets.File:
 		t, ok := o.text(key.Name)
 		if !ok {
 			return

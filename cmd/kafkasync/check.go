@@ -10,7 +10,6 @@ import (
 	"github.com/spf13/cobra"
 
 	"github.com/kafkasync/kafkasync"
-	"github.com/kafkasync/kafkasync/config"
 	"github.com/kafkasync/kafkasync/internal/setup"
 )
 
@@ -34,7 +33,7 @@ With several nodes in the file, --node says which of them this machine is to run
 			if err != nil {
 				return err
 			}
-			cfg, err := config.Load(path)
+			cfg, err := loadConfig(cmd.Context(), path)
 			if err != nil {
 				return err
 			}

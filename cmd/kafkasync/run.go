@@ -2,26 +2,21 @@ package main
 
 import (
 	"context"
-	"io"
 	"log/slog"
 	"os"
-	"os/exec"
 	"runtime/debug"
 	"sync"
-	"syscall"
-	"time"
 
 	"github.com/spf13/cobra"
 
 	"github.com/kafkasync/kafkasync/config"
 	"github.com/kafkasync/kafkasync/internal/node"
-	"github.com/kafkasync/kafkasync/internal/wait"
+	"github.com/kafkasync/kafkasync/internal/reload"
+	"github.com/kafkasync/kafkasync/internal/store/worker"
 )
 
 func newRun() *cobra.Command {
-	var file, nodeID, format string
-	var level slog.Level
-	var stores bool
+	var r runFlags
 	cmd := &cobra.Command{
 		Use:   "run",
 		Short: "Run a node until SIGTERM or SIGINT",
@@ -36,99 +31,103 @@ With several nodes in the file, --node says which of them this is.
 If the file has stores and lists no other nodes, it also starts 'kafkasync stores', and
 again if that ends.
 
+SIGHUP applies changes of stores: and of the files that they name. A file with a
+mistake changes nothing. 'kafkasync status' names the changes that need a restart.
+
 It prints nothing but its log, on the standard error.`,
 		Example: `  kafkasync run
   kafkasync run -c /etc/kafkasync.yaml --log-format json
   kafkasync run --node a
   KAFKASYNC_NODE=a kafkasync run`,
 		Args: cobra.NoArgs,
-		RunE: func(cmd *cobra.Command, _ []string) error {
-			log, err := newLogger(unescaped(cmd.ErrOrStderr()), format, level)
-			if err != nil {
-				return err
-			}
-			return runNode(cmd.Context(), log, file, nodeID, func(ctx context.Context, cfg *config.Config) {
-				if stores && len(cfg.Stores) > 0 && len(cfg.Cluster.Nodes) < 2 {
-					superviseStores(ctx, log, unescaped(cmd.ErrOrStderr()), "-c", file, "--log-format", format, "--log-level", level.String())
-				}
-			})
-		},
+		RunE: func(cmd *cobra.Command, _ []string) error { return r.run(cmd) },
 	}
-	addConfigFlag(cmd, &file)
-	addNodeFlag(cmd, &nodeID)
-	cmd.Flags().StringVar(&format, "log-format", "text", "`FORMAT` of the log: text or json")
-	cmd.Flags().TextVar(&level, "log-level", slog.LevelInfo, "the least `LEVEL` that is logged: debug, info, warn or error")
-	cmd.Flags().BoolVar(&stores, "stores", true, "also keep the stores of the file, if it lists no other nodes")
+	r.add(cmd)
+	addNodeFlag(cmd, &r.nodeID)
+	cmd.Flags().BoolVar(&r.stores, "stores", true, "also keep the stores of the file, if it lists no other nodes")
 	return cmd
 }
 
-// runNode runs the node of the file until ctx ends: main cancels it at SIGTERM, and node.Run then ends the parts in order. beside runs meanwhile.
-func runNode(ctx context.Context, log *slog.Logger, file, id string, beside func(context.Context, *config.Config)) error {
-	cfg, err := config.Load(file)
+// runFlags holds the flags of run.
+type runFlags struct {
+	processFlags
+
+	nodeID string
+	stores bool
+}
+
+// run runs the node of the file until the command's context ends: main cancels it at SIGTERM, and node.Run then ends the parts in order.
+func (r *runFlags) run(cmd *cobra.Command) error {
+	hangups, release := catchHangups()
+	defer release()
+	log, err := r.logger(cmd)
 	if err != nil {
 		return err
 	}
-	if err := cfg.UseNode(id); err != nil {
+	cfg, err := loadConfig(cmd.Context(), r.path())
+	if err != nil {
+		return err
+	}
+	loaded := *cfg
+	if err := cfg.UseNode(r.nodeID); err != nil {
 		return usageError{err}
-	}
-	n, err := node.New(cfg, node.PartsOf(cfg), log)
-	if err != nil {
-		return err
 	}
 	if os.Getenv("GOGC") == "" {
 		// The live heap is small and does not grow: collecting twice as often costs little and saves 8 MB.
 		debug.SetGCPercent(50)
 	}
-	if cfg.StoresProblem != nil {
-		log.ErrorContext(ctx, "no store is kept, because something is wrong under stores: in the file", "err", cfg.StoresProblem)
+	p := &nodeProcess{cfg: cfg, log: log, hangups: hangups, file: r.file}
+	if r.stores && len(cfg.Cluster.Nodes) < 2 {
+		p.child = &storesChild{args: r.args(), stderr: unescaped(cmd.ErrOrStderr()), log: log, reloads: make(chan struct{}, 1)}
+	}
+	p.watcher = reload.New(loaded, reload.Config{Path: r.path, Apply: p.reload, Logger: log})
+	return p.run(cmd.Context())
+}
+
+// nodeProcess is a node with what runs beside it.
+type nodeProcess struct {
+	cfg     *config.Config
+	file    string
+	log     *slog.Logger
+	hangups <-chan os.Signal
+	watcher *reload.Watcher
+	child   *storesChild // nil if the stores run elsewhere
+	node    *node.Node
+}
+
+func (p *nodeProcess) run(ctx context.Context) (err error) {
+	parts := node.PartsOf(p.cfg)
+	parts.PendingConfig = p.watcher.Pending
+	if p.node, err = node.New(p.cfg, parts, p.log); err != nil {
+		return err
+	}
+	if p.cfg.StoresProblem != nil {
+		p.log.ErrorContext(ctx, "no store is kept, because something is wrong under stores: in the file", "err", p.cfg.StoresProblem)
 	}
 	ctx, stop := context.WithCancel(ctx)
 	var others sync.WaitGroup
-	others.Go(func() { beside(ctx, cfg) })
 	defer others.Wait()
 	defer stop()
-	log.InfoContext(ctx, "starting", "version", readBuild().Version, "node", cfg.NodeID, "config", file)
-	if err := n.Run(ctx); err != nil {
+	others.Go(func() { _ = p.watcher.Run(ctx, p.hangups) }) // it ends only with ctx
+	if p.child != nil {
+		others.Go(func() { p.child.run(ctx, len(p.cfg.Stores) > 0) })
+	}
+	p.log.InfoContext(ctx, "starting", "version", readBuild().Version, "node", p.cfg.NodeID, "config", p.file)
+	if err := p.node.Run(ctx); err != nil {
 		return err
 	}
-	log.InfoContext(ctx, "stopped", "node", cfg.NodeID) // else the log of a node that was asked to end looks like that of one that was killed
+	// Without this line, the log of a node that was asked to end looks like that of one that was killed.
+	p.log.InfoContext(ctx, "stopped", "node", p.cfg.NodeID)
 	return nil
 }
 
-// newLogger returns the logger that everything in a node writes to.
-func newLogger(w io.Writer, format string, level slog.Level) (*slog.Logger, error) {
-	options := &slog.HandlerOptions{Level: level}
-	switch format {
-	case "text":
-		return slog.New(slog.NewTextHandler(w, options)), nil
-	case "json":
-		return slog.New(slog.NewJSONHandler(w, options)), nil
-	default:
-		return nil, usageErrorf("--log-format is text or json, not %q", format)
-	}
-}
-
-// superviseStores runs 'kafkasync stores' until ctx ends. It is a process of its own, so that a document that kills it, or takes all of its memory,
-// does not reach the node that reads the log.
-func superviseStores(ctx context.Context, log *slog.Logger, stderr io.Writer, args ...string) {
-	program, err := os.Executable()
-	if err != nil {
-		log.ErrorContext(ctx, "the stores cannot be started", "err", err)
-		return
-	}
-	attempts := wait.Attempts{}
-	for ctx.Err() == nil {
-		began := time.Now()
-		cmd := exec.CommandContext(ctx, program, append([]string{"stores"}, args...)...)
-		cmd.Stdout, cmd.Stderr = stderr, stderr
-		cmd.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
-		cmd.Cancel = func() error { return cmd.Process.Signal(syscall.SIGTERM) }
-		cmd.WaitDelay = 30 * time.Second
-		err := cmd.Run()
-		if ctx.Err() == nil {
-			log.ErrorContext(ctx, "the process that keeps the stores has ended; it is started again", "err", err)
+func (p *nodeProcess) reload(ctx context.Context, stores []config.Store) error {
+	if p.child != nil {
+		if err := worker.Validate(ctx, *p.cfg, stores); err != nil {
+			return err
 		}
-		pause, _ := attempts.Failed(err, began)
-		wait.For(ctx, pause)
+		p.child.reload()
 	}
+	p.node.SetStores(stores)
+	return nil
 }

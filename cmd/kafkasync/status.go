@@ -89,6 +89,11 @@ func nodeOf(cmd *cobra.Command, file, address string, keys ...string) (*client.C
 	if address != "" {
 		return client.New(cfg.HTTP, address)
 	}
+	return clientOf(cfg)
+}
+
+// clientOf returns a client of the nodes of a config.
+func clientOf(cfg *config.Config) (*client.Client, error) {
 	var addresses []string
 	if len(cfg.Cluster.Nodes) > 1 {
 		for _, n := range cfg.Cluster.Nodes {

@@ -20,6 +20,7 @@ func writeStatus(w io.Writer, s api.Status, now time.Time) error {
 	escapeNewlines(&s)
 	var text strings.Builder
 	appendVerdict(&text, health.Judge(&s, now))
+	appendPendingConfig(&text, s.Cluster)
 	appendSection(&text, pipelineRows(&s))
 	for i := range s.Pipelines {
 		appendPipeline(&text, &s, &s.Pipelines[i], now)
@@ -48,6 +49,16 @@ func appendVerdict(text *strings.Builder, v health.Verdict) {
 			text.WriteByte('\n')
 		}
 		appendProblem(text, &v.Problems[i])
+	}
+}
+
+// appendPendingConfig prints the edits of the nodes' config files that wait for a reload or a restart.
+func appendPendingConfig(text *strings.Builder, c api.Cluster) {
+	for _, n := range c.Nodes {
+		for _, f := range n.PendingConfig {
+			text.WriteByte('\n')
+			appendProblem(text, &health.Problem{What: "Node " + n.ID + ": " + f.What, Fix: f.Fix})
+		}
 	}
 }
 

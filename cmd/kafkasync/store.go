@@ -25,6 +25,7 @@ func newStore() *cobra.Command {
 		return &cobra.Command{Use: do + " STORE", Short: short, Long: long, Example: "  kafkasync store " + do + " search", Args: needArgs("STORE")}
 	}
 	plain := func(cmd *cobra.Command) *cobra.Command {
+		cmd.PostRun = warnOfPendingConfig
 		return ordering(cmd, (*remote).stores, func(args []string) (string, any) { return storePath(args[0], cmd.Name()), api.SteerStore{} })
 	}
 	grave := func(cmd *cobra.Command) *cobra.Command {
@@ -44,6 +45,18 @@ This does it now. If there are more than the store lists, all rows are sent to i
 		grave(order("adopt", "Let the new index of a store replace what is searched now", `A store does not replace an index or an alias that kafkasync has not made, nor its own
 index by one with less than half of the documents. This allows it, for one new index.`)),
 		grave(order("drop", "Forget a store that is not in the file any more", "Its consumer groups are deleted. Its documents stay where they are.")))
+}
+
+// warnOfPendingConfig tells the operator that a command has acted on the running config, if the file has changed since.
+func warnOfPendingConfig(cmd *cobra.Command, _ []string) {
+	node, err := nodeOf(cmd, cmd.Flag("config").Value.String(), cmd.Flag("address").Value.String())
+	if err != nil {
+		return
+	}
+	answer, _ := node.Status(cmd.Context()) // the command itself has succeeded
+	var text strings.Builder
+	appendPendingConfig(&text, answer.Status.Cluster)
+	cmd.PrintErr(text.String())
 }
 
 // storePath returns the path for an order about a store.

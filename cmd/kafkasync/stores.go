@@ -1,17 +1,17 @@
 package main
 
 import (
-	"log/slog"
+	"sync"
 
 	"github.com/spf13/cobra"
 
-	"github.com/kafkasync/kafkasync/config"
+	"github.com/kafkasync/kafkasync/internal/reload"
 	"github.com/kafkasync/kafkasync/internal/store/worker"
 )
 
 func newStores() *cobra.Command {
-	var file, format string
-	var level slog.Level
+	var flags processFlags
+	var supervised bool
 	cmd := &cobra.Command{
 		Use:   "stores",
 		Short: "Keep the stores of the file equal to their queries, until SIGTERM or SIGINT",
@@ -19,28 +19,46 @@ func newStores() *cobra.Command {
 current. It reports to the nodes, so 'kafkasync status' shows how it gets on.
 
 A node without others starts this process itself, see 'kafkasync run --help'. In a
-cluster, run as many of them as you like: they share the work.`,
+cluster, run as many of them as you like: they share the work.
+
+SIGHUP applies changes of stores: and of the files that they name.`,
 		Example: `  kafkasync stores
   kafkasync stores -c /etc/kafkasync.yaml --log-format json`,
 		Args: cobra.NoArgs,
-		RunE: func(cmd *cobra.Command, _ []string) error {
-			log, err := newLogger(unescaped(cmd.ErrOrStderr()), format, level)
-			if err != nil {
-				return err
-			}
-			cfg, err := config.Load(file)
-			if err != nil {
-				return err
-			}
-			node, err := nodeOf(cmd, file, "", "http.token")
-			if err != nil {
-				return err
-			}
-			return worker.Run(cmd.Context(), cfg, node, log)
-		},
+		RunE: func(cmd *cobra.Command, _ []string) error { return runStores(cmd, &flags, supervised) },
 	}
-	addConfigFlag(cmd, &file)
-	cmd.Flags().StringVar(&format, "log-format", "text", "`FORMAT` of the log: text or json")
-	cmd.Flags().TextVar(&level, "log-level", slog.LevelInfo, "the least `LEVEL` that is logged: debug, info, warn or error")
+	flags.add(cmd)
+	cmd.Flags().BoolVar(&supervised, "supervised", false, "a node has started this process")
+	cmd.Flags().Lookup("supervised").Hidden = true
 	return cmd
+}
+
+func runStores(cmd *cobra.Command, flags *processFlags, supervised bool) error {
+	hangups, release := catchHangups()
+	defer release()
+	log, err := flags.logger(cmd)
+	if err != nil {
+		return err
+	}
+	cfg, err := loadConfig(cmd.Context(), flags.path())
+	if err != nil {
+		return err
+	}
+	loaded := *cfg
+	node, err := clientOf(cfg)
+	if err != nil {
+		return err
+	}
+	process, err := worker.NewProcess(cfg, node, log)
+	if err != nil {
+		return err
+	}
+	watcher := reload.New(loaded, reload.Config{Path: flags.path, Apply: process.Reload, Logger: log.With("process", "stores")})
+	if !supervised { // else the node reports the same
+		process.Warnings = watcher.Pending
+	}
+	var watching sync.WaitGroup
+	defer watching.Wait()
+	watching.Go(func() { _ = watcher.Run(cmd.Context(), hangups) }) // both end only with the context
+	return process.Run(cmd.Context())
 }

@@ -51,6 +51,8 @@ type Node struct {
 	Role      string `json:"role"`
 	Behind    uint64 `json:"behind"` // entries of the Raft log that are committed and that it has not applied; without a leader, at least
 	Reachable bool   `json:"reachable"`
+	// PendingConfig lists the edits of its config file that wait for a reload or a restart.
+	PendingConfig []kafkasync.Fault `json:"pending_config,omitempty"`
 	Trouble
 }
 

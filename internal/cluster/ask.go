@@ -95,6 +95,8 @@ type SelfReport struct {
 	Lacks     Tables      `json:"lacks"`     // covered tables, as far as it knows them, that its file does not mention
 	Delays    []api.Delay `json:"delays"`
 	Level     int         `json:"level"` // see raftstate.Level
+
+	PendingConfig []kafkasync.Fault `json:"pending_config,omitempty"`
 }
 
 // Reply is the answer of a node, or the error of asking it.

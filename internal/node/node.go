@@ -70,6 +70,7 @@ func New(cfg *config.Config, parts Parts, log *slog.Logger) (*Node, error) {
 		Name: cfg.Name, Peers: n.raft, CheckReady: n.raft.Ready, Pairs: n.raft.Pairs,
 		Address: addressOf(cfg), Addresses: addresses(cfg), ListedPeers: settings.Peers,
 		Pipelines: n.pipelines, Delays: n.delays, Stores: n.stores, Groups: parts.Groups, ReachKafka: parts.ReachKafka, Logger: log,
+		PendingConfig: parts.PendingConfig,
 	})
 	n.operator = &admin.Operator{
 		Peers: n.raft, Membership: n.raft, Hold: n.raft.Hold, Pipelines: n.pipelines, Stores: n.stores, Delays: n.delays, Logger: log,
@@ -91,6 +92,9 @@ func New(cfg *config.Config, parts Parts, log *slog.Logger) (*Node, error) {
 	}
 	return n, nil
 }
+
+// SetStores applies a reload of stores: in the config file.
+func (n *Node) SetStores(stores []config.Store) { n.stores.SetStores(stores) }
 
 // Run runs the node until ctx ends, or until it cannot listen or cannot keep the cluster's state. It returns
 // nil when it ended because ctx did.

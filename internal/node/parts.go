@@ -36,6 +36,8 @@ type Parts struct {
 	Groups     status.Groups
 	Raft       raftstate.Config
 	Timing     Timing
+	// PendingConfig returns the edits of the config file that are not in effect. It may be nil.
+	PendingConfig func() []kafkasync.Fault
 }
 
 // PartsOf returns the real parts of the node that cfg describes.

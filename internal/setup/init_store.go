@@ -228,7 +228,7 @@ func (i *Init) addition(ctx context.Context, s *draftStore) (*Result, error) {
 	}
 	return &Result{
 		Summary: text.String(), Heading: "What the query needs beside that:", Problems: problems,
-		Next: "Next, after the edit; a node that runs has to be started again:\n" + s.next(i.File, problems),
+		Next: "Next, after the edit; a running node needs a restart, or only a reload if nothing but stores: has changed:\n" + s.next(i.File, problems),
 	}, nil
 }
 

@@ -134,6 +134,7 @@ func (r *Collector) addNodes(ctx context.Context, status *api.Status, state raft
 			node.Trouble = api.TroubleOf(silent(m, reply.Err))
 		default:
 			node.Reachable, node.Behind = true, committed-min(committed, reply.Answer.Applied)
+			node.PendingConfig = reply.Answer.PendingConfig
 			if lacks := reply.Answer.Lacks; len(lacks) > 0 && len(state.Nodes) > 1 { // the errors of its pipelines say it if the node is alone
 				node.Trouble = api.TroubleOf(&kafkasync.Fault{
 					What: fmt.Sprintf("its file does not mention %s, which is covered: it hands leadership over to a node whose file does", lacks),

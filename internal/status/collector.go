@@ -38,6 +38,8 @@ type Config struct {
 	Groups      Groups
 	ReachKafka  func(context.Context) error // returns nil if Kafka answers
 	Logger      *slog.Logger
+	// PendingConfig returns the edits of the config file that are not in effect. It may be nil.
+	PendingConfig func() []kafkasync.Fault
 }
 
 // Delays reports on the delayers of this node.
@@ -111,10 +113,14 @@ func (r *Collector) Leads() bool { return cluster.Leading(r.Peers.Status()) }
 // Self returns the state of this node for the other nodes.
 func (r *Collector) Self() cluster.SelfReport {
 	s := r.Peers.Status()
-	return cluster.SelfReport{
+	self := cluster.SelfReport{
 		Address: r.Address, Role: s.Role, Applied: s.Applied, Committed: s.Committed,
 		Delays: r.Delays.Status(), Lacks: r.Pipelines.Lacking(cluster.CoveredBy(s.Pipelines)), Level: raftstate.Level,
 	}
+	if r.PendingConfig != nil {
+		self.PendingConfig = r.PendingConfig()
+	}
+	return self
 }
 
 // local returns the status as this node knows it without asking others: the Raft state as far as it has

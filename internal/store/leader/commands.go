@@ -134,7 +134,7 @@ func (o *storeOrder) adopt(ctx context.Context) (api.Result, error) {
 func (o *storeOrder) drop(ctx context.Context) (api.Result, error) {
 	if len(o.living) > 0 || o.leader.inFile(o.Store) {
 		return api.Result{}, api.Refuse(api.Conflict, "store "+o.Store+" is still in the file of this node, or of a process that runs", "",
-			"take it out of the file, and start the nodes and 'kafkasync stores' again")
+			"take it out of the file, and reload or restart the nodes and 'kafkasync stores'")
 	}
 	fills := o.known.Former
 	for _, f := range o.known.Fills() {

@@ -11,6 +11,7 @@ import (
 	"maps"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/kafkasync/kafkasync/config"
@@ -36,6 +37,7 @@ type Records interface {
 // that must not be done twice: it sets where the consumer group begins, and orders the rows. It never talks to a target.
 type Leader struct {
 	cfg       *config.Config
+	reloaded  atomic.Pointer[config.Config] // holds the stores of the last reload; nil before the first
 	records   Records
 	pipelines supervisor.Pipelines
 	log       *slog.Logger

@@ -14,8 +14,14 @@ import (
 	"github.com/kafkasync/kafkasync/internal/store/record"
 )
 
+// SetStores replaces the stores of the config file.
+func (s *Leader) SetStores(stores []config.Store) { s.reloaded.Store(&config.Config{Stores: stores}) }
+
+// configured returns the config whose Stores and StoresProblem are in effect.
+func (s *Leader) configured() *config.Config { return cmp.Or(s.reloaded.Load(), s.cfg) }
+
 func (s *Leader) inFile(name string) bool {
-	return slices.ContainsFunc(s.cfg.Stores, func(one config.Store) bool { return one.Name == name })
+	return slices.ContainsFunc(s.configured().Stores, func(one config.Store) bool { return one.Name == name })
 }
 
 // AddTo adds the stores of the file and those that the cluster remembers to the status of the leader. Their consumer groups leave the list of
@@ -25,10 +31,10 @@ func (s *Leader) AddTo(status *api.Status) {
 	for name := range records {
 		shown[name] = api.Store{Name: name}
 	}
-	for _, one := range s.cfg.Stores {
+	for _, one := range s.configured().Stores {
 		shown[one.Name] = api.Store{Name: one.Name, Kind: one.Target.Kind, Pipeline: one.Pipeline, Table: one.Table}
 	}
-	if s.cfg.StoresProblem != nil && len(shown) == 0 {
+	if s.configured().StoresProblem != nil && len(shown) == 0 {
 		shown[""] = api.Store{}
 	}
 	for _, name := range slices.Sorted(maps.Keys(shown)) {
@@ -101,10 +107,10 @@ func (s *Leader) show(one *api.Store, known *record.Record, unread error) {
 	switch {
 	case len(living) > 0 && differ(living):
 		one.Warnings = append(slices.Clone(one.Warnings), kafkasync.Fault{
-			What: "its processes have different files, and a new query counts once all have it", Fix: "start the others again with the new file",
+			What: "its processes have different files, and a new query counts once all have it", Fix: "reload or restart the others with the new file",
 		})
 	case len(living) > 0:
-	case s.cfg.StoresProblem != nil:
+	case s.configured().StoresProblem != nil:
 		trouble = &kafkasync.Fault{What: "something is wrong under stores: in the file", Fix: "kafkasync check # says what"}
 	case !s.heardAll():
 		one.State = api.StoreStarting

@@ -33,11 +33,11 @@ func searchEngine(name string) Kind {
 		Keys: []Key{
 			urlKey("https://search:9200", "http://", "https://"),
 			{Name: "index", Required: true, Fix: "name the index that is searched, such as index: products", Check: checkIndexName},
-			{Name: "settings"},
+			{Name: "settings", Type: File},
 			{Name: "username", Type: Secret},
 			{Name: "password", Type: Secret},
 			{Name: "api_key", Type: Secret},
-			{Name: "ca"},
+			{Name: "ca", Type: File},
 		},
 		Namespace: []string{"index"},
 		Template: `index: {{yaml .Name}}
@@ -71,7 +71,7 @@ func redisCache() Kind {
 			urlKey("redis://cache:6379", "redis://", "rediss://"),
 			{Name: "prefix", Required: true, Fix: `write the beginning of the keys, such as prefix: "products:"`},
 			{Name: "password", Type: Secret},
-			{Name: "ca"},
+			{Name: "ca", Type: File},
 		},
 		Namespace:   []string{"prefix"},
 		Template:    `prefix: "{{.Name}}:"`,
@@ -97,7 +97,7 @@ func redstreamQueue() Kind {
 			{Name: "shards", Type: Number, Max: redstream.MostShards},
 			{Name: "max_length", Type: Number},
 			{Name: "password", Type: Secret},
-			{Name: "ca"},
+			{Name: "ca", Type: File},
 		},
 		IDsOnly:   true,
 		Namespace: []string{"namespace", "stream"},
@@ -119,7 +119,7 @@ consumers: [indexer]   # the name of each Redstream::Consumer; an entry is delet
 func httpReceiver() Kind {
 	return Kind{
 		Name:        "http",
-		Keys:        []Key{urlKey("https://shop/documents", "http://", "https://"), {Name: "token", Type: Secret}, {Name: "ca"}},
+		Keys:        []Key{urlKey("https://shop/documents", "http://", "https://"), {Name: "token", Type: Secret}, {Name: "ca", Type: File}},
 		Destination: "at your receiver",
 		Open: func(c Config, storeName string) (Opened, error) {
 			target, err := webhook.New(webhook.Config{URL: c.Text("url"), Token: c.Text("token"), CA: c.Text("ca")}, storeName)

@@ -35,6 +35,7 @@ type Type int
 const (
 	Text   Type = iota
 	Secret      // text that no error or excerpt of the config file shows
+	File        // the path of a file that Open reads; a reload notices changes of its content
 	Number      // a whole number from 1 to Key.Max
 	List        // distinct names, at least one
 )
@@ -104,7 +105,7 @@ func (c *Config) Set(key string, value ...string) {
 // List returns the value of a List key.
 func (c Config) List(key string) []string { return c.values[key] }
 
-// Text returns the value of a Text or Secret key, or "".
+// Text returns the value of a Text, Secret or File key, or "".
 func (c Config) Text(key string) string {
 	if len(c.values[key]) == 0 {
 		return ""
@@ -116,6 +117,17 @@ func (c Config) Text(key string) string {
 func (c Config) Number(key string) int {
 	n, _ := strconv.Atoi(c.Text(key)) // the parser has validated it
 	return n
+}
+
+// Files returns the paths of the files that the target reads.
+func (c Config) Files() (paths []string) {
+	kind, _ := Find(c.Kind)
+	for _, key := range kind.Keys {
+		if key.Type == File {
+			paths = append(paths, c.List(key.Name)...)
+		}
+	}
+	return paths
 }
 
 // Format prints only the kind, because values may be secrets.

@@ -2,12 +2,10 @@ package worker
 
 import (
 	"context"
-	"crypto/rand"
 	"encoding/json"
 	"fmt"
-	"log/slog"
 	"net/url"
-	"os"
+	"slices"
 	"strings"
 	"sync"
 
@@ -20,30 +18,26 @@ import (
 	"github.com/kafkasync/kafkasync/internal/wait"
 )
 
-// Run runs all stores of the file until ctx ends.
-func Run(ctx context.Context, cfg *config.Config, node *client.Client, log *slog.Logger) error {
-	switch {
-	case cfg.StoresProblem != nil:
-		return cfg.StoresProblem
-	case len(cfg.Stores) == 0:
-		return &kafkasync.Fault{What: "the file has no stores", Fix: "kafkasync init --store opensearch=URL --table TABLE # prints what to add"}
-	case cfg.HTTP.Token == "":
-		return ErrNoToken()
-	}
+// runStores runs all stores of cfg until ctx ends.
+func (p *Process) runStores(ctx context.Context, cfg *config.Config) {
+	node, log, process := p.node, p.log, p.name
 	opened, err := Open(cfg, log)
 	defer opened.Close(ctx)
 	if err != nil {
 		log.ErrorContext(ctx, "not every store can be kept", "err", err)
 	}
-	host, _ := os.Hostname() // only a help for people
-	process := fmt.Sprintf("%s/%d/%s", host, os.Getpid(), rand.Text()[:4])
 	var running sync.WaitGroup
 	for i := range opened.All {
 		one, node := &opened.All[i], *node // a client remembers which node has answered, so goroutines do not share one
 		keeper := store.New(store.Config{
 			Cluster: cfg.Name, Name: one.Name, Process: process, Definition: one.Definition, Brokers: cfg.Kafka.Brokers, Kafka: cfg.Kafka.Properties,
 			Documents: one.Loader.Documents, Encoding: one.Encoding, Target: one.Target, Examine: one.examine, Logger: log.With("store", one.Name),
-			Report: func(ctx context.Context, r *record.Report) (record.Answer, error) { return one.report(ctx, &node, r) },
+			Report: func(ctx context.Context, r *record.Report) (record.Answer, error) {
+				if p.Warnings != nil {
+					r.Warnings = slices.Concat(r.Warnings, p.Warnings())
+				}
+				return one.report(ctx, &node, r)
+			},
 		})
 		running.Go(func() { _ = keeper.Run(ctx) }) // it ends only with ctx
 	}
@@ -52,13 +46,12 @@ func Run(ctx context.Context, cfg *config.Config, node *client.Client, log *slog
 		running.Go(func() { one.complain(ctx, &node, process, err) })
 	}
 	running.Wait()
-	return nil
 }
 
 // complain reports until ctx ends why a store cannot be set up, so that the status says it. The other stores go on.
 func (o *Store) complain(ctx context.Context, node *client.Client, process string, why error) {
 	trouble := api.TroubleOf(why).Fault
-	trouble.Fix = strings.TrimPrefix(trouble.Fix+"; then start 'kafkasync stores' again, or the node that has started it", "; then ")
+	trouble.Fix = strings.TrimPrefix(trouble.Fix+"; then reload with SIGHUP, or restart", "; then ")
 	for wait.For(ctx, record.ReportEvery) {
 		// The log has the reason already, whether or not a node answers.
 		_, _ = o.report(ctx, node, &record.Report{Process: process, Definition: record.Definition{Pipeline: o.Pipeline}, Trouble: trouble})

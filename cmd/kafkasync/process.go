@@ -1,0 +1,64 @@
+package main
+
+import (
+	"context"
+	"log/slog"
+	"os"
+	"os/signal"
+	"syscall"
+
+	"github.com/spf13/cobra"
+
+	"github.com/kafkasync/kafkasync/config"
+)
+
+// processFlags holds the flags that run and stores share.
+type processFlags struct {
+	file, override, format string
+	level                  slog.Level
+}
+
+func (f *processFlags) add(cmd *cobra.Command) {
+	addConfigFlag(cmd, &f.file)
+	cmd.Flags().StringVar(&f.override, "config-override", "", "read `FILE` instead of --config once it exists; the systemd units use it for reloads")
+	cmd.Flags().StringVar(&f.format, "log-format", "text", "`FORMAT` of the log: text or json")
+	cmd.Flags().TextVar(&f.level, "log-level", slog.LevelInfo, "the least `LEVEL` that is logged: debug, info, warn or error")
+}
+
+// args returns the flags for a child process.
+func (f *processFlags) args() []string {
+	return []string{"-c", f.file, "--config-override", f.override, "--log-format", f.format, "--log-level", f.level.String()}
+}
+
+// path returns the config file to read now.
+func (f *processFlags) path() string {
+	if _, err := os.Stat(f.override); err == nil {
+		return f.override
+	}
+	return f.file
+}
+
+// logger returns the logger that everything in the process writes to.
+func (f *processFlags) logger(cmd *cobra.Command) (*slog.Logger, error) {
+	w, options := unescaped(cmd.ErrOrStderr()), &slog.HandlerOptions{Level: f.level}
+	switch f.format {
+	case "text":
+		return slog.New(slog.NewTextHandler(w, options)), nil
+	case "json":
+		return slog.New(slog.NewJSONHandler(w, options)), nil
+	default:
+		return nil, usageErrorf("--log-format is text or json, not %q", f.format)
+	}
+}
+
+// catchHangups delivers SIGHUP, which would otherwise kill the process, until stop is called.
+func catchHangups() (hangups <-chan os.Signal, stop func()) {
+	signals := make(chan os.Signal, 1)
+	signal.Notify(signals, syscall.SIGHUP)
+	return signals, func() { signal.Stop(signals) }
+}
+
+// loadConfig is config.Load that SIGTERM interrupts: the file may be a pipe that nobody writes to.
+func loadConfig(ctx context.Context, path string) (*config.Config, error) {
+	return answered(ctx, func() (*config.Config, error) { return config.Load(path) })
+}

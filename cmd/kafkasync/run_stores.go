@@ -1,0 +1,76 @@
+package main
+
+import (
+	"context"
+	"io"
+	"log/slog"
+	"os"
+	"os/exec"
+	"syscall"
+	"time"
+
+	"github.com/kafkasync/kafkasync/internal/wait"
+)
+
+// storesChild supervises the 'kafkasync stores' of a single node. It is a separate process, so that a document that crashes it, or takes
+// all of its memory, does not reach the node.
+type storesChild struct {
+	args    []string
+	stderr  io.Writer
+	log     *slog.Logger
+	reloads chan struct{} // buffers one
+}
+
+// reload passes a SIGHUP on, or starts the process if there were no stores so far.
+func (c *storesChild) reload() {
+	select {
+	case c.reloads <- struct{}{}:
+	default:
+	}
+}
+
+// run restarts the process until ctx ends. Without stores it first waits for a reload.
+func (c *storesChild) run(ctx context.Context, hasStores bool) {
+	if !hasStores {
+		select {
+		case <-c.reloads:
+		case <-ctx.Done():
+		}
+	}
+	program, err := os.Executable()
+	if err != nil {
+		c.log.ErrorContext(ctx, "the stores cannot be started", "err", err)
+		return
+	}
+	attempts := wait.Attempts{}
+	for ctx.Err() == nil {
+		began := time.Now()
+		err := c.runOnce(ctx, program)
+		if ctx.Err() == nil {
+			c.log.ErrorContext(ctx, "the process that keeps the stores has ended; it is started again", "err", err)
+		}
+		pause, _ := attempts.Failed(err, began)
+		wait.For(ctx, pause)
+	}
+}
+
+func (c *storesChild) runOnce(ctx context.Context, program string) error {
+	cmd := exec.CommandContext(ctx, program, append([]string{"stores", "--supervised"}, c.args...)...)
+	cmd.Stdout, cmd.Stderr = c.stderr, c.stderr
+	cmd.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
+	cmd.Cancel = func() error { return cmd.Process.Signal(syscall.SIGTERM) }
+	cmd.WaitDelay = 30 * time.Second
+	if err := cmd.Start(); err != nil {
+		return err
+	}
+	ended := make(chan error, 1)
+	go func() { ended <- cmd.Wait() }()
+	for {
+		select {
+		case err := <-ended:
+			return err
+		case <-c.reloads:
+			_ = cmd.Process.Signal(syscall.SIGHUP) // if the process has ended, the next one reads the new file
+		}
+	}
+}

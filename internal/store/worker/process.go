@@ -1,0 +1,85 @@
+package worker
+
+import (
+	"context"
+	"crypto/rand"
+	"fmt"
+	"log/slog"
+	"os"
+
+	"github.com/kafkasync/kafkasync"
+	"github.com/kafkasync/kafkasync/config"
+	"github.com/kafkasync/kafkasync/internal/api/client"
+)
+
+// Process runs the stores of a config, and replaces them at a reload.
+type Process struct {
+	// Warnings returns warnings that are reported for every store. It may be nil.
+	Warnings func() []kafkasync.Fault
+
+	cfg  config.Config
+	node *client.Client
+	log  *slog.Logger
+	// name identifies the process to the leader. It survives a reload: under a new name, the leader would wait for the old one to time out.
+	name    string
+	reloads chan []config.Store
+}
+
+// NewProcess returns the process for the stores of cfg.
+func NewProcess(cfg *config.Config, node *client.Client, log *slog.Logger) (*Process, error) {
+	switch {
+	case cfg.StoresProblem != nil:
+		return nil, cfg.StoresProblem
+	case len(cfg.Stores) == 0:
+		return nil, &kafkasync.Fault{
+			What: "the file has no stores", Fix: "kafkasync init --store opensearch=URL --table TABLE # prints what to add",
+		}
+	case cfg.HTTP.Token == "":
+		return nil, ErrNoToken()
+	}
+	host, _ := os.Hostname() // only a help for people
+	name := fmt.Sprintf("%s/%d/%s", host, os.Getpid(), rand.Text()[:4])
+	return &Process{cfg: *cfg, node: node, log: log, name: name, reloads: make(chan []config.Store)}, nil
+}
+
+// Run runs the stores until ctx ends.
+func (p *Process) Run(ctx context.Context) error {
+	for cfg := p.cfg; ctx.Err() == nil; {
+		running, stop := context.WithCancel(ctx)
+		stopped := make(chan struct{})
+		go func(cfg config.Config) {
+			defer close(stopped)
+			p.runStores(running, &cfg)
+		}(cfg)
+		select {
+		case cfg.Stores = <-p.reloads:
+		case <-ctx.Done():
+		}
+		stop()
+		<-stopped
+	}
+	return nil
+}
+
+// Reload restarts the stores with new settings, unless one of them is invalid. They resume from their committed offsets.
+func (p *Process) Reload(ctx context.Context, stores []config.Store) error {
+	if err := Validate(ctx, p.cfg, stores); err != nil {
+		return err
+	}
+	select {
+	case p.reloads <- stores:
+		return nil
+	case <-ctx.Done():
+		return context.Cause(ctx)
+	}
+}
+
+// Validate returns why stores cannot be set up under cfg. It connects to nothing.
+func Validate(ctx context.Context, cfg config.Config, stores []config.Store) error {
+	if cfg.Stores = stores; len(stores) > 0 && cfg.HTTP.Token == "" {
+		return ErrNoToken()
+	}
+	opened, err := Open(&cfg, slog.New(slog.DiscardHandler))
+	opened.Close(ctx)
+	return err
+}
