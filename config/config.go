@@ -39,6 +39,8 @@ type Config struct {
 	Cluster     Cluster
 	HTTP        HTTP
 	Kafka       kafka.Config
+	Embedded    bool          // kafka: embedded. Kafka has no Brokers until the process has started or found the broker
+	BrokerID    string        // of the embedded broker that this process has started; "" with a real Kafka
 	Registry    schema.Config // has no URL if the file names none
 	Pipelines   []Pipeline    // at least one
 	Stores      []Store
@@ -210,7 +212,9 @@ func (r *reader) config(root field) *Config {
 	default:
 		c.NodeID = ""
 	}
-	r.kafka(o, &c.Kafka)
+	if !r.embedded(o, c) {
+		r.kafka(o, &c.Kafka)
+	}
 	r.registry(o, &c.Registry)
 	c.Pipelines = r.pipelines(o, c)
 	r.stores(o, c)

@@ -4,12 +4,31 @@ import (
 	"fmt"
 	"strings"
 
+	"github.com/goccy/go-yaml/ast"
+
 	"github.com/kafkasync/kafkasync/sink/kafka"
 )
 
+// embeddedPartitions is the number of batches that a store writes at the same time.
+const embeddedPartitions = 4
+
+// embedded reads kafka: embedded, and reports whether the file has it.
+func (r *reader) embedded(o *object, c *Config) bool {
+	f, ok := o.get("kafka")
+	if text, isText := f.node.(*ast.StringNode); !ok || !isText || text.Value != "embedded" {
+		return false
+	}
+	c.Embedded, c.Kafka.Topics.Partitions, c.Kafka.Topics.Replication = true, embeddedPartitions, 1
+	if cluster, ok := o.get("cluster"); ok {
+		r.report(cluster.key, "cluster cannot be used with kafka: embedded: the broker runs inside one node, and no other node can reach it",
+			"remove cluster, or write kafka: with the brokers of a real Kafka below it")
+	}
+	return true
+}
+
 func (r *reader) kafka(o *object, c *kafka.Config) {
 	const fix = "write kafka: with brokers: [127.0.0.1:9092] below it"
-	f, ok := o.need("kafka", fix)
+	f, ok := o.need("kafka", fix+"; or kafka: embedded, for stores on a single node")
 	if !ok {
 		return
 	}

@@ -71,7 +71,7 @@ func (r *reader) stores(o *object, c *Config) {
 		if t, ok := s.text("query"); ok {
 			one.Query, one.QueryAt = t.value, r.placeOf(t)
 		}
-		r.target(s, &one)
+		r.target(s, &one, c.Embedded)
 		if at := slices.IndexFunc(c.Stores, func(other Store) bool { return other.Target.Overlaps(one.Target) }); at >= 0 {
 			r.report(s.at, fmt.Sprintf("the stores %s and %s write to the same place", c.Stores[at].Name, one.Name), "give each an index, a prefix or a stream of its own")
 		}
@@ -121,7 +121,7 @@ func (r *reader) placeOf(t text) Place {
 }
 
 // target reads the one target of a store.
-func (r *reader) target(s *object, one *Store) {
+func (r *reader) target(s *object, one *Store, embedded bool) {
 	for _, kind := range targets.All() {
 		f, ok := s.get(kind.Name)
 		if !ok {
@@ -134,6 +134,10 @@ func (r *reader) target(s *object, one *Store) {
 		if query, ok := s.get("query"); ok && kind.IDsOnly {
 			r.report(query.key, fmt.Sprintf("%s has a query, but %s gets only ids: its consumers load the rows", s.path, kind.Name),
 				"remove query; for more columns in an entry, write payload: in the rule of the table")
+		}
+		if embedded && kind.IDsOnly {
+			r.report(f.key, kind.Name+" cannot be used with kafka: embedded: a restart drops unread messages, and its consumers would miss deletes",
+				"write kafka: with the brokers of a real Kafka below it")
 		}
 		one.Target.Kind = kind.Name
 		o := r.object(f, kind.KeyNames()...)

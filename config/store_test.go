@@ -67,3 +67,20 @@ func TestAQueryKnowsItsPlaceInTheFile(t *testing.T) {
 		}
 	}
 }
+
+func TestEmbeddedKafka(t *testing.T) {
+	file := strings.Replace(oneTable, "{brokers: [127.0.0.1:9092]}", "embedded", 1)
+	const store = "  - {name: s, table: a.b, http: {url: http://s}}\n"
+	cfg, err := config.Parse("f.yaml", []byte(file+store), nil)
+	if err != nil || cfg.StoresProblem != nil || !cfg.Embedded || len(cfg.Kafka.Brokers) > 0 {
+		t.Errorf("got %+v, %v, want the embedded broker", cfg, err)
+	}
+	_, err = config.Parse("f.yaml", []byte(file+store+"cluster: {nodes: [{id: a}]}"), nil)
+	if err == nil || !strings.Contains(err.Error(), "the broker runs inside one node") {
+		t.Errorf("with cluster: got %v, want the reason", err)
+	}
+	cfg, err = config.Parse("f.yaml", []byte(file+"  - {name: s, table: a.b, redstream: {url: redis://r, stream: b, consumers: [c]}}"), nil)
+	if err != nil || cfg.StoresProblem == nil || !strings.Contains(cfg.StoresProblem.Error(), "would miss deletes") {
+		t.Errorf("with redstream: got %+v, %v, want the reason", cfg, err)
+	}
+}

@@ -53,7 +53,7 @@ it; the value of a tombstone is null.`,
 			options.Topic, options.Brokers = args[0], brokers
 			hasFile := len(brokers) == 0 || cmd.Flags().Changed("config")
 			if hasFile {
-				cfg, err := loadPart(cmd, file, "kafka.brokers", "kafka.config")
+				cfg, err := loadKafka(cmd, file, brokers)
 				if err != nil {
 					return err
 				}

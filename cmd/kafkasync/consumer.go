@@ -49,7 +49,7 @@ func (g *group) config(cmd *cobra.Command, name string) (consumer.Config, error)
 	if len(g.brokers) > 0 && !cmd.Flags().Changed("config") {
 		return c, nil
 	}
-	cfg, err := loadPart(cmd, g.file, "kafka.brokers", "kafka.config")
+	cfg, err := loadKafka(cmd, g.file, g.brokers)
 	if err != nil {
 		return c, err
 	}

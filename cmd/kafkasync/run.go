@@ -81,6 +81,9 @@ func (r *runFlags) run(cmd *cobra.Command) error {
 		p.child = &storesChild{args: r.args(), stderr: unescaped(cmd.ErrOrStderr()), log: log, reloads: make(chan struct{}, 1)}
 	}
 	p.watcher = reload.New(loaded, reload.Config{Path: r.path, Apply: p.reload, Logger: log})
+	if cfg.Embedded {
+		return withEmbeddedBroker(cmd.Context(), cfg, log, p.run)
+	}
 	return p.run(cmd.Context())
 }
 

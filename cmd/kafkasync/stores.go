@@ -5,6 +5,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/internal/reload"
 	"github.com/kafkasync/kafkasync/internal/store/worker"
 )
@@ -45,6 +46,14 @@ func runStores(cmd *cobra.Command, flags *processFlags, supervised bool) error {
 		return err
 	}
 	loaded := *cfg
+	if cfg.Embedded && !supervised { // it would keep the broker's old address after a restart of the node
+		return &kafkasync.Fault{What: "with kafka: embedded, the node starts the stores itself", Fix: "kafkasync run"}
+	}
+	if cfg.Embedded {
+		if err := useEmbeddedBroker(cfg); err != nil {
+			return err
+		}
+	}
 	node, err := clientOf(cfg)
 	if err != nil {
 		return err

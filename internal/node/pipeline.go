@@ -71,6 +71,9 @@ func (n *Node) newPipeline(p config.Pipeline) (supervisor.Pipeline, error) {
 	}
 	formats := &schemas{}
 	run := formats.around(n.cfg.Registry, p, router, log, withClaims(router, writers.around(pipe.Run)))
+	if n.cfg.Embedded {
+		run = withEmptyBroker(run)
+	}
 	supervised := supervisor.Config{
 		Name: p.Name, Raft: n.raft, Run: n.withNamings(run), Source: source, Status: pipe.Status(), Logger: n.log,
 		Siblings: func() supervisor.Pipelines { return n.pipelines },

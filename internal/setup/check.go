@@ -62,10 +62,23 @@ func Check(ctx context.Context, cfg *config.Config) ([]Finding, error) {
 		}
 		wanted.add(p.Name, found)
 	}
-	for _, f := range append(wanted.shared(), kafka.Check(ctx, cfg.Kafka, wanted.all)...) {
+	for _, f := range append(wanted.shared(), checkKafka(ctx, cfg, wanted.all)...) {
 		findings = append(findings, Finding{Finding: f})
 	}
 	return append(findings, checkStores(ctx, cfg)...), nil
+}
+
+// checkKafka checks the brokers and topics. The embedded broker has nothing to configure, and runs only with the node.
+func checkKafka(ctx context.Context, cfg *config.Config, topics []kafka.Topic) []kafkasync.Finding {
+	if !cfg.Embedded {
+		return kafka.Check(ctx, cfg.Kafka, topics)
+	}
+	f := passed("K01", "Kafka is embedded in the node: each start resends all rows to the stores")
+	if len(cfg.Stores) == 0 && cfg.StoresProblem == nil {
+		f.Severity, f.What = kafkasync.SeverityWarning, "Kafka is embedded, and the file has no stores"
+		f.Why, f.Fix = "no consumer outside the node can read the topics", "add a store, or write kafka: with the brokers of a real Kafka below it"
+	}
+	return []kafkasync.Finding{f}
 }
 
 // statusOf asks the node at the file's address for its status.

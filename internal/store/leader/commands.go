@@ -118,6 +118,14 @@ func (o *storeOrder) adopt(ctx context.Context) (api.Result, error) {
 		text := fmt.Sprintf("Store %s is filled with its new query, and the documents that this query does not return are deleted.", o.Store)
 		return o.done(ctx, text, func(r *record.Record) { r.Adopted = o.living[at].Definition.Hash })
 	}
+	if served := o.known.Served; served != nil && served.Resending && o.known.Next == nil {
+		text := fmt.Sprintf("Once all rows are resent to store %s, the documents that its query does not return are deleted, however many they are.", o.Store)
+		return o.done(ctx, text, func(r *record.Record) {
+			if r.Served != nil {
+				r.Served.Adopt = true
+			}
+		})
+	}
 	if next := o.known.Next; next == nil || next.Definition.InPlace {
 		return api.Result{}, api.Refuse(api.Conflict, "store "+o.Store+" has no new index that could take the place of another", "", "'kafkasync store list' shows what it does")
 	}

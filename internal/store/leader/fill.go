@@ -1,6 +1,7 @@
 package leader
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -19,22 +20,34 @@ import (
 	"github.com/kafkasync/kafkasync/source"
 )
 
-// advance takes the next fill through the stages that are the leader's. r is the report of the process in charge.
-func (s *Leader) advance(ctx context.Context, name string, known *record.Record, r *record.Report, m *supervisor.Pipeline) error {
-	if known.Next == nil || known.Next.Definition.Pipeline != m.Name {
-		return nil
+// advance takes the fills through the stages that are the leader's. r is the report of the process in charge.
+func (s *Leader) advance(ctx context.Context, name string, known *record.Record, r *record.Report, m *supervisor.Pipeline) (err error) {
+	next := known.Next // advanceFill replaces known
+	for _, f := range known.Fills() {
+		if f.Definition.Pipeline == m.Name && (f == next || f.Resending) {
+			err = cmp.Or(s.advanceFill(ctx, name, known, *f, r, m), err)
+		}
 	}
-	f, rows := *known.Next, int64(0)
+	return err
+}
+
+func (s *Leader) advanceFill(ctx context.Context, name string, known *record.Record, f record.Fill, r *record.Report, m *supervisor.Pipeline) error {
+	stage, id, rows := f.Stage, f.Backfill, int64(0)
 	view := m.Backfills.View()
 	var err error
 	switch f.Stage {
 	case record.Created:
-		err = s.begin(ctx, name, &f, m, &view)
+		err = s.begin(ctx, name, known, &f, m, &view)
 	case record.Filling:
-		rows, err = s.watch(ctx, name, &f, rowsBefore(known, r), m, &view)
+		rows, err = s.watch(ctx, name, &f, rowsBefore(known, &f, r), m, &view)
+		if f.Resending && f.Stage == record.Sent {
+			if ok, err := guardResend(name, known, r, rows); !ok {
+				return err
+			}
+		}
 	case record.Planned, record.Sent:
 	}
-	if err != nil || f.Stage == known.Next.Stage && f.Backfill == known.Next.Backfill {
+	if err != nil || f.Stage == stage && f.Backfill == id {
 		return err
 	}
 	changed, err := s.change(ctx, name, func(stored *record.Record) {
@@ -55,7 +68,7 @@ func (s *Leader) advance(ctx context.Context, name string, known *record.Record,
 const stepTimeout = 5 * time.Second
 
 // begin sets where the consumer group of a fill begins, and then orders its rows. In the other order, the changes in between would be lost.
-func (s *Leader) begin(ctx context.Context, name string, f *record.Fill, m *supervisor.Pipeline, view *backfill.View) error {
+func (s *Leader) begin(ctx context.Context, name string, known *record.Record, f *record.Fill, m *supervisor.Pipeline, view *backfill.View) error {
 	if table := f.Definition.Table; !slices.Contains(cluster.TableNames(view.Covered), table) {
 		return &kafkasync.Fault{Class: kafkasync.Wait, What: fmt.Sprintf("pipeline %s does not publish %s", m.Name, table), Fix: cluster.UnknownTableFix(table, view.Covered)}
 	}
@@ -67,13 +80,16 @@ func (s *Leader) begin(ctx context.Context, name string, f *record.Fill, m *supe
 	f.Stage = record.Filling
 	// At its first start a pipeline sends all rows by itself. If the topic still has all of its messages, a second backfill would only
 	// make the store load each row twice.
-	if sendsExisting(m, view, f.Definition.Table) {
+	if sendsExisting(m, view, f.Definition.Table) && !beganOnFormerBroker(known, view, f.Definition.Table) {
 		lags, err := consumer.Reset(ctx, group, consumer.Earliest())
 		if err != nil || !slices.ContainsFunc(lags, func(l consumer.PartitionLag) bool { return l.Begin > 0 }) {
 			return err
 		}
 	}
 	if _, err := consumer.Reset(ctx, group, consumer.Latest()); err != nil {
+		return err
+	}
+	if err := s.cancelRows(ctx, name, []string{f.Name}, m); err != nil { // those that began on a former broker
 		return err
 	}
 	return s.orderRows(ctx, name, f, m)
@@ -100,8 +116,11 @@ func (s *Leader) orderRows(ctx context.Context, name string, f *record.Fill, m *
 
 // rowsBefore returns how many rows the table had before the next fill, as far as known. The last fill may be long ago: if the table has shrunk
 // since, the store has followed it, and a target that can be counted shows that.
-func rowsBefore(known *record.Record, r *record.Report) int64 {
-	if p, runs := r.Fills[known.Next.Name]; runs && p.Documents >= 0 {
+func rowsBefore(known *record.Record, f *record.Fill, r *record.Report) int64 {
+	if f.Resending { // guardResend decides
+		return 0
+	}
+	if p, runs := r.Fills[f.Name]; runs && p.Documents >= 0 {
 		return min(known.Rows, p.Documents)
 	}
 	return known.Rows

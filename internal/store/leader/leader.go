@@ -41,6 +41,7 @@ type Leader struct {
 	records   Records
 	pipelines supervisor.Pipelines
 	log       *slog.Logger
+	started   time.Time
 
 	mu    sync.Mutex
 	since time.Time              // when this node began to lead; zero while it does not
@@ -49,7 +50,7 @@ type Leader struct {
 
 // New returns the leader's half of the stores in cfg.
 func New(cfg *config.Config, records Records, pipelines supervisor.Pipelines, log *slog.Logger) *Leader {
-	return &Leader{cfg: cfg, records: records, pipelines: pipelines, log: log, heard: map[string]*storeHeard{}}
+	return &Leader{cfg: cfg, records: records, pipelines: pipelines, log: log, started: time.Now().UTC().Truncate(time.Millisecond), heard: map[string]*storeHeard{}}
 }
 
 // storeHeard is what the leader knows of a store beside its record. stores.mu guards reports, trouble and written.
@@ -180,6 +181,7 @@ func (s *Leader) answer(ctx context.Context, name string, r *record.Report, m *s
 	agreed := !differ(living) && (s.heardAll() || s.records.Stores()[name] == "")
 	var err error
 	answer.Record, err = s.change(ctx, name, func(known *record.Record) {
+		known.UseBroker(s.cfg.BrokerID, s.started)
 		if r.Event != nil {
 			known.Apply(r.Event, answer.Now)
 		}

@@ -24,7 +24,7 @@ const (
 // of the process in charge.
 func (s *Leader) resend(ctx context.Context, name string, known *record.Record, r *record.Report, m *supervisor.Pipeline) error {
 	f := known.Served
-	if f == nil || r.Verifiable || f.Definition.Queue || f.Definition.Hash != r.Definition.Hash {
+	if f == nil || f.Resending || r.Verifiable || f.Definition.Queue || f.Definition.Hash != r.Definition.Hash {
 		return nil
 	}
 	now, event := time.Now().UTC().Truncate(time.Millisecond), &record.PassEvent{ID: f.Passes.NextID()}

@@ -167,6 +167,9 @@ func showFills(one *api.Store, known *record.Record, living []record.Report) {
 			continue
 		}
 		one.State, one.Reconciliation = api.StoreFollowing, api.ReconciliationOf(&f.Passes, time.Now())
+		if f.Resending {
+			one.State, one.Filling = api.StoreFilling, &api.StoreFill{Why: whyResent, Documents: -1, Total: -1}
+		}
 		if v := known.Verification; v != nil && !v.Began.IsZero() {
 			one.Verification = v
 			v.Checked = max(v.Checked, p.Checked)

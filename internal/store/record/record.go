@@ -21,6 +21,9 @@ type Record struct {
 	Verification *Verification `json:"verification,omitempty"` // the last one
 	// Rows is how many rows the table had when a fill last got all of them.
 	Rows int64 `json:"rows,omitempty"`
+	// Broker is the ID of the embedded broker that holds the fills' messages and offsets, since BrokerSince; "" for a real Kafka.
+	Broker      string    `json:"broker,omitempty"`
+	BrokerSince time.Time `json:"broker_since,omitzero"`
 	// Adopted is the hash of a definition that an operator has allowed to delete most documents in place, until its fill begins.
 	Adopted string `json:"adopted,omitempty"`
 }
@@ -64,6 +67,8 @@ type Fill struct {
 	Backfill uint64 `json:"backfill,omitempty"`
 	// Adopt is set once an operator has allowed this fill to replace the documents that the applications see.
 	Adopt bool `json:"adopt,omitempty"`
+	// Resending is set on the served fill from UseBroker until its rows were resent and swept.
+	Resending bool `json:"resending,omitempty"`
 	// Outdated says why another fill has to replace it; "" if none has to.
 	Outdated string `json:"outdated,omitempty"`
 	// Losses counts the fills before it that were lost in a row, each within an hour of its beginning.
@@ -246,6 +251,7 @@ func (r *Record) Apply(e *Event, now time.Time) {
 		f.Mark, f.Marked = e.Mark, now
 	}
 	f.Sweep, f.Swept = max(f.Sweep, e.Sweep), max(f.Swept, e.Swept)
+	f.Resending = f.Resending && (e.Swept == 0 || f.Stage != Sent)
 	f.refuse(e, now)
 	if e.Fields != nil {
 		f.Fields = e.Fields

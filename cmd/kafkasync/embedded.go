@@ -1,0 +1,58 @@
+package main
+
+import (
+	"cmp"
+	"context"
+	"log/slog"
+	"sync"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/kafkasync/kafkasync/config"
+	"github.com/kafkasync/kafkasync/internal/embedded"
+)
+
+// minRetention is how long the embedded broker keeps messages, unless a delay needs longer.
+const minRetention = time.Hour
+
+// withEmbeddedBroker starts the embedded broker, points cfg at it, and calls run. A failure of the broker cancels run's context. The broker
+// outlives run, which publishes while it shuts down.
+func withEmbeddedBroker(ctx context.Context, cfg *config.Config, log *slog.Logger, run func(context.Context) error) error {
+	broker, err := embedded.Open(ctx, embedded.Config{DataDir: cfg.DataDir, Retention: max(minRetention, 2*cfg.Kafka.Topics.Delay), Logger: log})
+	if err != nil {
+		return err
+	}
+	defer broker.Close()
+	cfg.Kafka.Brokers, cfg.Kafka.Properties, cfg.BrokerID = broker.Endpoint.Brokers, broker.Endpoint.Properties, broker.ID
+	ctx, stop := context.WithCancel(ctx)
+	var watching sync.WaitGroup
+	var failure error
+	watching.Go(func() {
+		failure = broker.Run(ctx)
+		stop()
+	})
+	err = run(ctx)
+	stop()
+	watching.Wait()
+	return cmp.Or(failure, err)
+}
+
+// useEmbeddedBroker points cfg at the embedded broker of the running node.
+func useEmbeddedBroker(cfg *config.Config) error {
+	endpoint, err := embedded.Find(cfg.DataDir)
+	cfg.Kafka.Brokers, cfg.Kafka.Properties = endpoint.Brokers, endpoint.Properties
+	return err
+}
+
+// loadKafka reads the file for a command that connects to Kafka. brokers are those of --brokers, which replace the embedded broker.
+func loadKafka(cmd *cobra.Command, file string, brokers []string) (*config.Config, error) {
+	cfg, err := loadPart(cmd, file, "kafka.brokers", "kafka.config")
+	if err != nil || !cfg.Embedded || len(brokers) > 0 {
+		return cfg, err
+	}
+	if cfg, err = loadPart(cmd, file, "data_dir"); err != nil {
+		return nil, err
+	}
+	return cfg, useEmbeddedBroker(cfg)
+}

@@ -1,0 +1,77 @@
+package e2e_test
+
+import (
+	"fmt"
+	"net/http/httptest"
+	"os"
+	"strings"
+	"syscall"
+	"testing"
+	"time"
+
+	"github.com/kafkasync/kafkasync/internal/devstack/devtest"
+)
+
+func TestSIGHUPAppliesChangesOfStores(t *testing.T) {
+	t.Parallel()
+	url := devtest.Database(t)
+	execute(t, url, "CREATE TABLE products (id int PRIMARY KEY, name text)", "INSERT INTO products VALUES (1, 'teapot')")
+	app := &receiver{docs: map[string]map[string]any{}, versions: map[string]int64{}}
+	server := httptest.NewServer(app)
+	t.Cleanup(server.Close)
+	s := newSite(t, raced, "embedded", pipelineText(fmt.Sprint("reload", sites.Add(1)), url, "- match: public.products"))
+	s.guard(t)
+	plain := s.text(t)
+	withStore := func(query string) string {
+		return plain + fmt.Sprintf("stores:\n- {name: app, table: public.products, query: '%s', http: {url: %q}}\n", query, server.URL)
+	}
+	says := func(parts ...string) {
+		t.Helper()
+		eventually(t, time.Minute, func() string {
+			out, errs, _ := s.command(t, "status")
+			return contains("status", out+errs, parts...)
+		})
+	}
+	has := func(want string) {
+		t.Helper()
+		eventually(t, time.Minute, func() string {
+			app.mu.Lock()
+			defer app.mu.Unlock()
+			return contains("the documents", fmt.Sprint(app.docs), want)
+		})
+	}
+	n := s.start(t)
+	n.reaches(t, "streaming")
+
+	s.write(t, withStore("SELECT id FROM products"))
+	says("changed under stores:")
+	n.signal(t, syscall.SIGHUP)
+	has("1:map[id:1]")
+
+	s.write(t, strings.Replace(withStore("SELECT id, name FROM products"), "http: {url", "htp: {url", 1))
+	n.signal(t, syscall.SIGHUP)
+	says("cannot be applied")
+	execute(t, url, "INSERT INTO products VALUES (2, 'cup')")
+	has("2:map[id:2]")
+
+	s.write(t, withStore("SELECT id, name FROM products")+"registry: {url: 'http://"+devtest.Address(t)+"'}\n")
+	says("changed under stores:", "changed under registry")
+	if _, errs, code := s.command(t, "store", "retry", "app"); code != 0 || !strings.Contains(errs, "changed under stores:") {
+		t.Errorf("store retry: got exit status %d and %q, want a warning", code, errs)
+	}
+	n.signal(t, syscall.SIGHUP)
+	has("1:map[id:1 name:teapot] 2:map[id:2 name:cup]")
+	says("changed under registry", "restart")
+	if out := s.succeeds(t, "status"); strings.Contains(out, "under stores:") || !n.alive() || strings.Contains(n.Log(), "started again") {
+		t.Errorf("got %s, want the stores reloaded in the same processes", out)
+	}
+}
+
+func (s *site) text(t testing.TB) string {
+	t.Helper()
+	text, err := os.ReadFile(s.file)
+	if err != nil {
+		t.Fatal(err)
+	}
+	return string(text)
+}

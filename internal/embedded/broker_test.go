@@ -1,0 +1,130 @@
+package embedded
+
+import (
+	"crypto/tls"
+	"io/fs"
+	"log/slog"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kgo"
+)
+
+func open(t *testing.T, dataDir string) *Broker {
+	t.Helper()
+	b, err := Open(t.Context(), Config{DataDir: dataDir, Retention: time.Hour, Logger: slog.New(slog.DiscardHandler)})
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(b.Close)
+	if err := b.cluster.CreateTopic("products", 1, nil); err != nil { // fails if the topic has survived
+		t.Fatal(err)
+	}
+	return b
+}
+
+func produce(t *testing.T, b *Broker) {
+	t.Helper()
+	if err := b.client.ProduceSync(t.Context(), &kgo.Record{Topic: "products", Value: []byte("1")}).FirstErr(); err != nil {
+		t.Fatal(err)
+	}
+}
+
+func TestEveryStartIsEmptyAndHasANewID(t *testing.T) {
+	dataDir, killed := t.TempDir(), t.TempDir()
+	first := open(t, dataDir)
+	produce(t, first)
+	if err := os.CopyFS(killed, os.DirFS(dataDir)); err != nil { // what kill -9 leaves behind
+		t.Fatal(err)
+	}
+	if _, err := Find(killed); err == nil || !strings.Contains(err.Error(), "no embedded broker is running") {
+		t.Errorf("Find after a kill: got %v, want that no broker runs", err)
+	}
+	if second := open(t, killed); second.ID == first.ID {
+		t.Errorf("got the ID %s twice", first.ID)
+	}
+}
+
+func TestASecondNodeLeavesTheRunningBrokerAlone(t *testing.T) {
+	dataDir := t.TempDir()
+	b := open(t, dataDir)
+	if _, err := Open(t.Context(), Config{DataDir: dataDir}); err == nil || !strings.Contains(err.Error(), "another process") {
+		t.Fatalf("got %v, want that another process uses the directory", err)
+	}
+	if got, err := Find(dataDir); err != nil || got.Brokers[0] != b.Endpoint.Brokers[0] {
+		t.Errorf("got %v, %v, want %v", got, err, b.Endpoint)
+	}
+}
+
+func TestOnlyTheOwnerCanConnect(t *testing.T) {
+	dataDir := t.TempDir()
+	b := open(t, dataDir)
+	if address := b.Endpoint.Brokers[0]; !strings.HasPrefix(address, "127.0.0.1:") {
+		t.Fatalf("listens on %s, want loopback", address)
+	}
+	for _, path := range []string{filepath.Join(dataDir, brokerDir), b.Endpoint.Properties["ssl.key.location"]} {
+		if info, err := os.Stat(path); err != nil || info.Mode()&fs.ModePerm&0o077 != 0 {
+			t.Errorf("%s: got %v, %v, want it private", path, info, err)
+		}
+	}
+	foreign, err := writeCredentials(t.TempDir())
+	if err != nil {
+		t.Fatal(err)
+	}
+	for name, dial := range map[string]*tls.Config{
+		"plaintext":           nil,
+		"no certificate":      {InsecureSkipVerify: true},
+		"another certificate": {InsecureSkipVerify: true, Certificates: foreign.Certificates},
+	} {
+		client, err := kgo.NewClient(kgo.SeedBrokers(b.Endpoint.Brokers...), kgo.DialTLSConfig(dial), kgo.RequestRetries(0))
+		if err != nil {
+			t.Fatal(err)
+		}
+		if err := client.Ping(t.Context()); err == nil {
+			t.Errorf("%s: the broker has answered", name)
+		}
+		client.Close()
+	}
+	produce(t, b)
+}
+
+func TestADiskErrorEndsRun(t *testing.T) {
+	dataDir := t.TempDir()
+	b := open(t, dataDir)
+	log := filepath.Join(dataDir, brokerDir, runDir, "log")
+	if err := os.RemoveAll(log); err != nil {
+		t.Fatal(err)
+	}
+	if err := os.WriteFile(log, nil, 0o600); err != nil {
+		t.Fatal(err)
+	}
+	b.client.Produce(t.Context(), &kgo.Record{Topic: "products", Value: []byte("1")}, nil)
+	if err := b.Run(t.Context()); err == nil || !strings.Contains(err.Error(), "not a directory") {
+		t.Errorf("got %v, want the disk error", err)
+	}
+}
+
+func TestExpiredMessagesLeaveTheDisk(t *testing.T) {
+	dataDir := t.TempDir()
+	b := open(t, dataDir)
+	produce(t, b)
+	r, now := newRetention(time.Hour), time.Now()
+	for _, step := range []struct {
+		after    time.Duration
+		segments int
+	}{{0, 1}, {59 * time.Minute, 1}, {time.Hour, 0}} {
+		if err := b.trim(t.Context(), r, now.Add(step.after)); err != nil {
+			t.Fatal(err)
+		}
+		if got, _ := filepath.Glob(filepath.Join(dataDir, brokerDir, runDir, "log", "*", "products*", "*.dat")); len(got) != step.segments {
+			t.Errorf("after %s: got the segments %q, want %d", step.after, got, step.segments)
+		}
+	}
+	produce(t, b)
+	if info := b.cluster.PartitionInfo("products", 0); info.LogStartOffset != 1 || info.HighWatermark != 2 {
+		t.Errorf("got %+v, want offsets that go on", info)
+	}
+}

@@ -1,0 +1,118 @@
+package embedded
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kmsg"
+)
+
+// maxRetentions bounds, in retention periods, how long a message is kept for a slow consumer group.
+const maxRetentions = 24
+
+type partition struct {
+	topic string
+	index int32
+}
+
+// offsets holds an offset for each of some partitions.
+type offsets map[partition]int64
+
+// retention decides which messages expire. A message expires after one period, unless a group that is still advancing has not read it.
+// Expiring by time alone would loop: a backfill outruns a slow target, the unread rows expire, and the store starts another backfill.
+// A group that has not advanced for a whole period, because its target is down, loses its messages, and its store is reindexed.
+type retention struct {
+	period time.Duration
+	ends   []sample // oldest first
+	groups map[string]sample
+}
+
+// sample holds the end offsets at a time, or the committed offsets of a group and when they last changed.
+type sample struct {
+	at      time.Time
+	offsets offsets
+}
+
+func newRetention(period time.Duration) *retention { return &retention{period: period} }
+
+// expired records the end offsets and each group's committed offsets, and returns the offsets below which messages can be deleted.
+func (r *retention) expired(now time.Time, ends offsets, committed map[string]offsets) offsets {
+	r.ends = append(r.ends, sample{now, ends})
+	for len(r.ends) > 1 && now.Sub(r.ends[1].at) >= maxRetentions*r.period {
+		r.ends = r.ends[1:]
+	}
+	groups := make(map[string]sample, len(committed))
+	for name, present := range committed {
+		last, known := r.groups[name]
+		if !known || !maps.Equal(last.offsets, present) {
+			last = sample{now, present}
+		}
+		groups[name] = last
+	}
+	r.groups = groups
+	expired, oldest := offsets{}, r.endsBefore(now.Add(-maxRetentions*r.period))
+	for p, offset := range r.endsBefore(now.Add(-r.period)) {
+		for _, g := range groups {
+			if read, reads := g.offsets[p]; reads && now.Sub(g.at) < r.period {
+				offset = min(offset, read)
+			}
+		}
+		expired[p] = max(offset, oldest[p])
+	}
+	return expired
+}
+
+// endsBefore returns the end offsets of the last sample at or before a time.
+func (r *retention) endsBefore(t time.Time) (ends offsets) {
+	for _, s := range r.ends {
+		if s.at.After(t) {
+			break
+		}
+		ends = s.offsets
+	}
+	return ends
+}
+
+// trim deletes the expired messages.
+func (b *Broker) trim(ctx context.Context, r *retention, now time.Time) error {
+	topics, err := kmsg.NewPtrMetadataRequest().RequestWith(ctx, b.client)
+	if err != nil {
+		return fmt.Errorf("listing topics: %w", err)
+	}
+	groups, err := kmsg.NewPtrListGroupsRequest().RequestWith(ctx, b.client)
+	if err != nil {
+		return fmt.Errorf("listing groups: %w", err)
+	}
+	starts, ends := offsets{}, offsets{}
+	for _, t := range topics.Topics {
+		for _, info := range b.cluster.PartitionInfos(*t.Topic) {
+			p := partition{*t.Topic, info.Partition}
+			starts[p], ends[p] = info.LogStartOffset, info.HighWatermark
+		}
+	}
+	committed := map[string]offsets{}
+	for _, g := range groups.Groups {
+		committed[g.Group] = b.committed(g.Group)
+	}
+	for p, offset := range r.expired(now, ends, committed) {
+		if offset > starts[p] {
+			err = errors.Join(err, b.cluster.DeleteRecords(p.topic, p.index, offset))
+		}
+	}
+	return err
+}
+
+func (b *Broker) committed(group string) offsets {
+	found := offsets{}
+	if info := b.cluster.GroupInfo(group); info != nil {
+		for topic, commits := range info.Commits {
+			for index, commit := range commits {
+				found[partition{topic, index}] = commit.Offset
+			}
+		}
+	}
+	return found
+}

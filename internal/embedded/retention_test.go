@@ -1,0 +1,40 @@
+package embedded
+
+import (
+	"testing"
+	"time"
+)
+
+func TestRetention(t *testing.T) {
+	p := partition{"products", 0}
+	// The topic grows by 100 messages a minute. read returns a group's committed offset at a minute.
+	for name, tt := range map[string]struct {
+		read   func(minute int64) int64
+		minute int64
+		want   int64
+	}{
+		"nothing expires within the period":     {nil, 59, 0},
+		"without a group, by time":              {nil, 90, 3000},
+		"what a group has read is kept as well": {func(m int64) int64 { return 100 * m }, 90, 3000},
+		"a slow group keeps its messages":       {func(m int64) int64 { return m }, 600, 600},
+		"a group that has just stalled":         {func(m int64) int64 { return min(m, 100) }, 159, 100},
+		"a stalled group loses its messages":    {func(m int64) int64 { return min(m, 100) }, 160, 10_000},
+		"a slow group is waited for only a day": {func(m int64) int64 { return m }, 25 * 60, 6000},
+	} {
+		r, start := newRetention(time.Hour), time.Unix(0, 0)
+		var got offsets
+		for m := range tt.minute + 1 {
+			committed := map[string]offsets{"other": {partition{"orders", 0}: m}}
+			if tt.read != nil {
+				committed["store"] = offsets{p: tt.read(m)}
+			}
+			got = r.expired(start.Add(time.Duration(m)*time.Minute), offsets{p: 100 * m}, committed)
+		}
+		if got[p] != tt.want {
+			t.Errorf("%s: got offset %d, want %d", name, got[p], tt.want)
+		}
+		if len(r.ends) > maxRetentions*60+1 {
+			t.Errorf("%s: %d samples are kept", name, len(r.ends))
+		}
+	}
+}

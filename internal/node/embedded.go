@@ -1,0 +1,23 @@
+package node
+
+import (
+	"context"
+	"fmt"
+
+	"github.com/kafkasync/kafkasync/internal/pipeline"
+)
+
+// withEmptyBroker returns a run whose first attempt forgets what the previous embedded broker has acknowledged. Otherwise the pipeline
+// would record a gap for every table at each start, and send it beside the backfills that the store leader orders.
+func withEmptyBroker(run func(context.Context, pipeline.Lease) error) func(context.Context, pipeline.Lease) error {
+	forgotten := false // the runs of a pipeline never overlap
+	return func(ctx context.Context, lease pipeline.Lease) error {
+		if !forgotten && len(lease.Topics()) > 0 {
+			if err := lease.KeepTopics(ctx, nil); err != nil {
+				return fmt.Errorf("forgetting the topics of the previous embedded broker: %w", err)
+			}
+		}
+		forgotten = true
+		return run(ctx, lease)
+	}
+}
