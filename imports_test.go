@@ -49,9 +49,8 @@ func mayImport() map[string][]string {
 		"source/findings": {".", "internal/typo"},
 		"source/faults":   {"."},
 
-		// What the databases have in common for stores: loading documents, and the text of queries.
+		// What the databases have in common for stores: loading documents.
 		"source/documents": {".", "source", "internal/wait"},
-		"source/querytext": nil,
 
 		// Which documents of a query a changed row affects, and the parser for that.
 		"source/sqltree": nil,
@@ -118,8 +117,8 @@ func mayImport() map[string][]string {
 		"source/mysql/rows":   {"source", "source/mysql/ddl", gomysql, "golang.org/x/text"},
 
 		// Adapters: one outside system each, and never one another.
-		"source/postgres": {".", "source", "internal/wait", "source/findings", "source/faults", "source/documents", "source/querytext", "source/peer", "source/sqltree", "source/trace", "source/postgres/pgoutput", pgx, "github.com/jackc/pglogrepl"},
-		"source/mysql":    {".", "source", "internal/wait", "source/findings", "source/faults", "source/documents", "source/querytext", "source/peer", "source/sqltree", "source/trace", "source/mysql/events", "source/mysql/ddl", "source/mysql/rows", "internal/gtid", "internal/renewed", gomysql},
+		"source/postgres": {".", "source", "internal/wait", "source/findings", "source/faults", "source/documents", "source/peer", "source/sqltree", "source/trace", "source/postgres/pgoutput", pgx, "github.com/jackc/pglogrepl"},
+		"source/mysql":    {".", "source", "internal/wait", "source/findings", "source/faults", "source/documents", "source/peer", "source/sqltree", "source/trace", "source/mysql/events", "source/mysql/ddl", "source/mysql/rows", "internal/gtid", "internal/renewed", gomysql},
 		"sink/kafka":      {".", "sink", "internal/rdkafka", "internal/wait", kafka},
 		"raftstate":       {".", "source", "raftstate/state", "raftstate/internal/codec", "internal/glob", "internal/wait", raft, "go.etcd.io/bbolt"},
 
@@ -133,7 +132,7 @@ func mayImport() map[string][]string {
 		"consumer/consumertest":    {".", "consumer", "consumer/internal/broker", "internal/group", "internal/group/grouptest", "internal/rdkafka"},
 
 		// Keeps the documents of a store equal to a query, and the search engines that hold them.
-		"internal/store/query":      {".", "source", "internal/route"},
+		"internal/store/query":      {".", "source", "internal/dependency", "internal/route"},
 		"internal/store":            {".", "source", "internal/route", "internal/wait", "internal/store/record", "consumer", "github.com/cespare/xxhash/v2"},
 		"internal/store/opensearch": {".", "source", "internal/store"},
 
@@ -174,20 +173,20 @@ func mayImport() map[string][]string {
 		// The control plane of a node.
 		"internal/cluster":            {".", "source", "raftstate", "internal/api", "internal/human", "internal/typo"},
 		"internal/backfill/raftstore": {".", "source", "raftstate", "internal/api", "internal/backfill", "internal/cluster"},
-		"internal/supervisor":         {".", "source", "raftstate", "internal/api", "internal/backfill", "internal/backfill/raftstore", "internal/cluster", "internal/pipeline", "internal/route", "internal/typo", "internal/wait"},
+		"internal/supervisor":         {".", "source", "raftstate", "internal/api", "internal/backfill", "internal/backfill/raftstore", "internal/cluster", "internal/dependency", "internal/pipeline", "internal/route", "internal/typo", "internal/wait"},
 		"internal/delays":             {".", "delayer", "raftstate", "internal/api", "internal/wait"},
 		"internal/database":           {".", "config", "source", "source/mysql", "source/postgres", "internal/backfill", "internal/route", "internal/schema"},
 		"internal/status":             {".", "source", "sink/kafka", "raftstate", "internal/api", "internal/backfill", "internal/backfill/raftstore", "internal/cluster", "internal/human", "internal/pipeline", "internal/route", "internal/supervisor", "internal/wait"},
 		"internal/admin":              {".", "source", "raftstate", "internal/api", "internal/backfill", "internal/cluster", "internal/database", "internal/human", "internal/pipeline", "internal/route", "internal/status", "internal/supervisor", "internal/typo"},
-		"internal/store/leader":       {".", "config", "consumer", "source", "sink/kafka", "internal/api", "internal/backfill", "internal/cluster", "internal/human", "internal/pipeline", "internal/store/record", "internal/supervisor", "internal/typo", "internal/wait"},
+		"internal/store/leader":       {".", "config", "consumer", "source", "sink/kafka", "internal/api", "internal/backfill", "internal/cluster", "raftstate", "internal/dependency", "internal/human", "internal/pipeline", "internal/store/record", "internal/supervisor", "internal/typo", "internal/wait"},
 
 		// The configuration, the node that connects all parts, and the programs.
 		"config":                    {".", "source/mysql", "source/postgres", "sink/kafka", "internal/route", "internal/schema", "internal/store/targets", "internal/typo", "github.com/goccy/go-yaml"},
-		"internal/node":             append(everyone, "internal/admin", "internal/backfill/raftstore", "internal/cluster", "internal/delays", "internal/status", "internal/store/leader", "internal/supervisor", "github.com/prometheus"),
+		"internal/node":             append(everyone, "internal/admin", "internal/backfill/raftstore", "internal/cluster", "internal/delays", "internal/dependency", "internal/status", "internal/store/leader", "internal/supervisor", "github.com/prometheus"),
 		"internal/store/worker":     {".", "config", "source", "internal/api", "internal/api/client", "internal/database", "internal/route", "internal/store", "internal/store/query", "internal/store/record", "internal/store/targets", "internal/wait"},
 		"internal/embedded":         {".", "internal/wait", embedded},
 		"internal/reload":           {".", "config"},
-		"internal/setup":            {".", "config", "source", "sink/kafka", "internal/api", "internal/api/client", "internal/database", "internal/human", "internal/route", "internal/store", "internal/store/query", "internal/store/targets", "internal/store/worker", "internal/typo", "internal/web"},
+		"internal/setup":            {".", "config", "source", "sink/kafka", "internal/api", "internal/api/client", "internal/database", "internal/dependency", "internal/human", "internal/route", "internal/store", "internal/store/query", "internal/store/targets", "internal/store/worker", "internal/typo", "internal/web"},
 		"internal/devstack":         {pgx, gomysql, kafka, embedded},
 		"internal/devstack/devtest": {"internal/devstack", "internal/tier", pgx, kafka},
 		"internal/devstack/devfake": {embedded},

@@ -32,8 +32,6 @@ pipelines:
     backfill_rate: max
     tables:
       - {match: public.products, topic: %[1]s, delay: %[6]s}
-      - {match: public.variants, publish: false, touches: [{public.products: {id: product_id}}]}
-      - {match: public.categories, publish: false, touches: [{public.products: {where: "category_id = $id", changed: [name]}}]}
 stores:
   - {name: search, table: public.products, query: %[7]q, opensearch: {url: %[8]q, index: %[1]s}}
 `

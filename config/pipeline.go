@@ -7,6 +7,7 @@ import (
 	"strconv"
 	"strings"
 
+	"github.com/kafkasync/kafkasync/internal/route"
 	"github.com/kafkasync/kafkasync/source/mysql"
 )
 
@@ -29,6 +30,7 @@ func (r *reader) pipelines(o *object, cfg *Config) []Pipeline {
 	names := map[string]bool{}
 	taken := claims{slots: map[string]string{}, nodes: max(1, len(cfg.Cluster.Nodes))}
 	routes := &routes{delays: map[string]bool{}}
+	_, hasStores := o.get("stores")
 	for _, entry := range entries {
 		p := r.object(entry, "name", "source", "bigint", "binary", "backfill", "backfill_rate", "recover", "tables")
 		name := r.pipelineName(p, names)
@@ -39,14 +41,20 @@ func (r *reader) pipelines(o *object, cfg *Config) []Pipeline {
 		c.Encoding.BinaryAsBase64 = p.choice("binary", "hex", "base64")
 		c.Backfill = p.backfill()
 		c.ByHand = p.choice("recover", "auto", "manual")
+		c.Encoding.MySQL = c.MySQL.Flavour != ""
 		const fix = "list the tables to capture, such as - match: public.*"
-		if f, ok := p.need("tables", fix); ok {
+		if !hasStores { // stores need no rules
+			p.need("tables", fix)
+		}
+		if f, ok := p.get("tables"); ok {
 			var spares []string
-			if c.MySQL.Flavour != "" {
+			if c.Encoding.MySQL {
 				spares = mysql.SystemSchemas()
-				c.Encoding.MySQL = true
 			}
 			c.Rules = r.rules(f, fix, name, spares, routes)
+			if c.Rules != nil && !hasStores && !slices.ContainsFunc(c.Rules, func(one route.Rule) bool { return !one.Skip }) {
+				r.report(f.key, f.path+" skips every table that it matches", "add a rule without skip: true")
+			}
 		}
 		pipelines = append(pipelines, c)
 	}

@@ -39,7 +39,6 @@ func (r *reader) rules(f field, fix string, pipeline text, spares []string, rout
 		return nil
 	}
 	var rules []route.Rule
-	captures := false
 	first := len(routes.all)
 	for _, entry := range entries {
 		one := r.rule(entry, pipeline, routes)
@@ -47,12 +46,8 @@ func (r *reader) rules(f field, fix string, pipeline text, spares []string, rout
 		r.checkReached(routes.all[first:], one)
 		routes.all = append(routes.all, one)
 		rules = append(rules, one.rule)
-		captures = captures || !one.rule.Skip
 	}
 	r.checkTouches(rules, routes.all[first:])
-	if !captures {
-		r.report(f.key, f.path+" skips every table that it matches", "add a rule without skip: true")
-	}
 	return rules
 }
 
@@ -150,7 +145,7 @@ func (r *reader) delay(o *object, one *routed, routes *routes) {
 const (
 	minDelay     = time.Second
 	maxDelay     = 7 * 24 * time.Hour
-	defaultDelay = 5 * time.Minute
+	defaultDelay = route.DefaultDelay
 
 	minRefresh = time.Minute
 	maxRefresh = 366 * 24 * time.Hour

@@ -9,6 +9,7 @@ import (
 	"os"
 	"path/filepath"
 	"regexp"
+	"slices"
 	"strings"
 	"sync/atomic"
 	"testing"
@@ -20,7 +21,8 @@ func TestInitAndCheckLeadToAStoreOverThreeTables(t *testing.T) {
 	t.Parallel()
 	url := devtest.Database(t)
 	execute(t, url, "CREATE TABLE products (id bigint PRIMARY KEY, name text, category_id bigint)", "CREATE TABLE categories (id bigint PRIMARY KEY, name text, counter int)",
-		"CREATE TABLE variants (id bigint PRIMARY KEY, product_id bigint, sku text)", "CREATE TABLE others (id int PRIMARY KEY)",
+		"CREATE TABLE variants (id bigint PRIMARY KEY, product_id bigint, sku text)", "CREATE TABLE others (id int)",
+		"CREATE VIEW listed AS SELECT * FROM products",
 		"INSERT INTO products VALUES (1, 'teapot', 1); INSERT INTO categories VALUES (1, 'kitchen', 0); INSERT INTO variants VALUES (1, 1, 'a'), (2, 1, 'b')")
 	var tried atomic.Value
 	receiver := httptest.NewServer(http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) {
@@ -64,15 +66,17 @@ func TestInitAndCheckLeadToAStoreOverThreeTables(t *testing.T) {
 	says(1, initialize, "no file is written", "products.sql:2:14:", "column p.nam does not exist")
 
 	write("products.sql", sql)
+	says(1, append(slices.Clone(initialize), "--table", "listed"), "public.listed is a view")
 	said := says(0, initialize, "follows public.products, public.categories, public.variants", "kafkasync check")
 	file := read()
-	if problem := contains("the file", file, "publish: false", "- public.products: {id: product_id}", `- public.products: {where: "category_id = $id", changed: [name]}`); problem != "" || strings.Contains(file, "others") {
-		t.Fatalf("%s: want the three tables and no other in\n%s", problem, file)
+	if strings.Contains(file, "tables:") || strings.Contains(file, "touches") {
+		t.Fatalf("got rules, want none in\n%s", file)
 	}
+	says(0, check, "public.variants is reconciled", "S07", "REPLICA IDENTITY FULL")
 	for _, statement := range regexp.MustCompile(`(?m)^    ([A-Z].*;)$`).FindAllStringSubmatch(said, -1) {
 		execute(t, url, statement[1])
 	}
-	if said := says(0, check, "takes the document 1"); regexp.MustCompile(`(?m)^(S\d+|P3[45]) +warning`).MatchString(said) {
+	if said := says(0, check, "takes the document 1", "public.variants is traced"); regexp.MustCompile(`(?m)^(S\d+|P3[45]) +warning`).MatchString(said) {
 		t.Errorf("check warns after the statements of init:\n%s", said)
 	}
 	if problem := contains("the request", tried.Load().(string), `"try"`, `"category":"kitchen"`); problem != "" {
@@ -80,13 +84,13 @@ func TestInitAndCheckLeadToAStoreOverThreeTables(t *testing.T) {
 	}
 
 	says(0, initialize, "stays as it is", "Add below stores:", "name: products_2")
-	says(0, []string{"init", "--store", "http=" + receiver.URL, "--table", "variants"}, "take publish: false out of the rule for public.variants")
+	says(1, []string{"init", "--store", "http=" + receiver.URL, "--table", "listed"}, "public.listed is a view")
 	says(1, []string{"init", "--store", "http=" + receiver.URL, "--table", "nothing"}, "there is no table public.nothing", "correct the table of the store")
 	if read() != file {
 		t.Errorf("init has changed the file:\n%s", read())
 	}
-	write("kafkasync.yaml", file[:strings.Index(file, "      # a change of one of its rows")])
-	says(0, initialize, "      - match: public.variants\n        publish: false\n        touches:\n          - public.products: {id: product_id}\n", "\nstores:\n")
+	write("kafkasync.yaml", strings.Replace(file, "\nstores:", "    tables: [{match: public.variants, skip: true}]\nstores:", 1))
+	says(0, []string{"init", "--store", "http=" + receiver.URL, "--table", "variants"}, "add as the first of its tables:\n      - match: public.variants")
 
 	before := file[:strings.Index(file, "p.name")]
 	place := fmt.Sprintf("kafkasync.yaml:%d:%d:", strings.Count(before, "\n")+1, len(before)-strings.LastIndex(before, "\n"))
@@ -96,7 +100,9 @@ func TestInitAndCheckLeadToAStoreOverThreeTables(t *testing.T) {
 		want         []string
 	}{
 		{"p.name", "p.nam", 1, []string{"S02", place, "column p.nam does not exist"}},
-		{"p.name", "c.counter", 0, []string{"S06", "changed: [name, counter]"}},
+		{"\nstores:", "    tables: [{match: public.categories, ignore: [name]}]\nstores:", 0, []string{"S06", "public.categories is reconciled by regular passes"}},
+		{"p.name", "(SELECT max(id) FROM others)", 0, []string{"public.others is reconciled", "only a store needs this"}},
+		{"table: public.products", "table: public.listed", 1, []string{"S02", "public.listed is a view"}},
 		{"p.name", "random() AS luck", 0, []string{"another document each time for the row 1", "S10"}},
 		{"FROM products p", "FROM products p JOIN variants v ON v.product_id = p.id", 1, []string{"S04", "the row 1 of public.products", "several rows"}},
 		{"    table: public", "    tabel: public", 1, []string{"S01", "tabel"}},

@@ -45,13 +45,7 @@ FROM products p LEFT JOIN categories c ON c.id = p.category_id WHERE p.name IS N
 // No delay message mends what a store gets wrong.
 const storeRules = `- match: %[1]s.products
   topic: '%[2]s'
-  delay: 0
-- match: %[1]s.categories
-  publish: false
-  touches: [{%[1]s.products: {where: category_id = $id, changed: [name]}}]
-- match: %[1]s.variants
-  publish: false
-  touches: [{%[1]s.products: {id: product_id}}]`
+  delay: 0`
 
 // changeShop is one random change of an application, as statements of all three databases.
 func changeShop(r *rand.Rand, n int) string {

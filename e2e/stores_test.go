@@ -40,7 +40,7 @@ const shopQuery = `SELECT p.id, p.name, p.price, p.tags, c.name AS category,
        (SELECT json_agg(v.sku ORDER BY v.id) FROM variants v WHERE v.product_id = p.id) AS skus
 FROM products p LEFT JOIN categories c ON c.id = p.category_id -- one row for each product`
 
-// searchShop is a node with one store: an index over three tables of Postgres.
+// searchShop is a node with one store: an index over three tables of Postgres. One of them has a touch, as earlier releases needed it.
 type searchShop struct {
 	*site
 	t        *testing.T
@@ -62,10 +62,7 @@ func newSearchShop(t *testing.T) *searchShop {
   delay: 0
 - match: public.variants
   publish: false
-  touches: [{public.products: {id: product_id}}]
-- match: public.categories
-  publish: false
-  touches: [{public.products: {where: "category_id = $id", changed: [name]}}]`, s.topic)), "backfill: off", "backfill: all", 1))
+  touches: [{public.products: {id: product_id}}]`, s.topic)), "backfill: off", "backfill: all", 1))
 	s.guard(t)
 	text, err := os.ReadFile(s.file)
 	if err != nil {

@@ -45,6 +45,8 @@ const (
 	BackfillsSince = state.BackfillsSince
 	// PausesSince is the first Level at which a node obeys a pause.
 	PausesSince = state.PausesSince
+	// DependenciesSince is the first Level at which a node follows the dependencies of stores.
+	DependenciesSince = state.DependenciesSince
 	// Level is the newest kind of command that this release can read and obey.
 	Level = state.Level
 )

@@ -30,3 +30,6 @@ func (n *Node) ChangeStore(ctx context.Context, name string, change func(record 
 	}
 	return nil
 }
+
+// Topics returns what Lease.KeepTopics has stored last for a pipeline, as far as this node has applied the log.
+func (n *Node) Topics(pipeline string) []string { return get(n.machine, state.Topics(), pipeline) }

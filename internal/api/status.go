@@ -71,7 +71,7 @@ type Pipeline struct {
 	PausedSince *time.Time `json:"paused_since,omitempty"`
 	Tables      []string   `json:"tables"` // that are covered
 	// Topics has the topic of each covered table, unless its rule says publish: false. TouchesOnly has those tables, with the tables whose
-	// rows their changes touch.
+	// rows their changes touch; with none if the table is captured only as a dependency of stores.
 	Topics      map[string]string   `json:"topics,omitempty"`
 	TouchesOnly map[string][]string `json:"touches_only,omitempty"`
 	// Uncovered are tables that a rule captures, and whose changes may be missing all the same.

@@ -7,6 +7,7 @@ import (
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/internal/human"
 	"github.com/kafkasync/kafkasync/internal/store/record"
+	"github.com/kafkasync/kafkasync/source"
 )
 
 // Store is an entry under stores of the file, or one that was.
@@ -37,7 +38,23 @@ type Store struct {
 	Removed      bool                 `json:"removed"`      // the file does not name it any more
 	// Reconciliation is absent if the served fill has never needed a pass.
 	Reconciliation *Reconciliation `json:"reconciliation,omitempty"`
+	// Tables are those that the query of the newest fill reads; absent until the pipeline follows them.
+	Tables []StoreTable `json:"tables,omitempty"`
 }
+
+// StoreTable says how the changes of a table reach the documents of a store.
+type StoreTable struct {
+	Name   string          `json:"name"`
+	Mode   string          `json:"mode"`   // TableTraced or TableReconciled
+	Reason string          `json:"reason"` // why it is reconciled
+	Advice []source.Advice `json:"advice"` // what would make it faster
+}
+
+// The modes of a StoreTable.
+const (
+	TableTraced     = "traced"     // a change sends the documents that it affects
+	TableReconciled = "reconciled" // some or all changes reach them through passes
+)
 
 // The states of a store.
 const (

@@ -15,7 +15,7 @@ import (
 
 // Source is a source with all that a node and its pipeline need of it.
 type Source interface {
-	source.Examiner
+	source.Tracer
 	source.Source
 	source.Readable
 	source.Describer
@@ -65,10 +65,10 @@ func New(cfg *config.Config, p config.Pipeline, sel source.Selector, skips bool,
 // HasSlots reports whether the database of a pipeline has replication slots.
 func HasSlots(cfg *config.Config, p config.Pipeline) bool { return engineOf(cfg, p).slots() }
 
-// Loader loads the documents of a pipeline's stores, and examines their queries.
+// Loader loads the documents of a pipeline's stores, and derives the dependencies of their queries.
 type Loader struct {
 	source.Loader
-	source.Examiner
+	source.Tracer
 }
 
 // NewLoader returns the loader of the documents of a pipeline's stores. It connects to nothing.

@@ -52,15 +52,15 @@ func (e *edge) inputs() []string {
 	return e.lookup.Inputs
 }
 
-// edges returns the edges of a fill, without their follower. A table that cannot be captured has none: it gets regular passes.
-func (t *Tracker) edges(f *Fill) (all []*edge) {
+// edgesOf returns the edges of a fill, without their follower. A table that cannot be captured has none: it gets regular passes.
+func edgesOf(rules *route.Router, f *Fill) (all []*edge) {
 	if f.Trace == nil {
 		return nil
 	}
-	root, _ := t.cfg.Router.Rule(f.Table)
+	root, _ := rules.Rule(f.Table)
 	for i := range f.Trace.Tables {
 		d := &f.Trace.Tables[i]
-		if rule, _ := t.cfg.Router.Rule(d.Table); d.Unlogged || rule.Skip {
+		if rule, _ := rules.Rule(d.Table); d.Unlogged || rule.Skip {
 			continue
 		}
 		if d.Untraced != "" {
@@ -70,7 +70,7 @@ func (t *Tracker) edges(f *Fill) (all []*edge) {
 			switch l := &d.Lookups[j]; {
 			case root.Tombstones: // a message after a tombstone would bring the row back in a compacted topic
 				all = append(all, &edge{table: d.Table, reads: l.Reads})
-			case !t.cfg.Router.Touches(d.Table, f.Table, f.Trace.Key, l):
+			case !rules.Touches(d.Table, f.Table, f.Trace.Key, l):
 				all = append(all, &edge{table: d.Table, reads: l.Reads, lookup: l})
 			}
 		}
@@ -81,7 +81,7 @@ func (t *Tracker) edges(f *Fill) (all []*edge) {
 func (t *Tracker) newFollowers(ctx context.Context, fills []Fill) *followers {
 	made := &followers{fills: fills, byTable: map[string][]*edge{}}
 	for i := range fills {
-		f, edges := &follower{Fill: fills[i]}, t.edges(&fills[i])
+		f, edges := &follower{Fill: fills[i]}, edgesOf(t.cfg.Router, &fills[i])
 		f.passes = lane{to: f}
 		if slices.ContainsFunc(edges, func(e *edge) bool { return e.lookup != nil }) {
 			if err := t.addWriters(ctx, f); err != nil && ctx.Err() == nil {
@@ -100,7 +100,7 @@ func (t *Tracker) newFollowers(ctx context.Context, fills []Fill) *followers {
 }
 
 func (t *Tracker) addWriters(ctx context.Context, f *follower) error {
-	described, err := t.cfg.Describer.Describe(ctx, []string{f.Table})
+	described, err := t.cfg.Database.Describe(ctx, []string{f.Table})
 	if err != nil {
 		return err
 	}

@@ -63,10 +63,7 @@ func newRig(t *testing.T, rules ...route.Rule) *rig {
 	}
 	r := &rig{t: t, router: router}
 	r.fills = []dependency.Fill{{Store: "search", Name: "a", Group: "a", Table: products, Started: true, Trace: shopTrace()}}
-	r.Tracker = dependency.New(dependency.Config{
-		Cluster: "ks", Router: router, Records: r, Describer: r, Logger: slog.New(slog.DiscardHandler),
-		NewFinder: func(func() source.Position) source.Finder { return r },
-	})
+	r.Tracker = dependency.New(dependency.Config{Cluster: "ks", Router: router, Records: r, Database: r, Logger: slog.New(slog.DiscardHandler)})
 	return r
 }
 
@@ -164,6 +161,8 @@ func (r *rig) Send(_ context.Context, messages []kafkasync.Message) error {
 	})
 	return nil
 }
+
+func (r *rig) NewFinder(func() source.Position) source.Finder { return r }
 
 func (r *rig) Close(context.Context)                         {}
 func (r *rig) Position() source.Position                     { return "1" }

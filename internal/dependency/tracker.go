@@ -4,6 +4,7 @@
 //	follower.go  from a changed row to messages, lookups and requests for a pass
 //	queue.go     the lookups and requests that wait
 //	worker.go    runs them
+//	tables.go    whether each table is traced or reconciled, for check and status
 //
 // Messages are private to a fill and never cause further lookups, so dependencies may form cycles. The queue is in memory: the
 // pipeline's checkpoint waits until it is worked off. Whatever cannot be looked up in time becomes a stored request for a pass, so no
@@ -43,14 +44,19 @@ type Records interface {
 	RequestPass(ctx context.Context, f *Fill, why string, after source.Commit) error
 }
 
+// Database describes the root tables, and runs the lookups.
+type Database interface {
+	source.Describer
+	NewFinder(checkpoint func() source.Position) source.Finder
+}
+
 // Config holds the parts of a Tracker. All must be set.
 type Config struct {
-	Cluster   string // the name in the config file
-	Router    *route.Router
-	Records   Records
-	Describer source.Describer
-	NewFinder func(checkpoint func() source.Position) source.Finder
-	Logger    *slog.Logger
+	Cluster  string // the name in the config file
+	Router   *route.Router
+	Records  Records
+	Database Database
+	Logger   *slog.Logger
 }
 
 // Tracker implements pipeline.Dependents for all runs of one pipeline.
@@ -84,7 +90,7 @@ func (t *Tracker) Prepare(ctx context.Context, run pipeline.Capture) error {
 		}
 		fills = t.cfg.Records.Fills()
 	}
-	needs := t.needs(fills)
+	needs := Needs(t.cfg.Cluster, t.cfg.Router, fills)
 	implied := slices.Concat(needs.Roots, slices.Collect(maps.Keys(needs.Reads)))
 	implied = slices.DeleteFunc(implied, t.written)
 	for _, table := range run.Captured() {
@@ -103,7 +109,7 @@ func (t *Tracker) Prepare(ctx context.Context, run pipeline.Capture) error {
 	}
 	// The state machine turns a loss into gaps by itself, so Gaps never sees them.
 	for i := range fills {
-		if f := &fills[i]; len(t.edges(f)) > 0 {
+		if f := &fills[i]; len(edgesOf(t.cfg.Router, f)) > 0 {
 			if err := t.cfg.Records.RequestPass(ctx, f, "changes in the log were lost", source.Commit{}); err != nil {
 				return err
 			}
@@ -122,15 +128,15 @@ func covers(covered []source.Coverage, table string) bool {
 	return slices.ContainsFunc(covered, func(c source.Coverage) bool { return c.Table == table })
 }
 
-// needs returns the tables and columns that fills need.
-func (t *Tracker) needs(fills []Fill) route.Needs {
-	needs := route.Needs{Rule: route.StoreRule(t.cfg.Cluster), Reads: map[string]source.Reads{}}
+// Needs returns the tables and columns that fills need besides the written rules. cluster is the name in the config file.
+func Needs(cluster string, rules *route.Router, fills []Fill) route.Needs {
+	needs := route.Needs{Rule: route.StoreRule(cluster), Reads: map[string]source.Reads{}}
 	for i := range fills {
 		f := &fills[i]
-		if !t.written(f.Table) && !slices.Contains(needs.Roots, f.Table) {
+		if _, written := rules.Rule(f.Table); !written && !slices.Contains(needs.Roots, f.Table) {
 			needs.Roots = append(needs.Roots, f.Table)
 		}
-		for _, e := range t.edges(f) {
+		for _, e := range edgesOf(rules, f) {
 			reads := needs.Reads[e.table]
 			reads.All = reads.All || e.reads.All
 			reads.Columns = slices.Compact(slices.Sorted(slices.Values(slices.Concat(reads.Columns, e.reads.Columns, e.inputs()))))
@@ -143,7 +149,7 @@ func (t *Tracker) needs(fills []Fill) route.Needs {
 // outgrown reports whether the run has to restart for these fills. It releases a table only once all fills have their dependencies:
 // a new fill mostly needs the tables of the one that it replaces.
 func (t *Tracker) outgrown(fills []Fill) bool {
-	has, wants := &t.captured, t.needs(fills)
+	has, wants := &t.captured, Needs(t.cfg.Cluster, t.cfg.Router, fills)
 	if !subset(wants.Roots, has.Roots) {
 		return true
 	}
@@ -180,7 +186,7 @@ func (t *Tracker) Gaps(ctx context.Context, before []source.Coverage, gaps []sou
 				continue
 			}
 			keep = keep || f.Table == g.Table
-			if requested[f.Group] || !slices.ContainsFunc(t.edges(f), func(e *edge) bool { return e.table == g.Table }) {
+			if requested[f.Group] || !slices.ContainsFunc(edgesOf(t.cfg.Router, f), func(e *edge) bool { return e.table == g.Table }) {
 				continue
 			}
 			requested[f.Group] = true
@@ -208,12 +214,12 @@ func (t *Tracker) Begin(ctx context.Context) {
 func (t *Tracker) Run(ctx context.Context, out pipeline.Sender) error {
 	ctx, end := context.WithCancelCause(ctx)
 	defer end(nil)
-	w := &worker{queue: t.queue, finder: t.cfg.NewFinder(t.checkpoint), records: t.cfg.Records, out: out, log: t.cfg.Logger}
+	w := &worker{queue: t.queue, records: t.cfg.Records, out: out, log: t.cfg.Logger}
+	w.newFinder = func() source.Finder { return t.cfg.Database.NewFinder(t.checkpoint) }
 	var working sync.WaitGroup
 	working.Go(func() { end(w.run(ctx)) })
 	end(t.watch(ctx))
 	working.Wait()
-	w.finder.Close(ctx)
 	// The publisher may still route a batch, so the followers stay. Only the leader must not take them for a running pipeline.
 	last := *t.followed.Load()
 	last.partial = true

@@ -28,10 +28,12 @@ const (
 // worker runs the jobs of a queue, one at a time.
 type worker struct {
 	queue   *queue
-	finder  source.Finder
 	records Records
 	out     pipeline.Sender
 	log     *slog.Logger
+
+	newFinder func() source.Finder
+	finder    source.Finder // nil until the first lookup
 
 	failed   wait.News
 	buf      route.Buffer
@@ -40,6 +42,11 @@ type worker struct {
 
 // run works until ctx ends, or until the cluster does not store a request.
 func (w *worker) run(ctx context.Context) error {
+	defer func() {
+		if w.finder != nil {
+			w.finder.Close(ctx)
+		}
+	}()
 	for ctx.Err() == nil {
 		j, next := w.queue.take()
 		var err error
@@ -113,6 +120,9 @@ func (w *worker) lookUp(ctx context.Context, j *job) error {
 
 // find publishes the messages of the documents that the rows of a job are part of. took is the time that the database has needed.
 func (w *worker) find(ctx context.Context, j *job) (took time.Duration, err error) {
+	if w.finder == nil {
+		w.finder = w.newFinder()
+	}
 	// The deadline is not for Kafka: a publish that is canceled ends the run.
 	limited, cancel := context.WithDeadline(ctx, j.expires())
 	defer cancel()

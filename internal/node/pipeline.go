@@ -48,12 +48,13 @@ func (n *Node) newPipeline(p config.Pipeline) (supervisor.Pipeline, error) {
 	var pipe *pipeline.Pipeline
 	writers := &otherWriters{cfg: n.cfg, check: n.parts.CheckWriters, log: log}
 	outlet := &atomic.Pointer[pipeline.Outlet]{}
-	for _, one := range router.Namings() {
+	tracker := n.newTracker(p.Name, router, source, log)
+	for _, one := range append(router.Namings(), route.StoreNaming(n.cfg.Name)) {
 		n.namings = append(n.namings, raftstate.Naming(one))
 	}
 	pipe, err = pipeline.New(pipeline.Config{
 		Name: p.Name, Source: source, Router: router, Logger: n.log, Beside: withOutlet(outlet, withDescriptions(beside, router, source, log)),
-		LookUp: lookUp(stored, router, wake),
+		LookUp: lookUp(stored, router, wake), Dependents: tracker,
 		Topics: func(ctx context.Context) ([]string, error) {
 			if err := describeTouched(ctx, router, source); err != nil {
 				return nil, err
@@ -83,8 +84,8 @@ func (n *Node) newPipeline(p config.Pipeline) (supervisor.Pipeline, error) {
 	}
 	return supervisor.Pipeline{
 		Name: p.Name, Status: pipe.Status(), Source: source, Slotless: !database.HasSlots(n.cfg, p), Backfills: stored, Outlet: outlet,
-		Router: router, Topics: router.Topics, Captures: router.Captures, Mentions: router.Mentions, RefusedSchemas: formats.refusals,
-		Supervisor: supervisor.New(supervised),
+		Router: router, Topics: router.Topics, Captures: router.Captures, Mentions: n.mentions(p.Name, router), RefusedSchemas: formats.refusals,
+		Supervisor: supervisor.New(supervised), Dependencies: tracker,
 	}, nil
 }
 

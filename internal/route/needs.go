@@ -2,7 +2,9 @@ package route
 
 import (
 	"fmt"
+	"regexp"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/kafkasync/kafkasync"
@@ -16,6 +18,16 @@ const DefaultDelay = 5 * time.Minute
 // all tables, so a pipeline applies it only to those in Needs.
 func StoreRule(cluster string) Rule {
 	return Rule{Match: "*.*", Topic: cluster + ".store.{schema}.{table}", Delay: DefaultDelay}
+}
+
+// StoreNaming returns the topics and the delay of StoreRule.
+func StoreNaming(cluster string) Naming {
+	return Naming{Topics: cluster + ".store.*", Delay: DefaultDelay}
+}
+
+// NewForStores returns a router for loading documents, in which every table without a written rule has the StoreRule.
+func NewForStores(cluster, pipeline string, rules []Rule, enc Encoding) (*Router, error) {
+	return New(pipeline, append(slices.Clip(rules), StoreRule(cluster)), enc)
 }
 
 // Needs is what the stores need of a pipeline besides its written rules. A written rule wins: a table that it skips is not captured.
@@ -156,12 +168,17 @@ func integerKind(f source.Form) source.Kind {
 // Touches reports whether a written touch sends the rows of root that a lookup would find for a change of table. key is that of root.
 func (r *Router) Touches(table, root string, key []string, l *source.Lookup) bool {
 	written, _ := r.Rule(table)
+	equals := l.Equals
+	if l.Direct {
+		equals = key
+	}
 	return slices.ContainsFunc(written.Touches, func(t Touch) bool {
-		if t.Table != root || !l.Direct || len(t.Columns) != len(key) {
+		pairs := t.equalities()
+		if t.Table != root || len(equals) == 0 || len(pairs) != len(equals) {
 			return false
 		}
-		for i, name := range key {
-			if !slices.Contains(t.Columns, Column{Name: name, Source: l.Inputs[i]}) {
+		for i, name := range equals {
+			if !slices.Contains(pairs, Column{Name: name, Source: l.Inputs[i]}) {
 				return false
 			}
 		}
@@ -169,4 +186,22 @@ func (r *Router) Touches(table, root string, key []string, l *source.Lookup) boo
 		uncompared := func(name string) bool { return !slices.Contains(compared, name) }
 		return len(t.Changed) == 0 || !l.Reads.All && !slices.ContainsFunc(l.Reads.Columns, uncompared)
 	})
+}
+
+// equality matches a term of a touch's condition that compares a column with a column of the changed row.
+var equality = regexp.MustCompile("^[\"`]?([a-z0-9_]+)[\"`]? ?= ?\\$([a-z0-9_]+)$")
+
+// equalities returns the pairs of columns by which a touch names rows; nil if its condition is more than such pairs.
+func (t *Touch) equalities() (pairs []Column) {
+	if t.Where == "" {
+		return t.Columns
+	}
+	for term := range strings.SplitSeq(t.Where, " AND ") {
+		found := equality.FindStringSubmatch(term)
+		if found == nil {
+			return nil
+		}
+		pairs = append(pairs, Column{Name: found[1], Source: found[2]})
+	}
+	return pairs
 }

@@ -49,7 +49,7 @@ func Check(ctx context.Context, cfg *config.Config) ([]Finding, error) {
 		if answers {
 			opts.Checkpoint = checkpointOf(cfg.HTTP, p.Name)
 		}
-		for _, f := range slotInData(database.Check(ctx, cfg, p, seen, opts), p, cfg.DataDir, others) {
+		for _, f := range slotInData(checkSource(ctx, cfg, p, seen, opts), p, cfg.DataDir, others) {
 			findings = append(findings, Finding{f, p.Name})
 		}
 		for _, f := range database.CheckSchemas(ctx, cfg, p, router, seen.tables) {

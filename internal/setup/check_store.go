@@ -13,7 +13,6 @@ import (
 	"github.com/kafkasync/kafkasync/internal/human"
 	"github.com/kafkasync/kafkasync/internal/route"
 	"github.com/kafkasync/kafkasync/internal/store"
-	"github.com/kafkasync/kafkasync/internal/store/query"
 	"github.com/kafkasync/kafkasync/internal/store/worker"
 	"github.com/kafkasync/kafkasync/source"
 )
@@ -70,7 +69,7 @@ func checkStore(ctx context.Context, one *worker.Store) (found []kafkasync.Findi
 
 // checkQuery loads documents only if the query is right and does the database no harm. trial is one of them.
 func checkQuery(ctx context.Context, one *worker.Store) (found []kafkasync.Finding, trial store.Document) {
-	if err := one.Documents.Load(ctx, nil, nil); err != nil {
+	if err := one.Prepare(ctx); err != nil {
 		found = append(found, queryFinding(err, one.QueryAt))
 	} else {
 		found = append(examineQuery(ctx, one), passed("S02", "the database takes its query"))
@@ -106,10 +105,10 @@ func queryFinding(err error, at config.Place) kafkasync.Finding {
 
 // examineQuery returns what the database tells about a query that it takes. The store runs also if it tells nothing.
 func examineQuery(ctx context.Context, one *worker.Store) []kafkasync.Finding {
-	found, err := query.Examine(ctx, one.Loader, one.Router, source.Query{Table: one.Table, SQL: one.Query})
+	found, err := one.Findings(ctx)
 	if err != nil {
 		f := kafkasync.FindingOf("S05", err)
-		f.Severity, f.Why = kafkasync.SeverityWarning, "nobody sees whether the changes of all of its tables reach the documents"
+		f.Severity, f.Why = kafkasync.SeverityWarning, "only regular passes bring the changes of its other tables to the documents"
 		return []kafkasync.Finding{f}
 	}
 	return found

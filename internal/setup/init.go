@@ -14,6 +14,7 @@ import (
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/internal/human"
 	"github.com/kafkasync/kafkasync/internal/route"
+	"github.com/kafkasync/kafkasync/source"
 )
 
 // The usual places of the config file.
@@ -107,8 +108,10 @@ func (i *Init) chooseTables(ctx context.Context, d *draft, store *draftStore) er
 		if err := store.setTable(cmp.Or(map[string]string{"postgres": "public"}[d.Kind], d.database), found.tables); err != nil {
 			return err
 		}
-		if !slices.ContainsFunc(i.Tables, func(pattern string) bool { return route.Covers(pattern, store.Table) }) {
-			i.Tables = append(i.Tables, store.Table)
+		if len(i.Tables) == 0 { // the store needs no rules
+			schema, _ := source.SplitName(store.Table)
+			d.Pipeline = cmp.Or(d.Pipeline, pipelineName(schema))
+			return d.addStore(ctx, store, i.File, found.tables)
 		}
 	}
 	patterns, err := i.patterns(ctx, d, found)
@@ -119,7 +122,7 @@ func (i *Init) chooseTables(ctx context.Context, d *draft, store *draftStore) er
 	if store == nil {
 		return nil
 	}
-	return d.addStore(ctx, store, i.File)
+	return d.addStore(ctx, store, i.File, found.tables)
 }
 
 // patterns returns those of the tables to capture.
@@ -183,12 +186,15 @@ func notWritten(f kafkasync.Finding) error {
 func (d *draft) report(file string, findings []Finding) *Result {
 	var text strings.Builder
 	publishes := "publishes " + human.Count(d.captured, "table")
-	if d.captured == 0 {
+	switch {
+	case len(d.Rules) == 0:
+		publishes = "captures what its store needs"
+	case d.captured == 0:
 		publishes = "will publish the tables that its user can see, and there is none yet"
 	}
 	fmt.Fprintf(&text, "wrote %s: the pipeline %s %s\n", file, d.Pipeline, publishes)
 	if d.store != nil {
-		fmt.Fprintf(&text, "the store %s follows %s\n", d.store.Name, say(append([]string{d.store.Table}, d.touching...)))
+		fmt.Fprintf(&text, "the store %s follows %s\n", d.store.Name, say(append([]string{d.store.Table}, d.dependencies...)))
 	}
 	if len(d.left) > 0 {
 		fmt.Fprintf(&text, "left out, for reasons that are in the file: %s\n", say(d.left))

@@ -33,13 +33,13 @@ type draft struct {
 	Rules           []draftRule
 	Store           string // its entry below stores:, or ""
 
-	database string   // that the URL of a MySQL named
-	variable string   // that Password refers to
-	typed    string   // the password, if no variable or file has it yet
-	captured int      // how many tables the rules publish
-	left     []string // tables that cannot be published
-	store    *draftStore
-	touching []string // tables whose changes touch its documents
+	database     string   // that the URL of a MySQL named
+	variable     string   // that Password refers to
+	typed        string   // the password, if no variable or file has it yet
+	captured     int      // how many tables the rules publish
+	left         []string // tables that cannot be published
+	store        *draftStore
+	dependencies []string // the other tables of its query
 }
 
 type property struct{ Key, Value string }
@@ -48,8 +48,6 @@ type property struct{ Key, Value string }
 type draftRule struct {
 	Match, Topic string
 	Skip         bool
-	Unpublished  bool
-	Touches      []string // as YAML
 	Comments     []string
 }
 
@@ -81,6 +79,7 @@ pipelines:
 {{- if .Password}}
         password: {{yaml .Password}}
 {{- end}}
+{{- if .Rules}}
     # The ids of the rows that exist are published first. gaps: only where changes were missed; off: never.
     # backfill: all
     tables:   # the first rule that matches a table decides
@@ -93,14 +92,6 @@ pipelines:
 {{- end}}
 {{- if .Topic}}
         topic: {{yaml .Topic}}
-{{- end}}
-{{- if .Unpublished}}
-        publish: false   # no messages of its own
-{{- end}}
-{{- if .Touches}}
-        touches:
-{{- range .Touches}}
-          {{.}}
 {{- end}}
 {{- end}}
 {{- end}}

@@ -6,14 +6,12 @@ import (
 	"crypto/rand"
 	"errors"
 	"fmt"
-	"log/slog"
 	"regexp"
 	"slices"
 	"strings"
 
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/config"
-	"github.com/kafkasync/kafkasync/internal/database"
 	"github.com/kafkasync/kafkasync/internal/route"
 	"github.com/kafkasync/kafkasync/internal/store/query"
 	"github.com/kafkasync/kafkasync/internal/store/targets"
@@ -73,9 +71,6 @@ func (s *draftStore) setTable(schema string, tables []string) error {
 		}
 		s.Table = source.FullName(schema, s.Table)
 	}
-	if tables != nil && !slices.Contains(tables, s.Table) {
-		return usageErrorf("the database has no table %s that its user may see: %s", s.Table, typo.Fix(s.Table, tables, "it has "+say(tables)))
-	}
 	_, name := source.SplitName(s.Table)
 	s.Name = pipelineName(name)
 	return nil
@@ -97,7 +92,7 @@ const draftStoreText = `  - name: {{yaml .Name}}
 {{- end}}
     table: {{yaml .Table}}   # a document for each of its rows
 {{- if .Query}}
-    query: |   # after a change, kafkasync check says which touches it needs
+    query: |
 {{.Block}}
 {{- end}}
     {{.Target}}:
@@ -110,58 +105,39 @@ func (s *draftStore) Block() string {
 	return margin + indent(margin, strings.ReplaceAll(strings.TrimSpace(s.Query), "${", "$${"))
 }
 
-// read asks the database of a pipeline what the query reads. It returns the rules of that pipeline, too.
-func (s *draftStore) read(ctx context.Context, cfg *config.Config, p config.Pipeline) (*source.Reading, *route.Router, error) {
-	rules, err := route.New(p.Name, p.Rules, p.Encoding)
-	if err != nil {
-		return nil, nil, fmt.Errorf("reading the rules of pipeline %s: %w", p.Name, err)
-	}
-	db, err := database.NewLoader(cfg, p, rules, func() source.Position { return "" }, slog.New(slog.DiscardHandler))
-	if err != nil {
-		return nil, nil, err
-	}
-	defer db.Close(ctx)
-	r, err := db.Examine(ctx, source.Query{Table: s.Table, SQL: s.Query})
+// trace derives the dependencies of the query. It returns the rules of the pipeline, too.
+func (s *draftStore) trace(ctx context.Context, cfg *config.Config, p config.Pipeline) (*source.Trace, *route.Router, error) {
+	trace, rules, err := traceOf(ctx, cfg, p, source.Query{Table: s.Table, SQL: s.Query})
 	if errors.As(err, new(*source.QueryError)) {
 		f := queryFinding(err, config.Place{File: s.queryFile, Line: 1, Column: 1, Block: true})
 		err = &kafkasync.Fault{Class: kafkasync.Stop, What: f.What, Fix: f.Fix}
 	}
-	return r, rules, err
+	return trace, rules, err
 }
 
-// addStore gives a draft its store, and the rules that bring the changes of all tables of the query to the documents.
-func (d *draft) addStore(ctx context.Context, s *draftStore, file string) error {
+// addStore gives a draft its store, if the database takes its query. tables are those of the database.
+func (d *draft) addStore(ctx context.Context, s *draftStore, file string, tables []string) (err error) {
+	if d.Store, err = s.text(); err != nil {
+		return err
+	}
 	cfg, err := d.parse(file)
 	if err != nil {
 		return err
 	}
-	r, rules, err := s.read(ctx, cfg, cfg.Pipelines[0])
-	if err != nil {
+	trace, _, err := s.trace(ctx, cfg, cfg.Pipelines[0])
+	switch {
+	case !slices.Contains(tables, s.Table) && !strings.Contains(fmt.Sprint(err), s.Table+" is a view"):
+		return usageErrorf("the database has no table %s that its user may see: %s", s.Table, typo.Fix(s.Table, tables, "it has "+say(tables)))
+	case err != nil:
 		return fmt.Errorf("no file is written: %w", err)
 	}
-	var above []draftRule // of the rules with wildcards
-	for _, need := range query.Needs(r, rules) {
-		one := draftRule{Match: need.Table, Unpublished: !rules.Captures(need.Table), Comments: []string{"a change of one of its rows changes documents of " + s.Table}}
-		if rule, _ := rules.Rule(need.Table); !one.Unpublished {
-			one.Topic = d.Rules[slices.IndexFunc(d.Rules, func(r draftRule) bool { return r.Match == rule.Match })].Topic
+	d.store = s
+	for i := range trace.Tables {
+		if table := trace.Tables[i].Table; table != s.Table {
+			d.dependencies = append(d.dependencies, table)
 		}
-		for _, t := range need.Touches {
-			one.Touches = append(one.Touches, query.Line(t))
-		}
-		above = append(above, one)
-		d.touching = append(d.touching, need.Table)
 	}
-	others := slices.DeleteFunc(d.Rules, func(r draftRule) bool { return slices.Contains(d.touching, r.Match) })
-	at := slices.IndexFunc(others, func(r draftRule) bool { return strings.ContainsAny(r.Match, "*?") })
-	if at < 0 {
-		at = len(others)
-	}
-	d.Rules, d.store = slices.Insert(others, at, above...), s
-	if d.Store, err = s.text(); err != nil {
-		return err
-	}
-	_, err = d.parse(file)
-	return err
+	return nil
 }
 
 // statement matches the statements in a fix that add what a store needs. Others, such as for a setting or a foreign key, take a decision.
@@ -202,14 +178,9 @@ func (i *Init) addition(ctx context.Context, s *draftStore) (*Result, error) {
 		fmt.Fprintf(&text, "\n# Add below http:, and start the nodes again:\n  token: %s\n", rand.Text())
 	}
 	text.WriteString(publish(&p, s.Table))
-	r, rules, err := s.read(ctx, cfg, p)
+	trace, rules, err := s.trace(ctx, cfg, p)
 	if err != nil {
 		return nil, err
-	}
-	needs := query.Needs(r, rules)
-	for _, need := range needs {
-		where, lines := need.Paste(rules)
-		fmt.Fprintf(&text, "\n# For %s in pipeline %s, %s:\n      %s\n", need.Table, p.Name, where, indent("      ", lines))
 	}
 	entry, err := s.text()
 	if err != nil {
@@ -221,8 +192,8 @@ func (i *Init) addition(ctx context.Context, s *draftStore) (*Result, error) {
 		text.WriteString("\n# Add at the end:\nstores:\n" + entry)
 	}
 	var problems []Finding
-	for _, f := range query.Findings(r, rules, source.Query{Table: s.Table, SQL: s.Query}) {
-		if f.Severity != kafkasync.SeverityOK && !slices.ContainsFunc(needs, func(n query.Need) bool { return f.What == n.Problem() }) {
+	for _, f := range query.Findings(rules, source.Query{Table: s.Table, SQL: s.Query}, trace) {
+		if f.Severity != kafkasync.SeverityOK {
 			problems = append(problems, Finding{Finding: f})
 		}
 	}
@@ -232,7 +203,7 @@ func (i *Init) addition(ctx context.Context, s *draftStore) (*Result, error) {
 	}, nil
 }
 
-// publish changes the rules of a pipeline so that they publish a table, and says how; "" if they do that already.
+// publish changes a rule that keeps the table of a store from being published, and says how; "" if no rule does.
 func publish(p *config.Pipeline, table string) string {
 	at := slices.IndexFunc(p.Rules, func(r route.Rule) bool { return route.Covers(r.Match, table) })
 	how := "add as the first of its tables:\n      - match: " + table
@@ -240,7 +211,7 @@ func publish(p *config.Pipeline, table string) string {
 	case at >= 0 && p.Rules[at].Unpublished: // its touches have to stay
 		p.Rules = slices.Clone(p.Rules)
 		p.Rules[at].Unpublished, how = false, "take publish: false out of the rule for "+p.Rules[at].Match
-	case at < 0 || p.Rules[at].Skip:
+	case at >= 0 && p.Rules[at].Skip:
 		p.Rules = append([]route.Rule{{Match: table}}, p.Rules...)
 	default:
 		return ""

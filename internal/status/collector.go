@@ -227,7 +227,7 @@ func destinations(router *route.Router, tables []string) (topics map[string]stri
 	topics, touchesOnly = make(map[string]string, len(tables)), map[string][]string{}
 	for _, table := range tables {
 		if router.Unpublished(table) {
-			touchesOnly[table] = router.Touched(table)
+			touchesOnly[table] = api.List(router.Touched(table))
 		}
 	}
 	found, _ := router.Topics(tables) // the pipeline itself fails if a table has no topic

@@ -6,7 +6,6 @@ import (
 	"slices"
 
 	"github.com/kafkasync/kafkasync"
-	"github.com/kafkasync/kafkasync/internal/store/record"
 )
 
 // ErrUnexamined is in the error of Config.Examine if the database takes the query, but does not tell what it reads.
@@ -14,7 +13,7 @@ var ErrUnexamined = errors.New("it is not known which tables its query reads")
 
 var errNotYet = errors.New("the query has not been examined yet")
 
-// examine finds out whether the query may run, and which changes do not reach its documents.
+// examine finds out whether the query may run, and what to warn of.
 func (s *Store) examine(ctx context.Context) error {
 	found, err := s.cfg.Examine(ctx)
 	s.mu.Lock()
@@ -30,16 +29,13 @@ func (s *Store) examine(ctx context.Context) error {
 		found[0].Severity = kafkasync.SeverityWarning
 	}
 	before := s.warnings
-	s.warnings, s.barred, s.untraced = nil, nil, ""
+	s.warnings, s.barred = nil, nil
 	for _, f := range found {
 		fault := kafkasync.Fault{Class: kafkasync.Wait, What: f.What, Risk: f.Why, Fix: f.Fix}
 		switch f.Severity {
 		case kafkasync.SeverityError:
 			s.barred = &fault
 		case kafkasync.SeverityWarning:
-			if s.untraced == "" && (f.ID == "S05" || f.ID == "S06" || f.ID == "S10") {
-				s.untraced = shortened(f.What, mostReason)
-			}
 			if s.warnings = append(s.warnings, fault); !slices.Contains(before, fault) {
 				s.cfg.Logger.WarnContext(ctx, "the store may become stale, or slow", "err", &fault)
 			}
@@ -57,20 +53,4 @@ func (s *Store) mayRun(query string) error {
 		return nil
 	}
 	return s.barred
-}
-
-// markRegular asks for regular passes while some changes do not reach the documents through messages.
-func (f *fill) markRegular(ctx context.Context, _ *record.Answer, known *record.Fill) error {
-	s := f.store
-	s.mu.Lock()
-	why, examined := s.untraced, s.barred == nil
-	s.mu.Unlock()
-	if !examined || f.def.Hash != s.cfg.Definition.Hash || why == known.Passes.Regular {
-		return nil
-	}
-	e := record.Event{Fill: f.name, Regular: &why}
-	if why == "" {
-		e.RequestPass = "its changes are traced from now on"
-	}
-	return s.tell(ctx, e)
 }

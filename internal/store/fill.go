@@ -38,6 +38,7 @@ type fill struct {
 	truncating sync.Mutex
 	// verifier is the verification that was begun last. Only its task uses it.
 	verifier *verifier
+	derived  time.Time // when its dependencies were last derived; only that task uses it
 	// pass is the pass that this process runs, or nil. Only its task uses it.
 	pass *pass
 }
@@ -91,7 +92,7 @@ func (f *fill) run(ctx context.Context) {
 	start("retry", stepEvery, false, f.retry)
 	start("verify", stepEvery, false, f.verify)
 	start("take over", time.Second, false, f.takeOverQuery)
-	start("regular", time.Second, false, f.markRegular)
+	start("derive", stepEvery, false, f.derive)
 	start("reconcile", stepEvery, false, f.reconcile)
 }
 

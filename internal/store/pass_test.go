@@ -207,17 +207,3 @@ func TestAVerificationLoadsEachRowOnce(t *testing.T) {
 		}
 	})
 }
-
-func TestAnUntracedQueryGetsRegularPasses(t *testing.T) {
-	withRig(t, 1, func(t *testing.T, r *rig) {
-		for _, found := range []kafkasync.Finding{{ID: "S10", Severity: kafkasync.SeverityWarning, What: "now()"}, {ID: "S10"}} {
-			r.fill.store.cfg.Examine = func(context.Context) ([]kafkasync.Finding, error) { return []kafkasync.Finding{found}, nil }
-			if err := r.fill.store.examine(t.Context()); err != nil {
-				t.Fatal(err)
-			}
-			if err := r.run(t.Context(), r.fill.markRegular); err != nil || r.record.Served.Passes.Regular != found.What {
-				t.Errorf("got %v and %+v, want regular passes for %q", err, r.record.Served.Passes, found.What)
-			}
-		}
-	})
-}

@@ -54,6 +54,8 @@ type Config struct {
 	PassShare float64
 	// Examine looks at the query of the definition. No document is loaded with it while that finds an error. See ErrUnexamined.
 	Examine func(ctx context.Context) ([]kafkasync.Finding, error)
+	// Trace derives the dependencies of a query.
+	Trace func(ctx context.Context, q source.Query) (*source.Trace, error)
 	// Report sends a report to the leading node. It is called for one report at a time.
 	Report func(ctx context.Context, r *record.Report) (record.Answer, error)
 	Logger *slog.Logger
@@ -77,7 +79,6 @@ type Store struct {
 	warnings []kafkasync.Fault // about the query
 	ofQueue  []kafkasync.Fault // the warnings of a Queue
 	barred   error             // why the query of this process's file must not run; nil if it may
-	untraced string            // why some changes do not reach the documents through messages
 	trial    trial             // of this process's query, if it would overwrite the documents of another
 	tried    bool              // the target has passed Try
 }
@@ -193,6 +194,7 @@ func (s *Store) describe(r *record.Report) {
 	r.Written = s.written.Load()
 	may, held := s.mayReplace()
 	r.Ready, r.Shrinks, r.PassShare = r.Ready && may, held, s.cfg.PassShare
+	r.Derives = s.cfg.Trace != nil
 	var trouble error
 	for _, name := range slices.Sorted(maps.Keys(s.fills)) {
 		progress, err := s.fills[name].progress()

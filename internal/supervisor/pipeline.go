@@ -11,6 +11,7 @@ import (
 	"github.com/kafkasync/kafkasync/internal/backfill"
 	"github.com/kafkasync/kafkasync/internal/backfill/raftstore"
 	"github.com/kafkasync/kafkasync/internal/cluster"
+	"github.com/kafkasync/kafkasync/internal/dependency"
 	"github.com/kafkasync/kafkasync/internal/pipeline"
 	"github.com/kafkasync/kafkasync/internal/route"
 	"github.com/kafkasync/kafkasync/internal/typo"
@@ -28,6 +29,8 @@ type Pipeline struct {
 	Supervisor *Supervisor
 	Backfills  *raftstore.Store
 	Outlet     *atomic.Pointer[pipeline.Outlet] // of the current run; holds nil between runs
+	// Dependencies follows the tables that the queries of its stores read.
+	Dependencies *dependency.Tracker
 
 	Topics   func(tables []string) ([]route.Topic, error)
 	Captures func(table string) bool

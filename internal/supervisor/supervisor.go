@@ -79,7 +79,7 @@ func (s *Supervisor) Run(ctx context.Context) {
 	for ctx.Err() == nil {
 		began := time.Now()
 		o, err := s.runUntilOrdered(ctx)
-		if o == nil && ctx.Err() == nil {
+		if o == nil && ctx.Err() == nil && !errors.Is(err, pipeline.ErrRestart) {
 			if errors.Is(err, errRenewed) {
 				attempts = wait.Attempts{}
 			}

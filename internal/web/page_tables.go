@@ -133,7 +133,9 @@ func tableRows(s *api.Status) []tableRow {
 
 // destination says where the changes of a covered table go.
 func destination(p *api.Pipeline, table string) string {
-	if touched, only := p.TouchesOnly[table]; only {
+	if touched, only := p.TouchesOnly[table]; only && len(touched) == 0 {
+		return "read by stores"
+	} else if only {
 		return "touches " + human.Joined(touched, 3)
 	}
 	if topic := p.Topics[table]; topic != "" {

@@ -21,9 +21,12 @@ const (
 	maxBackfillData = 64 << 10
 	// BackfillsSince is the first Level at which a node can read commands about backfills.
 	BackfillsSince = 1
+	// DependenciesSince is the first Level at which a node follows the dependencies of stores. An older leader would drop them from the
+	// records, and wait for the rules of the tables that only stores need.
+	DependenciesSince = 3
 	// Level is the newest kind of command that this release can read and obey. An older node stops for good at a command
 	// that it does not know, so a command is written only if every member has its level. The release before levels has 0.
-	Level = PausesSince
+	Level = DependenciesSince
 )
 
 // StoreBackfill stores, changes or forgets one backfill, and closes gaps in the same step.

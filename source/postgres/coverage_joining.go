@@ -245,6 +245,10 @@ func (k *keeper) register(ctx context.Context, covered []source.Coverage, ready 
 		return err
 	}
 	for _, g := range missing {
+		if rules, ok := k.source.selector.(releasing); ok && rules.Unpublished(g.Table) { // it has no rows to send
+			k.source.log.InfoContext(ctx, "a table is covered from here on", "table", g.Table)
+			continue
+		}
 		if g.Cause == causeLate { // as after every migration that creates a table and fills it
 			k.source.log.InfoContext(ctx, "a new table is covered; the rows that it has are sent", "table", g.Table)
 			continue

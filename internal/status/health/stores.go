@@ -39,7 +39,7 @@ func StoreActivities(s *api.Store) (all []Activity) {
 		}
 		all = append(all, a)
 	}
-	return append(all, passActivities(s.Reconciliation)...)
+	return slices.Concat(all, tableActivities(s.Tables), passActivities(s.Reconciliation))
 }
 
 // ProblemsOf returns what is wrong with a store.

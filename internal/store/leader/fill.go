@@ -37,7 +37,9 @@ func (s *Leader) advanceFill(ctx context.Context, name string, known *record.Rec
 	var err error
 	switch f.Stage {
 	case record.Created:
-		err = s.begin(ctx, name, known, &f, m, &view)
+		if !s.awaitsDependencies(name, &f, r, m) {
+			err = s.begin(ctx, name, known, &f, m, &view)
+		}
 	case record.Filling:
 		rows, err = s.watch(ctx, name, &f, rowsBefore(known, &f, r), m, &view)
 		if f.Resending && f.Stage == record.Sent {

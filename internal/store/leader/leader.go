@@ -176,6 +176,7 @@ func (s *Leader) answer(ctx context.Context, name string, r *record.Report, m *s
 	if e := r.Event; e != nil && e.Removed {
 		e.Removed = s.endGroup(ctx, h, name, e.Fill)
 	}
+	s.admit(ctx, name, r.Event)
 	// During a deployment, processes with the old file and with the new one would replace each other's fills. A new leader has to hear all of
 	// them first, unless there is no fill to be replaced.
 	agreed := !differ(living) && (s.heardAll() || s.records.Stores()[name] == "")
@@ -193,6 +194,7 @@ func (s *Leader) answer(ctx context.Context, name string, r *record.Report, m *s
 		if r.Verifiable {
 			known.VerifyIfDue(answer.Now)
 		}
+		s.follow(name, known)
 	})
 	if err != nil {
 		return answer, err
@@ -232,7 +234,7 @@ func inCharge(living []record.Report, known *record.Record) string {
 // describe adds to an answer how far the pipeline is, and draws a sequence number if that is wanted.
 func describe(ctx context.Context, m *supervisor.Pipeline, answer *record.Answer, number bool) {
 	if now := m.Status.Snapshot(time.Now()); now.State == pipeline.Streaming && now.LagSeconds >= 0 {
-		answer.Unpublished = time.Duration(now.LagSeconds * float64(time.Second))
+		answer.Unpublished = time.Duration(now.LagSeconds*float64(time.Second)) + m.Dependencies.Behind()
 	}
 	for _, j := range m.Backfills.View().Backfills {
 		if j.Why == backfill.Touched && j.State == backfill.Running {

@@ -91,6 +91,11 @@ type Fill struct {
 	Fields []string `json:"fields,omitempty"`
 
 	Passes Passes `json:"passes,omitzero"`
+
+	// Trace holds the dependencies of its query; nil until a process has derived them, and after an older leader has rewritten the record.
+	Trace *source.Trace `json:"trace,omitempty"`
+	// Followed is the fingerprint of the dependencies that the pipeline was last seen to follow; "" if none.
+	Followed string `json:"followed,omitempty"`
 }
 
 // Ordered is Fill.Outdated after an operator's order. Every other text tells of a loss.
@@ -258,6 +263,9 @@ func (r *Record) Apply(e *Event, now time.Time) {
 	}
 	if e.TakeOver != "" && f == r.Served && r.Next != nil && r.Next.Definition.Hash == e.TakeOver {
 		f.Definition.Query = r.Next.Definition.Query
+	}
+	if e.Trace != nil {
+		f.Trace = e.Trace
 	}
 	if e.Regular != nil {
 		f.Passes.Regular = *e.Regular

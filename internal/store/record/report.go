@@ -18,10 +18,11 @@ const FixFilling = "nothing: 'kafkasync store list' shows how far the new fill i
 
 // Report is what a process tells the leader about one store. A node ignores the fields that it does not know.
 type Report struct {
-	Process    string     `json:"process"`    // tells it from the other processes
-	Definition Definition `json:"definition"` // as its file has it
-	Ready      bool       `json:"ready"`      // the target has answered, and the query may run
-	Verifiable bool       `json:"verifiable"` // the documents can be read back from the target
+	Process    string     `json:"process"`           // tells it from the other processes
+	Definition Definition `json:"definition"`        // as its file has it
+	Ready      bool       `json:"ready"`             // the target has answered, and the query may run
+	Verifiable bool       `json:"verifiable"`        // the documents can be read back from the target
+	Derives    bool       `json:"derives,omitempty"` // the process derives dependencies, which earlier releases do not
 	// PassShare is the share of time that passes may take; 0 means DefaultShare.
 	PassShare float64 `json:"pass_share,omitempty"`
 	// Shrinks is set while the query would delete more than half of the documents in place. The process is not ready until Record.Adopted.
@@ -72,6 +73,8 @@ type Event struct {
 	Fields []string `json:"fields,omitempty"` // see Fill.Fields
 	// TakeOver is the hash of the next fill's definition, whose query the served fill uses from now on.
 	TakeOver string `json:"take_over,omitempty"`
+
+	Trace *source.Trace `json:"trace,omitempty"` // the dependencies of its query
 
 	Regular     *string    `json:"regular,omitempty"`      // the new value of Passes.Regular
 	RequestPass string     `json:"request_pass,omitempty"` // why the fill needs one more pass

@@ -50,5 +50,7 @@ func topicOf(router *route.Router, table string) (string, error) {
 			return t.Name, nil
 		}
 	}
-	return "", errors.Join(err, &kafkasync.Fault{What: "no rule publishes the table " + table, Fix: "add a rule for it to the pipeline: - match: " + table})
+	return "", errors.Join(err, &kafkasync.Fault{
+		What: "no rule publishes the table " + table, Fix: "remove skip: or publish: false from its rule, or add a rule above that one: - match: " + table,
+	})
 }

@@ -3,6 +3,7 @@
 package worker
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -77,7 +78,7 @@ func (o *Set) add(cfg *config.Config, entry config.Store, log *slog.Logger) erro
 		s := &Source{Encoding: p.Encoding}
 		s.checkpoint.Store(new(source.Position))
 		var err error
-		if s.Router, err = route.New(p.Name, p.Rules, p.Encoding); err != nil {
+		if s.Router, err = route.NewForStores(cfg.Name, p.Name, p.Rules, p.Encoding); err != nil {
 			return err
 		}
 		if s.Loader, err = database.NewLoader(cfg, p, s.Router, func() source.Position { return *s.checkpoint.Load() }, log); err != nil {
@@ -94,17 +95,40 @@ func (o *Set) add(cfg *config.Config, entry config.Store, log *slog.Logger) erro
 	return nil
 }
 
-// examine returns what is wrong with the query of a store, or with the way of changes to its documents.
+// examine returns what is wrong with the query of a store. The status has the other findings in its list of tables.
 func (o *Store) examine(ctx context.Context) ([]kafkasync.Finding, error) {
 	if o.Definition.Queue { // it loads nothing
 		return nil, nil
 	}
-	if err := o.Documents.Load(ctx, nil, nil); err != nil {
+	if err := o.Prepare(ctx); err != nil {
 		return nil, err
 	}
-	found, err := query.Examine(ctx, o.Loader, o.Router, source.Query{Table: o.Table, SQL: o.Query})
+	found, err := o.Findings(ctx)
 	if err != nil {
 		return nil, fmt.Errorf("%w: %w", store.ErrUnexamined, err)
 	}
-	return found, nil
+	return slices.DeleteFunc(found, func(f kafkasync.Finding) bool {
+		return f.Severity != kafkasync.SeverityError && f.ID != query.Misplaced
+	}), nil
+}
+
+// Prepare returns an error if the database does not take the query.
+func (o *Store) Prepare(ctx context.Context) error {
+	err := o.Documents.Load(ctx, nil, nil)
+	if err == nil || kafkasync.ClassOf(err) == kafkasync.Retry {
+		return err
+	}
+	// The analysis knows more causes, such as a view in the place of the table.
+	_, explained := o.Loader.Trace(ctx, source.Query{Table: o.Table, SQL: o.Query})
+	return cmp.Or(explained, err)
+}
+
+// Findings derives the dependencies of the query, and returns the findings about them.
+func (o *Store) Findings(ctx context.Context) ([]kafkasync.Finding, error) {
+	q := source.Query{Table: o.Table, SQL: o.Query}
+	trace, err := o.Loader.Trace(ctx, q)
+	if err != nil {
+		return nil, fmt.Errorf("deriving the dependencies of the query: %w", err)
+	}
+	return query.Findings(o.Router, q, trace), nil
 }

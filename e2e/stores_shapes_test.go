@@ -1,0 +1,227 @@
+package e2e_test
+
+import (
+	"encoding/json"
+	"fmt"
+	"maps"
+	"math/rand/v2"
+	"os"
+	"slices"
+	"strconv"
+	"strings"
+	"testing"
+	"time"
+
+	goredis "github.com/redis/go-redis/v9"
+
+	"github.com/kafkasync/kafkasync/internal/api"
+	"github.com/kafkasync/kafkasync/internal/devstack/devtest"
+)
+
+// leagueSchema is SQL of all three databases. games has no primary key, and on Postgres notes keeps the default replica identity.
+const leagueSchema = `CREATE TABLE teams (id BIGINT PRIMARY KEY, parent_id BIGINT, name VARCHAR(20));
+	CREATE TABLE players (id BIGINT PRIMARY KEY, team_id INT, name VARCHAR(20));
+	CREATE TABLE games (id BIGINT, home_id BIGINT, away_id BIGINT);
+	CREATE TABLE notes (id BIGINT PRIMARY KEY, team_id BIGINT);
+	CREATE TABLE seasons (id BIGINT PRIMARY KEY, name VARCHAR(20));
+	CREATE TABLE coaches (id BIGINT PRIMARY KEY, name VARCHAR(20));
+	CREATE INDEX of_parent ON teams (parent_id); CREATE INDEX of_team ON players (team_id); CREATE INDEX of_note ON notes (team_id);
+	CREATE INDEX of_home ON games (home_id); CREATE INDEX of_away ON games (away_id);
+	CREATE VIEW listed AS SELECT id, name AS text FROM teams WHERE name IS NOT NULL;
+	INSERT INTO seasons VALUES (1, 'first'); INSERT INTO coaches VALUES (1, 'first')`
+
+// shape is a store. Its query returns the columns id and text.
+type shape struct {
+	table, query string
+	reconciled   bool // else no change may need a pass
+}
+
+func leagueShapes(postgres bool) map[string]shape {
+	shapes := map[string]shape{
+		"or": {table: "teams", query: `SELECT t.id, CONCAT('n', (SELECT COUNT(*) FROM games g WHERE g.home_id = t.id OR g.away_id = t.id)) AS text FROM teams t`},
+		"union": {table: "teams", query: `SELECT t.id, CONCAT('n', (SELECT COUNT(*) FROM (SELECT home_id AS team_id FROM games UNION ALL SELECT team_id FROM players) u
+			WHERE u.team_id = t.id)) AS text FROM teams t`},
+		"notexists": {table: "players", query: `SELECT p.id, p.name AS text FROM players p
+			WHERE NOT EXISTS (SELECT 1 FROM games g JOIN teams t ON t.id = g.away_id WHERE g.home_id = p.team_id AND t.parent_id = 1)`},
+		"latest": {table: "teams", query: `SELECT t.id, COALESCE(l.name, '') AS text FROM teams t LEFT JOIN
+			(SELECT team_id, name, ROW_NUMBER() OVER (PARTITION BY team_id ORDER BY id DESC) AS n FROM players) l ON l.team_id = t.id AND l.n = 1`},
+		"parent":  {table: "teams", query: `SELECT t.id, CONCAT(t.name, '/', COALESCE(p.name, '')) AS text FROM teams t LEFT JOIN teams p ON p.id = t.parent_id`},
+		"squads":  {table: "teams", query: `SELECT t.id, CONCAT('n', COUNT(p.id)) AS text FROM teams t LEFT JOIN players p ON p.team_id = t.id GROUP BY t.id`},
+		"members": {table: "players", query: `SELECT p.id, CONCAT(p.name, '/', t.name) AS text FROM players p JOIN teams t ON t.id = p.team_id`},
+		"view":    {table: "teams", query: `SELECT * FROM listed`},
+		"season":  {table: "teams", query: `SELECT t.id, (SELECT MAX(name) FROM seasons) AS text FROM teams t`, reconciled: true},
+		"noted":   {table: "teams", query: `SELECT t.id, CONCAT('n', (SELECT COUNT(*) FROM notes n WHERE n.team_id = t.id)) AS text FROM teams t`, reconciled: postgres},
+	}
+	if postgres {
+		shapes["latest"] = shape{table: "teams", query: `SELECT t.id, COALESCE(l.name, '') AS text FROM teams t LEFT JOIN
+			(SELECT DISTINCT ON (name) name, team_id FROM players ORDER BY name, id DESC) l ON l.team_id = t.id AND l.name = 'p1'`}
+	}
+	return shapes
+}
+
+// league is a node whose config file has stores in Redis, and no tables.
+type league struct {
+	*site
+	t      *testing.T
+	db     *origin
+	r      *rand.Rand
+	shapes map[string]shape
+	cache  *goredis.Client
+	node   *node
+}
+
+// run starts the node anew with the stores of l.shapes.
+func (l *league) run() {
+	if l.node != nil {
+		l.node.kill(l.t)
+	}
+	text, _, _ := strings.Cut(l.db.pipeline("none"), "  tables:")
+	l.rewrite(l.t, fmt.Sprintf("brokers: [%s]\ntopics: {partitions: 1}", devtest.Kafka(l.t).Brokers()), text)
+	l.guard(l.t)
+	text = "stores:\n"
+	for _, name := range slices.Sorted(maps.Keys(l.shapes)) {
+		s := l.shapes[name]
+		text += fmt.Sprintf("- {name: %s, table: %s.%s, query: %q, redis: {url: %q, prefix: '%s:%[1]s:'}}\n",
+			name, l.db.schema, s.table, s.query, devtest.Redis(l.t).URL(), l.name)
+	}
+	l.write(l.t, readFile(l.t, l.file)+text)
+	l.node = l.start(l.t)
+}
+
+// change replaces, updates or deletes random rows of all tables.
+func (l *league) change(count int) {
+	var script []string
+	for range count {
+		id, a, b := 1+l.r.IntN(12), 1+l.r.IntN(12), 1+l.r.IntN(12)
+		table := []struct{ name, row, set string }{
+			{"teams", fmt.Sprintf("%d, 't%d'", a%4, b), fmt.Sprintf("name = 't%d'", b)},
+			{"players", fmt.Sprintf("%d, 'p%d'", a, b%3), fmt.Sprintf("team_id = %d", a)},
+			{"games", fmt.Sprintf("%d, %d", a, b), fmt.Sprintf("away_id = %d", a)},
+			{"notes", strconv.Itoa(a), fmt.Sprintf("team_id = %d", a)},
+		}[l.r.IntN(4)]
+		remove := fmt.Sprintf("DELETE FROM %s WHERE id = %d", table.name, id)
+		replace := fmt.Sprintf("%s; INSERT INTO %s VALUES (%d, %s)", remove, table.name, id, table.row)
+		update := fmt.Sprintf("UPDATE %s SET %s WHERE id = %d", table.name, table.set, id)
+		script = append(script, "BEGIN; "+[]string{replace, replace, update, update, remove}[l.r.IntN(5)]+"; COMMIT")
+	}
+	l.db.exec(strings.Join(script, ";"))
+}
+
+// equal waits until the stores have what their queries return: all of them, or only those that need no pass.
+func (l *league) equal(after string, all bool) {
+	l.t.Helper()
+	eventually(l.t, 2*time.Minute, func() string {
+		for name, s := range l.shapes {
+			if s.reconciled && !all {
+				continue
+			}
+			want, err := l.db.rows(l.t.Context(), s.query)
+			if err != nil {
+				return err.Error()
+			}
+			got := map[int64]string{}
+			for id := range int64(13) {
+				var doc struct{ Text string }
+				if json.Unmarshal([]byte(l.cache.Get(l.t.Context(), fmt.Sprint(l.name, ":", name, ":", id)).Val()), &doc) == nil {
+					got[id] = doc.Text
+				}
+			}
+			if !maps.Equal(got, want) {
+				return fmt.Sprintf("after %s, store %s has %v, want %v", after, name, got, want)
+			}
+		}
+		return ""
+	})
+}
+
+// capturesCoaches waits until the pipeline covers the table coaches, or until it does not.
+func (l *league) capturesCoaches(want bool) {
+	l.t.Helper()
+	eventually(l.t, time.Minute, func() string {
+		status, err := l.everything(l.t.Context())
+		if err != nil {
+			return err.Error()
+		}
+		if p := status.Pipelines[0]; p.State != "streaming" || slices.Contains(p.Tables, l.db.schema+".coaches") != want {
+			return fmt.Sprintf("the pipeline is %s with the tables %v, want coaches among them: %t", p.State, p.Tables, want)
+		}
+		return ""
+	})
+}
+
+func TestStoresOfAnyShapeNeedNoRules(t *testing.T) {
+	t.Parallel()
+	for name, start := range origins() {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			postgres := name == "postgres"
+			l := &league{site: newSite(t, raced, "", ""), t: t, db: start(t), r: rand.New(rand.NewPCG(seeded(t), 37)), shapes: leagueShapes(postgres)}
+			l.cache = goredis.NewClient(&goredis.Options{Addr: devtest.Redis(t).Addr()})
+			t.Cleanup(func() { closed(t, l.cache.Close()) })
+			l.db.exec(leagueSchema)
+			if postgres {
+				l.db.exec("ALTER TABLE teams REPLICA IDENTITY FULL; ALTER TABLE players REPLICA IDENTITY FULL; ALTER TABLE games REPLICA IDENTITY FULL")
+			}
+			l.change(150)
+			l.run()
+			l.stores(t, "that all follow", func(all []api.Store) bool {
+				return len(all) == len(l.shapes) && !slices.ContainsFunc(all, func(s api.Store) bool { return s.State != api.StoreFollowing })
+			})
+			for range 30 {
+				l.change(3)
+				l.equal("random changes", false)
+			}
+			l.neededNoPass()
+
+			// The node dies with lookups in its memory, and comes back with a query that has gained a join.
+			former := l.shapes["squads"]
+			l.shapes["squads"] = shape{table: "teams", query: "SELECT t.id, COALESCE(c.name, '') AS text FROM teams t LEFT JOIN coaches c ON c.id = t.parent_id"}
+			l.db.exec("UPDATE seasons SET name = 'second'; CREATE OR REPLACE VIEW listed AS SELECT id, name AS text FROM teams WHERE id > 6")
+			l.change(50)
+			l.run()
+			l.equal("a crash, a replaced view and a new join", true)
+			l.capturesCoaches(true)
+			l.db.exec("UPDATE coaches SET name = 'second'; INSERT INTO coaches VALUES (2, 'third')")
+			l.equal("changes of the new table", true)
+
+			l.shapes["squads"] = former
+			l.run()
+			l.capturesCoaches(false)
+			l.change(20)
+			l.equal("the loss of the join", true)
+			l.neededNoPass("view", "squads")
+			if postgres {
+				if rows, err := l.db.rows(t.Context(), "SELECT 1, tablename::text FROM pg_publication_tables WHERE tablename = 'coaches'"); err != nil || len(rows) > 0 {
+					t.Errorf("got %v and %v, want that coaches has left the publication", rows, err)
+				}
+			}
+		})
+	}
+}
+
+// neededNoPass checks that messages alone have kept the traced stores current, and that the status tells them from the others.
+func (l *league) neededNoPass(except ...string) {
+	l.t.Helper()
+	status, err := l.everything(l.t.Context())
+	if err != nil {
+		l.t.Fatal(err)
+	}
+	for _, s := range status.Stores {
+		if slices.Contains(except, s.Name) {
+			continue
+		}
+		reconciled := slices.ContainsFunc(s.Tables, func(one api.StoreTable) bool { return one.Mode == api.TableReconciled })
+		if want := l.shapes[s.Name].reconciled; reconciled != want || len(s.Tables) == 0 || !want && s.Reconciliation != nil {
+			l.t.Errorf("store %s: got the tables %+v and the passes %+v, want reconciled: %t", s.Name, s.Tables, s.Reconciliation, want)
+		}
+	}
+}
+
+func readFile(t testing.TB, name string) string {
+	t.Helper()
+	text, err := os.ReadFile(name)
+	if err != nil {
+		t.Fatal(err)
+	}
+	return string(text)
+}

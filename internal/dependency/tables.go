@@ -1,0 +1,80 @@
+package dependency
+
+import (
+	"slices"
+	"strings"
+
+	"github.com/kafkasync/kafkasync/internal/route"
+	"github.com/kafkasync/kafkasync/source"
+)
+
+// Table says how the changes of a table reach the documents of a query.
+type Table struct {
+	Name string
+	// Reason says why some changes reach them only through a pass; "" if the table is traced.
+	Reason string
+	// Unseen is set if the pipeline does not see these changes, so that passes have to run regularly.
+	Unseen bool
+	// Ignored are the columns that the query reads and that the table's rule ignores.
+	Ignored []string
+	Advice  []source.Advice
+}
+
+// Tables applies the written rules to the dependencies of a query. uncovered returns why the pipeline does not capture a table, or "".
+func Tables(rules *route.Router, root string, trace *source.Trace, uncovered func(table string) string) []Table {
+	ofRoot, _ := rules.Rule(root)
+	all := make([]Table, len(trace.Tables))
+	for i := range trace.Tables {
+		d := &trace.Tables[i]
+		t := Table{Name: d.Table, Unseen: true, Advice: d.Advice}
+		t.Ignored = slices.DeleteFunc(rules.Ignored(d.Table, keyOf(d.Table, root, trace)), func(column string) bool {
+			return !d.Reads.All && !slices.Contains(d.Reads.Columns, column)
+		})
+		switch rule, _ := rules.Rule(d.Table); {
+		case d.Unlogged:
+			t.Reason = d.Untraced
+		case rule.Skip:
+			t.Reason = "a rule skips it"
+		case uncovered(d.Table) != "":
+			t.Reason = uncovered(d.Table)
+		case len(t.Ignored) > 0:
+			t.Reason = "its rule ignores " + strings.Join(t.Ignored, ", ") + ", which the query reads"
+		default:
+			t.Unseen, t.Reason = false, whyReconciled(d, ofRoot.Tombstones)
+		}
+		all[i] = t
+	}
+	return all
+}
+
+// keyOf returns the key of a table, as far as a trace tells it.
+func keyOf(table, root string, trace *source.Trace) []string {
+	if table == root {
+		return trace.Key
+	}
+	return nil
+}
+
+// whyReconciled returns why changes of a captured table request a pass; "" if none does.
+func whyReconciled(d *source.Dependency, tombstones bool) string {
+	switch {
+	case d.Untraced != "":
+		return d.Untraced
+	case tombstones && len(d.Lookups) > 0:
+		return "the store's table has tombstones, after which a message would bring a deleted row back"
+	case slices.ContainsFunc(d.Lookups, func(l source.Lookup) bool { return l.LacksOld }):
+		return "the log lacks the old rows of its updates and deletes"
+	}
+	return ""
+}
+
+// Regular returns why a query needs one pass after another; "" if the log tells of every change of its documents.
+func Regular(trace *source.Trace, tables []Table) string {
+	if len(trace.Volatile) > 0 {
+		return trace.Volatile[0]
+	}
+	if at := slices.IndexFunc(tables, func(t Table) bool { return t.Unseen }); at >= 0 {
+		return tables[at].Name + ": " + tables[at].Reason
+	}
+	return ""
+}

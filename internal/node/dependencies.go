@@ -1,0 +1,40 @@
+package node
+
+import (
+	"context"
+	"log/slog"
+	"slices"
+
+	"github.com/kafkasync/kafkasync/internal/database"
+	"github.com/kafkasync/kafkasync/internal/dependency"
+	"github.com/kafkasync/kafkasync/internal/pipeline"
+	"github.com/kafkasync/kafkasync/internal/route"
+	"github.com/kafkasync/kafkasync/source"
+)
+
+// newTracker returns the tracker of the dependencies of a pipeline's stores.
+func (n *Node) newTracker(name string, router *route.Router, db database.Source, log *slog.Logger) *dependency.Tracker {
+	return dependency.New(dependency.Config{
+		Cluster: n.cfg.Name, Router: router, Records: storeRecords{n, name}, Database: db, Logger: log,
+	})
+}
+
+// storeRecords implements dependency.Records for one pipeline. Node.stores is set after the pipelines are built, and before they run.
+type storeRecords struct {
+	node     *Node
+	pipeline string
+}
+
+func (r storeRecords) Fills() []dependency.Fill { return r.node.stores.Fills(r.pipeline) }
+
+func (r storeRecords) RequestPass(ctx context.Context, f *dependency.Fill, why string, after source.Commit) error {
+	return r.node.stores.RequestPass(ctx, f, why, after)
+}
+
+// mentions returns whether this node would know what to do with a covered table if it led. The router of a follower has not heard of the
+// tables that only stores need.
+func (n *Node) mentions(name string, router *route.Router) func(table string) bool {
+	return func(table string) bool {
+		return router.Mentions(table) || slices.Contains(pipeline.CapturedIn(n.raft.Topics(name)), table)
+	}
+}

@@ -1,0 +1,62 @@
+package setup
+
+import (
+	"context"
+	"log/slog"
+	"slices"
+
+	"github.com/kafkasync/kafkasync"
+	"github.com/kafkasync/kafkasync/config"
+	"github.com/kafkasync/kafkasync/internal/database"
+	"github.com/kafkasync/kafkasync/internal/dependency"
+	"github.com/kafkasync/kafkasync/internal/route"
+	"github.com/kafkasync/kafkasync/source"
+)
+
+// checkSource checks the database of a pipeline for the tables that it captures: those of its rules, and those that its stores need.
+// A problem of a table that is only a dependency is a warning, because passes stand in for that table.
+func checkSource(ctx context.Context, cfg *config.Config, p config.Pipeline, seen *tableRecorder, opts database.CheckOptions) []kafkasync.Finding {
+	needs := dependency.Needs(cfg.Name, seen.Router, fillsOf(ctx, cfg, p))
+	seen.SetNeeds(needs)
+	found := database.Check(ctx, cfg, p, seen, opts)
+	failed := func(f kafkasync.Finding) bool { return f.Severity == kafkasync.SeverityError }
+	if len(needs.Reads) == 0 || !slices.ContainsFunc(found, failed) {
+		return found
+	}
+	needs.Reads = nil
+	seen.SetNeeds(needs)
+	without := database.Check(ctx, cfg, p, seen.Router, opts)
+	for i := range found {
+		f := &found[i]
+		if failed(*f) && !slices.ContainsFunc(without, func(other kafkasync.Finding) bool { return failed(other) && other.ID == f.ID }) {
+			f.Severity, f.Why = kafkasync.SeverityWarning, "only a store needs this: until then, regular passes bring the changes of that table"
+		}
+	}
+	return found
+}
+
+// fillsOf returns the fills that the stores of a pipeline would have. The checks of the stores report why one has no dependencies.
+func fillsOf(ctx context.Context, cfg *config.Config, p config.Pipeline) (fills []dependency.Fill) {
+	for _, s := range cfg.Stores {
+		if s.Pipeline == p.Name {
+			trace, _, _ := traceOf(ctx, cfg, p, source.Query{Table: s.Table, SQL: s.Query})
+			fills = append(fills, dependency.Fill{Table: s.Table, Trace: trace})
+		}
+	}
+	return fills
+}
+
+// traceOf derives the dependencies of a query. It also returns the rules of the pipeline, as its stores see them.
+func traceOf(ctx context.Context, cfg *config.Config, p config.Pipeline, q source.Query) (*source.Trace, *route.Router, error) {
+	rules, err := route.NewForStores(cfg.Name, p.Name, p.Rules, p.Encoding)
+	if err != nil {
+		return nil, nil, err
+	}
+	db, err := database.NewLoader(cfg, p, rules, func() source.Position { return "" }, slog.New(slog.DiscardHandler))
+	if err != nil {
+		return nil, nil, err
+	}
+	defer db.Close(ctx)
+	trace, err := db.Trace(ctx, q)
+	return trace, rules, err
+}

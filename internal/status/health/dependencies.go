@@ -1,0 +1,37 @@
+package health
+
+import (
+	"strings"
+
+	"github.com/kafkasync/kafkasync/internal/api"
+)
+
+// tableActivities lists the tables of a store's query: the traced ones without advice in one line, and each of the others in its own.
+// A query that reads only its own table needs no line.
+func tableActivities(tables []api.StoreTable) (all []Activity) {
+	var traced []string
+	for _, t := range tables {
+		if t.Mode == api.TableTraced && len(t.Advice) == 0 {
+			traced = append(traced, t.Name)
+			continue
+		}
+		var text strings.Builder
+		if t.Mode == api.TableTraced {
+			text.WriteString("traces " + t.Name)
+		} else {
+			text.WriteString("reconciles " + t.Name + " (" + t.Reason + ")")
+		}
+		for _, a := range t.Advice {
+			if a.Fix == "" {
+				text.WriteString("; " + a.What)
+			} else {
+				text.WriteString("; faster with: " + strings.ReplaceAll(a.Fix, "\n", " "))
+			}
+		}
+		all = append(all, Activity{Text: text.String(), Share: -1})
+	}
+	if len(traced) == 0 || len(tables) == 1 {
+		return all
+	}
+	return append([]Activity{{Text: "traces " + strings.Join(traced, ", "), Share: -1}}, all...)
+}

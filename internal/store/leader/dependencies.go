@@ -1,0 +1,132 @@
+package leader
+
+import (
+	"context"
+	"maps"
+	"slices"
+	"time"
+
+	"github.com/kafkasync/kafkasync"
+	"github.com/kafkasync/kafkasync/internal/api"
+	"github.com/kafkasync/kafkasync/internal/cluster"
+	"github.com/kafkasync/kafkasync/internal/dependency"
+	"github.com/kafkasync/kafkasync/internal/store/record"
+	"github.com/kafkasync/kafkasync/internal/supervisor"
+	"github.com/kafkasync/kafkasync/raftstate"
+	"github.com/kafkasync/kafkasync/source"
+)
+
+// coverTimeout is how long a new fill waits for the pipeline to cover the other tables of its query. A fill that starts without one of
+// them needs a pass afterwards.
+const coverTimeout = 10 * time.Second
+
+// Fills returns the live fills of a pipeline, sorted by store.
+func (s *Leader) Fills(pipeline string) (all []dependency.Fill) {
+	records := s.records.Stores()
+	for _, name := range slices.Sorted(maps.Keys(records)) {
+		known, _ := recordOf(records[name]) // the status shows the error
+		for _, f := range known.Fills() {
+			if f.Definition.Pipeline == pipeline {
+				all = append(all, dependency.Fill{
+					Store: name, Name: f.Name, Group: record.Group(s.cfg.Name, name, f.Name), Table: f.Definition.Table, Started: f.Started(), Trace: f.Trace,
+				})
+			}
+		}
+	}
+	return all
+}
+
+// RequestPass returns once the cluster has stored that a fill needs a pass after a commit.
+func (s *Leader) RequestPass(ctx context.Context, f *dependency.Fill, why string, after source.Commit) error {
+	h, _ := s.of(f.Store, nil)
+	h.changing.Lock()
+	defer h.changing.Unlock()
+	_, err := s.change(ctx, f.Store, func(known *record.Record) {
+		if same := known.Fill(f.Name); same != nil {
+			same.RequestPass(why, after)
+		}
+	})
+	return err
+}
+
+// admit keeps the dependencies in an event out of the record while a node would not follow them. As the leader, such a node would also
+// wait for the rules of the tables that only stores need. Regular passes serve a new fill meanwhile.
+func (s *Leader) admit(ctx context.Context, name string, e *record.Event) {
+	if e == nil || e.Trace == nil {
+		return
+	}
+	known, _ := recordOf(s.records.Stores()[name])
+	f := known.Fill(e.Fill)
+	if f == nil || f.Trace != nil {
+		return
+	}
+	replies := cluster.Poll[cluster.SelfReport](ctx, s.records, cluster.Others(s.records.Status()), cluster.AskSelf, nil)
+	if older := cluster.OlderThan(raftstate.DependenciesSince, "dependencies", replies); older != nil {
+		if e.Trace = nil; !f.Started() {
+			e.Regular = &older.What
+		}
+	}
+}
+
+// follow notes in a record which dependencies the running pipeline follows.
+func (s *Leader) follow(name string, known *record.Record) {
+	for _, f := range known.Fills() {
+		if m := s.pipelines.Find(f.Definition.Pipeline); m != nil && f.Trace != nil {
+			if followed, _ := m.Dependencies.Follows(record.Group(s.cfg.Name, name, f.Name)); record.SameTrace(followed, f.Trace) {
+				f.Follow(dependency.Regular(f.Trace, s.tablesOf(f, m)))
+			}
+		}
+	}
+}
+
+// awaitsDependencies reports whether it is too early for a fill to load documents: a change that the running pipeline reads without the
+// fill's dependencies would never reach them. r is the report of the process in charge.
+func (s *Leader) awaitsDependencies(name string, f *record.Fill, r *record.Report, m *supervisor.Pipeline) bool {
+	if f.Trace == nil {
+		return r.Derives && f.Passes.Regular == ""
+	}
+	followed, since := m.Dependencies.Follows(record.Group(s.cfg.Name, name, f.Name))
+	if !record.SameTrace(followed, f.Trace) || f.Followed == "" {
+		return true
+	}
+	covered := cluster.TableNames(cluster.StateOf(s.records, m.Name).Covered)
+	joins := func(table string) bool { return m.Captures(table) && !slices.Contains(covered, table) }
+	joining := joins(f.Definition.Table) || slices.ContainsFunc(f.Trace.Tables, func(d source.Dependency) bool { return joins(d.Table) })
+	// The record has to say that a table is covered before the fill starts, or Follow would request a pass for it.
+	outdated := f.Passes.Regular != dependency.Regular(f.Trace, s.tablesOf(f, m))
+	return (joining || outdated) && time.Since(since) < coverTimeout
+}
+
+// tablesOf returns how the tables of a fill with dependencies reach its documents.
+func (s *Leader) tablesOf(f *record.Fill, m *supervisor.Pipeline) []dependency.Table {
+	covered, reasons := cluster.TableNames(cluster.StateOf(s.records, m.Name).Covered), m.Source.Uncovered()
+	return dependency.Tables(m.Router, f.Definition.Table, f.Trace, func(table string) string {
+		switch {
+		case slices.Contains(covered, table):
+			return ""
+		case reasons[table] != nil:
+			_, fault := kafkasync.FaultOf(reasons[table])
+			return "it is not captured: " + fault.What
+		}
+		return "it is not captured yet"
+	})
+}
+
+// showTables adds the tables of the newest fill's query to the status of a store.
+func (s *Leader) showTables(one *api.Store, known *record.Record) {
+	f := known.Newest()
+	if f == nil || f.Trace == nil || f.Followed == "" {
+		return
+	}
+	m := s.pipelines.Find(f.Definition.Pipeline)
+	if m == nil {
+		return
+	}
+	for _, t := range s.tablesOf(f, m) {
+		shown := api.StoreTable{Name: t.Name, Mode: api.TableTraced, Reason: t.Reason, Advice: api.List(t.Advice)}
+		if t.Reason != "" {
+			shown.Mode = api.TableReconciled
+		}
+		one.Tables = append(one.Tables, shown)
+	}
+}

@@ -1,0 +1,45 @@
+package record
+
+import (
+	"bytes"
+	"cmp"
+	"encoding/json"
+	"slices"
+
+	"github.com/kafkasync/kafkasync/source"
+)
+
+// Started reports whether processes may have loaded documents for the fill.
+func (f *Fill) Started() bool { return f.Stage != Planned && f.Stage != Created }
+
+// Follow notes that the running pipeline follows f.Trace. regular is the new value of Passes.Regular. Documents that were loaded under
+// other dependencies may have missed changes, so they get a pass.
+func (f *Fill) Follow(regular string) {
+	fingerprint := cmp.Or(f.Trace.Fingerprint, "none")
+	switch {
+	case !f.Started():
+	case f.Followed == "":
+		f.RequestPass("its dependencies are followed from now on", source.Commit{})
+	case f.Followed != fingerprint:
+		f.RequestPass("a view, a function, a type or a column of its query has changed", source.Commit{})
+	case f.Passes.Regular != "" && regular == "":
+		f.RequestPass("all tables of its query are captured from now on", source.Commit{})
+	}
+	f.Followed, f.Passes.Regular = fingerprint, regular
+}
+
+// SameTrace reports whether two traces are equal but for the estimates of rows, which change with the server's statistics.
+func SameTrace(a, b *source.Trace) bool {
+	if a == nil || b == nil {
+		return a == b
+	}
+	stable := func(t source.Trace) []byte {
+		t.Tables = slices.Clone(t.Tables)
+		for i := range t.Tables {
+			t.Tables[i].Scanned = 0
+		}
+		text, _ := json.Marshal(t) // it holds only strings, numbers and lists
+		return text
+	}
+	return bytes.Equal(stable(*a), stable(*b))
+}
