@@ -10,6 +10,8 @@ import (
 	"slices"
 	"strings"
 	"testing"
+
+	"github.com/kafkasync/kafkasync/internal/tier"
 )
 
 // one returns what stands in the only place of a text that the pattern fits.
@@ -50,6 +52,7 @@ func built(t *testing.T, dockerfile string) string {
 
 // A flag that is gone would be noticed only where the image runs.
 func TestTheCommandLinesAreUnderstood(t *testing.T) {
+	tier.Set(t, tier.Delivery)
 	dockerfile := read(t, "Dockerfile")
 	program := built(t, dockerfile)
 	if said, err := exec.CommandContext(t.Context(), program, "--version").Output(); err != nil || one(t, `^kafkasync +(.*)$`, string(said)) != release {

@@ -267,7 +267,7 @@ func TestAStoreEqualsItsTable(t *testing.T) {
 				p.exec(insertion("items", first, min(rows, first+9999)))
 			}
 			topic := devtest.Topic(t)
-			site := newSite(t, raced, fmt.Sprintf("brokers: [%s]\ntopics: {partitions: 2}", devtest.Kafka(t).Brokers()),
+			site := newSite(t, hurried, fmt.Sprintf("brokers: [%s]\ntopics: {partitions: 2}", devtest.Kafka(t).Brokers()),
 				strings.Replace(p.pipeline(fmt.Sprintf("- {match: %s.*, topic: '%s-{table}', delay: 2s}", p.schema, topic)), "backfill: off", "backfill: all", 1))
 			site.guard(t)
 			n := site.start(t)

@@ -19,13 +19,13 @@ func TestAnEmptiedTableEmptiesNoStore(t *testing.T) {
 	t.Parallel()
 	for name, start := range origins() {
 		t.Run(name, func(t *testing.T) {
-			t.Parallel() // each waits for minutes: for the slot to come back, and until the program looks at the table again
+			t.Parallel() // each waits for the slot to come back, and until the program looks at the table again
 			const rows = 1500
 			p, topic := start(t), devtest.Topic(t)
 			for _, table := range []string{"items", "parts"} {
 				p.exec(fmt.Sprintf("CREATE TABLE %s (id BIGINT PRIMARY KEY, name VARCHAR(20)); %s", table, insertion(table, 1, rows)))
 			}
-			site := newSite(t, raced, fmt.Sprintf("brokers: [%s]\ntopics: {partitions: 2}", devtest.Kafka(t).Brokers()),
+			site := newSite(t, hurried, fmt.Sprintf("brokers: [%s]\ntopics: {partitions: 2}", devtest.Kafka(t).Brokers()),
 				strings.Replace(p.pipeline(fmt.Sprintf("- {match: %s.*, topic: '%s-{table}', delay: 0}", p.schema, topic)), "backfill: off", "backfill: all", 1))
 			site.guard(t)
 			n := site.start(t)

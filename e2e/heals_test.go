@@ -19,7 +19,7 @@ func TestAStoreEqualsItsPostgresAfterEachLoss(t *testing.T) {
 	slot := "kafkasync_" + p.name
 	p.exec("CREATE TABLE items (id BIGINT PRIMARY KEY, name VARCHAR(20)); " + insertion("items", 1, 2000))
 	topic := devtest.Topic(t)
-	site := newSite(t, raced, fmt.Sprintf("brokers: [%s]\ntopics: {partitions: 2}", devtest.Kafka(t).Brokers()),
+	site := newSite(t, hurried, fmt.Sprintf("brokers: [%s]\ntopics: {partitions: 2}", devtest.Kafka(t).Brokers()),
 		strings.Replace(p.pipeline(fmt.Sprintf("- {match: public.*, topic: '%s-{table}', delay: 2s}", topic)), "backfill: off", "backfill: all", 1))
 	site.guard(t)
 	n := site.start(t)
@@ -61,7 +61,7 @@ func TestAStoreEqualsItsTableWhateverTheLogOfMySQLLacks(t *testing.T) {
 			const create = "CREATE TABLE items (id BIGINT PRIMARY KEY, name VARCHAR(20))"
 			p.exec(create + "; " + insertion("items", 1, 1000))
 			topic := devtest.Topic(t)
-			site := newSite(t, raced, fmt.Sprintf("brokers: [%s]\ntopics: {partitions: 2}", devtest.Kafka(t).Brokers()),
+			site := newSite(t, hurried, fmt.Sprintf("brokers: [%s]\ntopics: {partitions: 2}", devtest.Kafka(t).Brokers()),
 				strings.Replace(p.pipeline(fmt.Sprintf("- {match: %s.*, topic: '%s-{table}', delay: 0}", p.schema, topic)), "backfill: off", "backfill: all", 1))
 			site.guard(t)
 			n := site.start(t)
@@ -98,7 +98,7 @@ func TestAStoreEqualsItsTableAfterLossesOfEachDatabase(t *testing.T) {
 			unreadable = "BEGIN; ALTER TABLE items REPLICA IDENTITY DEFAULT; DELETE FROM items WHERE id % 10 = 1; ALTER TABLE items REPLICA IDENTITY FULL; COMMIT"
 		}
 		topic := devtest.Topic(t)
-		site := l.site(t, topic, ", key: [name]")
+		site := l.site(t, hurried, topic, ", key: [name]")
 		n := site.start(t)
 		n.reaches(t, "streaming")
 		site.mirrored(t)
@@ -174,7 +174,7 @@ func TestAForgottenStandbyIsNotFollowed(t *testing.T) {
 		forgotten.promote()
 		l.exec(insertion("items", 901, 1000))
 		topic := devtest.Topic(t)
-		site := l.site(t, topic, "")
+		site := l.site(t, hurried, topic, "")
 		n := site.start(t)
 		n.reaches(t, "streaming")
 		items := follow(t, l.origin, "items", topic)

@@ -91,7 +91,7 @@ func TestAStoreEqualsItsTableAfterKafkaHasLostMessages(t *testing.T) {
 
 	execute(t, url, "CREATE TABLE products (id bigint PRIMARY KEY, name text)", "INSERT INTO products SELECT i, 'product ' || i FROM generate_series(1, 300) i")
 	// Without delay messages: these would heal some of it, too.
-	f.site = newSite(t, plain, fmt.Sprintf("brokers: [%s]\ntopics: {partitions: 3}", f.kafka.Brokers()),
+	f.site = newSite(t, hurried, fmt.Sprintf("brokers: [%s]\ntopics: {partitions: 3}", f.kafka.Brokers()),
 		fmt.Sprintf("- name: lost\n  source: {postgres: {url: %q}}\n  tables:\n    - {match: public.products, topic: %s, delay: 0}", url, f.topic))
 	n := f.site.start(t)
 	n.reaches(t, "streaming")

@@ -129,8 +129,8 @@ func mysqlLineage(t *testing.T, flavour string) *lineage {
 }
 
 // site returns the site of a node that closes gaps by itself. The topic of each table is topic, a dash and its name.
-func (l *lineage) site(t *testing.T, topic, more string) *site {
+func (l *lineage) site(t *testing.T, f flavour, topic, more string) *site {
 	rule := fmt.Sprintf("- {match: %s.*, topic: '%s-{table}', delay: 0%s}", l.schema, topic, more)
-	return newSite(t, raced, fmt.Sprintf("brokers: [%s]\ntopics: {partitions: 1}", devtest.Kafka(t).Brokers()),
+	return newSite(t, f, fmt.Sprintf("brokers: [%s]\ntopics: {partitions: 1}", devtest.Kafka(t).Brokers()),
 		strings.Replace(l.pipeline(rule), "backfill: off", "backfill: all", 1))
 }

@@ -30,12 +30,15 @@ func TestMain(m *testing.M) {
 // flavour is a way to build the binary. Memory is measured without -race, which multiplies it.
 type flavour struct {
 	race    bool   // if the tests have it
+	hurried bool   // its policy intervals are short, unless E2E_REAL_INTERVALS is set
 	patches string // applied to the source, with spaces between them
 }
 
 var (
 	plain = flavour{}
 	raced = flavour{race: true}
+	// For tests that would wait a minute each time before the node gives up lost WAL or binlog, sweeps a table, or checks its topics.
+	hurried = flavour{race: true, hurried: true}
 	// These have a bug each.
 	confirming = flavour{patches: "../internal/pipeline/testdata/confirm_before_ack.patch"}
 	skipping   = flavour{patches: "../internal/pipeline/testdata/skip_first_batch.patch"}
@@ -84,6 +87,7 @@ func removeBinaries() error {
 func binary(t testing.TB, f flavour) string {
 	t.Helper()
 	f.race = f.race && raceEnabled
+	f.hurried = f.hurried && os.Getenv("E2E_REAL_INTERVALS") == ""
 	w := &binaries
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -94,7 +98,11 @@ func binary(t testing.TB, f flavour) string {
 	if built {
 		return path
 	}
-	args := []string{"build", "-ldflags=-s -w", "-o", path, fmt.Sprintf("-race=%t", f.race)}
+	ldflags := "-ldflags=-s -w"
+	if f.hurried {
+		ldflags += " -X github.com/kafkasync/kafkasync/internal/node.policyInterval=10s"
+	}
+	args := []string{"build", ldflags, "-o", path, fmt.Sprintf("-race=%t", f.race)}
 	if f.patches != "" {
 		args = append(args, patch.Overlay(t, strings.Fields(f.patches)...))
 	}

@@ -49,7 +49,7 @@ func TestOrdinaryDaysSendNothingAgain(t *testing.T) {
 		l.exec("CREATE TABLE items (id int PRIMARY KEY, name varchar(20)); " + insertion("items", 1, 500))
 		l.exec("CREATE TABLE logs (id int PRIMARY KEY); INSERT INTO logs VALUES (1); CREATE TABLE old (id int PRIMARY KEY); INSERT INTO old VALUES (1)")
 		topic := devtest.Topic(t)
-		s := l.site(t, topic, "")
+		s := l.site(t, raced, topic, "")
 		n := s.start(t)
 		n.reaches(t, "streaming")
 		items := followFrom(t, l.origin, "items", 500, "items", topic)

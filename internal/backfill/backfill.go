@@ -12,6 +12,7 @@
 package backfill
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"log/slog"
@@ -60,7 +61,7 @@ type Router interface {
 	Unpublished(table string) bool
 }
 
-// Config holds the parts and settings of a Runner. All but Rate, Again and Wake must be set.
+// Config holds the parts and settings of a Runner. All but Rate, Again, Wake and Timing must be set.
 type Config struct {
 	Pipeline string // its name, for the commands in texts
 	Source   source.Readable
@@ -75,6 +76,15 @@ type Config struct {
 	// Wake tells that a backfill was stored and can begin at once. May be nil: then it begins a little later.
 	Wake   <-chan struct{}
 	Logger *slog.Logger
+	Timing Timing
+}
+
+// Timing holds the policy intervals of a Runner. Zero means one minute.
+type Timing struct {
+	// QuietFor is how long a table that is being loaded must go without a new row before its sweep.
+	QuietFor time.Duration
+	// RetryRefusedAfter is the pause before a backfill that needs an operator is tried again.
+	RetryRefusedAfter time.Duration
 }
 
 // Runner runs the backfills of one pipeline.
@@ -88,6 +98,7 @@ func New(cfg Config) (*Runner, error) {
 	if cfg.Again == nil {
 		cfg.Again = func(error) bool { return false }
 	}
+	cfg.Timing = Timing{cmp.Or(cfg.Timing.QuietFor, time.Minute), cmp.Or(cfg.Timing.RetryRefusedAfter, time.Minute)}
 	return &Runner{cfg: cfg}, nil
 }
 

@@ -115,12 +115,8 @@ func (c *copier) blank(ctx context.Context, one *Backfill, p *rows) error {
 // still being loaded. The gaps that the backfill closes stay open meanwhile, and it goes on sending the rows that follow its last one. A
 // backfill that a person has ordered never waits, and closes the same gaps.
 
-const (
-	// mostHeld is how long a sweep waits for what may pass by itself.
-	mostHeld = time.Hour
-	// quietFor is how long no row may have been created in a table that was being loaded.
-	quietFor = time.Minute
-)
+// mostHeld is how long a sweep waits for what may pass by itself.
+const mostHeld = time.Hour
 
 // hold reports whether the sweep of a backfill has to wait. Then it stores why, and plans the next look.
 func (w *worker) hold(ctx context.Context, b *active) (bool, error) {
@@ -138,7 +134,7 @@ func (w *worker) hold(ctx context.Context, b *active) (bool, error) {
 	}
 	b.notBefore = time.Now().Add(retryAfter)
 	if why.Class == kafkasync.Wait {
-		b.notBefore = time.Now().Add(refusedAfter)
+		b.notBefore = time.Now().Add(w.Timing.RetryRefusedAfter)
 		b.SetFault(why)
 	}
 	if b.held == "" {
@@ -178,7 +174,7 @@ func (w *worker) grows(b *active) bool {
 	if b.quietSince.IsZero() || created != b.created || w.copier.out.Behind() > maxBehind {
 		b.created, b.quietSince = created, time.Now()
 	}
-	return time.Since(b.quietSince) < quietFor
+	return time.Since(b.quietSince) < w.Timing.QuietFor
 }
 
 // outdated reports whether a backfill whose sweep waits has to send the whole table again: more changes were lost since it began, or the server

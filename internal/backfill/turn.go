@@ -18,8 +18,6 @@ const (
 	turnTime = time.Second
 	// retryAfter is the pause before a table that could not be read is tried again.
 	retryAfter = 10 * time.Second
-	// refusedAfter is that pause if only an operator can help.
-	refusedAfter = time.Minute
 )
 
 // worker gives the backfills of a run their turns, which take a fixed time, so that a small table does not wait for a large one.
@@ -99,7 +97,7 @@ func (w *worker) storeFault(ctx context.Context, b *active, fault *kafkasync.Fau
 	case errors.Is(fault, source.ErrExhausted):
 		w.schedule.rests[b.Table] = w.schedule.rests[b.Table].longer()
 	case fault.Class == kafkasync.Stop: // Kafka may refuse a single row: its page is published again, as far as that row
-		after, b.limit = refusedAfter, minRows
+		after, b.limit = w.Timing.RetryRefusedAfter, minRows
 	}
 	b.notBefore = time.Now().Add(after)
 	if b.Error == fault.Error() || errors.Is(fault, source.ErrLocked) && b.selects() {

@@ -4,7 +4,6 @@ import (
 	"context"
 	"log/slog"
 	"net"
-	"time"
 
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/config"
@@ -16,12 +15,6 @@ import (
 	"github.com/kafkasync/kafkasync/sink/kafka"
 	"github.com/kafkasync/kafkasync/source"
 )
-
-// Timing holds the intervals that are policy, and no bound on which safety depends.
-type Timing struct {
-	RecoverAfter      time.Duration // see supervisor.Recovery
-	ReleaseDelayAfter time.Duration // see delays.New
-}
 
 // Parts are the outside systems of a node, and its timing. Tests replace them.
 type Parts struct {
@@ -53,6 +46,6 @@ func PartsOf(cfg *config.Config) Parts {
 		},
 		Groups: kafka.NewGroups(cfg.Kafka),
 		Raft:   clusterOf(cfg),
-		Timing: Timing{RecoverAfter: time.Minute, ReleaseDelayAfter: time.Minute},
+		Timing: defaultTiming(),
 	}
 }

@@ -41,7 +41,7 @@ func (n *Node) newPipeline(p config.Pipeline) (supervisor.Pipeline, error) {
 	}
 	stored := &raftstore.Store{Pipeline: p.Name, Mode: backfill.Mode(p.Backfill.Mode), Rate: p.Backfill.Rate, Raft: n.raft}
 	wake := make(chan struct{}, 1)
-	beside, err := besideOf(p, router, source, stored, wake, log)
+	beside, err := n.besideOf(p, router, source, stored, wake, log)
 	if err != nil {
 		return supervisor.Pipeline{}, err
 	}
@@ -66,6 +66,7 @@ func (n *Node) newPipeline(p config.Pipeline) (supervisor.Pipeline, error) {
 		OpenSink: func(ctx context.Context) (sink.Sink, error) {
 			return n.parts.OpenSink(ctx, kafka.Options{Logger: log, Appended: n.clock.Appended}, pipe.Status())
 		},
+		CheckTopicsEvery: n.parts.Timing.CheckTopicsEvery,
 	})
 	if err != nil {
 		return supervisor.Pipeline{}, err

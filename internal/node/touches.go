@@ -82,11 +82,11 @@ func withDescriptions(beside func(context.Context, *pipeline.Outlet) error, rout
 }
 
 // besideOf returns the function that runs the backfills of a pipeline, beside the reading of its log.
-func besideOf(p config.Pipeline, router *route.Router, db source.Readable, store backfill.Store, wake <-chan struct{}, log *slog.Logger) (func(context.Context, *pipeline.Outlet) error, error) {
+func (n *Node) besideOf(p config.Pipeline, router *route.Router, db source.Readable, store backfill.Store, wake <-chan struct{}, log *slog.Logger) (func(context.Context, *pipeline.Outlet) error, error) {
 	runner, err := backfill.New(backfill.Config{
 		Pipeline: p.Name, Source: db, Router: router, Store: store, Mode: backfill.Mode(p.Backfill.Mode), Rate: p.Backfill.Rate, Wake: wake, Logger: log,
-		Refresh: router.Refresh,
-		Again:   func(err error) bool { return errors.Is(err, pipeline.ErrReadAgain) },
+		Refresh: router.Refresh, Timing: n.parts.Timing.Backfill,
+		Again: func(err error) bool { return errors.Is(err, pipeline.ErrReadAgain) },
 	})
 	if err != nil {
 		return nil, err

@@ -55,7 +55,7 @@ func (p *Pipeline) carry(ctx context.Context, lease *runLease, from source.Posit
 		return read.stopped
 	})
 	start(func() error { return commit.run(ctx) })
-	start(func() error { return topics.watch(ctx) })
+	start(func() error { return topics.watch(ctx, p.cfg.CheckTopicsEvery) })
 	// Lookups have an outlet of their own, so that they do not wait behind the pages of a backfill.
 	backfills, lookups := p.newOutlet(lease, publish, end), p.newOutlet(lease, publish, end)
 	defer p.close("sink of the outlet", backfills)

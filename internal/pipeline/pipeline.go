@@ -40,7 +40,7 @@ type Router interface {
 	touches
 }
 
-// Config holds the parts of a pipeline. All but Topics, Carried, Beside, LookUp, Dependents and CommitEvery must be set.
+// Config holds the parts of a pipeline. Name, Source, OpenSink, Router and Logger must be set.
 type Config struct {
 	Name     string
 	Source   source.Source
@@ -58,7 +58,10 @@ type Config struct {
 	LookUp      func(ctx context.Context, l route.Lookup) error
 	Dependents  Dependents
 	CommitEvery time.Duration // between two checkpoints; default 200 ms
-	Logger      *slog.Logger
+	// CheckTopicsEvery is the time between two checks whether Kafka has lost messages; default 1 minute. A topic that is written to
+	// shows a loss at once.
+	CheckTopicsEvery time.Duration
+	Logger           *slog.Logger
 }
 
 // Pipeline is one source, its tables and its checkpoint.
@@ -79,6 +82,9 @@ func New(cfg Config) (*Pipeline, error) {
 		return nil, fmt.Errorf("pipeline %s: got %v between checkpoints, want more than 0", cfg.Name, cfg.CommitEvery)
 	case cfg.CommitEvery == 0:
 		cfg.CommitEvery = commitEvery
+	}
+	if cfg.CheckTopicsEvery <= 0 {
+		cfg.CheckTopicsEvery = time.Minute
 	}
 	if cfg.Topics == nil {
 		cfg.Topics = func(context.Context) ([]string, error) { return nil, nil }

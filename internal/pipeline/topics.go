@@ -18,8 +18,6 @@ import (
 )
 
 const (
-	// lookEvery is the time between two looks at the topics. A topic that is written to shows a loss at once.
-	lookEvery = time.Minute
 	lookLimit = 10 * time.Second
 	// firstLimit is short because messages wait for the first look, and a broker may hang.
 	firstLimit = 2 * time.Second
@@ -119,8 +117,8 @@ func (m *topicMemory) presentRoutes() map[string]string {
 }
 
 // watch looks at the topics until ctx ends or one has lost something.
-func (m *topicMemory) watch(ctx context.Context) error {
-	tick := time.NewTicker(lookEvery)
+func (m *topicMemory) watch(ctx context.Context, every time.Duration) error {
+	tick := time.NewTicker(every)
 	defer tick.Stop()
 	for {
 		select {
