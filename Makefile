@@ -52,7 +52,8 @@ test: ## The unit tests and a smoke test of each real server; TIERS=integration,
 
 test-all: ## What a change has to pass, beside make lint: all tiers but soak
 	@# A Kafka for each package: a node polls all consumer groups of its broker, and a full run leaves hundreds.
-	$(MAKE) test TIERS=smoke,integration,outage,delivery SHARED=opensearch,registry
+	@# The limit of a test includes the time in which its parallel subtests queue behind those of all other tests.
+	$(MAKE) test TIERS=smoke,integration,outage,delivery SHARED=opensearch,registry LIMIT=30m
 
 soak: ## The tier soak, and the long variants of other tests: 100 kills, 5 million rows in one transaction, 100 restarts, 20 failovers, Kafka away for long
 	TEST_TIERS=soak go test -race -count=1 -timeout 90m ./...
