@@ -143,7 +143,7 @@ func mayImport() map[string][]string {
 		"internal/store/storetest": {"internal/store"},
 
 		// The table of all targets.
-		"internal/store/targets": {"internal/store", "internal/store/opensearch", "internal/store/redis", "internal/store/redstream", "internal/store/webhook"},
+		"internal/store/targets": {"source", "internal/store", "internal/store/opensearch", "internal/store/redis", "internal/store/redstream", "internal/store/webhook"},
 
 		// Shows a topic in the terminal.
 		"internal/tail": {".", kafka},

@@ -175,6 +175,14 @@ func TestAStoreLooksAfterItself(t *testing.T) {
 	s.equals(shopQuery)
 	s.measures(t, `kafkasync_store_documents{store="search"} 600`, `kafkasync_store_waiting{store="search"} 0`)
 
+	// The settings map a column with fractions as an integer. And an alias that somebody deletes comes back.
+	s.lists(`maps the field "price" as integer`)
+	if problem := contains("check", s.succeeds(t, "check"), "S16", `maps the field "price" as integer`); problem != "" {
+		t.Error(problem)
+	}
+	s.search.must(t, http.MethodDelete, "-*/_alias/"+s.search.alias, "")
+	s.equals(shopQuery)
+
 	// A refused document holds up no other, and is taken once its row is right.
 	execute(t, s.database, "UPDATE products SET price = 1e11 WHERE id = 7", "UPDATE categories SET name = 'cups' WHERE id = 8")
 	s.lists("refuses 1 document", "such as 7", "out of range")

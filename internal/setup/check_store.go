@@ -77,7 +77,9 @@ func checkQuery(ctx context.Context, one *worker.Store) (found []kafkasync.Findi
 	if !slices.ContainsFunc(found, func(f kafkasync.Finding) bool { return f.Severity == kafkasync.SeverityError }) {
 		var f kafkasync.Finding
 		f, trial = checkDocuments(ctx, one)
-		found = append(found, f)
+		if found = append(found, f); f.Severity != kafkasync.SeverityError {
+			found = slices.Concat(found, checkSession(ctx, one), checkMapping(ctx, one))
+		}
 	}
 	return found, trial
 }

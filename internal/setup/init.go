@@ -88,6 +88,9 @@ func (i *Init) Run(ctx context.Context) (*Result, error) {
 	if at := slices.IndexFunc(findings, func(f Finding) bool { return f.ID == "K01" && f.Severity == kafkasync.SeverityError }); at >= 0 {
 		return nil, notWritten(findings[at].Finding)
 	}
+	if err := d.writeSettings(ctx, cfg, i.File); err != nil {
+		return nil, err
+	}
 	text, err := d.text()
 	if err != nil {
 		return nil, err
@@ -195,6 +198,9 @@ func (d *draft) report(file string, findings []Finding) *Result {
 	fmt.Fprintf(&text, "wrote %s: the pipeline %s %s\n", file, d.Pipeline, publishes)
 	if d.store != nil {
 		fmt.Fprintf(&text, "the store %s follows %s\n", d.store.Name, say(append([]string{d.store.Table}, d.dependencies...)))
+	}
+	if d.store != nil && d.store.Settings != "" {
+		fmt.Fprintf(&text, "wrote %s: the mapping of its index, to edit\n", d.store.Settings)
 	}
 	if len(d.left) > 0 {
 		fmt.Fprintf(&text, "left out, for reasons that are in the file: %s\n", say(d.left))

@@ -25,6 +25,7 @@ type draftStore struct {
 	Pipeline    string // "" if the file has only one
 	Query       string
 	Target, URL string // the name of the target, and its address
+	Settings    string // the path of the settings file that init has written; "": none
 
 	queryFile string
 }
@@ -73,6 +74,9 @@ func (s *draftStore) setTable(schema string, tables []string) error {
 	}
 	_, name := source.SplitName(s.Table)
 	s.Name = pipelineName(name)
+	if kind, _ := targets.Find(s.Target); kind.Rename != nil {
+		s.Name = kind.Rename(s.Name)
+	}
 	return nil
 }
 

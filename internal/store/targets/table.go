@@ -41,11 +41,13 @@ func searchEngine(name string) Kind {
 		},
 		Namespace: []string{"index"},
 		Template: `index: {{yaml .Name}}
-# settings: {{.Name}}.json   # a file with its settings and mappings; without it, the engine guesses the types`,
+{{if .Settings}}settings: {{yaml .Settings}}{{else}}# settings: {{.Name}}.json{{end}}   # mappings and analyzers; a change starts a reindex`,
+		Settings:    opensearch.StarterSettings,
+		Rename:      opensearch.UsableName,
 		Destination: "as the index {{.Name}}",
 		Open: func(c Config, storeName string) (Opened, error) {
 			index, err := opensearch.New(opensearch.Config{
-				URL: c.Text("url"), Index: c.Text("index"), Settings: c.Text("settings"),
+				URL: c.Text("url"), Index: c.Text("index"), Settings: c.Text("settings"), Columns: c.Columns,
 				Username: c.Text("username"), Password: c.Text("password"), APIKey: c.Text("api_key"), CA: c.Text("ca"),
 			}, storeName)
 			if err != nil {

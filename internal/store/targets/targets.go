@@ -3,12 +3,14 @@
 package targets
 
 import (
+	"context"
 	"fmt"
 	"io"
 	"slices"
 	"strconv"
 
 	"github.com/kafkasync/kafkasync/internal/store"
+	"github.com/kafkasync/kafkasync/source"
 )
 
 // Kind is one row of the table.
@@ -24,6 +26,10 @@ type Kind struct {
 	Template string
 	// Destination completes "The documents appear ...", as a template like Template.
 	Destination string
+	// Settings returns the text of the settings file that init writes. It is nil if the target has no such file.
+	Settings func(columns []source.ResultColumn) string
+	// Rename returns a name that the target accepts for a store that init names after its table. It is nil if any name will do.
+	Rename func(name string) string
 	// Open builds the target. It may read files, and connects to nothing.
 	Open func(cfg Config, storeName string) (Opened, error)
 }
@@ -92,6 +98,9 @@ func (k Kind) KeyNames() (names []string) {
 type Config struct {
 	Kind   string // Kind.Name
 	values map[string][]string
+
+	// Columns returns the columns of the store's query. The worker sets it for Kind.Open.
+	Columns func(ctx context.Context) ([]source.ResultColumn, error) `json:"-"`
 }
 
 // Set stores the value of a key.

@@ -1,6 +1,7 @@
 package worker
 
 import (
+	"context"
 	"crypto/sha256"
 	"encoding/hex"
 	"errors"
@@ -12,6 +13,7 @@ import (
 	"github.com/kafkasync/kafkasync/internal/route"
 	"github.com/kafkasync/kafkasync/internal/store/record"
 	"github.com/kafkasync/kafkasync/internal/store/targets"
+	"github.com/kafkasync/kafkasync/source"
 )
 
 // define opens the target, and makes the definition of the store. Address and login are no part of it: they change no document.
@@ -27,7 +29,9 @@ func (o *Store) define() (err error) {
 			Fix:  "publish the table in a second pipeline, to another topic and without format, and name that pipeline in the store",
 		}
 	}
-	opened, err := kind.Open(o.Store.Target, o.Name)
+	target := o.Store.Target
+	target.Columns = o.Columns
+	opened, err := kind.Open(target, o.Name)
 	if err != nil {
 		return err
 	}
@@ -40,6 +44,11 @@ func (o *Store) define() (err error) {
 	d.Hash = hex.EncodeToString(hash[:8])
 	o.Definition = d
 	return nil
+}
+
+// Columns returns the columns of the store's query.
+func (o *Store) Columns(ctx context.Context) ([]source.ResultColumn, error) {
+	return o.Loader.Columns(ctx, source.Query{Table: o.Table, SQL: o.Query})
 }
 
 // topicOf returns the topic of a table.

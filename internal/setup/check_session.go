@@ -1,0 +1,56 @@
+package setup
+
+import (
+	"context"
+	"fmt"
+	"strings"
+
+	"github.com/kafkasync/kafkasync"
+	"github.com/kafkasync/kafkasync/internal/human"
+	"github.com/kafkasync/kafkasync/internal/store/worker"
+	"github.com/kafkasync/kafkasync/source"
+)
+
+// checkSession reports the session settings under which the query of a store returns other documents than in the database's own client.
+func checkSession(ctx context.Context, one *worker.Store) []kafkasync.Finding {
+	if one.Query == "" { // the row itself has a documented format
+		return nil
+	}
+	keys, _, err := one.Documents.Keys(ctx, "", sampleRows)
+	var differences []source.SessionDifference
+	if err == nil {
+		differences, err = one.Loader.SessionDifferences(ctx, source.Query{Table: one.Table, SQL: one.Query}, keys)
+	}
+	if err != nil {
+		f := kafkasync.FindingOf("S15", err)
+		f.Severity, f.Why = kafkasync.SeverityWarning, "the query runs in UTC, and may return other values than in a client"
+		return []kafkasync.Finding{f}
+	}
+	var found []kafkasync.Finding
+	var harmless []string
+	for _, d := range differences {
+		if d.Effect == "" {
+			harmless = append(harmless, d.Setting)
+			continue
+		}
+		found = append(found, kafkasync.Finding{
+			ID: "S15", Severity: kafkasync.SeverityWarning, Fix: d.Fix,
+			What: fmt.Sprintf("its query depends on %s, which is %q for kafkasync and %q for a client: %s", d.Setting, d.Value, d.Default, d.Effect),
+			Why:  "documents can differ from what the query returns in a client; kafkasync runs it in UTC, with fixed formats",
+		})
+	}
+	if len(harmless) > 0 {
+		found = append(found, passed("S15", fmt.Sprintf("its query runs in UTC, and with another %s than a client; no effect was found in the first %s",
+			strings.Join(harmless, ", "), human.Count(len(keys), "row"))))
+	}
+	return found
+}
+
+// checkMapping reports the served fields whose type does not hold the values of their column.
+func checkMapping(ctx context.Context, one *worker.Store) []kafkasync.Finding {
+	if one.Target.Mapper == nil {
+		return nil
+	}
+	found, _ := one.Target.Mapper.CheckMapping(ctx) // S02 and S03 report a query or a target that fails
+	return found
+}
