@@ -20,6 +20,8 @@ type Store struct {
 	Query    string // "": the row itself
 	QueryAt  Place  // of the query's first character
 	Target   targets.Config
+	// PassShare is the share of one connection's time that reconciliation takes, up to 1; 0: the default.
+	PassShare float64
 }
 
 // Place is a place in the file.
@@ -47,7 +49,7 @@ func (r *reader) stores(o *object, c *Config) {
 	entries, _ := r.list(f, fix)
 	names := map[string]bool{}
 	for _, entry := range entries {
-		s := r.object(entry, append([]string{"name", "pipeline", "table", "query"}, targets.Names()...)...)
+		s := r.object(entry, append([]string{"name", "pipeline", "table", "query", "reconcile_share"}, targets.Names()...)...)
 		var one Store
 		s.need("name", "name the store, such as name: search")
 		if t, ok := s.text("name"); ok {
@@ -71,12 +73,27 @@ func (r *reader) stores(o *object, c *Config) {
 		if t, ok := s.text("query"); ok {
 			one.Query, one.QueryAt = t.value, r.placeOf(t)
 		}
+		one.PassShare = r.passShare(s)
 		r.target(s, &one, c.Embedded)
 		if at := slices.IndexFunc(c.Stores, func(other Store) bool { return other.Target.Overlaps(one.Target) }); at >= 0 {
 			r.report(s.at, fmt.Sprintf("the stores %s and %s write to the same place", c.Stores[at].Name, one.Name), "give each an index, a prefix or a stream of its own")
 		}
 		c.Stores = append(c.Stores, one)
 	}
+}
+
+// passShare reads reconcile_share, a percentage.
+func (r *reader) passShare(s *object) float64 {
+	t, ok := s.text("reconcile_share")
+	if !ok {
+		return 0
+	}
+	number, isPercent := strings.CutSuffix(t.value, "%")
+	if percent, err := strconv.ParseFloat(number, 64); isPercent && err == nil && percent >= 0.1 && percent <= 100 {
+		return percent / 100
+	}
+	r.report(t.at, fmt.Sprintf("reconcile_share is %s", t.quoted), "write a percentage from 0.1% to 100%, such as 5%")
+	return 0
 }
 
 // storePipeline returns the pipeline whose table a store follows.

@@ -21,6 +21,8 @@ func TestAMistakeInAStoreKeepsNoNodeFromStarting(t *testing.T) {
 	for text, want := range map[string]string{
 		"  - {table: public.products, opensearch: {url: http://s:9200, index: products}}":                              "stores[0]",
 		"  - {name: s, table: products, opensearch: {url: http://s:9200, index: products}}":                            "such as public.products",
+		"  - {name: s, table: a.b, reconcile_share: 0.05, http: {url: http://s}}":                                      "from 0.1% to 100%",
+		"  - {name: s, table: a.b, reconcile_share: NaN%, http: {url: http://s}}":                                      "from 0.1% to 100%",
 		"  - {name: s, table: public.products}":                                                                        "names no target",
 		"  - {name: s, table: public.products, pipeline: shpo, opensearch: {url: http://s:9200, index: p}}":            "there is no pipeline",
 		"  - {name: s, table: public.products, opensearch: {url: s:9200, index: p}}":                                   "neither http:// nor https://",
@@ -50,6 +52,13 @@ func TestAMistakeInAStoreKeepsNoNodeFromStarting(t *testing.T) {
 	cfg, err := config.Parse("f.yaml", []byte(oneTable+"  - {name: s, table: public.products, elasticsearch: {url: http://s:9200, index: products}}"), nil)
 	if err != nil || cfg.StoresProblem != nil || len(cfg.Stores) != 1 || cfg.Stores[0].Pipeline != "shop" || cfg.Stores[0].Target.Text("index") != "products" {
 		t.Errorf("got %+v, %v, want the store of the only pipeline", cfg, err)
+	}
+}
+
+func TestTheShareOfReconciliationIsAPercentage(t *testing.T) {
+	cfg, err := config.Parse("f.yaml", []byte(oneTable+"  - {name: s, table: a.b, reconcile_share: 25%, http: {url: http://s}}"), nil)
+	if err != nil || len(cfg.Stores) != 1 || cfg.Stores[0].PassShare != 0.25 {
+		t.Errorf("got %+v, %v, want the share 0.25", cfg, err)
 	}
 }
 

@@ -105,6 +105,7 @@ func TestInitAndCheckLeadToAStoreOverThreeTables(t *testing.T) {
 		{"table: public.products", "table: public.listed", 1, []string{"S02", "public.listed is a view"}},
 		{"p.name", "random() AS luck", 0, []string{"another document each time for the row 1", "S10"}},
 		{"FROM products p", "FROM products p JOIN variants v ON v.product_id = p.id", 1, []string{"S04", "the row 1 of public.products", "several rows"}},
+		{"FROM products p", "FROM products p JOIN (SELECT 1) one ON p.id < 0", 0, []string{"S04", "0 documents", "check the WHERE"}},
 		{"    table: public", "    tabel: public", 1, []string{"S01", "tabel"}},
 		{"  token:", "  # token:", 1, []string{"S01", "http.token"}},
 	} {

@@ -143,6 +143,9 @@ func checkDocuments(ctx context.Context, one *worker.Store) (kafkasync.Finding, 
 	}
 	switch {
 	case f.What != "":
+	case len(keys) > 0 && documents == 0:
+		f.Severity, f.What = kafkasync.SeverityWarning, "its query makes 0 documents of the first "+human.Count(len(keys), "row")
+		f.Why, f.Fix = "a row without a document is deleted from the store", "check the WHERE and the joins of the query"
 	case len(keys) == 0:
 		f = passed("S04", one.Table+" has no row yet to try its query with")
 	default:
