@@ -33,17 +33,18 @@ func newStore() *cobra.Command {
 			return storePath(args[0], cmd.Name()), api.SteerStore{DryRun: dry}
 		})
 	}
-	return family("store", "Look after the stores: list, verify, rebuild, retry, adopt, drop", "",
+	return family("store", "Look after the stores: list, wait, verify, rebuild, retry, adopt, drop", "",
 		`  kafkasync store list
   kafkasync store verify search`,
-		newStoreList(), newStoreVerify(),
+		newStoreList(), newStoreWait(), newStoreVerify(),
 		plain(order("rebuild", "Fill a store anew", `Fills a new index beside the one that is searched, and moves the alias once it is
 complete. In Redis and behind HTTP, all documents are written again. A changed query,
 and a target that has lost its documents, need no order.`)),
 		plain(order("retry", "Load the refused documents of a store again", `A refused document is loaded again with each change of its row, and every ten minutes.
 This does it now. If there are more than the store lists, all rows are sent to it.`)),
 		grave(order("adopt", "Let the new index of a store replace what is searched now", `A store does not replace an index or an alias that kafkasync has not made, nor its own
-index by one with less than half of the documents. This allows it, for one new index.`)),
+index by one with less than half of the documents. This allows it, for one new index.
+In Redis and behind HTTP, it lets a changed query delete more than half of the documents.`)),
 		grave(order("drop", "Forget a store that is not in the file any more", "Its consumer groups are deleted. Its documents stay where they are.")))
 }
 
@@ -143,7 +144,7 @@ func newStoreVerify() *cobra.Command {
 		Short: "Compare a store with its query",
 		Long: `Loads every document from the database and compares it with the store, while both go on
 changing. It says how many are missing, different or too many, and exits with 1 if some
-of them are wrong in the end. It takes no lock, and reads 20,000 rows a second at most.
+of them are wrong in the end. It takes no lock, and uses one connection at a time.
 
 The comparison goes on if this command is interrupted; 'kafkasync store list' shows the
 result. Each store is also compared and repaired once a week, slowly.`,

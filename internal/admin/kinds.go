@@ -33,6 +33,7 @@ func orderKinds() []orderKind {
 		kindOf("gap/close", (*Operator).closeGap, nil),
 		kindOf("acknowledge", (*Operator).acknowledge, nil),
 		kindOf("store/steer", (*Operator).steerStore, nil),
+		kindOf("store/wait", (*Operator).waitStore, nil),
 		kindOf("store/report", (*Operator).reportStore, nil),
 		kindOf("", (*Operator).changeMembers, nil), // raftstate forwards these two
 		kindOf("", (*Operator).transfer, nil),
@@ -91,4 +92,8 @@ func (op *Operator) steerStore(ctx context.Context, o api.SteerStore) (api.Resul
 
 func (op *Operator) reportStore(ctx context.Context, o api.ReportStore) (api.Result, error) {
 	return op.Stores.Report(ctx, o)
+}
+
+func (op *Operator) waitStore(ctx context.Context, o api.WaitStore) (api.Result, error) {
+	return op.Stores.Wait(ctx, o)
 }

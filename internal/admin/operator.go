@@ -30,6 +30,7 @@ type Operator struct {
 // Stores executes the commands about stores. It is implemented by *leader.Leader.
 type Stores interface {
 	Steer(ctx context.Context, o api.SteerStore) (api.Result, error)
+	Wait(ctx context.Context, o api.WaitStore) (api.Result, error)
 	Report(ctx context.Context, o api.ReportStore) (api.Result, error)
 }
 
@@ -87,7 +88,8 @@ func (op *Operator) carryOut(ctx context.Context, o api.Order) (api.Result, erro
 	if err == nil {
 		result, err = kind.carryOut(op, ctx, o)
 	}
-	if _, report := o.(api.ReportStore); report { // each process sends one a second, and logs its errors itself
+	switch o.(type) {
+	case api.ReportStore, api.WaitStore: // they come all the time, and their senders see the errors
 		return result, err
 	}
 	switch {

@@ -109,3 +109,6 @@ func (o SteerStore) Command() string {
 
 // Command returns the command that sends reports.
 func (ReportStore) Command() string { return CommandLine{"stores"}.String() }
+
+// Command implements Order.
+func (o WaitStore) Command() string { return CommandLine{"store", "wait", o.Store}.String() }

@@ -80,6 +80,8 @@ type Result struct {
 	Backfills []Backfill `json:"backfills,omitempty"`
 	// Verification is the ID of the verification of a store that the order has begun.
 	Verification int `json:"verification,omitempty"`
+	// Except lists what a WaitStore has not waited for.
+	Except []string `json:"except,omitempty"`
 	// Answer is the record.Answer to a ReportStore.
 	Answer json.RawMessage `json:"answer,omitempty"`
 }
@@ -90,6 +92,7 @@ const (
 	NotFound    = 404
 	Conflict    = 409
 	Unavailable = 503
+	TimedOut    = 504
 )
 
 // Refusal is why an order was not carried out. Nothing was changed.

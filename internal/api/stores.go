@@ -1,8 +1,11 @@
 package api
 
 import (
+	"cmp"
 	"encoding/json"
+	"fmt"
 	"strings"
+	"time"
 
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/internal/human"
@@ -77,6 +80,24 @@ type SteerStore struct {
 	Do     string `json:"do"`     // rebuild, verify, retry, adopt or drop
 	Repair bool   `json:"repair"` // verify puts the differences right
 	DryRun bool   `json:"dry_run"`
+}
+
+// WaitStore waits until everything that was committed before it can be searched in a store.
+type WaitStore struct {
+	Store          string  `json:"store"`
+	TimeoutSeconds float64 `json:"timeout_seconds"` // 0: MaxWait
+}
+
+// MaxWait is the longest timeout of a WaitStore. It is below the timeout of a command between nodes.
+const MaxWait = 20 * time.Second
+
+// Timeout returns the timeout, or refuses it.
+func (o WaitStore) Timeout() (time.Duration, error) {
+	if o.TimeoutSeconds < 0 || o.TimeoutSeconds > MaxWait.Seconds() {
+		what := fmt.Sprintf("timeout_seconds is %g, want at most %g", o.TimeoutSeconds, MaxWait.Seconds())
+		return 0, Refuse(Invalid, what, "", "to wait longer, repeat the request")
+	}
+	return cmp.Or(time.Duration(o.TimeoutSeconds*float64(time.Second)), MaxWait), nil
 }
 
 // ReportStore is the report of a process that keeps a store. It is carried like an order, but is no part of the public contract.

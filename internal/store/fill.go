@@ -93,6 +93,7 @@ func (f *fill) run(ctx context.Context) {
 	start("verify", stepEvery, false, f.verify)
 	start("take over", time.Second, false, f.takeOverQuery)
 	start("derive", stepEvery, false, f.derive)
+	start("refresh", stepEvery, false, f.refreshForWaits)
 	start("reconcile", stepEvery, false, f.reconcile)
 }
 

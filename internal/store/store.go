@@ -13,6 +13,7 @@
 //	scan.go      compares the whole target with the query
 //	verify.go    counts the differences that a scan finds
 //	pass.go      reconciliation: writes the differences that a scan finds
+//	refresh.go   refreshes the index for 'store wait'
 //	queue.go     passes the messages on, for a target whose consumers load the rows
 package store
 
@@ -72,6 +73,7 @@ type Store struct {
 	reporting sync.Mutex                    // held for a report, so that no answer replaces a newer one
 	answer    atomic.Pointer[record.Answer] // the last one; it is not changed
 	written   atomic.Uint64                 // see record.Report.Written
+	refreshed atomic.Int64                  // see record.Report.Refreshed
 
 	mu       sync.Mutex
 	fills    map[string]*fill  // by name; those that run
@@ -195,6 +197,7 @@ func (s *Store) describe(r *record.Report) {
 	may, held := s.mayReplace()
 	r.Ready, r.Shrinks, r.PassShare = r.Ready && may, held, s.cfg.PassShare
 	r.Derives = s.cfg.Trace != nil
+	r.Refreshed = s.refreshed.Load()
 	var trouble error
 	for _, name := range slices.Sorted(maps.Keys(s.fills)) {
 		progress, err := s.fills[name].progress()

@@ -58,6 +58,7 @@ type storeHeard struct {
 	reports map[string]heardReport // the last one of each process
 	trouble error                  // why the leader's own step has failed
 	written uint64                 // documents, by all processes since this node leads
+	waits   waits
 
 	changing sync.Mutex     // held while the record is changed; it guards refusals
 	refusals map[string]int // by former fill, how often Kafka has not deleted its consumer group
@@ -89,7 +90,7 @@ func (s *Leader) of(name string, latest *record.Report) (*storeHeard, []record.R
 	defer s.mu.Unlock()
 	h := s.heard[name]
 	if h == nil {
-		h = &storeHeard{reports: map[string]heardReport{}, refusals: map[string]int{}}
+		h = &storeHeard{reports: map[string]heardReport{}, refusals: map[string]int{}, waits: waits{turn: make(chan struct{}, 1)}}
 		s.heard[name] = h
 	}
 	if latest != nil {
@@ -205,6 +206,7 @@ func (s *Leader) answer(ctx context.Context, name string, r *record.Report, m *s
 		trouble = cmp.Or(trouble, s.resend(ctx, name, &answer.Record, r, m))
 		s.mu.Lock()
 		h.trouble = trouble
+		answer.Hurry, answer.Refresh = time.Now().Before(h.waits.hurry), h.waits.refresh
 		s.mu.Unlock()
 	}
 	describe(ctx, m, &answer, r.Number)

@@ -39,6 +39,8 @@ type Report struct {
 
 	// Event is stored before the leader answers; nil if nothing has happened.
 	Event *Event `json:"event,omitempty"`
+	// Refreshed is the last Answer.Refresh that this process has carried out.
+	Refreshed int64 `json:"refreshed,omitempty"`
 	// Number asks for Answer.Seq.
 	Number bool `json:"number,omitempty"`
 }
@@ -94,6 +96,10 @@ type Answer struct {
 	Unpublished time.Duration `json:"unpublished"`
 	// Lookups are the IDs of the backfills that still have to publish touched rows.
 	Lookups []uint64 `json:"lookups,omitempty"`
+	// Hurry is set while callers wait for the store. The process in charge then reports often, and refreshes the served index for each
+	// new value of Refresh.
+	Hurry   bool  `json:"hurry,omitempty"`
+	Refresh int64 `json:"refresh,omitempty"`
 	// Seq is higher than that of every message so far, and lower than that of every later change; 0 while the pipeline does not read.
 	Seq int64 `json:"seq,omitempty"`
 }

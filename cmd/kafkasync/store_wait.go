@@ -1,0 +1,53 @@
+package main
+
+import (
+	"fmt"
+	"io"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/kafkasync/kafkasync/internal/api"
+)
+
+func newStoreWait() *cobra.Command {
+	var r remote
+	var timeout time.Duration
+	cmd := &cobra.Command{
+		Use:   "wait STORE",
+		Short: "Wait until everything committed so far can be searched",
+		Long: `Returns once the store has every change that was committed before the call, and its index
+is refreshed. Call it in a test between the write and the search. It also waits for a first
+fill, and exits with 1 after the timeout, or at once if the store needs an operator.`,
+		Example: "  kafkasync store wait search\n  kafkasync store wait search --timeout 5m",
+		Args:    needArgs("STORE"),
+		RunE: func(cmd *cobra.Command, args []string) error {
+			if timeout <= 0 {
+				return fmt.Errorf("--timeout is %s, want a positive duration such as 30s", timeout)
+			}
+			node, err := r.node(cmd, "http.token")
+			if err != nil {
+				return err
+			}
+			// One request waits for api.MaxWait at most.
+			for left := timeout; ; left -= api.MaxWait {
+				began := time.Now()
+				result, err := node.Order(cmd.Context(), storePath(args[0], "wait"), api.WaitStore{TimeoutSeconds: min(left, api.MaxWait).Seconds()})
+				switch {
+				case err != nil && left > api.MaxWait && time.Since(began) >= api.MaxWait:
+					continue
+				case err != nil:
+					return err
+				case r.asJSON:
+					return writeJSON(cmd.OutOrStdout(), result)
+				}
+				_, err = io.WriteString(cmd.OutOrStdout(), result.Text+"\n")
+				return err
+			}
+		},
+	}
+	r.addFlags(cmd)
+	cmd.ValidArgsFunction = r.stores
+	cmd.Flags().DurationVar(&timeout, "timeout", time.Minute, "give up after this `DURATION`")
+	return cmd
+}

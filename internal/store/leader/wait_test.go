@@ -1,0 +1,46 @@
+package leader
+
+import (
+	"errors"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/kafkasync/kafkasync/internal/api"
+	"github.com/kafkasync/kafkasync/internal/store/record"
+)
+
+func TestAWaitSaysWhyItFails(t *testing.T) {
+	w := newStoreWorld(t)
+	for want, o := range map[int]api.WaitStore{
+		api.NotFound: {Store: "serach"},
+		api.Invalid:  {Store: "search", TimeoutSeconds: 21},
+		api.TimedOut: {Store: "search", TimeoutSeconds: 0.02},
+	} {
+		var refusal *api.Refusal
+		if _, err := w.Wait(t.Context(), o); !errors.As(err, &refusal) || refusal.Code != want {
+			t.Errorf("%+v: got %v, want the status %d", o, err, want)
+		} else if want == api.TimedOut && !strings.Contains(err.Error(), "a complete fill of its query: no process keeps it") {
+			t.Errorf("got %v, want the step and the store's error", err)
+		}
+	}
+}
+
+func TestAWaitSharesALaterOneAndNamesWhatItDoesNotCover(t *testing.T) {
+	w := newStoreWorld(t)
+	w.newest("1", "query")
+	w.edit(func(r *record.Record) {
+		r.Served, r.Next = r.Next, nil
+		r.Served.Refused, r.Served.Passes.Regular = []record.Refusal{{ID: "7"}}, "now()"
+	})
+	h, _ := w.of("search", nil)
+	h.waits.covered = time.Now()
+	if _, err := w.Wait(t.Context(), api.WaitStore{Store: "search", TimeoutSeconds: 0.02}); err == nil {
+		t.Error("got no error, want that an earlier wait covers no later call")
+	}
+	h.waits.covered = time.Now().Add(time.Hour)
+	got, err := w.Wait(t.Context(), api.WaitStore{Store: "search"})
+	if err != nil || len(got.Except) != 2 || !strings.Contains(got.Text, `"7"`) || !strings.Contains(got.Text, "now()") {
+		t.Errorf("got %+v, %v, want the refused document and the untraced changes named", got, err)
+	}
+}

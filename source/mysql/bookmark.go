@@ -1,0 +1,24 @@
+package mysql
+
+import (
+	"context"
+
+	"github.com/kafkasync/kafkasync/source"
+)
+
+// Bookmark implements source.Bookmarker.
+func (s *Source) Bookmark(ctx context.Context, checkpoint source.Position) (func(source.Position) bool, error) {
+	c, err := s.connectToLoad(ctx, checkpoint) // it passes over an old primary, whose binlog ends too early
+	if err != nil {
+		return nil, s.explain(err)
+	}
+	defer c.session.close()
+	end, err := c.session.end(ctx, s.mariaDB())
+	if err != nil {
+		return nil, s.explain(err)
+	}
+	return func(p source.Position) bool {
+		at, err := parsePosition(p)
+		return err == nil && at.reached(end)
+	}, nil
+}

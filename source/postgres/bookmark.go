@@ -1,0 +1,28 @@
+package postgres
+
+import (
+	"context"
+
+	"github.com/kafkasync/kafkasync/source"
+)
+
+// Bookmark implements source.Bookmarker. It writes a heartbeat, because the WAL may end with records that never move a stream's position.
+func (s *Source) Bookmark(ctx context.Context, checkpoint source.Position) (func(source.Position) bool, error) {
+	server, err := resumeAt(checkpoint)
+	if err != nil {
+		return nil, s.explain(err)
+	}
+	conn, err := connect(ctx, onSameServer(s.conn, server))
+	if err != nil {
+		return nil, s.explain(err)
+	}
+	defer hangUp(ctx, conn)
+	mark, err := emit(ctx, conn, "")
+	if err != nil {
+		return nil, s.explain(err)
+	}
+	return func(p source.Position) bool {
+		at, err := parsePosition(p)
+		return err == nil && at.system == server.system && at.lsn > mark
+	}, nil
+}
