@@ -15,6 +15,7 @@ import (
 	"github.com/kafkasync/kafkasync/internal/api"
 	"github.com/kafkasync/kafkasync/internal/devstack"
 	"github.com/kafkasync/kafkasync/internal/devstack/devtest"
+	"github.com/kafkasync/kafkasync/internal/wait"
 )
 
 // storeSite is one node whose stores a test writes.
@@ -170,5 +171,38 @@ func TestASearchAfterStoreWaitNeverMisses(t *testing.T) {
 			}
 			t.Logf("%s a round", time.Since(began)/time.Duration(rounds))
 		})
+	}
+}
+
+func TestAnEditOvertakesABulkUpdate(t *testing.T) {
+	t.Parallel()
+	const rows = 60_000
+	db := postgresOrigin(t)
+	db.exec("CREATE TABLE products (id BIGINT PRIMARY KEY, name TEXT)")
+	app := &receiver{docs: map[string]map[string]any{}, versions: map[string]int64{}}
+	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if r.ContentLength > 10_000 { // so the bulk takes at least a minute
+			wait.For(t.Context(), 2*time.Second)
+		}
+		app.ServeHTTP(w, r)
+	}))
+	t.Cleanup(server.Close)
+	s := newStoreSite(t, db, productsRule)
+	s.run("SELECT id, name FROM products", map[string]string{"app": fmt.Sprintf("http: {url: %q}", server.URL)})
+	s.follows(t)
+	db.exec(fmt.Sprintf("INSERT INTO products SELECT n, 'bulk' FROM generate_series(1, %d) n", rows))
+	received := 0
+	eventually(t, 3*time.Minute, func() string {
+		db.exec("INSERT INTO products VALUES (0, 'edit') ON CONFLICT (id) DO UPDATE SET name = 'edit'") // the reader may start after the first
+		moment(t, 200*time.Millisecond)
+		app.mu.Lock()
+		defer app.mu.Unlock()
+		if received = len(app.docs); app.docs["0"] == nil {
+			return "the edit has not arrived"
+		}
+		return ""
+	})
+	if received > rows*3/4 {
+		t.Errorf("got the edit after %d documents, want it long before the end of the bulk of %d", received, rows)
 	}
 }

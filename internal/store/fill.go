@@ -36,6 +36,7 @@ type fill struct {
 	inHand sync.Map
 	// truncating is held for a truncate. Each partition brings it, and only the first finds much to do.
 	truncating sync.Mutex
+	edits      edits
 	// verifier is the verification that was begun last. Only its task uses it.
 	verifier *verifier
 	derived  time.Time // when its dependencies were last derived; only that task uses it
@@ -84,6 +85,7 @@ func (f *fill) run(ctx context.Context) {
 	}
 	start("create", stepEvery, false, f.create)
 	start("follow", stepEvery, true, f.follow)
+	start("collect", stepEvery, true, f.collect)
 	start("finish", stepEvery, false, f.finish)
 	start("look", lookEvery, true, f.look)
 	start("watch", lookEvery, false, f.watch)

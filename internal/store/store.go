@@ -7,6 +7,7 @@
 //	store.go     reports, and starts and ends fills
 //	fill.go      the life of a fill: it is created, followed, swept and served
 //	write.go     from messages to written documents
+//	overtake.go  lets single edits overtake a backlog
 //	delay.go     skips the delay messages that would change nothing
 //	examine.go   decides whether the query may run
 //	change.go    guards and bridges a change of the query
@@ -33,6 +34,7 @@ import (
 	"github.com/kafkasync/kafkasync/consumer"
 	"github.com/kafkasync/kafkasync/internal/route"
 	"github.com/kafkasync/kafkasync/internal/store/record"
+	"github.com/kafkasync/kafkasync/internal/tail"
 	"github.com/kafkasync/kafkasync/internal/wait"
 	"github.com/kafkasync/kafkasync/source"
 )
@@ -66,9 +68,11 @@ type Config struct {
 type Store struct {
 	cfg Config
 	// writers holds a token for each batch that is being loaded or written.
-	writers chan struct{}
-	pacer   *pacer                                       // of the passes
-	barrier func(context.Context, consumer.Config) error // consumer.Barrier, except in tests
+	writers    chan struct{}
+	editWriter chan struct{}                                                                     // one more token, for the edits that overtake a backlog
+	pacer      *pacer                                                                            // of the passes
+	barrier    func(context.Context, consumer.Config) error                                      // consumer.Barrier, except in tests
+	tail       func(ctx context.Context, topic string, each func(kafkasync.Message) error) error // reads a topic from its end
 
 	reporting sync.Mutex                    // held for a report, so that no answer replaces a newer one
 	answer    atomic.Pointer[record.Answer] // the last one; it is not changed
@@ -98,6 +102,10 @@ const (
 func New(cfg Config) *Store {
 	s := &Store{cfg: cfg, writers: make(chan struct{}, writersAtOnce), fills: map[string]*fill{}, troubles: map[string]error{}, barred: errNotYet}
 	s.pacer, s.barrier = &pacer{share: cmp.Or(cfg.PassShare, record.DefaultShare)}, consumer.Barrier
+	s.editWriter = make(chan struct{}, 1)
+	s.tail = func(ctx context.Context, topic string, each func(kafkasync.Message) error) error {
+		return tail.Run(ctx, tail.Options{Brokers: cfg.Brokers, Properties: cfg.Kafka, Topic: topic}, each)
+	}
 	s.answer.Store(&record.Answer{})
 	return s
 }

@@ -83,7 +83,7 @@ func (f *fill) carryOut(ctx context.Context, batch []kafkasync.Message) error {
 	if err := f.documents.Await(ctx, w.commits); err != nil {
 		return err
 	}
-	if err := f.write(ctx, w.docs); err != nil {
+	if err := f.writeBatch(ctx, batch, w.docs); err != nil {
 		return err
 	}
 	if w.truncate > 0 { // the documents of later messages have higher versions, and stay
@@ -100,6 +100,30 @@ func (f *fill) carryOut(ctx context.Context, batch []kafkasync.Message) error {
 	return nil
 }
 
+// writeBatch is write for the documents of a batch. Edits overtake the batch while it waits for its turn.
+func (f *fill) writeBatch(ctx context.Context, batch []kafkasync.Message, docs []Document) error {
+	if len(docs) == 0 {
+		return nil
+	}
+	stop := f.overtake(ctx, batch)
+	release, err := acquire(ctx, f.store.writers)
+	if stop(); err != nil {
+		return err
+	}
+	defer release()
+	return f.writeInTurn(ctx, docs)
+}
+
+// acquire takes a token of a semaphore.
+func acquire(ctx context.Context, tokens chan struct{}) (release func(), err error) {
+	select {
+	case tokens <- struct{}{}:
+		return func() { <-tokens }, nil
+	case <-ctx.Done():
+		return nil, context.Cause(ctx)
+	}
+}
+
 func withVersion(ids []string, version int64) []Document {
 	docs := make([]Document, len(ids))
 	for i, id := range ids {
@@ -112,6 +136,11 @@ func withVersion(ids []string, version int64) []Document {
 // cluster notes it, and it is done.
 func (f *fill) write(ctx context.Context, docs []Document) error {
 	return f.load(ctx, docs, func(loaded []Document, refused map[string]error) error { return f.writeLoaded(ctx, loaded, refused) })
+}
+
+// writeInTurn is write for a caller that holds a token.
+func (f *fill) writeInTurn(ctx context.Context, docs []Document) error {
+	return f.loadInTurn(ctx, docs, func(loaded []Document, refused map[string]error) error { return f.writeLoaded(ctx, loaded, refused) })
 }
 
 // writeLoaded writes the documents that the query could make, and adds those that the target does not take to refused.
@@ -141,14 +170,18 @@ func (f *fill) load(ctx context.Context, docs []Document, use func(loaded []Docu
 	if len(docs) == 0 {
 		return nil
 	}
-	if err := f.store.mayRun(f.def.Query); err != nil {
+	release, err := acquire(ctx, f.store.writers)
+	if err != nil {
 		return err
 	}
-	select {
-	case f.store.writers <- struct{}{}:
-		defer func() { <-f.store.writers }()
-	case <-ctx.Done():
-		return context.Cause(ctx)
+	defer release()
+	return f.loadInTurn(ctx, docs, use)
+}
+
+// loadInTurn is load for a caller that holds a token.
+func (f *fill) loadInTurn(ctx context.Context, docs []Document, use func(loaded []Document, refused map[string]error) error) error {
+	if err := f.store.mayRun(f.def.Query); err != nil {
+		return err
 	}
 	listed := reasonsOf(f.known())
 	for most := f.fitting.Load(); len(docs) > 0; {

@@ -1,0 +1,176 @@
+package store
+
+import (
+	"context"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/kafkasync/kafkasync"
+	"github.com/kafkasync/kafkasync/internal/store/record"
+	"github.com/kafkasync/kafkasync/internal/wait"
+)
+
+const (
+	// backlogBatch is the batch size from which a partition counts as behind.
+	backlogBatch = 500
+	// editMessages is how many messages of one transaction in one partition count as an edit, and maxEdits how many wait in a partition.
+	editMessages, maxEdits = 10, 100
+	// collectFor is how long the end of the topic is read after the last large batch.
+	collectFor = 10 * time.Second
+	// editAwait is how long edits wait for their commits to be visible. After that, they are left to the consumer group.
+	editAwait = time.Second
+)
+
+// edits holds the newest small changes from the end of each partition while a fill is behind. They may be dropped at any time, because the
+// consumer group handles every message again in order.
+type edits struct {
+	mu       sync.Mutex
+	behindAt time.Time // when a partition last had a large batch
+	lanes    map[int32]*lane
+}
+
+// lane holds the edits of one partition.
+type lane struct {
+	arrived chan struct{} // has an element if waiting may have grown
+
+	// Guarded by edits.mu.
+	waiting   []kafkasync.Message
+	pos       string // with committed, the transaction of the last message; the rows of a lookup have no pos
+	committed time.Time
+	seen      int // messages of that transaction
+}
+
+// lane returns the lane of a partition. The caller holds e.mu.
+func (e *edits) lane(partition int32) *lane {
+	if e.lanes == nil {
+		e.lanes = map[int32]*lane{}
+	}
+	if e.lanes[partition] == nil {
+		e.lanes[partition] = &lane{arrived: make(chan struct{}, 1)}
+	}
+	return e.lanes[partition]
+}
+
+func (e *edits) add(m *kafkasync.Message) {
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	l := e.lane(m.Partition)
+	if m.Pos != l.pos || !m.Committed.Equal(l.committed) {
+		l.pos, l.committed, l.seen = m.Pos, m.Committed, 0
+	}
+	if l.seen++; l.seen > editMessages {
+		return
+	}
+	edit := *m
+	edit.Value, edit.Sweep = nil, 0 // a sweep counts only in order
+	l.waiting = append(l.waiting[max(0, len(l.waiting)+1-maxEdits):], edit)
+	select {
+	case l.arrived <- struct{}{}:
+	default:
+	}
+}
+
+// take removes the edits of a partition, and returns those behind an offset.
+func (e *edits) take(partition int32, after int64) (taken []kafkasync.Message, arrived <-chan struct{}) {
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	e.behindAt = time.Now()
+	l := e.lane(partition)
+	taken, l.waiting = l.waiting, nil
+	return slices.DeleteFunc(taken, func(m kafkasync.Message) bool { return m.Offset <= after }), l.arrived
+}
+
+func (e *edits) wanted() bool {
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	return time.Since(e.behindAt) < collectFor
+}
+
+// collect reads the end of the topic while the fill is behind.
+func (f *fill) collect(ctx context.Context, _ *record.Answer, _ *record.Fill) error {
+	if !f.edits.wanted() {
+		return nil
+	}
+	var watcher sync.WaitGroup
+	defer watcher.Wait()
+	ctx, cancel := context.WithCancel(ctx)
+	defer cancel()
+	watcher.Go(func() {
+		for wait.For(ctx, time.Second) && f.edits.wanted() {
+		}
+		cancel()
+	})
+	err := f.store.tail(ctx, f.def.Topic, func(m kafkasync.Message) error {
+		isChange := m.Op == kafkasync.Created || m.Op == kafkasync.Updated || m.Op == kafkasync.Deleted
+		if isChange && m.Delayed == 0 && m.Table == f.def.Table && (m.For == "" || m.For == f.group.Name) {
+			f.edits.add(&m)
+		}
+		return nil
+	})
+	if ctx.Err() == nil { // the store is only slower, and its consumer reports any trouble with Kafka
+		f.store.cfg.Logger.WarnContext(ctx, "single edits wait behind the backlog for now", "err", err)
+		wait.For(ctx, collectFor)
+	}
+	return nil
+}
+
+// overtake writes the edits of a batch's partition until stop is called. The partition's worker calls it while the batch waits for its
+// turn, and stop returns when the last write has ended. So each ID still has one writer at a time: a second one could load a row, stall,
+// and write it back after the worker has carried out a truncate.
+func (f *fill) overtake(ctx context.Context, batch []kafkasync.Message) (stop func()) {
+	served := f.store.answer.Load().Record.Served
+	if searched := f.def.InPlace || served != nil && served.Name == f.name; !searched || len(batch) < backlogBatch {
+		return func() {}
+	}
+	var writer sync.WaitGroup
+	stopped, last := make(chan struct{}), &batch[len(batch)-1]
+	writer.Go(func() {
+		for {
+			taken, arrived := f.edits.take(last.Partition, last.Offset)
+			if err := f.writeEdits(ctx, taken); err != nil {
+				f.store.cfg.Logger.DebugContext(ctx, "edits are left to the consumer group", "err", err)
+			}
+			if !await(stopped, arrived) {
+				return
+			}
+		}
+	})
+	return func() {
+		close(stopped)
+		writer.Wait()
+	}
+}
+
+// await reports whether something has arrived before the stop.
+func await(stopped, arrived <-chan struct{}) bool {
+	select {
+	case <-stopped:
+		return false
+	default:
+	}
+	select {
+	case <-stopped:
+		return false
+	case <-arrived:
+		return true
+	}
+}
+
+func (f *fill) writeEdits(ctx context.Context, taken []kafkasync.Message) error {
+	w := f.workOf(taken)
+	if len(w.docs) == 0 {
+		return nil
+	}
+	visible, cancel := context.WithTimeout(ctx, editAwait)
+	defer cancel()
+	if err := f.documents.Await(visible, w.commits); err != nil {
+		return err
+	}
+	release, err := acquire(ctx, f.store.editWriter)
+	if err != nil {
+		return err
+	}
+	defer release()
+	return f.writeInTurn(ctx, w.docs)
+}
