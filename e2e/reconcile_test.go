@@ -206,3 +206,29 @@ func TestAnEditOvertakesABulkUpdate(t *testing.T) {
 		t.Errorf("got the edit after %d documents, want it long before the end of the bulk of %d", received, rows)
 	}
 }
+
+func TestTheNewQueryFeedsTheSearchedIndexAfterARename(t *testing.T) {
+	t.Parallel()
+	for name, start := range origins() {
+		t.Run(name, func(t *testing.T) {
+			db := start(t)
+			db.exec("CREATE TABLE products (id BIGINT PRIMARY KEY, name VARCHAR(20)); INSERT INTO products VALUES (1, 'a'), (2, 'b'), (3, 'c')")
+			search := searchIndex{devtest.OpenSearch(t).URL(), strings.ToLower(devtest.Topic(t))}
+			targets := map[string]string{"search": fmt.Sprintf("opensearch: {url: %q, index: %s}", search.url, search.alias)}
+			s := newStoreSite(t, db, productsRule)
+			s.run("SELECT id, name FROM products", targets)
+			s.follows(t)
+
+			db.exec("ALTER TABLE products RENAME COLUMN name TO title; UPDATE products SET title = 'teapot' WHERE id = 1")
+			// With a third of the documents the new index is never served, so only the former one can show the change.
+			s.run("SELECT id, title AS name FROM products WHERE id = 1", targets)
+			eventually(t, 2*time.Minute, func() string {
+				moment(t, 200*time.Millisecond)
+				if all, err := search.all(t.Context()); err != nil || all["1"]["name"] != "teapot" {
+					return fmt.Sprintf("got %v, %v, want the change in the former index", all, err)
+				}
+				return ""
+			})
+		})
+	}
+}

@@ -124,7 +124,11 @@ func (s *Store) countDocuments(ctx context.Context, d record.Definition, enough 
 
 // fieldNames returns the sorted field names of a definition's documents.
 func (s *Store) fieldNames(ctx context.Context, d *record.Definition) ([]string, error) {
-	names, err := s.cfg.Fields(ctx, source.Query{Table: d.Table, SQL: d.Query})
+	columns, err := s.cfg.Columns(ctx, source.Query{Table: d.Table, SQL: d.Query})
+	names := make([]string, len(columns))
+	for i := range columns {
+		names[i] = columns[i].Name
+	}
 	slices.Sort(names)
 	return names, err
 }
@@ -135,7 +139,7 @@ func (f *fill) takeOverQuery(ctx context.Context, answer *record.Answer, known *
 	s, next := f.store, answer.Record.Next
 	own := &s.cfg.Definition
 	replaced := next != nil && next != known && next.Definition.Hash == own.Hash && f.def.Query != own.Query && f.def.Table == own.Table
-	if f.def.InPlace || s.cfg.Fields == nil || known.Fields != nil && !replaced {
+	if f.def.InPlace || s.cfg.Columns == nil || known.Fields != nil && !replaced {
 		return nil
 	}
 	fields, err := s.fieldNames(ctx, &f.def)

@@ -71,14 +71,15 @@ func TestTheNewQueryFeedsTheServedIndexOnceTheFormerOneFails(t *testing.T) {
 	for fields, want := range map[string]string{"name id": "new", "id title": ""} {
 		r, migrated := newRig(t, 0), false
 		s := r.fill.store
-		s.cfg.Fields = func(_ context.Context, q source.Query) ([]string, error) {
+		s.cfg.Columns = func(_ context.Context, q source.Query) ([]source.ResultColumn, error) {
 			switch {
 			case q.SQL == "new":
-				return strings.Fields(fields), nil
+				first, second, _ := strings.Cut(fields, " ")
+				return []source.ResultColumn{{Name: first}, {Name: second}}, nil
 			case migrated:
 				return nil, &source.QueryError{Err: errors.New("column name does not exist")}
 			}
-			return []string{"id", "name"}, nil
+			return []source.ResultColumn{{Name: "id"}, {Name: "name"}}, nil
 		}
 		step := func(want string) {
 			t.Helper()

@@ -49,8 +49,8 @@ type Config struct {
 	Kafka   map[string]string // properties of librdkafka
 
 	Documents func(source.Query) source.Documents
-	// Fields returns the field names of a query's documents.
-	Fields   func(context.Context, source.Query) ([]string, error)
+	// Columns returns the columns of a query's result.
+	Columns  func(context.Context, source.Query) ([]source.ResultColumn, error)
 	Encoding route.Encoding
 	Target   Target
 	// PassShare is the share of one connection's time that passes take, up to 1. 0 means record.DefaultShare.

@@ -32,7 +32,7 @@ func (p *Process) runStores(ctx context.Context, cfg *config.Config) {
 		keeper := store.New(store.Config{
 			Cluster: cfg.Name, Name: one.Name, Process: process, Definition: one.Definition, Brokers: cfg.Kafka.Brokers, Kafka: cfg.Kafka.Properties,
 			Documents: one.Loader.Documents, Encoding: one.Encoding, Target: one.Target, Examine: one.examine, Logger: log.With("store", one.Name),
-			Trace: one.Loader.Trace, PassShare: one.PassShare,
+			Trace: one.Loader.Trace, Columns: one.Loader.Columns, PassShare: one.PassShare,
 			Report: func(ctx context.Context, r *record.Report) (record.Answer, error) {
 				if p.Warnings != nil {
 					r.Warnings = slices.Concat(r.Warnings, p.Warnings())
