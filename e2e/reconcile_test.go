@@ -28,9 +28,12 @@ type storeSite struct {
 }
 
 func newStoreSite(t *testing.T, db *origin, rules string) *storeSite {
+	return newStoreSiteOn(t, fmt.Sprintf("brokers: [%s]\ntopics: {partitions: 2}", devtest.Kafka(t).Brokers()), db, rules)
+}
+
+func newStoreSiteOn(t *testing.T, kafka string, db *origin, rules string) *storeSite {
 	s := &storeSite{t: t, table: db.schema + ".products"}
-	s.site = newSite(t, raced, fmt.Sprintf("brokers: [%s]\ntopics: {partitions: 2}", devtest.Kafka(t).Brokers()),
-		strings.Replace(db.pipeline(fmt.Sprintf(rules, db.schema, devtest.Topic(t))), "backfill: off", "backfill: all", 1))
+	s.site = newSite(t, raced, kafka, strings.Replace(db.pipeline(fmt.Sprintf(rules, db.schema, devtest.Topic(t))), "backfill: off", "backfill: all", 1))
 	s.guard(t)
 	text, err := os.ReadFile(s.file)
 	if err != nil {
@@ -144,7 +147,7 @@ func TestASearchAfterStoreWaitNeverMisses(t *testing.T) {
 			db := start(t)
 			db.exec(storeSchema + "; INSERT INTO categories VALUES (1, 'first')")
 			search := searchIndex{devtest.OpenSearch(t).URL(), strings.ToLower(devtest.Topic(t))}
-			s := newStoreSite(t, db, storeRules)
+			s := newStoreSiteOn(t, "embedded", db, storeRules) // as in the CI of an application
 			s.run(storeQuery, map[string]string{"search": fmt.Sprintf("opensearch: {url: %q, index: %s}", search.url, search.alias)})
 			s.stores(t, "that the node leads", func([]api.Store) bool { return true })
 			s.succeeds(t, "store", "wait", "search", "--timeout", "110s") // for the first fill

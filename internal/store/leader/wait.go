@@ -131,12 +131,16 @@ func (w *waiter) served(ctx context.Context) (served *record.Fill, err error) {
 			return false, w.needsOperator(living[at].Trouble.What, living[at].Trouble.Fix)
 		}
 		served = known.Served
-		if err != nil || w.records.Ready() != nil || served == nil || served.Lost() || served.Stage != record.Sent || len(living) == 0 {
+		if err != nil || w.records.Ready() != nil || !complete(served) || len(living) == 0 {
 			return false, err
 		}
 		return !differ(living) && living[0].Definition.Hash == served.Definition.Hash, nil
 	})
 	return served, err
+}
+
+func complete(f *record.Fill) bool {
+	return f != nil && f.Stage == record.Sent && !f.Lost() && !f.Resending
 }
 
 func (w *waiter) needsOperator(what, fix string) error {
@@ -185,7 +189,7 @@ func (w *waiter) catchUp(ctx context.Context, served *record.Fill) error {
 // stillServed returns the present state of a fill, or errReplaced.
 func (w *waiter) stillServed(served *record.Fill) (*record.Fill, error) {
 	known, err := recordOf(w.records.Stores()[w.name])
-	if f := known.Served; err == nil && (f == nil || f.Name != served.Name || f.Lost() || f.Stage != record.Sent) {
+	if f := known.Served; err == nil && (!complete(f) || f.Name != served.Name) {
 		err = errReplaced
 	}
 	return known.Served, err
