@@ -90,7 +90,7 @@ func (s *sharedServer) start(ctx context.Context, c Component) error {
 		}
 		s.address, s.close = sharedAddress{k.dir, k.port}, k.Close
 	case ComponentOpenSearch:
-		o, err := StartOpenSearch(ctx)
+		o, err := StartOpenSearchWith(ctx, quickSearch+" -Xms1g -Xmx1g") // holds the indexes of all packages
 		if err != nil {
 			return err
 		}
