@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"math/rand/v2"
+	"os/exec"
 	"slices"
 	"strings"
 	"time"
@@ -73,9 +74,17 @@ func (b *bench) compareStores(ctx context.Context) (_ string, err error) {
 		return "", err
 	}
 	defer func() { err = errors.Join(err, engine.Close()) }()
-	sides := []side{{"kafkasync", b.following(b.startStore)}, {"`_bulk` alone", b.bulkAlone}, {"the database alone", b.databaseAlone}}
+	changes := []step{(*shop).variants, (*shop).prices, (*shop).category, (*shop).memory}
+	operations := []step{(*shop).idle, (*shop).waits, (*shop).parent, (*shop).verify, (*shop).editsBesideBulk, (*shop).editsBesideRebuild}
+	sides := []side{
+		{"kafkasync", b.following(b.starter(storeSetup{delay: noDelay}), slices.Concat(changes, operations)...)},
+		{"`kafka: embedded`", b.following(b.starter(storeSetup{delay: noDelay, embedded: true}), changes...)},
+		{"`delay: " + shortDelay.String() + "`", b.following(b.starter(storeSetup{delay: shortDelay}), (*shop).delayMessages)},
+		{"`_bulk` alone", b.bulkAlone},
+		{"the database alone", b.databaseAlone},
+	}
 	if b.o.peer == peerPGSync {
-		sides = append(sides, side{"PGSync 7.3", b.following(b.startPGSync)})
+		sides = append(sides, side{"PGSync 7.3", b.following(b.startPGSync, changes...)})
 	}
 	rounds := make([][]figures, len(sides))
 	for round := range b.o.rounds + 1 {
@@ -125,13 +134,20 @@ func (s *shop) changePrices(ctx context.Context) (float64, error) {
 // follower is a program that fills an index and keeps it current.
 type follower struct {
 	began       time.Time // when its first process was started
-	main, other int       // the process that writes the documents, and the one that it needs beside it
+	main, other int       // the process that writes the documents (0: not known), and the one that it needs beside it
 	alive       func() error
 	end         func() error
+
+	// Only kafkasync has these.
+	node    *program
+	command func(ctx context.Context, args ...string) *exec.Cmd
 }
 
-// following returns the measurement of a follower.
-func (b *bench) following(start func(context.Context, *shop) (*follower, error)) func(context.Context, *shop) (figures, error) {
+// step measures something of a follower whose index is complete.
+type step func(*shop, context.Context, *follower, figures) error
+
+// following returns the measurement of a follower: its fill, and then the steps.
+func (b *bench) following(start func(context.Context, *shop) (*follower, error), steps ...step) func(context.Context, *shop) (figures, error) {
 	return func(ctx context.Context, s *shop) (_ figures, err error) {
 		p, err := start(ctx, s)
 		if err != nil {
@@ -142,33 +158,39 @@ func (b *bench) following(start func(context.Context, *shop) (*follower, error))
 			return nil, fmt.Errorf("filling: %w", err)
 		}
 		f := figures{fillRate: float64(s.products) / time.Since(p.began).Seconds()}
-		for _, change := range []func(context.Context, *follower, figures) error{s.variants, s.prices, s.category} {
+		for _, measure := range steps {
 			if err := b.rest(ctx); err != nil {
 				return nil, err
 			}
-			if err := change(ctx, p, f); err != nil {
+			if err := measure(s, ctx, p, f); err != nil {
 				return nil, err
 			}
-		}
-		for line, pid := range map[string]int{storeMemory: p.main, otherMemory: p.other} {
-			peak, err := peakMemory(pid)
-			if err != nil {
-				return nil, err
-			}
-			f[line] = megabytes(peak)
 		}
 		return f, nil
 	}
+}
+
+func (s *shop) memory(_ context.Context, p *follower, f figures) error {
+	for line, pid := range map[string]int{storeMemory: p.main, otherMemory: p.other} {
+		if pid == 0 {
+			continue
+		}
+		peak, err := peakMemory(pid)
+		if err != nil {
+			return err
+		}
+		f[line] = megabytes(peak)
+	}
+	return nil
 }
 
 // variants changes one variant after the other. The first does not count, since it waits for the work that is left from the fill.
 func (s *shop) variants(ctx context.Context, p *follower, f figures) error {
 	var took []time.Duration
 	for n := range min(200, s.products/20) + 1 {
-		select { // at random, or each change would meet a program that polls at the same point of its pause
-		case <-time.After(rand.N(150 * time.Millisecond)):
-		case <-ctx.Done():
-			return context.Cause(ctx)
+		// At random, or each change would meet a program that polls at the same point of its pause.
+		if err := sleep(ctx, rand.N(150*time.Millisecond)); err != nil {
+			return err
 		}
 		variant, sku := 1+rand.IntN(s.products), fmt.Sprintf("changed-%d.", n)
 		if err := s.exec(ctx, fmt.Sprintf("UPDATE variants SET sku = '%s' WHERE id = %d", sku, variant)); err != nil {
@@ -226,6 +248,15 @@ func storesReport(products int, sides []side, rounds [][]figures) string {
 		{categoryTime, " %.2f"},
 		{storeMemory, " %.0f"},
 		{otherMemory, " %.0f"},
+		{idleCPU, " %.1f"},
+		{waitP50, " %.0f"},
+		{parentP50, " %.0f"},
+		{verifyRate, " %.0f"},
+		{bulkFirstEdit, " %.1f"},
+		{bulkEdit, " %.2f"},
+		{bulkTime, " %.1f"},
+		{rebuildEdit, " %.2f"},
+		{writesPerChange, " %.2f"},
 	} {
 		text.WriteString("| " + line.name + " |")
 		for i, all := range rounds {
@@ -235,7 +266,7 @@ func storesReport(products int, sides []side, rounds [][]figures) string {
 				for round, f := range all {
 					ratios = append(ratios, rounds[0][round][line.name]/f[line.name])
 				}
-				if slices.Sort(ratios); i > 0 {
+				if slices.Sort(ratios); i > 0 && ratios[0] > 0 {
 					fmt.Fprintf(&text, " (%.2f)", middle(ratios))
 				}
 			}

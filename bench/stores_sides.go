@@ -23,9 +23,8 @@ import (
 const storeConfig = `
 name: %[1]s
 data_dir: %[2]s
-http: {listen: %[3]q, token: bench}
-kafka:
-  brokers: [%[4]q]
+http: {listen: %[3]q, token: %[9]s}
+kafka: %[4]s
 pipelines:
   - name: %[1]s
     source: {postgres: {url: %[5]q}}
@@ -36,32 +35,49 @@ stores:
   - {name: search, table: public.products, query: %[7]q, opensearch: {url: %[8]q, index: %[1]s}}
 `
 
-// startStore starts a node, and the process of its store.
-func (b *bench) startStore(ctx context.Context, s *shop) (*follower, error) {
-	address, err := devstack.FreeAddress(ctx)
-	if err != nil {
-		return nil, err
+// storeSetup is a way to run kafkasync.
+type storeSetup struct {
+	embedded bool          // with kafka: embedded, where the node starts the process of the store
+	delay    time.Duration // of the delay messages
+}
+
+// starter returns the function that starts a node, and the process of its store.
+func (b *bench) starter(setup storeSetup) func(context.Context, *shop) (*follower, error) {
+	return func(ctx context.Context, s *shop) (*follower, error) {
+		address, err := devstack.FreeAddress(ctx)
+		if err != nil {
+			return nil, err
+		}
+		file, brokers := filepath.Join(b.dir, s.name+".yaml"), fmt.Sprintf("{brokers: [%q]}", b.kafka.Brokers())
+		if setup.embedded {
+			brokers = "embedded"
+		}
+		text := fmt.Sprintf(storeConfig, s.name, file+".data", address, brokers, s.server.URL(s.name), setup.delay, shopQuery, s.engine, token)
+		const identities = "ALTER TABLE variants REPLICA IDENTITY FULL; ALTER TABLE categories REPLICA IDENTITY FULL"
+		if err := errors.Join(os.WriteFile(file, []byte(text), 0o600), s.exec(ctx, identities), b.rest(ctx)); err != nil {
+			return nil, fmt.Errorf("preparing: %w", err)
+		}
+		command := func(ctx context.Context, args ...string) *exec.Cmd {
+			return exec.CommandContext(ctx, b.binary, append(args, "-c", file)...)
+		}
+		p := &follower{began: time.Now(), node: &program{address: address}, command: command}
+		node, err := devstack.StartProcess("kafkasync", command(ctx, "run", fmt.Sprint("--stores=", setup.embedded)), file+".node.log")
+		if err != nil {
+			return nil, err
+		}
+		if setup.embedded {
+			p.other, p.alive, p.end = node.PID(), process{node}.alive, process{node}.stop
+			return p, nil
+		}
+		stores, err := devstack.StartProcess("kafkasync stores", command(ctx, "stores"), file+".stores.log")
+		if err != nil {
+			return nil, errors.Join(err, node.End(syscall.SIGKILL))
+		}
+		p.main, p.other = stores.PID(), node.PID()
+		p.alive = func() error { return errors.Join(process{stores}.alive(), process{node}.alive()) }
+		p.end = func() error { return errors.Join(stores.End(syscall.SIGKILL), node.End(syscall.SIGKILL)) }
+		return p, nil
 	}
-	file := filepath.Join(b.dir, s.name+".yaml")
-	text := fmt.Sprintf(storeConfig, s.name, file+".data", address, b.kafka.Brokers(), s.server.URL(s.name), noDelay, shopQuery, s.engine)
-	err = errors.Join(os.WriteFile(file, []byte(text), 0o600), s.exec(ctx, "ALTER TABLE variants REPLICA IDENTITY FULL; ALTER TABLE categories REPLICA IDENTITY FULL"), b.rest(ctx))
-	if err != nil {
-		return nil, fmt.Errorf("preparing: %w", err)
-	}
-	began := time.Now()
-	node, err := devstack.StartProcess("kafkasync", exec.CommandContext(ctx, b.binary, "run", "--stores=false", "-c", file), file+".node.log")
-	if err != nil {
-		return nil, err
-	}
-	stores, err := devstack.StartProcess("kafkasync stores", exec.CommandContext(ctx, b.binary, "stores", "-c", file), file+".stores.log")
-	if err != nil {
-		return nil, errors.Join(err, node.End(syscall.SIGKILL))
-	}
-	return &follower{
-		began: began, main: stores.PID(), other: node.PID(),
-		alive: func() error { return errors.Join(process{stores}.alive(), process{node}.alive()) },
-		end:   func() error { return errors.Join(stores.End(syscall.SIGKILL), node.End(syscall.SIGKILL)) },
-	}, nil
 }
 
 // peerPGSync is the value of -peer for PGSync.

@@ -1,0 +1,201 @@
+package main
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"math/rand/v2"
+	"net/http"
+	"slices"
+	"time"
+
+	"github.com/kafkasync/kafkasync/internal/api"
+)
+
+// The lines of the report that only kafkasync has.
+const (
+	idleCPU         = "idle, node and store together, % of a core"
+	waitP50         = "`store wait` after one change, p50 ms"
+	parentP50       = "a renamed category of 10 products, p50 ms"
+	verifyRate      = "`store verify`, documents/s"
+	bulkFirstEdit   = "all prices changed: an edit right after the COMMIT, s"
+	bulkEdit        = "the slowest single edit after that, s"
+	bulkTime        = "that bulk change, from COMMIT to the last document, s"
+	rebuildEdit     = "the slowest single edit during `store rebuild`, s"
+	writesPerChange = "writes to the index for each changed document"
+)
+
+// shortDelay is long enough for a store to write a tenth of its documents.
+const shortDelay = 5 * time.Second
+
+func sleep(ctx context.Context, d time.Duration) error {
+	select {
+	case <-time.After(d):
+		return nil
+	case <-ctx.Done():
+		return context.Cause(ctx)
+	}
+}
+
+func (s *shop) idle(ctx context.Context, p *follower, f figures) error {
+	const span = 10 * time.Second
+	used := func() (time.Duration, error) {
+		node, nodeErr := cpuTime(p.other)
+		store, storeErr := cpuTime(p.main)
+		return node + store, errors.Join(nodeErr, storeErr)
+	}
+	before, err := used()
+	if err = errors.Join(err, sleep(ctx, span)); err != nil {
+		return err
+	}
+	after, err := used()
+	f[idleCPU] = 100 * (after - before).Seconds() / span.Seconds()
+	return err
+}
+
+// medianAfter runs a statement 21 times, with a new text for its %s, and returns how many milliseconds await took in the median.
+func (s *shop) medianAfter(ctx context.Context, statement string, await func(text string) error) (float64, error) {
+	var took []time.Duration
+	for n := range 21 {
+		text := fmt.Sprintf("text-%d.", n)
+		if err := errors.Join(sleep(ctx, rand.N(150*time.Millisecond)), s.exec(ctx, fmt.Sprintf(statement, text))); err != nil {
+			return 0, err
+		}
+		committed := time.Now()
+		if err := await(text); err != nil {
+			return 0, err
+		}
+		took = append(took, time.Since(committed))
+	}
+	slices.Sort(took)
+	return milliseconds(percentile(took, 50)), nil
+}
+
+// storeCommand sends a command about the store to the node.
+func (p *follower) storeCommand(ctx context.Context, do string) error {
+	code, err := p.node.ask(ctx, http.MethodPost, "/api/stores/search/"+do, struct{}{}, &api.Result{})
+	if err == nil && code != http.StatusOK {
+		err = fmt.Errorf("store %s: got the status %d", do, code)
+	}
+	return err
+}
+
+func (s *shop) waits(ctx context.Context, p *follower, f figures) (err error) {
+	f[waitP50], err = s.medianAfter(ctx, "UPDATE products SET name = '%s' WHERE id = 1", func(string) error { return p.storeCommand(ctx, "wait") })
+	return err
+}
+
+func (s *shop) parent(ctx context.Context, p *follower, f figures) (err error) {
+	if err := s.exec(ctx, "INSERT INTO categories VALUES (101, 'small'); UPDATE products SET category_id = 101 WHERE id <= 10"); err != nil {
+		return fmt.Errorf("making a small category: %w", err)
+	}
+	f[parentP50], err = s.medianAfter(ctx, "UPDATE categories SET name = '%s' WHERE id = 101", func(text string) (err error) {
+		for id := 1; id <= 10 && err == nil; id++ {
+			err = s.awaitText(ctx, p, id, text)
+		}
+		return err
+	})
+	return err
+}
+
+func (s *shop) verify(ctx context.Context, p *follower, f figures) error {
+	began := time.Now()
+	if out, err := p.command(ctx, "store", "verify", "search").CombinedOutput(); err != nil {
+		return fmt.Errorf("verifying: %w\n%s", err, out)
+	}
+	f[verifyRate] = float64(s.products) / time.Since(began).Seconds()
+	return nil
+}
+
+// edit renames a random product, and returns how many seconds after the commit its document had the name.
+func (s *shop) edit(ctx context.Context, p *follower) (float64, error) {
+	id, name := 1+rand.IntN(s.products), fmt.Sprintf("edit-%d.", rand.Int())
+	if err := s.exec(ctx, fmt.Sprintf("UPDATE products SET name = '%s' WHERE id = %d", name, id)); err != nil {
+		return 0, fmt.Errorf("renaming a product: %w", err)
+	}
+	committed := time.Now()
+	err := s.awaitText(ctx, p, id, name)
+	return time.Since(committed).Seconds(), err
+}
+
+// slowestEdit makes four edits a second, one after the other, until done.
+func (s *shop) slowestEdit(ctx context.Context, p *follower, done func() (bool, error)) (slowest float64, err error) {
+	err = every(ctx, 250*time.Millisecond, func() (bool, error) {
+		took, err := s.edit(ctx, p)
+		if slowest = max(slowest, took); err != nil {
+			return false, err
+		}
+		return done()
+	})
+	return slowest, err
+}
+
+func (s *shop) editsBesideBulk(ctx context.Context, p *follower, f figures) (err error) {
+	if err := s.exec(ctx, "UPDATE products SET price = price + 5000"); err != nil {
+		return fmt.Errorf("changing all prices: %w", err)
+	}
+	committed := time.Now()
+	// The pipeline is serial, so the first edit arrives no sooner than Kafka has the bulk.
+	if f[bulkFirstEdit], err = s.edit(ctx, p); err != nil {
+		return err
+	}
+	indexed := make(chan error, 1)
+	counting, cancel := context.WithCancel(ctx)
+	defer cancel()
+	go func() { indexed <- s.await(counting, p, "price:>=5000", s.products) }()
+	f[bulkEdit], err = s.slowestEdit(ctx, p, func() (bool, error) {
+		select {
+		case err := <-indexed:
+			return true, err
+		default:
+			return false, nil
+		}
+	})
+	f[bulkTime] = time.Since(committed).Seconds()
+	return err
+}
+
+func (s *shop) editsBesideRebuild(ctx context.Context, p *follower, f figures) (err error) {
+	if err := p.storeCommand(ctx, "rebuild"); err != nil {
+		return err
+	}
+	f[rebuildEdit], err = s.slowestEdit(ctx, p, func() (bool, error) {
+		var stores []api.Store
+		_, err := p.node.ask(ctx, http.MethodGet, "/api/stores", nil, &stores)
+		return len(stores) == 1 && stores[0].Filling == nil, err
+	})
+	return err
+}
+
+// delayMessages changes a tenth of the prices, and counts the writes of the engine until the delay messages have been handled.
+func (s *shop) delayMessages(ctx context.Context, p *follower, f figures) error {
+	writes := func() (int, error) {
+		if err := errors.Join(sleep(ctx, shortDelay+2*time.Second), p.storeCommand(ctx, "wait")); err != nil {
+			return 0, err
+		}
+		var stats struct {
+			All struct {
+				Primaries struct {
+					Indexing struct {
+						Total int `json:"index_total"`
+					}
+				}
+			} `json:"_all"`
+		}
+		answer, err := s.ask(ctx, http.MethodGet, "/_stats/indexing", nil)
+		err = errors.Join(err, json.Unmarshal(answer, &stats))
+		return stats.All.Primaries.Indexing.Total, err
+	}
+	before, err := writes()
+	if err != nil {
+		return err
+	}
+	changed := s.products / 10
+	if err := s.exec(ctx, fmt.Sprintf("UPDATE products SET price = price + 1000 WHERE id <= %d", changed)); err != nil {
+		return fmt.Errorf("changing prices: %w", err)
+	}
+	after, err := writes()
+	f[writesPerChange] = float64(after-before) / float64(changed)
+	return err
+}
