@@ -136,10 +136,9 @@ func TestTheSurvivorSaysThatAMajorityOfTheDataDirectoriesIsLost(t *testing.T) {
 		pass(10 * time.Second)
 		s.start("b", "c")
 		pass(time.Minute)
-		for _, id := range []string{"b", "c"} {
-			if err := s.stop(id); err == nil || !strings.Contains(err.Error(), "data folders") {
-				s.t.Errorf("got %v from the empty node %s, want it to refuse to join", err, id)
-			}
+		// The empty node that sees both others first ends. The second one may then see only one lost directory, and keeps waiting.
+		if err := errors.Join(s.stop("b"), s.stop("c")); err == nil || !strings.Contains(err.Error(), "data folders") {
+			s.t.Errorf("got %v from the empty nodes, want one to refuse to join", err)
 		}
 		status := s.statusOf("a")
 		if got := health.Judge(&status, time.Now()).Problems[0]; !strings.Contains(got.What+got.Detail, "data folders") || status.Cluster.ID == "" {
