@@ -86,7 +86,7 @@ type Advice struct {
 	Fix  string     `json:"fix,omitempty"` // for AdviceIndex and AdviceIdentity, SQL that runs as printed; "" if none is known
 }
 
-// ErrLookupFailed is in the chain of the error for a lookup that the server refuses, or that times out for a single row. A retry will not
+// ErrLookupFailed is in the chain of the error for a lookup that the server refuses, or that times out even for few rows. A retry will not
 // help: the documents need a pass, and the query a new Trace.
 var ErrLookupFailed = errors.New("the lookup failed")
 

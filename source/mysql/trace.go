@@ -196,11 +196,11 @@ func (c *documentConn) Find(ctx context.Context, page trace.Page) (keys [][]sour
 	return keys, last, err
 }
 
-// lookupFailure returns a *trace.Failure if a statement has caused an error, and not the connection, a lock or the state of the server.
+// lookupFailure returns a *trace.LookupError if a statement has caused an error, and not the connection, a lock or the state of the server.
 func lookupFailure(err error) error {
 	var answer *mysql.MyError
 	if slow := hasCode(err, erMySQLTimeout, erMariaDBTimeout); errors.As(err, &answer) && (slow || isMistake(answer)) {
-		return &trace.Failure{Slow: slow, Err: serverWords{answer}}
+		return &trace.LookupError{Slow: slow, Err: serverWords{answer}}
 	}
 	return err
 }

@@ -99,7 +99,8 @@ func (c *traceCatalog) columns(ctx context.Context, where string) ([]trace.Colum
 // tracedColumn says how the values of a column compare, and how they are passed to a lookup.
 func tracedColumn(dataType, columnType, charset, collation string, length int) trace.Column {
 	c := trace.Column{Family: dataType, Type: columnType}
-	const longestInRow = 4000 // JSON_TABLE has the limit of a table on the size of a row
+	const longestInRow = 4000  // JSON_TABLE has the limit of a table on the size of a row
+	const longestIndexed = 255 // three such columns fit into a key of InnoDB
 	switch dataType {
 	case "tinyint", "smallint", "mediumint", "int", "bigint":
 		c.Family, c.Exact = "integer", !strings.Contains(columnType, "zerofill")
@@ -112,7 +113,8 @@ func tracedColumn(dataType, columnType, charset, collation string, length int) t
 		c.Family, c.Exact = c.Type, true
 	case "float", "double", "year":
 	case "char", "varchar", "tinytext", "text", "mediumtext", "longtext", "enum", "set":
-		c.Enum, c.Prefix = dataType == "enum" || dataType == "set", strings.HasSuffix(dataType, "text")
+		c.Enum = dataType == "enum" || dataType == "set"
+		c.Prefix = !c.Enum && (strings.HasSuffix(dataType, "text") || length > longestIndexed)
 		if c.Type = fmt.Sprintf("varchar(%d)", max(length, 1)); length > longestInRow {
 			c.Type = "longtext"
 		}
@@ -126,7 +128,7 @@ func tracedColumn(dataType, columnType, charset, collation string, length int) t
 		if c.Type = fmt.Sprintf("%svarchar(%d)", passedHex, max(2*length, 1)); length > longestInRow {
 			c.Type = passedHex + "longtext"
 		}
-		c.Family, c.Exact, c.Textual, c.Prefix = "binary", true, true, strings.HasSuffix(dataType, "blob")
+		c.Family, c.Exact, c.Textual, c.Prefix = "binary", true, true, strings.HasSuffix(dataType, "blob") || length > longestIndexed
 	case "json", "uuid", "inet4", "inet6":
 		c.Type, c.Exact = passedCast+dataType, dataType != "json"
 	default: // the log's form of BIT, geometry and VECTOR does not convert back
@@ -151,7 +153,7 @@ func (c *traceCatalog) addIndexes(ctx context.Context, r *trace.Relation, where 
 }
 
 // cascadeLine matches a foreign key as SHOW CREATE TABLE prints it: its columns, the parent, the parent's columns and the actions.
-var cascadeLine = regexp.MustCompile("(?m)^  CONSTRAINT .* FOREIGN KEY \\((.*)\\) REFERENCES (.+) \\(([^()]*)\\)(.*)$")
+var cascadeLine = regexp.MustCompile(`(?m)^  CONSTRAINT .* FOREIGN KEY \((.*)\) REFERENCES (.+) \(([^()]*)\)(.*)$`)
 
 // addCascades reads the table's definition, because information_schema shows a foreign key only to a user who may change the table.
 func (c *traceCatalog) addCascades(ctx context.Context, r *trace.Relation, schema string) error {

@@ -86,17 +86,17 @@ type planStep struct {
 	IndexCond string `json:"Index Cond"`
 	Filter    string
 	Plans     []*planStep
+
+	limited bool // it ends after a few rows
 }
 
-// scans returns the steps that read a relation. It leaves a mark on those that end after a few rows.
+// scans returns the steps that read a relation, and sets their field limited.
 func (s *planStep) scans() (all []*planStep) {
 	if s.Relation != "" {
 		all = append(all, s)
 	}
 	for _, child := range s.Plans {
-		if s.Type == "Limit" && child.Filter == "" {
-			child.Type, child.Index = "Limit", ""
-		}
+		child.limited = s.Type == "Limit" && child.Filter == ""
 		all = append(all, child.scans()...)
 	}
 	return all
@@ -161,7 +161,7 @@ func (c *traceCatalog) accesses(ctx context.Context, sql string) (all []trace.Ac
 		if at < 0 {
 			at, all = len(all), append(all, access)
 		}
-		if scan := [3]string{step.Schema, step.Relation, access.Alias}; !counted[scan] && step.readsAll(step.Alias, r.Leading) {
+		if scan := [3]string{step.Schema, step.Relation, access.Alias}; !counted[scan] && !step.limited && step.readsAll(step.Alias, r.Leading) {
 			all[at].Scanned, counted[scan] = all[at].Scanned+r.Rows, true
 		}
 	}
@@ -212,7 +212,7 @@ func (c *documentConn) Find(ctx context.Context, page trace.Page) (keys [][]sour
 		for i := range key {
 			if key[i].Kind = source.Null; row[i+1] != nil {
 				if key[i], err = decoders[i+1](&values, row[i+1]); err != nil {
-					return nil, "", &trace.Failure{Err: err}
+					return nil, "", &trace.LookupError{Err: err}
 				}
 			}
 		}
@@ -238,12 +238,12 @@ func nullableArray(rows [][]source.Value, column int) []byte {
 	return append(array, '}')
 }
 
-// lookupFailure returns a *trace.Failure if a lookup has caused an error, and not the connection, a lock or the state of the server.
+// lookupFailure returns a *trace.LookupError if a lookup has caused an error, and not the connection, a lock or the state of the server.
 func lookupFailure(err error) error {
 	var refused *pgconn.PgError
 	if !errors.As(err, &refused) || refused.SeverityUnlocalized != "ERROR" || refused.Code == lockNotAvailable || strings.HasPrefix(refused.Code, "40") {
 		return err
 	}
 	const canceled = "57014"
-	return &trace.Failure{Slow: refused.Code == canceled, Err: serverWords{refused}}
+	return &trace.LookupError{Slow: refused.Code == canceled, Err: serverWords{refused}}
 }

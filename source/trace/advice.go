@@ -16,48 +16,69 @@ func advise(d *source.Dependency, advice source.Advice) {
 	}
 }
 
-// adviseLoad names the indexes that would keep a load from scanning the occurrences of a table.
-func (a *analysis) adviseLoad(d *source.Dependency, scanned []*item) {
-	for _, it := range scanned {
-		if fix := a.index(it, it.guards, expr.bare, isLinked); fix != "" {
-			advise(d, source.Advice{Kind: source.AdviceIndex, What: "loading a document scans " + d.Table, Fix: fix})
-		}
+// adviseLoad names the indexes that would keep a load from scanning an occurrence.
+func (a *analysis) adviseLoad(d *source.Dependency, it *item) {
+	fixes, _ := a.missingIndexes(it, it.guards, expr.bare, isLinked)
+	for _, fix := range fixes {
+		advise(d, source.Advice{Kind: source.AdviceIndex, What: "loading a document scans " + d.Table, Fix: fix})
 	}
 }
 
-// adviseLookup notes the large tables that a lookup scans, with the indexes that would find their rows.
+// adviseLookup notes that a lookup scans a large table, with the indexes that would end that. The planner may scan another table than the
+// one that lacks an index, and join in the opposite direction.
 func (a *analysis) adviseLookup(d *source.Dependency, l *lookup, plan []Access) {
-	for _, step := range plan {
-		for _, p := range l.paths {
-			at := slices.IndexFunc(p.items, func(it *item) bool { return alias(it) == step.Alias })
-			// The key is scanned for a NULL under NOT IN, which does affect all documents.
-			if step.Scanned <= largeTable || at < 1 || p.items[at].relation == nil {
+	plan = slices.DeleteFunc(slices.Clone(plan), func(step Access) bool { return step.Scanned <= largeTable })
+	scans := func(it *item) bool {
+		return slices.ContainsFunc(plan, func(step Access) bool {
+			return step.Alias == alias(it) || step.Alias == alias(a.key) && it.relation.Name == a.key.relation.Name
+		})
+	}
+	for _, p := range l.paths {
+		for at, it := range p.items {
+			if len(plan) == 0 || at == 0 || it.relation == nil || it == a.key {
 				continue
 			}
-			it, nearer := p.items[at], func(other *item) bool { return slices.Contains(p.items[:at], other) }
-			terms := slices.Concat(p.where, it.on)
-			if it == a.key || a.indexed(it, p, nearer) {
-				continue
+			nearer := func(other *item) bool { return slices.Contains(p.items[:at], other) }
+			fixes, indexed := a.missingIndexes(it, slices.Concat(p.where, it.on), p.resolve, nearer)
+			if fix := a.arrayIndex(it, p); !indexed && len(fixes) == 0 && (fix != "" || scans(it)) {
+				fixes = []string{fix}
 			}
-			l.Scans = true
-			advise(d, source.Advice{
-				Kind: source.AdviceIndex, What: "the lookup for a change of " + d.Table + " scans " + it.relation.Name,
-				Fix: a.index(it, terms, p.resolve, nearer) + a.arrayIndex(it, p),
-			})
+			for _, fix := range fixes {
+				l.Scans = true
+				advise(d, source.Advice{
+					Kind: source.AdviceIndex, Fix: fix, What: "no index of " + it.relation.Name + " serves the lookup for a change of " + d.Table,
+				})
+			}
 		}
 	}
 }
 
-// indexed reports whether an index serves each alternative of a join, so that the plan scans only for the sake of a NULL, or by choice.
-func (a *analysis) indexed(it *item, p *path, nearer func(*item) bool) bool {
-	var terms []expr
-	for _, term := range p.where {
-		if alternatives := term.unwrap().split("or"); !slices.ContainsFunc(alternatives[1:], func(e expr) bool { return !e[len(e)-1].Is("null") }) {
-			terms = append(terms, alternatives[0])
+// missingIndexes returns the statements that create indexes for the equalities between an item and known items. Each alternative of an OR
+// needs its own. indexed is set if all of them exist.
+func (a *analysis) missingIndexes(it *item, terms []expr, resolve func(expr) (ref, bool), known func(*item) bool) (fixes []string, indexed bool) {
+	if constants, links := equalColumns(it, terms, resolve, known); len(links) > 0 {
+		if hasIndex(it.relation, constants, links) {
+			return nil, true
+		}
+		return []string{a.index(it.relation, links)}, false
+	}
+	for _, term := range terms {
+		alternatives := term.unwrap().split("or")
+		if len(alternatives) < 2 || !term.names(it) {
+			continue
+		}
+		indexed = true
+		for _, e := range alternatives {
+			if len(e) > 0 && !e[len(e)-1].Is("null") {
+				more, has := a.missingIndexes(it, e.terms(), resolve, known)
+				fixes, indexed = append(fixes, more...), indexed && has
+			}
+		}
+		if indexed || len(fixes) > 0 {
+			break
 		}
 	}
-	constants, links := equalColumns(it, terms, p.resolve, nearer)
-	return hasIndex(it.relation, constants, links)
+	return fixes, indexed
 }
 
 // equalColumns returns the columns of an item that terms compare with constants, and those that they compare with known items.
@@ -88,19 +109,14 @@ func hasIndex(r *Relation, constants, links []string) bool {
 	})
 }
 
-// index returns the statement that creates an index for the equalities of an item; "" if it has none, or such an index exists.
-func (a *analysis) index(it *item, terms []expr, resolve func(expr) (ref, bool), known func(*item) bool) string {
-	constants, links := equalColumns(it, terms, resolve, known)
-	if len(links) == 0 || hasIndex(it.relation, constants, links) {
-		return ""
-	}
-	for i, name := range links {
-		at := slices.IndexFunc(it.relation.Columns, func(c Column) bool { return c.Name == name })
-		if links[i] = a.Quote(name); it.relation.Columns[at].Prefix {
-			links[i] += "(100)"
+func (a *analysis) index(r *Relation, columns []string) string {
+	parts := make([]string, len(columns))
+	for i, name := range columns {
+		if parts[i] = a.Quote(name); slices.ContainsFunc(r.Columns, func(c Column) bool { return c.Name == name && c.Prefix }) {
+			parts[i] += "(100)"
 		}
 	}
-	return a.createIndex(it.relation, "("+strings.Join(links, ", ")+")")
+	return a.createIndex(r, "("+strings.Join(parts, ", ")+")")
 }
 
 func (a *analysis) arrayIndex(it *item, p *path) string {

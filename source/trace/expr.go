@@ -303,7 +303,7 @@ func (e expr) semiJoin() (sub *item, equals []expr) {
 func (e expr) substitute(it *item, outputs []expr) (expr, bool) {
 	result := slices.Clone(e)
 	for i := range result {
-		ok := true
+		var ok bool
 		switch n := &result[i]; {
 		case n.ref.item == it:
 			output := outputs[n.ref.column]

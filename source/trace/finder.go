@@ -30,20 +30,20 @@ type Page struct {
 type Conn interface {
 	documents.Conn
 	// Find returns up to PageKeys distinct keys in the order of their cursors, and the last cursor. If the server refuses the statement or
-	// ends it after its timeout, Find returns a *Failure, and the connection is still usable.
+	// ends it after its timeout, Find returns a *LookupError, and the connection is still usable.
 	Find(ctx context.Context, page Page) (keys [][]source.Value, last string, err error)
 }
 
-// Failure is an error of the server that the lookup or one of its rows has caused.
-type Failure struct {
+// LookupError is an error of the server that the lookup or one of its rows has caused.
+type LookupError struct {
 	Slow bool
 	Err  error
 }
 
-func (f *Failure) Error() string { return fmt.Sprintf("%v: %v", source.ErrLookupFailed, f.Err) }
+func (f *LookupError) Error() string { return fmt.Sprintf("%v: %v", source.ErrLookupFailed, f.Err) }
 
 // Unwrap returns source.ErrLookupFailed and the cause.
-func (f *Failure) Unwrap() []error { return []error{source.ErrLookupFailed, f.Err} }
+func (f *LookupError) Unwrap() []error { return []error{source.ErrLookupFailed, f.Err} }
 
 // Finder implements source.Finder with the connections of a loader.
 type Finder[C Conn] struct{ *documents.Loader[C] }
@@ -56,12 +56,12 @@ func (f Finder[C]) Find(ctx context.Context, table string, l *source.Lookup, row
 	}
 	for most := portionRows; len(rows) > 0; {
 		n := portion(rows, most)
-		var failure *Failure
+		var failure *LookupError
 		switch err := f.pages(ctx, Page{Table: table, Lookup: l, Rows: rows[:n]}, found); {
 		case err == nil:
 			rows = rows[n:]
-		case errors.As(err, &failure) && failure.Slow && n > 1:
-			most = max(1, n/16) // each attempt costs the server a whole timeout
+		case errors.As(err, &failure) && failure.Slow && n > 1 && most == portionRows:
+			most = max(1, n/16) // only once: if such small portions are too slow as well, a pass is cheaper
 		default:
 			return err
 		}
@@ -74,7 +74,7 @@ func (f Finder[C]) pages(ctx context.Context, page Page, found func([][]source.V
 	for {
 		var keys [][]source.Value
 		var last string
-		var failure *Failure
+		var failure *LookupError
 		err := f.Use(ctx, func(ctx context.Context, c C) (err error) {
 			if keys, last, err = c.Find(ctx, page); errors.As(err, &failure) {
 				return nil // the loader would try again on a new connection

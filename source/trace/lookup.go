@@ -152,24 +152,19 @@ func (a *analysis) lookupWith(it *item, has func(name string) bool) *lookup {
 
 // rootColumns returns the columns of the root table that equal the inputs, if a path has no other condition; else nil.
 func (a *analysis) rootColumns(p *path, inputs []int) (names []string) {
-	root := a.key
-	if len(p.where) == len(inputs)+len(a.keys) { // another occurrence of the root table, joined by the key
-		key, _ := a.keys[0].bare()
-		class := p.equalTo(key)
-		if root = class[len(class)-1].item; root.relation == nil || root.relation.SQL != a.key.relation.SQL {
-			return nil
-		}
-		for _, e := range a.keys {
-			if key, _ = e.bare(); !slices.Contains(p.equalTo(key), ref{item: root, column: key.column}) {
-				return nil
-			}
-		}
-	} else if len(p.where) != len(inputs) {
+	root, others := a.key, 0
+	if len(p.items) == 3 && sameTable(p.items[1], a.key) { // the query's own occurrence, joined by the key
+		root, others = p.items[1], len(a.keys)
+	}
+	if len(p.where) != len(inputs)+others || slices.ContainsFunc(a.keys, func(e expr) bool {
+		key, _ := e.bare()
+		return !slices.Contains(p.equalTo(key), ref{item: root, column: key.column})
+	}) {
 		return nil
 	}
 	for _, input := range inputs {
 		class := p.equalTo(ref{item: p.changed, column: input})
-		at := slices.IndexFunc(class, func(r ref) bool { return r.item == root && root != p.changed })
+		at := slices.IndexFunc(class, func(r ref) bool { return r.item == root })
 		if at < 0 {
 			return nil
 		}

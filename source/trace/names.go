@@ -119,6 +119,11 @@ func (b *binder) unqualified(from *scope, name string) expr {
 	return nil
 }
 
+// visible reports whether a name is certain to be a column.
+func (b *binder) visible(s *scope, name string) bool {
+	return s != nil && (b.field(s.fields, name) != nil || b.visible(s.parent, name))
+}
+
 // uncertain returns an expression that counts as reading a value, and is never copied.
 func uncertain(value expr) expr {
 	n := parens(value)
@@ -156,7 +161,7 @@ func (b *binder) tokens(s *scope, tokens []sqltree.Token, called *sqltree.Token)
 	for i := range tokens {
 		t, before, after := &tokens[i], neighbor(tokens, i-1), neighbor(tokens, i+1)
 		n := node{Token: *t}
-		n.opaque, n.aggregate = b.changes(t, after), t.Is("over") && before.Parens()
+		n.opaque, n.aggregate = b.changes(t, after), t.Is("over") && i > 0
 		switch {
 		case t.Is("select", "table") && !before.Is("as", "."):
 			b.unsupported(fmt.Errorf("unsupported syntax at %q", t.Text))
@@ -171,7 +176,6 @@ func (b *binder) tokens(s *scope, tokens []sqltree.Token, called *sqltree.Token)
 		case t.Kind == sqltree.Operator:
 			n = b.operator(n)
 		case t.Kind != sqltree.Name:
-		case t.Is("from") && called != nil && called.Is("extract"):
 		case after.Parens():
 			b.call(&n)
 		default:
@@ -229,6 +233,8 @@ func (b *binder) name(s *scope, n node, keyword bool, before *sqltree.Token) nod
 		for ; s != nil; s = s.parent {
 			b.field(s.fields, n.Path[0]).markRead()
 		}
+	case n.Is("between", "symmetric", "end", "by", "partition", "xor", "ilike", "similar", "regexp", "rlike", "interval", "binary", "array") &&
+		!b.visible(s, n.Path[0]): // these are no columns of a function: BETWEEN and END decide where a term ends
 	default:
 		value = b.unqualified(s, n.Path[0])
 	}

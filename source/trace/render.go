@@ -140,21 +140,25 @@ func (p *printer) block(b *block) string {
 	for i, e := range b.outputs {
 		outputs[i] = p.expr(e) + " AS " + numbered("c", i)
 	}
-	sql := "SELECT" + p.after(" ", b.head) + " " + strings.Join(outputs, ", ")
+	from := make([]string, len(b.items))
 	for i, it := range b.items {
 		switch {
 		case i == 0:
-			sql += " FROM " + p.item(it)
+			from[i] = " FROM " + p.item(it)
 		case b.full:
-			sql += " FULL JOIN " + p.item(it) + " ON " + p.all(it.on)
+			from[i] = " FULL JOIN " + p.item(it) + " ON " + p.all(it.on)
 		default:
-			sql += p.join(it, it.outer)
+			from[i] = p.join(it, it.outer)
 		}
 	}
-	if len(b.where) > 0 {
-		sql += " WHERE " + p.all(b.where)
+	return "SELECT" + p.after(" ", b.head) + " " + strings.Join(outputs, ", ") + strings.Join(from, "") + p.where(b.where) + p.after(" ", b.tail)
+}
+
+func (p *printer) where(terms []expr) string {
+	if len(terms) == 0 {
+		return ""
 	}
-	return sql + p.after(" ", b.tail)
+	return " WHERE " + p.all(terms)
 }
 
 func (p *printer) join(it *item, outer bool) string {
@@ -253,7 +257,7 @@ func (p *printer) selects(key []expr, most int) (all []string) {
 	}
 	from := p.from()
 	for _, where := range variants {
-		all = append(all, "SELECT "+strings.Join(outputs, ", ")+" FROM "+from+" WHERE "+p.all(where))
+		all = append(all, "SELECT "+strings.Join(outputs, ", ")+" FROM "+from+p.where(where))
 	}
 	return all
 }

@@ -182,6 +182,11 @@ var ruleCases = []ruleCase{
 		rows: "r 1 1 3; r 2 4 5", after: "a 1 2 5 5", loads: "1",
 	},
 	{
+		name: "NOT BETWEEN keeps its AND beside unknown columns",
+		sql:  "SELECT r.id FROM r JOIN (SELECT x, y, z + 1 FROM b) j ON j.x = r.id JOIN a ON a.x = r.id AND j.y NOT BETWEEN a.y AND a.z - 1",
+		rows: "r 1; b 1 1 5", after: "a 1 1 0 1", loads: "1",
+	},
+	{
 		name: "an inner name hides an outer one", sql: "SELECT id, (SELECT count(*) FROM a WHERE x = id AND y = r.x) AS n FROM r",
 		rows: "r 1 5; r 3 6", after: "a 3 3 5", loads: "1",
 	},

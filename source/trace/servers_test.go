@@ -70,10 +70,15 @@ func newDatabase(t *testing.T, kind string) *database {
 	return db
 }
 
-func (db *database) router(t *testing.T) *route.Router {
+// allColumns is a selector that wants whole rows.
+type allColumns struct{ *route.Router }
+
+func (allColumns) Columns(_ string, columns, _ []string) ([]string, error) { return columns, nil }
+
+func (db *database) router(t *testing.T) source.Selector {
 	router, err := route.New("shop", []route.Rule{{Match: db.table("*")}}, route.Encoding{})
 	must(t, err)
-	return router
+	return allColumns{router}
 }
 
 func (db *database) openPostgres(t *testing.T) {
@@ -101,7 +106,7 @@ func (db *database) openMySQL(t *testing.T, server *devstack.MySQL) {
 	db.schema = devtest.DatabaseOnMySQL(t, server)
 	conn, err := server.Connect(t.Context(), db.schema)
 	must(t, err)
-	t.Cleanup(func() { conn.Close() })
+	t.Cleanup(func() { _ = conn.Close() })
 	db.query = func(sql string) (rows [][]string, err error) {
 		result, err := conn.Execute(sql)
 		if err != nil || result.Resultset == nil {

@@ -203,26 +203,30 @@ func (a *analysis) addLookup(ctx context.Context, catalog Catalog, table *Relati
 
 // addPlan adds the tables that only the plan names, and the scans of a load.
 func (a *analysis) addPlan(plan []Access) {
+	occurrences := a.occurrences()
 	for _, step := range plan {
-		var scanned []*item
-		for _, it := range a.occurrences() {
-			if it.relation.Name == step.Table || step.Alias != "" && a.sameAlias(it.alias, step.Alias) {
-				scanned = append(scanned, it)
-			}
+		scanned := slices.DeleteFunc(slices.Clone(occurrences), func(it *item) bool {
+			return it.relation.Name != step.Table && (step.Alias == "" || !a.sameAlias(it.alias, step.Alias))
+		})
+		// Of two tables with one alias, the plan means one that no index serves.
+		if at := slices.IndexFunc(scanned, func(it *item) bool {
+			_, indexed := a.missingIndexes(it, it.guards, expr.bare, isLinked)
+			return !indexed
+		}); len(scanned) > 0 {
+			step.Table = scanned[max(at, 0)].relation.Name
 		}
-		table := step.Table
-		if len(scanned) > 0 {
-			table = scanned[0].relation.Name
-		}
-		if table == "" {
+		if step.Table == "" {
 			continue
 		}
-		if a.tables[table] == nil {
-			a.addPlanned(table)
+		if a.tables[step.Table] == nil {
+			a.addPlanned(step.Table)
 		}
-		d := a.tables[table]
-		if d.Scanned = max(d.Scanned, step.Scanned); step.Scanned > largeTable {
-			a.adviseLoad(d, scanned)
+		d := a.tables[step.Table]
+		d.Scanned = max(d.Scanned, step.Scanned)
+		for _, it := range scanned {
+			if step.Scanned > largeTable && it.relation.Name == d.Table {
+				a.adviseLoad(d, it)
+			}
 		}
 	}
 }
