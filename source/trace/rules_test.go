@@ -183,8 +183,8 @@ var ruleCases = []ruleCase{
 	},
 	{
 		name: "NOT BETWEEN keeps its AND beside unknown columns",
-		sql:  "SELECT r.id FROM r JOIN (SELECT x, y, z + 1 FROM b) j ON j.x = r.id JOIN a ON a.x = r.id AND j.y NOT BETWEEN a.y AND a.z - 1",
-		rows: "r 1; b 1 1 5", after: "a 1 1 0 1", loads: "1",
+		sql:  "SELECT r.id FROM r JOIN (SELECT x, y, z + 1 FROM b) j ON j.x = r.id JOIN a ON a.x = r.x AND j.y NOT BETWEEN a.y AND a.z - 1",
+		rows: "r 1 1; b 1 1 5", after: "a 1 1 0 1", loads: "1",
 	},
 	{
 		name: "an inner name hides an outer one", sql: "SELECT id, (SELECT count(*) FROM a WHERE x = id AND y = r.x) AS n FROM r",
@@ -205,8 +205,8 @@ var ruleCases = []ruleCase{
 			"SELECT r.id, t.s FROM r LEFT JOIN t ON t.id = r.x",
 	},
 	{
-		name: "a tree loses its top", rows: "r 1 3; r 2 5; a 2 1; a 3 2; a 5", before: "a 1", loads: "1",
-		sql: "WITH RECURSIVE t AS (SELECT id FROM a WHERE x IS NULL UNION ALL SELECT a.id FROM a JOIN t ON t.id = a.x) " +
+		name: "a tree loses its top", rows: "r 1 3; r 2 5; a 2 1; a 3 2; a 5 - - 1", before: "a 1 - - 1", after: "a 1 - - 2", loads: "1",
+		sql: "WITH RECURSIVE t AS (SELECT id FROM a WHERE x IS NULL AND z = 1 UNION ALL SELECT a.id FROM a JOIN t ON t.id = a.x) " +
 			"SELECT r.id FROM r JOIN t ON t.id = r.x",
 	},
 	{
