@@ -2,6 +2,7 @@ package trace_test
 
 import (
 	"flag"
+	"fmt"
 	"maps"
 	"math/rand/v2"
 	"strings"
@@ -81,7 +82,11 @@ func TestGeneratedQueriesMissNoDocument(t *testing.T) {
 			}
 		}
 		traced := 0
-		for _, f := range followers {
+		for i, f := range followers {
+			if i%3 == 0 { // the analysis then reads the text as the server prints it
+				db.run(t, fmt.Sprintf("CREATE VIEW stored%d AS %s", i, f.sql))
+				f.sql = fmt.Sprintf("SELECT * FROM stored%d", i)
+			}
 			f.trace, f.current = db.trace(t, "r", f.sql), w.documents(t, f.sql)
 			if f.index = maps.Clone(f.current); untraced(f.trace) == "" {
 				traced++
