@@ -87,7 +87,7 @@ func TestGeneratedQueriesMissNoDocument(t *testing.T) {
 				db.run(t, fmt.Sprintf("CREATE VIEW stored%d AS %s", i, f.sql))
 				f.sql = fmt.Sprintf("SELECT * FROM stored%d", i)
 			}
-			f.trace, f.current = db.trace(t, "r", f.sql), w.documents(t, f.sql)
+			f.trace, f.current = db.trace(t, f.sql), w.documents(t, f.sql)
 			if f.index = maps.Clone(f.current); untraced(f.trace) == "" {
 				traced++
 			}

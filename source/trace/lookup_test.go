@@ -118,7 +118,7 @@ func TestAValueFromTheLogComparesAsItsColumnDoes(t *testing.T) {
 		}
 		db.run(t, "CREATE TABLE p (id int PRIMARY KEY"+changedColumns+")", "INSERT INTO p VALUES (1"+changed+")", "INSERT INTO p (id) VALUES (2)",
 			"CREATE TABLE r (id int PRIMARY KEY"+rootColumns+")", "INSERT INTO r VALUES (1"+root+")", "INSERT INTO r (id) VALUES (2)")
-		tr := db.trace(t, "r", "SELECT r.id"+fields+" FROM r")
+		tr := db.trace(t, "SELECT r.id"+fields+" FROM r")
 		d := db.dependency(tr, "p")
 		if len(d.Lookups) != len(cases) {
 			t.Fatalf("got %d lookups, want %d%s", len(d.Lookups), len(cases), describe(tr))
@@ -139,7 +139,7 @@ func TestKeysAreThoseOfTheLog(t *testing.T) {
 			"INSERT INTO r VALUES (1, 2, 'É,', 'ab', '2026-01-02 03:04:05.6', '1.50', 1, 1)")
 		want := db.logged(t, "r", []string{"a", "b", "c", "d", "e", "f"})
 		for _, on := range []string{"p.id = r.x", "p.id = r.x OR p.id = r.y"} { // the second is a UNION
-			l := db.only(t, db.trace(t, "r", "SELECT a, b, c, d, e, f FROM r JOIN p ON "+on), "p")
+			l := db.only(t, db.trace(t, "SELECT a, b, c, d, e, f FROM r JOIN p ON "+on), "p")
 			var got [][]source.Value
 			must(t, db.finder.Find(t.Context(), db.table("r"), l, db.logged(t, "p", l.Inputs), func(keys [][]source.Value) error {
 				got = append(got, keys...)
@@ -164,7 +164,7 @@ func TestManyRowsAndManyKeysComeInBoundedBatches(t *testing.T) {
 		const ofFirst, total = trace.PageKeys + 10, trace.PageKeys + 4500
 		db.run(t, "CREATE TABLE p (id int PRIMARY KEY)", "CREATE TABLE r (id int PRIMARY KEY, x int)", "CREATE INDEX r_x ON r (x)")
 		db.fill(t, "r", fmt.Sprintf("n, greatest(%d, n)", ofFirst), total)
-		l := db.only(t, db.trace(t, "r", "SELECT r.id FROM r JOIN p ON p.id = r.x"), "p")
+		l := db.only(t, db.trace(t, "SELECT r.id FROM r JOIN p ON p.id = r.x"), "p")
 		seen := map[string]int{}
 		must(t, db.finder.Find(t.Context(), db.table("r"), l, append(numbers(ofFirst, total-1), numbers(ofFirst, ofFirst)...), func(keys [][]source.Value) error {
 			if len(keys) > trace.PageKeys {
@@ -221,7 +221,7 @@ func TestAfterATimeoutSmallerPortionsAreTriedOnce(t *testing.T) {
 func TestOnlyAFailureOfTheLookupItselfAsksForAPass(t *testing.T) {
 	onAll(t, func(t *testing.T, db *database) {
 		db.run(t, "CREATE TABLE p (id int PRIMARY KEY)", "CREATE TABLE r (id int PRIMARY KEY, x int)", "INSERT INTO r VALUES (1, 1)")
-		l := db.only(t, db.trace(t, "r", "SELECT r.id FROM r JOIN p ON p.id = r.x"), "p")
+		l := db.only(t, db.trace(t, "SELECT r.id FROM r JOIN p ON p.id = r.x"), "p")
 		own := errors.New("the caller's")
 		find := func(rows [][]source.Value) error {
 			return db.finder.Find(t.Context(), db.table("r"), l, rows, func([][]source.Value) error { return own })
@@ -258,7 +258,7 @@ func TestALookupIsDirectOnlyIfTheInputIsSpelledLikeTheKey(t *testing.T) {
 			"c.small = r.id OR c.id = r.id":  "false []",
 			"c.small = r.id AND c.big > r.x": "true [id]",
 		} {
-			l := db.only(t, db.trace(t, "r", "SELECT r.id FROM r JOIN c ON "+on), "c")
+			l := db.only(t, db.trace(t, "SELECT r.id FROM r JOIN c ON "+on), "c")
 			if got := fmt.Sprint(l.Direct, l.Equals); got != want {
 				t.Errorf("%s: got %s, want %s", on, got, want)
 			}

@@ -244,7 +244,7 @@ func TestEachRuleFindsItsDocuments(t *testing.T) {
 					sql = db.either(sql, other)
 				}
 				w.move(t, parseState(c.rows+";"+c.before))
-				trace, before := db.trace(t, "r", sql), w.documents(t, sql)
+				trace, before := db.trace(t, sql), w.documents(t, sql)
 				changes := w.move(t, parseState(c.rows+";"+c.after))
 				changed, loads := differing(before, w.documents(t, sql)), w.affected(t, trace, changes)
 				switch {

@@ -157,10 +157,10 @@ func (db *database) either(postgres, others string) string {
 
 func (db *database) table(name string) string { return db.schema + "." + name }
 
-// trace returns the trace of a query as it is after it was stored.
-func (db *database) trace(t testing.TB, table, sql string) *source.Trace {
+// trace returns the trace of a query for the table r, as it is after it was stored.
+func (db *database) trace(t testing.TB, sql string) *source.Trace {
 	t.Helper()
-	made, err := db.source.Trace(t.Context(), source.Query{Table: db.table(table), SQL: sql})
+	made, err := db.source.Trace(t.Context(), source.Query{Table: db.table("r"), SQL: sql})
 	if err != nil {
 		t.Fatalf("%s: %v", sql, err)
 	}

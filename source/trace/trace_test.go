@@ -47,7 +47,7 @@ func TestWhatChangesWithoutTheLogIsVolatile(t *testing.T) {
 			cases["unix_timestamp()"], cases["unix_timestamp(at)"], cases["@v"], cases["x /*! + 1 */"] = "unix_timestamp()", "", "a variable", "not understood"
 		}
 		for field, want := range cases {
-			tr := db.trace(t, "r", "SELECT id, "+field+" AS f FROM r")
+			tr := db.trace(t, "SELECT id, "+field+" AS f FROM r")
 			if got := strings.Join(tr.Volatile, "; "); !strings.Contains(got, want) || want == "" && got != "" {
 				t.Errorf("%s: got the reasons %q, want %q", field, got, want)
 			}
@@ -66,10 +66,10 @@ func TestTheFingerprintChangesOnlyIfDocumentsCan(t *testing.T) {
 		db.function(t, "called", "helper(n)")
 		db.run(t, "CREATE VIEW v AS SELECT id, grade FROM p")
 		const sql = "SELECT r.*, called(r.x) AS f, v.grade FROM r JOIN v ON v.id = r.x"
-		last := db.trace(t, "r", sql).Fingerprint
+		last := db.trace(t, sql).Fingerprint
 		after := func(what string, changes bool) {
 			t.Helper()
-			now := db.trace(t, "r", sql).Fingerprint
+			now := db.trace(t, sql).Fingerprint
 			if (now != last) != changes {
 				t.Errorf("%s: got the fingerprint %s after %s", what, now, last)
 			}
@@ -120,13 +120,13 @@ func TestAdviceForAnIndexRunsAsPrintedAndThenEnds(t *testing.T) {
 		}
 		for from, want := range cases {
 			sql := "SELECT r.id, (SELECT count(*) " + from + ") AS n FROM r"
-			advised := fixes(db.trace(t, "r", sql), source.AdviceIndex)
+			advised := fixes(db.trace(t, sql), source.AdviceIndex)
 			if len(advised) != want || slices.Contains(advised, "") {
 				t.Errorf("%s: got the advice %q, want %d indexes", from, advised, want)
 				continue
 			}
 			db.run(t, advised...)
-			tr := db.trace(t, "r", sql)
+			tr := db.trace(t, sql)
 			if left := fixes(tr, source.AdviceIndex); len(left) > 0 {
 				t.Errorf("%s: after %q, got the advice %q", from, advised, left)
 			}
@@ -141,7 +141,7 @@ func TestAViewAsTheRootTableIsExplained(t *testing.T) {
 			t.Errorf("got %v", err)
 		}
 		for _, sql := range []string{"SELECT * FROM v", ""} {
-			if tr := db.trace(t, "r", sql); len(tr.Tables) != 1 || untraced(tr) != "" || len(tr.Tables[0].Lookups) > 0 || len(tr.Volatile) > 0 {
+			if tr := db.trace(t, sql); len(tr.Tables) != 1 || untraced(tr) != "" || len(tr.Tables[0].Lookups) > 0 || len(tr.Volatile) > 0 {
 				t.Errorf("%q: want only the root table, without a lookup%s", sql, describe(tr))
 			}
 		}
@@ -151,11 +151,11 @@ func TestAViewAsTheRootTableIsExplained(t *testing.T) {
 func TestIDsAreRemovedAndAMisplacedOneIsNamed(t *testing.T) {
 	onAll(t, func(t *testing.T, db *database) {
 		db.script(t, shop)
-		tr := db.trace(t, "r", "SELECT r.id, g.n FROM r JOIN (SELECT unread, count(*) AS n FROM p WHERE unread IN (42 /*ids*/) GROUP BY unread) g ON g.unread = r.id")
+		tr := db.trace(t, "SELECT r.id, g.n FROM r JOIN (SELECT unread, count(*) AS n FROM p WHERE unread IN (42 /*ids*/) GROUP BY unread) g ON g.unread = r.id")
 		if !db.only(t, tr, "p").Direct || len(tr.Warnings) > 0 {
 			t.Errorf("got the warnings %v%s", tr.Warnings, describe(tr))
 		}
-		tr = db.trace(t, "r", "SELECT id, rank() OVER (PARTITION BY x ORDER BY at) AS n FROM r WHERE id IN (42 /*ids*/)")
+		tr = db.trace(t, "SELECT id, rank() OVER (PARTITION BY x ORDER BY at) AS n FROM r WHERE id IN (42 /*ids*/)")
 		if len(tr.Warnings) != 1 || tr.Warnings[0].Kind != source.AdviceIDs || strings.Contains(db.only(t, tr, "r").SQL, "42") {
 			t.Errorf("got the warnings %v%s", tr.Warnings, describe(tr))
 		}
@@ -169,15 +169,15 @@ func TestWithoutOldRowsOnlyTheKeyIsUsedIfItSuffices(t *testing.T) {
 		"CREATE TABLE c (shop int, id int, owner int, active bool, PRIMARY KEY (shop, id)) PARTITION BY LIST (shop);"+
 		"CREATE TABLE c1 PARTITION OF c FOR VALUES IN (1);CREATE TABLE c2 PARTITION OF c DEFAULT")
 	const sql = "SELECT r.shop, r.id FROM r JOIN c ON c.shop = r.shop AND c.active AND "
-	if l := db.only(t, db.trace(t, "r", sql+"c.id = r.x"), "c"); l.LacksOld || !slices.Equal(l.Inputs, []string{"shop", "id"}) {
+	if l := db.only(t, db.trace(t, sql+"c.id = r.x"), "c"); l.LacksOld || !slices.Equal(l.Inputs, []string{"shop", "id"}) {
 		t.Errorf("a parent: got %+v, want a lookup by its key", l)
 	}
-	tr := db.trace(t, "r", sql+"c.owner = r.id")
+	tr := db.trace(t, sql+"c.owner = r.id")
 	if l := db.only(t, tr, "c"); !l.LacksOld || !l.Direct {
 		t.Errorf("a child: got %+v, want a direct lookup for new rows, and none for the whole shop", l)
 	}
 	db.run(t, fixes(tr, source.AdviceIdentity)...)
-	if tr = db.trace(t, "r", sql+"c.owner = r.id"); db.only(t, tr, "c").LacksOld || len(fixes(tr, source.AdviceIdentity)) > 0 {
+	if tr = db.trace(t, sql+"c.owner = r.id"); db.only(t, tr, "c").LacksOld || len(fixes(tr, source.AdviceIdentity)) > 0 {
 		t.Errorf("after the advice: got %+v", tr)
 	}
 }
@@ -195,7 +195,7 @@ func TestTablesAndColumnsHaveTheNamesOfTheLog(t *testing.T) {
 		"named(r.x)":            "p r",
 	} {
 		var names []string
-		tr := db.trace(t, "r", "SELECT id, (SELECT count(*) FROM "+from+") FROM r")
+		tr := db.trace(t, "SELECT id, (SELECT count(*) FROM "+from+") FROM r")
 		for _, d := range tr.Tables {
 			names = append(names, strings.TrimPrefix(d.Table, "public."))
 		}
@@ -203,7 +203,7 @@ func TestTablesAndColumnsHaveTheNamesOfTheLog(t *testing.T) {
 			t.Errorf("%s: want the tables %s%s", from, want, describe(tr))
 		}
 	}
-	l := db.only(t, db.trace(t, "r", `SELECT id FROM r JOIN "Odd ""one""" o ON o.twice = r.x`), `Odd "one"`)
+	l := db.only(t, db.trace(t, `SELECT id FROM r JOIN "Odd ""one""" o ON o.twice = r.x`), `Odd "one"`)
 	if got := fmt.Sprint(l.Reads.Columns, l.Inputs, db.find(t, "r", l, numbers(3, 3))); got != "[from] [from] [1]" {
 		t.Errorf("a generated column: got the reads, inputs and keys %s", got)
 	}
@@ -216,7 +216,7 @@ func TestACascadeThatTheBinlogLacksIsVolatileIfItMatters(t *testing.T) {
 		"CREATE TABLE links (r int, other int, FOREIGN KEY (r) REFERENCES r (id) ON DELETE CASCADE, FOREIGN KEY (other) REFERENCES r (id) ON DELETE CASCADE);"+
 		"CREATE TABLE nulled (r int, p int, FOREIGN KEY (p) REFERENCES p (id) ON DELETE SET NULL)")
 	for subquery, want := range map[string]int{"count(*) FROM own": 0, "count(*) FROM links": 1, "count(*) FROM nulled": 0, "count(p) FROM nulled": 1} {
-		if tr := db.trace(t, "r", "SELECT id, (SELECT "+subquery+" c WHERE c.r = r.id) AS n FROM r"); len(tr.Volatile) != want {
+		if tr := db.trace(t, "SELECT id, (SELECT "+subquery+" c WHERE c.r = r.id) AS n FROM r"); len(tr.Volatile) != want {
 			t.Errorf("%s: got the reasons %q, want %d", subquery, tr.Volatile, want)
 		}
 	}
