@@ -13,7 +13,9 @@ import (
 	"strings"
 	"sync/atomic"
 	"testing"
+	"time"
 
+	"github.com/kafkasync/kafkasync/internal/devstack"
 	"github.com/kafkasync/kafkasync/internal/devstack/devtest"
 )
 
@@ -111,5 +113,57 @@ func TestInitAndCheckLeadToAStoreOverThreeTables(t *testing.T) {
 	} {
 		write("kafkasync.yaml", strings.Replace(file, tt.old, tt.instead, 1))
 		says(tt.code, check, tt.want...)
+	}
+}
+
+// The way of a new user without Kafka: init, its required SQL, and run.
+func TestInitAndRunFillAStoreWithoutKafka(t *testing.T) {
+	t.Parallel()
+	onMySQL := func(t *testing.T, server *devstack.MySQL) (string, func(string)) {
+		name := devtest.DatabaseOnMySQL(t, server)
+		user := fmt.Sprint("newcomer", sites.Add(1))
+		executeMySQL(t, server, "", fmt.Sprintf("CREATE USER %s; GRANT REPLICATION SLAVE, REPLICATION CLIENT, SELECT ON *.* TO %[1]s", user))
+		return fmt.Sprintf("mysql://%s@%s/%s", user, server.Addr(), name), func(sql string) { executeMySQL(t, server, name, sql) }
+	}
+	for name, start := range map[string]func(*testing.T) (url string, exec func(string)){
+		"postgres, a role without privileges": func(t *testing.T) (string, func(string)) {
+			url, role := devtest.Database(t), fmt.Sprint("newcomer", os.Getpid(), "_", sites.Add(1))
+			execute(t, url, "CREATE ROLE "+role+" LOGIN")
+			return strings.Replace(url, "//postgres@", "//"+role+"@", 1), func(sql string) { execute(t, url, sql) }
+		},
+		"mysql":   func(t *testing.T) (string, func(string)) { return onMySQL(t, devtest.MySQL(t)) },
+		"mariadb": func(t *testing.T) (string, func(string)) { return onMySQL(t, devtest.MariaDB(t)) },
+	} {
+		t.Run(name, func(t *testing.T) {
+			url, exec := start(t)
+			exec(storeSchema)
+			exec("INSERT INTO categories VALUES (1, 'kitchen'); INSERT INTO products VALUES (1, 'teapot', 1, 1); INSERT INTO variants VALUES (1, 1, 5)")
+			app := &receiver{docs: map[string]map[string]any{}, versions: map[string]int64{}}
+			server := httptest.NewServer(app)
+			t.Cleanup(server.Close)
+			s := &site{binary: binary(t, raced), dir: t.TempDir(), http: devtest.Address(t)}
+			s.file = filepath.Join(s.dir, "kafkasync.yaml")
+			if err := os.WriteFile(filepath.Join(s.dir, "products.sql"), []byte(storeQuery), 0o600); err != nil {
+				t.Fatal(err)
+			}
+			said := s.succeeds(t, "init", "--store", "http="+server.URL, "--table", "products", "--query", "products.sql",
+				"--database", url, "--brokers", "embedded", "--listen", s.http)
+			required, _, _ := strings.Cut(said, "  Optional:")
+			for _, statement := range regexp.MustCompile(`(?m)^    ([A-Z].*;)$`).FindAllStringSubmatch(required, -1) {
+				exec(statement[1])
+			}
+			s.succeeds(t, "check")
+			s.start(t)
+			has := func(want string) {
+				eventually(t, 2*time.Minute, func() string {
+					app.mu.Lock()
+					defer app.mu.Unlock()
+					return contains("the documents", fmt.Sprint(app.docs), want)
+				})
+			}
+			has("teapot in kitchen by 1 for 5")
+			exec("INSERT INTO variants VALUES (2, 1, 2)")
+			has("teapot in kitchen by 1 for 7")
+		})
 	}
 }

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"errors"
 	"io"
 	"strings"
 
@@ -20,13 +21,13 @@ comments that 'kafkasync check' accepts. What the servers lack is printed with t
 statement that fixes it. It changes nothing on them, and overwrites no file.
 
 With --store, the file also keeps a search index, Redis or a receiver equal to a query:
-a document for each row of --table. The database says which tables the query reads,
-and init writes the rules that follow them all. Beside an existing file, it prints
-what to add.
+a document for each row of --table. That needs no Kafka: see --brokers. init prints the
+SQL that is required, and the SQL that only makes the store faster. Beside an existing
+file, it prints what to add.
 
-On a terminal it asks for what no flag says. The password is never written: the file
-names the variable or the file that holds it. Values may be references themselves, as
-in --database '${DATABASE_URL}'.
+On a terminal it asks first what should follow the database, and then for what no flag
+says. The password is never written: the file names the variable or the file that holds
+it. Values may be references themselves, as in --database '${DATABASE_URL}'.
 
 Commands that change something, such as recover, need a token. The file names
 KAFKASYNC_TOKEN if that is set. Otherwise init writes a random token, and only the
@@ -41,6 +42,9 @@ owner may read the file.`,
 				i.Ask = &q
 			}
 			result, err := i.Run(cmd.Context())
+			if kept := new(setup.AnswersError); errors.As(err, &kept) {
+				cmd.PrintErrf("\nTo try again with your answers:\n  %s\n\n", kept.Command)
+			}
 			if err != nil {
 				return err
 			}
@@ -52,15 +56,16 @@ owner may read the file.`,
 	flags.StringVar(&i.URL, "database", "", "read the database at `URL`: postgres://USER@HOST/DATABASE, mysql://USER@HOST or mariadb://USER@HOST")
 	flags.StringVar(&i.PasswordVariable, "password-env", "", "its password is in the environment variable `NAME` (default PGPASSWORD or MYSQL_PASSWORD)")
 	flags.StringVar(&i.PasswordFile, "password-file", "", "its password is in `FILE`")
-	flags.StringVar(&i.Brokers, "brokers", "", "publish to Kafka at `HOST:PORT,...` (default 127.0.0.1:9092)")
+	flags.StringVar(&i.Brokers, "brokers", "", "publish to Kafka at `HOST:PORT,...`, or embedded (default 127.0.0.1:9092; with --store, embedded if nothing listens there)")
 	flags.StringArrayVar(&i.Properties, "kafka-config", nil, "set a property of librdkafka, for TLS and SASL: `KEY=VALUE`; may be repeated")
 	flags.StringSliceVar(&i.Tables, "tables", nil, "capture the tables `SCHEMA.TABLE,...`, with * for any text (default all; with --store, those that it needs)")
 	flags.StringVar(&i.Store, "store", "", "keep documents in `TARGET=URL`; TARGET is one of "+strings.Join(targets.Names(), ", "))
 	flags.StringVar(&i.Table, "table", "", "the store has a document for each row of `TABLE`")
+	flags.StringVar(&i.Index, "index", "", "call the search index `NAME` (default that of the table)")
 	flags.StringVar(&i.QueryFile, "query", "", "the SELECT in `FILE` makes the documents; it returns the key of the table, too (default the row itself)")
 	flags.StringVar(&i.Pipeline, "pipeline", "", "call the pipeline `NAME` (default that of the database)")
 	flags.StringVar(&i.DataDir, "data-dir", "", "keep the node's state in `FOLDER` (default ./data, for a file below /etc /var/lib/kafkasync)")
-	flags.StringVar(&i.Listen, "listen", "127.0.0.1:7480", "serve the status page at `HOST:PORT`")
+	flags.StringVar(&i.Listen, "listen", setup.DefaultListen, "serve the status page at `HOST:PORT`")
 	return cmd
 }
 

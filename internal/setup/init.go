@@ -23,11 +23,14 @@ const (
 	InstalledFile = "/etc/kafkasync/kafkasync.yaml" // of the node that a package has installed
 )
 
+// DefaultListen is the default of --listen.
+const DefaultListen = "127.0.0.1:7480"
+
 // Init holds the flags of init.
 type Init struct {
 	File, URL, PasswordVariable, PasswordFile string
 	Brokers, Pipeline, DataDir, Listen        string
-	Store, Table, QueryFile                   string
+	Store, Table, QueryFile, Index            string
 	Properties, Tables                        []string
 	Ask                                       Asker // nil without a terminal
 }
@@ -57,6 +60,15 @@ func usageErrorf(format string, args ...any) error { return UsageError{fmt.Error
 
 // Run writes the config file. If that exists, it returns what to add for a store.
 func (i *Init) Run(ctx context.Context) (*Result, error) {
+	flags := *i
+	result, err := i.run(ctx)
+	return result, i.withAnswers(err, &flags)
+}
+
+func (i *Init) run(ctx context.Context) (*Result, error) {
+	if err := i.askForStore(ctx); err != nil {
+		return nil, err
+	}
 	store, err := i.draftStore()
 	if err != nil {
 		return nil, err
@@ -67,14 +79,14 @@ func (i *Init) Run(ctx context.Context) (*Result, error) {
 	if err := vacant(i.File); err != nil {
 		return nil, err
 	}
-	d, err := i.draft(ctx)
+	d, err := i.draft(ctx, store)
 	if err != nil {
 		return nil, err
 	}
 	if err := i.chooseTables(ctx, d, store); err != nil {
 		return nil, err
 	}
-	cfg, err := d.parse(i.File)
+	cfg, err := d.withGuessedRules().parse(i.File)
 	if err != nil {
 		return nil, err
 	}
@@ -114,7 +126,7 @@ func (i *Init) chooseTables(ctx context.Context, d *draft, store *draftStore) er
 		if len(i.Tables) == 0 { // the store needs no rules
 			schema, _ := source.SplitName(store.Table)
 			d.Pipeline = cmp.Or(d.Pipeline, pipelineName(schema))
-			return d.addStore(ctx, store, i.File, found.tables)
+			return d.addStore(ctx, store, i.File, found)
 		}
 	}
 	patterns, err := i.patterns(ctx, d, found)
@@ -125,7 +137,7 @@ func (i *Init) chooseTables(ctx context.Context, d *draft, store *draftStore) er
 	if store == nil {
 		return nil
 	}
-	return d.addStore(ctx, store, i.File, found.tables)
+	return d.addStore(ctx, store, i.File, found)
 }
 
 // patterns returns those of the tables to capture.
@@ -140,6 +152,7 @@ func (i *Init) patterns(ctx context.Context, d *draft, found catalog) ([]string,
 			return nil, err
 		}
 		patterns = strings.FieldsFunc(answer, func(r rune) bool { return r == ',' || r == ' ' })
+		i.Tables = patterns
 	default:
 		return all, nil
 	}
@@ -223,6 +236,9 @@ func (d *draft) report(file string, findings []Finding) *Result {
 		text.WriteString(nextCommands(file))
 	} else {
 		text.WriteString(d.store.next(file, problems))
+		if d.guessed {
+			text.WriteString("Once the role may run the query, check also prints the optional SQL that makes the store faster.\n")
+		}
 	}
 	result.Next = text.String()
 	return result
@@ -240,7 +256,7 @@ func nextCommands(file string) string {
 }
 
 // draft makes the draft of everything that can be said before the servers are asked.
-func (i *Init) draft(ctx context.Context) (*draft, error) {
+func (i *Init) draft(ctx context.Context, store *draftStore) (*draft, error) {
 	var err error
 	if i.URL == "" {
 		if i.Ask == nil {
@@ -257,13 +273,12 @@ func (i *Init) draft(ctx context.Context) (*draft, error) {
 	if err := i.setPassword(ctx, d); err != nil {
 		return nil, err
 	}
-	const local = "127.0.0.1:9092"
-	if i.Brokers == "" && i.Ask != nil {
-		if i.Brokers, err = i.Ask.Text(ctx, "Kafka", local); err != nil {
-			return nil, err
-		}
+	if err := i.chooseKafka(ctx, store, localKafka); err != nil {
+		return nil, err
 	}
-	d.Brokers = strings.Split(cmp.Or(i.Brokers, local), ",")
+	if i.Brokers != embeddedKafka {
+		d.Brokers = strings.Split(i.Brokers, ",")
+	}
 	if d.Properties, err = properties(i.Properties); err != nil {
 		return nil, err
 	}

@@ -23,8 +23,8 @@ const tokenVariable = "KAFKASYNC_TOKEN"
 // draft holds what init writes.
 type draft struct {
 	DataDir, Listen string
-	Token           string // a reference, or a random token
-	Brokers         []string
+	Token           string   // a reference, or a random token
+	Brokers         []string // none: the embedded broker
 	Properties      []property
 	Pipeline        string
 	Kind            string // postgres, mysql or mariadb
@@ -40,6 +40,7 @@ type draft struct {
 	left         []string // tables that cannot be published
 	store        *draftStore
 	dependencies []string // the other tables of its query
+	guessed      bool     // dependencies come from the text of the query, because the role may not run it yet
 }
 
 type property struct{ Key, Value string }
@@ -61,6 +62,9 @@ http:
   listen: {{yaml .Listen}}   # the status page
   token: {{yaml .Token}}   # a secret: commands that change something need it, such as recover
 
+{{if not .Brokers -}}
+kafka: embedded   # one node, and every start resends all rows; with a Kafka: {brokers: [HOST:PORT]}
+{{- else -}}
 kafka:
   brokers: [{{range $n, $b := .Brokers}}{{if $n}}, {{end}}{{yaml $b}}{{end}}]
 {{- if .Properties}}
@@ -70,6 +74,7 @@ kafka:
 {{- end}}
 {{- end}}
   # topics: {partitions: 12, replication: -1}   # of topics that kafkasync creates; -1: as the brokers say
+{{- end}}
 
 pipelines:
   - name: {{yaml .Pipeline}}

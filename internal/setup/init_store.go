@@ -23,6 +23,7 @@ import (
 type draftStore struct {
 	Name, Table string
 	Pipeline    string // "" if the file has only one
+	Index       string // the value of --index, or ""
 	Query       string
 	Target, URL string // the name of the target, and its address
 	Settings    string // the path of the settings file that init has written; "": none
@@ -35,10 +36,10 @@ var urlPassword = regexp.MustCompile(`^[a-z]+://[^/@:]*:([^$/@]|\$[^{])[^/]*@`)
 
 // draftStore reads the flags for a store; it returns nil without them.
 func (i *Init) draftStore() (*draftStore, error) {
-	if i.Store == "" && i.Table == "" && i.QueryFile == "" {
+	if i.Store == "" && i.Table == "" && i.QueryFile == "" && i.Index == "" {
 		return nil, nil
 	}
-	s := &draftStore{Table: route.TableName(i.Table), queryFile: i.QueryFile}
+	s := &draftStore{Table: route.TableName(i.Table), Index: i.Index, queryFile: i.QueryFile}
 	s.Target, s.URL, _ = strings.Cut(i.Store, "=")
 	kind, known := targets.Find(s.Target)
 	switch {
@@ -48,6 +49,8 @@ func (i *Init) draftStore() (*draftStore, error) {
 		return nil, usageErrorf("--store has a password, which would be a secret in the file: put it into a variable, and write '%s=SCHEME://USER:${STORE_PASSWORD}@HOST'", s.Target)
 	case s.Table == "":
 		return nil, usageErrorf("which table has a row for each document? Say it with --table TABLE")
+	case i.Index != "" && !slices.Contains(kind.KeyNames(), "index"):
+		return nil, usageErrorf("%s has no index: leave --index out", s.Target)
 	case kind.IDsOnly && i.QueryFile != "":
 		return nil, usageErrorf("%s gets only ids, and its consumers load the rows: leave --query out", s.Target)
 	}
@@ -119,8 +122,9 @@ func (s *draftStore) trace(ctx context.Context, cfg *config.Config, p config.Pip
 	return trace, rules, err
 }
 
-// addStore gives a draft its store, if the database takes its query. tables are those of the database.
-func (d *draft) addStore(ctx context.Context, s *draftStore, file string, tables []string) (err error) {
+// addStore gives a draft its store, if the database takes its query.
+func (d *draft) addStore(ctx context.Context, s *draftStore, file string, found catalog) (err error) {
+	tables := found.tables
 	if d.Store, err = s.text(); err != nil {
 		return err
 	}
@@ -132,6 +136,9 @@ func (d *draft) addStore(ctx context.Context, s *draftStore, file string, tables
 	switch {
 	case !slices.Contains(tables, s.Table) && !strings.Contains(fmt.Sprint(err), s.Table+" is a view"):
 		return usageErrorf("the database has no table %s that its user may see: %s", s.Table, typo.Fix(s.Table, tables, "it has "+say(tables)))
+	case err != nil && lacksPrivilege(err):
+		d.store, d.guessed, d.dependencies = s, true, s.mentioned(found)
+		return nil
 	case err != nil:
 		return fmt.Errorf("no file is written: %w", err)
 	}
@@ -144,25 +151,11 @@ func (d *draft) addStore(ctx context.Context, s *draftStore, file string, tables
 	return nil
 }
 
-// statement matches the statements in a fix that add what a store needs. Others, such as for a setting or a foreign key, take a decision.
-var statement = regexp.MustCompile(`(?m)^(?:CREATE (?:INDEX|PUBLICATION) |GRANT |ALTER ROLE .* REPLICATION|ALTER (?:TABLE .* (?:REPLICA IDENTITY|ADD INDEX)|PUBLICATION .* ADD TABLE) )[^;]*;`)
-
 // next returns the steps from the file to the documents.
 func (s *draftStore) next(file string, problems []Finding) string {
-	var steps []string
-	for _, f := range problems {
-		for _, sql := range statement.FindAllString(f.Fix, -1) {
-			if line := "    " + sql + "\n"; !slices.Contains(steps, line) {
-				steps = append(steps, line)
-			}
-		}
-	}
-	if len(steps) > 0 {
-		steps = slices.Insert(steps, 0, "  in the database, as the owner of the tables or an administrator:\n")
-	}
 	kind, _ := targets.Find(s.Target)
 	where, _ := fill(kind.Destination, s) // a test executes every template of the table
-	return strings.Join(steps, "") + nextCommands(file) +
+	return sqlSteps(problems) + nextCommands(file) +
 		fmt.Sprintf("\nrun fills the store, and keeps it current. The documents appear %s; 'kafkasync status' shows how far it is.\n", where)
 }
 

@@ -29,7 +29,7 @@ func urlKey(example, plain, secure string) Key {
 
 func searchEngine(name string) Kind {
 	return Kind{
-		Name: name,
+		Name: name, Purpose: "a search index", LocalURL: "http://127.0.0.1:9200",
 		Keys: []Key{
 			urlKey("https://search:9200", "http://", "https://"),
 			{Name: "index", Required: true, Fix: "name the index that is searched, such as index: products", Check: checkIndexName},
@@ -40,11 +40,11 @@ func searchEngine(name string) Kind {
 			{Name: "ca", Type: File},
 		},
 		Namespace: []string{"index"},
-		Template: `index: {{yaml .Name}}
+		Template: `index: {{yaml (or .Index .Name)}}
 {{if .Settings}}settings: {{yaml .Settings}}{{else}}# settings: {{.Name}}.json{{end}}   # mappings and analyzers; a change starts a reindex`,
 		Settings:    opensearch.StarterSettings,
 		Rename:      opensearch.UsableName,
-		Destination: "as the index {{.Name}}",
+		Destination: "as the index {{or .Index .Name}}",
 		Open: func(c Config, storeName string) (Opened, error) {
 			index, err := opensearch.New(opensearch.Config{
 				URL: c.Text("url"), Index: c.Text("index"), Settings: c.Text("settings"), Columns: c.Columns,
@@ -68,7 +68,7 @@ func checkIndexName(_, name, quoted string) (what, fix string) {
 
 func redisCache() Kind {
 	return Kind{
-		Name: "redis",
+		Name: "redis", Purpose: "a cache", LocalURL: "redis://127.0.0.1:6379",
 		Keys: []Key{
 			urlKey("redis://cache:6379", "redis://", "rediss://"),
 			{Name: "prefix", Required: true, Fix: `write the beginning of the keys, such as prefix: "products:"`},
@@ -87,7 +87,7 @@ func redisCache() Kind {
 
 func redstreamQueue() Kind {
 	return Kind{
-		Name: "redstream",
+		Name: "redstream", Purpose: "the consumers of the Ruby gem redstream", LocalURL: "redis://127.0.0.1:6379",
 		Keys: []Key{
 			urlKey("redis://127.0.0.1:6379", "redis://", "rediss://"),
 			{Name: "stream", Required: true, Fix: "write the stream_name of its consumers, such as stream: products"},
@@ -121,6 +121,7 @@ consumers: [indexer]   # the name of each Redstream::Consumer; an entry is delet
 func httpReceiver() Kind {
 	return Kind{
 		Name:        "http",
+		Purpose:     "your application, behind a URL",
 		Keys:        []Key{urlKey("https://shop/documents", "http://", "https://"), {Name: "token", Type: Secret}, {Name: "ca", Type: File}},
 		Destination: "at your receiver",
 		Open: func(c Config, storeName string) (Opened, error) {

@@ -17,6 +17,8 @@ import (
 type Kind struct {
 	Name string // the target's key in a store
 	Keys []Key  // the keys below Name
+	// Purpose describes the target in init's first question, and LocalURL is the URL that init offers; it may be empty.
+	Purpose, LocalURL string
 	// IDsOnly is set if the target gets the messages instead of documents. Its store has no query.
 	IDsOnly bool
 	// Namespace lists the keys that identify the documents on the server at url. Two stores must differ in url or in one of these keys.

@@ -1,0 +1,157 @@
+package setup
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"net"
+	"regexp"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/kafkasync/kafkasync/internal/store/targets"
+)
+
+const (
+	// onlyTopics is the answer of a user who wants no store.
+	onlyTopics = "topics"
+	// embeddedKafka is the value of --brokers for kafka: embedded.
+	embeddedKafka = "embedded"
+	// localKafka is the default of --brokers.
+	localKafka = "127.0.0.1:9092"
+	// noQuery is the answer for documents that are the rows themselves.
+	noQuery = "none"
+)
+
+// askForStore asks what the user wants, and what the flags leave open about a store. It asks nothing if --tables alone says that the
+// user wants topics, or if --store and --table are both given.
+func (i *Init) askForStore(ctx context.Context) (err error) {
+	wantsStore := i.Store != "" || i.Table != "" || i.QueryFile != "" || i.Index != ""
+	if i.Ask == nil || !wantsStore && len(i.Tables) > 0 || i.Store != "" && i.Table != "" {
+		return nil
+	}
+	if i.Store == "" {
+		if i.Store, err = i.askForTarget(ctx); err != nil || i.Store == "" {
+			return err
+		}
+	}
+	if i.Table == "" {
+		if i.Table, err = i.Ask.Text(ctx, "Table with a row for each document", ""); err != nil {
+			return err
+		}
+	}
+	name, _, _ := strings.Cut(i.Store, "=")
+	if kind, _ := targets.Find(name); i.QueryFile != "" || kind.IDsOnly {
+		return nil
+	}
+	file, err := i.Ask.Text(ctx, "File with the SELECT that makes the documents; without one, a document is the row itself", noQuery)
+	if file != noQuery {
+		i.QueryFile = file
+	}
+	return err
+}
+
+// askForTarget returns a value for --store; "" for topics only.
+func (i *Init) askForTarget(ctx context.Context) (string, error) {
+	var menu strings.Builder
+	for _, kind := range targets.All() {
+		fmt.Fprintf(&menu, "  %-14s %s\n", kind.Name, kind.Purpose)
+	}
+	question := fmt.Sprintf("What should follow the database?\n%s  %-14s only Kafka topics, for your own consumers\nYour choice", &menu, onlyTopics)
+	for {
+		answer, err := i.Ask.Text(ctx, question, targets.Names()[0])
+		if answer = strings.ToLower(answer); err != nil || answer == onlyTopics {
+			return "", err
+		}
+		if kind, ok := targets.Find(answer); ok {
+			url, err := i.Ask.Text(ctx, "Its URL", kind.LocalURL)
+			return kind.Name + "=" + url, err
+		}
+		question = "Choose one of " + strings.Join(append(targets.Names(), onlyTopics), ", ")
+	}
+}
+
+// chooseKafka completes Brokers. A store gets the embedded broker, unless a Kafka listens at local or the flags are meant for one.
+func (i *Init) chooseKafka(ctx context.Context, store *draftStore, local string) (err error) {
+	if i.Brokers == "" {
+		usual, question := local, "Kafka"
+		if kind, _ := targets.Find(cmp.Or(store, &draftStore{}).Target); store != nil && !kind.IDsOnly && len(i.Properties) == 0 {
+			question = "Kafka: HOST:PORT, or embedded for a single node without Kafka"
+			if !listens(ctx, local) {
+				usual = embeddedKafka
+			}
+		}
+		if i.Brokers = usual; i.Ask != nil {
+			i.Brokers, err = i.Ask.Text(ctx, question, usual)
+		}
+	}
+	if i.Brokers == embeddedKafka && len(i.Properties) > 0 {
+		return usageErrorf("--kafka-config cannot be used with the embedded broker")
+	}
+	return err
+}
+
+func listens(ctx context.Context, address string) bool {
+	conn, err := (&net.Dialer{Timeout: time.Second}).DialContext(ctx, "tcp", address)
+	return err == nil && conn.Close() == nil
+}
+
+// withAnswers adds to an error the command that repeats init with the answers so far. before holds the flags without the answers.
+func (i *Init) withAnswers(err error, before *Init) error {
+	if err == nil || i.Ask == nil || errors.Is(err, context.Canceled) || i.command() == before.command() {
+		return err
+	}
+	return &AnswersError{Err: err, Command: i.command()}
+}
+
+// AnswersError is an error of init after the user has answered questions.
+type AnswersError struct {
+	Err     error
+	Command string // repeats init with the answers, but without a password
+}
+
+func (e *AnswersError) Error() string { return e.Err.Error() }
+func (e *AnswersError) Unwrap() error { return e.Err }
+
+// command returns the command line of init with these flags.
+func (i *Init) command() string {
+	var database draft
+	if database.setDatabase(i.URL) != nil {
+		database.URL = "" // it may hold a password in an unknown place
+	} else if database.Kind != "postgres" && !strings.HasPrefix(database.URL, "${") {
+		address, parameters, _ := strings.Cut(database.URL, "?")
+		database.URL = strings.TrimSuffix(address+database.database+"?"+parameters, "?")
+	}
+	store := i.Store
+	if _, url, _ := strings.Cut(store, "="); urlPassword.MatchString(url) {
+		store = ""
+	}
+	flags := [][2]string{
+		{"store", store}, {"index", i.Index}, {"table", i.Table}, {"query", i.QueryFile}, {"database", database.URL},
+		{"password-env", i.PasswordVariable}, {"password-file", i.PasswordFile}, {"brokers", i.Brokers}, {"tables", strings.Join(i.Tables, ",")},
+		{"pipeline", i.Pipeline}, {"data-dir", i.DataDir}, {"listen", i.Listen}, {"config", i.File},
+	}
+	if _, err := properties(i.Properties); err == nil { // else one of them is a secret
+		for _, p := range i.Properties {
+			flags = append(flags, [2]string{"kafka-config", p})
+		}
+	}
+	line := "kafkasync init"
+	for _, f := range flags {
+		if f[1] != "" && !slices.Contains([][2]string{{"config", LocalFile}, {"listen", DefaultListen}}, f) {
+			line += " --" + f[0] + " " + shellWord(f[1])
+		}
+	}
+	return line
+}
+
+var shellSafe = regexp.MustCompile(`^[A-Za-z0-9_./:@=,+%-]+$`)
+
+func shellWord(text string) string {
+	if shellSafe.MatchString(text) {
+		return text
+	}
+	return "'" + strings.ReplaceAll(text, "'", `'\''`) + "'"
+}

@@ -1,0 +1,108 @@
+package setup
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"io"
+	"net"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"github.com/kafkasync/kafkasync"
+	"github.com/kafkasync/kafkasync/internal/devstack/devtest"
+	"github.com/kafkasync/kafkasync/internal/store/targets"
+)
+
+// script answers questions in order. "" accepts the usual answer.
+type script struct{ answers, asked []string }
+
+func (s *script) Text(_ context.Context, question, usual string) (string, error) {
+	if len(s.answers) == 0 {
+		return "", io.EOF
+	}
+	answer := s.answers[0]
+	s.answers, s.asked = s.answers[1:], append(s.asked, question)
+	return cmp.Or(answer, usual), nil
+}
+
+func (s *script) Secret(ctx context.Context, question string) (string, error) {
+	return s.Text(ctx, question, "")
+}
+
+func TestInitAsksForTheStoreFirstAndKeepsTheAnswers(t *testing.T) {
+	nobody, file := devtest.Address(t), filepath.Join(t.TempDir(), "my file.yaml")
+	t.Setenv("MYSQL_PASSWORD", "hunter2")
+	ask := &script{answers: []string{"solr", "redis", "redis://" + nobody, "products", "", "mysql://cdc:hunter2@" + nobody + "/shop"}}
+	i := Init{File: file, Listen: DefaultListen, Brokers: embeddedKafka, Ask: ask}
+	_, err := i.Run(t.Context())
+	want := "kafkasync init --store redis=redis://" + nobody + " --table products --database mysql://cdc@" + nobody +
+		"/shop --brokers embedded --config '" + file + "'"
+	if kept := new(AnswersError); !errors.As(err, &kept) || kept.Command != want {
+		t.Errorf("got %#v, want the command %s", err, want)
+	}
+	if len(ask.answers) > 0 || !strings.HasPrefix(ask.asked[0], "What should follow") {
+		t.Errorf("got the questions %q, with the answers %q left", ask.asked, ask.answers)
+	}
+}
+
+func TestAStoreGetsTheEmbeddedBrokerUnlessKafkaListens(t *testing.T) {
+	kafka, err := new(net.ListenConfig).Listen(t.Context(), "tcp", "127.0.0.1:0")
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer kafka.Close()
+	there, nobody, cache := kafka.Addr().String(), devtest.Address(t), &draftStore{Target: "redis"}
+	for name, tt := range map[string]struct {
+		flags       Init
+		store       *draftStore
+		local, want string
+	}{
+		"a store":              {Init{}, cache, nobody, embeddedKafka},
+		"on a terminal":        {Init{Ask: &script{answers: []string{""}}}, cache, nobody, embeddedKafka},
+		"beside a local Kafka": {Init{}, cache, there, there},
+		"only topics":          {Init{}, nil, nobody, nobody},
+		"redstream":            {Init{}, &draftStore{Target: "redstream"}, nobody, nobody},
+		"with --kafka-config":  {Init{Properties: []string{"a=b"}}, cache, nobody, nobody},
+	} {
+		if err := tt.flags.chooseKafka(t.Context(), tt.store, tt.local); err != nil || tt.flags.Brokers != tt.want {
+			t.Errorf("%s: got %q, %v, want %q", name, tt.flags.Brokers, err, tt.want)
+		}
+	}
+}
+
+func TestEveryTargetsTemplatesMakeAValidStore(t *testing.T) {
+	for _, kind := range targets.All() {
+		s := &draftStore{Name: "products", Table: "public.products", Target: kind.Name, URL: cmp.Or(kind.LocalURL, "http://shop/documents")}
+		d := draft{DataDir: "d", Listen: DefaultListen, Token: "t", Brokers: []string{localKafka}, Pipeline: "p", Kind: "postgres", URL: "postgres://cdc@db/shop"}
+		var err error
+		if d.Store, err = s.text(); err != nil {
+			t.Fatal(err)
+		}
+		if _, err := d.parse("f"); err != nil {
+			t.Errorf("%s: %v", kind.Name, err)
+		}
+		if where, err := fill(kind.Destination, s); err != nil || where == "" || kind.Purpose == "" {
+			t.Errorf("%s: got the destination %q, %v, and the purpose %q", kind.Name, where, err, kind.Purpose)
+		}
+	}
+}
+
+func TestTheSQLIsSplitIntoRequiredAndOptional(t *testing.T) {
+	finding := func(severity kafkasync.Severity, fix string) Finding {
+		return Finding{Finding: kafkasync.Finding{Severity: severity, Fix: fix}}
+	}
+	got := sqlSteps([]Finding{
+		finding(kafkasync.SeverityWarning, "ALTER TABLE v REPLICA IDENTITY FULL;\nCREATE INDEX ON a (b);"),
+		finding(kafkasync.SeverityWarning, "GRANT SELECT ON v TO cdc; -- or: x; GRANT owner TO cdc;"),
+		finding(kafkasync.SeverityError, "CREATE INDEX ON a (b);"),
+		finding(kafkasync.SeverityError, "GRANT a TO cdc; GRANT b TO cdc; GRANT SELECT ON ... TO cdc;"),
+		finding(kafkasync.SeverityError, "ALTER TABLE v DROP CONSTRAINT c;"),
+	})
+	required, optional, _ := strings.Cut(got, "  Optional")
+	if want := ":\n    GRANT SELECT ON v TO cdc;\n    CREATE INDEX ON a (b);\n    GRANT a TO cdc;\n    GRANT b TO cdc;\n"; !strings.HasSuffix(required, want) ||
+		!strings.HasSuffix(optional, ":\n    ALTER TABLE v REPLICA IDENTITY FULL;\n") {
+		t.Errorf("got\n%s", got)
+	}
+}
