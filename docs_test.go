@@ -103,8 +103,12 @@ func TestTheLinksOfTheAlertsLeadSomewhere(t *testing.T) {
 	}
 }
 
-// hasAnchor reports whether a heading of a page has this anchor, which GitHub makes of its text.
+// hasAnchor reports whether a page has this anchor: one that GitHub derives from a heading, or an explicit one, which
+// keeps the links in released alerts working after a heading is renamed.
 func hasAnchor(page, anchor string) bool {
+	if strings.Contains(page, `<a id="`+anchor+`"></a>`) {
+		return true
+	}
 	for _, h := range heading.FindAllStringSubmatch(page, -1) {
 		text := notInAnchors.ReplaceAllString(strings.ToLower(h[1]), "")
 		if strings.ReplaceAll(text, " ", "-") == anchor {
