@@ -27,8 +27,8 @@ type storeSite struct {
 	node  *node
 }
 
-func newStoreSite(t *testing.T, db *origin, rules string) *storeSite {
-	return newStoreSiteOn(t, fmt.Sprintf("brokers: [%s]\ntopics: {partitions: 2}", devtest.Kafka(t).Brokers()), db, rules)
+func newStoreSite(t *testing.T, db *origin) *storeSite {
+	return newStoreSiteOn(t, fmt.Sprintf("brokers: [%s]\ntopics: {partitions: 2}", devtest.Kafka(t).Brokers()), db, productsRule)
 }
 
 func newStoreSiteOn(t *testing.T, kafka string, db *origin, rules string) *storeSite {
@@ -48,11 +48,11 @@ func (s *storeSite) run(query string, targets map[string]string) {
 	if s.node != nil {
 		s.node.kill(s.t)
 	}
-	text := s.plain + "stores:\n"
+	var text strings.Builder
 	for name, target := range targets {
-		text += fmt.Sprintf("- {name: %s, table: %s, query: %q, reconcile_share: 50%%, %s}\n", name, s.table, query, target)
+		fmt.Fprintf(&text, "- {name: %s, table: %s, query: %q, reconcile_share: 50%%, %s}\n", name, s.table, query, target)
 	}
-	s.write(s.t, text)
+	s.write(s.t, s.plain+"stores:\n"+text.String())
 	s.node = s.start(s.t)
 }
 
@@ -71,7 +71,7 @@ func TestAStoreFollowsAMaterializedViewAndSurvivesItsEmptying(t *testing.T) {
 	db.exec(`CREATE TABLE products (id BIGINT PRIMARY KEY, stock INT); INSERT INTO products SELECT n, 1 FROM generate_series(1, 200) n;
 		CREATE MATERIALIZED VIEW stocked AS SELECT id, stock FROM products WHERE stock > 0; CREATE INDEX ON stocked (id)`)
 	cache, target := ownCache(t)
-	s := newStoreSite(t, db, productsRule)
+	s := newStoreSite(t, db)
 	s.run("SELECT p.id, v.stock FROM products p JOIN stocked v ON v.id = p.id", map[string]string{"cache": target})
 	has := func(documents int, first string) {
 		t.Helper()
@@ -120,7 +120,7 @@ func TestAWrongWhereEmptiesNeitherRedisNorAReceiver(t *testing.T) {
 			return ""
 		})
 	}
-	s := newStoreSite(t, db, productsRule)
+	s := newStoreSite(t, db)
 	s.run("SELECT id FROM products WHERE active", targets)
 	s.follows(t)
 	have(99)
@@ -190,7 +190,7 @@ func TestAnEditOvertakesABulkUpdate(t *testing.T) {
 		app.ServeHTTP(w, r)
 	}))
 	t.Cleanup(server.Close)
-	s := newStoreSite(t, db, productsRule)
+	s := newStoreSite(t, db)
 	s.run("SELECT id, name FROM products", map[string]string{"app": fmt.Sprintf("http: {url: %q}", server.URL)})
 	s.follows(t)
 	db.exec(fmt.Sprintf("INSERT INTO products SELECT n, 'bulk' FROM generate_series(1, %d) n", rows))
@@ -218,7 +218,7 @@ func TestTheNewQueryFeedsTheSearchedIndexAfterARename(t *testing.T) {
 			db.exec("CREATE TABLE products (id BIGINT PRIMARY KEY, name VARCHAR(20)); INSERT INTO products VALUES (1, 'a'), (2, 'b'), (3, 'c')")
 			search := searchIndex{devtest.OpenSearch(t).URL(), strings.ToLower(devtest.Topic(t))}
 			targets := map[string]string{"search": fmt.Sprintf("opensearch: {url: %q, index: %s}", search.url, search.alias)}
-			s := newStoreSite(t, db, productsRule)
+			s := newStoreSite(t, db)
 			s.run("SELECT id, name FROM products", targets)
 			s.follows(t)
 

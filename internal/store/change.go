@@ -51,7 +51,7 @@ func (s *Store) mayReplace() (may, held bool) {
 func (s *Store) tryQuery(ctx context.Context) error {
 	known := &s.answer.Load().Record
 	former := s.overwritten(known)
-	if former == nil || s.mayRun(s.cfg.Definition.Query) != nil {
+	if mayRun := s.mayRun(s.cfg.Definition.Query) == nil; former == nil || !mayRun { // the task that examines says why not
 		return nil
 	}
 	s.mu.Lock()
@@ -150,7 +150,7 @@ func (f *fill) takeOverQuery(ctx context.Context, answer *record.Answer, known *
 	case !errors.As(err, &mistake):
 		return err
 	case !replaced || s.mayRun(own.Query) != nil:
-		return nil // the consumer reports the mistake
+		return nil //nolint:nilerr // the consumer reports the mistake
 	}
 	if fields, err = s.fieldNames(ctx, own); err != nil || !slices.Equal(fields, known.Fields) {
 		return err

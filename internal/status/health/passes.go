@@ -29,11 +29,13 @@ func passProblems(s *api.Store) (found []Problem) {
 	if r.HeldDeletes > 0 {
 		b := storeButton("Repair", "The store is compared with its query, and all documents that the query does not return are deleted.",
 			api.SteerStore{Store: s.Name, Do: "verify", Repair: true})
-		if s.Documents < 0 { // its target cannot be read back
+		keeps := " keeps "
+		if s.Documents < 0 { // its target cannot be read back, and messages may have deleted them already
+			keeps = " may keep up to "
 			b = storeButton("Rebuild", "All documents are sent again, and the others are deleted.", api.SteerStore{Store: s.Name, Do: "rebuild"})
 		}
 		found = append(found, Problem{
-			What: "Store " + s.Name + " keeps " + human.Count(int(r.HeldDeletes), "document") + " that its query no longer returns",
+			What: "Store " + s.Name + keeps + human.Count(int(r.HeldDeletes), "document") + " that its query no longer returns",
 			Risk: "deleting them would leave less than half of the store", Buttons: []Button{b},
 			Fix: "check whether a table or a materialized view was emptied by mistake\nonly if the rows are gone for good: " + b.Command,
 		})
