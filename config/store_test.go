@@ -93,3 +93,18 @@ func TestEmbeddedKafka(t *testing.T) {
 		t.Errorf("with redstream: got %+v, %v, want the reason", cfg, err)
 	}
 }
+
+func TestStoresNeedNoTables(t *testing.T) {
+	const store = "  - {name: s, table: public.products, http: {url: http://r}}\n"
+	const tables = "    tables: [{match: public.products}]\n"
+	for text, legal := range map[string]bool{
+		strings.Replace(oneTable, tables, "", 1) + store:                          true,
+		strings.Replace(oneTable, "products}", "logs, skip: true}", 1) + store:    true,
+		strings.Replace(strings.TrimSuffix(oneTable, "stores:\n"), tables, "", 1): false,
+	} {
+		cfg, err := config.Parse("kafkasync.yaml", []byte(text), func(string) (string, bool) { return "", false })
+		if (err == nil) != legal || legal && len(cfg.Stores) != 1 {
+			t.Errorf("got %v, want legal: %t, for %s", err, legal, text)
+		}
+	}
+}

@@ -28,7 +28,7 @@ const (
 func shopTrace() *source.Trace {
 	reads := func(columns ...string) source.Reads { return source.Reads{Columns: columns} }
 	return &source.Trace{Fingerprint: "1", Key: []string{"id"}, Tables: []source.Dependency{
-		{Table: categories, Reads: reads("id", "name"), Lookups: []source.Lookup{{Reads: reads("id", "name"), Inputs: []string{"id"}}}},
+		{Table: categories, Reads: reads("id", "name"), Lookups: []source.Lookup{{Reads: reads("id", "name"), Inputs: []string{"id"}, Equals: []string{"category"}}}},
 		{Table: products, Reads: reads("id", "name")},
 		{Table: settings, Reads: reads("name"), Untraced: "no condition joins it"},
 		{Table: variants, Reads: reads("name", "parent"), Lookups: []source.Lookup{{Reads: reads("name", "parent"), Inputs: []string{"parent"}, Direct: true}}},

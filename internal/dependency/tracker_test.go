@@ -22,6 +22,9 @@ func TestWhatAChangeCauses(t *testing.T) {
 		to := route.Touch{Table: products, Columns: []route.Column{{Name: "id", Source: "parent"}}, Changed: changed}
 		return []route.Rule{{Match: products}, {Match: variants, Touches: []route.Touch{to}}}
 	}
+	where := func(condition string) []route.Rule {
+		return []route.Rule{{Match: products}, {Match: categories, Touches: []route.Touch{{Table: products, Where: condition, Changed: []string{"name"}}}}}
+	}
 	for _, tt := range []struct {
 		name     string
 		rules    []route.Rule
@@ -51,6 +54,8 @@ func TestWhatAChangeCauses(t *testing.T) {
 		{"the root table", nil, tableOf(products), c, "", "1 0 0 0", ""},
 		{"an equal touch", touch(), tableOf(variants), c, "", "1 7 0 0", ""},
 		{"a touch that compares too little", touch("counter"), tableOf(variants), u, "1 7 0 0", "1 7 1 0", "7"},
+		{"an equal condition", where(`"category" = $id`), tableOf(categories), c, "", "1 0 0 0", ""},
+		{"a narrower one", where("category = $id AND listed"), tableOf(categories), c, "", "1 0 0 0", "101"},
 		{"tombstones", []route.Rule{{Match: products, Tombstones: true}}, tableOf(variants), c, "", "1 7 0 0", "pass"},
 	} {
 		t.Run(tt.name, func(t *testing.T) {

@@ -1,0 +1,60 @@
+package leader
+
+import (
+	"context"
+	"encoding/json"
+	"log/slog"
+	"strings"
+	"testing"
+
+	"github.com/kafkasync/kafkasync/internal/cluster"
+	"github.com/kafkasync/kafkasync/internal/dependency"
+	"github.com/kafkasync/kafkasync/internal/route"
+	"github.com/kafkasync/kafkasync/internal/store/record"
+	"github.com/kafkasync/kafkasync/raftstate"
+	"github.com/kafkasync/kafkasync/source"
+)
+
+// withPeer is a cluster with one more node, which answers with a level.
+type withPeer struct {
+	Records
+	level int
+}
+
+func (p *withPeer) Status() raftstate.Status {
+	s := p.Records.Status()
+	s.Nodes = append(s.Nodes, raftstate.Member{ID: "b"})
+	return s
+}
+
+func (p *withPeer) AskNode(context.Context, string, []byte) ([]byte, error) {
+	return json.Marshal(cluster.SelfReport{Level: p.level})
+}
+
+func TestAFillWaitsForItsDependenciesUnlessANodeIsTooOld(t *testing.T) {
+	w := newStoreWorld(t)
+	peer, shop := &withPeer{w.records, raftstate.PausesSince}, &w.pipelines[0]
+	w.records = peer
+	shop.Dependencies = dependency.New(dependency.Config{Router: new(route.Router), Logger: slog.New(slog.DiscardHandler)})
+	r := record.Report{Process: "1", Definition: fileWith("query"), Ready: true, Derives: true}
+	f := w.hears(r).Record.Next
+	if !w.awaitsDependencies("search", f, &r, shop) || w.awaitsDependencies("search", f, &record.Report{}, shop) {
+		t.Error("want that a fill waits for dependencies only if its process derives them")
+	}
+
+	r.Event = &record.Event{Fill: f.Name, Trace: &source.Trace{Fingerprint: "a"}}
+	if f = w.hears(r).Record.Next; f.Trace != nil || !strings.Contains(f.Passes.Regular, "node b") || w.awaitsDependencies("search", f, &r, shop) {
+		t.Errorf("got %+v, want a fill that starts with regular passes in place of dependencies", f)
+	}
+
+	peer.level = raftstate.Level
+	if f = w.hears(r).Record.Next; f.Trace == nil || f.Followed != "" || !w.awaitsDependencies("search", f, &r, shop) {
+		t.Errorf("got %+v, want stored dependencies, and a fill that waits for the pipeline to follow them", f)
+	}
+	if fills := w.Fills("shop"); len(fills) != 1 || fills[0].Group != record.Group("k", "search", f.Name) || len(w.Fills("other")) > 0 {
+		t.Fatalf("got the fills %+v, want that of the store, for its pipeline alone", fills)
+	}
+	if err := w.RequestPass(t.Context(), &w.Fills("shop")[0], "why", source.Commit{Xid: 7}); err != nil || w.hears(r).Record.Next.Passes.Requested.Xid != 7 {
+		t.Errorf("got %v, want a stored request that waits for the commit", err)
+	}
+}

@@ -1,0 +1,66 @@
+package query_test
+
+import (
+	"fmt"
+	"strings"
+	"testing"
+
+	"github.com/kafkasync/kafkasync/internal/route"
+	"github.com/kafkasync/kafkasync/internal/store/query"
+	"github.com/kafkasync/kafkasync/source"
+)
+
+func TestFindings(t *testing.T) {
+	const root, child = "public.products", "public.variants"
+	direct := source.Lookup{Inputs: []string{"product_id"}, Direct: true}
+	index := source.Advice{Kind: source.AdviceIndex, What: "a load scans it", Fix: "CREATE INDEX ON variants (product_id);"}
+	for _, tt := range []struct {
+		name      string
+		rule      route.Rule
+		edit      func(d *source.Dependency, trace *source.Trace)
+		want, not string
+	}{
+		{name: "traced", want: "S05 ok: public.variants is traced", not: "warning"},
+		{name: "skipped", rule: route.Rule{Match: child, Skip: true}, want: "reconciled by regular passes; a rule skips it"},
+		{name: "an ignored column", rule: route.Rule{Match: child, Ignore: []string{"sku", "seen"}}, want: "S06 warning: its query reads sku of", not: "seen"},
+		{name: "an ignored column that is not read", rule: route.Rule{Match: child, Ignore: []string{"seen"}}, want: "public.variants is traced"},
+		{name: "tombstones", rule: route.Rule{Match: root, Tombstones: true}, want: "public.variants is reconciled by a pass after a change"},
+		{name: "no old rows", want: "S07 warning", not: "public.variants is traced", edit: func(d *source.Dependency, _ *source.Trace) {
+			d.Lookups[0].LacksOld, d.Advice = true, []source.Advice{{Kind: source.AdviceIdentity}}
+		}},
+		{name: "a small scan", want: "S08 warning", not: "error", edit: func(d *source.Dependency, _ *source.Trace) {
+			d.Scanned, d.Advice = 10_000, []source.Advice{index}
+		}},
+		{name: "a large scan", want: "the database that much; CREATE INDEX", not: "S09 ok", edit: func(d *source.Dependency, _ *source.Trace) {
+			d.Scanned, d.Advice = 10_001, []source.Advice{index}
+		}},
+		{name: "a scan despite an index", want: "WHERE product_id IN (42 /*ids*/)", edit: func(d *source.Dependency, _ *source.Trace) { d.Scanned = 10_001 }},
+		{name: "a scan under a window", want: "S09 error", not: "/*ids*/", edit: func(d *source.Dependency, _ *source.Trace) {
+			d.Scanned, d.Untraced = 10_001, "a window reads all of its rows"
+		}},
+		{name: "the clock", want: "S10 ok: its query gets regular passes; it calls now()", edit: func(_ *source.Dependency, trace *source.Trace) {
+			trace.Volatile = []string{"it calls now()"}
+		}},
+		{name: "misplaced ids", want: "S11 warning", edit: func(_ *source.Dependency, trace *source.Trace) {
+			trace.Warnings = []source.Advice{{Kind: source.AdviceIDs}}
+		}},
+	} {
+		rules, err := route.NewForStores("ks", "shop", []route.Rule{tt.rule}, route.Encoding{})
+		if err != nil {
+			t.Fatal(err)
+		}
+		trace := &source.Trace{Key: []string{"id"}, Tables: []source.Dependency{
+			{Table: root}, {Table: child, Reads: source.Reads{Columns: []string{"product_id", "sku"}}, Lookups: []source.Lookup{direct}},
+		}}
+		if tt.edit != nil {
+			tt.edit(&trace.Tables[1], trace)
+		}
+		var got strings.Builder
+		for _, f := range query.Findings(rules, source.Query{Table: root}, trace) {
+			fmt.Fprintf(&got, "%s %s: %s; %s; %s\n", f.ID, f.Severity, f.What, f.Why, f.Fix)
+		}
+		if !strings.Contains(got.String(), tt.want) || tt.not != "" && strings.Contains(got.String(), tt.not) {
+			t.Errorf("%s: got\n%swant %q and no %q", tt.name, &got, tt.want, tt.not)
+		}
+	}
+}
