@@ -183,6 +183,10 @@ func TestStoresOfAnyShapeNeedNoRules(t *testing.T) {
 			l.capturesCoaches(true)
 			l.db.exec("UPDATE coaches SET name = 'second'; INSERT INTO coaches VALUES (2, 'third')")
 			l.equal("changes of the new table", true)
+			if !postgres { // with backfill: off, this would stop the pipeline if the table had a rule
+				l.db.exec("SET binlog_format = STATEMENT; UPDATE coaches SET name = 'fourth'; SET binlog_format = ROW")
+				l.equal("a statement in the binlog", true)
+			}
 
 			l.shapes["squads"] = former
 			l.run()

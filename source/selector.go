@@ -50,6 +50,14 @@ func TouchColumns(s Selector, table string) []string {
 type Observing interface {
 	// Observed returns those of a captured table's columns that the queries of stores read.
 	Observed(table string, columns []string) []string
+	// OnlyObserved reports whether a table is captured for no other purpose. A gap of it needs no backfill, so it never stops a pipeline.
+	OnlyObserved(table string) bool
+}
+
+// OnlyObserved reports whether a table is captured only because the queries of stores read it.
+func OnlyObserved(s Selector, table string) bool {
+	o, ok := s.(Observing)
+	return ok && o.OnlyObserved(table)
 }
 
 // ObservedColumns returns those of a table's columns that the queries of stores read.

@@ -89,6 +89,12 @@ func (r *Router) Observed(table string, columns []string) []string {
 	return slices.DeleteFunc(slices.Clone(columns), func(name string) bool { return !reads.All && !slices.Contains(reads.Columns, name) })
 }
 
+// OnlyObserved implements source.Observing.
+func (r *Router) OnlyObserved(table string) bool {
+	one := r.find(table)
+	return one != nil && one.observedOnly
+}
+
 // KeyWriter makes private messages from the keys of a table. It is used by one goroutine at a time.
 type KeyWriter struct {
 	plan  *plan

@@ -84,11 +84,12 @@ func (c *coverage) storeNoted(ctx context.Context, ended bool) (bool, error) {
 // skip notes a gap of tables of which the log holds something that cannot be read. It returns why, the Fault, if nothing may be skipped: an
 // operator decides about that, or a backfill could not read one of the tables.
 func (c *coverage) skip(ctx context.Context, at place, why error, tables ...string) error {
-	if !c.skips {
+	published := slices.DeleteFunc(slices.Clone(tables), func(table string) bool { return source.OnlyObserved(c.selector, table) })
+	if !c.skips && (len(published) > 0 || len(tables) == 0) {
 		return why
 	}
 	var unseen []string
-	for _, table := range tables {
+	for _, table := range published {
 		if !c.readable[table] {
 			unseen = append(unseen, table)
 		}

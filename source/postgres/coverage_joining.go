@@ -245,7 +245,7 @@ func (k *keeper) register(ctx context.Context, covered []source.Coverage, ready 
 		return err
 	}
 	for _, g := range missing {
-		if rules, ok := k.source.selector.(releasing); ok && rules.Unpublished(g.Table) { // it has no rows to send
+		if source.OnlyObserved(k.source.selector, g.Table) { // it has no rows to send
 			k.source.log.InfoContext(ctx, "a table is covered from here on", "table", g.Table)
 			continue
 		}

@@ -13,8 +13,6 @@ import (
 type releasing interface {
 	// Releases reports whether a table was captured only for stores, and is not needed any more.
 	Releases(table string) bool
-	// Unpublished reports whether a captured table has no messages of its own.
-	Unpublished(table string) bool
 }
 
 // release takes the tables out of the publication whose coverage has ended because no store needs them. Nobody has asked for them to

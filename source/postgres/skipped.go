@@ -195,10 +195,11 @@ type lostRows struct {
 // loseRow skips a row of a table that is covered under a name. It returns why if the pipeline has to stop there instead: without a backfill,
 // the gap would stay open.
 func (o *skippedTables) loseRow(ctx context.Context, oid uint32, name string, why error) error {
-	if !o.source.skips {
+	published := !source.OnlyObserved(o.source.selector, name)
+	if published && !o.source.skips {
 		return why
 	}
-	if !o.lost.readable[oid] {
+	if published && !o.lost.readable[oid] {
 		err := o.source.tryToRead(ctx, name)
 		switch {
 		case err == nil:

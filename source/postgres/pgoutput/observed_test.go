@@ -15,6 +15,7 @@ type observing struct{ idOnly }
 
 func (observing) Columns(string, []string, []string) ([]string, error) { return []string{"name"}, nil }
 func (observing) Key(string, []string) []string                        { return []string{"name"} }
+func (observing) OnlyObserved(string) bool                             { return false }
 func (observing) Observed(_ string, columns []string) []string         { return columns }
 
 func TestObservedColumnsAreOptional(t *testing.T) {
