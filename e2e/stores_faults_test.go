@@ -144,7 +144,7 @@ func newStoreWorld(t *testing.T, db *origin) *storeWorld {
 	for name, target := range map[string]string{
 		"search": fmt.Sprintf("opensearch: {url: %q, index: %s}", w.front(httputil.NewSingleHostReverseProxy(engine)), w.search.alias),
 		"cache":  fmt.Sprintf("redis: {url: %q, prefix: 'products:'}", w.redis.URL()),
-		"app":    fmt.Sprintf("http: {url: %q}", w.front(w.app)),
+		"app":    fmt.Sprintf("http: {url: %q}\n  reconcile_share: 100%%", w.front(w.app)), // else a pass that met an outage is followed by a long pause
 	} {
 		w.text += fmt.Sprintf("- name: %s\n  table: %s.products\n  query: |\n%s\n  %s\n", name, db.schema, indent(indent(storeQuery)), target)
 	}

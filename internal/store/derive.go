@@ -9,12 +9,16 @@ import (
 	"github.com/kafkasync/kafkasync/source"
 )
 
-// deriveEvery is the pause between two analyses of a fill's query, and so how late a replaced view is noticed.
-const deriveEvery = 30 * time.Second
+const (
+	// deriveEvery is the pause between two analyses of a fill's query, and so how late a replaced view is noticed.
+	deriveEvery = 30 * time.Second
+	// offerEvery is that pause while the leader does not store dependencies, as during a rolling upgrade.
+	offerEvery = 5 * time.Second
+)
 
 // derive keeps the dependencies of the fill's query in its record. The leader does the rest: see leader/dependencies.go.
 func (f *fill) derive(ctx context.Context, _ *record.Answer, known *record.Fill) error {
-	if f.store.cfg.Trace == nil || time.Since(f.derived) < deriveEvery {
+	if age := time.Since(f.derived); f.store.cfg.Trace == nil || age < offerEvery || age < deriveEvery && known.Trace != nil {
 		return nil
 	}
 	f.derived = time.Now()

@@ -113,7 +113,14 @@ func (s *Leader) tablesOf(f *record.Fill, m *supervisor.Pipeline) []dependency.T
 }
 
 // showTables adds the tables of the newest fill's query to the status of a store.
-func (s *Leader) showTables(one *api.Store, known *record.Record) {
+func (s *Leader) showTables(one *api.Store, known *record.Record, living []record.Report) {
+	derives := slices.ContainsFunc(living, func(r record.Report) bool { return r.Derives }) // an older process warns by itself
+	if f := known.Served; derives && f != nil && f.Followed == "" && f.Passes.Regular == "" && !f.Definition.Queue {
+		one.Warnings = append(slices.Clone(one.Warnings), kafkasync.Fault{
+			What: "the pipeline does not follow the dependencies of its query yet", Risk: "only touches bring the changes of other tables",
+			Fix: "none if all nodes run this release; else upgrade them",
+		})
+	}
 	f := known.Newest()
 	if f == nil || f.Trace == nil || f.Followed == "" {
 		return

@@ -58,3 +58,11 @@ func TestAFillWaitsForItsDependenciesUnlessANodeIsTooOld(t *testing.T) {
 		t.Errorf("got %v, want a stored request that waits for the commit", err)
 	}
 }
+
+func TestAServedFillWithoutDependenciesIsNotWell(t *testing.T) {
+	w := newStoreWorld(t)
+	w.newest("1", "query")
+	w.edit(func(r *record.Record) { r.Served, r.Next = r.Next, nil })
+	w.hears(record.Report{Process: "1", Definition: fileWith("query"), Ready: true, Derives: true})
+	w.says("does not follow the dependencies of its query yet")
+}

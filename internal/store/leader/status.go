@@ -97,13 +97,13 @@ func (s *Leader) show(one *api.Store, known *record.Record, unread error) {
 	s.mu.Unlock()
 	one.Processes, one.Documents, one.BehindSeconds = len(living), -1, -1
 	showFills(one, known, living)
-	s.showTables(one, known)
 	for i := range living {
 		if r := &living[i]; r.Trouble != nil {
 			trouble = cmp.Or(trouble, error(r.Trouble))
 		}
 		one.Warnings = living[0].Warnings
 	}
+	s.showTables(one, known, living)
 	trouble = cmp.Or(trouble, staleness(one.Name, known))
 	switch {
 	case len(living) > 0 && differ(living):
