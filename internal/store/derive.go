@@ -27,9 +27,9 @@ func (f *fill) derive(ctx context.Context, _ *record.Answer, known *record.Fill)
 		trace, err = f.store.cfg.Trace(ctx, source.Query{Table: f.def.Table, SQL: f.def.Query})
 	}
 	switch {
-	case err != nil && (known.Trace != nil || ctx.Err() != nil): // the stored dependencies stay, and the task that examines warns of the error
+	case err != nil && (known.Trace != nil || ctx.Err() != nil):
 		f.store.cfg.Logger.DebugContext(ctx, "deriving the dependencies of a query", "fill", f.name, "err", err)
-		return nil
+		return nil //nolint:nilerr // the stored dependencies stay, and the task that examines warns of the error
 	case err != nil:
 		trace = &source.Trace{Volatile: []string{shortened(fmt.Sprintf("%v: %v", ErrUnexamined, err), mostReason)}}
 	}
