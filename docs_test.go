@@ -1,6 +1,7 @@
 package kafkasync_test
 
 import (
+	"errors"
 	"io/fs"
 	"os"
 	"path/filepath"
@@ -58,6 +59,58 @@ func TestTheLinksOfTheManualLeadSomewhere(t *testing.T) {
 	if links < 50 {
 		t.Errorf("got %d links, want those of the whole manual", links)
 	}
+}
+
+// A file name without its directory must be unique, or be in a directory that its section has named before.
+func TestTheArchitectureNamesOnlyFilesThatExist(t *testing.T) {
+	var paths []string
+	err := filepath.WalkDir(".", func(path string, entry fs.DirEntry, err error) error {
+		if err == nil && entry.IsDir() && (entry.Name() == "node_modules" || len(path) > 1 && entry.Name()[0] == '.') {
+			return filepath.SkipDir
+		}
+		paths = append(paths, path)
+		return err
+	})
+	text, unread := os.ReadFile("docs/architecture.md")
+	if err := errors.Join(err, unread); err != nil {
+		t.Fatal(err)
+	}
+	name := regexp.MustCompile("`((?:internal|source|sink|raftstate|cmd|consumer|delayer|e2e)/[\\w/.*]+|[\\w/*]+\\.(?:go|c|h))`")
+	names := 0
+	for section := range strings.SplitSeq(codeBlock.ReplaceAllString(string(text), ""), "\n## ") {
+		named := map[string]bool{".": true}
+		for _, match := range name.FindAllStringSubmatch(section, -1) {
+			names++
+			found := matching(paths, match[1])
+			if len(found) > 1 && !strings.ContainsAny(match[1], "/*") {
+				found = slices.DeleteFunc(found, func(path string) bool { return !named[filepath.Dir(path)] })
+			}
+			if len(found) == 0 {
+				t.Errorf("section %q names %s, which does not exist there", strings.SplitN(section, "\n", 2)[0], match[1])
+			}
+			for _, path := range found {
+				if filepath.Ext(path) != "" {
+					path = filepath.Dir(path)
+				}
+				named[path] = true
+			}
+		}
+	}
+	if names < 50 {
+		t.Errorf("got %d names, want those of the whole page", names)
+	}
+}
+
+// matching returns the paths that end with a pattern.
+func matching(paths []string, pattern string) (found []string) {
+	for _, path := range paths {
+		parts := strings.Split(path, "/")
+		end := strings.Join(parts[max(0, len(parts)-1-strings.Count(pattern, "/")):], "/")
+		if matches, _ := filepath.Match(pattern, end); matches { // a bad pattern matches nothing
+			found = append(found, path)
+		}
+	}
+	return found
 }
 
 func TestTheManualExplainsEveryMetric(t *testing.T) {
