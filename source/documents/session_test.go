@@ -16,7 +16,7 @@ import (
 func TestStringAggregatesAreCompleteInsideOtherExpressions(t *testing.T) {
 	onAll(t, func(t *testing.T, db database) {
 		db.run(t, "CREATE TABLE t (id int PRIMARY KEY)", "INSERT INTO t VALUES (1)")
-		for _, charset := range strings.Fields(db.either("utf8", "utf8mb4 utf8mb3 latin1")) {
+		for charset := range strings.FieldsSeq(db.either("utf8", "utf8mb4 utf8mb3 latin1")) {
 			db.run(t, fmt.Sprintf("CREATE TABLE %s_tags (t int, name varchar(50) %s)", charset, db.either("", "CHARACTER SET "+charset)),
 				"INSERT INTO "+charset+"_tags VALUES (1, 'red'), (1, 'big')")
 			wants(t, db.documents(t, "t", fmt.Sprintf(`

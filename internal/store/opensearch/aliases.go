@@ -131,7 +131,7 @@ func (x *Index) Serve(ctx context.Context, fill string, adopt bool) error {
 // mayReplace returns an error if only an operator may take searches away from an index.
 func (x *Index) mayReplace(former *indexInfo, own string) error {
 	const complete = "the new index is complete, but "
-	what, effect := "", ""
+	var what, effect string
 	switch {
 	case former.isOurs() && former.name < own:
 		return nil

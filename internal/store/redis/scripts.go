@@ -186,9 +186,9 @@ func (t *target) Write(ctx context.Context, fill string, docs []store.Document) 
 // DeleteOlder implements store.Writer.
 func (t *target) DeleteOlder(ctx context.Context, fill string, version int64) error {
 	const doing = "deleting old documents in"
-	older := &goredis.ZRangeBy{Min: "-inf", Max: fmt.Sprint("(", score(version)), Count: mostDocuments}
+	older := goredis.ZRangeArgs{Key: t.versionsKey(), ByScore: true, Start: "-inf", Stop: fmt.Sprint("(", score(version)), Count: mostDocuments}
 	for {
-		ids, err := t.client.ZRangeByScore(ctx, t.versionsKey(), older).Result()
+		ids, err := t.client.ZRangeArgs(ctx, older).Result()
 		if err != nil {
 			return t.explain(doing, err)
 		}
