@@ -106,6 +106,7 @@ linters:
           files: ["${config-path}/source/*/**", "!$test"]
           list-mode: lax
           allow:
+            - github.com/kafkasync/kafkasync/internal/awsiam
             - github.com/kafkasync/kafkasync/internal/gtid # what a position of MySQL is, consumer says as well
             - github.com/kafkasync/kafkasync/internal/renewed
             - github.com/kafkasync/kafkasync/internal/typo
@@ -127,6 +128,8 @@ linters:
         library:
           files: ["${config-path}/consumer/**", "!$test"]
           deny:
+            - {pkg: github.com/aws, desc: "an application that imports consumer stays free of the AWS SDK"}
+            - {pkg: github.com/kafkasync/kafkasync/internal/awsiam, desc: "an application that imports consumer stays free of the AWS SDK"}
             - {pkg: github.com/hashicorp, desc: "an application that imports consumer stays free of Raft"}
             - {pkg: github.com/jackc, desc: "an application that imports consumer stays free of database drivers"}
             - {pkg: github.com/go-mysql-org, desc: "an application that imports consumer stays free of database drivers"}

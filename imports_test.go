@@ -42,6 +42,9 @@ func mayImport() map[string][]string {
 		// Pauses that end with a context, and what is tried again and again.
 		"internal/wait": {"."},
 
+		// Logins with AWS IAM. No other package imports the SDK.
+		"internal/awsiam": {".", "github.com/aws/aws-sdk-go-v2"},
+
 		// Finds the name that somebody meant to write.
 		"internal/typo": nil,
 
@@ -117,8 +120,8 @@ func mayImport() map[string][]string {
 		"source/mysql/rows":   {"source", "source/mysql/ddl", gomysql, "golang.org/x/text"},
 
 		// Adapters: one outside system each, and never one another.
-		"source/postgres": {".", "source", "internal/wait", "source/findings", "source/faults", "source/documents", "source/peer", "source/sqltree", "source/trace", "source/postgres/pgoutput", pgx, "github.com/jackc/pglogrepl"},
-		"source/mysql":    {".", "source", "internal/wait", "source/findings", "source/faults", "source/documents", "source/peer", "source/sqltree", "source/trace", "source/mysql/events", "source/mysql/ddl", "source/mysql/rows", "internal/gtid", "internal/renewed", gomysql},
+		"source/postgres": {".", "internal/awsiam", "source", "internal/wait", "source/findings", "source/faults", "source/documents", "source/peer", "source/sqltree", "source/trace", "source/postgres/pgoutput", pgx, "github.com/jackc/pglogrepl"},
+		"source/mysql":    {".", "internal/awsiam", "source", "internal/wait", "source/findings", "source/faults", "source/documents", "source/peer", "source/sqltree", "source/trace", "source/mysql/events", "source/mysql/ddl", "source/mysql/rows", "internal/gtid", "internal/renewed", gomysql},
 		"sink/kafka":      {".", "sink", "internal/rdkafka", "internal/wait", kafka},
 		"raftstate":       {".", "source", "raftstate/state", "raftstate/internal/codec", "internal/glob", "internal/wait", raft, "go.etcd.io/bbolt"},
 
@@ -134,7 +137,7 @@ func mayImport() map[string][]string {
 		// Keeps the documents of a store equal to a query, and the search engines that hold them.
 		"internal/store/query":      {".", "source", "internal/dependency", "internal/route"},
 		"internal/store":            {".", "source", "internal/route", "internal/tail", "internal/wait", "internal/store/record", "consumer", "github.com/cespare/xxhash/v2"},
-		"internal/store/opensearch": {".", "source", "internal/store"},
+		"internal/store/opensearch": {".", "internal/awsiam", "source", "internal/store"},
 
 		// The other targets of a store, and the test suite that all must pass.
 		"internal/store/redis":     {".", "internal/store", "github.com/redis/go-redis/v9"},
@@ -143,10 +146,10 @@ func mayImport() map[string][]string {
 		"internal/store/storetest": {"internal/store"},
 
 		// The table of all targets.
-		"internal/store/targets": {"source", "internal/store", "internal/store/opensearch", "internal/store/redis", "internal/store/redstream", "internal/store/webhook"},
+		"internal/store/targets": {"internal/awsiam", "source", "internal/store", "internal/store/opensearch", "internal/store/redis", "internal/store/redstream", "internal/store/webhook"},
 
 		// Shows a topic in the terminal.
-		"internal/tail": {".", kafka},
+		"internal/tail": {".", "internal/rdkafka", kafka},
 
 		// The test suites that every adapter must pass.
 		"source/sourcetest": {".", "source"},
@@ -181,7 +184,7 @@ func mayImport() map[string][]string {
 		"internal/store/leader":       {".", "config", "consumer", "source", "sink/kafka", "internal/api", "internal/backfill", "internal/cluster", "raftstate", "internal/dependency", "internal/human", "internal/pipeline", "internal/store/record", "internal/supervisor", "internal/typo", "internal/wait"},
 
 		// The configuration, the node that connects all parts, and the programs.
-		"config":                    {".", "source/mysql", "source/postgres", "sink/kafka", "internal/route", "internal/schema", "internal/store/targets", "internal/typo", "github.com/goccy/go-yaml"},
+		"config":                    {".", "internal/awsiam", "source/mysql", "source/postgres", "sink/kafka", "internal/route", "internal/schema", "internal/store/targets", "internal/typo", "github.com/goccy/go-yaml"},
 		"internal/node":             append(everyone, "internal/admin", "internal/backfill/raftstore", "internal/cluster", "internal/delays", "internal/dependency", "internal/status", "internal/store/leader", "internal/supervisor", "github.com/prometheus"),
 		"internal/store/worker":     {".", "config", "source", "internal/api", "internal/api/client", "internal/database", "internal/route", "internal/store", "internal/store/query", "internal/store/record", "internal/store/targets", "internal/wait"},
 		"internal/embedded":         {".", "internal/wait", embedded},
@@ -189,6 +192,7 @@ func mayImport() map[string][]string {
 		"internal/setup":            {".", "config", "source", "sink/kafka", "internal/api", "internal/api/client", "internal/database", "internal/dependency", "internal/human", "internal/route", "internal/store", "internal/store/query", "internal/store/targets", "internal/store/worker", "internal/typo", "internal/web"},
 		"internal/devstack":         {pgx, gomysql, kafka, embedded},
 		"internal/devstack/devtest": {"internal/devstack", "internal/tier", pgx, kafka},
+		"internal/devstack/devaws":  {pgx, embedded},
 		"internal/devstack/devfake": {embedded},
 		"internal/devstack/servers": {"internal/devstack"},
 		"internal/demo":             {".", "internal/devstack", "internal/tail", pgx, gomysql, embedded, "github.com/redis/go-redis/v9", "golang.org/x/term"},

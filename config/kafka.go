@@ -32,13 +32,14 @@ func (r *reader) kafka(o *object, c *kafka.Config) {
 	if !ok {
 		return
 	}
-	k := r.object(f, "brokers", "config", "topics")
+	k := r.object(f, "brokers", "config", "topics", awsRegionKey)
 	if f, ok := k.need("brokers", "name at least one, such as brokers: [127.0.0.1:9092]"); ok {
 		c.Brokers = r.brokers(f)
 	}
 	if f, ok := k.get("config"); ok {
 		c.Properties = r.properties(f, kafka.Refused)
 	}
+	k.kafkaIAM(c)
 	if f, ok := k.get("topics"); ok {
 		r.topics(f, &c.Topics)
 	}

@@ -146,7 +146,7 @@ func urlHoldsNoSecret(s string) bool {
 }
 
 func (r *reader) postgres(f field, pipeline text) postgres.Config {
-	p := r.object(f, "url", "password", "slot", "publication")
+	p := r.object(f, "url", "password", "slot", "publication", awsRegionKey)
 	c := postgres.Config{Slot: "kafkasync_" + pipeline.value, Publication: "kafkasync_" + pipeline.value}
 	p.need("url", urlForm)
 	t, given := p.text("url")
@@ -159,6 +159,7 @@ func (r *reader) postgres(f field, pipeline text) postgres.Config {
 		}
 	}
 	c.Password = p.password(db)
+	c.AWSRegion = p.databaseRegion(db, c.Password)
 	if t, ok := p.text("slot"); ok {
 		c.Slot = t.value
 		if !legalSlot(t.value) {
@@ -263,7 +264,7 @@ type mysqlReader struct {
 
 // mysql reads the settings of a MySQL or MariaDB source. The name of the key is the flavour.
 func (r *reader) mysql(f field, cluster string, c *Pipeline, taken *claims) {
-	m := r.object(f, "url", "password", "server_id")
+	m := r.object(f, "url", "password", "server_id", awsRegionKey)
 	c.MySQL = mysql.Config{Flavour: f.key.Value, ServerID: derivedServerID(cluster, c.Name)}
 	m.need("url", mysqlForm)
 	var db database
@@ -275,6 +276,7 @@ func (r *reader) mysql(f field, cluster string, c *Pipeline, taken *claims) {
 		}
 	}
 	c.MySQL.Password = m.password(db)
+	c.MySQL.AWSRegion = m.databaseRegion(db, c.MySQL.Password)
 	m.serverID(&c.MySQL.ServerID, taken.nodes)
 	r.claimServerID(f, db, c.MySQL.ServerID, taken)
 }

@@ -9,6 +9,8 @@ import (
 	"slices"
 	"strings"
 	"time"
+
+	"github.com/kafkasync/kafkasync/internal/rdkafka"
 )
 
 // Config says what a consumer reads, and how. Brokers, Topics and Name must be set.
@@ -23,6 +25,10 @@ type Config struct {
 	Instance string
 	// Kafka holds further properties of librdkafka, such as those for TLS and SASL.
 	Kafka map[string]string
+	// Token returns a token for SASL/OAUTHBEARER, such as an IAM token of Amazon MSK, and the time at which it expires. Each Kafka client of
+	// the consumer calls it when it starts, and again after half of the token's lifetime, so calls may be concurrent. A failed call is
+	// retried. Kafka must set security.protocol to SASL_SSL and sasl.mechanism to OAUTHBEARER. Functions that need Kafka also use Token.
+	Token func(context.Context) (token string, expires time.Time, err error)
 
 	// Start is where a consumer group begins that has committed nothing; by default at the earliest message that is there.
 	Start Start
@@ -168,6 +174,9 @@ func (c Config) validate() error {
 	}
 	if c.Drain < 0 {
 		wrong("Drain is %s, want a duration above 0", c.Drain)
+	}
+	if err := rdkafka.CheckTokenProperties(c.Kafka); c.Token != nil && err != nil {
+		wrong("Token is set, so in Kafka %w", err)
 	}
 	reserved := reservedProperties()
 	for _, name := range slices.Sorted(maps.Keys(c.Kafka)) {

@@ -67,8 +67,8 @@ func (k *kafka) cause(ctx context.Context, err error) error {
 	return o.cause(ctx, err)
 }
 
-func (c Config) openAdmin() (*ck.AdminClient, error) {
-	admin, err := ck.NewAdminClient(rdkafka.AdminConfig("kafkasync-consumer", c.Brokers, c.Kafka))
+func (c Config) openAdmin() (*rdkafka.Admin, error) {
+	admin, err := rdkafka.NewAdmin("kafkasync-consumer", c.Brokers, c.Kafka, c.Token)
 	if err != nil {
 		return nil, c.refused(err)
 	}
@@ -76,7 +76,7 @@ func (c Config) openAdmin() (*ck.AdminClient, error) {
 }
 
 // join opens a membership for this many partitions.
-func (c Config) join(admin *ck.AdminClient, partitions int) (*group.Kafka, error) {
+func (c Config) join(admin *rdkafka.Admin, partitions int) (*group.Kafka, error) {
 	joined, err := group.Join(admin, c.Brokers, c.Name, partitions, c.settings(partitions), c.Logger)
 	if err != nil {
 		return nil, c.refused(err)
@@ -110,7 +110,8 @@ func (c Config) settings(partitions int) group.Settings {
 			"heartbeat.interval.ms": "1000", // the answer tells a member of a rebalance
 			"fetch.wait.max.ms":     "50",   // while there is a backlog; package group waits longer at other times
 		},
-		User: c.Kafka,
+		User:  c.Kafka,
+		Token: c.Token,
 		Fixed: map[string]string{
 			"queued.min.messages":        strconv.Itoa(max(share/2/sizeOfFetched, leastFetched)),
 			"queued.max.messages.kbytes": strconv.Itoa(max(share/2, group.LeastFetch) / 1024), // for large values
@@ -141,8 +142,9 @@ type kafkaSender struct {
 type producer struct {
 	*ck.Producer
 
-	files   rdkafka.Files // as it has read them
-	drained chan struct{} // closed after the last event
+	files      rdkafka.Files // as it has read them
+	drained    chan struct{} // closed after the last event
+	stopTokens func()
 }
 
 // OpenSender implements broker.Broker.
@@ -173,7 +175,7 @@ func (c Config) newProducer() (*producer, error) {
 	if err != nil {
 		return nil, c.refused(err)
 	}
-	p := &producer{Producer: opened, files: files, drained: make(chan struct{})}
+	p := &producer{Producer: opened, files: files, drained: make(chan struct{}), stopTokens: rdkafka.RenewTokens(opened, c.Token)}
 	go func() {
 		defer close(p.drained)
 		for range p.Events() {
@@ -281,6 +283,7 @@ func (s *kafkaSender) Close() {
 }
 
 func (p *producer) close() {
+	p.stopTokens()
 	rdkafka.Release(func() {
 		p.Close()
 		<-p.drained

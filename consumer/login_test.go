@@ -2,12 +2,17 @@ package consumer
 
 import (
 	"context"
+	"errors"
+	"log/slog"
 	"strings"
 	"testing"
 	"time"
 
 	ck "github.com/confluentinc/confluent-kafka-go/v2/kafka"
 	"github.com/twmb/franz-go/pkg/kfake"
+
+	"github.com/kafkasync/kafkasync"
+	"github.com/kafkasync/kafkasync/internal/devstack/devaws"
 )
 
 // hurried is a context that gives each request to Kafka half a second, and does not end.
@@ -55,5 +60,50 @@ func TestARefusedLoginIsNotCalledAnOutage(t *testing.T) {
 	found = c.cfg.explain((&kafka{c.cfg}).cause(t.Context(), unanswered))
 	if !strings.Contains(found.Error(), "is unreachable") || !isTransient(found) {
 		t.Errorf("got %v once Kafka is away, want that it is unreachable", found)
+	}
+}
+
+// Every client of the package must get tokens: the member, the admin clients, the observer and the producer.
+func TestAConsumerLogsInWithTheTokensOfAFunction(t *testing.T) {
+	cluster, err := kfake.NewCluster(kfake.NumBrokers(1), kfake.SeedTopics(1, "products", "dead"))
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(cluster.Close)
+	expires := time.Now().Add(time.Hour)
+	devaws.RequireTokens(cluster, func(token string) (time.Time, error) {
+		if token != "sesame" {
+			return expires, errors.New("wrong token")
+		}
+		return expires, nil
+	})
+	cfg := Config{
+		Brokers: cluster.ListenAddrs(), Topics: []string{"products"}, Name: "indexer", DeadLetters: "dead", Logger: slog.New(slog.DiscardHandler),
+		Token: func(context.Context) (string, time.Time, error) { return "sesame", expires, nil },
+	}
+	if _, err := New(cfg); err == nil || !strings.Contains(err.Error(), "security.protocol must be SASL_SSL") {
+		t.Errorf("without SASL: got %v, want that Token would not be used", err)
+	}
+	cfg.Kafka = map[string]string{"security.protocol": "sasl_plaintext", "sasl.mechanism": "OAUTHBEARER"}
+	c, err := New(cfg)
+	if err != nil {
+		t.Fatal(err)
+	}
+	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+	defer cancel()
+	// A record without headers cannot be decoded, and goes to the dead-letter topic.
+	if err := Redrive(ctx, cfg, []DeadLetter{{Topic: "products", Key: []byte("1")}}); err != nil {
+		t.Fatal(err)
+	}
+	ended := make(chan error)
+	go func() {
+		ended <- c.Run(ctx, HandlerFunc(func(context.Context, []kafkasync.Message) error { return nil }))
+	}()
+	if err := Barrier(ctx, cfg); err != nil || cluster.PartitionInfo("dead", 0).HighWatermark == 0 {
+		t.Errorf("got %v, want the record in the dead-letter topic and its offset committed", err)
+	}
+	cancel()
+	if err := <-ended; !errors.Is(err, context.Canceled) {
+		t.Errorf("Run: got %v, want context.Canceled", err)
 	}
 }

@@ -36,13 +36,14 @@ import (
 // flightGrace is how long Kafka may take to acknowledge the batch in flight when a run ends.
 const flightGrace = 5 * time.Second
 
-// Config configures a delayer. All fields but Properties must be set.
+// Config configures a delayer. All fields but Properties and Token must be set.
 type Config struct {
 	Name  string        // prefix of the consumer group, NAME-delayer-MILLISECONDS
 	Delay time.Duration // the one delay that it re-sends
 
 	Brokers    []string
 	Properties map[string]string // further properties of librdkafka; those that the guarantees rest on are overwritten
+	Token      rdkafka.TokenFunc // for SASL/OAUTHBEARER
 
 	// Pairs returns the pairs in use, also those of other delays, and a channel that is closed when they change.
 	Pairs    func() ([]kafkasync.Pair, <-chan struct{})

@@ -4,8 +4,6 @@ import (
 	"strconv"
 	"time"
 
-	ck "github.com/confluentinc/confluent-kafka-go/v2/kafka"
-
 	"github.com/kafkasync/kafkasync/internal/group"
 	"github.com/kafkasync/kafkasync/internal/rdkafka"
 )
@@ -22,7 +20,7 @@ const (
 
 // openKafka opens a membership for about this many partitions.
 func (c Config) openKafka(partitions int) (membership, error) {
-	admin, err := ck.NewAdminClient(rdkafka.AdminConfig("kafkasync-delayer", c.Brokers, c.Properties))
+	admin, err := rdkafka.NewAdmin("kafkasync-delayer", c.Brokers, c.Properties, c.Token)
 	if err != nil {
 		return nil, c.refused(err)
 	}
@@ -45,6 +43,7 @@ func (c Config) settings(partitions int) group.Settings {
 	return group.Settings{
 		Defaults: map[string]string{"client.id": "kafkasync-delayer"},
 		User:     c.Properties,
+		Token:    c.Token,
 		Fixed: map[string]string{
 			"session.timeout.ms":    strconv.FormatInt(sessionTimeout.Milliseconds(), 10),
 			"heartbeat.interval.ms": "500", // the answer tells a member of a rebalance

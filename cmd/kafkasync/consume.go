@@ -57,7 +57,7 @@ it; the value of a tombstone is null.`,
 				if err != nil {
 					return err
 				}
-				options.Properties = cfg.Kafka.Properties
+				options.Properties, options.Token = cfg.Kafka.Properties, cfg.Kafka.Token
 				if len(brokers) == 0 {
 					options.Brokers = cfg.Kafka.Brokers
 				}
@@ -94,7 +94,7 @@ func unreadable(ctx context.Context, options tail.Options, err error) error {
 	case ck.ErrTransport, ck.ErrAllBrokersDown, ck.ErrResolve, ck.ErrTimedOut:
 		ctx, cancel := context.WithTimeout(ctx, 2*time.Second) // err does not tell a refused login from an outage
 		defer cancel()
-		return cmp.Or(kafka.Reach(ctx, kafka.Config{Brokers: options.Brokers, Properties: options.Properties}), err)
+		return cmp.Or(kafka.Reach(ctx, kafka.Config{Brokers: options.Brokers, Properties: options.Properties, Token: options.Token}), err)
 	default:
 		return err
 	}

@@ -53,7 +53,7 @@ func (g *group) config(cmd *cobra.Command, name string) (consumer.Config, error)
 	if err != nil {
 		return c, err
 	}
-	c.Kafka = cfg.Kafka.Properties
+	c.Kafka, c.Token = cfg.Kafka.Properties, cfg.Kafka.Token
 	if len(c.Brokers) == 0 {
 		c.Brokers = cfg.Kafka.Brokers
 	}
@@ -80,7 +80,7 @@ func (g *group) lag(ctx context.Context, cmd *cobra.Command, name string) (consu
 
 // begunTopics returns the topics for which a consumer has committed offsets. It asks about no others: one of them may have no leader.
 func begunTopics(ctx context.Context, c consumer.Config) ([]string, error) {
-	cfg := kafka.Config{Brokers: c.Brokers, Properties: c.Kafka}
+	cfg := kafka.Config{Brokers: c.Brokers, Properties: c.Kafka, Token: c.Token}
 	ctx, cancel := context.WithTimeout(ctx, 10*time.Second)
 	defer cancel()
 	if err := kafka.Reach(ctx, cfg); err != nil { // if Kafka refuses the login, the request below would only time out

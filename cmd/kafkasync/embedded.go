@@ -47,7 +47,7 @@ func useEmbeddedBroker(cfg *config.Config) error {
 
 // loadKafka reads the file for a command that connects to Kafka. brokers are those of --brokers, which replace the embedded broker.
 func loadKafka(cmd *cobra.Command, file string, brokers []string) (*config.Config, error) {
-	cfg, err := loadPart(cmd, file, "kafka.brokers", "kafka.config")
+	cfg, err := loadPart(cmd, file, "kafka.brokers", "kafka.config", "kafka.aws_iam_region")
 	if err != nil || !cfg.Embedded || len(brokers) > 0 {
 		return cfg, err
 	}

@@ -20,6 +20,8 @@ type Settings struct {
 	Defaults map[string]string
 	User     map[string]string // from the user's configuration; it may also have properties that only a producer needs
 	Fixed    map[string]string // those that the caller relies on
+
+	Token rdkafka.TokenFunc // nil: the properties have the login
 }
 
 // The limits of what one fetch brings of a partition, in bytes on the wire. With less, librdkafka asks the broker for every few
@@ -71,6 +73,8 @@ type Kafka struct {
 	*rdkafka.Consumer
 	*rdkafka.Offsets
 
+	admin      *rdkafka.Admin
+	token      rdkafka.TokenFunc
 	log        *slog.Logger
 	name       string
 	properties map[string]string
@@ -79,19 +83,20 @@ type Kafka struct {
 }
 
 // Join opens a membership for about size partitions. It does not wait for a broker. The membership closes admin, also if Join fails.
-func Join(admin *ck.AdminClient, brokers []string, group string, size int, s Settings, log *slog.Logger) (*Kafka, error) {
+func Join(admin *rdkafka.Admin, brokers []string, group string, size int, s Settings, log *slog.Logger) (*Kafka, error) {
 	properties := s.properties(brokers, group)
 	consumer, err := rdkafka.NewConsumer(properties)
 	if err != nil {
 		rdkafka.Release(admin.Close)
 		return nil, err
 	}
+	consumer.UseTokens(s.Token)
 	const wait = "fetch.wait.max.ms"
 	ms, _ := strconv.Atoi(properties[wait]) // librdkafka has accepted it
 	chosen := s.User[wait] != "" && s.Fixed[wait] == ""
 	return &Kafka{
 		Consumer: consumer, Offsets: &rdkafka.Offsets{Admin: admin, Consumer: consumer}, log: log, name: group, size: size,
-		properties: properties, pace: newPace(time.Duration(ms)*time.Millisecond, size, chosen),
+		admin: admin, token: s.Token, properties: properties, pace: newPace(time.Duration(ms)*time.Millisecond, size, chosen),
 	}, nil
 }
 
@@ -126,7 +131,7 @@ func (k *Kafka) Size() int { return k.size }
 
 // Unclaimed implements Claims. It opens a client for the call: the call is rare, and is made when the member's own client is in doubt.
 func (k *Kafka) Unclaimed(ctx context.Context, places []rdkafka.Place) ([]rdkafka.Place, error) {
-	admin, err := rdkafka.NewGroupAdmin(k.properties)
+	admin, err := rdkafka.NewGroupAdmin(k.properties, k.token)
 	if err != nil {
 		return nil, err
 	}
@@ -151,7 +156,7 @@ func (k *Kafka) Wake() { k.Interrupt() }
 // Close implements Member.
 func (k *Kafka) Close() {
 	rdkafka.Release(func() {
-		k.Admin.Close()
+		k.admin.Close()
 		k.Consumer.Close()
 	})
 }

@@ -7,7 +7,6 @@ import (
 	"testing"
 	"time"
 
-	ck "github.com/confluentinc/confluent-kafka-go/v2/kafka"
 	"github.com/twmb/franz-go/pkg/kfake"
 	"github.com/twmb/franz-go/pkg/kgo"
 	"github.com/twmb/franz-go/pkg/kmsg"
@@ -22,7 +21,7 @@ func TestAMemberStartsWithPropertiesThatSuitAProducer(t *testing.T) {
 	for name, value := range map[string]string{"message.max.bytes": "20000000", "max.poll.interval.ms": "6000"} {
 		t.Run(name, func(t *testing.T) {
 			brokers := []string{"127.0.0.1:1"}
-			admin, err := ck.NewAdminClient(rdkafka.AdminConfig("test", brokers, nil))
+			admin, err := rdkafka.NewAdmin("test", brokers, nil, nil)
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -52,7 +51,7 @@ func TestUnclaimedTimesOutWithoutAborting(t *testing.T) {
 	if _, err := cluster.WaitGroupStable(t.Context(), "g", 1); err != nil {
 		t.Fatal(err)
 	}
-	admin, err := ck.NewAdminClient(rdkafka.AdminConfig("test", cluster.ListenAddrs(), nil))
+	admin, err := rdkafka.NewAdmin("test", cluster.ListenAddrs(), nil, nil)
 	if err != nil {
 		t.Fatal(err)
 	}

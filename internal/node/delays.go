@@ -24,7 +24,7 @@ func (n *Node) openDelayer(delay time.Duration) (*delayer.Delayer, error) {
 	log := n.log.With("delay", delay.String())
 	var made *delayer.Delayer
 	made, err := delayer.New(delayer.Config{
-		Name: n.cfg.Name, Delay: delay, Brokers: settings.Brokers, Properties: settings.Properties,
+		Name: n.cfg.Name, Delay: delay, Brokers: settings.Brokers, Properties: settings.Properties, Token: settings.Token,
 		Pairs: n.raft.Pairs, Clock: n.clock, Logger: n.log,
 		OpenSink: func(ctx context.Context) (sink.Sink, error) {
 			return kafka.Open(ctx, settings, kafka.Options{

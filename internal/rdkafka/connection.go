@@ -44,8 +44,23 @@ func Command(tool string, brokers []string, properties map[string]string) string
 	return line
 }
 
+// iamMarker is the value of sasl.oauthbearer.config by which advice recognizes a login with AWS IAM. librdkafka only passes it on.
+const iamMarker = "aws-iam"
+
+// IAMProperties returns the properties for a login to Amazon MSK with IAM tokens.
+func IAMProperties() map[string]string {
+	return map[string]string{"security.protocol": "SASL_SSL", "sasl.mechanism": "OAUTHBEARER", "sasl.oauthbearer.config": iamMarker}
+}
+
+func usesIAM(properties map[string]string) bool {
+	return properties["sasl.oauthbearer.config"] == iamMarker
+}
+
 // Grant returns the command that gives the client's user the rights, such as "--topic products --operation Read".
 func Grant(brokers []string, properties map[string]string, rights string) string {
+	if usesIAM(properties) { // Kafka's ACLs do not apply to IAM identities
+		return "in the IAM policy, allow the kafka-cluster actions that correspond to " + rights
+	}
 	user := cmp.Or(properties["sasl.username"], "PRINCIPAL")
 	return Command("kafka-acls.sh", brokers, properties) + " --add --allow-principal 'User:" + user + "' " + rights
 }
@@ -54,6 +69,13 @@ func Grant(brokers []string, properties map[string]string, rights string) string
 func (c Client) Fault(err error) *kafkasync.Fault {
 	fault := &kafkasync.Fault{Class: kafkasync.Wait, Err: err}
 	switch {
+	case isTokenMissing(err):
+		fault.What = "there is no token for the login to Kafka at " + strings.Join(c.Brokers, ",")
+		fault.Fix = "make credentials available to the process; no restart is needed"
+		fault.Unreachable = true // another process has credentials of its own
+	case IsLoginRefused(err) && usesIAM(c.Properties):
+		fault.What = "Kafka at " + strings.Join(c.Brokers, ",") + " refuses the login"
+		fault.Fix = "allow kafka-cluster:Connect in the IAM policy, list the brokers with their IAM port, and check kafka.aws_iam_region"
 	case IsLoginRefused(err):
 		fault.What = "Kafka at " + strings.Join(c.Brokers, ",") + " refuses the login"
 		fault.Fix = "correct sasl.* " + c.PropertiesPlace + ", and start the program again: it reads the password only at its start"

@@ -81,7 +81,7 @@ func NewConsumer(properties map[string]string) (*Consumer, error) {
 
 // Close leaves the group and frees the memory, within the limit of Release. All partitions must have been closed.
 func (c *Consumer) Close() {
-	close(c.closing)
+	c.shutDown()
 	Release(func() {
 		C.rd_kafka_set_log_level(c.handle, 0) // the log queue is not read any more, so the lines would go to stderr
 		c.calls.Wait()

@@ -49,7 +49,8 @@ type GroupDescription struct {
 }
 
 // NewGroupAdmin starts librdkafka with the properties of a consumer. It does not wait for a broker, and does not join group.id.
-func NewGroupAdmin(properties map[string]string) (*GroupAdmin, error) {
+// token may be nil.
+func NewGroupAdmin(properties map[string]string, token TokenFunc) (*GroupAdmin, error) {
 	properties = maps.Clone(properties)
 	delete(properties, "group.instance.id")
 	maps.Copy(properties, adminProperties())
@@ -58,6 +59,7 @@ func NewGroupAdmin(properties map[string]string) (*GroupAdmin, error) {
 	if err != nil {
 		return nil, fmt.Errorf("opening a client of Kafka: %w", err)
 	}
+	client.UseTokens(token)
 	return &GroupAdmin{client: client}, nil
 }
 

@@ -26,9 +26,15 @@ type Standing struct {
 	Leaderless bool // no broker leads the partition, because those that have it are down; Begin and End are not known then
 }
 
+// TopicAdmin is the part of an admin client that Offsets uses.
+type TopicAdmin interface {
+	DescribeTopics(context.Context, ck.TopicCollection, ...ck.DescribeTopicsAdminOption) (ck.DescribeTopicsResult, error)
+	ListOffsets(context.Context, map[ck.TopicPartition]ck.OffsetSpec, ...ck.ListOffsetsAdminOption) (ck.ListOffsetsResult, error)
+}
+
 // Offsets asks the brokers for partitions and their offsets. Each answer takes at most answerLimit. It is safe for concurrent use.
 type Offsets struct {
-	Admin    *ck.AdminClient
+	Admin    TopicAdmin
 	Consumer *Consumer // asked for the committed offsets; only Survey needs it
 	// KeepLeaderless lets Survey return partitions without a leader too. Otherwise it fails if there is one.
 	KeepLeaderless bool

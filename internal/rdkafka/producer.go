@@ -55,7 +55,7 @@ func NewProducer(properties map[string]string) (*Producer, error) {
 
 // Close discards the records that are not acknowledged, and frees the memory, within the limit of Release. No other call may run meanwhile or follow.
 func (p *Producer) Close() {
-	close(p.closing)
+	p.shutDown()
 	Release(func() {
 		p.calls.Wait()
 		// Without a purge, librdkafka would first try to deliver the records. With these flags the purge cannot fail.

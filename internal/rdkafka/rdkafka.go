@@ -41,6 +41,8 @@ type client struct {
 	calls     sync.WaitGroup // calls of librdkafka in goroutines of their own; Close waits for them
 	closing   chan struct{}  // closed by Close
 	returning atomic.Bool    // addBrokers is under way
+
+	stopTokens func() // nil without UseTokens
 }
 
 // addFor is how many times, once a second, addBrokers tells librdkafka its brokers. It takes librdkafka up to a second to forget the old ones.
@@ -147,7 +149,11 @@ func (c *client) read(event *C.rd_kafka_event_t) any {
 		}
 		return ck.NewError(code, C.GoString(C.rd_kafka_event_error_string(event)), false)
 	case C.RD_KAFKA_EVENT_OAUTHBEARER_TOKEN_REFRESH:
-		return ck.NewError(ck.ErrAuthentication, "OAUTHBEARER works only with sasl.oauthbearer.method=oidc, and not with IAM of Amazon MSK: use SCRAM or certificates there", false)
+		if c.stopTokens != nil {
+			return nil
+		}
+		return ck.NewError(ck.ErrAuthentication, "OAUTHBEARER needs a source of tokens: sasl.oauthbearer.method=oidc, "+
+			"kafka.aws_iam_region for Amazon MSK, or Config.Token in a Go consumer", false)
 	default:
 		return nil
 	}

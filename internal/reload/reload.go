@@ -167,8 +167,9 @@ func (w *Watcher) storesChanged(loaded *config.Config) bool {
 
 // changedKeys returns the top-level keys other than stores whose values differ.
 func changedKeys(a, b *config.Config) (keys []string) {
-	kafka := b.Kafka
-	kafka.Topics.Delay = a.Kafka.Topics.Delay // follows from pipelines
+	kafkaA, kafkaB := a.Kafka, b.Kafka
+	kafkaB.Topics.Delay = kafkaA.Topics.Delay // follows from pipelines
+	kafkaA.Token, kafkaB.Token = nil, nil     // follows from AWSRegion, and functions are never equal
 	for _, key := range []struct {
 		name string
 		a, b any
@@ -177,7 +178,7 @@ func changedKeys(a, b *config.Config) (keys []string) {
 		{"data_dir", a.DataDir, b.DataDir},
 		{"cluster", a.Cluster, b.Cluster},
 		{"http", a.HTTP, b.HTTP},
-		{"kafka", a.Kafka, kafka},
+		{"kafka", kafkaA, kafkaB},
 		{"registry", a.Registry, b.Registry},
 		{"pipelines", a.Pipelines, b.Pipelines},
 	} {

@@ -18,7 +18,7 @@ import (
 )
 
 const file = `
-kafka: {brokers: [127.0.0.1:9092]}
+kafka: {brokers: [127.0.0.1:9092], aws_iam_region: eu-west-1}
 pipelines:
   - name: shop
     source: {postgres: {url: "postgres://cdc@127.0.0.1/shop"}}

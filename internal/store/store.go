@@ -46,7 +46,8 @@ type Config struct {
 	Definition    record.Definition
 
 	Brokers []string
-	Kafka   map[string]string // properties of librdkafka
+	Kafka   map[string]string                                // properties of librdkafka
+	Token   func(context.Context) (string, time.Time, error) // see consumer.Config
 
 	Documents func(source.Query) source.Documents
 	// Columns returns the columns of a query's result.
@@ -104,7 +105,7 @@ func New(cfg Config) *Store {
 	s.pacer, s.barrier = &pacer{share: cmp.Or(cfg.PassShare, record.DefaultShare)}, consumer.Barrier
 	s.editWriter = make(chan struct{}, 1)
 	s.tail = func(ctx context.Context, topic string, each func(kafkasync.Message) error) error {
-		return tail.Run(ctx, tail.Options{Brokers: cfg.Brokers, Properties: cfg.Kafka, Topic: topic}, each)
+		return tail.Run(ctx, tail.Options{Brokers: cfg.Brokers, Properties: cfg.Kafka, Token: cfg.Token, Topic: topic}, each)
 	}
 	s.answer.Store(&record.Answer{})
 	return s
@@ -266,7 +267,8 @@ func (s *Store) consumerOf(f *record.Fill) consumer.Config {
 	properties := map[string]string{"session.timeout.ms": "10000"}
 	maps.Copy(properties, s.cfg.Kafka)
 	return consumer.Config{
-		Brokers: s.cfg.Brokers, Kafka: properties, Topics: []string{f.Definition.Topic}, Name: record.Group(s.cfg.Cluster, s.cfg.Name, f.Name),
+		Brokers: s.cfg.Brokers, Kafka: properties, Token: s.cfg.Token,
+		Topics: []string{f.Definition.Topic}, Name: record.Group(s.cfg.Cluster, s.cfg.Name, f.Name),
 		Memory: 16 << 20, RetryMax: 5 * time.Second, Drain: 5 * time.Second, SkipForeign: true, Logger: s.cfg.Logger,
 	}
 }

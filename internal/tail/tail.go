@@ -16,6 +16,7 @@ import (
 	ck "github.com/confluentinc/confluent-kafka-go/v2/kafka"
 
 	"github.com/kafkasync/kafkasync"
+	"github.com/kafkasync/kafkasync/internal/rdkafka"
 )
 
 // pollTimeout limits one poll for a record, and so how late Run notices that ctx has ended.
@@ -28,6 +29,7 @@ const metadataTimeout = 10 * time.Second
 type Options struct {
 	Brokers       []string
 	Properties    map[string]string // librdkafka's, as in the file under kafka.config
+	Token         rdkafka.TokenFunc // for SASL/OAUTHBEARER; may be nil
 	Topic         string
 	FromBeginning bool   // else from the end; a group with committed offsets goes on from them in both cases
 	Group         string // consumer group to join and commit for; "": none
@@ -49,6 +51,7 @@ func Run(ctx context.Context, opts Options, fn func(kafkasync.Message) error) (e
 			err = fmt.Errorf("closing the consumer: %w", closing)
 		}
 	}()
+	defer rdkafka.RenewTokens(consumer, opts.Token)()
 	if opts.Group != "" {
 		err = consumer.Subscribe(opts.Topic, nil)
 	} else {

@@ -9,8 +9,6 @@ import (
 	"strings"
 	"time"
 
-	ck "github.com/confluentinc/confluent-kafka-go/v2/kafka"
-
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/internal/rdkafka"
 )
@@ -57,7 +55,7 @@ func fullest(ctx context.Context, cfg Config, topics []string) []rdkafka.Standin
 	if len(topics) == 0 {
 		return nil
 	}
-	admin, err := ck.NewAdminClient(rdkafka.AdminConfig("kafkasync", cfg.Brokers, cfg.Properties))
+	admin, err := cfg.openAdmin()
 	if err != nil {
 		return nil
 	}
@@ -94,6 +92,7 @@ func lastWriters(ctx context.Context, cfg Config, partitions []rdkafka.Standing)
 		return nil
 	}
 	defer reader.Close()
+	reader.UseTokens(cfg.Token)
 	places := make([]rdkafka.Place, len(partitions))
 	for i, p := range partitions {
 		places[i] = rdkafka.Place{Topic: p.Topic, Partition: p.Number, Offset: max(p.Begin, p.End-lastRecords)}

@@ -24,6 +24,18 @@ type Config struct {
 	Brokers    []string
 	Properties map[string]string // librdkafka properties, except those on which our guarantees depend: see Refused
 	Topics     Topics
+
+	AWSRegion string // kafka.aws_iam_region; "": no IAM login
+	// Token returns the tokens for SASL/OAUTHBEARER; nil: Properties have the login. All copies of a Config share its credentials.
+	Token rdkafka.TokenFunc
+}
+
+// UseIAM makes the clients log in to Amazon MSK with the IAM tokens of a region. It returns an error if Properties ask for another login.
+func (c *Config) UseIAM(region string, token rdkafka.TokenFunc) error {
+	properties := rdkafka.IAMProperties()
+	maps.Copy(properties, c.Properties)
+	c.AWSRegion, c.Token, c.Properties = region, token, properties
+	return rdkafka.CheckTokenProperties(properties)
 }
 
 // Topics says how topics are created.
@@ -84,6 +96,10 @@ func (c Config) Validate() error {
 		errs = append(errs, fmt.Errorf("kafka.topics.replication: got %d, want -1 (the broker's default) or more", c.Topics.Replication))
 	}
 	return errors.Join(errs...)
+}
+
+func (c Config) openAdmin() (*rdkafka.Admin, error) {
+	return rdkafka.NewAdmin("kafkasync", c.Brokers, c.Properties, c.Token)
 }
 
 func (c Config) brokers() string { return strings.Join(c.Brokers, ",") }

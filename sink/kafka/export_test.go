@@ -7,7 +7,6 @@ import (
 	ck "github.com/confluentinc/confluent-kafka-go/v2/kafka"
 
 	"github.com/kafkasync/kafkasync"
-	"github.com/kafkasync/kafkasync/internal/rdkafka"
 )
 
 // InjectFatal makes librdkafka raise the idempotent producer's fatal error for a sequence number out of order.
@@ -31,7 +30,7 @@ func (s *Sink) Forget(t *testing.T, name string) {
 // ReconnectAdmin makes the admin client log in again, as after its connections were idle. The producer keeps its connections.
 func (s *Sink) ReconnectAdmin(t *testing.T) {
 	t.Helper()
-	admin, err := ck.NewAdminClient(rdkafka.AdminConfig("kafkasync", s.cfg.Brokers, s.cfg.Properties))
+	admin, err := s.cfg.openAdmin()
 	if err != nil {
 		t.Fatal(err)
 	}

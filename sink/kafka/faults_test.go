@@ -258,8 +258,7 @@ func TestBrokersThatAreTooOldAreNamed(t *testing.T) {
 	}
 }
 
-// IAM of Amazon MSK needs tokens that the program makes.
-func TestALoginWithTokensOfTheProgramIsCalledRefused(t *testing.T) {
+func TestOAuthBearerWithoutASourceOfTokensIsCalledRefused(t *testing.T) {
 	_, cfg := fake(t)
 	cfg.Properties = map[string]string{"security.protocol": "sasl_plaintext", "sasl.mechanism": "OAUTHBEARER"}
 	ctx, cancel := context.WithCancel(t.Context())
@@ -269,7 +268,7 @@ func TestALoginWithTokensOfTheProgramIsCalledRefused(t *testing.T) {
 	for !strings.Contains(told.Error(), "OAUTHBEARER") { // after the first second the cause may not be known yet
 		told = next(t, heard, "a word about the login")
 	}
-	if !strings.Contains(told.Error(), "use SCRAM") || !strings.Contains(told.Error(), "correct sasl.*") {
+	if !strings.Contains(told.Error(), "kafka.aws_iam_region") || !strings.Contains(told.Error(), "correct sasl.*") {
 		t.Errorf("got told %v, want what works in its place", told)
 	}
 	cancel()

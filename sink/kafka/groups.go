@@ -39,7 +39,7 @@ const (
 type Groups struct {
 	cfg    Config
 	groups *rdkafka.GroupAdmin // nil: the clients are closed
-	admin  *ck.AdminClient
+	admin  *rdkafka.Admin
 	// known holds the bounds of the partitions as the last look has found them. They stay true while a partition has no leader, because
 	// nobody can write to it then.
 	known map[rdkafka.PartitionKey]rdkafka.Standing
@@ -67,14 +67,14 @@ func (g *Groups) open() error {
 	properties := rdkafka.Defaults("kafkasync")
 	maps.Copy(properties, g.cfg.Properties)
 	properties["bootstrap.servers"], properties["group.id"] = g.cfg.brokers(), "kafkasync"
-	groups, err := rdkafka.NewGroupAdmin(properties)
+	groups, err := rdkafka.NewGroupAdmin(properties, g.cfg.Token)
 	if err != nil {
 		return err
 	}
-	admin, err := ck.NewAdminClient(rdkafka.AdminConfig("kafkasync", g.cfg.Brokers, g.cfg.Properties))
+	admin, err := g.cfg.openAdmin()
 	if err != nil {
 		groups.Close()
-		return fmt.Errorf("opening Kafka's admin client: %w", err)
+		return err
 	}
 	g.groups, g.admin = groups, admin
 	return nil

@@ -16,12 +16,9 @@ package kafka
 import (
 	"context"
 	"errors"
-	"fmt"
 	"log/slog"
 	"sync"
 	"time"
-
-	ck "github.com/confluentinc/confluent-kafka-go/v2/kafka"
 
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/internal/rdkafka"
@@ -60,8 +57,8 @@ type Sink struct {
 	bound  int64
 
 	producer *rdkafka.Producer
-	admin    *ck.AdminClient // a separate librdkafka client, which describes and creates topics
-	files    rdkafka.Files   // as both clients have read them
+	admin    *rdkafka.Admin // a separate librdkafka client, which describes and creates topics
+	files    rdkafka.Files  // as both clients have read them
 	window   *window
 	watched  chan struct{} // closed when the watcher has ended
 	broken   error         // the first failure; nothing is published after it
@@ -97,10 +94,11 @@ func Open(_ context.Context, cfg Config, opts Options) (*Sink, error) {
 	if err != nil {
 		return nil, files.Refused("librdkafka does not take the settings under kafka.config", err)
 	}
-	admin, err := ck.NewAdminClient(rdkafka.AdminConfig("kafkasync", cfg.Brokers, cfg.Properties))
+	producer.UseTokens(cfg.Token)
+	admin, err := cfg.openAdmin()
 	if err != nil {
 		producer.Close()
-		return nil, fmt.Errorf("opening Kafka's admin client: %w", err)
+		return nil, err
 	}
 	s := &Sink{
 		cfg: cfg, log: opts.Logger, notify: opts.Notify, bound: opts.InFlight,

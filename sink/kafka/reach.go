@@ -92,7 +92,7 @@ func (s *Sink) answers(ctx context.Context, broker int) bool {
 func (s *Sink) tryLogin(ctx context.Context) {
 	trouble := s.window.troubled()
 	unanswered := errors.Is(trouble, context.DeadlineExceeded) || rdkafka.IsCode(trouble, ck.ErrTimedOut)
-	if !unanswered || s.window.acked.Load() == 0 || s.cfg.Properties["sasl.username"] == "" {
+	if !unanswered || s.window.acked.Load() == 0 || s.cfg.Properties["sasl.username"] == "" && s.cfg.Token == nil {
 		return
 	}
 	ctx, cancel := context.WithTimeout(ctx, metadataTry)

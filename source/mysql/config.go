@@ -1,6 +1,7 @@
 package mysql
 
 import (
+	"context"
 	"crypto/tls"
 	"crypto/x509"
 	"errors"
@@ -14,6 +15,7 @@ import (
 	"strings"
 
 	"github.com/kafkasync/kafkasync"
+	"github.com/kafkasync/kafkasync/internal/awsiam"
 	"github.com/kafkasync/kafkasync/internal/renewed"
 )
 
@@ -29,6 +31,8 @@ type Config struct {
 	URL      string // mysql://user@host1:3306,host2:3306/?tls=verify-full
 	Password string // apart from the URL, so that no character needs escaping; "": as the URL says
 	ServerID uint32 // of this node: unique among all servers and readers of the replication
+
+	AWSRegion string // log in with IAM tokens for this region instead of a password; "": do not
 }
 
 // Validate checks the settings without connecting to a server. It reads the files that the URL names.
@@ -51,6 +55,12 @@ func (c Config) address() (*address, error) {
 	}
 	if c.Password != "" {
 		to.password = c.Password
+	}
+	if c.AWSRegion != "" {
+		if to.tls.mode == tlsDisabled || to.tls.mode == tlsPreferred { // the token is sent as a cleartext password
+			return nil, c.fault("IAM authentication needs TLS", "add tls=verify-full to the url")
+		}
+		to.iam = awsiam.New(c.AWSRegion)
 	}
 	return to, nil
 }
@@ -87,7 +97,16 @@ const defaultPort = "3306"
 type address struct {
 	hosts          []string // with ports
 	user, password string
+	iam            *awsiam.Signer // nil: the user has a password
 	tls            security
+}
+
+// passwordFor returns the password for a new connection to host.
+func (a *address) passwordFor(ctx context.Context, host string) (string, error) {
+	if a.iam == nil {
+		return a.password, nil
+	}
+	return a.iam.DatabaseToken(ctx, host, a.user)
 }
 
 // parseURL reads mysql://user:password@host:port,host:port/database?tls=verify-full. The database is ignored: the log

@@ -158,6 +158,10 @@ func plain(c net.Conn) (net.Conn, error) { return c, nil }
 // dial connects and logs in. The library observes ctx while it connects, but not while it waits for an answer; so until
 // the login is done, the end of ctx closes the connection.
 func (s *Source) dial(ctx context.Context, host string, secure *tls.Config, wrap func(net.Conn) (net.Conn, error)) (*client.Conn, error) {
+	password, err := s.to.passwordFor(ctx, host)
+	if err != nil {
+		return nil, err
+	}
 	stop := func() bool { return true }
 	dial := func(ctx context.Context, network, to string) (net.Conn, error) {
 		c, err := (&net.Dialer{}).DialContext(ctx, network, to)
@@ -170,7 +174,7 @@ func (s *Source) dial(ctx context.Context, host string, secure *tls.Config, wrap
 		stop = context.AfterFunc(ctx, func() { _ = c.Close() })
 		return wrap(c)
 	}
-	conn, err := client.ConnectWithDialer(ctx, "tcp", host, s.to.user, s.to.password, "", dial, func(c *client.Conn) error {
+	conn, err := client.ConnectWithDialer(ctx, "tcp", host, s.to.user, password, "", dial, func(c *client.Conn) error {
 		c.SetTLSConfig(secure)
 		c.SetAttributes(map[string]string{"program_name": s.application})
 		return nil

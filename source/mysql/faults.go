@@ -172,6 +172,11 @@ func (s *Source) loginFault(err error) *kafkasync.Fault {
 	}
 	switch answer.Code {
 	case mysql.ER_ACCESS_DENIED_ERROR, erAccessDeniedNoPassword:
+		if s.to.iam != nil {
+			return faults.Wait("the server refuses the IAM token of user "+s.to.user,
+				"ALTER USER "+quoteSQL(s.to.user)+"@'%' IDENTIFIED WITH AWSAuthenticationPlugin AS 'RDS'; "+
+					"-- also enable IAM authentication on the instance, allow rds-db:connect in the IAM policy, and check aws_iam_region")
+		}
 		return faults.Wait(fmt.Sprintf("the server refuses user %s or the password", s.to.user),
 			fmt.Sprintf("set source.%s.password to the user's password, and start the node again; kafkasync check prints the statement that makes the user", s.cfg.Flavour))
 	case erLocked, erLockedMariaDB, erBlocked:

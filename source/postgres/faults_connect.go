@@ -1,6 +1,7 @@
 package postgres
 
 import (
+	"cmp"
 	"crypto/tls"
 	"crypto/x509"
 	"errors"
@@ -41,7 +42,7 @@ func urlFault(err error) *kafkasync.Fault {
 // loginFault returns the Fault for an error of the server during login, nil if it is not known. It names role and database.
 func loginFault(pg *pgconn.PgError, cfg *pgconn.Config) *kafkasync.Fault {
 	role := pgx.Identifier{cfg.User}.Sanitize()
-	if fault := parameterFault(pg, cfg); fault != nil {
+	if fault := cmp.Or(parameterFault(pg, cfg), iamFault(pg, cfg)); fault != nil {
 		return fault
 	}
 	switch pg.Code {

@@ -36,6 +36,7 @@ import (
 type Config struct {
 	URL         string // postgres://user@host1,host2/database?sslmode=verify-full&target_session_attrs=read-write
 	Password    string // separate from the URL, so that no character needs escaping; "": taken from the URL or PGPASSFILE
+	AWSRegion   string // log in with IAM tokens for this region instead of a password; "": do not
 	Slot        string // default: kafkasync_<pipeline>
 	Publication string // default: kafkasync_<pipeline>
 }
@@ -115,6 +116,11 @@ func connConfig(cfg Config, application string) (*pgx.ConnConfig, error) {
 	}
 	if cfg.Password != "" {
 		conn.Password = cfg.Password
+	}
+	if cfg.AWSRegion != "" {
+		if err := useIAM(conn, cfg.AWSRegion); err != nil {
+			return nil, err
+		}
 	}
 	conn.DialFunc = dial
 	requirePrimary(conn)

@@ -78,6 +78,7 @@ func (s *Leader) begin(ctx context.Context, name string, known *record.Record, f
 	defer cancel()
 	group := consumer.Config{
 		Brokers: s.cfg.Kafka.Brokers, Kafka: s.cfg.Kafka.Properties, Topics: []string{f.Definition.Topic}, Name: record.Group(s.cfg.Name, name, f.Name),
+		Token: s.cfg.Kafka.Token,
 	}
 	f.Stage = record.Filling
 	// At its first start a pipeline sends all rows by itself. If the topic still has all of its messages, a second backfill would only

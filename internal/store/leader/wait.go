@@ -162,7 +162,8 @@ func (w *waiter) catchUp(ctx context.Context, served *record.Fill) error {
 	err = w.until(ctx, "its consumers", func() (bool, error) {
 		group := record.Group(w.cfg.Name, w.name, served.Name)
 		return true, consumer.Barrier(ctx, consumer.Config{
-			Brokers: w.cfg.Kafka.Brokers, Kafka: w.cfg.Kafka.Properties, Topics: []string{served.Definition.Topic}, Name: group,
+			Brokers: w.cfg.Kafka.Brokers, Kafka: w.cfg.Kafka.Properties, Token: w.cfg.Kafka.Token,
+			Topics: []string{served.Definition.Topic}, Name: group,
 		})
 	})
 	if err != nil {

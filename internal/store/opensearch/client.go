@@ -15,6 +15,8 @@ import (
 	"strings"
 	"time"
 
+	"github.com/kafkasync/kafkasync"
+	"github.com/kafkasync/kafkasync/internal/awsiam"
 	"github.com/kafkasync/kafkasync/internal/store"
 	"github.com/kafkasync/kafkasync/source"
 )
@@ -28,6 +30,8 @@ type Config struct {
 	Password string `json:"-"`
 	APIKey   string `json:"-"` // of Elasticsearch, encoded, in place of a username
 	CA       string // path of a file with the certificates that are trusted beside those of the system; "": none
+
+	AWSRegion string // sign requests with AWS IAM credentials for this region; "": do not
 
 	// Columns returns the columns of the store's query, from which the mapping is derived. nil: the engine guesses all types.
 	Columns func(ctx context.Context) ([]source.ResultColumn, error) `json:"-"`
@@ -44,6 +48,7 @@ const (
 type client struct {
 	cfg  Config
 	http *http.Client
+	iam  *awsiam.Signer // nil: requests are not signed
 }
 
 func newClient(cfg Config) (*client, error) {
@@ -58,7 +63,16 @@ func newClient(cfg Config) (*client, error) {
 	}
 	// After a 301 or 302, net/http repeats a PUT as a GET, and the answer to that reads as "the index was deleted".
 	noRedirect := func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse }
-	return &client{cfg, &http.Client{Transport: transport, CheckRedirect: noRedirect}}, nil
+	c := &client{cfg: cfg, http: &http.Client{Transport: transport, CheckRedirect: noRedirect}}
+	if cfg.AWSRegion != "" {
+		if cfg.Username != "" || cfg.APIKey != "" || strings.Contains(cfg.URL, "@") {
+			return nil, &kafkasync.Fault{
+				Class: kafkasync.Stop, What: "the store has both aws_iam_region and another login", Fix: "remove username, password and api_key",
+			}
+		}
+		c.iam = awsiam.New(cfg.AWSRegion)
+	}
+	return c, nil
 }
 
 // send sends a request, and reads the answer into result if that is not nil. body is nil, JSON as bytes, or a value to be encoded. The error
@@ -110,6 +124,8 @@ func (c *client) request(ctx context.Context, method, path string, body any) (*h
 		request.Header.Set("Content-Type", "application/json")
 	}
 	switch {
+	case c.iam != nil: // last, because the signature covers the headers
+		return request, c.iam.SignSearch(ctx, request, text)
 	case c.cfg.APIKey != "":
 		request.Header.Set("Authorization", "ApiKey "+c.cfg.APIKey)
 	case c.cfg.Username != "":

@@ -96,9 +96,14 @@ func transportFault(ctx context.Context, host string, err error) error {
 // responseError explains a response whose status is no success.
 func (c *client) responseError(doing string, response *http.Response, body []byte) error {
 	var said struct {
-		Error cause `json:"error"`
+		Error   cause  `json:"error"`
+		Message string `json:"message"` // from AWS, for a request that does not reach the engine
 	}
 	_ = json.Unmarshal(body, &said) // a proxy answers in its own way, and then the status is all that is known
+	if c.iam != nil && said.Error.Reason == "" {
+		// For a wrong signature, the following lines repeat the request with its session token.
+		said.Error.Reason, _, _ = strings.Cut(said.Message, "\n")
+	}
 	f := &failure{response.StatusCode, said.Error}
 	fault := &kafkasync.Fault{Class: kafkasync.Wait, What: doing, Err: f, Fix: c.advice(f)}
 	switch {
@@ -133,6 +138,8 @@ func (c *client) advice(f *failure) string {
 		return fmt.Sprintf(`remove the block from the index: PUT /%s/_settings {"index.blocks.%s": null}`, block[1], setting)
 	case blocked:
 		return "the cluster is blocked: see GET /_cluster/health, and cluster.blocks in GET /_cluster/settings"
+	case c.iam != nil && f.cause.Type == "" && (f.status == http.StatusUnauthorized || f.status == http.StatusForbidden):
+		return "allow es:ESHttp* for the IAM role in the domain's access policy, and check aws_iam_region and the clock of this machine"
 	case f.status == http.StatusUnauthorized:
 		return "correct username: and password:, or api_key:, of the store in the file"
 	case f.status == http.StatusForbidden:

@@ -5,6 +5,7 @@ import (
 	"strconv"
 	"strings"
 
+	"github.com/kafkasync/kafkasync/internal/awsiam"
 	"github.com/kafkasync/kafkasync/internal/store/opensearch"
 	"github.com/kafkasync/kafkasync/internal/store/redis"
 	"github.com/kafkasync/kafkasync/internal/store/redstream"
@@ -37,6 +38,7 @@ func searchEngine(name string) Kind {
 			{Name: "username", Type: Secret},
 			{Name: "password", Type: Secret},
 			{Name: "api_key", Type: Secret},
+			{Name: "aws_iam_region", Check: checkRegion},
 			{Name: "ca", Type: File},
 		},
 		Namespace: []string{"index"},
@@ -49,6 +51,7 @@ func searchEngine(name string) Kind {
 			index, err := opensearch.New(opensearch.Config{
 				URL: c.Text("url"), Index: c.Text("index"), Settings: c.Text("settings"), Columns: c.Columns,
 				Username: c.Text("username"), Password: c.Text("password"), APIKey: c.Text("api_key"), CA: c.Text("ca"),
+				AWSRegion: c.Text("aws_iam_region"),
 			}, storeName)
 			if err != nil {
 				return Opened{}, err
@@ -64,6 +67,13 @@ func checkIndexName(_, name, quoted string) (what, fix string) {
 		return "", ""
 	}
 	return "the search engine takes no index " + quoted, `use lower case, without blanks and \/*?"<>|,#: and not -, _, + or . at the beginning`
+}
+
+func checkRegion(path, name, quoted string) (what, fix string) {
+	if awsiam.IsRegion(name) {
+		return "", ""
+	}
+	return path + " cannot be " + quoted, "write the region of the service, such as eu-west-1"
 }
 
 func redisCache() Kind {

@@ -37,6 +37,7 @@ func TestDefinitionHashesAreStable(t *testing.T) {
 	for _, tt := range []struct{ store, want string }{
 		{products + `opensearch: {url: "http://s", index: products}`, "a7116b8141199e3c"},
 		{products + `elasticsearch: {url: "https://other", index: products, api_key: k}`, "a7116b8141199e3c"},
+		{products + `opensearch: {url: "https://other", index: products, aws_iam_region: eu-west-1}`, "a7116b8141199e3c"},
 		{products + query + `opensearch: {url: "http://s", index: products, username: u, password: p}`, "97c51994587b5884"},
 		{products + query + `opensearch: {url: "http://s", index: products, settings: SETTINGS}`, "c9ad775c261c13ea"},
 		{products + query + `elasticsearch: {url: "http://s", index: products, settings: SETTINGS}`, "c9ad775c261c13ea"},

@@ -30,7 +30,8 @@ func (p *Process) runStores(ctx context.Context, cfg *config.Config) {
 	for i := range opened.All {
 		one, node := &opened.All[i], *node // a client remembers which node has answered, so goroutines do not share one
 		keeper := store.New(store.Config{
-			Cluster: cfg.Name, Name: one.Name, Process: process, Definition: one.Definition, Brokers: cfg.Kafka.Brokers, Kafka: cfg.Kafka.Properties,
+			Cluster: cfg.Name, Name: one.Name, Process: process, Definition: one.Definition,
+			Brokers: cfg.Kafka.Brokers, Kafka: cfg.Kafka.Properties, Token: cfg.Kafka.Token,
 			Documents: one.Loader.Documents, Encoding: one.Encoding, Target: one.Target, Examine: one.examine, Logger: log.With("store", one.Name),
 			Trace: one.Loader.Trace, Columns: one.Loader.Columns, PassShare: one.PassShare,
 			Report: func(ctx context.Context, r *record.Report) (record.Answer, error) {

@@ -1,0 +1,37 @@
+package config
+
+import (
+	"github.com/kafkasync/kafkasync/internal/awsiam"
+	"github.com/kafkasync/kafkasync/sink/kafka"
+)
+
+const awsRegionKey = "aws_iam_region"
+
+// awsRegion reads the key that selects a login with AWS IAM. ok is false if the key is missing or wrong.
+func (o *object) awsRegion() (t text, ok bool) {
+	if t, ok = o.text(awsRegionKey); ok && !awsiam.IsRegion(t.value) {
+		o.cannotBe(awsRegionKey, t, "write the region of the service, such as eu-west-1")
+		return t, false
+	}
+	return t, ok
+}
+
+// databaseRegion returns the region for IAM tokens of RDS, or "". password is the value of the source's key of that name.
+func (o *object) databaseRegion(db database, password string) string {
+	t, ok := o.awsRegion()
+	if ok && (db.password || password != "") {
+		o.r.report(t.at, o.path+" has both a password and "+awsRegionKey, "remove the password: an IAM token takes its place")
+	}
+	return t.value
+}
+
+// kafkaIAM reads the login to MSK. c.Properties must have been read.
+func (o *object) kafkaIAM(c *kafka.Config) {
+	t, ok := o.awsRegion()
+	if !ok {
+		return
+	}
+	if err := c.UseIAM(t.value, awsiam.New(t.value).KafkaToken); err != nil {
+		o.r.report(t.at, "kafka.config contradicts "+awsRegionKey+": "+err.Error(), "remove security.protocol and sasl.* from kafka.config")
+	}
+}

@@ -1,0 +1,99 @@
+package e2e_test
+
+import (
+	"fmt"
+	"strings"
+	"testing"
+	"time"
+
+	goredis "github.com/redis/go-redis/v9"
+	"github.com/twmb/franz-go/pkg/kfake"
+
+	"github.com/kafkasync/kafkasync/internal/devstack"
+	"github.com/kafkasync/kafkasync/internal/devstack/devaws"
+	"github.com/kafkasync/kafkasync/internal/devstack/devtest"
+)
+
+// rds is a database behind a stand-in for RDS.
+type rds struct {
+	source, url, table string
+	exec               func(sql string)
+}
+
+func postgresOnRDS(t *testing.T, account *devaws.Account) rds {
+	server := devtest.Postgres(t)
+	direct := devtest.DatabaseOn(t, server)
+	url := strings.Replace(direct, server.Addr(), account.Postgres(t, server.Addr()), 1) + "?sslmode=require"
+	return rds{"postgres", url, "public.products", func(sql string) { execute(t, direct, sql) }}
+}
+
+func mysqlOnRDS(get func(testing.TB) *devstack.MySQL) func(*testing.T, *devaws.Account) rds {
+	return func(t *testing.T, account *devaws.Account) rds {
+		server := get(t)
+		database := devtest.DatabaseOnMySQL(t, server)
+		url := "mysql://root@" + account.MySQL(t, server.Addr()) + "/?tls=required"
+		return rds{server.Flavour(), url, database + ".products", func(sql string) { executeMySQL(t, server, database, sql) }}
+	}
+}
+
+// The node, its delayer, a store and the commands reach the database and Kafka only through stand-ins that verify IAM tokens.
+func TestEverythingLogsInWithIAM(t *testing.T) {
+	t.Parallel()
+	for name, open := range map[string]func(*testing.T, *devaws.Account) rds{
+		"Postgres": postgresOnRDS, "MySQL": mysqlOnRDS(devtest.MySQL), "MariaDB": mysqlOnRDS(devtest.MariaDB),
+	} {
+		t.Run(name, func(t *testing.T) {
+			account := devaws.NewAccount(t, 4*time.Minute) // about to expire, so each login has new credentials
+			db, cache := open(t, account), devtest.Redis(t)
+			db.exec("CREATE TABLE products (id BIGINT PRIMARY KEY); INSERT INTO products VALUES (1)")
+			cluster, err := kfake.NewCluster(kfake.NumBrokers(1))
+			if err != nil {
+				t.Fatal(err)
+			}
+			t.Cleanup(cluster.Close)
+			devaws.RequireTokens(cluster, account.VerifyKafkaToken)
+			pipeline, prefix := fmt.Sprint("iam", sites.Add(1)), devtest.Topic(t)+":"
+			s := newSite(t, plain, "", "")
+			s.env = account.Env()
+			configure := func(region string) {
+				s.write(t, fmt.Sprintf(`name: %[1]s
+data_dir: data
+http: {listen: %[2]q, token: `+operatorToken+`}
+kafka: {brokers: [%[3]s], aws_iam_region: %[4]s, config: {security.protocol: SASL_PLAINTEXT}, topics: {partitions: 1}}
+pipelines:
+- name: %[5]s
+  source: {%[6]s: {url: %[7]q, aws_iam_region: %[8]s}}
+  tables: [{match: %[9]s, topic: products, delay: 1s}]
+stores:
+- {name: cache, table: %[9]s, redis: {url: %[10]q, prefix: %[11]q}}
+`, s.name, s.http, cluster.ListenAddrs()[0], devaws.Region, pipeline, db.source, db.url, region, db.table, cache.URL(), prefix))
+			}
+
+			configure("us-east-1")
+			if out, _, code := s.command(t, "check"); code == 0 || !strings.Contains(out, "refuses the IAM token") {
+				t.Errorf("check with the wrong region: got exit status %d and\n%s\nwant that the token is refused", code, out)
+			}
+			configure(devaws.Region)
+			s.start(t)
+			s.follows(t)
+
+			account.Expire()
+			account.DropDatabaseConnections()
+			db.exec("INSERT INTO products VALUES (2)")
+			client := goredis.NewClient(&goredis.Options{Addr: cache.Addr()})
+			defer client.Close()
+			eventually(t, 2*time.Minute, func() string {
+				moment(t, 200*time.Millisecond)
+				if n, err := client.Exists(t.Context(), prefix+"1", prefix+"2").Result(); n != 2 {
+					return fmt.Sprintf("got %d documents, %v, want 2; refused: %v", n, err, account.Refusals())
+				}
+				all := fmt.Sprint(cluster.PartitionInfo("products", 0).HighWatermark)
+				return contains("consume", s.succeeds(t, "consume", "products", "--from-beginning", "--json", "--limit", all), `"delayed":`)
+			})
+			if problem := contains("consumer lag", s.succeeds(t, "consumer", "lag", s.name+"-delayer-1000"), "products"); problem != "" {
+				t.Error(problem)
+			}
+			s.succeeds(t, "check")
+		})
+	}
+}

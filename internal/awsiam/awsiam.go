@@ -1,0 +1,158 @@
+// Package awsiam authenticates to Amazon MSK, RDS and OpenSearch Service with the credentials of the AWS SDK's default chain.
+// It is the only package that imports the SDK.
+package awsiam
+
+import (
+	"cmp"
+	"context"
+	"crypto/sha256"
+	"encoding/base64"
+	"encoding/hex"
+	"fmt"
+	"net/http"
+	"net/url"
+	"regexp"
+	"strconv"
+	"sync"
+	"time"
+
+	"github.com/aws/aws-sdk-go-v2/aws"
+	v4 "github.com/aws/aws-sdk-go-v2/aws/signer/v4"
+	awshttp "github.com/aws/aws-sdk-go-v2/aws/transport/http"
+	"github.com/aws/aws-sdk-go-v2/config"
+	"github.com/aws/aws-sdk-go-v2/credentials"
+	"github.com/aws/aws-sdk-go-v2/credentials/stscreds"
+	rds "github.com/aws/aws-sdk-go-v2/feature/rds/auth"
+
+	"github.com/kafkasync/kafkasync"
+)
+
+const (
+	// renewBefore is how long before their expiry temporary credentials are renewed. The SDK's default for a role is 0, and a
+	// request that is signed in the last moment arrives with expired credentials.
+	renewBefore = 5 * time.Minute
+	// tokenLifetime is how long a token for MSK is valid, as in the signers that AWS publishes.
+	tokenLifetime = 15 * time.Minute
+	// requestTimeout bounds a request for credentials. The SDK's cache does not pass the caller's deadline on.
+	requestTimeout = 10 * time.Second
+	// sessionName replaces the SDK's default, a timestamp. The name is part of the principal, and a Kafka broker refuses a
+	// re-authentication that changes the principal.
+	sessionName = "kafkasync"
+)
+
+var regionName = regexp.MustCompile(`^[a-z]{2,4}(-[a-z]+)+-[0-9]+$`)
+
+// IsRegion reports whether name has the form of an AWS region, such as eu-west-1.
+func IsRegion(name string) bool { return regionName.MatchString(name) }
+
+// Signer signs for the services of one region. It caches the credentials, and renews them when they are about to expire.
+// It is safe for concurrent use.
+type Signer struct {
+	region string
+	v4     *v4.Signer
+
+	mu       sync.Mutex
+	provider aws.CredentialsProvider // nil until the first use, and after a failure
+}
+
+// New returns the Signer for a region. It looks for credentials when they are first needed.
+func New(region string) *Signer { return &Signer{region: region, v4: v4.NewSigner()} }
+
+// KafkaToken returns a SASL/OAUTHBEARER token for MSK: a presigned URL for the action kafka-cluster:Connect, in base64.
+func (s *Signer) KafkaToken(ctx context.Context) (token string, expires time.Time, err error) {
+	current, err := s.credentials(ctx)
+	if err != nil {
+		return "", time.Time{}, err
+	}
+	query := url.Values{"Action": {"kafka-cluster:Connect"}, "X-Amz-Expires": {strconv.Itoa(int(tokenLifetime.Seconds()))}}
+	request, err := http.NewRequestWithContext(ctx, http.MethodGet, "https://kafka."+s.region+".amazonaws.com/?"+query.Encode(), nil)
+	if err != nil {
+		return "", time.Time{}, fmt.Errorf("creating a token for MSK: %w", err)
+	}
+	now := time.Now().Truncate(time.Second)
+	signed, _, err := s.v4.PresignHTTP(ctx, current, request, hashOf(nil), "kafka-cluster", s.region, now)
+	if err != nil {
+		return "", time.Time{}, fmt.Errorf("signing a token for MSK: %w", err)
+	}
+	expires = now.Add(tokenLifetime)
+	// A token is valid no longer than its credentials. The SDK's cache reports their expiry early by renewBefore.
+	if end := current.Expires.Add(renewBefore); current.CanExpire && end.Before(expires) {
+		expires = end
+	}
+	return base64.RawURLEncoding.EncodeToString([]byte(signed + "&User-Agent=kafkasync")), expires, nil
+}
+
+// DatabaseToken returns the password with which user logs in to the RDS endpoint at address, host:port. It is valid for 15 minutes.
+func (s *Signer) DatabaseToken(ctx context.Context, address, user string) (string, error) {
+	current, err := s.credentials(ctx)
+	if err != nil {
+		return "", err
+	}
+	token, err := rds.BuildAuthToken(ctx, address, s.region, user, credentials.StaticCredentialsProvider{Value: current})
+	if err != nil {
+		return "", fmt.Errorf("signing a token for RDS: %w", err)
+	}
+	return token, nil
+}
+
+// SignSearch adds a Signature Version 4 to a request for a domain of OpenSearch Service. body is the request's body.
+func (s *Signer) SignSearch(ctx context.Context, request *http.Request, body []byte) error {
+	current, err := s.credentials(ctx)
+	if err != nil {
+		return err
+	}
+	if err := s.v4.SignHTTP(ctx, current, request, hashOf(body), "es", s.region, time.Now()); err != nil {
+		return fmt.Errorf("signing a request for OpenSearch: %w", err)
+	}
+	return nil
+}
+
+func hashOf(body []byte) string {
+	sum := sha256.Sum256(body)
+	return hex.EncodeToString(sum[:])
+}
+
+// credentials returns valid credentials, or a Fault of class Wait.
+func (s *Signer) credentials(ctx context.Context) (current aws.Credentials, err error) {
+	provider, err := s.resolve(ctx)
+	if err == nil {
+		if current, err = provider.Retrieve(ctx); err == nil {
+			return current, nil
+		}
+	}
+	if ctx.Err() == nil { // the next call resolves the chain again: a credentials file may have been written meanwhile
+		s.mu.Lock()
+		s.provider = nil
+		s.mu.Unlock()
+	}
+	return current, &kafkasync.Fault{
+		Class: kafkasync.Wait, What: "no AWS credentials are available", Err: err,
+		Fix:         "attach an IAM role to the instance, task or pod; or set AWS_PROFILE, or AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY",
+		Unreachable: true, // another node has credentials of its own
+	}
+}
+
+// resolve returns the provider that the default chain chooses, with its cache. It reads only the environment and files.
+func (s *Signer) resolve(ctx context.Context) (aws.CredentialsProvider, error) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.provider != nil {
+		return s.provider, nil
+	}
+	loaded, err := config.LoadDefaultConfig(ctx,
+		config.WithDefaultRegion(s.region), // for STS
+		config.WithHTTPClient(awshttp.NewBuildableClient().WithTimeout(requestTimeout)),
+		config.WithCredentialsCacheOptions(func(o *aws.CredentialsCacheOptions) { o.ExpiryWindow = renewBefore }),
+		config.WithAssumeRoleCredentialOptions(func(o *stscreds.AssumeRoleOptions) {
+			o.RoleSessionName = cmp.Or(o.RoleSessionName, sessionName)
+		}),
+		config.WithWebIdentityRoleCredentialOptions(func(o *stscreds.WebIdentityRoleOptions) {
+			o.RoleSessionName = cmp.Or(o.RoleSessionName, sessionName)
+		}),
+	)
+	if err != nil {
+		return nil, fmt.Errorf("loading the AWS configuration: %w", err)
+	}
+	s.provider = loaded.Credentials
+	return s.provider, nil
+}

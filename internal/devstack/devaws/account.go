@@ -1,0 +1,140 @@
+// Package devaws has local stand-ins for AWS: an endpoint that issues temporary credentials, and logins of MSK, RDS and OpenSearch
+// Service that verify signature and expiry. It implements Signature Version 4 itself, so that the SDK does not check its own work.
+package devaws
+
+import (
+	"crypto/rand"
+	"encoding/json"
+	"fmt"
+	"net"
+	"net/http"
+	"net/http/httptest"
+	"os"
+	"path/filepath"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+)
+
+// Region is the only region for which the stand-ins accept signatures.
+const Region = "eu-west-1"
+
+// Account issues credentials, as the endpoint of an ECS task and as STS, and verifies what is signed with them.
+type Account struct {
+	url, dir string
+	lifetime time.Duration
+
+	mu       sync.Mutex
+	keys     map[string]*key // by access key ID
+	down     bool
+	sessions []string
+	refusals []error
+
+	databaseConns []net.Conn
+}
+
+type key struct {
+	secret, session string
+	expires         time.Time
+	used            bool
+}
+
+// NewAccount starts an account whose credentials expire after lifetime. It ends with the test.
+func NewAccount(t testing.TB, lifetime time.Duration) *Account {
+	t.Helper()
+	a := &Account{dir: t.TempDir(), lifetime: lifetime, keys: map[string]*key{}}
+	server := httptest.NewServer(http.HandlerFunc(a.issue))
+	t.Cleanup(server.Close)
+	a.url = server.URL
+	return a
+}
+
+// Env returns the variables, as NAME=value, with which the SDK's default chain finds this account and nothing else: the instance
+// metadata lookup is off, all endpoints are local, and the AWS variables and files of this machine are hidden.
+func (a *Account) Env() []string {
+	var env []string
+	for _, variable := range os.Environ() {
+		if name, _, _ := strings.Cut(variable, "="); strings.HasPrefix(name, "AWS_") {
+			env = append(env, name+"=")
+		}
+	}
+	return append(env,
+		"AWS_EC2_METADATA_DISABLED=true", "AWS_EC2_METADATA_SERVICE_ENDPOINT="+a.url, "AWS_ENDPOINT_URL="+a.url,
+		"AWS_ENDPOINT_URL_STS="+a.url, // the chain creates its STS client before the SDK has read AWS_ENDPOINT_URL
+		"AWS_CONFIG_FILE="+filepath.Join(a.dir, "config"), "AWS_SHARED_CREDENTIALS_FILE="+filepath.Join(a.dir, "credentials"),
+		"AWS_CONTAINER_CREDENTIALS_FULL_URI="+a.url+"/credentials",
+	)
+}
+
+// Setenv sets Env in this process, until the test ends. The test cannot be parallel.
+func (a *Account) Setenv(t testing.TB) {
+	t.Helper()
+	for _, variable := range a.Env() {
+		name, value, _ := strings.Cut(variable, "=")
+		t.Setenv(name, value)
+	}
+}
+
+func (a *Account) issue(w http.ResponseWriter, r *http.Request) {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	if a.down {
+		http.Error(w, "no role is attached", http.StatusForbidden)
+		return
+	}
+	id, k := "ASIA"+rand.Text()[:16], &key{secret: rand.Text(), expires: time.Now().Add(a.lifetime)}
+	k.session = strings.Repeat(rand.Text()+"+/", 40) + "=" // as long as a real one, and with characters that need escaping
+	a.keys[id] = k
+	expires := k.expires.UTC().Format(time.RFC3339Nano)
+	if r.FormValue("Action") != "AssumeRoleWithWebIdentity" {
+		_ = json.NewEncoder(w).Encode(map[string]string{"AccessKeyId": id, "SecretAccessKey": k.secret, "Token": k.session, "Expiration": expires})
+		return
+	}
+	a.sessions = append(a.sessions, r.FormValue("RoleSessionName"))
+	_, _ = fmt.Fprintf(w, `<AssumeRoleWithWebIdentityResponse><AssumeRoleWithWebIdentityResult><Credentials>
+<AccessKeyId>%s</AccessKeyId><SecretAccessKey>%s</SecretAccessKey><SessionToken>%s</SessionToken><Expiration>%s</Expiration>
+</Credentials></AssumeRoleWithWebIdentityResult></AssumeRoleWithWebIdentityResponse>`, id, k.secret, k.session, expires)
+}
+
+// SetDown makes the account refuse requests for credentials, or answer them again.
+func (a *Account) SetDown(down bool) {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	a.down = down
+}
+
+// Expire makes all credentials expire that were issued so far.
+func (a *Account) Expire() {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	for _, k := range a.keys {
+		k.expires = time.Now()
+	}
+}
+
+// KeysUsed returns how many different credentials have signed something that was accepted.
+func (a *Account) KeysUsed() (n int) {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	for _, k := range a.keys {
+		if k.used {
+			n++
+		}
+	}
+	return n
+}
+
+// Sessions returns the role session name of each request to STS.
+func (a *Account) Sessions() []string {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	return append([]string(nil), a.sessions...)
+}
+
+// Refusals returns why signatures were refused.
+func (a *Account) Refusals() []error {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	return append([]error(nil), a.refusals...)
+}

@@ -1,0 +1,200 @@
+package devaws
+
+import (
+	"bytes"
+	"crypto/tls"
+	"encoding/binary"
+	"errors"
+	"fmt"
+	"io"
+	"net"
+	"net/http/httptest"
+	"slices"
+	"sync"
+	"testing"
+
+	"github.com/jackc/pgx/v5/pgproto3"
+)
+
+// Postgres returns the address of a stand-in for RDS in front of a server that asks for no password. The stand-in requires TLS,
+// and an IAM token as the password.
+func (a *Account) Postgres(t testing.TB, server string) string {
+	t.Helper()
+	return a.front(t, server, (*login).postgres)
+}
+
+// MySQL is Postgres for a MySQL or MariaDB whose user has no password.
+func (a *Account) MySQL(t testing.TB, server string) string {
+	t.Helper()
+	return a.front(t, server, (*login).mysql)
+}
+
+// DropDatabaseConnections closes all connections to the stand-ins for RDS, as a failover does.
+func (a *Account) DropDatabaseConnections() {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	for _, c := range a.databaseConns {
+		_ = c.Close()
+	}
+	a.databaseConns = nil
+}
+
+// login is a connection that is logging in.
+type login struct {
+	account        *Account
+	tls            *tls.Config
+	client, server net.Conn
+}
+
+func (l *login) verify(token, user string) error {
+	return l.account.VerifyDatabaseToken(token, l.client.LocalAddr().String(), user)
+}
+
+// front accepts connections, and forwards those for which authenticate succeeds.
+func (a *Account) front(t testing.TB, server string, authenticate func(*login) error) string {
+	t.Helper()
+	certified := httptest.NewTLSServer(nil) // only for its certificate
+	certified.Close()
+	listener, err := new(net.ListenConfig).Listen(t.Context(), "tcp", "127.0.0.1:0")
+	if err != nil {
+		t.Fatal(err)
+	}
+	var accepting sync.WaitGroup
+	t.Cleanup(func() {
+		_ = listener.Close()
+		accepting.Wait()
+	})
+	accepting.Go(func() {
+		for {
+			client, err := listener.Accept()
+			if err != nil {
+				return
+			}
+			l := &login{account: a, tls: &tls.Config{Certificates: certified.TLS.Certificates}, client: client}
+			if l.server, err = new(net.Dialer).DialContext(t.Context(), "tcp", server); err != nil {
+				_ = client.Close()
+				continue
+			}
+			a.mu.Lock()
+			a.databaseConns = append(a.databaseConns, client)
+			a.mu.Unlock()
+			go l.forward(authenticate) // ends when either side closes its connection
+		}
+	})
+	return listener.Addr().String()
+}
+
+func (l *login) forward(authenticate func(*login) error) {
+	if authenticate(l) == nil {
+		go func() {
+			_, _ = io.Copy(l.server, l.client)
+			_ = l.server.Close()
+		}()
+		_, _ = io.Copy(l.client, l.server)
+	}
+	_, _ = l.client.Close(), l.server.Close()
+}
+
+func (l *login) postgres() error {
+	first, err := pgproto3.NewBackend(l.client, l.client).ReceiveStartupMessage()
+	if _, secure := first.(*pgproto3.SSLRequest); !secure {
+		return errors.Join(err, errors.New("the client has not asked for TLS"))
+	}
+	if _, err := l.client.Write([]byte("S")); err != nil {
+		return err
+	}
+	l.client = tls.Server(l.client, l.tls)
+	client, server := pgproto3.NewBackend(l.client, l.client), pgproto3.NewFrontend(l.server, l.server)
+	message, err := client.ReceiveStartupMessage()
+	if err != nil {
+		return err
+	}
+	server.Send(message)
+	if startup, ok := message.(*pgproto3.StartupMessage); ok { // else a request to cancel a query
+		user := startup.Parameters["user"]
+		client.Send(&pgproto3.AuthenticationCleartextPassword{})
+		if err := client.Flush(); err != nil {
+			return err
+		}
+		answer, err := client.Receive()
+		password, ok := answer.(*pgproto3.PasswordMessage)
+		if !ok {
+			return errors.Join(err, errors.New("the client has sent no password"))
+		}
+		if err := l.verify(password.Password, user); err != nil {
+			client.Send(&pgproto3.ErrorResponse{Severity: "FATAL", Code: "28000", Message: fmt.Sprintf("PAM authentication failed for user %q", user)})
+			return errors.Join(err, client.Flush())
+		}
+	}
+	return server.Flush()
+}
+
+const (
+	mysqlTLS        = 0x08 // CLIENT_SSL, in the second byte of the capabilities
+	mysqlHeader     = 32   // bytes of a handshake response before the user's name
+	mysqlAuthSwitch = 0xfe
+)
+
+// mysql passes the server's greeting on, has the client switch to mysql_clear_password as RDS does, and logs in without a password.
+func (l *login) mysql() error {
+	client, server := &packets{conn: l.client}, &packets{conn: l.server}
+	greeting := server.read()
+	if server.err != nil {
+		return server.err
+	}
+	greeting[bytes.IndexByte(greeting, 0)+15] |= mysqlTLS // after the version, the connection ID, the salt and one byte of capabilities
+	client.write(greeting)
+	if len(client.read()) != mysqlHeader {
+		return errors.New("the client has not asked for TLS")
+	}
+	l.client = tls.Server(l.client, l.tls)
+	client.conn = l.client
+	response := client.read()
+	client.write(append([]byte{mysqlAuthSwitch}, "mysql_clear_password\x00"...))
+	token := bytes.TrimSuffix(client.read(), []byte{0})
+	if client.err != nil {
+		return client.err
+	}
+	user, rest, _ := bytes.Cut(response[mysqlHeader:], []byte{0})
+	if err := l.verify(string(token), string(user)); err != nil {
+		client.write([]byte("\xff\x15\x04#28000Access denied")) // error 1045
+		return err
+	}
+	response[1] &^= mysqlTLS
+	server.write(slices.Concat(response[:mysqlHeader], user, []byte{0, 0}, rest[1+rest[0]:])) // without the scrambled password
+	result := server.read()
+	if len(result) > 0 && result[0] == mysqlAuthSwitch {
+		server.write(nil)
+		result = server.read()
+	}
+	client.write(result)
+	return errors.Join(client.err, server.err)
+}
+
+// packets reads and writes MySQL packets. After an error it does nothing.
+type packets struct {
+	conn     net.Conn
+	sequence byte
+	err      error
+}
+
+func (p *packets) read() []byte {
+	var header [4]byte
+	if p.err == nil {
+		_, p.err = io.ReadFull(p.conn, header[:])
+	}
+	if p.err != nil {
+		return nil
+	}
+	p.sequence = header[3] + 1
+	payload := make([]byte, binary.LittleEndian.Uint32(header[:])&0xffffff)
+	_, p.err = io.ReadFull(p.conn, payload)
+	return payload
+}
+
+func (p *packets) write(payload []byte) {
+	if p.err == nil {
+		_, p.err = p.conn.Write(append(binary.LittleEndian.AppendUint32(nil, uint32(len(payload))|uint32(p.sequence)<<24), payload...))
+		p.sequence++
+	}
+}

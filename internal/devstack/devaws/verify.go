@@ -1,0 +1,144 @@
+package devaws
+
+import (
+	"bytes"
+	"cmp"
+	"crypto/hmac"
+	"crypto/sha256"
+	"encoding/base64"
+	"encoding/hex"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io"
+	"net/http"
+	"net/url"
+	"strconv"
+	"strings"
+	"time"
+)
+
+// signed is a request with its Signature Version 4.
+type signed struct {
+	method, host, path string
+	query              url.Values
+	header             http.Header
+	body               []byte
+
+	credential, date, session, headers, signature string
+	validFor                                      time.Duration
+}
+
+// verify checks a signature for a service, and returns when the signature or its credentials expire.
+func (a *Account) verify(service string, s *signed) (expires time.Time, err error) {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	defer func() {
+		if err != nil {
+			a.refusals = append(a.refusals, fmt.Errorf("%s: %w", service, err))
+		}
+	}()
+	at, err := time.Parse("20060102T150405Z", s.date)
+	if err != nil {
+		return expires, errors.New("the request is not signed")
+	}
+	id, scope, _ := strings.Cut(s.credential, "/")
+	k := a.keys[id]
+	switch {
+	case scope != at.Format("20060102")+"/"+Region+"/"+service+"/aws4_request":
+		return expires, fmt.Errorf("the credential has the wrong scope %s", scope)
+	case k == nil || k.session != s.session:
+		return expires, errors.New("the security token is invalid")
+	case s.signature != s.expected(k.secret, scope):
+		return expires, errors.New("the signature does not match")
+	case !time.Now().Before(k.expires):
+		return expires, errors.New("the security token is expired")
+	case time.Since(at) > s.validFor:
+		return expires, errors.New("the signature is expired")
+	}
+	k.used = true
+	if expires = at.Add(s.validFor); k.expires.Before(expires) {
+		expires = k.expires
+	}
+	return expires, nil
+}
+
+func (s *signed) expected(secret, scope string) string {
+	var headers strings.Builder
+	for name := range strings.SplitSeq(s.headers, ";") {
+		value := strings.Join(s.header.Values(name), ",")
+		if name == "host" {
+			value = s.host
+		}
+		headers.WriteString(name + ":" + value + "\n")
+	}
+	path := strings.NewReplacer("%2F", "/", "+", "%20").Replace(url.QueryEscape(cmp.Or(s.path, "/")))
+	query := strings.ReplaceAll(s.query.Encode(), "+", "%20")
+	canonical := strings.Join([]string{s.method, path, query, headers.String(), s.headers, hash(s.body)}, "\n")
+	sum := []byte("AWS4" + secret)
+	for _, part := range append(strings.Split(scope, "/"), "AWS4-HMAC-SHA256\n"+s.date+"\n"+scope+"\n"+hash([]byte(canonical))) {
+		mac := hmac.New(sha256.New, sum)
+		mac.Write([]byte(part))
+		sum = mac.Sum(nil)
+	}
+	return hex.EncodeToString(sum)
+}
+
+func hash(b []byte) string {
+	sum := sha256.Sum256(b)
+	return hex.EncodeToString(sum[:])
+}
+
+// verifyURL checks a presigned URL against the host and the parameters that the service expects.
+func (a *Account) verifyURL(service, presigned, host string, want map[string]string) (time.Time, error) {
+	_, raw, _ := strings.Cut(presigned, "?")
+	query, _ := url.ParseQuery(raw) // what cannot be parsed has no valid signature
+	seconds, _ := strconv.Atoi(query.Get("X-Amz-Expires"))
+	s := &signed{
+		method: http.MethodGet, host: host, query: query, validFor: min(time.Duration(seconds)*time.Second, 15*time.Minute),
+		credential: query.Get("X-Amz-Credential"), date: query.Get("X-Amz-Date"), session: query.Get("X-Amz-Security-Token"),
+		headers: query.Get("X-Amz-SignedHeaders"), signature: query.Get("X-Amz-Signature"),
+	}
+	query.Del("X-Amz-Signature")
+	query.Del("User-Agent")
+	for name, value := range want {
+		query.Set(name, value)
+	}
+	return a.verify(service, s)
+}
+
+// VerifyKafkaToken checks a token for MSK, and returns when the token expires.
+func (a *Account) VerifyKafkaToken(token string) (time.Time, error) {
+	presigned, _ := base64.RawURLEncoding.DecodeString(token) // what cannot be decoded has no valid signature
+	return a.verifyURL("kafka-cluster", string(presigned), "kafka."+Region+".amazonaws.com", map[string]string{"Action": "kafka-cluster:Connect"})
+}
+
+// VerifyDatabaseToken checks a token with which user logs in to the RDS endpoint at address.
+func (a *Account) VerifyDatabaseToken(token, address, user string) error {
+	_, err := a.verifyURL("rds-db", token, address, map[string]string{"Action": "connect", "DBUser": user})
+	return err
+}
+
+// OpenSearch returns a handler that passes correctly signed requests on to next, and answers others as OpenSearch Service does.
+func (a *Account) OpenSearch(next http.Handler) http.Handler {
+	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		body, _ := io.ReadAll(r.Body) // a part of the body has no valid signature
+		fields := map[string]string{}
+		for field := range strings.SplitSeq(strings.TrimPrefix(r.Header.Get("Authorization"), "AWS4-HMAC-SHA256 "), ", ") {
+			name, value, _ := strings.Cut(field, "=")
+			fields[name] = value
+		}
+		_, err := a.verify("es", &signed{
+			method: r.Method, host: r.Host, path: r.URL.EscapedPath(), query: r.URL.Query(), header: r.Header, body: body,
+			credential: fields["Credential"], date: r.Header.Get("X-Amz-Date"), session: r.Header.Get("X-Amz-Security-Token"),
+			headers: fields["SignedHeaders"], signature: fields["Signature"], validFor: 5 * time.Minute,
+		})
+		if err != nil {
+			w.WriteHeader(http.StatusForbidden)
+			_ = json.NewEncoder(w).Encode(map[string]string{"message": err.Error()})
+			return
+		}
+		r.Body = io.NopCloser(bytes.NewReader(body))
+		next.ServeHTTP(w, r)
+	})
+}

@@ -1,0 +1,173 @@
+package rdkafka
+
+// #include <stdlib.h>
+// #include "librdkafka.h"
+import "C"
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"strings"
+	"sync"
+	"time"
+	"unsafe"
+
+	ck "github.com/confluentinc/confluent-kafka-go/v2/kafka"
+)
+
+// TokenFunc returns a token for SASL/OAUTHBEARER, and the time at which the token expires.
+type TokenFunc = func(context.Context) (token string, expires time.Time, err error)
+
+const (
+	// tokenTimeout bounds one call of a TokenFunc.
+	tokenTimeout = 30 * time.Second
+	// The pause between two calls is at least minTokenPause. After failures it doubles up to maxTokenRetry.
+	minTokenPause = 250 * time.Millisecond
+	maxTokenRetry = 10 * time.Second
+)
+
+// CheckTokenProperties returns an error if a client with these properties would not log in with the tokens of a TokenFunc.
+func CheckTokenProperties(properties map[string]string) error {
+	switch {
+	case !strings.HasPrefix(strings.ToLower(properties["security.protocol"]), "sasl_"):
+		return errors.New("security.protocol must be SASL_SSL")
+	case cmp.Or(properties["sasl.mechanisms"], properties["sasl.mechanism"]) != "OAUTHBEARER":
+		return errors.New("sasl.mechanism must be OAUTHBEARER")
+	case strings.EqualFold(properties["sasl.oauthbearer.method"], "oidc"):
+		return errors.New("sasl.oauthbearer.method must not be oidc")
+	}
+	return nil
+}
+
+// TokenClient is a client that logs in with tokens, such as each of confluent-kafka-go's.
+type TokenClient interface {
+	SetOAuthBearerToken(ck.OAuthBearerToken) error
+	SetOAuthBearerTokenFailure(reason string) error
+}
+
+// RenewTokens gives client a token, and a new one whenever half of the token's lifetime has passed. A failure becomes an error event of
+// the client, which keeps its last token. stop must be called before the client is closed. With a nil token, RenewTokens does nothing.
+//
+// It uses a timer and not librdkafka's refresh event, because nothing reads the events of an admin client.
+//
+//nolint:contextcheck,forbidigo,nolintlint // a client lives until Close; contextcheck reads this line to stay quiet at the callers
+func RenewTokens(client TokenClient, token TokenFunc) (stop func()) {
+	if token == nil {
+		return func() {}
+	}
+	ctx, cancel := context.WithCancel(context.Background())
+	r := &renewal{client: client, token: token}
+	go r.run(ctx)
+	return func() { // does not wait for token, which may ignore its context
+		r.mu.Lock()
+		defer r.mu.Unlock()
+		cancel()
+	}
+}
+
+type renewal struct {
+	client TokenClient
+	token  TokenFunc
+	mu     sync.Mutex // held while client is in use, so that stop waits for that
+}
+
+func (r *renewal) run(ctx context.Context) {
+	retry := minTokenPause
+	for {
+		expires, err := r.renew(ctx)
+		pause := max(time.Until(expires)/2, minTokenPause)
+		if err != nil {
+			pause, retry = retry, min(2*retry, maxTokenRetry)
+		} else {
+			retry = minTokenPause
+		}
+		select {
+		case <-ctx.Done():
+			return
+		case <-time.After(pause):
+		}
+	}
+}
+
+func (r *renewal) renew(ctx context.Context) (time.Time, error) {
+	asking, cancel := context.WithTimeout(ctx, tokenTimeout)
+	defer cancel()
+	value, expires, err := r.token(asking)
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if ctx.Err() != nil {
+		return expires, ctx.Err()
+	}
+	if err == nil {
+		err = r.client.SetOAuthBearerToken(ck.OAuthBearerToken{TokenValue: value, Expiration: expires, Principal: "kafkasync"})
+	}
+	if err != nil {
+		_ = r.client.SetOAuthBearerTokenFailure(err.Error()) // fails only with another mechanism: see CheckTokenProperties
+	}
+	return expires, err
+}
+
+// isTokenMissing reports whether err is the event that follows SetOAuthBearerTokenFailure.
+func isTokenMissing(err error) bool {
+	return IsCode(err, ck.ErrAuthentication) && strings.Contains(err.Error(), "Failed to acquire SASL OAUTHBEARER token")
+}
+
+// UseTokens makes the client log in with the tokens of a function, unless that is nil. It must be called before the first Poll.
+func (c *client) UseTokens(token TokenFunc) {
+	if token != nil {
+		c.stopTokens = RenewTokens(tokenHandle{c.handle}, token)
+	}
+}
+
+// shutDown ends the goroutines of a client that is being closed.
+func (c *client) shutDown() {
+	close(c.closing)
+	if c.stopTokens != nil {
+		c.stopTokens()
+	}
+}
+
+// tokenHandle is the TokenClient for this package's clients.
+type tokenHandle struct{ handle *C.rd_kafka_t }
+
+func (h tokenHandle) SetOAuthBearerToken(token ck.OAuthBearerToken) error {
+	value, principal, text := C.CString(token.TokenValue), C.CString(token.Principal), (*C.char)(C.malloc(errorTextSize))
+	defer C.free(unsafe.Pointer(value))
+	defer C.free(unsafe.Pointer(principal))
+	defer C.free(unsafe.Pointer(text))
+	code := C.rd_kafka_oauthbearer_set_token(h.handle, value, C.int64_t(token.Expiration.UnixMilli()), principal, nil, 0, text, errorTextSize)
+	if code != 0 {
+		return ck.NewError(ck.ErrorCode(code), C.GoString(text), false)
+	}
+	return nil
+}
+
+func (h tokenHandle) SetOAuthBearerTokenFailure(reason string) error {
+	text := C.CString(reason)
+	defer C.free(unsafe.Pointer(text))
+	return failure(C.rd_kafka_oauthbearer_set_token_failure(h.handle, text))
+}
+
+// Admin is confluent-kafka-go's admin client, with the renewal of its tokens. Requests about consumer groups need GroupAdmin.
+type Admin struct {
+	*ck.AdminClient
+
+	stopTokens func()
+}
+
+// NewAdmin opens an admin client. It does not wait for a broker. token may be nil.
+func NewAdmin(clientID string, brokers []string, properties map[string]string, token TokenFunc) (*Admin, error) {
+	admin, err := ck.NewAdminClient(AdminConfig(clientID, brokers, properties))
+	if err != nil {
+		return nil, fmt.Errorf("opening Kafka's admin client: %w", err)
+	}
+	return &Admin{AdminClient: admin, stopTokens: RenewTokens(admin, token)}, nil
+}
+
+// Close frees the client. It may wait for an unreachable broker: see Release.
+func (a *Admin) Close() {
+	a.stopTokens()
+	a.AdminClient.Close()
+}

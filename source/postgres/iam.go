@@ -1,0 +1,43 @@
+package postgres
+
+import (
+	"context"
+	"net"
+	"strconv"
+	"strings"
+
+	"github.com/jackc/pgx/v5"
+	"github.com/jackc/pgx/v5/pgconn"
+
+	"github.com/kafkasync/kafkasync"
+	"github.com/kafkasync/kafkasync/internal/awsiam"
+	"github.com/kafkasync/kafkasync/source/faults"
+)
+
+// useIAM makes every connection with these settings, or a copy of them, log in with a new IAM token of RDS.
+func useIAM(conn *pgx.ConnConfig, region string) error {
+	// A token is valid for one host, and pgx does not tell the hook which host it has reached. The token is sent as a cleartext password.
+	if conn.TLSConfig == nil || len(conn.Fallbacks) > 0 {
+		return &kafkasync.Fault{
+			Class: kafkasync.Stop, What: "IAM authentication needs TLS and a single host",
+			Fix: "name only the RDS endpoint in source.postgres.url, and add sslmode=verify-full",
+		}
+	}
+	signer, address := awsiam.New(region), net.JoinHostPort(conn.Host, strconv.Itoa(int(conn.Port)))
+	conn.Password = "" // from PGPASSWORD or a password file
+	conn.AfterNetConnect = func(ctx context.Context, own *pgconn.Config, c net.Conn) (_ net.Conn, err error) {
+		own.Password, err = signer.DatabaseToken(ctx, address, own.User) // each connection has its own copy of the settings
+		return c, err                                                    // pgx closes c after an error
+	}
+	return nil
+}
+
+// iamFault returns the Fault for a refused IAM token, nil for any other error of a login. RDS checks tokens through PAM.
+func iamFault(pg *pgconn.PgError, cfg *pgconn.Config) *kafkasync.Fault {
+	if cfg.AfterNetConnect == nil || pg.Code != "28P01" && !strings.Contains(pg.Message, "PAM") {
+		return nil
+	}
+	return faults.Wait("the server refuses the IAM token of role "+cfg.User,
+		"GRANT rds_iam TO "+quoteName(cfg.User)+"; -- also enable IAM authentication on the instance, set rds.iam_auth_for_replication = 1, "+
+			"allow rds-db:connect in the IAM policy, and check aws_iam_region")
+}
