@@ -39,6 +39,13 @@ type Config struct {
 	// Without OnGap, Run ends with an error that describes the gap, if the topic's retention has deleted the messages. If the topic was created
 	// again or has lost its end, kafkasync sends all rows again, and the consumer goes on at the earliest message by itself.
 	OnGap func(context.Context, Gap) error
+	// LoadOffset makes the application's own database the source of offsets, for effects that must not be repeated. It returns what the
+	// handler has stored for a partition (see Checkpoint), or the zero value if nothing is stored: then the partition begins as without
+	// LoadOffset. It must read the primary. It is called when a partition is assigned and after a handler's error, also concurrently.
+	//
+	// A batch then has every message, not each row once, and may be empty. It succeeds or fails as a whole, so Failed marks nothing, and
+	// DeadLetters must not be set. Offsets are still committed to Kafka, for Lag, Barrier and the status page.
+	LoadOffset func(ctx context.Context, topic string, partition int32) (StoredOffset, error)
 
 	BatchSize int           // the most messages in a batch; default 1000
 	Memory    int           // about how many bytes the messages may take that are fetched and not done; default 64 MiB
@@ -171,6 +178,9 @@ func (c Config) validate() error {
 	}
 	if c.DeadLetters != "" && slices.Contains(c.Topics, c.DeadLetters) {
 		wrong("DeadLetters is %s, which is one of Topics: want another topic", c.DeadLetters)
+	}
+	if c.DeadLetters != "" && c.LoadOffset != nil {
+		wrong("DeadLetters and LoadOffset are both set, want one of them: a dead letter cannot be part of the handler's transaction")
 	}
 	if c.Drain < 0 {
 		wrong("Drain is %s, want a duration above 0", c.Drain)

@@ -7,7 +7,7 @@
 // offset is committed only when all messages before it are done. A handler that fails or is slow delays only its own
 // partition, and no heartbeat; one that panics ends the process. Config.Memory bounds the messages that are held. Nothing is
 // skipped: a batch that fails is retried for as long as it takes, and Status shows it; only Config.DeadLetters ends that for
-// single messages.
+// single messages. For effects that must not be repeated, Config.LoadOffset keeps the offsets in the application's own database.
 //
 // The consumer never moves to another offset silently: see Config.OnGap. The package needs no database driver.
 package consumer

@@ -162,7 +162,7 @@ func (m *member) startWorkers(ctx context.Context) (time.Duration, error) {
 			limit = lookEvery
 			switch err := p.readError(); {
 			case err == nil:
-			case rdkafka.IsOutOfRange(err), errors.Is(err, errRecreated):
+			case rdkafka.IsOutOfRange(err), errors.Is(err, errRecreated), errors.Is(err, errOffsetMoved):
 				gone = append(gone, rdkafka.Place{Topic: p.Topic, Partition: p.Number})
 			default:
 				return 0, fmt.Errorf("reading partition %d of topic %s: %w", p.Number, p.Topic, m.cfg.explain(err))

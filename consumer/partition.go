@@ -26,6 +26,9 @@ type partition struct {
 	note  note      // committed beside the offsets
 	began time.Time // when it was assigned
 
+	unfolded bool         // a batch has every message, not each row once
+	stored   StoredOffset // as loaded or stored last; only the worker uses it
+
 	done   atomic.Int64              // offset before which nothing is left to do
 	called atomic.Pointer[time.Time] // when the call of the handler began that is under way; nil: there is none
 
@@ -99,7 +102,9 @@ func (p *partition) take() *batch {
 		b.next = max(b.next, end)
 	}
 	p.buffer = b.todo
-	b.todo = fold(&p.rows, b.todo)
+	if !p.unfolded {
+		b.todo = fold(&p.rows, b.todo)
+	}
 	return &b
 }
 
@@ -207,6 +212,10 @@ func (w *worker) end(p *partition) {
 func (w *worker) finish(ctx context.Context, p *partition, b *batch) bool {
 	for n := 1; ; n++ {
 		err := w.attempt(ctx, p, b)
+		if errors.Is(err, errOffsetMoved) {
+			p.invalidate(err) // startWorkers restarts it
+			return false
+		}
 		if err != nil && w.letters != nil {
 			err = w.sendDeadLetters(ctx, b, err)
 		}
@@ -233,6 +242,9 @@ func (w *worker) finish(ctx context.Context, p *partition, b *batch) bool {
 
 // attempt calls the handler with what is left of a batch, and returns an error if something is still left afterwards.
 func (w *worker) attempt(ctx context.Context, p *partition, b *batch) error {
+	if w.cfg.LoadOffset != nil {
+		return w.attemptWithCheckpoint(ctx, p, b)
+	}
 	var err error
 	if len(b.todo) > 0 {
 		if err = w.handle(ctx, p, b.todo); err == nil {
@@ -255,7 +267,10 @@ const stuckAfter = time.Minute
 func (w *worker) handle(ctx context.Context, p *partition, messages []kafkasync.Message) error {
 	p.called.Store(new(time.Now()))
 	defer p.called.Store(nil)
-	offset := messages[0].Offset
+	offset := p.done.Load()
+	if len(messages) > 0 {
+		offset = messages[0].Offset
+	}
 	warning := time.AfterFunc(stuckAfter, func() {
 		w.cfg.Logger.WarnContext(ctx, "the handler has not returned, and its partition waits for it: give its requests a time limit",
 			"consumer", w.cfg.Name, "topic", p.Topic, "partition", p.Number, "offset", offset, "after", stuckAfter.String())

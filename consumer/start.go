@@ -164,6 +164,10 @@ func (m *member) begin(ctx context.Context, found []*group.Partition, all []grou
 		counts[all[i].Topic]++
 	}
 	for _, f := range found {
+		f, stored, err := m.withStoredOffset(ctx, f)
+		if err != nil {
+			return nil, nil, err
+		}
 		b := begin(f, known, counts[f.Topic], m.cfg.Start, time.Now())
 		last := m.lastRead[f.Key()]
 		if b.gap == nil && f.Committed >= 0 {
@@ -181,6 +185,7 @@ func (m *member) begin(ctx context.Context, found []*group.Partition, all []grou
 		p := &partition{
 			PartitionKey: f.Key(), note: b.note, began: time.Now(), stop: make(chan struct{}), gap: b.gap, asked: last.asked,
 			decode: decoder{topic: f.Topic, partition: f.Number, consumer: m.cfg.Name, skipForeign: m.cfg.SkipForeign}, rows: group.NewRows(), buffers: &m.buffers,
+			stored: stored, unfolded: m.cfg.LoadOffset != nil,
 		}
 		p.done.Store(b.offset)
 		places, partitions = append(places, rdkafka.Place{Topic: f.Topic, Partition: f.Number, Offset: b.offset}), append(partitions, p)
@@ -200,6 +205,8 @@ func (m *member) judgeGap(ctx context.Context, f *group.Partition, all []group.P
 		if answered {
 			b.gap = nil
 		}
+	case m.cfg.LoadOffset != nil && b.gap.Cause != errRecreated.Error():
+		return m.cfg.storedGapFault(b.gap)
 	case !b.gap.isSentAgain():
 		return m.cfg.fault(b.gap, all)
 	default:

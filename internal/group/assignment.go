@@ -2,6 +2,7 @@ package group
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"log/slog"
 	"math/rand/v2"
@@ -37,6 +38,13 @@ type Work[P any] struct {
 	// it is asked for records.
 	Surveys int
 }
+
+// RetryError is an error of Work.Begin after which the partitions wait, and Begin is called again, as after a transient error of Kafka.
+type RetryError struct{ Err error }
+
+func (e *RetryError) Error() string { return e.Err.Error() }
+
+func (e *RetryError) Unwrap() error { return e.Err }
 
 // Assignment holds the partitions of a member: it takes over those that the group assigns, commits what is done of them, and gives them back.
 // One goroutine owns it.
@@ -208,7 +216,7 @@ func (a *Assignment[P]) giveBack(ctx context.Context, g *leaving[P]) error {
 // takeOver begins to read partitions. Those without a leader go on waiting, and so do all if Kafka does not answer where they begin.
 func (a *Assignment[P]) takeOver(ctx context.Context, w *waiting) error {
 	places, partitions, elsewhere, err := a.begin(ctx, w.places)
-	if err != nil && rdkafka.IsTransient(err) && ctx.Err() == nil {
+	if err != nil && (rdkafka.IsTransient(err) || errors.As(err, new(*RetryError))) && ctx.Err() == nil {
 		a.retry(w, err)
 		return nil
 	}

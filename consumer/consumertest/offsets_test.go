@@ -1,0 +1,231 @@
+package consumertest_test
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"math/rand/v2"
+	"slices"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/kafkasync/kafkasync"
+	"github.com/kafkasync/kafkasync/consumer"
+	"github.com/kafkasync/kafkasync/consumer/consumertest"
+)
+
+// ledger is a database that records the offsets of partition 1 that were handled, in one transaction with the stored offset.
+type ledger struct {
+	mu      sync.Mutex
+	stored  consumer.StoredOffset
+	handled []int64
+	down    bool
+	// fault is called before each transaction. It returns how long the process stalls, and the errors before and after the commit.
+	fault func() (stall time.Duration, before, after error)
+}
+
+func (l *ledger) change(f func()) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	f()
+}
+
+func (l *ledger) config() consumer.Config {
+	cfg := config()
+	cfg.Logger, cfg.BatchSize = slog.New(slog.DiscardHandler), 3
+	cfg.LoadOffset = func(_ context.Context, _ string, partition int32) (stored consumer.StoredOffset, err error) {
+		l.change(func() {
+			if l.down {
+				err = errAway
+			} else if partition == 1 {
+				stored = l.stored
+			}
+		})
+		return stored, err
+	}
+	return cfg
+}
+
+func (l *ledger) Handle(ctx context.Context, batch []kafkasync.Message) error {
+	var stall time.Duration
+	var before, after error
+	l.change(func() {
+		if l.fault != nil {
+			stall, before, after = l.fault()
+		}
+	})
+	<-time.After(stall)
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	c, ok := consumer.CheckpointOf(ctx)
+	switch {
+	case before != nil:
+		return before
+	case !ok || l.stored != c.Previous:
+		return errors.New("the stored offset is another one")
+	}
+	l.stored = c.Next
+	for i := range batch {
+		l.handled = append(l.handled, batch[i].Offset)
+	}
+	return after
+}
+
+// want fails unless exactly the offsets from and up to were handled, each once and in order, and to is stored.
+func (l *ledger) want(t *testing.T, from, to int64) {
+	t.Helper()
+	var want []int64
+	for offset := from; offset < to; offset++ {
+		want = append(want, offset)
+	}
+	l.change(func() {
+		if !slices.Equal(l.handled, want) || l.stored.Offset != to {
+			t.Errorf("got %v handled and offset %d stored, want %v and %d", l.handled, l.stored.Offset, want, to)
+		}
+	})
+}
+
+func TestStoredOffsetsRepeatNothingUnderFaults(t *testing.T) {
+	for seed := range uint64(5) {
+		faults, random := rand.New(rand.NewPCG(seed, 1)), rand.New(rand.NewPCG(seed, 2))
+		l := &ledger{fault: func() (stall time.Duration, before, after error) {
+			switch faults.IntN(6) {
+			case 0:
+				before = errAway
+			case 1:
+				after = errAway // the answer to COMMIT is lost
+			case 2:
+				stall = 3 * time.Second
+			}
+			return stall, before, after
+		}}
+		consumertest.Run(t, l.config(), l, func(k *consumertest.Kafka) {
+			const rounds = 25
+			for range rounds {
+				k.Publish(inOne(1), inOne(1), inOne(2), inOne(1)) // messages of one row must not be merged
+				switch random.IntN(5) {
+				case 0:
+					k.Restart()
+				case 1:
+					k.Lose("products", 1)
+					k.Pass(time.Second)
+					k.Commit("products", 1, 0) // what Kafka has does not count once an offset is stored
+					k.Assign("products", 1)
+				case 2:
+					k.Revoke("products", 1)
+					k.Pass(10 * time.Second)
+					k.Assign("products", 1)
+				}
+				k.Pass(time.Duration(random.IntN(2000)) * time.Millisecond)
+			}
+			k.Pass(time.Minute)
+			l.want(t, 0, 4*rounds)
+			k.WantCommitted("products", 1, 4*rounds)
+		})
+	}
+}
+
+func TestAPartitionResumesWhereverTheStoredOffsetIs(t *testing.T) {
+	l := &ledger{}
+	consumertest.Run(t, l.config(), l, func(k *consumertest.Kafka) {
+		k.Publish(inOne(0), inOne(1), inOne(2))
+		l.change(func() { l.stored.Offset, l.handled = 1, l.handled[:1] }) // the database is restored from a backup
+		k.Publish(inOne(3))
+		k.Pass(time.Second)
+		l.want(t, 0, 4)
+		l.change(func() { l.stored.Offset, l.handled = 5, append(l.handled, 4) }) // a former owner commits after the partition has moved
+		k.Publish(inOne(4), inOne(5))
+		k.Pass(time.Second)
+		l.want(t, 0, 6)
+	})
+}
+
+func TestAPartitionWaitsWhileItsOffsetCannotBeLoaded(t *testing.T) {
+	l := &ledger{down: true}
+	consumertest.Run(t, l.config(), l, func(k *consumertest.Kafka) {
+		k.Publish(inOne(0))
+		k.Pass(10 * time.Second)
+		l.want(t, 0, 0)
+		if err := k.Status().Err; !errors.Is(err, errAway) {
+			t.Errorf("got the status %v, want the error of LoadOffset", err)
+		}
+		l.change(func() { l.down = false })
+		k.Pass(10 * time.Second)
+		l.want(t, 0, 1)
+	})
+}
+
+func TestAStoredOffsetOfAnEarlierTopicSkipsNothing(t *testing.T) {
+	l := &ledger{stored: consumer.StoredOffset{TopicID: "deleted", Offset: 1}, down: true}
+	consumertest.Run(t, l.config(), l, func(k *consumertest.Kafka) {
+		k.Publish(inOne(0), inOne(1))
+		l.change(func() { l.down = false })
+		k.Pass(10 * time.Second)
+		l.want(t, 0, 2)
+	})
+}
+
+func TestAStoredOffsetPassesSkippedRecordsAndStopsAtABrokenOne(t *testing.T) {
+	l := &ledger{}
+	consumertest.Run(t, l.config(), l, func(k *consumertest.Kafka) {
+		private := inOne(0)
+		private.For = "another"
+		k.Publish(private)
+		l.want(t, 1, 1)
+		k.Revoke("products", 1) // so that the next three records are one batch
+		k.Pass(time.Second)
+		k.Publish(inOne(1))
+		k.PublishRecord("products", 1, nil, []byte("no message"))
+		k.Publish(inOne(3))
+		k.Assign("products", 1)
+		k.Pass(10 * time.Second)
+		k.Restart()
+		k.Pass(10 * time.Second)
+		l.want(t, 1, 2)
+		k.WantCommitted("products", 1, 2)
+	})
+}
+
+func TestAStoredOffsetOutsideThePartitionEndsRun(t *testing.T) {
+	for _, offset := range []int64{1, 9} { // deleted by the retention; after an end that Kafka has lost
+		l := &ledger{}
+		consumertest.Run(t, l.config(), l, func(k *consumertest.Kafka) {
+			k.Publish(inOne(0), inOne(1), inOne(2))
+			k.DeleteBefore("products", 1, 2)
+			l.change(func() { l.stored.Offset = offset })
+			k.Restart()
+			k.Pass(time.Second)
+			if err := k.WantError(); !strings.Contains(err.Error(), fmt.Sprintf("cannot resume at offset %d", offset)) {
+				t.Errorf("got %v, want the gap at the stored offset %d", err, offset)
+			}
+		})
+	}
+}
+
+// A former owner stores an offset after the new owner has asked for the partition's end, and before it loads the offset.
+func TestAStoredOffsetThatIsNewerThanTheKnownEndIsNoGap(t *testing.T) {
+	l, loading := &ledger{}, time.Second
+	cfg := l.config()
+	load := cfg.LoadOffset
+	cfg.LoadOffset = func(ctx context.Context, topic string, partition int32) (consumer.StoredOffset, error) {
+		<-time.After(loading)
+		return load(ctx, topic, partition)
+	}
+	consumertest.Run(t, cfg, l, func(k *consumertest.Kafka) {
+		k.Publish(inOne(0), inOne(1))
+		l.change(func() { l.stored.Offset = 1 })
+		k.Pass(2 * consumertest.Partitions * loading)
+		l.want(t, 1, 2)
+	})
+}
+
+func TestStoredOffsetsExcludeDeadLetters(t *testing.T) {
+	cfg := new(ledger).config()
+	cfg.Brokers, cfg.Name, cfg.DeadLetters = []string{"127.0.0.1:1"}, "counter", "dead"
+	if _, err := consumer.New(cfg); err == nil || !strings.Contains(err.Error(), "DeadLetters and LoadOffset") {
+		t.Errorf("got %v, want the two refused together", err)
+	}
+}

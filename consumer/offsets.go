@@ -1,0 +1,125 @@
+package consumer
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/kafkasync/kafkasync"
+	"github.com/kafkasync/kafkasync/internal/group"
+	"github.com/kafkasync/kafkasync/internal/rdkafka"
+)
+
+// StoredOffset is how far a partition is handled, as the application keeps it in its own database. The zero value means that nothing
+// is stored. See Config.LoadOffset.
+type StoredOffset struct {
+	TopicID string // changes when the topic is deleted and created again; "" if the brokers have no topic IDs
+	Offset  int64  // of the next message to handle
+}
+
+// Checkpoint is the change of a partition's StoredOffset that belongs to one batch.
+//
+// The handler replaces Previous with Next in the transaction that has the batch's effects. If the stored offset is not Previous, the
+// handler must roll back and return an error: another process has handled these messages, or an earlier attempt whose COMMIT only
+// seemed to fail. The partition then resumes at the stored offset.
+type Checkpoint struct {
+	Topic          string
+	Partition      int32
+	Previous, Next StoredOffset
+}
+
+type checkpointKey struct{}
+
+// CheckpointOf returns the Checkpoint of a batch, given the context of its Handle call. ok is false without Config.LoadOffset.
+func CheckpointOf(ctx context.Context) (c Checkpoint, ok bool) {
+	c, ok = ctx.Value(checkpointKey{}).(Checkpoint)
+	return c, ok
+}
+
+// loadTimeout bounds a call of Config.LoadOffset.
+const loadTimeout = 10 * time.Second
+
+// errOffsetMoved is why a partition is restarted: its stored offset is not the one that this process has loaded or stored last.
+var errOffsetMoved = errors.New("the stored offset has changed")
+
+// loadOffset calls LoadOffset.
+func (c Config) loadOffset(ctx context.Context, at rdkafka.PartitionKey) (StoredOffset, error) {
+	ctx, cancel := context.WithTimeout(ctx, loadTimeout)
+	defer cancel()
+	stored, err := c.LoadOffset(ctx, at.Topic, at.Number)
+	if err == nil && stored.Offset < 0 {
+		err = fmt.Errorf("got the offset %d, want the zero StoredOffset if nothing is stored", stored.Offset)
+	}
+	if err != nil {
+		return stored, &kafkasync.Fault{
+			Class: kafkasync.Wait, What: fmt.Sprintf("LoadOffset fails for partition %d of topic %s", at.Number, at.Topic), Err: err,
+		}
+	}
+	return stored, nil
+}
+
+// withStoredOffset returns a copy of f in which the stored offset, if there is one, takes the place of the group's.
+func (m *member) withStoredOffset(ctx context.Context, f *group.Partition) (*group.Partition, StoredOffset, error) {
+	if m.cfg.LoadOffset == nil {
+		return f, StoredOffset{}, nil
+	}
+	stored, err := m.cfg.loadOffset(ctx, f.Key())
+	if err != nil {
+		m.log.WarnContext(ctx, "loading a stored offset failed, and is retried", "err", err)
+		return nil, stored, &group.RetryError{Err: err}
+	}
+	if stored == (StoredOffset{}) {
+		return f, stored, nil
+	}
+	if stored.Offset > f.End { // f is older than the load: a former owner may have handled newer messages in between
+		fresh, _, err := group.SurveyOf(ctx, m.group, []rdkafka.Place{{Topic: f.Topic, Partition: f.Number}})
+		if err != nil {
+			return nil, stored, fmt.Errorf("looking where to begin: %w", m.cfg.explain(err))
+		}
+		if f = fresh[0]; f.Leaderless {
+			return nil, stored, &group.RetryError{Err: fmt.Errorf("partition %d of topic %s has no leader", f.Number, f.Topic)}
+		}
+	}
+	resumed := *f
+	resumed.Committed, resumed.Note = stored.Offset, note{id: stored.TopicID}.String()
+	return &resumed, stored, nil
+}
+
+// storedGapFault is Config.fault for a stored offset, which no command of Kafka moves. It also covers a partition that has lost its
+// end: resuming at the oldest message would repeat the effects of all messages.
+func (c Config) storedGapFault(g *Gap) error {
+	return &kafkasync.Fault{
+		Class: kafkasync.Stop,
+		What: fmt.Sprintf("partition %d of topic %s cannot resume at offset %d, which consumer %s has stored: %s",
+			g.Partition, g.Topic, g.From, c.Name, g.Cause),
+		Risk: "the effects of messages may be missing or repeated",
+		Fix:  "change the stored offset; or, to resume at the oldest message, set Config.OnGap and return nil",
+	}
+}
+
+// attemptWithCheckpoint is attempt with Config.LoadOffset. A batch is one transaction, so it is done or fails as a whole. The handler is
+// also called for a batch without messages: if the stored offset stayed behind skipped records, their expiry would look like a gap.
+func (w *worker) attemptWithCheckpoint(ctx context.Context, p *partition, b *batch) error {
+	next, broken := b.next, error(nil)
+	if len(b.broken) > 0 { // the partition waits at this record, so the stored offset must not pass it
+		next, broken = b.broken[0].message.Offset, b.broken[0].err
+		b.todo = slices.DeleteFunc(b.todo, func(m kafkasync.Message) bool { return m.Offset > next })
+		if len(b.todo) == 0 {
+			return broken
+		}
+	}
+	c := Checkpoint{Topic: p.Topic, Partition: p.Number, Previous: p.stored, Next: StoredOffset{TopicID: p.note.id, Offset: next}}
+	if err := w.handle(context.WithValue(ctx, checkpointKey{}, c), p, b.todo); err != nil {
+		if stored, failed := w.cfg.loadOffset(ctx, p.PartitionKey); failed == nil && stored != p.stored {
+			w.cfg.Logger.InfoContext(ctx, "the stored offset has changed: resuming there", "consumer", w.cfg.Name,
+				"topic", p.Topic, "partition", p.Number, "expected", p.stored.Offset, "stored", stored.Offset, "err", err)
+			return errOffsetMoved
+		}
+		return err
+	}
+	clear(b.todo) // partition.buffer keeps the array, and would keep the messages alive
+	p.stored, b.todo = c.Next, nil
+	return broken
+}

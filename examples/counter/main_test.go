@@ -1,0 +1,167 @@
+package main
+
+import (
+	"context"
+	_ "embed"
+	"fmt"
+	"math/rand/v2"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"strconv"
+	"syscall"
+	"testing"
+	"time"
+
+	"github.com/jackc/pgx/v5"
+	"github.com/twmb/franz-go/pkg/kfake"
+	"github.com/twmb/franz-go/pkg/kgo"
+
+	"github.com/kafkasync/kafkasync"
+	"github.com/kafkasync/kafkasync/consumer"
+	"github.com/kafkasync/kafkasync/internal/devstack"
+	"github.com/kafkasync/kafkasync/internal/devstack/devtest"
+	"github.com/kafkasync/kafkasync/internal/tier"
+)
+
+//go:embed schema.sql
+var schema string
+
+const (
+	products = 50
+	// session is short, so that the partitions of a killed or frozen process move soon. A real broker requires 6 s.
+	session = time.Second
+)
+
+// With COUNTER_BROKER, the test binary is a process of the example.
+func TestMain(m *testing.M) {
+	if broker := os.Getenv("COUNTER_BROKER"); broker != "" {
+		fmt.Fprintln(os.Stderr, run(context.Background(), os.Getenv("STORE"), config(broker)))
+		os.Exit(1)
+	}
+	devtest.Main(m)
+}
+
+func config(broker string) consumer.Config {
+	return consumer.Config{Brokers: []string{broker}, Topics: []string{"products"}, Name: "counter", Kafka: map[string]string{
+		"session.timeout.ms": strconv.FormatInt(session.Milliseconds(), 10), "heartbeat.interval.ms": "100",
+	}}
+}
+
+// publish writes a change and its delay message for one product after the other, until stop is closed. It returns the changes by product.
+func publish(ctx context.Context, broker string, stop <-chan struct{}) (map[int64]int64, error) {
+	client, err := kgo.NewClient(kgo.SeedBrokers(broker), kgo.ProducerLinger(0))
+	if err != nil {
+		return nil, err
+	}
+	defer client.Close()
+	changes := map[int64]int64{}
+	for seq := int64(1); ; seq++ {
+		id := seq % products
+		var records []*kgo.Record
+		for _, delayed := range []time.Duration{0, time.Minute} {
+			m := kafkasync.Message{Op: kafkasync.Updated, Pipeline: "shop", Table: "public.products", Seq: seq, Committed: time.Now(), Delayed: delayed}
+			r := &kgo.Record{Topic: "products", Key: fmt.Append(nil, id), Value: fmt.Appendf(nil, `{"id":%d}`, id)}
+			headers, _ := m.AppendHeaders(nil, nil)
+			for _, h := range headers {
+				r.Headers = append(r.Headers, kgo.RecordHeader(h))
+			}
+			records = append(records, r)
+		}
+		if err := client.ProduceSync(ctx, records...).FirstErr(); err != nil {
+			return nil, err
+		}
+		changes[id]++
+		select {
+		case <-stop:
+			return changes, nil
+		case <-time.After(5 * time.Millisecond):
+		}
+	}
+}
+
+func TestEveryChangeIsCountedOnceThroughKillsAndRebalances(t *testing.T) {
+	tier.Set(t, tier.Delivery)
+	must := func(err error) {
+		t.Helper()
+		if err != nil {
+			t.Fatal(err)
+		}
+	}
+	url := devtest.Database(t)
+	ctx, cancel := context.WithTimeout(t.Context(), 3*time.Minute)
+	defer cancel()
+	db, err := pgx.Connect(ctx, url)
+	must(err)
+	defer db.Close(ctx)
+	_, err = db.Exec(ctx, schema)
+	must(err)
+	cluster, err := kfake.NewCluster(kfake.NumBrokers(1), kfake.SeedTopics(6, "products"), kfake.GroupMinSessionTimeout(session))
+	must(err)
+	defer cluster.Close()
+	broker := cluster.ListenAddrs()[0]
+
+	start := func() *devstack.Process {
+		cmd := exec.CommandContext(ctx, os.Args[0])
+		cmd.Env = append(os.Environ(), "COUNTER_BROKER="+broker, "STORE="+url)
+		p, err := devstack.StartProcess("counter", cmd, filepath.Join(t.TempDir(), "log"))
+		must(err)
+		t.Cleanup(func() {
+			<-p.Ended() // ctx has killed it
+			if p.ExitCode() != -1 {
+				t.Errorf("a process has ended by itself:\n%s", p.Tail(20))
+			}
+		})
+		return p
+	}
+	members := func(n int) {
+		t.Helper()
+		_, err := cluster.WaitGroupStable(ctx, "counter", n)
+		must(err)
+	}
+	// counting returns once more changes are counted, so that the next fault hits between a transaction and the commit to Kafka.
+	counting := func() {
+		t.Helper()
+		total := func() (n int64) {
+			must(db.QueryRow(ctx, `SELECT coalesce(sum(changes), 0) FROM product_changes`).Scan(&n))
+			return n
+		}
+		for before := total(); total() < before+products; {
+			<-time.After(20 * time.Millisecond)
+		}
+	}
+
+	stop, published := make(chan struct{}), make(chan error, 1)
+	var want map[int64]int64
+	go func() {
+		var err error
+		want, err = publish(ctx, broker, stop)
+		published <- err
+	}()
+	running := []*devstack.Process{start(), start()}
+	for round := range 6 {
+		members(2)
+		counting()
+		victim := rand.IntN(2)
+		if round%3 == 2 { // a frozen process loses its partitions, and then continues with its old batch
+			must(running[victim].Signal(syscall.SIGSTOP))
+			members(1)
+			must(running[victim].Signal(syscall.SIGCONT))
+			continue
+		}
+		must(running[victim].End(syscall.SIGKILL))
+		members(1)
+		running[victim] = start()
+	}
+	close(stop)
+	must(<-published)
+	must(consumer.Barrier(ctx, config(broker)))
+
+	for id, changes := range want {
+		var got int64
+		must(db.QueryRow(ctx, `SELECT changes FROM product_changes WHERE product_id = $1`, id).Scan(&got))
+		if got != changes {
+			t.Errorf("product %d: got %d changes, want %d", id, got, changes)
+		}
+	}
+}
