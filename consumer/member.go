@@ -17,7 +17,7 @@ import (
 )
 
 const (
-	// lookEvery is how often an idle partition is checked for new records.
+	// lookEvery is how often an idle partition is checked for new records at most.
 	lookEvery = 5 * time.Millisecond
 	// commitEvery is the time between two commits. It bounds what is handled again after a crash.
 	commitEvery = 200 * time.Millisecond
@@ -39,6 +39,8 @@ type member struct {
 	working     sync.WaitGroup // the workers
 	wakeMu      sync.Mutex
 	groupClosed bool // group.Wake must not be called any more
+
+	idleWait time.Duration // how long Poll may wait while a partition is idle
 
 	buffers sync.Pool // of *rdkafka.Records, for take
 
@@ -71,8 +73,19 @@ func (m *member) wake() {
 	}
 }
 
+// recordWaker is a group.Client whose Poll can return when records arrive.
+type recordWaker interface {
+	WakeOnRecords(interval time.Duration) error
+}
+
+var _ recordWaker = (*group.Kafka)(nil)
+
 // run joins the group and calls step until ctx ends or an error occurs.
 func (m *member) run(ctx context.Context) error {
+	m.idleWait = lookEvery
+	if w, ok := m.group.(recordWaker); ok && w.WakeOnRecords(lookEvery) == nil { // without a pipe, idle partitions are polled
+		m.idleWait = commitEvery
+	}
 	if err := m.group.Subscribe(m.cfg.Topics); err != nil {
 		return fmt.Errorf("subscribing to topics: %w", m.cfg.explain(err))
 	}
@@ -159,7 +172,7 @@ func (m *member) startWorkers(ctx context.Context) (time.Duration, error) {
 		b := p.take()
 		m.showFetchError(ctx, p, b != nil)
 		if b == nil {
-			limit = lookEvery
+			limit = m.idleWait
 			switch err := p.readError(); {
 			case err == nil:
 			case rdkafka.IsOutOfRange(err), errors.Is(err, errRecreated), errors.Is(err, errOffsetMoved):

@@ -37,6 +37,9 @@ typedef struct {
 // ks_open returns the queue of a partition and stops librdkafka from forwarding it to
 // the queue of all partitions. It must be called before the partition is assigned.
 ks_partition *ks_open(rd_kafka_t *rk, const char *topic, int32_t partition);
+
+// ks_signal makes librdkafka write a byte to fd when the partition's queue is no longer empty.
+void ks_signal(ks_partition *p, int fd);
 void ks_close(ks_partition *p);
 
 // ks_take copies records that have arrived, in order: at most `most`, and as many as fit. It does not wait.

@@ -25,6 +25,8 @@ import (
 type Consumer struct {
 	client // its queue has rebalances, commit results, errors and log lines; no records
 
+	arrivals *arrivals // nil without WakeOnRecords
+
 	lost       bool      // the member has lost its assignment and has not got a new one yet
 	nextLookup time.Time // the earliest time of the next lookupBroker
 
@@ -82,6 +84,7 @@ func NewConsumer(properties map[string]string) (*Consumer, error) {
 // Close leaves the group and frees the memory, within the limit of Release. All partitions must have been closed.
 func (c *Consumer) Close() {
 	c.shutDown()
+	c.arrivals.stop()
 	Release(func() {
 		C.rd_kafka_set_log_level(c.handle, 0) // the log queue is not read any more, so the lines would go to stderr
 		c.calls.Wait()
@@ -89,6 +92,7 @@ func (c *Consumer) Close() {
 		C.rd_kafka_consumer_close(c.handle) // its error would change nothing
 		C.rd_kafka_queue_destroy(c.queue)
 		C.rd_kafka_destroy(c.handle)
+		c.arrivals.close()
 	})
 }
 
@@ -151,6 +155,7 @@ func (c *Consumer) Assign(places []Place) ([]*Partition, error) {
 			closeAll(partitions)
 			return nil, fmt.Errorf("opening the queue of partition %d of topic %s: there is none", p.Partition, p.Topic)
 		}
+		c.arrivals.watch(queue)
 		partitions = append(partitions, &Partition{queue: queue})
 	}
 	list := listOf(places)
