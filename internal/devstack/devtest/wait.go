@@ -1,30 +1,25 @@
 package devtest
 
 import (
-	"fmt"
-	"os"
-	"runtime"
 	"testing"
 	"time"
 )
 
-// Eventually asks until the answer is "", and fails the test with the last answer once the limit has passed. The limit is that for a quiet
-// machine: while the processors are overloaded, as when all tests run at once, up to five seconds count as one. It gives up before DEVTEST_LIMIT
-// ends the process, which would show neither the answer nor the logs.
+// Eventually asks until the answer is "", and fails the test with the last answer once the limit has passed. The limit is there for what
+// never happens: choose at least twice the time that the program itself waits. Eventually gives up before DEVTEST_LIMIT ends the process,
+// which would show neither the answer nor the logs.
 func Eventually(t testing.TB, limit time.Duration, ask func() (problem string)) {
 	t.Helper()
-	began := time.Now()
-	for last, counted := began, time.Duration(0); ; {
+	for began := time.Now(); ; {
 		problem := ask()
 		if problem == "" {
 			return
 		}
-		loads, _ := os.ReadFile("/proc/loadavg") // a system without the file counts as quiet
-		counted += time.Since(last) / slowness(string(loads), runtime.NumCPU())
-		if last = time.Now(); counted > limit || nearLimit(t) {
-			t.Fatalf("after %s: %s", time.Since(began).Round(time.Second), problem)
+		waited := time.Since(began)
+		if waited > limit || nearLimit(t) {
+			t.Fatalf("after %s: %s", waited.Round(time.Second), problem)
 		}
-		<-time.After(pollPause(time.Since(began)))
+		<-time.After(pollPause(waited))
 	}
 }
 
@@ -32,13 +27,6 @@ func Eventually(t testing.TB, limit time.Duration, ask func() (problem string)) 
 // otherwise keep a core busy.
 func pollPause(waited time.Duration) time.Duration {
 	return min(max(waited/20, 20*time.Millisecond), 250*time.Millisecond)
-}
-
-// slowness returns how many times longer everything may take, given the text of /proc/loadavg.
-func slowness(loads string, processors int) time.Duration {
-	var load float64
-	_, _ = fmt.Sscan(loads, &load) // it stays 0 without a number
-	return time.Duration(min(max(int(load)/processors, 1), 5))
 }
 
 // Until is Eventually for a condition. what says what is awaited.
