@@ -1,8 +1,8 @@
-# The one file of all three nodes of compose.yaml. docs/configuration.md says what else can stand here.
+# The config file of all three nodes in compose.yaml. docs/configuration.md lists all keys.
 data_dir: /var/lib/kafkasync
 
 cluster:
-  nodes: # the network of the containers is theirs alone, so no cluster.tls
+  nodes: # the container network is private, so no cluster.tls
     - {id: a, raft: "kafkasync-a:7400", http: "kafkasync-a:7480", raft_listen: ":7400", http_listen: ":7480"}
     - {id: b, raft: "kafkasync-b:7400", http: "kafkasync-b:7480", raft_listen: ":7400", http_listen: ":7480"}
     - {id: c, raft: "kafkasync-c:7400", http: "kafkasync-c:7480", raft_listen: ":7400", http_listen: ":7480"}

@@ -1,11 +1,11 @@
--- What Postgres' image runs once, when it has made the database shop.
+-- The Postgres image runs this once, after creating the database shop.
 \getenv password CDC_PASSWORD
 
 -- The application, and owner of the tables: docker compose exec postgres psql -U shop
 CREATE ROLE shop LOGIN;
 ALTER DATABASE shop OWNER TO shop;
 
--- kafkasync. Whoever publishes a table must own it, or belong to who does.
+-- The role for kafkasync. Publishing a table requires ownership, or membership in the owning role.
 CREATE ROLE cdc LOGIN REPLICATION PASSWORD :'password';
 GRANT CREATE ON DATABASE shop TO cdc;
 GRANT shop TO cdc;

@@ -1,5 +1,5 @@
-# Three nodes of kafkasync beside a Postgres and a Kafka that you have. Put their addresses into the ConfigMap, the secrets
-# into the namespace, and then this file:
+# Three kafkasync nodes for your existing Postgres and Kafka. Put their addresses into the ConfigMap, then create the secret
+# and apply this file:
 #
 #   kubectl create secret generic kafkasync --from-literal=PGPASSWORD=... --from-literal=KAFKASYNC_TOKEN="$(openssl rand -hex 16)"
 #   kubectl apply -f kafkasync.yaml
@@ -9,12 +9,12 @@ metadata:
   name: kafkasync
   labels: {app.kubernetes.io/name: kafkasync}
 data:
-  # The one file of all nodes. A node is called as its pod is.
+  # The config file of all nodes. A node's id is its pod name.
   kafkasync.yaml: |
     data_dir: /var/lib/kafkasync
 
     cluster:
-      nodes: # the NetworkPolicy below keeps others away from raft; where the network knows none, set cluster.tls
+      nodes: # the NetworkPolicy below protects the Raft port; if your network does not enforce policies, set cluster.tls
         - {id: kafkasync-0, raft: "kafkasync-0.kafkasync:7400", http: "kafkasync-0.kafkasync:7480", raft_listen: ":7400", http_listen: ":7480"}
         - {id: kafkasync-1, raft: "kafkasync-1.kafkasync:7400", http: "kafkasync-1.kafkasync:7480", raft_listen: ":7400", http_listen: ":7480"}
         - {id: kafkasync-2, raft: "kafkasync-2.kafkasync:7400", http: "kafkasync-2.kafkasync:7480", raft_listen: ":7400", http_listen: ":7480"}
@@ -34,7 +34,7 @@ data:
         tables:
           - match: public.*
 ---
-# The names of the nodes: kafkasync-0.kafkasync and so on.
+# The DNS names of the nodes: kafkasync-0.kafkasync and so on.
 apiVersion: v1
 kind: Service
 metadata:
@@ -42,14 +42,14 @@ metadata:
   labels: {app.kubernetes.io/name: kafkasync}
 spec:
   clusterIP: None
-  # Nodes become ready only once they reach one another, so their names must be there before that.
+  # Nodes become ready only once they reach one another, so their names must resolve first.
   publishNotReadyAddresses: true
   selector: {app.kubernetes.io/name: kafkasync}
   ports:
     - {name: raft, port: 7400, targetPort: raft}
     - {name: http, port: 7480, targetPort: http}
 ---
-# Whoever reaches a Raft address can change the cluster.
+# Any client that reaches a Raft address can change the cluster.
 apiVersion: networking.k8s.io/v1
 kind: NetworkPolicy
 metadata:
@@ -66,7 +66,7 @@ spec:
       ports: [{port: raft}]
     - ports: [{port: http}]
 ---
-# Of three nodes one may be away: drains wait for the one before.
+# Keep the quorum: drain one node at a time.
 apiVersion: policy/v1
 kind: PodDisruptionBudget
 metadata:
@@ -85,9 +85,9 @@ metadata:
 spec:
   replicas: 3
   serviceName: kafkasync
-  # One after the other would wait for ever: the first is not ready until the cluster has formed, which takes all of them.
+  # OrderedReady would deadlock: the first pod is not ready until all pods have formed the cluster.
   podManagementPolicy: Parallel
-  # A new version still goes from node to node, each after the one before is ready.
+  # Upgrades still roll one pod at a time.
   updateStrategy: {type: RollingUpdate}
   selector:
     matchLabels: {app.kubernetes.io/name: kafkasync}
@@ -96,11 +96,11 @@ spec:
       labels: {app.kubernetes.io/name: kafkasync}
     spec:
       automountServiceAccountToken: false
-      # SIGTERM hands leadership over, finishes what is in flight and leaves Kafka's groups: seconds. Killed, a node loses nothing either.
+      # A graceful shutdown takes seconds: transfer leadership, drain, leave the consumer groups. SIGKILL loses no data either.
       terminationGracePeriodSeconds: 60
       affinity:
         podAntiAffinity:
-          # Two nodes on one machine would be lost together, and the majority with them.
+          # Two nodes on one machine would fail together, and lose the quorum.
           requiredDuringSchedulingIgnoredDuringExecution:
             - topologyKey: kubernetes.io/hostname
               labelSelector:
@@ -130,13 +130,13 @@ spec:
             httpGet: {path: /readyz, port: http}
             periodSeconds: 5
             timeoutSeconds: 3
-          # A stopped pipeline, or a cluster without a majority, is nothing that a restart would heal: /healthz says only that the process lives.
+          # A restart fixes neither a stopped pipeline nor a lost quorum, so /healthz checks only that the process runs.
           livenessProbe:
             httpGet: {path: /healthz, port: http}
             periodSeconds: 10
             timeoutSeconds: 5
             failureThreshold: 6
-          # No limit of the CPU: a leader that is held up for half a second is taken for dead.
+          # No CPU limit: throttling the leader for half a second triggers an election.
           resources:
             requests: {cpu: 250m, memory: 256Mi}
             limits: {memory: 512Mi}
@@ -157,4 +157,4 @@ spec:
       spec:
         accessModes: [ReadWriteOnce]
         resources:
-          requests: {storage: 4Gi} # up to 1 GiB for each pipeline from MySQL, while a compressed transaction is read, and 11 MB for a million rows of a large one from Postgres; it cannot be changed later
+          requests: {storage: 4Gi} # immutable. Spill files: up to 1 GiB per MySQL pipeline, 11 MB per million Postgres rows

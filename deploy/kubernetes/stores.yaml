@@ -1,5 +1,5 @@
-# The processes that keep the stores, for a ConfigMap in kafkasync.yaml that has stores:. Add the secrets of their targets to env, here
-# and in the StatefulSet, and files such as the settings of an index to the ConfigMap.
+# The store processes, needed if the ConfigMap in kafkasync.yaml has stores:. Add the targets' secrets to env, here and in the
+# StatefulSet. Add files such as index settings to the ConfigMap.
 apiVersion: networking.k8s.io/v1
 kind: NetworkPolicy
 metadata:
@@ -8,7 +8,7 @@ metadata:
 spec:
   podSelector:
     matchLabels: {app.kubernetes.io/name: kafkasync-stores}
-  policyTypes: [Ingress] # none is allowed: they listen on no port
+  policyTypes: [Ingress] # deny all: the processes listen on no port
 ---
 apiVersion: policy/v1
 kind: PodDisruptionBudget
@@ -36,7 +36,7 @@ spec:
       automountServiceAccountToken: false
       affinity:
         podAntiAffinity:
-          # Apart if there is room, so that the loss of a machine leaves one of them.
+          # Prefer separate machines, so that one replica survives a machine failure.
           preferredDuringSchedulingIgnoredDuringExecution:
             - weight: 100
               podAffinityTerm:
@@ -57,7 +57,7 @@ spec:
               valueFrom: {secretKeyRef: {name: kafkasync, key: PGPASSWORD}}
             - name: KAFKASYNC_TOKEN
               valueFrom: {secretKeyRef: {name: kafkasync, key: KAFKASYNC_TOKEN}}
-          # No probes: it listens on no port. The nodes tell of a process that does not report.
+          # No probes: the process listens on no port. The nodes report a missing process.
           resources:
             requests: {cpu: 250m, memory: 128Mi}
             limits: {memory: 512Mi}

@@ -1,4 +1,4 @@
-# What is in the .deb and the .rpm: see pack.sh, which makes the folder that PREFIX names, and passes ARCH and VERSION.
+# The .deb and the .rpm. pack.sh builds the directory PREFIX, and passes ARCH and VERSION.
 name: kafkasync
 arch: ${ARCH}
 version: ${VERSION}
@@ -10,14 +10,14 @@ license: MIT
 description: |
   Publishes the id of every changed row of a database to Kafka.
   kafkasync keeps search indexes and caches in sync with Postgres, MySQL or
-  MariaDB. It reads the database's own log and publishes the id of every changed
-  row: at once, and again minutes later, to heal whatever went wrong in between.
+  MariaDB. It reads the WAL or binlog and publishes the id of every changed
+  row: immediately, and again minutes later to repair any stale read or write.
 
 contents:
   - {src: "${PREFIX}", dst: /usr, type: tree, expand: true}
   # Only root may read it: systemd reads it before it starts the program. In a .deb, postinstall.sh copies it from
-  # /usr/share/kafkasync: everybody puts passwords into theirs, so dpkg would ask at each change of the text which one to keep,
-  # and an upgrade without a terminal would fail. rpm keeps an edited one silently.
+  # /usr/share/kafkasync: users edit it, so as a conffile it would make dpkg prompt whenever the packaged text changes,
+  # and an upgrade without a terminal would fail. rpm keeps an edited file without prompting.
   - {src: environment, dst: /etc/kafkasync/environment, type: config|noreplace, file_info: {mode: 0600}, packager: rpm}
   # Debian's zsh looks for functions of packages here.
   - {src: ../site-functions/_kafkasync, dst: /usr/share/zsh/vendor-completions/_kafkasync, type: symlink, packager: deb}

@@ -1,9 +1,9 @@
 #!/usr/bin/env bash
-# Packs a program that has been built:
+# Packages a built binary:
 #
-#   pack.sh PROGRAM ARCH FOLDER FORMAT...      such as: pack.sh bin/kafkasync amd64 dist deb rpm tar.gz
+#   pack.sh PROGRAM ARCH DIRECTORY FORMAT...      such as: pack.sh bin/kafkasync amd64 dist deb rpm tar.gz
 #
-# The texts come from a kafkasync that runs on this machine: from KAFKASYNC, or PROGRAM itself.
+# Generating the texts needs a binary that runs on this machine: KAFKASYNC, or PROGRAM itself.
 set -euo pipefail
 program=$(realpath "$1") ARCH=$2 folder=$3
 shift 3
@@ -21,7 +21,7 @@ v*) ;;
 ????-??-??) VERSION=${VERSION//-/.} ;; # a release; in a package, a hyphen would begin the name of a pre-release
 *) VERSION=v0.0.0-$VERSION ;;          # built without git
 esac
-# The time of all files, so that the same commit makes the same packages.
+# The timestamp of all files, for reproducible packages.
 SOURCE_DATE_EPOCH=$(git log -1 --format=%ct 2>/dev/null || date +%s)
 export ARCH PREFIX VERSION SOURCE_DATE_EPOCH
 umask 022

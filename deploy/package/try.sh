@@ -1,9 +1,9 @@
 #!/usr/bin/env bash
-# `make try-packages`: unpacks every package in dist/, and runs its program, under qemu if it is for another processor.
+# `make try-packages`: unpacks every package in dist/, and runs its program, under qemu if it is for another architecture.
 set -euo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")/../.."
 
-# need PROGRAM PACKAGE ends with what to install if the program is missing.
+# need PROGRAM PACKAGE exits, naming the package to install, if the program is missing.
 need() { command -v "$1" >/dev/null || { echo "try-packages: this machine has no $1: apt-get install $2" >&2 && exit 1; }; }
 
 work=$(mktemp -d)

@@ -1,5 +1,5 @@
-# Alerts for Prometheus: name this file under rule_files in prometheus.yml, and scrape every node, all nodes of a cluster
-# with the same job. Values that depend on your servers have a comment. `promtool test rules alerts_test.yaml` tests them.
+# Prometheus alert rules. List this file under rule_files in prometheus.yml, and scrape all nodes of a cluster in one job.
+# Adjust the commented thresholds. `promtool test rules alerts_test.yaml` tests the rules.
 groups:
   - name: kafkasync
     rules:
@@ -8,11 +8,11 @@ groups:
         for: 1m
         labels: {severity: critical}
         annotations:
-          summary: No node of kafkasync leads
+          summary: kafkasync has no leader
           description: >-
-            Nothing is read from the database, or a node is not scraped. Run `kafkasync status`: it names the nodes that do not
-            answer. Start them. While nothing is read, Postgres keeps its log.
-          runbook_url: https://github.com/kafkasync/kafkasync/blob/main/docs/operations.md#what-the-status-says-of-the-nodes
+            Capture has stopped and Postgres retains WAL, or a node is not scraped. Run `kafkasync status`, and start the nodes
+            that it reports as unreachable.
+          runbook_url: https://github.com/kafkasync/kafkasync/blob/main/docs/operations.md#node-problems
 
       - alert: KafkasyncPipelineStopped
         expr: >-
@@ -21,9 +21,9 @@ groups:
         for: 2m
         labels: {severity: critical}
         annotations:
-          summary: The pipeline {{ $labels.pipeline }} does not read the log
+          summary: Pipeline {{ $labels.pipeline }} is not streaming
           description: >-
-            Consumers get no changes. `kafkasync status` has the cause, the data at risk and the command that fixes it.
+            Consumers get no changes. `kafkasync status` gives the cause, the data at risk and the fix.
           runbook_url: https://github.com/kafkasync/kafkasync/blob/main/docs/operations.md#when-a-pipeline-has-stopped
 
       - alert: KafkasyncPipelinePaused
@@ -31,9 +31,9 @@ groups:
         for: 4h # longer than your maintenance
         labels: {severity: warning}
         annotations:
-          summary: The pipeline {{ $labels.pipeline }} is still paused
+          summary: Pipeline {{ $labels.pipeline }} is still paused
           description: >-
-            Consumers get no changes, and Postgres keeps its log. If the maintenance is over, run
+            Consumers get no changes, and Postgres retains WAL. If the maintenance is over, run
             `kafkasync pipeline resume {{ $labels.pipeline }}`.
           runbook_url: https://github.com/kafkasync/kafkasync/blob/main/docs/operations.md#pausing-a-pipeline
 
@@ -41,48 +41,48 @@ groups:
         expr: sum by (job, pipeline, cause) (increase(kafkasync_pipeline_restarts_total[15m])) > 3
         labels: {severity: warning}
         annotations:
-          summary: The pipeline {{ $labels.pipeline }} starts again and again
+          summary: Pipeline {{ $labels.pipeline }} keeps restarting
           description: >-
-            It started {{ $value | printf "%.0f" }} times in 15 minutes because of its {{ $labels.cause }}. Look for the error in
-            `kafkasync status` and in the log of the node that leads.
+            It restarted {{ $value | printf "%.0f" }} times in 15 minutes (cause {{ $labels.cause }}). See `kafkasync status` and
+            the leader's log.
           runbook_url: https://github.com/kafkasync/kafkasync/blob/main/docs/operations.md#when-a-pipeline-has-stopped
 
       - alert: KafkasyncPipelineBehind
-        # 60: how old your search index may be, in seconds.
+        # 60: the staleness that you tolerate, in seconds.
         expr: >-
           max by (job, pipeline) (kafkasync_pipeline_lag_seconds) > 60
           unless max by (job, pipeline) (kafkasync_pipeline_paused) == 1
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: The pipeline {{ $labels.pipeline }} is {{ $value | humanizeDuration }} behind
+          summary: Pipeline {{ $labels.pipeline }} lags by {{ $value | humanizeDuration }}
           description: >-
-            Run `kafkasync status`. If it shows an error, follow it. If the lag shrinks, a large transaction or a catch-up is
-            under way: wait. If it grows, Kafka is too slow or does not answer: check its brokers.
-          runbook_url: https://github.com/kafkasync/kafkasync/blob/main/docs/operations.md#metrics-and-alerts
+            Fix any error in `kafkasync status`. If the lag is shrinking, wait for the large transaction or catch-up to finish. If
+            it is growing, Kafka is slow or unreachable: check the brokers.
+          runbook_url: https://github.com/kafkasync/kafkasync/blob/main/docs/operations.md#replication-lag
 
       - alert: KafkasyncLogFillsTheDisk
-        # Half of the space that the disk of your primary has to spare.
+        # Half of the spare disk space on your primary.
         expr: max by (job, pipeline) (kafkasync_pipeline_slot_retained_bytes) > 10e9
         for: 5m
         labels: {severity: critical}
         annotations:
-          summary: Postgres keeps {{ $value | humanize1024 }}B of log for the pipeline {{ $labels.pipeline }}
+          summary: Postgres retains {{ $value | humanize1024 }}B of WAL for pipeline {{ $labels.pipeline }}
           description: >-
-            A full disk stops the primary. If the pipeline has stopped or is behind, see `kafkasync status`. Otherwise a
-            transaction is open: the log of the node that leads names it ("the slot is in danger"). If the disk cannot wait,
-            `max_slot_wal_keep_size` limits the log, and the changes beyond it become a gap that is closed later.
-          runbook_url: https://github.com/kafkasync/kafkasync/blob/main/docs/postgres.md#the-log-that-the-slot-keeps
+            A full disk stops the primary. If the pipeline is stopped or lagging, see `kafkasync status`. Otherwise an open
+            transaction holds the WAL, and the leader's log names it. In an emergency, set `max_slot_wal_keep_size`: the lost
+            changes become a gap, which a backfill closes.
+          runbook_url: https://github.com/kafkasync/kafkasync/blob/main/docs/postgres.md#wal-retention-and-disk-usage
 
       - alert: KafkasyncGapOpen
         expr: max by (job, pipeline) (kafkasync_pipeline_gaps_open) > 0
         for: 1h # longer than a backfill of your largest table
         labels: {severity: warning}
         annotations:
-          summary: The pipeline {{ $labels.pipeline }} has {{ $value }} open gaps
+          summary: Pipeline {{ $labels.pipeline }} has {{ $value }} open gaps
           description: >-
-            Changes were not published. The backfills that send these tables again have not ended: `kafkasync backfill list`
-            says how far they are, and `kafkasync status` what they wait for.
+            Changes were not published, and the backfills that resend the tables have not finished. `kafkasync backfill list`
+            shows their progress, and `kafkasync status` what they wait for.
           runbook_url: https://github.com/kafkasync/kafkasync/blob/main/docs/backfill.md#gaps
 
       - alert: KafkasyncBackfillWaits
@@ -90,22 +90,23 @@ groups:
         for: 10m
         labels: {severity: warning}
         annotations:
-          summary: A backfill of the pipeline {{ $labels.pipeline }} waits for a person
-          description: It cannot read its table, or the table has lost most of its rows. `kafkasync status` prints what to run.
+          summary: A backfill of pipeline {{ $labels.pipeline }} needs an operator
+          description: >-
+            Its table is unreadable or has lost most of its rows. `kafkasync status` prints the fix.
           runbook_url: https://github.com/kafkasync/kafkasync/blob/main/docs/backfill.md#gaps
 
       - alert: KafkasyncDelayMessagesLate
-        # Newer versions of Prometheus write the bound of a bucket as 1.0.
+        # Newer versions of Prometheus write the bucket bound as 1.0.
         expr: >-
           1 - sum by (job, topic, delay) (rate(kafkasync_delayer_late_seconds_bucket{le=~"1|1.0"}[10m]))
           / sum by (job, topic, delay) (rate(kafkasync_delayer_late_seconds_count[10m])) > 0.01
         for: 10m
         labels: {severity: warning}
         annotations:
-          summary: The delay messages of {{ $labels.topic }} come late
+          summary: Delay messages of {{ $labels.topic }} are late
           description: >-
-            {{ $value | humanizePercentage }} of them came more than a second late. What they repair stays wrong for longer.
-            `kafkasync status` shows how late they are, and what holds them up.
+            {{ $value | humanizePercentage }} were more than a second late, so stale rows are repaired later. `kafkasync status`
+            shows the lateness and its cause.
           runbook_url: https://github.com/kafkasync/kafkasync/blob/main/docs/operations.md#delay-messages
 
       - alert: KafkasyncDelayMessagesStuck
@@ -115,9 +116,9 @@ groups:
         for: 15m # longer than the longest delay of your rules
         labels: {severity: warning}
         annotations:
-          summary: No delay message of {{ $labels.topic }} comes any more
+          summary: Delay messages of {{ $labels.topic }} are stuck
           description: >-
-            Up to {{ $value }} of them wait. `kafkasync status` names what holds them up, such as a topic that refuses writes.
+            Up to {{ $value }} are pending. `kafkasync status` gives the cause, such as a topic that rejects writes.
           runbook_url: https://github.com/kafkasync/kafkasync/blob/main/docs/operations.md#delay-messages
 
       - alert: KafkasyncDelayMessagesLost
@@ -131,11 +132,11 @@ groups:
         annotations:
           summary: Delay messages of {{ $labels.topic }} are lost
           description: >-
-            Kafka deleted them before they were due, so a consumer that failed meanwhile may store old rows. Send the tables of
-            this topic again with `kafkasync backfill start`, and raise `retention.ms` of the topic.
+            Kafka deleted them before they were due, so a consumer that failed meanwhile may hold stale rows. Resend the topic's
+            tables with `kafkasync backfill start`, and raise its `retention.ms`.
           runbook_url: https://github.com/kafkasync/kafkasync/blob/main/docs/operations.md#delay-messages
 
-  # These have no metrics, and so do not fire, while the file has no stores.
+  # These never fire without stores in the config file.
   - name: kafkasync-stores
     rules:
       - alert: KafkasyncStoreWaits
@@ -143,24 +144,24 @@ groups:
         for: 5m
         labels: {severity: critical}
         annotations:
-          summary: The store {{ $labels.store }} waits
+          summary: Store {{ $labels.store }} is blocked
           description: >-
-            Its documents may become stale. `kafkasync store list` says whether it waits for its target, the database, a process
-            or an order, and what to do.
+            Its documents may go stale. `kafkasync store list` says whether it waits for its target, the database, a process or an
+            operator, and gives the fix.
           runbook_url: https://github.com/kafkasync/kafkasync/blob/main/docs/stores.md#processes
 
       - alert: KafkasyncStoreBehind
-        # 60: how old your search index may be, in seconds.
+        # 60: the staleness that you tolerate, in seconds.
         expr: >-
           max by (job, store) (kafkasync_store_behind_seconds) > 60
           unless max by (job, store) (kafkasync_store_filling + kafkasync_store_waiting) > 0
         for: 10m
         labels: {severity: warning}
         annotations:
-          summary: The store {{ $labels.store }} is {{ $value | humanizeDuration }} behind
+          summary: Store {{ $labels.store }} lags by {{ $value | humanizeDuration }}
           description: >-
-            If the lag shrinks, many rows have changed at once: wait. Else look at the load of its target and of the database, or
-            run more processes of `kafkasync stores`.
+            If the lag is shrinking, wait for the bulk change to finish. Otherwise check the load on the target and the database,
+            or run more `kafkasync stores` processes.
           runbook_url: https://github.com/kafkasync/kafkasync/blob/main/docs/stores.md#processes
 
       - alert: KafkasyncStoreWrong
@@ -168,8 +169,8 @@ groups:
         for: 15m
         labels: {severity: warning}
         annotations:
-          summary: Documents of the store {{ $labels.store }} are missing or old
+          summary: Store {{ $labels.store }} has missing or stale documents
           description: >-
-            They were refused, or a verification has found them wrong. `kafkasync store list` names them, with the reason and the
-            command that puts them right.
+            They were rejected, or a verification found differences. `kafkasync store list` names them, with the reason and the
+            fix.
           runbook_url: https://github.com/kafkasync/kafkasync/blob/main/docs/stores.md#documents

@@ -1,4 +1,4 @@
-# Each alert with metrics under which it fires, and with others under which it does not.
+# Each alert is tested with series that fire it and series that do not.
 rule_files: [alerts.yaml]
 evaluation_interval: 1m
 tests:

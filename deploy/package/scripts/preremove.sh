@@ -10,7 +10,7 @@ if [ -d "$DPKG_ROOT/run/systemd/system" ]; then
 fi
 if grep -qs 'postgres:' "$DPKG_ROOT/etc/kafkasync/kafkasync.yaml"; then
 	cat <<-'EOF'
-		kafkasync: its replication slots stay on Postgres, and each keeps the server's log until the disk is full.
+		kafkasync: its replication slots stay on Postgres, and each retains WAL until the disk is full.
 		  If no other node reads them: SELECT pg_drop_replication_slot(slot_name) FROM pg_replication_slots WHERE slot_name LIKE 'kafkasync\_%';
 	EOF
 fi
