@@ -181,7 +181,7 @@ func (s *stand) answersEverywhere() {
 func (s *stand) oneIsAway(id string) {
 	s.t.Helper()
 	out, _, code := s.any().command(s.t, "member", "list")
-	if problem := contains("member list", out, "no answer", "node "+id, "it does not answer"); code != 0 || problem != "" {
+	if problem := contains("member list", out, "unreachable", "node "+id, "it does not respond"); code != 0 || problem != "" {
 		s.t.Errorf("got exit status %d; %s", code, problem)
 	}
 	other := s.follower(s.t)

@@ -185,7 +185,7 @@ func TestAStoreLooksAfterItself(t *testing.T) {
 
 	// A refused document holds up no other, and is taken once its row is right.
 	execute(t, s.database, "UPDATE products SET price = 1e11 WHERE id = 7", "UPDATE categories SET name = 'cups' WHERE id = 8")
-	s.lists("refuses 1 document", "such as 7", "out of range")
+	s.lists("has rejected 1 document", "such as 7", "out of range")
 	eventually(t, time.Minute, func() string { // a store whose process has stalled waits until that reports again
 		return contains("store list", s.succeeds(t, "store", "list"), "following", "such as 7", "kafkasync store retry search")
 	})
@@ -196,7 +196,7 @@ func TestAStoreLooksAfterItself(t *testing.T) {
 	// More are refused than are listed, for a cause that no message tells the end of.
 	s.search.must(t, http.MethodPut, "/_settings", `{"index.default_pipeline": "absent"}`)
 	execute(t, s.database, "UPDATE products SET price = 2 WHERE id <= 150")
-	s.lists("refuses more than 100 documents", "absent")
+	s.lists("has rejected more than 100 documents", "absent")
 	s.search.must(t, http.MethodPut, "/_settings", `{"index.default_pipeline": null}`)
 	s.succeeds(t, "store", "retry", "search")
 	s.follows(t)

@@ -37,7 +37,7 @@ func TestATopicThatItsTableHasLeftIsNamed(t *testing.T) {
 		if code != 0 {
 			return fmt.Sprintf("got exit status %d and %s%s", code, out, said)
 		}
-		return contains("the status", out, topic+" (without a table now)")
+		return contains("the status", out, topic+" (no longer has a table)")
 	})
 	if gaps := s.gaps(t); len(gaps) != 1 || gaps[0].Table != "public.products" || !strings.Contains(gaps[0].Cause, topic+"-new") {
 		t.Errorf("got the gaps %+v, want one of the table, whose new topic lacks its rows", gaps)

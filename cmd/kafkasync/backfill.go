@@ -18,13 +18,13 @@ import (
 )
 
 func newBackfill() *cobra.Command {
-	return family("backfill", "Publish the rows that exist: start, list, pause, resume, cancel", "",
+	return family("backfill", "Publish existing rows (snapshot): start, list, pause, resume, cancel", "",
 		`  kafkasync backfill start shop --table public.products --watch
   kafkasync backfill list`,
 		newBackfillStart(), newBackfillList(),
 		steering("pause", "Pause a backfill", ""),
-		steering("resume", "Let a backfill go on that was paused", ""),
-		steering("cancel", "End a backfill", "The rows that it has published stay published. Gaps that it was to close stay open.\nOf a backfill that has failed, this ends the report in the status."))
+		steering("resume", "Resume a paused backfill", ""),
+		steering("cancel", "Cancel a backfill", "Published rows stay published. The gaps that the backfill would have closed stay open.\nCanceling a failed backfill clears its error from the status."))
 }
 
 func newBackfillStart() *cobra.Command {
@@ -33,11 +33,12 @@ func newBackfillStart() *cobra.Command {
 	var follow bool
 	cmd := &cobra.Command{
 		Use:   "start PIPELINE --table TABLE",
-		Short: "Publish the rows of a table that exist",
-		Long: `Publishes the id of every row of a table as a message with op=r, so that
-an index can be filled or checked. Changes of the log go first. When the whole table has
-been sent, consumers that use consumer.Sync also look for rows that they store and
-that exist no more. It goes on by itself when nodes, the database or Kafka are away.`,
+		Short: "Publish the existing rows of a table (snapshot)",
+		Long: `Publishes the id of every row of a table as a message with op=r, to load or check an
+index. Changes from the WAL or binlog take priority. After the whole table has been
+sent, consumers that use consumer.Sync also check for stored rows that no longer exist
+(a sweep). The backfill resumes automatically after an outage of nodes, the database or
+Kafka.`,
 		Example: `  kafkasync backfill start shop --table public.products --watch
   kafkasync backfill start shop --table 'public.*' --rate 5000
   kafkasync backfill start shop --table public.orders --where "created_at > now() - interval '1 day'"
@@ -45,7 +46,7 @@ that exist no more. It goes on by itself when nodes, the database or Kafka are a
 		Args: needArgs("PIPELINE"),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if order.Table == "" {
-				return usageErrorf("which table? Say --table schema.table, or --table 'schema.*' for several")
+				return usageErrorf("missing table: use --table schema.table, or --table 'schema.*' for several")
 			}
 			order.Pipeline = args[0]
 			if !follow {
@@ -69,11 +70,11 @@ that exist no more. It goes on by itself when nodes, the database or Kafka are a
 	r.addFlags(cmd)
 	cmd.ValidArgsFunction = r.pipelines
 	flags := cmd.Flags()
-	flags.StringVar(&order.Table, "table", "", "the `TABLE` as schema.table; * and ? as in the file")
-	flags.StringVar(&order.Where, "where", "", "only rows for which this `SQL` condition is true; deleted rows are not looked for then")
-	flags.StringVar(&order.For, "for", "", "only the consumer `NAME` takes the messages; needs the Go library, others take them all")
-	flags.IntVar(&order.Rate, "rate", 0, "at most `N` rows a second of each table; more than backfill_rate of the file has no effect")
-	flags.BoolVarP(&follow, "watch", "w", false, "show how far it is until it has ended")
+	flags.StringVar(&order.Table, "table", "", "the `TABLE` as schema.table; * and ? match as in the config file")
+	flags.StringVar(&order.Where, "where", "", "only rows for which this `SQL` condition is true; disables the sweep of deleted rows")
+	flags.StringVar(&order.For, "for", "", "address the messages to consumer `NAME`; only consumers that use the Go library skip them")
+	flags.IntVar(&order.Rate, "rate", 0, "maximum of `N` rows per second and table, capped by backfill_rate in the config file")
+	flags.BoolVarP(&follow, "watch", "w", false, "show progress until the backfill ends")
 	return cmd
 }
 
@@ -82,7 +83,7 @@ func newBackfillList() *cobra.Command {
 	var follow bool
 	cmd := &cobra.Command{
 		Use:     "list",
-		Short:   "Show the backfills, and how far they are",
+		Short:   "List backfills and their progress",
 		Example: "  kafkasync backfill list\n  kafkasync backfill list --json",
 		Args:    cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
@@ -105,7 +106,7 @@ func newBackfillList() *cobra.Command {
 		},
 	}
 	r.addFlags(cmd)
-	cmd.Flags().BoolVarP(&follow, "watch", "w", false, "look again every second until all backfills except refreshes have ended, and no table waits for one")
+	cmd.Flags().BoolVarP(&follow, "watch", "w", false, "poll every second until all backfills except refreshes have ended, and no table waits for one")
 	return cmd
 }
 
@@ -114,7 +115,7 @@ func steering(do, short, long string) *cobra.Command {
 		Use: do + " ID", Short: short, Long: long, Example: "  kafkasync backfill " + do + " 7", Args: needArgs("ID"),
 		PreRunE: func(_ *cobra.Command, args []string) error {
 			if _, err := strconv.ParseUint(args[0], 10, 64); err != nil {
-				return usageErrorf("%q is no ID of a backfill: 'kafkasync backfill list' shows them", args[0])
+				return usageErrorf("%q is not a backfill ID: 'kafkasync backfill list' shows the IDs", args[0])
 			}
 			return nil
 		},
@@ -265,7 +266,7 @@ type follower struct {
 // look shows a status, and reports whether all backfills have ended.
 func (f *follower) look(s *api.Status) (ended bool, err error) {
 	if s.Cluster.Leader == "" { // a node that has just started may not know of them yet
-		return false, f.show(nil, "No node leads the cluster now, and only the one that leads knows the backfills.\n")
+		return false, f.show(nil, "The cluster has no leader, and only the leader can list backfills.\n")
 	}
 	all, rest := s.Backfills, unsent(s)
 	if f.ids != nil {

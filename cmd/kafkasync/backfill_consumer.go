@@ -53,7 +53,7 @@ func followConsumer(ctx context.Context, out io.Writer, name string, lag func() 
 		now := fmt.Sprintf("Kafka has the rows; %s has %s left.", name, human.Count(int(left), "message"))
 		switch {
 		case err != nil || slices.ContainsFunc(all, isLeaderless): // the consumer outlives that
-			now = "Kafka does not tell how far " + name + " is; asking again."
+			now = "Kafka does not report the lag of " + name + "; retrying."
 		case left == 0:
 			_, err := fmt.Fprintf(out, "%s has read all that was sent.\n", name)
 			return err

@@ -18,12 +18,13 @@ func newCheck() *cobra.Command {
 	var asJSON bool
 	cmd := &cobra.Command{
 		Use:   "check",
-		Short: "Test the file, the databases, Kafka and this machine",
-		Long: `Reads the file, then looks at the databases, at Kafka and at this machine, and
-changes nothing; an index that it makes to try a store, it deletes again. It prints
-all findings, the warnings and errors last, each with its fix, and fails on an error.
+		Short: "Check the config file, the databases, Kafka and this machine",
+		Long: `Validates the config file, then checks the databases, Kafka and this machine. It changes
+nothing, except for a temporary index that it creates and deletes to test a store. All
+findings are printed; warnings and errors come last, each with its fix. The command
+fails if it finds an error.
 
-With several nodes in the file, --node says which of them this machine is to run.`,
+If the config file lists several nodes, --node selects the node for this machine.`,
 		Example: `  kafkasync check
   kafkasync check -c /etc/kafkasync.yaml --node a
   kafkasync check --json | jq -r '.[] | select(.severity == "error") | .fix'`,

@@ -28,13 +28,13 @@ func newConsume() *cobra.Command {
 	var asJSON bool
 	cmd := &cobra.Command{
 		Use:   "consume TOPIC",
-		Short: "Print the messages of a topic as lines",
-		Long: `Prints each message of a topic as one line: commit time, operation, table, key,
-value, seq, and where it was read. It starts at the end of the topic and goes on
-until interrupted, and leaves nothing behind on the brokers unless --group is given.
+		Short: "Print the messages of a topic, one per line",
+		Long: `Prints each message of a topic as one line: commit time, operation, table, key, value,
+seq, partition and offset. It starts at the end of the topic and runs until interrupted.
+It leaves no state on the brokers unless --group is given.
 
-With --json each line is an object. What a record does not carry is left out of
-it; the value of a tombstone is null.`,
+With --json, each line is an object. Fields that a record lacks are omitted; the value
+of a tombstone is null.`,
 		Example: `  kafkasync consume products
   kafkasync consume products --from-beginning --limit 10
   kafkasync consume products --json | jq -c '{op, id: .value.id}'
@@ -71,11 +71,11 @@ it; the value of a tombstone is null.`,
 	}
 	addFoundConfigFlag(cmd, &file)
 	flags := cmd.Flags()
-	flags.StringSliceVar(&brokers, "brokers", nil, "read from `HOST:PORT,...`; then no file is needed")
+	flags.StringSliceVar(&brokers, "brokers", nil, "read from `HOST:PORT,...`; needs no config file")
 	flags.BoolVar(&options.FromBeginning, "from-beginning", false, "start at the oldest message instead of the end")
-	flags.StringVar(&options.Group, "group", "", "join the consumer group `NAME` and go on where it was")
-	flags.IntVar(&options.Limit, "limit", 0, "end after `N` messages; 0: never")
-	flags.BoolVar(&asJSON, "json", false, "print JSON objects, one a line")
+	flags.StringVar(&options.Group, "group", "", "join the consumer group `NAME` and resume from its offsets")
+	flags.IntVar(&options.Limit, "limit", 0, "exit after `N` messages; 0: no limit")
+	flags.BoolVar(&asJSON, "json", false, "print JSON objects, one per line")
 	return cmd
 }
 

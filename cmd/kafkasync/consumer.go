@@ -24,7 +24,7 @@ import (
 const groupLimit = 30 * time.Second
 
 func newConsumer() *cobra.Command {
-	return family("consumer", "See how far a consumer is, and set where it goes on", "",
+	return family("consumer", "Show a consumer's lag, reset its offsets, or resend its rows", "",
 		"  kafkasync consumer lag indexer\n  kafkasync consumer reset indexer --to earliest", newConsumerLag(), newConsumerReset(), newConsumerRebuild())
 }
 
@@ -38,8 +38,8 @@ type group struct {
 func (g *group) addFlags(cmd *cobra.Command) {
 	addFoundConfigFlag(cmd, &g.file)
 	flags := cmd.Flags()
-	flags.StringSliceVar(&g.brokers, "brokers", nil, "ask Kafka at `HOST:PORT,...`; then no file is needed")
-	flags.StringSliceVar(&g.topics, "topic", nil, "only `TOPIC,...`; by default all that the consumer has begun with")
+	flags.StringSliceVar(&g.brokers, "brokers", nil, "connect to Kafka at `HOST:PORT,...`; needs no config file")
+	flags.StringSliceVar(&g.topics, "topic", nil, "only `TOPIC,...`; by default, all topics that the consumer has started to read")
 	flags.BoolVar(&g.asJSON, "json", false, "print a JSON array")
 }
 
@@ -92,14 +92,14 @@ func begunTopics(ctx context.Context, c consumer.Config) ([]string, error) {
 	switch {
 	case rdkafka.IsCode(err, ck.ErrGroupAuthorizationFailed):
 		return nil, &kafkasync.Fault{
-			What: "Kafka does not allow kafkasync to see the consumer group " + c.Name, Err: err,
+			What: "Kafka does not allow kafkasync to describe the consumer group " + c.Name, Err: err,
 			Fix: rdkafka.Grant(c.Brokers, c.Kafka, "--group "+c.Name+" --operation Describe"),
 		}
 	case err != nil && !rdkafka.IsCode(err, ck.ErrGroupIDNotFound):
 		return nil, err
 	case len(names) == 0:
 		return nil, &kafkasync.Fault{
-			What: fmt.Sprintf("no consumer named %s has begun with a topic", c.Name),
+			What: fmt.Sprintf("no consumer named %s has started to read a topic", c.Name),
 			Fix:  "give the name that the application sets in consumer.Config.Name; or name the topics with --topic",
 		}
 	}
@@ -110,10 +110,10 @@ func newConsumerLag() *cobra.Command {
 	var g group
 	cmd := &cobra.Command{
 		Use:   "lag NAME",
-		Short: "Print how far a consumer is in each partition",
-		Long: `Prints, for each partition that the consumer of the name has begun with, how many
-offsets are left to do. It joins nothing. The groups of kafkasync's own delayers,
-NAME-delayer-MILLISECONDS, are always behind by their delay.`,
+		Short: "Print a consumer's lag in each partition",
+		Long: `Prints the lag, in offsets, of each partition that the consumer has started to read. It
+does not join the consumer group. The groups of kafkasync's own delayers,
+NAME-delayer-MILLISECONDS, always lag by their delay.`,
 		Example: `  kafkasync consumer lag indexer
   kafkasync consumer lag indexer --topic products --json`,
 		Args:              needArgs("NAME"),
@@ -144,10 +144,10 @@ func newConsumerReset() *cobra.Command {
 	var yes bool
 	cmd := &cobra.Command{
 		Use:   "reset NAME",
-		Short: "Set where a consumer goes on",
-		Long: `Sets where the consumer of the name goes on, once none of its processes runs: at the
-earliest message that is there, after the latest one, or at the first one that was
-published at a time or later. Without --yes it only says how far the consumer is.`,
+		Short: "Reset a consumer's offsets",
+		Long: `Resets the offsets of a consumer to the earliest available message, to the end of the
+topic, or to the first message published at or after a given time. Stop all processes of
+the consumer first. Without --yes, it only prints the consumer's lag.`,
 		Example: `  kafkasync consumer reset indexer --to earliest --yes
   kafkasync consumer reset indexer --to 2026-11-30T08:00:00Z --topic products --yes`,
 		Args:              needArgs("NAME"),
@@ -167,7 +167,7 @@ published at a time or later. Without --yes it only says how far the consumer is
 				if err := g.print(cmd, all); err != nil {
 					return err
 				}
-				cmd.PrintErrln("Nothing has been done. Repeat the command with --yes to do it.")
+				cmd.PrintErrln("Nothing has been done. Repeat the command with --yes to apply it.")
 				return errReported
 			}
 			c.Topics = nil
@@ -183,7 +183,7 @@ published at a time or later. Without --yes it only says how far the consumer is
 		},
 	}
 	g.addFlags(cmd)
-	cmd.Flags().StringVar(&to, "to", "", "`PLACE` to go on at: earliest, latest, or a time such as 2026-11-30T08:00:00Z")
+	cmd.Flags().StringVar(&to, "to", "", "`POSITION` to resume from: earliest, latest, or a time such as 2026-11-30T08:00:00Z")
 	cmd.Flags().BoolVar(&yes, "yes", false, yesText)
 	return cmd
 }
@@ -227,7 +227,7 @@ func (g *group) print(cmd *cobra.Command, all []consumer.PartitionLag) error {
 	var sum int64
 	leaderless := 0
 	for _, p := range all {
-		done, end, behind := "not begun", strconv.FormatInt(p.End, 10), strconv.FormatInt(p.Behind(), 10)
+		done, end, behind := "not started", strconv.FormatInt(p.End, 10), strconv.FormatInt(p.Behind(), 10)
 		if p.Done >= 0 {
 			done = strconv.FormatInt(p.Done, 10)
 		}
@@ -256,11 +256,11 @@ func newConsumerRebuild() *cobra.Command {
 	var follow bool
 	cmd := &cobra.Command{
 		Use:   "rebuild NAME",
-		Short: "Send one consumer all rows of the tables that it follows",
-		Long: `Starts a backfill of every table whose topic the named consumer has started to read,
-for this consumer alone: others that use the Go library pass over the messages. At the
-end its store is complete, and deleted rows are gone from it, if the consumer sets
-Sync.Stale.`,
+		Short: "Resend all rows of its tables to one consumer",
+		Long: `Starts a backfill of every table whose topic the consumer has started to read. The
+messages are addressed to this consumer; other consumers skip them if they use the Go
+library. Afterwards the consumer has every row. If it sets Sync.Stale, it has also
+removed the deleted rows.`,
 		Example: `  kafkasync consumer rebuild indexer-2 --watch
   kafkasync consumer rebuild indexer-2 --topic products --rate 5000`,
 		Args:              needArgs("NAME"),
@@ -296,9 +296,9 @@ Sync.Stale.`,
 		},
 	}
 	g.addFlags(cmd)
-	cmd.Flags().StringVar(&address, "address", "", "ask the node at `HOST:PORT`; the file is read for its tokens")
-	cmd.Flags().IntVar(&rate, "rate", 0, "at most `N` rows a second of each table; more than backfill_rate of the file has no effect")
-	cmd.Flags().BoolVarP(&follow, "watch", "w", false, "show how far it is until the consumer has read the rows")
+	cmd.Flags().StringVar(&address, "address", "", "connect to the node at `HOST:PORT`; tokens still come from the config file")
+	cmd.Flags().IntVar(&rate, "rate", 0, "maximum of `N` rows per second and table, capped by backfill_rate in the config file")
+	cmd.Flags().BoolVarP(&follow, "watch", "w", false, "show progress until the consumer has read the rows")
 	return cmd
 }
 

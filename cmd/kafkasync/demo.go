@@ -15,19 +15,19 @@ func newDemo() *cobra.Command {
 	cfg := demo.Config{Call: os.Args[0]}
 	cmd := &cobra.Command{
 		Use:   "demo",
-		Short: "Show the whole system on this machine, in a minute or two",
-		Long: `Starts a real Postgres, MySQL or MariaDB, an embedded Kafka, three nodes that form a
-cluster, and a store in a real Redis or OpenSearch, in temporary folders; changes rows,
-kills the node that leads in the middle of a bulk update, counts what arrives, and compares
-the store with a join of three tables. It installs the servers that are missing, and fails
-if a changed row is missing or a document differs. Everything that it started ends with it.`,
+		Short: "Run a local end-to-end demo, in a minute or two",
+		Long: `Starts a real Postgres, MySQL or MariaDB, an embedded Kafka, a three-node cluster, and a
+store in a real Redis or OpenSearch, in temporary directories. The demo changes rows,
+kills the leader during a bulk update, counts the messages, and compares the store with
+a join of three tables. It fails if a changed row is missing or a document differs.
+Missing servers are installed, and all servers stop when the demo exits.`,
 		Example: `  kafkasync demo
   kafkasync demo --source mysql
-  kafkasync demo --keep      leave it up, to play with`,
+  kafkasync demo --keep      keep it running, to experiment`,
 		Args: cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			if cfg.Rows < demo.MinRows {
-				return usageErrorf("--rows cannot be %d: want at least %d, so that there is a middle to be killed in", cfg.Rows, demo.MinRows)
+				return usageErrorf("--rows cannot be %d: want at least %d, so that the leader can be killed during the update", cfg.Rows, demo.MinRows)
 			}
 			if sources := []string{"postgres", "mysql", "mariadb"}; !slices.Contains(sources, cfg.Source) {
 				return usageErrorf("--source cannot be %q: want %s", cfg.Source, strings.Join(sources, ", "))
@@ -37,7 +37,7 @@ if a changed row is missing or a document differs. Everything that it started en
 			}
 			executable, err := os.Executable()
 			if err != nil {
-				return fmt.Errorf("looking for this program's own file: %w", err)
+				return fmt.Errorf("locating the kafkasync executable: %w", err)
 			}
 			cfg.Executable, cfg.Out = executable, unescaped(cmd.OutOrStdout())
 			return demo.Run(cmd.Context(), cfg)
@@ -45,7 +45,7 @@ if a changed row is missing or a document differs. Everything that it started en
 	}
 	cmd.Flags().StringVar(&cfg.Source, "source", "postgres", "the `DATABASE`: postgres, mysql or mariadb")
 	cmd.Flags().StringVar(&cfg.Store, "store", "", "the `TARGET` of the store: redis or opensearch (default: opensearch if it is installed)")
-	cmd.Flags().BoolVar(&cfg.Keep, "keep", false, "stay up afterwards until Ctrl-C")
+	cmd.Flags().BoolVar(&cfg.Keep, "keep", false, "keep running until Ctrl-C")
 	cmd.Flags().IntVar(&cfg.Rows, "rows", demo.DefaultRows, "change `N` rows in the bulk update")
 	return cmd
 }

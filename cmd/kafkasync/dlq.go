@@ -14,7 +14,7 @@ import (
 )
 
 func newDLQ() *cobra.Command {
-	return family("dlq", "List dead letters, and send them back", "",
+	return family("dlq", "List and redrive dead letters", "",
 		"  kafkasync dlq list products-dead\n  kafkasync dlq redrive products-dead --consumer indexer --yes", newDLQList(), newDLQRedrive())
 }
 
@@ -29,12 +29,12 @@ type letters struct {
 func (l *letters) addFlags(cmd *cobra.Command) {
 	addFoundConfigFlag(cmd, &l.file)
 	flags := cmd.Flags()
-	flags.StringSliceVar(&l.brokers, "brokers", nil, "ask Kafka at `HOST:PORT,...`; then no file is needed")
-	flags.BoolVar(&l.asJSON, "json", false, "print JSON objects, one a line")
-	flags.StringVar(&l.source, "topic", "", "only messages that were in `TOPIC`")
-	flags.StringVar(&l.consumer, "consumer", "", "only messages that the consumer `NAME` has given up")
-	flags.StringVar(&l.since, "since", "", "only what was given up at `TIME` or later, such as 2026-11-30T08:00:00Z")
-	flags.IntVar(&l.limit, "limit", 0, "at most `N`, the oldest of each partition first; 0: all")
+	flags.StringSliceVar(&l.brokers, "brokers", nil, "connect to Kafka at `HOST:PORT,...`; needs no config file")
+	flags.BoolVar(&l.asJSON, "json", false, "print JSON objects, one per line")
+	flags.StringVar(&l.source, "topic", "", "only messages that came from `TOPIC`")
+	flags.StringVar(&l.consumer, "consumer", "", "only messages dead-lettered by consumer `NAME`")
+	flags.StringVar(&l.since, "since", "", "only messages dead-lettered at `TIME` or later, such as 2026-11-30T08:00:00Z")
+	flags.IntVar(&l.limit, "limit", 0, "at most `N` messages, the oldest of each partition first; 0: all")
 }
 
 // each calls do with the selected letters, and returns the number of records that are no letters.
@@ -62,10 +62,11 @@ func newDLQList() *cobra.Command {
 	var l letters
 	cmd := &cobra.Command{
 		Use:   "list TOPIC",
-		Short: "Print the letters of a dead-letter topic",
-		Long: `Prints each message that a consumer of the Go library has given up: when, whose it
-was, where it was, how often it was tried, its key and value, and why it failed. How
-many other records the topic has goes to the standard error.`,
+		Short: "Print the messages of a dead-letter topic",
+		Long: `Prints each message that a consumer of the Go library has dead-lettered: the time, the
+consumer, the original topic, partition and offset, the number of attempts, the key, the
+value and the error. The number of other records in the topic is printed to standard
+error.`,
 		Example: `  kafkasync dlq list products-dead
   kafkasync dlq list products-dead --consumer indexer --since 2026-11-30T08:00:00Z --json`,
 		Args:              needArgs("TOPIC"),
@@ -91,11 +92,11 @@ func newDLQRedrive() *cobra.Command {
 	var yes bool
 	cmd := &cobra.Command{
 		Use:   "redrive TOPIC",
-		Short: "Send dead letters back to the topics that they came from",
-		Long: `Sends messages back, byte for byte, to the topics that they came from, where every
-consumer gets them. Some handle an id twice then, which does no harm.
-The letters stay in the dead-letter topic until its retention ends: use --since to
-send back those that have come since the last time. Without --yes it only lists them.`,
+		Short: "Resend dead letters to their original topics",
+		Long: `Resends messages, byte for byte, to their original topics, where every consumer receives
+them. Some consumers then handle an id twice, which is harmless. Dead letters stay in
+the dead-letter topic until its retention expires: use --since to resend only those
+added since the last redrive. Without --yes, it only lists the messages.`,
 		Example: `  kafkasync dlq redrive products-dead --consumer indexer
   kafkasync dlq redrive products-dead --topic products --limit 100 --yes`,
 		Args:              needArgs("TOPIC"),
@@ -108,7 +109,7 @@ send back those that have come since the last time. Without --yes it only lists 
 			sent, chunk := 0, []consumer.DeadLetter(nil)
 			flush := func() error {
 				if err := consumer.Redrive(cmd.Context(), c, chunk); err != nil {
-					return fmt.Errorf("after %d that were sent back: %w", sent, err)
+					return fmt.Errorf("after %d were sent back: %w", sent, err)
 				}
 				sent += len(chunk)
 				chunk = chunk[:0]

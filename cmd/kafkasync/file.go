@@ -20,13 +20,13 @@ const (
 	installedFile = setup.InstalledFile
 )
 
-var errNoFile = errors.New("reading the configuration: there is no file " + localFile + " in this folder, and no " + installedFile +
-	": kafkasync init writes one; or name another with -c FILE")
+var errNoFile = errors.New("reading the config file: there is no file " + localFile + " in this directory, and no " + installedFile +
+	": kafkasync init writes one; or pass its path with -c FILE")
 
 // addConfigFlag adds -c, which names the file that a command reads.
 func addConfigFlag(cmd *cobra.Command, file *string) {
 	const name = "config"
-	cmd.Flags().StringVarP(file, name, "c", localFile, "the configuration `FILE`")
+	cmd.Flags().StringVarP(file, name, "c", localFile, "the config `FILE`")
 	cmd.Flags().Lookup(name).Annotations = map[string][]string{cobra.BashCompFilenameExt: {"yaml", "yml"}}
 }
 
@@ -76,7 +76,7 @@ func useInstalled(path, address string, order bool) (bool, error) {
 	case err != nil: // it may be for root alone
 		return false, err
 	}
-	return false, &kafkasync.Fault{What: address + " is no node of " + path, Fix: "name the file of that node with -c FILE"}
+	return false, &kafkasync.Fault{What: address + " is not a node in " + path, Fix: "pass the config file of that node with -c FILE"}
 }
 
 // hasNode reports whether a node of the file is to be found at an address.

@@ -15,23 +15,24 @@ func newInit() *cobra.Command {
 	var i setup.Init
 	cmd := &cobra.Command{
 		Use:   "init",
-		Short: "Write the file kafkasync.yaml, after a look at the database and Kafka",
-		Long: `Asks the database for its tables and Kafka whether it answers, and writes a file with
-comments that 'kafkasync check' accepts. What the servers lack is printed with the
-statement that fixes it. It changes nothing on them, and overwrites no file.
+		Short: "Inspect the database and Kafka, and write the config file kafkasync.yaml",
+		Long: `Lists the tables of the database, checks that Kafka is reachable, and writes a commented
+config file that 'kafkasync check' accepts. Anything missing on the servers is printed
+with the statement that fixes it. init changes nothing on the servers and never
+overwrites a file.
 
-With --store, the file also keeps a search index, Redis or a receiver equal to a query:
-a document for each row of --table. That needs no Kafka: see --brokers. init prints the
-SQL that is required, and the SQL that only makes the store faster. Beside an existing
-file, it prints what to add.
+With --store, the config file also defines a store: a search index, Redis or an HTTP
+receiver that is kept in sync with a query, with one document per row of --table. A
+store needs no Kafka: see --brokers. init prints the required SQL, and the optional SQL
+that makes the store faster. If the config file exists, init prints what to add.
 
-On a terminal it asks first what should follow the database, and then for what no flag
-says. The password is never written: the file names the variable or the file that holds
-it. Values may be references themselves, as in --database '${DATABASE_URL}'.
+On a terminal, init prompts for the target, and then for any value not given as a flag.
+The password is never written: the config file refers to the environment variable or
+file that holds it. Values may also be references, as in --database '${DATABASE_URL}'.
 
-Commands that change something, such as recover, need a token. The file names
-KAFKASYNC_TOKEN if that is set. Otherwise init writes a random token, and only the
-owner may read the file.`,
+Admin commands, such as recover, need a token. If KAFKASYNC_TOKEN is set, the config
+file refers to it. Otherwise init writes a random token and makes the config file
+readable only by its owner.`,
 		Example: `  kafkasync init
   kafkasync init --database postgres://cdc@127.0.0.1:5432/shop --brokers 127.0.0.1:9092
   kafkasync init --store opensearch=http://127.0.0.1:9200 --table products --query products.sql
@@ -54,17 +55,17 @@ owner may read the file.`,
 	flags := cmd.Flags()
 	addConfigFlag(cmd, &i.File)
 	flags.StringVar(&i.URL, "database", "", "read the database at `URL`: postgres://USER@HOST/DATABASE, mysql://USER@HOST or mariadb://USER@HOST")
-	flags.StringVar(&i.PasswordVariable, "password-env", "", "its password is in the environment variable `NAME` (default PGPASSWORD or MYSQL_PASSWORD)")
-	flags.StringVar(&i.PasswordFile, "password-file", "", "its password is in `FILE`")
+	flags.StringVar(&i.PasswordVariable, "password-env", "", "read the database password from the environment variable `NAME` (default PGPASSWORD or MYSQL_PASSWORD)")
+	flags.StringVar(&i.PasswordFile, "password-file", "", "read the database password from `FILE`")
 	flags.StringVar(&i.Brokers, "brokers", "", "publish to Kafka at `HOST:PORT,...`, or embedded (default 127.0.0.1:9092; with --store, embedded if nothing listens there)")
-	flags.StringArrayVar(&i.Properties, "kafka-config", nil, "set a property of librdkafka, for TLS and SASL: `KEY=VALUE`; may be repeated")
+	flags.StringArrayVar(&i.Properties, "kafka-config", nil, "set a librdkafka property, for TLS and SASL: `KEY=VALUE`; may be repeated")
 	flags.StringSliceVar(&i.Tables, "tables", nil, "capture the tables `SCHEMA.TABLE,...`, with * for any text (default all; with --store, those that it needs)")
 	flags.StringVar(&i.Store, "store", "", "keep documents in `TARGET=URL`; TARGET is one of "+strings.Join(targets.Names(), ", "))
-	flags.StringVar(&i.Table, "table", "", "the store has a document for each row of `TABLE`")
-	flags.StringVar(&i.Index, "index", "", "call the search index `NAME` (default that of the table)")
-	flags.StringVar(&i.QueryFile, "query", "", "the SELECT in `FILE` makes the documents; it returns the key of the table, too (default the row itself)")
-	flags.StringVar(&i.Pipeline, "pipeline", "", "call the pipeline `NAME` (default that of the database)")
-	flags.StringVar(&i.DataDir, "data-dir", "", "keep the node's state in `FOLDER` (default ./data, for a file below /etc /var/lib/kafkasync)")
+	flags.StringVar(&i.Table, "table", "", "store one document per row of `TABLE`")
+	flags.StringVar(&i.Index, "index", "", "the `NAME` of the search index (default: the table name)")
+	flags.StringVar(&i.QueryFile, "query", "", "build documents with the SELECT in `FILE`, which must also return the table's key (default: the whole row)")
+	flags.StringVar(&i.Pipeline, "pipeline", "", "the `NAME` of the pipeline (default: the database name)")
+	flags.StringVar(&i.DataDir, "data-dir", "", "keep the node's state in `DIRECTORY` (default ./data; /var/lib/kafkasync for a config file under /etc)")
 	flags.StringVar(&i.Listen, "listen", setup.DefaultListen, "serve the status page at `HOST:PORT`")
 	return cmd
 }

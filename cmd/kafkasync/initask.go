@@ -34,7 +34,7 @@ func (q *questions) Text(ctx context.Context, question, usual string) (string, e
 	}
 	for {
 		if _, err := fmt.Fprintf(q.out, "%s: ", question); err != nil {
-			return "", fmt.Errorf("asking: %w", err)
+			return "", fmt.Errorf("prompting: %w", err)
 		}
 		line, err := answered(ctx, func() (string, error) { return q.in.ReadString('\n') })
 		if line = strings.TrimSpace(line); line != "" {
@@ -52,12 +52,12 @@ func (q *questions) Text(ctx context.Context, question, usual string) (string, e
 // Secret asks for a line that the terminal does not show. It may be empty.
 func (q *questions) Secret(ctx context.Context, question string) (string, error) {
 	if _, err := fmt.Fprintf(q.out, "%s: ", question); err != nil {
-		return "", fmt.Errorf("asking: %w", err)
+		return "", fmt.Errorf("prompting: %w", err)
 	}
 	terminal := int(q.terminal.Fd())
 	shown, err := term.GetState(terminal)
 	if err != nil {
-		return "", fmt.Errorf("asking: %w", err)
+		return "", fmt.Errorf("prompting: %w", err)
 	}
 	answer, err := answered(ctx, func() ([]byte, error) { return term.ReadPassword(terminal) })
 	if ctx.Err() != nil { // the terminal would go on to hide what is typed

@@ -1,9 +1,8 @@
-// Command kafkasync keeps other stores in step with a database: it reads the
-// database's log and publishes the id of every changed row to Kafka.
+// Command kafkasync is a change data capture connector. It reads the Postgres WAL or the MySQL or MariaDB binlog,
+// publishes the id of every changed row to Kafka, and keeps stores in sync with SQL queries.
 //
-// It promises an exit status of 0 for success, 1 for failure and 2 for wrong
-// usage, and prints an error once. This package reads flags, asks nodes and
-// prints; the packages that it calls move the data.
+// The exit status is 0 for success, 1 for failure and 2 for a usage error. An error is printed once. This package only
+// parses flags, queries nodes and prints results.
 package main
 
 import (
@@ -61,7 +60,7 @@ func run(ctx context.Context, args []string, stdout, stderr io.Writer) int {
 	case errors.Is(err, errReported):
 		return exitFailure
 	case !understood || errors.As(err, &usage) || errors.As(err, new(setup.UsageError)):
-		complain(stderr, fmt.Errorf("%w\nrun '%s --help' to see how it is used", err, cmd.CommandPath()))
+		complain(stderr, fmt.Errorf("%w\nrun '%s --help' for usage", err, cmd.CommandPath()))
 		return exitUsage
 	default:
 		complain(stderr, err)
@@ -74,17 +73,18 @@ func run(ctx context.Context, args []string, stdout, stderr io.Writer) int {
 func newRoot(stdout, stderr io.Writer) *cobra.Command {
 	root := &cobra.Command{
 		Use:   "kafkasync",
-		Short: "Publishes the id of every changed row of a database to Kafka",
-		Long: `kafkasync reads a database's own log and publishes the id of every changed row
-to Kafka, so that search indexes, caches and other stores can follow. Whoever
-changed the row: an ORM, a bulk statement, a trigger, another service.
+		Short: "Change data capture for Postgres, MySQL and MariaDB",
+		Long: `kafkasync is a change data capture (CDC) connector. It reads the Postgres WAL or the
+MySQL or MariaDB binlog and publishes the id of every changed row to Kafka, to keep
+search indexes, caches and other stores in sync. It captures changes from any writer: an
+ORM, a bulk statement, a trigger, another service.
 
-It is set up in one file, which 'kafkasync init' writes.`,
+All settings are in one config file, which 'kafkasync init' writes.`,
 		Example: `  kafkasync init                  write kafkasync.yaml
-  kafkasync check                 is everything ready?
+  kafkasync check                 check the config file and the servers
   kafkasync run                   run a node
-  kafkasync status                what is it doing?
-  kafkasync consume products      see the messages`,
+  kafkasync status                show health and lag
+  kafkasync consume products      print the messages`,
 		SilenceErrors: true,
 		SilenceUsage:  true,
 	}
@@ -124,19 +124,19 @@ func newHelp() *cobra.Command {
 // addNodeFlag adds --node, which says which node of the file is meant.
 func addNodeFlag(cmd *cobra.Command, id *string) {
 	const name = "node"
-	cmd.Flags().StringVar(id, name, os.Getenv("KAFKASYNC_NODE"), "the `ID` of this node in the file, also KAFKASYNC_NODE")
+	cmd.Flags().StringVar(id, name, os.Getenv("KAFKASYNC_NODE"), "the `ID` of this node in the config file, also KAFKASYNC_NODE")
 	cmd.Flags().Lookup(name).DefValue = "" // the help does not show the value of KAFKASYNC_NODE
 }
 
 // newManual returns the command that packages are made with. It is hidden, because its users are few.
 func newManual() *cobra.Command {
 	return &cobra.Command{
-		Use:   "manual FOLDER",
-		Short: "Write the manual pages of all commands into a folder",
-		Long: `Writes a manual page for each command into the folder, in the format of man. They are
-made from the texts that --help prints.`,
+		Use:   "manual DIRECTORY",
+		Short: "Write the man pages of all commands to a directory",
+		Long: `Writes a man page for each command to the directory. The pages are generated from the
+--help texts.`,
 		Example: `  kafkasync manual /usr/local/share/man/man1`,
-		Args:    needArgs("FOLDER"),
+		Args:    needArgs("DIRECTORY"),
 		Hidden:  true,
 		RunE: func(cmd *cobra.Command, args []string) error {
 			return writeManual(cmd.Root(), args[0])

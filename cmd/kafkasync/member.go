@@ -13,9 +13,9 @@ import (
 )
 
 func newMember() *cobra.Command {
-	return family("member", "Show, add or remove the nodes of the cluster, or let another one lead",
-		"cluster.nodes in the file forms the cluster, once. Afterwards its members are what\n"+
-			"these commands make them.",
+	return family("member", "List, add or remove cluster nodes, or transfer leadership",
+		"cluster.nodes in the config file bootstraps the cluster. After that, only these\n"+
+			"commands change its membership.",
 		"  kafkasync member list\n"+
 			"  kafkasync member add d 10.0.0.4:7400\n"+
 			"  kafkasync member remove c\n"+
@@ -26,10 +26,10 @@ func newMemberList() *cobra.Command {
 	var r remote
 	cmd := &cobra.Command{
 		Use:   "list",
-		Short: "Print the nodes of the cluster",
-		Long: `Prints the nodes that belong to the cluster: which one leads, which are behind, and which
-do not answer. A learner receives everything and does not vote yet; an awaited node
-was added and has not joined yet.`,
+		Short: "List the nodes of the cluster",
+		Long: `Lists the nodes of the cluster, and shows the leader, the lagging nodes and the
+unreachable nodes. A learner replicates the Raft log but does not vote yet. An awaited
+node was added but has not joined yet.`,
 		Example: `  kafkasync member list
   kafkasync member list --json | jq -r '.[] | select(.reachable | not) | .id'`,
 		Args: cobra.NoArgs,
@@ -72,11 +72,11 @@ func writeMembers(w io.Writer, c api.Cluster) error {
 func newMemberAdd() *cobra.Command {
 	return confirmed(&cobra.Command{
 		Use:   "add NODE RAFT-ADDRESS",
-		Short: "Let a further node into the cluster",
-		Long: `Makes a node a member of the cluster. It is there once it is started, with an empty
-data folder; it receives everything before it votes. The address is the one at which
-the other nodes reach it, host:port, as raft in cluster.nodes. List it there in the file
-of every node: one that has lost its data folder finds the others only there.`,
+		Short: "Add a node to the cluster",
+		Long: `Adds a node to the cluster. The node joins when it starts with an empty data directory,
+and votes once it has caught up. RAFT-ADDRESS is the host:port at which the other nodes
+reach it, like raft in cluster.nodes. Also list the node under cluster.nodes in every
+config file: a node that has lost its data directory finds its peers only there.`,
 		Example: `  kafkasync member add d 10.0.0.4:7400
   kafkasync member add d 10.0.0.4:7400 --yes`,
 		Args: needArgs("NODE", "RAFT-ADDRESS"),
@@ -89,11 +89,11 @@ func newMemberRemove() *cobra.Command {
 	return confirmed(&cobra.Command{
 		Use:   "remove NODE",
 		Short: "Remove a node from the cluster",
-		Long: `Removes a node from the cluster, for good; one that runs ends. If it leads, it hands
-leadership over first. To start a node again, or to give it an empty data folder,
-it need not be removed.
+		Long: `Removes a node from the cluster permanently. A running node exits; the leader transfers
+leadership first. A node need not be removed to restart it, or to give it an empty data
+directory.
 
-It is refused if those that are left and answer would be no majority.`,
+The command is rejected if the remaining reachable nodes would not be a majority.`,
 		Example: `  kafkasync member remove c
   kafkasync member remove c --yes`,
 		Args: needArgs("NODE"),
@@ -105,11 +105,12 @@ It is refused if those that are left and answer would be no majority.`,
 func newMemberTransfer() *cobra.Command {
 	return confirmed(&cobra.Command{
 		Use:   "transfer [NODE]",
-		Short: "Let another node lead",
-		Long: `Lets another node lead: the one that is named, or whichever has received most. The
-pipelines end in order and go on there within a moment; nothing is published twice.
+		Short: "Transfer leadership to another node",
+		Long: `Transfers leadership to the given node, or to the most up-to-date node. The pipelines
+shut down gracefully and resume on the new leader; nothing is published twice.
 
-Before a node is stopped this is not needed: it hands over by itself.`,
+This is not needed before stopping a node: the leader transfers leadership
+automatically.`,
 		Example: `  kafkasync member transfer
   kafkasync member transfer b --yes`,
 		Args: func(cmd *cobra.Command, args []string) error {

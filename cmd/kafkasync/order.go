@@ -21,7 +21,7 @@ type remote struct {
 
 func (r *remote) addFlags(cmd *cobra.Command) {
 	addFoundConfigFlag(cmd, &r.file)
-	cmd.Flags().StringVar(&r.address, "address", "", "ask the node at `HOST:PORT`; the file is only read for its tokens, if there is one")
+	cmd.Flags().StringVar(&r.address, "address", "", "connect to the node at `HOST:PORT`; the config file, if any, only supplies the tokens")
 	cmd.Flags().BoolVar(&r.asJSON, "json", false, "print JSON")
 }
 
@@ -112,13 +112,13 @@ func writeResult(w io.Writer, r api.Result) error {
 	text.WriteString(fold(r.Text, 80) + "\n")
 	appendSection(&text, gapRows(r.Gaps))
 	if len(r.Left) > 0 {
-		text.WriteString("\nTo be run on the database, unless a comment says otherwise, by somebody who may:\n")
+		text.WriteString("\nRun this on the database, unless a comment says otherwise, as a user with the required privileges:\n")
 		for _, statement := range r.Left {
 			text.WriteString("  " + statement + "\n")
 		}
 	}
 	if !r.Done {
-		text.WriteString("\nNothing has been done. Repeat the command with --yes to do it.\n")
+		text.WriteString("\nNothing has been done. Repeat the command with --yes to apply it.\n")
 	}
 	_, err := io.WriteString(w, text.String())
 	return err
@@ -174,4 +174,4 @@ func family(use, short, long, example string, members ...*cobra.Command) *cobra.
 	return cmd
 }
 
-const yesText = "do it; without this, only say what would be done"
+const yesText = "apply the change; without this flag, the command is a dry run"

@@ -37,7 +37,7 @@ func recovered() api.Result {
 	return api.Result{
 		Done: true, Text: "Pipeline shop begins anew with a slot of its own. What was written after 7301:1:0/16B3748 and before that slot's beginning is not published. Refresh it later.",
 		Gaps: []api.Gap{
-			{Pipeline: "shop", Table: "public.products", From: "7301:1:0/16B3748", Cause: "the slot was lost", Fix: "wait: a backfill closes it"},
+			{Pipeline: "shop", Table: "public.products", From: "7301:1:0/16B3748", Cause: "the slot was lost", Fix: "wait: a backfill closes the gap"},
 			{Pipeline: "shop", Table: "public.late", To: "7301:1:0/16B3748", Cause: "covered late", Fix: "refresh it"},
 		},
 	}
@@ -87,7 +87,7 @@ func TestAnOrderThatOnlySaysWhatItWouldDoFails(t *testing.T) {
 	address := node(t, obeying(t, api.Result{Text: "Will do it.", Left: []string{"DROP;"}}, &path, &body))
 	file := settings(t, "http: {listen: '"+address+"', token: s3cret}")
 	got := command(t.Context(), "pipeline", "drop", "shop", "-c", file)
-	if got.exit != 1 || got.stderr != "" || !strings.HasSuffix(got.stdout, "\nNothing has been done. Repeat the command with --yes to do it.\n") {
+	if got.exit != 1 || got.stderr != "" || !strings.HasSuffix(got.stdout, "\nNothing has been done. Repeat the command with --yes to apply it.\n") {
 		t.Errorf("got %+v, want exit 1, and that nothing has been done", got)
 	}
 	got = command(t.Context(), "pipeline", "drop", "shop", "-c", file, "--json")
@@ -121,7 +121,7 @@ func TestPositionIsShown(t *testing.T) {
 	}
 	golden(t, "position.txt", shown.stdout)
 	none := command(t.Context(), "position", "show", "audit", "--address", address)
-	if none.exit != 0 || !strings.Contains(none.stdout, "position  none yet\n") || !strings.Contains(none.stdout, "has not begun") {
+	if none.exit != 0 || !strings.Contains(none.stdout, "position  none yet\n") || !strings.Contains(none.stdout, "The pipeline is new") {
 		t.Errorf("got %+v, want a pipeline that has not begun", none)
 	}
 	asJSON := command(t.Context(), "position", "show", "shop", "--address", address, "--json")

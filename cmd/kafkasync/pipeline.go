@@ -15,21 +15,22 @@ import (
 )
 
 func newPipeline() *cobra.Command {
-	return family("pipeline", "Pause a pipeline for maintenance, or drop one that is no longer wanted", "",
+	return family("pipeline", "Pause, resume or drop a pipeline", "",
 		"  kafkasync pipeline pause shop\n  kafkasync pipeline drop shop",
-		newPipelineOrder("pause", "Read and publish nothing until the pipeline is resumed", pauseText, api.Pause{}),
-		newPipelineOrder("resume", "Let a pipeline that is paused or has stopped go on where it was", "", api.Resume{}),
+		newPipelineOrder("pause", "Pause a pipeline for maintenance", pauseText, api.Pause{}),
+		newPipelineOrder("resume", "Resume a paused or stopped pipeline from its position", "", api.Resume{}),
 		newPipelineDrop())
 }
 
-const pauseText = `Makes a pipeline read and publish nothing, on any node, also after a restart, until
-'kafkasync pipeline resume'. It then goes on where it was, and nothing is lost as long as
-the server keeps its log.
+const pauseText = `Pauses a pipeline on all nodes, across restarts, until 'kafkasync pipeline resume'. The
+pipeline then resumes from its position. Nothing is lost as long as the server retains
+the WAL or binlog.
 
-A Postgres keeps its log for the pipeline meanwhile, which fills its disk: 'kafkasync status'
-shows how much it is. A MySQL or MariaDB deletes its log after some days, needed or not.
+Postgres retains WAL for a paused pipeline, which can fill its disk: 'kafkasync status'
+shows the amount. MySQL and MariaDB purge the binlog after some days, even if the
+pipeline still needs it.
 
-Messages that were published before come again after their delay, also during the pause.`
+Delay messages for changes published before the pause are still sent.`
 
 // newPipelineOrder returns the command that sends order to the route do of a pipeline.
 func newPipelineOrder(do, short, long string, order any) *cobra.Command {
@@ -42,15 +43,16 @@ func newPipelineDrop() *cobra.Command {
 	return confirmed(&cobra.Command{
 		Use:   "drop PIPELINE",
 		Short: "Remove a pipeline's slot and publication, and forget its position",
-		Long: `Stops a pipeline, removes its slot and its publication from a Postgres, so that
-it no longer keeps its log for it, and makes the cluster forget the pipeline's
-position, its covered tables and its gaps. Topics, messages and consumers stay as they are.
+		Long: `Stops a pipeline and, on Postgres, drops its replication slot and publication, which
+releases the retained WAL. The cluster forgets the pipeline's position, its captured
+(covered) tables and its gaps. Topics, messages and consumers are not affected.
 
-Afterwards take the pipeline out of the file of every node. Once a node leads that was
-started again with it, the pipeline begins anew at the present.
+Afterwards, remove the pipeline from the config file of every node. If a node restarts
+with the pipeline in its config file and becomes the leader, the pipeline starts from
+scratch at the current position.
 
-It may also be one that the file does not name any more, because it was renamed. Its
-slot is then looked for on the servers of the other pipelines.`,
+You can also drop a pipeline that is no longer in the config file, for example after a
+rename. kafkasync then looks for its slot on the servers of the other pipelines.`,
 		Example: `  kafkasync pipeline drop shop
   kafkasync pipeline drop shop --yes`,
 		Args: needArgs("PIPELINE"),
@@ -60,20 +62,20 @@ slot is then looked for on the servers of the other pipelines.`,
 }
 
 func newTable() *cobra.Command {
-	return family("table", "Forget a table that is no longer to be published", "",
+	return family("table", "Forget a table that is no longer captured", "",
 		"  kafkasync table forget shop public.products", newTableForget())
 }
 
 func newTableForget() *cobra.Command {
 	return confirmed(&cobra.Command{
 		Use:   "forget PIPELINE TABLE",
-		Short: "End the coverage of a table that no rule captures any more",
-		Long: `Makes the cluster forget that a pipeline covers a table, and the table's gaps. It is
-refused while a rule of the file captures the table: take its rule out, and start
-the node again, first.
+		Short: "Forget a table that no rule captures any more",
+		Long: `Removes a table and its gaps from the pipeline's record of captured (covered) tables.
+The command is rejected while a rule in the config file captures the table: first remove
+the rule and restart the node.
 
-The table stays in the publication, because somebody else may read that too;
-the statement that takes it out is printed.`,
+The table stays in the publication, which may have other subscribers. The command prints
+the statement that removes it.`,
 		Example: `  kafkasync table forget shop public.products
   kafkasync table forget shop public.products --yes`,
 		Args: needArgs("PIPELINE", "TABLE"),
@@ -83,16 +85,16 @@ the statement that takes it out is printed.`,
 }
 
 func newGap() *cobra.Command {
-	return family("gap", "Close the gaps of a table by hand", "", "  kafkasync gap close shop public.products", newGapClose())
+	return family("gap", "Close a table's gaps (missed changes) manually", "", "  kafkasync gap close shop public.products", newGapClose())
 }
 
 func newGapClose() *cobra.Command {
 	return confirmed(&cobra.Command{
 		Use:   "close PIPELINE TABLE",
-		Short: "Mark the gaps of a table as closed",
-		Long: `Makes the cluster forget the gaps of a table: changes that were not published. Gaps
-close by themselves where backfills may read the table; this is for those that somebody
-has filled in another way.`,
+		Short: "Mark a table's gaps (missed changes) as closed",
+		Long: `Deletes the record of a table's gaps: ranges of changes that were not published. Gaps
+close automatically if backfills can read the table. Use this command after you have
+repaired a gap in another way.`,
 		Example: `  kafkasync gap close shop public.products
   kafkasync gap close shop public.products --yes`,
 		Args: needArgs("PIPELINE", "TABLE"),
@@ -103,8 +105,8 @@ has filled in another way.`,
 
 func newPosition() *cobra.Command {
 	return family("position", "Show or move the position from which a pipeline reads",
-		"The position is a place in the database's log. Whatever was committed before it has\n"+
-			"been published; a pipeline that starts, on whichever node, reads on from there.",
+		"The position is a location in the WAL or binlog. Everything committed before it has\n"+
+			"been published; a pipeline resumes from there, on any node.",
 		"  kafkasync position show shop\n"+
 			"  kafkasync position set shop 7380012345678901234:1:0/16B3748", newPositionShow(), newPositionSet())
 }
@@ -113,7 +115,7 @@ func newPositionShow() *cobra.Command {
 	var r remote
 	cmd := &cobra.Command{
 		Use:   "show PIPELINE",
-		Short: "Print the position of a pipeline, and who holds it",
+		Short: "Print a pipeline's position and the node that holds its lease",
 		Example: `  kafkasync position show shop
   kafkasync position show shop --json | jq -r .position`,
 		Args: needArgs("PIPELINE"),
@@ -145,11 +147,10 @@ func newPositionShow() *cobra.Command {
 func newPositionSet() *cobra.Command {
 	return confirmed(&cobra.Command{
 		Use:   "set PIPELINE POSITION",
-		Short: "Move a pipeline to another position, back or on",
-		Long: `Interrupts a pipeline and lets it go on at another position, which the server must
-still have. What lies between is published again if the position is moved back.
-If it is moved on, what lies between is not published, and recorded as a gap of
-each covered table.`,
+		Short: "Move a pipeline's position backward or forward",
+		Long: `Interrupts a pipeline and resumes it at another position, which the server must still
+retain. Moving backward publishes the changes in between again. Moving forward skips
+them, and records a gap for each captured table.`,
 		Example: `  kafkasync position set shop 7380012345678901234:1:0/16B3748
   kafkasync position set shop 7380012345678901234:1:0/16B3748 --yes`,
 		Args: needArgs("PIPELINE", "POSITION"),
@@ -175,10 +176,10 @@ func writePosition(w io.Writer, p position) error {
 		{"epoch", strconv.FormatUint(p.Epoch, 10)},
 	})
 	if p.Position == "" {
-		text.WriteString("\nThe pipeline has not begun, or begins anew: its next start makes its position.\n")
+		text.WriteString("\nThe pipeline is new, or starts from scratch: its next start sets its position.\n")
 	} else {
-		text.WriteString("\nWhatever was committed before this position is published, but for the gaps that\n" +
-			"'kafkasync status' shows. It is system:timeline:LSN for Postgres; mysql:GTIDS, or\n" +
+		text.WriteString("\nEverything committed before this position is published, except for the gaps that\n" +
+			"'kafkasync status' shows. The format is system:timeline:LSN for Postgres; mysql:GTIDS, or\n" +
 			"file:SERVER:FILE:OFFSET where gtid_mode is OFF, for MySQL; mariadb:GTIDS for MariaDB.\n")
 	}
 	_, err := io.WriteString(w, text.String())
@@ -203,23 +204,23 @@ func newRecover() *cobra.Command {
 	cmd := ordering(&cobra.Command{
 		Use:   "recover PIPELINE (--new-slot | --adopt-slot | --skip-to POSITION --accept-gap)",
 		Short: "Restart a stopped pipeline, and record the lost changes as gaps",
-		Long: `Gets a pipeline going that cannot go on by itself, because the database no longer
-has what the pipeline would read next, or because it cannot be read. Which of
-the three ways is right is said by the pipeline's own message; see 'kafkasync status'.
+		Long: `Restarts a pipeline that cannot resume automatically, because the WAL or binlog that it
+needs is gone or unreadable. The pipeline's error in 'kafkasync status' says which of
+the three flags to use.
 
-  --new-slot    the slot is gone, or of no use any more: it is removed if it is
-                there, and the pipeline begins anew with a new one. A MySQL or MariaDB
-                has no slots: the pipeline begins anew where its log ends
-  --adopt-slot  the slot that is there is to be taken as the pipeline's own: the
-                pipeline goes on where that slot stands
-  --skip-to     the pipeline goes on at that position, in the log that it has
+  --new-slot    the replication slot is missing or unusable: drop it if it exists,
+                and start from scratch with a new slot. MySQL and MariaDB have no
+                slots: the pipeline starts at the end of the binlog
+  --adopt-slot  take over the existing replication slot, and resume from the
+                position of that slot
+  --skip-to     resume at the given position in the same WAL or binlog
 
-What was changed in between is not published. It is recorded as a gap of each
-covered table, which is printed, and shown by 'kafkasync status'. Once the pipeline
-streams, backfills close these gaps, unless that is off. Before that changes are
-still missed: a new slot begins when all transactions have ended that are open.
+The skipped changes are not published. They are recorded as a gap for each captured
+table; this command and 'kafkasync status' show the gaps. Once the pipeline streams,
+backfills close the gaps, unless backfills are off. Until then, more changes are
+missed: a new slot starts only after all open transactions have ended.
 
-It acts at once, and is refused while the pipeline streams. A pipeline that waits
+There is no dry run. A streaming pipeline rejects the command. A pipeline that waits
 for anything but lost WAL or binlog may resume without loss, and needs --accept-gap.`,
 		Example: `  kafkasync recover shop --new-slot
   kafkasync recover shop --adopt-slot
@@ -230,16 +231,16 @@ for anything but lost WAL or binlog may resume without loss, and needs --accept-
 				return usageErrorf("recover needs exactly one of --new-slot, --adopt-slot and --skip-to")
 			}
 			if order.SkipTo != "" && !order.AcceptGap {
-				return usageErrorf("--skip-to gives up what was changed before %s and is not published yet: add --accept-gap to allow it", order.SkipTo)
+				return usageErrorf("--skip-to skips all unpublished changes before %s: add --accept-gap to allow it", order.SkipTo)
 			}
 			return nil
 		},
 	}, (*remote).pipelines, func(args []string) (string, any) { return pipelinePath(args[0], "recover"), order })
 	flags := cmd.Flags()
-	flags.BoolVar(&order.NewSlot, "new-slot", false, "begin anew at the present, with a new slot if the database has them")
-	flags.BoolVar(&order.AdoptSlot, "adopt-slot", false, "go on with the slot that is there")
-	flags.StringVar(&order.SkipTo, "skip-to", "", "go on at `POSITION`")
-	flags.BoolVar(&order.AcceptGap, "accept-gap", false, "allow changes to be given up although the pipeline might go on")
+	flags.BoolVar(&order.NewSlot, "new-slot", false, "start from scratch at the current position, with a new slot if the database has them")
+	flags.BoolVar(&order.AdoptSlot, "adopt-slot", false, "resume from the existing replication slot")
+	flags.StringVar(&order.SkipTo, "skip-to", "", "resume at `POSITION`")
+	flags.BoolVar(&order.AcceptGap, "accept-gap", false, "allow skipping changes, even if the pipeline might resume without loss")
 	return cmd
 }
 

@@ -17,7 +17,7 @@ import (
 )
 
 // errReported makes a command fail whose result already shows the problem, so that nothing more is printed.
-var errReported = errors.New("what is wrong has been printed")
+var errReported = errors.New("the error has already been printed")
 
 // usageError is the error of an invalid command line.
 type usageError struct{ error }
@@ -176,7 +176,7 @@ func fit(text string, columns, rows int) string {
 	for shown < len(lines) && taken[shown] < rows {
 		shown++
 	}
-	more := fmt.Sprintf("... %s more: make the window higher, or run it without --watch", count(len(lines)-shown, "line"))
+	more := fmt.Sprintf("... %s more: enlarge the window, or run without --watch", count(len(lines)-shown, "line"))
 	return strings.Join(append(lines[:shown:shown], more[:min(len(more), columns)]), "\n")
 }
 

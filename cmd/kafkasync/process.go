@@ -22,7 +22,7 @@ func (f *processFlags) add(cmd *cobra.Command) {
 	addConfigFlag(cmd, &f.file)
 	cmd.Flags().StringVar(&f.override, "config-override", "", "read `FILE` instead of --config once it exists; the systemd units use it for reloads")
 	cmd.Flags().StringVar(&f.format, "log-format", "text", "`FORMAT` of the log: text or json")
-	cmd.Flags().TextVar(&f.level, "log-level", slog.LevelInfo, "the least `LEVEL` that is logged: debug, info, warn or error")
+	cmd.Flags().TextVar(&f.level, "log-level", slog.LevelInfo, "the minimum `LEVEL` to log: debug, info, warn or error")
 }
 
 // args returns the flags for a child process.

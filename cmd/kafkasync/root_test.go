@@ -55,7 +55,7 @@ func TestWrongUsageExitsWith2AndSaysWhy(t *testing.T) {
 		{[]string{"init", "--database", "postgres://db/shop"}, "the URL names no user"},
 		{[]string{"init", "--database", "postgres://cdc@db/shop", "--password-env", "NO_SUCH"}, "NO_SUCH of --password-env is not set"},
 		{[]string{"init", "--database", "postgres://cdc@db/shop", "--kafka-config", "sasl.password=x"}, "sasl.password=${KAFKA_PASSWORD}"},
-		{[]string{"manual"}, "manual needs FOLDER, got nothing"},
+		{[]string{"manual"}, "manual needs DIRECTORY, got nothing"},
 		{[]string{"demo", "extra"}, `"extra"`},
 		{[]string{"demo", "--rows", "many"}, `"--rows" flag`},
 		{[]string{"demo", "--source", "oracle"}, "want postgres, mysql, mariadb"},

@@ -20,21 +20,21 @@ func newRun() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "run",
 		Short: "Run a node until SIGTERM or SIGINT",
-		Long: `Runs a node: reads the logs of the databases in the file, publishes to Kafka,
-and serves the status page. SIGTERM or SIGINT ends it in order: what is in flight
-is finished, the position is kept, and if the node leads a cluster, another one takes
-over at once. A second signal kills it; then at most what was published in the last
-moments is published again.
+		Long: `Runs a node: reads the WAL or binlog of each database in the config file, publishes to
+Kafka, and serves the status page. SIGTERM or SIGINT starts a graceful shutdown:
+messages in flight are delivered, the position is saved, and a leader transfers
+leadership immediately. A second signal kills the node; only the most recent messages
+may then be published again.
 
-With several nodes in the file, --node says which of them this is.
+If the config file lists several nodes, --node selects this node.
 
-If the file has stores and lists no other nodes, it also starts 'kafkasync stores', and
-again if that ends.
+If the config file has stores and lists no other nodes, the node also starts
+'kafkasync stores', and restarts that process if it exits.
 
-SIGHUP applies changes of stores: and of the files that they name. A file with a
-mistake changes nothing. 'kafkasync status' names the changes that need a restart.
+SIGHUP reloads stores: and the files that the stores refer to. An invalid config file
+changes nothing. 'kafkasync status' lists the changes that need a restart.
 
-It prints nothing but its log, on the standard error.`,
+The only output is the log, on standard error.`,
 		Example: `  kafkasync run
   kafkasync run -c /etc/kafkasync.yaml --log-format json
   kafkasync run --node a
@@ -44,7 +44,7 @@ It prints nothing but its log, on the standard error.`,
 	}
 	r.add(cmd)
 	addNodeFlag(cmd, &r.nodeID)
-	cmd.Flags().BoolVar(&r.stores, "stores", true, "also keep the stores of the file, if it lists no other nodes")
+	cmd.Flags().BoolVar(&r.stores, "stores", true, "also run the stores, if the config file lists no other nodes")
 	return cmd
 }
 
@@ -105,7 +105,7 @@ func (p *nodeProcess) run(ctx context.Context) (err error) {
 		return err
 	}
 	if p.cfg.StoresProblem != nil {
-		p.log.ErrorContext(ctx, "no store is kept, because something is wrong under stores: in the file", "err", p.cfg.StoresProblem)
+		p.log.ErrorContext(ctx, "no store is running, because the config file has an error under stores:", "err", p.cfg.StoresProblem)
 	}
 	ctx, stop := context.WithCancel(ctx)
 	var others sync.WaitGroup

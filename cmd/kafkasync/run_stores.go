@@ -47,7 +47,7 @@ func (c *storesChild) run(ctx context.Context, hasStores bool) {
 		began := time.Now()
 		err := c.runOnce(ctx, program)
 		if ctx.Err() == nil {
-			c.log.ErrorContext(ctx, "the process that keeps the stores has ended; it is started again", "err", err)
+			c.log.ErrorContext(ctx, "the store process exited; restarting it", "err", err)
 		}
 		pause, _ := attempts.Failed(err, began)
 		wait.For(ctx, pause)

@@ -39,7 +39,7 @@ func TestABadFileIsRefusedWithAllItsProblems(t *testing.T) {
 
 func TestAMissingFileIsAFailure(t *testing.T) {
 	t.Chdir(t.TempDir())
-	const both = " in this folder, and no /etc/kafkasync/kafkasync.yaml"
+	const both = " in this directory, and no /etc/kafkasync/kafkasync.yaml"
 	for line, also := range map[string]string{
 		"run": "", "check": both, "status": both, "consume products": both, "backfill list": both, "consumer lag indexer": both, "recover shop --new-slot": both,
 	} {
@@ -89,11 +89,11 @@ pipelines: [{name: shop, source: {postgres: {url: "${NOT_SET}"}}, tables: [{matc
 		{alone, name + ":7480", ""},
 		{everywhere, "127.0.0.1:7480", ""},
 		{local, "127.0.0.1:7480", ""},
-		{alone, "127.0.0.1:7499", "127.0.0.1:7499 is no node of " + alone},
-		{alone, "192.0.2.1:7480", "192.0.2.1:7480 is no node of " + alone},
+		{alone, "127.0.0.1:7499", "127.0.0.1:7499 is not a node in " + alone},
+		{alone, "192.0.2.1:7480", "192.0.2.1:7480 is not a node in " + alone},
 		{trio, "10.0.0.2:7480", ""},
 		{trio, "localhost:7481", ""},
-		{trio, "10.0.0.4:7480", "10.0.0.4:7480 is no node of " + trio},
+		{trio, "10.0.0.4:7480", "10.0.0.4:7480 is not a node in " + trio},
 		{t.TempDir(), "127.0.0.1:7480", "is not a YAML file"},
 	}
 	addresses, err := net.InterfaceAddrs()

@@ -21,15 +21,14 @@ func newStatus() *cobra.Command {
 	var follow bool
 	cmd := &cobra.Command{
 		Use:   "status",
-		Short: "Show what the cluster and its pipelines are doing",
-		Long: `Asks a running node for the cluster, the pipelines with their position and how
-far they are behind, the delay messages that wait, and the gaps: changes that are
-known not to have been published. Every node answers for the whole cluster: the
-first one of the file that does is asked.
+		Short: "Show the health and lag of the cluster and its pipelines",
+		Long: `Shows the cluster, each pipeline's position and lag, the pending delay messages, and the
+gaps: changes known not to have been published. Any node can report on the whole
+cluster; the command uses the first node in the config file that responds.
 
-It says first whether all is well, and if not, what to do.
+The output starts with "All is well", or with the problem and its fix.
 
-With --json --watch every look is one line.`,
+With --json --watch, each poll prints one line.`,
 		Example: `  kafkasync status
   kafkasync status --watch
   kafkasync status --address 10.0.0.2:7480
@@ -52,7 +51,7 @@ With --json --watch every look is one line.`,
 		},
 	}
 	r.addFlags(cmd)
-	cmd.Flags().BoolVarP(&follow, "watch", "w", false, "look again every second until interrupted")
+	cmd.Flags().BoolVarP(&follow, "watch", "w", false, "poll every second until interrupted")
 	return cmd
 }
 

@@ -9,10 +9,11 @@ import (
 func newAcknowledge() *cobra.Command {
 	return ordering(&cobra.Command{
 		Use:   "acknowledge",
-		Short: "Take the delay messages that were lost as dealt with",
-		Long: `If Kafka deletes messages before their delay messages are due, as with a deleted topic,
-the status reports that loss. This ends the report, once the rows have been sent again
-or nobody needs them. It sends nothing, and a later loss is reported again.`,
+		Short: "Acknowledge lost delay messages",
+		Long: `If Kafka deletes messages before their delay messages are due, for example with a
+deleted topic, the status reports the loss. This command clears the report. Run it after
+resending the rows, or if no consumer needs them. It sends nothing, and a later loss is
+reported again.`,
 		Example: "  kafkasync acknowledge",
 		Args:    cobra.NoArgs,
 	}, nil, func([]string) (string, any) { return "/api/acknowledge", api.Acknowledge{} })

@@ -32,7 +32,7 @@ func troubled() api.Status {
 				ID: "bravo", Address: "10.0.0.2:7480", Raft: "10.0.0.2:7400", Role: "follower", Behind: 3, Reachable: true,
 				Trouble: trouble("its file does not mention public.t of pipeline shop, which is covered", "", "start it with the file of the others"),
 			},
-			{ID: "c", Raft: "10.0.0.3:7400", Role: "follower", Trouble: trouble("it does not answer: connection refused", "", "start it, or see why it cannot be reached")},
+			{ID: "c", Raft: "10.0.0.3:7400", Role: "follower", Trouble: trouble("it does not respond: connection refused", "", "start it, or see why it cannot be reached")},
 		}},
 		Pipelines: []api.Pipeline{
 			{
@@ -162,13 +162,13 @@ func TestTheHeadlineSaysWhetherThereCanBeALeader(t *testing.T) {
 		want string
 	}{
 		{api.Cluster{Leader: "a", Nodes: nodes("leader", "follower", "follower")}, ", leader a\n"},
-		{api.Cluster{Leader: "a", Nodes: nodes("leader", "follower", "follower away")}, ", leader a, 1 of 3 nodes not answering: c\n"},
-		{api.Cluster{Nodes: nodes("follower away", "candidate", "follower")}, ", no leader, 1 of 3 nodes not answering: a\n"},
-		{api.Cluster{Nodes: nodes("follower away", "candidate", "follower away")}, ", no leader, no majority, 2 of 3 nodes not answering: a, c\n"},
-		{api.Cluster{Nodes: nodes("follower away", "follower", "follower", "learner away", "awaited away")}, ", no leader, 3 of 5 nodes not answering: a, d, e\n"},
+		{api.Cluster{Leader: "a", Nodes: nodes("leader", "follower", "follower away")}, ", leader a, 1 of 3 nodes unreachable: c\n"},
+		{api.Cluster{Nodes: nodes("follower away", "candidate", "follower")}, ", no leader, 1 of 3 nodes unreachable: a\n"},
+		{api.Cluster{Nodes: nodes("follower away", "candidate", "follower away")}, ", no leader, no majority, 2 of 3 nodes unreachable: a, c\n"},
+		{api.Cluster{Nodes: nodes("follower away", "follower", "follower", "learner away", "awaited away")}, ", no leader, 3 of 5 nodes unreachable: a, d, e\n"},
 		{api.Cluster{Nodes: nodes("starting")}, ", no leader\n"},
-		{api.Cluster{Nodes: nodes("follower", "candidate", "follower away")}, "b     candidate  at least 1  not known\n"},
-		{api.Cluster{Nodes: nodes("follower", "candidate", "follower away")}, "a     follower   not known   not known\n"},
+		{api.Cluster{Nodes: nodes("follower", "candidate", "follower away")}, "b     candidate  at least 1   not known\n"},
+		{api.Cluster{Nodes: nodes("follower", "candidate", "follower away")}, "a     follower   not known    not known\n"},
 	} {
 		var out bytes.Buffer
 		if err := main.WriteStatus(&out, api.Status{Cluster: tt.c}, moment()); err != nil {

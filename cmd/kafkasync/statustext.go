@@ -28,7 +28,7 @@ func writeStatus(w io.Writer, s api.Status, now time.Time) error {
 	appendStores(&text, s.Stores)
 	appendSection(&text, consumerRows(&s))
 	if len(s.Consumers) == 0 && !s.ConsumersKnown {
-		text.WriteString("\nconsumers: not known until Kafka answers the node that leads\n")
+		text.WriteString("\nconsumers: unknown until Kafka responds to the leader\n")
 	}
 	appendDelays(&text, s.Delays, now)
 	appendSection(&text, backfillRows(underWay(s.Backfills), now))
@@ -69,7 +69,7 @@ func appendProblem(text *strings.Builder, p *health.Problem) {
 		lines = append(lines, indent("  ", labelled("details", p.Detail)))
 	}
 	if len(p.Also) > 0 {
-		lines = append(lines, labelled("the same for", human.Joined(p.Also, 5)))
+		lines = append(lines, labelled("also affects", human.Joined(p.Also, 5)))
 	}
 	text.WriteString(strings.Join(append(lines, riskAndFix(p.Risk, p.Fix)...), "\n  ") + "\n")
 }
@@ -130,7 +130,7 @@ func headline(c api.Cluster) string {
 		}
 	}
 	if len(silent) > 0 {
-		text += fmt.Sprintf(", %d of %s not answering: %s", len(silent), count(len(c.Nodes), "node"), strings.Join(silent, ", "))
+		text += fmt.Sprintf(", %d of %s unreachable: %s", len(silent), count(len(c.Nodes), "node"), strings.Join(silent, ", "))
 	}
 	return text
 }
@@ -168,10 +168,10 @@ func appendPipeline(text *strings.Builder, s *api.Status, p *api.Pipeline, now t
 	}
 	for _, u := range p.Uncovered[:min(mostTables, len(p.Uncovered))] {
 		why := health.UncoveredProblem(u)
-		fmt.Fprintf(text, "  %s\n", indent("  ", labelled("not covered", strings.TrimSuffix(u.Table+": "+why.What+": "+why.Detail, ": "))))
+		fmt.Fprintf(text, "  %s\n", indent("  ", labelled("not captured", strings.TrimSuffix(u.Table+": "+why.What+": "+why.Detail, ": "))))
 	}
 	if more := len(p.Uncovered) - mostTables; more > 0 {
-		fmt.Fprintf(text, "  and %d more that are not covered\n", more)
+		fmt.Fprintf(text, "  and %d more that are not captured\n", more)
 	}
 }
 
@@ -216,7 +216,7 @@ func delayRows(delays []api.Delay, now time.Time) [][]string {
 		}
 		topic := d.Topic
 		if d.Deserted {
-			topic += " (without a table now)"
+			topic += " (no longer has a table)"
 		}
 		row := []string{topic, human.Span(d.DelayMS), waiting, next, human.Seconds(d.LateSeconds)}
 		if lossy {
@@ -228,7 +228,7 @@ func delayRows(delays []api.Delay, now time.Time) [][]string {
 }
 
 func consumerRows(s *api.Status) [][]string {
-	rows := [][]string{{"CONSUMER", "MESSAGES LEFT", "STATE"}}
+	rows := [][]string{{"CONSUMER", "LAG (MESSAGES)", "STATE"}}
 	worst, more := s.WorstConsumers()
 	for i := range worst {
 		rows = append(rows, []string{worst[i].Group, human.Grouped(worst[i].Behind), health.ConsumerState(&worst[i])})

@@ -33,19 +33,21 @@ func newStore() *cobra.Command {
 			return storePath(args[0], cmd.Name()), api.SteerStore{DryRun: dry}
 		})
 	}
-	return family("store", "Look after the stores: list, wait, verify, rebuild, retry, adopt, drop", "",
+	return family("store", "Manage stores: list, wait, verify, rebuild, retry, adopt, drop", "",
 		`  kafkasync store list
   kafkasync store verify search`,
 		newStoreList(), newStoreWait(), newStoreVerify(),
-		plain(order("rebuild", "Fill a store anew", `Fills a new index beside the one that is searched, and moves the alias once it is
-complete. In Redis and behind HTTP, all documents are written again. A changed query,
-and a target that has lost its documents, need no order.`)),
-		plain(order("retry", "Load the refused documents of a store again", `A refused document is loaded again with each change of its row, and every ten minutes.
-This does it now. If there are more than the store lists, all rows are sent to it.`)),
-		grave(order("adopt", "Let the new index of a store replace what is searched now", `A store does not replace an index or an alias that kafkasync has not made, nor its own
-index by one with less than half of the documents. This allows it, for one new index.
-In Redis and behind HTTP, it lets a changed query delete more than half of the documents.`)),
-		grave(order("drop", "Forget a store that is not in the file any more", "Its consumer groups are deleted. Its documents stay where they are.")))
+		plain(order("rebuild", "Reindex a store from scratch", `Builds a new index (a fill) next to the live index, and switches the alias when it is
+complete. For Redis and HTTP targets, all documents are written again. kafkasync
+reindexes automatically when the query changes or the target loses its documents.`)),
+		plain(order("retry", "Retry a store's rejected (refused) documents", `A rejected document is retried on each change of its row, and every ten minutes. This
+command retries immediately. If more documents were rejected than the store can list,
+all rows are resent to the store.`)),
+		grave(order("adopt", "Allow a store's new index to replace the live index", `A store does not replace an index or alias that kafkasync did not create. Nor does it
+replace its own index with one that has less than half of the documents. This command
+allows the replacement, for one new index. For Redis and HTTP targets, it allows a
+changed query to delete more than half of the documents.`)),
+		grave(order("drop", "Forget a store that was removed from the config file", "Deletes the store's consumer groups. Its documents are not deleted.")))
 }
 
 // warnOfPendingConfig tells the operator that a command has acted on the running config, if the file has changed since.
@@ -79,7 +81,7 @@ func newStoreList() *cobra.Command {
 	var r remote
 	cmd := &cobra.Command{
 		Use:     "list",
-		Short:   "Show the stores: their documents, how far behind they are, and what they refuse",
+		Short:   "List stores with their document count, lag and rejected documents",
 		Example: "  kafkasync store list\n  kafkasync store list --json | jq '.[].refused'",
 		Args:    cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
@@ -128,7 +130,7 @@ func appendStores(text *strings.Builder, stores []api.Store) {
 			lines = append(lines, "Store "+s.Name+" "+a.Text)
 		}
 		for _, r := range s.Refused[min(1, len(s.Refused)):min(mostRefused, len(s.Refused))] { // the problem names the first
-			lines = append(lines, fmt.Sprintf("Store %s also refuses %s: %s", s.Name, r.ID, r.Why))
+			lines = append(lines, fmt.Sprintf("Store %s also rejected %s: %s", s.Name, r.ID, r.Why))
 		}
 		if len(lines) > 0 {
 			text.WriteString("\n" + strings.Join(lines, "\n") + "\n")
@@ -142,12 +144,12 @@ func newStoreVerify() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "verify STORE",
 		Short: "Compare a store with its query",
-		Long: `Loads every document from the database and compares it with the store, while both go on
-changing. It says how many are missing, different or too many, and exits with 1 if some
-of them are wrong in the end. It takes no lock, and uses one connection at a time.
+		Long: `Loads every document from the database and compares it with the store, while writes
+continue. It reports the number of missing, different and extra documents, and exits
+with 1 if any remain wrong. It takes no locks, and uses one connection at a time.
 
-The comparison goes on if this command is interrupted; 'kafkasync store list' shows the
-result. Each store is also compared and repaired once a week, slowly.`,
+The comparison continues if this command is interrupted; 'kafkasync store list' shows
+the result. Each store is also compared and repaired once a week, at a low rate.`,
 		Example: "  kafkasync store verify search\n  kafkasync store verify search --repair",
 		Args:    needArgs("STORE"),
 		RunE: func(cmd *cobra.Command, args []string) error {
@@ -168,7 +170,7 @@ result. Each store is also compared and repaired once a week, slowly.`,
 	}
 	r.addFlags(cmd)
 	cmd.ValidArgsFunction = r.stores
-	cmd.Flags().BoolVar(&order.Repair, "repair", false, "write the wrong documents anew, and delete those that are too many")
+	cmd.Flags().BoolVar(&order.Repair, "repair", false, "rewrite wrong documents, and delete extra documents")
 	return cmd
 }
 
@@ -182,7 +184,7 @@ func awaitVerification(ctx context.Context, node *client.Client, progress io.Wri
 		case err != nil: // the verification outlives a node
 			now = err.Error()
 		case at < 0, status.Stores[at].Verification == nil, status.Stores[at].Verification.ID > id:
-			return nil, errors.New("the verification has ended without a result: another one was ordered, or the store is filled anew")
+			return nil, errors.New("the verification ended without a result: another verification or a reindex was started")
 		case !status.Stores[at].Verification.Runs() && status.Stores[at].Verification.ID == id:
 			return status.Stores[at].Verification, nil
 		case status.Stores[at].Error != "":
@@ -209,7 +211,7 @@ func writeVerification(w io.Writer, name string, v *record.Verification, asJSON 
 	case asJSON:
 		err = writeJSON(w, v)
 	case v.Wrong() > 0 && !v.Repair:
-		_, err = io.WriteString(w, text+"To put that right: kafkasync store verify "+name+" --repair\n")
+		_, err = io.WriteString(w, text+"To fix: kafkasync store verify "+name+" --repair\n")
 	default:
 		_, err = io.WriteString(w, text)
 	}

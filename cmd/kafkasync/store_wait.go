@@ -15,10 +15,11 @@ func newStoreWait() *cobra.Command {
 	var timeout time.Duration
 	cmd := &cobra.Command{
 		Use:   "wait STORE",
-		Short: "Wait until everything committed so far can be searched",
-		Long: `Returns once the store has every change that was committed before the call, and its index
-is refreshed. Call it in a test between the write and the search. It also waits for a first
-fill, and exits with 1 after the timeout, or at once if the store needs an operator.`,
+		Short: "Wait until everything committed so far is searchable",
+		Long: `Returns once the store has every change committed before the call, and its index is
+refreshed. In a test, call it between the write and the search. It also waits for the
+initial load. It exits with 1 after the timeout, or immediately if the store needs an
+operator.`,
 		Example: "  kafkasync store wait search\n  kafkasync store wait search --timeout 5m",
 		Args:    needArgs("STORE"),
 		RunE: func(cmd *cobra.Command, args []string) error {

@@ -15,14 +15,15 @@ func newStores() *cobra.Command {
 	var supervised bool
 	cmd := &cobra.Command{
 		Use:   "stores",
-		Short: "Keep the stores of the file equal to their queries, until SIGTERM or SIGINT",
-		Long: `Fills the search indexes and other stores under stores: in the file, and keeps them
-current. It reports to the nodes, so 'kafkasync status' shows how it gets on.
+		Short: "Keep the stores in sync with their queries, until SIGTERM or SIGINT",
+		Long: `Loads the search indexes and other stores under stores: in the config file, and keeps
+them in sync. The process reports to the nodes, so 'kafkasync status' shows its
+progress.
 
-A node without others starts this process itself, see 'kafkasync run --help'. In a
-cluster, run as many of them as you like: they share the work.
+A single node starts this process automatically; see 'kafkasync run --help'. In a
+cluster, run any number of these processes: they share the work.
 
-SIGHUP applies changes of stores: and of the files that they name.`,
+SIGHUP reloads stores: and the files that the stores refer to.`,
 		Example: `  kafkasync stores
   kafkasync stores -c /etc/kafkasync.yaml --log-format json`,
 		Args: cobra.NoArgs,

@@ -72,7 +72,7 @@ func TestWatchLeavesTheScrollbackAlone(t *testing.T) {
 		t.Fatalf("got %d looks, want 2", len(looks))
 	}
 	for _, look := range looks {
-		if rows := strings.Count(look, "\n") + 1; rows > 10 || !strings.HasPrefix(look, "Pipeline billing has stopped") || !strings.Contains(look, "more: make the window higher") {
+		if rows := strings.Count(look, "\n") + 1; rows > 10 || !strings.HasPrefix(look, "Pipeline billing has stopped") || !strings.Contains(look, "more: enlarge the window") {
 			t.Errorf("got %d rows, %q, want the verdict first in at most 10 rows, and how much is left out", rows, look)
 		}
 	}

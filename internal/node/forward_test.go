@@ -19,20 +19,20 @@ func TestWithoutALeaderANodeSaysWhatItKnows(t *testing.T) {
 		gone                      []string
 		says                      string
 	}{
-		{"they vote", "", "candidate", "waiting", []string{"a"}, "no node leads yet, and b and c are a majority: no leader is known; to fix: wait for seconds: they vote"},
-		{"the leader does not answer", "a", "follower", "waiting", []string{"a"}, `node a, which leads as far as node b knows, gives no answer: asking node "a": connection refused; to fix: wait for seconds`},
+		{"they vote", "", "candidate", "waiting", []string{"a"}, "no leader is elected yet, and b and c are a majority: no leader is known; to fix: wait a few seconds for the election"},
+		{"the leader does not answer", "a", "follower", "waiting", []string{"a"}, `node a, the last leader known to node b, does not respond: asking node "a": connection refused; to fix: wait a few seconds`},
 		{
 			"nobody can lead", "", "candidate", "waiting",
 			[]string{"a", "c"},
-			"no node can lead: of the 3 nodes that vote, 2 must reach one another, and node b reaches nobody else: no leader is known; to fix: start, or connect again, node a or node c",
+			"no leader can be elected: of the 3 voting nodes, 2 must reach one another, and node b reaches no other node: no leader is known; to fix: start or reconnect node a or node c",
 		},
 		{
 			"nobody can lead, and one hangs up", "", "candidate", "waiting",
 			[]string{"a", "c"},
-			"no node can lead: of the 3 nodes that vote, 2 must reach one another, and node b reaches nobody else: no leader is known, and node a cannot be asked: " +
-				"it ends the connection, as when cluster.tls differs or a certificate does not fit; to fix: start, or connect again, node a or node c",
+			"no leader can be elected: of the 3 voting nodes, 2 must reach one another, and node b reaches no other node: no leader is known, and node a cannot be asked: " +
+				"it ends the connection, as when cluster.tls differs or a certificate does not fit; to fix: start or reconnect node a or node c",
 		},
-		{"it starts", "", "starting", "starting", []string{"a"}, "node b gets no answer from a leader: waiting to form the cluster"},
+		{"it starts", "", "starting", "starting", []string{"a"}, "node b gets no response from a leader: waiting to form the cluster"},
 	}
 	for _, tt := range tests {
 		f := newFleet(map[string][]string{"a": {"t"}, "b": {"t"}, "c": {"t"}})

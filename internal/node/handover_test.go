@@ -24,7 +24,7 @@ func TestLeadershipGoesToANodeWhoseFileHasWhatIsCovered(t *testing.T) {
 		{"one of the others has it, and nobody has a pipeline that was removed", map[string][]string{"a": old, "b": old, "c": both}, func(f *fleet) { f.covered["zoo"] = []string{"x"} }, []string{"c"}, "lacks=\"new of pipeline shop and x of pipeline zoo\" to=c"},
 		{"one of the others has it", map[string][]string{"a": old, "b": old, "c": both}, nil, []string{"c"}, "lacks=\"new of pipeline shop\" to=c"},
 		{"nobody has it", map[string][]string{"a": old, "b": old, "c": {}}, nil, nil, "the file of node c does not mention t of pipeline shop and new of pipeline shop"},
-		{"who has it does not answer", map[string][]string{"a": old, "b": old, "c": both}, func(f *fleet) { f.gone["c"] = true }, nil, "node c does not answer"},
+		{"who has it does not respond", map[string][]string{"a": old, "b": old, "c": both}, func(f *fleet) { f.gone["c"] = true }, nil, "node c does not answer"},
 		{"who has it does not vote", map[string][]string{"a": old, "b": old, "c": both}, func(f *fleet) { f.roles["c"] = "learner" }, nil, "cannot be handed over"},
 		{"who has it does not take it", map[string][]string{"a": old, "b": both, "c": old}, func(f *fleet) { f.refuses = errors.New("too far behind") }, []string{"b"}, "node b does not take it: too far behind"},
 		{"another node leads", map[string][]string{"a": old, "b": both}, func(f *fleet) { f.leader = "b" }, nil, ""},
@@ -66,7 +66,7 @@ func TestLeadershipGoesToANodeWhoseFileHasWhatIsCovered(t *testing.T) {
 			if next.handover.check(t.Context()) {
 				t.Errorf("node %s hands it back", tt.to[0])
 			}
-			if got := next.report.Status(t.Context()).Cluster.Nodes[0].Error; !strings.Contains(got, "its file does not mention new of pipeline shop") {
+			if got := next.report.Status(t.Context()).Cluster.Nodes[0].Error; !strings.Contains(got, "its config file omits new of pipeline shop") {
 				t.Errorf("got %q of node a, want what its file lacks", got)
 			}
 		})

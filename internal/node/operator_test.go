@@ -21,9 +21,9 @@ import (
 
 // gapsOf are the gaps of both tables of the log.
 func gapsOf(from, to, cause string) []api.Gap {
-	fix := "wait: a backfill closes it"
+	fix := "wait: a backfill closes the gap"
 	if to == "" {
-		fix = "wait until the table's changes are read again: a backfill closes it then"
+		fix = "wait until the table's changes are read again: a backfill then closes the gap"
 	}
 	var gaps []api.Gap
 	for _, table := range []string{sourcetest.Items, sourcetest.Lines} {

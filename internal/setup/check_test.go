@@ -192,7 +192,7 @@ func TestWhatNoBackfillSendsByItselfIsTold(t *testing.T) {
 		gap("shop", "public.a", source.Existing, "kafkasync backfill start shop --table public.a"),
 		gap("shop", "public.b", "a lost slot", "kafkasync backfill start shop --table public.b"),
 		gap("shop", "public.b", "a lost slot", "kafkasync backfill start shop --table public.b"),
-		gap("shop", "public.c", "a lost slot", "wait: a backfill closes it"),
+		gap("shop", "public.c", "a lost slot", "wait: a backfill closes the gap"),
 		gap("other", "public.d", source.Existing, "kafkasync backfill start other --table public.d"),
 	}}, "shop")
 	if len(got) != 2 {

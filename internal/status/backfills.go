@@ -44,7 +44,7 @@ func (r *Collector) addBackfills(status *api.Status, state raftstate.Status) {
 				shown.Fix, shown.Closing = cmp.Or(gapFix(p.Name, &one), shown.Fix), one.State == backfill.Running && one.Error == ""
 				shown.Fault = one.Fault
 			} else if left := time.Until(rested[g.Table]); shown.Closing && left > 0 {
-				shown.Fix = fmt.Sprintf("wait: a backfill closes it in %s, since the last one has just ended", human.Seconds(left.Seconds()))
+				shown.Fix = fmt.Sprintf("wait: a backfill closes the gap in %s, because the previous backfill has just ended", human.Seconds(left.Seconds()))
 			}
 			status.Gaps = append(status.Gaps, shown)
 		}
@@ -99,10 +99,10 @@ func countBackfills(all []backfill.Backfill) (n api.BackfillCounts) {
 
 // GapOf returns a gap for the status, with the fix for as long as no backfill closes it.
 func GapOf(pipeline string, g source.Gap, mode backfill.Mode) api.Gap {
-	fix, closing := "wait: a backfill closes it", true
+	fix, closing := "wait: a backfill closes the gap", true
 	switch {
 	case g.To == "":
-		fix = "wait until the table's changes are read again: a backfill closes it then"
+		fix = "wait until the table's changes are read again: a backfill then closes the gap"
 		if mode == backfill.Off {
 			fix, closing = "once the table's changes are read again: "+startText(pipeline, g.Table), false
 		}
@@ -133,11 +133,11 @@ func gapFix(pipeline string, one *backfill.Backfill) string {
 	case one.Error != "":
 		return one.Error
 	case one.State == backfill.Running && !one.Sent.IsZero():
-		return fmt.Sprintf("wait: backfill %d closes it. It has sent %d rows, and ends within an hour: the table is empty, or still being loaded", one.ID, one.Rows)
+		return fmt.Sprintf("wait: backfill %d closes the gap. It has sent %d rows, and ends within an hour: the table is empty, or still being loaded", one.ID, one.Rows)
 	case one.State == backfill.Running && one.Total > 0:
-		return fmt.Sprintf("wait: backfill %d closes it, and has sent %d of about %d rows", one.ID, one.Rows, max(one.Total, one.Rows))
+		return fmt.Sprintf("wait: backfill %d closes the gap, and has sent %d of about %d rows", one.ID, one.Rows, max(one.Total, one.Rows))
 	case one.State == backfill.Running:
-		return fmt.Sprintf("wait: backfill %d closes it, and has sent %d rows", one.ID, one.Rows)
+		return fmt.Sprintf("wait: backfill %d closes the gap, and has sent %d rows", one.ID, one.Rows)
 	case one.State == backfill.Paused:
 		return fmt.Sprintf("kafkasync backfill resume %d", one.ID)
 	}

@@ -64,7 +64,7 @@ func (r *Collector) leaderlessStatus(ctx context.Context, asked string, cause er
 		fault.Err = err
 	case err != nil && !errors.Is(err, raftstate.ErrNoLeader): // the node is not ready for another reason, which may have a fix
 		doing, why := kafkasync.FaultOf(err)
-		why.What = fmt.Sprintf("node %s gets no answer from a leader: %s%s", state.ID, doing, why.What)
+		why.What = fmt.Sprintf("node %s gets no response from a leader: %s%s", state.ID, doing, why.What)
 		fault = &why
 	}
 	if state.Role == "starting" {
@@ -93,18 +93,18 @@ func noLeader(id, asked string, nodes []api.Node, cause error) *kafkasync.Fault 
 	fault := &kafkasync.Fault{Class: kafkasync.Wait, Err: raftstate.ErrNoLeader}
 	switch majority := voters/2 + 1; {
 	case len(answer) < majority:
-		reached := "nobody else"
+		reached := "no other node"
 		if others := slices.DeleteFunc(slices.Clone(answer), func(one string) bool { return one == id }); len(others) > 0 {
 			reached = "only " + strings.Join(others, " and ")
 		}
-		fault.What = fmt.Sprintf("no node can lead: of the %d nodes that vote, %d must reach one another, and node %s reaches %s", voters, majority, id, reached)
-		fault.Fix = "start, or connect again, node " + strings.Join(silent, " or node ")
+		fault.What = fmt.Sprintf("no leader can be elected: of the %d voting nodes, %d must reach one another, and node %s reaches %s", voters, majority, id, reached)
+		fault.Fix = "start or reconnect node " + strings.Join(silent, " or node ")
 	case asked != "":
-		fault.What, fault.Err = fmt.Sprintf("node %s, which leads as far as node %s knows, gives no answer", asked, id), cause
-		fault.Fix = "wait for seconds: a majority of the nodes is there, so that another one takes over; if none does, look at the logs of the nodes"
+		fault.What, fault.Err = fmt.Sprintf("node %s, the last leader known to node %s, does not respond", asked, id), cause
+		fault.Fix = "wait a few seconds: a majority is reachable, so another node takes over; if none does, check the node logs"
 	default:
-		fault.What = fmt.Sprintf("no node leads yet, and %s are a majority", strings.Join(answer, " and "))
-		fault.Fix = "wait for seconds: they vote; if none leads then, see whether they reach one another, and look at their logs"
+		fault.What = fmt.Sprintf("no leader is elected yet, and %s are a majority", strings.Join(answer, " and "))
+		fault.Fix = "wait a few seconds for the election; if no leader is elected, check the network between the nodes, and their logs"
 	}
 	return fault
 }
@@ -137,8 +137,8 @@ func (r *Collector) addNodes(ctx context.Context, status *api.Status, state raft
 			node.PendingConfig = reply.Answer.PendingConfig
 			if lacks := reply.Answer.Lacks; len(lacks) > 0 && len(state.Nodes) > 1 { // the errors of its pipelines say it if the node is alone
 				node.Trouble = api.TroubleOf(&kafkasync.Fault{
-					What: fmt.Sprintf("its file does not mention %s, which is covered: it hands leadership over to a node whose file does", lacks),
-					Fix:  "start it with the file of the others; or, if that is not wanted any more, see kafkasync table forget --help and kafkasync pipeline drop --help",
+					What: fmt.Sprintf("its config file omits %s, which the cluster captures: it transfers leadership to a node whose config file is complete", lacks),
+					Fix:  "restart the node with the config file of the other nodes; or, if the omission is intended, see kafkasync table forget --help and kafkasync pipeline drop --help",
 				})
 			}
 			if m.ID == state.ID && cluster.Leading(state) && node.Error == "" {
@@ -174,13 +174,13 @@ func committedBy(state raftstate.Status, replies map[string]cluster.Reply[cluste
 func silent(m raftstate.Member, err error) *kafkasync.Fault {
 	start := "kafkasync run --node " + m.ID
 	fault := &kafkasync.Fault{
-		What: "it does not answer", Err: err,
-		Fix: fmt.Sprintf("start it: %s; if it runs, see why it cannot be reached at %s", start, m.Address),
+		What: "it does not respond", Err: err,
+		Fix: fmt.Sprintf("start it: %s; if it is running, check why it is unreachable at %s", start, m.Address),
 	}
 	switch {
 	case errors.Is(err, context.DeadlineExceeded): // the library's text would not help
-		fault.Err = fmt.Errorf("nothing came within %s", cluster.PollTimeout/time.Second*time.Second)
-		fault.Fix = fmt.Sprintf("see whether its machine lives, its process hangs, or a network drops what is sent to %s; to start it again is safe: %s", m.Address, start)
+		fault.Err = fmt.Errorf("timed out after %s", cluster.PollTimeout/time.Second*time.Second)
+		fault.Fix = fmt.Sprintf("check whether its machine is down, its process hangs, or the network drops traffic to %s; a restart is safe: %s", m.Address, start)
 	case errors.Is(err, syscall.ECONNREFUSED):
 		fault.Err = fmt.Errorf("nothing listens at %s", m.Address)
 	}
@@ -203,7 +203,7 @@ func (r *Collector) notAdded(members []raftstate.Member) error {
 		}
 	}
 	return &kafkasync.Fault{
-		What: fmt.Sprintf("its file lists %d nodes, but the cluster has %d: it lacks %s", len(r.ListedPeers), len(members), human.Joined(ids, len(ids))),
-		Fix:  strings.Join(commands, " && ") + "; or take what is not wanted out of cluster.nodes, and start this node again",
+		What: fmt.Sprintf("its config file lists %d nodes, but the cluster has %d: it lacks %s", len(r.ListedPeers), len(members), human.Joined(ids, len(ids))),
+		Fix:  strings.Join(commands, " && ") + "; or remove the unwanted nodes from cluster.nodes, and restart this node",
 	}
 }

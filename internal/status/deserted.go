@@ -59,7 +59,7 @@ func (d *deserted) check(ctx context.Context) {
 	}
 	d.logged = all
 	if len(fresh) > 0 {
-		d.log.WarnContext(ctx, "no table is published to these topics any more: one was renamed or dropped, or its rule has another topic now; consumers of only these topics get no new messages",
+		d.log.WarnContext(ctx, "no table is published to these topics any more: a table was renamed or dropped, or its rule names another topic; consumers of only these topics get no new messages",
 			"topics", strings.Join(fresh, ", "))
 	}
 }

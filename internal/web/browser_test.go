@@ -71,7 +71,7 @@ func pressButtons(t *testing.T) {
 	r := &reporter{status: withButtons(), result: api.Result{Done: true, Text: "Done."}}
 	site := framed(t, start(t, web.Config{Token: "s3cret"}, r, prometheus.NewRegistry()))
 	got := show(t, site+"/frame?path=/&token=s3cret", "buttons", "light")
-	want := "width 390, As of; width 1200, As of; Resume billing: That is not the token.; Resume billing: Done.; Retry: Done.; Repair: Done.; " +
+	want := "width 390, As of; width 1200, As of; Resume billing: Invalid token.; Resume billing: Done.; Retry: Done.; Repair: Done.; " +
 		"Acknowledge: Done.; Resume: Done.; Verify: Done.; Rebuild: Done.; Rebuild: Done.; "
 	if got != want || len(r.ordered) != 8 {
 		t.Errorf("got %q and the orders %v, want %q and one order for each button", got, r.ordered, want)

@@ -48,7 +48,7 @@ func lagChart(name string, current float64, minutes []api.Minute, now time.Time)
 	}
 	c := newChart(minutes, now, func(m api.Minute) float64 { return m.Lag }, human.Seconds)
 	c.Now = human.Seconds(current)
-	c.Title = fmt.Sprintf("How far %s was behind in the last hour: now %s, peak %s", name, c.Now, c.Most)
+	c.Title = fmt.Sprintf("Lag of %s in the last hour: now %s, peak %s", name, c.Now, c.Most)
 	return c
 }
 

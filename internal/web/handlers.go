@@ -54,9 +54,9 @@ func (h *handlers) guardWrites(next http.Handler) http.Handler {
 		case r.Method == http.MethodGet || r.Method == http.MethodHead:
 			next.ServeHTTP(w, r)
 		case h.cfg.Token == "":
-			http.Error(w, "nothing can be changed over HTTP: http.token is not set in this node's file", http.StatusForbidden)
+			http.Error(w, "the admin API is disabled: http.token is not set in this node's config file", http.StatusForbidden)
 		case !hasToken(r, h.cfg.Token):
-			unauthorized(w, "this needs http.token as a bearer token")
+			unauthorized(w, "this endpoint needs http.token as a bearer token")
 		default:
 			next.ServeHTTP(w, r)
 		}
@@ -73,7 +73,7 @@ func (h *handlers) guardReads(next http.Handler) http.Handler {
 			!isToken(password, h.cfg.ReadToken) && !isToken(password, h.cfg.Token) {
 			w.Header().Add("WWW-Authenticate", `Bearer realm="kafkasync"`)
 			w.Header().Add("WWW-Authenticate", `Basic realm="kafkasync: any name, and http.read_token as the password"`)
-			http.Error(w, "this needs http.read_token as a bearer token, or as the password of any user", http.StatusUnauthorized)
+			http.Error(w, "this endpoint needs http.read_token as a bearer token, or as the password of any user", http.StatusUnauthorized)
 			return
 		}
 		w.Header().Set("Cache-Control", "no-store")
@@ -126,7 +126,7 @@ func (h *handlers) backfills(w http.ResponseWriter, r *http.Request) {
 func (h *handlers) json(w http.ResponseWriter, v any) {
 	body, err := indented(v)
 	if err != nil {
-		h.fail(w, "encoding the answer", err)
+		h.fail(w, "encoding the response", err)
 		return
 	}
 	h.write(w, "application/json", body)
@@ -168,11 +168,11 @@ func (h *handlers) html(w http.ResponseWriter, template string, data any) {
 func (h *handlers) write(w http.ResponseWriter, contentType string, body []byte) {
 	w.Header().Set("Content-Type", contentType)
 	if _, err := w.Write(body); err != nil {
-		h.log.Debug("answering a request", "err", err)
+		h.log.Debug("responding to a request", "err", err)
 	}
 }
 
 func (h *handlers) fail(w http.ResponseWriter, doing string, err error) {
-	h.log.Error("answering a request", "doing", doing, "err", err)
+	h.log.Error("responding to a request", "doing", doing, "err", err)
 	http.Error(w, doing+": see the log of this node", http.StatusInternalServerError)
 }

@@ -62,7 +62,7 @@ func operate[O api.Order](h *handlers, w http.ResponseWriter, r *http.Request, c
 		if tooLarge := (*http.MaxBytesError)(nil); errors.As(err, &tooLarge) {
 			code = http.StatusRequestEntityTooLarge
 		}
-		h.answer(w, code, api.Failure{Error: "reading the body of the request: " + err.Error(), Fix: "send one JSON object; docs/http.md says which"})
+		h.answer(w, code, api.Failure{Error: "reading the request body: " + err.Error(), Fix: "send one JSON object; see docs/http.md"})
 		return
 	}
 	complete(&order, r)
@@ -92,7 +92,7 @@ func readOrder(w http.ResponseWriter, r *http.Request, order any) error {
 		return err
 	}
 	if _, err := dec.Token(); !errors.Is(err, io.EOF) {
-		return errors.New("something follows the JSON object")
+		return errors.New("unexpected data after the JSON object")
 	}
 	return nil
 }
@@ -122,12 +122,12 @@ func (h *handlers) answer(w http.ResponseWriter, code int, v any) {
 	w.Header().Set("X-Content-Type-Options", "nosniff")
 	body, err := indented(v)
 	if err != nil {
-		h.fail(w, "encoding the answer", err)
+		h.fail(w, "encoding the response", err)
 		return
 	}
 	w.Header().Set("Content-Type", "application/json")
 	w.WriteHeader(code)
 	if _, err := w.Write(body); err != nil {
-		h.log.Debug("answering a request", "err", err)
+		h.log.Debug("responding to a request", "err", err)
 	}
 }

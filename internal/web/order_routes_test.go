@@ -77,7 +77,7 @@ func TestAnOrderThatIsNotUnderstoodIsNotCarriedOut(t *testing.T) {
 		{"another order's field", `{"new_slot": true}`, 400, "unknown field"},
 		{"the pipeline twice", `{"pipeline": "other"}`, 400, "unknown field"},
 		{"a wrong type", `{"dry_run": "yes"}`, 400, "cannot unmarshal string"},
-		{"something after it", `{"dry_run": true} {}`, 400, "something follows"},
+		{"something after it", `{"dry_run": true} {}`, 400, "unexpected data after"},
 		{"too much", `{"dry_run": true` + strings.Repeat(" ", 1<<17) + "}", 413, "too large"},
 	}
 	for _, tt := range tests {

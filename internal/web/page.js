@@ -39,9 +39,9 @@ function tell(problem) {
   const stale = document.getElementById("stale"), time = updated.toLocaleTimeString();
   document.body.classList.toggle("old", problem !== "");
   stale.hidden = problem === "";
-  const text = problem && "This node does not answer (" + problem + "). Below is what it said at " + time + ".";
+  const text = problem && "This node does not respond (" + problem + "). The data below is from " + time + ".";
   if (stale.textContent !== text) stale.textContent = text;
-  if (problem) document.title = "No answer · kafkasync";
+  if (problem) document.title = "No response · kafkasync";
   document.getElementById("updated").textContent = "As of " + time;
 }
 
@@ -77,8 +77,7 @@ if (form) {
   });
 }
 
-// The token goes as a bearer token, and is kept only in its field. A node takes no order with the password that the browser has saved for
-// reading, because the browser would also add that to the requests of other sites.
+// The token is sent as a bearer token, and is kept only in its input field. Admin endpoints reject basic auth, to prevent CSRF.
 async function give(path, body, token) {
   const answer = await fetch(new URL(path, location.href), {
     method: "POST",
@@ -86,12 +85,12 @@ async function give(path, body, token) {
     body: JSON.stringify(body),
     signal: AbortSignal.timeout(30000),
   }).catch((problem) => {
-    throw new Error("No answer (" + problem.message + "). The order may have been carried out.");
+    throw new Error("No response (" + problem.message + "). The command may have been executed.");
   });
-  if (answer.status === 401) throw new Error("That is not the token.");
+  if (answer.status === 401) throw new Error("Invalid token.");
   if (answer.headers.get("Content-Type") !== "application/json") throw new Error("HTTP " + answer.status + ": " + await answer.text());
   const result = await answer.json();
-  if (!answer.ok) throw new Error(result.error + (result.fix && "\nTo do: " + result.fix));
+  if (!answer.ok) throw new Error(result.error + (result.fix && "\nTo fix: " + result.fix));
   return result.text;
 }
 

@@ -36,7 +36,7 @@ func TestToDoIsProseWithWhatIsPastedApart(t *testing.T) {
 		{"add to its rule:\n  touches:\n    - {table: a}", "add to its rule:|«  touches:\n    - {table: a}»"},
 	} {
 		s := api.Status{Pipelines: []api.Pipeline{{Name: "shop", State: "waiting", Trouble: trouble("it is odd", "", tt.fix)}}}
-		shown := between(t, pageAt(t, "/", &reporter{status: s}).body, "<b>To do</b><div>", "</div>")
+		shown := between(t, pageAt(t, "/", &reporter{status: s}).body, "<b>To fix</b><div>", "</div>")
 		if got := html.UnescapeString(marks.Replace(shown)); got != tt.want {
 			t.Errorf("got %q, want %q", got, tt.want)
 		}
@@ -94,7 +94,7 @@ func TestEachButtonGivesTheOrderOfItsCommand(t *testing.T) {
 }
 
 func TestOnlyANodeWithATokenAsksForIt(t *testing.T) {
-	for token, want := range map[string]string{"": "This node takes no orders", "s3cret": `name="token"`} {
+	for token, want := range map[string]string{"": "This node accepts no admin commands", "s3cret": `name="token"`} {
 		body := ask(t, http.MethodGet, start(t, web.Config{Token: token}, &reporter{}, prometheus.NewRegistry())+"/", "").body
 		if !strings.Contains(body, want) || strings.Contains(body, "s3cret") {
 			t.Errorf("got %s, want %q in it, and no token", between(t, body, "<dialog", "</dialog>"), want)

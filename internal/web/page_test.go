@@ -52,15 +52,15 @@ func TestPageSaysFirstWhatToDo(t *testing.T) {
 	body := pageAt(t, "/", &reporter{status: exampleStatus()}).body
 	_, main, _ := strings.Cut(body, "<main>")
 	const want = `Pipeline billing has stopped: the replication slot kafkasync_shop does not exist ERROR: replication slot "kafkasync_shop" does not exist <42704>` +
-		` At risk changes since 0/16B3748 To do kafkasync recover shop --new-slot --accept-gap`
+		` At risk changes since 0/16B3748 To fix kafkasync recover shop --new-slot --accept-gap`
 	if got := textOf(main); !strings.HasPrefix(got, want) {
 		t.Errorf("got the text %q, want it to begin with %q", got, want)
 	}
 	for _, section := range []struct{ id, want string }{
 		{"problems", "Node c: the node does not answer connection refused"},
 		{"pipelines", "streaming on node a"},
-		{"pipelines", "publishes the rows of public.products: 1,500 of about 20,000 rows"},
-		{"consumers", "indexer 1,250 does not run 1,200 of them in products"},
+		{"pipelines", "is publishing the rows of public.products: 1,500 of about 20,000 rows"},
+		{"consumers", "indexer 1,250 is not running 1,200 of them in products"},
 		{"repairs", "public.orders of pipeline shop, 1,200 rows: the slot was lost. All consumers have read them."},
 		{"delays", "5m 12"},
 		{"nodes", "b follower 10.0.0.2:7480 3"},
@@ -99,7 +99,7 @@ func TestPageSaysWhatIsSoAndNoMore(t *testing.T) {
 	}{
 		"a first start": {
 			firstStart(), "/",
-			[]string{"public.products: 5 of about 20 rows", "will publish the rows of public.orders", "No consumer group has begun"},
+			[]string{"public.products: 5 of about 20 rows", "will publish the rows of public.orders", "No consumer group has started"},
 			[]string{source.Existing, "16B3748", "6c1e", "Entries behind"},
 		},
 		"its tables": {
@@ -108,7 +108,7 @@ func TestPageSaysWhatIsSoAndNoMore(t *testing.T) {
 			[]string{"were not published"},
 		},
 		"a silent node": {silent, "/", []string{"6c1e", "Entries behind"}, nil},
-		"Kafka is away": {kafkaAway(), "/", []string{"Consumers Not known", "The same for pipeline billing"}, []string{"No consumer group"}},
+		"Kafka is away": {kafkaAway(), "/", []string{"Consumers Unknown", "Also affects pipeline billing"}, []string{"No consumer group"}},
 	} {
 		got := textOf(between(t, pageAt(t, tt.path, &reporter{status: tt.status}).body, "<main>", "</main>"))
 		for _, part := range append(tt.has, tt.lacks...) {

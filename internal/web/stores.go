@@ -36,12 +36,12 @@ func NewStoreMetrics(stores func() []api.Store) *StoreMetrics {
 	return &StoreMetrics{
 		stores:      stores,
 		waiting:     desc("waiting", "1 while the store waits for its target, the database, a process or an operator, else 0."),
-		filling:     desc("filling", "1 while a new fill gets all rows, else 0."),
-		processes:   desc("processes", "Processes that keep the store."),
-		documents:   desc("documents", "Documents in the target; none while that is not known."),
-		behind:      desc("behind_seconds", "Age of the oldest message that is not carried out; none while that is not known."),
-		refused:     desc("refused", "Documents that the query cannot make or the target does not take; 101 stands for more than 100."),
-		differences: desc("differences", "Documents that the last verification has found wrong, and has not repaired."),
+		filling:     desc("filling", "1 during a fill (initial load or reindex), else 0."),
+		processes:   desc("processes", "Processes that run the store."),
+		documents:   desc("documents", "Documents in the target; absent while unknown."),
+		behind:      desc("behind_seconds", "Age of the oldest unprocessed message; absent while unknown."),
+		refused:     desc("refused", "Documents that the query cannot build or the target rejects; 101 means more than 100."),
+		differences: desc("differences", "Documents that the last verification found wrong and did not repair."),
 	}
 }
 

@@ -1,11 +1,9 @@
-// Package web serves the HTTP of a node: the status page, its data as JSON,
-// health, readiness and metrics, and the orders of an operator.
+// Package web is the HTTP server of a node: the status page, the status as JSON, health and readiness checks, metrics,
+// and the admin API.
 //
-// It promises that a configured token guards every request that it is meant
-// for, and that reading changes nothing. It decides nothing about the cluster,
-// never shows a token, and never blocks the parts of the node that it reports
-// on. The node that is asked checks the token; nodes do not use HTTP to ask one
-// another.
+// A configured token protects every request in its scope, and read requests have no side effects. The package makes no
+// decisions about the cluster, never reveals a token, and never blocks the components that it reports on. The node that
+// receives a request checks the token; nodes do not use HTTP among themselves.
 package web
 
 import (
@@ -112,7 +110,7 @@ func (c Config) secure(log *slog.Logger) (*tls.Config, error) {
 		}
 	}
 	files := renewed.New(first, func() (tls.Certificate, error) { return tls.LoadX509KeyPair(c.CertFile, c.KeyFile) }, func(err error) {
-		log.Warn("the files of http.tls cannot be used now; the certificate that they held before stays in use", "err", err)
+		log.Warn("the http.tls files cannot be loaded; the previous certificate stays in use", "err", err)
 	})
 	present := func(*tls.ClientHelloInfo) (*tls.Certificate, error) {
 		now := files.Get()

@@ -33,13 +33,13 @@ func Activities(s *api.Status, p *api.Pipeline, now time.Time) (all []Activity) 
 		}
 		switch {
 		case p.Transaction != nil:
-			text := fmt.Sprintf("publishes a large transaction: %s rows so far", human.Grouped(int64(p.Transaction.Rows)))
+			text := fmt.Sprintf("is publishing a large transaction: %s rows so far", human.Grouped(int64(p.Transaction.Rows)))
 			if p.LagBytes > 0 {
-				text += ", " + human.Size(p.LagBytes) + " of log left"
+				text += ", " + human.Size(p.LagBytes) + " of WAL or binlog left"
 			}
 			all = append(all, Activity{Text: text, Share: -1, Left: left})
 		case p.LagSeconds >= catchUpLimit && p.LagBytes > 0:
-			all = append(all, Activity{Text: fmt.Sprintf("catches up: %s of log left", human.Size(p.LagBytes)), Share: -1, Left: left})
+			all = append(all, Activity{Text: fmt.Sprintf("is catching up: %s of WAL or binlog left", human.Size(p.LagBytes)), Share: -1, Left: left})
 		}
 	}
 	var begun, waiting []*api.Backfill
@@ -86,12 +86,12 @@ func firstFills(s *api.Status, p *api.Pipeline, backfills []*api.Backfill) (all 
 }
 
 func backfillActivity(b *api.Backfill, now time.Time) Activity {
-	a := Activity{Text: "publishes the rows of " + b.Table, Share: b.Share()}
+	a := Activity{Text: "is publishing the rows of " + b.Table, Share: b.Share()}
 	switch b.Shown() {
 	case "waiting":
 		a.Text = "cannot publish the rows of " + b.Table + " yet"
 	case "paused":
-		a.Text = fmt.Sprintf("has paused the rows of %s (kafkasync backfill resume %d)", b.Table, b.ID)
+		a.Text = fmt.Sprintf("has paused the backfill of %s (kafkasync backfill resume %d)", b.Table, b.ID)
 		a.Buttons = []Button{resumeBackfillButton(b.ID)}
 	}
 	a.Text += ": " + b.Progress()
@@ -105,13 +105,13 @@ func backfillActivity(b *api.Backfill, now time.Time) Activity {
 func ConsumerState(c *api.Consumer) string {
 	switch {
 	case !c.Running:
-		return "does not run"
+		return "is not running"
 	case c.Behind == 0:
-		return "has everything"
+		return "is caught up"
 	case c.IdleSeconds >= idleLimit:
-		return "has done nothing for " + human.Seconds(c.IdleSeconds) + " in a partition"
+		return "has made no progress for " + human.Seconds(c.IdleSeconds) + " in a partition"
 	case c.CatchUpSeconds != nil && *c.CatchUpSeconds >= catchUpLimit:
-		return "catches up, about " + human.Seconds(*c.CatchUpSeconds) + " left"
+		return "is catching up, about " + human.Seconds(*c.CatchUpSeconds) + " left"
 	default:
 		return "reads"
 	}
@@ -122,7 +122,7 @@ func ConsumerState(c *api.Consumer) string {
 func EntriesBehind(n api.Node, leader string) string {
 	switch {
 	case !n.Reachable:
-		return "no answer"
+		return "unreachable"
 	case leader != "":
 		return fmt.Sprint(n.Behind)
 	case n.Behind > 0:

@@ -28,16 +28,16 @@ func (b Button) Bodies() (string, error) {
 }
 
 func resumeButton(pipeline string) Button {
-	return newButton("Resume "+pipeline, "The pipeline goes on where it has stopped, and skips nothing.",
+	return newButton("Resume "+pipeline, "The pipeline resumes from its position, and skips nothing.",
 		"pipelines/"+url.PathEscape(pipeline)+"/resume", api.Resume{Pipeline: pipeline})
 }
 
 func resumeBackfillButton(id uint64) Button {
-	return newButton("Resume", "The backfill goes on where it was paused.", fmt.Sprintf("backfills/%d/resume", id), api.SteerBackfill{ID: id, Do: "resume"})
+	return newButton("Resume", "The backfill resumes where it was paused.", fmt.Sprintf("backfills/%d/resume", id), api.SteerBackfill{ID: id, Do: "resume"})
 }
 
 func acknowledgeButton() Button {
-	return newButton("Acknowledge", "The delay messages that were lost so far are no problem any more. Nothing is sent.", "acknowledge", api.Acknowledge{})
+	return newButton("Acknowledge", "Clears the report of the delay messages lost so far. Nothing is sent.", "acknowledge", api.Acknowledge{})
 }
 
 func storeButton(label, effect string, o api.SteerStore) Button {
@@ -51,7 +51,7 @@ func StoreButtons(s *api.Store) []Button {
 	}
 	return []Button{
 		storeButton("Verify", "Every document is loaded from the database and compared with the store. Nothing is changed.", api.SteerStore{Store: s.Name, Do: "verify"}),
-		storeButton("Rebuild", "All documents are loaded and written again. The store can be read meanwhile.", api.SteerStore{Store: s.Name, Do: "rebuild"}),
+		storeButton("Rebuild", "All documents are loaded and written again. The store stays readable.", api.SteerStore{Store: s.Name, Do: "rebuild"}),
 	}
 }
 
@@ -62,7 +62,7 @@ const maxRebuilt = 20
 func RebuildButtons(s *api.Status, c *api.Consumer) []Button {
 	b := Button{
 		Label: "Rebuild", Command: api.CommandLine{"consumer", "rebuild", c.Group}.String(), Path: "api/backfills",
-		Effect: "All rows of the tables that this consumer follows are sent again. Other consumers pass over them if they use the Go library.",
+		Effect: "All rows of the tables that this consumer reads are resent. Other consumers skip them if they use the Go library.",
 	}
 	read := make(map[string]bool, len(c.Topics))
 	for _, t := range c.Topics {

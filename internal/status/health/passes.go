@@ -32,7 +32,7 @@ func passProblems(s *api.Store) (found []Problem) {
 		keeps := " keeps "
 		if s.Documents < 0 { // its target cannot be read back, and messages may have deleted them already
 			keeps = " may keep up to "
-			b = storeButton("Rebuild", "All documents are sent again, and the others are deleted.", api.SteerStore{Store: s.Name, Do: "rebuild"})
+			b = storeButton("Rebuild", "All documents are resent, and stale documents are deleted.", api.SteerStore{Store: s.Name, Do: "rebuild"})
 		}
 		found = append(found, Problem{
 			What: "Store " + s.Name + keeps + human.Count(int(r.HeldDeletes), "document") + " that its query no longer returns",

@@ -89,7 +89,7 @@ func TestJoinedProblemsLoseNoFix(t *testing.T) {
 	if got := health.StoreProblems([]api.Store{warned("a", one), warned("b", other), warned("c", one)}); len(got) != 1 || got[0].Fix != one+"\n"+other {
 		t.Errorf("got %+v, want one problem with both fixes", got)
 	}
-	silent := trouble("it does not answer", "", "start it")
+	silent := trouble("it does not respond", "", "start it")
 	s := api.Status{Cluster: api.Cluster{Nodes: []api.Node{{ID: "b", Trouble: silent}, {ID: "c", Trouble: silent}}}}
 	if got := health.Judge(&s, time.Now()).Problems; len(got) != 2 {
 		t.Errorf("got %+v, want a problem for each node", got)

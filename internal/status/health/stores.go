@@ -15,7 +15,7 @@ func StoreActivities(s *api.Store) (all []Activity) {
 	if f := s.Filling; f != nil {
 		a := Activity{Text: "is being filled", Share: -1}
 		if f.Why != "" {
-			a.Text += " anew, because " + f.Why
+			a.Text = "is being reindexed, because " + f.Why
 		}
 		if f.Documents >= 0 {
 			a.Text += ": " + human.Count(int(f.Documents), "document")
@@ -47,13 +47,13 @@ func ProblemsOf(s *api.Store) (found []Problem) {
 	about := "Store " + s.Name
 	switch {
 	case s.Name == "":
-		found = append(found, problemOf(s.Trouble, "the stores", "No store is kept: "))
+		found = append(found, problemOf(s.Trouble, "the stores", "No store is running: "))
 	case s.Error != "":
 		found = append(found, WaitingProblem(s))
 	case s.BehindSeconds >= behindLimit && s.Filling == nil:
 		found = append(found, Problem{
 			What: about + " is " + human.Seconds(s.BehindSeconds) + " behind its topic",
-			Fix:  "if it does not get better, look at the load of its target and of the database, or run more processes of 'kafkasync stores'",
+			Fix:  "if the lag persists, check the load on the target and the database, or run more processes of 'kafkasync stores'",
 		})
 	}
 	if len(s.Refused) > 0 || s.MoreRefused {
@@ -77,13 +77,13 @@ func WaitingProblem(s *api.Store) Problem {
 }
 
 func refusals(s *api.Store) Problem {
-	b := storeButton("Retry", "The refused documents are loaded and written again.", api.SteerStore{Store: s.Name, Do: "retry"})
+	b := storeButton("Retry", "The rejected documents are loaded and written again.", api.SteerStore{Store: s.Name, Do: "retry"})
 	p := Problem{
-		What: "Store " + s.Name + " refuses " + human.Count(len(s.Refused), "document"), Risk: "they are missing, or stay as they were",
+		What: "Store " + s.Name + " has rejected " + human.Count(len(s.Refused), "document"), Risk: "these documents are missing or stale",
 		Fix: "correct the rows, the query or the mapping\nthen: " + b.Command, Buttons: []Button{b},
 	}
 	if s.MoreRefused {
-		p.What = "Store " + s.Name + " refuses more than " + human.Count(len(s.Refused), "document")
+		p.What = "Store " + s.Name + " has rejected more than " + human.Count(len(s.Refused), "document")
 	}
 	if len(s.Refused) > 0 {
 		p.Detail = "such as " + s.Refused[0].ID + ": " + s.Refused[0].Why
@@ -92,11 +92,11 @@ func refusals(s *api.Store) Problem {
 }
 
 func difference(s *api.Store) Problem {
-	b := storeButton("Repair", "The store is compared with its query again. Wrong documents are written anew, and those that are too many are deleted.",
+	b := storeButton("Repair", "The store is compared with its query again. Wrong documents are rewritten, and extra documents are deleted.",
 		api.SteerStore{Store: s.Name, Do: "verify", Repair: true})
 	p := Problem{What: "Store " + s.Name + " differs from its query", Detail: Verified(&s.Verification.Counts), Fix: b.Command, Buttons: []Button{b}}
 	if s.Verification.Emptied() {
-		p.Fix = "look whether its table was emptied by mistake\nonly if the rows are gone for good: " + p.Fix
+		p.Fix = "check whether its table was emptied by mistake\nonly if the rows are gone for good: " + p.Fix
 	}
 	return p
 }
@@ -115,9 +115,9 @@ func differs(s *api.Store) bool {
 // Verified returns the result of a verification for a person.
 func Verified(c *record.Counts) string {
 	if c.Wrong() == 0 {
-		return "it equals its query, with " + human.Count(int(c.Checked), "document")
+		return "it matches its query, with " + human.Count(int(c.Checked), "document")
 	}
-	text := fmt.Sprintf("of %s, %s missing and %s different; %s too many", human.Count(int(c.Checked), "document"), human.Grouped(c.Missing), human.Grouped(c.Different), human.Grouped(c.Extra))
+	text := fmt.Sprintf("of %s, %s missing and %s different; %s extra", human.Count(int(c.Checked), "document"), human.Grouped(c.Missing), human.Grouped(c.Different), human.Grouped(c.Extra))
 	if c.Repaired > 0 {
 		text += "; " + human.Grouped(c.Repaired) + " repaired"
 	}

@@ -25,7 +25,7 @@ const (
 )
 
 // fixWait is the fix of an error that has none of its own, and that may pass.
-const fixWait = "wait: it is tried again all the time\nif it lasts, run 'kafkasync check', which tests the file and the servers"
+const fixWait = "wait: kafkasync retries automatically\nif the problem persists, run 'kafkasync check', which tests the config file and the servers"
 
 // Verdict says whether all is well.
 type Verdict struct {
@@ -94,9 +94,9 @@ func sending(s *api.Status) string {
 		switch {
 		case !g.Closing:
 		case g.FirstFill():
-			return "the rows that exist are still being sent"
+			return "the existing rows are still being sent"
 		default:
-			text = "tables with missed changes are still being sent again"
+			text = "tables with missed changes are still being resent"
 		}
 	}
 	return text
@@ -181,7 +181,7 @@ func silentNodes(s *api.Status) (found []Problem) {
 		}
 		one := problemOf(n.Trouble, "", "")
 		one.cause = ""                                          // "it" is another node each time
-		if does, ok := strings.CutPrefix(one.What, "it "); ok { // "it does not answer"
+		if does, ok := strings.CutPrefix(one.What, "it "); ok { // "it does not respond"
 			one.What = "Node " + n.ID + " " + does
 		} else {
 			one.What = "Node " + n.ID + ": " + one.What
@@ -200,11 +200,11 @@ func slowPipelines(s *api.Status) (found []Problem) {
 		one := Problem{What: fmt.Sprintf("Pipeline %s is %s behind its database", p.Name, human.Seconds(p.LagSeconds))}
 		switch {
 		case p.CatchUpSeconds != nil:
-			one.Fix = "wait: it will have caught up in about " + human.Seconds(*p.CatchUpSeconds)
+			one.Fix = "wait: the pipeline will catch up in about " + human.Seconds(*p.CatchUpSeconds)
 		case p.Transaction != nil:
-			one.Fix = "wait: it publishes a large transaction"
+			one.Fix = "wait: the pipeline is publishing a large transaction"
 		default:
-			one.Fix = "if it does not get better, run 'kafkasync check', which tests the database and Kafka"
+			one.Fix = "if the lag persists, run 'kafkasync check', which tests the database and Kafka"
 		}
 		found = append(found, one)
 	}
@@ -223,14 +223,14 @@ func troubledDelays(s *api.Status) (found []Problem) {
 		if d.LateSeconds >= behindLimit && len(d.Errors) == 0 {
 			found = append(found, Problem{
 				What: fmt.Sprintf("The delay messages (%s) are %s late", human.Span(d.DelayMS), human.Seconds(d.LateSeconds)),
-				Fix:  "if it does not get better, look at the logs of the nodes and at the load of Kafka",
+				Fix:  "if the lag persists, check the node logs and the load on Kafka",
 			})
 		}
 		if d.Lost > 0 {
 			found = append(found, Problem{
 				What:   "Kafka has deleted " + human.Count(int(d.Lost), "message") + " whose delay messages (" + human.Span(d.DelayMS) + ") had not been sent",
 				Detail: "in " + human.Joined(d.lossy(), 3),
-				Fix: "unless the rows were sent again since, send them with 'kafkasync backfill start'\n" +
+				Fix: "unless the rows have been resent since, resend them with 'kafkasync backfill start'\n" +
 					"then, or if no consumer needs them: " + api.Acknowledge{}.Command(),
 				Buttons: []Button{acknowledgeButton()},
 			})
@@ -257,7 +257,7 @@ func desertedTopics(s *api.Status) (found []Problem) {
 	}
 	return []Problem{{
 		What: "Consumers of " + which + " get no new messages", Detail: "no table is published there any more",
-		Fix: "if the table was renamed, let them read its new topic, or write topic: " + topics[0] + " into its rule\nif it was dropped, nothing has to be done",
+		Fix: "if the table was renamed, switch the consumers to its new topic, or add topic: " + topics[0] + " to its rule\nif the table was dropped, no action is needed",
 	}}
 }
 
@@ -268,12 +268,12 @@ func idleConsumers(s *api.Status) (found []Problem) {
 			continue
 		}
 		one := Problem{
-			What: fmt.Sprintf("Consumer %s has done nothing for %s in at least one partition, and %s wait for it", c.Group, human.Seconds(c.IdleSeconds), human.Count(int(c.Behind), "message")),
-			Fix:  "look at the log of its processes: they run, and commit no offsets there\nto see the partitions: " + api.CommandLine{"consumer", "lag", c.Group}.String(),
+			What: fmt.Sprintf("Consumer %s has made no progress for %s in at least one partition, and %s wait for it", c.Group, human.Seconds(c.IdleSeconds), human.Count(int(c.Behind), "message")),
+			Fix:  "check the consumer's logs: it is running but commits no offsets there\nto see the partitions: " + api.CommandLine{"consumer", "lag", c.Group}.String(),
 		}
 		if !c.Running {
-			one.What = fmt.Sprintf("Consumer %s does not run, and %s wait for it", c.Group, human.Count(int(c.Behind), "message"))
-			one.Fix = "start it\nif it is not wanted any more, delete its consumer group"
+			one.What = fmt.Sprintf("Consumer %s is not running, and %s wait for it", c.Group, human.Count(int(c.Behind), "message"))
+			one.Fix = "start the consumer\nif it is no longer needed, delete its consumer group"
 		}
 		found = append(found, one)
 	}

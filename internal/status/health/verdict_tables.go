@@ -18,7 +18,7 @@ func missingTables(s *api.Status) (found []Problem) {
 	for _, p := range s.Pipelines {
 		if p.State == "streaming" && len(p.Tables)+len(p.Uncovered) == 0 {
 			found = append(found, Problem{
-				What: "Pipeline " + p.Name + " publishes nothing", Detail: "no table matches its rules, or its user may not see them",
+				What: "Pipeline " + p.Name + " publishes nothing", Detail: "no table matches its rules, or the database user lacks the privileges to see them",
 				Fix: "kafkasync check",
 			})
 		}
@@ -37,7 +37,7 @@ func missingTables(s *api.Status) (found []Problem) {
 		one.What = fmt.Sprintf("Table %s of pipeline %s is not published, or only in part", p.Uncovered[0].Table, p.Name)
 		if len(all) > 1 {
 			one.What = fmt.Sprintf("%s of pipeline %s are not published, or only in part", human.Count(len(all), "table"), p.Name)
-			one.Detail, one.cause = "such as this one: "+one.Detail, "" // the others may have other causes
+			one.Detail, one.cause = "for example: "+one.Detail, "" // the others may have other causes
 		}
 		found = append(found, one)
 	}
@@ -50,7 +50,7 @@ func refusedSchemas(s *api.Status) (found []Problem) {
 		p := &s.Pipelines[i]
 		for _, f := range p.RefusedSchemas {
 			if p.Error == "" {
-				found = append(found, Problem{What: "The schema registry refuses a migration of pipeline " + p.Name, Detail: f.What, Risk: f.Risk, Fix: f.Fix})
+				found = append(found, Problem{What: "The schema registry rejects a migration of pipeline " + p.Name, Detail: f.What, Risk: f.Risk, Fix: f.Fix})
 			}
 		}
 	}
@@ -118,7 +118,7 @@ func failedBackfills(s *api.Status, now time.Time) (found []Problem) {
 	}) {
 		all := make([]Problem, len(of))
 		for i, b := range of {
-			all[i] = problemOf(b.Trouble, human.Count(len(of), "backfill"), "that of "+b.Table+": ")
+			all[i] = problemOf(b.Trouble, human.Count(len(of), "backfill"), "the backfill of "+b.Table+": ")
 		}
 		does, do := "waits", "wait"
 		if of[0].Ended != nil {
@@ -151,7 +151,7 @@ func dismissal(all []*api.Backfill) string {
 	if len(commands) == 0 {
 		return ""
 	}
-	return "to take the failure as dealt with: " + joinedFixes(commands)
+	return "to acknowledge the failure: " + joinedFixes(commands)
 }
 
 // openGaps returns the gaps that nobody closes, as one problem for each cause.

@@ -37,7 +37,7 @@ func TestVerdict(t *testing.T) {
 		{"one starts", api.Status{Pipelines: []api.Pipeline{{Name: "shop", State: "starting", LagSeconds: -1}}}, "Pipeline shop is starting", 0, false},
 		{
 			"the gravest is first", api.Status{
-				Cluster: api.Cluster{Leader: "a", Nodes: []api.Node{{ID: "b", Trouble: trouble("it does not answer", "", "start it")}}},
+				Cluster: api.Cluster{Leader: "a", Nodes: []api.Node{{ID: "b", Trouble: trouble("it does not respond", "", "start it")}}},
 				Pipelines: with(func(p *api.Pipeline) {
 					p.State, p.Trouble = "stopped", trouble("the slot is gone", "changes", "kafkasync recover shop")
 				}),
@@ -57,12 +57,12 @@ func TestVerdict(t *testing.T) {
 		{
 			"a wait of seconds", api.Status{Pipelines: with(func(p *api.Pipeline) {
 				p.State, p.LagSeconds, p.Trouble = "waiting", 2, trouble("Kafka is busy", "", "")
-			})}, "Pipeline shop waits: Kafka is busy | wait: it is tried again all the time\nif it lasts, run 'kafkasync check', which tests the file and the servers", 1, false,
+			})}, "Pipeline shop waits: Kafka is busy | wait: kafkasync retries automatically\nif the problem persists, run 'kafkasync check', which tests the config file and the servers", 1, false,
 		},
 		{
 			"a backlog that shrinks", api.Status{Pipelines: with(func(p *api.Pipeline) {
 				p.LagSeconds, p.CatchUpSeconds = 7200, &soon
-			})}, "Pipeline shop is 2.0 h behind its database | wait: it will have caught up in about 5.0 min", 1, false,
+			})}, "Pipeline shop is 2.0 h behind its database | wait: the pipeline will catch up in about 5.0 min", 1, false,
 		},
 		{
 			"a table without a key", api.Status{Pipelines: with(func(p *api.Pipeline) {
@@ -81,7 +81,7 @@ func TestVerdict(t *testing.T) {
 					api.UncoveredOf("b", &kafkasync.Fault{What: "no right", Fix: "ADD b; -- as a superuser"}),
 					api.UncoveredOf("c", &kafkasync.Fault{What: "no right", Fix: "ADD c; -- as a superuser"}),
 				}
-			})}, "3 tables of pipeline shop are not published, or only in part: such as this one: b: no right | ADD b;\nADD c; -- as a superuser", 1, false,
+			})}, "3 tables of pipeline shop are not published, or only in part: for example: b: no right | ADD b;\nADD c; -- as a superuser", 1, false,
 		},
 		{
 			"tables that lack different things, and many of them", api.Status{Pipelines: with(func(p *api.Pipeline) {
@@ -91,19 +91,19 @@ func TestVerdict(t *testing.T) {
 						p.Uncovered = append(p.Uncovered, api.UncoveredOf("b", &kafkasync.Fault{What: "no right", Fix: strconv.Itoa(i)}))
 					}
 				}
-			})}, "43 tables of pipeline shop are not published, or only in part: such as this one: a is odd | " +
+			})}, "43 tables of pipeline shop are not published, or only in part: for example: a is odd | " +
 				"mend a; -- slow\n0\n1\n2\n3\n4\n5\n6\n7\n8\n9\n10\n11\n12\n13\n14\n15\n16\n17\n18\n-- and 2 more, which are shown once these are done", 1, false,
 		},
 		{
 			"no table at all",
 			api.Status{Pipelines: with(func(p *api.Pipeline) { p.Tables = nil })},
-			"Pipeline shop publishes nothing: no table matches its rules, or its user may not see them | kafkasync check", 1, false,
+			"Pipeline shop publishes nothing: no table matches its rules, or the database user lacks the privileges to see them | kafkasync check", 1, false,
 		},
 		{
 			"backfills that lack the same", api.Status{Pipelines: well, Backfills: []api.Backfill{
 				{ID: 1, Pipeline: "shop", Table: "t", State: "running", Trouble: trouble("no right to read t", "", "GRANT t;")},
 				{ID: 2, Pipeline: "shop", Table: "u", State: "running", Trouble: trouble("no right to read u", "", "GRANT u;")},
-			}}, "2 backfills of pipeline shop wait: such as that of t: no right to read t | GRANT t;\nGRANT u;", 1, false,
+			}}, "2 backfills of pipeline shop wait: such as the backfill of t: no right to read t | GRANT t;\nGRANT u;", 1, false,
 		},
 		{
 			"a topic that its table has left", api.Status{Pipelines: well, Delays: []api.Delay{
@@ -111,20 +111,20 @@ func TestVerdict(t *testing.T) {
 				{Topic: "old", DelayMS: 2000, Waiting: 1, Deserted: true},
 				{Topic: "new", DelayMS: 1000, Waiting: 1},
 				{Topic: "oldest", DelayMS: 1000, Deserted: true},
-			}}, "Consumers of topic old get no new messages: no table is published there any more | if the table was renamed, let them read its new topic, " +
-				"or write topic: old into its rule\nif it was dropped, nothing has to be done", 1, false,
+			}}, "Consumers of topic old get no new messages: no table is published there any more | if the table was renamed, switch the consumers to its new topic, " +
+				"or add topic: old to its rule\nif the table was dropped, no action is needed", 1, false,
 		},
 		{
 			"the first fill", api.Status{Pipelines: well, Gaps: []api.Gap{
 				{Pipeline: "shop", Table: "t", Cause: "a lost slot", Closing: true},
 				{Pipeline: "shop", Table: "t", Cause: source.Existing, Closing: true},
-			}}, "New changes are published, and the rows that exist are still being sent", 0, false,
+			}}, "New changes are published, and the existing rows are still being sent", 0, false,
 		},
 		{
 			"a gap that closes by itself, and rows from before the start", api.Status{Pipelines: well, Gaps: []api.Gap{
 				{Pipeline: "shop", Table: "t", Cause: "a lost slot", Closing: true},
 				{Pipeline: "shop", Table: "t", Cause: source.Existing},
-			}}, "New changes are published, and tables with missed changes are still being sent again", 0, false,
+			}}, "New changes are published, and tables with missed changes are still being resent", 0, false,
 		},
 		{
 			"rows from before the start that nobody asked for", api.Status{Pipelines: well, Gaps: []api.Gap{
@@ -144,14 +144,14 @@ func TestVerdict(t *testing.T) {
 				{ID: 3, Pipeline: "shop", Table: "u", State: "failed", Trouble: trouble("old", "", ""), Ended: &yesterday},
 				{ID: 5, Pipeline: "shop", Table: "w", State: "failed", Why: "touch", Trouble: trouble("no index", "", ""), Ended: &earlier},
 				{ID: 4, Pipeline: "shop", Table: "v", State: "failed", Trouble: trouble("a column is missing", "", ""), Ended: &now},
-			}}, "Backfill 4 of v has failed: a column is missing | to take the failure as dealt with: kafkasync backfill cancel 4", 1, false,
+			}}, "Backfill 4 of v has failed: a column is missing | to acknowledge the failure: kafkasync backfill cancel 4", 1, false,
 		},
 		{
 			"consumers that stand still", api.Status{Pipelines: well, Consumers: []api.Consumer{
 				{Group: "restarting", Behind: 5, IdleSeconds: 20},
 				{Group: "done", IdleSeconds: 9000},
 				{Group: "indexer", Behind: 1200, IdleSeconds: 600},
-			}}, "Consumer indexer does not run, and 1,200 messages wait for it | start it\nif it is not wanted any more, delete its consumer group", 1, false,
+			}}, "Consumer indexer is not running, and 1,200 messages wait for it | start the consumer\nif it is no longer needed, delete its consumer group", 1, false,
 		},
 		{
 			"a delay that is refused", api.Status{Pipelines: well, Delays: []api.Delay{
