@@ -16,6 +16,8 @@ import (
 const (
 	// resendEvery is the minimum time between two regular passes that send every document.
 	resendEvery = time.Hour
+	// maxWorkPerRow is the time for one row up to which the duration of a pass counts as work.
+	maxWorkPerRow = time.Millisecond
 	// caughtUp is the lag below which a process counts as having written the rows of a backfill.
 	caughtUp = 2 * time.Second
 )
@@ -71,7 +73,9 @@ func resendDue(f *record.Fill, share float64, now time.Time) bool {
 	}
 	ended, pause := f.Began(), time.Duration(0) // the fill itself has sent every document
 	if p.Last != nil {
-		ended, pause = p.Last.Ended, time.Duration(float64(p.Last.Ended.Sub(p.Last.Began))*(1/share-1))
+		// A pass also lasts through an outage of the receiver, which is no work and must not be multiplied.
+		worked := min(p.Last.Ended.Sub(p.Last.Began), time.Second+time.Duration(p.Last.Checked)*maxWorkPerRow)
+		ended, pause = p.Last.Ended, time.Duration(float64(worked)*(1/share-1))
 	}
 	if p.Requested == nil {
 		pause = max(pause, resendEvery)

@@ -44,6 +44,11 @@ func TestAPassOverATargetThatCannotBeReadIsABackfill(t *testing.T) {
 func TestBackfillPassesKeepToTheirShare(t *testing.T) {
 	ended := time.Now()
 	f := &record.Fill{Passes: record.Passes{Requested: &record.Request{}, Last: &record.Pass{Began: ended.Add(-time.Minute), Ended: ended}}}
+	f.Passes.Last.Checked = 1000
+	if !resendDue(f, 0.05, ended.Add(time.Minute)) {
+		t.Error("want no long pause after a pass of few rows that has waited for its receiver")
+	}
+	f.Passes.Last.Checked = 100_000
 	if resendDue(f, 0.05, ended.Add(18*time.Minute)) || !resendDue(f, 0.05, ended.Add(20*time.Minute)) {
 		t.Error("want a pause of 19 minutes after a pass of one")
 	}
