@@ -76,7 +76,8 @@ versions: ## The tests of the Postgres source on each version from 14 to 18, and
 	for v in 15 16; do DEVTEST_POSTGRES=$$v go test -count=1 ./source/postgres; done
 	@# From 17 on a physical slot, in the place of ours, is taken for that of a standby as well.
 	for v in 17 18; do DEVTEST_POSTGRES=$$v go test -count=1 ./source/postgres -skip '/a_physical_slot'; done
-	for v in 7.17 8.15 9.1; do export DEVTEST_ELASTICSEARCH=$$v; go test -count=1 ./internal/store/opensearch; \
+	@# Elastic's test distribution lacks the token filters of the manual's settings file.
+	for v in 7.17 8.15 9.1; do export DEVTEST_ELASTICSEARCH=$$v; go test -count=1 ./internal/store/opensearch -skip TestTheSettingsFileOfTheManualWorks; \
 		go test -count=1 -timeout 20m ./e2e -run '^Test(AStoreLooksAfterItself|TheFirstFillOfAStore|StoresEqualTheirQuery)/^postgres$$'; done
 
 short: ## The unit tests only: no servers, seconds

@@ -139,9 +139,6 @@ func TestTheSettingsFileOfTheManualWorks(t *testing.T) {
 	page, err := os.ReadFile("../../../docs/store-opensearch.md")
 	must(t, err)
 	e := open(t, "")
-	if !strings.Contains(e.ask(t, "GET", "_nodes/plugins", ""), "analysis-common") {
-		t.Skip("this distribution lacks the module with the token filters")
-	}
 	example := regexp.MustCompile("(?s)```json\n(.*?)```").FindSubmatch(page)[1]
 	e = e.typed(t, strings.ReplaceAll(string(example), `"catalog"`, `"`+e.alias+`_catalog"`))
 	e.serve(t, "1", `{"name":"Red Sofas"}`)
