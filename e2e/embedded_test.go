@@ -42,15 +42,15 @@ func newEmbeddedWorld(t *testing.T, db *origin) *embeddedWorld {
 	// The pipeline has backfill: off, which must not keep a restart from resending the rows.
 	w.site = newSite(t, raced, "embedded", db.pipeline(fmt.Sprintf(storeRules, db.schema, topic)))
 	w.site.guard(t)
-	text := w.site.text(t) + "stores:\n"
+	var stores strings.Builder
 	for name, target := range map[string]string{
 		"search": fmt.Sprintf("opensearch: {url: %q, index: %s}", w.front(httputil.NewSingleHostReverseProxy(engine)), w.search.alias),
 		"cache":  fmt.Sprintf("redis: {url: %q, prefix: 'products:'}", w.redis.URL()),
 		"app":    fmt.Sprintf("http: {url: %q}", w.front(w.app)),
 	} {
-		text += fmt.Sprintf("- name: %s\n  table: %s.products\n  query: |\n%s\n  %s\n", name, db.schema, indent(indent(storeQuery)), target)
+		fmt.Fprintf(&stores, "- name: %s\n  table: %s.products\n  query: |\n%s\n  %s\n", name, db.schema, indent(indent(storeQuery)), target)
 	}
-	w.site.write(t, text)
+	w.site.write(t, w.site.text(t)+"stores:\n"+stores.String())
 	return w
 }
 

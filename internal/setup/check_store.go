@@ -35,10 +35,10 @@ func checkStores(ctx context.Context, cfg *config.Config) []Finding {
 		found = append(found, kafkasync.FindingOf("S01", worker.ErrNoToken()))
 	}
 	opened, err := worker.Open(cfg, slog.New(slog.DiscardHandler))
-	defer opened.Close(ctx)
 	for _, err := range separate(err) {
 		found = append(found, kafkasync.FindingOf("S01", err))
 	}
+	defer opened.Close(ctx)
 	for i := range opened.All {
 		for _, f := range checkStore(ctx, &opened.All[i]) {
 			f.What = "store " + opened.All[i].Name + ": " + f.What

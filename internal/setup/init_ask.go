@@ -129,22 +129,32 @@ func (i *Init) command() string {
 		store = ""
 	}
 	flags := [][2]string{
-		{"store", store}, {"index", i.Index}, {"table", i.Table}, {"query", i.QueryFile}, {"database", database.URL},
-		{"password-env", i.PasswordVariable}, {"password-file", i.PasswordFile}, {"brokers", i.Brokers}, {"tables", strings.Join(i.Tables, ",")},
-		{"pipeline", i.Pipeline}, {"data-dir", i.DataDir}, {"listen", i.Listen}, {"config", i.File},
+		{"store", store},
+		{"index", i.Index},
+		{"table", i.Table},
+		{"query", i.QueryFile},
+		{"database", database.URL},
+		{"password-env", i.PasswordVariable},
+		{"password-file", i.PasswordFile},
+		{"brokers", i.Brokers},
+		{"tables", strings.Join(i.Tables, ",")},
+		{"pipeline", i.Pipeline},
+		{"data-dir", i.DataDir},
+		{"listen", i.Listen},
+		{"config", i.File},
 	}
 	if _, err := properties(i.Properties); err == nil { // else one of them is a secret
 		for _, p := range i.Properties {
 			flags = append(flags, [2]string{"kafka-config", p})
 		}
 	}
-	line := "kafkasync init"
+	words := []string{"kafkasync", "init"}
 	for _, f := range flags {
 		if f[1] != "" && !slices.Contains([][2]string{{"config", LocalFile}, {"listen", DefaultListen}}, f) {
-			line += " --" + f[0] + " " + shellWord(f[1])
+			words = append(words, "--"+f[0], shellWord(f[1]))
 		}
 	}
-	return line
+	return strings.Join(words, " ")
 }
 
 var shellSafe = regexp.MustCompile(`^[A-Za-z0-9_./:@=,+%-]+$`)

@@ -86,11 +86,12 @@ func (s *draftStore) setTable(schema string, tables []string) error {
 // text returns the store as an entry below stores:.
 func (s *draftStore) text() (string, error) {
 	kind, _ := targets.Find(s.Target)
-	form := draftStoreText
+	var form strings.Builder
+	form.WriteString(draftStoreText)
 	for line := range strings.Lines(kind.Template) {
-		form += "      " + strings.TrimSuffix(line, "\n") + "\n"
+		form.WriteString("      " + strings.TrimSuffix(line, "\n") + "\n")
 	}
-	return fill(form, s)
+	return fill(form.String(), s)
 }
 
 const draftStoreText = `  - name: {{yaml .Name}}

@@ -26,8 +26,8 @@ stores:
 		t.Fatal(err)
 	}
 	opened, err := Open(cfg, slog.New(slog.DiscardHandler))
-	defer opened.Close(t.Context())
 	if len(opened.All) != 1 || !strings.Contains(fmt.Sprint(err), "the rule of public.a has a format") {
 		t.Errorf("got %d stores and %v, want one, and the other refused for its format", len(opened.All), err)
 	}
+	defer opened.Close(t.Context())
 }
