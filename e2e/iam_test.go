@@ -77,7 +77,6 @@ stores:
 			s.start(t)
 			s.follows(t)
 
-			account.Expire()
 			account.DropDatabaseConnections()
 			db.exec("INSERT INTO products VALUES (2)")
 			client := goredis.NewClient(&goredis.Options{Addr: cache.Addr()})

@@ -38,6 +38,7 @@ type key struct {
 	secret, session string
 	expires         time.Time
 	used            bool
+	expiredForRDS   bool
 }
 
 // NewAccount starts an account whose credentials expire after lifetime. It ends with the test.

@@ -29,10 +29,14 @@ func (a *Account) MySQL(t testing.TB, server string) string {
 	return a.front(t, server, (*login).mysql)
 }
 
-// DropDatabaseConnections closes all connections to the stand-ins for RDS, as a failover does.
+// DropDatabaseConnections closes all connections to the stand-ins for RDS, as a failover does. From then on, they refuse the
+// credentials that were issued so far. The other stand-ins still accept those: a Kafka client relies on the expiry that it was told.
 func (a *Account) DropDatabaseConnections() {
 	a.mu.Lock()
 	defer a.mu.Unlock()
+	for _, k := range a.keys {
+		k.expiredForRDS = true
+	}
 	for _, c := range a.databaseConns {
 		_ = c.Close()
 	}

@@ -51,7 +51,7 @@ func (a *Account) verify(service string, s *signed) (expires time.Time, err erro
 		return expires, errors.New("the security token is invalid")
 	case s.signature != s.expected(k.secret, scope):
 		return expires, errors.New("the signature does not match")
-	case !time.Now().Before(k.expires):
+	case !time.Now().Before(k.expires), k.expiredForRDS && service == "rds-db":
 		return expires, errors.New("the security token is expired")
 	case time.Since(at) > s.validFor:
 		return expires, errors.New("the signature is expired")
