@@ -58,7 +58,7 @@ func TestATableIsAddedToTheFilesOneAfterTheOther(t *testing.T) {
 		t.Errorf("got the leader %s, want %s, which has the newer file", got, first)
 	}
 	t.Logf("the pipeline streams %s after the node with the newer file was started", time.Since(began).Round(time.Millisecond))
-	for id, says := range map[string]string{leader: "leadership is handed over to a node whose file does", first: "this node is to lead in place of one whose configuration file does not mention all covered tables"} {
+	for id, says := range map[string]string{leader: "leadership is handed over to a node whose config file is complete", first: "this node takes over leadership from a node whose config file omits captured tables"} {
 		if lines := linesWith(c.nodes[id].Log(), says); len(lines) != 1 {
 			t.Errorf("node %s: got %d lines of log with %q, want 1:\n%s", id, len(lines), says, strings.Join(lines, "\n"))
 		}

@@ -22,11 +22,11 @@ func (c *trio) removedAndAdded(t testing.TB) {
 	removed := c.leader(t)
 	remove := []string{"member", "remove", removed}
 	out, _, code := c.any().command(t, remove...)
-	if problem := contains("member remove", unfolded(out), "Node "+removed+" will be no member of the cluster any more", "It hands leadership over first", "Nothing has been done"); code != 1 || problem != "" {
+	if problem := contains("member remove", unfolded(out), "Node "+removed+" will be removed from the cluster", "It transfers leadership first", "Nothing has been done"); code != 1 || problem != "" {
 		t.Errorf("without --yes: got exit status %d, want 1; %s", code, problem)
 	}
 	out, errs, code := c.any(removed).command(t, append(remove, "--yes")...)
-	if problem := contains("member remove", unfolded(out), "Node "+removed+" is no member of the cluster any more"); code != 0 || problem != "" {
+	if problem := contains("member remove", unfolded(out), "Node "+removed+" was removed from the cluster"); code != 0 || problem != "" {
 		t.Fatalf("got exit status %d and %s, want 0; %s", code, errs, problem)
 	}
 	gone := c.nodes[removed]
@@ -50,7 +50,7 @@ func (c *trio) removedAndAdded(t testing.TB) {
 		t.Fatal(err)
 	}
 	out, _, code = c.sites[removed].command(t, "check")
-	if problem := contains("check", unfolded(out), "slot kafkasync_rolling is that of the cluster"); code != 0 || problem != "" {
+	if problem := contains("check", unfolded(out), "slot kafkasync_rolling belongs to the cluster"); code != 0 || problem != "" {
 		t.Errorf("check on the machine of an emptied node: got exit status %d, want 0; %s", code, problem)
 	}
 	c.start(t, removed)
@@ -61,7 +61,7 @@ func (c *trio) removedAndAdded(t testing.TB) {
 func (c *trio) checked(t testing.TB) {
 	t.Helper()
 	out, _, code := c.any().command(t, "check")
-	if problem := contains("check", unfolded(out), "node a listens for the others at ", "node b is reached at ", "node c is reached at ", "is signed by the authority of the file"); code != 0 || problem != "" {
+	if problem := contains("check", unfolded(out), "node a listens for its peers at ", "node b is reachable at ", "node c is reachable at ", "is signed by the CA in the config file"); code != 0 || problem != "" {
 		t.Errorf("check: got exit status %d, want 0; %s", code, problem)
 	}
 }

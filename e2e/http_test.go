@@ -19,7 +19,7 @@ func TestANodeTellsHowItIs(t *testing.T) {
 	execute(t, url, "CREATE TABLE products (id int PRIMARY KEY)")
 	s := newSite(t, plain, fmt.Sprintf("brokers: [%s]", devtest.Kafka(t).Brokers()),
 		pipelineText("told", url, fmt.Sprintf("- {match: public.products, topic: %s}", topic)))
-	if _, stderr, code := s.command(t, "status"); code != 1 || contains("", stderr, "no node answers at "+s.http, "kafkasync run") != "" {
+	if _, stderr, code := s.command(t, "status"); code != 1 || contains("", stderr, "no node responds at "+s.http, "kafkasync run") != "" {
 		t.Errorf("status without a node: got exit status %d and %q, want 1 and what to do", code, stderr)
 	}
 	s.guard(t)

@@ -78,14 +78,14 @@ func TestInitAndCheckLeadToAStoreOverThreeTables(t *testing.T) {
 	for _, statement := range regexp.MustCompile(`(?m)^    ([A-Z].*;)$`).FindAllStringSubmatch(said, -1) {
 		execute(t, url, statement[1])
 	}
-	if said := says(0, check, "takes the document 1", "public.variants is traced"); regexp.MustCompile(`(?m)^(S\d+|P3[45]) +warning`).MatchString(said) {
+	if said := says(0, check, "accepts the document 1", "public.variants is traced"); regexp.MustCompile(`(?m)^(S\d+|P3[45]) +warning`).MatchString(said) {
 		t.Errorf("check warns after the statements of init:\n%s", said)
 	}
 	if problem := contains("the request", tried.Load().(string), `"try"`, `"category":"kitchen"`); problem != "" {
 		t.Error(problem)
 	}
 
-	says(0, initialize, "stays as it is", "Add below stores:", "name: products_2")
+	says(0, initialize, "was not changed", "Add below stores:", "name: products_2")
 	says(1, []string{"init", "--store", "http=" + receiver.URL, "--table", "listed"}, "public.listed is a view")
 	says(1, []string{"init", "--store", "http=" + receiver.URL, "--table", "nothing"}, "there is no table public.nothing", "correct the table of the store")
 	if read() != file {
@@ -105,7 +105,7 @@ func TestInitAndCheckLeadToAStoreOverThreeTables(t *testing.T) {
 		{"\nstores:", "    tables: [{match: public.categories, ignore: [name]}]\nstores:", 0, []string{"S06", "public.categories is reconciled by regular passes"}},
 		{"p.name", "(SELECT max(id) FROM others)", 0, []string{"public.others is reconciled", "only a store needs this"}},
 		{"table: public.products", "table: public.listed", 1, []string{"S02", "public.listed is a view"}},
-		{"p.name", "random() AS luck", 0, []string{"another document each time for the row 1", "S10"}},
+		{"p.name", "random() AS luck", 0, []string{"a different document each time for the row 1", "S10"}},
 		{"FROM products p", "FROM products p JOIN variants v ON v.product_id = p.id", 1, []string{"S04", "the row 1 of public.products", "several rows"}},
 		{"FROM products p", "FROM products p JOIN (SELECT 1) one ON p.id < 0", 0, []string{"S04", "0 documents", "check the WHERE"}},
 		{"    table: public", "    tabel: public", 1, []string{"S01", "tabel"}},

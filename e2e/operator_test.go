@@ -86,7 +86,7 @@ func TestAForeignReaderOfTheSlotIsLeftAlone(t *testing.T) {
 		}
 		// Giving changes up is refused: it will go on without.
 		_, stderr, code := s.site.command(t, "recover", s.name, "--new-slot")
-		if problem := contains("recover", stderr, "has not stopped: it goes on without loss once this is over", "--accept-gap"); problem != "" || code != 1 {
+		if problem := contains("recover", stderr, "has not stopped: it resumes without loss once this is resolved", "--accept-gap"); problem != "" || code != 1 {
 			t.Errorf("got exit status %d, want 1; %s", code, problem)
 		}
 		r.kill(t)
@@ -160,7 +160,7 @@ func TestWhatCannotBePublishedIsSkippedByCommand(t *testing.T) {
 
 	beyond = unreadable()
 	out, _, code := s.site.command(t, "position", "set", s.name, beyond)
-	if problem := contains("position set", unfolded(out), "will be interrupted and go on at "+beyond, "Nothing has been done"); problem != "" || code != 1 {
+	if problem := contains("position set", unfolded(out), "will be interrupted and resume at "+beyond, "Nothing has been done"); problem != "" || code != 1 {
 		t.Errorf("without --yes: got exit status %d, want 1; %s", code, problem)
 	}
 	s.obey("position", "set", s.name, beyond, "--yes")
@@ -206,8 +206,8 @@ func TestAnOrderThatDoesHarmIsRefused(t *testing.T) {
 		{"position set healthy --yes " + early, []string{"the server has forgotten its log before", "where slot kafkasync_healthy stands"}},
 		{"position set healthy --yes " + late, []string{"the server's log ends at"}},
 		{"position set healthy --yes 1:1:0/16B3748", []string{"the server is system "}},
-		{"table forget healthy public.products --yes", []string{"a rule of pipeline healthy captures public.products", "take its rule out of the file"}},
-		{"table forget healthy public.product --yes", []string{"pipeline healthy does not cover public.product", "did you mean public.products?"}},
+		{"table forget healthy public.products --yes", []string{"a rule of pipeline healthy captures public.products", "remove its rule from the config file"}},
+		{"table forget healthy public.product --yes", []string{"pipeline healthy does not capture public.product", "did you mean public.products?"}},
 		{"pipeline drop healthi --yes", []string{"there is no pipeline healthi", "did you mean healthy?"}},
 	} {
 		s.refused(1, strings.Fields(tt.order), tt.says...)
@@ -221,9 +221,9 @@ func TestAnOrderThatDoesHarmIsRefused(t *testing.T) {
 		t.Fatal(err)
 	}
 	s.site.write(t, strings.Replace(string(file), operatorToken, "guessed", 1))
-	s.refused(1, []string{"pipeline", "drop", "healthy", "--yes"}, "the node at "+s.site.http+" does not accept the token", "set http.token in the file")
+	s.refused(1, []string{"pipeline", "drop", "healthy", "--yes"}, "the node at "+s.site.http+" does not accept the token", "set http.token in the config file")
 	s.site.write(t, strings.Replace(string(file), ", token: "+operatorToken, "", 1))
-	s.refused(1, []string{"pipeline", "drop", "healthy", "--yes"}, "needs http.token, which the file does not set")
+	s.refused(1, []string{"pipeline", "drop", "healthy", "--yes"}, "need http.token, which the config file does not set")
 	s.site.write(t, string(file))
 
 	s.keep()
@@ -248,7 +248,7 @@ func TestATableIsForgottenAndAPipelineDropped(t *testing.T) {
 	command, _, _ := strings.Cut(rest, " (")
 	forget := append([]string{"table", "forget"}, strings.Fields(command)...)
 	out, _, code := s.site.command(t, forget...)
-	if problem := contains("table forget", unfolded(out), "will not remember any more that it covers public.orders", `ALTER PUBLICATION "kafkasync_dropped" DROP TABLE ONLY "public"."orders";`, "Nothing has been done"); problem != "" || code != 1 {
+	if problem := contains("table forget", unfolded(out), "will forget the table public.orders", `ALTER PUBLICATION "kafkasync_dropped" DROP TABLE ONLY "public"."orders";`, "Nothing has been done"); problem != "" || code != 1 {
 		t.Errorf("without --yes: got exit status %d, want 1; %s", code, problem)
 	}
 	s.obey(append(forget, "--yes")...)
@@ -268,7 +268,7 @@ func TestATableIsForgottenAndAPipelineDropped(t *testing.T) {
 		t.Errorf("without --yes: got exit status %d, want 1; %s", code, problem)
 	}
 	out, stderr, code := s.site.command(t, append(drop, "--yes")...)
-	if problem := contains("pipeline drop", unfolded(out), "Pipeline dropped was dropped. Take it out of the file"); problem != "" || code != 0 {
+	if problem := contains("pipeline drop", unfolded(out), "Pipeline dropped was dropped. Remove it from the config file"); problem != "" || code != 0 {
 		t.Errorf("got exit status %d and %s, want 0; %s", code, stderr, problem)
 	}
 	s.node.reaches(t, "stopped", "pipeline dropped was dropped")

@@ -131,7 +131,7 @@ func setBack(s *tale) {
 	}
 	to := p.Position[:strings.LastIndexByte(p.Position, ':')+1] + formatLSN(back)
 	out, stderr, code := s.site.command(s.t, "position", "set", s.name, to, "--yes")
-	if problem := contains("position set", unfolded(out), "goes on at "+to, "and "+p.Position+" is published again"); problem != "" || code != 0 {
+	if problem := contains("position set", unfolded(out), "resumes at "+to, "and "+p.Position+" are published again"); problem != "" || code != 0 {
 		s.t.Errorf("got exit status %d and %s, want 0; %s", code, stderr, problem)
 	}
 	foreign.kill(s.t)

@@ -72,7 +72,7 @@ func TestTheListSaysWhatNoBackfillSendsYet(t *testing.T) {
 			t.Errorf("got %+v, want exit status %d and %q", got, exit, want)
 		}
 	}
-	lists(1, "no node leads the cluster") // it may have just started, and not know them yet
+	lists(1, "the cluster has no leader") // it may have just started, and not know them yet
 	s.Cluster.Leader = "a"
 	lists(0, "There are no backfills.\n")
 	s.Gaps = []api.Gap{

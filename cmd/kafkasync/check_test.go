@@ -16,7 +16,7 @@ import (
 
 func findings() []main.Finding {
 	return []main.Finding{
-		{Finding: kafkasync.Finding{ID: "C02", Severity: kafkasync.SeverityOK, What: "data_dir ./data can be written to"}},
+		{Finding: kafkasync.Finding{ID: "C02", Severity: kafkasync.SeverityOK, What: "data_dir ./data is writable"}},
 		{Finding: kafkasync.Finding{
 			ID: "K03", Severity: kafkasync.SeverityWarning, What: "the topic products is on the only broker",
 			Why: "what it holds is lost with that broker's disk", Fix: "run three brokers in production",

@@ -59,7 +59,7 @@ func TestAnotherNodeOfTheFileIsAskedIfOneDoesNotAnswer(t *testing.T) {
 	}
 	first, second := devtest.Address(t), devtest.Address(t)
 	got = command(t.Context(), "status", "-c", trio(t, first, second, devtest.Address(t)))
-	if want := "no node answers at " + first + ", nor at " + second + ", nor at "; got.exit != 1 || !strings.Contains(got.stderr, want) {
+	if want := "no node responds at " + first + ", nor at " + second + ", nor at "; got.exit != 1 || !strings.Contains(got.stderr, want) {
 		t.Errorf("got %+v, want exit 1 and %q", got, want)
 	}
 }
@@ -123,7 +123,7 @@ func TestAnOrderGoesToAnotherNodeOnlyIfNobodyHasHeardIt(t *testing.T) {
 		}
 	})
 	got = command(t.Context(), "member", "transfer", "--yes", "-c", trio(t, hangsUp, obeys, devtest.Address(t)))
-	if got.exit != 1 || path != "" || !strings.Contains(got.stderr, "no node answers at "+hangsUp) {
+	if got.exit != 1 || path != "" || !strings.Contains(got.stderr, "no node responds at "+hangsUp) {
 		t.Errorf("got %+v and %q, want it given to nobody else", got, path)
 	}
 }
@@ -172,14 +172,14 @@ func TestCheckLooksForTheOtherNodes(t *testing.T) {
 	file := settingsOf(t, embedded(t), text, "data_dir: '"+t.TempDir()+"'")
 	got := command(t.Context(), "check", "-c", file, "--node", "a")
 	for _, want := range []string{
-		"the address " + free + ", where node a listens for the others, is free", "node b is reached at " + other.Addr().String(), "node c is not reached at ",
+		"the address " + free + ", where node a listens for its peers, is free", "node b is reachable at " + other.Addr().String(), "node c is unreachable at ",
 	} {
 		if strings.Count(got.stdout, want) != 1 {
 			t.Errorf("got %s, want %q in it once", got.stdout, want)
 		}
 	}
 	got = command(t.Context(), "check", "-c", file, "--node", "b")
-	if want := "node b cannot listen for the others at " + other.Addr().String(); strings.Count(got.stdout, want) != 1 {
+	if want := "node b cannot listen for its peers at " + other.Addr().String(); strings.Count(got.stdout, want) != 1 {
 		t.Errorf("got %s, want %q in it once", got.stdout, want)
 	}
 }

@@ -145,10 +145,10 @@ func TestAnOrderThatIsNotCarriedOutSaysWhatToDo(t *testing.T) {
 		want        string
 	}{
 		{"refused", "s3cret", failure(409, `{"error": "pipeline shop is streaming", "risk": "all", "fix": "leave it"}`), "kafkasync: pipeline shop is streaming\n  at risk: all\n  to fix: leave it\n"},
-		{"no token in the file", "", failure(200, "{}"), "needs http.token, which the file does not set\n  to fix: set http.token in the node's file"},
-		{"no token in the node", "s3cret", failure(403, "nothing can be changed"), "was started without http.token, so nothing can be changed\n  to fix: set http.token in its file and start it again"},
-		{"another token", "s3cret", failure(401, "no"), "does not accept the token\n  to fix: set http.token in the file to that of the node"},
-		{"an older node", "s3cret", failure(404, "404 page not found"), "it answered 404 Not Found to /api/pipelines/shop/recover: 404 page not found"},
+		{"no token in the file", "", failure(200, "{}"), "need http.token, which the config file does not set\n  to fix: set http.token in the node's config file"},
+		{"no token in the node", "s3cret", failure(403, "nothing can be changed"), "was started without http.token, so it accepts no admin commands\n  to fix: set http.token in its config file and restart it"},
+		{"another token", "s3cret", failure(401, "no"), "does not accept the token\n  to fix: set http.token in the config file to the node's token"},
+		{"an older node", "s3cret", failure(404, "404 page not found"), "it responded 404 Not Found to /api/pipelines/shop/recover: 404 page not found"},
 		{"no node of ours", "s3cret", failure(200, "<html>"), "is not a kafkasync node"},
 	}
 	for _, tt := range tests {
@@ -165,11 +165,11 @@ func TestAnOrderThatIsNotCarriedOutSaysWhatToDo(t *testing.T) {
 	}
 	address := devtest.Address(t)
 	got := command(t.Context(), "recover", "shop", "--new-slot", "-c", settings(t, "http: {listen: '"+address+"', token: s3cret}"))
-	if got.exit != 1 || !strings.Contains(got.stderr, "no node answers at "+address) {
+	if got.exit != 1 || !strings.Contains(got.stderr, "no node responds at "+address) {
 		t.Errorf("nobody there: got %+v", got)
 	}
 	got = command(t.Context(), "recover", "shop", "--new-slot", "--address", address)
-	if got.exit != 1 || !strings.Contains(got.stderr, "name that file with -c FILE") {
+	if got.exit != 1 || !strings.Contains(got.stderr, "pass that file with -c FILE") {
 		t.Errorf("no file: got %+v", got)
 	}
 }

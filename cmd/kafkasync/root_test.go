@@ -50,7 +50,7 @@ func TestWrongUsageExitsWith2AndSaysWhy(t *testing.T) {
 		{[]string{"member", "add", "d"}, "add needs NODE and RAFT-ADDRESS, got d"},
 		{[]string{"member", "remove"}, "remove needs NODE, got nothing"},
 		{[]string{"member", "transfer", "a", "b"}, "transfer needs at most one NODE, got a b"},
-		{[]string{"init"}, "say it with --database URL"},
+		{[]string{"init"}, "use --database URL"},
 		{[]string{"init", "--database", "oracle://x"}, "starts with postgres://, mysql:// or mariadb://"},
 		{[]string{"init", "--database", "postgres://db/shop"}, "the URL names no user"},
 		{[]string{"init", "--database", "postgres://cdc@db/shop", "--password-env", "NO_SUCH"}, "NO_SUCH of --password-env is not set"},

@@ -23,7 +23,7 @@ func (op *Operator) acknowledge(ctx context.Context, _ api.Acknowledge) (api.Res
 		result.Text = "The loss of " + human.Count(int(lost), "delay message") + " is acknowledged."
 	}
 	if slices.Sort(untold); len(untold) > 0 {
-		result.Text += " Node " + human.List(untold) + " did not answer, or is of an earlier release: what it has lost is still shown."
+		result.Text += " Node " + human.List(untold) + " did not respond, or runs an older release: its losses are still reported."
 	}
 	return result, nil
 }

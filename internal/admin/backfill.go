@@ -40,15 +40,15 @@ func (op *Operator) startBackfill(ctx context.Context, o api.StartBackfill) (api
 		return api.Result{}, api.Refuse(api.NotFound, fmt.Sprintf("pipeline %s publishes no table %s", m.Name, o.Table), "", cluster.UnknownTableFix(o.Table, view.Covered))
 	}
 	if o.Rate < 0 {
-		return api.Result{}, api.Refuse(api.Invalid, fmt.Sprintf("a rate of %d rows a second", o.Rate), "", "give a number above 0, or none for that of the pipeline")
+		return api.Result{}, api.Refuse(api.Invalid, fmt.Sprintf("invalid rate of %d rows per second", o.Rate), "", "give a number above 0, or omit the rate to use the pipeline's backfill_rate")
 	}
 	started, err := m.Backfills.Start(ctx, names, o)
 	if err != nil {
 		return api.Result{}, err
 	}
-	text := fmt.Sprintf("The rows of %s will be published. 'kafkasync backfill list' shows how far that is.", cluster.TableList(names))
+	text := fmt.Sprintf("The rows of %s will be published. 'kafkasync backfill list' shows the progress.", cluster.TableList(names))
 	if most := m.Backfills.Rate; most > 0 && o.Rate > most {
-		text += fmt.Sprintf(" It takes no more than %d rows a second: that is backfill_rate of the pipeline.", most)
+		text += fmt.Sprintf(" The rate is capped at %d rows per second by the pipeline's backfill_rate.", most)
 	}
 	result := api.Result{Done: true, Text: text}
 	for i := range started {
@@ -65,17 +65,17 @@ func (op *Operator) steerBackfill(ctx context.Context, o api.SteerBackfill) (api
 	for tries := 0; ; tries++ {
 		m, one := op.findBackfill(o.ID)
 		if m == nil {
-			return api.Result{}, api.Refuse(api.NotFound, fmt.Sprintf("there is no backfill %d", o.ID), "", "'kafkasync backfill list' shows those that there are")
+			return api.Result{}, api.Refuse(api.NotFound, fmt.Sprintf("there is no backfill %d", o.ID), "", "'kafkasync backfill list' shows the IDs")
 		}
 		failed := one.State == backfill.Failed && one.Table != "" // without a table, it is one that only a later release can read
 		if one.State != backfill.Running && one.State != backfill.Paused && (!failed || o.Do != "cancel") {
-			return api.Result{}, api.Refuse(api.Conflict, fmt.Sprintf("backfill %d is %s", o.ID, one.State), "", "start another one: 'kafkasync backfill start'")
+			return api.Result{}, api.Refuse(api.Conflict, fmt.Sprintf("backfill %d is %s", o.ID, one.State), "", "start a new backfill: 'kafkasync backfill start'")
 		}
-		result := api.Result{Done: true, Text: fmt.Sprintf("Backfill %d of %s goes on.", o.ID, one.Table)}
+		result := api.Result{Done: true, Text: fmt.Sprintf("Backfill %d of %s is resumed.", o.ID, one.Table)}
 		switch o.Do {
 		case "pause":
 			one.State = backfill.Paused
-			result.Text = fmt.Sprintf("Backfill %d of %s is paused. 'kafkasync backfill resume %d' lets it go on.", o.ID, one.Table, o.ID)
+			result.Text = fmt.Sprintf("Backfill %d of %s is paused. 'kafkasync backfill resume %d' resumes it.", o.ID, one.Table, o.ID)
 		case "resume":
 			one.State = backfill.Running
 			one.SetFault(nil)
@@ -85,15 +85,15 @@ func (op *Operator) steerBackfill(ctx context.Context, o api.SteerBackfill) (api
 			}
 			one.State, one.Ended = backfill.Canceled, time.Now()
 			one.SetFault(nil) // an error would show it as failed
-			result.Text = fmt.Sprintf("Backfill %d of %s has ended. Gaps that it was to close stay open.", o.ID, one.Table)
+			result.Text = fmt.Sprintf("Backfill %d of %s has ended. The gaps that it would have closed stay open.", o.ID, one.Table)
 			if failed {
-				result.Text = fmt.Sprintf("The failure of backfill %d of %s is not reported any more. Nothing is sent, and no gap is closed.", o.ID, one.Table)
+				result.Text = fmt.Sprintf("The failure of backfill %d of %s is no longer reported. Nothing is sent, and no gap is closed.", o.ID, one.Table)
 			}
 			if one.Why == backfill.Refresh {
-				result.Text = fmt.Sprintf("This refresh of %s has ended. The next one begins at its time, unless you take refresh: out of the rule.", one.Table)
+				result.Text = fmt.Sprintf("This refresh of %s has ended. The next refresh starts on schedule, unless you remove refresh: from the rule.", one.Table)
 			}
 		default:
-			return api.Result{}, api.Refuse(api.Invalid, fmt.Sprintf("a backfill cannot be told to %q", o.Do), "", "say pause, resume or cancel")
+			return api.Result{}, api.Refuse(api.Invalid, fmt.Sprintf("unknown backfill action %q", o.Do), "", "use pause, resume or cancel")
 		}
 		stored, err := m.Backfills.Save(ctx, one, nil)
 		if errors.Is(err, backfill.ErrChanged) && tries < 10 { // the backfill stores its progress once a second
@@ -133,8 +133,8 @@ func (op *Operator) closeGap(ctx context.Context, o api.CloseGap) (api.Result, e
 		return api.Result{}, api.Refuse(api.NotFound, fmt.Sprintf("%s of pipeline %s has no gap that has ended", o.Table, m.Name), "", "'kafkasync status' shows the gaps")
 	}
 	if o.DryRun {
-		return api.Result{Gaps: shown, Text: fmt.Sprintf("The gaps of %s will be taken as dealt with. Their record is deleted, and no backfill will close them. "+
-			"To send the rows again instead: kafkasync backfill start %s --table %s", o.Table, m.Name, o.Table)}, nil
+		return api.Result{Gaps: shown, Text: fmt.Sprintf("The gaps of %s will be marked as closed. Their record is deleted, and no backfill will close them. "+
+			"To resend the rows instead: kafkasync backfill start %s --table %s", o.Table, m.Name, o.Table)}, nil
 	}
 	if err := cluster.RequireLeading(op.Peers); err != nil {
 		return api.Result{}, err

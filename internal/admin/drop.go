@@ -25,12 +25,12 @@ func (op *Operator) dropRemoved(ctx context.Context, o api.Drop, p raftstate.Pip
 	}
 	heir := op.heirOf(p)
 	if o.DryRun {
-		removed := "Its slot and its publication will be removed if a pipeline of the file reads the same server " +
+		removed := "Its slot and its publication will be removed if a pipeline in the config file reads the same server " +
 			"(a publication that another program may read stays)."
 		if heir != "" {
 			removed = fmt.Sprintf("Its slot and its publication stay, because pipeline %s reads the slot.", heir)
 		}
-		return api.Result{Text: fmt.Sprintf("Pipeline %s, which stands at %s and is not in the file any more, will be forgotten by the cluster. %s "+
+		return api.Result{Text: fmt.Sprintf("Pipeline %s, which is at %s and is no longer in the config file, will be forgotten by the cluster. %s "+
 			"Topics and consumers stay as they are.", p.Name, positionText(p.Position), removed)}, nil
 	}
 	if err := cluster.RequireLeading(op.Peers); err != nil {
@@ -46,17 +46,17 @@ func (op *Operator) dropRemoved(ctx context.Context, o api.Drop, p raftstate.Pip
 		}
 		here, left, err := op.dismantle(ctx, p.Name, l)
 		if err != nil {
-			return fmt.Errorf("removing what pipeline %s made on its server: %w", p.Name, err)
+			return fmt.Errorf("removing what pipeline %s created on its server: %w", p.Name, err)
 		}
 		result.Left = left
 		result.Text = fmt.Sprintf("Pipeline %s was dropped.", p.Name)
 		if !here && len(left) > 0 {
-			result.Text += " Its slot was not found on the servers of the file: if its server still exists, it keeps its log for that slot until it is dropped there."
+			result.Text += " Its slot was not found on the servers in the config file. If its server still exists, the slot retains WAL until you drop it there."
 		}
 		return op.dropState(ctx, p.Name, l, &result)
 	})
 	if errors.Is(err, raftstate.ErrHeld) {
-		return api.Result{}, api.Refuse(api.Conflict, supervisor.ErrBusy.Error(), "", "try again in a moment")
+		return api.Result{}, api.Refuse(api.Conflict, supervisor.ErrBusy.Error(), "", "retry in a moment")
 	}
 	return result, err
 }
@@ -105,7 +105,7 @@ func (op *Operator) dropState(ctx context.Context, pipeline string, l *raftstate
 	}
 	if len(silent) > 0 {
 		slices.Sort(silent)
-		result.Text += fmt.Sprintf(" A node that could not be told (%s) begins it anew as soon as it leads, unless it is out of that node's file by then.", human.List(silent))
+		result.Text += fmt.Sprintf(" A node that was not notified (%s) starts the pipeline from scratch on becoming leader, unless you remove it from that node's config file.", human.List(silent))
 	}
 	return l.Drop(ctx)
 }
@@ -126,22 +126,22 @@ func (op *Operator) drop(ctx context.Context, o api.Drop) (api.Result, error) {
 	if o.DryRun {
 		removed := "Its slot and its publication will be removed from the server (a publication that another program may read stays), and "
 		if m.Slotless {
-			removed = "On the server there is nothing to be removed; "
+			removed = "There is nothing to remove from the server; "
 		}
-		return api.Result{Text: fmt.Sprintf("Pipeline %s, which stands at %s, will be stopped. "+removed+
-			"its position, its covered tables and its gaps will be forgotten by the cluster. Topics and consumers stay as they are.",
+		return api.Result{Text: fmt.Sprintf("Pipeline %s, which is at %s, will be stopped. "+removed+
+			"its position, its captured tables and its gaps will be forgotten by the cluster. Topics and consumers stay as they are.",
 			m.Name, positionText(cluster.StateOf(op.Peers, m.Name).Position))}, nil
 	}
 	result := api.Result{Done: true}
 	err = op.submit(ctx, m, func(ctx context.Context, l *raftstate.Lease) error {
-		result.Text = fmt.Sprintf("Pipeline %s was dropped. Take it out of the file of every node; or start every node again, and it begins anew at the present.", m.Name)
+		result.Text = fmt.Sprintf("Pipeline %s was dropped. Remove it from the config file of every node; or restart every node to start it from scratch at the current position.", m.Name)
 		if l.Declared() {
 			if err := m.Source.RequireOwnSlot(ctx, l.Position()); err != nil {
 				return err
 			}
 			left, err := m.Source.Dismantle(ctx)
 			if err != nil {
-				return fmt.Errorf("removing what pipeline %s made on its server: %w", m.Name, err)
+				return fmt.Errorf("removing what pipeline %s created on its server: %w", m.Name, err)
 			}
 			behind, err := leftBehind(ctx, m, l.Position())
 			if err != nil {
@@ -149,7 +149,7 @@ func (op *Operator) drop(ctx context.Context, o api.Drop) (api.Result, error) {
 			}
 			result.Left = append(left, behind...)
 		} else {
-			result.Text = fmt.Sprintf("Pipeline %s was dropped. It had made nothing on its server, so nothing was removed there. Take it out of the file.", m.Name)
+			result.Text = fmt.Sprintf("Pipeline %s was dropped. It had created nothing on its server, so nothing was removed there. Remove it from the config file.", m.Name)
 		}
 		return op.dropState(ctx, m.Name, l, &result)
 	})

@@ -29,8 +29,8 @@ func (op *Operator) forget(ctx context.Context, o api.Forget) (api.Result, error
 	}
 	result := api.Result{Done: !o.DryRun, Left: withdraw(m, o.Table)}
 	if o.DryRun {
-		result.Text = fmt.Sprintf("Pipeline %s will not remember any more that it covers %s, nor the gaps of it. If a rule captures the table again later, "+
-			"what was changed until then is recorded as a gap.", m.Name, o.Table)
+		result.Text = fmt.Sprintf("Pipeline %s will forget the table %s and its gaps. If a rule captures the table again later, "+
+			"the changes until then are recorded as a gap.", m.Name, o.Table)
 		return result, nil
 	}
 	result.Text = fmt.Sprintf("Pipeline %s has forgotten %s.", m.Name, o.Table)
@@ -47,15 +47,15 @@ func (op *Operator) checkForgettable(m *supervisor.Pipeline, table string) error
 		names[i] = c.Table
 	}
 	if !slices.Contains(names, table) {
-		fix := "it covers nothing"
+		fix := "the pipeline captures no tables"
 		if len(names) > 0 {
-			fix = typo.Fix(table, names, "it covers: "+strings.Join(names, ", "))
+			fix = typo.Fix(table, names, "the pipeline captures: "+strings.Join(names, ", "))
 		}
-		return api.Refuse(api.NotFound, fmt.Sprintf("pipeline %s does not cover %s", m.Name, table), "", fix)
+		return api.Refuse(api.NotFound, fmt.Sprintf("pipeline %s does not capture %s", m.Name, table), "", fix)
 	}
 	if m.Captures(table) {
 		return api.Refuse(api.Conflict, fmt.Sprintf("a rule of pipeline %s captures %s", m.Name, table), "",
-			fmt.Sprintf("take its rule out of the file, or write {match: %s, skip: true} before the others; start the node again; then repeat this", table))
+			fmt.Sprintf("remove its rule from the config file, or add {match: %s, skip: true} as the first rule; restart the node; then repeat the command", table))
 	}
 	return nil
 }
@@ -65,8 +65,8 @@ func (op *Operator) checkForgettable(m *supervisor.Pipeline, table string) error
 func (op *Operator) checkOtherNodes(ctx context.Context, o api.Forget) error {
 	for id, r := range cluster.Poll[bool](ctx, op.Peers, cluster.Others(op.Peers.Status()), cluster.AskForget, o) {
 		if r.Err == nil && r.Answer {
-			return api.Refuse(api.Conflict, fmt.Sprintf("in the file of node %s, a rule of pipeline %s captures %s", id, o.Pipeline, o.Table), "",
-				"start that node with the file of this one; then repeat this")
+			return api.Refuse(api.Conflict, fmt.Sprintf("in the config file of node %s, a rule of pipeline %s captures %s", id, o.Pipeline, o.Table), "",
+				"restart that node with this node's config file; then repeat the command")
 		}
 	}
 	return nil

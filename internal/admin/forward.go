@@ -27,7 +27,7 @@ type Forwarded struct {
 func forwardedOf(o api.Order) (Forwarded, error) {
 	kind, err := kindOfOrder(o)
 	if err == nil && kind.name == "" {
-		err = fmt.Errorf("an order of type %T is not for the leader", o)
+		err = fmt.Errorf("a command of type %T is not for the leader", o)
 	}
 	if err != nil {
 		return Forwarded{}, err
@@ -40,7 +40,7 @@ func (f Forwarded) order() (api.Order, error) {
 	kinds := orderKinds()
 	at := slices.IndexFunc(kinds, func(k orderKind) bool { return k.name == f.Kind && f.Kind != "" })
 	if at < 0 {
-		return nil, fmt.Errorf("an order of kind %q is unknown to this version", f.Kind)
+		return nil, fmt.Errorf("a command of kind %q is unknown to this version", f.Kind)
 	}
 	return kinds[at].read(f)
 }
@@ -96,10 +96,10 @@ func (op *Operator) forward(ctx context.Context, o api.Order) (api.Result, error
 	v, err := cluster.Ask[Outcome](ctx, op.Peers.Ask, cluster.AskOrder, d)
 	switch {
 	case errors.Is(err, raftstate.ErrNoLeader), errors.Is(err, raftstate.ErrLeadershipLost), errors.Is(err, raftstate.ErrStopped):
-		return api.Result{}, api.Refuse(api.Unavailable, fmt.Sprintf("no node leads the cluster, as far as node %s knows", op.Peers.Status().ID), "",
-			"try again once one does: kafkasync status")
+		return api.Result{}, api.Refuse(api.Unavailable, fmt.Sprintf("the cluster has no leader, as far as node %s knows", op.Peers.Status().ID), "",
+			"retry after the election: kafkasync status")
 	case err != nil:
-		return api.Result{}, fmt.Errorf("the order was given to the leader, and may have been carried out; look at 'kafkasync status': %w", err)
+		return api.Result{}, fmt.Errorf("the command was sent to the leader, and may have been executed; check 'kafkasync status': %w", err)
 	}
 	return v.Result, v.failure()
 }

@@ -65,7 +65,7 @@ func kindOf[O api.Order](name string, do func(*Operator, context.Context, O) (ap
 			dec := json.NewDecoder(strings.NewReader(string(f.Order)))
 			dec.DisallowUnknownFields()
 			if err := dec.Decode(&order); err != nil {
-				return nil, fmt.Errorf("reading an order of kind %s: %w", name, err)
+				return nil, fmt.Errorf("reading a command of kind %s: %w", name, err)
 			}
 			if apart != nil {
 				*apart(&order) = f.Pipeline
@@ -81,7 +81,7 @@ func kindOfOrder(o api.Order) (orderKind, error) {
 	kinds := orderKinds()
 	at := slices.IndexFunc(kinds, func(k orderKind) bool { return k.is(o) })
 	if at < 0 {
-		return orderKind{}, fmt.Errorf("an order of type %T is unknown", o)
+		return orderKind{}, fmt.Errorf("a command of type %T is unknown", o)
 	}
 	return kinds[at], nil
 }

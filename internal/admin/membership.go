@@ -28,7 +28,7 @@ func (op *Operator) changeMembers(ctx context.Context, o api.Members) (api.Resul
 	defer cancel()
 	switch {
 	case (o.Add == "") == (o.Remove == ""):
-		return api.Result{}, api.Refuse(api.Invalid, "members needs exactly one of add and remove", "", "say which")
+		return api.Result{}, api.Refuse(api.Invalid, "members needs exactly one of add and remove", "", "set one of the two")
 	case o.Add != "":
 		return op.addMember(ctx, o)
 	default:
@@ -39,16 +39,16 @@ func (op *Operator) changeMembers(ctx context.Context, o api.Members) (api.Resul
 func (op *Operator) addMember(ctx context.Context, o api.Members) (api.Result, error) {
 	if _, _, err := net.SplitHostPort(o.Raft); err != nil {
 		return api.Result{}, api.Refuse(api.Invalid, fmt.Sprintf("node %s cannot be reached at %q", o.Add, o.Raft), "",
-			"name the host and the port that the other nodes reach it at, such as 10.0.0.4:7400")
+			"give the host and port at which the other nodes reach it, such as 10.0.0.4:7400")
 	}
 	for _, m := range op.Peers.Status().Nodes {
 		if m.ID == o.Add || m.Address == o.Raft {
-			return api.Result{}, api.Refuse(api.Conflict, fmt.Sprintf("node %s at %s is a member already", m.ID, m.Address), "",
-				"to take it back with an empty data folder, start it; to give its place to another one, remove it first")
+			return api.Result{}, api.Refuse(api.Conflict, fmt.Sprintf("node %s at %s is already a member", m.ID, m.Address), "",
+				"to rejoin the node with an empty data directory, start it; to replace it with another node, remove it first")
 		}
 	}
-	start := fmt.Sprintf("List it under cluster.nodes in the file of every node: one that has lost its data folder finds the others only there. "+
-		"Then start it with an empty data folder: kafkasync run --node %s. It votes once it has received everything.", o.Add)
+	start := fmt.Sprintf("List it under cluster.nodes in every config file: a node that has lost its data directory finds its peers only there. "+
+		"Then start it with an empty data directory: kafkasync run --node %s. It votes once it has caught up.", o.Add)
 	if o.DryRun {
 		return api.Result{Text: fmt.Sprintf("Node %s will be a member of the cluster, at %s. %s", o.Add, o.Raft, start)}, nil
 	}
@@ -65,16 +65,16 @@ func (op *Operator) removeMember(ctx context.Context, o api.Members) (api.Result
 	}
 	before := ""
 	if state.Leader == o.Remove {
-		before = " It hands leadership over first."
+		before = " It transfers leadership first."
 	}
-	after := fmt.Sprintf("Take it out of cluster.nodes, and move its data folder away: it can come back only as a new one, after kafkasync member add %s RAFT-ADDRESS.", o.Remove)
+	after := fmt.Sprintf("Remove it from cluster.nodes, and move its data directory away: it can rejoin only as a new node, after kafkasync member add %s RAFT-ADDRESS.", o.Remove)
 	if o.DryRun {
-		return api.Result{Text: fmt.Sprintf("Node %s will be no member of the cluster any more, and end if it runs.%s %s", o.Remove, before, after)}, nil
+		return api.Result{Text: fmt.Sprintf("Node %s will be removed from the cluster, and will exit if it is running.%s %s", o.Remove, before, after)}, nil
 	}
 	if err := op.Membership.RemoveMember(ctx, o.Remove); err != nil {
 		return api.Result{}, cluster.LeaderError(err)
 	}
-	return api.Result{Done: true, Text: fmt.Sprintf("Node %s is no member of the cluster any more, and ends if it runs. %s", o.Remove, after)}, nil
+	return api.Result{Done: true, Text: fmt.Sprintf("Node %s was removed from the cluster, and exits if it is running. %s", o.Remove, after)}, nil
 }
 
 // checkRemovable refuses to remove a voter if those of the remaining voters that answer are no majority: the
@@ -101,8 +101,8 @@ func (op *Operator) checkRemovable(ctx context.Context, state raftstate.Status, 
 	if answering > voters/2 {
 		return nil
 	}
-	return api.Refuse(api.Conflict, fmt.Sprintf("without node %s, %d of the %d nodes that are left would answer, which is no majority", id, answering, voters),
-		"the whole cluster, which would stand still", "start the nodes that do not answer, or add another one, first: kafkasync member list")
+	return api.Refuse(api.Conflict, fmt.Sprintf("without node %s, only %d of the %d remaining nodes would be reachable, which is no majority", id, answering, voters),
+		"the availability of the whole cluster", "first start the unreachable nodes, or add a node: kafkasync member list")
 }
 
 // memberNamed finds a node of the cluster by its ID.
@@ -115,7 +115,7 @@ func memberNamed(state raftstate.Status, id string) (raftstate.Member, error) {
 		ids = append(ids, m.ID)
 	}
 	fix := typo.Fix(id, ids, "the members are: "+strings.Join(ids, ", "))
-	return raftstate.Member{}, api.Refuse(api.NotFound, fmt.Sprintf("node %s is no member of the cluster", id), "", fix)
+	return raftstate.Member{}, api.Refuse(api.NotFound, fmt.Sprintf("node %s is not a member of the cluster", id), "", fix)
 }
 
 // transfer makes another node lead.
@@ -123,16 +123,16 @@ func (op *Operator) transfer(ctx context.Context, o api.Transfer) (api.Result, e
 	ctx, cancel := context.WithTimeoutCause(ctx, cluster.CommandTimeout, cluster.ErrTimeout)
 	defer cancel()
 	state := op.Peers.Status()
-	to := "the node that has received most"
+	to := "the most up-to-date node"
 	if o.To != "" {
 		m, err := memberNamed(state, o.To)
 		switch {
 		case err != nil:
 			return api.Result{}, err
 		case m.ID == state.Leader:
-			return api.Result{}, api.Refuse(api.Conflict, fmt.Sprintf("node %s leads already", m.ID), "", "")
+			return api.Result{}, api.Refuse(api.Conflict, fmt.Sprintf("node %s is already the leader", m.ID), "", "")
 		case m.Role != "follower":
-			return api.Result{}, api.Refuse(api.Conflict, fmt.Sprintf("node %s does not vote yet, and cannot lead", m.ID), "", "wait until it has received everything: kafkasync status")
+			return api.Result{}, api.Refuse(api.Conflict, fmt.Sprintf("node %s does not vote yet, and cannot lead", m.ID), "", "wait until it has caught up: kafkasync status")
 		}
 		to = "node " + m.ID
 	}
@@ -140,7 +140,7 @@ func (op *Operator) transfer(ctx context.Context, o api.Transfer) (api.Result, e
 		return api.Result{}, api.Refuse(api.Conflict, "there is no other node that could lead", "", "")
 	}
 	if o.DryRun {
-		return api.Result{Text: fmt.Sprintf("Leadership will go from node %s to %s. The pipelines end in order and go on there: nothing is published twice.", state.Leader, to)}, nil
+		return api.Result{Text: fmt.Sprintf("Leadership will go from node %s to %s. The pipelines shut down gracefully and resume there: nothing is published twice.", state.Leader, to)}, nil
 	}
 	if err := op.Membership.Transfer(ctx, o.To); err != nil {
 		return api.Result{}, cluster.LeaderError(err)

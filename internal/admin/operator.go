@@ -94,9 +94,9 @@ func (op *Operator) carryOut(ctx context.Context, o api.Order) (api.Result, erro
 	}
 	switch {
 	case err != nil:
-		op.Logger.InfoContext(ctx, "an operator's order was not carried out", "order", o.Command(), "err", err)
+		op.Logger.InfoContext(ctx, "admin command not executed", "order", o.Command(), "err", err)
 	case result.Done:
-		op.Logger.InfoContext(ctx, "an operator's order was carried out", "order", o.Command(), "result", result.Text)
+		op.Logger.InfoContext(ctx, "admin command executed", "order", o.Command(), "result", result.Text)
 	}
 	return result, err
 }
@@ -109,9 +109,9 @@ func (op *Operator) submit(ctx context.Context, m *supervisor.Pipeline, do func(
 	err := m.Supervisor.Submit(ctx, do)
 	switch {
 	case errors.Is(err, supervisor.ErrBusy):
-		return api.Refuse(api.Conflict, supervisor.ErrBusy.Error(), "", "try again in a moment")
+		return api.Refuse(api.Conflict, supervisor.ErrBusy.Error(), "", "retry in a moment")
 	case errors.Is(err, raftstate.ErrStopped):
-		return api.Refuse(api.Unavailable, "this node is stopping", "", "try again once it runs")
+		return api.Refuse(api.Unavailable, "this node is stopping", "", "retry after its restart")
 	}
 	return err
 }

@@ -31,10 +31,10 @@ func (op *Operator) setPaused(ctx context.Context, name string, pause bool) (api
 	}
 	since, stopped := cluster.StateOf(op.Peers, name).Paused, m.Status.Snapshot(time.Now()).State == pipeline.Stopped
 	result := api.Result{Done: true}
-	text := "Pipeline %s goes on at %s."
+	text := "Pipeline %s resumes at %s."
 	switch {
 	case pause && !since.IsZero():
-		result.Text = fmt.Sprintf("Pipeline %s was paused already, at %s.", name, since.Format(time.DateTime+" MST"))
+		result.Text = fmt.Sprintf("Pipeline %s has been paused since %s.", name, since.Format(time.DateTime+" MST"))
 		return result, cluster.RequireLeading(op.Peers)
 	case !pause && since.IsZero() && !stopped:
 		result.Text = fmt.Sprintf("Pipeline %s is not paused.", name)
@@ -44,9 +44,9 @@ func (op *Operator) setPaused(ctx context.Context, name string, pause bool) (api
 		if err != nil {
 			return api.Result{}, err
 		}
-		text = "Pipeline %s is paused at %s, also after a restart, until '" + supervisor.ResumeCommand(name) + "'. Nothing is lost as long as the server keeps its log from there on: 'kafkasync status' shows the danger."
+		text = "Pipeline %s is paused at %s, also after a restart, until '" + supervisor.ResumeCommand(name) + "'. Nothing is lost as long as the server retains the WAL or binlog: 'kafkasync status' shows the risk."
 		if len(silent) > 0 {
-			text += " Node " + human.List(silent) + " did not answer: if it is of an earlier release, it must not lead meanwhile, because it would run the pipeline."
+			text += " Node " + human.List(silent) + " did not respond: if it runs an older release, it must not become leader during the pause, because it would run the pipeline."
 		}
 		since = time.Now()
 	default:
@@ -74,7 +74,7 @@ func (op *Operator) pausesObeyed(ctx context.Context) (silent []string, err erro
 	slices.Sort(silent)
 	slices.Sort(older)
 	if len(older) > 0 {
-		return nil, api.Refuse(api.Unavailable, "a release that knows no pauses runs on node "+human.List(older), "", "upgrade all nodes to this release")
+		return nil, api.Refuse(api.Unavailable, "a release that does not support pausing runs on node "+human.List(older), "", "upgrade all nodes to this release")
 	}
 	return silent, nil
 }

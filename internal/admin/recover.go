@@ -16,7 +16,7 @@ import (
 
 // refreshLater is added to a result where a gap has no end yet. Changes are missed until the pipeline
 // streams, and a refresh that has ended by then does not contain them.
-const refreshLater = "Once the pipeline streams, a backfill sends the rows of these tables again, unless backfills are off: 'kafkasync status' shows how far it is."
+const refreshLater = "Once the pipeline streams, a backfill resends the rows of these tables, unless backfills are off: 'kafkasync status' shows the progress."
 
 // recover gives changes up so that a pipeline can go on. It refuses while the pipeline could go on without a
 // loss.
@@ -30,7 +30,7 @@ func (op *Operator) recover(ctx context.Context, o api.Recover) (api.Result, err
 	}
 	if o.AdoptSlot && m.Slotless {
 		return api.Result{}, api.Refuse(api.Invalid, fmt.Sprintf("the database of pipeline %s has no slots, so there is none to adopt", m.Name), "",
-			"to begin anew at the present: kafkasync recover "+m.Name+" --new-slot; or at a position that you know: --skip-to POSITION --accept-gap")
+			"to start from scratch at the current position: kafkasync recover "+m.Name+" --new-slot; or at a known position: --skip-to POSITION --accept-gap")
 	}
 	cause, err := recoveryCause(m.Status.Snapshot(time.Now()), o.AcceptGap)
 	if err != nil {
@@ -63,10 +63,10 @@ func checkRecover(o api.Recover) error {
 	}
 	switch {
 	case ways != 1:
-		return api.Refuse(api.Invalid, "recover needs exactly one of new_slot, adopt_slot and skip_to", "", "say which")
+		return api.Refuse(api.Invalid, "recover needs exactly one of new_slot, adopt_slot and skip_to", "", "set one of the three")
 	case o.SkipTo != "" && !o.AcceptGap:
-		return api.Refuse(api.Invalid, "skip_to gives changes up, which accept_gap has to allow",
-			"what was written before "+o.SkipTo+" and is not published yet", "add --accept-gap")
+		return api.Refuse(api.Invalid, "skip_to skips changes, and requires accept_gap",
+			"the changes before "+o.SkipTo+" that are not published yet", "add --accept-gap")
 	}
 	return nil
 }
@@ -81,18 +81,18 @@ func recoveryCause(s pipeline.Snapshot, accept bool) (cause string, err error) {
 	switch {
 	case s.State == pipeline.Streaming:
 		return "", api.Refuse(api.Conflict, fmt.Sprintf("pipeline %s is streaming: there is nothing to recover", s.Name), "",
-			"to move its position by hand: kafkasync position set "+s.Name+" POSITION")
+			"to move its position manually: kafkasync position set "+s.Name+" POSITION")
 	case s.State == pipeline.Paused:
-		return "", api.Refuse(api.Conflict, fmt.Sprintf("pipeline %s is paused: nothing is known to be wrong with it", s.Name), "", supervisor.ResumeCommand(s.Name))
+		return "", api.Refuse(api.Conflict, fmt.Sprintf("pipeline %s is paused: it has no known error", s.Name), "", supervisor.ResumeCommand(s.Name))
 	case s.Err == nil:
-		return "", api.Refuse(api.Conflict, fmt.Sprintf("pipeline %s is starting: nothing is known to be wrong with it", s.Name), "",
-			"look again in a moment: kafkasync status")
+		return "", api.Refuse(api.Conflict, fmt.Sprintf("pipeline %s is starting: it has no known error", s.Name), "",
+			"check again in a moment: kafkasync status")
 	case s.Loss != "": // the pipeline only waits for its automatic recovery, which would give up the same changes
 		cause = s.Loss
 	case s.State != pipeline.Stopped && !accept:
-		return "", api.Refuse(api.Conflict, fmt.Sprintf("pipeline %s has not stopped: it goes on without loss once this is over: %s", s.Name, cause),
+		return "", api.Refuse(api.Conflict, fmt.Sprintf("pipeline %s has not stopped: it resumes without loss once this is resolved: %s", s.Name, cause),
 			"all changes since its position, if it is recovered now",
-			"put that right; or, if it cannot be, give the changes up by adding --accept-gap")
+			"fix the cause; or, if that is impossible, skip the changes by adding --accept-gap")
 	}
 	return supervisor.ShortCause(cause), nil
 }
@@ -105,11 +105,11 @@ func recoveryCause(s pipeline.Snapshot, accept bool) (cause string, err error) {
 // left are the statements that remove what the pipeline may have made under earlier settings.
 func newSlot(ctx context.Context, m *supervisor.Pipeline, l *raftstate.Lease, cause string) (text string, left []string, err error) {
 	if !l.Declared() && m.Slotless {
-		return "", nil, api.Refuse(api.Conflict, fmt.Sprintf("pipeline %s has not begun yet, so there is nothing to begin anew", m.Name), "", "put right what it says: "+cause)
+		return "", nil, api.Refuse(api.Conflict, fmt.Sprintf("pipeline %s has never started, so there is nothing to recover", m.Name), "", "fix its error: "+cause)
 	}
 	if !l.Declared() {
-		return "", nil, api.Refuse(api.Conflict, fmt.Sprintf("pipeline %s has not made a slot yet; one that is there is somebody else's, and is not dropped", m.Name), "",
-			"put right what it says: "+cause)
+		return "", nil, api.Refuse(api.Conflict, fmt.Sprintf("pipeline %s has not created a slot yet; an existing slot has another owner, and is not dropped", m.Name), "",
+			"fix its error: "+cause)
 	}
 	from := l.Position()
 	if err := m.Source.RequireOwnSlot(ctx, from); err != nil {
@@ -125,11 +125,11 @@ func newSlot(ctx context.Context, m *supervisor.Pipeline, l *raftstate.Lease, ca
 		return "", nil, err
 	}
 	if m.Slotless {
-		return fmt.Sprintf("Pipeline %s begins anew where the log ends when it streams again. What was written%s before that is not published. %s",
+		return fmt.Sprintf("Pipeline %s starts from scratch at the end of the binlog when it streams again. Changes%s before that position are not published. %s",
 			m.Name, afterText(from), refreshLater), left, nil
 	}
-	return fmt.Sprintf("Pipeline %s begins anew with a slot of its own, which begins once all transactions have ended that are open now. "+
-		"What was written%s before that slot's beginning is not published. %s", m.Name, afterText(from), refreshLater), left, nil
+	return fmt.Sprintf("Pipeline %s starts from scratch with a new slot, once all currently open transactions have ended. "+
+		"Changes%s before the start of that slot are not published. %s", m.Name, afterText(from), refreshLater), left, nil
 }
 
 // adoptSlot makes the next run go on where the slot on the server stands. It is a single Raft command, so a
@@ -139,7 +139,7 @@ func adoptSlot(ctx context.Context, m *supervisor.Pipeline, l *raftstate.Lease, 
 	if err := l.Skip(ctx, "", cause); err != nil {
 		return "", err
 	}
-	return fmt.Sprintf("Pipeline %s goes on with the slot that is there, where that slot stands. What was written%s before that place is taken as not published. %s",
+	return fmt.Sprintf("Pipeline %s resumes from the position of the existing slot. Changes%s before that position count as not published. %s",
 		m.Name, afterText(from), refreshLater), nil
 }
 
@@ -150,13 +150,13 @@ func skipTo(ctx context.Context, m *supervisor.Pipeline, l *raftstate.Lease, to 
 		return "", fmt.Errorf("moving pipeline %s: %w", m.Name, err)
 	}
 	if !skips {
-		return "", api.Refuse(api.Conflict, fmt.Sprintf("position %s skips nothing: it is not beyond %s, where the pipeline stands", to, positionText(from)), "",
+		return "", api.Refuse(api.Conflict, fmt.Sprintf("position %s skips nothing: it is not beyond %s, the pipeline's position", to, positionText(from)), "",
 			"to read from there again: kafkasync position set "+m.Name+" "+string(to))
 	}
 	if err := l.Skip(ctx, to, cause); err != nil {
 		return "", err
 	}
-	return fmt.Sprintf("Pipeline %s goes on at %s. What was written%s before that is not published.", m.Name, to, afterText(from)), nil
+	return fmt.Sprintf("Pipeline %s resumes at %s. Changes%s before that position are not published.", m.Name, to, afterText(from)), nil
 }
 
 // setPosition moves a pipeline to another place of the log, back or on.
@@ -168,13 +168,13 @@ func (op *Operator) setPosition(ctx context.Context, o api.SetPosition) (api.Res
 	now, to := cluster.StateOf(op.Peers, m.Name).Position, source.Position(o.Position)
 	switch {
 	case to == "":
-		return api.Result{}, api.Refuse(api.Invalid, "a position is needed", "", "see 'kafkasync position show "+m.Name+"' for what one looks like")
+		return api.Result{}, api.Refuse(api.Invalid, "a position is needed", "", "see 'kafkasync position show "+m.Name+"' for the format")
 	case to == now:
-		return api.Result{}, api.Refuse(api.Conflict, fmt.Sprintf("pipeline %s stands at %s already", m.Name, to), "", "")
+		return api.Result{}, api.Refuse(api.Conflict, fmt.Sprintf("pipeline %s is already at %s", m.Name, to), "", "")
 	case o.DryRun:
-		return api.Result{Text: fmt.Sprintf("Pipeline %s, which stands at %s, will be interrupted and go on at %s. "+
-			"If that lies further back, what is between is published again. If it lies ahead, what is between is not published, "+
-			"and recorded as a gap of each covered table. The server must still hold its log from there on.", m.Name, positionText(now), to)}, nil
+		return api.Result{Text: fmt.Sprintf("Pipeline %s, which is at %s, will be interrupted and resume at %s. "+
+			"Moving backward publishes the changes in between again. Moving forward skips them, "+
+			"and records a gap for each captured table. The server must still retain the WAL or binlog from there.", m.Name, positionText(now), to)}, nil
 	}
 	result := api.Result{Done: true}
 	err = op.submit(ctx, m, func(ctx context.Context, l *raftstate.Lease) error {
@@ -184,10 +184,10 @@ func (op *Operator) setPosition(ctx context.Context, o api.SetPosition) (api.Res
 			return fmt.Errorf("moving pipeline %s: %w", m.Name, err)
 		}
 		if !skips {
-			result.Text = fmt.Sprintf("Pipeline %s goes on at %s. What was written between that and %s is published again.", m.Name, to, positionText(from))
+			result.Text = fmt.Sprintf("Pipeline %s resumes at %s. Changes between that position and %s are published again.", m.Name, to, positionText(from))
 			return l.Commit(ctx, to)
 		}
-		result.Text = fmt.Sprintf("Pipeline %s goes on at %s. What was written%s before that is not published.", m.Name, to, afterText(from))
+		result.Text = fmt.Sprintf("Pipeline %s resumes at %s. Changes%s before that position are not published.", m.Name, to, afterText(from))
 		if err := l.Skip(ctx, to, "the position was set by hand"); err != nil {
 			return err
 		}

@@ -36,7 +36,7 @@ func (b *Backfill) Shown() string {
 // Reason returns Why for a person.
 func (b *Backfill) Reason() string {
 	if b.FirstFill {
-		return "first fill"
+		return "initial load"
 	}
 	return b.Why
 }

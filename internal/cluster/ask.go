@@ -43,19 +43,19 @@ func Ask[T any](ctx context.Context, via func(context.Context, []byte) ([]byte, 
 	q := Question{Kind: kind}
 	if body != nil {
 		if q.Body, err = json.Marshal(body); err != nil {
-			return answer, fmt.Errorf("encoding a question of kind %s: %w", kind, err)
+			return answer, fmt.Errorf("encoding a request of kind %s: %w", kind, err)
 		}
 	}
 	text, err := json.Marshal(q)
 	if err != nil {
-		return answer, fmt.Errorf("encoding a question of kind %s: %w", kind, err)
+		return answer, fmt.Errorf("encoding a request of kind %s: %w", kind, err)
 	}
 	data, err := via(ctx, text)
 	if err != nil {
 		return answer, err
 	}
 	if err := json.Unmarshal(data, &answer); err != nil {
-		return answer, fmt.Errorf("reading the answer to a question of kind %s: %w", kind, err)
+		return answer, fmt.Errorf("reading the response to a request of kind %s: %w", kind, err)
 	}
 	return answer, nil
 }
@@ -64,7 +64,7 @@ func Ask[T any](ctx context.Context, via func(context.Context, []byte) ([]byte, 
 func Answer[Q, A any](q Question, do func(Q) (A, error)) ([]byte, error) {
 	var body Q
 	if err := json.Unmarshal(q.Body, &body); err != nil {
-		return nil, fmt.Errorf("reading a question of kind %s: %w", q.Kind, err)
+		return nil, fmt.Errorf("reading a request of kind %s: %w", q.Kind, err)
 	}
 	answer, err := do(body)
 	if err != nil {
@@ -140,11 +140,11 @@ func OlderThan(level int, what string, replies map[string]Reply[SelfReport]) *ka
 	if len(older) == 0 {
 		return nil
 	}
-	who := "node " + older[0] + " is"
+	who := "node " + older[0] + " runs"
 	if len(older) > 1 {
-		who = "nodes " + human.List(older) + " are"
+		who = "nodes " + human.List(older) + " run"
 	}
-	return &kafkasync.Fault{Class: kafkasync.Wait, What: who + " of a release that knows no " + what, Fix: "upgrade all nodes to this release"}
+	return &kafkasync.Fault{Class: kafkasync.Wait, What: who + " a release that does not support " + what, Fix: "upgrade all nodes to this release"}
 }
 
 // CommandTimeout bounds an order, from its arrival to its answer. The run that it interrupts may take
@@ -152,4 +152,4 @@ func OlderThan(level int, what string, replies map[string]Reply[SelfReport]) *ka
 const CommandTimeout = 25 * time.Second
 
 // ErrTimeout is the cause of a context that CommandTimeout has ended.
-var ErrTimeout = fmt.Errorf("the order took longer than %s; look at 'kafkasync status' for how far it came", CommandTimeout)
+var ErrTimeout = fmt.Errorf("the command timed out after %s; check its progress with 'kafkasync status'", CommandTimeout)

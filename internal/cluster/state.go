@@ -33,7 +33,7 @@ func Others(s raftstate.Status) (ids []string) {
 // LeaderError returns the error of storing a change in the cluster, as a refusal if no leader can.
 func LeaderError(err error) error {
 	if errors.Is(err, raftstate.ErrNoLeader) || errors.Is(err, raftstate.ErrLeadershipLost) || errors.Is(err, raftstate.ErrStopped) {
-		return api.Refuse(api.Unavailable, "no node leads the cluster now", "", "try again once one does: kafkasync status")
+		return api.Refuse(api.Unavailable, "the cluster has no leader", "", "retry after the election: kafkasync status")
 	}
 	return err
 }
@@ -57,9 +57,9 @@ func RequireLeading(peers Peers) error {
 	if Leading(s) {
 		return nil
 	}
-	fix := "try again once a leader is known"
+	fix := "retry once a leader is known"
 	if s.Leader != "" {
 		fix = "ask node " + s.Leader
 	}
-	return api.Refuse(api.Unavailable, fmt.Sprintf("node %s does not lead the cluster", s.ID), "", fix)
+	return api.Refuse(api.Unavailable, fmt.Sprintf("node %s is not the leader", s.ID), "", fix)
 }

@@ -72,7 +72,7 @@ func TableNames(covered []source.Coverage) []string {
 func UnknownTableFix(table string, covered []source.Coverage) string {
 	names := TableNames(covered)
 	if len(names) == 0 {
-		return "wait until the pipeline has begun: 'kafkasync status' shows its tables"
+		return "wait until the pipeline has started: 'kafkasync status' shows its tables"
 	}
 	return typo.Fix(table, names, "its tables are "+TableList(names))
 }

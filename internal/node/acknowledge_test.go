@@ -10,12 +10,12 @@ import (
 func TestALossThatAFollowerHasCountedIsAcknowledged(t *testing.T) {
 	f := newFleet(map[string][]string{"a": {"t"}, "b": {"t"}, "c": {"t"}})
 	f.nodes["b"].operator.Delays, f.gone["c"] = &lostMessages{1}, true
-	for _, want := range []string{"The loss of 1 delay message is acknowledged. Node c did not answer", "No lost delay message is left"} {
+	for _, want := range []string{"The loss of 1 delay message is acknowledged. Node c did not respond", "No lost delay message is left"} {
 		if result, err := f.nodes["b"].operator.Operate(t.Context(), api.Acknowledge{}); err != nil || !strings.HasPrefix(result.Text, want) {
 			t.Errorf("got %q (%v), want %q", result.Text, err, want)
 		}
 	}
-	if want := `level=INFO msg="an operator's order was carried out" node=a order="kafkasync acknowledge"`; !strings.Contains(f.log.String(), want) {
+	if want := `level=INFO msg="admin command executed" node=a order="kafkasync acknowledge"`; !strings.Contains(f.log.String(), want) {
 		t.Errorf("got the log %s, want %s", &f.log, want)
 	}
 }

@@ -16,7 +16,7 @@ import (
 func (n *Node) answer(ctx context.Context, payload []byte) ([]byte, error) {
 	var q cluster.Question
 	if err := json.Unmarshal(payload, &q); err != nil {
-		return nil, fmt.Errorf("reading a question: %w", err)
+		return nil, fmt.Errorf("reading a request: %w", err)
 	}
 	switch q.Kind {
 	case cluster.AskStatus:
@@ -47,11 +47,11 @@ func (n *Node) answer(ctx context.Context, payload []byte) ([]byte, error) {
 		return cluster.Answer(q, func(pipeline string) (bool, error) {
 			has := n.operator.MarkDropped(pipeline)
 			if has {
-				n.log.WarnContext(ctx, "an operator drops a pipeline that this node's file has; it will not run here", "err", supervisor.DroppedFault(pipeline))
+				n.log.WarnContext(ctx, "an operator is dropping a pipeline that is in this node's config file; it will not run here", "err", supervisor.DroppedFault(pipeline))
 			}
 			return has, nil
 		})
 	default:
-		return nil, fmt.Errorf("a question of kind %q is unknown to this version", q.Kind)
+		return nil, fmt.Errorf("a request of kind %q is unknown to this version", q.Kind)
 	}
 }

@@ -15,7 +15,7 @@ func TestNoBackfillBeginsBeforeAllNodesKnowThem(t *testing.T) {
 	f := newFleet(map[string][]string{"a": {"t"}, "b": {"t"}, "c": {"t"}})
 	store := f.nodes["a"].pipelines[0].Backfills
 	f.older["c"] = true
-	if err := store.Ready(t.Context(), false); err == nil || !strings.Contains(err.Error(), "node c is of a release that knows no backfills") {
+	if err := store.Ready(t.Context(), false); err == nil || !strings.Contains(err.Error(), "node c runs a release that does not support backfills") {
 		t.Errorf("got %v, want the older node", err)
 	}
 	f.older["c"], f.gone["b"] = false, true
@@ -27,7 +27,7 @@ func TestNoBackfillBeginsBeforeAllNodesKnowThem(t *testing.T) {
 		t.Errorf("got %v, want later ones not to wait for a node that is away", err)
 	}
 	f.backfilled, f.gone["b"], f.older["a"] = false, false, true
-	if _, err := f.nodes["b"].operator.Operate(t.Context(), api.StartBackfill{Pipeline: "shop", Table: "t"}); err == nil || !strings.HasSuffix(err.Error(), "node a is of a release that knows no backfills; to fix: upgrade all nodes to this release") {
+	if _, err := f.nodes["b"].operator.Operate(t.Context(), api.StartBackfill{Pipeline: "shop", Table: "t"}); err == nil || !strings.HasSuffix(err.Error(), "node a runs a release that does not support backfills; to fix: upgrade all nodes to this release") {
 		t.Errorf("got %v, want the leader that would not know the order", err)
 	}
 	f.older["a"] = false
@@ -42,7 +42,7 @@ func TestTouchedRowsAreNotLookedUpWhileANodeDoesNotKnowTouches(t *testing.T) {
 		f := newFleet(map[string][]string{"a": {"t"}, "b": {"t"}, "c": {"t"}})
 		store := f.nodes["a"].pipelines[0].Backfills
 		f.backfilled, f.older["c"] = true, true
-		if err := store.Ready(t.Context(), true); err == nil || !strings.Contains(err.Error(), "node c is of a release that knows no touches") {
+		if err := store.Ready(t.Context(), true); err == nil || !strings.Contains(err.Error(), "node c runs a release that does not support touches") {
 			t.Errorf("got %v, want the older node", err)
 		}
 		f.older["c"], f.gone["b"] = false, true
@@ -70,7 +70,7 @@ func TestAGapThatWaitsForAnUpgradeSaysSo(t *testing.T) {
 		want    string
 		closing bool
 	}{
-		{"upgrade all nodes to this release: nodes b and c are of a release that knows no backfills", false},
+		{"upgrade all nodes to this release: nodes b and c run a release that does not support backfills", false},
 		{"wait: a backfill closes the gap", true},
 	} {
 		for _, id := range []string{"a", "b"} { // b asks the leader

@@ -52,7 +52,7 @@ func TestBackfillsOfManyTablesAreStartedTogetherAndAlsoForAClientThatHasLeft(t *
 	m.Backfills.Raft, m.Backfills.Rate = w.raft, 1000
 	for rate, told := range map[int]bool{1000: false, 1001: true} {
 		got := w.order(t, api.StartBackfill{Pipeline: "shop", Table: sourcetest.Items, Rate: rate})
-		if strings.Contains(got.Text, "no more than 1000 rows a second") != told {
+		if strings.Contains(got.Text, "capped at 1000 rows per second") != told {
 			t.Errorf("at %d rows a second: got %q", rate, got.Text)
 		}
 	}

@@ -36,9 +36,9 @@ type handoverReason struct {
 // other one, and the attributes.
 func (r handoverReason) logText() (wrong, right string, about []any) {
 	if r.Unreached != "" {
-		return "servers do not answer this node", "a node that they answer", []any{"unreached", r.Unreached}
+		return "servers are unreachable from this node", "a node that reaches them", []any{"unreached", r.Unreached}
 	}
-	return "this node's configuration file does not mention all covered tables", "a node whose file does", []any{"lacks", r.Lacks.String()}
+	return "this node's config file omits captured tables", "a node whose config file is complete", []any{"lacks", r.Lacks.String()}
 }
 
 // handover hands leadership to a node whose file mentions more of the covered tables, if the file of this node
@@ -117,9 +117,9 @@ func followers(state raftstate.Status) (ids []string) {
 func unfit(id string, err error, lacks cluster.Tables) string {
 	switch {
 	case err != nil:
-		return fmt.Sprintf("node %s does not answer", id)
+		return fmt.Sprintf("node %s does not respond", id)
 	case len(lacks) > 0:
-		return fmt.Sprintf("the file of node %s does not mention %s", id, lacks)
+		return fmt.Sprintf("the config file of node %s omits %s", id, lacks)
 	}
 	return ""
 }
@@ -142,7 +142,7 @@ func (h *handover) offer(ctx context.Context, voters []string, why handoverReaso
 				*logged = ""
 				return true
 			}
-			objection = fmt.Sprintf("node %s does not take it: %v", id, err)
+			objection = fmt.Sprintf("node %s does not accept leadership: %v", id, err)
 		}
 		objections = append(objections, objection)
 	}
@@ -192,8 +192,8 @@ func (h *handover) awaitAnother(ctx context.Context) bool {
 func (h *handover) announced(ctx context.Context, why handoverReason) {
 	if now := time.Now(); why.Unreached != "" {
 		h.reachState.chosen.Store(&now)
-		h.log.InfoContext(ctx, "this node is to lead in place of one that servers do not answer", "instead_of", why.From, "unreached", why.Unreached)
+		h.log.InfoContext(ctx, "this node takes over leadership from a node that cannot reach its servers", "instead_of", why.From, "unreached", why.Unreached)
 		return
 	}
-	h.log.InfoContext(ctx, "this node is to lead in place of one whose configuration file does not mention all covered tables", "instead_of", why.From, "lacks", why.Lacks.String())
+	h.log.InfoContext(ctx, "this node takes over leadership from a node whose config file omits captured tables", "instead_of", why.From, "lacks", why.Lacks.String())
 }

@@ -54,7 +54,7 @@ func TestLeadershipGoesToANodeThatServersAnswer(t *testing.T) {
 		says      string // in the log; "" if nothing
 	}{
 		{"all answer", nil, nil, nil, ""},
-		{"the database does not", []string{"a shop"}, nil, []string{"b"}, `servers do not answer this node: leadership is handed over to a node that they answer" node=a unreached="the database of pipeline shop" to=b`},
+		{"the database does not", []string{"a shop"}, nil, []string{"b"}, `servers are unreachable from this node: leadership is handed over to a node that reaches them" node=a unreached="the database of pipeline shop" to=b`},
 		{"Kafka does not", []string{"a Kafka"}, nil, []string{"b"}, "unreached=Kafka to=b"},
 		{"neither does", []string{"a Kafka", "a shop", "a audit"}, nil, []string{"b"}, `unreached="Kafka and the database of pipeline shop" to=b`},
 		{"Kafka does not, and a pipeline was removed and not dropped", []string{"a Kafka"}, func(f *fleet) { f.covered["old"] = []string{"t"} }, []string{"b"}, "unreached=Kafka to=b"},
@@ -71,7 +71,7 @@ func TestLeadershipGoesToANodeThatServersAnswer(t *testing.T) {
 			f.nodes["b"].report.Pipelines = f.nodes["b"].pipelines[1:]
 		}, []string{"c"}, "to=c"},
 		{"who is reached does not vote", []string{"a shop", "b shop"}, func(f *fleet) { f.roles["c"] = "learner" }, nil, "cannot be handed over"},
-		{"who is reached does not take it", []string{"a shop", "c shop"}, func(f *fleet) { f.refuses = errors.New("too far behind") }, []string{"b"}, "node b does not take it: too far behind; node c does not reach"},
+		{"who is reached does not accept leadership", []string{"a shop", "c shop"}, func(f *fleet) { f.refuses = errors.New("too far behind") }, []string{"b"}, "node b does not accept leadership: too far behind; node c does not reach"},
 		{"another node leads", []string{"a shop"}, func(f *fleet) { f.leader = "b" }, nil, ""},
 		{"its pipeline streams", []string{"a shop"}, func(f *fleet) { f.nodes["a"].pipelines[0].Status.SetState(pipeline.Streaming, nil) }, nil, ""},
 		{"its pipeline has stopped", []string{"a shop"}, func(f *fleet) { f.nodes["a"].pipelines[0].Status.SetState(pipeline.Stopped, errors.New("gone")) }, nil, ""},
@@ -91,7 +91,7 @@ func TestLeadershipGoesToANodeThatServersAnswer(t *testing.T) {
 				if !slices.Equal(f.transferred, tt.to) || !strings.Contains(got, tt.says) || (tt.says == "") != (got == "") {
 					t.Errorf("got transfers to %q and the log %q, want %q and %q", f.transferred, got, tt.to, tt.says)
 				}
-				if len(tt.to) > 0 && !strings.Contains(got, `msg="this node is to lead in place of one that servers do not answer" node=`+tt.to[0]+" instead_of=a") {
+				if len(tt.to) > 0 && !strings.Contains(got, `msg="this node takes over leadership from a node that cannot reach its servers" node=`+tt.to[0]+" instead_of=a") {
 					t.Errorf("got the log %q, want that node %s says it as well", got, tt.to[0])
 				}
 				if f.leader != "a" {

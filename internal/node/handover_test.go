@@ -23,10 +23,10 @@ func TestLeadershipGoesToANodeWhoseFileHasWhatIsCovered(t *testing.T) {
 		{"its own file has it", map[string][]string{"a": both, "b": both, "c": old}, nil, nil, ""},
 		{"one of the others has it, and nobody has a pipeline that was removed", map[string][]string{"a": old, "b": old, "c": both}, func(f *fleet) { f.covered["zoo"] = []string{"x"} }, []string{"c"}, "lacks=\"new of pipeline shop and x of pipeline zoo\" to=c"},
 		{"one of the others has it", map[string][]string{"a": old, "b": old, "c": both}, nil, []string{"c"}, "lacks=\"new of pipeline shop\" to=c"},
-		{"nobody has it", map[string][]string{"a": old, "b": old, "c": {}}, nil, nil, "the file of node c does not mention t of pipeline shop and new of pipeline shop"},
-		{"who has it does not respond", map[string][]string{"a": old, "b": old, "c": both}, func(f *fleet) { f.gone["c"] = true }, nil, "node c does not answer"},
+		{"nobody has it", map[string][]string{"a": old, "b": old, "c": {}}, nil, nil, "the config file of node c omits t of pipeline shop and new of pipeline shop"},
+		{"who has it does not respond", map[string][]string{"a": old, "b": old, "c": both}, func(f *fleet) { f.gone["c"] = true }, nil, "node c does not respond"},
 		{"who has it does not vote", map[string][]string{"a": old, "b": old, "c": both}, func(f *fleet) { f.roles["c"] = "learner" }, nil, "cannot be handed over"},
-		{"who has it does not take it", map[string][]string{"a": old, "b": both, "c": old}, func(f *fleet) { f.refuses = errors.New("too far behind") }, []string{"b"}, "node b does not take it: too far behind"},
+		{"who has it does not accept leadership", map[string][]string{"a": old, "b": both, "c": old}, func(f *fleet) { f.refuses = errors.New("too far behind") }, []string{"b"}, "node b does not accept leadership: too far behind"},
 		{"another node leads", map[string][]string{"a": old, "b": both}, func(f *fleet) { f.leader = "b" }, nil, ""},
 		{"its pipeline streams", map[string][]string{"a": old, "b": both}, func(f *fleet) {
 			f.nodes["a"].pipelines[0].Status.SetState(pipeline.Streaming, nil)
@@ -78,7 +78,7 @@ func TestATableThatAnotherFileCapturesIsNotForgotten(t *testing.T) {
 	f.covered["shop"] = []string{"t"}
 	f.leader = "a"
 	_, err := f.nodes["a"].operator.Operate(t.Context(), api.Forget{Pipeline: "shop", Table: "t", DryRun: true})
-	if err == nil || !strings.Contains(err.Error(), "in the file of node b, a rule of pipeline shop captures t") {
+	if err == nil || !strings.Contains(err.Error(), "in the config file of node b, a rule of pipeline shop captures t") {
 		t.Errorf("got %v, want a refusal that names node b", err)
 	}
 	f.gone["b"] = true

@@ -1,10 +1,8 @@
-// Package node puts a running node together: the Raft state, one supervised
-// pipeline per entry of the file, the delayers and the HTTP API. Only this
-// package connects them.
+// Package node wires up a running node: the Raft state, one supervised pipeline per entry in the config file, the
+// delayers and the HTTP API. No other package connects these components.
 //
-// It promises that Run ends in order: the pipelines drain and commit their last
-// checkpoint before the Raft state closes. It keeps no state of its own that a
-// restart would need.
+// Run shuts down gracefully: the pipelines drain and commit their last checkpoint before the Raft state closes. The
+// package has no state of its own that must survive a restart.
 package node
 
 import (
@@ -110,7 +108,7 @@ func (n *Node) Run(ctx context.Context) error {
 	ctx, stop := context.WithCancel(ctx)
 	defer stop()
 	failed := make(chan error, 2)
-	state := background(ctx, failed, "keeping the cluster's state", n.raft.Run)
+	state := background(ctx, failed, "running Raft", n.raft.Run)
 	defer state.end()
 	http := background(ctx, failed, "serving HTTP", func(ctx context.Context) error { return n.web.Serve(ctx, listener) })
 	defer http.end()
@@ -187,7 +185,7 @@ func (n *Node) warnOfRemoved(ctx context.Context) {
 		for _, p := range n.pipelines.Removed(state.Pipelines) {
 			if !said[p.Name] {
 				said[p.Name] = true
-				n.log.WarnContext(ctx, "the cluster remembers a pipeline that the file does not name", "pipeline", p.Name, "err", supervisor.RemovedFault(p.Name))
+				n.log.WarnContext(ctx, "the cluster state has a pipeline that is not in the config file", "pipeline", p.Name, "err", supervisor.RemovedFault(p.Name))
 			}
 		}
 	}

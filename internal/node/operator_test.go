@@ -60,7 +60,7 @@ func TestANewSlotGetsAPipelineGoingAndTheGapNamesWhatIsMissing(t *testing.T) {
 	if want := gapsOf("memory:1", "", "the slot does not exist"); !result.Done || !reflect.DeepEqual(result.Gaps, want) {
 		t.Errorf("got done %t with gaps %+v, want %+v", result.Done, result.Gaps, want)
 	}
-	if !strings.Contains(result.Text, "memory:1") || !strings.Contains(result.Text, "Once the pipeline streams, a backfill sends") {
+	if !strings.Contains(result.Text, "memory:1") || !strings.Contains(result.Text, "Once the pipeline streams, a backfill resends") {
 		t.Errorf("got %q, want the position in it, and when to refresh", result.Text)
 	}
 	w.until(t, pipeline.Streaming)
@@ -90,7 +90,7 @@ func TestASlotThatIsThereIsAdopted(t *testing.T) {
 	w.start(t)
 	w.until(t, pipeline.Stopped)
 	result := w.order(t, api.Recover{Pipeline: "shop", AdoptSlot: true})
-	if !result.Done || !strings.Contains(result.Text, "the slot that is there") {
+	if !result.Done || !strings.Contains(result.Text, "the existing slot") {
 		t.Errorf("got %+v", result)
 	}
 	w.eventually(t, "the slot's log to be read", func() bool { return w.state("shop").Position == "memory:1" })
@@ -112,7 +112,7 @@ func TestASlotThatThePipelineHasNotMadeIsNotRemoved(t *testing.T) {
 	}
 	w.start(t)
 	w.until(t, pipeline.Stopped)
-	if got := w.refused(t, api.Recover{Pipeline: "shop", NewSlot: true}); got.Code != http.StatusConflict || !strings.Contains(got.Fault.What, "somebody else's") {
+	if got := w.refused(t, api.Recover{Pipeline: "shop", NewSlot: true}); got.Code != http.StatusConflict || !strings.Contains(got.Fault.What, "has another owner") {
 		t.Errorf("got %+v, want it refused, because the slot is somebody else's", got)
 	}
 	w.until(t, pipeline.Stopped)
@@ -162,7 +162,7 @@ func TestRecoverIsRefusedWhileThePipelineCouldGoOnWithout(t *testing.T) {
 		{
 			"it waits", pipeline.Waiting, &kafkasync.Fault{What: "Kafka is away", Risk: "none", Fix: "start it"},
 			api.Recover{AdoptSlot: true},
-			"once this is over: Kafka is away",
+			"once this is resolved: Kafka is away",
 		},
 		{"no way is named", pipeline.Stopped, errors.New("gone"), api.Recover{}, "exactly one"},
 		{"two ways are named", pipeline.Stopped, errors.New("gone"), api.Recover{NewSlot: true, SkipTo: "x"}, "exactly one"},
@@ -196,7 +196,7 @@ func TestAPositionIsSetByHand(t *testing.T) {
 	w.write(t, 1, true)
 	epoch := w.state("shop").Epoch
 	plan := w.order(t, api.SetPosition{Pipeline: "shop", Position: "memory:2", DryRun: true})
-	if plan.Done || !strings.Contains(plan.Text, "stands at memory:1") || w.state("shop").Epoch != epoch {
+	if plan.Done || !strings.Contains(plan.Text, "is at memory:1") || w.state("shop").Epoch != epoch {
 		t.Errorf("got %+v with epoch %d, want a plan and nothing done", plan, w.state("shop").Epoch)
 	}
 	for _, at := range []string{"", "memory:1"} {
@@ -247,7 +247,7 @@ func TestATableIsForgottenOnceNoRuleCapturesIt(t *testing.T) {
 		t.Errorf("got %v, want the table that was meant", got)
 	}
 	order.Table = "public.v1.orders" // what a shell leaves of the name
-	if got := w.refused(t, order); !strings.Contains(got.Fault.What, `does not cover public."v1.orders"`) {
+	if got := w.refused(t, order); !strings.Contains(got.Fault.What, `does not capture public."v1.orders"`) {
 		t.Errorf("got %v, want the name as it is covered", got)
 	}
 }
@@ -270,7 +270,7 @@ func TestADroppedPipelineStaysStoppedAndBeginsAnewWithTheNextStart(t *testing.T)
 		t.Errorf("got %+v, want it forgotten", p)
 	}
 	s := w.Pipelines[0].Status.Snapshot(time.Now())
-	if s.State != pipeline.Stopped || !strings.Contains(fmt.Sprint(s.Err), "was dropped; to fix: take it out of the file of every node; or start every node again") {
+	if s.State != pipeline.Stopped || !strings.Contains(fmt.Sprint(s.Err), "was dropped; to fix: remove it from the config file of every node; or restart every node") {
 		t.Errorf("got %s %q, want it stopped and what to do", s.State, fmt.Sprint(s.Err))
 	}
 	if _, err := w.Operate(t.Context(), api.Recover{Pipeline: "shop", NewSlot: true}); err == nil || !strings.Contains(err.Error(), "was dropped") {
@@ -310,7 +310,7 @@ func TestADroppedPipelineDoesNotBeginAnewWhereItIsStillInTheFile(t *testing.T) {
 	f := newFleet(map[string][]string{"b": nil, "c": nil})
 	f.gone["c"] = true
 	w.Peers = together{w.raft, view{f, "b"}}
-	if got := w.order(t, api.Drop{Pipeline: "shop"}); !strings.Contains(got.Text, "could not be told (c) begins it anew") {
+	if got := w.order(t, api.Drop{Pipeline: "shop"}); !strings.Contains(got.Text, "was not notified (c) starts the pipeline from scratch") {
 		t.Errorf("got %q, want the node that does not answer", got.Text)
 	}
 	if log := f.log.String(); !strings.Contains(log, `it will not run here" node=b`) {
@@ -321,7 +321,7 @@ func TestADroppedPipelineDoesNotBeginAnewWhereItIsStillInTheFile(t *testing.T) {
 func TestAPipelineThatIsNotThereIsNamed(t *testing.T) {
 	t.Parallel()
 	w := newStreaming(t)
-	for name, want := range map[string]string{"shpo": "did you mean shop?", "other": "the pipelines of this node's file are: shop"} {
+	for name, want := range map[string]string{"shpo": "did you mean shop?", "other": "the pipelines in this node's config file are: shop"} {
 		for _, o := range []api.Order{
 			api.Recover{Pipeline: name, NewSlot: true}, api.SetPosition{Pipeline: name, Position: "x"}, api.Forget{Pipeline: name}, api.Drop{Pipeline: name},
 		} {
@@ -331,7 +331,7 @@ func TestAPipelineThatIsNotThereIsNamed(t *testing.T) {
 		}
 	}
 	w.Pipelines[0].Name = "renamed" // in the file, since
-	if got := w.refused(t, api.Recover{Pipeline: "shop", NewSlot: true}); !strings.Contains(got.Fault.What, "not in this node's file any more") {
+	if got := w.refused(t, api.Recover{Pipeline: "shop", NewSlot: true}); !strings.Contains(got.Fault.What, "no longer in this node's config file") {
 		t.Errorf("got %v, want to hear that the cluster knows it and the file does not", got)
 	}
 }
@@ -378,11 +378,11 @@ func TestADatabaseWithoutSlotsBeginsAnewAtThePresent(t *testing.T) {
 		t.Errorf("got %d %v, want to hear that there is no slot, and what to do", got.Code, got)
 	}
 	result := w.order(t, api.Recover{Pipeline: "shop", NewSlot: true})
-	if !result.Done || !strings.Contains(result.Text, "begins anew where the log ends when it streams again") || len(result.Gaps) == 0 {
+	if !result.Done || !strings.Contains(result.Text, "starts from scratch at the end of the binlog when it streams again") || len(result.Gaps) == 0 {
 		t.Errorf("got %+v, want it done, with gaps", result)
 	}
 	w.until(t, pipeline.Streaming)
-	if got := w.order(t, api.Drop{Pipeline: "shop", DryRun: true}); strings.Contains(got.Text, "slot") || !strings.Contains(got.Text, "nothing to be removed") {
+	if got := w.order(t, api.Drop{Pipeline: "shop", DryRun: true}); strings.Contains(got.Text, "slot") || !strings.Contains(got.Text, "nothing to remove") {
 		t.Errorf("got %q, want no word of a slot", got.Text)
 	}
 }

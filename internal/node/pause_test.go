@@ -38,7 +38,7 @@ func TestAPausedPipelineRestsAlsoAfterARestartAndLosesNothing(t *testing.T) {
 	if got := w.refused(t, api.Recover{Pipeline: "shop", NewSlot: true, AcceptGap: true}); !strings.Contains(got.Fault.What, "is paused") {
 		t.Errorf("got %+v, want no changes given up for a pause", got)
 	}
-	if got := w.order(t, api.Pause{Pipeline: "shop"}); !strings.Contains(got.Text, "was paused already") {
+	if got := w.order(t, api.Pause{Pipeline: "shop"}); !strings.Contains(got.Text, "has been paused since") {
 		t.Errorf("got %+v, want the first pause to go on", got)
 	}
 	if got := w.published(); !reflect.DeepEqual(got, []string{"1"}) {
@@ -76,11 +76,11 @@ func TestAStoppedPipelineGoesOnWhenItIsResumed(t *testing.T) {
 	w := newStreaming(t)
 	w.write(t, 1, true)
 	w.breakDown(t, "a message is too large")
-	if got := w.report().Status(t.Context()).Pipelines[0].Error; !strings.HasSuffix(got, "to fix: skip it\nif you changed the file: restart the nodes\nif you changed something else, and the pipeline does not go on: kafkasync pipeline resume shop") {
+	if got := w.report().Status(t.Context()).Pipelines[0].Error; !strings.HasSuffix(got, "to fix: skip it\nif you changed the config file: restart the nodes\nif you changed something else, and the pipeline does not resume: kafkasync pipeline resume shop") {
 		t.Errorf("got %q, want what makes it go on, also after a change of the file", got)
 	}
 	w.broken.fault.Store(nil)
-	if got := w.order(t, api.Resume{Pipeline: "shop"}); !strings.Contains(got.Text, "goes on at memory:") {
+	if got := w.order(t, api.Resume{Pipeline: "shop"}); !strings.Contains(got.Text, "resumes at memory:") {
 		t.Errorf("got %+v, want it to go on", got)
 	}
 	w.write(t, 2, true)
@@ -96,7 +96,7 @@ func TestAPauseNeedsNodesThatObeyIt(t *testing.T) {
 	f := newFleet(map[string][]string{"a": {"t"}, "b": {"t"}, "c": {"t"}})
 	f.older["c"], f.gone["b"] = true, true
 	_, err := f.nodes["a"].operator.Operate(t.Context(), api.Pause{Pipeline: "shop"})
-	if err == nil || codeOfRefusal(err) != http.StatusServiceUnavailable || !strings.Contains(err.Error(), "knows no pauses runs on node c") {
+	if err == nil || codeOfRefusal(err) != http.StatusServiceUnavailable || !strings.Contains(err.Error(), "does not support pausing runs on node c") {
 		t.Errorf("got %v, want the older node, which would run the pipeline", err)
 	}
 	f.older["c"], f.gone["b"], f.older["a"] = false, false, true
@@ -106,7 +106,7 @@ func TestAPauseNeedsNodesThatObeyIt(t *testing.T) {
 	f.gone["b"], f.older["a"] = true, false
 	w := newStreaming(t)
 	w.Peers = together{w.raft, view{f, "c"}}
-	if got := w.order(t, api.Pause{Pipeline: "shop"}); !strings.Contains(got.Text, "Node b did not answer") {
+	if got := w.order(t, api.Pause{Pipeline: "shop"}); !strings.Contains(got.Text, "Node b did not respond") {
 		t.Errorf("got %q, want a node that is down to be named, and no reason to refuse", got.Text)
 	}
 }

@@ -41,7 +41,7 @@ func describeTouched(ctx context.Context, router *route.Router, db database.Sour
 	}
 	described, err := db.Describe(ctx, router.Related(db.Tables()))
 	if err != nil {
-		return fmt.Errorf("looking at the tables of touches: %w", err)
+		return fmt.Errorf("inspecting the tables of touches: %w", err)
 	}
 	router.Describe(described)
 	return nil
@@ -73,7 +73,7 @@ func withDescriptions(beside func(context.Context, *pipeline.Outlet) error, rout
 				err := describeTouched(ctx, router, db)
 				outdated = err != nil
 				if outdated && ctx.Err() == nil {
-					log.WarnContext(ctx, "the definitions of touched tables could not be read again; the earlier ones stay in use", "err", err)
+					log.WarnContext(ctx, "the definitions of touched tables could not be reloaded; the previous definitions stay in use", "err", err)
 				}
 			}
 		})

@@ -136,7 +136,7 @@ func (w *Watcher) compare() {
 		pending = append(pending, invalid(w.refused))
 	case w.storesChanged(loaded):
 		pending = append(pending, kafkasync.Fault{
-			What: "the config file has changed under stores:, or a file that a store names has; the previous stores are still running",
+			What: "the config file has changed under stores:, or a file that a store refers to has changed; the previous stores are still running",
 			Fix:  "reload with SIGHUP, or: systemctl reload kafkasync (kafkasync-stores for 'kafkasync stores')",
 		})
 	}

@@ -27,7 +27,7 @@ func checkDataDir(dir string) kafkasync.Finding {
 	bad := func(what string, err error) kafkasync.Finding {
 		return kafkasync.Finding{
 			ID: "C02", Severity: kafkasync.SeverityError, What: fmt.Sprintf("data_dir %s: %s: %v", dir, what, err),
-			Why: "a node could not start", Fix: "set data_dir to a folder that the user who runs the node may write to",
+			Why: "a node could not start", Fix: "set data_dir to a directory that is writable by the user who runs the node",
 		}
 	}
 	const readWriteEnter = 4 | 2 | 1
@@ -41,13 +41,13 @@ func checkDataDir(dir string) kafkasync.Finding {
 			if err := syscall.Access(at, readWriteEnter); err != nil {
 				return bad("this user may not write to "+at, err)
 			}
-			what := "data_dir " + dir + " can be written to"
+			what := "data_dir " + dir + " is writable"
 			if at != filepath.Clean(dir) {
 				what = "data_dir " + dir + " does not exist yet and can be created"
 			}
 			return kafkasync.Finding{ID: "C02", Severity: kafkasync.SeverityOK, What: what}
 		case !errors.Is(err, fs.ErrNotExist) && !errors.Is(err, syscall.ENOTDIR):
-			return bad("it cannot be looked at", err)
+			return bad("it cannot be accessed", err)
 		}
 		at = filepath.Dir(at) // ends at the working directory or the root
 	}
@@ -67,7 +67,7 @@ func checkMachine(ctx context.Context, cfg *config.Config) (_ []kafkasync.Findin
 	if locked(dir) && !answers {
 		folder = kafkasync.Finding{
 			ID: "C02", Severity: kafkasync.SeverityError, What: fmt.Sprintf("data_dir %s: another process is using it", dir),
-			Why: "a node could not start", Fix: "stop that process, or set data_dir to a folder that nobody uses",
+			Why: "a node could not start", Fix: "stop that process, or set data_dir to an unused directory",
 		}
 	}
 	return append([]kafkasync.Finding{folder, address}, checkCluster(ctx, cfg, answers)...), answers
@@ -154,9 +154,9 @@ func checkCluster(ctx context.Context, cfg *config.Config, runs bool) []kafkasyn
 	if n := len(cfg.Cluster.Nodes); n%2 == 0 { // as after the removal of one of three, which must not keep the others from starting
 		findings = append(findings, kafkasync.Finding{
 			ID: "C09", Severity: kafkasync.SeverityWarning, What: fmt.Sprintf("cluster.nodes lists %d nodes", n),
-			Why: fmt.Sprintf("an even number bears the loss of no more nodes than %d would", n-1),
+			Why: fmt.Sprintf("an even number tolerates no more failures than %d nodes would", n-1),
 			Fix: "before the first start, list an odd number, such as 3; once the cluster runs, change it with kafkasync member add or " +
-				"kafkasync member remove, and list the nodes that there are",
+				"kafkasync member remove, and list the actual members",
 		})
 	}
 	return append(findings, checkPeers(ctx, cfg)...)
@@ -173,22 +173,22 @@ func checkRaft(ctx context.Context, cfg *config.Config, runs bool) kafkasync.Fin
 	}
 	switch {
 	case err == nil:
-		return ok(fmt.Sprintf("the address %s, where node %s listens for the others, is free", cfg.RaftListen, cfg.NodeID))
+		return ok(fmt.Sprintf("the address %s, where node %s listens for its peers, is free", cfg.RaftListen, cfg.NodeID))
 	case runs && errors.Is(err, syscall.EADDRINUSE):
-		return ok(fmt.Sprintf("node %s listens for the others at %s", cfg.NodeID, cfg.RaftListen))
+		return ok(fmt.Sprintf("node %s listens for its peers at %s", cfg.NodeID, cfg.RaftListen))
 	default:
 		return kafkasync.Finding{
-			ID: "C06", Severity: kafkasync.SeverityError, What: fmt.Sprintf("node %s cannot listen for the others at %s: %v", cfg.NodeID, cfg.RaftListen, err),
-			Why: "a node could not start", Fix: "set raft, or raft_listen, of the node to a free address of this machine; or say with --node which node this machine runs",
+			ID: "C06", Severity: kafkasync.SeverityError, What: fmt.Sprintf("node %s cannot listen for its peers at %s: %v", cfg.NodeID, cfg.RaftListen, err),
+			Why: "a node could not start", Fix: "set raft, or raft_listen, of the node to a free address of this machine; or select this machine's node with --node",
 		}
 	}
 }
 
 func checkClusterTLS(files config.ClusterTLS) kafkasync.Finding {
-	f := kafkasync.Finding{ID: "C07", Severity: kafkasync.SeverityOK, What: "the certificate with which nodes prove who they are is signed by the authority of the file"}
+	f := kafkasync.Finding{ID: "C07", Severity: kafkasync.SeverityOK, What: "the node certificate is signed by the CA in the config file"}
 	if err := verify(files); err != nil {
 		f.Severity, f.What = kafkasync.SeverityError, "cluster.tls cannot be used: "+err.Error()
-		f.Why, f.Fix = "the nodes would not talk to this one", "set cluster.tls to a certificate of this node, its key, and the authority that has signed it, readable by this user"
+		f.Why, f.Fix = "the other nodes would reject this node", "set cluster.tls to a certificate of this node, its key, and the CA that signed it, readable by this user"
 	}
 	return f
 }
@@ -248,9 +248,9 @@ func checkPeer(ctx context.Context, n config.Node) kafkasync.Finding {
 	}
 	if err != nil {
 		return kafkasync.Finding{
-			ID: "C01", Severity: kafkasync.SeverityWarning, What: fmt.Sprintf("node %s is not reached at %s: %v", n.ID, n.Raft, err),
-			Why: "a cluster forms once all of its nodes reach one another", Fix: "start it; or, if it runs, see to it that this machine may connect to it",
+			ID: "C01", Severity: kafkasync.SeverityWarning, What: fmt.Sprintf("node %s is unreachable at %s: %v", n.ID, n.Raft, err),
+			Why: "a cluster forms once all of its nodes reach one another", Fix: "start the node; or, if it is running, allow connections to it from this machine",
 		}
 	}
-	return kafkasync.Finding{ID: "C01", Severity: kafkasync.SeverityOK, What: fmt.Sprintf("node %s is reached at %s", n.ID, n.Raft)}
+	return kafkasync.Finding{ID: "C01", Severity: kafkasync.SeverityOK, What: fmt.Sprintf("node %s is reachable at %s", n.ID, n.Raft)}
 }

@@ -36,9 +36,9 @@ func slotInData(found []kafkasync.Finding, p config.Pipeline, dataDir string, ot
 		found[at] = kafkasync.Finding{
 			ID: "P15", Severity: kafkasync.SeverityWarning,
 			What: fmt.Sprintf("slot %s does not exist, and data_dir %s has been used", p.Postgres.Slot, dataDir),
-			Why:  "if this pipeline has a checkpoint there, run stops: what changed since the slot went cannot be read; if it has none, run creates the slot",
-			Fix: fmt.Sprintf("correct source.postgres.url or slot, if they have changed; or, to begin anew at the present, start kafkasync and run "+
-				"kafkasync recover %s --new-slot, which records what is missing as gaps", p.Name),
+			Why:  "if this pipeline has a checkpoint there, run stops: changes since the slot was lost cannot be read; if it has none, run creates the slot",
+			Fix: fmt.Sprintf("correct source.postgres.url or slot, if they have changed; or, to start from scratch at the current position, start kafkasync and run "+
+				"kafkasync recover %s --new-slot, which records the missed changes as gaps", p.Name),
 		}
 	}
 	return found
@@ -52,7 +52,7 @@ func slotWithoutData(p config.Pipeline, dataDir string, others func() (*api.Stat
 	slot := p.Postgres.Slot
 	status, err := others()
 	if err != nil {
-		f.What = fmt.Sprintf("slot %s is there, and nobody tells whose it is: data_dir %s holds no state, and the other nodes show none", slot, dataDir)
+		f.What = fmt.Sprintf("slot %s exists, and its owner is unknown: data_dir %s holds no state, and the other nodes show none", slot, dataDir)
 		_, fault := kafkasync.FaultOf(err)
 		f.Why = fault.What
 		f.Fix = fmt.Sprintf("start the other nodes, and run kafkasync check again; or, if the cluster is new: set source.postgres.slot and source.postgres.publication to another name, "+
@@ -60,12 +60,12 @@ func slotWithoutData(p config.Pipeline, dataDir string, others func() (*api.Stat
 		return f
 	}
 	if slices.ContainsFunc(status.Pipelines, func(other api.Pipeline) bool { return other.Name == p.Name && other.Position != "" }) {
-		f.Severity, f.What = kafkasync.SeverityOK, fmt.Sprintf("slot %s is that of the cluster, whose state this node receives once it runs", slot)
+		f.Severity, f.What = kafkasync.SeverityOK, fmt.Sprintf("slot %s belongs to the cluster, whose state this node receives once it runs", slot)
 		return f
 	}
-	f.What = fmt.Sprintf("slot %s is there, but nothing in data_dir %s says that kafkasync has made it", slot, dataDir)
-	f.Why = "a node does not start on it: what it has passed for somebody else, or for an earlier data_dir, would be missing"
-	f.Fix = fmt.Sprintf("set data_dir to that of the node that made it, or source.postgres.slot and source.postgres.publication to another name; "+
+	f.What = fmt.Sprintf("slot %s exists, but data_dir %s has no record that kafkasync created it", slot, dataDir)
+	f.Why = "a node does not use this slot: changes consumed by another client, or with an earlier data_dir, would be missing"
+	f.Fix = fmt.Sprintf("set data_dir to the data directory of the node that created the slot, or source.postgres.slot and source.postgres.publication to another name; "+
 		"or, if nobody needs it: SELECT pg_drop_replication_slot('%s'); or, if it is this pipeline's: "+
 		"start kafkasync and run kafkasync recover %s --adopt-slot, which records a gap for each table", slot, p.Name)
 	return f
@@ -136,7 +136,7 @@ func (t *topics) shared() []kafkasync.Finding {
 			found = append(found, kafkasync.Finding{
 				ID: "K09", Severity: kafkasync.SeverityWarning,
 				What: fmt.Sprintf("pipelines %s and %s share %s by accident: %s", one.pipeline, other.pipeline, human.Count(len(both), "topic"), say(both)),
-				Why:  "a consumer could take rows of one for rows of the other, and after a TRUNCATE in one database remove those of both; with tombstones, a row that is deleted in one takes that of the other with the same key out of the topic",
+				Why:  "a consumer could confuse the rows of the two databases, and remove both after a TRUNCATE in one; with tombstones, a delete in one database also removes the other's row with the same key from the topic",
 				Fix:  `write topic: "{pipeline}.{table}" in the rules of one of them, and let its consumers read the new topics; or, to share them on purpose, name each topic in both pipelines: {match: public.products, topic: products}`,
 			})
 		}
@@ -177,8 +177,8 @@ func missing(status *api.Status, pipeline string) []Finding {
 		tables, fixes := distinct(gaps)
 		found = append(found, Finding{kafkasync.Finding{ID: "C08", Severity: severity, What: what + tables, Why: why, Fix: fixes}, pipeline})
 	}
-	add(kafkasync.SeverityWarning, "changes were missed, and no backfill closes the gap by itself: ", "consumers lack them until the table is sent again", lost)
-	add(kafkasync.SeverityOK, "the rows from before the first start were never sent: ", "a consumer has only those that were changed since", unsent)
+	add(kafkasync.SeverityWarning, "changes were missed, and no backfill closes the gap automatically: ", "consumers lack these changes until the table is resent", lost)
+	add(kafkasync.SeverityOK, "the rows from before the first start were never sent: ", "a consumer has only the rows changed since then", unsent)
 	return found
 }
 

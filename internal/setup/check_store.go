@@ -62,9 +62,9 @@ func checkStore(ctx context.Context, one *worker.Store) (found []kafkasync.Findi
 	case err != nil:
 		return append(found, kafkasync.FindingOf("S03", err))
 	case trial.Body == nil:
-		return append(found, passed("S03", one.Store.Target.Kind+" answers"))
+		return append(found, passed("S03", one.Store.Target.Kind+" responds"))
 	}
-	return append(found, passed("S03", one.Store.Target.Kind+" answers, and takes the document "+trial.ID))
+	return append(found, passed("S03", one.Store.Target.Kind+" responds, and accepts the document "+trial.ID))
 }
 
 // checkQuery loads documents only if the query is right and does the database no harm. trial is one of them.
@@ -72,7 +72,7 @@ func checkQuery(ctx context.Context, one *worker.Store) (found []kafkasync.Findi
 	if err := one.Prepare(ctx); err != nil {
 		found = append(found, queryFinding(err, one.QueryAt))
 	} else {
-		found = append(examineQuery(ctx, one), passed("S02", "the database takes its query"))
+		found = append(examineQuery(ctx, one), passed("S02", "the database accepts its query"))
 	}
 	if !slices.ContainsFunc(found, func(f kafkasync.Finding) bool { return f.Severity == kafkasync.SeverityError }) {
 		var f kafkasync.Finding
@@ -110,7 +110,7 @@ func examineQuery(ctx context.Context, one *worker.Store) []kafkasync.Finding {
 	found, err := one.Findings(ctx)
 	if err != nil {
 		f := kafkasync.FindingOf("S05", err)
-		f.Severity, f.Why = kafkasync.SeverityWarning, "only regular passes bring the changes of its other tables to the documents"
+		f.Severity, f.Why = kafkasync.SeverityWarning, "only reconciliation passes pick up changes in the query's other tables"
 		return []kafkasync.Finding{f}
 	}
 	return found
@@ -136,20 +136,20 @@ func checkDocuments(ctx context.Context, one *worker.Store) (kafkasync.Finding, 
 			trial.ID, trial.Body = keys[i], body
 		}
 		if f.What == "" && !bytes.Equal(body, loads[1][i]) && !bytes.Equal(loads[1][i], loads[2][i]) {
-			f.Severity, f.What = kafkasync.SeverityWarning, "its query returns another document each time for the row "+keys[i]
+			f.Severity, f.What = kafkasync.SeverityWarning, "its query returns a different document each time for the row "+keys[i]
 			f.Why = "unless the application has just changed that row, 'store verify' finds differences that nothing repairs"
-			f.Fix = "leave the time and random values out of the query, and give lists an ORDER BY"
+			f.Fix = "remove the current time and random values from the query, and give lists an ORDER BY"
 		}
 	}
 	switch {
 	case f.What != "":
 	case len(keys) > 0 && documents == 0:
-		f.Severity, f.What = kafkasync.SeverityWarning, "its query makes 0 documents of the first "+human.Count(len(keys), "row")
+		f.Severity, f.What = kafkasync.SeverityWarning, "its query builds 0 documents of the first "+human.Count(len(keys), "row")
 		f.Why, f.Fix = "a row without a document is deleted from the store", "check the WHERE and the joins of the query"
 	case len(keys) == 0:
-		f = passed("S04", one.Table+" has no row yet to try its query with")
+		f = passed("S04", one.Table+" has no row yet to test its query with")
 	default:
-		f = passed("S04", fmt.Sprintf("its query makes %s of the first %s, the same each time", human.Count(documents, "document"), human.Count(len(keys), "row")))
+		f = passed("S04", fmt.Sprintf("its query builds %s of the first %s, the same each time", human.Count(documents, "document"), human.Count(len(keys), "row")))
 	}
 	return f, trial
 }

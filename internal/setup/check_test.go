@@ -27,12 +27,12 @@ func TestDataDirIsLookedAt(t *testing.T) {
 		severity  kafkasync.Severity
 		what      string
 	}{
-		{"there", dir, kafkasync.SeverityOK, "can be written to"},
+		{"there", dir, kafkasync.SeverityOK, "is writable"},
 		{"not there", filepath.Join(dir, "not", "yet"), kafkasync.SeverityOK, "can be created"},
 		{"relative and not there", "./no-such-folder/a", kafkasync.SeverityOK, "can be created"},
 		{"a file", regular, kafkasync.SeverityError, "not a directory"},
 		{"below a file", filepath.Join(regular, "a"), kafkasync.SeverityError, "not a directory"},
-		{"not a name", "a\x00b", kafkasync.SeverityError, "cannot be looked at"},
+		{"not a name", "a\x00b", kafkasync.SeverityError, "cannot be accessed"},
 		{"not ours to write", "/proc/1", kafkasync.SeverityError, "may not write"},
 	}
 	for _, tt := range tests {
@@ -108,7 +108,7 @@ func TestTheSlotIsJudgedByWhatTheNodesKnow(t *testing.T) {
 	others := func(pipelines ...api.Pipeline) func() (*api.Status, error) {
 		return func() (*api.Status, error) { return &api.Status{Pipelines: pipelines}, nil }
 	}
-	silent := func() (*api.Status, error) { return nil, &kafkasync.Fault{What: "no node answers at 10.0.0.2:7480"} }
+	silent := func() (*api.Status, error) { return nil, &kafkasync.Fault{What: "no node responds at 10.0.0.2:7480"} }
 	const drop = "pg_drop_replication_slot('kafkasync_shop')"
 	tests := []struct {
 		name, dataDir string
@@ -171,12 +171,12 @@ func TestTheNodeIsAskedForTheCheckpoint(t *testing.T) {
 	if got, err := setup.CheckpointOf(cfg, "other")(t.Context()); err != nil || got != "" {
 		t.Errorf("got %q, %v, want no position yet", got, err)
 	}
-	if got, err := setup.CheckpointOf(cfg, "new")(t.Context()); err == nil || !strings.Contains(err.Error(), "another file") {
-		t.Errorf("got %q, %v, want that the node has another file", got, err)
+	if got, err := setup.CheckpointOf(cfg, "new")(t.Context()); err == nil || !strings.Contains(err.Error(), "another config file") {
+		t.Errorf("got %q, %v, want that the node has another config file", got, err)
 	}
 	// It would look as if another program had read the slot beyond the checkpoint.
 	status.Cluster.Leader = ""
-	if got, err := setup.CheckpointOf(config.HTTP{Listen: node(t, answering(t, status))}, "shop")(t.Context()); err == nil || !strings.Contains(err.Error(), "no node leads") {
+	if got, err := setup.CheckpointOf(config.HTTP{Listen: node(t, answering(t, status))}, "shop")(t.Context()); err == nil || !strings.Contains(err.Error(), "has no leader") {
 		t.Errorf("got %q, %v, want nothing of a node that may not know the newest one", got, err)
 	}
 	if _, err := setup.CheckpointOf(config.HTTP{Listen: devtest.Address(t)}, "shop")(t.Context()); err == nil {
@@ -202,7 +202,7 @@ func TestWhatNoBackfillSendsByItselfIsTold(t *testing.T) {
 		severity  kafkasync.Severity
 		what, fix string
 	}{
-		{kafkasync.SeverityWarning, "by itself: public.b", "kafkasync backfill start shop --table public.b"},
+		{kafkasync.SeverityWarning, "automatically: public.b", "kafkasync backfill start shop --table public.b"},
 		{kafkasync.SeverityOK, "never sent: public.a", "kafkasync backfill start shop --table public.a"},
 	} {
 		if f := got[i]; f.ID != "C08" || f.Pipeline != "shop" || f.Severity != want.severity || !strings.HasSuffix(f.What, want.what) || f.Fix != want.fix {

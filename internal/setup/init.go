@@ -95,7 +95,7 @@ func (i *Init) run(ctx context.Context) (*Result, error) {
 		return nil, err
 	}
 	if err := ctx.Err(); err != nil {
-		return nil, fmt.Errorf("looking at the servers: interrupted: %w", context.Cause(ctx))
+		return nil, fmt.Errorf("inspecting the servers: interrupted: %w", context.Cause(ctx))
 	}
 	if at := slices.IndexFunc(findings, func(f Finding) bool { return f.ID == "K01" && f.Severity == kafkasync.SeverityError }); at >= 0 {
 		return nil, notWritten(findings[at].Finding)
@@ -146,7 +146,7 @@ func (i *Init) patterns(ctx context.Context, d *draft, found catalog) ([]string,
 	switch all := d.everything(found.tables); {
 	case len(patterns) > 0:
 	case len(found.tables) > 0 && i.Ask != nil:
-		question := fmt.Sprintf("It has %s: %s\nWhich of them", human.Count(len(found.tables), "table"), say(found.tables))
+		question := fmt.Sprintf("The database has %s: %s\nTables to capture", human.Count(len(found.tables), "table"), say(found.tables))
 		answer, err := i.Ask.Text(ctx, question, strings.Join(all, ","))
 		if err != nil {
 			return nil, err
@@ -167,12 +167,12 @@ func (i *Init) patterns(ctx context.Context, d *draft, found catalog) ([]string,
 // vacant returns an error if the file exists, or cannot be created because its folder is missing.
 func vacant(file string) error {
 	if _, err := os.Lstat(file); err == nil {
-		return fmt.Errorf("%s is there, and init overwrites no file: move it away, or name another with -c FILE", file)
+		return fmt.Errorf("%s already exists, and init overwrites no file: move it away, or choose another path with -c FILE", file)
 	} else if !errors.Is(err, fs.ErrNotExist) {
 		return fmt.Errorf("looking for %s: %w", file, err)
 	}
 	if _, err := os.Stat(filepath.Dir(file)); err != nil {
-		return fmt.Errorf("looking at the folder of %s: %w", file, err)
+		return fmt.Errorf("checking the directory of %s: %w", file, err)
 	}
 	return nil
 }
@@ -180,11 +180,11 @@ func vacant(file string) error {
 func create(file, text string, mode fs.FileMode) error {
 	f, err := os.OpenFile(file, os.O_WRONLY|os.O_CREATE|os.O_EXCL, mode)
 	if err != nil {
-		return fmt.Errorf("writing the configuration: %w", err)
+		return fmt.Errorf("writing the config file: %w", err)
 	}
 	_, err = f.WriteString(text)
 	if err := errors.Join(err, f.Close()); err != nil {
-		return fmt.Errorf("writing the configuration: %w", err)
+		return fmt.Errorf("writing the config file: %w", err)
 	}
 	return nil
 }
@@ -216,7 +216,7 @@ func (d *draft) report(file string, findings []Finding) *Result {
 		fmt.Fprintf(&text, "wrote %s: the mapping of its index, to edit\n", d.store.Settings)
 	}
 	if len(d.left) > 0 {
-		fmt.Fprintf(&text, "left out, for reasons that are in the file: %s\n", say(d.left))
+		fmt.Fprintf(&text, "left out (the config file says why): %s\n", say(d.left))
 	}
 	var problems []Finding
 	for _, severity := range []kafkasync.Severity{kafkasync.SeverityError, kafkasync.SeverityWarning} {
@@ -230,7 +230,7 @@ func (d *draft) report(file string, findings []Finding) *Result {
 	text.Reset()
 	text.WriteString("Next:\n")
 	if d.typed != "" {
-		fmt.Fprintf(&text, "  read -rs %s && export %[1]s   # the password, which is not in the file\n", d.variable)
+		fmt.Fprintf(&text, "  read -rs %s && export %[1]s   # the password, which is not in the config file\n", d.variable)
 	}
 	if d.store == nil {
 		text.WriteString(nextCommands(file))
@@ -260,7 +260,7 @@ func (i *Init) draft(ctx context.Context, store *draftStore) (*draft, error) {
 	var err error
 	if i.URL == "" {
 		if i.Ask == nil {
-			return nil, usageErrorf("which database? Nobody can be asked here: say it with --database URL")
+			return nil, usageErrorf("no database given, and no terminal to prompt on: use --database URL")
 		}
 		if i.URL, err = i.Ask.Text(ctx, "Database, such as postgres://cdc@127.0.0.1:5432/shop or mysql://cdc@127.0.0.1:3306", ""); err != nil {
 			return nil, err
@@ -310,7 +310,7 @@ func (i *Init) setPassword(ctx context.Context, d *draft) error {
 		return usageErrorf("the environment variable %s of --password-env is not set", i.PasswordVariable)
 	case !set && d.typed == "" && !strings.HasPrefix(d.URL, "${") && i.Ask != nil:
 		var err error
-		if d.typed, err = i.Ask.Secret(ctx, "Its password, if it needs one"); err != nil {
+		if d.typed, err = i.Ask.Secret(ctx, "Database password, if any"); err != nil {
 			return err
 		}
 	}

@@ -38,7 +38,7 @@ func (i *Init) askForStore(ctx context.Context) (err error) {
 		}
 	}
 	if i.Table == "" {
-		if i.Table, err = i.Ask.Text(ctx, "Table with a row for each document", ""); err != nil {
+		if i.Table, err = i.Ask.Text(ctx, "Root table (one document per row)", ""); err != nil {
 			return err
 		}
 	}
@@ -46,7 +46,7 @@ func (i *Init) askForStore(ctx context.Context) (err error) {
 	if kind, _ := targets.Find(name); i.QueryFile != "" || kind.IDsOnly {
 		return nil
 	}
-	file, err := i.Ask.Text(ctx, "File with the SELECT that makes the documents; without one, a document is the row itself", noQuery)
+	file, err := i.Ask.Text(ctx, "File with the SELECT that builds the documents; by default, a document is the whole row", noQuery)
 	if file != noQuery {
 		i.QueryFile = file
 	}

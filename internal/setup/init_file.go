@@ -52,15 +52,15 @@ type draftRule struct {
 	Comments     []string
 }
 
-const draftText = `# The configuration of kafkasync. Every key: https://github.com/kafkasync/kafkasync/blob/main/docs/configuration.md
+const draftText = `# kafkasync config file. All keys: https://github.com/kafkasync/kafkasync/blob/main/docs/configuration.md
 # ${NAME} stands for an environment variable, ${file:/path} for the content of a file.
 
-# Where a node keeps how far it has read. Keep this folder between restarts.
+# The node's state, including its WAL or binlog position. Keep this directory between restarts.
 data_dir: {{yaml .DataDir}}
 
 http:
   listen: {{yaml .Listen}}   # the status page
-  token: {{yaml .Token}}   # a secret: commands that change something need it, such as recover
+  token: {{yaml .Token}}   # a secret: admin commands, such as recover, need it
 
 {{if not .Brokers -}}
 kafka: embedded   # one node, and every start resends all rows; with a Kafka: {brokers: [HOST:PORT]}
@@ -73,7 +73,7 @@ kafka:
     {{yaml .Key}}: {{yaml .Value}}
 {{- end}}
 {{- end}}
-  # topics: {partitions: 12, replication: -1}   # of topics that kafkasync creates; -1: as the brokers say
+  # topics: {partitions: 12, replication: -1}   # of topics that kafkasync creates; -1: the broker default
 {{- end}}
 
 pipelines:
@@ -85,9 +85,9 @@ pipelines:
         password: {{yaml .Password}}
 {{- end}}
 {{- if .Rules}}
-    # The ids of the rows that exist are published first. gaps: only where changes were missed; off: never.
+    # all: publish the ids of existing rows first (initial load); gaps: only after missed changes; off: never.
     # backfill: all
-    tables:   # the first rule that matches a table decides
+    tables:   # the first matching rule applies
 {{- range .Rules}}{{range .Comments}}
       # {{.}}
 {{- end}}
@@ -127,7 +127,7 @@ func fill(form string, values any) (string, error) {
 	var text strings.Builder
 	parsed := template.Must(template.New("").Funcs(template.FuncMap{"yaml": scalar}).Parse(form))
 	if err := parsed.Execute(&text, values); err != nil {
-		return "", fmt.Errorf("writing the configuration: %w", err)
+		return "", fmt.Errorf("writing the config file: %w", err)
 	}
 	return text.String(), nil
 }
@@ -228,7 +228,7 @@ func (d *draft) takePassword(query string) (string, error) {
 		case name == "password":
 			d.setPassword(value, url.QueryUnescape)
 		case name == "sslpassword" && !strings.HasPrefix(value, "${"):
-			return "", usageErrorf("--database has an sslpassword, which would be a secret in the file: put it into a variable, and write 'sslpassword=${SSL_PASSWORD}'")
+			return "", usageErrorf("--database has an sslpassword, which would be a secret in the config file: put it into a variable, and write 'sslpassword=${SSL_PASSWORD}'")
 		default:
 			left = append(left, one)
 		}
@@ -246,7 +246,7 @@ func properties(texts []string) ([]property, error) {
 		case !ok || key == "":
 			return nil, usageErrorf("--kafka-config needs KEY=VALUE, got %q", key)
 		case secret && !strings.HasPrefix(value, "${"):
-			return nil, usageErrorf("--kafka-config %s would put a secret into the file: put it into a variable, and write '%[1]s=${KAFKA_PASSWORD}'", key)
+			return nil, usageErrorf("--kafka-config %s would put a secret into the config file: put it into a variable, and write '%[1]s=${KAFKA_PASSWORD}'", key)
 		}
 		all = append(all, property{key, value})
 	}

@@ -44,11 +44,11 @@ func (i *Init) draftStore() (*draftStore, error) {
 	kind, known := targets.Find(s.Target)
 	switch {
 	case !known || s.URL == "":
-		return nil, usageErrorf("where do the documents go? Say it with --store %s=URL", strings.Join(targets.Names(), "=URL, "))
+		return nil, usageErrorf("missing target for the documents: use --store %s=URL", strings.Join(targets.Names(), "=URL, "))
 	case urlPassword.MatchString(s.URL):
-		return nil, usageErrorf("--store has a password, which would be a secret in the file: put it into a variable, and write '%s=SCHEME://USER:${STORE_PASSWORD}@HOST'", s.Target)
+		return nil, usageErrorf("--store has a password, which would be a secret in the config file: put it into a variable, and write '%s=SCHEME://USER:${STORE_PASSWORD}@HOST'", s.Target)
 	case s.Table == "":
-		return nil, usageErrorf("which table has a row for each document? Say it with --table TABLE")
+		return nil, usageErrorf("missing root table (one document per row): use --table TABLE")
 	case i.Index != "" && !slices.Contains(kind.KeyNames(), "index"):
 		return nil, usageErrorf("%s has no index: leave --index out", s.Target)
 	case kind.IDsOnly && i.QueryFile != "":
@@ -157,7 +157,7 @@ func (s *draftStore) next(file string, problems []Finding) string {
 	kind, _ := targets.Find(s.Target)
 	where, _ := fill(kind.Destination, s) // a test executes every template of the table
 	return sqlSteps(problems) + nextCommands(file) +
-		fmt.Sprintf("\nrun fills the store, and keeps it current. The documents appear %s; 'kafkasync status' shows how far it is.\n", where)
+		fmt.Sprintf("\nrun loads the store, and keeps it in sync. The documents appear %s; 'kafkasync status' shows the progress.\n", where)
 }
 
 // addition returns what an existing file needs for a store, and what the database needs.
@@ -171,9 +171,9 @@ func (i *Init) addition(ctx context.Context, s *draftStore) (*Result, error) {
 		return nil, err
 	}
 	var text strings.Builder
-	fmt.Fprintf(&text, "# %s is there, and stays as it is. For the store, it needs what follows.\n", i.File)
+	fmt.Fprintf(&text, "# %s already exists and was not changed. The store needs the following additions.\n", i.File)
 	if cfg.HTTP.Token == "" {
-		fmt.Fprintf(&text, "\n# Add below http:, and start the nodes again:\n  token: %s\n", rand.Text())
+		fmt.Fprintf(&text, "\n# Add below http:, and restart the nodes:\n  token: %s\n", rand.Text())
 	}
 	text.WriteString(publish(&p, s.Table))
 	trace, rules, err := s.trace(ctx, cfg, p)
@@ -196,7 +196,7 @@ func (i *Init) addition(ctx context.Context, s *draftStore) (*Result, error) {
 		}
 	}
 	return &Result{
-		Summary: text.String(), Heading: "What the query needs beside that:", Problems: problems,
+		Summary: text.String(), Heading: "What else the query needs:", Problems: problems,
 		Next: "Next, after the edit; a running node needs a restart, or only a reload if nothing but stores: has changed:\n" + s.next(i.File, problems),
 	}, nil
 }
@@ -208,7 +208,7 @@ func publish(p *config.Pipeline, table string) string {
 	switch {
 	case at >= 0 && p.Rules[at].Unpublished: // its touches have to stay
 		p.Rules = slices.Clone(p.Rules)
-		p.Rules[at].Unpublished, how = false, "take publish: false out of the rule for "+p.Rules[at].Match
+		p.Rules[at].Unpublished, how = false, "remove publish: false from the rule for "+p.Rules[at].Match
 	case at >= 0 && p.Rules[at].Skip:
 		p.Rules = append([]route.Rule{{Match: table}}, p.Rules...)
 	default:
@@ -225,7 +225,7 @@ func (i *Init) pipelineOf(cfg *config.Config, s *draftStore) (config.Pipeline, e
 	}
 	at := slices.Index(names, cmp.Or(i.Pipeline, names[0]))
 	if at < 0 || i.Pipeline == "" && len(names) > 1 {
-		return config.Pipeline{}, usageErrorf("which pipeline of %s has the table? Say it with --pipeline %s", i.File, strings.Join(names, " or "))
+		return config.Pipeline{}, usageErrorf("which pipeline of %s has the table? Select it with --pipeline %s", i.File, strings.Join(names, " or "))
 	}
 	p, schema := cfg.Pipelines[at], ""
 	if len(names) > 1 {

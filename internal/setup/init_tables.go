@@ -55,7 +55,7 @@ func (d *draft) lookAs(ctx context.Context) (catalog, error) {
 	seen := &tableRecorder{Router: router}
 	findings := database.Check(ctx, cfg, p, seen, database.CheckOptions{})
 	if err := ctx.Err(); err != nil {
-		return catalog{}, fmt.Errorf("looking at the database: interrupted: %w", context.Cause(ctx))
+		return catalog{}, fmt.Errorf("inspecting the database: interrupted: %w", context.Cause(ctx))
 	}
 	if !slices.ContainsFunc(findings, func(f kafkasync.Finding) bool { return f.ID == "T01" }) { // the tables were not reached
 		return catalog{}, unreachable(findings)

@@ -59,18 +59,18 @@ func (g *logGuard) watch(ctx context.Context, lease pipeline.Lease, since time.T
 func (g *logGuard) report(ctx context.Context, kept source.Kept, err error) {
 	if news := g.failed.Is(err); err != nil {
 		if news && kafkasync.ClassOf(err) != kafkasync.Stop { // the server may be down, which a pause may be for
-			g.log.WarnContext(ctx, "the log that the pipeline needs cannot be looked at; trying again", "err", err)
+			g.log.WarnContext(ctx, "cannot check the WAL or binlog that the pipeline needs; retrying", "err", err)
 		}
 		return
 	}
 	about := []any{"retained_bytes", kept.Bytes, "fix", g.fix}
 	switch {
 	case kept.Danger != g.danger && kept.Danger != "":
-		g.log.WarnContext(ctx, "the log that the pipeline needs may be deleted, or fill the server's disk", append(about, "danger", kept.Danger)...)
+		g.log.WarnContext(ctx, "the WAL or binlog that the pipeline needs may be deleted, or fill the server's disk", append(about, "danger", kept.Danger)...)
 	case kept.Danger != g.danger:
-		g.log.InfoContext(ctx, "the log that the pipeline needs is out of danger", about...)
+		g.log.InfoContext(ctx, "the WAL or binlog that the pipeline needs is no longer at risk", about...)
 	case kept.Bytes > 0 && kept.Bytes >= 2*g.bytes:
-		g.log.InfoContext(ctx, "the server keeps its log for the pipeline, which does not read", about...)
+		g.log.InfoContext(ctx, "the server retains WAL or binlog for the pipeline, which is not reading", about...)
 	default:
 		return
 	}
@@ -85,7 +85,7 @@ func keepWritable(ctx context.Context, db source.Server, l pipeline.Lease, log *
 	for ctx.Err() == nil {
 		began := time.Now()
 		if err := db.KeepWritable(ctx, l.Position()); failed.Is(err) && ctx.Err() == nil {
-			log.WarnContext(ctx, "whether published tables have lost their primary key cannot be checked; trying again", "err", err)
+			log.WarnContext(ctx, "cannot check whether published tables have lost their primary key; retrying", "err", err)
 		}
 		wait.For(ctx, max(keepWritableEvery, 10*time.Since(began))) // a server with very many tables has other work, too
 	}

@@ -12,9 +12,9 @@ import (
 )
 
 var (
-	errOrdered = errors.New("an operator's order is carried out")
+	errOrdered = errors.New("an admin command is running")
 	// ErrBusy is returned while another command for the same pipeline runs.
-	ErrBusy = errors.New("another order for this pipeline is being carried out")
+	ErrBusy = errors.New("another command is running for this pipeline")
 )
 
 // order is a function to be called under a pipeline's lease, while the pipeline does not run.

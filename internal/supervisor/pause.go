@@ -42,9 +42,9 @@ func (r *pausedRun) run(ctx context.Context, lease pipeline.Lease, since time.Ti
 		risk := kept.Risk()
 		switch {
 		case kafkasync.ClassOf(err) == kafkasync.Stop:
-			return fmt.Errorf("looking at the log of the paused pipeline: %w", err)
+			return fmt.Errorf("checking the WAL or binlog of the paused pipeline: %w", err)
 		case err != nil:
-			risk = "not known, because its database cannot be asked: " + err.Error()
+			risk = "not known, because its database cannot be queried: " + err.Error()
 		}
 		r.status.SetState(pipeline.Paused, pausedFault(r.name, since, risk))
 		return nil

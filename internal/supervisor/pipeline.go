@@ -90,13 +90,13 @@ func (all Pipelines) Require(peers cluster.Peers, name string) (*Pipeline, error
 		return p, nil
 	}
 	if cluster.StateOf(peers, name).Name != "" {
-		return nil, api.Refuse(api.NotFound, fmt.Sprintf("pipeline %s is not in this node's file any more", name), "",
-			"put it back into the file and start the node, so that its server can be reached; or, if it is not wanted any more: kafkasync pipeline drop "+name)
+		return nil, api.Refuse(api.NotFound, fmt.Sprintf("pipeline %s is no longer in this node's config file", name), "",
+			"add it back to the config file and restart the node, so that its server can be reached; or, if it is no longer needed: kafkasync pipeline drop "+name)
 	}
 	names := make([]string, len(all))
 	for i := range all {
 		names[i] = all[i].Name
 	}
-	fix := typo.Fix(name, names, "the pipelines of this node's file are: "+strings.Join(names, ", "))
+	fix := typo.Fix(name, names, "the pipelines in this node's config file are: "+strings.Join(names, ", "))
 	return nil, api.Refuse(api.NotFound, "there is no pipeline "+name, "", fix)
 }

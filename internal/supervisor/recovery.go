@@ -24,7 +24,7 @@ type Recovery struct {
 }
 
 // errRenewed ends a run whose pipeline has begun anew, so that the next run begins at once.
-var errRenewed = errors.New("the pipeline goes on where the log begins that is left")
+var errRenewed = errors.New("the pipeline resumes in the remaining WAL or binlog")
 
 // renewal lets a pipeline go on by itself after its server has lost log that was not read yet. All covered tables get a gap, and
 // the backfills that close the gaps send them again.
@@ -115,13 +115,13 @@ func (e pendingLoss) As(target any) bool {
 func awaited(err error, until time.Time) error {
 	_, fault := kafkasync.FaultOf(err)
 	fault.Class = kafkasync.Wait
-	fault.Fix = "none: if it stays so, the pipeline goes on at the present and sends all tables again, from " + until.UTC().Format("15:04:05 MST") + " on"
+	fault.Fix = "none: if the loss persists, the pipeline resumes at the current position and resends all tables, from " + until.UTC().Format("15:04:05 MST") + " on"
 	return &fault
 }
 
 // renew gives up the log that is lost, and returns errRenewed.
 func (r *renewal) renew(ctx context.Context, lease lossyLease, lost *source.LostError) error {
-	const doing = "going on after a loss of log"
+	const doing = "resuming after a loss of WAL or binlog"
 	from, to := lease.Position(), lost.After
 	if to == "" {
 		// Kafka must answer first: for a new slot, the server would keep its log although nobody can read it.
@@ -148,7 +148,7 @@ func (r *renewal) renew(ctx context.Context, lease lossyLease, lost *source.Lost
 		return err
 	}
 	r.found = ""
-	r.log.WarnContext(ctx, "the pipeline goes on without log that was lost; its tables are sent again", "cause", cause, "from", string(from), "to", string(to))
+	r.log.WarnContext(ctx, "the pipeline resumes after a loss of WAL or binlog; its tables are resent", "cause", cause, "from", string(from), "to", string(to))
 	return errRenewed
 }
 

@@ -16,9 +16,9 @@ import (
 // RemovedFault is the error of a pipeline that has left the config file without being dropped.
 func RemovedFault(name string) *kafkasync.Fault {
 	return &kafkasync.Fault{
-		Class: kafkasync.Stop, What: fmt.Sprintf("pipeline %s is not in the file any more, so nobody reads for it", name),
-		Risk: "the disk of its database, if that is a Postgres: it keeps its log for the pipeline's slot",
-		Fix:  fmt.Sprintf("kafkasync pipeline drop %s --yes; or put it back into the file", name),
+		Class: kafkasync.Stop, What: fmt.Sprintf("pipeline %s is no longer in the config file, so no node runs it", name),
+		Risk: "on Postgres, the database's disk: the pipeline's replication slot retains WAL",
+		Fix:  fmt.Sprintf("kafkasync pipeline drop %s --yes; or add it back to the config file", name),
 	}
 }
 
@@ -100,7 +100,7 @@ func (d *dropped) refusal(pipeline string, r remembered) error {
 func DroppedFault(pipeline string) *kafkasync.Fault {
 	return &kafkasync.Fault{
 		Class: kafkasync.Stop, What: fmt.Sprintf("pipeline %s was dropped", pipeline),
-		Fix: "take it out of the file of every node; or start every node again, and it begins anew at the present",
+		Fix: "remove it from the config file of every node; or restart every node to start it from scratch at the current position",
 	}
 }
 

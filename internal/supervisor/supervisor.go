@@ -135,7 +135,7 @@ func withResume(name string, err error) error {
 	if fault.Fix == "" || strings.HasPrefix(fault.Fix, "kafkasync recover ") {
 		return err
 	}
-	fault.Fix += "\nif you changed the file: restart the nodes\nif you changed something else, and the pipeline does not go on: " + ResumeCommand(name)
+	fault.Fix += "\nif you changed the config file: restart the nodes\nif you changed something else, and the pipeline does not resume: " + ResumeCommand(name)
 	return fmt.Errorf("%s%w", doing, &fault)
 }
 
@@ -166,7 +166,7 @@ func (s *Supervisor) rest(ctx context.Context, l pipeline.Lease, why error) erro
 }
 
 // errFound ends the rest of a pipeline whose log was lost, and is there again: its URL may have led to another server for a while.
-var errFound = errors.New("the log that was missing is there again")
+var errFound = errors.New("the missing WAL or binlog is available again")
 
 // awaitNext shows in the status why a run ended, and waits until the next one is due. An order ends the wait early and
 // is returned.
@@ -215,7 +215,7 @@ func (s *Supervisor) report(ctx context.Context, err error) {
 	case errors.Is(err, raftstate.ErrStopped): // the node is ending, and Run returns the cause
 		return
 	case errors.Is(err, raftstate.ErrLeadershipLost):
-		s.log.InfoContext(ctx, "the pipeline has ended here: the node that leads now runs it", "pipeline", s.name)
+		s.log.InfoContext(ctx, "the pipeline has ended on this node: the new leader runs it", "pipeline", s.name)
 		return
 	}
 	switch class {
@@ -224,7 +224,7 @@ func (s *Supervisor) report(ctx context.Context, err error) {
 	case kafkasync.Wait:
 		s.log.WarnContext(ctx, "the pipeline waits", about...)
 	default:
-		s.log.WarnContext(ctx, "the pipeline starts again", about...)
+		s.log.WarnContext(ctx, "the pipeline restarts", about...)
 	}
 }
 

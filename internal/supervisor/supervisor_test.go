@@ -175,7 +175,7 @@ func TestALeaderThatIsOneNoMoreSaysNothingOfThePipeline(t *testing.T) {
 
 func TestWhatBecomesOfThePipelineIsSaidByTheClassOfTheError(t *testing.T) {
 	for class, want := range map[kafkasync.Class]string{
-		kafkasync.Retry: `level=WARN msg="the pipeline starts again"`,
+		kafkasync.Retry: `level=WARN msg="the pipeline restarts"`,
 		kafkasync.Wait:  `level=WARN msg="the pipeline waits"`,
 		kafkasync.Stop:  `level=ERROR msg="the pipeline has stopped"`,
 	} {

@@ -47,7 +47,7 @@ func TestToDoIsProseWithWhatIsPastedApart(t *testing.T) {
 func withButtons() api.Status {
 	s := exampleStatus()
 	s.Pipelines[0].Topics = map[string]string{"public.products": "products", "public.order_lines": "lines"}
-	s.Pipelines[1].Trouble = trouble("the column name of public.categories is gone", "", "correct the rule\nif you changed the file: restart the nodes\nelse: kafkasync pipeline resume billing")
+	s.Pipelines[1].Trouble = trouble("the column name of public.categories is gone", "", "correct the rule\nif you changed the config file: restart the nodes\nelse: kafkasync pipeline resume billing")
 	s.Backfills[0].State = "paused"
 	s.Stores = exampleStores()
 	s.Stores[0].State, s.Stores[0].Filling, s.Stores[0].Verification.Examples = api.StoreFollowing, nil, []string{"8"}

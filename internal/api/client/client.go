@@ -90,7 +90,7 @@ func (c *Client) Get(ctx context.Context, path string) ([]byte, error) {
 	case code == http.StatusUnauthorized:
 		return nil, &kafkasync.Fault{
 			What: fmt.Sprintf("the node at %s does not accept the read token", c.address),
-			Fix:  "set http.read_token in the file to that of the node, and name the file with -c FILE",
+			Fix:  "set http.read_token in the config file to the node's token, and pass that file with -c FILE",
 		}
 	default:
 		return nil, c.unexpected(code, path, body)
@@ -102,12 +102,12 @@ func (c *Client) Get(ctx context.Context, path string) ([]byte, error) {
 func (c *Client) send(ctx context.Context, method, path string, body []byte) (code int, answer []byte, err error) {
 	plain, err := url.PathUnescape(path)
 	if err != nil {
-		return 0, nil, fmt.Errorf("asking the node at %s: %w", c.address, err)
+		return 0, nil, fmt.Errorf("querying the node at %s: %w", c.address, err)
 	}
 	target := url.URL{Scheme: c.scheme, Host: c.address, Path: plain, RawPath: path}
 	req, err := http.NewRequestWithContext(ctx, method, target.String(), bytes.NewReader(body))
 	if err != nil {
-		return 0, nil, fmt.Errorf("asking the node at %s: %w", c.address, err)
+		return 0, nil, fmt.Errorf("querying the node at %s: %w", c.address, err)
 	}
 	token, asking := c.readToken, *c.http
 	if method != http.MethodGet {
@@ -123,13 +123,13 @@ func (c *Client) send(ctx context.Context, method, path string, body []byte) (co
 	}
 	answer, err = io.ReadAll(io.LimitReader(resp.Body, maxAnswer))
 	if err := errors.Join(err, resp.Body.Close()); err != nil {
-		return 0, nil, fmt.Errorf("reading the answer of the node at %s: %w", c.address, err)
+		return 0, nil, fmt.Errorf("reading the response of the node at %s: %w", c.address, err)
 	}
 	return resp.StatusCode, answer, nil
 }
 
 func (c *Client) unexpected(code int, path string, body []byte) error {
-	return fmt.Errorf("asking the node at %s: it answered %d %s to %s: %.200s",
+	return fmt.Errorf("querying the node at %s: it responded %d %s to %s: %.200s",
 		c.address, code, http.StatusText(code), path, strings.TrimSpace(string(body)))
 }
 
@@ -141,10 +141,10 @@ func (c *Client) noAnswerFault(err error) error {
 	}
 	fault := &kafkasync.Fault{
 		What: noAnswer + c.address, Err: err, Unreachable: true,
-		Fix: "start one with 'kafkasync run', or name another with --address HOST:PORT",
+		Fix: "start one with 'kafkasync run', or select another node with --address HOST:PORT",
 	}
 	if fix := trustFix(err); fix != "" {
-		fault.What, fault.Fix = "a node answers at "+c.address+", and TLS with it fails", fix
+		fault.What, fault.Fix = "a node responds at "+c.address+", but TLS fails", fix
 	}
 	return fault
 }
@@ -153,13 +153,13 @@ func (c *Client) noAnswerFault(err error) error {
 func (c *Client) Order(ctx context.Context, path string, order any) (api.Result, error) {
 	if c.writeToken == "" {
 		return api.Result{}, &kafkasync.Fault{
-			What: "changing something needs http.token, which the file does not set",
-			Fix:  "set http.token in the node's file, start the node again, and name that file with -c FILE",
+			What: "admin commands need http.token, which the config file does not set",
+			Fix:  "set http.token in the node's config file, restart the node, and pass that file with -c FILE",
 		}
 	}
 	body, err := json.Marshal(order)
 	if err != nil {
-		return api.Result{}, fmt.Errorf("encoding the order: %w", err)
+		return api.Result{}, fmt.Errorf("encoding the command: %w", err)
 	}
 	if err := c.findReady(ctx); err != nil {
 		return api.Result{}, err
@@ -171,7 +171,7 @@ func (c *Client) Order(ctx context.Context, path string, order any) (api.Result,
 	var result api.Result
 	if code == http.StatusOK {
 		if err := json.Unmarshal(answer, &result); err != nil {
-			return result, fmt.Errorf("reading the result: what answers at %s is not a kafkasync node: %w", c.address, err)
+			return result, fmt.Errorf("reading the result: the server at %s is not a kafkasync node: %w", c.address, err)
 		}
 		return result, nil
 	}
@@ -186,13 +186,13 @@ func (c *Client) refused(code int, path string, answer []byte) error {
 		return &kafkasync.Fault{What: failure.Error, Risk: failure.Risk, Fix: failure.Fix}
 	case code == http.StatusForbidden:
 		return &kafkasync.Fault{
-			What: fmt.Sprintf("the node at %s was started without http.token, so nothing can be changed", c.address),
-			Fix:  "set http.token in its file and start it again",
+			What: fmt.Sprintf("the node at %s was started without http.token, so it accepts no admin commands", c.address),
+			Fix:  "set http.token in its config file and restart it",
 		}
 	case code == http.StatusUnauthorized:
 		return &kafkasync.Fault{
 			What: fmt.Sprintf("the node at %s does not accept the token", c.address),
-			Fix:  "set http.token in the file to that of the node, and name the file with -c FILE",
+			Fix:  "set http.token in the config file to the node's token, and pass that file with -c FILE",
 		}
 	default:
 		return c.unexpected(code, path, answer)

@@ -42,7 +42,7 @@ func (c *Client) Status(ctx context.Context) (Answer, error) {
 func (c *Client) LeaderStatus(ctx context.Context) (api.Status, error) {
 	a, err := c.Status(ctx)
 	if err == nil && a.Status.Cluster.Leader == "" {
-		err = &kafkasync.Fault{What: "no node leads the cluster now, and only the one that leads knows this", Fix: "kafkasync status # says why"}
+		err = &kafkasync.Fault{What: "the cluster has no leader, and only the leader has this information", Fix: "kafkasync status # says why"}
 	}
 	return a.Status, err
 }
@@ -54,7 +54,7 @@ func askOne(ctx context.Context, node *Client) (Answer, error) {
 	}
 	a := Answer{Raw: body}
 	if err := json.Unmarshal(body, &a.Status); err != nil {
-		return Answer{}, fmt.Errorf("reading the status: what answers at %s is not a kafkasync node: %w", node.address, err)
+		return Answer{}, fmt.Errorf("reading the status: the server at %s is not a kafkasync node: %w", node.address, err)
 	}
 	return a, nil
 }
@@ -171,4 +171,4 @@ func (c *Client) prefer(address string) {
 }
 
 // noAnswer is the beginning of the error that names the nodes that do not answer.
-const noAnswer = "no node answers at "
+const noAnswer = "no node responds at "

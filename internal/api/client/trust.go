@@ -68,13 +68,13 @@ func trustFix(err error) string {
 	var misnamed x509.HostnameError
 	switch {
 	case errors.Is(err, http.ErrSchemeMismatch):
-		return "start the node again, if http.tls was added to the file since; or name its own file with -c FILE"
+		return "restart the node if http.tls was added after its start; or pass its own config file with -c FILE"
 	case errors.As(err, &expired) && expired.Reason == x509.Expired:
-		return "renew the certificate: the node reads the new one by itself"
+		return "renew the certificate: the node reloads it automatically"
 	case errors.As(err, &misnamed):
-		return "ask at an address that the certificate is for, with --address HOST:PORT; or get one that is for this address as well"
+		return "use an address that the certificate is valid for, with --address HOST:PORT; or get a certificate that includes this address"
 	case errors.As(err, &refused):
-		return "set http.tls.cert in the file to the certificate of the node, or name the node's own file with -c FILE"
+		return "set http.tls.cert in the config file to the node's certificate, or pass the node's own config file with -c FILE"
 	}
 	return ""
 }

@@ -16,7 +16,7 @@ func TestEachErrorOfTLSHasItsFix(t *testing.T) {
 		"renew":             refused(x509.CertificateInvalidError{Reason: x509.Expired}),
 		"--address":         refused(x509.HostnameError{Certificate: &x509.Certificate{}, Host: "10.0.0.1"}),
 		"set http.tls.cert": refused(x509.UnknownAuthorityError{}),
-		"start the node":    http.ErrSchemeMismatch,
+		"restart the node":  http.ErrSchemeMismatch,
 	} {
 		if got := trustFix(err); !strings.Contains(got, want) || (got == "") != (want == "") {
 			t.Errorf("%v: got %q, want %q", err, got, want)

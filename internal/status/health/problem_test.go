@@ -48,7 +48,7 @@ func TestTheHeadlineIsTheCauseAndTheRestIsSmallPrint(t *testing.T) {
 		{"billing has no key: none is unique", "add one", "billing has no key", "none is unique"},
 		{`choosing columns: t has no column "a: b", which its rule (match: t) needs: 42703`, "mend it", `t has no column "a: b", which its rule (match: t) needs`, "choosing columns: 42703"},
 		{"something is wrong under stores: in the file", "mend it", "something is wrong under stores: in the file", ""},
-		{"looking at the tables of touches: t has publish: false: no", "mend it", "t has publish: false", "looking at the tables of touches: no"},
+		{"inspecting the tables of touches: t has publish: false: no", "mend it", "t has publish: false", "inspecting the tables of touches: no"},
 		{"closing", "", "closing", ""},
 	} {
 		s := api.Status{Pipelines: []api.Pipeline{{Name: "shop", State: "waiting", Trouble: trouble(tt.what, "", tt.fix)}}}
