@@ -93,7 +93,7 @@ func TestEveryChangeIsCountedOnceThroughKillsAndRebalances(t *testing.T) {
 	defer cancel()
 	db, err := pgx.Connect(ctx, url)
 	must(err)
-	defer db.Close(ctx)
+	defer func() { _ = db.Close(ctx) }()
 	_, err = db.Exec(ctx, schema)
 	must(err)
 	cluster, err := kfake.NewCluster(kfake.NumBrokers(1), kfake.SeedTopics(6, "products"), kfake.GroupMinSessionTimeout(session))
