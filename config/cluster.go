@@ -56,10 +56,10 @@ func (r *reader) cluster(o *object, c *Config) {
 	cluster := r.object(f, "nodes", "tls", "election_timeout")
 	r.clusterTLS(cluster, &c.Cluster.TLS)
 	if d, ok := cluster.duration("election_timeout", minElectionTimeout, maxElectionTimeout,
-		"write a time from 50ms to 1m in whole milliseconds, such as 500ms"); ok {
+		"write a duration from 50ms to 1m in whole milliseconds, such as 500ms"); ok {
 		c.Cluster.ElectionTimeout = d
 	}
-	const fix = "write the nodes, each such as - {id: a, raft: 10.0.0.1:7400, http: 10.0.0.1:7480}, or remove cluster"
+	const fix = "list the nodes, such as - {id: a, raft: 10.0.0.1:7400, http: 10.0.0.1:7480}, or remove cluster"
 	f, ok = cluster.need("nodes", fix)
 	if !ok {
 		return
@@ -80,9 +80,9 @@ func (r *reader) clusterTLS(cluster *object, to *ClusterTLS) {
 		return
 	}
 	tls := r.object(f, "cert", "key", "ca")
-	tls.need("cert", "name the file of the node's certificate")
-	tls.need("key", "name the file of the certificate's private key")
-	tls.need("ca", "name the file of the authority that has signed the certificates of all nodes")
+	tls.need("cert", "set the path of the node's certificate")
+	tls.need("key", "set the path of the certificate's private key")
+	tls.need("ca", "set the path of the CA certificate that signed the certificates of all nodes")
 	tls.texts(map[string]*string{"cert": &to.Cert, "key": &to.Key, "ca": &to.CA})
 }
 
@@ -98,7 +98,7 @@ func (r *reader) node(f field, several bool, seen map[string]string) Node {
 	if t, ok := n.text("id"); ok {
 		node.ID = t.value
 		if !legalNodeID(t.value) {
-			r.report(t.at, fmt.Sprintf("the node id %s is not legal", t.quoted), "use 1 to 40 of a-z, A-Z, 0-9, _ and -")
+			r.report(t.at, fmt.Sprintf("the node id %s is invalid", t.quoted), "use 1 to 40 of a-z, A-Z, 0-9, _ and -")
 		}
 		r.unique(t, "id", f.path, seen)
 	}
@@ -119,7 +119,7 @@ func (r *reader) node(f field, several bool, seen map[string]string) Node {
 		r.unique(t, "address", f.path, seen)
 		if several && !reachable(address) {
 			r.report(t.at, fmt.Sprintf("%s is %s, where the other nodes cannot reach it", join(f.path, a.key), t.quoted),
-				"write a host and port that the other nodes reach; where the node listens goes into "+a.listen)
+				"write a host and port that the other nodes can reach; set the listen address in "+a.listen)
 		}
 	}
 	return node
@@ -128,7 +128,7 @@ func (r *reader) node(f field, several bool, seen map[string]string) Node {
 // unique reports an id or address that an earlier entry already has.
 func (r *reader) unique(t text, what, path string, seen map[string]string) {
 	if other, taken := seen[what+t.value]; taken {
-		r.report(t.at, fmt.Sprintf("%s has the %s %s, and so has %s", path, what, t.quoted, other), "give each node an id and addresses of its own")
+		r.report(t.at, fmt.Sprintf("%s has the %s %s, and so has %s", path, what, t.quoted, other), "give each node its own id and addresses")
 		return
 	}
 	seen[what+t.value] = path
@@ -186,7 +186,7 @@ func (r *reader) http(o *object, c *Config) {
 		return
 	}
 	tls := r.object(f, "cert", "key")
-	tls.need("cert", "name the file of the server's certificate")
-	tls.need("key", "name the file of the certificate's private key")
+	tls.need("cert", "set the path of the server's certificate")
+	tls.need("key", "set the path of the certificate's private key")
 	tls.texts(map[string]*string{"cert": &c.HTTP.TLS.Cert, "key": &c.HTTP.TLS.Key})
 }

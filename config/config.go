@@ -92,7 +92,8 @@ func load(path string, used func(key string) bool) (*Config, error) {
 	data, err := readFile(path)
 	switch {
 	case errors.Is(err, fs.ErrNotExist):
-		return nil, fmt.Errorf("reading the configuration: there is no file %s: kafkasync init writes one; or name another with -c FILE", path)
+		return nil, fmt.Errorf("reading the configuration: there is no file %s: kafkasync init creates one; or specify another config "+
+			"file with -c FILE", path)
 	case errors.Is(err, fs.ErrPermission):
 		return nil, fmt.Errorf("reading the configuration: %w: the file may hold a token: run the command as its owner, such as with sudo", err)
 	case errors.Is(err, syscall.EISDIR), len(data) > maxFile:
@@ -139,7 +140,7 @@ func (r *reader) read(data []byte) (*Config, error) {
 func (c *Config) UseNode(id string) error {
 	listed := c.Cluster.Nodes
 	if id == "" && len(listed) > 1 {
-		return fmt.Errorf("choosing a node: the file lists %s under cluster.nodes: say with --node, or KAFKASYNC_NODE, which of them this is", c.nodeNames())
+		return fmt.Errorf("choosing a node: the config file lists %s under cluster.nodes: select this node with --node or KAFKASYNC_NODE", c.nodeNames())
 	}
 	if id == "" {
 		return nil
@@ -151,10 +152,10 @@ func (c *Config) UseNode(id string) error {
 		}
 	}
 	if len(listed) > 0 {
-		return fmt.Errorf("choosing node %q: the file lists only %s under cluster.nodes", id, c.nodeNames())
+		return fmt.Errorf("choosing node %q: the config file lists only %s under cluster.nodes", id, c.nodeNames())
 	}
 	if !legalNodeID(id) {
-		return fmt.Errorf("choosing node %q: a node is named by 1 to 40 of a-z, A-Z, 0-9, _ and -", id)
+		return fmt.Errorf("choosing node %q: a node id consists of 1 to 40 of a-z, A-Z, 0-9, _ and -", id)
 	}
 	c.NodeID = id
 	return nil
@@ -196,8 +197,8 @@ func (r *reader) config(root field) *Config {
 	if t, ok := o.text("name"); ok {
 		c.Name = t.value
 		if !legalName(t.value) {
-			r.report(t.at, fmt.Sprintf("the name %s is not legal", t.quoted),
-				"use 1 to 40 of a-z, A-Z, 0-9, ., _ and -, the first of them a letter or digit")
+			r.report(t.at, fmt.Sprintf("the name %s is invalid", t.quoted),
+				"use 1 to 40 of a-z, A-Z, 0-9, ., _ and -, starting with a letter or digit")
 		}
 	}
 	if t, ok := o.text("data_dir"); ok {

@@ -25,19 +25,20 @@ const maxNesting = 100
 func (r *reader) document(source string) (field, bool) {
 	source = Decode(source) // the lexer miscounts lines with other line ends
 	if at := strings.IndexFunc(source, isControl); at >= 0 {
-		r.report(position(source[:at]), "here the file holds a character that is no text", "save it as UTF-8 text")
+		r.report(position(source[:at]), "the config file contains a non-text character here", "save the file as UTF-8 text")
 		return field{}, false
 	}
 	r.view = newView(source)
 	if !utf8.ValidString(source) {
 		r.view.revealPlainLines()
 		valid, _, _ := strings.Cut(strings.ToValidUTF8(source, "\x00"), "\x00")
-		r.report(position(valid), "here the file holds a character that is not in UTF-8", "save it as UTF-8 text")
+		r.report(position(valid), "the config file contains invalid UTF-8 here", "save the file as UTF-8 text")
 		return field{}, false
 	}
 	tokens := tokenize(source)
 	if nesting(tokens) > maxNesting {
-		r.report(nil, fmt.Sprintf("the file nests more than %d levels deep", maxNesting), "no key needs this: look for brackets that do not close")
+		r.report(nil, fmt.Sprintf("the config file nests more "+
+			"than %d levels deep", maxNesting), "no key needs this: look for unclosed brackets")
 		return field{}, false
 	}
 	file, err := parse(tokens)
@@ -60,10 +61,10 @@ func (r *reader) root(file *ast.File) (field, bool) {
 	}
 	switch {
 	case len(bodies) == 0:
-		r.report(nil, "the file is empty", "it needs at least kafka.brokers and one entry under pipelines")
+		r.report(nil, "the config file is empty", "it needs at least kafka.brokers and one entry under pipelines")
 		return field{}, false
 	case len(bodies) > 1:
-		r.report(place(bodies[1]), "a second document starts here", "one file holds one document: remove the line ---")
+		r.report(place(bodies[1]), "a second document starts here", "a config file contains one YAML document: remove the line ---")
 		return field{}, false
 	}
 	r.anchors = anchors(bodies[0])
@@ -96,35 +97,35 @@ func (r *reader) syntax(err error) {
 			if !strings.Contains(r.view.line(at.Position.Line), "\u00a0") {
 				at = &token.Token{Position: &token.Position{Line: at.Position.Line - 1, Column: 1}}
 			}
-			what = "this is not YAML: the line holds a blank that is none to YAML (U+00A0), as text from a web page does"
-			fix = "type the blanks of this line again"
+			what = "this is not YAML: the line contains a non-breaking space (U+00A0), which is common in text copied from a web page"
+			fix = "retype the spaces in this line"
 		case at != nil && strings.HasPrefix(r.view.line(at.Position.Line), "```"):
 			what = "this is not YAML: ``` marks code on a web page or in a chat"
 			fix = "remove the lines that begin with ```"
 		case at != nil && strings.Contains(r.view.line(at.Position.Line), "{{"):
-			what = "this is not YAML: a template with {{ }} was not filled in"
-			fix = "let its tool fill it in first, or write ${NAME} for an environment variable"
+			what = "this is not YAML: a template with {{ }} was not rendered"
+			fix = "render the template first, or write ${NAME} for an environment variable"
 		case message == "undefined alias name", message == "undefined anchor value", strings.HasPrefix(message, "invalid header option"):
 			what = "this is not YAML: text cannot start with this character"
 			fix = "put the text in quotes"
 		case strings.Contains(message, "'\t'"), strings.HasPrefix(message, "tab character"):
-			what = "this is not YAML: there is a tab where only blanks may be"
-			fix = "indent with blanks"
+			what = "this is not YAML: there is a tab where only spaces are allowed"
+			fix = "indent with spaces"
 		case strings.HasSuffix(message, "is a reserved character"), strings.Contains(message, "cannot start any token"):
 			what = "this is not YAML: text cannot start with this character"
 			fix = "put the text in quotes"
 		case strings.HasPrefix(message, "value is not allowed in this context") && r.view.afterQuote(at):
-			what = "this is not YAML: text goes on after a closing quote"
-			fix = "put all of it into quotes of the other kind, as in '\"a.b\".c'"
+			what = "this is not YAML: text continues after a closing quote"
+			fix = "put the whole value in quotes of the other kind, as in '\"a.b\".c'"
 		case strings.HasPrefix(message, "found unknown escape character"):
-			what = "this is not YAML: in double quotes, \\ has a meaning of its own"
+			what = "this is not YAML: in double quotes, \\ starts an escape sequence"
 			fix = "use single quotes, or write \\\\"
 		case strings.HasPrefix(message, "mapping value is not allowed") && at != nil && strings.Count(r.view.line(at.Position.Line)+" ", ": ") < 2:
-			what = "this is not YAML: a text and keys below it cannot both be the value of a key"
+			what = "this is not YAML: a key cannot have both a text value and nested keys"
 			fix = "indent the next line as far as this one, or remove the text"
 		case strings.HasPrefix(message, "mapping value is not allowed"):
 			what = "this is not YAML: a second \": \" on one line"
-			fix = "put text that holds \": \" in quotes"
+			fix = "put text that contains \": \" in quotes"
 		case !strings.ContainsAny(message, "\"`%") && len(message) < 100:
 			what = "this is not YAML: " + message
 		}

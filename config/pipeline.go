@@ -73,10 +73,10 @@ func (r *reader) pipelineName(p *object, names map[string]bool) text {
 		return name
 	}
 	if !pipelineNames.MatchString(name.value) {
-		r.report(name.at, fmt.Sprintf("the pipeline name %s is not legal", name.quoted), "use 1 to 40 of a-z, 0-9 and _")
+		r.report(name.at, fmt.Sprintf("the pipeline name %s is invalid", name.quoted), "use 1 to 40 of a-z, 0-9 and _")
 	}
 	if names[name.value] {
-		r.report(name.at, fmt.Sprintf("two pipelines are named %s", name.quoted), "give each pipeline a name of its own")
+		r.report(name.at, fmt.Sprintf("two pipelines are named %s", name.quoted), "give each pipeline a unique name")
 	}
 	names[name.value] = true
 	return name
@@ -109,7 +109,7 @@ func (r *reader) source(p *object, name text, cluster string, c *Pipeline, taken
 	case len(chosen) == 0:
 		r.report(s.at, s.path+" names no database", fix)
 	case len(chosen) > 1:
-		r.report(chosen[1].key, s.path+" names more than one database", "keep one of them, and make a pipeline of its own for each other one")
+		r.report(chosen[1].key, s.path+" names more than one database", "keep one database, and add a separate pipeline for each of the others")
 	case chosen[0].key.Value == "postgres":
 		c.Postgres = r.postgres(chosen[0], name)
 		r.claimSlot(chosen[0], c, taken)
@@ -125,7 +125,7 @@ func (r *reader) claimSlot(f field, c *Pipeline, taken *claims) {
 	}
 	slot := strings.ToLower(db.hosts) + " " + c.Postgres.Slot
 	if before, ok := taken.slots[slot]; ok && before != c.Name {
-		r.conflict(f.key, "two pipelines read the same slot of the same server", "give each pipeline a slot of its own, or leave slot out")
+		r.conflict(f.key, "two pipelines read the same slot of the same server", "give each pipeline its own slot, or omit slot")
 	}
 	taken.slots[slot] = c.Name
 }
@@ -151,7 +151,7 @@ func (o *object) backfill() Backfill {
 		n, err := strconv.ParseInt(t.value, 10, 32)
 		b.Rate = int(n)
 		if t.value != "max" && (err != nil || n < 1) {
-			o.cannotBe("backfill_rate", t, "write how many rows a second, such as 20000, or max")
+			o.cannotBe("backfill_rate", t, "write a number of rows per second, such as 20000, or max")
 		}
 	}
 	return b

@@ -92,11 +92,11 @@ func (r *reader) pairs(f field, known ...string) ([]field, bool) {
 		if text, ok := node.(*ast.StringNode); ok && r.view.revealProperties(text.Value) {
 			fix = "this is how .properties files are written: write each line as \"key: value\""
 		} else if ok && missingBlank.MatchString(text.Value) {
-			fix = "put a blank after the colon: \"key: value\""
+			fix = "put a space after the colon: \"key: value\""
 		} else if ok && strings.Contains(f.path, ".tables[") {
 			fix = "write match: before the name, such as - match: public.*"
 		}
-		r.report(f.at(), fmt.Sprintf("%s is %s, not a group of keys", named(f.path), kindOf(node)), fix)
+		r.report(f.at(), fmt.Sprintf("%s is %s, not a mapping", named(f.path), kindOf(node)), fix)
 		return nil, false
 	}
 	var pairs []field
@@ -107,7 +107,7 @@ func (r *reader) pairs(f field, known ...string) ([]field, bool) {
 		case !isText(entries.Key()):
 			r.report(key, "this key of "+named(f.path)+" is not a name", "write plain text before the colon; << and ? are not supported")
 		case seen[key.Value]:
-			r.report(key, fmt.Sprintf("the key %q stands twice in %s", key.Value, named(f.path)), "remove one of the two")
+			r.report(key, fmt.Sprintf("the key %q appears twice in %s", key.Value, named(f.path)), "remove one of the two")
 		default:
 			seen[key.Value] = true
 			pairs = append(pairs, field{join(f.path, key.Value), key, entries.Value()})
@@ -119,7 +119,7 @@ func (r *reader) pairs(f field, known ...string) ([]field, bool) {
 func (r *reader) unknown(path string, key *token.Token, known []string) {
 	if key.Next == nil || key.Next.Type != token.MappingValueType {
 		// This may be the second half of a secret with a comma, so the problem does not repeat it.
-		r.report(key, "there is a key without a value in "+named(path), "write it as \"key: value\", or put text that holds a comma in quotes")
+		r.report(key, "there is a key without a value in "+named(path), "write it as \"key: value\", or put text that contains a comma in quotes")
 		return
 	}
 	fix := "the keys here are " + strings.Join(known, ", ")
@@ -138,7 +138,7 @@ const maxValues = maxFile
 // resolve follows anchors and aliases. It returns nil if it has reported a problem.
 func (r *reader) resolve(node ast.Node) (target ast.Node, aliased bool) {
 	if r.resolved++; r.resolved > maxValues {
-		r.report(nil, "with its aliases expanded, the file has more than a million values", "use wildcards in match, or fewer aliases")
+		r.report(nil, "with its aliases expanded, the config file has more than a million values", "use wildcards in match, or fewer aliases")
 		return nil, false
 	}
 	for range maxNesting {
@@ -162,7 +162,7 @@ func (r *reader) resolve(node ast.Node) (target ast.Node, aliased bool) {
 			return node, aliased
 		}
 	}
-	r.report(place(node), "the aliases here go in a circle", "write the value out")
+	r.report(place(node), "the aliases here form a cycle", "write the value out")
 	return nil, aliased
 }
 
@@ -212,7 +212,7 @@ func join(path, key string) string {
 
 func named(path string) string {
 	if path == "" {
-		return "the file"
+		return "the config file"
 	}
 	return path
 }
@@ -238,7 +238,7 @@ func kindOf(node ast.Node) string {
 	case *ast.SequenceNode:
 		return "a list"
 	case ast.MapNode:
-		return "a group of keys"
+		return "a mapping"
 	}
 	return "something else"
 }

@@ -24,7 +24,8 @@ func (r *reader) registry(o *object, c *schema.Config) {
 	c.URL = strings.TrimRight(c.URL, "/")
 	if t, ok := e.text("url"); ok {
 		if u, err := url.Parse(t.value); err != nil || strings.ContainsAny(t.value, "@?#") || u.Scheme != "" && u.Opaque == "" && u.Host == "" {
-			r.report(t.at, "registry.url must have a host, and no login or parameters", "write its address, such as https://registry:8081, and the login under username and password")
+			r.report(t.at, "registry.url must have a host, and no "+
+				"credentials or parameters", "write its address, such as https://registry:8081, and the credentials under username and password")
 		}
 	}
 	_, named := e.get("username")
@@ -92,7 +93,7 @@ func (r *reader) checkBare(o *object, rule *route.Rule) {
 	case !found || event == "" || hasColumn == nil:
 		r.conflict(at, o.path+".schema_id: none needs a key that begins with the subject and a #", `write a key such as key_format: "products#{id}"`)
 	case rule.Format.Subject != "":
-		r.conflict(o.fields["subject"].key, o.path+".subject has no effect beside schema_id: none", "remove it: the subject is what stands before the # of key_format")
+		r.conflict(o.fields["subject"].key, o.path+".subject has no effect with schema_id: none", "remove it: the subject is the text before the # of key_format")
 	}
 }
 

@@ -61,17 +61,17 @@ func (r *reader) rule(f field, pipeline text, routes *routes) routed {
 		one.rule.Skip = true
 		for _, key := range unlessSkipped {
 			if other, ok := o.get(key); ok {
-				r.report(other.key, fmt.Sprintf("%s has no effect beside skip: true", other.path), "remove one of the two")
+				r.report(other.key, fmt.Sprintf("%s has no effect with skip: true", other.path), "remove one of the two")
 			}
 		}
 		return one
 	}
 	r.touches(o, &one)
 	if f, ok := o.get("key"); ok {
-		one.rule.Key = r.columns(f, "list columns that are NOT NULL and unique together, such as [id], or leave it out for the primary key")
+		one.rule.Key = r.columns(f, "list columns that are NOT NULL and unique together, such as [id], or omit it to use the primary key")
 	}
 	if f, ok := o.get("ignore"); ok {
-		one.rule.Ignore = r.columns(f, "list the columns whose changes alone are not worth a message, such as [updated_at]")
+		one.rule.Ignore = r.columns(f, "list the columns whose changes alone should not publish a message, such as [updated_at]")
 	}
 	if r.unpublished(o, &one) {
 		return one
@@ -87,7 +87,8 @@ func (r *reader) rule(f field, pipeline text, routes *routes) routed {
 	if o.choice("truncate", "send", "skip") {
 		one.rule.Truncate = route.SkipTruncate
 	}
-	one.rule.Refresh, _ = o.duration("refresh", minRefresh, maxRefresh, "write a time from 1m to 366d, such as 7d; 0, or no such line, for never")
+	one.rule.Refresh, _ = o.duration("refresh", minRefresh, maxRefresh, "write a duration from 1m to 366d, such as 7d; 0, the default, "+
+		"disables refreshes")
 	r.delay(o, &one, routes)
 	return one
 }
@@ -117,7 +118,7 @@ func (r *reader) delay(o *object, one *routed, routes *routes) {
 	delay, ok := defaultDelay, true
 	if _, given := o.get("delay"); given {
 		delay, ok = o.duration("delay", minDelay, maxDelay,
-			"write a time from 1s to 7d in whole milliseconds, such as 30s, 5m or 1h30m; 0 switches delay messages off")
+			"write a duration from 1s to 7d in whole milliseconds, such as 30s, 5m or 1h30m; 0 disables delay messages")
 	}
 	if ok {
 		one.rule.Delay = delay
@@ -128,7 +129,7 @@ func (r *reader) delay(o *object, one *routed, routes *routes) {
 				if f, ok := o.get("delay"); ok {
 					at = f.at()
 				}
-				r.report(at, fmt.Sprintf("this is the %dth distinct delay of the file, but each is a consumer group of its own", maxDelays+1),
+				r.report(at, fmt.Sprintf("this is the %dth distinct delay in the config file, and each delay needs its own consumer group", maxDelays+1),
 					fmt.Sprintf("use at most %d distinct delays", maxDelays))
 			}
 		}
@@ -153,13 +154,13 @@ const (
 
 // payload reads a list of columns. An entry is the name of a column, or a map of new names to columns.
 func (r *reader) payload(f field) []route.Column {
-	const fix = "list columns, such as [id] or [id, {title: name}], or leave it out for the primary key"
+	const fix = "list columns, such as [id] or [id, {title: name}], or omit it to use the primary key"
 	entries, _ := r.list(f, fix)
 	var columns []route.Column
 	seen := map[string]bool{}
 	add := func(at field, name, column text) {
 		if seen[name.value] {
-			r.report(at.at(), fmt.Sprintf("%s holds the name %s twice", f.path, name.quoted), "remove one, or rename it as {name: column}")
+			r.report(at.at(), fmt.Sprintf("%s contains the name %s twice", f.path, name.quoted), "remove one, or rename it as {name: column}")
 		}
 		seen[name.value] = true
 		columns = append(columns, route.Column{Name: name.value, Source: column.value})
@@ -197,7 +198,7 @@ func (r *reader) columns(f field, fix string) []string {
 			continue
 		}
 		if seen[t.value] {
-			r.report(t.at, fmt.Sprintf("%s holds %s twice", f.path, t.quoted), "remove one of the two")
+			r.report(t.at, fmt.Sprintf("%s contains %s twice", f.path, t.quoted), "remove one of the two")
 		}
 		seen[t.value] = true
 		key = append(key, t.value)
@@ -238,7 +239,7 @@ func (r *reader) touch(f field) route.Touch {
 	t := route.Touch{Table: route.TableName(f.key.Value)}
 	columns, ok := r.pairs(f)
 	if at := slices.IndexFunc(columns, func(c field) bool { return c.key.Value == "changed" }); at >= 0 {
-		t.Changed = r.columns(columns[at], "list the columns whose change matters, such as [name], or leave it out for all")
+		t.Changed = r.columns(columns[at], "list the columns whose change matters, such as [name], or omit it for all columns")
 		columns = slices.Delete(columns, at, at+1)
 	}
 	if ok && len(columns) == 0 {
@@ -272,7 +273,7 @@ func (r *reader) unpublished(o *object, one *routed) bool {
 	}
 	for _, key := range []string{"topic", "payload", "delay", "truncate", "tombstones", "refresh", "format", "subject", "schema_id", "avro_unions", "key_format"} {
 		if other, ok := o.get(key); ok {
-			r.report(other.key, fmt.Sprintf("%s has no effect beside publish: false", other.path), "remove one of the two; the rule of a touched table decides about its messages")
+			r.report(other.key, fmt.Sprintf("%s has no effect with publish: false", other.path), "remove one of the two; the rule of a touched table controls its messages")
 		}
 	}
 	return true

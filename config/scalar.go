@@ -65,19 +65,20 @@ func (r *reader) text(f field, secret bool) (text, bool) {
 	case *ast.IntegerNode, *ast.FloatNode, *ast.BoolNode, *ast.InfinityNode, *ast.NanNode:
 		raw = node.GetToken().Value
 	case *ast.NullNode:
-		r.report(f.at(), fmt.Sprintf("%s is %s, not text", f.path, kindOf(node)), "write a text, in quotes if it starts with #, or remove the key")
+		r.report(f.at(), fmt.Sprintf("%s is %s, not text", f.path, kindOf(node)), "write a string, in quotes if it starts with #, or remove the key")
 		return text{}, false
 	case ast.MapNode:
-		r.report(f.at(), fmt.Sprintf("%s is %s, not text", f.path, kindOf(node)), "write a text, in quotes if it holds a colon or starts with {, or remove the key")
+		r.report(f.at(), fmt.Sprintf("%s is %s, not text", f.path, kindOf(node)), "write a string, in quotes if it contains a colon or "+
+			"starts with {, or remove the key")
 		return text{}, false
 	default:
-		r.report(f.at(), fmt.Sprintf("%s is %s, not text", f.path, kindOf(node)), "write a text, in quotes if it starts with [, or remove the key")
+		r.report(f.at(), fmt.Sprintf("%s is %s, not text", f.path, kindOf(node)), "write a string, in quotes if it starts with [, or remove the key")
 		return text{}, false
 	}
 	// The first release accepted any name of these two, so the folder or the publication may really be called that.
 	anyName := f.path == "data_dir" || strings.HasSuffix(f.path, ".publication")
 	if !secret && typographic.MatchString(raw) && !anyName {
-		r.report(f.at(), f.path+" starts with a typographic quote, which to YAML is a part of the text", "type plain quotes, \" or '")
+		r.report(f.at(), f.path+" starts with a typographic quote, which YAML treats as part of the value", "type plain quotes, \" or '")
 		return text{}, false
 	}
 	value, ok := r.expand(f, raw, secret)
@@ -85,9 +86,9 @@ func (r *reader) text(f field, secret bool) (text, bool) {
 		return text{}, false
 	}
 	if value == "" {
-		fix := "write a text, or remove the key"
+		fix := "write a string, or remove the key"
 		if raw != "" {
-			fix = "set what it refers to, or remove the key"
+			fix = "set the variable or file that it refers to, or remove the key"
 		}
 		r.report(f.at(), f.path+" is empty", fix)
 		return text{}, false
@@ -222,7 +223,7 @@ func (r *reader) expand(f field, raw string, secret bool) (string, bool) {
 		if closed {
 			value, what, fix = r.lookup(name)
 		} else {
-			what, fix = "a ${ has no }", "close it, or write $${ for the characters themselves"
+			what, fix = "a ${ has no }", "close it, or write $${ for a literal ${"
 		}
 		if (what != "" || value == "") && !r.uses(f) {
 			r.leftOut = true
@@ -233,8 +234,8 @@ func (r *reader) expand(f field, raw string, secret bool) (string, bool) {
 				fix = fmt.Sprintf("write {%s} without the $, which is for environment variables", name)
 			}
 			if secret && !isReference(raw) {
-				what = "something that it refers to with ${ cannot be replaced"
-				fix = "check the names inside ${ }, or write $${ for the characters themselves"
+				what = "a ${ } reference in the value cannot be expanded"
+				fix = "check the names inside ${ }, or write $${ for a literal ${"
 			}
 			r.report(f.at(), f.path+": "+what, fix)
 			return "", false
@@ -255,8 +256,8 @@ func (r *reader) lookup(name string) (value, what, fix string) {
 		return value, "", ""
 	}
 	if !envName.MatchString(name) {
-		return "", fmt.Sprintf("%q is not a name of an environment variable", name),
-			"write ${NAME} or ${file:/path}; there are no defaults; $${ stands for the characters themselves"
+		return "", fmt.Sprintf("%q is not a valid environment variable name", name),
+			"write ${NAME} or ${file:/path}; there are no defaults; $${ stands for a literal ${"
 	}
 	value, ok := r.env(name)
 	if !ok {

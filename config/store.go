@@ -56,9 +56,9 @@ func (r *reader) stores(o *object, c *Config) {
 			one.Name = t.value
 			switch {
 			case !legalName(t.value):
-				r.report(t.at, fmt.Sprintf("the name %s is not legal", t.quoted), "use 1 to 40 of a-z, A-Z, 0-9, ., _ and -, the first of them a letter or digit")
+				r.report(t.at, fmt.Sprintf("the name %s is invalid", t.quoted), "use 1 to 40 of a-z, A-Z, 0-9, ., _ and -, starting with a letter or digit")
 			case names[t.value]:
-				r.report(t.at, fmt.Sprintf("two stores are named %s", t.quoted), "give each store a name of its own")
+				r.report(t.at, fmt.Sprintf("two stores are named %s", t.quoted), "give each store a unique name")
 			}
 			names[t.value] = true
 		}
@@ -76,7 +76,8 @@ func (r *reader) stores(o *object, c *Config) {
 		one.PassShare = r.passShare(s)
 		r.target(s, &one, c.Embedded)
 		if at := slices.IndexFunc(c.Stores, func(other Store) bool { return other.Target.Overlaps(one.Target) }); at >= 0 {
-			r.report(s.at, fmt.Sprintf("the stores %s and %s write to the same place", c.Stores[at].Name, one.Name), "give each an index, a prefix or a stream of its own")
+			r.report(s.at, fmt.Sprintf("the stores %s and %s write to the "+
+				"same destination", c.Stores[at].Name, one.Name), "give each store its own index, prefix or stream")
 		}
 		c.Stores = append(c.Stores, one)
 	}
@@ -145,7 +146,7 @@ func (r *reader) target(s *object, one *Store, embedded bool) {
 			continue
 		}
 		if one.Target.Kind != "" {
-			r.report(f.key, s.path+" names two targets", "make a store of its own for each")
+			r.report(f.key, s.path+" names two targets", "define a separate store for each target")
 			continue
 		}
 		if query, ok := s.get("query"); ok && kind.IDsOnly {

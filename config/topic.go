@@ -36,8 +36,8 @@ func (r *reader) checkTopic(one *routed) {
 	switch {
 	case route.LegalTopic(topic):
 	case one.topic.at == nil && strings.Contains(one.rule.Match, "%"):
-		r.conflict(one.match.at, fmt.Sprintf("%s: the name of this table holds a %%, which no topic may", one.path),
-			"write * where it is to stand for any text, else name the topic, such as topic: products")
+		r.conflict(one.match.at, fmt.Sprintf("%s: the name of this table contains a %%, which is not allowed in a topic name", one.path),
+			"use * as the wildcard, else name the topic, such as topic: products")
 	case one.topic.at == nil && !one.badMatch:
 		r.conflict(one.match.at, fmt.Sprintf("%s: the name of this table cannot be the name of a topic", one.path), "name the topic, such as topic: products")
 	case one.topic.at != nil:
@@ -61,7 +61,7 @@ func (r *reader) checkTopics(routes *routes) {
 		}
 		if _, _, literal := route.ParseMatch(one.rule.Match); one.rule.Tombstones && !literal {
 			r.conflict(at, fmt.Sprintf("%s sends tombstones to %s, which all tables of its pattern share", one.path, one.quotedTopic()),
-				"use topic: \"{table}\", or a rule per table with a topic of its own")
+				"use topic: \"{table}\", or a rule per table with its own topic")
 		}
 		before, taken := first[topic]
 		if !taken {
@@ -72,7 +72,7 @@ func (r *reader) checkTopics(routes *routes) {
 			continue // checkReached has already reported that this rule is never reached
 		}
 		if why, _, fix := route.SharingProblem(before.rule, one.rule); why != "" {
-			r.conflict(at, fmt.Sprintf("the topic %s is reached by %s too, and %s", one.quotedTopic(), before.path, why), fix)
+			r.conflict(at, fmt.Sprintf("the topic %s is also used by %s, and %s", one.quotedTopic(), before.path, why), fix)
 		}
 	}
 }

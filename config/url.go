@@ -24,7 +24,7 @@ type database struct {
 }
 
 // urlForm is the fix for every wrong URL. The URL itself is never shown, since it may hold a password.
-const urlForm = "write postgres://USER@HOST:PORT/DATABASE, several hosts with commas between them, and the password apart, under password"
+const urlForm = "write postgres://USER@HOST:PORT/DATABASE, with commas between multiple hosts, and set the password separately, under password"
 
 // parseURL parses the URL of a Postgres server as libpq does. The second result is its problem, or "".
 func parseURL(s string) (database, string) {
@@ -51,29 +51,29 @@ func splitURL(s string, schemes ...string) (db database, fault string) {
 	if !ok {
 		switch kind, _, _ := strings.Cut(s, "://"); kind {
 		case "postgres", "mysql", "mariadb":
-			return db, "is that of another database, which has a key of its own under source: " + kind
+			return db, "is for another kind of database, which has its own key under source: " + kind
 		}
 		return db, "does not start with " + strings.Join(schemes, " or ")
 	}
 	rest, query, _ := strings.Cut(rest, "?")
 	var err error
 	if db.query, err = url.ParseQuery(query); err != nil {
-		return db, "has parameters after the ? that cannot be read"
+		return db, "has invalid parameters after the ?"
 	}
 	authority, path, _ := strings.Cut(rest, "/")
 	if user, hosts, ok := strings.Cut(authority, "@"); ok {
 		user, password, _ := strings.Cut(user, ":")
 		if db.user, err = url.PathUnescape(user); err != nil {
-			return db, "has a % in the user name that is no escape"
+			return db, "has an invalid % escape in the user name"
 		}
 		if _, err := url.PathUnescape(password); err != nil {
-			return db, "has a % in the password that is no escape"
+			return db, "has an invalid % escape in the password"
 		}
 		db.password, authority = password != "", hosts
 	}
 	db.hosts = authority
 	if db.name, err = url.PathUnescape(path); err != nil {
-		return db, "has a % in the database name that is no escape"
+		return db, "has an invalid % escape in the database name"
 	}
 	return db, ""
 }
@@ -82,9 +82,9 @@ func splitURL(s string, schemes ...string) (db database, fault string) {
 func (db database) fault() string {
 	switch {
 	case strings.ContainsAny(db.hosts+db.name, "@ \t\r\n"):
-		return "has an @ or a blank after the first @: a password with @, /, ? or a blank in it must stand apart"
+		return "has an @ or a space after the first @: a password that contains @, /, ? or a space must be set separately"
 	case !legalPostgresHosts(db.hosts):
-		return "has a host or port that cannot be"
+		return "has an invalid host or port"
 	case db.user == "":
 		return "names no user"
 	case db.name == "":
@@ -92,9 +92,9 @@ func (db database) fault() string {
 	case strings.Contains(db.name, "/"):
 		return "has a / in the database name"
 	case !oneOf(db.query, "sslmode", "disable", "allow", "prefer", "require", "verify-ca", "verify-full"):
-		return "has an sslmode that is none of disable, allow, prefer, require, verify-ca, verify-full"
+		return "has an sslmode that is not one of disable, allow, prefer, require, verify-ca, verify-full"
 	case !oneOf(db.query, "target_session_attrs", "any", "read-write", "read-only", "primary", "standby", "prefer-standby"):
-		return "has a target_session_attrs that is none of any, read-write, primary"
+		return "has a target_session_attrs that is not one of any, read-write, primary"
 	}
 	return ""
 }
@@ -184,7 +184,8 @@ func (o *object) password(db database) string {
 	return t.value
 }
 
-const mysqlForm = "write mysql://USER@HOST:PORT/?tls=verify-full, several hosts with commas between them, and the password apart, under password"
+const mysqlForm = "write mysql://USER@HOST:PORT/?tls=verify-full, with commas between multiple hosts, and set the password " +
+	"separately, under password"
 
 // mysqlSettings returns the parameters that a URL may have.
 func mysqlSettings() []string { return []string{"tls", "ssl-ca", "ssl-cert", "ssl-key"} }
@@ -199,32 +200,32 @@ func parseMySQLURL(s string) (database, string) {
 	given := db.query
 	switch {
 	case strings.ContainsAny(db.hosts+db.name, "@ \t\r\n"):
-		return db, "has an @ or a blank after the first @: a password with @, /, ? or a blank in it must stand apart"
+		return db, "has an @ or a space after the first @: a password that contains @, /, ? or a space must be set separately"
 	case strings.Contains(s, "#"):
-		return db, "has a # in it: a password that holds one must stand apart"
+		return db, "contains a #: a password that contains # must be set separately"
 	case db.hosts == "":
 		return db, "names no host"
 	case !legalHosts(db.hosts, "3306"):
-		return db, "has a host or port that cannot be"
+		return db, "has an invalid host or port"
 	case db.user == "":
 		return db, "names no user"
 	case db.name != "":
-		return db, "names a database, but the log is that of all of them: which tables are captured is said by tables, as in match: shop.*"
+		return db, "names a database, but the binlog covers all databases: select the tables to capture under tables, as in match: shop.*"
 	case !oneOf(given, "tls", "disabled", "preferred", "required", "verify-ca", "verify-full"):
-		return db, "has a tls that is none of disabled, preferred, required, verify-ca, verify-full"
+		return db, "has a tls that is not one of disabled, preferred, required, verify-ca, verify-full"
 	case given.Has("ssl-ca") && !strings.HasPrefix(given.Get("tls"), "verify-"):
-		return db, "has an ssl-ca, which is of use only with tls=verify-full or tls=verify-ca"
+		return db, "has an ssl-ca, which has an effect only with tls=verify-full or tls=verify-ca"
 	case given.Has("ssl-cert") != given.Has("ssl-key"):
-		return db, "has one of ssl-cert and ssl-key, which belong together"
+		return db, "has only one of ssl-cert and ssl-key, which must be set together"
 	case given.Has("ssl-cert") && given.Get("tls") == "disabled":
-		return db, "has an ssl-cert, which is of no use with tls=disabled"
+		return db, "has an ssl-cert, which has no effect with tls=disabled"
 	}
 	if name := unknownParameter(s); name != "" {
-		return db, "has the parameter " + name + ", which is none of " + strings.Join(mysqlSettings(), ", ")
+		return db, "has the parameter " + name + ", which is not one of " + strings.Join(mysqlSettings(), ", ")
 	}
 	for name, values := range given {
 		if !slices.Contains(mysqlSettings(), name) {
-			return db, "has a parameter that is none of " + strings.Join(mysqlSettings(), ", ")
+			return db, "has a parameter that is not one of " + strings.Join(mysqlSettings(), ", ")
 		}
 		if len(values) != 1 || values[0] == "" {
 			return db, "has a parameter twice, or without a value"
@@ -291,7 +292,7 @@ func (o *object) serverID(id *uint32, nodes int) {
 	n, err := strconv.ParseUint(t.value, 10, 32)
 	if err != nil || n == 0 || n > most {
 		o.cannotBe("server_id", t,
-			fmt.Sprintf("write a whole number from 1 to %d that no server has, or leave it out; the number of the node is added", most))
+			fmt.Sprintf("write a whole number from 1 to %d that no server uses, or omit it; the node's number is added", most))
 		return
 	}
 	*id = uint32(n)
@@ -310,7 +311,7 @@ func (r *reader) claimServerID(f field, db database, first uint32, taken *claims
 		same := slices.ContainsFunc(one.hosts, func(h string) bool { return slices.Contains(other.hosts, h) })
 		if same && int64(apart) < int64(taken.nodes) {
 			r.conflict(f.key, "two pipelines read the same server under the same server_id", fmt.Sprintf(
-				"leave server_id out, or let the two be at least %d apart: the number of the node is added", taken.nodes))
+				"omit server_id, or set values that are at least %d apart: the node's number is added", taken.nodes))
 		}
 	}
 	taken.readers = append(taken.readers, one)

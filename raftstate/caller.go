@@ -41,7 +41,7 @@ func (c *caller) call(ctx context.Context, address string, kind question, body [
 	defer stop()
 	conn, err := dialNode(dialing, c.cfg, address)
 	if err != nil {
-		return nil, fmt.Errorf("asking the node at %s: %w", address, err)
+		return nil, fmt.Errorf("querying the node at %s: %w", address, err)
 	}
 	defer func() { _ = conn.Close() }() // the answer was read, or will not come any more
 	unhook := context.AfterFunc(ctx, func() { _ = conn.SetDeadline(time.Unix(1, 0)) })
@@ -55,13 +55,13 @@ func (c *caller) call(ctx context.Context, address string, kind question, body [
 	}
 	switch {
 	case err != nil && ctx.Err() != nil:
-		return nil, fmt.Errorf("asking the node at %s: %w", address, errors.Join(context.Cause(ctx), err))
+		return nil, fmt.Errorf("querying the node at %s: %w", address, errors.Join(context.Cause(ctx), err))
 	case err != nil:
-		return nil, fmt.Errorf("asking the node at %s: %w", address, refusalOf(err))
+		return nil, fmt.Errorf("querying the node at %s: %w", address, refusalOf(err))
 	}
 	answer, err := decodeAnswer(data)
 	if err != nil {
-		return nil, fmt.Errorf("asking the node at %s: %w", address, err)
+		return nil, fmt.Errorf("querying the node at %s: %w", address, err)
 	}
 	return answer, nil
 }
@@ -93,7 +93,7 @@ func (c *caller) info(ctx context.Context, address string) (nodeInfo, error) {
 	}
 	w, err := decodeNodeInfo(data)
 	if err != nil {
-		return nodeInfo{}, fmt.Errorf("reading what the node at %s says of itself: %w", address, err)
+		return nodeInfo{}, fmt.Errorf("reading the identity of the node at %s: %w", address, err)
 	}
 	return w, nil
 }
@@ -113,7 +113,7 @@ func (c *caller) survey(ctx context.Context, of []Peer) survey {
 			mu.Lock()
 			defer mu.Unlock()
 			if err != nil {
-				c.cfg.Logger.Debug("a node cannot be reached", "node", p.ID, "err", err)
+				c.cfg.Logger.Debug("a node is unreachable", "node", p.ID, "err", err)
 				s.missing = append(s.missing, p)
 				if refused := new(refusal); errors.As(err, &refused) {
 					s.refusals[p] = refused
@@ -148,7 +148,7 @@ type reply struct {
 func (n *Node) Ask(ctx context.Context, payload []byte) ([]byte, error) {
 	answer, err := n.toLeader(ctx, askLeader, payload, func(*raft.Raft) ([]byte, error) { return n.reply(ctx, payload) })
 	if err != nil {
-		return nil, fmt.Errorf("asking the leader: %w", err)
+		return nil, fmt.Errorf("querying the leader: %w", err)
 	}
 	return answer, nil
 }
@@ -160,16 +160,16 @@ func (n *Node) AskNode(ctx context.Context, id string, payload []byte) ([]byte, 
 	}
 	r, err := n.running()
 	if err != nil {
-		return nil, fmt.Errorf("asking node %q: %w", id, err)
+		return nil, fmt.Errorf("querying node %q: %w", id, err)
 	}
 	m, ok := newest(n.moves.members(r), id)
 	if !ok {
-		return nil, fmt.Errorf("asking node %q: %w", id, ErrNotMember)
+		return nil, fmt.Errorf("querying node %q: %w", id, ErrNotMember)
 	}
 	address, _ := splitAddress(m.Address)
 	answer, err := n.caller.call(ctx, address, askMember, payload)
 	if err != nil {
-		return nil, fmt.Errorf("asking node %q: %w", id, err)
+		return nil, fmt.Errorf("querying node %q: %w", id, err)
 	}
 	return answer, nil
 }

@@ -86,7 +86,7 @@ func (c Config) validate() error {
 		report("node id: missing")
 	}
 	if c.Dir == "" {
-		report("data folder: missing")
+		report("data directory: missing")
 	}
 	if c.ElectionTimeout < 0 || c.ElectionTimeout > 0 && c.ElectionTimeout < 10*time.Millisecond {
 		report("election timeout %s: want at least 10ms", c.ElectionTimeout)
@@ -98,7 +98,7 @@ func (c Config) validate() error {
 		report("address: missing; a node of a cluster must be reachable")
 	}
 	if c.TLS != nil && (c.TLS.Cert == "" || c.TLS.Key == "" || c.TLS.CA == "") {
-		report("TLS: want a certificate, its key and the authority that signs all of them")
+		report("TLS: want a certificate, its key and the CA that signs the certificates of all nodes")
 	}
 	return errors.Join(append(problems, c.validatePeers()...)...)
 }
@@ -215,7 +215,7 @@ func (t *TLS) load() (*tls.Config, error) {
 	}
 	pool := x509.NewCertPool()
 	if !pool.AppendCertsFromPEM(pem) {
-		return nil, fmt.Errorf("reading the certificate authority %s: %w", t.CA, errors.New("it holds no certificate"))
+		return nil, fmt.Errorf("reading the certificate authority %s: %w", t.CA, errors.New("the file contains no certificate"))
 	}
 	return &tls.Config{
 		Certificates: []tls.Certificate{pair}, RootCAs: pool, ClientCAs: pool, MinVersion: tls.VersionTLS12,

@@ -101,8 +101,8 @@ func (d *disk) write(fn func() error) error {
 	if d.err == nil {
 		d.err = &kafkasync.Fault{
 			Class: kafkasync.Wait,
-			What:  fmt.Sprintf("the Raft log in the data folder %s cannot be written", d.dir),
-			Fix:   "free space, or see to the disk, and start this node again; other nodes, if there are any, go on without it",
+			What:  fmt.Sprintf("the Raft log in the data directory %s cannot be written", d.dir),
+			Fix:   "free disk space or repair the disk, and restart this node; any other nodes continue without it",
 			Err:   err,
 		}
 		close(d.failed)

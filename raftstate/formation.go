@@ -43,22 +43,22 @@ func (f *formation) conflict(found survey, now time.Time, patience time.Duration
 		case r.id != r.asked.ID:
 			return &kafkasync.Fault{
 				Class: kafkasync.Stop,
-				What:  fmt.Sprintf("the node at %s is node %q, but the file says that it is node %q", r.asked.Address, r.id, r.asked.ID),
-				Fix:   "correct cluster.nodes, and start every node with the same file",
+				What:  fmt.Sprintf("the node at %s is node %q, but the config file says that it is node %q", r.asked.Address, r.id, r.asked.ID),
+				Fix:   "correct cluster.nodes, and start every node with the same config file",
 			}
 		case r.isNew() && !slices.Equal(r.listed, f.self.listed):
 			return &kafkasync.Fault{
 				Class: kafkasync.Stop,
-				What:  fmt.Sprintf("the file of node %q lists other nodes than the file of this one, so that no cluster can be formed", r.id),
-				Fix:   "start every node with the same file",
+				What:  fmt.Sprintf("the config files of node %q and this node list different nodes, so no cluster can be formed", r.id),
+				Fix:   "start every node with the same config file",
 			}
 		case r.isNew():
 		case known != nil && known.cluster != r.cluster:
 			return &kafkasync.Fault{
 				Class: kafkasync.Stop,
 				What:  fmt.Sprintf("nodes %q and %q belong to different clusters", known.id, r.id),
-				Risk:  "the positions that the cluster knows whose data folders are moved away",
-				Fix:   "decide which of the two clusters goes on, and move the data folders of the other away",
+				Risk:  "the positions stored by the cluster whose data directories are moved away",
+				Fix:   "choose which of the two clusters to keep, and move the data directories of the other cluster away",
 			}
 		case known == nil || r.last > known.last:
 			known = &found.replies[i]
@@ -96,13 +96,13 @@ func (f *formation) waitsFor(found survey, err error) string {
 	case err != nil:
 		return fmt.Sprintf("waiting to join the cluster: %v", err)
 	case stray >= 0 && !slices.ContainsFunc(found.replies, func(r reply) bool { return !r.empty }):
-		return fmt.Sprintf("waiting for node %s to be started again: the cluster that has let it in is gone", found.replies[stray].id)
+		return fmt.Sprintf("waiting for node %s to be restarted: the cluster that admitted it no longer exists", found.replies[stray].id)
 	case belong:
 		return "waiting to join the cluster, which has no leader now"
 	case f.first || len(missing) > 0:
 		return "waiting to form the cluster: cannot reach node " + strings.Join(missing, ", node ")
 	default:
-		return fmt.Sprintf("waiting for node %s, the first of the file, to form the cluster", f.self.listed[0].ID)
+		return fmt.Sprintf("waiting for node %s, the first in the config file, to form the cluster", f.self.listed[0].ID)
 	}
 }
 
@@ -110,10 +110,10 @@ func (f *formation) waitsFor(found survey, err error) string {
 func noLeader(found survey) error {
 	for _, m := range found.missing {
 		if refused := found.refusals[m]; refused != nil {
-			return fmt.Errorf("%w, and node %s cannot be asked: %w: %w", ErrNoLeader, m.ID, ErrHungUp, refused)
+			return fmt.Errorf("%w, and node %s cannot be queried: %w: %w", ErrNoLeader, m.ID, ErrHungUp, refused)
 		}
 	}
-	return fmt.Errorf("%w: a majority of the nodes cannot be reached, or they are voting", ErrNoLeader)
+	return fmt.Errorf("%w: a majority of the nodes is unreachable, or an election is in progress", ErrNoLeader)
 }
 
 // leaderIn returns the address of the leader; "" if no node knows one.

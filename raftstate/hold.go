@@ -147,7 +147,7 @@ func (n *Node) nameCluster(ctx context.Context, t *term) error {
 	}
 	// This entry follows the one that made them voters, so a quorum of the new voters has to store it.
 	if _, err := n.propose(ctx, state.Identify{ClusterID: n.clusterOf()}); err != nil {
-		return fmt.Errorf("naming the cluster: %w", err)
+		return fmt.Errorf("storing the cluster id: %w", err)
 	}
 	return nil
 }

@@ -72,19 +72,19 @@ func (s *store) claim(id string) error {
 			return fmt.Errorf("looking for earlier state: %w", err)
 		}
 		if existing {
-			return s.damaged(errors.New("it holds state but not the name of its node"))
+			return s.damaged(errors.New("it contains state but no node id"))
 		}
 		if err := s.log.Set([]byte(keyNode), []byte(id)); err != nil {
-			return fmt.Errorf("naming the data folder's node: %w", err)
+			return fmt.Errorf("writing the node id to the data directory: %w", err)
 		}
 		return nil
 	case err != nil:
-		return fmt.Errorf("reading the data folder's node: %w", err)
+		return fmt.Errorf("reading the node id from the data directory: %w", err)
 	case string(owner) != id:
 		return &kafkasync.Fault{
 			Class: kafkasync.Stop,
-			What:  fmt.Sprintf("the data folder %s belongs to node %q, this is node %q", s.dir, owner, id),
-			Fix:   "start the node under its own name, or give this one a data folder of its own",
+			What:  fmt.Sprintf("the data directory %s belongs to node %q, this is node %q", s.dir, owner, id),
+			Fix:   "start the node under its own id, or give this node its own data directory",
 		}
 	}
 	return nil
@@ -111,10 +111,10 @@ func (s *store) identify() error {
 		}
 	}
 	if s.incarnation, err = s.text(keyIncarnation); err != nil {
-		return fmt.Errorf("reading the data folder's incarnation: %w", err)
+		return fmt.Errorf("reading the data directory's incarnation: %w", err)
 	}
 	if s.cluster, err = s.text(keyCluster); err != nil {
-		return fmt.Errorf("reading the data folder's cluster: %w", err)
+		return fmt.Errorf("reading the cluster id from the data directory: %w", err)
 	}
 	if s.cluster == "" { // a release without this key created it, for a lone node
 		return s.join(newUUID())
@@ -130,7 +130,7 @@ func (s *store) beginAnew() error {
 	}
 	s.incarnation = newIncarnation()
 	if err := s.log.Set([]byte(keyIncarnation), []byte(s.incarnation)); err != nil {
-		return fmt.Errorf("naming the data folder's incarnation: %w", err)
+		return fmt.Errorf("writing the data directory's incarnation: %w", err)
 	}
 	return nil
 }
@@ -153,10 +153,10 @@ func (s *store) join(cluster string) error {
 		return nil
 	case "":
 	default:
-		return fmt.Errorf("joining cluster %s: the data folder is of cluster %s", cluster, s.cluster)
+		return fmt.Errorf("joining cluster %s: the data directory belongs to cluster %s", cluster, s.cluster)
 	}
 	if err := s.log.Set([]byte(keyCluster), []byte(cluster)); err != nil {
-		return fmt.Errorf("naming the data folder's cluster: %w", err)
+		return fmt.Errorf("writing the cluster id to the data directory: %w", err)
 	}
 	s.cluster = cluster
 	return nil

@@ -152,7 +152,7 @@ func (l *Lease) Cover(ctx context.Context, covered []source.Coverage, gaps []sou
 	covered = slices.Clone(covered) // it becomes part of the state
 	r, err := l.node.propose(ctx, state.Cover{Pipeline: l.pipeline, Epoch: l.epoch, Covered: covered, Gaps: slices.Clone(gaps)})
 	if err != nil {
-		return fmt.Errorf("storing what pipeline %q covers: %w", l.pipeline, err)
+		return fmt.Errorf("storing the captured tables of pipeline %q: %w", l.pipeline, err)
 	}
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -205,7 +205,7 @@ func (l *Lease) Verify(ctx context.Context) error {
 func (l *Lease) Skip(ctx context.Context, p source.Position, cause string) error {
 	l.SetIntact("") // the state machine clears it too, and a later commit must not restore it
 	if _, err := l.node.propose(ctx, state.Skip{Pipeline: l.pipeline, Epoch: l.epoch, Position: p, Cause: cause}); err != nil {
-		return fmt.Errorf("giving up changes of pipeline %q: %w", l.pipeline, err)
+		return fmt.Errorf("skipping changes of pipeline %q: %w", l.pipeline, err)
 	}
 	return nil
 }
@@ -225,7 +225,7 @@ func (l *Lease) Overflows() []time.Time { return get(l.node.machine, state.Overf
 // KeepOverflows returns once a quorum has stored when the pipeline went on after its log had endangered the server's disk.
 func (l *Lease) KeepOverflows(ctx context.Context, times []time.Time) error {
 	if _, err := l.node.propose(ctx, state.Overflows().Put(l.pipeline, times)); err != nil {
-		return fmt.Errorf("storing that pipeline %q goes on after an overflow: %w", l.pipeline, err)
+		return fmt.Errorf("storing that pipeline %q resumes after an overflow: %w", l.pipeline, err)
 	}
 	return nil
 }

@@ -70,7 +70,7 @@ func (m *machine) stop(what string, cause error) {
 	m.err = &kafkasync.Fault{
 		Class: kafkasync.Stop,
 		What:  what + " cannot be read by this version of kafkasync",
-		Fix:   "start this node with the version that the other nodes run, or ran last, and keep its data folder",
+		Fix:   "start this node with the version that the other nodes run or last ran, and keep its data directory",
 		Err:   cause,
 	}
 	close(m.broken)
@@ -171,7 +171,7 @@ type snapshot []byte
 func (s snapshot) Persist(sink raft.SnapshotSink) error {
 	if _, err := sink.Write(s); err != nil {
 		if cancelErr := sink.Cancel(); cancelErr != nil {
-			return fmt.Errorf("writing snapshot: %w, then giving it up: %w", err, cancelErr)
+			return fmt.Errorf("writing snapshot: %w, then cancelling it: %w", err, cancelErr)
 		}
 		return fmt.Errorf("writing snapshot: %w", err)
 	}
@@ -236,7 +236,7 @@ func (n *Node) await(ctx context.Context, start func(*raft.Raft) raft.Future) (r
 	}()
 	select {
 	case <-ctx.Done():
-		return nil, fmt.Errorf("waiting for a quorum, which may still store it: %w", context.Cause(ctx))
+		return nil, fmt.Errorf("waiting for a quorum, which may still commit the entry: %w", context.Cause(ctx))
 	case a := <-answered:
 		return a.future, translate(a.err)
 	}

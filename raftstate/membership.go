@@ -44,8 +44,8 @@ func (m *membership) add(ctx context.Context, r *raft.Raft, p Peer) error {
 	if m.cfg.Address == "" {
 		return &kafkasync.Fault{
 			Class: kafkasync.Stop,
-			What:  "this node runs alone and cannot be reached by others",
-			Fix:   "list it in the file under cluster.nodes, as the first of all that there will be, and start it again",
+			What:  "this node is a single node and is unreachable for other nodes",
+			Fix:   "list this node first under cluster.nodes in the config file, and restart it",
 		}
 	}
 	if err := checkPeer(p); err != nil {
@@ -115,7 +115,7 @@ func (m *membership) checkRemainingQuorum(ctx context.Context, members []raft.Se
 	}
 	found := m.caller.survey(ctx, others)
 	if reached, voters := len(found.replies)+1, len(others)+1; reached <= voters/2 {
-		return fmt.Errorf("only %d of the %d nodes that would vote without it can be reached: start the others first", reached, voters)
+		return fmt.Errorf("only %d of the %d remaining voters are reachable: start the others first", reached, voters)
 	}
 	return nil
 }
@@ -140,9 +140,9 @@ func (m *membership) admit(ctx context.Context, r *raft.Raft, id, incarnation, a
 	case err != nil:
 		return fmt.Errorf("node %q cannot be reached as %s: %w", id, address, err)
 	case w.id != id:
-		return fmt.Errorf("node %q cannot be reached as %s: node %q answers there", id, address, w.id)
+		return fmt.Errorf("node %q cannot be reached as %s: node %q responds at that address", id, address, w.id)
 	case w.incarnation != incarnation:
-		return fmt.Errorf("node %q cannot be reached as %s: an earlier process of it answers there", id, address)
+		return fmt.Errorf("node %q cannot be reached as %s: an earlier process of that node responds at that address", id, address)
 	}
 	joining := raft.Server{ID: serverID(id, incarnation), Address: serverAddress(address, incarnation)}
 	for _, member := range members {
@@ -153,7 +153,7 @@ func (m *membership) admit(ctx context.Context, r *raft.Raft, id, incarnation, a
 		if w, err := m.caller.info(ctx, at); err == nil && w.id == id && w.incarnation == old {
 			return &kafkasync.Fault{
 				Class: kafkasync.Stop,
-				What:  fmt.Sprintf("node %q runs already, with its data, at %s", id, at),
+				What:  fmt.Sprintf("node %q is already running, with its data, at %s", id, at),
 				Fix:   "start every node under its own id",
 			}
 		}
@@ -210,7 +210,7 @@ func (m *membership) maintain(ctx context.Context, r *raft.Raft, self raft.Serve
 		case <-time.After(maintainEvery):
 		}
 		if err := m.update(ctx, r, self); err != nil {
-			m.cfg.Logger.Debug("looking after the members", "err", err)
+			m.cfg.Logger.Debug("managing cluster membership", "err", err)
 		}
 	}
 }
@@ -305,7 +305,7 @@ func (n *Node) removeMember(ctx context.Context, r *raft.Raft, id string) error 
 func (n *Node) removeElsewhere(ctx context.Context, id string) error {
 	for {
 		_, err := n.toLeader(ctx, askRemove, codec.PutString(nil, id), func(*raft.Raft) ([]byte, error) {
-			return nil, errors.New("this node leads again: try once more")
+			return nil, errors.New("this node is the leader again: retry")
 		})
 		if err == nil || !errors.Is(err, ErrNoLeader) && !errors.Is(err, ErrLeadershipLost) {
 			return err

@@ -185,6 +185,6 @@ func (n *Node) setWaiting(why error) {
 	n.waiting = why
 	n.mu.Unlock()
 	if changed {
-		n.cfg.Logger.Info("this node takes no part yet", "reason", why.Error())
+		n.cfg.Logger.Info("this node is not participating in the cluster yet", "reason", why.Error())
 	}
 }

@@ -111,7 +111,7 @@ func decodeAnswer(data []byte) ([]byte, error) {
 		text := r.Text()
 		return nil, errors.Join(r.End(), errors.New(text))
 	default:
-		return nil, fmt.Errorf("answer with status %d: %w", s, codec.ErrMalformed)
+		return nil, fmt.Errorf("response with status %d: %w", s, codec.ErrMalformed)
 	}
 }
 
@@ -125,12 +125,12 @@ func remote(r *codec.Reader, of error) error {
 func (n *Node) answer(ctx context.Context, conn net.Conn) {
 	data, err := readFrame(conn, maxFrame)
 	if err != nil {
-		n.cfg.Logger.Debug("refusing a request", "err", err)
+		n.cfg.Logger.Debug("rejecting a request", "err", err)
 		return
 	}
 	q, err := decodeRequest(data)
 	if err != nil {
-		n.cfg.Logger.Debug("refusing a request", "err", err)
+		n.cfg.Logger.Debug("rejecting a request", "err", err)
 		return
 	}
 	ctx, cancel := context.WithTimeout(ctx, min(q.wait, peerLimit))
@@ -141,10 +141,10 @@ func (n *Node) answer(ctx context.Context, conn net.Conn) {
 	body, err := n.handle(ctx, q)
 	out := encodeAnswer(body, err)
 	if len(out) > maxFrame {
-		out = encodeAnswer(nil, fmt.Errorf("the answer takes %d bytes: at most %d are allowed", len(out), maxFrame))
+		out = encodeAnswer(nil, fmt.Errorf("the response has %d bytes: the maximum is %d", len(out), maxFrame))
 	}
 	if _, err := conn.Write(putFrame(nil, out)); err != nil {
-		n.cfg.Logger.Debug("answering a node", "err", err)
+		n.cfg.Logger.Debug("responding to a node", "err", err)
 	}
 }
 
@@ -158,7 +158,7 @@ func (n *Node) handle(ctx context.Context, q request) ([]byte, error) {
 		return w.bytes(), nil
 	}
 	if own := n.clusterOf(); q.cluster != own && (q.question != askJoin || q.cluster != "") {
-		return nil, fmt.Errorf("this node is of cluster %q, the question is of cluster %q", own, q.cluster)
+		return nil, fmt.Errorf("this node belongs to cluster %q, the request is for cluster %q", own, q.cluster)
 	}
 	if q.question == askMember {
 		return n.reply(ctx, q.body)
@@ -201,13 +201,13 @@ func (n *Node) handle(ctx context.Context, q request) ([]byte, error) {
 		}
 		return nil, n.handOver(ctx, to)
 	default:
-		return nil, fmt.Errorf("question %d: unknown to this version", q.question)
+		return nil, fmt.Errorf("request type %d: unknown to this version", q.question)
 	}
 }
 
 func (n *Node) reply(ctx context.Context, payload []byte) ([]byte, error) {
 	if n.cfg.Answer == nil {
-		return nil, errors.New("this node answers no questions")
+		return nil, errors.New("this node accepts no requests")
 	}
 	return n.cfg.Answer(ctx, payload)
 }
@@ -224,9 +224,9 @@ func (n *Node) greet(h hello) error {
 		case n.sought <- nodeOf(raft.ServerID(h.from)):
 		default: // one is enough
 		}
-		return fmt.Errorf("member %s means another incarnation of this node", h.from)
+		return fmt.Errorf("member %s addresses another incarnation of this node", h.from)
 	case r != nil && h.cluster != s.clusterID():
-		return fmt.Errorf("member %s is of cluster %s", h.from, h.cluster)
+		return fmt.Errorf("member %s belongs to cluster %s", h.from, h.cluster)
 	case r != nil:
 		return nil
 	}

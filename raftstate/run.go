@@ -102,8 +102,8 @@ func (n *Node) start(ctx context.Context, s *store, w *wire, seek *seeker) (*raf
 	if members := r.GetConfiguration().Configuration().Servers; w == nil && len(members) > 1 {
 		return nil, nil, errors.Join(&kafkasync.Fault{
 			Class: kafkasync.Stop,
-			What:  fmt.Sprintf("the data folder is of a cluster of %d nodes, but this node is to run alone", len(members)),
-			Fix:   "list the nodes under cluster.nodes, or give this node a data folder of its own",
+			What:  fmt.Sprintf("the data directory belongs to a cluster of %d nodes, but this node is configured as a single node", len(members)),
+			Fix:   "list the nodes under cluster.nodes, or give this node its own data directory",
 		}, r.Shutdown().Error())
 	}
 	return r, transport, nil
@@ -191,7 +191,7 @@ func (n *Node) electLone(r *raft.Raft, transport raft.Transport) {
 		ProtocolVersion: raft.ProtocolVersionMax, ID: []byte(id), Addr: transport.EncodePeer(id, self),
 	}}
 	if err := transport.TimeoutNow(id, self, ask, &raft.TimeoutNowResponse{}); err != nil {
-		n.cfg.Logger.Debug("standing for election later", "err", err)
+		n.cfg.Logger.Debug("postponing the election", "err", err)
 	}
 }
 
@@ -202,7 +202,7 @@ func (n *Node) shutdown(ctx context.Context, r *raft.Raft) error {
 	n.tasks.Wait()
 	if r.State() == raft.Leader && len(r.GetConfiguration().Configuration().Servers) > 1 {
 		if err := n.yield(ctx, r, ""); err != nil {
-			n.cfg.Logger.Info("leaving without handing leadership over", "err", err)
+			n.cfg.Logger.Info("stopping without a leadership transfer", "err", err)
 		}
 	}
 	n.advance(closing, closed)

@@ -163,14 +163,15 @@ func majorityLost(members []raft.Server, nodes []nodeInfo) error {
 	}
 	return &kafkasync.Fault{
 		Class: kafkasync.Stop,
-		What: fmt.Sprintf("the data folders of %d of the %d voting nodes are lost (%s): the others are no majority and cannot go on by themselves",
+		What: fmt.Sprintf("the data directories of %d of the %d voting nodes are lost (%s): the other nodes have no quorum and cannot "+
+			"continue automatically",
 			len(gone), voters, strings.Join(gone, ", ")),
-		Risk: "what the cluster agreed on last, if only the lost folders held it",
+		Risk: "the cluster's latest commits, if only the lost directories held them",
 		// An older copy lacks entries that the remaining nodes have applied. Nodes with such copies could elect a leader among
 		// themselves and agree on other entries in their place, and the states of the nodes would differ for good.
-		Fix: "if the lost folders themselves still exist, as on a disk that was not mounted, put them back and start these nodes again, but " +
-			"never use a backup or the snapshot of a machine; else the cluster has to be recovered by force: " +
-			"see \"a majority of the data folders is lost\" in docs/operations.md",
+		Fix: "if the lost directories still exist, for example on an unmounted disk, put them back and restart these nodes, but never use a " +
+			"backup or a machine snapshot; else force a recovery of the cluster: see \"A majority of the data directories is lost\" in " +
+			"docs/operations.md",
 	}
 }
 
@@ -191,9 +192,9 @@ func isLost(m raft.Server, nodes []nodeInfo) bool {
 func notMember(node Peer, of string) error {
 	return &kafkasync.Fault{
 		Class: kafkasync.Stop,
-		What:  fmt.Sprintf("node %q already belongs to a cluster of which node %q is no member", of, node.ID),
-		Fix: fmt.Sprintf("to make this node a member, run %s on that cluster and start it again; "+
-			"to form a new cluster, move the data folder of node %q away", node.AddCommand(), of),
+		What:  fmt.Sprintf("node %q already belongs to a cluster of which node %q is not a member", of, node.ID),
+		Fix: fmt.Sprintf("to make this node a member, run %s on that cluster and restart this node; to form a new cluster, move the data "+
+			"directory of node %q away", node.AddCommand(), of),
 	}
 }
 
@@ -201,9 +202,10 @@ func notMember(node Peer, of string) error {
 func unlisted(caller string) error {
 	return &kafkasync.Fault{
 		Class: kafkasync.Stop,
-		What:  fmt.Sprintf("node %q calls this node as a member of its cluster, but the data folder is empty, and the file lists no other node", caller),
-		Fix: "list all nodes of that cluster under cluster.nodes, and start this one again: it receives everything from them; " +
-			"to form a cluster of its own, first remove it from the other one (kafkasync member remove), or stop that one",
+		What: fmt.Sprintf("node %q contacts this node as a member of its cluster, but the data directory is empty, and the config file "+
+			"lists no other node", caller),
+		Fix: "list all nodes of that cluster under cluster.nodes, and restart this node: it receives the state from them; to form a separate " +
+			"cluster, first remove this node from the other cluster (kafkasync member remove), or stop that cluster",
 	}
 }
 
@@ -211,8 +213,8 @@ func unlisted(caller string) error {
 func removed(node Peer) error {
 	return &kafkasync.Fault{
 		Class: kafkasync.Stop,
-		What:  fmt.Sprintf("node %q is no member of the cluster any more: it was removed", node.ID),
-		Fix:   fmt.Sprintf("leave it stopped and move its data folder away; to take it back, run %s on the cluster first", node.AddCommand()),
+		What:  fmt.Sprintf("node %q is no longer a member of the cluster: it was removed", node.ID),
+		Fix:   fmt.Sprintf("leave the node stopped and move its data directory away; to add it again, run %s on the cluster first", node.AddCommand()),
 	}
 }
 
@@ -220,8 +222,8 @@ func removed(node Peer) error {
 func copied(node, at string) error {
 	return &kafkasync.Fault{
 		Class: kafkasync.Stop,
-		What:  fmt.Sprintf("node %q runs already at %s, with a copy of this data folder, as on a cloned machine", node, at),
-		Risk:  "what the cluster has agreed on: the two would take turns with one vote",
-		Fix:   "leave this one stopped; to make it a further node, give it an id of its own and an empty data folder: see kafkasync member add --help",
+		What:  fmt.Sprintf("node %q is already running at %s, with a copy of this data directory, as on a cloned machine", node, at),
+		Risk:  "the cluster's committed state: two processes would share one vote",
+		Fix:   "leave this node stopped; to add it as another node, give it its own id and an empty data directory: see kafkasync member add --help",
 	}
 }

@@ -47,7 +47,7 @@ type store struct {
 // openStore opens the folder, and checks that it belongs to this node and is complete.
 func openStore(c Config) (_ *store, err error) {
 	if err := os.MkdirAll(c.Dir, 0o700); err != nil {
-		return nil, fmt.Errorf("creating data folder: %w", err)
+		return nil, fmt.Errorf("creating data directory: %w", err)
 	}
 	s := &store{dir: c.Dir}
 	defer func() {
@@ -84,8 +84,8 @@ func (s *store) open(c Config) error {
 	case errors.Is(err, bbolt.ErrTimeout):
 		return &kafkasync.Fault{
 			Class: kafkasync.Wait,
-			What:  fmt.Sprintf("another process is using the data folder %s", s.dir),
-			Fix:   "stop that process, or give this node a data folder of its own",
+			What:  fmt.Sprintf("another process is using the data directory %s", s.dir),
+			Fix:   "stop that process, or give this node its own data directory",
 			Err:   err,
 		}
 	case errors.Is(err, bbolt.ErrInvalid), errors.Is(err, bbolt.ErrChecksum), errors.Is(err, bbolt.ErrVersionMismatch):
@@ -122,9 +122,9 @@ func (s *store) checkWhole() error {
 	}
 	switch {
 	case first > covered+1:
-		return s.damaged(fmt.Errorf("its log starts at entry %d, its snapshots end at %d", first, covered))
+		return s.damaged(fmt.Errorf("its Raft log starts at entry %d, its snapshots end at %d", first, covered))
 	case first == 0 && covered == 0 && formed:
-		return s.damaged(errors.New("its log and its snapshots are gone"))
+		return s.damaged(errors.New("its Raft log and its snapshots are missing"))
 	}
 	return nil
 }
@@ -169,9 +169,9 @@ func (s *store) guard(fn func() error) (err error) {
 func (s *store) damaged(cause error) error {
 	return &kafkasync.Fault{
 		Class: kafkasync.Stop,
-		What:  fmt.Sprintf("the data folder %s is damaged", s.dir),
-		Risk:  "where each pipeline was, if no other node knows it",
-		Fix:   "move the folder away and start again; a pipeline that nobody remembers then stops and says how to go on",
+		What:  fmt.Sprintf("the data directory %s is damaged", s.dir),
+		Risk:  "the position of each pipeline, if no other node has it",
+		Fix:   "move the directory away and restart; a pipeline whose position no node has then stops and reports how to resume",
 		Err:   cause,
 	}
 }

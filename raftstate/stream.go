@@ -151,7 +151,7 @@ func readFrame(from io.Reader, limit uint32) ([]byte, error) {
 func readPurpose(from io.Reader) (byte, error) {
 	var head [2]byte
 	if _, err := io.ReadFull(from, head[:]); err != nil {
-		return 0, fmt.Errorf("reading what a connection is for: %w", err)
+		return 0, fmt.Errorf("reading the connection type: %w", err)
 	}
 	if head[1] != wireVersion || head[0] != forRaft && head[0] != forPeer {
 		return 0, errors.New("the connection is not from a node of this version")

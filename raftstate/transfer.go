@@ -30,7 +30,7 @@ func (n *Node) Transfer(ctx context.Context, to string) error {
 		return nil, n.handOver(ctx, to)
 	})
 	if err != nil {
-		return fmt.Errorf("handing leadership over: %w", err)
+		return fmt.Errorf("transferring leadership: %w", err)
 	}
 	return nil
 }
@@ -73,7 +73,7 @@ func (n *Node) transfer(ctx context.Context, h handover) error {
 		return nil
 	}
 	if m, ok := newest(r.GetConfiguration().Configuration().Servers, h.to); h.to != "" && (!ok || m.Suffrage != raft.Voter) {
-		return fmt.Errorf("node %q cannot lead: %w", h.to, errors.Join(ErrNotMember, errors.New("only a member that votes can")))
+		return fmt.Errorf("node %q cannot become the leader: %w", h.to, errors.Join(ErrNotMember, errors.New("only a voting member can")))
 	}
 	n.setTerm(nil, ErrLeadershipLost)
 	drained := make(chan struct{})
@@ -115,5 +115,5 @@ func (n *Node) yield(ctx context.Context, r *raft.Raft, to string) error {
 			return nil
 		}
 	}
-	return fmt.Errorf("handing leadership over: %w", err)
+	return fmt.Errorf("transferring leadership: %w", err)
 }

@@ -117,7 +117,7 @@ func (w *wire) run() {
 		w.group.Go(func() {
 			defer func() { <-slots }()
 			if err := w.receive(conn); err != nil {
-				w.cfg.Logger.Debug("refusing a connection", "from", conn.RemoteAddr().String(), "err", err)
+				w.cfg.Logger.Debug("rejecting a connection", "from", conn.RemoteAddr().String(), "err", err)
 				w.drop(conn)
 			}
 		})
@@ -134,7 +134,7 @@ func (w *wire) receive(raw net.Conn) error {
 		}
 	}
 	if err := conn.SetDeadline(time.Now().Add(greetingTimeout)); err != nil {
-		return fmt.Errorf("limiting a greeting: %w", err)
+		return fmt.Errorf("setting the handshake timeout: %w", err)
 	}
 	purpose, err := readPurpose(conn)
 	if err != nil {
@@ -151,7 +151,7 @@ func (w *wire) receive(raw net.Conn) error {
 	}
 	h, err := decodeHello(data)
 	if err != nil {
-		return fmt.Errorf("reading a greeting: %w", err)
+		return fmt.Errorf("reading the handshake: %w", err)
 	}
 	if err := w.greet(h); err != nil {
 		return err

@@ -9,9 +9,9 @@ import (
 )
 
 // ErrUnexamined is in the error of Config.Examine if the database takes the query, but does not tell what it reads.
-var ErrUnexamined = errors.New("it is not known which tables its query reads")
+var ErrUnexamined = errors.New("the tables that its query reads are unknown")
 
-var errNotYet = errors.New("the query has not been examined yet")
+var errNotYet = errors.New("the query has not been analyzed yet")
 
 // examine finds out whether the query may run, and what to warn of.
 func (s *Store) examine(ctx context.Context) error {

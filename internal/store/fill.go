@@ -117,7 +117,7 @@ func (f *fill) outdate(ctx context.Context, why string) error {
 	if known := f.known(); known.Name == "" || known.Outdated != "" {
 		return nil
 	}
-	f.store.cfg.Logger.WarnContext(ctx, "the store is filled anew", "fill", f.name, "why", why)
+	f.store.cfg.Logger.WarnContext(ctx, "reindexing the store", "fill", f.name, "why", why)
 	return f.store.tell(ctx, record.Event{Fill: f.name, Outdated: why})
 }
 
@@ -162,7 +162,7 @@ func (f *fill) follow(ctx context.Context, _ *record.Answer, known *record.Fill)
 		return err
 	}
 	f.store.setTrouble("follow "+f.name, nil) // from now on the consumer's status tells it
-	f.store.cfg.Logger.InfoContext(ctx, "the store follows its table", "table", f.def.Table, "fill", f.name)
+	f.store.cfg.Logger.InfoContext(ctx, "the store is following changes to its table", "table", f.def.Table, "fill", f.name)
 	f.consumer.Store(c)
 	defer f.consumer.Store(nil)
 	return c.Run(ctx, f)
@@ -206,7 +206,7 @@ func (f *fill) finish(ctx context.Context, answer *record.Answer, known *record.
 	}
 	if known.Sweep > known.Swept {
 		if err := f.sweep(ctx, 2*known.Sweep); err != nil {
-			return fmt.Errorf("looking for documents whose rows are gone: %w", err)
+			return fmt.Errorf("looking for documents of deleted rows: %w", err)
 		}
 		if err := f.store.tell(ctx, record.Event{Fill: f.name, Swept: known.Sweep}); err != nil {
 			return err
@@ -244,8 +244,8 @@ func (f *fill) sweepUnseen(ctx context.Context, version int64) error {
 	case known.MoreRefused && (known != answer.Record.Next || !known.Adopt):
 		return &kafkasync.Fault{
 			Class: kafkasync.Wait,
-			What:  fmt.Sprintf("more than %d documents are refused, and would be deleted with those whose rows are gone, so none is deleted yet", record.MostRefused),
-			Fix:   "correct the query or the receiver; or, if the refused documents may go: kafkasync store rebuild " + f.store.cfg.Name,
+			What:  fmt.Sprintf("more than %d documents are rejected and would be deleted along with the stale documents, so nothing is deleted yet", record.MostRefused),
+			Fix:   "correct the query or the receiver; or, if the rejected documents may be deleted: kafkasync store rebuild " + f.store.cfg.Name,
 		}
 	}
 	return f.target.Writer.DeleteOlder(ctx, f.name, version)
@@ -285,7 +285,7 @@ func (f *fill) serve(ctx context.Context, answer *record.Answer) error {
 	if err := f.store.tell(ctx, record.Event{Fill: f.name, Served: true}); err != nil {
 		return err
 	}
-	f.store.cfg.Logger.InfoContext(ctx, "the store is filled", "table", f.def.Table, "fill", f.name)
+	f.store.cfg.Logger.InfoContext(ctx, "the store is fully loaded", "table", f.def.Table, "fill", f.name)
 	return nil
 }
 
@@ -300,13 +300,13 @@ func (f *fill) requireBetter(ctx context.Context, next, former *record.Fill) err
 	}
 	fault := &kafkasync.Fault{
 		Class: kafkasync.Wait,
-		Fix:   "correct the query or the settings in the file; or, if it is right as it is: kafkasync store adopt " + f.store.cfg.Name,
+		Fix:   "correct the query or the settings in the config file; or, if the result is correct: kafkasync store adopt " + f.store.cfg.Name,
 	}
 	switch has := f.counted.Load(); {
 	case 2*has < had:
-		fault.What = fmt.Sprintf("the new index has %d documents and the present one %d, so searches still go to the present one", has, had)
+		fault.What = fmt.Sprintf("the new index has %d documents and the current index has %d, so searches still use the current index", has, had)
 	case next.MoreRefused && !former.MoreRefused && had > 0:
-		fault.What = fmt.Sprintf("the new index refuses more than %d documents, so searches still go to the present one", record.MostRefused)
+		fault.What = fmt.Sprintf("the new index rejects more than %d documents, so searches still use the current index", record.MostRefused)
 	default:
 		return nil
 	}

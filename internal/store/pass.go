@@ -112,7 +112,7 @@ func (p *pass) run(ctx context.Context) error {
 		return err
 	}
 	if r := &p.progress; r.Written+r.Deleted > 0 {
-		p.fill.store.cfg.Logger.DebugContext(ctx, "a pass has ended", "checked", r.Checked, "written", r.Written, "deleted", r.Deleted)
+		p.fill.store.cfg.Logger.DebugContext(ctx, "a reconciliation pass has ended", "checked", r.Checked, "written", r.Written, "deleted", r.Deleted)
 	}
 	return p.save(ctx, true)
 }

@@ -154,7 +154,7 @@ func (s *Store) repeat(ctx context.Context, task string, every time.Duration, ru
 		} else {
 			var news bool
 			if pause, news = attempts.Failed(err, began); news {
-				s.cfg.Logger.WarnContext(ctx, "the store waits", "err", err)
+				s.cfg.Logger.WarnContext(ctx, "the store is waiting", "err", err)
 			}
 		}
 		if !wait.For(ctx, min(pause, max(every, retryLimit))) {
@@ -219,7 +219,8 @@ func (s *Store) describe(r *record.Report) {
 		case err == nil:
 		case errors.Is(err, ErrLost) || errors.Is(err, errNotYet): // the leader, and the task that examines, say more of these
 		case errors.As(err, &mistake) && s.fills[name].def.Query != s.cfg.Definition.Query: // there is nothing left to correct
-			trouble = &kafkasync.Fault{What: "its former query does not run any more, so its documents are stale until the new query has filled it", Fix: record.FixFilling}
+			trouble = &kafkasync.Fault{What: "its former query no longer runs, so its documents are stale until the reindex with the new " +
+				"query is complete", Fix: record.FixFilling}
 		default:
 			trouble = err
 		}

@@ -123,13 +123,13 @@ func Trust(ca string) (*tls.Config, error) {
 	}
 	certificates, err := os.ReadFile(ca)
 	if err != nil {
-		return nil, fmt.Errorf("reading the certificates to trust: %w", err)
+		return nil, fmt.Errorf("reading the CA certificates: %w", err)
 	}
 	if cfg.RootCAs, err = x509.SystemCertPool(); err != nil {
 		cfg.RootCAs = x509.NewCertPool()
 	}
 	if !cfg.RootCAs.AppendCertsFromPEM(certificates) {
-		return nil, fmt.Errorf("reading the certificates to trust: there is none in %s", ca)
+		return nil, fmt.Errorf("reading the CA certificates: no certificate in %s", ca)
 	}
 	return cfg, nil
 }

@@ -243,7 +243,7 @@ func (f *fill) loadPart(ctx context.Context, docs []Document) (refused map[strin
 		case len(docs) > 1:
 			err = errTooMany
 		default:
-			refused[docs[0].ID], err = fmt.Errorf("kafkasync fails on it, which is a bug: %v", cause), nil
+			refused[docs[0].ID], err = fmt.Errorf("kafkasync cannot process the document, which is a bug: %v", cause), nil
 		}
 	}()
 	keys := idsOf(docs)
@@ -295,7 +295,7 @@ func (f *fill) noteRefusals(ctx context.Context, docs []Document, refused map[st
 		return nil
 	}
 	if len(e.Refused) > 0 {
-		f.store.cfg.Logger.WarnContext(ctx, "documents are refused", "fill", f.name, "count", len(refused), "id", e.Refused[0].ID, "why", e.Refused[0].Why)
+		f.store.cfg.Logger.WarnContext(ctx, "documents are rejected", "fill", f.name, "count", len(refused), "id", e.Refused[0].ID, "why", e.Refused[0].Why)
 	}
 	return f.store.tell(ctx, e)
 }

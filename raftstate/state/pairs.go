@@ -90,7 +90,7 @@ func (s *State) release(c Release) (Record, error) {
 	case !there:
 		return Record{}, nil // a proposer that did not learn of its success tries again
 	case c.Revision != s.revision:
-		return Record{}, fmt.Errorf("looked at revision %d, which is %d by now: %w", c.Revision, s.revision, ErrChanged)
+		return Record{}, fmt.Errorf("based on revision %d, but the current revision is %d: %w", c.Revision, s.revision, ErrChanged)
 	}
 	s.setPairs(slices.Concat(s.pairs[:at], s.pairs[at+1:]))
 	return Record{}, nil

@@ -31,7 +31,7 @@ func (s *Leader) Steer(ctx context.Context, o api.SteerStore) (api.Result, error
 	all := s.records.Stores()
 	if all[o.Store] == "" {
 		names := slices.Sorted(maps.Keys(all))
-		fix := "a store is known once 'kafkasync stores' has run with it: 'kafkasync store list' shows them"
+		fix := "a store is registered once 'kafkasync stores' has run with it: 'kafkasync store list' lists the stores"
 		return api.Result{}, api.Refuse(api.NotFound, "there is no store "+o.Store, "", typo.Fix(o.Store, names, fix))
 	}
 	h, living := s.of(o.Store, nil)
@@ -46,7 +46,7 @@ func (s *Leader) Steer(ctx context.Context, o api.SteerStore) (api.Result, error
 		"rebuild": order.rebuild, "verify": order.verify, "retry": order.retry, "adopt": order.adopt, "drop": order.drop,
 	}[o.Do]
 	if do == nil {
-		return api.Result{}, api.Refuse(api.Invalid, fmt.Sprintf("a store cannot be told to %q", o.Do), "", "say rebuild, verify, retry, adopt or drop")
+		return api.Result{}, api.Refuse(api.Invalid, fmt.Sprintf("unknown store command %q", o.Do), "", "use rebuild, verify, retry, adopt or drop")
 	}
 	return do(ctx)
 }
@@ -57,20 +57,20 @@ func (o *storeOrder) done(ctx context.Context, text string, edit func(*record.Re
 		return api.Result{Text: text}, nil
 	}
 	if len(o.living) == 0 && o.Do != "drop" {
-		text += " No process keeps the store now: it begins once 'kafkasync stores' runs."
+		text += " No process is running the store: the command takes effect once 'kafkasync stores' runs."
 	}
 	_, err := o.leader.change(ctx, o.Store, edit)
 	return api.Result{Done: err == nil, Text: text}, err
 }
 
 func (o *storeOrder) rebuild(ctx context.Context) (api.Result, error) {
-	text := "Store %s is filled into a new index. Searches go to the present one, which stays current, until the new one is complete."
+	text := "Store %s is being reindexed into a new index. Searches use the current index, which stays up to date, until the new index is complete."
 	if d := &o.known.Newest().Definition; d.Queue {
-		text = "The consumers of store %s get the ids of all rows again."
+		text = "The ids of all rows are resent to the consumers of store %s."
 	} else if d.InPlace {
-		text = "All documents of store %s are written again, and then those are deleted that the query does not return."
+		text = "All documents of store %s are rewritten. Documents that the query does not return are then deleted."
 	}
-	return o.done(ctx, fmt.Sprintf(text, o.Store)+" 'kafkasync store list' shows how far that is.", func(r *record.Record) {
+	return o.done(ctx, fmt.Sprintf(text, o.Store)+" 'kafkasync store list' shows the progress.", func(r *record.Record) {
 		newest := r.Newest()
 		newest.Outdated = record.Ordered
 		r.Want(newest.Definition, time.Now())
@@ -81,12 +81,13 @@ func (o *storeOrder) verify(ctx context.Context) (api.Result, error) {
 	switch {
 	case len(o.living) > 0 && !o.living[0].Verifiable:
 		return api.Result{}, api.Refuse(api.Conflict, "the documents of store "+o.Store+" cannot be read back from its target", "",
-			"to send all of them again: kafkasync store rebuild "+o.Store)
+			"to resend all documents: kafkasync store rebuild "+o.Store)
 	case o.known.Served == nil:
-		return api.Result{}, api.Refuse(api.Conflict, "store "+o.Store+" is still being filled", "", "try again once 'kafkasync store list' shows that it follows its table")
+		return api.Result{}, api.Refuse(api.Conflict, "store "+o.Store+" is still loading", "", "try again once 'kafkasync store list' shows that it follows its table")
 	}
 	id := 0
-	result, err := o.done(ctx, fmt.Sprintf("Store %s is compared with its query. 'kafkasync store list' shows the result.", o.Store), func(r *record.Record) {
+	result, err := o.done(ctx, fmt.Sprintf("Store %s is being verified against its query. 'kafkasync store list' "+
+		"shows the result.", o.Store), func(r *record.Record) {
 		id = r.Verify(o.Repair, time.Now().UTC().Truncate(time.Millisecond)).ID
 	})
 	result.Verification = id
@@ -95,13 +96,13 @@ func (o *storeOrder) verify(ctx context.Context) (api.Result, error) {
 
 // retry has the refused documents loaded again. If a fill does not list all of them, it forgets those that it lists: see resendRefused.
 func (o *storeOrder) retry(ctx context.Context) (api.Result, error) {
-	text := fmt.Sprintf("Store %s has no refused documents.", o.Store)
+	text := fmt.Sprintf("Store %s has no rejected documents.", o.Store)
 	for _, f := range o.known.Fills() {
 		switch {
 		case f.MoreRefused:
-			text = fmt.Sprintf("Store %s has refused more documents than it lists, so all rows of %s are sent to it again.", o.Store, f.Definition.Table)
+			text = fmt.Sprintf("Store %s has more rejected documents than it can list, so all rows of %s are resent to it.", o.Store, f.Definition.Table)
 		case len(f.Refused) > 0:
-			text = fmt.Sprintf("The refused documents of store %s are loaded again. 'kafkasync store list' shows those that it still refuses.", o.Store)
+			text = fmt.Sprintf("The rejected documents of store %s are being retried. 'kafkasync store list' shows any that are still rejected.", o.Store)
 		}
 	}
 	return o.done(ctx, text, func(r *record.Record) {
@@ -115,7 +116,7 @@ func (o *storeOrder) retry(ctx context.Context) (api.Result, error) {
 
 func (o *storeOrder) adopt(ctx context.Context) (api.Result, error) {
 	if at := slices.IndexFunc(o.living, func(r record.Report) bool { return r.Shrinks }); at >= 0 {
-		text := fmt.Sprintf("Store %s is filled with its new query, and the documents that this query does not return are deleted.", o.Store)
+		text := fmt.Sprintf("Store %s is being reindexed with its new query, and the documents that this query does not return are deleted.", o.Store)
 		return o.done(ctx, text, func(r *record.Record) { r.Adopted = o.living[at].Definition.Hash })
 	}
 	if served := o.known.Served; served != nil && served.Resending && o.known.Next == nil {
@@ -127,10 +128,11 @@ func (o *storeOrder) adopt(ctx context.Context) (api.Result, error) {
 		})
 	}
 	if next := o.known.Next; next == nil || next.Definition.InPlace {
-		return api.Result{}, api.Refuse(api.Conflict, "store "+o.Store+" has no new index that could take the place of another", "", "'kafkasync store list' shows what it does")
+		return api.Result{}, api.Refuse(api.Conflict, "store "+o.Store+" has no new index to switch to", "", "'kafkasync store list' shows "+
+			"the state of the store")
 	}
-	text := fmt.Sprintf("Once the new index of store %s is complete, it takes the place of whatever is searched now, however many documents either has. "+
-		"An index that has the very name of index: in the file is deleted then.", o.Store)
+	text := fmt.Sprintf("Once the new index of store %s is complete, it replaces whatever is searched now, regardless of document counts. "+
+		"An existing index with the exact name of index: in the config file is then deleted.", o.Store)
 	return o.done(ctx, text, func(r *record.Record) {
 		if r.Next != nil {
 			r.Next.Adopt = true
@@ -141,8 +143,8 @@ func (o *storeOrder) adopt(ctx context.Context) (api.Result, error) {
 // drop forgets a store that has left the file. Nobody knows the address of its target any more, so the documents stay.
 func (o *storeOrder) drop(ctx context.Context) (api.Result, error) {
 	if len(o.living) > 0 || o.leader.inFile(o.Store) {
-		return api.Result{}, api.Refuse(api.Conflict, "store "+o.Store+" is still in the file of this node, or of a process that runs", "",
-			"take it out of the file, and reload or restart the nodes and 'kafkasync stores'")
+		return api.Result{}, api.Refuse(api.Conflict, "store "+o.Store+" is still in the config file of this node or of a running process", "",
+			"remove the store from the config file, and reload or restart the nodes and 'kafkasync stores'")
 	}
 	fills := o.known.Former
 	for _, f := range o.known.Fills() {
@@ -151,8 +153,8 @@ func (o *storeOrder) drop(ctx context.Context) (api.Result, error) {
 	if !o.DryRun {
 		o.endFills(ctx, fills)
 	}
-	text := fmt.Sprintf("The cluster forgets store %s, and deletes its consumer groups. Its documents stay (%s), and nobody keeps them current: "+
-		"delete them if nobody needs them.", o.Store, o.known.Newest().Definition.Place)
+	text := fmt.Sprintf("The cluster drops store %s and deletes its consumer groups. Its documents remain (%s) and are no longer updated: "+
+		"delete them if they are not needed.", o.Store, o.known.Newest().Definition.Place)
 	return o.done(ctx, text, func(r *record.Record) { *r = record.Record{} })
 }
 
@@ -166,6 +168,6 @@ func (o *storeOrder) endFills(ctx context.Context, fills []string) {
 		errs = append(errs, o.leader.deleteGroup(ctx, o.Store, fill))
 	}
 	if err := errors.Join(errs...); err != nil {
-		o.leader.log.WarnContext(ctx, "a backfill or a consumer group of a dropped store stays for now", "store", o.Store, "err", err)
+		o.leader.log.WarnContext(ctx, "a backfill or a consumer group of a dropped store could not be removed yet", "store", o.Store, "err", err)
 	}
 }

@@ -117,7 +117,7 @@ func (s *Leader) showTables(one *api.Store, known *record.Record, living []recor
 	derives := slices.ContainsFunc(living, func(r record.Report) bool { return r.Derives }) // an older process warns by itself
 	if f := known.Served; derives && f != nil && f.Followed == "" && f.Passes.Regular == "" && !f.Definition.Queue {
 		one.Warnings = append(slices.Clone(one.Warnings), kafkasync.Fault{
-			What: "the pipeline does not follow the dependencies of its query yet", Risk: "only touches bring the changes of other tables",
+			What: "the pipeline does not follow the dependencies of its query yet", Risk: "changes of other tables reach the store only through touches",
 			Fix: "none if all nodes run this release; else upgrade them",
 		})
 	}

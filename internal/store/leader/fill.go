@@ -156,7 +156,7 @@ func (s *Leader) watch(ctx context.Context, name string, f *record.Fill, before 
 		fault.Fix = "kafkasync store rebuild " + name
 	case f.Definition.InPlace && !f.Definition.Queue && !f.Adopt && 2*b.Rows < before: // its sweep would delete what the applications read
 		fault.What = fmt.Sprintf("%s has %s rows and had %s, so the other documents are not deleted yet", table, human.Grouped(b.Rows), human.Grouped(before))
-		fault.Fix = "if the rows are gone for good, or once they are back: kafkasync store rebuild " + name
+		fault.Fix = "if the rows were deleted on purpose, or once they are restored: kafkasync store rebuild " + name
 	default:
 		f.Stage = record.Sent
 		return b.Rows, nil
@@ -223,7 +223,7 @@ func (s *Leader) endGroup(ctx context.Context, h *storeHeard, name, fill string)
 	}
 	delete(h.refusals, fill)
 	if err != nil {
-		s.log.WarnContext(ctx, "the consumer group of a former fill stays until Kafka forgets it", "store", name, "err", err)
+		s.log.WarnContext(ctx, "the consumer group of a former fill stays until it expires in Kafka", "store", name, "err", err)
 	}
 	return true
 }

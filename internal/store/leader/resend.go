@@ -37,6 +37,6 @@ func guardResend(name string, known *record.Record, r *record.Report, rows int64
 		Class: kafkasync.Wait,
 		What: fmt.Sprintf("%s has %s and the store had %s, so the other documents are not deleted yet",
 			f.Definition.Table, human.Count(int(rows), "row"), human.Count(int(had), "document")),
-		Fix: "if the rows are gone for good, or once they are back: kafkasync store adopt " + name,
+		Fix: "if the rows were deleted on purpose, or once they are restored: kafkasync store adopt " + name,
 	}
 }

@@ -108,18 +108,20 @@ func (s *Leader) show(one *api.Store, known *record.Record, unread error) {
 	switch {
 	case len(living) > 0 && differ(living):
 		one.Warnings = append(slices.Clone(one.Warnings), kafkasync.Fault{
-			What: "its processes have different files, and a new query counts once all have it", Fix: "reload or restart the others with the new file",
+			What: "its processes have different config files, and a new query takes effect only " +
+				"when all have it", Fix: "reload or restart the other processes with the new config file",
 		})
 	case len(living) > 0:
 	case s.configured().StoresProblem != nil:
-		trouble = &kafkasync.Fault{What: "something is wrong under stores: in the file", Fix: "kafkasync check # says what"}
+		trouble = &kafkasync.Fault{What: "there is an error under stores: in the config file", Fix: "kafkasync check # says what"}
 	case !s.heardAll():
 		one.State = api.StoreStarting
 	case s.inFile(one.Name):
-		trouble = &kafkasync.Fault{What: "no process keeps it", Fix: "start one with 'kafkasync stores'; if one runs, look at its log"}
+		trouble = &kafkasync.Fault{What: "no process is running it", Fix: "start one with 'kafkasync stores'; if a process is running, check its log"}
 	default:
 		one.Removed = true
-		trouble = &kafkasync.Fault{What: "it is not in the file any more, and its documents become stale", Fix: "put it back; or: kafkasync store drop " + one.Name}
+		trouble = &kafkasync.Fault{What: "it is no longer in the config file, and its " +
+			"documents become stale", Fix: "add the store to the config file again; or: kafkasync store drop " + one.Name}
 	}
 	if trouble != nil {
 		one.State, one.Trouble = api.StoreWaiting, api.TroubleOf(trouble)
@@ -132,15 +134,17 @@ func staleness(name string, known *record.Record) error {
 	switch {
 	case newest != nil && newest.Lost():
 		return &kafkasync.Fault{
-			What: fmt.Sprintf("%s, and not for the first time: it is filled anew at %s", newest.Outdated, newest.Replaceable().Format("15:04:05 MST")),
-			Fix:  "find out what deletes its documents, or whether its processes have different addresses for it. To fill it now: kafkasync store rebuild " + name,
+			What: fmt.Sprintf("%s, and not for the first time: the next "+
+				"reindex starts at %s", newest.Outdated, newest.Replaceable().Format("15:04:05 MST")),
+			Fix: "find out what deletes its documents, or whether its processes have different addresses for the target. To reindex now: " +
+				"kafkasync store rebuild " + name,
 		}
 	case served == nil || served == newest:
 	case served.Lost():
 		return &kafkasync.Fault{What: served.Outdated + ", so searches lack documents until the new index is complete", Fix: record.FixFilling}
 	case newest.Definition.Place != served.Definition.Place || newest.Definition.Pipeline != served.Definition.Pipeline:
 		return &kafkasync.Fault{
-			What: "its index or its pipeline is another one now, so the former index is not kept current until the new one is complete", Fix: record.FixFilling,
+			What: "its index or its pipeline has changed, so the former index is not updated while the new index is loading", Fix: record.FixFilling,
 		}
 	}
 	return nil

@@ -144,7 +144,7 @@ func complete(f *record.Fill) bool {
 }
 
 func (w *waiter) needsOperator(what, fix string) error {
-	return api.Refuse(api.Conflict, "store "+w.name+" cannot catch up by itself: "+what, "", fix)
+	return api.Refuse(api.Conflict, "store "+w.name+" cannot catch up automatically: "+what, "", fix)
 }
 
 // catchUp follows the commits from the database to the target's searches.
@@ -214,7 +214,7 @@ func (w *waiter) published(ctx context.Context, m *supervisor.Pipeline) error {
 		checkpoint := cluster.StateOf(w.records, m.Name).Position
 		if passed == nil {
 			if passed, err = marker.Bookmark(ctx, checkpoint); err != nil {
-				return false, fmt.Errorf("asking for the end of the database's log: %w", err)
+				return false, fmt.Errorf("querying the current WAL or binlog position: %w", err)
 			}
 		}
 		return passed(checkpoint), nil
@@ -268,10 +268,10 @@ func (w *waiter) result() api.Result {
 		for i, r := range f.Refused {
 			ids[i] = r.ID
 		}
-		result.Except = append(result.Except, fmt.Sprintf("refused documents, such as %q", ids[:min(len(ids), 10)]))
+		result.Except = append(result.Except, fmt.Sprintf("rejected documents, such as %q", ids[:min(len(ids), 10)]))
 	}
 	if r := api.ReconciliationOf(&f.Passes, time.Now()); r != nil && (r.Regular != "" || r.Pending != "") {
-		result.Except = append(result.Except, "changes that only a pass brings: "+cmp.Or(r.Pending, r.Regular))
+		result.Except = append(result.Except, "changes that only a reconciliation pass applies: "+cmp.Or(r.Pending, r.Regular))
 	}
 	for _, except := range result.Except {
 		result.Text += "\nExcept " + except

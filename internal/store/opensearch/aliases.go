@@ -138,14 +138,14 @@ func (x *Index) mayReplace(former *indexInfo, own string) error {
 	case former.isOurs(): // this process was frozen, or the clocks of the nodes were wrong once
 		what = fmt.Sprintf("searches go to the index %s, which is newer than %s", former.name, own)
 	case former.name == x.alias:
-		what, effect = fmt.Sprintf(complete+"there is an index %s that kafkasync has not made", former.name), ", which deletes that index"
+		what, effect = fmt.Sprintf(complete+"there is an index %s that kafkasync did not create", former.name), ", which deletes that index"
 	default:
-		what = fmt.Sprintf(complete+"the alias %s stands for %s, which kafkasync has not made", x.alias, former.name)
-		effect = ", which leaves that index"
+		what = fmt.Sprintf(complete+"the alias %s points to %s, which kafkasync did not create", x.alias, former.name)
+		effect = ", which keeps that index"
 	}
 	return &kafkasync.Fault{
 		Class: kafkasync.Wait, What: what,
-		Fix: "to put the new one in its place: kafkasync store adopt " + x.store + effect + "; or give the store another index: in the file",
+		Fix: "to switch to the new index: kafkasync store adopt " + x.store + effect + "; or give the store another index: in the config file",
 	}
 }
 
@@ -219,7 +219,7 @@ func (x *Index) diverted(other, own string) error {
 	}
 	return &kafkasync.Fault{
 		Class: kafkasync.Wait, What: fmt.Sprintf("searches of %s go to the index %s, but the store keeps %s current", x.alias, other, own),
-		Risk: "searches return documents that are stale, or not the store's",
+		Risk: "searches return documents that are stale, or do not belong to the store",
 		Fix:  request + ", and kafkasync restores the alias; or give the store another index: in the config file",
 	}
 }

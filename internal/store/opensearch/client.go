@@ -84,7 +84,7 @@ func (c *client) send(ctx context.Context, method, path string, body, result any
 	if err != nil {
 		return err
 	}
-	doing := fmt.Sprintf("asking the search engine at %s for %s %s", request.URL.Host, method, request.URL.Path)
+	doing := fmt.Sprintf("calling the search engine at %s with %s %s", request.URL.Host, method, request.URL.Path)
 	response, err := c.http.Do(request)
 	if err != nil {
 		return transportFault(ctx, request.URL.Host, err)
@@ -102,7 +102,7 @@ func (c *client) send(ctx context.Context, method, path string, body, result any
 		*result = answer
 	default:
 		if err := json.Unmarshal(answer, result); err != nil {
-			return fmt.Errorf("%s: it is no OpenSearch or Elasticsearch that answers: %w", doing, err)
+			return fmt.Errorf("%s: the response is not from OpenSearch or Elasticsearch: %w", doing, err)
 		}
 	}
 	return nil
@@ -118,7 +118,7 @@ func (c *client) request(ctx context.Context, method, path string, body any) (*h
 	}
 	request, err := http.NewRequestWithContext(ctx, method, strings.TrimRight(c.cfg.URL, "/")+path, bytes.NewReader(text))
 	if err != nil {
-		return nil, errors.New("the url of the search engine cannot be read") // err has the URL, which may hold a password
+		return nil, errors.New("the url of the search engine is invalid") // err has the URL, which may hold a password
 	}
 	if len(text) > 0 {
 		request.Header.Set("Content-Type", "application/json")

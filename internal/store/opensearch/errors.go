@@ -83,12 +83,12 @@ func transportFault(ctx context.Context, host string, err error) error {
 		return &kafkasync.Fault{Class: kafkasync.Wait, What: "a request to the search engine at " + host + " has failed", Err: errTimeout, Fix: timeoutFix}
 	}
 	fault := &kafkasync.Fault{
-		Class: kafkasync.Wait, What: "the search engine at " + host + " does not answer", Err: err, Unreachable: true,
-		Fix: "start it, or correct the url of the store in the file",
+		Class: kafkasync.Wait, What: "the search engine at " + host + " does not respond", Err: err, Unreachable: true,
+		Fix: "start the search engine, or correct the url of the store in the config file",
 	}
 	if errors.As(err, new(*tls.CertificateVerificationError)) {
 		fault.What = "the certificate of the search engine at " + host + " is not trusted"
-		fault.Fix = "set ca: beside url: to a file with the certificate that has signed it"
+		fault.Fix = "set ca: next to url: to a file with the CA certificate"
 	}
 	return fault
 }
@@ -110,11 +110,11 @@ func (c *client) responseError(doing string, response *http.Response, body []byt
 	case f.cause.Type == indexNotFound:
 		return store.ErrLost
 	case f.status == http.StatusUnauthorized:
-		fault.What = "the search engine refuses the login"
+		fault.What = "the search engine rejects the credentials"
 	case f.status < http.StatusBadRequest:
 		fault.Fix = "redirects are not followed: set url: to the engine's own address"
 		if to, err := response.Location(); err == nil {
-			fault.Fix += fmt.Sprintf("; this one leads to %s://%s", to.Scheme, to.Host) // the rest may hold a token
+			fault.Fix += fmt.Sprintf("; this redirect leads to %s://%s", to.Scheme, to.Host) // the rest may hold a token
 		}
 	case fault.Fix == "":
 		return fmt.Errorf("%s: %w", doing, f)
@@ -132,7 +132,7 @@ func (c *client) advice(f *failure) string {
 	case f.cause.Type == indexClosed, blocked && strings.Contains(f.cause.Reason, "index closed"):
 		return "the index is closed; open it: POST /" + index + "/_open"
 	case blocked && f.status == http.StatusTooManyRequests:
-		return "a disk of the engine is full (GET /_cat/allocation?v): free some space, and the engine lifts the block by itself"
+		return "a disk of the engine is full (GET /_cat/allocation?v): free some space, and the engine lifts the block automatically"
 	case blocked && block != nil:
 		setting := map[string]string{"5": "read_only", "7": "read", "8": "write", "9": "metadata", "12": "read_only_allow_delete"}[block[2]]
 		return fmt.Sprintf(`remove the block from the index: PUT /%s/_settings {"index.blocks.%s": null}`, block[1], setting)
@@ -141,12 +141,12 @@ func (c *client) advice(f *failure) string {
 	case c.iam != nil && f.cause.Type == "" && (f.status == http.StatusUnauthorized || f.status == http.StatusForbidden):
 		return "allow es:ESHttp* for the IAM role in the domain's access policy, and check aws_iam_region and the clock of this machine"
 	case f.status == http.StatusUnauthorized:
-		return "correct username: and password:, or api_key:, of the store in the file"
+		return "correct username: and password:, or api_key:, of the store in the config file"
 	case f.status == http.StatusForbidden:
 		return fmt.Sprintf("grant the user all privileges on the indexes %[1]s and %[1]s-* and on their aliases; on OpenSearch also the "+
 			"cluster permissions cluster_composite_ops and indices:data/read/scroll/clear", c.cfg.Index)
 	case f.status == http.StatusTooManyRequests:
-		return "none if it passes: the engine is overloaded, and the store retries; else lower backfill_rate, or add capacity"
+		return "none if it is temporary: the engine is overloaded, and the store retries; else lower backfill_rate, or add capacity"
 	case f.status == http.StatusServiceUnavailable:
 		return "none while a node of the engine restarts; else see GET /_cluster/allocation/explain"
 	case f.status == http.StatusGatewayTimeout:

@@ -116,8 +116,8 @@ func (x *Index) createIndex(ctx context.Context, fill string, body map[string]an
 func (x *Index) notCreated(err error) error {
 	answer, _ := errors.AsType[*failure](err)
 	fault := &kafkasync.Fault{
-		Class: kafkasync.Wait, What: "the search engine makes no index for " + x.alias, Err: answer,
-		Fix: "correct the file that settings: names, or what else the engine complains of",
+		Class: kafkasync.Wait, What: "the search engine cannot create an index for " + x.alias, Err: answer,
+		Fix: "correct the file under settings:, or the cause that the engine reports",
 	}
 	if strings.Contains(err.Error(), "data streams only") {
 		fault.Fix = "an index template reserves names of this form for data streams: give the store another index: in the config file"
@@ -234,8 +234,8 @@ func (x *Index) Try(ctx context.Context, doc store.Document) (err error) {
 	refused, err := x.Write(ctx, fill, []store.Document{doc})
 	if why := refused[doc.ID]; why != nil {
 		return &kafkasync.Fault{
-			Class: kafkasync.Wait, What: "the search engine does not take the document " + doc.ID, Err: why,
-			Fix: "make the query and the mapping fit each other",
+			Class: kafkasync.Wait, What: "the search engine rejects the document " + doc.ID, Err: why,
+			Fix: "change the query or the mapping so that they match",
 		}
 	}
 	return err

@@ -115,7 +115,7 @@ func (x *Index) CheckMapping(ctx context.Context) ([]kafkasync.Finding, error) {
 					f.Fix = `map it as {"type": "double"} in the settings file; or cast the column to an integer in the query`
 				}
 			case c.Type == source.TypeText && mapped == "date" && declared == nil && !index.hasDerived(c.Name):
-				f.What, f.Why = f.What+"but the column is text", "a document is refused if its value is no date"
+				f.What, f.Why = f.What+"but the column is text", "a document is rejected if its value is not a date"
 			default:
 				continue
 			}

@@ -40,7 +40,7 @@ func readSettings(cfg Config) ([]byte, error) {
 	settings, err := objectOf(text)
 	if err != nil {
 		return nil, &kafkasync.Fault{
-			Class: kafkasync.Stop, What: what + " are no JSON object", Err: err,
+			Class: kafkasync.Stop, What: what + " are not a JSON object", Err: err,
 			Fix: `write them as for creating an index: {"settings": {...}, "mappings": {"properties": {...}}}`,
 		}
 	}

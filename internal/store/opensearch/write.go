@@ -58,7 +58,7 @@ func (x *Index) write(ctx context.Context, fill string, docs []store.Document, r
 		case isID(doc.ID):
 			body = appendDocument(body, doc)
 		case doc.Body != nil:
-			refused[doc.ID] = fmt.Errorf("its key has %d bytes, and the search engine takes 1 to %d", len(doc.ID), maxIDBytes)
+			refused[doc.ID] = fmt.Errorf("its key has %d bytes, and the search engine accepts 1 to %d", len(doc.ID), maxIDBytes)
 		}
 	}
 	if len(body) == 0 {
@@ -123,7 +123,7 @@ func (x *Index) bulk(ctx context.Context, fill string, body []byte, refused map[
 		Items []map[string]bulkItem `json:"items"`
 	}
 	if err := json.Unmarshal(answer, &all); err != nil || len(all.Items) == 0 {
-		return fmt.Errorf("writing documents: it is no OpenSearch or Elasticsearch that answers %.100q", answer)
+		return fmt.Errorf("writing documents: the response is not from OpenSearch or Elasticsearch: %.100q", answer)
 	}
 	var failed error
 	for _, actions := range all.Items {

@@ -35,17 +35,18 @@ func Findings(rules *route.Router, q source.Query, trace *source.Trace) []kafkas
 		}
 		if columns := strings.Join(t.Ignored, ", "); columns != "" {
 			add("S06", warning, "its query reads "+columns+" of "+t.Name+", which the rule of that table ignores",
-				"an update that changes nothing else reaches the documents only through regular passes", "remove "+columns+" from ignore")
+				"an update of only these columns reaches the documents only through regular reconciliation passes", "remove "+columns+" from ignore")
 		}
 		if d := &trace.Tables[i]; d.Scanned > largeTable {
-			add("S09", kafkasync.SeverityError, fmt.Sprintf("its query reads all of the about %d rows of %s for one document", d.Scanned, d.Table),
-				"the store waits until this is fixed, because each change would cost the database that much", scanFix(q, d, len(trace.Key)))
+			add("S09", kafkasync.SeverityError, fmt.Sprintf("its query scans all of about %d rows of %s for one document", d.Scanned, d.Table),
+				"the store waits until this is fixed, because each change would repeat that scan", scanFix(q, d, len(trace.Key)))
 		}
 		for _, a := range t.Advice {
 			if a.Kind == source.AdviceIdentity {
-				add("S07", warning, a.What, "a pass takes longer than a lookup, and reads every document", a.Fix)
+				add("S07", warning, a.What, "a reconciliation pass takes longer than a lookup, and reads every document", a.Fix)
 			} else {
-				add("S08", warning, a.What, fmt.Sprintf("lookups that scan are paced; a load that scans more than %d rows waits for the index", largeTable), a.Fix)
+				add("S08", warning, a.What, fmt.Sprintf("lookups that scan are throttled; a load that scans more than %d rows "+
+					"waits for the index", largeTable), a.Fix)
 			}
 		}
 	}
@@ -56,7 +57,7 @@ func Findings(rules *route.Router, q source.Query, trace *source.Trace) []kafkas
 		add(Misplaced, warning, a.What, "the documents differ from what the query returns in a client, and no pass corrects that", a.Fix)
 	}
 	if !slices.ContainsFunc(found, func(f kafkasync.Finding) bool { return f.ID == "S09" }) {
-		add("S09", ok, "no large table is read as a whole for one document", "", "")
+		add("S09", ok, "no large table is scanned in full for one document", "", "")
 	}
 	return found
 }
@@ -87,7 +88,7 @@ func scanFix(q source.Query, d *source.Dependency, key int) string {
 		place = "(" + columns + ") IN ((" + strings.Repeat("42, ", key-1) + "42) /*ids*/)"
 	}
 	fix := "write WHERE " + place + " into the part of the query that reads " + d.Table +
-		", with the key of any row for 42: kafkasync puts the keys that it loads there"
+		", with the key of any row in place of 42: kafkasync substitutes the keys that it loads"
 	if strings.Contains(q.SQL, "/*ids*/") {
 		fix += "; if the query has that already, ANALYZE the table"
 	}

@@ -79,7 +79,7 @@ func optionsOf(cfg Config) (*goredis.Options, error) {
 		options, err = goredis.ParseURL(cfg.URL)
 	}
 	if err != nil || u.Hostname() == "" || u.RawQuery != "" {
-		return nil, errors.New("the url of redis cannot be read: want redis://HOST:PORT, or rediss:// for TLS, with USER@ before it and /DATABASE after it if needed")
+		return nil, errors.New("the url of redis is invalid: want redis://HOST:PORT, or rediss:// for TLS, with USER@ before it and /DATABASE after it if needed")
 	}
 	switch {
 	case options.TLSConfig != nil:
@@ -125,9 +125,9 @@ func (t *target) Try(ctx context.Context, doc store.Document) error {
 	if memory := info["Memory"]; evictsDocuments(memory["maxmemory_policy"]) && memory["maxmemory"] != "0" {
 		return &kafkasync.Fault{
 			Class: kafkasync.Wait,
-			What:  fmt.Sprintf("Redis at %s drops keys when it is full: its maxmemory-policy is %s", t.client.Options().Addr, memory["maxmemory_policy"]),
+			What:  fmt.Sprintf("Redis at %s evicts keys when it is full: its maxmemory-policy is %s", t.client.Options().Addr, memory["maxmemory_policy"]),
 			Risk:  "documents would be missing until their rows change",
-			Fix:   "CONFIG SET maxmemory-policy noeviction, also in its file; or give the store a Redis that is no cache",
+			Fix:   "CONFIG SET maxmemory-policy noeviction, also in the Redis config file; or give the store a Redis that is not a cache",
 		}
 	}
 	keys := []string{t.prefix + reserved + "try", t.fillKey(), t.versionsKey()}
@@ -160,19 +160,19 @@ func (t *target) explain(doing string, err error) error {
 	var network *net.OpError
 	switch {
 	case errors.As(err, &network):
-		fault.Unreachable, fault.Fix = true, "start it, or correct url: in the store of the file"
+		fault.Unreachable, fault.Fix = true, "start Redis, or correct url: of the store in the config file"
 	case says("x509:"):
-		fault.Fix = "give the store the certificate of its authority with ca:"
+		fault.Fix = "set ca: of the store to a file with the CA certificate"
 	case says("NOAUTH", "WRONGPASS", "ERR AUTH"):
-		fault.Fix = "correct the user in url:, and password:, in the store of the file"
+		fault.Fix = "correct the user in url:, and password:, of the store in the config file"
 	case says("NOPERM", "The user executing the script"):
 		// A key pattern does not restrict the commands that empty a database.
 		fault.Fix = fmt.Sprintf("ACL SETUSER %s ~%s* +@read +@write -flushall -flushdb -swapdb +eval +info +select",
 			cmp.Or(t.client.Options().Username, "default"), t.prefix)
 	case says("OOM command"):
-		fault.Fix = "raise its maxmemory, or make room in it"
+		fault.Fix = "raise maxmemory, or free memory in Redis"
 	case says("READONLY"):
-		fault.Fix = "give url: the address of the primary"
+		fault.Fix = "set url: to the address of the primary"
 	case says("CROSSSLOT", "MOVED ", "CLUSTERDOWN", "not allowed in cluster mode"):
 		return t.isCluster(err)
 	default:
@@ -184,7 +184,7 @@ func (t *target) explain(doing string, err error) error {
 func (t *target) isCluster(err error) error {
 	return &kafkasync.Fault{
 		Class: kafkasync.Wait, Err: err,
-		What: fmt.Sprintf("Redis at %s is a Redis Cluster, which cannot change a document and its version in one step", t.client.Options().Addr),
+		What: fmt.Sprintf("Redis at %s is a Redis Cluster, which cannot change a document and its version atomically", t.client.Options().Addr),
 		Fix:  "give the store a Redis without cluster mode; it may have replicas",
 	}
 }

@@ -133,7 +133,7 @@ func (t *target) run(ctx context.Context, doing, script, fill string, keys []str
 		return 0, &kafkasync.Fault{
 			Class: kafkasync.Wait,
 			What:  fmt.Sprintf("the keys %s* in Redis at %s belong to the fill %s, which is newer than %s", t.prefix, t.client.Options().Addr, other, fill),
-			Fix:   "nothing while a new file is deployed; else give each store a prefix of its own, and run kafkasync store rebuild",
+			Fix:   "nothing while a new config file is deployed; else give each store its own prefix, and run kafkasync store rebuild",
 		}
 	}
 	return 0, t.lost()
@@ -145,13 +145,13 @@ func (t *target) lost() error {
 
 // Create implements store.Marker. The new fill takes over the documents of the former one, which can write no more.
 func (t *target) Create(ctx context.Context, fill string) error {
-	_, err := t.run(ctx, "beginning a fill in", createScript, fill, nil)
+	_, err := t.run(ctx, "starting a reindex in", createScript, fill, nil)
 	return err
 }
 
 // Mark implements store.Marker.
 func (t *target) Mark(ctx context.Context, fill string, least, next int64) error {
-	found, err := t.run(ctx, "comparing the mark in", markScript, fill, nil, least, next)
+	found, err := t.run(ctx, "checking the watermark in", markScript, fill, nil, least, next)
 	if err == nil && found == 0 {
 		return t.lost()
 	}

@@ -59,7 +59,7 @@ type streams struct {
 // New connects to nothing. The Writer is an io.Closer, which closes the connections.
 func New(cfg Config) (store.Target, error) {
 	if cfg.Stream == "" || len(cfg.Consumers) == 0 || cfg.Shards < 0 || cfg.Shards > MostShards {
-		return store.Target{}, fmt.Errorf("redstream wants a stream, its consumers, and at most %d shards", MostShards)
+		return store.Target{}, fmt.Errorf("redstream requires a stream, its consumers, and at most %d shards", MostShards)
 	}
 	cfg.MaxLength = cmp.Or(cfg.MaxLength, defaultMaxLength)
 	s := &streams{cfg: cfg, prefix: "redstream:", process: "writes:" + rand.Text()[:10], turn: make(chan struct{}, 1)}

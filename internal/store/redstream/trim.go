@@ -68,9 +68,10 @@ func (s *streams) slowestOf(ctx context.Context, names []string) ([]slowest, err
 
 // fix returns what to do about a consumer that holds up its stream.
 func (c slowest) fix() string {
-	fix := fmt.Sprintf("run a Redstream::Consumer with name: %q and stream_name: %q, or make it faster; if it is gone for good, take it out of consumers: in the file", c.consumer, c.stream)
+	fix := fmt.Sprintf("run a Redstream::Consumer with name: %q and stream_name: %q, or make it faster; if the consumer is retired, remove "+
+		"it from consumers: in the config file", c.consumer, c.stream)
 	if c.done == (entryID{}) {
-		return "it has never read this stream, so compare namespace:, stream: and shards: with the application; " + fix
+		return "the consumer has never read this stream, so compare namespace:, stream: and shards: with the application; " + fix
 	}
 	return fix
 }
@@ -124,8 +125,8 @@ func (s *streams) Trim(ctx context.Context, fill string) ([]kafkasync.Fault, err
 	}
 	if truncated.Val() > 0 {
 		warnings = append(warnings, kafkasync.Fault{
-			What: "its table was truncated within the last day, and no entry can say so",
-			Risk: "the consumers of the stream " + s.cfg.Stream + " keep the rows that are gone", Fix: "delete those rows from what the consumers store",
+			What: "its table was truncated within the last day, and a stream entry cannot express a truncate",
+			Risk: "the consumers of the stream " + s.cfg.Stream + " keep the truncated rows", Fix: "delete those rows from the consumers' data",
 		})
 	}
 	return warnings, nil

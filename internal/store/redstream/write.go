@@ -80,7 +80,7 @@ func (s *streams) run(ctx context.Context, doing, script, fill string, args ...a
 	if other, _ := result.(string); other > fill { // the names of fills sort by their age
 		return 0, &kafkasync.Fault{
 			Class: kafkasync.Wait, What: fmt.Sprintf("%s belongs to the fill %s, which is newer than %s", where, other, fill),
-			Fix: "nothing while a new file is deployed; else give each store a stream or a namespace of its own, and run kafkasync store rebuild",
+			Fix: "nothing while a new config file is deployed; else give each store its own stream or namespace, and run kafkasync store rebuild",
 		}
 	}
 	return 0, fmt.Errorf("%s: %w", where, store.ErrLost)
@@ -88,13 +88,13 @@ func (s *streams) run(ctx context.Context, doing, script, fill string, args ...a
 
 // Create implements store.Marker. The entries that are there stay, and the former fill can append no more.
 func (s *streams) Create(ctx context.Context, fill string) error {
-	_, err := s.run(ctx, "making the streams in", createScript, fill)
+	_, err := s.run(ctx, "creating the streams in", createScript, fill)
 	return err
 }
 
 // Mark implements store.Marker.
 func (s *streams) Mark(ctx context.Context, fill string, least, next int64) error {
-	_, err := s.run(ctx, "comparing the mark in", markScript, fill, least, next)
+	_, err := s.run(ctx, "checking the watermark in", markScript, fill, least, next)
 	return err
 }
 
@@ -116,5 +116,5 @@ const truncatedFor = 24 * time.Hour
 
 // DeleteOlder implements store.Writer. No entry can tell the consumers of a truncate, so Trim tells the operator.
 func (s *streams) DeleteOlder(ctx context.Context, _ string, _ int64) error {
-	return s.server.Explain("noting a truncate in", s.server.Set(ctx, s.truncatedKey(), "", truncatedFor).Err())
+	return s.server.Explain("recording a truncate in", s.server.Set(ctx, s.truncatedKey(), "", truncatedFor).Err())
 }

@@ -66,7 +66,8 @@ func checkIndexName(_, name, quoted string) (what, fix string) {
 	if name == strings.ToLower(name) && !strings.ContainsAny(name, `\/*?"<>| ,#:`) && strings.IndexAny(name, "-_+.") != 0 {
 		return "", ""
 	}
-	return "the search engine takes no index " + quoted, `use lower case, without blanks and \/*?"<>|,#: and not -, _, + or . at the beginning`
+	return "the search engine does not allow " +
+		"the index name " + quoted, `use lower case, without blanks and \/*?"<>|,#: and not -, _, + or . at the beginning`
 }
 
 func checkRegion(path, name, quoted string) (what, fix string) {

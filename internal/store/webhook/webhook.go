@@ -49,7 +49,7 @@ func New(cfg Config, name string) (store.Target, error) {
 	u, err := url.Parse(cfg.URL)
 	switch {
 	case err != nil || u.Scheme != "http" && u.Scheme != "https" || u.Hostname() == "":
-		return store.Target{}, errors.New("the url of http cannot be read: want http://HOST/PATH or https://HOST/PATH")
+		return store.Target{}, errors.New("the url of http is invalid: want http://HOST/PATH or https://HOST/PATH")
 	case cfg.CA != "" && u.Scheme != "https":
 		return store.Target{}, errors.New("http has a ca, but its url has no TLS: want https://")
 	case strings.ContainsFunc(cfg.Token, unicode.IsControl):
@@ -95,9 +95,10 @@ func (r *receiver) post(ctx context.Context, body []byte) (refused map[string]st
 	}
 	response, err := r.client.Do(request)
 	if err != nil {
-		fault := &kafkasync.Fault{Class: kafkasync.Wait, What: doing, Err: withoutURL(err), Unreachable: true, Fix: "start it, or correct url: in the store of the file"}
+		fault := &kafkasync.Fault{Class: kafkasync.Wait, What: doing, Err: withoutURL(err), Unreachable: true, Fix: "start the receiver, or " +
+			"correct url: of the store in the config file"}
 		if _, ok := errors.AsType[*tls.CertificateVerificationError](err); ok {
-			fault.Unreachable, fault.Fix = false, "give the store the certificate of its authority with ca:"
+			fault.Unreachable, fault.Fix = false, "set ca: of the store to a file with the CA certificate"
 		}
 		return nil, fault
 	}
@@ -131,7 +132,7 @@ func (r *refusals) UnmarshalJSON(text []byte) error {
 
 // failure returns the error for an answer that is no success.
 func failure(status int, answer []byte) error {
-	fault := &kafkasync.Fault{Class: kafkasync.Wait, What: fmt.Sprintf("it answers %d %s", status, http.StatusText(status))}
+	fault := &kafkasync.Fault{Class: kafkasync.Wait, What: fmt.Sprintf("the receiver responds with %d %s", status, http.StatusText(status))}
 	if text := shorten(string(answer), 200); text != "" && text[0] != '<' { // a page of HTML begins with nothing that helps
 		fault.What += ": " + text
 	}
@@ -139,13 +140,13 @@ func failure(status int, answer []byte) error {
 	case status == http.StatusRequestEntityTooLarge:
 		return errTooLarge
 	case status == http.StatusUnauthorized || status == http.StatusForbidden:
-		fault.Fix = "correct token: in the store of the file"
+		fault.Fix = "correct token: of the store in the config file"
 	case status/100 == 3 || status == http.StatusNotFound || status == http.StatusMethodNotAllowed:
-		fault.Fix = "give url: the address that takes the POST; redirects are not followed"
+		fault.Fix = "set url: to the address that accepts the POST; redirects are not followed"
 	case status == http.StatusTooManyRequests || status == http.StatusServiceUnavailable:
 		fault.Class = kafkasync.Retry
 	default:
-		fault.Fix = "look into the log of the receiver; to refuse single documents, it answers 200 and names them (docs/store-http.md)"
+		fault.Fix = "check the receiver's log; to reject individual documents, the receiver must respond with 200 and list them (docs/store-http.md)"
 	}
 	return fault
 }

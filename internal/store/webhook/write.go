@@ -114,7 +114,7 @@ func (r *receiver) Try(ctx context.Context, doc store.Document) error {
 }
 
 func (r *receiver) refusal(reason string) error {
-	return fmt.Errorf("%s refuses it: %s", r.host, shorten(reason, 1000))
+	return fmt.Errorf("%s rejects the document: %s", r.host, shorten(reason, 1000))
 }
 
 // send sends a request, and returns the reasons of its documents that the receiver refuses.

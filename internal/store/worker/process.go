@@ -32,7 +32,7 @@ func NewProcess(cfg *config.Config, node *client.Client, log *slog.Logger) (*Pro
 		return nil, cfg.StoresProblem
 	case len(cfg.Stores) == 0:
 		return nil, &kafkasync.Fault{
-			What: "the file has no stores", Fix: "kafkasync init --store opensearch=URL --table TABLE # prints what to add",
+			What: "the config file has no stores", Fix: "kafkasync init --store opensearch=URL --table TABLE # prints what to add",
 		}
 	case cfg.HTTP.Token == "":
 		return nil, ErrNoToken()

@@ -24,7 +24,7 @@ func (p *Process) runStores(ctx context.Context, cfg *config.Config) {
 	opened, err := Open(cfg, log)
 	defer opened.Close(ctx)
 	if err != nil {
-		log.ErrorContext(ctx, "not every store can be kept", "err", err)
+		log.ErrorContext(ctx, "some stores cannot be started", "err", err)
 	}
 	var running sync.WaitGroup
 	for i := range opened.All {
@@ -62,7 +62,8 @@ func (o *Store) complain(ctx context.Context, node *client.Client, process strin
 
 // ErrNoToken returns the error of a config file that has stores and no http.token.
 func ErrNoToken() error {
-	return &kafkasync.Fault{Class: kafkasync.Stop, What: "stores need http.token, which the file does not set", Fix: "set http.token to a long random text, and start the nodes again"}
+	return &kafkasync.Fault{Class: kafkasync.Stop, What: "stores need http.token, which the config " +
+		"file does not set", Fix: "set http.token to a long random string, and restart the nodes"}
 }
 
 // report sends the report of a store to a node, which passes it on to the leader.
@@ -76,7 +77,7 @@ func (o *Store) report(ctx context.Context, node *client.Client, r *record.Repor
 		return answer, err
 	}
 	if err := json.Unmarshal(result.Answer, &answer); err != nil {
-		return answer, fmt.Errorf("reading the answer: %w", err)
+		return answer, fmt.Errorf("reading the response: %w", err)
 	}
 	if answer.Position != "" && o.Source != nil {
 		o.checkpoint.Store(&answer.Position)
