@@ -413,8 +413,8 @@ func TestOneOfSeveralNodesHasToBeChosen(t *testing.T) {
     - {id: c, raft: "h3:7400", http: "h3:7480"}
 `)
 	for id, want := range map[string]string{
-		"":  `the file lists nodes "a", "b" and "c" under cluster.nodes: say with --node, or KAFKASYNC_NODE, which of them this is`,
-		"d": `choosing node "d": the file lists only nodes "a", "b" and "c" under cluster.nodes`,
+		"":  `the config file lists nodes "a", "b" and "c" under cluster.nodes: select this node with --node or KAFKASYNC_NODE`,
+		"d": `choosing node "d": the config file lists only nodes "a", "b" and "c" under cluster.nodes`,
 	} {
 		if err := c.UseNode(id); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("choosing %q: got %v, want %q", id, err, want)

@@ -141,9 +141,9 @@ func TestAnUnknownParameterOfAURLIsNamedUnlessItMayBeAPassword(t *testing.T) {
 		"mysql://cdc@db/?tls=required&t%77o=1&three=1": "",
 	} {
 		_, err := config.Parse("f", []byte("kafka: {brokers: [a:9092]}\npipelines: [{name: a, source: {mysql: {url: \""+url+"\"}}, tables: [{match: a.b}]}]"), env())
-		want := "has a parameter that is none of tls"
+		want := "has a parameter that is not one of tls"
 		if named != "" {
-			want = "has the parameter " + named + ", which is none of tls"
+			want = "has the parameter " + named + ", which is not one of tls"
 		}
 		if err == nil || !strings.Contains(err.Error(), want) || strings.Contains(err.Error(), "two") || strings.Contains(err.Error(), "three") {
 			t.Errorf("%s: got %v, want %q and nothing else of the URL", url, err, want)

@@ -26,7 +26,7 @@ func TestAMistakeInAStoreKeepsNoNodeFromStarting(t *testing.T) {
 		"  - {name: s, table: public.products}":                                                                        "names no target",
 		"  - {name: s, table: public.products, pipeline: shpo, opensearch: {url: http://s:9200, index: p}}":            "there is no pipeline",
 		"  - {name: s, table: public.products, opensearch: {url: s:9200, index: p}}":                                   "neither http:// nor https://",
-		"  - {name: s, table: public.products, opensearch: {url: http://s, index: Products}}":                          "takes no index",
+		"  - {name: s, table: public.products, opensearch: {url: http://s, index: Products}}":                          "does not allow the index",
 		"  - {name: s, table: public.products, opensearch: {url: http://s, index: p}, elasticsearch: {url: http://s}}": "two targets",
 		"  - {name: s, table: public.products, querry: SELECT 1, opensearch: {url: http://s:9200, index: products}}":   `did you mean "query"?`,
 		"  - {name: s, table: public.products, redis: {url: redis://r}}":                                               "write the beginning of the keys",
@@ -37,8 +37,8 @@ func TestAMistakeInAStoreKeepsNoNodeFromStarting(t *testing.T) {
 		"  - {name: s, table: a.b, redstream: {url: redis://r, stream: b}}":                                            "such as consumers: [indexer]",
 		"  - {name: s, table: a.b, redstream: {url: redis://r, stream: b, consumers: []}}":                             "such as consumers: [indexer]",
 		"  - {name: s, table: a.b, redstream: {url: redis://r, stream: b, consumers: [c], shards: 1025}}":              "from 1 to 1024",
-		"  - &s {name: s, table: a.b, redstream: {url: redis://r, stream: b, consumers: [c]}}\n  - *s":                 "write to the same place",
-		"  - {name: s, table: a.b, redis: &r {url: redis://r, prefix: p}}\n  - {name: t, table: a.c, redis: *r}":       "s and t write to the same place",
+		"  - &s {name: s, table: a.b, redstream: {url: redis://r, stream: b, consumers: [c]}}\n  - *s":                 "write to the same destination",
+		"  - {name: s, table: a.b, redis: &r {url: redis://r, prefix: p}}\n  - {name: t, table: a.c, redis: *r}":       "s and t write to the same destination",
 	} {
 		cfg, err := config.Parse("f.yaml", []byte(oneTable+text), func(string) (string, bool) { return "", false })
 		if err != nil {

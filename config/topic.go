@@ -72,7 +72,7 @@ func (r *reader) checkTopics(routes *routes) {
 			continue // checkReached has already reported that this rule is never reached
 		}
 		if why, _, fix := route.SharingProblem(before.rule, one.rule); why != "" {
-			r.conflict(at, fmt.Sprintf("the topic %s is also used by %s, and %s", one.quotedTopic(), before.path, why), fix)
+			r.conflict(at, fmt.Sprintf("the topic %s is reached by %s too, and %s", one.quotedTopic(), before.path, why), fix)
 		}
 	}
 }

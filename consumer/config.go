@@ -194,7 +194,7 @@ func (c Config) validate() error {
 		case field != "":
 			wrong("Kafka sets %s, want it in Config.%s", name, field)
 		case found:
-			wrong("Kafka sets %s, which carries what this package promises: leave it out", name)
+			wrong("Kafka sets %s, which this package's guarantees depend on: remove it", name)
 		}
 	}
 	return errors.Join(errs...)

@@ -27,7 +27,7 @@ func TestBadSettingsSayWhatWouldBeRight(t *testing.T) {
 			consumer.Config{Name: "a", Topics: []string{"b"}, Kafka: map[string]string{
 				"group.id": "x", "enable.auto.commit": "true", "client.id": "fine",
 			}},
-			[]string{"Kafka sets group.id, want it in Config.Name", "Kafka sets enable.auto.commit, which carries what this package promises"},
+			[]string{"Kafka sets group.id, want it in Config.Name", "Kafka sets enable.auto.commit, which this package's guarantees depend on"},
 		},
 	}
 	for _, tt := range tests {

@@ -45,10 +45,10 @@ func (f HandlerFunc) Handle(ctx context.Context, batch []kafkasync.Message) erro
 
 // ErrRevoked is the cause of a handler's context that ended because the partition was taken away. The messages of
 // the batch will be handled again by the partition's next owner.
-var ErrRevoked = errors.New("the partition was taken away")
+var ErrRevoked = errors.New("the partition was revoked")
 
 // ErrDrain is in the error that Run returns if a handler still runs then, because it did not end within Config.Drain.
-var ErrDrain = errors.New("a handler did not end in time")
+var ErrDrain = errors.New("a handler did not return in time")
 
 // ErrRunning is the error of a Run that is called while another Run of the same Consumer is active.
 var ErrRunning = errors.New("consumer: Run is already active; one Run handles its partitions concurrently")
@@ -142,7 +142,7 @@ func (c *Consumer) runMemberships(ctx context.Context, h Handler) error {
 			n = 1
 		}
 		c.status.setError(c.cfg.explain(err))
-		c.log.WarnContext(ctx, "joining the group again", "err", c.cfg.explain(err))
+		c.log.WarnContext(ctx, "rejoining the consumer group", "err", c.cfg.explain(err))
 		if !wait.For(ctx, group.Backoff(n, rejoinMin, rejoinMax)) {
 			return context.Cause(ctx)
 		}

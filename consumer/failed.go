@@ -83,7 +83,7 @@ func (b *batch) keepFailed(err error) error {
 		}
 	}
 	if len(failed) != len(failures) {
-		return fmt.Errorf("the handler marked a message as failed that is not in its batch, so all of the batch is tried again: %w", err)
+		return fmt.Errorf("the handler marked a message as failed that is not in its batch, so the whole batch is retried: %w", err)
 	}
 	if b.marks == nil {
 		b.marks = map[int64]mark{}
@@ -130,9 +130,9 @@ func (w *worker) sendDeadLetters(ctx context.Context, b *batch, err error) error
 		return err
 	}
 	if sending := w.letters.Send(ctx, letters); sending != nil {
-		return fmt.Errorf("sending %d messages to the dead-letter topic %s: %w; they were to be given up because of: %w", len(letters), w.cfg.DeadLetters, sending, err)
+		return fmt.Errorf("sending %d messages to the dead-letter topic %s: %w; the messages had failed with: %w", len(letters), w.cfg.DeadLetters, sending, err)
 	}
-	w.cfg.Logger.ErrorContext(ctx, "messages were given up and sent to the dead-letter topic", "consumer", w.cfg.Name, "dead_letters", w.cfg.DeadLetters,
+	w.cfg.Logger.ErrorContext(ctx, "failed messages were sent to the dead-letter topic", "consumer", w.cfg.Name, "dead_letters", w.cfg.DeadLetters,
 		"count", len(letters), "err", err)
 	w.status.buried(len(letters))
 	b.broken = nil

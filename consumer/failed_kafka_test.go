@@ -118,7 +118,7 @@ func TestOneMessageOfAThousandGoesToTheDeadLetterTopic(t *testing.T) {
 			t.Errorf("header %s: got %q, want %q", name, first[name], want)
 		}
 	}
-	if second["seq"] != "none" || second["dead-offset"] != "1000" || !strings.Contains(second["dead-error"], "no message of kafkasync") {
+	if second["seq"] != "none" || second["dead-offset"] != "1000" || !strings.Contains(second["dead-error"], "not a kafkasync message") {
 		t.Errorf("got %v, want the record with its headers and why it cannot be read", second)
 	}
 	if n := c.Status().Buried; n != 2 {
@@ -160,7 +160,7 @@ func TestARecordThatCannotBeReadIsNotPassedOver(t *testing.T) {
 	c := run(t, s.config(), &r)
 	eventually(t, "it shows", func() bool {
 		p := c.Status().Partitions
-		return len(p) == 1 && p[0].Attempts > 2 && strings.Contains(p[0].Failing.Error(), "no message of kafkasync")
+		return len(p) == 1 && p[0].Attempts > 2 && strings.Contains(p[0].Failing.Error(), "not a kafkasync message")
 	})
 	eventually(t, "what lies before it is committed", func() bool { return s.committed(t, 1)[0] == 2 })
 }

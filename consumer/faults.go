@@ -47,16 +47,16 @@ func (c Config) explain(err error) error {
 	case errors.As(err, new(*kafkasync.Fault)): // it is explained already
 		return err
 	case rdkafka.IsCode(err, ck.ErrGroupAuthorizationFailed):
-		fault.What, fault.Fix = "Kafka does not allow this consumer the group "+c.Name, c.grant("--group "+c.Name+" --operation Read")
+		fault.What, fault.Fix = "Kafka does not allow this consumer to use the group "+c.Name, c.grant("--group "+c.Name+" --operation Read")
 	case rdkafka.IsCode(err, ck.ErrTopicAuthorizationFailed):
 		fault.What = "Kafka does not allow this consumer to read one of the topics " + strings.Join(c.Topics, ", ")
 		fault.Fix = c.grant("--topic TOPIC --operation Describe --operation Read")
 	case isInstanceTaken(err):
 		fault.Class = kafkasync.Stop
 		fault.What = fmt.Sprintf("another process is in the group %s as instance %s", c.Name, c.Instance)
-		fault.Fix = "give each process its own Config.Instance, and start it again only when it has ended"
+		fault.Fix = "give each process its own Config.Instance, and restart a process only after it has exited"
 	case rdkafka.IsMissing(err):
-		fault.What = "one of the topics " + strings.Join(c.Topics, ", ") + " is not there"
+		fault.What = "one of the topics " + strings.Join(c.Topics, ", ") + " does not exist"
 		fault.Fix = "nothing, if kafkasync is about to create it; else correct Config.Topics"
 	default:
 		client := rdkafka.Client{Brokers: c.Brokers, Properties: c.Kafka, BrokersKey: "Config.Brokers", PropertiesPlace: "in Config.Kafka"}

@@ -70,7 +70,7 @@ func readColumn(into reflect.Value, c column) error {
 		return fmt.Errorf("column %s is null", c.name)
 	}
 	if err := readText(into, c.raw); err != nil {
-		return fmt.Errorf("column %s is %.200s, which is no %s: %w", c.name, c.raw, into.Type(), err)
+		return fmt.Errorf("column %s is %.200s, which is not a valid %s: %w", c.name, c.raw, into.Type(), err)
 	}
 	return nil
 }
@@ -244,7 +244,7 @@ func payloadOf(value []byte) []byte {
 func (p *idPlan) fromPayload(into reflect.Value, key, payload []byte) error {
 	columns, err := columnsOf(payload)
 	if err != nil {
-		return fmt.Errorf("the payload %.200q is no JSON object: %w", payload, err)
+		return fmt.Errorf("the payload %.200q is not a JSON object: %w", payload, err)
 	}
 	if len(p.fields) == 0 {
 		var unfit error

@@ -87,7 +87,7 @@ func (c Config) join(admin *rdkafka.Admin, partitions int) (*group.Kafka, error)
 // refused returns the Fault for properties that librdkafka does not accept.
 func (c Config) refused(err error) error {
 	return &kafkasync.Fault{
-		Class: kafkasync.Stop, What: "librdkafka does not take the properties of Config.Kafka",
+		Class: kafkasync.Stop, What: "librdkafka rejects the properties of Config.Kafka",
 		Fix: "correct them: the names are those of librdkafka's CONFIGURATION.md", Err: &unaccepted{err},
 	}
 }
@@ -197,7 +197,7 @@ func (c Config) exists(ctx context.Context, topic string) error {
 	}
 	if len(found) == 0 {
 		return &kafkasync.Fault{
-			Class: kafkasync.Stop, What: fmt.Sprintf("the topic %s, to send messages to, is not there", topic),
+			Class: kafkasync.Stop, What: fmt.Sprintf("the destination topic %s does not exist", topic),
 			Fix: rdkafka.Command("kafka-topics.sh", c.Brokers, c.Kafka) + " --create --topic " + topic,
 		}
 	}

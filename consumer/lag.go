@@ -92,8 +92,8 @@ func leaderless(found []rdkafka.Standing) error {
 		names = append(names[:3], fmt.Sprintf("%d more", more))
 	}
 	return &kafkasync.Fault{
-		Class: kafkasync.Wait, What: "no broker leads " + strings.Join(names, ", ") + ", so what is there is not known",
-		Fix: "start the brokers that have them",
+		Class: kafkasync.Wait, What: "no broker leads " + strings.Join(names, ", ") + ", so the offsets are unknown",
+		Fix: "start the brokers that host these partitions",
 	}
 }
 
@@ -122,7 +122,7 @@ func Reset(ctx context.Context, cfg Config, to Start) ([]PartitionLag, error) {
 	}
 	defer o.Close()
 	if len(found) == 0 {
-		return nil, fmt.Errorf("consumer: none of the topics %s is there", strings.Join(cfg.Topics, ", "))
+		return nil, fmt.Errorf("consumer: none of the topics %s exists", strings.Join(cfg.Topics, ", "))
 	}
 	if err := leaderless(found); err != nil {
 		return nil, err
@@ -135,7 +135,7 @@ func Reset(ctx context.Context, cfg Config, to Start) ([]PartitionLag, error) {
 	if err := o.Commit(places, true); err != nil {
 		if rdkafka.IsFenced(err) {
 			return nil, &kafkasync.Fault{
-				Class: kafkasync.Stop, What: fmt.Sprintf("consumer %s runs, and goes on where it is", cfg.Name),
+				Class: kafkasync.Stop, What: fmt.Sprintf("consumer %s is running, and would continue from its current offsets", cfg.Name),
 				Fix: "stop all of its processes, and try again", Err: err,
 			}
 		}
@@ -203,7 +203,7 @@ func Barrier(ctx context.Context, cfg Config) error {
 		return cfg.explain(err)
 	}
 	if len(goal) == 0 {
-		return fmt.Errorf("consumer: none of the topics %s is there", strings.Join(cfg.Topics, ", "))
+		return fmt.Errorf("consumer: none of the topics %s exists", strings.Join(cfg.Topics, ", "))
 	}
 	for {
 		behind := remaining(goal)

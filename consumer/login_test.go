@@ -25,7 +25,7 @@ func (hurried) Deadline() (time.Time, bool) { return time.Now().Add(500 * time.M
 // untilRefused calls try until its error is a refused login, at most for a minute. On a busy machine a try may be over before the broker has refused.
 func untilRefused(try func() error) error {
 	for until := time.Now().Add(time.Minute); ; {
-		if err := try(); err == nil || strings.Contains(err.Error(), "refuses the login") || time.Now().After(until) {
+		if err := try(); err == nil || strings.Contains(err.Error(), "rejects the credentials") || time.Now().After(until) {
 			return err
 		}
 	}
@@ -33,7 +33,7 @@ func untilRefused(try func() error) error {
 
 // An admin client, with which a consumer first asks for its topics, gets no answer if the login is refused.
 func TestARefusedLoginIsNotCalledAnOutage(t *testing.T) {
-	unanswered := ck.NewError(ck.ErrTimedOut, "no broker has answered", false)
+	unanswered := ck.NewError(ck.ErrTimedOut, "no broker has responded", false)
 	cluster, err := kfake.NewCluster(kfake.NumBrokers(1), kfake.EnableSASL(), kfake.Superuser("PLAIN", "shop", "another"))
 	if err != nil {
 		t.Fatal(err)
@@ -46,14 +46,14 @@ func TestARefusedLoginIsNotCalledAnOutage(t *testing.T) {
 		t.Fatal(err)
 	}
 	found := untilRefused(func() error { return c.cfg.explain((&kafka{c.cfg}).cause(t.Context(), unanswered)) })
-	if !strings.Contains(found.Error(), "refuses the login") || !strings.Contains(found.Error(), "correct sasl.*") || !isTransient(found) {
+	if !strings.Contains(found.Error(), "rejects the credentials") || !strings.Contains(found.Error(), "correct sasl.*") || !isTransient(found) {
 		t.Errorf("got %v, want that the login is refused, and that Run goes on trying", found)
 	}
 	found = untilRefused(func() error {
 		_, err := (&kafka{c.cfg}).OpenSender(hurried{t.Context()}, "dead-letters") // what Run does first with Config.DeadLetters
 		return c.cfg.explain(err)
 	})
-	if !strings.Contains(found.Error(), "refuses the login") || !isTransient(found) {
+	if !strings.Contains(found.Error(), "rejects the credentials") || !isTransient(found) {
 		t.Errorf("got %v for the dead-letter topic, want that the login is refused, and that Run goes on trying", found)
 	}
 	cluster.Close()

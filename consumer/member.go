@@ -202,7 +202,7 @@ func (m *member) showFetchError(ctx context.Context, p *partition, took bool) {
 		err = fmt.Errorf("reading partition %d of topic %s: %w", p.Number, p.Topic, m.cfg.explain(err))
 		m.status.failed(p, p.fetchErrs, err)
 		if p.fetchErrs == 1 {
-			m.log.WarnContext(ctx, "Kafka gives no records of a partition, and is asked again", "topic", p.Topic, "partition", p.Number, "err", err)
+			m.log.WarnContext(ctx, "Kafka returned no records for a partition; retrying", "topic", p.Topic, "partition", p.Number, "err", err)
 		}
 	case p.fetchErrs > 0 && (took || time.Since(p.fetchErrAt) > fetchErrorLasts):
 		p.fetchErrs = 0
@@ -215,7 +215,7 @@ func (m *member) showFetchError(ctx context.Context, p *partition, took bool) {
 // with the same Instance, but there is none: a new membership goes on.
 func (m *member) explain(err error) error {
 	if m.Lost && isInstanceTaken(err) {
-		return &rejoin{fmt.Errorf("the session of instance %s in the group %s ended while Kafka was away", m.cfg.Instance, m.cfg.Name)}
+		return &rejoin{fmt.Errorf("the session of instance %s in the group %s ended while Kafka was unreachable", m.cfg.Instance, m.cfg.Name)}
 	}
 	return m.cfg.explain(err)
 }

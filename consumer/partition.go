@@ -272,7 +272,7 @@ func (w *worker) handle(ctx context.Context, p *partition, messages []kafkasync.
 		offset = messages[0].Offset
 	}
 	warning := time.AfterFunc(stuckAfter, func() {
-		w.cfg.Logger.WarnContext(ctx, "the handler has not returned, and its partition waits for it: give its requests a time limit",
+		w.cfg.Logger.WarnContext(ctx, "the handler has not returned, and its partition waits for it: give its requests a timeout",
 			"consumer", w.cfg.Name, "topic", p.Topic, "partition", p.Number, "offset", offset, "after", stuckAfter.String())
 	})
 	defer warning.Stop()

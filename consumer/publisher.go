@@ -82,7 +82,7 @@ func (p Publisher) notPublished(ctx context.Context, pos string) (why, err error
 				return missing, err
 			}
 		}
-		why = errors.Join(why, fmt.Errorf("asking node %s: %w", node, missing))
+		why = errors.Join(why, fmt.Errorf("querying node %s: %w", node, missing))
 	}
 	return why, nil
 }
@@ -107,7 +107,7 @@ func (s *nodeStatus) notPublished(pipeline, pos string) (why, err error) {
 				return nil, err
 			}
 		}
-		return fmt.Errorf("pipeline %s is %s, its position is %q: %s", one.Name, one.State, one.Position, cmp.Or(one.Error, "nothing is wrong with it")), nil
+		return fmt.Errorf("pipeline %s is %s, its position is %q: %s", one.Name, one.State, one.Position, cmp.Or(one.Error, "no error")), nil
 	}
 	return nil, fmt.Errorf("consumer: Publisher.Pipeline is %q, and the nodes have the pipelines %q", pipeline, names)
 }
@@ -148,16 +148,16 @@ func (p Publisher) ask(ctx context.Context, node string) (s nodeStatus, err erro
 	switch {
 	case resp.StatusCode == http.StatusOK:
 		if err := json.Unmarshal(body, &s); err != nil {
-			return s, fmt.Errorf("it answers with no status: %w", err)
+			return s, fmt.Errorf("the response is not a status: %w", err)
 		}
 		return s, nil
 	case resp.StatusCode < http.StatusInternalServerError:
 		return s, &kafkasync.Fault{
-			Class: kafkasync.Stop, What: fmt.Sprintf("node %s answers %s: %s", node, resp.Status, strings.TrimSpace(string(body))),
+			Class: kafkasync.Stop, What: fmt.Sprintf("node %s responds with %s: %s", node, resp.Status, strings.TrimSpace(string(body))),
 			Fix: "set Publisher.Nodes to the addresses under http of the nodes, and Publisher.Token to their http.read_token",
 		}
 	default:
-		return s, fmt.Errorf("it answers %s: %s", resp.Status, strings.TrimSpace(string(body)))
+		return s, fmt.Errorf("the node responds with %s: %s", resp.Status, strings.TrimSpace(string(body)))
 	}
 }
 
@@ -180,7 +180,7 @@ func reached(position, pos string) (bool, error) {
 	}
 	passed, ok := compare(at, pos)
 	if !ok {
-		return false, fmt.Errorf("consumer: %q cannot be compared with the position %q of the pipeline, want a place like %s", pos, position, example)
+		return false, fmt.Errorf("consumer: %q cannot be compared with the position %q of the pipeline, want a position like %s", pos, position, example)
 	}
 	return passed, nil
 }

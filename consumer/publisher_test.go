@@ -96,7 +96,7 @@ func TestAPlaceOfAnotherDatabaseIsRefused(t *testing.T) {
 			}
 		}
 		for _, pos := range wrong {
-			if is, err := consumer.Reached(position, pos); err == nil || !strings.Contains(err.Error(), "want a place like ") {
+			if is, err := consumer.Reached(position, pos); err == nil || !strings.Contains(err.Error(), "want a position like ") {
 				t.Errorf("%q at %q: got %t (%v), want an error that says what would be right", pos, position, is, err)
 			}
 		}
@@ -187,7 +187,7 @@ func TestAPublisherIsAskedUntilItIsFarEnough(t *testing.T) {
 		{"another token", func(p *consumer.Publisher) { p.Token = "x" }, "0/1", "Publisher.Token"},
 		{"another pipeline", func(p *consumer.Publisher) { p.Pipeline = "shoe" }, "0/1", `the pipelines ["blog" "shop"]`},
 		{"which pipeline", func(p *consumer.Publisher) { p.Pipeline = "" }, "0/1", `the pipelines ["blog" "shop"]`},
-		{"a place of another database", func(*consumer.Publisher) {}, "0-1-1", "want a place like 0/16B3748"},
+		{"a place of another database", func(*consumer.Publisher) {}, "0-1-1", "want a position like 0/16B3748"},
 		{"no address", func(p *consumer.Publisher) { p.Nodes = []string{"a b"} }, "0/1", "Publisher.Nodes"},
 	}
 	for _, tt := range tests {

@@ -127,9 +127,9 @@ func (c Config) fault(g *Gap, found []group.Partition) error {
 	slices.Sort(topics)
 	return &kafkasync.Fault{
 		Class: kafkasync.Stop,
-		What: fmt.Sprintf("partition %d of topic %s cannot be read on at offset %d, where consumer %s is: %s",
+		What: fmt.Sprintf("partition %d of topic %s cannot be read at offset %d, the position of consumer %s: %s",
 			g.Partition, g.Topic, g.From, c.Name, g.Cause),
-		Risk: fmt.Sprintf("%d messages that this consumer has not seen; what it stores of these rows may be stale", lost),
+		Risk: fmt.Sprintf("%d messages that this consumer has not seen; its copy of these rows may be stale", lost),
 		Fix: fmt.Sprintf("while none of its processes runs: %s --group %s %s "+
 			"--reset-offsets --to-earliest --execute; then start it, and repair its store: kafkasync consumer rebuild %s; or decide in Config.OnGap",
 			rdkafka.Command("kafka-consumer-groups.sh", c.Brokers, c.Kafka), c.Name, strings.Join(slices.Compact(topics), " "), c.Name),
@@ -200,7 +200,7 @@ func (m *member) judgeGap(ctx context.Context, f *group.Partition, all []group.P
 	case m.cfg.OnGap != nil:
 		answered, err := m.isAnswered(ctx, f, b.gap)
 		if err != nil {
-			return fmt.Errorf("looking where to begin: %w", m.cfg.explain(err))
+			return fmt.Errorf("finding the start offsets: %w", m.cfg.explain(err))
 		}
 		if answered {
 			b.gap = nil
@@ -210,7 +210,7 @@ func (m *member) judgeGap(ctx context.Context, f *group.Partition, all []group.P
 	case !b.gap.isSentAgain():
 		return m.cfg.fault(b.gap, all)
 	default:
-		m.log.WarnContext(ctx, "messages are gone: going on at the oldest one that is there, because kafkasync sends all rows again",
+		m.log.WarnContext(ctx, "messages are gone: resuming at the oldest available message, because kafkasync resends all rows",
 			"topic", f.Topic, "partition", f.Number, "from", b.gap.From, "at", b.offset, "cause", b.gap.Cause)
 		b.gap = nil
 	}
@@ -224,12 +224,12 @@ func (m *member) locate(ctx context.Context, f *group.Partition, b *beginning) e
 	}
 	at, err := m.group.At(ctx, f.Topic, f.Number, b.since)
 	if err != nil {
-		return fmt.Errorf("looking where to begin: %w", m.cfg.explain(err))
+		return fmt.Errorf("finding the start offsets: %w", m.cfg.explain(err))
 	}
 	if f.Committed < 0 {
 		b.offset = at
 	} else if at < b.offset {
-		m.log.WarnContext(ctx, "a broker has lost the end of a partition, which has grown again since: reading it once more from the time of the last message",
+		m.log.WarnContext(ctx, "a broker has lost the end of a partition, which has grown again since: rereading it from the timestamp of the last message",
 			"topic", f.Topic, "partition", f.Number, "from", at, "committed", b.offset)
 		b.offset = at
 	}
@@ -243,7 +243,7 @@ func (m *member) askOnGap(ctx context.Context, p *partition) {
 	if slices.ContainsFunc(all, func(p *partition) bool { return p.busy && p.gap != nil }) {
 		return
 	}
-	m.log.WarnContext(ctx, "messages are gone: asking OnGap whether to go on", "topic", p.Topic, "partition", p.Number, "from", p.gap.From, "cause", p.gap.Cause)
+	m.log.WarnContext(ctx, "messages are gone: asking OnGap whether to continue", "topic", p.Topic, "partition", p.Number, "from", p.gap.From, "cause", p.gap.Cause)
 	asking, cancel := context.WithCancelCause(ctx)
 	p.busy, p.cancel, p.asked = true, cancel, time.Now()
 	gap := *p.gap
@@ -259,7 +259,7 @@ func (m *member) gapAnswered(ctx context.Context, p *partition) error {
 		return &refusal{p.refused}
 	}
 	p.gap = nil
-	m.log.WarnContext(ctx, "going on after messages that are gone", "topic", p.Topic, "partition", p.Number, "at", p.done.Load())
+	m.log.WarnContext(ctx, "continuing after lost messages", "topic", p.Topic, "partition", p.Number, "at", p.done.Load())
 	m.CommitNow(ctx, p) // before the first message is handled, so that the partition's next owner begins there too
 	return nil
 }
@@ -276,7 +276,8 @@ func (m *member) isAnswered(ctx context.Context, f *group.Partition, g *Gap) (bo
 	if err != nil || newer <= f.Begin { // messages from after the call may be among the deleted ones
 		return false, err
 	}
-	m.log.WarnContext(ctx, "more messages were deleted while OnGap was asked: going on after them", "topic", f.Topic, "partition", f.Number, "from", g.From, "at", g.To)
+	m.log.WarnContext(ctx, "more messages were deleted while OnGap was running: "+
+		"continuing after them", "topic", f.Topic, "partition", f.Number, "from", g.From, "at", g.To)
 	return true, nil
 }
 

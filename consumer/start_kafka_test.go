@@ -67,7 +67,7 @@ func TestLatestHasAllOfATopicThatIsCreatedAfterTheStart(t *testing.T) {
 	c := run(t, cfg, &r)
 	eventually(t, "it waits for the topic", func() bool {
 		err := c.Status().Err
-		return err != nil && strings.Contains(err.Error(), "is not there")
+		return err != nil && strings.Contains(err.Error(), "does not exist")
 	})
 	s.create(t, later.topic, 6) // so many more than before that the consumer joins the group once more
 	later.connect(t)

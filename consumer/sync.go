@@ -90,7 +90,7 @@ func (s Sync[K, Row]) Handle(ctx context.Context, batch []kafkasync.Message) err
 		m := &batch[i]
 		switch {
 		case m.Table != s.Table:
-			failed = append(failed, Failed(*m, fmt.Errorf("it is of the table %s, and Sync.Table is %s", m.Table, s.Table)))
+			failed = append(failed, Failed(*m, fmt.Errorf("the message is for the table %s, and Sync.Table is %s", m.Table, s.Table)))
 			continue
 		case m.Op != kafkasync.Truncated:
 			id, err := readID[K](plan, m)
@@ -275,8 +275,8 @@ func warnUnswept(ctx context.Context, table string) {
 		return
 	}
 	if _, warned := u.tables.LoadOrStore(table, true); !warned {
-		u.log.WarnContext(ctx, "a backfill has ended, and Sync.Stale is not set: rows that were deleted while no message told of it stay in the store; "+
-			"set Stale, or fill a new store", "table", table)
+		u.log.WarnContext(ctx, "a backfill has ended, and Sync.Stale is not set: rows that were deleted without a message stay in the store; "+
+			"set Stale, or reindex into a new store", "table", table)
 	}
 }
 

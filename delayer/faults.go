@@ -15,7 +15,7 @@ func (c Config) explain(err error) error {
 	fault := &kafkasync.Fault{Class: kafkasync.Wait, Err: err}
 	switch {
 	case rdkafka.IsCode(err, ck.ErrGroupAuthorizationFailed):
-		fault.What = "Kafka does not allow kafkasync the consumer group " + GroupOf(c.Name, c.Delay)
+		fault.What = "Kafka does not allow kafkasync to use the consumer group " + GroupOf(c.Name, c.Delay)
 		fault.Fix = rdkafka.Grant(c.Brokers, c.Properties, "--group "+c.Name+"-delayer- --resource-pattern-type prefixed --operation Read")
 	case rdkafka.IsCode(err, ck.ErrTopicAuthorizationFailed):
 		fault.What = "Kafka does not allow kafkasync to read a topic whose messages have the delay " + c.Delay.String()
@@ -26,7 +26,7 @@ func (c Config) explain(err error) error {
 			return err
 		}
 	}
-	fault.Risk = "delay messages come late; none is lost while the topics keep their messages"
+	fault.Risk = "delay messages are late; none is lost while the topics retain their messages"
 	return fault
 }
 
@@ -47,7 +47,8 @@ func (c Config) leaderless(partitions []group.Partition) error {
 	}
 	return &kafkasync.Fault{
 		Class: kafkasync.Wait, What: fmt.Sprintf("partitions without a leader: %d, such as partition %d of topic %s", count, first.Number, first.Topic),
-		Risk: "their delay messages come late; those of all other partitions are sent",
-		Fix:  "start the brokers that have them: " + rdkafka.Command("kafka-topics.sh", c.Brokers, c.Properties) + " --describe --unavailable-partitions",
+		Risk: "their delay messages are late; those of all other partitions are sent",
+		Fix: "start the brokers that host " +
+			"these partitions: " + rdkafka.Command("kafka-topics.sh", c.Brokers, c.Properties) + " --describe --unavailable-partitions",
 	}
 }

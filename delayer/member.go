@@ -256,7 +256,7 @@ func (p *publisher) run(flight context.Context, batches <-chan *batch, acked cha
 	defer close(acked)
 	for b := range batches {
 		if err := p.sink.Publish(flight, b.messages); err != nil {
-			return fmt.Errorf("re-sending what is due: %w", err)
+			return fmt.Errorf("resending due messages: %w", err)
 		}
 		acked <- b // never blocks: there is only one batch
 		p.wake()

@@ -36,8 +36,9 @@ func (m *member) checkProgress(found survey) error {
 		if !p.leaderless || !p.inFlight {
 			p.undelivered = 0
 		} else if p.undelivered++; p.undelivered >= standstillSurveys {
-			return fmt.Errorf("partition %d of topic %s has lost its leader while delay messages were on their way to it, and all others have waited for them for %s. "+
-				"The group is joined anew, and goes on without the partition", p.place.Partition, p.place.Topic, standstillSurveys*surveyEvery)
+			return fmt.Errorf("partition %d of topic %s has lost its leader while delay messages were in flight to it, which has blocked all "+
+				"other partitions for %s. The delayer rejoins the group and continues "+
+				"without the partition", p.place.Partition, p.place.Topic, standstillSurveys*surveyEvery)
 		}
 	}
 
@@ -51,14 +52,16 @@ func (m *member) checkProgress(found survey) error {
 		m.unread = 0
 	} else if m.unread++; m.unread >= unreadSurveys {
 		at := found.unclaimed[unread]
-		return fmt.Errorf("partition %d of topic %s stands still at offset %d: no member of the group reads it. The group is joined anew, which assigns it again",
+		return fmt.Errorf("partition %d of topic %s is stalled at offset %d: no member of the group reads it. The delayer rejoins the group "+
+			"to reassign the partition",
 			at.Partition, at.Topic, at.Offset)
 	}
 
 	if m.isConfirmed() || !m.Committing && !m.due(m.clock.read()) {
 		m.unconfirmed = 0
 	} else if m.unconfirmed++; m.unconfirmed >= standstillSurveys {
-		return fmt.Errorf("the group has accepted no commit of this member for %s, though Kafka answers, so due messages wait. The group is joined anew",
+		return fmt.Errorf("the group has accepted no commit of this member for %s, though Kafka responds, so due messages wait. The delayer "+
+			"rejoins the group",
 			min(time.Since(m.Confirmed), standstillSurveys*surveyEvery).Round(time.Second))
 	}
 	return nil
@@ -72,7 +75,7 @@ func (m *member) fetchFailed(ctx context.Context, p *partition, err error) {
 	}
 	err = fmt.Errorf("reading partition %d of topic %s: %w", p.place.Partition, p.place.Topic, m.cfg.explain(err))
 	if p.fetchErr == nil {
-		m.log.WarnContext(ctx, "Kafka gives no records of a partition, and is asked again", "err", err)
+		m.log.WarnContext(ctx, "Kafka returned no records for a partition; retrying", "err", err)
 	}
 	p.fetchErr, p.fetchErrAt = err, time.Now()
 	m.status.fetchFailed(err)

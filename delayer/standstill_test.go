@@ -37,7 +37,7 @@ func TestAPartitionThatStandsStillIsReadByANewMember(t *testing.T) {
 			}
 		}, nil, "no member of the group reads it"},
 		{"commits are not answered", nil, func(x *grouptest.Member) { x.Ignored = true }, "the group has accepted no commit of this member"},
-		{"its client has lost all brokers", nil, func(x *grouptest.Member) { x.Deaf = true }, "has lost its brokers, though Kafka answers others"},
+		{"its client has lost all brokers", nil, func(x *grouptest.Member) { x.Deaf = true }, "has lost its brokers, though Kafka responds to other clients"},
 	}
 	for _, test := range tests {
 		t.Run(test.name, func(t *testing.T) {
@@ -126,7 +126,7 @@ func TestARefusedLoginStaysInTheStatus(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	if _, err := m.status.Snapshot(); err == nil || !strings.Contains(err.Error(), "refuses the login") {
+	if _, err := m.status.Snapshot(); err == nil || !strings.Contains(err.Error(), "rejects the credentials") {
 		t.Errorf("got %v, want that the login is refused", err)
 	}
 }

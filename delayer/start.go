@@ -164,7 +164,7 @@ func (m *member) locate(ctx context.Context, f *group.Partition, report *report)
 	if !s.since.IsZero() {
 		at, err := m.group.At(ctx, f.Topic, f.Number, s.since)
 		if err != nil {
-			return nil, fmt.Errorf("looking where to begin: %w", m.cfg.explain(err))
+			return nil, fmt.Errorf("finding the start offsets: %w", m.cfg.explain(err))
 		}
 		s.resolve(at)
 	}
@@ -228,12 +228,13 @@ func (r *report) log(ctx context.Context, m *member) {
 		case deleted:
 			m.log.WarnContext(ctx, "records were deleted before their delay messages were sent: the topic's retention is shorter than delay and outage together", about...)
 		case recreated:
-			m.log.WarnContext(ctx, "the topic was deleted and created again: the delay messages of the old one that still waited are lost", about...)
+			m.log.WarnContext(ctx, "the topic was deleted and created again: the pending delay messages of the old topic are lost", about...)
 		case cutBack:
-			m.log.WarnContext(ctx, "the topic ends before what the delayer has committed (an unclean leader election, or a broker that was restored): "+
-				"the delayer finds its place by the timestamps of the records, and may send some delay messages again", about...)
+			m.log.WarnContext(ctx, "the topic ends before the delayer's committed offset (an unclean leader election, or a broker that was "+
+				"restored): the delayer finds its position by the timestamps of the records, and may resend some delay messages", about...)
 		case forgotten:
-			m.log.WarnContext(ctx, "the offsets of the delayer's group are gone (they expire after offsets.retention.minutes): it begins where the delay became known, and some delay messages come again", about...)
+			m.log.WarnContext(ctx, "the offsets of the delayer's group are gone (they expire after offsets.retention.minutes): the delayer "+
+				"starts where the delay was registered, and resends some delay messages", about...)
 		case goesOn:
 		}
 	}

@@ -156,7 +156,7 @@ func (s *Status) reportUnreadable(topic string, partition int32, err error) {
 	}
 	s.mu.Unlock()
 	if tell {
-		s.log.Warn("a record carries the header delay and is no message of kafkasync: passed over",
+		s.log.Warn("a record has the header delay but is not a kafkasync message: skipped",
 			"topic", topic, "partition", partition, "err", err)
 	}
 }

@@ -237,7 +237,7 @@ func TestRecordsThatAreWrongHoldNobodyUp(t *testing.T) {
 		if a.delayMessages != 12 {
 			t.Errorf("got %d delay messages, want 12", a.delayMessages)
 		}
-		if got := w.logs.find("is no message of kafkasync"); len(got) != 1 || !strings.Contains(got[0], "topic=products partition=0") {
+		if got := w.logs.find("is not a kafkasync message"); len(got) != 1 || !strings.Contains(got[0], "topic=products partition=0") {
 			t.Errorf("got the lines %q, want one that names the place", got)
 		}
 	})

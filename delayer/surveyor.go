@@ -156,7 +156,7 @@ func (s *surveyor) unclaimed(ctx context.Context, partitions []group.Partition) 
 	}
 	left, err := s.offsets.Unclaimed(ctx, still)
 	if err != nil {
-		s.cfg.Logger.DebugContext(ctx, "looking for the members that have partitions which stand still", "err", err)
+		s.cfg.Logger.DebugContext(ctx, "looking for the members that own stalled partitions", "err", err)
 	}
 	return left
 }

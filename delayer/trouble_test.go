@@ -342,7 +342,7 @@ func TestALogThatIsCutBackIsReadOnByTime(t *testing.T) {
 					t.Errorf("CreateTime %t: got %d delay messages of seq %d, want 1", createTime, n, p.Seq)
 				}
 			}
-			if got := w.logs.find("ends before what the delayer has committed"); len(got) != 1 {
+			if got := w.logs.find("ends before the delayer's committed offset"); len(got) != 1 {
 				t.Errorf("got the lines %q, want one", got)
 			}
 		})
@@ -368,7 +368,7 @@ func TestALogThatIsCutBackUnderAMemberIsReadOnByTime(t *testing.T) {
 				t.Errorf("seq %d has no delay message", p.Seq)
 			}
 		}
-		if got := w.logs.find("ends before what the delayer has committed"); len(got) != 1 {
+		if got := w.logs.find("ends before the delayer's committed offset"); len(got) != 1 {
 			t.Errorf("got the lines %q, want one", got)
 		}
 	})

@@ -177,7 +177,7 @@ func (c *chaos) spoil(begin, end func(*disk) error, says string) (string, func()
 			if code := n.exit(c.t); code != 1 {
 				c.t.Errorf("node %s: got exit status %d, want 1", id, code)
 			}
-			if problem := contains("the log of node "+id, unfolded(n.Tail(3)), "the Raft log in the data folder", "cannot be written", says, "start this node again"); problem != "" {
+			if problem := contains("the log of node "+id, unfolded(n.Tail(3)), "the Raft log in the data directory", "cannot be written", says, "restart this node"); problem != "" {
 				c.t.Error(problem)
 			}
 		}

@@ -135,7 +135,7 @@ func (s *site) isAlone(t *testing.T) {
 	elsewhere := strings.Replace(string(text), s.http, devtest.Address(t), 1)
 	for _, second := range []struct{ name, file, want string }{
 		{"the same file", string(text), "the HTTP address " + s.http + " is in use by another process"},
-		{"another address, the same data_dir", elsewhere, "another process is using the data folder"},
+		{"another address, the same data_dir", elsewhere, "another process is using the data directory"},
 	} {
 		s.write(t, second.file)
 		_, stderr, code := s.command(t, "run")

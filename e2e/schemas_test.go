@@ -135,7 +135,7 @@ func TestEveryKindOfMessageHasTheFormatOfItsRule(t *testing.T) {
 	n := s.start(t)
 	n.reaches(t, "streaming")
 	execute(t, s.url, "INSERT INTO products VALUES (2, 20)")
-	n.reaches(t, "waiting", "the schema registry at", "does not answer")
+	n.reaches(t, "waiting", "the schema registry at", "does not respond")
 	s.away.Store(false)
 
 	execute(t, s.url, "INSERT INTO variants VALUES (5, 7)", "DELETE FROM variants")

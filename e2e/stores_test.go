@@ -165,7 +165,7 @@ func TestAStoreLooksAfterItself(t *testing.T) {
 	// The index that the application has searched so far is replaced only by order.
 	s.search.must(t, http.MethodPut, "/_doc/old?refresh=true", `{"name": "by hand"}`)
 	s.run(shopQuery)
-	s.lists("waiting", "kafkasync has not made", "kafkasync store adopt search")
+	s.lists("waiting", "kafkasync did not create", "kafkasync store adopt search")
 	if _, _, code := s.command(t, "store", "adopt", "search"); code != 1 {
 		t.Errorf("got exit status %d without --yes, want 1", code)
 	}
@@ -215,7 +215,7 @@ func (s *searchShop) changesItsQuery() {
 	t := s.t
 	// A query that returns nearly nothing does not empty the search. The former index stays current, by its own query.
 	s.run(shopQuery + "\nWHERE p.id < 10")
-	s.lists("the new index has 9 documents and the present one 600")
+	s.lists("the new index has 9 documents and the current index has 600")
 	execute(t, s.database, "DELETE FROM products WHERE id % 7 = 0", "UPDATE categories SET name = upper(name)", "UPDATE variants SET product_id = 1 WHERE id < 9")
 	s.equals(shopQuery)
 
@@ -254,7 +254,7 @@ func (s *searchShop) groups() (names []string) {
 
 func (s *searchShop) isDropped() {
 	t := s.t
-	if _, said, code := s.command(t, "store", "drop", "search", "--yes"); code != 1 || !strings.Contains(said, "still in the file") {
+	if _, said, code := s.command(t, "store", "drop", "search", "--yes"); code != 1 || !strings.Contains(said, "still in the config file") {
 		t.Errorf("got %d %s, want that a store of the file is not dropped", code, said)
 	}
 	s.write(t, s.plain+"stores: [{name: search, table: public.products, opensearch: {url: 'http://127.0.0.1:1', index: x, settings: absent.json}}]")
@@ -262,7 +262,7 @@ func (s *searchShop) isDropped() {
 	s.node = s.start(t)
 	s.lists("waiting", "absent.json")
 	s.run("")
-	s.lists("not in the file any more", "kafkasync store drop search")
+	s.lists("no longer in the config file", "kafkasync store drop search")
 	s.succeeds(t, "store", "drop", "search", "--yes")
 	s.stores(t, "none", func(stores []api.Store) bool { return len(stores) == 0 })
 	s.search.must(t, http.MethodGet, "/_doc/1", "")

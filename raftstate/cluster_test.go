@@ -105,7 +105,7 @@ func TestALeaderThatStopsHandsOver(t *testing.T) {
 	if second.node == first.node || s.Leader != second.node || s.Pipelines[0].Holder != second.node || len(s.Nodes) != 3 {
 		t.Errorf("got %+v after %s stopped, want %s to lead", s, first.node, second.node)
 	}
-	if log := c.log.String(); strings.Contains(log, "without handing leadership over") {
+	if log := c.log.String(); strings.Contains(log, "without a leadership transfer") {
 		t.Errorf("got %s, want leadership handed over", log)
 	}
 }

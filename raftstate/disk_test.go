@@ -91,7 +91,7 @@ func TestANodeWhoseDiskFailsEndsAndTheOthersGoOn(t *testing.T) {
 				t.Errorf("got %v, want two nodes to be enough", err)
 			}
 			err = receive(t, ended[broken])
-			for _, want := range []string{"the Raft log in the data folder", "cannot be written", tt.says} {
+			for _, want := range []string{"the Raft log in the data directory", "cannot be written", tt.says} {
 				if kafkasync.ClassOf(err) != kafkasync.Wait || !strings.Contains(err.Error(), want) {
 					t.Errorf("got %v, want %q in it", err, want)
 				}

@@ -70,7 +70,7 @@ func TestFilesThatDifferFormNoCluster(t *testing.T) {
 			}
 		}()
 	}
-	if err := receive(t, ended); kafkasync.ClassOf(err) != kafkasync.Stop || !strings.Contains(err.Error(), "lists other nodes") {
+	if err := receive(t, ended); kafkasync.ClassOf(err) != kafkasync.Stop || !strings.Contains(err.Error(), "list different nodes") {
 		t.Errorf("got %v, want the files to be named", err)
 	}
 }

@@ -84,7 +84,7 @@ func TestANodeThatWasRemovedNoticesAndSaysSo(t *testing.T) {
 				_, ended, _ = c.launch("c")
 			}
 			err := receive(t, ended)
-			if kafkasync.ClassOf(err) != kafkasync.Stop || !strings.Contains(err.Error(), `node "c" is no member of the cluster any more: it was removed`) {
+			if kafkasync.ClassOf(err) != kafkasync.Stop || !strings.Contains(err.Error(), `node "c" is no longer a member of the cluster: it was removed`) {
 				t.Errorf("got %v, want it to say that it was removed", err)
 			}
 			delete(c.nodes, "c")
@@ -108,7 +108,7 @@ func TestANodeIsNotRemovedIfTooFewWouldBeLeft(t *testing.T) {
 	down := c.follower()
 	c.kill(down)
 	left := c.follower()
-	if err := c.nodes[first.node].RemoveMember(t.Context(), left); err == nil || !strings.Contains(err.Error(), "only 1 of the 2 nodes that would vote") {
+	if err := c.nodes[first.node].RemoveMember(t.Context(), left); err == nil || !strings.Contains(err.Error(), "only 1 of the 2 remaining voters") {
 		t.Errorf("got %v, want it refused", err)
 	}
 	if err := first.lease.Commit(t.Context(), "p1"); err != nil {
@@ -228,7 +228,7 @@ func TestALoneNodeBecomesACluster(t *testing.T) {
 	for _, id := range []string{"a", "b", "c"} {
 		c.stop(id)
 	}
-	if err := runOnce(t, lone); kafkasync.ClassOf(err) != kafkasync.Stop || !strings.Contains(err.Error(), "of a cluster of 3 nodes") {
+	if err := runOnce(t, lone); kafkasync.ClassOf(err) != kafkasync.Stop || !strings.Contains(err.Error(), "belongs to a cluster of 3 nodes") {
 		t.Errorf("got %v, want a node of a cluster not to run alone", err)
 	}
 }

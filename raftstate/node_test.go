@@ -231,7 +231,7 @@ func TestNewReportsEveryContradiction(t *testing.T) {
 	if err == nil {
 		t.Fatal("got no error")
 	}
-	for _, want := range []string{"node id", "data folder", "election timeout", "address: missing", "listed twice", "want an id and an address", "not among"} {
+	for _, want := range []string{"node id", "data directory", "election timeout", "address: missing", "listed twice", "want an id and an address", "not among"} {
 		if !strings.Contains(err.Error(), want) {
 			t.Errorf("got %v, want %q in it", err, want)
 		}
@@ -243,7 +243,7 @@ func TestTheFolderMustBeThisNodesAlone(t *testing.T) {
 	n, stop := run(t, raftstate.Config{ID: "a", Dir: dir})
 	hold(t, n, "shop", func(context.Context, *raftstate.Lease) error {
 		if err := runOnce(t, raftstate.Config{ID: "a", Dir: dir}); kafkasync.ClassOf(err) != kafkasync.Wait ||
-			!strings.Contains(err.Error(), "another process is using the data folder") {
+			!strings.Contains(err.Error(), "another process is using the data directory") {
 			t.Errorf("got %v, want the folder in use", err)
 		}
 		return nil

@@ -101,7 +101,7 @@ func TestADamagedFolderIsReported(t *testing.T) {
 			ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 			defer cancel()
 			err = n.Run(ctx)
-			if kafkasync.ClassOf(err) != kafkasync.Stop || !strings.Contains(err.Error(), "the data folder "+dir+" is damaged") {
+			if kafkasync.ClassOf(err) != kafkasync.Stop || !strings.Contains(err.Error(), "the data directory "+dir+" is damaged") {
 				t.Errorf("got %v, want a fault that names the folder", err)
 			}
 		})
@@ -138,7 +138,7 @@ func TestAFolderOfANewerReleaseIsNotDamaged(t *testing.T) {
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	defer cancel()
 	if err := n.Run(ctx); kafkasync.ClassOf(err) != kafkasync.Stop ||
-		!strings.Contains(err.Error(), "start this node with the version that the other nodes run, or ran last") || strings.Contains(err.Error(), "damaged") {
+		!strings.Contains(err.Error(), "start this node with the version that the other nodes run or last ran") || strings.Contains(err.Error(), "damaged") {
 		t.Errorf("got %v, want the fault to ask for the newer version", err)
 	}
 }

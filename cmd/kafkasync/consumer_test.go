@@ -112,7 +112,7 @@ pipelines:
 	ask := func(question func(context.Context) string) {
 		// On a busy machine a try may be over before the broker has refused.
 		var got string
-		for end := time.Now().Add(time.Minute); !strings.Contains(got, "refuses the login") && time.Now().Before(end); {
+		for end := time.Now().Add(time.Minute); !strings.Contains(got, "rejects the credentials") && time.Now().Before(end); {
 			ctx, cancel := context.WithTimeout(t.Context(), 2*time.Second) // for the refusal; without the limit, it takes 10 seconds
 			got = question(ctx)
 			cancel()
@@ -123,11 +123,11 @@ pipelines:
 		return "consumer lag: " + command(ctx, "consumer", "lag", "indexer", "-c", settings).stderr
 	})
 	go ask(func(ctx context.Context) string {
-		unanswered := ck.NewError(ck.ErrTimedOut, "no broker has answered", false)
+		unanswered := ck.NewError(ck.ErrTimedOut, "no broker has responded", false)
 		return "consume: " + main.Unreadable(ctx, tail.Options{Brokers: cfg.Kafka.Brokers, Properties: cfg.Kafka.Properties}, unanswered).Error()
 	})
 	for range 2 {
-		if got := <-said; !strings.Contains(got, "refuses the login") || !strings.Contains(got, "correct sasl.*") {
+		if got := <-said; !strings.Contains(got, "rejects the credentials") || !strings.Contains(got, "correct sasl.*") {
 			t.Errorf("got %q, want that the login is refused, and what to correct", got)
 		}
 	}

@@ -94,7 +94,7 @@ func TestAFrozenNodeIsNotWaitedFor(t *testing.T) {
 		command    []string
 		want       string
 	}{
-		{"the first of the file", trio(t, frozen(), led, devtest.Address(t)), []string{"status"}, "leader a"},
+		{"the first in the config file", trio(t, frozen(), led, devtest.Address(t)), []string{"status"}, "leader a"},
 		{"two", trio(t, frozen(), alone, frozen()), []string{"member", "list"}, "10.0.0.1:7480"},
 		{"an order", trio(t, frozen(), obeys, devtest.Address(t)), []string{"member", "transfer", "--yes"}, "Done."},
 	}
@@ -158,7 +158,7 @@ func TestWhichOfSeveralNodesIsMeantMustBeSaid(t *testing.T) {
 	file := trio(t, "10.0.0.1:1", "10.0.0.2:1", "10.0.0.3:1")
 	for _, name := range []string{"run", "check"} {
 		got := command(t.Context(), name, "-c", file)
-		if want := `the file lists nodes "n1", "n2" and "n3" under cluster.nodes: say with --node`; got.exit != 2 || !strings.Contains(got.stderr, want) {
+		if want := `the config file lists nodes "n1", "n2" and "n3" under cluster.nodes: select this node with --node`; got.exit != 2 || !strings.Contains(got.stderr, want) {
 			t.Errorf("%s: got %+v, want exit 2 and %q", name, got, want)
 		}
 	}

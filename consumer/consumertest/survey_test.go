@@ -347,7 +347,7 @@ func TestARefusedLoginStaysInTheStatus(t *testing.T) {
 	Run(t, consumer.Config{Topics: []string{"products"}}, consumer.HandlerFunc(func(context.Context, []kafkasync.Message) error { return nil }), func(k *Kafka) {
 		k.say(ck.NewError(ck.ErrAuthentication, "", false))
 		k.say(ck.NewError(ck.ErrAllBrokersDown, "", false))
-		if err := k.Status().Err; err == nil || !strings.Contains(err.Error(), "refuses the login") {
+		if err := k.Status().Err; err == nil || !strings.Contains(err.Error(), "rejects the credentials") {
 			t.Errorf("got %v, want that the login is refused", err)
 		}
 		k.Pass(time.Minute)

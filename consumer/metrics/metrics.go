@@ -30,10 +30,10 @@ func Of(name string, c *consumer.Consumer) prometheus.Collector {
 	}
 	return &collector{
 		status: c.Status,
-		up:     describe("up", "1 unless something is wrong beside the partitions, such as Kafka being away."),
+		up:     describe("up", "1 unless there is an error that is not specific to a partition, such as Kafka being unreachable."),
 		buried: describe("dead_letters_total", "Messages that this process has sent to the dead-letter topic."),
-		done:   describe("done_offset", "Offset of a partition before which nothing is left to do.", "topic", "partition"),
-		failing: describe("failing_seconds", "How long a partition has been waiting for a batch that fails again and again; 0: none does.",
+		done:   describe("done_offset", "Offset of a partition before which all messages have been handled.", "topic", "partition"),
+		failing: describe("failing_seconds", "How long a partition has been blocked by a batch that keeps failing; 0 if no batch is failing.",
 			"topic", "partition"),
 		attempts: describe("failing_attempts", "How often that batch has failed.", "topic", "partition"),
 		stuck:    describe("stuck", "1 while a partition waits for a handler that has not returned for a minute, or for one of an earlier assignment.", "topic", "partition"),

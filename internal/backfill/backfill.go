@@ -152,7 +152,7 @@ func (r *Runner) awaitReady(ctx context.Context) bool {
 			return ctx.Err() == nil
 		}
 		if !logged {
-			r.cfg.Logger.InfoContext(ctx, "backfills wait", "err", err)
+			r.cfg.Logger.InfoContext(ctx, "backfills are waiting", "err", err)
 			logged = true
 		}
 		wait.For(ctx, readyEvery)

@@ -48,7 +48,7 @@ func TestAGapIsClosedBehindEveryRowAndTheSweep(t *testing.T) {
 }
 
 func TestAFirstFillIsNotLoggedAsAGap(t *testing.T) {
-	for cause, want := range map[string]string{source.Existing: `"the first fill is complete" table=` + items + " rows=3\n", "a lost slot": "why=gap gaps=1\n"} {
+	for cause, want := range map[string]string{source.Existing: `"the initial load is complete" table=` + items + " rows=3\n", "a lost slot": "why=gap gaps=1\n"} {
 		synctest.Test(t, func(t *testing.T) {
 			w, one := newWorld(3), gap(items)
 			one.Cause = cause
@@ -114,7 +114,7 @@ func TestAGapWaitsForTransactionsThatWereOpen(t *testing.T) {
 		if w.came() != 0 {
 			t.Errorf("got %d messages while a transaction was open that may belong to the gap", w.came())
 		}
-		if all := w.View().Backfills; len(all) != 1 || !strings.Contains(all[0].Error, "a transaction is still open") {
+		if all := w.View().Backfills; len(all) != 1 || !strings.Contains(all[0].Error, "a transaction that was open when the gap ended is still open") {
 			t.Errorf("got %+v, want a backfill that says what it waits for", all)
 		}
 		w.until(t, 2*time.Minute, "the gap is closed", func() bool { return len(w.closed) == 1 })

@@ -65,7 +65,7 @@ func (s *schedule) receiveClosable() {
 	default:
 		if !s.asked.IsZero() && time.Since(s.asked) > longOpen {
 			s.unsettled = &kafkasync.Fault{
-				Class: kafkasync.Wait, What: "a transaction is still open that was open when the gap ended, and its rows would be missed",
+				Class: kafkasync.Wait, What: "a transaction that was open when the gap ended is still open, and its rows would be missed",
 				Fix: "wait until the oldest open transaction of the database has ended, or end it",
 			}
 		}
@@ -142,7 +142,7 @@ func (s *settler) run(ctx context.Context) {
 		case gaps := <-s.requests:
 			err := s.settle(ctx)
 			if failed.Is(err) && ctx.Err() == nil {
-				s.log.WarnContext(ctx, "no gap can be closed: the database cannot be asked for its open transactions", "err", err)
+				s.log.WarnContext(ctx, "no gap can be closed: the query for the database's open transactions failed", "err", err)
 			}
 			if err != nil {
 				wait.For(ctx, retryAfter)

@@ -146,14 +146,14 @@ func (w *worker) slowDown(ctx context.Context, b *active, err error) {
 	b.slow = b.slow.longer()
 	switch {
 	case rows > minRows:
-		w.Logger.WarnContext(ctx, "a page of a backfill took too long; a smaller one follows", "table", b.Table, "err", err)
+		w.Logger.WarnContext(ctx, "a backfill page took too long; retrying with a smaller page", "table", b.Table, "err", err)
 	case w.unusable(ctx, &b.Backfill, err):
 		w.unindexed[b.Table] = time.Now().Add(unindexedFor)
 		w.widen(ctx, b, errSlow, indexFix(b.Table))
 	default:
-		fix := "see what keeps the server busy"
+		fix := "check the load on the database server"
 		if b.Where != "" {
-			fix = fmt.Sprintf("kafkasync backfill cancel %d, and begin again with a condition that costs less", b.ID)
+			fix = fmt.Sprintf("kafkasync backfill cancel %d, and start a new backfill with a cheaper condition", b.ID)
 		}
 		w.storeFault(ctx, b, &kafkasync.Fault{Class: kafkasync.Wait, What: fmt.Sprintf("the database takes too long to read %d rows of %s", rows, b.Table), Fix: fix})
 	}

@@ -34,7 +34,7 @@ func (w *worker) complete(ctx context.Context, b *active) error {
 		level = slog.LevelDebug
 	}
 	if b.FirstFill() { // "gap" would read as if changes had been lost
-		w.Logger.InfoContext(ctx, "the first fill is complete", "table", b.Table, "rows", b.Rows)
+		w.Logger.InfoContext(ctx, "the initial load is complete", "table", b.Table, "rows", b.Rows)
 	} else {
 		w.Logger.Log(ctx, level, "a backfill is complete", "table", b.Table, "rows", b.Rows, "why", string(b.Why), "gaps", len(closed))
 	}
@@ -138,7 +138,7 @@ func (w *worker) hold(ctx context.Context, b *active) (bool, error) {
 		b.SetFault(why)
 	}
 	if b.held == "" {
-		w.Logger.WarnContext(ctx, "the sweep of a backfill waits", "table", b.Table, "err", why)
+		w.Logger.WarnContext(ctx, "the sweep of a backfill is waiting", "table", b.Table, "err", why)
 	}
 	if !first && b.held == why.What {
 		return true, nil
@@ -155,15 +155,15 @@ func (w *worker) whyHeld(b *active) *kafkasync.Fault {
 	switch {
 	case b.Why == Ordered:
 	case passes && b.closes(source.Recreated) && w.grows(b):
-		return &kafkasync.Fault{What: b.Table + " was created again, and is still being loaded"}
+		return &kafkasync.Fault{What: b.Table + " was recreated, and is still being loaded"}
 	case known && 2*b.Rows < before.Rows:
 		return &kafkasync.Fault{
 			Class: kafkasync.Wait, What: fmt.Sprintf("%s has %s rows and had %s: consumers are not told yet to delete the others", b.Table, grouped(b.Rows), grouped(before.Rows)),
-			Fix: fmt.Sprintf("if they are gone for good: kafkasync backfill start %s --table %s; if not, bring them back", w.Pipeline, b.Table),
+			Fix: fmt.Sprintf("if the rows were deleted on purpose: kafkasync backfill start %s --table %s; if not, restore them", w.Pipeline, b.Table),
 		}
 	// A table that was empty at its last backfill, as at the first start of an application, may have got any number of rows since.
 	case passes && b.Rows == 0 && (!known || b.Why == Closing) && !b.closes(source.Existing):
-		return &kafkasync.Fault{What: b.Table + " has no rows, and it is not known whether it had some"}
+		return &kafkasync.Fault{What: b.Table + " has no rows, and its previous row count is unknown"}
 	}
 	return nil
 }

@@ -68,17 +68,17 @@ func (w *worker) interrupted(ctx context.Context, b *active, err error) {
 	var unread unreadError
 	w.copier.disconnect()
 	if _, away := w.copier.connected(ctx); away != nil || !errors.As(err, &unread) {
-		w.Logger.WarnContext(ctx, "a backfill was interrupted; it continues in a second", "table", b.Table, "err", err)
+		w.Logger.WarnContext(ctx, "a backfill was interrupted; resuming in a second", "table", b.Table, "err", err)
 		wait.For(ctx, time.Second)
 		return
 	}
 	b.limit = minRows // so that fewer rows wait with the one that cannot be read
 	if b.failures++; b.failures < patience {
-		w.Logger.WarnContext(ctx, "a page of a backfill could not be read; it is tried again in a second", "table", b.Table, "err", err)
+		w.Logger.WarnContext(ctx, "a backfill page could not be read; retrying in a second", "table", b.Table, "err", err)
 		b.notBefore = time.Now().Add(time.Second)
 		return
 	}
-	const fix = "see what the log of the database says about it"
+	const fix = "check the database server's log for the cause"
 	if w.unusable(ctx, &b.Backfill, err) {
 		w.widen(ctx, b, unread.error, fix)
 		return
@@ -103,7 +103,7 @@ func (w *worker) storeFault(ctx context.Context, b *active, fault *kafkasync.Fau
 	if b.Error == fault.Error() || errors.Is(fault, source.ErrLocked) && b.selects() {
 		return // not stored: lookedUp makes later touches wait only for a backfill without an error
 	}
-	w.Logger.WarnContext(ctx, "a backfill waits", "table", b.Table, "err", fault)
+	w.Logger.WarnContext(ctx, "a backfill is waiting", "table", b.Table, "err", fault)
 	b.SetFault(fault)
 	if fault.Class == kafkasync.Stop && b.Why == Ordered {
 		b.State, b.Ended = Failed, time.Now()
@@ -141,7 +141,7 @@ func (w *worker) turn(ctx context.Context, b *active) error {
 			return err
 		}
 		if reshaped || b.changed(p) {
-			w.Logger.InfoContext(ctx, "a backfill begins again: the table, its key or its topic has changed", "table", b.Table)
+			w.Logger.InfoContext(ctx, "a backfill restarts from scratch: the table, its key or its topic has changed", "table", b.Table)
 			b.restart()
 			return nil
 		}

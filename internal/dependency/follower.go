@@ -85,7 +85,8 @@ func (t *Tracker) newFollowers(ctx context.Context, fills []Fill) *followers {
 		f.passes = lane{to: f}
 		if slices.ContainsFunc(edges, func(e *edge) bool { return e.lookup != nil }) {
 			if err := t.addWriters(ctx, f); err != nil && ctx.Err() == nil {
-				t.cfg.Logger.WarnContext(ctx, "a store cannot get messages for its dependencies, so their changes request passes", "store", f.Store, "err", err)
+				t.cfg.Logger.WarnContext(ctx, "a store cannot get messages for its dependencies, so their changes trigger "+
+					"reconciliation passes", "store", f.Store, "err", err)
 				made.undescribed = true
 			}
 		}

@@ -108,7 +108,7 @@ func (w *worker) lookUp(ctx context.Context, j *job) error {
 	case ctx.Err() != nil:
 		return context.Cause(ctx)
 	case w.failed.Is(err):
-		w.log.WarnContext(ctx, "a lookup has failed; a retry or a pass replaces it", "store", l.to.Store, "table", l.table, "err", err)
+		w.log.WarnContext(ctx, "a lookup has failed; a retry or a reconciliation pass replaces it", "store", l.to.Store, "table", l.table, "err", err)
 	}
 	if !errors.Is(err, source.ErrLookupFailed) && kafkasync.ClassOf(err) != kafkasync.Stop {
 		w.queue.rest(l, retryAfter)

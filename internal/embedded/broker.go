@@ -139,7 +139,7 @@ func (b *Broker) Run(ctx context.Context) error {
 		case err := <-b.failed:
 			return &kafkasync.Fault{
 				Class: kafkasync.Stop, What: "the embedded broker has failed", Err: err,
-				Fix: "check the disk of data_dir, and start the node again: it resends all rows",
+				Fix: "check the disk of data_dir, and restart the node: it resends all rows",
 			}
 		case now := <-tick.C:
 			if err := b.trim(ctx, r, now); err != nil && ctx.Err() == nil {

@@ -64,7 +64,7 @@ func Find(dataDir string) (Endpoint, error) {
 	switch {
 	case errors.Is(err, fs.ErrPermission):
 		return Endpoint{}, &kafkasync.Fault{
-			What: "only the user of the node may connect to its embedded broker", Err: err, Fix: "run the command as that user, or with sudo",
+			What: "only the user that runs the node may connect to its embedded broker", Err: err, Fix: "run the command as that user, or with sudo",
 		}
 	case errors.Is(err, fs.ErrNotExist), err == nil && !locked(dir): // a killed node leaves its files behind
 		return Endpoint{}, &kafkasync.Fault{

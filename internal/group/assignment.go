@@ -257,7 +257,7 @@ func (a *Assignment[P]) begin(ctx context.Context, assigned []rdkafka.Place) (pl
 	}
 	found, all, err := SurveyOf(ctx, a.member, assigned)
 	if err != nil {
-		return nil, nil, nil, fmt.Errorf("looking where to begin: %w", a.work.Explain(err))
+		return nil, nil, nil, fmt.Errorf("finding the start offsets: %w", a.work.Explain(err))
 	}
 	found = slices.DeleteFunc(found, func(f *Partition) bool { return f.Leaderless })
 	a.recall(ctx, found)
@@ -296,7 +296,7 @@ func (a *Assignment[P]) Leave(ctx context.Context) {
 		return
 	}
 	if err := a.giveBack(ctx, a.leave(places, false)); err != nil {
-		a.log.InfoContext(ctx, "partitions could not be given back while leaving the group", "err", err)
+		a.log.InfoContext(ctx, "partitions could not be released while leaving the group", "err", err)
 	}
 }
 
@@ -318,13 +318,13 @@ func (a *Assignment[P]) CheckProgress(at rdkafka.Place, end int64, reads bool) e
 	}
 	if a.member.Fetched(at.Topic, at.Partition) >= end { // the broker answers, but without records
 		if s.surveys == a.work.Surveys {
-			a.log.Warn("a broker answers without the records of a partition, and gets more time to read them from tiered storage",
+			a.log.Warn("a broker responds without the records of a partition, and gets more time to read them from tiered storage",
 				"topic", at.Topic, "partition", at.Partition, "offset", at.Offset, "end", end)
 		}
 		a.member.WaitLonger()
 		return nil
 	}
-	return fmt.Errorf("partition %d of topic %s stands still at offset %d, and ends at %d: the Kafka client has fetched nothing of it for %s. The group is joined anew",
+	return fmt.Errorf("partition %d of topic %s is stalled at offset %d, and ends at %d: the Kafka client has fetched nothing of it for %s. The member rejoins the group",
 		at.Partition, at.Topic, at.Offset, end, time.Since(s.since).Round(time.Second))
 }
 

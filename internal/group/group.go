@@ -119,7 +119,8 @@ func SurveyOf(ctx context.Context, o Offsets, places []rdkafka.Place) (of []*Par
 	for _, p := range places {
 		at, known := index[p.Key()]
 		if !known { // not every broker knows the partition yet
-			return nil, nil, ck.NewError(ck.ErrUnknownPartition, fmt.Sprintf("partition %d of topic %s is assigned and not there", p.Partition, p.Topic), false)
+			return nil, nil, ck.NewError(ck.ErrUnknownPartition, fmt.Sprintf("partition %d of topic %s is assigned "+
+				"but does not exist", p.Partition, p.Topic), false)
 		}
 		of = append(of, &all[at])
 	}
@@ -143,7 +144,7 @@ func (c *Contact) Check(ctx context.Context, member Claims, surveyed error) erro
 		return nil
 	}
 	if _, err := member.Unclaimed(ctx, nil); err == nil { // another client asks; else Kafka is away, or the group's coordinator
-		return errors.New("the Kafka client of this member has lost its brokers, though Kafka answers others; the group is joined anew")
+		return errors.New("the Kafka client of this member has lost its brokers, though Kafka responds to other clients; the member rejoins the group")
 	}
 	return nil
 }

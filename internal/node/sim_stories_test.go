@@ -137,11 +137,11 @@ func TestTheSurvivorSaysThatAMajorityOfTheDataDirectoriesIsLost(t *testing.T) {
 		s.start("b", "c")
 		pass(time.Minute)
 		// The empty node that sees both others first ends. The second one may then see only one lost directory, and keeps waiting.
-		if err := errors.Join(s.stop("b"), s.stop("c")); err == nil || !strings.Contains(err.Error(), "data folders") {
+		if err := errors.Join(s.stop("b"), s.stop("c")); err == nil || !strings.Contains(err.Error(), "data directories") {
 			s.t.Errorf("got %v from the empty nodes, want one to refuse to join", err)
 		}
 		status := s.statusOf("a")
-		if got := health.Judge(&status, time.Now()).Problems[0]; !strings.Contains(got.What+got.Detail, "data folders") || status.Cluster.ID == "" {
+		if got := health.Judge(&status, time.Now()).Problems[0]; !strings.Contains(got.What+got.Detail, "data directories") || status.Cluster.ID == "" {
 			s.t.Errorf("got %+v in cluster %q, want the lost data directories", got, status.Cluster.ID)
 		}
 	})

@@ -123,7 +123,7 @@ func (o *Outlet) publishPart(ctx context.Context, messages []kafkasync.Message) 
 
 func (o *Outlet) deliver(ctx context.Context, messages []kafkasync.Message) error {
 	if err := o.publish(ctx, messages); err != nil {
-		err = fmt.Errorf("publishing rows that exist: %w", err)
+		err = fmt.Errorf("publishing existing rows: %w", err)
 		// A sink may not open in the middle of the renewal of a certificate, while that of the changes goes on with the old one.
 		if o.sink != nil && kafkasync.ClassOf(err) != kafkasync.Stop {
 			o.fail(err)

@@ -204,7 +204,7 @@ func registerExisting(ctx context.Context, lease Lease, head source.Position) er
 		return nil
 	}
 	if err := lease.Cover(ctx, covered, gaps); err != nil {
-		return fmt.Errorf("registering the rows that exist: %w", err)
+		return fmt.Errorf("registering existing rows: %w", err)
 	}
 	return nil
 }
@@ -212,7 +212,7 @@ func registerExisting(ctx context.Context, lease Lease, head source.Position) er
 // close closes a part at the end of a run, and only logs an error, because the run's result is known already.
 func (p *Pipeline) close(what string, c io.Closer) {
 	if err := c.Close(); err != nil {
-		p.log.Warn("a part of a run could not be closed", "part", what, "err", err)
+		p.log.Warn("a pipeline component could not be closed", "part", what, "err", err)
 	}
 }
 

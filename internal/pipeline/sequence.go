@@ -63,7 +63,7 @@ func (s *sequence) allocate(ctx context.Context, c Ceiling, n int64, now time.Ti
 		return 0, &kafkasync.Fault{
 			Class: kafkasync.Stop,
 			What:  fmt.Sprintf("the sequence number %d would not stay below 2^53", first+n),
-			Fix:   "set the clocks of the nodes",
+			Fix:   "synchronize the clocks of the nodes",
 		}
 	}
 	if raise > 0 {

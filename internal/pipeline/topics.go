@@ -85,7 +85,8 @@ func (m *topicMemory) compareRoutes(ctx context.Context) error {
 	routes := m.presentRoutes()
 	for _, table := range slices.Sorted(maps.Keys(routes)) {
 		if was, known := m.routes[table]; known && routes[table] != was && routes[table] != "" {
-			m.log.InfoContext(ctx, "a table has another topic than before, which lacks its rows, so it has a gap", "table", table, "topic", routes[table], "before", was)
+			m.log.InfoContext(ctx, "a table's topic has changed and the new topic lacks its rows, so the "+
+				"table has a gap", "table", table, "topic", routes[table], "before", was)
 			gaps = append(gaps, source.Gap{Table: table, To: m.lease.Position(), Cause: "it has the topic " + routes[table] + " now, which lacks its rows"})
 		}
 	}
@@ -147,14 +148,14 @@ func (m *topicMemory) look(ctx context.Context, limit time.Duration) error {
 	defer cancel()
 	found, err := m.survey(asking, slices.Sorted(maps.Keys(tables)))
 	if err != nil {
-		m.log.DebugContext(ctx, "whether Kafka still has what it had acknowledged is not known", "err", err)
+		m.log.DebugContext(ctx, "cannot verify that Kafka still has the acknowledged messages", "err", err)
 		return nil
 	}
 	known, gaps, lost := map[string]sink.Topic{}, []source.Gap(nil), error(nil)
 	for _, is := range found {
 		was := m.known[is.Name]
 		if to, cause := lossOf(was, is); cause != "" {
-			m.log.WarnContext(ctx, "Kafka lacks messages that it had acknowledged, so their tables have a gap", "cause", cause, "tables", tables[is.Name])
+			m.log.WarnContext(ctx, "Kafka has lost acknowledged messages, so their tables have a gap", "cause", cause, "tables", tables[is.Name])
 			for _, table := range tables[is.Name] {
 				gaps = append(gaps, source.Gap{Table: table, To: to, Cause: cause})
 			}
@@ -165,7 +166,7 @@ func (m *topicMemory) look(ctx context.Context, limit time.Duration) error {
 	for name := range tables {
 		if was, expected := m.known[name]; expected && known[name].Name == "" {
 			known[name] = was // its loss shows once the topic is there again, with another id
-			lost = fmt.Errorf("%w: the topic %s is not there", errTopicsLost, name)
+			lost = fmt.Errorf("%w: the topic %s does not exist", errTopicsLost, name)
 		}
 	}
 	if len(gaps) > 0 {

@@ -74,11 +74,11 @@ func (c Client) Fault(err error) *kafkasync.Fault {
 		fault.Fix = "make credentials available to the process; no restart is needed"
 		fault.Unreachable = true // another process has credentials of its own
 	case IsLoginRefused(err) && usesIAM(c.Properties):
-		fault.What = "Kafka at " + strings.Join(c.Brokers, ",") + " refuses the login"
+		fault.What = "Kafka at " + strings.Join(c.Brokers, ",") + " rejects the credentials"
 		fault.Fix = "allow kafka-cluster:Connect in the IAM policy, list the brokers with their IAM port, and check kafka.aws_iam_region"
 	case IsLoginRefused(err):
-		fault.What = "Kafka at " + strings.Join(c.Brokers, ",") + " refuses the login"
-		fault.Fix = "correct sasl.* " + c.PropertiesPlace + ", and start the program again: it reads the password only at its start"
+		fault.What = "Kafka at " + strings.Join(c.Brokers, ",") + " rejects the credentials"
+		fault.Fix = "correct sasl.* " + c.PropertiesPlace + ", and restart the program: it reads the password only at startup"
 	case IsCode(err, ck.ErrSsl):
 		fault.What = "TLS with Kafka at " + strings.Join(c.Brokers, ",") + " fails"
 		fault.Fix = "correct ssl.* and security.protocol " + c.PropertiesPlace
@@ -93,10 +93,10 @@ func (c Client) Fault(err error) *kafkasync.Fault {
 
 // Unreachable returns the Fault for a client that gets no answer.
 func (c Client) Unreachable(err error) *kafkasync.Fault {
-	fix := "start Kafka, or correct " + c.BrokersKey + ", or let the connection through the firewall"
+	fix := "start Kafka, or correct " + c.BrokersKey + ", or allow the connection through the firewall"
 	if strings.Contains(strings.ToLower(c.Properties["security.protocol"]), "ssl") {
 		// In TLS 1.3 a broker refuses a certificate after the handshake, which librdkafka reports as a lost connection.
-		fix += "; if it refuses the certificate, correct ssl.* " + c.PropertiesPlace
+		fix += "; if Kafka rejects the certificate, correct ssl.* " + c.PropertiesPlace
 	}
 	return &kafkasync.Fault{Class: kafkasync.Wait, What: "Kafka at " + strings.Join(c.Brokers, ",") + " is unreachable", Err: err, Fix: fix, Unreachable: true}
 }

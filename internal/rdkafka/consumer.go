@@ -162,7 +162,7 @@ func (c *Consumer) Assign(places []Place) ([]*Partition, error) {
 	defer C.rd_kafka_topic_partition_list_destroy(list)
 	if err := takeError(C.rd_kafka_incremental_assign(c.handle, list)); err != nil {
 		closeAll(partitions)
-		return nil, fmt.Errorf("taking over partitions: %w", err)
+		return nil, fmt.Errorf("assigning partitions: %w", err)
 	}
 	return partitions, nil
 }
@@ -172,7 +172,7 @@ func (c *Consumer) Unassign(places []Place) error {
 	list := listOf(places)
 	defer C.rd_kafka_topic_partition_list_destroy(list)
 	if err := takeError(C.rd_kafka_incremental_unassign(c.handle, list)); err != nil {
-		return fmt.Errorf("giving partitions back: %w", err)
+		return fmt.Errorf("releasing partitions: %w", err)
 	}
 	return nil
 }
@@ -200,7 +200,7 @@ func (c *Consumer) Commit(places []Place, wait bool) error {
 	for range parts {
 		event := C.rd_kafka_queue_poll(queue, C.int(Patience.Milliseconds()))
 		if event == nil {
-			return ck.NewError(ck.ErrTimedOut, fmt.Sprintf("no broker has answered a commit for %s", Patience), false)
+			return ck.NewError(ck.ErrTimedOut, fmt.Sprintf("no broker has responded to a commit for %s", Patience), false)
 		}
 		err = cmp.Or(err, committedError(event))
 		C.rd_kafka_event_destroy(event)

@@ -55,9 +55,9 @@ func (f Files) Renewed(why error) error {
 // Refused returns the Fault for properties that librdkafka has not accepted. If they name files, it is of class Wait: in the middle of a
 // renewal, a certificate and its key do not fit each other.
 func (f Files) Refused(what string, err error) error {
-	fault := &kafkasync.Fault{Class: kafkasync.Stop, What: what, Fix: "correct them in the file", Err: err}
+	fault := &kafkasync.Fault{Class: kafkasync.Stop, What: what, Fix: "correct them in the config file", Err: err}
 	if len(f) > 0 {
-		fault.Class, fault.Fix = kafkasync.Wait, "correct them in the file, or the files that they name"
+		fault.Class, fault.Fix = kafkasync.Wait, "correct them in the config file, or the files that they name"
 	}
 	return fault
 }

@@ -91,7 +91,7 @@ func inTime(ctx context.Context, err *error) (asking context.Context, end func()
 	asking, cancel := context.WithTimeout(ctx, answerLimit)
 	return asking, func() {
 		if *err != nil && asking.Err() != nil && ctx.Err() == nil {
-			*err = fmt.Errorf("%w: %w", *err, ck.NewError(ck.ErrTimedOut, fmt.Sprintf("no broker has answered for %s", answerLimit), false))
+			*err = fmt.Errorf("%w: %w", *err, ck.NewError(ck.ErrTimedOut, fmt.Sprintf("no broker has responded for %s", answerLimit), false))
 		}
 		cancel()
 	}
@@ -116,11 +116,11 @@ func (o *Offsets) Survey(ctx context.Context, topics []string) (_ []Standing, er
 func (o *Offsets) Bounds(ctx context.Context, partitions []Standing) error {
 	ends, err := o.List(ctx, partitions, ck.LatestOffsetSpec)
 	if err != nil {
-		return fmt.Errorf("asking for the ends of partitions: %w", err)
+		return fmt.Errorf("fetching the end offsets of partitions: %w", err)
 	}
 	begins, err := o.List(ctx, partitions, ck.EarliestOffsetSpec)
 	if err != nil {
-		return fmt.Errorf("asking for the beginnings of partitions: %w", err)
+		return fmt.Errorf("fetching the start offsets of partitions: %w", err)
 	}
 	for i := range partitions {
 		partitions[i].Begin, partitions[i].End = begins[i], ends[i]
@@ -129,7 +129,7 @@ func (o *Offsets) Bounds(ctx context.Context, partitions []Standing) error {
 }
 
 // ErrNoCommits is the error of Refresh and Survey if the member's own client got no answer about the committed offsets.
-var ErrNoCommits = errors.New("asking for the offsets of the group")
+var ErrNoCommits = errors.New("fetching the offsets of the group")
 
 // Refresh asks again for what the group has committed for partitions.
 func (o *Offsets) Refresh(ctx context.Context, partitions []Standing) (err error) {
@@ -232,7 +232,7 @@ func (o *Offsets) list(ctx context.Context, partitions []Standing, spec ck.Offse
 	// A partition whose leader has not answered in time has neither an error nor an offset in the result:
 	// rd_kafka_ListOffsets_response_merge ignores the error of the request to the leader.
 	if answered != len(asked) {
-		return nil, ck.NewError(ck.ErrTimedOut, fmt.Sprintf("the leaders of %d of %d partitions have not answered", len(asked)-answered, len(asked)), false)
+		return nil, ck.NewError(ck.ErrTimedOut, fmt.Sprintf("the leaders of %d of %d partitions have not responded", len(asked)-answered, len(asked)), false)
 	}
 	return found, nil
 }
@@ -257,14 +257,14 @@ func (o *Offsets) At(ctx context.Context, topic string, partition int32, t time.
 	one := []Standing{{Topic: topic, Number: partition}}
 	found, err := o.List(ctx, one, ck.NewOffsetSpecForTimestamp(t.UnixMilli()))
 	if err != nil {
-		return 0, fmt.Errorf("asking for the offset at a time: %w", err)
+		return 0, fmt.Errorf("fetching the offset for a timestamp: %w", err)
 	}
 	if found[0] >= 0 {
 		return found[0], nil
 	}
 	ends, err := o.List(ctx, one, ck.LatestOffsetSpec) // all records are older than t
 	if err != nil {
-		return 0, fmt.Errorf("asking for the end of a partition: %w", err)
+		return 0, fmt.Errorf("fetching the end offset of a partition: %w", err)
 	}
 	return ends[0], nil
 }

@@ -31,7 +31,7 @@ func appendJSON(dst []byte, v *source.Value, enc Encoding) (out []byte, problem 
 			return quoted(dst, v.Bytes), ""
 		}
 		if !isNumber(v.Bytes) {
-			return dst, "a float that is no JSON number"
+			return dst, "a float that is not a JSON number"
 		}
 		return append(dst, v.Bytes...), ""
 	case source.Bool:
@@ -53,7 +53,7 @@ func appendJSON(dst []byte, v *source.Value, enc Encoding) (out []byte, problem 
 
 const (
 	notUTF8    = "text that is not UTF-8"
-	notInteger = "an integer that is no JSON number"
+	notInteger = "an integer that is not a JSON number"
 )
 
 func quoted(dst, text []byte) []byte { return append(append(append(dst, '"'), text...), '"') }
@@ -192,9 +192,9 @@ func (p *plan) keyValue(column int, row, rest []source.Value) (*source.Value, er
 	v := pick(column, row, rest)
 	switch v.Kind {
 	case source.Absent:
-		return nil, p.keyFault(column, "the log does not hold", "are in the replica identity (Postgres) or the row image (MySQL)")
+		return nil, p.keyFault(column, "the WAL or binlog does not contain", "are in the replica identity (Postgres) or the row image (MySQL)")
 	case source.Null:
-		return nil, p.keyFault(column, "NULL stands in", "are NOT NULL")
+		return nil, p.keyFault(column, "NULL is in", "are NOT NULL")
 	default:
 		return v, nil
 	}
@@ -246,6 +246,6 @@ func (p *plan) valueFault(column int, problem string) error {
 		Class: kafkasync.Stop,
 		What:  fmt.Sprintf("column %q of a changed row of %s holds %s", p.table.Columns[column], p.table.Name, problem),
 		Risk:  "the row's change cannot be published",
-		Fix:   fmt.Sprintf("take the column out of payload: and key: in the rule for %s", p.table.Name),
+		Fix:   fmt.Sprintf("remove the column from payload: and key: in the rule for %s", p.table.Name),
 	}
 }

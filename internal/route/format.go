@@ -129,11 +129,11 @@ func KeyColumns(format string) ([]string, error) {
 	}
 	switch {
 	case strings.ContainsAny(placeholder.ReplaceAllString(format, ""), "{}"):
-		return nil, errors.New("it has a brace that belongs to no {column}")
+		return nil, errors.New("it has a brace that is not part of a {column} placeholder")
 	case len(columns) == 0:
 		return nil, errors.New("it names no column, so all rows would have the same key")
 	case strings.Contains(format, "}{"):
-		return nil, errors.New("nothing stands between two columns, so two rows could have the same key")
+		return nil, errors.New("two columns have no separator, so two rows could have the same key")
 	}
 	return columns, nil
 }

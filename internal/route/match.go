@@ -13,7 +13,7 @@ import (
 // of MySQL: public."v1.orders". Upper and lower case are different, with quotes or without.
 func ValidMatch(pattern string) error {
 	if strings.TrimSpace(pattern) != pattern {
-		return errors.New("it starts or ends with a blank")
+		return errors.New("it starts or ends with a space")
 	}
 	if _, _, ok := source.ParseName(pattern); ok {
 		return nil

@@ -91,9 +91,9 @@ func TestValidMatchSaysWhatIsWrong(t *testing.T) {
 		`public."v1.orders"`: "",
 		"`a.b`.`c.d`":        "",
 		`public."v1".orders`: "it has more than one dot",
-		`public."v1.a" `:     "it starts or ends with a blank",
-		" public.products":   "it starts or ends with a blank",
-		"public.products\t ": "it starts or ends with a blank",
+		`public."v1.a" `:     "it starts or ends with a space",
+		" public.products":   "it starts or ends with a space",
+		"public.products\t ": "it starts or ends with a space",
 	}
 	for pattern, want := range tests {
 		got := ""

@@ -184,10 +184,11 @@ func (r *Router) claim(claims map[string]claim, table string, one *rule) (string
 func SharingProblem(a, b Rule) (why, risk, fix string) {
 	switch {
 	case a.Tombstones || b.Tombstones:
-		return "tombstones need a topic of their own", "a tombstone for a row of one would remove a row of the other", "give one of them another topic"
+		return "tombstones need their own topic", "a tombstone for a row of one table would remove a row of " +
+			"the other table", "give one of the tables another topic"
 	case !a.FixedTopic() || !b.FixedTopic():
-		return "not both rules name it", "a consumer could take rows of one for rows of the other",
-			"give one of them another topic, or name the topic in both rules to share it on purpose"
+		return "the two rules do not both name the topic", "a consumer could mistake rows of one table for rows of the other",
+			"give one of the tables another topic, or name the topic in both rules to share it on purpose"
 	}
 	return "", "", ""
 }

@@ -45,16 +45,17 @@ func TouchProblem(rules []Rule, t Touch) (what, fix string) {
 		return fmt.Sprintf("%q is not the name of a table", t.Table), "write schema.table, such as public.products: {id: product_id}"
 	}
 	if strings.Contains(t.Where, "--") || strings.Contains(t.Where, "/*") {
-		return "its condition holds a comment", "write the condition without it"
+		return "its condition contains a comment", "remove the comment from the condition"
 	}
 	for _, unclear := range []string{`\'`, `\"`, "$$"} { // where a text ends depends on the server and its settings: see quotedReference
 		if strings.Contains(t.Where, unclear) {
-			return "its condition holds " + unclear, "write a text in single quotes, and a quote within it twice, as in 'it''s'"
+			return "its condition contains " + unclear, "write a string in single quotes, and double any quote inside it, as in 'it''s'"
 		}
 	}
 	if name := quotedReference(t.Where); name != "" {
 		return fmt.Sprintf("its condition has %s within quotes", name),
-			fmt.Sprintf("write %[1]s without them, since a text gets its own; for a part of a text, such as path LIKE concat(%[1]s, '%%')", name)
+			fmt.Sprintf("write %[1]s without quotes, since strings are quoted automatically; for part of a string, concatenate, as in path "+
+				"LIKE concat(%[1]s, '%%')", name)
 	}
 	r := &Router{rules: compile(rules)}
 	touched := r.find(t.Table)
@@ -67,7 +68,7 @@ func TouchProblem(rules []Rule, t Touch) (what, fix string) {
 		return fmt.Sprintf("%s has tombstones", t.Table),
 			"remove tombstones: true from its rule: a touch that comes after a tombstone would bring a deleted row back"
 	case slices.Contains(r.Touched(t.Table), t.Table):
-		return fmt.Sprintf("a change of %s would touch %[1]s again, without an end", t.Table), "remove one of the touches that lead back to it"
+		return fmt.Sprintf("a change of %s would touch %[1]s again, in an endless loop", t.Table), "remove one of the touches that lead back to it"
 	}
 	return "", ""
 }
@@ -206,7 +207,7 @@ func (r *Router) CheckTouches(described map[string]source.Description) []kafkasy
 			parent, exists := described[t.Table]
 			if !exists {
 				report(kafkasync.SeverityError, "its rows cannot be touched", "correct touches: in the rule, create the table, or grant SELECT on it",
-					"there is no table %s, or we may not see it, which the rule for %s touches", t.Table, one.Match)
+					"the table %s, which the rule for %s touches, does not exist or is not visible to the database user", t.Table, one.Match)
 				continue
 			}
 			unknown := slices.DeleteFunc(slices.Clone(t.Columns), func(c Column) bool { return slices.Contains(parent.Columns, c.Name) })
@@ -245,7 +246,7 @@ func (r *Router) indirect(t *Touch, own, parent source.Description) (why, fix st
 		}
 		if from := t.Columns[at].Source; !own.Forms[from].Printed(parent.Forms[name]) {
 			return fmt.Sprintf("%s may hold a value of %s.%s in another spelling", from, t.Table, name),
-				"give both columns the same type, and text a collation that tells all texts apart"
+				"give both columns the same type, and give text columns a collation that distinguishes all strings"
 		}
 	}
 	return "", ""

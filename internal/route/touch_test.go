@@ -287,9 +287,9 @@ func TestTouchesThatCannotWorkAreRefused(t *testing.T) {
 		`"products" is not the name of a table`:                         {{Match: "public.*", Touches: []route.Touch{{Table: "products"}}}},
 		"public.products has publish: false, so it has no messages":     {variants, {Match: "public.products", Unpublished: true}},
 		"its condition has $path within quotes":                         {{Match: "public.*", Touches: []route.Touch{{Table: "public.a", Where: "kind = 'x' AND path LIKE '$path%'"}}}},
-		`its condition holds \'`:                                        {{Match: "public.*", Touches: []route.Touch{{Table: "public.a", Where: `kind = 'it\'s $kind'`}}}},
-		"its condition holds $$":                                        {{Match: "public.*", Touches: []route.Touch{{Table: "public.a", Where: "kind = $$ $kind $$"}}}},
-		"its condition holds a comment":                                 {{Match: "public.*", Touches: []route.Touch{{Table: "public.a", Where: "true -- all"}}}},
+		`its condition contains \'`:                                     {{Match: "public.*", Touches: []route.Touch{{Table: "public.a", Where: `kind = 'it\'s $kind'`}}}},
+		"its condition contains $$":                                     {{Match: "public.*", Touches: []route.Touch{{Table: "public.a", Where: "kind = $$ $kind $$"}}}},
+		"its condition contains a comment":                              {{Match: "public.*", Touches: []route.Touch{{Table: "public.a", Where: "true -- all"}}}},
 	} {
 		if what, fix := route.TouchProblem(rules, rules[0].Touches[0]); !strings.Contains(what, want) || fix == "" {
 			t.Errorf("got %q with the fix %q, want %q", what, fix, want)

@@ -13,7 +13,7 @@ import (
 // Check asks whether the registry answers, and whether it takes the schemas of the payloads. It registers nothing.
 func (r *Registry) Check(ctx context.Context, payloads []route.Payload) []kafkasync.Finding {
 	if _, err := r.client.api.SupportedTypes(ctx); err != nil {
-		return []kafkasync.Finding{kafkasync.FindingOf("F01", r.client.fault("asking for its formats", err))}
+		return []kafkasync.Finding{kafkasync.FindingOf("F01", r.client.fault("querying supported formats", err))}
 	}
 	found := []kafkasync.Finding{{ID: "F01", Severity: kafkasync.SeverityOK, What: "the schema registry at " + r.client.url + " answers"}}
 	for i := range payloads {
@@ -46,7 +46,8 @@ func conflicts(payloads []route.Payload) (found []kafkasync.Finding) {
 		}
 		f := kafkasync.Finding{
 			ID: "F02", Severity: kafkasync.SeverityWarning, What: fmt.Sprintf("%s shares the subject %s with a table that needs another schema (%s)", p.Table, subject, changes),
-			Why: "the table that changes first decides; if the other's schema is refused, the whole pipeline waits at its first value that does not fit",
+			Why: "the table that changes first sets the schema; if the other table's schema is rejected, the whole pipeline waits at its first " +
+				"value that does not fit",
 			Fix: "give the rule another topic:, or subject: topic_record",
 		}
 		if p.Format.Bare {
@@ -75,7 +76,7 @@ func (r *Registry) check(ctx context.Context, p *route.Payload) kafkasync.Findin
 		return kafkasync.FindingOf("F02", err)
 	case made.refusal != nil:
 		f := kafkasync.FindingOf("F02", made.refusal)
-		f.Why = "rows are written in the former schema for as long as they fit it; at the first that does not, the whole pipeline waits"
+		f.Why = "rows are written in the former schema for as long as they fit it; at the first row that does not fit, the whole pipeline waits"
 		return f
 	case p.Format.Name == route.Protobuf:
 		names := made.schema.names()
@@ -84,7 +85,7 @@ func (r *Registry) check(ctx context.Context, p *route.Payload) kafkasync.Findin
 				return kafkasync.Finding{
 					ID: "F02", Severity: kafkasync.SeverityWarning,
 					What: fmt.Sprintf("the schema of %s has the fields %s and %s, whose JSON names clash", p.Table, names[at], name),
-					Why:  "protoc, and consumers that load the schema with it, refuse the schema",
+					Why:  "protoc, and consumers that load the schema with it, reject the schema",
 					Fix:  "if both are columns, rename one under payload: in the rule; if the subject has both already, give the rule another topic:",
 				}
 			}

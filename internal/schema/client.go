@@ -61,7 +61,7 @@ func newClient(cfg Config) (*client, error) {
 		trusted := x509.NewCertPool()
 		if err != nil || !trusted.AppendCertsFromPEM(pem) {
 			return nil, &kafkasync.Fault{
-				Class: kafkasync.Wait, What: "no certificate can be read from " + cfg.CA, Err: err, Fix: "name a file with certificates in PEM format under registry.ca",
+				Class: kafkasync.Wait, What: "no certificate can be read from " + cfg.CA, Err: err, Fix: "set a file with certificates in PEM format under registry.ca",
 			}
 		}
 		options = append(options, sr.DialTLSConfig(&tls.Config{RootCAs: trusted, MinVersion: tls.VersionTLS12}))
@@ -87,7 +87,7 @@ func (c *client) latest(ctx context.Context, subject, format string) (*version, 
 		return nil, nil
 	}
 	if err != nil {
-		return nil, c.fault("asking for subject "+subject, err)
+		return nil, c.fault("fetching subject "+subject, err)
 	}
 	if rule := transformOnWrite(found.SchemaRuleSet); rule != "" {
 		return nil, &kafkasync.Fault{
@@ -125,7 +125,7 @@ func (c *client) takesAnything(ctx context.Context, subject string) (bool, error
 	if status := statusOf(got.Err); status >= http.StatusBadRequest && status < http.StatusInternalServerError {
 		return false, nil
 	}
-	return got.Level == sr.CompatNone, c.fault("asking for the compatibility level of subject "+subject, got.Err)
+	return got.Level == sr.CompatNone, c.fault("fetching the compatibility level of subject "+subject, got.Err)
 }
 
 // rejectedError is a registry's reason not to take a schema that has nothing to do with compatibility.
@@ -177,7 +177,7 @@ func (c *client) try(ctx context.Context, subject string, s *Schema) (id int, re
 	case err == nil && !result.Is:
 		return 0, errors.New("it is not compatible with the subject's versions"), nil
 	}
-	return 0, nil, c.fault("trying a schema under subject "+subject, err)
+	return 0, nil, c.fault("checking a schema's compatibility under subject "+subject, err)
 }
 
 func (s *Schema) request() sr.Schema {
@@ -204,22 +204,22 @@ func (c *client) fault(doing string, err error) error {
 		return nil
 	}
 	f := &kafkasync.Fault{
-		Class: kafkasync.Retry, What: fmt.Sprintf("%s: the schema registry at %s does not answer", doing, c.url), Err: err,
-		Fix: "start the registry, or correct registry.url; the changes stay in the log until it answers",
+		Class: kafkasync.Retry, What: fmt.Sprintf("%s: the schema registry at %s does not respond", doing, c.url), Err: err,
+		Fix: "start the registry, or correct registry.url; the changes stay in the WAL or binlog until the registry responds",
 	}
 	if _, untrusted := errors.AsType[*tls.CertificateVerificationError](err); untrusted {
 		f.Class, f.What = kafkasync.Wait, fmt.Sprintf("%s: the certificate of the schema registry at %s is not trusted", doing, c.url)
-		f.Fix = "name the file of its authority under registry.ca, and write the host of its certificate in registry.url"
+		f.Fix = "set registry.ca to a file with the CA certificate, and use the certificate's host name in registry.url"
 	}
 	switch status := statusOf(err); status {
 	case 0:
 		return f
 	case http.StatusUnauthorized, http.StatusForbidden:
-		f.Class, f.What = kafkasync.Wait, fmt.Sprintf("%s: the schema registry at %s refuses the login", doing, c.url)
-		f.Fix = "correct registry.username and registry.password, or registry.token; the login must be allowed to read and write the subject"
+		f.Class, f.What = kafkasync.Wait, fmt.Sprintf("%s: the schema registry at %s rejects the credentials", doing, c.url)
+		f.Fix = "correct registry.username and registry.password, or registry.token; the user must be allowed to read and write the subject"
 	case http.StatusNotFound, http.StatusMethodNotAllowed:
 		f.Class, f.What = kafkasync.Wait, fmt.Sprintf("%s: there is no schema registry at %s", doing, c.url)
-		f.Fix = "correct registry.url; that of Apicurio ends with /apis/ccompat/v7, or v6"
+		f.Fix = "correct registry.url; Apicurio's URL ends with /apis/ccompat/v7, or v6"
 	default:
 		f.What, f.Fix = fmt.Sprintf("%s: the schema registry at %s has failed", doing, c.url), "see the log of the registry"
 	}

@@ -144,7 +144,7 @@ func TestProtobufFieldsAreNotRenumberedBesideAVersionOfAnotherShape(t *testing.T
 	theirs := protoHead + `message t { string gone = 1; repeated string a = 2; }`
 	findings, written, latest := (&confluent{latest: theirs}).offered(t, payloadOf(route.Protobuf, "t", words), two)
 	has(t, findings, "F02 error", "gone = 1")
-	has(t, written, "does not take")
+	has(t, written, "rejects")
 	has(t, latest, theirs)
 	_, _, latest = (&confluent{latest: protoHead + `message t { string a = 1; }`}).offered(t, payloadOf(route.Protobuf, "t", words), two)
 	has(t, latest, "optional string a = 1;")

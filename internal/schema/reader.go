@@ -48,7 +48,7 @@ func (r *Reader) schema(ctx context.Context, id uint32) (*Schema, error) {
 	}
 	found, err := r.client.api.SchemaByID(ctx, int(id))
 	if err != nil && statusOf(err) != http.StatusNotFound {
-		return nil, r.client.fault(fmt.Sprintf("asking for schema %d", id), err)
+		return nil, r.client.fault(fmt.Sprintf("fetching schema %d", id), err)
 	}
 	if len(r.byID) >= maxRead {
 		clear(r.byID)

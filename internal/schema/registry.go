@@ -101,7 +101,8 @@ func (r *Registry) choose(ctx context.Context, key string, p *route.Payload, wan
 		made = &choice{version: known.version, refusal: known.refusal}
 	}
 	if made.refusal != nil {
-		r.log.WarnContext(ctx, "a schema is refused; rows are written in the former one for as long as they fit it", "table", p.Table, "err", made.refusal)
+		r.log.WarnContext(ctx, "a schema was rejected; rows are written in the former schema for as "+
+			"long as they fit it", "table", p.Table, "err", made.refusal)
 	}
 	made.asked, r.known[key] = time.Now(), made
 	return made, nil
@@ -169,7 +170,7 @@ var errBare = errors.New("with schema_id: none, readers use the latest version, 
 func (r *Registry) refusal(p *route.Payload, wanted *Schema, changes string, why error) *kafkasync.Fault {
 	subject := Subject(p)
 	f := &kafkasync.Fault{
-		Class: kafkasync.Wait, What: fmt.Sprintf("subject %s does not take the schema of %s", subject, p.Table), Err: why,
+		Class: kafkasync.Wait, What: fmt.Sprintf("subject %s rejects the schema of %s", subject, p.Table), Err: why,
 		Fix: fmt.Sprintf("once its consumers can read the new schema, let the registry take it: "+
 			`curl -X PUT -H 'Content-Type: application/json' -d '{"compatibility":"NONE"}' %s/config/%s and set the level back once kafkasync check says that the subject has the schema; `+
 			"or give the rule another topic: or subject:", r.client.url, url.PathEscape(subject)),

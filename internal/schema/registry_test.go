@@ -195,7 +195,7 @@ func TestTheSchemaOfAnotherProgramIsNotWrittenIn(t *testing.T) {
 		t.Fatal(err)
 	}
 	g.level(p, sr.CompatBackward)
-	has(t, g.through(r, p, one), "wait: subject "+Subject(p)+" does not take", "another topic:")
+	has(t, g.through(r, p, one), "wait: subject "+Subject(p)+" rejects", "another topic:")
 }
 
 func TestASubjectWithoutIDsGetsNoSecondVersion(t *testing.T) {
@@ -233,8 +233,8 @@ func TestARegistryThatIsAwayHoldsUpOnlyNewSchemas(t *testing.T) {
 	g := newGate(t)
 	r, p := g.registry(), payloadOf(route.Avro, devtest.Topic(t), number)
 	g.away.Store(true)
-	has(t, g.checked(p), "F01 error", "does not answer")
-	has(t, g.through(r, p, one), "retry: ", "does not answer")
+	has(t, g.checked(p), "F01 error", "does not respond")
+	has(t, g.through(r, p, one), "retry: ", "does not respond")
 	g.away.Store(false)
 	has(t, g.through(r, p, one), `{"a":1}`)
 
@@ -244,14 +244,14 @@ func TestARegistryThatIsAwayHoldsUpOnlyNewSchemas(t *testing.T) {
 	if got := g.requests.Load() - asked; got != 0 {
 		t.Errorf("got %d requests for a schema that is known, want none", got)
 	}
-	has(t, g.through(r, payloadOf(route.Avro, p.Topic, number, words), one, two), "retry: ", "does not answer")
+	has(t, g.through(r, payloadOf(route.Avro, p.Topic, number, words), one, two), "retry: ", "does not respond")
 }
 
 func TestAWrongSettingIsNamed(t *testing.T) {
 	g := newGate(t)
 	good, p := g.cfg, payloadOf(route.Avro, devtest.Topic(t), number)
 	for want, change := range map[string]func(*Config){
-		"refuses the login":           func(c *Config) { c.Password = "wr0ng" },
+		"rejects the credentials":     func(c *Config) { c.Password = "wr0ng" },
 		"is not trusted":              func(c *Config) { c.CA = "" },
 		"there is no schema registry": func(c *Config) { c.URL += "/elsewhere" },
 	} {

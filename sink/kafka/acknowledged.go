@@ -43,7 +43,7 @@ func (s *Sink) Survey(ctx context.Context, names []string) ([]sink.Topic, error)
 	}
 	ends, err := brokers.List(ctx, partitions, ck.LatestOffsetSpec)
 	if err != nil {
-		return nil, fmt.Errorf("asking for the ends of topics: %w", err)
+		return nil, fmt.Errorf("fetching the end offsets of topics: %w", err)
 	}
 	var topics []sink.Topic
 	for i, p := range partitions { // those of a topic follow one another, in any order
@@ -64,7 +64,7 @@ func (s *Sink) Survey(ctx context.Context, names []string) ([]sink.Topic, error)
 // Locate implements sink.Sink.
 func (s *Sink) Locate(ctx context.Context, topic string, delay time.Duration) (kafkasync.Pair, error) {
 	if s.broken != nil {
-		return kafkasync.Pair{}, fmt.Errorf("locating topic %s through a sink that is of no further use: %w", topic, s.broken)
+		return kafkasync.Pair{}, fmt.Errorf("locating topic %s through a failed sink: %w", topic, s.broken)
 	}
 	s.stall = stall{acked: s.window.acked.Load(), since: time.Now()}
 	_, err := s.topic(ctx, topic)

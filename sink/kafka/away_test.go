@@ -154,7 +154,7 @@ func TestABrokerThatThisNodeDoesNotReachIsNamed(t *testing.T) {
 		t.Errorf("got %+v, want that all answer", got)
 	}
 	gates[2].close()
-	want := "no answer of broker 2 at " + gates[2].Addr().String()
+	want := "no response from broker 2 at " + gates[2].Addr().String()
 	eventually(t, "Reach names that broker alone", func() bool { // on a busy machine others may be late
 		ctx, cancel := context.WithTimeout(t.Context(), 2*time.Second)
 		defer cancel()
@@ -191,7 +191,7 @@ func TestAPasswordThatHasExpiredIsNotCalledAnOutage(t *testing.T) {
 	go func() { done <- s.Publish(ctx, sinktest.Messages("orders", 2, 1)) }()
 	eventually(t, "it is told that the login is refused, and that a new password needs a restart", func() bool {
 		told := next(t, heard, "a word about the login")
-		return told != nil && strings.Contains(told.Error(), "refuses the login") && strings.Contains(told.Error(), "start the program again")
+		return told != nil && strings.Contains(told.Error(), "rejects the credentials") && strings.Contains(told.Error(), "restart the program")
 	})
 	cancel()
 	<-done

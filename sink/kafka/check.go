@@ -67,7 +67,7 @@ func (s *Sink) checkReach(ctx context.Context) (int, []kafkasync.Finding) {
 	}
 	return brokers, []kafkasync.Finding{{
 		ID: "K01", Severity: kafkasync.SeverityOK,
-		What: fmt.Sprintf("Kafka at %s answers: %s", s.cfg.brokers(), counted(brokers, "broker")),
+		What: fmt.Sprintf("Kafka at %s responds: %s", s.cfg.brokers(), counted(brokers, "broker")),
 	}}
 }
 
@@ -121,7 +121,7 @@ func (s *Sink) checkTopic(ctx context.Context, t Topic, brokers int) []kafkasync
 		return append(findings, kafkasync.Finding{
 			ID: "K03", Severity: kafkasync.SeverityWarning,
 			What: fmt.Sprintf("the settings of the topic %s cannot be read: %s", t.Name, err),
-			Why:  "whether it keeps messages safely and long enough is not known",
+			Why:  "the topic's durability and retention settings cannot be checked",
 			Fix:  s.cfg.grant("--topic " + t.Name + " --operation DescribeConfigs"),
 		})
 	}
@@ -162,14 +162,14 @@ func (s *Sink) checkMissing(ctx context.Context, t Topic, missing error) []kafka
 	}}
 	if short := s.checkTime(t, s.specification(t.Name, s.cfg.defaultSettings()).Config); t.Delay > 0 && short != nil {
 		short.What = fmt.Sprintf("the topic %s would be created with the %s of kafka.topics.config, and its delay is %s", t.Name, retentionTime, t.Delay)
-		short.Fix = fmt.Sprintf("take %s out of kafka.topics.config, or set it to %d or more", retentionTime, (t.Delay + retentionMargin).Milliseconds())
+		short.Fix = fmt.Sprintf("remove %s from kafka.topics.config, or set it to %d or more", retentionTime, (t.Delay + retentionMargin).Milliseconds())
 		findings = append(findings, *short)
 	}
 	if t.Truncates && strings.Contains(s.cfg.Topics.Config[cleanupPolicy], "compact") {
 		findings = append(findings, kafkasync.Finding{
 			ID: "K04", Severity: kafkasync.SeverityWarning,
 			What: fmt.Sprintf("the topic %s would be created with the %s of kafka.topics.config, and a rule sends truncates to it", t.Name, cleanupPolicy),
-			Why:  noTruncates, Fix: "set truncate: skip in the rule, or take " + cleanupPolicy + " out of kafka.topics.config",
+			Why:  noTruncates, Fix: "set truncate: skip in the rule, or remove " + cleanupPolicy + " from kafka.topics.config",
 		})
 	}
 	return findings
@@ -196,7 +196,7 @@ func (s *Sink) checkSum(ctx context.Context, topics []Topic, brokers int) []kafk
 	}
 	if partitions*replicas/brokers > mostReplicas {
 		found.Severity = kafkasync.SeverityWarning
-		found.Why = "hosted Kafkas limit the number of partitions, and the whole pipeline waits for a topic that cannot be created"
+		found.Why = "hosted Kafka services limit the number of partitions, and the whole pipeline waits for a topic that cannot be created"
 		found.Fix = "compare that with the limit of the cluster. Lower kafka.topics.partitions, or capture only the tables that consumers need"
 	}
 	return []kafkasync.Finding{found}

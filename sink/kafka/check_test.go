@@ -43,7 +43,7 @@ func TestEachProblemOfATopicIsCuredByTheCommandThatItPrints(t *testing.T) {
 		severity kafkasync.Severity // "": no such finding
 		text     string
 	}{
-		{"more replicas in sync than there are", with("min.insync.replicas", "2"), kafka.Topic{}, "K03", warns, "before 3.7 takes no message"},
+		{"more replicas in sync than there are", with("min.insync.replicas", "2"), kafka.Topic{}, "K03", warns, "before 3.7 rejects all messages"},
 		{"a leader may lack messages", with("unclean.leader.election.enable", "true"), kafka.Topic{}, "K03", warns, "lacks acknowledged messages"},
 		{"compacted, with a delay", with("cleanup.policy", "compact"), kafka.Topic{Delay: 5 * minute}, "K04", fails, "delay: 0"},
 		{"compacted and deleted, with a delay", with("cleanup.policy", "compact,delete"), kafka.Topic{Delay: 5 * minute}, "K04", fails, "delay: 0"},
@@ -62,7 +62,7 @@ func TestEachProblemOfATopicIsCuredByTheCommandThatItPrints(t *testing.T) {
 		{"cut by size", with("retention.bytes", "1000000000"), kafka.Topic{Delay: 5 * minute}, "K05", warns, "may push messages out"},
 		{"cut by size, without a delay", with("retention.bytes", "1000000"), kafka.Topic{}, "K05", "", ""},
 		{"cut at what a bulk change fills at once", with("retention.bytes", "16777215"), kafka.Topic{Delay: 5 * minute}, "K05", fails, "16777216 bytes"},
-		{"the writers' clocks, with a delay", with("message.timestamp.type", "CreateTime"), kafka.Topic{Delay: 5 * minute}, "K06", warns, "re-sent too early"},
+		{"the writers' clocks, with a delay", with("message.timestamp.type", "CreateTime"), kafka.Topic{Delay: 5 * minute}, "K06", warns, "resent too early"},
 		{"the writers' clocks, without a delay", with("message.timestamp.type", "CreateTime"), kafka.Topic{}, "K06", "", ""},
 		{"the broker's clock, with a delay", broker, kafka.Topic{Delay: 5 * minute}, "K06", "", ""},
 		{"fewer partitions than the file says", broker, kafka.Topic{}, "K07", kafkasync.SeverityOK, "has 2 partitions"},

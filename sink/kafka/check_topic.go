@@ -28,18 +28,18 @@ func (s *Sink) checkReplicas(t Topic, described ck.TopicDescription, settings ma
 	switch {
 	case inSync > replicas:
 		return warn(fmt.Sprintf("the topic %s has min.insync.replicas=%d with %s", t.Name, inSync, counted(replicas, "replica")),
-			"Kafka before 3.7 takes no message for it; with a later one, publishing waits whenever one of its brokers is down",
+			"Kafka before 3.7 rejects all messages for the topic; with later versions, publishing waits whenever one of its brokers is down",
 			s.alterCommand(t.Name, fmt.Sprintf("min.insync.replicas=%d", max(1, replicas-1))))
 	case replicas == 1 && brokers == 1:
 		return warn(fmt.Sprintf("the topic %s is on the only broker", t.Name),
-			"what it holds is lost with that broker's disk", "run three brokers in production")
+			"its messages are lost if that broker's disk fails", "run three brokers in production")
 	case replicas < min(3, brokers):
 		return warn(fmt.Sprintf("the topic %s has %s, on %d brokers", t.Name, counted(replicas, "replica"), brokers),
-			"messages may be lost with the disks of that many brokers",
-			"raise its replication with kafka-reassign-partitions.sh, and set kafka.topics.replication: 3 for new ones")
+			"messages may be lost if the disks of that many brokers fail",
+			"raise its replication factor with kafka-reassign-partitions.sh, and set kafka.topics.replication: 3 for new topics")
 	case inSync < 2:
 		return warn(fmt.Sprintf("the topic %s has min.insync.replicas=%d", t.Name, inSync),
-			"a message may be acknowledged by one broker alone, and be lost with it", s.alterCommand(t.Name, "min.insync.replicas=2"))
+			"a message may be acknowledged by a single broker, and lost if that broker fails", s.alterCommand(t.Name, "min.insync.replicas=2"))
 	case inSync == replicas:
 		return warn(fmt.Sprintf("the topic %s has min.insync.replicas=%d with %s", t.Name, inSync, counted(replicas, "replica")),
 			"publishing waits whenever one broker is down", s.alterCommand(t.Name, fmt.Sprintf("min.insync.replicas=%d", replicas-1)))
@@ -56,13 +56,15 @@ func (s *Sink) checkElection(t Topic, settings map[string]string) []kafkasync.Fi
 	return []kafkasync.Finding{{
 		ID: "K03", Severity: kafkasync.SeverityWarning,
 		What: fmt.Sprintf("the topic %s has %s=true", t.Name, unclean),
-		Why:  "a broker that lacks acknowledged messages may become the leader of a partition: they are lost, and the whole table has to be sent again",
-		Fix:  s.alterCommand(t.Name, unclean+"=false"),
+		Why: "a broker that lacks acknowledged messages may become the leader of a partition: those messages are lost, and the whole " +
+			"table must be resent",
+		Fix: s.alterCommand(t.Name, unclean+"=false"),
 	}}
 }
 
 // noTruncates is what becomes of truncates for a compacted topic.
-const noTruncates = "a truncate has no key, Kafka takes no message without a key for such a topic, and the pipeline would stop at the first one"
+const noTruncates = "a truncate has no key, Kafka rejects messages without a key on a compacted topic, and the pipeline would stop at " +
+	"the first truncate"
 
 // checkCompaction checks whether the topic's cleanup.policy fits its delay
 // messages, tombstones and truncates.
@@ -92,11 +94,11 @@ func (s *Sink) checkCompaction(t Topic, settings map[string]string) []kafkasync.
 		found.Fix = "set delay: 0 in the rule, or " + s.alterCommand(t.Name, "cleanup.policy=delete")
 	case t.Tombstones && !compacted:
 		found.What = fmt.Sprintf("a rule sends tombstones to the topic %s, which is not compacted (cleanup.policy=%s)", t.Name, policy)
-		found.Why = "only compaction removes what a tombstone is about; here it is one more record for each delete"
+		found.Why = "only compaction removes the records of a deleted key; without it, a tombstone is just an extra record for each delete"
 		found.Fix = "set tombstones: false in the rule, or " + s.alterCommand(t.Name, "cleanup.policy=compact")
 	case policy == "compact" && !t.Tombstones:
 		found.What = fmt.Sprintf("the topic %s is compacted, and no rule sends tombstones to it", t.Name)
-		found.Why = "the last message of each deleted row stays for ever"
+		found.Why = "the last message of each deleted row is retained forever"
 		found.Fix = "set tombstones: true in the rule, or " + s.alterCommand(t.Name, "cleanup.policy=delete")
 	default:
 		return all
@@ -112,8 +114,8 @@ func (s *Sink) checkClock(t Topic, settings map[string]string) []kafkasync.Findi
 	return []kafkasync.Finding{{
 		ID: "K06", Severity: kafkasync.SeverityWarning,
 		What: fmt.Sprintf("the topic %s has %s=%s", t.Name, timestampType, settings[timestampType]),
-		Why: "its records carry the clock of the node that wrote them: where that is behind, a delay message is re-sent too early, and where it is " +
-			"ahead, too late; the delayer can only take the later of its own and the brokers' clock",
+		Why: "its records carry the timestamp of the node that wrote them: if that clock is behind, a delay message is resent too early, and " +
+			"if it is ahead, too late; the delayer can only use the later of its own clock and the brokers' clock",
 		Fix: s.alterCommand(t.Name, timestampType+"=LogAppendTime"),
 	}}
 }
@@ -127,11 +129,12 @@ func (s *Sink) checkPartitions(t Topic, partitions int) []kafkasync.Finding {
 	}
 	found := kafkasync.Finding{
 		ID: "K07", Severity: kafkasync.SeverityOK,
-		What: fmt.Sprintf("the topic %s has %s; kafka.topics.partitions: %d is for topics that are created",
+		What: fmt.Sprintf("the topic %s has %s; kafka.topics.partitions: %d applies only to new topics",
 			t.Name, counted(partitions, "partition"), wanted),
 	}
 	if partitions < wanted {
-		found.Why = "more partitions let more consumers share the work; adding them moves keys, so messages of a row may come out of order once (seq tells)"
+		found.Why = "more partitions let more consumers share the work; adding them moves keys, so messages of a row may come out of order " +
+			"once (seq gives the order)"
 		found.Fix = fmt.Sprintf("%s --alter --topic %s --partitions %d", s.cfg.command("kafka-topics.sh"), t.Name, wanted)
 	}
 	return []kafkasync.Finding{found}
@@ -148,7 +151,7 @@ func (s *Sink) checkSize(t Topic, settings map[string]string) []kafkasync.Findin
 	}
 	return []kafkasync.Finding{{
 		ID: "K08", Severity: kafkasync.SeverityError,
-		What: fmt.Sprintf("the topic %s takes batches up to %d bytes, and those of kafkasync have up to %d", t.Name, limit, batch),
+		What: fmt.Sprintf("the topic %s accepts batches up to %d bytes, and kafkasync sends batches up to %d", t.Name, limit, batch),
 		Why:  "the pipeline would stop at the first bulk change",
 		Fix:  fmt.Sprintf("set batch.size: %d under kafka.config, or %s", limit, s.alterCommand(t.Name, "max.message.bytes=1048588")),
 	}}
@@ -210,11 +213,11 @@ func (s *Sink) checkBytes(ctx context.Context, t Topic, described ck.TopicDescri
 	}
 	found := &kafkasync.Finding{
 		ID: "K05", Severity: kafkasync.SeverityError,
-		What: fmt.Sprintf("the topic %s is cut at %s=%d", t.Name, retentionBytes, limit),
+		What: fmt.Sprintf("the topic %s is limited by %s=%d", t.Name, retentionBytes, limit),
 		Fix:  s.alterCommand(t.Name, retentionBytes+"=-1"),
 	}
 	if limit < DefaultInFlight {
-		found.Why = fmt.Sprintf("a bulk change, of which up to %d bytes are on their way at once, pushes messages out before their delay messages are sent",
+		found.Why = fmt.Sprintf("a bulk change, of which up to %d bytes are in flight at once, pushes messages out before their delay messages are sent",
 			DefaultInFlight)
 		return found
 	}
@@ -228,7 +231,7 @@ func (s *Sink) checkBytes(ctx context.Context, t Topic, described ck.TopicDescri
 	found.Severity = kafkasync.SeverityWarning
 	found.Why = "a bulk change may push messages out before their delay messages are sent"
 	if err != nil {
-		found.Why += fmt.Sprintf(" (whether one has is not known: %s)", err)
+		found.Why += fmt.Sprintf(" (whether this has happened is unknown: %s)", err)
 	}
 	return found
 }
@@ -241,7 +244,7 @@ func (s *Sink) cut(ctx context.Context, t Topic, described ck.TopicDescription, 
 	for i, wanted := range []ck.OffsetSpec{ck.EarliestOffsetSpec, since, ck.LatestOffsetSpec} {
 		var err error
 		if offsets[i], err = s.offsets(ctx, described, wanted); err != nil {
-			return 0, fmt.Errorf("asking for the offsets of topic %s: %w", t.Name, err)
+			return 0, fmt.Errorf("fetching the offsets of topic %s: %w", t.Name, err)
 		}
 	}
 	begin, young, end := offsets[0], offsets[1], offsets[2]

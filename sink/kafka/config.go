@@ -56,7 +56,7 @@ func Refused(property string) string {
 		"max.in.flight", "max.in.flight.requests.per.connection", "queuing.strategy":
 		return "nothing is lost and order is kept only with acks=all and an idempotent producer"
 	case "message.timeout.ms", "delivery.timeout.ms", "retries", "message.send.max.retries":
-		return "a message is never given up: it waits until Kafka takes it"
+		return "a message never times out: it is retried until Kafka accepts it"
 	case "partitioner":
 		return "every client must find a key on the same partition: murmur2_random"
 	case "transactional.id":
@@ -64,15 +64,15 @@ func Refused(property string) string {
 	case "allow.auto.create.topics":
 		return "topics are created as kafka.topics says, never by a broker's default"
 	case "queue.buffering.max.messages", "queue.buffering.max.kbytes":
-		return "what is in flight is bounded by the program"
+		return "kafkasync limits the messages in flight itself"
 	case "delivery.report.only.error", "dr_cb", "dr_msg_cb", "log.queue", "log_level":
-		return "the program needs every delivery report and every log line"
+		return "kafkasync needs every delivery report and every log line"
 	case "auto.offset.reset":
-		return "an offset out of range is reported, never jumped over"
+		return "an offset out of range is reported, never skipped"
 	}
 	for _, prefix := range []string{"go.", "group.", "enable.auto."} {
 		if strings.HasPrefix(property, prefix) {
-			return "the program sets " + prefix + "* itself"
+			return "kafkasync sets " + prefix + "* itself"
 		}
 	}
 	return ""

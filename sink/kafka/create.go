@@ -81,7 +81,7 @@ func (s *Sink) create(ctx context.Context, name string) error {
 			continue
 		}
 		if err == nil && len(left) > 0 {
-			s.log.Warn("topic created without settings of ours, which were refused",
+			s.log.Warn("topic created without kafkasync's settings, which the brokers rejected",
 				"topic", name, "left_out", strings.Join(assignments(left), " "), "error", refused)
 		}
 		return err

@@ -38,7 +38,7 @@ func (s *Sink) fatalFault(err error) error {
 			Fix: "grant Write on the topics, and with brokers before 2.8 also: " + s.cfg.grant("--cluster --operation IdempotentWrite"),
 		}
 	}
-	return &kafkasync.Fault{Class: kafkasync.Retry, What: "the idempotent producer gave up and is replaced", Err: err}
+	return &kafkasync.Fault{Class: kafkasync.Retry, What: "the idempotent producer failed and is being replaced", Err: err}
 }
 
 // produceFault describes why librdkafka refused a record.
@@ -69,20 +69,21 @@ func (s *Sink) deliveryFault(refused *deliveryError, msgs []kafkasync.Message) e
 	case rdkafka.IsCode(err, ck.ErrOffsetOutOfRange):
 		return &kafkasync.Fault{
 			Class: kafkasync.Retry, What: fmt.Sprintf("the topic %s lacks messages that Kafka had acknowledged", refused.topic), Err: err,
-			Risk: "what consumers had not yet read of them", Fix: "wait: the next run records that as a gap",
+			Risk: "any of those messages that consumers had not read yet", Fix: "wait: the next run records that as a gap",
 		}
 	case rdkafka.IsCode(err, ck.ErrInvalidRecord, ck.ErrInvalidDifferentRecord): // the second is the error of the other records in its batch
 		return s.invalidFault(refused.topic, err, msgs)
 	case rdkafka.IsCode(err, ck.ErrPolicyViolation): // the answer of Azure Event Hubs to a producer that it has throttled for too long
 		return &kafkasync.Fault{
-			Class: kafkasync.Retry, What: fmt.Sprintf("the brokers take no more messages for the topic %s for now", refused.topic), Err: err,
+			Class: kafkasync.Retry, What: fmt.Sprintf("the brokers accept no more messages for the topic %s for now", refused.topic), Err: err,
 			Fix: "lower the pipeline's backfill_rate, or raise the throughput of the cluster (Event Hubs: its throughput units)",
 		}
 	case rdkafka.IsCode(err, ck.ErrInvalidTimestamp):
 		return &kafkasync.Fault{
 			Class: kafkasync.Wait, Err: err,
-			What: fmt.Sprintf("the topic %s refuses messages, because the clock of this node is too far from that of the brokers", refused.topic),
-			Fix:  "set the clock of this node, or let the brokers stamp the messages: " + s.alterCommand(refused.topic, timestampType+"=LogAppendTime"),
+			What: fmt.Sprintf("the topic %s rejects messages, because the clock of this node is too far from the brokers' clock", refused.topic),
+			Fix: "synchronize the clock of this node, or let the brokers set " +
+				"the timestamps: " + s.alterCommand(refused.topic, timestampType+"=LogAppendTime"),
 		}
 	default:
 		return s.topicFault(refused.topic, err)
@@ -108,9 +109,9 @@ func (s *Sink) tooLargeFault(err error, m *kafkasync.Message) error {
 		Class: kafkasync.Stop,
 		What: fmt.Sprintf("a message of table %s for topic %s is too large for Kafka (key %d bytes, value %d bytes)",
 			m.Table, m.Topic, len(m.Key), len(m.Value)),
-		Risk: "the pipeline cannot pass it; nothing is lost while the database keeps its log",
-		Fix: fmt.Sprintf("take the large column out of the rule's payload, or raise message.max.bytes under kafka.config and "+
-			"the topic's limit: %s (it must not be below batch.size, by default 1000000)",
+		Risk: "the pipeline is blocked at this message; nothing is lost while the database retains its WAL or binlog",
+		Fix: fmt.Sprintf("remove the large column from the rule's payload, or raise message.max.bytes under kafka.config and the topic's "+
+			"limit: %s (it must not be below batch.size, by default 1000000)",
 			s.alterCommand(m.Topic, fmt.Sprintf("max.message.bytes=%d", max(limit, 1048588)))),
 		Err: err,
 	}
@@ -120,14 +121,14 @@ func (s *Sink) tooLargeFault(err error, m *kafkasync.Message) error {
 func (s *Sink) invalidFault(topic string, err error, msgs []kafkasync.Message) error {
 	fault := &kafkasync.Fault{
 		Class: kafkasync.Stop,
-		What:  fmt.Sprintf("Kafka refuses a message for the topic %s because of its content", topic),
-		Risk:  "the pipeline cannot pass it; nothing is lost while the database keeps its log",
-		Fix:   "remove what the brokers demand of the messages of this topic, such as a schema (confluent.value.schema.validation)",
+		What:  fmt.Sprintf("Kafka rejects a message for the topic %s because of its content", topic),
+		Risk:  "the pipeline is blocked at this message; nothing is lost while the database retains its WAL or binlog",
+		Fix:   "remove the brokers' validation of messages for this topic, such as schema validation (confluent.value.schema.validation)",
 		Err:   err,
 	}
 	keyless := func(m kafkasync.Message) bool { return m.Topic == topic && m.Key == nil }
 	if i := slices.IndexFunc(msgs, keyless); i >= 0 {
-		fault.What = fmt.Sprintf("the topic %s does not take the truncate of %s: it is compacted, and a truncate has no key", topic, msgs[i].Table)
+		fault.What = fmt.Sprintf("the topic %s rejects the truncate of %s: it is compacted, and a truncate has no key", topic, msgs[i].Table)
 		fault.Fix = s.truncateFix(topic)
 	}
 	return fault
@@ -142,7 +143,7 @@ func (s *Sink) vanishedFault(name string, err error) error {
 	return &kafkasync.Fault{
 		Class: kafkasync.Wait,
 		What:  fmt.Sprintf("the topic %s has been deleted while it was in use", name),
-		Risk:  "what consumers had not yet read of it, and its delay messages",
+		Risk:  "the messages that consumers had not read yet, and the topic's delay messages",
 		Fix:   fix,
 		Err:   err,
 	}
@@ -182,7 +183,7 @@ func (s *Sink) topicFault(name string, err error) error {
 		fault.Fix = "use Kafka 2.4 or later; an older one creates topics only if kafka.topics.replication is set"
 	case ck.ErrInvalidPartitions, ck.ErrInvalidConfig:
 		fault.Class = kafkasync.Stop
-		fault.What = fmt.Sprintf("the topic %s cannot be created as the file says", name)
+		fault.What = fmt.Sprintf("the topic %s cannot be created as the config file specifies", name)
 		fault.Fix = "correct kafka.topics"
 	case ck.ErrTopicException, ck.ErrInvalidArg:
 		fault.Class = kafkasync.Stop
@@ -209,7 +210,7 @@ func (s *Sink) silenceFault(silent time.Duration) error {
 	}
 	return &kafkasync.Fault{
 		Class: kafkasync.Wait, What: fmt.Sprintf("Kafka at %s has acknowledged nothing for %s", s.cfg.brokers(), silent.Round(time.Second)), Err: err,
-		Fix: "see whether each partition has a leader and min.insync.replicas replicas in sync: " +
+		Fix: "check that each partition has a leader and min.insync.replicas replicas in sync: " +
 			s.cfg.command("kafka-topics.sh") + " --describe --under-min-isr-partitions",
 	}
 }

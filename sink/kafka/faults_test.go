@@ -130,7 +130,7 @@ func TestARefusedLoginIsShownWithoutThePassword(t *testing.T) {
 	defer cancel()
 	heard, returned := publishing(t, ctx, login(cfg), "products")
 	told := next(t, heard, "a word about the login")
-	for !strings.Contains(told.Error(), "refuses the login") { // after the first second the cause may not be known yet
+	for !strings.Contains(told.Error(), "rejects the credentials") { // after the first second the cause may not be known yet
 		told = next(t, heard, "a word about the login")
 	}
 	if kafkasync.ClassOf(told) != kafkasync.Wait || !strings.Contains(told.Error(), "sasl.*") {
@@ -236,7 +236,7 @@ func TestWhyABrokerRefusesMessagesIsSaid(t *testing.T) {
 		fix    string
 	}{
 		{kerr.PolicyViolation, kafkasync.Retry, "lower the pipeline's backfill_rate"}, // Event Hubs throttles
-		{kerr.InvalidTimestamp, kafkasync.Wait, "set the clock of this node"},         // Kafka 4, and a clock that is an hour ahead
+		{kerr.InvalidTimestamp, kafkasync.Wait, "synchronize the clock of this node"}, // Kafka 4, and a clock that is an hour ahead
 	} {
 		t.Run(tt.answer.Message, func(t *testing.T) {
 			cluster, cfg := fake(t)

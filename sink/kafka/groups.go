@@ -101,7 +101,7 @@ func (g *Groups) Topics(ctx context.Context, group string) ([]string, error) {
 	committed, err := g.groups.Committed(ctx, group)
 	if err != nil {
 		g.Close()
-		return nil, fmt.Errorf("asking for the offsets of group %s: %w", group, err)
+		return nil, fmt.Errorf("fetching the offsets of group %s: %w", group, err)
 	}
 	topics := map[string]bool{}
 	for p := range committed {
@@ -125,7 +125,7 @@ func (g *Groups) Delete(ctx context.Context, group string) error {
 func (g *Groups) find(ctx context.Context, topics map[string]bool, skip func(group string) bool) ([]Group, error) {
 	listed, err := g.groups.List(ctx)
 	if err != nil {
-		return nil, fmt.Errorf("asking for the consumer groups: %w", err)
+		return nil, fmt.Errorf("listing consumer groups: %w", err)
 	}
 	groups := slices.DeleteFunc(listed, func(g rdkafka.GroupListing) bool { return skip(g.Name) })
 	groups = groups[:min(len(groups), mostGroups)]
@@ -155,7 +155,7 @@ func committedBy(ctx context.Context, admin *rdkafka.GroupAdmin, groups []rdkafk
 	asked.Wait()
 	for i, err := range errs {
 		if err != nil {
-			return nil, fmt.Errorf("asking for the offsets of group %s: %w", groups[i].Name, err)
+			return nil, fmt.Errorf("fetching the offsets of group %s: %w", groups[i].Name, err)
 		}
 	}
 	return all, nil

@@ -75,7 +75,7 @@ type Sink struct {
 // name files: while a certificate is renewed, it does not fit its key.
 func Open(_ context.Context, cfg Config, opts Options) (*Sink, error) {
 	if err := cfg.Validate(); err != nil {
-		return nil, &kafkasync.Fault{Class: kafkasync.Stop, What: "the settings of Kafka are wrong", Fix: "correct them in the file", Err: err}
+		return nil, &kafkasync.Fault{Class: kafkasync.Stop, What: "the Kafka settings are invalid", Fix: "correct them in the config file", Err: err}
 	}
 	if opts.Logger == nil {
 		opts.Logger = slog.New(slog.DiscardHandler)
@@ -92,7 +92,7 @@ func Open(_ context.Context, cfg Config, opts Options) (*Sink, error) {
 	files := rdkafka.FilesOf(cfg.Properties)
 	producer, err := rdkafka.NewProducer(cfg.producer(opts.InFlight))
 	if err != nil {
-		return nil, files.Refused("librdkafka does not take the settings under kafka.config", err)
+		return nil, files.Refused("librdkafka rejects the settings under kafka.config", err)
 	}
 	producer.UseTokens(cfg.Token)
 	admin, err := cfg.openAdmin()

@@ -52,7 +52,7 @@ func (s *Sink) reach(ctx context.Context, limit time.Duration) (brokers int, err
 	if err != nil || len(cluster.Brokers) == 0 {
 		if s.window.troubled() == nil {
 			if err == nil || errors.Is(err, context.DeadlineExceeded) {
-				err = ck.NewError(ck.ErrTimedOut, "no answer", false)
+				err = ck.NewError(ck.ErrTimedOut, "no response", false)
 			}
 			s.window.setTrouble(err)
 		}
@@ -74,8 +74,8 @@ func (s *Sink) reach(ctx context.Context, limit time.Duration) (brokers int, err
 	slices.Sort(silent)
 	return len(cluster.Brokers), &kafkasync.Fault{
 		Class: kafkasync.Wait, Unreachable: true,
-		What: fmt.Sprintf("Kafka at %s is unreachable in part: there is no answer of %s", s.cfg.brokers(), strings.Join(silent, ", ")),
-		Fix:  "let the connection through the firewall, or correct the address in the broker's advertised.listeners",
+		What: fmt.Sprintf("Kafka at %s is partly unreachable: no response from %s", s.cfg.brokers(), strings.Join(silent, ", ")),
+		Fix:  "allow the connection through the firewall, or correct the address in the broker's advertised.listeners",
 	}
 }
 
@@ -109,7 +109,7 @@ func (s *Sink) answered(ctx context.Context, limit time.Duration) error {
 	ctx, cancel := context.WithTimeout(ctx, limit)
 	defer cancel()
 	if _, err := s.admin.ClusterID(ctx); err != nil {
-		return fmt.Errorf("waiting for an answer of Kafka: %w", err)
+		return fmt.Errorf("waiting for a response from Kafka: %w", err)
 	}
 	return nil
 }

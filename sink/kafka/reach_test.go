@@ -49,8 +49,8 @@ func TestWhetherKafkaIsReached(t *testing.T) {
 		{"a broker answers", answers, time.Minute, "", false},
 		{"nobody listens", kafka.Config{Brokers: []string{"127.0.0.1:1"}}, time.Second, "Kafka at 127.0.0.1:1 is unreachable", true},
 		{"a broker is silent", kafka.Config{Brokers: []string{silent}}, time.Second, "Kafka at " + silent + " is unreachable", true},
-		{"a broker refuses the login", login(refuses), 2 * time.Second, "refuses the login", false},
-		{"there are no brokers", kafka.Config{}, time.Second, "correct them in the file", false},
+		{"a broker rejects the credentials", login(refuses), 2 * time.Second, "rejects the credentials", false},
+		{"there are no brokers", kafka.Config{}, time.Second, "correct them in the config file", false},
 	}
 	for _, tt := range tests {
 		t.Run(tt.name, func(t *testing.T) {

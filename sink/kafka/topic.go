@@ -26,7 +26,7 @@ const (
 // Prepare implements sink.Sink. It must not run concurrently with Publish.
 func (s *Sink) Prepare(ctx context.Context, topics []string) error {
 	if s.broken != nil {
-		return fmt.Errorf("preparing topics for a sink that is of no further use: %w", s.broken)
+		return fmt.Errorf("preparing topics for a failed sink: %w", s.broken)
 	}
 	s.stall = stall{acked: s.window.acked.Load(), since: time.Now()}
 	err := s.retry(ctx, func(ctx context.Context) error { return s.answered(ctx, metadataTry) })
@@ -97,7 +97,7 @@ func (s *Sink) describe(ctx context.Context, name string) (ck.TopicDescription, 
 		return ck.TopicDescription{}, err
 	}
 	if len(result.TopicDescriptions) != 1 {
-		return ck.TopicDescription{}, fmt.Errorf("describing topic %s: got %d answers, want 1", name, len(result.TopicDescriptions))
+		return ck.TopicDescription{}, fmt.Errorf("describing topic %s: got %d results, want 1", name, len(result.TopicDescriptions))
 	}
 	topic := result.TopicDescriptions[0]
 	if topic.Error.Code() != ck.ErrNoError {
@@ -156,7 +156,7 @@ func (s *Sink) retry(ctx context.Context, try func(context.Context) error) error
 		limit = min(2*limit, adminTryMax)
 		switch {
 		case ctx.Err() != nil:
-			return fmt.Errorf("asking Kafka for a topic: %w", context.Cause(ctx))
+			return fmt.Errorf("fetching topic metadata from Kafka: %w", context.Cause(ctx))
 		case err == nil:
 			s.window.setTrouble(nil)
 			s.stall.since = time.Now()

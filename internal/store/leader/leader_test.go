@@ -115,12 +115,12 @@ func (w *storeWorld) says(want string) {
 
 func TestANewQueryCountsOnceAllProcessesHaveItAndItWorks(t *testing.T) {
 	w := newStoreWorld(t)
-	w.says("no process keeps it")
+	w.says("no process is running it")
 	if got := w.hears(record.Report{Process: "1", Definition: fileWith("typo")}); got.Record.Newest() != nil {
 		t.Errorf("got %+v, want no fill of a query that does not work", got.Record)
 	}
 	steps := []string{w.newest("1", "old"), w.newest("2", "new"), w.newest("1", "old")}
-	w.says("different files")
+	w.says("different config files")
 	steps = append(steps, w.newest("1", "new"))
 
 	w.stop()

@@ -144,7 +144,7 @@ func TestADocumentThatIsRefusedHoldsUpNoOther(t *testing.T) {
 	}
 	must(t, e.Serve(t.Context(), "1", false))
 	e.finds(t, "1", "3")
-	says(t, e.Try(t.Context(), cheap), "does not take the document 2", "price")
+	says(t, e.Try(t.Context(), cheap), "rejects the document 2", "price")
 	if left := e.ask(t, "GET", "_cat/indices/ALIAS-trial*", ""); left != "" {
 		t.Errorf("got the index %s, want none left by a try", left)
 	}
@@ -175,7 +175,7 @@ func TestWhatSomebodyElseHasMadeIsReplacedOnlyByOrder(t *testing.T) {
 			e.ask(t, "PUT", c.index, c.settings)
 			e.ask(t, "PUT", c.index+"/_doc/theirs?refresh=true", "{}")
 			e.fill(t, "1")
-			says(t, e.Serve(t.Context(), "1", false), "kafkasync has not made", "kafkasync store adopt search")
+			says(t, e.Serve(t.Context(), "1", false), "kafkasync did not create", "kafkasync store adopt search")
 			e.finds(t, "theirs")
 			must(t, e.Serve(t.Context(), "1", true))
 			e.finds(t, "1")
@@ -276,7 +276,7 @@ func TestWrongSettingsAreExplained(t *testing.T) {
 	for _, text := range []string{"", "[]", "null", `{"a": 1,}`, "{} {}"} {
 		must(t, os.WriteFile(path, []byte(text), 0o600))
 		_, err := opensearch.New(opensearch.Config{Index: "products", Settings: path}, "search")
-		says(t, err, path, "no JSON object")
+		says(t, err, path, "not a JSON object")
 	}
 	for want, text := range map[string]string{"line 3": "{\n\"a\": 1\n\"b\": 2}", "larger than 16 MiB": "{}" + strings.Repeat(" ", 16<<20)} {
 		must(t, os.WriteFile(path, []byte(text), 0o600))
@@ -318,7 +318,7 @@ func TestLoginsTLSAndLargeRequests(t *testing.T) {
 	_, err := write(opensearch.Config{})
 	says(t, err, "is not trusted", "set ca:")
 	_, err = write(opensearch.Config{CA: ca, Username: "sync", Password: "wrong"})
-	says(t, err, "refuses the login", "missing authentication")
+	says(t, err, "rejects the credentials", "missing authentication")
 	for _, login := range []opensearch.Config{{CA: ca, Username: "sync", Password: "secret"}, {CA: ca, APIKey: "a2V5"}} {
 		if refused, err := write(login); err != nil || len(refused) != 1 || refused["large"] == nil {
 			t.Errorf("got %v and the refusals %v, want only the large document refused", err, refused)

@@ -31,7 +31,7 @@ func TestFindings(t *testing.T) {
 		{name: "a small scan", want: "S08 warning", not: "error", edit: func(d *source.Dependency, _ *source.Trace) {
 			d.Scanned, d.Advice = 10_000, []source.Advice{index}
 		}},
-		{name: "a large scan", want: "the database that much; CREATE INDEX", not: "S09 ok", edit: func(d *source.Dependency, _ *source.Trace) {
+		{name: "a large scan", want: "repeat that scan; CREATE INDEX", not: "S09 ok", edit: func(d *source.Dependency, _ *source.Trace) {
 			d.Scanned, d.Advice = 10_001, []source.Advice{index}
 		}},
 		{name: "a scan despite an index", want: "WHERE product_id IN (42 /*ids*/)", edit: func(d *source.Dependency, _ *source.Trace) { d.Scanned = 10_001 }},

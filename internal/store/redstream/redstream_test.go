@@ -162,7 +162,7 @@ func TestOnlyWhatAllConsumersHaveDoneIsTrimmed(t *testing.T) {
 		s.do("XADD", products, "1000-"+ids[n], "payload", `{"id":`+ids[n]+`}`)
 	}
 	s.do("SET", "redstream:offset:products:indexer", "1000-11")
-	says(t, s.trim(), "consumer cacher is more than 10 minutes behind", "it has never read this stream")
+	says(t, s.trim(), "consumer cacher is more than 10 minutes behind", "the consumer has never read this stream")
 	s.has(products, ids...)
 
 	s.do("SET", "redstream:offset:products:cacher", "1000-9") // as text, that is behind 1000-11
@@ -191,7 +191,7 @@ func TestAFullStreamMakesTheStoreWaitAndRepeatsNothing(t *testing.T) {
 	s.do("SET", "redstream:offset:products-2:cacher", last)
 	s.do("CONFIG", "SET", "maxmemory", "1") // a Redis without room still has to be trimmed
 	s.trim()
-	says(t, s.write("1", "5"), "raise its maxmemory")
+	says(t, s.write("1", "5"), "raise maxmemory")
 	s.do("CONFIG", "SET", "maxmemory", "0")
 	must(t, s.write("1", "5"))
 	s.has(products+"-0", "1")

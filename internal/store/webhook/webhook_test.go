@@ -158,14 +158,14 @@ func TestTheAnswerDecides(t *testing.T) {
 		{200, " \n", "", ""},
 		{200, `{"ok":true}`, "", ""},
 		{200, `{"refused": [ ]}`, "", ""},
-		{200, `{"refused":{"1":"Name is\ntoo long"}}`, "refuses it: Name is too long", ""},
+		{200, `{"refused":{"1":"Name is\ntoo long"}}`, "rejects the document: Name is too long", ""},
 		{200, `{"refused":{"one":"no"}}`, "", `refuses "one", which is no id of the request`},
 		{200, `{"refused":["1"]}`, "", "let the receiver answer without a body"},
 		{200, "<html>Log in</html>", "", "correct url:"},
 		{302, "", "", "redirects are not followed"},
 		{401, "", "", "correct token:"},
-		{404, "<html>", "", "404 Not Found; to fix: give url:"},
-		{422, `{"refused":{"1":"no"}}`, "", "it answers 200 and names them"},
+		{404, "<html>", "", "404 Not Found; to fix: set url:"},
+		{422, `{"refused":{"1":"no"}}`, "", "the receiver must respond with 200 and list them"},
 		{429, "", "", "429 Too Many Requests"},
 		{500, "no such table", "", "500 Internal Server Error: no such table"},
 	} {
@@ -229,7 +229,7 @@ func TestTLSAndAReceiverThatIsAway(t *testing.T) {
 		return open(t, webhook.Config{URL: server.URL + "/?key=secret", CA: ca}).Writer.Try(t.Context(), store.Document{})
 	}
 	must(t, try(ca))
-	if err := try(""); err == nil || !strings.Contains(err.Error(), "with ca:") {
+	if err := try(""); err == nil || !strings.Contains(err.Error(), "with the CA certificate") {
 		t.Errorf("got %v, want to be told of ca", err)
 	}
 	server.Close()
