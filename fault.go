@@ -13,7 +13,7 @@ type Class int
 const (
 	Retry Class = iota // transient: a lost connection, a restarting server
 	Wait               // ends once something outside changes: a password, a grant, a slot that is in use
-	Stop               // going on could lose data or would need a guess; an operator must decide
+	Stop               // continuing could lose data or would need a guess; an operator must decide
 )
 
 // String returns the class in lower case.
@@ -34,9 +34,9 @@ type Fault struct { //nolint:errname // a term of the domain: it is data for an 
 	Class Class  `json:"-"`
 	What  string `json:"what"` // "the replication slot kafkasync_shop does not exist"
 	Risk  string `json:"risk"` // which data may be lost; "" if none
-	Fix   string `json:"fix"`  // a command, or what to change in the file; "" if nothing needs to be done
+	Fix   string `json:"fix"`  // a command, or what to change in the config file; "" if nothing needs to be done
 	Err   error  `json:"-"`    // the error of the server or the library; may be nil
-	// Unreachable is set if no server has answered, so another node may succeed where this one fails.
+	// Unreachable is set if no server has responded, so another node may succeed where this one fails.
 	Unreachable bool `json:"-"`
 }
 
@@ -63,7 +63,7 @@ func (f *Fault) Error() string {
 // Unwrap returns the cause.
 func (f *Fault) Unwrap() error { return f.Err }
 
-// FaultOf returns a copy of the Fault that err ends with, and what was being done according to the errors around it: "opening: ". An error
+// FaultOf returns a copy of the Fault that err ends with, and the operation that the wrapping errors name: "opening: ". An error
 // that ends otherwise, such as several joined ones, becomes the What of a Fault as a whole.
 func FaultOf(err error) (doing string, f Fault) {
 	var found *Fault
@@ -84,7 +84,7 @@ func ClassOf(err error) Class {
 	return Retry
 }
 
-// Unreachable reports whether the first Fault in err's chain says that no server has answered.
+// Unreachable reports whether the first Fault in err's chain says that no server has responded.
 func Unreachable(err error) bool {
 	var f *Fault
 	return errors.As(err, &f) && f.Unreachable

@@ -7,7 +7,7 @@ type Severity string
 const (
 	SeverityError   Severity = "error"   // the pipeline would not start, or would lose data
 	SeverityWarning Severity = "warning" // the pipeline runs, but a failure would do more harm than necessary
-	SeverityOK      Severity = "ok"      // checked, and in order
+	SeverityOK      Severity = "ok"      // the check passed
 )
 
 // Finding is one result of checking a server before a pipeline starts. A check
@@ -18,7 +18,7 @@ type Finding struct {
 	Severity Severity `json:"severity"`
 	What     string   `json:"what"`          // "the topic products does not exist"
 	Why      string   `json:"why,omitempty"` // the consequence
-	Fix      string   `json:"fix,omitempty"` // one command, or what to change in the file
+	Fix      string   `json:"fix,omitempty"` // one command, or what to change in the config file
 }
 
 // FindingOf returns an error as a finding, whose Why is the risk of a Fault.

@@ -25,7 +25,7 @@ func (o Op) String() string { return string(rune(o)) }
 // maxSeq is the largest integer that JavaScript, and many JSON readers, represent exactly.
 const maxSeq = 1<<53 - 1
 
-// Message says that one row changed. Of the row, Key and Value hold only the
+// Message says that one row changed. Key and Value contain only the
 // columns that the rule names, by default the primary key.
 //
 // Two messages are about the same row if Pipeline, Table, Key and Value are
@@ -40,11 +40,11 @@ type Message struct {
 
 	Op        Op
 	Xid       uint32        // the transaction's id on Postgres, by which a consumer can wait until its rows are visible; 0: none
-	Pipeline  string        // Seq can be compared only within one
+	Pipeline  string        // Seq is comparable only within one pipeline
 	Table     string        // as the source names it, "public.products"
 	Seq       int64         // grows with every message of the pipeline, below 2^53
 	Committed time.Time     // commit time, millisecond precision
-	Pos       string        // the transaction's position in the log, for consumers that wait for a replica; "" if unknown
+	Pos       string        // the transaction's position in the WAL or binlog, for consumers that wait for a replica; "" if unknown
 	Delay     time.Duration // on an instant message: its delay message follows after this time; 0: none follows
 	Delayed   time.Duration // on a delay message: the delay that has passed; else 0
 

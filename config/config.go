@@ -1,14 +1,12 @@
-// Package config reads a node's configuration, which is one YAML file.
+// Package config parses and validates a node's YAML config file.
 //
-// It either accepts the whole file or reports all of its problems at once, each with its
-// place, an excerpt and a fix. No secret, whether it is written in the file or comes from
-// a reference, appears in a problem or in a printed Config. The package makes no
-// connections, never guesses the meaning of an unknown key, and sets no default that this
-// documentation does not name. Unknown keys are reported in reader.go, with the nearest
-// known key.
+// It either accepts the whole file or reports all of its problems at once, each with its line and column, an excerpt and a fix. No
+// secret, whether it is written in the file or comes from a reference, appears in a problem or in a printed Config. The package makes
+// no connections, never guesses the meaning of an unknown key, and sets no default that this documentation does not name. Unknown
+// keys are reported in reader.go, with the nearest known key.
 //
-// Relative paths in the file are relative to the working directory of the
-// process, not to the folder of the file.
+// Relative paths in the config file are relative to the working directory of the
+// process, not to the directory of the config file.
 package config
 
 import (

@@ -59,8 +59,8 @@ func (b *batch) done() int64 {
 	return done
 }
 
-// Version returns the version of a message, for a store that keeps it beside the row. It grows with every change of the
-// row, and a delay message has a higher one than the message that it repeats. The store must refuse a version that is strictly
+// Version returns the version of a message, for a store that stores it with the row. The version increases with every change of the
+// row, and a delay message has a higher version than the message that it repeats. The store must reject a version that is strictly
 // lower than the stored one, and keep the version of a deleted row for longer than a process may be frozen. Versions can be compared only within one pipeline.
 func Version(m *kafkasync.Message) int64 {
 	if m.Delayed > 0 {

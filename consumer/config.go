@@ -13,31 +13,30 @@ import (
 	"github.com/kafkasync/kafkasync/internal/rdkafka"
 )
 
-// Config says what a consumer reads, and how. Brokers, Topics and Name must be set.
+// Config configures a consumer. Brokers, Topics and Name must be set.
 type Config struct {
 	Brokers []string
 	Topics  []string
-	// Name is the consumer group. Processes with the same name share the partitions; each name
-	// reads everything.
+	// Name is the consumer group. Processes with the same name share the partitions; each group receives all messages.
 	Name string
 	// Instance names this process within the group, for static membership: a process that restarts with the same Instance
 	// within session.timeout.ms (45 s) keeps its partitions. Without Instance they move to other processes at once.
 	Instance string
-	// Kafka holds further properties of librdkafka, such as those for TLS and SASL.
+	// Kafka holds additional librdkafka properties, such as those for TLS and SASL.
 	Kafka map[string]string
 	// Token returns a token for SASL/OAUTHBEARER, such as an IAM token of Amazon MSK, and the time at which it expires. Each Kafka client of
 	// the consumer calls it when it starts, and again after half of the token's lifetime, so calls may be concurrent. A failed call is
 	// retried. Kafka must set security.protocol to SASL_SSL and sasl.mechanism to OAUTHBEARER. Functions that need Kafka also use Token.
 	Token func(context.Context) (token string, expires time.Time, err error)
 
-	// Start is where a consumer group begins that has committed nothing; by default at the earliest message that is there.
+	// Start is where a consumer group without committed offsets begins; the default is the earliest available message.
 	Start Start
-	// OnGap is called when messages were deleted before this name has read them. If it returns nil, the consumer goes on at
-	// the earliest message that is there; an error ends Run. It may refresh the store before it returns: only the partition waits.
-	// It is not called again for messages that were older than its last call.
-	// Its context ends with that of Run, and when another process has the partition, which then calls its own OnGap.
-	// Without OnGap, Run ends with an error that describes the gap, if the topic's retention has deleted the messages. If the topic was created
-	// again or has lost its end, kafkasync sends all rows again, and the consumer goes on at the earliest message by itself.
+	// OnGap is called when messages were deleted before this group read them. If OnGap returns nil, the consumer resumes at the earliest
+	// available message; an error ends Run. OnGap may refresh the store before it returns: only the partition waits. It is not called
+	// again for messages that were older than its last call. Its context ends with Run's context, and when the partition moves to
+	// another process, which then calls its own OnGap. Without OnGap, Run ends with an error that describes the gap, if the topic's
+	// retention has deleted the messages. If the topic was recreated or has lost its latest messages, kafkasync resends all rows, and
+	// the consumer automatically resumes at the earliest message.
 	OnGap func(context.Context, Gap) error
 	// LoadOffset makes the application's own database the source of offsets, for effects that must not be repeated. It returns what the
 	// handler has stored for a partition (see Checkpoint), or the zero value if nothing is stored: then the partition begins as without
@@ -47,30 +46,30 @@ type Config struct {
 	// DeadLetters must not be set. Offsets are still committed to Kafka, for Lag, Barrier and the status page.
 	LoadOffset func(ctx context.Context, topic string, partition int32) (StoredOffset, error)
 
-	BatchSize int           // the most messages in a batch; default 1000
-	Memory    int           // about how many bytes the messages may take that are fetched and not done; default 64 MiB
-	RetryMin  time.Duration // the pause after the first failure, which doubles with each further one; default 100 ms
-	RetryMax  time.Duration // the longest pause between two attempts; default 30 s
+	BatchSize int           // the maximum number of messages in a batch; default 1000
+	Memory    int           // approximate limit in bytes for fetched, unhandled messages; default 64 MiB
+	RetryMin  time.Duration // the initial backoff, which doubles with each failure; default 100 ms
+	RetryMax  time.Duration // the maximum backoff; default 30 s
 	// Retries is how often a message marked with Failed is retried before it goes to the topic DeadLetters; default 10.
-	// Without DeadLetters it is retried for ever, and so is a batch that fails as a whole.
+	// Without DeadLetters the message is retried forever, and so is a batch that fails as a whole.
 	Retries     int
 	DeadLetters string
-	// SkipForeign skips the records of other programs: those with none of the headers op, pipeline, table, seq and ts. Without it they go
-	// to DeadLetters, or hold up their partition.
+	// SkipForeign skips the records of other programs: those with none of the headers op, pipeline, table, seq and ts. Otherwise these
+	// records go to DeadLetters, or block their partition.
 	SkipForeign bool
-	// Drain is how long a running handler may go on when its partition is revoked or Run is to end; default 30 s.
+	// Drain is how long a running handler may continue when its partition is revoked or Run is stopping; default 30 s.
 	Drain time.Duration
 
 	Logger *slog.Logger // default slog.Default(); slog.New(slog.DiscardHandler) logs nothing
 }
 
-// Start is where a consumer group begins that has committed nothing yet.
+// Start is where a consumer group without committed offsets begins.
 type Start struct {
 	latest bool
 	at     time.Time
 }
 
-// Earliest begins with the oldest message that is there.
+// Earliest begins with the oldest available message.
 func Earliest() Start { return Start{} }
 
 // Latest begins with the first message that is published after the start.

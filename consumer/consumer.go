@@ -1,13 +1,13 @@
-// Package consumer keeps an application's own store equal to a database: it reads the topics of kafkasync and hands
-// their messages to a Handler. Sync is a Handler that loads, upserts and deletes the rows of one table.
+// Package consumer keeps an application's own data store in sync with a database. It consumes kafkasync's topics and passes their
+// messages to a Handler. Sync is a Handler that loads, upserts and deletes the rows of one table.
 //
 //	group -> partitions -> batch, each row once -> Handler -> committed offset
 //
-// Every message is handed over at least once. The batches of a partition come in order and one at a time, and an
-// offset is committed only when all messages before it are done. A handler that fails or is slow delays only its own
-// partition, and no heartbeat; one that panics ends the process. Config.Memory bounds the messages that are held. Nothing is
-// skipped: a batch that fails is retried for as long as it takes, and Status shows it; only Config.DeadLetters ends that for
-// single messages. For effects that must not be repeated, Config.LoadOffset keeps the offsets in the application's own database.
+// Delivery is at least once. The batches of a partition arrive in order and one at a time, and an
+// offset is committed only when all messages before it are done. A failing or slow handler delays only its own partition and does not
+// block heartbeats. A panic in a handler ends the process. Config.Memory bounds the buffered messages. Nothing is skipped: a failed
+// batch is retried indefinitely, and Status reports it. Only Config.DeadLetters stops the retries, for individual messages. For side
+// effects that must not be repeated, Config.LoadOffset keeps the offsets in the application's own database.
 //
 // The consumer never moves to another offset silently: see Config.OnGap. The package needs no database driver.
 package consumer
@@ -28,14 +28,14 @@ import (
 
 // Handler processes messages for an application.
 type Handler interface {
-	// Handle gets messages of one partition, in order, each row once. It returns nil when all of them are done; after an
-	// error it gets the same messages again, after a pause (see Failed for errors of single messages). ctx ends, with the
-	// cause ErrRevoked, when another member has the partition already or when Config.Drain is over. Handle may keep the
-	// messages. It is called for several partitions at the same time.
+	// Handle receives messages of one partition, in order and deduplicated by row. It returns nil when all of them are done; after an
+	// error the same messages are retried with backoff (see Failed for errors of individual messages). ctx ends, with the
+	// cause ErrRevoked, when another member already owns the partition or when Config.Drain has expired. Handle may keep the
+	// messages. It is called concurrently for different partitions.
 	Handle(ctx context.Context, batch []kafkasync.Message) error
 }
 
-// HandlerFunc is a function as a Handler.
+// HandlerFunc adapts a function to the Handler interface.
 type HandlerFunc func(ctx context.Context, batch []kafkasync.Message) error
 
 // Handle calls f.
@@ -43,11 +43,11 @@ func (f HandlerFunc) Handle(ctx context.Context, batch []kafkasync.Message) erro
 	return f(ctx, batch)
 }
 
-// ErrRevoked is the cause of a handler's context that ended because the partition was taken away. The messages of
+// ErrRevoked is the cause of a handler's context that ended because the partition was revoked. The messages of
 // the batch will be handled again by the partition's next owner.
 var ErrRevoked = errors.New("the partition was revoked")
 
-// ErrDrain is in the error that Run returns if a handler still runs then, because it did not end within Config.Drain.
+// ErrDrain is wrapped in Run's error if a handler did not return within Config.Drain.
 var ErrDrain = errors.New("a handler did not return in time")
 
 // ErrRunning is the error of a Run that is called while another Run of the same Consumer is active.
@@ -81,7 +81,7 @@ func New(cfg Config) (*Consumer, error) {
 	return newOn(cfg, &kafka{cfg}), nil
 }
 
-// NewOn is New with another broker than Kafka, for package consumertest.
+// NewOn is New with a broker other than Kafka, for package consumertest.
 func NewOn(cfg Config, b broker.Broker) (*Consumer, error) {
 	cfg = cfg.withDefaults()
 	if err := cfg.validate(); err != nil {
@@ -103,10 +103,9 @@ const (
 	rejoinMax = 30 * time.Second
 )
 
-// Run hands messages to h until ctx ends or a permanent error occurs, and returns that cause. After a transient error
-// it joins the group again. Before it returns, running handlers have Config.Drain to end, and what they did is
-// committed. If h has a method Validate() error, Run calls it first and returns its error. While one Run is
-// active, another returns ErrRunning at once.
+// Run passes messages to h until ctx ends or a permanent error occurs, and returns that cause. After a transient error
+// it rejoins the group. Before Run returns, running handlers have Config.Drain to finish, and their offsets are committed. If h has a
+// method Validate() error, Run calls it first and returns its error. While one Run is active, another returns ErrRunning at once.
 func (c *Consumer) Run(ctx context.Context, h Handler) error {
 	if h == nil {
 		return errors.New("consumer: there is no handler")

@@ -20,11 +20,11 @@ type failure struct {
 }
 
 // Failed returns an error that marks one message of a batch as failed. By returning it, or several of them joined with
-// errors.Join, a handler says that it has done all other messages of the batch. Then only the marked ones come again,
-// and after Config.Retries they go to Config.DeadLetters, if it is set. The others come again only if the process restarts
-// or the partition moves before the marked ones are done.
+// errors.Join, a handler reports that all other messages of the batch succeeded. Only the marked messages are retried,
+// and after Config.Retries they go to Config.DeadLetters, if it is set. The other messages are redelivered only if the process restarts
+// or the partition moves before the marked messages are done.
 //
-// If the handler's error also contains an error that is no such mark, the whole batch comes again.
+// If the handler's error also contains an error that does not come from Failed, the whole batch is retried.
 func Failed(msg kafkasync.Message, err error) error {
 	if err == nil {
 		err = errors.New("the handler gave no reason")

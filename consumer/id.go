@@ -21,8 +21,8 @@ import (
 // reads the one that equals the key.
 //
 // For a composite id, T is a struct of such fields, each with the name of its column or with a json tag that names it. A
-// tombstone has only a key: its parts are read in the order of the fields. So is the key of a message in Avro or Protobuf,
-// which is why ID needs no schema registry.
+// tombstone has only a key: its parts are read in the order of the fields. The key of an Avro or Protobuf message is read the same
+// way, so ID needs no schema registry.
 func ID[T comparable](m *kafkasync.Message) (T, error) {
 	plan, err := planOf[T]()
 	if err != nil {
@@ -32,7 +32,7 @@ func ID[T comparable](m *kafkasync.Message) (T, error) {
 	return readID[T](plan, m)
 }
 
-// IDs returns the ids of a batch, each once, in order. T is as for ID. A truncate has no id and is an error: check Op before.
+// IDs returns the ids of a batch, deduplicated and in order. T is as for ID. A truncate has no id and is an error: check Op first.
 func IDs[T comparable](batch []kafkasync.Message) ([]T, error) {
 	plan, err := planOf[T]()
 	if err != nil {

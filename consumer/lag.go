@@ -15,22 +15,22 @@ import (
 	"github.com/kafkasync/kafkasync/internal/wait"
 )
 
-// PartitionLag describes how far a consumer is in one partition.
+// PartitionLag describes a consumer's lag in one partition.
 type PartitionLag struct {
 	Topic     string
 	Partition int32
-	Begin     int64 // the oldest offset that is there; -1: not known, because no broker leads the partition
+	Begin     int64 // the oldest available offset; -1: unknown, because the partition has no leader
 	End       int64 // the next offset to be written; -1 as for Begin
-	Done      int64 // offset before which nothing is left to do; -1: the consumer has committed nothing for the partition
+	Done      int64 // all messages before this offset are done; -1: the consumer has committed nothing for the partition
 }
 
-// Behind returns how many offsets are left to do, 0 if that is not known.
+// Behind returns the lag in offsets, or 0 if the lag is unknown.
 func (l PartitionLag) Behind() int64 { return max(0, l.End-max(l.Done, l.Begin)) }
 
-// Lag returns how far the consumer cfg.Name is in every partition of cfg.Topics, sorted by topic and partition. Any process may
-// call it: it does not join the group. Of cfg it needs Brokers, Topics, Name and Kafka.
+// Lag returns the lag of the consumer cfg.Name in every partition of cfg.Topics, sorted by topic and partition. Any process may
+// call it: it does not join the group. It uses the fields Brokers, Topics, Name and Kafka of cfg.
 //
-// If no broker leads some of the partitions, Lag returns all partitions, and an error that names these.
+// If some partitions have no leader, Lag returns all partitions, and an error that names the leaderless partitions.
 func Lag(ctx context.Context, cfg Config) ([]PartitionLag, error) {
 	o, found, err := cfg.observe(ctx)
 	if err != nil {
@@ -113,8 +113,8 @@ func lags(found []rdkafka.Standing) []PartitionLag {
 	return all
 }
 
-// Reset sets where the consumer cfg.Name goes on in every partition of cfg.Topics, and returns how far it is then. It fails
-// while a process of that consumer runs. Of cfg it needs Brokers, Topics, Name and Kafka.
+// Reset resets the offsets of the consumer cfg.Name in every partition of cfg.Topics, and returns the resulting lag. It fails
+// while a process of that consumer runs. It uses the fields Brokers, Topics, Name and Kafka of cfg.
 func Reset(ctx context.Context, cfg Config, to Start) ([]PartitionLag, error) {
 	o, found, err := cfg.observe(ctx)
 	if err != nil {
@@ -176,11 +176,11 @@ func (o *observer) places(ctx context.Context, found []rdkafka.Standing, to Star
 // barrierEvery is how often Barrier asks for the committed offsets; a consumer commits every 200 ms.
 const barrierEvery = 100 * time.Millisecond
 
-// Barrier waits until the consumer cfg.Name has done everything that is in cfg.Topics now, or until ctx ends. Any process
-// may call it: it does not join the group. Of cfg it needs Brokers, Topics, Name and Kafka.
+// Barrier waits until the consumer cfg.Name has handled every message that is in cfg.Topics now, or until ctx ends. Any process
+// may call it: it does not join the group. It uses the fields Brokers, Topics, Name and Kafka of cfg.
 //
 // A transaction's messages reach Kafka a moment after its commit, so a Barrier right after the commit may miss them. To wait
-// for a certain change, use BarrierAt.
+// for a specific change, use BarrierAt.
 func Barrier(ctx context.Context, cfg Config) error {
 	cfg = cfg.withDefaults()
 	if err := errors.Join(cfg.validate(), cfg.reachable()); err != nil {

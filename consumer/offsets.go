@@ -12,7 +12,7 @@ import (
 	"github.com/kafkasync/kafkasync/internal/rdkafka"
 )
 
-// StoredOffset is how far a partition is handled, as the application keeps it in its own database. The zero value means that nothing
+// StoredOffset is a partition's offset as the application stores it in its own database. The zero value means that nothing
 // is stored. See Config.LoadOffset.
 type StoredOffset struct {
 	TopicID string // changes when the topic is deleted and created again; "" if the brokers have no topic IDs

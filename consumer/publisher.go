@@ -18,24 +18,24 @@ import (
 	"github.com/kafkasync/kafkasync/internal/wait"
 )
 
-// Publisher names a pipeline of kafkasync and the nodes that can be asked how far it has published.
+// Publisher names a pipeline of kafkasync and the nodes that report its published position.
 type Publisher struct {
-	Nodes    []string     // HTTP addresses, such as "10.0.0.1:7480" or "https://10.0.0.1:7480": any node that answers will do
+	Nodes    []string     // HTTP addresses, such as "10.0.0.1:7480" or "https://10.0.0.1:7480": any node that responds is used
 	Pipeline string       // the pipeline's name; may be empty if there is only one
 	Token    string       // http.read_token of the nodes, if they have one
 	Client   *http.Client // such as one that trusts their certificate; by default http.DefaultClient
 }
 
-// BarrierAt waits until the consumer cfg.Name has done everything that was committed to the database up to pos, or until ctx
+// BarrierAt waits until the consumer cfg.Name has handled everything that was committed to the database up to pos, or until ctx
 // ends. It waits for p to publish it, then calls Barrier.
 //
-// pos is the header pos of a message, or what the database says after a commit:
+// pos is the header pos of a message, or the position that the database returns after a commit:
 //
 //	Postgres             SELECT (pg_current_wal_insert_lsn() - 1)::text
 //	MySQL with GTIDs     SELECT @@GLOBAL.gtid_executed
 //	MariaDB              SELECT @@GLOBAL.gtid_binlog_pos
 //
-// It does not wait for delay messages that are still to come, nor for changes in a recorded gap, which an operator has skipped, nor
+// It does not wait for delay messages that are still pending, nor for changes in a recorded gap, which an operator has skipped, nor
 // for the messages of touched rows that the database has to look up, which come about a second later.
 func BarrierAt(ctx context.Context, cfg Config, p Publisher, pos string) error {
 	if err := p.Await(ctx, pos); err != nil {

@@ -24,18 +24,18 @@ type DeadLetter struct {
 	Key, Value []byte
 	Headers    []kafkasync.Header // the message's own
 
-	Consumer        string    // Config.Name of the consumer that gave the message up
+	Consumer        string    // Config.Name of the consumer that dead-lettered the message
 	Topic           string    // the message's topic, to which Redrive sends it back
 	SourcePartition int32     // the message's partition in Topic
 	SourceOffset    int64     // the message's offset in Topic
 	Attempts        int       // how often the handler has failed with it; 0: it could not be decoded
-	At              time.Time // when it was given up
+	At              time.Time // when the message was dead-lettered
 	Error           string    // the error of the last attempt
 }
 
 // DeadLetters calls each for every dead letter in topic, until the end of the topic or until each returns an error. The letters of
-// one partition come in order. others is the number of records that are no dead letters: they are skipped. Of cfg it needs Brokers
-// and Kafka.
+// one partition come in order. others is the number of records that are not dead letters: they are skipped. It uses the fields
+// Brokers and Kafka of cfg.
 func DeadLetters(ctx context.Context, cfg Config, topic string, each func(*DeadLetter) error) (others int, err error) {
 	cfg.Name, cfg.Topics = "kafkasync-dead-letters", []string{topic}
 	o, found, err := cfg.observe(ctx)
@@ -144,7 +144,7 @@ func letterOf(partition int32, records *rdkafka.Records, i int) (*DeadLetter, bo
 
 // Redrive sends the messages of letters back to their topics, byte for byte, and returns once all are acknowledged. Every
 // consumer of a topic gets them. The letters stay in the dead-letter topic, so a second call sends the messages again, which
-// costs work but does no harm. Of cfg it needs Brokers and Kafka.
+// costs work but does no harm. It uses the fields Brokers and Kafka of cfg.
 func Redrive(ctx context.Context, cfg Config, letters []DeadLetter) error {
 	byTopic := map[string][]broker.Letter{}
 	var topics []string

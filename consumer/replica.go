@@ -22,7 +22,8 @@ const (
 // handlers that read from a replica. On a primary it returns at once, even if synchronous replication delays a commit of
 // Postgres, which is then not visible until the standby has confirmed it.
 //
-// Give ctx a time limit, and load from the primary after it: a failover may have lost a transaction, which then no server ever shows.
+// Give ctx a timeout, and load from the primary when it expires: a failover may have lost a transaction, which then never becomes
+// visible.
 //
 // ask runs a query on that server, with any driver. The query returns one row with one boolean:
 //
@@ -31,8 +32,8 @@ const (
 //		return seen, err
 //	}
 //
-// MySQL without GTIDs gives positions in log files, which mean nothing on a replica: they are an error. Messages without a position
-// are not waited for: those of a backfill, also of one that looks up the rows that a change touches.
+// MySQL without GTIDs gives binlog file positions, which are meaningless on a replica and cause an error. Messages without a position
+// are not waited for: those of a backfill, including a backfill that looks up the rows that a change touches.
 func AwaitReplica(ctx context.Context, batch []kafkasync.Message, ask func(ctx context.Context, query string) (bool, error)) error {
 	for _, pos := range newestPositions(batch) {
 		query, err := SeenQuery(pos)

@@ -23,9 +23,9 @@ type Status struct {
 type PartitionStatus struct {
 	Topic     string
 	Partition int32
-	Done      int64 // offset before which nothing is left to do
+	Done      int64 // all messages before this offset are done
 	// Failing is the last error of the current batch, Attempts is how often the batch has failed, and Since is when it failed first.
-	// They are zero if it has not failed. If brokers give errors instead of records, they tell of these.
+	// They are zero if it has not failed. If the brokers return errors instead of records, the fields describe those errors.
 	Failing  error
 	Attempts int
 	Since    time.Time

@@ -19,18 +19,19 @@ import (
 	"github.com/kafkasync/kafkasync/internal/wait"
 )
 
-// Sync is a Handler that keeps a store equal to one table: it loads the rows of a batch from the primary, upserts those
-// that exist and deletes those that do not. Only the primary decides that, not the operation in the message, so repeated and
+// Sync is a Handler that keeps a store in sync with one table: it loads the rows of a batch from the primary, upserts those
+// that exist and deletes those that do not. The current row on the primary decides, not the operation in the message, so duplicate and
 // reordered messages do no harm.
 //
-// Each row comes with the version of the message that made Sync load it. A store that refuses lower versions (see Version) never
-// replaces a newer row by one that a process loaded before it was frozen.
+// Each row comes with the version of the message that made Sync load it. A store that rejects lower versions (see Version) never
+// replaces a newer row with a row that a process loaded before it was frozen.
 type Sync[K comparable, Row any] struct {
 	Table string // as the source names it: "public.products". A message of another table fails
 
 	// Load returns the rows of ids that exist, from the primary, by their ids as they are in the messages.
 	Load func(ctx context.Context, ids []K) (map[K]Row, error)
-	// Upsert and Delete write to the store. A row whose version the store refuses is done, and no error: the store has a newer one.
+	// Upsert and Delete write to the store. A row whose version the store rejects counts as done and is not an error: the store has a
+	// newer version.
 	Upsert func(ctx context.Context, found []Item[K, Row]) error
 	Delete func(ctx context.Context, missing []Ref[K]) error
 	// Truncate deletes the rows that are stored with a lower version. It is called once for each partition of the topic. Without
@@ -38,8 +39,7 @@ type Sync[K comparable, Row any] struct {
 	Truncate func(ctx context.Context, version int64) error
 	// Stale returns ids that are stored with a lower version, a few thousand at a time. At the end of a backfill, Sync loads
 	// these rows and upserts or deletes them, and calls Stale again until it returns no new id: it must see what Upsert and
-	// Delete have written. So rows disappear from the store that were deleted while no message told of it. Without Stale
-	// they stay, and the log warns of it.
+	// Delete have written. This removes rows that were deleted without a message. Without Stale these rows stay, and Sync logs a warning.
 	Stale func(ctx context.Context, version int64) ([]K, error)
 }
 

@@ -1,9 +1,8 @@
-// Package delayer sends every message that has the header `delay` again, on its own topic, once the delay has passed. This delay message
+// Package delayer resends every message that has the header `delay` to the same topic once the delay has passed. This delay message
 // repairs the store of a consumer that has failed on the message or has loaded an outdated row.
 //
-// There is no topic for waiting messages and no store of timers: an acknowledged message with the header is the promise of
-// its delay message. The delayer reads the topics themselves, with one consumer group for each delay, and holds each message until
-// it is due.
+// There is no separate delay topic and no timer storage: the acknowledged original message is the durable record of the pending delay
+// message. The delayer reads the topics themselves, with one consumer group for each delay, and holds each message until it is due.
 //
 //	group -> partitions -> messages that are due -> collapse -> sink.Publish -> committed offset
 //
@@ -15,7 +14,7 @@
 //   - The memory for messages is bounded.
 //
 // Messages that were deleted before they were due are counted and logged, and records that cannot be decoded are logged and
-// skipped. Any other error ends Run, and the caller runs it again.
+// skipped. Any other error ends Run, and the caller restarts it.
 package delayer
 
 import (

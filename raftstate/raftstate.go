@@ -1,27 +1,27 @@
-// Package raftstate holds the state that the nodes of a cluster agree on through Raft. For each pipeline: the lease
+// Package raftstate replicates the cluster's state through Raft. For each pipeline: the lease
 // and its epoch, the checkpoint, the ceiling of its sequence numbers, whether preparing its server has begun (the
-// declaration), its coverage, gaps and backfills. For the whole cluster: the pairs of a topic and a delay that
-// messages of that topic carry. A cluster may be a single node; the code is the same.
+// declaration), its captured tables (coverage), gaps and backfills. For the whole cluster: the delayed topics (pairs of a topic and a
+// delay that its messages carry). A cluster may be a single node; the code is the same.
 //
-// It promises:
+// It guarantees:
 //   - a Commit, Raise, Declare or Use that returned nil is stored by a quorum,
 //     on disk, and survives any crash of fewer nodes than that;
 //   - every grant of a pipeline's lease has its own epoch, one higher than the
 //     one before, and nothing is ever stored under an older epoch: a run that
 //     lingers is fenced even if its successor is on the same node;
 //   - a pair in use stays until it is released by a caller that has seen the newest
-//     pairs and the newest namings of all members;
-//   - the context of a holder ends when this node stops leading;
-//   - a cluster forms once. A node that lost its folder comes back as a new member, which has
-//     neither voted nor acknowledged an entry, and a cluster of which a majority did so stops;
+//     pairs and the newest delay registrations (namings) of all members;
+//   - the context of a holder ends when this node loses leadership;
+//   - a cluster forms once. A node that lost its data directory rejoins as a new member, which has
+//     neither voted nor acknowledged an entry, and the cluster stops if a majority has lost its data;
 //   - the same commands lead to the same state on every node and in every
 //     release: commands are versioned, their bytes never change, and a node that
-//     cannot read one stops rather than going on without it.
+//     cannot read one stops rather than skipping it.
 //
-// What the nodes agree on, and its bytes, are package state; this package is the node that stores it.
+// Package state defines the replicated state and its encoding; this package is the node that stores it.
 //
-// It never carries row traffic, never compares positions (only their source can), and its state machine never looks
-// at a clock, at random numbers or at the disk.
+// It never carries row traffic, never compares positions (only their source can), and its state machine never uses a clock, random
+// numbers or the disk.
 package raftstate
 
 import (

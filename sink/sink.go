@@ -1,7 +1,7 @@
-// Package sink defines where messages become durable.
+// Package sink defines the interface for publishing messages durably.
 //
 // When Publish returns nil, its messages are as durable as Kafka's acks=all
-// makes them. A Sink never drops, skips or reorders a message to keep going. The
+// makes them. A Sink never drops, skips or reorders a message to make progress. The
 // suite in sink/sinktest defines what a Sink must do.
 package sink
 

@@ -1,6 +1,6 @@
 // Package consumertest tests a consumer's handler without a broker and in virtual time: backoffs, delays and drains of any
-// length take no time. It runs the real consumer on a broker in memory, so batches, retries, commits, dead letters and rebalances
-// are as on Kafka.
+// length take no time. It runs the real consumer on an in-memory broker, so batches, retries, commits, dead letters and rebalances
+// behave as on Kafka.
 //
 //	func TestTheIndexSurvivesAnOutage(t *testing.T) {
 //		consumertest.Run(t, consumer.Config{Topics: []string{"products"}}, handler, func(k *consumertest.Kafka) {
@@ -11,7 +11,7 @@
 //	}
 //
 // The test's function runs in a bubble of testing/synctest. Everything that the handler waits for must be in the bubble too:
-// while it waits for a real server outside, virtual time stands still.
+// virtual time does not advance while the handler waits for a real server.
 package consumertest
 
 import (
@@ -29,7 +29,7 @@ import (
 )
 
 // Run runs a consumer with cfg and h, and calls script, which publishes messages and checks the results. cfg needs neither Name nor
-// Brokers. After script, Run stops the consumer. The test fails if the consumer has ended before, or does not end in order.
+// Brokers. After script, Run stops the consumer. The test fails if the consumer has already stopped, or does not shut down cleanly.
 func Run(t *testing.T, cfg consumer.Config, h consumer.Handler, script func(k *Kafka)) {
 	t.Helper()
 	synctest.Test(t, func(t *testing.T) {
@@ -106,7 +106,7 @@ func (k *Kafka) Stop() {
 	}
 }
 
-// WantError ends the consumer, unless it has ended by itself, and returns the error of its Run. It fails the test if that is only
+// WantError ends the consumer, unless it has already stopped, and returns the error of its Run. It fails the test if that is only
 // the context's error.
 func (k *Kafka) WantError() error {
 	k.t.Helper()
@@ -126,7 +126,7 @@ func (k *Kafka) end() error {
 	return k.err
 }
 
-// Restart stops the consumer and starts a new one with the same handler, which goes on at the committed offsets.
+// Restart stops the consumer and starts a new one with the same handler, which resumes at the committed offsets.
 func (k *Kafka) Restart() {
 	k.t.Helper()
 	k.Stop()
@@ -137,7 +137,7 @@ func (k *Kafka) Restart() {
 // Status returns the consumer's status.
 func (k *Kafka) Status() consumer.Status { return k.consumer.Status() }
 
-// Pass lets virtual time pass, and returns when the consumer has done everything that is due by then.
+// Pass advances virtual time, and returns when the consumer has done everything that is due by then.
 func (k *Kafka) Pass(d time.Duration) {
 	synchronize(&k.order)
 	defer synchronize(&k.order)
@@ -148,7 +148,7 @@ func (k *Kafka) Pass(d time.Duration) {
 }
 
 // WantCommitted fails the test unless offset is committed for the partition, which means that all messages before it are done.
-// -1 stands for no commit.
+// -1 means no commit.
 func (k *Kafka) WantCommitted(topic string, partition int32, offset int64) {
 	k.t.Helper()
 	if got := k.Committed(topic, partition); got != offset {

@@ -15,8 +15,7 @@ import (
 	"github.com/kafkasync/kafkasync/internal/rdkafka"
 )
 
-// Kafka is a broker in memory with one consumer. Each topic in the consumer's Config.Topics has as many partitions as Partitions
-// says.
+// Kafka is an in-memory broker with one consumer. Each topic in the consumer's Config.Topics has Partitions partitions.
 type Kafka struct {
 	t   *testing.T
 	cfg consumer.Config
@@ -83,7 +82,7 @@ func PartitionOf(key []byte) int32 {
 	return int32(h.Sum32() % Partitions)
 }
 
-// PublishRecord writes any record, such as one that is no message of kafkasync.
+// PublishRecord writes any record, such as a record that is not a kafkasync message.
 func (k *Kafka) PublishRecord(topic string, partition int32, key, value []byte, headers ...kafkasync.Header) {
 	k.t.Helper()
 	if _, ok := k.log.Append(topic, int(partition), grouptest.Record{Key: key, Value: value, Headers: headers}); !ok {
@@ -92,26 +91,26 @@ func (k *Kafka) PublishRecord(topic string, partition int32, key, value []byte, 
 	k.Pass(arrival)
 }
 
-// Revoke takes a partition away in order: the consumer waits for the partition's handler and commits what it did. Revoke
+// Revoke revokes a partition gracefully: the consumer waits for the partition's handler and commits its offsets. Revoke
 // returns before that; call Pass to let it happen.
 func (k *Kafka) Revoke(topic string, partition int32) {
 	k.log.group().TakeAway(rdkafka.KeyOf(topic, partition), false)
 	synctest.Wait()
 }
 
-// Lose takes a partition away as the end of the session does: another member has it already, and the consumer cannot commit.
+// Lose takes a partition away as a session timeout does: another member already owns the partition, and the consumer cannot commit.
 func (k *Kafka) Lose(topic string, partition int32) {
 	k.log.group().TakeAway(rdkafka.KeyOf(topic, partition), true)
 	synctest.Wait()
 }
 
-// Assign gives a partition back to the consumer, which goes on at the committed offset.
+// Assign gives a partition back to the consumer, which resumes at the committed offset.
 func (k *Kafka) Assign(topic string, partition int32) {
 	k.log.group().GiveBack(rdkafka.KeyOf(topic, partition))
 	synctest.Wait()
 }
 
-// Commit commits an offset as another process would that has the partition.
+// Commit commits an offset as another process that owns the partition would.
 func (k *Kafka) Commit(topic string, partition int32, offset int64) {
 	k.log.group().SetCommitted(rdkafka.Place{Topic: topic, Partition: partition, Offset: offset})
 }
@@ -130,7 +129,7 @@ func (k *Kafka) DeleteBefore(topic string, partition int32, offset int64) {
 	synctest.Wait()
 }
 
-// FailDeadLetters makes the dead-letter topic refuse messages with err, until it is called with nil.
+// FailDeadLetters makes the dead-letter topic reject messages with err, until it is called with nil.
 func (k *Kafka) FailDeadLetters(err error) { k.log.failLetters(err) }
 
 // DeadLetter is a record of the dead-letter topic.

@@ -1,14 +1,13 @@
-// Package backfill publishes the ids of existing rows, without waiting for a change of them: to fill an index, to
-// close a gap, or to repair a consumer's data where the log cannot.
+// Package backfill publishes the ids of existing rows, as a snapshot does: for an initial load or a reindex, to close a gap, or to
+// repair a consumer's data where the WAL or binlog cannot.
 //
-// It promises three things. Every row that exists from the beginning of a backfill to its end is published, also if
-// nodes fail. The sequence number of each row is reserved before the row is read, so a later change has a higher one.
-// Gaps are closed only when all rows are durable, and after them the sweep: the message on which consumers check the
-// rows that the backfill did not send. Changes of the log have priority: a backfill pauses while they wait to be
-// published.
+// It gives three guarantees. Every row that exists from the beginning of a backfill to its end is published, even if nodes fail. The
+// sequence number of each row is reserved before the row is read, so a later change has a higher one. Gaps are closed only when all
+// rows are durable, followed by the sweep: the message that tells consumers to check the rows that the backfill did not send. Changes
+// from the WAL or binlog have priority: a backfill pauses while they wait to be published.
 //
-// It never writes to the database, and never holds a transaction longer than one page. Only an error of Kafka ends the run of
-// its pipeline, because it concerns the changes of the log as well, unless it is about the content of a row.
+// It never writes to the database, and never holds a transaction longer than one page. Only a Kafka error ends the pipeline's run,
+// because it affects streamed changes too; an error about the content of a row does not.
 package backfill
 
 import (

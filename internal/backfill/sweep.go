@@ -155,7 +155,7 @@ func (w *worker) whyHeld(b *active) *kafkasync.Fault {
 	switch {
 	case b.Why == Ordered:
 	case passes && b.closes(source.Recreated) && w.grows(b):
-		return &kafkasync.Fault{What: b.Table + " was recreated, and is still being loaded"}
+		return &kafkasync.Fault{What: b.Table + " was created again, and is still being loaded"}
 	case known && 2*b.Rows < before.Rows:
 		return &kafkasync.Fault{
 			Class: kafkasync.Wait, What: fmt.Sprintf("%s has %s rows and had %s: consumers are not told yet to delete the others", b.Table, grouped(b.Rows), grouped(before.Rows)),

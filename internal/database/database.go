@@ -1,4 +1,4 @@
-// Package database chooses the source adapter for a pipeline of the config file. No other package tells Postgres from MySQL.
+// Package database chooses the source adapter for a pipeline of the config file. No other package distinguishes Postgres from MySQL.
 package database
 
 import (

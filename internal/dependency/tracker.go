@@ -1,4 +1,4 @@
-// Package dependency carries the changes of the tables that a store's query reads to the store's documents. It runs inside a pipeline:
+// Package dependency propagates changes in the tables that a store's query reads to the store's documents. It runs inside a pipeline:
 //
 //	tracker.go   which tables a run captures for the live fills, and when it has to restart
 //	follower.go  from a changed row to messages, lookups and requests for a pass
@@ -7,8 +7,8 @@
 //	tables.go    whether each table is traced or reconciled, for check and status
 //
 // Messages are private to a fill and never cause further lookups, so dependencies may form cycles. The queue is in memory: the
-// pipeline's checkpoint waits until it is worked off. Whatever cannot be looked up in time becomes a stored request for a pass, so no
-// dependency stops a pipeline.
+// pipeline's checkpoint waits until the queue is drained. A lookup that cannot finish in time becomes a stored request for a
+// reconciliation pass, so no dependency stops a pipeline.
 package dependency
 
 import (

@@ -1,12 +1,11 @@
 // Package devstack runs real servers on this machine for tests, the demo,
 // benchmarks and manual use: PostgreSQL with its standbys, PgBouncer, MySQL and
 // MariaDB with their replicas, Apache Kafka, OpenSearch and Redis. They are child
-// processes on free loopback ports, in folders of their own.
+// processes on free loopback ports, each in its own directory.
 //
-// A function that starts a server returns once the server answers. If it does not
-// start, the error shows the end of its log. No server and no temporary folder
-// outlives the process that started it, even if that process dies by kill -9: then a
-// guard process cleans up.
+// A function that starts a server returns once the server responds. If the server does not start, the error shows the end of its log.
+// No server and no temporary directory outlives the process that started it, even if that process dies by kill -9: then a guard process
+// cleans up.
 //
 // The package never touches a server that it did not start, and its servers listen
 // only on 127.0.0.1.

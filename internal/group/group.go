@@ -1,6 +1,6 @@
-// Package group is what packages consumer and delayer have in common as members of a consumer group: the membership and its
-// records, the settings of librdkafka for it, the notes beside committed offsets, and the search for messages of the same row.
-// Each of the two decides by itself what to do at a rebalance.
+// Package group contains the consumer group code that packages consumer and delayer share: membership, fetched records, librdkafka
+// settings, offset commit metadata, and deduplication of messages for the same row. Each of the two packages handles rebalances
+// itself.
 //
 // The calls to librdkafka, and the meaning of its errors, are in internal/rdkafka.
 package group

@@ -1,11 +1,11 @@
 // Package gtid parses, prints and compares the global transaction ids of MySQL and MariaDB: which transactions a server
 // has executed, and whether it has, or ever had, those that a position stands for.
 //
-// Equal values have equal strings. These are the strings that the server prints and takes, but for MySQL's line breaks.
-// Other input is refused with an error that says what is expected. MySQL's ids may have tags.
+// Equal values have equal strings. These are the strings that the server prints and accepts, except for MySQL's line breaks.
+// Other input is rejected with an error that says what is expected. MySQL's ids may have tags.
 //
-// The two flavours differ. A MySQL Set says of each transaction whether it is in it. A MariaPosition holds only the
-// newest transaction of each domain; which ones came before it in another server's log cannot be told from it.
+// The two flavours differ. A MySQL Set lists every transaction that it contains. A MariaPosition holds only the
+// newest transaction of each domain; it does not show which transactions came earlier in another server's binlog.
 package gtid
 
 import (

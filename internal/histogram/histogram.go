@@ -1,4 +1,4 @@
-// Package histogram counts durations, for status and metrics.
+// Package histogram records durations in buckets, for status and metrics.
 //
 // Observe searches a few bounds and allocates nothing. A Histogram is not safe for
 // concurrent use: to read one while another goroutine writes to it, hold a common

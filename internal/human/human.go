@@ -1,4 +1,4 @@
-// Package human formats numbers, durations and lists for people.
+// Package human formats numbers, durations and lists for display.
 package human
 
 import (

@@ -1,12 +1,12 @@
-// Package pipeline carries changes from a source to a sink and stores how far it got:
+// Package pipeline streams changes from a source to a sink and checkpoints its position:
 //
 //	reader:    stream.Next -> one of two batches
 //	publisher: batch -> route -> pairs known -> seq -> sink.Publish -> acked position
 //	committer: acked position -> lease.Commit (Raft) -> stream.Confirm (database)
 //
-// It promises that at every instant, also after a failure, confirmed <= committed <= acknowledged <= read; that
+// It guarantees that at all times, even after a failure, confirmed <= committed <= acknowledged <= read; that
 // a batch is published only while the lease is held when its publishing begins; and that memory is bounded by two
-// batches. It never skips a change, never retries by itself (its caller runs it again, from the checkpoint), and
+// batches. It never skips a change, never retries (the caller restarts it from the checkpoint), and
 // never uses a sink for a second run.
 package pipeline
 

@@ -70,7 +70,7 @@ func (c Client) Fault(err error) *kafkasync.Fault {
 	fault := &kafkasync.Fault{Class: kafkasync.Wait, Err: err}
 	switch {
 	case isTokenMissing(err):
-		fault.What = "there is no token for the login to Kafka at " + strings.Join(c.Brokers, ",")
+		fault.What = "there is no token to authenticate to Kafka at " + strings.Join(c.Brokers, ",")
 		fault.Fix = "make credentials available to the process; no restart is needed"
 		fault.Unreachable = true // another process has credentials of its own
 	case IsLoginRefused(err) && usesIAM(c.Properties):

@@ -1,6 +1,6 @@
 // Package rdkafka is a Kafka client that talks to librdkafka in batches: one call
 // produces many records, one call returns the delivery reports of many, and one call
-// reads many. Before, the calls from Go to C and an event for each record took most
+// reads many. Without batching, the cgo calls and an event for each record take most
 // of a record's CPU time.
 //
 // It uses the librdkafka that confluent-kafka-go contains and links, so there is one
@@ -10,7 +10,7 @@
 // assigned partition come in order, from a queue of that partition alone. C code never
 // calls Go and never keeps a pointer to Go memory.
 //
-// A client, its queue, its topics, its partitions and the headers that it keeps are memory of C, until
+// A client, its queue, its topics, its partitions and the headers that it keeps are C memory until
 // Close frees them. An event belongs to the call of Poll that took it.
 package rdkafka
 

@@ -1,9 +1,8 @@
-// Package route turns the changes of a database into messages, as the rules of
-// the file say.
+// Package route turns row changes into messages, according to the table rules of the config file.
 //
-// It promises that a message follows from the rule and the change alone, that
+// It guarantees that a message depends only on the rule and the change, that
 // every value without a Format is valid JSON, and that a key is never guessed: a key
-// that the log does not hold is an error, and no change is passed over. It does
+// that is missing from the WAL or binlog is an error, and no change is skipped. It does
 // no I/O of its own and allocates nothing per row.
 package route
 

@@ -1,9 +1,9 @@
-// Package schema writes the values of messages as Avro, Protobuf or JSON with a schema, and keeps the schemas in a registry
-// that has Confluent's API.
+// Package schema encodes message values as Avro, Protobuf or JSON with a schema, and registers the schemas in a Confluent-compatible
+// schema registry.
 //
-// A schema is a flat record whose fields may all be null. It is made from the columns of the payload and from the latest version
-// of its subject: fields keep their place, and a field that has left the payload stays, as null. So only a column
-// that gets another type can make a version that old readers do not understand.
+// A schema is a flat record whose fields are all nullable. It is built from the columns of the payload and from the latest version
+// of its subject: fields keep their order, and a field that was removed from the payload stays, as null. So only a column
+// whose type changes can produce a version that is incompatible with old readers.
 package schema
 
 import (

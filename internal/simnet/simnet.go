@@ -1,4 +1,4 @@
-// Package simnet is a network in memory, on which servers and clients run in the simulated time of testing/synctest.
+// Package simnet is an in-memory network on which servers and clients run in the simulated time of testing/synctest.
 package simnet
 
 import (

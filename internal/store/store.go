@@ -1,8 +1,8 @@
-// Package store keeps the documents in a target equal to what a query returns for the rows of a table. It consumes the table's topic: it
-// loads the documents of changed rows, and writes them with versions that an older write cannot pass.
+// Package store keeps the documents in a target in sync with the result of a query for the rows of a table. It consumes the table's
+// topic: it loads the documents of changed rows, and writes them with versions so that an older write cannot overwrite a newer one.
 //
-// The leading node remembers which fills a store has (package record). A process reports to it every second, and runs the fills that the
-// answer names:
+// A fill is one generation of the documents: the initial load or a reindex. The leader records the fills of each store (package
+// record). A process reports to the leader every second, and runs the fills listed in the response:
 //
 //	store.go     reports, and starts and ends fills
 //	fill.go      the life of a fill: it is created, followed, swept and served

@@ -1,4 +1,4 @@
-// Package tail reads a topic, to show its messages to a person.
+// Package tail reads a topic to display its messages.
 //
 // It reads every record from its starting offsets on, in the order of each
 // partition. Without a group it changes nothing on the brokers: it joins no group,

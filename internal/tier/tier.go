@@ -1,4 +1,4 @@
-// Package tier sorts tests by what they cost, so that a run can select some of them.
+// Package tier groups tests by cost, so that a run can select some of them.
 //
 // A test that needs no server declares nothing, and is part of every run. A test that gets a server from package devtest is in
 // Integration, unless it declares another tier in its first line:

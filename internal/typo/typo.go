@@ -1,5 +1,5 @@
-// Package typo finds the known name that is nearest to a mistyped one. It makes the "did you mean" of the configuration
-// file and of the commands.
+// Package typo finds the known name that is nearest to a mistyped one. It produces the "did you mean" hints for the config file and
+// the commands.
 package typo
 
 // Fix asks whether the nearest name was meant. It returns otherwise if no name is similar enough.

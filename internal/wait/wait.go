@@ -1,5 +1,4 @@
-// Package wait holds what is done while something is waited for: pauses that end with a context, and the pauses and the log of what is tried
-// again and again.
+// Package wait provides sleeps that a context cancels, and backoff and logging for retries.
 package wait
 
 import (

@@ -1,13 +1,13 @@
 // Package state is the state that the nodes of a cluster replicate, and the commands that change it.
 //
-// It promises:
-//   - the same commands lead to the same state on every node and in every release: nothing here looks at a clock,
-//     at random numbers, at the disk or at the network;
+// It guarantees:
+//   - the same commands lead to the same state on every node and in every release: nothing here uses a clock, random numbers, the
+//     disk or the network;
 //   - the bytes of a command and of a snapshot never change, and those of earlier releases stay readable;
-//   - a command that is refused changes nothing, and one under an older lease is always refused;
-//   - lists that were handed out are never changed in place.
+//   - a rejected command changes nothing, and a command under an older lease is always rejected;
+//   - lists that were returned to callers are never changed in place.
 //
-// How a command reaches all nodes is the business of package raftstate.
+// Package raftstate replicates the commands to all nodes.
 package state
 
 import (

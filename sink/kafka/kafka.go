@@ -1,14 +1,14 @@
-// Package kafka makes messages durable in Apache Kafka.
+// Package kafka publishes messages durably to Apache Kafka.
 //
 // Publish returns nil only when all in-sync replicas have acknowledged every
 // message. Messages with the same key keep their order, and the bytes in flight
 // are bounded, librdkafka's overhead included. While Kafka is unreachable, Publish
-// waits and reports that through Options.Notify; it never gives a message up. A
+// waits and reports that through Options.Notify; it never drops a message. A
 // broker never creates a topic with its own defaults, and a producer is never used
 // again after a failure.
 //
-// A Sink has two goroutines. The caller's, inside Publish, owns the Sink and hands
-// records to librdkafka, some hundreds in one call. The watcher runs from Open to
+// A Sink has two goroutines. The caller's goroutine, inside Publish, owns the Sink and hands
+// records to librdkafka, several hundred per call. The watcher runs from Open to
 // Close and polls librdkafka for delivery reports, many in one call, errors and log
 // lines. They share only the window.
 package kafka

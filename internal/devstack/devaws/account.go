@@ -1,5 +1,6 @@
-// Package devaws has local stand-ins for AWS: an endpoint that issues temporary credentials, and logins of MSK, RDS and OpenSearch
-// Service that verify signature and expiry. It implements Signature Version 4 itself, so that the SDK does not check its own work.
+// Package devaws has local stand-ins for AWS: an endpoint that issues temporary credentials, and authentication for MSK, RDS and
+// OpenSearch Service that verifies signature and expiry. It implements Signature Version 4 itself, so that the SDK does not check its
+// own work.
 package devaws
 
 import (

@@ -2,8 +2,8 @@
 // each kind and version per test process, started by the first test that needs it,
 // and stopped with the process. Under make test, processes also share the servers of a devstack.Share.
 //
-// Tests do not interfere, because each gets databases and topics of its
-// own. A test that asks for a server is in tier.Integration, unless it has declared another tier.
+// Tests do not interfere, because each gets its own databases and topics. A test that asks for a server is in tier.Integration,
+// unless it has declared another tier.
 package devtest
 
 import (

@@ -1,4 +1,4 @@
-// Package routetest checks that a row gives the same messages whether it is read from the log or from its
+// Package routetest checks that a row gives the same messages whether it is read from the WAL or binlog or from its
 // table.
 package routetest
 

@@ -1,5 +1,5 @@
-// Package leader is the half of the stores that runs on the Raft leader. It keeps their records, answers the reports of their
-// processes, and starts the consumer group and the backfill of each fill.
+// Package leader coordinates the stores on the Raft leader. It maintains their records, responds to the reports of their processes,
+// and starts the consumer group and the backfill of each fill (an initial load or a reindex).
 package leader
 
 import (

@@ -1,6 +1,7 @@
-// Package opensearch keeps the documents of a store in OpenSearch or Elasticsearch. It uses only requests that both have.
+// Package opensearch keeps the documents of a store in OpenSearch or Elasticsearch. It uses only requests that both engines support.
 //
-// Each fill is an index of its own, whose name begins with that of the alias through which the applications search.
+// Each fill (an initial load or a reindex) has its own index. The index name begins with the name of the alias that applications
+// search.
 package opensearch
 
 import (
@@ -67,7 +68,7 @@ func newClient(cfg Config) (*client, error) {
 	if cfg.AWSRegion != "" {
 		if cfg.Username != "" || cfg.APIKey != "" || strings.Contains(cfg.URL, "@") {
 			return nil, &kafkasync.Fault{
-				Class: kafkasync.Stop, What: "the store has both aws_iam_region and another login", Fix: "remove username, password and api_key",
+				Class: kafkasync.Stop, What: "the store has both aws_iam_region and other credentials", Fix: "remove username, password and api_key",
 			}
 		}
 		c.iam = awsiam.New(cfg.AWSRegion)

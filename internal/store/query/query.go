@@ -1,4 +1,4 @@
-// Package query turns the dependencies of a store's query into the findings of `kafkasync check`. It knows no database.
+// Package query turns the dependencies of a store's query into the findings of `kafkasync check`. It is independent of the database.
 package query
 
 import (

@@ -1,7 +1,7 @@
-// Package record holds what the cluster remembers of a store, and what the processes of the store tell the leading node about it. It knows no
-// Raft, Kafka or target.
+// Package record defines the replicated state of a store, and the reports that the store's processes send to the leader. It does not
+// depend on Raft, Kafka or any target.
 //
-// The leader alone changes a record. So any number of processes can keep a store, and each of them may die between any two steps.
+// Only the leader changes a record, so any number of processes can run a store, and each process may crash between any two steps.
 package record
 
 import (

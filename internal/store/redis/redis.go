@@ -1,13 +1,13 @@
 // Package redis keeps the documents of a store in Redis 6.2 or later.
 //
 // A document is plain JSON under the prefix and its ID, so an application reads it with GET. The other keys begin with the prefix too, so that
-// one pattern in an ACL covers all, and a deletion of all keys of the prefix also deletes the mark:
+// one pattern in an ACL matches all keys, and deleting all keys with the prefix also deletes the watermark (mark):
 //
 //	PREFIXkafkasync:fill        hash: the name of the newest fill, its mark, the number of writes, and the floor, below which all versions were deleted
 //	PREFIXkafkasync:versions    sorted set: the ID of each document, with its version as the score
 //	PREFIXkafkasync:deleted:ID  the version of a document that was deleted within the last hour
 //
-// One script changes a document together with these keys. Redis Cluster cannot run it, because the keys are in different slots.
+// One script updates a document and these keys atomically. Redis Cluster cannot run it, because the keys are in different slots.
 package redis
 
 import (

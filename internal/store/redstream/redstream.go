@@ -2,12 +2,13 @@
 // consumers read them. All keys begin with "redstream:", or with "NAMESPACE:redstream:":
 //
 //	stream:NAME                an entry for each message, with the one field payload; with shards, NAME-0, NAME-1 and so on
-//	offset:NAME:CONSUMER       the last entry that a consumer has done; the gem writes it
+//	offset:NAME:CONSUMER       the last entry that a consumer has processed; the gem writes it
 //	kafkasync:fill:NAME        hash: the name of the newest fill, its mark, and the number of writes of each process
 //	kafkasync:truncated:NAME   exists for a day after a truncate
 //
-// Redis may lose writes that it has acknowledged, in a crash or a failover. So each write also counts itself in the hash. A process that finds
-// less there than it was told has noticed a loss, however short; the mark notices the losses that no process remembers.
+// Redis may lose writes that it has acknowledged, in a crash or a failover. Each write therefore increments a counter in the hash. A
+// process that reads a lower count than Redis last returned has detected a loss, however small. The watermark (mark) detects the
+// losses that no running process can see.
 package redstream
 
 import (

@@ -1,4 +1,4 @@
-// Package webhook sends the documents of a store to an HTTP address: the target http. docs/store-http.md is its contract.
+// Package webhook sends the documents of a store to an HTTP endpoint (the target http). docs/store-http.md is its contract.
 package webhook
 
 import (

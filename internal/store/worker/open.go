@@ -1,5 +1,5 @@
 // Package worker is the process `kafkasync stores`. It builds each store of the config file from a loader, a target and a definition, and
-// runs the stores. check uses the same parts to try them.
+// runs the stores. check uses the same parts to test the stores.
 package worker
 
 import (

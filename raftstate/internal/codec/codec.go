@@ -1,9 +1,9 @@
-// Package codec puts numbers and texts into bytes and reads them again: for the commands and snapshots of the
-// replicated state, and for what nodes send to each other.
+// Package codec encodes and decodes numbers and strings for the commands and snapshots of the
+// replicated state, and for messages between nodes.
 //
 // The encoding is canonical: integers are eight bytes, big-endian; a string
 // follows its length in four bytes; a bool is the byte 0 or 1. So equal values
-// are equal bytes, and what decodes encodes to the same bytes again. It never changes.
+// have equal bytes, and decoded values encode to the same bytes. The encoding never changes.
 package codec
 
 import (
