@@ -21,7 +21,7 @@ const (
 )
 
 var errNoFile = errors.New("reading the config file: there is no file " + localFile + " in this directory, and no " + installedFile +
-	": kafkasync init writes one; or pass its path with -c FILE")
+	": kafkasync init creates one; or pass its path with -c FILE")
 
 // addConfigFlag adds -c, which names the file that a command reads.
 func addConfigFlag(cmd *cobra.Command, file *string) {

@@ -94,7 +94,7 @@ func TestAFrozenNodeIsNotWaitedFor(t *testing.T) {
 		command    []string
 		want       string
 	}{
-		{"the first in the config file", trio(t, frozen(), led, devtest.Address(t)), []string{"status"}, "leader a"},
+		{"the first of the file", trio(t, frozen(), led, devtest.Address(t)), []string{"status"}, "leader a"},
 		{"two", trio(t, frozen(), alone, frozen()), []string{"member", "list"}, "10.0.0.1:7480"},
 		{"an order", trio(t, frozen(), obeys, devtest.Address(t)), []string{"member", "transfer", "--yes"}, "Done."},
 	}
