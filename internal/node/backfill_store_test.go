@@ -19,7 +19,7 @@ func TestNoBackfillBeginsBeforeAllNodesKnowThem(t *testing.T) {
 		t.Errorf("got %v, want the older node", err)
 	}
 	f.older["c"], f.gone["b"] = false, true
-	if err := store.Ready(t.Context(), false); err == nil || !strings.Contains(err.Error(), "node b does not answer") {
+	if err := store.Ready(t.Context(), false); err == nil || !strings.Contains(err.Error(), "node b does not respond") {
 		t.Errorf("got %v, want the node that does not answer: it may be an older one", err)
 	}
 	f.backfilled = true

@@ -118,7 +118,7 @@ type view struct {
 
 func (v view) ready() error {
 	if v.leader == "" && v.hangsUp {
-		return fmt.Errorf("%w, and node a cannot be asked: %w", raftstate.ErrNoLeader, raftstate.ErrHungUp)
+		return fmt.Errorf("%w, and node a cannot be queried: %w", raftstate.ErrNoLeader, raftstate.ErrHungUp)
 	}
 	if v.leader == "" && v.role(v.id) != "starting" {
 		return fmt.Errorf("%w: a majority cannot be reached, or they vote", raftstate.ErrNoLeader)

@@ -150,7 +150,7 @@ func TestADeadConnectionIsGivenUpSoon(t *testing.T) {
 func TestABrokerThatThisNodeDoesNotReachIsNamed(t *testing.T) {
 	t.Parallel()
 	cfg, gates := gated(t, kfake.NumBrokers(3))
-	if got, _ := find(kafka.Check(t.Context(), cfg, nil), "K01"); !strings.HasSuffix(got.What, "answers: 3 brokers") {
+	if got, _ := find(kafka.Check(t.Context(), cfg, nil), "K01"); !strings.HasSuffix(got.What, "responds: 3 brokers") {
 		t.Errorf("got %+v, want that all answer", got)
 	}
 	gates[2].close()

@@ -75,7 +75,7 @@ func TestEachProblemOfATopicIsCuredByTheCommandThatItPrints(t *testing.T) {
 			createTopic(t, test.wanted.Name, 2, test.settings)
 			check := func() []kafkasync.Finding { return kafka.Check(t.Context(), settings(t), []kafka.Topic{test.wanted}) }
 			findings := check()
-			if got, _ := find(findings, "K01"); !strings.HasSuffix(got.What, " answers: 1 broker") {
+			if got, _ := find(findings, "K01"); !strings.HasSuffix(got.What, " responds: 1 broker") {
 				t.Errorf("K01: got %q, want the number of brokers", got.What)
 			}
 			for _, id := range []string{"K01", "K02"} {
