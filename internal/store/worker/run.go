@@ -22,10 +22,10 @@ import (
 func (p *Process) runStores(ctx context.Context, cfg *config.Config) {
 	node, log, process := p.node, p.log, p.name
 	opened, err := Open(cfg, log)
-	defer opened.Close(ctx)
 	if err != nil {
 		log.ErrorContext(ctx, "some stores cannot be started", "err", err)
 	}
+	defer opened.Close(ctx)
 	var running sync.WaitGroup
 	for i := range opened.All {
 		one, node := &opened.All[i], *node // a client remembers which node has answered, so goroutines do not share one
