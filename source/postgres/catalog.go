@@ -141,7 +141,7 @@ func (t *table) unlogged() bool {
 // the heap is published, or "".
 func (h *heap) identityProblem() string {
 	if h.Unsent != 0 {
-		return "its replica identity holds a generated column, which the publication does not send"
+		return "its replica identity includes a generated column, which the publication does not send"
 	}
 	if h.Identity == 'f' || h.identity() != nil {
 		return ""

@@ -52,7 +52,7 @@ func (c *checkup) checkFailover(ctx context.Context, conn *pgx.Conn) {
 		c.checkStandby(s)
 	}
 	if len(standbys) > 0 {
-		c.Okf("P22", "the slot is kept on %s for a failover", findings.Counted(len(standbys), "standby server"))
+		c.Okf("P22", "the slot is synchronized to %s for failover", findings.Counted(len(standbys), "standby server"))
 	}
 }
 
@@ -62,7 +62,7 @@ func (c *checkup) lacksFailover(primary string, standbys bool) {
 	host, port, _ := net.SplitHostPort(primary) // address has joined them
 	fix := fmt.Sprintf(`psql "host=%s port=%s user=%s dbname=%s replication=database" -c 'ALTER_REPLICATION_SLOT "%s" (FAILOVER true)' # with kafkasync stopped`,
 		host, port, c.source.conn.User, c.source.conn.Database, c.slot.Name)
-	what := fmt.Sprintf("slot %s is not kept on standby servers: its option failover is off", c.slot.Name)
+	what := fmt.Sprintf("slot %s is not synchronized to standby servers: its failover option is off", c.slot.Name)
 	if standbys {
 		c.Warnf("P22", whyUncopied, fix, "%s", what)
 		return
@@ -118,7 +118,7 @@ func (c *checkup) checkWaiting(replicated bool, physical []physicalSlot, listed 
 	for _, name := range listed {
 		state := "is not read by a standby"
 		if !slices.ContainsFunc(physical, func(p physicalSlot) bool { return p.Name == name }) {
-			state = "is no slot of a standby"
+			state = "is not a standby's slot"
 		}
 		if !slices.Contains(alive, name) {
 			c.heldByStandby = true
@@ -128,7 +128,8 @@ func (c *checkup) checkWaiting(replicated bool, physical []physicalSlot, listed 
 	if !replicated || len(listed) > 0 {
 		return
 	}
-	const why = "changes may be published that the standby has not got yet; if it then becomes the primary, the database lacks them, and no message says so"
+	const why = "changes may be published before the standby has received them; after a failover to that standby the database lacks them, " +
+		"and no message reports the loss"
 	const what = "synchronized_standby_slots is empty"
 	if len(alive) == 0 {
 		c.Warnf("P22", why, "SELECT pg_create_physical_replication_slot('standby_1'); "+
@@ -152,12 +153,12 @@ type standby struct {
 
 // checkStandby checks that a standby is configured to keep a copy of the slot.
 func (c *checkup) checkStandby(s standby) {
-	const why = "the standby does not keep the slot, so it would be missing after a failover to it"
+	const why = "the standby does not synchronize the slot, so the slot would be missing after a failover"
 	switchOn := func(name string) string {
 		return c.server.set(setting{name: name, value: "on", remark: "on " + s.Address})
 	}
 	if s.Err != nil {
-		c.Warnf("P22", "a failover to it may find it not ready", "start it, or take it out of source.postgres.url", "the server %s cannot be looked at: %s", s.Address, oneLine{s.Err})
+		c.Warnf("P22", "the server may not be ready for a failover", "start the server, or remove it from source.postgres.url", "the server %s cannot be inspected: %s", s.Address, oneLine{s.Err})
 		return
 	}
 	abandoned := c.warnOfAbandoned("P22", s)
@@ -165,7 +166,8 @@ func (c *checkup) checkStandby(s standby) {
 	case s.SyncOff:
 		c.Warnf("P22", why, switchOn("sync_replication_slots"), "sync_replication_slots is off on the standby %s", s.Address)
 	case !abandoned && !s.ready() && c.slot != nil && c.slot.Failover && !s.incomplete():
-		c.Warnf("P22", why, "none if it was just set up: the standby copies slots every few seconds; else look at its log for slotsync", "the standby %s does not have slot %s yet", s.Address, c.slot.Name)
+		c.Warnf("P22", why, "none if it was just set up: the standby copies slots every few seconds; else search the standby's server log " +
+			"for slotsync", "the standby %s does not have slot %s yet", s.Address, c.slot.Name)
 	}
 	if !s.Feedback {
 		c.Warnf("P22", why, switchOn("hot_standby_feedback"), "hot_standby_feedback is off on the standby %s", s.Address)
@@ -198,9 +200,9 @@ func (c *checkup) warnOfAbandoned(id string, s standby) bool {
 	if !synchronises && !ignored && s.Slot.Retained < most {
 		return false // another program may copy it
 	}
-	c.Warnf(id, "it keeps its log for that slot until its disk is full, and the slot of the primary is missing after a failover to it",
+	c.Warnf(id, "the standby retains WAL for that slot until its disk is full, and the primary's slot is missing after a failover",
 		fmt.Sprintf("SELECT pg_drop_replication_slot(%s); -- on %s", quoteText(s.Slot.Name), s.Address),
-		"the standby %s has a slot %s of its own, which nobody moves", s.Address, s.Slot.Name)
+		"the standby %s has a slot %s of its own, which nothing advances", s.Address, s.Slot.Name)
 	return true
 }
 
@@ -228,7 +230,7 @@ func (c *checkup) checkCopies(standbys []standby) {
 
 // What it means if no standby has a copy of the slot, and what helps before 17.
 const (
-	whyUncopied = "after a failover the new primary has no such slot: a gap is recorded, and all tables have to be sent again"
+	whyUncopied = "after a failover the new primary has no such slot: a gap is recorded, and all tables have to be resent"
 	fixUncopied = "upgrade to Postgres 17 or later; or keep the slot on standbys with the extension pg_failover_slots, " +
 		"or as a permanent one under slots: of Patroni; see " + hostedPage
 )
@@ -254,14 +256,14 @@ func (c *checkup) checkPatroni() {
 	if !c.server.Patroni {
 		return
 	}
-	const why = "a gap is recorded each time, and all tables have to be sent again"
+	const why = "a gap is recorded each time, and all tables have to be resent"
 	fix := fmt.Sprintf("patronictl edit-config # add, unless it is there: ignore_slots: [{name: %s, type: logical, database: %q, plugin: pgoutput}]",
 		c.source.cfg.Slot, c.server.Database)
 	if c.server.Version >= failoverVersion && (c.slot == nil || c.slot.Failover) { // later releases spare a slot with the option failover
-		c.Hintf("P36", why, fix, "Patroni before 4.1 drops slot %s at each restart, unless its configuration names it", c.source.cfg.Slot)
+		c.Hintf("P36", why, fix, "Patroni before 4.1 drops slot %s at each restart, unless its configuration names the slot", c.source.cfg.Slot)
 		return
 	}
-	c.Warnf("P36", why, fix, "Patroni drops slot %s at each restart, unless its configuration names it", c.source.cfg.Slot)
+	c.Warnf("P36", why, fix, "Patroni drops slot %s at each restart, unless its configuration names the slot", c.source.cfg.Slot)
 }
 
 // hosts returns the servers of the URL, each once: pgx lists a server once for each way to connect to it.

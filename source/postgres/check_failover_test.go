@@ -53,7 +53,7 @@ func TestEachProblemOfAFailoverIsCuredByTheStatementThatItPrints(t *testing.T) {
 	makeSlotOn(t, standby, p) // as on an old primary that has come back
 	standby.do(t, p.diagnosed(t, warns, "P22", "a slot "+p.cfg.Slot+" of its own").Fix)
 
-	fix := p.diagnosed(t, warns, "P22", "its option failover is off").Fix
+	fix := p.diagnosed(t, warns, "P22", "its failover option is off").Fix
 	shell := exec.CommandContext(t.Context(), "sh", "-c", fix)
 	shell.Env = []string{"PATH=" + filepath.Dir(p.psql) + ":/usr/bin:/bin"}
 	if out, err := shell.CombinedOutput(); err != nil {
@@ -79,7 +79,7 @@ func TestEachProblemOfAFailoverIsCuredByTheStatementThatItPrints(t *testing.T) {
 		{"slots are not synchronised", "ALTER SYSTEM SET sync_replication_slots = off;", standby, warns, "sync_replication_slots is off"},
 		{"no feedback", "ALTER SYSTEM SET hot_standby_feedback = off;", standby, warns, "hot_standby_feedback is off"},
 		{"no database to synchronise slots with", conninfo, standby, warns, "primary_conninfo names no database"},
-		{"a standby that is gone", "ALTER SYSTEM SET synchronized_standby_slots = 'gone';", p, fails, "gone, which is no slot"},
+		{"a standby that is gone", "ALTER SYSTEM SET synchronized_standby_slots = 'gone';", p, fails, "gone, which is not a standby's slot"},
 		{"a standby that is dead", "SELECT pg_create_physical_replication_slot('dead'); ALTER SYSTEM SET synchronized_standby_slots = 'dead';", p, fails, "dead, which is not read"},
 	} {
 		t.Run(c.name, func(t *testing.T) {
@@ -101,7 +101,7 @@ func TestEachProblemOfAFailoverIsCuredByTheStatementThatItPrints(t *testing.T) {
 	second.stop(t)
 	eventually(t, func() bool {
 		all := p.problems(t)
-		return len(all) == 2 && all[0].Severity == fails && strings.Contains(all[1].What, second.Addr()+" cannot be looked at")
+		return len(all) == 2 && all[0].Severity == fails && strings.Contains(all[1].What, second.Addr()+" cannot be inspected")
 	})
 	second.start(t)
 	eventually(t, recovered)
@@ -143,7 +143,7 @@ func TestAPromotedServerIsTheOneOfTheCheckpoint(t *testing.T) {
 		t.Fatal(err)
 	}
 	p.cfg.URL = fmt.Sprintf("postgres://%s@%s:%d/postgres", p.role, settings.Host, settings.Port)
-	if got := p.said(t, "P19"); !strings.Contains(got, "timeline 2, the checkpoint is of 1") {
+	if got := p.said(t, "P19"); !strings.Contains(got, "timeline 2, checkpoint on timeline 1") {
 		t.Errorf("got %q, want that the server was promoted", got)
 	}
 	p.diagnosed(t, fails, "P15", "was promoted, or restored")

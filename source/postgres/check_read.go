@@ -35,7 +35,7 @@ func (c *checkup) checkSelect(ctx context.Context, conn *pgx.Conn) {
 	default:
 		c.checkConditions(ctx, found)
 	}
-	c.Okf("P32", "role %s may read the tables", c.server.Role)
+	c.Okf("P32", "role %s can read the tables", c.server.Role)
 }
 
 // checkConditions checks that the role may read what the conditions of touches use, such as the table of a subquery. It asks for a page
@@ -63,7 +63,7 @@ func (c *checkup) checkConditions(ctx context.Context, found []table) {
 	for _, page := range tried {
 		var f *kafkasync.Fault
 		if _, err := reader.Next(ctx, page, new(source.Batch)); isCode(err, "42501") && errors.As(err, &f) {
-			c.Warnf("P32", "each change that touches rows by this condition sends all rows of "+page.Table+" again", f.Fix, "%s", f.Summary())
+			c.Warnf("P32", "each change that touches rows by this condition resends all rows of "+page.Table+" again", f.Fix, "%s", f.Summary())
 		}
 	}
 }
@@ -81,5 +81,5 @@ func (c *checkup) checkOrder() {
 			c.Warnf("P33", findings.Unfilled, f.Fix, "%s", f.What)
 		}
 	}
-	c.Okf("P33", "the tables can be read in the order of a key")
+	c.Okf("P33", "the tables can be read in key order")
 }

@@ -110,7 +110,7 @@ func TestSelectOnTheColumnsOfTheMessagesIsEnough(t *testing.T) {
 	p := admit(t, sharedDatabase(t))
 	p.options.Backfill = true
 	p.do(t, "INSERT INTO products VALUES (1, 'a'); ALTER TABLE products OWNER TO postgres; GRANT SELECT (id) ON products TO "+p.role)
-	if rows, err := p.backfill(t, "public.products", ""); rows != 1 || err != nil || !strings.Contains(p.said(t, "P32"), "may read") {
+	if rows, err := p.backfill(t, "public.products", ""); rows != 1 || err != nil || !strings.Contains(p.said(t, "P32"), "can read") {
 		t.Errorf("got %d rows, %v and %+v, want the row and no problem", rows, err, p.found(t, "P32"))
 	}
 }

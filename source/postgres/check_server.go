@@ -73,7 +73,7 @@ func (s *serverFacts) requireRelease() *kafkasync.Fault {
 	if s.Version >= 140000 && strings.HasPrefix(s.VersionText, "PostgreSQL") {
 		return nil
 	}
-	return faults.Wait("the server is "+s.VersionText+", and its log can be read from Postgres 14 on", "upgrade the server to Postgres 14 or later")
+	return faults.Wait("the server is "+s.VersionText+", and kafkasync requires Postgres 14 or later", "upgrade the server to Postgres 14 or later")
 }
 
 // requireLogical refuses a server whose log does not hold what identifies a row.
@@ -81,7 +81,7 @@ func (s *serverFacts) requireLogical() *kafkasync.Fault {
 	if s.WALLevel == "logical" {
 		return nil
 	}
-	return faults.Wait(fmt.Sprintf("wal_level is %s: the log does not hold what identifies a row", s.WALLevel),
+	return faults.Wait(fmt.Sprintf("wal_level is %s: the WAL does not identify the changed rows", s.WALLevel),
 		s.set(setting{name: "wal_level", value: "logical", restart: true}))
 }
 
@@ -90,7 +90,7 @@ func (s *serverFacts) requireRoom(slot *slotState) *kafkasync.Fault {
 	switch {
 	case slot == nil && s.Slots >= s.MaxSlots:
 		return faults.Wait(fmt.Sprintf("all %d replication slots are in use", s.MaxSlots),
-			s.set(setting{name: "max_replication_slots", value: strconv.Itoa(s.MaxSlots + 10), restart: true, remark: "or drop a slot that nobody uses"}))
+			s.set(setting{name: "max_replication_slots", value: strconv.Itoa(s.MaxSlots + 10), restart: true, remark: "or drop an unused slot"}))
 	case s.Senders >= s.MaxSenders:
 		return faults.Wait(fmt.Sprintf("all %d walsenders are in use", s.MaxSenders),
 			s.set(setting{name: "max_wal_senders", value: strconv.Itoa(s.MaxSenders + 10), restart: true}))
@@ -120,8 +120,8 @@ func (c *checkup) checkServer() bool {
 		return false
 	}
 	if overflowsWithoutLargeRow(s.Version) {
-		c.Warnf("P01", "after schema changes beside open transactions, the server may no longer be able to send its log", fixOverflow,
-			"the server is Postgres %d.%d, which has a fault", s.Version/10000, s.Version%10000)
+		c.Warnf("P01", "after schema changes concurrent with open transactions, the server may no longer be able to send its WAL", fixOverflow,
+			"the server is Postgres %d.%d, which has a known bug", s.Version/10000, s.Version%10000)
 	}
 	c.Okf("P01", "the server is Postgres %d.%d", s.Version/10000, s.Version%10000)
 	if c.refused("P06", refuseStandby(s.Recovery)) {
@@ -131,9 +131,9 @@ func (c *checkup) checkServer() bool {
 		fix := "ALTER SYSTEM RESET default_transaction_read_only; -- once it is put right why it was set: a full disk, a failover\n" +
 			"SELECT pg_reload_conf(); -- " + orHosted
 		if p := s.provider(); p.name != "" {
-			fix = p.advice("put right why it has made the server read-only, such as a full disk or a failover")
+			fix = p.advice("fix the reason why the server was made read-only, such as a full disk or a failover")
 		}
-		c.Errorf("P06", "the publication cannot be made or changed", fix, "the server takes no writes: default_transaction_read_only is on in its configuration")
+		c.Errorf("P06", "the publication cannot be created or changed", fix, "the server is read-only: default_transaction_read_only is on in its configuration")
 	}
 	c.Okf("P06", "the server is a primary")
 	return true
@@ -144,7 +144,7 @@ func (c *checkup) checkSettings() {
 	c.refused("P02", s.requireLogical())
 	c.Okf("P02", "wal_level is logical")
 	if s.Encoding == "SQL_ASCII" {
-		c.Warnf("P28", "the server does not know how its text is encoded; what is not UTF-8 cannot be published",
+		c.Warnf("P28", "the server does not know the encoding of its text; text that is not UTF-8 cannot be published",
 			fmt.Sprintf("CREATE DATABASE %s ENCODING 'UTF8' TEMPLATE template0; -- then pg_dump into it",
 				quoteName(s.Database+"_utf8")), "the encoding of database %s is SQL_ASCII", s.Database)
 	}
@@ -157,7 +157,7 @@ func (c *checkup) checkLimits() {
 	c.refused("P03", s.requireRoom(c.slot))
 	c.Okf("P03", "%d of %d slots and %d of %d walsenders are in use", s.Slots, s.MaxSlots, s.Senders, s.MaxSenders)
 	if s.SenderTimeout > 0 && s.SenderTimeout < minSenderTimeout {
-		c.Warnf("P24", "the server drops the connection whenever the network or a pause takes that long",
+		c.Warnf("P24", "the server drops the connection after any network stall or pause of that length",
 			fmt.Sprintf("ALTER ROLE %s IN DATABASE %s SET wal_sender_timeout = '60s';", quoteName(s.Role), quoteName(s.Database)),
 			"wal_sender_timeout is only %v", s.SenderTimeout)
 	}
@@ -169,28 +169,28 @@ func (c *checkup) checkKeeping() {
 	s := c.server
 	p, keep := s.provider(), s.keepLog(50<<10, "as much as the disk can spare")
 	if p.drops != "" {
-		c.Hintf("P20", "a gap is recorded then, and backfills send all tables again", "do not leave the pipeline paused or stopped for long; see "+hostedPage,
-			"%s drops a slot that nobody reads %s", p.name, p.drops)
+		c.Hintf("P20", "a gap is then recorded, and backfills resend all tables", "do not leave the pipeline paused or stopped for long; see "+hostedPage,
+			"%s drops an inactive slot %s", p.name, p.drops)
 	}
 	switch {
 	case s.SlotKeepMB < 0 && p.drops != "":
 	case s.SlotKeepMB < 0:
-		c.Warnf("P20", "while kafkasync is down, the server keeps its log until the disk is full", keep, "max_slot_wal_keep_size has no limit")
+		c.Warnf("P20", "while kafkasync is down, the server retains WAL until the disk is full", keep, "max_slot_wal_keep_size has no limit")
 	case s.SlotKeepMB < minSlotKeepMB:
 		c.Warnf("P20", "the slot is lost, and a gap recorded, once kafkasync is that far behind", keep,
 			"max_slot_wal_keep_size is only %d MB", s.SlotKeepMB)
 	}
-	c.Okf("P20", "the server keeps up to %d MB of log for a slot", s.SlotKeepMB)
+	c.Okf("P20", "the server retains up to %d MB of WAL for a slot", s.SlotKeepMB)
 
 	if s.Version < 180000 {
 		return
 	}
 	if s.SlotIdle > 0 && s.SlotIdle < minSlotIdle {
 		c.Warnf("P21", "the slot is lost, and a gap recorded, once kafkasync has been down for that long",
-			s.set(setting{name: "idle_replication_slot_timeout", value: "259200", remark: "three days in seconds, or 0: max_slot_wal_keep_size is limit enough"}),
+			s.set(setting{name: "idle_replication_slot_timeout", value: "259200", remark: "three days in seconds, or 0: max_slot_wal_keep_size is a sufficient limit"}),
 			"idle_replication_slot_timeout is only %v", s.SlotIdle)
 	}
-	c.Okf("P21", "the server drops no slot that nobody reads for a day")
+	c.Okf("P21", "the server does not drop a slot that is inactive for a day")
 }
 
 // keepLog returns the fix that lets the server keep so much log for a slot.
@@ -224,13 +224,13 @@ func (c *checkup) checkReplication(ctx context.Context) bool {
 		return !c.Reported("P05")
 	}
 	if left := c.server.PasswordLeft; left < minPasswordLeft && c.source.conn.Password != "" {
-		c.Warnf("P04", "then no new connection is accepted: no gap is closed, and the pipeline waits after its next interruption",
-			neverExpire(c.server.Role)+" -- or give it a new password and a later date before", "the password of role %s expires in %s",
+		c.Warnf("P04", "after that, new connections are rejected: no gap is closed, and the pipeline waits after its next interruption",
+			neverExpire(c.server.Role)+" -- or set a new password and a later date before it expires", "the password of role %s expires in %s",
 			c.server.Role, findings.Counted(int(left.Hours()), "hour"))
 	}
-	c.Okf("P04", "role %s may replicate", c.server.Role)
+	c.Okf("P04", "role %s has the replication privilege", c.server.Role)
 	if proxied(conn) {
-		c.Okf("P05", "the proxy before the server gives each connection a backend of its own")
+		c.Okf("P05", "the proxy in front of the server gives each connection a dedicated backend")
 	} else {
 		c.Okf("P05", "the connection is direct")
 	}
@@ -240,14 +240,14 @@ func (c *checkup) checkReplication(ctx context.Context) bool {
 // checkRole gives a hint if the role is a superuser. It is not a warning, because everything works.
 func (c *checkup) checkRole() {
 	if !c.server.Superuser {
-		c.Okf("P29", "role %s is no superuser", c.server.Role)
+		c.Okf("P29", "role %s is not a superuser", c.server.Role)
 		return
 	}
 	const role = "kafkasync"
-	c.Hintf("P29", "its password is in the file of kafkasync, and gives access to the whole server",
-		"CREATE ROLE "+role+" LOGIN REPLICATION PASSWORD '...'; GRANT CONNECT, CREATE ON DATABASE "+quoteName(c.server.Database)+" TO "+role+"; "+
-			"-- and make it own the tables, or let their owner create the publication",
-		"role %s is a superuser, and need not be", c.server.Role)
+	c.Hintf("P29", "the role's password is in the config file, and gives access to the whole server",
+		"CREATE ROLE "+role+" LOGIN REPLICATION PASSWORD '...'; GRANT CONNECT, CREATE ON DATABASE "+quoteName(c.server.Database)+" TO "+role+"; " +
+			"-- and make this role own the tables, or let their owner create the publication",
+		"role %s is a superuser, which is not required", c.server.Role)
 }
 
 // checkSynchronous looks at synchronous replication. The server sends us a commit as soon as it is in its own log, but other
@@ -262,19 +262,19 @@ func (c *checkup) checkSynchronous(ctx context.Context, conn *pgx.Conn) {
 		return
 	}
 	if strings.Contains(standbys, "*") {
-		c.Errorf("P31", "while Kafka is away, the application's commits may wait for it",
+		c.Errorf("P31", "while Kafka is unreachable, the application's commits may wait for Kafka",
 			"name the standbys, by their application_name: "+c.server.set(setting{name: "synchronous_standby_names", value: "FIRST 1 (...)"}),
-			"commits wait for any client that reads the server's log, also for this pipeline (synchronous_standby_names is %s)", standbys)
+			"commits wait for any client that reads the WAL, including this pipeline (synchronous_standby_names is %s)", standbys)
 		return
 	}
 	if standbys == "" || awaited != "" {
-		c.Okf("P31", "a row is visible about as soon as its message is out")
+		c.Okf("P31", "a row is visible about as soon as its message is published")
 		return
 	}
-	fix := "give the rules a delay that is longer than a standby may be away: the delay message repairs it"
+	fix := "set the rules' delay longer than a standby may be down: the delay message then corrects the stale rows"
 	if c.server.Version >= failoverVersion {
 		fix = "set synchronized_standby_slots to the slots of these standbys, so that messages wait for them too; or " + fix
 	}
-	c.Hintf("P31", "while a standby is away, messages are out before their rows are visible, so consumers load the old rows",
+	c.Hintf("P31", "while a standby is down, messages are published before their rows are visible, so consumers load the old rows",
 		fix, "commits wait for standbys (synchronous_standby_names is %s), and their messages do not", standbys)
 }

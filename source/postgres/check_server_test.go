@@ -41,7 +41,7 @@ func TestEachProblemOfTheServerIsCuredByTheStatementThatItPrints(t *testing.T) {
 		{"no limit to the log", "ALTER SYSTEM SET max_slot_wal_keep_size = -1;", false, hold, warns, "P20", "no limit"},
 		{"a low limit to the log", "ALTER SYSTEM SET max_slot_wal_keep_size = '100MB';", false, hold, warns, "P20", "only 100 MB"},
 		{"wal_level", "ALTER SYSTEM SET wal_level = 'replica';", true, hold, fails, "P02", "wal_level is replica"},
-		{"a server that takes no writes", "ALTER SYSTEM SET default_transaction_read_only = on;", false, hold, fails, "P06", "takes no writes"},
+		{"a server that takes no writes", "ALTER SYSTEM SET default_transaction_read_only = on;", false, hold, fails, "P06", "is read-only"},
 		{
 			"no free slot", "SELECT pg_create_logical_replication_slot('other', 'test_decoding'); ALTER SYSTEM SET max_replication_slots = 1;",
 			true, hold, fails, "P03", "all 1 replication slots",
@@ -125,7 +125,7 @@ func TestALoginThatTheServerRefusesIsCuredByWhatIsPrinted(t *testing.T) {
 	eventually(t, func() bool { return len(p.problems(t)) == 0 })
 
 	p.cfg.Password = "wrong staple"
-	f := p.diagnosed(t, fails, "P04", "refuses the password")
+	f := p.diagnosed(t, fails, "P04", "rejects the password")
 	if strings.Contains(fmt.Sprint(f), "staple") {
 		t.Errorf("the password is in %+v", f)
 	}
@@ -169,7 +169,7 @@ func TestAStandbyIsRefusedAndThePrimaryFound(t *testing.T) {
 		t.Errorf("got %+v, want nothing but that the standby is not ready for a failover", all)
 	}
 	p.cfg.URL = fmt.Sprintf("postgres://postgres@%s:%d/postgres?target_session_attrs=read-write", cfg.Host, cfg.Port)
-	p.diagnosed(t, fails, "P04", "no server of the URL accepts writes")
+	p.diagnosed(t, fails, "P04", "no server in the URL accepts writes")
 }
 
 func TestAnUnknownEncodingIsWarnedOf(t *testing.T) {
@@ -227,7 +227,7 @@ func TestASuperuserIsToldThatItNeedNotBeOne(t *testing.T) {
 		t.Fatal("got nothing said of the role")
 		return kafkasync.Finding{}
 	}
-	if f := role(); f.Fix != "" || !strings.Contains(f.What, "no superuser") {
+	if f := role(); f.Fix != "" || !strings.Contains(f.What, "not a superuser") {
 		t.Errorf("got %+v, want nothing to fix", f)
 	}
 	p.cfg.URL = strings.Replace(p.cfg.URL, p.role+"@", "postgres@", 1)
@@ -277,7 +277,7 @@ func TestWithSynchronousReplicationThePipelineRunsWhileTheStandbyIsAwayAndCheckS
 		}
 		return found[i]
 	}
-	if got := check(); !strings.Contains(got.What, "away") || !strings.Contains(got.Fix, "a delay that is longer") {
+	if got := check(); !strings.Contains(got.What, "away") || !strings.Contains(got.Fix, "rules' delay longer") {
 		t.Errorf("got %+v, want a hint about synchronous replication", got)
 	}
 	db.run(t, "ALTER SYSTEM SET synchronous_standby_names = '*'", "SELECT pg_reload_conf()")

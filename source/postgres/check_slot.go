@@ -37,7 +37,7 @@ func (c *checkup) checkSlot() {
 	c.Okf("P16", "slot %s is healthy, %s behind", s.Name, bytesText(s.Retained))
 	switch {
 	case s.ActivePID == 0:
-		c.Okf("P17", "nobody reads slot %s", s.Name)
+		c.Okf("P17", "slot %s is inactive", s.Name)
 	case strings.HasPrefix(s.Application, ourApplications): // a node that runs, or an earlier run of it, from which the next one takes the slot over
 		c.Okf("P17", "slot %s is read by %s", s.Name, s.Application)
 	default:
@@ -51,14 +51,14 @@ func (c *checkup) checkHeadroom() {
 	raise := func(megabytes int) string { return c.server.keepLog(megabytes, "then let kafkasync catch up") }
 	switch dangerOf(s, int64(c.server.SlotKeepMB)<<20) {
 	case unreserved:
-		c.Warnf("P16", "its log is removed at the next checkpoint, and the changes in it are lost", raise(max(2*c.server.SlotKeepMB, int(4*s.Retained>>20), minSlotKeepMB)),
-			"slot %s is %s behind, more than the server keeps", s.Name, bytesText(s.Retained))
+		c.Warnf("P16", "the slot's WAL is removed at the next checkpoint, and those changes are lost", raise(max(2*c.server.SlotKeepMB, int(4*s.Retained>>20), minSlotKeepMB)),
+			"slot %s is %s behind, more than the server retains", s.Name, bytesText(s.Retained))
 	case low:
 		left := bytesText(s.SafeWALSize)
 		if d := s.lasts(time.Now()); d > 0 {
-			left += fmt.Sprintf(" (%s as fast as the server has written since nobody reads it)", d)
+			left += fmt.Sprintf(" (%s at the server's write rate since the slot became inactive)", d)
 		}
-		c.Warnf("P20", "then it is lost, and a gap recorded", raise(4*c.server.SlotKeepMB),
+		c.Warnf("P20", "the slot is then lost, and a gap is recorded", raise(4*c.server.SlotKeepMB),
 			"slot %s is %s behind, and the server drops it after %s more", s.Name, bytesText(s.Retained), left)
 	case noDanger, pinned, extended: // these lose nothing
 	}
@@ -105,7 +105,7 @@ func (c *checkup) checkCheckpoint(ctx context.Context, conn *pgx.Conn) {
 		err = c.source.continues(ctx, c.slot, at)
 		c.Okf("P18", "slot %s is not beyond the checkpoint at %s", c.slot.Name, at.lsn)
 	}
-	c.Okf("P19", "the server is the one of the checkpoint: timeline %d, the checkpoint is of %d", c.identity.timeline, at.timeline)
+	c.Okf("P19", "the server matches the checkpoint: timeline %d, checkpoint on timeline %d", c.identity.timeline, at.timeline)
 	if err == nil {
 		return
 	}
@@ -175,7 +175,7 @@ func (c *checkup) checkTransactions(ctx context.Context, conn *pgx.Conn) {
 	if err != nil {
 		c.failed("P27", err)
 	}
-	c.Okf("P27", "no open transaction holds up the creation of the slot")
+	c.Okf("P27", "no open transaction blocks the creation of the slot")
 }
 
 func (c *checkup) transactionProblem(t openTransaction) {
@@ -183,7 +183,7 @@ func (c *checkup) transactionProblem(t openTransaction) {
 	if t.PID == 0 {
 		fix = "ROLLBACK PREPARED " + quoteText(t.Prepared) + "; -- in its database; or COMMIT PREPARED"
 	}
-	c.Warnf("P27", "creating the slot waits until it ends", fix, "a transaction is open: %s", t.Holder)
+	c.Warnf("P27", "creating the slot waits until the transaction ends", fix, "a transaction is open: %s", t.Holder)
 }
 
 // checkUnread reports slots that a removed pipeline may have left behind. They may also belong to another kafkasync that is
@@ -195,7 +195,7 @@ func (c *checkup) checkUnread(ctx context.Context, conn *pgx.Conn) {
 		c.failed("P30", err)
 		return
 	}
-	const why = "the server keeps its log for it until it is read or dropped, and its disk may fill up"
+	const why = "the server retains WAL for the slot until the slot is read or dropped, and the disk may fill up"
 	var others []string
 	for _, name := range names {
 		pipeline, ours := strings.CutPrefix(name, defaultName(""))
@@ -205,18 +205,18 @@ func (c *checkup) checkUnread(ctx context.Context, conn *pgx.Conn) {
 		}
 		if slices.Contains(c.opts.Pipelines, pipeline) { // its slot in the file is another one, and `pipeline drop` would drop that
 			c.Warnf("P30", why,
-				fmt.Sprintf("-- once the pipeline streams with its present slot, and unless another kafkasync reads this one: SELECT pg_drop_replication_slot(%s);", quoteText(name)),
-				"nobody reads slot %s: pipeline %s has another one in the file", name, pipeline)
+				fmt.Sprintf("-- once the pipeline streams with its current slot, and unless another kafkasync reads this one: SELECT pg_drop_replication_slot(%s);", quoteText(name)),
+				"slot %s is inactive: pipeline %s has a different slot in the config file", name, pipeline)
 			continue
 		}
 		c.Warnf("P30", why,
-			fmt.Sprintf("if it is of a pipeline that was renamed, or taken out of the file: start kafkasync, then kafkasync pipeline drop %s --yes; "+
-				"if it is of another kafkasync: start that one", pipeline),
-			"nobody reads slot %s, and no pipeline of the file has it", name)
+			fmt.Sprintf("if the slot belongs to a pipeline that was renamed or removed from the config file: start kafkasync, then kafkasync " +
+				"pipeline drop %s --yes; if it belongs to another kafkasync: start that instance", pipeline),
+			"slot %s is inactive, and no pipeline in the config file uses it", name)
 	}
 	if len(others) > 0 {
-		c.Hintf("P30", why, "start its reader; or drop it, if it is of a pipeline that was taken out of the file or has another slot now",
-			"nobody reads slot %s at the moment, and no pipeline of the file has it", findings.Names(others))
+		c.Hintf("P30", why, "start the slot's reader; or drop the slot, if its pipeline was removed from the config file or now uses another slot",
+			"slot %s is currently inactive, and no pipeline in the config file uses it", findings.Names(others))
 	}
-	c.Okf("P30", "no slot of another pipeline is unread")
+	c.Okf("P30", "no slot of another pipeline is inactive")
 }

@@ -88,7 +88,7 @@ func TestTheSlotAndTheServerAreComparedWithTheCheckpoint(t *testing.T) {
 
 	system, rest, _ := strings.Cut(before, ":")
 	for name, c := range map[string]struct{ at, what, way string }{
-		"another server with the slot": {"1" + system + ":" + rest, "another one", "--adopt-slot"}, // as after pg_upgrade
+		"another server with the slot": {"1" + system + ":" + rest, "a different server", "--adopt-slot"}, // as after pg_upgrade
 		"a server before its failover": {p.at(t, 1), "an old primary", "--new-slot"},
 		"a server restored":            {p.at(t, 0)[:strings.LastIndex(before, ":")] + ":FFFFFF/1", "restored to an earlier point", "--new-slot"},
 	} {
@@ -102,7 +102,7 @@ func TestTheSlotAndTheServerAreComparedWithTheCheckpoint(t *testing.T) {
 	stood := p.at(t, 0)
 	p.do(t, fmt.Sprintf("SELECT pg_drop_replication_slot('%s');", p.cfg.Slot))
 	p.remember("1" + system + ":" + rest)
-	if fix := p.diagnosed(t, fails, "P19", "another one").Fix; !strings.Contains(fix, "kafkasync recover shop --new-slot") {
+	if fix := p.diagnosed(t, fails, "P19", "a different server").Fix; !strings.Contains(fix, "kafkasync recover shop --new-slot") {
 		t.Errorf("got the fix %q for another server without the slot, want the command", fix)
 	}
 	p.remember(stood)
@@ -168,7 +168,7 @@ func TestASlotThatFallsBehindIsWarnedOfBeforeItIsLost(t *testing.T) {
 	eventually(t, func() bool { return len(p.problems(t)) == 0 })
 
 	p.do(t, fall+strings.Repeat(write, 5))
-	fix := p.diagnosed(t, warns, "P16", "more than the server keeps").Fix
+	fix := p.diagnosed(t, warns, "P16", "more than the server retains").Fix
 	p.do(t, fix)
 	eventually(t, func() bool { return len(p.problems(t)) == 0 })
 
@@ -241,7 +241,7 @@ func TestASlotOfAnotherDatabaseIsRefused(t *testing.T) {
 	other.do(t, fmt.Sprintf("SELECT pg_create_logical_replication_slot('%s', 'pgoutput');", other.cfg.Slot))
 	p.cfg.Slot = other.cfg.Slot
 	fix := p.diagnosed(t, fails, "P15", "belongs to database "+other.database).Fix
-	if all := p.problems(t); len(all) != 1 || strings.Contains(fix, "drop") || !strings.Contains(fix, "a name that is free") {
+	if all := p.problems(t); len(all) != 1 || strings.Contains(fix, "drop") || !strings.Contains(fix, "an unused name") {
 		t.Errorf("got %+v, want the one finding to choose another name", all)
 	}
 	p.do(t, "DROP PUBLICATION shop;") // as before the first start of a pipeline
@@ -253,7 +253,7 @@ func TestASlotOfAnotherDatabaseIsRefused(t *testing.T) {
 		t.Fatal(err)
 	}
 	_, err = s.Head(t.Context(), sourcetest.Fresh())
-	if kafkasync.ClassOf(err) != kafkasync.Stop || strings.Contains(err.Error(), "drop") || !strings.Contains(err.Error(), "a name that is free") {
+	if kafkasync.ClassOf(err) != kafkasync.Stop || strings.Contains(err.Error(), "drop") || !strings.Contains(err.Error(), "an unused name") {
 		t.Errorf("got %v, want a stop with the way to choose another name", err)
 	}
 	p.cfg.Slot += "_2"

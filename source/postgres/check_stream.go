@@ -47,10 +47,10 @@ func (c *checkup) checkSpill(ctx context.Context, conn *pgx.Conn) {
 			fmt.Sprintf("ALTER ROLE %s IN DATABASE %s SET logical_decoding_work_mem = '256MB'; "+
 				"-- then start kafkasync anew; or, instead of the role, add to source.postgres.url: options=-c%%20logical_decoding_work_mem%%3D256MB",
 				quoteName(c.server.Role), quoteName(c.server.Database)),
-			"%s of %s that were decoded for slot %s (%s) went over the server's disk: logical_decoding_work_mem is %s",
+			"%s of %s that were decoded for slot %s (%s) spilled to the server's disk: logical_decoding_work_mem is %s",
 			bytesText(spilled), bytesText(total), c.slot.Name, findings.Counted(int(transactions), "transaction"), memory)
 	}
-	c.Okf("P25", "%s of %s that were decoded for slot %s went over the server's disk", bytesText(spilled), bytesText(total), c.slot.Name)
+	c.Okf("P25", "%s of %s that were decoded for slot %s spilled to the server's disk", bytesText(spilled), bytesText(total), c.slot.Name)
 }
 
 const emitSQL = `SELECT p.oid::regprocedure::text FROM pg_proc p
@@ -68,8 +68,8 @@ func (c *checkup) checkHeartbeat(ctx context.Context, conn *pgx.Conn) {
 	err := conn.QueryRow(ctx, emitSQL).Scan(&emit)
 	switch {
 	case err == nil:
-		c.Errorf("P26", "while nothing changes, the server would keep its log for kafkasync", "GRANT EXECUTE ON FUNCTION pg_catalog."+emit+" TO "+quoteName(c.server.Role)+";",
-			"role %s may not write the heartbeat", c.server.Role)
+		c.Errorf("P26", "while the tables are idle, the server would retain WAL for kafkasync", "GRANT EXECUTE ON FUNCTION pg_catalog."+emit+" TO "+quoteName(c.server.Role)+";",
+			"role %s lacks the privilege to write the heartbeat", c.server.Role)
 		return
 	case !errors.Is(err, pgx.ErrNoRows):
 		c.failed("P26", classify(err, "looking at the heartbeat's function"))
@@ -77,13 +77,13 @@ func (c *checkup) checkHeartbeat(ctx context.Context, conn *pgx.Conn) {
 	}
 	switch {
 	case c.slot == nil:
-		c.Okf("P26", "role %s may write the heartbeat", c.server.Role)
+		c.Okf("P26", "role %s can write the heartbeat", c.server.Role)
 	case c.slot.ActivePID != 0 && c.opts.Checkpoint != nil:
 		c.probeNode(ctx, conn)
 	case c.slot.ActivePID != 0:
-		c.Okf("P26", "role %s may write the heartbeat; a node that does not answer here reads the slot", c.server.Role)
+		c.Okf("P26", "role %s can write the heartbeat; a node that is unreachable from here reads the slot", c.server.Role)
 	case c.slot.Retained > probeBehind:
-		c.Okf("P26", "role %s may write the heartbeat; slot %s is too far behind to wait for one", c.server.Role, c.slot.Name)
+		c.Okf("P26", "role %s can write the heartbeat; slot %s is too far behind to wait for one", c.server.Role, c.slot.Name)
 	default:
 		c.probeSlot(ctx, conn)
 	}
@@ -110,7 +110,7 @@ func (c *checkup) probeNode(ctx context.Context, conn *pgx.Conn) {
 		c.failed("P26", err)
 		return
 	}
-	c.Warnf("P26", "it is far behind, or something holds it up", "kafkasync status # shows what", "the running node has not confirmed a heartbeat within %s", probeWait)
+	c.Warnf("P26", "the node is lagging or blocked", "kafkasync status # shows the cause", "the running node has not confirmed a heartbeat within %s", probeWait)
 }
 
 // probeSlot writes a heartbeat and reads the slot until it comes out. It confirms nothing, so the slot does not move.
@@ -132,7 +132,7 @@ func (c *checkup) probeSlot(ctx context.Context, conn *pgx.Conn) {
 		c.failed("P26", err)
 		return
 	}
-	c.Okf("P26", "a heartbeat came out of slot %s within %s", c.slot.Name, time.Since(started).Round(time.Millisecond))
+	c.Okf("P26", "a heartbeat arrived through slot %s within %s", c.slot.Name, time.Since(started).Round(time.Millisecond))
 }
 
 // releaseSlot closes the replication connection, and waits until the slot is free for a node.

@@ -64,11 +64,11 @@ func (c *checkup) checkTables() {
 		}
 	}
 	c.hintUpgrade()
-	c.Okf("T03", "the tables have the columns that the rules ask for")
+	c.Okf("T03", "the tables have the columns that the rules require")
 	c.Okf("P11", "the tables have a replica identity")
-	c.Okf("P12", "the replica identities hold the keys")
-	c.Okf("P13", "the log holds the columns that the rules ask for")
-	c.Okf("P14", "the log holds the tables")
+	c.Okf("P12", "the replica identities include the keys")
+	c.Okf("P13", "the WAL contains the columns that the rules require")
+	c.Okf("P14", "the tables are WAL-logged")
 }
 
 // consequence adds to the Fault of a captured table what it means now. A run starts all the same, as long as it can publish another table.
@@ -78,9 +78,9 @@ func (c *checkup) consequence(t *table, f *kafkasync.Fault) *kafkasync.Fault {
 		f.Risk = "it is in publication " + c.pub.Name + ": UPDATE and DELETE fail for the application"
 	case f.Risk != "":
 	case c.covers(t) && c.slot != nil && !c.opts.Backfill:
-		f.Risk = "the pipeline stops at the next change of it"
+		f.Risk = "the pipeline stops at the next change to the table"
 	default:
-		f.Risk = "its changes are not published until this is fixed"
+		f.Risk = "the table's changes are not published until this is fixed"
 	}
 	return f
 }
@@ -89,7 +89,7 @@ func (c *checkup) consequence(t *table, f *kafkasync.Fault) *kafkasync.Fault {
 func (c *checkup) checkForeign(t *table) {
 	for _, h := range t.Leaves {
 		if h.Kind == 'f' {
-			c.Warnf("P14", "its changes are in another server's log, and not published",
+			c.Warnf("P14", "the partition's changes are in another server's WAL, and are not published",
 				fmt.Sprintf("ALTER TABLE %s DETACH PARTITION %s;", t.quoted(), h.quoted()),
 				"the partition %s of %s is a foreign table", h.Name, t.Name)
 		}
@@ -142,12 +142,12 @@ func attributeNames(columns []attribute) []string {
 func (c *checkup) checkTouches(t *table) {
 	columns := source.TouchColumns(c.sel, t.Name)
 	if len(columns) > 0 {
-		c.Okf("P34", "the replica identities hold the columns of touches")
+		c.Okf("P34", "the replica identities include the columns of touches")
 	}
 	for _, h := range t.heaps() {
 		missing := slices.DeleteFunc(slices.Clone(columns), h.identifies)
 		if len(missing) > 0 && h.identityProblem() == "" {
-			c.Errorf("P34", "the log does not say which rows of other tables a deleted or changed row touched: each time, all rows of these tables are sent again",
+			c.Errorf("P34", "the WAL does not show which rows of other tables a deleted or changed row touched: each time, all rows of these tables are resent",
 				h.identityFix(slices.Concat(c.sel.Key(t.Name, t.primaryKey()), columns)),
 				"the replica identity of %s lacks %s, by which it touches other tables", h.Name, strings.Join(missing, ", "))
 		}
@@ -160,11 +160,11 @@ func (c *checkup) checkIgnored(t *table) {
 	if !slices.ContainsFunc(t.Columns, func(a attribute) bool { return slices.Contains(ignored, a.Name) }) {
 		return
 	}
-	c.Okf("P35", "the log holds the whole old rows that ignore needs")
+	c.Okf("P35", "the WAL contains the full old rows that ignore needs")
 	for _, h := range t.heaps() {
 		if h.Identity != 'f' {
 			c.Warnf("P35", "updates that change only these columns are published, as without ignore", h.oldRowFix("ignore"),
-				"the log does not say whether an update of %s has changed more than %s", h.Name, strings.Join(ignored, ", "))
+				"the WAL does not show whether an update of %s has changed more than %s", h.Name, strings.Join(ignored, ", "))
 		}
 	}
 }
@@ -175,11 +175,11 @@ func (c *checkup) checkCompared(t *table) {
 	if !ok || len(rules.Compared(t.Name)) == 0 {
 		return
 	}
-	c.Okf("P35", "the log holds the whole old rows that changed needs")
+	c.Okf("P35", "the WAL contains the full old rows that changed needs")
 	for _, h := range t.heaps() {
 		if h.Identity != 'f' {
 			c.Warnf("P35", "every update touches the rows of the other table, as without changed", h.oldRowFix("changed"),
-				"the log does not say whether an update of %s has changed %s", h.Name, strings.Join(rules.Compared(t.Name), ", "))
+				"the WAL does not show whether an update of %s has changed %s", h.Name, strings.Join(rules.Compared(t.Name), ", "))
 		}
 	}
 }
@@ -188,13 +188,14 @@ func (c *checkup) checkCompared(t *table) {
 // also asks for one of the whole table, if a statement meets no partition.
 func (c *checkup) hintPartitions(t *table) {
 	if t.Kind == 'p' && t.identityProblem() != "" && c.server.Version < 140006 {
-		c.Warnf("P11", "while it is published, an UPDATE or DELETE that no partition has rows for fails for the application, instead of changing nothing",
+		c.Warnf("P11", "while the table is published, an UPDATE or DELETE that matches no partition fails for the application instead of changing nothing",
 			"update Postgres 14 to its latest release", "%s has no replica identity, only its partitions have", t.Name)
 	}
 	if t.Kind == 'p' && len(t.primaryKey()) == 0 {
-		c.Hintf("P11", "while it is published, UPDATE and DELETE of a partition without a key fail for the application; then the whole table leaves the publication within seconds, and has a gap",
+		c.Hintf("P11", "while the table is published, UPDATE and DELETE of a partition without a key fail for the application; then the " +
+			"whole table leaves the publication within seconds, and has a gap",
 			"create each partition with its key: CREATE TABLE ... PARTITION OF "+t.quoted()+" (PRIMARY KEY (...)) ...",
-			"%s has no primary key, so a new partition has one only if it is created with it", t.Name)
+			"%s has no primary key, so a new partition has a key only if it is created with one", t.Name)
 	}
 }
 
@@ -282,14 +283,14 @@ func (c *checkup) checkPublication() {
 	}
 	missing := slices.DeleteFunc(publishable, func(t table) bool { return p.covers(&t) })
 	if len(missing) == 0 {
-		c.Okf("P08", "publication %s holds the captured tables", name)
+		c.Okf("P08", "publication %s includes the captured tables", name)
 	} else if !c.refused("P08", p.requireExtensible(missing)) {
 		c.Okf("P08", "publication %s lacks %s: they will be added", name, findings.Names(tableNames(missing)))
 	}
 	for _, found := range p.problems() {
 		c.refused(found.id, found.fault)
 	}
-	c.Okf("P07", "publication %s holds all operations", name)
+	c.Okf("P07", "publication %s includes all operations", name)
 	c.Okf("P09", "the publication hides no column and no row")
 	c.Okf("P10", "partitions are published under the name of their table")
 }
@@ -316,11 +317,11 @@ func (c *checkup) hintOwners(ctx context.Context, conn *pgx.Conn) {
 		owner     string
 		superuser bool
 	)
-	remark := "-- as a member of their owner, the role may also change and drop the tables"
+	remark := "-- as a member of the tables' owner, the role may also change and drop the tables"
 	rows, _ := conn.Query(ctx, ownersSQL, oids)
 	_, err := pgx.ForEachRow(rows, []any{&owner, &superuser}, func() error { // also the error of Query
 		if superuser {
-			remark = "-- and let a role that is no superuser own the tables, with " + role + " as a member, which may then also change and drop them"
+			remark = "-- and let a role that is not a superuser own the tables, with " + role + " as a member, which may then also change and drop them"
 		} else {
 			fixes = append(fixes, fmt.Sprintf("GRANT %s TO %s;", quoteName(owner), role))
 		}

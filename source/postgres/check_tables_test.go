@@ -35,9 +35,9 @@ func TestEachProblemOfAGeneratedColumnIsCuredByTheStatementThatItPrints(t *testi
 		id, what    string
 		key         []string
 	}{
-		{"the whole row, not published yet", table + full, "P11", "holds a generated column", nil},
-		{"the whole row, published", table + full + published, "P11", "holds a generated column", nil},
-		{"an index, published", table + index + published, "P11", "holds a generated column", []string{"g"}},
+		{"the whole row, not published yet", table + full, "P11", "includes a generated column", nil},
+		{"the whole row, published", table + full + published, "P11", "includes a generated column", nil},
+		{"an index, published", table + index + published, "P11", "includes a generated column", []string{"g"}},
 		{"the key", table + index + published, "P13", "column g of public.Order lines, which is generated", []string{"g"}},
 	} {
 		t.Run(c.name, func(t *testing.T) {
@@ -178,7 +178,7 @@ func TestWhatATableThatDoesNotFitMeansDependsOnWhatIsPublished(t *testing.T) {
 	p.do(t, fmt.Sprintf(`CREATE PUBLICATION shop FOR TABLE products WITH (publish_via_partition_root = true);
 		SELECT pg_create_logical_replication_slot('%s', 'pgoutput');`, p.cfg.Slot))
 	p.rules.payload["public.products"] = []string{"title"}
-	why("no column title", "stops at the next change of it")
+	why("no column title", "stops at the next change to the table")
 
 	p.do(t, "ALTER PUBLICATION shop ADD TABLE notes;")
 	why("notes has no key", "UPDATE and DELETE fail for the application")

@@ -255,14 +255,14 @@ func TestEachProblemOfTheDatabaseIsCuredByTheStatementThatItPrints(t *testing.T)
 		return func(r *rules) { r.payload[table] = nil; r.key = map[string][]string{table: key} }
 	}
 	for _, c := range []illness{
-		{"the role cannot replicate", "ALTER ROLE %[1]s NOREPLICATION;", nil, fails, "P04", "may not replicate"},
+		{"the role cannot replicate", "ALTER ROLE %[1]s NOREPLICATION;", nil, fails, "P04", "lacks the replication privilege"},
 		{"the role cannot connect", "REVOKE CONNECT ON DATABASE %[2]s FROM PUBLIC;", nil, fails, "P04", "may not connect"},
 		{"the role cannot log in", "ALTER ROLE %[1]s NOLOGIN;", nil, fails, "P04", "log in"},
 		{"the role cannot create a publication", "REVOKE CREATE ON DATABASE %[2]s FROM %[1]s;", nil, fails, "P07", "may not create it"},
 		{"a table of another owner, no publication", foreign, capture("public.orders"), fails, "P07", "may not create it"},
 		{"a publication of another owner lacks a table", foreign + published, capture("public.orders"), fails, "P08", "lacks public.orders"},
-		{"a publication without deletes", published + "ALTER PUBLICATION shop SET (publish = 'insert, update, truncate');", nil, fails, "P07", "leaves out"},
-		{"a publication without truncates", published + "ALTER PUBLICATION shop SET (publish = 'insert, update, delete');", nil, fails, "P07", "leaves out"},
+		{"a publication without deletes", published + "ALTER PUBLICATION shop SET (publish = 'insert, update, truncate');", nil, fails, "P07", "omits"},
+		{"a publication without truncates", published + "ALTER PUBLICATION shop SET (publish = 'insert, update, delete');", nil, fails, "P07", "omits"},
 		{"a publication of single partitions", "CREATE PUBLICATION shop FOR TABLE products;", nil, fails, "P10", "partitions"},
 		{
 			"a column list hides the payload", "CREATE PUBLICATION shop FOR TABLE products (id) WITH (publish_via_partition_root = true);",
@@ -329,7 +329,7 @@ func TestEachProblemOfTheDatabaseIsCuredByTheStatementThatItPrints(t *testing.T)
 		{
 			"the heartbeat's function is not ours to call",
 			`DO $$ BEGIN EXECUTE (SELECT string_agg(format('REVOKE EXECUTE ON FUNCTION %%s FROM PUBLIC', oid::regprocedure), ';')
-				FROM pg_proc WHERE proname = 'pg_logical_emit_message'); END $$;`, nil, fails, "P26", "may not write the heartbeat",
+				FROM pg_proc WHERE proname = 'pg_logical_emit_message'); END $$;`, nil, fails, "P26", "lacks the privilege to write the heartbeat",
 		},
 	} {
 		t.Run(c.name, func(t *testing.T) {
@@ -374,7 +374,7 @@ func TestTheProgramsOwnRulesAreUnderstood(t *testing.T) {
 		`T03 public.products has no column "title", which its rule (match: public.products) needs -> ` +
 			`correct key:, payload: and touches: (also its changed:) of the rule; the columns are id, name, on_stock, price`,
 		`P12 public.tags cannot be published: its replica identity lacks name -> ` +
-			`ALTER TABLE "public"."tags" REPLICA IDENTITY FULL; -- puts the whole old row into the log`,
+			`ALTER TABLE "public"."tags" REPLICA IDENTITY FULL; -- writes the full old row to the WAL`,
 		// Without public.cache: the server would refuse the statement with an unlogged table.
 		"P07 publication shop does not exist, and role " + p.role + ` may not create it: it does not own public.tags -> ` +
 			`CREATE PUBLICATION "shop" FOR TABLE ONLY "public"."products", ONLY "public"."tags" ` +
@@ -413,7 +413,7 @@ func TestEachProblemOfTheFileIsCuredByTheChangeThatItNames(t *testing.T) {
 		},
 		{
 			"a table that is not there yet", "", func(p *patient) { p.rules.match = []string{"sales.invoices"} },
-			"T01", "no table sales.invoices", "take the rule out", func(p *patient) { p.rules.match = nil },
+			"T01", "no table sales.invoices", "remove the rule", func(p *patient) { p.rules.match = nil },
 		},
 		{
 			"a partition", "CREATE TABLE e (id int PRIMARY KEY) PARTITION BY RANGE (id); CREATE TABLE e_1 PARTITION OF e FOR VALUES FROM (1) TO (9);",
@@ -422,7 +422,7 @@ func TestEachProblemOfTheFileIsCuredByTheChangeThatItNames(t *testing.T) {
 		},
 		{
 			"a view", "CREATE VIEW v AS SELECT 1;", func(p *patient) { p.rules.match = []string{"public.v"} },
-			"P14", "public.v is a view", "take the rule out", func(p *patient) { p.rules.match = nil },
+			"P14", "public.v is a view", "remove the rule", func(p *patient) { p.rules.match = nil },
 		},
 		{
 			"no table", "", func(p *patient) { p.rules.payload = nil },
@@ -435,19 +435,19 @@ func TestEachProblemOfTheFileIsCuredByTheChangeThatItNames(t *testing.T) {
 		{
 			"a generated column", "ALTER TABLE products ADD twice bigint GENERATED ALWAYS AS (id * 2) STORED;",
 			func(p *patient) { p.rules.payload["public.products"] = []string{"twice"} },
-			"P13", "column twice of public.products, which is generated", "take column twice out", func(p *patient) { p.rules.payload["public.products"] = nil },
+			"P13", "column twice of public.products, which is generated", "remove column twice from", func(p *patient) { p.rules.payload["public.products"] = nil },
 		},
 		{
 			"a physical slot", "SELECT pg_create_physical_replication_slot('%[1]s');", nil,
-			"P15", "a physical one", "a name that is free", func(p *patient) { p.cfg.Slot += "_2" },
+			"P15", "a physical slot", "an unused name", func(p *patient) { p.cfg.Slot += "_2" },
 		},
 		{
 			"a slot of another plugin", "SELECT pg_create_logical_replication_slot('%[1]s', 'test_decoding');", nil,
-			"P15", "test_decoding", "a name that is free", func(p *patient) { p.cfg.Slot += "_2" },
+			"P15", "test_decoding", "an unused name", func(p *patient) { p.cfg.Slot += "_2" },
 		},
 		{
 			"a slot of two-phase commit", "SELECT pg_create_logical_replication_slot('%[1]s', 'pgoutput', false, true);", nil,
-			"P15", "two_phase", "a name that is free", func(p *patient) { p.cfg.Slot += "_2" },
+			"P15", "two_phase", "an unused name", func(p *patient) { p.cfg.Slot += "_2" },
 		},
 		{
 			"a role that is not there", "", func(p *patient) { p.cfg.URL = strings.Replace(p.cfg.URL, p.role, "nobody_here", 1) },
@@ -459,7 +459,7 @@ func TestEachProblemOfTheFileIsCuredByTheChangeThatItNames(t *testing.T) {
 		},
 		{
 			"a host that is not there", "", func(p *patient) { p.cfg.URL = strings.Replace(p.cfg.URL, "127.0.0.1", "db.invalid", 1) },
-			"P04", "db.invalid cannot be looked up", "correct the host", func(p *patient) { p.cfg.URL = strings.Replace(p.cfg.URL, "db.invalid", "127.0.0.1", 1) },
+			"P04", "db.invalid cannot be resolved", "correct the host", func(p *patient) { p.cfg.URL = strings.Replace(p.cfg.URL, "db.invalid", "127.0.0.1", 1) },
 		},
 		{
 			"TLS that the server does not have", "", func(p *patient) { p.cfg.URL += "?sslmode=require" },

@@ -125,7 +125,7 @@ func TestARefusedLoginIsExplainedForTheProviderThatTheHostNameShows(t *testing.T
 	const hba, noRole = `no pg_hba.conf entry for host "10.0.0.1"`, `role "cdc" does not exist`
 	for _, c := range []struct{ host, message, want string }{
 		{"shop.abc.eu-west-1.rds.amazonaws.com", noRole, `CREATE ROLE "cdc" LOGIN PASSWORD '...'; GRANT rds_replication TO "cdc";`},
-		{"shop.postgres.database.azure.com", hba, "Azure: let this machine through the firewall"},
+		{"shop.postgres.database.azure.com", hba, "Azure: allow this machine through the server's firewall"},
 		{"db", hba, "10.0.0.1/32 scram-sha-256 # on a managed server: docs/hosted.md"},
 	} {
 		if got := loginFault(&pgconn.PgError{Code: "28000", Message: c.message}, &pgconn.Config{Host: c.host, User: "cdc"}).Fix; !strings.Contains(got, c.want) {

@@ -96,7 +96,7 @@ func withUnread(err, unread error) error {
 	if fault == nil {
 		return err
 	}
-	return fmt.Errorf("%s; with what its files held at the start: %w", fault.What, err)
+	return fmt.Errorf("%s; with the file contents read at startup: %w", fault.What, err)
 }
 
 // connectWalsender opens a replication connection. The caller ends it with hangUp.
@@ -245,8 +245,8 @@ func parameterFault(pg *pgconn.PgError, cfg *pgconn.Config) *kafkasync.Fault {
 		return nil
 	}
 	fault := &kafkasync.Fault{
-		Class: kafkasync.Wait, What: fmt.Sprintf("the server refuses the parameter %s of the URL", refused),
-		Fix: fmt.Sprintf("take %s out of source.postgres.url", refused), Err: errors.New(pg.Message),
+		Class: kafkasync.Wait, What: fmt.Sprintf("the server rejects the parameter %s of the URL", refused),
+		Fix: fmt.Sprintf("remove %s from source.postgres.url", refused), Err: errors.New(pg.Message),
 	}
 	if pg.Code == "42704" {
 		fault.What, fault.Err = fmt.Sprintf("neither the server nor kafkasync knows the parameter %s of the URL", refused), nil
@@ -281,7 +281,7 @@ func mask(secret string) string {
 }
 
 // errOtherServer is returned by the validation of onSameServer.
-var errOtherServer = errors.New("this is not the server whose log is being read")
+var errOtherServer = errors.New("this is not the server whose WAL is being read")
 
 // onSameServer returns settings that connect only to the given server, the one that the stream reads.
 // If several servers of the URL accept writes, one of them is an old primary that has come back;

@@ -264,7 +264,7 @@ func (k *keeper) compare(ctx context.Context, c source.Coverage, inv *inventory,
 	case e == nil && dropped:
 		return c, true, nil
 	case e == nil: // its entry also has the order of its key, for rows of it that are still in the log
-		log.InfoContext(ctx, "a covered table was dropped", "table", c.Table)
+		log.InfoContext(ctx, "a captured table was dropped", "table", c.Table)
 		if known, ok := k.source.selector.(topics); ok {
 			known.Release(c.Table)
 		}
@@ -273,7 +273,7 @@ func (k *keeper) compare(ctx context.Context, c source.Coverage, inv *inventory,
 		return c, false, nil
 	case !k.source.selector.Captures(e.Name):
 		if e.Name != c.Table {
-			log.WarnContext(ctx, "a covered table was renamed to a name without a rule; its changes are no longer published", "table", c.Table, "now", e.Name)
+			log.WarnContext(ctx, "a captured table was renamed to a name without a rule; its changes are no longer published", "table", c.Table, "now", e.Name)
 			return c, false, nil
 		}
 		if rules, ok := k.source.selector.(releasing); ok && rules.Releases(c.Table) {
@@ -283,17 +283,17 @@ func (k *keeper) compare(ctx context.Context, c source.Coverage, inv *inventory,
 		if err := k.requireRule(c.Table); err != nil {
 			return c, true, err
 		}
-		log.WarnContext(ctx, "a rule skips a table that was covered; its changes are no longer published", "table", c.Table)
+		log.WarnContext(ctx, "a rule skips a table that was captured; its changes are no longer published", "table", c.Table)
 		return c, false, nil
 	case c.Until != "": // it stays left out until the table has joined again
 		return c, true, nil
 	case e.Membership != membership || !complete:
 		c.Until = k.origin.logStart()
-		log.WarnContext(ctx, "a table was not published for a while; all its rows are sent again", "table", c.Table)
+		log.WarnContext(ctx, "a table was not published for a while; all its rows are resent", "table", c.Table)
 		return c, true, nil
 	}
 	if c.Table != e.Name {
-		log.WarnContext(ctx, "a covered table was renamed; its messages go to the topic of its new name, unless its rule names one", "table", c.Table, "now", e.Name)
+		log.WarnContext(ctx, "a captured table was renamed; its messages go to the topic of its new name, unless its rule names a topic", "table", c.Table, "now", e.Name)
 		if first := cmp.Or(k.source.former[e.OID], c.Table); first == e.Name {
 			delete(k.source.former, e.OID)
 		} else {
@@ -320,9 +320,9 @@ func (k *keeper) requireRule(table string) error {
 		return nil
 	}
 	return &kafkasync.Fault{
-		Class: kafkasync.Wait, What: table + " is covered by this pipeline, and no rule of the file mentions it any more",
+		Class: kafkasync.Wait, What: table + " is captured by this pipeline, but no rule in the config file mentions it any more",
 		Risk: "changes of this table",
-		Fix: fmt.Sprintf("put its rule back, or end its coverage: kafkasync table forget %s %s (or the rule {match: %s, skip: true})",
+		Fix: fmt.Sprintf("restore the table's rule, or stop capturing the table: kafkasync table forget %s %s (or the rule {match: %s, skip: true})",
 			namePlace, table, table),
 	}
 }

@@ -51,7 +51,7 @@ func (k *keeper) join(ctx context.Context, conn *pgx.Conn) error {
 			if c.empty, err = isEmpty(ctx, conn, e.OID); err != nil {
 				return err
 			}
-			k.source.log.InfoContext(ctx, "a table is going to be covered", "table", e.Name)
+			k.source.log.InfoContext(ctx, "a table is about to be captured", "table", e.Name)
 		}
 		if oldest >= c.barrier {
 			ready = append(ready, e)
@@ -214,7 +214,7 @@ func (k *keeper) register(ctx context.Context, covered []source.Coverage, ready 
 	for _, e := range ready {
 		joining[e.Name] = e.OID
 		if empty[e.OID] {
-			k.source.log.InfoContext(ctx, "a new table is covered", "table", e.Name)
+			k.source.log.InfoContext(ctx, "a new table is captured", "table", e.Name)
 			continue
 		}
 		gaps[e.Name] = source.Gap{Table: e.Name, To: since, Cause: causeLate}
@@ -246,14 +246,14 @@ func (k *keeper) register(ctx context.Context, covered []source.Coverage, ready 
 	}
 	for _, g := range missing {
 		if source.OnlyObserved(k.source.selector, g.Table) { // it has no rows to send
-			k.source.log.InfoContext(ctx, "a table is covered from here on", "table", g.Table)
+			k.source.log.InfoContext(ctx, "a table is captured from this position on", "table", g.Table)
 			continue
 		}
 		if g.Cause == causeLate { // as after every migration that creates a table and fills it
-			k.source.log.InfoContext(ctx, "a new table is covered; the rows that it has are sent", "table", g.Table)
+			k.source.log.InfoContext(ctx, "a new table is captured; its existing rows are sent", "table", g.Table)
 			continue
 		}
-		k.source.log.WarnContext(ctx, "a table is covered from here on; all its rows are sent again", "table", g.Table, "why", g.Cause)
+		k.source.log.WarnContext(ctx, "a table is captured from this position on; all its rows are resent", "table", g.Table, "why", g.Cause)
 	}
 	return nil
 }
@@ -279,7 +279,7 @@ func oldestTransaction(ctx context.Context, conn *pgx.Conn) (oldest int64, err e
 // the id of an open one. The server writes a small record to its log for each new id, so call this only when an id is needed.
 func transactionIDs(ctx context.Context, conn *pgx.Conn) (oldest, own int64, err error) {
 	err = conn.QueryRow(ctx, `SELECT pg_snapshot_xmin(pg_current_snapshot())::text::bigint, pg_current_xact_id()::text::bigint`).Scan(&oldest, &own)
-	return oldest, own, classify(err, "drawing a transaction id")
+	return oldest, own, classify(err, "allocating a transaction id")
 }
 
 // emptySQL adds up the sizes of all partitions of a partitioned table. It leaves out tables that only inherit from it, which are tables of their own.
@@ -301,7 +301,7 @@ func isEmpty(ctx context.Context, conn *pgx.Conn, table uint32) (empty bool, err
 	if isCode(err, "55P03") {
 		return false, nil
 	}
-	return empty, classify(err, "looking whether a table is empty")
+	return empty, classify(err, "checking whether a table is empty")
 }
 
 // logWait logs which transaction a table waits for, once for each transaction.
@@ -314,7 +314,7 @@ func (k *keeper) logWait(ctx context.Context, conn *pgx.Conn, e entry, c *candid
 		return // the next refresh tries again
 	}
 	c.loggedHolder = holder
-	k.source.log.WarnContext(ctx, "a table is published, but covered only when a transaction has ended", "table", e.Name, "transaction", holder)
+	k.source.log.WarnContext(ctx, "a table is in the publication, but is captured only after an open transaction ends", "table", e.Name, "transaction", holder)
 }
 
 // loggedProblems holds the problems of uncovered tables that were logged. It outlives a run, because each
@@ -359,7 +359,7 @@ func (k *keeper) storeUncovered() {
 	why := maps.Clone(k.problems)
 	for _, e := range k.last.entries {
 		if c := k.joining[e.Membership]; c != nil {
-			why[e.Name] = errors.New("it is published, and covered once " + c.waitsFor())
+			why[e.Name] = errors.New("it is in the publication, and will be captured once " + c.waitsFor())
 		}
 	}
 	k.source.uncovered.Store(&why)

@@ -167,7 +167,8 @@ func TestATableIsNotCoveredBeforeTheNewestTransactionHasEnded(t *testing.T) {
 	open.run(t, "BEGIN", "INSERT INTO late VALUES (1)") // the server does not send this row
 	db.run(t, "COMMIT")
 	eventually(t, func() bool {
-		return slices.Contains(covered(p.memory), "public.late") || strings.Contains(fmt.Sprint(s.Uncovered()["public.late"]), "it is published, and covered once")
+		return slices.Contains(covered(p.memory), "public.late") || strings.Contains(fmt.Sprint(s.Uncovered()["public.late"]), "it is in the " +
+			"publication, and will be captured once")
 	})
 	end := query(t, db.url, "SELECT pg_current_wal_insert_lsn()") // after the commit, the log may already have grown beyond the gap
 	open.run(t, "COMMIT")
@@ -230,7 +231,7 @@ func TestAPublicationThatLeftOperationsOutForAWhileLeavesGaps(t *testing.T) {
 	for err == nil {
 		err = p.stream.Next(t.Context(), &b)
 	}
-	if kafkasync.ClassOf(err) != kafkasync.Wait || !strings.Contains(err.Error(), "leaves out operations") {
+	if kafkasync.ClassOf(err) != kafkasync.Wait || !strings.Contains(err.Error(), "omits operations") {
 		t.Fatalf("got %v, want to wait for the publication", err)
 	}
 	if err := p.stream.Close(); err != nil {

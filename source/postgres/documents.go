@@ -56,7 +56,7 @@ func (s *Source) connectToLoad(ctx context.Context, checkpoint source.Position) 
 	if errors.Is(err, errOtherServer) || errors.Is(err, pgconn.ErrStandbyConnection) {
 		_, found := kafkasync.FaultOf(err)
 		return nil, &kafkasync.Fault{
-			Class: kafkasync.Wait, What: "no server of the URL is the primary whose log is being read", Err: found.Err,
+			Class: kafkasync.Wait, What: "no server in the URL is the primary whose WAL is being read", Err: found.Err,
 			Fix: "none during a failover; else add the primary to source.postgres.url",
 		}
 	} else if err != nil {

@@ -52,7 +52,7 @@ func (c *documentConn) statement(ctx context.Context, q source.Query) (*document
 	t, _, err := findTable(ctx, c.conn, q.Table)
 	var missing *kafkasync.Fault
 	if errors.As(err, &missing) && missing.What == "there is no table "+q.Table { // its fix is about a backfill
-		missing.Fix = "correct the table of the store, or create it"
+		missing.Fix = "correct the store's table name, or create the table"
 	}
 	if err != nil {
 		return nil, err

@@ -94,8 +94,8 @@ func (s *Source) evict(ctx context.Context, conn *pgx.Conn, slot *slotState, at 
 		return slot.heldFault(memory.Cluster())
 	}
 	if slot.ConfirmedFlush > at.lsn {
-		return stopFault("what the other one reads is not sent to kafkasync", "stop that one, or give it a slot and a data_dir of its own",
-			"the replication slot %s is being read by %s, which has read more than this pipeline: it is another kafkasync, with a copy of this one's data_dir",
+		return stopFault("changes that the other reader consumes are not sent to kafkasync", "stop the other instance, or give it its own slot and data_dir",
+			"the replication slot %s is being read by %s, which has read more than this pipeline: it is another kafkasync, with a copy of this instance's data_dir",
 			slot.Name, slot.reader())
 	}
 	if err := memory.Verify(ctx); err != nil {
@@ -104,7 +104,7 @@ func (s *Source) evict(ctx context.Context, conn *pgx.Conn, slot *slotState, at 
 	if err := s.terminate(ctx, conn, slot); err != nil {
 		return err
 	}
-	s.log.InfoContext(ctx, "ended the connection of an earlier run that still held the slot", "slot", slot.Name, "pid", slot.ActivePID, "application", slot.Application)
+	s.log.InfoContext(ctx, "terminated the connection of an earlier run that still held the slot", "slot", slot.Name, "pid", slot.ActivePID, "application", slot.Application)
 	now, err := s.findUsableSlot(ctx, conn, place{}, "")
 	if err != nil {
 		return err
@@ -134,7 +134,7 @@ func (s *Source) terminate(ctx context.Context, conn *pgx.Conn, slot *slotState)
 	case isCode(err, "42501"):
 		return &kafkasync.Fault{
 			Class: kafkasync.Wait, Err: oneLine{err},
-			What: fmt.Sprintf("the replication slot %s is still held by an earlier run, %s, which role %s may not end", slot.Name, slot.reader(), s.conn.User),
+			What: fmt.Sprintf("the replication slot %s is still held by an earlier run, %s, which role %s may not terminate", slot.Name, slot.reader(), s.conn.User),
 			Fix: fmt.Sprintf("GRANT pg_signal_backend TO %s; -- or, once: SELECT pg_terminate_backend(%d); or none: the server notices by itself within wal_sender_timeout",
 				quoteName(s.conn.User), slot.ActivePID),
 		}
@@ -143,8 +143,8 @@ func (s *Source) terminate(ctx context.Context, conn *pgx.Conn, slot *slotState)
 	case !gone:
 		return &kafkasync.Fault{
 			Class: kafkasync.Wait,
-			What:  fmt.Sprintf("the replication slot %s is still held by an earlier run, %s, which was told to end and is busy", slot.Name, slot.reader()),
-			Fix:   "none: it ends when it is done with what it decodes",
+			What:  fmt.Sprintf("the replication slot %s is still held by an earlier run, %s, which was told to terminate but is still busy", slot.Name, slot.reader()),
+			Fix:   "none: the process exits when it finishes decoding",
 		}
 	}
 	return nil
@@ -154,11 +154,11 @@ func (s *Source) terminate(ctx context.Context, conn *pgx.Conn, slot *slotState)
 func (s *slotState) heldFault(cluster string) *kafkasync.Fault {
 	fault := &kafkasync.Fault{
 		Class: kafkasync.Wait, What: fmt.Sprintf("the replication slot %s is being read by %s", s.Name, s.reader()),
-		Risk: "what the other one reads is not sent to kafkasync",
+		Risk: "changes that the other reader consumes are not sent to kafkasync",
 		Fix:  fmt.Sprintf("SELECT pg_terminate_backend(%d); -- but first stop that program, which must not share a slot and would come back", s.ActivePID),
 	}
 	if _, theirs, _, ok := parseApplication(s.Application); ok && theirs == cluster[:min(clusterInName, len(cluster))] {
-		fault.What += ", a run of this cluster that is not known to be over"
+		fault.What += ", a run of this cluster that may still be active"
 		fault.Risk = ""
 		fault.Fix = fmt.Sprintf("none if another node has just taken over; else give each pipeline a slot of its own, or: SELECT pg_terminate_backend(%d);", s.ActivePID)
 	}

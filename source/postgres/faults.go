@@ -15,20 +15,20 @@ import (
 
 // Texts for an operator: what is lost, and what to do.
 const (
-	riskSlotGone = "changes between the last checkpoint and a new slot are no longer in the server's log"
+	riskSlotGone = "changes between the last checkpoint and a new slot are no longer in the WAL"
 	namePlace    = faults.Pipeline // replaced by Source.explain
 	fixNewSlot   = faults.NewSlot
-	fixAdoptSlot = "kafkasync recover " + namePlace + " --adopt-slot # goes on where the slot stands and records what is missing as gaps; " +
-		"once it streams, backfills close them, unless that is off"
+	fixAdoptSlot = "kafkasync recover " + namePlace + " --adopt-slot # resumes at the slot's position and records what is missing as gaps; " +
+		"once the pipeline streams, backfills close them, unless they are disabled"
 	// fixPass skips a single transaction; see stream.explainUnsendable.
-	fixPass = "kafkasync recover " + namePlace + " --skip-to %s --accept-gap # leaves out this one transaction, " +
-		"and records a gap; once it streams, a backfill closes it, unless that is off"
-	fixOtherSlot = "set source.postgres.slot and source.postgres.publication to a name that is free"
+	fixPass = "kafkasync recover " + namePlace + " --skip-to %s --accept-gap # skips this one transaction, and records a gap; once the " +
+		"pipeline streams, a backfill closes the gap, unless backfills are disabled"
+	fixOtherSlot = "set source.postgres.slot and source.postgres.publication to an unused name"
 	fixCheck     = faults.Check
 	fixPooler    = "point source.postgres.url at the Postgres server itself, not at a pooler such as PgBouncer or RDS Proxy"
 	fixStandby   = "list all servers in source.postgres.url and add target_session_attrs=read-write"
-	fixReadOnly  = "if it is a standby: " + fixStandby + "; if it is the primary, put right why its configuration makes it read-only " +
-		"(a full disk, a failover), then: ALTER SYSTEM RESET default_transaction_read_only;\nSELECT pg_reload_conf(); -- " + orHosted
+	fixReadOnly  = "if it is a standby: " + fixStandby + "; if it is the primary, fix the reason why it was made read-only (a full disk, a " +
+		"failover), then: ALTER SYSTEM RESET default_transaction_read_only;\nSELECT pg_reload_conf(); -- " + orHosted
 	fixLocks = "raise max_locks_per_transaction, which is 64 by default, and restart Postgres"
 )
 
@@ -110,11 +110,11 @@ func serverFault(pg *pgconn.PgError) *kafkasync.Fault {
 		return stateFault(pg)
 	case "53200":
 		if lacksLocks(pg) {
-			return &kafkasync.Fault{What: "the server has no room for more locks", Fix: fixLocks} // it may have room in a moment
+			return &kafkasync.Fault{What: "the server's lock table is full", Fix: fixLocks} // it may have room in a moment
 		}
 	case "58P01":
 		// This may be any file. For example, pgoutput.so is missing for a moment while its package is upgraded.
-		return &kafkasync.Fault{Class: kafkasync.Wait, What: "the server misses a file", Fix: "look at the server's installation and its log"}
+		return &kafkasync.Fault{Class: kafkasync.Wait, What: "a file is missing on the server", Fix: "check the server's installation and the server log"}
 	}
 	if fault := codeFault(pg.Code); fault.What != "" {
 		return &fault
@@ -150,7 +150,7 @@ func lostLog(err error) *kafkasync.Fault {
 		}
 	case "58P01":
 		if says(pg, "WAL segment", "WalSndSegmentOpen") {
-			return lost("the server has removed log that is still needed")
+			return lost("the server has removed WAL that is still needed")
 		}
 	}
 	return nil
@@ -171,7 +171,7 @@ func says(pg *pgconn.PgError, words, function string) bool {
 func unsendable(pg *pgconn.PgError) string {
 	switch {
 	case pg.Code == "22021" || pg.Code == "22P05":
-		return "holds text that the server cannot turn into UTF-8"
+		return "contains text that the server cannot convert to UTF-8"
 	// Before Postgres 18 the message of 54000 says "out of memory", but a server that is really short of memory
 	// sends 53200.
 	case pg.Code == "54000" || isOverflow(pg):
@@ -191,13 +191,13 @@ func codeFault(code string) kafkasync.Fault {
 	switch code {
 	case "08P01":
 		return kafkasync.Fault{
-			Class: kafkasync.Wait, What: "the server does not speak the replication protocol; is it a connection pooler?",
+			Class: kafkasync.Wait, What: "the server does not support the replication protocol; is it a connection pooler?",
 			Fix: fixPooler,
 		}
 	case "0A000":
-		return kafkasync.Fault{Class: kafkasync.Wait, What: "the server cannot do this; is it a standby before Postgres 16?", Fix: fixStandby}
+		return kafkasync.Fault{Class: kafkasync.Wait, What: "the server does not support this operation; is it a standby before Postgres 16?", Fix: fixStandby}
 	case "25006":
-		return kafkasync.Fault{Class: kafkasync.Wait, What: "the server takes no writes", Fix: fixReadOnly}
+		return kafkasync.Fault{Class: kafkasync.Wait, What: "the server is read-only", Fix: fixReadOnly}
 	case "42501":
 		return kafkasync.Fault{Class: kafkasync.Wait, What: "the role lacks a privilege", Fix: fixCheck}
 	case "53100":
@@ -205,23 +205,22 @@ func codeFault(code string) kafkasync.Fault {
 	case "53300":
 		return kafkasync.Fault{
 			Class: kafkasync.Wait, What: "the server has no free connection or walsender",
-			Fix: "close connections that nobody needs, or raise max_connections or max_wal_senders and restart Postgres",
+			Fix: "close unused connections, or raise max_connections or max_wal_senders and restart Postgres",
 		}
 	case "53400":
 		return kafkasync.Fault{
 			Class: kafkasync.Wait, What: "all replication slots are in use",
-			Fix: "drop a slot that nobody uses (SELECT slot_name, active FROM pg_replication_slots), " +
-				"or raise max_replication_slots and restart Postgres",
+			Fix: "drop an unused slot (SELECT slot_name, active FROM pg_replication_slots), or raise max_replication_slots and restart Postgres",
 		}
 	case "55006":
 		return kafkasync.Fault{
 			Class: kafkasync.Wait, What: "the replication slot is in use by another process",
-			Fix: "none if a node was just replaced: the server lets the slot go within wal_sender_timeout; else stop the other process",
+			Fix: "none if a node was just replaced: the server releases the slot within wal_sender_timeout; else stop the other process",
 		}
 	case "57014":
 		return kafkasync.Fault{What: "the server cancelled the statement"}
 	case "57P01":
-		return kafkasync.Fault{What: "the server is shutting down, or an administrator ended the connection"}
+		return kafkasync.Fault{What: "the server is shutting down, or an administrator terminated the connection"}
 	case "57P02":
 		return kafkasync.Fault{What: "the server is restarting after a crash"}
 	case "57P03":
@@ -231,7 +230,7 @@ func codeFault(code string) kafkasync.Fault {
 	case "08":
 		return kafkasync.Fault{What: "the connection to the server broke"}
 	case "28":
-		return kafkasync.Fault{Class: kafkasync.Wait, What: "the server refuses the login", Fix: fixCheck}
+		return kafkasync.Fault{Class: kafkasync.Wait, What: "the server rejects the credentials", Fix: fixCheck}
 	}
 	return kafkasync.Fault{}
 }
@@ -250,14 +249,14 @@ func stateFault(pg *pgconn.PgError) *kafkasync.Fault {
 	}
 	switch {
 	case has("wal_level"):
-		return &kafkasync.Fault{Class: kafkasync.Wait, What: "the server does not write a logical log", Fix: fixCheck}
+		return &kafkasync.Fault{Class: kafkasync.Wait, What: "the server's WAL is not configured for logical decoding", Fix: fixCheck}
 	case has("was not created in this database", "physical"):
 		return &kafkasync.Fault{
 			Class: kafkasync.Stop, What: "the replication slot belongs to something else",
 			Fix: fixOtherSlot,
 		}
 	}
-	return &kafkasync.Fault{Class: kafkasync.Wait, What: "the server is not in a state to do this", Fix: fixCheck}
+	return &kafkasync.Fault{Class: kafkasync.Wait, What: "the server's state does not allow this operation", Fix: fixCheck}
 }
 
 // unpublished returns the Fault for log from before the publication was created. Decoding looks the publication
@@ -271,7 +270,7 @@ func unpublished() *kafkasync.Fault {
 
 // publicationGone returns the error for a slot whose publication does not exist.
 func publicationGone(name string) error {
-	return source.Lost(stopFault("changes since it was dropped are not published", fixNewSlot, "the publication %s does not exist any more", name))
+	return source.Lost(stopFault("changes since the publication was dropped are not published", fixNewSlot, "the publication %s does not exist any more", name))
 }
 
 // mend returns the statement with the lowest cost after which UPDATE and DELETE work while publication p holds the heap.
@@ -312,7 +311,7 @@ func (h *heap) identityFix(columns []string) string {
 const brokenByFull = "UPDATE and DELETE fail for the application if a publication of the table has a column list, or does not send a generated column"
 
 func (h *heap) fullFix() string {
-	return "ALTER TABLE " + h.quoted() + " REPLICA IDENTITY FULL; -- puts the whole old row into the log"
+	return "ALTER TABLE " + h.quoted() + " REPLICA IDENTITY FULL; -- writes the full old row to the WAL"
 }
 
 // indexFix returns identityFix if there is an index that will do, else "".
@@ -330,7 +329,7 @@ func (h *heap) indexFix(columns []string) string {
 		if x.NotNull && fits(x) {
 			fix := alter + "USING INDEX " + quoteName(x.Name) + ";"
 			if h.UnsentIfFull {
-				fix += " -- a column list of a publication must hold its columns"
+				fix += " -- a column list of a publication must include its columns"
 			}
 			return fix
 		}
@@ -340,7 +339,7 @@ func (h *heap) indexFix(columns []string) string {
 
 // oldRowFix returns what helps if the log lacks the old rows that a key of the rule needs.
 func (h *heap) oldRowFix(key string) string {
-	or := "take " + key + " out of the rule"
+	or := "remove " + key + " from the rule"
 	if h.UnsentIfFull {
 		return or + "; not REPLICA IDENTITY FULL: " + brokenByFull
 	}

@@ -34,8 +34,8 @@ func urlFault(err error) *kafkasync.Fault {
 		}
 	}
 	return &kafkasync.Fault{
-		Class: kafkasync.Stop, What: "the URL cannot be read, want postgres://user@host:port/database?sslmode=verify-full",
-		Fix: "correct source.postgres.url; a password belongs into source.postgres.password",
+		Class: kafkasync.Stop, What: "the URL cannot be parsed, want postgres://user@host:port/database?sslmode=verify-full",
+		Fix: "correct source.postgres.url; a password belongs in source.postgres.password",
 	}
 }
 
@@ -48,15 +48,15 @@ func loginFault(pg *pgconn.PgError, cfg *pgconn.Config) *kafkasync.Fault {
 	switch pg.Code {
 	case "08P01":
 		if strings.Contains(pg.Message, "startup parameter") { // Postgres itself accepts all parameters that we send
-			return faults.Wait("a connection pooler answers in place of the server", fixPooler)
+			return faults.Wait("a connection pooler responds instead of the server", fixPooler)
 		}
 	case "28P01":
-		fix := "set source.postgres.password to the role's password and start kafkasync again, or ALTER ROLE " + role + " PASSWORD '...';"
+		fix := "set source.postgres.password to the role's password and restart kafkasync, or ALTER ROLE " + role + " PASSWORD '...';"
 		if cfg.Password == "" {
-			return faults.Wait(fmt.Sprintf("the server asks role %s for a password, and there is none", cfg.User), fix)
+			return faults.Wait(fmt.Sprintf("the server asks role %s for a password, and none is configured", cfg.User), fix)
 		}
 		// The server does not tell the client which of the two it is.
-		return faults.Wait(fmt.Sprintf("the server refuses the password of role %s: it is wrong, or has expired", cfg.User),
+		return faults.Wait(fmt.Sprintf("the server rejects the password of role %s: it is wrong, or has expired", cfg.User),
 			fix+" -- if it has expired: "+neverExpire(cfg.User))
 	case "28000":
 		return authorizationFault(pg, cfg)
@@ -67,7 +67,7 @@ func loginFault(pg *pgconn.PgError, cfg *pgconn.Config) *kafkasync.Fault {
 			return faults.Wait(fmt.Sprintf("role %s may not connect to database %s", cfg.User, cfg.Database),
 				fmt.Sprintf("GRANT CONNECT ON DATABASE %s TO %s;", pgx.Identifier{cfg.Database}.Sanitize(), role))
 		}
-		return faults.Wait(fmt.Sprintf("role %s may not replicate", cfg.User), providerAt(cfg.Host).grantReplication(cfg.User))
+		return faults.Wait(fmt.Sprintf("role %s lacks the replication privilege", cfg.User), providerAt(cfg.Host).grantReplication(cfg.User))
 	}
 	return nil
 }
@@ -86,19 +86,19 @@ func authorizationFault(pg *pgconn.PgError, cfg *pgconn.Config) *kafkasync.Fault
 		fault.What = fmt.Sprintf("pg_hba.conf does not let role %s into database %s from this machine", cfg.User, cfg.Database)
 		fault.Fix = "put this line at the top of pg_hba.conf, then run SELECT pg_reload_conf(): " + hbaLine(pg, cfg) + " # " + orHosted
 		if at.name != "" {
-			fault.Fix = at.advice("let this machine through the firewall of the server, and switch logical replication on")
+			fault.Fix = at.advice("allow this machine through the server's firewall, and enable logical replication")
 		}
 		if !triesTLS(cfg) {
 			fault.What += " without TLS"
-			fault.Fix = "write sslmode=verify-full into source.postgres.url; or, where nobody else can read the network, " + fault.Fix
+			fault.Fix = "set sslmode=verify-full in source.postgres.url; or, where nobody else can read the network, " + fault.Fix
 		}
 	case strings.Contains(pg.Message, "does not exist"):
 		fault.What = fmt.Sprintf("there is no role %s", cfg.User)
 		fault.Fix = at.createRole(cfg.User)
 	case strings.Contains(pg.Message, "certificate"):
-		fault.What = fmt.Sprintf("the server wants a client certificate of role %s", cfg.User)
-		fault.Fix = "set sslcert and sslkey in source.postgres.url to a certificate whose common name is the role, signed by an authority of the server's ssl_ca_file; " +
-			"or another authentication method in pg_hba.conf"
+		fault.What = fmt.Sprintf("the server requires a client certificate for role %s", cfg.User)
+		fault.Fix = "set sslcert and sslkey in source.postgres.url to a certificate whose common name is the role, signed by a CA in the " +
+			"server's ssl_ca_file; or another authentication method in pg_hba.conf"
 	default:
 		fault.What = fmt.Sprintf("the server does not let role %s log in", cfg.User)
 		fault.Fix = "ALTER ROLE " + quoteName(cfg.User) + " LOGIN; -- or another authentication method in pg_hba.conf"
@@ -144,16 +144,16 @@ func hbaLine(pg *pgconn.PgError, cfg *pgconn.Config) string {
 func networkFault(err error) *kafkasync.Fault {
 	if errors.Is(err, pgconn.ErrReadOnlyConnection) || errors.Is(err, pgconn.ErrStandbyConnection) {
 		return &kafkasync.Fault{
-			Class: kafkasync.Wait, What: "no server of the URL accepts writes",
+			Class: kafkasync.Wait, What: "no server in the URL accepts writes",
 			Fix:         "wait for the failover, or add the primary to source.postgres.url",
 			Unreachable: true, // the primary, among those that answer
 		}
 	}
 	if errors.Is(err, errOtherServer) {
-		return &kafkasync.Fault{What: "the URL leads to another server than before", Fix: "none after a failover: the pipeline starts again on the new primary"}
+		return &kafkasync.Fault{What: "the URL leads to a different server than before", Fix: "none after a failover: the pipeline restarts on the new primary"}
 	}
 	if errors.Is(err, errPooled) {
-		return &kafkasync.Fault{Class: kafkasync.Wait, What: "there is a connection pooler before the server", Fix: fixPooler}
+		return &kafkasync.Fault{Class: kafkasync.Wait, What: "there is a connection pooler in front of the server", Fix: fixPooler}
 	}
 	if fault := tlsFault(err); fault != nil {
 		return fault
@@ -167,7 +167,7 @@ func networkFault(err error) *kafkasync.Fault {
 	}
 	var dns *net.DNSError
 	if errors.As(err, &dns) {
-		fault := &kafkasync.Fault{What: fmt.Sprintf("the name %s cannot be looked up", dns.Name), Unreachable: true}
+		fault := &kafkasync.Fault{What: fmt.Sprintf("the name %s cannot be resolved", dns.Name), Unreachable: true}
 		if dns.IsNotFound {
 			fault.Class, fault.Fix = kafkasync.Wait, "correct the host in source.postgres.url, or the DNS"
 		}
@@ -176,15 +176,15 @@ func networkFault(err error) *kafkasync.Fault {
 	var connecting *pgconn.ConnectError
 	if errors.As(err, &connecting) && pgconn.Timeout(err) {
 		return &kafkasync.Fault{
-			What:        "the server does not answer",
-			Fix:         "correct host and port in source.postgres.url, or let the connection through the firewall",
+			What:        "the server does not respond",
+			Fix:         "correct host and port in source.postgres.url, or allow the connection through the firewall",
 			Unreachable: true,
 		}
 	}
 	// With sslmode=prefer, pgx then tries without TLS. A known error of that attempt was returned above: it says more than this one.
 	if strings.Contains(err.Error(), refusedTLS) {
 		return &kafkasync.Fault{
-			Class: kafkasync.Wait, What: "the server takes no TLS",
+			Class: kafkasync.Wait, What: "the server does not accept TLS",
 			Fix: "on the server, set ssl_cert_file, ssl_key_file and ssl = on; or, where nobody else can read the network, correct sslmode in source.postgres.url",
 		}
 	}
@@ -228,23 +228,23 @@ func tlsFault(err error) *kafkasync.Fault {
 	switch {
 	case errors.As(err, &host):
 		return faults.Wait(fmt.Sprintf("the server's certificate is not for the host %s but for %s", host.Host, certifiedNames(host.Certificate)),
-			"write a name of the certificate as the host in source.postgres.url, or give the server a certificate for this host; "+
-				"sslmode=verify-ca does not look at the name")
+			"use a name from the certificate as the host in source.postgres.url, or give the server a certificate for this host; " +
+				"sslmode=verify-ca does not check the name")
 	case errors.As(err, &unknown):
-		return faults.Wait("no trusted authority has signed the server's certificate",
-			"set sslrootcert in source.postgres.url to the file with the certificate of the authority that signed the server's")
+		return faults.Wait("the server's certificate is not signed by a trusted CA",
+			"set sslrootcert in source.postgres.url to the certificate file of the CA that signed the server's certificate")
 	case errors.As(err, &invalid) && invalid.Reason == x509.Expired:
 		return faults.Wait("the server's certificate has expired, or is not valid yet",
 			"renew the file ssl_cert_file on the server and run SELECT pg_reload_conf(); or correct the clock of this machine")
 	case errors.As(err, &network) && network.Op == "remote error" && strings.Contains(network.Error(), "certificate"):
-		return faults.Wait("the server refuses the client certificate of kafkasync",
-			"set sslcert and sslkey in source.postgres.url to a certificate that is signed by an authority of the server's ssl_ca_file and has not expired")
+		return faults.Wait("the server rejects the client certificate of kafkasync",
+			"set sslcert and sslkey in source.postgres.url to a certificate that is signed by a CA in the server's ssl_ca_file and has not expired")
 	case errors.As(err, &verify), errors.As(err, &invalid), errors.As(err, &header), network != nil && network.Op == "remote error":
-		return faults.Wait("the server's TLS does not fit sslmode",
+		return faults.Wait("the server's TLS configuration does not match sslmode",
 			"correct sslmode, sslrootcert, sslcert and sslkey in source.postgres.url, or the server's certificate")
 	case strings.Contains(err.Error(), "channel binding required"): // pgx has no type for it
-		return faults.Wait("the server has not proved itself by channel binding",
-			"channel_binding=require needs sslmode=verify-full and a password that the server keeps for scram-sha-256; or take it out of source.postgres.url")
+		return faults.Wait("the server has not authenticated itself by channel binding",
+			"channel_binding=require needs sslmode=verify-full and a password that the server stores as scram-sha-256; or remove the parameter from source.postgres.url")
 	}
 	return nil
 }

@@ -31,8 +31,8 @@ func TestEachServerErrorHasItsClassAndItsText(t *testing.T) {
 		{"slot in use", pgconn.PgError{Code: "55006"}, kafkasync.Wait, "in use by another process"},
 		{"no free slot", pgconn.PgError{Code: "53400"}, kafkasync.Wait, "all replication slots are in use"},
 		{"no free walsender", pgconn.PgError{Code: "53300"}, kafkasync.Wait, "no free connection or walsender"},
-		{"wal_level", pgconn.PgError{Code: "55000", Message: "logical decoding requires wal_level >= logical"}, kafkasync.Wait, "logical log"},
-		{"wal_level, German", pgconn.PgError{Code: "55000", Message: "logische Dekodierung erfordert wal_level >= logical"}, kafkasync.Wait, "logical log"},
+		{"wal_level", pgconn.PgError{Code: "55000", Message: "logical decoding requires wal_level >= logical"}, kafkasync.Wait, "logical decoding"},
+		{"wal_level, German", pgconn.PgError{Code: "55000", Message: "logische Dekodierung erfordert wal_level >= logical"}, kafkasync.Wait, "logical decoding"},
 		{
 			"slot invalidated, 14 to 16",
 			pgconn.PgError{
@@ -44,7 +44,7 @@ func TestEachServerErrorHasItsClassAndItsText(t *testing.T) {
 		{"slot invalidated, 17", pgconn.PgError{Code: "55000", Message: `can no longer get changes from replication slot "s"`}, kafkasync.Stop, "invalidated"},
 		{"slot of another database", pgconn.PgError{Code: "55000", Message: `replication slot "s" was not created in this database`}, kafkasync.Stop, "something else"},
 		{"physical slot", pgconn.PgError{Code: "55000", Message: "cannot use physical replication slot for logical decoding"}, kafkasync.Stop, "something else"},
-		{"unknown state", pgconn.PgError{Code: "55000", Message: "?"}, kafkasync.Wait, "not in a state"},
+		{"unknown state", pgconn.PgError{Code: "55000", Message: "?"}, kafkasync.Wait, "state does not allow"},
 		{"slot missing", pgconn.PgError{Code: "42704", Message: `replication slot "s" does not exist`}, kafkasync.Stop, "slot does not exist"},
 		{"publication missing", pgconn.PgError{Code: "42704", Message: `publication "p" does not exist`}, kafkasync.Stop, "publication did not exist"},
 		{
@@ -56,18 +56,18 @@ func TestEachServerErrorHasItsClassAndItsText(t *testing.T) {
 		{
 			"log removed",
 			pgconn.PgError{Code: "58P01", Message: "requested WAL segment 000000010000000000000001 has already been removed"},
-			kafkasync.Stop, "removed log",
+			kafkasync.Stop, "removed WAL",
 		},
 		{
 			"log removed, German",
 			pgconn.PgError{Code: "58P01", Message: "das angeforderte WAL-Segment 000000010000000000000001 wurde schon entfernt", Routine: "WalSndSegmentOpen"},
-			kafkasync.Stop, "removed log",
+			kafkasync.Stop, "removed WAL",
 		},
-		{"a file away", pgconn.PgError{Code: "58P01", Message: `could not access file "pgoutput"`}, kafkasync.Wait, "misses a file"},
+		{"a file away", pgconn.PgError{Code: "58P01", Message: `could not access file "pgoutput"`}, kafkasync.Wait, "a file is missing"},
 		{"no privilege", pgconn.PgError{Code: "42501"}, kafkasync.Wait, "privilege"},
 		{"disk full", pgconn.PgError{Code: "53100"}, kafkasync.Wait, "disk is full"},
-		{"no room for locks", pgconn.PgError{Code: "53200", Hint: "You might need to increase \"max_locks_per_transaction\"."}, kafkasync.Retry, "no room for more locks"},
-		{"read-only", pgconn.PgError{Code: "25006"}, kafkasync.Wait, "takes no writes"},
+		{"no room for locks", pgconn.PgError{Code: "53200", Hint: "You might need to increase \"max_locks_per_transaction\"."}, kafkasync.Retry, "lock table is full"},
+		{"read-only", pgconn.PgError{Code: "25006"}, kafkasync.Wait, "is read-only"},
 		{"standby", pgconn.PgError{Code: "0A000"}, kafkasync.Wait, "standby"},
 		{"pooler", pgconn.PgError{Code: "08P01", Message: "unsupported startup parameter: replication"}, kafkasync.Wait, "pooler"},
 		{"shutdown", pgconn.PgError{Code: "57P01"}, kafkasync.Retry, "shutting down"},
@@ -75,7 +75,7 @@ func TestEachServerErrorHasItsClassAndItsText(t *testing.T) {
 		{"starting", pgconn.PgError{Code: "57P03"}, kafkasync.Retry, "not accepting connections yet"},
 		{"cancelled", pgconn.PgError{Code: "57014"}, kafkasync.Retry, "cancelled"},
 		{"broken connection", pgconn.PgError{Code: "08006"}, kafkasync.Retry, "connection to the server broke"},
-		{"login of another kind", pgconn.PgError{Code: "28P02"}, kafkasync.Wait, "refuses the login"},
+		{"login of another kind", pgconn.PgError{Code: "28P02"}, kafkasync.Wait, "rejects the credentials"},
 	} {
 		t.Run(test.name, func(t *testing.T) {
 			err := classify(fmt.Errorf("deeper: %w", &test.err), "reading")
@@ -111,15 +111,15 @@ func TestATransactionThatTheServerCannotSendHasAWayOut(t *testing.T) {
 	}{
 		{170006, large, kafkasync.Stop, "larger than the 1 GB", "--new-slot"},
 		{170006, overflow, kafkasync.Stop, "larger than the 1 GB", "--new-slot"},
-		{170006, pgconn.PgError{Code: "22P05"}, kafkasync.Stop, "cannot turn into UTF-8", "--new-slot"},
+		{170006, pgconn.PgError{Code: "22P05"}, kafkasync.Stop, "cannot convert to UTF-8", "--new-slot"},
 		{170005, large, kafkasync.Stop, "larger than the 1 GB", "--new-slot"},
-		{170005, overflow, kafkasync.Stop, "its release has a fault", "update Postgres to 14.19, 15.14, 16.10, 17.6 or later"},
-		{140018, overflow, kafkasync.Stop, "its release has a fault", "update Postgres"},
+		{170005, overflow, kafkasync.Stop, "its release has a bug", "update Postgres to 14.19, 15.14, 16.10, 17.6 or later"},
+		{140018, overflow, kafkasync.Stop, "its release has a bug", "update Postgres"},
 		{180000, overflow, kafkasync.Stop, "larger than the 1 GB", "--new-slot"},
 		{170005, pgconn.PgError{Code: "57P01"}, kafkasync.Retry, "shutting down", ""},
 	} {
 		s := &stream{serverVersion: test.version}
-		err := s.explainUnsendable(classify(&test.err, "reading the log"))
+		err := s.explainUnsendable(classify(&test.err, "reading the WAL"))
 		var fault *kafkasync.Fault
 		if !errors.As(err, &fault) || fault.Class != test.class || !strings.Contains(fault.What, test.what) || !strings.Contains(fault.Fix, test.fix) {
 			t.Errorf("%d, %v: got %v, want %v, %q and %q", test.version, &test.err, err, test.class, test.what, test.fix)
@@ -154,20 +154,20 @@ func TestEachNetworkErrorHasItsClassAndItsText(t *testing.T) {
 		what  string
 	}{
 		{"refused", &net.OpError{Op: "dial", Err: syscall.ECONNREFUSED}, kafkasync.Retry, "nothing listens"},
-		{"no such name", &net.DNSError{Name: "db1", IsNotFound: true}, kafkasync.Wait, "db1 cannot be looked up"},
-		{"name server down", &net.DNSError{Name: "db1", IsTimeout: true}, kafkasync.Retry, "db1 cannot be looked up"},
-		{"certificate", &tls.CertificateVerificationError{Err: x509.UnknownAuthorityError{}}, kafkasync.Wait, "no trusted authority"},
+		{"no such name", &net.DNSError{Name: "db1", IsNotFound: true}, kafkasync.Wait, "db1 cannot be resolved"},
+		{"name server down", &net.DNSError{Name: "db1", IsTimeout: true}, kafkasync.Retry, "db1 cannot be resolved"},
+		{"certificate", &tls.CertificateVerificationError{Err: x509.UnknownAuthorityError{}}, kafkasync.Wait, "not signed by a trusted CA"},
 		{"certificate of an unknown kind", &tls.CertificateVerificationError{Err: x509.SystemRootsError{}}, kafkasync.Wait, "TLS"},
 		{"certificate that has expired", &tls.CertificateVerificationError{Err: x509.CertificateInvalidError{Reason: x509.Expired}}, kafkasync.Wait, "has expired"},
-		{"TLS alert about our certificate", &net.OpError{Op: "remote error", Err: tls.AlertError(42)}, kafkasync.Wait, "refuses the client certificate of kafkasync"},
+		{"TLS alert about our certificate", &net.OpError{Op: "remote error", Err: tls.AlertError(42)}, kafkasync.Wait, "rejects the client certificate of kafkasync"},
 		{"TLS alert", &net.OpError{Op: "remote error", Err: tls.AlertError(70)}, kafkasync.Wait, "TLS"},
-		{"no TLS", errors.New("server refused TLS connection"), kafkasync.Wait, "TLS"},
+		{"not accept TLS", errors.New("server refused TLS connection"), kafkasync.Wait, "TLS"},
 		{"no TLS, then only standbys", errors.Join(errors.New("server refused TLS connection"), pgconn.ErrReadOnlyConnection), kafkasync.Wait, "accepts writes"},
-		{"no TLS, then another server", errors.Join(errors.New("server refused TLS connection"), errOtherServer), kafkasync.Retry, "another server"},
+		{"no TLS, then another server", errors.Join(errors.New("server refused TLS connection"), errOtherServer), kafkasync.Retry, "a different server"},
 		{"no TLS, then refused", errors.Join(errors.New("server refused TLS connection"), syscall.ECONNREFUSED), kafkasync.Retry, "nothing listens"},
 		{"only standbys", fmt.Errorf("ValidateConnect failed: %w", pgconn.ErrReadOnlyConnection), kafkasync.Wait, "accepts writes"},
 		{"one down, one a standby", errors.Join(syscall.ECONNREFUSED, pgconn.ErrStandbyConnection), kafkasync.Wait, "accepts writes"},
-		{"one address down, one with a wrong certificate", errors.Join(syscall.ECONNREFUSED, &tls.CertificateVerificationError{Err: x509.UnknownAuthorityError{}}), kafkasync.Wait, "no trusted authority"},
+		{"one address down, one with a wrong certificate", errors.Join(syscall.ECONNREFUSED, &tls.CertificateVerificationError{Err: x509.UnknownAuthorityError{}}), kafkasync.Wait, "not signed by a trusted CA"},
 	} {
 		t.Run(test.name, func(t *testing.T) {
 			var fault *kafkasync.Fault
@@ -264,7 +264,7 @@ func TestAServerThatDoesNotAnswerIsTriedAgain(t *testing.T) {
 	if err = classify(err, "connecting"); !errors.As(err, &fault) {
 		t.Fatalf("got %v, want a Fault", err)
 	}
-	if fault.Class != kafkasync.Retry || !strings.Contains(fault.What, "does not answer") {
+	if fault.Class != kafkasync.Retry || !strings.Contains(fault.What, "does not respond") {
 		t.Errorf("got %v %q, want retry and that the server does not answer", fault.Class, fault.What)
 	}
 }

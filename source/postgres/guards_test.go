@@ -37,13 +37,13 @@ func TestAFirstStartRefusesWhatItWouldLose(t *testing.T) {
 			"a publication with a filter", []string{
 				"CREATE TABLE t (id int PRIMARY KEY)",
 				`DO $$ BEGIN EXECUTE format('CREATE PUBLICATION %I FOR TABLE t WHERE (id > 100) WITH (publish_via_partition_root = true)', current_database()); END $$`,
-			}, columns{"public.t": nil}, "holds only the rows of public.t with (id > 100)",
+			}, columns{"public.t": nil}, "includes only the rows of public.t with (id > 100)",
 		},
 		{
 			"a publication that leaves deletes out", []string{
 				"CREATE TABLE t (id int PRIMARY KEY)",
 				`DO $$ BEGIN EXECUTE format('CREATE PUBLICATION %I FOR TABLE t WITH (publish = ''insert'')', current_database()); END $$`,
-			}, columns{"public.t": nil}, "leaves out operations",
+			}, columns{"public.t": nil}, "omits operations",
 		},
 	} {
 		t.Run(c.name, func(t *testing.T) {
@@ -97,7 +97,7 @@ func TestASlotThatIsStillBeingMadeIsNotAdopted(t *testing.T) {
 		return query(t, db.url, "SELECT count(*) FROM pg_replication_slots WHERE slot_name = current_database()") == "1"
 	})
 	head, err := s.Head(t.Context(), sourcetest.Resumed())
-	if kafkasync.ClassOf(err) != kafkasync.Wait || !strings.Contains(err.Error(), "still being made") {
+	if kafkasync.ClassOf(err) != kafkasync.Wait || !strings.Contains(err.Error(), "still being created") {
 		t.Fatalf("got %q %v, want to wait for the slot", head, err)
 	}
 	if _, err := open.Exec(t.Context(), "ROLLBACK"); err != nil {

@@ -231,11 +231,11 @@ func (s *Source) unmatched(ctx context.Context, conn *pgx.Conn, all []table) (fo
 			found = append(found, problem{"T01", faults.Wait(fmt.Sprintf("%s is a partition of %s, and rules match the whole table", name, names[partition]),
 				"write match: "+names[partition])})
 		case kind != "":
-			found = append(found, problem{"P14", faults.Wait(fmt.Sprintf("%s is %s, and the log holds changes of tables only", name, kind),
-				"match the tables behind it, or take the rule out of the file")})
+			found = append(found, problem{"P14", faults.Wait(fmt.Sprintf("%s is %s, and the WAL contains changes of tables only", name, kind),
+				"match the underlying tables, or remove the rule from the config file")})
 		default:
 			found = append(found, problem{"T01", faults.Wait(fmt.Sprintf("there is no table %s in database %s", name, s.conn.Database),
-				findings.MissingTable(name, names, fmt.Sprintf("create %s, or take the rule out of the file", name)))})
+				findings.MissingTable(name, names, fmt.Sprintf("create %s, or remove the rule from the config file", name)))})
 		}
 	}
 	return found, nil
@@ -262,10 +262,10 @@ func (s *Source) foreignSlot(slot *slotState) error {
 	}
 	return &kafkasync.Fault{
 		Class: kafkasync.Stop,
-		What:  fmt.Sprintf("there is a replication slot %s%s, which this pipeline has not made", slot.Name, reader),
-		Risk:  "another program may need it; what it has passed would be missing here",
-		Fix: fmt.Sprintf(fixOtherSlot+"; or, if it is of an earlier life of this pipeline: kafkasync recover %s --adopt-slot (records a gap for each table); "+
-			"or, if nobody needs it: SELECT pg_drop_replication_slot(%s);", namePlace, quoteText(slot.Name)),
+		What:  fmt.Sprintf("there is a replication slot %s%s, which this pipeline did not create", slot.Name, reader),
+		Risk:  "another program may need the slot; changes that the slot has already passed would be missing here",
+		Fix: fmt.Sprintf(fixOtherSlot+"; or, if the slot is from an earlier installation of this pipeline: kafkasync recover %s --adopt-slot " +
+			"(records a gap for each table); or, if nobody needs it: SELECT pg_drop_replication_slot(%s);", namePlace, quoteText(slot.Name)),
 	}
 }
 
@@ -277,7 +277,7 @@ func (s *Source) adopt(ctx context.Context, conn *pgx.Conn, slot *slotState, mem
 	}
 	if slot.ConfirmedFlush == 0 {
 		return "", &kafkasync.Fault{
-			Class: kafkasync.Wait, What: fmt.Sprintf("the replication slot %s is still being made: it waits for transactions that are open", slot.Name),
+			Class: kafkasync.Wait, What: fmt.Sprintf("the replication slot %s is still being created: it waits for open transactions", slot.Name),
 			Fix: "end long transactions; kafkasync check shows them",
 		}
 	}

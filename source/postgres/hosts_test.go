@@ -170,9 +170,9 @@ func withoutPrimary(t *testing.T, db *database, primary, standby *devstack.Postg
 	catchUp(t, primary, standby)
 	for _, c := range []struct{ name, hosts, attrs, what string }{
 		{"only a standby", follower, "", "the server is a standby"},
-		{"only a standby, read-write", follower, "target_session_attrs=read-write", "no server of the URL accepts writes"},
-		{"only a standby, primary", follower, "target_session_attrs=primary", "no server of the URL accepts writes"},
-		{"one down and a standby", down + "," + follower, "", "no server of the URL accepts writes"},
+		{"only a standby, read-write", follower, "target_session_attrs=read-write", "no server in the URL accepts writes"},
+		{"only a standby, primary", follower, "target_session_attrs=primary", "no server in the URL accepts writes"},
+		{"one down and a standby", down + "," + follower, "", "no server in the URL accepts writes"},
 		{"the standby is asked for", up + "," + follower, "target_session_attrs=standby", "the server is a standby"},
 	} {
 		t.Run(c.name, func(t *testing.T) {
@@ -237,12 +237,12 @@ func TestOfTheParametersOfAURLThoseOfLibpqAreTakenAndTheOthersNamed(t *testing.T
 		"&fallback_application_name=x&replication=database&target_session_attrs=read-write&options=-c%20work_mem%3D8MB"
 	p.healthy(t)
 	for query, fix := range map[string]string{
-		"pool=5":                           "take pool out of source.postgres.url",
+		"pool=5":                           "remove pool from source.postgres.url",
 		"pool=5&connection_limit=7":        "connection_limit",
-		"gssencmode=require":               "take gssencmode out of source.postgres.url",
-		"work_mem=much":                    "take work_mem out of source.postgres.url",
-		"log_statement=all":                "take log_statement out of source.postgres.url",
-		"shared_buffers=1GB&work_mem=64MB": "take shared_buffers out of source.postgres.url",
+		"gssencmode=require":               "remove gssencmode from source.postgres.url",
+		"work_mem=much":                    "remove work_mem from source.postgres.url",
+		"log_statement=all":                "remove log_statement from source.postgres.url",
+		"shared_buffers=1GB&work_mem=64MB": "remove shared_buffers from source.postgres.url",
 	} {
 		t.Run(query, func(t *testing.T) {
 			p.cfg.URL = direct + "?" + query

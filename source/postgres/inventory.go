@@ -159,7 +159,7 @@ func (inv *inventory) entry(at map[string]int, key string) *entry {
 
 // endOfLog returns where the server will write the next record.
 func endOfLog(ctx context.Context, conn *pgx.Conn) (pglogrepl.LSN, error) {
-	return askLSN(ctx, conn, "asking for the end of the log", "pg_current_wal_insert_lsn()")
+	return askLSN(ctx, conn, "asking for the end of the WAL", "pg_current_wal_insert_lsn()")
 }
 
 // askLSN returns the value of an SQL expression that is an LSN.

@@ -156,7 +156,7 @@ func (k *keeper) appendGapUntilNow(ctx context.Context, conn *pgx.Conn, gaps []s
 	if err != nil {
 		return gaps, err
 	}
-	k.source.log.WarnContext(ctx, "the rows of a table, or their ids, have changed, and the server's log does not show it: a gap is recorded", "table", c.Table, "why", cause)
+	k.source.log.WarnContext(ctx, "the rows of a table, or their ids, have changed, and the WAL does not show it: a gap is recorded", "table", c.Table, "why", cause)
 	return append(gaps, source.Gap{Table: c.Table, To: k.position(end), Cause: cause}), nil
 }
 

@@ -76,7 +76,7 @@ func (m *monitor) run(ctx context.Context, at func() pglogrepl.LSN) {
 			return
 		}
 		if text := err.Error(); text != logged {
-			m.log.WarnContext(ctx, "the database cannot be watched; trying again", "err", err)
+			m.log.WarnContext(ctx, "the database cannot be monitored; retrying", "err", err)
 			logged = text
 		}
 		wait.For(ctx, headEvery)
@@ -158,7 +158,7 @@ func (m *monitor) abortUnlessRetry(ctx context.Context, err error) error {
 func (m *monitor) readHead(ctx context.Context, conn *pgx.Conn) error {
 	ctx, cancel := context.WithTimeout(ctx, queryTimeout)
 	defer cancel()
-	head, err := askLSN(ctx, conn, "asking for the end of the log", "pg_current_wal_lsn()")
+	head, err := askLSN(ctx, conn, "asking for the end of the WAL", "pg_current_wal_lsn()")
 	if err != nil {
 		return err
 	}
@@ -241,8 +241,8 @@ func (w *watchdog) fault(silent time.Duration, err error) error {
 	}
 	return &kafkasync.Fault{
 		Class: kafkasync.Wait, Unreachable: true, Err: err,
-		What: fmt.Sprintf("the server at %s does not answer%s: it has been silent for %s, and takes no new connection", w.server, to, silent.Round(time.Second)),
-		Fix:  "see what lies between this machine and the server; in a cluster, a node that reaches it takes over",
+		What: fmt.Sprintf("the server at %s does not respond%s: it has sent nothing for %s, and accepts no new connection", w.server, to, silent.Round(time.Second)),
+		Fix:  "check the network between this machine and the server; in a cluster, a node that can reach the server takes over",
 	}
 }
 
@@ -255,7 +255,7 @@ func reach(ctx context.Context, to *pgx.ConnConfig) error {
 		return err
 	}
 	defer hangUp(ctx, conn)
-	return classify(conn.Ping(ctx), "asking the server for a sign of life")
+	return classify(conn.Ping(ctx), "pinging the server")
 }
 
 // decodes reports whether the walsender with this process id is busy, not waiting for log or for us. While it decodes a huge transaction, it
@@ -269,7 +269,7 @@ func decodes(ctx context.Context, to *pgx.ConnConfig, pid uint32) (busy bool, er
 	}
 	defer hangUp(ctx, conn)
 	err = conn.QueryRow(ctx, "SELECT EXISTS (SELECT FROM pg_stat_activity WHERE pid = $1::bigint AND coalesce(wait_event_type, '') NOT IN ('Activity', 'Client'))", pid).Scan(&busy)
-	return busy, classify(err, "asking whether the server is decoding its log")
+	return busy, classify(err, "asking whether the server is decoding its WAL")
 }
 
 // Reach returns nil if the server accepts a new connection and answers before ctx ends. It accepts the same servers as a run
@@ -284,5 +284,5 @@ func (s *Source) Reach(ctx context.Context) error {
 	if answered(err) || errors.As(err, &known) {
 		return err
 	}
-	return &kafkasync.Fault{Class: kafkasync.Wait, What: "the server does not answer", Unreachable: true, Err: oneLine{err}}
+	return &kafkasync.Fault{Class: kafkasync.Wait, What: "the server does not respond", Unreachable: true, Err: oneLine{err}}
 }

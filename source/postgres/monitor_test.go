@@ -83,7 +83,7 @@ func TestLogThatIsKeptForTheSlotIsShownAndItsCauseNamed(t *testing.T) {
 		t.Fatal(err)
 	}
 	kept, err := s.Guard(t.Context(), p.pos, time.Now()) // as during a pause
-	if err != nil || kept.Bytes < 60e6 || kept.Danger == "" || !strings.Contains(kept.Risk(), " MB of log") {
+	if err != nil || kept.Bytes < 60e6 || kept.Danger == "" || !strings.Contains(kept.Risk(), " MB of WAL") {
 		t.Errorf("got %+v, %v; want what the server keeps, and the danger", kept, err)
 	}
 	p = openTape(t, s, p.pos, p.memory.Again()) // a new stream checks the slot at once
@@ -92,7 +92,7 @@ func TestLogThatIsKeptForTheSlotIsShownAndItsCauseNamed(t *testing.T) {
 	if got := s.RetainedBytes(); got < 60e6 {
 		t.Errorf("got %d bytes retained, want more than 60 MB", got)
 	}
-	if text := j.String(); strings.Count(text, "in danger") != 1 || !strings.Contains(text, "safe_bytes=") {
+	if text := j.String(); strings.Count(text, "is at risk") != 1 || !strings.Contains(text, "safe_bytes=") {
 		t.Errorf("got the log %s, want one warning with safe_bytes", text)
 	}
 
@@ -275,12 +275,12 @@ func TestAServerThatCannotBeReachedAnyMoreIsGivenUp(t *testing.T) {
 		err = p.stream.Next(t.Context(), &b)
 	}
 	t.Logf("noticed after %s: %v", time.Since(lost).Round(time.Millisecond), err)
-	if kafkasync.ClassOf(err) != kafkasync.Wait || !kafkasync.Unreachable(err) || !strings.Contains(err.Error(), "the server at "+n.Addr().String()+" does not answer node a") {
+	if kafkasync.ClassOf(err) != kafkasync.Wait || !kafkasync.Unreachable(err) || !strings.Contains(err.Error(), "the server at "+n.Addr().String()+" does not respond node a") {
 		t.Errorf("got %v, want to wait for a server that does not answer, and who says so", err)
 	}
 	ctx, cancel := context.WithTimeout(t.Context(), 100*time.Millisecond)
 	defer cancel()
-	if err := s.Reach(ctx); !kafkasync.Unreachable(err) || !strings.Contains(err.Error(), "the server does not answer") {
+	if err := s.Reach(ctx); !kafkasync.Unreachable(err) || !strings.Contains(err.Error(), "the server does not respond") {
 		t.Errorf("got %v, want that the server does not answer", err)
 	}
 	if err := p.stream.Close(); err != nil {
@@ -322,7 +322,7 @@ func TestAServerThatRefusesIsReached(t *testing.T) {
 	}
 	for url, want := range map[string]string{
 		"postgres://postgres@127.0.0.1:1/shop": "nothing listens",
-		"postgres://postgres@nowhere.invalid/": "cannot be looked up",
+		"postgres://postgres@nowhere.invalid/": "cannot be resolved",
 	} {
 		db.url = url
 		if err := db.open(t, columns{}).Reach(t.Context()); !kafkasync.Unreachable(err) || !strings.Contains(err.Error(), want) {

@@ -137,7 +137,7 @@ func (s *Source) streaming(ctx context.Context, conn *pgconn.PgConn, start pglog
 		return nil, nil
 	}
 	if err := conn.Exec(ctx, streamSoonerSQL).Close(); err != nil {
-		return nil, classify(err, "setting from which size on transactions are streamed")
+		return nil, classify(err, "setting the size threshold for streaming transactions")
 	}
 	return []string{"streaming 'on'"}, nil
 }
@@ -175,7 +175,7 @@ func (s *stream) untilItEnds(err error) error {
 	if pg != nil {
 		cause = pg
 	}
-	return &kafkasync.Fault{What: "the server cannot send a transaction before its end, so it is read after that", Err: errors.New(cause.Error())}
+	return &kafkasync.Fault{What: "the server cannot stream a transaction in progress, so the transaction is read after it ends", Err: errors.New(cause.Error())}
 }
 
 // explainUnsendable returns the error for a transaction that the server can never send, with the way out: to continue
@@ -186,12 +186,12 @@ func (s *stream) explainUnsendable(err error) error {
 	if !errors.As(err, &pg) || unsendable(pg) == "" {
 		return err
 	}
-	const doing = "reading the log: "
+	const doing = "reading the WAL: "
 	if overflowsWithoutLargeRow(s.serverVersion) && isOverflow(pg) {
 		return &kafkasync.Fault{ // of class Stop, because each try is hard work for the server, and fails until it is updated
 			Class: kafkasync.Stop, Fix: fixOverflow, Err: oneLine{pg},
-			Risk: "no change, but the server's disk, which its log fills until then",
-			What: doing + "the server cannot decode it, most likely because its release has a fault with schema changes beside open transactions",
+			Risk: "no changes, but WAL fills the server's disk until this is fixed",
+			What: doing + "the server cannot decode it, most likely because its release has a bug with schema changes concurrent with open transactions",
 		}
 	}
 	fault := &kafkasync.Fault{Class: kafkasync.Stop, What: doing + "a changed row " + unsendable(pg), Risk: "the transaction that changed the row", Fix: fixNewSlot, Err: oneLine{pg}}

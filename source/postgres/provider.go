@@ -114,7 +114,7 @@ func (s *serverFacts) set(to setting) string {
 	}
 	switch {
 	case p.name == patroni && to.name == "synchronized_standby_slots": // with one value for all, a promoted standby would wait for itself
-		return p.advice(join("set " + to.name + " under postgresql.parameters in the file of each member, to the slots of the others (on the primary: " +
+		return p.advice(join("set " + to.name + " under postgresql.parameters in the Patroni config file of each member, to the slots of the others (on the primary: " +
 			quoteText(to.value) + "), then patronictl reload"))
 	case p.name == patroni:
 		return fmt.Sprintf("patronictl edit-config --pg %s # %s", quoteText(to.name+"="+to.value), join("see "+hostedPage))
@@ -125,7 +125,7 @@ func (s *serverFacts) set(to setting) string {
 	case slices.Contains(s.Commanded, to.name):
 		return join("set "+assign+" on the command line of Postgres, which overrides ALTER SYSTEM") + "; " + orHosted
 	case s.NoAlterSystem:
-		return join("set "+assign+" in the configuration of the server, which refuses ALTER SYSTEM") + "; " + orHosted
+		return join("set "+assign+" in the configuration of the server, which rejects ALTER SYSTEM") + "; " + orHosted
 	}
 	reload := "\nSELECT pg_reload_conf();" // a line of its own: psql -c makes a transaction of two statements, and ALTER SYSTEM runs in none
 	if to.restart {

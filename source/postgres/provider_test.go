@@ -24,7 +24,7 @@ func TestAFixSaysWhatCanBeDoneAtTheProvider(t *testing.T) {
 		{"RDS", "rds_superuser", "", "rds.logical_replication = 1 in the parameter group of the instance", "= 51200 in the parameter group of the instance", "GRANT rds_replication TO"},
 		{"Aurora", "rds_superuser", aurora, "rds.logical_replication = 1 in the parameter group of the cluster", "parameter group of the cluster", "GRANT rds_replication TO"},
 		{"Cloud SQL", "cloudsqlsuperuser", "", "cloudsql.logical_decoding = on", "database flag", attribute},
-		{"Azure", "azure_pg_admin", "", "wal_level = 'logical' under Server parameters", "Azure drops a slot", attribute},
+		{"Azure", "azure_pg_admin", "", "wal_level = 'logical' under Server parameters", "Azure drops an inactive slot", attribute},
 		{"Neon", "neon_superuser", "", "settings of the project", "40 hours", attribute},
 		{"Supabase", "supabase_admin", "", "postgres-config", "postgres-config", attribute},
 		{"CloudNativePG", "streaming_replica", "", "spec.postgresql.parameters", "spec.postgresql.parameters", attribute},

@@ -18,7 +18,7 @@ import (
 // are set again after the login. A pooler that lets connections share backends loses them, and is refused.
 
 // errPooled is returned for a pooler that lets connections share backends.
-var errPooled = errors.New("a connection does not keep its backend to itself")
+var errPooled = errors.New("a connection does not have a dedicated backend")
 
 // backendKey is the key of the backend's process id in the CustomData of a connection.
 const backendKey = "backend"
@@ -61,7 +61,7 @@ func setAgain(ctx context.Context, conn *pgconn.PgConn, parameters map[string]st
 // requireOwnBackends refuses a pooler that lends a backend for a transaction or a statement. Of two connections through it, both get the
 // backend that was used last, or one of them gets another backend each time.
 func requireOwnBackends(ctx context.Context, settings *pgx.ConnConfig) error {
-	const doing = "looking at the proxy before the server"
+	const doing = "checking the proxy in front of the server"
 	ctx, cancel := context.WithTimeout(ctx, connectTimeout)
 	defer cancel()
 	var backends []uint32

@@ -161,7 +161,7 @@ func (s *Source) create(ctx context.Context, conn *pgx.Conn, found []table) erro
 	var creates bool
 	err := conn.QueryRow(ctx, "SELECT has_database_privilege(current_database(), 'CREATE')").Scan(&creates)
 	if err != nil {
-		return classify(err, "looking at what the role may")
+		return classify(err, "checking the role's privileges")
 	}
 	if err := refusal(s.requireCreatable(creates, found)); err != nil {
 		return err
@@ -252,7 +252,7 @@ func (p *publication) problems() (found []problem) {
 		}})
 	}
 	if !p.Insert || !p.Update || !p.Delete || !p.Truncate {
-		add("P07", "leaves out operations", "what it leaves out is not published")
+		add("P07", "omits operations", "the omitted operations are not published")
 	}
 	if !p.ViaRoot {
 		add("P10", "publishes partitions under their own names", "changes of partitions are not published, because rules match the whole table")
@@ -333,8 +333,9 @@ func execute(ctx context.Context, conn *pgx.Conn, statement string) error {
 		return &kafkasync.Fault{Class: kafkasync.Wait, What: "the role may not change the publication", Err: err, Fix: statement + byWhom}
 	case isCode(err, "55P03"):
 		return &kafkasync.Fault{
-			Class: kafkasync.Wait, What: "a table is locked, by maintenance or a schema change, and the publication cannot be changed meanwhile", Err: err,
-			Fix: "none: it is tried again; if it lasts, end what runs there (pg_stat_activity shows it), or, when it is over: " + statement,
+			Class: kafkasync.Wait, What: "a table is locked, by maintenance or a schema change, and the publication cannot be changed until " +
+				"the lock is released", Err: err,
+			Fix: "none: kafkasync retries; if the lock persists, end the session that holds it (pg_stat_activity shows it), or, after the lock is released: " + statement,
 		}
 	}
 	return classify(err, "running "+statement)

@@ -155,7 +155,7 @@ func (s *Source) hiding(p *publication, t *table) (found []problem) {
 	m := p.member(t.OID)
 	if m != nil && m.Filter != "" {
 		found = append(found, problem{"P09", &kafkasync.Fault{
-			Class: kafkasync.Wait, What: fmt.Sprintf("publication %s holds only the rows of %s with %s", p.Name, t.Name, m.Filter),
+			Class: kafkasync.Wait, What: fmt.Sprintf("publication %s includes only the rows of %s with %s", p.Name, t.Name, m.Filter),
 			Risk: "changes of other rows are not published", Fix: addWhole(p.Name, t),
 		}})
 	}
@@ -166,14 +166,14 @@ func (s *Source) hiding(p *publication, t *table) (found []problem) {
 	columns := strings.Join(hidden, ", ")
 	fault := &kafkasync.Fault{
 		Class: kafkasync.Wait, What: fmt.Sprintf("publication %s hides column %s of %s", p.Name, columns, t.Name),
-		Risk: "its messages lack a part of their key or payload", Fix: addWhole(p.Name, t),
+		Risk: "the table's messages lack part of their key or payload", Fix: addWhole(p.Name, t),
 	}
 	if m != nil && m.Columns != nil {
 		return append(found, problem{"P09", fault})
 	}
 	// Without a column list, only generated columns are hidden.
-	fault.What = fmt.Sprintf("the log does not hold column %s of %s, which is generated", columns, t.Name)
-	fault.Fix = fmt.Sprintf("take column %s out of key and payload of the rule for %s", columns, t.Name)
+	fault.What = fmt.Sprintf("the WAL does not contain column %s of %s, which is generated", columns, t.Name)
+	fault.Fix = fmt.Sprintf("remove column %s from key and payload of the rule for %s", columns, t.Name)
 	if p.Server >= 180000 && !slices.ContainsFunc(t.Columns, func(a attribute) bool { return a.Generated == 'v' && slices.Contains(hidden, a.Name) }) {
 		fault.Fix = sendGenerated(p.Name)
 	}
@@ -327,7 +327,7 @@ func (k *keeper) withdraw(ctx context.Context, conn *pgx.Conn, inv *inventory, f
 			continue
 		}
 		withdrawn = true
-		k.source.log.WarnContext(ctx, "a table was taken out of the publication, because the application could not change its rows any more",
+		k.source.log.WarnContext(ctx, "a table was removed from the publication, because the application could no longer change its rows",
 			"table", t.Name, "why", t.failing().identityProblem())
 	}
 	if withdrawn {
@@ -359,7 +359,7 @@ func (s *Source) withdrawal(p *publication, t *table) *kafkasync.Fault {
 	if !p.lists(t) {
 		fix = h.mend(p)
 	}
-	return faults.Wait(fmt.Sprintf("UPDATE and DELETE of %s fail for the application, because publication %s holds it: %s", h.Name, p.Name, h.identityProblem()), fix)
+	return faults.Wait(fmt.Sprintf("UPDATE and DELETE of %s fail for the application, because publication %s includes it: %s", h.Name, p.Name, h.identityProblem()), fix)
 }
 
 // lists reports whether a table is in the publication only by name, not with its schema, so that it can be taken out.

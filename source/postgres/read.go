@@ -141,7 +141,7 @@ func (p *pages) Blank(ctx context.Context, table string, b *source.Batch) error 
 	if _, closed := rows.Close(); err == nil {
 		err = closed
 	}
-	return classify(err, "making up a row of "+table)
+	return classify(err, "building a sample row of "+table)
 }
 
 // scan reads the rows that match the condition into b. It returns the key of the last row, also if that does not match.
@@ -200,25 +200,26 @@ func (q *pagePlan) fault(err error, page source.Page, role string) error {
 	switch {
 	case lacksLocks(refused):
 		return &kafkasync.Fault{
-			Class: kafkasync.Wait, What: fmt.Sprintf("the server has no room for the locks that reading %s takes, one for each of its partitions and their indexes", page.Table),
+			Class: kafkasync.Wait, What: fmt.Sprintf("the server's lock table is too small for the locks that reading %s takes, one for each " +
+				"of its partitions and their indexes", page.Table),
 			Err: source.ErrExhausted, Fix: fixLocks,
 		}
 	case refused.Code == locked:
 		return &kafkasync.Fault{
 			Class: kafkasync.Wait, What: fmt.Sprintf("%s is locked, by maintenance or a schema change", page.Table), Err: source.ErrLocked,
-			Fix: "none: it is read again in a moment; if it lasts, end what runs there (pg_stat_activity shows it)",
+			Fix: "none: the read is retried shortly; if the lock persists, end the session that holds it (pg_stat_activity shows it)",
 		}
 	case refused.Code == notPermitted:
 		return q.denied(refused, page, role)
 	case unsendable(refused) != "" && isASCII(page.Where): // else the condition may be what cannot be converted
 		return &kafkasync.Fault{
-			Class: kafkasync.Wait, Fix: "correct the row, or take the column out of the rule", Err: refused,
+			Class: kafkasync.Wait, Fix: "correct the row, or remove the column from the rule", Err: refused,
 			What: fmt.Sprintf("one of the %d rows of %s that follow %s %s", page.Limit, page.Table, cmp.Or(page.After, "its beginning"), unsendable(refused)),
 		}
 	case page.Where != "" && (strings.HasPrefix(refused.Code, syntaxOrAccess) || strings.HasPrefix(refused.Code, dataException)):
 		return &kafkasync.Fault{
 			Class: kafkasync.Stop, What: fmt.Sprintf("the condition %s cannot be used on %s", page.Where, page.Table),
-			Fix: "write what could stand after WHERE", Err: refused,
+			Fix: "write a condition that is valid after WHERE", Err: refused,
 		}
 	}
 	return classify(err, "reading the rows of "+page.Table)

@@ -49,7 +49,7 @@ func (h *heap) indexOver(columns []string) []string {
 
 // unordered returns the Fault for a table without a readingOrder.
 func (t *table) unordered(key []string) *kafkasync.Fault {
-	what := fmt.Sprintf("the rows of %s cannot be read page by page: no unique index over columns that are NOT NULL holds its key (%s)", t.Name, strings.Join(key, ", "))
+	what := fmt.Sprintf("the rows of %s cannot be read page by page: no unique index over columns that are NOT NULL contains its key (%s)", t.Name, strings.Join(key, ", "))
 	if len(key) == 0 {
 		return faults.Wait(what, "add a primary key")
 	}

@@ -113,7 +113,8 @@ func findTable(ctx context.Context, conn *pgx.Conn, name string) (*table, int64,
 		return nil, 0, classify(err, doing)
 	}
 	if len(heaps) == 0 {
-		return nil, 0, &kafkasync.Fault{Class: kafkasync.Wait, What: fmt.Sprintf("there is no table %s", name), Fix: "none if it was dropped: its backfill ends by itself"}
+		return nil, 0, &kafkasync.Fault{Class: kafkasync.Wait, What: fmt.Sprintf("there is no table %s", name), Fix: "none if the table was " +
+			"dropped: its backfill ends automatically"}
 	}
 	t := &table{heap: heaps[0].heap}
 	if err := t.addDetails(ctx, conn); err != nil {
@@ -139,7 +140,7 @@ func (q *pagePlan) query(page source.Page) (sql string, args [][]byte, err error
 	if page.After != "" {
 		var last []string
 		if err := json.Unmarshal([]byte(page.After), &last); err != nil || len(last) != len(q.key) {
-			return "", nil, fmt.Errorf("reading on after the key %s of %s: it has another key by now", page.After, q.table.Name)
+			return "", nil, fmt.Errorf("resuming after the key %s of %s: the table now has a different key", page.After, q.table.Name)
 		}
 		marks := make([]string, len(last))
 		for i, text := range last {
@@ -167,7 +168,7 @@ func (q *pagePlan) after(last [][]byte) (string, error) {
 	}
 	key, err := json.Marshal(texts)
 	if err != nil {
-		return "", fmt.Errorf("noting the last key of %s: %w", q.table.Name, err)
+		return "", fmt.Errorf("recording the last key of %s: %w", q.table.Name, err)
 	}
 	return string(key), nil
 }

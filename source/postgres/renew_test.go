@@ -74,8 +74,8 @@ func TestAnotherServerIsNotFollowedAfterALoss(t *testing.T) {
 	db.run(t, "SELECT pg_drop_replication_slot(current_database())")
 	parts := strings.Split(string(head), ":")
 	for what, earlier := range map[string]source.Position{
-		"has never had the log":                   source.Position(parts[0] + ":" + parts[1] + ":FFFF/0"),
-		"the server is another one":               "1" + head,
+		"has never had the WAL":                   source.Position(parts[0] + ":" + parts[1] + ":FFFF/0"),
+		"this is a different server":               "1" + head,
 		"it is an old primary that has come back": source.Position(parts[0] + ":7:" + parts[2]),
 	} {
 		if _, err := s.Renew(t.Context(), head, earlier, memory); kafkasync.ClassOf(err) != kafkasync.Stop || !strings.Contains(err.Error(), what) {
@@ -93,7 +93,7 @@ func TestAReaderWithACopyOfTheClustersStateIsNamed(t *testing.T) {
 	db.run(t, "INSERT INTO t VALUES (1)", "SELECT pg_replication_slot_advance(current_database(), pg_current_wal_lsn())")
 	pid := db.hold(t, "postgres", "kafkasync test 5eed5eed.1")
 	_, err := s.Open(t.Context(), head, memory.Again())
-	if kafkasync.ClassOf(err) != kafkasync.Stop || source.IsLost(err) || !strings.Contains(err.Error(), "copy of this one's data_dir") || !strings.Contains(err.Error(), "5eed5eed.1") {
+	if kafkasync.ClassOf(err) != kafkasync.Stop || source.IsLost(err) || !strings.Contains(err.Error(), "copy of this instance's data_dir") || !strings.Contains(err.Error(), "5eed5eed.1") {
 		t.Errorf("got %v, want a stop that names the reader", err)
 	}
 	if now := db.readBy(t); now != pid {
@@ -141,7 +141,7 @@ func TestReadingGoesOnAfterTheServerHasLostFiles(t *testing.T) {
 	if err := os.Remove(filepath.Join(folder, "pg_wal", segment)); err != nil {
 		t.Fatal(err)
 	}
-	p = loses(t, db, p, head, "has removed log that is still needed")
+	p = loses(t, db, p, head, "has removed WAL that is still needed")
 	db.run(t, "INSERT INTO t VALUES (4)")
 	p.wants(t, "public.t c id=4")
 	db.closeTape(t, p)
@@ -196,7 +196,7 @@ func TestAnotherNameForTheSlotIsNoLossWhileTheFormerOneIsThere(t *testing.T) {
 	}
 	db.run(t, "SELECT pg_create_logical_replication_slot(current_database() || '_other', 'pgoutput')") // of another program, which is away
 	_, err = renamed.Open(t.Context(), p.pos, p.memory.Again())
-	if want := "set it back, which loses nothing (nobody reads " + name + ")"; kafkasync.ClassOf(err) != kafkasync.Stop || source.IsLost(err) || !strings.Contains(err.Error(), want) {
+	if want := "set it back, which loses nothing (inactive: " + name + ")"; kafkasync.ClassOf(err) != kafkasync.Stop || source.IsLost(err) || !strings.Contains(err.Error(), want) {
 		t.Errorf("got %v, want a stop with %q", err, want)
 	}
 	db.run(t, "SELECT pg_drop_replication_slot(current_database())")

@@ -22,7 +22,7 @@ func (s *Source) Seek(ctx context.Context, from, to source.Position) (skips bool
 	if err != nil {
 		return false, &kafkasync.Fault{
 			Class: kafkasync.Stop, What: err.Error(),
-			Fix: "give a position as `kafkasync position show` prints it: system:timeline:LSN",
+			Fix: "specify a position as `kafkasync position show` prints it: system:timeline:LSN",
 		}
 	}
 	server, slot, err := s.inspect(ctx)
@@ -36,9 +36,9 @@ func (s *Source) Seek(ctx context.Context, from, to source.Position) (skips bool
 	case at.system != server.system || at.timeline != server.timeline:
 		return refuse("the server is system %s on timeline %d", server.system, server.timeline)
 	case at.lsn < slot.ConfirmedFlush:
-		return refuse("the server has forgotten its log before %s, where slot %s stands", slot.ConfirmedFlush, slot.Name)
+		return refuse("the server can no longer send WAL before %s, the position of slot %s", slot.ConfirmedFlush, slot.Name)
 	case at.lsn > server.lsn:
-		return refuse("the server's log ends at %s", server.lsn)
+		return refuse("the server's WAL ends at %s", server.lsn)
 	}
 	if from == "" {
 		return true, nil
@@ -216,7 +216,7 @@ func unreadSlots(ctx context.Context, conn *pgx.Conn, own string, others []strin
 		WHERE plugin = 'pgoutput' AND database = current_database() AND NOT temporary AND active_pid IS NULL
 		  AND slot_name <> ALL ($1::text[]) ORDER BY 1`, append([]string{own}, others...))
 	names, err := pgx.CollectRows(rows, pgx.RowTo[string]) // also the error of Query
-	return names, classify(err, "listing the slots that nobody reads")
+	return names, classify(err, "listing inactive slots")
 }
 
 // Outdated returns statements that drop the slots which the pipeline may have had before the file named the present one. The server

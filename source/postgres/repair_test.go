@@ -45,8 +45,8 @@ func TestSeekKnowsWhatCanBeReadAndWhatIsSkipped(t *testing.T) {
 		{"back", p.pos, head, false, ""},
 		{"ahead", head, p.pos, true, ""},
 		{"from nowhere", "", p.pos, true, ""},
-		{"before the slot", p.pos, at("0/1"), false, "has forgotten its log"},
-		{"beyond the log", p.pos, at("FFFF/0"), false, "log ends at"},
+		{"before the slot", p.pos, at("0/1"), false, "can no longer send WAL"},
+		{"beyond the log", p.pos, at("FFFF/0"), false, "WAL ends at"},
 		{"another system", p.pos, "1" + head, false, "the server is system"},
 		{"no position", p.pos, "0/16B3748", false, "want system:timeline:LSN"},
 	} {
@@ -104,7 +104,7 @@ func TestASlotIsNotOfAPipelineThatStandsInTheLogOfAnotherServer(t *testing.T) {
 		t.Fatal(err)
 	}
 	for _, at := range []source.Position{"7380012345678901234:1:0/16B3748", "mysql-bin.000001:4"} {
-		if err := s.RequireOwnSlot(t.Context(), at); kafkasync.ClassOf(err) != kafkasync.Stop || !strings.Contains(err.Error(), "has not made") {
+		if err := s.RequireOwnSlot(t.Context(), at); kafkasync.ClassOf(err) != kafkasync.Stop || !strings.Contains(err.Error(), "did not create") {
 			t.Errorf("%s: got %v, want the slot to be of somebody else", at, err)
 		}
 	}
@@ -348,7 +348,7 @@ func TestWhatARemovedPipelineHasLeftIsNamedAndRemovedOnlyWhereItIsOurs(t *testin
 	if stream, err := heir.Open(t.Context(), at, memory.Again()); err == nil {
 		_ = stream.Close()
 		t.Error("got a stream without a slot")
-	} else if want := "set it back, which loses nothing (nobody reads " + removed + "); else kafkasync recover shop --new-slot"; !strings.Contains(err.Error(), want) {
+	} else if want := "set it back, which loses nothing (inactive: " + removed + "); else kafkasync recover shop --new-slot"; !strings.Contains(err.Error(), want) {
 		t.Errorf("got %v, want %q", err, want)
 	}
 	if left, err := heir.Outdated(t.Context()); err != nil || len(left) != 1 || !strings.HasPrefix(left[0], "-- if ") || !strings.HasSuffix(left[0], ": SELECT pg_drop_replication_slot('"+removed+"');") {
@@ -374,7 +374,7 @@ func TestWhatARemovedPipelineHasLeftIsNamedAndRemovedOnlyWhereItIsOurs(t *testin
 		at      source.Position
 		covered []source.Coverage
 	}{
-		"another server": {"1" + at, memory.Covered()}, "a publication of somebody else": {at, others}, "a MySQL": {"3e11fa47-71ca-11e1-9e33-c80aa9429562:1-23", memory.Covered()},
+		"a different server": {"1" + at, memory.Covered()}, "a publication of somebody else": {at, others}, "a MySQL": {"3e11fa47-71ca-11e1-9e33-c80aa9429562:1-23", memory.Covered()},
 	} {
 		if here, _, err := heir.DismantleRemoved(t.Context(), name, c.at, c.covered); here || err != nil || slots() != 1 {
 			t.Errorf("%s: got %t, %v with %d slots, want it left alone", what, here, err, slots())

@@ -161,7 +161,7 @@ func (o *skippedTables) markSkipped(ctx context.Context, oid uint32, name string
 		return false
 	}
 	if first {
-		o.source.log.WarnContext(ctx, "changes of a table are not published, since it cannot be covered yet", "table", name, "err", why)
+		o.source.log.WarnContext(ctx, "changes of a table are not published, because the table cannot be captured yet", "table", name, "err", why)
 	}
 	return true
 }
@@ -213,7 +213,7 @@ func (o *skippedTables) loseRow(ctx context.Context, oid uint32, name string, wh
 	if _, known := o.lost.tables[name]; !known {
 		_, fault := kafkasync.FaultOf(why)
 		o.lost.tables[name] = fault.What
-		o.source.log.WarnContext(ctx, "a row cannot be read from the log, and is skipped; its table is sent again", "table", name, "err", why)
+		o.source.log.WarnContext(ctx, "a row cannot be read from the WAL, and is skipped; its table is resent", "table", name, "err", why)
 	}
 	return nil
 }
@@ -223,7 +223,7 @@ func unskippable(why, refused error) error {
 	doing, fault := kafkasync.FaultOf(why)
 	fault.What = doing + fault.What
 	if _, read := kafkasync.FaultOf(refused); read.Fix != "" && read.Fix != fault.Fix {
-		fault.Fix += "; or let its table be sent again instead, after: " + read.Fix
+		fault.Fix += "; or have its table resent instead, after: " + read.Fix
 	}
 	return &fault
 }

@@ -49,7 +49,7 @@ func (s *Source) requireCompatible(slot *slotState) *kafkasync.Fault {
 	var what string
 	switch {
 	case slot.Plugin == "":
-		what = "is a physical one, which a standby reads"
+		what = "is a physical slot, which a standby reads"
 	case slot.Database != s.conn.Database:
 		what = "belongs to database " + slot.Database + ", not to " + s.conn.Database
 	case slot.Plugin != "pgoutput":
@@ -126,7 +126,7 @@ func (s *slotState) lost() string {
 	case s.Conflicting:
 		return "it conflicted with recovery"
 	case s.WALStatus == "lost":
-		return "its log was removed"
+		return "its WAL was removed"
 	}
 	return ""
 }
@@ -156,7 +156,7 @@ func fixMissingSlot(unread []string) string {
 	if len(unread) == 0 {
 		return fixNewSlot
 	}
-	return fmt.Sprintf("if source.postgres.slot was changed, set it back, which loses nothing (nobody reads %s); else %s", strings.Join(unread, ", "), fixNewSlot)
+	return fmt.Sprintf("if source.postgres.slot was changed, set it back, which loses nothing (inactive: %s); else %s", strings.Join(unread, ", "), fixNewSlot)
 }
 
 // slotGone returns the Fault for a slot that does not exist although the pipeline has a checkpoint: it
@@ -229,7 +229,7 @@ func makeSlot(ctx context.Context, conn *pgconn.PgConn, name string) (pglogrepl.
 	}
 	lsn, err := pglogrepl.ParseLSN(made.ConsistentPoint)
 	if err != nil || lsn == 0 {
-		return 0, errors.Join(fmt.Errorf("creating slot %s: the server says it starts at %q", name, made.ConsistentPoint), err)
+		return 0, errors.Join(fmt.Errorf("creating slot %s: the server reports that it starts at %q", name, made.ConsistentPoint), err)
 	}
 	return lsn, nil
 }
@@ -256,7 +256,7 @@ func askRow(ctx context.Context, conn *pgconn.PgConn, sql string, columns int) (
 		return nil, err
 	}
 	if len(results) != 1 || len(results[0].Rows) != 1 || len(results[0].Rows[0]) != columns {
-		return nil, fmt.Errorf("the server does not answer with one row of %d", columns)
+		return nil, fmt.Errorf("the server does not return one row of %d columns", columns)
 	}
 	row := make([]string, columns)
 	for i, value := range results[0].Rows[0] {

@@ -95,13 +95,13 @@ func (w *slotWatch) check(ctx context.Context, conn *pgx.Conn) error {
 func (w *slotWatch) logDanger(ctx context.Context, conn *pgx.Conn, slot *slotState) error {
 	about := []any{"slot", slot.Name, "retained_bytes", slot.Retained}
 	if w.logged == noDanger {
-		w.log.InfoContext(ctx, "the slot is out of danger", about...)
+		w.log.InfoContext(ctx, "the slot is no longer at risk", about...)
 		return nil
 	}
 	if slot.SafeWALSize >= 0 {
 		about = append(about, "safe_bytes", slot.SafeWALSize)
 	}
-	cause := fmt.Sprintf("kafkasync has not confirmed the last %d bytes of the log: look at its lag", slot.Retained-slot.pinned())
+	cause := fmt.Sprintf("kafkasync has not confirmed the last %d bytes of the WAL: check its lag", slot.Retained-slot.pinned())
 	if slot.pinned() > slot.Retained/2 {
 		holder, err := pinnedBy(ctx, conn)
 		if err != nil {
@@ -112,7 +112,7 @@ func (w *slotWatch) logDanger(ctx context.Context, conn *pgx.Conn, slot *slotSta
 			cause += ": " + holder
 		}
 	}
-	w.log.WarnContext(ctx, "the slot is in danger", append(about, "danger", string(w.logged), "cause", cause)...)
+	w.log.WarnContext(ctx, "the slot is at risk", append(about, "danger", string(w.logged), "cause", cause)...)
 	return nil
 }
 
@@ -191,6 +191,6 @@ func (s *Source) Guard(ctx context.Context, from source.Position, _ time.Time) (
 	}
 	return source.Kept{
 		Bytes: slot.Retained, Danger: string(dangerOf(slot, keep)),
-		Data: fmt.Sprintf("the disk of the database, which keeps %s of log for the pipeline", bytesText(slot.Retained)),
+		Data: fmt.Sprintf("the disk of the database, which retains %s of WAL for the pipeline", bytesText(slot.Retained)),
 	}, nil
 }

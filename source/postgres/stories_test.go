@@ -312,7 +312,7 @@ func TestWhatWouldLoseChangesStops(t *testing.T) {
 		}, "two_phase"},
 		{"a position of another server", func(_ *testing.T, _ *database, at source.Position) source.Position {
 			return "1" + at
-		}, "the server is another one"},
+		}, "this is a different server"},
 		{"a position on another timeline", func(_ *testing.T, _ *database, at source.Position) source.Position {
 			parts := strings.Split(string(at), ":")
 			return source.Position(parts[0] + ":7:" + parts[2])

@@ -204,7 +204,7 @@ func (s *stream) receive(ctx context.Context, stop <-chan struct{}, until time.T
 		deadline = until
 	}
 	if err := s.conn.Conn().SetReadDeadline(deadline); err != nil {
-		return fmt.Errorf("reading the log: %w", err)
+		return fmt.Errorf("reading the WAL: %w", err)
 	}
 	// A wake before SetReadDeadline is overwritten by it, but then the reason for the wake
 	// is visible here. A wake after these checks interrupts the read.
@@ -224,13 +224,13 @@ func (s *stream) receive(ctx context.Context, stop <-chan struct{}, until time.T
 	case err == nil:
 		s.markReceived()
 	case !errors.Is(err, os.ErrDeadlineExceeded):
-		return classify(err, "reading the log")
+		return classify(err, "reading the WAL")
 	case min(time.Since(s.receivedAt), time.Since(s.busyAt)) > silenceLimit:
 		busy, err := s.decodes(ctx)
 		if err != nil { // it may have no free connection, and be decoding all the same
-			s.source.log.WarnContext(ctx, "the server has been silent for long, and cannot be asked whether it is decoding its log", "err", err)
+			s.source.log.WarnContext(ctx, "the server has sent nothing for a long time, and cannot be asked whether it is decoding its WAL", "err", err)
 		} else if !busy {
-			return &kafkasync.Fault{What: fmt.Sprintf("the server has been silent for %v, and is not decoding its log", silenceLimit)}
+			return &kafkasync.Fault{What: fmt.Sprintf("the server has sent nothing for %v, and is not decoding its WAL", silenceLimit)}
 		}
 		s.busyAt = time.Now()
 	}
@@ -298,7 +298,7 @@ func (s *stream) message(ctx context.Context, b *source.Batch, kind byte, body [
 		err := serverError(body)
 		if s.decoder.Binary && isCode(err, "42883") { // a column has no binary form, as an array of aclitem; maybe no rule asks for it
 			s.source.textOnly.Store(true)
-			return &kafkasync.Fault{What: "the server cannot send a column in binary form, so the log is read as text", Err: err}
+			return &kafkasync.Fault{What: "the server cannot send a column in binary form, so the WAL is read as text", Err: err}
 		}
 		return s.untilItEnds(s.explainUnsendable(err))
 	case 'c', 'C': // CopyDone; CommandComplete alone if the server is shutting down
@@ -308,7 +308,7 @@ func (s *stream) message(ctx context.Context, b *source.Batch, kind byte, body [
 	case 'S': // ParameterStatus
 		return nil
 	}
-	return fmt.Errorf("reading the log: unexpected message %q", kind)
+	return fmt.Errorf("reading the WAL: unexpected message %q", kind)
 }
 
 func (s *stream) copyData(ctx context.Context, b *source.Batch, body []byte) error {
@@ -320,7 +320,7 @@ func (s *stream) copyData(ctx context.Context, b *source.Batch, body []byte) err
 	case 'w': // XLogData: start, end, clock, then a message of the plugin
 		const header = 24
 		if len(body) < header {
-			return errors.New("reading the log: XLogData is cut short")
+			return errors.New("reading the WAL: XLogData is cut short")
 		}
 		if lsn := pglogrepl.LSN(binary.BigEndian.Uint64(body)); lsn != 0 { // it is 0 for the description of a table
 			s.changeLSN = lsn
@@ -329,7 +329,7 @@ func (s *stream) copyData(ctx context.Context, b *source.Batch, body []byte) err
 	case 'k':
 		return s.keepalive(body)
 	default:
-		return fmt.Errorf("reading the log: unknown copy data %q", kind)
+		return fmt.Errorf("reading the WAL: unknown copy data %q", kind)
 	}
 }
 
@@ -338,7 +338,7 @@ func (s *stream) copyData(ctx context.Context, b *source.Batch, body []byte) err
 // pieces of a streamed transaction it is one: a server that starts there sends the transaction from its beginning.
 func (s *stream) keepalive(body []byte) error {
 	if len(body) < 17 {
-		return errors.New("reading the log: a keepalive is cut short")
+		return errors.New("reading the WAL: a keepalive is cut short")
 	}
 	end, reply := pglogrepl.LSN(binary.BigEndian.Uint64(body)), body[16] == 1
 	if !s.decoder.Open && end > s.decoder.End {

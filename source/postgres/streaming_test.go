@@ -135,7 +135,7 @@ func (f *slotReader) run(ctx context.Context, stream source.Stream, at *source.P
 	var b source.Batch
 	for ; batches != 0; batches-- {
 		err := stream.Next(ctx, &b)
-		if err != nil && strings.Contains(err.Error(), "before its end") {
+		if err != nil && strings.Contains(err.Error(), "in progress") {
 			f.refused++
 			break
 		}
@@ -462,7 +462,7 @@ func TestATransactionThatTheServerCannotSendIsPassedOverAtThePositionThatIsNamed
 			}
 			err := untilItEnds()
 			if c.streamed { // it could still be rolled back
-				if kafkasync.ClassOf(err) != kafkasync.Retry || !strings.Contains(err.Error(), "before its end") {
+				if kafkasync.ClassOf(err) != kafkasync.Retry || !strings.Contains(err.Error(), "in progress") {
 					t.Errorf("got %v, want another attempt that waits for the end of the transaction", err)
 				}
 				_ = p.stream.Close()

@@ -32,7 +32,7 @@ func parseHistory(content []byte) ([]ancestor, error) {
 		}
 		fields := strings.Fields(line)
 		if len(fields) < 2 {
-			return nil, fmt.Errorf("the line %q has no place", line)
+			return nil, fmt.Errorf("the line %q has no position", line)
 		}
 		timeline, err := strconv.ParseInt(fields[0], 10, 32)
 		if err != nil || timeline < 1 {
@@ -71,10 +71,10 @@ func (s *Source) startAt(ctx context.Context, replication *pgconn.PgConn, server
 		"checkpoint", string(at.position()), "start", string(start.position()),
 	}
 	if at.lsn > end {
-		s.log.WarnContext(ctx, "the new primary lacks the end of the old one's log, which is published up to the checkpoint: "+
-			"rows that were changed there are as before in the database, and no message says so", about...)
+		s.log.WarnContext(ctx, "the new primary lacks the end of the old primary's WAL, which is published up to the checkpoint: rows that " +
+			"were changed there have their earlier values in the database, and no message reports this", about...)
 	} else {
-		s.log.InfoContext(ctx, "a standby has become the primary; reading goes on there", about...)
+		s.log.InfoContext(ctx, "a standby has become the primary; reading resumes there", about...)
 	}
 	return start, nil
 }
@@ -100,15 +100,15 @@ func requireReached(server place, slot *slotState, at place) error {
 		return otherServer(server.system, slot, at)
 	case server.timeline < at.timeline:
 		return stopFault(fmt.Sprintf("what was written on timeline %d", at.timeline),
-			"stop this server and point source.postgres.url at the present primary; or, if this one is meant: "+fixNewSlot,
+			"stop this server and point source.postgres.url at the current primary; or, if this server is the intended one: "+fixNewSlot,
 			"the server is on timeline %d, and the checkpoint at %s on timeline %d: it is an old primary that has come back, or was restored to an earlier point",
 			server.timeline, at.lsn, at.timeline)
 	case server.lsn < at.lsn:
-		return source.Lost(stopFault("what was published after that point and is gone from the database", fixNewSlot,
-			"the server's log ends before the checkpoint at %s: it was restored to an earlier point", at.lsn))
+		return source.Lost(stopFault("changes that were published after that point and are gone from the database", fixNewSlot,
+			"the server's WAL ends before the checkpoint at %s: it was restored to an earlier point", at.lsn))
 	case slot.ConfirmedFlush > at.lsn:
-		return source.Lost(stopFault("changes between the two are not published", fixAdoptSlot,
-			"the replication slot %s has moved to %s, beyond the checkpoint at %s: something else has read it, or it was made anew", slot.Name, slot.ConfirmedFlush, at.lsn))
+		return source.Lost(stopFault("changes between the two positions are not published", fixAdoptSlot,
+			"the replication slot %s has moved to %s, beyond the checkpoint at %s: something else has read it, or it was recreated", slot.Name, slot.ConfirmedFlush, at.lsn))
 	}
 	return nil
 }
@@ -116,18 +116,18 @@ func requireReached(server place, slot *slotState, at place) error {
 // otherServer returns the Fault for a server with another system identifier than the checkpoint.
 func otherServer(system string, slot *slotState, at place) error {
 	return stopFault("changes since the checkpoint are not published", fixOtherServer(slot),
-		"the server is another one: its system identifier is %s, the checkpoint is of %s", system, at.system)
+		"this is a different server: its system identifier is %s, the checkpoint belongs to %s", system, at.system)
 }
 
 // fixOtherServer returns the fix for a server with another system identifier than the checkpoint. slot is the pipeline's slot
 // on it, or nil. From Postgres 17 on, pg_upgrade copies slots to the new server, which has another identifier. Such a slot begins
 // before anything was written there, so dropping it would lose everything that was written since.
 func fixOtherServer(slot *slotState) string {
-	const before = "point source.postgres.url at the server of before; or, if this one "
+	const before = "point source.postgres.url at the previous server; or, if this server "
 	if slot != nil {
-		return before + "is that server after pg_upgrade, which took the slot along: " + fixAdoptSlot
+		return before + "is the previous one after pg_upgrade, which migrated the slot: " + fixAdoptSlot
 	}
-	return before + "takes its place: " + fixNewSlot
+	return before + "replaces it: " + fixNewSlot
 }
 
 // leftAt returns the LSN at which the server's history left the checkpoint's timeline, which
@@ -138,19 +138,19 @@ func fixOtherServer(slot *slotState) string {
 func leftAt(history []ancestor, server place, slot *slotState, at place) (pglogrepl.LSN, error) {
 	i := slices.IndexFunc(history, func(a ancestor) bool { return a.timeline == at.timeline })
 	if i < 0 {
-		return 0, stopFault("changes of both timelines since they parted",
+		return 0, stopFault("changes of both timelines since they diverged",
 			fmt.Sprintf("point source.postgres.url at a server that has followed timeline %d; or %s", at.timeline, fixNewSlot),
-			"the server is on timeline %d, which does not descend from timeline %d of the checkpoint: it branched off before", server.timeline, at.timeline)
+			"the server is on timeline %d, which does not descend from timeline %d of the checkpoint: it branched off earlier", server.timeline, at.timeline)
 	}
 	end := history[i].end
 	switch {
 	case slot.ConfirmedFlush > at.lsn:
-		return 0, source.Lost(stopFault("changes between the two are not published", fixAdoptSlot,
-			"the server was promoted to timeline %d, and there the replication slot %s stands at %s, beyond the checkpoint at %s on timeline %d: something else has read it, or it was made anew",
+		return 0, source.Lost(stopFault("changes between the two positions are not published", fixAdoptSlot,
+			"the server was promoted to timeline %d, and there the replication slot %s is at %s, beyond the checkpoint at %s on timeline %d: something else has read it, or it was recreated",
 			server.timeline, slot.Name, slot.ConfirmedFlush, at.lsn, at.timeline))
 	case slot.ConfirmedFlush > end:
-		return 0, source.Lost(stopFault("changes between the two are not published", fixAdoptSlot,
-			"the server left timeline %d at %s, and the replication slot %s stands at %s, after that: something else has read it, or it was made anew",
+		return 0, source.Lost(stopFault("changes between the two positions are not published", fixAdoptSlot,
+			"the server left timeline %d at %s, and the replication slot %s is at %s, after that: something else has read it, or it was recreated",
 			at.timeline, end, slot.Name, slot.ConfirmedFlush))
 	}
 	return end, nil
@@ -285,7 +285,7 @@ func (s *Source) keepSlot(ctx context.Context, conn *pgx.Conn, replication *pgco
 	} else if err != nil {
 		return 0, err
 	}
-	return askLSN(ctx, conn, "moving slot "+slot.Name+" to the end of the log", "SELECT end_lsn FROM pg_replication_slot_advance($1, pg_current_wal_lsn())", slot.Name)
+	return askLSN(ctx, conn, "moving slot "+slot.Name+" to the end of the WAL", "SELECT end_lsn FROM pg_replication_slot_advance($1, pg_current_wal_lsn())", slot.Name)
 }
 
 // requireDescendant refuses a server that does not go on from a position's timeline. With reached, its log must also have contained the position.
@@ -311,8 +311,8 @@ func requireDescendant(ctx context.Context, replication *pgconn.PgConn, server p
 		}
 	}
 	if reached && end < at.lsn || end == 0 {
-		return stopFault("changes since the checkpoint are not published", "point source.postgres.url at the server of before; or, if this one takes its place: "+fixNewSlot,
-			"the server on timeline %d has never had the log at %s, which was read minutes before the loss: it is a copy that was made earlier", server.timeline, p)
+		return stopFault("changes since the checkpoint are not published", "point source.postgres.url at the previous server; or, if this server replaces it: "+fixNewSlot,
+			"the server on timeline %d has never had the WAL at %s, which was read minutes before the loss: it is a copy that was made earlier", server.timeline, p)
 	}
 	return nil
 }

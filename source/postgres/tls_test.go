@@ -162,19 +162,19 @@ func verifyTLS(t *testing.T, s *devstack.Postgres, patients map[string]*patient)
 		{name: "preferred", database: "tls", url: ip},
 		{
 			name: "another authority", database: "tls", url: name + "?sslmode=verify-full&sslrootcert=" + stranger.CA(),
-			what: "no trusted authority has signed", fix: "set sslrootcert",
+			what: "is not signed by a trusted CA", fix: "set sslrootcert",
 		},
 		{
 			name: "the authorities of the system", database: "tls", url: name + "?sslmode=verify-full",
-			what: "no trusted authority has signed", fix: "set sslrootcert",
+			what: "is not signed by a trusted CA", fix: "set sslrootcert",
 		},
 		{
 			name: "another host name", database: "tls", url: ip + trusts,
-			what: "is not for the host 127.0.0.1 but for localhost", fix: "write a name of the certificate",
+			what: "is not for the host 127.0.0.1 but for localhost", fix: "use a name from the certificate",
 		},
 		{
 			name: "none against a server that wants it", database: "tls", url: ip + "?sslmode=disable",
-			what: "from this machine without TLS", fix: "write sslmode=verify-full",
+			what: "from this machine without TLS", fix: "set sslmode=verify-full",
 		},
 		{
 			name: "a file that is not there", database: "tls", url: ip + "?sslmode=verify-full&sslrootcert=" + garbage + ".gone",
@@ -187,22 +187,22 @@ func verifyTLS(t *testing.T, s *devstack.Postgres, patients map[string]*patient)
 		{name: "a client certificate", database: "cert", url: name + trusts + "&sslcert=" + cert + "&sslkey=" + key},
 		{
 			name: "no client certificate", database: "cert", url: name + trusts,
-			what: "wants a client certificate of role cert_cdc", fix: "set sslcert and sslkey",
+			what: "requires a client certificate for role cert_cdc", fix: "set sslcert and sslkey",
 		},
 		{
 			name: "a client certificate of another role", database: "cert", url: name + trusts + "&sslcert=" + otherCert + "&sslkey=" + otherKey,
-			what: "wants a client certificate of role cert_cdc", fix: "whose common name is the role",
+			what: "requires a client certificate for role cert_cdc", fix: "whose common name is the role",
 		},
 		{
 			name: "a client certificate of another authority", database: "cert", url: name + trusts + "&sslcert=" + strange + "&sslkey=" + strangeKey,
-			what: "the server refuses the client certificate of kafkasync", fix: "an authority of the server's ssl_ca_file",
+			what: "the server rejects the client certificate of kafkasync", fix: "a CA in the server's ssl_ca_file",
 		},
 	})
 	renewCertificates(t, patients["tls"], name, stranger.CA(), s.CA())
 	plain := admit(t, sharedDatabase(t))
 	tryEach(t, map[string]*patient{"plain": plain}, []entrance{{
 		name: "a server without TLS", database: "plain", url: devtest.Postgres(t).Addr() + "?sslmode=verify-full",
-		what: "the server takes no TLS", fix: "ssl = on",
+		what: "the server does not accept TLS", fix: "ssl = on",
 	}})
 }
 
@@ -227,7 +227,7 @@ func renewCertificates(t *testing.T, p *patient, address, before, after string) 
 	if err != nil {
 		t.Fatal(err)
 	}
-	if err := e.use(t, p, s); err == nil || !strings.Contains(err.Error(), "no trusted authority has signed") {
+	if err := e.use(t, p, s); err == nil || !strings.Contains(err.Error(), "is not signed by a trusted CA") {
 		t.Errorf("got %v, want the authority refused", err)
 	}
 	if err := os.WriteFile(file, nil, 0o600); err != nil {
@@ -264,11 +264,11 @@ func verifyPassword(t *testing.T, s *devstack.Postgres, patients map[string]*pat
 		{name: "bound to the TLS channel", database: "scram", url: name + trusts + "&channel_binding=require", password: awkward},
 		{
 			name: "wrong", database: "scram", url: ip, password: awkward + "!",
-			what: "refuses the password of role scram_cdc", fix: "set source.postgres.password",
+			what: "rejects the password of role scram_cdc", fix: "set source.postgres.password",
 		},
 		{
 			name: "none", database: "scram", url: ip,
-			what: "asks role scram_cdc for a password, and there is none", fix: "set source.postgres.password",
+			what: "asks role scram_cdc for a password, and none is configured", fix: "set source.postgres.password",
 		},
 		{
 			name: "no TLS channel to be bound to", database: "scram", url: ip + "?sslmode=disable&channel_binding=require", password: awkward,

@@ -84,7 +84,7 @@ func (w *wire) next() (kind byte, body []byte, ok bool, err error) {
 func (w *wire) frame() (int, error) {
 	size := int(binary.BigEndian.Uint32(w.buf[w.from+1:])) + 1
 	if size < 5 || size > maxFrame {
-		return 0, fmt.Errorf("reading from the server: a message of %d bytes makes no sense", size)
+		return 0, fmt.Errorf("reading from the server: a message of %d bytes is invalid", size)
 	}
 	return size, nil
 }
@@ -102,7 +102,7 @@ func (w *wire) pending() (int, error) {
 func (s *stream) logLarge(ctx context.Context) {
 	const large = 64 << 20
 	if size, err := s.wire.pending(); err == nil && size > max(large, len(s.wire.buf)) {
-		s.source.log.WarnContext(ctx, "a very large change needs as much memory", "bytes", size, "after", string(s.at.position()))
+		s.source.log.WarnContext(ctx, "a very large change needs its full size in memory", "bytes", size, "after", string(s.at.position()))
 	}
 }
 
@@ -149,7 +149,7 @@ func skippedError(m *pgproto3.NoticeResponse) error {
 		return nil
 	}
 	fault := unpublished()
-	fault.What, fault.Err = "reading the log: "+fault.What, fmt.Errorf("%s: %s", m.Severity, m.Message)
+	fault.What, fault.Err = "reading the WAL: "+fault.What, fmt.Errorf("%s: %s", m.Severity, m.Message)
 	return source.Lost(fault)
 }
 
@@ -159,7 +159,7 @@ func serverError(body []byte) error {
 	if err := m.Decode(body); err != nil {
 		return fmt.Errorf("reading an error of the server: %w", err)
 	}
-	return classify(pgconn.ErrorResponseToPgError(&m), "reading the log")
+	return classify(pgconn.ErrorResponseToPgError(&m), "reading the WAL")
 }
 
 // feedbackInterval returns how often to send feedback: a third of wal_sender_timeout, after which

@@ -97,7 +97,7 @@ func (d *Decoder) Decode(ctx context.Context, b *source.Batch, message []byte) e
 		return err
 	}
 	if r.broken {
-		return fmt.Errorf("decoding the log: message %q of %d bytes is cut short", kind, len(message))
+		return fmt.Errorf("decoding the WAL: message %q of %d bytes is cut short", kind, len(message))
 	}
 	return nil
 }
@@ -138,7 +138,7 @@ func (d *Decoder) decode(ctx context.Context, b *source.Batch, kind byte, r *rea
 		d.typeName(r)
 	case 'M', 'O': // logical message, origin: not used
 	default:
-		err = fmt.Errorf("decoding the log: unknown message %q", kind)
+		err = fmt.Errorf("decoding the WAL: unknown message %q", kind)
 	}
 	return err
 }
@@ -190,7 +190,7 @@ func (d *Decoder) update(ctx context.Context, b *source.Batch, r *reader) error 
 		kind = r.byte()
 	}
 	if kind != 'N' {
-		return fmt.Errorf("decoding the log: an update with a tuple %q", kind)
+		return fmt.Errorf("decoding the WAL: an update with a tuple %q", kind)
 	}
 	row, err := rel.row(b, r, false)
 	d.change(b, rel, kafkasync.Updated, row, old)
@@ -207,7 +207,7 @@ func (d *Decoder) delete(ctx context.Context, b *source.Batch, r *reader) error 
 	}
 	kind := r.byte()
 	if kind != 'K' && kind != 'O' {
-		return fmt.Errorf("decoding the log: a delete with a tuple %q", kind)
+		return fmt.Errorf("decoding the WAL: a delete with a tuple %q", kind)
 	}
 	old, err := rel.oldRow(b, r, kind)
 	d.change(b, rel, kafkasync.Deleted, nil, old)
@@ -260,11 +260,11 @@ func (d *Decoder) rowOf(ctx context.Context, r *reader) (*relation, error) {
 		return nil, nil
 	}
 	if !d.Open {
-		return nil, fmt.Errorf("decoding the log: a row outside of a transaction")
+		return nil, fmt.Errorf("decoding the WAL: a row outside of a transaction")
 	}
 	rel, known := d.relations[oid]
 	if !known {
-		return nil, fmt.Errorf("decoding the log: a row of table %d, which was not described", oid)
+		return nil, fmt.Errorf("decoding the WAL: a row of table %d, which was not described", oid)
 	}
 	rel.root = oid // also at a truncate, which describes no partitions
 	for _, heap := range d.described {
@@ -318,7 +318,7 @@ func (rel *relation) row(b *source.Batch, r *reader, whole bool) ([]source.Value
 		if r.broken {
 			return nil, nil
 		}
-		return nil, fmt.Errorf("decoding the log: a row of %s has %d columns, %d were described", rel.table.Name, n, len(rel.columns))
+		return nil, fmt.Errorf("decoding the WAL: a row of %s has %d columns, %d were described", rel.table.Name, n, len(rel.columns))
 	}
 	row := b.Row(len(rel.table.Columns))
 	for i := range rel.columns {
@@ -334,7 +334,7 @@ func (rel *relation) row(b *source.Batch, r *reader, whole bool) ([]source.Value
 			}
 		}
 		if err != nil {
-			return nil, fmt.Errorf("decoding the log: column %q of %s: %w", c.name, rel.table.Name, err)
+			return nil, fmt.Errorf("decoding the WAL: column %q of %s: %w", c.name, rel.table.Name, err)
 		}
 		if c.slot >= 0 {
 			row[c.slot] = value
@@ -381,7 +381,7 @@ func (c *column) value(b *source.Batch, r *reader) (source.Value, error) {
 // want reads the kind of the next tuple, and returns an error if it is another one.
 func want(r *reader, kind byte) error {
 	if got := r.byte(); got != kind && !r.broken {
-		return fmt.Errorf("decoding the log: got a tuple %q, want %q", got, kind)
+		return fmt.Errorf("decoding the WAL: got a tuple %q, want %q", got, kind)
 	}
 	return nil
 }

@@ -260,7 +260,7 @@ func (m *relationMessage) requireIdentity(name string, columns []string) error {
 			return &kafkasync.Fault{
 				Class: kafkasync.Stop, What: fmt.Sprintf("the replica identity of %s lacks column %q", name, c.name),
 				Risk: "the old keys of rows that were moved or deleted",
-				Fix:  fmt.Sprintf("take the column out of key and payload of the rule for %s, or skip: true, until these changes are read", name),
+				Fix:  fmt.Sprintf("remove the column from key and payload of the rule for %s, or skip: true, until these changes are read", name),
 			}
 		}
 	}
@@ -291,7 +291,7 @@ func (d *Decoder) primaryKey(ctx context.Context, m *relationMessage) ([]string,
 	if m.identity == 'd' && !sameSet(key, identity) {
 		return nil, &kafkasync.Fault{
 			Class: kafkasync.Stop,
-			What: fmt.Sprintf("the log holds changes of %s from when its primary key was another (columns %s), and their order in that key is not known any more",
+			What: fmt.Sprintf("the WAL contains changes of %s from when it had a different primary key (columns %s), and their order in that key is no longer known",
 				m.tableName(), strings.Join(identity, ", ")),
 			Fix: fmt.Sprintf("set key: and payload: of the rule for %s until these changes are published", m.tableName()),
 		}
@@ -349,4 +349,4 @@ func (d *Decoder) noBinary(*source.Batch, []byte) (source.Value, error) {
 }
 
 // ErrNoBinary is the error for a column that can be decoded only from text. It is of class Retry.
-var ErrNoBinary = errors.New("its type is read in text form only, and the next attempt reads all columns so")
+var ErrNoBinary = errors.New("its type is read in text form only, and the next attempt reads all columns as text")

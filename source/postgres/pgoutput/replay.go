@@ -67,7 +67,7 @@ func (d *Decoder) checkSavepoints(ctx context.Context, t *transaction) error {
 	}
 	rolledBack, err := d.Transactions.RolledBack(ctx, ids)
 	if err == nil && rolledBack {
-		err = errors.New("the server has not said which of its savepoints were rolled back")
+		err = errors.New("the server has not reported which of its savepoints were rolled back")
 	}
 	return err
 }

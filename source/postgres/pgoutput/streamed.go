@@ -147,7 +147,7 @@ func (d *Decoder) keep(kind byte, r *reader) error {
 	case 'I', 'U', 'D':
 		record, err = t.keepRow(record, kind, r)
 	default:
-		err = fmt.Errorf("decoding the log: unknown message %q in a stream", kind)
+		err = fmt.Errorf("decoding the WAL: unknown message %q in a stream", kind)
 	}
 	if err != nil || r.broken {
 		return err
@@ -208,7 +208,7 @@ func (t *transaction) keepRow(record []byte, kind byte, r *reader) ([]byte, erro
 	case r.broken:
 		return record, nil
 	case table == nil:
-		return record, fmt.Errorf("decoding the log: a row of table %d, which was not described in its stream", oid)
+		return record, fmt.Errorf("decoding the WAL: a row of table %d, which was not described in its stream", oid)
 	case !table.captured && !t.announced:
 		return record, nil
 	}
