@@ -1,9 +1,9 @@
-// Package source defines the interface between a database's log and the rest of the
-// program: changes in batches, and positions at which reading can start again.
+// Package source defines the interface between a database's WAL or binlog and the rest of the
+// program: batches of changes, and positions at which reading can resume.
 //
 // Once a Batch with a Pos, and all batches before it, are durable elsewhere, the database
-// may drop its log up to that Pos. Positions are never compared outside of the source that
-// made them: only that source can read them. The suite in source/sourcetest defines how a
+// may discard its WAL or binlog up to that Pos. Positions are opaque: only the source that
+// created them can parse or compare them. The suite in source/sourcetest defines how a
 // Source must behave.
 package source
 

@@ -176,7 +176,7 @@ func TestAMistakeInAQueryIsToldInTheWordsOfTheDatabaseWithItsPlace(t *testing.T)
 			{"SELECT id FROM missing", "missing", db.either("1:16", "0:0")},
 			{"SELECT name FROM t", `no column "id"`, "0:0"},
 			{"SELECT id, name, id AS name FROM t", `two columns "name"`, "0:0"},
-			{"SELECT concat('t', id) AS id FROM t", "another type", "0:0"},
+			{"SELECT concat('t', id) AS id FROM t", "a different type", "0:0"},
 			{"SELECT id FROM t WHERE id = " + db.either("$1", "?"), "parameter", "0:0"},
 			{"SELECT id FROM t WHERE id = 1 /*ids*/", "after IN", "1:31"},
 			{"DELETE FROM t", "", "0:0"},

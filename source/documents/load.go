@@ -56,7 +56,7 @@ func (e *RowError) Unwrap() error { return e.Err }
 // Same reports whether a value of a row is printed like that of a key. The database also finds bob when it is asked for Bob.
 func Same(a, b source.Value) bool { return a.Kind != source.Null && bytes.Equal(a.Bytes, b.Bytes) }
 
-var errSeveral = errors.New("the query returns several rows for this one: join a table that has many rows for each by an aggregate, such as json_agg or JSON_ARRAYAGG")
+var errSeveral = errors.New("the query returns several rows for this key: join a one-to-many table through an aggregate, such as json_agg or JSON_ARRAYAGG")
 
 type prepared struct {
 	Statement
@@ -193,7 +193,7 @@ func (l *load[C]) part(ctx context.Context, from, to int) error {
 		if l.slow++; l.slow >= mostSlow {
 			return &kafkasync.Fault{
 				Class: kafkasync.Wait, What: fmt.Sprintf("the query takes more than %s for each of %d rows of %s", Timeout, l.slow, l.query.Table),
-				Fix: "kafkasync check names the tables that it reads as a whole, and the indexes that they lack",
+				Fix: "kafkasync check names the tables that the query scans in full, and the missing indexes",
 			}
 		}
 	}
@@ -252,7 +252,7 @@ func (k *link[C]) statement(ctx context.Context, q source.Query) (Statement, err
 func KeyPlaces(q source.Query, columns, key []string) ([]int, error) {
 	for i, name := range columns {
 		if slices.Contains(columns[:i], name) {
-			return nil, Mistake(q, -1, fmt.Errorf("it returns two columns %q: give one of them another name with AS", name))
+			return nil, Mistake(q, -1, fmt.Errorf("it returns two columns %q: rename one of them with AS", name))
 		}
 	}
 	places := make([]int, len(key))
@@ -266,13 +266,14 @@ func KeyPlaces(q source.Query, columns, key []string) ([]int, error) {
 
 // Converted returns the Fault for a query that returns a column of the key with another type. No key would be printed like its values.
 func Converted(q source.Query, column string) error {
-	return Mistake(q, -1, fmt.Errorf("its column %q, by which its rows are found, has another type than in the table: return it unchanged, and the converted value under another name", column))
+	return Mistake(q, -1, fmt.Errorf("its column %q, by which its rows are found, has a different type than in the table: return it "+
+		"unchanged, and the converted value under another name", column))
 }
 
 // Locked returns the Fault for a statement that has given up waiting for a lock.
 func Locked(q source.Query) error {
 	return &kafkasync.Fault{
 		Class: kafkasync.Wait, What: fmt.Sprintf("a table of the query for %s is locked, by maintenance or a schema change", q.Table), Err: source.ErrLocked,
-		Fix: "none: it is read again in a moment",
+		Fix: "none: the query is retried shortly",
 	}
 }

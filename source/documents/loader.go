@@ -1,8 +1,8 @@
-// Package documents is the part of a source.Loader that Postgres, MySQL and MariaDB have in common: the two connections (loader.go), the
-// search for the keys that make a statement fail (load.go), waiting for commits (await.go), the text of a query (text.go), and the effect
-// of the session's settings (session.go).
+// Package documents is the part of a source.Loader that Postgres, MySQL and MariaDB share: the two connections (loader.go), isolating
+// the keys that make a statement fail (load.go), waiting for commits (await.go), the query text (text.go), and the effect of session
+// settings (session.go).
 //
-// It never uses a connection to another server than the one whose log is read, and no call waits for a silent server without a limit.
+// A loader connects only to the server whose WAL or binlog is being read. Every call to the server has a timeout.
 package documents
 
 import (
@@ -94,8 +94,8 @@ func (l *Loader[C]) Use(ctx context.Context, do func(context.Context, C) error) 
 
 var (
 	errClosed = errors.New("the connections for documents are closed")
-	errSilent = fmt.Errorf("the database has not answered within %s", answerTimeout)
-	errMoved  = errors.New("the log is read from another server now")
+	errSilent = fmt.Errorf("the database has not responded within %s", answerTimeout)
+	errMoved  = errors.New("the WAL or binlog is now read from a different server")
 )
 
 func (l *Loader[C]) use(ctx context.Context, do func(context.Context, *link[C]) error) error {

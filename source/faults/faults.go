@@ -1,5 +1,5 @@
-// Package faults turns the errors of a database into faults for an operator. It holds what Postgres, MySQL and MariaDB
-// have in common.
+// Package faults converts database errors into kafkasync.Fault values for operators. It contains the parts that Postgres, MySQL and
+// MariaDB share.
 package faults
 
 import (
@@ -16,8 +16,8 @@ const Pipeline = "PIPELINE"
 
 // Fixes of several databases.
 const (
-	NewSlot = "kafkasync recover " + Pipeline + " --new-slot # begins at the present and records what is missing as gaps; " +
-		"once it streams, backfills close them, unless that is off"
+	NewSlot = "kafkasync recover " + Pipeline + " --new-slot # starts at the current position and records what is missing as gaps; once " +
+		"the pipeline streams, backfills close them, unless they are disabled"
 	Check = "kafkasync check prints the statement to run"
 )
 
@@ -79,7 +79,7 @@ func Wait(what, fix string) *kafkasync.Fault {
 // OtherKind returns the Fault for a pipeline whose position is of another kind of database than the one that the file names now.
 func OtherKind(now, position string) *kafkasync.Fault {
 	return &kafkasync.Fault{
-		Class: kafkasync.Stop, What: fmt.Sprintf("the position is of another kind of server than %s: %s", now, position),
-		Fix: "correct the source in the file; or, if this is the server from now on, " + NewSlot,
+		Class: kafkasync.Stop, What: fmt.Sprintf("the position belongs to a different kind of server than %s: %s", now, position),
+		Fix: "correct the source in the config file; or, if this server replaces the previous one, " + NewSlot,
 	}
 }

@@ -57,7 +57,7 @@ func (l lookup) connect(ctx context.Context) (*session, error) {
 	}
 	if c.server.identity != l.server.identity {
 		c.close()
-		return nil, fmt.Errorf("the address %s leads to another server than a moment ago", l.server.host)
+		return nil, fmt.Errorf("the address %s leads to a different server than a moment ago", l.server.host)
 	}
 	return c, nil
 }
@@ -246,7 +246,7 @@ func (q *questions) sideEffect(ctx context.Context, table string, temporary bool
 	case rows[0][1] != "0":
 		return table + " has triggers", nil
 	case rows[0][2] == "0":
-		return "user " + q.server.user + " lacks the privilege TRIGGER, without which it does not see whether " + table + " has triggers", nil
+		return "user " + q.server.user + " lacks the privilege TRIGGER, which is required to see whether " + table + " has triggers", nil
 	case q.source.mariaDB(): // never logs the changes that foreign keys make
 		return "", nil
 	}

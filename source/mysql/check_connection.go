@@ -32,15 +32,16 @@ func (c *checkup) connect(ctx context.Context) bool {
 	}
 	if c.conn == nil {
 		if !c.Reported("M19", "M02", "M01") {
-			c.Errorf("M11", "the pipeline waits for one", "wait for the failover, or add the primary to source."+c.cfg.Flavour+".url; to read from a replica, name it alone",
-				"no server of the URL accepts writes")
+			c.Errorf("M11", "the pipeline waits for a writable server", "wait for the failover, or add the primary to source."+c.cfg.Flavour+".url; to read "+
+				"from a replica, list only that replica",
+				"no server in the URL accepts writes")
 		}
 		return false
 	}
 	c.Okf("M02", "the server is %s", map[string]string{MySQL: "MySQL", MariaDB: "MariaDB"}[c.cfg.Flavour])
-	c.Okf("M01", "its version is %s", c.server.version)
+	c.Okf("M01", "the server version is %s", c.server.version)
 	if refusesWrites(c.server.variables["read_only"]) {
-		c.Okf("M11", "the server is read-only, and named alone: it is read although it takes no writes")
+		c.Okf("M11", "the server is read-only and the only host in the URL, so it is read although it accepts no writes")
 	}
 	return true
 }
@@ -98,13 +99,13 @@ func (c *checkup) open(ctx context.Context, host string) (*client.Conn, facts) {
 
 // checkVersion reports whether the server is new enough to be followed.
 func (c *checkup) checkVersion(f facts) bool {
-	const why = "its log does not say what its rows mean"
+	const why = "the binlog of this version does not describe its rows"
 	switch {
 	case c.mariaDB() && !f.atLeast(10, 6):
-		c.Errorf("M01", "no backfill can read the tables of an older version, so gaps stay open", "upgrade it to MariaDB 10.6 or later", "the server at %s is MariaDB %s", f.host, f.version)
+		c.Errorf("M01", "no backfill can read the tables of an older version, so gaps stay open", "upgrade the server to MariaDB 10.6 or later", "the server at %s is MariaDB %s", f.host, f.version)
 		return false
 	case !c.mariaDB() && !f.atLeast(8, 0):
-		c.Errorf("M01", why, "upgrade it to MySQL 8.0 or later", "the server at %s is MySQL %s", f.host, f.version)
+		c.Errorf("M01", why, "upgrade the server to MySQL 8.0 or later", "the server at %s is MySQL %s", f.host, f.version)
 		return false
 	}
 	return true
@@ -113,8 +114,8 @@ func (c *checkup) checkVersion(f facts) bool {
 // checkNetwork checks the encryption of the connection, that no load balancer is in between, and that the clocks agree.
 func (c *checkup) checkNetwork(ctx context.Context) {
 	if !c.server.encrypted {
-		c.Hintf("M26", "others on the network can read the changes, and can pretend to be the server",
-			"write tls=verify-full, and ssl-ca with the file of the authority, into source."+c.cfg.Flavour+".url", "the connection is not encrypted")
+		c.Hintf("M26", "others on the network can read the changes, and can impersonate the server",
+			"set tls=verify-full, and ssl-ca to the CA certificate file, in"+c.cfg.Flavour+".url", "the connection is not encrypted")
 	}
 	c.Okf("M26", "the connection is encrypted")
 	c.checkOneServer(ctx)
@@ -136,7 +137,8 @@ func (c *checkup) checkOneServer(ctx context.Context) {
 	}
 	defer second.close()
 	if second.server.identity != first.identity {
-		c.Errorf("M29", "the log of one of them would be read, and another one be asked how far it reaches", "name the server itself in source."+c.cfg.Flavour+".url; where there are several, all of them, and no balancer or proxy",
+		c.Errorf("M29", "kafkasync would read the binlog of one server and ask another for the binlog position", "name the server itself in source."+c.cfg.Flavour+".url; "+
+			"if there are several servers, list all of them, not a load balancer or proxy",
 			"two connections to %s lead to two servers", c.server.host)
 	}
 	c.Okf("M29", "all connections lead to the same server")
@@ -162,8 +164,9 @@ func (c *checkup) checkClock(ctx context.Context) {
 	says := time.UnixMicro(int64(seconds * 1e6))
 	by := max(asked.Sub(says), says.Sub(answered)) // the smallest difference that explains the answer
 	if by > maxClockSkew {
-		c.Warnf("M28", "the time of a change in its message (ts) is the server's, and the lag of the pipeline is counted from it", "let both machines keep the time (NTP)",
-			"the clock of %s and that of this machine differ by %s", c.server.name(), by.Round(time.Second))
+		c.Warnf("M28", "a message's timestamp (ts) comes from the server's clock, and the pipeline's lag is computed from it", "synchronize "+
+			"the clocks of both machines (NTP)",
+			"the clocks of %s and this machine differ by %s", c.server.name(), by.Round(time.Second))
 	}
-	c.Okf("M28", "the server's clock and that of this machine agree")
+	c.Okf("M28", "the clocks of the server and this machine agree")
 }

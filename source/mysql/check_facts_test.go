@@ -99,18 +99,20 @@ func TestAFixSaysWhatCanBeDoneAtTheProvider(t *testing.T) {
 		want        string
 	}{
 		{"M06", "8.4.3", variables{"binlog_row_metadata": "MINIMAL"}, "SET PERSIST binlog_row_metadata = 'FULL'; -- on a hosted server: docs/hosted.md"},
-		{"R02", "11.4.5-MariaDB", variables{"binlog_row_metadata": "NO_LOG"}, "SET GLOBAL binlog_row_metadata = 'FULL'; -- and in the server's file, for its next start; on a hosted server: docs/hosted.md"},
+		{"R02", "11.4.5-MariaDB", variables{"binlog_row_metadata": "NO_LOG"}, "SET GLOBAL binlog_row_metadata = 'FULL'; -- and in the " +
+			"server's option file, for its next start; on a hosted server: docs/hosted.md"},
 		{"M06", "8.4.3", variables{"binlog_row_metadata": "MINIMAL", "datadir": folder}, "in the DB parameter group of RDS: binlog_row_metadata=FULL"},
 		{"M06", "8.0.39", variables{"binlog_row_metadata": "MINIMAL", "datadir": folder, "aurora_version": "3.08.0"}, "in the DB cluster parameter group of Aurora: binlog_row_metadata=FULL"},
 		{"M06", "8.0.37-google", variables{"binlog_row_metadata": "MINIMAL"}, "in the database flags of Cloud SQL: binlog_row_metadata=FULL"},
 		{"M06", "8.0.21", variables{"binlog_row_metadata": "MINIMAL", "azure_server_name": "shop"}, "in the server parameters in Azure's portal: binlog_row_metadata=FULL"},
 		{"M08", "8.4.3", variables{"gtid_mode": "OFF", "datadir": folder}, "in the DB parameter group of RDS: enforce_gtid_consistency=ON, gtid-mode=OFF_PERMISSIVE, gtid-mode=ON_PERMISSIVE, gtid-mode=ON; step by step"},
-		{"M03", "8.4.3", variables{"log_bin": "OFF"}, "write log_bin=binlog and server_id=1 into the server's file, under [mysqld], and restart it (on a hosted server: docs/hosted.md)"},
-		{"M03", "8.4.3", variables{"log_bin": "OFF", "datadir": folder}, "switch the automated backups of RDS on"},
+		{"M03", "8.4.3", variables{"log_bin": "OFF"}, "add log_bin=binlog and server_id=1 to the server's option file, under [mysqld], and " +
+			"restart the server (on a hosted server: docs/hosted.md)"},
+		{"M03", "8.4.3", variables{"log_bin": "OFF", "datadir": folder}, "enable automated backups on RDS"},
 		{"M03", "8.0.39", variables{"log_bin": "OFF", "datadir": folder, "aurora_version": "3.08.0"}, "in the DB cluster parameter group of Aurora: binlog_format=ROW, then restart"},
-		{"M03", "8.0.37", variables{"log_bin": "OFF", "cloudsql_iam_authentication": "OFF"}, "switch point-in-time recovery on"},
+		{"M03", "8.0.37", variables{"log_bin": "OFF", "cloudsql_iam_authentication": "OFF"}, "enable point-in-time recovery"},
 		{"M35", "12.3.2-MariaDB", variables{"binlog_storage_engine": "innodb", "innodb_flush_log_at_trx_commit": "2"}, "SET GLOBAL innodb_flush_log_at_trx_commit = 1;"},
-		{"M33", "12.3.2-MariaDB", variables{"binlog_storage_engine": "innodb"}, "take binlog_storage_engine out"},
+		{"M33", "12.3.2-MariaDB", variables{"binlog_storage_engine": "innodb"}, "remove binlog_storage_engine from"},
 	} {
 		if got := found(tt.id, tt.version, 0, tt.variables); !strings.HasPrefix(got.Fix, tt.want) {
 			t.Errorf("%s %v: got %+v, want the fix %q", tt.version, tt.variables, got, tt.want)
@@ -135,13 +137,13 @@ func TestALogThatIsKeptLessLongThanItsVariableSaysIsFound(t *testing.T) {
 	}{
 		{"M13", "8.0.40-azure", 0, variables{seconds: "0"}, fails, "as soon as nobody reads it", "Azure's portal: binlog_expire_logs_seconds=604800"},
 		{"M13", "8.0.40-azure", 0, variables{seconds: "604800"}, ok, "7 days", ""},
-		{"M13", "8.0.35", 12 * time.Minute, nil, warns, "only the log of the last 12m0s", "docs/hosted.md"},
-		{"M13", "8.0.35", 12 * time.Minute, variables{seconds: "0"}, warns, "only the log of the last 12m0s", "docs/hosted.md"},
+		{"M13", "8.0.35", 12 * time.Minute, nil, warns, "only the binlog of the last 12m0s", "docs/hosted.md"},
+		{"M13", "8.0.35", 12 * time.Minute, variables{seconds: "0"}, warns, "only the binlog of the last 12m0s", "docs/hosted.md"},
 		{"M13", "8.0.35", 8 * 24 * time.Hour, nil, ok, "30 days", ""},
 		{"M13", "8.0.35", 49 * time.Hour, variables{seconds: "172800"}, warns, "48h0m0s only", seconds},
 		{"M13", "8.0.35-27", 0, variables{"binlog_space_limit": "1073741824"}, ok, "only 1024 MiB", "binlog_space_limit = 0"},
-		{"M13", "11.4.5-MariaDB", time.Hour, variables{"binlog_space_limit": "1073741824"}, warns, "only 1024 MiB of log, and has that of the last 1h0m0s", "binlog_space_limit = 0"},
-		{"M36", "11.4.5-MariaDB", 0, variables{"slave_connections_needed_for_purge": "1"}, ok, "deletes no log", "slave_connections_needed_for_purge = 0"},
+		{"M13", "11.4.5-MariaDB", time.Hour, variables{"binlog_space_limit": "1073741824"}, warns, "only 1024 MiB of binlog, which covers the last 1h0m0s", "binlog_space_limit = 0"},
+		{"M36", "11.4.5-MariaDB", 0, variables{"slave_connections_needed_for_purge": "1"}, ok, "deletes no binlog", "slave_connections_needed_for_purge = 0"},
 		{"M14", "8.0.39", 0, variables{"aurora_version": "3.08.0"}, fails, "Aurora may delete", "rds_set_configuration"},
 	} {
 		got := found(tt.id, tt.version, tt.purgedAt, tt.variables)
@@ -153,7 +155,7 @@ func TestALogThatIsKeptLessLongThanItsVariableSaysIsFound(t *testing.T) {
 
 func TestAPausedPipelineRisksTheDiskOfAServerThatDoesNotPurge(t *testing.T) {
 	f := facts{variables: map[string]string{"binlog_space_limit": "5242880", "slave_connections_needed_for_purge": "1"}}
-	for _, want := range []string{"older than 10 days or followed by more than 5 MiB of log", "its disk"} {
+	for _, want := range []string{"older than 10 days or followed by more than 5 MiB of binlog", "its disk"} {
 		if got := f.atRisk(240 * time.Hour); !strings.Contains(got, want) {
 			t.Errorf("got %q, want %q in it", got, want)
 		}

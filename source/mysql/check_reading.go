@@ -26,10 +26,10 @@ func (c *checkup) checkRole(ctx context.Context) {
 		return strings.HasPrefix(row[0], "GRANT ALL PRIVILEGES ON *.*") || strings.HasPrefix(row[0], "GRANT SELECT, INSERT, UPDATE, DELETE, CREATE, DROP, RELOAD, SHUTDOWN")
 	})
 	if all {
-		c.Hintf("M32", "its password is in kafkasync's file, and gives access to the whole server",
-			"CREATE USER 'kafkasync'@'%' IDENTIFIED BY '...'; "+c.grant("'kafkasync'@'%'"), "user %s may do everything, and need not", c.server.user)
+		c.Hintf("M32", "the user's password is in the config file, and gives access to the whole server",
+			"CREATE USER 'kafkasync'@'%' IDENTIFIED BY '...'; "+c.grant("'kafkasync'@'%'"), "user %s has all privileges, which is not required", c.server.user)
 	}
-	c.Okf("M32", "user %s may not do everything", c.server.user)
+	c.Okf("M32", "user %s does not have all privileges", c.server.user)
 }
 
 // grant returns the statement that gives a user the privileges that it needs.
@@ -60,7 +60,7 @@ func (c *checkup) checkReading(ctx context.Context) {
 	}
 	switch {
 	case denied(err):
-		c.Errorf("M19", "how far the log reaches cannot be asked", c.grant(c.server.user), "user %s lacks the privilege %s", c.server.user, c.source.clientPrivilege())
+		c.Errorf("M19", "the current binlog position cannot be queried", c.grant(c.server.user), "user %s lacks the privilege %s", c.server.user, c.source.clientPrivilege())
 		return
 	case err != nil:
 		c.failed("M18", err)
@@ -75,19 +75,19 @@ func (c *checkup) checkReading(ctx context.Context) {
 	defer cancel()
 	switch err := c.source.seek(limit, from); {
 	case denied(err):
-		c.Errorf("M19", "the server sends its log to nobody else", c.grant(c.server.user), "user %s lacks the privilege REPLICATION SLAVE", c.server.user)
+		c.Errorf("M19", "the server sends its binlog only to users with this privilege", c.grant(c.server.user), "user %s lacks the privilege REPLICATION SLAVE", c.server.user)
 	case err != nil:
 		c.failed("M18", err)
 	}
-	c.Okf("M18", "the log can be read")
+	c.Okf("M18", "the binlog can be read")
 	c.Okf("M19", "user %s has the privileges that it needs", c.server.user)
 }
 
 // checkFilters checks that the server does not keep captured tables out of its log.
 func (c *checkup) checkFilters(ctx context.Context, from server) {
-	rows, err := askTexts(ctx, c.conn, "asking what is kept out of the log", from.showStatus(c.mariaDB()))
+	rows, err := askTexts(ctx, c.conn, "reading the binlog filters", from.showStatus(c.mariaDB()))
 	if err != nil || len(rows) == 0 || len(rows[0]) < 4 {
-		c.failed("M15", errors.Join(errors.New("the server does not say what is kept out of its log"), err))
+		c.failed("M15", errors.Join(errors.New("the server does not report its binlog filters"), err))
 		return
 	}
 	only, never := rows[0][2], rows[0][3]
@@ -95,24 +95,25 @@ func (c *checkup) checkFilters(ctx context.Context, from server) {
 	for i := range c.captured {
 		t := &c.captured[i]
 		if only != "" && !lists(only, t.schema) || lists(never, t.schema) {
-			c.Errorf("M15", "nothing of it is published", "take binlog_do_db and binlog_ignore_db out of "+cmp.Or(c.server.provider().settings(), "the server's file")+", and restart it; or capture no table of this database",
-				"%s is kept out of the log (binlog_do_db=%s, binlog_ignore_db=%s)", t.full(), only, never)
+			c.Errorf("M15", "no change of the table is published", "remove binlog_do_db and binlog_ignore_db from "+cmp.Or(c.server.provider().settings(), "the server's option file")+", "+
+				"and restart the server; or capture no table of this database",
+				"%s is excluded from the binlog (binlog_do_db=%s, binlog_ignore_db=%s)", t.full(), only, never)
 		}
 	}
-	c.Okf("M15", "the databases of the captured tables are in the log")
+	c.Okf("M15", "the databases of the captured tables are in the binlog")
 }
 
 // checkpoint checks that the server still has the log after the position of a running node. It returns where the
 // pipeline would go on.
 func (c *checkup) checkpoint(ctx context.Context, server *session, end place) place {
 	if c.opts.Checkpoint == nil {
-		c.Okf("M16", "the log is not compared with the checkpoint, which only a running node knows")
+		c.Okf("M16", "the binlog is not compared with the checkpoint, which only a running node knows")
 		return end
 	}
 	position, err := c.opts.Checkpoint(ctx)
 	switch {
 	case err != nil:
-		c.Okf("M16", "the log is not compared with the checkpoint: %s", strings.Join(strings.Fields(err.Error()), " "))
+		c.Okf("M16", "the binlog is not compared with the checkpoint: %s", strings.Join(strings.Fields(err.Error()), " "))
 		return end
 	case position == "":
 		c.Okf("M16", "the pipeline has no checkpoint yet")
@@ -129,14 +130,15 @@ func (c *checkup) checkpoint(ctx context.Context, server *session, end place) pl
 	var lost *kafkasync.Fault
 	switch {
 	case errors.As(err, &behind) && errors.As(err, &lost): // one look does not show whether it is still applying them
-		c.Errorf("M16", "the pipeline waits while the server is applying them. When it has applied none for "+behindLimit.String()+", the pipeline goes on without them, or stops",
+		c.Errorf("M16", "the pipeline waits while the server is applying the transactions. When it has applied none for "+behindLimit.String()+", the "+
+			"pipeline continues without them, or stops",
 			c.command("none while the pipeline waits; once it has stopped: "+lost.Fix), "the server at %s does not have all transactions that were read", behind.host)
 		return end
 	case err != nil:
 		c.failed("M16", err)
 		return end
 	}
-	c.Okf("M16", "the server has what follows the checkpoint")
+	c.Okf("M16", "the server has the binlog that follows the checkpoint")
 	return at
 }
 
@@ -168,7 +170,7 @@ func (c *checkup) checkRows(ctx context.Context) {
 		switch {
 		case err == nil:
 		case errors.Is(err, source.ErrLocked):
-			c.Hintf("M34", "a backfill waits until that ends", "", "%s is locked, as by an ALTER TABLE, and was not looked at", t.full())
+			c.Hintf("M34", "a backfill waits until the lock is released", "", "%s is locked, for example by an ALTER TABLE, and was not checked", t.full())
 		case errors.As(err, &fault) && fault.Fix != "":
 			c.Warnf("M34", findings.Unfilled, fault.Fix, "%s", fault.What)
 		default:
@@ -178,7 +180,7 @@ func (c *checkup) checkRows(ctx context.Context) {
 			c.checkConditions(ctx, r, t)
 		}
 	}
-	c.Okf("M34", "the rows of the tables can be read in the order of a key")
+	c.Okf("M34", "the rows of the tables can be read in key order")
 }
 
 // checkConditions checks that the server takes the conditions by which rules touch a table, also the tables of their subqueries.
@@ -196,7 +198,7 @@ func (c *checkup) checkConditions(ctx context.Context, r *reader, t *checkedTabl
 		if fault.Class == kafkasync.Stop {
 			fault.Fix = "correct the condition under touches: in the rule"
 		}
-		c.Warnf("M34", "each change that touches rows of "+t.full()+" by this condition sends all of its rows again", fault.Fix, "%s: %v", fault.What, fault.Err)
+		c.Warnf("M34", "each change that touches rows of "+t.full()+" by this condition resends all rows of the table", fault.Fix, "%s: %v", fault.What, fault.Err)
 	}
 }
 
@@ -204,15 +206,15 @@ func (c *checkup) checkConditions(ctx context.Context, r *reader, t *checkedTabl
 // they are read, and XA transactions are held in memory until they are committed.
 func (c *checkup) checkTransactions(ctx context.Context) {
 	if c.server.on("binlog_transaction_compression") {
-		c.Hintf("M25", "a node puts a transaction's compressed form aside in data_dir until it is read to its end, one at a time; MySQL lets none have more than 1 GiB", "",
-			"transactions are compressed in the log")
+		c.Hintf("M25", "a node spools each compressed transaction to data_dir while reading it, one at a time; MySQL limits such a transaction to 1 GiB", "",
+			"transactions are compressed in the binlog")
 	}
-	c.Okf("M25", "transactions are not compressed in the log, or row by row")
+	c.Okf("M25", "transactions are not compressed in the binlog, or row by row")
 	if used, err := counter(ctx, c.conn, "Com_xa_prepare"); err != nil {
 		c.failed("M31", err)
 	} else if used != "0" {
-		c.Warnf("M31", "what an XA transaction has changed is published at its XA COMMIT; until then a node holds it in memory, and if it is too large, its tables are sent again",
-			"keep XA transactions short: XA RECOVER; -- lists those that wait", "XA transactions are in use: %s were prepared since the server started", used)
+		c.Warnf("M31", "an XA transaction's changes are published at XA COMMIT; until then a node holds them in memory, and if they are too large, their tables are resent",
+			"keep XA transactions short: XA RECOVER; -- lists the prepared transactions", "XA transactions are in use: %s were prepared since the server started", used)
 	}
 	c.Okf("M31", "no XA transaction was prepared since the server started")
 }

@@ -21,16 +21,16 @@ func (c *checkup) checkReplica(ctx context.Context) {
 	}
 	switch {
 	case denied(err):
-		c.Hintf("M11", "a replica has to log what it gets from its primary", "GRANT "+c.replicaPrivilege()+" ON *.* TO "+c.server.user+";",
-			"whether the server is a replica is not known: the user may not ask")
+		c.Hintf("M11", "a replica must log the changes that it receives from its primary", "GRANT "+c.replicaPrivilege()+" ON *.* TO "+c.server.user+";",
+			"whether the server is a replica is unknown: the user lacks the privilege to check")
 	case err != nil:
 		c.failed("M11", err)
 	case !replica:
-		c.Okf("M11", "the server is no replica")
+		c.Okf("M11", "the server is not a replica")
 	}
 	if name := c.server.unlogged(); name != "" && len(c.source.to.hosts) > 1 && !c.server.on("wsrep_on") && !replica {
-		c.Warnf("M11", "once it has been a replica, its log lacks the changes of that time: if it is promoted again before they were read, the pipeline stops",
-			c.server.setAtStart(name+"=ON"), "%s would not log what it gets as a replica: %s is OFF", c.server.name(), name)
+		c.Warnf("M11", "while the server is a replica, its binlog lacks the replicated changes: if it is promoted again before they were read, the pipeline stops",
+			c.server.setAtStart(name+"=ON"), "%s would not log replicated changes as a replica: %s is OFF", c.server.name(), name)
 	}
 }
 
@@ -62,17 +62,18 @@ func (f facts) unlogged() string {
 // checkApplied checks how a replica, or a standby of the URL, logs and commits the changes of its primary.
 func (c *checkup) checkApplied(f facts) {
 	if name := f.unlogged(); name != "" {
-		c.Errorf("M11", "what its primary has written is not in its log, and would not be published", c.command(f.setAtStart(name+"=ON")+", or read the primary"+thenBackfill), "%s is a replica, and does not log what it gets: %s is OFF", f.name(), name)
+		c.Errorf("M11", "the primary's changes are not in the replica's binlog, and would not be published", c.command(f.setAtStart(name+"=ON")+", or read the primary"+thenBackfill), "%s "+
+			"is a replica, and does not log replicated changes: %s is OFF", f.name(), name)
 	}
-	c.Okf("M11", "the server is a replica, and logs what it gets")
+	c.Okf("M11", "the server is a replica, and logs replicated changes")
 	workers, count := f.either("replica_parallel_workers", "slave_parallel_workers")
 	n, err := strconv.Atoi(count)
 	order, _ := f.either("replica_preserve_commit_order", "slave_preserve_commit_order")
 	if order != "" && err == nil && n > 1 && !f.on(order) {
-		c.Hintf("M12", "transactions that change no row in common may be published in another order than they were made; those of one row are not", f.set("between STOP REPLICA SQL_THREAD and START REPLICA SQL_THREAD", order+" = ON"),
+		c.Hintf("M12", "transactions with no row in common may be published out of commit order; changes of the same row stay in order", f.set("between STOP REPLICA SQL_THREAD and START REPLICA SQL_THREAD", order+" = ON"),
 			"%s applies transactions in parallel (%s=%d) and commits them in any order", f.name(), workers, n)
 	}
-	c.Okf("M12", "what a replica gets is committed in the order of its primary")
+	c.Okf("M12", "a replica commits in the same order as its primary")
 }
 
 // checkCluster checks that a server of a Galera cluster also logs the changes that were written to the other servers,
@@ -82,14 +83,15 @@ func (c *checkup) checkCluster(f facts) {
 		return
 	}
 	if !f.on("log_slave_updates") {
-		c.Errorf("R08", "what the other servers of its cluster take is not in its log, and would not be published", c.command(inFile("log_slave_updates=ON")+thenBackfill),
-			"%s is one of a Galera cluster, and logs only what it takes itself: log_slave_updates is OFF", f.name())
+		c.Errorf("R08", "writes to the other servers of the cluster are not in this server's binlog, and would not be published", c.command(inFile("log_slave_updates=ON")+thenBackfill),
+			"%s is a member of a Galera cluster, and logs only its own writes: log_slave_updates is OFF", f.name())
 	}
 	if !f.on("wsrep_gtid_mode") {
-		c.Warnf("R08", "each server of the cluster numbers the transactions in its own way: on another one, nobody knows where to go on, and the pipeline stops",
-			inFile("wsrep_gtid_mode=ON, the wsrep_gtid_domain_id of its cluster, and a gtid_domain_id of its own"), "%s is one of a Galera cluster, and wsrep_gtid_mode is OFF", f.name())
+		c.Warnf("R08", "each server of the cluster numbers transactions differently: on another server the position is unknown, and the pipeline stops",
+			inFile("wsrep_gtid_mode=ON, the wsrep_gtid_domain_id of its cluster, and a gtid_domain_id of its own"), "%s is a member of a "+
+				"Galera cluster, and wsrep_gtid_mode is OFF", f.name())
 	}
-	c.Okf("R08", "the server logs what its Galera cluster takes, under the cluster's numbers")
+	c.Okf("R08", "the server logs all writes of its Galera cluster, with the cluster's GTIDs")
 }
 
 // checkSemiSync checks that a server commits a transaction only when a replica has it. Otherwise a replica that is
@@ -104,10 +106,10 @@ func (c *checkup) checkSemiSync(f facts) {
 	}
 	enabled, _ := f.either("rpl_semi_sync_source_enabled", "rpl_semi_sync_master_enabled")
 	point, waits := f.either("rpl_semi_sync_source_wait_point", "rpl_semi_sync_master_wait_point")
-	const why = "after a failover, the new primary may lack what was published, and consumers may keep that"
+	const why = "after a failover, the new primary may lack published changes, and consumers may keep them"
 	if f.logInEngine() {
-		c.Hintf("M33", why, "take binlog_storage_engine out of the server's file, and replicate semi-synchronously: docs/mysql.md",
-			"%s cannot wait for a replica before it commits, because InnoDB writes its log", f.name())
+		c.Hintf("M33", why, "remove binlog_storage_engine from the server's option file, and replicate semi-synchronously: docs/mysql.md",
+			"%s cannot wait for a replica before it commits, because InnoDB writes its binlog", f.name())
 		return
 	}
 	if f.on(enabled) && !f.is(point, "AFTER_SYNC") {
@@ -133,19 +135,19 @@ func (c *checkup) checkReaders(ctx context.Context) {
 		n, err := strconv.ParseUint(id, 10, 32)
 		return err == nil && n >= uint64(c.cfg.ServerID) && n < uint64(c.cfg.ServerID)+uint64(nodes)
 	}
-	const why = "the server would end the connection of the one for that of the other, again and again"
-	fix := "set source." + c.cfg.Flavour + ".server_id to a number that no server and no other reader has, or leave it out"
+	const why = "the server would repeatedly disconnect one reader in favor of the other"
+	fix := "set source." + c.cfg.Flavour + ".server_id to a number that no server and no other reader has, or omit it"
 	if nodes > 1 {
-		fix += "; each of the " + findings.Counted(nodes, "node") + " has one more than the one before"
+		fix += "; each of the " + findings.Counted(nodes, "node") + " uses the previous node's number plus one"
 	}
 	if ours(c.server.variables["server_id"]) {
 		c.Errorf("M10", why, fix, "the server itself has the server_id %s", c.server.variables["server_id"])
 	}
 	_, readers := replicaStatements(c.mariaDB(), c.server)
-	rows, err := askTexts(ctx, c.conn, "asking who reads the log", readers)
+	rows, err := askTexts(ctx, c.conn, "listing the binlog readers", readers)
 	switch {
 	case denied(err):
-		c.Okf("M10", "the server does not have the pipeline's server_id; whether another reader has it is not known: the user may not ask")
+		c.Okf("M10", "the server does not have the pipeline's server_id; whether another reader has it is unknown: the user lacks the privilege to check")
 		return
 	case err != nil:
 		c.failed("M10", err)
@@ -156,5 +158,5 @@ func (c *checkup) checkReaders(ctx context.Context) {
 			c.Errorf("M10", why, fix, "another reader (%q) has the server_id %s", row[1], row[0])
 		}
 	}
-	c.Okf("M10", "nobody else has the pipeline's server_id")
+	c.Okf("M10", "no other reader has the pipeline's server_id")
 }

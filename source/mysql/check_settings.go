@@ -13,22 +13,22 @@ import (
 func (c *checkup) checkLog(f facts) {
 	of := f.name()
 	if !f.is("log_bin", "ON", "1") {
-		c.Errorf("M03", "there is no log to read", f.fixLog(), "%s writes no binary log", of)
+		c.Errorf("M03", "there is no binlog to read", f.fixLog(), "%s writes no binary log", of)
 		return // without a log, its settings do not matter
 	}
 	c.Okf("M03", "the server writes a binary log")
 	if format := f.variables["binlog_format"]; !f.is("binlog_format", "ROW", "") && format != "" {
-		c.Errorf("M04", "the log holds statements in place of rows: the table is sent again after each of them, or the pipeline stops",
-			f.set("sessions that are open keep what they have: reconnect the application", "binlog_format = 'ROW'"), "binlog_format of %s is %s", of, format)
+		c.Errorf("M04", "the binlog contains statements instead of rows: the table is resent after each statement, or the pipeline stops",
+			f.set("open sessions keep the old value: reconnect the application", "binlog_format = 'ROW'"), "binlog_format of %s is %s", of, format)
 	}
-	c.Okf("M04", "the log holds rows")
+	c.Okf("M04", "the binlog contains rows")
 	if image := f.variables["binlog_row_metadata"]; !f.is("binlog_row_metadata", "FULL") {
-		c.Warnf(c.flavoured("M06", "R02"), "names and keys of columns are taken from the present: what was written before a table was altered, and is read later, is a gap of the table",
+		c.Warnf(c.flavoured("M06", "R02"), "column names and keys come from the current schema: changes written before an ALTER TABLE and read after it become a gap of the table",
 			f.set("", "binlog_row_metadata = 'FULL'"), "binlog_row_metadata of %s is %s", of, image)
 	}
-	c.Okf(c.flavoured("M06", "R02"), "the log names the columns of its rows")
+	c.Okf(c.flavoured("M06", "R02"), "the binlog includes column names")
 	if f.is("server_id", "0") {
-		c.Errorf("M09", "it sends its log to nobody", f.set("or another number that no other server has", "server_id = 1"), "server_id of %s is 0", of)
+		c.Errorf("M09", "the server does not send its binlog to any reader", f.set("or another number that no other server has", "server_id = 1"), "server_id of %s is 0", of)
 	}
 	c.Okf("M09", "the server has a server_id")
 	flush := "sync_binlog"
@@ -36,10 +36,11 @@ func (c *checkup) checkLog(f facts) {
 		flush = "innodb_flush_log_at_trx_commit"
 	}
 	if !f.is(flush, "1") {
-		c.Hintf("M35", "if its machine crashes, the log may lack transactions that were published: all tables are sent again, or the pipeline stops", f.set("each commit then waits for the disk", flush+" = 1"),
-			"%s does not write its log to the disk with each commit: %s is %s", of, flush, f.variables[flush])
+		c.Hintf("M35", "if the server's machine crashes, the binlog may lack transactions that were published: all tables are resent, or the "+
+			"pipeline stops", f.set("each commit then waits for the disk", flush+" = 1"),
+			"%s does not sync its binlog to disk at each commit: %s is %s", of, flush, f.variables[flush])
 	}
-	c.Okf("M35", "the log is on the disk with each commit")
+	c.Okf("M35", "the binlog is synced to disk at each commit")
 }
 
 // name returns the server as a finding calls it.
@@ -60,20 +61,20 @@ func (c *checkup) flavoured(ofMySQL, ofMariaDB string) string {
 
 // checkPositions checks that reading can go on at another server after a failover, for which GTIDs are needed.
 func (c *checkup) checkPositions(f facts) {
-	const why = "after a failover, the new primary cannot say where the old one was read up to"
+	const why = "after a failover, the position on the old primary cannot be found on the new primary"
 	if c.mariaDB() {
 		if !f.on("gtid_strict_mode") {
-			c.Warnf("R03", "a server may give a transaction a number that another one has used: after a failover, reading may go on at the wrong place",
+			c.Warnf("R03", "a server may reuse a sequence number of another server: after a failover, reading may resume at the wrong position",
 				f.set("", "gtid_strict_mode = ON"), "gtid_strict_mode of %s is OFF", f.name())
 		}
-		c.Okf("R03", "the numbers of transactions only grow")
+		c.Okf("R03", "GTID sequence numbers only increase")
 		return
 	}
 	if f.is("gtid_mode", "ON") {
 		c.Okf("M08", "every transaction has a GTID")
 		return
 	}
-	fix := f.fixGTIDs("step by step on all servers; a pipeline that has a position begins anew then: kafkasync recover")
+	fix := f.fixGTIDs("step by step on all servers; a pipeline that has a position must then start from scratch: kafkasync recover")
 	if len(c.source.to.hosts) > 1 {
 		c.Errorf("M08", why, fix, "gtid_mode of %s is %s", f.name(), f.variables["gtid_mode"])
 		return

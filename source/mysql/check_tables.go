@@ -32,9 +32,11 @@ func (c *checkup) checkRules() {
 	case len(c.captured) > 0:
 		c.Okf("T01", "%s captured", findings.Counted(len(c.captured), "table"))
 	case len(c.tables) == 0:
-		c.Errorf("T01", "the pipeline waits for one", c.grant(c.server.user), "user %s sees no table: there is none, or it lacks the privilege SELECT", c.server.user)
+		c.Errorf("T01", "the pipeline waits for a matching table", c.grant(c.server.user), "user %s sees no table: there is none, or the user lacks the "+
+			"privilege SELECT", c.server.user)
 	case !c.Reported("T01", "M20"): // these have the same cause
-		c.Errorf("T01", "the pipeline waits for one", "correct tables[].match in the file, create the tables, or let the user see them: GRANT SELECT ON ... TO "+c.server.user,
+		c.Errorf("T01", "the pipeline waits for a matching table", "correct tables[].match in the config file, create the tables, or let the user see "+
+			"them: GRANT SELECT ON ... TO "+c.server.user,
 			"no rule matches a table that user %s sees", c.server.user)
 	}
 	if len(left) > 0 {
@@ -46,11 +48,11 @@ func (c *checkup) checkRules() {
 func (c *checkup) unmatched(name string, all []string) {
 	const why = "the rule would never publish anything"
 	if i := slices.IndexFunc(c.tables, func(t checkedTable) bool { return t.full() == name }); i >= 0 {
-		c.Errorf("M20", "the log holds changes of tables only", "match the tables behind it, or take the rule out of the file", "%s is a %s", name, strings.ToLower(c.tables[i].kind))
+		c.Errorf("M20", "the binlog contains changes of tables only", "match the underlying tables, or remove the rule from the config file", "%s is a %s", name, strings.ToLower(c.tables[i].kind))
 		return
 	}
 	schema, table := source.SplitName(name)
-	grant := grantTable(schema, table, c.server.user) + " -- if it is there; else create it, or take the rule out of the file"
+	grant := grantTable(schema, table, c.server.user) + " -- if the table exists; else create it, or remove the rule from the config file"
 	c.Errorf("T01", why, findings.MissingTable(name, all, grant), "there is no table %s, or user %s may not see it", name, c.server.user)
 }
 
@@ -60,31 +62,32 @@ func (c *checkup) checkTables() {
 		t := &c.captured[i]
 		switch {
 		case strings.EqualFold(t.engine, "MEMORY"):
-			c.Warnf("M20", "a restart of the server empties it, and the log says so only once somebody uses the table",
+			c.Warnf("M20", "a server restart empties the table, and the binlog records that only when the table is next used",
 				fmt.Sprintf("ALTER TABLE %s ENGINE = InnoDB;", t.quoted()), "%s is kept in memory (ENGINE=%s)", t.full(), t.engine)
 		case t.engine != "" && !c.transactional(t.engine):
-			c.Warnf("M20", "it knows no transactions: what a failed statement has changed before stays, and is published",
-				fmt.Sprintf("ALTER TABLE %s ENGINE = InnoDB;", t.quoted()), "%s is of the engine %s", t.full(), t.engine)
+			c.Warnf("M20", "the engine is not transactional: partial changes of a failed statement remain, and are published",
+				fmt.Sprintf("ALTER TABLE %s ENGINE = InnoDB;", t.quoted()), "%s uses the engine %s", t.full(), t.engine)
 		}
 		if t.kind == "SYSTEM VERSIONED" {
 			c.Warnf("R10", "each change also sends op=c for a history row, and a delete arrives as op=u",
 				"load rows by their ids, as docs/consuming.md says; or skip: true in a rule for it", "%s is system-versioned", t.full())
 		}
 		if t.partitioned {
-			c.Hintf("M24", "TRUNCATE, DROP and EXCHANGE PARTITION change no row in the log, and make no messages; they are recorded as a gap", "", "%s is partitioned", t.full())
+			c.Hintf("M24", "TRUNCATE, DROP and EXCHANGE PARTITION write no row events to the binlog, and produce no messages; they are "+
+				"recorded as a gap", "", "%s is partitioned", t.full())
 		}
 		if t.hidden && !c.server.is("binlog_row_metadata", "FULL") {
-			c.Warnf("M19", "the log does not name the columns, so the table is left out unless the user sees all of them", grantTable(t.schema, t.name, c.server.user),
+			c.Warnf("M19", "the binlog does not name the columns, so the table is skipped unless the user sees all of them", grantTable(t.schema, t.name, c.server.user),
 				"user %s has privileges only on columns of %s", c.server.user, t.full())
 		}
 		c.checkColumns(t)
 	}
-	c.Okf("M20", "the tables know transactions")
-	c.Okf("T03", "the tables have the columns that the rules ask for")
-	c.Okf("M21", "the keys are whole, and never NULL")
-	c.Okf("M22", "the keys tell rows apart as the database does")
+	c.Okf("M20", "the tables are transactional")
+	c.Okf("T03", "the tables have the columns that the rules require")
+	c.Okf("M21", "the keys cover whole columns, and are never NULL")
+	c.Okf("M22", "the keys distinguish rows as the database does")
 	if c.mariaDB() {
-		c.Okf("R05", "the columns that the rules ask for can be read")
+		c.Okf("R05", "the columns that the rules require can be read")
 	}
 }
 
@@ -132,9 +135,9 @@ func (c *checkup) ruleProblem(t *checkedTable, err error) {
 // consequence returns the effect on a table that cannot be published. byFile means that another rule could publish it.
 func (c *checkup) consequence(t *checkedTable, byFile bool) string {
 	if rules, ok := c.sel.(findings.Rules); byFile && ok && slices.Contains(rules.Unmatched(nil), t.full()) {
-		return "the pipeline stops at the next change of it"
+		return "the pipeline stops at the next change to the table"
 	}
-	return "it is left out: its changes are missing"
+	return "the table is skipped: its changes are missing"
 }
 
 // keyFix returns the statement that gives a table a primary key.
@@ -160,7 +163,7 @@ func (c *checkup) checkReadable(t *checkedTable, column *checkedColumn) {
 	if strings.Contains(column.columnType, "COMPRESSED") {
 		c.Errorf("R05", c.consequence(t, true), fmt.Sprintf("ALTER TABLE %s MODIFY %s %s; -- or take it out of key and payload of the rule",
 			t.quoted(), quoteName(column.name), strings.TrimSpace(uncompressed(column.columnType))),
-			"column %q of %s is COMPRESSED, and the log holds it so", column.name, t.full())
+			"column %q of %s is COMPRESSED, and the binlog stores it compressed", column.name, t.full())
 	}
 }
 
@@ -181,20 +184,21 @@ func (c *checkup) checkKey(t *checkedTable, column *checkedColumn) {
 			t.quoted(), quoteName(column.name), column.columnType), "the key column %q of %s may be NULL", column.name, t.full())
 	}
 	if slices.Contains(t.prefixed, column.name) {
-		c.Hintf("M21", "the message's key holds all of it", "", "the primary key of %s holds only a beginning of %q", t.full(), column.name)
+		c.Hintf("M21", "the message key contains the whole column", "", "the primary key of %s contains only a prefix of %q", t.full(), column.name)
 	}
 	if !findings.Publishes(c.sel, t.full()) { // no consumer sees its key
 		return
 	}
-	const binary = "; -- with what else its definition says; or have consumers fold case before they look rows up"
+	const binary = "; -- keep the rest of the column definition; or have consumers fold case before they look rows up"
 	switch {
 	case column.dataType == "float":
-		c.Warnf("M22", "a FLOAT is not equal to the number that it is printed as: a consumer that looks the row up by it finds none",
+		c.Warnf("M22", "a FLOAT does not equal its printed value: a consumer that looks the row up by that value finds nothing",
 			fmt.Sprintf("ALTER TABLE %s MODIFY %s DOUBLE NOT NULL; -- or DECIMAL", t.quoted(), quoteName(column.name)), "the key column %q of %s is a %s", column.name, t.full(), column.dataType)
 	case column.storesText() && folds(column.collation):
-		c.Warnf("M22", "to the database 'A' and 'a' are one row, to Kafka and a consumer's store two: an update that changes only the case leaves the old one behind until it is healed",
+		c.Warnf("M22", "'A' and 'a' are one row in the database, but two in Kafka and in a consumer's store: an update that changes only the "+
+			"case leaves the old key behind until it is healed",
 			fmt.Sprintf("ALTER TABLE %s MODIFY %s %s COLLATE %s_bin NOT NULL", t.quoted(), quoteName(column.name), column.columnType, column.charset)+binary,
-			"the key column %q of %s has the collation %s, which does not tell cases apart", column.name, t.full(), column.collation)
+			"the key column %q of %s has the collation %s, which is case-insensitive", column.name, t.full(), column.collation)
 	}
 }
 
@@ -220,14 +224,14 @@ func (c *checkup) checkCascades() {
 	id := c.flavoured("M23", "R09")
 	logged := !c.mariaDB() && c.server.atLeast(loggedMajor, loggedMinor) && !c.server.on("innodb_native_foreign_keys")
 	if logged {
-		c.Okf(id, "the log holds what foreign keys change")
+		c.Okf(id, "the binlog contains the changes made by foreign keys")
 		return
 	}
-	instead := "or MySQL 9.6 and later, which logs them"
+	instead := "or MySQL 9.6 and later, which logs these changes"
 	if c.server.on("innodb_native_foreign_keys") {
-		instead = "or write innodb_native_foreign_keys=OFF into the server's file, and restart it"
+		instead = "or set innodb_native_foreign_keys=OFF in the server's option file, and restart the server"
 	} else if c.mariaDB() {
-		instead = "no version logs them"
+		instead = "no version logs these changes"
 	}
 	refreshes, _ := c.sel.(interface {
 		Refresh(table string) time.Duration
@@ -235,14 +239,14 @@ func (c *checkup) checkCascades() {
 	for i := range c.captured {
 		t := &c.captured[i]
 		if refreshes != nil && len(t.cascades) > 0 && refreshes.Refresh(t.full()) > 0 {
-			c.Hintf(id, "the refresh of its rule heals what consumers store of these rows", "", "a foreign key changes rows of %s, which the server does not log", t.full())
+			c.Hintf(id, "the refresh of the table's rule repairs the consumers' copies of these rows", "", "a foreign key changes rows of %s, which the server does not log", t.full())
 			continue
 		}
 		if t.hidden {
-			c.Hintf(id, "rows that one of them changes have no message", grantTable(t.schema, t.name, c.server.user), "user %s may not see the foreign keys of %s", c.server.user, t.full())
+			c.Hintf(id, "rows changed by one of these foreign keys produce no message", grantTable(t.schema, t.name, c.server.user), "user %s may not see the foreign keys of %s", c.server.user, t.full())
 		}
 		for _, link := range t.cascades {
-			c.Warnf(id, "the storage engine changes these rows, and the server does not log it: no message is sent for them, neither at once nor later",
+			c.Warnf(id, "the storage engine changes these rows, and the server does not log the changes: no message is sent for them, now or later",
 				fmt.Sprintf("ALTER TABLE %s DROP FOREIGN KEY %s; -- and add it again without %s, with the application changing these rows itself; or keep it, and write refresh: 1d into the rule of the table, which heals them within that time; %s",
 					t.quoted(), quoteName(link.name), link.rule, instead), "foreign key %s of %s (%s) changes rows when %s changes", link.name, t.full(), link.rule, link.parent)
 		}
@@ -279,29 +283,32 @@ func (c *checkup) checkImages() {
 		lost := slices.DeleteFunc(slices.Clone(lacks), func(name string) bool { return !slices.Contains(key, name) })
 		unknown := slices.DeleteFunc(slices.Clone(lacks), func(name string) bool { return !slices.Contains(touches, name) })
 		if len(unknown) > 0 {
-			c.Errorf("M05", "the log does not say which rows of other tables a deleted or changed row touched: each time, all rows of these tables are sent again",
-				full, "binlog_row_image is %s: the log does not hold column %s of %s, by which it touches other tables", image, strings.Join(unknown, ", "), t.full())
+			c.Errorf("M05", "the binlog does not show which rows of other tables a deleted or changed row touched: each time, all rows of these tables are resent",
+				full, "binlog_row_image is %s: the binlog does not contain column %s of %s, by which it touches other tables", image, strings.Join(unknown, ", "), t.full())
 		}
 		lacks = slices.DeleteFunc(lacks, func(name string) bool { return slices.Contains(unknown, name) && !slices.Contains(key, name) })
 		lacks = c.checkCompared(t, lacks, full)
 		switch {
 		case len(lost) > 0:
-			c.Errorf("M05", "rows without it cannot be read: the table is sent again after each of them, or the pipeline stops", full, "binlog_row_image is %s: the log does not hold key column %s of %s", image, strings.Join(lost, ", "), t.full())
+			c.Errorf("M05", "rows without the column cannot be read: the table is resent after each such row, or the pipeline stops", full, "binlog_row_image "+
+				"is %s: the binlog does not contain key column %s of %s", image, strings.Join(lost, ", "), t.full())
 		case len(lacks) > 0:
-			c.Warnf("M05", "the payload lacks it of a row that is deleted, and where it was not changed", full, "binlog_row_image is %s: the log does not always hold column %s of %s", image, strings.Join(lacks, ", "), t.full())
+			c.Warnf("M05", "the payload lacks the column for deleted rows, and for updates that did not change it", full, "binlog_row_image is %s: the "+
+				"binlog does not always contain column %s of %s", image, strings.Join(lacks, ", "), t.full())
 		}
 		ignored := slices.DeleteFunc(source.IgnoredColumns(c.sel, t.full(), t.primary), func(name string) bool { return t.column(name) == nil })
 		if len(ignored) > 0 && (strings.EqualFold(image, "MINIMAL") || strings.EqualFold(image, "NOBLOB")) {
 			c.Warnf("M05", "updates that change only these columns are published, as without ignore", full,
-				"binlog_row_image is %s: the log does not say whether an update of %s has changed more than %s", image, t.full(), strings.Join(ignored, ", "))
+				"binlog_row_image is %s: the binlog does not show whether an update of %s has changed more than %s", image, t.full(), strings.Join(ignored, ", "))
 		}
 		if partial && len(json) > 0 {
-			c.Errorf("M07", "such rows cannot be read: the table is sent again after each of them, or the pipeline stops", c.server.set("", "binlog_row_value_options = ''"), "the log holds only what was changed within column %s of %s: binlog_row_value_options is %s",
+			c.Errorf("M07", "such rows cannot be read: the table is resent after each such row, or the pipeline stops", c.server.set("", "binlog_row_value_options = ''"), "the "+
+				"binlog contains only partial updates of column %s of %s: binlog_row_value_options is %s",
 				strings.Join(json, ", "), t.full(), c.server.variables["binlog_row_value_options"])
 		}
 	}
-	c.Okf("M05", "the log holds the columns that the rules ask for")
-	c.Okf("M07", "the log holds whole values")
+	c.Okf("M05", "the binlog contains the columns that the rules require")
+	c.Okf("M07", "the binlog contains full values")
 }
 
 // checkCompared reports the columns that touches name under changed, and whose old values the log lacks. It returns the other ones of lacks.
@@ -312,8 +319,8 @@ func (c *checkup) checkCompared(t *checkedTable, lacks []string, fix string) []s
 	}
 	compared := slices.DeleteFunc(rules.Compared(t.full()), func(name string) bool { return !slices.Contains(lacks, name) })
 	if len(compared) > 0 {
-		c.Warnf("M05", "each update that writes it touches the other rows, also with the same value; and a payload that has it may lack it", fix,
-			"binlog_row_image is %s: the log does not hold the old value of column %s of %s, which its rule names under changed", c.server.variables["binlog_row_image"], strings.Join(compared, ", "), t.full())
+		c.Warnf("M05", "each update that writes the column touches the other rows, even with the same value; and a payload with this column may lack it", fix,
+			"binlog_row_image is %s: the binlog does not contain the old value of column %s of %s, which its rule names under changed", c.server.variables["binlog_row_image"], strings.Join(compared, ", "), t.full())
 	}
 	return slices.DeleteFunc(lacks, func(name string) bool { return slices.Contains(compared, name) })
 }

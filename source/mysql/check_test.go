@@ -321,9 +321,9 @@ func TestATableThatABackfillCannotReadIsToldWhatHelps(t *testing.T) {
 		p.wantNoProblem(t) // without backfills
 		p.rules.refresh = time.Hour
 		for _, table := range []string{"beginnings", "entries"} {
-			p.do(t, statement(p.wantProblem(t, warns, "M34", "the rows of "+p.table(table)+" cannot be read in an order").Fix))
+			p.do(t, statement(p.wantProblem(t, warns, "M34", "the rows of "+p.table(table)+" cannot be read in key order").Fix))
 		}
-		_, other, _ := strings.Cut(p.wantProblem(t, warns, "M34", "the rows of "+p.table("numbered")+" cannot be read in an order").Fix, "; else ")
+		_, other, _ := strings.Cut(p.wantProblem(t, warns, "M34", "the rows of "+p.table("numbered")+" cannot be read in key order").Fix, "; else ")
 		other, _, _ = strings.Cut(other, ", which")
 		p.do(t, "ALTER TABLE numbered "+other)
 		p.wantNoProblem(t)
@@ -341,7 +341,7 @@ func TestAKeyThatNoIndexCanHoldGetsAColumnBesideIt(t *testing.T) {
 		p.rules.payload[p.table("pages")], p.rules.payload[p.table("paths")] = nil, nil
 		found := p.problems(t)
 		for _, table := range []string{"pages", "paths"} {
-			p.do(t, statement(pick(t, found, warns, "M34", p.table(table)+" cannot be read in an order").Fix))
+			p.do(t, statement(pick(t, found, warns, "M34", p.table(table)+" cannot be read in key order").Fix))
 		}
 		p.wantNoProblem(t)
 	})
@@ -541,7 +541,7 @@ func TestEachSettingOfTheServerIsCuredByTheStatementThatItPrints(t *testing.T) {
 			db.connect(t)
 			db.run(t, "SET timestamp = UNIX_TIMESTAMP() + 600") // the next file is begun long after the server's start
 			purge(t, db)
-			p.wantProblem(t, warns, "M13", "has only the log of the last")
+			p.wantProblem(t, warns, "M13", "has only the binlog of the last")
 		})
 	})
 }
@@ -600,7 +600,7 @@ func TestAWrongServerIsTold(t *testing.T) {
 	onBoth(t, func(t *testing.T, server *devstack.MySQL) {
 		p := newCheckTarget(t, server)
 		p.cfg.Password = "wrong"
-		if found := p.wantProblem(t, fails, "M19", "refuses user"); !strings.Contains(found.Fix, "password") || strings.Contains(found.Why+found.What, "wrong") {
+		if found := p.wantProblem(t, fails, "M19", "rejects user"); !strings.Contains(found.Fix, "password") || strings.Contains(found.Why+found.What, "wrong") {
 			t.Errorf("got %+v, want what to correct, without the password", found)
 		}
 		p.cfg.Password = "secret"
@@ -672,15 +672,15 @@ func TestHowLongRDSKeepsItsLogIsTold(t *testing.T) {
 		}
 	}
 	p.wantNoProblem(t)
-	guard("may not ask after how long")
+	guard("cannot read the retention period")
 	all := p.check(t)
 	hint := slices.IndexFunc(all, func(f kafkasync.Finding) bool { return f.ID == "M14" })
-	if hint < 0 || !strings.Contains(all[hint].What, "not known") {
+	if hint < 0 || !strings.Contains(all[hint].What, "is unknown") {
 		t.Fatalf("got %+v, want M14 to say what the user may not ask", all)
 	}
 	p.do(t, statement(all[hint].Fix))
 	guard("after it was written")
-	p.provoke(t, problemCase{severity: fails, id: "M14", what: "throws its log away"})
+	p.provoke(t, problemCase{severity: fails, id: "M14", what: "deletes its binlog"})
 	guard("older than 7 days")
 	p.provoke(t, problemCase{severity: warns, id: "M14", what: "12 hours only", cause: "CALL mysql.rds_set_configuration('binlog retention hours', 12)"})
 }
@@ -817,7 +817,7 @@ func TestACheckpointIsComparedWithWhatTheServerHas(t *testing.T) {
 				t.Errorf("got %+v, want the way out", found)
 			}
 			at = source.Position("nonsense")
-			if f := p.problems(t); len(f) != 1 || f[0].ID != "M16" || !strings.Contains(f[0].What, "another kind of server") {
+			if f := p.problems(t); len(f) != 1 || f[0].ID != "M16" || !strings.Contains(f[0].What, "a different kind of server") {
 				t.Errorf("got %+v, want a position that cannot be read", f)
 			}
 		})
@@ -842,7 +842,7 @@ func TestAReplicaHasToLogWhatItGets(t *testing.T) {
 				}
 			})
 			p.cfg.URL = strings.Replace(p.cfg.URL, primary.Addr(), replica.Addr(), 1)
-			p.wantProblem(t, fails, "M11", "does not log what it gets")
+			p.wantProblem(t, fails, "M11", "does not log replicated changes")
 
 			p.cfg.URL = strings.Replace(p.cfg.URL, replica.Addr(), replica.Addr()+","+primary.Addr(), 1)
 			p.wantProblem(t, fails, "M11", "the standby at "+replica.Addr())
@@ -860,10 +860,10 @@ func TestAPrimaryThatMayBecomeAReplicaHasToLogWhatItGets(t *testing.T) {
 	p.wantNoProblem(t)
 	alone := p.cfg.URL
 	p.cfg.URL = strings.Replace(alone, "@", "@127.0.0.1:1,", 1)
-	p.wantProblem(t, warns, "M11", "would not log what it gets as a replica: log_slave_updates is OFF")
+	p.wantProblem(t, warns, "M11", "would not log replicated changes as a replica: log_slave_updates is OFF")
 	p.cfg.URL = alone
 	p.do(t, "CHANGE MASTER 'east' TO MASTER_HOST = '127.0.0.1', MASTER_PORT = 1") // one of several primaries
-	p.wantProblem(t, fails, "M11", "does not log what it gets")
+	p.wantProblem(t, fails, "M11", "does not log replicated changes")
 }
 
 func TestXATransactionsAreNamed(t *testing.T) {
@@ -878,7 +878,7 @@ func TestAUserWhoMayDoEverythingIsTold(t *testing.T) {
 		p := newCheckTarget(t, server)
 		p.do(t, "GRANT ALL PRIVILEGES ON *.* TO "+p.user)
 		i := slices.IndexFunc(p.check(t), func(f kafkasync.Finding) bool {
-			return f.ID == "M32" && strings.Contains(f.What, "may do everything") && f.Fix != ""
+			return f.ID == "M32" && strings.Contains(f.What, "has all privileges") && f.Fix != ""
 		})
 		if i < 0 {
 			t.Errorf("got %+v, want M32 with what would be enough", p.check(t))

@@ -51,7 +51,7 @@ func (c Config) address() (*address, error) {
 	}
 	to, err := parseURL(c.URL)
 	if err != nil {
-		return nil, c.fault("url cannot be used: "+err.Error(), "correct it, as in mysql://cdc@db1:3306,db2:3306/?tls=verify-full")
+		return nil, c.fault("url cannot be used: "+err.Error(), "correct the URL, as in mysql://cdc@db1:3306,db2:3306/?tls=verify-full")
 	}
 	if c.Password != "" {
 		to.password = c.Password
@@ -122,7 +122,7 @@ func parseURL(text string) (*address, error) {
 	}
 	authority, tail := rest[:end], rest[end:]
 	if strings.ContainsRune(tail, '#') {
-		return nil, errors.New("it has a # in it")
+		return nil, errors.New("it contains a #")
 	}
 	var to address
 	at := strings.LastIndexByte(authority, '@')
@@ -184,7 +184,7 @@ func readQuery(query string) (map[string]string, error) {
 	known := []string{"tls", "ssl-ca", "ssl-cert", "ssl-key"}
 	values, err := url.ParseQuery(query)
 	if err != nil {
-		return nil, errors.New("what stands after its ? cannot be read")
+		return nil, errors.New("its query string cannot be parsed")
 	}
 	settings := make(map[string]string, len(values))
 	for name, all := range values {
@@ -227,7 +227,7 @@ func readSecurity(settings map[string]string) (s security, err error) {
 	}
 	if path := settings["ssl-ca"]; path != "" {
 		if s.mode != tlsVerifyCA && s.mode != tlsVerifyFull {
-			return s, fmt.Errorf("ssl-ca is of no use without tls=%s or tls=%s", tlsVerifyFull, tlsVerifyCA)
+			return s, fmt.Errorf("ssl-ca has no effect without tls=%s or tls=%s", tlsVerifyFull, tlsVerifyCA)
 		}
 		text, err := os.ReadFile(path)
 		if err != nil {
@@ -243,9 +243,9 @@ func readSecurity(settings map[string]string) (s security, err error) {
 	case cert == "" && key == "":
 		return s, nil
 	case cert == "" || key == "":
-		return s, errors.New("ssl-cert and ssl-key belong together")
+		return s, errors.New("ssl-cert and ssl-key must be set together")
 	case s.mode == tlsDisabled:
-		return s, errors.New("ssl-cert is of no use with tls=disabled")
+		return s, errors.New("ssl-cert has no effect with tls=disabled")
 	}
 	pair, err := tls.LoadX509KeyPair(cert, key)
 	if err != nil {
@@ -265,7 +265,7 @@ func renewedSecurity(now security, url string, log *slog.Logger) *renewed.Files[
 		return to.tls, nil
 	}
 	return renewed.New(now, read, func(err error) {
-		log.Warn("the TLS files in source.mysql.url cannot be used now; what they held before stays in use", "err", err)
+		log.Warn("the TLS files in source.mysql.url cannot be used now; their previous contents stay in use", "err", err)
 	})
 }
 

@@ -58,7 +58,7 @@ func askTexts(ctx context.Context, conn *client.Conn, doing, sql string) ([][]st
 		return nil, err
 	}
 	if result.Resultset == nil {
-		return nil, fmt.Errorf("%s: the server answers without rows", doing)
+		return nil, fmt.Errorf("%s: the server returned no rows", doing)
 	}
 	rows := make([][]string, result.RowNumber())
 	for i := range rows {
@@ -102,8 +102,8 @@ func (s *Source) try(ctx context.Context, host string) (*session, error) {
 	if len(s.to.hosts) > 1 && c.server.readOnly {
 		c.close()
 		return nil, &kafkasync.Fault{
-			Class: kafkasync.Wait, What: "no server of the URL accepts writes",
-			Fix:         fmt.Sprintf("wait for the failover, or add the primary to source.%s.url; to read from a replica, name it alone", s.cfg.Flavour),
+			Class: kafkasync.Wait, What: "no server in the URL accepts writes",
+			Fix:         fmt.Sprintf("wait for the failover, or add the primary to source.%s.url; to read from a replica, list only that replica", s.cfg.Flavour),
 			Unreachable: true, // none of the servers that answer is the primary
 		}
 	}

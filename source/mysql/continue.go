@@ -24,8 +24,8 @@ func (s *Source) continues(ctx context.Context, c *session, at place) error {
 	case at.kind == kindMySQL && !s.mariaDB():
 		if !c.server.gtid {
 			return &kafkasync.Fault{
-				Class: kafkasync.Stop, What: fmt.Sprintf("the position holds GTIDs, and the server at %s has gtid_mode other than ON", c.server.host),
-				Risk: "transactions without a GTID, which cannot be told from it", Fix: fixGTIDs + " or " + fixAnew,
+				Class: kafkasync.Stop, What: fmt.Sprintf("the position contains GTIDs, and the server at %s has gtid_mode other than ON", c.server.host),
+				Risk: "transactions without a GTID, which the position cannot identify", Fix: fixGTIDs + " or " + fixAnew,
 			}
 		}
 		return continuesMySQL(ctx, c, at)
@@ -37,17 +37,17 @@ func (s *Source) continues(ctx context.Context, c *session, at place) error {
 
 func continuesMySQL(ctx context.Context, c *session, from place) error {
 	at := from.set
-	rows, err := c.askTexts(ctx, "asking for what the log has", "SELECT @@global.gtid_executed, @@global.gtid_purged")
+	rows, err := c.askTexts(ctx, "reading the binlog's GTID state", "SELECT @@global.gtid_executed, @@global.gtid_purged")
 	if err != nil {
 		return err
 	}
 	executed, err := gtid.ParseSet(rows[0][0])
 	if err != nil {
-		return fmt.Errorf("asking for what the log has: %w", err)
+		return fmt.Errorf("reading the binlog's GTID state: %w", err)
 	}
 	purged, err := gtid.ParseSet(rows[0][1])
 	if err != nil {
-		return fmt.Errorf("asking for what the log has: %w", err)
+		return fmt.Errorf("reading the binlog's GTID state: %w", err)
 	}
 	switch lacks := at.Minus(executed); {
 	case lacks.Empty():
@@ -95,7 +95,7 @@ func continuesMariaDB(ctx context.Context, c *session, from place) error {
 	case slices.ContainsFunc(lacks, func(id gtid.MariaID) bool { return id.Server == own }):
 		return ownLoss(fault) // as in continuesMySQL
 	case foreign && len(lacks) == at.Len(): // also of a replica that has not applied the first transaction of its new primary
-		fault = otherServerFault(c.server.host, "its log has nothing of the servers that wrote "+strings.Join(texts, ","))
+		fault = otherServerFault(c.server.host, "its binlog has no transactions from the servers that wrote "+strings.Join(texts, ","))
 	}
 	if missing == 0 {
 		if r, err := c.role(ctx, true); err != nil || r.unlogged != "" {
@@ -123,7 +123,7 @@ func appliedFault(host, setting string) *kafkasync.Fault {
 // ownNumber returns the number with which a MariaDB signs its transactions; 0 if others sign theirs with it, too, as in a Galera
 // cluster.
 func (c *session) ownNumber(ctx context.Context) (uint32, error) {
-	const doing = "asking for the server's number"
+	const doing = "asking for the server's server_id"
 	rows, err := c.askTexts(ctx, doing, "SELECT @@global.server_id, (SELECT VARIABLE_VALUE FROM information_schema.GLOBAL_VARIABLES WHERE VARIABLE_NAME = 'WSREP_ON')")
 	if err != nil || rows[0][1] == "ON" {
 		return 0, err
@@ -138,12 +138,12 @@ func (c *session) ownNumber(ctx context.Context) (uint32, error) {
 // lacks returns which transactions of a position the log of a MariaDB lacks, what the log has ever held, and how far the server has
 // applied what it got from others.
 func (c *session) lacks(ctx context.Context, at gtid.MariaPosition) (ids []gtid.MariaID, history gtid.MariaHistory, replicated gtid.MariaPosition, err error) {
-	rows, err := c.askTexts(ctx, "asking for what the log has", "SELECT @@global.gtid_binlog_state, @@global.gtid_slave_pos, @@global.log_slave_updates")
+	rows, err := c.askTexts(ctx, "reading the binlog's GTID state", "SELECT @@global.gtid_binlog_state, @@global.gtid_slave_pos, @@global.log_slave_updates")
 	if err != nil {
 		return nil, history, replicated, err
 	}
 	if history, err = gtid.ParseMariaHistory(rows[0][0]); err != nil {
-		return nil, history, replicated, fmt.Errorf("asking for what the log has: %w", err)
+		return nil, history, replicated, fmt.Errorf("reading the binlog's GTID state: %w", err)
 	}
 	if replicated, err = gtid.ParseMariaPosition(rows[0][1]); err != nil {
 		return nil, history, replicated, fmt.Errorf("asking for what the server has replicated: %w", err)
@@ -159,7 +159,7 @@ func (c *session) lacks(ctx context.Context, at gtid.MariaPosition) (ids []gtid.
 func (s *Source) continuesFile(ctx context.Context, c *session, at offset) error {
 	if at.server != c.server.uuid {
 		return otherServerFault(c.server.host,
-			fmt.Sprintf("its server_uuid is %s, and a file and an offset mean nothing on another server than %s", c.server.uuid, at.server))
+			fmt.Sprintf("its server_uuid is %s, and a file and an offset are valid only on %s", c.server.uuid, at.server))
 	}
 	files, err := c.logFiles(ctx)
 	if err != nil {

@@ -116,7 +116,7 @@ func (c *coverage) drop(ctx context.Context, gone removedTables, at place) error
 			continue
 		}
 		news = true
-		c.log.InfoContext(ctx, "a covered table was dropped or renamed", "table", covered[i].Table)
+		c.log.InfoContext(ctx, "a captured table was dropped or renamed", "table", covered[i].Table)
 		if topics, ok := c.selector.(claimer); ok {
 			topics.Release(covered[i].Table)
 		}

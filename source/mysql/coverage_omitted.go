@@ -62,7 +62,7 @@ func (o *omissions) note(table string, why error) bool {
 // warn is note, and also writes a new reason to the program's log.
 func (o *omissions) warn(ctx context.Context, log *slog.Logger, table string, why error) {
 	if o.note(table, why) {
-		log.WarnContext(ctx, "a table cannot be published, and is left out: its changes are missing", "table", table, "err", why)
+		log.WarnContext(ctx, "a table cannot be published, and is skipped: its changes are missing", "table", table, "err", why)
 	}
 }
 
@@ -151,7 +151,7 @@ func (c *coverage) resume(ctx context.Context, table string, at place) error {
 		gaps = append(gaps, source.Gap{Table: table, To: now, Cause: causeOmitted})
 	}
 	covered[i] = covers(table, at.position())
-	c.log.InfoContext(ctx, "a table that was left out is published again", "table", table)
+	c.log.InfoContext(ctx, "a table that was skipped is published again", "table", table)
 	return c.commitGaps(ctx, covered, gaps)
 }
 
@@ -224,9 +224,9 @@ func (c *coverage) abandon(ctx context.Context, at place) error {
 		case rules.Mentions(known.Table), slices.Contains(SystemSchemas(), schema):
 			known.Table = ""
 		default:
-			why := &kafkasync.Fault{What: "no rule of the file mentions it any more", Fix: "put its rule back, or run kafkasync table forget"}
+			why := &kafkasync.Fault{What: "no rule in the config file mentions it any more", Fix: "restore the table's rule, or run kafkasync table forget"}
 			if c.omitted.note(known.Table, why) {
-				c.log.WarnContext(ctx, "a covered table is published no more", "table", known.Table, "err", why)
+				c.log.WarnContext(ctx, "a captured table is no longer published", "table", known.Table, "err", why)
 			}
 			if known.Until == "" {
 				known.Until = at.position()

@@ -53,7 +53,7 @@ func (c *documentConn) setUp(ctx context.Context, checkpoint source.Position) er
 		return err
 	}
 	if !belongs {
-		return faults.Wait(fmt.Sprintf("the server at %s is not the one whose log is being read: it lacks transactions that were published", c.session.server.host),
+		return faults.Wait(fmt.Sprintf("the server at %s is not the one whose binlog is being read: it lacks transactions that were published", c.session.server.host),
 			fmt.Sprintf("none during a failover; else add the primary to source.%s.url", c.source.cfg.Flavour))
 	}
 	own := fmt.Sprintf("max_execution_time = %d", documents.Timeout.Milliseconds())

@@ -80,7 +80,7 @@ func (t sentType) appendLiteral(dst, value []byte) ([]byte, error) {
 		return append(hex.AppendEncode(append(dst, "_binary X'"...), value), '\''), nil
 	case sentInteger, sentDecimal:
 		if !decimalNumber.Match(value) {
-			return dst, fmt.Errorf("%.100q is no number", value)
+			return dst, fmt.Errorf("%.100q is not a number", value)
 		}
 		return append(dst, value...), nil
 	case sentFloat, sentDouble:
@@ -90,12 +90,12 @@ func (t sentType) appendLiteral(dst, value []byte) ([]byte, error) {
 		}
 		f, err := strconv.ParseFloat(string(value), bits)
 		if err != nil || bytes.ContainsAny(value, "NI") { // the servers have neither NaN nor Infinity
-			return dst, fmt.Errorf("%.100q is no number", value)
+			return dst, fmt.Errorf("%.100q is not a number", value)
 		}
 		return strconv.AppendFloat(dst, f, 'e', -1, 64), nil
 	default:
 		if len(value) == 0 || len(bytes.Trim(value, "0123456789-:. TZ")) > 0 {
-			return dst, fmt.Errorf("%.100q is no date or time", value)
+			return dst, fmt.Errorf("%.100q is not a date or time", value)
 		}
 		return append(append(append(dst, '\''), bytes.Replace(bytes.TrimSuffix(value, []byte("Z")), []byte("T"), []byte(" "), 1)...), '\''), nil
 	}

@@ -171,7 +171,7 @@ func (s *documentStatement) read(row []source.Value, asked *keyIndex, found func
 	for i := range s.fields {
 		f := &s.fields[i]
 		if f.Value = row[i]; f.As == source.JSON && f.Value.Kind != source.Null && s.c.source.mariaDB() && !json.Valid(f.Value.Bytes) {
-			return &documents.RowError{Err: fmt.Errorf("column %s holds no valid JSON", f.Name)} // MariaDB takes more for it than others do
+			return &documents.RowError{Err: fmt.Errorf("column %s does not contain valid JSON", f.Name)} // MariaDB takes more for it than others do
 		}
 	}
 	for ; n >= 0; n = asked.before[n] {

@@ -69,7 +69,7 @@ func (s *Source) begin(ctx context.Context, d *dump, from server, at place) (err
 	if is.identity != from.identity {
 		return &kafkasync.Fault{What: fmt.Sprintf("the address %s has led to two servers within a moment", from.host)}
 	}
-	const doing = "preparing to read the log"
+	const doing = "preparing to read the binlog"
 	for _, setting := range s.dumpSettings(at) {
 		if _, err := ask(ctx, d.conn, doing, "SET "+setting); err != nil {
 			return err
@@ -88,7 +88,7 @@ func (s *Source) begin(ctx context.Context, d *dump, from server, at place) (err
 		err = d.command(command)
 	}
 	if err != nil {
-		return fmt.Errorf("asking for the log: %w", err)
+		return fmt.Errorf("asking for the binlog: %w", err)
 	}
 	return nil
 }
@@ -189,11 +189,11 @@ func (s *Source) dumpFault(d *dump, from server, err error) error {
 	var answer *mysql.MyError
 	if errors.As(err, &answer) && slices.Contains([]uint16{mysql.ER_ACCESS_DENIED_ERROR, mysql.ER_SPECIFIC_ACCESS_DENIED_ERROR}, answer.Code) {
 		return &kafkasync.Fault{
-			Class: kafkasync.Wait, What: fmt.Sprintf("user %s may not read the log of %s", s.to.user, from.host), Err: answer,
+			Class: kafkasync.Wait, What: fmt.Sprintf("user %s may not read the binlog of %s", s.to.user, from.host), Err: answer,
 			Fix: fmt.Sprintf("GRANT REPLICATION SLAVE, %s ON *.* TO %s;", s.clientPrivilege(), from.user),
 		}
 	}
-	err = classify(err, "reading the log of "+from.host)
+	err = classify(err, "reading the binlog of "+from.host)
 	if answer != nil && answer.Code == mysql.ER_MASTER_FATAL_ERROR_READING_BINLOG {
 		if _, lost := logFault(answer.Message); lost {
 			return source.Lost(err)
@@ -265,8 +265,8 @@ func (l *logConn) fault() error {
 		return nil
 	}
 	return &kafkasync.Fault{
-		Class: kafkasync.Wait, What: "the server has been silent for " + silent.Round(time.Second).String(), Unreachable: true,
-		Fix: "see what lies between this machine and the server; in a cluster, a node that reaches it takes over",
+		Class: kafkasync.Wait, What: "the server has sent nothing for " + silent.Round(time.Second).String(), Unreachable: true,
+		Fix: "check the network between this machine and the server; in a cluster, a node that can reach the server takes over",
 	}
 }
 

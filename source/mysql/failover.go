@@ -83,7 +83,7 @@ func (c *session) holds(ctx context.Context, mariaDB bool, end place) (bool, err
 func (s *Source) dividedFault(one, other string) error {
 	return &kafkasync.Fault{
 		Class: kafkasync.Wait, What: fmt.Sprintf("the servers at %s and %s both accept writes, and each has transactions that the other lacks", one, other),
-		Fix: fmt.Sprintf("make the one read-only that is not the primary any more (SET GLOBAL read_only = ON), or take it out of source.%s.url", s.cfg.Flavour),
+		Fix: fmt.Sprintf("make the former primary read-only (SET GLOBAL read_only = ON), or remove it from source.%s.url", s.cfg.Flavour),
 	}
 }
 
@@ -135,8 +135,8 @@ func (p *patience) judge(err error) error {
 		return err
 	}
 	return &kafkasync.Fault{
-		Class: kafkasync.Wait, What: fmt.Sprintf("the server at %s does not have all transactions yet that were read", behind.host),
-		Fix: "none, if it is still applying them: it is read as soon as it has them",
+		Class: kafkasync.Wait, What: fmt.Sprintf("the server at %s does not yet have all transactions that were read", behind.host),
+		Fix: "none, if the server is still applying them: reading resumes as soon as it has them",
 	}
 }
 
@@ -156,7 +156,7 @@ func (s *Source) passOver(ctx context.Context, err error, at place, memory sourc
 		c.close()
 		return nil, at, err
 	}
-	s.log.WarnContext(ctx, "the server lacks transactions that were published before a failover; reading goes on without them", "server", c.server.host, "lacks", behind.lacks, "from", string(behind.rest.position()))
+	s.log.WarnContext(ctx, "the server lacks transactions that were published before a failover; reading continues without them", "server", c.server.host, "lacks", behind.lacks, "from", string(behind.rest.position()))
 	once := slices.DeleteFunc(memory.Covered(), func(known source.Coverage) bool { return known.Until != "" || source.Repeats(s.selector, known.Table) })
 	if err := s.noteGaps(ctx, memory, once, at.position(), causeBehind); err != nil {
 		c.close()

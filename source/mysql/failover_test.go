@@ -35,12 +35,12 @@ func wantBehindIsWaitedFor(t *testing.T, db *database, replica *devstack.MySQL, 
 		}
 		return err
 	}
-	wantFault(t, look(), kafkasync.Wait, replica.Addr(), "does not have all transactions yet")
+	wantFault(t, look(), kafkasync.Wait, replica.Addr(), "does not yet have all transactions")
 	apply("START")
 	eventually(t, func() bool {
 		err := look()
 		if err != nil {
-			wantFault(t, err, kafkasync.Wait, "does not have all transactions yet")
+			wantFault(t, err, kafkasync.Wait, "does not yet have all transactions")
 		}
 		return err == nil
 	})
@@ -64,7 +64,9 @@ func oldPrimaryComesBack(t *testing.T, old *database, replaced *devstack.MySQL, 
 	again.wants(t, "t c id=3")
 	checkpoint := func(context.Context) (source.Position, error) { return again.pos, nil }
 	found := mysql.Check(t.Context(), cfg, old.selector(columns{"t": nil}), mysql.CheckOptions{Pipeline: "shop", Checkpoint: checkpoint})
-	if !slices.ContainsFunc(found, func(f kafkasync.Finding) bool { return f.ID == "M16" && strings.Contains(f.What, "has what follows") }) {
+	if !slices.ContainsFunc(found, func(f kafkasync.Finding) bool {
+		return f.ID == "M16" && strings.Contains(f.What, "has the binlog that follows")
+	}) {
 		t.Errorf("got %+v, want that the server which is read has what follows the checkpoint", found)
 	}
 

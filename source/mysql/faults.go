@@ -21,7 +21,7 @@ import (
 // Fixes and risks of faults.
 const (
 	fixAnew  = faults.NewSlot
-	fixNoLog = "start it with log_bin=binlog, binlog_format=ROW and binlog_row_metadata=FULL; " + orHosted
+	fixNoLog = "start the server with log_bin=binlog, binlog_format=ROW and binlog_row_metadata=FULL; " + orHosted
 	// fixGTIDs is facts.fixGTIDs for a run.
 	fixGTIDs = "SET PERSIST enforce_gtid_consistency = ON; SET PERSIST gtid_mode = OFF_PERMISSIVE; " +
 		"SET PERSIST gtid_mode = ON_PERMISSIVE; SET PERSIST gtid_mode = ON /* " + orHosted + " */;"
@@ -29,7 +29,7 @@ const (
 
 // fixSetting returns the fix of a fault that a variable of the server prevents. A run does not know who runs the server.
 func fixSetting(setting string) string {
-	return "SET PERSIST " + setting + " (MariaDB: SET GLOBAL, and in its file; " + orHosted + ")"
+	return "SET PERSIST " + setting + " (MariaDB: SET GLOBAL, and in the server's option file; " + orHosted + ")"
 }
 
 // grantTable returns the statement that lets a user read a table.
@@ -57,7 +57,7 @@ func faultOf(err error) (*kafkasync.Fault, error) {
 	case errors.As(err, &answer):
 		return answerFault(answer), answer
 	case errors.Is(err, mysql.ErrBadConn):
-		return &kafkasync.Fault{What: "the server, or something on the way to it, has ended the connection"}, err
+		return &kafkasync.Fault{What: "the server, or something on the network path, has closed the connection"}, err
 	}
 	return nil, err
 }
@@ -78,9 +78,9 @@ func answerFault(answer *mysql.MyError) *kafkasync.Fault {
 	case mysql.ER_SERVER_SHUTDOWN:
 		return &kafkasync.Fault{What: "the server is shutting down"}
 	case mysql.ER_QUERY_INTERRUPTED, erConnectionKilled:
-		return &kafkasync.Fault{What: "an administrator, or another reader with the pipeline's server_id, has ended the connection"}
+		return &kafkasync.Fault{What: "an administrator, or another reader with the pipeline's server_id, has killed the connection"}
 	case mysql.ER_CON_COUNT_ERROR, mysql.ER_TOO_MANY_USER_CONNECTIONS:
-		return faults.Wait("the server has no free connection", "close connections that nobody needs, or raise max_connections")
+		return faults.Wait("the server has no free connection", "close unused connections, or raise max_connections")
 	}
 	return nil
 }
@@ -108,26 +108,27 @@ func logFault(text string) (fault *kafkasync.Fault, lost bool) {
 	case has("more GTIDs than", "not in the master's binlog", "impossible position", "position > file size"):
 		return lostFault(nil), true
 	case has("anonymous transaction"):
-		return stop("the log holds transactions without a GTID, which cannot be told from a position of GTIDs",
+		return stop("the binlog contains transactions without a GTID, which a GTID position cannot identify",
 			"the changes of these transactions", fixGTIDs+" then "+fixAnew), false
 	case has("same server_uuid/server_id", "same server_uuid", "same server_id"):
-		return faults.Wait("another reader of the log has the pipeline's server_id",
+		return faults.Wait("another binlog reader has the pipeline's server_id",
 			"set server_id to a number that no server and no other reader has; none if a node was just replaced"), false
 	case has("Binary log is not open"):
 		return faults.Wait("the server writes no binary log", fixNoLog), false
 	case has("max_allowed_packet"):
-		return faults.Wait("an event of the log is larger than the server's max_allowed_packet", fixSetting("max_allowed_packet = 1073741824")), false
+		return faults.Wait("a binlog event is larger than the server's max_allowed_packet", fixSetting("max_allowed_packet = 1073741824")), false
 	case has("bogus data", "truncated in the middle", "checksum", "crc check", "corrupt"):
-		return stop("the server cannot read its own log", "what the damaged file holds", fixAnew), true
+		return stop("the server cannot read its own binlog", "the changes in the damaged file", fixAnew), true
 	}
-	return stop("the server does not send its log", "what follows the last checkpoint", "see what it says; if it cannot be put right, "+fixAnew), false
+	return stop("the server does not send its binlog", "changes after the last checkpoint", "see the server's message; if the cause cannot be fixed, "+fixAnew), false
 }
 
 // purgedFault returns the fault for log that the server has no more. What is missing may grow while the pipeline waits, so it is no part of
 // What, by which the same loss is known again.
 func purgedFault(missing error) *kafkasync.Fault {
 	return &kafkasync.Fault{
-		Class: kafkasync.Stop, What: "the server has purged log that is still needed", Risk: "changes between the last checkpoint and the beginning of the server's log",
+		Class: kafkasync.Stop, What: "the server has purged binlog files that are still needed", Risk: "changes between the last checkpoint and the " +
+			"beginning of the server's binlog",
 		Fix: fixAnew, Err: missing,
 	}
 }
@@ -136,7 +137,7 @@ func purgedFault(missing error) *kafkasync.Fault {
 func lostFault(missing error) *kafkasync.Fault {
 	return &kafkasync.Fault{
 		Class: kafkasync.Stop, What: "the server lacks transactions that were published: it was promoted before it had them, or restored from a backup",
-		Risk: "what it has written instead may not be published, and what it lacks is in your consumers' stores",
+		Risk: "changes that the server has written instead may not be published, and the missing changes are in your consumers' stores",
 		Fix:  "point the URL at a server that has them; or " + fixAnew, Err: missing,
 	}
 }
@@ -144,9 +145,9 @@ func lostFault(missing error) *kafkasync.Fault {
 // otherServerFault returns the fault for a server whose log is not a continuation of the one that was read.
 func otherServerFault(host, why string) *kafkasync.Fault {
 	return &kafkasync.Fault{
-		Class: kafkasync.Stop, What: fmt.Sprintf("the server at %s is another one than the log was read from: %s", host, why),
+		Class: kafkasync.Stop, What: fmt.Sprintf("the server at %s is not the server that the binlog was read from: %s", host, why),
 		Risk: "its changes are not those that follow the last checkpoint",
-		Fix:  "correct the URL; or, if this is the server from now on, " + fixAnew,
+		Fix:  "correct the URL; or, if this server replaces the previous one, " + fixAnew,
 	}
 }
 
@@ -164,7 +165,7 @@ func (s *Source) connectFault(err error, host string) error {
 
 func (s *Source) loginFault(err error) *kafkasync.Fault {
 	if method := unknownMethod.FindStringSubmatch(err.Error()); method != nil {
-		return faults.Wait(fmt.Sprintf("the server wants user %s to log in by %s, which is not supported here", s.to.user, method[1]), s.supportedLogin())
+		return faults.Wait(fmt.Sprintf("the server requires user %s to authenticate with %s, which is not supported", s.to.user, method[1]), s.supportedLogin())
 	}
 	var answer *mysql.MyError
 	if !errors.As(err, &answer) {
@@ -177,16 +178,16 @@ func (s *Source) loginFault(err error) *kafkasync.Fault {
 				"ALTER USER "+quoteSQL(s.to.user)+"@'%' IDENTIFIED WITH AWSAuthenticationPlugin AS 'RDS'; "+
 					"-- also enable IAM authentication on the instance, allow rds-db:connect in the IAM policy, and check aws_iam_region")
 		}
-		return faults.Wait(fmt.Sprintf("the server refuses user %s or the password", s.to.user),
-			fmt.Sprintf("set source.%s.password to the user's password, and start the node again; kafkasync check prints the statement that makes the user", s.cfg.Flavour))
+		return faults.Wait(fmt.Sprintf("the server rejects user %s or the password", s.to.user),
+			fmt.Sprintf("set source.%s.password to the user's password, and restart the node; kafkasync check prints the statement that creates the user", s.cfg.Flavour))
 	case erLocked, erLockedMariaDB, erBlocked:
 		return faults.Wait(fmt.Sprintf("the account of user %s is locked", s.to.user), "ALTER USER "+quoteSQL(s.to.user)+"@'%' ACCOUNT UNLOCK; -- with the host that the user was created with")
 	case mysql.ER_HOST_NOT_PRIVILEGED:
-		return faults.Wait("the server lets nobody in from this machine", "CREATE USER '"+s.to.user+"'@'%' IDENTIFIED BY '...';")
+		return faults.Wait("the server allows no user to connect from this machine", "CREATE USER '"+s.to.user+"'@'%' IDENTIFIED BY '...';")
 	case mysql.ER_HOST_IS_BLOCKED:
 		return faults.Wait("the server has blocked this machine after too many failed connections", "run FLUSH HOSTS (TRUNCATE performance_schema.host_cache) on the server")
 	case erSecureTransportRequired:
-		return faults.Wait("the server takes only connections with TLS", fmt.Sprintf("write tls=%s into source.%s.url", tlsVerifyFull, s.cfg.Flavour))
+		return faults.Wait("the server accepts only TLS connections", fmt.Sprintf("set tls=%s in source.%s.url", tlsVerifyFull, s.cfg.Flavour))
 	}
 	return nil
 }
@@ -224,18 +225,18 @@ func (s *Source) tlsFault(err error) *kafkasync.Fault {
 	switch {
 	case errors.As(err, &host):
 		return faults.Wait("the server's certificate is not for the host "+host.Host,
-			"write a name of the certificate as the host in "+url+", or give the server a certificate for this host; tls=verify-ca does not look at the name")
+			"use a name from the certificate as the host in "+url+", or give the server a certificate for this host; tls=verify-ca does not check the name")
 	case errors.As(err, &unknown):
-		return faults.Wait("no trusted authority has signed the server's certificate",
-			"set ssl-ca in "+url+" to the file with the certificate of the authority that signed the server's")
+		return faults.Wait("the server's certificate is not signed by a trusted CA",
+			"set ssl-ca in "+url+" to the certificate file of the CA that signed the server's certificate")
 	case errors.As(err, &invalid) && invalid.Reason == x509.Expired:
-		return faults.Wait("the server's certificate has expired, or is not valid yet", "renew it on the server, or correct the clock of this machine")
+		return faults.Wait("the server's certificate has expired, or is not valid yet", "renew the certificate on the server, or correct the clock of this machine")
 	case errors.As(err, &network) && network.Op == "remote error" && strings.Contains(network.Error(), "certificate"):
-		return faults.Wait("the server refuses the client certificate of kafkasync", "set ssl-cert and ssl-key in "+url+" to a certificate that an authority of the server's has signed")
+		return faults.Wait("the server rejects the client certificate of kafkasync", "set ssl-cert and ssl-key in "+url+" to a certificate signed by a CA that the server trusts")
 	case errors.As(err, &verify), errors.As(err, &invalid), errors.As(err, &network) && network.Op == "remote error":
-		return faults.Wait("the server's TLS does not fit", "correct tls, ssl-ca, ssl-cert and ssl-key in "+url+", or the server's certificate")
+		return faults.Wait("the server's TLS configuration does not match", "correct tls, ssl-ca, ssl-cert and ssl-key in "+url+", or the server's certificate")
 	case takesNoTLS(err):
-		return faults.Wait("the server takes no TLS", "give the server a certificate (ssl_cert, ssl_key); or, where nobody else can read the network, write tls=disabled into "+url)
+		return faults.Wait("the server does not accept TLS", "give the server a certificate (ssl_cert, ssl_key); or, where nobody else can read the network, set tls=disabled in "+url)
 	}
 	return nil
 }
@@ -246,9 +247,9 @@ func (s *Source) networkFault(err error) *kafkasync.Fault {
 	var timeout net.Error
 	switch {
 	case errors.Is(err, syscall.ECONNREFUSED):
-		return &kafkasync.Fault{What: "nothing listens there", Fix: "start the server, or correct host and port in " + url, Unreachable: true}
+		return &kafkasync.Fault{What: "nothing listens at the server's address", Fix: "start the server, or correct host and port in " + url, Unreachable: true}
 	case errors.As(err, &dns):
-		fault := &kafkasync.Fault{What: fmt.Sprintf("the name %s cannot be looked up", dns.Name), Unreachable: true}
+		fault := &kafkasync.Fault{What: fmt.Sprintf("the name %s cannot be resolved", dns.Name), Unreachable: true}
 		if dns.IsNotFound {
 			fault.Class, fault.Fix = kafkasync.Wait, "correct the host in "+url+", or the DNS"
 		}
@@ -256,7 +257,7 @@ func (s *Source) networkFault(err error) *kafkasync.Fault {
 	case errors.As(err, &timeout) && timeout.Timeout(), errors.Is(err, context.DeadlineExceeded), strings.Contains(err.Error(), "i/o timeout"):
 		// The library turns the error of a read into text.
 		return &kafkasync.Fault{
-			What: "the server does not answer", Fix: "correct host and port in " + url + ", or let the connection through the firewall", Unreachable: true,
+			What: "the server does not respond", Fix: "correct host and port in " + url + ", or allow the connection through the firewall", Unreachable: true,
 		}
 	}
 	return nil

@@ -171,12 +171,12 @@ func TestAnotherServerStops(t *testing.T) {
 		other := map[string]source.Position{
 			"mysql": "mysql:3e11fa47-71ca-11e1-9e33-c80aa9429562:1-23", "mariadb": "mariadb:7-77-100",
 		}[server.Flavour()]
-		wantStop(t, db.openError(t, other, sourcetest.Resumed()), "another one", anew)
+		wantStop(t, db.openError(t, other, sourcetest.Resumed()), "is not the server that the binlog was read from", anew)
 	})
 	t.Run("without GTIDs", func(t *testing.T) {
 		server := ownServer(t, "MySQL", map[string]string{"gtid_mode": "OFF", "enforce_gtid_consistency": "OFF"})
 		db, p := readOne(t, server)
-		wantStop(t, db.openError(t, "file:3e11fa47-71ca-11e1-9e33-c80aa9429562:binlog.000001:157", p.memory), "another one", anew)
+		wantStop(t, db.openError(t, "file:3e11fa47-71ca-11e1-9e33-c80aa9429562:binlog.000001:157", p.memory), "is not the server that the binlog was read from", anew)
 		own, _, _ := strings.Cut(strings.TrimPrefix(string(p.pos), "file:"), ":")
 		wantStop(t, db.openError(t, source.Position("file:"+own+":binlog.000900:157"), p.memory), "lacks transactions", anew)
 		wantStop(t, db.openError(t, source.Position("file:"+own+":binlog.000001:4000000000"), p.memory), "lacks transactions", anew)
@@ -198,7 +198,7 @@ func TestAPositionOfTheOtherFlavourStops(t *testing.T) {
 		other := map[string]source.Position{
 			"mariadb": "mysql:3e11fa47-71ca-11e1-9e33-c80aa9429562:1-23", "mysql": "mariadb:0-1-100",
 		}[server.Flavour()]
-		wantStop(t, db.openError(t, other, p.memory), "another kind")
+		wantStop(t, db.openError(t, other, p.memory), "a different kind")
 	})
 }
 
@@ -243,7 +243,7 @@ func TestStatementsInPlaceOfRowsStop(t *testing.T) {
 				if strings.HasPrefix(statement, "CREATE") {
 					table = "made"
 				}
-				wantStop(t, p.fails(t), "in place of the rows of "+db.prefix()+table, "binlog_format = 'ROW'", anew)
+				wantStop(t, p.fails(t), "instead of the rows of "+db.prefix()+table, "binlog_format = 'ROW'", anew)
 			})
 		}
 	})
@@ -256,7 +256,7 @@ func TestTheWrongFlavourStops(t *testing.T) {
 			cfg.Flavour = "mariadb"
 		}
 		_, err := open(t, cfg, sourcetest.Selector{}).Head(t.Context(), sourcetest.Fresh())
-		wantStop(t, err, "the server is M", "in place of "+cfg.Flavour)
+		wantStop(t, err, "the server is M", "instead of "+cfg.Flavour)
 	})
 }
 
@@ -291,7 +291,7 @@ func TestAUserWhoMayNot(t *testing.T) {
 			}
 			return nil
 		}
-		wantFault(t, read(t), kafkasync.Wait, "refuses user "+user, "password")
+		wantFault(t, read(t), kafkasync.Wait, "rejects user "+user, "password")
 		cfg.Password = "s3cret/:@?"
 		wantFault(t, read(t), kafkasync.Wait, "GRANT REPLICATION SLAVE", "TO '"+user+"'@'%'")
 		grant := map[string]string{"mysql": "REPLICATION CLIENT", "mariadb": "BINLOG MONITOR"}[server.Flavour()]
@@ -315,13 +315,13 @@ func TestAWayToLogInThatIsNotKnownIsToldWithOneThatIs(t *testing.T) {
 		return err
 	}
 	err := head()
-	wantFault(t, err, kafkasync.Wait, "log in by dialog", "ALTER USER '"+user+"'@'%' IDENTIFIED VIA mysql_native_password")
+	wantFault(t, err, kafkasync.Wait, "authenticate with dialog", "ALTER USER '"+user+"'@'%' IDENTIFIED VIA mysql_native_password")
 	var fault *kafkasync.Fault
 	if errors.As(err, &fault) {
 		statement, _, _ := strings.Cut(fault.Fix, ";")
 		db.run(t, strings.Replace(statement, "...", "secret", 1))
 	}
-	if err := head(); err != nil && strings.Contains(err.Error(), "log in") {
+	if err := head(); err != nil && strings.Contains(err.Error(), "to authenticate with") {
 		t.Errorf("after the statement that fixes it: got %v", err)
 	}
 }

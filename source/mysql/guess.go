@@ -74,7 +74,7 @@ func (t *tables) lookUp(ctx context.Context, m *replication.TableMapEvent, schem
 		if info != nil {
 			has = fmt.Sprintf("it has %d columns now", len(info.Columns))
 		}
-		return nil, undescribedFault(source.FullName(schema, table), fmt.Sprintf("the log holds rows of %d columns, and %s", m.ColumnCount, has))
+		return nil, undescribedFault(source.FullName(schema, table), fmt.Sprintf("the binlog contains rows of %d columns, and %s", m.ColumnCount, has))
 	}
 	if known != nil {
 		t.register.guessed(source.FullName(schema, table), info.Substitute, *known)
@@ -95,9 +95,9 @@ func (t *tables) clarify(ctx context.Context, info *rows.TableInfo, schema, tabl
 // undescribedFault returns the fault for rows whose columns are known neither from the log nor from the catalog.
 func undescribedFault(table, why string) error {
 	return &misfit{err: &kafkasync.Fault{
-		Class: kafkasync.Stop, What: fmt.Sprintf("the log does not say enough of the columns of %s, and the server cannot: %s", table, why),
+		Class: kafkasync.Stop, What: fmt.Sprintf("the binlog does not fully describe the columns of %s, and neither can the server: %s", table, why),
 		Risk: "the changes of " + table + " that were written before it was altered",
-		Fix:  fixSetting("binlog_row_metadata = 'FULL'") + ", so that it cannot come again; a backfill sends the table again, unless that is off",
+		Fix:  fixSetting("binlog_row_metadata = 'FULL'") + ", to prevent a recurrence; a backfill resends the table, unless backfills are disabled",
 	}}
 }
 

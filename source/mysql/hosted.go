@@ -57,7 +57,7 @@ func (f facts) set(remark string, settings ...string) string {
 	}
 	verb := "SET PERSIST "
 	if strings.Contains(f.version, "MariaDB") { // it has no SET PERSIST
-		verb, remark = "SET GLOBAL ", "and in the server's file, for its next start; "+remark
+		verb, remark = "SET GLOBAL ", "and in the server's option file, for its next start; "+remark
 	}
 	return verb + strings.Join(settings, "; "+verb) + "; -- " + remark + orHosted
 }
@@ -72,18 +72,18 @@ func (f facts) setAtStart(settings string) string {
 
 // inFile is setAtStart for a server whose provider is not known.
 func inFile(settings string) string {
-	return fmt.Sprintf("write %s into the server's file, under [mysqld], and restart it (%s)", settings, orHosted)
+	return fmt.Sprintf("add %s to the server's option file, under [mysqld], and restart the server (%s)", settings, orHosted)
 }
 
 // fixLog returns the fix for a server that writes no log. No provider lets log_bin be set.
 func (f facts) fixLog() string {
 	switch f.provider() {
 	case rds:
-		return "switch the automated backups of RDS on: a backup retention period above 0"
+		return "enable automated backups on RDS: a backup retention period above 0"
 	case aurora:
 		return f.setAtStart("binlog_format=ROW")
 	case cloudSQL:
-		return "switch point-in-time recovery on: gcloud sql instances patch INSTANCE --enable-bin-log"
+		return "enable point-in-time recovery: gcloud sql instances patch INSTANCE --enable-bin-log"
 	default:
 		return inFile("log_bin=binlog and server_id=1")
 	}

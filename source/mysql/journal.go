@@ -119,8 +119,8 @@ func (j *journal) other(ctx context.Context, e *events.Event) error {
 			tables = j.coverage.all()
 		}
 		return j.coverage.skip(ctx, j.at, &kafkasync.Fault{
-			Class: kafkasync.Stop, What: fmt.Sprintf("the log holds an event of kind %d (%s), which this version does not know", kind, kind),
-			Risk: "the rows that it may hold", Fix: "install a newer version; or " + fixAnew,
+			Class: kafkasync.Stop, What: fmt.Sprintf("the binlog contains an event of kind %d (%s), which this version does not know", kind, kind),
+			Risk: "the rows that the event may contain", Fix: "install a newer version; or " + fixAnew,
 		}, tables...)
 	}
 }
@@ -128,7 +128,7 @@ func (j *journal) other(ctx context.Context, e *events.Event) error {
 // incident reads the event with which a server reports that changes are missing in its log. It may be all that a transaction has.
 func (j *journal) incident(ctx context.Context, e *events.Event) error {
 	err := j.coverage.skip(ctx, j.at, &kafkasync.Fault{
-		Class: kafkasync.Stop, What: "the server has written into its log that changes are missing from it (an incident)",
+		Class: kafkasync.Stop, What: "the server has recorded in its binlog that changes are missing (an incident event)",
 		Risk: "changes that the server could not log", Fix: fixAnew,
 	}, j.coverage.all()...)
 	if err != nil || !j.tx.open || j.tx.untilCommit {
@@ -214,7 +214,7 @@ func (j *journal) listDomains(e *events.Event) error {
 // until that is committed instead.
 func (j *journal) inTransaction(e *events.Event, do func() error) error {
 	if !j.tx.open {
-		return fmt.Errorf("decoding the log: %s outside of a transaction", e.Header.EventType)
+		return fmt.Errorf("decoding the binlog: %s outside of a transaction", e.Header.EventType)
 	}
 	if j.tx.xid != "" {
 		return j.keep(e)
@@ -227,7 +227,7 @@ func (j *journal) rows(ctx context.Context, b *source.Batch, e *events.Event) er
 	body := e.Body()
 	const fixed = 8 // the number of the table, and flags
 	if len(body) < fixed {
-		return errors.New("decoding the log: a rows event is cut short")
+		return errors.New("decoding the binlog: a rows event is cut short")
 	}
 	number := tableNumber(body)
 	ends := body[6]&byte(replication.RowsEventStmtEndFlag) != 0
@@ -275,7 +275,8 @@ func (j *journal) add(ctx context.Context, b *source.Batch, e *events.Event, d *
 	case errors.Is(err, rows.ErrPartial):
 		err = &kafkasync.Fault{
 			Class: kafkasync.Stop, What: "a row of " + d.table.Name + " cannot be read", Err: err, Risk: "the change of this row",
-			Fix: fixSetting("binlog_row_value_options = ''") + "; and for what is written already: take the column out of the rule's payload until it is read; or " + fixAnew,
+			Fix: fixSetting("binlog_row_value_options = ''") + "; and for changes already written: remove the column from the rule's payload " +
+				"until they are read; or " + fixAnew,
 		}
 	case refused == nil && d.fromCatalog:
 		j.skip = 0
@@ -320,10 +321,10 @@ func (j *journal) change(b *source.Batch, d *definition, old, row []source.Value
 // missingKeyFault returns the fault for a row of which the log lacks a column of the message's key.
 func missingKeyFault(table, column string) *kafkasync.Fault {
 	return &kafkasync.Fault{
-		Class: kafkasync.Stop, What: fmt.Sprintf("the log does not hold column %q of a row of %s, which the rule's key needs", column, table),
+		Class: kafkasync.Stop, What: fmt.Sprintf("the binlog does not contain column %q of a row of %s, which the rule's key needs", column, table),
 		Risk: "the change of this row",
-		Fix: fixSetting("binlog_row_image = 'FULL'") + ", and for what is written already: " +
-			"take the column out of key and payload of the rule until it is read; or " + fixAnew,
+		Fix: fixSetting("binlog_row_image = 'FULL'") + ", and for changes already written: remove the column from key and payload of the " +
+			"rule until they are read; or " + fixAnew,
 	}
 }
 

@@ -27,7 +27,7 @@ func (j *journal) query(ctx context.Context, b *source.Batch, e *events.Event) e
 	if e.Header.EventType == replication.MARIADB_QUERY_COMPRESSED_EVENT {
 		plain, err := mysql.DecompressMariadbData(q.Query)
 		if err != nil {
-			return fmt.Errorf("decoding the log: decompressing a statement: %w", err)
+			return fmt.Errorf("decoding the binlog: decompressing a statement: %w", err)
 		}
 		q.Query = plain
 	}
@@ -87,12 +87,12 @@ func (j *journal) loadData(ctx context.Context, b *source.Batch, e *events.Event
 	)
 	body := e.Body()
 	if len(body) < fixed {
-		return fmt.Errorf("decoding the log: %s is cut short", e.Header.EventType)
+		return fmt.Errorf("decoding the binlog: %s is cut short", e.Header.EventType)
 	}
 	rest := body[fixed:]
 	variables, schema := int(binary.LittleEndian.Uint16(body[variablesAt:])), int(body[schemaAt])
 	if len(rest) < variables+schema+1 {
-		return fmt.Errorf("decoding the log: %s is cut short", e.Header.EventType)
+		return fmt.Errorf("decoding the binlog: %s is cut short", e.Header.EventType)
 	}
 	from := originOf(rest[:variables], j.tables.mariaDB)
 	sql := from.text(rest[variables+schema+1:])
@@ -228,7 +228,7 @@ func (j *journal) trackNames(ctx context.Context, s ddl.Statement) error {
 			continue
 		}
 		if gone.tables = append(gone.tables, table); j.coverage.knows(table) {
-			j.log.WarnContext(ctx, "a covered table was renamed; its messages go to the topic of its new name, unless its rule names one", "table", table, "now", tables[i])
+			j.log.WarnContext(ctx, "a captured table was renamed; its messages go to the topic of its new name, unless its rule names a topic", "table", table, "now", tables[i])
 		}
 	}
 	maps.DeleteFunc(j.tables.published, func(table string, _ *source.Table) bool { return gone.has(table) })

@@ -312,11 +312,11 @@ func TestTheCausesOfError1236AreToldApart(t *testing.T) {
 		"A replica with the same server_uuid/server_id as this replica has connected to the source; the first event 'binlog.000001' at 4":                   {kafkasync.Wait, "the pipeline's server_id", false},
 		"Binary log is not open": {kafkasync.Wait, "no binary log", false},
 		"log event entry exceeded max_allowed_packet; Increase max_allowed_packet on source":                                  {kafkasync.Wait, "max_allowed_packet", false},
-		"bogus data in log event; the first event 'binlog.000001' at 4":                                                       {kafkasync.Stop, "cannot read its own log", true},
-		"binlog truncated in the middle of event; consider out of disk space on source; the first event 'binlog.000001' at 4": {kafkasync.Stop, "cannot read its own log", true},
-		"event read from binlog did not pass crc check; the first event 'binlog.000001' at 4":                                 {kafkasync.Stop, "cannot read its own log", true},
+		"bogus data in log event; the first event 'binlog.000001' at 4":                                                       {kafkasync.Stop, "cannot read its own binlog", true},
+		"binlog truncated in the middle of event; consider out of disk space on source; the first event 'binlog.000001' at 4": {kafkasync.Stop, "cannot read its own binlog", true},
+		"event read from binlog did not pass crc check; the first event 'binlog.000001' at 4":                                 {kafkasync.Stop, "cannot read its own binlog", true},
 		"Cannot replicate anonymous transaction when AUTO_POSITION = 1, at file binlog.1, position 4":                         {kafkasync.Stop, "without a GTID", false},
-		"something that nobody has thought of":                                                                                {kafkasync.Stop, "does not send its log", false},
+		"something that nobody has thought of":                                                                                {kafkasync.Stop, "does not send its binlog", false},
 	} {
 		if got, lost := logFault(text); lost != want.lost || got.Class != want.class || !strings.Contains(got.What, want.what) || got.Fix == "" {
 			t.Errorf("%q: got %v (lost: %t), want %+v", text, got, lost, want)

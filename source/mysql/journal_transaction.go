@@ -82,7 +82,7 @@ func (j *journal) beginMySQL(e *events.Event) error {
 		return nil
 	}
 	if len(g.SID) != len(gtid.UUID{}) || g.GNO < 1 {
-		return errors.New("decoding the log: a transaction's GTID is damaged")
+		return errors.New("decoding the binlog: a transaction's GTID is damaged")
 	}
 	j.tx.id = gtid.ID{Source: gtid.UUID(g.SID), Tag: g.Tag.String(), Number: g.GNO}
 	return nil
@@ -126,12 +126,12 @@ func mariaXID(body []byte, flags byte) (string, error) {
 	}
 	const fixed = 6 // format, and two lengths
 	if len(body) < at+fixed {
-		return "", errors.New("decoding the log: the id of an XA transaction is cut short")
+		return "", errors.New("decoding the binlog: the id of an XA transaction is cut short")
 	}
 	format, global, branch := binary.LittleEndian.Uint32(body[at:]), int(body[at+4]), int(body[at+5])
 	data := body[at+fixed:]
 	if len(data) < global+branch {
-		return "", errors.New("decoding the log: the id of an XA transaction is cut short")
+		return "", errors.New("decoding the binlog: the id of an XA transaction is cut short")
 	}
 	return fmt.Sprintf("X'%s',X'%s',%d", strings.ToUpper(hex.EncodeToString(data[:global])),
 		strings.ToUpper(hex.EncodeToString(data[global:global+branch])), format), nil
@@ -141,7 +141,7 @@ func mariaXID(body []byte, flags byte) (string, error) {
 // not fit.
 func (j *journal) compressed(ctx context.Context, b *source.Batch, e *events.Event) error {
 	if !j.tx.open {
-		return fmt.Errorf("decoding the log: %s outside of a transaction", e.Header.EventType)
+		return fmt.Errorf("decoding the binlog: %s outside of a transaction", e.Header.EventType)
 	}
 	if j.payload == nil {
 		var err error
@@ -159,7 +159,7 @@ func (j *journal) compressed(ctx context.Context, b *source.Batch, e *events.Eve
 		if inner == nil {
 			j.freePayload()
 			if j.tx.open {
-				return errors.New("decoding the log: a compressed transaction without an end")
+				return errors.New("decoding the binlog: a compressed transaction without an end")
 			}
 			return nil
 		}
@@ -193,7 +193,7 @@ func (j *journal) abandon(ctx context.Context, b *source.Batch) {
 // log.
 func (j *journal) requireEnd() error {
 	if j.tx.open {
-		return fmt.Errorf("decoding the log: a transaction begins before %s has ended", j.tx.name())
+		return fmt.Errorf("decoding the binlog: a transaction begins before %s has ended", j.tx.name())
 	}
 	return nil
 }
@@ -201,7 +201,7 @@ func (j *journal) requireEnd() error {
 // endTransaction moves the position to the end of the transaction.
 func (j *journal) endTransaction(e *events.Event) error {
 	if !j.tx.open {
-		return fmt.Errorf("decoding the log: %s outside of a transaction", e.Header.EventType)
+		return fmt.Errorf("decoding the binlog: %s outside of a transaction", e.Header.EventType)
 	}
 	return j.advance(e)
 }
@@ -211,12 +211,12 @@ func (j *journal) advance(e *events.Event) error {
 	switch j.at.kind {
 	case kindMySQL:
 		if j.tx.id.Number == 0 {
-			return errors.New("decoding the log: a transaction without a GTID")
+			return errors.New("decoding the binlog: a transaction without a GTID")
 		}
 		j.at.set.Add(j.tx.id)
 	case kindMariaDB:
 		if j.tx.maria == (gtid.MariaID{}) {
-			return errors.New("decoding the log: a transaction without a GTID")
+			return errors.New("decoding the binlog: a transaction without a GTID")
 		}
 		j.at.maria.Add(j.tx.maria)
 	case kindFile:

@@ -45,7 +45,7 @@ func (p *prepared) begin(xid string) error {
 		p.of = map[string]*branch{}
 	}
 	if _, twice := p.of[xid]; twice {
-		return fmt.Errorf("decoding the log: the XA transaction %s begins while it is prepared", xid)
+		return fmt.Errorf("decoding the binlog: the XA transaction %s begins while it is prepared", xid)
 	}
 	if p.empty() {
 		p.since, p.warned = time.Now(), false
@@ -60,7 +60,7 @@ func (j *journal) keep(e *events.Event) error {
 	body := e.Body()
 	const fixed = 8 // the number of the table, and flags
 	if len(body) < fixed {
-		return fmt.Errorf("decoding the log: %s is cut short", e.Header.EventType)
+		return fmt.Errorf("decoding the binlog: %s is cut short", e.Header.EventType)
 	}
 	branch, number := j.prepared.of[j.tx.xid], tableNumber(body)
 	if e.Header.EventType == replication.TABLE_MAP_EVENT {
@@ -101,9 +101,9 @@ func (j *journal) keepEvent(e *events.Event) error {
 func (p *prepared) keep(xid string, e *events.Event) error {
 	if p.bytes+len(e.Raw) > maxPrepared {
 		return &kafkasync.Fault{
-			Class: kafkasync.Stop, What: fmt.Sprintf("the XA transactions that are prepared hold more than %d MiB", maxPrepared>>20),
-			Risk: "their changes: they are in the log before they are committed, and have to be kept until then",
-			Fix:  "end what is prepared (XA RECOVER), and let applications use smaller ones; then " + fixAnew,
+			Class: kafkasync.Stop, What: fmt.Sprintf("the prepared XA transactions hold more than %d MiB", maxPrepared>>20),
+			Risk: "their changes: they are in the binlog before they are committed, and have to be kept until then",
+			Fix:  "commit or roll back the prepared transactions (XA RECOVER), and use smaller XA transactions; then " + fixAnew,
 		}
 	}
 	p.bytes += len(e.Raw)
@@ -154,7 +154,8 @@ func (j *journal) warnForgotten(ctx context.Context) {
 	}
 	if len(xids) > 0 {
 		slices.Sort(xids)
-		j.log.WarnContext(ctx, "an XA transaction stays prepared. End it with XA COMMIT or XA ROLLBACK: once the server has purged the log that holds it, the next start lacks log",
+		j.log.WarnContext(ctx, "an XA transaction stays prepared. End it with XA COMMIT or XA ROLLBACK: once the server has purged the "+
+			"binlog that contains it, the next start cannot resume",
 			"xids", strings.Join(xids, " "))
 	}
 }
@@ -183,7 +184,7 @@ func (j *journal) xa(ctx context.Context, b *source.Batch, e *events.Event, sql 
 	case "ROLLBACK":
 		return j.finish(ctx, b, e, xid, false)
 	}
-	return fmt.Errorf("decoding the log: an XA statement that is not known: %s", words)
+	return fmt.Errorf("decoding the binlog: an XA statement that is not known: %s", words)
 }
 
 // prepare reads the event after the rows of an XA transaction. The event may also commit it, in one phase.
@@ -193,7 +194,7 @@ func (j *journal) prepare(ctx context.Context, b *source.Batch, e *events.Event)
 	}
 	xid := j.tx.xid
 	if xid == "" || len(e.Body()) == 0 {
-		return fmt.Errorf("decoding the log: %s outside of an XA transaction", e.Header.EventType)
+		return fmt.Errorf("decoding the binlog: %s outside of an XA transaction", e.Header.EventType)
 	}
 	if e.Body()[0] != 0 { // in one phase
 		j.tx.xid, j.tx.onePhase = "", xid

@@ -141,7 +141,7 @@ func (m *monitor) run(ctx context.Context) {
 			return
 		}
 		if text := err.Error(); text != lastWarning {
-			m.log.WarnContext(ctx, "the database cannot be watched; trying again", "err", err)
+			m.log.WarnContext(ctx, "the database cannot be monitored; retrying", "err", err)
 			lastWarning = text
 		}
 		wait.For(ctx, lookEvery)
@@ -205,7 +205,7 @@ func (m *monitor) look(ctx context.Context, c *session) error {
 		return err
 	}
 	if endsBefore(file, at, read) { // the server goes on sending the old file, in which nothing comes any more
-		return m.end(&kafkasync.Fault{What: fmt.Sprintf("the log of %s was reset: it ends in %s at %d, and was read up to %s at %d", c.server.host, file, at, read.file, read.offset)})
+		return m.end(&kafkasync.Fault{What: fmt.Sprintf("the binlog of %s was reset: it ends in %s at %d, and was read up to %s at %d", c.server.host, file, at, read.file, read.offset)})
 	}
 	m.purged.Store(&purged{gone, end{file: file, offset: at}, r.applies})
 	files, err := m.filesUpTo(ctx, c, file, at)
@@ -263,7 +263,7 @@ func (m *monitor) watchTables(ctx context.Context) {
 			return
 		}
 		if err != nil && err.Error() != lastWarning {
-			m.log.WarnContext(ctx, "the tables of the database cannot be listed; trying again", "err", err)
+			m.log.WarnContext(ctx, "the tables of the database cannot be listed; retrying", "err", err)
 			lastWarning = err.Error()
 		}
 		rest = min(max(listEvery, listings.Pause(time.Since(began))), listAtMost)
@@ -301,7 +301,7 @@ func (m *monitor) watchRole(ctx context.Context, c *session) (role, error) {
 	case r.idle():
 		return r, m.end(unloggedFault(c.server.host, r.unlogged))
 	case r.readOnly && len(m.server.source.to.hosts) > 1:
-		return r, m.end(&kafkasync.Fault{What: fmt.Sprintf("the server at %s takes no writes any more", c.server.host)})
+		return r, m.end(&kafkasync.Fault{What: fmt.Sprintf("the server at %s no longer accepts writes", c.server.host)})
 	}
 	m.server.source.notePartly(ctx, c.server.host, r)
 	return r, nil
@@ -316,7 +316,7 @@ func (m *monitor) end(why *kafkasync.Fault) error {
 
 // logFiles lists the files of the log with their sizes.
 func (c *session) logFiles(ctx context.Context) ([]logFile, error) {
-	rows, err := c.askTexts(ctx, "asking for the files of the log", "SHOW BINARY LOGS")
+	rows, err := c.askTexts(ctx, "listing the binlog files", "SHOW BINARY LOGS")
 	if err != nil {
 		return nil, err
 	}
@@ -324,7 +324,7 @@ func (c *session) logFiles(ctx context.Context) ([]logFile, error) {
 	for i, row := range rows {
 		size, err := strconv.ParseUint(row[1], 10, 64)
 		if err != nil {
-			return nil, fmt.Errorf("asking for the files of the log: %w", err)
+			return nil, fmt.Errorf("listing the binlog files: %w", err)
 		}
 		files[i] = logFile{row[0], size}
 	}

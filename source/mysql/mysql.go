@@ -1,18 +1,17 @@
-// Package mysql follows the binary log of MySQL and MariaDB.
+// Package mysql is the change data capture source for MySQL and MariaDB. It reads the binlog.
 //
-// A position is always the end of a transaction, and says which server it is valid on: GTIDs are known to every server
-// of a replication; a file and an offset come with the identity of the one server that has them. Memory does not grow
+// A position is always the end of a transaction, and identifies the servers on which it is valid: GTIDs are valid on every
+// server of a replication topology; a file and an offset include the identity of their server. Memory does not grow
 // with the size of a transaction: rows are read as they arrive.
 //
-// The package writes nothing to the server, and never guesses: an event that it does not know, or a statement in place of
-// the rows of a captured table, is skipped with a gap that a backfill closes, or ends the stream if backfills may not. A table that
-// cannot be published is left out, and the others go on.
+// The package writes nothing to the server, and never guesses. An unknown event, or a statement logged instead of the rows
+// of a captured table, is skipped and recorded as a gap that a backfill closes; if backfills may not close it, the stream
+// ends. A table that cannot be published is skipped, and the other tables continue.
 //
-// Begin reading at stream.go. A stream takes events from the dump (dump.go, package events) and gives them to the
-// journal (journal.go), which makes changes of them. The journal finds the definitions of tables in tables.go, decodes
-// rows with package rows, and reads statements with package ddl. The published tables and their gaps are registered in
-// coverage.go, and monitor.go watches the server meanwhile. The files read*.go read existing rows, for backfills, and
-// check*.go examine a server before it is read.
+// Start reading at stream.go. A stream takes events from the binlog dump (dump.go, package events) and passes them to the
+// journal (journal.go), which converts them to changes. The journal looks up table definitions in tables.go, decodes
+// rows with package rows, and parses statements with package ddl. coverage.go registers the captured tables and their gaps,
+// and monitor.go monitors the server. read*.go read existing rows for backfills, and check*.go implement kafkasync check.
 package mysql
 
 import (

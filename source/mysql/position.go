@@ -107,7 +107,7 @@ func (o offset) String() string {
 func parseOffset(text string) (o offset, err error) {
 	server, rest, _ := strings.Cut(text, ":")
 	if o.server, err = gtid.ParseUUID(server); err != nil {
-		return offset{}, fmt.Errorf("the server of a place in a file: %w", err)
+		return offset{}, fmt.Errorf("the server of a file position: %w", err)
 	}
 	// Cut at the last colon, since the server may have one in the name of the file.
 	colon := strings.LastIndexByte(rest, ':')
@@ -120,7 +120,7 @@ func parseOffset(text string) (o offset, err error) {
 	}
 	at, err := strconv.ParseUint(rest[colon+1:], 10, 32)
 	if err != nil || at < firstOffset {
-		return offset{}, fmt.Errorf("%q is not an offset in a log file, want %d to 4294967295", rest[colon+1:], firstOffset)
+		return offset{}, fmt.Errorf("%q is not an offset in a binlog file, want %d to 4294967295", rest[colon+1:], firstOffset)
 	}
 	o.at = uint32(at)
 	return o, nil
@@ -130,7 +130,7 @@ func parseOffset(text string) (o offset, err error) {
 // servers, or the log was given another name.
 func (o offset) compare(other offset) (int, error) {
 	if o.server != other.server {
-		return 0, fmt.Errorf("comparing %s and %s: they are places of two servers", o, other)
+		return 0, fmt.Errorf("comparing %s and %s: they are positions of two different servers", o, other)
 	}
 	base, number, err := splitFile(o.file)
 	if err != nil {
@@ -141,7 +141,7 @@ func (o offset) compare(other offset) (int, error) {
 		return 0, err
 	}
 	if base != otherBase {
-		return 0, fmt.Errorf("comparing %s and %s: the log has been renamed from one to the other", o, other)
+		return 0, fmt.Errorf("comparing %s and %s: the binlog has been renamed from one to the other", o, other)
 	}
 	return cmp.Or(cmp.Compare(number, otherNumber), cmp.Compare(o.at, other.at)), nil
 }
@@ -164,7 +164,7 @@ func splitFile(name string) (base string, number uint64, err error) {
 	// ParseUint takes no sign.
 	number, err = strconv.ParseUint(numbered[at+1:], 10, 32)
 	if at <= 0 || err != nil || number < lowest || fmt.Sprintf("%06d", number) != numbered[at+1:] {
-		return "", 0, fmt.Errorf("%q is not the name of a log file, want one like binlog.000003", name)
+		return "", 0, fmt.Errorf("%q is not the name of a binlog file, want one like binlog.000003", name)
 	}
 	return name[:at] + name[len(numbered):], number + 1 - lowest, nil
 }

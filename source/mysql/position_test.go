@@ -96,7 +96,7 @@ func TestPlacesInFilesHaveAnOrderOnOneServer(t *testing.T) {
 	}
 	here := offsetOf(t, serverA+":binlog.000003:157")
 	for other, want := range map[string]string{
-		serverB + ":binlog.000003:157":    "two servers",
+		serverB + ":binlog.000003:157":    "two different servers",
 		serverA + ":mysql-bin.000003:157": "renamed",
 	} {
 		if got, err := here.compare(offsetOf(t, other)); err == nil || !strings.Contains(err.Error(), want) {
@@ -160,7 +160,7 @@ func TestAPositionOfAPostgresStops(t *testing.T) {
 	_, opened := s.Open(t.Context(), at, sourcetest.Resumed())
 	_, guarded := s.Guard(t.Context(), at, time.Now())
 	for name, err := range map[string]error{"Open": opened, "Guard": guarded} {
-		if kafkasync.ClassOf(err) != kafkasync.Stop || !strings.Contains(err.Error(), "of another kind of server than mariadb") || !strings.Contains(err.Error(), "kafkasync recover shop --new-slot") {
+		if kafkasync.ClassOf(err) != kafkasync.Stop || !strings.Contains(err.Error(), "to a different kind of server than mariadb") || !strings.Contains(err.Error(), "kafkasync recover shop --new-slot") {
 			t.Errorf("%s: got %v, want a stop with the command that begins anew", name, err)
 		}
 	}

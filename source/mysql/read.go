@@ -109,7 +109,7 @@ func (r *reader) Blank(ctx context.Context, table string, b *source.Batch) error
 		}
 		row, err := p.result.Blank(&r.buffer)
 		if err != nil {
-			return fmt.Errorf("making up a row of %s: %w", table, err)
+			return fmt.Errorf("building a sample row of %s: %w", table, err)
 		}
 		b.Changes = append(b.Changes, source.Change{Table: p.table, Op: kafkasync.Refreshed, New: copyRow(b, row), Committed: time.Now()})
 		return nil
@@ -243,8 +243,8 @@ func (r *reader) refused(ctx context.Context, p *plan, page source.Page, err err
 	}
 	if hasCode(err, mysql.ER_LOCK_WAIT_TIMEOUT) {
 		return &kafkasync.Fault{
-			Class: kafkasync.Wait, What: page.Table + " is locked, as by an ALTER TABLE", Err: source.ErrLocked,
-			Fix: "none: it is read again in a moment; if it lasts, end what runs there (SHOW PROCESSLIST shows it)",
+			Class: kafkasync.Wait, What: page.Table + " is locked, for example by an ALTER TABLE", Err: source.ErrLocked,
+			Fix: "none: the read is retried shortly; if the lock persists, end the session that holds it (SHOW PROCESSLIST shows it)",
 		}
 	}
 	denied := hasCode(err, mysql.ER_TABLEACCESS_DENIED_ERROR, mysql.ER_COLUMNACCESS_DENIED_ERROR, mysql.ER_DBACCESS_DENIED_ERROR)
@@ -270,7 +270,7 @@ func (r *reader) unseenFault(table string) error {
 	schema, name := source.SplitName(table)
 	return &kafkasync.Fault{
 		Class: kafkasync.Wait, What: fmt.Sprintf("there is no table %s, or user %s may not see it", table, r.source.to.user),
-		Fix: grantTable(schema, name, r.session.server.user) + " -- if it is there",
+		Fix: grantTable(schema, name, r.session.server.user) + " -- if the table exists",
 	}
 }
 
@@ -291,7 +291,7 @@ func noOrderFault(table, name string, columns, key []string) error {
 		fix = fmt.Sprintf("ALTER TABLE %s ADD UNIQUE INDEX (%s); -- if these columns are NOT NULL and tell its rows apart; else %s, which writes the table anew",
 			name, strings.Join(quoted(key), ", "), numbers)
 	}
-	return faults.Wait(fmt.Sprintf("the rows of %s cannot be read in an order: it has no primary key or unique index that holds whole columns, all of them NOT NULL", table), fix)
+	return faults.Wait(fmt.Sprintf("the rows of %s cannot be read in key order: the table has no primary key or unique index on whole columns, all of them NOT NULL", table), fix)
 }
 
 func quoted(names []string) []string {

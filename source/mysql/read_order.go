@@ -44,7 +44,7 @@ func quoteLiteral(text string) (string, error) { return quoteText(text), nil }
 
 func quoteNumber(text string) (string, error) {
 	if text == "" || strings.Trim(text, "0123456789+-.e") != "" {
-		return "", fmt.Errorf("%q is no number", text)
+		return "", fmt.Errorf("%q is not a number", text)
 	}
 	return text, nil
 }
@@ -68,7 +68,7 @@ func (o order) by() string {
 // first of them in the index, which they do not for (a, b) > (1, 2).
 func (o order) after(last []string) (string, error) {
 	if len(last) != len(o) {
-		return "", errors.New("the key has another number of columns")
+		return "", errors.New("the key has a different number of columns")
 	}
 	condition := ""
 	for i := range slices.Backward(o) {

@@ -20,7 +20,7 @@ func (s *Source) Seek(ctx context.Context, from, to source.Position) (skips bool
 	at, err := parsePosition(to)
 	if err != nil {
 		return false, &kafkasync.Fault{
-			Class: kafkasync.Stop, What: err.Error(), Fix: "give a position as `kafkasync position show` prints it",
+			Class: kafkasync.Stop, What: err.Error(), Fix: "specify a position as `kafkasync position show` prints it",
 		}
 	}
 	if err := s.seek(ctx, at); err != nil {
@@ -120,16 +120,17 @@ func (s *Source) Guard(ctx context.Context, from source.Position, since time.Tim
 		return kept, err
 	}
 	if server.managed.hidden {
-		kept.Data = "changes that RDS deletes from its log meanwhile. User " + server.user + " may not ask after how long: GRANT SELECT ON mysql.rds_configuration TO " + server.user
+		kept.Data = "changes that RDS deletes from its binlog in the meantime. User " + server.user + " cannot read the retention period: GRANT " +
+			"SELECT ON mysql.rds_configuration TO " + server.user
 		return kept, nil
 	}
 	retention, err := server.retention()
 	if err != nil {
-		return kept, fmt.Errorf("asking how long the server keeps its log: %w", err)
+		return kept, fmt.Errorf("asking how long the server keeps its binlog: %w", err)
 	}
 	kept.Data = server.atRisk(retention)
 	if retention > 0 && time.Since(since) > retention/2 {
-		kept.Danger = fmt.Sprintf("the server deletes log that the pipeline still needs, %s after it was written", inDays(retention))
+		kept.Danger = fmt.Sprintf("the server deletes binlog that the pipeline still needs, %s after it was written", inDays(retention))
 	}
 	return kept, nil
 }

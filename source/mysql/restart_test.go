@@ -186,7 +186,7 @@ func giveUp(t *testing.T, server *devstack.MySQL) time.Duration {
 	for err == nil {
 		err = stream.Next(ctx, &b)
 	}
-	if !kafkasync.Unreachable(err) || !strings.Contains(err.Error(), "silent") {
+	if !kafkasync.Unreachable(err) || !strings.Contains(err.Error(), "has sent nothing") {
 		t.Errorf("got the error %v, want that the server is silent", err)
 	}
 	began := time.Now()
@@ -330,7 +330,7 @@ func TestOfSeveralServersTheOneThatTakesWritesIsRead(t *testing.T) {
 		if err := primary.Exec(t.Context(), "", "SET GLOBAL read_only = ON"); err != nil {
 			t.Fatal(err)
 		}
-		if err := p.fails(t); kafkasync.ClassOf(err) != kafkasync.Retry || !strings.Contains(err.Error(), "takes no writes") {
+		if err := p.fails(t); kafkasync.ClassOf(err) != kafkasync.Retry || !strings.Contains(err.Error(), "no longer accepts writes") {
 			t.Fatalf("a primary that was demoted: got %v, want to look for the new one", err)
 		}
 		_, err = begin(p.pos, p.memory)

@@ -28,36 +28,37 @@ func (c *checkup) checkRetention(f facts) {
 	}
 	kept, err := f.retention()
 	if err != nil {
-		c.failed("M13", fmt.Errorf("reading how long %s keeps its log: %w", f.name(), err))
+		c.failed("M13", fmt.Errorf("reading how long %s keeps its binlog: %w", f.name(), err))
 		return
 	}
-	const why = "once kafkasync has been down for longer, what was changed in between cannot be read any more, and a gap is recorded"
+	const why = "if kafkasync is down for longer, the changes in between can no longer be read, and a gap is recorded"
 	settings := []string{"binlog_expire_logs_seconds = 604800"}
 	if days := f.variables["expire_logs_days"]; !c.mariaDB() && days != "" && days != "0" { // only one of the two can be set
 		settings = []string{"expire_logs_days = 0", settings[0]}
 	}
-	fix := f.set("7 days; the disk must hold as much", settings...)
+	fix := f.set("7 days; the disk must have room for them", settings...)
 	limit := f.sizeLimit()
-	more := f.set("or another size that holds the log of 7 days", "binlog_space_limit = 0")
+	more := f.set("or another size that holds 7 days of binlog", "binlog_space_limit = 0")
 	early := f.purgedAt > 0 && f.purgedAt < min(cmp.Or(kept, goodRetention), goodRetention)
 	switch {
 	case f.purgesAtOnce():
-		c.Errorf("M13", why, fix, "Azure deletes the log of %s as soon as nobody reads it: binlog_expire_logs_seconds is 0", f.name())
+		c.Errorf("M13", why, fix, "Azure deletes the binlog of %s as soon as nobody reads it: binlog_expire_logs_seconds is 0", f.name())
 	case kept > 0 && kept < minRetention:
-		c.Errorf("M13", why, fix, "%s keeps its log for %s only", f.name(), kept)
+		c.Errorf("M13", why, fix, "%s keeps its binlog for %s only", f.name(), kept)
 	case early && limit != "":
-		c.Warnf("M13", why, more, "%s keeps only %s of log, and has that of the last %s", f.name(), limit, f.purgedAt)
+		c.Warnf("M13", why, more, "%s keeps only %s of binlog, which covers the last %s", f.name(), limit, f.purgedAt)
 	case early:
-		c.Warnf("M13", why, "let the provider, or the job that purges the log, keep 7 days of it: docs/hosted.md. Nothing, if it was purged once, or its retention was raised since",
-			"%s has only the log of the last %s, although its variables say that it keeps more", f.name(), f.purgedAt)
+		c.Warnf("M13", why, "configure the provider, or the job that purges the binlog, to keep 7 days: docs/hosted.md. No action is needed "+
+			"if the binlog was purged only once, or its retention has since been raised",
+			"%s has only the binlog of the last %s, although its variables say that it keeps more", f.name(), f.purgedAt)
 	case kept > 0 && kept < goodRetention:
-		c.Warnf("M13", why, fix, "%s keeps its log for %s only", f.name(), kept)
+		c.Warnf("M13", why, fix, "%s keeps its binlog for %s only", f.name(), kept)
 	case limit != "":
-		c.Hintf("M13", "after a time of many changes, the log reaches back less far than its retention says", more, "%s keeps only %s of log", f.name(), limit)
+		c.Hintf("M13", "after a period of heavy writes, the binlog covers less time than its retention period", more, "%s keeps only %s of binlog", f.name(), limit)
 	case kept == 0:
-		c.Okf("M13", "the server keeps its log until somebody purges it")
+		c.Okf("M13", "the server keeps its binlog until it is purged manually")
 	default:
-		c.Okf("M13", "the server keeps its log for %d days", int(kept/(24*time.Hour)))
+		c.Okf("M13", "the server keeps its binlog for %d days", int(kept/(24*time.Hour)))
 	}
 }
 
@@ -65,7 +66,7 @@ func (c *checkup) checkRetention(f facts) {
 func (c *checkup) checkPurging(f facts) {
 	if f.purgesOnlyWithReaders() {
 		c.Hintf("M36", "if kafkasync is its only replica, the disk fills while the pipeline is paused or stopped, and after it was removed",
-			f.set("", "slave_connections_needed_for_purge = 0"), "%s deletes no log while too few replicas are connected: slave_connections_needed_for_purge is %s",
+			f.set("", "slave_connections_needed_for_purge = 0"), "%s deletes no binlog while too few replicas are connected: slave_connections_needed_for_purge is %s",
 			f.name(), f.variables["slave_connections_needed_for_purge"])
 	}
 }
@@ -73,24 +74,24 @@ func (c *checkup) checkPurging(f facts) {
 // checkManaged checks how long Amazon's RDS keeps the log.
 func (c *checkup) checkManaged(f facts) {
 	const (
-		why = "what was not read by then cannot be read any more, and a gap is recorded"
+		why = "changes not read by then are lost from the binlog, and a gap is recorded"
 		fix = "CALL mysql.rds_set_configuration('binlog retention hours', 168);"
 	)
 	hours, err := strconv.Atoi(f.managed.hours)
 	switch {
 	case f.managed.hidden:
-		c.Hintf("M14", why, "GRANT SELECT ON mysql.rds_configuration TO "+f.user+"; -- or see it yourself: CALL mysql.rds_show_configuration;",
-			"how long RDS keeps the log of %s is not known: the user may not ask", f.host)
+		c.Hintf("M14", why, "GRANT SELECT ON mysql.rds_configuration TO "+f.user+"; -- or check it yourself: CALL mysql.rds_show_configuration;",
+			"how long RDS keeps the binlog of %s is unknown: the user lacks the privilege to check", f.host)
 	case f.managed.hours == "" && f.provider() == aurora:
-		c.Errorf("M14", why, fix, "Aurora may delete its log at any time, and mostly does within a day")
+		c.Errorf("M14", why, fix, "Aurora may delete its binlog at any time, and usually does within a day")
 	case f.managed.hours == "":
-		c.Errorf("M14", why, fix, "RDS throws its log away as soon as it needs it no more itself")
+		c.Errorf("M14", why, fix, "RDS deletes its binlog as soon as RDS itself no longer needs it")
 	case err != nil:
-		c.failed("M14", fmt.Errorf("asking how long RDS keeps the log: %w", err))
+		c.failed("M14", fmt.Errorf("asking how long RDS keeps the binlog: %w", err))
 	case hours < 24:
-		c.Warnf("M14", why, fix, "RDS keeps its log for %d hours only", hours)
+		c.Warnf("M14", why, fix, "RDS keeps its binlog for %d hours only", hours)
 	default:
-		c.Okf("M14", "RDS keeps its log for %d hours", hours)
+		c.Okf("M14", "RDS keeps its binlog for %d hours", hours)
 	}
 }
 
@@ -105,7 +106,7 @@ type managed struct {
 // askManaged asks RDS how long it keeps its log. Any other server answers that it has no such table, or that our user may
 // not read it.
 func askManaged(ctx context.Context, conn *client.Conn, folder string) managed {
-	rows, err := askTexts(ctx, conn, "asking how long RDS keeps the log", "SELECT value FROM mysql.rds_configuration WHERE name = 'binlog retention hours'")
+	rows, err := askTexts(ctx, conn, "asking how long RDS keeps the binlog", "SELECT value FROM mysql.rds_configuration WHERE name = 'binlog retention hours'")
 	switch {
 	case err == nil && len(rows) == 1:
 		return managed{is: true, hours: rows[0][0]}
@@ -171,12 +172,12 @@ func (f facts) atRisk(retention time.Duration) string {
 		which = append(which, "older than "+inDays(retention))
 	}
 	if limit := f.sizeLimit(); limit != "" {
-		which = append(which, "followed by more than "+limit+" of log")
+		which = append(which, "followed by more than "+limit+" of binlog")
 	}
 	if which == nil {
 		return ""
 	}
-	risk := "changes that are " + strings.Join(which, " or ") + ", because the server then deletes its log"
+	risk := "changes that are " + strings.Join(which, " or ") + ", because the server then deletes its binlog"
 	if f.purgesOnlyWithReaders() {
 		risk += "; and its disk, because it deletes none while too few replicas are connected (slave_connections_needed_for_purge)"
 	}

@@ -111,7 +111,8 @@ func (m *monitor) askCommitted(ctx context.Context, c *session) error {
 	const long = time.Minute
 	waited := m.semiSync.learn(done)
 	if waited >= long && m.uncommitted < long {
-		m.log.WarnContext(ctx, "the position stays where it is until a replica acknowledges what follows, or rpl_semi_sync_source_timeout has passed", "since", waited.Round(time.Second))
+		m.log.WarnContext(ctx, "the position does not advance until a replica acknowledges the following transactions, or "+
+			"rpl_semi_sync_source_timeout expires", "since", waited.Round(time.Second))
 	}
 	m.uncommitted = waited
 	return nil

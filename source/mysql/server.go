@@ -39,7 +39,7 @@ func (s *Source) identify(ctx context.Context, conn *client.Conn, host string) (
 	if s.mariaDB() {
 		who, gtidMode = "CONCAT_WS('/', @@global.server_id, @@hostname, @@port, @@datadir)", "'ON'"
 	}
-	rows, err := askTexts(ctx, conn, "asking the server who it is",
+	rows, err := askTexts(ctx, conn, "asking for the server's identity",
 		"SELECT "+who+", @@global.read_only, "+gtidMode+", @@global.lower_case_table_names, @@global.log_bin, CURRENT_USER()")
 	if err != nil {
 		return server{}, err
@@ -58,7 +58,7 @@ func (s *Source) identify(ctx context.Context, conn *client.Conn, host string) (
 		return found, nil
 	}
 	if found.uuid, err = gtid.ParseUUID(found.identity); err != nil {
-		return server{}, fmt.Errorf("asking the server who it is: server_uuid: %w", err)
+		return server{}, fmt.Errorf("asking for the server's identity: server_uuid: %w", err)
 	}
 	return found, nil
 }
@@ -85,7 +85,7 @@ func (s *Source) requireFlavour(version string) error {
 	}
 	return &kafkasync.Fault{
 		Class: kafkasync.Stop, What: fmt.Sprintf("the server is %s %s", map[string]string{MySQL: "MySQL", MariaDB: "MariaDB"}[is], version),
-		Fix: fmt.Sprintf("write %s: in place of %s: below source in the file", is, s.cfg.Flavour),
+		Fix: fmt.Sprintf("write %s: instead of %s: under source in the config file", is, s.cfg.Flavour),
 	}
 }
 
@@ -113,14 +113,14 @@ func (s server) before(major, minor int) bool {
 func (c *session) end(ctx context.Context, mariaDB bool) (place, error) {
 	switch {
 	case mariaDB:
-		text, err := c.askTexts(ctx, "asking for the end of the log", "SELECT @@global.gtid_binlog_pos")
+		text, err := c.askTexts(ctx, "asking for the end of the binlog", "SELECT @@global.gtid_binlog_pos")
 		if err != nil {
 			return place{}, err
 		}
 		at, err := gtid.ParseMariaPosition(text[0][0])
 		return place{kind: kindMariaDB, maria: at}, err
 	case c.server.gtid:
-		text, err := c.askTexts(ctx, "asking for the end of the log", "SELECT @@global.gtid_executed")
+		text, err := c.askTexts(ctx, "asking for the end of the binlog", "SELECT @@global.gtid_executed")
 		if err != nil {
 			return place{}, err
 		}
@@ -129,7 +129,7 @@ func (c *session) end(ctx context.Context, mariaDB bool) (place, error) {
 	default:
 		file, at, err := c.logEnd(ctx, mariaDB)
 		if err == nil && at > 1<<32-1 {
-			err = fmt.Errorf("the log file %s is larger than 4 GiB; reading can begin in the next one, after FLUSH BINARY LOGS", file)
+			err = fmt.Errorf("the binlog file %s is larger than 4 GiB; reading can begin in the next one, after FLUSH BINARY LOGS", file)
 		}
 		return place{kind: kindFile, file: offset{c.server.uuid, file, uint32(at)}}, err
 	}
@@ -141,7 +141,7 @@ func (c *session) purged(ctx context.Context, mariaDB bool) (gtid.Set, error) {
 	if mariaDB {
 		return gtid.Set{}, nil
 	}
-	const doing = "asking for what the log has no more"
+	const doing = "asking for the purged GTIDs"
 	text, err := c.askTexts(ctx, doing, "SELECT @@global.gtid_purged")
 	if err != nil {
 		return gtid.Set{}, err
@@ -155,16 +155,16 @@ func (c *session) purged(ctx context.Context, mariaDB bool) (gtid.Set, error) {
 
 // logEnd returns the file that the server writes its log to, and how far it is.
 func (c *session) logEnd(ctx context.Context, mariaDB bool) (file string, at uint64, err error) {
-	rows, err := c.askTexts(ctx, "asking for the end of the log", c.server.showStatus(mariaDB))
+	rows, err := c.askTexts(ctx, "asking for the end of the binlog", c.server.showStatus(mariaDB))
 	if err != nil {
 		return "", 0, err
 	}
 	if len(rows) == 0 || len(rows[0]) < 2 {
-		return "", 0, fmt.Errorf("asking for the end of the log: the server shows none")
+		return "", 0, fmt.Errorf("asking for the end of the binlog: the server shows none")
 	}
 	at, err = strconv.ParseUint(rows[0][1], 10, 64)
 	if err != nil {
-		return "", 0, fmt.Errorf("asking for the end of the log: %w", err)
+		return "", 0, fmt.Errorf("asking for the end of the binlog: %w", err)
 	}
 	return rows[0][0], at, nil
 }
@@ -250,7 +250,7 @@ func unloggedFault(host, setting string) *kafkasync.Fault {
 }
 
 // thenBackfill ends each fix for a server that does not log what it applies: what it has applied until then stays missing.
-const thenBackfill = "; then publish what is missing until then: kafkasync backfill start " + faults.Pipeline + " --table TABLE"
+const thenBackfill = "; then publish the missing changes: kafkasync backfill start " + faults.Pipeline + " --table TABLE"
 
 // notePartly keeps for the status whether changes of other servers are missing, and logs it once.
 func (s *Source) notePartly(ctx context.Context, host string, r role) {

@@ -50,10 +50,10 @@ func TestTLS(t *testing.T) {
 				{"127.0.0.1", "tls=required", ""},
 				{"127.0.0.1", "", ""}, // preferred
 				{"127.0.0.1", "tls=verify-full" + ca, "the server's certificate is not for the host 127.0.0.1"},
-				{"localhost", "tls=verify-full", "no trusted authority"},
-				{"127.0.0.1", "tls=verify-ca", "no trusted authority"},
-				{"localhost", "tls=verify-full&ssl-ca=" + url.QueryEscape(strangers), "no trusted authority"},
-				{"127.0.0.1", "tls=disabled", "refuses user cdc"}, // which it lets in with TLS only
+				{"localhost", "tls=verify-full", "not signed by a trusted CA"},
+				{"127.0.0.1", "tls=verify-ca", "not signed by a trusted CA"},
+				{"localhost", "tls=verify-full&ssl-ca=" + url.QueryEscape(strangers), "not signed by a trusted CA"},
+				{"127.0.0.1", "tls=disabled", "rejects user cdc"}, // which it lets in with TLS only
 			} {
 				cfg := mysql.Config{
 					Flavour: server.Flavour(), URL: "mysql://cdc@" + tt.host + ":" + port + "/?" + tt.query, Password: "pass", ServerID: 9000 + serial.Add(1),
@@ -87,7 +87,7 @@ func TestTLS(t *testing.T) {
 			}
 			s := open(t, cfg, db.selector(columns{"t": nil}))
 			_, err = s.Head(t.Context(), sourcetest.Fresh())
-			wantFault(t, err, kafkasync.Wait, "no trusted authority")
+			wantFault(t, err, kafkasync.Wait, "not signed by a trusted CA")
 			replace(t, strangers, server.CA())
 			if _, err := s.Head(t.Context(), sourcetest.Fresh()); err != nil {
 				t.Errorf("with the authority in the file since: %v", err)
@@ -131,7 +131,7 @@ func TestAServerWithoutTLSIsNamed(t *testing.T) {
 	onBoth(t, func(t *testing.T, server *devstack.MySQL) {
 		cfg := mysql.Config{Flavour: server.Flavour(), URL: server.URL("") + "?tls=required", ServerID: 7400}
 		_, err := open(t, cfg, sourcetest.Selector{}).Head(t.Context(), sourcetest.Fresh())
-		wantFault(t, err, kafkasync.Wait, "takes no TLS", "tls=disabled")
+		wantFault(t, err, kafkasync.Wait, "does not accept TLS", "tls=disabled")
 	})
 }
 
@@ -156,9 +156,9 @@ func TestURLs(t *testing.T) {
 		"mysql://cdc@db1/?tls=on":                    "want verify-full",
 		"mysql://cdc@db1/?sslmode=require":           "unknown setting",
 		"mysql://cdc@db1/?tls=required&tls=disabled": "one value",
-		"mysql://cdc@db1/?tls=required&ssl-ca=/x":    "of no use",
+		"mysql://cdc@db1/?tls=required&ssl-ca=/x":    "has no effect",
 		"mysql://cdc@db1/?tls=verify-ca&ssl-ca=/x":   "no such file",
-		"mysql://cdc@db1/?ssl-cert=/x":               "belong together",
+		"mysql://cdc@db1/?ssl-cert=/x":               "must be set together",
 		"mysql://cdc@db1/#x":                         "#",
 	} {
 		err := (mysql.Config{Flavour: "mysql", URL: text, ServerID: 1}).Validate()

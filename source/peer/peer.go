@@ -1,4 +1,4 @@
-// Package peer notices that the machine at the other end of a connection is gone.
+// Package peer detects that the remote host of a TCP connection is gone.
 package peer
 
 import (

@@ -166,7 +166,7 @@ func (c *checkup) checkStandby(s standby) {
 	case s.SyncOff:
 		c.Warnf("P22", why, switchOn("sync_replication_slots"), "sync_replication_slots is off on the standby %s", s.Address)
 	case !abandoned && !s.ready() && c.slot != nil && c.slot.Failover && !s.incomplete():
-		c.Warnf("P22", why, "none if it was just set up: the standby copies slots every few seconds; else search the standby's server log " +
+		c.Warnf("P22", why, "none if it was just set up: the standby copies slots every few seconds; else search the standby's server log "+
 			"for slotsync", "the standby %s does not have slot %s yet", s.Address, c.slot.Name)
 	}
 	if !s.Feedback {

@@ -245,7 +245,7 @@ func (c *checkup) checkRole() {
 	}
 	const role = "kafkasync"
 	c.Hintf("P29", "the role's password is in the config file, and gives access to the whole server",
-		"CREATE ROLE "+role+" LOGIN REPLICATION PASSWORD '...'; GRANT CONNECT, CREATE ON DATABASE "+quoteName(c.server.Database)+" TO "+role+"; " +
+		"CREATE ROLE "+role+" LOGIN REPLICATION PASSWORD '...'; GRANT CONNECT, CREATE ON DATABASE "+quoteName(c.server.Database)+" TO "+role+"; "+
 			"-- and make this role own the tables, or let their owner create the publication",
 		"role %s is a superuser, which is not required", c.server.Role)
 }

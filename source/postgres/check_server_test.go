@@ -277,7 +277,7 @@ func TestWithSynchronousReplicationThePipelineRunsWhileTheStandbyIsAwayAndCheckS
 		}
 		return found[i]
 	}
-	if got := check(); !strings.Contains(got.What, "away") || !strings.Contains(got.Fix, "rules' delay longer") {
+	if got := check(); !strings.Contains(got.What, "away") || !strings.Contains(got.Fix, "delay longer than a standby may be down") {
 		t.Errorf("got %+v, want a hint about synchronous replication", got)
 	}
 	db.run(t, "ALTER SYSTEM SET synchronous_standby_names = '*'", "SELECT pg_reload_conf()")

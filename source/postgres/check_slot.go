@@ -210,7 +210,7 @@ func (c *checkup) checkUnread(ctx context.Context, conn *pgx.Conn) {
 			continue
 		}
 		c.Warnf("P30", why,
-			fmt.Sprintf("if the slot belongs to a pipeline that was renamed or removed from the config file: start kafkasync, then kafkasync " +
+			fmt.Sprintf("if the slot belongs to a pipeline that was renamed or removed from the config file: start kafkasync, then kafkasync "+
 				"pipeline drop %s --yes; if it belongs to another kafkasync: start that instance", pipeline),
 			"slot %s is inactive, and no pipeline in the config file uses it", name)
 	}

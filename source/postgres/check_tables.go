@@ -192,7 +192,7 @@ func (c *checkup) hintPartitions(t *table) {
 			"update Postgres 14 to its latest release", "%s has no replica identity, only its partitions have", t.Name)
 	}
 	if t.Kind == 'p' && len(t.primaryKey()) == 0 {
-		c.Hintf("P11", "while the table is published, UPDATE and DELETE of a partition without a key fail for the application; then the " +
+		c.Hintf("P11", "while the table is published, UPDATE and DELETE of a partition without a key fail for the application; then the "+
 			"whole table leaves the publication within seconds, and has a gap",
 			"create each partition with its key: CREATE TABLE ... PARTITION OF "+t.quoted()+" (PRIMARY KEY (...)) ...",
 			"%s has no primary key, so a new partition has a key only if it is created with one", t.Name)

@@ -228,7 +228,7 @@ func tlsFault(err error) *kafkasync.Fault {
 	switch {
 	case errors.As(err, &host):
 		return faults.Wait(fmt.Sprintf("the server's certificate is not for the host %s but for %s", host.Host, certifiedNames(host.Certificate)),
-			"use a name from the certificate as the host in source.postgres.url, or give the server a certificate for this host; " +
+			"use a name from the certificate as the host in source.postgres.url, or give the server a certificate for this host; "+
 				"sslmode=verify-ca does not check the name")
 	case errors.As(err, &unknown):
 		return faults.Wait("the server's certificate is not signed by a trusted CA",

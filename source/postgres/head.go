@@ -264,7 +264,7 @@ func (s *Source) foreignSlot(slot *slotState) error {
 		Class: kafkasync.Stop,
 		What:  fmt.Sprintf("there is a replication slot %s%s, which this pipeline did not create", slot.Name, reader),
 		Risk:  "another program may need the slot; changes that the slot has already passed would be missing here",
-		Fix: fmt.Sprintf(fixOtherSlot+"; or, if the slot is from an earlier installation of this pipeline: kafkasync recover %s --adopt-slot " +
+		Fix: fmt.Sprintf(fixOtherSlot+"; or, if the slot is from an earlier installation of this pipeline: kafkasync recover %s --adopt-slot "+
 			"(records a gap for each table); or, if nobody needs it: SELECT pg_drop_replication_slot(%s);", namePlace, quoteText(slot.Name)),
 	}
 }

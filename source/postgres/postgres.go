@@ -1,21 +1,19 @@
-// Package postgres reads Postgres' logical replication, plugin pgoutput,
-// protocol version 2.
+// Package postgres is the change data capture source for Postgres. It reads the WAL through logical replication, with the
+// pgoutput plugin and protocol version 2.
 //
-// A position is always the end of a transaction, or the end of a stretch of log
-// without changes for this pipeline. The stream sends feedback at least every 10
-// seconds, also inside a huge transaction, and the flushed LSN in it never passes
-// the last confirmed position. Memory does not grow with the size of a
-// transaction: a large one is sent while it runs, and is kept in a file past 16 MiB.
+// A position is always the end of a transaction, or the end of a WAL range without changes for this pipeline. The stream
+// sends feedback at least every 10 seconds, even inside a huge transaction, and the reported flush LSN never passes the last
+// confirmed position. Memory does not grow with the size of a transaction: a large transaction is streamed while in
+// progress, and is spooled to a file beyond 16 MiB.
 //
-// The package never creates, alters or writes a table, and never drops a slot that
-// can be read. It publishes no table whose UPDATE and DELETE would then fail for the
-// application, and takes a table out of the publication when they do fail. Values of
-// types that it does not know are passed on as the text that the server prints.
+// The package never creates, alters or writes a table, and never drops a usable slot. It publishes no table whose UPDATE and
+// DELETE would then fail for the application, and removes a table from the publication when they do fail. Values of unknown
+// types are passed on in the server's text format.
 //
-// Begin reading at stream.go, which decodes the log with package pgoutput. head.go creates publication and slot, open.go
-// starts reading, and timeline.go goes on after a failover or a loss of log. coverage*.go decide which tables are covered,
-// skipped.go which rows are left out. monitor.go watches the server, read*.go read rows for backfills, and check*.go
-// examine a server before it is read, by the conditions of a run. provider.go words their fixes for managed servers.
+// Start reading at stream.go, which decodes the WAL with package pgoutput. head.go creates the publication and the slot,
+// open.go starts the stream, and timeline.go resumes after a failover or a loss of WAL. coverage*.go decide which tables are
+// captured, and skipped.go which rows are skipped. monitor.go monitors the server, and read*.go read rows for backfills. check*.go
+// implement kafkasync check with the same conditions as a run; provider.go adapts their fixes to managed servers.
 package postgres
 
 import (

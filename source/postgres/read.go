@@ -200,7 +200,7 @@ func (q *pagePlan) fault(err error, page source.Page, role string) error {
 	switch {
 	case lacksLocks(refused):
 		return &kafkasync.Fault{
-			Class: kafkasync.Wait, What: fmt.Sprintf("the server's lock table is too small for the locks that reading %s takes, one for each " +
+			Class: kafkasync.Wait, What: fmt.Sprintf("the server's lock table is too small for the locks that reading %s takes, one for each "+
 				"of its partitions and their indexes", page.Table),
 			Err: source.ErrExhausted, Fix: fixLocks,
 		}

@@ -75,7 +75,7 @@ func TestAnotherServerIsNotFollowedAfterALoss(t *testing.T) {
 	parts := strings.Split(string(head), ":")
 	for what, earlier := range map[string]source.Position{
 		"has never had the WAL":                   source.Position(parts[0] + ":" + parts[1] + ":FFFF/0"),
-		"this is a different server":               "1" + head,
+		"this is a different server":              "1" + head,
 		"it is an old primary that has come back": source.Position(parts[0] + ":7:" + parts[2]),
 	} {
 		if _, err := s.Renew(t.Context(), head, earlier, memory); kafkasync.ClassOf(err) != kafkasync.Stop || !strings.Contains(err.Error(), what) {

@@ -71,7 +71,7 @@ func (s *Source) startAt(ctx context.Context, replication *pgconn.PgConn, server
 		"checkpoint", string(at.position()), "start", string(start.position()),
 	}
 	if at.lsn > end {
-		s.log.WarnContext(ctx, "the new primary lacks the end of the old primary's WAL, which is published up to the checkpoint: rows that " +
+		s.log.WarnContext(ctx, "the new primary lacks the end of the old primary's WAL, which is published up to the checkpoint: rows that "+
 			"were changed there have their earlier values in the database, and no message reports this", about...)
 	} else {
 		s.log.InfoContext(ctx, "a standby has become the primary; reading resumes there", about...)

@@ -1,5 +1,5 @@
-// Package scratch makes files for data that does not fit into memory. They have no name, so that no other process can open them, and their space
-// is free again when the process ends, however it ends.
+// Package scratch creates temporary files for data that does not fit in memory. The files have no name, so no other process can open
+// them, and their space is freed when the process exits, even after a crash.
 package scratch
 
 import (

@@ -1,8 +1,8 @@
 // Package sourcetest defines the behaviour of a source.Source by a test suite that every source must
-// pass. Memory is a database in memory that passes it too.
+// pass. Memory is an in-memory database that also passes the suite.
 //
 // internal/pipeline loses no change of a source that passes Run. The suite never parses
-// a position, and does not depend on how a source divides its log into batches.
+// a position, and does not depend on how a source divides its changes into batches.
 package sourcetest
 
 import (

@@ -5,8 +5,8 @@
 // therefore finds the document, however late it runs. docs/tracing.md has the rules that follow.
 //
 // The binder (bind*.go, names.go) resolves names and expands views. The planner (plan.go, push.go, tree.go) chooses the order. path.go
-// makes a join of it for each occurrence of a table, and render.go prints that. Whatever is in doubt is untraced, which costs time but
-// never a document.
+// builds a join in that order for each occurrence of a table, and render.go prints the SQL.
+// A doubtful dependency is reported as untraced, which costs time but never loses a document.
 package trace
 
 import (
@@ -78,7 +78,7 @@ func Analyze(ctx context.Context, catalog Catalog, in Input) (*source.Trace, err
 // ViewFault returns the Fault for a store whose table is a view.
 func ViewFault(view *Relation) error {
 	return &kafkasync.Fault{
-		Class: kafkasync.Wait, What: view.Name + " is a view, and the log has only the changes of tables",
+		Class: kafkasync.Wait, What: view.Name + " is a view, and the WAL or binlog contains only changes of tables",
 		Fix: "as the store's table, name the table that has one row for each document; as its query, write SELECT * FROM " + view.SQL,
 	}
 }
@@ -91,7 +91,7 @@ func (a *analysis) plan(in Input) {
 	top := a.newItem("")
 	top.query = a.text(in.SQL)
 	if a.failed() || a.key.relation == nil {
-		a.unsupported(fmt.Errorf("%s is no table", in.Table))
+		a.unsupported(fmt.Errorf("%s is not a table", in.Table))
 		return
 	}
 	a.key.only, a.key.linked = len(a.key.relation.Children) > 0, true
@@ -188,7 +188,7 @@ func (a *analysis) addLookup(ctx context.Context, catalog Catalog, table *Relati
 	if l.LacksOld {
 		advise(d, source.Advice{
 			Kind: source.AdviceIdentity, Fix: table.IdentityFix,
-			What: "the log lacks the old rows of " + table.Name + ", so its updates and deletes are reconciled",
+			What: "the WAL or binlog lacks the old rows of " + table.Name + ", so its updates and deletes are reconciled",
 		})
 	}
 	for i := range d.Lookups {

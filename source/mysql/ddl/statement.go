@@ -1,7 +1,7 @@
-// Package ddl determines what a statement in the binary log of MySQL and MariaDB does to tables: which it creates,
-// renames, empties and drops, and in which it changes rows.
+// Package ddl determines what a statement in the MySQL or MariaDB binlog does to tables: which tables it creates, renames,
+// truncates and drops, and in which tables it changes rows.
 //
-// Parse reads only as much of a statement as it needs for that, so it accepts any text. If it does not understand how a
+// Parse reads only as much of a statement as it needs, so it accepts any text in both dialects. If Parse cannot tell how a
 // statement changes rows, it sets Edit.Unclear.
 //
 // The journal of package mysql applies the result to the known tables: see applyDefinition and loggedStatement there.

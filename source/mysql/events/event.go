@@ -1,8 +1,11 @@
-// Package events receives the events of a binary log in bounded memory.
+// Package events receives binlog events in bounded memory. It does not interpret the events.
 //
-// A Queue reads ahead up to a limit in bytes. It accepts a larger event only while it is empty. A compressed
-// transaction may have a gigabyte: all but its first piece is stored in a file, and a Payload decompresses it event by
-// event. The package does not interpret the events.
+// A Queue reads ahead up to a limit in bytes, and accepts a larger event only while the Queue is empty. A compressed
+// transaction can be as large as a gigabyte: all but its first piece is spooled to a file, and a Payload decompresses it
+// event by event.
+//
+// The package replaces the binlog reader of go-mysql, which limits its queue by the number of events rather than by
+// bytes, and decompresses a whole transaction in memory.
 package events
 
 import (
@@ -32,10 +35,10 @@ func (e *Event) announced() int { return int(e.Header.EventSize) }
 func New(raw []byte) (e Event, err error) {
 	e.Raw = raw
 	if err := e.Header.Decode(raw); err != nil {
-		return e, fmt.Errorf("reading the log: %w", err)
+		return e, fmt.Errorf("reading the binlog: %w", err)
 	}
 	if int(e.Header.EventSize) != len(raw) {
-		return e, fmt.Errorf("reading the log: an event of %d bytes says that it has %d", len(raw), e.Header.EventSize)
+		return e, fmt.Errorf("reading the binlog: an event of %d bytes says that it has %d", len(raw), e.Header.EventSize)
 	}
 	return e, nil
 }
@@ -49,7 +52,7 @@ func (e *Event) Artificial() bool { return e.Header.Flags&replication.LOG_EVENT_
 // Decode decodes the body with the library.
 func (e *Event) Decode(into replication.Event) error {
 	if err := Guarded(func() error { return into.Decode(e.Body()) }); err != nil {
-		return fmt.Errorf("decoding the log: %s of %d bytes: %w", e.Header.EventType, len(e.Raw), err)
+		return fmt.Errorf("decoding the binlog: %s of %d bytes: %w", e.Header.EventType, len(e.Raw), err)
 	}
 	return nil
 }

@@ -47,7 +47,7 @@ func (p *packet) write(b []byte) (int, error) {
 	}
 	if p.status[0] != mysql.OK_HEADER {
 		if len(p.status)+len(b) > maxAnswer {
-			return 0, fmt.Errorf("the server's answer is longer than %d bytes", maxAnswer)
+			return 0, fmt.Errorf("the server's response is longer than %d bytes", maxAnswer)
 		}
 		p.status = append(p.status, b...)
 		return n, nil
@@ -149,7 +149,7 @@ func (e *Event) verify() error {
 	}
 	stored := append(e.Raw[here:len(e.Raw):len(e.Raw)], rest...) // the checksum may begin in raw and end in the spool
 	if sum != binary.LittleEndian.Uint32(stored) {
-		return fmt.Errorf("the checksum of %s of %d bytes does not fit: it was damaged on its way or in its file", e.Header.EventType, e.size())
+		return fmt.Errorf("the checksum of %s of %d bytes does not match: the event was corrupted in transit or in the binlog file", e.Header.EventType, e.size())
 	}
 	e.Raw = e.Raw[:len(e.Raw)-e.more.cut(len(stored))]
 	return nil

@@ -45,7 +45,7 @@ func OpenPayload(e *Event) (*Payload, error) {
 		}
 		length, r, err := packedInt(rest)
 		if err != nil || uint64(len(r)) < length {
-			return nil, errors.New("decoding the log: a compressed transaction is cut short")
+			return nil, errors.New("decoding the binlog: a compressed transaction is cut short")
 		}
 		if field == kindField {
 			if kind, _, err = packedInt(r[:length]); err != nil {
@@ -55,7 +55,7 @@ func OpenPayload(e *Event) (*Payload, error) {
 		rest = r[length:]
 	}
 	if kind != zstdKind {
-		return nil, fmt.Errorf("decoding the log: a transaction is compressed in the unknown way %d, want zstd", kind)
+		return nil, fmt.Errorf("decoding the binlog: a transaction is compressed with the unknown algorithm %d, want zstd", kind)
 	}
 	decoder, err := zstd.NewReader(io.MultiReader(bytes.NewReader(rest), e.more), zstd.WithDecoderConcurrency(1), zstd.WithDecoderLowmem(true), zstd.WithDecoderMaxWindow(maxWindow))
 	if err != nil {
@@ -66,7 +66,7 @@ func OpenPayload(e *Event) (*Payload, error) {
 
 // packedInt reads a length-encoded integer.
 func packedInt(p []byte) (n uint64, rest []byte, err error) {
-	short := errors.New("decoding the log: a compressed transaction is cut short")
+	short := errors.New("decoding the binlog: a compressed transaction is cut short")
 	if len(p) == 0 {
 		return 0, nil, short
 	}

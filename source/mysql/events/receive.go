@@ -31,7 +31,7 @@ func (q *Queue) receive(conn *client.Conn, folder string, arrived func(replicati
 		case p.status[0] == mysql.ERR_HEADER:
 			return conn.HandleErrorPacket(p.status)
 		case p.status[0] != mysql.OK_HEADER:
-			return errors.New("the server has ended its log")
+			return errors.New("the server has ended the binlog stream")
 		}
 		e, err := p.take(checksums)
 		if err != nil {
@@ -54,7 +54,7 @@ const AlgorithmOffset = 5
 // hasChecksums reads from the format description of a file whether its events have checksums.
 func hasChecksums(format []byte) (bool, error) {
 	if len(format) < replication.EventHeaderSize+AlgorithmOffset {
-		return false, errors.New("the log's format is cut short")
+		return false, errors.New("the binlog's format is cut short")
 	}
 	return format[len(format)-AlgorithmOffset] == byte(replication.BINLOG_CHECKSUM_ALG_CRC32), nil
 }

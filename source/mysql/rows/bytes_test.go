@@ -153,7 +153,7 @@ func TestADamagedBodyIsAnError(t *testing.T) {
 		{replication.WRITE_ROWS_EVENTv0, "", "event WriteRowsEventV0 (20) is not one whose rows can be read"},
 		{replication.WRITE_ROWS_EVENTv2, "010000000000 0100 0100 02 03 00 01000000 00000000", "the event is cut short"}, // extra data shorter than its length
 		{replication.WRITE_ROWS_EVENTv2, "010000000000 0100 0900 02 03 00 0100", "the event is cut short"},
-		{replication.WRITE_ROWS_EVENTv1, "010000000000 0100 03 07 00 01000000", "the event has 3 columns, the table's description in the log has 2"},
+		{replication.WRITE_ROWS_EVENTv1, "010000000000 0100 03 07 00 01000000", "the event has 3 columns, the table's description in the binlog has 2"},
 		{replication.WRITE_ROWS_EVENTv1, "010000000000 0100 fb", "the event is cut short"},
 		{replication.WRITE_ROWS_EVENTv1, "010000000000 0100 02 00 0102", "2 bytes follow rows without columns"},
 		{replication.WRITE_ROWS_EVENTv1, "010000000000 0100 02 03 00 01000000 ffffffff 00", `column "j": the event is cut short`},
@@ -212,7 +212,7 @@ func TestADescriptionThatIsDamagedIsAnError(t *testing.T) {
 		}, `column "e": converting text to UTF-8: it has 1 bytes, want pairs`},
 	} {
 		c.m.Schema, c.m.Table = []byte("shop"), []byte("products")
-		if _, _, err := TableInfoOf(&c.m, false); err == nil || err.Error() != "reading the description of shop.products in the log: "+c.want {
+		if _, _, err := TableInfoOf(&c.m, false); err == nil || err.Error() != "reading the description of shop.products in the binlog: "+c.want {
 			t.Errorf("got %v, want %s", err, c.want)
 		}
 	}

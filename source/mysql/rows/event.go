@@ -59,7 +59,7 @@ func parseRows(kind replication.EventType, body []byte, columns int) (e rowsEven
 		return rowsEvent{}, errCutShort
 	}
 	if width != uint64(columns) {
-		return rowsEvent{}, fmt.Errorf("the event has %d columns, the table's description in the log has %d", width, columns)
+		return rowsEvent{}, fmt.Errorf("the event has %d columns, the table's description in the binlog has %d", width, columns)
 	}
 	if before {
 		e.before = r.take((columns + 7) / 8)
@@ -180,7 +180,7 @@ func (f *inflater) inflate(packed []byte) ([]byte, error) {
 	head := r.byte()
 	const zlibMethod = 0
 	if method := head >> 4 & 7; method != zlibMethod {
-		return nil, fmt.Errorf("the rows are compressed by method %d, which is not known here", method)
+		return nil, fmt.Errorf("the rows are compressed by method %d, which is not supported", method)
 	}
 	size := bigEndian(r.take(int(head & 7)))
 	if r.broken {

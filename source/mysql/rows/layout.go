@@ -1,8 +1,10 @@
-// Package rows decodes rows of MySQL and MariaDB into values of package source.
+// Package rows decodes MySQL and MariaDB rows into values of package source.
 //
-// A Layout decodes the events with rows in the binary log, a Result the rows of a SELECT. Both give the same values for
-// the same row, which are those of the table of types in docs/messages.md. A type that cannot be read is an error before
-// the first row. Decoding allocates nothing for each row.
+// A Layout decodes binlog row events, and a Result decodes the rows of a SELECT. Both produce the same values for the same
+// row, as listed in the table of types in docs/messages.md. An unsupported type is an error before the first row.
+//
+// The package replaces the row decoder of go-mysql, which decodes and allocates every column of every row in an event.
+// A Layout decodes only the selected columns, often just the key, and allocates nothing per row. The benchmarks compare the two.
 package rows
 
 import (
@@ -17,7 +19,7 @@ import (
 )
 
 // ErrPartial is the error for a wanted JSON column of which an update has logged only the changes.
-var ErrPartial = errors.New("the log holds only what has changed in it")
+var ErrPartial = errors.New("the binlog contains only a partial update of it")
 
 // Layout decodes the rows of one version of a table: the wanted columns are decoded, the others are skipped by their
 // length. It is for one goroutine, and allocates nothing per row: the rows that it hands out live in its own memory.
@@ -51,7 +53,7 @@ func NewLayout(m *replication.TableMapEvent, info *TableInfo, wanted []int) (*La
 		new:   make([]source.Value, len(wanted)),
 	}
 	if len(info.Columns) != len(m.ColumnType) || len(m.ColumnMeta) != len(m.ColumnType) {
-		return nil, fmt.Errorf("the log has %d columns for the rows of %s, its description has %d", len(m.ColumnType), l.table, len(info.Columns))
+		return nil, fmt.Errorf("the binlog has %d columns for the rows of %s, its description has %d", len(m.ColumnType), l.table, len(info.Columns))
 	}
 	l.columns = make([]column, len(m.ColumnType))
 	for i := range l.columns {

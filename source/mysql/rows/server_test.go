@@ -89,9 +89,9 @@ func TestWhatMariaDBDoesNotTellIsRefused(t *testing.T) {
 		CREATE TABLE c (id binary(16) PRIMARY KEY); INSERT INTO c VALUES (1)`)
 	events := r.events(t)
 	for i, want := range []string{
-		`column "t" of %s.a: the log does not tell how many bytes it has`,
-		`column "c" of %s.b: it is COMPRESSED, which cannot be read from the log: ALTER TABLE`,
-		`column "id" of %s.c: the log does not tell what its 16 bytes are: BINARY, or UUID, INET6 or INET4`,
+		`column "t" of %s.a: the binlog does not show how many bytes it has`,
+		`column "c" of %s.b: it is COMPRESSED, which cannot be read from the binlog: ALTER TABLE`,
+		`column "id" of %s.c: the binlog does not show what its 16 bytes are: BINARY, or UUID, INET6 or INET4`,
 	} {
 		want = fmt.Sprintf(want, r.database)
 		if _, err := r.tryLayout(t, events[i]); err == nil || !strings.HasPrefix(err.Error(), want) {
@@ -153,7 +153,7 @@ func TestAPartOfADocumentIsRefusedWhereItIsWanted(t *testing.T) {
 			t.Errorf("got %v %v, want %s", rows, err, want)
 		}
 	}
-	if _, err := copyRows(r.layout(t, events[0], "j"), events[0]); err == nil || !strings.Contains(err.Error(), `column "j": the log holds only what has changed in it`) {
+	if _, err := copyRows(r.layout(t, events[0], "j"), events[0]); err == nil || !strings.Contains(err.Error(), `column "j": the binlog contains only a partial update of it`) {
 		t.Errorf("got %v of a document in parts", err)
 	}
 	rows, err := copyRows(r.layout(t, events[1], "j"), events[1])
@@ -283,12 +283,12 @@ func TestALogWithoutNamesIsReadWithAnotherDescription(t *testing.T) {
 		wantRows(t, []string{shown(rows[0].new)}, `"ü" 18446744073709551615n "é"`)
 
 		info.Columns[0].DataType = "int"
-		want := fmt.Sprintf(`column "id" of %s.a: it is int now, but the log has type 8 for it: it was written when the table was another`, r.database)
+		want := fmt.Sprintf(`column "id" of %s.a: it is int now, but the binlog has type 8 for it: it was written when the table had a different definition`, r.database)
 		if _, err := NewLayout(e.table, info, nil); err == nil || err.Error() != want {
 			t.Errorf("got %v, want %s", err, want)
 		}
 		info.Columns = info.Columns[:2]
-		want = fmt.Sprintf(`the log has 3 columns for the rows of %s.a, its description has 2`, r.database)
+		want = fmt.Sprintf(`the binlog has 3 columns for the rows of %s.a, its description has 2`, r.database)
 		if _, err := NewLayout(e.table, info, nil); err == nil || err.Error() != want {
 			t.Errorf("got %v, want %s", err, want)
 		}

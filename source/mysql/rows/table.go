@@ -74,7 +74,7 @@ func TableInfoOf(m *replication.TableMapEvent, mariaDB bool) (info *TableInfo, n
 	}
 	info, err = readTableInfo(m, mariaDB)
 	if err != nil {
-		return nil, false, fmt.Errorf("reading the description of %s.%s in the log: %w", m.Schema, m.Table, err)
+		return nil, false, fmt.Errorf("reading the description of %s.%s in the binlog: %w", m.Schema, m.Table, err)
 	}
 	return info, true, nil
 }
@@ -269,7 +269,7 @@ func Mend(m *replication.TableMapEvent, body []byte) error {
 		}
 	}
 	if r.broken || lengths.broken || len(lengths.rest) != 0 {
-		return fmt.Errorf("reading the description of %s.%s in the log: its lengths do not fit its columns", m.Schema, m.Table)
+		return fmt.Errorf("reading the description of %s.%s in the binlog: its lengths do not fit its columns", m.Schema, m.Table)
 	}
 	m.ColumnMeta = meta
 	return nil

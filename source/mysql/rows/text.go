@@ -54,7 +54,8 @@ func setDecoder(width int, info *ColumnInfo) (decoder, error) {
 // elementsOf returns the elements of an enum or a set whose values have width bytes in the log.
 func elementsOf(info *ColumnInfo, width, most int) ([][]byte, error) {
 	if len(info.Elements) > most {
-		return nil, fmt.Errorf("its description has %d elements, and the log %d bytes for them: it was written when the table was another", len(info.Elements), width)
+		return nil, fmt.Errorf("its description has %d elements, and the binlog %d bytes for them: it was written when the table had a "+
+			"different definition", len(info.Elements), width)
 	}
 	if len(info.Elements) == 0 {
 		if _, err := textDecoder(info.Charset); err != nil {

@@ -103,7 +103,7 @@ func decodeOldDatetime(a *arena, wire []byte) (source.Value, error) {
 	n := littleEndian(wire)
 	day, second := int(n/1_000_000), int(n%1_000_000)
 	if n > 99991231_235959 {
-		return source.Value{}, fmt.Errorf("decoding a DATETIME: %d is none", n)
+		return source.Value{}, fmt.Errorf("decoding a DATETIME: %d is invalid", n)
 	}
 	return a.datetime(clock{
 		year: day / 10000, month: day / 100 % 100, day: day % 100,
@@ -131,7 +131,7 @@ func scaled(n uint64, digits int) int {
 // digits.
 func (a *arena) datetime(c clock, digits int) (source.Value, error) {
 	if c.hour > 23 || c.minute > 59 || c.second > 59 || c.micros > 999_999 {
-		return source.Value{}, fmt.Errorf("decoding a time: %02d:%02d:%02d.%06d is none", c.hour, c.minute, c.second, c.micros)
+		return source.Value{}, fmt.Errorf("decoding a time: %02d:%02d:%02d.%06d is invalid", c.hour, c.minute, c.second, c.micros)
 	}
 	at := len(a.bytes)
 	a.date(c)
@@ -149,7 +149,7 @@ func (a *arena) datetime(c clock, digits int) (source.Value, error) {
 
 func (a *arena) duration(c clock, negative bool) (source.Value, error) {
 	if c.minute > 59 || c.second > 59 || c.micros > 999_999 {
-		return source.Value{}, fmt.Errorf("decoding a TIME: %d:%02d:%02d.%06d is none", c.hour, c.minute, c.second, c.micros)
+		return source.Value{}, fmt.Errorf("decoding a TIME: %d:%02d:%02d.%06d is invalid", c.hour, c.minute, c.second, c.micros)
 	}
 	at := len(a.bytes)
 	if negative {

@@ -37,7 +37,7 @@ func (a *arena) value(kind source.Kind, at int) (source.Value, error) {
 // decoderOf returns the decoder of a wanted column. Its values are those of the table of types in docs/messages.md.
 func decoderOf(f field, info *ColumnInfo) (decoder, error) {
 	if info.DataType != "" && len(typesOf(info.DataType)) == 0 {
-		return nil, fmt.Errorf("its type %s is not known here", info.DataType)
+		return nil, fmt.Errorf("its type %s is not supported", info.DataType)
 	}
 	switch f.code {
 	case mysql.MYSQL_TYPE_TINY, mysql.MYSQL_TYPE_SHORT, mysql.MYSQL_TYPE_INT24, mysql.MYSQL_TYPE_LONG:
@@ -79,11 +79,11 @@ func decoderOf(f field, info *ColumnInfo) (decoder, error) {
 	case mysql.MYSQL_TYPE_STRING:
 		return stringDecoder(f, info)
 	case typeBlobCompressed, typeVarcharCompressed:
-		return nil, errors.New("it is COMPRESSED, which cannot be read from the log: ALTER TABLE ... MODIFY it without COMPRESSED")
+		return nil, errors.New("it is COMPRESSED, which cannot be read from the binlog: ALTER TABLE ... MODIFY it without COMPRESSED")
 	case mysql.MYSQL_TYPE_VARCHAR, mysql.MYSQL_TYPE_VAR_STRING, mysql.MYSQL_TYPE_BLOB:
 		return textDecoder(info.Charset)
 	}
-	return nil, fmt.Errorf("the log has type %d for it, which cannot be decoded", f.code)
+	return nil, fmt.Errorf("the binlog has type %d for it, which cannot be decoded", f.code)
 }
 
 // stringDecoder returns the decoder for types of a fixed length: CHAR and BINARY, and those of MariaDB that are stored
@@ -91,7 +91,7 @@ func decoderOf(f field, info *ColumnInfo) (decoder, error) {
 func stringDecoder(f field, info *ColumnInfo) (decoder, error) {
 	switch {
 	case info.ambiguous && info.DataType == "":
-		return nil, fmt.Errorf("the log does not tell what its %d bytes are: BINARY, or UUID, INET6 or INET4", f.width)
+		return nil, fmt.Errorf("the binlog does not show what its %d bytes are: BINARY, or UUID, INET6 or INET4", f.width)
 	case info.DataType == "uuid", info.DataType == "inet6", info.DataType == "inet4":
 		return pluginDecoder(info.DataType, f.width)
 	case info.Charset == charsetBinary:

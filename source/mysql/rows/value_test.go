@@ -107,23 +107,24 @@ func TestWhatTheLogCannotSayOfAColumnIsRefused(t *testing.T) {
 		column logged
 		want   string
 	}{
-		{logged{mysql.MYSQL_TYPE_DECIMAL, 0, ColumnInfo{}}, "the log has type 0 for it, which is not known here"},
-		{logged{200, 0, ColumnInfo{}}, "the log has type 200 for it, which is not known here"},
-		{logged{mysql.MYSQL_TYPE_NEWDECIMAL, 2<<8 | 3, ColumnInfo{}}, "the log has a decimal of 2 digits, 3 of them after the point"},
-		{logged{mysql.MYSQL_TYPE_NEWDECIMAL, 66 << 8, ColumnInfo{}}, "the log has a decimal of 66 digits"},
+		{logged{mysql.MYSQL_TYPE_DECIMAL, 0, ColumnInfo{}}, "the binlog has type 0 for it, which is not supported"},
+		{logged{200, 0, ColumnInfo{}}, "the binlog has type 200 for it, which is not supported"},
+		{logged{mysql.MYSQL_TYPE_NEWDECIMAL, 2<<8 | 3, ColumnInfo{}}, "the binlog has a decimal of 2 digits, 3 of them after the point"},
+		{logged{mysql.MYSQL_TYPE_NEWDECIMAL, 66 << 8, ColumnInfo{}}, "the binlog has a decimal of 66 digits"},
 		{logged{mysql.MYSQL_TYPE_BLOB, 5, ColumnInfo{}}, "whose length has 5 bytes, want 1 to 4"},
-		{logged{mysql.MYSQL_TYPE_TIME2, 7, ColumnInfo{}}, "the log has 7 digits of a second for it, want at most 6"},
-		{logged{mysql.MYSQL_TYPE_BIT, 8<<8 | 1, ColumnInfo{}}, "the log has 65 bits for it, want at most 64"},
+		{logged{mysql.MYSQL_TYPE_TIME2, 7, ColumnInfo{}}, "the binlog has 7 digits of a second for it, want at most 6"},
+		{logged{mysql.MYSQL_TYPE_BIT, 8<<8 | 1, ColumnInfo{}}, "the binlog has 65 bits for it, want at most 64"},
 		{logged{mysql.MYSQL_TYPE_STRING, 0xf7<<8 | 3, ColumnInfo{}}, "an enum or a set of 3 bytes"},
 		{logged{mysql.MYSQL_TYPE_STRING, 0x01<<8 | 3, ColumnInfo{}}, "a string of type 1 for it"},
 		{logged{mysql.MYSQL_TYPE_VARCHAR, 9, ColumnInfo{}}, "its charset is not known"},
 		{logged{mysql.MYSQL_TYPE_STRING, 0xf7<<8 | 1, ColumnInfo{Charset: "utf8mb4"}}, "its elements are not known"},
 		{logged{mysql.MYSQL_TYPE_STRING, 0xf8<<8 | 1, ColumnInfo{Charset: "klingon"}}, "its charset klingon cannot be converted"},
-		{logged{mysql.MYSQL_TYPE_STRING, 0xf8<<8 | 1, ColumnInfo{Charset: "utf8mb4", Elements: slices.Repeat([]string{"a"}, 9)}}, "its description has 9 elements, and the log 1 bytes for them"},
-		{logged{mysql.MYSQL_TYPE_STRING, 0xfe<<8 | 4, ColumnInfo{DataType: "uuid"}}, "it is uuid now, but the log has 4 bytes for it"},
-		{logged{mysql.MYSQL_TYPE_STRING, 0xfe<<8 | 8, ColumnInfo{Charset: charsetBinary, DataType: "macaddr"}}, "its type macaddr is not known here"},
-		{logged{typeBlobCompressed, 0, ColumnInfo{}}, "it is COMPRESSED, and the description in the log was not mended"},
-		{logged{typeVarcharCompressed, 9, ColumnInfo{}}, "it is COMPRESSED, which cannot be read from the log"},
+		{logged{mysql.MYSQL_TYPE_STRING, 0xf8<<8 | 1, ColumnInfo{Charset: "utf8mb4", Elements: slices.Repeat([]string{"a"}, 9)}}, "its " +
+			"description has 9 elements, and the binlog 1 bytes for them"},
+		{logged{mysql.MYSQL_TYPE_STRING, 0xfe<<8 | 4, ColumnInfo{DataType: "uuid"}}, "it is uuid now, but the binlog has 4 bytes for it"},
+		{logged{mysql.MYSQL_TYPE_STRING, 0xfe<<8 | 8, ColumnInfo{Charset: charsetBinary, DataType: "macaddr"}}, "its type macaddr is not supported"},
+		{logged{typeBlobCompressed, 0, ColumnInfo{}}, "it is COMPRESSED, and the description in the binlog was not mended"},
+		{logged{typeVarcharCompressed, 9, ColumnInfo{}}, "it is COMPRESSED, which cannot be read from the binlog"},
 	} {
 		f, err := newField(c.column.code, c.column.meta)
 		if err == nil {
@@ -148,7 +149,7 @@ func TestADocumentThatIsDamagedIsAnError(t *testing.T) {
 		"0f":                                "it is damaged",
 		"0ff605":                            "it is damaged",
 		"0ff60105":                          "it is damaged", // half a decimal
-		"0ff60402030000":                    "the log has a decimal of 2 digits, 3 of them",
+		"0ff60402030000":                    "the binlog has a decimal of 2 digits, 3 of them",
 		"0ff6040a020000":                    "it is damaged",
 		"0ff607 0a02 8000000c64":            "has a group of too many digits",
 		"0f0c0101":                          "it is damaged", // a time of one byte

@@ -1,8 +1,11 @@
-// Package pgoutput decodes the messages of the plugin pgoutput, protocol version 1 or 2
+// Package pgoutput decodes the messages of the pgoutput plugin, protocol version 1 or 2
 // (PostgreSQL manual, "Logical Replication Message Formats"), into batches of package source.
 //
-// A Decoder has no connection. It asks its Catalog for what the log does not contain. The server sends
-// values as text or in binary form, and both give the same source.Value. A change that cannot be decoded is an error: it is never left out.
+// A Decoder has no connection. It asks its Catalog for metadata that the WAL does not contain. The server sends values in
+// text or binary format, and both produce the same source.Value. A change that cannot be decoded is an error, and is never skipped.
+//
+// The package does not use the parser of pglogrepl, which parses the messages but neither decodes column values nor spools
+// streamed transactions to disk.
 package pgoutput
 
 import (

@@ -1,5 +1,5 @@
-// Package rowstest has columns of every type, with values that are easily read wrong. They are for tests that compare
-// what is read with what the server prints.
+// Package rowstest has columns of every type, with values that are easy to decode incorrectly. Tests use them to compare
+// decoded values with the server's text output.
 package rowstest
 
 import (
