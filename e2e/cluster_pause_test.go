@@ -42,7 +42,7 @@ func (s *stand) paused() (p api.Pipeline) {
 			if p.Shown() != "paused" || s.nodes[p.Holder] == nil || p.Holder != status.Cluster.Leader {
 				return fmt.Sprintf("node %s says that the pipeline is %s, held by %q: %s", id, p.Shown(), p.Holder, p.Error)
 			}
-			return contains("the pipeline's error", p.Error, "paused by an operator", "of log for the pipeline", "kafkasync pipeline resume trio")
+			return contains("the pipeline's error", p.Error, "paused by an operator", "of WAL for the pipeline", "kafkasync pipeline resume trio")
 		})
 	}
 	return p

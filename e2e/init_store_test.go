@@ -87,7 +87,7 @@ func TestInitAndCheckLeadToAStoreOverThreeTables(t *testing.T) {
 
 	says(0, initialize, "was not changed", "Add below stores:", "name: products_2")
 	says(1, []string{"init", "--store", "http=" + receiver.URL, "--table", "listed"}, "public.listed is a view")
-	says(1, []string{"init", "--store", "http=" + receiver.URL, "--table", "nothing"}, "there is no table public.nothing", "correct the table of the store")
+	says(1, []string{"init", "--store", "http=" + receiver.URL, "--table", "nothing"}, "there is no table public.nothing", "correct the store's table name")
 	if read() != file {
 		t.Errorf("init has changed the file:\n%s", read())
 	}

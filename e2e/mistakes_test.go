@@ -69,8 +69,8 @@ func mistakes() []mistake {
 		{
 			name: "wrong password", id: "P04",
 			make:    func(m *mended) { m.sql("ALTER ROLE cdc PASSWORD 'another'") },
-			checked: []string{"the server refuses the password of role cdc", `ALTER ROLE "cdc" PASSWORD`},
-			said:    []string{"the server refuses the password of role cdc", "source.postgres.password"},
+			checked: []string{"the server rejects the password of role cdc", `ALTER ROLE "cdc" PASSWORD`},
+			said:    []string{"the server rejects the password of role cdc", "source.postgres.password"},
 			mend:    func(m *mended) { m.sql("ALTER ROLE cdc PASSWORD '" + rolePassword + "'") },
 		},
 		{
@@ -78,15 +78,15 @@ func mistakes() []mistake {
 			make: func(m *mended) {
 				m.sql("SELECT pg_create_physical_replication_slot('taken_' || i) FROM generate_series(1, current_setting('max_replication_slots')::int) i")
 			},
-			checked: []string{"all 3 replication slots are in use", "max_replication_slots = 13", "drop a slot that nobody uses"},
-			said:    []string{"all 3 replication slots are in use", "drop a slot that nobody uses"},
+			checked: []string{"all 3 replication slots are in use", "max_replication_slots = 13", "drop an unused slot"},
+			said:    []string{"all 3 replication slots are in use", "drop an unused slot"},
 			mend:    func(m *mended) { m.sql("SELECT pg_drop_replication_slot(slot_name) FROM pg_replication_slots") },
 		},
 		{
 			name: "the role may not replicate", id: "P04",
 			make:    func(m *mended) { m.sql("ALTER ROLE cdc NOREPLICATION") },
-			checked: []string{"role cdc may not replicate", `ALTER ROLE "cdc" REPLICATION`},
-			said:    []string{"role cdc may not replicate", `ALTER ROLE "cdc" REPLICATION`},
+			checked: []string{"role cdc lacks the replication privilege", `ALTER ROLE "cdc" REPLICATION`},
+			said:    []string{"role cdc lacks the replication privilege", `ALTER ROLE "cdc" REPLICATION`},
 			mend:    asPrinted,
 		},
 		{

@@ -29,7 +29,7 @@ func TestADataFolderThatIsGone(t *testing.T) {
 		forget(s)
 		s.write(false) // it is in the log that the slot keeps
 		s.start()
-		message := s.halted("stopped", "there is a replication slot kafkasync_adopted, which this pipeline has not made")
+		message := s.halted("stopped", "there is a replication slot kafkasync_adopted, which this pipeline did not create")
 		s.obey(s.commandIn(message)...)
 		s.keep()
 		s.judged(s.gaps(len(taleTables)), true)
@@ -203,8 +203,8 @@ func TestAnOrderThatDoesHarmIsRefused(t *testing.T) {
 		{"recover healthi --new-slot", []string{"there is no pipeline healthi", "did you mean healthy?"}},
 		{"position show healthi", []string{"there is no pipeline healthi", "did you mean healthy?"}},
 		{"position set healthy --yes " + p.Position + "x", []string{"is not an LSN", "kafkasync position show"}},
-		{"position set healthy --yes " + early, []string{"the server has forgotten its log before", "where slot kafkasync_healthy stands"}},
-		{"position set healthy --yes " + late, []string{"the server's log ends at"}},
+		{"position set healthy --yes " + early, []string{"the server can no longer send WAL before", "the position of slot kafkasync_healthy"}},
+		{"position set healthy --yes " + late, []string{"the server's WAL ends at"}},
 		{"position set healthy --yes 1:1:0/16B3748", []string{"the server is system "}},
 		{"table forget healthy public.products --yes", []string{"a rule of pipeline healthy captures public.products", "remove its rule from the config file"}},
 		{"table forget healthy public.product --yes", []string{"pipeline healthy does not capture public.product", "did you mean public.products?"}},
@@ -243,7 +243,7 @@ func TestATableIsForgottenAndAPipelineDropped(t *testing.T) {
 	s.end()
 	s.configure(s.url, "- {match: public.products, topic: "+s.topic+"-products}")
 	s.start()
-	message := s.halted("waiting", "public.orders is covered by this pipeline, and no rule of the file mentions it any more")
+	message := s.halted("waiting", "public.orders is captured by this pipeline, but no rule in the config file mentions it any more")
 	_, rest, _ := strings.Cut(message, "kafkasync table forget ")
 	command, _, _ := strings.Cut(rest, " (")
 	forget := append([]string{"table", "forget"}, strings.Fields(command)...)

@@ -55,7 +55,7 @@ func serverAccidents() []accident {
 	return []accident{
 		{
 			name: "slot invalidated", happen: (*tale).press, awake: true, command: "--new-slot",
-			says: []string{"the replication slot kafkasync_slot_invalidated was invalidated: its log was removed"},
+			says: []string{"the replication slot kafkasync_slot_invalidated was invalidated: its WAL was removed"},
 		},
 		{
 			name: "slot invalidated on 18", on: "18", happen: (*tale).press, awake: true, command: "--new-slot",
@@ -63,7 +63,7 @@ func serverAccidents() []accident {
 		},
 		{
 			name: "server restored", command: "--new-slot", awake: true, rewound: true, noted: true,
-			says: []string{"the server's log ends before the checkpoint at ", ": it was restored to an earlier point"},
+			says: []string{"the server's WAL ends before the checkpoint at ", ": it was restored to an earlier point"},
 			before: func(s *tale) {
 				s.keep()
 				closed(s.t, s.server.Stop())
@@ -83,7 +83,7 @@ func serverAccidents() []accident {
 		},
 		{
 			name: "another server", command: "--new-slot", awake: true, rewound: true, renewed: true, wide: true,
-			says: []string{"the server is another one: its system identifier is "},
+			says: []string{"this is a different server: its system identifier is "},
 			happen: func(s *tale) {
 				other := ownPostgres(s.t, "")
 				name := s.database()

@@ -52,7 +52,7 @@ func accidents() []accident {
 		},
 		{
 			name: "slot made anew", happen: anew("pgoutput"), command: "--adopt-slot",
-			says: []string{"the replication slot kafkasync_slot_made_anew has moved to ", "beyond the checkpoint at ", "it was made anew"},
+			says: []string{"the replication slot kafkasync_slot_made_anew has moved to ", "beyond the checkpoint at ", "it was recreated"},
 		},
 		{
 			name: "publication dropped", happen: unpublished, command: "--new-slot",

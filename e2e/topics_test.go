@@ -45,5 +45,5 @@ func TestATopicThatItsTableHasLeftIsNamed(t *testing.T) {
 	execute(t, url, "INSERT INTO products VALUES (2)")
 	drained(t, url, "kafkasync_moved")
 	execute(t, url, "ALTER TABLE products RENAME TO items")
-	logs("a covered table was renamed", "table=public.products now=public.items", "topics="+topic+"-new\n")
+	logs("a captured table was renamed", "table=public.products now=public.items", "topics="+topic+"-new\n")
 }
