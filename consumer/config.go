@@ -89,11 +89,11 @@ type Gap struct {
 // sizeOfMessage is how many bytes of memory a message takes beside its key, value and headers.
 const sizeOfMessage = 320
 
-// The smallest and largest limit of a batch in bytes: less than leastBatch is not worth a call, and more than mostBatch
+// The smallest and largest limit of a batch in bytes: less than leastBatch is not worth a call, and more than maxBatch
 // makes nothing faster.
 const (
 	leastBatch = 16 << 10
-	mostBatch  = 1 << 20
+	maxBatch   = 1 << 20
 )
 
 const (

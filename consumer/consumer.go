@@ -61,7 +61,7 @@ type Consumer struct {
 	status *status
 	active atomic.Bool // a Run has not returned yet
 
-	surveyEvery time.Duration
+	pollInterval time.Duration
 	// The goroutine of Run uses these, over all of its memberships.
 	lastKnown map[rdkafka.PartitionKey]rdkafka.Place // see group.Assignment
 	lastRead  map[rdkafka.PartitionKey]lastRead      // the partitions that this process has given back
@@ -93,7 +93,7 @@ func NewOn(cfg Config, b broker.Broker) (*Consumer, error) {
 func newOn(cfg Config, b broker.Broker) *Consumer {
 	return &Consumer{
 		cfg: cfg, broker: b, log: cfg.Logger.With("consumer", cfg.Name), status: newStatus(),
-		surveyEvery: surveyEvery, lastKnown: map[rdkafka.PartitionKey]rdkafka.Place{}, lastRead: map[rdkafka.PartitionKey]lastRead{}, running: newHandlers(),
+		pollInterval: pollInterval, lastKnown: map[rdkafka.PartitionKey]rdkafka.Place{}, lastRead: map[rdkafka.PartitionKey]lastRead{}, running: newHandlers(),
 	}
 }
 

@@ -107,8 +107,8 @@ const (
 	deadError     = deadPrefix + "error"     // the error of the last attempt
 )
 
-// mostError is how many bytes of an error's text are kept.
-const mostError = 2000
+// maxError is how many bytes of an error's text are kept.
+const maxError = 2000
 
 // sendDeadLetters sends the messages that have failed more than Config.Retries times, and the records that cannot be decoded, to
 // the dead-letter topic. Once they are acknowledged there, they are done. err is the error of the last attempt;
@@ -148,8 +148,8 @@ func (w *worker) letter(m *kafkasync.Message, headers []kafkasync.Header, attemp
 	// A message may have the headers of an earlier dead letter, if a tool copied it from a dead-letter topic: they are dropped.
 	l := broker.Letter{Key: m.Key, Value: m.Value, Headers: slices.DeleteFunc(headers, func(h kafkasync.Header) bool { return strings.HasPrefix(h.Key, deadPrefix) })}
 	text := strings.ToValidUTF8(cause.Error(), "?")
-	if len(text) > mostError {
-		text = strings.ToValidUTF8(text[:mostError], "")
+	if len(text) > maxError {
+		text = strings.ToValidUTF8(text[:maxError], "")
 	}
 	for _, h := range [][2]string{
 		{deadConsumer, w.cfg.Name},

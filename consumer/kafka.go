@@ -102,7 +102,7 @@ func (c Config) settings(partitions int) group.Settings {
 	// Of a partition's share of Config.Memory, half is for records that are fetched ahead, and a quarter for the fetch that adds
 	// to them.
 	share := c.Memory / partitions
-	fetch := min(max(share/4/unpacked, group.LeastFetch), group.MostFetch)
+	fetch := min(max(share/4/unpacked, group.LeastFetch), group.MaxFetch)
 	s := group.Settings{
 		Defaults: map[string]string{
 			"client.id":             "kafkasync-consumer",

@@ -41,10 +41,10 @@ func Lag(ctx context.Context, cfg Config) ([]PartitionLag, error) {
 }
 
 const (
-	// surveyLimit is how long observe asks, also after transient errors.
-	surveyLimit = 10 * time.Second
-	// leaderLimit is how long it waits for partitions to get a leader, which takes a moment when a broker is stopped.
-	leaderLimit = 500 * time.Millisecond
+	// pollTimeout is how long observe asks, also after transient errors.
+	pollTimeout = 10 * time.Second
+	// leaderTimeout is how long it waits for partitions to get a leader, which takes a moment when a broker is stopped.
+	leaderTimeout = 500 * time.Millisecond
 )
 
 // observe returns the offsets of the group in every partition of c.Topics, also of those without a leader, and the observer that has
@@ -59,11 +59,11 @@ func (c Config) observe(ctx context.Context) (*observer, []rdkafka.Standing, err
 		return nil, nil, err
 	}
 	o.KeepLeaderless = true
-	asking, cancel := context.WithTimeout(ctx, surveyLimit)
+	asking, cancel := context.WithTimeout(ctx, pollTimeout)
 	defer cancel()
-	found, err := o.survey(asking, c.Topics)
-	for began := time.Now(); err == nil && leaderless(found) != nil && time.Since(began) < leaderLimit && wait.For(ctx, barrierEvery); {
-		if again, err := o.survey(asking, c.Topics); err == nil {
+	found, err := o.offsetPoll(asking, c.Topics)
+	for began := time.Now(); err == nil && leaderless(found) != nil && time.Since(began) < leaderTimeout && wait.For(ctx, barrierEvery); {
+		if again, err := o.offsetPoll(asking, c.Topics); err == nil {
 			found = again
 		}
 	}
@@ -192,12 +192,12 @@ func Barrier(ctx context.Context, cfg Config) error {
 	}
 	defer o.Close()
 	o.KeepLeaderless = true // to name them
-	goal, err := o.survey(ctx, cfg.Topics)
+	goal, err := o.offsetPoll(ctx, cfg.Topics)
 	for err == nil && leaderless(goal) != nil { // where they end is not known
 		if !wait.For(ctx, barrierEvery) {
 			return fmt.Errorf("waiting for consumer %s: %w", cfg.Name, errors.Join(context.Cause(ctx), leaderless(goal)))
 		}
-		goal, err = o.survey(ctx, cfg.Topics)
+		goal, err = o.offsetPoll(ctx, cfg.Topics)
 	}
 	if err != nil {
 		return cfg.explain(err)
@@ -244,12 +244,12 @@ func (c Config) newObserver() (*observer, error) {
 	return &observer{joined}, nil
 }
 
-// loginLimit is how long the brokers may take to refuse a login.
-const loginLimit = 2 * time.Second
+// loginTimeout is how long the brokers may take to refuse a login.
+const loginTimeout = 2 * time.Second
 
 // cause returns the error with which the brokers have refused the connection of o, or err if they are away.
 func (o *observer) cause(ctx context.Context, err error) error {
-	for until := time.Now().Add(loginLimit); ctx.Err() == nil && time.Now().Before(until); {
+	for until := time.Now().Add(loginTimeout); ctx.Err() == nil && time.Now().Before(until); {
 		event, _ := o.Poll(barrierEvery)
 		if said, ok := event.(error); ok && isRefused(said) {
 			return &rejoin{said} // the settings of the brokers may be about to change
@@ -258,9 +258,9 @@ func (o *observer) cause(ctx context.Context, err error) error {
 	return err
 }
 
-// survey returns the offsets of all partitions of topics. It asks again after transient errors until ctx ends: for a new
+// offsetPoll returns the offsets of all partitions of topics. It asks again after transient errors until ctx ends: for a new
 // group, and while a partition's broker restarts, Kafka can answer only a moment later.
-func (o *observer) survey(ctx context.Context, topics []string) ([]rdkafka.Standing, error) {
+func (o *observer) offsetPoll(ctx context.Context, topics []string) ([]rdkafka.Standing, error) {
 	for {
 		found, err := o.Survey(ctx, topics)
 		if err == nil || !rdkafka.IsTransient(err) {

@@ -17,8 +17,8 @@ import (
 )
 
 const (
-	// lookEvery is how often an idle partition is checked for new records at most.
-	lookEvery = 5 * time.Millisecond
+	// checkInterval is how often an idle partition is checked for new records at most.
+	checkInterval = 5 * time.Millisecond
 	// commitEvery is the time between two commits. It bounds what is handled again after a crash.
 	commitEvery = 200 * time.Millisecond
 )
@@ -44,17 +44,17 @@ type member struct {
 
 	buffers sync.Pool // of *rdkafka.Records, for take
 
-	surveyEvery time.Duration
-	surveys     chan survey                       // the answers for runSurveys
-	lastRead    map[rdkafka.PartitionKey]lastRead // see Consumer
-	missing     map[string]bool                   // see Consumer
-	warned      map[string]time.Time              // when heard has last warned of each kind of Fault
+	pollInterval time.Duration
+	polls        chan offsetPoll                   // the answers for runPolls
+	lastRead     map[rdkafka.PartitionKey]lastRead // see Consumer
+	missing      map[string]bool                   // see Consumer
+	warned       map[string]time.Time              // when heard has last warned of each kind of Fault
 }
 
 func newMember(c *Consumer, joined group.Client, h Handler) *member {
 	m := &member{
 		cfg: &c.cfg, log: c.log, status: c.status, group: joined, handlers: c.running,
-		surveyEvery: c.surveyEvery, surveys: make(chan survey, 1), lastRead: c.lastRead, missing: c.missing, warned: map[string]time.Time{},
+		pollInterval: c.pollInterval, polls: make(chan offsetPoll, 1), lastRead: c.lastRead, missing: c.missing, warned: map[string]time.Time{},
 	}
 	m.Assignment = group.NewAssignment(joined, group.Work[*partition]{
 		Begin: m.begin, Open: m.open, Done: m.done, Stop: (*partition).stopWorker, Drop: m.drop, Divide: m.divide,
@@ -82,8 +82,8 @@ var _ recordWaker = (*group.Kafka)(nil)
 
 // run joins the group and calls step until ctx ends or an error occurs.
 func (m *member) run(ctx context.Context) error {
-	m.idleWait = lookEvery
-	if w, ok := m.group.(recordWaker); ok && w.WakeOnRecords(lookEvery) == nil { // without a pipe, idle partitions are polled
+	m.idleWait = checkInterval
+	if w, ok := m.group.(recordWaker); ok && w.WakeOnRecords(checkInterval) == nil { // without a pipe, idle partitions are polled
 		m.idleWait = commitEvery
 	}
 	if err := m.group.Subscribe(m.cfg.Topics); err != nil {
@@ -91,10 +91,10 @@ func (m *member) run(ctx context.Context) error {
 	}
 	stop := context.AfterFunc(ctx, m.wake)
 	defer stop()
-	surveying, end := context.WithCancel(ctx)
-	var surveyor sync.WaitGroup
-	surveyor.Go(func() { m.runSurveys(surveying) })
-	defer surveyor.Wait() // before the group is closed
+	polling, end := context.WithCancel(ctx)
+	var poller sync.WaitGroup
+	poller.Go(func() { m.runPolls(polling) })
+	defer poller.Wait() // before the group is closed
 	defer end()
 	for ctx.Err() == nil {
 		if err := m.step(ctx); err != nil {
@@ -131,8 +131,8 @@ func (m *member) collect(ctx context.Context) error {
 			if err := m.workerEnded(ctx, p); err != nil {
 				return err
 			}
-		case s := <-m.surveys:
-			if err := m.surveyed(s); err != nil {
+		case s := <-m.polls:
+			if err := m.polled(s); err != nil {
 				return err
 			}
 		default:
@@ -275,7 +275,7 @@ func (m *member) drop(p *partition) {
 func (m *member) divide() {
 	share := max(m.cfg.Memory/8/max(1, len(m.Partitions)), leastBatch)
 	for _, p := range m.Partitions {
-		p.limit(min(m.cfg.BatchSize, max(1, share/sizeOfMessage)), min(share, mostBatch))
+		p.limit(min(m.cfg.BatchSize, max(1, share/sizeOfMessage)), min(share, maxBatch))
 	}
 }
 

@@ -82,7 +82,7 @@ func (p *partition) take() *batch {
 		p.newest = r.Written
 	})
 	end, reached := records.End()
-	if records.Size() <= mostBatch { // a buffer that grew for one large record is freed
+	if records.Size() <= maxBatch { // a buffer that grew for one large record is freed
 		p.buffers.Put(records)
 	}
 	switch {

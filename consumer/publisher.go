@@ -114,8 +114,8 @@ func (s *nodeStatus) notPublished(pipeline, pos string) (why, err error) {
 
 // The limits of a node's answer in time and bytes. A node takes a second to answer while another node is frozen.
 const (
-	nodeLimit = 3 * time.Second
-	maxStatus = 16 << 20
+	nodeTimeout = 3 * time.Second
+	maxStatus   = 16 << 20
 )
 
 // ask returns the status of a node. The error is a Fault if the address is invalid or the node refuses to answer.
@@ -123,7 +123,7 @@ func (p Publisher) ask(ctx context.Context, node string) (s nodeStatus, err erro
 	if !strings.Contains(node, "://") {
 		node = "http://" + node
 	}
-	ctx, cancel := context.WithTimeout(ctx, nodeLimit)
+	ctx, cancel := context.WithTimeout(ctx, nodeTimeout)
 	defer cancel()
 	req, err := http.NewRequestWithContext(ctx, http.MethodGet, strings.TrimSuffix(node, "/")+"/api/status", http.NoBody)
 	if err != nil {

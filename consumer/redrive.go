@@ -83,7 +83,7 @@ func (o *observer) readOne(ctx context.Context, place rdkafka.Place, p *rdkafka.
 	defer p.Close()
 	var records rdkafka.Records
 	for {
-		if err := p.Take(&records, 100, mostBatch); err != nil {
+		if err := p.Take(&records, 100, maxBatch); err != nil {
 			return others, fmt.Errorf("reading partition %d of topic %s: %w", place.Partition, place.Topic, err)
 		}
 		for i := range records.Len() {

@@ -191,7 +191,7 @@ func conform(t *testing.T, with func(*testing.T, func(*testing.T, harness))) {
 		{"an offset behind the end is out of range", behindTheEnd},
 		{"an offset whose record is deleted is out of range", deletedOffset},
 		{"waking ends a poll, or else the next one", woken},
-		{"a survey tells what is there", surveyed},
+		{"a survey tells what is there", polled},
 		{"a time leads to the first record that is not older", atTime},
 		{"what was fetched tells where a partition ends", fetchedTo},
 		{"the partitions of other members are claimed", claimed},
@@ -248,7 +248,7 @@ func (x *conformed) turn(limit time.Duration) any {
 	switch e := event.(type) {
 	case rdkafka.Assigned:
 		for i := range e.Places {
-			if found := x.survey(e.Places[i].Partition); found.Committed >= 0 {
+			if found := x.offsetPoll(e.Places[i].Partition); found.Committed >= 0 {
 				e.Places[i].Offset = found.Committed
 			} else {
 				e.Places[i].Offset = found.Begin
@@ -288,7 +288,7 @@ func (x *conformed) unassign(places []rdkafka.Place) {
 	}
 }
 
-func (x *conformed) survey(partition int32) group.Partition {
+func (x *conformed) offsetPoll(partition int32) group.Partition {
 	x.t.Helper()
 	found, err := x.Survey(x.t.Context(), []string{x.topic})
 	if err != nil {
@@ -334,7 +334,7 @@ func committedOffsets(t *testing.T, h harness) {
 	h.write(t, topic, 1, 3)
 	x := enroll(t, h, topic)
 	x.all()
-	if p := x.survey(1); p.Committed != -1 || p.Note != "" {
+	if p := x.offsetPoll(1); p.Committed != -1 || p.Note != "" {
 		t.Errorf("got %d and %q, want nothing committed", p.Committed, p.Note)
 	}
 	for offset := int64(1); offset <= 2; offset++ {
@@ -342,11 +342,11 @@ func committedOffsets(t *testing.T, h harness) {
 		if err := x.Commit([]rdkafka.Place{{Topic: topic, Partition: 1, Offset: offset, Metadata: text}}, true); err != nil {
 			t.Fatal(err)
 		}
-		if p := x.survey(1); p.Committed != offset || p.Note != text {
+		if p := x.offsetPoll(1); p.Committed != offset || p.Note != text {
 			t.Errorf("got %d and %q, want %d and %q", p.Committed, p.Note, offset, text)
 		}
 	}
-	if p := x.survey(0); p.Committed != -1 {
+	if p := x.offsetPoll(0); p.Committed != -1 {
 		t.Errorf("got %d committed of the other partition, want nothing", p.Committed)
 	}
 }
@@ -361,7 +361,7 @@ func committedLater(t *testing.T, h harness) {
 	}
 	for deadline := time.Now().Add(30 * time.Second); time.Now().Before(deadline); {
 		if e, ok := x.turn(time.Second).(rdkafka.Committed); ok {
-			if p := x.survey(0); e.Err != nil || p.Committed != 2 {
+			if p := x.offsetPoll(0); e.Err != nil || p.Committed != 2 {
 				t.Errorf("got %v and %d committed, want 2", e.Err, p.Committed)
 			}
 			return
@@ -383,7 +383,7 @@ func refusedCommit(t *testing.T, h harness) {
 	if err := silent.Commit([]rdkafka.Place{{Topic: topic, Offset: 1}}, true); err == nil {
 		t.Error("the commit of a member that was silent for too long succeeded")
 	}
-	if p := other.survey(0); p.Committed != 2 {
+	if p := other.offsetPoll(0); p.Committed != 2 {
 		t.Errorf("got %d committed, want 2", p.Committed)
 	}
 	// Before the member gets the event for a lost partition, it may get one for the other partition, which is lost too.
@@ -432,7 +432,7 @@ func moves(t *testing.T, h harness) {
 	}
 	for p := range one.feeds {
 		h.write(t, topic, p, 1) // with the value of the first message
-		if got := one.survey(p).End; got != 7 {
+		if got := one.offsetPoll(p).End; got != 7 {
 			t.Errorf("got the end %d, want 7", got)
 		}
 		if err := one.Commit([]rdkafka.Place{{Topic: topic, Partition: p, Offset: 5}}, true); err != nil {
@@ -502,7 +502,7 @@ func deletedOffset(t *testing.T, h harness) {
 	x.all()
 	h.purge(t, topic, 0, 3)
 	outOfRange(t, x, 1)
-	if p := x.survey(0); p.Begin != 3 || p.End != 5 {
+	if p := x.offsetPoll(0); p.Begin != 3 || p.End != 5 {
 		t.Errorf("got %d to %d, want 3 to 5", p.Begin, p.End)
 	}
 }
@@ -536,7 +536,7 @@ func woken(t *testing.T, h harness) {
 	}
 }
 
-func surveyed(t *testing.T, h harness) {
+func polled(t *testing.T, h harness) {
 	topic := h.topic(t)
 	h.write(t, topic, 1, 3)
 	x := enroll(t, h, topic)

@@ -124,7 +124,7 @@ func (d *Delayer) run(ctx context.Context) error {
 	}
 	m.Assignment = group.NewAssignment(joined, group.Work[*partition]{
 		Begin: m.begin, Open: m.open, Done: m.done, Stop: (*partition).stop, Drop: m.drop, Divide: m.divide,
-		Explain: d.cfg.explain, Show: d.status.SetError, Grace: revokeGrace, Every: commitEvery, Surveys: standstillSurveys,
+		Explain: d.cfg.explain, Show: d.status.SetError, Grace: revokeGrace, Every: commitEvery, Surveys: standstillPolls,
 	}, d.lastKnown, d.log)
 	m.divide()
 	return d.serve(ctx, out, m)
@@ -136,15 +136,15 @@ func (d *Delayer) serve(ctx context.Context, out sink.Sink, m *member) error {
 	flight, endFlight := wait.Outliving(ctx, flightGrace)
 	defer endFlight()
 	batches, acked := make(chan *batch, 1), make(chan *batch, 1)
-	found := make(chan survey, 1)
+	found := make(chan offsetPoll, 1)
 	m.batches, m.acked, m.found = batches, acked, found
 	publish := &publisher{sink: out, wake: m.group.Wake}
-	surveys := &surveyor{cfg: d.cfg, offsets: m.group, files: m.files, status: d.status, found: found, wake: m.group.Wake}
+	polls := &poller{cfg: d.cfg, offsets: m.group, files: m.files, status: d.status, found: found, wake: m.group.Wake}
 
 	var beside sync.WaitGroup
 	var failed error // the publisher's
 	beside.Go(func() { failed = publish.run(flight, batches, acked) })
-	beside.Go(func() { surveys.run(ctx) })
+	beside.Go(func() { polls.run(ctx) })
 	beside.Go(func() { // serve waits for it too, because Wake must not be called on a closed group
 		<-ctx.Done()
 		m.group.Wake()

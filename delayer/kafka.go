@@ -54,7 +54,7 @@ func (c Config) settings(partitions int) group.Settings {
 			// What is fetched ahead of a partition stays in memory until its delay has passed.
 			"queued.min.messages":        strconv.Itoa(max(fetchedRecords/partitions, 50)),
 			"queued.max.messages.kbytes": strconv.Itoa(share / 1024),
-			"fetch.message.max.bytes":    strconv.Itoa(min(share, group.MostFetch)),
+			"fetch.message.max.bytes":    strconv.Itoa(min(share, group.MaxFetch)),
 			"fetch.max.bytes":            strconv.Itoa(4 << 20),
 			"fetch.wait.max.ms":          "20", // while there is a backlog; package group waits longer at other times
 		},

@@ -300,7 +300,7 @@ func (s *stage) held(t testing.TB, names ...string) map[string][]int32 {
 func (s *stage) drained(t testing.TB) {
 	t.Helper()
 	eventually(t, 2*time.Minute, func() string {
-		ends, committed, notes, err := s.look(t)
+		ends, committed, notes, err := s.inspect(t)
 		if err != nil {
 			return err.Error() // a broker that has just restarted, or a new partition
 		}
@@ -317,7 +317,7 @@ func (s *stage) drained(t testing.TB) {
 func (s *stage) waiting(t testing.TB) {
 	t.Helper()
 	eventually(t, time.Minute, func() string {
-		ends, _, notes, err := s.look(t)
+		ends, _, notes, err := s.inspect(t)
 		if err != nil {
 			return err.Error()
 		}
@@ -332,8 +332,8 @@ func (s *stage) waiting(t testing.TB) {
 	})
 }
 
-// look returns the partitions' ends, and the offsets and notes that the group has committed.
-func (s *stage) look(t testing.TB) (ends, committed places, notes map[int32]string, err error) {
+// inspect returns the partitions' ends, and the offsets and notes that the group has committed.
+func (s *stage) inspect(t testing.TB) (ends, committed places, notes map[int32]string, err error) {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), 30*time.Second)
 	defer cancel()

@@ -110,11 +110,11 @@ func TestAMembershipTakesAPartitionWithoutALeader(t *testing.T) {
 	lead := devfake.Unlead(t, cluster, "products", 1)
 	x := enroll(t, h, "products")
 	x.all()
-	if first, second := x.survey(0), x.survey(1); first.Leaderless || !second.Leaderless {
+	if first, second := x.offsetPoll(0), x.offsetPoll(1); first.Leaderless || !second.Leaderless {
 		t.Errorf("got %+v and %+v, want the second one without a leader", first, second)
 	}
 	lead()
-	if found := x.survey(1); found.Leaderless || found.End != 3 {
+	if found := x.offsetPoll(1); found.Leaderless || found.End != 3 {
 		t.Errorf("got %+v once there is a leader, want the end 3", found)
 	}
 	again := []rdkafka.Place{{Topic: "products", Partition: 1}}

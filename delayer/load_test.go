@@ -430,7 +430,7 @@ func (s *stage) monotonic(t testing.TB) (verdict func()) {
 	ctx, stop := context.WithCancel(t.Context())
 	var beside sync.WaitGroup
 	var problems []string
-	looks := 0
+	inspections := 0
 	beside.Go(func() {
 		tick := time.NewTicker(50 * time.Millisecond)
 		defer tick.Stop()
@@ -439,7 +439,7 @@ func (s *stage) monotonic(t testing.TB) (verdict func()) {
 			notes := map[int32]string{}
 			now, err := s.committedNow(ctx, notes)
 			if err == nil {
-				looks++
+				inspections++
 				for p, offset := range now {
 					if offset < before[p] {
 						problems = append(problems, fmt.Sprintf("partition %d went from %d to %d (%s)", p, before[p], offset, notes[p]))
@@ -457,8 +457,8 @@ func (s *stage) monotonic(t testing.TB) (verdict func()) {
 		t.Helper()
 		stop()
 		beside.Wait()
-		if looks < 10 {
-			t.Errorf("got %d looks at the committed offsets, want more", looks)
+		if inspections < 10 {
+			t.Errorf("got %d looks at the committed offsets, want more", inspections)
 		}
 		for _, problem := range problems {
 			t.Errorf("the committed offset of %s", problem)

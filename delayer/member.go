@@ -21,7 +21,7 @@ const (
 
 	heldBytes    = 16 << 20 // for the chunks of all partitions together
 	leastShare   = 4 << 10
-	mostShare    = 256 << 10
+	maxShare     = 256 << 10
 	sizeOfRecord = 160 // about; determines how many records a chunk may have
 )
 
@@ -45,7 +45,7 @@ type member struct {
 	pairs      map[string]*kafkasync.Pair    // by topic
 	order      []*partition                  // those of Assignment, in the order in which send asks them
 	outOfRange map[rdkafka.PartitionKey]bool // see Delayer
-	found      <-chan survey                 // the results of the surveyor
+	found      <-chan offsetPoll             // the results of the surveyor
 
 	share, most int      // the largest size of a chunk in bytes, and in records
 	free        []*chunk // for newChunk
@@ -78,7 +78,7 @@ func (m *member) run(ctx context.Context) error {
 			}
 			m.batchAcked(b)
 		case found := <-m.found:
-			if err := m.handleSurvey(ctx, found); err != nil {
+			if err := m.handlePoll(ctx, found); err != nil {
 				return err
 			}
 		default:
@@ -178,9 +178,9 @@ func (m *member) send(now reading) time.Duration {
 	return pollEvery
 }
 
-// handleSurvey takes the result of a survey. It restarts the partitions of a topic that was deleted and created again: if
+// handlePoll takes the result of a survey. It restarts the partitions of a topic that was deleted and created again: if
 // librdkafka has not noticed that, it reads the new topic at an offset of the old one.
-func (m *member) handleSurvey(ctx context.Context, s survey) error {
+func (m *member) handlePoll(ctx context.Context, s offsetPoll) error {
 	if s.ended != nil {
 		return s.ended
 	}

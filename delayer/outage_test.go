@@ -339,7 +339,7 @@ func TestPartitionsThatAreAddedAreReadFromTheirBeginning(t *testing.T) {
 		t.Fatal(answer[0].Error)
 	}
 	eventually(t, time.Minute, func() string {
-		if ends, _, _, err := s.look(t); err != nil || len(ends) != 4 {
+		if ends, _, _, err := s.inspect(t); err != nil || len(ends) != 4 {
 			return fmt.Sprintf("got the ends %v, error %v, want those of 4 partitions", ends, err)
 		}
 		return ""

@@ -10,15 +10,15 @@ import (
 )
 
 const (
-	// standstillSurveys is how many surveys in a row must find a standstill. Together they last longer than a group
+	// standstillPolls is how many surveys in a row must find a standstill. Together they last longer than a group
 	// needs to notice that a member is dead and to assign its partitions to other members.
-	standstillSurveys = 10
-	// unreadSurveys is the same for partitions that no member reads: an Assigned event for them may be under way.
-	unreadSurveys = 3
+	standstillPolls = 10
+	// unreadPolls is the same for partitions that no member reads: an Assigned event for them may be under way.
+	unreadPolls = 3
 )
 
-// survey is the result that the surveyor sends to the member.
-type survey struct {
+// offsetPoll is the result that the surveyor sends to the member.
+type offsetPoll struct {
 	partitions []group.Partition // of all topics with the delay
 	unclaimed  []rdkafka.Place   // those that stand still, and that are assigned to no other member
 	ended      error             // why only new clients can go on; the other fields are empty
@@ -26,7 +26,7 @@ type survey struct {
 
 // checkProgress returns an error if a partition stands still for a reason that only a new membership removes. It must be called
 // before the partitions take their ends from the survey.
-func (m *member) checkProgress(found survey) error {
+func (m *member) checkProgress(found offsetPoll) error {
 	for _, p := range m.order {
 		reads := len(p.chunks) < chunksHeld && !p.outOfRange && !p.stopped && !p.leaderless && p.fetchErr == nil
 		if err := m.CheckProgress(rdkafka.Place{Topic: p.place.Topic, Partition: p.place.Partition, Offset: p.taken}, p.end, reads); err != nil {
@@ -35,10 +35,10 @@ func (m *member) checkProgress(found survey) error {
 		// The sink gives no message up, so only a new one can go on without this partition.
 		if !p.leaderless || !p.inFlight {
 			p.undelivered = 0
-		} else if p.undelivered++; p.undelivered >= standstillSurveys {
+		} else if p.undelivered++; p.undelivered >= standstillPolls {
 			return fmt.Errorf("partition %d of topic %s has lost its leader while delay messages were in flight to it, which has blocked all "+
 				"other partitions for %s. The delayer rejoins the group and continues "+
-				"without the partition", p.place.Partition, p.place.Topic, standstillSurveys*surveyEvery)
+				"without the partition", p.place.Partition, p.place.Topic, standstillPolls*pollInterval)
 		}
 	}
 
@@ -50,7 +50,7 @@ func (m *member) checkProgress(found survey) error {
 	}
 	if unread < 0 {
 		m.unread = 0
-	} else if m.unread++; m.unread >= unreadSurveys {
+	} else if m.unread++; m.unread >= unreadPolls {
 		at := found.unclaimed[unread]
 		return fmt.Errorf("partition %d of topic %s is stalled at offset %d: no member of the group reads it. The delayer rejoins the group "+
 			"to reassign the partition",
@@ -59,10 +59,10 @@ func (m *member) checkProgress(found survey) error {
 
 	if m.isConfirmed() || !m.Committing && !m.due(m.clock.read()) {
 		m.unconfirmed = 0
-	} else if m.unconfirmed++; m.unconfirmed >= standstillSurveys {
+	} else if m.unconfirmed++; m.unconfirmed >= standstillPolls {
 		return fmt.Errorf("the group has accepted no commit of this member for %s, though Kafka responds, so due messages wait. The delayer "+
 			"rejoins the group",
-			min(time.Since(m.Confirmed), standstillSurveys*surveyEvery).Round(time.Second))
+			min(time.Since(m.Confirmed), standstillPolls*pollInterval).Round(time.Second))
 	}
 	return nil
 }
@@ -86,7 +86,7 @@ func (m *member) fetchFailed(ctx context.Context, p *partition, err error) {
 func (m *member) showFetchErrors() {
 	var last error
 	for _, p := range m.order {
-		if p.fetchErr != nil && time.Since(p.fetchErrAt) > surveyEvery && m.group.Fetched(p.place.Topic, p.place.Partition) >= 0 {
+		if p.fetchErr != nil && time.Since(p.fetchErrAt) > pollInterval && m.group.Fetched(p.place.Topic, p.place.Partition) >= 0 {
 			p.fetchErr = nil
 		}
 		if p.fetchErr != nil {

@@ -92,9 +92,9 @@ func TestAMemberWithAnOldCertificateEndsOnceItIsRefused(t *testing.T) {
 	}
 	write("old")
 	files := rdkafka.FilesOf(map[string]string{"ssl.certificate.location": cert})
-	quiet, found := slog.New(slog.DiscardHandler), make(chan survey, 1)
+	quiet, found := slog.New(slog.DiscardHandler), make(chan offsetPoll, 1)
 	m := &member{log: quiet, status: newStatus(quiet), files: files}
-	s := &surveyor{files: files, found: found, wake: func() {}}
+	s := &poller{files: files, found: found, wake: func() {}}
 	refused := ck.NewError(ck.ErrSsl, "certificate expired", false)
 	if err := m.heard(t.Context(), refused); err != nil {
 		t.Errorf("with the present certificate: got %v, want it to stay", err)
@@ -109,7 +109,7 @@ func TestAMemberWithAnOldCertificateEndsOnceItIsRefused(t *testing.T) {
 	s.checkClient(t.Context(), refused)
 	select {
 	case got := <-found:
-		if err := m.handleSurvey(t.Context(), got); !errors.Is(err, refused) {
+		if err := m.handlePoll(t.Context(), got); !errors.Is(err, refused) {
 			t.Errorf("after a failed survey: got %v, want the refusal", err)
 		}
 	default:

@@ -36,10 +36,10 @@ type Status struct {
 	topics     map[string]*Counts
 	err        error
 	stallErr   error                              // why Kafka does not take the messages that are due
-	surveyErr  error                              // why the last survey failed: the counts are older
+	pollErr    error                              // why the last survey failed: the counts are older
 	leaderless error                              // why the messages of some partitions wait, as of the last survey
 	fetchErr   error                              // why Kafka gives no records of a partition
-	surveyedAt time.Time                          // when a survey last succeeded
+	polledAt   time.Time                          // when a survey last succeeded
 	unreadable map[rdkafka.PartitionKey]time.Time // when a partition's undecodable records were last logged
 }
 
@@ -55,13 +55,13 @@ func (s *Status) Snapshot() ([]Counts, error) {
 	for _, name := range slices.Sorted(maps.Keys(s.topics)) {
 		c := *s.topics[name]
 		c.Late = c.Late.Clone()
-		if s.surveyErr != nil && !c.NextDue.IsZero() { // no member can re-send messages meanwhile
-			c.Overdue += time.Since(s.surveyedAt)
+		if s.pollErr != nil && !c.NextDue.IsZero() { // no member can re-send messages meanwhile
+			c.Overdue += time.Since(s.polledAt)
 		}
 		c.Overdue = max(0, c.Overdue)
 		counts = append(counts, c)
 	}
-	return counts, cmp.Or(s.stallErr, s.err, s.surveyErr, s.leaderless, s.fetchErr)
+	return counts, cmp.Or(s.stallErr, s.err, s.pollErr, s.leaderless, s.fetchErr)
 }
 
 // SetError sets the error that Snapshot returns; nil clears it. A timeout does not replace a refused login.
@@ -119,19 +119,19 @@ func (s *Status) lost(topic string, n int64) {
 	s.of(topic).Lost += uint64(n)
 }
 
-// surveyFailed sets the error of a failed survey.
-func (s *Status) surveyFailed(err error) {
+// pollFailed sets the error of a failed survey.
+func (s *Status) pollFailed(err error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.surveyErr = err
+	s.pollErr = err
 }
 
-// surveyed sets the result of a survey: the backlog of each topic, and the error for partitions without a leader, or nil. It drops topics
+// polled sets the result of a survey: the backlog of each topic, and the error for partitions without a leader, or nil. It drops topics
 // that found does not have.
-func (s *Status) surveyed(found map[string]backlog, leaderless error) {
+func (s *Status) polled(found map[string]backlog, leaderless error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.surveyErr, s.leaderless, s.surveyedAt = nil, leaderless, time.Now()
+	s.pollErr, s.leaderless, s.polledAt = nil, leaderless, time.Now()
 	for topic, b := range found {
 		c := s.of(topic)
 		c.Waiting, c.NextDue, c.Overdue, c.Settled = b.waiting, b.next, b.overdue, b.settled

@@ -557,7 +557,7 @@ func TestAPartitionThatABrokerRefusesHoldsUpNoOther(t *testing.T) {
 					t.Errorf("got the problem %q, want the partition named", problem)
 				}
 				n.seats[0].Change(func() { n.seats[0].Feeds[rdkafka.KeyOf("orders", 0)].Refusal = nil })
-				w.sleep(3 * surveyEvery)
+				w.sleep(3 * pollInterval)
 				if _, problem := r.Status().Snapshot(); problem != nil {
 					t.Errorf("got the problem %q, want none any more", problem)
 				}

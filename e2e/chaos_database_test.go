@@ -9,7 +9,7 @@ import (
 
 // database is a server with a load that a chaos run writes to, reads and breaks. All else of the chaos is the same for each.
 type database interface {
-	writers() *crew
+	writers() *writerPool
 	addr() string
 	// restart stops the server, in order or as in a crash, and starts it again.
 	restart(ctx context.Context, crash bool) error

@@ -46,17 +46,17 @@ func (c *chaos) wake(id string, heal func()) {
 	heal()
 }
 
-func (a *arena) freeze(id string) { a.signal(id, syscall.SIGSTOP) }
+func (a *chaosCluster) freeze(id string) { a.signal(id, syscall.SIGSTOP) }
 
 // thaw lets a node that was frozen go on, as one that runs.
-func (a *arena) thaw(id string) {
+func (a *chaosCluster) thaw(id string) {
 	a.t.Helper()
 	a.signal(id, syscall.SIGCONT)
 	a.nodes[id] = a.frozen[id]
 	delete(a.frozen, id)
 }
 
-func (a *arena) signal(id string, sig syscall.Signal) {
+func (a *chaosCluster) signal(id string, sig syscall.Signal) {
 	a.t.Helper()
 	n := a.nodes[id]
 	if n == nil {

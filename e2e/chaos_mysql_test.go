@@ -33,7 +33,7 @@ func startMySQLDatabase(t testing.TB, flavour string, rows int) *mysqlDatabase {
 	return &mysqlDatabase{newMySQLLoad(server, chaosName, devtest.Topic(t), seeded(t))}
 }
 
-func (m *mysqlDatabase) writers() *crew { return m.crew }
+func (m *mysqlDatabase) writers() *writerPool { return m.writerPool }
 
 func (m *mysqlDatabase) addr() string { return m.server.Addr() }
 

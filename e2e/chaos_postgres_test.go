@@ -41,7 +41,7 @@ func startPostgresDatabase(t testing.TB, rows int) *postgresDatabase {
 	return p
 }
 
-func (p *postgresDatabase) writers() *crew { return p.crew }
+func (p *postgresDatabase) writers() *writerPool { return p.writerPool }
 
 func (p *postgresDatabase) addr() string { return p.server.Addr() }
 

@@ -17,7 +17,7 @@ import (
 // chaos is an arena in which faults happen, round after round. After each round everything is healed, the load rests,
 // and all that is in Kafka since the last one is held against what the load remembers.
 type chaos struct {
-	*arena
+	*chaosCluster
 
 	dice    *rand.Rand
 	bulks   *bulks
@@ -87,7 +87,7 @@ func TestChaosOfMySQLAndMariaDB(t *testing.T) {
 func newChaos(t testing.TB, f flavour, source string, rows int) *chaos {
 	t.Helper()
 	c := &chaos{hurt: map[string]bool{}, tally: &tally{rows: rows}}
-	c.arena = newArena(t, f, startDatabase(t, source, rows))
+	c.chaosCluster = newChaosCluster(t, f, startDatabase(t, source, rows))
 	c.dice = rand.New(rand.NewPCG(c.load.seed, 1))
 	c.bulks, c.fills = newBulks(c.load.topic("big"), rows), &fills{rows: rows}
 	c.start(t, trioIDs...)
@@ -180,7 +180,7 @@ func (c *chaos) flows() {
 	c.t.Helper()
 	end := c.db.written(c.t)
 	var last string
-	moved, looked := time.Now(), time.Time{}
+	moved, inspected := time.Now(), time.Time{}
 	eventually(c.t, 20*time.Minute, func() string {
 		ids := c.unhurt()
 		if len(ids) == 0 {
@@ -197,10 +197,10 @@ func (c *chaos) flows() {
 		if err == nil && at >= end {
 			return ""
 		}
-		if time.Since(looked) > 5*time.Second {
+		if time.Since(inspected) > 5*time.Second {
 			now := fmt.Sprint(p.Position, ends(c.t, c.brokers, c.bulks.topic).total())
-			if looked = time.Now(); now != last {
-				last, moved = now, looked
+			if inspected = time.Now(); now != last {
+				last, moved = now, inspected
 			}
 		}
 		problem := fmt.Sprintf("the pipeline is %s at %s (%v), want it to be %d places further: %s", p.State, p.Position, err, end-at, p.Error)

@@ -24,13 +24,13 @@ type observer struct {
 	back  []string
 }
 
-// lookTime is how long the observer waits for a node: one that is frozen would hold it up.
-const lookTime = time.Second
+// inspectTime is how long the observer waits for a node: one that is frozen would hold it up.
+const inspectTime = time.Second
 
-func (o *observer) look(ctx context.Context) (uint64, error) {
+func (o *observer) inspect(ctx context.Context) (uint64, error) {
 	var errs []error
 	for _, s := range o.sites {
-		lsn, err := o.lookAt(ctx, s)
+		lsn, err := o.inspectAt(ctx, s)
 		if err == nil {
 			return lsn, nil
 		}
@@ -39,10 +39,10 @@ func (o *observer) look(ctx context.Context) (uint64, error) {
 	return 0, errors.Join(errs...)
 }
 
-// lookAt notes when the position has gone back. Until the node that leads has taken the lease, it may not have applied
+// inspectAt notes when the position has gone back. Until the node that leads has taken the lease, it may not have applied
 // everything yet, and show what was; the lease comes after all that.
-func (o *observer) lookAt(ctx context.Context, s *site) (uint64, error) {
-	ctx, cancel := context.WithTimeout(ctx, lookTime)
+func (o *observer) inspectAt(ctx context.Context, s *site) (uint64, error) {
+	ctx, cancel := context.WithTimeout(ctx, inspectTime)
 	defer cancel()
 	status, err := s.status(ctx)
 	switch {
@@ -88,7 +88,7 @@ func watchCluster(t testing.TB, place func(string) (uint64, error), slot func(co
 	if slot != nil {
 		w.every(ctx, 10*time.Millisecond, "the slot", slot)
 	}
-	w.every(ctx, 50*time.Millisecond, "the checkpoint", o.look)
+	w.every(ctx, 50*time.Millisecond, "the checkpoint", o.inspect)
 	return w, o
 }
 

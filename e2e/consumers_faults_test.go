@@ -11,22 +11,22 @@ import (
 )
 
 // faults are all there are, as cards. Each is over when it returns, but for what the consumers have to catch up with.
-func (f *following) faults() []func(*party) {
-	return []func(*party){
+func (f *following) faults() []func(*consumerPool) {
+	return []func(*consumerPool){
 		f.kill, f.grow, f.grow, f.shrink, f.shrink, f.freeze, f.freeze,
-		func(*party) { f.killHolding() },
-		func(*party) { f.freezeHolding(false) },
-		func(*party) { f.freezeHolding(true) },
-		func(*party) { f.truncate() },
-		func(*party) { f.killNode() },
-		func(*party) { f.restartKafka() },
+		func(*consumerPool) { f.killHolding() },
+		func(*consumerPool) { f.freezeHolding(false) },
+		func(*consumerPool) { f.freezeHolding(true) },
+		func(*consumerPool) { f.truncate() },
+		func(*consumerPool) { f.killNode() },
+		func(*consumerPool) { f.restartKafka() },
 	}
 }
 
 // one picks a process.
-func (f *following) one(c *party) *hand { return c.hands[f.dice.IntN(len(c.hands))] }
+func (f *following) one(c *consumerPool) *hand { return c.hands[f.dice.IntN(len(c.hands))] }
 
-func (f *following) kill(c *party) {
+func (f *following) kill(c *consumerPool) {
 	f.t.Helper()
 	f.tally.note("kill -9 of a consumer")
 	c.kill(f.one(c))
@@ -34,7 +34,7 @@ func (f *following) kill(c *party) {
 }
 
 // grow starts one more, of four at the most.
-func (f *following) grow(c *party) {
+func (f *following) grow(c *consumerPool) {
 	f.t.Helper()
 	if len(c.hands) == 4 {
 		f.shrink(c)
@@ -45,7 +45,7 @@ func (f *following) grow(c *party) {
 }
 
 // shrink ends one in order, and leaves two at least.
-func (f *following) shrink(c *party) {
+func (f *following) shrink(c *consumerPool) {
 	f.t.Helper()
 	if len(c.hands) == 2 {
 		f.grow(c)
@@ -56,7 +56,7 @@ func (f *following) shrink(c *party) {
 }
 
 // freeze stops a process wherever it is, for longer than its session.
-func (f *following) freeze(c *party) {
+func (f *following) freeze(c *consumerPool) {
 	f.t.Helper()
 	f.tally.note("SIGSTOP of a consumer, anywhere")
 	h := f.one(c)

@@ -34,7 +34,7 @@ type following struct {
 	node    *node
 	delay   time.Duration
 	shop    *shop
-	parties []*party
+	parties []*consumerPool
 	tally   *consumersTally
 	read    offsets          // how far what is in Kafka was looked at
 	last    map[string]int64 // seq of the last instant message of each row, by key
@@ -84,7 +84,7 @@ func newFollowing(t testing.TB, kafka *devstack.Kafka, delay time.Duration) *fol
 	for i, e := range []errand{{Name: "index", Store: "index", Address: devtest.Database(t)}, {Name: "cache", Store: "cache", Address: redis}, {Name: "deaf", Store: "cache", Address: redis, Deaf: true}} {
 		e.Name = f.topic + "-" + e.Name
 		e.Brokers, e.Topic, e.Primary, e.Fresh = kafka.Brokers(), f.topic, f.url, delay-delay/5
-		f.parties = append(f.parties, newParty(t, e))
+		f.parties = append(f.parties, newConsumerPool(t, e))
 		f.parties[i].grow(2)
 	}
 	return f
@@ -152,7 +152,7 @@ func (f *following) settled() {
 }
 
 // wrong is what a store has otherwise than the primary, row by row.
-func (f *following) wrong(c *party) (problems map[int64]string) {
+func (f *following) wrong(c *consumerPool) (problems map[int64]string) {
 	f.t.Helper()
 	problems = map[int64]string{}
 	want, got := pairs(f.t, f.url, itemRows), c.rows()
@@ -196,7 +196,7 @@ func (f *following) handled() {
 }
 
 // equal fails the test unless a store is what the primary is.
-func (f *following) equal(c *party) {
+func (f *following) equal(c *consumerPool) {
 	f.t.Helper()
 	wrong := f.wrong(c)
 	report(f.t, slices.Sorted(maps.Values(wrong)))
@@ -238,7 +238,7 @@ func (f *following) fixedSet() {
 // goOn draws faults until the time is over.
 func (f *following) goOn(minutes int) {
 	f.t.Helper()
-	var cards []func(*party)
+	var cards []func(*consumerPool)
 	for until := time.Now().Add(time.Duration(minutes) * time.Minute); time.Now().Before(until); {
 		f.shop.open(f.t)
 		f.passed()

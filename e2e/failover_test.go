@@ -159,7 +159,7 @@ func (w *postgresPair) oldOneComesBack(t *testing.T, s *site, n *node, l *load) 
 func TestAPromotedStandbyWithoutTheSlotEndsInOneMessageWhoseCommandWorks(t *testing.T) {
 	t.Parallel()
 	w := newPostgresPair(t, "") // whose slots stay where they are
-	s := newTaleAt(t, w.standby, "left_behind", w.url)
+	s := newScenarioAt(t, w.standby, "left_behind", w.url)
 	s.begin()
 	s.keep()
 	if err := w.standby.WaitReplayed(t.Context(), formatLSN(s.place("pg_current_wal_lsn()"))); err != nil {
@@ -170,7 +170,7 @@ func TestAPromotedStandbyWithoutTheSlotEndsInOneMessageWhoseCommandWorks(t *test
 	message := s.halted("stopped", "the replication slot kafkasync_left_behind does not exist on this server, which is on timeline 2, the checkpoint on 1: it was promoted")
 	s.obey(s.commandIn(message)...)
 	s.keep()
-	s.judged(s.gaps(len(taleTables)), false)
+	s.judged(s.gaps(len(scenarioTables)), false)
 	s.site.onTimeline(t, "2")
 	s.end()
 }

@@ -114,7 +114,7 @@ func (l *load) present(name string) life {
 
 // excuses gives every table that is still there the gaps that are registered, and
 // returns what they excuse. A gap of a table that nobody touched is a problem.
-func (c *crew) excuses(gaps []api.Gap) (excused, []string) {
+func (c *writerPool) excuses(gaps []api.Gap) (excused, []string) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	var problems []string

@@ -14,14 +14,14 @@ import (
 
 // load writes transactions of every kind to a Postgres.
 type load struct {
-	*crew
+	*writerPool
 
 	url   string
 	kinds []*kind // that are written to now; the crew's lock guards them
 }
 
 func newLoad(url, topics string, seed uint64) *load {
-	l := &load{crew: newCrew(topics, seed, "ledger", "wide", "scratch"), url: url, kinds: kinds()}
+	l := &load{writerPool: newWriterPool(topics, seed, "ledger", "wide", "scratch"), url: url, kinds: kinds()}
 	for _, k := range l.kinds {
 		l.names = append(l.names, k.name)
 	}

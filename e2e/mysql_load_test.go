@@ -23,14 +23,14 @@ const mysqlSchema = `CREATE TABLE ledger (id BIGINT PRIMARY KEY);
 
 // mysqlLoad writes transactions to a MySQL or MariaDB.
 type mysqlLoad struct {
-	*crew
+	*writerPool
 
 	server   *devstack.MySQL
 	database string
 }
 
 func newMySQLLoad(server *devstack.MySQL, database, topics string, seed uint64) *mysqlLoad {
-	l := &mysqlLoad{crew: newCrew(topics, seed, "ledger", "items", "pairs"), server: server, database: database}
+	l := &mysqlLoad{writerPool: newWriterPool(topics, seed, "ledger", "items", "pairs"), server: server, database: database}
 	l.open = func(ctx context.Context, writer int) (session, error) { return l.join(ctx, writer) }
 	return l
 }

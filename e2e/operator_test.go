@@ -16,14 +16,14 @@ import (
 
 func TestADataFolderThatIsGone(t *testing.T) {
 	t.Parallel()
-	forget := func(s *tale) {
+	forget := func(s *scenario) {
 		s.end()
 		if err := os.RemoveAll(filepath.Join(s.site.dir, "data")); err != nil {
 			s.t.Fatal(err)
 		}
 	}
 	t.Run("while the slot is there, it is adopted by command", func(t *testing.T) {
-		s := newTale(t, devtest.Postgres(t), "adopted")
+		s := newScenario(t, devtest.Postgres(t), "adopted")
 		s.begin()
 		s.keep()
 		forget(s)
@@ -32,14 +32,14 @@ func TestADataFolderThatIsGone(t *testing.T) {
 		message := s.halted("stopped", "there is a replication slot kafkasync_adopted, which this pipeline did not create")
 		s.obey(s.commandIn(message)...)
 		s.keep()
-		s.judged(s.gaps(len(taleTables)), true)
+		s.judged(s.gaps(len(scenarioTables)), true)
 		if gaps := s.status().Gaps; gaps[0].From != "" || gaps[1].From != "" {
 			t.Errorf("got the gaps %+v, want them to begin at the tables' beginning", gaps)
 		}
 		s.end()
 	})
 	t.Run("and the slot as well, it begins anew", func(t *testing.T) {
-		s := newTale(t, devtest.Postgres(t), "begun_anew")
+		s := newScenario(t, devtest.Postgres(t), "begun_anew")
 		s.begin()
 		s.keep()
 		forget(s)
@@ -56,7 +56,7 @@ func TestADataFolderThatIsGone(t *testing.T) {
 
 // intrude lets pg_recvlogical read the slot, and waits until it has it. The fsync interval says
 // how often it confirms what it has read; at 0 it does not.
-func (s *tale) intrude(fsync string) process {
+func (s *scenario) intrude(fsync string) process {
 	s.t.Helper()
 	released(s.t, s.url, s.slot())
 	program := filepath.Join(s.server.BinDir(), "pg_recvlogical")
@@ -69,7 +69,7 @@ func (s *tale) intrude(fsync string) process {
 func TestAForeignReaderOfTheSlotIsLeftAlone(t *testing.T) {
 	t.Parallel()
 	t.Run("and waited for", func(t *testing.T) {
-		s := newTale(t, devtest.Postgres(t), "waited_for")
+		s := newScenario(t, devtest.Postgres(t), "waited_for")
 		s.begin()
 		s.keep()
 		s.end()
@@ -97,7 +97,7 @@ func TestAForeignReaderOfTheSlotIsLeftAlone(t *testing.T) {
 		s.end()
 	})
 	t.Run("and what it has taken is a gap", func(t *testing.T) {
-		s := newTale(t, devtest.Postgres(t), "taken")
+		s := newScenario(t, devtest.Postgres(t), "taken")
 		s.begin()
 		s.keep()
 		s.end()
@@ -115,7 +115,7 @@ func TestAForeignReaderOfTheSlotIsLeftAlone(t *testing.T) {
 		message := s.halted("stopped", "has moved to", "something else has read it")
 		s.obey(s.commandIn(message)...)
 		s.keep()
-		s.judged(s.gaps(len(taleTables)), false)
+		s.judged(s.gaps(len(scenarioTables)), false)
 		s.end()
 	})
 }
@@ -123,7 +123,7 @@ func TestAForeignReaderOfTheSlotIsLeftAlone(t *testing.T) {
 // A database that does not know how its text is encoded holds what cannot be published.
 func TestWhatCannotBePublishedIsSkippedByCommand(t *testing.T) {
 	t.Parallel()
-	s := newTale(t, devtest.Postgres(t), "unreadable")
+	s := newScenario(t, devtest.Postgres(t), "unreadable")
 	ascii := s.database() + "_ascii"
 	s.sql("CREATE DATABASE " + ascii + " ENCODING SQL_ASCII TEMPLATE template0 LC_COLLATE 'C' LC_CTYPE 'C'")
 	t.Cleanup(func() {
@@ -132,7 +132,7 @@ func TestWhatCannotBePublishedIsSkippedByCommand(t *testing.T) {
 		}
 	})
 	s.url = s.server.URL(ascii)
-	s.sql(taleSchema)
+	s.sql(scenarioSchema)
 	s.configure(s.url, fmt.Sprintf("- {match: public.products, topic: %s-products, payload: [id, name]}\n- {match: public.orders, topic: %[1]s-orders}", s.topic))
 	s.begin()
 	unreadable := func() (beyond string) {
@@ -156,7 +156,7 @@ func TestWhatCannotBePublishedIsSkippedByCommand(t *testing.T) {
 	}
 	s.obey("recover", s.name, "--skip-to", beyond, "--accept-gap")
 	s.keep()
-	s.judged(s.gaps(len(taleTables)), false)
+	s.judged(s.gaps(len(scenarioTables)), false)
 
 	beyond = unreadable()
 	out, _, code := s.site.command(t, "position", "set", s.name, beyond)
@@ -165,12 +165,12 @@ func TestWhatCannotBePublishedIsSkippedByCommand(t *testing.T) {
 	}
 	s.obey("position", "set", s.name, beyond, "--yes")
 	s.keep()
-	s.judged(s.gaps(2*len(taleTables)), false)
+	s.judged(s.gaps(2*len(scenarioTables)), false)
 	s.end()
 }
 
 // refused runs a command that must not do anything, and say why in these words.
-func (s *tale) refused(code int, args []string, says ...string) {
+func (s *scenario) refused(code int, args []string, says ...string) {
 	s.t.Helper()
 	out, stderr, got := s.site.command(s.t, args...)
 	s.t.Logf("kafkasync %s\n%s%s", strings.Join(args, " "), out, stderr)
@@ -181,7 +181,7 @@ func (s *tale) refused(code int, args []string, says ...string) {
 
 func TestAnOrderThatDoesHarmIsRefused(t *testing.T) {
 	t.Parallel()
-	s := newTale(t, devtest.Postgres(t), "healthy")
+	s := newScenario(t, devtest.Postgres(t), "healthy")
 	s.begin()
 	s.keep()
 	var p api.Pipeline
@@ -237,7 +237,7 @@ func TestAnOrderThatDoesHarmIsRefused(t *testing.T) {
 
 func TestATableIsForgottenAndAPipelineDropped(t *testing.T) {
 	t.Parallel()
-	s := newTale(t, devtest.Postgres(t), "dropped")
+	s := newScenario(t, devtest.Postgres(t), "dropped")
 	s.begin()
 	s.keep()
 	s.end()

@@ -23,14 +23,14 @@ func TestAnAccidentOfAServerEndsInOneMessageWhoseCommandWorks(t *testing.T) {
 	tier.Set(t, tier.Outage)
 	t.Parallel()
 	server, newest := ownPostgres(t, ""), ownPostgres(t, "18")
-	t.Run("a position is set back", func(t *testing.T) { setBack(newTale(t, server, "set_back")) })
+	t.Run("a position is set back", func(t *testing.T) { setBack(newScenario(t, server, "set_back")) })
 	for _, a := range serverAccidents() {
 		t.Run(a.name, func(t *testing.T) {
 			on := server
 			if a.on != "" {
 				on = newest
 			}
-			a.play(newTale(t, on, strings.ReplaceAll(a.name, " ", "_")))
+			a.play(newScenario(t, on, strings.ReplaceAll(a.name, " ", "_")))
 		})
 	}
 }
@@ -50,21 +50,21 @@ func ownPostgres(t *testing.T, version string) *devstack.Postgres {
 }
 
 func serverAccidents() []accident {
-	data := func(s *tale) string { return filepath.Join(s.server.Dir(), "data") }
-	backup := func(s *tale) string { return filepath.Join(s.server.Dir(), "copy-of-"+s.name) }
+	data := func(s *scenario) string { return filepath.Join(s.server.Dir(), "data") }
+	backup := func(s *scenario) string { return filepath.Join(s.server.Dir(), "copy-of-"+s.name) }
 	return []accident{
 		{
-			name: "slot invalidated", happen: (*tale).press, awake: true, command: "--new-slot",
+			name: "slot invalidated", happen: (*scenario).press, awake: true, command: "--new-slot",
 			says: []string{"the replication slot kafkasync_slot_invalidated was invalidated: its WAL was removed"},
 		},
 		{
-			name: "slot invalidated on 18", on: "18", happen: (*tale).press, awake: true, command: "--new-slot",
+			name: "slot invalidated on 18", on: "18", happen: (*scenario).press, awake: true, command: "--new-slot",
 			says: []string{"the replication slot kafkasync_slot_invalidated_on_18 was invalidated: wal_removed"},
 		},
 		{
 			name: "server restored", command: "--new-slot", awake: true, rewound: true, noted: true,
 			says: []string{"the server's WAL ends before the checkpoint at ", ": it was restored to an earlier point"},
-			before: func(s *tale) {
+			before: func(s *scenario) {
 				s.keep()
 				closed(s.t, s.server.Stop())
 				s.run("cp", "-a", data(s), backup(s))
@@ -73,7 +73,7 @@ func serverAccidents() []accident {
 				// What comes now will be undone. It is long: the restored log must end before it.
 				s.sql("SELECT pg_switch_wal()")
 			},
-			happen: func(s *tale) {
+			happen: func(s *scenario) {
 				closed(s.t, s.server.Stop())
 				s.run("rm", "-r", data(s))
 				s.run("mv", backup(s), data(s))
@@ -84,17 +84,17 @@ func serverAccidents() []accident {
 		{
 			name: "another server", command: "--new-slot", awake: true, rewound: true, renewed: true, wide: true,
 			says: []string{"this is a different server: its system identifier is "},
-			happen: func(s *tale) {
+			happen: func(s *scenario) {
 				other := ownPostgres(s.t, "")
 				name := s.database()
 				if err := other.CreateDatabase(s.t.Context(), name); err != nil {
 					s.t.Fatal(err)
 				}
-				execute(s.t, other.URL(name), taleSchema)
+				execute(s.t, other.URL(name), scenarioSchema)
 				closed(s.t, other.Stop())
 				closed(s.t, s.server.Stop())
 				s.run("rm", "-r", data(s))
-				s.run("mv", data(&tale{server: other}), data(s))
+				s.run("mv", data(&scenario{server: other}), data(s))
 				s.startServer()
 				s.lose()
 			},
@@ -104,7 +104,7 @@ func serverAccidents() []accident {
 
 // setBack publishes again what the server still has: after a crash its slot stands where it stood
 // when it was last written to disk. While the pipeline waits, nothing is confirmed anew.
-func setBack(s *tale) {
+func setBack(s *scenario) {
 	s.t.Helper()
 	s.begin()
 	back, last := uint64(0), mark{}
@@ -139,7 +139,7 @@ func setBack(s *tale) {
 	s.keep()
 	s.gaps(0)
 	again := 0
-	for _, table := range taleTables {
+	for _, table := range scenarioTables {
 		found := s.published(table)
 		for _, m := range s.marks {
 			want := 1
@@ -159,7 +159,7 @@ func setBack(s *tale) {
 
 // press writes log until the server gives the slot up, which an open transaction keeps
 // from moving. That one commits at last.
-func (s *tale) press() {
+func (s *scenario) press() {
 	s.t.Helper()
 	connected(s.t, s.url, func(conn *pgx.Conn) {
 		m := mark{id: len(s.marks) + 1, lost: true}
@@ -175,7 +175,7 @@ func (s *tale) press() {
 	})
 }
 
-func (s *tale) exec(conn *pgx.Conn, statements ...string) {
+func (s *scenario) exec(conn *pgx.Conn, statements ...string) {
 	s.t.Helper()
 	for _, sql := range statements {
 		if _, err := conn.Exec(s.t.Context(), sql); err != nil {
@@ -184,7 +184,7 @@ func (s *tale) exec(conn *pgx.Conn, statements ...string) {
 	}
 }
 
-func (s *tale) startServer() {
+func (s *scenario) startServer() {
 	s.t.Helper()
 	if err := s.server.Start(s.t.Context()); err != nil {
 		s.t.Fatal(err)
@@ -192,7 +192,7 @@ func (s *tale) startServer() {
 }
 
 // run runs a program on the folder of a server, which belongs to another user.
-func (s *tale) run(program string, args ...string) {
+func (s *scenario) run(program string, args ...string) {
 	s.t.Helper()
 	if out, err := exec.CommandContext(s.t.Context(), program, args...).CombinedOutput(); err != nil {
 		s.t.Fatalf("%s %s: %v: %s", program, strings.Join(args, " "), err, out)
@@ -201,7 +201,7 @@ func (s *tale) run(program string, args ...string) {
 
 // renewedGaps waits until each table has a gap that ends in the log of the present server, and
 // counts them all.
-func (s *tale) renewedGaps() (all int) {
+func (s *scenario) renewedGaps() (all int) {
 	s.t.Helper()
 	eventually(s.t, time.Minute, func() string {
 		p, err := s.site.pipeline(s.t.Context())
@@ -210,7 +210,7 @@ func (s *tale) renewedGaps() (all int) {
 		}
 		system, _, _ := strings.Cut(p.Position, ":")
 		gaps := s.status().Gaps
-		for _, table := range taleTables {
+		for _, table := range scenarioTables {
 			if !slices.ContainsFunc(gaps, func(g api.Gap) bool { return g.Table == "public."+table && strings.HasPrefix(g.To, system) }) {
 				return fmt.Sprintf("got the gaps %+v, want one of %s that ends in system %s", gaps, table, system)
 			}
@@ -223,7 +223,7 @@ func (s *tale) renewedGaps() (all int) {
 
 // judgedRewound is judged for a log that has begun again: only the last row that was lost and
 // the last that was kept can be told by their places, from the end of the last gaps.
-func (s *tale) judgedRewound(gaps []api.Gap, wide bool) {
+func (s *scenario) judgedRewound(gaps []api.Gap, wide bool) {
 	s.t.Helper()
 	var lost, kept mark
 	for _, m := range s.marks {
@@ -233,7 +233,7 @@ func (s *tale) judgedRewound(gaps []api.Gap, wide bool) {
 			kept = m
 		}
 	}
-	for _, g := range gaps[len(gaps)-len(taleTables):] {
+	for _, g := range gaps[len(gaps)-len(scenarioTables):] {
 		to, err := placeIn(g.To)
 		if err != nil || lost.by > to || kept.after < to && !wide {
 			s.t.Errorf("got the gap %+v (%v), want its end behind %s, where a row was lost, and, wide %v, not behind %s", g, err, formatLSN(lost.by), wide, formatLSN(kept.after))

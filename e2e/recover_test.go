@@ -11,9 +11,9 @@ import (
 // accident is something that takes away from a pipeline what it would read next.
 type accident struct {
 	name    string
-	on      string        // version of Postgres; "": Debian's
-	before  func(s *tale) // while the pipeline streams; may be nil
-	happen  func(s *tale)
+	on      string            // version of Postgres; "": Debian's
+	before  func(s *scenario) // while the pipeline streams; may be nil
+	happen  func(s *scenario)
 	awake   bool // the node runs on meanwhile; else it is frozen, if it is there
 	says    []string
 	command string // that the message tells to run, after the pipeline's name
@@ -24,23 +24,23 @@ type accident struct {
 }
 
 func accidents() []accident {
-	dropped := func(s *tale) {
+	dropped := func(s *scenario) {
 		s.endReader() // first: it would send what is written to a node that is only frozen, which publishes it later
 		s.lose()
 		dropSlot(s.t, s.url, s.slot())
 		s.lose()
 	}
-	anew := func(plugin string) func(s *tale) {
-		return func(s *tale) {
+	anew := func(plugin string) func(s *scenario) {
+		return func(s *scenario) {
 			dropped(s)
 			s.sql("SELECT pg_create_logical_replication_slot('" + s.slot() + "', '" + plugin + "')")
 		}
 	}
-	unpublished := func(s *tale) {
+	unpublished := func(s *scenario) {
 		s.sql("DROP PUBLICATION " + s.slot())
 		s.lose()
 	}
-	republished := func(s *tale) {
+	republished := func(s *scenario) {
 		unpublished(s)
 		s.sql("CREATE PUBLICATION " + s.slot() + " FOR TABLE products, orders WITH (publish_via_partition_root = true)")
 		s.lose()
@@ -77,13 +77,13 @@ func TestAnAccidentEndsInOneMessageWhoseCommandWorks(t *testing.T) {
 	t.Parallel()
 	for _, a := range accidents() {
 		t.Run(a.name, func(t *testing.T) {
-			a.play(newTale(t, devtest.PostgresVersion(t, a.on), strings.ReplaceAll(a.name, " ", "_")))
+			a.play(newScenario(t, devtest.PostgresVersion(t, a.on), strings.ReplaceAll(a.name, " ", "_")))
 		})
 	}
 }
 
 // play lets the accident happen twice: while the node runs, and while it does not.
-func (a *accident) play(s *tale) {
+func (a *accident) play(s *scenario) {
 	s.t.Helper()
 	s.begin()
 	for i, down := range []bool{false, true} {
@@ -110,13 +110,13 @@ func (a *accident) play(s *tale) {
 		}
 		s.obey(command...)
 		s.keep()
-		want := (1 + i) * len(taleTables)
+		want := (1 + i) * len(scenarioTables)
 		if a.renewed {
 			want = s.renewedGaps()
 		}
 		least, most := want, want
 		if a.wide || a.noted { // a table may have joined again before the stop: such a gap comes beside the others, or replaces them
-			least, most = len(taleTables), want+len(taleTables)
+			least, most = len(scenarioTables), want+len(scenarioTables)
 		}
 		gaps := s.gapsBetween(least, most)
 		if a.rewound {

@@ -39,14 +39,14 @@ func watch(t testing.TB, url, slot string, s *site) *watcher {
 	return w
 }
 
-func (w *watcher) every(ctx context.Context, d time.Duration, what string, look func(context.Context) (uint64, error)) {
+func (w *watcher) every(ctx context.Context, d time.Duration, what string, inspect func(context.Context) (uint64, error)) {
 	w.wait.Go(func() {
 		tick := time.NewTicker(d)
 		defer tick.Stop()
 		last := uint64(0)
 		for {
 			// The time is taken after the look: what was seen was so by then.
-			if lsn, err := look(ctx); err == nil && lsn != last {
+			if lsn, err := inspect(ctx); err == nil && lsn != last {
 				w.mu.Lock()
 				w.samples = append(w.samples, sample{what, lsn, time.Now()})
 				w.mu.Unlock()
@@ -105,7 +105,7 @@ func drained(t testing.TB, url, slot string) {
 }
 
 // drains is drained, and looks at something else as well each time that there is more to wait for.
-func drains(t testing.TB, url, slot string, look func()) {
+func drains(t testing.TB, url, slot string, inspect func()) {
 	t.Helper()
 	connected(t, url, func(conn *pgx.Conn) {
 		var end, at string
@@ -121,7 +121,7 @@ func drains(t testing.TB, url, slot string, look func()) {
 			if done {
 				return ""
 			}
-			look()
+			inspect()
 			return fmt.Sprintf("slot %s has confirmed %s, want %s", slot, at, end)
 		})
 	})

@@ -98,14 +98,14 @@ func (c *caller) info(ctx context.Context, address string) (nodeInfo, error) {
 	return w, nil
 }
 
-// survey asks the nodes at all addresses at once for their nodeInfo.
-func (c *caller) survey(ctx context.Context, of []Peer) survey {
+// poll asks the nodes at all addresses at once for their nodeInfo.
+func (c *caller) poll(ctx context.Context, of []Peer) poll {
 	ctx, cancel := context.WithTimeout(ctx, max(4*c.cfg.ElectionTimeout, peerDialTimeout))
 	defer cancel()
 	var (
 		mu    sync.Mutex
 		group sync.WaitGroup
-		s     = survey{refusals: map[Peer]error{}}
+		s     = poll{refusals: map[Peer]error{}}
 	)
 	for _, p := range of {
 		group.Go(func() {
@@ -129,8 +129,8 @@ func (c *caller) survey(ctx context.Context, of []Peer) survey {
 	return s
 }
 
-// survey holds the answers of the nodes that were asked, and the nodes that did not answer.
-type survey struct {
+// poll holds the answers of the nodes that were asked, and the nodes that did not answer.
+type poll struct {
 	replies  []reply
 	missing  []Peer
 	refusals map[Peer]error // of those missing, the nodes that have ended the connection, and how

@@ -27,9 +27,9 @@ const (
 	snapshotInterval         = 2 * time.Minute
 )
 
-// defaultDiskLimit is far longer than a busy disk takes. While no commit succeeds, the holder of a lease publishes with
+// defaultDiskTimeout is far longer than a busy disk takes. While no commit succeeds, the holder of a lease publishes with
 // reserved sequence numbers. The limit ends before they run out.
-const defaultDiskLimit = 10 * time.Second
+const defaultDiskTimeout = 10 * time.Second
 
 // Peer is a node as the others reach it.
 type Peer struct {
@@ -74,8 +74,8 @@ type Config struct {
 	NewListener func(ctx context.Context, address string) (net.Listener, error)
 	// Disk is called before each write to the log, and its error fails the write. It is for tests of a disk that breaks.
 	Disk func() error
-	// DiskLimit is how long a write to the log may take, if the other nodes can go on without this one. Default 10 s.
-	DiskLimit time.Duration
+	// DiskTimeout is how long a write to the log may take, if the other nodes can go on without this one. Default 10 s.
+	DiskTimeout time.Duration
 }
 
 // validate reports every contradiction at once.
@@ -147,8 +147,8 @@ func (c Config) withDefaults() Config {
 	if c.Disk == nil {
 		c.Disk = func() error { return nil }
 	}
-	if c.DiskLimit == 0 {
-		c.DiskLimit = defaultDiskLimit
+	if c.DiskTimeout == 0 {
+		c.DiskTimeout = defaultDiskTimeout
 	}
 	if c.Observe == nil {
 		c.Observe = func(time.Duration) {}

@@ -13,9 +13,9 @@ import (
 	"github.com/kafkasync/kafkasync"
 )
 
-// hangLooks is the number of waits of a write. It gets its time in this many short waits, not in one long one: if the whole process
+// hangChecks is the number of waits of a write. It gets its time in this many short waits, not in one long one: if the whole process
 // was frozen, only one of them has run out, and the disk still has the others.
-const hangLooks = 10
+const hangChecks = 10
 
 var errHangs = errors.New("a write takes too long")
 
@@ -26,7 +26,7 @@ type disk struct {
 
 	dir      string
 	before   func() error  // called before each write: see Config.Disk
-	limit    time.Duration // see Config.DiskLimit
+	limit    time.Duration // see Config.DiskTimeout
 	pending  atomic.Int32  // writes under way, also those that were given up
 	failed   chan struct{}
 	released chan struct{} // closed once the node is cut off from the others: unblocks SetUint64
@@ -38,7 +38,7 @@ type disk struct {
 }
 
 func newDisk(file *raftboltdb.BoltStore, c Config) *disk {
-	return &disk{BoltStore: file, dir: c.Dir, before: c.Disk, limit: c.DiskLimit, failed: make(chan struct{}), released: make(chan struct{})}
+	return &disk{BoltStore: file, dir: c.Dir, before: c.Disk, limit: c.DiskTimeout, failed: make(chan struct{}), released: make(chan struct{})}
 }
 
 // Close closes the file, after a write that is under way. It does not wait for one that was given up: then the folder stays locked until the
@@ -127,12 +127,12 @@ func (d *disk) await(write func() error) error {
 		d.pending.Add(-1)
 		written <- err
 	}()
-	for looks := 1; ; looks++ {
+	for inspections := 1; ; inspections++ {
 		select {
 		case err := <-written:
 			return err
-		case <-time.After(d.limit / hangLooks):
-			if looks < hangLooks || !expendable() {
+		case <-time.After(d.limit / hangChecks):
+			if inspections < hangChecks || !expendable() {
 				continue
 			}
 		}

@@ -65,7 +65,7 @@ func TestANodeWhoseDiskFailsEndsAndTheOthersGoOn(t *testing.T) {
 				c.adjust = func(cfg *raftstate.Config) { cfg.Disk = disk.write }
 				if tt.hangs {
 					disk.hangs = make(chan struct{})
-					c.adjust = func(cfg *raftstate.Config) { cfg.Disk, cfg.DiskLimit = disk.write, time.Second }
+					c.adjust = func(cfg *raftstate.Config) { cfg.Disk, cfg.DiskTimeout = disk.write, time.Second }
 				}
 				_, ended[p.ID], _ = c.launch(p.ID)
 				if tt.hangs {
@@ -117,7 +117,7 @@ func TestANodeWaitsForASlowDiskWhileTheOthersAreNoMajority(t *testing.T) {
 	repair := sync.OnceFunc(func() { close(works) })
 	for _, p := range c.peers {
 		c.adjust = func(cfg *raftstate.Config) {
-			cfg.DiskLimit = 500 * time.Millisecond
+			cfg.DiskTimeout = 500 * time.Millisecond
 			cfg.Disk = func() error {
 				if id := slow.Load(); id != nil && *id == p.ID {
 					<-works

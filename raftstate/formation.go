@@ -20,7 +20,7 @@ type formation struct {
 }
 
 // mayForm reports whether this node may form a cluster now.
-func (f *formation) mayForm(found survey) bool {
+func (f *formation) mayForm(found poll) bool {
 	if !f.first || len(found.missing) > 0 {
 		return false
 	}
@@ -36,7 +36,7 @@ func (f *formation) mayForm(found survey) bool {
 func (info nodeInfo) isNew() bool { return info.empty && info.cluster == "" }
 
 // conflict returns a Fault if only an operator can resolve what the survey found.
-func (f *formation) conflict(found survey, now time.Time, patience time.Duration) error {
+func (f *formation) conflict(found poll, now time.Time, patience time.Duration) error {
 	var known *reply // of the nodes that belong to a cluster, the one with the longest log
 	for i, r := range found.replies {
 		switch {
@@ -81,7 +81,7 @@ func (f *formation) conflict(found survey, now time.Time, patience time.Duration
 }
 
 // waitsFor describes for the operator what the node waits for.
-func (f *formation) waitsFor(found survey, err error) string {
+func (f *formation) waitsFor(found poll, err error) string {
 	var missing []string
 	for _, m := range found.missing {
 		where := fmt.Sprintf("%s at %s", m.ID, m.Address)
@@ -107,7 +107,7 @@ func (f *formation) waitsFor(found survey, err error) string {
 }
 
 // noLeader describes for the operator why a member knows of no leader.
-func noLeader(found survey) error {
+func noLeader(found poll) error {
 	for _, m := range found.missing {
 		if refused := found.refusals[m]; refused != nil {
 			return fmt.Errorf("%w, and node %s cannot be queried: %w: %w", ErrNoLeader, m.ID, ErrHungUp, refused)
@@ -117,7 +117,7 @@ func noLeader(found survey) error {
 }
 
 // leaderIn returns the address of the leader; "" if no node knows one.
-func leaderIn(found survey) string {
+func leaderIn(found poll) string {
 	for _, r := range found.replies {
 		if r.leads {
 			return r.asked.Address
@@ -138,7 +138,7 @@ func isMember(members []raft.Server, node string) bool {
 	return slices.ContainsFunc(members, func(m raft.Server) bool { return nodeOf(m.ID) == node })
 }
 
-func nodeInfos(found survey) []nodeInfo {
+func nodeInfos(found poll) []nodeInfo {
 	all := make([]nodeInfo, len(found.replies))
 	for i, r := range found.replies {
 		all[i] = r.nodeInfo

@@ -34,16 +34,16 @@ func TestOnlyTheFirstFormsAClusterAndOnlyWhenAllAreEmpty(t *testing.T) {
 	misplaced.id = "x"
 	for name, tt := range map[string]struct {
 		first bool
-		found survey
+		found poll
 		want  bool
 	}{
-		"all are empty":                 {true, survey{replies: []reply{empty("b"), empty("c")}}, true},
-		"it is not the first":           {false, survey{replies: []reply{empty("b"), empty("c")}}, false},
-		"one cannot be reached":         {true, survey{replies: []reply{empty("b")}, missing: missing}, false},
-		"one has entries":               {true, survey{replies: []reply{empty("b"), member("c", "C", 9, "c#old")}}, false},
-		"one has been let in elsewhere": {true, survey{replies: []reply{empty("b"), stray}}, false},
-		"one has another file":          {true, survey{replies: []reply{empty("b"), another}}, false},
-		"one is somebody else":          {true, survey{replies: []reply{empty("b"), misplaced}}, false},
+		"all are empty":                 {true, poll{replies: []reply{empty("b"), empty("c")}}, true},
+		"it is not the first":           {false, poll{replies: []reply{empty("b"), empty("c")}}, false},
+		"one cannot be reached":         {true, poll{replies: []reply{empty("b")}, missing: missing}, false},
+		"one has entries":               {true, poll{replies: []reply{empty("b"), member("c", "C", 9, "c#old")}}, false},
+		"one has been let in elsewhere": {true, poll{replies: []reply{empty("b"), stray}}, false},
+		"one has another file":          {true, poll{replies: []reply{empty("b"), another}}, false},
+		"one is somebody else":          {true, poll{replies: []reply{empty("b"), misplaced}}, false},
 	} {
 		f := formation{first: tt.first, self: nodeInfo{id: "a", incarnation: "new", empty: true, listed: file}}
 		if got := f.mayForm(tt.found); got != tt.want {
@@ -77,9 +77,9 @@ func TestWhatOnlyAPersonCanResolveIsAFault(t *testing.T) {
 	} {
 		f := formation{first: true, self: nodeInfo{id: "a", incarnation: "new", empty: true, listed: file}}
 		now := time.Now()
-		err := f.conflict(survey{replies: tt.found}, now, time.Second)
+		err := f.conflict(poll{replies: tt.found}, now, time.Second)
 		if err == nil {
-			err = f.conflict(survey{replies: tt.found}, now.Add(time.Second), time.Second)
+			err = f.conflict(poll{replies: tt.found}, now.Add(time.Second), time.Second)
 		}
 		switch {
 		case tt.want == "" && err != nil:

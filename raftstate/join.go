@@ -74,7 +74,7 @@ func (s *seeker) enroll(ctx context.Context) (raft.Configuration, error) {
 	}
 	f := formation{first: s.cfg.Peers[0].ID == s.cfg.ID, address: s.address, self: nodeInfo{id: s.cfg.ID, incarnation: s.store.incarnation, empty: true, listed: s.cfg.Peers}}
 	for {
-		found := s.caller.survey(ctx, s.others(nil))
+		found := s.caller.poll(ctx, s.others(nil))
 		if f.mayForm(found) {
 			servers := []raft.Server{self}
 			for _, r := range found.replies {
@@ -147,7 +147,7 @@ func (s *seeker) askToJoin(ctx context.Context, leader string) error {
 // majority of the voters has lost its folders. Or the leader sends to a copy of this node. watch returns the error that ends the node.
 func (s *seeker) watch(ctx context.Context, r *raft.Raft) error {
 	every := s.cfg.ElectionTimeout
-	silent, looked := time.Now(), false
+	silent, inspected := time.Now(), false
 	for {
 		if !wait.For(ctx, every) {
 			return nil
@@ -156,9 +156,9 @@ func (s *seeker) watch(ctx context.Context, r *raft.Raft) error {
 			silent = time.Now()
 			s.setWaiting(nil)
 			clear(s.seen)
-			if !looked { // the next election needs the present addresses, and the configuration may have old ones
-				s.look(ctx, r)
-				looked = true
+			if !inspected { // the next election needs the present addresses, and the configuration may have old ones
+				s.inspect(ctx, r)
+				inspected = true
 			}
 			continue
 		}
@@ -174,7 +174,7 @@ func (s *seeker) watch(ctx context.Context, r *raft.Raft) error {
 // seek asks the other nodes for the leader, and asks the leader to admit this node. Without a leader it checks whether
 // a majority of the data folders is lost. It returns only errors that end the node.
 func (s *seeker) seek(ctx context.Context, r *raft.Raft) error {
-	members, found := s.look(ctx, r)
+	members, found := s.inspect(ctx, r)
 	if err := s.requireNoCopy(ctx, members, found); err != nil {
 		return err
 	}
@@ -204,7 +204,7 @@ func (s *seeker) seek(ctx context.Context, r *raft.Raft) error {
 
 // requireNoCopy returns a Fault if another process answers as this member at an address that a node has for it. The leader would follow
 // whichever of the two has asked last. A node of an earlier release does not answer the question, and is not noticed.
-func (s *seeker) requireNoCopy(ctx context.Context, members []raft.Server, found survey) error {
+func (s *seeker) requireNoCopy(ctx context.Context, members []raft.Server, found poll) error {
 	self, addresses := serverID(s.cfg.ID, s.store.incarnation), map[string]bool{}
 	for _, r := range found.replies {
 		members = slices.Concat(members, r.members)
@@ -226,10 +226,10 @@ func (s *seeker) requireNoCopy(ctx context.Context, members []raft.Server, found
 	return nil
 }
 
-// look asks the other nodes of this cluster, and those that are new, about themselves. It learns where the members are now.
-func (s *seeker) look(ctx context.Context, r *raft.Raft) ([]raft.Server, survey) {
+// inspect asks the other nodes of this cluster, and those that are new, about themselves. It learns where the members are now.
+func (s *seeker) inspect(ctx context.Context, r *raft.Raft) ([]raft.Server, poll) {
 	members := r.GetConfiguration().Configuration().Servers
-	found := s.caller.survey(ctx, s.others(members))
+	found := s.caller.poll(ctx, s.others(members))
 	of := found.replies[:0]
 	for _, reply := range found.replies {
 		if reply.cluster == s.store.clusterID() || reply.isNew() {

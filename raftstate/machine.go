@@ -217,7 +217,7 @@ func (n *Node) change(ctx context.Context, step func(*raft.Raft) raft.Future) er
 
 // await starts an operation and waits for its end. The library's futures take no context, so a goroutine waits for
 // them. It does not wait for ever: a leader gets its answer from the quorum, a node that lost the quorum fails
-// the operation within the lease timeout, and one whose disk hangs within Config.DiskLimit. Only if no other node could
+// the operation within the lease timeout, and one whose disk hangs within Config.DiskTimeout. Only if no other node could
 // lead, the goroutine waits for as long as the disk hangs.
 func (n *Node) await(ctx context.Context, start func(*raft.Raft) raft.Future) (raft.Future, error) {
 	r, err := n.beginOperation()

@@ -113,7 +113,7 @@ func (m *membership) checkRemainingQuorum(ctx context.Context, members []raft.Se
 			others = append(others, Peer{ID: nodeOf(member.ID), Address: address})
 		}
 	}
-	found := m.caller.survey(ctx, others)
+	found := m.caller.poll(ctx, others)
 	if reached, voters := len(found.replies)+1, len(others)+1; reached <= voters/2 {
 		return fmt.Errorf("only %d of the %d remaining voters are reachable: start the others first", reached, voters)
 	}
@@ -254,7 +254,7 @@ func (m *membership) readyToVote(ctx context.Context, r *raft.Raft) map[raft.Ser
 		}
 	}
 	ready := map[raft.ServerID]bool{}
-	for _, w := range m.caller.survey(ctx, learners).replies {
+	for _, w := range m.caller.poll(ctx, learners).replies {
 		ready[w.memberID()] = w.last >= committed
 	}
 	return ready

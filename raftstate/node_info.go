@@ -104,7 +104,7 @@ type moves struct {
 }
 
 // learn replaces what is known by the addresses at which the members have answered.
-func (v *moves) learn(members []raft.Server, found survey) {
+func (v *moves) learn(members []raft.Server, found poll) {
 	to := map[raft.ServerAddress]raft.ServerAddress{}
 	for _, m := range members {
 		for _, r := range found.replies {

@@ -139,7 +139,7 @@ func (n *Node) isExpendable(ctx context.Context, r *raft.Raft) bool {
 			others = append(others, Peer{ID: nodeOf(m.ID), Address: address})
 		}
 	}
-	return len(others) > voters/2 && len(n.caller.survey(ctx, others).replies) > voters/2
+	return len(others) > voters/2 && len(n.caller.poll(ctx, others).replies) > voters/2
 }
 
 // watchDisk cuts this node off from the others once its disk has failed, and only then unblocks the library: see disk.

@@ -106,7 +106,7 @@ func (n *Node) Ready() error {
 		return waiting
 	}
 	if address, _ := r.LeaderWithID(); address == "" {
-		return cmp.Or(waiting, noLeader(survey{}))
+		return cmp.Or(waiting, noLeader(poll{}))
 	}
 	// After a start, a node does not know which entries are committed until the leader has committed a new one.
 	if r.CommitIndex() == 0 {

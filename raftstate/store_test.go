@@ -200,7 +200,7 @@ func lead(t *testing.T, n *Node, fn func(context.Context, *Lease, *Node) error) 
 
 // The Raft library stores the term of a heartbeat in the goroutine of the connection, for which its Shutdown does not wait.
 func TestAWriteThatIsUnderWayKeepsNoFolderLocked(t *testing.T) {
-	cfg := Config{ID: "a", Dir: t.TempDir(), Disk: func() error { return nil }, DiskLimit: time.Hour, Logger: slog.New(slog.DiscardHandler)}
+	cfg := Config{ID: "a", Dir: t.TempDir(), Disk: func() error { return nil }, DiskTimeout: time.Hour, Logger: slog.New(slog.DiscardHandler)}
 	s, err := openStore(cfg)
 	if err != nil {
 		t.Fatal(err)

@@ -106,7 +106,7 @@ func (n *Node) yield(ctx context.Context, r *raft.Raft, to string) error {
 	}
 	ctx, cancel := context.WithTimeout(ctx, n.cfg.ElectionTimeout)
 	defer cancel()
-	found := n.caller.survey(ctx, voters)
+	found := n.caller.poll(ctx, voters)
 	slices.SortStableFunc(found.replies, func(a, b reply) int { return int(b.last) - int(a.last) })
 	err := errors.New("no other voter can be reached")
 	for _, reply := range found.replies {

@@ -22,9 +22,9 @@ func Choose(s Selector, table string, logged Definition, today func() (Definitio
 	if err == nil {
 		return wanted, logged.PrimaryKey, nil
 	}
-	now, lookErr := today()
-	if lookErr != nil {
-		return nil, nil, fmt.Errorf("looking at the columns of %s: %w", table, lookErr)
+	now, inspectErr := today()
+	if inspectErr != nil {
+		return nil, nil, fmt.Errorf("looking at the columns of %s: %w", table, inspectErr)
 	}
 	if len(logged.PrimaryKey) == 0 && len(without(now.PrimaryKey, logged.Columns)) == 0 {
 		logged.PrimaryKey = now.PrimaryKey

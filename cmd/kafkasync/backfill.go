@@ -202,8 +202,8 @@ func backfillRows(all []api.Backfill, now time.Time) [][]string {
 	return rows
 }
 
-// mostBackfills is how many backfills the status lists.
-const mostBackfills = 20
+// maxBackfills is how many backfills the status lists.
+const maxBackfills = 20
 
 // underWay returns the backfills for the status: those that run, are paused, or have an error. A refresh
 // always runs, so it is listed only with an error. The text of the error is left to the problems.
@@ -211,11 +211,11 @@ func underWay(all []api.Backfill) []api.Backfill {
 	var shown []api.Backfill
 	for _, b := range all {
 		if b.Error != "" || b.Why != "refresh" && (b.State == "running" || b.State == "paused") {
-			b.State, b.Trouble = b.Shown(), api.Trouble{}
+			b.State, b.LastError = b.Shown(), api.LastError{}
 			shown = append(shown, b)
 		}
 	}
-	return shown[:min(len(shown), mostBackfills)]
+	return shown[:min(len(shown), maxBackfills)]
 }
 
 // followBackfills shows the progress of backfills until they have ended. If ids is nil, it shows all backfills, and also waits for rows that none
@@ -238,7 +238,7 @@ func followBackfills(ctx context.Context, node *client.Client, out io.Writer, as
 		if err != nil {
 			return err
 		}
-		ended, err := f.look(&answer.Status)
+		ended, err := f.inspect(&answer.Status)
 		if err != nil {
 			return err
 		}
@@ -263,8 +263,8 @@ type follower struct {
 	seen   outcome
 }
 
-// look shows a status, and reports whether all backfills have ended.
-func (f *follower) look(s *api.Status) (ended bool, err error) {
+// inspect shows a status, and reports whether all backfills have ended.
+func (f *follower) inspect(s *api.Status) (ended bool, err error) {
 	if s.Cluster.Leader == "" { // a node that has just started may not know of them yet
 		return false, f.show(nil, "The cluster has no leader, and only the leader can list backfills.\n")
 	}
@@ -349,8 +349,8 @@ func (o *outcome) add(all []api.Backfill) (ended bool) {
 			o.err = errReported
 		}
 	}
-	for _, looks := range o.missed { // a leader that has just started lists a backfill only once it has read its log to the end
-		ended = ended && looks > 1
+	for _, inspections := range o.missed { // a leader that has just started lists a backfill only once it has read its log to the end
+		ended = ended && inspections > 1
 	}
 	return ended
 }

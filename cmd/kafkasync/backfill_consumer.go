@@ -24,7 +24,7 @@ func (g *group) followRebuild(cmd *cobra.Command, node *client.Client, name stri
 		out = cmd.ErrOrStderr() // the output has only backfills
 	}
 	return followConsumer(ctx, out, name, func() ([]consumer.PartitionLag, error) {
-		ctx, cancel := context.WithTimeout(ctx, groupLimit)
+		ctx, cancel := context.WithTimeout(ctx, groupTimeout)
 		defer cancel()
 		_, all, err := g.lag(ctx, cmd, name)
 		return all, err

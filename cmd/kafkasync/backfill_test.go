@@ -21,9 +21,9 @@ func TestWatchingBackfillsEndsWithThemAndFailsIfOneFailedMeanwhile(t *testing.T)
 	unsent.Gaps = []api.Gap{{Pipeline: "shop", Table: "public.products", To: "0/1", Closing: true}}
 	start, list := []string{"backfill", "start", "shop", "--table", "public.*", "--watch"}, []string{"backfill", "list", "--watch"}
 	for name, tt := range map[string]struct {
-		command []string
-		looks   []api.Status
-		exit    int
+		command     []string
+		inspections []api.Status
+		exit        int
 	}{
 		"all well":                     {start, []api.Status{led(of(1, "order", "done"), of(2, "order", "done"))}, 0},
 		"a failure at the first look":  {start, []api.Status{led(of(1, "order", "failed"), of(2, "order", "done"))}, 1},
@@ -41,19 +41,19 @@ func TestWatchingBackfillsEndsWithThemAndFailsIfOneFailedMeanwhile(t *testing.T)
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			var looked atomic.Int32
+			var inspected atomic.Int32
 			address := node(t, func(w http.ResponseWriter, r *http.Request) {
 				var answer any = api.Result{Done: true, Backfills: []api.Backfill{of(1, "order", "running"), of(2, "order", "running")}}
 				if r.Method == http.MethodGet {
-					answer = tt.looks[min(int(looked.Add(1)), len(tt.looks))-1]
+					answer = tt.inspections[min(int(inspected.Add(1)), len(tt.inspections))-1]
 				}
 				if err := json.NewEncoder(w).Encode(answer); err != nil {
 					t.Errorf("answering: %v", err)
 				}
 			})
 			got := command(t.Context(), append(tt.command, "-c", settings(t, "http: {listen: '"+address+"', token: s3cret}"))...)
-			if got.exit != tt.exit || got.stderr != "" || int(looked.Load()) != len(tt.looks) {
-				t.Errorf("got %+v after %d looks, want exit status %d after %d", got, looked.Load(), tt.exit, len(tt.looks))
+			if got.exit != tt.exit || got.stderr != "" || int(inspected.Load()) != len(tt.inspections) {
+				t.Errorf("got %+v after %d looks, want exit status %d after %d", got, inspected.Load(), tt.exit, len(tt.inspections))
 			}
 		})
 	}

@@ -20,8 +20,8 @@ import (
 	"github.com/kafkasync/kafkasync/sink/kafka"
 )
 
-// groupLimit bounds the time of all requests about a consumer.
-const groupLimit = 30 * time.Second
+// groupTimeout bounds the time of all requests about a consumer.
+const groupTimeout = 30 * time.Second
 
 func newConsumer() *cobra.Command {
 	return family("consumer", "Show a consumer's lag, reset its offsets, or resend its rows", "",
@@ -119,7 +119,7 @@ NAME-delayer-MILLISECONDS, always lag by their delay.`,
 		Args:              needArgs("NAME"),
 		ValidArgsFunction: cobra.NoFileCompletions,
 		RunE: func(cmd *cobra.Command, args []string) error {
-			ctx, cancel := context.WithTimeout(cmd.Context(), groupLimit)
+			ctx, cancel := context.WithTimeout(cmd.Context(), groupTimeout)
 			defer cancel()
 			_, all, err := g.lag(ctx, cmd, args[0])
 			if err != nil {
@@ -157,7 +157,7 @@ the consumer first. Without --yes, it only prints the consumer's lag.`,
 			if err != nil {
 				return err
 			}
-			ctx, cancel := context.WithTimeout(cmd.Context(), groupLimit)
+			ctx, cancel := context.WithTimeout(cmd.Context(), groupTimeout)
 			defer cancel()
 			c, all, err := g.lag(ctx, cmd, args[0])
 			if err != nil {
@@ -304,7 +304,7 @@ removed the deleted rows.`,
 
 // rebuild returns a backfill for each table that is published to a topic of the consumer.
 func (g *group) rebuild(cmd *cobra.Command, name string, node *client.Client) ([]api.StartBackfill, error) {
-	ctx, cancel := context.WithTimeout(cmd.Context(), groupLimit)
+	ctx, cancel := context.WithTimeout(cmd.Context(), groupTimeout)
 	defer cancel()
 	_, all, err := g.lag(ctx, cmd, name)
 	if err != nil {

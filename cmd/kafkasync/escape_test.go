@@ -15,7 +15,7 @@ func TestRowValuesCannotControlTheTerminal(t *testing.T) {
 	const row = "x\x1b[2J\r\u009b\u202e\nAll is well"
 	status := api.Status{
 		Cluster:   api.Cluster{Leader: "a"},
-		Backfills: []api.Backfill{{ID: 1, Table: "a.b", State: "running", Where: row, Trouble: api.TroubleOf(&kafkasync.Fault{What: row})}},
+		Backfills: []api.Backfill{{ID: 1, Table: "a.b", State: "running", Where: row, LastError: api.LastErrorOf(&kafkasync.Fault{What: row})}},
 		Stores: []api.Store{{
 			Name: "search", Refused: []record.Refusal{{ID: row, Why: row}, {ID: row, Why: row}},
 			Verification: &record.Verification{ID: 1, Began: moment(), Ended: moment(), Counts: record.Counts{Missing: 1, Examples: []string{row}}},

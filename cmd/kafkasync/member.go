@@ -128,6 +128,6 @@ automatically.`,
 func appendNodeError(text *strings.Builder, n api.Node) {
 	if n.Error != "" {
 		fmt.Fprintf(text, "\nnode %s\n", n.ID)
-		appendError(text, n.Trouble)
+		appendError(text, n.LastError)
 	}
 }

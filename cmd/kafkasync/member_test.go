@@ -11,8 +11,8 @@ import (
 	"github.com/kafkasync/kafkasync/internal/devstack/devtest"
 )
 
-// memberOrders are the orders that change the cluster.
-func memberOrders() []sent {
+// memberCommands are the orders that change the cluster.
+func memberCommands() []sent {
 	return []sent{
 		{[]string{"member", "add", "d", "10.0.0.4:7400"}, "POST /api/members", `{"add":"d","raft":"10.0.0.4:7400","remove":"","dry_run":true}`},
 		{[]string{"member", "add", "d", "10.0.0.4:7400", "--yes"}, "POST /api/members", `{"add":"d","raft":"10.0.0.4:7400","remove":"","dry_run":false}`},

@@ -68,7 +68,7 @@ func TestOrdersAreSentToTheNode(t *testing.T) {
 		{[]string{"pipeline", "drop", "shop"}, "POST /api/pipelines/shop/drop", `{"dry_run":true}`},
 		{[]string{"pipeline", "drop", "shop", "--yes"}, "POST /api/pipelines/shop/drop", `{"dry_run":false}`},
 	}
-	for _, tt := range append(tests, memberOrders()...) {
+	for _, tt := range append(tests, memberCommands()...) {
 		var path, body string
 		address := node(t, obeying(t, done, &path, &body))
 		file := settings(t, "http: {listen: '"+address+"', token: s3cret, read_token: other}")

@@ -17,8 +17,8 @@ import (
 func newPipeline() *cobra.Command {
 	return family("pipeline", "Pause, resume or drop a pipeline", "",
 		"  kafkasync pipeline pause shop\n  kafkasync pipeline drop shop",
-		newPipelineOrder("pause", "Pause a pipeline for maintenance", pauseText, api.Pause{}),
-		newPipelineOrder("resume", "Resume a paused or stopped pipeline from its position", "", api.Resume{}),
+		newPipelineCommand("pause", "Pause a pipeline for maintenance", pauseText, api.Pause{}),
+		newPipelineCommand("resume", "Resume a paused or stopped pipeline from its position", "", api.Resume{}),
 		newPipelineDrop())
 }
 
@@ -32,8 +32,8 @@ pipeline still needs it.
 
 Delay messages for changes published before the pause are still sent.`
 
-// newPipelineOrder returns the command that sends order to the route do of a pipeline.
-func newPipelineOrder(do, short, long string, order any) *cobra.Command {
+// newPipelineCommand returns the command that sends order to the route do of a pipeline.
+func newPipelineCommand(do, short, long string, order any) *cobra.Command {
 	return ordering(&cobra.Command{
 		Use: do + " PIPELINE", Short: short, Long: long, Example: "  kafkasync pipeline " + do + " shop", Args: needArgs("PIPELINE"),
 	}, (*remote).pipelines, func(args []string) (string, any) { return pipelinePath(args[0], do), order })

@@ -30,9 +30,9 @@ func troubled() api.Status {
 			{ID: "a", Address: "10.0.0.1:7480", Raft: "10.0.0.1:7400", Role: "leader", Reachable: true},
 			{
 				ID: "bravo", Address: "10.0.0.2:7480", Raft: "10.0.0.2:7400", Role: "follower", Behind: 3, Reachable: true,
-				Trouble: trouble("its file does not mention public.t of pipeline shop, which is covered", "", "start it with the file of the others"),
+				LastError: lastError("its file does not mention public.t of pipeline shop, which is covered", "", "start it with the file of the others"),
 			},
-			{ID: "c", Raft: "10.0.0.3:7400", Role: "follower", Trouble: trouble("it does not respond: connection refused", "", "start it, or see why it cannot be reached")},
+			{ID: "c", Raft: "10.0.0.3:7400", Role: "follower", LastError: lastError("it does not respond: connection refused", "", "start it, or see why it cannot be reached")},
 		}},
 		Pipelines: []api.Pipeline{
 			{
@@ -40,12 +40,12 @@ func troubled() api.Status {
 				LagBytes: 4096, LagSeconds: 0.25, Tables: []string{"public.products", "public.order_lines"},
 				Uncovered: []api.Uncovered{api.UncoveredOf("public.notes", &kafkasync.Fault{What: "public.notes cannot be published: it has no primary key", Fix: "ALTER TABLE public.notes ADD PRIMARY KEY (id);"})},
 			},
-			{Name: "billing", State: "stopped", Epoch: 2, LagBytes: 3 << 30, LagSeconds: 5400, Trouble: trouble("the slot is gone: ERROR 42704", "changes since 0/16B3748", "kafkasync recover billing")},
-			{Name: "audit", State: "waiting", LagBytes: -1, LagSeconds: -1, Trouble: trouble("dial tcp: refused", "", "")},
+			{Name: "billing", State: "stopped", Epoch: 2, LagBytes: 3 << 30, LagSeconds: 5400, LastError: lastError("the slot is gone: ERROR 42704", "changes since 0/16B3748", "kafkasync recover billing")},
+			{Name: "audit", State: "waiting", LagBytes: -1, LagSeconds: -1, LastError: lastError("dial tcp: refused", "", "")},
 		},
 		Delays: []api.Delay{
 			{Topic: "products", DelayMS: 300000, Waiting: 12, NextDue: &due, LateSeconds: 0.5},
-			{Topic: "orders", DelayMS: 5000, Trouble: trouble("dial tcp: refused", "", "")},
+			{Topic: "orders", DelayMS: 5000, LastError: lastError("dial tcp: refused", "", "")},
 		},
 		Gaps: []api.Gap{
 			{Pipeline: "shop", Table: "public.products", From: "0/1", To: "0/2", Cause: "a lost slot", Fix: "kafkasync backfill start shop"},
@@ -86,17 +86,17 @@ func delayed() api.Status {
 		at := moment().Add(d)
 		return &at
 	}
-	refused := trouble("the consumer group kafkasync-delayer-3600000 may not be used: Broker: Group authorization failed", "nothing: the topics keep the delay messages for 7d", "allow READ on this group")
-	another := trouble("the topic invoices is another one than before: it was deleted and created again", "1200 delay messages that the old one held", "")
+	refused := lastError("the consumer group kafkasync-delayer-3600000 may not be used: Broker: Group authorization failed", "nothing: the topics keep the delay messages for 7d", "allow READ on this group")
+	another := lastError("the topic invoices is another one than before: it was deleted and created again", "1200 delay messages that the old one held", "")
 	return api.Status{
 		Pipelines: []api.Pipeline{{Name: "shop", State: "streaming", Tables: []string{"public.products"}}},
 		Delays: []api.Delay{
 			{Topic: "products", DelayMS: 300000, Waiting: 250000, NextDue: in(-12 * time.Second), LateSeconds: 12},
-			{Topic: "products", DelayMS: 3600000, Waiting: 1204, NextDue: in(41*time.Minute + 6*time.Second + 1), Trouble: refused},
+			{Topic: "products", DelayMS: 3600000, Waiting: 1204, NextDue: in(41*time.Minute + 6*time.Second + 1), LastError: refused},
 			{Topic: "order_lines", DelayMS: 300000, Waiting: 812, NextDue: in(4*time.Minute + 12*time.Second)},
 			{Topic: "customers", DelayMS: 300000, Deserted: true},
-			{Topic: "invoices", DelayMS: 300000, Waiting: 3, NextDue: in(time.Millisecond), Lost: 1200, Trouble: another},
-			{Topic: "prices", DelayMS: 3600000, Waiting: 1, NextDue: in(0), Trouble: refused},
+			{Topic: "invoices", DelayMS: 300000, Waiting: 3, NextDue: in(time.Millisecond), Lost: 1200, LastError: another},
+			{Topic: "prices", DelayMS: 3600000, Waiting: 1, NextDue: in(0), LastError: refused},
 			{Topic: "audit", DelayMS: 36 * 3600000, Waiting: 1000000, NextDue: in(29*time.Hour + time.Minute)},
 			{Topic: "sessions", DelayMS: 36 * 3600000, Waiting: 17, NextDue: in(90*time.Minute - time.Second)},
 			{Topic: "ticks", DelayMS: 1500, Waiting: -1},
@@ -120,15 +120,15 @@ func firstStart() api.Status {
 
 // kafkaAway is a status in which a pipeline, a delay and a store wait for Kafka. The store also lacks a rule.
 func kafkaAway() api.Status {
-	away := func(words string) api.Trouble {
-		return trouble("Kafka at k:9092 is unreachable: "+words, "", "start Kafka")
+	away := func(words string) api.LastError {
+		return lastError("Kafka at k:9092 is unreachable: "+words, "", "start Kafka")
 	}
 	s := firstStart()
 	s.Gaps, s.Backfills, s.ConsumersKnown = nil, nil, false
-	s.Pipelines[0].State, s.Pipelines[0].Trouble = "waiting", away("k:9092/bootstrap: Connect to ipv4#10.0.0.9:9092 failed")
-	s.Delays = []api.Delay{{Topic: "products", DelayMS: 300000, Waiting: -1, Trouble: away("2/2 brokers are down")}}
+	s.Pipelines[0].State, s.Pipelines[0].LastError = "waiting", away("k:9092/bootstrap: Connect to ipv4#10.0.0.9:9092 failed")
+	s.Delays = []api.Delay{{Topic: "products", DelayMS: 300000, Waiting: -1, LastError: away("2/2 brokers are down")}}
 	s.Stores = []api.Store{{
-		Name: "search", Table: "public.products", State: api.StoreWaiting, Processes: 1, Trouble: away("timed out"),
+		Name: "search", Table: "public.products", State: api.StoreWaiting, Processes: 1, LastError: away("timed out"),
 		Warnings: []kafkasync.Fault{{
 			What: "changes of public.brands do not reach its documents",
 			Fix:  "add to the tables of the pipeline:\n- match: public.brands\n  publish: false\n  touches:\n    - {table: public.products}",
@@ -186,7 +186,7 @@ func TestStatusOfThousandsOfDelayedTopicsShowsTheWorst(t *testing.T) {
 	var s api.Status
 	for i := range 2000 {
 		s.Delays = append(s.Delays, api.Delay{
-			Topic: fmt.Sprintf("t%d", i), DelayMS: 300000, Waiting: 1, NextDue: &next, Trouble: trouble("Kafka is away", "", "start it"),
+			Topic: fmt.Sprintf("t%d", i), DelayMS: 300000, Waiting: 1, NextDue: &next, LastError: lastError("Kafka is away", "", "start it"),
 		})
 	}
 	s.Delays[100].Waiting, s.Delays[300].LateSeconds, s.Delays[200].Lost = 500, 2, 7
@@ -362,6 +362,6 @@ func TestWatchPrintsOneLookBelowTheOther(t *testing.T) {
 	golden(t, "status.txt", rest)
 }
 
-func trouble(what, risk, fix string) api.Trouble {
-	return api.TroubleOf(&kafkasync.Fault{What: what, Risk: risk, Fix: fix})
+func lastError(what, risk, fix string) api.LastError {
+	return api.LastErrorOf(&kafkasync.Fault{What: what, Risk: risk, Fix: fix})
 }

@@ -166,28 +166,28 @@ func appendPipeline(text *strings.Builder, s *api.Status, p *api.Pipeline, now t
 	if len(p.Uncovered) < 2 { // the problem tells of one
 		return
 	}
-	for _, u := range p.Uncovered[:min(mostTables, len(p.Uncovered))] {
+	for _, u := range p.Uncovered[:min(maxTables, len(p.Uncovered))] {
 		why := health.UncoveredProblem(u)
 		fmt.Fprintf(text, "  %s\n", indent("  ", labelled("not captured", strings.TrimSuffix(u.Table+": "+why.What+": "+why.Detail, ": "))))
 	}
-	if more := len(p.Uncovered) - mostTables; more > 0 {
+	if more := len(p.Uncovered) - maxTables; more > 0 {
 		fmt.Fprintf(text, "  and %d more that are not captured\n", more)
 	}
 }
 
 // appendError prints an error of the status.
-func appendError(text *strings.Builder, t api.Trouble) {
+func appendError(text *strings.Builder, t api.LastError) {
 	fault := t.Known()
 	lines := append([]string{indent("  ", labelled("error", fault.What))}, riskAndFix(fault.Risk, fault.Fix)...)
 	fmt.Fprintf(text, "  %s\n", strings.Join(lines, "\n  "))
 }
 
-// mostTables is how many tables are named.
-const mostTables = 100
+// maxTables is how many tables are named.
+const maxTables = 100
 
 func abridged(tables []string) string {
-	if more := len(tables) - mostTables; more > 0 {
-		return fmt.Sprintf("%s and %d more", strings.Join(tables[:mostTables], ", "), more)
+	if more := len(tables) - maxTables; more > 0 {
+		return fmt.Sprintf("%s and %d more", strings.Join(tables[:maxTables], ", "), more)
 	}
 	return strings.Join(tables, ", ")
 }
@@ -239,9 +239,9 @@ func consumerRows(s *api.Status) [][]string {
 	return rows
 }
 
-// mostAlike is how many gaps that differ by the table alone are listed one by one: a recovery
+// maxAlike is how many gaps that differ by the table alone are listed one by one: a recovery
 // records one for each table, of which there may be thousands.
-const mostAlike = 20
+const maxAlike = 20
 
 func gapRows(gaps []api.Gap) [][]string {
 	rows := [][]string{{"GAP IN", "TABLE", "FROM", "TO", "CAUSE"}}
@@ -253,8 +253,8 @@ func gapRows(gaps []api.Gap) [][]string {
 	for _, g := range gaps {
 		kind := likeness(g)
 		listed[kind]++
-		if rest := alike[kind] - mostAlike; rest > 0 && listed[kind] > mostAlike {
-			if listed[kind] == mostAlike+1 {
+		if rest := alike[kind] - maxAlike; rest > 0 && listed[kind] > maxAlike {
+			if listed[kind] == maxAlike+1 {
 				rows = append(rows, []string{
 					g.Pipeline, fmt.Sprintf("and %d more", rest), cmp.Or(g.From, "its beginning"), cmp.Or(g.To, "not ended"),
 					fold(g.Cause, 72) + "\n" + labelled("to fix", "the same; kafkasync status --json lists them all"),

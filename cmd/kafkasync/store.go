@@ -116,7 +116,7 @@ func newStoreList() *cobra.Command {
 
 // appendStores prints the stores as a table, and below it what each of them does.
 func appendStores(text *strings.Builder, stores []api.Store) {
-	const mostRefused = 10
+	const maxRefused = 10
 	rows := [][]string{{"STORE", "TABLE", "STATE", "DOCUMENTS", "BEHIND", "PROCESSES"}}
 	for i := range stores {
 		s := &stores[i]
@@ -129,7 +129,7 @@ func appendStores(text *strings.Builder, stores []api.Store) {
 		for _, a := range health.StoreActivities(s) {
 			lines = append(lines, "Store "+s.Name+" "+a.Text)
 		}
-		for _, r := range s.Refused[min(1, len(s.Refused)):min(mostRefused, len(s.Refused))] { // the problem names the first
+		for _, r := range s.Refused[min(1, len(s.Refused)):min(maxRefused, len(s.Refused))] { // the problem names the first
 			lines = append(lines, fmt.Sprintf("Store %s also rejected %s: %s", s.Name, r.ID, r.Why))
 		}
 		if len(lines) > 0 {

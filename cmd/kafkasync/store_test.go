@@ -13,13 +13,13 @@ import (
 )
 
 func TestAPassingErrorOfAVerificationSaysWhatToDo(t *testing.T) {
-	var looks atomic.Int32
+	var inspections atomic.Int32
 	address := node(t, func(w http.ResponseWriter, r *http.Request) {
 		store := api.Store{Name: "search", Verification: &record.Verification{ID: 1, Began: moment()}}
 		var answer any = api.Result{Done: true, Verification: 1}
 		if r.URL.Path == "/api/status" {
-			if looks.Add(1) <= 2 {
-				store.Trouble = api.TroubleOf(errors.New("verifying: unexpected EOF"))
+			if inspections.Add(1) <= 2 {
+				store.LastError = api.LastErrorOf(errors.New("verifying: unexpected EOF"))
 			} else {
 				store.Verification.Ended = moment()
 			}

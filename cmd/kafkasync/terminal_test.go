@@ -67,13 +67,13 @@ func TestWatchLeavesTheScrollbackAlone(t *testing.T) {
 	if !strings.HasPrefix(text, "\x1b[?1049h") || !left || strings.Contains(text, "\x1b[3J") {
 		t.Errorf("got %q, want the alternate screen, and the scrollback not erased", text)
 	}
-	looks := strings.Split(watched, "\x1b[H")[1:]
-	if len(looks) != 2 {
-		t.Fatalf("got %d looks, want 2", len(looks))
+	inspections := strings.Split(watched, "\x1b[H")[1:]
+	if len(inspections) != 2 {
+		t.Fatalf("got %d looks, want 2", len(inspections))
 	}
-	for _, look := range looks {
-		if rows := strings.Count(look, "\n") + 1; rows > 10 || !strings.HasPrefix(look, "Pipeline billing has stopped") || !strings.Contains(look, "more: enlarge the window") {
-			t.Errorf("got %d rows, %q, want the verdict first in at most 10 rows, and how much is left out", rows, look)
+	for _, inspect := range inspections {
+		if rows := strings.Count(inspect, "\n") + 1; rows > 10 || !strings.HasPrefix(inspect, "Pipeline billing has stopped") || !strings.Contains(inspect, "more: enlarge the window") {
+			t.Errorf("got %d rows, %q, want the verdict first in at most 10 rows, and how much is left out", rows, inspect)
 		}
 	}
 	if !strings.HasPrefix(after, "Pipeline billing has stopped") || !strings.Contains(after, "bravo") {

@@ -19,13 +19,13 @@ const forwardTimeout = cluster.CommandTimeout + 3*time.Second
 
 // Forwarded is an order on its way to the leader, with the pipeline beside it if its JSON lacks that.
 type Forwarded struct {
-	Kind     string          `json:"kind"` // see orderKinds
+	Kind     string          `json:"kind"` // see commandKinds
 	Pipeline string          `json:"pipeline"`
 	Order    json.RawMessage `json:"order"`
 }
 
 func forwardedOf(o api.Order) (Forwarded, error) {
-	kind, err := kindOfOrder(o)
+	kind, err := kindOfCommand(o)
 	if err == nil && kind.name == "" {
 		err = fmt.Errorf("a command of type %T is not for the leader", o)
 	}
@@ -35,10 +35,10 @@ func forwardedOf(o api.Order) (Forwarded, error) {
 	return kind.forward(o)
 }
 
-// order returns the order that was forwarded.
-func (f Forwarded) order() (api.Order, error) {
-	kinds := orderKinds()
-	at := slices.IndexFunc(kinds, func(k orderKind) bool { return k.name == f.Kind && f.Kind != "" })
+// command returns the order that was forwarded.
+func (f Forwarded) command() (api.Order, error) {
+	kinds := commandKinds()
+	at := slices.IndexFunc(kinds, func(k commandKind) bool { return k.name == f.Kind && f.Kind != "" })
 	if at < 0 {
 		return nil, fmt.Errorf("a command of kind %q is unknown to this version", f.Kind)
 	}
@@ -64,7 +64,7 @@ func outcomeOf(result api.Result, err error) Outcome {
 		v.Code = refused.Code
 	}
 	if found := (*kafkasync.Fault)(nil); errors.As(err, &found) {
-		v.Fault = api.TroubleOf(err).Fault
+		v.Fault = api.LastErrorOf(err).Fault
 	}
 	return v
 }
@@ -93,7 +93,7 @@ func (op *Operator) forward(ctx context.Context, o api.Order) (api.Result, error
 	}
 	ctx, cancel := context.WithTimeout(ctx, forwardTimeout)
 	defer cancel()
-	v, err := cluster.Ask[Outcome](ctx, op.Peers.Ask, cluster.AskOrder, d)
+	v, err := cluster.Ask[Outcome](ctx, op.Peers.Ask, cluster.AskCommand, d)
 	switch {
 	case errors.Is(err, raftstate.ErrNoLeader), errors.Is(err, raftstate.ErrLeadershipLost), errors.Is(err, raftstate.ErrStopped):
 		return api.Result{}, api.Refuse(api.Unavailable, fmt.Sprintf("the cluster has no leader, as far as node %s knows", op.Peers.Status().ID), "",
@@ -106,9 +106,9 @@ func (op *Operator) forward(ctx context.Context, o api.Order) (api.Result, error
 
 // ExecuteForwarded executes a command that another node has forwarded to this one.
 func (op *Operator) ExecuteForwarded(ctx context.Context, f Forwarded) (Outcome, error) {
-	order, err := f.order()
+	command, err := f.command()
 	if err != nil {
 		return Outcome{}, err
 	}
-	return outcomeOf(op.carryOut(ctx, order)), nil
+	return outcomeOf(op.carryOut(ctx, command)), nil
 }

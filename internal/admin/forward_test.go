@@ -14,8 +14,8 @@ import (
 // Nodes of other releases send and read the same texts.
 func TestForwardedOrdersKeepTheirFormat(t *testing.T) {
 	for _, tt := range []struct {
-		order api.Order
-		text  string
+		command api.Order
+		text    string
 	}{
 		{api.Recover{Pipeline: "shop", NewSlot: true}, `{"kind":"recover","pipeline":"shop","order":{"new_slot":true,"adopt_slot":false,"skip_to":"","accept_gap":false}}`},
 		{api.SetPosition{Pipeline: "shop", Position: "7:1:0/1"}, `{"kind":"position","pipeline":"shop","order":{"position":"7:1:0/1","dry_run":false}}`},
@@ -27,15 +27,15 @@ func TestForwardedOrdersKeepTheirFormat(t *testing.T) {
 		{api.SteerBackfill{ID: 7, Do: "pause"}, `{"kind":"backfill/steer","pipeline":"","order":{"id":7,"do":"pause"}}`},
 		{api.CloseGap{Pipeline: "shop", Table: "t"}, `{"kind":"gap/close","pipeline":"","order":{"pipeline":"shop","table":"t","dry_run":false}}`},
 	} {
-		f, err := forwardedOf(tt.order)
+		f, err := forwardedOf(tt.command)
 		if err != nil {
 			t.Fatal(err)
 		}
 		if text, err := json.Marshal(f); err != nil || string(text) != tt.text {
 			t.Errorf("got %s, %v; want %s", text, err, tt.text)
 		}
-		if got, err := f.order(); err != nil || !reflect.DeepEqual(got, tt.order) {
-			t.Errorf("got %#v, %v; want %#v", got, err, tt.order)
+		if got, err := f.command(); err != nil || !reflect.DeepEqual(got, tt.command) {
+			t.Errorf("got %#v, %v; want %#v", got, err, tt.command)
 		}
 	}
 	for _, o := range []api.Order{api.Members{Add: "d"}, api.Transfer{To: "b"}} {

@@ -10,8 +10,8 @@ import (
 	"github.com/kafkasync/kafkasync/internal/api"
 )
 
-// orderKind is how a node reads, forwards and carries out one kind of order.
-type orderKind struct {
+// commandKind is how a node reads, forwards and carries out one kind of order.
+type commandKind struct {
 	name     string // among nodes, also of other releases, so it never changes; "": the order is not forwarded
 	is       func(o api.Order) bool
 	forward  func(o api.Order) (Forwarded, error)
@@ -19,9 +19,9 @@ type orderKind struct {
 	carryOut func(op *Operator, ctx context.Context, o api.Order) (api.Result, error)
 }
 
-// orderKinds lists all kinds. A new one also needs a route in package web.
-func orderKinds() []orderKind {
-	return []orderKind{
+// commandKinds lists all kinds. A new one also needs a route in package web.
+func commandKinds() []commandKind {
+	return []commandKind{
 		kindOf("recover", (*Operator).recover, func(o *api.Recover) *string { return &o.Pipeline }),
 		kindOf("position", (*Operator).setPosition, func(o *api.SetPosition) *string { return &o.Pipeline }),
 		kindOf("forget", (*Operator).forget, nil),
@@ -42,46 +42,46 @@ func orderKinds() []orderKind {
 
 // kindOf returns a kind of order, given the method that carries it out. apart returns the pipeline of an order whose JSON lacks it,
 // because over HTTP it stands in the path.
-func kindOf[O api.Order](name string, do func(*Operator, context.Context, O) (api.Result, error), apart func(*O) *string) orderKind {
-	return orderKind{
+func kindOf[O api.Order](name string, do func(*Operator, context.Context, O) (api.Result, error), apart func(*O) *string) commandKind {
+	return commandKind{
 		name: name,
 		is: func(o api.Order) bool {
 			_, ok := o.(O)
 			return ok
 		},
 		forward: func(o api.Order) (f Forwarded, err error) {
-			order := o.(O)
+			command := o.(O)
 			f.Kind = name
 			if apart != nil {
-				f.Pipeline = *apart(&order)
+				f.Pipeline = *apart(&command)
 			}
-			f.Order, err = json.Marshal(order)
+			f.Order, err = json.Marshal(command)
 			return f, err
 		},
 		// Like the HTTP API, this refuses unknown fields: an order that is carried out without one of its fields could do the opposite
 		// of its purpose.
 		read: func(f Forwarded) (api.Order, error) {
-			var order O
+			var command O
 			dec := json.NewDecoder(strings.NewReader(string(f.Order)))
 			dec.DisallowUnknownFields()
-			if err := dec.Decode(&order); err != nil {
+			if err := dec.Decode(&command); err != nil {
 				return nil, fmt.Errorf("reading a command of kind %s: %w", name, err)
 			}
 			if apart != nil {
-				*apart(&order) = f.Pipeline
+				*apart(&command) = f.Pipeline
 			}
-			return order, nil
+			return command, nil
 		},
 		carryOut: func(op *Operator, ctx context.Context, o api.Order) (api.Result, error) { return do(op, ctx, o.(O)) },
 	}
 }
 
-// kindOfOrder returns the kind of an order.
-func kindOfOrder(o api.Order) (orderKind, error) {
-	kinds := orderKinds()
-	at := slices.IndexFunc(kinds, func(k orderKind) bool { return k.is(o) })
+// kindOfCommand returns the kind of an order.
+func kindOfCommand(o api.Order) (commandKind, error) {
+	kinds := commandKinds()
+	at := slices.IndexFunc(kinds, func(k commandKind) bool { return k.is(o) })
 	if at < 0 {
-		return orderKind{}, fmt.Errorf("a command of type %T is unknown", o)
+		return commandKind{}, fmt.Errorf("a command of type %T is unknown", o)
 	}
 	return kinds[at], nil
 }

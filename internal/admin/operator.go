@@ -84,7 +84,7 @@ func (op *Operator) checkReleases(ctx context.Context, o api.Order) error {
 // carryOut carries an order out on this node, and logs the outcome.
 func (op *Operator) carryOut(ctx context.Context, o api.Order) (api.Result, error) {
 	var result api.Result
-	kind, err := kindOfOrder(o)
+	kind, err := kindOfCommand(o)
 	if err == nil {
 		result, err = kind.carryOut(op, ctx, o)
 	}

@@ -8,19 +8,19 @@ import (
 
 // Backfill is the publishing of the existing rows of a table.
 type Backfill struct {
-	ID       uint64     `json:"id"`
-	Pipeline string     `json:"pipeline"`
-	Table    string     `json:"table"`
-	Where    string     `json:"where"` // a condition in the database's SQL; "": all rows
-	For      string     `json:"for"`   // the one consumer that it is for; "": all
-	Rate     int        `json:"rate"`  // most rows a second; 0: as the pipeline says
-	Why      string     `json:"why"`   // order: an operator started it; gap: it closes gaps; refresh: the table's rule wants it; touch: changes of another table touch its rows
-	State    string     `json:"state"` // running, paused, canceled, done or failed
-	Trouble             // why it waits or has failed
-	Rows     int64      `json:"rows"`  // published since it began
-	Total    int64      `json:"total"` // about how many rows the table has; -1 while that is not known
-	Began    *time.Time `json:"began"` // null before its first row
-	Ended    *time.Time `json:"ended"` // null while it may go on
+	ID        uint64     `json:"id"`
+	Pipeline  string     `json:"pipeline"`
+	Table     string     `json:"table"`
+	Where     string     `json:"where"` // a condition in the database's SQL; "": all rows
+	For       string     `json:"for"`   // the one consumer that it is for; "": all
+	Rate      int        `json:"rate"`  // most rows a second; 0: as the pipeline says
+	Why       string     `json:"why"`   // order: an operator started it; gap: it closes gaps; refresh: the table's rule wants it; touch: changes of another table touch its rows
+	State     string     `json:"state"` // running, paused, canceled, done or failed
+	LastError            // why it waits or has failed
+	Rows      int64      `json:"rows"`  // published since it began
+	Total     int64      `json:"total"` // about how many rows the table has; -1 while that is not known
+	Began     *time.Time `json:"began"` // null before its first row
+	Ended     *time.Time `json:"ended"` // null while it may go on
 	// FirstFill is set if it only sends the rows from before the first start. Why is gap then, although no change is missing.
 	FirstFill bool `json:"first_fill"`
 }

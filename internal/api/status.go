@@ -53,7 +53,7 @@ type Node struct {
 	Reachable bool   `json:"reachable"`
 	// PendingConfig lists the edits of its config file that wait for a reload or a restart.
 	PendingConfig []kafkasync.Fault `json:"pending_config,omitempty"`
-	Trouble
+	LastError
 }
 
 // Pipeline is the publishing of one database to Kafka.
@@ -65,7 +65,7 @@ type Pipeline struct {
 	Position   string  `json:"position"`
 	LagBytes   int64   `json:"lag_bytes"`   // of the database's log; -1 while it is not known
 	LagSeconds float64 `json:"lag_seconds"` // -1 while it is not known
-	Trouble
+	LastError
 	// PausedSince is when an operator has paused the pipeline; absent if it is not paused. The state is then waiting, so
 	// that no program meets a state that it does not know.
 	PausedSince *time.Time `json:"paused_since,omitempty"`
@@ -116,7 +116,7 @@ type Uncovered struct {
 
 // UncoveredOf returns a table with the reason.
 func UncoveredOf(table string, why error) Uncovered {
-	t := TroubleOf(why)
+	t := LastErrorOf(why)
 	return Uncovered{table, t.Error, t.Fault}
 }
 
@@ -127,7 +127,7 @@ type Delay struct {
 	Waiting     int64      `json:"waiting"`  // an upper bound: the topic's end minus the committed offsets; -1 while it is not known
 	NextDue     *time.Time `json:"next_due"` // null if nothing waits
 	LateSeconds float64    `json:"late_seconds"`
-	Trouble                // of the delayer of this delay
+	LastError              // of the delayer of this delay
 	Lost        int64      `json:"lost"`     // delay messages known not to have been re-sent: the sum over the nodes that answer, each since its start
 	Deserted    bool       `json:"deserted"` // no table is published to the topic any more
 	// Acknowledged is the part of Lost that an operator has dealt with.

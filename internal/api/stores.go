@@ -29,7 +29,7 @@ type Store struct {
 	WritesPerSecond *float64 `json:"writes_per_second,omitempty"`
 	// BehindSeconds is the age of the oldest message that is not carried out; -1 while that is not known.
 	BehindSeconds float64 `json:"behind_seconds"`
-	Trouble
+	LastError
 	// Filling is the new fill; null if there is none.
 	Filling *StoreFill `json:"filling"`
 	// Refused lists documents that are missing or old; MoreRefused says whether there are others.

@@ -115,8 +115,8 @@ func (c *copier) blank(ctx context.Context, one *Backfill, p *rows) error {
 // still being loaded. The gaps that the backfill closes stay open meanwhile, and it goes on sending the rows that follow its last one. A
 // backfill that a person has ordered never waits, and closes the same gaps.
 
-// mostHeld is how long a sweep waits for what may pass by itself.
-const mostHeld = time.Hour
+// maxHeld is how long a sweep waits for what may pass by itself.
+const maxHeld = time.Hour
 
 // hold reports whether the sweep of a backfill has to wait. Then it stores why, and plans the next look.
 func (w *worker) hold(ctx context.Context, b *active) (bool, error) {
@@ -151,7 +151,7 @@ func (w *worker) hold(ctx context.Context, b *active) (bool, error) {
 // stored, or learned anew by the next run.
 func (w *worker) whyHeld(b *active) *kafkasync.Fault {
 	before, known := w.schedule.complete[b.Table]
-	passes := time.Since(b.Sent) < mostHeld
+	passes := time.Since(b.Sent) < maxHeld
 	switch {
 	case b.Why == Ordered:
 	case passes && b.closes(source.Recreated) && w.grows(b):

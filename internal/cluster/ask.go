@@ -20,7 +20,7 @@ import (
 // error instead of guessing.
 const (
 	AskStatus  = "status/1"  // to the leader: the web.Status of the whole cluster
-	AskOrder   = "order/1"   // to the leader: carry out a forwarded order; answered with an orderReply
+	AskCommand = "order/1"   // to the leader: carry out a forwarded order; answered with an orderReply
 	AskHistory = "history/1" // to the leader: the minutes of its history, by pipeline
 	AskSelf    = "self/1"    // to any node: its selfReport
 	AskLacks   = "lacks/1"   // to any node: the part of the given tables that its file does not mention

@@ -156,7 +156,7 @@ func (d *Runner) Status() (all []api.Delay) {
 	for _, s := range d.snapshots() {
 		for _, c := range s.counts {
 			one := api.Delay{
-				Topic: c.Topic, DelayMS: s.delay.Milliseconds(), Waiting: c.Waiting, Lost: int64(c.Lost), Trouble: api.TroubleOf(s.err),
+				Topic: c.Topic, DelayMS: s.delay.Milliseconds(), Waiting: c.Waiting, Lost: int64(c.Lost), LastError: api.LastErrorOf(s.err),
 				Acknowledged: int64(min(c.Lost, s.acknowledged[c.Topic])),
 			}
 			if !c.NextDue.IsZero() {

@@ -205,30 +205,30 @@ func TestAPairLeavesOnceNobodyNamesItAndNothingOfItWaits(t *testing.T) {
 	w.settles(kafkasync.Pair{Topic: "done", Delay: time.Second})
 
 	since, now := map[pairKey]time.Time{}, time.Now()
-	look := func(after time.Duration) []kafkasync.Pair {
+	inspect := func(after time.Duration) []kafkasync.Pair {
 		w.delays.releaseNow(t.Context(), since, now.Add(after))
 		pairs, _ := w.book.Pairs()
 		return pairs
 	}
-	if got := look(0); len(got) != 2 {
+	if got := inspect(0); len(got) != 2 {
 		t.Fatalf("got %d pairs while the rules name both, want 2", len(got))
 	}
 	w.book.mu.Lock()
 	w.book.unnamed = true
 	w.book.mu.Unlock()
-	if got := look(time.Hour); len(got) != 2 {
+	if got := inspect(time.Hour); len(got) != 2 {
 		t.Errorf("got %d pairs when nobody has named them only just, want 2", len(got))
 	}
 	w.book.mu.Lock()
 	w.book.refuse = raftstate.ErrChanged
 	w.book.mu.Unlock()
-	if got := look(2 * time.Hour); len(got) != 2 {
+	if got := inspect(2 * time.Hour); len(got) != 2 {
 		t.Errorf("got %d pairs after a release that was refused, want 2", len(got))
 	}
 	w.book.mu.Lock()
 	w.book.refuse = nil
 	w.book.mu.Unlock()
-	if got := look(3 * time.Hour); len(got) != 1 || got[0].Topic != "waits" {
+	if got := inspect(3 * time.Hour); len(got) != 1 || got[0].Topic != "waits" {
 		t.Errorf("got %+v, want only the pair of which a message waits", got)
 	}
 	w.shows("waits", time.Hour, "still seen to", func(d api.Delay) bool { return d.Waiting == 1 })

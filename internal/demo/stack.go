@@ -255,16 +255,16 @@ func (s *stack) ask(ctx context.Context) (newest status, ok bool) {
 
 // leading waits until the leader reads the log, and returns the leader and the epoch of its lease.
 func (s *stack) leading(ctx context.Context) (leader *devstack.Program, epoch uint64, err error) {
-	state, trouble := "without a leader", ""
+	state, lastError := "without a leader", ""
 	ok, err := until(ctx, func() (bool, int) {
 		if answer, ok := s.ask(ctx); ok {
 			p := answer.Pipelines[0]
-			leader, state, trouble, epoch = s.node(answer.Cluster.Leader), p.State, p.Error, p.Epoch
+			leader, state, lastError, epoch = s.node(answer.Cluster.Leader), p.State, p.Error, p.Epoch
 		}
 		return state == "streaming" && leader != nil && leader.PID() != 0 || state == "stopped", 0
 	})
 	if err == nil && (!ok || state == "stopped") {
-		err = fmt.Errorf("it is %q: %s", state, trouble)
+		err = fmt.Errorf("it is %q: %s", state, lastError)
 	}
 	if err != nil {
 		return nil, 0, fmt.Errorf("waiting for a node to read the log of %s: %w", s.kind.name, err)

@@ -120,7 +120,7 @@ func TestALookupHoldsTheCheckpointUntilItIsPublishedOrAPassIsStored(t *testing.T
 	const late = "the lookups for public.categories took longer than 1m0s @y"
 	for _, tt := range []struct {
 		name         string
-		trouble      func(r *rig)
+		lastError    func(r *rig)
 		mended       bool
 		sent, passes []string
 	}{
@@ -132,7 +132,7 @@ func TestALookupHoldsTheCheckpointUntilItIsPublishedOrAPassIsStored(t *testing.T
 		t.Run(tt.name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				r := newRig(t)
-				tt.trouble(r)
+				tt.lastError(r)
 				r.start()
 				r.change(tableOf(categories), kafkasync.Created, "", "1 0 0 0", "x")
 				first := r.Queued()

@@ -121,8 +121,8 @@ func (m *MySQL) WaitExecuted(ctx context.Context, gtids string) error {
 		if err != nil {
 			return false, err
 		}
-		if trouble := status["Last_IO_Error"] + status["Last_SQL_Error"]; trouble != "" {
-			return false, errors.New(trouble)
+		if lastError := status["Last_IO_Error"] + status["Last_SQL_Error"]; lastError != "" {
+			return false, errors.New(lastError)
 		}
 		result, err := conn.Execute(fmt.Sprintf(dialect.waitExecuted, literal(gtids)))
 		if err != nil {

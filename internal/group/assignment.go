@@ -73,9 +73,9 @@ type Assignment[P any] struct {
 
 // standstill says how many surveys in a row have found that records of a partition are not fetched, and when the first did.
 type standstill struct {
-	offset  int64 // at which it stands
-	surveys int
-	since   time.Time
+	offset int64 // at which it stands
+	polls  int
+	since  time.Time
 }
 
 // waiting holds partitions that the group has assigned to this member and that are not read yet.
@@ -312,12 +312,12 @@ func (a *Assignment[P]) CheckProgress(at rdkafka.Place, end int64, reads bool) e
 	if !known || s.offset != at.Offset {
 		s = standstill{offset: at.Offset, since: time.Now()}
 	}
-	s.surveys++
-	if a.standing[at.Key()] = s; s.surveys < a.work.Surveys {
+	s.polls++
+	if a.standing[at.Key()] = s; s.polls < a.work.Surveys {
 		return nil
 	}
 	if a.member.Fetched(at.Topic, at.Partition) >= end { // the broker answers, but without records
-		if s.surveys == a.work.Surveys {
+		if s.polls == a.work.Surveys {
 			a.log.Warn("a broker responds without the records of a partition, and gets more time to read them from tiered storage",
 				"topic", at.Topic, "partition", at.Partition, "offset", at.Offset, "end", end)
 		}

@@ -131,16 +131,16 @@ func SurveyOf(ctx context.Context, o Offsets, places []rdkafka.Place) (of []*Par
 // coordinator that has moved. Only a new client finds the new one.
 type Contact struct{ unanswered int }
 
-// unansweredSurveys is how many surveys in a row must get no answer for the member's client. Each takes up to ten seconds.
-const unansweredSurveys = 3
+// unansweredPolls is how many surveys in a row must get no answer for the member's client. Each takes up to ten seconds.
+const unansweredPolls = 3
 
 // Check takes the result of a survey. It returns an error if the member has to make way for a new one.
-func (c *Contact) Check(ctx context.Context, member Claims, surveyed error) error {
-	if !errors.Is(surveyed, rdkafka.ErrNoCommits) {
+func (c *Contact) Check(ctx context.Context, member Claims, polled error) error {
+	if !errors.Is(polled, rdkafka.ErrNoCommits) {
 		c.unanswered = 0
 		return nil
 	}
-	if c.unanswered++; c.unanswered < unansweredSurveys {
+	if c.unanswered++; c.unanswered < unansweredPolls {
 		return nil
 	}
 	if _, err := member.Unclaimed(ctx, nil); err == nil { // another client asks; else Kafka is away, or the group's coordinator

@@ -28,7 +28,7 @@ type Settings struct {
 // records; more makes nothing faster.
 const (
 	LeastFetch = 16 << 10
-	MostFetch  = 256 << 10
+	MaxFetch   = 256 << 10
 )
 
 // properties returns the properties for the member of a group.

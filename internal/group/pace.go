@@ -6,8 +6,8 @@ import (
 )
 
 const (
-	// mostIdleWait keeps delay messages within a second of being due when a bulk change ends a quiet time.
-	mostIdleWait = 500 * time.Millisecond
+	// maxIdleWait keeps delay messages within a second of being due when a bulk change ends a quiet time.
+	maxIdleWait = 500 * time.Millisecond
 	// quietAfter is how long a member must have taken little to count as idle.
 	quietAfter = 2 * time.Second
 	// recordWeight is what a record counts beside its value. With it, the least that is fetched ahead of a partition, 50 records or
@@ -37,7 +37,7 @@ type pace struct {
 func newPace(busy time.Duration, partitions int, chosen bool) *pace {
 	p := &pace{busy: busy, idle: busy, wait: busy, began: time.Now()}
 	if !chosen {
-		p.idle = max(busy, min(time.Duration(partitions)*time.Millisecond/2, mostIdleWait))
+		p.idle = max(busy, min(time.Duration(partitions)*time.Millisecond/2, maxIdleWait))
 	}
 	return p
 }

@@ -27,7 +27,7 @@ func (n *Node) answer(ctx context.Context, payload []byte) ([]byte, error) {
 		return json.Marshal(n.report.History())
 	case cluster.AskAcknowledge:
 		return json.Marshal(n.operator.Delays.Acknowledge())
-	case cluster.AskOrder:
+	case cluster.AskCommand:
 		return cluster.Answer(q, func(f admin.Forwarded) (admin.Outcome, error) { return n.operator.ExecuteForwarded(ctx, f) })
 	case cluster.AskLacks:
 		return cluster.Answer(q, func(c cluster.Tables) (cluster.Tables, error) { return n.report.Pipelines.Lacking(c), nil })

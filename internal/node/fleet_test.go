@@ -214,7 +214,7 @@ func TestAFollowerAnswersForTheWholeCluster(t *testing.T) {
 		want := []api.Node{
 			{ID: "a", Address: "a:7480", Raft: "a:7400", Role: "leader", Reachable: true},
 			{ID: "b", Address: "b:7480", Raft: "b:7400", Role: "follower", Reachable: true},
-			{ID: "c", Raft: "c:7400", Role: "follower", Trouble: trouble("it does not respond: nothing listens at c:7400", "", "start it: kafkasync run --node c; if it is running, check why it is unreachable at c:7400")},
+			{ID: "c", Raft: "c:7400", Role: "follower", LastError: lastError("it does not respond: nothing listens at c:7400", "", "start it: kafkasync run --node c; if it is running, check why it is unreachable at c:7400")},
 		}
 		if !reflect.DeepEqual(got.Cluster.Nodes, want) {
 			t.Errorf("node %s: got the nodes %+v, want %+v", id, got.Cluster.Nodes, want)
@@ -360,6 +360,6 @@ func TestWhatAVersionDoesNotKnowIsRefused(t *testing.T) {
 	}
 }
 
-func trouble(what, risk, fix string) api.Trouble {
-	return api.TroubleOf(&kafkasync.Fault{What: what, Risk: risk, Fix: fix})
+func lastError(what, risk, fix string) api.LastError {
+	return api.LastErrorOf(&kafkasync.Fault{What: what, Risk: risk, Fix: fix})
 }

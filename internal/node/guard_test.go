@@ -10,7 +10,7 @@ import (
 func TestTablesAreKeptWritableWhileThePipelineDoesNotRun(t *testing.T) {
 	t.Parallel()
 	w := newWorld(t)
-	looks := func(when string) {
+	inspections := func(when string) {
 		t.Helper()
 		before := w.log.protected.Load()
 		w.eventually(t, "a look at the tables "+when, func() bool { return w.log.protected.Load() > before })
@@ -21,9 +21,9 @@ func TestTablesAreKeptWritableWhileThePipelineDoesNotRun(t *testing.T) {
 		t.Errorf("got %d looks while the pipeline streams, want none: the source does it", n)
 	}
 	w.order(t, api.Pause{Pipeline: "shop"})
-	looks("during a pause")
+	inspections("during a pause")
 	w.order(t, api.Resume{Pipeline: "shop"})
 	w.until(t, pipeline.Streaming)
 	w.breakDown(t, "a row that cannot be read")
-	looks("after a stop")
+	inspections("after a stop")
 }

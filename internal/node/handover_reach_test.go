@@ -31,9 +31,9 @@ func strandedFleet(unreached ...string) *fleet {
 	return f
 }
 
-// look lets a node check as often as it does by itself, for the given time, and reports whether it ever had a
+// inspect lets a node check as often as it does by itself, for the given time, and reports whether it ever had a
 // reason to hand over.
-func (f *fleet) look(t *testing.T, id string, long time.Duration) (had bool) {
+func (f *fleet) inspect(t *testing.T, id string, long time.Duration) (had bool) {
 	t.Helper()
 	for until := time.Now().Add(long); time.Now().Before(until); {
 		pause := handoverEvery
@@ -83,10 +83,10 @@ func TestLeadershipGoesToANodeThatServersAnswer(t *testing.T) {
 				if tt.prepare != nil {
 					tt.prepare(f)
 				}
-				if f.look(t, "a", reachCheckAfter) {
+				if f.inspect(t, "a", reachCheckAfter) {
 					t.Error("it hands over before the pipeline has waited long enough")
 				}
-				f.look(t, "a", time.Second)
+				f.inspect(t, "a", time.Second)
 				got := f.log.String()
 				if !slices.Equal(f.transferred, tt.to) || !strings.Contains(got, tt.says) || (tt.says == "") != (got == "") {
 					t.Errorf("got transfers to %q and the log %q, want %q and %q", f.transferred, got, tt.to, tt.says)
@@ -97,7 +97,7 @@ func TestLeadershipGoesToANodeThatServersAnswer(t *testing.T) {
 				if f.leader != "a" {
 					return
 				}
-				f.look(t, "a", time.Minute)
+				f.inspect(t, "a", time.Minute)
 				if again := f.log.String(); strings.Count(again, "cannot be handed over") != strings.Count(got, "cannot be handed over") {
 					t.Errorf("got the log %q, want it said once", again)
 				}
@@ -122,7 +122,7 @@ func TestATransferThatTakesLongIsWaitedFor(t *testing.T) {
 			})
 			return fmt.Errorf("which may still happen: %w", transfer(ctx, to))
 		}
-		f.look(t, "a", reachCheckAfter+time.Second)
+		f.inspect(t, "a", reachCheckAfter+time.Second)
 		if got := f.log.String(); f.leader != "b" || !slices.Equal(f.transferred, []string{"b"}) || strings.Contains(got, "cannot be handed over") {
 			t.Errorf("node %s leads after transfers to %q, and the log is %q, want b, and nobody else to be asked", f.leader, f.transferred, got)
 		}
@@ -132,19 +132,19 @@ func TestATransferThatTakesLongIsWaitedFor(t *testing.T) {
 func TestLeadershipThatCameForItsReachStaysForAWhile(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := strandedFleet("a Kafka", "c Kafka")
-		f.look(t, "a", reachCheckAfter+time.Second)
+		f.inspect(t, "a", reachCheckAfter+time.Second)
 		// Now Kafka answers a and not b, and b asks at once.
 		f.unreached = map[string]bool{"b Kafka": true, "c Kafka": true}
-		if !f.look(t, "b", reachCheckAgain-handoverAgain) || !slices.Equal(f.transferred, []string{"b"}) {
+		if !f.inspect(t, "b", reachCheckAgain-handoverAgain) || !slices.Equal(f.transferred, []string{"b"}) {
 			t.Fatalf("got transfers to %q, want that b notices, and keeps it for a while", f.transferred)
 		}
-		f.look(t, "b", 3*handoverAgain)
+		f.inspect(t, "b", 3*handoverAgain)
 		if !slices.Equal(f.transferred, []string{"b", "a"}) {
 			t.Fatalf("got transfers to %q, want that a gets it back, as they answer it", f.transferred)
 		}
 		// While Kafka answers no node, no node has a reason to hand over.
 		f.unreached["a Kafka"] = true
-		f.look(t, "a", 10*time.Minute)
+		f.inspect(t, "a", 10*time.Minute)
 		if !slices.Equal(f.transferred, []string{"b", "a"}) {
 			t.Errorf("got transfers to %q, want no more", f.transferred)
 		}
@@ -163,10 +163,10 @@ func TestTheStatusSaysWhichNodeServersDoNotAnswer(t *testing.T) {
 			}
 		}
 		says("a table is not mentioned", "")
-		f.look(t, "a", reachCheckAfter+time.Second)
+		f.inspect(t, "a", reachCheckAfter+time.Second)
 		says("node a: Kafka is unreachable; and shop is unreachable", "")
 		maps.DeleteFunc(f.unreached, func(one string, _ bool) bool { return one != "a shop" })
-		f.look(t, "a", handoverAgain)
+		f.inspect(t, "a", handoverAgain)
 		if f.leader != "b" {
 			t.Fatalf("node %s leads, want b", f.leader)
 		}

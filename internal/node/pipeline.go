@@ -59,7 +59,7 @@ func (n *Node) newPipeline(p config.Pipeline) (supervisor.Pipeline, error) {
 			if err := describeTouched(ctx, router, source); err != nil {
 				return nil, err
 			}
-			writers.look(ctx, router, source.Tables())
+			writers.inspect(ctx, router, source.Tables())
 			return topicsOf(router, source.Tables())
 		},
 		Carried: func(tables []string) map[string][]string { return carriedBy(router, tables) },

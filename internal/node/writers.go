@@ -19,8 +19,8 @@ type otherWriters struct {
 	check func(context.Context, []kafka.Topic) []kafkasync.Finding
 	log   *slog.Logger
 
-	fresh  bool // the run is the pipeline's very first
-	looked bool
+	fresh     bool // the run is the pipeline's very first
+	inspected bool
 }
 
 // around returns a run that notes whether it is the very first.
@@ -31,13 +31,13 @@ func (o *otherWriters) around(run func(context.Context, pipeline.Lease) error) f
 	}
 }
 
-// look reads the last messages of the topics. The very first run waits for that, because it is about to publish all rows behind them. Any
+// inspect reads the last messages of the topics. The very first run waits for that, because it is about to publish all rows behind them. Any
 // other one does not: it may be a failover.
-func (o *otherWriters) look(ctx context.Context, router *route.Router, tables []string) {
-	if o.looked {
+func (o *otherWriters) inspect(ctx context.Context, router *route.Router, tables []string) {
+	if o.inspected {
 		return
 	}
-	o.looked = true
+	o.inspected = true
 	found, _ := router.Topics(tables) // the run reports the error
 	var topics []kafka.Topic
 	for _, t := range found {

@@ -37,7 +37,7 @@ func TestTheLogWarnsOnceOfAPipelineOfAnotherFile(t *testing.T) {
 	cfg := &config.Config{Kafka: kafka.Config{Brokers: cluster.ListenAddrs()}, Pipelines: []config.Pipeline{{Name: "shop"}}}
 	o := &otherWriters{cfg: cfg, check: PartsOf(cfg).CheckWriters, log: slog.New(slog.NewTextHandler(&logged, nil)), fresh: true}
 	for range 2 {
-		o.look(t.Context(), router, []string{"public.products", "public.orders"})
+		o.inspect(t.Context(), router, []string{"public.products", "public.orders"})
 	}
 	if got := logged.String(); strings.Count(got, "level=WARN") != 1 || !strings.Contains(got, "pipeline staging") || !strings.Contains(got, "1 topic: products") {
 		t.Errorf("got the log %q, want one warning of the topic that no rule names", got)

@@ -75,7 +75,7 @@ func (p *Pipeline) carry(ctx context.Context, lease *runLease, from source.Posit
 
 // commitLast commits and confirms the position that was acknowledged since the last tick, and stores what the topics hold.
 func (p *Pipeline) commitLast(ctx context.Context, c *committer, topics *topicMemory, beside ...*Outlet) error {
-	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), lastCommitLimit)
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), lastCommitTimeout)
 	defer cancel()
 	return errors.Join(c.checkpoint(ctx), topics.end(ctx, beside))
 }

@@ -29,7 +29,7 @@ const (
 	// After the lease has ended, the batch in flight gets this long to become durable. The next run repeats it otherwise.
 	flightGrace = 5 * time.Second
 	// Long enough for a commit while there is a quorum; it bounds the wait if there is none.
-	lastCommitLimit = 2 * time.Second
+	lastCommitTimeout = 2 * time.Second
 )
 
 // Router turns a change into its messages. *route.Router is one.

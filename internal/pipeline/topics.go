@@ -18,9 +18,9 @@ import (
 )
 
 const (
-	lookLimit = 10 * time.Second
-	// firstLimit is short because messages wait for the first look, and a broker may hang.
-	firstLimit = 2 * time.Second
+	pollTimeout = 10 * time.Second
+	// firstPollTimeout is short because messages wait for the first look, and a broker may hang.
+	firstPollTimeout = 2 * time.Second
 	// routeMark begins the stored text that holds the topic of a table, a blank, and the table. No name of a topic has this character.
 	routeMark = ">"
 )
@@ -71,7 +71,7 @@ func (m *topicMemory) begin(ctx context.Context) error {
 	if err := m.compareRoutes(ctx); err != nil {
 		return err
 	}
-	if err := m.look(ctx, firstLimit); err != nil && !errors.Is(err, errTopicsLost) {
+	if err := m.inspect(ctx, firstPollTimeout); err != nil && !errors.Is(err, errTopicsLost) {
 		return err
 	}
 	m.sink.Recall(slices.Collect(maps.Values(m.known)))
@@ -127,7 +127,7 @@ func (m *topicMemory) watch(ctx context.Context, every time.Duration) error {
 		case <-ctx.Done():
 			return context.Cause(ctx)
 		}
-		if err := m.look(ctx, lookLimit); err != nil {
+		if err := m.inspect(ctx, pollTimeout); err != nil {
 			if errors.Is(err, errTopicsLost) {
 				m.sink = nil // what it has seen acknowledged is lost, and must not be expected by the next run
 			}
@@ -136,8 +136,8 @@ func (m *topicMemory) watch(ctx context.Context, every time.Duration) error {
 	}
 }
 
-// look compares what Kafka has with what it must have. It stores a gap for what is lost, then what Kafka must have from now on.
-func (m *topicMemory) look(ctx context.Context, limit time.Duration) error {
+// inspect compares what Kafka has with what it must have. It stores a gap for what is lost, then what Kafka must have from now on.
+func (m *topicMemory) inspect(ctx context.Context, limit time.Duration) error {
 	var covered []string
 	for _, c := range m.lease.Covered() {
 		covered = append(covered, c.Table)
@@ -146,7 +146,7 @@ func (m *topicMemory) look(ctx context.Context, limit time.Duration) error {
 	m.acknowledged(m.sink) // before Survey, which finds at least as much if nothing is lost
 	asking, cancel := context.WithTimeout(ctx, limit)
 	defer cancel()
-	found, err := m.survey(asking, slices.Sorted(maps.Keys(tables)))
+	found, err := m.poll(asking, slices.Sorted(maps.Keys(tables)))
 	if err != nil {
 		m.log.DebugContext(ctx, "cannot verify that Kafka still has the acknowledged messages", "err", err)
 		return nil
@@ -178,9 +178,9 @@ func (m *topicMemory) look(ctx context.Context, limit time.Duration) error {
 	return cmp.Or(m.keep(ctx), lost)
 }
 
-// survey asks Kafka for the topics, and again for a second while one seems to be cut back: a broker that has just become the leader of a
+// poll asks Kafka for the topics, and again for a second while one seems to be cut back: a broker that has just become the leader of a
 // partition may tell a lower end for a moment.
-func (m *topicMemory) survey(ctx context.Context, names []string) ([]sink.Topic, error) {
+func (m *topicMemory) poll(ctx context.Context, names []string) ([]sink.Topic, error) {
 	cut := func(is sink.Topic) bool {
 		_, cause := lossOf(m.known[is.Name], is)
 		return cause != "" && !replaced(m.known[is.Name], is)

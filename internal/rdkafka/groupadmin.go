@@ -18,7 +18,7 @@ import (
 	ck "github.com/confluentinc/confluent-kafka-go/v2/kafka"
 )
 
-// GroupAdmin lists, describes and deletes consumer groups. All methods but Close are safe for concurrent use, and take at most answerLimit.
+// GroupAdmin lists, describes and deletes consumer groups. All methods but Close are safe for concurrent use, and take at most answerTimeout.
 //
 // It replaces those methods of confluent-kafka-go's AdminClient that let librdkafka look up a group's coordinator: DescribeConsumerGroups,
 // DeleteConsumerGroups, ListConsumerGroupOffsets, AlterConsumerGroupOffsets and DeleteConsumerGroupOffsets. If such a request times out

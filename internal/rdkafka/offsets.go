@@ -10,8 +10,8 @@ import (
 	ck "github.com/confluentinc/confluent-kafka-go/v2/kafka"
 )
 
-// answerLimit is how long the brokers may take for an answer of Offsets.
-const answerLimit = 10 * time.Second
+// answerTimeout is how long the brokers may take for an answer of Offsets.
+const answerTimeout = 10 * time.Second
 
 // Standing holds a partition's offsets, and what the group has committed for it.
 type Standing struct {
@@ -32,7 +32,7 @@ type TopicAdmin interface {
 	ListOffsets(context.Context, map[ck.TopicPartition]ck.OffsetSpec, ...ck.ListOffsetsAdminOption) (ck.ListOffsetsResult, error)
 }
 
-// Offsets asks the brokers for partitions and their offsets. Each answer takes at most answerLimit. It is safe for concurrent use.
+// Offsets asks the brokers for partitions and their offsets. Each answer takes at most answerTimeout. It is safe for concurrent use.
 type Offsets struct {
 	Admin    TopicAdmin
 	Consumer *Consumer // asked for the committed offsets; only Survey needs it
@@ -85,13 +85,13 @@ func KeyOf(topic string, number int32) PartitionKey { return PartitionKey{topic,
 // Key returns the partition's key.
 func (s *Standing) Key() PartitionKey { return PartitionKey{s.Topic, s.Number} }
 
-// inTime returns a context for one answer, which ends after answerLimit. end must be called when the answer is there: if
+// inTime returns a context for one answer, which ends after answerTimeout. end must be called when the answer is there: if
 // the limit has ended it, *err becomes ErrTimedOut.
 func inTime(ctx context.Context, err *error) (asking context.Context, end func()) {
-	asking, cancel := context.WithTimeout(ctx, answerLimit)
+	asking, cancel := context.WithTimeout(ctx, answerTimeout)
 	return asking, func() {
 		if *err != nil && asking.Err() != nil && ctx.Err() == nil {
-			*err = fmt.Errorf("%w: %w", *err, ck.NewError(ck.ErrTimedOut, fmt.Sprintf("no broker has responded for %s", answerLimit), false))
+			*err = fmt.Errorf("%w: %w", *err, ck.NewError(ck.ErrTimedOut, fmt.Sprintf("no broker has responded for %s", answerTimeout), false))
 		}
 		cancel()
 	}
@@ -247,7 +247,7 @@ func remaining(ctx context.Context) time.Duration {
 	if until, ok := ctx.Deadline(); ok {
 		return max(time.Millisecond, time.Until(until))
 	}
-	return answerLimit
+	return answerTimeout
 }
 
 // At returns the offset of the first record with a timestamp of t or later, or the partition's end if there is none.

@@ -31,13 +31,13 @@ func counted(t *testing.T, brokers []string) (*ck.AdminClient, func() int) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	looks := make(chan string)
+	inspections := make(chan string)
 	go func() {
-		defer close(looks)
+		defer close(inspections)
 		for event := range producer.Events() {
 			if stats, ok := event.(*ck.Stats); ok {
 				select {
-				case looks <- stats.String():
+				case inspections <- stats.String():
 				default: // the function is not waiting
 				}
 			}
@@ -46,17 +46,17 @@ func counted(t *testing.T, brokers []string) (*ck.AdminClient, func() int) {
 	t.Cleanup(func() {
 		rdkafka.Release(admin.Close)
 		producer.Close()
-		<-looks
+		<-inspections
 	})
 	return admin, func() (sum int) {
 		t.Helper()
-		var look struct {
+		var inspect struct {
 			Brokers map[string]struct{ Connects int }
 		}
-		if err := json.Unmarshal([]byte(<-looks), &look); err != nil {
+		if err := json.Unmarshal([]byte(<-inspections), &inspect); err != nil {
 			t.Fatal(err)
 		}
-		for _, b := range look.Brokers {
+		for _, b := range inspect.Brokers {
 			sum += b.Connects
 		}
 		return sum

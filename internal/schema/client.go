@@ -37,7 +37,7 @@ func (c Config) GoString() string { return c.String() }
 // MarshalText returns String, so that no encoder shows a secret either.
 func (c Config) MarshalText() ([]byte, error) { return []byte(c.String()), nil }
 
-const requestLimit = 10 * time.Second
+const requestTimeout = 10 * time.Second
 
 // client asks a registry. Its errors are Faults.
 type client struct {
@@ -49,7 +49,7 @@ func newClient(cfg Config) (*client, error) {
 	if cfg.URL == "" {
 		return nil, errors.New("setting up the schema registry: it has no url")
 	}
-	options := []sr.ClientOpt{sr.URLs(cfg.URL), sr.UserAgent("kafkasync"), sr.HTTPClient(&http.Client{Timeout: requestLimit})}
+	options := []sr.ClientOpt{sr.URLs(cfg.URL), sr.UserAgent("kafkasync"), sr.HTTPClient(&http.Client{Timeout: requestTimeout})}
 	switch {
 	case cfg.Token != "":
 		options = append(options, sr.BearerToken(cfg.Token))

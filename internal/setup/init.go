@@ -115,7 +115,7 @@ func (i *Init) run(ctx context.Context) (*Result, error) {
 
 // chooseTables asks the database for its tables, and makes the rules. store may be nil.
 func (i *Init) chooseTables(ctx context.Context, d *draft, store *draftStore) error {
-	found, err := d.look(ctx)
+	found, err := d.inspect(ctx)
 	if err != nil {
 		return err
 	}

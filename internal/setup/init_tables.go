@@ -21,15 +21,15 @@ type catalog struct {
 	unfit  map[string]kafkasync.Finding // why a table cannot be published as it is
 }
 
-// look asks the database for its tables.
-func (d *draft) look(ctx context.Context) (catalog, error) {
-	found, err := d.lookAs(ctx)
+// inspect asks the database for its tables.
+func (d *draft) inspect(ctx context.Context) (catalog, error) {
+	found, err := d.inspectAs(ctx)
 	var wrong *flavourError
 	if errors.As(err, &wrong) { // a URL that starts with mysql:// is usual for MariaDB too
 		other := map[string]string{"mysql": "mariadb", "mariadb": "mysql"}[d.Kind]
 		d.URL = strings.Replace(d.URL, d.Kind+"://", other+"://", 1)
 		d.Kind = other
-		found, err = d.lookAs(ctx)
+		found, err = d.inspectAs(ctx)
 	}
 	return found, err
 }
@@ -37,7 +37,7 @@ func (d *draft) look(ctx context.Context) (catalog, error) {
 // flavourError is the error for a MariaDB that is read as a MySQL, or the other way round.
 type flavourError struct{ error }
 
-func (d *draft) lookAs(ctx context.Context) (catalog, error) {
+func (d *draft) inspectAs(ctx context.Context) (catalog, error) {
 	all := *d
 	all.Pipeline, all.Rules = "init", []draftRule{{Match: "*.*"}}
 	cfg, err := all.parse("")

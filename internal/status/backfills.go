@@ -148,7 +148,7 @@ func gapFix(pipeline string, one *backfill.Backfill) string {
 func BackfillOf(pipeline string, one *backfill.Backfill) api.Backfill {
 	b := api.Backfill{
 		ID: one.ID, Pipeline: pipeline, Table: one.Table, Where: one.Where, For: one.For, Rate: one.Rate, Why: string(one.Why),
-		State: string(one.State), Trouble: api.Trouble{Error: one.Error, Fault: one.Fault}, Rows: one.Rows, Total: max(one.Total, -1),
+		State: string(one.State), LastError: api.LastError{Error: one.Error, Fault: one.Fault}, Rows: one.Rows, Total: max(one.Total, -1),
 		FirstFill: one.FirstFill(),
 	}
 	if !one.Began.IsZero() && one.Since != 0 {

@@ -72,7 +72,7 @@ func (r *Collector) leaderlessStatus(ctx context.Context, asked string, cause er
 	}
 	for i := range status.Pipelines {
 		p := &status.Pipelines[i]
-		p.State, p.Trouble, p.LagBytes, p.LagSeconds = string(shows), api.TroubleOf(fault), -1, -1
+		p.State, p.LastError, p.LagBytes, p.LagSeconds = string(shows), api.LastErrorOf(fault), -1, -1
 	}
 	return status
 }
@@ -129,20 +129,20 @@ func (r *Collector) addNodes(ctx context.Context, status *api.Status, state raft
 		node := api.Node{ID: m.ID, Address: cmp.Or(reply.Answer.Address, r.Addresses[m.ID]), Raft: m.Address, Role: m.Role}
 		switch {
 		case !asked:
-			node.Trouble = api.TroubleOf(notJoined(m.ID))
+			node.LastError = api.LastErrorOf(notJoined(m.ID))
 		case reply.Err != nil:
-			node.Trouble = api.TroubleOf(silent(m, reply.Err))
+			node.LastError = api.LastErrorOf(silent(m, reply.Err))
 		default:
 			node.Reachable, node.Behind = true, committed-min(committed, reply.Answer.Applied)
 			node.PendingConfig = reply.Answer.PendingConfig
 			if lacks := reply.Answer.Lacks; len(lacks) > 0 && len(state.Nodes) > 1 { // the errors of its pipelines say it if the node is alone
-				node.Trouble = api.TroubleOf(&kafkasync.Fault{
+				node.LastError = api.LastErrorOf(&kafkasync.Fault{
 					What: fmt.Sprintf("its config file omits %s, which the cluster captures: it transfers leadership to a node whose config file is complete", lacks),
 					Fix:  "restart the node with the config file of the other nodes; or, if the omission is intended, see kafkasync table forget --help and kafkasync pipeline drop --help",
 				})
 			}
 			if m.ID == state.ID && cluster.Leading(state) && node.Error == "" {
-				node.Trouble = api.TroubleOf(r.notAdded(state.Nodes))
+				node.LastError = api.LastErrorOf(r.notAdded(state.Nodes))
 			}
 			if m.Role == "follower" && reply.Answer.Role != "leader" {
 				node.Role = reply.Answer.Role

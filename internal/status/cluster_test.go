@@ -17,12 +17,12 @@ import (
 func TestWhatTheNodesSayOfADelayIsJoined(t *testing.T) {
 	due := time.Unix(1_700_000_000, 0).UTC()
 	got := mergeDelays("b", []nodeDelays{
-		{"a", []api.Delay{{Topic: "x", DelayMS: 5, Waiting: 1, Lost: 2}, {Topic: "y", DelayMS: 5, Waiting: 3, NextDue: &due, LateSeconds: 1, Trouble: trouble("no", "", "")}}},
+		{"a", []api.Delay{{Topic: "x", DelayMS: 5, Waiting: 1, Lost: 2}, {Topic: "y", DelayMS: 5, Waiting: 3, NextDue: &due, LateSeconds: 1, LastError: lastError("no", "", "")}}},
 		{"b", []api.Delay{{Topic: "x", DelayMS: 5, Waiting: 7, Lost: 40, Acknowledged: 1}, {Topic: "y", DelayMS: 5, Waiting: -1}, {Topic: "x", DelayMS: 9}}},
 	})
 	want := []api.Delay{
 		{Topic: "x", DelayMS: 5, Waiting: 7, Lost: 42, Acknowledged: 1},
-		{Topic: "y", DelayMS: 5, Waiting: 3, NextDue: &due, LateSeconds: 1, Trouble: trouble("node a: no", "", "")},
+		{Topic: "y", DelayMS: 5, Waiting: 3, NextDue: &due, LateSeconds: 1, LastError: lastError("node a: no", "", "")},
 		{Topic: "x", DelayMS: 9},
 	}
 	if !reflect.DeepEqual(got, want) {

@@ -142,7 +142,7 @@ func (r *Collector) local(state raftstate.Status) api.Status {
 		shown := api.Pipeline{
 			Name: s.Name, State: string(state), PausedSince: timeOrNil(p.Paused), Holder: p.Holder, Epoch: p.Epoch,
 			Position: string(p.Position), LagBytes: s.LagBytes, LagSeconds: s.LagSeconds,
-			Trouble: api.TroubleOf(s.Err), Tables: cluster.TableNames(p.Covered), Uncovered: uncovered(r.Pipelines[i].Source),
+			LastError: api.LastErrorOf(s.Err), Tables: cluster.TableNames(p.Covered), Uncovered: uncovered(r.Pipelines[i].Source),
 		}
 		if t := s.Transaction; t.Rows >= api.LargeTransaction && s.LagBytes != 0 {
 			shown.Transaction = &api.Transaction{Rows: t.Rows, Committed: t.Committed.UTC()}
@@ -256,7 +256,7 @@ func showRemoved(removed []raftstate.Pipeline) (shown []api.Pipeline) {
 	for _, p := range removed {
 		shown = append(shown, api.Pipeline{
 			Name: p.Name, State: string(pipeline.Stopped), Holder: p.Holder, Epoch: p.Epoch, Position: string(p.Position),
-			LagBytes: -1, LagSeconds: -1, Trouble: api.TroubleOf(supervisor.RemovedFault(p.Name)), Tables: cluster.TableNames(p.Covered), Removed: true,
+			LagBytes: -1, LagSeconds: -1, LastError: api.LastErrorOf(supervisor.RemovedFault(p.Name)), Tables: cluster.TableNames(p.Covered), Removed: true,
 		})
 	}
 	return shown

@@ -45,7 +45,7 @@ func TestNoConsumersAndNoAnswerOfKafkaAreToldApart(t *testing.T) {
 	r.consumers.topics = func() map[string]bool { return map[string]bool{"t": true} }
 	for _, away := range []error{nil, errors.New("Kafka is away")} {
 		r.consumers.ask = func(context.Context, map[string]bool) ([]kafka.Group, error) { return nil, away }
-		if err := r.consumers.look(t.Context()); !errors.Is(err, away) {
+		if err := r.consumers.inspect(t.Context()); !errors.Is(err, away) {
 			t.Fatalf("got %v, want %v", err, away)
 		}
 		if got := r.Status(t.Context()).ConsumersKnown; got != (away == nil) {
@@ -85,8 +85,8 @@ func newLeader(covered ...string) (*Collector, *alone) {
 	}), a
 }
 
-func trouble(what, risk, fix string) api.Trouble {
-	return api.TroubleOf(&kafkasync.Fault{What: what, Risk: risk, Fix: fix})
+func lastError(what, risk, fix string) api.LastError {
+	return api.LastErrorOf(&kafkasync.Fault{What: what, Risk: risk, Fix: fix})
 }
 
 func (*alone) Pulses(time.Time) map[string]pipeline.Pulse { return nil }

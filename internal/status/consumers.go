@@ -63,7 +63,7 @@ func (c *consumers) run(ctx context.Context) {
 			c.read.Store(nil)
 			c.seen, next = nil, began
 		case !began.Before(next):
-			if err := c.look(ctx); failed.Is(err) && ctx.Err() == nil {
+			if err := c.inspect(ctx); failed.Is(err) && ctx.Err() == nil {
 				c.log.InfoContext(ctx, "the consumers of the topics cannot be shown", "err", err)
 			}
 			next = time.Now().Add(min(consumersMaxPause, max(consumersEvery, consumersFactor*time.Since(began))))
@@ -76,8 +76,8 @@ func (c *consumers) run(ctx context.Context) {
 	}
 }
 
-// look asks once. After an error nothing is known: old numbers would look like a consumer that stands still.
-func (c *consumers) look(ctx context.Context) error {
+// inspect asks once. After an error nothing is known: old numbers would look like a consumer that stands still.
+func (c *consumers) inspect(ctx context.Context) error {
 	topics := c.topics()
 	if len(topics) == 0 {
 		return nil

@@ -30,7 +30,7 @@ func mergeDelays(first string, all []nodeDelays) []api.Delay {
 	for _, of := range all {
 		for _, d := range of.delays {
 			if d.Error != "" && len(all) > 1 {
-				d.Trouble = d.In("node " + of.node + ": ")
+				d.LastError = d.In("node " + of.node + ": ")
 			}
 			i, known := at[key{d.Topic, d.DelayMS}]
 			if !known {
@@ -43,7 +43,7 @@ func mergeDelays(first string, all []nodeDelays) []api.Delay {
 			if m.Waiting < 0 {
 				m.Waiting, m.NextDue, m.LateSeconds = d.Waiting, d.NextDue, d.LateSeconds
 			}
-			m.Trouble = cmp.Or(m.Trouble, d.Trouble) // only the first error is shown; that of another node follows once it is fixed
+			m.LastError = cmp.Or(m.LastError, d.LastError) // only the first error is shown; that of another node follows once it is fixed
 		}
 	}
 	return merged

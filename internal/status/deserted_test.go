@@ -17,8 +17,8 @@ func TestATopicThatItsTableHasLeftIsLoggedOnceAndShown(t *testing.T) {
 	d := deserted{report: r, log: r.Logger, pairs: func() ([]kafkasync.Pair, <-chan struct{}) {
 		return []kafkasync.Pair{{Topic: "lines", Delay: time.Minute}, {Topic: "products", Delay: time.Minute}, {Topic: "products", Delay: time.Hour}}, nil
 	}}
-	// looks returns what the node logs at two looks, and the topics that its status marks.
-	looks := func(rules ...route.Rule) (logged, shown string) {
+	// inspections returns what the node logs at two looks, and the topics that its status marks.
+	inspections := func(rules ...route.Rule) (logged, shown string) {
 		t.Helper()
 		router, err := route.New("shop", rules, route.Encoding{})
 		if err != nil {
@@ -44,16 +44,16 @@ func TestATopicThatItsTableHasLeftIsLoggedOnceAndShown(t *testing.T) {
 			t.Errorf("%s: got the log %q and %q shown, want one line about %q", when, logged, shown, want)
 		}
 	}
-	logged, shown := looks(moved, all)
+	logged, shown := inspections(moved, all)
 	wants("while the pipeline is not read here", logged, shown, "")
 	shop.Status.SetState(pipeline.Streaming, nil)
-	logged, shown = looks(all)
+	logged, shown = inspections(all)
 	wants("while each topic has its table", logged, shown, "")
-	logged, shown = looks(moved, all)
+	logged, shown = inspections(moved, all)
 	wants("after a rule has got another topic", logged, shown, "products")
-	logged, shown = looks(all)
+	logged, shown = inspections(all)
 	wants("after that was taken back", logged, shown, "")
 	f.covered[1] = "public.goods"
-	logged, shown = looks(route.Rule{Match: "public.products"}, all)
+	logged, shown = inspections(route.Rule{Match: "public.products"}, all)
 	wants("after a table was renamed that a rule names", logged, shown, "products")
 }

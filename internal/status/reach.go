@@ -20,8 +20,8 @@ const ProbeTimeout = 2 * time.Second
 
 // ServerAnswer is the result of asking a server whether it answers.
 type ServerAnswer struct {
-	api.Trouble      // none: it answers and accepts this node
-	Unreachable bool `json:"unreachable,omitempty"` // it does not answer at all
+	api.LastError      // none: it answers and accepts this node
+	Unreachable   bool `json:"unreachable,omitempty"` // it does not answer at all
 }
 
 // Reach says which servers a node reaches now, and which covered tables its file lacks: a node must not lead
@@ -53,7 +53,7 @@ func (r *Collector) Probe(ctx context.Context, covered cluster.Tables) Reach {
 }
 
 func outcome(err error) ServerAnswer {
-	return ServerAnswer{Trouble: api.TroubleOf(err), Unreachable: kafkasync.Unreachable(err)}
+	return ServerAnswer{LastError: api.LastErrorOf(err), Unreachable: kafkasync.Unreachable(err)}
 }
 
 // database returns the answer of a pipeline's database. It counts as unreachable if the node's file does not
@@ -62,7 +62,7 @@ func (r *Reach) database(pipeline string) ServerAnswer {
 	if found, ok := r.Databases[pipeline]; ok {
 		return found
 	}
-	return ServerAnswer{api.Trouble{Error: "its config file has no pipeline " + pipeline}, true}
+	return ServerAnswer{api.LastError{Error: "its config file has no pipeline " + pipeline}, true}
 }
 
 // Unreachable names those of the servers of these pipelines that do not answer.

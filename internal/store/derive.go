@@ -31,7 +31,7 @@ func (f *fill) derive(ctx context.Context, _ *record.Answer, known *record.Fill)
 		f.store.cfg.Logger.DebugContext(ctx, "deriving the dependencies of a query", "fill", f.name, "err", err)
 		return nil //nolint:nilerr // the stored dependencies stay, and the task that examines warns of the error
 	case err != nil:
-		trace = &source.Trace{Volatile: []string{shortened(fmt.Sprintf("%v: %v", ErrUnexamined, err), mostReason)}}
+		trace = &source.Trace{Volatile: []string{shortened(fmt.Sprintf("%v: %v", ErrUnexamined, err), maxReason)}}
 	}
 	if record.SameTrace(known.Trace, trace) {
 		return nil

@@ -30,7 +30,7 @@ type fill struct {
 	consumer atomic.Pointer[consumer.Consumer] // nil while it does not follow
 	counted  atomic.Int64                      // documents in the target; -1: not known
 	checked  atomic.Int64                      // by the verification that runs
-	fitting  atomic.Int64                      // how many documents fit into mostBytes, as far as known
+	fitting  atomic.Int64                      // how many documents fit into maxBytes, as far as known
 	mapping  atomic.Pointer[mappingCheck]      // the last one; nil before the first
 	// inHand holds, by partition, when the oldest message of a batch was published that is not done.
 	inHand sync.Map
@@ -47,8 +47,8 @@ type fill struct {
 const (
 	// stepEvery is how often a task looks into the leader's last answer for something to do.
 	stepEvery = 200 * time.Millisecond
-	// lookEvery is how often the target's mark is compared, and its documents are counted.
-	lookEvery = 5 * time.Second
+	// checkInterval is how often the target's mark is compared, and its documents are counted.
+	checkInterval = 5 * time.Second
 	// markEvery is how often the mark is raised. A backup that is restored is older than that.
 	markEvery = time.Minute
 	// retryEvery is how often refused documents are loaded again: a mapping may have been changed.
@@ -62,7 +62,7 @@ func newFill(s *Store, known *record.Fill, end context.CancelFunc) *fill {
 		documents: s.cfg.Documents(source.Query{Table: d.Table, SQL: d.Query}),
 	}
 	f.counted.Store(-1)
-	f.fitting.Store(mostKeys)
+	f.fitting.Store(maxKeys)
 	return f
 }
 
@@ -87,8 +87,8 @@ func (f *fill) run(ctx context.Context) {
 	start("follow", stepEvery, true, f.follow)
 	start("collect", stepEvery, true, f.collect)
 	start("finish", stepEvery, false, f.finish)
-	start("look", lookEvery, true, f.look)
-	start("watch", lookEvery, false, f.watch)
+	start("look", checkInterval, true, f.inspect)
+	start("watch", checkInterval, false, f.watch)
 	start("mapping", stepEvery, true, f.checkMapping)
 	start("trim", time.Second, true, f.trim)
 	start("retry", stepEvery, false, f.retry)
@@ -161,7 +161,7 @@ func (f *fill) follow(ctx context.Context, _ *record.Answer, known *record.Fill)
 	if err != nil {
 		return err
 	}
-	f.store.setTrouble("follow "+f.name, nil) // from now on the consumer's status tells it
+	f.store.setLastError("follow "+f.name, nil) // from now on the consumer's status tells it
 	f.store.cfg.Logger.InfoContext(ctx, "the store is following changes to its table", "table", f.def.Table, "fill", f.name)
 	f.consumer.Store(c)
 	defer f.consumer.Store(nil)
@@ -244,7 +244,7 @@ func (f *fill) sweepUnseen(ctx context.Context, version int64) error {
 	case known.MoreRefused && (known != answer.Record.Next || !known.Adopt):
 		return &kafkasync.Fault{
 			Class: kafkasync.Wait,
-			What:  fmt.Sprintf("more than %d documents are rejected and would be deleted along with the stale documents, so nothing is deleted yet", record.MostRefused),
+			What:  fmt.Sprintf("more than %d documents are rejected and would be deleted along with the stale documents, so nothing is deleted yet", record.MaxRefused),
 			Fix:   "correct the query or the receiver; or, if the rejected documents may be deleted: kafkasync store rebuild " + f.store.cfg.Name,
 		}
 	}
@@ -271,7 +271,7 @@ func (f *fill) list(ctx context.Context, below int64, each func(ids []string) er
 // serve lets the applications see a complete fill in place of the former one, if there is one.
 func (f *fill) serve(ctx context.Context, answer *record.Answer) error {
 	next, former := answer.Record.Next, answer.Record.Served
-	if err := f.look(ctx, answer, next); err != nil {
+	if err := f.inspect(ctx, answer, next); err != nil {
 		return err
 	}
 	if to := f.target.Switch; to != nil {
@@ -306,15 +306,15 @@ func (f *fill) requireBetter(ctx context.Context, next, former *record.Fill) err
 	case 2*has < had:
 		fault.What = fmt.Sprintf("the new index has %d documents and the current index has %d, so searches still use the current index", has, had)
 	case next.MoreRefused && !former.MoreRefused && had > 0:
-		fault.What = fmt.Sprintf("the new index rejects more than %d documents, so searches still use the current index", record.MostRefused)
+		fault.What = fmt.Sprintf("the new index rejects more than %d documents, so searches still use the current index", record.MaxRefused)
 	default:
 		return nil
 	}
 	return fault
 }
 
-// look notices a target that has lost documents. The process in charge also raises the mark, and counts the documents.
-func (f *fill) look(ctx context.Context, answer *record.Answer, known *record.Fill) error {
+// inspect notices a target that has lost documents. The process in charge also raises the mark, and counts the documents.
+func (f *fill) inspect(ctx context.Context, answer *record.Answer, known *record.Fill) error {
 	if known.Stage == record.Planned {
 		return nil
 	}

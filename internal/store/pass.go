@@ -32,7 +32,7 @@ type pass struct {
 	left     int64              // documents in the target, as far as this pass knows
 
 	suspects       map[string]state // the query's side of the documents that seemed to differ
-	held           map[string]bool  // the walk and the listing may both find a document; bounded by mostSuspects
+	held           map[string]bool  // the walk and the listing may both find a document; bounded by maxSuspects
 	flushed, saved time.Time
 }
 
@@ -100,7 +100,7 @@ func (p *pass) run(ctx context.Context) error {
 	if err := p.flush(ctx); err != nil {
 		return err
 	}
-	if p.progress.Checked > mostSuspects { // the listing of a small store is over in a moment
+	if p.progress.Checked > maxSuspects { // the listing of a small store is over in a moment
 		if err := p.save(ctx, false); err != nil {
 			return err
 		}
@@ -123,7 +123,7 @@ func (p *pass) page(ctx context.Context, pairs map[string]pair) error {
 	if current := known.Passes.Current; !p.fill.store.answer.Load().InCharge || current == nil || current.ID != p.id {
 		return errReplaced
 	}
-	if len(p.suspects) >= mostSuspects || time.Since(p.flushed) >= flushEvery {
+	if len(p.suspects) >= maxSuspects || time.Since(p.flushed) >= flushEvery {
 		if err := p.flush(ctx); err != nil {
 			return err
 		}
@@ -168,7 +168,7 @@ func (p *pass) flush(ctx context.Context) error {
 			return err
 		}
 		deleted := p.progress.Deleted
-		for ids := range slices.Chunk(slices.Sorted(maps.Keys(p.suspects)), mostKeys) {
+		for ids := range slices.Chunk(slices.Sorted(maps.Keys(p.suspects)), maxKeys) {
 			if err := p.pacer.do(ctx, func() (int, error) { return len(ids), p.repair(ctx, withVersion(ids, version)) }); err != nil {
 				return err
 			}
@@ -187,7 +187,7 @@ func (p *pass) flush(ctx context.Context) error {
 // repair writes the documents that differ from the target. One that has also changed since the walk is loaded a third time, to tell a
 // changed row from an unstable query.
 func (p *pass) repair(ctx context.Context, docs []Document) error {
-	var changed []Document // at most mostBytes of them keep their bodies
+	var changed []Document // at most maxBytes of them keep their bodies
 	size := 0
 	err := p.fill.load(ctx, docs, func(loaded []Document, refused map[string]error) error {
 		stored, err := p.fill.stored(ctx, idsOf(loaded))
@@ -202,7 +202,7 @@ func (p *pass) repair(ctx context.Context, docs []Document) error {
 				differing = append(differing, d)
 			default:
 				p.suspects[d.ID] = want
-				if size += len(d.Body); size > mostBytes && len(changed) > 0 {
+				if size += len(d.Body); size > maxBytes && len(changed) > 0 {
 					d.Body = nil
 				}
 				changed = append(changed, d)
@@ -229,7 +229,7 @@ func (p *pass) repairChanged(ctx context.Context, changed []Document) error {
 				return false
 			}
 			if p.progress.Unstable++; p.progress.UnstableField == "" {
-				p.progress.UnstableField = shortened(differingField(bodies[d.ID], d.Body), mostReason)
+				p.progress.UnstableField = shortened(differingField(bodies[d.ID], d.Body), maxReason)
 			}
 			return !p.rewrite
 		})
@@ -250,7 +250,7 @@ func (p *pass) write(ctx context.Context, docs []Document, refused map[string]er
 	}
 	if deletes > 0 && !p.mayDelete(deletes, inserts) {
 		for _, d := range docs {
-			if isDelete(d) && len(p.held) < mostSuspects {
+			if isDelete(d) && len(p.held) < maxSuspects {
 				p.held[d.ID] = true
 			}
 		}

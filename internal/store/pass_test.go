@@ -101,19 +101,19 @@ func TestAPassNeitherOverwritesALaterChangeNorAnInvisibleOne(t *testing.T) {
 }
 
 func TestAPassTakesItsShareAndResumesAfterARestart(t *testing.T) {
-	withRig(t, 10*mostKeys, func(t *testing.T, r *rig) {
+	withRig(t, 10*maxKeys, func(t *testing.T, r *rig) {
 		r.loading = time.Second // so a page and its rest take 20 s
 		r.set(0, 1, "new")
 		r.set(9999, 10000, "new")
 		r.record.Served.Passes.Regular = "now()"
 		ctx, cancel := context.WithTimeout(t.Context(), 150*time.Second)
 		defer cancel()
-		if err := r.run(ctx, r.fill.reconcile); err == nil || r.loads > 8*mostKeys+1 || r.loads < 6*mostKeys {
+		if err := r.run(ctx, r.fill.reconcile); err == nil || r.loads > 8*maxKeys+1 || r.loads < 6*maxKeys {
 			t.Fatalf("got %v and %d loads in 150 s, want 5%% of that time spent on them", err, r.loads)
 		}
 		r.restart()
 		r.loads = 0
-		if got := r.reconcile(); got.ID != 1 || got.Checked != 10*mostKeys || got.Written != 2 || r.differences() != 0 {
+		if got := r.reconcile(); got.ID != 1 || got.Checked != 10*maxKeys || got.Written != 2 || r.differences() != 0 {
 			t.Errorf("got %+v and %d differences, want the first pass complete", got, r.differences())
 		}
 	})

@@ -35,7 +35,7 @@ func (f *fill) enqueue(ctx context.Context, batch []kafkasync.Message) error {
 			return err
 		}
 	}
-	for part := range slices.Chunk(docs, mostKeys) {
+	for part := range slices.Chunk(docs, maxKeys) {
 		if _, err := f.target.Writer.Write(ctx, f.name, part); err != nil {
 			return err
 		}

@@ -207,7 +207,7 @@ func (r *rig) existing() (ids []string) {
 }
 
 func (r *rig) List(_ context.Context, _ string, _ int64, after string) ([]string, string, error) {
-	ids, next := pageOf(r.existing(), after, mostKeys)
+	ids, next := pageOf(r.existing(), after, maxKeys)
 	return ids, next, nil
 }
 

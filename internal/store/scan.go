@@ -116,7 +116,7 @@ func (s *scan) loadPages(ctx context.Context, cursor string, pages chan<- tableP
 func (f *fill) loadPage(ctx context.Context, pace *pacer, cursor string) (page tablePage) {
 	page.err = pace.do(ctx, func() (rows int, err error) {
 		var keys []string
-		if keys, page.next, err = f.documents.Keys(ctx, cursor, mostKeys); err == nil {
+		if keys, page.next, err = f.documents.Keys(ctx, cursor, maxKeys); err == nil {
 			page.pairs, err = f.loadHashes(ctx, keys)
 		}
 		return len(keys), err

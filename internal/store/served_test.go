@@ -68,9 +68,9 @@ func TestAWrongMappingIsReportedWhileItLasts(t *testing.T) {
 }
 
 func TestAListingThatIsAbandonedIsEnded(t *testing.T) {
-	e, failed := newEngine(t, mostKeys+1), errors.New("the database is away")
+	e, failed := newEngine(t, maxKeys+1), errors.New("the database is away")
 	err := e.fill.list(t.Context(), 10, func([]string) error { return failed })
-	if !errors.Is(err, failed) || !slices.Equal(e.ended, []string{key(mostKeys - 1)}) {
+	if !errors.Is(err, failed) || !slices.Equal(e.ended, []string{key(maxKeys - 1)}) {
 		t.Errorf("got %v and ended %q, want the error and one listing ended", err, e.ended)
 	}
 }

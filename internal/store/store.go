@@ -80,28 +80,28 @@ type Store struct {
 	written   atomic.Uint64                 // see record.Report.Written
 	refreshed atomic.Int64                  // see record.Report.Refreshed
 
-	mu       sync.Mutex
-	fills    map[string]*fill  // by name; those that run
-	troubles map[string]error  // by the task that has failed last time
-	warnings []kafkasync.Fault // about the query
-	ofQueue  []kafkasync.Fault // the warnings of a Queue
-	barred   error             // why the query of this process's file must not run; nil if it may
-	trial    trial             // of this process's query, if it would overwrite the documents of another
-	tried    bool              // the target has passed Try
+	mu         sync.Mutex
+	fills      map[string]*fill  // by name; those that run
+	lastErrors map[string]error  // by the task that has failed last time
+	warnings   []kafkasync.Fault // about the query
+	ofQueue    []kafkasync.Fault // the warnings of a Queue
+	barred     error             // why the query of this process's file must not run; nil if it may
+	trial      trial             // of this process's query, if it would overwrite the documents of another
+	tried      bool              // the target has passed Try
 }
 
 const (
-	// writersAtOnce is how many batches a store loads and writes at the same time. With mostBytes it bounds the memory for documents.
+	// writersAtOnce is how many batches a store loads and writes at the same time. With maxBytes it bounds the memory for documents.
 	writersAtOnce = 4
-	// reportLimit is how long a node may take to answer.
-	reportLimit = 15 * time.Second
+	// reportTimeout is how long a node may take to answer.
+	reportTimeout = 15 * time.Second
 	// examineEvery is how often the query is examined again: indexes are dropped, and tables grow.
 	examineEvery = 10 * time.Minute
 )
 
 // New returns a store; it starts nothing.
 func New(cfg Config) *Store {
-	s := &Store{cfg: cfg, writers: make(chan struct{}, writersAtOnce), fills: map[string]*fill{}, troubles: map[string]error{}, barred: errNotYet}
+	s := &Store{cfg: cfg, writers: make(chan struct{}, writersAtOnce), fills: map[string]*fill{}, lastErrors: map[string]error{}, barred: errNotYet}
 	s.pacer, s.barrier = &pacer{share: cmp.Or(cfg.PassShare, record.DefaultShare)}, consumer.Barrier
 	s.editWriter = make(chan struct{}, 1)
 	s.tail = func(ctx context.Context, topic string, each func(kafkasync.Message) error) error {
@@ -141,14 +141,14 @@ func (s *Store) Run(ctx context.Context) error {
 
 // repeat runs a task until ctx ends, with a pause between two runs. The error of its last run is the trouble that the store reports.
 func (s *Store) repeat(ctx context.Context, task string, every time.Duration, run func(context.Context) error) {
-	defer s.setTrouble(task, nil)
+	defer s.setLastError(task, nil)
 	for attempts := (wait.Attempts{}); ; {
 		began, pause := time.Now(), every
 		err := run(ctx)
 		if ctx.Err() != nil {
 			return
 		}
-		s.setTrouble(task, err)
+		s.setLastError(task, err)
 		if err == nil {
 			attempts = wait.Attempts{}
 		} else {
@@ -157,23 +157,23 @@ func (s *Store) repeat(ctx context.Context, task string, every time.Duration, ru
 				s.cfg.Logger.WarnContext(ctx, "the store is waiting", "err", err)
 			}
 		}
-		if !wait.For(ctx, min(pause, max(every, retryLimit))) {
+		if !wait.For(ctx, min(pause, max(every, retryTimeout))) {
 			return
 		}
 	}
 }
 
-// retryLimit is the longest pause after an error of a task that runs often. The leader takes a process for dead after some more seconds.
-const retryLimit = 3 * time.Second
+// retryTimeout is the longest pause after an error of a task that runs often. The leader takes a process for dead after some more seconds.
+const retryTimeout = 3 * time.Second
 
-func (s *Store) setTrouble(task string, err error) {
+func (s *Store) setLastError(task string, err error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if err == nil {
-		delete(s.troubles, task)
+		delete(s.lastErrors, task)
 		return
 	}
-	s.troubles[task] = err
+	s.lastErrors[task] = err
 }
 
 // tell returns once the cluster has stored an event.
@@ -186,7 +186,7 @@ func (s *Store) tell(ctx context.Context, e record.Event) error {
 func (s *Store) report(ctx context.Context, r record.Report) (*record.Answer, error) {
 	s.reporting.Lock()
 	defer s.reporting.Unlock()
-	ctx, cancel := context.WithTimeout(ctx, reportLimit)
+	ctx, cancel := context.WithTimeout(ctx, reportTimeout)
 	defer cancel()
 	s.describe(&r)
 	answer, err := s.cfg.Report(ctx, &r)
@@ -207,7 +207,7 @@ func (s *Store) describe(r *record.Report) {
 	r.Ready, r.Shrinks, r.PassShare = r.Ready && may, held, s.cfg.PassShare
 	r.Derives = s.cfg.Trace != nil
 	r.Refreshed = s.refreshed.Load()
-	var trouble error
+	var lastError error
 	for _, name := range slices.Sorted(maps.Keys(s.fills)) {
 		progress, err := s.fills[name].progress()
 		r.Fills[name] = progress
@@ -219,25 +219,25 @@ func (s *Store) describe(r *record.Report) {
 		case err == nil:
 		case errors.Is(err, ErrLost) || errors.Is(err, errNotYet): // the leader, and the task that examines, say more of these
 		case errors.As(err, &mistake) && s.fills[name].def.Query != s.cfg.Definition.Query: // there is nothing left to correct
-			trouble = &kafkasync.Fault{What: "its former query no longer runs, so its documents are stale until the reindex with the new " +
+			lastError = &kafkasync.Fault{What: "its former query no longer runs, so its documents are stale until the reindex with the new " +
 				"query is complete", Fix: record.FixFilling}
 		default:
-			trouble = err
+			lastError = err
 		}
 	}
-	for _, task := range slices.Sorted(maps.Keys(s.troubles)) {
+	for _, task := range slices.Sorted(maps.Keys(s.lastErrors)) {
 		if task != "report" { // this report arrives, or nobody reads it
-			trouble = cmp.Or(trouble, s.troubles[task])
+			lastError = cmp.Or(lastError, s.lastErrors[task])
 		}
 	}
-	if trouble != nil {
-		doing, fault := kafkasync.FaultOf(trouble)
-		r.Trouble = &kafkasync.Fault{What: shortened(doing+fault.Summary(), mostTrouble), Risk: fault.Risk, Fix: fault.Fix}
+	if lastError != nil {
+		doing, fault := kafkasync.FaultOf(lastError)
+		r.LastError = &kafkasync.Fault{What: shortened(doing+fault.Summary(), maxErrorBytes), Risk: fault.Risk, Fix: fault.Fix}
 	}
 }
 
-// mostTrouble is how many bytes of an error are reported.
-const mostTrouble = 2000
+// maxErrorBytes is how many bytes of an error are reported.
+const maxErrorBytes = 2000
 
 // arrange starts the fills of the last answer that this process can keep, and ends the others.
 func (s *Store) arrange(ctx context.Context, tasks *sync.WaitGroup) {

@@ -14,13 +14,13 @@ import (
 
 const (
 	// The most rows that a verification loads in a second, if an operator has ordered it and if nobody has.
-	orderedRate, automaticRate = 100_000, 1000
-	// mostSuspects is how many documents that seem to differ are collected before they are looked at again.
-	mostSuspects = 10_000
-	// looks is how often a suspect is looked at again. One look would do, but for a row that is changed and changed back meanwhile.
-	looks = 2
-	// mostExamples is how many IDs a result names.
-	mostExamples = 10
+	requestedRate, automaticRate = 100_000, 1000
+	// maxSuspects is how many documents that seem to differ are collected before they are looked at again.
+	maxSuspects = 10_000
+	// inspections is how often a suspect is looked at again. One look would do, but for a row that is changed and changed back meanwhile.
+	inspections = 2
+	// maxExamples is how many IDs a result names.
+	maxExamples = 10
 )
 
 // verifier compares a target with its query while both change. It takes no lock and no snapshot. A document that differs is only a suspect:
@@ -46,7 +46,7 @@ func (f *fill) verify(ctx context.Context, answer *record.Answer, known *record.
 	// After an error it goes on where it was: a large table would else never be done.
 	if wanted := answer.Record.Verification; f.verifier == nil || f.verifier.result.ID != wanted.ID {
 		f.verifier = &verifier{fill: f, result: *wanted, suspects: map[string]pair{}, wrong: map[string]bool{}}
-		f.verifier.scan.fill, f.verifier.scan.pacer = f, &pacer{share: 1, rate: orderedRate}
+		f.verifier.scan.fill, f.verifier.scan.pacer = f, &pacer{share: 1, rate: requestedRate}
 		if wanted.Automatic {
 			f.verifier.scan.pacer.rate = automaticRate
 		}
@@ -89,7 +89,7 @@ func (v *verifier) page(ctx context.Context, pairs map[string]pair, ofTable bool
 	if a := v.store.answer.Load(); !a.InCharge || !a.Record.Verification.Runs() || a.Record.Verification.ID != v.result.ID {
 		return errReplaced
 	}
-	if len(v.suspects) >= mostSuspects {
+	if len(v.suspects) >= maxSuspects {
 		if err := v.confirm(ctx); err != nil {
 			return err
 		}
@@ -108,7 +108,7 @@ func (v *verifier) page(ctx context.Context, pairs map[string]pair, ofTable bool
 
 // confirm finds out which of the suspects are wrong, counts them, and repairs them if it is to.
 func (v *verifier) confirm(ctx context.Context) error {
-	for i := 0; i < looks && len(v.suspects) > 0; i++ {
+	for i := 0; i < inspections && len(v.suspects) > 0; i++ {
 		if err := v.catchUp(ctx); err != nil {
 			return err
 		}
@@ -128,12 +128,12 @@ func (v *verifier) confirm(ctx context.Context) error {
 			r.Different++
 		default:
 			r.Extra++
-			if len(v.wrong) < mostSuspects {
+			if len(v.wrong) < maxSuspects {
 				v.wrong[id] = true
 			}
 		}
-		if len(r.Examples) < mostExamples {
-			r.Examples = append(r.Examples, shortened(id, mostReason))
+		if len(r.Examples) < maxExamples {
+			r.Examples = append(r.Examples, shortened(id, maxReason))
 		}
 	}
 	clear(v.suspects)

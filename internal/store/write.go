@@ -18,14 +18,14 @@ import (
 )
 
 const (
-	// mostKeys and mostBytes bound the documents that are loaded and written at once. A single document may be larger.
-	mostKeys  = 1000
-	mostBytes = 4 << 20
-	// mostAge is how old loaded documents may be when they are written. A target remembers the version of a deleted document only for a while,
+	// maxKeys and maxBytes bound the documents that are loaded and written at once. A single document may be larger.
+	maxKeys  = 1000
+	maxBytes = 4 << 20
+	// maxAge is how old loaded documents may be when they are written. A target remembers the version of a deleted document only for a while,
 	// so a process that was frozen for longer could bring it back.
-	mostAge = time.Minute
-	// mostReason is how many bytes of the reason for a refusal are kept.
-	mostReason = 300
+	maxAge = time.Minute
+	// maxReason is how many bytes of the reason for a refusal are kept.
+	maxReason = 300
 )
 
 // Handle implements consumer.Handler. The database decides whether a document is written or deleted, and not the operation of a message.
@@ -189,16 +189,16 @@ func (f *fill) loadInTurn(ctx context.Context, docs []Document, use func(loaded 
 		refused, size, err := f.loadPart(ctx, part)
 		age := time.Now().Round(0).Sub(began) // by the wall clock, since the monotonic one stands still while the machine sleeps
 		switch {
-		case errors.Is(err, errTooMany), err == nil && age > mostAge && len(part) > 1: // too old to be written: a smaller part is faster
+		case errors.Is(err, errTooMany), err == nil && age > maxAge && len(part) > 1: // too old to be written: a smaller part is faster
 			most = int64(len(part) / 2)
 			f.fitting.Store(most)
 			continue
 		case err != nil:
 			return err
-		case age > mostAge:
+		case age > maxAge:
 			return fmt.Errorf("a document was loaded %s ago, and is loaded again", age.Round(time.Second))
-		case len(part) == int(most) && size < mostBytes/4:
-			most = min(mostKeys, 2*most)
+		case len(part) == int(most) && size < maxBytes/4:
+			most = min(maxKeys, 2*most)
 			f.fitting.Store(most)
 		}
 		if err := use(part, refused); err != nil {
@@ -256,7 +256,7 @@ func (f *fill) loadPart(ctx context.Context, docs []Document) (refused map[strin
 			refused[keys[i]] = why
 			return nil //nolint:nilerr // a refused document holds up no other
 		}
-		if size += len(scratch); size > mostBytes && len(docs) > 1 {
+		if size += len(scratch); size > maxBytes && len(docs) > 1 {
 			return errTooMany
 		}
 		docs[i].Body = slices.Clone(scratch)
@@ -273,7 +273,7 @@ func (f *fill) noteRefusals(ctx context.Context, docs []Document, refused map[st
 		return nil
 	}
 	before := reasonsOf(known)
-	e, room := record.Event{Fill: f.name}, record.MostRefused-len(known.Refused)
+	e, room := record.Event{Fill: f.name}, record.MaxRefused-len(known.Refused)
 	for i := range docs {
 		id := docs[i].ID
 		was, listed := before[id]
@@ -283,7 +283,7 @@ func (f *fill) noteRefusals(ctx context.Context, docs []Document, refused map[st
 			}
 			continue
 		}
-		switch why := shortened(refused[id].Error(), mostReason); {
+		switch why := shortened(refused[id].Error(), maxReason); {
 		case listed && why == was:
 		case listed, len(e.Refused) < room:
 			e.Refused = append(e.Refused, record.Refusal{ID: id, Why: why})

@@ -214,12 +214,12 @@ func TestLargeDocumentsAreLoadedInParts(t *testing.T) {
 		batch = append(batch, message(strconv.Itoa(id), 'r', 10))
 	}
 	s.handle(t, batch...)
-	if len(s.docs) != len(batch) || s.largest > mostBytes {
-		t.Errorf("got %d documents and %d bytes at once, want all, and %d at most", len(s.docs), s.largest, mostBytes)
+	if len(s.docs) != len(batch) || s.largest > maxBytes {
+		t.Errorf("got %d documents and %d bytes at once, want all, and %d at most", len(s.docs), s.largest, maxBytes)
 	}
-	s.rows["7"] = strings.Repeat("x", 2*mostBytes)
+	s.rows["7"] = strings.Repeat("x", 2*maxBytes)
 	s.handle(t, batch...)
-	if len(s.docs["7"].Body) < 2*mostBytes {
+	if len(s.docs["7"].Body) < 2*maxBytes {
 		t.Errorf("got %d bytes, want a document that is larger than the limit to be written alone", len(s.docs["7"].Body))
 	}
 }
@@ -227,7 +227,7 @@ func TestLargeDocumentsAreLoadedInParts(t *testing.T) {
 func TestDocumentsThatWereLoadedLongAgoAreNotWritten(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := newShelf(map[string]string{"1": "one"})
-		s.loading = mostAge + time.Second
+		s.loading = maxAge + time.Second
 		if err := s.fill.Handle(t.Context(), []kafkasync.Message{message("1", 'u', 10)}); err == nil {
 			t.Error("got no error, want that the batch comes again")
 		}
@@ -249,7 +249,7 @@ func TestSlowRowsHoldUpNeitherTheirBatchNorTheRetryOfOthers(t *testing.T) {
 			t.Fatalf("got %d documents and the refused %v, want all but seven slow ones and an ugly one", len(s.docs), refused)
 		}
 		s.rows["999"] = "row"
-		s.fill.fitting.Store(mostKeys)
+		s.fill.fitting.Store(maxKeys)
 		if err := s.fill.retry(t.Context(), &record.Answer{Now: time.Now().Add(retryEvery)}, s.record.Next); err != nil || len(s.docs) != 993 {
 			t.Errorf("got %v and %d documents, want the one that is ugly no more", err, len(s.docs))
 		}
@@ -260,7 +260,7 @@ func TestSlowRowsHoldUpNeitherTheirBatchNorTheRetryOfOthers(t *testing.T) {
 func TestASweepDoesNotDeleteMassesOfRefusedDocuments(t *testing.T) {
 	s := newShelf(map[string]string{})
 	var batch []kafkasync.Message
-	for n := range record.MostRefused + 1 {
+	for n := range record.MaxRefused + 1 {
 		id := strconv.Itoa(n)
 		s.rows[id], s.docs[id] = "twice", Document{ID: id, Version: 2, Body: []byte("{}")}
 		batch = append(batch, message(id, 'r', 10))

@@ -24,11 +24,11 @@ type Supervisor struct {
 	hold func(ctx context.Context, pipeline string, fn func(context.Context, *raftstate.Lease) error) error
 	run  func(ctx context.Context, lease pipeline.Lease) error
 	// renewal leads on after a loss of log; nil if an operator decides about that.
-	renewal *renewal
-	source  source.Server
-	status  *pipeline.Status
-	log     *slog.Logger
-	orders  *orders
+	renewal      *renewal
+	source       source.Server
+	status       *pipeline.Status
+	log          *slog.Logger
+	commandQueue *commandQueue
 
 	dropped dropped
 }
@@ -57,7 +57,7 @@ func New(cfg Config) *Supervisor {
 	log := cfg.Logger.With("pipeline", cfg.Name)
 	run := withReplacementGaps(cfg.Name, cfg.Siblings, cfg.Raft.Status, cfg.Run)
 	run = withPauses(pausedRun{name: cfg.Name, source: cfg.Source, status: cfg.Status, log: log}, cfg.Raft.PausedSince, run)
-	s := &Supervisor{name: cfg.Name, hold: cfg.Raft.Hold, run: run, source: cfg.Source, status: cfg.Status, log: cfg.Logger, orders: newOrders()}
+	s := &Supervisor{name: cfg.Name, hold: cfg.Raft.Hold, run: run, source: cfg.Source, status: cfg.Status, log: cfg.Logger, commandQueue: newCommandQueue()}
 	if cfg.Recovery != nil {
 		s.renewal = &renewal{source: cfg.Source, kafka: cfg.Recovery.ReachKafka, grace: cfg.Recovery.After, status: cfg.Status, log: log}
 	}
@@ -66,7 +66,7 @@ func New(cfg Config) *Supervisor {
 
 // Submit interrupts the pipeline, calls do under a lease of its own, and returns the outcome. Submit returns ErrBusy while another command runs.
 func (s *Supervisor) Submit(ctx context.Context, do func(context.Context, *raftstate.Lease) error) error {
-	return s.orders.submit(ctx, do)
+	return s.commandQueue.submit(ctx, do)
 }
 
 // MarkDropped keeps the pipeline from starting from scratch on this node after an operator has dropped it.
@@ -74,11 +74,11 @@ func (s *Supervisor) MarkDropped() { s.dropped.marked.Store(true) }
 
 // Run runs the pipeline until ctx ends.
 func (s *Supervisor) Run(ctx context.Context) {
-	defer s.orders.close()
+	defer s.commandQueue.close()
 	attempts := wait.Attempts{}
 	for ctx.Err() == nil {
 		began := time.Now()
-		o, err := s.runUntilOrdered(ctx)
+		o, err := s.runUntilInterrupted(ctx)
 		if o == nil && ctx.Err() == nil && !errors.Is(err, pipeline.ErrRestart) {
 			if errors.Is(err, errRenewed) {
 				attempts = wait.Attempts{}
@@ -96,16 +96,16 @@ func (s *Supervisor) Run(ctx context.Context) {
 	}
 }
 
-// runUntilOrdered runs the pipeline until it fails, ctx ends, or an order
+// runUntilInterrupted runs the pipeline until it fails, ctx ends, or an order
 // interrupts it, which it returns.
-func (s *Supervisor) runUntilOrdered(ctx context.Context) (*order, error) {
+func (s *Supervisor) runUntilInterrupted(ctx context.Context) (*command, error) {
 	ctx, interrupt := context.WithCancelCause(ctx)
-	received := make(chan *order, 1)
+	received := make(chan *command, 1)
 	go func() {
 		defer close(received)
-		if o := s.orders.next(ctx, nil); o != nil {
+		if o := s.commandQueue.next(ctx, nil); o != nil {
 			received <- o
-			interrupt(errOrdered)
+			interrupt(errInterruptedByCommand)
 		}
 	}()
 	err := s.hold(ctx, s.name, func(ctx context.Context, l *raftstate.Lease) error {
@@ -170,7 +170,7 @@ var errFound = errors.New("the missing WAL or binlog is available again")
 
 // awaitNext shows in the status why a run ended, and waits until the next one is due. An order ends the wait early and
 // is returned.
-func (s *Supervisor) awaitNext(ctx context.Context, err error, pause time.Duration) *order {
+func (s *Supervisor) awaitNext(ctx context.Context, err error, pause time.Duration) *command {
 	class := kafkasync.ClassOf(err)
 	if errors.Is(err, raftstate.ErrLeadershipLost) { // the leader knows the pipeline's state
 		s.status.Left()
@@ -180,11 +180,11 @@ func (s *Supervisor) awaitNext(ctx context.Context, err error, pause time.Durati
 	s.status.Restarted(cause(class, err))
 	timer := time.NewTimer(pause)
 	defer timer.Stop()
-	return s.orders.next(ctx, timer.C)
+	return s.commandQueue.next(ctx, timer.C)
 }
 
 // execute carries an order out under a lease of its own, so that no run can be under way.
-func (s *Supervisor) execute(ctx context.Context, o *order) {
+func (s *Supervisor) execute(ctx context.Context, o *command) {
 	err := o.carryOut(ctx, s.name, s.holdUnlessDropped)
 	if err != nil && ctx.Err() != nil {
 		err = fmt.Errorf("%w: %w", raftstate.ErrStopped, err)

@@ -45,10 +45,10 @@ func newTrial(run func(n int) error) *trial {
 			t.runs = append(t.runs, time.Now())
 			return run(len(t.runs))
 		},
-		source: calmServer{},
-		status: pipeline.NewStatus("shop"),
-		log:    slog.New(slog.NewTextHandler(&t.said, nil)),
-		orders: newOrders(),
+		source:       calmServer{},
+		status:       pipeline.NewStatus("shop"),
+		log:          slog.New(slog.NewTextHandler(&t.said, nil)),
+		commandQueue: newCommandQueue(),
 	}
 	return t
 }

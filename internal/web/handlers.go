@@ -31,7 +31,7 @@ func (h *handlers) routes(metrics prometheus.Gatherer) http.Handler {
 	mux := http.NewServeMux()
 	mux.HandleFunc("GET /healthz", h.healthz)
 	mux.HandleFunc("GET /readyz", h.readyz)
-	h.orderRoutes(mux)
+	h.commandRoutes(mux)
 
 	read := http.NewServeMux()
 	read.HandleFunc("GET /{$}", h.overview)

@@ -20,11 +20,11 @@ type Operator interface {
 	Operate(ctx context.Context, order api.Order) (api.Result, error)
 }
 
-// maxOrder bounds the body of a request, and maxReport that of the report of a store, which has its query and up to a hundred refused documents.
-const maxOrder, maxReport = 64 << 10, 1 << 20
+// maxCommandBytes bounds the body of a request, and maxReport that of the report of a store, which has its query and up to a hundred refused documents.
+const maxCommandBytes, maxReport = 64 << 10, 1 << 20
 
-// orderRoutes adds the routes for the orders of an operator. guardWrites has already checked the token there.
-func (h *handlers) orderRoutes(mux *http.ServeMux) {
+// commandRoutes adds the routes for the orders of an operator. guardWrites has already checked the token there.
+func (h *handlers) commandRoutes(mux *http.ServeMux) {
 	route(h, mux, "pipelines/{name}/recover", func(o *api.Recover, r *http.Request) { o.Pipeline = r.PathValue("name") })
 	route(h, mux, "pipelines/{name}/position", func(o *api.SetPosition, r *http.Request) { o.Pipeline = r.PathValue("name") })
 	route(h, mux, "pipelines/{name}/drop", func(o *api.Drop, r *http.Request) { o.Pipeline = r.PathValue("name") })
@@ -57,7 +57,7 @@ func route[O api.Order](h *handlers, mux *http.ServeMux, path string, complete f
 // operate reads an order, has it carried out, and answers.
 func operate[O api.Order](h *handlers, w http.ResponseWriter, r *http.Request, complete func(*O, *http.Request)) {
 	var order O
-	if err := readOrder(w, r, &order); err != nil {
+	if err := readCommand(w, r, &order); err != nil {
 		code := http.StatusBadRequest
 		if tooLarge := (*http.MaxBytesError)(nil); errors.As(err, &tooLarge) {
 			code = http.StatusRequestEntityTooLarge
@@ -75,10 +75,10 @@ func operate[O api.Order](h *handlers, w http.ResponseWriter, r *http.Request, c
 	h.answer(w, http.StatusOK, result)
 }
 
-// readOrder decodes the body of a request. It refuses unknown fields: an order that is carried out without
+// readCommand decodes the body of a request. It refuses unknown fields: an order that is carried out without
 // one of its fields could do the opposite of its purpose.
-func readOrder(w http.ResponseWriter, r *http.Request, order any) error {
-	limit := int64(maxOrder)
+func readCommand(w http.ResponseWriter, r *http.Request, order any) error {
+	limit := int64(maxCommandBytes)
 	if _, report := order.(*api.ReportStore); report {
 		limit = maxReport
 	}

@@ -11,7 +11,7 @@ import (
 	"github.com/kafkasync/kafkasync/internal/status/health"
 )
 
-const mostProblems = 10
+const maxProblems = 10
 
 // overview is the data of the status page.
 type overview struct {
@@ -80,8 +80,8 @@ func newOverview(s *api.Status, history map[string][]api.Minute, now time.Time) 
 	o.Live = true
 	if problems := o.Verdict.Problems; len(problems) > 0 {
 		o.Top = &problems[0]
-		o.More = problems[1:min(len(problems), mostProblems)]
-		o.Hidden = max(0, len(problems)-mostProblems)
+		o.More = problems[1:min(len(problems), maxProblems)]
+		o.Hidden = max(0, len(problems)-maxProblems)
 	}
 	for i := range s.Pipelines {
 		p := &s.Pipelines[i]

@@ -75,9 +75,9 @@ func TestAReleaseThatLookedAtAnOlderStateIsRefused(t *testing.T) {
 		mustApply(t, &s, Use{"shop", 1, testPair("s", time.Second)})
 		mustApply(t, &s, Use{"shop", 1, testPair("t", time.Second)})
 		mustApply(t, &s, Name{"a", []Naming{{"u", time.Second}}})
-		looked := s.revision
+		inspected := s.revision
 		mustApply(t, &s, change)
-		if _, err := s.Apply(Release{"t", time.Second, looked}); !errors.Is(err, ErrChanged) {
+		if _, err := s.Apply(Release{"t", time.Second, inspected}); !errors.Is(err, ErrChanged) {
 			t.Errorf("%s: got %v, want ErrChanged", what, err)
 		}
 		mustApply(t, &s, Release{"t", time.Second, s.revision})

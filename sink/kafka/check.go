@@ -175,8 +175,8 @@ func (s *Sink) checkMissing(ctx context.Context, t Topic, missing error) []kafka
 	return findings
 }
 
-// mostReplicas is how many replicas of partitions a small broker of a hosted Kafka is meant for, such as a kafka.m7g.large of Amazon MSK.
-const mostReplicas = 1000
+// maxReplicas is how many replicas of partitions a small broker of a hosted Kafka is meant for, such as a kafka.m7g.large of Amazon MSK.
+const maxReplicas = 1000
 
 // checkSum adds up the partitions of the topics that will be created. Hosted Kafkas limit the sum, which a trial of each topic does not show.
 func (s *Sink) checkSum(ctx context.Context, topics []Topic, brokers int) []kafkasync.Finding {
@@ -194,7 +194,7 @@ func (s *Sink) checkSum(ctx context.Context, topics []Topic, brokers int) []kafk
 		What: fmt.Sprintf("%d topics with %d partitions will be created; with %s each, that is %d on every broker",
 			missing, partitions, counted(replicas, "replica"), partitions*replicas/brokers),
 	}
-	if partitions*replicas/brokers > mostReplicas {
+	if partitions*replicas/brokers > maxReplicas {
 		found.Severity = kafkasync.SeverityWarning
 		found.Why = "hosted Kafka services limit the number of partitions, and the whole pipeline waits for a topic that cannot be created"
 		found.Fix = "compare that with the limit of the cluster. Lower kafka.topics.partitions, or capture only the tables that consumers need"

@@ -30,7 +30,7 @@ type GroupTopic struct {
 }
 
 const (
-	mostGroups  = 1000
+	maxGroups   = 1000
 	groupsAtOne = 8
 )
 
@@ -128,7 +128,7 @@ func (g *Groups) find(ctx context.Context, topics map[string]bool, skip func(gro
 		return nil, fmt.Errorf("listing consumer groups: %w", err)
 	}
 	groups := slices.DeleteFunc(listed, func(g rdkafka.GroupListing) bool { return skip(g.Name) })
-	groups = groups[:min(len(groups), mostGroups)]
+	groups = groups[:min(len(groups), maxGroups)]
 	committed, err := committedBy(ctx, g.groups, groups, topics)
 	if err != nil {
 		return nil, err

@@ -54,7 +54,7 @@ func (s *Sink) reach(ctx context.Context, limit time.Duration) (brokers int, err
 			if err == nil || errors.Is(err, context.DeadlineExceeded) {
 				err = ck.NewError(ck.ErrTimedOut, "no response", false)
 			}
-			s.window.setTrouble(err)
+			s.window.setLastError(err)
 		}
 		return 0, s.silenceFault(limit)
 	}
@@ -90,8 +90,8 @@ func (s *Sink) answers(ctx context.Context, broker int) bool {
 // tryLogin finds out whether the admin client gets no answer because the password is not valid any more. Its requests only time out
 // then, and the producer reports nothing as long as it has its connections from before.
 func (s *Sink) tryLogin(ctx context.Context) {
-	trouble := s.window.troubled()
-	unanswered := errors.Is(trouble, context.DeadlineExceeded) || rdkafka.IsCode(trouble, ck.ErrTimedOut)
+	lastError := s.window.troubled()
+	unanswered := errors.Is(lastError, context.DeadlineExceeded) || rdkafka.IsCode(lastError, ck.ErrTimedOut)
 	if !unanswered || s.window.acked.Load() == 0 || s.cfg.Properties["sasl.username"] == "" && s.cfg.Token == nil {
 		return
 	}
@@ -99,7 +99,7 @@ func (s *Sink) tryLogin(ctx context.Context) {
 	defer cancel()
 	var fault *kafkasync.Fault
 	if errors.As(Reach(ctx, s.cfg), &fault) && rdkafka.IsLoginRefused(fault) {
-		s.window.setTrouble(fault.Err)
+		s.window.setLastError(fault.Err)
 	}
 }
 

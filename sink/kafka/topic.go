@@ -158,7 +158,7 @@ func (s *Sink) retry(ctx context.Context, try func(context.Context) error) error
 		case ctx.Err() != nil:
 			return fmt.Errorf("fetching topic metadata from Kafka: %w", context.Cause(ctx))
 		case err == nil:
-			s.window.setTrouble(nil)
+			s.window.setLastError(nil)
 			s.stall.since = time.Now()
 			s.endStall()
 			return nil
@@ -169,7 +169,7 @@ func (s *Sink) retry(ctx context.Context, try func(context.Context) error) error
 			return failed
 		}
 		if s.window.troubled() == nil {
-			s.window.setTrouble(err)
+			s.window.setLastError(err)
 		}
 		if err := s.checkStall(time.Now()); err != nil {
 			return err

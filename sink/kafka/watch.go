@@ -21,7 +21,7 @@ func watch(p *rdkafka.Producer, w *window, log *slog.Logger, appended func(time.
 			w.fail(&deliveryError{topic: report.Topic, err: report.Refused})
 		}
 		if report.Records > 0 {
-			w.setTrouble(nil)
+			w.setLastError(nil)
 			w.acknowledged(report.Records, report.Bytes)
 		}
 		switch e := report.Event.(type) {
@@ -40,7 +40,7 @@ func takeError(w *window, err ck.Error) {
 	case err.Code() == ck.ErrAllBrokersDown && w.troubled() != nil:
 		// This error follows those of the single brokers, which hold the cause.
 	default:
-		w.setTrouble(err)
+		w.setLastError(err)
 	}
 }
 

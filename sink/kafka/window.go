@@ -24,9 +24,9 @@ type window struct {
 
 	closed atomic.Bool // tells the watcher to end
 
-	mu      sync.Mutex
-	failed  error // the first failure of a record or of the producer
-	trouble error // the latest error that may explain why Kafka acknowledges nothing
+	mu        sync.Mutex
+	failed    error // the first failure of a record or of the producer
+	lastError error // the latest error that may explain why Kafka acknowledges nothing
 }
 
 func newWindow() *window { return &window{wake: make(chan struct{}, 1)} }
@@ -54,17 +54,17 @@ func (w *window) failure() error {
 	return w.failed
 }
 
-// setTrouble stores why Kafka may acknowledge nothing; nil clears it.
-func (w *window) setTrouble(err error) {
+// setLastError stores why Kafka may acknowledge nothing; nil clears it.
+func (w *window) setLastError(err error) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	w.trouble = err
+	w.lastError = err
 }
 
 func (w *window) troubled() error {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	return w.trouble
+	return w.lastError
 }
 
 func (w *window) signal() {

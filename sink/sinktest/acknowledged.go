@@ -18,24 +18,24 @@ func cutBack(t *testing.T, h Harness) {
 	topic, partitions := h.Topic(t)
 	s := h.Open(t)
 	publish(t, s, Messages(topic, 1, 100))
-	acknowledged, surveyed := s.Acknowledged(), survey(t, s, topic)
+	acknowledged, polled := s.Acknowledged(), describes(t, s, topic)
 	closeSink(t, s)
-	if len(acknowledged) != 1 || acknowledged[0].Name != topic || len(surveyed.Ends) != int(partitions) || !reflect.DeepEqual(acknowledged[0].Ends, surveyed.Ends) {
-		t.Fatalf("got %+v acknowledged, want one topic that ends as in %+v", acknowledged, surveyed)
+	if len(acknowledged) != 1 || acknowledged[0].Name != topic || len(polled.Ends) != int(partitions) || !reflect.DeepEqual(acknowledged[0].Ends, polled.Ends) {
+		t.Fatalf("got %+v acknowledged, want one topic that ends as in %+v", acknowledged, polled)
 	}
 
 	// A later sink compares the offsets with those of the earlier one.
 	s = h.Open(t)
 	prepare(t, s, topic)
-	s.Recall([]sink.Topic{surveyed, {Name: "unused", Ends: []int64{1}}})
+	s.Recall([]sink.Topic{polled, {Name: "unused", Ends: []int64{1}}})
 	publish(t, s, Messages(topic, 101, 100))
-	surveyed = survey(t, s, topic)
+	polled = describes(t, s, topic)
 	closeSink(t, s)
 
 	// One that expects more than there is has found a log that was cut back.
 	s = h.Open(t)
 	prepare(t, s, topic)
-	expected := sink.Topic{Name: topic, Ends: slices.Clone(surveyed.Ends)}
+	expected := sink.Topic{Name: topic, Ends: slices.Clone(polled.Ends)}
 	for p := range expected.Ends {
 		expected.Ends[p] += 1000
 	}
@@ -55,7 +55,7 @@ func cutBack(t *testing.T, h Harness) {
 	closeSink(t, s)
 }
 
-func survey(t *testing.T, s sink.Sink, topic string) sink.Topic {
+func describes(t *testing.T, s sink.Sink, topic string) sink.Topic {
 	t.Helper()
 	found, err := s.Survey(t.Context(), []string{topic, topic + "-that-is-not-there"})
 	if err != nil || len(found) == 0 || found[0].Name != topic {

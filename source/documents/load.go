@@ -14,13 +14,13 @@ import (
 )
 
 const (
-	// mostKeys is how many keys one statement gets at most.
-	mostKeys = 1000
+	// maxKeys is how many keys one statement gets at most.
+	maxKeys = 1000
 	// statementLifetime is how long a statement is used. Then the key of its table is looked up again, and it gets a new plan: the one for
 	// an empty table reads all rows.
 	statementLifetime = 10 * time.Second
-	// mostSlow is how many keys in a row may each be too slow before the query is blamed, and no more of the server's time is spent on it.
-	mostSlow = 5
+	// maxSlow is how many keys in a row may each be too slow before the query is blamed, and no more of the server's time is spent on it.
+	maxSlow = 5
 )
 
 // Key holds the values of the columns of a key.
@@ -69,13 +69,13 @@ type documents[C Conn] struct {
 	*Loader[C]
 
 	query source.Query
-	most  atomic.Int64 // keys for one statement; fewer than mostKeys after a timeout
+	most  atomic.Int64 // keys for one statement; fewer than maxKeys after a timeout
 }
 
 // Documents implements source.Loader.
 func (l *Loader[C]) Documents(q source.Query) source.Documents {
 	d := &documents[C]{Loader: l, query: q}
-	d.most.Store(mostKeys)
+	d.most.Store(maxKeys)
 	return d
 }
 
@@ -153,7 +153,7 @@ func (d *documents[C]) Load(ctx context.Context, keys []string, each func(i int,
 		most, began := d.most.Load(), time.Now()
 		to := min(from+int(most), len(keys))
 		if err = l.part(ctx, from, to); err == nil && to-from == int(most) && time.Since(began) < Timeout/4 {
-			d.most.CompareAndSwap(most, min(2*most, mostKeys))
+			d.most.CompareAndSwap(most, min(2*most, maxKeys))
 		}
 		from = to
 	}
@@ -190,7 +190,7 @@ func (l *load[C]) part(ctx context.Context, from, to int) error {
 		}
 		return l.part(ctx, from+half, to)
 	case failed.Slow:
-		if l.slow++; l.slow >= mostSlow {
+		if l.slow++; l.slow >= maxSlow {
 			return &kafkasync.Fault{
 				Class: kafkasync.Wait, What: fmt.Sprintf("the query takes more than %s for each of %d rows of %s", Timeout, l.slow, l.query.Table),
 				Fix: "kafkasync check names the tables that the query scans in full, and the missing indexes",

@@ -95,7 +95,7 @@ func TestAfterATimeoutFewerKeysAreLoadedAtOnceUntilThatIsFast(t *testing.T) {
 			t.Errorf("got %d documents, %v and %d timeouts, want 5000 after those of 1000, 500 and 500 keys", found, err, timeouts)
 		}
 		each = time.Microsecond
-		if _, _, err := count(t.Context(), d, 5000); err != nil || d.(*documents[*script]).most.Load() != mostKeys {
+		if _, _, err := count(t.Context(), d, 5000); err != nil || d.(*documents[*script]).most.Load() != maxKeys {
 			t.Errorf("got %v, or still fewer keys at once", err)
 		}
 	})
@@ -105,7 +105,7 @@ func TestAQueryThatIsSlowForEveryRowIsNotTriedForEach(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		each, timeouts := time.Minute, 0
 		_, refused, err := count(t.Context(), (&script{run: taking(&each, &timeouts)}).loader(t).Documents(source.Query{}), 1000)
-		if kafkasync.ClassOf(err) != kafkasync.Wait || timeouts > 20 || refused >= mostSlow {
+		if kafkasync.ClassOf(err) != kafkasync.Wait || timeouts > 20 || refused >= maxSlow {
 			t.Errorf("got %v after %d timeouts and %d refused documents, want a Fault after a few", err, timeouts, refused)
 		}
 	})

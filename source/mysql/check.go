@@ -82,7 +82,7 @@ func (c *checkup) run(ctx context.Context) {
 	c.checkSemiSync(c.server)
 	c.checkReaders(ctx)
 	c.checkTransactions(ctx)
-	if err := c.look(ctx); err != nil {
+	if err := c.inspect(ctx); err != nil {
 		c.failed("T01", err)
 		return
 	}

@@ -62,8 +62,8 @@ func (t *checkedTable) column(name string) *checkedColumn {
 // onDisk is the SQL condition that leaves out the virtual databases, whose tables are never in the log.
 const onDisk = " NOT IN ('information_schema', 'performance_schema')"
 
-// look reads the tables that our user sees, with their columns and keys.
-func (c *checkup) look(ctx context.Context) error {
+// inspect reads the tables that our user sees, with their columns and keys.
+func (c *checkup) inspect(ctx context.Context) error {
 	ask := func(sql string) ([][]string, error) { return askTexts(ctx, c.conn, "looking at the tables", sql) }
 	rows, err := ask("SELECT TABLE_SCHEMA, TABLE_NAME, TABLE_TYPE, ENGINE, CREATE_OPTIONS FROM information_schema.TABLES WHERE TABLE_SCHEMA" + onDisk + " ORDER BY 1, 2")
 	if err != nil {

@@ -83,7 +83,7 @@ func (c *checkup) open(ctx context.Context, host string) (*client.Conn, facts) {
 		hangUp(conn)
 		return nil, facts{}
 	}
-	server, err := lookAtServer(ctx, conn, host)
+	server, err := inspectServer(ctx, conn, host)
 	if err != nil {
 		c.failed("M19", err) // as when the password has expired
 		hangUp(conn)

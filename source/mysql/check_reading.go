@@ -130,7 +130,7 @@ func (c *checkup) checkpoint(ctx context.Context, server *session, end place) pl
 	var lost *kafkasync.Fault
 	switch {
 	case errors.As(err, &behind) && errors.As(err, &lost): // one look does not show whether it is still applying them
-		c.Errorf("M16", "the pipeline waits while the server is applying the transactions. When it has applied none for "+behindLimit.String()+", the "+
+		c.Errorf("M16", "the pipeline waits while the server is applying the transactions. When it has applied none for "+catchUpTimeout.String()+", the "+
 			"pipeline continues without them, or stops",
 			c.command("none while the pipeline waits; once it has stopped: "+lost.Fix), "the server at %s does not have all transactions that were read", behind.host)
 		return end

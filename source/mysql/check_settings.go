@@ -104,7 +104,7 @@ const variablesSQL = `SHOW GLOBAL VARIABLES WHERE Variable_name IN ('log_bin', '
 	'binlog_space_limit', 'slave_connections_needed_for_purge', 'binlog_storage_engine', 'innodb_flush_log_at_trx_commit',
 	'aurora_version', 'cloudsql_iam_authentication', 'azure_server_name')`
 
-func lookAtServer(ctx context.Context, conn *client.Conn, host string) (facts, error) {
+func inspectServer(ctx context.Context, conn *client.Conn, host string) (facts, error) {
 	// MariaDB sends this prefix before its version, for clients that expect a MySQL.
 	version := strings.TrimPrefix(conn.GetServerVersion(), "5.5.5-")
 	f := facts{host: host, version: version, variables: map[string]string{}}

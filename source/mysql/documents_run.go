@@ -146,8 +146,8 @@ func (s *documentStatement) readColumns() (*rows.Result, error) {
 		case f.Flag&(mysql.ENUM_FLAG|mysql.SET_FLAG) != 0:
 			dataType = "enum"
 		}
-		const mostDigits = 6 // of a second; an expression may claim more
-		f.Decimal = min(f.Decimal, mostDigits)
+		const maxDigits = 6 // of a second; an expression may claim more
+		f.Decimal = min(f.Decimal, maxDigits)
 		if err := result.Add(&f, dataType); err != nil {
 			return nil, fmt.Errorf("column %s: %w", f.Name, err)
 		}

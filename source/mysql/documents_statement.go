@@ -34,7 +34,7 @@ func (c *documentConn) Prepare(ctx context.Context, q source.Query) (documents.S
 }
 
 func (c *documentConn) statement(ctx context.Context, q source.Query) (*documentStatement, error) {
-	facts, err := c.look(ctx, q.Table)
+	facts, err := c.inspect(ctx, q.Table)
 	if err != nil {
 		return nil, err
 	}

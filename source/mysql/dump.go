@@ -82,7 +82,7 @@ func (s *Source) begin(ctx context.Context, d *dump, from server, at place) (err
 		return err
 	}
 	// Set before the command is sent, since the answer may take that long.
-	d.logConn.limit.Store(int64(seekLimit))
+	d.logConn.limit.Store(int64(seekTimeout))
 	command, err := request(s.cfg.ServerID, at)
 	if err == nil {
 		err = d.command(command)
@@ -157,7 +157,7 @@ func (d *dump) run() {
 	defer close(d.ended)
 	d.queue.Fill(d.conn, d.folder, func(kind replication.EventType) {
 		if !isPreamble(kind) {
-			d.logConn.limit.Store(int64(silenceLimit))
+			d.logConn.limit.Store(int64(silenceTimeout))
 		}
 	})
 }
@@ -212,18 +212,18 @@ func (s *Source) clientPrivilege() string {
 
 const (
 	heartbeatEvery = 5 * time.Second
-	// silenceLimit ends a read in which nothing comes. A server that has nothing else to send sends heartbeats.
-	silenceLimit = 15 * time.Second
-	// seekLimit is the limit while the server seeks the place to begin at, which may be far back in large files. The
+	// silenceTimeout ends a read in which nothing comes. A server that has nothing else to send sends heartbeats.
+	silenceTimeout = 15 * time.Second
+	// seekTimeout is the limit while the server seeks the place to begin at, which may be far back in large files. The
 	// server sends no heartbeats then.
-	seekLimit = 2 * time.Minute
-	// answerLimit tells a busy server from one that is cut off. The server sends no heartbeats either while it reads a
+	seekTimeout = 2 * time.Minute
+	// answerTimeout tells a busy server from one that is cut off. The server sends no heartbeats either while it reads a
 	// compressed transaction from its disk, to the end, before it sends the first byte. But it answers the monitor,
-	// which asks every second. When a read reaches silenceLimit, a server that is cut off has not answered for longer
-	// than answerLimit.
-	answerLimit = silenceLimit - heartbeatEvery - 2*time.Second
-	// deadLimit ends a read although the server answers the monitor.
-	deadLimit = 5 * time.Minute
+	// which asks every second. When a read reaches silenceTimeout, a server that is cut off has not answered for longer
+	// than answerTimeout.
+	answerTimeout = silenceTimeout - heartbeatEvery - 2*time.Second
+	// deadTimeout ends a read although the server answers the monitor.
+	deadTimeout = 5 * time.Minute
 )
 
 // logConn is the connection that the log comes over. A read of it fails if the server is silent for too long. close
@@ -273,9 +273,9 @@ func (l *logConn) fault() error {
 // noteAnswer is called when the server has answered the monitor.
 func (l *logConn) noteAnswer() { l.answered.Store(time.Now().UnixNano()) }
 
-// answeredRecently reports whether the server has answered the monitor within answerLimit.
+// answeredRecently reports whether the server has answered the monitor within answerTimeout.
 func (l *logConn) answeredRecently() bool {
-	return time.Since(time.Unix(0, l.answered.Load())) < answerLimit
+	return time.Since(time.Unix(0, l.answered.Load())) < answerTimeout
 }
 
 // deadlineConn is a connection whose reads have a limit.
@@ -293,7 +293,7 @@ func (c *deadlineConn) Read(p []byte) (int, error) {
 		if n > 0 || !errors.Is(err, os.ErrDeadlineExceeded) {
 			return n, err
 		}
-		if silent := time.Since(began); silent > deadLimit || !c.logConn.answeredRecently() {
+		if silent := time.Since(began); silent > deadTimeout || !c.logConn.answeredRecently() {
 			c.logConn.silent.Store(int64(silent))
 			return 0, err
 		}

@@ -87,8 +87,8 @@ func (s *Source) dividedFault(one, other string) error {
 	}
 }
 
-// behindLimit is how long a server may go without applying any of the transactions that it lacks.
-const behindLimit = 30 * time.Second
+// catchUpTimeout is how long a server may go without applying any of the transactions that it lacks.
+const catchUpTimeout = 30 * time.Second
 
 // behindError is the fault of a server that lacks transactions that were read, and may still be applying them.
 type behindError struct {

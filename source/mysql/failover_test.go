@@ -28,17 +28,17 @@ func wantBehindIsWaitedFor(t *testing.T, db *database, replica *devstack.MySQL, 
 	p.wants(t, "t c id=1")
 	s := (&database{server: replica, name: db.name}).open(t, db.selector(columns{"t": nil}))
 	s.SetPatience(time.Minute)
-	look := func() error {
+	inspect := func() error {
 		stream, err := s.Open(t.Context(), p.pos, p.memory.Again())
 		if err == nil {
 			err = stream.Close()
 		}
 		return err
 	}
-	wantFault(t, look(), kafkasync.Wait, replica.Addr(), "does not yet have all transactions")
+	wantFault(t, inspect(), kafkasync.Wait, replica.Addr(), "does not yet have all transactions")
 	apply("START")
 	eventually(t, func() bool {
-		err := look()
+		err := inspect()
 		if err != nil {
 			wantFault(t, err, kafkasync.Wait, "does not yet have all transactions")
 		}

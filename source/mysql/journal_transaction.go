@@ -318,9 +318,9 @@ func (j *journal) noteRollback(ctx context.Context, last int) {
 	}
 }
 
-// restLimit is how long a read may take that waits for the rest of a transaction. A server sends a transaction only once all of it
+// maxPause is how long a read may take that waits for the rest of a transaction. A server sends a transaction only once all of it
 // is logged, so the rest comes at once.
-const restLimit = 100 * time.Millisecond
+const maxPause = 100 * time.Millisecond
 
 // restComes waits for the next event of a MariaDB's transaction, and reports whether there is one. If the transaction ends
 // with a rollback, all of its rows are still in the batch then, unless they are too many. began is when the read began.
@@ -328,7 +328,7 @@ func (s *stream) restComes(ctx context.Context, began time.Time) bool {
 	if !s.journal.tx.open || !s.source.mariaDB() {
 		return false
 	}
-	timer := time.NewTimer(time.Until(began.Add(restLimit)))
+	timer := time.NewTimer(time.Until(began.Add(maxPause)))
 	defer timer.Stop()
 	select {
 	case <-s.dump.queue.Filled:

@@ -17,12 +17,12 @@ import (
 )
 
 const (
-	lookEvery    = time.Second
-	askEvery     = 100 * time.Millisecond
-	queryTimeout = 10 * time.Second
-	listEvery    = 5 * time.Second  // pause between two listings of the tables
-	listAtMost   = 10 * time.Minute // the longest pause, however long the listings take
-	listTimeout  = 2 * time.Minute  // a server with very many tables needs long to list them
+	checkInterval = time.Second
+	askEvery      = 100 * time.Millisecond
+	queryTimeout  = 10 * time.Second
+	listEvery     = 5 * time.Second  // pause between two listings of the tables
+	listAtMost    = 10 * time.Minute // the longest pause, however long the listings take
+	listTimeout   = 2 * time.Minute  // a server with very many tables needs long to list them
 )
 
 // monitor watches the server beside the stream, over an ordinary connection: how far its log reaches, whether it still
@@ -144,7 +144,7 @@ func (m *monitor) run(ctx context.Context) {
 			m.log.WarnContext(ctx, "the database cannot be monitored; retrying", "err", err)
 			lastWarning = text
 		}
-		wait.For(ctx, lookEvery)
+		wait.For(ctx, checkInterval)
 	}
 }
 
@@ -156,7 +156,7 @@ func (m *monitor) watch(ctx context.Context) error {
 	}
 	defer c.close()
 	for {
-		if err := m.look(ctx, c); err != nil {
+		if err := m.inspect(ctx, c); err != nil {
 			return err
 		}
 		if err := m.rest(ctx, c); err != nil {
@@ -168,7 +168,7 @@ func (m *monitor) watch(ctx context.Context) error {
 // rest waits until the next look is due. If a position waits for the server's commit meanwhile, it asks which
 // transactions are committed.
 func (m *monitor) rest(ctx context.Context, c *session) error {
-	next := time.NewTimer(lookEvery)
+	next := time.NewTimer(checkInterval)
 	defer next.Stop()
 	for {
 		select {
@@ -187,7 +187,7 @@ func (m *monitor) rest(ctx context.Context, c *session) error {
 	}
 }
 
-func (m *monitor) look(ctx context.Context, c *session) error {
+func (m *monitor) inspect(ctx context.Context, c *session) error {
 	ctx, cancel := context.WithTimeout(ctx, queryTimeout)
 	defer cancel()
 	r, err := m.watchRole(ctx, c)

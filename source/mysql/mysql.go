@@ -73,7 +73,7 @@ func New(cfg Config, o Options) (*Source, error) {
 	}
 	return &Source{
 		cfg: cfg, to: to, security: renewedSecurity(to.tls, cfg.URL, o.Logger), pipeline: o.Pipeline, application: o.Application, warned: warnings{}, former: map[string]string{}, node: o.Node,
-		writeTimeout: netWriteTimeout, patience: patience{limit: behindLimit}, folder: o.Folder, skips: o.Skips, selector: o.Selector, log: o.Logger,
+		writeTimeout: netWriteTimeout, patience: patience{limit: catchUpTimeout}, folder: o.Folder, skips: o.Skips, selector: o.Selector, log: o.Logger,
 	}, nil
 }
 

@@ -11,7 +11,7 @@ import (
 
 func TestAServerIsWaitedForAsLongAsItAppliesWhatItLacks(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		p := patience{limit: behindLimit}
+		p := patience{limit: catchUpTimeout}
 		for i, step := range []struct {
 			after time.Duration
 			lacks uint64 // 0: the server does not answer
@@ -24,7 +24,7 @@ func TestAServerIsWaitedForAsLongAsItAppliesWhatItLacks(t *testing.T) {
 			{time.Second, 500, kafkasync.Stop},
 			{time.Minute, 600, kafkasync.Stop},
 			{time.Hour, 900, kafkasync.Wait}, // another node has led meanwhile, and this is a later failover
-			{behindLimit, 900, kafkasync.Stop},
+			{catchUpTimeout, 900, kafkasync.Stop},
 			{time.Second, 0, kafkasync.Retry},
 			{time.Second, 500, kafkasync.Wait}, // it was restarted, and goes on
 		} {

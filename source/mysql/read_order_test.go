@@ -69,12 +69,12 @@ func TestEveryKeyIsReadInItsOrder(t *testing.T) {
 			for _, row := range db.query(t, "SELECT n FROM k ORDER BY "+k.key) {
 				want = append(want, row[0])
 			}
-			got, looked := db.oneByOne(t, "k")
+			got, inspected := db.oneByOne(t, "k")
 			if len(want) != 100 || !slices.Equal(got, want) {
 				t.Errorf("%s: got the rows %v, want %v", k.columns, got, want)
 			}
-			if most := 10 * len(want); looked > most {
-				t.Errorf("%s: the server has looked at %d rows for %d pages, want at most %d", k.columns, looked, len(want), most)
+			if most := 10 * len(want); inspected > most {
+				t.Errorf("%s: the server has looked at %d rows for %d pages, want at most %d", k.columns, inspected, len(want), most)
 			}
 		}
 	})
@@ -82,7 +82,7 @@ func TestEveryKeyIsReadInItsOrder(t *testing.T) {
 
 // oneByOne reads the last column of a table, one row a page. Behind the first row another reader goes on, as after a
 // failover. looked is how many rows the server has read for that one.
-func (db *database) oneByOne(t *testing.T, table string) (rows []string, looked int) {
+func (db *database) oneByOne(t *testing.T, table string) (rows []string, inspected int) {
 	t.Helper()
 	open := func() source.Reader {
 		reader, err := db.open(t, sourcetest.Selector{}).Read(t.Context())
@@ -118,9 +118,9 @@ func (db *database) oneByOne(t *testing.T, table string) (rows []string, looked 
 		if err != nil {
 			t.Fatal(err)
 		}
-		looked += n
+		inspected += n
 	}
-	return rows, looked
+	return rows, inspected
 }
 
 func (db *database) query(t *testing.T, sql string) [][]string {

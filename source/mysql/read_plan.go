@@ -64,7 +64,7 @@ func (r *reader) plan(ctx context.Context, table string) (*plan, error) {
 	if old != nil && time.Since(old.made) < planLifetime {
 		return old, nil
 	}
-	facts, err := r.look(ctx, table)
+	facts, err := r.inspect(ctx, table)
 	if err != nil {
 		return nil, err
 	}
@@ -186,18 +186,18 @@ func (i *indexFacts) has(key []string) bool {
 	return len(i.parts) == len(key) && !slices.ContainsFunc(i.parts, func(k keyPart) bool { return !slices.Contains(key, k.column) })
 }
 
-// look reads from the catalog how a table is defined.
-func (r *reader) look(ctx context.Context, table string) (*tableFacts, error) {
+// inspect reads from the catalog how a table is defined.
+func (r *reader) inspect(ctx context.Context, table string) (*tableFacts, error) {
 	schema, name := source.SplitName(table)
 	f := &tableFacts{schema: schema, name: name}
-	found, err := r.lookAt(ctx, "looking at "+table, f)
+	found, err := r.inspectAt(ctx, "looking at "+table, f)
 	if err != nil || found {
 		return f, err
 	}
 	return nil, r.unseenFault(table)
 }
 
-func (r *reader) lookAt(ctx context.Context, doing string, f *tableFacts) (found bool, err error) {
+func (r *reader) inspectAt(ctx context.Context, doing string, f *tableFacts) (found bool, err error) {
 	where := inCatalog(f.schema, f.name)
 	rows, err := r.session.askTexts(ctx, doing, "SELECT COALESCE(TABLE_ROWS, -1) FROM information_schema.TABLES"+where+" AND TABLE_TYPE IN ('BASE TABLE', 'SYSTEM VERSIONED')")
 	if err != nil || len(rows) == 0 {

@@ -115,7 +115,7 @@ func (s *Source) Guard(ctx context.Context, from source.Position, since time.Tim
 		return kept, s.explain(err)
 	}
 	defer c.close()
-	server, err := lookAtServer(ctx, c.conn, c.server.host)
+	server, err := inspectServer(ctx, c.conn, c.server.host)
 	if err != nil {
 		return kept, err
 	}

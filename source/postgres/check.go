@@ -99,7 +99,7 @@ func (c *checkup) run(ctx context.Context) {
 // load reads what the checks need, and reports whether they can run.
 func (c *checkup) load(ctx context.Context, conn *pgx.Conn) bool {
 	var err error
-	if c.server, err = lookAtServer(ctx, conn); err != nil {
+	if c.server, err = inspectServer(ctx, conn); err != nil {
 		c.failed("P01", err)
 		return false
 	}

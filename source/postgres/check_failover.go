@@ -28,7 +28,7 @@ func (c *checkup) checkFailover(ctx context.Context, conn *pgx.Conn) {
 	if c.server.provider().name == neon { // its storage looks like a standby, and keeps the slots
 		return
 	}
-	primary, standbys := c.lookAtStandbys(ctx)
+	primary, standbys := c.inspectStandbys(ctx)
 	if c.server.Version < 170000 {
 		c.checkCopies(standbys)
 		if len(standbys) == 0 {
@@ -281,19 +281,19 @@ func address(host string, port uint16) string {
 	return net.JoinHostPort(host, strconv.Itoa(int(port)))
 }
 
-// lookAtStandbys queries all servers of the URL concurrently. It returns the primary's
+// inspectStandbys queries all servers of the URL concurrently. It returns the primary's
 // address and the state of the others.
-func (c *checkup) lookAtStandbys(ctx context.Context) (primary string, found []standby) {
+func (c *checkup) inspectStandbys(ctx context.Context) (primary string, found []standby) {
 	all := hosts(c.source.conn)
 	if len(all) == 1 {
 		return all[0], nil
 	}
-	looks := make([]chan *standby, len(all))
+	inspections := make([]chan *standby, len(all))
 	for i, a := range all {
-		looks[i] = make(chan *standby, 1)
-		go func() { looks[i] <- c.lookAtStandby(ctx, only(c.source.conn, a), a) }()
+		inspections[i] = make(chan *standby, 1)
+		go func() { inspections[i] <- c.inspectStandby(ctx, only(c.source.conn, a), a) }()
 	}
-	for i, l := range looks {
+	for i, l := range inspections {
 		if s := <-l; s != nil {
 			found = append(found, *s)
 		} else {
@@ -320,8 +320,8 @@ const standbySQL = `SELECT pg_is_in_recovery(), coalesce(current_setting('sync_r
 		coalesce((SELECT setting ~ '(^|\s)dbname\s*=' FROM pg_settings WHERE name = 'primary_conninfo'), false),
 		EXISTS (SELECT FROM pg_settings WHERE name = 'primary_conninfo')`
 
-// lookAtStandby queries one server. It returns nil if that is the primary.
-func (c *checkup) lookAtStandby(ctx context.Context, settings *pgx.ConnConfig, server string) *standby {
+// inspectStandby queries one server. It returns nil if that is the primary.
+func (c *checkup) inspectStandby(ctx context.Context, settings *pgx.ConnConfig, server string) *standby {
 	ctx, cancel := context.WithTimeout(ctx, standbyTimeout)
 	defer cancel()
 	s := &standby{Address: server}

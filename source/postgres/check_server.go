@@ -55,7 +55,7 @@ const serverSQL = `SELECT current_setting('server_version_num')::int, version(),
 		EXISTS (SELECT FROM pg_proc WHERE proname = 'aurora_version'), EXISTS (SELECT FROM pg_stat_activity WHERE starts_with(application_name, 'Patroni')),
 		coalesce(current_setting('allow_alter_system', true) = 'off', false), ARRAY(SELECT name FROM pg_settings WHERE source = 'command line')`
 
-func lookAtServer(ctx context.Context, conn *pgx.Conn) (serverFacts, error) {
+func inspectServer(ctx context.Context, conn *pgx.Conn) (serverFacts, error) {
 	var s serverFacts
 	var timeoutMS, idleSeconds, passwordSeconds int64
 	err := conn.QueryRow(ctx, serverSQL, providerRoles()).Scan(&s.Version, &s.VersionText, &s.Recovery, &s.ReadOnly,

@@ -103,7 +103,7 @@ func TestAnOldServerIsWarnedOfATableWhosePartitionsAloneHaveKeys(t *testing.T) {
 }
 
 func TestASettingIsNotChangedByAlterSystemWhereThatHasNoEffect(t *testing.T) {
-	facts, err := lookAtServer(t.Context(), catalogConn(t))
+	facts, err := inspectServer(t.Context(), catalogConn(t))
 	if err != nil {
 		t.Fatal(err)
 	}

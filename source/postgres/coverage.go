@@ -29,13 +29,13 @@ const (
 	causeInterrupted = "it was not in the publication, or not with all operations, for a while"
 )
 
-// keeper keeps the registered coverage in step with the tables of the database and with
+// reconciler keeps the registered coverage in step with the tables of the database and with
 // the publication. It compares them when the log is opened, and every few seconds while it is read.
 //
 // A table stays registered as covered until the keeper finds its coverage interrupted. It is
 // registered only once all its changes are known to be published. So changes of a table are
 // missing only where a gap is registered, even after a crash at any point.
-type keeper struct {
+type reconciler struct {
 	source *Source
 	memory *register
 	// origin is where reading starts. Its server and timeline are those of all positions of this run.
@@ -56,9 +56,9 @@ type keeper struct {
 	rewrites  rewrites
 }
 
-func (s *Source) newKeeper(memory source.Memory) *keeper {
+func (s *Source) newReconciler(memory source.Memory) *reconciler {
 	shared := &register{Memory: memory}
-	return &keeper{
+	return &reconciler{
 		source: s, memory: shared, joining: map[string]*candidate{}, problems: map[string]error{}, unfit: map[string]bool{},
 		skipped: &skippedTables{
 			source: s, memory: shared, lookup: &lookup{conn: s.conn}, skipped: map[uint32]bool{}, gaveUp: map[uint32]uint64{},
@@ -90,7 +90,7 @@ func (r *register) addGaps(ctx context.Context, gaps []source.Gap) error {
 
 // open reads tables and publication for the first time. It returns the published tables, and an error if
 // the log does not hold what the pipeline covers.
-func (k *keeper) open(ctx context.Context, conn *pgx.Conn, at place) ([]table, error) {
+func (k *reconciler) open(ctx context.Context, conn *pgx.Conn, at place) ([]table, error) {
 	k.origin = at
 	k.resumeRewrites()
 	k.loadKeys()
@@ -127,7 +127,7 @@ func (k *keeper) open(ctx context.Context, conn *pgx.Conn, at place) ([]table, e
 
 // publish adds the missing tables to the publication. It returns the tables whose
 // changes the server sends from then on.
-func (k *keeper) publish(ctx context.Context, conn *pgx.Conn, inv *inventory, found []table) ([]table, error) {
+func (k *reconciler) publish(ctx context.Context, conn *pgx.Conn, inv *inventory, found []table) ([]table, error) {
 	if err := k.registerKeys(ctx, conn, found); err != nil {
 		return nil, err
 	}
@@ -142,7 +142,7 @@ func (k *keeper) publish(ctx context.Context, conn *pgx.Conn, inv *inventory, fo
 }
 
 // nothingFit returns the error for a pipeline without any table that can be published.
-func (k *keeper) nothingFit() error {
+func (k *reconciler) nothingFit() error {
 	if len(k.problems) == 0 {
 		return k.source.nothingMatches()
 	}
@@ -157,7 +157,7 @@ func (k *keeper) nothingFit() error {
 
 // refresh reads tables and publication again, and registers what has changed. An error that is a Fault of
 // class Wait or Stop must end the stream; any other is an error of the connection.
-func (k *keeper) refresh(ctx context.Context, conn *pgx.Conn) error {
+func (k *reconciler) refresh(ctx context.Context, conn *pgx.Conn) error {
 	began := time.Now()
 	oldest, err := oldestTransaction(ctx, conn)
 	if err != nil {
@@ -184,7 +184,7 @@ func (k *keeper) refresh(ctx context.Context, conn *pgx.Conn) error {
 }
 
 // revise updates coverage and publication after the tables or the publication have changed.
-func (k *keeper) revise(ctx context.Context, conn *pgx.Conn, inv *inventory) error {
+func (k *reconciler) revise(ctx context.Context, conn *pgx.Conn, inv *inventory) error {
 	found, err := k.examine(ctx, conn, inv)
 	if err != nil {
 		return err
@@ -201,13 +201,13 @@ func (k *keeper) revise(ctx context.Context, conn *pgx.Conn, inv *inventory) err
 }
 
 // changed reports whether tables or publication differ from the last comparison, or the publication is missing or incomplete.
-func (k *keeper) changed(inv *inventory) bool {
+func (k *reconciler) changed(inv *inventory) bool {
 	return inv.publication == nil || inv.publication.requireComplete() != nil || inv.shape != k.shape || !slices.Equal(inv.entries, k.reconciled)
 }
 
 // due reports whether it is time to try again to publish the captured tables that are not in the publication.
 // The inventory does not show whether the reason for that, such as a missing privilege, is gone.
-func (k *keeper) due(inv *inventory, now time.Time) bool {
+func (k *reconciler) due(inv *inventory, now time.Time) bool {
 	return now.After(k.retryAt) && slices.ContainsFunc(inv.entries, func(e entry) bool {
 		return !e.Published && k.source.selector.Captures(e.Name)
 	})
@@ -215,7 +215,7 @@ func (k *keeper) due(inv *inventory, now time.Time) bool {
 
 // reconcile compares the registered coverage with the inventory, and registers the differences. It returns a Fault
 // if the publication is missing or leaves out operations.
-func (k *keeper) reconcile(ctx context.Context, conn *pgx.Conn, inv *inventory) error {
+func (k *reconciler) reconcile(ctx context.Context, conn *pgx.Conn, inv *inventory) error {
 	if inv.publication == nil {
 		return publicationGone(k.source.cfg.Publication)
 	}
@@ -252,7 +252,7 @@ func (k *keeper) reconcile(ctx context.Context, conn *pgx.Conn, inv *inventory) 
 
 // compare returns the coverage of one table as it has to be registered now, and whether the table stays
 // registered. complete is false if the publication leaves out operations.
-func (k *keeper) compare(ctx context.Context, c source.Coverage, inv *inventory, complete bool) (_ source.Coverage, stays bool, _ error) {
+func (k *reconciler) compare(ctx context.Context, c source.Coverage, inv *inventory, complete bool) (_ source.Coverage, stays bool, _ error) {
 	membership, _ := splitID(c.ID)
 	e := inv.byID(membership)
 	if e == nil || c.Until != "" {
@@ -305,7 +305,7 @@ func (k *keeper) compare(ctx context.Context, c source.Coverage, inv *inventory,
 }
 
 // position returns the position of an LSN on the server and timeline of this run.
-func (k *keeper) position(lsn pglogrepl.LSN) source.Position {
+func (k *reconciler) position(lsn pglogrepl.LSN) source.Position {
 	at := k.origin
 	at.lsn = lsn
 	return at.position()
@@ -314,7 +314,7 @@ func (k *keeper) position(lsn pglogrepl.LSN) source.Position {
 // requireRule refuses to skip changes of a covered table that no rule mentions any
 // more: mostly its rule was mistyped or lost, and once the position has moved, its
 // changes are lost.
-func (k *keeper) requireRule(table string) error {
+func (k *reconciler) requireRule(table string) error {
 	book, ok := k.source.selector.(findings.Rules)
 	if ok && book.Mentions(table) {
 		return nil
@@ -330,7 +330,7 @@ func (k *keeper) requireRule(table string) error {
 // add adds new tables to the publication. A table that cannot be added must not hold up
 // the others, or their log would fill the server's disk: it stays uncovered, and the
 // reason is logged once.
-func (k *keeper) add(ctx context.Context, conn *pgx.Conn, inv *inventory, found []table) error {
+func (k *reconciler) add(ctx context.Context, conn *pgx.Conn, inv *inventory, found []table) error {
 	clear(k.unfit)
 	registered := k.memory.Covered()
 	unfit, covered := k.source.unfit(inv.publication, tablesOf(registered, inv.has), found), coveredMemberships(registered)
@@ -377,7 +377,7 @@ func (k *keeper) add(ctx context.Context, conn *pgx.Conn, inv *inventory, found 
 }
 
 // logProblem records why a table is not covered, and logs it unless that was logged before.
-func (k *keeper) logProblem(ctx context.Context, table string, err error) {
+func (k *reconciler) logProblem(ctx context.Context, table string, err error) {
 	k.problems[table] = err
 	if k.source.logged.record(table, err.Error()) {
 		k.source.log.WarnContext(ctx, "not all changes of a table that matches a rule can be published", "table", table, "err", err)

@@ -29,7 +29,7 @@ type candidate struct {
 const explainWaitAfter = 5 * time.Second
 
 // join makes candidates of the pending tables, and registers those as covered whose earlier transactions have ended.
-func (k *keeper) join(ctx context.Context, conn *pgx.Conn) error {
+func (k *reconciler) join(ctx context.Context, conn *pgx.Conn) error {
 	covered := k.memory.Covered()
 	pending := k.pending(covered)
 	if len(pending) == 0 {
@@ -89,7 +89,7 @@ func (k *keeper) join(ctx context.Context, conn *pgx.Conn) error {
 
 // recordSkipped registers a gap for each table of which the decoder skipped rows while the tables were being
 // registered. That happens to a table that lost its key at that moment.
-func (k *keeper) recordSkipped(ctx context.Context, conn *pgx.Conn, ready []entry) error {
+func (k *reconciler) recordSkipped(ctx context.Context, conn *pgx.Conn, ready []entry) error {
 	k.skipped.invalidate()
 	ready = slices.DeleteFunc(ready, func(e entry) bool { return !k.skipped.takeSkipped(e.OID) })
 	if len(ready) == 0 {
@@ -117,7 +117,7 @@ func (k *keeper) recordSkipped(ctx context.Context, conn *pgx.Conn, ready []entr
 // If our role may not change the publication, or it does not list its tables, another connection has to read
 // the log, from where these transactions have ended: a connection has a cache of its own. So the stream ends once
 // that place is confirmed.
-func (k *keeper) forgetStaleCaches(ctx context.Context, conn *pgx.Conn, ready []entry) (fresh, later []entry, _ error) {
+func (k *reconciler) forgetStaleCaches(ctx context.Context, conn *pgx.Conn, ready []entry) (fresh, later []entry, _ error) {
 	if !keepsStaleCaches(k.last.publication.Server) {
 		return ready, nil, nil
 	}
@@ -197,7 +197,7 @@ func coveredMemberships(covered []source.Coverage) map[string]bool {
 }
 
 // pending returns the published tables that are not covered yet, and can be.
-func (k *keeper) pending(covered []source.Coverage) []entry {
+func (k *reconciler) pending(covered []source.Coverage) []entry {
 	known := coveredMemberships(covered)
 	var pending []entry
 	for _, e := range k.last.entries {
@@ -209,7 +209,7 @@ func (k *keeper) pending(covered []source.Coverage) []entry {
 }
 
 // register stores that the tables in ready are covered from since on, and a gap of each that may lack something from before.
-func (k *keeper) register(ctx context.Context, covered []source.Coverage, ready []entry, empty map[uint32]bool, since source.Position) error {
+func (k *reconciler) register(ctx context.Context, covered []source.Coverage, ready []entry, empty map[uint32]bool, since source.Position) error {
 	gaps, joining := make(map[string]source.Gap, len(ready)), make(map[string]uint32, len(ready)) // by name; joining has the oids
 	for _, e := range ready {
 		joining[e.Name] = e.OID
@@ -260,7 +260,7 @@ func (k *keeper) register(ctx context.Context, covered []source.Coverage, ready 
 
 // barrier returns the id of the oldest open transaction. If a table in pending is a new candidate, it also draws a new
 // transaction id, else own is 0.
-func (k *keeper) barrier(ctx context.Context, conn *pgx.Conn, pending []entry) (oldest, own int64, err error) {
+func (k *reconciler) barrier(ctx context.Context, conn *pgx.Conn, pending []entry) (oldest, own int64, err error) {
 	if slices.ContainsFunc(pending, func(e entry) bool { return k.joining[e.Membership] == nil }) {
 		return transactionIDs(ctx, conn)
 	}
@@ -305,7 +305,7 @@ func isEmpty(ctx context.Context, conn *pgx.Conn, table uint32) (empty bool, err
 }
 
 // logWait logs which transaction a table waits for, once for each transaction.
-func (k *keeper) logWait(ctx context.Context, conn *pgx.Conn, e entry, c *candidate) {
+func (k *reconciler) logWait(ctx context.Context, conn *pgx.Conn, e entry, c *candidate) {
 	if time.Since(c.since) < explainWaitAfter {
 		return
 	}
@@ -355,7 +355,7 @@ func (s *Source) Uncovered() map[string]error {
 }
 
 // storeUncovered stores the result of the last refresh for Uncovered.
-func (k *keeper) storeUncovered() {
+func (k *reconciler) storeUncovered() {
 	why := maps.Clone(k.problems)
 	for _, e := range k.last.entries {
 		if c := k.joining[e.Membership]; c != nil {

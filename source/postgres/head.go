@@ -31,7 +31,7 @@ func (s *Source) head(ctx context.Context, memory source.Memory) (source.Positio
 		return "", err
 	}
 	defer hangUp(ctx, conn)
-	facts, err := lookAtServer(ctx, conn)
+	facts, err := inspectServer(ctx, conn)
 	if err != nil {
 		return "", err
 	}

@@ -59,7 +59,7 @@ func newScript(t *testing.T) *script {
 	}
 	w.r = client // bypasses the reader that pgx puts in between, which is needed only for pgx's own writes
 	s := &Source{conn: parsed, selector: everything{}, log: slog.New(slog.DiscardHandler)}
-	st := s.newStream(conn, s.newKeeper(nil), place{system: "1", timeline: 1, lsn: 0x1000})
+	st := s.newStream(conn, s.newReconciler(nil), place{system: "1", timeline: 1, lsn: 0x1000})
 	st.wire, st.decoder.Catalog, st.decoder.Skipped = w, nil, nil
 	close(st.monitor.done) // there is no server to ask or to watch
 	close(st.watchdog.done)
@@ -169,7 +169,7 @@ func TestASilentServerIsGivenUpOnlyWhenItDoesNotDecode(t *testing.T) {
 		if got, want := s.heard.Load(), int64(3*len(statusUpdate(0, began, true))); got != want { // two requests, and the new position
 			t.Errorf("the silent server was sent %d bytes, want %d: it does not read them", got, want)
 		}
-		if took := time.Since(began); asked != 3 || took < 3*silenceLimit || took > 4*silenceLimit || !strings.Contains(fmt.Sprint(err), "is not decoding") {
+		if took := time.Since(began); asked != 3 || took < 3*silenceTimeout || took > 4*silenceTimeout || !strings.Contains(fmt.Sprint(err), "is not decoding") {
 			t.Errorf("got %v after %s and %d questions, want the end after the third one", err, took, asked)
 		}
 	})

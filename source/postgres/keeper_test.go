@@ -17,7 +17,7 @@ import (
 // keeping is a keeper without a stream, so that a test decides when it refreshes.
 type keeping struct {
 	*reading
-	*keeper
+	*reconciler
 
 	notes *sourcetest.Notes
 }
@@ -34,7 +34,7 @@ func newKeeping(t *testing.T, r *reading, selector source.Selector) *keeping {
 	if err != nil {
 		t.Fatal(err)
 	}
-	k := &keeping{reading: r, keeper: s.newKeeper(notes), notes: notes}
+	k := &keeping{reading: r, reconciler: s.newReconciler(notes), notes: notes}
 	if _, err := k.open(t.Context(), r.conn, at); err != nil {
 		t.Fatal(err)
 	}
@@ -56,9 +56,9 @@ func (k *keeping) look(t *testing.T) {
 	}
 }
 
-// lookUntil refreshes until done returns true: a table joins only when older transactions have ended, also those of the
+// inspectUntil refreshes until done returns true: a table joins only when older transactions have ended, also those of the
 // server's own maintenance. Only changes of the catalog count, because the time for another try never comes.
-func (k *keeping) lookUntil(t *testing.T, done func() bool) {
+func (k *keeping) inspectUntil(t *testing.T, done func() bool) {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	defer cancel()
@@ -87,18 +87,18 @@ func (k *keeping) covers(names ...string) bool {
 	return len(covered) == len(names)
 }
 
-// lookUntil shows that none of these tables waits for retryEvery.
+// inspectUntil shows that none of these tables waits for retryEvery.
 func TestAKeyThatATableGetsIsNoticedAtTheNextRefresh(t *testing.T) {
 	k := keepingOn(t, columnsOf{"public.t": nil, "public.bare": nil, "public.other": nil}, "CREATE TABLE t (id int PRIMARY KEY)")
 	k.run(t, "CREATE TABLE bare (id int)", "CREATE TABLE other (id int PRIMARY KEY)")
-	k.lookUntil(t, func() bool { return k.covers("public.other", "public.t") })
+	k.inspectUntil(t, func() bool { return k.covers("public.other", "public.t") })
 	k.run(t, "ALTER TABLE bare ADD PRIMARY KEY (id)")
-	k.lookUntil(t, func() bool { return k.covers("public.bare", "public.other", "public.t") })
+	k.inspectUntil(t, func() bool { return k.covers("public.bare", "public.other", "public.t") })
 
 	k.run(t, "ALTER TABLE t DROP CONSTRAINT t_pkey")
-	k.lookUntil(t, func() bool { return !k.last.byName("public.t").Published })
+	k.inspectUntil(t, func() bool { return !k.last.byName("public.t").Published })
 	k.run(t, "ALTER TABLE t ADD PRIMARY KEY (id)")
-	k.lookUntil(t, func() bool { return k.covers("public.bare", "public.other", "public.t") })
+	k.inspectUntil(t, func() bool { return k.covers("public.bare", "public.other", "public.t") })
 }
 
 // A publication holds a partitioned table with all of its partitions. Without a key, one of them makes UPDATE fail.
@@ -116,11 +116,11 @@ func TestAPartitionWithoutAKeyTakesTheWholeTableOutOfThePublication(t *testing.T
 	}
 	k.look(t)
 	k.run(t, update)
-	if why := fmt.Sprint(k.keeper.source.Uncovered()["public.t"]); k.last.byName("public.t").Published || !strings.Contains(why, "public.b") {
+	if why := fmt.Sprint(k.reconciler.source.Uncovered()["public.t"]); k.last.byName("public.t").Published || !strings.Contains(why, "public.b") {
 		t.Errorf("got %+v and the reason %q, want the table out of the publication because of its partition", k.last.entries, why)
 	}
 	k.run(t, "ALTER TABLE b ADD PRIMARY KEY (id)")
-	k.lookUntil(t, func() bool { return k.covers("public.other", "public.t") })
+	k.inspectUntil(t, func() bool { return k.covers("public.other", "public.t") })
 	if gaps := k.notes.Gaps(); len(gaps) != 1 || gaps[0].Table != "public.t" || gaps[0].To == "" {
 		t.Errorf("got the gaps %+v, want one of public.t that ends", gaps)
 	}
@@ -156,7 +156,7 @@ func TestATableThatTakesTheNameOfACoveredOneHasAGap(t *testing.T) {
 				k.run(t, statements)
 				k.look(t)
 			}
-			k.lookUntil(t, func() bool { return k.covers(c.covered...) })
+			k.inspectUntil(t, func() bool { return k.covers(c.covered...) })
 			var found []string
 			for _, g := range k.notes.Gaps() {
 				if g.From != "" || g.To == "" {
@@ -207,14 +207,14 @@ func TestARenamedTableIsLeftOutIfItsTopicBelongsToAnotherTable(t *testing.T) {
 				}
 				k.look(t)
 			}
-			k.lookUntil(t, func() bool { return k.covers(c.covered...) })
+			k.inspectUntil(t, func() bool { return k.covers(c.covered...) })
 			if _, err := k.open(t.Context(), k.conn, k.origin); err != nil || !k.covers(c.covered...) {
 				t.Errorf("got %v and %+v covered in the next run, want %q", err, k.notes.Covered(), c.covered)
 			}
 			if skips, err := k.skipped.Skips(t.Context(), moved, "archive.events"); err != nil || !skips {
 				t.Errorf("got %t, %v for its rows, want them skipped", skips, err)
 			}
-			if why := fmt.Sprint(k.keeper.source.Uncovered()["archive.events"]); !strings.Contains(why, "topic events is reached by public.events and by archive.events") {
+			if why := fmt.Sprint(k.reconciler.source.Uncovered()["archive.events"]); !strings.Contains(why, "topic events is reached by public.events and by archive.events") {
 				t.Errorf("got the reason %q, want the topic", why)
 			}
 		})
@@ -265,7 +265,7 @@ func TestRowsThatAlterTableComputesAnewAreAGap(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	k.lookUntil(t, func() bool { return k.rewrites.oldest > own }) // all transactions from before have ended
+	k.inspectUntil(t, func() bool { return k.rewrites.oldest > own }) // all transactions from before have ended
 	k.run(t, "VACUUM FULL moved", "VACUUM FULL half", "TRUNCATE emptied", "ALTER TABLE wider ALTER v TYPE varchar(9)", "ALTER TABLE blank ALTER v TYPE bigint",
 		"ALTER TABLE t ALTER v TYPE int USING v * 2", "ALTER TABLE parts ALTER v TYPE bigint",
 		"ALTER TABLE guarded ALTER v TYPE bigint", "ALTER TABLE hidden ALTER v TYPE bigint",

@@ -87,7 +87,7 @@ func (o *keyOrders) of(table uint32, fits func(key []string) bool) []string {
 
 // loadKeys loads the keys that earlier runs have registered. It forgets the column numbers of the keys: another
 // node may have led since, and registered later changes of them.
-func (k *keeper) loadKeys() {
+func (k *reconciler) loadKeys() {
 	k.source.keys.forgetPlaces()
 	for _, c := range k.memory.Covered() {
 		_, key := splitID(c.ID)
@@ -97,7 +97,7 @@ func (k *keeper) loadKeys() {
 
 // registerKeys registers the present keys of the tables. If a table's rows have got other message keys, it records a
 // gap up to the end of the log: consumers store these rows under the old keys.
-func (k *keeper) registerKeys(ctx context.Context, conn *pgx.Conn, found []table) error {
+func (k *reconciler) registerKeys(ctx context.Context, conn *pgx.Conn, found []table) error {
 	places, err := queryKeyPlaces(ctx, conn, found)
 	if err != nil {
 		return classify(err, "looking for primary keys that moved")
@@ -139,7 +139,7 @@ func (k *keeper) registerKeys(ctx context.Context, conn *pgx.Conn, found []table
 
 // appendGap appends the gap of a covered table whose rows have changed without a row change in the log. An empty table
 // gets none: the log holds how its rows were removed.
-func (k *keeper) appendGap(ctx context.Context, conn *pgx.Conn, gaps []source.Gap, c source.Coverage, cause string) ([]source.Gap, error) {
+func (k *reconciler) appendGap(ctx context.Context, conn *pgx.Conn, gaps []source.Gap, c source.Coverage, cause string) ([]source.Gap, error) {
 	if c.Until != "" {
 		return gaps, nil // its coverage is interrupted; the gap is recorded when it joins again
 	}
@@ -151,7 +151,7 @@ func (k *keeper) appendGap(ctx context.Context, conn *pgx.Conn, gaps []source.Ga
 }
 
 // appendGapUntilNow appends a gap that ends at the end of the log.
-func (k *keeper) appendGapUntilNow(ctx context.Context, conn *pgx.Conn, gaps []source.Gap, c source.Coverage, cause string) ([]source.Gap, error) {
+func (k *reconciler) appendGapUntilNow(ctx context.Context, conn *pgx.Conn, gaps []source.Gap, c source.Coverage, cause string) ([]source.Gap, error) {
 	end, err := endOfLog(ctx, conn) // after the migration, which is already visible in the catalog
 	if err != nil {
 		return gaps, err

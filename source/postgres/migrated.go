@@ -19,7 +19,7 @@ const causeRenamed = "the table was renamed to this name; the rows that it had a
 
 // completeNames completes the coverage that compare returned, so that each name is registered once, with what its present
 // table needs. before is the coverage of the last comparison. It also returns the gaps of the renamed tables.
-func (k *keeper) completeNames(ctx context.Context, conn *pgx.Conn, before, after []source.Coverage) ([]source.Coverage, []source.Gap, error) {
+func (k *reconciler) completeNames(ctx context.Context, conn *pgx.Conn, before, after []source.Coverage) ([]source.Coverage, []source.Gap, error) {
 	renamed := renamedTables(before, after)
 	gaps, err := k.gapsOfRenamed(ctx, conn, before, renamed)
 	if err != nil {
@@ -47,7 +47,7 @@ func (k *keeper) completeNames(ctx context.Context, conn *pgx.Conn, before, afte
 // withTopics returns the coverage without the renamed tables whose topic belongs to another table. That is one that was covered before, or
 // one that has the former name now: an application that puts its old events aside goes on with a new table. Their rows are skipped from
 // here on, as those of other tables that are left out.
-func (k *keeper) withTopics(inv *inventory, before, after []source.Coverage) []source.Coverage {
+func (k *reconciler) withTopics(inv *inventory, before, after []source.Coverage) []source.Coverage {
 	renamed := renamedTables(before, after)
 	known, ok := k.source.selector.(topics)
 	if !ok || len(renamed) == 0 {
@@ -60,7 +60,7 @@ func (k *keeper) withTopics(inv *inventory, before, after []source.Coverage) []s
 
 // rotated returns the coverage for the next comparison. A rename and a CREATE of the old name may fall into two refreshes. rotated gives the
 // first table its old name back, so both are compared together.
-func (k *keeper) rotated(inv *inventory, covered []source.Coverage) []source.Coverage {
+func (k *reconciler) rotated(inv *inventory, covered []source.Coverage) []source.Coverage {
 	known, ok := k.source.selector.(topics)
 	for i := range covered {
 		c := &covered[i]
@@ -97,7 +97,7 @@ func renamedTables(before, after []source.Coverage) map[string]string {
 
 // gapsOfRenamed returns a gap for each renamed table. An empty one has none if no other table had its name: else consumers
 // still have the rows of that one.
-func (k *keeper) gapsOfRenamed(ctx context.Context, conn *pgx.Conn, before []source.Coverage, renamed map[string]string) ([]source.Gap, error) {
+func (k *reconciler) gapsOfRenamed(ctx context.Context, conn *pgx.Conn, before []source.Coverage, renamed map[string]string) ([]source.Gap, error) {
 	var gaps []source.Gap
 	for _, name := range slices.Sorted(maps.Keys(renamed)) {
 		if !slices.ContainsFunc(before, func(c source.Coverage) bool { return c.Table == name }) {
@@ -136,7 +136,7 @@ type rewrites struct {
 
 // resumeRewrites lets a run go on with what the last one has seen, if that was a moment ago: such a table can end a run, for
 // example because a column has another type now.
-func (k *keeper) resumeRewrites() {
+func (k *reconciler) resumeRewrites() {
 	const moment = time.Minute // after a longer time, VACUUM FULL and ANALYZE may look like TRUNCATE
 	last := k.source.rewrites.Load()
 	if last != nil && last.server.system == k.origin.system && last.server.timeline == k.origin.timeline && time.Since(last.at) < moment {
@@ -158,15 +158,15 @@ func queryFiles(ctx context.Context, conn *pgx.Conn) (map[uint32]uint32, error) 
 	return files, err
 }
 
-// queryRewritten returns those of the covered tables whose rows ALTER TABLE has computed anew since the transaction lastLook, in the table
+// queryRewritten returns those of the covered tables whose rows ALTER TABLE has computed anew since the transaction lastInspection, in the table
 // or in one of its partitions: a column was altered, and the rows are no older. files are the tables and partitions with a new file. TRUNCATE
 // alters no column. VACUUM FULL and CLUSTER may do so, to clear what ADD COLUMN ... DEFAULT has noted, but the rows keep their age.
-func queryRewritten(ctx context.Context, conn *pgx.Conn, covered, files []uint32, lastLook int64) (map[uint32]bool, error) {
+func queryRewritten(ctx context.Context, conn *pgx.Conn, covered, files []uint32, lastInspection int64) (map[uint32]bool, error) {
 	rows, err := conn.Query(ctx, `SELECT root, format('%I.%I', n.nspname, c.relname)
 		FROM pg_class c JOIN pg_namespace n ON n.oid = c.relnamespace
 		CROSS JOIN LATERAL (SELECT coalesce(pg_partition_root(c.oid)::oid, c.oid) AS root) whole
 		WHERE root = ANY($1::oid[]) AND c.oid = ANY($2::oid[]) AND EXISTS (SELECT FROM pg_attribute a WHERE a.attrelid = c.oid AND a.attnum > 0
-			AND age(a.xmin) <= age(($3::bigint & 4294967295)::text::xid))`, covered, files, lastLook)
+			AND age(a.xmin) <= age(($3::bigint & 4294967295)::text::xid))`, covered, files, lastInspection)
 	if err != nil {
 		return nil, err
 	}
@@ -183,7 +183,7 @@ func queryRewritten(ctx context.Context, conn *pgx.Conn, covered, files []uint32
 		case time.Since(began) > coverTimeout/3: // there may be thousands of empty partitions, and the server may be far away
 			found[root] = true
 		default:
-			if found[root], err = computedAnew(ctx, conn, name, lastLook); err != nil {
+			if found[root], err = computedAnew(ctx, conn, name, lastInspection); err != nil {
 				return nil, err
 			}
 		}
@@ -193,10 +193,10 @@ func queryRewritten(ctx context.Context, conn *pgx.Conn, covered, files []uint32
 
 // computedAnew reports whether the first row of a table, given as SQL, is no older than a transaction. It returns false for an empty table,
 // and true if the server does not say it: the table may be locked, or the role may not read all of its rows.
-func computedAnew(ctx context.Context, conn *pgx.Conn, table string, lastLook int64) (bool, error) {
+func computedAnew(ctx context.Context, conn *pgx.Conn, table string, lastInspection int64) (bool, error) {
 	// The server runs statements that it gets together as one transaction. With row_security off, it refuses to leave out rows.
 	const first = "SET LOCAL row_security = off; SET LOCAL lock_timeout = 100; SELECT age(xmin) <= age('%d'::xid) FROM ONLY %s LIMIT 1"
-	results, err := conn.PgConn().Exec(ctx, fmt.Sprintf(first, uint32(lastLook), table)).ReadAll()
+	results, err := conn.PgConn().Exec(ctx, fmt.Sprintf(first, uint32(lastInspection), table)).ReadAll()
 	var refused *pgconn.PgError
 	if errors.As(err, &refused) {
 		return true, nil
@@ -237,7 +237,7 @@ func collectTables(rows pgx.Rows) (map[uint32]bool, error) {
 }
 
 // noteRewrites registers a gap for each covered table whose rows were computed anew, or truncated with a partition, since the last call.
-func (k *keeper) noteRewrites(ctx context.Context, conn *pgx.Conn, oldest int64) error {
+func (k *reconciler) noteRewrites(ctx context.Context, conn *pgx.Conn, oldest int64) error {
 	now := time.Now()
 	files, err := queryFiles(ctx, conn)
 	if err != nil {
@@ -273,7 +273,7 @@ func (k *keeper) noteRewrites(ctx context.Context, conn *pgx.Conn, oldest int64)
 	return nil
 }
 
-func (k *keeper) recordRewritten(ctx context.Context, conn *pgx.Conn, rewritten, truncated map[uint32]bool) error {
+func (k *reconciler) recordRewritten(ctx context.Context, conn *pgx.Conn, rewritten, truncated map[uint32]bool) error {
 	covered := k.memory.Covered()
 	var gaps []source.Gap
 	for _, c := range covered {

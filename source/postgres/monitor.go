@@ -35,7 +35,7 @@ type monitor struct {
 	// received all of its log, which never happens while Kafka is unavailable, and our feedback
 	// keeps it from dropping the connection.
 	abort            func(error)
-	keeper           *keeper
+	reconciler       *reconciler
 	slot             *slotWatch
 	withoutStreaming bool // the stream was opened without the option streaming
 	head             atomic.Uint64
@@ -105,7 +105,7 @@ func (m *monitor) watch(ctx context.Context, at func() pglogrepl.LSN) error {
 				return err
 			}
 			// Only the time for reading the catalog counts, not the wait for a lock to change the publication.
-			refreshAt = time.Now().Add(max(refreshEvery, refreshes.Pause(m.keeper.refreshTook)))
+			refreshAt = time.Now().Add(max(refreshEvery, refreshes.Pause(m.reconciler.refreshTook)))
 		}
 		if time.Since(slotCheckedAt) >= slotEvery {
 			if err := m.slot.check(ctx, conn); err != nil {
@@ -138,7 +138,7 @@ func (m *monitor) watch(ctx context.Context, at func() pglogrepl.LSN) error {
 func (m *monitor) refreshCoverage(ctx context.Context, conn *pgx.Conn) error {
 	limited, cancel := context.WithTimeout(ctx, coverTimeout)
 	defer cancel()
-	err := m.keeper.refresh(limited, conn)
+	err := m.reconciler.refresh(limited, conn)
 	if errors.Is(err, errStaleCache) {
 		m.abort(err)
 		return err

@@ -81,7 +81,7 @@ func (s *Source) begin(ctx context.Context, conn *pgx.Conn, replication *pgconn.
 	if err != nil {
 		return nil, err
 	}
-	k := s.newKeeper(memory)
+	k := s.newReconciler(memory)
 	published, err := k.open(ctx, conn, start)
 	if err != nil {
 		return nil, err
@@ -140,7 +140,7 @@ func (s *Source) findUsableSlot(ctx context.Context, conn *pgx.Conn, at place, b
 }
 
 // newStream returns a stream that starts at the position at.
-func (s *Source) newStream(conn *pgconn.PgConn, k *keeper, at place) *stream {
+func (s *Source) newStream(conn *pgconn.PgConn, k *reconciler, at place) *stream {
 	now, beside := time.Now(), onSameServer(s.conn, at)
 	asks := &lookup{conn: beside, keys: &s.keys}
 	k.skipped.lookup = asks
@@ -150,7 +150,7 @@ func (s *Source) newStream(conn *pgconn.PgConn, k *keeper, at place) *stream {
 			Selector: s.selector, Catalog: asks, Transactions: asks, Skipped: k.skipped, Folder: s.folder, End: at.lsn,
 		},
 		monitor: &monitor{
-			conn: beside, log: s.log, keeper: k, slot: &slotWatch{source: s, log: s.log, retained: &s.retained}, done: make(chan struct{}),
+			conn: beside, log: s.log, reconciler: k, slot: &slotWatch{source: s, log: s.log, retained: &s.retained}, done: make(chan struct{}),
 		},
 		watchdog:      &watchdog{conn: beside, server: conn.Conn().RemoteAddr(), node: s.node, done: make(chan struct{})},
 		feedbackEvery: feedbackEvery,
@@ -176,7 +176,7 @@ func (s *Source) launch(ctx context.Context, st *stream) {
 	}
 	go st.run(ctx)
 	reached := func() pglogrepl.LSN { return pglogrepl.LSN(st.reached.Load()) }
-	st.monitor.keeper.confirmed = st.flushed
+	st.monitor.reconciler.confirmed = st.flushed
 	go st.monitor.run(ctx, reached)
 	st.watchdog.abort = st.monitor.abort
 	go st.watchdog.run(ctx)

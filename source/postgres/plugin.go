@@ -150,7 +150,7 @@ func (m *monitor) streamAgain(ctx context.Context, conn *pgx.Conn, at pglogrepl.
 	}
 	ctx, cancel := context.WithTimeout(ctx, queryTimeout)
 	defer cancel()
-	s := m.keeper.source
+	s := m.reconciler.source
 	var ended bool
 	err := conn.QueryRow(ctx, "SELECT coalesce(bool_or(restart_lsn >= $1::text::pg_lsn), false) FROM pg_replication_slots WHERE slot_name = $2::text",
 		pglogrepl.LSN(s.unstreamed.Load()).String(), s.cfg.Slot).Scan(&ended)

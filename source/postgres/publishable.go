@@ -249,7 +249,7 @@ func dropTable(publication, quoted string) string {
 
 // examine reads the definitions of the captured and of the published tables, and returns the captured ones. It
 // withdraws tables whose rows the application cannot change any more because they are published.
-func (k *keeper) examine(ctx context.Context, conn *pgx.Conn, inv *inventory) ([]table, error) {
+func (k *reconciler) examine(ctx context.Context, conn *pgx.Conn, inv *inventory) ([]table, error) {
 	captures := k.source.selector.Captures
 	all, err := tables(ctx, conn, func(name string) bool {
 		e := inv.byName(name)
@@ -295,7 +295,7 @@ func (s *Source) KeepWritable(ctx context.Context, from source.Position) error {
 	if err != nil || inv.publication == nil {
 		return err
 	}
-	k := s.newKeeper(nil)
+	k := s.newReconciler(nil)
 	found, err := k.examine(ctx, conn, &inv)
 	if err != nil {
 		return err
@@ -313,7 +313,7 @@ func (s *Source) KeepWritable(ctx context.Context, from source.Position) error {
 
 // withdraw takes tables out of the publication whose UPDATE and DELETE fail: a table that lost its primary key while it was
 // published, or one that inherits from a published table and was added to the publication along with it.
-func (k *keeper) withdraw(ctx context.Context, conn *pgx.Conn, inv *inventory, failing []table) error {
+func (k *reconciler) withdraw(ctx context.Context, conn *pgx.Conn, inv *inventory, failing []table) error {
 	withdrawn, again := false, false
 	for i := range failing {
 		t := &failing[i]

@@ -67,7 +67,7 @@ func (t *table) unordered(key []string) *kafkasync.Fault {
 	unindexed := slices.DeleteFunc(t.heaps(), func(h heap) bool {
 		return slices.ContainsFunc(h.Indexes, func(x index) bool { return (x.Usable || x.Deferrable) && sameSet(x.Columns, key) })
 	})
-	for _, h := range unindexed[:min(len(unindexed), mostNamed)] {
+	for _, h := range unindexed[:min(len(unindexed), maxNamed)] {
 		fixes = append(fixes, fmt.Sprintf("CREATE UNIQUE INDEX CONCURRENTLY ON %s (%s);", h.quoted(), strings.Join(columns, ", ")))
 	}
 	fix := joinStatements(fixes)

@@ -16,8 +16,8 @@ import (
 	"github.com/kafkasync/kafkasync/source/findings"
 )
 
-// mostNamed is how many tables the statements of a fix name at most.
-const mostNamed = 20
+// maxNamed is how many tables the statements of a fix name at most.
+const maxNamed = 20
 
 // rightsSQL returns the tables with a column that the role cannot read, and what it lacks. $1 to $3 have an element for each column: its table,
 // its name, and whether it is part of a key. A key is cast to its type and compared with the operators of that type, or of the type below a
@@ -106,7 +106,7 @@ func rightsFault(role string, all []table, found []lacking) *kafkasync.Fault {
 		slices.Sort(schemas)
 		add("it lacks USAGE on a schema", "GRANT USAGE ON SCHEMA %s TO %s;", strings.Join(schemas, ", "))
 	}
-	if len(tables) > mostNamed {
+	if len(tables) > maxNamed {
 		add("it lacks SELECT", "GRANT pg_read_all_data TO %s;")
 	} else if len(tables) > 0 {
 		add("it lacks SELECT", "GRANT SELECT ON %s TO %s;", strings.Join(tables, ", "))

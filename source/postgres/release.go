@@ -18,7 +18,7 @@ type releasing interface {
 // release takes the tables out of the publication whose coverage has ended because no store needs them. Nobody has asked for them to
 // be published, so nobody would remove them. A table stays if another program may read the publication, or if the statement fails:
 // that costs the server only the decoding of its rows.
-func (k *keeper) release(ctx context.Context, conn *pgx.Conn, before []source.Coverage) {
+func (k *reconciler) release(ctx context.Context, conn *pgx.Conn, before []source.Coverage) {
 	rules, ok := k.source.selector.(releasing)
 	if !ok {
 		return

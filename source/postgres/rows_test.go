@@ -22,8 +22,8 @@ import (
 	"github.com/kafkasync/kafkasync/source/postgres/pgoutput"
 )
 
-// tale is a series of changes to a table, and the messages that its rule creates from them.
-type tale struct {
+// scenario is a series of changes to a table, and the messages that its rule creates from them.
+type scenario struct {
 	name    string
 	schema  string
 	rule    route.Rule
@@ -31,14 +31,14 @@ type tale struct {
 	want    []string
 }
 
-func tales() []tale {
+func scenarios() []scenario {
 	const (
 		big     = `(SELECT string_agg(md5(n::text), '') FROM generate_series(1, 100) n)` // does not compress below 2 kB
 		quoted  = `"my shop"."Order Lines ""2"""`
 		bigText = "repeat('k', 2600)"
 	)
 	long := strings.Repeat("k", 2600)
-	return []tale{
+	return []scenario{
 		{
 			"more columns and other names", "CREATE TABLE extra (id int PRIMARY KEY, title text, price numeric, note text)",
 			route.Rule{Match: "public.extra", Payload: []route.Column{{Name: "ID", Source: "id"}, {Name: "price", Source: "price"}, {Name: "t\"itle", Source: "title"}}},
@@ -94,7 +94,7 @@ func tales() []tale {
 }
 
 func TestRowsAreReadInBothFormsAsTheContractSays(t *testing.T) {
-	all := tales()
+	all := scenarios()
 	schema := make([]string, len(all))
 	for i := range all {
 		schema[i] = all[i].schema

@@ -25,7 +25,7 @@ const (
 	// A live server answers a request for a keepalive at once, unless it is decoding a huge transaction. After this
 	// silence, the stream asks over another connection whether the server does that. The watchdog notices a dead server
 	// sooner, but not that only this one connection is dead.
-	silenceLimit = 5 * time.Minute
+	silenceTimeout = 5 * time.Minute
 )
 
 // stream reads the log of one replication connection. Only the goroutine of run uses the
@@ -225,12 +225,12 @@ func (s *stream) receive(ctx context.Context, stop <-chan struct{}, until time.T
 		s.markReceived()
 	case !errors.Is(err, os.ErrDeadlineExceeded):
 		return classify(err, "reading the WAL")
-	case min(time.Since(s.receivedAt), time.Since(s.busyAt)) > silenceLimit:
+	case min(time.Since(s.receivedAt), time.Since(s.busyAt)) > silenceTimeout:
 		busy, err := s.decodes(ctx)
 		if err != nil { // it may have no free connection, and be decoding all the same
 			s.source.log.WarnContext(ctx, "the server has sent nothing for a long time, and cannot be asked whether it is decoding its WAL", "err", err)
 		} else if !busy {
-			return &kafkasync.Fault{What: fmt.Sprintf("the server has sent nothing for %v, and is not decoding its WAL", silenceLimit)}
+			return &kafkasync.Fault{What: fmt.Sprintf("the server has sent nothing for %v, and is not decoding its WAL", silenceTimeout)}
 		}
 		s.busyAt = time.Now()
 	}

@@ -23,9 +23,9 @@ const (
 	answerTimeout = 10 * time.Second
 	// nextTimeout is the timeout if there are other nodes to ask. It is longer than a node waits for its
 	// leader.
-	nextTimeout  = 5 * time.Second
-	orderTimeout = 35 * time.Second // the node answers an order within 30 s
-	maxAnswer    = 64 << 20
+	nextTimeout    = 5 * time.Second
+	commandTimeout = 35 * time.Second // the node answers an order within 30 s
+	maxAnswer      = 64 << 20
 )
 
 // Client asks one node of a cluster over HTTP. Every node answers for the whole cluster.
@@ -111,7 +111,7 @@ func (c *Client) send(ctx context.Context, method, path string, body []byte) (co
 	}
 	token, asking := c.readToken, *c.http
 	if method != http.MethodGet {
-		token, asking.Timeout = c.writeToken, orderTimeout
+		token, asking.Timeout = c.writeToken, commandTimeout
 		req.Header.Set("Content-Type", "application/json")
 	}
 	if token != "" {
@@ -150,14 +150,14 @@ func (c *Client) noAnswerFault(err error) error {
 }
 
 // Order sends an order and returns its result, or why it was not carried out.
-func (c *Client) Order(ctx context.Context, path string, order any) (api.Result, error) {
+func (c *Client) Order(ctx context.Context, path string, command any) (api.Result, error) {
 	if c.writeToken == "" {
 		return api.Result{}, &kafkasync.Fault{
 			What: "admin commands need http.token, which the config file does not set",
 			Fix:  "set http.token in the node's config file, restart the node, and pass that file with -c FILE",
 		}
 	}
-	body, err := json.Marshal(order)
+	body, err := json.Marshal(command)
 	if err != nil {
 		return api.Result{}, fmt.Errorf("encoding the command: %w", err)
 	}

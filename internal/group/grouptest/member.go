@@ -56,8 +56,8 @@ func (x *Member) Change(do func()) {
 	x.ring()
 }
 
-// MostHeld returns how many bytes of records the member has held at most.
-func (x *Member) MostHeld() int {
+// MaxHeld returns how many bytes of records the member has held at most.
+func (x *Member) MaxHeld() int {
 	x.k.mu.Lock()
 	defer x.k.mu.Unlock()
 	return x.most

@@ -18,8 +18,8 @@ type Activity struct {
 }
 
 const (
-	// catchUpLimit is the lag from which on a pipeline catches up, instead of only following the log.
-	catchUpLimit = 10 // seconds
+	// catchUpLag is the lag from which on a pipeline catches up, instead of only following the log.
+	catchUpLag = 10 // seconds
 	// maxListedBackfills is how many backfills of a pipeline are listed one by one.
 	maxListedBackfills = 3
 )
@@ -38,7 +38,7 @@ func Activities(s *api.Status, p *api.Pipeline, now time.Time) (all []Activity) 
 				text += ", " + human.Size(p.LagBytes) + " of WAL or binlog left"
 			}
 			all = append(all, Activity{Text: text, Share: -1, Left: left})
-		case p.LagSeconds >= catchUpLimit && p.LagBytes > 0:
+		case p.LagSeconds >= catchUpLag && p.LagBytes > 0:
 			all = append(all, Activity{Text: fmt.Sprintf("is catching up: %s of WAL or binlog left", human.Size(p.LagBytes)), Share: -1, Left: left})
 		}
 	}
@@ -108,9 +108,9 @@ func ConsumerState(c *api.Consumer) string {
 		return "is not running"
 	case c.Behind == 0:
 		return "is caught up"
-	case c.IdleSeconds >= idleLimit:
+	case c.IdleSeconds >= maxIdle:
 		return "has made no progress for " + human.Seconds(c.IdleSeconds) + " in a partition"
-	case c.CatchUpSeconds != nil && *c.CatchUpSeconds >= catchUpLimit:
+	case c.CatchUpSeconds != nil && *c.CatchUpSeconds >= catchUpLag:
 		return "is catching up, about " + human.Seconds(*c.CatchUpSeconds) + " left"
 	default:
 		return "reads"

@@ -23,7 +23,7 @@ type DelaySum struct {
 // DelayError is an error of a delay, with the topics that it concerns. A delay has one delayer for all of its topics, so
 // most errors concern all of them.
 type DelayError struct {
-	api.Trouble
+	api.LastError
 	Topics []string
 }
 
@@ -59,7 +59,7 @@ func (sum *DelaySum) add(d *api.Delay) {
 	}
 	at := slices.IndexFunc(sum.Errors, func(e DelayError) bool { return e.Error == d.Error })
 	if at < 0 {
-		at, sum.Errors = len(sum.Errors), append(sum.Errors, DelayError{Trouble: d.Trouble})
+		at, sum.Errors = len(sum.Errors), append(sum.Errors, DelayError{LastError: d.LastError})
 	}
 	sum.Errors[at].Topics = append(sum.Errors[at].Topics, d.Topic)
 }

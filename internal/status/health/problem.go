@@ -23,7 +23,7 @@ type Problem struct {
 }
 
 // problemOf makes a problem of the trouble of a part, after an introduction.
-func problemOf(t api.Trouble, who, about string) Problem {
+func problemOf(t api.LastError, who, about string) Problem {
 	fault := t.Known()
 	cause, detail := brief(fault.What, fault.Fix != "" || fault.Risk != "")
 	return Problem{What: about + cause, Detail: detail, Risk: fault.Risk, Fix: fault.Fix, who: who, cause: cause}
@@ -112,5 +112,5 @@ func extended(text, between, more string) string {
 
 // UncoveredProblem returns why the table is not covered.
 func UncoveredProblem(u api.Uncovered) Problem {
-	return problemOf(api.Trouble{Error: u.Why, Fault: u.Fault}, "table "+u.Table, "")
+	return problemOf(api.LastError{Error: u.Why, Fault: u.Fault}, "table "+u.Table, "")
 }

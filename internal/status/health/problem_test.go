@@ -23,15 +23,15 @@ func unreachable(risk, words string) error {
 
 // kafkaAway is a status in which everything waits for Kafka, each part with words of its own.
 func kafkaAway() api.Status {
-	late := api.TroubleOf(unreachable("delay messages come late", "2/2 brokers are down")).In("node b: ")
+	late := api.LastErrorOf(unreachable("delay messages come late", "2/2 brokers are down")).In("node b: ")
 	return api.Status{
 		Cluster: api.Cluster{ID: "6c1e", Leader: "a", Nodes: []api.Node{{ID: "a", Role: "leader", Address: "127.0.0.1:7490", Reachable: true}}},
 		Pipelines: []api.Pipeline{
-			{Name: "shop", State: "waiting", LagSeconds: 30, Trouble: api.TroubleOf(unreachable("", driversWords))},
-			{Name: "billing", State: "waiting", LagSeconds: 30, Trouble: api.TroubleOf(fmt.Errorf("opening the sink: %w", unreachable("", "context deadline exceeded")))},
+			{Name: "shop", State: "waiting", LagSeconds: 30, LastError: api.LastErrorOf(unreachable("", driversWords))},
+			{Name: "billing", State: "waiting", LagSeconds: 30, LastError: api.LastErrorOf(fmt.Errorf("opening the sink: %w", unreachable("", "context deadline exceeded")))},
 		},
-		Delays: []api.Delay{{Topic: "products", DelayMS: 300000, Trouble: late}},
-		Stores: []api.Store{{Name: "search", Table: "public.products", State: api.StoreWaiting, Processes: 1, Trouble: api.TroubleOf(unreachable("", "timed out"))}},
+		Delays: []api.Delay{{Topic: "products", DelayMS: 300000, LastError: late}},
+		Stores: []api.Store{{Name: "search", Table: "public.products", State: api.StoreWaiting, Processes: 1, LastError: api.LastErrorOf(unreachable("", "timed out"))}},
 	}
 }
 
@@ -51,7 +51,7 @@ func TestTheHeadlineIsTheCauseAndTheRestIsSmallPrint(t *testing.T) {
 		{"inspecting the tables of touches: t has publish: false: no", "mend it", "t has publish: false", "inspecting the tables of touches: no"},
 		{"closing", "", "closing", ""},
 	} {
-		s := api.Status{Pipelines: []api.Pipeline{{Name: "shop", State: "waiting", Trouble: trouble(tt.what, "", tt.fix)}}}
+		s := api.Status{Pipelines: []api.Pipeline{{Name: "shop", State: "waiting", LastError: lastError(tt.what, "", tt.fix)}}}
 		if got := health.Judge(&s, time.Now()); got.Text != "Pipeline shop waits: "+tt.headline || got.Problems[0].Detail != tt.detail {
 			t.Errorf("got %q and %q, want %q and %q", got.Text, got.Problems[0].Detail, tt.headline, tt.detail)
 		}
@@ -73,7 +73,7 @@ func TestTheSameCauseStandsOnce(t *testing.T) {
 func TestAColumnThatStopsAPipelineIsOneProblem(t *testing.T) {
 	const what, fix = `t has no column "a", which its rule (match: t) needs`, "correct the rule; or wait\nthen: kafkasync pipeline resume shop"
 	s := api.Status{Pipelines: []api.Pipeline{{
-		Name: "shop", State: "stopped", Trouble: trouble("choosing the columns of t: "+what, "", fix),
+		Name: "shop", State: "stopped", LastError: lastError("choosing the columns of t: "+what, "", fix),
 		Uncovered: []api.Uncovered{api.UncoveredOf("t", &kafkasync.Fault{What: what, Fix: "correct the rule"})},
 	}}}
 	if got := health.Judge(&s, time.Now()).Problems; len(got) != 1 || got[0].What != "Pipeline shop has stopped: "+what || got[0].Fix != fix {
@@ -89,8 +89,8 @@ func TestJoinedProblemsLoseNoFix(t *testing.T) {
 	if got := health.StoreProblems([]api.Store{warned("a", one), warned("b", other), warned("c", one)}); len(got) != 1 || got[0].Fix != one+"\n"+other {
 		t.Errorf("got %+v, want one problem with both fixes", got)
 	}
-	silent := trouble("it does not respond", "", "start it")
-	s := api.Status{Cluster: api.Cluster{Nodes: []api.Node{{ID: "b", Trouble: silent}, {ID: "c", Trouble: silent}}}}
+	silent := lastError("it does not respond", "", "start it")
+	s := api.Status{Cluster: api.Cluster{Nodes: []api.Node{{ID: "b", LastError: silent}, {ID: "c", LastError: silent}}}}
 	if got := health.Judge(&s, time.Now()).Problems; len(got) != 2 {
 		t.Errorf("got %+v, want a problem for each node", got)
 	}

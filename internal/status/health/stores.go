@@ -47,10 +47,10 @@ func ProblemsOf(s *api.Store) (found []Problem) {
 	about := "Store " + s.Name
 	switch {
 	case s.Name == "":
-		found = append(found, problemOf(s.Trouble, "the stores", "No store is running: "))
+		found = append(found, problemOf(s.LastError, "the stores", "No store is running: "))
 	case s.Error != "":
 		found = append(found, WaitingProblem(s))
-	case s.BehindSeconds >= behindLimit && s.Filling == nil:
+	case s.BehindSeconds >= maxLag && s.Filling == nil:
 		found = append(found, Problem{
 			What: about + " is " + human.Seconds(s.BehindSeconds) + " behind its topic",
 			Fix:  "if the lag persists, check the load on the target and the database, or run more processes of 'kafkasync stores'",
@@ -64,14 +64,14 @@ func ProblemsOf(s *api.Store) (found []Problem) {
 	}
 	found = append(found, passProblems(s)...)
 	for _, w := range s.Warnings {
-		found = append(found, problemOf(api.Trouble{Fault: &w}, "store "+s.Name, about+": "))
+		found = append(found, problemOf(api.LastError{Fault: &w}, "store "+s.Name, about+": "))
 	}
 	return found
 }
 
 // WaitingProblem returns the problem of a store that has an error.
 func WaitingProblem(s *api.Store) Problem {
-	p := problemOf(s.Trouble, "store "+s.Name, "Store "+s.Name+" waits: ")
+	p := problemOf(s.LastError, "store "+s.Name, "Store "+s.Name+" waits: ")
 	p.Fix = cmp.Or(p.Fix, fixWait)
 	return p
 }
@@ -126,10 +126,10 @@ func Verified(c *record.Counts) string {
 
 // StoreProblems returns what is wrong with the stores, each cause once.
 func StoreProblems(stores []api.Store) []Problem {
-	return once(troubledStores(&api.Status{Stores: stores}))
+	return once(storeProblems(&api.Status{Stores: stores}))
 }
 
-func troubledStores(s *api.Status) (found []Problem) {
+func storeProblems(s *api.Status) (found []Problem) {
 	for i := range s.Stores {
 		found = append(found, ProblemsOf(&s.Stores[i])...)
 	}

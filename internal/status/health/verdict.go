@@ -13,15 +13,15 @@ import (
 )
 
 const (
-	// behindLimit is the lag of a pipeline, and the lateness of a delay, from which on it is a problem.
-	behindLimit = 60 // seconds
-	// idleLimit is how long a consumer may stand still: long enough for a restart and a rebalance.
-	idleLimit = 120 // seconds
-	// failedLimit is how long a failed backfill is a problem, unless another one of the table follows.
-	failedLimit = 24 * time.Hour
-	// touchLimit is the same for one of touched rows. All rows of the table are sent in its place, and if the cause lasts, the
+	// maxLag is the lag of a pipeline, and the lateness of a delay, from which on it is a problem.
+	maxLag = 60 // seconds
+	// maxIdle is how long a consumer may stand still: long enough for a restart and a rebalance.
+	maxIdle = 120 // seconds
+	// failedShownFor is how long a failed backfill is a problem, unless another one of the table follows.
+	failedShownFor = 24 * time.Hour
+	// failedTouchShownFor is the same for one of touched rows. All rows of the table are sent in its place, and if the cause lasts, the
 	// next one fails as well.
-	touchLimit = time.Hour
+	failedTouchShownFor = time.Hour
 )
 
 // fixWait is the fix of an error that has none of its own, and that may pass.
@@ -37,7 +37,7 @@ type Verdict struct {
 func Judge(s *api.Status, now time.Time) Verdict {
 	found := slices.Concat(
 		brokenPipelines(s), silentNodes(s), slowPipelines(s), missingTables(s), refusedSchemas(s), failedBackfills(s, now),
-		troubledStores(s), openGaps(s), troubledDelays(s), desertedTopics(s), idleConsumers(s),
+		storeProblems(s), openGaps(s), delayProblems(s), desertedTopics(s), idleConsumers(s),
 	)
 	slices.SortStableFunc(found, func(a, b Problem) int {
 		switch {
@@ -138,7 +138,7 @@ func brokenPipelines(s *api.Status) (found []Problem) {
 		for _, p := range group {
 			names = append(names, p.Name)
 			// A wait of seconds, such as for a busy Kafka, mostly ends by itself.
-			grave = grave || p.State == "stopped" || p.LagSeconds < 0 || p.LagSeconds >= catchUpLimit
+			grave = grave || p.State == "stopped" || p.LagSeconds < 0 || p.LagSeconds >= catchUpLag
 		}
 		var about string
 		state := group[0].Shown()
@@ -152,7 +152,7 @@ func brokenPipelines(s *api.Status) (found []Problem) {
 		default:
 			about = pipelinesText(names, "waits: ", "wait: ")
 		}
-		p := problemOf(group[0].Trouble, "pipeline "+human.Joined(names, 5), about)
+		p := problemOf(group[0].LastError, "pipeline "+human.Joined(names, 5), about)
 		for _, name := range names {
 			if b := resumeButton(name); strings.HasSuffix(p.Fix, b.Command) {
 				p.Buttons = append(p.Buttons, b)
@@ -179,7 +179,7 @@ func silentNodes(s *api.Status) (found []Problem) {
 		if n.Error == "" {
 			continue
 		}
-		one := problemOf(n.Trouble, "", "")
+		one := problemOf(n.LastError, "", "")
 		one.cause = ""                                          // "it" is another node each time
 		if does, ok := strings.CutPrefix(one.What, "it "); ok { // "it does not respond"
 			one.What = "Node " + n.ID + " " + does
@@ -194,7 +194,7 @@ func silentNodes(s *api.Status) (found []Problem) {
 func slowPipelines(s *api.Status) (found []Problem) {
 	for i := range s.Pipelines {
 		p := &s.Pipelines[i]
-		if p.Error != "" || p.LagSeconds < behindLimit {
+		if p.Error != "" || p.LagSeconds < maxLag {
 			continue
 		}
 		one := Problem{What: fmt.Sprintf("Pipeline %s is %s behind its database", p.Name, human.Seconds(p.LagSeconds))}
@@ -211,16 +211,16 @@ func slowPipelines(s *api.Status) (found []Problem) {
 	return found
 }
 
-func troubledDelays(s *api.Status) (found []Problem) {
+func delayProblems(s *api.Status) (found []Problem) {
 	for _, d := range SumDelays(s.Delays) {
 		for _, e := range d.Errors {
 			which := "(" + human.Span(d.DelayMS) + ")"
 			if len(e.Topics) < len(d.Topics) {
 				which = "of " + human.Joined(e.Topics, 3) + " " + which
 			}
-			found = append(found, problemOf(e.Trouble, "the delay messages "+which, "The delay messages "+which+" wait: "))
+			found = append(found, problemOf(e.LastError, "the delay messages "+which, "The delay messages "+which+" wait: "))
 		}
-		if d.LateSeconds >= behindLimit && len(d.Errors) == 0 {
+		if d.LateSeconds >= maxLag && len(d.Errors) == 0 {
 			found = append(found, Problem{
 				What: fmt.Sprintf("The delay messages (%s) are %s late", human.Span(d.DelayMS), human.Seconds(d.LateSeconds)),
 				Fix:  "if the lag persists, check the node logs and the load on Kafka",
@@ -264,7 +264,7 @@ func desertedTopics(s *api.Status) (found []Problem) {
 func idleConsumers(s *api.Status) (found []Problem) {
 	for i := range s.Consumers {
 		c := &s.Consumers[i]
-		if c.Behind == 0 || c.IdleSeconds < idleLimit {
+		if c.Behind == 0 || c.IdleSeconds < maxIdle {
 			continue
 		}
 		one := Problem{

@@ -110,15 +110,15 @@ func failedBackfills(s *api.Status, now time.Time) (found []Problem) {
 		replaced[b.ID], newer[key] = newer[key], true
 	}
 	for _, of := range alike(s.Backfills, func(b *api.Backfill) (kind, bool) {
-		limit := failedLimit
+		limit := failedShownFor
 		if b.Why == "touch" {
-			limit = touchLimit
+			limit = failedTouchShownFor
 		}
 		return kind{b.Pipeline, b.Ended != nil}, b.Error != "" && !replaced[b.ID] && (b.Ended == nil || now.Sub(*b.Ended) <= limit)
 	}) {
 		all := make([]Problem, len(of))
 		for i, b := range of {
-			all[i] = problemOf(b.Trouble, human.Count(len(of), "backfill"), "the backfill of "+b.Table+": ")
+			all[i] = problemOf(b.LastError, human.Count(len(of), "backfill"), "the backfill of "+b.Table+": ")
 		}
 		does, do := "waits", "wait"
 		if of[0].Ended != nil {
@@ -132,7 +132,7 @@ func failedBackfills(s *api.Status, now time.Time) (found []Problem) {
 				one.cause = ""
 			}
 		} else {
-			one = problemOf(of[0].Trouble, "the backfill of "+of[0].Table, fmt.Sprintf("Backfill %d of %s %s: ", of[0].ID, of[0].Table, does))
+			one = problemOf(of[0].LastError, "the backfill of "+of[0].Table, fmt.Sprintf("Backfill %d of %s %s: ", of[0].ID, of[0].Table, does))
 		}
 		one.Fix = extended(one.Fix, "\n", dismissal(of))
 		found = append(found, one)

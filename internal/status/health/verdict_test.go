@@ -37,26 +37,26 @@ func TestVerdict(t *testing.T) {
 		{"one starts", api.Status{Pipelines: []api.Pipeline{{Name: "shop", State: "starting", LagSeconds: -1}}}, "Pipeline shop is starting", 0, false},
 		{
 			"the gravest is first", api.Status{
-				Cluster: api.Cluster{Leader: "a", Nodes: []api.Node{{ID: "b", Trouble: trouble("it does not respond", "", "start it")}}},
+				Cluster: api.Cluster{Leader: "a", Nodes: []api.Node{{ID: "b", LastError: lastError("it does not respond", "", "start it")}}},
 				Pipelines: with(func(p *api.Pipeline) {
-					p.State, p.Trouble = "stopped", trouble("the slot is gone", "changes", "kafkasync recover shop")
+					p.State, p.LastError = "stopped", lastError("the slot is gone", "changes", "kafkasync recover shop")
 				}),
 			}, "Pipeline shop has stopped: the slot is gone | kafkasync recover shop", 2, true,
 		},
 		{
 			"a node of an earlier release",
-			api.Status{Cluster: api.Cluster{Nodes: []api.Node{{ID: "b", Trouble: api.Trouble{Error: "it is odd; to fix: mend it"}}}}},
+			api.Status{Cluster: api.Cluster{Nodes: []api.Node{{ID: "b", LastError: api.LastError{Error: "it is odd; to fix: mend it"}}}}},
 			"Node b is odd; to fix: mend it", 1, false,
 		},
 		{
 			"pipelines with one cause", api.Status{Pipelines: []api.Pipeline{
-				{Name: "a", State: "waiting", Trouble: trouble("Kafka is away", "", "start it")},
-				{Name: "b", State: "waiting", LagSeconds: 30, Trouble: trouble("Kafka is away", "", "start it")},
+				{Name: "a", State: "waiting", LastError: lastError("Kafka is away", "", "start it")},
+				{Name: "b", State: "waiting", LagSeconds: 30, LastError: lastError("Kafka is away", "", "start it")},
 			}}, "Pipelines a and b wait: Kafka is away | start it", 1, true,
 		},
 		{
 			"a wait of seconds", api.Status{Pipelines: with(func(p *api.Pipeline) {
-				p.State, p.LagSeconds, p.Trouble = "waiting", 2, trouble("Kafka is busy", "", "")
+				p.State, p.LagSeconds, p.LastError = "waiting", 2, lastError("Kafka is busy", "", "")
 			})}, "Pipeline shop waits: Kafka is busy | wait: kafkasync retries automatically\nif the problem persists, run 'kafkasync check', which tests the config file and the servers", 1, false,
 		},
 		{
@@ -71,7 +71,7 @@ func TestVerdict(t *testing.T) {
 		},
 		{
 			"a paused pipeline", api.Status{Pipelines: with(func(p *api.Pipeline) {
-				p.State, p.PausedSince, p.Trouble = "waiting", &now, trouble("paused by an operator since today", "", "resume it")
+				p.State, p.PausedSince, p.LastError = "waiting", &now, lastError("paused by an operator since today", "", "resume it")
 			})}, "Pipeline shop has been paused by an operator since today | resume it", 1, false,
 		},
 		{
@@ -101,8 +101,8 @@ func TestVerdict(t *testing.T) {
 		},
 		{
 			"backfills that lack the same", api.Status{Pipelines: well, Backfills: []api.Backfill{
-				{ID: 1, Pipeline: "shop", Table: "t", State: "running", Trouble: trouble("no right to read t", "", "GRANT t;")},
-				{ID: 2, Pipeline: "shop", Table: "u", State: "running", Trouble: trouble("no right to read u", "", "GRANT u;")},
+				{ID: 1, Pipeline: "shop", Table: "t", State: "running", LastError: lastError("no right to read t", "", "GRANT t;")},
+				{ID: 2, Pipeline: "shop", Table: "u", State: "running", LastError: lastError("no right to read u", "", "GRANT u;")},
 			}}, "2 backfills of pipeline shop wait: such as the backfill of t: no right to read t | GRANT t;\nGRANT u;", 1, false,
 		},
 		{
@@ -139,11 +139,11 @@ func TestVerdict(t *testing.T) {
 		},
 		{
 			"a backfill that failed, and one that another has replaced", api.Status{Pipelines: well, Backfills: []api.Backfill{
-				{ID: 1, Pipeline: "shop", Table: "t", State: "failed", Trouble: trouble("no", "", ""), Ended: &now},
+				{ID: 1, Pipeline: "shop", Table: "t", State: "failed", LastError: lastError("no", "", ""), Ended: &now},
 				{ID: 2, Pipeline: "shop", Table: "t", State: "done", Ended: &now},
-				{ID: 3, Pipeline: "shop", Table: "u", State: "failed", Trouble: trouble("old", "", ""), Ended: &yesterday},
-				{ID: 5, Pipeline: "shop", Table: "w", State: "failed", Why: "touch", Trouble: trouble("no index", "", ""), Ended: &earlier},
-				{ID: 4, Pipeline: "shop", Table: "v", State: "failed", Trouble: trouble("a column is missing", "", ""), Ended: &now},
+				{ID: 3, Pipeline: "shop", Table: "u", State: "failed", LastError: lastError("old", "", ""), Ended: &yesterday},
+				{ID: 5, Pipeline: "shop", Table: "w", State: "failed", Why: "touch", LastError: lastError("no index", "", ""), Ended: &earlier},
+				{ID: 4, Pipeline: "shop", Table: "v", State: "failed", LastError: lastError("a column is missing", "", ""), Ended: &now},
 			}}, "Backfill 4 of v has failed: a column is missing | to acknowledge the failure: kafkasync backfill cancel 4", 1, false,
 		},
 		{
@@ -155,7 +155,7 @@ func TestVerdict(t *testing.T) {
 		},
 		{
 			"a delay that is refused", api.Status{Pipelines: well, Delays: []api.Delay{
-				{Topic: "a", DelayMS: 300000, Trouble: trouble("no right", "", "allow it")},
+				{Topic: "a", DelayMS: 300000, LastError: lastError("no right", "", "allow it")},
 				{Topic: "b", DelayMS: 300000},
 			}}, "The delay messages of a (5m) wait: no right | allow it", 1, false,
 		},
@@ -175,8 +175,8 @@ func TestVerdict(t *testing.T) {
 	}
 }
 
-func trouble(what, risk, fix string) api.Trouble {
-	return api.TroubleOf(&kafkasync.Fault{What: what, Risk: risk, Fix: fix})
+func lastError(what, risk, fix string) api.LastError {
+	return api.LastErrorOf(&kafkasync.Fault{What: what, Risk: risk, Fix: fix})
 }
 
 func TestARefusedSchemaIsToldBeforeItsPipelineWaits(t *testing.T) {

@@ -15,8 +15,8 @@ import (
 	"github.com/kafkasync/kafkasync/internal/typo"
 )
 
-// storeOrder is an operator's order about a store that the cluster remembers.
-type storeOrder struct {
+// storeCommand is an operator's order about a store that the cluster remembers.
+type storeCommand struct {
 	api.SteerStore
 	leader *Leader
 	known  record.Record
@@ -41,9 +41,9 @@ func (s *Leader) Steer(ctx context.Context, o api.SteerStore) (api.Result, error
 	if err != nil || known.Newest() == nil {
 		return api.Result{}, cmp.Or(err, api.Refuse(api.NotFound, "store "+o.Store+" was dropped", "", ""))
 	}
-	order := &storeOrder{o, s, known, living}
+	command := &storeCommand{o, s, known, living}
 	do := map[string]func(context.Context) (api.Result, error){
-		"rebuild": order.rebuild, "verify": order.verify, "retry": order.retry, "adopt": order.adopt, "drop": order.drop,
+		"rebuild": command.rebuild, "verify": command.verify, "retry": command.retry, "adopt": command.adopt, "drop": command.drop,
 	}[o.Do]
 	if do == nil {
 		return api.Result{}, api.Refuse(api.Invalid, fmt.Sprintf("unknown store command %q", o.Do), "", "use rebuild, verify, retry, adopt or drop")
@@ -52,7 +52,7 @@ func (s *Leader) Steer(ctx context.Context, o api.SteerStore) (api.Result, error
 }
 
 // done stores a change of the record, unless the order is a dry run.
-func (o *storeOrder) done(ctx context.Context, text string, edit func(*record.Record)) (api.Result, error) {
+func (o *storeCommand) done(ctx context.Context, text string, edit func(*record.Record)) (api.Result, error) {
 	if o.DryRun {
 		return api.Result{Text: text}, nil
 	}
@@ -63,7 +63,7 @@ func (o *storeOrder) done(ctx context.Context, text string, edit func(*record.Re
 	return api.Result{Done: err == nil, Text: text}, err
 }
 
-func (o *storeOrder) rebuild(ctx context.Context) (api.Result, error) {
+func (o *storeCommand) rebuild(ctx context.Context) (api.Result, error) {
 	text := "Store %s is being reindexed into a new index. Searches use the current index, which stays up to date, until the new index is complete."
 	if d := &o.known.Newest().Definition; d.Queue {
 		text = "The ids of all rows are resent to the consumers of store %s."
@@ -77,7 +77,7 @@ func (o *storeOrder) rebuild(ctx context.Context) (api.Result, error) {
 	})
 }
 
-func (o *storeOrder) verify(ctx context.Context) (api.Result, error) {
+func (o *storeCommand) verify(ctx context.Context) (api.Result, error) {
 	switch {
 	case len(o.living) > 0 && !o.living[0].Verifiable:
 		return api.Result{}, api.Refuse(api.Conflict, "the documents of store "+o.Store+" cannot be read back from its target", "",
@@ -95,7 +95,7 @@ func (o *storeOrder) verify(ctx context.Context) (api.Result, error) {
 }
 
 // retry has the refused documents loaded again. If a fill does not list all of them, it forgets those that it lists: see resendRefused.
-func (o *storeOrder) retry(ctx context.Context) (api.Result, error) {
+func (o *storeCommand) retry(ctx context.Context) (api.Result, error) {
 	text := fmt.Sprintf("Store %s has no rejected documents.", o.Store)
 	for _, f := range o.known.Fills() {
 		switch {
@@ -114,7 +114,7 @@ func (o *storeOrder) retry(ctx context.Context) (api.Result, error) {
 	})
 }
 
-func (o *storeOrder) adopt(ctx context.Context) (api.Result, error) {
+func (o *storeCommand) adopt(ctx context.Context) (api.Result, error) {
 	if at := slices.IndexFunc(o.living, func(r record.Report) bool { return r.Shrinks }); at >= 0 {
 		text := fmt.Sprintf("Store %s is being reindexed with its new query, and the documents that this query does not return are deleted.", o.Store)
 		return o.done(ctx, text, func(r *record.Record) { r.Adopted = o.living[at].Definition.Hash })
@@ -141,7 +141,7 @@ func (o *storeOrder) adopt(ctx context.Context) (api.Result, error) {
 }
 
 // drop forgets a store that has left the file. Nobody knows the address of its target any more, so the documents stay.
-func (o *storeOrder) drop(ctx context.Context) (api.Result, error) {
+func (o *storeCommand) drop(ctx context.Context) (api.Result, error) {
 	if len(o.living) > 0 || o.leader.inFile(o.Store) {
 		return api.Result{}, api.Refuse(api.Conflict, "store "+o.Store+" is still in the config file of this node or of a running process", "",
 			"remove the store from the config file, and reload or restart the nodes and 'kafkasync stores'")
@@ -159,7 +159,7 @@ func (o *storeOrder) drop(ctx context.Context) (api.Result, error) {
 }
 
 // endFills ends the backfills and the consumer groups of fills. What it cannot end, ends by itself some time later.
-func (o *storeOrder) endFills(ctx context.Context, fills []string) {
+func (o *storeCommand) endFills(ctx context.Context, fills []string) {
 	var errs []error
 	for i := range o.leader.pipelines {
 		errs = append(errs, o.leader.cancelRows(ctx, o.Store, fills, &o.leader.pipelines[i]))

@@ -95,7 +95,7 @@ func (s *Leader) begin(ctx context.Context, name string, known *record.Record, f
 	if err := s.cancelRows(ctx, name, []string{f.Name}, m); err != nil { // those that began on a former broker
 		return err
 	}
-	return s.orderRows(ctx, name, f, m)
+	return s.startBackfill(ctx, name, f, m)
 }
 
 // sendsExisting reports whether a pipeline still has to send the rows that a table had at its first start.
@@ -105,8 +105,8 @@ func sendsExisting(m *supervisor.Pipeline, view *backfill.View, table string) bo
 	})
 }
 
-// orderRows starts a backfill for the consumer group of a fill alone.
-func (s *Leader) orderRows(ctx context.Context, name string, f *record.Fill, m *supervisor.Pipeline) error {
+// startBackfill starts a backfill for the consumer group of a fill alone.
+func (s *Leader) startBackfill(ctx context.Context, name string, f *record.Fill, m *supervisor.Pipeline) error {
 	if err := m.Backfills.RequireReady(ctx); err != nil {
 		return err
 	}
@@ -139,7 +139,7 @@ func (s *Leader) watch(ctx context.Context, name string, f *record.Fill, before 
 	case at < 0 && f.Backfill == 0 && sendsExisting(m, view, table): // it has not begun yet
 		return 0, nil
 	case at < 0: // its end was forgotten while no process reported, or the rows of the first start will not come
-		return 0, s.orderRows(ctx, name, f, m)
+		return 0, s.startBackfill(ctx, name, f, m)
 	}
 	b := &view.Backfills[at]
 	fault := &kafkasync.Fault{Class: kafkasync.Wait, What: fmt.Sprintf("the backfill %d, which sends its rows, is %s", b.ID, b.State)}
@@ -151,7 +151,7 @@ func (s *Leader) watch(ctx context.Context, name string, f *record.Fill, before 
 	case b.State == backfill.Paused:
 		fault.Fix = fmt.Sprintf("kafkasync backfill resume %d", b.ID)
 	case b.State != backfill.Done && f.Backfill == 0:
-		return 0, s.orderRows(ctx, name, f, m)
+		return 0, s.startBackfill(ctx, name, f, m)
 	case b.State != backfill.Done:
 		fault.Fix = "kafkasync store rebuild " + name
 	case f.Definition.InPlace && !f.Definition.Queue && !f.Adopt && 2*b.Rows < before: // its sweep would delete what the applications read
@@ -172,7 +172,7 @@ func (s *Leader) resendRefused(ctx context.Context, name string, known *record.R
 			continue
 		}
 		f := *one
-		if err := s.orderRows(ctx, name, &f, m); err != nil {
+		if err := s.startBackfill(ctx, name, &f, m); err != nil {
 			return err
 		}
 		changed, err := s.change(ctx, name, func(r *record.Record) {

@@ -55,10 +55,10 @@ func New(cfg *config.Config, records Records, pipelines supervisor.Pipelines, lo
 
 // storeHeard is what the leader knows of a store beside its record. stores.mu guards reports, trouble and written.
 type storeHeard struct {
-	reports map[string]heardReport // the last one of each process
-	trouble error                  // why the leader's own step has failed
-	written uint64                 // documents, by all processes since this node leads
-	waits   waits
+	reports   map[string]heardReport // the last one of each process
+	lastError error                  // why the leader's own step has failed
+	written   uint64                 // documents, by all processes since this node leads
+	waits     waits
 
 	changing sync.Mutex     // held while the record is changed; it guards refusals
 	refusals map[string]int // by former fill, how often Kafka has not deleted its consumer group
@@ -202,10 +202,10 @@ func (s *Leader) answer(ctx context.Context, name string, r *record.Report, m *s
 	}
 	answer.InCharge = inCharge(living, &answer.Record) == r.Process
 	if answer.InCharge {
-		trouble := cmp.Or(s.cancelRows(ctx, name, answer.Record.Former, m), s.resendRefused(ctx, name, &answer.Record, m), s.advance(ctx, name, &answer.Record, r, m))
-		trouble = cmp.Or(trouble, s.resend(ctx, name, &answer.Record, r, m))
+		lastError := cmp.Or(s.cancelRows(ctx, name, answer.Record.Former, m), s.resendRefused(ctx, name, &answer.Record, m), s.advance(ctx, name, &answer.Record, r, m))
+		lastError = cmp.Or(lastError, s.resend(ctx, name, &answer.Record, r, m))
 		s.mu.Lock()
-		h.trouble = trouble
+		h.lastError = lastError
 		answer.Hurry, answer.Refresh = time.Now().Before(h.waits.hurry), h.waits.refresh
 		s.mu.Unlock()
 	}

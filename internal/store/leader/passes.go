@@ -41,7 +41,7 @@ func (s *Leader) resend(ctx context.Context, name string, known *record.Record, 
 	at := slices.IndexFunc(all, func(b backfill.Backfill) bool { return b.ID == f.Passes.Current.Backfill })
 	if at < 0 { // not ordered yet, or forgotten while no process reported
 		ordered := *f
-		if err := s.orderRows(ctx, name, &ordered, m); err != nil {
+		if err := s.startBackfill(ctx, name, &ordered, m); err != nil {
 			return err
 		}
 		return s.changeFill(ctx, name, known, func(_ *record.Record, f *record.Fill) {
@@ -52,7 +52,7 @@ func (s *Leader) resend(ctx context.Context, name string, known *record.Record, 
 	}
 	b := &all[at]
 	if _, living := s.of(name, nil); b.State != backfill.Done || progressOf(f.Name, known, living).Behind >= caughtUp {
-		return backfillTrouble(name, b)
+		return backfillError(name, b)
 	}
 	event.Progress, event.Ended = &record.PassProgress{Checked: b.Rows, Written: b.Rows}, true
 	if known.Rows >= record.MinGuarded && 2*b.Rows < known.Rows {
@@ -83,8 +83,8 @@ func resendDue(f *record.Fill, share float64, now time.Time) bool {
 	return now.Sub(ended) >= pause
 }
 
-// backfillTrouble returns why the backfill of a pass does not advance; nil if it does.
-func backfillTrouble(name string, b *backfill.Backfill) error {
+// backfillError returns why the backfill of a pass does not advance; nil if it does.
+func backfillError(name string, b *backfill.Backfill) error {
 	fault := &kafkasync.Fault{Class: kafkasync.Wait, What: fmt.Sprintf("the backfill %d, which reconciles it, is %s", b.ID, b.State)}
 	switch {
 	case b.State == backfill.Running && b.Fault != nil:

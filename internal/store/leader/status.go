@@ -69,7 +69,7 @@ func showPipeline(one *api.Store, pipelines []api.Pipeline) {
 	}
 	if one.Fault == nil && (p.State == string(pipeline.Waiting) || p.State == string(pipeline.Stopped)) {
 		one.State = api.StoreWaiting
-		one.Trouble = api.TroubleOf(&kafkasync.Fault{
+		one.LastError = api.LastErrorOf(&kafkasync.Fault{
 			What: fmt.Sprintf("its pipeline %s is %s, so no change reaches it", p.Name, p.Shown()), Fix: "kafkasync status # says why",
 		})
 	}
@@ -93,18 +93,18 @@ func totalOf(all []api.Backfill, f *record.Fill) int64 {
 func (s *Leader) show(one *api.Store, known *record.Record, unread error) {
 	h, living := s.of(one.Name, nil)
 	s.mu.Lock()
-	trouble := cmp.Or(unread, h.trouble)
+	lastError := cmp.Or(unread, h.lastError)
 	s.mu.Unlock()
 	one.Processes, one.Documents, one.BehindSeconds = len(living), -1, -1
 	showFills(one, known, living)
 	for i := range living {
-		if r := &living[i]; r.Trouble != nil {
-			trouble = cmp.Or(trouble, error(r.Trouble))
+		if r := &living[i]; r.LastError != nil {
+			lastError = cmp.Or(lastError, error(r.LastError))
 		}
 		one.Warnings = living[0].Warnings
 	}
 	s.showTables(one, known, living)
-	trouble = cmp.Or(trouble, staleness(one.Name, known))
+	lastError = cmp.Or(lastError, staleness(one.Name, known))
 	switch {
 	case len(living) > 0 && differ(living):
 		one.Warnings = append(slices.Clone(one.Warnings), kafkasync.Fault{
@@ -113,18 +113,18 @@ func (s *Leader) show(one *api.Store, known *record.Record, unread error) {
 		})
 	case len(living) > 0:
 	case s.configured().StoresProblem != nil:
-		trouble = &kafkasync.Fault{What: "there is an error under stores: in the config file", Fix: "kafkasync check # says what"}
+		lastError = &kafkasync.Fault{What: "there is an error under stores: in the config file", Fix: "kafkasync check # says what"}
 	case !s.heardAll():
 		one.State = api.StoreStarting
 	case s.inFile(one.Name):
-		trouble = &kafkasync.Fault{What: "no process is running it", Fix: "start one with 'kafkasync stores'; if a process is running, check its log"}
+		lastError = &kafkasync.Fault{What: "no process is running it", Fix: "start one with 'kafkasync stores'; if a process is running, check its log"}
 	default:
 		one.Removed = true
-		trouble = &kafkasync.Fault{What: "it is no longer in the config file, and its " +
+		lastError = &kafkasync.Fault{What: "it is no longer in the config file, and its " +
 			"documents become stale", Fix: "add the store to the config file again; or: kafkasync store drop " + one.Name}
 	}
-	if trouble != nil {
-		one.State, one.Trouble = api.StoreWaiting, api.TroubleOf(trouble)
+	if lastError != nil {
+		one.State, one.LastError = api.StoreWaiting, api.LastErrorOf(lastError)
 	}
 }
 

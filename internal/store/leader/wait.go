@@ -127,8 +127,8 @@ func (w *waiter) served(ctx context.Context) (served *record.Fill, err error) {
 	err = w.until(ctx, "a complete fill of its query", func() (bool, error) {
 		known, err := recordOf(w.records.Stores()[w.name])
 		_, living := w.of(w.name, nil)
-		if at := slices.IndexFunc(living, func(r record.Report) bool { return r.Shrinks && r.Trouble != nil }); at >= 0 {
-			return false, w.needsOperator(living[at].Trouble.What, living[at].Trouble.Fix)
+		if at := slices.IndexFunc(living, func(r record.Report) bool { return r.Shrinks && r.LastError != nil }); at >= 0 {
+			return false, w.needsOperator(living[at].LastError.What, living[at].LastError.Fix)
 		}
 		served = known.Served
 		if err != nil || w.records.Ready() != nil || !complete(served) || len(living) == 0 {

@@ -82,7 +82,7 @@ type Fill struct {
 	Sweep int64 `json:"sweep,omitempty"`
 	Swept int64 `json:"swept,omitempty"`
 
-	// Refused lists up to MostRefused documents that are missing or old, and MoreRefused says whether there are others.
+	// Refused lists up to MaxRefused documents that are missing or old, and MoreRefused says whether there are others.
 	Refused     []Refusal `json:"refused,omitempty"`
 	MoreRefused bool      `json:"more_refused,omitempty"`
 	Retried     time.Time `json:"retried,omitzero"` // when they were last loaded again; zero: they are due
@@ -125,8 +125,8 @@ type Refusal struct {
 	Why string `json:"why"`
 }
 
-// MostRefused bounds the refused documents that a fill lists. If there are more, the cause is the query or the mapping.
-const MostRefused = 100
+// MaxRefused bounds the refused documents that a fill lists. If there are more, the cause is the query or the mapping.
+const MaxRefused = 100
 
 // Verification compares the served fill with the query.
 type Verification struct {
@@ -300,7 +300,7 @@ func (f *Fill) refuse(e *Event, now time.Time) {
 		switch at := slices.IndexFunc(f.Refused, func(r Refusal) bool { return r.ID == one.ID }); {
 		case at >= 0:
 			f.Refused[at] = one
-		case len(f.Refused) < MostRefused:
+		case len(f.Refused) < MaxRefused:
 			f.Refused = append(f.Refused, one)
 		default:
 			f.MoreRefused = true

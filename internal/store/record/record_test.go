@@ -113,9 +113,9 @@ func TestRefusedDocumentsAreListedUpToALimit(t *testing.T) {
 	if want := []record.Refusal{{ID: "1", Why: "new"}, {ID: "2", Why: "new"}}; !slices.Equal(f.Refused, want) || f.MoreRefused {
 		t.Errorf("got %v, want %v", f.Refused, want)
 	}
-	refuse(1, 2+record.MostRefused, "new")
+	refuse(1, 2+record.MaxRefused, "new")
 	r.Apply(&record.Event{Fill: f.Name, Accepted: []string{"1"}}, noon)
-	if len(f.Refused) != record.MostRefused-1 || !f.MoreRefused {
+	if len(f.Refused) != record.MaxRefused-1 || !f.MoreRefused {
 		t.Errorf("got %d and more: %t, want that the one which found no room is not forgotten", len(f.Refused), f.MoreRefused)
 	}
 }

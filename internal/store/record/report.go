@@ -28,8 +28,8 @@ type Report struct {
 	// Shrinks is set while the query would delete more than half of the documents in place. The process is not ready until Record.Adopted.
 	Shrinks bool `json:"shrinks,omitempty"`
 
-	// Trouble says why the process waits; nil if it does not.
-	Trouble *kafkasync.Fault `json:"trouble,omitempty"`
+	// LastError says why the process waits; nil if it does not.
+	LastError *kafkasync.Fault `json:"trouble,omitempty"`
 	// Warnings say which changes do not reach the documents.
 	Warnings []kafkasync.Fault `json:"warnings,omitempty"`
 	// Written counts the documents that the process has written or deleted since its start.

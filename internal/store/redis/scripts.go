@@ -87,8 +87,8 @@ return 0`
 
 const (
 	// Other clients wait while a script runs, so one takes at most so many documents, and no more after so many bytes: some milliseconds.
-	mostDocuments = 250
-	mostBytes     = 1 << 20
+	maxDocuments = 250
+	maxBytes     = 1 << 20
 	// deletedFor is how long the version of a deleted document keeps an older write from bringing it back.
 	deletedFor = time.Hour
 )
@@ -164,7 +164,7 @@ func (t *target) Write(ctx context.Context, fill string, docs []store.Document) 
 	for len(docs) > 0 {
 		var keys []string
 		args := []any{int(deletedFor.Seconds())}
-		for n, size := 0, 0; len(docs) > 0 && n < mostDocuments && size < mostBytes; n, docs = n+1, docs[1:] {
+		for n, size := 0, 0; len(docs) > 0 && n < maxDocuments && size < maxBytes; n, docs = n+1, docs[1:] {
 			doc := docs[0]
 			if err := checkID(doc.ID); err == nil {
 				keys = append(keys, t.prefix+doc.ID, t.prefix+reserved+"deleted:"+doc.ID)
@@ -186,7 +186,7 @@ func (t *target) Write(ctx context.Context, fill string, docs []store.Document) 
 // DeleteOlder implements store.Writer.
 func (t *target) DeleteOlder(ctx context.Context, fill string, version int64) error {
 	const doing = "deleting old documents in"
-	older := goredis.ZRangeArgs{Key: t.versionsKey(), ByScore: true, Start: "-inf", Stop: fmt.Sprint("(", score(version)), Count: mostDocuments}
+	older := goredis.ZRangeArgs{Key: t.versionsKey(), ByScore: true, Start: "-inf", Stop: fmt.Sprint("(", score(version)), Count: maxDocuments}
 	for {
 		ids, err := t.client.ZRangeArgs(ctx, older).Result()
 		if err != nil {

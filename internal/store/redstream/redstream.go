@@ -35,8 +35,8 @@ type Config struct {
 	MaxLength int      // nothing is appended to a stream that has so many entries; 0: a million
 }
 
-// MostShards bounds Config.Shards: each write names all streams.
-const MostShards = 1024
+// MaxShards bounds Config.Shards: each write names all streams.
+const MaxShards = 1024
 
 // defaultMaxLength is about 26 MB of entries that hold a number.
 const defaultMaxLength = 1_000_000
@@ -59,8 +59,8 @@ type streams struct {
 
 // New connects to nothing. The Writer is an io.Closer, which closes the connections.
 func New(cfg Config) (store.Target, error) {
-	if cfg.Stream == "" || len(cfg.Consumers) == 0 || cfg.Shards < 0 || cfg.Shards > MostShards {
-		return store.Target{}, fmt.Errorf("redstream requires a stream, its consumers, and at most %d shards", MostShards)
+	if cfg.Stream == "" || len(cfg.Consumers) == 0 || cfg.Shards < 0 || cfg.Shards > MaxShards {
+		return store.Target{}, fmt.Errorf("redstream requires a stream, its consumers, and at most %d shards", MaxShards)
 	}
 	cfg.MaxLength = cmp.Or(cfg.MaxLength, defaultMaxLength)
 	s := &streams{cfg: cfg, prefix: "redstream:", process: "writes:" + rand.Text()[:10], turn: make(chan struct{}, 1)}

@@ -107,7 +107,7 @@ func redstreamQueue() Kind {
 				Fix: "list the name of each Redstream::Consumer, such as consumers: [indexer]: an entry is deleted once all of them have read it",
 			},
 			{Name: "namespace"},
-			{Name: "shards", Type: Number, Max: redstream.MostShards},
+			{Name: "shards", Type: Number, Max: redstream.MaxShards},
 			{Name: "max_length", Type: Number},
 			{Name: "password", Type: Secret},
 			{Name: "ca", Type: File},

@@ -31,8 +31,8 @@ const (
 	connections = 4
 	// timeout bounds a request, from the moment it has its turn to the end of the answer.
 	timeout = 30 * time.Second
-	// mostAnswer is how much of an answer is read: enough to refuse each document of a request with a long reason.
-	mostAnswer = 4 << 20
+	// maxAnswer is how much of an answer is read: enough to refuse each document of a request with a long reason.
+	maxAnswer = 4 << 20
 )
 
 // receiver implements store.Writer.
@@ -102,7 +102,7 @@ func (r *receiver) post(ctx context.Context, body []byte) (refused map[string]st
 		}
 		return nil, fault
 	}
-	answer, err := io.ReadAll(io.LimitReader(response.Body, mostAnswer))
+	answer, err := io.ReadAll(io.LimitReader(response.Body, maxAnswer))
 	if err := errors.Join(err, response.Body.Close()); err != nil {
 		return nil, fmt.Errorf("%s: %w", doing, err)
 	}

@@ -14,8 +14,8 @@ import (
 
 // A request has at most so many documents, and more bytes only if it has a single one. nginx takes 1 MB by default.
 const (
-	mostDocuments = 500
-	mostBytes     = 900_000
+	maxDocuments = 500
+	maxBytes     = 900_000
 )
 
 // request is the body of a request. It has one of its last three fields. A try has a field of its own, so that a receiver that knows
@@ -59,7 +59,7 @@ func (r *receiver) Write(ctx context.Context, fill string, docs []store.Document
 	}
 	for len(entries) > 0 {
 		n := 1
-		for size := entries[0].size(); n < min(len(entries), mostDocuments) && size+entries[n].size() <= mostBytes; n++ {
+		for size := entries[0].size(); n < min(len(entries), maxDocuments) && size+entries[n].size() <= maxBytes; n++ {
 			size += entries[n].size()
 		}
 		if err := r.write(ctx, fill, entries[:n], refused); err != nil {

@@ -18,9 +18,9 @@ const (
 	txEvery = 13 * time.Millisecond
 )
 
-// crew holds the writers of a load, for every database. They write transactions until they are stopped, and record the
+// writerPool holds the writers of a load, for every database. They write transactions until they are stopped, and record the
 // expected messages of each committed one.
-type crew struct {
+type writerPool struct {
 	topics string // prefix
 	seed   uint64
 	ledger *ledger
@@ -46,13 +46,13 @@ type session interface {
 	close(ctx context.Context)
 }
 
-func newCrew(topics string, seed uint64, names ...string) *crew {
-	return &crew{topics: topics, seed: seed, ledger: newLedger(), names: names, lives: map[string][]life{}, pace: writers, failed: make(chan error, maxWriters)}
+func newWriterPool(topics string, seed uint64, names ...string) *writerPool {
+	return &writerPool{topics: topics, seed: seed, ledger: newLedger(), names: names, lives: map[string][]life{}, pace: writers, failed: make(chan error, maxWriters)}
 }
 
-func (c *crew) topic(table string) string { return c.topics + "-" + table }
+func (c *writerPool) topic(table string) string { return c.topics + "-" + table }
 
-func (c *crew) topicNames() []string {
+func (c *writerPool) topicNames() []string {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	var all []string
@@ -63,7 +63,7 @@ func (c *crew) topicNames() []string {
 }
 
 // start begins to write, again after finish. It goes on over every failure of the server.
-func (c *crew) start(t testing.TB) {
+func (c *writerPool) start(t testing.TB) {
 	t.Helper()
 	ctx := t.Context()
 	c.stop = make(chan struct{})
@@ -78,7 +78,7 @@ func (c *crew) start(t testing.TB) {
 }
 
 // finish stops the writers once their current transactions have ended.
-func (c *crew) finish(t testing.TB) {
+func (c *writerPool) finish(t testing.TB) {
 	t.Helper()
 	close(c.stop)
 	c.wait.Wait()
@@ -86,7 +86,7 @@ func (c *crew) finish(t testing.TB) {
 }
 
 // goesWell fails the test if a writer had to give up.
-func (c *crew) goesWell(t testing.TB) {
+func (c *writerPool) goesWell(t testing.TB) {
 	t.Helper()
 	select {
 	case err := <-c.failed:
@@ -96,7 +96,7 @@ func (c *crew) goesWell(t testing.TB) {
 }
 
 // goesOn waits until there are more transactions.
-func (c *crew) goesOn(t testing.TB) {
+func (c *writerPool) goesOn(t testing.TB) {
 	t.Helper()
 	want := c.ledger.size() + 300
 	eventually(t, time.Minute, func() string {
@@ -108,7 +108,7 @@ func (c *crew) goesOn(t testing.TB) {
 	})
 }
 
-func (c *crew) write(ctx context.Context, writer int, rng *rand.Rand) error {
+func (c *writerPool) write(ctx context.Context, writer int, rng *rand.Rand) error {
 	tick := time.NewTicker(txEvery)
 	defer tick.Stop()
 	var s session

@@ -16,14 +16,14 @@ import (
 	"github.com/kafkasync/kafkasync/internal/devstack/devtest"
 )
 
-// arena is a cluster under load to which everything may be done: its servers are its own, each node has a disk of its own, and
+// chaosCluster is a cluster under load to which everything may be done: its servers are its own, each node has a disk of its own, and
 // what the nodes say to each other and to the servers can be cut off.
-type arena struct {
+type chaosCluster struct {
 	*trio
 
 	t       testing.TB
 	db      database
-	load    *crew // of the database
+	load    *writerPool // of the database
 	kafka   *devstack.Kafka
 	brokers string
 	lines   *lines
@@ -33,11 +33,11 @@ type arena struct {
 	frozen  map[string]*node
 }
 
-// newArena starts Kafka and writes the files, and starts no node.
-func newArena(t testing.TB, f flavour, db database) *arena {
+// newChaosCluster starts Kafka and writes the files, and starts no node.
+func newChaosCluster(t testing.TB, f flavour, db database) *chaosCluster {
 	t.Helper()
 	devtest.Need(t, devstack.ComponentKafka)
-	a := &arena{t: t, db: db, load: db.writers(), lines: newLines(t), disks: map[string]*disk{}, frozen: map[string]*node{}}
+	a := &chaosCluster{t: t, db: db, load: db.writers(), lines: newLines(t), disks: map[string]*disk{}, frozen: map[string]*node{}}
 	fronts := a.startKafka(t)
 	a.trio = newTrio(t, f, fmt.Sprintf("brokers: ['${KAFKA}']\ntopics: {partitions: %d}", partitions), "")
 	for i, id := range trioIDs {
@@ -51,13 +51,13 @@ func newArena(t testing.TB, f flavour, db database) *arena {
 }
 
 // rule gives a node a version of the file. All that differs from node to node is in its environment.
-func (a *arena) rule(id string, version int) {
+func (a *chaosCluster) rule(id string, version int) {
 	a.t.Helper()
 	a.rewrite(a.t, id, strings.Replace(a.db.pipeline("${DATABASE}", version), "backfill: off", "backfill: gaps", 1))
 }
 
 // startKafka returns through which addresses the nodes reach it, which it has to know.
-func (a *arena) startKafka(t testing.TB) (fronts []string) {
+func (a *chaosCluster) startKafka(t testing.TB) (fronts []string) {
 	t.Helper()
 	for range trioIDs {
 		fronts = append(fronts, devtest.Address(t))
@@ -77,7 +77,7 @@ func (a *arena) startKafka(t testing.TB) (fronts []string) {
 }
 
 // connect puts a front before everything that a node reaches, and before the node.
-func (a *arena) connect(t testing.TB, id, kafka string) {
+func (a *chaosCluster) connect(t testing.TB, id, kafka string) {
 	t.Helper()
 	this := func(*net.TCPConn) string { return id }
 	server := devtest.Address(t)
@@ -93,7 +93,7 @@ func (a *arena) connect(t testing.TB, id, kafka string) {
 
 // dialler finds out which node has opened a connection, or "" if it was another program. They all come from the
 // same address; but the system knows which process has the other end.
-func (a *arena) dialler(t testing.TB, conn *net.TCPConn) string {
+func (a *chaosCluster) dialler(t testing.TB, conn *net.TCPConn) string {
 	inode, err := otherEnd(conn)
 	switch {
 	case errors.Is(err, syscall.ENOENT): // closed again
@@ -150,7 +150,7 @@ func otherEnd(conn *net.TCPConn) (inode uint32, err error) {
 }
 
 // owner is the node that has a socket.
-func (a *arena) owner(socket string) string {
+func (a *chaosCluster) owner(socket string) string {
 	for id, s := range a.sites {
 		dir := fmt.Sprintf("/proc/%d/fd", s.pid.Load())
 		files, _ := os.ReadDir(dir) // it may have ended

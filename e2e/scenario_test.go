@@ -18,9 +18,9 @@ import (
 
 const operatorToken = "token-of-the-operator"
 
-// tale is a pipeline that something happens to. Every row that is written to its
+// scenario is a pipeline that something happens to. Every row that is written to its
 // two tables is a mark: it is known whether it must be in Kafka.
-type tale struct {
+type scenario struct {
 	t      *testing.T
 	server *devstack.Postgres
 	name   string // of the pipeline
@@ -40,30 +40,30 @@ type mark struct {
 	lost  bool
 }
 
-// taleTables are covered by the pipeline of a tale; both have the column id.
-var taleTables = []string{"products", "orders"}
+// scenarioTables are covered by the pipeline of a tale; both have the column id.
+var scenarioTables = []string{"products", "orders"}
 
 const (
-	taleSchema = "CREATE TABLE products (id int PRIMARY KEY, name text); CREATE TABLE orders (id int PRIMARY KEY)"
-	insertMark = "WITH o AS (INSERT INTO orders VALUES (%d)) INSERT INTO products VALUES (%[1]d)"
+	scenarioSchema = "CREATE TABLE products (id int PRIMARY KEY, name text); CREATE TABLE orders (id int PRIMARY KEY)"
+	insertMark     = "WITH o AS (INSERT INTO orders VALUES (%d)) INSERT INTO products VALUES (%[1]d)"
 )
 
-func newTale(t *testing.T, server *devstack.Postgres, name string) *tale {
+func newScenario(t *testing.T, server *devstack.Postgres, name string) *scenario {
 	t.Helper()
-	return newTaleAt(t, server, name, devtest.DatabaseOn(t, server))
+	return newScenarioAt(t, server, name, devtest.DatabaseOn(t, server))
 }
 
-// newTaleAt is newTale in a database that is there.
-func newTaleAt(t *testing.T, server *devstack.Postgres, name, url string) *tale {
+// newScenarioAt is newScenario in a database that is there.
+func newScenarioAt(t *testing.T, server *devstack.Postgres, name, url string) *scenario {
 	t.Helper()
-	s := &tale{t: t, server: server, name: name, url: url, topic: devtest.Topic(t)}
-	s.sql(taleSchema)
+	s := &scenario{t: t, server: server, name: name, url: url, topic: devtest.Topic(t)}
+	s.sql(scenarioSchema)
 	s.configure(s.url, "- {match: public.*, topic: '"+s.topic+"-{table}'}")
 	return s
 }
 
 // configure writes the file, whose folder and address stay.
-func (s *tale) configure(url, rules string) {
+func (s *scenario) configure(url, rules string) {
 	s.t.Helper()
 	kafka := fmt.Sprintf("brokers: [%s]\ntopics: {partitions: 1}", devtest.Kafka(s.t).Brokers())
 	if s.site == nil {
@@ -74,14 +74,14 @@ func (s *tale) configure(url, rules string) {
 }
 
 // database is the name of the database.
-func (s *tale) database() string { return s.url[strings.LastIndexByte(s.url, '/')+1:] }
+func (s *scenario) database() string { return s.url[strings.LastIndexByte(s.url, '/')+1:] }
 
-func (s *tale) slot() string { return "kafkasync_" + s.name }
+func (s *scenario) slot() string { return "kafkasync_" + s.name }
 
-func (s *tale) sql(statements ...string) { s.t.Helper(); execute(s.t, s.url, statements...) }
+func (s *scenario) sql(statements ...string) { s.t.Helper(); execute(s.t, s.url, statements...) }
 
 // place asks for a place of the log.
-func (s *tale) place(sql string) uint64 {
+func (s *scenario) place(sql string) uint64 {
 	s.t.Helper()
 	lsn, err := parseLSN(query[string](s.t, s.url, "SELECT ("+sql+")::text"))
 	if err != nil {
@@ -91,7 +91,7 @@ func (s *tale) place(sql string) uint64 {
 }
 
 // write writes a row to each table, in one transaction.
-func (s *tale) write(lost bool) {
+func (s *scenario) write(lost bool) {
 	s.t.Helper()
 	m := mark{id: len(s.marks) + 1, after: s.place("pg_current_wal_insert_lsn()"), lost: lost}
 	s.sql(fmt.Sprintf(insertMark, m.id))
@@ -100,10 +100,10 @@ func (s *tale) write(lost bool) {
 }
 
 // lose writes what the pipeline will never see.
-func (s *tale) lose() { s.t.Helper(); s.write(true) }
+func (s *scenario) lose() { s.t.Helper(); s.write(true) }
 
 // keep writes what must arrive, and waits until the cluster knows that it has.
-func (s *tale) keep() {
+func (s *scenario) keep() {
 	s.t.Helper()
 	s.write(false)
 	by := s.marks[len(s.marks)-1].by
@@ -119,19 +119,19 @@ func (s *tale) keep() {
 	})
 }
 
-func (s *tale) start() {
+func (s *scenario) start() {
 	s.t.Helper()
 	s.node, s.stops = s.site.start(s.t), 0
 }
 
 // begin is start, and waits until the pipeline streams.
-func (s *tale) begin() {
+func (s *scenario) begin() {
 	s.t.Helper()
 	s.start()
 	s.node.reaches(s.t, "streaming")
 }
 
-func (s *tale) end() {
+func (s *scenario) end() {
 	s.t.Helper()
 	if code := s.node.terminate(s.t); code != 0 {
 		s.t.Errorf("got exit status %d after SIGTERM, want 0", code)
@@ -139,19 +139,19 @@ func (s *tale) end() {
 }
 
 // freeze stops the node where it stands, so that all of what happens next is there when it looks.
-func (s *tale) freeze() { s.t.Helper(); s.node.signal(s.t, syscall.SIGSTOP) }
+func (s *scenario) freeze() { s.t.Helper(); s.node.signal(s.t, syscall.SIGSTOP) }
 
-func (s *tale) thaw() { s.t.Helper(); s.node.signal(s.t, syscall.SIGCONT) }
+func (s *scenario) thaw() { s.t.Helper(); s.node.signal(s.t, syscall.SIGCONT) }
 
 // endReader ends whoever reads the slot, and waits until it has gone.
-func (s *tale) endReader() {
+func (s *scenario) endReader() {
 	s.t.Helper()
 	s.sql("SELECT pg_terminate_backend(active_pid, 10000) FROM pg_replication_slots WHERE active AND slot_name = '" + s.slot() + "'")
 }
 
 // halted waits until the pipeline has come to that state, with a message that says the
 // parts, and returns it. The log, the API and the command say the same, and the log once.
-func (s *tale) halted(state string, parts ...string) (message string) {
+func (s *scenario) halted(state string, parts ...string) (message string) {
 	s.t.Helper()
 	s.node.reaches(s.t, state, parts...)
 	p, err := s.site.pipeline(s.t.Context())
@@ -179,7 +179,7 @@ func (s *tale) halted(state string, parts ...string) (message string) {
 }
 
 // saidOnce looks for the message in the log of the node.
-func (s *tale) saidOnce(state, message string) {
+func (s *scenario) saidOnce(state, message string) {
 	s.t.Helper()
 	level, msg := "level=ERROR", "the pipeline has stopped"
 	if state == "waiting" {
@@ -212,7 +212,7 @@ func partsOf(message string) (what, risk, fix string) {
 }
 
 // commandIn finds the command that a message tells to run, as a person would copy it.
-func (s *tale) commandIn(message string) []string {
+func (s *scenario) commandIn(message string) []string {
 	s.t.Helper()
 	_, fix, _ := strings.Cut(message, "; to fix: ")
 	_, rest, ok := strings.Cut(fix, "kafkasync recover ")
@@ -225,7 +225,7 @@ func (s *tale) commandIn(message string) []string {
 }
 
 // obey runs the command, after which the pipeline streams without more ado.
-func (s *tale) obey(args ...string) (out string) {
+func (s *scenario) obey(args ...string) (out string) {
 	s.t.Helper()
 	out, stderr, code := s.site.command(s.t, args...)
 	s.t.Logf("kafkasync %s\n%s%s", strings.Join(args, " "), out, stderr)
@@ -236,7 +236,7 @@ func (s *tale) obey(args ...string) (out string) {
 	return out
 }
 
-func (s *tale) status() api.Status {
+func (s *scenario) status() api.Status {
 	s.t.Helper()
 	status, err := s.site.status(s.t.Context())
 	if err != nil {
@@ -246,12 +246,12 @@ func (s *tale) status() api.Status {
 }
 
 // gaps returns the gaps, of which there are so many, after a look at all places that show them.
-func (s *tale) gaps(want int) []api.Gap {
+func (s *scenario) gaps(want int) []api.Gap {
 	s.t.Helper()
 	return s.gapsBetween(want, want)
 }
 
-func (s *tale) gapsBetween(least, most int) []api.Gap {
+func (s *scenario) gapsBetween(least, most int) []api.Gap {
 	s.t.Helper()
 	var gaps []api.Gap
 	eventually(s.t, time.Minute, func() string { // a table that joins again takes a moment
@@ -282,7 +282,7 @@ func (s *tale) gapsBetween(least, most int) []api.Gap {
 func unfolded(text string) string { return strings.Join(strings.Fields(text), " ") }
 
 // published returns how often Kafka has each id of a table.
-func (s *tale) published(table string) map[int]int {
+func (s *scenario) published(table string) map[int]int {
 	s.t.Helper()
 	brokers, found := devtest.Kafka(s.t).Brokers(), map[int]int{}
 	readTo(s.t, brokers, ends(s.t, brokers, s.topic+"-"+table), func(r *kgo.Record) {
@@ -297,9 +297,9 @@ func (s *tale) published(table string) map[int]int {
 }
 
 // arrived holds every mark against Kafka.
-func (s *tale) arrived() {
+func (s *scenario) arrived() {
 	s.t.Helper()
-	for _, table := range taleTables {
+	for _, table := range scenarioTables {
 		found := s.published(table)
 		for _, m := range s.marks {
 			if (found[m.id] > 0) == m.lost {
@@ -311,10 +311,10 @@ func (s *tale) arrived() {
 
 // judged holds every mark against Kafka and the gaps: what was lost is in a gap, and what is in a
 // gap was lost, unless the gaps may be wider than that.
-func (s *tale) judged(gaps []api.Gap, wide bool) {
+func (s *scenario) judged(gaps []api.Gap, wide bool) {
 	s.t.Helper()
 	s.arrived()
-	for _, table := range taleTables {
+	for _, table := range scenarioTables {
 		for _, m := range s.marks {
 			in, partly := s.within(gaps, "public."+table, m)
 			if m.lost && !in || !m.lost && partly && !wide {
@@ -325,7 +325,7 @@ func (s *tale) judged(gaps []api.Gap, wide bool) {
 }
 
 // within says whether a mark lies in a gap of the table, or may.
-func (s *tale) within(gaps []api.Gap, table string, m mark) (in, partly bool) {
+func (s *scenario) within(gaps []api.Gap, table string, m mark) (in, partly bool) {
 	s.t.Helper()
 	for _, g := range gaps {
 		if g.Table != table {

@@ -47,7 +47,7 @@ func TestAnOrderInterruptsTheRunAndSupervisionGoesOn(t *testing.T) {
 		defer tr.supervised(t)()
 		synctest.Wait()
 		var while int
-		err := tr.orders.submit(t.Context(), func(context.Context, *raftstate.Lease) error {
+		err := tr.commandQueue.submit(t.Context(), func(context.Context, *raftstate.Lease) error {
 			while = len(tr.runs)
 			return errors.New("it went wrong")
 		})
@@ -74,7 +74,7 @@ func TestAnOrderEndsAPauseAndAStop(t *testing.T) {
 				t.Fatalf("%s: got %d runs, want 1", name, len(tr.runs))
 			}
 			tr.untilInterrupted()
-			if err := tr.orders.submit(t.Context(), nothing); err != nil {
+			if err := tr.commandQueue.submit(t.Context(), nothing); err != nil {
 				t.Errorf("%s: got %v", name, err)
 			}
 			synctest.Wait()
@@ -92,20 +92,20 @@ func TestOrdersAreCarriedOutOneAtATime(t *testing.T) {
 		defer tr.supervised(t)()
 		release, first := make(chan struct{}), make(chan error, 1)
 		go func() {
-			first <- tr.orders.submit(t.Context(), func(context.Context, *raftstate.Lease) error {
+			first <- tr.commandQueue.submit(t.Context(), func(context.Context, *raftstate.Lease) error {
 				<-release
 				return nil
 			})
 		}()
 		synctest.Wait()
-		if err := tr.orders.submit(t.Context(), nothing); !errors.Is(err, ErrBusy) {
+		if err := tr.commandQueue.submit(t.Context(), nothing); !errors.Is(err, ErrBusy) {
 			t.Errorf("got %v for a second order, want errBusy", err)
 		}
 		close(release)
 		if err := <-first; err != nil {
 			t.Errorf("got %v for the first order", err)
 		}
-		if err := tr.orders.submit(t.Context(), nothing); err != nil {
+		if err := tr.commandQueue.submit(t.Context(), nothing); err != nil {
 			t.Errorf("got %v for an order after it", err)
 		}
 	})
@@ -117,7 +117,7 @@ func TestAnOrderIsBounded(t *testing.T) {
 		tr.untilInterrupted()
 		defer tr.supervised(t)()
 		began := time.Now()
-		err := tr.orders.submit(t.Context(), func(ctx context.Context, _ *raftstate.Lease) error {
+		err := tr.commandQueue.submit(t.Context(), func(ctx context.Context, _ *raftstate.Lease) error {
 			<-ctx.Done()
 			return ctx.Err()
 		})
@@ -133,7 +133,7 @@ func TestAnOrderThatBeganIsCarriedOutAlthoughNobodyWaits(t *testing.T) {
 		tr.untilInterrupted()
 		defer tr.supervised(t)()
 		ctx, leave := context.WithCancel(t.Context())
-		err := tr.orders.submit(ctx, func(ctx context.Context, _ *raftstate.Lease) error {
+		err := tr.commandQueue.submit(ctx, func(ctx context.Context, _ *raftstate.Lease) error {
 			leave()
 			synctest.Wait()
 			return ctx.Err()
@@ -152,7 +152,7 @@ func TestAnOrderAtTheEndOfTheNodeIsAnswered(t *testing.T) {
 		under := make(chan struct{})
 		answered := make(chan error, 1)
 		go func() {
-			answered <- tr.orders.submit(t.Context(), func(ctx context.Context, _ *raftstate.Lease) error {
+			answered <- tr.commandQueue.submit(t.Context(), func(ctx context.Context, _ *raftstate.Lease) error {
 				close(under)
 				<-ctx.Done()
 				return ctx.Err()
@@ -163,7 +163,7 @@ func TestAnOrderAtTheEndOfTheNodeIsAnswered(t *testing.T) {
 		if err := <-answered; !errors.Is(err, raftstate.ErrStopped) {
 			t.Errorf("got %v for an order under way, want ErrStopped", err)
 		}
-		if err := tr.orders.submit(t.Context(), nothing); !errors.Is(err, raftstate.ErrStopped) {
+		if err := tr.commandQueue.submit(t.Context(), nothing); !errors.Is(err, raftstate.ErrStopped) {
 			t.Errorf("got %v for one after the end, want ErrStopped", err)
 		}
 	})

@@ -13,11 +13,11 @@ import (
 	"github.com/kafkasync/kafkasync/internal/wait"
 )
 
-// surveyEvery is how often a member compares what it reads with what the brokers have.
-const surveyEvery = 10 * time.Second
+// pollInterval is how often a member compares what it reads with what the brokers have.
+const pollInterval = 10 * time.Second
 
-// survey is what the brokers have of every partition of the topics.
-type survey struct {
+// offsetPoll is what the brokers have of every partition of the topics.
+type offsetPoll struct {
 	began      time.Time
 	partitions []group.Partition
 	lost       error // why only a new client can go on; partitions is empty then
@@ -26,26 +26,26 @@ type survey struct {
 // errRecreated is why a partition is not read on: its next offset is one of a topic that is gone.
 var errRecreated = errors.New("the topic was deleted and created again")
 
-// runSurveys asks the brokers every m.surveyEvery until ctx ends, and hands the answers to the member's goroutine.
-func (m *member) runSurveys(ctx context.Context) {
+// runPolls asks the brokers every m.pollInterval until ctx ends, and hands the answers to the member's goroutine.
+func (m *member) runPolls(ctx context.Context) {
 	var contact group.Contact
-	for wait.For(ctx, m.surveyEvery) {
-		s := survey{began: time.Now()}
+	for wait.For(ctx, m.pollInterval) {
+		s := offsetPoll{began: time.Now()}
 		var err error
 		s.partitions, err = m.group.Survey(ctx, m.cfg.Topics)
 		if s.lost = contact.Check(ctx, m.group, err); err != nil && s.lost == nil {
 			continue // if Kafka is away, the member's own requests show it
 		}
 		select {
-		case m.surveys <- s:
+		case m.polls <- s:
 			m.wake()
 		default: // the member has not taken the last one yet
 		}
 	}
 }
 
-// surveyed compares the partitions that are being read with those that the brokers have. It returns an error if one stands still.
-func (m *member) surveyed(s survey) error {
+// polled compares the partitions that are being read with those that the brokers have. It returns an error if one stands still.
+func (m *member) polled(s offsetPoll) error {
 	if s.lost != nil {
 		return &rejoin{s.lost}
 	}
@@ -82,7 +82,7 @@ func (m *member) surveyed(s survey) error {
 }
 
 // disproves reports whether an error in the status cannot be true any more, because the brokers have answered s.
-func (m *member) disproves(s survey, err error) bool {
+func (m *member) disproves(s offsetPoll, err error) bool {
 	if !m.IsIdle() {
 		return false // its requests are tried until they succeed, and then remove the error
 	}

@@ -12,20 +12,20 @@ import (
 )
 
 var (
-	errOrdered = errors.New("an admin command is running")
+	errInterruptedByCommand = errors.New("an admin command is running")
 	// ErrBusy is returned while another command for the same pipeline runs.
 	ErrBusy = errors.New("another command is running for this pipeline")
 )
 
-// order is a function to be called under a pipeline's lease, while the pipeline does not run.
-type order struct {
+// command is a function to be called under a pipeline's lease, while the pipeline does not run.
+type command struct {
 	do       func(ctx context.Context, l *raftstate.Lease) error
 	deadline time.Time
 	done     chan error // gets one value once the order has been received
 }
 
 // carryOut calls do under a lease that hold takes.
-func (o *order) carryOut(ctx context.Context, name string,
+func (o *command) carryOut(ctx context.Context, name string,
 	hold func(context.Context, string, func(context.Context, *raftstate.Lease) error) error,
 ) error {
 	ctx, cancel := context.WithDeadlineCause(ctx, o.deadline, cluster.ErrTimeout)
@@ -37,18 +37,20 @@ func (o *order) carryOut(ctx context.Context, name string,
 	return err
 }
 
-// orders hands orders to a supervisor, one at a time.
-type orders struct {
+// commandQueue hands orders to a supervisor, one at a time.
+type commandQueue struct {
 	busy  atomic.Bool
-	queue chan *order
+	queue chan *command
 	ended chan struct{} // closed when the supervisor receives no more orders
 }
 
-func newOrders() *orders { return &orders{queue: make(chan *order), ended: make(chan struct{})} }
+func newCommandQueue() *commandQueue {
+	return &commandQueue{queue: make(chan *command), ended: make(chan struct{})}
+}
 
 // submit hands an order to the supervisor and returns the outcome. Once the supervisor has received it, the
 // order is carried out even if ctx ends: half of it would be worse than all.
-func (o *orders) submit(ctx context.Context, do func(context.Context, *raftstate.Lease) error) error {
+func (o *commandQueue) submit(ctx context.Context, do func(context.Context, *raftstate.Lease) error) error {
 	if !o.busy.CompareAndSwap(false, true) {
 		return ErrBusy
 	}
@@ -56,7 +58,7 @@ func (o *orders) submit(ctx context.Context, do func(context.Context, *raftstate
 	ctx, cancel := context.WithTimeoutCause(ctx, cluster.CommandTimeout, cluster.ErrTimeout)
 	defer cancel()
 	deadline, _ := ctx.Deadline()
-	given := &order{do: do, deadline: deadline, done: make(chan error, 1)}
+	given := &command{do: do, deadline: deadline, done: make(chan error, 1)}
 	select {
 	case o.queue <- given:
 		return <-given.done
@@ -68,7 +70,7 @@ func (o *orders) submit(ctx context.Context, do func(context.Context, *raftstate
 }
 
 // next waits for an order, and returns nil when ctx has ended or the pause is over.
-func (o *orders) next(ctx context.Context, over <-chan time.Time) *order {
+func (o *commandQueue) next(ctx context.Context, over <-chan time.Time) *command {
 	select {
 	case next := <-o.queue:
 		return next
@@ -78,4 +80,4 @@ func (o *orders) next(ctx context.Context, over <-chan time.Time) *order {
 	return nil
 }
 
-func (o *orders) close() { close(o.ended) }
+func (o *commandQueue) close() { close(o.ended) }

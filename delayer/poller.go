@@ -10,16 +10,16 @@ import (
 	"github.com/kafkasync/kafkasync/internal/wait"
 )
 
-const surveyEvery = 2 * time.Second
+const pollInterval = 2 * time.Second
 
-// surveyor asks Kafka every surveyEvery for the offsets of the whole group, so that every node can show which messages wait, also in
+// poller asks Kafka every pollInterval for the offsets of the whole group, so that every node can show which messages wait, also in
 // partitions of other nodes.
-type surveyor struct {
+type poller struct {
 	cfg     Config
 	offsets membership
 	files   rdkafka.Files // as the clients have read them
 	status  *Status
-	found   chan<- survey
+	found   chan<- offsetPoll
 	wake    func()
 	ends    map[rdkafka.PartitionKey]int64 // the partitions' ends, as of the last survey
 
@@ -36,14 +36,14 @@ type backlog struct {
 }
 
 // run surveys until ctx ends. An error is only shown in the status, because it is no reason to end the membership.
-func (s *surveyor) run(ctx context.Context) {
-	for more := true; more; more = wait.For(ctx, surveyEvery) {
-		s.survey(ctx)
+func (s *poller) run(ctx context.Context) {
+	for more := true; more; more = wait.For(ctx, pollInterval) {
+		s.offsetPoll(ctx)
 	}
 }
 
-// survey asks once, and passes the result to the status and to the member.
-func (s *surveyor) survey(ctx context.Context) {
+// offsetPoll asks once, and passes the result to the status and to the member.
+func (s *poller) offsetPoll(ctx context.Context) {
 	known, _ := s.cfg.Pairs()
 	pairs := byTopic(known, s.cfg.Delay)
 	topics := make([]string, 0, len(pairs))
@@ -54,7 +54,7 @@ func (s *surveyor) survey(ctx context.Context) {
 	partitions, err := s.offsets.Survey(ctx, topics)
 	if err != nil {
 		if ctx.Err() == nil {
-			s.status.surveyFailed(s.cfg.explain(err))
+			s.status.pollFailed(s.cfg.explain(err))
 			s.checkClient(ctx, err)
 		}
 		return
@@ -67,8 +67,8 @@ func (s *surveyor) survey(ctx context.Context) {
 	ends := make(map[rdkafka.PartitionKey]int64, len(partitions))
 	for _, p := range partitions {
 		b, key := backlogs[p.Topic], p.Key()
-		before, looked := s.ends[key]
-		b.settled = b.settled && looked && p.Committed >= before && !waits(p) && !p.Leaderless
+		before, inspected := s.ends[key]
+		b.settled = b.settled && inspected && p.Committed >= before && !waits(p) && !p.Leaderless
 		if !p.Leaderless {
 			ends[key] = p.End
 		}
@@ -91,9 +91,9 @@ func (s *surveyor) survey(ctx context.Context) {
 	}
 	unclaimed := s.unclaimed(ctx, partitions)
 	s.ends = ends
-	s.status.surveyed(backlogs, s.cfg.leaderless(partitions))
+	s.status.polled(backlogs, s.cfg.leaderless(partitions))
 	select {
-	case s.found <- survey{partitions: partitions, unclaimed: unclaimed}:
+	case s.found <- offsetPoll{partitions: partitions, unclaimed: unclaimed}:
 		s.wake()
 	default: // the member has not taken the last result yet, and gets the next one
 	}
@@ -107,7 +107,7 @@ func waits(p group.Partition) bool {
 
 // checkClient tells the member if its clients are of no further use: they were made before the present certificates, or the member's has lost
 // its brokers for good, although Kafka answers the client for surveys.
-func (s *surveyor) checkClient(ctx context.Context, err error) {
+func (s *poller) checkClient(ctx context.Context, err error) {
 	if renewed := s.files.Renewed(s.cfg.explain(err)); renewed != nil {
 		s.endMember(renewed)
 		return
@@ -117,9 +117,9 @@ func (s *surveyor) checkClient(ctx context.Context, err error) {
 	}
 }
 
-func (s *surveyor) endMember(why error) {
+func (s *poller) endMember(why error) {
 	select {
-	case s.found <- survey{ended: why}:
+	case s.found <- offsetPoll{ended: why}:
 		s.wake()
 	default: // the member has not taken the last result yet; the next survey fails as well
 	}
@@ -129,12 +129,12 @@ func (s *surveyor) endMember(why error) {
 type standing struct {
 	committed int64
 	note      string
-	surveys   int // how many in a row have found records after the committed offset, and the same offset and note
+	polls     int // how many in a row have found records after the committed offset, and the same offset and note
 }
 
-// unclaimed returns the partitions that have stood still for standstillSurveys, and that are assigned to no other
+// unclaimed returns the partitions that have stood still for standstillPolls, and that are assigned to no other
 // member.
-func (s *surveyor) unclaimed(ctx context.Context, partitions []group.Partition) []rdkafka.Place {
+func (s *poller) unclaimed(ctx context.Context, partitions []group.Partition) []rdkafka.Place {
 	now := s.cfg.Clock.read().broker
 	found := make(map[rdkafka.PartitionKey]standing, len(partitions))
 	var still []rdkafka.Place
@@ -144,9 +144,9 @@ func (s *surveyor) unclaimed(ctx context.Context, partitions []group.Partition) 
 		last, one := s.standing[key], standing{committed: p.Committed, note: p.Note}
 		n, _ := parseNote(p.Note)
 		if !p.Leaderless && p.Committed < s.ends[key] && n.next <= now && last.committed == one.committed && last.note == one.note {
-			one.surveys = last.surveys + 1
+			one.polls = last.polls + 1
 		}
-		if found[key] = one; one.surveys >= standstillSurveys {
+		if found[key] = one; one.polls >= standstillPolls {
 			still = append(still, rdkafka.Place{Topic: p.Topic, Partition: p.Number, Offset: p.Committed})
 		}
 	}

@@ -17,8 +17,8 @@ import (
 	"github.com/jackc/pgx/v5"
 )
 
-// party is the processes of one name, which keep one store equal to the table.
-type party struct {
+// consumerPool is the processes of one name, which keep one store equal to the table.
+type consumerPool struct {
 	errand
 
 	t     testing.TB
@@ -34,10 +34,10 @@ type hand struct {
 	written int // times that it has written what it was frozen with
 }
 
-func newParty(t testing.TB, e errand) *party {
+func newConsumerPool(t testing.TB, e errand) *consumerPool {
 	t.Helper()
 	e.Until = filepath.Join(t.TempDir(), "until")
-	c := &party{errand: e, t: t}
+	c := &consumerPool{errand: e, t: t}
 	if e.Store == "cache" {
 		c.cache = &cache{redis: &redis{address: e.Address}, name: e.Name}
 	} else {
@@ -47,7 +47,7 @@ func newParty(t testing.TB, e errand) *party {
 }
 
 // grow starts processes, which end with the test.
-func (c *party) grow(n int) {
+func (c *consumerPool) grow(n int) {
 	c.t.Helper()
 	self, err := os.Executable()
 	if err != nil {
@@ -72,18 +72,18 @@ func (c *party) grow(n int) {
 }
 
 // without takes one of the processes out of those that run.
-func (c *party) without(h *hand) {
+func (c *consumerPool) without(h *hand) {
 	c.hands = slices.DeleteFunc(c.hands, func(other *hand) bool { return other == h })
 }
 
-func (c *party) kill(h *hand) {
+func (c *consumerPool) kill(h *hand) {
 	c.t.Helper()
 	c.without(h)
 	h.kill(c.t)
 }
 
 // terminate ends one in order, which gives its partitions back.
-func (c *party) terminate(h *hand) {
+func (c *consumerPool) terminate(h *hand) {
 	c.t.Helper()
 	c.without(h)
 	h.signal(c.t, syscall.SIGTERM)
@@ -93,7 +93,7 @@ func (c *party) terminate(h *hand) {
 }
 
 // live fails the test if one has ended by itself.
-func (c *party) live() {
+func (c *consumerPool) live() {
 	c.t.Helper()
 	for _, h := range c.hands {
 		if !h.alive() {
@@ -145,7 +145,7 @@ func (h *hand) stopped() bool {
 }
 
 // rows is all that the store has.
-func (c *party) rows() map[int64]string {
+func (c *consumerPool) rows() map[int64]string {
 	c.t.Helper()
 	if c.cache == nil {
 		return pairs(c.t, c.Address, "SELECT id, content FROM docs WHERE content IS NOT NULL")
@@ -158,7 +158,7 @@ func (c *party) rows() map[int64]string {
 }
 
 // healed is how many rows only a delay message has put right, of late.
-func (c *party) healed() int {
+func (c *consumerPool) healed() int {
 	c.t.Helper()
 	if c.cache == nil {
 		return query[int](c.t, c.Address, "SELECT count(*) FROM docs WHERE healed")
@@ -171,7 +171,7 @@ func (c *party) healed() int {
 }
 
 // forget begins to count healed rows anew.
-func (c *party) forget() {
+func (c *consumerPool) forget() {
 	c.t.Helper()
 	if c.cache == nil {
 		execute(c.t, c.Address, "UPDATE docs SET healed = false WHERE healed")
@@ -181,7 +181,7 @@ func (c *party) forget() {
 }
 
 // refused is how many writes the store has refused.
-func (c *party) refused() (total int) {
+func (c *consumerPool) refused() (total int) {
 	for _, h := range c.all {
 		total += h.refused()
 	}
