@@ -125,13 +125,13 @@ func TestWhatIsReadAndNotDoneIsBounded(t *testing.T) {
 		return strings.Count(said.String(), "holding") == partitions
 	})
 	// librdkafka has fetched as much as it may when the memory stops growing.
-	var most, same int
+	most, grown := 0, time.Now()
 	eventually(t, "it grows no more", func() bool {
 		now := highWater(t, p.Process.Pid)
-		if same++; now > most {
-			most, same = now, 0
+		if now > most {
+			most, grown = now, time.Now()
 		}
-		return same > 200
+		return time.Since(grown) > 4*time.Second
 	})
 	t.Logf("%d MB at the most, with %d messages in the topic", most>>20, partitions*records)
 	if most > 90<<20 {
