@@ -198,9 +198,36 @@ func TestStoresOfAnyShapeNeedNoRules(t *testing.T) {
 				if rows, err := l.db.rows(t.Context(), "SELECT 1, tablename::text FROM pg_publication_tables WHERE tablename = 'coaches'"); err != nil || len(rows) > 0 {
 					t.Errorf("got %v and %v, want that coaches has left the publication", rows, err)
 				}
+				l.dropAllStores()
 			}
 		})
 	}
+}
+
+// dropAllStores leaves only a store whose query fails. The pipeline has no table then, and must keep its slot moving.
+func (l *league) dropAllStores() {
+	l.t.Helper()
+	former := l.shapes
+	l.shapes = map[string]shape{"broken": {table: "teams", query: "SELECT id, missing AS text FROM teams"}}
+	l.run()
+	for name := range former {
+		eventually(l.t, time.Minute, func() string {
+			if _, stderr, code := l.command(l.t, "store", "drop", name, "--yes"); code != 0 {
+				return stderr
+			}
+			return ""
+		})
+	}
+	eventually(l.t, time.Minute, func() string {
+		status, err := l.everything(l.t.Context())
+		if err != nil {
+			return err.Error()
+		}
+		if p := status.Pipelines[0]; p.State != "streaming" || len(p.Tables) > 0 {
+			return fmt.Sprintf("the pipeline is %s with the tables %v (%s), want it streaming without any", p.State, p.Tables, p.Error)
+		}
+		return ""
+	})
 }
 
 // neededNoPass checks that messages alone have kept the traced stores current, and that the status tells them from the others.

@@ -18,6 +18,12 @@ type Selector interface {
 	Key(table string, primaryKey []string) []string
 }
 
+// HasRules reports whether written rules select the tables, and not only the needs of stores.
+func HasRules(s Selector) bool {
+	r, ok := s.(interface{ HasRules() bool })
+	return !ok || r.HasRules()
+}
+
 // Repeating is implemented by a Selector whose rules let messages come again after a delay.
 type Repeating interface {
 	// Repeats reports whether each message of a captured table comes again. Then it also puts right what consumers have read too early.

@@ -117,7 +117,8 @@ func (k *reconciler) open(ctx context.Context, conn *pgx.Conn, at place) ([]tabl
 	if err != nil {
 		return nil, err
 	}
-	if len(published) == 0 {
+	// A pipeline without rules has no tables once its last store is dropped. It keeps reading, or its slot would retain WAL.
+	if len(published) == 0 && (len(k.problems) > 0 || source.HasRules(k.source.selector)) {
 		return nil, k.nothingFit()
 	}
 	k.last, k.reconciled, k.shape = inv, reconciled, shape
