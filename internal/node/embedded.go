@@ -13,7 +13,7 @@ func withEmptyBroker(run func(context.Context, pipeline.Lease) error) func(conte
 	forgotten := false // the runs of a pipeline never overlap
 	return func(ctx context.Context, lease pipeline.Lease) error {
 		if !forgotten && len(lease.Topics()) > 0 {
-			if err := lease.KeepTopics(ctx, nil); err != nil {
+			if err := lease.KeepTopics(ctx, pipeline.WithoutAcknowledged(lease.Topics())); err != nil {
 				return fmt.Errorf("forgetting the topics of the previous embedded broker: %w", err)
 			}
 		}

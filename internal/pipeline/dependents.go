@@ -52,6 +52,11 @@ const capturedMark = "+ "
 
 func isCaptured(text string) bool { return strings.HasPrefix(text, capturedMark) }
 
+// WithoutAcknowledged returns the stored texts of Topics without what Kafka has acknowledged.
+func WithoutAcknowledged(texts []string) []string {
+	return slices.DeleteFunc(slices.Clone(texts), func(text string) bool { return !isCaptured(text) })
+}
+
 // Captured implements Capture.
 func (l *runLease) Captured() []string { return CapturedIn(l.Topics()) }
 

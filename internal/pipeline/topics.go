@@ -236,7 +236,7 @@ func (m *topicMemory) keep(ctx context.Context) error {
 	for _, table := range slices.Sorted(maps.Keys(routes)) {
 		texts = append(texts, routeMark+routes[table]+" "+table)
 	}
-	texts = append(texts, slices.DeleteFunc(slices.Clone(m.stored), func(text string) bool { return !isCaptured(text) })...)
+	texts = append(texts, WithoutAcknowledged(m.stored)...)
 	if slices.Equal(texts, m.stored) {
 		return nil
 	}

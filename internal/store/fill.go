@@ -198,7 +198,8 @@ func (f *fill) finish(ctx context.Context, answer *record.Answer, known *record.
 	if known.Stage != record.Sent || !isNew && known.Sweep == known.Swept {
 		return nil
 	}
-	if f.target.Reader == nil && known.Passes.HoldsSweep() {
+	// No pass advances during a resend, and only the sweep ends the resend.
+	if f.target.Reader == nil && !known.Resending && known.Passes.HoldsSweep() {
 		return nil
 	}
 	if err := f.store.barrier(ctx, f.group); err != nil {

@@ -75,6 +75,13 @@ func (f *fill) runPass(ctx context.Context, passes *record.Passes) error {
 	if err := f.documents.Await(ctx, current.Commits()); err != nil {
 		return err
 	}
+	// A consumer may have loaded a document before the change that requested this pass, and not written it yet. The walk would see no
+	// difference, and the stale write would land after the pass. A store with regular passes gets another one anyway.
+	if passes.Regular == "" {
+		if err := f.store.barrier(ctx, f.group); err != nil {
+			return err
+		}
+	}
 	if err := f.pass.run(ctx); err != nil {
 		return err
 	}

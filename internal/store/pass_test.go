@@ -3,6 +3,7 @@ package store
 import (
 	"context"
 	"slices"
+	"sync"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -204,6 +205,18 @@ func TestAVerificationLoadsEachRowOnce(t *testing.T) {
 		r.set(3000, 3002, "inserted")
 		if got := r.verify(false); got.Different != 1 || got.Extra != 3 || got.Missing != 2 || r.writes != 0 {
 			t.Errorf("got %+v and %d writes, want 1 different, 3 extra, 2 missing and no write", got, r.writes)
+		}
+	})
+}
+
+func TestARequestedPassWaitsForTheWritesInFlight(t *testing.T) {
+	withRig(t, 1, func(t *testing.T, r *rig) {
+		r.record.Served.RequestPass("an untraced table has changed back", source.Commit{})
+		land := sync.OnceFunc(func() { r.docs[key(0)] = Document{ID: key(0), Version: 4, Body: body("loaded in between")} })
+		r.barrier = land
+		r.reconcile()
+		if land(); r.differences() != 0 {
+			t.Errorf("got %s, want the document of the query", r.docs[key(0)].Body)
 		}
 	})
 }

@@ -80,6 +80,9 @@ func (f *fill) carryOut(ctx context.Context, batch []kafkasync.Message) error {
 		return f.enqueue(ctx, batch)
 	}
 	w := f.workOf(batch)
+	if pass := f.known().Passes.Current; pass != nil && f.target.Reader == nil { // this pass is a backfill, whose rows name no commit
+		w.commits = append(w.commits, pass.Commits()...)
+	}
 	if err := f.documents.Await(ctx, w.commits); err != nil {
 		return err
 	}

@@ -16,6 +16,7 @@ import (
 	"time"
 
 	"github.com/kafkasync/kafkasync"
+	"github.com/kafkasync/kafkasync/consumer"
 	"github.com/kafkasync/kafkasync/internal/store/record"
 	"github.com/kafkasync/kafkasync/internal/wait"
 	"github.com/kafkasync/kafkasync/source"
@@ -337,4 +338,26 @@ func TestAQueryThatWouldHarmTheDatabaseDoesNotRun(t *testing.T) {
 	}
 	s.handle(t, batch...)
 	s.has(t, `1={"name":"one"}@20`)
+}
+
+func TestTheBackfillOfAPassWaitsForTheCommitThatRequestedIt(t *testing.T) {
+	s := newShelf(nil)
+	s.record.Next.Passes.Current = &record.Pass{Request: record.Request{Pos: "0/1", Xid: 7}}
+	s.handle(t, message("1", 'r', 1))
+	if want := []source.Commit{{Pos: "0/1", Xid: 7}}; !slices.Equal(s.awaited, want) {
+		t.Errorf("got %v, want %v", s.awaited, want)
+	}
+}
+
+func TestAnInterruptedPassDoesNotHoldTheSweepOfAResend(t *testing.T) {
+	for resending, want := range map[bool]int64{false: 0, true: 5} {
+		s := newShelf(nil)
+		s.fill.store.barrier = func(context.Context, consumer.Config) error { return nil }
+		s.record.Apply(&record.Event{Fill: s.record.Next.Name, Served: true}, time.Now())
+		f := s.record.Served
+		f.Stage, f.Sweep, f.Resending, f.Passes.Current = record.Sent, 5, resending, &record.Pass{ID: 1}
+		if err := s.fill.finish(t.Context(), &record.Answer{Record: s.record}, f); err != nil || f.Swept != want {
+			t.Errorf("resending %t: got %v and the sweep %d done, want %d", resending, err, f.Swept, want)
+		}
+	}
 }
