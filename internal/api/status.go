@@ -238,6 +238,7 @@ func (s *Status) UnmarshalJSON(text []byte) error {
 	return nil
 }
 
+// List returns an empty list for nil, which JSON would encode as null.
 func List[T any](l []T) []T {
 	if l == nil {
 		return []T{}

@@ -147,8 +147,8 @@ func pass(d time.Duration) {
 	time.Sleep(d) //nolint:forbidigo // the bubble's time
 }
 
-// request sends an HTTP request to a node, decodes the response into answer, and returns its status code.
-func (s *simulation) request(id, method, path string, body, answer any) int {
+// request sends an HTTP request to a node, and decodes the response into answer.
+func (s *simulation) request(id, method, path string, body, answer any) {
 	s.t.Helper()
 	text, err := json.Marshal(body)
 	if err != nil {
@@ -170,7 +170,6 @@ func (s *simulation) request(id, method, path string, body, answer any) int {
 	if err := json.NewDecoder(resp.Body).Decode(answer); err != nil {
 		s.t.Fatal(err)
 	}
-	return resp.StatusCode
 }
 
 func (s *simulation) statusOf(id string) (status api.Status) {

@@ -32,7 +32,7 @@ func exampleStatus() api.Status {
 			Nodes: []api.Node{
 				{ID: "a", Address: "10.0.0.1:7480", Raft: "10.0.0.1:7400", Role: "leader", Reachable: true},
 				{ID: "b", Address: "10.0.0.2:7480", Raft: "10.0.0.2:7400", Role: "follower", Behind: 3, Reachable: true},
-				{ID: "c", Raft: "10.0.0.3:7400", Role: "follower", LastError: lastError("the node does not answer: connection refused", "", "")},
+				{ID: "c", Raft: "10.0.0.3:7400", Role: "follower", LastError: lastError("the node does not answer: connection refused", "")},
 			},
 		},
 		Pipelines: []api.Pipeline{
@@ -49,7 +49,7 @@ func exampleStatus() api.Status {
 			{Topic: "orders", DelayMS: 60000},
 			{
 				Topic: "invoices", DelayMS: 3600000, Waiting: -1, Lost: 1200,
-				LastError: lastError("the consumer group kafkasync-delayer-3600000 may not be used", "", "allow READ on it"),
+				LastError: lastError("the consumer group kafkasync-delayer-3600000 may not be used", "allow READ on it"),
 			},
 		},
 		Gaps: []api.Gap{{
@@ -63,7 +63,7 @@ func exampleStatus() api.Status {
 			{ID: 3, Pipeline: "shop", Table: "public.products", Why: "gap", State: "running", Rows: 1500, Total: 20000, Began: &due},
 			{
 				ID: 4, Pipeline: "shop", Table: "public.order_lines", Where: "shop_id = 7", For: "search", Rate: 500, Why: "order",
-				State: "failed", LastError: lastError("column \"shop_id\" does not exist", "", ""), Total: -1, Ended: &due,
+				State: "failed", LastError: lastError("column \"shop_id\" does not exist", ""), Total: -1, Ended: &due,
 			},
 		},
 		Consumers: []api.Consumer{
@@ -225,6 +225,6 @@ func TestStoppedPipelineDoesNotBlockReadiness(t *testing.T) {
 	}
 }
 
-func lastError(what, risk, fix string) api.LastError {
-	return api.LastErrorOf(&kafkasync.Fault{What: what, Risk: risk, Fix: fix})
+func lastError(what, fix string) api.LastError {
+	return api.LastErrorOf(&kafkasync.Fault{What: what, Fix: fix})
 }

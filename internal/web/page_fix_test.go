@@ -35,7 +35,7 @@ func TestToDoIsProseWithWhatIsPastedApart(t *testing.T) {
 		{"add to the tables of the pipeline:\n" + touchLines, "add to the tables of the pipeline:|«" + touchLines + "»"},
 		{"add to its rule:\n  touches:\n    - {table: a}", "add to its rule:|«  touches:\n    - {table: a}»"},
 	} {
-		s := api.Status{Pipelines: []api.Pipeline{{Name: "shop", State: "waiting", LastError: lastError("it is odd", "", tt.fix)}}}
+		s := api.Status{Pipelines: []api.Pipeline{{Name: "shop", State: "waiting", LastError: lastError("it is odd", tt.fix)}}}
 		shown := between(t, pageAt(t, "/", &reporter{status: s}).body, "<b>To fix</b><div>", "</div>")
 		if got := html.UnescapeString(marks.Replace(shown)); got != tt.want {
 			t.Errorf("got %q, want %q", got, tt.want)
@@ -47,7 +47,7 @@ func TestToDoIsProseWithWhatIsPastedApart(t *testing.T) {
 func withButtons() api.Status {
 	s := exampleStatus()
 	s.Pipelines[0].Topics = map[string]string{"public.products": "products", "public.order_lines": "lines"}
-	s.Pipelines[1].LastError = lastError("the column name of public.categories is gone", "", "correct the rule\nif you changed the config file: restart the nodes\nelse: kafkasync pipeline resume billing")
+	s.Pipelines[1].LastError = lastError("the column name of public.categories is gone", "correct the rule\nif you changed the config file: restart the nodes\nelse: kafkasync pipeline resume billing")
 	s.Backfills[0].State = "paused"
 	s.Stores = exampleStores()
 	s.Stores[0].State, s.Stores[0].Filling, s.Stores[0].Verification.Examples = api.StoreFollowing, nil, []string{"8"}

@@ -150,7 +150,7 @@ func TestPagePolicyAllowsItsOwnScriptAndStyleOnly(t *testing.T) {
 func TestPageShowsMarkupInNamesAsText(t *testing.T) {
 	const evil = `"></title></script><script>alert(1)</script><!--`
 	s := api.Status{
-		Pipelines: []api.Pipeline{{Name: evil, LastError: lastError(evil, "", ""), Tables: []string{evil}}},
+		Pipelines: []api.Pipeline{{Name: evil, LastError: lastError(evil, ""), Tables: []string{evil}}},
 		Consumers: []api.Consumer{{Group: evil}},
 	}
 	for _, path := range []string{"/", "/tables", "/tables?q=%22%3E%3Cscript%3Ealert(1)"} {
@@ -242,7 +242,7 @@ func TestThousandsOfTablesPushNothingAway(t *testing.T) {
 
 // kafkaAway is a status in which two pipelines and a store wait for Kafka.
 func kafkaAway() api.Status {
-	away := lastError("Kafka at 127.0.0.1:25036 is unreachable", "", "start Kafka, or correct kafka.brokers")
+	away := lastError("Kafka at 127.0.0.1:25036 is unreachable", "start Kafka, or correct kafka.brokers")
 	return api.Status{
 		Cluster: api.Cluster{ID: "6c1e", Leader: "a", Nodes: []api.Node{{ID: "a", Role: "leader", Address: "127.0.0.1:7490", Reachable: true}}},
 		Pipelines: []api.Pipeline{

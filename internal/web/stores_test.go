@@ -28,7 +28,7 @@ func exampleStores() []api.Store {
 		},
 	}, {
 		Name: "cache", Pipeline: "shop", Table: "public.products", State: api.StoreWaiting, Documents: -1, BehindSeconds: -1,
-		LastError: lastError("no process keeps it", "", "start one with 'kafkasync stores'"), Refused: []record.Refusal{}, Warnings: []kafkasync.Fault{},
+		LastError: lastError("no process keeps it", "start one with 'kafkasync stores'"), Refused: []record.Refusal{}, Warnings: []kafkasync.Fault{},
 	}}
 }
 

@@ -3,7 +3,7 @@ package documents_test
 import (
 	"context"
 	"errors"
-	"strings"
+	"regexp"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -206,7 +206,8 @@ func (p pair) failOver(t *testing.T, old source.Position) {
 	must(t, both.Await(t.Context(), commits))
 	wants(t, both, "1", `{"id":1,"v":"newest"}`)
 	var fault *kafkasync.Fault
-	if got, err := load(t.Context(), onlyOld, "1"); !errors.As(err, &fault) || !strings.Contains(fault.What, "whose WAL is being read") {
+	wrongServer := regexp.MustCompile("whose (WAL|binlog) is being read")
+	if got, err := load(t.Context(), onlyOld, "1"); !errors.As(err, &fault) || !wrongServer.MatchString(fault.What) {
 		t.Errorf("got %s and %v from the old primary, want that it is refused as that", got, err)
 	}
 }
