@@ -124,12 +124,13 @@ func TestWhatIsReadAndNotDoneIsBounded(t *testing.T) {
 		said, _ := p.Stdout.(*text)
 		return strings.Count(said.String(), "holding") == partitions
 	})
-	// librdkafka has fetched as much as it may when the memory stops growing.
-	most, grown := 0, time.Now()
+	// librdkafka has fetched as much as it may when the memory stops growing by whole fetches. The garbage of an idle consumer adds
+	// some kilobytes each second for minutes, until Go collects it for the first time.
+	const fetchBytes = 1 << 20
+	most, plateau, grown := 0, 0, time.Now()
 	eventually(t, "it grows no more", func() bool {
-		now := highWater(t, p.Process.Pid)
-		if now > most {
-			most, grown = now, time.Now()
+		if most = highWater(t, p.Process.Pid); most > plateau+fetchBytes {
+			plateau, grown = most, time.Now()
 		}
 		return time.Since(grown) > 4*time.Second
 	})
