@@ -124,8 +124,8 @@ func TestWhatIsReadAndNotDoneIsBounded(t *testing.T) {
 		said, _ := p.Stdout.(*text)
 		return strings.Count(said.String(), "holding") == partitions
 	})
-	// librdkafka has fetched as much as it may when the memory stops growing by whole fetches. The garbage of an idle consumer adds
-	// some kilobytes each second for minutes, until Go collects it for the first time.
+	// librdkafka has fetched as much as it may when the memory stops growing by whole fetches. Even an idle consumer touches
+	// a new page now and then.
 	const fetchBytes = 1 << 20
 	most, plateau, grown := 0, 0, time.Now()
 	eventually(t, "it grows no more", func() bool {
