@@ -16,7 +16,6 @@ import (
 	"github.com/kafkasync/kafkasync/internal/api/client"
 	"github.com/kafkasync/kafkasync/internal/human"
 	"github.com/kafkasync/kafkasync/internal/status/health"
-	"github.com/kafkasync/kafkasync/internal/store/record"
 	"github.com/kafkasync/kafkasync/internal/wait"
 )
 
@@ -161,11 +160,11 @@ the result. Each store is also compared and repaired once a week, at a low rate.
 			if err != nil {
 				return err
 			}
-			v, err := awaitVerification(cmd.Context(), node, cmd.ErrOrStderr(), args[0], result.Verification)
+			verified, err := awaitVerification(cmd.Context(), node, cmd.ErrOrStderr(), args[0], result.Verification)
 			if err != nil {
 				return err
 			}
-			return writeVerification(cmd.OutOrStdout(), args[0], v, r.asJSON)
+			return writeVerification(cmd.OutOrStdout(), verified, r.asJSON)
 		},
 	}
 	r.addFlags(cmd)
@@ -175,7 +174,7 @@ the result. Each store is also compared and repaired once a week, at a low rate.
 }
 
 // awaitVerification returns a verification once it has ended. Meanwhile it tells a person how far that is, and what it waits for.
-func awaitVerification(ctx context.Context, node *client.Client, progress io.Writer, name string, id int) (*record.Verification, error) {
+func awaitVerification(ctx context.Context, node *client.Client, progress io.Writer, name string, id int) (*api.Store, error) {
 	for told := ""; wait.For(ctx, redraw/2); {
 		now := ""
 		status, err := node.LeaderStatus(ctx)
@@ -186,7 +185,7 @@ func awaitVerification(ctx context.Context, node *client.Client, progress io.Wri
 		case at < 0, status.Stores[at].Verification == nil, status.Stores[at].Verification.ID > id:
 			return nil, errors.New("the verification ended without a result: another verification or a reindex was started")
 		case !status.Stores[at].Verification.Runs() && status.Stores[at].Verification.ID == id:
-			return status.Stores[at].Verification, nil
+			return &status.Stores[at], nil
 		case status.Stores[at].Error != "":
 			escapeNewlines(&status)
 			var text strings.Builder
@@ -203,13 +202,16 @@ func awaitVerification(ctx context.Context, node *client.Client, progress io.Wri
 	return nil, context.Cause(ctx)
 }
 
-func writeVerification(w io.Writer, name string, v *record.Verification, asJSON bool) (err error) {
+func writeVerification(w io.Writer, s *api.Store, asJSON bool) (err error) {
+	name, v, repairable := s.Name, s.Verification, health.Differs(s)
 	if !asJSON {
 		escapeNewlines(v)
 	}
 	switch text := "Store " + name + ": " + health.Verified(&v.Counts) + ".\n"; {
 	case asJSON:
 		err = writeJSON(w, v)
+	case v.Wrong() > v.Repaired && !repairable:
+		_, err = io.WriteString(w, text+"These documents are rejected, so a repair does not help. For the reasons: kafkasync store list\n")
 	case v.Wrong() > 0 && !v.Repair:
 		_, err = io.WriteString(w, text+"To fix: kafkasync store verify "+name+" --repair\n")
 	default:

@@ -38,3 +38,22 @@ func TestAPassingErrorOfAVerificationSaysWhatToDo(t *testing.T) {
 		t.Errorf("store verify: got %+v, want success, and %q before it", got, want)
 	}
 }
+
+func TestVerifyAdvisesNoRepairOfRejectedDocuments(t *testing.T) {
+	address := node(t, func(w http.ResponseWriter, r *http.Request) {
+		var answer any = api.Result{Done: true, Verification: 1}
+		if r.URL.Path == "/api/status" {
+			answer = api.Status{Cluster: api.Cluster{Leader: "a"}, Stores: []api.Store{{
+				Name: "search", Refused: []record.Refusal{{ID: "7", Why: "out of range"}},
+				Verification: &record.Verification{ID: 1, Began: moment(), Ended: moment(), Counts: record.Counts{Checked: 9, Missing: 1, Examples: []string{"7"}}},
+			}}}
+		}
+		if err := json.NewEncoder(w).Encode(answer); err != nil {
+			t.Errorf("answering: %v", err)
+		}
+	})
+	got := command(t.Context(), "store", "verify", "search", "-c", settings(t, "http: {listen: '"+address+"', token: s3cret}"))
+	if got.exit != 1 || strings.Contains(got.stdout, "--repair") || !strings.Contains(got.stdout, "rejected") {
+		t.Errorf("got %+v, want a failure that names the rejection, and no repair", got)
+	}
+}

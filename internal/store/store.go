@@ -142,6 +142,7 @@ func (s *Store) Run(ctx context.Context) error {
 // repeat runs a task until ctx ends, with a pause between two runs. The error of its last run is the trouble that the store reports.
 func (s *Store) repeat(ctx context.Context, task string, every time.Duration, run func(context.Context) error) {
 	defer s.setLastError(task, nil)
+	failing := false
 	for attempts := (wait.Attempts{}); ; {
 		began, pause := time.Now(), every
 		err := run(ctx)
@@ -149,7 +150,10 @@ func (s *Store) repeat(ctx context.Context, task string, every time.Duration, ru
 			return
 		}
 		s.setLastError(task, err)
-		if err == nil {
+		if failing && err == nil {
+			s.cfg.Logger.InfoContext(ctx, "the store is no longer waiting", "task", task)
+		}
+		if failing = err != nil; !failing {
 			attempts = wait.Attempts{}
 		} else {
 			var news bool

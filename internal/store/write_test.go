@@ -361,3 +361,22 @@ func TestAnInterruptedPassDoesNotHoldTheSweepOfAResend(t *testing.T) {
 		}
 	}
 }
+
+func TestTheEndOfAnOutageIsLoggedOnce(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var log strings.Builder
+		s := New(Config{Logger: slog.New(slog.NewTextHandler(&log, nil))})
+		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+		defer cancel()
+		back := time.Now().Add(20 * time.Second)
+		s.repeat(ctx, "count", time.Second, func(context.Context) error {
+			if time.Now().Before(back) {
+				return errors.New("connection refused")
+			}
+			return nil
+		})
+		if got := strings.Count(log.String(), "no longer waiting"); got != 1 {
+			t.Errorf("got %s, want the end of the outage once", &log)
+		}
+	})
+}

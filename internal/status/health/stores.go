@@ -34,7 +34,7 @@ func StoreActivities(s *api.Store) (all []Activity) {
 		all = append(all, a)
 	case v != nil:
 		a := Activity{Text: "was verified " + v.Ended.UTC().Format("2006-01-02 15:04 UTC"), Share: -1}
-		if !differs(s) { // else a problem has the numbers
+		if !Differs(s) { // else a problem has the numbers
 			a.Text += ": " + Verified(&v.Counts)
 		}
 		all = append(all, a)
@@ -59,7 +59,7 @@ func ProblemsOf(s *api.Store) (found []Problem) {
 	if len(s.Refused) > 0 || s.MoreRefused {
 		found = append(found, refusals(s))
 	}
-	if differs(s) {
+	if Differs(s) {
 		found = append(found, difference(s))
 	}
 	found = append(found, passProblems(s)...)
@@ -101,8 +101,8 @@ func difference(s *api.Store) Problem {
 	return p
 }
 
-// differs reports whether the last verification has left documents wrong, other than the refused ones: a repair would not help those.
-func differs(s *api.Store) bool {
+// Differs reports whether the last verification has left documents wrong, other than the refused ones: a repair would not help those.
+func Differs(s *api.Store) bool {
 	v := s.Verification
 	if v == nil || v.Wrong() <= v.Repaired {
 		return false

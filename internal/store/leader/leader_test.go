@@ -313,3 +313,13 @@ func TestTheWritesOfAllProcessesAreAddedUp(t *testing.T) {
 		t.Errorf("got %+v without a process, want the lag unknown", got)
 	}
 }
+
+func TestAStoreBehindAStoppedPipelineHasThePipelinesFix(t *testing.T) {
+	w := newStoreWorld(t)
+	w.newest("1", "old")
+	const fix = "kafkasync recover shop --new-slot"
+	status := api.Status{Pipelines: []api.Pipeline{{Name: "shop", State: "stopped", LastError: api.LastErrorOf(&kafkasync.Fault{What: "no slot", Fix: fix})}}}
+	if w.AddTo(&status); status.Stores[0].Known().Fix != fix {
+		t.Errorf("got %q, want %q", status.Stores[0].Known().Fix, fix)
+	}
+}

@@ -70,7 +70,8 @@ func showPipeline(one *api.Store, pipelines []api.Pipeline) {
 	if one.Fault == nil && (p.State == string(pipeline.Waiting) || p.State == string(pipeline.Stopped)) {
 		one.State = api.StoreWaiting
 		one.LastError = api.LastErrorOf(&kafkasync.Fault{
-			What: fmt.Sprintf("its pipeline %s is %s, so no change reaches it", p.Name, p.Shown()), Fix: "kafkasync status # says why",
+			What: fmt.Sprintf("its pipeline %s is %s, so no change reaches it", p.Name, p.Shown()),
+			Fix:  cmp.Or(p.Known().Fix, "kafkasync check"),
 		})
 	}
 }
