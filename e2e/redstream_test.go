@@ -73,5 +73,5 @@ func TestTheConsumersOfRedstreamGetEveryID(t *testing.T) {
 
 	execute(t, database, "TRUNCATE products; INSERT INTO products VALUES (5)")
 	reads(5)
-	s.lists("following", "its table was truncated")
+	s.lists("following", "the store's table was truncated")
 }

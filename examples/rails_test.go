@@ -73,7 +73,7 @@ func TestRailsReceivesAStore(t *testing.T) {
 
 	t.Run("it refuses a wrong token, and a document that is not valid", func(t *testing.T) {
 		docs := []store.Document{{ID: "1", Version: 2, Body: []byte(`{"price":-1}`)}, {ID: "it's ?", Version: 2, Body: []byte(`{"price":1}`)}}
-		if _, err := open(t, "wrong").Writer.Write(t.Context(), "fill", docs); err == nil || !strings.Contains(err.Error(), "correct token:") {
+		if _, err := open(t, "wrong").Writer.Write(t.Context(), "fill", docs); err == nil || !strings.Contains(err.Error(), "correct the store's token") {
 			t.Errorf("got %v, want that the token is wrong", err)
 		}
 		target := open(t, "secret")

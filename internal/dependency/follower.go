@@ -85,8 +85,8 @@ func (t *Tracker) newFollowers(ctx context.Context, fills []Fill) *followers {
 		f.passes = lane{to: f}
 		if slices.ContainsFunc(edges, func(e *edge) bool { return e.lookup != nil }) {
 			if err := t.addWriters(ctx, f); err != nil && ctx.Err() == nil {
-				t.cfg.Logger.WarnContext(ctx, "a store cannot get messages for its dependencies, so their changes trigger "+
-					"reconciliation passes", "store", f.Store, "err", err)
+				t.cfg.Logger.WarnContext(ctx, "the pipeline cannot publish messages for a store's joined tables, "+
+					"so changes to those tables trigger reconciliation passes", "store", f.Store, "err", err)
 				made.undescribed = true
 			}
 		}
@@ -150,14 +150,15 @@ func (t *Tracker) follow(dst []kafkasync.Message, buf *route.Buffer, e *edge, c 
 func (t *Tracker) find(dst []kafkasync.Message, buf *route.Buffer, e *edge, c *source.Change, inputs []source.Value) []kafkasync.Message {
 	switch {
 	case slices.ContainsFunc(inputs, func(v source.Value) bool { return v.Kind == source.Absent || v.Kind == source.Undecoded }):
-		t.queue.requestPass(e.to, commitOf(c), e.table, "has changed, and the log lacks a value for the lookup")
+		t.queue.requestPass(e.to, commitOf(c), e.table, "has changed, and the WAL or binlog lacks a value that is needed to find the "+
+			"affected documents")
 	case !e.lookup.Direct:
 		t.queue.add(&e.lane, commitOf(c), inputs)
 	case slices.ContainsFunc(inputs, func(v source.Value) bool { return v.Kind == source.Null }): // no key is NULL
 	default:
 		var err error
 		if dst, err = e.to.direct.Append(dst, buf, c, inputs); err != nil {
-			t.queue.requestPass(e.to, commitOf(c), e.table, "has changed, and holds a key that no message can carry")
+			t.queue.requestPass(e.to, commitOf(c), e.table, "has changed, and a changed row refers to a key that cannot be encoded as a message key")
 		}
 	}
 	return dst

@@ -73,11 +73,11 @@ func (q *queue) add(l *lane, commit source.Commit, inputs []source.Value) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	if q.bytes >= maxBytes {
-		q.request(l.to, commit, l.table, "has more changes than the queue of lookups holds")
+		q.request(l.to, commit, l.table, "has changed faster than the affected documents can be looked up")
 		return
 	}
 	if !l.suspendedUntil.IsZero() && time.Now().Before(l.suspendedUntil) {
-		q.request(l.to, commit, l.table, "has changed, and its lookup fails")
+		q.request(l.to, commit, l.table, "has changed, and the lookup of the affected documents fails")
 		return
 	}
 	if l.open == nil || len(l.open.rows) >= maxRows || len(l.open.commits) >= maxCommits {

@@ -34,11 +34,11 @@ func Tables(rules *route.Router, root string, trace *source.Trace, uncovered fun
 		case d.Unlogged:
 			t.Reason = d.Untraced
 		case rule.Skip:
-			t.Reason = "a rule skips it"
+			t.Reason = "the table's rule has skip: true"
 		case uncovered(d.Table) != "":
 			t.Reason = uncovered(d.Table)
 		case len(t.Ignored) > 0:
-			t.Reason = "its rule ignores " + strings.Join(t.Ignored, ", ") + ", which the query reads"
+			t.Reason = "the table's rule ignores " + strings.Join(t.Ignored, ", ") + ", which the query reads"
 		default:
 			t.Unseen, t.Reason = false, whyReconciled(d, ofRoot.Tombstones)
 		}
@@ -61,9 +61,9 @@ func whyReconciled(d *source.Dependency, tombstones bool) string {
 	case d.Untraced != "":
 		return d.Untraced
 	case tombstones && len(d.Lookups) > 0:
-		return "the store's table has tombstones, after which a message would bring a deleted row back"
+		return "the store's table has tombstones: true, and a later message would restore a deleted key in the compacted topic"
 	case slices.ContainsFunc(d.Lookups, func(l source.Lookup) bool { return l.LacksOld }):
-		return "the log lacks the old rows of its updates and deletes"
+		return "the WAL or binlog lacks the old row values of updates and deletes"
 	}
 	return ""
 }

@@ -110,7 +110,7 @@ func (t *Tracker) Prepare(ctx context.Context, run pipeline.Capture) error {
 	// The state machine turns a loss into gaps by itself, so Gaps never sees them.
 	for i := range fills {
 		if f := &fills[i]; len(edgesOf(t.cfg.Router, f)) > 0 {
-			if err := t.cfg.Records.RequestPass(ctx, f, "changes in the log were lost", source.Commit{}); err != nil {
+			if err := t.cfg.Records.RequestPass(ctx, f, "changes in the WAL or binlog were lost", source.Commit{}); err != nil {
 				return err
 			}
 		}
@@ -190,7 +190,7 @@ func (t *Tracker) Gaps(ctx context.Context, before []source.Coverage, gaps []sou
 				continue
 			}
 			requested[f.Group] = true
-			if err := t.cfg.Records.RequestPass(ctx, f, "changes of "+g.Table+" may be missing in the log", source.Commit{}); err != nil {
+			if err := t.cfg.Records.RequestPass(ctx, f, "changes to "+g.Table+" may have been missed", source.Commit{}); err != nil {
 				return nil, err
 			}
 		}

@@ -117,7 +117,7 @@ func TestASingleEditOvertakesABulkChange(t *testing.T) {
 }
 
 func TestALookupHoldsTheCheckpointUntilItIsPublishedOrAPassIsStored(t *testing.T) {
-	const late = "the lookups for public.categories took longer than 1m0s @y"
+	const late = "the lookup of the documents affected by public.categories took longer than 1m0s @y"
 	for _, tt := range []struct {
 		name         string
 		lastError    func(r *rig)
@@ -206,7 +206,7 @@ func TestAFullQueueRequestsAPass(t *testing.T) {
 		}
 		synctest.Wait()
 		r.with(func() {
-			if len(r.passes) == 0 || !strings.Contains(r.passes[0], "more changes than the queue") {
+			if len(r.passes) == 0 || !strings.Contains(r.passes[0], "has changed faster than") {
 				t.Errorf("got the passes %q, want one for the changes that the queue does not hold", r.passes)
 			}
 		})
@@ -281,5 +281,5 @@ func TestGapsOfDependenciesRequestPasses(t *testing.T) {
 	if err := r.Prepare(t.Context(), r); err != nil {
 		t.Fatal(err)
 	}
-	r.has("passes", &r.passes, "changes in the log were lost @")
+	r.has("passes", &r.passes, "changes in the WAL or binlog were lost @")
 }

@@ -85,7 +85,7 @@ func (w *worker) await(ctx context.Context, until time.Time) {
 func (w *worker) requestPass(ctx context.Context, j *job, why string) error {
 	f := &j.lane.to.Fill
 	if err := w.records.RequestPass(ctx, f, why, j.commits[len(j.commits)-1]); err != nil {
-		return fmt.Errorf("requesting a pass of store %s: %w", f.Store, err)
+		return fmt.Errorf("requesting a reconciliation pass for store %s: %w", f.Store, err)
 	}
 	w.queue.replace(j)
 	return nil
@@ -95,7 +95,7 @@ func (w *worker) requestPass(ctx context.Context, j *job, why string) error {
 func (w *worker) lookUp(ctx context.Context, j *job) error {
 	l := j.lane
 	if !time.Now().Before(j.expires()) {
-		return w.requestPass(ctx, w.queue.seal(l), "the lookups for "+l.table+" took longer than "+maxWait.String())
+		return w.requestPass(ctx, w.queue.seal(l), "the lookup of the documents affected by "+l.table+" took longer than "+maxWait.String())
 	}
 	took, err := w.find(ctx, j)
 	switch {
@@ -108,14 +108,15 @@ func (w *worker) lookUp(ctx context.Context, j *job) error {
 	case ctx.Err() != nil:
 		return context.Cause(ctx)
 	case w.failed.Is(err):
-		w.log.WarnContext(ctx, "a lookup has failed; a retry or a reconciliation pass replaces it", "store", l.to.Store, "table", l.table, "err", err)
+		w.log.WarnContext(ctx, "a lookup of affected documents has failed, and is retried or replaced by a reconciliation pass",
+			"store", l.to.Store, "table", l.table, "err", err)
 	}
 	if !errors.Is(err, source.ErrLookupFailed) && kafkasync.ClassOf(err) != kafkasync.Stop {
 		w.queue.rest(l, retryAfter)
 		return nil
 	}
 	w.queue.suspend(l)
-	return w.requestPass(ctx, w.queue.seal(l), "the lookup for "+l.table+" has failed")
+	return w.requestPass(ctx, w.queue.seal(l), "the lookup of the documents affected by "+l.table+" has failed")
 }
 
 // find publishes the messages of the documents that the rows of a job are part of. took is the time that the database has needed.

@@ -101,8 +101,9 @@ func (s *Store) compareCounts(ctx context.Context, former *record.Fill, rows int
 	}
 	return &kafkasync.Fault{
 		Class: kafkasync.Wait,
-		What:  fmt.Sprintf("the new query returns %d documents and the store has %s, so the former query stays in use", has, present),
-		Fix:   "correct the query in the config file; or, if the other documents may be deleted: kafkasync store adopt " + s.cfg.Name,
+		What:  fmt.Sprintf("the new query returns %d documents and the store has %s, so the previous query stays in use", has, present),
+		Fix: "correct the query in the config file; or, to accept the new query and delete the other documents: " +
+			"kafkasync store adopt " + s.cfg.Name,
 	}, nil
 }
 
@@ -155,6 +156,6 @@ func (f *fill) takeOverQuery(ctx context.Context, answer *record.Answer, known *
 	if fields, err = s.fieldNames(ctx, own); err != nil || !slices.Equal(fields, known.Fields) {
 		return err
 	}
-	s.cfg.Logger.InfoContext(ctx, "the former query no longer runs, so the new query also feeds the served index", "fill", f.name)
+	s.cfg.Logger.InfoContext(ctx, "the previous query fails, so the live index is now updated with the new query", "fill", f.name)
 	return s.tell(ctx, record.Event{Fill: f.name, TakeOver: own.Hash})
 }

@@ -9,7 +9,7 @@ import (
 )
 
 // ErrUnexamined is in the error of Config.Examine if the database takes the query, but does not tell what it reads.
-var ErrUnexamined = errors.New("the tables that its query reads are unknown")
+var ErrUnexamined = errors.New("kafkasync cannot determine which tables the query reads")
 
 var errNotYet = errors.New("the query has not been analyzed yet")
 
@@ -37,7 +37,7 @@ func (s *Store) examine(ctx context.Context) error {
 			s.barred = &fault
 		case kafkasync.SeverityWarning:
 			if s.warnings = append(s.warnings, fault); !slices.Contains(before, fault) {
-				s.cfg.Logger.WarnContext(ctx, "the store may become stale, or slow", "err", &fault)
+				s.cfg.Logger.WarnContext(ctx, "the store may become stale or slow", "err", &fault)
 			}
 		case kafkasync.SeverityOK:
 		}

@@ -207,7 +207,7 @@ func (f *fill) finish(ctx context.Context, answer *record.Answer, known *record.
 	}
 	if known.Sweep > known.Swept {
 		if err := f.sweep(ctx, 2*known.Sweep); err != nil {
-			return fmt.Errorf("looking for documents of deleted rows: %w", err)
+			return fmt.Errorf("searching for documents whose rows were deleted: %w", err)
 		}
 		if err := f.store.tell(ctx, record.Event{Fill: f.name, Swept: known.Sweep}); err != nil {
 			return err
@@ -245,8 +245,9 @@ func (f *fill) sweepUnseen(ctx context.Context, version int64) error {
 	case known.MoreRefused && (known != answer.Record.Next || !known.Adopt):
 		return &kafkasync.Fault{
 			Class: kafkasync.Wait,
-			What:  fmt.Sprintf("more than %d documents are rejected and would be deleted along with the stale documents, so nothing is deleted yet", record.MaxRefused),
-			Fix:   "correct the query or the receiver; or, if the rejected documents may be deleted: kafkasync store rebuild " + f.store.cfg.Name,
+			What: fmt.Sprintf("the deletion of stale documents is on hold, because it would also delete more than %d rejected documents",
+				record.MaxRefused),
+			Fix: "correct the query or the receiver; or, to delete the rejected documents too: kafkasync store rebuild " + f.store.cfg.Name,
 		}
 	}
 	return f.target.Writer.DeleteOlder(ctx, f.name, version)
@@ -301,7 +302,8 @@ func (f *fill) requireBetter(ctx context.Context, next, former *record.Fill) err
 	}
 	fault := &kafkasync.Fault{
 		Class: kafkasync.Wait,
-		Fix:   "correct the query or the settings in the config file; or, if the result is correct: kafkasync store adopt " + f.store.cfg.Name,
+		Fix: "correct the query or the settings in the config file; or, to switch to the new index anyway: " +
+			"kafkasync store adopt " + f.store.cfg.Name,
 	}
 	switch has := f.counted.Load(); {
 	case 2*has < had:

@@ -109,7 +109,7 @@ func (f *fill) collect(ctx context.Context, _ *record.Answer, _ *record.Fill) er
 		return nil
 	})
 	if ctx.Err() == nil { // the store is only slower, and its consumer reports any trouble with Kafka
-		f.store.cfg.Logger.WarnContext(ctx, "individual changes wait behind the backlog for now", "err", err)
+		f.store.cfg.Logger.WarnContext(ctx, "small transactions cannot overtake the backlog for now, and are processed in order", "err", err)
 		wait.For(ctx, collectFor)
 	}
 	return nil
@@ -129,7 +129,7 @@ func (f *fill) overtake(ctx context.Context, batch []kafkasync.Message) (stop fu
 		for {
 			taken, arrived := f.edits.take(last.Partition, last.Offset)
 			if err := f.writeEdits(ctx, taken); err != nil {
-				f.store.cfg.Logger.DebugContext(ctx, "changes are left to the consumer group", "err", err)
+				f.store.cfg.Logger.DebugContext(ctx, "small transactions could not overtake the backlog, and are processed in order", "err", err)
 			}
 			if !await(stopped, arrived) {
 				return

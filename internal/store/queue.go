@@ -57,7 +57,7 @@ func (f *fill) trim(ctx context.Context, _ *record.Answer, known *record.Fill) e
 	defer f.store.mu.Unlock()
 	for _, w := range warnings {
 		if !slices.Contains(f.store.ofQueue, w) {
-			f.store.cfg.Logger.WarnContext(ctx, "the consumers of the store may become stale", "err", &w)
+			f.store.cfg.Logger.WarnContext(ctx, "the store's consumers may have stale data", "err", &w)
 		}
 	}
 	f.store.ofQueue = warnings

@@ -223,8 +223,8 @@ func (s *Store) describe(r *record.Report) {
 		case err == nil:
 		case errors.Is(err, ErrLost) || errors.Is(err, errNotYet): // the leader, and the task that examines, say more of these
 		case errors.As(err, &mistake) && s.fills[name].def.Query != s.cfg.Definition.Query: // there is nothing left to correct
-			lastError = &kafkasync.Fault{What: "its former query no longer runs, so its documents are stale until the reindex with the new " +
-				"query is complete", Fix: record.FixFilling}
+			lastError = &kafkasync.Fault{What: "the previous query fails, so the documents are stale until the reindex with the " +
+				"new query is complete", Fix: record.FixFilling}
 		default:
 			lastError = err
 		}
@@ -296,7 +296,7 @@ func (s *Store) removeFormer(ctx context.Context) error {
 	for _, name := range answer.Record.Former {
 		if to := s.cfg.Target.Switch; to != nil {
 			if err := to.Remove(ctx, name); err != nil {
-				return fmt.Errorf("deleting the former fill %s: %w", name, err)
+				return fmt.Errorf("deleting the documents of the previous reindex (fill %s): %w", name, err)
 			}
 		}
 		if err := s.tell(ctx, record.Event{Fill: name, Removed: true}); err != nil {

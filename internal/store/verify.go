@@ -36,7 +36,7 @@ type verifier struct {
 }
 
 // errReplaced ends a verification or a pass when another one has been ordered, or another process is in charge.
-var errReplaced = errors.New("another scan has replaced this one")
+var errReplaced = errors.New("a newer verification or reconciliation pass has replaced this scan")
 
 // verify runs the verification that the record asks for.
 func (f *fill) verify(ctx context.Context, answer *record.Answer, known *record.Fill) error {

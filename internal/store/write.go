@@ -199,7 +199,7 @@ func (f *fill) loadInTurn(ctx context.Context, docs []Document, use func(loaded 
 		case err != nil:
 			return err
 		case age > maxAge:
-			return fmt.Errorf("a document was loaded %s ago, and is loaded again", age.Round(time.Second))
+			return fmt.Errorf("a document was loaded %s ago, which is too old to write, so the document is loaded again", age.Round(time.Second))
 		case len(part) == int(most) && size < maxBytes/4:
 			most = min(maxKeys, 2*most)
 			f.fitting.Store(most)
@@ -246,7 +246,7 @@ func (f *fill) loadPart(ctx context.Context, docs []Document) (refused map[strin
 		case len(docs) > 1:
 			err = errTooMany
 		default:
-			refused[docs[0].ID], err = fmt.Errorf("kafkasync cannot process the document, which is a bug: %v", cause), nil
+			refused[docs[0].ID], err = fmt.Errorf("kafkasync cannot process the document because of a bug: %v", cause), nil
 		}
 	}()
 	keys := idsOf(docs)

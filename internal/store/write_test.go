@@ -178,7 +178,7 @@ func TestARefusedDocumentIsNotedAndHoldsUpNoOther(t *testing.T) {
 	}
 	s.handle(t, batch...)
 	s.has(t, `1={"name":"one"}@20 2={}@2 5={"name":"five"}@20`)
-	if got, want := fmt.Sprint(s.record.Next.Refused), "[{2 several rows} {3 ugly} {4 kafkasync cannot process the document, which is a bug: index out of range}]"; got != want {
+	if got, want := fmt.Sprint(s.record.Next.Refused), "[{2 several rows} {3 ugly} {4 kafkasync cannot process the document because of a bug: index out of range}]"; got != want {
 		t.Errorf("got  %s\nwant %s", got, want)
 	}
 	s.rows["2"] = "two"

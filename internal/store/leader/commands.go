@@ -31,7 +31,7 @@ func (s *Leader) Steer(ctx context.Context, o api.SteerStore) (api.Result, error
 	all := s.records.Stores()
 	if all[o.Store] == "" {
 		names := slices.Sorted(maps.Keys(all))
-		fix := "a store is registered once 'kafkasync stores' has run with it: 'kafkasync store list' lists the stores"
+		fix := "run 'kafkasync stores' to register a new store; 'kafkasync store list' shows the registered stores"
 		return api.Result{}, api.Refuse(api.NotFound, "there is no store "+o.Store, "", typo.Fix(o.Store, names, fix))
 	}
 	h, living := s.of(o.Store, nil)
@@ -64,7 +64,7 @@ func (o *storeCommand) done(ctx context.Context, text string, edit func(*record.
 }
 
 func (o *storeCommand) rebuild(ctx context.Context) (api.Result, error) {
-	text := "Store %s is being reindexed into a new index. Searches use the current index, which stays up to date, until the new index is complete."
+	text := "Store %s is being reindexed into a new index. Until the new index is complete, searches use the current index, which stays up to date."
 	if d := &o.known.Newest().Definition; d.Queue {
 		text = "The ids of all rows are resent to the consumers of store %s."
 	} else if d.InPlace {
@@ -83,7 +83,8 @@ func (o *storeCommand) verify(ctx context.Context) (api.Result, error) {
 		return api.Result{}, api.Refuse(api.Conflict, "the documents of store "+o.Store+" cannot be read back from its target", "",
 			"to resend all documents: kafkasync store rebuild "+o.Store)
 	case o.known.Served == nil:
-		return api.Result{}, api.Refuse(api.Conflict, "store "+o.Store+" is still loading", "", "try again once 'kafkasync store list' shows that it follows its table")
+		return api.Result{}, api.Refuse(api.Conflict, "store "+o.Store+" is still loading", "", "try again when the initial load is "+
+			"complete; 'kafkasync store list' shows the progress")
 	}
 	id := 0
 	result, err := o.done(ctx, fmt.Sprintf("Store %s is being verified against its query. 'kafkasync store list' "+
@@ -100,7 +101,8 @@ func (o *storeCommand) retry(ctx context.Context) (api.Result, error) {
 	for _, f := range o.known.Fills() {
 		switch {
 		case f.MoreRefused:
-			text = fmt.Sprintf("Store %s has more rejected documents than it can list, so all rows of %s are resent to it.", o.Store, f.Definition.Table)
+			text = fmt.Sprintf("Store %s has too many rejected documents to retry individually, so all rows of %s are resent.",
+				o.Store, f.Definition.Table)
 		case len(f.Refused) > 0:
 			text = fmt.Sprintf("The rejected documents of store %s are being retried. 'kafkasync store list' shows any that are still rejected.", o.Store)
 		}
@@ -116,11 +118,12 @@ func (o *storeCommand) retry(ctx context.Context) (api.Result, error) {
 
 func (o *storeCommand) adopt(ctx context.Context) (api.Result, error) {
 	if at := slices.IndexFunc(o.living, func(r record.Report) bool { return r.Shrinks }); at >= 0 {
-		text := fmt.Sprintf("Store %s is being reindexed with its new query, and the documents that this query does not return are deleted.", o.Store)
+		text := fmt.Sprintf("Store %s is being reindexed with the new query. Documents that the new query does not return are deleted.", o.Store)
 		return o.done(ctx, text, func(r *record.Record) { r.Adopted = o.living[at].Definition.Hash })
 	}
 	if served := o.known.Served; served != nil && served.Resending && o.known.Next == nil {
-		text := fmt.Sprintf("Once all rows are resent to store %s, the documents that its query does not return are deleted, however many they are.", o.Store)
+		text := fmt.Sprintf("Once all rows are resent to store %s, every document that the query does not return is deleted, "+
+			"with no limit on the number.", o.Store)
 		return o.done(ctx, text, func(r *record.Record) {
 			if r.Served != nil {
 				r.Served.Adopt = true
@@ -131,8 +134,8 @@ func (o *storeCommand) adopt(ctx context.Context) (api.Result, error) {
 		return api.Result{}, api.Refuse(api.Conflict, "store "+o.Store+" has no new index to switch to", "", "'kafkasync store list' shows "+
 			"the state of the store")
 	}
-	text := fmt.Sprintf("Once the new index of store %s is complete, it replaces whatever is searched now, regardless of document counts. "+
-		"An existing index with the exact name of index: in the config file is then deleted.", o.Store)
+	text := fmt.Sprintf("Once the new index of store %s is complete, searches switch to the new index, regardless of document counts. "+
+		"If an existing index has the name that the alias needs (index: in the config file), that index is deleted.", o.Store)
 	return o.done(ctx, text, func(r *record.Record) {
 		if r.Next != nil {
 			r.Next.Adopt = true

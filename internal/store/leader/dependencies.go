@@ -106,9 +106,9 @@ func (s *Leader) tablesOf(f *record.Fill, m *supervisor.Pipeline) []dependency.T
 			return ""
 		case reasons[table] != nil:
 			_, fault := kafkasync.FaultOf(reasons[table])
-			return "it is not captured: " + fault.What
+			return "the table is not captured: " + fault.What
 		}
-		return "it is not captured yet"
+		return "the table is not captured yet"
 	})
 }
 
@@ -117,8 +117,9 @@ func (s *Leader) showTables(one *api.Store, known *record.Record, living []recor
 	derives := slices.ContainsFunc(living, func(r record.Report) bool { return r.Derives }) // an older process warns by itself
 	if f := known.Served; derives && f != nil && f.Followed == "" && f.Passes.Regular == "" && !f.Definition.Queue {
 		one.Warnings = append(slices.Clone(one.Warnings), kafkasync.Fault{
-			What: "the pipeline does not follow the dependencies of its query yet", Risk: "changes of other tables reach the store only through touches",
-			Fix: "none if all nodes run this release; else upgrade them",
+			What: "the pipeline does not track the other tables of the store's query yet", Risk: "changes to those tables reach the store " +
+				"only if a rule has touches: for them",
+			Fix: "upgrade all nodes to this release; if they already run this release, wait",
 		})
 	}
 	f := known.Newest()

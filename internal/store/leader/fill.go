@@ -142,7 +142,7 @@ func (s *Leader) watch(ctx context.Context, name string, f *record.Fill, before 
 		return 0, s.startBackfill(ctx, name, f, m)
 	}
 	b := &view.Backfills[at]
-	fault := &kafkasync.Fault{Class: kafkasync.Wait, What: fmt.Sprintf("the backfill %d, which sends its rows, is %s", b.ID, b.State)}
+	fault := &kafkasync.Fault{Class: kafkasync.Wait, What: fmt.Sprintf("backfill %d, which loads the store's rows, is %s", b.ID, b.State)}
 	switch {
 	case b.State == backfill.Running && b.Fault == nil:
 		return 0, nil
@@ -155,8 +155,9 @@ func (s *Leader) watch(ctx context.Context, name string, f *record.Fill, before 
 	case b.State != backfill.Done:
 		fault.Fix = "kafkasync store rebuild " + name
 	case f.Definition.InPlace && !f.Definition.Queue && !f.Adopt && 2*b.Rows < before: // its sweep would delete what the applications read
-		fault.What = fmt.Sprintf("%s has %s rows and had %s, so the other documents are not deleted yet", table, human.Grouped(b.Rows), human.Grouped(before))
-		fault.Fix = "if the rows were deleted on purpose, or once they are restored: kafkasync store rebuild " + name
+		fault.What = fmt.Sprintf("table %s has shrunk to %s rows from %s, so the documents of the missing rows are not deleted yet",
+			table, human.Grouped(b.Rows), human.Grouped(before))
+		fault.Fix = "restore the rows if they were deleted by mistake; then, in either case: kafkasync store rebuild " + name
 	default:
 		f.Stage = record.Sent
 		return b.Rows, nil
@@ -223,7 +224,8 @@ func (s *Leader) endGroup(ctx context.Context, h *storeHeard, name, fill string)
 	}
 	delete(h.refusals, fill)
 	if err != nil {
-		s.log.WarnContext(ctx, "the consumer group of a former fill stays until it expires in Kafka", "store", name, "err", err)
+		s.log.WarnContext(ctx, "the consumer group of a previous reindex could not be deleted, and stays until Kafka expires the group",
+			"store", name, "err", err)
 	}
 	return true
 }

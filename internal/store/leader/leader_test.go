@@ -115,7 +115,7 @@ func (w *storeWorld) says(want string) {
 
 func TestANewQueryCountsOnceAllProcessesHaveItAndItWorks(t *testing.T) {
 	w := newStoreWorld(t)
-	w.says("no process is running it")
+	w.says("no process is running the store")
 	if got := w.hears(record.Report{Process: "1", Definition: fileWith("typo")}); got.Record.Newest() != nil {
 		t.Errorf("got %+v, want no fill of a query that does not work", got.Record)
 	}
@@ -248,7 +248,7 @@ func TestAnEmptiedTableEmptiesNoCacheByItself(t *testing.T) {
 	if got := w.becomes(&b, "redis", backfill.Done, 3, nil); got != record.Filling {
 		t.Errorf("got the stage %s, want that the sweep waits", got)
 	}
-	w.says("public.t has 3 rows and had 1,000")
+	w.says("public.t has shrunk to 3 rows from 1,000")
 	if _, err := w.Steer(t.Context(), api.SteerStore{Store: "search", Do: "rebuild"}); err != nil {
 		t.Fatal(err)
 	}

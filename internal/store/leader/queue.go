@@ -19,13 +19,15 @@ func unseenDeletes(f *record.Fill, repairs []api.Repair, now time.Time) []kafkas
 	var what string
 	switch d := &f.Definition; {
 	case slices.ContainsFunc(repairs, func(r api.Repair) bool { return r.Pipeline == d.Pipeline && r.Table == d.Table }):
-		what = d.Table + " had a gap, and rows that were deleted during the gap have no entry"
+		what = d.Table + " had a gap (missed changes), and the stream has no entries for rows that were deleted during the gap"
 	case f.Why != "" && now.Sub(f.Began()) < shownFor:
-		what = "it restarted from scratch at " + f.Began().Format("2006-01-02 15:04 UTC") + ", because " + f.Why + "; rows that were deleted before that may have no entry"
+		what = "the store restarted from scratch at " + f.Began().Format("2006-01-02 15:04 UTC") + ", because " + f.Why + "; the stream " +
+			"may have no entries for rows that were deleted before the restart"
 	default:
 		return nil
 	}
 	return []kafkasync.Fault{{
-		What: what, Risk: "its consumers keep those rows", Fix: "delete the rows that are no longer in the table from the consumers' data; this warning ends after a day",
+		What: what, Risk: "the stream's consumers keep the deleted rows",
+		Fix: "delete the rows that are no longer in the table from the consumers' data; this warning ends after a day",
 	}}
 }

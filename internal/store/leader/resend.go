@@ -11,7 +11,7 @@ import (
 )
 
 // whyResent is shown for a served fill that gets all rows again: see record.Record.UseBroker.
-const whyResent = "the embedded broker has restarted or was replaced, so all rows are resent"
+const whyResent = "the embedded broker was restarted or replaced, so all rows are resent"
 
 // beganOnFormerBroker reports whether a public backfill of the table has sent rows to a broker that is gone.
 func beganOnFormerBroker(known *record.Record, view *backfill.View, table string) bool {
@@ -35,8 +35,8 @@ func guardResend(name string, known *record.Record, r *record.Report, rows int64
 	}
 	return false, &kafkasync.Fault{
 		Class: kafkasync.Wait,
-		What: fmt.Sprintf("%s has %s and the store had %s, so the other documents are not deleted yet",
+		What: fmt.Sprintf("table %s has only %s and the store had %s, so the documents of the missing rows are not deleted yet",
 			f.Definition.Table, human.Count(int(rows), "row"), human.Count(int(had), "document")),
-		Fix: "if the rows were deleted on purpose, or once they are restored: kafkasync store adopt " + name,
+		Fix: "restore the rows if they were deleted by mistake; then, in either case: kafkasync store adopt " + name,
 	}
 }

@@ -70,7 +70,7 @@ func showPipeline(one *api.Store, pipelines []api.Pipeline) {
 	if one.Fault == nil && (p.State == string(pipeline.Waiting) || p.State == string(pipeline.Stopped)) {
 		one.State = api.StoreWaiting
 		one.LastError = api.LastErrorOf(&kafkasync.Fault{
-			What: fmt.Sprintf("its pipeline %s is %s, so no change reaches it", p.Name, p.Shown()),
+			What: fmt.Sprintf("pipeline %s is %s, so no changes reach the store", p.Name, p.Shown()),
 			Fix:  cmp.Or(p.Known().Fix, "kafkasync check"),
 		})
 	}
@@ -109,20 +109,21 @@ func (s *Leader) show(one *api.Store, known *record.Record, unread error) {
 	switch {
 	case len(living) > 0 && differ(living):
 		one.Warnings = append(slices.Clone(one.Warnings), kafkasync.Fault{
-			What: "its processes have different config files, and a new query takes effect only " +
-				"when all have it", Fix: "reload or restart the other processes with the new config file",
+			What: "the store processes have different config files, and a new query takes effect only when all processes have that query",
+			Fix:  "reload or restart the other processes with the new config file",
 		})
 	case len(living) > 0:
 	case s.configured().StoresProblem != nil:
-		lastError = &kafkasync.Fault{What: "there is an error under stores: in the config file", Fix: "kafkasync check # says what"}
+		lastError = &kafkasync.Fault{What: "there is an error under stores: in the config file", Fix: "kafkasync check # shows the error"}
 	case !s.heardAll():
 		one.State = api.StoreStarting
 	case s.inFile(one.Name):
-		lastError = &kafkasync.Fault{What: "no process is running it", Fix: "start one with 'kafkasync stores'; if a process is running, check its log"}
+		lastError = &kafkasync.Fault{What: "no process is running the store", Fix: "run 'kafkasync stores'; if that process is already " +
+			"running, check its log"}
 	default:
 		one.Removed = true
-		lastError = &kafkasync.Fault{What: "it is no longer in the config file, and its " +
-			"documents become stale", Fix: "add the store to the config file again; or: kafkasync store drop " + one.Name}
+		lastError = &kafkasync.Fault{What: "the store is no longer in the config file, so its documents are not updated",
+			Fix: "add the store to the config file again; or: kafkasync store drop " + one.Name}
 	}
 	if lastError != nil {
 		one.State, one.LastError = api.StoreWaiting, api.LastErrorOf(lastError)
@@ -135,9 +136,9 @@ func staleness(name string, known *record.Record) error {
 	switch {
 	case newest != nil && newest.Lost():
 		return &kafkasync.Fault{
-			What: fmt.Sprintf("%s, and not for the first time: the next "+
-				"reindex starts at %s", newest.Outdated, newest.Replaceable().Format("15:04:05 MST")),
-			Fix: "find out what deletes its documents, or whether its processes have different addresses for the target. To reindex now: " +
+			What: fmt.Sprintf("%s; this has happened before, so the next reindex is delayed until %s",
+				newest.Outdated, newest.Replaceable().Format("15:04:05 MST")),
+			Fix: "find out what deletes the documents, and check that all store processes use the same target address. To reindex now: " +
 				"kafkasync store rebuild " + name,
 		}
 	case served == nil || served == newest:
@@ -145,7 +146,8 @@ func staleness(name string, known *record.Record) error {
 		return &kafkasync.Fault{What: served.Outdated + ", so searches lack documents until the new index is complete", Fix: record.FixFilling}
 	case newest.Definition.Place != served.Definition.Place || newest.Definition.Pipeline != served.Definition.Pipeline:
 		return &kafkasync.Fault{
-			What: "its index or its pipeline has changed, so the former index is not updated while the new index is loading", Fix: record.FixFilling,
+			What: "the store's index or pipeline was changed in the config file, so the previous index is not updated while the new index is loading",
+			Fix:  record.FixFilling,
 		}
 	}
 	return nil

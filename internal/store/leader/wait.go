@@ -102,7 +102,7 @@ func (w *waiter) share(ctx context.Context, called time.Time) error {
 	return nil
 }
 
-var errReplaced = errors.New("the served fill was replaced")
+var errReplaced = errors.New("a reindex has replaced the store's documents")
 
 // until polls done. step says what for, in case of a timeout.
 func (w *waiter) until(ctx context.Context, step string, done func() (bool, error)) error {
@@ -124,7 +124,7 @@ func (w *waiter) until(ctx context.Context, step string, done func() (bool, erro
 
 // served waits for a complete fill of the query that the processes have.
 func (w *waiter) served(ctx context.Context) (served *record.Fill, err error) {
-	err = w.until(ctx, "a complete fill of its query", func() (bool, error) {
+	err = w.until(ctx, "the initial load or reindex to complete", func() (bool, error) {
 		known, err := recordOf(w.records.Stores()[w.name])
 		_, living := w.of(w.name, nil)
 		if at := slices.IndexFunc(living, func(r record.Report) bool { return r.Shrinks && r.LastError != nil }); at >= 0 {
@@ -159,7 +159,7 @@ func (w *waiter) catchUp(ctx context.Context, served *record.Fill) error {
 	if err := w.lookedUp(ctx, m, served.Definition.Table); err != nil {
 		return err
 	}
-	err = w.until(ctx, "its consumers", func() (bool, error) {
+	err = w.until(ctx, "the store processes to consume their messages", func() (bool, error) {
 		group := record.Group(w.cfg.Name, w.name, served.Name)
 		return true, consumer.Barrier(ctx, consumer.Config{
 			Brokers: w.cfg.Kafka.Brokers, Kafka: w.cfg.Kafka.Properties, Token: w.cfg.Kafka.Token,
@@ -169,7 +169,7 @@ func (w *waiter) catchUp(ctx context.Context, served *record.Fill) error {
 	if err != nil {
 		return err
 	}
-	err = w.until(ctx, "the sweep of a backfill", func() (bool, error) {
+	err = w.until(ctx, "the purge of stale documents (sweep) after a backfill", func() (bool, error) {
 		f, err := w.stillServed(served)
 		return err == nil && (f.Sweep == f.Swept || f.Passes.HoldsSweep() && f.Definition.InPlace), err
 	})
@@ -180,7 +180,7 @@ func (w *waiter) catchUp(ctx context.Context, served *record.Fill) error {
 	w.mu.Lock()
 	w.state.refresh = token
 	w.mu.Unlock()
-	return w.until(ctx, "a refresh of its index", func() (bool, error) {
+	return w.until(ctx, "an index refresh", func() (bool, error) {
 		_, err := w.stillServed(served)
 		_, living := w.of(w.name, nil)
 		return slices.ContainsFunc(living, func(r record.Report) bool { return r.Refreshed == token }), err
@@ -231,7 +231,7 @@ func (w *waiter) lookedUp(ctx context.Context, m *supervisor.Pipeline, table str
 		if len(listed) == 0 {
 			break
 		}
-		err := w.until(ctx, "the lookup of touched rows", func() (bool, error) {
+		err := w.until(ctx, "the lookup of related rows (touches)", func() (bool, error) {
 			return !slices.ContainsFunc(m.Backfills.View().Backfills, func(b backfill.Backfill) bool {
 				return open(b) && slices.ContainsFunc(listed, func(l backfill.Backfill) bool { return l.ID == b.ID })
 			}), nil
@@ -240,13 +240,13 @@ func (w *waiter) lookedUp(ctx context.Context, m *supervisor.Pipeline, table str
 			return err
 		}
 	}
-	return w.until(ctx, "the backfill that closes a gap of "+table, func() (bool, error) {
+	return w.until(ctx, "the backfill that resends the missed changes of "+table, func() (bool, error) {
 		closed := true
 		for _, g := range m.Backfills.View().Gaps {
 			switch {
 			case g.Table != table || g.Cause == source.Existing: // the fill has sent the existing rows
 			case !m.Backfills.Mode.Closes(g):
-				return false, w.needsOperator(table+" has an open gap", "kafkasync backfill start "+table)
+				return false, w.needsOperator(table+" has an open gap (missed changes)", "kafkasync backfill start "+table)
 			default:
 				closed = false
 			}

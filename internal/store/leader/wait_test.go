@@ -20,7 +20,7 @@ func TestAWaitSaysWhyItFails(t *testing.T) {
 		var refusal *api.Refusal
 		if _, err := w.Wait(t.Context(), o); !errors.As(err, &refusal) || refusal.Code != want {
 			t.Errorf("%+v: got %v, want the status %d", o, err, want)
-		} else if want == api.TimedOut && !strings.Contains(err.Error(), "a complete fill of its query: no process is running it") {
+		} else if want == api.TimedOut && !strings.Contains(err.Error(), "the initial load or reindex to complete: no process is running the store") {
 			t.Errorf("got %v, want the step and the store's error", err)
 		}
 	}

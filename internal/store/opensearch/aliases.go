@@ -145,7 +145,8 @@ func (x *Index) mayReplace(former *indexInfo, own string) error {
 	}
 	return &kafkasync.Fault{
 		Class: kafkasync.Wait, What: what,
-		Fix: "to switch to the new index: kafkasync store adopt " + x.store + effect + "; or give the store another index: in the config file",
+		Fix: "to switch to the new index: kafkasync store adopt " + x.store + effect + "; or set the store's index: " +
+			"to another name in the config file",
 	}
 }
 
@@ -218,9 +219,9 @@ func (x *Index) diverted(other, own string) error {
 		request = "DELETE /" + other
 	}
 	return &kafkasync.Fault{
-		Class: kafkasync.Wait, What: fmt.Sprintf("searches of %s go to the index %s, but the store keeps %s current", x.alias, other, own),
+		Class: kafkasync.Wait, What: fmt.Sprintf("the alias %s points to the index %s, but the store writes to the index %s", x.alias, other, own),
 		Risk: "searches return documents that are stale, or do not belong to the store",
-		Fix:  request + ", and kafkasync restores the alias; or give the store another index: in the config file",
+		Fix:  request + ", and kafkasync restores the alias; or set the store's index: to another name in the config file",
 	}
 }
 

@@ -59,7 +59,7 @@ func TestADeletedAliasIsRestoredAndAMovedOneIsReported(t *testing.T) {
 	}
 
 	e.ask(t, "PUT", "ALIAS_old", `{"aliases": {"ALIAS": {}}}`)
-	says(t, e.Watch(t.Context(), "1", ""), "go to the index "+e.alias+"_old")
+	says(t, e.Watch(t.Context(), "1", ""), "points to the index "+e.alias+"_old")
 	e.ask(t, "DELETE", "ALIAS-1/_alias/ALIAS", "")
 	e.follow(t, e.Watch(t.Context(), "1", ""))
 	e.ask(t, "PUT", "ALIAS/_doc/1", "{}") // an application writes while the alias is missing

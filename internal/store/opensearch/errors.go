@@ -25,7 +25,7 @@ const (
 
 var errTimeout = fmt.Errorf("timeout after %s", requestTimeout)
 
-const timeoutFix = "none if the engine is only slow: bulk requests get smaller; else check the engine's load and the network"
+const timeoutFix = "check the search engine's load and the network; if the engine is only slow, wait: the store sends smaller bulk requests"
 
 // cause is an error as the engine describes it.
 type cause struct {
@@ -88,7 +88,7 @@ func transportFault(ctx context.Context, host string, err error) error {
 	}
 	if errors.As(err, new(*tls.CertificateVerificationError)) {
 		fault.What = "the certificate of the search engine at " + host + " is not trusted"
-		fault.Fix = "set ca: next to url: to a file with the CA certificate"
+		fault.Fix = "set the store's ca: to a file with the CA certificate"
 	}
 	return fault
 }
@@ -141,14 +141,14 @@ func (c *client) advice(f *failure) string {
 	case c.iam != nil && f.cause.Type == "" && (f.status == http.StatusUnauthorized || f.status == http.StatusForbidden):
 		return "allow es:ESHttp* for the IAM role in the domain's access policy, and check aws_iam_region and the clock of this machine"
 	case f.status == http.StatusUnauthorized:
-		return "correct username: and password:, or api_key:, of the store in the config file"
+		return "correct the store's credentials (username and password, or api_key) in the config file"
 	case f.status == http.StatusForbidden:
 		return fmt.Sprintf("grant the user all privileges on the indexes %[1]s and %[1]s-* and on their aliases; on OpenSearch also the "+
 			"cluster permissions cluster_composite_ops and indices:data/read/scroll/clear", c.cfg.Index)
 	case f.status == http.StatusTooManyRequests:
-		return "none if it is temporary: the engine is overloaded, and the store retries; else lower backfill_rate, or add capacity"
+		return "wait: the engine is overloaded, and the store retries; if the overload persists, lower backfill_rate or add capacity"
 	case f.status == http.StatusServiceUnavailable:
-		return "none while a node of the engine restarts; else see GET /_cluster/allocation/explain"
+		return "wait if a node of the search engine is restarting; otherwise see GET /_cluster/allocation/explain"
 	case f.status == http.StatusGatewayTimeout:
 		return timeoutFix
 	}

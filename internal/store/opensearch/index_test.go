@@ -316,7 +316,7 @@ func TestLoginsTLSAndLargeRequests(t *testing.T) {
 		return indexAt(t, cfg, "").Write(context.Background(), "1", docs)
 	}
 	_, err := write(opensearch.Config{})
-	says(t, err, "is not trusted", "set ca:")
+	says(t, err, "is not trusted", "set the store's ca:")
 	_, err = write(opensearch.Config{CA: ca, Username: "sync", Password: "wrong"})
 	says(t, err, "rejects the credentials", "missing authentication")
 	for _, login := range []opensearch.Config{{CA: ca, Username: "sync", Password: "secret"}, {CA: ca, APIKey: "a2V5"}} {

@@ -41,7 +41,7 @@ func readSettings(cfg Config) ([]byte, error) {
 	if err != nil {
 		return nil, &kafkasync.Fault{
 			Class: kafkasync.Stop, What: what + " are not a JSON object", Err: err,
-			Fix: `write them as for creating an index: {"settings": {...}, "mappings": {"properties": {...}}}`,
+			Fix: `use the body of a create index request: {"settings": {...}, "mappings": {"properties": {...}}}`,
 		}
 	}
 	return json.Marshal(settings)
@@ -60,7 +60,7 @@ func objectOf(text []byte) (map[string]any, error) {
 		return nil, err
 	}
 	if d.More() || object == nil {
-		return nil, errors.New("want one object, and nothing after it")
+		return nil, errors.New("want a single JSON object, with nothing after the object")
 	}
 	return object, nil
 }

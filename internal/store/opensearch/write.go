@@ -58,7 +58,7 @@ func (x *Index) write(ctx context.Context, fill string, docs []store.Document, r
 		case isID(doc.ID):
 			body = appendDocument(body, doc)
 		case doc.Body != nil:
-			refused[doc.ID] = fmt.Errorf("its key has %d bytes, and the search engine accepts 1 to %d", len(doc.ID), maxIDBytes)
+			refused[doc.ID] = fmt.Errorf("the document's id has %d bytes, and the search engine accepts 1 to %d", len(doc.ID), maxIDBytes)
 		}
 	}
 	if len(body) == 0 {
@@ -69,7 +69,7 @@ func (x *Index) write(ctx context.Context, fill string, docs []store.Document, r
 		return err
 	}
 	if len(docs) == 1 {
-		refused[docs[0].ID] = fmt.Errorf("it has %d bytes, which is too large for the search engine", len(docs[0].Body))
+		refused[docs[0].ID] = fmt.Errorf("the document has %d bytes, which is too large for the search engine", len(docs[0].Body))
 		return nil
 	}
 	if err := x.write(ctx, fill, docs[:len(docs)/2], refused); err != nil {
@@ -161,7 +161,8 @@ func (x *Index) itemError(fill string, item *bulkItem) error {
 	f := &failure{item.Status, item.Error}
 	return &kafkasync.Fault{
 		Class: kafkasync.Wait, What: fmt.Sprintf("the search engine cannot write the document %q to %s", item.ID, x.indexOf(fill)), Err: f,
-		Fix: cmp.Or(x.client.advice(f), "see the engine's log; if the error is from an ingest pipeline or its model, repair that, or add on_failure to the pipeline"),
+		Fix: cmp.Or(x.client.advice(f), "see the engine's log; if the error is from an ingest pipeline or its model, "+
+			"fix the ingest pipeline, or add on_failure to the ingest pipeline"),
 	}
 }
 

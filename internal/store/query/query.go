@@ -27,37 +27,39 @@ func Findings(rules *route.Router, q source.Query, trace *source.Trace) []kafkas
 	for i, t := range dependency.Tables(rules, q.Table, trace, func(string) string { return "" }) {
 		switch {
 		case t.Reason == "":
-			add("S05", ok, t.Name+" is traced", "", "")
+			add("S05", ok, t.Name+" is traced, so a change updates only the affected documents", "", "")
 		case t.Unseen:
-			add("S05", ok, t.Name+" is reconciled by regular passes", t.Reason, "")
+			add("S05", ok, t.Name+" is reconciled by regular passes over all documents", t.Reason, "")
 		default:
-			add("S05", ok, t.Name+" is reconciled by a pass after a change", t.Reason, "")
+			add("S05", ok, t.Name+" is reconciled by a pass over all documents after a change", t.Reason, "")
 		}
 		if columns := strings.Join(t.Ignored, ", "); columns != "" {
-			add("S06", warning, "its query reads "+columns+" of "+t.Name+", which the rule of that table ignores",
-				"an update of only these columns reaches the documents only through regular reconciliation passes", "remove "+columns+" from ignore")
+			add("S06", warning, "the query reads "+columns+" of "+t.Name+", which the table's rule lists under ignore",
+				"an update of only these columns reaches the documents only through regular reconciliation passes", "remove "+columns+" from the rule's ignore list")
 		}
 		if d := &trace.Tables[i]; d.Scanned > largeTable {
-			add("S09", kafkasync.SeverityError, fmt.Sprintf("its query scans all of about %d rows of %s for one document", d.Scanned, d.Table),
+			add("S09", kafkasync.SeverityError, fmt.Sprintf("the query scans all of about %d rows of %s to load one document", d.Scanned, d.Table),
 				"the store waits until this is fixed, because each change would repeat that scan", scanFix(q, d, len(trace.Key)))
 		}
 		for _, a := range t.Advice {
 			if a.Kind == source.AdviceIdentity {
-				add("S07", warning, a.What, "a reconciliation pass takes longer than a lookup, and reads every document", a.Fix)
+				add("S07", warning, a.What, "each change triggers a reconciliation pass, which reads every document and is slower than looking "+
+					"up the affected documents", a.Fix)
 			} else {
-				add("S08", warning, a.What, fmt.Sprintf("lookups that scan are throttled; a load that scans more than %d rows "+
-					"waits for the index", largeTable), a.Fix)
+				add("S08", warning, a.What, fmt.Sprintf("without the index, lookups of the affected documents are throttled, "+
+					"and the store waits if loading a document scans more than %d rows", largeTable), a.Fix)
 			}
 		}
 	}
 	for _, why := range trace.Volatile {
-		add("S10", ok, "its query gets regular passes", why, "")
+		add("S10", ok, "the query needs regular reconciliation passes", why, "")
 	}
 	for _, a := range trace.Warnings {
-		add(Misplaced, warning, a.What, "the documents differ from what the query returns in a client, and no pass corrects that", a.Fix)
+		add(Misplaced, warning, a.What, "the documents differ from what the query returns in a SQL client, "+
+			"and reconciliation does not correct the difference", a.Fix)
 	}
 	if !slices.ContainsFunc(found, func(f kafkasync.Finding) bool { return f.ID == "S09" }) {
-		add("S09", ok, "no large table is scanned in full for one document", "", "")
+		add("S09", ok, "loading one document scans no large table in full", "", "")
 	}
 	return found
 }
@@ -79,8 +81,8 @@ func scanFix(q source.Query, d *source.Dependency, key int) string {
 	// /*ids*/ leaves the result unchanged only where each row belongs to the one document whose key it holds.
 	at := slices.IndexFunc(d.Lookups, func(l source.Lookup) bool { return l.Direct })
 	if at < 0 || d.Untraced != "" || len(d.Lookups) > 1 || d.Table == q.Table {
-		return "let an index find the rows of " + d.Table + " for a document, for example in a correlated subquery or a LATERAL join; " +
-			"or keep the result of that part in a materialized view or a table"
+		return "rewrite the query so that an index finds a document's rows in " + d.Table + ", for example with a correlated subquery or a " +
+			"LATERAL join; or store that part of the query in a materialized view or a table"
 	}
 	columns := strings.Join(d.Lookups[at].Inputs, ", ")
 	place := columns + " IN (42 /*ids*/)"
@@ -90,7 +92,7 @@ func scanFix(q source.Query, d *source.Dependency, key int) string {
 	fix := "write WHERE " + place + " into the part of the query that reads " + d.Table +
 		", with the key of any row in place of 42: kafkasync substitutes the keys that it loads"
 	if strings.Contains(q.SQL, "/*ids*/") {
-		fix += "; if the query has that already, ANALYZE the table"
+		fix += "; if the query already has that clause, ANALYZE the table"
 	}
 	return fix
 }

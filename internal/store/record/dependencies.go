@@ -19,11 +19,11 @@ func (f *Fill) Follow(regular string) {
 	switch {
 	case !f.Started():
 	case f.Followed == "":
-		f.RequestPass("its dependencies are followed from now on", source.Commit{})
+		f.RequestPass("kafkasync has started to track the tables that the query reads", source.Commit{})
 	case f.Followed != fingerprint:
-		f.RequestPass("a view, a function, a type or a column of its query has changed", source.Commit{})
+		f.RequestPass("a view, function, type or column that the query uses has changed", source.Commit{})
 	case f.Passes.Regular != "" && regular == "":
-		f.RequestPass("all tables of its query are captured from now on", source.Commit{})
+		f.RequestPass("all tables that the query reads are now captured", source.Commit{})
 	}
 	f.Followed, f.Passes.Regular = fingerprint, regular
 }

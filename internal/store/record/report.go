@@ -14,7 +14,7 @@ const ReportEvery = time.Second
 const SilentAfter = 10 * time.Second
 
 // FixFilling is the fix of a trouble that ends with the new fill.
-const FixFilling = "nothing: 'kafkasync store list' shows the progress of the reindex"
+const FixFilling = "wait for the reindex; 'kafkasync store list' shows the progress"
 
 // Report is what a process tells the leader about one store. A node ignores the fields that it does not know.
 type Report struct {

@@ -60,7 +60,7 @@ type target struct {
 // New connects to nothing. The Writer is an io.Closer, which closes the connections.
 func New(cfg Config) (store.Target, error) {
 	if cfg.Prefix == "" {
-		return store.Target{}, errors.New(`redis has no prefix: want the beginning of its keys, such as "products:"`)
+		return store.Target{}, errors.New(`redis has no prefix: want a key prefix, such as "products:"`)
 	}
 	options, err := optionsOf(cfg)
 	if err != nil {
@@ -79,7 +79,7 @@ func optionsOf(cfg Config) (*goredis.Options, error) {
 		options, err = goredis.ParseURL(cfg.URL)
 	}
 	if err != nil || u.Hostname() == "" || u.RawQuery != "" {
-		return nil, errors.New("the url of redis is invalid: want redis://HOST:PORT, or rediss:// for TLS, with USER@ before it and /DATABASE after it if needed")
+		return nil, errors.New("the url of redis is invalid: want redis://[USER@]HOST:PORT[/DATABASE], or rediss:// for TLS")
 	}
 	switch {
 	case options.TLSConfig != nil:
@@ -127,7 +127,7 @@ func (t *target) Try(ctx context.Context, doc store.Document) error {
 			Class: kafkasync.Wait,
 			What:  fmt.Sprintf("Redis at %s evicts keys when it is full: its maxmemory-policy is %s", t.client.Options().Addr, memory["maxmemory_policy"]),
 			Risk:  "documents would be missing until their rows change",
-			Fix:   "CONFIG SET maxmemory-policy noeviction, also in the Redis config file; or give the store a Redis that is not a cache",
+			Fix:   "run CONFIG SET maxmemory-policy noeviction, and set the same in the Redis config file; or use a Redis that does not evict keys",
 		}
 	}
 	keys := []string{t.prefix + reserved + "try", t.fillKey(), t.versionsKey()}
@@ -142,7 +142,7 @@ func evictsDocuments(policy string) bool {
 
 func checkID(id string) error {
 	if strings.HasPrefix(id, reserved) {
-		return fmt.Errorf("its key begins with %q, like the keys in which the store keeps its versions", reserved)
+		return fmt.Errorf("the document's id begins with %q, which is reserved for the store's version keys", reserved)
 	}
 	return nil
 }
@@ -160,11 +160,11 @@ func (t *target) explain(doing string, err error) error {
 	var network *net.OpError
 	switch {
 	case errors.As(err, &network):
-		fault.Unreachable, fault.Fix = true, "start Redis, or correct url: of the store in the config file"
+		fault.Unreachable, fault.Fix = true, "start Redis, or correct the store's url in the config file"
 	case says("x509:"):
-		fault.Fix = "set ca: of the store to a file with the CA certificate"
+		fault.Fix = "set the store's ca: to a file with the CA certificate"
 	case says("NOAUTH", "WRONGPASS", "ERR AUTH"):
-		fault.Fix = "correct the user in url:, and password:, of the store in the config file"
+		fault.Fix = "correct the store's credentials (the user in url, and password) in the config file"
 	case says("NOPERM", "The user executing the script"):
 		// A key pattern does not restrict the commands that empty a database.
 		fault.Fix = fmt.Sprintf("ACL SETUSER %s ~%s* +@read +@write -flushall -flushdb -swapdb +eval +info +select",
@@ -185,6 +185,6 @@ func (t *target) isCluster(err error) error {
 	return &kafkasync.Fault{
 		Class: kafkasync.Wait, Err: err,
 		What: fmt.Sprintf("Redis at %s is a Redis Cluster, which cannot change a document and its version atomically", t.client.Options().Addr),
-		Fix:  "give the store a Redis without cluster mode; it may have replicas",
+		Fix:  "use a Redis without cluster mode; replicas are supported",
 	}
 }

@@ -190,7 +190,7 @@ func TestAServerThatDoesNotKeepDocumentsSaysWhatToDo(t *testing.T) {
 		return target.Writer.Try(ctx, store.Document{})
 	}
 	must(t, try("maxmemory-policy", "allkeys-lru")) // it has no limit
-	fixedBy(t, try("maxmemory", "1gb"), "CONFIG SET maxmemory-policy noeviction")
+	fixedBy(t, try("maxmemory", "1gb"), "run CONFIG SET maxmemory-policy noeviction")
 	must(t, try("maxmemory-policy", "volatile-lru"))
 
 	must(t, write(t, target, doc("1", 2)))
@@ -212,10 +212,10 @@ func TestAServerThatDoesNotKeepDocumentsSaysWhatToDo(t *testing.T) {
 func TestRedisClusterIsRefused(t *testing.T) {
 	server := devtest.OwnRedis(t, devstack.RedisConfig{Cluster: true})
 	target := open(t, redis.Config{URL: server.URL(), Prefix: "p:"})
-	fixedBy(t, target.Writer.Try(t.Context(), store.Document{}), "give the store a Redis without cluster mode")
-	fixedBy(t, target.Marker.Create(t.Context(), fill), "give the store a Redis without cluster mode")
+	fixedBy(t, target.Writer.Try(t.Context(), store.Document{}), "use a Redis without cluster mode")
+	fixedBy(t, target.Marker.Create(t.Context(), fill), "use a Redis without cluster mode")
 	withDatabase := open(t, redis.Config{URL: "redis://" + server.Addr() + "/3", Prefix: "p:"})
-	fixedBy(t, withDatabase.Writer.Try(t.Context(), store.Document{}), "give the store a Redis without cluster mode")
+	fixedBy(t, withDatabase.Writer.Try(t.Context(), store.Document{}), "use a Redis without cluster mode")
 }
 
 func TestTheRightsThatAFaultNamesAreEnough(t *testing.T) {
@@ -248,13 +248,13 @@ func TestTheRightsThatAFaultNamesAreEnough(t *testing.T) {
 
 func TestLoginAndTLS(t *testing.T) {
 	server := devtest.OwnRedis(t, devstack.RedisConfig{TLS: true, Options: []string{"--requirepass", "secret"}})
-	const login = "correct the user in url:"
+	const login = "correct the store's credentials"
 	for _, test := range []struct{ name, url, password, ca, fix string }{
 		{"a password", server.URL(), "secret", server.CA(), ""},
 		{"a password in the URL", "rediss://:secret@" + server.Addr(), "", server.CA(), ""},
 		{"no password", server.URL(), "", server.CA(), login},
 		{"a wrong password", server.URL(), "old-secret", server.CA(), login},
-		{"an unknown authority", server.URL(), "secret", "", "set ca: of the store"},
+		{"an unknown authority", server.URL(), "secret", "", "set the store's ca:"},
 	} {
 		t.Run(test.name, func(t *testing.T) {
 			err := open(t, redis.Config{URL: test.url, Password: test.password, Prefix: "p:", CA: test.ca}).Writer.Try(t.Context(), store.Document{})
@@ -273,10 +273,10 @@ func TestAWrongConfigurationIsRefusedWithoutItsPassword(t *testing.T) {
 		want string
 	}{
 		{redis.Config{URL: "redis://127.0.0.1"}, "no prefix"},
-		{redis.Config{URL: "127.0.0.1:6379", Prefix: "p:"}, "want redis://HOST:PORT"},
-		{redis.Config{URL: "redis://", Prefix: "p:"}, "want redis://HOST:PORT"},
-		{redis.Config{URL: "redis://:secret@127.0.0.1:port", Prefix: "p:"}, "want redis://HOST:PORT"},
-		{redis.Config{URL: "rediss://127.0.0.1?skip_verify=true", Prefix: "p:"}, "want redis://HOST:PORT"},
+		{redis.Config{URL: "127.0.0.1:6379", Prefix: "p:"}, "want redis://[USER@]HOST:PORT"},
+		{redis.Config{URL: "redis://", Prefix: "p:"}, "want redis://[USER@]HOST:PORT"},
+		{redis.Config{URL: "redis://:secret@127.0.0.1:port", Prefix: "p:"}, "want redis://[USER@]HOST:PORT"},
+		{redis.Config{URL: "rediss://127.0.0.1?skip_verify=true", Prefix: "p:"}, "want redis://[USER@]HOST:PORT"},
 		{redis.Config{URL: "redis://127.0.0.1", Prefix: "p:", CA: "ca.pem"}, "want rediss://"},
 		{redis.Config{URL: "rediss://127.0.0.1", Prefix: "p:", CA: "missing.pem"}, "missing.pem"},
 	} {

@@ -132,8 +132,9 @@ func (t *target) run(ctx context.Context, doing, script, fill string, keys []str
 	if other, _ := result.(string); other > fill {
 		return 0, &kafkasync.Fault{
 			Class: kafkasync.Wait,
-			What:  fmt.Sprintf("the keys %s* in Redis at %s belong to the fill %s, which is newer than %s", t.prefix, t.client.Options().Addr, other, fill),
-			Fix:   "nothing while a new config file is deployed; else give each store its own prefix, and run kafkasync store rebuild",
+			What: fmt.Sprintf("the keys %s* in Redis at %s belong to a newer reindex (fill %s) than this process writes (fill %s)",
+				t.prefix, t.client.Options().Addr, other, fill),
+			Fix: "wait if a new config file is being deployed; otherwise give each store its own prefix, and run 'kafkasync store rebuild'",
 		}
 	}
 	return 0, t.lost()

@@ -183,7 +183,7 @@ func TestAFullStreamMakesTheStoreWaitAndRepeatsNothing(t *testing.T) {
 	last := s.client.XRevRangeN(t.Context(), products+"-2", "+", "-", 1).Val()[0].ID
 	s.do("SET", "redstream:offset:products-2:indexer", last)
 	err := s.write("1", "5")
-	if says(t, err, "products-2 has reached its max_length of 2", "consumer cacher"); kafkasync.ClassOf(err) != kafkasync.Wait {
+	if says(t, err, "products-2 has reached its max_length, with 2 entries", "consumer cacher"); kafkasync.ClassOf(err) != kafkasync.Wait {
 		t.Errorf("got %v, want a wait", err)
 	}
 	s.has(products + "-0")
@@ -216,8 +216,8 @@ func TestTheLossOfOneWriteIsNoticed(t *testing.T) {
 	must(t, other.Marker.Create(t.Context(), newer))
 	_, err = s.Writer.Write(t.Context(), newer, []store.Document{{ID: "6", Body: []byte(`{"id":6}`)}})
 	must(t, err)
-	says(t, s.write("7"), "belongs to the fill "+newer)
-	says(t, s.Marker.Create(t.Context(), fill), "belongs to the fill "+newer)
+	says(t, s.write("7"), "belongs to a newer reindex (fill "+newer)
+	says(t, s.Marker.Create(t.Context(), fill), "belongs to a newer reindex (fill "+newer)
 	s.has(products, "1", "3", "4", "6")
 }
 
@@ -247,7 +247,7 @@ func TestATruncateAndTheGemsTrimmerAreWarnedOf(t *testing.T) {
 	must(t, s.write("1"))
 	must(t, s.Writer.DeleteOlder(t.Context(), fill, 9))
 	s.has(products, "1")
-	says(t, s.otherProcess().trim(), "its table was truncated")
+	says(t, s.otherProcess().trim(), "the store's table was truncated")
 	if ttl := s.client.TTL(t.Context(), "redstream:kafkasync:truncated:products").Val(); ttl <= 0 {
 		t.Errorf("got %s, want the warning to end", ttl)
 	}

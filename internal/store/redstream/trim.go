@@ -84,8 +84,9 @@ func (s *streams) full(ctx context.Context, shard int) error {
 	}
 	c := found[0]
 	return &kafkasync.Fault{
-		Class: kafkasync.Wait, What: fmt.Sprintf("the stream %s has reached its max_length of %d entries, which wait for its consumer %s", c.stream, s.cfg.MaxLength, c.consumer),
-		Risk: "further changes wait in Kafka, also for the other consumers", Fix: c.fix(),
+		Class: kafkasync.Wait, What: fmt.Sprintf("the stream %s has reached max_length: %d entries are waiting for the consumer %s",
+			c.stream, s.cfg.MaxLength, c.consumer),
+		Risk: "further changes wait in Kafka, which also delays the other consumers", Fix: c.fix(),
 	}
 }
 
@@ -113,19 +114,21 @@ func (s *streams) Trim(ctx context.Context, fill string) ([]kafkasync.Fault, err
 	var warnings []kafkasync.Fault
 	if at := slices.IndexFunc(oldest, isLate); at >= 0 {
 		warnings = append(warnings, kafkasync.Fault{
-			What: fmt.Sprintf("its consumer %s is more than %.0f minutes behind in the stream %s", all[at].consumer, lateAfter.Minutes(), all[at].stream),
-			Risk: fmt.Sprintf("at %d entries, further changes wait in Kafka, also for the other consumers", s.cfg.MaxLength), Fix: all[at].fix(),
+			What: fmt.Sprintf("the consumer %s is more than %.0f minutes behind in the stream %s", all[at].consumer, lateAfter.Minutes(), all[at].stream),
+			Risk: fmt.Sprintf("once the stream has %d entries, further changes wait in Kafka, which also delays the other consumers",
+				s.cfg.MaxLength), Fix: all[at].fix(),
 		})
 	}
 	if trimmers.Val() > 0 {
 		warnings = append(warnings, kafkasync.Fault{
 			What: "a Redstream::Trimmer runs for the stream " + s.cfg.Stream,
-			Risk: "it deletes entries that a consumer has not read, once more than ten are written in a millisecond", Fix: "stop it: the store trims",
+			Risk: "if more than ten entries are written in a millisecond, the Trimmer deletes entries that a consumer has not read",
+			Fix:  "stop the Trimmer: the store trims the stream",
 		})
 	}
 	if truncated.Val() > 0 {
 		warnings = append(warnings, kafkasync.Fault{
-			What: "its table was truncated within the last day, and a stream entry cannot express a truncate",
+			What: "the store's table was truncated within the last day, and a stream entry cannot express a truncate",
 			Risk: "the consumers of the stream " + s.cfg.Stream + " keep the truncated rows", Fix: "delete those rows from the consumers' data",
 		})
 	}

@@ -19,7 +19,7 @@ func All() []Kind {
 
 // urlKey returns the required key url, which has one of two schemes.
 func urlKey(example, plain, secure string) Key {
-	fix := "write its address, such as url: " + example
+	fix := "set the target's address, such as url: " + example
 	return Key{Name: "url", Required: true, Fix: fix, Check: func(path, value, _ string) (string, string) {
 		if strings.HasPrefix(value, plain) || strings.HasPrefix(value, secure) {
 			return "", ""
@@ -33,7 +33,7 @@ func searchEngine(name string) Kind {
 		Name: name, Purpose: "a search index", LocalURL: "http://127.0.0.1:9200",
 		Keys: []Key{
 			urlKey("https://search:9200", "http://", "https://"),
-			{Name: "index", Required: true, Fix: "name the index that is searched, such as index: products", Check: checkIndexName},
+			{Name: "index", Required: true, Fix: "name the index that your application searches, such as index: products", Check: checkIndexName},
 			{Name: "settings", Type: File},
 			{Name: "username", Type: Secret},
 			{Name: "password", Type: Secret},
@@ -67,14 +67,14 @@ func checkIndexName(_, name, quoted string) (what, fix string) {
 		return "", ""
 	}
 	return "the search engine does not allow " +
-		"the index name " + quoted, `use lower case, without blanks and \/*?"<>|,#: and not -, _, + or . at the beginning`
+		"the index name " + quoted, `use lower case, without spaces or any of \/*?"<>|,#: and do not begin with -, _, + or .`
 }
 
 func checkRegion(path, name, quoted string) (what, fix string) {
 	if awsiam.IsRegion(name) {
 		return "", ""
 	}
-	return path + " cannot be " + quoted, "write the region of the service, such as eu-west-1"
+	return path + " cannot be " + quoted, "set the AWS region of the service, such as eu-west-1"
 }
 
 func redisCache() Kind {
@@ -82,7 +82,7 @@ func redisCache() Kind {
 		Name: "redis", Purpose: "a cache", LocalURL: "redis://127.0.0.1:6379",
 		Keys: []Key{
 			urlKey("redis://cache:6379", "redis://", "rediss://"),
-			{Name: "prefix", Required: true, Fix: `write the beginning of the keys, such as prefix: "products:"`},
+			{Name: "prefix", Required: true, Fix: `set the prefix of the Redis keys, such as prefix: "products:"`},
 			{Name: "password", Type: Secret},
 			{Name: "ca", Type: File},
 		},
@@ -101,7 +101,7 @@ func redstreamQueue() Kind {
 		Name: "redstream", Purpose: "the consumers of the Ruby gem redstream", LocalURL: "redis://127.0.0.1:6379",
 		Keys: []Key{
 			urlKey("redis://127.0.0.1:6379", "redis://", "rediss://"),
-			{Name: "stream", Required: true, Fix: "write the stream_name of its consumers, such as stream: products"},
+			{Name: "stream", Required: true, Fix: "set the stream_name that the Redstream consumers use, such as stream: products"},
 			{
 				Name: "consumers", Type: List, Required: true,
 				Fix: "list the name of each Redstream::Consumer, such as consumers: [indexer]: an entry is deleted once all of them have read it",

@@ -53,7 +53,7 @@ func New(cfg Config, name string) (store.Target, error) {
 	case cfg.CA != "" && u.Scheme != "https":
 		return store.Target{}, errors.New("http has a ca, but its url has no TLS: want https://")
 	case strings.ContainsFunc(cfg.Token, unicode.IsControl):
-		return store.Target{}, errors.New("the token of http has a line break or another control character, which a header cannot hold")
+		return store.Target{}, errors.New("the token of http has a line break or another control character, which is not allowed in an HTTP header")
 	}
 	transport := http.DefaultTransport.(*http.Transport).Clone()
 	transport.MaxIdleConnsPerHost = connections
@@ -95,10 +95,10 @@ func (r *receiver) post(ctx context.Context, body []byte) (refused map[string]st
 	}
 	response, err := r.client.Do(request)
 	if err != nil {
-		fault := &kafkasync.Fault{Class: kafkasync.Wait, What: doing, Err: withoutURL(err), Unreachable: true, Fix: "start the receiver, or " +
-			"correct url: of the store in the config file"}
+		fault := &kafkasync.Fault{Class: kafkasync.Wait, What: doing, Err: withoutURL(err), Unreachable: true, Fix: "start the receiver, " +
+			"or correct the store's url in the config file"}
 		if _, ok := errors.AsType[*tls.CertificateVerificationError](err); ok {
-			fault.Unreachable, fault.Fix = false, "set ca: of the store to a file with the CA certificate"
+			fault.Unreachable, fault.Fix = false, "set the store's ca: to a file with the CA certificate"
 		}
 		return nil, fault
 	}
@@ -140,7 +140,7 @@ func failure(status int, answer []byte) error {
 	case status == http.StatusRequestEntityTooLarge:
 		return errTooLarge
 	case status == http.StatusUnauthorized || status == http.StatusForbidden:
-		fault.Fix = "correct token: of the store in the config file"
+		fault.Fix = "correct the store's token in the config file"
 	case status/100 == 3 || status == http.StatusNotFound || status == http.StatusMethodNotAllowed:
 		fault.Fix = "set url: to the address that accepts the POST; redirects are not followed"
 	case status == http.StatusTooManyRequests || status == http.StatusServiceUnavailable:
@@ -154,8 +154,8 @@ func failure(status int, answer []byte) error {
 // misunderstood returns the error for a success that is not as the contract has it. Such an answer may be that of another program.
 func (r *receiver) misunderstood(how string) error {
 	return &kafkasync.Fault{
-		Class: kafkasync.Wait, What: r.host + " answers " + how,
-		Fix: `correct url:, or let the receiver answer without a body, or with {"refused": {"ID": "reason"}} (docs/store-http.md)`,
+		Class: kafkasync.Wait, What: r.host + " responds " + how,
+		Fix: `correct the store's url, or make the receiver respond with an empty body or with {"refused": {"ID": "reason"}} (docs/store-http.md)`,
 	}
 }
 

@@ -41,7 +41,7 @@ func (e entry) size() int { return len(e.ID) + len(e.Document) + 50 }
 // entryOf returns an error if a document would not arrive as it is.
 func entryOf(doc store.Document) (entry, error) {
 	if !utf8.ValidString(doc.ID) {
-		return entry{}, errors.New("its key is not UTF-8, so JSON cannot hold it")
+		return entry{}, errors.New("the document's id is not valid UTF-8, so the id cannot be sent as JSON")
 	}
 	return entry{doc.ID, doc.Version, doc.Body}, nil
 }
@@ -80,7 +80,7 @@ func (r *receiver) write(ctx context.Context, fill string, entries []entry, refu
 		}
 		return err
 	case half == 0:
-		refused[entries[0].ID] = fmt.Errorf("it has %d bytes: %w", len(entries[0].Document), err)
+		refused[entries[0].ID] = fmt.Errorf("the document has %d bytes: %w", len(entries[0].Document), err)
 		return nil
 	default:
 		if err := r.write(ctx, fill, entries[:half], refused); err != nil {
@@ -131,7 +131,7 @@ func (r *receiver) send(ctx context.Context, req request) (map[string]string, er
 	for id := range reasons {
 		// The receiver spells IDs differently, so the document that it means would count as stored.
 		if !slices.ContainsFunc(sent, func(e entry) bool { return e.ID == id }) {
-			return nil, r.misunderstood(fmt.Sprintf("that it refuses %q, which is no id of the request", shorten(id, 100)))
+			return nil, r.misunderstood(fmt.Sprintf("that it rejects %q, but the request has no document with that id", shorten(id, 100)))
 		}
 	}
 	return reasons, err

@@ -25,8 +25,8 @@ func (o *Store) define() (err error) {
 	kind, _ := targets.Find(o.Store.Target.Kind) // the parser accepts no other kind
 	if kind.IDsOnly && o.Router.Formatted(o.Table) {
 		return &kafkasync.Fault{
-			What: "the rule of " + o.Table + " has a format, and the consumers of " + kind.Name + " read plain JSON",
-			Fix:  "publish the table in a second pipeline, to another topic and without format, and name that pipeline in the store",
+			What: "the rule of " + o.Table + " sets format, but the consumers of " + kind.Name + " read plain JSON",
+			Fix:  "publish the table in a second pipeline, to another topic and without format, and set the store's pipeline: to that pipeline",
 		}
 	}
 	target := o.Store.Target
@@ -60,6 +60,7 @@ func topicOf(router *route.Router, table string) (string, error) {
 		}
 	}
 	return "", errors.Join(err, &kafkasync.Fault{
-		What: "no rule publishes the table " + table, Fix: "remove skip: or publish: false from its rule, or add a rule above that one: - match: " + table,
+		What: "no rule publishes the table " + table, Fix: "remove skip: or publish: false from the table's rule, " +
+			"or add an earlier rule: - match: " + table,
 	})
 }
