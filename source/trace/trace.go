@@ -2,7 +2,7 @@
 //
 // Think of a document as computed by nested loops in one fixed order. If the document changes, some read is the first to differ. The rows
 // that led to this read are unchanged, so the database still holds them. A lookup that joins the changed row only to earlier reads
-// therefore finds the document, however late it runs. docs/tracing.md has the rules that follow.
+// therefore finds the document, however late it runs. The comments in plan.go and push.go give the rules that follow.
 //
 // The binder (bind*.go, names.go) resolves names and expands views. The planner (plan.go, push.go, tree.go) chooses the order. path.go
 // builds a join in that order for each occurrence of a table, and render.go prints the SQL.
