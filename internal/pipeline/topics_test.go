@@ -25,6 +25,7 @@ type forgetful struct {
 	cluster *cluster
 	crash   *crash
 	carried func([]string) map[string][]string
+	stores  pipeline.Dependents
 	written int64
 }
 
@@ -40,7 +41,7 @@ func (w *forgetful) run(t *testing.T, during func()) error {
 	w.crash.begin(cancel)
 	w.db.Disconnect()
 	p, err := pipeline.New(pipeline.Config{
-		Name: "shop", Source: w.db, Router: router{}, Carried: w.carried, Logger: quiet(),
+		Name: "shop", Source: w.db, Router: router{}, Carried: w.carried, Dependents: w.stores, Logger: quiet(),
 		Topics: func(context.Context) ([]string, error) {
 			return slices.Sorted(maps.Keys(w.carried([]string{sourcetest.Items, sourcetest.Lines}))), nil
 		},
@@ -211,6 +212,21 @@ func TestATableWithAnotherTopicGetsAGap(t *testing.T) {
 			})
 		}
 	}
+}
+
+// A store for a table that other stores only join gives that table a topic. The other stores have missed nothing, and need no pass.
+func TestAGapOfATopicIsNoGapForTheDependents(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		w := newForgetful(&crash{mode: killing, at: "nowhere"})
+		w.stores = &slowLookups{} // it takes every gap that it is told of
+		w.carried = func([]string) map[string][]string { return map[string][]string{sourcetest.Lines: {sourcetest.Lines}} }
+		_ = w.run(t, func() {})
+		w.carried = carried
+		_ = w.run(t, func() {})
+		if gaps := w.lost(); len(gaps) != 1 || gaps[0].Table != sourcetest.Items {
+			t.Errorf("got %+v, want the gap of the new topic stored", gaps)
+		}
+	})
 }
 
 // TestNoCrashHidesWhatKafkaHasLost brings the run that finds a loss down at each of its calls to the cluster.

@@ -96,10 +96,17 @@ type runLease struct {
 func (l *runLease) Cover(ctx context.Context, covered []source.Coverage, gaps []source.Gap) error {
 	l.mu.Lock()
 	defer l.mu.Unlock()
+	if len(gaps) > 0 {
+		var err error
+		if gaps, err = l.dependents.Gaps(ctx, l.Covered(), gaps); err != nil {
+			return err
+		}
+	}
 	return l.cover(ctx, covered, gaps)
 }
 
-// addGaps stores the gaps of covered tables, and leaves the coverage as it is.
+// addGaps stores that the topics of covered tables lack messages, and leaves the coverage as it is. The dependents are not told: they
+// have seen every change of these tables, and their own messages go to the topics of the stores' tables.
 func (l *runLease) addGaps(ctx context.Context, gaps []source.Gap) error {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -112,12 +119,6 @@ func covers(covered []source.Coverage, table string) bool {
 }
 
 func (l *runLease) cover(ctx context.Context, covered []source.Coverage, gaps []source.Gap) error {
-	if len(gaps) > 0 {
-		var err error
-		if gaps, err = l.dependents.Gaps(ctx, l.Covered(), gaps); err != nil {
-			return err
-		}
-	}
 	if !l.router.HasTouches() {
 		return l.Lease.Cover(ctx, covered, gaps)
 	}
