@@ -15,8 +15,18 @@ RACE        ?=
 LIMIT       := 15m
 # The tiers of internal/tier that make test runs beside the unit tests.
 TIERS       ?= smoke
+ifndef PACKAGES
+# These packages start no goroutine, so the race detector can find nothing in them, and makes their parsers ten times slower.
+SEQUENTIAL  := $(if $(RACE),./source/mysql/rows ./source/trace ./config ./source/mysql/ddl ./source/sqltree .)
 # The longest packages first, or they would run alone at the end.
-PACKAGES    ?= ./e2e ./source/mysql ./source/postgres ./delayer ./consumer ./sink/kafka ./...
+PACKAGES     = ./e2e ./source/mysql ./source/postgres ./delayer ./consumer ./sink/kafka ./deploy ./internal/demo ./internal/devstack \
+	$(filter-out $(SEQUENTIAL),$(patsubst github.com/kafkasync/kafkasync%,.%,$(shell go list ./...)))
+endif
+# With autogroups (see sched(7)), Linux divides CPU time among sessions, and each test server has its own. Without a session of their own,
+# all test processes and the compilers would share the time of one server. Ctrl-C reaches no other session, so not in a terminal.
+SESSION     := $(shell [ -t 0 ] || echo "-exec 'setpriv --pdeathsig KILL setsid'")
+# go vet is part of make lint. TESTFLAGS adds flags, such as -json.
+GOTEST       = go test $(SESSION) -vet=off -shuffle=on $(TESTFLAGS)
 # The servers that start once for all packages.
 SHARED      ?= kafka,opensearch,registry
 ARCHS       ?= amd64 arm64
@@ -45,10 +55,11 @@ demo: build ## The whole system on this machine, in a minute or two
 
 test: ## The unit tests and a smoke test of each real server; TIERS=integration,outage,delivery selects others, RACE=-race adds the race detector
 	go build $(RACE) -ldflags='-s -w' -o bin/servers ./internal/devstack/servers
-	@# Most tests wait for much of their time. With more at once, nodes on two cores miss their election timeout. go vet is part of make lint.
-	TEST_TIERS=$(TIERS) DEVTEST_LIMIT=$(LIMIT) bin/servers -share $(SHARED) \
-		go test $(RACE) -vet=off -shuffle=on -p 4 -parallel 4 -timeout 60m $(PACKAGES)
-	$(if $(findstring delivery,$(TIERS)),cd examples && go test -vet=off -shuffle=on -timeout 10m ./...)
+	@# Most tests wait for much of their time. With more at once, nodes on two cores miss their election timeout.
+	TEST_TIERS=$(TIERS) DEVTEST_LIMIT=$(LIMIT) bin/servers -share $(SHARED) $(GOTEST) $(RACE) -p 4 -parallel 4 -timeout 60m $(PACKAGES)
+	@# The sequential packages use the CPU while the examples wait.
+	$(if $(SEQUENTIAL),TEST_TIERS=$(TIERS) DEVTEST_LIMIT=$(LIMIT) $(GOTEST) -timeout 20m $(SEQUENTIAL),true) & status=0; \
+		$(if $(findstring delivery,$(TIERS)),(cd examples && $(GOTEST) -timeout 10m ./...) || status=$$?;) wait $$! && exit $$status
 
 test-all: ## What a change has to pass, beside make lint: all tiers but soak
 	@# A Kafka for each package: a node polls all consumer groups of its broker, and a full run leaves hundreds.

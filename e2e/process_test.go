@@ -14,10 +14,17 @@ import (
 // process is a program that a test has started.
 type process struct{ *devstack.Process }
 
+// inOwnSession makes a command run in a session of its own, and end with this process. With autogroups (see sched(7)), Linux divides CPU time
+// among sessions. In the session of the test, all nodes together would get the time of one Postgres backend, and miss their election timeout.
+func inOwnSession(cmd *exec.Cmd) *exec.Cmd {
+	cmd.SysProcAttr = &syscall.SysProcAttr{Setsid: true, Pdeathsig: syscall.SIGKILL}
+	return cmd
+}
+
 // launch starts a program, which ends with the test. If the test fails, its log is shown.
 func launch(t testing.TB, name string, cmd *exec.Cmd) process {
 	t.Helper()
-	started, err := devstack.StartProcess(name, cmd, filepath.Join(t.TempDir(), "log"))
+	started, err := devstack.StartProcess(name, inOwnSession(cmd), filepath.Join(t.TempDir(), "log"))
 	if err != nil {
 		t.Fatal(err)
 	}
