@@ -10,7 +10,8 @@ import (
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
-// maxRetentions bounds, in retention periods, how long a message is kept for a slow consumer group.
+// maxRetentions bounds the disk space for a slow consumer group: a partition never keeps more messages than it has received in its
+// busiest maxRetentions consecutive periods. The bound is a count and not an age, so that a backfill of any size can be read to its end.
 const maxRetentions = 24
 
 type partition struct {
@@ -28,6 +29,7 @@ type retention struct {
 	period time.Duration
 	ends   []sample // oldest first
 	groups map[string]sample
+	limits map[partition]int64 // in messages: see maxRetentions
 }
 
 // sample holds the end offsets at a time, or the committed offsets of a group and when they last changed.
@@ -36,7 +38,9 @@ type sample struct {
 	offsets offsets
 }
 
-func newRetention(period time.Duration) *retention { return &retention{period: period} }
+func newRetention(period time.Duration) *retention {
+	return &retention{period: period, limits: map[partition]int64{}}
+}
 
 // expired records the end offsets and each group's committed offsets, and returns the offsets below which messages can be deleted.
 func (r *retention) expired(now time.Time, ends offsets, committed map[string]offsets) offsets {
@@ -60,7 +64,8 @@ func (r *retention) expired(now time.Time, ends offsets, committed map[string]of
 				offset = min(offset, read)
 			}
 		}
-		expired[p] = max(offset, oldest[p])
+		r.limits[p] = max(r.limits[p], ends[p]-oldest[p])
+		expired[p] = max(offset, ends[p]-r.limits[p])
 	}
 	return expired
 }

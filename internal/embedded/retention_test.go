@@ -19,7 +19,7 @@ func TestRetention(t *testing.T) {
 		"a slow group keeps its messages":       {func(m int64) int64 { return m }, 600, 600},
 		"a group that has just stalled":         {func(m int64) int64 { return min(m, 100) }, 159, 100},
 		"a stalled group loses its messages":    {func(m int64) int64 { return min(m, 100) }, 160, 10_000},
-		"a slow group is waited for only a day": {func(m int64) int64 { return m }, 25 * 60, 6000},
+		"a backlog grows to a day of messages":  {func(m int64) int64 { return m }, 25 * 60, 6000},
 	} {
 		r, start := newRetention(time.Hour), time.Unix(0, 0)
 		var got offsets
@@ -36,5 +36,23 @@ func TestRetention(t *testing.T) {
 		if len(r.ends) > maxRetentions*60+1 {
 			t.Errorf("%s: %d samples are kept", name, len(r.ends))
 		}
+	}
+}
+
+// A backfill outruns a slow target by days. If its rows expired, the store would start another backfill, and never be complete.
+func TestABackfillDoesNotExpireWhileItIsRead(t *testing.T) {
+	const rows, readPerMinute, changesPerMinute = 10_000_000, 3000, 100
+	p, r, start := partition{"products", 0}, newRetention(time.Hour), time.Unix(0, 0)
+	var expired, end int64
+	for m := range int64(72 * 60) {
+		end = min(rows, m*60*20_000) + m*changesPerMinute
+		read := min(end, m*readPerMinute)
+		expired = r.expired(start.Add(time.Duration(m)*time.Minute), offsets{p: end}, map[string]offsets{"store": {p: read}})[p]
+		if expired > read {
+			t.Fatalf("after %d minutes: got the offset %d, but the group has read only %d messages", m, expired, read)
+		}
+	}
+	if kept := end - expired; kept != 60*changesPerMinute {
+		t.Errorf("got %d messages after the group has caught up, want those of one hour", kept)
 	}
 }
