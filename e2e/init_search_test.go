@@ -1,11 +1,14 @@
 package e2e_test
 
 import (
+	"fmt"
 	"os"
 	"path/filepath"
 	"strings"
 	"testing"
+	"time"
 
+	"github.com/kafkasync/kafkasync/internal/devstack"
 	"github.com/kafkasync/kafkasync/internal/devstack/devtest"
 )
 
@@ -35,5 +38,42 @@ func TestInitWritesAMappingAndCheckTellsWhereUTCMatters(t *testing.T) {
 		contains("what check says", s.succeeds(t, "check"), "accepts the document 1", "its query depends on TimeZone", `changes the field "day"`),
 	}, "\n")); problems != "" {
 		t.Error(problems)
+	}
+}
+
+// indexesInTwoCommands checks that init and run of an installed program give an index over three tables on each database, with no broker.
+func indexesInTwoCommands(t *testing.T, program string) {
+	t.Helper()
+	onMySQL := func(t *testing.T, server *devstack.MySQL) (string, func(string)) {
+		name, user := devtest.DatabaseOnMySQL(t, server), fmt.Sprint("newcomer", os.Getpid(), "_", sites.Add(1))
+		executeMySQL(t, server, "", fmt.Sprintf("CREATE USER %s; GRANT REPLICATION SLAVE, REPLICATION CLIENT, SELECT ON *.* TO %[1]s", user))
+		return fmt.Sprintf("mysql://%s@%s/%s", user, server.Addr(), name), func(sql string) { executeMySQL(t, server, name, sql) }
+	}
+	for name, start := range map[string]func(*testing.T) (url string, exec func(string)){
+		"postgres": func(t *testing.T) (string, func(string)) {
+			url := devtest.Database(t)
+			return url, func(sql string) { execute(t, url, sql) }
+		},
+		"mysql":   func(t *testing.T) (string, func(string)) { return onMySQL(t, devtest.MySQL(t)) },
+		"mariadb": func(t *testing.T) (string, func(string)) { return onMySQL(t, devtest.MariaDB(t)) },
+	} {
+		t.Run(name, func(t *testing.T) {
+			url, exec := start(t)
+			exec(storeSchema)
+			exec(teapot)
+			s, search := newcomer(t, program), searchIndex{devtest.OpenSearch(t).URL(), strings.ToLower(devtest.Topic(t))}
+			s.succeeds(t, "init", "--store", "opensearch="+search.url, "--index", search.alias, "--table", "products", "--query", "products.sql",
+				"--database", url, "--brokers", "embedded", "--listen", s.http)
+			s.start(t)
+			finds := func(want string) {
+				eventually(t, 2*time.Minute, func() string {
+					docs, err := search.all(t.Context())
+					return contains("the index", fmt.Sprint(docs, err), want)
+				})
+			}
+			finds("teapot in kitchen by 1 for 5")
+			exec("INSERT INTO variants VALUES (2, 1, 2); UPDATE categories SET name = 'garden'")
+			finds("teapot in garden by 1 for 7")
+		})
 	}
 }

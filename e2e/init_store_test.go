@@ -15,7 +15,6 @@ import (
 	"testing"
 	"time"
 
-	"github.com/kafkasync/kafkasync/internal/devstack"
 	"github.com/kafkasync/kafkasync/internal/devstack/devtest"
 )
 
@@ -76,6 +75,9 @@ func TestInitAndCheckLeadToAStoreOverThreeTables(t *testing.T) {
 	}
 	says(0, check, "public.variants is reconciled", "S07", "REPLICA IDENTITY FULL")
 	for _, statement := range regexp.MustCompile(`(?m)^    ([A-Z].*;)$`).FindAllStringSubmatch(said, -1) {
+		if strings.Count(unfolded(said), statement[1]) != 1 {
+			t.Errorf("got %q more than once in\n%s", statement[1], said)
+		}
 		execute(t, url, statement[1])
 	}
 	if said := says(0, check, "accepts the document 1", "public.variants is traced"); regexp.MustCompile(`(?m)^(S\d+|P3[45]) +warning`).MatchString(said) {
@@ -116,54 +118,44 @@ func TestInitAndCheckLeadToAStoreOverThreeTables(t *testing.T) {
 	}
 }
 
-// The way of a new user without Kafka: init, its required SQL, and run.
-func TestInitAndRunFillAStoreWithoutKafka(t *testing.T) {
-	t.Parallel()
-	onMySQL := func(t *testing.T, server *devstack.MySQL) (string, func(string)) {
-		name := devtest.DatabaseOnMySQL(t, server)
-		user := fmt.Sprint("newcomer", sites.Add(1))
-		executeMySQL(t, server, "", fmt.Sprintf("CREATE USER %s; GRANT REPLICATION SLAVE, REPLICATION CLIENT, SELECT ON *.* TO %[1]s", user))
-		return fmt.Sprintf("mysql://%s@%s/%s", user, server.Addr(), name), func(sql string) { executeMySQL(t, server, name, sql) }
+// teapot is one row in each table of storeQuery.
+const teapot = "INSERT INTO categories VALUES (1, 'kitchen'); INSERT INTO products VALUES (1, 'teapot', 1, 1); INSERT INTO variants VALUES (1, 1, 5)"
+
+// newcomer returns a directory that holds only storeQuery, in products.sql.
+func newcomer(t *testing.T, program string) *site {
+	t.Helper()
+	s := &site{binary: program, dir: t.TempDir(), http: devtest.Address(t)}
+	s.file = filepath.Join(s.dir, "kafkasync.yaml")
+	if err := os.WriteFile(filepath.Join(s.dir, "products.sql"), []byte(storeQuery), 0o600); err != nil {
+		t.Fatal(err)
 	}
-	for name, start := range map[string]func(*testing.T) (url string, exec func(string)){
-		"postgres, a role without privileges": func(t *testing.T) (string, func(string)) {
-			url, role := devtest.Database(t), fmt.Sprint("newcomer", os.Getpid(), "_", sites.Add(1))
-			execute(t, url, "CREATE ROLE "+role+" LOGIN")
-			return strings.Replace(url, "//postgres@", "//"+role+"@", 1), func(sql string) { execute(t, url, sql) }
-		},
-		"mysql":   func(t *testing.T) (string, func(string)) { return onMySQL(t, devtest.MySQL(t)) },
-		"mariadb": func(t *testing.T) (string, func(string)) { return onMySQL(t, devtest.MariaDB(t)) },
-	} {
-		t.Run(name, func(t *testing.T) {
-			url, exec := start(t)
-			exec(storeSchema)
-			exec("INSERT INTO categories VALUES (1, 'kitchen'); INSERT INTO products VALUES (1, 'teapot', 1, 1); INSERT INTO variants VALUES (1, 1, 5)")
-			app := &receiver{docs: map[string]map[string]any{}, versions: map[string]int64{}}
-			server := httptest.NewServer(app)
-			t.Cleanup(server.Close)
-			s := &site{binary: binary(t, raced), dir: t.TempDir(), http: devtest.Address(t)}
-			s.file = filepath.Join(s.dir, "kafkasync.yaml")
-			if err := os.WriteFile(filepath.Join(s.dir, "products.sql"), []byte(storeQuery), 0o600); err != nil {
-				t.Fatal(err)
-			}
-			said := s.succeeds(t, "init", "--store", "http="+server.URL, "--table", "products", "--query", "products.sql",
-				"--database", url, "--brokers", "embedded", "--listen", s.http)
-			required, _, _ := strings.Cut(said, "  Optional:")
-			for _, statement := range regexp.MustCompile(`(?m)^    ([A-Z].*;)$`).FindAllStringSubmatch(required, -1) {
-				exec(statement[1])
-			}
-			s.succeeds(t, "check")
-			s.start(t)
-			has := func(want string) {
-				eventually(t, 2*time.Minute, func() string {
-					app.mu.Lock()
-					defer app.mu.Unlock()
-					return contains("the documents", fmt.Sprint(app.docs), want)
-				})
-			}
-			has("teapot in kitchen by 1 for 5")
-			exec("INSERT INTO variants VALUES (2, 1, 2)")
-			has("teapot in kitchen by 1 for 7")
+	return s
+}
+
+func TestTheRequiredSQLOfInitIsAllThatARoleWithoutPrivilegesNeeds(t *testing.T) {
+	t.Parallel()
+	url, role := devtest.Database(t), fmt.Sprint("newcomer", os.Getpid(), "_", sites.Add(1))
+	execute(t, url, "CREATE ROLE "+role+" LOGIN", storeSchema, teapot)
+	app := &receiver{docs: map[string]map[string]any{}, versions: map[string]int64{}}
+	server := httptest.NewServer(app)
+	t.Cleanup(server.Close)
+	s := newcomer(t, binary(t, raced))
+	said := s.succeeds(t, "init", "--store", "http="+server.URL, "--table", "products", "--query", "products.sql",
+		"--database", strings.Replace(url, "//postgres@", "//"+role+"@", 1), "--brokers", "embedded", "--listen", s.http)
+	required, _, _ := strings.Cut(said, "  Optional:")
+	for _, statement := range regexp.MustCompile(`(?m)^    ([A-Z].*;)$`).FindAllStringSubmatch(required, -1) {
+		execute(t, url, statement[1])
+	}
+	s.succeeds(t, "check")
+	s.start(t)
+	has := func(want string) {
+		eventually(t, 2*time.Minute, func() string {
+			app.mu.Lock()
+			defer app.mu.Unlock()
+			return contains("the documents", fmt.Sprint(app.docs), want)
 		})
 	}
+	has("teapot in kitchen by 1 for 5")
+	execute(t, url, "INSERT INTO variants VALUES (2, 1, 2)")
+	has("teapot in kitchen by 1 for 7")
 }

@@ -144,6 +144,7 @@ func TestThePackageRunsFromAnEmptyRoot(t *testing.T) {
 	if code := n.terminate(t); code != 0 {
 		t.Errorf("got exit status %d after SIGTERM, want 0", code)
 	}
+	indexesInTwoCommands(t, program)
 
 	root.dpkg(t, "daemon-reload\ntry-restart kafkasync.service kafkasync-stores.service", "-i", packed)
 	if got := root.read(t, "etc/kafkasync/environment"); got != "PGPASSWORD='x'\n" {
@@ -274,4 +275,5 @@ func TestGoInstallWorksFromTheModulePath(t *testing.T) {
 	if got := output(t, nil, filepath.Join(bin, "kafkasync"), "--version"); !strings.Contains(got, found.Version) {
 		t.Errorf("got %q, want version %s", got, found.Version)
 	}
+	indexesInTwoCommands(t, filepath.Join(bin, "kafkasync"))
 }

@@ -235,6 +235,7 @@ func (d *draft) report(file string, findings []Finding) *Result {
 	if d.store == nil {
 		text.WriteString(nextCommands(file))
 	} else {
+		result.Problems = withoutListedSQL(problems)
 		text.WriteString(d.store.next(file, problems))
 		if d.guessed {
 			text.WriteString("Once the role may run the query, check also prints the optional SQL that makes the store faster.\n")

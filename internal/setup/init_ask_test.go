@@ -106,3 +106,35 @@ func TestTheSQLIsSplitIntoRequiredAndOptional(t *testing.T) {
 		t.Errorf("got\n%s", got)
 	}
 }
+
+func TestListedSQLIsNotRepeatedInItsFinding(t *testing.T) {
+	for fix, want := range map[string]string{
+		"ALTER TABLE v REPLICA IDENTITY FULL; -- writes more WAL":        "run the SQL below -- writes more WAL",
+		"GRANT a TO cdc; GRANT b TO cdc;\nCREATE INDEX ON a (b);":        "run the SQL below",
+		"ALTER SYSTEM SET wal_level = logical; -- and restart":           "run the SQL below -- and restart",
+		"GRANT a TO cdc;\nALTER TABLE v DROP CONSTRAINT c;":              "run the SQL below\nALTER TABLE v DROP CONSTRAINT c;",
+		"GRANT SELECT ON v TO cdc; -- or: REVOKE x; GRANT owner TO cdc;": "run the SQL below -- or: REVOKE x; GRANT owner TO cdc;",
+	} {
+		problems := []Finding{{Finding: kafkasync.Finding{Fix: fix}}}
+		if got := withoutListedSQL(problems)[0].Fix; got != want || problems[0].Fix != fix {
+			t.Errorf("%q: got %q, want %q", fix, got, want)
+		}
+	}
+}
+
+func TestIndexNamesOnlyAnIndex(t *testing.T) {
+	s, err := (&Init{Store: "opensearch=http://search", Table: "public.products", Index: "catalog"}).draftStore()
+	if err != nil {
+		t.Fatal(err)
+	}
+	if err := s.setTable("", nil); err != nil {
+		t.Fatal(err)
+	}
+	if text, err := s.text(); err != nil || !strings.Contains(text, "index: catalog\n") {
+		t.Errorf("got %v and\n%s\nwant the index catalog", err, text)
+	}
+	_, err = (&Init{Store: "redis=redis://cache", Table: "products", Index: "catalog"}).draftStore()
+	if !errors.As(err, new(UsageError)) || !strings.Contains(err.Error(), "--index") {
+		t.Errorf("got %v, want that Redis takes no --index", err)
+	}
+}

@@ -14,6 +14,13 @@ import (
 var statement = regexp.MustCompile(`(?:^|\n|; )((?:CREATE (?:INDEX|PUBLICATION) |GRANT |ALTER ROLE [^;]* REPLICATION|ALTER SYSTEM SET wal_level|` +
 	`ALTER (?:TABLE [^;]* (?:REPLICA IDENTITY|ADD INDEX)|PUBLICATION [^;]* ADD TABLE) )[^;]*)`)
 
+const (
+	restartComment = " -- then restart Postgres"
+	sqlReference   = "run the SQL below"
+)
+
+var repeatedReference = regexp.MustCompile(sqlReference + `(\s+` + sqlReference + `)+`)
+
 // sqlSteps returns the SQL of all findings: first what is required, then what only makes the store faster.
 func sqlSteps(problems []Finding) string {
 	var text strings.Builder
@@ -37,13 +44,26 @@ func sqlSteps(problems []Finding) string {
 	return text.String()
 }
 
+// withoutListedSQL returns the findings with a reference in place of the statements that sqlSteps lists, so that init prints each once.
+func withoutListedSQL(problems []Finding) []Finding {
+	problems = slices.Clone(problems)
+	for i := range problems {
+		f := &problems[i]
+		for _, sql := range statementsOf(f.Fix) {
+			f.Fix = strings.Replace(f.Fix, strings.TrimSuffix(sql, restartComment), sqlReference, 1)
+		}
+		f.Fix = repeatedReference.ReplaceAllString(f.Fix, sqlReference)
+	}
+	return problems
+}
+
 func statementsOf(fix string) (all []string) {
 	for line := range strings.Lines(fix) {
 		line, _, _ = strings.Cut(line, " -- ") // a comment may offer an alternative
 		for _, m := range statement.FindAllStringSubmatch(strings.TrimSpace(line), -1) {
 			if sql := m[1] + ";"; strings.Contains(line, sql) && !strings.Contains(sql, "...") {
 				if strings.HasPrefix(sql, "ALTER SYSTEM") {
-					sql += " -- then restart Postgres"
+					sql += restartComment
 				}
 				all = append(all, sql)
 			}

@@ -196,7 +196,7 @@ func (i *Init) addition(ctx context.Context, s *draftStore) (*Result, error) {
 		}
 	}
 	return &Result{
-		Summary: text.String(), Heading: "What else the query needs:", Problems: problems,
+		Summary: text.String(), Heading: "What else the query needs:", Problems: withoutListedSQL(problems),
 		Next: "Next, after the edit; a running node needs a restart, or only a reload if nothing but stores: has changed:\n" + s.next(i.File, problems),
 	}, nil
 }
