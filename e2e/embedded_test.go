@@ -1,22 +1,26 @@
 package e2e_test
 
 import (
+	"context"
 	"fmt"
 	"math/rand/v2"
 	"net/http"
 	"net/http/httputil"
 	"net/url"
+	"os"
+	"path/filepath"
 	"slices"
 	"strings"
+	"sync"
 	"testing"
 	"time"
 
 	goredis "github.com/redis/go-redis/v9"
-	"github.com/twmb/franz-go/pkg/kfake"
 
 	"github.com/kafkasync/kafkasync/internal/api"
 	"github.com/kafkasync/kafkasync/internal/devstack"
 	"github.com/kafkasync/kafkasync/internal/devstack/devtest"
+	"github.com/kafkasync/kafkasync/internal/tier"
 )
 
 // embeddedWorld is one node with kafka: embedded, and a store of one query in each kind of target.
@@ -27,8 +31,9 @@ type embeddedWorld struct {
 	topic string
 }
 
-func newEmbeddedWorld(t *testing.T, db *origin) *embeddedWorld {
-	topic := devtest.Topic(t)
+// newEmbeddedWorld creates the tables and the config file. Random changes leave the products from 1000 to 2999 alone.
+func newEmbeddedWorld(t *testing.T, f flavour) *embeddedWorld {
+	db, topic := postgresOrigin(t), devtest.Topic(t)
 	w := &embeddedWorld{topic: topic, storeWorld: &storeWorld{
 		t: t, db: db, r: rand.New(rand.NewPCG(seeded(t), 7)), search: searchIndex{devtest.OpenSearch(t).URL(), strings.ToLower(topic)},
 		redis: devtest.OwnRedis(t, devstack.RedisConfig{}), app: &receiver{docs: map[string]map[string]any{}, versions: map[string]int64{}},
@@ -40,7 +45,7 @@ func newEmbeddedWorld(t *testing.T, db *origin) *embeddedWorld {
 		t.Fatal(err)
 	}
 	// The pipeline has backfill: off, which must not keep a restart from resending the rows.
-	w.site = newSite(t, raced, "embedded", db.pipeline(fmt.Sprintf(storeRules, db.schema, topic)))
+	w.site = newSite(t, f, "embedded", db.pipeline(fmt.Sprintf(storeRules, db.schema, topic)))
 	w.site.guard(t)
 	var stores strings.Builder
 	for name, target := range map[string]string{
@@ -51,7 +56,18 @@ func newEmbeddedWorld(t *testing.T, db *origin) *embeddedWorld {
 		fmt.Fprintf(&stores, "- name: %s\n  table: %s.products\n  query: |\n%s\n  %s\n", name, db.schema, indent(indent(storeQuery)), target)
 	}
 	w.site.write(t, w.site.text(t)+"stores:\n"+stores.String())
+	db.exec(storeSchema)
+	db.exec("ALTER TABLE variants REPLICA IDENTITY FULL; ALTER TABLE categories REPLICA IDENTITY FULL")
+	db.exec("INSERT INTO products SELECT n, 'old', 1, 1 FROM generate_series(1000, 2999) n")
+	w.change(500)
 	return w
+}
+
+// load starts the node, and waits for the initial load.
+func (w *embeddedWorld) load() {
+	w.node = w.site.start(w.t)
+	w.site.follows(w.t)
+	w.equal("the initial load")
 }
 
 func (w *embeddedWorld) restart() {
@@ -59,11 +75,18 @@ func (w *embeddedWorld) restart() {
 	w.node = w.site.start(w.t)
 }
 
-// lose kills the node while its broker holds deletes that the index and the application have not got. Redis shows that they were published.
+// lose kills the node while its broker holds deletes that the index and the application have not got.
 func (w *embeddedWorld) lose(where string) {
+	w.withhold("DELETE FROM products WHERE " + where)
+	w.node.kill(w.t)
+	w.refusing.Store(0)
+}
+
+// withhold takes the index and the application down, and runs SQL that deletes products. Redis shows when the deletes are published.
+func (w *embeddedWorld) withhold(sql string) {
 	w.refusing.Store(http.StatusServiceUnavailable)
-	w.db.exec("DELETE FROM products WHERE " + where)
-	eventually(w.t, time.Minute, func() string {
+	w.db.exec(sql)
+	eventually(w.t, 3*time.Minute, func() string {
 		rows, err := w.db.rows(w.t.Context(), storeQuery)
 		if cached, _ := w.cached(w.t.Context()); err != nil || len(cached) != len(rows) {
 			return fmt.Sprintf("Redis has %d documents, want %d (%v)", len(cached), len(rows), err)
@@ -71,8 +94,6 @@ func (w *embeddedWorld) lose(where string) {
 		return ""
 	})
 	w.awaitCheckpoint()
-	w.node.kill(w.t)
-	w.refusing.Store(0)
 }
 
 // awaitCheckpoint waits until the checkpoint has passed all changes so far, so that the database does not send them again.
@@ -96,14 +117,8 @@ func (w *embeddedWorld) indexName() string {
 
 func TestStoresSurviveTheEmbeddedBroker(t *testing.T) {
 	t.Parallel()
-	w := newEmbeddedWorld(t, postgresOrigin(t))
-	w.db.exec(storeSchema)
-	w.db.exec("ALTER TABLE variants REPLICA IDENTITY FULL; ALTER TABLE categories REPLICA IDENTITY FULL")
-	w.db.exec("INSERT INTO products SELECT n, 'old', 1, 1 FROM generate_series(1000, 2999) n")
-	w.change(500)
-	w.node = w.site.start(t)
-	w.site.follows(t)
-	w.equal("the first fill")
+	w := newEmbeddedWorld(t, raced)
+	w.load()
 	index := w.indexName()
 
 	w.lose("id BETWEEN 1000 AND 1099")
@@ -141,18 +156,99 @@ func TestStoresSurviveTheEmbeddedBroker(t *testing.T) {
 	w.equal("store adopt")
 	w.site.follows(t)
 
-	kafka, err := kfake.NewCluster(kfake.NumBrokers(1))
-	if err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(kafka.Close)
-	w.lose("id < 40")
-	w.site.write(t, strings.Replace(w.site.text(t), "  embedded", "  brokers: ["+kafka.ListenAddrs()[0]+"]", 1))
-	w.restart()
-	w.change(100)
-	w.equal("the move to another Kafka")
+	w.moveToKafka()
 	if got := w.indexName(); got != index {
 		t.Errorf("got the index %s, want that %s is still served", got, index)
 	}
 	w.node.kill(t)
+}
+
+// moveToKafka changes the key kafka, and nothing else. Every search meanwhile must find a row that does not change.
+func (w *embeddedWorld) moveToKafka() {
+	t, brokers := w.t, devtest.Kafka(w.t).Brokers()
+	w.db.exec("INSERT INTO products (id, name) VALUES (5000, 'constant')")
+	w.equal("a new row")
+	ctx, stop := context.WithCancel(t.Context())
+	var searching sync.WaitGroup
+	defer searching.Wait()
+	defer stop()
+	searching.Go(func() {
+		for ; ctx.Err() == nil; moment(t, 100*time.Millisecond) {
+			found, err := w.search.ask(ctx, http.MethodGet, "/_search?q=_id:5000", "")
+			if ctx.Err() == nil && !strings.Contains(found, "constant") {
+				t.Errorf("a search during the move: got %s, %v, want the document 5000", found, err)
+				return
+			}
+		}
+	})
+	w.lose("id < 40")
+	w.site.write(t, strings.Replace(w.site.text(t), "  embedded", "  brokers: ["+brokers+"]", 1))
+	w.restart()
+	w.change(100)
+	w.equal("the move to Kafka")
+}
+
+// The test restarts the node as systemd does, and gives no other command.
+func TestStoresSurviveAFullDiskOfTheEmbeddedBroker(t *testing.T) {
+	tier.Set(t, tier.Outage)
+	t.Parallel()
+	w := newEmbeddedWorld(t, raced)
+	data := filepath.Join(w.site.dir, "data")
+	if err := os.Mkdir(data, 0o700); err != nil {
+		t.Fatal(err)
+	}
+	disk := newDisk(t, data)
+	w.load()
+	w.withhold("DELETE FROM products WHERE id BETWEEN 1000 AND 1099")
+
+	closed(t, disk.fill())
+	w.db.exec("UPDATE products SET name = 'disk full' WHERE id >= 2000") // more messages than fit into the last blocks of the segments
+	if code := w.node.exit(t); code != 1 || !strings.Contains(w.node.Log(), "no space left on device") {
+		t.Fatalf("got exit status %d, want 1 and the disk error in the log", code)
+	}
+	w.change(100)
+	w.node = w.site.start(t)
+	if code := w.node.exit(t); code != 1 || !strings.Contains(w.node.Log(), "free disk space") {
+		t.Fatalf("a start on the full disk: got exit status %d, want 1 and the fix in the log", code)
+	}
+
+	closed(t, disk.free())
+	w.refusing.Store(0)
+	w.node = w.site.start(t)
+	w.equal("a full disk")
+	w.site.follows(t)
+}
+
+func TestStoresSurviveAnOutageLongerThanTheEmbeddedRetention(t *testing.T) {
+	tier.Set(t, tier.Outage)
+	if os.Getenv("E2E_REAL_INTERVALS") != "" {
+		t.Skip("the real retention is an hour")
+	}
+	t.Parallel()
+	w := newEmbeddedWorld(t, hurried)
+	w.load()
+	index := w.indexName()
+	// A consumer that cannot write still fetches ahead. The updates of one row fill that buffer, so that the delete stays in the broker.
+	w.withhold(`DO $$ BEGIN
+		SET synchronous_commit = off;
+		FOR n IN 1..25000 LOOP
+			UPDATE products SET name = n WHERE id = 1000;
+			IF n % 200 = 0 THEN COMMIT; END IF; -- Postgres prunes old row versions only after a commit
+		END LOOP;
+		UPDATE products SET name = 'last' WHERE id >= 2900; -- only the first messages of a transaction overtake a backlog
+		DELETE FROM products WHERE id BETWEEN 1000 AND 1099;
+	END $$`)
+	eventually(t, 5*time.Minute, func() string {
+		segments, err := filepath.Glob(filepath.Join(w.site.dir, "data", "kafka.embedded", "run", "log", "*", "*", "*.dat"))
+		if err != nil || len(segments) > 0 {
+			return fmt.Sprintf("got the segments %q, %v, want that all messages expire", segments, err)
+		}
+		return ""
+	})
+
+	w.refusing.Store(0)
+	w.change(100)
+	w.equal("an outage longer than the retention")
+	devtest.Until(t, 3*time.Minute, "a new index", func() bool { return w.indexName() != index })
+	w.site.follows(t)
 }

@@ -5,21 +5,19 @@ import (
 	"context"
 	"log/slog"
 	"sync"
-	"time"
 
 	"github.com/spf13/cobra"
 
 	"github.com/kafkasync/kafkasync/config"
 	"github.com/kafkasync/kafkasync/internal/embedded"
+	"github.com/kafkasync/kafkasync/internal/node"
 )
-
-// minRetention is how long the embedded broker keeps messages, unless a delay needs longer.
-const minRetention = time.Hour
 
 // withEmbeddedBroker starts the embedded broker, points cfg at it, and calls run. A failure of the broker cancels run's context. The broker
 // outlives run, which publishes while it shuts down.
 func withEmbeddedBroker(ctx context.Context, cfg *config.Config, log *slog.Logger, run func(context.Context) error) error {
-	broker, err := embedded.Open(ctx, embedded.Config{DataDir: cfg.DataDir, Retention: max(minRetention, 2*cfg.Kafka.Topics.Delay), Logger: log})
+	retention := max(node.DefaultTiming().Retention, 2*cfg.Kafka.Topics.Delay)
+	broker, err := embedded.Open(ctx, embedded.Config{DataDir: cfg.DataDir, Retention: retention, Logger: log})
 	if err != nil {
 		return err
 	}

@@ -46,6 +46,6 @@ func PartsOf(cfg *config.Config) Parts {
 		},
 		Groups: kafka.NewGroups(cfg.Kafka),
 		Raft:   clusterOf(cfg),
-		Timing: defaultTiming(),
+		Timing: DefaultTiming(),
 	}
 }

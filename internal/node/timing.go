@@ -11,6 +11,7 @@ type Timing struct {
 	RecoverAfter      time.Duration // see supervisor.Recovery
 	ReleaseDelayAfter time.Duration // see delays.New
 	CheckTopicsEvery  time.Duration // see pipeline.Config
+	Retention         time.Duration // see embedded.Config
 	Backfill          backfill.Timing
 }
 
@@ -18,10 +19,15 @@ type Timing struct {
 // -ldflags "-X github.com/kafkasync/kafkasync/internal/node.policyInterval=10s". Users have no way to set it.
 var policyInterval string //nolint:gochecknoglobals // the linker can set nothing else
 
-func defaultTiming() Timing {
+// DefaultTiming returns the intervals of this build.
+func DefaultTiming() Timing {
 	d, err := time.ParseDuration(policyInterval)
+	retention := 3 * d // a consumer needs time to join its group before its first messages expire
 	if err != nil {
-		d = time.Minute
+		d, retention = time.Minute, time.Hour
 	}
-	return Timing{RecoverAfter: d, ReleaseDelayAfter: d, CheckTopicsEvery: d, Backfill: backfill.Timing{QuietFor: d, RetryRefusedAfter: d}}
+	return Timing{
+		RecoverAfter: d, ReleaseDelayAfter: d, CheckTopicsEvery: d, Retention: retention,
+		Backfill: backfill.Timing{QuietFor: d, RetryRefusedAfter: d},
+	}
 }
