@@ -84,6 +84,7 @@ func (o *Set) add(cfg *config.Config, entry config.Store, log *slog.Logger) erro
 		if s.Loader, err = database.NewLoader(cfg, p, s.Router, func() source.Position { return *s.checkpoint.Load() }, log); err != nil {
 			return err
 		}
+		s.Loader.Tracer = newSerialTracer(s.Loader.Tracer)
 		o.sources[p.Name] = s
 	}
 	one := Store{Store: entry, Source: o.sources[p.Name]}
