@@ -80,11 +80,12 @@ func edgesOf(rules *route.Router, f *Fill) (all []*edge) {
 
 func (t *Tracker) newFollowers(ctx context.Context, fills []Fill) *followers {
 	made := &followers{fills: fills, byTable: map[string][]*edge{}}
+	described := map[string]source.Description{} // each description costs a connection, and stores share tables
 	for i := range fills {
 		f, edges := &follower{Fill: fills[i]}, edgesOf(t.cfg.Router, &fills[i])
 		f.passes = lane{to: f}
 		if slices.ContainsFunc(edges, func(e *edge) bool { return e.lookup != nil }) {
-			if err := t.addWriters(ctx, f); err != nil && ctx.Err() == nil {
+			if err := t.addWriters(ctx, f, described); err != nil && ctx.Err() == nil {
 				t.cfg.Logger.WarnContext(ctx, "the pipeline cannot publish messages for a store's joined tables, "+
 					"so changes to those tables trigger reconciliation passes", "store", f.Store, "err", err)
 				made.undescribed = true
@@ -100,10 +101,13 @@ func (t *Tracker) newFollowers(ctx context.Context, fills []Fill) *followers {
 	return made
 }
 
-func (t *Tracker) addWriters(ctx context.Context, f *follower) error {
-	described, err := t.cfg.Database.Describe(ctx, []string{f.Table})
-	if err != nil {
-		return err
+func (t *Tracker) addWriters(ctx context.Context, f *follower, described map[string]source.Description) error {
+	if _, known := described[f.Table]; !known {
+		found, err := t.cfg.Database.Describe(ctx, []string{f.Table})
+		if err != nil {
+			return err
+		}
+		described[f.Table] = found[f.Table]
 	}
 	direct, errDirect := t.cfg.Router.NewKeyWriter(f.Table, described[f.Table], f.Group)
 	found, errFound := t.cfg.Router.NewKeyWriter(f.Table, described[f.Table], f.Group)

@@ -54,6 +54,8 @@ type rig struct {
 	visible  time.Time
 	takes    time.Duration // of a lookup
 	fails    error
+
+	described int // calls of Describe
 }
 
 func newRig(t *testing.T, rules ...route.Rule) *rig {
@@ -127,6 +129,7 @@ func (r *rig) RequestPass(_ context.Context, _ *dependency.Fill, why string, aft
 }
 
 func (r *rig) Describe(_ context.Context, tables []string) (map[string]source.Description, error) {
+	r.with(func() { r.described++ })
 	return map[string]source.Description{tables[0]: {Definition: source.Definition{Columns: []string{"id", "name"}, PrimaryKey: []string{"id"}}}}, nil
 }
 

@@ -283,3 +283,15 @@ func TestGapsOfDependenciesRequestPasses(t *testing.T) {
 	}
 	r.has("passes", &r.passes, "changes in the WAL or binlog were lost @")
 }
+
+func TestATableOfSeveralStoresIsDescribedOnce(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		r := newRig(t)
+		r.fills = append(r.fills, dependency.Fill{Store: "cache", Name: "b", Group: "b", Table: products, Trace: shopTrace()})
+		r.start()
+		got := r.change(tableOf(variants), kafkasync.Created, "", "1 7 0 0", "1")
+		if want := []string{"7 for a", "7 for b"}; !slices.Equal(got, want) || r.described != 1 {
+			t.Errorf("got %v after %d descriptions, want %v after one", got, r.described, want)
+		}
+	})
+}
