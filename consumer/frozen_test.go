@@ -137,8 +137,9 @@ func runProcess(text string) error {
 	if err := json.Unmarshal([]byte(text), &s); err != nil {
 		return err
 	}
-	cfg := (&stage{brokers: s.Brokers, topic: s.Topic}).brief()
+	on := &stage{brokers: s.Brokers, topic: s.Topic}
 	if s.Hold {
+		cfg := on.config() // a session that ends would start a second handler for each partition
 		cfg.Memory = s.Memory
 		return runHandler(cfg, consumer.HandlerFunc(func(ctx context.Context, _ []kafkasync.Message) error {
 			_, err := fmt.Fprintln(os.Stdout, "holding")
@@ -159,7 +160,7 @@ func runProcess(text string) error {
 		}
 		return ask(s.Store+"/upsert", rows, nil)
 	})
-	return runHandler(cfg, h)
+	return runHandler(on.brief(), h)
 }
 
 func runHandler(cfg consumer.Config, h consumer.Handler) error {

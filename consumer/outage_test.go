@@ -2,7 +2,6 @@ package consumer_test
 
 import (
 	"context"
-	"os"
 	"slices"
 	"strconv"
 	"strings"
@@ -108,49 +107,4 @@ func TestEveryMemberComesBackWhenKafkaDoes(t *testing.T) {
 		t.Fatal(err)
 	}
 	eventually(t, "all have three partitions each again", shared)
-}
-
-// While the handler only waits, librdkafka fetches ahead as much as it may.
-func TestWhatIsReadAndNotDoneIsBounded(t *testing.T) {
-	const partitions, records = 4, 150_000
-	s := newStage(t, partitions)
-	for p := range int32(partitions) {
-		for range 10 {
-			s.publish(t, p, 0, records/10)
-		}
-	}
-	p := s.process(t, spec{Brokers: s.brokers, Topic: s.topic, Hold: true, Memory: 8 << 20})
-	eventually(t, "every partition has a handler that waits", func() bool {
-		said, _ := p.Stdout.(*text)
-		return strings.Count(said.String(), "holding") == partitions
-	})
-	// librdkafka has fetched as much as it may when the memory stops growing by whole fetches. Even an idle consumer touches
-	// a new page now and then.
-	const fetchBytes = 1 << 20
-	most, plateau, grown := 0, 0, time.Now()
-	eventually(t, "it grows no more", func() bool {
-		if most = highWater(t, p.Process.Pid); most > plateau+fetchBytes {
-			plateau, grown = most, time.Now()
-		}
-		return time.Since(grown) > 4*time.Second
-	})
-	t.Logf("%d MB at the most, with %d messages in the topic", most>>20, partitions*records)
-	if most > 90<<20 {
-		t.Errorf("the process took %d MB, want less than 90 with Memory at 8 MB", most>>20)
-	}
-}
-
-// highWater returns the most memory that the process ever had, in bytes.
-func highWater(t testing.TB, pid int) int {
-	t.Helper()
-	status, err := os.ReadFile("/proc/" + strconv.Itoa(pid) + "/status")
-	if err != nil {
-		t.Fatal(err)
-	}
-	_, rest, _ := strings.Cut(string(status), "VmHWM:")
-	kb, err := strconv.Atoi(strings.Fields(rest)[0])
-	if err != nil {
-		t.Fatal(err)
-	}
-	return kb << 10
 }

@@ -1,0 +1,112 @@
+package consumer_test
+
+import (
+	"os"
+	"slices"
+	"strconv"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/twmb/franz-go/pkg/kerr"
+	"github.com/twmb/franz-go/pkg/kfake"
+	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/kmsg"
+)
+
+// While the handler only waits, librdkafka fetches ahead as much as it may. The broker shows exactly when that has ended. The memory does
+// not: an idle consumer allocates 4 KB a second, which Go collects only every two minutes.
+func TestWhatIsReadAndNotDoneIsBounded(t *testing.T) {
+	t.Parallel()
+	const partitions, records = 4, 150_000
+	s, cluster := newFakeStage(t, partitions)
+	s.publishCopies(t, cluster, partitions, records/10, 10)
+	var (
+		mu       sync.Mutex
+		fetched  [partitions]int64
+		advanced time.Time
+	)
+	cluster.ControlKey(kmsg.Fetch.Int16(), func(req kmsg.Request) (kmsg.Response, error, bool) {
+		mu.Lock()
+		defer mu.Unlock()
+		for _, topic := range req.(*kmsg.FetchRequest).Topics {
+			for _, p := range topic.Partitions {
+				if p.FetchOffset >= fetched[p.Partition] {
+					fetched[p.Partition], advanced = p.FetchOffset+1, time.Now()
+				}
+			}
+		}
+		return nil, nil, false
+	})
+	p := s.process(t, spec{Brokers: s.brokers, Topic: s.topic, Hold: true, Memory: 8 << 20})
+	eventually(t, "every partition has a handler that waits", func() bool {
+		said, _ := p.Stdout.(*text)
+		return strings.Count(said.String(), "holding") == partitions
+	})
+	var furthest int64
+	eventually(t, "no fetch advances any more", func() bool {
+		mu.Lock()
+		defer mu.Unlock()
+		furthest = slices.Max(fetched[:])
+		return time.Since(advanced) > 4*time.Second
+	})
+	most := highWater(t, p.Process.Pid)
+	t.Logf("%d MB at the most, after fetches up to offset %d of %d", most>>20, furthest, records)
+	if most > 90<<20 || furthest > records/2 {
+		t.Errorf("got %d MB and fetches up to offset %d, want less than 90 MB with Memory at 8 MB, and most of the topic unread", most>>20, furthest)
+	}
+}
+
+// publishCopies writes the changes of the same rows to each partition, several times. It encodes and compresses them once, and then repeats
+// the record batches, because encoding is slow under the race detector.
+func (s *stage) publishCopies(t testing.TB, cluster *kfake.Cluster, partitions int32, rows, copies int) {
+	t.Helper()
+	var err error
+	// An idempotent producer numbers its batches, and the broker would drop the copies.
+	s.client, err = kgo.NewClient(kgo.SeedBrokers(s.brokers), kgo.RecordPartitioner(kgo.ManualPartitioner()), kgo.DisableIdempotentWrite())
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(s.client.Close)
+	produced := make(chan []byte, rows)
+	cluster.ControlKey(kmsg.Produce.Int16(), func(req kmsg.Request) (kmsg.Response, error, bool) {
+		select {
+		case produced <- slices.Clone(req.(*kmsg.ProduceRequest).Topics[0].Partitions[0].Records):
+		default:
+		}
+		return nil, nil, false
+	})
+	s.publish(t, 0, 0, rows)
+	batches := make([][]byte, len(produced))
+	for i := range batches {
+		batches[i] = <-produced
+	}
+	id := s.lookUp(t, s.topic).TopicID
+	for round := int32(1); round < partitions*int32(copies); round++ {
+		for _, batch := range batches {
+			req := kmsg.NewPtrProduceRequest()
+			req.Topics = []kmsg.ProduceRequestTopic{{
+				Topic: s.topic, TopicID: id, Partitions: []kmsg.ProduceRequestTopicPartition{{Partition: round % partitions, Records: batch}},
+			}}
+			if err := kerr.ErrorForCode(request[*kmsg.ProduceResponse](t, s, req).Topics[0].Partitions[0].ErrorCode); err != nil {
+				t.Fatalf("repeating a record batch: %v", err)
+			}
+		}
+	}
+}
+
+// highWater returns the most memory that the process ever had, in bytes.
+func highWater(t testing.TB, pid int) int {
+	t.Helper()
+	status, err := os.ReadFile("/proc/" + strconv.Itoa(pid) + "/status")
+	if err != nil {
+		t.Fatal(err)
+	}
+	_, rest, _ := strings.Cut(string(status), "VmHWM:")
+	kb, err := strconv.Atoi(strings.Fields(rest)[0])
+	if err != nil {
+		t.Fatal(err)
+	}
+	return kb << 10
+}
