@@ -25,6 +25,7 @@ type Kafka struct {
 	skew   time.Duration // how far the brokers' clock is ahead of the true time
 	topics map[string]*Topic
 	groups map[string]*Group
+	waking []*Member // that have called WakeOnRecords
 	serial int
 	wrong  []string
 }
@@ -96,6 +97,7 @@ func (k *Kafka) Drop(topic string) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	delete(k.topics, topic)
+	k.wakeReaders(topic)
 	for _, g := range k.groups {
 		maps.DeleteFunc(g.committed, func(p rdkafka.PartitionKey, _ rdkafka.Place) bool { return p.Topic == topic })
 	}
@@ -134,6 +136,7 @@ func (k *Kafka) Append(topic string, partition int, r Record) (Record, bool) {
 		r.Headers[i].Value = slices.Clone(r.Headers[i].Value)
 	}
 	p.Records = append(p.Records, r)
+	k.wakeReaders(topic)
 	return r, true
 }
 
@@ -152,6 +155,7 @@ func (k *Kafka) Purge(topic string, partition int32, before int64) {
 	if p := k.partition(topic, int(partition)); p != nil && before > p.Begin && before <= p.End() {
 		p.Records = slices.Clone(p.Records[before-p.Begin:])
 		p.Begin = before
+		k.wakeReaders(topic)
 	}
 }
 
@@ -161,6 +165,7 @@ func (k *Kafka) Cut(topic string, partition int32, end int64) {
 	defer k.mu.Unlock()
 	p := k.topics[topic].Partitions[partition]
 	p.Records = p.Records[:end-p.Begin]
+	k.wakeReaders(topic)
 }
 
 // Unlead takes the leader from a partition, as when the only broker dies that has it.
@@ -177,6 +182,7 @@ func (k *Kafka) Lead(topic string, partition int32) {
 	p := k.topics[topic].Partitions[partition]
 	close(p.Led)
 	p.Led = nil
+	k.wakeReaders(topic)
 }
 
 // SetClock sets how far the brokers' clock is ahead of the true time.

@@ -1,0 +1,23 @@
+package grouptest
+
+import (
+	"slices"
+	"time"
+)
+
+// WakeOnRecords makes Poll return when a subscribed topic has new records, or has lost some. Without it a consumer polls every few
+// milliseconds, and an hour of virtual time takes seconds.
+func (x *Member) WakeOnRecords(time.Duration) error {
+	x.Change(func() { x.k.waking = append(x.k.waking, x) })
+	return nil
+}
+
+// wakeReaders ends the Poll of the members that have asked for it with WakeOnRecords. k.mu is held.
+func (k *Kafka) wakeReaders(topic string) {
+	for _, x := range k.waking {
+		if x.in && slices.Contains(x.topics, topic) {
+			x.woken = true
+			x.ring()
+		}
+	}
+}
