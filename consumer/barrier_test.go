@@ -152,7 +152,7 @@ func TestLagIsShownAndAConsumerThatIsEndedCanBeReset(t *testing.T) {
 	if behind, begun := lag(); behind != 0 || !begun {
 		t.Errorf("afterwards: got %d behind, begun %t, want 0, true", behind, begun)
 	}
-	if _, err := consumer.Reset(t.Context(), s.config(), consumer.Earliest()); err == nil || !strings.Contains(err.Error(), "stop all of its processes") {
+	if _, err := consumer.Reset(t.Context(), s.config(), consumer.Earliest()); err == nil || !strings.Contains(err.Error(), "stop all of the consumer's processes") {
 		t.Errorf("got %v while it runs, want that it has to be stopped", err)
 	}
 	_ = c.end(t)

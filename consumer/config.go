@@ -179,21 +179,21 @@ func (c Config) validate() error {
 		wrong("DeadLetters is %s, which is one of Topics: want another topic", c.DeadLetters)
 	}
 	if c.DeadLetters != "" && c.LoadOffset != nil {
-		wrong("DeadLetters and LoadOffset are both set, want one of them: a dead letter cannot be part of the handler's transaction")
+		wrong("DeadLetters and LoadOffset are both set, want only one: a dead letter cannot be written in the handler's database transaction")
 	}
 	if c.Drain < 0 {
 		wrong("Drain is %s, want a duration above 0", c.Drain)
 	}
 	if err := rdkafka.CheckTokenProperties(c.Kafka); c.Token != nil && err != nil {
-		wrong("Token is set, so in Kafka %w", err)
+		wrong("Token is set, so in Config.Kafka %w", err)
 	}
 	reserved := reservedProperties()
 	for _, name := range slices.Sorted(maps.Keys(c.Kafka)) {
 		switch field, found := reserved[name]; {
 		case field != "":
-			wrong("Kafka sets %s, want it in Config.%s", name, field)
+			wrong("Config.Kafka sets %s: set Config.%s instead", name, field)
 		case found:
-			wrong("Kafka sets %s, which this package's guarantees depend on: remove it", name)
+			wrong("Config.Kafka sets %s, which this package must control to keep its guarantees: remove the property", name)
 		}
 	}
 	return errors.Join(errs...)

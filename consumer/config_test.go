@@ -27,7 +27,7 @@ func TestBadSettingsSayWhatWouldBeRight(t *testing.T) {
 			consumer.Config{Name: "a", Topics: []string{"b"}, Kafka: map[string]string{
 				"group.id": "x", "enable.auto.commit": "true", "client.id": "fine",
 			}},
-			[]string{"Kafka sets group.id, want it in Config.Name", "Kafka sets enable.auto.commit, which this package's guarantees depend on"},
+			[]string{"Config.Kafka sets group.id: set Config.Name instead", "Config.Kafka sets enable.auto.commit, which this package must control"},
 		},
 	}
 	for _, tt := range tests {

@@ -27,7 +27,7 @@ func (c Config) explainSending(topic string, err error) error {
 	switch {
 	case rdkafka.IsCode(err, ck.ErrClusterAuthorizationFailed):
 		return &kafkasync.Fault{
-			Class: kafkasync.Wait, What: "Kafka does not allow this consumer an idempotent producer for the topic " + topic, Err: err,
+			Class: kafkasync.Wait, What: "Kafka does not allow this consumer to use an idempotent producer for the topic " + topic, Err: err,
 			Fix: c.grant("--topic "+topic+" --operation Describe --operation Write") + "; with brokers before 2.8 also: " + c.grant("--cluster --operation IdempotentWrite"),
 		}
 	case rdkafka.IsCode(err, ck.ErrTopicAuthorizationFailed):
@@ -57,7 +57,7 @@ func (c Config) explain(err error) error {
 		fault.Fix = "give each process its own Config.Instance, and restart a process only after it has exited"
 	case rdkafka.IsMissing(err):
 		fault.What = "one of the topics " + strings.Join(c.Topics, ", ") + " does not exist"
-		fault.Fix = "nothing, if kafkasync is about to create it; else correct Config.Topics"
+		fault.Fix = "correct Config.Topics; no action is needed if kafkasync is about to create the topic"
 	default:
 		client := rdkafka.Client{Brokers: c.Brokers, Properties: c.Kafka, BrokersKey: "Config.Brokers", PropertiesPlace: "in Config.Kafka"}
 		if fault = client.Fault(err); fault == nil {

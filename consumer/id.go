@@ -93,7 +93,7 @@ func readText(into reflect.Value, raw json.RawMessage) error {
 	case reflect.Float32, reflect.Float64:
 		f, err := strconv.ParseFloat(s, into.Type().Bits())
 		if err == nil && f != f {
-			err = errors.New("it equals no id, not even itself")
+			err = errors.New("NaN cannot be an id")
 		}
 		into.SetFloat(f)
 		return parseCause(err)
@@ -138,7 +138,7 @@ func readBytes(into reflect.Value, s string) error {
 		return errors.New("want hexadecimal digits")
 	}
 	if len(b) != into.Len() {
-		return fmt.Errorf("it has %d bytes", len(b))
+		return fmt.Errorf("the value has %d bytes", len(b))
 	}
 	reflect.Copy(into, reflect.ValueOf(b))
 	return nil
@@ -208,7 +208,7 @@ func isColumn(t reflect.Type) bool {
 // readID reads the id of a message; T is the plan's type.
 func readID[T comparable](p *idPlan, m *kafkasync.Message) (id T, err error) {
 	if m.Op == kafkasync.Truncated {
-		return id, fmt.Errorf("it truncates %s and names no row", m.Table)
+		return id, fmt.Errorf("the message is a truncate of %s and has no row id", m.Table)
 	}
 	value := reflect.ValueOf(&id).Elem()
 	if payload := payloadOf(m.Value); payload == nil {
@@ -217,7 +217,7 @@ func readID[T comparable](p *idPlan, m *kafkasync.Message) (id T, err error) {
 		err = p.fromPayload(value, m.Key, payload)
 	}
 	if err != nil {
-		return id, fmt.Errorf("reading its id: %w", err)
+		return id, fmt.Errorf("reading the message's id: %w", err)
 	}
 	return id, nil
 }
@@ -263,7 +263,8 @@ func (p *idPlan) fromPayload(into reflect.Value, key, payload []byte) error {
 		if unfit != nil {
 			return unfit
 		}
-		return fmt.Errorf("none of the columns of the payload %.200q is the key %.200q: a composite id is a struct", payload, key)
+		return fmt.Errorf("no column of the payload %.200q equals the message key %.200q: "+
+			"use a struct as the id type of a composite key", payload, key)
 	}
 	for _, f := range p.fields {
 		found := false
@@ -276,8 +277,8 @@ func (p *idPlan) fromPayload(into reflect.Value, key, payload []byte) error {
 			}
 		}
 		if !found {
-			return fmt.Errorf("the payload %.200q has no column %s, as the id type %s wants it: name the column in the field's json tag, "+
-				"or list it in the rule's payload", payload, f.column, p.of)
+			return fmt.Errorf("the payload %.200q has no column %s, which the id type %s needs: "+
+				"name the column in the field's json tag, or list it in the rule's payload", payload, f.column, p.of)
 		}
 	}
 	return nil
@@ -315,7 +316,7 @@ func (p *idPlan) fromKey(into reflect.Value, key []byte) error {
 func columnsOf(payload []byte) ([]column, error) {
 	d := json.NewDecoder(bytes.NewReader(payload))
 	if open, err := d.Token(); err != nil || open != json.Delim('{') {
-		return nil, errors.Join(errors.New("it does not begin with {"), err)
+		return nil, errors.Join(errors.New("the value does not begin with {"), err)
 	}
 	var columns []column
 	for d.More() {

@@ -88,7 +88,7 @@ func (c Config) join(admin *rdkafka.Admin, partitions int) (*group.Kafka, error)
 func (c Config) refused(err error) error {
 	return &kafkasync.Fault{
 		Class: kafkasync.Stop, What: "librdkafka rejects the properties of Config.Kafka",
-		Fix: "correct them: the names are those of librdkafka's CONFIGURATION.md", Err: &unaccepted{err},
+		Fix: "correct Config.Kafka: the property names are listed in librdkafka's CONFIGURATION.md", Err: &unaccepted{err},
 	}
 }
 

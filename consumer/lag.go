@@ -92,7 +92,7 @@ func leaderless(found []rdkafka.Standing) error {
 		names = append(names[:3], fmt.Sprintf("%d more", more))
 	}
 	return &kafkasync.Fault{
-		Class: kafkasync.Wait, What: "no broker leads " + strings.Join(names, ", ") + ", so the offsets are unknown",
+		Class: kafkasync.Wait, What: "there is no leader for " + strings.Join(names, ", ") + ", so the offsets are unknown",
 		Fix: "start the brokers that host these partitions",
 	}
 }
@@ -135,8 +135,8 @@ func Reset(ctx context.Context, cfg Config, to Start) ([]PartitionLag, error) {
 	if err := o.Commit(places, true); err != nil {
 		if rdkafka.IsFenced(err) {
 			return nil, &kafkasync.Fault{
-				Class: kafkasync.Stop, What: fmt.Sprintf("consumer %s is running, and would continue from its current offsets", cfg.Name),
-				Fix: "stop all of its processes, and try again", Err: err,
+				Class: kafkasync.Stop, What: fmt.Sprintf("consumer %s is running, so its offsets cannot be reset", cfg.Name),
+				Fix: "stop all of the consumer's processes, and try again", Err: err,
 			}
 		}
 		return nil, cfg.explain(err)
@@ -297,7 +297,7 @@ func describe(partitions []rdkafka.Standing) string {
 		case i > 0:
 			b.WriteString(", ")
 		}
-		fmt.Fprintf(&b, "offset %d of partition %d of %s (it is at %d)", p.End, p.Number, p.Topic, max(p.Committed, p.Begin))
+		fmt.Fprintf(&b, "offset %d of partition %d of %s (the consumer is at %d)", p.End, p.Number, p.Topic, max(p.Committed, p.Begin))
 	}
 	return b.String()
 }

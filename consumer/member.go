@@ -305,7 +305,7 @@ func (m *member) drain(ctx context.Context, partitions []*partition) {
 		}
 		event, err := m.group.Poll(min(time.Until(until)+time.Millisecond, commitEvery))
 		if err != nil {
-			m.log.InfoContext(ctx, "the membership ended while handlers were running", "err", err)
+			m.log.InfoContext(ctx, "the consumer lost its group membership while handlers were running", "err", err)
 			return
 		}
 		if e, ok := event.(rdkafka.Revoked); ok && e.Lost {

@@ -50,7 +50,7 @@ func (c Config) loadOffset(ctx context.Context, at rdkafka.PartitionKey) (Stored
 	defer cancel()
 	stored, err := c.LoadOffset(ctx, at.Topic, at.Number)
 	if err == nil && stored.Offset < 0 {
-		err = fmt.Errorf("got the offset %d, want the zero StoredOffset if nothing is stored", stored.Offset)
+		err = fmt.Errorf("got the offset %d, want the zero value of StoredOffset if no offset is stored", stored.Offset)
 	}
 	if err != nil {
 		return stored, &kafkasync.Fault{
@@ -76,7 +76,7 @@ func (m *member) withStoredOffset(ctx context.Context, f *group.Partition) (*gro
 	if stored.Offset > f.End { // f is older than the load: a former owner may have handled newer messages in between
 		fresh, _, err := group.SurveyOf(ctx, m.group, []rdkafka.Place{{Topic: f.Topic, Partition: f.Number}})
 		if err != nil {
-			return nil, stored, fmt.Errorf("looking where to begin: %w", m.cfg.explain(err))
+			return nil, stored, fmt.Errorf("finding the start offsets: %w", m.cfg.explain(err))
 		}
 		if f = fresh[0]; f.Leaderless {
 			return nil, stored, &group.RetryError{Err: fmt.Errorf("partition %d of topic %s has no leader", f.Number, f.Topic)}
@@ -95,7 +95,7 @@ func (c Config) storedGapFault(g *Gap) error {
 		What: fmt.Sprintf("partition %d of topic %s cannot resume at offset %d, which consumer %s has stored: %s",
 			g.Partition, g.Topic, g.From, c.Name, g.Cause),
 		Risk: "the effects of messages may be missing or repeated",
-		Fix:  "change the stored offset; or, to resume at the oldest message, set Config.OnGap and return nil",
+		Fix:  "correct the stored offset; or, to resume at the oldest message, set Config.OnGap to a function that returns nil",
 	}
 }
 
@@ -113,7 +113,7 @@ func (w *worker) attemptWithCheckpoint(ctx context.Context, p *partition, b *bat
 	c := Checkpoint{Topic: p.Topic, Partition: p.Number, Previous: p.stored, Next: StoredOffset{TopicID: p.note.id, Offset: next}}
 	if err := w.handle(context.WithValue(ctx, checkpointKey{}, c), p, b.todo); err != nil {
 		if stored, failed := w.cfg.loadOffset(ctx, p.PartitionKey); failed == nil && stored != p.stored {
-			w.cfg.Logger.InfoContext(ctx, "the stored offset has changed: resuming there", "consumer", w.cfg.Name,
+			w.cfg.Logger.InfoContext(ctx, "the stored offset has changed: resuming at the new offset", "consumer", w.cfg.Name,
 				"topic", p.Topic, "partition", p.Number, "expected", p.stored.Offset, "stored", stored.Offset, "err", err)
 			return errOffsetMoved
 		}

@@ -90,7 +90,7 @@ func (p *partition) take() *batch {
 	case rdkafka.IsFetchedAgain(err) && !rdkafka.IsCode(err, ck.ErrTopicAuthorizationFailed): // a missing right ends Run, with the command that grants it
 		p.fetchErr = err
 	default:
-		p.readErr = fmt.Errorf("taking records: %w", err)
+		p.readErr = fmt.Errorf("fetching records: %w", err)
 	}
 	if b.next == 0 {
 		if reached { // no batch is under way: the caller asks for the next batch only after it has finished the last
@@ -272,7 +272,7 @@ func (w *worker) handle(ctx context.Context, p *partition, messages []kafkasync.
 		offset = messages[0].Offset
 	}
 	warning := time.AfterFunc(stuckAfter, func() {
-		w.cfg.Logger.WarnContext(ctx, "the handler has not returned, and its partition waits for it: give its requests a timeout",
+		w.cfg.Logger.WarnContext(ctx, "the handler has not returned, and blocks its partition: set a timeout on the handler's requests",
 			"consumer", w.cfg.Name, "topic", p.Topic, "partition", p.Number, "offset", offset, "after", stuckAfter.String())
 	})
 	defer warning.Stop()

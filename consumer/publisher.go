@@ -127,7 +127,7 @@ func (p Publisher) ask(ctx context.Context, node string) (s nodeStatus, err erro
 	defer cancel()
 	req, err := http.NewRequestWithContext(ctx, http.MethodGet, strings.TrimSuffix(node, "/")+"/api/status", http.NoBody)
 	if err != nil {
-		return s, &kafkasync.Fault{Class: kafkasync.Stop, What: "there is no such address", Err: err, Fix: `set Publisher.Nodes to addresses such as "10.0.0.1:7480"`}
+		return s, &kafkasync.Fault{Class: kafkasync.Stop, What: "the node's address is invalid", Err: err, Fix: `set Publisher.Nodes to addresses such as "10.0.0.1:7480"`}
 	}
 	if p.Token != "" {
 		req.Header.Set("Authorization", "Bearer "+p.Token)
@@ -148,13 +148,13 @@ func (p Publisher) ask(ctx context.Context, node string) (s nodeStatus, err erro
 	switch {
 	case resp.StatusCode == http.StatusOK:
 		if err := json.Unmarshal(body, &s); err != nil {
-			return s, fmt.Errorf("the response is not a status: %w", err)
+			return s, fmt.Errorf("the response is not a kafkasync status: %w", err)
 		}
 		return s, nil
 	case resp.StatusCode < http.StatusInternalServerError:
 		return s, &kafkasync.Fault{
 			Class: kafkasync.Stop, What: fmt.Sprintf("node %s responds with %s: %s", node, resp.Status, strings.TrimSpace(string(body))),
-			Fix: "set Publisher.Nodes to the addresses under http of the nodes, and Publisher.Token to their http.read_token",
+			Fix: "set Publisher.Nodes to the nodes' HTTP addresses, and Publisher.Token to the nodes' http.read_token",
 		}
 	default:
 		return s, fmt.Errorf("the node responds with %s: %s", resp.Status, strings.TrimSpace(string(body)))

@@ -46,7 +46,7 @@ func DeadLetters(ctx context.Context, cfg Config, topic string, each func(*DeadL
 	if len(found) == 0 {
 		return 0, &kafkasync.Fault{
 			Class: kafkasync.Stop, What: fmt.Sprintf("Kafka at %s has no topic %s", strings.Join(cfg.Brokers, ","), topic),
-			Fix: "give the name that the application sets in consumer.Config.DeadLetters",
+			Fix: "specify the dead-letter topic that the application sets in consumer.Config.DeadLetters",
 		}
 	}
 	if err := leaderless(found); err != nil {

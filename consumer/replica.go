@@ -43,13 +43,13 @@ func AwaitReplica(ctx context.Context, batch []kafkasync.Message, ask func(ctx c
 		for pause := askMin; ; pause = min(2*pause, askMax) {
 			seen, err := ask(ctx, query)
 			if err != nil {
-				return fmt.Errorf("asking a database for %s: %w", pos, err)
+				return fmt.Errorf("checking whether the database has reached position %s: %w", pos, err)
 			}
 			if seen {
 				break
 			}
 			if !wait.For(ctx, pause) {
-				return fmt.Errorf("waiting until a database shows %s: %w", pos, context.Cause(ctx))
+				return fmt.Errorf("waiting for the database to reach position %s: %w", pos, context.Cause(ctx))
 			}
 		}
 	}

@@ -100,9 +100,9 @@ func gapOf(p *group.Partition) *Gap {
 	case group.Recreated(n.id, p.ID):
 		g.Cause = errRecreated.Error()
 	case p.Committed < p.Begin:
-		g.To, g.Cause = p.Begin, "they were deleted by the topic's retention, or by hand, before they were read"
+		g.To, g.Cause = p.Begin, "the messages were deleted by the topic's retention, or manually, before they were read"
 	case p.Committed > p.End:
-		g.Cause = fmt.Sprintf("the partition ends at %d: a broker has lost its end, or was restored", p.End)
+		g.Cause = fmt.Sprintf("the partition ends at %d: a broker has lost the newest messages, or was restored from a backup", p.End)
 	default:
 		return nil
 	}
@@ -130,8 +130,8 @@ func (c Config) fault(g *Gap, found []group.Partition) error {
 		What: fmt.Sprintf("partition %d of topic %s cannot be read at offset %d, the position of consumer %s: %s",
 			g.Partition, g.Topic, g.From, c.Name, g.Cause),
 		Risk: fmt.Sprintf("%d messages that this consumer has not seen; its copy of these rows may be stale", lost),
-		Fix: fmt.Sprintf("while none of its processes runs: %s --group %s %s "+
-			"--reset-offsets --to-earliest --execute; then start it, and repair its store: kafkasync consumer rebuild %s; or decide in Config.OnGap",
+		Fix: fmt.Sprintf("stop all of the consumer's processes and run: %s --group %s %s --reset-offsets --to-earliest --execute; "+
+			"then start the consumer and repair its copy of the rows: kafkasync consumer rebuild %s; or handle lost messages in Config.OnGap",
 			rdkafka.Command("kafka-consumer-groups.sh", c.Brokers, c.Kafka), c.Name, strings.Join(slices.Compact(topics), " "), c.Name),
 	}
 }
@@ -210,7 +210,7 @@ func (m *member) judgeGap(ctx context.Context, f *group.Partition, all []group.P
 	case !b.gap.isSentAgain():
 		return m.cfg.fault(b.gap, all)
 	default:
-		m.log.WarnContext(ctx, "messages are gone: resuming at the oldest available message, because kafkasync resends all rows",
+		m.log.WarnContext(ctx, "unread messages are gone: resuming at the oldest available message, because kafkasync resends all rows",
 			"topic", f.Topic, "partition", f.Number, "from", b.gap.From, "at", b.offset, "cause", b.gap.Cause)
 		b.gap = nil
 	}
@@ -229,7 +229,8 @@ func (m *member) locate(ctx context.Context, f *group.Partition, b *beginning) e
 	if f.Committed < 0 {
 		b.offset = at
 	} else if at < b.offset {
-		m.log.WarnContext(ctx, "a broker has lost the end of a partition, which has grown again since: rereading it from the timestamp of the last message",
+		m.log.WarnContext(ctx, "a broker lost the newest messages of a partition, and their offsets were reused: "+
+			"rereading the partition from the timestamp of the last message",
 			"topic", f.Topic, "partition", f.Number, "from", at, "committed", b.offset)
 		b.offset = at
 	}
@@ -243,7 +244,7 @@ func (m *member) askOnGap(ctx context.Context, p *partition) {
 	if slices.ContainsFunc(all, func(p *partition) bool { return p.busy && p.gap != nil }) {
 		return
 	}
-	m.log.WarnContext(ctx, "messages are gone: asking OnGap whether to continue", "topic", p.Topic, "partition", p.Number, "from", p.gap.From, "cause", p.gap.Cause)
+	m.log.WarnContext(ctx, "unread messages are gone: calling OnGap to decide whether to continue", "topic", p.Topic, "partition", p.Number, "from", p.gap.From, "cause", p.gap.Cause)
 	asking, cancel := context.WithCancelCause(ctx)
 	p.busy, p.cancel, p.asked = true, cancel, time.Now()
 	gap := *p.gap

@@ -198,7 +198,8 @@ func (s Sync[K, Row]) load(ctx context.Context, rows *rows[K], ids []K) (map[K]R
 		if len(spelled) > 0 {
 			continue
 		}
-		rows.strange = fmt.Errorf("consumer: Sync.Load returned a row with the id %v, which it was not asked for: want the ids as they are in the messages", other)
+		rows.strange = fmt.Errorf("consumer: Sync.Load returned a row with the id %v, which was not requested: "+
+			"return the ids exactly as they are in the messages", other)
 		if len(textsOf(&other)) == 0 {
 			return nil, rows.strange
 		}
@@ -293,7 +294,7 @@ func (s Sync[K, Row]) sweep(ctx context.Context, m kafkasync.Message) error {
 	for {
 		stale, err := s.Stale(ctx, 2*m.Sweep)
 		if err != nil {
-			return fmt.Errorf("consumer: asking for the rows from before a backfill of %s: %w", m.Table, err)
+			return fmt.Errorf("consumer: listing stale rows after a backfill of %s: %w", m.Table, err)
 		}
 		fresh := slices.DeleteFunc(slices.Clone(stale), func(id K) bool { return before[id] })
 		if len(fresh) == 0 {

@@ -158,7 +158,7 @@ func TestNothingIsPassedOver(t *testing.T) {
 		t.Errorf("got %v, want Load's error", err)
 	}
 	s.Load = func(context.Context, []int64) (map[int64]string, error) { return map[int64]string{7: "seven"}, nil }
-	if err := s.Handle(t.Context(), []kafkasync.Message{change('u', 1, 1)}); err == nil || !strings.Contains(err.Error(), "the id 7, which it was not asked for") {
+	if err := s.Handle(t.Context(), []kafkasync.Message{change('u', 1, 1)}); err == nil || !strings.Contains(err.Error(), "the id 7, which was not requested") {
 		t.Errorf("got %v, want an error about the row that nobody asked for", err)
 	}
 }
@@ -205,7 +205,7 @@ func TestLoadThatWritesIdsInItsOwnWayDeletesNothing(t *testing.T) {
 	s := textSync(store, func(id sales) []sales { return []sales{{id.Day + "T00:00:00Z", id.Shop}} })
 	for _, op := range []kafkasync.Op{kafkasync.Refreshed, kafkasync.Updated, kafkasync.Deleted} {
 		err := s.Handle(t.Context(), []kafkasync.Message{with(change(op, 1, 10), `{"day":"2026-11-21","shop":7}`)})
-		const want = "with the id {2026-11-21T00:00:00Z 7}, which it was not asked for"
+		const want = "with the id {2026-11-21T00:00:00Z 7}, which was not requested"
 		if !store[known] || err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("after %c: got %v stored and %v, want nothing deleted and an error %q", op, store, err, want)
 		}

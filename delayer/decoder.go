@@ -38,7 +38,7 @@ func (d *decoder) add(c *chunk, topic string, partition int32, r *group.Record) 
 	case !hasDelay:
 		return nil
 	case truncated:
-		return errors.New("a truncate has no delay message")
+		return errors.New("a truncate cannot be resent as a delay message")
 	}
 	c.held = append(c.held, held{written: written, appended: r.Appended, afterTruncate: c.afterTruncate})
 	h := &c.held[len(c.held)-1]
@@ -73,7 +73,7 @@ func (d *decoder) read(c *chunk, m *kafkasync.Message, r *group.Record) error {
 		c.headers = append(c.headers, kafkasync.Header{Key: name, Value: value})
 	})
 	if m.Delayed != 0 {
-		err = errors.Join(err, errors.New("it carries the header delayed as well"))
+		err = errors.Join(err, errors.New("the record has both the header delay and the header delayed"))
 	}
 	m.Delay = 0 // the delay message has Delayed instead, which add sets
 	m.Extra = c.headers[at:len(c.headers):len(c.headers)]

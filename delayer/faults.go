@@ -18,7 +18,7 @@ func (c Config) explain(err error) error {
 		fault.What = "Kafka does not allow kafkasync to use the consumer group " + GroupOf(c.Name, c.Delay)
 		fault.Fix = rdkafka.Grant(c.Brokers, c.Properties, "--group "+c.Name+"-delayer- --resource-pattern-type prefixed --operation Read")
 	case rdkafka.IsCode(err, ck.ErrTopicAuthorizationFailed):
-		fault.What = "Kafka does not allow kafkasync to read a topic whose messages have the delay " + c.Delay.String()
+		fault.What = "Kafka does not allow kafkasync to read a topic whose messages are resent after a delay of " + c.Delay.String()
 		fault.Fix = rdkafka.Grant(c.Brokers, c.Properties, "--topic TOPIC --operation Describe --operation Read")
 	default:
 		client := rdkafka.Client{Brokers: c.Brokers, Properties: c.Properties, BrokersKey: "kafka.brokers", PropertiesPlace: "under kafka.config"}
@@ -47,7 +47,7 @@ func (c Config) leaderless(partitions []group.Partition) error {
 	}
 	return &kafkasync.Fault{
 		Class: kafkasync.Wait, What: fmt.Sprintf("partitions without a leader: %d, such as partition %d of topic %s", count, first.Number, first.Topic),
-		Risk: "their delay messages are late; those of all other partitions are sent",
+		Risk: "the delay messages of these partitions are late; other partitions are not affected",
 		Fix: "start the brokers that host " +
 			"these partitions: " + rdkafka.Command("kafka-topics.sh", c.Brokers, c.Properties) + " --describe --unavailable-partitions",
 	}

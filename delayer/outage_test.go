@@ -89,7 +89,7 @@ func TestWhatWasDueWhileKafkaWasAwayIsSentWhenItIsBack(t *testing.T) {
 	case <-time.After(time.Minute):
 		t.Fatal("the run goes on, want it to end without Kafka")
 	}
-	if problem := says(r.log, "the last offsets of partitions were not committed"); problem != "" {
+	if problem := says(r.log, "the final offsets of some partitions could not be committed"); problem != "" {
 		t.Error(problem)
 	}
 }

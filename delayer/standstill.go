@@ -36,9 +36,8 @@ func (m *member) checkProgress(found offsetPoll) error {
 		if !p.leaderless || !p.inFlight {
 			p.undelivered = 0
 		} else if p.undelivered++; p.undelivered >= standstillPolls {
-			return fmt.Errorf("partition %d of topic %s has lost its leader while delay messages were in flight to it, which has blocked all "+
-				"other partitions for %s. The delayer rejoins the group and continues "+
-				"without the partition", p.place.Partition, p.place.Topic, standstillPolls*pollInterval)
+			return fmt.Errorf("partition %d of topic %s lost its leader while delay messages were in flight, "+
+				"and has blocked all other partitions for %s. The delayer rejoins its consumer group and continues without this partition", p.place.Partition, p.place.Topic, standstillPolls*pollInterval)
 		}
 	}
 
@@ -60,8 +59,8 @@ func (m *member) checkProgress(found offsetPoll) error {
 	if m.isConfirmed() || !m.Committing && !m.due(m.clock.read()) {
 		m.unconfirmed = 0
 	} else if m.unconfirmed++; m.unconfirmed >= standstillPolls {
-		return fmt.Errorf("the group has accepted no commit of this member for %s, though Kafka responds, so due messages wait. The delayer "+
-			"rejoins the group",
+		return fmt.Errorf("the consumer group has accepted no offset commit from this node for %s, although Kafka responds, "+
+			"so delay messages are late. The delayer rejoins the group",
 			min(time.Since(m.Confirmed), standstillPolls*pollInterval).Round(time.Second))
 	}
 	return nil

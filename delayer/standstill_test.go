@@ -27,7 +27,7 @@ func TestAPartitionThatStandsStillIsReadByANewMember(t *testing.T) {
 	}{
 		{"its records are not fetched", nil, func(x *grouptest.Member) {
 			x.Feeds[rdkafka.KeyOf("products", 1)].Stuck = true
-		}, "the Kafka client has fetched nothing of it"},
+		}, "the Kafka client has fetched no record"},
 		{"the member does not know that it has it", func(x *grouptest.Member) {
 			for i, e := range x.Events {
 				if a, ok := e.(rdkafka.Assigned); ok {
@@ -36,8 +36,8 @@ func TestAPartitionThatStandsStillIsReadByANewMember(t *testing.T) {
 				}
 			}
 		}, nil, "no member of the group reads it"},
-		{"commits are not answered", nil, func(x *grouptest.Member) { x.Ignored = true }, "the group has accepted no commit of this member"},
-		{"its client has lost all brokers", nil, func(x *grouptest.Member) { x.Deaf = true }, "has lost its brokers, though Kafka responds to other clients"},
+		{"commits are not answered", nil, func(x *grouptest.Member) { x.Ignored = true }, "the consumer group has accepted no offset commit from this node"},
+		{"its client has lost all brokers", nil, func(x *grouptest.Member) { x.Deaf = true }, "has lost its broker connections, although Kafka responds to other clients"},
 	}
 	for _, test := range tests {
 		t.Run(test.name, func(t *testing.T) {

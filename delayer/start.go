@@ -226,15 +226,16 @@ func (r *report) log(ctx context.Context, m *member) {
 		}
 		switch key.cause {
 		case deleted:
-			m.log.WarnContext(ctx, "records were deleted before their delay messages were sent: the topic's retention is shorter than delay and outage together", about...)
+			m.log.WarnContext(ctx, "records were deleted before their delay messages were sent: "+
+				"the topic's retention is shorter than the delay plus the downtime", about...)
 		case recreated:
 			m.log.WarnContext(ctx, "the topic was deleted and created again: the pending delay messages of the old topic are lost", about...)
 		case cutBack:
 			m.log.WarnContext(ctx, "the topic ends before the delayer's committed offset (an unclean leader election, or a broker that was "+
 				"restored): the delayer finds its position by the timestamps of the records, and may resend some delay messages", about...)
 		case forgotten:
-			m.log.WarnContext(ctx, "the offsets of the delayer's group are gone (they expire after offsets.retention.minutes): the delayer "+
-				"starts where the delay was registered, and resends some delay messages", about...)
+			m.log.WarnContext(ctx, "the offsets of the delayer's group are gone (they expire after offsets.retention.minutes): "+
+				"the delayer restarts at the offsets from when the delay was first configured, and resends some delay messages", about...)
 		case goesOn:
 		}
 	}

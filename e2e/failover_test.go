@@ -139,7 +139,7 @@ func (w *postgresPair) oldOneComesBack(t *testing.T, s *site, n *node, l *load) 
 	}
 	execute(t, w.primary.URL("shop"), "INSERT INTO ledger VALUES (-2)")
 	n = s.start(t)
-	n.reaches(t, "stopped", "the server is on timeline 1, and the checkpoint at ", " on timeline 2: it is an old primary that has come back", "stop this server and point source.postgres.url at the current primary")
+	n.reaches(t, "stopped", "the server is on timeline 1, but the checkpoint at ", " is on timeline 2: the server is an old primary that has come back", "stop this server and point source.postgres.url at the current primary")
 	if code := n.terminate(t); code != 0 {
 		t.Errorf("got exit status %d after SIGTERM, want 0", code)
 	}
@@ -167,7 +167,7 @@ func TestAPromotedStandbyWithoutTheSlotEndsInOneMessageWhoseCommandWorks(t *test
 	}
 	w.fail(t)
 	s.lose()
-	message := s.halted("stopped", "the replication slot kafkasync_left_behind does not exist on this server, which is on timeline 2, the checkpoint on 1: it was promoted")
+	message := s.halted("stopped", "the replication slot kafkasync_left_behind does not exist on this server, which is on timeline 2 while the checkpoint is on timeline 1: the server was promoted")
 	s.obey(s.commandIn(message)...)
 	s.keep()
 	s.judged(s.gaps(len(scenarioTables)), false)

@@ -70,7 +70,7 @@ stores:
 			}
 
 			configure("us-east-1")
-			if out, _, code := s.command(t, "check"); code != 1 || !strings.Contains(out, "refuses the IAM token") {
+			if out, _, code := s.command(t, "check"); code != 1 || !strings.Contains(out, "rejects the IAM token") {
 				t.Errorf("check with the wrong region: got exit status %d and\n%s\nwant that the token is refused", code, out)
 			}
 			configure(devaws.Region)

@@ -63,7 +63,7 @@ func serverAccidents() []accident {
 		},
 		{
 			name: "server restored", command: "--new-slot", awake: true, rewound: true, noted: true,
-			says: []string{"the server's WAL ends before the checkpoint at ", ": it was restored to an earlier point"},
+			says: []string{"the server's WAL ends before the checkpoint at ", ": the server was restored to an earlier point"},
 			before: func(s *scenario) {
 				s.keep()
 				closed(s.t, s.server.Stop())

@@ -92,7 +92,7 @@ func (c Config) validate() error {
 		report("election timeout %s: want at least 10ms", c.ElectionTimeout)
 	}
 	if strings.Contains(c.ID+c.Address, incarnationMark) {
-		report("node %q at %q: want neither with %s", c.ID, c.Address, incarnationMark)
+		report("node %q at %q: neither the id nor the address may contain %s", c.ID, c.Address, incarnationMark)
 	}
 	if len(c.Peers) > 0 && c.Address == "" {
 		report("address: missing; a node of a cluster must be reachable")

@@ -17,7 +17,7 @@ import (
 // was frozen, only one of them has run out, and the disk still has the others.
 const hangChecks = 10
 
-var errHangs = errors.New("a write takes too long")
+var errHangs = errors.New("a disk write timed out")
 
 // disk is the file of the Raft log. After the first write that failed it refuses all others: a node that cannot store its votes
 // and entries must not go on acknowledging them, and if a later write succeeded, the log would have a hole.
@@ -102,7 +102,7 @@ func (d *disk) write(fn func() error) error {
 		d.err = &kafkasync.Fault{
 			Class: kafkasync.Wait,
 			What:  fmt.Sprintf("the Raft log in the data directory %s cannot be written", d.dir),
-			Fix:   "free disk space or repair the disk, and restart this node; any other nodes continue without it",
+			Fix:   "free disk space or repair the disk, and restart this node; other nodes, if any, continue without this node",
 			Err:   err,
 		}
 		close(d.failed)

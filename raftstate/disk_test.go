@@ -52,7 +52,7 @@ func TestANodeWhoseDiskFailsEndsAndTheOthersGoOn(t *testing.T) {
 	}{
 		{"leader", false, "no space left on device"},
 		{"follower", false, "no space left on device"},
-		{"leader", true, "a write takes too long"}, // it still sends heartbeats
+		{"leader", true, "a disk write timed out"}, // it still sends heartbeats
 	} {
 		role := tt.role
 		t.Run(fmt.Sprintf("%s, hangs %t", role, tt.hangs), func(t *testing.T) {

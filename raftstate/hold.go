@@ -21,7 +21,7 @@ import (
 // same pipeline fails with ErrHeld.
 func (n *Node) Hold(ctx context.Context, pipeline string, fn func(ctx context.Context, l *Lease) error) error {
 	if pipeline == "" {
-		return errors.New("holding a pipeline without a name")
+		return errors.New("taking a pipeline's lease: the pipeline has no name")
 	}
 	leave, err := n.reserve(pipeline)
 	if err != nil {

@@ -72,7 +72,7 @@ func (s *store) claim(id string) error {
 			return fmt.Errorf("looking for earlier state: %w", err)
 		}
 		if existing {
-			return s.damaged(errors.New("it contains state but no node id"))
+			return s.damaged(errors.New("the directory contains state but no node id"))
 		}
 		if err := s.log.Set([]byte(keyNode), []byte(id)); err != nil {
 			return fmt.Errorf("writing the node id to the data directory: %w", err)

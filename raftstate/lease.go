@@ -117,7 +117,7 @@ func (l *Lease) Commit(ctx context.Context, p source.Position) error {
 // Declare returns once a quorum has stored that the server is about to be prepared.
 func (l *Lease) Declare(ctx context.Context) error {
 	if _, err := l.node.propose(ctx, state.Declare{Pipeline: l.pipeline, Epoch: l.epoch}); err != nil {
-		return fmt.Errorf("declaring the server of pipeline %q: %w", l.pipeline, err)
+		return fmt.Errorf("storing the database server of pipeline %q: %w", l.pipeline, err)
 	}
 	return nil
 }
@@ -129,7 +129,7 @@ func (l *Lease) Raise(ctx context.Context, ceiling int64) error {
 	}
 	r, err := l.node.propose(ctx, state.Raise{Pipeline: l.pipeline, Epoch: l.epoch, Ceiling: ceiling})
 	if err != nil {
-		return fmt.Errorf("raising the ceiling of pipeline %q to %d: %w", l.pipeline, ceiling, err)
+		return fmt.Errorf("raising the seq ceiling of pipeline %q to %d: %w", l.pipeline, ceiling, err)
 	}
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -194,7 +194,7 @@ func (l *Lease) Verify(ctx context.Context) error {
 		return fmt.Errorf("verifying the lease of pipeline %q: %w", l.pipeline, err)
 	}
 	if current := l.node.machine.epoch(l.pipeline); current != l.epoch {
-		return fmt.Errorf("epoch %d of pipeline %q, which is at %d: %w", l.epoch, l.pipeline, current, ErrFenced)
+		return fmt.Errorf("the lease has epoch %d, but pipeline %q is at epoch %d: %w", l.epoch, l.pipeline, current, ErrFenced)
 	}
 	return nil
 }
@@ -236,7 +236,7 @@ func (l *Lease) Topics() []string { return get(l.node.machine, state.Topics(), l
 // KeepTopics returns once a quorum has stored what Kafka has acknowledged of the pipeline's topics. See pipeline.Topics.
 func (l *Lease) KeepTopics(ctx context.Context, topics []string) error {
 	if _, err := l.node.propose(ctx, state.Topics().Put(l.pipeline, topics)); err != nil {
-		return fmt.Errorf("storing what Kafka has acknowledged to pipeline %q: %w", l.pipeline, err)
+		return fmt.Errorf("storing the offsets that Kafka has acknowledged for pipeline %q: %w", l.pipeline, err)
 	}
 	return nil
 }

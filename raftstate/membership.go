@@ -44,7 +44,7 @@ func (m *membership) add(ctx context.Context, r *raft.Raft, p Peer) error {
 	if m.cfg.Address == "" {
 		return &kafkasync.Fault{
 			Class: kafkasync.Stop,
-			What:  "this node is a single node and is unreachable for other nodes",
+			What:  "this node is configured as a single node, so other nodes cannot reach it",
 			Fix:   "list this node first under cluster.nodes in the config file, and restart it",
 		}
 	}
@@ -115,7 +115,7 @@ func (m *membership) checkRemainingQuorum(ctx context.Context, members []raft.Se
 	}
 	found := m.caller.poll(ctx, others)
 	if reached, voters := len(found.replies)+1, len(others)+1; reached <= voters/2 {
-		return fmt.Errorf("only %d of the %d remaining voters are reachable: start the others first", reached, voters)
+		return fmt.Errorf("only %d of the %d remaining voters are reachable: start the other voters first", reached, voters)
 	}
 	return nil
 }
@@ -181,7 +181,7 @@ func (m *membership) removeOlder(ctx context.Context, id string, but raft.Server
 			continue
 		}
 		if err := m.proposer.change(ctx, func(r *raft.Raft) raft.Future { return r.RemoveServer(member.ID, 0, 0) }); err != nil {
-			return fmt.Errorf("removing an earlier incarnation of node %q: %w", id, err)
+			return fmt.Errorf("removing the previous membership of node %q: %w", id, err)
 		}
 	}
 	return nil

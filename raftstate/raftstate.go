@@ -68,7 +68,7 @@ var (
 	// ErrNoLeader is returned by calls that the leader has to serve, while this node knows of no leader.
 	ErrNoLeader = errors.New("no leader is known")
 	// ErrHungUp is the likely cause if another node can be connected to, and does not answer.
-	ErrHungUp = errors.New("it ends the connection, as when cluster.tls differs or a certificate does not fit")
+	ErrHungUp = errors.New("the node closes the connection, probably because cluster.tls differs between nodes or a certificate is rejected")
 	// ErrNotMember is returned for a node that is no member of the cluster.
 	ErrNotMember = errors.New("not a member of the cluster")
 	// ErrHeld is returned by Hold while another Hold of the pipeline is under way on this node.

@@ -18,7 +18,7 @@ import (
 // the nodes has lost its data folders.
 func (n *Node) Run(ctx context.Context) (err error) {
 	if !n.advance(idle, opening) {
-		return errors.New("running a node that has run already")
+		return errors.New("the node cannot be run a second time")
 	}
 	defer n.advance(opening, closed) // has an effect only if opening fails
 	s, err := openStore(n.cfg)

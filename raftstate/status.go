@@ -113,7 +113,7 @@ func (n *Node) Ready() error {
 		return errors.New("catching up: waiting for the leader's first entry")
 	}
 	if left := behind(r); left > maxBacklog {
-		return fmt.Errorf("catching up: %d log entries to apply", left)
+		return fmt.Errorf("catching up: %d Raft log entries to apply", left)
 	}
 	return nil
 }
@@ -169,9 +169,9 @@ func majorityLost(members []raft.Server, nodes []nodeInfo) error {
 		Risk: "the cluster's latest commits, if only the lost directories held them",
 		// An older copy lacks entries that the remaining nodes have applied. Nodes with such copies could elect a leader among
 		// themselves and agree on other entries in their place, and the states of the nodes would differ for good.
-		Fix: "if the lost directories still exist, for example on an unmounted disk, put them back and restart these nodes, but never use a " +
-			"backup or a machine snapshot; else force a recovery of the cluster: see \"A majority of the data directories is lost\" in " +
-			"docs/operations.md",
+		Fix: "if the lost directories still exist, for example on an unmounted disk, put them back and restart these nodes (never restore a " +
+			"backup or a machine snapshot); otherwise force a recovery of the cluster: " +
+			"see \"A majority of the data directories is lost\" in docs/operations.md",
 	}
 }
 
@@ -202,10 +202,10 @@ func notMember(node Peer, of string) error {
 func unlisted(caller string) error {
 	return &kafkasync.Fault{
 		Class: kafkasync.Stop,
-		What: fmt.Sprintf("node %q contacts this node as a member of its cluster, but the data directory is empty, and the config file "+
-			"lists no other node", caller),
-		Fix: "list all nodes of that cluster under cluster.nodes, and restart this node: it receives the state from them; to form a separate " +
-			"cluster, first remove this node from the other cluster (kafkasync member remove), or stop that cluster",
+		What: fmt.Sprintf("node %q contacts this node as a member of its cluster, "+
+			"but this node's data directory is empty and its config file lists no other node", caller),
+		Fix: "list all nodes of that cluster under cluster.nodes, and restart this node, which then receives the state from them; " +
+			"to form a separate cluster, first remove this node from the other cluster (kafkasync member remove), or stop that cluster",
 	}
 }
 
@@ -214,7 +214,8 @@ func removed(node Peer) error {
 	return &kafkasync.Fault{
 		Class: kafkasync.Stop,
 		What:  fmt.Sprintf("node %q is no longer a member of the cluster: it was removed", node.ID),
-		Fix:   fmt.Sprintf("leave the node stopped and move its data directory away; to add it again, run %s on the cluster first", node.AddCommand()),
+		Fix: fmt.Sprintf("leave the node stopped and move its data directory away; to add the node again, "+
+			"run %s on the cluster first", node.AddCommand()),
 	}
 }
 

@@ -160,7 +160,7 @@ func (s *store) guard(fn func() error) (err error) {
 	defer debug.SetPanicOnFault(debug.SetPanicOnFault(true))
 	defer func() {
 		if p := recover(); p != nil {
-			err = s.damaged(fmt.Errorf("reading it: %v", p))
+			err = s.damaged(fmt.Errorf("reading the directory: %v", p))
 		}
 	}()
 	return fn()
@@ -171,7 +171,7 @@ func (s *store) damaged(cause error) error {
 		Class: kafkasync.Stop,
 		What:  fmt.Sprintf("the data directory %s is damaged", s.dir),
 		Risk:  "the position of each pipeline, if no other node has it",
-		Fix:   "move the directory away and restart; a pipeline whose position no node has then stops and reports how to resume",
+		Fix:   "move the directory away and restart; if no other node has a pipeline's position, the pipeline stops and reports how to resume",
 		Err:   cause,
 	}
 }

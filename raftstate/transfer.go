@@ -52,7 +52,7 @@ func (n *Node) handOver(ctx context.Context, to string) error {
 	case err := <-h.done:
 		return err
 	case <-ctx.Done():
-		return fmt.Errorf("which may still happen: %w", context.Cause(ctx))
+		return fmt.Errorf("the transfer may still complete: %w", context.Cause(ctx))
 	}
 }
 
@@ -73,7 +73,7 @@ func (n *Node) transfer(ctx context.Context, h handover) error {
 		return nil
 	}
 	if m, ok := newest(r.GetConfiguration().Configuration().Servers, h.to); h.to != "" && (!ok || m.Suffrage != raft.Voter) {
-		return fmt.Errorf("node %q cannot become the leader: %w", h.to, errors.Join(ErrNotMember, errors.New("only a voting member can")))
+		return fmt.Errorf("node %q cannot become the leader: %w", h.to, errors.Join(ErrNotMember, errors.New("only a voting member can be the leader")))
 	}
 	n.setTerm(nil, ErrLeadershipLost)
 	drained := make(chan struct{})

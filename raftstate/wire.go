@@ -166,7 +166,7 @@ func (w *wire) receive(raw net.Conn) error {
 	case w.accepted <- inbound{tracked{conn, func() { w.drop(raw) }}}:
 		return nil
 	case <-w.cutOff:
-		return errors.New("this node is cut off")
+		return errors.New("this node is disconnected from the cluster")
 	}
 }
 

@@ -48,15 +48,16 @@ func Choose(s Selector, table string, logged Definition, today func() (Definitio
 
 // olderThanKey returns the Fault for rows from before the table had a column that their message's key needs.
 func olderThanKey(table, column string, logged, now Definition) *kafkasync.Fault {
-	fix := "remove key: and payload: from the rule for " + table + " until these changes are read; their messages identify the row by its primary key at that time: " +
+	fix := "remove key: and payload: from the rule for " + table + " until these changes are read; their messages then identify each row by " +
+		"the table's former primary key: " +
 		strings.Join(logged.PrimaryKey, ", ")
 	if len(logged.PrimaryKey) == 0 {
 		common := without(logged.Columns, without(logged.Columns, now.Columns))
-		fix = "until these changes are read, let key: and payload: of the rule for " + table + " name columns that it had then and has now: " + strings.Join(common, ", ")
+		fix = "until these changes are read, set key: and payload: in the rule for " + table + " to columns that the table had then and still has: " + strings.Join(common, ", ")
 	}
 	return &kafkasync.Fault{
 		Class: kafkasync.Stop, What: fmt.Sprintf("the WAL or binlog contains changes of %s from before it had the key column %q", table, column),
-		Risk: "these changes", Fix: fix,
+		Risk: "the changes written before the table had the column", Fix: fix,
 	}
 }
 

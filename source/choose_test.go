@@ -37,14 +37,14 @@ func TestARuleOfTodayIsAppliedToAnOlderLog(t *testing.T) {
 			route.Rule{Payload: payload("post_id")},
 			posts,
 			definition{Columns: []string{"post_id", "slug"}, PrimaryKey: []string{"post_id"}},
-			nil, nil, "their messages identify the row by its primary key at that time: id",
+			nil, nil, "their messages then identify each row by the table's former primary key: id",
 		},
 		{
 			"a renamed key of a table without a primary key",
 			route.Rule{Key: []string{"permalink"}},
 			definition{Columns: posts.Columns},
 			definition{Columns: renamed.Columns},
-			nil, nil, "name columns that it had then and has now: id",
+			nil, nil, "to columns that the table had then and still has: id",
 		},
 		{"a primary key that came later", route.Rule{}, definition{Columns: posts.Columns}, renamed, []string{"id"}, []string{"id"}, ""},
 		{

@@ -50,7 +50,7 @@ func TestAConsumersLagIsShownAndItIsReset(t *testing.T) {
 			t.Fatalf("the consumer has ended: %v", err)
 		}
 	}
-	if got := command(t.Context(), "consumer", "reset", "indexer", "--brokers", broker, "--to", "earliest", "--yes"); got.exit != 1 || !strings.Contains(got.stderr, "stop all of its processes") {
+	if got := command(t.Context(), "consumer", "reset", "indexer", "--brokers", broker, "--to", "earliest", "--yes"); got.exit != 1 || !strings.Contains(got.stderr, "stop all of the consumer's processes") {
 		t.Errorf("of one that runs: got %+v, want a failure with what helps", got)
 	}
 	cancel()

@@ -102,7 +102,7 @@ func (k *Kafka) Stop() {
 		return
 	}
 	if err := k.end(); !errors.Is(err, context.Canceled) || errors.Is(err, consumer.ErrDrain) {
-		k.t.Errorf("the consumer ended with %v, want it to end in order", err)
+		k.t.Errorf("the consumer ended with %v, want a clean shutdown", err)
 	}
 }
 
@@ -112,7 +112,7 @@ func (k *Kafka) WantError() error {
 	k.t.Helper()
 	err := k.end()
 	if errors.Is(err, context.Canceled) && !errors.Is(err, consumer.ErrDrain) {
-		k.t.Errorf("the consumer ended in order, want an error")
+		k.t.Errorf("the consumer shut down cleanly, want an error")
 	}
 	return err
 }
@@ -167,7 +167,7 @@ func (k *Kafka) WantFailing(topic string, partition int32, want error) {
 			return
 		}
 	}
-	k.t.Errorf("partition %d of topic %s is not the consumer's", partition, topic)
+	k.t.Errorf("partition %d of topic %s is not assigned to the consumer", partition, topic)
 }
 
 // Change returns the message of an update of the row with the primary key id. Publish sets the fields that it leaves out.

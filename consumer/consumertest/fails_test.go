@@ -39,7 +39,7 @@ func TestAssertionsFail(t *testing.T) {
 			k.WantFailing("products", 1, errAway)
 		}, "got failure <nil>, want the index is away"},
 		"no error":     {done, func(k *consumertest.Kafka) { _ = k.WantError() }, "want an error"},
-		"ended before": {consumer.Sync[int64, string]{}, func(*consumertest.Kafka) {}, "want it to end in order"},
+		"ended before": {consumer.Sync[int64, string]{}, func(*consumertest.Kafka) {}, "want a clean shutdown"},
 		"did not end":  {deaf, func(k *consumertest.Kafka) { k.Publish(inOne(1)) }, consumer.ErrDrain.Error()},
 		"no such partition": {done, func(k *consumertest.Kafka) {
 			k.Publish(kafkasync.Message{Topic: "orders"})

@@ -35,8 +35,9 @@ func Of(name string, c *consumer.Consumer) prometheus.Collector {
 		done:   describe("done_offset", "Offset of a partition before which all messages have been handled.", "topic", "partition"),
 		failing: describe("failing_seconds", "How long a partition has been blocked by a batch that keeps failing; 0 if no batch is failing.",
 			"topic", "partition"),
-		attempts: describe("failing_attempts", "How often that batch has failed.", "topic", "partition"),
-		stuck:    describe("stuck", "1 while a partition waits for a handler that has not returned for a minute, or for one of an earlier assignment.", "topic", "partition"),
+		attempts: describe("failing_attempts", "How many times the batch that blocks a partition has failed.", "topic", "partition"),
+		stuck: describe("stuck", "1 while a partition is blocked by a handler that has run for over a minute, "+
+			"or by a handler from an earlier assignment.", "topic", "partition"),
 	}
 }
 

@@ -65,7 +65,8 @@ func (s *schedule) receiveClosable() {
 	default:
 		if !s.asked.IsZero() && time.Since(s.asked) > longOpen {
 			s.unsettled = &kafkasync.Fault{
-				Class: kafkasync.Wait, What: "a transaction that was open when the gap ended is still open, and its rows would be missed",
+				Class: kafkasync.Wait, What: "the backfill waits for a transaction that was already open when the gap ended: " +
+					"the transaction's rows would otherwise be missed",
 				Fix: "wait until the oldest open transaction of the database has ended, or end it",
 			}
 		}
@@ -98,7 +99,7 @@ func (s *schedule) reportUnsettled(ctx context.Context, tables gapsByTable) {
 		b := &active{Backfill: Backfill{Table: table, Why: Closing, State: Running, Total: -1, Gaps: gaps}}
 		b.SetFault(s.unsettled)
 		if err := s.save(ctx, b, nil); err != nil {
-			s.Logger.DebugContext(ctx, "storing why a backfill waits", "table", table, "err", err)
+			s.Logger.DebugContext(ctx, "storing why a backfill is waiting", "table", table, "err", err)
 			return
 		}
 	}
@@ -142,7 +143,7 @@ func (s *settler) run(ctx context.Context) {
 		case gaps := <-s.requests:
 			err := s.settle(ctx)
 			if failed.Is(err) && ctx.Err() == nil {
-				s.log.WarnContext(ctx, "no gap can be closed: the query for the database's open transactions failed", "err", err)
+				s.log.WarnContext(ctx, "backfills cannot close any gap: the query for the database's open transactions failed", "err", err)
 			}
 			if err != nil {
 				wait.For(ctx, retryAfter)

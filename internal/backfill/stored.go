@@ -115,7 +115,7 @@ type View struct {
 }
 
 // ErrChanged is returned by Save for a backfill that was changed in the store since it was read.
-var ErrChanged = errors.New("the backfill has been changed since")
+var ErrChanged = errors.New("the backfill was changed concurrently")
 
 // Store holds the backfills of one pipeline in the cluster.
 type Store interface {

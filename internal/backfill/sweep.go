@@ -45,7 +45,7 @@ func (w *worker) complete(ctx context.Context, b *active) error {
 		record := b.record(time.Now())
 		record.ID, record.Revision = 0, 0
 		if _, err := w.Store.Save(ctx, record, nil); err != nil {
-			return fmt.Errorf("storing how a refresh of %s has ended: %w", b.Table, err)
+			return fmt.Errorf("storing the result of a refresh of %s: %w", b.Table, err)
 		}
 		b.restart()
 		b.Began = w.schedule.nextRound(&b.Backfill, time.Now())
@@ -138,7 +138,7 @@ func (w *worker) hold(ctx context.Context, b *active) (bool, error) {
 		b.SetFault(why)
 	}
 	if b.held == "" {
-		w.Logger.WarnContext(ctx, "the sweep of a backfill is waiting", "table", b.Table, "err", why)
+		w.Logger.WarnContext(ctx, "a backfill's sweep (the removal of stale rows) is waiting", "table", b.Table, "err", why)
 	}
 	if !first && b.held == why.What {
 		return true, nil
@@ -155,11 +155,12 @@ func (w *worker) whyHeld(b *active) *kafkasync.Fault {
 	switch {
 	case b.Why == Ordered:
 	case passes && b.closes(source.Recreated) && w.grows(b):
-		return &kafkasync.Fault{What: b.Table + " was created again, and is still being loaded"}
+		return &kafkasync.Fault{What: b.Table + " was dropped and created again, and rows are still being loaded into the new table"}
 	case known && 2*b.Rows < before.Rows:
 		return &kafkasync.Fault{
-			Class: kafkasync.Wait, What: fmt.Sprintf("%s has %s rows and had %s: consumers are not told yet to delete the others", b.Table, grouped(b.Rows), grouped(before.Rows)),
-			Fix: fmt.Sprintf("if the rows were deleted on purpose: kafkasync backfill start %s --table %s; if not, restore them", w.Pipeline, b.Table),
+			Class: kafkasync.Wait, What: fmt.Sprintf("%s has %s rows and had %s before: consumers are not yet told to delete the missing rows", b.Table, grouped(b.Rows), grouped(before.Rows)),
+			Fix: fmt.Sprintf("if the rows were deleted on purpose: kafkasync backfill start %s --table %s; "+
+				"if not, restore the rows", w.Pipeline, b.Table),
 		}
 	// A table that was empty at its last backfill, as at the first start of an application, may have got any number of rows since.
 	case passes && b.Rows == 0 && (!known || b.Why == Closing) && !b.closes(source.Existing):

@@ -34,7 +34,7 @@ func LookUp(ctx context.Context, s Store, r Router, l route.Lookup) error {
 		case !ok && l.Where != "":
 			return lookUpAll(ctx, s, r, l)
 		case !ok: // they are paused
-			return fmt.Errorf("%d backfills of all touched rows of %s have not ended yet", maxLookups, l.Table)
+			return fmt.Errorf("%d backfills that resend all rows of %s because of touches are still unfinished", maxLookups, l.Table)
 		}
 		if _, err := s.Save(ctx, one, nil); !errors.Is(err, ErrChanged) || ctx.Err() != nil {
 			return err
@@ -100,7 +100,8 @@ func (w *worker) unusable(ctx context.Context, one *Backfill, err error) bool {
 // it may hold those of other changes. The backfill stays as a failed one, so that the status says why all rows are sent.
 func (w *worker) widen(ctx context.Context, b *active, why error, fix string) {
 	fault := &kafkasync.Fault{
-		What: fmt.Sprintf("the rows that changes of another table touch cannot be looked up by %s, so all rows are sent", excerpt(b.Where)), Err: why, Fix: fix,
+		What: fmt.Sprintf("the lookup of dependent rows (touches) by the condition %s failed, "+
+			"so all rows of the table are resent", excerpt(b.Where)), Err: why, Fix: fix,
 	}
 	err := lookUpAll(ctx, w.Store, w.Router, route.Lookup{Table: b.Table, Through: b.Through})
 	if err == nil {
@@ -108,14 +109,14 @@ func (w *worker) widen(ctx context.Context, b *active, why error, fix string) {
 		if w.schedule.hasWidened(b.Table) { // there may be several a second
 			level = slog.LevelDebug
 		}
-		w.Logger.Log(ctx, level, "touched rows cannot be looked up", "table", b.Table, "err", fault)
+		w.Logger.Log(ctx, level, "the lookup of dependent rows (touches) failed", "table", b.Table, "err", fault)
 		b.State, b.Ended = Failed, time.Now()
 		b.SetFault(fault)
 		err = w.schedule.save(ctx, b, nil)
 	}
 	if err != nil {
 		b.notBefore = time.Now().Add(retryAfter)
-		w.Logger.DebugContext(ctx, "sending all rows instead of touched ones", "table", b.Table, "err", err)
+		w.Logger.DebugContext(ctx, "resending all rows of a table instead of only the dependent rows", "table", b.Table, "err", err)
 	}
 }
 
@@ -154,7 +155,7 @@ func (c *copier) routeTouched(ctx context.Context, one *Backfill, p *rows) error
 	}
 	for _, l := range c.Router.Needed(&p.buf.Lookups) {
 		if err := LookUp(ctx, c.Store, c.Router, l); err != nil {
-			return fmt.Errorf("storing which rows of %s are touched: %w", l.Table, err)
+			return fmt.Errorf("storing a lookup of the dependent rows (touches) in %s: %w", l.Table, err)
 		}
 	}
 	return nil

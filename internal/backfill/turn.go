@@ -48,7 +48,8 @@ func (w *worker) serve(ctx context.Context, b *active) {
 		w.slowDown(ctx, b, err)
 	case errors.As(err, &fault) && !fault.Unreachable && fault.Class != kafkasync.Retry:
 		if w.unusable(ctx, &b.Backfill, err) {
-			why, fix := fault.Err, "correct touches: in the rule of that table, so that the condition can be used with each of its values"
+			why, fix := fault.Err, "correct touches: in the changed table's rule, so that the condition is valid for every "+
+				"value of the columns that it uses"
 			if fault.Class == kafkasync.Wait { // the condition is right, and reads a table that the role may not read
 				why, fix = errors.New(fault.Summary()), fault.Fix
 			}
@@ -85,7 +86,7 @@ func (w *worker) interrupted(ctx context.Context, b *active, err error) {
 	}
 	b.slow = b.slow.longer()
 	w.storeFault(ctx, b, &kafkasync.Fault{
-		Class: kafkasync.Wait, What: fmt.Sprintf("the rows of %s that follow %s cannot be read", b.Table, cmp.Or(b.After, "its beginning")), Err: unread.error, Fix: fix,
+		Class: kafkasync.Wait, What: fmt.Sprintf("the rows of %s after %s cannot be read", b.Table, cmp.Or(b.After, "the start of the table")), Err: unread.error, Fix: fix,
 	})
 	b.notBefore = b.slow.until
 }

@@ -237,7 +237,7 @@ func (a *Assignment[P]) takeOver(ctx context.Context, w *waiting) error {
 		a.work.Show(nil)
 	} else {
 		a.waiting = w
-		a.retry(w, fmt.Errorf("partition %d of topic %s has no leader, and waits for one", w.places[0].Partition, w.places[0].Topic))
+		a.retry(w, fmt.Errorf("partition %d of topic %s has no leader; waiting for a leader election", w.places[0].Partition, w.places[0].Topic))
 	}
 	a.commitNow(ctx, a.done(elsewhere, true)) // before anything is done, so that the partition's next owner begins there too
 	return nil
@@ -318,13 +318,14 @@ func (a *Assignment[P]) CheckProgress(at rdkafka.Place, end int64, reads bool) e
 	}
 	if a.member.Fetched(at.Topic, at.Partition) >= end { // the broker answers, but without records
 		if s.polls == a.work.Surveys {
-			a.log.Warn("a broker responds without the records of a partition, and gets more time to read them from tiered storage",
+			a.log.Warn("a broker has returned no records for a partition; allowing more time for a read from tiered storage",
 				"topic", at.Topic, "partition", at.Partition, "offset", at.Offset, "end", end)
 		}
 		a.member.WaitLonger()
 		return nil
 	}
-	return fmt.Errorf("partition %d of topic %s is stalled at offset %d, and ends at %d: the Kafka client has fetched nothing of it for %s. The member rejoins the group",
+	return fmt.Errorf("partition %d of topic %s is stalled at offset %d, and ends at %d: "+
+		"the Kafka client has fetched no record for %s. The consumer rejoins its group",
 		at.Partition, at.Topic, at.Offset, end, time.Since(s.since).Round(time.Second))
 }
 

@@ -25,7 +25,7 @@ const (
 )
 
 // ErrForeign is the error for a record of another program.
-var ErrForeign = errors.New("it is not a kafkasync message: it has none of the headers op, pipeline, table, seq and ts")
+var ErrForeign = errors.New("the record is not a kafkasync message: it has none of the headers op, pipeline, table, seq and ts")
 
 // Read sets the fields of m that belong to headers, and calls other for the headers that have no field. After an error, m holds what could
 // be read.
@@ -65,7 +65,7 @@ func (d *Decoder) Read(m *kafkasync.Message, headers []Header, other func(name s
 			other(d.intern(h.Name), h.Value)
 		}
 		if err == nil && found&is != 0 {
-			err = fmt.Errorf("it carries the header %s twice", h.Name)
+			err = fmt.Errorf("the record has the header %s twice", h.Name)
 		}
 		if err != nil {
 			wrong = errors.Join(wrong, err)
@@ -76,7 +76,7 @@ func (d *Decoder) Read(m *kafkasync.Message, headers []Header, other func(name s
 		return ErrForeign
 	}
 	if found != hasAll {
-		wrong = errors.Join(errors.New("it is not a kafkasync message: it lacks one of the headers op, pipeline, table, seq and ts"), wrong)
+		wrong = errors.Join(errors.New("the record is not a kafkasync message: it lacks one of the headers op, pipeline, table, seq and ts"), wrong)
 	}
 	return wrong
 }

@@ -144,14 +144,15 @@ func (c *Contact) Check(ctx context.Context, member Claims, polled error) error 
 		return nil
 	}
 	if _, err := member.Unclaimed(ctx, nil); err == nil { // another client asks; else Kafka is away, or the group's coordinator
-		return errors.New("the Kafka client of this member has lost its brokers, though Kafka responds to other clients; the member rejoins the group")
+		return errors.New("this consumer's Kafka client has lost its broker connections, " +
+			"although Kafka responds to other clients; the consumer rejoins its group")
 	}
 	return nil
 }
 
 // ErrOutgrown ends a membership, for a new one to begin. How much librdkafka fetches ahead of each partition is fixed at the start,
 // for the partitions that there are then; with many more of them it would take too much memory.
-var ErrOutgrown = errors.New("there are many more partitions than before")
+var ErrOutgrown = errors.New("the number of assigned partitions has grown sharply")
 
 // outgrown is how many times as many partitions as the membership was made for there may be.
 const outgrown = 4

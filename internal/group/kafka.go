@@ -114,7 +114,7 @@ func (k *Kafka) Poll(limit time.Duration) (event any, err error) {
 		}
 		return e, nil
 	case ck.LogEvent:
-		k.log.Debug("librdkafka says", "text", e.Message)
+		k.log.Debug("librdkafka log message", "text", e.Message)
 		return nil, nil //nolint:nilnil // there was nothing to tell
 	case rdkafka.Assigned, rdkafka.Revoked, rdkafka.Committed:
 		return e, nil

@@ -70,7 +70,7 @@ func (c Client) Fault(err error) *kafkasync.Fault {
 	fault := &kafkasync.Fault{Class: kafkasync.Wait, Err: err}
 	switch {
 	case isTokenMissing(err):
-		fault.What = "there is no token to authenticate to Kafka at " + strings.Join(c.Brokers, ",")
+		fault.What = "no OAuth or IAM token is available to authenticate to Kafka at " + strings.Join(c.Brokers, ",")
 		fault.Fix = "make credentials available to the process; no restart is needed"
 		fault.Unreachable = true // another process has credentials of its own
 	case IsLoginRefused(err) && usesIAM(c.Properties):
@@ -78,7 +78,7 @@ func (c Client) Fault(err error) *kafkasync.Fault {
 		fault.Fix = "allow kafka-cluster:Connect in the IAM policy, list the brokers with their IAM port, and check kafka.aws_iam_region"
 	case IsLoginRefused(err):
 		fault.What = "Kafka at " + strings.Join(c.Brokers, ",") + " rejects the credentials"
-		fault.Fix = "correct sasl.* " + c.PropertiesPlace + ", and restart the program: it reads the password only at startup"
+		fault.Fix = "correct sasl.* " + c.PropertiesPlace + ", and restart the program: the password is read only at startup"
 	case IsCode(err, ck.ErrSsl):
 		fault.What = "TLS with Kafka at " + strings.Join(c.Brokers, ",") + " fails"
 		fault.Fix = "correct ssl.* and security.protocol " + c.PropertiesPlace

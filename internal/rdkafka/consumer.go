@@ -153,7 +153,7 @@ func (c *Consumer) Assign(places []Place) ([]*Partition, error) {
 		C.free(unsafe.Pointer(name))
 		if queue == nil {
 			closeAll(partitions)
-			return nil, fmt.Errorf("opening the queue of partition %d of topic %s: there is none", p.Partition, p.Topic)
+			return nil, fmt.Errorf("opening the queue of partition %d of topic %s: the queue does not exist", p.Partition, p.Topic)
 		}
 		c.arrivals.watch(queue)
 		partitions = append(partitions, &Partition{queue: queue})

@@ -49,15 +49,16 @@ func (f Files) Renewed(why error) error {
 	if !f.Changed() {
 		return nil
 	}
-	return fmt.Errorf("a new Kafka client reads the files that have changed: %w", why)
+	return fmt.Errorf("the certificate or key files have changed, so the Kafka client is restarted to read them: %w", why)
 }
 
 // Refused returns the Fault for properties that librdkafka has not accepted. If they name files, it is of class Wait: in the middle of a
 // renewal, a certificate and its key do not fit each other.
 func (f Files) Refused(what string, err error) error {
-	fault := &kafkasync.Fault{Class: kafkasync.Stop, What: what, Fix: "correct them in the config file", Err: err}
+	fault := &kafkasync.Fault{Class: kafkasync.Stop, What: what, Fix: "correct the Kafka client properties in the config file", Err: err}
 	if len(f) > 0 {
-		fault.Class, fault.Fix = kafkasync.Wait, "correct them in the config file, or the files that they name"
+		fault.Class, fault.Fix = kafkasync.Wait, "correct the Kafka client properties in the config file, "+
+			"or the certificate and key files that the properties name"
 	}
 	return fault
 }

@@ -57,7 +57,7 @@ func NewGroupAdmin(properties map[string]string, token TokenFunc) (*GroupAdmin, 
 	maps.Copy(properties, map[string]string{"enable.auto.commit": "false", "log_level": "0"})
 	client, err := NewConsumer(properties)
 	if err != nil {
-		return nil, fmt.Errorf("opening a client of Kafka: %w", err)
+		return nil, fmt.Errorf("opening a Kafka client: %w", err)
 	}
 	client.UseTokens(token)
 	return &GroupAdmin{client: client}, nil

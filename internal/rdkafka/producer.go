@@ -38,7 +38,7 @@ func NewProducer(properties map[string]string) (*Producer, error) {
 	headers := C.ks_headers_new()
 	if headers == nil {
 		C.rd_kafka_destroy(handle)
-		return nil, errors.New("there is no memory for the headers of records")
+		return nil, errors.New("out of memory for record headers")
 	}
 	p := &Producer{
 		client: client{

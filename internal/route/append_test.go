@@ -18,7 +18,7 @@ func TestWhatCannotBeToldFromTheLogStops(t *testing.T) {
 	absent, null := source.Value{}, source.Value{Kind: source.Null}
 	const (
 		lacks  = `the WAL or binlog does not contain key column "sku" of a changed row of public.a`
-		isNull = `NULL is in key column "sku" of a changed row of public.a`
+		isNull = `NULL was found in key column "sku" of a changed row of public.a`
 	)
 	tests := []struct {
 		name    string

@@ -90,7 +90,7 @@ func (r *Router) parseValue(b *source.Batch, text string, kind source.Kind) (sou
 	if kind != source.Binary {
 		var scratch [64]byte
 		if _, problem := appendBare(scratch[:0], &v, r.enc); problem != "" {
-			return v, errors.New("it holds " + problem)
+			return v, errors.New("the value contains " + problem)
 		}
 		return v, nil
 	}

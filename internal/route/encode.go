@@ -194,7 +194,7 @@ func (p *plan) keyValue(column int, row, rest []source.Value) (*source.Value, er
 	case source.Absent:
 		return nil, p.keyFault(column, "the WAL or binlog does not contain", "are in the replica identity (Postgres) or the row image (MySQL)")
 	case source.Null:
-		return nil, p.keyFault(column, "NULL is in", "are NOT NULL")
+		return nil, p.keyFault(column, "NULL was found in", "are NOT NULL")
 	default:
 		return v, nil
 	}
@@ -236,7 +236,7 @@ func (p *plan) keyFault(column int, what, want string) error {
 		Class: kafkasync.Stop,
 		What:  fmt.Sprintf("%s key column %q of a changed row of %s", what, p.table.Columns[column], p.table.Name),
 		Risk:  "the row's change cannot be published",
-		Fix:   fmt.Sprintf("name columns that %s under key: in the rule for %s", want, p.table.Name),
+		Fix:   fmt.Sprintf("set key: to columns that %s, in the rule for %s", want, p.table.Name),
 	}
 }
 

@@ -97,7 +97,8 @@ func (r *rule) choose(table string, columns, primaryKey []string) (key []string,
 		return nil, nil, &kafkasync.Fault{
 			Class: kafkasync.Stop,
 			What:  fmt.Sprintf("%s has no primary key, and its rule (match: %s) names no key", table, r.Match),
-			Fix:   "add a primary key, for which 'kafkasync check' prints the statement; or name columns that are NOT NULL and unique together under key: in the rule, or skip: true",
+			Fix: "add a primary key ('kafkasync check' prints the statement); or, in the rule, set key: " +
+				"to columns that are NOT NULL and unique together; or set skip: true",
 		}
 	}
 	if len(payload) == 0 {
@@ -147,7 +148,7 @@ func (r *rule) missing(table string, columns, key []string, payload []Column) er
 	return &kafkasync.Fault{
 		Class: kafkasync.Stop,
 		What:  fmt.Sprintf("%s has no column %s, which its rule (match: %s) needs", table, strings.Join(lacks, ", "), r.Match),
-		Fix:   fmt.Sprintf("correct key:, payload: and touches: (also its changed:) of the rule; the columns are %s", strings.Join(columns, ", ")),
+		Fix:   fmt.Sprintf("correct key:, payload:, touches: or changed: in the rule; the columns are %s", strings.Join(columns, ", ")),
 	}
 }
 

@@ -100,7 +100,7 @@ func (r *Router) claimNamed() error {
 func (r *Router) Claim(table string) error {
 	one := r.find(table)
 	if one == nil {
-		return fmt.Errorf("claiming a topic for %s: no rule captures it", table)
+		return fmt.Errorf("claiming a topic for %s: no rule captures the table", table)
 	}
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -173,7 +173,7 @@ func (r *Router) claim(claims map[string]claim, table string, one *rule) (string
 	default:
 		if why, risk, fix := SharingProblem(first.rule.Rule, one.Rule); why != "" {
 			return "", &kafkasync.Fault{
-				Class: kafkasync.Stop, What: fmt.Sprintf("topic %s is reached by %s and by %s, and %s", topic, first.table, table, why), Risk: risk, Fix: fix,
+				Class: kafkasync.Stop, What: fmt.Sprintf("topic %s would be shared by %s and %s, and %s", topic, first.table, table, why), Risk: risk, Fix: fix,
 			}
 		}
 	}
@@ -187,7 +187,7 @@ func SharingProblem(a, b Rule) (why, risk, fix string) {
 		return "tombstones need their own topic", "a tombstone for a row of one table would remove a row of " +
 			"the other table", "give one of the tables another topic"
 	case !a.FixedTopic() || !b.FixedTopic():
-		return "the two rules do not both name the topic", "a consumer could mistake rows of one table for rows of the other",
+		return "the two rules do not both name the topic explicitly", "a consumer could mistake rows of one table for rows of the other",
 			"give one of the tables another topic, or name the topic in both rules to share it on purpose"
 	}
 	return "", "", ""
@@ -217,7 +217,8 @@ func (r *Router) topicName(table string, one *rule) (string, error) {
 	return "", &kafkasync.Fault{
 		Class: kafkasync.Stop,
 		What:  fmt.Sprintf("the topic of %s would be %q, which Kafka does not allow", table, topic),
-		Fix: fmt.Sprintf("add a rule for it above (match: %s) with a topic: of at most 249 of a-z, A-Z, 0-9, ., _ and -, or with skip: true",
+		Fix: fmt.Sprintf("add a rule for the table above the rule (match: %s), with skip: true or with a valid topic: "+
+			"(at most 249 characters of a-z, A-Z, 0-9, ., _ and -)",
 			table),
 	}
 }

@@ -61,14 +61,14 @@ func TouchProblem(rules []Rule, t Touch) (what, fix string) {
 	touched := r.find(t.Table)
 	switch {
 	case touched == nil:
-		return fmt.Sprintf("no rule captures %s", t.Table), fmt.Sprintf("add a rule for it, such as - match: %s", t.Table)
+		return fmt.Sprintf("no rule captures %s", t.Table), fmt.Sprintf("add a rule for the table, such as - match: %s", t.Table)
 	case touched.Unpublished:
-		return fmt.Sprintf("%s has publish: false, so it has no messages", t.Table), "touch the table whose messages are wanted"
+		return fmt.Sprintf("%s has publish: false, so it has no messages", t.Table), "name a published table under touches:"
 	case touched.Tombstones:
 		return fmt.Sprintf("%s has tombstones", t.Table),
-			"remove tombstones: true from its rule: a touch that comes after a tombstone would bring a deleted row back"
+			"remove tombstones: true from the touched table's rule: a touch message after a tombstone would bring a deleted row back"
 	case slices.Contains(r.Touched(t.Table), t.Table):
-		return fmt.Sprintf("a change of %s would touch %[1]s again, in an endless loop", t.Table), "remove one of the touches that lead back to it"
+		return fmt.Sprintf("a change of %s would touch %[1]s again, in an endless loop", t.Table), "remove one of the touches that form the loop"
 	}
 	return "", ""
 }
@@ -206,19 +206,19 @@ func (r *Router) CheckTouches(described map[string]source.Description) []kafkasy
 			t := &one.Touches[i]
 			parent, exists := described[t.Table]
 			if !exists {
-				report(kafkasync.SeverityError, "its rows cannot be touched", "correct touches: in the rule, create the table, or grant SELECT on it",
+				report(kafkasync.SeverityError, "no message can be sent for the dependent rows in that table", "correct touches: in the rule, create the table, or grant SELECT on it",
 					"the table %s, which the rule for %s touches, does not exist or is not visible to the database user", t.Table, one.Match)
 				continue
 			}
 			unknown := slices.DeleteFunc(slices.Clone(t.Columns), func(c Column) bool { return slices.Contains(parent.Columns, c.Name) })
 			if len(unknown) > 0 {
-				report(kafkasync.SeverityError, "its rows cannot be touched", "write a column of "+t.Table+" before the colon, such as "+strings.Join(parent.PrimaryKey, ", "),
-					"%s has no column %s, which touches: of the rule for %s names", t.Table, unknown[0].Name, one.Match)
+				report(kafkasync.SeverityError, "no message can be sent for the dependent rows in that table", "write a column of "+t.Table+" before the colon, such as "+strings.Join(parent.PrimaryKey, ", "),
+					"%s has no column %s, which is named under touches: in the rule for %s", t.Table, unknown[0].Name, one.Match)
 				continue
 			}
 			if own, known := described[one.match.name()]; known && t.Where == "" {
 				if why, fix := r.indirect(t, own, parent); why != "" {
-					report(kafkasync.SeverityOK, why+", so the touched rows are looked up, which takes up to a second", fix,
+					report(kafkasync.SeverityOK, why+", so the touched rows are looked up in the database, which takes up to a second", fix,
 						"a change of %s touches %s", one.match.name(), t.Table)
 				}
 			}
@@ -242,10 +242,10 @@ func (r *Router) indirect(t *Touch, own, parent source.Description) (why, fix st
 	for _, name := range key {
 		at := slices.IndexFunc(t.Columns, func(c Column) bool { return c.Name == name })
 		if at < 0 {
-			return fmt.Sprintf("touches: does not name column %s, which the messages of %s hold", name, t.Table), "add it, if the changed table has such a column"
+			return fmt.Sprintf("touches: does not name column %s, which the messages of %s contain", name, t.Table), "add the column under touches:, if the changed table has a matching column"
 		}
 		if from := t.Columns[at].Source; !own.Forms[from].Printed(parent.Forms[name]) {
-			return fmt.Sprintf("%s may hold a value of %s.%s in another spelling", from, t.Table, name),
+			return fmt.Sprintf("%s may hold a value of %s.%s in a different text form", from, t.Table, name),
 				"give both columns the same type, and give text columns a collation that distinguishes all strings"
 		}
 	}

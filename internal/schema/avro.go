@@ -45,7 +45,7 @@ func (s *Schema) misread(latest *Schema) error {
 		case was.Base == f.Base && was.Scale == f.Scale, !isLogical(was) && !isLogical(f.Type):
 		case was.Base == source.TypeText && f.textBranch: // the former values are read as that branch
 		default:
-			return fmt.Errorf("consumers would misread %s, and a registry does not compare logical types", f.name)
+			return fmt.Errorf("consumers would misread the field %s: its logical type has changed, and the registry does not check logical types", f.name)
 		}
 	}
 	return nil

@@ -15,7 +15,7 @@ func (r *Registry) Check(ctx context.Context, payloads []route.Payload) []kafkas
 	if _, err := r.client.api.SupportedTypes(ctx); err != nil {
 		return []kafkasync.Finding{kafkasync.FindingOf("F01", r.client.fault("querying supported formats", err))}
 	}
-	found := []kafkasync.Finding{{ID: "F01", Severity: kafkasync.SeverityOK, What: "the schema registry at " + r.client.url + " answers"}}
+	found := []kafkasync.Finding{{ID: "F01", Severity: kafkasync.SeverityOK, What: "the schema registry at " + r.client.url + " responds"}}
 	for i := range payloads {
 		found = append(found, r.check(ctx, &payloads[i]))
 	}
@@ -46,12 +46,12 @@ func conflicts(payloads []route.Payload) (found []kafkasync.Finding) {
 		}
 		f := kafkasync.Finding{
 			ID: "F02", Severity: kafkasync.SeverityWarning, What: fmt.Sprintf("%s shares the subject %s with a table that needs another schema (%s)", p.Table, subject, changes),
-			Why: "the table that changes first sets the schema; if the other table's schema is rejected, the whole pipeline waits at its first " +
-				"value that does not fit",
+			Why: "the table that changes first sets the schema; if the other table's schema is rejected, " +
+				"the whole pipeline waits at that table's first incompatible value",
 			Fix: "give the rule another topic:, or subject: topic_record",
 		}
 		if p.Format.Bare {
-			f.Fix = "write another name before the # of its key_format, such as {table}"
+			f.Fix = "in the rule's key_format, change the name before the #, for example to {table}"
 		}
 		found = append(found, f)
 	}
@@ -65,7 +65,7 @@ func (r *Registry) check(ctx context.Context, p *route.Payload) kafkasync.Findin
 	}
 	what := fmt.Sprintf("subject %s has the schema of %s", Subject(p), p.Table)
 	made, err := r.offer(ctx, p, wanted, func(ctx context.Context, subject string, s *Schema) (id int, refused, err error) {
-		what = fmt.Sprintf("subject %s gets the schema of %s with its next message", subject, p.Table)
+		what = fmt.Sprintf("the schema of %[2]s will be registered under subject %[1]s with the table's next message", subject, p.Table)
 		if latest, err := r.client.latest(ctx, subject, s.format); latest == nil {
 			return 0, nil, err
 		}
@@ -85,8 +85,9 @@ func (r *Registry) check(ctx context.Context, p *route.Payload) kafkasync.Findin
 				return kafkasync.Finding{
 					ID: "F02", Severity: kafkasync.SeverityWarning,
 					What: fmt.Sprintf("the schema of %s has the fields %s and %s, whose JSON names clash", p.Table, names[at], name),
-					Why:  "protoc, and consumers that load the schema with it, reject the schema",
-					Fix:  "if both are columns, rename one under payload: in the rule; if the subject has both already, give the rule another topic:",
+					Why:  "protoc rejects the schema, and so do consumers that use protoc to load it",
+					Fix: "if both fields are current columns, rename one under payload: in the rule; " +
+						"if the subject already has both fields, give the rule another topic:",
 				}
 			}
 		}

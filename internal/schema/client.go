@@ -47,7 +47,7 @@ type client struct {
 
 func newClient(cfg Config) (*client, error) {
 	if cfg.URL == "" {
-		return nil, errors.New("setting up the schema registry: it has no url")
+		return nil, errors.New("setting up the schema registry: registry.url is not set")
 	}
 	options := []sr.ClientOpt{sr.URLs(cfg.URL), sr.UserAgent("kafkasync"), sr.HTTPClient(&http.Client{Timeout: requestTimeout})}
 	switch {
@@ -61,7 +61,7 @@ func newClient(cfg Config) (*client, error) {
 		trusted := x509.NewCertPool()
 		if err != nil || !trusted.AppendCertsFromPEM(pem) {
 			return nil, &kafkasync.Fault{
-				Class: kafkasync.Wait, What: "no certificate can be read from " + cfg.CA, Err: err, Fix: "set a file with certificates in PEM format under registry.ca",
+				Class: kafkasync.Wait, What: "no certificate can be read from " + cfg.CA, Err: err, Fix: "set registry.ca to a file with certificates in PEM format",
 			}
 		}
 		options = append(options, sr.DialTLSConfig(&tls.Config{RootCAs: trusted, MinVersion: tls.VersionTLS12}))
@@ -91,9 +91,10 @@ func (c *client) latest(ctx context.Context, subject, format string) (*version, 
 	}
 	if rule := transformOnWrite(found.SchemaRuleSet); rule != "" {
 		return nil, &kafkasync.Fault{
-			Class: kafkasync.Wait, What: fmt.Sprintf("subject %s has the rule %q, which its producers have to run, and kafkasync runs no rules", subject, rule),
-			Risk: "a field that the subject wants encrypted would be published in plain text",
-			Fix:  "register a version without the rule; or give the table another topic: or subject:",
+			Class: kafkasync.Wait, What: fmt.Sprintf("subject %s has the registry rule %q, which producers must execute, "+
+				"and kafkasync does not execute registry rules", subject, rule),
+			Risk: "a field that the subject requires to be encrypted would be published in plain text",
+			Fix:  "register a schema version without the registry rule; or give the table another topic: or subject:",
 		}
 	}
 	// The type of the answer is not compared: some registries leave it out, and the text of one format is none of another.
@@ -143,9 +144,10 @@ func refusalOf(err error) error {
 	const invalid, notPermitted, tooLarge = 42201, 42205, 42209
 	switch answer.ErrorCode {
 	case invalid:
-		return &rejectedError{brief(err), "rename or leave out the column that the registry names, under payload: in the rule"}
+		return &rejectedError{brief(err), "under payload: in the rule, rename or leave out the column that the registry's error names"}
 	case notPermitted:
-		return &rejectedError{brief(err), "set the mode of the subject or the registry back to READWRITE; after a move, set registry.url to the new registry"}
+		return &rejectedError{brief(err), "set the mode of the subject or the registry back to READWRITE; or, if the registry has moved, " +
+			"set registry.url to the new address"}
 	case tooLarge:
 		return &rejectedError{brief(err), "list fewer columns under payload: in the rule, with another topic: or subject:"}
 	}
@@ -173,9 +175,9 @@ func (c *client) try(ctx context.Context, subject string, s *Schema) (id int, re
 	case refused != nil:
 		return 0, refused, nil
 	case err == nil && !result.Is && len(result.Messages) > 0:
-		return 0, fmt.Errorf("it is not compatible: %.300q", strings.Join(result.Messages, "; ")), nil
+		return 0, fmt.Errorf("the schema is not compatible: %.300q", strings.Join(result.Messages, "; ")), nil
 	case err == nil && !result.Is:
-		return 0, errors.New("it is not compatible with the subject's versions"), nil
+		return 0, errors.New("the schema is not compatible with the subject's versions"), nil
 	}
 	return 0, nil, c.fault("checking a schema's compatibility under subject "+subject, err)
 }

@@ -36,7 +36,7 @@ func TestAChangeThatReadersWouldMisreadIsRefusedUnlessTheLevelIsNone(t *testing.
 			g.through(g.registry(), before, source.Value{Kind: source.Null})
 			g.level(before, sr.CompatBackward)
 			if c.refused {
-				has(t, g.checked(after), "F02 error", "would misread a")
+				has(t, g.checked(after), "F02 error", "would misread the field a")
 				g.through(g.registry(), after, source.Value{Kind: source.Null})
 				has(t, g.checked(before), "F02 ok", "has the schema")
 				g.level(after, sr.CompatNone)
@@ -180,7 +180,7 @@ func TestNothingIsWrittenUnderASubjectThatWantsEncryption(t *testing.T) {
 	p := payloadOf(route.Avro, "t", words)
 	s, _ := Of(p)
 	for rule, want := range map[string]string{
-		`"kind":"TRANSFORM","mode":"WRITEREAD"`:                 `the rule "pii"`,
+		`"kind":"TRANSFORM","mode":"WRITEREAD"`:                 `the registry rule "pii"`,
 		`"kind":"TRANSFORM","mode":"WRITEREAD","disabled":true`: "two",
 		`"kind":"TRANSFORM","mode":"READ"`:                      "two",
 	} {

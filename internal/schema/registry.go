@@ -164,14 +164,15 @@ func (r *Registry) veto(ctx context.Context, p *route.Payload, wanted *Schema, l
 	return refused, nil
 }
 
-var errBare = errors.New("with schema_id: none, readers use the latest version, and would misread the messages that were written in this one")
+var errBare = errors.New("with schema_id: none, consumers decode with the subject's latest version, " +
+	"and would misread the messages written in the former schema")
 
 // refusal returns the Fault for a schema that cannot become a version of its subject.
 func (r *Registry) refusal(p *route.Payload, wanted *Schema, changes string, why error) *kafkasync.Fault {
 	subject := Subject(p)
 	f := &kafkasync.Fault{
 		Class: kafkasync.Wait, What: fmt.Sprintf("subject %s rejects the schema of %s", subject, p.Table), Err: why,
-		Fix: fmt.Sprintf("once its consumers can read the new schema, let the registry take it: "+
+		Fix: fmt.Sprintf("once its consumers can read the new schema, turn off the subject's compatibility check: "+
 			`curl -X PUT -H 'Content-Type: application/json' -d '{"compatibility":"NONE"}' %s/config/%s and set the level back once kafkasync check says that the subject has the schema; `+
 			"or give the rule another topic: or subject:", r.client.url, url.PathEscape(subject)),
 	}
@@ -225,6 +226,6 @@ func (e *encoder) Append(dst []byte, row []source.Value) ([]byte, error) {
 	}
 	e.forget() // so that the next run sees at once that an operator has made way
 	fault := *e.chosen.refusal
-	fault.What = fmt.Sprintf("%s, and a value of %s does not fit the former one", fault.What, misfit.field)
+	fault.What = fmt.Sprintf("%s, and a value of %s does not fit the former schema", fault.What, misfit.field)
 	return dst, &fault
 }

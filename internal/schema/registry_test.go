@@ -132,7 +132,7 @@ func TestOrdinaryMigrationsAreBackwardCompatible(t *testing.T) {
 		t.Run(format, func(t *testing.T) {
 			g, topic := newGate(t), devtest.Topic(t)
 			r, p := g.registry(), payloadOf(format, topic, typed(source.TypeInt), words)
-			has(t, g.checked(p), "F01 ok", "F02 ok", "with its next message")
+			has(t, g.checked(p), "F01 ok", "F02 ok", "with the table's next message")
 			has(t, g.through(r, p, one, two), `{"a":1,"b":"two"}`)
 			g.level(p, sr.CompatBackward)
 
@@ -140,7 +140,7 @@ func TestOrdinaryMigrationsAreBackwardCompatible(t *testing.T) {
 			has(t, g.checked(p), "F02 ok", "has the schema")
 
 			p.Names, p.Types = []string{"c", "a"}, []source.Type{typed(source.TypeFloat), number} // b has left, and c stands first
-			has(t, g.checked(p), "F02 ok", "with its next message")
+			has(t, g.checked(p), "F02 ok", "with the table's next message")
 			want := map[bool]string{false: `{"a":1,"b":null,"c":0.5}`, true: `{"c":0.5,"a":1}`}[format == route.JSONSchema]
 			has(t, g.through(r, p, value(source.Float, "0.5"), one), want)
 

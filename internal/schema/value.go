@@ -147,7 +147,7 @@ func appendBool(dst []byte, v *source.Value) ([]byte, bool) {
 }
 
 // errDamaged is the error for a value that was not written with its schema.
-var errDamaged = errors.New("it does not fit its schema")
+var errDamaged = errors.New("the message does not match its schema")
 
 // JSON returns a value, given without its header, as a rule without a format would have written it. Fields that are null or left out are null.
 func (s *Schema) JSON(value []byte, enc route.Encoding) ([]byte, error) {

@@ -29,7 +29,7 @@ func newFixReader() fixReader {
 		// A command begins a clause and ends it, or a remark in brackets follows.
 		command:  regexp.MustCompile(`(^|: )((?:kafkasync|kafka-[a-z-]+\.sh) [^(#]*?(?: # .*)?)( \(.*)?$`),
 		quoted:   regexp.MustCompile("['`](kafkasync [^'`]*)['`]"),
-		nextCase: regexp.MustCompile(`; ((?:or|if|else|then)\b)`),
+		nextCase: regexp.MustCompile(`; ((?:or|if|else|otherwise|then)\b)`),
 	}
 }
 

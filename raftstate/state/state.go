@@ -26,9 +26,9 @@ var (
 	// since, or if a commit is not newer than the last one of its lease.
 	ErrFenced = errors.New("fenced by a newer lease")
 	// ErrChanged refuses a Release if the pairs in use or the namings have changed since its proposer read them.
-	ErrChanged = errors.New("the pairs in use, or what names them, have changed since")
+	ErrChanged = errors.New("the delayed topics in use, or the rules that name them, were changed concurrently")
 	// ErrBackfillChanged refuses a StoreBackfill if the backfill was changed or forgotten since its proposer read it.
-	ErrBackfillChanged = errors.New("the backfill has been changed, or forgotten, since")
+	ErrBackfillChanged = errors.New("the backfill was changed or removed concurrently")
 	// ErrNewer is returned for a snapshot whose version this release does not know.
 	ErrNewer = errors.New("written by a newer version of kafkasync")
 	// errRefused is returned for commands that would break what readers of the state rely on.
@@ -216,7 +216,7 @@ func (s *State) drop(c Drop) (Record, error) {
 func (s *State) held(pipeline string, epoch uint64) (Record, error) {
 	r, ok := s.pipelines[pipeline]
 	if !ok || r.Epoch != epoch {
-		return r, fmt.Errorf("epoch %d of pipeline %q, which is at %d: %w", epoch, pipeline, r.Epoch, ErrFenced)
+		return r, fmt.Errorf("the lease has epoch %d, but pipeline %q is at epoch %d: %w", epoch, pipeline, r.Epoch, ErrFenced)
 	}
 	return r, nil
 }

@@ -27,7 +27,7 @@ func TestLocatingAMissingTopicThatIsNotToBeCreatedWaits(t *testing.T) {
 	if !errors.As(err, &fault) || fault.Class != kafkasync.Wait || !strings.Contains(fault.Fix, "--create --topic "+topic) {
 		t.Errorf("got %v, want a fault of class wait with the command that creates it", err)
 	}
-	if _, err := s.Locate(t.Context(), topic, time.Minute); err == nil || !strings.Contains(err.Error(), "a failed sink") {
+	if _, err := s.Locate(t.Context(), topic, time.Minute); err == nil || !strings.Contains(err.Error(), "after the Kafka producer has failed") {
 		t.Errorf("after the error: got %v, want that the sink is of no further use", err)
 	}
 	if exists(t, admin(t), topic) {

@@ -142,9 +142,9 @@ func forbidden(allowed []ck.ACLOperation, t Topic) (what, why string) {
 	}
 	switch {
 	case !may(ck.ACLOperationWrite):
-		return "write to", "the pipeline would wait for the grant"
+		return "write to", "the pipeline would wait until the ACL is granted"
 	case t.Delay > 0 && !may(ck.ACLOperationRead):
-		return "read", "its delay messages would not be sent: they are read from the topic itself"
+		return "read", "the topic's delay messages would not be sent: kafkasync reads the topic to resend its messages"
 	}
 	return "", ""
 }
@@ -191,13 +191,14 @@ func (s *Sink) checkSum(ctx context.Context, topics []Topic, brokers int) []kafk
 	}
 	found := kafkasync.Finding{
 		ID: "K07", Severity: kafkasync.SeverityOK,
-		What: fmt.Sprintf("%d topics with %d partitions will be created; with %s each, that is %d on every broker",
+		What: fmt.Sprintf("%d topics with %d partitions will be created; with %s each, that is %d partition replicas on every broker",
 			missing, partitions, counted(replicas, "replica"), partitions*replicas/brokers),
 	}
 	if partitions*replicas/brokers > maxReplicas {
 		found.Severity = kafkasync.SeverityWarning
 		found.Why = "hosted Kafka services limit the number of partitions, and the whole pipeline waits for a topic that cannot be created"
-		found.Fix = "compare that with the limit of the cluster. Lower kafka.topics.partitions, or capture only the tables that consumers need"
+		found.Fix = "compare the number with the cluster's partition limit. If it is too high, lower kafka.topics.partitions, " +
+			"or capture only the tables that consumers need"
 	}
 	return []kafkasync.Finding{found}
 }

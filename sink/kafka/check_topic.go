@@ -35,7 +35,7 @@ func (s *Sink) checkReplicas(t Topic, described ck.TopicDescription, settings ma
 			"its messages are lost if that broker's disk fails", "run three brokers in production")
 	case replicas < min(3, brokers):
 		return warn(fmt.Sprintf("the topic %s has %s, on %d brokers", t.Name, counted(replicas, "replica"), brokers),
-			"messages may be lost if the disks of that many brokers fail",
+			"messages may be lost if the disks of the brokers that hold the replicas fail",
 			"raise its replication factor with kafka-reassign-partitions.sh, and set kafka.topics.replication: 3 for new topics")
 	case inSync < 2:
 		return warn(fmt.Sprintf("the topic %s has min.insync.replicas=%d", t.Name, inSync),
@@ -85,7 +85,7 @@ func (s *Sink) checkCompaction(t Topic, settings map[string]string) []kafkasync.
 	case t.Delay > 0 && t.Tombstones:
 		found.Severity = kafkasync.SeverityError
 		found.What = fmt.Sprintf("one rule sends tombstones to the topic %s, and another has a delay", t.Name)
-		found.Why = "a delay message that follows the tombstone brings the deleted key back"
+		found.Why = "a delay message (the second copy of a change) that follows the tombstone brings the deleted key back"
 		found.Fix = "give one of the rules another topic"
 	case t.Delay > 0 && compacted:
 		found.Severity = kafkasync.SeverityError
@@ -114,8 +114,8 @@ func (s *Sink) checkClock(t Topic, settings map[string]string) []kafkasync.Findi
 	return []kafkasync.Finding{{
 		ID: "K06", Severity: kafkasync.SeverityWarning,
 		What: fmt.Sprintf("the topic %s has %s=%s", t.Name, timestampType, settings[timestampType]),
-		Why: "its records carry the timestamp of the node that wrote them: if that clock is behind, a delay message is resent too early, and " +
-			"if it is ahead, too late; the delayer can only use the later of its own clock and the brokers' clock",
+		Why: "record timestamps come from the clock of the node that wrote the record: if that clock is behind, a delay message is resent too " +
+			"early; if it is ahead, too late. The delayer can only use the later of its own clock and the brokers' clock",
 		Fix: s.alterCommand(t.Name, timestampType+"=LogAppendTime"),
 	}}
 }
@@ -133,8 +133,8 @@ func (s *Sink) checkPartitions(t Topic, partitions int) []kafkasync.Finding {
 			t.Name, counted(partitions, "partition"), wanted),
 	}
 	if partitions < wanted {
-		found.Why = "more partitions let more consumers share the work; adding them moves keys, so messages of a row may come out of order " +
-			"once (seq gives the order)"
+		found.Why = "more partitions let more consumers share the work; adding partitions moves keys between them, " +
+			"so a row's messages may arrive out of order once (the header seq gives the order)"
 		found.Fix = fmt.Sprintf("%s --alter --topic %s --partitions %d", s.cfg.command("kafka-topics.sh"), t.Name, wanted)
 	}
 	return []kafkasync.Finding{found}
@@ -217,7 +217,7 @@ func (s *Sink) checkBytes(ctx context.Context, t Topic, described ck.TopicDescri
 		Fix:  s.alterCommand(t.Name, retentionBytes+"=-1"),
 	}
 	if limit < DefaultInFlight {
-		found.Why = fmt.Sprintf("a bulk change, of which up to %d bytes are in flight at once, pushes messages out before their delay messages are sent",
+		found.Why = fmt.Sprintf("a bulk change (up to %d bytes in flight at once) makes Kafka delete messages before their delay messages are sent",
 			DefaultInFlight)
 		return found
 	}
@@ -229,7 +229,7 @@ func (s *Sink) checkBytes(ctx context.Context, t Topic, described ck.TopicDescri
 		return found
 	}
 	found.Severity = kafkasync.SeverityWarning
-	found.Why = "a bulk change may push messages out before their delay messages are sent"
+	found.Why = "a bulk change may make Kafka delete messages before their delay messages are sent"
 	if err != nil {
 		found.Why += fmt.Sprintf(" (whether this has happened is unknown: %s)", err)
 	}

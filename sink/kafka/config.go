@@ -58,11 +58,11 @@ func Refused(property string) string {
 	case "message.timeout.ms", "delivery.timeout.ms", "retries", "message.send.max.retries":
 		return "a message never times out: it is retried until Kafka accepts it"
 	case "partitioner":
-		return "every client must find a key on the same partition: murmur2_random"
+		return "kafkasync always uses murmur2_random, so that all clients map a key to the same partition"
 	case "transactional.id":
 		return "transactions are not used"
 	case "allow.auto.create.topics":
-		return "topics are created as kafka.topics says, never by a broker's default"
+		return "topics are created with the settings under kafka.topics, never with a broker's defaults"
 	case "queue.buffering.max.messages", "queue.buffering.max.kbytes":
 		return "kafkasync limits the messages in flight itself"
 	case "delivery.report.only.error", "dr_cb", "dr_msg_cb", "log.queue", "log_level":

@@ -34,7 +34,7 @@ func (s *Sink) fatalFault(err error) error {
 	}
 	if rdkafka.IsCode(err, ck.ErrClusterAuthorizationFailed, ck.ErrTopicAuthorizationFailed) {
 		return &kafkasync.Fault{
-			Class: kafkasync.Wait, What: "Kafka does not allow kafkasync an idempotent producer", Err: err,
+			Class: kafkasync.Wait, What: "Kafka does not allow kafkasync to use an idempotent producer", Err: err,
 			Fix: "grant Write on the topics, and with brokers before 2.8 also: " + s.cfg.grant("--cluster --operation IdempotentWrite"),
 		}
 	}
@@ -69,13 +69,13 @@ func (s *Sink) deliveryFault(refused *deliveryError, msgs []kafkasync.Message) e
 	case rdkafka.IsCode(err, ck.ErrOffsetOutOfRange):
 		return &kafkasync.Fault{
 			Class: kafkasync.Retry, What: fmt.Sprintf("the topic %s lacks messages that Kafka had acknowledged", refused.topic), Err: err,
-			Risk: "any of those messages that consumers had not read yet", Fix: "wait: the next run records that as a gap",
+			Risk: "any of the lost messages that consumers had not read yet", Fix: "no action is needed: the pipeline restarts and records the loss as a gap",
 		}
 	case rdkafka.IsCode(err, ck.ErrInvalidRecord, ck.ErrInvalidDifferentRecord): // the second is the error of the other records in its batch
 		return s.invalidFault(refused.topic, err, msgs)
 	case rdkafka.IsCode(err, ck.ErrPolicyViolation): // the answer of Azure Event Hubs to a producer that it has throttled for too long
 		return &kafkasync.Fault{
-			Class: kafkasync.Retry, What: fmt.Sprintf("the brokers accept no more messages for the topic %s for now", refused.topic), Err: err,
+			Class: kafkasync.Retry, What: fmt.Sprintf("the brokers are temporarily rejecting messages for the topic %s", refused.topic), Err: err,
 			Fix: "lower the pipeline's backfill_rate, or raise the throughput of the cluster (Event Hubs: its throughput units)",
 		}
 	case rdkafka.IsCode(err, ck.ErrInvalidTimestamp):
@@ -110,8 +110,8 @@ func (s *Sink) tooLargeFault(err error, m *kafkasync.Message) error {
 		What: fmt.Sprintf("a message of table %s for topic %s is too large for Kafka (key %d bytes, value %d bytes)",
 			m.Table, m.Topic, len(m.Key), len(m.Value)),
 		Risk: "the pipeline is blocked at this message; nothing is lost while the database retains its WAL or binlog",
-		Fix: fmt.Sprintf("remove the large column from the rule's payload, or raise message.max.bytes under kafka.config and the topic's "+
-			"limit: %s (it must not be below batch.size, by default 1000000)",
+		Fix: fmt.Sprintf("remove the large column from the rule's payload, or raise message.max.bytes under kafka.config and the topic's limit: "+
+			"%s (the limit must not be below batch.size, by default 1000000)",
 			s.alterCommand(m.Topic, fmt.Sprintf("max.message.bytes=%d", max(limit, 1048588)))),
 		Err: err,
 	}
@@ -128,7 +128,7 @@ func (s *Sink) invalidFault(topic string, err error, msgs []kafkasync.Message) e
 	}
 	keyless := func(m kafkasync.Message) bool { return m.Topic == topic && m.Key == nil }
 	if i := slices.IndexFunc(msgs, keyless); i >= 0 {
-		fault.What = fmt.Sprintf("the topic %s rejects the truncate of %s: it is compacted, and a truncate has no key", topic, msgs[i].Table)
+		fault.What = fmt.Sprintf("the topic %s rejects the truncate of %s: the topic is compacted, and a truncate has no key", topic, msgs[i].Table)
 		fault.Fix = s.truncateFix(topic)
 	}
 	return fault
@@ -136,7 +136,7 @@ func (s *Sink) invalidFault(topic string, err error, msgs []kafkasync.Message) e
 
 // vanishedFault describes a topic that was deleted while it was in use. The next run creates it, or waits for it.
 func (s *Sink) vanishedFault(name string, err error) error {
-	fix := "wait: the next run creates it"
+	fix := "no action is needed: the pipeline restarts and creates the topic"
 	if !s.cfg.Topics.Create {
 		fix = s.createCommand(name)
 	}
@@ -172,7 +172,7 @@ func (s *Sink) topicFault(name string, err error) error {
 		fault.What = fmt.Sprintf("Kafka does not allow kafkasync to use the topic %s", name)
 		fault.Fix = s.grantCommand(name)
 		if e.Code() == ck.ErrPolicyViolation {
-			fault.What = fmt.Sprintf("a policy of the brokers forbids the topic %s as kafkasync would create it", name)
+			fault.What = fmt.Sprintf("a broker policy forbids creating the topic %s with the settings that kafkasync uses", name)
 			fault.Fix = s.createCommand(name)
 		}
 	case ck.ErrInvalidReplicationFactor:
@@ -180,7 +180,7 @@ func (s *Sink) topicFault(name string, err error) error {
 		fault.Fix = "start the missing brokers, or lower kafka.topics.replication"
 	case ck.ErrUnsupportedFeature:
 		fault.What = fmt.Sprintf("the brokers are too old to create or use the topic %s", name)
-		fault.Fix = "use Kafka 2.4 or later; an older one creates topics only if kafka.topics.replication is set"
+		fault.Fix = "use Kafka 2.4 or later; older brokers create topics only if kafka.topics.replication is set"
 	case ck.ErrInvalidPartitions, ck.ErrInvalidConfig:
 		fault.Class = kafkasync.Stop
 		fault.What = fmt.Sprintf("the topic %s cannot be created as the config file specifies", name)

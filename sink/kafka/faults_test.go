@@ -182,7 +182,7 @@ func TestARenewedCertificateIsReadOnceTheOldOneIsRefused(t *testing.T) {
 		told = next(t, heard, "a word about TLS") // after the first second the cause may not be known yet
 	}
 	write(certFile, append(old, old...))
-	if err := next(t, returned, "Publish"); kafkasync.ClassOf(err) != kafkasync.Wait || !strings.Contains(err.Error(), "the files that have changed") {
+	if err := next(t, returned, "Publish"); kafkasync.ClassOf(err) != kafkasync.Wait || !strings.Contains(err.Error(), "the certificate or key files have changed") {
 		t.Errorf("once the file has changed: got %v, want a fault of class wait that tells it", err)
 	}
 	_, returned = publishing(t, t.Context(), cfg, "products")

@@ -75,7 +75,7 @@ type Sink struct {
 // name files: while a certificate is renewed, it does not fit its key.
 func Open(_ context.Context, cfg Config, opts Options) (*Sink, error) {
 	if err := cfg.Validate(); err != nil {
-		return nil, &kafkasync.Fault{Class: kafkasync.Stop, What: "the Kafka settings are invalid", Fix: "correct them in the config file", Err: err}
+		return nil, &kafkasync.Fault{Class: kafkasync.Stop, What: "the Kafka settings are invalid", Fix: "correct the settings under kafka in the config file", Err: err}
 	}
 	if opts.Logger == nil {
 		opts.Logger = slog.New(slog.DiscardHandler)

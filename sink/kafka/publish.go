@@ -25,7 +25,7 @@ const flushFor = 10 * time.Millisecond
 // the properties name, such as a certificate, has changed: the next sink reads it.
 func (s *Sink) Publish(ctx context.Context, msgs []kafkasync.Message) error {
 	if s.broken != nil {
-		return fmt.Errorf("publishing through a failed sink: %w", s.broken)
+		return fmt.Errorf("publishing after the Kafka producer has failed: %w", s.broken)
 	}
 	if err := s.publish(ctx, msgs); err != nil {
 		err = s.explain(err, msgs)

@@ -50,7 +50,7 @@ func TestWhetherKafkaIsReached(t *testing.T) {
 		{"nobody listens", kafka.Config{Brokers: []string{"127.0.0.1:1"}}, time.Second, "Kafka at 127.0.0.1:1 is unreachable", true},
 		{"a broker is silent", kafka.Config{Brokers: []string{silent}}, time.Second, "Kafka at " + silent + " is unreachable", true},
 		{"a broker rejects the credentials", login(refuses), 2 * time.Second, "rejects the credentials", false},
-		{"there are no brokers", kafka.Config{}, time.Second, "correct them in the config file", false},
+		{"there are no brokers", kafka.Config{}, time.Second, "correct the settings under kafka in the config file", false},
 	}
 	for _, tt := range tests {
 		t.Run(tt.name, func(t *testing.T) {

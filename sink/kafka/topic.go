@@ -26,7 +26,7 @@ const (
 // Prepare implements sink.Sink. It must not run concurrently with Publish.
 func (s *Sink) Prepare(ctx context.Context, topics []string) error {
 	if s.broken != nil {
-		return fmt.Errorf("preparing topics for a failed sink: %w", s.broken)
+		return fmt.Errorf("preparing topics after the Kafka producer has failed: %w", s.broken)
 	}
 	s.stall = stall{acked: s.window.acked.Load(), since: time.Now()}
 	err := s.retry(ctx, func(ctx context.Context) error { return s.answered(ctx, metadataTry) })

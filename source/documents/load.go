@@ -96,7 +96,7 @@ func (d *documents[C]) spelling() (source.Spelling, error) {
 	if s, ok := d.db.Selector.(source.Spelling); ok {
 		return s, nil
 	}
-	return nil, fmt.Errorf("loading documents: the selector %T does not spell keys", d.db.Selector)
+	return nil, fmt.Errorf("loading documents: the selector %T cannot format keys", d.db.Selector)
 }
 
 // Keys implements source.Documents.
@@ -193,7 +193,7 @@ func (l *load[C]) part(ctx context.Context, from, to int) error {
 		if l.slow++; l.slow >= maxSlow {
 			return &kafkasync.Fault{
 				Class: kafkasync.Wait, What: fmt.Sprintf("the query takes more than %s for each of %d rows of %s", Timeout, l.slow, l.query.Table),
-				Fix: "kafkasync check names the tables that the query scans in full, and the missing indexes",
+				Fix: "run kafkasync check, which lists the tables that the query scans in full and the missing indexes",
 			}
 		}
 	}
@@ -252,13 +252,13 @@ func (k *link[C]) statement(ctx context.Context, q source.Query) (Statement, err
 func KeyPlaces(q source.Query, columns, key []string) ([]int, error) {
 	for i, name := range columns {
 		if slices.Contains(columns[:i], name) {
-			return nil, Mistake(q, -1, fmt.Errorf("it returns two columns %q: rename one of them with AS", name))
+			return nil, Mistake(q, -1, fmt.Errorf("the query returns two columns named %q: rename one of them with AS", name))
 		}
 	}
 	places := make([]int, len(key))
 	for i, name := range key {
 		if places[i] = slices.Index(columns, name); places[i] < 0 {
-			return nil, Mistake(q, -1, fmt.Errorf("it returns no column %q, by which its rows are found: add it under this name", name))
+			return nil, Mistake(q, -1, fmt.Errorf("the query does not return the key column %q: add the column under this name", name))
 		}
 	}
 	return places, nil
@@ -266,14 +266,14 @@ func KeyPlaces(q source.Query, columns, key []string) ([]int, error) {
 
 // Converted returns the Fault for a query that returns a column of the key with another type. No key would be printed like its values.
 func Converted(q source.Query, column string) error {
-	return Mistake(q, -1, fmt.Errorf("its column %q, by which its rows are found, has a different type than in the table: return it "+
-		"unchanged, and the converted value under another name", column))
+	return Mistake(q, -1, fmt.Errorf("the query returns the key column %q with a different type than in the table: "+
+		"return the column unchanged, and the converted value under another name", column))
 }
 
 // Locked returns the Fault for a statement that has given up waiting for a lock.
 func Locked(q source.Query) error {
 	return &kafkasync.Fault{
 		Class: kafkasync.Wait, What: fmt.Sprintf("a table of the query for %s is locked, by maintenance or a schema change", q.Table), Err: source.ErrLocked,
-		Fix: "none: the query is retried shortly",
+		Fix: "no action is needed: the query is retried shortly",
 	}
 }

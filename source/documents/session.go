@@ -88,11 +88,11 @@ func (d *documents[C]) effectOf(ctx context.Context, k *link[C], o *Override, va
 			continue
 		}
 		if (before[n] == nil) != (trial[n] == nil) {
-			return "it decides whether the row " + key + " has a document", nil
+			return "the setting decides whether the row " + key + " has a document", nil
 		}
 		for i := range min(len(columns), len(before[n]), len(trial[n])) {
 			if !o.equal(columns[i].Type, before[n][i], trial[n][i]) {
-				return fmt.Sprintf("it changes the field %q of the document %s", columns[i].Name, key), nil
+				return fmt.Sprintf("the setting changes the field %q of the document %s", columns[i].Name, key), nil
 			}
 		}
 	}

@@ -100,17 +100,17 @@ func TestSessionSettingsAreReportedWhereTheyChangeADocument(t *testing.T) {
 				"CREATE VIEW days AS SELECT id, CAST(seen AS date) AS d FROM t")
 			cases := map[string]string{
 				"":                   "",
-				"SELECT * FROM days": `timezone: it changes the field "d" of the document 1`,
-				"SELECT id FROM t WHERE seen >= '2026-03-02 11:30:00'": "timezone: it decides whether the row 1 has a document",
+				"SELECT * FROM days": `timezone: the setting changes the field "d" of the document 1`,
+				"SELECT id FROM t WHERE seen >= '2026-03-02 11:30:00'": "timezone: the setting decides whether the row 1 has a document",
 			}
 			if kind == pg {
-				cases["SELECT id, date_trunc('day', seen) AS d FROM t"] = `timezone: it changes the field "d" of the document 1`
+				cases["SELECT id, date_trunc('day', seen) AS d FROM t"] = `timezone: the setting changes the field "d" of the document 1`
 				cases["SELECT id, (seen AT TIME ZONE 'UTC-1')::date AS d, '\\x00'::bytea AS b FROM t"] = ""
-				cases["SELECT id, day::text FROM t"] = `datestyle: it changes the field "day" of the document 1`
+				cases["SELECT id, day::text FROM t"] = `datestyle: the setting changes the field "day" of the document 1`
 			} else {
 				cases["SELECT id, DATE(CONVERT_TZ(seen, @@session.time_zone, '+01:00')) AS d FROM t"] = ""
 				cases["SELECT id, CAST(id AS UNSIGNED) - 2 AS d FROM t"] = ""
-				cases[`SELECT id, 'a\\b' AS d FROM t`] = `sqlmode: it changes the field "d" of the document 1`
+				cases[`SELECT id, 'a\\b' AS d FROM t`] = `sqlmode: the setting changes the field "d" of the document 1`
 			}
 			l := db.loader(t, route.Encoding{})
 			for sql, want := range cases {

@@ -16,9 +16,9 @@ const Pipeline = "PIPELINE"
 
 // Fixes of several databases.
 const (
-	NewSlot = "kafkasync recover " + Pipeline + " --new-slot # starts at the current position and records what is missing as gaps; once " +
-		"the pipeline streams, backfills close them, unless they are disabled"
-	Check = "kafkasync check prints the statement to run"
+	NewSlot = "kafkasync recover " + Pipeline + " --new-slot # starts at the current position and records the missing changes as gaps; " +
+		"backfills, unless disabled, then resend the affected tables"
+	Check = "run kafkasync check, which prints the statement to run"
 )
 
 // Named puts the pipeline's name into the fix of a Fault in err's chain, and into the text of the errors around it, who have a copy of the fix.
@@ -79,7 +79,7 @@ func Wait(what, fix string) *kafkasync.Fault {
 // OtherKind returns the Fault for a pipeline whose position is of another kind of database than the one that the file names now.
 func OtherKind(now, position string) *kafkasync.Fault {
 	return &kafkasync.Fault{
-		Class: kafkasync.Stop, What: fmt.Sprintf("the position belongs to a different kind of server than %s: %s", now, position),
+		Class: kafkasync.Stop, What: fmt.Sprintf("the stored position belongs to a different kind of server than %s: %s", now, position),
 		Fix: "correct the source in the config file; or, if this server replaces the previous one, " + NewSlot,
 	}
 }

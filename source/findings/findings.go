@@ -75,7 +75,7 @@ func (l *List) Failed(id string, err error, command func(fix string) string) {
 }
 
 // Unfilled describes the consequence if a backfill cannot read a table.
-const Unfilled = "no backfill, refresh or touch publishes its rows, and no gap of the table is closed"
+const Unfilled = "the table's rows cannot be resent: backfills, refreshes and touches do not work, and gaps stay open"
 
 // Rules contains optional methods of a source.Selector.
 type Rules interface {

@@ -57,7 +57,7 @@ func (l lookup) connect(ctx context.Context) (*session, error) {
 	}
 	if c.server.identity != l.server.identity {
 		c.close()
-		return nil, fmt.Errorf("the address %s leads to a different server than a moment ago", l.server.host)
+		return nil, fmt.Errorf("the address %s now leads to a different server", l.server.host)
 	}
 	return c, nil
 }
@@ -146,7 +146,7 @@ func (c *session) describe(ctx context.Context, schema, table string) (*rows.Tab
 	if hidden || len(key) == 0 {
 		info.PrimaryKey = nil
 		if info.Partial = c.requireColumns(ctx, schema, table); info.Partial == nil && hidden {
-			return nil, fmt.Errorf("%s: its primary key names columns that it does not have: %s", doing, strings.Join(key, ", "))
+			return nil, fmt.Errorf("%s: the primary key names columns that the table does not have: %s", doing, strings.Join(key, ", "))
 		}
 	}
 	return info, nil
@@ -193,7 +193,7 @@ func (l lookup) tryRows(ctx context.Context, tables []string, limit int, result 
 		return err
 	}
 	defer c.close()
-	const doing = "looking for rows"
+	const doing = "checking whether a table has rows"
 	if _, err := ask(ctx, c.conn, doing, "SET lock_wait_timeout = 1"); err != nil {
 		return err
 	}
@@ -225,7 +225,7 @@ func (q *questions) sideEffect(ctx context.Context, table string, temporary bool
 		return "", err
 	}
 	in, is := quoteText(schema), quoteText(name)
-	doing := "asking what a change of " + table + " changes"
+	doing := "checking which other tables a change of " + table + " affects"
 	rows, err := c.askTexts(ctx, doing, fmt.Sprintf(`SELECT TABLE_TYPE,
 		(SELECT COUNT(*) FROM information_schema.TRIGGERS WHERE EVENT_OBJECT_SCHEMA = %[1]s AND EVENT_OBJECT_TABLE = %[2]s),
 		(SELECT COUNT(*) FROM information_schema.USER_PRIVILEGES WHERE GRANTEE = %[3]s AND PRIVILEGE_TYPE = 'TRIGGER')
@@ -254,7 +254,7 @@ func (q *questions) sideEffect(ctx context.Context, table string, temporary bool
 		WHERE UNIQUE_CONSTRAINT_SCHEMA = %s AND REFERENCED_TABLE_NAME = %s AND (DELETE_RULE NOT IN ('RESTRICT', 'NO ACTION') OR UPDATE_RULE NOT IN ('RESTRICT', 'NO ACTION'))`, in, is))
 	for _, link := range links {
 		if child := source.FullName(link[0], link[1]); q.source.selector.Captures(child) {
-			return "a foreign key changes " + child + " with " + table, nil
+			return "a foreign key cascades to " + child + " from " + table, nil
 		}
 	}
 	return "", err

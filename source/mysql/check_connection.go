@@ -41,7 +41,7 @@ func (c *checkup) connect(ctx context.Context) bool {
 	c.Okf("M02", "the server is %s", map[string]string{MySQL: "MySQL", MariaDB: "MariaDB"}[c.cfg.Flavour])
 	c.Okf("M01", "the server version is %s", c.server.version)
 	if refusesWrites(c.server.variables["read_only"]) {
-		c.Okf("M11", "the server is read-only and the only host in the URL, so it is read although it accepts no writes")
+		c.Okf("M11", "the server is read-only; kafkasync reads from it because it is the only host in the URL")
 	}
 	return true
 }
@@ -99,10 +99,10 @@ func (c *checkup) open(ctx context.Context, host string) (*client.Conn, facts) {
 
 // checkVersion reports whether the server is new enough to be followed.
 func (c *checkup) checkVersion(f facts) bool {
-	const why = "the binlog of this version does not describe its rows"
+	const why = "the binlog of this version does not include column names and keys"
 	switch {
 	case c.mariaDB() && !f.atLeast(10, 6):
-		c.Errorf("M01", "no backfill can read the tables of an older version, so gaps stay open", "upgrade the server to MariaDB 10.6 or later", "the server at %s is MariaDB %s", f.host, f.version)
+		c.Errorf("M01", "backfills cannot read tables on this version, so gaps stay open", "upgrade the server to MariaDB 10.6 or later", "the server at %s is MariaDB %s", f.host, f.version)
 		return false
 	case !c.mariaDB() && !f.atLeast(8, 0):
 		c.Errorf("M01", why, "upgrade the server to MySQL 8.0 or later", "the server at %s is MySQL %s", f.host, f.version)

@@ -95,7 +95,7 @@ func (c *checkup) checkFilters(ctx context.Context, from server) {
 	for i := range c.captured {
 		t := &c.captured[i]
 		if only != "" && !lists(only, t.schema) || lists(never, t.schema) {
-			c.Errorf("M15", "no change of the table is published", "remove binlog_do_db and binlog_ignore_db from "+cmp.Or(c.server.provider().settings(), "the server's option file")+", "+
+			c.Errorf("M15", "changes to the table are not published", "remove binlog_do_db and binlog_ignore_db from "+cmp.Or(c.server.provider().settings(), "the server's option file")+", "+
 				"and restart the server; or capture no table of this database",
 				"%s is excluded from the binlog (binlog_do_db=%s, binlog_ignore_db=%s)", t.full(), only, never)
 		}
@@ -107,7 +107,7 @@ func (c *checkup) checkFilters(ctx context.Context, from server) {
 // pipeline would go on.
 func (c *checkup) checkpoint(ctx context.Context, server *session, end place) place {
 	if c.opts.Checkpoint == nil {
-		c.Okf("M16", "the binlog is not compared with the checkpoint, which only a running node knows")
+		c.Okf("M16", "the binlog was not compared with the checkpoint: only a running node knows the checkpoint")
 		return end
 	}
 	position, err := c.opts.Checkpoint(ctx)
@@ -130,9 +130,10 @@ func (c *checkup) checkpoint(ctx context.Context, server *session, end place) pl
 	var lost *kafkasync.Fault
 	switch {
 	case errors.As(err, &behind) && errors.As(err, &lost): // one look does not show whether it is still applying them
-		c.Errorf("M16", "the pipeline waits while the server is applying the transactions. When it has applied none for "+catchUpTimeout.String()+", the "+
+		c.Errorf("M16", "the pipeline waits while the server applies the missing transactions. "+
+			"If the server applies no transaction for "+catchUpTimeout.String()+", the "+
 			"pipeline continues without them, or stops",
-			c.command("none while the pipeline waits; once it has stopped: "+lost.Fix), "the server at %s does not have all transactions that were read", behind.host)
+			c.command("no action is needed while the pipeline waits; once it has stopped: "+lost.Fix), "the server at %s lacks transactions that the pipeline has already read", behind.host)
 		return end
 	case err != nil:
 		c.failed("M16", err)
@@ -198,7 +199,7 @@ func (c *checkup) checkConditions(ctx context.Context, r *reader, t *checkedTabl
 		if fault.Class == kafkasync.Stop {
 			fault.Fix = "correct the condition under touches: in the rule"
 		}
-		c.Warnf("M34", "each change that touches rows of "+t.full()+" by this condition resends all rows of the table", fault.Fix, "%s: %v", fault.What, fault.Err)
+		c.Warnf("M34", "each change that looks up dependent rows (touches) in "+t.full()+" by this condition resends all rows of the table", fault.Fix, "%s: %v", fault.What, fault.Err)
 	}
 }
 
@@ -209,11 +210,12 @@ func (c *checkup) checkTransactions(ctx context.Context) {
 		c.Hintf("M25", "a node spools each compressed transaction to data_dir while reading it, one at a time; MySQL limits such a transaction to 1 GiB", "",
 			"transactions are compressed in the binlog")
 	}
-	c.Okf("M25", "transactions are not compressed in the binlog, or row by row")
+	c.Okf("M25", "transactions are not compressed in the binlog, or only event by event")
 	if used, err := counter(ctx, c.conn, "Com_xa_prepare"); err != nil {
 		c.failed("M31", err)
 	} else if used != "0" {
-		c.Warnf("M31", "an XA transaction's changes are published at XA COMMIT; until then a node holds them in memory, and if they are too large, their tables are resent",
+		c.Warnf("M31", "an XA transaction's changes are held in memory and published at XA COMMIT; "+
+			"if the changes are too large, the affected tables are resent",
 			"keep XA transactions short: XA RECOVER; -- lists the prepared transactions", "XA transactions are in use: %s were prepared since the server started", used)
 	}
 	c.Okf("M31", "no XA transaction was prepared since the server started")

@@ -21,7 +21,7 @@ func (c *checkup) checkReplica(ctx context.Context) {
 	}
 	switch {
 	case denied(err):
-		c.Hintf("M11", "a replica must log the changes that it receives from its primary", "GRANT "+c.replicaPrivilege()+" ON *.* TO "+c.server.user+";",
+		c.Hintf("M11", "a replica must write the changes from its primary to its own binlog", "GRANT "+c.replicaPrivilege()+" ON *.* TO "+c.server.user+";",
 			"whether the server is a replica is unknown: the user lacks the privilege to check")
 	case err != nil:
 		c.failed("M11", err)
@@ -29,7 +29,8 @@ func (c *checkup) checkReplica(ctx context.Context) {
 		c.Okf("M11", "the server is not a replica")
 	}
 	if name := c.server.unlogged(); name != "" && len(c.source.to.hosts) > 1 && !c.server.on("wsrep_on") && !replica {
-		c.Warnf("M11", "while the server is a replica, its binlog lacks the replicated changes: if it is promoted again before they were read, the pipeline stops",
+		c.Warnf("M11", "while the server is a replica, its binlog lacks the replicated changes: "+
+			"if the server is promoted before the pipeline has read these changes, the pipeline stops",
 			c.server.setAtStart(name+"=ON"), "%s would not log replicated changes as a replica: %s is OFF", c.server.name(), name)
 	}
 }
@@ -70,10 +71,10 @@ func (c *checkup) checkApplied(f facts) {
 	n, err := strconv.Atoi(count)
 	order, _ := f.either("replica_preserve_commit_order", "slave_preserve_commit_order")
 	if order != "" && err == nil && n > 1 && !f.on(order) {
-		c.Hintf("M12", "transactions with no row in common may be published out of commit order; changes of the same row stay in order", f.set("between STOP REPLICA SQL_THREAD and START REPLICA SQL_THREAD", order+" = ON"),
+		c.Hintf("M12", "transactions with no row in common may be published out of commit order; changes of the same row stay in order", f.set("run this between STOP REPLICA SQL_THREAD and START REPLICA SQL_THREAD", order+" = ON"),
 			"%s applies transactions in parallel (%s=%d) and commits them in any order", f.name(), workers, n)
 	}
-	c.Okf("M12", "a replica commits in the same order as its primary")
+	c.Okf("M12", "the server does not reorder replicated commits")
 }
 
 // checkCluster checks that a server of a Galera cluster also logs the changes that were written to the other servers,
@@ -87,7 +88,8 @@ func (c *checkup) checkCluster(f facts) {
 			"%s is a member of a Galera cluster, and logs only its own writes: log_slave_updates is OFF", f.name())
 	}
 	if !f.on("wsrep_gtid_mode") {
-		c.Warnf("R08", "each server of the cluster numbers transactions differently: on another server the position is unknown, and the pipeline stops",
+		c.Warnf("R08", "each server of the cluster numbers transactions differently: "+
+			"after a failover the stored position is not found, and the pipeline stops",
 			inFile("wsrep_gtid_mode=ON, the wsrep_gtid_domain_id of its cluster, and a gtid_domain_id of its own"), "%s is a member of a "+
 				"Galera cluster, and wsrep_gtid_mode is OFF", f.name())
 	}
@@ -101,12 +103,12 @@ func (c *checkup) checkSemiSync(f facts) {
 	case len(c.source.to.hosts) == 1:
 		return
 	case f.on("wsrep_on") || f.variables["group_replication_group_name"] != "":
-		c.Okf("M33", "the servers of its cluster commit together")
+		c.Okf("M33", "the servers of the database cluster commit synchronously")
 		return
 	}
 	enabled, _ := f.either("rpl_semi_sync_source_enabled", "rpl_semi_sync_master_enabled")
 	point, waits := f.either("rpl_semi_sync_source_wait_point", "rpl_semi_sync_master_wait_point")
-	const why = "after a failover, the new primary may lack published changes, and consumers may keep them"
+	const why = "after a failover, the new primary may lack published changes, and consumers may keep the lost values"
 	if f.logInEngine() {
 		c.Hintf("M33", why, "remove binlog_storage_engine from the server's option file, and replicate semi-synchronously: docs/mysql.md",
 			"%s cannot wait for a replica before it commits, because InnoDB writes its binlog", f.name())
@@ -138,16 +140,16 @@ func (c *checkup) checkReaders(ctx context.Context) {
 	const why = "the server would repeatedly disconnect one reader in favor of the other"
 	fix := "set source." + c.cfg.Flavour + ".server_id to a number that no server and no other reader has, or omit it"
 	if nodes > 1 {
-		fix += "; each of the " + findings.Counted(nodes, "node") + " uses the previous node's number plus one"
+		fix += "; the " + findings.Counted(nodes, "node") + " use consecutive ids, starting at this number"
 	}
 	if ours(c.server.variables["server_id"]) {
-		c.Errorf("M10", why, fix, "the server itself has the server_id %s", c.server.variables["server_id"])
+		c.Errorf("M10", why, fix, "the server itself has the server_id %s, which the pipeline also uses", c.server.variables["server_id"])
 	}
 	_, readers := replicaStatements(c.mariaDB(), c.server)
 	rows, err := askTexts(ctx, c.conn, "listing the binlog readers", readers)
 	switch {
 	case denied(err):
-		c.Okf("M10", "the server does not have the pipeline's server_id; whether another reader has it is unknown: the user lacks the privilege to check")
+		c.Okf("M10", "the server does not have the pipeline's server_id; other binlog readers were not checked, because the user lacks the privilege")
 		return
 	case err != nil:
 		c.failed("M10", err)

@@ -23,7 +23,8 @@ func (c *checkup) checkLog(f facts) {
 	}
 	c.Okf("M04", "the binlog contains rows")
 	if image := f.variables["binlog_row_metadata"]; !f.is("binlog_row_metadata", "FULL") {
-		c.Warnf(c.flavoured("M06", "R02"), "column names and keys come from the current schema: changes written before an ALTER TABLE and read after it become a gap of the table",
+		c.Warnf(c.flavoured("M06", "R02"), "column names and keys come from the current schema: changes written before an ALTER TABLE but read "+
+			"after it are recorded as a gap",
 			f.set("", "binlog_row_metadata = 'FULL'"), "binlog_row_metadata of %s is %s", of, image)
 	}
 	c.Okf(c.flavoured("M06", "R02"), "the binlog includes column names")
@@ -74,7 +75,8 @@ func (c *checkup) checkPositions(f facts) {
 		c.Okf("M08", "every transaction has a GTID")
 		return
 	}
-	fix := f.fixGTIDs("step by step on all servers; a pipeline that has a position must then start from scratch: kafkasync recover")
+	fix := f.fixGTIDs("change the mode step by step on all servers; a pipeline that already has a position must then " +
+		"start from scratch: kafkasync recover")
 	if len(c.source.to.hosts) > 1 {
 		c.Errorf("M08", why, fix, "gtid_mode of %s is %s", f.name(), f.variables["gtid_mode"])
 		return

@@ -32,8 +32,8 @@ func (c *checkup) checkRules() {
 	case len(c.captured) > 0:
 		c.Okf("T01", "%s captured", findings.Counted(len(c.captured), "table"))
 	case len(c.tables) == 0:
-		c.Errorf("T01", "the pipeline waits for a matching table", c.grant(c.server.user), "user %s sees no table: there is none, or the user lacks the "+
-			"privilege SELECT", c.server.user)
+		c.Errorf("T01", "the pipeline waits for a matching table", c.grant(c.server.user), "user %s sees no table: no table exists, "+
+			"or the user lacks the privilege SELECT", c.server.user)
 	case !c.Reported("T01", "M20"): // these have the same cause
 		c.Errorf("T01", "the pipeline waits for a matching table", "correct tables[].match in the config file, create the tables, or let the user see "+
 			"them: GRANT SELECT ON ... TO "+c.server.user,
@@ -48,7 +48,7 @@ func (c *checkup) checkRules() {
 func (c *checkup) unmatched(name string, all []string) {
 	const why = "the rule would never publish anything"
 	if i := slices.IndexFunc(c.tables, func(t checkedTable) bool { return t.full() == name }); i >= 0 {
-		c.Errorf("M20", "the binlog contains changes of tables only", "match the underlying tables, or remove the rule from the config file", "%s is a %s", name, strings.ToLower(c.tables[i].kind))
+		c.Errorf("M20", "the binlog contains changes of base tables only", "match the underlying tables, or remove the rule from the config file", "%s is a %s", name, strings.ToLower(c.tables[i].kind))
 		return
 	}
 	schema, table := source.SplitName(name)
@@ -70,11 +70,11 @@ func (c *checkup) checkTables() {
 		}
 		if t.kind == "SYSTEM VERSIONED" {
 			c.Warnf("R10", "each change also sends op=c for a history row, and a delete arrives as op=u",
-				"load rows by their ids, as docs/consuming.md says; or skip: true in a rule for it", "%s is system-versioned", t.full())
+				"have consumers load rows by id (see docs/consuming.md); or set skip: true in a rule for the table", "%s is system-versioned", t.full())
 		}
 		if t.partitioned {
-			c.Hintf("M24", "TRUNCATE, DROP and EXCHANGE PARTITION write no row events to the binlog, and produce no messages; they are "+
-				"recorded as a gap", "", "%s is partitioned", t.full())
+			c.Hintf("M24", "TRUNCATE PARTITION, DROP PARTITION and EXCHANGE PARTITION write no row events to the binlog, "+
+				"and produce no messages; they are recorded as a gap", "", "%s is partitioned", t.full())
 		}
 		if t.hidden && !c.server.is("binlog_row_metadata", "FULL") {
 			c.Warnf("M19", "the binlog does not name the columns, so the table is skipped unless the user sees all of them", grantTable(t.schema, t.name, c.server.user),
@@ -84,8 +84,8 @@ func (c *checkup) checkTables() {
 	}
 	c.Okf("M20", "the tables are transactional")
 	c.Okf("T03", "the tables have the columns that the rules require")
-	c.Okf("M21", "the keys cover whole columns, and are never NULL")
-	c.Okf("M22", "the keys distinguish rows as the database does")
+	c.Okf("M21", "the keys consist of whole columns (no prefixes), and are never NULL")
+	c.Okf("M22", "keys that the database treats as equal are also equal in Kafka")
 	if c.mariaDB() {
 		c.Okf("R05", "the columns that the rules require can be read")
 	}
@@ -137,13 +137,13 @@ func (c *checkup) consequence(t *checkedTable, byFile bool) string {
 	if rules, ok := c.sel.(findings.Rules); byFile && ok && slices.Contains(rules.Unmatched(nil), t.full()) {
 		return "the pipeline stops at the next change to the table"
 	}
-	return "the table is skipped: its changes are missing"
+	return "the table is skipped: its changes are not published"
 }
 
 // keyFix returns the statement that gives a table a primary key.
 func keyFix(t *checkedTable) string {
-	return fmt.Sprintf("ALTER TABLE %s ADD COLUMN %s BIGINT UNSIGNED NOT NULL AUTO_INCREMENT PRIMARY KEY; "+
-		"-- writes the table anew; or in its rule name columns that are NOT NULL and unique together under key:, or write skip: true", t.quoted(), quoteName(newColumn(t.names())))
+	return fmt.Sprintf("ALTER TABLE %s ADD COLUMN %s BIGINT UNSIGNED NOT NULL AUTO_INCREMENT PRIMARY KEY; -- rewrites the table; or, "+
+		"in the table's rule, set key: to columns that are NOT NULL and unique together, or set skip: true", t.quoted(), quoteName(newColumn(t.names())))
 }
 
 // newColumn returns a name for a column that numbers the rows. The server ignores the case of the names that are there.
@@ -161,7 +161,7 @@ func (c *checkup) checkReadable(t *checkedTable, column *checkedColumn) {
 		return
 	}
 	if strings.Contains(column.columnType, "COMPRESSED") {
-		c.Errorf("R05", c.consequence(t, true), fmt.Sprintf("ALTER TABLE %s MODIFY %s %s; -- or take it out of key and payload of the rule",
+		c.Errorf("R05", c.consequence(t, true), fmt.Sprintf("ALTER TABLE %s MODIFY %s %s; -- or remove the column from key: and payload: in the rule",
 			t.quoted(), quoteName(column.name), strings.TrimSpace(uncompressed(column.columnType))),
 			"column %q of %s is COMPRESSED, and the binlog stores it compressed", column.name, t.full())
 	}
@@ -180,11 +180,11 @@ func uncompressed(columnType string) string {
 // checkKey checks that a key column is never NULL, and that its values tell rows apart as they do in the database.
 func (c *checkup) checkKey(t *checkedTable, column *checkedColumn) {
 	if column.null {
-		c.Errorf("M21", "a row without a key cannot be published", fmt.Sprintf("ALTER TABLE %s MODIFY %s %s NOT NULL; -- with what else its definition says",
+		c.Errorf("M21", "a row without a key cannot be published", fmt.Sprintf("ALTER TABLE %s MODIFY %s %s NOT NULL; -- keep the rest of the column definition",
 			t.quoted(), quoteName(column.name), column.columnType), "the key column %q of %s may be NULL", column.name, t.full())
 	}
 	if slices.Contains(t.prefixed, column.name) {
-		c.Hintf("M21", "the message key contains the whole column", "", "the primary key of %s contains only a prefix of %q", t.full(), column.name)
+		c.Hintf("M21", "the message key still contains the whole column value", "", "the primary key of %s contains only a prefix of %q", t.full(), column.name)
 	}
 	if !findings.Publishes(c.sel, t.full()) { // no consumer sees its key
 		return
@@ -195,8 +195,8 @@ func (c *checkup) checkKey(t *checkedTable, column *checkedColumn) {
 		c.Warnf("M22", "a FLOAT does not equal its printed value: a consumer that looks the row up by that value finds nothing",
 			fmt.Sprintf("ALTER TABLE %s MODIFY %s DOUBLE NOT NULL; -- or DECIMAL", t.quoted(), quoteName(column.name)), "the key column %q of %s is a %s", column.name, t.full(), column.dataType)
 	case column.storesText() && folds(column.collation):
-		c.Warnf("M22", "'A' and 'a' are one row in the database, but two in Kafka and in a consumer's store: an update that changes only the "+
-			"case leaves the old key behind until it is healed",
+		c.Warnf("M22", "'A' and 'a' are one row in the database, but two in Kafka and in a consumer's store: "+
+			"an update that changes only the case leaves a stale row under the old key",
 			fmt.Sprintf("ALTER TABLE %s MODIFY %s %s COLLATE %s_bin NOT NULL", t.quoted(), quoteName(column.name), column.columnType, column.charset)+binary,
 			"the key column %q of %s has the collation %s, which is case-insensitive", column.name, t.full(), column.collation)
 	}
@@ -239,15 +239,18 @@ func (c *checkup) checkCascades() {
 	for i := range c.captured {
 		t := &c.captured[i]
 		if refreshes != nil && len(t.cascades) > 0 && refreshes.Refresh(t.full()) > 0 {
-			c.Hintf(id, "the refresh of the table's rule repairs the consumers' copies of these rows", "", "a foreign key changes rows of %s, which the server does not log", t.full())
+			c.Hintf(id, "the periodic refresh in the table's rule repairs the consumers' copies of these rows", "", "a foreign key changes rows of %s, "+
+				"and the server does not write these changes to the binlog", t.full())
 			continue
 		}
 		if t.hidden {
-			c.Hintf(id, "rows changed by one of these foreign keys produce no message", grantTable(t.schema, t.name, c.server.user), "user %s may not see the foreign keys of %s", c.server.user, t.full())
+			c.Hintf(id, "rows changed by a cascading foreign key produce no message", grantTable(t.schema, t.name, c.server.user), "user %s may not see the foreign keys of %s", c.server.user, t.full())
 		}
 		for _, link := range t.cascades {
-			c.Warnf(id, "the storage engine changes these rows, and the server does not log the changes: no message is sent for them, now or later",
-				fmt.Sprintf("ALTER TABLE %s DROP FOREIGN KEY %s; -- and add it again without %s, with the application changing these rows itself; or keep it, and write refresh: 1d into the rule of the table, which heals them within that time; %s",
+			c.Warnf(id, "the storage engine changes these rows, and the server does not write the changes to the binlog: "+
+				"no message is sent for them, now or later",
+				fmt.Sprintf("ALTER TABLE %s DROP FOREIGN KEY %s; -- then add the foreign key again without %s, and change these rows in the "+
+					"application; or keep the foreign key and set refresh: 1d in the table's rule, which resends all rows once a day; %s",
 					t.quoted(), quoteName(link.name), link.rule, instead), "foreign key %s of %s (%s) changes rows when %s changes", link.name, t.full(), link.rule, link.parent)
 		}
 	}
@@ -283,8 +286,10 @@ func (c *checkup) checkImages() {
 		lost := slices.DeleteFunc(slices.Clone(lacks), func(name string) bool { return !slices.Contains(key, name) })
 		unknown := slices.DeleteFunc(slices.Clone(lacks), func(name string) bool { return !slices.Contains(touches, name) })
 		if len(unknown) > 0 {
-			c.Errorf("M05", "the binlog does not show which rows of other tables a deleted or changed row touched: each time, all rows of these tables are resent",
-				full, "binlog_row_image is %s: the binlog does not contain column %s of %s, by which it touches other tables", image, strings.Join(unknown, ", "), t.full())
+			c.Errorf("M05", "the dependent rows (touches) of a deleted or updated row cannot be identified, "+
+				"so each such change resends all rows of the dependent tables",
+				full, "binlog_row_image is %s: the binlog does not contain column %s of %s, "+
+					"which is used under touches: in the table's rule", image, strings.Join(unknown, ", "), t.full())
 		}
 		lacks = slices.DeleteFunc(lacks, func(name string) bool { return slices.Contains(unknown, name) && !slices.Contains(key, name) })
 		lacks = c.checkCompared(t, lacks, full)
@@ -298,8 +303,9 @@ func (c *checkup) checkImages() {
 		}
 		ignored := slices.DeleteFunc(source.IgnoredColumns(c.sel, t.full(), t.primary), func(name string) bool { return t.column(name) == nil })
 		if len(ignored) > 0 && (strings.EqualFold(image, "MINIMAL") || strings.EqualFold(image, "NOBLOB")) {
-			c.Warnf("M05", "updates that change only these columns are published, as without ignore", full,
-				"binlog_row_image is %s: the binlog does not show whether an update of %s has changed more than %s", image, t.full(), strings.Join(ignored, ", "))
+			c.Warnf("M05", "the rule's ignore: has no effect: updates that change only these columns are still published", full,
+				"binlog_row_image is %s: the binlog does not show whether an update of %s changed "+
+					"only the ignored columns (%s)", image, t.full(), strings.Join(ignored, ", "))
 		}
 		if partial && len(json) > 0 {
 			c.Errorf("M07", "such rows cannot be read: the table is resent after each such row, or the pipeline stops", c.server.set("", "binlog_row_value_options = ''"), "the "+
@@ -319,8 +325,10 @@ func (c *checkup) checkCompared(t *checkedTable, lacks []string, fix string) []s
 	}
 	compared := slices.DeleteFunc(rules.Compared(t.full()), func(name string) bool { return !slices.Contains(lacks, name) })
 	if len(compared) > 0 {
-		c.Warnf("M05", "each update that writes the column touches the other rows, even with the same value; and a payload with this column may lack it", fix,
-			"binlog_row_image is %s: the binlog does not contain the old value of column %s of %s, which its rule names under changed", c.server.variables["binlog_row_image"], strings.Join(compared, ", "), t.full())
+		c.Warnf("M05", "each update that writes the column resends the dependent rows (touches), even if the value is unchanged; "+
+			"the column may also be missing from the payload", fix,
+			"binlog_row_image is %s: the binlog does not contain the old value of column %s of %s, "+
+				"which is listed under changed: in the table's rule", c.server.variables["binlog_row_image"], strings.Join(compared, ", "), t.full())
 	}
 	return slices.DeleteFunc(lacks, func(name string) bool { return slices.Contains(compared, name) })
 }

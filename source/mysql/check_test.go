@@ -323,7 +323,7 @@ func TestATableThatABackfillCannotReadIsToldWhatHelps(t *testing.T) {
 		for _, table := range []string{"beginnings", "entries"} {
 			p.do(t, statement(p.wantProblem(t, warns, "M34", "the rows of "+p.table(table)+" cannot be read in key order").Fix))
 		}
-		_, other, _ := strings.Cut(p.wantProblem(t, warns, "M34", "the rows of "+p.table("numbered")+" cannot be read in key order").Fix, "; else ")
+		_, other, _ := strings.Cut(p.wantProblem(t, warns, "M34", "the rows of "+p.table("numbered")+" cannot be read in key order").Fix, "; otherwise ")
 		other, _, _ = strings.Cut(other, ", which")
 		p.do(t, "ALTER TABLE numbered "+other)
 		p.wantNoProblem(t)
@@ -511,15 +511,15 @@ func TestEachSettingOfTheServerIsCuredByTheStatementThatItPrints(t *testing.T) {
 			},
 			{
 				name: "minimal rows without a column of touches", cause: "SET GLOBAL binlog_row_image = MINIMAL",
-				rules: func(p *checkTarget) { payload("name")(p); p.rules.touches = []string{"name"} }, severity: fails, id: "M05", what: "by which it touches",
+				rules: func(p *checkTarget) { payload("name")(p); p.rules.touches = []string{"name"} }, severity: fails, id: "M05", what: "which is used under touches:",
 			},
 			{
 				name: "minimal rows without a column that is compared", cause: "SET GLOBAL binlog_row_image = MINIMAL",
-				rules: func(p *checkTarget) { payload("name")(p); p.rules.changed = []string{"name"} }, severity: warns, id: "M05", what: "names under changed",
+				rules: func(p *checkTarget) { payload("name")(p); p.rules.changed = []string{"name"} }, severity: warns, id: "M05", what: "listed under changed:",
 			},
 			{
 				name: "minimal rows with ignored columns", cause: "SET GLOBAL binlog_row_image = MINIMAL",
-				rules: func(p *checkTarget) { p.rules.ignored = []string{"name"} }, severity: warns, id: "M05", what: "has changed more than name",
+				rules: func(p *checkTarget) { p.rules.ignored = []string{"name"} }, severity: warns, id: "M05", what: "changed only the ignored columns (name)",
 			},
 			{name: "rows without large columns", cause: "SET GLOBAL binlog_row_image = NOBLOB", rules: payload("name", "note"), severity: warns, id: "M05", what: "column note"},
 			{name: "parts of documents", only: mysql.MySQL, cause: "SET GLOBAL binlog_row_value_options = PARTIAL_JSON", rules: payload("extra"), severity: fails, id: "M07", what: "column extra"},
@@ -679,7 +679,7 @@ func TestHowLongRDSKeepsItsLogIsTold(t *testing.T) {
 		t.Fatalf("got %+v, want M14 to say what the user may not ask", all)
 	}
 	p.do(t, statement(all[hint].Fix))
-	guard("after it was written")
+	guard("after they were written")
 	p.provoke(t, problemCase{severity: fails, id: "M14", what: "deletes its binlog"})
 	guard("older than 7 days")
 	p.provoke(t, problemCase{severity: warns, id: "M14", what: "12 hours only", cause: "CALL mysql.rds_set_configuration('binlog retention hours', 12)"})

@@ -47,7 +47,7 @@ func (c Config) address() (*address, error) {
 		return nil, fmt.Errorf("mysql source: the flavour %q is not known, want %s or %s", c.Flavour, MySQL, MariaDB)
 	}
 	if c.ServerID == 0 {
-		return nil, c.fault("server_id is not set", "set server_id to a number that no server and no other reader of the replication has")
+		return nil, c.fault("server_id is not set", "set server_id to a number that no server and no other binlog reader has")
 	}
 	to, err := parseURL(c.URL)
 	if err != nil {
@@ -114,7 +114,7 @@ func (a *address) passwordFor(ctx context.Context, host string) (string, error) 
 func parseURL(text string) (*address, error) {
 	scheme, rest, ok := strings.Cut(text, "://")
 	if !ok || scheme != MySQL && scheme != MariaDB {
-		return nil, errors.New("it does not begin with mysql://")
+		return nil, errors.New("the URL does not begin with mysql://")
 	}
 	end := strings.IndexAny(rest, "/?")
 	if end < 0 {
@@ -122,12 +122,12 @@ func parseURL(text string) (*address, error) {
 	}
 	authority, tail := rest[:end], rest[end:]
 	if strings.ContainsRune(tail, '#') {
-		return nil, errors.New("it contains a #")
+		return nil, errors.New("the URL contains a #")
 	}
 	var to address
 	at := strings.LastIndexByte(authority, '@')
 	if at < 0 {
-		return nil, errors.New("it names no user")
+		return nil, errors.New("the URL names no user")
 	}
 	if err := to.readUser(authority[:at]); err != nil {
 		return nil, err
@@ -155,9 +155,9 @@ func (a *address) readUser(text string) error {
 	a.password, passwordErr = url.PathUnescape(password)
 	switch {
 	case err != nil || passwordErr != nil: // their texts would show the user or the password
-		return errors.New("the user or the password has a % that begins no escape such as %25")
+		return errors.New("the user or the password contains a % that is not part of an escape such as %25")
 	case a.user == "":
-		return errors.New("it names no user")
+		return errors.New("the URL names no user")
 	}
 	return nil
 }
@@ -171,7 +171,7 @@ func hostOf(text string) (string, error) {
 	}
 	host = strings.TrimSuffix(strings.TrimPrefix(host, "["), "]")
 	if host == "" {
-		return "", errors.New("it has an empty host")
+		return "", errors.New("the URL has an empty host")
 	}
 	if n, err := strconv.ParseUint(port, 10, 16); err != nil || n == 0 {
 		return "", fmt.Errorf("%q of host %s is not a port", port, host)
@@ -184,12 +184,12 @@ func readQuery(query string) (map[string]string, error) {
 	known := []string{"tls", "ssl-ca", "ssl-cert", "ssl-key"}
 	values, err := url.ParseQuery(query)
 	if err != nil {
-		return nil, errors.New("its query string cannot be parsed")
+		return nil, errors.New("the URL's query string cannot be parsed")
 	}
 	settings := make(map[string]string, len(values))
 	for name, all := range values {
 		if !slices.Contains(known, name) {
-			return nil, fmt.Errorf("it has the unknown setting %q, want one of %s", name, strings.Join(known, ", "))
+			return nil, fmt.Errorf("the URL has the unknown setting %q, want one of %s", name, strings.Join(known, ", "))
 		}
 		if len(all) != 1 || all[0] == "" {
 			return nil, fmt.Errorf("want one value for %s", name)

@@ -24,7 +24,7 @@ func (s *Source) continues(ctx context.Context, c *session, at place) error {
 	case at.kind == kindMySQL && !s.mariaDB():
 		if !c.server.gtid {
 			return &kafkasync.Fault{
-				Class: kafkasync.Stop, What: fmt.Sprintf("the position contains GTIDs, and the server at %s has gtid_mode other than ON", c.server.host),
+				Class: kafkasync.Stop, What: fmt.Sprintf("the stored position contains GTIDs, but gtid_mode is not ON on the server at %s", c.server.host),
 				Risk: "transactions without a GTID, which the position cannot identify", Fix: fixGTIDs + " or " + fixAnew,
 			}
 		}
@@ -55,7 +55,7 @@ func continuesMySQL(ctx context.Context, c *session, from place) error {
 		// No other server brings it back what it wrote itself, and it gives these numbers to new transactions; or its log was reset.
 		return ownLoss(lostFault(errors.New(lacks.String())))
 	case !at.Meets(executed):
-		return otherServerFault(c.server.host, "it has none of the transactions that were read")
+		return otherServerFault(c.server.host, "the server has none of the transactions that the pipeline has read")
 	default:
 		from.set = at.Minus(lacks)
 		return &behindError{lostFault(errors.New(lacks.String())), c.server.host, uint64(lacks.Count()), from}
@@ -115,8 +115,9 @@ func continuesMariaDB(ctx context.Context, c *session, from place) error {
 // appliedFault returns the fault for a server that has applied more than was read, and has logged none of it.
 func appliedFault(host, setting string) *kafkasync.Fault {
 	return &kafkasync.Fault{
-		Class: kafkasync.Stop, What: fmt.Sprintf("the server at %s has applied transactions that were not read yet, and has not logged them: %s is OFF", host, setting),
-		Risk: "the changes of these transactions", Fix: "point the URL at a server that has logged them; or " + inFile(setting+"=ON") + ", and then " + fixAnew,
+		Class: kafkasync.Stop, What: fmt.Sprintf("the server at %s has applied transactions that the pipeline has not read yet, "+
+			"and has not written them to its binlog: %s is OFF", host, setting),
+		Risk: "the changes of these transactions", Fix: "point the URL at a server that has these transactions in its binlog; or " + inFile(setting+"=ON") + ", and then " + fixAnew,
 	}
 }
 
@@ -146,7 +147,7 @@ func (c *session) lacks(ctx context.Context, at gtid.MariaPosition) (ids []gtid.
 		return nil, history, replicated, fmt.Errorf("reading the binlog's GTID state: %w", err)
 	}
 	if replicated, err = gtid.ParseMariaPosition(rows[0][1]); err != nil {
-		return nil, history, replicated, fmt.Errorf("asking for what the server has replicated: %w", err)
+		return nil, history, replicated, fmt.Errorf("asking for the server's replication position: %w", err)
 	}
 	// A server knows where a domain ended, although its log lacks that, if it was made from a backup, or has not logged what it applied. It
 	// sends its log from there. If the domain ended later than we have read, the log lacks what we still need.
@@ -202,5 +203,5 @@ func (o offset) cutOff(files []logFile) string {
 	if order, err := o.compare(offset{server: o.server, file: last, at: firstOffset}); err != nil || order <= 0 {
 		return ""
 	}
-	return fmt.Sprintf("there is no file %s, the last one is %s", o.file, last)
+	return fmt.Sprintf("there is no binlog file %s; the newest file is %s", o.file, last)
 }

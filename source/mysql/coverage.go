@@ -17,19 +17,21 @@ func covers(table string, since source.Position) source.Coverage {
 
 // The causes of gaps.
 const (
-	causeLate      = "a rule captures the table, or the server shows it to the user of the pipeline, only since then; what was written before is not published"
-	causeUnseen    = "the server does not show the table to the user of the pipeline, so whether changes of it are missing cannot be known"
-	causeRenamed   = "the table was renamed to this name; the rows that it had are not published"
-	causeDiscarded = "a statement dropped or exchanged all rows of a part of the table, of which the log says nothing"
-	causeRekeyed   = "its primary key moved to another column, so its rows have other ids"
-	causeSuspected = "a statement that is in the log in place of the rows that it changed may have changed the table: a session has binlog_format=STATEMENT or MIXED"
-	causeTemporary = "the log does not say whether a TRUNCATE has emptied the table, or a temporary one of the same name"
-	causeMisread   = "the log does not describe the table (binlog_row_metadata), and these rows were read by a later definition of it"
-	causeRollback  = "changes of the table were published that the log shows as rolled back only later"
-	causeBranch    = "an XA transaction was committed that had been prepared before the log was read"
-	causeUnlogged  = "the server has changes that are not in its log, as after a dump with GTIDs was restored"
-	causeBehind    = "a failover has lost transactions that were published, and the messages of this table do not come again (delay: 0)"
-	causeLost      = "the server has lost the end of its log, and gives the numbers of the lost transactions to new ones"
+	causeLate      = "capture of the table began later (after a new rule or new privileges), and earlier changes were not published"
+	causeUnseen    = "the table is not visible to the database user, so changes may have been missed"
+	causeRenamed   = "the table was renamed, and its existing rows were not published under the new name"
+	causeDiscarded = "a statement dropped, truncated or exchanged a partition or tablespace of the table, " +
+		"and the binlog does not contain the affected rows"
+	causeRekeyed   = "the table's primary key moved to another column, so its rows have new ids"
+	causeSuspected = "the binlog contains a statement instead of row events, and the statement may have changed the table: " +
+		"a session has binlog_format=STATEMENT or MIXED"
+	causeTemporary = "the binlog does not show whether a TRUNCATE emptied this table or a temporary table of the same name"
+	causeMisread   = "the binlog lacks the table's column names (binlog_row_metadata), so rows were decoded with a newer table definition"
+	causeRollback  = "changes of the table were published before the binlog showed that they were rolled back"
+	causeBranch    = "an XA transaction was committed that had been prepared before kafkasync began to read the binlog"
+	causeUnlogged  = "the server has changes that are not in its binlog, for example from a restored dump with GTIDs"
+	causeBehind    = "a failover lost transactions that were already published, and this table has no delay messages to correct them (delay: 0)"
+	causeLost      = "the server lost the end of its binlog, and reuses the GTIDs of the lost transactions"
 )
 
 // coverage updates the cluster's register of tables while the log is read. A table is covered from its creation on if

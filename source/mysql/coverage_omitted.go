@@ -14,7 +14,7 @@ import (
 	"github.com/kafkasync/kafkasync/source/findings"
 )
 
-const causeOmitted = "the table could not be published, or no rule mentioned it"
+const causeOmitted = "the table could not be published, or no rule in the config file matched it"
 
 // misfit is the error for a table whose rows cannot be published.
 type misfit struct {
@@ -224,7 +224,7 @@ func (c *coverage) abandon(ctx context.Context, at place) error {
 		case rules.Mentions(known.Table), slices.Contains(SystemSchemas(), schema):
 			known.Table = ""
 		default:
-			why := &kafkasync.Fault{What: "no rule in the config file mentions it any more", Fix: "restore the table's rule, or run kafkasync table forget"}
+			why := &kafkasync.Fault{What: "no rule in the config file mentions the table any more", Fix: "restore the table's rule, or run kafkasync table forget"}
 			if c.omitted.note(known.Table, why) {
 				c.log.WarnContext(ctx, "a captured table is no longer published", "table", known.Table, "err", why)
 			}

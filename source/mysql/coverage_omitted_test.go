@@ -139,7 +139,7 @@ func TestATableWhoseTopicAnotherOneHasIsLeftOut(t *testing.T) {
 		first.run(t, fmt.Sprintf("CREATE TABLE %s.t (id int PRIMARY KEY)", second), fmt.Sprintf("INSERT INTO %s.t VALUES (1)", second), "INSERT INTO t VALUES (2)")
 		p.wants(t, "t c id=2")
 		for i := range 2 {
-			if why := fmt.Sprint(s.Uncovered()[second+".t"]); !strings.Contains(why, "topic t is reached by") {
+			if why := fmt.Sprint(s.Uncovered()[second+".t"]); !strings.Contains(why, "topic t would be shared by") {
 				t.Errorf("got %q, want the topic that both would have", why)
 			}
 			s = first.open(t, file())
@@ -162,7 +162,7 @@ func TestATableWithoutARuleHasAGapWhenItsRuleIsBack(t *testing.T) {
 		some := []route.Rule{{Match: db.prefix() + "t"}, {Match: db.prefix() + "skipped", Skip: true}}
 		s := db.open(t, fileOf(t, some...))
 		p = db.reads(t, s, p.pos, p.memory)
-		p.wantLeftOut(t, s, map[string]string{"u": "no rule in the config file mentions it"})
+		p.wantLeftOut(t, s, map[string]string{"u": "no rule in the config file mentions the table"})
 		p.wantCovered(t, "t", "u")
 		db.run(t, "INSERT INTO u VALUES (1)", "INSERT INTO t VALUES (1)")
 		p.wants(t, "t c id=1")
@@ -243,7 +243,7 @@ func TestATableThatTakesTheNameOfAnArchivedOneHasItsTopic(t *testing.T) {
 			p = db.reads(t, s, p.pos, p.memory)
 			db.run(t, fmt.Sprintf("INSERT INTO %s.t VALUES (4)", archive), "INSERT INTO t VALUES (5)")
 			p.wants(t, "t c id=5")
-			if why := fmt.Sprint(s.Uncovered()[archive+".t"]); !strings.Contains(why, "topic t is reached by") {
+			if why := fmt.Sprint(s.Uncovered()[archive+".t"]); !strings.Contains(why, "topic t would be shared by") {
 				t.Errorf("after %q: got %q, want the topic that both would have", rotate, why)
 			}
 			db.run(t, fmt.Sprintf("DROP TABLE %s.t", archive))

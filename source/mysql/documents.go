@@ -53,8 +53,9 @@ func (c *documentConn) setUp(ctx context.Context, checkpoint source.Position) er
 		return err
 	}
 	if !belongs {
-		return faults.Wait(fmt.Sprintf("the server at %s is not the one whose binlog is being read: it lacks transactions that were published", c.session.server.host),
-			fmt.Sprintf("none during a failover; else add the primary to source.%s.url", c.source.cfg.Flavour))
+		return faults.Wait(fmt.Sprintf("the server at %s lacks transactions that were published, "+
+			"so it is not the server whose binlog is being read", c.session.server.host),
+			fmt.Sprintf("no action is needed during a failover; otherwise add the primary to source.%s.url", c.source.cfg.Flavour))
 	}
 	own := fmt.Sprintf("max_execution_time = %d", documents.Timeout.Milliseconds())
 	if c.source.mariaDB() { // it would turn a long list into a subquery, and may then read the whole table

@@ -38,7 +38,7 @@ func (s *documentStatement) describe(ctx context.Context, sql string) ([]mysql.F
 		return nil, err
 	}
 	if stmt.ParamNum() > 0 {
-		return nil, documents.Mistake(s.of, -1, errors.New("it has a parameter, ?: leave the condition out, or write p.id IN (42 /*ids*/)"))
+		return nil, documents.Mistake(s.of, -1, errors.New("the query has a parameter (?): remove the condition, or write p.id IN (42 /*ids*/)"))
 	}
 	columns := make([]mysql.Field, len(stmt.RawColumnFields))
 	for i, raw := range stmt.RawColumnFields {

@@ -67,7 +67,7 @@ func (s *Source) begin(ctx context.Context, d *dump, from server, at place) (err
 		return err
 	}
 	if is.identity != from.identity {
-		return &kafkasync.Fault{What: fmt.Sprintf("the address %s has led to two servers within a moment", from.host)}
+		return &kafkasync.Fault{What: fmt.Sprintf("two consecutive connections to %s reached different servers", from.host)}
 	}
 	const doing = "preparing to read the binlog"
 	for _, setting := range s.dumpSettings(at) {

@@ -135,8 +135,8 @@ func (p *patience) judge(err error) error {
 		return err
 	}
 	return &kafkasync.Fault{
-		Class: kafkasync.Wait, What: fmt.Sprintf("the server at %s does not yet have all transactions that were read", behind.host),
-		Fix: "none, if the server is still applying them: reading resumes as soon as it has them",
+		Class: kafkasync.Wait, What: fmt.Sprintf("the server at %s does not yet have all transactions that the pipeline has read", behind.host),
+		Fix: "no action is needed if the server is still applying the transactions: reading resumes as soon as the server has them",
 	}
 }
 

@@ -39,8 +39,9 @@ func grantTable(schema, table, user string) string {
 
 // columnsFault returns the fault for a table of which the catalog shows our user too few columns.
 func columnsFault(schema, table, user string) *kafkasync.Fault {
-	return faults.Wait(fmt.Sprintf("user %s has privileges only on columns of %s, and does not see all that its key and its rule need", user, source.FullName(schema, table)),
-		grantTable(schema, table, user)+" -- or on each column of its primary key and its rule")
+	return faults.Wait(fmt.Sprintf("user %s has privileges only on columns of %s, "+
+		"and cannot see all columns that the table's key and rule need", user, source.FullName(schema, table)),
+		grantTable(schema, table, user)+" -- or on each column that the primary key and the rule use")
 }
 
 // explain puts the pipeline's name into the fix of a Fault. It returns err.
@@ -72,7 +73,7 @@ func answerFault(answer *mysql.MyError) *kafkasync.Fault {
 		return faults.Wait("the user lacks a privilege", faults.Check)
 	case mysql.ER_MUST_CHANGE_PASSWORD, erPasswordExpired: // a MariaDB lets the user in, and refuses its statements
 		return faults.Wait("the user's password has expired",
-			"ALTER USER ... IDENTIFIED BY '...' PASSWORD EXPIRE NEVER; -- if that is a new one, write it under password in the file, and start the node again")
+			"ALTER USER ... IDENTIFIED BY '...' PASSWORD EXPIRE NEVER; -- if the password changes, update it in the config file and restart the node")
 	case mysql.ER_NO_BINARY_LOGGING:
 		return faults.Wait("the server writes no binary log", fixNoLog)
 	case mysql.ER_SERVER_SHUTDOWN:
@@ -112,7 +113,7 @@ func logFault(text string) (fault *kafkasync.Fault, lost bool) {
 			"the changes of these transactions", fixGTIDs+" then "+fixAnew), false
 	case has("same server_uuid/server_id", "same server_uuid", "same server_id"):
 		return faults.Wait("another binlog reader has the pipeline's server_id",
-			"set server_id to a number that no server and no other reader has; none if a node was just replaced"), false
+			"set server_id to a number that no server and no other reader has; no action is needed if a node was just replaced"), false
 	case has("Binary log is not open"):
 		return faults.Wait("the server writes no binary log", fixNoLog), false
 	case has("max_allowed_packet"):
@@ -136,9 +137,10 @@ func purgedFault(missing error) *kafkasync.Fault {
 // lostFault returns the fault for a server that lacks transactions that were read, which missing names.
 func lostFault(missing error) *kafkasync.Fault {
 	return &kafkasync.Fault{
-		Class: kafkasync.Stop, What: "the server lacks transactions that were published: it was promoted before it had them, or restored from a backup",
-		Risk: "changes that the server has written instead may not be published, and the missing changes are in your consumers' stores",
-		Fix:  "point the URL at a server that has them; or " + fixAnew, Err: missing,
+		Class: kafkasync.Stop, What: "the server lacks transactions that were published: the server was promoted before it received " +
+			"them, or was restored from a backup",
+		Risk: "consumers have changes that the database has lost, and the server's newer changes may not be published",
+		Fix:  "point the URL at a server that has these transactions; or " + fixAnew, Err: missing,
 	}
 }
 
@@ -146,7 +148,7 @@ func lostFault(missing error) *kafkasync.Fault {
 func otherServerFault(host, why string) *kafkasync.Fault {
 	return &kafkasync.Fault{
 		Class: kafkasync.Stop, What: fmt.Sprintf("the server at %s is not the server that the binlog was read from: %s", host, why),
-		Risk: "its changes are not those that follow the last checkpoint",
+		Risk: "this server's changes do not continue from the last checkpoint",
 		Fix:  "correct the URL; or, if this server replaces the previous one, " + fixAnew,
 	}
 }
@@ -174,7 +176,7 @@ func (s *Source) loginFault(err error) *kafkasync.Fault {
 	switch answer.Code {
 	case mysql.ER_ACCESS_DENIED_ERROR, erAccessDeniedNoPassword:
 		if s.to.iam != nil {
-			return faults.Wait("the server refuses the IAM token of user "+s.to.user,
+			return faults.Wait("the server rejects the IAM token of user "+s.to.user,
 				"ALTER USER "+quoteSQL(s.to.user)+"@'%' IDENTIFIED WITH AWSAuthenticationPlugin AS 'RDS'; "+
 					"-- also enable IAM authentication on the instance, allow rds-db:connect in the IAM policy, and check aws_iam_region")
 		}
@@ -234,7 +236,7 @@ func (s *Source) tlsFault(err error) *kafkasync.Fault {
 	case errors.As(err, &network) && network.Op == "remote error" && strings.Contains(network.Error(), "certificate"):
 		return faults.Wait("the server rejects the client certificate of kafkasync", "set ssl-cert and ssl-key in "+url+" to a certificate signed by a CA that the server trusts")
 	case errors.As(err, &verify), errors.As(err, &invalid), errors.As(err, &network) && network.Op == "remote error":
-		return faults.Wait("the server's TLS configuration does not match", "correct tls, ssl-ca, ssl-cert and ssl-key in "+url+", or the server's certificate")
+		return faults.Wait("the server's TLS configuration does not match the TLS settings in the URL", "correct tls, ssl-ca, ssl-cert and ssl-key in "+url+", or the server's certificate")
 	case takesNoTLS(err):
 		return faults.Wait("the server does not accept TLS", "give the server a certificate (ssl_cert, ssl_key); or, where nobody else can read the network, set tls=disabled in "+url)
 	}

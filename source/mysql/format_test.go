@@ -128,7 +128,7 @@ func wantWrongIDsCorrected(t *testing.T, server *devstack.MySQL) {
 	db.run(t, "UPDATE t SET legacy_id = 8", "ALTER TABLE t DROP COLUMN legacy_id, ADD COLUMN n int", "UPDATE t SET n = 5")
 	p = db.reopen(t, wanted, p.pos, p.memory)
 	p.wants(t, "t u id=8 <- id=7", "t u id=1 <- id=1")
-	if gaps := p.memory.Gaps(); len(gaps) != 1 || !strings.Contains(gaps[0].Cause, "read by a later definition") {
+	if gaps := p.memory.Gaps(); len(gaps) != 1 || !strings.Contains(gaps[0].Cause, "decoded with a newer table definition") {
 		t.Errorf("got the gaps %+v, want one for the row that was read wrongly", gaps)
 	}
 	// Rows that are read before the table is altered are right.

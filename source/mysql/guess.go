@@ -70,9 +70,9 @@ func (t *tables) lookUp(ctx context.Context, m *replication.TableMapEvent, schem
 		return nil, err
 	}
 	if info == nil || len(info.Columns) != int(m.ColumnCount) {
-		has := "there is no such table any more"
+		has := "the table no longer exists"
 		if info != nil {
-			has = fmt.Sprintf("it has %d columns now", len(info.Columns))
+			has = fmt.Sprintf("the table has %d columns now", len(info.Columns))
 		}
 		return nil, undescribedFault(source.FullName(schema, table), fmt.Sprintf("the binlog contains rows of %d columns, and %s", m.ColumnCount, has))
 	}
@@ -95,8 +95,9 @@ func (t *tables) clarify(ctx context.Context, info *rows.TableInfo, schema, tabl
 // undescribedFault returns the fault for rows whose columns are known neither from the log nor from the catalog.
 func undescribedFault(table, why string) error {
 	return &misfit{err: &kafkasync.Fault{
-		Class: kafkasync.Stop, What: fmt.Sprintf("the binlog does not fully describe the columns of %s, and neither can the server: %s", table, why),
-		Risk: "the changes of " + table + " that were written before it was altered",
+		Class: kafkasync.Stop, What: fmt.Sprintf("the binlog does not fully describe the columns of %s, "+
+			"and the current table definition cannot be used instead: %s", table, why),
+		Risk: "the changes of " + table + " that were written before the table was altered",
 		Fix:  fixSetting("binlog_row_metadata = 'FULL'") + ", to prevent a recurrence; a backfill resends the table, unless backfills are disabled",
 	}}
 }

@@ -57,7 +57,7 @@ func (f facts) set(remark string, settings ...string) string {
 	}
 	verb := "SET PERSIST "
 	if strings.Contains(f.version, "MariaDB") { // it has no SET PERSIST
-		verb, remark = "SET GLOBAL ", "and in the server's option file, for its next start; "+remark
+		verb, remark = "SET GLOBAL ", "also set this in the server's option file, so that it survives a restart; "+remark
 	}
 	return verb + strings.Join(settings, "; "+verb) + "; -- " + remark + orHosted
 }

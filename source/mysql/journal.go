@@ -227,7 +227,7 @@ func (j *journal) rows(ctx context.Context, b *source.Batch, e *events.Event) er
 	body := e.Body()
 	const fixed = 8 // the number of the table, and flags
 	if len(body) < fixed {
-		return errors.New("decoding the binlog: a rows event is cut short")
+		return errors.New("decoding the binlog: a rows event is truncated")
 	}
 	number := tableNumber(body)
 	ends := body[6]&byte(replication.RowsEventStmtEndFlag) != 0
@@ -275,8 +275,8 @@ func (j *journal) add(ctx context.Context, b *source.Batch, e *events.Event, d *
 	case errors.Is(err, rows.ErrPartial):
 		err = &kafkasync.Fault{
 			Class: kafkasync.Stop, What: "a row of " + d.table.Name + " cannot be read", Err: err, Risk: "the change of this row",
-			Fix: fixSetting("binlog_row_value_options = ''") + "; and for changes already written: remove the column from the rule's payload " +
-				"until they are read; or " + fixAnew,
+			Fix: fixSetting("binlog_row_value_options = ''") + "; for changes already in the binlog, remove the column from the rule's " +
+				"payload until they are read; or " + fixAnew,
 		}
 	case refused == nil && d.fromCatalog:
 		j.skip = 0
@@ -321,10 +321,10 @@ func (j *journal) change(b *source.Batch, d *definition, old, row []source.Value
 // missingKeyFault returns the fault for a row of which the log lacks a column of the message's key.
 func missingKeyFault(table, column string) *kafkasync.Fault {
 	return &kafkasync.Fault{
-		Class: kafkasync.Stop, What: fmt.Sprintf("the binlog does not contain column %q of a row of %s, which the rule's key needs", column, table),
+		Class: kafkasync.Stop, What: fmt.Sprintf("the binlog does not contain column %q of a row of %s, which is part of the message key", column, table),
 		Risk: "the change of this row",
-		Fix: fixSetting("binlog_row_image = 'FULL'") + ", and for changes already written: remove the column from key and payload of the " +
-			"rule until they are read; or " + fixAnew,
+		Fix: fixSetting("binlog_row_image = 'FULL'") + "; for changes already in the binlog, remove the column from key: and payload: " +
+			"in the rule until they are read; or " + fixAnew,
 	}
 }
 

@@ -87,12 +87,12 @@ func (j *journal) loadData(ctx context.Context, b *source.Batch, e *events.Event
 	)
 	body := e.Body()
 	if len(body) < fixed {
-		return fmt.Errorf("decoding the binlog: %s is cut short", e.Header.EventType)
+		return fmt.Errorf("decoding the binlog: %s is truncated", e.Header.EventType)
 	}
 	rest := body[fixed:]
 	variables, schema := int(binary.LittleEndian.Uint16(body[variablesAt:])), int(body[schemaAt])
 	if len(rest) < variables+schema+1 {
-		return fmt.Errorf("decoding the binlog: %s is cut short", e.Header.EventType)
+		return fmt.Errorf("decoding the binlog: %s is truncated", e.Header.EventType)
 	}
 	from := originOf(rest[:variables], j.tables.mariaDB)
 	sql := from.text(rest[variables+schema+1:])
@@ -298,7 +298,7 @@ func (j *journal) truncate(ctx context.Context, b *source.Batch, name string) er
 		}
 		if info == nil {
 			// The table was dropped since, and a DROP TABLE has no message either.
-			j.log.WarnContext(ctx, "a table was truncated, and dropped since: the truncate is not published", "table", name)
+			j.log.WarnContext(ctx, "a table was truncated and later dropped: the truncate is not published", "table", name)
 			return nil
 		}
 		d, err := j.tables.currentDefinition(info, name)

@@ -93,9 +93,9 @@ func statementFault(table, outline string) *kafkasync.Fault {
 func (j *journal) sideEffect(ctx context.Context, did *ddl.Edit, temporary bool) (why string, err error) {
 	switch {
 	case did.Unclear:
-		return "the statement is of a kind that is not known", nil
+		return "the kind of statement is unknown", nil
 	case did.Calls != "":
-		return "it calls the function " + did.Calls, nil
+		return "the statement calls the function " + did.Calls, nil
 	}
 	for _, table := range did.Tables {
 		one := uncapturedTable{j.fold(table), temporary}

@@ -126,12 +126,12 @@ func mariaXID(body []byte, flags byte) (string, error) {
 	}
 	const fixed = 6 // format, and two lengths
 	if len(body) < at+fixed {
-		return "", errors.New("decoding the binlog: the id of an XA transaction is cut short")
+		return "", errors.New("decoding the binlog: the id of an XA transaction is truncated")
 	}
 	format, global, branch := binary.LittleEndian.Uint32(body[at:]), int(body[at+4]), int(body[at+5])
 	data := body[at+fixed:]
 	if len(data) < global+branch {
-		return "", errors.New("decoding the binlog: the id of an XA transaction is cut short")
+		return "", errors.New("decoding the binlog: the id of an XA transaction is truncated")
 	}
 	return fmt.Sprintf("X'%s',X'%s',%d", strings.ToUpper(hex.EncodeToString(data[:global])),
 		strings.ToUpper(hex.EncodeToString(data[global:global+branch])), format), nil
@@ -159,7 +159,7 @@ func (j *journal) compressed(ctx context.Context, b *source.Batch, e *events.Eve
 		if inner == nil {
 			j.freePayload()
 			if j.tx.open {
-				return errors.New("decoding the binlog: a compressed transaction without an end")
+				return errors.New("decoding the binlog: a compressed transaction has no commit event")
 			}
 			return nil
 		}

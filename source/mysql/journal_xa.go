@@ -45,7 +45,7 @@ func (p *prepared) begin(xid string) error {
 		p.of = map[string]*branch{}
 	}
 	if _, twice := p.of[xid]; twice {
-		return fmt.Errorf("decoding the binlog: the XA transaction %s begins while it is prepared", xid)
+		return fmt.Errorf("decoding the binlog: the XA transaction %s begins again while it is still prepared", xid)
 	}
 	if p.empty() {
 		p.since, p.warned = time.Now(), false
@@ -60,7 +60,7 @@ func (j *journal) keep(e *events.Event) error {
 	body := e.Body()
 	const fixed = 8 // the number of the table, and flags
 	if len(body) < fixed {
-		return fmt.Errorf("decoding the binlog: %s is cut short", e.Header.EventType)
+		return fmt.Errorf("decoding the binlog: %s is truncated", e.Header.EventType)
 	}
 	branch, number := j.prepared.of[j.tx.xid], tableNumber(body)
 	if e.Header.EventType == replication.TABLE_MAP_EVENT {
@@ -102,7 +102,7 @@ func (p *prepared) keep(xid string, e *events.Event) error {
 	if p.bytes+len(e.Raw) > maxPrepared {
 		return &kafkasync.Fault{
 			Class: kafkasync.Stop, What: fmt.Sprintf("the prepared XA transactions hold more than %d MiB", maxPrepared>>20),
-			Risk: "their changes: they are in the binlog before they are committed, and have to be kept until then",
+			Risk: "the changes of these transactions, which kafkasync must hold in memory until they commit",
 			Fix:  "commit or roll back the prepared transactions (XA RECOVER), and use smaller XA transactions; then " + fixAnew,
 		}
 	}
@@ -136,7 +136,7 @@ func (j *journal) warnHeld(ctx context.Context) {
 		return
 	}
 	j.prepared.warned = true
-	j.log.WarnContext(ctx, "the position stays where an XA transaction was prepared, until it is committed or rolled back",
+	j.log.WarnContext(ctx, "the checkpoint does not advance past a prepared XA transaction until the transaction is committed or rolled back",
 		"xids", strings.Join(slices.Sorted(maps.Keys(j.prepared.of)), " "))
 }
 
@@ -154,8 +154,8 @@ func (j *journal) warnForgotten(ctx context.Context) {
 	}
 	if len(xids) > 0 {
 		slices.Sort(xids)
-		j.log.WarnContext(ctx, "an XA transaction stays prepared. End it with XA COMMIT or XA ROLLBACK: once the server has purged the "+
-			"binlog that contains it, the next start cannot resume",
+		j.log.WarnContext(ctx, "an XA transaction is still prepared. End it with XA COMMIT or XA ROLLBACK: "+
+			"if the server purges the binlog file that contains the transaction, the pipeline cannot resume after a restart",
 			"xids", strings.Join(xids, " "))
 	}
 }
@@ -184,7 +184,7 @@ func (j *journal) xa(ctx context.Context, b *source.Batch, e *events.Event, sql 
 	case "ROLLBACK":
 		return j.finish(ctx, b, e, xid, false)
 	}
-	return fmt.Errorf("decoding the binlog: an XA statement that is not known: %s", words)
+	return fmt.Errorf("decoding the binlog: unknown XA statement: %s", words)
 }
 
 // prepare reads the event after the rows of an XA transaction. The event may also commit it, in one phase.

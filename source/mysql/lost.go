@@ -112,7 +112,7 @@ func (s *Source) renew(ctx context.Context, earlier source.Position, memory sour
 		return "", err
 	}
 	if err := s.seekOn(ctx, c, end); source.IsLost(err) {
-		return "", faults.Wait("the server cannot read its current binlog file", "FLUSH BINARY LOGS; on the server, so that it starts a new file")
+		return "", faults.Wait("the server cannot read its current binlog file", "run FLUSH BINARY LOGS; on the server to start a new binlog file")
 	} else if err != nil {
 		return "", err
 	}

@@ -65,7 +65,7 @@ func parsePosition(p source.Position) (at place, err error) {
 		return place{}, fmt.Errorf("position %q: %w", p, err)
 	}
 	if as := at.position(); as != p { // equal positions must be equal strings
-		return place{}, fmt.Errorf("position %q: want it as %q", p, as)
+		return place{}, fmt.Errorf("position %q: want the form %q", p, as)
 	}
 	return at, nil
 }
@@ -107,7 +107,7 @@ func (o offset) String() string {
 func parseOffset(text string) (o offset, err error) {
 	server, rest, _ := strings.Cut(text, ":")
 	if o.server, err = gtid.ParseUUID(server); err != nil {
-		return offset{}, fmt.Errorf("the server of a file position: %w", err)
+		return offset{}, fmt.Errorf("reading the server UUID of a file position: %w", err)
 	}
 	// Cut at the last colon, since the server may have one in the name of the file.
 	colon := strings.LastIndexByte(rest, ':')
@@ -141,7 +141,7 @@ func (o offset) compare(other offset) (int, error) {
 		return 0, err
 	}
 	if base != otherBase {
-		return 0, fmt.Errorf("comparing %s and %s: the binlog has been renamed from one to the other", o, other)
+		return 0, fmt.Errorf("comparing %s and %s: the binlog's base name differs between the two positions", o, other)
 	}
 	return cmp.Or(cmp.Compare(number, otherNumber), cmp.Compare(o.at, other.at)), nil
 }

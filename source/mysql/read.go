@@ -158,7 +158,7 @@ func (r *reader) planned(ctx context.Context, table string, b *source.Batch, do 
 func (r *reader) page(ctx context.Context, p *plan, page source.Page, b *source.Batch) (source.Progress, error) {
 	progress := source.Progress{Last: page.After, Shape: p.shape, Total: p.total}
 	if !ddl.Balanced(page.Where) {
-		return progress, conditionFault(page.Where, errors.New("it has a ) without a ("))
+		return progress, conditionFault(page.Where, errors.New("the condition has a ) without a matching ("))
 	}
 	if err := r.enter(ctx, p, page); err != nil {
 		return progress, r.refused(ctx, p, page, err)
@@ -244,7 +244,7 @@ func (r *reader) refused(ctx context.Context, p *plan, page source.Page, err err
 	if hasCode(err, mysql.ER_LOCK_WAIT_TIMEOUT) {
 		return &kafkasync.Fault{
 			Class: kafkasync.Wait, What: page.Table + " is locked, for example by an ALTER TABLE", Err: source.ErrLocked,
-			Fix: "none: the read is retried shortly; if the lock persists, end the session that holds it (SHOW PROCESSLIST shows it)",
+			Fix: "no action is needed: the read is retried shortly; if the lock persists, end the session that holds the lock (see SHOW PROCESSLIST)",
 		}
 	}
 	denied := hasCode(err, mysql.ER_TABLEACCESS_DENIED_ERROR, mysql.ER_COLUMNACCESS_DENIED_ERROR, mysql.ER_DBACCESS_DENIED_ERROR)
@@ -286,12 +286,14 @@ func ruleFault(table string, err error) error {
 // noOrderFault returns the fault for a table without an index by which its rows can be read in order. key is nil if no index can hold it.
 func noOrderFault(table, name string, columns, key []string) error {
 	numbers := "ADD COLUMN " + quoteName(newColumn(columns)) + " BIGINT UNSIGNED NOT NULL AUTO_INCREMENT UNIQUE"
-	fix := fmt.Sprintf("ALTER TABLE %s %s; -- writes the table anew", name, numbers)
+	fix := fmt.Sprintf("ALTER TABLE %s %s; -- rewrites the table", name, numbers)
 	if len(key) > 0 {
-		fix = fmt.Sprintf("ALTER TABLE %s ADD UNIQUE INDEX (%s); -- if these columns are NOT NULL and tell its rows apart; else %s, which writes the table anew",
+		fix = fmt.Sprintf("ALTER TABLE %s ADD UNIQUE INDEX (%s); -- if these columns are NOT NULL and unique together; "+
+			"otherwise %s, which rewrites the table",
 			name, strings.Join(quoted(key), ", "), numbers)
 	}
-	return faults.Wait(fmt.Sprintf("the rows of %s cannot be read in key order: the table has no primary key or unique index on whole columns, all of them NOT NULL", table), fix)
+	return faults.Wait(fmt.Sprintf("the rows of %s cannot be read in key order: the table has no primary key or unique "+
+		"index on whole NOT NULL columns", table), fix)
 }
 
 func quoted(names []string) []string {

@@ -57,7 +57,7 @@ func (r *reader) setZone(ctx context.Context, zone string) error {
 func conditionFault(where string, err error) error {
 	return &kafkasync.Fault{
 		Class: kafkasync.Stop, What: fmt.Sprintf("the condition %q cannot be used", where), Err: err,
-		Fix: "start again with a condition that is valid after WHERE in the database's SQL dialect",
+		Fix: "start a new backfill with a condition that is valid after WHERE in the database's SQL dialect",
 	}
 }
 
@@ -67,7 +67,7 @@ var refusedTable = regexp.MustCompile("['`]([^'`]+)['`]$")
 // subqueryFault returns the fault for a condition that reads a table or a column which our user may not read.
 func (r *reader) subqueryFault(page source.Page, answer *mysql.MyError) error {
 	fault := &kafkasync.Fault{
-		Class: kafkasync.Wait, What: fmt.Sprintf("user %s may not read everything that a condition on %s uses", r.source.to.user, page.Table), Err: answer,
+		Class: kafkasync.Wait, What: fmt.Sprintf("user %s may not read all tables and columns that a condition on %s uses", r.source.to.user, page.Table), Err: answer,
 		Fix: "GRANT SELECT ON ... TO " + r.session.server.user + "; -- for each table of the condition",
 	}
 	refused := refusedTable.FindStringSubmatch(answer.Message)

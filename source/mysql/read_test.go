@@ -81,7 +81,7 @@ func TestAConditionChoosesRows(t *testing.T) {
 		for where, want := range map[string]string{
 			"caption = 'a'":      `Unknown column 'caption'`,
 			"id = 1 AND":         "You have an error in your SQL syntax",
-			"id = 1) OR (id = 2": "it has a ) without a (",
+			"id = 1) OR (id = 2": "the condition has a ) without a matching (",
 			"id = 1 /*":          "You have an error in your SQL syntax",
 			"id = (SELECT id FROM " + db.name + ".t)": "Subquery returns more than 1 row",
 		} {
@@ -166,7 +166,7 @@ func TestATableIsReadByAnyIndexThatTellsItsRowsApart(t *testing.T) {
 		r := db.reader(t, columns{"unkeyed": {"code", "kind"}, "beginnings": nil, "none": {"id"}, "seen": {"n"}, "gone": nil})
 		wantLines(t, db.rows(t, r, source.Page{Table: "unkeyed"}), `unkeyed r code=a kind=0`, `unkeyed r code=a kind=1`, `unkeyed r code=b kind=1`)
 		for table, want := range map[string]string{
-			"beginnings": "cannot be read in key order: the table has no primary key or unique index on whole columns, all of them NOT NULL; to fix: ALTER TABLE `" + db.name + "`.`beginnings` ADD UNIQUE INDEX (`t`)",
+			"beginnings": "cannot be read in key order: the table has no primary key or unique index on whole NOT NULL columns; to fix: ALTER TABLE `" + db.name + "`.`beginnings` ADD UNIQUE INDEX (`t`)",
 			"none":       "cannot be read in key order",
 			"seen":       "there is no table " + db.name + ".seen",
 			"gone":       "there is no table " + db.name + ".gone",

@@ -130,7 +130,8 @@ func (s *Source) Guard(ctx context.Context, from source.Position, since time.Tim
 	}
 	kept.Data = server.atRisk(retention)
 	if retention > 0 && time.Since(since) > retention/2 {
-		kept.Danger = fmt.Sprintf("the server deletes binlog that the pipeline still needs, %s after it was written", inDays(retention))
+		kept.Danger = fmt.Sprintf("the server deletes binlog files %s after they were written, "+
+			"even if the pipeline still needs them", inDays(retention))
 	}
 	return kept, nil
 }

@@ -36,7 +36,7 @@ func (c *checkup) checkRetention(f facts) {
 	if days := f.variables["expire_logs_days"]; !c.mariaDB() && days != "" && days != "0" { // only one of the two can be set
 		settings = []string{"expire_logs_days = 0", settings[0]}
 	}
-	fix := f.set("7 days; the disk must have room for them", settings...)
+	fix := f.set("that is 7 days; the disk must have room for 7 days of binlog", settings...)
 	limit := f.sizeLimit()
 	more := f.set("or another size that holds 7 days of binlog", "binlog_space_limit = 0")
 	early := f.purgedAt > 0 && f.purgedAt < min(cmp.Or(kept, goodRetention), goodRetention)
@@ -50,7 +50,7 @@ func (c *checkup) checkRetention(f facts) {
 	case early:
 		c.Warnf("M13", why, "configure the provider, or the job that purges the binlog, to keep 7 days: docs/hosted.md. No action is needed "+
 			"if the binlog was purged only once, or its retention has since been raised",
-			"%s has only the binlog of the last %s, although its variables say that it keeps more", f.name(), f.purgedAt)
+			"%s has only the binlog of the last %s, although its retention settings are longer", f.name(), f.purgedAt)
 	case kept > 0 && kept < goodRetention:
 		c.Warnf("M13", why, fix, "%s keeps its binlog for %s only", f.name(), kept)
 	case limit != "":
@@ -65,7 +65,7 @@ func (c *checkup) checkRetention(f facts) {
 // checkPurging gives a hint if the server may not delete its log at all.
 func (c *checkup) checkPurging(f facts) {
 	if f.purgesOnlyWithReaders() {
-		c.Hintf("M36", "if kafkasync is its only replica, the disk fills while the pipeline is paused or stopped, and after it was removed",
+		c.Hintf("M36", "if kafkasync is the server's only replica, the disk fills up while the pipeline is paused, stopped or removed",
 			f.set("", "slave_connections_needed_for_purge = 0"), "%s deletes no binlog while too few replicas are connected: slave_connections_needed_for_purge is %s",
 			f.name(), f.variables["slave_connections_needed_for_purge"])
 	}
@@ -74,7 +74,7 @@ func (c *checkup) checkPurging(f facts) {
 // checkManaged checks how long Amazon's RDS keeps the log.
 func (c *checkup) checkManaged(f facts) {
 	const (
-		why = "changes not read by then are lost from the binlog, and a gap is recorded"
+		why = "changes that are not read before the binlog is deleted are lost, and a gap is recorded"
 		fix = "CALL mysql.rds_set_configuration('binlog retention hours', 168);"
 	)
 	hours, err := strconv.Atoi(f.managed.hours)
@@ -179,7 +179,8 @@ func (f facts) atRisk(retention time.Duration) string {
 	}
 	risk := "changes that are " + strings.Join(which, " or ") + ", because the server then deletes its binlog"
 	if f.purgesOnlyWithReaders() {
-		risk += "; and its disk, because it deletes none while too few replicas are connected (slave_connections_needed_for_purge)"
+		risk += "; and the server's disk space, because the server deletes no binlog while too few replicas are " +
+			"connected (slave_connections_needed_for_purge)"
 	}
 	return risk
 }

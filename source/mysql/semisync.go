@@ -120,7 +120,7 @@ func (m *monitor) askCommitted(ctx context.Context, c *session) error {
 
 // committed asks how far the server has committed.
 func (c *session) committed(ctx context.Context, mariaDB bool) (committed, error) {
-	const doing = "asking for what the server has committed"
+	const doing = "asking which transactions the server has committed"
 	if !mariaDB {
 		rows, err := c.askTexts(ctx, doing, "SELECT @@global.gtid_executed")
 		if err != nil {

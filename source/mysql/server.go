@@ -129,7 +129,7 @@ func (c *session) end(ctx context.Context, mariaDB bool) (place, error) {
 	default:
 		file, at, err := c.logEnd(ctx, mariaDB)
 		if err == nil && at > 1<<32-1 {
-			err = fmt.Errorf("the binlog file %s is larger than 4 GiB; reading can begin in the next one, after FLUSH BINARY LOGS", file)
+			err = fmt.Errorf("the binlog file %s is larger than 4 GiB; run FLUSH BINARY LOGS so that reading can begin in a new file", file)
 		}
 		return place{kind: kindFile, file: offset{c.server.uuid, file, uint32(at)}}, err
 	}
@@ -160,7 +160,7 @@ func (c *session) logEnd(ctx context.Context, mariaDB bool) (file string, at uin
 		return "", 0, err
 	}
 	if len(rows) == 0 || len(rows[0]) < 2 {
-		return "", 0, fmt.Errorf("asking for the end of the binlog: the server shows none")
+		return "", 0, fmt.Errorf("asking for the end of the binlog: the server reports no binlog position")
 	}
 	at, err = strconv.ParseUint(rows[0][1], 10, 64)
 	if err != nil {
@@ -244,8 +244,9 @@ func (r role) idle() bool { return r.applies && r.readOnly }
 // unloggedFault returns the fault for a server that applies the changes of others and does not log them.
 func unloggedFault(host, setting string) *kafkasync.Fault {
 	return &kafkasync.Fault{
-		Class: kafkasync.Wait, What: fmt.Sprintf("the server at %s applies changes of other servers and does not log them: %s is OFF", host, setting),
-		Risk: "these changes", Fix: inFile(setting+"=ON") + ", or read the primary" + thenBackfill,
+		Class: kafkasync.Wait, What: fmt.Sprintf("the server at %s replicates changes from other servers and does not write "+
+			"them to its binlog: %s is OFF", host, setting),
+		Risk: "the replicated changes", Fix: inFile(setting+"=ON") + ", or read the primary" + thenBackfill,
 	}
 }
 
@@ -259,7 +260,7 @@ func (s *Source) notePartly(ctx context.Context, host string, r role) {
 		why = s.explain(unloggedFault(host, r.unlogged))
 	}
 	if was := s.partly.Swap(&why); why != nil && (was == nil || *was == nil || (*was).Error() != why.Error()) {
-		s.log.WarnContext(ctx, "changes of other servers are missing", "err", why)
+		s.log.WarnContext(ctx, "changes replicated from other servers are missing from the binlog", "err", why)
 	}
 }
 

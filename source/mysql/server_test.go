@@ -29,7 +29,7 @@ func wantWritableRead(t *testing.T, primary, replica *devstack.MySQL) {
 	db := &database{server: replica, name: made.name}
 	db.connect(t)
 	tables := columns{"t": nil}
-	const why = "does not log them"
+	const why = "does not write them to its binlog"
 	_, err := db.open(t, db.selector(tables)).Head(t.Context(), sourcetest.Fresh())
 	wantFault(t, err, kafkasync.Wait, why, "_updates=ON", "kafkasync backfill start")
 

@@ -226,7 +226,7 @@ func (s *stream) Behind() (bytes int64, since time.Time) {
 // Confirm only validates the position: a server keeps its log by its own rules.
 func (s *stream) Confirm(_ context.Context, p source.Position) error {
 	if _, err := parsePosition(p); err != nil {
-		return fmt.Errorf("confirming: %w", err)
+		return fmt.Errorf("confirming the position: %w", err)
 	}
 	return nil
 }

@@ -88,7 +88,7 @@ func (t *tables) forgetThose(changed func(table string) bool) {
 // gets them without.
 func (t *tables) begin(format []byte) error {
 	if len(format) < events.AlgorithmOffset {
-		return errors.New("decoding the binlog: its format is cut short")
+		return errors.New("decoding the binlog: the format description event is truncated")
 	}
 	t.format = slices.Clone(format)
 	t.format[len(format)-events.AlgorithmOffset] = byte(replication.BINLOG_CHECKSUM_ALG_OFF)
@@ -108,7 +108,7 @@ func (t *tables) renew() error {
 		return err
 	})
 	if err != nil {
-		return fmt.Errorf("reading the format of the binlog: %w", err)
+		return fmt.Errorf("reading the binlog's format description event: %w", err)
 	}
 	return nil
 }
@@ -118,7 +118,7 @@ func (t *tables) describe(ctx context.Context, e *events.Event) error {
 	body := e.Body()
 	const fixed = 8 // the number, and flags
 	if len(body) < fixed {
-		return errors.New("decoding the binlog: a table map is cut short")
+		return errors.New("decoding the binlog: a table map event is truncated")
 	}
 	number := tableNumber(body)
 	d, ok := t.known[string(body[fixed:])]
@@ -146,7 +146,7 @@ func tableName(body []byte) (schema, table string, err error) {
 	rest := body[8:]
 	for _, name := range []*string{&schema, &table} {
 		if len(rest) == 0 || len(rest) < int(rest[0])+2 {
-			return "", "", errors.New("decoding the binlog: a table map is cut short")
+			return "", "", errors.New("decoding the binlog: a table map event is truncated")
 		}
 		*name = string(rest[1 : 1+rest[0]])
 		rest = rest[2+int(rest[0]):]
@@ -237,7 +237,7 @@ func (t *tables) read(ctx context.Context, e *events.Event, schema, table string
 			return nil, undescribedFault(name, err.Error())
 		}
 		return nil, &misfit{&kafkasync.Fault{
-			Class: kafkasync.Stop, What: "the rows of " + name + " cannot be read", Err: err, Risk: "its changes", Fix: "remove the column " +
+			Class: kafkasync.Stop, What: "the rows of " + name + " cannot be read", Err: err, Risk: "the table's changes", Fix: "remove the column " +
 				"from the table's rule, or alter the table as the error says",
 		}, true}
 	}
@@ -256,7 +256,7 @@ func (t *tables) fits(ctx context.Context, name string) error {
 		return err
 	}
 	if info == nil {
-		return undescribedFault(name, "there is no such table any more")
+		return undescribedFault(name, "the table no longer exists")
 	}
 	_, err = t.currentDefinition(info, name)
 	return err
@@ -323,7 +323,7 @@ func (t *tables) hasOtherIDs(info *rows.TableInfo, name string, former, named []
 
 func (t *tables) parse(e *events.Event) (*replication.TableMapEvent, error) {
 	if t.parser == nil {
-		return nil, errors.New("the binlog does not begin with its format")
+		return nil, errors.New("the binlog does not begin with a format description event")
 	}
 	if t.parsed++; t.parsed > maxKnown {
 		if err := t.renew(); err != nil {
@@ -375,7 +375,7 @@ func (t *tables) define(info *rows.TableInfo, name string, today func() (source.
 func (t *tables) byNumber(number uint64) (*definition, error) {
 	d, ok := t.open[number]
 	if !ok {
-		return nil, fmt.Errorf("decoding the binlog: rows of table number %d, which was not described", number)
+		return nil, fmt.Errorf("decoding the binlog: a rows event refers to table id %d, which has no table map event", number)
 	}
 	return d, nil
 }

@@ -154,7 +154,7 @@ func (h *heap) identityProblem() string {
 	}
 	for _, x := range h.Indexes {
 		if x.Primary && x.Deferrable {
-			return "its primary key is deferrable, which no replica identity can be"
+			return "its primary key is deferrable, so it cannot be the replica identity"
 		}
 		if x.Primary {
 			return "the index of its primary key is not valid"

@@ -122,7 +122,7 @@ func (c *checkup) checkWaiting(replicated bool, physical []physicalSlot, listed 
 		}
 		if !slices.Contains(alive, name) {
 			c.heldByStandby = true
-			c.Errorf("P22", "the server sends kafkasync nothing until that standby is back", waitFor("or start the standby"), "synchronized_standby_slots names %s, which %s", name, state)
+			c.Errorf("P22", "the server sends kafkasync nothing until that standby reconnects", waitFor("or start the standby"), "synchronized_standby_slots names %s, which %s", name, state)
 		}
 	}
 	if !replicated || len(listed) > 0 {
@@ -166,8 +166,8 @@ func (c *checkup) checkStandby(s standby) {
 	case s.SyncOff:
 		c.Warnf("P22", why, switchOn("sync_replication_slots"), "sync_replication_slots is off on the standby %s", s.Address)
 	case !abandoned && !s.ready() && c.slot != nil && c.slot.Failover && !s.incomplete():
-		c.Warnf("P22", why, "none if it was just set up: the standby copies slots every few seconds; else search the standby's server log "+
-			"for slotsync", "the standby %s does not have slot %s yet", s.Address, c.slot.Name)
+		c.Warnf("P22", why, "no action is needed if the standby was just set up (it copies slots every few seconds); "+
+			"otherwise search the standby's server log for slotsync", "the standby %s does not have slot %s yet", s.Address, c.slot.Name)
 	}
 	if !s.Feedback {
 		c.Warnf("P22", why, switchOn("hot_standby_feedback"), "hot_standby_feedback is off on the standby %s", s.Address)
@@ -232,7 +232,7 @@ func (c *checkup) checkCopies(standbys []standby) {
 const (
 	whyUncopied = "after a failover the new primary has no such slot: a gap is recorded, and all tables have to be resent"
 	fixUncopied = "upgrade to Postgres 17 or later; or keep the slot on standbys with the extension pg_failover_slots, " +
-		"or as a permanent one under slots: of Patroni; see " + hostedPage
+		"or as a permanent slot under slots: in Patroni; see " + hostedPage
 )
 
 // followedSQL asks whether a standby follows the server, with a slot or without. Its walsender is connected to no database.
@@ -256,8 +256,8 @@ func (c *checkup) checkPatroni() {
 	if !c.server.Patroni {
 		return
 	}
-	const why = "a gap is recorded each time, and all tables have to be resent"
-	fix := fmt.Sprintf("patronictl edit-config # add, unless it is there: ignore_slots: [{name: %s, type: logical, database: %q, plugin: pgoutput}]",
+	const why = "a gap is recorded at each restart, and all tables have to be resent"
+	fix := fmt.Sprintf("patronictl edit-config # add if missing: ignore_slots: [{name: %s, type: logical, database: %q, plugin: pgoutput}]",
 		c.source.cfg.Slot, c.server.Database)
 	if c.server.Version >= failoverVersion && (c.slot == nil || c.slot.Failover) { // later releases spare a slot with the option failover
 		c.Hintf("P36", why, fix, "Patroni before 4.1 drops slot %s at each restart, unless its configuration names the slot", c.source.cfg.Slot)

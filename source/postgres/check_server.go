@@ -103,7 +103,7 @@ func refuseStandby(recovery bool) *kafkasync.Fault {
 	if !recovery {
 		return nil
 	}
-	return faults.Wait("the server is a standby, and the publication, the slot and the heartbeat need the primary", fixStandby)
+	return faults.Wait("the server is a standby, but kafkasync needs the primary for its publication, slot and heartbeat", fixStandby)
 }
 
 const (
@@ -120,7 +120,8 @@ func (c *checkup) checkServer() bool {
 		return false
 	}
 	if overflowsWithoutLargeRow(s.Version) {
-		c.Warnf("P01", "after schema changes concurrent with open transactions, the server may no longer be able to send its WAL", fixOverflow,
+		c.Warnf("P01", "after a schema change that runs while other transactions are open, "+
+			"the server may no longer be able to send its WAL", fixOverflow,
 			"the server is Postgres %d.%d, which has a known bug", s.Version/10000, s.Version%10000)
 	}
 	c.Okf("P01", "the server is Postgres %d.%d", s.Version/10000, s.Version%10000)
@@ -128,8 +129,8 @@ func (c *checkup) checkServer() bool {
 		return false
 	}
 	if s.ReadOnly { // a run starts all the same, because an administrator may have made the publication
-		fix := "ALTER SYSTEM RESET default_transaction_read_only; -- once it is put right why it was set: a full disk, a failover\n" +
-			"SELECT pg_reload_conf(); -- " + orHosted
+		fix := "ALTER SYSTEM RESET default_transaction_read_only; -- first fix the reason why it was set, " +
+			"such as a full disk or a failover\nSELECT pg_reload_conf(); -- " + orHosted
 		if p := s.provider(); p.name != "" {
 			fix = p.advice("fix the reason why the server was made read-only, such as a full disk or a failover")
 		}
@@ -157,7 +158,7 @@ func (c *checkup) checkLimits() {
 	c.refused("P03", s.requireRoom(c.slot))
 	c.Okf("P03", "%d of %d slots and %d of %d walsenders are in use", s.Slots, s.MaxSlots, s.Senders, s.MaxSenders)
 	if s.SenderTimeout > 0 && s.SenderTimeout < minSenderTimeout {
-		c.Warnf("P24", "the server drops the connection after any network stall or pause of that length",
+		c.Warnf("P24", "the server drops the connection after any network stall or pause that lasts this long",
 			fmt.Sprintf("ALTER ROLE %s IN DATABASE %s SET wal_sender_timeout = '60s';", quoteName(s.Role), quoteName(s.Database)),
 			"wal_sender_timeout is only %v", s.SenderTimeout)
 	}
@@ -177,7 +178,7 @@ func (c *checkup) checkKeeping() {
 	case s.SlotKeepMB < 0:
 		c.Warnf("P20", "while kafkasync is down, the server retains WAL until the disk is full", keep, "max_slot_wal_keep_size has no limit")
 	case s.SlotKeepMB < minSlotKeepMB:
-		c.Warnf("P20", "the slot is lost, and a gap recorded, once kafkasync is that far behind", keep,
+		c.Warnf("P20", "the slot is lost, and a gap recorded, once kafkasync lags by more than this size", keep,
 			"max_slot_wal_keep_size is only %d MB", s.SlotKeepMB)
 	}
 	c.Okf("P20", "the server retains up to %d MB of WAL for a slot", s.SlotKeepMB)
@@ -224,7 +225,7 @@ func (c *checkup) checkReplication(ctx context.Context) bool {
 		return !c.Reported("P05")
 	}
 	if left := c.server.PasswordLeft; left < minPasswordLeft && c.source.conn.Password != "" {
-		c.Warnf("P04", "after that, new connections are rejected: no gap is closed, and the pipeline waits after its next interruption",
+		c.Warnf("P04", "once the password expires, new connections are rejected: backfills cannot run, and the pipeline cannot reconnect",
 			neverExpire(c.server.Role)+" -- or set a new password and a later date before it expires", "the password of role %s expires in %s",
 			c.server.Role, findings.Counted(int(left.Hours()), "hour"))
 	}
@@ -268,13 +269,14 @@ func (c *checkup) checkSynchronous(ctx context.Context, conn *pgx.Conn) {
 		return
 	}
 	if standbys == "" || awaited != "" {
-		c.Okf("P31", "a row is visible about as soon as its message is published")
+		c.Okf("P31", "rows become visible to queries at about the time that their messages are published")
 		return
 	}
-	fix := "set the rules' delay longer than a standby may be down: the delay message then corrects the stale rows"
+	fix := "set delay: in the rules to more than a standby's longest downtime: " +
+		"the delay message (a second copy of each change) then corrects the stale rows"
 	if c.server.Version >= failoverVersion {
 		fix = "set synchronized_standby_slots to the slots of these standbys, so that messages wait for them too; or " + fix
 	}
 	c.Hintf("P31", "while a standby is down, messages are published before their rows are visible, so consumers load the old rows",
-		fix, "commits wait for standbys (synchronous_standby_names is %s), and their messages do not", standbys)
+		fix, "commits wait for standbys (synchronous_standby_names is %s), but kafkasync publishes the changes without waiting", standbys)
 }

@@ -277,7 +277,7 @@ func TestWithSynchronousReplicationThePipelineRunsWhileTheStandbyIsAwayAndCheckS
 		}
 		return found[i]
 	}
-	if got := check(); !strings.Contains(got.What, "away") || !strings.Contains(got.Fix, "delay longer than a standby may be down") {
+	if got := check(); !strings.Contains(got.What, "away") || !strings.Contains(got.Fix, "more than a standby's longest downtime") {
 		t.Errorf("got %+v, want a hint about synchronous replication", got)
 	}
 	db.run(t, "ALTER SYSTEM SET synchronous_standby_names = '*'", "SELECT pg_reload_conf()")

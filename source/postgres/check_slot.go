@@ -59,7 +59,7 @@ func (c *checkup) checkHeadroom() {
 			left += fmt.Sprintf(" (%s at the server's write rate since the slot became inactive)", d)
 		}
 		c.Warnf("P20", "the slot is then lost, and a gap is recorded", raise(4*c.server.SlotKeepMB),
-			"slot %s is %s behind, and the server drops it after %s more", s.Name, bytesText(s.Retained), left)
+			"slot %s is %s behind, and the server invalidates the slot after %s more", s.Name, bytesText(s.Retained), left)
 	case noDanger, pinned, extended: // these lose nothing
 	}
 }
@@ -84,7 +84,7 @@ const checkpointWait = 2 * time.Second
 func (c *checkup) checkCheckpoint(ctx context.Context, conn *pgx.Conn) {
 	if c.opts.Checkpoint == nil || c.identity.system == "" { // without an identity, P04 has reported the reason
 		if c.slot != nil {
-			c.Okf("P18", "the slot is not compared with the checkpoint, which only a running node knows")
+			c.Okf("P18", "the slot was not compared with the checkpoint: only a running node knows the checkpoint")
 		}
 		return
 	}
@@ -205,13 +205,14 @@ func (c *checkup) checkUnread(ctx context.Context, conn *pgx.Conn) {
 		}
 		if slices.Contains(c.opts.Pipelines, pipeline) { // its slot in the file is another one, and `pipeline drop` would drop that
 			c.Warnf("P30", why,
-				fmt.Sprintf("-- once the pipeline streams with its current slot, and unless another kafkasync reads this one: SELECT pg_drop_replication_slot(%s);", quoteText(name)),
+				fmt.Sprintf("-- drop the old slot once the pipeline streams from its new slot, "+
+					"unless another kafkasync reads the old slot: SELECT pg_drop_replication_slot(%s);", quoteText(name)),
 				"slot %s is inactive: pipeline %s has a different slot in the config file", name, pipeline)
 			continue
 		}
 		c.Warnf("P30", why,
-			fmt.Sprintf("if the slot belongs to a pipeline that was renamed or removed from the config file: start kafkasync, then kafkasync "+
-				"pipeline drop %s --yes; if it belongs to another kafkasync: start that instance", pipeline),
+			fmt.Sprintf("if the slot belongs to a pipeline that was renamed or removed from the config file: start kafkasync, "+
+				"then kafkasync pipeline drop %s --yes; if the slot belongs to another kafkasync: start that instance", pipeline),
 			"slot %s is inactive, and no pipeline in the config file uses it", name)
 	}
 	if len(others) > 0 {

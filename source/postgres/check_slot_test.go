@@ -164,7 +164,7 @@ func TestASlotThatFallsBehindIsWarnedOfBeforeItIsLost(t *testing.T) {
 	// pg_switch_wal starts a new segment of 16 MB only if something was written to the present one.
 	const write = "SELECT pg_logical_emit_message(false, 'x', 'x'); SELECT pg_switch_wal();\n"
 	p.do(t, half+strings.Repeat(write, 6))
-	p.do(t, p.diagnosed(t, warns, "P20", "drops it after").Fix+"\nALTER SYSTEM SET max_slot_wal_keep_size = '1GB'; SELECT pg_reload_conf();")
+	p.do(t, p.diagnosed(t, warns, "P20", "invalidates the slot after").Fix+"\nALTER SYSTEM SET max_slot_wal_keep_size = '1GB'; SELECT pg_reload_conf();")
 	eventually(t, func() bool { return len(p.problems(t)) == 0 })
 
 	p.do(t, fall+strings.Repeat(write, 5))

@@ -43,9 +43,9 @@ func (c *checkup) checkSpill(ctx context.Context, conn *pgx.Conn) {
 	}
 	if spilled > total/10 && !raised { // the counts stay when the setting is raised, and only a superuser may reset them
 		// We would also accept the setting as a parameter of the URL, but only options works with every client.
-		c.Warnf("P25", "large transactions are slower, and fill the server's disk while they are read",
-			fmt.Sprintf("ALTER ROLE %s IN DATABASE %s SET logical_decoding_work_mem = '256MB'; "+
-				"-- then start kafkasync anew; or, instead of the role, add to source.postgres.url: options=-c%%20logical_decoding_work_mem%%3D256MB",
+		c.Warnf("P25", "large transactions are decoded more slowly, and fill the server's disk while they are read",
+			fmt.Sprintf("ALTER ROLE %s IN DATABASE %s SET logical_decoding_work_mem = '256MB'; -- then restart kafkasync; or, "+
+				"instead of altering the role, add to source.postgres.url: options=-c%%20logical_decoding_work_mem%%3D256MB",
 				quoteName(c.server.Role), quoteName(c.server.Database)),
 			"%s of %s that were decoded for slot %s (%s) spilled to the server's disk: logical_decoding_work_mem is %s",
 			bytesText(spilled), bytesText(total), c.slot.Name, findings.Counted(int(transactions), "transaction"), memory)
@@ -83,7 +83,7 @@ func (c *checkup) checkHeartbeat(ctx context.Context, conn *pgx.Conn) {
 	case c.slot.ActivePID != 0:
 		c.Okf("P26", "role %s can write the heartbeat; a node that is unreachable from here reads the slot", c.server.Role)
 	case c.slot.Retained > probeBehind:
-		c.Okf("P26", "role %s can write the heartbeat; slot %s is too far behind to wait for one", c.server.Role, c.slot.Name)
+		c.Okf("P26", "role %s can write the heartbeat; slot %s lags too much to test the heartbeat", c.server.Role, c.slot.Name)
 	default:
 		c.probeSlot(ctx, conn)
 	}

@@ -75,7 +75,7 @@ func (c *checkup) checkTables() {
 func (c *checkup) consequence(t *table, f *kafkasync.Fault) *kafkasync.Fault {
 	switch {
 	case c.covers(t) && !t.usable():
-		f.Risk = "it is in publication " + c.pub.Name + ": UPDATE and DELETE fail for the application"
+		f.Risk = "the table is in publication " + c.pub.Name + ": UPDATE and DELETE fail for the application"
 	case f.Risk != "":
 	case c.covers(t) && c.slot != nil && !c.opts.Backfill:
 		f.Risk = "the pipeline stops at the next change to the table"
@@ -108,9 +108,10 @@ func (c *checkup) hintUpgrade() {
 		}
 	}
 	if len(names) > 0 && c.server.Version < 180000 {
-		c.Hintf("P11", "from Postgres 18 on, UPDATE and DELETE fail for the application if such a table is published without its generated columns",
+		c.Hintf("P11", "from Postgres 18 on, UPDATE and DELETE fail for the application if a table with both is "+
+			"published without its generated columns",
 			"after an upgrade to 18, before the application starts: "+sendGenerated(c.source.cfg.Publication)+othersToo,
-			"REPLICA IDENTITY FULL and a generated column: %s", findings.Names(names))
+			"tables with REPLICA IDENTITY FULL and a generated column: %s", findings.Names(names))
 	}
 }
 
@@ -142,14 +143,15 @@ func attributeNames(columns []attribute) []string {
 func (c *checkup) checkTouches(t *table) {
 	columns := source.TouchColumns(c.sel, t.Name)
 	if len(columns) > 0 {
-		c.Okf("P34", "the replica identities include the columns of touches")
+		c.Okf("P34", "the replica identities include the columns used under touches:")
 	}
 	for _, h := range t.heaps() {
 		missing := slices.DeleteFunc(slices.Clone(columns), h.identifies)
 		if len(missing) > 0 && h.identityProblem() == "" {
-			c.Errorf("P34", "the WAL does not show which rows of other tables a deleted or changed row touched: each time, all rows of these tables are resent",
+			c.Errorf("P34", "the dependent rows (touches) of a deleted or updated row cannot be identified, "+
+				"so each such change resends all rows of the dependent tables",
 				h.identityFix(slices.Concat(c.sel.Key(t.Name, t.primaryKey()), columns)),
-				"the replica identity of %s lacks %s, by which it touches other tables", h.Name, strings.Join(missing, ", "))
+				"the replica identity of %s lacks %s, which the table's rule uses under touches", h.Name, strings.Join(missing, ", "))
 		}
 	}
 }
@@ -160,11 +162,11 @@ func (c *checkup) checkIgnored(t *table) {
 	if !slices.ContainsFunc(t.Columns, func(a attribute) bool { return slices.Contains(ignored, a.Name) }) {
 		return
 	}
-	c.Okf("P35", "the WAL contains the full old rows that ignore needs")
+	c.Okf("P35", "the WAL contains the full old rows that the rules' ignore setting needs")
 	for _, h := range t.heaps() {
 		if h.Identity != 'f' {
-			c.Warnf("P35", "updates that change only these columns are published, as without ignore", h.oldRowFix("ignore"),
-				"the WAL does not show whether an update of %s has changed more than %s", h.Name, strings.Join(ignored, ", "))
+			c.Warnf("P35", "the rule's ignore: has no effect: updates that change only these columns are still published", h.oldRowFix("ignore"),
+				"the WAL does not show whether an update of %s changed only the ignored columns (%s)", h.Name, strings.Join(ignored, ", "))
 		}
 	}
 }
@@ -175,10 +177,11 @@ func (c *checkup) checkCompared(t *table) {
 	if !ok || len(rules.Compared(t.Name)) == 0 {
 		return
 	}
-	c.Okf("P35", "the WAL contains the full old rows that changed needs")
+	c.Okf("P35", "the WAL contains the full old rows that the rules' changed setting needs")
 	for _, h := range t.heaps() {
 		if h.Identity != 'f' {
-			c.Warnf("P35", "every update touches the rows of the other table, as without changed", h.oldRowFix("changed"),
+			c.Warnf("P35", "the rule's changed: has no effect: every update resends the dependent rows "+
+				"(touches) of the other table", h.oldRowFix("changed"),
 				"the WAL does not show whether an update of %s has changed %s", h.Name, strings.Join(rules.Compared(t.Name), ", "))
 		}
 	}
@@ -189,11 +192,11 @@ func (c *checkup) checkCompared(t *table) {
 func (c *checkup) hintPartitions(t *table) {
 	if t.Kind == 'p' && t.identityProblem() != "" && c.server.Version < 140006 {
 		c.Warnf("P11", "while the table is published, an UPDATE or DELETE that matches no partition fails for the application instead of changing nothing",
-			"update Postgres 14 to its latest release", "%s has no replica identity, only its partitions have", t.Name)
+			"update Postgres 14 to its latest release", "%s has no replica identity of its own; only its partitions do", t.Name)
 	}
 	if t.Kind == 'p' && len(t.primaryKey()) == 0 {
-		c.Hintf("P11", "while the table is published, UPDATE and DELETE of a partition without a key fail for the application; then the "+
-			"whole table leaves the publication within seconds, and has a gap",
+		c.Hintf("P11", "while the table is published, UPDATE and DELETE of a partition without a key fail for the application; "+
+			"kafkasync then removes the whole table from the publication within seconds, and records a gap",
 			"create each partition with its key: CREATE TABLE ... PARTITION OF "+t.quoted()+" (PRIMARY KEY (...)) ...",
 			"%s has no primary key, so a new partition has a key only if it is created with one", t.Name)
 	}
@@ -234,9 +237,9 @@ func (c *checkup) checkInherited(ctx context.Context, conn *pgx.Conn) {
 			return
 		}
 		if filled != "" {
-			c.Warnf("P14", "Postgres logs the changes under the names of these tables, so none is published",
-				fmt.Sprintf("write a rule that matches these tables; or skip: true for %s", t.Name),
-				"%s is empty: its rows are in tables that inherit from it, such as %s, and no rule captures these", t.Name, filled)
+			c.Warnf("P14", "Postgres logs the changes under the names of the child tables, so no change is published",
+				fmt.Sprintf("add a rule that matches the child tables; or set skip: true for %s", t.Name),
+				"%s is empty: its rows are in tables that inherit from it, such as %s, and no rule captures these child tables", t.Name, filled)
 		}
 	}
 }
@@ -285,14 +288,14 @@ func (c *checkup) checkPublication() {
 	if len(missing) == 0 {
 		c.Okf("P08", "publication %s includes the captured tables", name)
 	} else if !c.refused("P08", p.requireExtensible(missing)) {
-		c.Okf("P08", "publication %s lacks %s: they will be added", name, findings.Names(tableNames(missing)))
+		c.Okf("P08", "publication %s lacks %s, which kafkasync will add", name, findings.Names(tableNames(missing)))
 	}
 	for _, found := range p.problems() {
 		c.refused(found.id, found.fault)
 	}
 	c.Okf("P07", "publication %s includes all operations", name)
 	c.Okf("P09", "the publication hides no column and no row")
-	c.Okf("P10", "partitions are published under the name of their table")
+	c.Okf("P10", "partitions are published under the name of their parent table")
 }
 
 // ownersSQL returns the owners of tables, and whether they are superusers.
@@ -321,7 +324,7 @@ func (c *checkup) hintOwners(ctx context.Context, conn *pgx.Conn) {
 	rows, _ := conn.Query(ctx, ownersSQL, oids)
 	_, err := pgx.ForEachRow(rows, []any{&owner, &superuser}, func() error { // also the error of Query
 		if superuser {
-			remark = "-- and let a role that is not a superuser own the tables, with " + role + " as a member, which may then also change and drop them"
+			remark = "-- also make a non-superuser role the owner of the tables, with " + role + " as a member, which may then also change and drop the tables"
 		} else {
 			fixes = append(fixes, fmt.Sprintf("GRANT %s TO %s;", quoteName(owner), role))
 		}

@@ -80,7 +80,7 @@ func TestNothingIsAdvisedThatBreaksUpdatesBecauseOfAPublication(t *testing.T) {
 				CREATE PUBLICATION shop FOR TABLE products, lines WITH (publish_via_partition_root = true);`+c.others)
 			p.rules.payload["public.lines"] = nil
 			p.rules.ignored = []string{"x"}
-			if fix := p.diagnosed(t, warns, "P35", "has changed more than x").Fix; !strings.HasPrefix(fix, "remove ignore from the rule; not REPLICA IDENTITY FULL") {
+			if fix := p.diagnosed(t, warns, "P35", "changed only the ignored columns (x)").Fix; !strings.HasPrefix(fix, "remove ignore from the rule; do not use REPLICA IDENTITY FULL") {
 				t.Errorf("got the fix %q, want to do without ignore", fix)
 			}
 			p.rules.ignored = nil

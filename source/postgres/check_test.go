@@ -305,10 +305,10 @@ func TestEachProblemOfTheDatabaseIsCuredByTheStatementThatItPrints(t *testing.T)
 		},
 		{
 			"a partition that logs less than the whole table", parted + "ALTER TABLE events REPLICA IDENTITY FULL; ALTER TABLE events_1 REPLICA IDENTITY FULL;",
-			func(r *rules) { r.payload["public.events"] = []string{"note"} }, fails, "P12", "narrower than that of the whole table",
+			func(r *rules) { r.payload["public.events"] = []string{"note"} }, fails, "P12", "has fewer columns than the parent table's",
 		},
-		{"the replica identity lacks a column of touches", "", func(r *rules) { r.touches = []string{"name"} }, fails, "P34", "lacks name, by which it touches"},
-		{"the log lacks the old rows that ignore needs", "", func(r *rules) { r.ignored = []string{"name"} }, warns, "P35", "has changed more than name"},
+		{"the replica identity lacks a column of touches", "", func(r *rules) { r.touches = []string{"name"} }, fails, "P34", "lacks name, which the table's rule uses under touches"},
+		{"the log lacks the old rows that ignore needs", "", func(r *rules) { r.ignored = []string{"name"} }, warns, "P35", "changed only the ignored columns (name)"},
 		{"the log lacks the old rows that changed needs", "", func(r *rules) { r.compared = []string{"name"} }, warns, "P35", "public.products has changed name"},
 		{"a key that may be NULL", keyless + "ALTER TABLE notes REPLICA IDENTITY FULL;", keyed("public.notes", "b"), fails, "P12", `"b" of public.notes may be NULL`},
 		{"an unlogged table", "ALTER TABLE products SET UNLOGGED;", nil, fails, "P14", "unlogged"},
@@ -367,16 +367,16 @@ func TestTheProgramsOwnRulesAreUnderstood(t *testing.T) {
 	want := []string{
 		"T01 there is no table public.prodcuts in database " + p.database + ` -> write match: public.products, or create public.prodcuts`,
 		`P14 public.cache cannot be published: it is unlogged -> ` +
-			`ALTER TABLE "public"."cache" SET LOGGED; -- writes the whole table to the log once; or skip: true in a rule for it`,
+			`ALTER TABLE "public"."cache" SET LOGGED; -- writes the whole table to the WAL once; or set skip: true in a rule for the table`,
 		`T03 public.notes has no primary key, and its rule (match: public.*) names no key -> ` +
 			`ALTER TABLE "public"."notes" ADD COLUMN "id" bigint GENERATED ALWAYS AS IDENTITY PRIMARY KEY; ` +
-			`-- rewrites the table; or, in its rule, name unique columns under key:, or write skip: true`,
+			`-- rewrites the table; or, in the table's rule, set key: to unique columns, or set skip: true`,
 		`T03 public.products has no column "title", which its rule (match: public.products) needs -> ` +
-			`correct key:, payload: and touches: (also its changed:) of the rule; the columns are id, name, on_stock, price`,
+			`correct key:, payload:, touches: or changed: in the rule; the columns are id, name, on_stock, price`,
 		`P12 public.tags cannot be published: its replica identity lacks name -> ` +
 			`ALTER TABLE "public"."tags" REPLICA IDENTITY FULL; -- writes the full old row to the WAL`,
 		// Without public.cache: the server would refuse the statement with an unlogged table.
-		"P07 publication shop does not exist, and role " + p.role + ` may not create it: it does not own public.tags -> ` +
+		"P07 publication shop does not exist, and role " + p.role + ` may not create it: the role does not own public.tags -> ` +
 			`CREATE PUBLICATION "shop" FOR TABLE ONLY "public"."products", ONLY "public"."tags" ` +
 			`WITH (publish = 'insert, update, delete, truncate', publish_via_partition_root = true); -- as a superuser, or as the owner of the tables with CREATE on the database`,
 	}

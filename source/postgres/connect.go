@@ -96,7 +96,7 @@ func withUnread(err, unread error) error {
 	if fault == nil {
 		return err
 	}
-	return fmt.Errorf("%s; with the file contents read at startup: %w", fault.What, err)
+	return fmt.Errorf("%s; connecting with the TLS files as read at startup: %w", fault.What, err)
 }
 
 // connectWalsender opens a replication connection. The caller ends it with hangUp.
@@ -252,7 +252,7 @@ func parameterFault(pg *pgconn.PgError, cfg *pgconn.Config) *kafkasync.Fault {
 		fault.What, fault.Err = fmt.Sprintf("neither the server nor kafkasync knows the parameter %s of the URL", refused), nil
 		if len(rest) > 0 {
 			slices.Sort(rest)
-			fault.Fix += ", and, unless they are settings of the server: " + strings.Join(rest, ", ")
+			fault.Fix += ", and also these parameters, unless they are server settings: " + strings.Join(rest, ", ")
 		}
 	}
 	return fault

@@ -25,8 +25,8 @@ const (
 
 // Causes of a gap, as an operator reads them.
 const (
-	causeLate        = "it was covered only from there on"
-	causeInterrupted = "it was not in the publication, or not with all operations, for a while"
+	causeLate        = "capture of the table began later, and earlier changes were not published"
+	causeInterrupted = "for a while, the table was not in the publication, or the publication omitted some operations"
 )
 
 // reconciler keeps the registered coverage in step with the tables of the database and with
@@ -278,7 +278,7 @@ func (k *reconciler) compare(ctx context.Context, c source.Coverage, inv *invent
 			return c, false, nil
 		}
 		if rules, ok := k.source.selector.(releasing); ok && rules.Releases(c.Table) {
-			log.InfoContext(ctx, "no store needs a table any more, so it is no longer captured", "table", c.Table)
+			log.InfoContext(ctx, "a table is no longer captured, because no store needs it any more", "table", c.Table)
 			return c, false, nil
 		}
 		if err := k.requireRule(c.Table); err != nil {
@@ -321,7 +321,7 @@ func (k *reconciler) requireRule(table string) error {
 		return nil
 	}
 	return &kafkasync.Fault{
-		Class: kafkasync.Wait, What: table + " is captured by this pipeline, but no rule in the config file mentions it any more",
+		Class: kafkasync.Wait, What: table + " is captured by this pipeline, but no rule in the config file mentions the table any more",
 		Risk: "changes of this table",
 		Fix: fmt.Sprintf("restore the table's rule, or stop capturing the table: kafkasync table forget %s %s (or the rule {match: %s, skip: true})",
 			namePlace, table, table),
@@ -372,7 +372,7 @@ func (k *reconciler) add(ctx context.Context, conn *pgx.Conn, inv *inventory, fo
 	now.lsn = inv.lsn
 	*inv = now
 	if now.publication == nil {
-		return errors.New("the publication was dropped while a table was added to it")
+		return errors.New("the publication was dropped while a table was being added")
 	}
 	return nil
 }
@@ -381,6 +381,6 @@ func (k *reconciler) add(ctx context.Context, conn *pgx.Conn, inv *inventory, fo
 func (k *reconciler) logProblem(ctx context.Context, table string, err error) {
 	k.problems[table] = err
 	if k.source.logged.record(table, err.Error()) {
-		k.source.log.WarnContext(ctx, "not all changes of a table that matches a rule can be published", "table", table, "err", err)
+		k.source.log.WarnContext(ctx, "a table matches a rule, but some of its changes cannot be published", "table", table, "err", err)
 	}
 }

@@ -359,7 +359,7 @@ func (k *reconciler) storeUncovered() {
 	why := maps.Clone(k.problems)
 	for _, e := range k.last.entries {
 		if c := k.joining[e.Membership]; c != nil {
-			why[e.Name] = errors.New("it is in the publication, and will be captured once " + c.waitsFor())
+			why[e.Name] = errors.New("the table is in the publication, and will be captured once " + c.waitsFor())
 		}
 	}
 	k.source.uncovered.Store(&why)
@@ -368,7 +368,7 @@ func (k *reconciler) storeUncovered() {
 // waitsFor describes the transactions that have to end before the table is covered.
 func (c *candidate) waitsFor() string {
 	if c.loggedHolder == "" {
-		return "the transactions that were open then have ended"
+		return "the transactions that were open when the table was added have ended"
 	}
 	return "this transaction has ended: " + c.loggedHolder
 }

@@ -167,7 +167,7 @@ func TestATableIsNotCoveredBeforeTheNewestTransactionHasEnded(t *testing.T) {
 	open.run(t, "BEGIN", "INSERT INTO late VALUES (1)") // the server does not send this row
 	db.run(t, "COMMIT")
 	eventually(t, func() bool {
-		return slices.Contains(covered(p.memory), "public.late") || strings.Contains(fmt.Sprint(s.Uncovered()["public.late"]), "it is in the "+
+		return slices.Contains(covered(p.memory), "public.late") || strings.Contains(fmt.Sprint(s.Uncovered()["public.late"]), "the table is in the "+
 			"publication, and will be captured once")
 	})
 	end := query(t, db.url, "SELECT pg_current_wal_insert_lsn()") // after the commit, the log may already have grown beyond the gap

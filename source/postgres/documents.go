@@ -57,7 +57,7 @@ func (s *Source) connectToLoad(ctx context.Context, checkpoint source.Position) 
 		_, found := kafkasync.FaultOf(err)
 		return nil, &kafkasync.Fault{
 			Class: kafkasync.Wait, What: "no server in the URL is the primary whose WAL is being read", Err: found.Err,
-			Fix: "none during a failover; else add the primary to source.postgres.url",
+			Fix: "no action is needed during a failover; otherwise add the primary to source.postgres.url",
 		}
 	} else if err != nil {
 		return nil, err

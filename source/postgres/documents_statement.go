@@ -106,7 +106,7 @@ func (s *documentStatement) prepare(ctx context.Context, table string) error {
 		return err
 	}
 	if len(shape.ParamOIDs) > 0 {
-		return documents.Mistake(s.of, -1, errors.New("it has a parameter such as $1: leave the condition out, or write p.id IN (42 /*ids*/)"))
+		return documents.Mistake(s.of, -1, errors.New("the query has a parameter such as $1: remove the condition, or write p.id IN (42 /*ids*/)"))
 	}
 	places, err := s.findKey(ctx, table, shape.Fields)
 	if err != nil {
@@ -242,7 +242,7 @@ func (s *documentStatement) Run(ctx context.Context, keys []documents.Key, found
 func (s *documentStatement) read(row [][]byte, keys []documents.Key, found func(int, []source.Field)) error {
 	n, err := strconv.Atoi(string(row[0]))
 	if err != nil || n < 1 || n > len(keys) {
-		return fmt.Errorf("reading documents: got the number %q for one of %d keys", row[0], len(keys))
+		return fmt.Errorf("reading documents: got the invalid key index %q for %d keys", row[0], len(keys))
 	}
 	if s.c.row.Size() > source.MaxBatchBytes {
 		s.c.row = source.Batch{} // one large document does not keep its memory

@@ -70,7 +70,7 @@ func precedes(reader, ours string) bool {
 func (s *slotState) reader() string {
 	name := s.Application
 	if name == "" {
-		name = "its name is not shown to kafkasync"
+		name = "application name not visible to kafkasync"
 	}
 	if s.Address != "" {
 		name += ", from " + s.Address
@@ -95,11 +95,12 @@ func (s *Source) evict(ctx context.Context, conn *pgx.Conn, slot *slotState, at 
 	}
 	if slot.ConfirmedFlush > at.lsn {
 		return stopFault("changes that the other reader consumes are not sent to kafkasync", "stop the other instance, or give it its own slot and data_dir",
-			"the replication slot %s is being read by %s, which has read more than this pipeline: it is another kafkasync, with a copy of this instance's data_dir",
+			"the replication slot %s is being read by %s, which has read more than this pipeline: "+
+				"the reader is another kafkasync, with a copy of this instance's data_dir",
 			slot.Name, slot.reader())
 	}
 	if err := memory.Verify(ctx); err != nil {
-		return fmt.Errorf("verifying the lease before an old reader of slot %s is ended: %w", slot.Name, err)
+		return fmt.Errorf("verifying the lease before terminating an old reader of slot %s: %w", slot.Name, err)
 	}
 	if err := s.terminate(ctx, conn, slot); err != nil {
 		return err
@@ -110,7 +111,7 @@ func (s *Source) evict(ctx context.Context, conn *pgx.Conn, slot *slotState, at 
 		return err
 	}
 	if now.ActivePID != 0 { // another process has taken the slot meanwhile
-		return fmt.Errorf("taking over slot %s: process %d reads it now", slot.Name, now.ActivePID)
+		return fmt.Errorf("taking over slot %s: process %d is now reading the slot", slot.Name, now.ActivePID)
 	}
 	*slot = *now
 	return nil
@@ -135,7 +136,8 @@ func (s *Source) terminate(ctx context.Context, conn *pgx.Conn, slot *slotState)
 		return &kafkasync.Fault{
 			Class: kafkasync.Wait, Err: oneLine{err},
 			What: fmt.Sprintf("the replication slot %s is still held by an earlier run, %s, which role %s may not terminate", slot.Name, slot.reader(), s.conn.User),
-			Fix: fmt.Sprintf("GRANT pg_signal_backend TO %s; -- or, once: SELECT pg_terminate_backend(%d); or none: the server notices by itself within wal_sender_timeout",
+			Fix: fmt.Sprintf("GRANT pg_signal_backend TO %s; -- or, once: SELECT pg_terminate_backend(%d); or wait: "+
+				"the server releases the slot within wal_sender_timeout",
 				quoteName(s.conn.User), slot.ActivePID),
 		}
 	case err != nil:
@@ -144,7 +146,7 @@ func (s *Source) terminate(ctx context.Context, conn *pgx.Conn, slot *slotState)
 		return &kafkasync.Fault{
 			Class: kafkasync.Wait,
 			What:  fmt.Sprintf("the replication slot %s is still held by an earlier run, %s, which was told to terminate but is still busy", slot.Name, slot.reader()),
-			Fix:   "none: the process exits when it finishes decoding",
+			Fix:   "no action is needed: the process exits when it finishes decoding",
 		}
 	}
 	return nil
@@ -158,9 +160,10 @@ func (s *slotState) heldFault(cluster string) *kafkasync.Fault {
 		Fix:  fmt.Sprintf("SELECT pg_terminate_backend(%d); -- but first stop that program, which must not share a slot and would come back", s.ActivePID),
 	}
 	if _, theirs, _, ok := parseApplication(s.Application); ok && theirs == cluster[:min(clusterInName, len(cluster))] {
-		fault.What += ", a run of this cluster that may still be active"
+		fault.What += ", a pipeline run of this cluster that may still be active"
 		fault.Risk = ""
-		fault.Fix = fmt.Sprintf("none if another node has just taken over; else give each pipeline a slot of its own, or: SELECT pg_terminate_backend(%d);", s.ActivePID)
+		fault.Fix = fmt.Sprintf("no action is needed if another node has just taken over; otherwise give each pipeline its own slot, "+
+			"or: SELECT pg_terminate_backend(%d);", s.ActivePID)
 	}
 	return fault
 }

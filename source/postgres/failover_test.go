@@ -211,7 +211,7 @@ func (f *follower) adoptPlainSlot(t *testing.T) func(t *testing.T) {
 	return func(t *testing.T) {
 		t.Helper()
 		_, err := s.Open(t.Context(), at, memory.Again())
-		for _, want := range []string{"plain does not exist on this server, which is on timeline 2, the checkpoint on 1", "kafkasync recover shop --new-slot"} {
+		for _, want := range []string{"plain does not exist on this server, which is on timeline 2 while the checkpoint is on timeline 1", "kafkasync recover shop --new-slot"} {
 			if kafkasync.ClassOf(err) != kafkasync.Stop || !strings.Contains(err.Error(), want) {
 				t.Errorf("without a failover slot: got %v, want a stop with %q", err, want)
 			}

@@ -18,16 +18,16 @@ const (
 	riskSlotGone = "changes between the last checkpoint and a new slot are no longer in the WAL"
 	namePlace    = faults.Pipeline // replaced by Source.explain
 	fixNewSlot   = faults.NewSlot
-	fixAdoptSlot = "kafkasync recover " + namePlace + " --adopt-slot # resumes at the slot's position and records what is missing as gaps; " +
-		"once the pipeline streams, backfills close them, unless they are disabled"
+	fixAdoptSlot = "kafkasync recover " + namePlace + " --adopt-slot # resumes at the slot's position and records the missing changes as " +
+		"gaps; backfills, unless disabled, then resend the affected tables"
 	// fixPass skips a single transaction; see stream.explainUnsendable.
-	fixPass = "kafkasync recover " + namePlace + " --skip-to %s --accept-gap # skips this one transaction, and records a gap; once the " +
-		"pipeline streams, a backfill closes the gap, unless backfills are disabled"
+	fixPass = "kafkasync recover " + namePlace + " --skip-to %s --accept-gap # skips this one transaction and records a gap; backfills, " +
+		"unless disabled, then resend the affected tables"
 	fixOtherSlot = "set source.postgres.slot and source.postgres.publication to an unused name"
 	fixCheck     = faults.Check
 	fixPooler    = "point source.postgres.url at the Postgres server itself, not at a pooler such as PgBouncer or RDS Proxy"
 	fixStandby   = "list all servers in source.postgres.url and add target_session_attrs=read-write"
-	fixReadOnly  = "if it is a standby: " + fixStandby + "; if it is the primary, fix the reason why it was made read-only (a full disk, a " +
+	fixReadOnly  = "if the server is a standby: " + fixStandby + "; if it is the primary, fix the reason why it was made read-only (a full disk, a " +
 		"failover), then: ALTER SYSTEM RESET default_transaction_read_only;\nSELECT pg_reload_conf(); -- " + orHosted
 	fixLocks = "raise max_locks_per_transaction, which is 64 by default, and restart Postgres"
 )
@@ -215,7 +215,8 @@ func codeFault(code string) kafkasync.Fault {
 	case "55006":
 		return kafkasync.Fault{
 			Class: kafkasync.Wait, What: "the replication slot is in use by another process",
-			Fix: "none if a node was just replaced: the server releases the slot within wal_sender_timeout; else stop the other process",
+			Fix: "no action is needed if a node was just replaced (the server releases the slot within " +
+				"wal_sender_timeout); otherwise stop the other process",
 		}
 	case "57014":
 		return kafkasync.Fault{What: "the server cancelled the statement"}
@@ -252,7 +253,7 @@ func stateFault(pg *pgconn.PgError) *kafkasync.Fault {
 		return &kafkasync.Fault{Class: kafkasync.Wait, What: "the server's WAL is not configured for logical decoding", Fix: fixCheck}
 	case has("was not created in this database", "physical"):
 		return &kafkasync.Fault{
-			Class: kafkasync.Stop, What: "the replication slot belongs to something else",
+			Class: kafkasync.Stop, What: "the replication slot is a physical slot, or belongs to another database",
 			Fix: fixOtherSlot,
 		}
 	}
@@ -299,12 +300,12 @@ func (h *heap) identityFix(columns []string) string {
 		if len(columns) > 0 {
 			with = "a unique index over " + strings.Join(columns, ", ") + ", all NOT NULL, as REPLICA IDENTITY USING INDEX"
 		}
-		return "give " + h.Name + " " + with + "; not FULL: " + brokenByFull
+		return "give " + h.Name + " " + with + "; do not use REPLICA IDENTITY FULL: " + brokenByFull
 	}
 	if h.primaryKey() != nil {
 		return h.fullFix()
 	}
-	return h.fullFix() + "; a primary key costs less"
+	return h.fullFix() + "; a primary key writes less WAL"
 }
 
 // brokenByFull says what REPLICA IDENTITY FULL may do to a heap with UnsentIfFull.
@@ -329,7 +330,7 @@ func (h *heap) indexFix(columns []string) string {
 		if x.NotNull && fits(x) {
 			fix := alter + "USING INDEX " + quoteName(x.Name) + ";"
 			if h.UnsentIfFull {
-				fix += " -- a column list of a publication must include its columns"
+				fix += " -- if a publication has a column list, the list must include the replica identity's columns"
 			}
 			return fix
 		}
@@ -341,7 +342,7 @@ func (h *heap) indexFix(columns []string) string {
 func (h *heap) oldRowFix(key string) string {
 	or := "remove " + key + " from the rule"
 	if h.UnsentIfFull {
-		return or + "; not REPLICA IDENTITY FULL: " + brokenByFull
+		return or + "; do not use REPLICA IDENTITY FULL: " + brokenByFull
 	}
 	return h.fullFix() + "; or " + or
 }
@@ -368,7 +369,7 @@ func keyFix(t *table, all []string) string {
 			for i, name := range x.Columns {
 				quoted[i] = quoteName(name)
 			}
-			return fmt.Sprintf("ALTER TABLE %s ADD PRIMARY KEY (%s); -- or write key: [%s] into its rule",
+			return fmt.Sprintf("ALTER TABLE %s ADD PRIMARY KEY (%s); -- or set key: [%s] in the table's rule",
 				t.quoted(), strings.Join(quoted, ", "), strings.Join(x.Columns, ", "))
 		}
 	}
@@ -376,8 +377,8 @@ func keyFix(t *table, all []string) string {
 	for slices.Contains(all, name) {
 		name = "row_" + name
 	}
-	return fmt.Sprintf("ALTER TABLE %s ADD COLUMN %s bigint GENERATED ALWAYS AS IDENTITY PRIMARY KEY; "+
-		"-- rewrites the table; or, in its rule, name unique columns under key:, or write skip: true", t.quoted(), quoteName(name))
+	return fmt.Sprintf("ALTER TABLE %s ADD COLUMN %s bigint GENERATED ALWAYS AS IDENTITY PRIMARY KEY; -- rewrites the table; or, "+
+		"in the table's rule, set key: to unique columns, or set skip: true", t.quoted(), quoteName(name))
 }
 
 // addWhole returns the statements that remove a table from the publication and add it again without row filter and column list.

@@ -56,7 +56,7 @@ func loginFault(pg *pgconn.PgError, cfg *pgconn.Config) *kafkasync.Fault {
 			return faults.Wait(fmt.Sprintf("the server asks role %s for a password, and none is configured", cfg.User), fix)
 		}
 		// The server does not tell the client which of the two it is.
-		return faults.Wait(fmt.Sprintf("the server rejects the password of role %s: it is wrong, or has expired", cfg.User),
+		return faults.Wait(fmt.Sprintf("the server rejects the password of role %s: the password is wrong, or has expired", cfg.User),
 			fix+" -- if it has expired: "+neverExpire(cfg.User))
 	case "28000":
 		return authorizationFault(pg, cfg)
@@ -83,7 +83,7 @@ func authorizationFault(pg *pgconn.PgError, cfg *pgconn.Config) *kafkasync.Fault
 	at := providerAt(cfg.Host)
 	switch {
 	case strings.Contains(pg.Message, "pg_hba.conf"):
-		fault.What = fmt.Sprintf("pg_hba.conf does not let role %s into database %s from this machine", cfg.User, cfg.Database)
+		fault.What = fmt.Sprintf("pg_hba.conf does not allow role %s to connect to database %s from this machine", cfg.User, cfg.Database)
 		fault.Fix = "put this line at the top of pg_hba.conf, then run SELECT pg_reload_conf(): " + hbaLine(pg, cfg) + " # " + orHosted
 		if at.name != "" {
 			fault.Fix = at.advice("allow this machine through the server's firewall, and enable logical replication")
@@ -97,11 +97,11 @@ func authorizationFault(pg *pgconn.PgError, cfg *pgconn.Config) *kafkasync.Fault
 		fault.Fix = at.createRole(cfg.User)
 	case strings.Contains(pg.Message, "certificate"):
 		fault.What = fmt.Sprintf("the server requires a client certificate for role %s", cfg.User)
-		fault.Fix = "set sslcert and sslkey in source.postgres.url to a certificate whose common name is the role, signed by a CA in the " +
-			"server's ssl_ca_file; or another authentication method in pg_hba.conf"
+		fault.Fix = "set sslcert and sslkey in source.postgres.url to a certificate whose common name is the role, " +
+			"signed by a CA in the server's ssl_ca_file; or choose another authentication method in pg_hba.conf"
 	default:
 		fault.What = fmt.Sprintf("the server does not let role %s log in", cfg.User)
-		fault.Fix = "ALTER ROLE " + quoteName(cfg.User) + " LOGIN; -- or another authentication method in pg_hba.conf"
+		fault.Fix = "ALTER ROLE " + quoteName(cfg.User) + " LOGIN; -- or choose another authentication method in pg_hba.conf"
 		if !strings.Contains(pg.Message, "not permitted") {
 			fault.Fix += "; or, if there is no such role: " + at.createRole(cfg.User)
 		}
@@ -150,7 +150,7 @@ func networkFault(err error) *kafkasync.Fault {
 		}
 	}
 	if errors.Is(err, errOtherServer) {
-		return &kafkasync.Fault{What: "the URL leads to a different server than before", Fix: "none after a failover: the pipeline restarts on the new primary"}
+		return &kafkasync.Fault{What: "the URL leads to a different server than before", Fix: "no action is needed after a failover: the pipeline restarts on the new primary"}
 	}
 	if errors.Is(err, errPooled) {
 		return &kafkasync.Fault{Class: kafkasync.Wait, What: "there is a connection pooler in front of the server", Fix: fixPooler}

@@ -42,8 +42,8 @@ func TestEachServerErrorHasItsClassAndItsText(t *testing.T) {
 			kafkasync.Stop, "invalidated (This slot has been invalidated because it exceeded the maximum reserved size)",
 		},
 		{"slot invalidated, 17", pgconn.PgError{Code: "55000", Message: `can no longer get changes from replication slot "s"`}, kafkasync.Stop, "invalidated"},
-		{"slot of another database", pgconn.PgError{Code: "55000", Message: `replication slot "s" was not created in this database`}, kafkasync.Stop, "something else"},
-		{"physical slot", pgconn.PgError{Code: "55000", Message: "cannot use physical replication slot for logical decoding"}, kafkasync.Stop, "something else"},
+		{"slot of another database", pgconn.PgError{Code: "55000", Message: `replication slot "s" was not created in this database`}, kafkasync.Stop, "is a physical slot, or belongs to another database"},
+		{"physical slot", pgconn.PgError{Code: "55000", Message: "cannot use physical replication slot for logical decoding"}, kafkasync.Stop, "is a physical slot, or belongs to another database"},
 		{"unknown state", pgconn.PgError{Code: "55000", Message: "?"}, kafkasync.Wait, "state does not allow"},
 		{"slot missing", pgconn.PgError{Code: "42704", Message: `replication slot "s" does not exist`}, kafkasync.Stop, "slot does not exist"},
 		{"publication missing", pgconn.PgError{Code: "42704", Message: `publication "p" does not exist`}, kafkasync.Stop, "publication did not exist"},
@@ -89,7 +89,7 @@ func TestEachServerErrorHasItsClassAndItsText(t *testing.T) {
 			if fault.Class != kafkasync.Retry && fault.Fix == "" {
 				t.Error("got no fix for what does not heal by itself")
 			}
-			if fault.Class == kafkasync.Stop && fault.Risk == "" && !strings.Contains(fault.What, "something else") {
+			if fault.Class == kafkasync.Stop && fault.Risk == "" && !strings.Contains(fault.What, "belongs to another database") {
 				t.Error("got a stop without what is at risk")
 			}
 			var pg *pgconn.PgError
@@ -113,8 +113,8 @@ func TestATransactionThatTheServerCannotSendHasAWayOut(t *testing.T) {
 		{170006, overflow, kafkasync.Stop, "larger than the 1 GB", "--new-slot"},
 		{170006, pgconn.PgError{Code: "22P05"}, kafkasync.Stop, "cannot convert to UTF-8", "--new-slot"},
 		{170005, large, kafkasync.Stop, "larger than the 1 GB", "--new-slot"},
-		{170005, overflow, kafkasync.Stop, "its release has a bug", "update Postgres to 14.19, 15.14, 16.10, 17.6 or later"},
-		{140018, overflow, kafkasync.Stop, "its release has a bug", "update Postgres"},
+		{170005, overflow, kafkasync.Stop, "because of a Postgres bug", "update Postgres to 14.19, 15.14, 16.10, 17.6 or later"},
+		{140018, overflow, kafkasync.Stop, "because of a Postgres bug", "update Postgres"},
 		{180000, overflow, kafkasync.Stop, "larger than the 1 GB", "--new-slot"},
 		{170005, pgconn.PgError{Code: "57P01"}, kafkasync.Retry, "shutting down", ""},
 	} {

@@ -229,7 +229,7 @@ func (s *Source) unmatched(ctx context.Context, conn *pgx.Conn, all []table) (fo
 			return nil, err
 		case partition >= 0:
 			found = append(found, problem{"T01", faults.Wait(fmt.Sprintf("%s is a partition of %s, and rules match the whole table", name, names[partition]),
-				"write match: "+names[partition])})
+				"change the rule to match: "+names[partition])})
 		case kind != "":
 			found = append(found, problem{"P14", faults.Wait(fmt.Sprintf("%s is %s, and the WAL contains changes of tables only", name, kind),
 				"match the underlying tables, or remove the rule from the config file")})
@@ -263,9 +263,9 @@ func (s *Source) foreignSlot(slot *slotState) error {
 	return &kafkasync.Fault{
 		Class: kafkasync.Stop,
 		What:  fmt.Sprintf("there is a replication slot %s%s, which this pipeline did not create", slot.Name, reader),
-		Risk:  "another program may need the slot; changes that the slot has already passed would be missing here",
-		Fix: fmt.Sprintf(fixOtherSlot+"; or, if the slot is from an earlier installation of this pipeline: kafkasync recover %s --adopt-slot "+
-			"(records a gap for each table); or, if nobody needs it: SELECT pg_drop_replication_slot(%s);", namePlace, quoteText(slot.Name)),
+		Risk:  "another program may need the slot; changes that were already read from the slot would not be published",
+		Fix: fmt.Sprintf(fixOtherSlot+"; or, if the slot is from an earlier installation of this pipeline: "+
+			"kafkasync recover %s --adopt-slot (records a gap for each table); or, if nobody needs the slot: SELECT pg_drop_replication_slot(%s);", namePlace, quoteText(slot.Name)),
 	}
 }
 

@@ -214,7 +214,7 @@ func TestARenamedTableIsLeftOutIfItsTopicBelongsToAnotherTable(t *testing.T) {
 			if skips, err := k.skipped.Skips(t.Context(), moved, "archive.events"); err != nil || !skips {
 				t.Errorf("got %t, %v for its rows, want them skipped", skips, err)
 			}
-			if why := fmt.Sprint(k.reconciler.source.Uncovered()["archive.events"]); !strings.Contains(why, "topic events is reached by public.events and by archive.events") {
+			if why := fmt.Sprint(k.reconciler.source.Uncovered()["archive.events"]); !strings.Contains(why, "topic events would be shared by public.events and archive.events") {
 				t.Errorf("got the reason %q, want the topic", why)
 			}
 		})
@@ -274,7 +274,7 @@ func TestRowsThatAlterTableComputesAnewAreAGap(t *testing.T) {
 	var rewritten []string
 	for _, g := range k.notes.Gaps() {
 		rewritten = append(rewritten, g.Table)
-		if g.From != "" || g.To == "" || !strings.Contains(g.Cause, "computed its rows anew") {
+		if g.From != "" || g.To == "" || !strings.Contains(g.Cause, "rewrote the table's rows") {
 			t.Errorf("got the gap %+v, want one of the whole table that ends", g)
 		}
 	}

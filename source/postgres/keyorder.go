@@ -156,12 +156,12 @@ func (k *reconciler) appendGapUntilNow(ctx context.Context, conn *pgx.Conn, gaps
 	if err != nil {
 		return gaps, err
 	}
-	k.source.log.WarnContext(ctx, "the rows of a table, or their ids, have changed, and the WAL does not show it: a gap is recorded", "table", c.Table, "why", cause)
+	k.source.log.WarnContext(ctx, "a table's rows or ids have changed without row changes in the WAL: a gap is recorded", "table", c.Table, "why", cause)
 	return append(gaps, source.Gap{Table: c.Table, To: k.position(end), Cause: cause}), nil
 }
 
 // causeMoved is the cause of such a gap, as an operator reads it.
-const causeMoved = "its primary key moved to another column, so its rows have other ids"
+const causeMoved = "the table's primary key moved to another column, so its rows have new ids"
 
 // keyPlace identifies the columns of a table's primary key.
 type keyPlace struct {

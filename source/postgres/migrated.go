@@ -15,7 +15,7 @@ import (
 )
 
 // causeRenamed is the cause of a gap, as an operator reads it.
-const causeRenamed = "the table was renamed to this name; the rows that it had are not published under it"
+const causeRenamed = "the table was renamed, and its existing rows were not published under the new name"
 
 // completeNames completes the coverage that compare returned, so that each name is registered once, with what its present
 // table needs. before is the coverage of the last comparison. It also returns the gaps of the renamed tables.
@@ -113,7 +113,7 @@ func (k *reconciler) gapsOfRenamed(ctx context.Context, conn *pgx.Conn, before [
 		if err != nil {
 			return nil, err
 		}
-		k.source.log.WarnContext(ctx, "a table was renamed; the rows that it had are not published under the new name: a gap is recorded", "table", name)
+		k.source.log.WarnContext(ctx, "a table was renamed; its existing rows are not published under the new name: a gap is recorded", "table", name)
 		gaps = append(gaps, source.Gap{Table: name, To: k.position(end), Cause: causeRenamed})
 	}
 	return gaps, nil
@@ -121,8 +121,8 @@ func (k *reconciler) gapsOfRenamed(ctx context.Context, conn *pgx.Conn, before [
 
 // Causes of a gap, as an operator reads them.
 const (
-	causeRewritten = "ALTER TABLE computed its rows anew, which the log does not hold"
-	causeTruncated = "a partition was truncated by itself, which the log does not hold"
+	causeRewritten = "ALTER TABLE rewrote the table's rows, and logical decoding does not report the new values"
+	causeTruncated = "a single partition was truncated, which logical decoding does not report"
 )
 
 // rewrites is used to detect tables whose rows ALTER TABLE has computed anew, as with TYPE ... USING, and partitions that

@@ -300,7 +300,7 @@ func TestRowsThatGetOtherIDsAreAGap(t *testing.T) {
 				eventually(t, func() bool { return slices.Contains(covered(p.memory), "public.another") })
 				gaps := p.memory.Gaps()
 				if found := slices.ContainsFunc(gaps, func(g source.Gap) bool {
-					return g.Table == "public.t" && strings.Contains(g.Cause, "other ids") && g.To != ""
+					return g.Table == "public.t" && strings.Contains(g.Cause, "new ids") && g.To != ""
 				}); found != c.gap {
 					t.Errorf("got the gaps %+v, want one of public.t: %t", gaps, c.gap)
 				}

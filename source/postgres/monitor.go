@@ -233,7 +233,7 @@ func answered(err error) bool {
 func (w *watchdog) fault(silent time.Duration, err error) error {
 	to := ""
 	if w.node != "" {
-		to = " node " + w.node
+		to = " to node " + w.node
 	}
 	var known *kafkasync.Fault
 	if errors.As(err, &known) {

@@ -275,7 +275,7 @@ func TestAServerThatCannotBeReachedAnyMoreIsGivenUp(t *testing.T) {
 		err = p.stream.Next(t.Context(), &b)
 	}
 	t.Logf("noticed after %s: %v", time.Since(lost).Round(time.Millisecond), err)
-	if kafkasync.ClassOf(err) != kafkasync.Wait || !kafkasync.Unreachable(err) || !strings.Contains(err.Error(), "the server at "+n.Addr().String()+" does not respond node a") {
+	if kafkasync.ClassOf(err) != kafkasync.Wait || !kafkasync.Unreachable(err) || !strings.Contains(err.Error(), "the server at "+n.Addr().String()+" does not respond to node a") {
 		t.Errorf("got %v, want to wait for a server that does not answer, and who says so", err)
 	}
 	ctx, cancel := context.WithTimeout(t.Context(), 100*time.Millisecond)

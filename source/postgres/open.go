@@ -116,7 +116,8 @@ func (s *Source) begin(ctx context.Context, conn *pgx.Conn, replication *pgconn.
 // noteLostEnd registers a gap of all covered tables for a server whose log ends before the checkpoint. That can be seen only now: once the
 // server has written enough, its log reaches the checkpoint again, with other changes, and the next run reads on there.
 func noteLostEnd(ctx context.Context, memory source.Memory, at place) error {
-	const cause = "the server's log ended before what was read of it: it was restored to an earlier point, or has lost its end"
+	const cause = "the server's WAL ends before the position that was already read: " +
+		"the server was restored to an earlier point, or lost the end of its WAL"
 	covered := memory.Covered()
 	gaps := make([]source.Gap, len(covered))
 	for i, c := range covered {

@@ -155,7 +155,8 @@ func (m *monitor) streamAgain(ctx context.Context, conn *pgx.Conn, at pglogrepl.
 	err := conn.QueryRow(ctx, "SELECT coalesce(bool_or(restart_lsn >= $1::text::pg_lsn), false) FROM pg_replication_slots WHERE slot_name = $2::text",
 		pglogrepl.LSN(s.unstreamed.Load()).String(), s.cfg.Slot).Scan(&ended)
 	if ended {
-		m.abort(&kafkasync.Fault{What: "the transactions that could not be streamed have ended, and others are streamed again"})
+		m.abort(&kafkasync.Fault{What: "the pipeline reconnects to stream in-progress transactions again: " +
+			"the transactions that could not be streamed have ended"})
 	}
 	return classify(err, "asking which transactions have ended")
 }
@@ -190,8 +191,9 @@ func (s *stream) explainUnsendable(err error) error {
 	if overflowsWithoutLargeRow(s.serverVersion) && isOverflow(pg) {
 		return &kafkasync.Fault{ // of class Stop, because each try is hard work for the server, and fails until it is updated
 			Class: kafkasync.Stop, Fix: fixOverflow, Err: oneLine{pg},
-			Risk: "no changes, but WAL fills the server's disk until this is fixed",
-			What: doing + "the server cannot decode it, most likely because its release has a bug with schema changes concurrent with open transactions",
+			Risk: "the server's disk space: no changes are lost, but WAL accumulates until this is fixed",
+			What: doing + "the server cannot decode the WAL, most likely because of a Postgres bug with schema changes that " +
+				"run while other transactions are open",
 		}
 	}
 	fault := &kafkasync.Fault{Class: kafkasync.Stop, What: doing + "a changed row " + unsendable(pg), Risk: "the transaction that changed the row", Fix: fixNewSlot, Err: oneLine{pg}}

@@ -48,7 +48,7 @@ func providers() []provider {
 			drops: "when the storage is nearly full",
 		},
 		{
-			name: neon, role: "neon_superuser", domain: ".neon.tech", where: "with the help of its support",
+			name: neon, role: "neon_superuser", domain: ".neon.tech", where: "through Neon's support",
 			logical: "enable logical replication in the settings of the project", drops: "after about 40 hours",
 		},
 		{name: "Supabase", role: "supabase_admin", domain: ".supabase.co", where: "with supabase postgres-config update"},
@@ -114,7 +114,8 @@ func (s *serverFacts) set(to setting) string {
 	}
 	switch {
 	case p.name == patroni && to.name == "synchronized_standby_slots": // with one value for all, a promoted standby would wait for itself
-		return p.advice(join("set " + to.name + " under postgresql.parameters in the Patroni config file of each member, to the slots of the others (on the primary: " +
+		return p.advice(join("set " + to.name + " under postgresql.parameters in the Patroni config file of each member, " +
+			"to the slots of the other members (on the primary: " +
 			quoteText(to.value) + "), then patronictl reload"))
 	case p.name == patroni:
 		return fmt.Sprintf("patronictl edit-config --pg %s # %s", quoteText(to.name+"="+to.value), join("see "+hostedPage))

@@ -121,7 +121,7 @@ func TestARoleThatCannotPublishTheTableOfTheNextMigrationIsToldHow(t *testing.T)
 	}
 	p.do(t, hints[0].Fix+"\nSET ROLE "+app+"; CREATE TABLE later (id int PRIMARY KEY);")
 	p.rules.payload["public.later"] = nil
-	if got := p.said(t, "P08"); !strings.Contains(got, "they will be added") || len(p.found(t, "P37")) > 0 {
+	if got := p.said(t, "P08"); !strings.Contains(got, "which kafkasync will add") || len(p.found(t, "P37")) > 0 {
 		t.Errorf("got %q and %+v, want that the new table is added", got, p.found(t, "P37"))
 	}
 	p.do(t, "SET ROLE "+p.role+"; ALTER PUBLICATION shop ADD TABLE later;")

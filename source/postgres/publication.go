@@ -173,10 +173,10 @@ func (s *Source) create(ctx context.Context, conn *pgx.Conn, found []table) erro
 func (s *Source) requireCreatable(creates bool, found []table) *kafkasync.Fault {
 	what := fmt.Sprintf("publication %s does not exist, and role %s may not create it: ", s.cfg.Publication, s.conn.User)
 	if foreign := notOwned(found); len(foreign) > 0 {
-		return faults.Wait(what+"it does not own "+findings.Names(tableNames(foreign)), joinStatements(createPublication(s.cfg.Publication, found))+byWhom)
+		return faults.Wait(what+"the role does not own "+findings.Names(tableNames(foreign)), joinStatements(createPublication(s.cfg.Publication, found))+byWhom)
 	}
 	if !creates {
-		return faults.Wait(what+"it lacks CREATE on the database", fmt.Sprintf("GRANT CREATE ON DATABASE %s TO %s;", quoteName(s.conn.Database), quoteName(s.conn.User)))
+		return faults.Wait(what+"the role lacks CREATE on the database", fmt.Sprintf("GRANT CREATE ON DATABASE %s TO %s;", quoteName(s.conn.Database), quoteName(s.conn.User)))
 	}
 	return nil
 }
@@ -210,7 +210,8 @@ func (p *publication) requireExtensible(missing []table) *kafkasync.Fault {
 	if p.extensible(missing) {
 		return nil
 	}
-	return faults.Wait(fmt.Sprintf("publication %s lacks %s, and the role may not add to it: it does not own the publication, or not all of these tables",
+	return faults.Wait(fmt.Sprintf("publication %s lacks %s, and the role may not add tables: "+
+		"the role must own both the publication and the tables",
 		p.Name, findings.Names(tableNames(missing))), joinStatements(addTables(p.Name, missing))+byWhom)
 }
 
@@ -335,7 +336,8 @@ func execute(ctx context.Context, conn *pgx.Conn, statement string) error {
 		return &kafkasync.Fault{
 			Class: kafkasync.Wait, What: "a table is locked, by maintenance or a schema change, and the publication cannot be changed until " +
 				"the lock is released", Err: err,
-			Fix: "none: kafkasync retries; if the lock persists, end the session that holds it (pg_stat_activity shows it), or, after the lock is released: " + statement,
+			Fix: "no action is needed: kafkasync retries; if the lock persists, end the session that holds the lock (see pg_stat_activity), " +
+				"or run this after the lock is released: " + statement,
 		}
 	}
 	return classify(err, "running "+statement)

@@ -110,7 +110,8 @@ func (s *Source) problems(p *publication, t *table) (found []problem) {
 	for i := range heaps {
 		h := &heaps[i]
 		if h.Persistence == 'u' {
-			add("P14", h, "it is unlogged", fmt.Sprintf("ALTER TABLE %s SET LOGGED; -- writes the whole table to the log once; or skip: true in a rule for it", h.quoted()))
+			add("P14", h, "it is unlogged", fmt.Sprintf("ALTER TABLE %s SET LOGGED; -- writes the whole table to the WAL once; or set skip: "+
+				"true in a rule for the table", h.quoted()))
 		}
 		// A key that its rule needs would mend the replica identity, too, and is reported below.
 		if why := h.identityProblem(); why != "" && (keyFix == "" || h.Identity != 'd') {
@@ -133,7 +134,7 @@ func (s *Source) problems(p *publication, t *table) (found []problem) {
 		// pgoutput sends the old row of a partition as the root's replica identity demands. If
 		// that is FULL, it sends columns that the partition does not log as nulls.
 		case t.Identity == 'f' && slices.ContainsFunc(wanted, func(name string) bool { return !h.identifies(name) }):
-			add("P12", h, "its replica identity is narrower than that of the whole table", h.identityFix(wanted))
+			add("P12", h, "the partition's replica identity has fewer columns than the parent table's", h.identityFix(wanted))
 		}
 	}
 	return found
@@ -173,7 +174,7 @@ func (s *Source) hiding(p *publication, t *table) (found []problem) {
 	}
 	// Without a column list, only generated columns are hidden.
 	fault.What = fmt.Sprintf("the WAL does not contain column %s of %s, which is generated", columns, t.Name)
-	fault.Fix = fmt.Sprintf("remove column %s from key and payload of the rule for %s", columns, t.Name)
+	fault.Fix = fmt.Sprintf("remove column %s from key: and payload: in the rule for %s", columns, t.Name)
 	if p.Server >= 180000 && !slices.ContainsFunc(t.Columns, func(a attribute) bool { return a.Generated == 'v' && slices.Contains(hidden, a.Name) }) {
 		fault.Fix = sendGenerated(p.Name)
 	}
@@ -327,7 +328,8 @@ func (k *reconciler) withdraw(ctx context.Context, conn *pgx.Conn, inv *inventor
 			continue
 		}
 		withdrawn = true
-		k.source.log.WarnContext(ctx, "a table was removed from the publication, because the application could no longer change its rows",
+		k.source.log.WarnContext(ctx, "a table was removed from the publication, because the application's UPDATE and DELETE on the "+
+			"table failed while it was published",
 			"table", t.Name, "why", t.failing().identityProblem())
 	}
 	if withdrawn {

@@ -200,21 +200,21 @@ func (q *pagePlan) fault(err error, page source.Page, role string) error {
 	switch {
 	case lacksLocks(refused):
 		return &kafkasync.Fault{
-			Class: kafkasync.Wait, What: fmt.Sprintf("the server's lock table is too small for the locks that reading %s takes, one for each "+
-				"of its partitions and their indexes", page.Table),
+			Class: kafkasync.Wait, What: fmt.Sprintf("the server's lock table is too small to read %s, "+
+				"which takes one lock for each partition and each index", page.Table),
 			Err: source.ErrExhausted, Fix: fixLocks,
 		}
 	case refused.Code == locked:
 		return &kafkasync.Fault{
 			Class: kafkasync.Wait, What: fmt.Sprintf("%s is locked, by maintenance or a schema change", page.Table), Err: source.ErrLocked,
-			Fix: "none: the read is retried shortly; if the lock persists, end the session that holds it (pg_stat_activity shows it)",
+			Fix: "no action is needed: the read is retried shortly; if the lock persists, end the session that holds the lock (see pg_stat_activity)",
 		}
 	case refused.Code == notPermitted:
 		return q.denied(refused, page, role)
 	case unsendable(refused) != "" && isASCII(page.Where): // else the condition may be what cannot be converted
 		return &kafkasync.Fault{
 			Class: kafkasync.Wait, Fix: "correct the row, or remove the column from the rule", Err: refused,
-			What: fmt.Sprintf("one of the %d rows of %s that follow %s %s", page.Limit, page.Table, cmp.Or(page.After, "its beginning"), unsendable(refused)),
+			What: fmt.Sprintf("one of the %d rows of %s after %s %s", page.Limit, page.Table, cmp.Or(page.After, "the start of the table"), unsendable(refused)),
 		}
 	case page.Where != "" && (strings.HasPrefix(refused.Code, syntaxOrAccess) || strings.HasPrefix(refused.Code, dataException)):
 		return &kafkasync.Fault{

@@ -113,8 +113,8 @@ func findTable(ctx context.Context, conn *pgx.Conn, name string) (*table, int64,
 		return nil, 0, classify(err, doing)
 	}
 	if len(heaps) == 0 {
-		return nil, 0, &kafkasync.Fault{Class: kafkasync.Wait, What: fmt.Sprintf("there is no table %s", name), Fix: "none if the table was " +
-			"dropped: its backfill ends automatically"}
+		return nil, 0, &kafkasync.Fault{Class: kafkasync.Wait, What: fmt.Sprintf("there is no table %s", name), Fix: "no action is needed if the " +
+			"table was dropped: its backfill ends automatically"}
 	}
 	t := &table{heap: heaps[0].heap}
 	if err := t.addDetails(ctx, conn); err != nil {

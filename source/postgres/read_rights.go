@@ -104,21 +104,21 @@ func rightsFault(role string, all []table, found []lacking) *kafkasync.Fault {
 	}
 	if len(schemas) > 0 {
 		slices.Sort(schemas)
-		add("it lacks USAGE on a schema", "GRANT USAGE ON SCHEMA %s TO %s;", strings.Join(schemas, ", "))
+		add("the role lacks USAGE on a schema", "GRANT USAGE ON SCHEMA %s TO %s;", strings.Join(schemas, ", "))
 	}
 	if len(tables) > maxNamed {
-		add("it lacks SELECT", "GRANT pg_read_all_data TO %s;")
+		add("the role lacks SELECT", "GRANT pg_read_all_data TO %s;")
 	} else if len(tables) > 0 {
-		add("it lacks SELECT", "GRANT SELECT ON %s TO %s;", strings.Join(tables, ", "))
+		add("the role lacks SELECT", "GRANT SELECT ON %s TO %s;", strings.Join(tables, ", "))
 	}
 	if bypass {
-		add("row-level security hides rows from it", fixBypass)
+		add("row-level security hides rows from the role", fixBypass)
 	}
 	return faults.Wait(fmt.Sprintf("role %s may not read %s: %s", role, findings.Names(names), strings.Join(lacks, ", and ")), strings.Join(fixes, " "))
 }
 
 // fixBypass lets a role read all rows of tables with row-level security.
-const fixBypass = "ALTER ROLE %s BYPASSRLS; -- or make it a member of the role that owns the tables"
+const fixBypass = "ALTER ROLE %s BYPASSRLS; -- or make the role a member of the tables' owner role"
 
 // deniedObject finds the kind and the name of an object in the message of a server that speaks English.
 var deniedObject = regexp.MustCompile(`^permission denied for (table|view|materialized view|foreign table|schema) (.+)$`)
@@ -133,10 +133,10 @@ func (q *pagePlan) denied(refused *pgconn.PgError, page source.Page, role string
 	}
 	fault := &kafkasync.Fault{
 		Class: kafkasync.Wait, What: fmt.Sprintf("role %s may not read %s", role, page.Table), Err: refused,
-		Fix: fmt.Sprintf("grant role %s what the server's message names, such as SELECT on a table", role),
+		Fix: fmt.Sprintf("grant role %s the privilege that the server's error names, such as SELECT on a table", role),
 	}
 	if page.Where != "" {
-		fault.What = fmt.Sprintf("role %s may not read what a condition on %s uses", role, page.Table)
+		fault.What = fmt.Sprintf("role %s may not read all tables and columns that a condition on %s uses", role, page.Table)
 	}
 	object := deniedObject.FindStringSubmatch(refused.Message)
 	switch {
@@ -146,7 +146,7 @@ func (q *pagePlan) denied(refused *pgconn.PgError, page source.Page, role string
 	case object[1] == "schema":
 		fault.Fix = fmt.Sprintf("GRANT USAGE ON SCHEMA %s TO %s;", quoteName(object[2]), quoteName(role))
 	default:
-		fault.Fix = fmt.Sprintf("GRANT SELECT ON %s TO %s; -- with its schema, if that is not on the search path", quoteName(object[2]), quoteName(role))
+		fault.Fix = fmt.Sprintf("GRANT SELECT ON %s TO %s; -- add the schema name if the table is not on the search path", quoteName(object[2]), quoteName(role))
 	}
 	return fault
 }

@@ -74,9 +74,9 @@ func TestAnotherServerIsNotFollowedAfterALoss(t *testing.T) {
 	db.run(t, "SELECT pg_drop_replication_slot(current_database())")
 	parts := strings.Split(string(head), ":")
 	for what, earlier := range map[string]source.Position{
-		"has never had the WAL":                   source.Position(parts[0] + ":" + parts[1] + ":FFFF/0"),
-		"this is a different server":              "1" + head,
-		"it is an old primary that has come back": source.Position(parts[0] + ":7:" + parts[2]),
+		"has never had the WAL":                           source.Position(parts[0] + ":" + parts[1] + ":FFFF/0"),
+		"this is a different server":                      "1" + head,
+		"the server is an old primary that has come back": source.Position(parts[0] + ":7:" + parts[2]),
 	} {
 		if _, err := s.Renew(t.Context(), head, earlier, memory); kafkasync.ClassOf(err) != kafkasync.Stop || !strings.Contains(err.Error(), what) {
 			t.Errorf("got %v, want it refused because %q", err, what)

@@ -118,7 +118,7 @@ func (s *Source) Dismantle(ctx context.Context) (left []string, err error) {
 	case err != nil:
 		return nil, classify(err, "asking who uses the publication")
 	case len(slots) > 0: // such as that of another installation with a pipeline of the same name
-		return []string{"-- unless it is read through slot " + strings.Join(slots, " or ") + ": " + statement}, nil
+		return []string{"-- unless the publication is read through slot " + strings.Join(slots, " or ") + ": " + statement}, nil
 	case foreign: // other programs may subscribe to it
 		return []string{statement}, nil
 	}
@@ -233,7 +233,8 @@ func (s *Source) Outdated(ctx context.Context) (statements []string, err error) 
 	defer hangUp(ctx, conn)
 	names, err := unreadSlots(ctx, conn, s.cfg.Slot, s.slots)
 	for _, name := range names {
-		statements = append(statements, fmt.Sprintf("-- if pipeline %s read it before, and nobody else does: SELECT pg_drop_replication_slot(%s);", s.pipeline, quoteText(name)))
+		statements = append(statements, fmt.Sprintf("-- if pipeline %s used this slot before, and nobody else reads it: "+
+			"SELECT pg_drop_replication_slot(%s);", s.pipeline, quoteText(name)))
 	}
 	return statements, err
 }

@@ -198,7 +198,7 @@ func TestDismantleLeavesAPublicationThatAnotherSlotMayNeed(t *testing.T) {
 	if _, err := second.Head(t.Context(), sourcetest.Fresh()); err != nil {
 		t.Fatal(err)
 	}
-	drop := "-- unless it is read through slot " + name + ": DROP PUBLICATION IF EXISTS " + pgx.Identifier{name}.Sanitize() + ";"
+	drop := "-- unless the publication is read through slot " + name + ": DROP PUBLICATION IF EXISTS " + pgx.Identifier{name}.Sanitize() + ";"
 	if left, err := second.Dismantle(t.Context()); err != nil || !slices.Equal(left, []string{drop}) {
 		t.Errorf("got %q left and %v, want %q", left, err, drop)
 	}
@@ -337,7 +337,7 @@ func TestWhatARemovedPipelineHasLeftIsNamedAndRemovedOnlyWhereItIsOurs(t *testin
 	if fix := unread("other"); !strings.Contains(fix, "kafkasync pipeline drop "+name+" --yes") || strings.Contains(fix, "pg_drop") {
 		t.Errorf("got the fix %q, want the command, and no statement that drops what may be somebody else's", fix)
 	}
-	if fix := unread(name); !strings.HasPrefix(fix, "-- once the pipeline streams") || !strings.HasSuffix(fix, ": SELECT pg_drop_replication_slot('"+removed+"');") || strings.Contains(fix, "pipeline drop") {
+	if fix := unread(name); !strings.HasPrefix(fix, "-- drop the old slot once the pipeline streams") || !strings.HasSuffix(fix, ": SELECT pg_drop_replication_slot('"+removed+"');") || strings.Contains(fix, "pipeline drop") {
 		t.Errorf("got the fix %q, want the earlier slot dropped, and not the pipeline, which has another one now", fix)
 	}
 	if fix := unread("other", removed); fix != "" {
@@ -348,7 +348,7 @@ func TestWhatARemovedPipelineHasLeftIsNamedAndRemovedOnlyWhereItIsOurs(t *testin
 	if stream, err := heir.Open(t.Context(), at, memory.Again()); err == nil {
 		_ = stream.Close()
 		t.Error("got a stream without a slot")
-	} else if want := "set it back, which loses nothing (inactive: " + removed + "); else kafkasync recover shop --new-slot"; !strings.Contains(err.Error(), want) {
+	} else if want := "set it back, which loses nothing (inactive: " + removed + "); otherwise kafkasync recover shop --new-slot"; !strings.Contains(err.Error(), want) {
 		t.Errorf("got %v, want %q", err, want)
 	}
 	if left, err := heir.Outdated(t.Context()); err != nil || len(left) != 1 || !strings.HasPrefix(left[0], "-- if ") || !strings.HasSuffix(left[0], ": SELECT pg_drop_replication_slot('"+removed+"');") {

@@ -127,7 +127,7 @@ func (o *skippedTables) requireTopic(name string, exist map[string]bool) error {
 	exists := func(other string) bool { return exist[other] }
 	others := slices.DeleteFunc(tablesOf(o.memory.Covered(), exists), func(other string) bool { return !exists(other) })
 	if why := known.Refused(append(others, name))[name]; why != nil {
-		return fmt.Errorf("a table was renamed to %s, and is left out from the next run on: %s", name, why.Error()) // no Fault, so that there is one
+		return fmt.Errorf("a table was renamed to %s, and is skipped after the pipeline restarts: %s", name, why.Error()) // no Fault, so that there is one
 	}
 	return nil
 }
@@ -223,7 +223,7 @@ func unskippable(why, refused error) error {
 	doing, fault := kafkasync.FaultOf(why)
 	fault.What = doing + fault.What
 	if _, read := kafkasync.FaultOf(refused); read.Fix != "" && read.Fix != fault.Fix {
-		fault.Fix += "; or have its table resent instead, after: " + read.Fix
+		fault.Fix += "; or, to let a backfill resend the table instead, first do this: " + read.Fix
 	}
 	return &fault
 }

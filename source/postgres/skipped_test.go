@@ -132,7 +132,7 @@ func TestATableWhoseTopicIsTakenHoldsUpNoOther(t *testing.T) {
 		p := openTape(t, s, head, memory.Again())
 		db.run(t, "INSERT INTO archive.products VALUES (1)", "INSERT INTO products VALUES (2)")
 		p.wants(t, "public.products c id=2")
-		if why := fmt.Sprint(s.Uncovered()["archive.products"]); !strings.Contains(why, "topic products is reached by") {
+		if why := fmt.Sprint(s.Uncovered()["archive.products"]); !strings.Contains(why, "topic products would be shared by") {
 			t.Errorf("there from the start %t: got %q, want who has the topic", first, why)
 		}
 		if got := s.Tables(); !slices.Equal(got, []string{"public.products"}) {

@@ -49,7 +49,7 @@ func (s *Source) requireCompatible(slot *slotState) *kafkasync.Fault {
 	var what string
 	switch {
 	case slot.Plugin == "":
-		what = "is a physical slot, which a standby reads"
+		what = "is a physical slot, not a logical slot"
 	case slot.Database != s.conn.Database:
 		what = "belongs to database " + slot.Database + ", not to " + s.conn.Database
 	case slot.Plugin != "pgoutput":
@@ -66,8 +66,8 @@ func (s *slotState) requireOnePhase() *kafkasync.Fault {
 		return nil
 	}
 	return &kafkasync.Fault{
-		Class: kafkasync.Stop, What: "the replication slot " + s.Name + " has two_phase: it sends transactions that may still be rolled back",
-		Fix: fixOtherSlot + "; or, if nobody needs it: SELECT pg_drop_replication_slot(" + quoteText(s.Name) + ");",
+		Class: kafkasync.Stop, What: "the replication slot " + s.Name + " has two_phase enabled, so it sends transactions that may still be rolled back",
+		Fix: fixOtherSlot + "; or, if nobody needs the slot: SELECT pg_drop_replication_slot(" + quoteText(s.Name) + ");",
 	}
 }
 
@@ -156,7 +156,8 @@ func fixMissingSlot(unread []string) string {
 	if len(unread) == 0 {
 		return fixNewSlot
 	}
-	return fmt.Sprintf("if source.postgres.slot was changed, set it back, which loses nothing (inactive: %s); else %s", strings.Join(unread, ", "), fixNewSlot)
+	return fmt.Sprintf("if source.postgres.slot was changed, set it back, "+
+		"which loses nothing (inactive: %s); otherwise %s", strings.Join(unread, ", "), fixNewSlot)
 }
 
 // slotGone returns the Fault for a slot that does not exist although the pipeline has a checkpoint: it
@@ -188,8 +189,9 @@ func (s *Source) slotGone(ctx context.Context, conn *pgx.Conn, at place, before 
 	}
 	fault.Fix = fixMissingSlot(unread)
 	if timeline != at.timeline {
-		fault.What = fmt.Sprintf("the replication slot %s does not exist on this server, which is on timeline %d, the checkpoint on %d: "+
-			"it was promoted, or restored from a backup, without a copy of the slot (from Postgres 17 on it can have one: kafkasync check)",
+		fault.What = fmt.Sprintf("the replication slot %s does not exist on this server, which is on timeline %d while the checkpoint is on "+
+			"timeline %d: the server was promoted, or restored from a backup, without a copy of the slot (Postgres 17 and later can copy slots to "+
+			"standbys: see kafkasync check)",
 			s.cfg.Slot, timeline, at.timeline)
 	}
 	if len(unread) > 0 {

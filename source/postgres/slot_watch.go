@@ -26,10 +26,10 @@ type danger string
 
 const (
 	noDanger   danger = ""
-	pinned     danger = "an open transaction makes the server keep its log for the slot"
-	extended   danger = "the server keeps more log for the slot than max_wal_size, and its disk may fill up"
-	low        danger = "the server soon drops log that the slot still needs"
-	unreserved danger = "the server drops log that the slot still needs at its next checkpoint"
+	pinned     danger = "an open transaction makes the server retain WAL for the slot"
+	extended   danger = "the server retains more WAL for the slot than max_wal_size, and its disk may fill up"
+	low        danger = "the server will soon remove WAL that the slot still needs"
+	unreserved danger = "at its next checkpoint, the server removes WAL that the slot still needs"
 )
 
 // dangerOf returns the danger of a slot that is not lost. keep is max_slot_wal_keep_size in bytes.
@@ -73,7 +73,7 @@ func (w *slotWatch) check(ctx context.Context, conn *pgx.Conn) error {
 		return err
 	}
 	if slot == nil { // this is another server than the one that the stream reads, or the stream is ending
-		return fmt.Errorf("looking at slot %s: it does not exist on this server", w.source.cfg.Slot)
+		return fmt.Errorf("looking at slot %s: the slot does not exist on this server", w.source.cfg.Slot)
 	}
 	w.retained.Store(slot.Retained)
 	if slot.lost() != "" {
@@ -101,7 +101,7 @@ func (w *slotWatch) logDanger(ctx context.Context, conn *pgx.Conn, slot *slotSta
 	if slot.SafeWALSize >= 0 {
 		about = append(about, "safe_bytes", slot.SafeWALSize)
 	}
-	cause := fmt.Sprintf("kafkasync has not confirmed the last %d bytes of the WAL: check its lag", slot.Retained-slot.pinned())
+	cause := fmt.Sprintf("kafkasync has not confirmed the last %d bytes of the WAL: check the pipeline's lag", slot.Retained-slot.pinned())
 	if slot.pinned() > slot.Retained/2 {
 		holder, err := pinnedBy(ctx, conn)
 		if err != nil {
@@ -191,6 +191,6 @@ func (s *Source) Guard(ctx context.Context, from source.Position, _ time.Time) (
 	}
 	return source.Kept{
 		Bytes: slot.Retained, Danger: string(dangerOf(slot, keep)),
-		Data: fmt.Sprintf("the disk of the database, which retains %s of WAL for the pipeline", bytesText(slot.Retained)),
+		Data: fmt.Sprintf("the disk of the database server, which retains %s of WAL for the pipeline", bytesText(slot.Retained)),
 	}, nil
 }

@@ -302,7 +302,7 @@ func (s *stream) message(ctx context.Context, b *source.Batch, kind byte, body [
 		}
 		return s.untilItEnds(s.explainUnsendable(err))
 	case 'c', 'C': // CopyDone; CommandComplete alone if the server is shutting down
-		return &kafkasync.Fault{What: "the server has ended the stream"}
+		return &kafkasync.Fault{What: "the server has ended the replication stream"}
 	case 'N':
 		return s.untilItEnds(noticeError(body))
 	case 'S': // ParameterStatus
@@ -320,7 +320,7 @@ func (s *stream) copyData(ctx context.Context, b *source.Batch, body []byte) err
 	case 'w': // XLogData: start, end, clock, then a message of the plugin
 		const header = 24
 		if len(body) < header {
-			return errors.New("reading the WAL: XLogData is cut short")
+			return errors.New("reading the WAL: an XLogData message is truncated")
 		}
 		if lsn := pglogrepl.LSN(binary.BigEndian.Uint64(body)); lsn != 0 { // it is 0 for the description of a table
 			s.changeLSN = lsn
@@ -338,7 +338,7 @@ func (s *stream) copyData(ctx context.Context, b *source.Batch, body []byte) err
 // pieces of a streamed transaction it is one: a server that starts there sends the transaction from its beginning.
 func (s *stream) keepalive(body []byte) error {
 	if len(body) < 17 {
-		return errors.New("reading the WAL: a keepalive is cut short")
+		return errors.New("reading the WAL: a keepalive message is truncated")
 	}
 	end, reply := pglogrepl.LSN(binary.BigEndian.Uint64(body)), body[16] == 1
 	if !s.decoder.Open && end > s.decoder.End {

@@ -139,7 +139,7 @@ func (f *slotReader) run(ctx context.Context, stream source.Stream, at *source.P
 			f.refused++
 			break
 		}
-		if err != nil && strings.Contains(err.Error(), "are streamed again") {
+		if err != nil && strings.Contains(err.Error(), "to stream in-progress transactions again") {
 			break
 		}
 		if err != nil {
@@ -243,7 +243,7 @@ func TestChangesBeyondTheMemoryAreInAFileOrReadLater(t *testing.T) {
 	if n, err := count(missing); n != rows || err != nil {
 		t.Errorf("without a folder, the second time: got %d changes, %v, want %d", n, err, rows)
 	}
-	// Transactions are streamed again when those that could not be have ended.
+	// Transactions to stream in-progress transactions again when those that could not be have ended.
 	p := openTape(t, missing, head, memory.Again())
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	defer cancel()
@@ -253,7 +253,7 @@ func TestChangesBeyondTheMemoryAreInAFileOrReadLater(t *testing.T) {
 			err = p.stream.Confirm(ctx, b.Pos)
 		}
 	}
-	if kafkasync.ClassOf(err) != kafkasync.Retry || !strings.Contains(err.Error(), "are streamed again") {
+	if kafkasync.ClassOf(err) != kafkasync.Retry || !strings.Contains(err.Error(), "to stream in-progress transactions again") {
 		t.Errorf("after the end of the transaction: got %v, want another attempt, with streaming", err)
 	}
 }
@@ -393,7 +393,7 @@ func TestALogThatTurnsOutNotToBeBinaryIsReadAsTextByTheNextAttempt(t *testing.T)
 	}
 	after := memory.Again()
 	openTape(t, reader, p.pos, after).wants(t, "public.t u id=1 v=10.0.0.2", "public.t u id=1 v=b")
-	if gaps := after.Gaps(); len(gaps) == 0 || !strings.Contains(gaps[0].Cause, "computed its rows anew") {
+	if gaps := after.Gaps(); len(gaps) == 0 || !strings.Contains(gaps[0].Cause, "rewrote the table's rows") {
 		t.Errorf("got the gaps %+v, want one: ALTER TABLE has ended the run before that could notice it", gaps)
 	}
 }

@@ -71,8 +71,8 @@ func (s *Source) startAt(ctx context.Context, replication *pgconn.PgConn, server
 		"checkpoint", string(at.position()), "start", string(start.position()),
 	}
 	if at.lsn > end {
-		s.log.WarnContext(ctx, "the new primary lacks the end of the old primary's WAL, which is published up to the checkpoint: rows that "+
-			"were changed there have their earlier values in the database, and no message reports this", about...)
+		s.log.WarnContext(ctx, "the new primary lacks the end of the old primary's WAL, which was already published up to the checkpoint: "+
+			"the affected rows have their earlier values in the database, and no message reports this", about...)
 	} else {
 		s.log.InfoContext(ctx, "a standby has become the primary; reading resumes there", about...)
 	}
@@ -99,16 +99,18 @@ func requireReached(server place, slot *slotState, at place) error {
 	case server.system != at.system:
 		return otherServer(server.system, slot, at)
 	case server.timeline < at.timeline:
-		return stopFault(fmt.Sprintf("what was written on timeline %d", at.timeline),
+		return stopFault(fmt.Sprintf("the changes written on timeline %d", at.timeline),
 			"stop this server and point source.postgres.url at the current primary; or, if this server is the intended one: "+fixNewSlot,
-			"the server is on timeline %d, and the checkpoint at %s on timeline %d: it is an old primary that has come back, or was restored to an earlier point",
+			"the server is on timeline %d, but the checkpoint at %s is on timeline %d: "+
+				"the server is an old primary that has come back, or was restored to an earlier point",
 			server.timeline, at.lsn, at.timeline)
 	case server.lsn < at.lsn:
-		return source.Lost(stopFault("changes that were published after that point and are gone from the database", fixNewSlot,
-			"the server's WAL ends before the checkpoint at %s: it was restored to an earlier point", at.lsn))
+		return source.Lost(stopFault("changes that were published after the restore point and are no longer in the database", fixNewSlot,
+			"the server's WAL ends before the checkpoint at %s: the server was restored to an earlier point", at.lsn))
 	case slot.ConfirmedFlush > at.lsn:
 		return source.Lost(stopFault("changes between the two positions are not published", fixAdoptSlot,
-			"the replication slot %s has moved to %s, beyond the checkpoint at %s: something else has read it, or it was recreated", slot.Name, slot.ConfirmedFlush, at.lsn))
+			"the replication slot %s has moved to %s, beyond the checkpoint at %s: "+
+				"another client has read the slot, or the slot was recreated", slot.Name, slot.ConfirmedFlush, at.lsn))
 	}
 	return nil
 }
@@ -125,7 +127,7 @@ func otherServer(system string, slot *slotState, at place) error {
 func fixOtherServer(slot *slotState) string {
 	const before = "point source.postgres.url at the previous server; or, if this server "
 	if slot != nil {
-		return before + "is the previous one after pg_upgrade, which migrated the slot: " + fixAdoptSlot
+		return before + "is the previous server after pg_upgrade, with its slot migrated: " + fixAdoptSlot
 	}
 	return before + "replaces it: " + fixNewSlot
 }
@@ -140,17 +142,20 @@ func leftAt(history []ancestor, server place, slot *slotState, at place) (pglogr
 	if i < 0 {
 		return 0, stopFault("changes of both timelines since they diverged",
 			fmt.Sprintf("point source.postgres.url at a server that has followed timeline %d; or %s", at.timeline, fixNewSlot),
-			"the server is on timeline %d, which does not descend from timeline %d of the checkpoint: it branched off earlier", server.timeline, at.timeline)
+			"the server is on timeline %d, which does not descend from timeline %d of the checkpoint: "+
+				"the server's timeline branched off earlier", server.timeline, at.timeline)
 	}
 	end := history[i].end
 	switch {
 	case slot.ConfirmedFlush > at.lsn:
 		return 0, source.Lost(stopFault("changes between the two positions are not published", fixAdoptSlot,
-			"the server was promoted to timeline %d, and there the replication slot %s is at %s, beyond the checkpoint at %s on timeline %d: something else has read it, or it was recreated",
+			"the server was promoted to timeline %d, and there the replication slot %s is at %s, beyond the checkpoint at %s on timeline %d: "+
+				"another client has read the slot, or the slot was recreated",
 			server.timeline, slot.Name, slot.ConfirmedFlush, at.lsn, at.timeline))
 	case slot.ConfirmedFlush > end:
 		return 0, source.Lost(stopFault("changes between the two positions are not published", fixAdoptSlot,
-			"the server left timeline %d at %s, and the replication slot %s is at %s, after that: something else has read it, or it was recreated",
+			"the server left timeline %d at %s, and the replication slot %s is at the later position %s: "+
+				"another client has read the slot, or the slot was recreated",
 			at.timeline, end, slot.Name, slot.ConfirmedFlush))
 	}
 	return end, nil
@@ -312,7 +317,8 @@ func requireDescendant(ctx context.Context, replication *pgconn.PgConn, server p
 	}
 	if reached && end < at.lsn || end == 0 {
 		return stopFault("changes since the checkpoint are not published", "point source.postgres.url at the previous server; or, if this server replaces it: "+fixNewSlot,
-			"the server on timeline %d has never had the WAL at %s, which was read minutes before the loss: it is a copy that was made earlier", server.timeline, p)
+			"the server on timeline %d has never had the WAL at %s, which the pipeline had already read: "+
+				"the server is an older copy of the database", server.timeline, p)
 	}
 	return nil
 }

@@ -62,7 +62,7 @@ func TestAnotherTimelineIsReadOnlyWhereBothHistoriesAgree(t *testing.T) {
 		{"a checkpoint that the new primary has lost", at(5, 0x900), 0x300, at(3, 0x800), "", ""},
 		{"two switches", at(5, 0x900), 0x100, at(1, 0x200), "", ""},
 		{"a slot beyond the checkpoint", at(5, 0x900), 0x450, at(3, 0x400), "is at 0/450, beyond the checkpoint at 0/400", "--adopt-slot"},
-		{"a slot that was read on the new timeline", at(5, 0x900), 0x600, at(3, 0x800), "left timeline 3 at 0/500, and the replication slot s is at 0/600", "--adopt-slot"},
+		{"a slot that was read on the new timeline", at(5, 0x900), 0x600, at(3, 0x800), "left timeline 3 at 0/500, and the replication slot s is at the later position 0/600", "--adopt-slot"},
 		{"a branch that is no ancestor", at(5, 0x900), 0x300, at(2, 0x400), "does not descend from timeline 2", "--new-slot"},
 		{"the old primary", at(2, 0x900), 0x300, at(3, 0x400), "an old primary that has come back", "point source.postgres.url at the current primary"},
 		{"another system", place{"8", 5, 0x900}, 0x300, at(3, 0x400), "its system identifier is 8", "--adopt-slot"},

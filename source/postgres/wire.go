@@ -102,7 +102,7 @@ func (w *wire) pending() (int, error) {
 func (s *stream) logLarge(ctx context.Context) {
 	const large = 64 << 20
 	if size, err := s.wire.pending(); err == nil && size > max(large, len(s.wire.buf)) {
-		s.source.log.WarnContext(ctx, "a very large change needs its full size in memory", "bytes", size, "after", string(s.at.position()))
+		s.source.log.WarnContext(ctx, "a very large change is held in memory in full", "bytes", size, "after", string(s.at.position()))
 	}
 }
 
@@ -137,7 +137,7 @@ func (w *wire) fill() error {
 func noticeError(body []byte) error {
 	var m pgproto3.NoticeResponse
 	if err := m.Decode(body); err != nil {
-		return fmt.Errorf("reading a notice of the server: %w", err)
+		return fmt.Errorf("reading a notice from the server: %w", err)
 	}
 	return skippedError(&m)
 }
@@ -157,7 +157,7 @@ func skippedError(m *pgproto3.NoticeResponse) error {
 func serverError(body []byte) error {
 	var m pgproto3.ErrorResponse
 	if err := m.Decode(body); err != nil {
-		return fmt.Errorf("reading an error of the server: %w", err)
+		return fmt.Errorf("reading an error from the server: %w", err)
 	}
 	return classify(pgconn.ErrorResponseToPgError(&m), "reading the WAL")
 }
@@ -180,7 +180,7 @@ func feedbackInterval(ctx context.Context, conn *pgconn.PgConn) (time.Duration, 
 func (s *stream) Confirm(_ context.Context, p source.Position) error {
 	at, err := parsePosition(p)
 	if err != nil {
-		return fmt.Errorf("confirming: %w", err)
+		return fmt.Errorf("confirming the position: %w", err)
 	}
 	s.confirmed.Store(uint64(at.lsn))
 	select {
@@ -201,7 +201,7 @@ func (s *stream) feedback() error {
 	now, lsn := time.Now(), s.flushed()
 	ask := now.Sub(s.receivedAt) > s.feedbackEvery/2
 	if err := s.send(statusUpdate(lsn, now, ask)); err != nil {
-		return classify(err, "confirming to the server")
+		return classify(err, "confirming the position to the server")
 	}
 	s.reported, s.reportedAt = lsn, now
 	if ask {

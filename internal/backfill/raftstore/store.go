@@ -80,7 +80,8 @@ func Unsupported(replies map[string]cluster.Reply[cluster.SelfReport]) *kafkasyn
 	for _, id := range slices.Sorted(maps.Keys(replies)) {
 		if r := replies[id]; r.Err != nil {
 			return &kafkasync.Fault{
-				Class: kafkasync.Wait, What: fmt.Sprintf("backfills need the new release on every node, and node %s does not respond: %v", id, r.Err),
+				Class: kafkasync.Wait, What: fmt.Sprintf("a backfill needs every node to run a release that supports backfills, "+
+					"and node %s does not respond: %v", id, r.Err),
 				Fix: "start node " + id + ", or remove it from the cluster",
 			}
 		}
@@ -119,7 +120,7 @@ func decodeBackfill(s raftstate.Backfill) backfill.Backfill {
 	one := backfill.Backfill{}
 	if err := json.Unmarshal([]byte(s.Data), &one); err != nil { // stored by a newer release that has changed a field
 		one = backfill.Backfill{State: backfill.Failed}
-		one.SetFault(&kafkasync.Fault{What: "this release cannot read the backfill", Err: err})
+		one.SetFault(&kafkasync.Fault{What: "the backfill was stored in a format that this release cannot read", Err: err})
 	}
 	if one.Error != "" && one.Fault == nil { // stored by an earlier release
 		one.Fault = &kafkasync.Fault{What: one.Error}

@@ -38,7 +38,7 @@ func New(raw []byte) (e Event, err error) {
 		return e, fmt.Errorf("reading the binlog: %w", err)
 	}
 	if int(e.Header.EventSize) != len(raw) {
-		return e, fmt.Errorf("reading the binlog: an event of %d bytes says that it has %d", len(raw), e.Header.EventSize)
+		return e, fmt.Errorf("reading the binlog: an event has %d bytes, but its header says %d", len(raw), e.Header.EventSize)
 	}
 	return e, nil
 }
@@ -62,7 +62,7 @@ func (e *Event) Decode(into replication.Event) error {
 func Guarded(decode func() error) (err error) {
 	defer func() {
 		if recover() != nil {
-			err = errors.New("it is cut short")
+			err = errors.New("the event is truncated")
 		}
 	}()
 	return decode()

@@ -123,7 +123,7 @@ func (p *packet) drop() { p.event.more.free() }
 func (p *packet) take(checksum bool) (Event, error) {
 	e := p.event
 	if p.left > 0 || e.Raw == nil {
-		return Event{}, errors.New("an event is cut short")
+		return Event{}, errors.New("a binlog event is truncated")
 	}
 	p.status, p.head, p.event = p.status[:0], p.head[:0], Event{}
 	if !checksum || e.Header.EventType == replication.FORMAT_DESCRIPTION_EVENT {

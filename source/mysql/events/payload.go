@@ -45,7 +45,7 @@ func OpenPayload(e *Event) (*Payload, error) {
 		}
 		length, r, err := packedInt(rest)
 		if err != nil || uint64(len(r)) < length {
-			return nil, errors.New("decoding the binlog: a compressed transaction is cut short")
+			return nil, errors.New("decoding the binlog: a compressed transaction is truncated")
 		}
 		if field == kindField {
 			if kind, _, err = packedInt(r[:length]); err != nil {
@@ -66,7 +66,7 @@ func OpenPayload(e *Event) (*Payload, error) {
 
 // packedInt reads a length-encoded integer.
 func packedInt(p []byte) (n uint64, rest []byte, err error) {
-	short := errors.New("decoding the binlog: a compressed transaction is cut short")
+	short := errors.New("decoding the binlog: a compressed transaction is truncated")
 	if len(p) == 0 {
 		return 0, nil, short
 	}

@@ -54,7 +54,7 @@ const AlgorithmOffset = 5
 // hasChecksums reads from the format description of a file whether its events have checksums.
 func hasChecksums(format []byte) (bool, error) {
 	if len(format) < replication.EventHeaderSize+AlgorithmOffset {
-		return false, errors.New("the binlog's format is cut short")
+		return false, errors.New("the binlog's format description event is truncated")
 	}
 	return format[len(format)-AlgorithmOffset] == byte(replication.BINLOG_CHECKSUM_ALG_CRC32), nil
 }

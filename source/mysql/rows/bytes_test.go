@@ -150,20 +150,20 @@ func TestADamagedBodyIsAnError(t *testing.T) {
 		body string
 		want string
 	}{
-		{replication.WRITE_ROWS_EVENTv0, "", "event WriteRowsEventV0 (20) is not one whose rows can be read"},
-		{replication.WRITE_ROWS_EVENTv2, "010000000000 0100 0100 02 03 00 01000000 00000000", "the event is cut short"}, // extra data shorter than its length
-		{replication.WRITE_ROWS_EVENTv2, "010000000000 0100 0900 02 03 00 0100", "the event is cut short"},
+		{replication.WRITE_ROWS_EVENTv0, "", "event WriteRowsEventV0 (20) is not a supported rows event"},
+		{replication.WRITE_ROWS_EVENTv2, "010000000000 0100 0100 02 03 00 01000000 00000000", "the event is truncated"}, // extra data shorter than its length
+		{replication.WRITE_ROWS_EVENTv2, "010000000000 0100 0900 02 03 00 0100", "the event is truncated"},
 		{replication.WRITE_ROWS_EVENTv1, "010000000000 0100 03 07 00 01000000", "the event has 3 columns, the table's description in the binlog has 2"},
-		{replication.WRITE_ROWS_EVENTv1, "010000000000 0100 fb", "the event is cut short"},
+		{replication.WRITE_ROWS_EVENTv1, "010000000000 0100 fb", "the event is truncated"},
 		{replication.WRITE_ROWS_EVENTv1, "010000000000 0100 02 00 0102", "2 bytes follow rows without columns"},
-		{replication.WRITE_ROWS_EVENTv1, "010000000000 0100 02 03 00 01000000 ffffffff 00", `column "j": the event is cut short`},
+		{replication.WRITE_ROWS_EVENTv1, "010000000000 0100 02 03 00 01000000 ffffffff 00", `column "j": the event is truncated`},
 		{replication.PARTIAL_UPDATE_ROWS_EVENT, "010000000000 0100 0200 02 01 02 00 01000000 02 00", "the event has options 0x2, want 0 or 1"},
-		{replication.PARTIAL_UPDATE_ROWS_EVENT, "010000000000 0100 0200 02 01 02 00 01000000", "the event is cut short"},
-		{replication.MARIADB_WRITE_ROWS_COMPRESSED_EVENT_V1, "010000000000 0100 02 03", "the event is cut short"},
+		{replication.PARTIAL_UPDATE_ROWS_EVENT, "010000000000 0100 0200 02 01 02 00 01000000", "the event is truncated"},
+		{replication.MARIADB_WRITE_ROWS_COMPRESSED_EVENT_V1, "010000000000 0100 02 03", "the event is truncated"},
 		{replication.MARIADB_WRITE_ROWS_COMPRESSED_EVENT_V1, "010000000000 0100 02 03 9105", "compressed by method 1"},
 		{replication.MARIADB_WRITE_ROWS_COMPRESSED_EVENT_V1, "010000000000 0100 02 03 8109 00", "decompressing rows: unexpected EOF"},
 		{replication.MARIADB_WRITE_ROWS_COMPRESSED_EVENT_V1, "010000000000 0100 02 03 8109 789c63602065", "decompressing rows"},
-		{replication.MARIADB_WRITE_ROWS_COMPRESSED_EVENT_V1, "010000000000 0100 02 03 8103 789c636040050000100001", "not the one that the event says"},
+		{replication.MARIADB_WRITE_ROWS_COMPRESSED_EVENT_V1, "010000000000 0100 02 03 8103 789c636040050000100001", "differs from the length in the event"},
 	} {
 		err := l.Rows(c.kind, unhex(t, c.body), func(_, _ []source.Value) error { return nil })
 		if err == nil || !strings.HasPrefix(err.Error(), "decoding rows of shop.products: ") || !strings.Contains(err.Error(), c.want) {
@@ -204,12 +204,12 @@ func TestADescriptionThatIsDamagedIsAnError(t *testing.T) {
 		m    replication.TableMapEvent
 		want string
 	}{
-		{replication.TableMapEvent{ColumnType: []byte{3}, ColumnMeta: []uint16{0}, ColumnName: [][]byte{[]byte("a"), []byte("b")}}, "it has 2 names for 1 columns"},
-		{replication.TableMapEvent{ColumnType: []byte{3}, ColumnMeta: []uint16{0}, ColumnName: [][]byte{[]byte("a")}, PrimaryKey: []uint64{1}}, "its primary key has column 1 of 1"},
+		{replication.TableMapEvent{ColumnType: []byte{3}, ColumnMeta: []uint16{0}, ColumnName: [][]byte{[]byte("a"), []byte("b")}}, "the description has 2 names for 1 columns"},
+		{replication.TableMapEvent{ColumnType: []byte{3}, ColumnMeta: []uint16{0}, ColumnName: [][]byte{[]byte("a")}, PrimaryKey: []uint64{1}}, "the primary key refers to column 1 of 1"},
 		{replication.TableMapEvent{
 			ColumnType: []byte{0xfe}, ColumnMeta: []uint16{0xf701}, ColumnName: [][]byte{[]byte("e")},
 			EnumSetColumnCharset: []uint64{35}, EnumStrValue: [][][]byte{{{1}}},
-		}, `column "e": converting text to UTF-8: it has 1 bytes, want pairs`},
+		}, `column "e": converting text to UTF-8: got 1 bytes, want a multiple of 2`},
 	} {
 		c.m.Schema, c.m.Table = []byte("shop"), []byte("products")
 		if _, _, err := TableInfoOf(&c.m, false); err == nil || err.Error() != "reading the description of shop.products in the binlog: "+c.want {
@@ -247,7 +247,7 @@ func TestADescriptionMayLackWhatNobodyWants(t *testing.T) {
 		t.Error(err)
 	}
 	for i := range 3 {
-		if _, err := NewLayout(&m, info, []int{i}); err == nil || !strings.Contains(err.Error(), "its charset is not known") {
+		if _, err := NewLayout(&m, info, []int{i}); err == nil || !strings.Contains(err.Error(), "the column's charset is unknown") {
 			t.Errorf("column %d: got %v", i, err)
 		}
 	}

@@ -30,7 +30,7 @@ func textDecoder(charset string) (decoder, error) {
 	case "utf32":
 		return decodeUTF32, nil
 	case "":
-		return nil, errors.New("its charset is not known")
+		return nil, errors.New("the column's charset is unknown")
 	}
 	if high := highHalf(charset); high != "" {
 		return singleByteDecoder(charset, high), nil
@@ -38,7 +38,8 @@ func textDecoder(charset string) (decoder, error) {
 	if d := doubleByteOf(charset); d != nil {
 		return d.decoder(), nil
 	}
-	return nil, fmt.Errorf("its charset %s cannot be converted to UTF-8 here: ALTER TABLE ... MODIFY it with CHARACTER SET utf8mb4", charset)
+	return nil, fmt.Errorf("the column's charset %s cannot be converted to UTF-8: change the column with ALTER TABLE ... "+
+		"MODIFY ... CHARACTER SET utf8mb4", charset)
 }
 
 // convertible reports whether textDecoder knows a charset.
@@ -132,7 +133,7 @@ func (a *arena) convert(t transform.Transformer, text []byte) error {
 func utf16Decoder(unit func([]byte) uint64) decoder {
 	return func(a *arena, wire []byte) (source.Value, error) {
 		if len(wire)%2 != 0 {
-			return source.Value{}, fmt.Errorf("converting text to UTF-8: it has %d bytes, want pairs", len(wire))
+			return source.Value{}, fmt.Errorf("converting text to UTF-8: got %d bytes, want a multiple of 2", len(wire))
 		}
 		at := len(a.bytes)
 		for ; len(wire) > 0; wire = wire[2:] {
@@ -150,7 +151,7 @@ func utf16Decoder(unit func([]byte) uint64) decoder {
 
 func decodeUTF32(a *arena, wire []byte) (source.Value, error) {
 	if len(wire)%4 != 0 {
-		return source.Value{}, fmt.Errorf("converting text to UTF-8: it has %d bytes, want fours", len(wire))
+		return source.Value{}, fmt.Errorf("converting text to UTF-8: got %d bytes, want a multiple of 4", len(wire))
 	}
 	at := len(a.bytes)
 	for ; len(wire) > 0; wire = wire[4:] {

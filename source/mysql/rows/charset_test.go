@@ -98,8 +98,8 @@ func TestACollationTellsTheCharset(t *testing.T) {
 
 func TestAnUnknownCharsetIsRefusedBeforeItsRows(t *testing.T) {
 	for charset, want := range map[string]string{
-		"":        "its charset is not known",
-		"klingon": "its charset klingon cannot be converted to UTF-8 here: ALTER TABLE ... MODIFY it with CHARACTER SET utf8mb4",
+		"":        "the column's charset is unknown",
+		"klingon": "the column's charset klingon cannot be converted to UTF-8: change the column with ALTER TABLE ... MODIFY ... CHARACTER SET utf8mb4",
 	} {
 		if _, err := textDecoder(charset); err == nil || err.Error() != want {
 			t.Errorf("%q: got %v, want %s", charset, err, want)

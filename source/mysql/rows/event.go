@@ -47,7 +47,7 @@ func parseRows(kind replication.EventType, body []byte, columns int) (e rowsEven
 	case replication.MARIADB_DELETE_ROWS_COMPRESSED_EVENT_V1:
 		before, e.compressed = true, true
 	default:
-		return rowsEvent{}, fmt.Errorf("event %s (%d) is not one whose rows can be read", kind, byte(kind))
+		return rowsEvent{}, fmt.Errorf("event %s (%d) is not a supported rows event", kind, byte(kind))
 	}
 	r := &e.rest
 	r.take(8)
@@ -203,7 +203,7 @@ func (f *inflater) inflate(packed []byte) ([]byte, error) {
 	// The length may be damaged, so memory is allocated only for data that comes.
 	n, err := io.Copy(&f.out, io.LimitReader(f.zlib, int64(min(size, 1<<32))+1))
 	if err == nil && uint64(n) != size {
-		err = errors.New("their length is not the one that the event says")
+		err = errors.New("the decompressed length differs from the length in the event")
 	}
 	if err != nil {
 		return nil, fmt.Errorf("decompressing rows: %w", err)

@@ -47,35 +47,35 @@ func newField(code byte, meta uint16) (field, error) {
 		f.width = 5 + (low+1)/2
 	case mysql.MYSQL_TYPE_BIT: // whole bytes, and bits of another
 		if f.width = high + (low+7)/8; f.width > 8 {
-			return field{}, fmt.Errorf("the binlog has %d bits for it, want at most 64", 8*high+low)
+			return field{}, fmt.Errorf("the binlog gives the column %d bits, want at most 64", 8*high+low)
 		}
 	case mysql.MYSQL_TYPE_NEWDECIMAL:
 		if low > high || high > 65 {
-			return field{}, fmt.Errorf("the binlog has a decimal of %d digits, %d of them after the point", high, low)
+			return field{}, fmt.Errorf("the binlog describes an invalid decimal of %d digits, %d of them after the point", high, low)
 		}
 		f.width = decimalSize(high-low) + decimalSize(low)
 	case mysql.MYSQL_TYPE_VARCHAR, mysql.MYSQL_TYPE_VAR_STRING:
 		f.width, f.prefix = int(meta), lengthSize(int(meta))
 	case mysql.MYSQL_TYPE_BLOB, mysql.MYSQL_TYPE_GEOMETRY, mysql.MYSQL_TYPE_JSON, mysql.MYSQL_TYPE_VECTOR:
 		if low < 1 || low > 4 {
-			return field{}, fmt.Errorf("the binlog has a type %d whose length has %d bytes, want 1 to 4", code, low)
+			return field{}, fmt.Errorf("the binlog gives the column type %d with a length prefix of %d bytes, want 1 to 4", code, low)
 		}
 		f.prefix = low
 	case mysql.MYSQL_TYPE_STRING:
 		return newStringField(high, low)
 	case typeBlobCompressed, typeVarcharCompressed:
 		if meta == 0 {
-			return field{}, errors.New("it is COMPRESSED, and the description in the binlog was not mended")
+			return field{}, errors.New("the column is COMPRESSED, and the binlog does not give its length")
 		}
 		if f.prefix = low; code == typeVarcharCompressed {
 			f.prefix = lengthSize(int(meta))
 		}
 	default:
-		return field{}, fmt.Errorf("the binlog has type %d for it, which is not supported", code)
+		return field{}, fmt.Errorf("the binlog gives the column type %d, which is not supported", code)
 	}
 	if code == mysql.MYSQL_TYPE_TIME2 || code == mysql.MYSQL_TYPE_TIMESTAMP2 || code == mysql.MYSQL_TYPE_DATETIME2 {
 		if low > 6 {
-			return field{}, fmt.Errorf("the binlog has %d digits of a second for it, want at most 6", low)
+			return field{}, fmt.Errorf("the binlog gives the column %d fractional digits of a second, want at most 6", low)
 		}
 	}
 	return f, nil
@@ -90,11 +90,11 @@ func newStringField(kind, length int) (field, error) {
 		code == mysql.MYSQL_TYPE_SET && length >= 1 && length <= 8:
 		return field{code: code, meta: uint16(length), width: length}, nil
 	case code == mysql.MYSQL_TYPE_ENUM, code == mysql.MYSQL_TYPE_SET:
-		return field{}, fmt.Errorf("the binlog has an enum or a set of %d bytes for it", length)
+		return field{}, fmt.Errorf("the binlog describes the column as an ENUM or SET of %d bytes, which is invalid", length)
 	case kind != 0: // 0: from a server before 5.0
 		length |= (kind&0x30 ^ 0x30) << 4
 		if code|0x30 != mysql.MYSQL_TYPE_STRING {
-			return field{}, fmt.Errorf("the binlog has a string of type %d for it, which is not supported", code)
+			return field{}, fmt.Errorf("the binlog gives the column the string type %d, which is not supported", code)
 		}
 	}
 	return field{code: mysql.MYSQL_TYPE_STRING, width: length, prefix: lengthSize(length)}, nil
@@ -116,14 +116,15 @@ func (f *field) matches(info *ColumnInfo) error {
 	switch {
 	case info.DataType == "":
 		if info.ambiguous && f.isOldTime() {
-			return errors.New("the binlog does not show how many bytes it has: it is of MariaDB's format before 10.1")
+			return errors.New("the binlog does not show the column's size: the column uses the temporal format of MariaDB before 10.1")
 		}
 		return nil
 	case len(typesOf(info.DataType)) > 0 && !slices.Contains(typesOf(info.DataType), f.code):
-		return fmt.Errorf("it is %s now, but the binlog has type %d for it: it was written when the table had a different definition", info.DataType, f.code)
+		return fmt.Errorf("the column is %s now, but has type %d in the binlog: "+
+			"the row was written when the table had a different definition", info.DataType, f.code)
 	case f.isOldTime() && info.Fraction > 0:
-		return errors.New("it has fractions of a second in MariaDB's format before 10.1, which cannot be read from the binlog: ALTER TABLE " +
-			"... MODIFY it with mysql56_temporal_format=ON")
+		return errors.New("the column has fractional seconds in the format of MariaDB before 10.1, which cannot be read from the binlog: " +
+			"run ALTER TABLE ... MODIFY on the column with mysql56_temporal_format=ON")
 	}
 	return nil
 }

@@ -59,7 +59,7 @@ type jsonPrinter struct {
 	budget int
 }
 
-var errJSON = errors.New("it is damaged")
+var errJSON = errors.New("the document is damaged")
 
 // spend fails if more bytes are printed than there are.
 func (d *jsonPrinter) spend(n int) error {
@@ -74,7 +74,7 @@ func (d *jsonPrinter) value(kind byte, data []byte, depth int) error {
 	switch kind {
 	case jsonSmallObject, jsonLargeObject, jsonSmallArray, jsonLargeArray:
 		if depth >= maxJSONDepth {
-			return fmt.Errorf("it is nested more than %d deep", maxJSONDepth)
+			return fmt.Errorf("the document is nested more than %d levels deep", maxJSONDepth)
 		}
 		return d.container(kind, data, depth+1)
 	case jsonString:
@@ -117,7 +117,7 @@ func (d *jsonPrinter) scalar(kind byte, data []byte) error {
 	case jsonLiteral:
 		literals := [...]string{"null", "true", "false"}
 		if n >= uint64(len(literals)) {
-			return fmt.Errorf("it has a literal %d, which is not known", n)
+			return fmt.Errorf("the document has the unknown literal %d", n)
 		}
 		d.bytes = append(d.bytes, literals[n]...)
 	case jsonInt16, jsonInt32, jsonInt64:
@@ -127,7 +127,7 @@ func (d *jsonPrinter) scalar(kind byte, data []byte) error {
 	case jsonDouble:
 		d.double(math.Float64frombits(n))
 	default:
-		return fmt.Errorf("it has a value of type %d, which is not known", kind)
+		return fmt.Errorf("the document has a value of the unknown type %d", kind)
 	}
 	return nil
 }

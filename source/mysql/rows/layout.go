@@ -19,7 +19,7 @@ import (
 )
 
 // ErrPartial is the error for a wanted JSON column of which an update has logged only the changes.
-var ErrPartial = errors.New("the binlog contains only a partial update of it")
+var ErrPartial = errors.New("the binlog contains only a partial update of the value")
 
 // Layout decodes the rows of one version of a table: the wanted columns are decoded, the others are skipped by their
 // length. It is for one goroutine, and allocates nothing per row: the rows that it hands out live in its own memory.
@@ -53,7 +53,7 @@ func NewLayout(m *replication.TableMapEvent, info *TableInfo, wanted []int) (*La
 		new:   make([]source.Value, len(wanted)),
 	}
 	if len(info.Columns) != len(m.ColumnType) || len(m.ColumnMeta) != len(m.ColumnType) {
-		return nil, fmt.Errorf("the binlog has %d columns for the rows of %s, its description has %d", len(m.ColumnType), l.table, len(info.Columns))
+		return nil, fmt.Errorf("the binlog has %d columns for the rows of %s, but the table definition has %d", len(m.ColumnType), l.table, len(info.Columns))
 	}
 	l.columns = make([]column, len(m.ColumnType))
 	for i := range l.columns {
@@ -80,7 +80,7 @@ func (l *Layout) want(info *TableInfo, wanted []int) error {
 			continue
 		}
 		if i >= len(l.columns) || l.columns[i].slot >= 0 {
-			return fmt.Errorf("choosing the columns of %s: got place %d of %d, or got it twice", l.table, i, len(l.columns))
+			return fmt.Errorf("choosing the columns of %s: column index %d of %d is out of range or repeated", l.table, i, len(l.columns))
 		}
 		c := &l.columns[i]
 		c.slot = slot
@@ -170,7 +170,7 @@ func (l *Layout) row(e *rowsEvent) (old, now []source.Value, err error) {
 }
 
 // errCutShort is the error of a body that ends within a row.
-var errCutShort = errors.New("the event is cut short")
+var errCutShort = errors.New("the event is truncated")
 
 // image decodes one image of a row into row. The image holds count columns, those that present has bits for. partial
 // has a bit for each JSON column: whether the image holds only the changed parts of it.

@@ -23,7 +23,8 @@ func pluginDecoder(dataType string, width int) (decoder, error) {
 		write = func(a *arena, whole [16]byte) { a.inet4(whole[:4]) }
 	}
 	if width != want {
-		return nil, fmt.Errorf("it is %s now, but the binlog has %d bytes for it: it was written when the table had a different definition", dataType, width)
+		return nil, fmt.Errorf("the column is %s now, but has %d bytes in the binlog: "+
+			"the row was written when the table had a different definition", dataType, width)
 	}
 	return func(a *arena, wire []byte) (source.Value, error) {
 		if len(wire) > want {

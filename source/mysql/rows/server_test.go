@@ -89,9 +89,9 @@ func TestWhatMariaDBDoesNotTellIsRefused(t *testing.T) {
 		CREATE TABLE c (id binary(16) PRIMARY KEY); INSERT INTO c VALUES (1)`)
 	events := r.events(t)
 	for i, want := range []string{
-		`column "t" of %s.a: the binlog does not show how many bytes it has`,
-		`column "c" of %s.b: it is COMPRESSED, which cannot be read from the binlog: ALTER TABLE`,
-		`column "id" of %s.c: the binlog does not show what its 16 bytes are: BINARY, or UUID, INET6 or INET4`,
+		`column "t" of %s.a: the binlog does not show the column's size`,
+		`column "c" of %s.b: the column is COMPRESSED, which cannot be read from the binlog: run ALTER TABLE`,
+		`column "id" of %s.c: the binlog does not show whether the column's 16 bytes are BINARY, UUID, INET6 or INET4`,
 	} {
 		want = fmt.Sprintf(want, r.database)
 		if _, err := r.tryLayout(t, events[i]); err == nil || !strings.HasPrefix(err.Error(), want) {
@@ -103,7 +103,7 @@ func TestWhatMariaDBDoesNotTellIsRefused(t *testing.T) {
 		t.Fatalf("got %+v %v, want a column that is not clear", info, err)
 	}
 	r.clarify(t, "a", info)
-	if _, err := NewLayout(events[0].table, info, nil); err == nil || !strings.Contains(err.Error(), "MariaDB's format before 10.1, which cannot be read") {
+	if _, err := NewLayout(events[0].table, info, nil); err == nil || !strings.Contains(err.Error(), "the format of MariaDB before 10.1, which cannot be read") {
 		t.Errorf("got %v of a time with a fraction", err)
 	}
 }
@@ -153,7 +153,7 @@ func TestAPartOfADocumentIsRefusedWhereItIsWanted(t *testing.T) {
 			t.Errorf("got %v %v, want %s", rows, err, want)
 		}
 	}
-	if _, err := copyRows(r.layout(t, events[0], "j"), events[0]); err == nil || !strings.Contains(err.Error(), `column "j": the binlog contains only a partial update of it`) {
+	if _, err := copyRows(r.layout(t, events[0], "j"), events[0]); err == nil || !strings.Contains(err.Error(), `column "j": the binlog contains only a partial update of the value`) {
 		t.Errorf("got %v of a document in parts", err)
 	}
 	rows, err := copyRows(r.layout(t, events[1], "j"), events[1])
@@ -283,12 +283,12 @@ func TestALogWithoutNamesIsReadWithAnotherDescription(t *testing.T) {
 		wantRows(t, []string{shown(rows[0].new)}, `"ü" 18446744073709551615n "é"`)
 
 		info.Columns[0].DataType = "int"
-		want := fmt.Sprintf(`column "id" of %s.a: it is int now, but the binlog has type 8 for it: it was written when the table had a different definition`, r.database)
+		want := fmt.Sprintf(`column "id" of %s.a: the column is int now, but has type 8 in the binlog: the row was written when the table had a different definition`, r.database)
 		if _, err := NewLayout(e.table, info, nil); err == nil || err.Error() != want {
 			t.Errorf("got %v, want %s", err, want)
 		}
 		info.Columns = info.Columns[:2]
-		want = fmt.Sprintf(`the binlog has 3 columns for the rows of %s.a, its description has 2`, r.database)
+		want = fmt.Sprintf(`the binlog has 3 columns for the rows of %s.a, but the table definition has 2`, r.database)
 		if _, err := NewLayout(e.table, info, nil); err == nil || err.Error() != want {
 			t.Errorf("got %v, want %s", err, want)
 		}

@@ -119,7 +119,7 @@ func (t *TableInfo) IsSequence() bool {
 
 func readTableInfo(m *replication.TableMapEvent, mariaDB bool) (*TableInfo, error) {
 	if len(m.ColumnName) != len(m.ColumnType) || len(m.ColumnMeta) != len(m.ColumnType) {
-		return nil, fmt.Errorf("it has %d names for %d columns", len(m.ColumnName), len(m.ColumnType))
+		return nil, fmt.Errorf("the description has %d names for %d columns", len(m.ColumnName), len(m.ColumnType))
 	}
 	info := &TableInfo{Columns: make([]ColumnInfo, len(m.ColumnType))}
 	numbers, texts, choices, enums, sets := 0, 0, 0, 0, 0
@@ -152,7 +152,7 @@ func readTableInfo(m *replication.TableMapEvent, mariaDB bool) (*TableInfo, erro
 	}
 	for _, i := range m.PrimaryKey {
 		if i >= uint64(len(info.Columns)) {
-			return nil, fmt.Errorf("its primary key has column %d of %d", i, len(info.Columns))
+			return nil, fmt.Errorf("the primary key refers to column %d of %d", i, len(info.Columns))
 		}
 		info.PrimaryKey = append(info.PrimaryKey, int(i))
 	}
@@ -269,7 +269,7 @@ func Mend(m *replication.TableMapEvent, body []byte) error {
 		}
 	}
 	if r.broken || lengths.broken || len(lengths.rest) != 0 {
-		return fmt.Errorf("reading the description of %s.%s in the binlog: its lengths do not fit its columns", m.Schema, m.Table)
+		return fmt.Errorf("reading the description of %s.%s in the binlog: the column metadata does not match the column types", m.Schema, m.Table)
 	}
 	m.ColumnMeta = meta
 	return nil

@@ -54,14 +54,14 @@ func setDecoder(width int, info *ColumnInfo) (decoder, error) {
 // elementsOf returns the elements of an enum or a set whose values have width bytes in the log.
 func elementsOf(info *ColumnInfo, width, most int) ([][]byte, error) {
 	if len(info.Elements) > most {
-		return nil, fmt.Errorf("its description has %d elements, and the binlog %d bytes for them: it was written when the table had a "+
-			"different definition", len(info.Elements), width)
+		return nil, fmt.Errorf("the column has %d ENUM or SET values now, but %d bytes in the binlog: "+
+			"the row was written when the table had a different definition", len(info.Elements), width)
 	}
 	if len(info.Elements) == 0 {
 		if _, err := textDecoder(info.Charset); err != nil {
 			return nil, err
 		}
-		return nil, errors.New("its elements are not known")
+		return nil, errors.New("the column's ENUM or SET values are unknown")
 	}
 	elements := make([][]byte, len(info.Elements))
 	for i, e := range info.Elements {

@@ -79,11 +79,12 @@ func decoderOf(f field, info *ColumnInfo) (decoder, error) {
 	case mysql.MYSQL_TYPE_STRING:
 		return stringDecoder(f, info)
 	case typeBlobCompressed, typeVarcharCompressed:
-		return nil, errors.New("it is COMPRESSED, which cannot be read from the binlog: ALTER TABLE ... MODIFY it without COMPRESSED")
+		return nil, errors.New("the column is COMPRESSED, which cannot be read from the binlog: run ALTER TABLE ... " +
+			"MODIFY on the column without COMPRESSED")
 	case mysql.MYSQL_TYPE_VARCHAR, mysql.MYSQL_TYPE_VAR_STRING, mysql.MYSQL_TYPE_BLOB:
 		return textDecoder(info.Charset)
 	}
-	return nil, fmt.Errorf("the binlog has type %d for it, which cannot be decoded", f.code)
+	return nil, fmt.Errorf("the binlog gives the column type %d, which cannot be decoded", f.code)
 }
 
 // stringDecoder returns the decoder for types of a fixed length: CHAR and BINARY, and those of MariaDB that are stored
@@ -91,7 +92,7 @@ func decoderOf(f field, info *ColumnInfo) (decoder, error) {
 func stringDecoder(f field, info *ColumnInfo) (decoder, error) {
 	switch {
 	case info.ambiguous && info.DataType == "":
-		return nil, fmt.Errorf("the binlog does not show what its %d bytes are: BINARY, or UUID, INET6 or INET4", f.width)
+		return nil, fmt.Errorf("the binlog does not show whether the column's %d bytes are BINARY, UUID, INET6 or INET4", f.width)
 	case info.DataType == "uuid", info.DataType == "inet6", info.DataType == "inet4":
 		return pluginDecoder(info.DataType, f.width)
 	case info.Charset == charsetBinary:

@@ -107,24 +107,24 @@ func TestWhatTheLogCannotSayOfAColumnIsRefused(t *testing.T) {
 		column logged
 		want   string
 	}{
-		{logged{mysql.MYSQL_TYPE_DECIMAL, 0, ColumnInfo{}}, "the binlog has type 0 for it, which is not supported"},
-		{logged{200, 0, ColumnInfo{}}, "the binlog has type 200 for it, which is not supported"},
-		{logged{mysql.MYSQL_TYPE_NEWDECIMAL, 2<<8 | 3, ColumnInfo{}}, "the binlog has a decimal of 2 digits, 3 of them after the point"},
-		{logged{mysql.MYSQL_TYPE_NEWDECIMAL, 66 << 8, ColumnInfo{}}, "the binlog has a decimal of 66 digits"},
-		{logged{mysql.MYSQL_TYPE_BLOB, 5, ColumnInfo{}}, "whose length has 5 bytes, want 1 to 4"},
-		{logged{mysql.MYSQL_TYPE_TIME2, 7, ColumnInfo{}}, "the binlog has 7 digits of a second for it, want at most 6"},
-		{logged{mysql.MYSQL_TYPE_BIT, 8<<8 | 1, ColumnInfo{}}, "the binlog has 65 bits for it, want at most 64"},
-		{logged{mysql.MYSQL_TYPE_STRING, 0xf7<<8 | 3, ColumnInfo{}}, "an enum or a set of 3 bytes"},
-		{logged{mysql.MYSQL_TYPE_STRING, 0x01<<8 | 3, ColumnInfo{}}, "a string of type 1 for it"},
-		{logged{mysql.MYSQL_TYPE_VARCHAR, 9, ColumnInfo{}}, "its charset is not known"},
-		{logged{mysql.MYSQL_TYPE_STRING, 0xf7<<8 | 1, ColumnInfo{Charset: "utf8mb4"}}, "its elements are not known"},
-		{logged{mysql.MYSQL_TYPE_STRING, 0xf8<<8 | 1, ColumnInfo{Charset: "klingon"}}, "its charset klingon cannot be converted"},
-		{logged{mysql.MYSQL_TYPE_STRING, 0xf8<<8 | 1, ColumnInfo{Charset: "utf8mb4", Elements: slices.Repeat([]string{"a"}, 9)}}, "its " +
-			"description has 9 elements, and the binlog 1 bytes for them"},
-		{logged{mysql.MYSQL_TYPE_STRING, 0xfe<<8 | 4, ColumnInfo{DataType: "uuid"}}, "it is uuid now, but the binlog has 4 bytes for it"},
+		{logged{mysql.MYSQL_TYPE_DECIMAL, 0, ColumnInfo{}}, "the binlog gives the column type 0, which is not supported"},
+		{logged{200, 0, ColumnInfo{}}, "the binlog gives the column type 200, which is not supported"},
+		{logged{mysql.MYSQL_TYPE_NEWDECIMAL, 2<<8 | 3, ColumnInfo{}}, "the binlog describes an invalid decimal of 2 digits, 3 of them after the point"},
+		{logged{mysql.MYSQL_TYPE_NEWDECIMAL, 66 << 8, ColumnInfo{}}, "the binlog describes an invalid decimal of 66 digits"},
+		{logged{mysql.MYSQL_TYPE_BLOB, 5, ColumnInfo{}}, "with a length prefix of 5 bytes, want 1 to 4"},
+		{logged{mysql.MYSQL_TYPE_TIME2, 7, ColumnInfo{}}, "the binlog gives the column 7 fractional digits of a second, want at most 6"},
+		{logged{mysql.MYSQL_TYPE_BIT, 8<<8 | 1, ColumnInfo{}}, "the binlog gives the column 65 bits, want at most 64"},
+		{logged{mysql.MYSQL_TYPE_STRING, 0xf7<<8 | 3, ColumnInfo{}}, "an ENUM or SET of 3 bytes"},
+		{logged{mysql.MYSQL_TYPE_STRING, 0x01<<8 | 3, ColumnInfo{}}, "the string type 1,"},
+		{logged{mysql.MYSQL_TYPE_VARCHAR, 9, ColumnInfo{}}, "the column's charset is unknown"},
+		{logged{mysql.MYSQL_TYPE_STRING, 0xf7<<8 | 1, ColumnInfo{Charset: "utf8mb4"}}, "the column's ENUM or SET values are unknown"},
+		{logged{mysql.MYSQL_TYPE_STRING, 0xf8<<8 | 1, ColumnInfo{Charset: "klingon"}}, "the column's charset klingon cannot be converted"},
+		{logged{mysql.MYSQL_TYPE_STRING, 0xf8<<8 | 1, ColumnInfo{Charset: "utf8mb4", Elements: slices.Repeat([]string{"a"}, 9)}}, "the " +
+			"column has 9 ENUM or SET values now, but 1 bytes in the binlog"},
+		{logged{mysql.MYSQL_TYPE_STRING, 0xfe<<8 | 4, ColumnInfo{DataType: "uuid"}}, "the column is uuid now, but has 4 bytes in the binlog"},
 		{logged{mysql.MYSQL_TYPE_STRING, 0xfe<<8 | 8, ColumnInfo{Charset: charsetBinary, DataType: "macaddr"}}, "its type macaddr is not supported"},
-		{logged{typeBlobCompressed, 0, ColumnInfo{}}, "it is COMPRESSED, and the description in the binlog was not mended"},
-		{logged{typeVarcharCompressed, 9, ColumnInfo{}}, "it is COMPRESSED, which cannot be read from the binlog"},
+		{logged{typeBlobCompressed, 0, ColumnInfo{}}, "the column is COMPRESSED, and the binlog does not give its length"},
+		{logged{typeVarcharCompressed, 9, ColumnInfo{}}, "the column is COMPRESSED, which cannot be read from the binlog"},
 	} {
 		f, err := newField(c.column.code, c.column.meta)
 		if err == nil {
@@ -138,33 +138,33 @@ func TestWhatTheLogCannotSayOfAColumnIsRefused(t *testing.T) {
 
 func TestADocumentThatIsDamagedIsAnError(t *testing.T) {
 	for wire, want := range map[string]string{
-		"04":                                "it is damaged",
-		"0403":                              "it has a literal 3, which is not known",
-		"0500":                              "it is damaged",
-		"0d0000":                            "it has a value of type 13, which is not known",
-		"0c":                                "it is damaged",
-		"0c01ff":                            "it is damaged", // no UTF-8
-		"0c0561":                            "it is damaged",
-		"0cffffffffffffffffffff01":          "it is damaged",
-		"0f":                                "it is damaged",
-		"0ff605":                            "it is damaged",
-		"0ff60105":                          "it is damaged", // half a decimal
-		"0ff60402030000":                    "the binlog has a decimal of 2 digits, 3 of them",
-		"0ff6040a020000":                    "it is damaged",
+		"04":                                "the document is damaged",
+		"0403":                              "the document has the unknown literal 3",
+		"0500":                              "the document is damaged",
+		"0d0000":                            "the document has a value of the unknown type 13",
+		"0c":                                "the document is damaged",
+		"0c01ff":                            "the document is damaged", // no UTF-8
+		"0c0561":                            "the document is damaged",
+		"0cffffffffffffffffffff01":          "the document is damaged",
+		"0f":                                "the document is damaged",
+		"0ff605":                            "the document is damaged",
+		"0ff60105":                          "the document is damaged", // half a decimal
+		"0ff60402030000":                    "the binlog describes an invalid decimal of 2 digits, 3 of them",
+		"0ff6040a020000":                    "the document is damaged",
 		"0ff607 0a02 8000000c64":            "has a group of too many digits",
-		"0f0c0101":                          "it is damaged", // a time of one byte
-		"0001":                              "it is damaged",
+		"0f0c0101":                          "the document is damaged", // a time of one byte
+		"0001":                              "the document is damaged",
 		"02 0100 0700 04 0100 00":           "", // [true]
-		"02 0100 0900 04 0100 00":           "it is damaged",
-		"02 0200 0700 04 0100 00":           "it is damaged",
-		"02 0100 0700 0c ff00 00":           "it is damaged",
+		"02 0100 0900 04 0100 00":           "the document is damaged",
+		"02 0200 0700 04 0100 00":           "the document is damaged",
+		"02 0100 0700 0c ff00 00":           "the document is damaged",
 		"02 0100 0700 05 0100":              "", // [1]
 		"03 01000000 0d000000 0701000000":   "", // [1]
-		"03 01000000 0e000000 0701000000":   "it is damaged",
+		"03 01000000 0e000000 0701000000":   "the document is damaged",
 		"00 0100 0c00 0b00 0100 04 0000 61": "", // {"a": null}
-		"00 0100 0c00 0c00 0100 04 0000 61": "it is damaged",
-		"02 0100 0700 02 0000":              "it is damaged", // in itself
-		"02 0100 0700 02 0000" + strings.Repeat("00", 400): "nested more than 100 deep",
+		"00 0100 0c00 0c00 0100 04 0000 61": "the document is damaged",
+		"02 0100 0700 02 0000":              "the document is damaged", // in itself
+		"02 0100 0700 02 0000" + strings.Repeat("00", 400): "nested more than 100 levels deep",
 	} {
 		var a arena
 		got, err := decodeJSON(&a, unhex(t, wire))

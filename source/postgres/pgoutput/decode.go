@@ -100,7 +100,7 @@ func (d *Decoder) Decode(ctx context.Context, b *source.Batch, message []byte) e
 		return err
 	}
 	if r.broken {
-		return fmt.Errorf("decoding the WAL: message %q of %d bytes is cut short", kind, len(message))
+		return fmt.Errorf("decoding the WAL: message %q of %d bytes is truncated", kind, len(message))
 	}
 	return nil
 }
@@ -141,7 +141,7 @@ func (d *Decoder) decode(ctx context.Context, b *source.Batch, kind byte, r *rea
 		d.typeName(r)
 	case 'M', 'O': // logical message, origin: not used
 	default:
-		err = fmt.Errorf("decoding the WAL: unknown message %q", kind)
+		err = fmt.Errorf("decoding the WAL: unknown message type %q", kind)
 	}
 	return err
 }
@@ -193,7 +193,7 @@ func (d *Decoder) update(ctx context.Context, b *source.Batch, r *reader) error 
 		kind = r.byte()
 	}
 	if kind != 'N' {
-		return fmt.Errorf("decoding the WAL: an update with a tuple %q", kind)
+		return fmt.Errorf("decoding the WAL: an update has the unexpected tuple type %q", kind)
 	}
 	row, err := rel.row(b, r, false)
 	d.change(b, rel, kafkasync.Updated, row, old)
@@ -210,7 +210,7 @@ func (d *Decoder) delete(ctx context.Context, b *source.Batch, r *reader) error 
 	}
 	kind := r.byte()
 	if kind != 'K' && kind != 'O' {
-		return fmt.Errorf("decoding the WAL: a delete with a tuple %q", kind)
+		return fmt.Errorf("decoding the WAL: a delete has the unexpected tuple type %q", kind)
 	}
 	old, err := rel.oldRow(b, r, kind)
 	d.change(b, rel, kafkasync.Deleted, nil, old)
@@ -267,7 +267,7 @@ func (d *Decoder) rowOf(ctx context.Context, r *reader) (*relation, error) {
 	}
 	rel, known := d.relations[oid]
 	if !known {
-		return nil, fmt.Errorf("decoding the WAL: a row of table %d, which was not described", oid)
+		return nil, fmt.Errorf("decoding the WAL: a row refers to table OID %d, which has no Relation message", oid)
 	}
 	rel.root = oid // also at a truncate, which describes no partitions
 	for _, heap := range d.described {
@@ -321,7 +321,7 @@ func (rel *relation) row(b *source.Batch, r *reader, whole bool) ([]source.Value
 		if r.broken {
 			return nil, nil
 		}
-		return nil, fmt.Errorf("decoding the WAL: a row of %s has %d columns, %d were described", rel.table.Name, n, len(rel.columns))
+		return nil, fmt.Errorf("decoding the WAL: a row of %s has %d columns, but the Relation message has %d", rel.table.Name, n, len(rel.columns))
 	}
 	row := b.Row(len(rel.table.Columns))
 	for i := range rel.columns {
@@ -377,14 +377,14 @@ func (c *column) value(b *source.Batch, r *reader) (source.Value, error) {
 		if r.broken {
 			return source.Value{}, nil
 		}
-		return source.Value{}, fmt.Errorf("unknown form %q", kind)
+		return source.Value{}, fmt.Errorf("unknown column format %q", kind)
 	}
 }
 
 // want reads the kind of the next tuple, and returns an error if it is another one.
 func want(r *reader, kind byte) error {
 	if got := r.byte(); got != kind && !r.broken {
-		return fmt.Errorf("decoding the WAL: got a tuple %q, want %q", got, kind)
+		return fmt.Errorf("decoding the WAL: got the tuple type %q, want %q", got, kind)
 	}
 	return nil
 }

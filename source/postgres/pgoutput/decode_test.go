@@ -121,11 +121,11 @@ func TestWhatCannotBeDecodedIsRefusedByName(t *testing.T) {
 		{"a key of another time", []string{"id", "price"}, idOnly{}, [][]byte{begin, products('d', 1, 1, 0), message('I', uint32(7), 'N', tuple("42", "a", "1"))}, "it " +
 			"had a different primary key (columns id, name)"},
 		{"no key", nil, idOnly{}, [][]byte{begin, products('d', 0, 0, 0), message('I', uint32(7), 'N', tuple("42", "a", "1"))}, "public.products has no key"},
-		{"a row of an unknown table", nil, idOnly{}, [][]byte{begin, message('I', uint32(9), 'N', tuple("1"))}, "table 9, which was not described"},
+		{"a row of an unknown table", nil, idOnly{}, [][]byte{begin, message('I', uint32(9), 'N', tuple("1"))}, "table OID 9, which has no Relation message"},
 		{"a row outside of a transaction", []string{"id"}, idOnly{}, [][]byte{products('d', 1, 0, 0), message('I', uint32(7), 'N', tuple("1", "a", "1"))}, "outside of a transaction"},
-		{"a message cut short", nil, idOnly{}, [][]byte{begin[:9]}, "cut short"},
-		{"a row of another width", []string{"id"}, idOnly{}, [][]byte{begin, products('d', 1, 0, 0), message('I', uint32(7), 'N', tuple("1"))}, "has 1 columns, 3 were described"},
-		{"an unknown message", nil, idOnly{}, [][]byte{message('Z')}, `unknown message 'Z'`},
+		{"a message cut short", nil, idOnly{}, [][]byte{begin[:9]}, "is truncated"},
+		{"a row of another width", []string{"id"}, idOnly{}, [][]byte{begin, products('d', 1, 0, 0), message('I', uint32(7), 'N', tuple("1"))}, "has 1 columns, but the Relation message has 3"},
+		{"an unknown message", nil, idOnly{}, [][]byte{message('Z')}, `unknown message type 'Z'`},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			d := newDecoder(c.selector, c.key...)

@@ -47,9 +47,9 @@ func (l *layout) pack(dst []byte, kind byte, r *reader) ([]byte, error) {
 		case r.broken:
 			return dst, nil // the caller reports it
 		case tuple != 'K' && tuple != 'O' && tuple != 'N':
-			return nil, fmt.Errorf("decoding the WAL: got a tuple %q", tuple)
+			return nil, fmt.Errorf("decoding the WAL: unexpected tuple type %q", tuple)
 		case n != len(l.keep):
-			return nil, fmt.Errorf("decoding the WAL: a row has %d columns, %d were described", n, len(l.keep))
+			return nil, fmt.Errorf("decoding the WAL: a row has %d columns, but the Relation message has %d", n, len(l.keep))
 		}
 		dst = append(dst, tuple)
 		followed := kind == 'U' && tuple != 'N'
@@ -86,7 +86,7 @@ func packColumn(dst []byte, kept bool, r *reader) ([]byte, error) {
 		}
 	default:
 		if !r.broken {
-			return nil, fmt.Errorf("decoding the WAL: unknown form %q of a column", form)
+			return nil, fmt.Errorf("decoding the WAL: unknown column format %q", form)
 		}
 	}
 	if !kept || r.broken {

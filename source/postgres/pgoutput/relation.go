@@ -259,8 +259,8 @@ func (m *relationMessage) requireIdentity(name string, columns []string) error {
 		if !c.identity && slices.Contains(columns, c.name) {
 			return &kafkasync.Fault{
 				Class: kafkasync.Stop, What: fmt.Sprintf("the replica identity of %s lacks column %q", name, c.name),
-				Risk: "the old keys of rows that were moved or deleted",
-				Fix:  fmt.Sprintf("remove the column from key and payload of the rule for %s, or skip: true, until these changes are read", name),
+				Risk: "the old keys of rows that were deleted or whose key changed",
+				Fix:  fmt.Sprintf("until these changes are read, remove the column from key: and payload: in the rule for %s, or set skip: true", name),
 			}
 		}
 	}
@@ -291,9 +291,10 @@ func (d *Decoder) primaryKey(ctx context.Context, m *relationMessage) ([]string,
 	if m.identity == 'd' && !sameSet(key, identity) {
 		return nil, &kafkasync.Fault{
 			Class: kafkasync.Stop,
-			What: fmt.Sprintf("the WAL contains changes of %s from when it had a different primary key (columns %s), and their order in that key is no longer known",
+			What: fmt.Sprintf("the WAL contains changes of %s from when it had a different primary key (columns %s), "+
+				"and the column order of that key is no longer known",
 				m.tableName(), strings.Join(identity, ", ")),
-			Fix: fmt.Sprintf("set key: and payload: of the rule for %s until these changes are published", m.tableName()),
+			Fix: fmt.Sprintf("set key: and payload: explicitly in the rule for %s until these changes are published", m.tableName()),
 		}
 	}
 	return key, nil
@@ -349,4 +350,4 @@ func (d *Decoder) noBinary(*source.Batch, []byte) (source.Value, error) {
 }
 
 // ErrNoBinary is the error for a column that can be decoded only from text. It is of class Retry.
-var ErrNoBinary = errors.New("its type is read in text form only, and the next attempt reads all columns as text")
+var ErrNoBinary = errors.New("the column's type can be decoded only as text, so the next attempt reads all columns as text")

@@ -26,7 +26,7 @@ type replay struct {
 }
 
 // errOmitted is the error for a wanted column that a streamed transaction was kept without.
-var errOmitted = errors.New("it was not kept while the transaction ran")
+var errOmitted = errors.New("the transaction's changes were not buffered while it ran")
 
 // streamCommit begins the replay of a transaction.
 func (d *Decoder) streamCommit(ctx context.Context, r *reader) error {
@@ -67,7 +67,7 @@ func (d *Decoder) checkSavepoints(ctx context.Context, t *transaction) error {
 	}
 	rolledBack, err := d.Transactions.RolledBack(ctx, ids)
 	if err == nil && rolledBack {
-		err = errors.New("the server has not reported which of its savepoints were rolled back")
+		err = errors.New("the server has not reported which of the transaction's savepoints were rolled back")
 	}
 	return err
 }
@@ -98,12 +98,12 @@ func (d *Decoder) Replay(ctx context.Context, b *source.Batch) error {
 			return nil
 		}
 		if err != nil {
-			return d.readAgain(fmt.Errorf("reading its changes from a file: %w", err))
+			return d.readAgain(fmt.Errorf("reading the transaction's changes from a spool file: %w", err))
 		}
 		p.rest = reader{rest: block}
 	}
 	if p.next(); p.rest.broken {
-		return d.readAgain(errors.New("its changes in memory are damaged"))
+		return d.readAgain(errors.New("the transaction's buffered changes are damaged"))
 	}
 	err := d.Decode(ctx, b, p.message)
 	if errors.Is(err, errOmitted) {

@@ -147,7 +147,7 @@ func (d *Decoder) keep(kind byte, r *reader) error {
 	case 'I', 'U', 'D':
 		record, err = t.keepRow(record, kind, r)
 	default:
-		err = fmt.Errorf("decoding the WAL: unknown message %q in a stream", kind)
+		err = fmt.Errorf("decoding the WAL: unknown message type %q in a streamed transaction", kind)
 	}
 	if err != nil || r.broken {
 		return err
@@ -164,7 +164,7 @@ func (t *transaction) begin(id uint32) {
 	switch {
 	case id == t.id || n > 0 && int32(id-t.savepoints[n-1].id) <= 0:
 	case n == savepointLimit:
-		t.lose(fmt.Errorf("it has more than %d savepoints", savepointLimit))
+		t.lose(fmt.Errorf("the transaction has more than %d savepoints", savepointLimit))
 	default:
 		t.savepoints = append(t.savepoints, savepoint{id, t.spool.end()})
 	}
@@ -208,7 +208,7 @@ func (t *transaction) keepRow(record []byte, kind byte, r *reader) ([]byte, erro
 	case r.broken:
 		return record, nil
 	case table == nil:
-		return record, fmt.Errorf("decoding the WAL: a row of table %d, which was not described in its stream", oid)
+		return record, fmt.Errorf("decoding the WAL: a row refers to table OID %d, which has no Relation message in its streamed transaction", oid)
 	case !table.captured && !t.announced:
 		return record, nil
 	}
@@ -245,7 +245,7 @@ func (d *Decoder) limitMemory() {
 			return
 		}
 		if err := largest.spool.moveToFile(d.Folder); err != nil {
-			largest.lose(fmt.Errorf("writing its changes into a file: %w", err))
+			largest.lose(fmt.Errorf("writing the transaction's changes to a spool file: %w", err))
 		}
 	}
 }

@@ -155,9 +155,9 @@ func TestChangesThatWereNotKeptAreReadAgainIfTheirTransactionCommits(t *testing.
 		change func(d *Decoder)
 		want   string
 	}{
-		{"there is no folder", filepath.Join(t.TempDir(), "missing"), func(*Decoder) {}, "writing its changes into a file: open "},
+		{"there is no folder", filepath.Join(t.TempDir(), "missing"), func(*Decoder) {}, "writing the transaction's changes to a spool file: open "},
 		{"a column that was left out", t.TempDir(), func(*Decoder) { wanted = []string{"id", "name"} }, `column "name"`},
-		{"the file is broken", t.TempDir(), func(d *Decoder) { _ = d.streams.running[10].spool.file.Close() }, "reading its changes from a file"},
+		{"the file is broken", t.TempDir(), func(d *Decoder) { _ = d.streams.running[10].spool.file.Close() }, "reading the transaction's changes from a spool file"},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			wanted = []string{"id"}
