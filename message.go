@@ -153,16 +153,16 @@ func (m *Message) setOp(value []byte) error {
 }
 
 func (m *Message) setNumber(key string, value []byte) error {
-	most := int64(maxSeq)
+	maxValue := int64(maxSeq)
 	switch key {
 	case "delay", "delayed":
-		most = math.MaxInt64 / int64(time.Millisecond)
+		maxValue = math.MaxInt64 / int64(time.Millisecond)
 	case "xid":
-		most = math.MaxUint32
+		maxValue = math.MaxUint32
 	}
 	n, ok := digits(value)
-	if !ok || n > most {
-		return fmt.Errorf("header %s: got %q, want a whole number from 0 to %d", key, value, most)
+	if !ok || n > maxValue {
+		return fmt.Errorf("header %s: got %q, want a whole number from 0 to %d", key, value, maxValue)
 	}
 	switch key {
 	case "seq":

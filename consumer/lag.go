@@ -286,13 +286,13 @@ func remaining(partitions []rdkafka.Standing) (behind []rdkafka.Standing) {
 
 // describe lists the first few partitions, for an error.
 func describe(partitions []rdkafka.Standing) string {
-	const most = 3
+	const maxListed = 3
 	var b strings.Builder
 	for i := range partitions {
 		p := &partitions[i]
 		switch {
-		case i == most:
-			fmt.Fprintf(&b, " and %d more", len(partitions)-most)
+		case i == maxListed:
+			fmt.Fprintf(&b, " and %d more", len(partitions)-maxListed)
 			return b.String()
 		case i > 0:
 			b.WriteString(", ")

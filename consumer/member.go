@@ -123,7 +123,7 @@ func (m *member) step(ctx context.Context) error {
 	return m.heard(ctx, said)
 }
 
-// collect takes back the partitions whose workers have ended, and the answer to the last survey.
+// collect takes back the partitions whose workers have ended, and the answer to the last offset poll.
 func (m *member) collect(ctx context.Context) error {
 	for {
 		select {

@@ -32,7 +32,7 @@ type partition struct {
 	done   atomic.Int64              // offset before which nothing is left to do
 	called atomic.Pointer[time.Time] // when the call of the handler began that is under way; nil: there is none
 
-	end int64 // the partition's end, as of the last survey; 0 if that is not known
+	end int64 // the partition's end, as of the last offset poll; 0 if that is not known
 
 	busy     bool                    // it has a worker
 	cancel   context.CancelCauseFunc // of the handler's context, while it has a worker
@@ -135,10 +135,10 @@ func (p *partition) invalidate(why error) {
 }
 
 // limit sets how large a batch may be.
-func (p *partition) limit(most, size int) {
+func (p *partition) limit(maxRecords, size int) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	p.maxRecords, p.maxBytes, p.buffer = most, size, nil
+	p.maxRecords, p.maxBytes, p.buffer = maxRecords, size, nil
 }
 
 // stopWorker makes the worker end after the current call of the handler, and reports whether there is one.

@@ -91,6 +91,6 @@ func (m *member) disproves(s offsetPoll, err error) bool {
 			return !slices.ContainsFunc(s.partitions, func(f group.Partition) bool { return f.Topic == topic })
 		})
 	}
-	// A survey needs only the right Describe, and a member needs Read.
+	// An offset poll needs only the right Describe, and a member needs Read.
 	return !rdkafka.IsCode(err, ck.ErrTopicAuthorizationFailed, ck.ErrGroupAuthorizationFailed)
 }

@@ -130,7 +130,7 @@ func (d *Delayer) run(ctx context.Context) error {
 	return d.serve(ctx, out, m)
 }
 
-// serve runs the member, the publisher and the surveyor until one of them fails or ctx ends, and waits for all three.
+// serve runs the member, the publisher and the poller until one of them fails or ctx ends, and waits for all three.
 func (d *Delayer) serve(ctx context.Context, out sink.Sink, m *member) error {
 	ctx, end := context.WithCancel(ctx)
 	flight, endFlight := wait.Outliving(ctx, flightGrace)

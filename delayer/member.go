@@ -45,10 +45,10 @@ type member struct {
 	pairs      map[string]*kafkasync.Pair    // by topic
 	order      []*partition                  // those of Assignment, in the order in which send asks them
 	outOfRange map[rdkafka.PartitionKey]bool // see Delayer
-	found      <-chan offsetPoll             // the results of the surveyor
+	found      <-chan offsetPoll             // the results of the poller
 
-	share, most int      // the largest size of a chunk in bytes, and in records
-	free        []*chunk // for newChunk
+	share, maxRecords int      // the largest size of a chunk in bytes, and in records
+	free              []*chunk // for newChunk
 
 	batches  chan<- *batch
 	acked    <-chan *batch
@@ -56,8 +56,8 @@ type member struct {
 	inFlight bool // the publisher has the batch
 	probed   bool // a message with a timestamp of the broker was acknowledged, so the brokers' clock is known
 
-	unread      int // how many surveys in a row have found a partition that no member reads
-	unconfirmed int // how many surveys in a row have found no confirmation of the membership, though one is needed
+	unread      int // how many offset polls in a row have found a partition that no member reads
+	unconfirmed int // how many offset polls in a row have found no confirmation of the membership, though one is needed
 }
 
 // run subscribes to the topics and calls step until ctx ends or an error occurs.
@@ -178,7 +178,7 @@ func (m *member) send(now reading) time.Duration {
 	return pollEvery
 }
 
-// handlePoll takes the result of a survey. It restarts the partitions of a topic that was deleted and created again: if
+// handlePoll takes the result of an offset poll. It restarts the partitions of a topic that was deleted and created again: if
 // librdkafka has not noticed that, it reads the new topic at an offset of the old one.
 func (m *member) handlePoll(ctx context.Context, s offsetPoll) error {
 	if s.ended != nil {
@@ -203,7 +203,7 @@ func (m *member) handlePoll(ctx context.Context, s offsetPoll) error {
 		p.topicMissing, p.leaderless = false, f.Leaderless
 		switch {
 		case p.id != f.ID && f.ID != "": // p.end stays that of the old topic: begin counts the lost messages by it
-			if !p.stop() { // else the next survey finds it again
+			if !p.stop() { // else the next offset poll finds it again
 				others = append(others, p.place)
 			}
 		case f.Leaderless: // its end is not known

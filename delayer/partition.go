@@ -14,7 +14,7 @@ import (
 type partition struct {
 	place rdkafka.Place // with the offset before which nothing is left to do
 	id    string        // the topic's
-	end   int64         // the partition's end, as of the last survey
+	end   int64         // the partition's end, as of the last offset poll
 	feed  group.Feed
 
 	chunks       []*chunk
@@ -22,9 +22,9 @@ type partition struct {
 	inFlight     bool // some of its messages are in the batch that is being published
 	outOfRange   bool // the record after the last one taken is not there any more
 	stopped      bool // it is about to be given back: nothing more of it is put into a batch
-	topicMissing bool // its topic did not exist at the last survey
-	leaderless   bool // it had no leader at the last survey, so nothing can be written to it
-	undelivered  int  // how many surveys in a row have found it without a leader while messages for it were in flight
+	topicMissing bool // its topic did not exist at the last offset poll
+	leaderless   bool // it had no leader at the last offset poll, so nothing can be written to it
+	undelivered  int  // how many offset polls in a row have found it without a leader while messages for it were in flight
 
 	fetchErr   error     // why Kafka gives no records of it; nil once it does
 	fetchErrAt time.Time // when the error last came
@@ -50,7 +50,7 @@ func (p *partition) fill(m *member) (int, error) {
 		c.reset(p.afterTruncate)
 		n := 0
 		var unreadable error
-		err = p.feed.Take(&c.records, m.most, m.share, func(r *group.Record) {
+		err = p.feed.Take(&c.records, m.maxRecords, m.share, func(r *group.Record) {
 			n++
 			if problem := m.decoder.add(c, p.place.Topic, p.place.Partition, r); problem != nil {
 				unreadable = fmt.Errorf("offset %d: %w", r.Offset, problem)

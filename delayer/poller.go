@@ -21,7 +21,7 @@ type poller struct {
 	status  *Status
 	found   chan<- offsetPoll
 	wake    func()
-	ends    map[rdkafka.PartitionKey]int64 // the partitions' ends, as of the last survey
+	ends    map[rdkafka.PartitionKey]int64 // the partitions' ends, as of the last offset poll
 
 	standing map[rdkafka.PartitionKey]standing
 	contact  group.Contact
@@ -35,7 +35,7 @@ type backlog struct {
 	settled bool
 }
 
-// run surveys until ctx ends. An error is only shown in the status, because it is no reason to end the membership.
+// run polls the offsets until ctx ends. An error is only shown in the status, because it is no reason to end the membership.
 func (s *poller) run(ctx context.Context) {
 	for more := true; more; more = wait.For(ctx, pollInterval) {
 		s.offsetPoll(ctx)
@@ -106,7 +106,7 @@ func waits(p group.Partition) bool {
 }
 
 // checkClient tells the member if its clients are of no further use: they were made before the present certificates, or the member's has lost
-// its brokers for good, although Kafka answers the client for surveys.
+// its brokers for good, although Kafka answers the client for offset polls.
 func (s *poller) checkClient(ctx context.Context, err error) {
 	if renewed := s.files.Renewed(s.cfg.explain(err)); renewed != nil {
 		s.endMember(renewed)
@@ -121,11 +121,11 @@ func (s *poller) endMember(why error) {
 	select {
 	case s.found <- offsetPoll{ended: why}:
 		s.wake()
-	default: // the member has not taken the last result yet; the next survey fails as well
+	default: // the member has not taken the last result yet; the next offset poll fails as well
 	}
 }
 
-// standing describes a partition as the last survey has found it.
+// standing describes a partition as the last offset poll has found it.
 type standing struct {
 	committed int64
 	note      string

@@ -72,7 +72,7 @@ func (m *member) drop(p *partition) {
 // divide sets the size of chunks, so that those of all partitions together stay within heldBytes.
 func (m *member) divide() {
 	m.share = min(max(heldBytes/chunksHeld/max(1, len(m.order)), leastShare), maxShare)
-	m.most = max(1, m.share/sizeOfRecord)
+	m.maxRecords = max(1, m.share/sizeOfRecord)
 	m.free = slices.DeleteFunc(m.free, func(c *chunk) bool { return c.records.Size() > m.share })
 }
 

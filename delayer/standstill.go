@@ -10,14 +10,14 @@ import (
 )
 
 const (
-	// standstillPolls is how many surveys in a row must find a standstill. Together they last longer than a group
+	// standstillPolls is how many offset polls in a row must find a standstill. Together they last longer than a group
 	// needs to notice that a member is dead and to assign its partitions to other members.
 	standstillPolls = 10
 	// unreadPolls is the same for partitions that no member reads: an Assigned event for them may be under way.
 	unreadPolls = 3
 )
 
-// offsetPoll is the result that the surveyor sends to the member.
+// offsetPoll is the result that the poller sends to the member.
 type offsetPoll struct {
 	partitions []group.Partition // of all topics with the delay
 	unclaimed  []rdkafka.Place   // those that stand still, and that are assigned to no other member
@@ -25,7 +25,7 @@ type offsetPoll struct {
 }
 
 // checkProgress returns an error if a partition stands still for a reason that only a new membership removes. It must be called
-// before the partitions take their ends from the survey.
+// before the partitions take their ends from the offset poll.
 func (m *member) checkProgress(found offsetPoll) error {
 	for _, p := range m.order {
 		reads := len(p.chunks) < chunksHeld && !p.outOfRange && !p.stopped && !p.leaderless && p.fetchErr == nil

@@ -13,7 +13,7 @@ import (
 )
 
 // Counts describes the delay messages of one topic. Waiting, NextDue, Settled and Overdue are those of the whole group, as the
-// last survey has found them.
+// last offset poll has found them.
 type Counts struct {
 	Topic                   string
 	Resent, Collapsed, Lost uint64 // by this process, since it started
@@ -21,10 +21,10 @@ type Counts struct {
 	Late    histogram.Histogram
 	Waiting int64     // the records after the committed offsets, an upper bound; -1: not known yet
 	NextDue time.Time // when the next message is due; zero: none is known to wait
-	// Settled is true if no message waits: the group has committed the topic's end of the survey before, and no member holds a
+	// Settled is true if no message waits: the group has committed the topic's end of the offset poll before, and no member holds a
 	// message. Waiting does not show that, because it is hardly ever 0 while other records are written to the topic.
 	Settled bool
-	// Overdue is how late the next message is. It grows while Kafka does not answer the survey.
+	// Overdue is how late the next message is. It grows while Kafka does not answer the offset poll.
 	Overdue time.Duration
 }
 
@@ -36,10 +36,10 @@ type Status struct {
 	topics     map[string]*Counts
 	err        error
 	stallErr   error                              // why Kafka does not take the messages that are due
-	pollErr    error                              // why the last survey failed: the counts are older
-	leaderless error                              // why the messages of some partitions wait, as of the last survey
+	pollErr    error                              // why the last offset poll failed: the counts are older
+	leaderless error                              // why the messages of some partitions wait, as of the last offset poll
 	fetchErr   error                              // why Kafka gives no records of a partition
-	polledAt   time.Time                          // when a survey last succeeded
+	polledAt   time.Time                          // when an offset poll last succeeded
 	unreadable map[rdkafka.PartitionKey]time.Time // when a partition's undecodable records were last logged
 }
 
@@ -119,14 +119,14 @@ func (s *Status) lost(topic string, n int64) {
 	s.of(topic).Lost += uint64(n)
 }
 
-// pollFailed sets the error of a failed survey.
+// pollFailed sets the error of a failed offset poll.
 func (s *Status) pollFailed(err error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.pollErr = err
 }
 
-// polled sets the result of a survey: the backlog of each topic, and the error for partitions without a leader, or nil. It drops topics
+// polled sets the result of an offset poll: the backlog of each topic, and the error for partitions without a leader, or nil. It drops topics
 // that found does not have.
 func (s *Status) polled(found map[string]backlog, leaderless error) {
 	s.mu.Lock()

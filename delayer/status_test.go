@@ -8,7 +8,7 @@ import (
 	"time"
 )
 
-// While Kafka is away, surveys fail and no message is re-sent, so Overdue grows.
+// While Kafka is away, offset polls fail and no message is re-sent, so Overdue grows.
 func TestWhatWaitsBecomesLaterWhileKafkaIsAway(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := newStatus(slog.New(slog.DiscardHandler))
@@ -25,7 +25,7 @@ func TestWhatWaitsBecomesLaterWhileKafkaIsAway(t *testing.T) {
 		found := map[string]backlog{"a late": {next: due, overdue: 2 * time.Second}, "b soon": {next: due, overdue: -5 * time.Second}, "c nothing": {}}
 		s.polled(found, nil)
 		<-time.After(time.Minute)
-		overdue(2*time.Second, 0, 0) // as of the last survey: the message may have been re-sent since then
+		overdue(2*time.Second, 0, 0) // as of the last offset poll: the message may have been re-sent since then
 		s.pollFailed(errors.New("away"))
 		overdue(62*time.Second, 55*time.Second, 0)
 		s.polled(found, nil)

@@ -19,8 +19,8 @@ const (
 	peerDialTimeout = 2 * time.Second
 	// peerTimeout bounds a request whose context has no deadline.
 	peerTimeout = 10 * time.Second
-	// peerLimit bounds every request: an operator's order may take 25 s on the leader.
-	peerLimit = 28 * time.Second
+	// maxPeerTimeout bounds every request: an admin command may take 25 s on the leader.
+	maxPeerTimeout = 28 * time.Second
 )
 
 // caller sends requests to other nodes. The requests are those of peer.go.
@@ -31,7 +31,7 @@ type caller struct {
 
 // call sends a request to the node at an address and returns its answer.
 func (c *caller) call(ctx context.Context, address string, kind question, body []byte) (_ []byte, err error) {
-	limit := peerLimit
+	limit := maxPeerTimeout
 	if _, bounded := ctx.Deadline(); !bounded {
 		limit = peerTimeout
 	}

@@ -35,7 +35,7 @@ func (f *formation) mayForm(found poll) bool {
 // isNew reports whether a node belongs to no cluster.
 func (info nodeInfo) isNew() bool { return info.empty && info.cluster == "" }
 
-// conflict returns a Fault if only an operator can resolve what the survey found.
+// conflict returns a Fault if only an operator can resolve what the poll found.
 func (f *formation) conflict(found poll, now time.Time, patience time.Duration) error {
 	var known *reply // of the nodes that belong to a cluster, the one with the longest log
 	for i, r := range found.replies {

@@ -15,7 +15,7 @@ import (
 	"github.com/kafkasync/kafkasync/raftstate/internal/codec"
 )
 
-// enrollEvery is the pause between two surveys of the other nodes while this node has no cluster.
+// enrollEvery is the pause between two polls of the other nodes while this node has no cluster.
 const enrollEvery = 100 * time.Millisecond
 
 // listenFor is how many election timeouts a node that is alone in its file listens before it forms a cluster. The leader

@@ -133,9 +133,9 @@ func (n *Node) answer(ctx context.Context, conn net.Conn) {
 		n.cfg.Logger.Debug("rejecting a request", "err", err)
 		return
 	}
-	ctx, cancel := context.WithTimeout(ctx, min(q.wait, peerLimit))
+	ctx, cancel := context.WithTimeout(ctx, min(q.wait, maxPeerTimeout))
 	defer cancel()
-	if err := conn.SetDeadline(time.Now().Add(min(q.wait, peerLimit))); err != nil {
+	if err := conn.SetDeadline(time.Now().Add(min(q.wait, maxPeerTimeout))); err != nil {
 		return
 	}
 	body, err := n.handle(ctx, q)

@@ -94,6 +94,6 @@ type Documents interface {
 	// is. each must not block, since the statement holds locks. Without keys, Load only prepares the statement, and so reports a
 	// wrong query.
 	Load(ctx context.Context, keys []string, each func(i int, fields []Field, refused error) error) error
-	// Keys returns the keys of up to most rows of the table. after is "" at first, and then the next of the call before. next is "" at the end.
-	Keys(ctx context.Context, after string, most int) (keys []string, next string, err error)
+	// Keys returns the keys of up to limit rows of the table. after is "" at first, and then the next of the call before. next is "" at the end.
+	Keys(ctx context.Context, after string, limit int) (keys []string, next string, err error)
 }

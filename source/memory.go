@@ -94,7 +94,7 @@ func (c Coverage) Dropped() (at time.Time, ok bool) {
 // ForgetDropped removes the tables from covered that were dropped more than a day ago, and the oldest of more than 1,000: some applications
 // create and drop tables all the time.
 func ForgetDropped(covered []Coverage, now time.Time) []Coverage {
-	const most, kept = 1000, 24 * time.Hour
+	const maxEntries, kept = 1000, 24 * time.Hour
 	var times []time.Time
 	for _, c := range covered {
 		if at, dropped := c.Dropped(); dropped {
@@ -102,9 +102,9 @@ func ForgetDropped(covered []Coverage, now time.Time) []Coverage {
 		}
 	}
 	oldest := now.Add(-kept)
-	if len(times) > most {
+	if len(times) > maxEntries {
 		slices.SortFunc(times, time.Time.Compare)
-		if at := times[len(times)-most]; at.After(oldest) {
+		if at := times[len(times)-maxEntries]; at.After(oldest) {
 			oldest = at
 		}
 	}

@@ -108,11 +108,11 @@ func (s *schedule) reportUnsettled(ctx context.Context, tables gapsByTable) {
 // tooEarly reports whether a backfill does not begin yet, since it closes only gaps that are closable by then. That takes a moment, except if a
 // transaction stays open: the rows that an operator has ordered do not wait for that.
 func (s *schedule) tooEarly(b *active, now time.Time) bool {
-	const most = 10 * time.Second
+	const maxWait = 10 * time.Second
 	if b.Since != 0 || !b.closesGaps() || !s.early[b.Table] {
 		return false
 	}
-	return b.Why == Closing && b.ID != 0 || b.Why == Ordered && now.Sub(b.adopted) < most
+	return b.Why == Closing && b.ID != 0 || b.Why == Ordered && now.Sub(b.adopted) < maxWait
 }
 
 // settler waits until all transactions have ended that were open when a gap ended. Such a transaction may have

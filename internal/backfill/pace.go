@@ -32,14 +32,14 @@ const (
 
 // limit returns the number of rows of a backfill's next page.
 func (c *copier) limit(b *active) int {
-	most, first := maxRows, initialRows
+	pageRows, first := maxRows, initialRows
 	if b.Why == Refresh {
-		most, first = refreshRows, refreshRows
+		pageRows, first = refreshRows, refreshRows
 	}
 	if rate := c.rate(&b.Backfill); rate > 0 {
-		most = min(most, max(minRows, rate/pagesPerSecond))
+		pageRows = min(pageRows, max(minRows, rate/pagesPerSecond))
 	}
-	b.limit = max(minRows, min(cmp.Or(b.limit, first), most))
+	b.limit = max(minRows, min(cmp.Or(b.limit, first), pageRows))
 	b.limit = min(b.limit, cmp.Or(b.fits, b.limit))
 	return b.limit
 }
@@ -72,11 +72,11 @@ func (b *active) resize(page *source.Progress, searched bool) {
 	if small || page.Took < b.fixed {
 		b.fixed = page.Took
 	}
-	rowsTook, most := page.Took-b.fixed, max(slowPage, b.fixed/4) // a long way takes now more, now less
+	rowsTook, maxTook := page.Took-b.fixed, max(slowPage, b.fixed/4) // a long way takes now more, now less
 	switch {
-	case rowsTook > most:
+	case rowsTook > maxTook:
 		b.limit /= 2
-	case rowsTook < most/2 && page.Took < slowest:
+	case rowsTook < maxTook/2 && page.Took < slowest:
 		b.limit *= 2
 	}
 }

@@ -194,7 +194,7 @@ func (s *schedule) forget(ctx context.Context, view *View) {
 // forgetRecords removes all records but the last of each table. Of tables that are not covered it keeps the newest: one may be created again, and
 // scratch tables have ever new names.
 func (s *schedule) forgetRecords(ctx context.Context, view *View) {
-	const most = 1000
+	const maxUncovered = 1000
 	uncovered := 0
 	for _, one := range slices.Backward(view.Backfills) {
 		if !one.Recorded() {
@@ -204,7 +204,7 @@ func (s *schedule) forgetRecords(ctx context.Context, view *View) {
 		if !known {
 			uncovered++
 		}
-		if s.complete[one.Table].ID != one.ID || !known && uncovered > most {
+		if s.complete[one.Table].ID != one.ID || !known && uncovered > maxUncovered {
 			one.State = ""
 			s.replace(ctx, one)
 		}

@@ -45,7 +45,7 @@ func sweeps(w *world) (n int) {
 	return n
 }
 
-func (w *world) order(t *testing.T) {
+func (w *world) startBackfill(t *testing.T) {
 	t.Helper()
 	if _, err := w.Save(t.Context(), backfill.Backfill{Table: items, Why: backfill.Ordered, State: backfill.Running}, nil); err != nil {
 		t.Fatal(err)
@@ -66,7 +66,7 @@ func TestNoSweepFollowsTheLossOfMostRows(t *testing.T) {
 		"the last rows":  {rows - 99, rows, "public.items has 100 rows and had 12,000 before: "},
 	} {
 		for end, change := range map[string]func(t *testing.T, w *world){
-			"a person orders a backfill": func(t *testing.T, w *world) { w.order(t) },
+			"a person orders a backfill": func(t *testing.T, w *world) { w.startBackfill(t) },
 			"the rows come back":         func(_ *testing.T, w *world) { w.have(1, rows/2) },
 		} {
 			t.Run(name+", until "+end, func(t *testing.T) {
@@ -239,7 +239,7 @@ func TestACauseThatReturnsMakesThePausesLonger(t *testing.T) {
 			t.Errorf("got %d backfills in an hour, want one each eleven minutes", got)
 		}
 		before := w.sweeps()
-		w.order(t)
+		w.startBackfill(t)
 		w.until(t, 2*time.Minute, "a person does not wait", func() bool { return sweeps(w) > before })
 		end()
 	})

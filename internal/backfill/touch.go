@@ -122,9 +122,9 @@ func (w *worker) widen(ctx context.Context, b *active, why error, fix string) {
 
 // excerpt returns the beginning of a condition, which may be very long.
 func excerpt(where string) string {
-	const most = 100
-	if runes := []rune(where); len(runes) > most {
-		return string(runes[:most]) + "..."
+	const maxRunes = 100
+	if runes := []rune(where); len(runes) > maxRunes {
+		return string(runes[:maxRunes]) + "..."
 	}
 	return where
 }

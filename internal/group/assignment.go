@@ -34,7 +34,7 @@ type Work[P any] struct {
 
 	Grace time.Duration // how long a partition that is taken away may be busy
 	Every time.Duration // the time between two commits: it bounds what is done again after a crash
-	// Surveys is how many surveys in a row must find that a partition stands still: a new leader, or a broker that starts, takes a while until
+	// Surveys is how many offset polls in a row must find a partition stalled: a new leader, or a broker that starts, takes a while until
 	// it is asked for records.
 	Surveys int
 }
@@ -71,7 +71,7 @@ type Assignment[P any] struct {
 	standing map[rdkafka.PartitionKey]standstill
 }
 
-// standstill says how many surveys in a row have found that records of a partition are not fetched, and when the first did.
+// standstill says how many offset polls in a row have found that records of a partition are not fetched, and when the first did.
 type standstill struct {
 	offset int64 // at which it stands
 	polls  int
@@ -302,7 +302,7 @@ func (a *Assignment[P]) Leave(ctx context.Context) {
 
 // CheckProgress returns an error if a partition stands still. After outages of Kafka, single ones were seen to do that without an error, while
 // all others went on. A new member, with a new client, reads them. at is the offset after the last record taken, and end the partition's end in
-// the survey before this one: since then librdkafka had the time to fetch up to there. reads is false while nothing is to be fetched.
+// the offset poll before this one: since then librdkafka had the time to fetch up to there. reads is false while nothing is to be fetched.
 func (a *Assignment[P]) CheckProgress(at rdkafka.Place, end int64, reads bool) error {
 	if !reads || at.Offset >= end {
 		delete(a.standing, at.Key())
@@ -329,12 +329,12 @@ func (a *Assignment[P]) CheckProgress(at rdkafka.Place, end int64, reads bool) e
 		at.Partition, at.Topic, at.Offset, end, time.Since(s.since).Round(time.Second))
 }
 
-// Backoff returns how long to wait after the nth failure in a row. The wait doubles each time, from least to most, and is
+// Backoff returns how long to wait after the nth failure in a row. The wait doubles each time, from minWait to maxWait, and is
 // random in its upper half, so that processes that failed together do not come back together.
-func Backoff(n int, least, most time.Duration) time.Duration {
-	d := most
-	if shift := n - 1; shift < 32 && least<<shift < most && least<<shift > 0 {
-		d = least << shift
+func Backoff(n int, minWait, maxWait time.Duration) time.Duration {
+	d := maxWait
+	if shift := n - 1; shift < 32 && minWait<<shift < maxWait && minWait<<shift > 0 {
+		d = minWait << shift
 	}
 	return d/2 + rand.N(d/2+1)
 }

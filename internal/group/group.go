@@ -55,11 +55,11 @@ type Holder interface {
 
 // Feed delivers the records of one partition, in order. One goroutine at a time may use it; it need not be that of the Member.
 type Feed interface {
-	// Take calls each for the records that have arrived, without waiting: for at most most records, and about size bytes. The first
+	// Take calls each for the records that have arrived, without waiting: for at most maxRecords records, and about size bytes. The first
 	// record always fits. The bytes of the records are in buffer, and valid until its next use. A Record is valid only during the call.
 	// buffer.End tells how far the partition is read if it ends with something that is no record.
 	// After an error for which rdkafka.IsOutOfRange is true, Take returns no records any more; after rdkafka.IsFetchedAgain it may.
-	Take(buffer *rdkafka.Records, most, size int, each func(*Record)) error
+	Take(buffer *rdkafka.Records, maxRecords, size int, each func(*Record)) error
 	Close()
 }
 
@@ -131,10 +131,10 @@ func SurveyOf(ctx context.Context, o Offsets, places []rdkafka.Place) (of []*Par
 // coordinator that has moved. Only a new client finds the new one.
 type Contact struct{ unanswered int }
 
-// unansweredPolls is how many surveys in a row must get no answer for the member's client. Each takes up to ten seconds.
+// unansweredPolls is how many offset polls in a row must get no answer for the member's client. Each takes up to ten seconds.
 const unansweredPolls = 3
 
-// Check takes the result of a survey. It returns an error if the member has to make way for a new one.
+// Check takes the result of an offset poll. It returns an error if the member has to make way for a new one.
 func (c *Contact) Check(ctx context.Context, member Claims, polled error) error {
 	if !errors.Is(polled, rdkafka.ErrNoCommits) {
 		c.unanswered = 0

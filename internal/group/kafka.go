@@ -183,8 +183,8 @@ type kafkaFeed struct {
 }
 
 // Take implements Feed.
-func (f *kafkaFeed) Take(buffer *rdkafka.Records, most, size int, each func(*Record)) error {
-	if err := f.Partition.Take(buffer, most, size); err != nil {
+func (f *kafkaFeed) Take(buffer *rdkafka.Records, maxRecords, size int, each func(*Record)) error {
+	if err := f.Partition.Take(buffer, maxRecords, size); err != nil {
 		return err
 	}
 	r, taken := &f.record, 0

@@ -34,19 +34,19 @@ type Records struct {
 }
 
 // Take replaces the records in r with those that have arrived, without waiting. It
-// takes at most most records, and no more than fit into size bytes, but always the
+// takes at most maxRecords records, and no more than fit into size bytes, but always the
 // first one, however large. An error is a ck.Error that librdkafka has queued in the
 // place of a record; earlier calls have returned all records before it.
-func (p *Partition) Take(r *Records, most, size int) error {
-	if len(r.taken) < most {
-		r.taken = make([]C.ks_taken, most)
+func (p *Partition) Take(r *Records, maxRecords, size int) error {
+	if len(r.taken) < maxRecords {
+		r.taken = make([]C.ks_taken, maxRecords)
 	}
 	if len(r.bytes) < size {
 		r.bytes = make([]byte, size)
 	}
 	r.ended = false
 	for {
-		done := C.ks_take(p.queue, &r.taken[0], C.int(most), (*C.char)(unsafe.Pointer(&r.bytes[0])), C.uint64_t(len(r.bytes)))
+		done := C.ks_take(p.queue, &r.taken[0], C.int(maxRecords), (*C.char)(unsafe.Pointer(&r.bytes[0])), C.uint64_t(len(r.bytes)))
 		r.count = int(done.records)
 		if done.end >= 0 {
 			r.end, r.ended = int64(done.end), true

@@ -33,10 +33,10 @@ func CheckWriters(ctx context.Context, cfg Config, topics []Topic) []kafkasync.F
 	}
 	var findings []kafkasync.Finding
 	for _, pipeline := range slices.Sorted(maps.Keys(shared)) {
-		const most = 10
+		const maxListed = 10
 		names := shared[pipeline]
-		listed := strings.Join(names[:min(len(names), most)], ", ")
-		if len(names) > most {
+		listed := strings.Join(names[:min(len(names), maxListed)], ", ")
+		if len(names) > maxListed {
 			listed += ", ..."
 		}
 		findings = append(findings, kafkasync.Finding{

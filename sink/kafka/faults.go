@@ -200,7 +200,7 @@ func (s *Sink) topicFault(name string, err error) error {
 
 // silenceFault describes why Kafka has not answered for so long.
 func (s *Sink) silenceFault(silent time.Duration) error {
-	err := s.window.troubled()
+	err := s.window.getLastError()
 	client := rdkafka.Client{Brokers: s.cfg.Brokers, Properties: s.cfg.Properties, BrokersKey: "kafka.brokers", PropertiesPlace: "under kafka.config"}
 	if fault := client.Fault(err); fault != nil {
 		return fault

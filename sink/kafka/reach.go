@@ -50,7 +50,7 @@ func (s *Sink) reach(ctx context.Context, limit time.Duration) (brokers int, err
 		cluster, err = s.admin.GetMetadata(new("__consumer_offsets"), false, max(1, int(time.Until(until).Milliseconds())))
 	}
 	if err != nil || len(cluster.Brokers) == 0 {
-		if s.window.troubled() == nil {
+		if s.window.getLastError() == nil {
 			if err == nil || errors.Is(err, context.DeadlineExceeded) {
 				err = ck.NewError(ck.ErrTimedOut, "no response", false)
 			}
@@ -90,7 +90,7 @@ func (s *Sink) answers(ctx context.Context, broker int) bool {
 // tryLogin finds out whether the admin client gets no answer because the password is not valid any more. Its requests only time out
 // then, and the producer reports nothing as long as it has its connections from before.
 func (s *Sink) tryLogin(ctx context.Context) {
-	lastError := s.window.troubled()
+	lastError := s.window.getLastError()
 	unanswered := errors.Is(lastError, context.DeadlineExceeded) || rdkafka.IsCode(lastError, ck.ErrTimedOut)
 	if !unanswered || s.window.acked.Load() == 0 || s.cfg.Properties["sasl.username"] == "" && s.cfg.Token == nil {
 		return

@@ -168,7 +168,7 @@ func (s *Sink) retry(ctx context.Context, try func(context.Context) error) error
 		if failed := s.window.failure(); failed != nil {
 			return failed
 		}
-		if s.window.troubled() == nil {
+		if s.window.getLastError() == nil {
 			s.window.setLastError(err)
 		}
 		if err := s.checkStall(time.Now()); err != nil {

@@ -37,7 +37,7 @@ func takeError(w *window, err ck.Error) {
 	switch {
 	case err.IsFatal():
 		w.fail(err)
-	case err.Code() == ck.ErrAllBrokersDown && w.troubled() != nil:
+	case err.Code() == ck.ErrAllBrokersDown && w.getLastError() != nil:
 		// This error follows those of the single brokers, which hold the cause.
 	default:
 		w.setLastError(err)

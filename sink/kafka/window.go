@@ -61,7 +61,7 @@ func (w *window) setLastError(err error) {
 	w.lastError = err
 }
 
-func (w *window) troubled() error {
+func (w *window) getLastError() error {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	return w.lastError

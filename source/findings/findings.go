@@ -100,9 +100,9 @@ func Publishes(sel any, table string) bool {
 
 // Names joins the names for a single line. It shortens a long list.
 func Names(all []string) string {
-	const most = 50
-	if len(all) > most {
-		return fmt.Sprintf("%s and %d more", strings.Join(all[:most], ", "), len(all)-most)
+	const maxListed = 50
+	if len(all) > maxListed {
+		return fmt.Sprintf("%s and %d more", strings.Join(all[:maxListed], ", "), len(all)-maxListed)
 	}
 	return strings.Join(all, ", ")
 }

@@ -92,9 +92,9 @@ func (c *documentConn) Belongs(ctx context.Context, checkpoint source.Position) 
 }
 
 // someKeys returns the keys of the first rows of a table.
-func (c *documentConn) someKeys(ctx context.Context, table string, most int) (keys []documents.Key, err error) {
+func (c *documentConn) someKeys(ctx context.Context, table string, limit int) (keys []documents.Key, err error) {
 	var b source.Batch
-	_, err = c.Next(ctx, source.Page{Table: table, Limit: most}, &b)
+	_, err = c.Next(ctx, source.Page{Table: table, Limit: limit}, &b)
 	for _, row := range b.Changes {
 		keys = append(keys, row.New)
 	}

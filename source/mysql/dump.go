@@ -118,8 +118,8 @@ func (d *dump) command(body []byte) error {
 
 // registeredName returns the name under which a server lists an application among its replicas.
 func registeredName(application string) string {
-	const most = 60 // the longest name of a host that the server takes
-	return strings.ToValidUTF8(application[:min(len(application), most)], "")
+	const maxBytes = 60 // the longest name of a host that the server takes
+	return strings.ToValidUTF8(application[:min(len(application), maxBytes)], "")
 }
 
 // registration returns the command that makes the server list us among its replicas.

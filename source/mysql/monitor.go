@@ -17,12 +17,12 @@ import (
 )
 
 const (
-	checkInterval = time.Second
-	askEvery      = 100 * time.Millisecond
-	queryTimeout  = 10 * time.Second
-	listEvery     = 5 * time.Second  // pause between two listings of the tables
-	listAtMost    = 10 * time.Minute // the longest pause, however long the listings take
-	listTimeout   = 2 * time.Minute  // a server with very many tables needs long to list them
+	checkInterval   = time.Second
+	askEvery        = 100 * time.Millisecond
+	queryTimeout    = 10 * time.Second
+	listEvery       = 5 * time.Second  // pause between two listings of the tables
+	maxListInterval = 10 * time.Minute // the longest pause, however long the listings take
+	listTimeout     = 2 * time.Minute  // a server with very many tables needs long to list them
 )
 
 // monitor watches the server beside the stream, over an ordinary connection: how far its log reaches, whether it still
@@ -266,7 +266,7 @@ func (m *monitor) watchTables(ctx context.Context) {
 			m.log.WarnContext(ctx, "the tables of the database cannot be listed; retrying", "err", err)
 			lastWarning = err.Error()
 		}
-		rest = min(max(listEvery, listings.Pause(time.Since(began))), listAtMost)
+		rest = min(max(listEvery, listings.Pause(time.Since(began))), maxListInterval)
 	}
 }
 

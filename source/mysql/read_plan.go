@@ -167,7 +167,7 @@ func (f *tableFacts) readIndex(key []string) *indexFacts {
 
 // indexable returns the columns if an index can hold all of their values in full, else nil.
 func (f *tableFacts) indexable(columns []string) []string {
-	const most, other = 3072, 32 // bytes: of an entry in an index of InnoDB, and enough for a column that is no text
+	const maxKeyBytes, other = 3072, 32 // bytes: of an entry in an index of InnoDB, and enough for a column that is no text
 	size := 0
 	for _, name := range columns {
 		c := f.column(name)
@@ -176,7 +176,7 @@ func (f *tableFacts) indexable(columns []string) []string {
 		}
 		size += cmp.Or(c.bytes, other)
 	}
-	if size > most {
+	if size > maxKeyBytes {
 		return nil
 	}
 	return columns

@@ -95,7 +95,7 @@ func TestAPartitionedTableIsAsUsableAsEachOfItsLeaves(t *testing.T) {
 		// The replica identities of partitioned tables themselves are never used.
 		`ALTER TABLE e REPLICA IDENTITY NOTHING`, `ALTER TABLE e_2 REPLICA IDENTITY NOTHING`,
 	)
-	look := func() table {
+	inspect := func() table {
 		t.Helper()
 		found, err := tables(t.Context(), conn, all)
 		if err != nil || len(found) != 1 || found[0].Name != "public.e" {
@@ -103,7 +103,7 @@ func TestAPartitionedTableIsAsUsableAsEachOfItsLeaves(t *testing.T) {
 		}
 		return found[0]
 	}
-	e := look()
+	e := inspect()
 	var leaves []string
 	for _, l := range e.Leaves {
 		leaves = append(leaves, l.Name)
@@ -122,13 +122,13 @@ func TestAPartitionedTableIsAsUsableAsEachOfItsLeaves(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	if e = look(); !e.usable() || !slices.Equal(e.identityColumns(), []string{"day"}) {
+	if e = inspect(); !e.usable() || !slices.Equal(e.identityColumns(), []string{"day"}) {
 		t.Errorf("got usable %v, identity %v, want what all leaves have: day", e.usable(), e.identityColumns())
 	}
 	if _, err := conn.Exec(t.Context(), `ALTER TABLE old.e_2a REPLICA IDENTITY NOTHING`); err != nil {
 		t.Fatal(err)
 	}
-	if e = look(); e.usable() {
+	if e = inspect(); e.usable() {
 		t.Error("got usable, though one leaf has no replica identity")
 	}
 }

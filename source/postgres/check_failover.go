@@ -191,13 +191,13 @@ func (c *checkup) warnOfAbandoned(id string, s standby) bool {
 	if s.Slot == nil || s.Slot.Synced {
 		return false
 	}
-	most := int64(abandonedAfter)
+	maxRetained := int64(abandonedAfter)
 	if c.slot != nil {
-		most += c.slot.Retained
+		maxRetained += c.slot.Retained
 	}
 	synchronises := c.server.Version >= 170000 && !s.SyncOff
 	ignored := c.server.Patroni && !s.Feedback // Patroni switches hot_standby_feedback on where it copies a slot
-	if !synchronises && !ignored && s.Slot.Retained < most {
+	if !synchronises && !ignored && s.Slot.Retained < maxRetained {
 		return false // another program may copy it
 	}
 	c.Warnf(id, "the standby retains WAL for that slot until its disk is full, and the primary's slot is missing after a failover",

@@ -32,7 +32,7 @@ const (
 // reconciler keeps the registered coverage in step with the tables of the database and with
 // the publication. It compares them when the log is opened, and every few seconds while it is read.
 //
-// A table stays registered as covered until the keeper finds its coverage interrupted. It is
+// A table stays registered as covered until the reconciler finds its coverage interrupted. It is
 // registered only once all its changes are known to be published. So changes of a table are
 // missing only where a gap is registered, even after a crash at any point.
 type reconciler struct {
@@ -67,7 +67,7 @@ func (s *Source) newReconciler(memory source.Memory) *reconciler {
 	}
 }
 
-// register is the pipeline's state in Raft. The keeper and the stream change it at the same time.
+// register is the pipeline's state in Raft. The reconciler and the stream change it at the same time.
 type register struct {
 	source.Memory
 

@@ -346,7 +346,7 @@ func (n *loggedProblems) prune(problems map[string]error) {
 }
 
 // Uncovered returns, by table, why a captured table is not covered, or only in part,
-// as of the keeper's last refresh. It is empty if all captured tables are covered.
+// as of the reconciler's last refresh. It is empty if all captured tables are covered.
 func (s *Source) Uncovered() map[string]error {
 	if why := s.uncovered.Load(); why != nil {
 		return maps.Clone(*why)

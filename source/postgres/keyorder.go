@@ -58,9 +58,9 @@ func (o *keyOrders) set(table uint32, key []string) {
 	if o.byTable == nil {
 		o.byTable = map[uint32][][]string{}
 	}
-	const most = 8
+	const maxOrders = 8
 	others := slices.DeleteFunc(o.byTable[table], func(other []string) bool { return sameSet(other, key) })
-	o.byTable[table] = append(others[max(0, len(others)-most+1):], key)
+	o.byTable[table] = append(others[max(0, len(others)-maxOrders+1):], key)
 }
 
 // add is set for a key that may be older than the known ones: it leaves their order as it is.

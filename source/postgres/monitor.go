@@ -134,7 +134,7 @@ func (m *monitor) watch(ctx context.Context, at func() pglogrepl.LSN) error {
 	}
 }
 
-// refreshCoverage calls keeper.refresh, and ends the stream if its error demands that.
+// refreshCoverage calls reconciler.refresh, and ends the stream if its error demands that.
 func (m *monitor) refreshCoverage(ctx context.Context, conn *pgx.Conn) error {
 	limited, cancel := context.WithTimeout(ctx, coverTimeout)
 	defer cancel()

@@ -61,7 +61,7 @@ type Source struct {
 	log         *slog.Logger
 	conn        *pgx.ConnConfig
 	// unrenewed holds, by membership, tables that our role could not remove from the publication and add again, and from where the log
-	// has to be read over a new connection: see keeper.forgetStaleCaches. Only the keeper of the running stream uses it.
+	// has to be read over a new connection: see reconciler.forgetStaleCaches. Only the reconciler of the running stream uses it.
 	unrenewed  map[string]pglogrepl.LSN
 	former     map[uint32]string // by oid, the names under which renamed tables were covered first; used like unrenewed
 	published  atomic.Pointer[[]string]

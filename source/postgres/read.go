@@ -69,9 +69,9 @@ func (p *pages) Close() error {
 // Settle implements source.Reader. It draws a transaction id, which is higher than those of all transactions that have
 // written so far, and waits until all open transactions have higher ones.
 func (p *pages) Settle(ctx context.Context) error {
-	const step, most = 10 * time.Millisecond, time.Second
+	const step, maxPause = 10 * time.Millisecond, time.Second
 	oldest, own, err := transactionIDs(ctx, p.conn)
-	for pause := step; err == nil && oldest <= own; pause = min(2*pause, most) {
+	for pause := step; err == nil && oldest <= own; pause = min(2*pause, maxPause) {
 		if !wait.For(ctx, pause) {
 			return context.Cause(ctx)
 		}

@@ -20,7 +20,7 @@ import (
 // Such a table is in the publication because of FOR ALL TABLES or its schema. An example is a table of a restored
 // dump, which is filled before it has a key. Its rows must not hold up other tables, and are missing until it is covered.
 //
-// The decoder uses it while the keeper registers tables. The keeper first calls invalidate, so that the decoder decides
+// The decoder uses it while the reconciler registers tables. The reconciler first calls invalidate, so that the decoder decides
 // again, and only then reads the position from which the table is covered. So rows that were skipped before lie in the
 // table's gap. Rows that are skipped later, until the table is registered, get a gap of their own.
 type skippedTables struct {
@@ -30,7 +30,7 @@ type skippedTables struct {
 	generation atomic.Uint64 // grows when the decoder has to decide again, because a table may be covered soon
 
 	mu      sync.Mutex
-	fit     map[uint32]bool // published tables that can be covered, as of the keeper's last call of add
+	fit     map[uint32]bool // published tables that can be covered, as of the reconciler's last call of add
 	skipped map[uint32]bool // tables of which rows were skipped
 
 	// Only the stream's goroutine uses these.
@@ -41,7 +41,7 @@ type skippedTables struct {
 }
 
 // coveredAs returns the name under which a table is covered, or "". It keeps the covered tables for one generation: listing them for each
-// of n tables would take n*n steps. The keeper begins a new generation when a table is no longer covered.
+// of n tables would take n*n steps. The reconciler begins a new generation when a table is no longer covered.
 func (o *skippedTables) coveredAs(oid uint32) string {
 	now := o.generation.Load()
 	if o.coveredIn == now && o.covered[oid] != "" {
@@ -117,7 +117,7 @@ func (o *skippedTables) examine(ctx context.Context, conn *pgx.Conn, oid uint32,
 	return why != nil && o.markSkipped(ctx, oid, name, why), nil
 }
 
-// requireTopic returns an error if a table was renamed since the keeper looked, and its topic belongs to a covered one of those that exist. The
+// requireTopic returns an error if a table was renamed since the reconciler looked, and its topic belongs to a covered one of those that exist. The
 // next run begins with a look, and then skips the rows.
 func (o *skippedTables) requireTopic(name string, exist map[string]bool) error {
 	known, ok := o.source.selector.(topics)
@@ -132,7 +132,7 @@ func (o *skippedTables) requireTopic(name string, exist map[string]bool) error {
 	return nil
 }
 
-// fits reports whether the keeper found that the table can be covered.
+// fits reports whether the reconciler found that the table can be covered.
 func (o *skippedTables) fits(oid uint32) bool {
 	o.mu.Lock()
 	defer o.mu.Unlock()
@@ -147,7 +147,7 @@ func (o *skippedTables) setFit(fit map[uint32]bool) {
 }
 
 // markSkipped records that rows of a table are skipped, and returns false if the table is covered by now. It reads the
-// coverage only after the record is made, so that a keeper that registers the table after that read finds the record.
+// coverage only after the record is made, so that a reconciler that registers the table after that read finds the record.
 func (o *skippedTables) markSkipped(ctx context.Context, oid uint32, name string, why error) bool {
 	o.mu.Lock()
 	first := !o.skipped[oid]

@@ -29,11 +29,11 @@ func (f *Feed) Close() {
 }
 
 // Take implements group.Feed. It overwrites the buffer's memory, as the Feed for Kafka does.
-func (f *Feed) Take(buffer *rdkafka.Records, most, size int, each func(*group.Record)) error {
+func (f *Feed) Take(buffer *rdkafka.Records, maxRecords, size int, each func(*group.Record)) error {
 	if err := f.x.pass("Take, before"); err != nil {
 		return err
 	}
-	records, err := f.read(buffer, most, size)
+	records, err := f.read(buffer, maxRecords, size)
 	if err != nil {
 		return err
 	}
@@ -44,7 +44,7 @@ func (f *Feed) Take(buffer *rdkafka.Records, most, size int, each func(*group.Re
 }
 
 // read returns the next records that fit, in the memory of buffer, and moves on behind them.
-func (f *Feed) read(buffer *rdkafka.Records, most, size int) ([]group.Record, error) {
+func (f *Feed) read(buffer *rdkafka.Records, maxRecords, size int) ([]group.Record, error) {
 	k := f.x.k
 	k.mu.Lock()
 	defer k.mu.Unlock()
@@ -71,7 +71,7 @@ func (f *Feed) read(buffer *rdkafka.Records, most, size int) ([]group.Record, er
 		return nil, ck.NewError(ck.ErrAutoOffsetReset, "", false)
 	}
 	n, sum := 0, 0
-	for left := p.Records[f.Offset-p.Begin:]; n < min(most, len(left)) && (k.AtOnce == 0 || n < k.AtOnce); n++ {
+	for left := p.Records[f.Offset-p.Begin:]; n < min(maxRecords, len(left)) && (k.AtOnce == 0 || n < k.AtOnce); n++ {
 		if sum += left[n].size(); n > 0 && sum > size {
 			break
 		}
@@ -92,7 +92,7 @@ func (x *Member) copyInto(buffer *rdkafka.Records, records []Record, size int) [
 	}
 	if size = max(size, records[0].size()); cap(b) < size {
 		x.held += size - cap(b)
-		x.most = max(x.most, x.held)
+		x.maxHeld = max(x.maxHeld, x.held)
 		b = make([]byte, 0, size)
 	}
 	b = b[:0]

@@ -34,7 +34,7 @@ type Member struct {
 
 	buffers map[*rdkafka.Records][]byte // the memory of records
 	held    int                         // sum of their sizes
-	most    int                         // the largest sum so far
+	maxHeld int                         // the largest sum so far
 }
 
 // Join opens a membership for about size partitions. Each of its calls to Kafka calls pass before and after it takes effect, with the name of
@@ -60,7 +60,7 @@ func (x *Member) Change(do func()) {
 func (x *Member) MaxHeld() int {
 	x.k.mu.Lock()
 	defer x.k.mu.Unlock()
-	return x.most
+	return x.maxHeld
 }
 
 // Size implements group.Events.

@@ -32,9 +32,9 @@ func SameDocuments(t *testing.T, open func(source.Selector) Loadable, rules []ro
 		}
 		loader := s.NewLoader(func() source.Position { return "" })
 		for _, table := range tables {
-			const most = 1000
+			const maxRows = 1000
 			var rows source.Batch
-			if _, err := reader.Next(t.Context(), source.Page{Table: table, Limit: most}, &rows); err != nil || len(rows.Changes) == 0 {
+			if _, err := reader.Next(t.Context(), source.Page{Table: table, Limit: maxRows}, &rows); err != nil || len(rows.Changes) == 0 {
 				t.Fatalf("%s: got %d rows and %v, want some", table, len(rows.Changes), err)
 			}
 			var keys []string
@@ -46,7 +46,7 @@ func SameDocuments(t *testing.T, open func(source.Selector) Loadable, rules []ro
 				keys = append(keys, string(made[0].Key))
 			}
 			documents := loader.Documents(source.Query{Table: table})
-			if got, _, err := documents.Keys(t.Context(), "", most); err != nil || !slices.Equal(got, keys) {
+			if got, _, err := documents.Keys(t.Context(), "", maxRows); err != nil || !slices.Equal(got, keys) {
 				t.Errorf("%s: got the keys %.100q and %v, want %.100q", table, got, err, keys)
 			}
 			sameValues(t, documents, enc, keys, rows.Changes)

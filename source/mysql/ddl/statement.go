@@ -244,10 +244,10 @@ func Outline(sql string, d Dialect) string {
 			words = append(words, t.text)
 		}
 	}
-	const most = 200
+	const maxBytes = 200
 	text := []rune(strings.Join(words, " "))
-	if len(text) > most {
-		return string(text[:most]) + "..."
+	if len(text) > maxBytes {
+		return string(text[:maxBytes]) + "..."
 	}
 	return string(text)
 }

@@ -12,8 +12,8 @@ import (
 // begins the replay, which decodes them like those of any other transaction.
 
 const (
-	memoryLimit    = 16 << 20 // for all streamed transactions; what is more goes into files
-	savepointLimit = 1 << 20  // subtransactions of one transaction, 24 bytes each
+	maxStreamedBytes = 16 << 20 // for all streamed transactions; what is more goes into files
+	maxSavepoints    = 1 << 20  // subtransactions of one transaction, 24 bytes each
 )
 
 // streams holds the streamed transactions of a decoder.
@@ -21,7 +21,7 @@ type streams struct {
 	running map[uint32]*transaction // by id
 	current *transaction            // between Stream Start and Stream Stop; else nil
 	replay  *replay                 // of a transaction that has committed; nil: none
-	limit   int                     // instead of memoryLimit, for tests; 0: that
+	limit   int                     // instead of maxStreamedBytes, for tests; 0: that
 	record  []byte                  // the memory of the last record
 	arrived uint64                  // number of Relation messages of this connection
 }
@@ -163,8 +163,8 @@ func (t *transaction) begin(id uint32) {
 	n := len(t.savepoints)
 	switch {
 	case id == t.id || n > 0 && int32(id-t.savepoints[n-1].id) <= 0:
-	case n == savepointLimit:
-		t.lose(fmt.Errorf("the transaction has more than %d savepoints", savepointLimit))
+	case n == maxSavepoints:
+		t.lose(fmt.Errorf("the transaction has more than %d savepoints", maxSavepoints))
 	default:
 		t.savepoints = append(t.savepoints, savepoint{id, t.spool.end()})
 	}
@@ -231,7 +231,7 @@ func (t *transaction) keepRow(record []byte, kind byte, r *reader) ([]byte, erro
 func (d *Decoder) limitMemory() {
 	limit := d.streams.limit
 	if limit == 0 {
-		limit = memoryLimit
+		limit = maxStreamedBytes
 	}
 	for {
 		held, largest := 0, (*transaction)(nil)

@@ -14,16 +14,16 @@ import (
 	"github.com/kafkasync/kafkasync/source/sourcetest"
 )
 
-// keeping is a keeper without a stream, so that a test decides when it refreshes.
-type keeping struct {
+// reconciling is a reconciler without a stream, so that a test decides when it refreshes.
+type reconciling struct {
 	*reading
 	*reconciler
 
 	notes *sourcetest.Notes
 }
 
-// newKeeping opens a keeper for a pipeline that has just begun.
-func newKeeping(t *testing.T, r *reading, selector source.Selector) *keeping {
+// newReconciling opens a reconciler for a pipeline that has just begun.
+func newReconciling(t *testing.T, r *reading, selector source.Selector) *reconciling {
 	t.Helper()
 	s, notes := r.source(t, selector), sourcetest.Fresh()
 	head, err := s.Head(t.Context(), notes)
@@ -34,22 +34,22 @@ func newKeeping(t *testing.T, r *reading, selector source.Selector) *keeping {
 	if err != nil {
 		t.Fatal(err)
 	}
-	k := &keeping{reading: r, reconciler: s.newReconciler(notes), notes: notes}
+	k := &reconciling{reading: r, reconciler: s.newReconciler(notes), notes: notes}
 	if _, err := k.open(t.Context(), r.conn, at); err != nil {
 		t.Fatal(err)
 	}
 	return k
 }
 
-// keepingOn is newKeeping with a database of its own on the shared server.
-func keepingOn(t *testing.T, selector source.Selector, schema ...string) *keeping {
+// reconcilingOn is newReconciling with a database of its own on the shared server.
+func reconcilingOn(t *testing.T, selector source.Selector, schema ...string) *reconciling {
 	t.Helper()
 	conn := catalogConn(t, schema...)
 	name := conn.Config().Database
-	return newKeeping(t, &reading{conn, Config{URL: conn.Config().ConnString(), Slot: name, Publication: name}}, selector)
+	return newReconciling(t, &reading{conn, Config{URL: conn.Config().ConnString(), Slot: name, Publication: name}}, selector)
 }
 
-func (k *keeping) look(t *testing.T) {
+func (k *reconciling) inspect(t *testing.T) {
 	t.Helper()
 	if err := k.refresh(t.Context(), k.conn); err != nil {
 		t.Fatal(err)
@@ -58,13 +58,13 @@ func (k *keeping) look(t *testing.T) {
 
 // inspectUntil refreshes until done returns true: a table joins only when older transactions have ended, also those of the
 // server's own maintenance. Only changes of the catalog count, because the time for another try never comes.
-func (k *keeping) inspectUntil(t *testing.T, done func() bool) {
+func (k *reconciling) inspectUntil(t *testing.T, done func() bool) {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	defer cancel()
 	for !done() {
 		k.retryAt = time.Now().Add(time.Hour)
-		k.look(t)
+		k.inspect(t)
 		if !wait.For(ctx, 10*time.Millisecond) {
 			t.Fatalf("waited in vain: got %+v covered, the gaps %+v and the problems %q", k.notes.Covered(), k.notes.Gaps(), k.problems)
 		}
@@ -72,7 +72,7 @@ func (k *keeping) inspectUntil(t *testing.T, done func() bool) {
 }
 
 // covers reports whether exactly these tables are covered, without an interruption.
-func (k *keeping) covers(names ...string) bool {
+func (k *reconciling) covers(names ...string) bool {
 	covered := map[string]bool{}
 	for _, c := range k.notes.Covered() {
 		if _, dropped := c.Dropped(); !dropped {
@@ -89,7 +89,7 @@ func (k *keeping) covers(names ...string) bool {
 
 // inspectUntil shows that none of these tables waits for retryEvery.
 func TestAKeyThatATableGetsIsNoticedAtTheNextRefresh(t *testing.T) {
-	k := keepingOn(t, columnsOf{"public.t": nil, "public.bare": nil, "public.other": nil}, "CREATE TABLE t (id int PRIMARY KEY)")
+	k := reconcilingOn(t, columnsOf{"public.t": nil, "public.bare": nil, "public.other": nil}, "CREATE TABLE t (id int PRIMARY KEY)")
 	k.run(t, "CREATE TABLE bare (id int)", "CREATE TABLE other (id int PRIMARY KEY)")
 	k.inspectUntil(t, func() bool { return k.covers("public.other", "public.t") })
 	k.run(t, "ALTER TABLE bare ADD PRIMARY KEY (id)")
@@ -107,14 +107,14 @@ func TestAPartitionWithoutAKeyTakesTheWholeTableOutOfThePublication(t *testing.T
 	if err != nil {
 		t.Fatal(err)
 	}
-	k := keepingOn(t, router, "CREATE TABLE other (id int PRIMARY KEY)", "CREATE TABLE t (id int NOT NULL, at int) PARTITION BY RANGE (at)",
+	k := reconcilingOn(t, router, "CREATE TABLE other (id int PRIMARY KEY)", "CREATE TABLE t (id int NOT NULL, at int) PARTITION BY RANGE (at)",
 		"CREATE TABLE a PARTITION OF t (PRIMARY KEY (id)) FOR VALUES FROM (0) TO (10)")
 	k.run(t, "CREATE TABLE b PARTITION OF t FOR VALUES FROM (10) TO (20)", "INSERT INTO t VALUES (1, 1), (2, 12)")
 	const update = "UPDATE t SET id = id + 10"
 	if _, err := k.conn.Exec(t.Context(), update); err == nil {
 		t.Fatal("the application's update passes, want it to fail before the next refresh")
 	}
-	k.look(t)
+	k.inspect(t)
 	k.run(t, update)
 	if why := fmt.Sprint(k.reconciler.source.Uncovered()["public.t"]); k.last.byName("public.t").Published || !strings.Contains(why, "public.b") {
 		t.Errorf("got %+v and the reason %q, want the table out of the publication because of its partition", k.last.entries, why)
@@ -151,10 +151,10 @@ func TestATableThatTakesTheNameOfACoveredOneHasAGap(t *testing.T) {
 		{"exchanged", all, []string{"ALTER TABLE t RENAME TO old; ALTER TABLE fresh RENAME TO t; ALTER TABLE old RENAME TO fresh"}, []string{"public.fresh", "public.t"}, []string{"public.fresh", "public.t"}},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			k := keepingOn(t, c.rules, "CREATE TABLE t (id int PRIMARY KEY); INSERT INTO t VALUES (1)", "CREATE TABLE fresh (id int PRIMARY KEY); INSERT INTO fresh VALUES (2)")
+			k := reconcilingOn(t, c.rules, "CREATE TABLE t (id int PRIMARY KEY); INSERT INTO t VALUES (1)", "CREATE TABLE fresh (id int PRIMARY KEY); INSERT INTO fresh VALUES (2)")
 			for _, statements := range c.migrate {
 				k.run(t, statements)
-				k.look(t)
+				k.inspect(t)
 			}
 			k.inspectUntil(t, func() bool { return k.covers(c.covered...) })
 			var found []string
@@ -195,7 +195,7 @@ func TestARenamedTableIsLeftOutIfItsTopicBelongsToAnotherTable(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			k := keepingOn(t, rules, "CREATE TABLE events (id int PRIMARY KEY); CREATE SCHEMA archive; CREATE TABLE archive.b (id int PRIMARY KEY)")
+			k := reconcilingOn(t, rules, "CREATE TABLE events (id int PRIMARY KEY); CREATE SCHEMA archive; CREATE TABLE archive.b (id int PRIMARY KEY)")
 			var moved uint32
 			for i, statements := range c.migrate {
 				k.run(t, statements)
@@ -205,7 +205,7 @@ func TestARenamedTableIsLeftOutIfItsTopicBelongsToAnotherTable(t *testing.T) {
 				if skips, err := k.skipped.Skips(t.Context(), moved, "archive.events"); i == 0 && (skips || (err != nil) != c.early) {
 					t.Errorf("got %t, %v for its first row, want an error: %t", skips, err, c.early)
 				}
-				k.look(t)
+				k.inspect(t)
 			}
 			k.inspectUntil(t, func() bool { return k.covers(c.covered...) })
 			if _, err := k.open(t.Context(), k.conn, k.origin); err != nil || !k.covers(c.covered...) {
@@ -222,9 +222,9 @@ func TestARenamedTableIsLeftOutIfItsTopicBelongsToAnotherTable(t *testing.T) {
 }
 
 func TestARenamedTableThatIsEmptyHasNoGap(t *testing.T) {
-	k := keepingOn(t, columnsOf{"public.t": nil, "public.other": nil}, "CREATE TABLE t (id int PRIMARY KEY)")
+	k := reconcilingOn(t, columnsOf{"public.t": nil, "public.other": nil}, "CREATE TABLE t (id int PRIMARY KEY)")
 	k.run(t, "ALTER TABLE t RENAME TO other")
-	k.look(t)
+	k.inspect(t)
 	if gaps := k.notes.Gaps(); !k.covers("public.other") || len(gaps) != 0 {
 		t.Errorf("got %+v covered and the gaps %+v, want the new name and no gap", k.notes.Covered(), gaps)
 	}
@@ -232,7 +232,7 @@ func TestARenamedTableThatIsEmptyHasNoGap(t *testing.T) {
 
 // Earlier releases registered the dropped table beside the one that took its name. Its gap could never end.
 func TestAGapThatADroppedTableLeftUnderTheNameOfAnotherEnds(t *testing.T) {
-	k := keepingOn(t, columnsOf{"public.t": nil}, "CREATE TABLE t (id int PRIMARY KEY); INSERT INTO t VALUES (1)")
+	k := reconcilingOn(t, columnsOf{"public.t": nil}, "CREATE TABLE t (id int PRIMARY KEY); INSERT INTO t VALUES (1)")
 	stored := append([]source.Coverage{{Table: "public.t", ID: "t1.2@3", Until: k.origin.logStart()}}, k.notes.Covered()...)
 	if err := k.notes.Cover(t.Context(), stored, nil); err != nil {
 		t.Fatal(err)
@@ -250,7 +250,7 @@ func TestRowsThatAlterTableComputesAnewAreAGap(t *testing.T) {
 		"public.t": nil, "public.parts": nil, "public.blank": nil, "public.moved": nil, "public.emptied": nil, "public.wider": nil,
 		"public.half": nil, "public.guarded": nil, "public.hidden": nil,
 	}
-	k := keepingOn(t, rules, "CREATE TABLE t (id int PRIMARY KEY, v int)", "INSERT INTO t VALUES (1, 1)", "ALTER TABLE t ADD x int DEFAULT 0",
+	k := reconcilingOn(t, rules, "CREATE TABLE t (id int PRIMARY KEY, v int)", "INSERT INTO t VALUES (1, 1)", "ALTER TABLE t ADD x int DEFAULT 0",
 		"CREATE TABLE parts (id int PRIMARY KEY, v int) PARTITION BY RANGE (id)", "CREATE TABLE parts1 PARTITION OF parts FOR VALUES FROM (1) TO (9)", "INSERT INTO parts VALUES (1, 1)",
 		"CREATE TABLE blank (id int PRIMARY KEY, v int)",
 		"CREATE TABLE moved (id int PRIMARY KEY)", "INSERT INTO moved VALUES (1)", "ALTER TABLE moved ADD x int DEFAULT 0",
@@ -270,7 +270,7 @@ func TestRowsThatAlterTableComputesAnewAreAGap(t *testing.T) {
 		"ALTER TABLE t ALTER v TYPE int USING v * 2", "ALTER TABLE parts ALTER v TYPE bigint",
 		"ALTER TABLE guarded ALTER v TYPE bigint", "ALTER TABLE hidden ALTER v TYPE bigint",
 		"SET ROLE pg_read_all_data") // which no policy lets pass
-	k.look(t)
+	k.inspect(t)
 	var rewritten []string
 	for _, g := range k.notes.Gaps() {
 		rewritten = append(rewritten, g.Table)
@@ -286,7 +286,7 @@ func TestRowsThatAlterTableComputesAnewAreAGap(t *testing.T) {
 
 // The server sends TRUNCATE of a partitioned table, but not that of a partition.
 func TestAPartitionThatIsTruncatedByItselfIsAGap(t *testing.T) {
-	k := keepingOn(t, columnsOf{"public.t": nil, "public.plain": nil}, "CREATE TABLE plain (id int PRIMARY KEY)", "CREATE TABLE t (id int PRIMARY KEY) PARTITION BY RANGE (id)",
+	k := reconcilingOn(t, columnsOf{"public.t": nil, "public.plain": nil}, "CREATE TABLE plain (id int PRIMARY KEY)", "CREATE TABLE t (id int PRIMARY KEY) PARTITION BY RANGE (id)",
 		"CREATE TABLE a PARTITION OF t FOR VALUES FROM (0) TO (10)", "CREATE TABLE b PARTITION OF t FOR VALUES FROM (10) TO (20) PARTITION BY RANGE (id)",
 		"CREATE TABLE c PARTITION OF b FOR VALUES FROM (10) TO (20)")
 	seen := 0
@@ -311,7 +311,7 @@ func TestAPartitionThatIsTruncatedByItselfIsAGap(t *testing.T) {
 		if slices.Contains(c.statements, "ANALYZE a") { // Postgres 14 shows statistics with a delay
 			k.await(t, "SELECT pg_stat_get_last_analyze_time('a'::regclass) IS NOT NULL")
 		}
-		k.look(t)
+		k.inspect(t)
 		found := k.notes.Gaps()[seen:]
 		seen += len(found)
 		if len(found) != c.gaps || c.gaps > 0 && (found[0].Table != "public.t" || found[0].To == "") {
