@@ -91,8 +91,8 @@ func (r *reader) node(f field, several bool, seen map[string]string) Node {
 	n := r.object(f, "id", "raft", "http", "raft_listen", "http_listen")
 	n.need("id", "name the node, such as id: a")
 	if several {
-		n.need("raft", "write the host:port at which the other nodes reach it, such as raft: 10.0.0.1:7400")
-		n.need("http", "write the host:port of its status page, such as http: 10.0.0.1:7480")
+		n.need("raft", "write the host:port at which the other nodes reach this node, such as raft: 10.0.0.1:7400")
+		n.need("http", "write the host:port of the node's status page, such as http: 10.0.0.1:7480")
 	}
 	var node Node
 	if t, ok := n.text("id"); ok {
@@ -118,7 +118,7 @@ func (r *reader) node(f field, several bool, seen map[string]string) Node {
 		t, _ := n.text(a.key)
 		r.unique(t, "address", f.path, seen)
 		if several && !reachable(address) {
-			r.report(t.at, fmt.Sprintf("%s is %s, where the other nodes cannot reach it", join(f.path, a.key), t.quoted),
+			r.report(t.at, fmt.Sprintf("%s is %s, which the other nodes cannot connect to", join(f.path, a.key), t.quoted),
 				"write a host and port that the other nodes can reach; set the listen address in "+a.listen)
 		}
 	}
@@ -128,7 +128,7 @@ func (r *reader) node(f field, several bool, seen map[string]string) Node {
 // unique reports an id or address that an earlier entry already has.
 func (r *reader) unique(t text, what, path string, seen map[string]string) {
 	if other, taken := seen[what+t.value]; taken {
-		r.report(t.at, fmt.Sprintf("%s has the %s %s, and so has %s", path, what, t.quoted, other), "give each node its own id and addresses")
+		r.report(t.at, fmt.Sprintf("%s has the %s %s, which %s also has", path, what, t.quoted, other), "give each node its own id and addresses")
 		return
 	}
 	seen[what+t.value] = path
@@ -153,7 +153,7 @@ func (o *object) address(key string) (string, bool) {
 	if _, ok := splitAddress(t.value); !ok {
 		fix := "write host:port, such as 127.0.0.1:7480"
 		if _, err := strconv.ParseUint(t.value, 10, 16); err == nil && t.plain && strings.HasSuffix(key, "listen") {
-			fix = fmt.Sprintf("write the host as well: 127.0.0.1:%s for this machine alone, 0.0.0.0:%[1]s for all of its addresses", t.value)
+			fix = fmt.Sprintf("write the host as well: 127.0.0.1:%s for local connections only, 0.0.0.0:%[1]s for all interfaces", t.value)
 		}
 		o.r.report(t.at, fmt.Sprintf("%s cannot be %s", join(o.path, key), t.quotedAddress()), fix)
 		return "", false

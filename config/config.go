@@ -93,7 +93,8 @@ func load(path string, used func(key string) bool) (*Config, error) {
 		return nil, fmt.Errorf("reading the configuration: there is no file %s: kafkasync init creates one; or specify another config "+
 			"file with -c FILE", path)
 	case errors.Is(err, fs.ErrPermission):
-		return nil, fmt.Errorf("reading the configuration: %w: the file may hold a token: run the command as its owner, such as with sudo", err)
+		return nil, fmt.Errorf("reading the configuration: %w: the config file may hold a token, so only its owner can read it; "+
+			"run the command as that user, or with sudo", err)
 	case errors.Is(err, syscall.EISDIR), len(data) > maxFile:
 		return nil, fmt.Errorf("reading the configuration: %s is not a YAML file of at most 1 MiB", path)
 	case err != nil:

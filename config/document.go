@@ -38,7 +38,7 @@ func (r *reader) document(source string) (field, bool) {
 	tokens := tokenize(source)
 	if nesting(tokens) > maxNesting {
 		r.report(nil, fmt.Sprintf("the config file nests more "+
-			"than %d levels deep", maxNesting), "no key needs this: look for unclosed brackets")
+			"than %d levels deep", maxNesting), "check for unclosed brackets")
 		return field{}, false
 	}
 	file, err := parse(tokens)
@@ -61,7 +61,7 @@ func (r *reader) root(file *ast.File) (field, bool) {
 	}
 	switch {
 	case len(bodies) == 0:
-		r.report(nil, "the config file is empty", "it needs at least kafka.brokers and one entry under pipelines")
+		r.report(nil, "the config file is empty", "add at least kafka.brokers and one entry under pipelines")
 		return field{}, false
 	case len(bodies) > 1:
 		r.report(place(bodies[1]), "a second document starts here", "a config file contains one YAML document: remove the line ---")
@@ -75,7 +75,7 @@ func (r *reader) root(file *ast.File) (field, bool) {
 func parse(tokens token.Tokens) (file *ast.File, err error) {
 	defer func() {
 		if recover() != nil {
-			file, err = nil, errors.New("the parser gave up")
+			file, err = nil, errors.New("the YAML parser failed")
 		}
 	}()
 	return parser.Parse(tokens, 0, parser.AllowDuplicateMapKey())
@@ -91,7 +91,7 @@ func (r *reader) syntax(err error) {
 		at = known.GetToken()
 		switch message := known.GetMessage(); {
 		case at != nil && r.view.revealProperties(r.view.line(at.Position.Line)):
-			what = "this line is written as in a .properties file, not as YAML"
+			what = "this line has the syntax of a .properties file, not of YAML"
 			fix = "write \"key: value\""
 		case at != nil && strings.Contains(r.view.line(at.Position.Line)+r.view.line(at.Position.Line-1), "\u00a0"):
 			if !strings.Contains(r.view.line(at.Position.Line), "\u00a0") {
@@ -122,7 +122,7 @@ func (r *reader) syntax(err error) {
 			fix = "use single quotes, or write \\\\"
 		case strings.HasPrefix(message, "mapping value is not allowed") && at != nil && strings.Count(r.view.line(at.Position.Line)+" ", ": ") < 2:
 			what = "this is not YAML: a key cannot have both a text value and nested keys"
-			fix = "indent the next line as far as this one, or remove the text"
+			fix = "indent the next line like this line, or remove the value from this line"
 		case strings.HasPrefix(message, "mapping value is not allowed"):
 			what = "this is not YAML: a second \": \" on one line"
 			fix = "put text that contains \": \" in quotes"

@@ -21,19 +21,19 @@ func (r *reader) embedded(o *object, c *Config) bool {
 	c.Embedded, c.Kafka.Topics.Partitions, c.Kafka.Topics.Replication = true, embeddedPartitions, 1
 	if cluster, ok := o.get("cluster"); ok {
 		r.report(cluster.key, "cluster cannot be used with kafka: embedded: the broker runs inside one node, and no other node can reach it",
-			"remove cluster, or write kafka: with the brokers of a real Kafka below it")
+			"remove cluster, or replace kafka: embedded with kafka: {brokers: [HOST:PORT]}")
 	}
 	return true
 }
 
 func (r *reader) kafka(o *object, c *kafka.Config) {
-	const fix = "write kafka: with brokers: [127.0.0.1:9092] below it"
+	const fix = "write kafka: {brokers: [127.0.0.1:9092]}"
 	f, ok := o.need("kafka", fix+"; or kafka: embedded, for stores on a single node")
 	if !ok {
 		return
 	}
 	k := r.object(f, "brokers", "config", "topics", awsRegionKey)
-	if f, ok := k.need("brokers", "name at least one, such as brokers: [127.0.0.1:9092]"); ok {
+	if f, ok := k.need("brokers", "name at least one broker, such as brokers: [127.0.0.1:9092]"); ok {
 		c.Brokers = r.brokers(f)
 	}
 	if f, ok := k.get("config"); ok {

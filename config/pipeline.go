@@ -20,7 +20,7 @@ func legalSlot(s string) bool { return slotNames.MatchString(s) }
 
 func (r *reader) pipelines(o *object, cfg *Config) []Pipeline {
 	topics := &cfg.Kafka.Topics
-	const fix = "write pipelines: with a list below it, each entry with name, source and tables"
+	const fix = "write pipelines: as a list, in which each entry has name, source and tables"
 	f, ok := o.need("pipelines", fix)
 	if !ok {
 		return nil
@@ -91,7 +91,8 @@ type claims struct {
 
 // source reads the database of a pipeline. cluster is Config.Name.
 func (r *reader) source(p *object, name text, cluster string, c *Pipeline, taken *claims) {
-	const fix = "write source: with postgres:, mysql: or mariadb: below it, and below that url: postgres://USER@HOST/DATABASE or url: mysql://USER@HOST/"
+	const fix = "write source: {postgres: {url: postgres://USER@HOST/DATABASE}}; for MySQL or MariaDB, use the key mysql or mariadb, " +
+		"and url: mysql://USER@HOST/"
 	f, ok := p.need("source", fix)
 	if !ok {
 		return

@@ -85,12 +85,12 @@ func (r *reader) pairs(f field, known ...string) ([]field, bool) {
 	}
 	mapping, ok := node.(ast.MapNode)
 	if !ok {
-		fix := "write keys below it, each as \"key: value\""
+		fix := "write nested keys, each as \"key: value\""
 		if len(known) > 0 {
 			fix += "; the keys here are " + strings.Join(known, ", ")
 		}
 		if text, ok := node.(*ast.StringNode); ok && r.view.revealProperties(text.Value) {
-			fix = "this is how .properties files are written: write each line as \"key: value\""
+			fix = "this is the syntax of a .properties file: write each line as \"key: value\""
 		} else if ok && missingBlank.MatchString(text.Value) {
 			fix = "put a space after the colon: \"key: value\""
 		} else if ok && strings.Contains(f.path, ".tables[") {
@@ -119,7 +119,8 @@ func (r *reader) pairs(f field, known ...string) ([]field, bool) {
 func (r *reader) unknown(path string, key *token.Token, known []string) {
 	if key.Next == nil || key.Next.Type != token.MappingValueType {
 		// This may be the second half of a secret with a comma, so the problem does not repeat it.
-		r.report(key, "there is a key without a value in "+named(path), "write it as \"key: value\", or put text that contains a comma in quotes")
+		r.report(key, "there is a key without a value in "+named(path), "write the entry as \"key: value\", "+
+			"or put text that contains a comma in quotes")
 		return
 	}
 	fix := "the keys here are " + strings.Join(known, ", ")
@@ -149,12 +150,13 @@ func (r *reader) resolve(node ast.Node) (target ast.Node, aliased bool) {
 			name := n.Value.GetToken().Value
 			value, ok := r.anchors[name]
 			if !ok {
-				r.report(n.GetToken(), "this refers to an anchor that does not exist", "put text that starts with * in quotes")
+				r.report(n.GetToken(), "this YAML alias refers to an anchor that does not exist", "put text that starts with * in quotes")
 				return nil, true
 			}
 			node, aliased = value, true
 		case *ast.TagNode:
-			r.report(n.GetToken(), "text that starts with ! is a tag to YAML, and tags are not supported", "put the text in quotes, or remove the tag")
+			r.report(n.GetToken(), "YAML reads text that starts with ! as a tag, and tags are not supported",
+				"put the text in quotes, or remove the tag")
 			return nil, aliased
 		case nil:
 			return &ast.NullNode{BaseNode: &ast.BaseNode{}}, aliased
@@ -162,7 +164,7 @@ func (r *reader) resolve(node ast.Node) (target ast.Node, aliased bool) {
 			return node, aliased
 		}
 	}
-	r.report(place(node), "the aliases here form a cycle", "write the value out")
+	r.report(place(node), "the YAML aliases here form a cycle", "replace an alias with its value")
 	return nil, aliased
 }
 

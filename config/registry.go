@@ -25,7 +25,8 @@ func (r *reader) registry(o *object, c *schema.Config) {
 	if t, ok := e.text("url"); ok {
 		if u, err := url.Parse(t.value); err != nil || strings.ContainsAny(t.value, "@?#") || u.Scheme != "" && u.Opaque == "" && u.Host == "" {
 			r.report(t.at, "registry.url must have a host, and no "+
-				"credentials or parameters", "write its address, such as https://registry:8081, and the credentials under username and password")
+				"credentials or parameters", "write the registry's address, such as https://registry:8081, "+
+				"and the credentials under username and password")
 		}
 	}
 	_, named := e.get("username")
@@ -50,19 +51,19 @@ func (r *reader) format(o *object, one *routed) {
 		return
 	}
 	if f, ok := o.get("avro_unions"); ok && name != route.Avro {
-		r.report(f.key, f.path+" has an effect only on Avro", "remove it, or write format: avro")
+		r.report(f.key, f.path+" has an effect only on Avro", "remove avro_unions, or write format: avro")
 	}
 	if name == "" || name == "json" {
 		for _, key := range []string{"subject", "schema_id"} {
 			if f, ok := o.get(key); ok {
-				r.report(f.key, f.path+" has no effect without a schema", "remove it, or add format: avro")
+				r.report(f.key, f.path+" has no effect without a schema", "remove the key, or add format: avro")
 			}
 		}
 		return
 	}
 	rule.Format.Name = name
 	if !r.hasRegistry {
-		r.report(at("format"), fmt.Sprintf("format %s needs a schema registry", name), "write registry: with url: below it, beside kafka:")
+		r.report(at("format"), fmt.Sprintf("format %s needs a schema registry", name), "add a top-level key registry: {url: https://registry:8081}")
 	}
 	if rule.Format.Bare {
 		r.checkBare(o, rule)
@@ -74,11 +75,12 @@ func (r *reader) format(o *object, one *routed) {
 	}
 	switch {
 	case rule.KeyFormat != "":
-		r.conflict(at("key_format"), o.path+" has key_format and values that begin with the id of their schema, which KaufmannEx would read as a wrong value",
+		r.conflict(at("key_format"), o.path+" has key_format and a format that prefixes each value with a schema id, "+
+			"which KaufmannEx consumers would decode incorrectly",
 			"add schema_id: none with format: avro, or remove format or key_format")
 	case name != route.JSONSchema && slices.ContainsFunc(rule.Key, func(column string) bool { return !inPayload(column) }):
-		r.conflict(at("key"), fmt.Sprintf("with format %s, the payload of %s must hold the columns of its key", name, o.path),
-			fmt.Sprintf("list them under payload, such as payload: [%s]", strings.Join(rule.Key, ", ")))
+		r.conflict(at("key"), fmt.Sprintf("with format %s, the payload of %s must include the key columns", name, o.path),
+			fmt.Sprintf("list the key columns under payload, such as payload: [%s]", strings.Join(rule.Key, ", ")))
 	}
 }
 
@@ -89,11 +91,13 @@ func (r *reader) checkBare(o *object, rule *route.Rule) {
 	_, hasColumn := route.KeyColumns(event)
 	switch {
 	case rule.Format.Name != route.Avro:
-		r.conflict(at, o.path+".schema_id: none needs format: avro", "write format: avro; for JSON without the id, remove format and schema_id")
+		r.conflict(at, o.path+".schema_id: none needs format: avro", "write format: avro; for JSON without a schema id, remove format and schema_id")
 	case !found || event == "" || hasColumn == nil:
-		r.conflict(at, o.path+".schema_id: none needs a key that begins with the subject and a #", `write a key such as key_format: "products#{id}"`)
+		r.conflict(at, o.path+".schema_id: none needs a key_format that begins with the registry subject, followed by #",
+			`write key_format with the subject first, such as key_format: "products#{id}"`)
 	case rule.Format.Subject != "":
-		r.conflict(o.fields["subject"].key, o.path+".subject has no effect with schema_id: none", "remove it: the subject is the text before the # of key_format")
+		r.conflict(o.fields["subject"].key, o.path+".subject has no effect with schema_id: none", "remove subject: the subject is the text "+
+			"before the # of key_format")
 	}
 }
 
@@ -108,7 +112,7 @@ func (r *reader) keyFormat(o *object, rule *route.Rule) {
 	}
 	columns, err := route.KeyColumns(t.value)
 	if err != nil {
-		r.report(t.at, fmt.Sprintf("%s.key_format cannot be %s: %v", o.path, t.quoted, err), `write a text with the columns of the key in braces, such as "products#{id}"`)
+		r.report(t.at, fmt.Sprintf("%s.key_format cannot be %s: %v", o.path, t.quoted, err), `write a template with the key columns in braces, such as "products#{id}"`)
 	}
 	rule.Key, rule.KeyFormat = columns, t.value
 }
@@ -134,8 +138,9 @@ func (r *reader) storeKeys(o *object, c *Config) {
 		}
 		router, _ := route.New(s.Pipeline, c.Pipelines[at].Rules, route.Encoding{}) // its error is about topics
 		if rule, _ := router.Rule(s.Table); rule.KeyFormat != "" {
-			r.report(o.fields["stores"].key, fmt.Sprintf("store %s cannot follow %s, whose rule has key_format: a store reads the ids from the keys", s.Name, s.Table),
-				"publish the table in a second pipeline, to another topic and without key_format, and name that pipeline in the store")
+			r.report(o.fields["stores"].key, fmt.Sprintf("store %s cannot use the table %s, whose rule has key_format: "+
+				"a store reads document ids from the message keys", s.Name, s.Table),
+				"publish the table in a second pipeline, to another topic and without key_format, and set the store's pipeline: to that pipeline")
 		}
 	}
 	if found := slices.Clone(r.problems[before:]); len(found) > 0 { // as in stores, the nodes run all the same
@@ -145,7 +150,7 @@ func (r *reader) storeKeys(o *object, c *Config) {
 
 // address requires the key url, with one of two schemes.
 func (r *reader) address(e *object, example, plain, secure string) {
-	fix := "write its address, such as url: " + example
+	fix := "write the address, such as url: " + example
 	e.need("url", fix)
 	if t, ok := e.text("url"); ok && !strings.HasPrefix(t.value, plain) && !strings.HasPrefix(t.value, secure) {
 		r.report(t.at, fmt.Sprintf("%s.url begins with neither %s nor %s", e.path, plain, secure), fix)

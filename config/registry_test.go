@@ -48,7 +48,7 @@ func TestAStoreIsRefusedForATableWithAKeyFormat(t *testing.T) {
 	const store = "stores: [{name: search, table: public.%s, opensearch: {url: 'http://search', index: products}}]\n"
 	rules := withRules(`{match: public.a, key_format: "a#{id}"}, {match: public.b}`)
 	c := mustParse(t, rules+fmt.Sprintf(store, "a"))
-	if got := fmt.Sprint(c.StoresProblem); len(c.Stores) > 0 || !strings.Contains(got, "store search cannot follow public.a, whose rule has key_format") {
+	if got := fmt.Sprint(c.StoresProblem); len(c.Stores) > 0 || !strings.Contains(got, "store search cannot use the table public.a, whose rule has key_format") {
 		t.Errorf("got %d stores and the problem %s, want none, because of key_format", len(c.Stores), got)
 	}
 	expect(t, "stores of another table", len(mustParse(t, rules+fmt.Sprintf(store, "b")).Stores), 1)

@@ -68,7 +68,7 @@ func (r *reader) rule(f field, pipeline text, routes *routes) routed {
 	}
 	r.touches(o, &one)
 	if f, ok := o.get("key"); ok {
-		one.rule.Key = r.columns(f, "list columns that are NOT NULL and unique together, such as [id], or omit it to use the primary key")
+		one.rule.Key = r.columns(f, "list columns that are NOT NULL and unique together, such as [id], or omit key to use the primary key")
 	}
 	if f, ok := o.get("ignore"); ok {
 		one.rule.Ignore = r.columns(f, "list the columns whose changes alone should not publish a message, such as [updated_at]")
@@ -96,7 +96,7 @@ func (r *reader) rule(f field, pipeline text, routes *routes) routed {
 func (r *reader) match(o *object, one *routed) bool {
 	o.need("match", "name the tables as schema.table, such as match: public.products")
 	if f, ok := o.get("match"); ok && f.node != nil && f.node.Type() == ast.SequenceType {
-		r.report(f.at(), f.path+" is a list, not text", "write a rule for each of its entries, such as - match: public.*")
+		r.report(f.at(), f.path+" is a list, not text", "write a separate rule for each pattern, such as - match: public.*")
 		return false
 	}
 	t, ok := o.text("match")
@@ -138,7 +138,7 @@ func (r *reader) delay(o *object, one *routed, routes *routes) {
 	one.rule.Tombstones = tombstones
 	if tombstones && ok && delay != 0 {
 		r.report(o.fields["tombstones"].key, fmt.Sprintf("%s.tombstones needs delay: 0, but the delay is %s", o.path, delay),
-			"add delay: 0, because a late delay message would bring a deleted row back")
+			"add delay: 0, because a delay message after a tombstone would restore the deleted key in a compacted topic")
 	}
 }
 
@@ -154,13 +154,14 @@ const (
 
 // payload reads a list of columns. An entry is the name of a column, or a map of new names to columns.
 func (r *reader) payload(f field) []route.Column {
-	const fix = "list columns, such as [id] or [id, {title: name}], or omit it to use the primary key"
+	const fix = "list columns, such as [id] or [id, {title: name}], or omit payload to use the primary key"
 	entries, _ := r.list(f, fix)
 	var columns []route.Column
 	seen := map[string]bool{}
 	add := func(at field, name, column text) {
 		if seen[name.value] {
-			r.report(at.at(), fmt.Sprintf("%s contains the name %s twice", f.path, name.quoted), "remove one, or rename it as {name: column}")
+			r.report(at.at(), fmt.Sprintf("%s contains the name %s twice", f.path, name.quoted), "remove the duplicate, or rename the "+
+				"column as {name: column}")
 		}
 		seen[name.value] = true
 		columns = append(columns, route.Column{Name: name.value, Source: column.value})
@@ -206,8 +207,8 @@ func (r *reader) columns(f field, fix string) []string {
 	return key
 }
 
-const touchFix = "write the touched table with its key and the columns that hold it, such as public.products: {id: product_id}, " +
-	`or a condition, such as public.products: {where: "category_id = $id"}`
+const touchFix = "name the related table, and map its key columns to columns of the changed table, such as public.products: {id: product_id}, " +
+	`or give a condition, such as public.products: {where: "category_id = $id"}`
 
 // touches reads the touches of a rule. They are checked by checkTouches, when all rules of the pipeline are known.
 func (r *reader) touches(o *object, one *routed) {
@@ -222,7 +223,7 @@ func (r *reader) touches(o *object, one *routed) {
 	for _, entry := range entries {
 		if node, _ := r.resolve(entry.node); node != nil {
 			if _, ok := node.(ast.MapNode); !ok {
-				r.report(entry.at(), entry.path+" names no table with its columns", touchFix)
+				r.report(entry.at(), entry.path+" is not a mapping from a related table to its key columns", touchFix)
 				continue
 			}
 		}
@@ -239,11 +240,12 @@ func (r *reader) touch(f field) route.Touch {
 	t := route.Touch{Table: route.TableName(f.key.Value)}
 	columns, ok := r.pairs(f)
 	if at := slices.IndexFunc(columns, func(c field) bool { return c.key.Value == "changed" }); at >= 0 {
-		t.Changed = r.columns(columns[at], "list the columns whose change matters, such as [name], or omit it for all columns")
+		t.Changed = r.columns(columns[at], "list the columns whose changes publish the related rows, such as [name], "+
+			"or omit changed to use all columns")
 		columns = slices.Delete(columns, at, at+1)
 	}
 	if ok && len(columns) == 0 {
-		r.report(f.at(), f.path+" does not say which rows are touched", touchFix)
+		r.report(f.at(), f.path+" does not say which related rows to publish", touchFix)
 	}
 	for _, column := range columns {
 		text, ok := r.text(column, false)
@@ -252,7 +254,8 @@ func (r *reader) touch(f field) route.Touch {
 		case column.key.Value != "where":
 			t.Columns = append(t.Columns, route.Column{Name: column.key.Value, Source: text.value})
 		case len(columns) > 1:
-			r.report(column.key, f.path+" has a condition and columns", "write all of it as the condition, such as where: \"id = $product_id AND shop = $shop\"")
+			r.report(column.key, f.path+" has both a where condition and key columns",
+				"move the key columns into the condition, such as where: \"id = $product_id AND shop = $shop\"")
 		default:
 			t.Where = text.value
 		}
@@ -269,11 +272,12 @@ func (r *reader) unpublished(o *object, one *routed) bool {
 	one.rule.Unpublished = true
 	if len(one.rule.Touches) == 0 {
 		f, _ := o.get("publish")
-		r.report(f.key, f.path+": false leaves nothing to publish", "write skip: true, or add touches:")
+		r.report(f.key, f.path+": false without touches: publishes nothing for the table", "write skip: true, or add touches:")
 	}
 	for _, key := range []string{"topic", "payload", "delay", "truncate", "tombstones", "refresh", "format", "subject", "schema_id", "avro_unions", "key_format"} {
 		if other, ok := o.get(key); ok {
-			r.report(other.key, fmt.Sprintf("%s has no effect with publish: false", other.path), "remove one of the two; the rule of a touched table controls its messages")
+			r.report(other.key, fmt.Sprintf("%s has no effect with publish: false", other.path), "remove one of the two; messages for a "+
+				"related table (touches) use the settings of that table's own rule")
 		}
 	}
 	return true

@@ -223,7 +223,7 @@ func (r *reader) expand(f field, raw string, secret bool) (string, bool) {
 		if closed {
 			value, what, fix = r.lookup(name)
 		} else {
-			what, fix = "a ${ has no }", "close it, or write $${ for a literal ${"
+			what, fix = "a ${ has no closing }", "add the }, or write $${ for a literal ${"
 		}
 		if (what != "" || value == "") && !r.uses(f) {
 			r.leftOut = true
@@ -251,17 +251,17 @@ func (r *reader) lookup(name string) (value, what, fix string) {
 	if path, ok := strings.CutPrefix(name, "file:"); ok {
 		value, err := readSecret(path)
 		if err != nil {
-			return "", fmt.Sprintf("the file %q cannot be read: %v", path, err), "write a file that this process may read"
+			return "", fmt.Sprintf("the file %q cannot be read: %v", path, err), "name a file that this process can read"
 		}
 		return value, "", ""
 	}
 	if !envName.MatchString(name) {
 		return "", fmt.Sprintf("%q is not a valid environment variable name", name),
-			"write ${NAME} or ${file:/path}; there are no defaults; $${ stands for a literal ${"
+			"write ${NAME} or ${file:/path}; default values are not supported; $${ stands for a literal ${"
 	}
 	value, ok := r.env(name)
 	if !ok {
-		return "", fmt.Sprintf("the environment variable %s is not set", name), "set it for this process"
+		return "", fmt.Sprintf("the environment variable %s is not set", name), "set the variable in the environment of this process"
 	}
 	return value, "", ""
 }

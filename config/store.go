@@ -41,7 +41,7 @@ func (r *reader) stores(o *object, c *Config) {
 			r.problems = r.problems[:before]
 		}
 	}()
-	const fix = "write stores: with a list below it, each entry with name, table and a target, such as opensearch"
+	const fix = "write stores: as a list, in which each entry has name, table and a target, such as opensearch"
 	f, ok := o.get("stores")
 	if !ok {
 		return
@@ -63,11 +63,11 @@ func (r *reader) stores(o *object, c *Config) {
 			names[t.value] = true
 		}
 		one.Pipeline = r.storePipeline(s, c)
-		s.need("table", "name the table, such as table: public.products: the store has a document for each of its rows")
+		s.need("table", "name the table, such as table: public.products: the store has one document per row of that table")
 		if t, ok := s.text("table"); ok {
 			one.Table = t.value
 			if !strings.Contains(t.value, ".") {
-				r.report(t.at, fmt.Sprintf("the table %s has no schema", t.quoted), "write it as in status, such as public."+t.value)
+				r.report(t.at, fmt.Sprintf("the table %s has no schema", t.quoted), "write schema.table, such as public."+t.value)
 			}
 		}
 		if t, ok := s.text("query"); ok {
@@ -151,11 +151,12 @@ func (r *reader) target(s *object, one *Store, embedded bool) {
 		}
 		if query, ok := s.get("query"); ok && kind.IDsOnly {
 			r.report(query.key, fmt.Sprintf("%s has a query, but %s gets only ids: its consumers load the rows", s.path, kind.Name),
-				"remove query; for more columns in an entry, write payload: in the rule of the table")
+				"remove query; to add columns to the stream entries, set payload: in the table's rule")
 		}
 		if embedded && kind.IDsOnly {
-			r.report(f.key, kind.Name+" cannot be used with kafka: embedded: a restart drops unread messages, and its consumers would miss deletes",
-				"write kafka: with the brokers of a real Kafka below it")
+			r.report(f.key, kind.Name+" cannot be used with kafka: embedded: a restart drops unread messages, "+
+				"and the stream's consumers would miss deletes",
+				"replace kafka: embedded with kafka: {brokers: [HOST:PORT]}")
 		}
 		one.Target.Kind = kind.Name
 		o := r.object(f, kind.KeyNames()...)
@@ -164,7 +165,7 @@ func (r *reader) target(s *object, one *Store, embedded bool) {
 		}
 	}
 	if one.Target.Kind == "" && !s.bad {
-		r.report(s.at, s.path+" names no target", "write one of "+strings.Join(targets.Names(), ", ")+", with url below it")
+		r.report(s.at, s.path+" names no target", "add one of the keys "+strings.Join(targets.Names(), ", ")+", with a url")
 	}
 }
 

@@ -37,7 +37,7 @@ func (r *reader) checkTopic(one *routed) {
 	case route.LegalTopic(topic):
 	case one.topic.at == nil && strings.Contains(one.rule.Match, "%"):
 		r.conflict(one.match.at, fmt.Sprintf("%s: the name of this table contains a %%, which is not allowed in a topic name", one.path),
-			"use * as the wildcard, else name the topic, such as topic: products")
+			"if % is meant as a wildcard, use * instead; otherwise name the topic, such as topic: products")
 	case one.topic.at == nil && !one.badMatch:
 		r.conflict(one.match.at, fmt.Sprintf("%s: the name of this table cannot be the name of a topic", one.path), "name the topic, such as topic: products")
 	case one.topic.at != nil:
@@ -60,7 +60,7 @@ func (r *reader) checkTopics(routes *routes) {
 			at = one.match.at
 		}
 		if _, _, literal := route.ParseMatch(one.rule.Match); one.rule.Tombstones && !literal {
-			r.conflict(at, fmt.Sprintf("%s sends tombstones to %s, which all tables of its pattern share", one.path, one.quotedTopic()),
+			r.conflict(at, fmt.Sprintf("%s sends tombstones to %s, a topic that all tables matching the rule share", one.path, one.quotedTopic()),
 				"use topic: \"{table}\", or a rule per table with its own topic")
 		}
 		before, taken := first[topic]
@@ -87,7 +87,7 @@ func (r *reader) checkCompaction(topics *kafka.Topics, routes *routes) {
 	if i >= 0 {
 		one := routes.all[i]
 		r.conflict(one.at, fmt.Sprintf("%s has a delay of %s, but kafka.topics.config makes new topics compacted", one.path, one.rule.Delay),
-			"add delay: 0 to every rule, or remove cleanup.policy: a late delay message would bring a deleted row back")
+			"add delay: 0 to every rule, or remove cleanup.policy: a delay message after a tombstone would restore the deleted key")
 	}
 }
 
@@ -100,7 +100,7 @@ func (r *reader) checkReached(earlier []routed, one routed) {
 		}
 		if !one.badMatch && !before.badMatch && route.Covers(before.rule.Match, one.rule.Match) {
 			r.report(one.match.at, fmt.Sprintf("%s is never reached: %s matches the same tables first", one.path, before.path),
-				"move the narrower rule up, or remove one")
+				"move the more specific rule up, or remove one of the rules")
 			return
 		}
 	}

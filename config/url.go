@@ -51,7 +51,7 @@ func splitURL(s string, schemes ...string) (db database, fault string) {
 	if !ok {
 		switch kind, _, _ := strings.Cut(s, "://"); kind {
 		case "postgres", "mysql", "mariadb":
-			return db, "is for another kind of database, which has its own key under source: " + kind
+			return db, "is for another kind of database, and belongs under source." + kind
 		}
 		return db, "does not start with " + strings.Join(schemes, " or ")
 	}
@@ -179,7 +179,7 @@ func (r *reader) postgres(f field, pipeline text) postgres.Config {
 func (o *object) password(db database) string {
 	t, ok := o.text("password")
 	if ok && db.password {
-		o.r.report(t.at, "there is a password here and another one in the URL", "remove the one in the URL")
+		o.r.report(t.at, "the password is set both here and in the URL", "remove the password from the URL")
 	}
 	return t.value
 }
@@ -292,7 +292,8 @@ func (o *object) serverID(id *uint32, nodes int) {
 	n, err := strconv.ParseUint(t.value, 10, 32)
 	if err != nil || n == 0 || n > most {
 		o.cannotBe("server_id", t,
-			fmt.Sprintf("write a whole number from 1 to %d that no server uses, or omit it; the node's number is added", most))
+			fmt.Sprintf("write a whole number from 1 to %d that no other server or replica uses, or omit server_id; "+
+				"each node adds its own number to the value", most))
 		return
 	}
 	*id = uint32(n)
@@ -311,7 +312,7 @@ func (r *reader) claimServerID(f field, db database, first uint32, taken *claims
 		same := slices.ContainsFunc(one.hosts, func(h string) bool { return slices.Contains(other.hosts, h) })
 		if same && int64(apart) < int64(taken.nodes) {
 			r.conflict(f.key, "two pipelines read the same server under the same server_id", fmt.Sprintf(
-				"omit server_id, or set values that are at least %d apart: the node's number is added", taken.nodes))
+				"omit server_id, or set values that are at least %d apart, because each node adds its own number to the value", taken.nodes))
 		}
 	}
 	taken.readers = append(taken.readers, one)

@@ -47,7 +47,7 @@ func TestATableIsAddedToTheFilesOneAfterTheOther(t *testing.T) {
 	c.kill(t, first)
 	execute(t, url, "INSERT INTO orders VALUES (2)")
 	leader := c.waits(t)
-	if out, _, _ := c.any().command(t, "status"); !strings.Contains(unfolded(out), "its config file omits public.orders of pipeline rolling") {
+	if out, _, _ := c.any().command(t, "status"); !strings.Contains(unfolded(out), "the node's config file omits public.orders of pipeline rolling") {
 		t.Errorf("got %s, want the nodes whose file lacks the table", out)
 	}
 

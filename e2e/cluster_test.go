@@ -186,7 +186,7 @@ func (s *stand) oneIsAway(id string) {
 	}
 	other := s.follower(s.t)
 	out, errs, code := s.any().command(s.t, "member", "remove", other, "--yes")
-	if problem := contains("member remove", unfolded(errs), "without node "+other, "no majority"); code != 1 || problem != "" {
+	if problem := contains("member remove", unfolded(errs), "without node "+other, "not a majority"); code != 1 || problem != "" {
 		s.t.Errorf("got exit status %d and %s, want it refused; %s", code, out, problem)
 	}
 }

@@ -68,7 +68,7 @@ func TestInitAndCheckLeadToAStoreOverThreeTables(t *testing.T) {
 
 	write("products.sql", sql)
 	says(1, append(slices.Clone(initialize), "--table", "listed"), "public.listed is a view")
-	said := says(0, initialize, "follows public.products, public.categories, public.variants", "kafkasync check")
+	said := says(0, initialize, "is kept in sync with public.products, public.categories, public.variants", "kafkasync check")
 	file := read()
 	if strings.Contains(file, "tables:") || strings.Contains(file, "touches") {
 		t.Fatalf("got rules, want none in\n%s", file)
@@ -94,7 +94,7 @@ func TestInitAndCheckLeadToAStoreOverThreeTables(t *testing.T) {
 		t.Errorf("init has changed the file:\n%s", read())
 	}
 	write("kafkasync.yaml", strings.Replace(file, "\nstores:", "    tables: [{match: public.variants, skip: true}]\nstores:", 1))
-	says(0, []string{"init", "--store", "http=" + receiver.URL, "--table", "variants"}, "add as the first of its tables:\n      - match: public.variants")
+	says(0, []string{"init", "--store", "http=" + receiver.URL, "--table", "variants"}, "add this as the first rule under tables:\n      - match: public.variants")
 
 	before := file[:strings.Index(file, "p.name")]
 	place := fmt.Sprintf("kafkasync.yaml:%d:%d:", strings.Count(before, "\n")+1, len(before)-strings.LastIndex(before, "\n"))
@@ -109,7 +109,7 @@ func TestInitAndCheckLeadToAStoreOverThreeTables(t *testing.T) {
 		{"table: public.products", "table: public.listed", 1, []string{"S02", "public.listed is a view"}},
 		{"p.name", "random() AS luck", 0, []string{"a different document each time for the row 1", "S10"}},
 		{"FROM products p", "FROM products p JOIN variants v ON v.product_id = p.id", 1, []string{"S04", "the row 1 of public.products", "several rows"}},
-		{"FROM products p", "FROM products p JOIN (SELECT 1) one ON p.id < 0", 0, []string{"S04", "0 documents", "check the WHERE"}},
+		{"FROM products p", "FROM products p JOIN (SELECT 1) one ON p.id < 0", 0, []string{"S04", "returns no documents", "check the WHERE"}},
 		{"    table: public", "    tabel: public", 1, []string{"S01", "tabel"}},
 		{"  token:", "  # token:", 1, []string{"S01", "http.token"}},
 	} {

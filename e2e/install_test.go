@@ -228,7 +228,7 @@ func TestInitWritesAFileThatCheckAccepts(t *testing.T) {
 			}
 			s.env = []string{"MYSQL_PASSWORD=pass/word"}
 			s.succeeds(t, "check")
-			if _, errs, code := s.command(t, "init", "--database", "mysql://x@"+server.Addr()); code != 1 || !strings.Contains(errs, "overwrites no file") {
+			if _, errs, code := s.command(t, "init", "--database", "mysql://x@"+server.Addr()); code != 1 || !strings.Contains(errs, "never overwrites a file") {
 				t.Errorf("init over a file: got exit status %d and %q, want a refusal", code, errs)
 			}
 		})

@@ -51,7 +51,7 @@ func TestAPurgedLogOfMySQLIsRecoveredFrom(t *testing.T) {
 
 			n = site.start(t)
 			n.reaches(t, "stopped", "purged", "kafkasync recover shop --new-slot")
-			if out, errs, code := site.command(t, "recover", "shop", "--adopt-slot"); code != 1 || !strings.Contains(errs, "has no slots") {
+			if out, errs, code := site.command(t, "recover", "shop", "--adopt-slot"); code != 1 || !strings.Contains(errs, "has no replication slots") {
 				t.Errorf("adopting a slot: got exit status %d, want to hear that there is none:\n%s%s", code, out, errs)
 			}
 			out, errs, code := site.command(t, "recover", "shop", "--new-slot")

@@ -86,7 +86,7 @@ func TestAForeignReaderOfTheSlotIsLeftAlone(t *testing.T) {
 		}
 		// Giving changes up is refused: it will go on without.
 		_, stderr, code := s.site.command(t, "recover", s.name, "--new-slot")
-		if problem := contains("recover", stderr, "has not stopped: it resumes without loss once this is resolved", "--accept-gap"); problem != "" || code != 1 {
+		if problem := contains("recover", stderr, "has not stopped, and resumes without loss once this error is resolved", "--accept-gap"); problem != "" || code != 1 {
 			t.Errorf("got exit status %d, want 1; %s", code, problem)
 		}
 		r.kill(t)
@@ -206,7 +206,7 @@ func TestAnOrderThatDoesHarmIsRefused(t *testing.T) {
 		{"position set healthy --yes " + early, []string{"the server can no longer send WAL before", "the position of slot kafkasync_healthy"}},
 		{"position set healthy --yes " + late, []string{"the server's WAL ends at"}},
 		{"position set healthy --yes 1:1:0/16B3748", []string{"the server is system "}},
-		{"table forget healthy public.products --yes", []string{"a rule of pipeline healthy captures public.products", "remove its rule from the config file"}},
+		{"table forget healthy public.products --yes", []string{"a rule of pipeline healthy captures public.products", "remove the rule from the config file"}},
 		{"table forget healthy public.product --yes", []string{"pipeline healthy does not capture public.product", "did you mean public.products?"}},
 		{"pipeline drop healthi --yes", []string{"there is no pipeline healthi", "did you mean healthy?"}},
 	} {
@@ -264,11 +264,11 @@ func TestATableIsForgottenAndAPipelineDropped(t *testing.T) {
 
 	drop := []string{"pipeline", "drop", "dropped"}
 	out, _, code = s.site.command(t, drop...)
-	if problem := contains("pipeline drop", unfolded(out), "Its slot and its publication will be removed", "Nothing has been done"); problem != "" || code != 1 {
+	if problem := contains("pipeline drop", unfolded(out), "The slot and the publication will be removed", "Nothing has been done"); problem != "" || code != 1 {
 		t.Errorf("without --yes: got exit status %d, want 1; %s", code, problem)
 	}
 	out, stderr, code := s.site.command(t, append(drop, "--yes")...)
-	if problem := contains("pipeline drop", unfolded(out), "Pipeline dropped was dropped. Remove it from the config file"); problem != "" || code != 0 {
+	if problem := contains("pipeline drop", unfolded(out), "Pipeline dropped was dropped. Remove the pipeline from the config file"); problem != "" || code != 0 {
 		t.Errorf("got exit status %d and %s, want 0; %s", code, stderr, problem)
 	}
 	s.node.reaches(t, "stopped", "pipeline dropped was dropped")

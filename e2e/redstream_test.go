@@ -60,7 +60,7 @@ func TestTheConsumersOfRedstreamGetEveryID(t *testing.T) {
 	}
 	reads(1, 2, 3)
 	s.follows(t)
-	if out := s.succeeds(t, "check"); !strings.Contains(out, "store products: redstream responds") || strings.Contains(out, "its query") {
+	if out := s.succeeds(t, "check"); !strings.Contains(out, "store products: redstream responds") || strings.Contains(out, "the query") {
 		t.Errorf("got %s, want the target to be checked, and no query", out)
 	}
 	execute(t, database, "INSERT INTO products VALUES (4); DELETE FROM products WHERE id = 1")

@@ -44,7 +44,7 @@ func TestSIGHUPAppliesChangesOfStores(t *testing.T) {
 	n.reaches(t, "streaming")
 
 	s.write(t, withStore("SELECT id FROM products"))
-	says("changed under stores:")
+	says("the stores: section")
 	n.signal(t, syscall.SIGHUP)
 	has("1:map[id:1]")
 
@@ -55,14 +55,14 @@ func TestSIGHUPAppliesChangesOfStores(t *testing.T) {
 	has("2:map[id:2]")
 
 	s.write(t, withStore("SELECT id, name FROM products")+"registry: {url: 'http://"+devtest.Address(t)+"'}\n")
-	says("changed under stores:", "changed under registry")
-	if _, errs, code := s.command(t, "store", "retry", "app"); code != 0 || !strings.Contains(errs, "changed under stores:") {
+	says("the stores: section", "changed under registry")
+	if _, errs, code := s.command(t, "store", "retry", "app"); code != 0 || !strings.Contains(errs, "the stores: section") {
 		t.Errorf("store retry: got exit status %d and %q, want a warning", code, errs)
 	}
 	n.signal(t, syscall.SIGHUP)
 	has("1:map[id:1 name:teapot] 2:map[id:2 name:cup]")
 	says("changed under registry", "restart")
-	if out := s.succeeds(t, "status"); strings.Contains(out, "under stores:") || !n.alive() || strings.Contains(n.Log(), "the store process exited") {
+	if out := s.succeeds(t, "status"); strings.Contains(out, "stores: section") || strings.Contains(out, "under stores:") || !n.alive() || strings.Contains(n.Log(), "the store process exited") {
 		t.Errorf("got %s, want the stores reloaded in the same processes", out)
 	}
 }

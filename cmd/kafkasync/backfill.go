@@ -36,9 +36,8 @@ func newBackfillStart() *cobra.Command {
 		Short: "Publish the existing rows of a table (snapshot)",
 		Long: `Publishes the id of every row of a table as a message with op=r, to load or check an
 index. Changes from the WAL or binlog take priority. After the whole table has been
-sent, consumers that use consumer.Sync also check for stored rows that no longer exist
-(a sweep). The backfill resumes automatically after an outage of nodes, the database or
-Kafka.`,
+sent, consumers that set Sync.Stale also remove the rows that no longer exist (a sweep).
+The backfill resumes automatically after an outage of nodes, the database or Kafka.`,
 		Example: `  kafkasync backfill start shop --table public.products --watch
   kafkasync backfill start shop --table 'public.*' --rate 5000
   kafkasync backfill start shop --table public.orders --where "created_at > now() - interval '1 day'"
@@ -71,9 +70,10 @@ Kafka.`,
 	cmd.ValidArgsFunction = r.pipelines
 	flags := cmd.Flags()
 	flags.StringVar(&order.Table, "table", "", "the `TABLE` as schema.table; * and ? match as in the config file")
-	flags.StringVar(&order.Where, "where", "", "only rows for which this `SQL` condition is true; disables the sweep of deleted rows")
-	flags.StringVar(&order.For, "for", "", "address the messages to consumer `NAME`; only consumers that use the Go library skip them")
-	flags.IntVar(&order.Rate, "rate", 0, "maximum of `N` rows per second and table, capped by backfill_rate in the config file")
+	flags.StringVar(&order.Where, "where", "", "only rows for which this `SQL` condition is true; "+
+		"consumers then do not purge deleted rows (no sweep)")
+	flags.StringVar(&order.For, "for", "", "address the messages to consumer `NAME`; other consumers skip the messages if they use the Go library")
+	flags.IntVar(&order.Rate, "rate", 0, "maximum of `N` rows per second for each table, capped by backfill_rate in the config file")
 	flags.BoolVarP(&follow, "watch", "w", false, "show progress until the backfill ends")
 	return cmd
 }
@@ -106,7 +106,8 @@ func newBackfillList() *cobra.Command {
 		},
 	}
 	r.addFlags(cmd)
-	cmd.Flags().BoolVarP(&follow, "watch", "w", false, "poll every second until all backfills except refreshes have ended, and no table waits for one")
+	cmd.Flags().BoolVarP(&follow, "watch", "w", false, "poll every second until no backfill is running or pending; "+
+		"recurring backfills (refresh) do not count")
 	return cmd
 }
 

@@ -50,12 +50,12 @@ func followConsumer(ctx context.Context, out io.Writer, name string, lag func() 
 			p.End = min(p.End, ends[key])
 			left += p.Behind()
 		}
-		now := fmt.Sprintf("Kafka has the rows; %s has %s left.", name, human.Count(int(left), "message"))
+		now := fmt.Sprintf("All rows are in Kafka; %s has %s left.", name, human.Count(int(left), "message"))
 		switch {
 		case err != nil || slices.ContainsFunc(all, isLeaderless): // the consumer outlives that
 			now = "Kafka does not report the lag of " + name + "; retrying."
 		case left == 0:
-			_, err := fmt.Fprintf(out, "%s has read all that was sent.\n", name)
+			_, err := fmt.Fprintf(out, "%s has read all resent rows.\n", name)
 			return err
 		}
 		if now == told || ctx.Err() != nil {

@@ -147,7 +147,7 @@ func newConsumerReset() *cobra.Command {
 		Short: "Reset a consumer's offsets",
 		Long: `Resets the offsets of a consumer to the earliest available message, to the end of the
 topic, or to the first message published at or after a given time. Stop all processes of
-the consumer first. Without --yes, it only prints the consumer's lag.`,
+the consumer first. Without --yes, the command only prints the consumer's lag.`,
 		Example: `  kafkasync consumer reset indexer --to earliest --yes
   kafkasync consumer reset indexer --to 2026-11-30T08:00:00Z --topic products --yes`,
 		Args:              needArgs("NAME"),
@@ -256,11 +256,11 @@ func newConsumerRebuild() *cobra.Command {
 	var follow bool
 	cmd := &cobra.Command{
 		Use:   "rebuild NAME",
-		Short: "Resend all rows of its tables to one consumer",
+		Short: "Resend all rows of a consumer's tables to that consumer",
 		Long: `Starts a backfill of every table whose topic the consumer has started to read. The
 messages are addressed to this consumer; other consumers skip them if they use the Go
-library. Afterwards the consumer has every row. If it sets Sync.Stale, it has also
-removed the deleted rows.`,
+library. Afterwards the consumer has every row. A consumer that sets Sync.Stale
+has also removed the deleted rows.`,
 		Example: `  kafkasync consumer rebuild indexer-2 --watch
   kafkasync consumer rebuild indexer-2 --topic products --rate 5000`,
 		Args:              needArgs("NAME"),
@@ -297,7 +297,7 @@ removed the deleted rows.`,
 	}
 	g.addFlags(cmd)
 	cmd.Flags().StringVar(&address, "address", "", "connect to the node at `HOST:PORT`; tokens still come from the config file")
-	cmd.Flags().IntVar(&rate, "rate", 0, "maximum of `N` rows per second and table, capped by backfill_rate in the config file")
+	cmd.Flags().IntVar(&rate, "rate", 0, "maximum of `N` rows per second for each table, capped by backfill_rate in the config file")
 	cmd.Flags().BoolVarP(&follow, "watch", "w", false, "show progress until the consumer has read the rows")
 	return cmd
 }
@@ -346,7 +346,7 @@ func (g *group) rebuild(cmd *cobra.Command, name string, node *client.Client) ([
 	}
 	if len(orders) == 0 {
 		return nil, &kafkasync.Fault{
-			What: fmt.Sprintf("no table is published to %s, which is what %s reads", strings.Join(topics, ", "), name),
+			What: fmt.Sprintf("no table is published to the topics (%s) that %s reads", strings.Join(topics, ", "), name),
 			Fix:  "name the topics with --topic; 'kafkasync status' shows the tables that are published",
 		}
 	}

@@ -65,7 +65,7 @@ func newDLQList() *cobra.Command {
 		Short: "Print the messages of a dead-letter topic",
 		Long: `Prints each message that a consumer of the Go library has dead-lettered: the time, the
 consumer, the original topic, partition and offset, the number of attempts, the key, the
-value and the error. The number of other records in the topic is printed to standard
+value and the error. Records that are not dead letters are only counted, on standard
 error.`,
 		Example: `  kafkasync dlq list products-dead
   kafkasync dlq list products-dead --consumer indexer --since 2026-11-30T08:00:00Z --json`,
@@ -96,7 +96,7 @@ func newDLQRedrive() *cobra.Command {
 		Long: `Resends messages, byte for byte, to their original topics, where every consumer receives
 them. Some consumers then handle an id twice, which is harmless. Dead letters stay in
 the dead-letter topic until its retention expires: use --since to resend only those
-added since the last redrive. Without --yes, it only lists the messages.`,
+added since the last redrive. Without --yes, the command only lists the messages.`,
 		Example: `  kafkasync dlq redrive products-dead --consumer indexer
   kafkasync dlq redrive products-dead --topic products --limit 100 --yes`,
 		Args:              needArgs("TOPIC"),
@@ -109,7 +109,7 @@ added since the last redrive. Without --yes, it only lists the messages.`,
 			sent, chunk := 0, []consumer.DeadLetter(nil)
 			flush := func() error {
 				if err := consumer.Redrive(cmd.Context(), c, chunk); err != nil {
-					return fmt.Errorf("after %d were sent back: %w", sent, err)
+					return fmt.Errorf("the redrive stopped after %d messages were resent: %w", sent, err)
 				}
 				sent += len(chunk)
 				chunk = chunk[:0]

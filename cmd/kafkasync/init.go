@@ -59,8 +59,9 @@ readable only by its owner.`,
 	flags.StringVar(&i.PasswordFile, "password-file", "", "read the database password from `FILE`")
 	flags.StringVar(&i.Brokers, "brokers", "", "publish to Kafka at `HOST:PORT,...`, or embedded (default 127.0.0.1:9092; with --store, embedded if nothing listens there)")
 	flags.StringArrayVar(&i.Properties, "kafka-config", nil, "set a librdkafka property, for TLS and SASL: `KEY=VALUE`; may be repeated")
-	flags.StringSliceVar(&i.Tables, "tables", nil, "capture the tables `SCHEMA.TABLE,...`, with * for any text (default all; with --store, those that it needs)")
-	flags.StringVar(&i.Store, "store", "", "keep documents in `TARGET=URL`; TARGET is one of "+strings.Join(targets.Names(), ", "))
+	flags.StringSliceVar(&i.Tables, "tables", nil, "capture the tables `SCHEMA.TABLE,...`, with * as a wildcard (default all; "+
+		"with --store, the tables that the query reads)")
+	flags.StringVar(&i.Store, "store", "", "create a store that keeps documents in `TARGET=URL`; TARGET is one of "+strings.Join(targets.Names(), ", "))
 	flags.StringVar(&i.Table, "table", "", "store one document per row of `TABLE`")
 	flags.StringVar(&i.Index, "index", "", "the `NAME` of the search index (default: the table name)")
 	flags.StringVar(&i.QueryFile, "query", "", "build documents with the SELECT in `FILE`, which must also return the table's key (default: the whole row)")

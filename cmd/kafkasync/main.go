@@ -45,7 +45,7 @@ func run(ctx context.Context, args []string, stdout, stderr io.Writer) int {
 	root.SetArgs(args)
 	if len(args) == 0 {
 		root.SetOut(stderr)
-		complain(stderr, cmp.Or(root.Help(), errors.New("which command?")))
+		complain(stderr, cmp.Or(root.Help(), errors.New("missing command")))
 		return exitUsage
 	}
 	// Cobra returns its own errors before it calls this: unknown commands and flags, missing arguments.
@@ -98,7 +98,7 @@ All settings are in one config file, which 'kafkasync init' writes.`,
 	for _, cmd := range root.Commands() {
 		if cmd.Name() == "completion" { // which would print its help and succeed
 			cmd.RunE = func(*cobra.Command, []string) error {
-				return usageErrorf("which shell? One of bash, fish, powershell, zsh")
+				return usageErrorf("missing shell: use bash, fish, powershell or zsh")
 			}
 		}
 	}
@@ -124,7 +124,7 @@ func newHelp() *cobra.Command {
 // addNodeFlag adds --node, which says which node of the file is meant.
 func addNodeFlag(cmd *cobra.Command, id *string) {
 	const name = "node"
-	cmd.Flags().StringVar(id, name, os.Getenv("KAFKASYNC_NODE"), "the `ID` of this node in the config file, also KAFKASYNC_NODE")
+	cmd.Flags().StringVar(id, name, os.Getenv("KAFKASYNC_NODE"), "the `ID` of this node in the config file; or set KAFKASYNC_NODE")
 	cmd.Flags().Lookup(name).DefValue = "" // the help does not show the value of KAFKASYNC_NODE
 }
 
@@ -220,7 +220,7 @@ func readBuild() build {
 func writeBuild(w io.Writer, b build) error {
 	revision := cmp.Or(b.Revision, "unknown")
 	if b.Modified {
-		revision += ", with changes"
+		revision += ", with uncommitted changes"
 	}
 	return writeTable(w, [][]string{
 		{"kafkasync", b.Version}, {"revision", revision}, {"go", b.Go + " " + b.Platform}, {"librdkafka", b.Librdkafka},

@@ -75,8 +75,9 @@ func newMemberAdd() *cobra.Command {
 		Short: "Add a node to the cluster",
 		Long: `Adds a node to the cluster. The node joins when it starts with an empty data directory,
 and votes once it has caught up. RAFT-ADDRESS is the host:port at which the other nodes
-reach it, like raft in cluster.nodes. Also list the node under cluster.nodes in every
-config file: a node that has lost its data directory finds its peers only there.`,
+reach the new node, like raft in cluster.nodes. Also list the node under cluster.nodes
+in every config file: a node that has lost its data directory finds its peers only in
+that list.`,
 		Example: `  kafkasync member add d 10.0.0.4:7400
   kafkasync member add d 10.0.0.4:7400 --yes`,
 		Args: needArgs("NODE", "RAFT-ADDRESS"),
@@ -109,8 +110,8 @@ func newMemberTransfer() *cobra.Command {
 		Long: `Transfers leadership to the given node, or to the most up-to-date node. The pipelines
 shut down gracefully and resume on the new leader; nothing is published twice.
 
-This is not needed before stopping a node: the leader transfers leadership
-automatically.`,
+A transfer is not needed before stopping a node: a leader that shuts down transfers
+leadership automatically.`,
 		Example: `  kafkasync member transfer
   kafkasync member transfer b --yes`,
 		Args: func(cmd *cobra.Command, args []string) error {

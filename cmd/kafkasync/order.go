@@ -112,7 +112,7 @@ func writeResult(w io.Writer, r api.Result) error {
 	text.WriteString(fold(r.Text, 80) + "\n")
 	appendSection(&text, gapRows(r.Gaps))
 	if len(r.Left) > 0 {
-		text.WriteString("\nRun this on the database, unless a comment says otherwise, as a user with the required privileges:\n")
+		text.WriteString("\nRun these statements as a user with the required privileges, on the database unless a comment says otherwise:\n")
 		for _, statement := range r.Left {
 			text.WriteString("  " + statement + "\n")
 		}
@@ -165,9 +165,9 @@ func family(use, short, long, example string, members ...*cobra.Command) *cobra.
 				names = append(names, member.Name())
 			}
 			if len(args) > 0 {
-				return usageErrorf("unknown command %q for %q: it has %s", args[0], cmd.CommandPath(), strings.Join(names, ", "))
+				return usageErrorf("unknown command %q for %q: the subcommands are %s", args[0], cmd.CommandPath(), strings.Join(names, ", "))
 			}
-			return usageErrorf("which command? %s has %s", cmd.CommandPath(), strings.Join(names, ", "))
+			return usageErrorf("missing subcommand: %s has %s", cmd.CommandPath(), strings.Join(names, ", "))
 		},
 	}
 	cmd.AddCommand(members...)

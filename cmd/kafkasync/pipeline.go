@@ -217,11 +217,12 @@ the three flags to use.
 
 The skipped changes are not published. They are recorded as a gap for each captured
 table; this command and 'kafkasync status' show the gaps. Once the pipeline streams,
-backfills close the gaps, unless backfills are off. Until then, more changes are
-missed: a new slot starts only after all open transactions have ended.
+backfills close the gaps, unless backfills are off. A new slot starts only after all
+open transactions have ended; changes until then are also part of the gap.
 
-There is no dry run. A streaming pipeline rejects the command. A pipeline that waits
-for anything but lost WAL or binlog may resume without loss, and needs --accept-gap.`,
+There is no dry run. A streaming pipeline rejects the command. If the pipeline is waiting
+for a reason other than lost WAL or binlog, it may still resume without loss, so the
+command requires --accept-gap.`,
 		Example: `  kafkasync recover shop --new-slot
   kafkasync recover shop --adopt-slot
   kafkasync recover shop --skip-to 7380012345678901234:1:0/16B3748 --accept-gap`,
@@ -237,7 +238,7 @@ for anything but lost WAL or binlog may resume without loss, and needs --accept-
 		},
 	}, (*remote).pipelines, func(args []string) (string, any) { return pipelinePath(args[0], "recover"), order })
 	flags := cmd.Flags()
-	flags.BoolVar(&order.NewSlot, "new-slot", false, "start from scratch at the current position, with a new slot if the database has them")
+	flags.BoolVar(&order.NewSlot, "new-slot", false, "start from scratch at the current position; on Postgres, with a new replication slot")
 	flags.BoolVar(&order.AdoptSlot, "adopt-slot", false, "resume from the existing replication slot")
 	flags.StringVar(&order.SkipTo, "skip-to", "", "resume at `POSITION`")
 	flags.BoolVar(&order.AcceptGap, "accept-gap", false, "allow skipping changes, even if the pipeline might resume without loss")

@@ -18,7 +18,7 @@ func TestWrongUsageExitsWith2AndSaysWhy(t *testing.T) {
 		args []string
 		want string
 	}{
-		{nil, "which command?"},
+		{nil, "missing command"},
 		{[]string{"nosuch"}, `unknown command "nosuch"`},
 		{[]string{"chek"}, "Did you mean this?\n\tcheck"},
 		{[]string{"nosuch", "--bogus"}, `unknown command "nosuch"`},
@@ -39,14 +39,14 @@ func TestWrongUsageExitsWith2AndSaysWhy(t *testing.T) {
 		{[]string{"recover", "shop"}, "exactly one of --new-slot, --adopt-slot and --skip-to"},
 		{[]string{"recover", "shop", "--new-slot", "--adopt-slot"}, "exactly one of --new-slot"},
 		{[]string{"recover", "shop", "--skip-to", "x"}, "add --accept-gap to allow it"},
-		{[]string{"position"}, "which command? kafkasync position has show, set"},
-		{[]string{"position", "move"}, `unknown command "move" for "kafkasync position": it has show, set`},
+		{[]string{"position"}, "missing subcommand: kafkasync position has show, set"},
+		{[]string{"position", "move"}, `unknown command "move" for "kafkasync position": the subcommands are show, set`},
 		{[]string{"position", "show", "a", "b"}, "show needs PIPELINE, got a b"},
 		{[]string{"position", "set", "shop"}, "set needs PIPELINE and POSITION, got shop"},
-		{[]string{"table"}, "which command? kafkasync table has forget"},
+		{[]string{"table"}, "missing subcommand: kafkasync table has forget"},
 		{[]string{"table", "forget", "shop"}, "forget needs PIPELINE and TABLE, got shop"},
 		{[]string{"pipeline", "drop"}, "drop needs PIPELINE, got nothing"},
-		{[]string{"member"}, "which command? kafkasync member has list, add, remove, transfer"},
+		{[]string{"member"}, "missing subcommand: kafkasync member has list, add, remove, transfer"},
 		{[]string{"member", "add", "d"}, "add needs NODE and RAFT-ADDRESS, got d"},
 		{[]string{"member", "remove"}, "remove needs NODE, got nothing"},
 		{[]string{"member", "transfer", "a", "b"}, "transfer needs at most one NODE, got a b"},
@@ -64,7 +64,7 @@ func TestWrongUsageExitsWith2AndSaysWhy(t *testing.T) {
 		{[]string{"demo", "--rows", "999"}, "--rows cannot be 999"},
 		{[]string{"version", "extra"}, `"extra"`},
 		{[]string{"help", "nosuch"}, `unknown command "nosuch"`},
-		{[]string{"completion"}, "which shell?"},
+		{[]string{"completion"}, "missing shell"},
 		{[]string{"completion", "nosuch"}, `unknown command "nosuch"`},
 	}
 	for _, tt := range tests {

@@ -31,8 +31,9 @@ If the config file lists several nodes, --node selects this node.
 If the config file has stores and lists no other nodes, the node also starts
 'kafkasync stores', and restarts that process if it exits.
 
-SIGHUP reloads stores: and the files that the stores refer to. An invalid config file
-changes nothing. 'kafkasync status' lists the changes that need a restart.
+SIGHUP reloads the stores: section of the config file, and the files that the stores
+refer to. An invalid config file changes nothing. 'kafkasync status' lists the changes
+that need a restart.
 
 The only output is the log, on standard error.`,
 		Example: `  kafkasync run

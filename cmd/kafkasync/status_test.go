@@ -277,7 +277,7 @@ func TestStatusWithNobodyThereSaysHowToStartANode(t *testing.T) {
 		if got.exit != 1 || got.stdout != "" {
 			t.Errorf("%s: got exit %d and stdout %q, want 1 and nothing", args, got.exit, got.stdout)
 		}
-		for _, want := range []string{"no node responds at " + address + ": ", "\n  to fix: start one with 'kafkasync run'"} {
+		for _, want := range []string{"no node responds at " + address + ": ", "\n  to fix: start a node with 'kafkasync run'"} {
 			if strings.Count(got.stderr, want) != 1 {
 				t.Errorf("%s: got %q, want %q once", args, got.stderr, want)
 			}

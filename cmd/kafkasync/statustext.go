@@ -256,7 +256,7 @@ func gapRows(gaps []api.Gap) [][]string {
 		if rest := alike[kind] - maxAlike; rest > 0 && listed[kind] > maxAlike {
 			if listed[kind] == maxAlike+1 {
 				rows = append(rows, []string{
-					g.Pipeline, fmt.Sprintf("and %d more", rest), cmp.Or(g.From, "its beginning"), cmp.Or(g.To, "not ended"),
+					g.Pipeline, fmt.Sprintf("and %d more", rest), cmp.Or(g.From, "the beginning"), cmp.Or(g.To, "not ended"),
 					fold(g.Cause, 72) + "\n" + labelled("to fix", "the same; kafkasync status --json lists them all"),
 				})
 			}
@@ -266,7 +266,7 @@ func gapRows(gaps []api.Gap) [][]string {
 		if fix := g.Advice(); fix != "" {
 			cause += "\n" + labelled("to fix", fix)
 		}
-		rows = append(rows, []string{g.Pipeline, g.Table, cmp.Or(g.From, "its beginning"), cmp.Or(g.To, "not ended"), cause})
+		rows = append(rows, []string{g.Pipeline, g.Table, cmp.Or(g.From, "the beginning"), cmp.Or(g.To, "not ended"), cause})
 	}
 	return rows
 }

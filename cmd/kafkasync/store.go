@@ -36,15 +36,16 @@ func newStore() *cobra.Command {
 		`  kafkasync store list
   kafkasync store verify search`,
 		newStoreList(), newStoreWait(), newStoreVerify(),
-		plain(order("rebuild", "Reindex a store from scratch", `Builds a new index (a fill) next to the live index, and switches the alias when it is
-complete. For Redis and HTTP targets, all documents are written again. kafkasync
-reindexes automatically when the query changes or the target loses its documents.`)),
+		plain(order("rebuild", "Reindex a store from scratch", `Builds a new index (a fill) next to the live index, and switches the alias when the new
+index is complete. For Redis and HTTP targets, all documents are written again.
+kafkasync reindexes automatically when the query changes or the target loses its
+documents.`)),
 		plain(order("retry", "Retry a store's rejected (refused) documents", `A rejected document is retried on each change of its row, and every ten minutes. This
 command retries immediately. If more documents were rejected than the store can list,
 all rows are resent to the store.`)),
-		grave(order("adopt", "Allow a store's new index to replace the live index", `A store does not replace an index or alias that kafkasync did not create. Nor does it
-replace its own index with one that has less than half of the documents. This command
-allows the replacement, for one new index. For Redis and HTTP targets, it allows a
+		grave(order("adopt", "Allow a store's new index to replace the live index", `A store does not replace an index or alias that kafkasync did not create. A store also
+does not switch to a new index that has less than half of the current documents. This
+command allows the switch, once. For Redis and HTTP targets, the command allows a
 changed query to delete more than half of the documents.`)),
 		grave(order("drop", "Forget a store that was removed from the config file", "Deletes the store's consumer groups. Its documents are not deleted.")))
 }

@@ -23,7 +23,8 @@ progress.
 A single node starts this process automatically; see 'kafkasync run --help'. In a
 cluster, run any number of these processes: they share the work.
 
-SIGHUP reloads stores: and the files that the stores refer to.`,
+SIGHUP reloads the stores: section of the config file, and the files that the stores
+refer to.`,
 		Example: `  kafkasync stores
   kafkasync stores -c /etc/kafkasync.yaml --log-format json`,
 		Args: cobra.NoArgs,
@@ -48,7 +49,10 @@ func runStores(cmd *cobra.Command, flags *processFlags, supervised bool) error {
 	}
 	loaded := *cfg
 	if cfg.Embedded && !supervised { // it would keep the broker's old address after a restart of the node
-		return &kafkasync.Fault{What: "with kafka: embedded, the node starts the stores itself", Fix: "kafkasync run"}
+		return &kafkasync.Fault{
+			What: "with kafka: embedded, the node runs the stores, so 'kafkasync stores' cannot be started separately",
+			Fix:  "kafkasync run",
+		}
 	}
 	if cfg.Embedded {
 		if err := useEmbeddedBroker(cfg); err != nil {

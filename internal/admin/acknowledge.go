@@ -18,12 +18,12 @@ func (op *Operator) acknowledge(ctx context.Context, _ api.Acknowledge) (api.Res
 			untold = append(untold, id)
 		}
 	}
-	result := api.Result{Done: true, Text: "No lost delay message is left to acknowledge."}
+	result := api.Result{Done: true, Text: "There are no lost delay messages to acknowledge."}
 	if lost > 0 {
 		result.Text = "The loss of " + human.Count(int(lost), "delay message") + " is acknowledged."
 	}
 	if slices.Sort(untold); len(untold) > 0 {
-		result.Text += " Node " + human.List(untold) + " did not respond, or runs an older release: its losses are still reported."
+		result.Text += " Node " + human.List(untold) + " did not respond, or runs an older release: the losses on that node are still reported."
 	}
 	return result, nil
 }

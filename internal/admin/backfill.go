@@ -85,7 +85,8 @@ func (op *Operator) steerBackfill(ctx context.Context, o api.SteerBackfill) (api
 			}
 			one.State, one.Ended = backfill.Canceled, time.Now()
 			one.SetFault(nil) // an error would show it as failed
-			result.Text = fmt.Sprintf("Backfill %d of %s has ended. The gaps that it would have closed stay open.", o.ID, one.Table)
+			result.Text = fmt.Sprintf("Backfill %d of %s has ended. Any gaps (missed changes) that the backfill would have closed stay open.",
+				o.ID, one.Table)
 			if failed {
 				result.Text = fmt.Sprintf("The failure of backfill %d of %s is no longer reported. Nothing is sent, and no gap is closed.", o.ID, one.Table)
 			}
@@ -130,11 +131,12 @@ func (op *Operator) closeGap(ctx context.Context, o api.CloseGap) (api.Result, e
 		}
 	}
 	if len(closed) == 0 {
-		return api.Result{}, api.Refuse(api.NotFound, fmt.Sprintf("%s of pipeline %s has no gap that has ended", o.Table, m.Name), "", "'kafkasync status' shows the gaps")
+		return api.Result{}, api.Refuse(api.NotFound, fmt.Sprintf("%s of pipeline %s has no gap that can be closed: the table has no gap, "+
+			"or its changes are still being missed", o.Table, m.Name), "", "'kafkasync status' shows the gaps")
 	}
 	if o.DryRun {
-		return api.Result{Gaps: shown, Text: fmt.Sprintf("The gaps of %s will be marked as closed. Their record is deleted, and no backfill will close them. "+
-			"To resend the rows instead: kafkasync backfill start %s --table %s", o.Table, m.Name, o.Table)}, nil
+		return api.Result{Gaps: shown, Text: fmt.Sprintf("The gaps of %s will be marked as closed. No backfill will resend the missed "+
+			"changes. To resend the rows instead: kafkasync backfill start %s --table %s", o.Table, m.Name, o.Table)}, nil
 	}
 	if err := cluster.RequireLeading(op.Peers); err != nil {
 		return api.Result{}, err

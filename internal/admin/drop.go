@@ -25,13 +25,13 @@ func (op *Operator) dropRemoved(ctx context.Context, o api.Drop, p raftstate.Pip
 	}
 	heir := op.heirOf(p)
 	if o.DryRun {
-		removed := "Its slot and its publication will be removed if a pipeline in the config file reads the same server " +
-			"(a publication that another program may read stays)."
+		removed := "The pipeline's slot and publication will be removed if a pipeline in the config file reads the same server. " +
+			"A publication that another program may read is kept."
 		if heir != "" {
-			removed = fmt.Sprintf("Its slot and its publication stay, because pipeline %s reads the slot.", heir)
+			removed = fmt.Sprintf("The slot and the publication are kept, because pipeline %s reads the slot.", heir)
 		}
-		return api.Result{Text: fmt.Sprintf("Pipeline %s, which is at %s and is no longer in the config file, will be forgotten by the cluster. %s "+
-			"Topics and consumers stay as they are.", p.Name, positionText(p.Position), removed)}, nil
+		return api.Result{Text: fmt.Sprintf("Pipeline %s is no longer in the config file. The cluster will forget the pipeline and its "+
+			"position (%s). %s Topics and consumers are not affected.", p.Name, positionText(p.Position), removed)}, nil
 	}
 	if err := cluster.RequireLeading(op.Peers); err != nil {
 		return api.Result{}, err
@@ -41,17 +41,19 @@ func (op *Operator) dropRemoved(ctx context.Context, o api.Drop, p raftstate.Pip
 	result := api.Result{Done: true}
 	err := op.Hold(ctx, p.Name, func(ctx context.Context, l *raftstate.Lease) error {
 		if heir != "" {
-			result.Text = fmt.Sprintf("Pipeline %s was dropped. Its slot and its publication stay, because pipeline %s reads the slot.", p.Name, heir)
+			result.Text = fmt.Sprintf("Pipeline %s was dropped. The slot and the publication are kept, because pipeline %s reads the slot.",
+				p.Name, heir)
 			return op.dropState(ctx, p.Name, l, &result)
 		}
 		here, left, err := op.dismantle(ctx, p.Name, l)
 		if err != nil {
-			return fmt.Errorf("removing what pipeline %s created on its server: %w", p.Name, err)
+			return fmt.Errorf("removing the slot and the publication of pipeline %s: %w", p.Name, err)
 		}
 		result.Left = left
 		result.Text = fmt.Sprintf("Pipeline %s was dropped.", p.Name)
 		if !here && len(left) > 0 {
-			result.Text += " Its slot was not found on the servers in the config file. If its server still exists, the slot retains WAL until you drop it there."
+			result.Text += " The pipeline's slot was not found on the servers in the config file. If the pipeline's server still exists, " +
+				"drop the slot there: until then, the slot retains WAL."
 		}
 		return op.dropState(ctx, p.Name, l, &result)
 	})
@@ -105,7 +107,8 @@ func (op *Operator) dropState(ctx context.Context, pipeline string, l *raftstate
 	}
 	if len(silent) > 0 {
 		slices.Sort(silent)
-		result.Text += fmt.Sprintf(" A node that was not notified (%s) starts the pipeline from scratch on becoming leader, unless you remove it from that node's config file.", human.List(silent))
+		result.Text += fmt.Sprintf(" These nodes were not notified: %s. Remove the pipeline from their config files; "+
+			"otherwise such a node starts the pipeline from scratch when it becomes the leader.", human.List(silent))
 	}
 	return l.Drop(ctx)
 }
@@ -124,24 +127,25 @@ func (op *Operator) drop(ctx context.Context, o api.Drop) (api.Result, error) {
 		return api.Result{}, err
 	}
 	if o.DryRun {
-		removed := "Its slot and its publication will be removed from the server (a publication that another program may read stays), and "
+		removed := "The slot and the publication will be removed from the server (a publication that another program may read is kept). "
 		if m.Slotless {
-			removed = "There is nothing to remove from the server; "
+			removed = "There is nothing to remove from the server. "
 		}
 		return api.Result{Text: fmt.Sprintf("Pipeline %s, which is at %s, will be stopped. "+removed+
-			"its position, its captured tables and its gaps will be forgotten by the cluster. Topics and consumers stay as they are.",
+			"The cluster will forget the pipeline's position, captured tables and gaps. Topics and consumers are not affected.",
 			m.Name, positionText(cluster.StateOf(op.Peers, m.Name).Position))}, nil
 	}
 	result := api.Result{Done: true}
 	err = op.submit(ctx, m, func(ctx context.Context, l *raftstate.Lease) error {
-		result.Text = fmt.Sprintf("Pipeline %s was dropped. Remove it from the config file of every node; or restart every node to start it from scratch at the current position.", m.Name)
+		result.Text = fmt.Sprintf("Pipeline %s was dropped. Remove the pipeline from the config file of every node; "+
+			"or restart every node to start the pipeline from scratch at the current position.", m.Name)
 		if l.Declared() {
 			if err := m.Source.RequireOwnSlot(ctx, l.Position()); err != nil {
 				return err
 			}
 			left, err := m.Source.Dismantle(ctx)
 			if err != nil {
-				return fmt.Errorf("removing what pipeline %s created on its server: %w", m.Name, err)
+				return fmt.Errorf("removing the slot and the publication of pipeline %s: %w", m.Name, err)
 			}
 			behind, err := leftBehind(ctx, m, l.Position())
 			if err != nil {
@@ -149,7 +153,8 @@ func (op *Operator) drop(ctx context.Context, o api.Drop) (api.Result, error) {
 			}
 			result.Left = append(left, behind...)
 		} else {
-			result.Text = fmt.Sprintf("Pipeline %s was dropped. It had created nothing on its server, so nothing was removed there. Remove it from the config file.", m.Name)
+			result.Text = fmt.Sprintf("Pipeline %s was dropped. The pipeline had created nothing on the database server, "+
+				"so nothing was removed there. Remove the pipeline from the config file.", m.Name)
 		}
 		return op.dropState(ctx, m.Name, l, &result)
 	})

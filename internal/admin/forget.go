@@ -30,7 +30,7 @@ func (op *Operator) forget(ctx context.Context, o api.Forget) (api.Result, error
 	result := api.Result{Done: !o.DryRun, Left: withdraw(m, o.Table)}
 	if o.DryRun {
 		result.Text = fmt.Sprintf("Pipeline %s will forget the table %s and its gaps. If a rule captures the table again later, "+
-			"the changes until then are recorded as a gap.", m.Name, o.Table)
+			"the changes that were missed in between are recorded as a gap.", m.Name, o.Table)
 		return result, nil
 	}
 	result.Text = fmt.Sprintf("Pipeline %s has forgotten %s.", m.Name, o.Table)
@@ -55,7 +55,8 @@ func (op *Operator) checkForgettable(m *supervisor.Pipeline, table string) error
 	}
 	if m.Captures(table) {
 		return api.Refuse(api.Conflict, fmt.Sprintf("a rule of pipeline %s captures %s", m.Name, table), "",
-			fmt.Sprintf("remove its rule from the config file, or add {match: %s, skip: true} as the first rule; restart the node; then repeat the command", table))
+			fmt.Sprintf("remove the rule from the config file, or add {match: %s, skip: true} as the first rule; restart the node; "+
+				"then repeat the command", table))
 	}
 	return nil
 }

@@ -28,7 +28,7 @@ func (op *Operator) changeMembers(ctx context.Context, o api.Members) (api.Resul
 	defer cancel()
 	switch {
 	case (o.Add == "") == (o.Remove == ""):
-		return api.Result{}, api.Refuse(api.Invalid, "members needs exactly one of add and remove", "", "set one of the two")
+		return api.Result{}, api.Refuse(api.Invalid, "the request needs exactly one of the fields add and remove", "", "set either add or remove")
 	case o.Add != "":
 		return op.addMember(ctx, o)
 	default:
@@ -39,16 +39,18 @@ func (op *Operator) changeMembers(ctx context.Context, o api.Members) (api.Resul
 func (op *Operator) addMember(ctx context.Context, o api.Members) (api.Result, error) {
 	if _, _, err := net.SplitHostPort(o.Raft); err != nil {
 		return api.Result{}, api.Refuse(api.Invalid, fmt.Sprintf("node %s cannot be reached at %q", o.Add, o.Raft), "",
-			"give the host and port at which the other nodes reach it, such as 10.0.0.4:7400")
+			"give the host and port at which the other nodes reach the new node, such as 10.0.0.4:7400")
 	}
 	for _, m := range op.Peers.Status().Nodes {
 		if m.ID == o.Add || m.Address == o.Raft {
 			return api.Result{}, api.Refuse(api.Conflict, fmt.Sprintf("node %s at %s is already a member", m.ID, m.Address), "",
-				"to rejoin the node with an empty data directory, start it; to replace it with another node, remove it first")
+				"to rejoin the node with an empty data directory, just start the node; to replace the node, "+
+					"first remove it with 'kafkasync member remove'")
 		}
 	}
-	start := fmt.Sprintf("List it under cluster.nodes in every config file: a node that has lost its data directory finds its peers only there. "+
-		"Then start it with an empty data directory: kafkasync run --node %s. It votes once it has caught up.", o.Add)
+	start := fmt.Sprintf("List the node under cluster.nodes in every config file: a node that has lost its data directory finds its "+
+		"peers only in that list. Then start the node with an empty data directory: kafkasync run --node %s. "+
+		"The node votes once it has caught up.", o.Add)
 	if o.DryRun {
 		return api.Result{Text: fmt.Sprintf("Node %s will be a member of the cluster, at %s. %s", o.Add, o.Raft, start)}, nil
 	}
@@ -65,9 +67,10 @@ func (op *Operator) removeMember(ctx context.Context, o api.Members) (api.Result
 	}
 	before := ""
 	if state.Leader == o.Remove {
-		before = " It transfers leadership first."
+		before = " The node transfers leadership first."
 	}
-	after := fmt.Sprintf("Remove it from cluster.nodes, and move its data directory away: it can rejoin only as a new node, after kafkasync member add %s RAFT-ADDRESS.", o.Remove)
+	after := fmt.Sprintf("Remove the node from cluster.nodes, and move its data directory away: the node can rejoin only as a new node, "+
+		"after kafkasync member add %s RAFT-ADDRESS.", o.Remove)
 	if o.DryRun {
 		return api.Result{Text: fmt.Sprintf("Node %s will be removed from the cluster, and will exit if it is running.%s %s", o.Remove, before, after)}, nil
 	}
@@ -101,7 +104,8 @@ func (op *Operator) checkRemovable(ctx context.Context, state raftstate.Status, 
 	if answering > voters/2 {
 		return nil
 	}
-	return api.Refuse(api.Conflict, fmt.Sprintf("without node %s, only %d of the %d remaining nodes would be reachable, which is no majority", id, answering, voters),
+	return api.Refuse(api.Conflict, fmt.Sprintf("without node %s, only %d of the %d remaining nodes would be reachable, which is not a majority",
+		id, answering, voters),
 		"the availability of the whole cluster", "first start the unreachable nodes, or add a node: kafkasync member list")
 }
 
@@ -132,15 +136,17 @@ func (op *Operator) transfer(ctx context.Context, o api.Transfer) (api.Result, e
 		case m.ID == state.Leader:
 			return api.Result{}, api.Refuse(api.Conflict, fmt.Sprintf("node %s is already the leader", m.ID), "", "")
 		case m.Role != "follower":
-			return api.Result{}, api.Refuse(api.Conflict, fmt.Sprintf("node %s does not vote yet, and cannot lead", m.ID), "", "wait until it has caught up: kafkasync status")
+			return api.Result{}, api.Refuse(api.Conflict, fmt.Sprintf("node %s does not vote yet, and cannot become the leader",
+				m.ID), "", "wait until the node has caught up: kafkasync status")
 		}
 		to = "node " + m.ID
 	}
 	if !slices.ContainsFunc(state.Nodes, func(m raftstate.Member) bool { return m.Role == "follower" }) {
-		return api.Result{}, api.Refuse(api.Conflict, "there is no other node that could lead", "", "")
+		return api.Result{}, api.Refuse(api.Conflict, "there is no other node that could become the leader", "", "")
 	}
 	if o.DryRun {
-		return api.Result{Text: fmt.Sprintf("Leadership will go from node %s to %s. The pipelines shut down gracefully and resume there: nothing is published twice.", state.Leader, to)}, nil
+		return api.Result{Text: fmt.Sprintf("Leadership will go from node %s to %s. The pipelines shut down gracefully and resume on the "+
+			"new leader: nothing is published twice.", state.Leader, to)}, nil
 	}
 	if err := op.Membership.Transfer(ctx, o.To); err != nil {
 		return api.Result{}, cluster.LeaderError(err)

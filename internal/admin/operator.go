@@ -111,7 +111,7 @@ func (op *Operator) submit(ctx context.Context, m *supervisor.Pipeline, do func(
 	case errors.Is(err, supervisor.ErrBusy):
 		return api.Refuse(api.Conflict, supervisor.ErrBusy.Error(), "", "retry in a moment")
 	case errors.Is(err, raftstate.ErrStopped):
-		return api.Refuse(api.Unavailable, "this node is stopping", "", "retry after its restart")
+		return api.Refuse(api.Unavailable, "this node is stopping", "", "retry once the node has restarted")
 	}
 	return err
 }

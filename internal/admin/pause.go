@@ -44,9 +44,10 @@ func (op *Operator) setPaused(ctx context.Context, name string, pause bool) (api
 		if err != nil {
 			return api.Result{}, err
 		}
-		text = "Pipeline %s is paused at %s, also after a restart, until '" + supervisor.ResumeCommand(name) + "'. Nothing is lost as long as the server retains the WAL or binlog: 'kafkasync status' shows the risk."
+		text = "Pipeline %s is paused at %s. The pause survives restarts; to end the pause, run '" + supervisor.ResumeCommand(name) + "'. Nothing is lost as long as the server retains the WAL or binlog: 'kafkasync status' shows the risk."
 		if len(silent) > 0 {
-			text += " Node " + human.List(silent) + " did not respond: if it runs an older release, it must not become leader during the pause, because it would run the pipeline."
+			text += " Node " + human.List(silent) + " did not respond. If that node runs an older release, " +
+				"keep it from becoming the leader during the pause: an older release ignores the pause."
 		}
 		since = time.Now()
 	default:

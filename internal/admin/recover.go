@@ -29,7 +29,8 @@ func (op *Operator) recover(ctx context.Context, o api.Recover) (api.Result, err
 		return api.Result{}, err
 	}
 	if o.AdoptSlot && m.Slotless {
-		return api.Result{}, api.Refuse(api.Invalid, fmt.Sprintf("the database of pipeline %s has no slots, so there is none to adopt", m.Name), "",
+		return api.Result{}, api.Refuse(api.Invalid, fmt.Sprintf("the database of pipeline %s has no replication slots, "+
+			"so --adopt-slot does not apply", m.Name), "",
 			"to start from scratch at the current position: kafkasync recover "+m.Name+" --new-slot; or at a known position: --skip-to POSITION --accept-gap")
 	}
 	cause, err := recoveryCause(m.Status.Snapshot(time.Now()), o.AcceptGap)
@@ -63,7 +64,7 @@ func checkRecover(o api.Recover) error {
 	}
 	switch {
 	case ways != 1:
-		return api.Refuse(api.Invalid, "recover needs exactly one of new_slot, adopt_slot and skip_to", "", "set one of the three")
+		return api.Refuse(api.Invalid, "recover needs exactly one of new_slot, adopt_slot and skip_to", "", "set exactly one of these fields")
 	case o.SkipTo != "" && !o.AcceptGap:
 		return api.Refuse(api.Invalid, "skip_to skips changes, and requires accept_gap",
 			"the changes before "+o.SkipTo+" that are not published yet", "add --accept-gap")
@@ -83,15 +84,17 @@ func recoveryCause(s pipeline.Snapshot, accept bool) (cause string, err error) {
 		return "", api.Refuse(api.Conflict, fmt.Sprintf("pipeline %s is streaming: there is nothing to recover", s.Name), "",
 			"to move its position manually: kafkasync position set "+s.Name+" POSITION")
 	case s.State == pipeline.Paused:
-		return "", api.Refuse(api.Conflict, fmt.Sprintf("pipeline %s is paused: it has no known error", s.Name), "", supervisor.ResumeCommand(s.Name))
+		return "", api.Refuse(api.Conflict, fmt.Sprintf("pipeline %s is paused and has no known error, so there is nothing to recover",
+			s.Name), "", supervisor.ResumeCommand(s.Name))
 	case s.Err == nil:
-		return "", api.Refuse(api.Conflict, fmt.Sprintf("pipeline %s is starting: it has no known error", s.Name), "",
+		return "", api.Refuse(api.Conflict, fmt.Sprintf("pipeline %s is starting and has no known error, so there is nothing to recover", s.Name), "",
 			"check again in a moment: kafkasync status")
 	case s.Loss != "": // the pipeline only waits for its automatic recovery, which would give up the same changes
 		cause = s.Loss
 	case s.State != pipeline.Stopped && !accept:
-		return "", api.Refuse(api.Conflict, fmt.Sprintf("pipeline %s has not stopped: it resumes without loss once this is resolved: %s", s.Name, cause),
-			"all changes since its position, if it is recovered now",
+		return "", api.Refuse(api.Conflict, fmt.Sprintf("pipeline %s has not stopped, and resumes without loss once this error is resolved: %s",
+			s.Name, cause),
+			"recovering now would skip all changes since the pipeline's position",
 			"fix the cause; or, if that is impossible, skip the changes by adding --accept-gap")
 	}
 	return supervisor.ShortCause(cause), nil
@@ -105,11 +108,12 @@ func recoveryCause(s pipeline.Snapshot, accept bool) (cause string, err error) {
 // left are the statements that remove what the pipeline may have made under earlier settings.
 func newSlot(ctx context.Context, m *supervisor.Pipeline, l *raftstate.Lease, cause string) (text string, left []string, err error) {
 	if !l.Declared() && m.Slotless {
-		return "", nil, api.Refuse(api.Conflict, fmt.Sprintf("pipeline %s has never started, so there is nothing to recover", m.Name), "", "fix its error: "+cause)
+		return "", nil, api.Refuse(api.Conflict, fmt.Sprintf("pipeline %s has never started, so there is nothing to recover", m.Name), "", "fix the pipeline's error: "+cause)
 	}
 	if !l.Declared() {
-		return "", nil, api.Refuse(api.Conflict, fmt.Sprintf("pipeline %s has not created a slot yet; an existing slot has another owner, and is not dropped", m.Name), "",
-			"fix its error: "+cause)
+		return "", nil, api.Refuse(api.Conflict, fmt.Sprintf("pipeline %s has not created a slot yet, and recover does not drop a slot "+
+			"that another client created", m.Name), "",
+			"fix the pipeline's error: "+cause)
 	}
 	from := l.Position()
 	if err := m.Source.RequireOwnSlot(ctx, from); err != nil {
@@ -139,7 +143,8 @@ func adoptSlot(ctx context.Context, m *supervisor.Pipeline, l *raftstate.Lease, 
 	if err := l.Skip(ctx, "", cause); err != nil {
 		return "", err
 	}
-	return fmt.Sprintf("Pipeline %s resumes from the position of the existing slot. Changes%s before that position count as not published. %s",
+	return fmt.Sprintf("Pipeline %s resumes from the position of the existing slot. "+
+		"Changes%s before that position are recorded as not published. %s",
 		m.Name, afterText(from), refreshLater), nil
 }
 
@@ -150,8 +155,9 @@ func skipTo(ctx context.Context, m *supervisor.Pipeline, l *raftstate.Lease, to 
 		return "", fmt.Errorf("moving pipeline %s: %w", m.Name, err)
 	}
 	if !skips {
-		return "", api.Refuse(api.Conflict, fmt.Sprintf("position %s skips nothing: it is not beyond %s, the pipeline's position", to, positionText(from)), "",
-			"to read from there again: kafkasync position set "+m.Name+" "+string(to))
+		return "", api.Refuse(api.Conflict, fmt.Sprintf("position %s skips nothing, because it is not after the pipeline's position %s",
+			to, positionText(from)), "",
+			"to read again from that position: kafkasync position set "+m.Name+" "+string(to))
 	}
 	if err := l.Skip(ctx, to, cause); err != nil {
 		return "", err
@@ -173,8 +179,9 @@ func (op *Operator) setPosition(ctx context.Context, o api.SetPosition) (api.Res
 		return api.Result{}, api.Refuse(api.Conflict, fmt.Sprintf("pipeline %s is already at %s", m.Name, to), "", "")
 	case o.DryRun:
 		return api.Result{Text: fmt.Sprintf("Pipeline %s, which is at %s, will be interrupted and resume at %s. "+
-			"Moving backward publishes the changes in between again. Moving forward skips them, "+
-			"and records a gap for each captured table. The server must still retain the WAL or binlog from there.", m.Name, positionText(now), to)}, nil
+			"Moving backward publishes the changes in between again. Moving forward skips these changes, "+
+			"and records a gap for each captured table. The server must still retain the WAL or binlog from "+
+			"the new position on.", m.Name, positionText(now), to)}, nil
 	}
 	result := api.Result{Done: true}
 	err = op.submit(ctx, m, func(ctx context.Context, l *raftstate.Lease) error {

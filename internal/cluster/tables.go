@@ -74,7 +74,7 @@ func UnknownTableFix(table string, covered []source.Coverage) string {
 	if len(names) == 0 {
 		return "wait until the pipeline has started: 'kafkasync status' shows its tables"
 	}
-	return typo.Fix(table, names, "its tables are "+TableList(names))
+	return typo.Fix(table, names, "the pipeline's tables are "+TableList(names))
 }
 
 // TableList lists tables as part of a sentence, and only counts those beyond the first few.

@@ -54,11 +54,13 @@ func (d *Runner) releaseNow(ctx context.Context, since map[pairKey]time.Time, no
 		err := d.registry.Release(ctx, p.Topic, p.Delay, revision)
 		switch {
 		case err == nil:
-			d.log.InfoContext(ctx, "a delay is no longer used on a topic, and no messages are pending", "topic", p.Topic, "delay", p.Delay.String())
+			d.log.InfoContext(ctx, "the delayer is released from a topic that no longer uses the delay and has no pending delay messages",
+				"topic", p.Topic, "delay", p.Delay.String())
 			return // this release has changed the revision; the other pairs follow at the next tick
 		case errors.Is(err, raftstate.ErrChanged), errors.Is(err, raftstate.ErrLeadershipLost), errors.Is(err, raftstate.ErrStopped):
 		default:
-			d.log.WarnContext(ctx, "an unused delay could not be released; retrying", "topic", p.Topic, "delay", p.Delay.String(), "err", err)
+			d.log.WarnContext(ctx, "the delayer could not be released from a topic that no longer uses the delay; retrying",
+				"topic", p.Topic, "delay", p.Delay.String(), "err", err)
 		}
 	}
 	maps.DeleteFunc(since, func(key pairKey, _ time.Time) bool { return !seen[key] })

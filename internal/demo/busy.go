@@ -55,9 +55,9 @@ func (u usage) others(before usage) (figure, meaning string) {
 		return "", ""
 	}
 	share := max(0, float64(u.busy-before.busy-(u.own-before.own))/float64(u.all-before.all))
-	meaning = fmt.Sprintf("of the processor time (cores: %d) went to other programs meanwhile", u.cores)
+	meaning = fmt.Sprintf("of the CPU time (cores: %d) went to other programs during the demo", u.cores)
 	if share >= 0.25 {
-		meaning += ": the times above are longer for it"
+		meaning += ", which has slowed the times above"
 	}
 	return fmt.Sprintf("%.0f%%", 100*share), meaning
 }

@@ -23,7 +23,7 @@ func TestWhatOtherProgramsUsedIsToldApart(t *testing.T) {
 		figure string
 		slowed bool
 	}{{machine(1090, 1010, 60), "60%", true}, {machine(1040, 1060, 60), "10%", false}, {usage{}, "", false}} {
-		if figure, meaning := tt.now.others(before); figure != tt.figure || strings.Contains(meaning, "longer") != tt.slowed {
+		if figure, meaning := tt.now.others(before); figure != tt.figure || strings.Contains(meaning, "slowed") != tt.slowed {
 			t.Errorf("got %q %q, want %q, and that it has slowed the demo: %t", figure, meaning, tt.figure, tt.slowed)
 		}
 	}

@@ -69,7 +69,7 @@ func Run(ctx context.Context, cfg Config) (err error) {
 	}
 	d := &demo{cfg: cfg, say: newScreen(cfg.Out), ledger: newLedger(k.place)}
 	d.say.line("%s: a real %s, an embedded Kafka, three nodes of kafkasync and a real %s,", d.say.bold("kafkasync demo"), k.name, t.name)
-	d.say.line("in temporary folders. All of it ends with this program.")
+	d.say.line("in temporary directories. All of them stop when the demo exits.")
 	if err := devstack.Install(ctx, cfg.Out, k.component, t.component); err != nil {
 		return interrupted(ctx, err)
 	}
@@ -93,7 +93,7 @@ func Run(ctx context.Context, cfg Config) (err error) {
 		return d.keep(ctx)
 	}
 	d.say.line("")
-	d.say.line("%s leaves all of it up, to play with.", d.say.bold(cfg.Call+" demo --keep"))
+	d.say.line("%s keeps them running, to experiment with.", d.say.bold(cfg.Call+" demo --keep"))
 	return d.say.err
 }
 
@@ -159,14 +159,14 @@ func (d *demo) start(ctx context.Context, k kind, t targetKind) (*stack, error) 
 	for _, n := range s.nodes.All {
 		role := "follows"
 		if n == leader {
-			role = "leads: it is reading the log of " + k.name
+			role = "leader: reads the changes of " + k.name
 		}
 		d.say.line("  kafkasync %s      %-26s process %d, %s", n.Name(), page(n), n.PID(), role)
 	}
-	d.say.line("  %-43s process %d, fills %s and keeps it current", "kafkasync stores", s.stores.All[0].PID(), t.name)
-	d.say.faint("  up after %s; each node has a status page of the whole cluster there", span(time.Since(began)))
+	d.say.line("  %-43s process %d, loads %s and keeps it in sync", "kafkasync stores", s.stores.All[0].PID(), t.name)
+	d.say.faint("  up after %s; each node's URL serves a status page of the whole cluster", span(time.Since(began)))
 	if k.seconds {
-		d.say.faint("  %s writes the time of a commit by the second, so times after it may be shown up to a second too long", k.name)
+		d.say.faint("  %s records commit times in whole seconds, so the latencies below may be up to a second too high", k.name)
 	}
 	return s, d.say.err
 }

@@ -222,8 +222,8 @@ func countsAndStays(t *testing.T, program, source, store, client string) {
 // expectFailover checks that a node was killed, that another one took over, and that the first one came back.
 func expectFailover(t *testing.T, printed string) {
 	t.Helper()
-	story := regexp.MustCompile(`(?s)kill -9 ([0-9]+)   node ([abc]), which leads.* node ([abc]) has taken over by itself.*` +
-		`without node ([abc])\n.*KAFKASYNC_NODE=([abc]) kafkasync run   process ([0-9]+): up after .*, (?:as a follower of node [abc]|and leads again)\n.*\n  failover time `).
+	story := regexp.MustCompile(`(?s)kill -9 ([0-9]+)   node ([abc]), the leader.* node ([abc]) has taken over automatically.*` +
+		`without node ([abc])\n.*KAFKASYNC_NODE=([abc]) kafkasync run   process ([0-9]+): up after .*, (?:as a follower of node [abc]|and is the leader again)\n.*\n  failover time `).
 		FindStringSubmatch(printed)
 	if story == nil {
 		t.Fatalf("got %s, want that the leader was killed, another node took over, and the first one followed", printed)
@@ -264,7 +264,7 @@ func runsAsPrinted(t *testing.T, s *showing, commands, client string) {
 
 func interrupted(t *testing.T, program string) {
 	s := begin(t, program, "--store", "redis", "--rows", strconv.Itoa(rows))
-	s.until(t, "reading the log of Postgres")
+	s.until(t, "reads the changes of Postgres")
 	exit, _ := s.end(t, syscall.SIGTERM)
 	if exit != 1 || !strings.Contains(s.stderr.String(), "interrupted; everything is stopped") {
 		t.Errorf("got exit %d and %q, want 1 and that it was interrupted", exit, s.stderr)
@@ -276,7 +276,7 @@ func interrupted(t *testing.T, program string) {
 
 func killed(t *testing.T, program string) {
 	s := begin(t, program, "--store", "redis", "--rows", strconv.Itoa(rows))
-	s.until(t, "reading the log of Postgres")
+	s.until(t, "reads the changes of Postgres")
 	if left := s.left(t); len(left) < 4 { // at least two folders and their processes; with fewer, left would not find everything
 		t.Fatalf("got %q while it runs, want its folders and processes", left)
 	}

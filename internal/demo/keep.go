@@ -45,13 +45,13 @@ func (d *demo) showCommands(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	d.say.title("All of it stays up until Ctrl-C. In other terminals:")
+	d.say.title("Everything keeps running until Ctrl-C. In other terminals:")
 	d.say.line("  %s consume %s --brokers %s", d.cfg.Call, topic, d.stack.brokers())
 	d.say.line("  %s", d.stack.db.about().shell)
 	d.say.line("  %s%d", d.stack.target.about().read, onStock)
 	d.say.line("  %s store verify %s -c %s", d.cfg.Call, storeName, d.stack.file)
-	d.say.line("  %s status -c %s   %s", d.cfg.Call, d.stack.file, d.say.dim("# of whichever node answers"))
-	d.say.line("  kill -9 %d   %s", leader.PID(), d.say.dim("# node "+leader.Name()+", which leads; whichever node ends is started again"))
+	d.say.line("  %s status -c %s   %s", d.cfg.Call, d.stack.file, d.say.dim("# asks the first node that responds"))
+	d.say.line("  kill -9 %d   %s", leader.PID(), d.say.dim("# node "+leader.Name()+", the leader; the demo restarts any node that exits"))
 	for _, n := range d.stack.nodes.All {
 		d.say.line("Status page of node %s: %s", n.Name(), page(n))
 	}
@@ -67,7 +67,7 @@ func (s *stack) supervise(ctx context.Context, n *devstack.Program, news chan<- 
 		case <-n.Ended():
 		}
 		ended := time.Now()
-		news <- fmt.Sprintf("node %s, process %d, has ended and is started again", n.Name(), n.PID())
+		news <- fmt.Sprintf("node %s, process %d, has exited and is being restarted", n.Name(), n.PID())
 		if !s.restart(ctx, n, news) {
 			return
 		}
@@ -75,7 +75,7 @@ func (s *stack) supervise(ctx context.Context, n *devstack.Program, news chan<- 
 		// Add the leader if it is known. No node may answer, because the user may have stopped more of them.
 		if answer, ok := s.ask(ctx); ok {
 			if leader := s.node(answer.Cluster.Leader); leader != nil {
-				text += fmt.Sprintf("; node %s leads, process %d", leader.Name(), leader.PID())
+				text += fmt.Sprintf("; the leader is node %s, process %d", leader.Name(), leader.PID())
 			}
 		}
 		news <- text
@@ -94,7 +94,7 @@ func (s *stack) restart(ctx context.Context, n *devstack.Program, news chan<- st
 			return false
 		}
 		if !said {
-			news <- fmt.Sprintf("node %s does not start, which is tried again every second; the end of its log:\n  %s", n.Name(), lastLines(n, 3))
+			news <- fmt.Sprintf("node %s fails to start; retrying every second. The end of its log:\n  %s", n.Name(), lastLines(n, 3))
 		}
 		select {
 		case <-ctx.Done():

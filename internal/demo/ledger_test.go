@@ -137,7 +137,7 @@ func TestTheLedgerMeasuresToTheLastNewRow(t *testing.T) {
 
 func TestAMessageWithoutAPlaceIsAnError(t *testing.T) {
 	err := newLedger(parseLSN).add(kafkasync.Message{Topic: topic, Value: []byte(`{"id":1}`)})
-	if err == nil || !strings.Contains(err.Error(), "log position") {
+	if err == nil || !strings.Contains(err.Error(), "reading the LSN") {
 		t.Errorf("got %v, want an error about the log position", err)
 	}
 }

@@ -128,7 +128,7 @@ func (m *mysql) do(ctx context.Context, sql string) (_ *change, err error) {
 		}
 	}
 	if uint64(len(c.rows)) != result.AffectedRows {
-		return nil, fmt.Errorf("got %d rows that it wrote, want the %d that it says", len(c.rows), result.AffectedRows)
+		return nil, fmt.Errorf("found %d changed rows, but the statement reports %d", len(c.rows), result.AffectedRows)
 	}
 	if err := m.app.Commit(); err != nil {
 		return nil, err

@@ -120,7 +120,7 @@ func (c *change) readRows(ctx context.Context, tx pgx.Tx, affected int64) error 
 		c.rows[fmt.Sprintf(`{"id":%d}`, id)] = true
 	}
 	if int64(len(c.rows)) != affected {
-		return fmt.Errorf("got %d rows that it wrote, want the %d that it says", len(c.rows), affected)
+		return fmt.Errorf("found %d changed rows, but the statement reports %d", len(c.rows), affected)
 	}
 	return nil
 }
@@ -163,7 +163,7 @@ func (p *postgres) done(ctx context.Context, _ string) (uint64, error) {
 func parseLSN(text string) (uint64, error) {
 	var high, low uint32
 	if n, err := fmt.Sscanf(text, "%X/%X", &high, &low); err != nil || n != 2 {
-		return 0, fmt.Errorf("reading the log position %q: want two hexadecimal numbers with a slash between them", text)
+		return 0, fmt.Errorf("reading the LSN %q: want two hexadecimal numbers with a slash between them", text)
 	}
 	return uint64(high)<<32 | uint64(low), nil
 }

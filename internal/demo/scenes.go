@@ -11,7 +11,7 @@ import (
 // fill waits until the rows that existed before kafkasync started are in the store, which is empty at first. It calls consume, which starts
 // the consumer, as soon as the topic exists, so that it is reading before the later scenes measure anything.
 func (d *demo) fill(ctx context.Context, consume func()) error {
-	d.say.title("The rows that were there before, for a new store")
+	d.say.title("Initial load of the existing rows")
 	ok, err := until(ctx, func() (bool, int) {
 		d.say.waiting("the first message")
 		return d.stack.published() > 0, 0
@@ -33,7 +33,7 @@ func (d *demo) fill(ctx context.Context, consume func()) error {
 		err = fmt.Errorf("%s of %s arrived, and no more for %s", grouped(rows), grouped(d.cfg.Rows), patience)
 	}
 	if err != nil {
-		return fmt.Errorf("waiting for the rows that exist: %w", err)
+		return fmt.Errorf("waiting for the existing rows: %w", err)
 	}
 	d.list(first[:2], false)
 	d.say.line("  ... and the rest: %s messages with op=r, though nobody has changed a row", grouped(rows))
@@ -75,7 +75,7 @@ func (d *demo) seedsExample(ctx context.Context) error {
 
 // delayMessages shows them.
 func (d *demo) delayMessages(ctx context.Context) error {
-	d.say.title(fmt.Sprintf("The same again after %s, to heal whatever a consumer missed or got wrong meanwhile", delay))
+	d.say.title(fmt.Sprintf("Delay messages: each id is sent again after %s, to repair a consumer's missed or stale writes", delay))
 	if err := d.healed(ctx); err != nil {
 		return err
 	}
@@ -120,7 +120,7 @@ const killAt = 0.25
 
 // killedInTheMiddle kills the leader while it publishes a large transaction, and does not start it again.
 func (d *demo) killedInTheMiddle(ctx context.Context) error {
-	d.say.title("kill -9 of the node that leads, in the middle of a larger one")
+	d.say.title("kill -9 of the leader, in the middle of a larger update")
 	// The consumer's count would not do: it may lag so far behind that everything is published before the kill. The topic's
 	// count contains no delay messages of the bulk update yet, because none is due.
 	before := d.stack.published()
@@ -143,7 +143,7 @@ func (d *demo) killedInTheMiddle(ctx context.Context) error {
 		return err
 	}
 	d.killed = leader
-	d.say.line("  %s   node %s, which leads; %s of %s messages are in Kafka", d.say.prompt("$", fmt.Sprintf("kill -9 %d", pid)),
+	d.say.line("  %s   node %s, the leader; %s of %s messages are in Kafka", d.say.prompt("$", fmt.Sprintf("kill -9 %d", pid)),
 		leader.Name(), grouped(inKafka), grouped(len(d.bulk.rows)))
 	return d.takenOver(ctx, killed, held)
 }
@@ -152,7 +152,7 @@ func (d *demo) killedInTheMiddle(ctx context.Context) error {
 func (d *demo) partly(ctx context.Context, before int) error {
 	ok, err := until(ctx, func() (bool, int) {
 		n := d.stack.published() - before
-		d.say.waiting("a part of it to be in Kafka: %s messages so far", grouped(n))
+		d.say.waiting("part of the update to be in Kafka: %s messages so far", grouped(n))
 		return float64(n) >= killAt*float64(len(d.bulk.rows)), n
 	})
 	if err == nil && !ok {
@@ -188,7 +188,7 @@ func (d *demo) takenOver(ctx context.Context, killed time.Time, held uint64) err
 	if err != nil {
 		return err
 	}
-	d.say.line("  node %s has taken over by itself: the next message was there %s after the kill", leader.Name(), span(d.failover))
+	d.say.line("  node %s has taken over automatically: the next message arrived %s after the kill", leader.Name(), span(d.failover))
 	if epoch != held+1 {
 		d.say.faint("  (leadership has changed hands %d times since the kill: this machine is very busy)", epoch-held)
 	}
@@ -207,8 +207,8 @@ func (d *demo) twinsAfterTheKill(ctx context.Context) error {
 	if err := d.healed(ctx); err != nil {
 		return err
 	}
-	d.say.line("  and the newest message of every row came again after %s, or a little later: Kafka gives a killed node's", delay)
-	d.say.line("  share of that work to the others when it has not been heard of for 15s")
+	d.say.line("  and every row got its delay message after %s, or a little later: Kafka reassigns a killed node's", delay)
+	d.say.line("  partitions to the other nodes after a session timeout of 15s")
 	return d.say.err
 }
 
@@ -224,7 +224,7 @@ func (d *demo) comesBack(ctx context.Context) error {
 	}
 	as := "as a follower of node " + leader
 	if leader == d.killed.Name() { // on a very busy machine
-		as = "and leads again"
+		as = "and is the leader again"
 	}
 	d.say.line("  %s   process %d: up after %s, %s",
 		d.say.prompt("$", "KAFKASYNC_NODE="+d.killed.Name()+" kafkasync run"), d.killed.PID(), span(time.Since(began)), as)
@@ -242,7 +242,7 @@ func (d *demo) joined(ctx context.Context, node *devstack.Program) (leader strin
 		return role == "follower" || role == "leader", 0
 	})
 	if err == nil && !ok {
-		err = fmt.Errorf("after %s it is %q", patience, role)
+		err = fmt.Errorf("after %s its role is %q", patience, role)
 	}
 	if err != nil {
 		return "", fmt.Errorf("waiting for node %s to come back: %w", node.Name(), err)

@@ -95,17 +95,17 @@ func (d *demo) summary() error {
 		verdict = d.say.red
 	}
 	d.row("rows changed", grouped(total.rows), plain, "as "+d.stack.kind.name+" counts them")
-	d.row("instant", grouped(total.messages), plain, "messages at once, as a Kafka consumer counted them")
+	d.row("instant", grouped(total.messages), plain, "messages right after the commit, counted by a Kafka consumer")
 	delayMessages, behind := d.ledger.resent()
-	d.row("delayed", grouped(delayMessages), plain, "the same again, after their delay of "+delay.String()+"; several of one row may become one")
+	d.row("delayed", grouped(delayMessages), plain, "delay messages, sent again after "+delay.String()+"; those of one row may be merged")
 	if behind > 0 {
-		d.row("not delayed", grouped(behind), verdict, "rows whose newest message did not come again")
+		d.row("not delayed", grouped(behind), verdict, "rows whose delay message did not arrive")
 	}
-	d.row("repeated", grouped(total.repeated), plain, "because what is cut short begins again; an id does no harm twice")
+	d.row("repeated", grouped(total.repeated), plain, "duplicates from resuming after the kill; a repeated id is harmless")
 	if total.unexpected > 0 {
-		d.row("unasked for", grouped(total.unexpected), verdict, "about rows that nobody changed")
+		d.row("unexpected", grouped(total.unexpected), verdict, "messages about rows that nobody changed")
 	}
-	d.row("lost", grouped(total.lost), verdict, "rows of which no message arrived")
+	d.row("lost", grouped(total.lost), verdict, "rows for which no message arrived")
 	if d.stored.rows > 0 {
 		style := d.say.green
 		if d.stored.verdict() != nil {
@@ -119,7 +119,7 @@ func (d *demo) summary() error {
 	}
 	if d.bulk != nil {
 		last := d.ledger.last(d.bulk)
-		meaning := fmt.Sprintf("from the commit until all %s rows were there", grouped(len(d.bulk.rows)))
+		meaning := fmt.Sprintf("from the bulk update's commit until all %s rows had arrived", grouped(len(d.bulk.rows)))
 		if last > d.failover { // otherwise the whole update was published before the kill
 			meaning += ", the failover included"
 		}

@@ -150,7 +150,7 @@ func (s *stack) startNodes(ctx context.Context, executable string) (err error) {
 func (s *stack) configure(dir string, names []string, ports [][]int) error {
 	lines := []string{
 		"data_dir: " + strconv.Quote(filepath.Join(dir, "data")),
-		"http: {token: " + rand.Text() + "}   # with it, the store asks the nodes for all rows",
+		"http: {token: " + rand.Text() + "}   # the store process needs the token to report to the nodes",
 		"cluster:",
 		"  nodes:",
 	}
@@ -264,10 +264,10 @@ func (s *stack) leading(ctx context.Context) (leader *devstack.Program, epoch ui
 		return state == "streaming" && leader != nil && leader.PID() != 0 || state == "stopped", 0
 	})
 	if err == nil && (!ok || state == "stopped") {
-		err = fmt.Errorf("it is %q: %s", state, lastError)
+		err = fmt.Errorf("the pipeline is %q: %s", state, lastError)
 	}
 	if err != nil {
-		return nil, 0, fmt.Errorf("waiting for a node to read the log of %s: %w", s.kind.name, err)
+		return nil, 0, fmt.Errorf("waiting for a node to read the changes of %s: %w", s.kind.name, err)
 	}
 	return leader, epoch, nil
 }

@@ -84,7 +84,8 @@ type comparison struct {
 // verdict returns nil if the store equals the join.
 func (c comparison) verdict() error {
 	if c.wrong > 0 || c.held != c.rows {
-		return fmt.Errorf("the store has %s documents for %s products, and %s are missing or not as in the tables", grouped(c.held), grouped(c.rows), grouped(c.wrong))
+		return fmt.Errorf("the store has %s documents for %s products, and %s are missing or differ from the tables",
+			grouped(c.held), grouped(c.rows), grouped(c.wrong))
 	}
 	return nil
 }
@@ -93,7 +94,7 @@ func (c comparison) verdict() error {
 func compare(ctx context.Context, say *screen, t target, want map[string]document, limit time.Duration) (c comparison, err error) {
 	left := slices.Collect(maps.Keys(want))
 	for moved := time.Now(); len(left) > 0 && time.Since(moved) <= limit; {
-		say.waiting("the store to equal the tables: %s of %s documents do", grouped(len(want)-len(left)), grouped(len(want)))
+		say.waiting("the store to match the tables: %s of %s documents match", grouped(len(want)-len(left)), grouped(len(want)))
 		ids := slices.Clone(left[:min(len(left), 1000)])
 		bodies, err := t.get(ctx, ids)
 		if err != nil {
@@ -134,11 +135,11 @@ func (d *demo) storeFilled(ctx context.Context) error {
 		if answer, ok := d.stack.ask(ctx); ok && len(answer.Stores) == 1 {
 			last = answer.Stores[0]
 		}
-		d.say.waiting("the store to be filled: %s of %s documents", grouped(max(0, last.Documents)), grouped(d.cfg.Rows))
+		d.say.waiting("the store's initial load: %s of %s documents", grouped(max(0, last.Documents)), grouped(d.cfg.Rows))
 		return last.State == "following", last.Documents
 	})
 	if err == nil && !ok {
-		err = fmt.Errorf("it is %q: %s", last.State, last.Error)
+		err = fmt.Errorf("the store is %q: %s", last.State, last.Error)
 	}
 	if err != nil {
 		return fmt.Errorf("waiting for the store: %w", err)
@@ -150,7 +151,8 @@ func (d *demo) storeFilled(ctx context.Context) error {
 	if err := c.verdict(); err != nil {
 		return err
 	}
-	d.say.line("  %s began empty, and has all %s documents. Nobody wrote code for that, only this in the file:", d.stack.target.about().name, grouped(c.rows))
+	d.say.line("  %s began empty, and has all %s documents. That took no code, only these lines in the config file:",
+		d.stack.target.about().name, grouped(c.rows))
 	for line := range strings.SplitSeq(d.stack.query(), "\n") {
 		d.say.faint("    %s", line)
 	}
@@ -159,7 +161,7 @@ func (d *demo) storeFilled(ctx context.Context) error {
 
 // otherTables changes the two tables that the documents are joined with, shows a document before and after, and compares all of them.
 func (d *demo) otherTables(ctx context.Context) (err error) {
-	d.say.title("The store follows all three tables of its query")
+	d.say.title("The store stays in sync with all three tables of its query")
 	const product, category = onStock, onStock%categories + 1
 	show := func() error {
 		id := strconv.Itoa(product)

@@ -57,7 +57,7 @@ func TestALongWaitSaysWhatItIsFor(t *testing.T) {
 		say := newScreen(&out)
 		say.line("sent")
 		_, err := compare(t.Context(), say, fixed{}, map[string]document{"1": {Name: "pot"}}, 2*silence+time.Second)
-		if want := "sent\n" + strings.Repeat("  waiting for the store to equal the tables: 0 of 1 documents do\n", 2); err != nil || out.String() != want {
+		if want := "sent\n" + strings.Repeat("  waiting for the store to match the tables: 0 of 1 documents match\n", 2); err != nil || out.String() != want {
 			t.Errorf("got %q and %v, want %q", out.String(), err, want)
 		}
 	})

@@ -85,7 +85,8 @@ func (d *demo) healed(ctx context.Context) error {
 	}
 	if !ok {
 		delayMessages, behind := d.ledger.resent()
-		d.say.line("  %s delay messages arrived, %s rows wait for theirs, and no message for %s", grouped(delayMessages), grouped(behind), patience)
+		d.say.line("  %s delay messages arrived, %s rows still lack their delay message, and no message for %s",
+			grouped(delayMessages), grouped(behind), patience)
 		return errMissing
 	}
 	return nil
@@ -132,7 +133,7 @@ func (d *demo) awaitPublished(ctx context.Context) error {
 	case failed != nil:
 		return fmt.Errorf("waiting for the end of the messages: %w", failed)
 	case !ok:
-		return fmt.Errorf("waiting for the end of the messages: the checkpoint was not behind all of them within %s", patience)
+		return fmt.Errorf("waiting for the end of the messages: the checkpoint did not pass the last change within %s", patience)
 	default:
 		return nil
 	}

@@ -119,7 +119,8 @@ func requireSpace(dir string) error {
 	// Some file systems report no blocks at all.
 	if free := fs.Bavail * uint64(fs.Bsize); fs.Blocks > 0 && free < minFreeBytes {
 		return &kafkasync.Fault{
-			Class: kafkasync.Stop, What: fmt.Sprintf("the disk of %s has %d MiB free, and needs %d MiB", dir, free>>20, minFreeBytes>>20),
+			Class: kafkasync.Stop, What: fmt.Sprintf("the disk of %s has %d MiB free, and the embedded broker needs %d MiB",
+				dir, free>>20, minFreeBytes>>20),
 			Fix: "free disk space, or move data_dir to a larger disk",
 		}
 	}
@@ -139,7 +140,7 @@ func (b *Broker) Run(ctx context.Context) error {
 		case err := <-b.failed:
 			return &kafkasync.Fault{
 				Class: kafkasync.Stop, What: "the embedded broker has failed", Err: err,
-				Fix: "check the disk of data_dir, and restart the node: it resends all rows",
+				Fix: "check the disk of data_dir, and restart the node; the restart resends all rows",
 			}
 		case now := <-tick.C:
 			if err := b.trim(ctx, r, now); err != nil && ctx.Err() == nil {

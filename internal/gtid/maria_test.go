@@ -37,8 +37,8 @@ func TestWhatIsNoMariaPositionIsRefused(t *testing.T) {
 		"0--2":                     "not a number",
 		"4294967296-1-1":           "not a number of 32 bits",
 		"0-1-18446744073709551616": "not a number of 64 bits",
-		"0-1-5,0-2-6":              "of one domain",
-		"0-1-5,0-1-5":              "of one domain",
+		"0-1-5,0-2-6":              "have the same domain",
+		"0-1-5,0-1-5":              "have the same domain",
 	} {
 		if p, err := gtid.ParseMariaPosition(text); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("%q: got %q %v, want %q", text, p, err, want)

@@ -43,7 +43,7 @@ func ParseSet(text string) (Set, error) {
 			return Set{}, fmt.Errorf("GTID set: %w, want uuid:1-5", err)
 		}
 		if err := s.addFields(source, fields[1:]); err != nil {
-			return Set{}, fmt.Errorf("GTID set: of %s: %w", source, err)
+			return Set{}, fmt.Errorf("GTID set: server %s: %w", source, err)
 		}
 	}
 	return s, nil

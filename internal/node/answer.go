@@ -47,7 +47,8 @@ func (n *Node) answer(ctx context.Context, payload []byte) ([]byte, error) {
 		return cluster.Answer(q, func(pipeline string) (bool, error) {
 			has := n.operator.MarkDropped(pipeline)
 			if has {
-				n.log.WarnContext(ctx, "an operator is dropping a pipeline that is in this node's config file; it will not run here", "err", supervisor.DroppedFault(pipeline))
+				n.log.WarnContext(ctx, "an operator is dropping a pipeline that is in this node's config file; the pipeline will not run on this node",
+					"err", supervisor.DroppedFault(pipeline))
 			}
 			return has, nil
 		})

@@ -19,17 +19,17 @@ func TestWithoutALeaderANodeSaysWhatItKnows(t *testing.T) {
 		gone                      []string
 		says                      string
 	}{
-		{"they vote", "", "candidate", "waiting", []string{"a"}, "no leader is elected yet, and b and c are a majority: no leader is known; to fix: wait a few seconds for the election"},
+		{"they vote", "", "candidate", "waiting", []string{"a"}, "no leader is elected yet, although a majority of the nodes (b and c) is reachable: no leader is known; to fix: wait a few seconds for the election"},
 		{"the leader does not answer", "a", "follower", "waiting", []string{"a"}, `node a, the last leader known to node b, does not respond: asking node "a": connection refused; to fix: wait a few seconds`},
 		{
 			"nobody can lead", "", "candidate", "waiting",
 			[]string{"a", "c"},
-			"no leader can be elected: of the 3 voting nodes, 2 must reach one another, and node b reaches no other node: no leader is known; to fix: start or reconnect node a or node c",
+			"no leader can be elected: of the 3 voting nodes, 2 must reach each other, but node b reaches no other node: no leader is known; to fix: start or reconnect node a or node c",
 		},
 		{
 			"nobody can lead, and one hangs up", "", "candidate", "waiting",
 			[]string{"a", "c"},
-			"no leader can be elected: of the 3 voting nodes, 2 must reach one another, and node b reaches no other node: no leader is known, and node a cannot be queried: " +
+			"no leader can be elected: of the 3 voting nodes, 2 must reach each other, but node b reaches no other node: no leader is known, and node a cannot be queried: " +
 				"the node closes the connection, probably because cluster.tls differs between nodes or a certificate is rejected; to fix: start or reconnect node a or node c",
 		},
 		{"it starts", "", "starting", "starting", []string{"a"}, "node b gets no response from a leader: waiting to form the cluster"},

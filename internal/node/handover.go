@@ -36,7 +36,7 @@ type handoverReason struct {
 // other one, and the attributes.
 func (r handoverReason) logText() (wrong, right string, about []any) {
 	if r.Unreached != "" {
-		return "servers are unreachable from this node", "a node that reaches them", []any{"unreached", r.Unreached}
+		return "the database or Kafka is unreachable from this node", "a node that can connect", []any{"unreached", r.Unreached}
 	}
 	return "this node's config file omits captured tables", "a node whose config file is complete", []any{"lacks", r.Lacks.String()}
 }
@@ -192,7 +192,8 @@ func (h *handover) awaitAnother(ctx context.Context) bool {
 func (h *handover) announced(ctx context.Context, why handoverReason) {
 	if now := time.Now(); why.Unreached != "" {
 		h.reachState.chosen.Store(&now)
-		h.log.InfoContext(ctx, "this node takes over leadership from a node that cannot reach its servers", "instead_of", why.From, "unreached", why.Unreached)
+		h.log.InfoContext(ctx, "this node takes over leadership from a node that cannot reach the database or Kafka",
+			"instead_of", why.From, "unreached", why.Unreached)
 		return
 	}
 	h.log.InfoContext(ctx, "this node takes over leadership from a node whose config file omits captured tables", "instead_of", why.From, "lacks", why.Lacks.String())

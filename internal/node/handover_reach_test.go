@@ -54,7 +54,7 @@ func TestLeadershipGoesToANodeThatServersAnswer(t *testing.T) {
 		says      string // in the log; "" if nothing
 	}{
 		{"all answer", nil, nil, nil, ""},
-		{"the database does not", []string{"a shop"}, nil, []string{"b"}, `servers are unreachable from this node: leadership is handed over to a node that reaches them" node=a unreached="the database of pipeline shop" to=b`},
+		{"the database does not", []string{"a shop"}, nil, []string{"b"}, `the database or Kafka is unreachable from this node: leadership is handed over to a node that can connect" node=a unreached="the database of pipeline shop" to=b`},
 		{"Kafka does not", []string{"a Kafka"}, nil, []string{"b"}, "unreached=Kafka to=b"},
 		{"neither does", []string{"a Kafka", "a shop", "a audit"}, nil, []string{"b"}, `unreached="Kafka and the database of pipeline shop" to=b`},
 		{"Kafka does not, and a pipeline was removed and not dropped", []string{"a Kafka"}, func(f *fleet) { f.covered["old"] = []string{"t"} }, []string{"b"}, "unreached=Kafka to=b"},
@@ -91,7 +91,7 @@ func TestLeadershipGoesToANodeThatServersAnswer(t *testing.T) {
 				if !slices.Equal(f.transferred, tt.to) || !strings.Contains(got, tt.says) || (tt.says == "") != (got == "") {
 					t.Errorf("got transfers to %q and the log %q, want %q and %q", f.transferred, got, tt.to, tt.says)
 				}
-				if len(tt.to) > 0 && !strings.Contains(got, `msg="this node takes over leadership from a node that cannot reach its servers" node=`+tt.to[0]+" instead_of=a") {
+				if len(tt.to) > 0 && !strings.Contains(got, `msg="this node takes over leadership from a node that cannot reach the database or Kafka" node=`+tt.to[0]+" instead_of=a") {
 					t.Errorf("got the log %q, want that node %s says it as well", got, tt.to[0])
 				}
 				if f.leader != "a" {

@@ -66,7 +66,7 @@ func TestLeadershipGoesToANodeWhoseFileHasWhatIsCovered(t *testing.T) {
 			if next.handover.check(t.Context()) {
 				t.Errorf("node %s hands it back", tt.to[0])
 			}
-			if got := next.report.Status(t.Context()).Cluster.Nodes[0].Error; !strings.Contains(got, "its config file omits new of pipeline shop") {
+			if got := next.report.Status(t.Context()).Cluster.Nodes[0].Error; !strings.Contains(got, "the node's config file omits new of pipeline shop") {
 				t.Errorf("got %q of node a, want what its file lacks", got)
 			}
 		})

@@ -17,16 +17,16 @@ func TestTheClusterIsChangedOnlyWhereItCanGoOn(t *testing.T) {
 		code    int // 0: it is carried out
 		says    string
 	}{
-		{"neither", api.Members{}, nil, http.StatusBadRequest, "exactly one of add and remove"},
-		{"both", api.Members{Add: "d", Remove: "c"}, nil, http.StatusBadRequest, "exactly one of add and remove"},
+		{"neither", api.Members{}, nil, http.StatusBadRequest, "exactly one of the fields add and remove"},
+		{"both", api.Members{Add: "d", Remove: "c"}, nil, http.StatusBadRequest, "exactly one of the fields add and remove"},
 		{"to add without an address", api.Members{Add: "d"}, nil, http.StatusBadRequest, `node d cannot be reached at ""`},
 		{"to add a member", api.Members{Add: "b", Raft: "x:1"}, nil, http.StatusConflict, "node b at b:7400 is already a member"},
 		{"to add at a member's address", api.Members{Add: "d", Raft: "b:7400"}, nil, http.StatusConflict, "node b at b:7400 is already a member"},
-		{"to add", api.Members{Add: "d", Raft: "d:7400"}, nil, 0, "Node d is a member of the cluster, at d:7400. List it under cluster.nodes in every config file"},
+		{"to add", api.Members{Add: "d", Raft: "d:7400"}, nil, 0, "Node d is a member of the cluster, at d:7400. List the node under cluster.nodes in every config file"},
 		{"to say what adding does", api.Members{Add: "d", Raft: "d:7400", DryRun: true}, nil, 0, "Node d will be a member"},
 		{"to remove a stranger", api.Members{Remove: "bb"}, nil, http.StatusNotFound, "did you mean b?"},
 		{"to remove a follower", api.Members{Remove: "c"}, nil, 0, "Node c was removed from the cluster"},
-		{"to say what removing the leader does", api.Members{Remove: "a", DryRun: true}, nil, 0, "It transfers leadership first"},
+		{"to say what removing the leader does", api.Members{Remove: "a", DryRun: true}, nil, 0, "The node transfers leadership first"},
 		{"to remove the one that does not answer", api.Members{Remove: "c"}, func(f *fleet) { f.gone["c"] = true }, 0, "Node c was removed"},
 		{"to remove one of the last two that answer", api.Members{Remove: "b"}, func(f *fleet) { f.gone["c"] = true }, http.StatusConflict, "without node b, only 1 of the 2 remaining nodes would be reachable"},
 		{"to remove a learner while one is away", api.Members{Remove: "b"}, func(f *fleet) { f.gone["c"], f.roles["b"] = true, "learner" }, 0, "Node b was removed"},

@@ -23,7 +23,7 @@ import (
 func gapsOf(from, to, cause string) []api.Gap {
 	fix := "wait: a backfill closes the gap"
 	if to == "" {
-		fix = "wait until the table's changes are read again: a backfill then closes the gap"
+		fix = "wait until the pipeline captures the table's changes again: a backfill then closes the gap"
 	}
 	var gaps []api.Gap
 	for _, table := range []string{sourcetest.Items, sourcetest.Lines} {
@@ -112,7 +112,7 @@ func TestASlotThatThePipelineHasNotMadeIsNotRemoved(t *testing.T) {
 	}
 	w.start(t)
 	w.until(t, pipeline.Stopped)
-	if got := w.refused(t, api.Recover{Pipeline: "shop", NewSlot: true}); got.Code != http.StatusConflict || !strings.Contains(got.Fault.What, "has another owner") {
+	if got := w.refused(t, api.Recover{Pipeline: "shop", NewSlot: true}); got.Code != http.StatusConflict || !strings.Contains(got.Fault.What, "a slot that another client created") {
 		t.Errorf("got %+v, want it refused, because the slot is somebody else's", got)
 	}
 	w.until(t, pipeline.Stopped)
@@ -162,7 +162,7 @@ func TestRecoverIsRefusedWhileThePipelineCouldGoOnWithout(t *testing.T) {
 		{
 			"it waits", pipeline.Waiting, &kafkasync.Fault{What: "Kafka is away", Risk: "none", Fix: "start it"},
 			api.Recover{AdoptSlot: true},
-			"once this is resolved: Kafka is away",
+			"once this error is resolved: Kafka is away",
 		},
 		{"no way is named", pipeline.Stopped, errors.New("gone"), api.Recover{}, "exactly one"},
 		{"two ways are named", pipeline.Stopped, errors.New("gone"), api.Recover{NewSlot: true, SkipTo: "x"}, "exactly one"},
@@ -270,7 +270,7 @@ func TestADroppedPipelineStaysStoppedAndBeginsAnewWithTheNextStart(t *testing.T)
 		t.Errorf("got %+v, want it forgotten", p)
 	}
 	s := w.Pipelines[0].Status.Snapshot(time.Now())
-	if s.State != pipeline.Stopped || !strings.Contains(fmt.Sprint(s.Err), "was dropped; to fix: remove it from the config file of every node; or restart every node") {
+	if s.State != pipeline.Stopped || !strings.Contains(fmt.Sprint(s.Err), "was dropped; to fix: remove the pipeline from the config file of every node; or restart every node") {
 		t.Errorf("got %s %q, want it stopped and what to do", s.State, fmt.Sprint(s.Err))
 	}
 	if _, err := w.Operate(t.Context(), api.Recover{Pipeline: "shop", NewSlot: true}); err == nil || !strings.Contains(err.Error(), "was dropped") {
@@ -310,10 +310,10 @@ func TestADroppedPipelineDoesNotBeginAnewWhereItIsStillInTheFile(t *testing.T) {
 	f := newFleet(map[string][]string{"b": nil, "c": nil})
 	f.gone["c"] = true
 	w.Peers = together{w.raft, view{f, "b"}}
-	if got := w.order(t, api.Drop{Pipeline: "shop"}); !strings.Contains(got.Text, "was not notified (c) starts the pipeline from scratch") {
+	if got := w.order(t, api.Drop{Pipeline: "shop"}); !strings.Contains(got.Text, "were not notified: c. Remove the pipeline from their config files") {
 		t.Errorf("got %q, want the node that does not answer", got.Text)
 	}
-	if log := f.log.String(); !strings.Contains(log, `it will not run here" node=b`) {
+	if log := f.log.String(); !strings.Contains(log, `the pipeline will not run on this node" node=b`) {
 		t.Errorf("got the log %q, want node b not to run it", log)
 	}
 }

@@ -60,7 +60,7 @@ func TestARenamedPipelineHasAGapFromWhereTheOldOneEndedAndTheOldOneIsNamedUntilI
 	if got := w.order(t, api.Drop{Pipeline: "shop"}); !got.Done || !reflect.DeepEqual(got.Left, w.log.left) || got.Text != "Pipeline shop was dropped." {
 		t.Errorf("got %+v, want it dropped, and what is left to do", got)
 	}
-	if !strings.Contains(f.log.String(), `it will not run here" node=b`) {
+	if !strings.Contains(f.log.String(), `the pipeline will not run on this node" node=b`) {
 		t.Error("node b would begin the old pipeline anew")
 	}
 	if got := listed(); len(got) != 1 || got["store"].State != "streaming" {
@@ -87,7 +87,7 @@ func TestTheSlotOfARemovedPipelineStaysIfARenamedOneReadsIt(t *testing.T) {
 	w.until(t, pipeline.Streaming)
 	for _, dry := range []bool{true, false} {
 		got := w.order(t, api.Drop{Pipeline: "shop", DryRun: dry})
-		if got.Done == dry || got.Left != nil || !strings.Contains(got.Text, "stay, because pipeline store reads the slot") {
+		if got.Done == dry || got.Left != nil || !strings.Contains(got.Text, "are kept, because pipeline store reads the slot") {
 			t.Errorf("got %+v, want the slot left alone", got)
 		}
 	}

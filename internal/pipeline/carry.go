@@ -277,7 +277,7 @@ func (c *committer) checkpoint(ctx context.Context) error {
 	}
 	if c.confirmed != c.committed {
 		if err := c.stream.Confirm(ctx, c.committed); err != nil {
-			return fmt.Errorf("confirming to the source: %w", err)
+			return fmt.Errorf("confirming the position to the database: %w", err)
 		}
 		c.confirmed = c.committed
 	}

@@ -152,7 +152,7 @@ func (p *Pipeline) run(ctx context.Context, held Lease) error {
 	defer func() { p.status.watch(nil, time.Now()) }()
 	topics, err := p.cfg.Topics(ctx)
 	if err != nil {
-		return fmt.Errorf("naming the topics: %w", err)
+		return fmt.Errorf("resolving the topic names: %w", err)
 	}
 	if err := out.Prepare(ctx, topics); err != nil {
 		return fmt.Errorf("preparing the topics: %w", err)
@@ -177,7 +177,7 @@ func (p *Pipeline) start(ctx context.Context, lease Lease) (source.Position, err
 		return "", fmt.Errorf("preparing the source: %w", err)
 	}
 	if head == "" {
-		return "", errors.New("preparing the source: it has no position")
+		return "", errors.New("preparing the source: the database reports no WAL or binlog position")
 	}
 	// Register the gaps before the position is committed, and in the same run: else a crash between the two would
 	// lose the fact that the existing rows were never published.

@@ -62,16 +62,16 @@ func (s *sequence) allocate(ctx context.Context, c Ceiling, n int64, now time.Ti
 	if first+n > sequenceEnd {
 		return 0, &kafkasync.Fault{
 			Class: kafkasync.Stop,
-			What:  fmt.Sprintf("the sequence number %d would not stay below 2^53", first+n),
+			What:  fmt.Sprintf("the sequence number %d would reach the maximum of 2^53", first+n),
 			Fix:   "synchronize the clocks of the nodes",
 		}
 	}
 	if raise > 0 {
 		if err := c.Raise(ctx, raise); err != nil {
-			return 0, fmt.Errorf("raising the ceiling of sequence numbers: %w", err)
+			return 0, fmt.Errorf("reserving sequence numbers: %w", err)
 		}
 		if got := c.Ceiling(); got < first+n {
-			return 0, fmt.Errorf("raising the ceiling of sequence numbers: got %d, want %d", got, raise)
+			return 0, fmt.Errorf("reserving sequence numbers: got the limit %d, want %d", got, raise)
 		}
 	}
 	return first, nil

@@ -85,8 +85,8 @@ func (m *topicMemory) compareRoutes(ctx context.Context) error {
 	routes := m.presentRoutes()
 	for _, table := range slices.Sorted(maps.Keys(routes)) {
 		if was, known := m.routes[table]; known && routes[table] != was && routes[table] != "" {
-			m.log.InfoContext(ctx, "a table's topic has changed and the new topic lacks its rows, so the "+
-				"table has a gap", "table", table, "topic", routes[table], "before", was)
+			m.log.InfoContext(ctx, "a table's topic has changed, and the new topic lacks the existing rows, so a gap is recorded for the table",
+				"table", table, "topic", routes[table], "before", was)
 			gaps = append(gaps, source.Gap{Table: table, To: m.lease.Position(), Cause: "it has the topic " + routes[table] + " now, which lacks its rows"})
 		}
 	}
@@ -94,7 +94,7 @@ func (m *topicMemory) compareRoutes(ctx context.Context) error {
 		return nil
 	}
 	if err := m.lease.addGaps(ctx, gaps); err != nil {
-		return fmt.Errorf("storing which tables have another topic: %w", err)
+		return fmt.Errorf("recording the tables whose topic has changed: %w", err)
 	}
 	return m.keep(ctx)
 }
@@ -155,7 +155,8 @@ func (m *topicMemory) inspect(ctx context.Context, limit time.Duration) error {
 	for _, is := range found {
 		was := m.known[is.Name]
 		if to, cause := lossOf(was, is); cause != "" {
-			m.log.WarnContext(ctx, "Kafka has lost acknowledged messages, so their tables have a gap", "cause", cause, "tables", tables[is.Name])
+			m.log.WarnContext(ctx, "Kafka has lost acknowledged messages, so a gap (missed changes) is recorded for their tables",
+				"cause", cause, "tables", tables[is.Name])
 			for _, table := range tables[is.Name] {
 				gaps = append(gaps, source.Gap{Table: table, To: to, Cause: cause})
 			}
@@ -171,7 +172,7 @@ func (m *topicMemory) inspect(ctx context.Context, limit time.Duration) error {
 	}
 	if len(gaps) > 0 {
 		if err := m.lease.addGaps(ctx, gaps); err != nil {
-			return fmt.Errorf("storing what Kafka has lost: %w", err)
+			return fmt.Errorf("recording the messages that Kafka has lost: %w", err)
 		}
 	}
 	m.known = known

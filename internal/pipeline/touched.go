@@ -62,7 +62,8 @@ func (t *touchedRows) store(ctx context.Context, at source.Position) error {
 			}
 			errors.As(err, &refused)
 			if t.failed.Is(err) && ctx.Err() == nil { // it may fail again with each checkpoint
-				t.log.WarnContext(ctx, "touched rows cannot be looked up, so all rows of their table become a gap", "table", l.Table, "err", err)
+				t.log.WarnContext(ctx, "the related rows (touches) cannot be looked up, so a gap is recorded for the whole related table",
+					"table", l.Table, "err", err)
 			}
 		}
 		tables := t.lease.router.Touched(l.Table)

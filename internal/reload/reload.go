@@ -106,7 +106,7 @@ func (w *Watcher) reload(ctx context.Context) error {
 	}
 	for _, s := range loaded.Stores {
 		if !slices.ContainsFunc(w.running.Pipelines, func(p config.Pipeline) bool { return p.Name == s.Pipeline }) {
-			return fmt.Errorf("store %s needs pipeline %s, which starts only with a restart", s.Name, s.Pipeline)
+			return fmt.Errorf("store %s needs pipeline %s, and a new pipeline starts only after a restart of the node", s.Name, s.Pipeline)
 		}
 	}
 	changed, files := w.storesChanged(loaded), hash(filesOf(loaded.Stores)...)
@@ -136,13 +136,15 @@ func (w *Watcher) compare() {
 		pending = append(pending, invalid(w.refused))
 	case w.storesChanged(loaded):
 		pending = append(pending, kafkasync.Fault{
-			What: "the config file has changed under stores:, or a file that a store refers to has changed; the previous stores are still running",
-			Fix:  "reload with SIGHUP, or: systemctl reload kafkasync (kafkasync-stores for 'kafkasync stores')",
+			What: "the stores: section of the config file, or a file that a store refers to, has changed; " +
+				"the stores still run with the previous config",
+			Fix: "reload with SIGHUP, or: systemctl reload kafkasync (kafkasync-stores for 'kafkasync stores')",
 		})
 	}
 	if keys := changedKeys(&w.running, loaded); len(keys) > 0 {
 		pending = append(pending, kafkasync.Fault{
-			What: "the config file has changed under " + strings.Join(keys, ", ") + ", which a reload does not apply", Fix: "restart the process",
+			What: "the config file has changed under " + strings.Join(keys, ", ") + ", and a reload does not apply that change",
+			Fix:  "restart the process",
 		})
 	}
 }
@@ -153,7 +155,7 @@ func invalid(err error) kafkasync.Fault {
 		text = fmt.Sprintf("line %d: %s", problems[0].Line, problems[0].What)
 	}
 	return kafkasync.Fault{
-		What: "the config file has changed and cannot be applied: " + text, Fix: "kafkasync check # lists the problems; then reload",
+		What: "the config file has changed and cannot be applied: " + text, Fix: "kafkasync check # lists the problems; fix them, then reload",
 	}
 }
 

@@ -28,7 +28,7 @@ stores:
 `
 
 func TestWatcher(t *testing.T) {
-	const edited, invalid = "changed under stores:", "cannot be applied"
+	const edited, invalid = "the stores: section", "cannot be applied"
 	for name, tt := range map[string]struct {
 		old, instead, settings string
 		applyErr               error

@@ -73,10 +73,11 @@ func checkKafka(ctx context.Context, cfg *config.Config, topics []kafka.Topic) [
 	if !cfg.Embedded {
 		return kafka.Check(ctx, cfg.Kafka, topics)
 	}
-	f := passed("K01", "Kafka is embedded in the node: each start resends all rows to the stores")
+	f := passed("K01", "Kafka is embedded in the node: each start of the node resends all rows to the stores")
 	if len(cfg.Stores) == 0 && cfg.StoresProblem == nil {
 		f.Severity, f.What = kafkasync.SeverityWarning, "Kafka is embedded, and the config file has no stores"
-		f.Why, f.Fix = "no consumer outside the node can read the topics", "add a store, or write kafka: with the brokers of a real Kafka below it"
+		f.Why, f.Fix = "no consumer outside the node can read the topics", "add a store, or replace kafka: embedded with kafka: "+
+			"{brokers: [HOST:PORT]}"
 	}
 	return []kafkasync.Finding{f}
 }
@@ -107,7 +108,7 @@ func checkpointOf(cfg config.HTTP, pipeline string) func(context.Context) (sourc
 		}
 		at := slices.IndexFunc(status.Pipelines, func(p api.Pipeline) bool { return p.Name == pipeline })
 		if at < 0 {
-			return "", fmt.Errorf("the running node was started with another config file: it has no pipeline %s", pipeline)
+			return "", fmt.Errorf("the running node was started with another config file, which has no pipeline %s", pipeline)
 		}
 		return source.Position(status.Pipelines[at].Position), nil
 	}

@@ -27,7 +27,7 @@ func checkDataDir(dir string) kafkasync.Finding {
 	bad := func(what string, err error) kafkasync.Finding {
 		return kafkasync.Finding{
 			ID: "C02", Severity: kafkasync.SeverityError, What: fmt.Sprintf("data_dir %s: %s: %v", dir, what, err),
-			Why: "a node could not start", Fix: "set data_dir to a directory that is writable by the user who runs the node",
+			Why: "the node would fail to start", Fix: "set data_dir to a directory that is writable by the user who runs the node",
 		}
 	}
 	const readWriteEnter = 4 | 2 | 1
@@ -47,7 +47,7 @@ func checkDataDir(dir string) kafkasync.Finding {
 			}
 			return kafkasync.Finding{ID: "C02", Severity: kafkasync.SeverityOK, What: what}
 		case !errors.Is(err, fs.ErrNotExist) && !errors.Is(err, syscall.ENOTDIR):
-			return bad("it cannot be accessed", err)
+			return bad("the directory cannot be accessed", err)
 		}
 		at = filepath.Dir(at) // ends at the working directory or the root
 	}
@@ -66,8 +66,8 @@ func checkMachine(ctx context.Context, cfg *config.Config) (_ []kafkasync.Findin
 	folder := checkDataDir(dir)
 	if locked(dir) && !answers {
 		folder = kafkasync.Finding{
-			ID: "C02", Severity: kafkasync.SeverityError, What: fmt.Sprintf("data_dir %s: another process is using it", dir),
-			Why: "a node could not start", Fix: "stop that process, or set data_dir to an unused directory",
+			ID: "C02", Severity: kafkasync.SeverityError, What: fmt.Sprintf("data_dir %s: another process is using the directory", dir),
+			Why: "the node would fail to start", Fix: "stop that process, or set data_dir to an unused directory",
 		}
 	}
 	return append([]kafkasync.Finding{folder, address}, checkCluster(ctx, cfg, answers)...), answers
@@ -78,7 +78,7 @@ func checkMachine(ctx context.Context, cfg *config.Config) (_ []kafkasync.Findin
 func folders(dataDir string) ([]string, error) {
 	entries, err := os.ReadDir(dataDir)
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
-		return nil, fmt.Errorf("looking for nodes that have run: %w", err)
+		return nil, fmt.Errorf("searching data_dir for the state of earlier nodes: %w", err)
 	}
 	var found []string
 	for _, e := range entries {
@@ -134,7 +134,7 @@ func lives(ctx context.Context, cfg config.HTTP) bool {
 
 func badHTTP(err error) kafkasync.Finding {
 	f := kafkasync.FindingOf("C05", err)
-	f.Why = "a node could not start"
+	f.Why = "the node would fail to start"
 	return f
 }
 
@@ -154,9 +154,9 @@ func checkCluster(ctx context.Context, cfg *config.Config, runs bool) []kafkasyn
 	if n := len(cfg.Cluster.Nodes); n%2 == 0 { // as after the removal of one of three, which must not keep the others from starting
 		findings = append(findings, kafkasync.Finding{
 			ID: "C09", Severity: kafkasync.SeverityWarning, What: fmt.Sprintf("cluster.nodes lists %d nodes", n),
-			Why: fmt.Sprintf("an even number tolerates no more failures than %d nodes would", n-1),
-			Fix: "before the first start, list an odd number, such as 3; once the cluster runs, change it with kafkasync member add or " +
-				"kafkasync member remove, and list the actual members",
+			Why: fmt.Sprintf("an even number of nodes tolerates no more failures than %d nodes would", n-1),
+			Fix: "before the first start, list an odd number of nodes, such as 3; in a running cluster, " +
+				"use 'kafkasync member add' or 'kafkasync member remove', and then update cluster.nodes",
 		})
 	}
 	return append(findings, checkPeers(ctx, cfg)...)
@@ -179,7 +179,8 @@ func checkRaft(ctx context.Context, cfg *config.Config, runs bool) kafkasync.Fin
 	default:
 		return kafkasync.Finding{
 			ID: "C06", Severity: kafkasync.SeverityError, What: fmt.Sprintf("node %s cannot listen for its peers at %s: %v", cfg.NodeID, cfg.RaftListen, err),
-			Why: "a node could not start", Fix: "set raft, or raft_listen, of the node to a free address of this machine; or select this machine's node with --node",
+			Why: "the node would fail to start",
+			Fix: "set the node's raft or raft_listen to a free address of this machine; or select this machine's node with --node",
 		}
 	}
 }
@@ -249,7 +250,8 @@ func checkPeer(ctx context.Context, n config.Node) kafkasync.Finding {
 	if err != nil {
 		return kafkasync.Finding{
 			ID: "C01", Severity: kafkasync.SeverityWarning, What: fmt.Sprintf("node %s is unreachable at %s: %v", n.ID, n.Raft, err),
-			Why: "a cluster forms once all of its nodes reach one another", Fix: "start the node; or, if it is running, allow connections to it from this machine",
+			Why: "a cluster forms once all of its nodes reach one another", Fix: "start the node; or, if the node is running, " +
+				"allow connections from this machine",
 		}
 	}
 	return kafkasync.Finding{ID: "C01", Severity: kafkasync.SeverityOK, What: fmt.Sprintf("node %s is reachable at %s", n.ID, n.Raft)}

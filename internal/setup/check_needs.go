@@ -29,7 +29,8 @@ func checkSource(ctx context.Context, cfg *config.Config, p config.Pipeline, see
 	for i := range found {
 		f := &found[i]
 		if failed(*f) && !slices.ContainsFunc(without, func(other kafkasync.Finding) bool { return failed(other) && other.ID == f.ID }) {
-			f.Severity, f.Why = kafkasync.SeverityWarning, "only a store needs this: until it is fixed, only reconciliation passes pick up the table's changes"
+			f.Severity, f.Why = kafkasync.SeverityWarning, "only a store needs this table: until the problem is fixed, "+
+				"the table's changes reach the store only through reconciliation passes"
 		}
 	}
 	return found

@@ -35,8 +35,9 @@ func slotInData(found []kafkasync.Finding, p config.Pipeline, dataDir string, ot
 	case !exists && used && !slices.ContainsFunc(found, func(f kafkasync.Finding) bool { return f.ID == "P18" }): // found only if a node was asked
 		found[at] = kafkasync.Finding{
 			ID: "P15", Severity: kafkasync.SeverityWarning,
-			What: fmt.Sprintf("slot %s does not exist, and data_dir %s has been used", p.Postgres.Slot, dataDir),
-			Why:  "if this pipeline has a checkpoint there, run stops: changes since the slot was lost cannot be read; if it has none, run creates the slot",
+			What: fmt.Sprintf("slot %s does not exist, but data_dir %s holds state from an earlier run", p.Postgres.Slot, dataDir),
+			Why: "if that state has a position for this pipeline, the pipeline will stop, " +
+				"because the changes since the slot was lost cannot be read; otherwise 'kafkasync run' creates the slot",
 			Fix: fmt.Sprintf("correct source.postgres.url or slot, if they have changed; or, to start from scratch at the current position, start kafkasync and run "+
 				"kafkasync recover %s --new-slot, which records the missed changes as gaps", p.Name),
 		}
@@ -52,7 +53,8 @@ func slotWithoutData(p config.Pipeline, dataDir string, others func() (*api.Stat
 	slot := p.Postgres.Slot
 	status, err := others()
 	if err != nil {
-		f.What = fmt.Sprintf("slot %s exists, and its owner is unknown: data_dir %s holds no state, and the other nodes show none", slot, dataDir)
+		f.What = fmt.Sprintf("slot %s exists, and its owner is unknown: data_dir %s holds no state, and no other node reports the slot",
+			slot, dataDir)
 		_, fault := kafkasync.FaultOf(err)
 		f.Why = fault.What
 		f.Fix = fmt.Sprintf("start the other nodes, and run kafkasync check again; or, if the cluster is new: set source.postgres.slot and source.postgres.publication to another name, "+
@@ -60,13 +62,15 @@ func slotWithoutData(p config.Pipeline, dataDir string, others func() (*api.Stat
 		return f
 	}
 	if slices.ContainsFunc(status.Pipelines, func(other api.Pipeline) bool { return other.Name == p.Name && other.Position != "" }) {
-		f.Severity, f.What = kafkasync.SeverityOK, fmt.Sprintf("slot %s belongs to the cluster, whose state this node receives once it runs", slot)
+		f.Severity, f.What = kafkasync.SeverityOK, fmt.Sprintf("slot %s belongs to the cluster; this node receives the cluster's "+
+			"state when it starts", slot)
 		return f
 	}
 	f.What = fmt.Sprintf("slot %s exists, but data_dir %s has no record that kafkasync created it", slot, dataDir)
-	f.Why = "a node does not use this slot: changes consumed by another client, or with an earlier data_dir, would be missing"
-	f.Fix = fmt.Sprintf("set data_dir to the data directory of the node that created the slot, or source.postgres.slot and source.postgres.publication to another name; "+
-		"or, if nobody needs it: SELECT pg_drop_replication_slot('%s'); or, if it is this pipeline's: "+
+	f.Why = "the node will not use this slot, because changes that another client or an earlier data_dir has consumed would be missing"
+	f.Fix = fmt.Sprintf("set data_dir to the data directory of the node that created the slot, "+
+		"or set source.postgres.slot and source.postgres.publication to another name; or, if nobody needs the slot: "+
+		"SELECT pg_drop_replication_slot('%s'); or, if the slot belongs to this pipeline: "+
 		"start kafkasync and run kafkasync recover %s --adopt-slot, which records a gap for each table", slot, p.Name)
 	return f
 }
@@ -136,8 +140,9 @@ func (t *topics) shared() []kafkasync.Finding {
 			found = append(found, kafkasync.Finding{
 				ID: "K09", Severity: kafkasync.SeverityWarning,
 				What: fmt.Sprintf("pipelines %s and %s share %s by accident: %s", one.pipeline, other.pipeline, human.Count(len(both), "topic"), say(both)),
-				Why:  "a consumer could confuse the rows of the two databases, and remove both after a TRUNCATE in one; with tombstones, a delete in one database also removes the other's row with the same key from the topic",
-				Fix:  `write topic: "{pipeline}.{table}" in the rules of one of them, and let its consumers read the new topics; or, to share them on purpose, name each topic in both pipelines: {match: public.products, topic: products}`,
+				Why: "a consumer could confuse the rows of the two databases, and remove the rows of both after a TRUNCATE in one database; " +
+					"with tombstones, a delete in one database also removes the other database's row with the same key from the topic",
+				Fix: `write topic: "{pipeline}.{table}" in the rules of one pipeline, and switch its consumers to the new topics; or, to share the topics on purpose, name each topic in both pipelines: {match: public.products, topic: products}`,
 			})
 		}
 	}
@@ -178,7 +183,8 @@ func missing(status *api.Status, pipeline string) []Finding {
 		found = append(found, Finding{kafkasync.Finding{ID: "C08", Severity: severity, What: what + tables, Why: why, Fix: fixes}, pipeline})
 	}
 	add(kafkasync.SeverityWarning, "changes were missed, and no backfill closes the gap automatically: ", "consumers lack these changes until the table is resent", lost)
-	add(kafkasync.SeverityOK, "the rows from before the first start were never sent: ", "a consumer has only the rows changed since then", unsent)
+	add(kafkasync.SeverityOK, "the rows from before the first start were never sent: ", "consumers have only the rows that changed "+
+		"after the first start", unsent)
 	return found
 }
 

@@ -23,7 +23,7 @@ func checkSession(ctx context.Context, one *worker.Store) []kafkasync.Finding {
 	}
 	if err != nil {
 		f := kafkasync.FindingOf("S15", err)
-		f.Severity, f.Why = kafkasync.SeverityWarning, "the query runs in UTC, and may return other values than in a client"
+		f.Severity, f.Why = kafkasync.SeverityWarning, "the query runs in UTC, and may return different values than in a SQL client"
 		return []kafkasync.Finding{f}
 	}
 	var found []kafkasync.Finding
@@ -35,12 +35,14 @@ func checkSession(ctx context.Context, one *worker.Store) []kafkasync.Finding {
 		}
 		found = append(found, kafkasync.Finding{
 			ID: "S15", Severity: kafkasync.SeverityWarning, Fix: d.Fix,
-			What: fmt.Sprintf("its query depends on %s, which is %q for kafkasync and %q for a client: %s", d.Setting, d.Value, d.Default, d.Effect),
-			Why:  "documents can differ from what the query returns in a client; kafkasync runs it in UTC, with fixed formats",
+			What: fmt.Sprintf("the query depends on %s, which is %q for kafkasync and %q for a SQL client: %s",
+				d.Setting, d.Value, d.Default, d.Effect),
+			Why: "documents can differ from what the query returns in a SQL client, because kafkasync runs the query in UTC, with fixed formats",
 		})
 	}
 	if len(harmless) > 0 {
-		found = append(found, passed("S15", fmt.Sprintf("its query runs in UTC, and with another %s than a client; no effect was found in the first %s",
+		found = append(found, passed("S15", fmt.Sprintf("the query runs in UTC, and these settings differ from a SQL client's: %s; "+
+			"no effect was found in the first %s",
 			strings.Join(harmless, ", "), human.Count(len(keys), "row"))))
 	}
 	return found

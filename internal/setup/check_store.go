@@ -28,7 +28,7 @@ func checkStores(ctx context.Context, cfg *config.Config) []Finding {
 	for _, p := range problems {
 		found = append(found, kafkasync.Finding{
 			ID: "S01", Severity: kafkasync.SeverityError, What: fmt.Sprintf("%s:%d:%d: %s", p.File, p.Line, p.Column, p.What),
-			Why: "no store is filled until this is fixed", Fix: p.Fix,
+			Why: "no store runs until this is fixed", Fix: p.Fix,
 		})
 	}
 	if len(cfg.Stores) > 0 && cfg.HTTP.Token == "" {
@@ -72,7 +72,7 @@ func checkQuery(ctx context.Context, one *worker.Store) (found []kafkasync.Findi
 	if err := one.Prepare(ctx); err != nil {
 		found = append(found, queryFinding(err, one.QueryAt))
 	} else {
-		found = append(examineQuery(ctx, one), passed("S02", "the database accepts its query"))
+		found = append(examineQuery(ctx, one), passed("S02", "the database accepts the query"))
 	}
 	if !slices.ContainsFunc(found, func(f kafkasync.Finding) bool { return f.Severity == kafkasync.SeverityError }) {
 		var f kafkasync.Finding
@@ -110,7 +110,7 @@ func examineQuery(ctx context.Context, one *worker.Store) []kafkasync.Finding {
 	found, err := one.Findings(ctx)
 	if err != nil {
 		f := kafkasync.FindingOf("S05", err)
-		f.Severity, f.Why = kafkasync.SeverityWarning, "only reconciliation passes pick up changes in the query's other tables"
+		f.Severity, f.Why = kafkasync.SeverityWarning, "changes to the query's other tables reach the store only through reconciliation passes"
 		return []kafkasync.Finding{f}
 	}
 	return found
@@ -136,20 +136,21 @@ func checkDocuments(ctx context.Context, one *worker.Store) (kafkasync.Finding, 
 			trial.ID, trial.Body = keys[i], body
 		}
 		if f.What == "" && !bytes.Equal(body, loads[1][i]) && !bytes.Equal(loads[1][i], loads[2][i]) {
-			f.Severity, f.What = kafkasync.SeverityWarning, "its query returns a different document each time for the row "+keys[i]
-			f.Why = "unless the application has just changed that row, 'store verify' finds differences that nothing repairs"
-			f.Fix = "remove the current time and random values from the query, and give lists an ORDER BY"
+			f.Severity, f.What = kafkasync.SeverityWarning, "the query returns a different document each time for the row "+keys[i]
+			f.Why = "unless the application has just changed that row, 'kafkasync store verify' will always report differences"
+			f.Fix = "remove the current time and random values from the query, and add an ORDER BY to its aggregates"
 		}
 	}
 	switch {
 	case f.What != "":
 	case len(keys) > 0 && documents == 0:
-		f.Severity, f.What = kafkasync.SeverityWarning, "its query builds 0 documents of the first "+human.Count(len(keys), "row")
-		f.Why, f.Fix = "a row without a document is deleted from the store", "check the WHERE and the joins of the query"
+		f.Severity, f.What = kafkasync.SeverityWarning, "the query returns no documents for the first "+human.Count(len(keys), "row")
+		f.Why, f.Fix = "the store has no document for a row that the query does not return", "check the WHERE and the joins of the query"
 	case len(keys) == 0:
-		f = passed("S04", one.Table+" has no row yet to test its query with")
+		f = passed("S04", one.Table+" has no rows yet, so the query's documents were not tested")
 	default:
-		f = passed("S04", fmt.Sprintf("its query builds %s of the first %s, the same each time", human.Count(documents, "document"), human.Count(len(keys), "row")))
+		f = passed("S04", fmt.Sprintf("the query returns %s for the first %s, with the same result each time",
+			human.Count(documents, "document"), human.Count(len(keys), "row")))
 	}
 	return f, trial
 }
@@ -164,7 +165,7 @@ func loadSample(ctx context.Context, one *worker.Store, keys []string) ([][]byte
 		return nil
 	})
 	if at := slices.IndexFunc(refused, func(why error) bool { return why != nil }); at >= 0 && err == nil {
-		err = &kafkasync.Fault{What: "the row " + keys[at] + " of " + one.Table + " has no usable document", Err: refused[at], Risk: "such rows are missing in the store"}
+		err = &kafkasync.Fault{What: "the row " + keys[at] + " of " + one.Table + " has no usable document", Err: refused[at], Risk: "such rows are missing from the store"}
 	}
 	return bodies, err
 }

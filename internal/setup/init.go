@@ -167,7 +167,7 @@ func (i *Init) patterns(ctx context.Context, d *draft, found catalog) ([]string,
 // vacant returns an error if the file exists, or cannot be created because its folder is missing.
 func vacant(file string) error {
 	if _, err := os.Lstat(file); err == nil {
-		return fmt.Errorf("%s already exists, and init overwrites no file: move it away, or choose another path with -c FILE", file)
+		return fmt.Errorf("%s already exists, and init never overwrites a file: move the file away, or choose another path with -c FILE", file)
 	} else if !errors.Is(err, fs.ErrNotExist) {
 		return fmt.Errorf("looking for %s: %w", file, err)
 	}
@@ -204,16 +204,16 @@ func (d *draft) report(file string, findings []Finding) *Result {
 	publishes := "publishes " + human.Count(d.captured, "table")
 	switch {
 	case len(d.Rules) == 0:
-		publishes = "captures what its store needs"
+		publishes = "captures the tables that the store reads"
 	case d.captured == 0:
-		publishes = "will publish the tables that its user can see, and there is none yet"
+		publishes = "will publish the tables that the database user can see; there are no such tables yet"
 	}
 	fmt.Fprintf(&text, "wrote %s: the pipeline %s %s\n", file, d.Pipeline, publishes)
 	if d.store != nil {
-		fmt.Fprintf(&text, "the store %s follows %s\n", d.store.Name, say(append([]string{d.store.Table}, d.dependencies...)))
+		fmt.Fprintf(&text, "the store %s is kept in sync with %s\n", d.store.Name, say(append([]string{d.store.Table}, d.dependencies...)))
 	}
 	if d.store != nil && d.store.Settings != "" {
-		fmt.Fprintf(&text, "wrote %s: the mapping of its index, to edit\n", d.store.Settings)
+		fmt.Fprintf(&text, "wrote %s: the index mapping, which you can edit\n", d.store.Settings)
 	}
 	if len(d.left) > 0 {
 		fmt.Fprintf(&text, "left out (the config file says why): %s\n", say(d.left))
@@ -226,7 +226,7 @@ func (d *draft) report(file string, findings []Finding) *Result {
 			}
 		}
 	}
-	result := &Result{Summary: text.String(), Heading: "What check finds on the servers:", Problems: problems}
+	result := &Result{Summary: text.String(), Heading: "Findings of 'kafkasync check' on the servers:", Problems: problems}
 	text.Reset()
 	text.WriteString("Next:\n")
 	if d.typed != "" {
@@ -238,7 +238,8 @@ func (d *draft) report(file string, findings []Finding) *Result {
 		result.Problems = withoutListedSQL(problems)
 		text.WriteString(d.store.next(file, problems))
 		if d.guessed {
-			text.WriteString("Once the role may run the query, check also prints the optional SQL that makes the store faster.\n")
+			text.WriteString("Once the role has the privileges to run the query, 'kafkasync check' also prints the optional SQL that makes " +
+				"the store faster.\n")
 		}
 	}
 	result.Next = text.String()
@@ -251,7 +252,8 @@ func nextCommands(file string) string {
 	case LocalFile:
 		return "  kafkasync check\n  kafkasync run\n"
 	case InstalledFile: // that of the unit for systemd
-		return "  kafkasync check -c " + file + "\n  systemctl enable --now kafkasync   # it reads passwords from /etc/kafkasync/environment\n"
+		return "  kafkasync check -c " + file + "\n  systemctl enable --now kafkasync   # the service reads passwords from " +
+			"/etc/kafkasync/environment\n"
 	}
 	return fmt.Sprintf("  kafkasync check -c %s\n  kafkasync run -c %[1]s\n", file)
 }

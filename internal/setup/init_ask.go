@@ -59,14 +59,15 @@ func (i *Init) askForTarget(ctx context.Context) (string, error) {
 	for _, kind := range targets.All() {
 		fmt.Fprintf(&menu, "  %-14s %s\n", kind.Name, kind.Purpose)
 	}
-	question := fmt.Sprintf("What should follow the database?\n%s  %-14s only Kafka topics, for your own consumers\nYour choice", &menu, onlyTopics)
+	question := fmt.Sprintf("What should be kept in sync with the database?\n%s  %-14s only Kafka topics, for your own consumers\nYour choice",
+		&menu, onlyTopics)
 	for {
 		answer, err := i.Ask.Text(ctx, question, targets.Names()[0])
 		if answer = strings.ToLower(answer); err != nil || answer == onlyTopics {
 			return "", err
 		}
 		if kind, ok := targets.Find(answer); ok {
-			url, err := i.Ask.Text(ctx, "Its URL", kind.LocalURL)
+			url, err := i.Ask.Text(ctx, "URL of the target", kind.LocalURL)
 			return kind.Name + "=" + url, err
 		}
 		question = "Choose one of " + strings.Join(append(targets.Names(), onlyTopics), ", ")

@@ -42,7 +42,7 @@ func TestInitAsksForTheStoreFirstAndKeepsTheAnswers(t *testing.T) {
 	if kept := new(AnswersError); !errors.As(err, &kept) || kept.Command != want {
 		t.Errorf("got %#v, want the command %s", err, want)
 	}
-	if len(ask.answers) > 0 || !strings.HasPrefix(ask.asked[0], "What should follow") {
+	if len(ask.answers) > 0 || !strings.HasPrefix(ask.asked[0], "What should be kept in sync") {
 		t.Errorf("got the questions %q, with the answers %q left", ask.asked, ask.answers)
 	}
 }

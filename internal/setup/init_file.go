@@ -228,7 +228,8 @@ func (d *draft) takePassword(query string) (string, error) {
 		case name == "password":
 			d.setPassword(value, url.QueryUnescape)
 		case name == "sslpassword" && !strings.HasPrefix(value, "${"):
-			return "", usageErrorf("--database has an sslpassword, which would be a secret in the config file: put it into a variable, and write 'sslpassword=${SSL_PASSWORD}'")
+			return "", usageErrorf("--database has an sslpassword, which would be a secret in the config file: " +
+				"put the password into an environment variable, and write 'sslpassword=${SSL_PASSWORD}'")
 		default:
 			left = append(left, one)
 		}
@@ -246,7 +247,8 @@ func properties(texts []string) ([]property, error) {
 		case !ok || key == "":
 			return nil, usageErrorf("--kafka-config needs KEY=VALUE, got %q", key)
 		case secret && !strings.HasPrefix(value, "${"):
-			return nil, usageErrorf("--kafka-config %s would put a secret into the config file: put it into a variable, and write '%[1]s=${KAFKA_PASSWORD}'", key)
+			return nil, usageErrorf("--kafka-config %s would put a secret into the config file: put the secret into an environment variable, "+
+				"and write '%[1]s=${KAFKA_PASSWORD}'", key)
 		}
 		all = append(all, property{key, value})
 	}

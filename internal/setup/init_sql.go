@@ -28,7 +28,7 @@ func sqlSteps(problems []Finding) string {
 	for _, required := range []bool{true, false} {
 		heading := "  Required, in the database, as the owner of the tables or an administrator:\n"
 		if !required {
-			heading = "  Optional: the store is correct without these, and follows changes faster with them:\n"
+			heading = "  Optional: the store is correct without these statements, but applies changes faster with them:\n"
 		}
 		for _, f := range problems {
 			for _, sql := range statementsOf(f.Fix) {

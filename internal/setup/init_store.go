@@ -46,7 +46,8 @@ func (i *Init) draftStore() (*draftStore, error) {
 	case !known || s.URL == "":
 		return nil, usageErrorf("missing target for the documents: use --store %s=URL", strings.Join(targets.Names(), "=URL, "))
 	case urlPassword.MatchString(s.URL):
-		return nil, usageErrorf("--store has a password, which would be a secret in the config file: put it into a variable, and write '%s=SCHEME://USER:${STORE_PASSWORD}@HOST'", s.Target)
+		return nil, usageErrorf("--store has a password, which would be a secret in the config file: "+
+			"put the password into an environment variable, and write '%s=SCHEME://USER:${STORE_PASSWORD}@HOST'", s.Target)
 	case s.Table == "":
 		return nil, usageErrorf("missing root table (one document per row): use --table TABLE")
 	case i.Index != "" && !slices.Contains(kind.KeyNames(), "index"):
@@ -71,7 +72,7 @@ func (s *draftStore) setTable(schema string, tables []string) error {
 			schema, _ = source.SplitName(named[0])
 		}
 		if schema == "" {
-			return usageErrorf("in which database is the table? Write --table DATABASE.%s", s.Table)
+			return usageErrorf("the table name lacks its database: write --table DATABASE.%s", s.Table)
 		}
 		s.Table = source.FullName(schema, s.Table)
 	}
@@ -136,7 +137,8 @@ func (d *draft) addStore(ctx context.Context, s *draftStore, file string, found 
 	trace, _, err := s.trace(ctx, cfg, cfg.Pipelines[0])
 	switch {
 	case !slices.Contains(tables, s.Table) && !strings.Contains(fmt.Sprint(err), s.Table+" is a view"):
-		return usageErrorf("the database has no table %s that its user may see: %s", s.Table, typo.Fix(s.Table, tables, "it has "+say(tables)))
+		return usageErrorf("the database has no table %s that the database user can see: %s",
+			s.Table, typo.Fix(s.Table, tables, "the tables are "+say(tables)))
 	case err != nil && lacksPrivilege(err):
 		d.store, d.guessed, d.dependencies = s, true, s.mentioned(found)
 		return nil
@@ -157,7 +159,8 @@ func (s *draftStore) next(file string, problems []Finding) string {
 	kind, _ := targets.Find(s.Target)
 	where, _ := fill(kind.Destination, s) // a test executes every template of the table
 	return sqlSteps(problems) + nextCommands(file) +
-		fmt.Sprintf("\nrun loads the store, and keeps it in sync. The documents appear %s; 'kafkasync status' shows the progress.\n", where)
+		fmt.Sprintf("\n'kafkasync run' loads the store, and keeps it in sync. The documents appear %s; "+
+			"'kafkasync status' shows the progress.\n", where)
 }
 
 // addition returns what an existing file needs for a store, and what the database needs.
@@ -197,14 +200,14 @@ func (i *Init) addition(ctx context.Context, s *draftStore) (*Result, error) {
 	}
 	return &Result{
 		Summary: text.String(), Heading: "What else the query needs:", Problems: withoutListedSQL(problems),
-		Next: "Next, after the edit; a running node needs a restart, or only a reload if nothing but stores: has changed:\n" + s.next(i.File, problems),
+		Next: "After the edit, restart a running node; a reload is enough if only stores: has changed. Next:\n" + s.next(i.File, problems),
 	}, nil
 }
 
 // publish changes a rule that keeps the table of a store from being published, and says how; "" if no rule does.
 func publish(p *config.Pipeline, table string) string {
 	at := slices.IndexFunc(p.Rules, func(r route.Rule) bool { return route.Covers(r.Match, table) })
-	how := "add as the first of its tables:\n      - match: " + table
+	how := "add this as the first rule under tables:\n      - match: " + table
 	switch {
 	case at >= 0 && p.Rules[at].Unpublished: // its touches have to stay
 		p.Rules = slices.Clone(p.Rules)
@@ -225,7 +228,8 @@ func (i *Init) pipelineOf(cfg *config.Config, s *draftStore) (config.Pipeline, e
 	}
 	at := slices.Index(names, cmp.Or(i.Pipeline, names[0]))
 	if at < 0 || i.Pipeline == "" && len(names) > 1 {
-		return config.Pipeline{}, usageErrorf("which pipeline of %s has the table? Select it with --pipeline %s", i.File, strings.Join(names, " or "))
+		return config.Pipeline{}, usageErrorf("%s has several pipelines, or none with that name: select the table's pipeline with --pipeline %s",
+			i.File, strings.Join(names, " or "))
 	}
 	p, schema := cfg.Pipelines[at], ""
 	if len(names) > 1 {

@@ -103,7 +103,7 @@ func TestInitSaysWhatToTypeNext(t *testing.T) {
 	for file, want := range map[string]string{
 		"kafkasync.yaml":                "  kafkasync check\n  kafkasync run\n",
 		"b.yaml":                        "  kafkasync check -c b.yaml\n  kafkasync run -c b.yaml\n",
-		"/etc/kafkasync/kafkasync.yaml": "  kafkasync check -c /etc/kafkasync/kafkasync.yaml\n  systemctl enable --now kafkasync   # it reads passwords from /etc/kafkasync/environment\n",
+		"/etc/kafkasync/kafkasync.yaml": "  kafkasync check -c /etc/kafkasync/kafkasync.yaml\n  systemctl enable --now kafkasync   # the service reads passwords from /etc/kafkasync/environment\n",
 	} {
 		if got := setup.NextCommands(file); got != want {
 			t.Errorf("%s: got %q, want %q", file, got, want)

@@ -44,7 +44,8 @@ func (r *Collector) addBackfills(status *api.Status, state raftstate.Status) {
 				shown.Fix, shown.Closing = cmp.Or(gapFix(p.Name, &one), shown.Fix), one.State == backfill.Running && one.Error == ""
 				shown.Fault = one.Fault
 			} else if left := time.Until(rested[g.Table]); shown.Closing && left > 0 {
-				shown.Fix = fmt.Sprintf("wait: a backfill closes the gap in %s, because the previous backfill has just ended", human.Seconds(left.Seconds()))
+				shown.Fix = fmt.Sprintf("wait: a backfill closes the gap in %s; that backfill is delayed because the previous backfill has just ended",
+					human.Seconds(left.Seconds()))
 			}
 			status.Gaps = append(status.Gaps, shown)
 		}
@@ -102,9 +103,9 @@ func GapOf(pipeline string, g source.Gap, mode backfill.Mode) api.Gap {
 	fix, closing := "wait: a backfill closes the gap", true
 	switch {
 	case g.To == "":
-		fix = "wait until the table's changes are read again: a backfill then closes the gap"
+		fix = "wait until the pipeline captures the table's changes again: a backfill then closes the gap"
 		if mode == backfill.Off {
-			fix, closing = "once the table's changes are read again: "+startText(pipeline, g.Table), false
+			fix, closing = "once the pipeline captures the table's changes again: "+startText(pipeline, g.Table), false
 		}
 	case !mode.Closes(g):
 		fix, closing = startText(pipeline, g.Table), false
@@ -133,7 +134,8 @@ func gapFix(pipeline string, one *backfill.Backfill) string {
 	case one.Error != "":
 		return one.Error
 	case one.State == backfill.Running && !one.Sent.IsZero():
-		return fmt.Sprintf("wait: backfill %d closes the gap. It has sent %d rows, and ends within an hour: the table is empty, or still being loaded", one.ID, one.Rows)
+		return fmt.Sprintf("wait: backfill %d closes the gap, and has sent %d rows. The table is empty or still being loaded, "+
+			"so the backfill waits up to an hour", one.ID, one.Rows)
 	case one.State == backfill.Running && one.Total > 0:
 		return fmt.Sprintf("wait: backfill %d closes the gap, and has sent %d of about %d rows", one.ID, one.Rows, max(one.Total, one.Rows))
 	case one.State == backfill.Running:

@@ -97,13 +97,14 @@ func noLeader(id, asked string, nodes []api.Node, cause error) *kafkasync.Fault 
 		if others := slices.DeleteFunc(slices.Clone(answer), func(one string) bool { return one == id }); len(others) > 0 {
 			reached = "only " + strings.Join(others, " and ")
 		}
-		fault.What = fmt.Sprintf("no leader can be elected: of the %d voting nodes, %d must reach one another, and node %s reaches %s", voters, majority, id, reached)
+		fault.What = fmt.Sprintf("no leader can be elected: of the %d voting nodes, %d must reach each other, but node %s reaches %s",
+			voters, majority, id, reached)
 		fault.Fix = "start or reconnect node " + strings.Join(silent, " or node ")
 	case asked != "":
 		fault.What, fault.Err = fmt.Sprintf("node %s, the last leader known to node %s, does not respond", asked, id), cause
-		fault.Fix = "wait a few seconds: a majority is reachable, so another node takes over; if none does, check the node logs"
+		fault.Fix = "wait a few seconds: a majority is reachable, so another node takes over; if no node takes over, check the node logs"
 	default:
-		fault.What = fmt.Sprintf("no leader is elected yet, and %s are a majority", strings.Join(answer, " and "))
+		fault.What = fmt.Sprintf("no leader is elected yet, although a majority of the nodes (%s) is reachable", strings.Join(answer, " and "))
 		fault.Fix = "wait a few seconds for the election; if no leader is elected, check the network between the nodes, and their logs"
 	}
 	return fault
@@ -137,8 +138,10 @@ func (r *Collector) addNodes(ctx context.Context, status *api.Status, state raft
 			node.PendingConfig = reply.Answer.PendingConfig
 			if lacks := reply.Answer.Lacks; len(lacks) > 0 && len(state.Nodes) > 1 { // the errors of its pipelines say it if the node is alone
 				node.LastError = api.LastErrorOf(&kafkasync.Fault{
-					What: fmt.Sprintf("its config file omits %s, which the cluster captures: it transfers leadership to a node whose config file is complete", lacks),
-					Fix:  "restart the node with the config file of the other nodes; or, if the omission is intended, see kafkasync table forget --help and kafkasync pipeline drop --help",
+					What: fmt.Sprintf("the node's config file omits %s, which the cluster captures: "+
+						"the node transfers leadership to a node whose config file is complete", lacks),
+					Fix: "restart the node with the config file of the other nodes; or, if the omission is intended, " +
+						"see 'kafkasync table forget --help' and 'kafkasync pipeline drop --help'",
 				})
 			}
 			if m.ID == state.ID && cluster.Leading(state) && node.Error == "" {
@@ -175,12 +178,13 @@ func silent(m raftstate.Member, err error) *kafkasync.Fault {
 	start := "kafkasync run --node " + m.ID
 	fault := &kafkasync.Fault{
 		What: "it does not respond", Err: err,
-		Fix: fmt.Sprintf("start it: %s; if it is running, check why it is unreachable at %s", start, m.Address),
+		Fix: fmt.Sprintf("start the node: %s; if the node is running, check why it is unreachable at %s", start, m.Address),
 	}
 	switch {
 	case errors.Is(err, context.DeadlineExceeded): // the library's text would not help
 		fault.Err = fmt.Errorf("timed out after %s", cluster.PollTimeout/time.Second*time.Second)
-		fault.Fix = fmt.Sprintf("check whether its machine is down, its process hangs, or the network drops traffic to %s; a restart is safe: %s", m.Address, start)
+		fault.Fix = fmt.Sprintf("check whether the node's machine is down, the process hangs, or the network drops traffic to %s; "+
+			"a restart is safe: %s", m.Address, start)
 	case errors.Is(err, syscall.ECONNREFUSED):
 		fault.Err = fmt.Errorf("nothing listens at %s", m.Address)
 	}
@@ -188,7 +192,7 @@ func silent(m raftstate.Member, err error) *kafkasync.Fault {
 }
 
 func notJoined(id string) *kafkasync.Fault {
-	return &kafkasync.Fault{What: "it was added and has not joined yet", Fix: "start it: kafkasync run --node " + id}
+	return &kafkasync.Fault{What: "it was added and has not joined yet", Fix: "start the node: kafkasync run --node " + id}
 }
 
 // notAdded returns an error if the cluster has fewer members than this node's file lists: a node is not let in just because it is listed.
@@ -203,7 +207,8 @@ func (r *Collector) notAdded(members []raftstate.Member) error {
 		}
 	}
 	return &kafkasync.Fault{
-		What: fmt.Sprintf("its config file lists %d nodes, but the cluster has %d: it lacks %s", len(r.ListedPeers), len(members), human.Joined(ids, len(ids))),
-		Fix:  strings.Join(commands, " && ") + "; or remove the unwanted nodes from cluster.nodes, and restart this node",
+		What: fmt.Sprintf("the node's config file lists %d nodes, but the cluster has %d: the cluster lacks %s",
+			len(r.ListedPeers), len(members), human.Joined(ids, len(ids))),
+		Fix: strings.Join(commands, " && ") + "; or remove the unwanted nodes from cluster.nodes, and restart this node",
 	}
 }

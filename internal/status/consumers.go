@@ -64,7 +64,7 @@ func (c *consumers) run(ctx context.Context) {
 			c.seen, next = nil, began
 		case !began.Before(next):
 			if err := c.inspect(ctx); failed.Is(err) && ctx.Err() == nil {
-				c.log.InfoContext(ctx, "the consumers of the topics cannot be shown", "err", err)
+				c.log.InfoContext(ctx, "the consumer groups of the topics cannot be listed, so the status omits them", "err", err)
 			}
 			next = time.Now().Add(min(consumersMaxPause, max(consumersEvery, consumersFactor*time.Since(began))))
 		}

@@ -59,7 +59,8 @@ func (d *deserted) check(ctx context.Context) {
 	}
 	d.logged = all
 	if len(fresh) > 0 {
-		d.log.WarnContext(ctx, "no table is published to these topics any more: a table was renamed or dropped, or its rule names another topic; consumers of only these topics get no new messages",
+		d.log.WarnContext(ctx, "no table is published to these topics any more, so their consumers get no new messages; "+
+			"a table was renamed or dropped, or its rule now names another topic",
 			"topics", strings.Join(fresh, ", "))
 	}
 }

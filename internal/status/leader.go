@@ -10,7 +10,7 @@ import (
 )
 
 // errDeposed means that the node which was asked does not lead any more.
-var errDeposed = errors.New("it is no longer the leader")
+var errDeposed = errors.New("the node is no longer the leader")
 
 // askLeader asks the leader for the status of the cluster. It gives up with errDeposed once this node knows
 // that the leader has changed: a leader that is frozen would never answer.

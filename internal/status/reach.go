@@ -62,7 +62,7 @@ func (r *Reach) database(pipeline string) ServerAnswer {
 	if found, ok := r.Databases[pipeline]; ok {
 		return found
 	}
-	return ServerAnswer{api.LastError{Error: "its config file has no pipeline " + pipeline}, true}
+	return ServerAnswer{api.LastError{Error: "the node's config file has no pipeline " + pipeline}, true}
 }
 
 // Unreachable names those of the servers of these pipelines that do not answer.

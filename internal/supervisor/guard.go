@@ -66,11 +66,12 @@ func (g *logGuard) report(ctx context.Context, kept source.Kept, err error) {
 	about := []any{"retained_bytes", kept.Bytes, "fix", g.fix}
 	switch {
 	case kept.Danger != g.danger && kept.Danger != "":
-		g.log.WarnContext(ctx, "the WAL or binlog that the pipeline needs may be deleted, or fill the server's disk", append(about, "danger", kept.Danger)...)
+		g.log.WarnContext(ctx, "the WAL or binlog that the pipeline needs may be deleted, or may fill the server's disk",
+			append(about, "danger", kept.Danger)...)
 	case kept.Danger != g.danger:
 		g.log.InfoContext(ctx, "the WAL or binlog that the pipeline needs is no longer at risk", about...)
 	case kept.Bytes > 0 && kept.Bytes >= 2*g.bytes:
-		g.log.InfoContext(ctx, "the server retains WAL or binlog for the pipeline, which is not reading", about...)
+		g.log.InfoContext(ctx, "the pipeline is not reading, so the server retains WAL or binlog for the pipeline", about...)
 	default:
 		return
 	}

@@ -91,7 +91,8 @@ func (all Pipelines) Require(peers cluster.Peers, name string) (*Pipeline, error
 	}
 	if cluster.StateOf(peers, name).Name != "" {
 		return nil, api.Refuse(api.NotFound, fmt.Sprintf("pipeline %s is no longer in this node's config file", name), "",
-			"add it back to the config file and restart the node, so that its server can be reached; or, if it is no longer needed: kafkasync pipeline drop "+name)
+			"add the pipeline back to the config file and restart the node, so that the node can reach the pipeline's database; or, "+
+				"if the pipeline is no longer needed: kafkasync pipeline drop "+name)
 	}
 	names := make([]string, len(all))
 	for i := range all {

@@ -115,7 +115,8 @@ func (e pendingLoss) As(target any) bool {
 func awaited(err error, until time.Time) error {
 	_, fault := kafkasync.FaultOf(err)
 	fault.Class = kafkasync.Wait
-	fault.Fix = "none: if the loss persists, the pipeline resumes at the current position and resends all tables, from " + until.UTC().Format("15:04:05 MST") + " on"
+	fault.Fix = "wait: if the WAL or binlog is still missing at " + until.UTC().Format("15:04:05 MST") + ", the pipeline resumes at the " +
+		"current position and resends all tables"
 	return &fault
 }
 

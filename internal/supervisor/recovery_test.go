@@ -93,7 +93,7 @@ func TestALossThatPassesIsNoLoss(t *testing.T) {
 		lease := &skippingLease{}
 		r := newRenewal(&shortenedServer{}, nil)
 		for range 10 {
-			if err := r.after(t.Context(), lease, errSlotLost); kafkasync.ClassOf(err) != kafkasync.Wait || !strings.Contains(err.Error(), "to fix: none: ") {
+			if err := r.after(t.Context(), lease, errSlotLost); kafkasync.ClassOf(err) != kafkasync.Wait || !strings.Contains(err.Error(), "to fix: wait: ") {
 				t.Fatalf("got %v, want to wait for nobody", err)
 			}
 			time.Sleep(lossLasts / 2) //nolint:forbidigo // the bubble's time, between two runs

@@ -17,8 +17,8 @@ import (
 func RemovedFault(name string) *kafkasync.Fault {
 	return &kafkasync.Fault{
 		Class: kafkasync.Stop, What: fmt.Sprintf("pipeline %s is no longer in the config file, so no node runs it", name),
-		Risk: "on Postgres, the database's disk: the pipeline's replication slot retains WAL",
-		Fix:  fmt.Sprintf("kafkasync pipeline drop %s --yes; or add it back to the config file", name),
+		Risk: "on Postgres, the pipeline's replication slot retains WAL, which can fill the database's disk",
+		Fix:  fmt.Sprintf("kafkasync pipeline drop %s --yes; or add the pipeline back to the config file", name),
 	}
 }
 
@@ -100,7 +100,8 @@ func (d *dropped) refusal(pipeline string, r remembered) error {
 func DroppedFault(pipeline string) *kafkasync.Fault {
 	return &kafkasync.Fault{
 		Class: kafkasync.Stop, What: fmt.Sprintf("pipeline %s was dropped", pipeline),
-		Fix: "remove it from the config file of every node; or restart every node to start it from scratch at the current position",
+		Fix: "remove the pipeline from the config file of every node; or restart every node to start the pipeline from scratch at " +
+			"the current position",
 	}
 }
 

@@ -215,7 +215,7 @@ func (s *Supervisor) report(ctx context.Context, err error) {
 	case errors.Is(err, raftstate.ErrStopped): // the node is ending, and Run returns the cause
 		return
 	case errors.Is(err, raftstate.ErrLeadershipLost):
-		s.log.InfoContext(ctx, "the pipeline has ended on this node: the new leader runs it", "pipeline", s.name)
+		s.log.InfoContext(ctx, "the pipeline has ended on this node, and continues on the new leader", "pipeline", s.name)
 		return
 	}
 	switch class {

@@ -48,21 +48,23 @@ func NewMetrics(
 		delays:    delays,
 		raftCommit: prometheus.NewHistogram(prometheus.HistogramOpts{
 			Name:    "kafkasync_raft_commit_seconds",
-			Help:    "Time until a quorum had stored a command.",
+			Help:    "Time until a quorum had stored a Raft command.",
 			Buckets: []float64{.0005, .001, .0025, .005, .01, .025, .05, .1, .25, .5, 1, 2.5, 5},
 		}),
-		leader:          desc("leader", "1 on the leader, else 0."),
-		streaming:       perPipeline("streaming", "1 while the pipeline reads the WAL or binlog, else 0."),
-		paused:          perPipeline("paused", "1 while an operator has paused the pipeline, else 0; the same on every node."),
-		lagBytes:        perPipeline("lag_bytes", "Bytes of WAL or binlog after the published position; absent while unknown."),
-		lagSeconds:      perPipeline("lag_seconds", "Time since the commit of the oldest change read but not published, or for which reading has failed; only on the node that runs the pipeline."),
-		gapsOpen:        perPipeline("gaps_open", "Open gaps: ranges of a table's changes that were not published."),
-		retained:        perPipeline("slot_retained_bytes", "Bytes of WAL that the server retains for the pipeline's replication slot."),
-		backfills:       perPipeline("backfills", "Unfinished backfills: running (excluding healthy refreshes), waiting for an operator, or paused.", "state"),
-		changes:         perPipeline("changes_total", "Changes published, and with op r the rows that backfills have published.", "table", "op"),
+		leader:    desc("leader", "1 on the leader, else 0."),
+		streaming: perPipeline("streaming", "1 while the pipeline reads the WAL or binlog, else 0."),
+		paused:    perPipeline("paused", "1 while an operator has paused the pipeline, else 0; the same on every node."),
+		lagBytes:  perPipeline("lag_bytes", "Bytes of WAL or binlog after the published position; absent while unknown."),
+		lagSeconds: perPipeline("lag_seconds", "Age of the oldest change that was read but not yet published, "+
+			"or that could not be read; only on the node that runs the pipeline."),
+		gapsOpen: perPipeline("gaps_open", "Open gaps: ranges of a table's changes that were not published."),
+		retained: perPipeline("slot_retained_bytes", "Bytes of WAL that the server retains for the pipeline's replication slot."),
+		backfills: perPipeline("backfills", "Unfinished backfills, by state: running, waiting for an operator, or paused. "+
+			"Recurring backfills (refresh) without an error do not count as running.", "state"),
+		changes:         perPipeline("changes_total", "Changes published; op=r counts the rows that backfills have published.", "table", "op"),
 		published:       perPipeline("published_total", "Messages published.", "topic"),
 		restarts:        perPipeline("restarts_total", "Pipeline restarts.", "cause"),
-		publish:         perPipeline("publish_seconds", "Time from handing a batch to Kafka until all of it was acknowledged."),
+		publish:         perPipeline("publish_seconds", "Time from handing a batch to Kafka until the whole batch was acknowledged."),
 		commitToPublish: perPipeline("commit_to_publish_seconds", "Time from a change's commit until Kafka had acknowledged it."),
 		delay:           newDelayMetrics(),
 	}
@@ -176,7 +178,7 @@ func newDelayMetrics() delayMetrics {
 		resent:    desc("resent_total", "Delay messages re-sent."),
 		collapsed: desc("collapsed_total", "Delay messages superseded by a newer re-sent message for the same row."),
 		lost:      desc("lost_total", "Delay messages known not to have been re-sent."),
-		waiting:   desc("waiting", "Upper bound of pending delay messages: the records of the topic that the delayer has not passed."),
+		waiting:   desc("waiting", "Upper bound of pending delay messages: the records of the topic that the delayer has not processed yet."),
 		late:      desc("late_seconds", "Time from when a delay message was due until it was re-sent."),
 	}
 }

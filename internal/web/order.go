@@ -86,7 +86,7 @@ func readCommand(w http.ResponseWriter, r *http.Request, order any) error {
 	dec.DisallowUnknownFields()
 	err := dec.Decode(order)
 	if errors.Is(err, io.EOF) {
-		return errors.New("it is empty")
+		return errors.New("the body is empty")
 	}
 	if err != nil {
 		return err

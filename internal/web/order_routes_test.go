@@ -70,7 +70,7 @@ func TestAnOrderThatIsNotUnderstoodIsNotCarriedOut(t *testing.T) {
 		code       int
 		want       string
 	}{
-		{"nothing", "", 400, "it is empty"},
+		{"nothing", "", 400, "the body is empty"},
 		{"no JSON", "drop it", 400, "invalid character"},
 		{"cut short", `{"dry_run": tr`, 400, "unexpected EOF"},
 		{"an unknown field", `{"dryrun": true}`, 400, `unknown field \"dryrun\"`},

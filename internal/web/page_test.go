@@ -100,14 +100,14 @@ func TestPageSaysWhatIsSoAndNoMore(t *testing.T) {
 		"a first start": {
 			firstStart(), "/",
 			[]string{"public.products: 5 of about 20 rows", "will publish the rows of public.orders", "No consumer group has started"},
-			[]string{source.Existing, "16B3748", "6c1e", "Entries behind"},
+			[]string{source.Existing, "16B3748", "6c1e", "Raft entries behind"},
 		},
 		"its tables": {
 			firstStart(), "/tables",
-			[]string{"public.categories shop touches public.products", "public.orders shop published to orders"},
+			[]string{"public.categories shop publishes the related rows of public.products", "public.orders shop published to orders"},
 			[]string{"were not published"},
 		},
-		"a silent node": {silent, "/", []string{"6c1e", "Entries behind"}, nil},
+		"a silent node": {silent, "/", []string{"6c1e", "Raft entries behind"}, nil},
 		"Kafka is away": {kafkaAway(), "/", []string{"Consumers Unknown", "Also affects pipeline billing"}, []string{"No consumer group"}},
 	} {
 		got := textOf(between(t, pageAt(t, tt.path, &reporter{status: tt.status}).body, "<main>", "</main>"))

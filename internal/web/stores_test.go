@@ -63,7 +63,7 @@ func TestADifferenceIsToldOnce(t *testing.T) {
 
 func TestAllIsNotWellBeforeTheStoresAreFilled(t *testing.T) {
 	status := api.Status{Pipelines: []api.Pipeline{{Name: "shop", State: "streaming", Tables: []string{"public.products"}}}, Stores: []api.Store{{Name: "search"}}}
-	for state, want := range map[string]string{api.StoreFilling: "store search is being filled", api.StoreFollowing: "All is well"} {
+	for state, want := range map[string]string{api.StoreFilling: "store search is still loading", api.StoreFollowing: "All is well"} {
 		status.Stores[0].State = state
 		if got := health.Judge(&status, time.Now()).Text; !strings.Contains(got, want) {
 			t.Errorf("%s: got %q, want %q", state, got, want)
@@ -85,7 +85,7 @@ func TestThePageBeginsWithTheStoresAndChartsThem(t *testing.T) {
 	page := pageAt(t, "/", r).body
 	got := textOf(between(t, page, "<main>", `<section id="pipelines">`))
 	for _, want := range []string{
-		"store search is in sync", "opensearch index products", "fill 20261121-103000",
+		"store search is in sync", "opensearch index products", "fill (index generation) 20261121-103000",
 		"Written " + human.PerSecond(40) + " peak " + human.PerSecond(100), "Lag " + human.Seconds(2) + " peak " + human.Seconds(9),
 	} {
 		if !strings.Contains(got, want) {

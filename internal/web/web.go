@@ -67,7 +67,7 @@ func New(cfg Config, report Reporter, operator Operator, metrics prometheus.Gath
 		return nil, fmt.Errorf("reading http.listen: %w", err)
 	}
 	if (cfg.CertFile == "") != (cfg.KeyFile == "") {
-		return nil, errors.New("reading http.tls: cert and key are needed together")
+		return nil, errors.New("reading http.tls: cert and key must be set together")
 	}
 	page, err := newPage()
 	if err != nil {

@@ -141,7 +141,7 @@ func (c *Client) noAnswerFault(err error) error {
 	}
 	fault := &kafkasync.Fault{
 		What: noAnswer + c.address, Err: err, Unreachable: true,
-		Fix: "start one with 'kafkasync run', or select another node with --address HOST:PORT",
+		Fix: "start a node with 'kafkasync run', or select another node with --address HOST:PORT",
 	}
 	if fix := trustFix(err); fix != "" {
 		fault.What, fault.Fix = "a node responds at "+c.address+", but TLS fails", fix
@@ -187,7 +187,7 @@ func (c *Client) refused(code int, path string, answer []byte) error {
 	case code == http.StatusForbidden:
 		return &kafkasync.Fault{
 			What: fmt.Sprintf("the node at %s was started without http.token, so it accepts no admin commands", c.address),
-			Fix:  "set http.token in its config file and restart it",
+			Fix:  "set http.token in the node's config file, and restart the node",
 		}
 	case code == http.StatusUnauthorized:
 		return &kafkasync.Fault{

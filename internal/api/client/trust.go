@@ -68,7 +68,7 @@ func trustFix(err error) string {
 	var misnamed x509.HostnameError
 	switch {
 	case errors.Is(err, http.ErrSchemeMismatch):
-		return "restart the node if http.tls was added after its start; or pass its own config file with -c FILE"
+		return "restart the node if http.tls was added after its start; or pass the node's own config file with -c FILE"
 	case errors.As(err, &expired) && expired.Reason == x509.Expired:
 		return "renew the certificate: the node reloads it automatically"
 	case errors.As(err, &misnamed):
@@ -83,7 +83,7 @@ func trustFix(err error) string {
 func nameIn(text []byte) (string, error) {
 	block, _ := pem.Decode(text)
 	if block == nil {
-		return "", errors.New("reading http.tls.cert: it holds no PEM certificate")
+		return "", errors.New("reading http.tls.cert: the file holds no PEM certificate")
 	}
 	cert, err := x509.ParseCertificate(block.Bytes)
 	switch {

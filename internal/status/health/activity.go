@@ -78,7 +78,8 @@ func firstFills(s *api.Status, p *api.Pipeline, backfills []*api.Backfill) (all 
 		}
 		text := "will publish the rows of " + human.Joined(tables, 3)
 		if !gaps[0].Closing {
-			text = fmt.Sprintf("has not published the rows that were in %s at its first start (%s)", human.Joined(tables, 3), gaps[0].Advice())
+			text = fmt.Sprintf("has not published the rows that existed in %s before the pipeline first started (%s)",
+				human.Joined(tables, 3), gaps[0].Advice())
 		}
 		all = append(all, Activity{Text: text, Share: -1})
 	}

@@ -28,7 +28,7 @@ func (b Button) Bodies() (string, error) {
 }
 
 func resumeButton(pipeline string) Button {
-	return newButton("Resume "+pipeline, "The pipeline resumes from its position, and skips nothing.",
+	return newButton("Resume "+pipeline, "The pipeline resumes from its saved position, and skips nothing.",
 		"pipelines/"+url.PathEscape(pipeline)+"/resume", api.Resume{Pipeline: pipeline})
 }
 
@@ -62,7 +62,7 @@ const maxRebuilt = 20
 func RebuildButtons(s *api.Status, c *api.Consumer) []Button {
 	b := Button{
 		Label: "Rebuild", Command: api.CommandLine{"consumer", "rebuild", c.Group}.String(), Path: "api/backfills",
-		Effect: "All rows of the tables that this consumer reads are resent. Other consumers skip them if they use the Go library.",
+		Effect: "All rows of the tables that this consumer reads are resent. Other consumers skip these messages if they use the Go library.",
 	}
 	read := make(map[string]bool, len(c.Topics))
 	for _, t := range c.Topics {

@@ -36,17 +36,17 @@ func passProblems(s *api.Store) (found []Problem) {
 		}
 		found = append(found, Problem{
 			What: "Store " + s.Name + keeps + human.Count(int(r.HeldDeletes), "document") + " that its query no longer returns",
-			Risk: "deleting them would leave less than half of the store", Buttons: []Button{b},
-			Fix: "check whether a table or a materialized view was emptied by mistake\nonly if the rows are gone for good: " + b.Command,
+			Risk: "the documents are stale, and were not deleted because less than half of the store would remain", Buttons: []Button{b},
+			Fix: "check whether a table or a materialized view was emptied by mistake\nonly if the rows were deleted on purpose: " + b.Command,
 		})
 	}
 	// A few rows that the application updates all the time look the same.
 	if r.Unstable >= 100 || r.Unstable > 0 && 10*r.Unstable >= r.Checked {
 		found = append(found, Problem{
-			What: "Store " + s.Name + ": the field " + cmp.Or(r.UnstableField, "(unknown)") + " differs on every load in " +
+			What: "Store " + s.Name + ": the field " + cmp.Or(r.UnstableField, "(unknown)") + " has a different value each time the query runs, in " +
 				human.Count(int(r.Unstable), "document"),
-			Risk: "regular passes write these documents only once an hour",
-			Fix:  "give its aggregate an ORDER BY; or remove the current time and random values from the field",
+			Risk: "regular reconciliation passes update these documents only once an hour",
+			Fix:  "add an ORDER BY to the field's aggregate; or remove the current time and random values from the field",
 		})
 	}
 	return found

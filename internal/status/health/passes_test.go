@@ -24,7 +24,7 @@ func TestTheStatusSaysWhatPassesHaveFound(t *testing.T) {
 		{passes: record.Passes{Requested: &record.Request{Why: "a gap"}}, activity: "(a gap): no pass is complete yet"},
 		{passes: record.Passes{Regular: "now()", Last: last(record.PassProgress{})}, activity: "(now()): the last complete pass started 30"},
 		{passes: record.Passes{Last: last(record.PassProgress{Held: 60})}, problem: "kafkasync store verify search --repair"},
-		{passes: record.Passes{Last: last(record.PassProgress{Checked: 20, Unstable: 2, UnstableField: "tags"})}, problem: "the field tags differs"},
+		{passes: record.Passes{Last: last(record.PassProgress{Checked: 20, Unstable: 2, UnstableField: "tags"})}, problem: "the field tags has a different value"},
 	} {
 		s := &api.Store{Name: "search", Reconciliation: api.ReconciliationOf(&test.passes, now)}
 		for i, got := range []string{fmt.Sprint(health.StoreActivities(s)), fmt.Sprint(health.ProblemsOf(s))} {

@@ -13,7 +13,7 @@ import (
 // StoreActivities returns what a store does beside following its table, and the result of its last verification.
 func StoreActivities(s *api.Store) (all []Activity) {
 	if f := s.Filling; f != nil {
-		a := Activity{Text: "is being filled", Share: -1}
+		a := Activity{Text: "is running its initial load", Share: -1}
 		if f.Why != "" {
 			a.Text = "is being reindexed, because " + f.Why
 		}
@@ -53,7 +53,7 @@ func ProblemsOf(s *api.Store) (found []Problem) {
 	case s.BehindSeconds >= maxLag && s.Filling == nil:
 		found = append(found, Problem{
 			What: about + " is " + human.Seconds(s.BehindSeconds) + " behind its topic",
-			Fix:  "if the lag persists, check the load on the target and the database, or run more processes of 'kafkasync stores'",
+			Fix:  "if the lag persists, check the load on the target and the database, or run more 'kafkasync stores' processes",
 		})
 	}
 	if len(s.Refused) > 0 || s.MoreRefused {
@@ -96,7 +96,7 @@ func difference(s *api.Store) Problem {
 		api.SteerStore{Store: s.Name, Do: "verify", Repair: true})
 	p := Problem{What: "Store " + s.Name + " differs from its query", Detail: Verified(&s.Verification.Counts), Fix: b.Command, Buttons: []Button{b}}
 	if s.Verification.Emptied() {
-		p.Fix = "check whether its table was emptied by mistake\nonly if the rows are gone for good: " + p.Fix
+		p.Fix = "check whether the store's table was emptied by mistake\nonly if the rows were deleted on purpose: " + p.Fix
 	}
 	return p
 }

@@ -65,7 +65,7 @@ func Judge(s *api.Status, now time.Time) Verdict {
 	case len(starting) > 0:
 		v.Text = pipelinesText(starting, "is starting", "are starting")
 	case len(unfilled(s)) > 0:
-		v.Text = "New changes are published, and store " + human.Joined(unfilled(s), 3) + " is being filled"
+		v.Text = "New changes are published, and store " + human.Joined(unfilled(s), 3) + " is still loading"
 	case sending(s) != "":
 		v.Text = "New changes are published, and " + sending(s)
 	case len(s.Pipelines) == 1:
@@ -230,8 +230,8 @@ func delayProblems(s *api.Status) (found []Problem) {
 			found = append(found, Problem{
 				What:   "Kafka has deleted " + human.Count(int(d.Lost), "message") + " whose delay messages (" + human.Span(d.DelayMS) + ") had not been sent",
 				Detail: "in " + human.Joined(d.lossy(), 3),
-				Fix: "unless the rows have been resent since, resend them with 'kafkasync backfill start'\n" +
-					"then, or if no consumer needs them: " + api.Acknowledge{}.Command(),
+				Fix: "resend the rows with 'kafkasync backfill start', unless they were resent already\nthen, " +
+					"or if no consumer needs the rows: " + api.Acknowledge{}.Command(),
 				Buttons: []Button{acknowledgeButton()},
 			})
 		}
@@ -257,7 +257,8 @@ func desertedTopics(s *api.Status) (found []Problem) {
 	}
 	return []Problem{{
 		What: "Consumers of " + which + " get no new messages", Detail: "no table is published there any more",
-		Fix: "if the table was renamed, switch the consumers to its new topic, or add topic: " + topics[0] + " to its rule\nif the table was dropped, no action is needed",
+		Fix: "if the table was renamed, switch the consumers to the table's new topic, or add topic: " + topics[0] + " to the table's " +
+			"rule\nif the table was dropped, no action is needed",
 	}}
 }
 
@@ -268,12 +269,13 @@ func idleConsumers(s *api.Status) (found []Problem) {
 			continue
 		}
 		one := Problem{
-			What: fmt.Sprintf("Consumer %s has made no progress for %s in at least one partition, and %s wait for it", c.Group, human.Seconds(c.IdleSeconds), human.Count(int(c.Behind), "message")),
-			Fix:  "check the consumer's logs: it is running but commits no offsets there\nto see the partitions: " + api.CommandLine{"consumer", "lag", c.Group}.String(),
+			What: fmt.Sprintf("Consumer %s has made no progress for %s in at least one partition, and is %s behind",
+				c.Group, human.Seconds(c.IdleSeconds), human.Count(int(c.Behind), "message")),
+			Fix: "check the consumer's logs: the consumer is running but commits no offsets in these partitions\nto see the partitions: " + api.CommandLine{"consumer", "lag", c.Group}.String(),
 		}
 		if !c.Running {
-			one.What = fmt.Sprintf("Consumer %s is not running, and %s wait for it", c.Group, human.Count(int(c.Behind), "message"))
-			one.Fix = "start the consumer\nif it is no longer needed, delete its consumer group"
+			one.What = fmt.Sprintf("Consumer %s is not running, and is %s behind", c.Group, human.Count(int(c.Behind), "message"))
+			one.Fix = "start the consumer\nif the consumer is no longer needed, delete its consumer group"
 		}
 		found = append(found, one)
 	}

@@ -18,7 +18,8 @@ func missingTables(s *api.Status) (found []Problem) {
 	for _, p := range s.Pipelines {
 		if p.State == "streaming" && len(p.Tables)+len(p.Uncovered) == 0 {
 			found = append(found, Problem{
-				What: "Pipeline " + p.Name + " publishes nothing", Detail: "no table matches its rules, or the database user lacks the privileges to see them",
+				What: "Pipeline " + p.Name + " publishes nothing", Detail: "no table matches the pipeline's rules, " +
+					"or the database user lacks the privileges to see the tables",
 				Fix: "kafkasync check",
 			})
 		}
@@ -50,7 +51,7 @@ func refusedSchemas(s *api.Status) (found []Problem) {
 		p := &s.Pipelines[i]
 		for _, f := range p.RefusedSchemas {
 			if p.Error == "" {
-				found = append(found, Problem{What: "The schema registry rejects a migration of pipeline " + p.Name, Detail: f.What, Risk: f.Risk, Fix: f.Fix})
+				found = append(found, Problem{What: "The schema registry rejects a schema change in pipeline " + p.Name, Detail: f.What, Risk: f.Risk, Fix: f.Fix})
 			}
 		}
 	}

@@ -97,7 +97,7 @@ func TestVerdict(t *testing.T) {
 		{
 			"no table at all",
 			api.Status{Pipelines: with(func(p *api.Pipeline) { p.Tables = nil })},
-			"Pipeline shop publishes nothing: no table matches its rules, or the database user lacks the privileges to see them | kafkasync check", 1, false,
+			"Pipeline shop publishes nothing: no table matches the pipeline's rules, or the database user lacks the privileges to see the tables | kafkasync check", 1, false,
 		},
 		{
 			"backfills that lack the same", api.Status{Pipelines: well, Backfills: []api.Backfill{
@@ -111,8 +111,8 @@ func TestVerdict(t *testing.T) {
 				{Topic: "old", DelayMS: 2000, Waiting: 1, Deserted: true},
 				{Topic: "new", DelayMS: 1000, Waiting: 1},
 				{Topic: "oldest", DelayMS: 1000, Deserted: true},
-			}}, "Consumers of topic old get no new messages: no table is published there any more | if the table was renamed, switch the consumers to its new topic, " +
-				"or add topic: old to its rule\nif the table was dropped, no action is needed", 1, false,
+			}}, "Consumers of topic old get no new messages: no table is published there any more | if the table was renamed, switch the consumers to the table's new topic, " +
+				"or add topic: old to the table's rule\nif the table was dropped, no action is needed", 1, false,
 		},
 		{
 			"the first fill", api.Status{Pipelines: well, Gaps: []api.Gap{
@@ -151,7 +151,7 @@ func TestVerdict(t *testing.T) {
 				{Group: "restarting", Behind: 5, IdleSeconds: 20},
 				{Group: "done", IdleSeconds: 9000},
 				{Group: "indexer", Behind: 1200, IdleSeconds: 600},
-			}}, "Consumer indexer is not running, and 1,200 messages wait for it | start the consumer\nif it is no longer needed, delete its consumer group", 1, false,
+			}}, "Consumer indexer is not running, and is 1,200 messages behind | start the consumer\nif the consumer is no longer needed, delete its consumer group", 1, false,
 		},
 		{
 			"a delay that is refused", api.Status{Pipelines: well, Delays: []api.Delay{

@@ -122,8 +122,10 @@ func (s *Leader) show(one *api.Store, known *record.Record, unread error) {
 			"running, check its log"}
 	default:
 		one.Removed = true
-		lastError = &kafkasync.Fault{What: "the store is no longer in the config file, so its documents are not updated",
-			Fix: "add the store to the config file again; or: kafkasync store drop " + one.Name}
+		lastError = &kafkasync.Fault{
+			What: "the store is no longer in the config file, so its documents are not updated",
+			Fix:  "add the store to the config file again; or: kafkasync store drop " + one.Name,
+		}
 	}
 	if lastError != nil {
 		one.State, one.LastError = api.StoreWaiting, api.LastErrorOf(lastError)
