@@ -147,15 +147,15 @@ func (o *object) choice(key, usual, other string) bool {
 	return ok && word == other
 }
 
-// duration reads a time in whole milliseconds; false if the key is missing or has a problem. 0 switches off what has a time, unless least is below
-// a second.
-func (o *object) duration(key string, least, most time.Duration, fix string) (time.Duration, bool) {
+// duration reads a time in whole milliseconds; false if the key is missing or has a problem. 0 switches off what has a time, unless shortest
+// is below a second.
+func (o *object) duration(key string, shortest, longest time.Duration, fix string) (time.Duration, bool) {
 	t, ok := o.text(key)
 	if !ok {
 		return 0, false
 	}
 	d, ok := parseDuration(t.value)
-	if off := d == 0 && least >= time.Second; !ok || !off && (d < least || d > most) || d%time.Millisecond != 0 {
+	if off := d == 0 && shortest >= time.Second; !ok || !off && (d < shortest || d > longest) || d%time.Millisecond != 0 {
 		o.cannotBe(key, t, fix)
 		return 0, false
 	}

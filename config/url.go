@@ -288,12 +288,12 @@ func (o *object) serverID(id *uint32, nodes int) {
 	if !ok {
 		return
 	}
-	most := uint64(math.MaxUint32 - nodes + 1)
+	maxID := uint64(math.MaxUint32 - nodes + 1)
 	n, err := strconv.ParseUint(t.value, 10, 32)
-	if err != nil || n == 0 || n > most {
+	if err != nil || n == 0 || n > maxID {
 		o.cannotBe("server_id", t,
 			fmt.Sprintf("write a whole number from 1 to %d that no other server or replica uses, or omit server_id; "+
-				"each node adds its own number to the value", most))
+				"each node adds its own number to the value", maxID))
 		return
 	}
 	*id = uint32(n)

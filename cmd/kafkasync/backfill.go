@@ -29,7 +29,7 @@ func newBackfill() *cobra.Command {
 
 func newBackfillStart() *cobra.Command {
 	var r remote
-	var order api.StartBackfill
+	var request api.StartBackfill
 	var follow bool
 	cmd := &cobra.Command{
 		Use:   "start PIPELINE --table TABLE",
@@ -44,18 +44,18 @@ The backfill resumes automatically after an outage of nodes, the database or Kaf
   kafkasync backfill start shop --table public.products --for indexer-2`,
 		Args: needArgs("PIPELINE"),
 		RunE: func(cmd *cobra.Command, args []string) error {
-			if order.Table == "" {
+			if request.Table == "" {
 				return usageErrorf("missing table: use --table schema.table, or --table 'schema.*' for several")
 			}
-			order.Pipeline = args[0]
+			request.Pipeline = args[0]
 			if !follow {
-				return r.order(cmd, "/api/backfills", order)
+				return r.send(cmd, "/api/backfills", request)
 			}
 			node, err := r.node(cmd, "http.token")
 			if err != nil {
 				return err
 			}
-			result, err := node.Order(cmd.Context(), "/api/backfills", order)
+			result, err := node.Order(cmd.Context(), "/api/backfills", request)
 			if err != nil {
 				return err
 			}
@@ -69,11 +69,11 @@ The backfill resumes automatically after an outage of nodes, the database or Kaf
 	r.addFlags(cmd)
 	cmd.ValidArgsFunction = r.pipelines
 	flags := cmd.Flags()
-	flags.StringVar(&order.Table, "table", "", "the `TABLE` as schema.table; * and ? match as in the config file")
-	flags.StringVar(&order.Where, "where", "", "only rows for which this `SQL` condition is true; "+
+	flags.StringVar(&request.Table, "table", "", "the `TABLE` as schema.table; * and ? match as in the config file")
+	flags.StringVar(&request.Where, "where", "", "only rows for which this `SQL` condition is true; "+
 		"consumers then do not purge deleted rows (no sweep)")
-	flags.StringVar(&order.For, "for", "", "address the messages to consumer `NAME`; other consumers skip the messages if they use the Go library")
-	flags.IntVar(&order.Rate, "rate", 0, "maximum of `N` rows per second for each table, capped by backfill_rate in the config file")
+	flags.StringVar(&request.For, "for", "", "address the messages to consumer `NAME`; other consumers skip the messages if they use the Go library")
+	flags.IntVar(&request.Rate, "rate", 0, "maximum of `N` rows per second for each table, capped by backfill_rate in the config file")
 	flags.BoolVarP(&follow, "watch", "w", false, "show progress until the backfill ends")
 	return cmd
 }
@@ -112,7 +112,7 @@ func newBackfillList() *cobra.Command {
 }
 
 func steering(do, short, long string) *cobra.Command {
-	return ordering(&cobra.Command{
+	return adminCommand(&cobra.Command{
 		Use: do + " ID", Short: short, Long: long, Example: "  kafkasync backfill " + do + " 7", Args: needArgs("ID"),
 		PreRunE: func(_ *cobra.Command, args []string) error {
 			if _, err := strconv.ParseUint(args[0], 10, 64); err != nil {

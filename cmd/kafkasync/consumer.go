@@ -270,15 +270,15 @@ has also removed the deleted rows.`,
 			if err != nil {
 				return err
 			}
-			orders, err := g.rebuild(cmd, args[0], node)
+			requests, err := g.rebuild(cmd, args[0], node)
 			if err != nil {
 				return err
 			}
 			var begun []api.Backfill
 			var ids []uint64
-			for _, order := range orders {
-				order.Rate = rate
-				result, err := node.Order(cmd.Context(), "/api/backfills", order)
+			for _, request := range requests {
+				request.Rate = rate
+				result, err := node.Order(cmd.Context(), "/api/backfills", request)
 				if err != nil {
 					return err
 				}
@@ -324,7 +324,7 @@ func (g *group) rebuild(cmd *cobra.Command, name string, node *client.Client) ([
 	if err != nil {
 		return nil, err
 	}
-	var orders []api.StartBackfill
+	var requests []api.StartBackfill
 	for _, p := range cfg.Pipelines {
 		at := slices.IndexFunc(now.Pipelines, func(s api.Pipeline) bool { return s.Name == p.Name })
 		if at < 0 {
@@ -339,16 +339,16 @@ func (g *group) rebuild(cmd *cobra.Command, name string, node *client.Client) ([
 		for _, t := range reached {
 			for _, table := range t.Tables {
 				if slices.Contains(topics, t.Name) && slices.Contains(tables, table) {
-					orders = append(orders, api.StartBackfill{Pipeline: p.Name, Table: table, For: name})
+					requests = append(requests, api.StartBackfill{Pipeline: p.Name, Table: table, For: name})
 				}
 			}
 		}
 	}
-	if len(orders) == 0 {
+	if len(requests) == 0 {
 		return nil, &kafkasync.Fault{
 			What: fmt.Sprintf("no table is published to the topics (%s) that %s reads", strings.Join(topics, ", "), name),
 			Fix:  "name the topics with --topic; 'kafkasync status' shows the tables that are published",
 		}
 	}
-	return orders, nil
+	return requests, nil
 }

@@ -65,13 +65,14 @@ func loadPart(cmd *cobra.Command, file string, keys ...string) (*config.Config, 
 }
 
 // useInstalled reports whether the installed file, which nobody has named, is for the node at an address: its token and certificate
-// are not for another one. A node may answer without a token, but takes no order. So the error for an order says why there is none.
-func useInstalled(path, address string, order bool) (bool, error) {
+// are not for another one. A node may answer without a token, but accepts no admin command. So the error for an admin
+// command says why there is no token.
+func useInstalled(path, address string, admin bool) (bool, error) {
 	cfg, err := config.LoadPart(path, "cluster.nodes", "http.listen")
 	switch {
 	case err == nil && hasNode(cfg, address):
 		return true, nil
-	case !order:
+	case !admin:
 		return false, nil
 	case err != nil: // it may be for root alone
 		return false, err

@@ -81,7 +81,7 @@ that list.`,
 		Example: `  kafkasync member add d 10.0.0.4:7400
   kafkasync member add d 10.0.0.4:7400 --yes`,
 		Args: needArgs("NODE", "RAFT-ADDRESS"),
-	}, nil, func(args []string, dry bool) (path string, order any) {
+	}, nil, func(args []string, dry bool) (path string, request any) {
 		return "/api/members", api.Members{Add: args[0], Raft: args[1], DryRun: dry}
 	})
 }
@@ -98,7 +98,7 @@ The command is rejected if the remaining reachable nodes would not be a majority
 		Example: `  kafkasync member remove c
   kafkasync member remove c --yes`,
 		Args: needArgs("NODE"),
-	}, (*remote).nodes, func(args []string, dry bool) (path string, order any) {
+	}, (*remote).nodes, func(args []string, dry bool) (path string, request any) {
 		return "/api/members", api.Members{Remove: args[0], DryRun: dry}
 	})
 }
@@ -120,7 +120,7 @@ leadership automatically.`,
 			}
 			return nil
 		},
-	}, (*remote).nodes, func(args []string, dry bool) (path string, order any) {
+	}, (*remote).nodes, func(args []string, dry bool) (path string, request any) {
 		return "/api/transfer", api.Transfer{To: strings.Join(args, ""), DryRun: dry}
 	})
 }

@@ -11,7 +11,7 @@ import (
 	"github.com/kafkasync/kafkasync/internal/devstack/devtest"
 )
 
-// memberCommands are the orders that change the cluster.
+// memberCommands are the requests that change the cluster.
 func memberCommands() []sent {
 	return []sent{
 		{[]string{"member", "add", "d", "10.0.0.4:7400"}, "POST /api/members", `{"add":"d","raft":"10.0.0.4:7400","remove":"","dry_run":true}`},
@@ -34,7 +34,7 @@ func trio(t *testing.T, http ...string) string {
 }
 
 func TestMembersAreListed(t *testing.T) {
-	address := node(t, answering(t, troubled()))
+	address := node(t, answering(t, unhealthy()))
 	got := command(t.Context(), "member", "list", "--address", address)
 	if got.exit != 0 {
 		t.Errorf("got %+v, want success", got)
@@ -52,7 +52,7 @@ func TestMembersAreListed(t *testing.T) {
 }
 
 func TestAnotherNodeOfTheFileIsAskedIfOneDoesNotAnswer(t *testing.T) {
-	alive := node(t, answering(t, troubled()))
+	alive := node(t, answering(t, unhealthy()))
 	got := command(t.Context(), "status", "-c", trio(t, devtest.Address(t), alive, devtest.Address(t)))
 	if got.exit != 0 || got.stderr != "" {
 		t.Errorf("got %+v, want the status of the node that answers", got)
@@ -65,9 +65,9 @@ func TestAnotherNodeOfTheFileIsAskedIfOneDoesNotAnswer(t *testing.T) {
 }
 
 func TestANodeThatHearsOfNoLeaderIsNotBelievedAlone(t *testing.T) {
-	lost := troubled()
+	lost := unhealthy()
 	lost.Cluster.Leader = ""
-	alone, led := node(t, answering(t, lost)), node(t, answering(t, troubled()))
+	alone, led := node(t, answering(t, lost)), node(t, answering(t, unhealthy()))
 	got := command(t.Context(), "status", "-c", trio(t, alone, devtest.Address(t), led))
 	if got.exit != 0 || !strings.Contains(got.stdout, "leader a") {
 		t.Errorf("got %+v, want what the node says that knows the leader", got)
@@ -83,8 +83,8 @@ func TestAFrozenNodeIsNotWaitedFor(t *testing.T) {
 	frozen := func() string {
 		return node(t, func(_ http.ResponseWriter, r *http.Request) { <-r.Context().Done() })
 	}
-	led := node(t, answering(t, troubled()))
-	lost := troubled()
+	led := node(t, answering(t, unhealthy()))
+	lost := unhealthy()
 	lost.Cluster.Leader = ""
 	alone := node(t, answering(t, lost))
 	var path, body string

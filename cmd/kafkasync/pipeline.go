@@ -33,10 +33,10 @@ pipeline still needs it.
 Delay messages for changes published before the pause are still sent.`
 
 // newPipelineCommand returns the command that sends order to the route do of a pipeline.
-func newPipelineCommand(do, short, long string, order any) *cobra.Command {
-	return ordering(&cobra.Command{
+func newPipelineCommand(do, short, long string, request any) *cobra.Command {
+	return adminCommand(&cobra.Command{
 		Use: do + " PIPELINE", Short: short, Long: long, Example: "  kafkasync pipeline " + do + " shop", Args: needArgs("PIPELINE"),
-	}, (*remote).pipelines, func(args []string) (string, any) { return pipelinePath(args[0], do), order })
+	}, (*remote).pipelines, func(args []string) (string, any) { return pipelinePath(args[0], do), request })
 }
 
 func newPipelineDrop() *cobra.Command {
@@ -56,7 +56,7 @@ rename. kafkasync then looks for its slot on the servers of the other pipelines.
 		Example: `  kafkasync pipeline drop shop
   kafkasync pipeline drop shop --yes`,
 		Args: needArgs("PIPELINE"),
-	}, (*remote).pipelines, func(args []string, dry bool) (path string, order any) {
+	}, (*remote).pipelines, func(args []string, dry bool) (path string, request any) {
 		return pipelinePath(args[0], "drop"), api.Drop{DryRun: dry}
 	})
 }
@@ -79,7 +79,7 @@ the statement that removes it.`,
 		Example: `  kafkasync table forget shop public.products
   kafkasync table forget shop public.products --yes`,
 		Args: needArgs("PIPELINE", "TABLE"),
-	}, (*remote).pipelines, func(args []string, dry bool) (path string, order any) {
+	}, (*remote).pipelines, func(args []string, dry bool) (path string, request any) {
 		return "/api/tables/forget", api.Forget{Pipeline: args[0], Table: args[1], DryRun: dry}
 	})
 }
@@ -98,7 +98,7 @@ repaired a gap in another way.`,
 		Example: `  kafkasync gap close shop public.products
   kafkasync gap close shop public.products --yes`,
 		Args: needArgs("PIPELINE", "TABLE"),
-	}, (*remote).pipelines, func(args []string, dry bool) (path string, order any) {
+	}, (*remote).pipelines, func(args []string, dry bool) (path string, request any) {
 		return "/api/gaps/close", api.CloseGap{Pipeline: args[0], Table: args[1], DryRun: dry}
 	})
 }
@@ -154,7 +154,7 @@ them, and records a gap for each captured table.`,
 		Example: `  kafkasync position set shop 7380012345678901234:1:0/16B3748
   kafkasync position set shop 7380012345678901234:1:0/16B3748 --yes`,
 		Args: needArgs("PIPELINE", "POSITION"),
-	}, (*remote).pipelines, func(args []string, dry bool) (path string, order any) {
+	}, (*remote).pipelines, func(args []string, dry bool) (path string, request any) {
 		return pipelinePath(args[0], "position"), api.SetPosition{Position: args[1], DryRun: dry}
 	})
 }
@@ -200,8 +200,8 @@ func pipelineNamed(s api.Status, name string) (api.Pipeline, error) {
 }
 
 func newRecover() *cobra.Command {
-	var order api.Recover
-	cmd := ordering(&cobra.Command{
+	var request api.Recover
+	cmd := adminCommand(&cobra.Command{
 		Use:   "recover PIPELINE (--new-slot | --adopt-slot | --skip-to POSITION --accept-gap)",
 		Short: "Restart a stopped pipeline, and record the lost changes as gaps",
 		Long: `Restarts a pipeline that cannot resume automatically, because the WAL or binlog that it
@@ -228,26 +228,26 @@ command requires --accept-gap.`,
   kafkasync recover shop --skip-to 7380012345678901234:1:0/16B3748 --accept-gap`,
 		Args: needArgs("PIPELINE"),
 		PreRunE: func(*cobra.Command, []string) error {
-			if chosen(order) != 1 {
+			if chosen(request) != 1 {
 				return usageErrorf("recover needs exactly one of --new-slot, --adopt-slot and --skip-to")
 			}
-			if order.SkipTo != "" && !order.AcceptGap {
-				return usageErrorf("--skip-to skips all unpublished changes before %s: add --accept-gap to allow it", order.SkipTo)
+			if request.SkipTo != "" && !request.AcceptGap {
+				return usageErrorf("--skip-to skips all unpublished changes before %s: add --accept-gap to allow it", request.SkipTo)
 			}
 			return nil
 		},
-	}, (*remote).pipelines, func(args []string) (string, any) { return pipelinePath(args[0], "recover"), order })
+	}, (*remote).pipelines, func(args []string) (string, any) { return pipelinePath(args[0], "recover"), request })
 	flags := cmd.Flags()
-	flags.BoolVar(&order.NewSlot, "new-slot", false, "start from scratch at the current position; on Postgres, with a new replication slot")
-	flags.BoolVar(&order.AdoptSlot, "adopt-slot", false, "resume from the existing replication slot")
-	flags.StringVar(&order.SkipTo, "skip-to", "", "resume at `POSITION`")
-	flags.BoolVar(&order.AcceptGap, "accept-gap", false, "allow skipping changes, even if the pipeline might resume without loss")
+	flags.BoolVar(&request.NewSlot, "new-slot", false, "start from scratch at the current position; on Postgres, with a new replication slot")
+	flags.BoolVar(&request.AdoptSlot, "adopt-slot", false, "resume from the existing replication slot")
+	flags.StringVar(&request.SkipTo, "skip-to", "", "resume at `POSITION`")
+	flags.BoolVar(&request.AcceptGap, "accept-gap", false, "allow skipping changes, even if the pipeline might resume without loss")
 	return cmd
 }
 
-// chosen counts the ways that an order names.
-func chosen(order api.Recover) (ways int) {
-	for _, way := range []bool{order.NewSlot, order.AdoptSlot, order.SkipTo != ""} {
+// chosen counts the ways that a request names.
+func chosen(request api.Recover) (ways int) {
+	for _, way := range []bool{request.NewSlot, request.AdoptSlot, request.SkipTo != ""} {
 		if way {
 			ways++
 		}

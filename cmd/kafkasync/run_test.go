@@ -81,7 +81,7 @@ pipelines: [{name: shop, source: {postgres: {url: "${NOT_SET}"}}, tables: [{matc
 		t.Fatal(err)
 	}
 	tests := []struct {
-		path, address, refused string // why an order is; "": it is the file of that node
+		path, address, refused string // why a request is; "": it is the file of that node
 	}{
 		{alone, "127.0.0.1:7480", ""},
 		{alone, "localhost:7480", ""},

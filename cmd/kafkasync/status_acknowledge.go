@@ -7,7 +7,7 @@ import (
 )
 
 func newAcknowledge() *cobra.Command {
-	return ordering(&cobra.Command{
+	return adminCommand(&cobra.Command{
 		Use:   "acknowledge",
 		Short: "Acknowledge lost delay messages",
 		Long: `If Kafka deletes messages before their delay messages are due, for example with a

@@ -22,8 +22,8 @@ import (
 // moment is when the tests look, where it matters.
 func moment() time.Time { return time.Date(2026, 11, 21, 10, 30, 0, 250e6, time.UTC) }
 
-// troubled is a status with an example of everything. Its text does not depend on the time.
-func troubled() api.Status {
+// unhealthy is a status with an example of everything. Its text does not depend on the time.
+func unhealthy() api.Status {
 	due := time.Date(2024, 11, 21, 10, 30, 0, 0, time.UTC) // past
 	return api.Status{
 		Cluster: api.Cluster{ID: "6c1e", Leader: "a", Nodes: []api.Node{
@@ -139,7 +139,7 @@ func kafkaAway() api.Status {
 
 func TestStatusText(t *testing.T) {
 	for name, s := range map[string]api.Status{
-		"status.txt": troubled(), "status_delays.txt": delayed(), "status_empty.txt": {}, "status_first.txt": firstStart(), "status_away.txt": kafkaAway(),
+		"status.txt": unhealthy(), "status_delays.txt": delayed(), "status_empty.txt": {}, "status_first.txt": firstStart(), "status_away.txt": kafkaAway(),
 	} {
 		var out bytes.Buffer
 		if err := main.WriteStatus(&out, s, moment()); err != nil {
@@ -252,7 +252,7 @@ func TestTheCauseAndTheFixOfAGapAreShownOnce(t *testing.T) {
 }
 
 func TestStatusAsksTheNode(t *testing.T) {
-	got := command(t.Context(), "status", "--address", node(t, answering(t, troubled())))
+	got := command(t.Context(), "status", "--address", node(t, answering(t, unhealthy())))
 	if got.exit != 0 || got.stderr != "" {
 		t.Errorf("got exit %d and %q, want success", got.exit, got.stderr)
 	}
@@ -311,7 +311,7 @@ func TestStatusBearsTheReadTokenOfTheFile(t *testing.T) {
 		if got := r.Header.Get("Authorization"); got != "Bearer s3cret" {
 			t.Errorf("Authorization: got %q, want the read token", got)
 		}
-		answering(t, troubled())(w, r)
+		answering(t, unhealthy())(w, r)
 	})
 	path := settings(t, "http: {listen: '"+address+"', token: other, read_token: s3cret}")
 	if got := command(t.Context(), "status", "-c", path); got.exit != 0 {
@@ -328,7 +328,7 @@ func TestWatchGoesOnWhenTheNodeIsAway(t *testing.T) {
 		case 1:
 			http.Error(w, "restarting", http.StatusServiceUnavailable)
 		case 2:
-			answering(t, troubled())(w, r)
+			answering(t, unhealthy())(w, r)
 		default:
 			interrupt()
 		}
@@ -352,7 +352,7 @@ func TestWatchPrintsOneLookBelowTheOther(t *testing.T) {
 			interrupt()
 			return
 		}
-		answering(t, troubled())(w, r)
+		answering(t, unhealthy())(w, r)
 	})
 	got := command(ctx, "status", "--watch", "--address", address)
 	when, rest, _ := strings.Cut(got.stdout, "\n")

@@ -20,12 +20,12 @@ import (
 )
 
 func newStore() *cobra.Command {
-	order := func(do, short, long string) *cobra.Command {
+	subcommand := func(do, short, long string) *cobra.Command {
 		return &cobra.Command{Use: do + " STORE", Short: short, Long: long, Example: "  kafkasync store " + do + " search", Args: needArgs("STORE")}
 	}
 	plain := func(cmd *cobra.Command) *cobra.Command {
 		cmd.PostRun = warnOfPendingConfig
-		return ordering(cmd, (*remote).stores, func(args []string) (string, any) { return storePath(args[0], cmd.Name()), api.SteerStore{} })
+		return adminCommand(cmd, (*remote).stores, func(args []string) (string, any) { return storePath(args[0], cmd.Name()), api.SteerStore{} })
 	}
 	grave := func(cmd *cobra.Command) *cobra.Command {
 		return confirmed(cmd, (*remote).stores, func(args []string, dry bool) (string, any) {
@@ -36,18 +36,18 @@ func newStore() *cobra.Command {
 		`  kafkasync store list
   kafkasync store verify search`,
 		newStoreList(), newStoreWait(), newStoreVerify(),
-		plain(order("rebuild", "Reindex a store from scratch", `Builds a new index (a fill) next to the live index, and switches the alias when the new
+		plain(subcommand("rebuild", "Reindex a store from scratch", `Builds a new index (a fill) next to the live index, and switches the alias when the new
 index is complete. For Redis and HTTP targets, all documents are written again.
 kafkasync reindexes automatically when the query changes or the target loses its
 documents.`)),
-		plain(order("retry", "Retry a store's rejected (refused) documents", `A rejected document is retried on each change of its row, and every ten minutes. This
+		plain(subcommand("retry", "Retry a store's rejected (refused) documents", `A rejected document is retried on each change of its row, and every ten minutes. This
 command retries immediately. If more documents were rejected than the store can list,
 all rows are resent to the store.`)),
-		grave(order("adopt", "Allow a store's new index to replace the live index", `A store does not replace an index or alias that kafkasync did not create. A store also
+		grave(subcommand("adopt", "Allow a store's new index to replace the live index", `A store does not replace an index or alias that kafkasync did not create. A store also
 does not switch to a new index that has less than half of the current documents. This
 command allows the switch, once. For Redis and HTTP targets, the command allows a
 changed query to delete more than half of the documents.`)),
-		grave(order("drop", "Forget a store that was removed from the config file", "Deletes the store's consumer groups. Its documents are not deleted.")))
+		grave(subcommand("drop", "Forget a store that was removed from the config file", "Deletes the store's consumer groups. Its documents are not deleted.")))
 }
 
 // warnOfPendingConfig tells the operator that a command has acted on the running config, if the file has changed since.
@@ -62,7 +62,7 @@ func warnOfPendingConfig(cmd *cobra.Command, _ []string) {
 	cmd.PrintErr(text.String())
 }
 
-// storePath returns the path for an order about a store.
+// storePath returns the path for a request about a store.
 func storePath(name, what string) string { return "/api/stores/" + url.PathEscape(name) + "/" + what }
 
 // stores completes the first argument with the names of the stores that a node knows.
@@ -140,7 +140,7 @@ func appendStores(text *strings.Builder, stores []api.Store) {
 
 func newStoreVerify() *cobra.Command {
 	var r remote
-	var order api.SteerStore
+	var request api.SteerStore
 	cmd := &cobra.Command{
 		Use:   "verify STORE",
 		Short: "Compare a store with its query",
@@ -157,7 +157,7 @@ the result. Each store is also compared and repaired once a week, at a low rate.
 			if err != nil {
 				return err
 			}
-			result, err := node.Order(cmd.Context(), storePath(args[0], "verify"), order)
+			result, err := node.Order(cmd.Context(), storePath(args[0], "verify"), request)
 			if err != nil {
 				return err
 			}
@@ -170,7 +170,7 @@ the result. Each store is also compared and repaired once a week, at a low rate.
 	}
 	r.addFlags(cmd)
 	cmd.ValidArgsFunction = r.stores
-	cmd.Flags().BoolVar(&order.Repair, "repair", false, "rewrite wrong documents, and delete extra documents")
+	cmd.Flags().BoolVar(&request.Repair, "repair", false, "rewrite wrong documents, and delete extra documents")
 	return cmd
 }
 

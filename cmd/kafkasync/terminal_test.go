@@ -50,7 +50,7 @@ func TestWatchLeavesTheScrollbackAlone(t *testing.T) {
 			interrupt()
 			return
 		}
-		answering(t, troubled())(w, r)
+		answering(t, unhealthy())(w, r)
 	})
 	outer, inner := openTerminal(t, 10)
 	drawn := make(chan string)

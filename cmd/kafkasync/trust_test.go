@@ -11,7 +11,7 @@ import (
 )
 
 func TestStatusTrustsTheCertificateOfTheFile(t *testing.T) {
-	server := httptest.NewUnstartedServer(answering(t, troubled()))
+	server := httptest.NewUnstartedServer(answering(t, unhealthy()))
 	server.Config.ErrorLog = log.New(io.Discard, "", 0)
 	server.StartTLS()
 	defer server.Close()
@@ -32,7 +32,7 @@ func TestStatusTrustsTheCertificateOfTheFile(t *testing.T) {
 		}
 	}
 
-	plain := node(t, answering(t, troubled()))
+	plain := node(t, answering(t, unhealthy()))
 	got := command(t.Context(), "status", "-c", path, "--address", plain)
 	if want := "a node responds at " + plain + ", but TLS fails"; got.exit != 1 || !strings.Contains(got.stderr, want) || !strings.Contains(got.stderr, "restart the node") {
 		t.Errorf("a node without TLS: got %+v, want %q and what to do", got, want)

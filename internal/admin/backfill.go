@@ -47,8 +47,8 @@ func (op *Operator) startBackfill(ctx context.Context, o api.StartBackfill) (api
 		return api.Result{}, err
 	}
 	text := fmt.Sprintf("The rows of %s will be published. 'kafkasync backfill list' shows the progress.", cluster.TableList(names))
-	if most := m.Backfills.Rate; most > 0 && o.Rate > most {
-		text += fmt.Sprintf(" The rate is capped at %d rows per second by the pipeline's backfill_rate.", most)
+	if maxRate := m.Backfills.Rate; maxRate > 0 && o.Rate > maxRate {
+		text += fmt.Sprintf(" The rate is capped at %d rows per second by the pipeline's backfill_rate.", maxRate)
 	}
 	result := api.Result{Done: true, Text: text}
 	for i := range started {

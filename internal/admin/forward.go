@@ -14,10 +14,10 @@ import (
 	"github.com/kafkasync/kafkasync/raftstate"
 )
 
-// forwardTimeout is longer than an order may take, and shorter than HTTP waits.
+// forwardTimeout is longer than a command may take, and shorter than HTTP waits.
 const forwardTimeout = cluster.CommandTimeout + 3*time.Second
 
-// Forwarded is an order on its way to the leader, with the pipeline beside it if its JSON lacks that.
+// Forwarded is a command on its way to the leader, with the pipeline beside it if its JSON lacks that.
 type Forwarded struct {
 	Kind     string          `json:"kind"` // see commandKinds
 	Pipeline string          `json:"pipeline"`
@@ -45,10 +45,10 @@ func (f Forwarded) command() (api.Order, error) {
 	return kinds[at].read(f)
 }
 
-// Outcome is the outcome of an order, which the leader returns to the node that forwarded it.
+// Outcome is the outcome of a command, which the leader returns to the node that forwarded it.
 type Outcome struct {
 	Result api.Result       `json:"result"`
-	Error  string           `json:"error"` // "": the order was carried out
+	Error  string           `json:"error"` // "": the command was carried out
 	Code   int              `json:"code"`  // HTTP status of a refusal; 0 if Error is none
 	Fault  *kafkasync.Fault `json:"fault"` // Error as data; nil if it is no Fault
 }
@@ -85,7 +85,7 @@ func (r Outcome) failure() error {
 	return r.Fault
 }
 
-// forward sends an order to the leader and returns the outcome.
+// forward sends a command to the leader and returns the outcome.
 func (op *Operator) forward(ctx context.Context, o api.Order) (api.Result, error) {
 	d, err := forwardedOf(o)
 	if err != nil {

@@ -12,7 +12,7 @@ import (
 
 // commandKind is how a node reads, forwards and carries out one kind of order.
 type commandKind struct {
-	name     string // among nodes, also of other releases, so it never changes; "": the order is not forwarded
+	name     string // among nodes, also of other releases, so it never changes; "": the command is not forwarded
 	is       func(o api.Order) bool
 	forward  func(o api.Order) (Forwarded, error)
 	read     func(f Forwarded) (api.Order, error)
@@ -40,7 +40,7 @@ func commandKinds() []commandKind {
 	}
 }
 
-// kindOf returns a kind of order, given the method that carries it out. apart returns the pipeline of an order whose JSON lacks it,
+// kindOf returns a kind of command, given the method that carries it out. apart returns the pipeline of a command whose JSON lacks it,
 // because over HTTP it stands in the path.
 func kindOf[O api.Order](name string, do func(*Operator, context.Context, O) (api.Result, error), apart func(*O) *string) commandKind {
 	return commandKind{
@@ -58,7 +58,7 @@ func kindOf[O api.Order](name string, do func(*Operator, context.Context, O) (ap
 			f.Order, err = json.Marshal(command)
 			return f, err
 		},
-		// Like the HTTP API, this refuses unknown fields: an order that is carried out without one of its fields could do the opposite
+		// Like the HTTP API, this refuses unknown fields: a command that is carried out without one of its fields could do the opposite
 		// of its purpose.
 		read: func(f Forwarded) (api.Order, error) {
 			var command O
@@ -76,7 +76,7 @@ func kindOf[O api.Order](name string, do func(*Operator, context.Context, O) (ap
 	}
 }
 
-// kindOfCommand returns the kind of an order.
+// kindOfCommand returns the kind of a command.
 func kindOfCommand(o api.Order) (commandKind, error) {
 	kinds := commandKinds()
 	at := slices.IndexFunc(kinds, func(k commandKind) bool { return k.is(o) })

@@ -15,7 +15,7 @@ import (
 )
 
 // Membership adds and removes nodes, and transfers leadership. It is implemented by *raftstate.Node, which
-// asks the leader on its own. So the operator does not forward these orders to the leader: one that is to be
+// asks the leader on its own. So the operator does not forward these commands to the leader: one that is to be
 // removed might end before it has answered.
 type Membership interface {
 	AddMember(ctx context.Context, p raftstate.Peer) error

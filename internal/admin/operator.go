@@ -15,7 +15,7 @@ import (
 	"github.com/kafkasync/kafkasync/source"
 )
 
-// Operator carries out the orders of a person, or forwards them to the leader. It refuses an order before it
+// Operator carries out the commands of a person, or forwards them to the leader. It refuses a command before it
 // interrupts the pipeline, wherever that can be decided so early.
 type Operator struct {
 	Peers      cluster.Peers
@@ -59,7 +59,7 @@ func (op *Operator) Operate(ctx context.Context, o api.Order) (api.Result, error
 	return op.carryOut(ctx, o)
 }
 
-// checkReleases refuses a pause, or an order about backfills, while a node of an earlier release may lead: it would not
+// checkReleases refuses a pause, or a command about backfills, while a node of an earlier release may lead: it would not
 // know the order, and could not explain that.
 func (op *Operator) checkReleases(ctx context.Context, o api.Order) error {
 	var pipeline string
@@ -81,7 +81,7 @@ func (op *Operator) checkReleases(ctx context.Context, o api.Order) error {
 	return m.Backfills.RequireReady(ctx)
 }
 
-// carryOut carries an order out on this node, and logs the outcome.
+// carryOut carries a command out on this node, and logs the outcome.
 func (op *Operator) carryOut(ctx context.Context, o api.Order) (api.Result, error) {
 	var result api.Result
 	kind, err := kindOfCommand(o)
@@ -116,7 +116,7 @@ func (op *Operator) submit(ctx context.Context, m *supervisor.Pipeline, do func(
 	return err
 }
 
-// newGaps lists the gaps of a pipeline that an order has made, which are not among those before, and those
+// newGaps lists the gaps of a pipeline that a command has made, which are not among those before, and those
 // that have not ended.
 func (op *Operator) newGaps(name string, before []source.Gap) []api.Gap {
 	var gaps []api.Gap

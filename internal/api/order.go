@@ -70,15 +70,15 @@ type Transfer struct {
 // Acknowledge takes the delay messages that were lost so far as dealt with.
 type Acknowledge struct{}
 
-// Result is the outcome of an order. As for Status, its JSON is a public contract.
+// Result is the outcome of a command. As for Status, its JSON is a public contract.
 type Result struct {
 	Done bool     `json:"done"` // false: a dry run; nothing was changed
 	Text string   `json:"text"` // for a person: what was done, or would be
 	Gaps []Gap    `json:"gaps"` // recorded by the order, or to be closed by it after a dry run; one without an end gets it with the pipeline's next position
 	Left []string `json:"left"` // statements that an operator has to run on the server
-	// Backfills are those that the order has started or changed.
+	// Backfills are those that the command has started or changed.
 	Backfills []Backfill `json:"backfills,omitempty"`
-	// Verification is the ID of the verification of a store that the order has begun.
+	// Verification is the ID of the verification of a store that the command has begun.
 	Verification int `json:"verification,omitempty"`
 	// Except lists what a WaitStore has not waited for.
 	Except []string `json:"except,omitempty"`
@@ -95,7 +95,7 @@ const (
 	TimedOut    = 504
 )
 
-// Refusal is why an order was not carried out. Nothing was changed.
+// Refusal is why a command was not carried out. Nothing was changed.
 type Refusal struct { //nolint:errname // a word of the domain, as Fault is
 	Code  int // of the HTTP answer
 	Fault kafkasync.Fault

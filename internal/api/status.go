@@ -177,13 +177,13 @@ type Consumer struct {
 // WorstConsumers returns those that are listed, and how many more there are: all in their order, or of very many the ones
 // with the most messages left.
 func (s *Status) WorstConsumers() (worst []Consumer, more int) {
-	const most = 30
-	if len(s.Consumers) <= most {
+	const maxListed = 30
+	if len(s.Consumers) <= maxListed {
 		return s.Consumers, 0
 	}
 	worst = slices.Clone(s.Consumers)
 	slices.SortStableFunc(worst, func(a, b Consumer) int { return cmp.Compare(b.Behind, a.Behind) })
-	return worst[:most], len(worst) - most
+	return worst[:maxListed], len(worst) - maxListed
 }
 
 // ConsumerTopic says how far a consumer is in one topic.

@@ -74,7 +74,7 @@ type StoreFill struct {
 	Total     int64  `json:"total"`     // about how many rows the table has; -1 while that is not known
 }
 
-// SteerStore is an operator's order about a store.
+// SteerStore is an operator's command about a store.
 type SteerStore struct {
 	Store  string `json:"store"`
 	Do     string `json:"do"`     // rebuild, verify, retry, adopt or drop
@@ -100,7 +100,7 @@ func (o WaitStore) Timeout() (time.Duration, error) {
 	return cmp.Or(time.Duration(o.TimeoutSeconds*float64(time.Second)), MaxWait), nil
 }
 
-// ReportStore is the report of a process that keeps a store. It is carried like an order, but is no part of the public contract.
+// ReportStore is the report of a process that keeps a store. It is carried like a command, but is no part of the public contract.
 type ReportStore struct {
 	Store  string          `json:"store"`
 	Report json.RawMessage `json:"report"` // a record.Report, of which a node may not know all fields

@@ -20,9 +20,9 @@ import (
 // error instead of guessing.
 const (
 	AskStatus  = "status/1"  // to the leader: the web.Status of the whole cluster
-	AskCommand = "order/1"   // to the leader: carry out a forwarded order; answered with an orderReply
+	AskCommand = "order/1"   // to the leader: carry out a forwarded command; answered with an admin.Outcome
 	AskHistory = "history/1" // to the leader: the minutes of its history, by pipeline
-	AskSelf    = "self/1"    // to any node: its selfReport
+	AskSelf    = "self/1"    // to any node: its SelfReport
 	AskLacks   = "lacks/1"   // to any node: the part of the given tables that its file does not mention
 	AskForget  = "forget/1"  // to any node: whether its rules capture the table of a web.Forget
 	AskReach   = "reach/1"   // to any node: its reach, with the part of the given tables that its file does not mention
@@ -76,7 +76,7 @@ func Answer[Q, A any](q Question, do func(Q) (A, error)) ([]byte, error) {
 const (
 	// LeaderTimeout is how long a node waits for the status of the cluster from the leader.
 	LeaderTimeout = 3 * time.Second
-	// PollTimeout is how long a node waits for the answers of the others. It is shorter than leaderLimit:
+	// PollTimeout is how long a node waits for the answers of the others. It is shorter than LeaderTimeout:
 	// otherwise a single node that does not answer would keep a follower from getting any status.
 	PollTimeout = time.Second
 )
@@ -105,14 +105,14 @@ type Reply[T any] struct {
 	Err    error
 }
 
-// Poll asks all of the nodes at once, and waits for none of them longer than surveyLimit.
+// Poll asks all of the nodes at once, and waits for none of them longer than PollTimeout.
 func Poll[T any](ctx context.Context, p Peers, nodes []string, kind string, body any) map[string]Reply[T] {
 	return PollFor[T](ctx, PollTimeout, p, nodes, kind, body)
 }
 
-// PollFor is survey for questions that take longer to answer.
-func PollFor[T any](ctx context.Context, limit time.Duration, p Peers, nodes []string, kind string, body any) map[string]Reply[T] {
-	ctx, cancel := context.WithTimeout(ctx, limit)
+// PollFor is Poll for questions that take longer to answer.
+func PollFor[T any](ctx context.Context, timeout time.Duration, p Peers, nodes []string, kind string, body any) map[string]Reply[T] {
+	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	var mu sync.Mutex
 	var group sync.WaitGroup
@@ -147,7 +147,7 @@ func OlderThan(level int, what string, replies map[string]Reply[SelfReport]) *ka
 	return &kafkasync.Fault{Class: kafkasync.Wait, What: who + " a release that does not support " + what, Fix: "upgrade all nodes to this release"}
 }
 
-// CommandTimeout bounds an order, from its arrival to its answer. The run that it interrupts may take
+// CommandTimeout bounds a command, from its arrival to its answer. The run that it interrupts may take
 // 7 s of it to end; HTTP cuts an answer off at 30 s.
 const CommandTimeout = 25 * time.Second
 

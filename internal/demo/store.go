@@ -90,10 +90,10 @@ func (c comparison) verdict() error {
 	return nil
 }
 
-// compare waits until the store has each of these documents, or has come no closer for as long as limit, and says what is left.
-func compare(ctx context.Context, say *screen, t target, want map[string]document, limit time.Duration) (c comparison, err error) {
+// compare waits until the store has each of these documents, or has come no closer for as long as timeout, and says what is left.
+func compare(ctx context.Context, say *screen, t target, want map[string]document, timeout time.Duration) (c comparison, err error) {
 	left := slices.Collect(maps.Keys(want))
-	for moved := time.Now(); len(left) > 0 && time.Since(moved) <= limit; {
+	for moved := time.Now(); len(left) > 0 && time.Since(moved) <= timeout; {
 		say.waiting("the store to match the tables: %s of %s documents match", grouped(len(want)-len(left)), grouped(len(want)))
 		ids := slices.Clone(left[:min(len(left), 1000)])
 		bodies, err := t.get(ctx, ids)

@@ -50,8 +50,8 @@ func until(ctx context.Context, ask func() (done bool, progress int)) (bool, err
 	return untilWithin(ctx, patience, 2*time.Millisecond, ask)
 }
 
-// untilWithin is like until, with another limit than patience, and another time between two calls.
-func untilWithin(ctx context.Context, limit, every time.Duration, ask func() (done bool, progress int)) (bool, error) {
+// untilWithin is like until, with another timeout than patience, and another time between two calls.
+func untilWithin(ctx context.Context, timeout, every time.Duration, ask func() (done bool, progress int)) (bool, error) {
 	tick := time.NewTicker(every)
 	defer tick.Stop()
 	last, moved := 0, time.Now()
@@ -62,7 +62,7 @@ func untilWithin(ctx context.Context, limit, every time.Duration, ask func() (do
 		}
 		if progress != last {
 			last, moved = progress, time.Now()
-		} else if time.Since(moved) > limit {
+		} else if time.Since(moved) > timeout {
 			return false, nil
 		}
 		select {

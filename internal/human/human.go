@@ -108,10 +108,10 @@ func Count(n int, what string) string {
 	return Grouped(int64(n)) + " " + what + "s"
 }
 
-// Joined lists names as part of a sentence, and only counts those beyond most.
-func Joined(names []string, most int) string {
-	if more := len(names) - most; more > 0 {
-		names = append(slices.Clone(names[:most]), Grouped(int64(more))+" more")
+// Joined lists names as part of a sentence, and only counts those beyond maxListed.
+func Joined(names []string, maxListed int) string {
+	if more := len(names) - maxListed; more > 0 {
+		names = append(slices.Clone(names[:maxListed]), Grouped(int64(more))+" more")
 	}
 	last := len(names) - 1
 	if last < 1 {

@@ -36,7 +36,7 @@ func (m *meeting) StoreBackfill(ctx context.Context, pipeline string, f raftstat
 	}
 }
 
-// One after the other, the backfills of thousands of tables would take longer than an order may.
+// One after the other, the backfills of thousands of tables would take longer than a command may.
 func TestBackfillsOfManyTablesAreStartedTogetherAndAlsoForAClientThatHasLeft(t *testing.T) {
 	t.Parallel()
 	w := newStreaming(t)
@@ -51,7 +51,7 @@ func TestBackfillsOfManyTablesAreStartedTogetherAndAlsoForAClientThatHasLeft(t *
 	}
 	m.Backfills.Raft, m.Backfills.Rate = w.raft, 1000
 	for rate, told := range map[int]bool{1000: false, 1001: true} {
-		got := w.order(t, api.StartBackfill{Pipeline: "shop", Table: sourcetest.Items, Rate: rate})
+		got := w.command(t, api.StartBackfill{Pipeline: "shop", Table: sourcetest.Items, Rate: rate})
 		if strings.Contains(got.Text, "capped at 1000 rows per second") != told {
 			t.Errorf("at %d rows a second: got %q", rate, got.Text)
 		}
@@ -62,14 +62,14 @@ func TestBackfillsOfManyTablesAreStartedTogetherAndAlsoForAClientThatHasLeft(t *
 func TestACanceledBackfillHasNoError(t *testing.T) {
 	t.Parallel()
 	w := newStreaming(t)
-	id := w.order(t, api.StartBackfill{Pipeline: "shop", Table: sourcetest.Items}).Backfills[0].ID
+	id := w.command(t, api.StartBackfill{Pipeline: "shop", Table: sourcetest.Items}).Backfills[0].ID
 	store := w.Pipelines[0].Backfills
 	waits := store.View().Backfills[0]
 	waits.Error = "the user may not read items"
 	if _, err := store.Save(t.Context(), waits, nil); err != nil {
 		t.Fatal(err)
 	}
-	if got := w.order(t, api.SteerBackfill{ID: id, Do: "cancel"}).Backfills[0]; got.State != "canceled" || got.Error != "" {
+	if got := w.command(t, api.SteerBackfill{ID: id, Do: "cancel"}).Backfills[0]; got.State != "canceled" || got.Error != "" {
 		t.Errorf("got %+v, want it canceled, without an error", got)
 	}
 }
@@ -89,7 +89,7 @@ func TestCancelingAFailedBackfillEndsItsReportAndLeavesItsGapsToOthers(t *testin
 	if _, err := w.Operate(t.Context(), api.SteerBackfill{ID: failed.ID, Do: "resume"}); err == nil {
 		t.Error("got it resumed, want a refusal")
 	}
-	shown := api.Status{Backfills: w.order(t, api.SteerBackfill{ID: failed.ID, Do: "cancel"}).Backfills}
+	shown := api.Status{Backfills: w.command(t, api.SteerBackfill{ID: failed.ID, Do: "cancel"}).Backfills}
 	if got := health.Judge(&shown, time.Now()).Problems; len(got) != 0 {
 		t.Errorf("got %+v, want no problem", got)
 	}

@@ -318,7 +318,7 @@ func TestOnlyTheLeaderKnowsTheLag(t *testing.T) {
 
 func TestAnOrderIsCarriedOutByTheLeaderAsIfItHadBeenAsked(t *testing.T) {
 	f := newFleet(map[string][]string{"a": {"t"}, "b": {"t"}})
-	for _, order := range []api.Order{
+	for _, command := range []api.Order{
 		api.Recover{Pipeline: "shop"},
 		api.Recover{Pipeline: "shpo", NewSlot: true},
 		api.SetPosition{Pipeline: "shop"},
@@ -326,14 +326,14 @@ func TestAnOrderIsCarriedOutByTheLeaderAsIfItHadBeenAsked(t *testing.T) {
 		api.Forget{Pipeline: "shop", Table: "t"},
 		api.Drop{Pipeline: "shop", DryRun: true},
 	} {
-		want, wantErr := f.nodes["a"].operator.Operate(t.Context(), order)
-		got, err := f.nodes["b"].operator.Operate(t.Context(), order)
+		want, wantErr := f.nodes["a"].operator.Operate(t.Context(), command)
+		got, err := f.nodes["b"].operator.Operate(t.Context(), command)
 		if got.Text != want.Text || got.Done != want.Done || fmt.Sprint(err) != fmt.Sprint(wantErr) {
-			t.Errorf("%#v: got %+v, %v, want %+v, %v", order, got, err, want, wantErr)
+			t.Errorf("%#v: got %+v, %v, want %+v, %v", command, got, err, want, wantErr)
 		}
 		var refusal, wantRefusal *api.Refusal
 		if errors.As(wantErr, &wantRefusal) != errors.As(err, &refusal) || refusal != nil && refusal.Code != wantRefusal.Code {
-			t.Errorf("%#v: got %#v, want %#v", order, err, wantErr)
+			t.Errorf("%#v: got %#v, want %#v", command, err, wantErr)
 		}
 	}
 	f.gone["a"] = true

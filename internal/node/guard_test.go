@@ -20,9 +20,9 @@ func TestTablesAreKeptWritableWhileThePipelineDoesNotRun(t *testing.T) {
 	if n := w.log.protected.Load(); n != 0 {
 		t.Errorf("got %d looks while the pipeline streams, want none: the source does it", n)
 	}
-	w.order(t, api.Pause{Pipeline: "shop"})
+	w.command(t, api.Pause{Pipeline: "shop"})
 	inspections("during a pause")
-	w.order(t, api.Resume{Pipeline: "shop"})
+	w.command(t, api.Resume{Pipeline: "shop"})
 	w.until(t, pipeline.Streaming)
 	w.breakDown(t, "a row that cannot be read")
 	inspections("after a stop")

@@ -159,11 +159,11 @@ func (h *handover) handOver(ctx context.Context, to string, why handoverReason) 
 	if _, err := cluster.Ask[bool](ctx, cluster.To(h.report.Peers, to), cluster.AskLead, why); err != nil {
 		return err
 	}
-	limit := transferTimeout
+	timeout := transferTimeout
 	if why.Unreached != "" {
-		limit = unreachedTransferTimeout
+		timeout = unreachedTransferTimeout
 	}
-	limited, end := context.WithTimeout(ctx, limit)
+	limited, end := context.WithTimeout(ctx, timeout)
 	defer end()
 	err := h.transfer(limited, to)
 	if errors.Is(err, context.DeadlineExceeded) && h.awaitAnother(ctx) {

@@ -14,7 +14,7 @@ import (
 
 const (
 	// reachCheckAfter is how long a pipeline must have waited before the leader asks its servers whether they
-	// answer. That takes reachLimit if they do not.
+	// answer. That takes status.ProbeTimeout if they do not.
 	reachCheckAfter = 3 * time.Second
 	// reachCheckAgain is how long the leader does not ask again if the servers answer. A node that was made
 	// leader because it reached them also leads for at least that long, so that an unstable network does not
@@ -58,7 +58,7 @@ func (h *handover) checkReach(ctx context.Context, state raftstate.Status) bool 
 	}
 	voters := followers(state)
 	replies := cluster.PollFor[status.Reach](ctx, status.ProbeTimeout+cluster.PollTimeout, h.report.Peers, voters, cluster.AskReach, covered)
-	if len(h.waiting()) == 0 { // the pipelines may stream again after the survey
+	if len(h.waiting()) == 0 { // the pipelines may stream again after the poll
 		return true
 	}
 	h.offer(ctx, voters, handoverReason{From: state.ID, Unreached: human.List(missing)}, func(id string) string {

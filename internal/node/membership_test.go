@@ -12,7 +12,7 @@ import (
 func TestTheClusterIsChangedOnlyWhereItCanGoOn(t *testing.T) {
 	tests := []struct {
 		name    string
-		order   api.Order
+		command api.Order
 		prepare func(f *fleet)
 		code    int // 0: it is carried out
 		says    string
@@ -46,7 +46,7 @@ func TestTheClusterIsChangedOnlyWhereItCanGoOn(t *testing.T) {
 			if f.nodes[asked] == nil {
 				continue
 			}
-			result, err := f.nodes[asked].operator.Operate(t.Context(), tt.order)
+			result, err := f.nodes[asked].operator.Operate(t.Context(), tt.command)
 			var refusal *api.Refusal
 			switch {
 			case tt.code == 0 && (err != nil || !strings.Contains(result.Text, tt.says) || result.Done == strings.Contains(tt.name, "to say")):

@@ -53,7 +53,7 @@ func TestANewSlotGetsAPipelineGoingAndTheGapNamesWhatIsMissing(t *testing.T) {
 		w.until(t, pipeline.Stopped)
 	}
 	w.log.foreign = nil
-	result := w.order(t, api.Recover{Pipeline: "shop", NewSlot: true})
+	result := w.command(t, api.Recover{Pipeline: "shop", NewSlot: true})
 	if !reflect.DeepEqual(result.Left, w.log.was) {
 		t.Errorf("got %q left, want %q", result.Left, w.log.was)
 	}
@@ -89,7 +89,7 @@ func TestASlotThatIsThereIsAdopted(t *testing.T) {
 	w.write(t, 1, false)
 	w.start(t)
 	w.until(t, pipeline.Stopped)
-	result := w.order(t, api.Recover{Pipeline: "shop", AdoptSlot: true})
+	result := w.command(t, api.Recover{Pipeline: "shop", AdoptSlot: true})
 	if !result.Done || !strings.Contains(result.Text, "the existing slot") {
 		t.Errorf("got %+v", result)
 	}
@@ -116,7 +116,7 @@ func TestASlotThatThePipelineHasNotMadeIsNotRemoved(t *testing.T) {
 		t.Errorf("got %+v, want it refused, because the slot is somebody else's", got)
 	}
 	w.until(t, pipeline.Stopped)
-	if result := w.order(t, api.Drop{Pipeline: "shop"}); !result.Done || !strings.Contains(result.Text, "nothing was removed") {
+	if result := w.command(t, api.Drop{Pipeline: "shop"}); !result.Done || !strings.Contains(result.Text, "nothing was removed") {
 		t.Errorf("got %+v, want the pipeline dropped and the server left alone", result)
 	}
 	if _, err := w.log.Head(t.Context(), sourcetest.Fresh()); kafkasync.ClassOf(err) != kafkasync.Stop {
@@ -139,7 +139,7 @@ func TestWhatCannotBeReadIsSkipped(t *testing.T) {
 		t.Errorf("got %v, want the server's refusal", err)
 	}
 	w.until(t, pipeline.Stopped)
-	result := w.order(t, api.Recover{Pipeline: "shop", SkipTo: "memory:2", AcceptGap: true})
+	result := w.command(t, api.Recover{Pipeline: "shop", SkipTo: "memory:2", AcceptGap: true})
 	if want := gapsOf(at, "memory:2", "this change cannot be read"); !reflect.DeepEqual(result.Gaps, want) {
 		t.Errorf("got the gaps %+v, want %+v", result.Gaps, want)
 	}
@@ -151,11 +151,11 @@ func TestWhatCannotBeReadIsSkipped(t *testing.T) {
 func TestRecoverIsRefusedWhileThePipelineCouldGoOnWithout(t *testing.T) {
 	t.Parallel()
 	tests := []struct {
-		name  string
-		state pipeline.State
-		err   error
-		order api.Recover
-		want  string
+		name    string
+		state   pipeline.State
+		err     error
+		command api.Recover
+		want    string
 	}{
 		{"it streams", pipeline.Streaming, nil, api.Recover{NewSlot: true, AcceptGap: true}, "nothing to recover"},
 		{"it starts", pipeline.Starting, nil, api.Recover{NewSlot: true, AcceptGap: true}, "is starting"},
@@ -168,14 +168,14 @@ func TestRecoverIsRefusedWhileThePipelineCouldGoOnWithout(t *testing.T) {
 		{"two ways are named", pipeline.Stopped, errors.New("gone"), api.Recover{NewSlot: true, SkipTo: "x"}, "exactly one"},
 		{"a gap is not accepted", pipeline.Stopped, errors.New("gone"), api.Recover{SkipTo: "x"}, "accept_gap"},
 	}
-	w := newWorld(t) // which does not run: an order that is not refused would hang
+	w := newWorld(t) // which does not run: a command that is not refused would hang
 	w.start(t)
 	w.stop()
 	w.Peers = alone{w.raft}
 	for _, tt := range tests {
 		w.Pipelines[0].Status.SetState(tt.state, tt.err)
-		tt.order.Pipeline = "shop"
-		if got := w.refused(t, tt.order); !strings.Contains(got.Fault.What, tt.want) || got.Fault.Fix == "" {
+		tt.command.Pipeline = "shop"
+		if got := w.refused(t, tt.command); !strings.Contains(got.Fault.What, tt.want) || got.Fault.Fix == "" {
 			t.Errorf("%s: got %v, want %q and a fix", tt.name, got, tt.want)
 		}
 	}
@@ -195,7 +195,7 @@ func TestAPositionIsSetByHand(t *testing.T) {
 	w := newStreaming(t)
 	w.write(t, 1, true)
 	epoch := w.state("shop").Epoch
-	plan := w.order(t, api.SetPosition{Pipeline: "shop", Position: "memory:2", DryRun: true})
+	plan := w.command(t, api.SetPosition{Pipeline: "shop", Position: "memory:2", DryRun: true})
 	if plan.Done || !strings.Contains(plan.Text, "is at memory:1") || w.state("shop").Epoch != epoch {
 		t.Errorf("got %+v with epoch %d, want a plan and nothing done", plan, w.state("shop").Epoch)
 	}
@@ -206,14 +206,14 @@ func TestAPositionIsSetByHand(t *testing.T) {
 	}
 	from := string(w.breakDown(t, "slow"))
 	w.write(t, 3, false)
-	on := w.order(t, api.SetPosition{Pipeline: "shop", Position: "memory:3"})
+	on := w.command(t, api.SetPosition{Pipeline: "shop", Position: "memory:3"})
 	if want := gapsOf(from, "memory:3", "the position was set by hand"); !on.Done || !reflect.DeepEqual(on.Gaps, want) {
 		t.Errorf("got %+v, want the gaps %+v", on, want)
 	}
 	w.until(t, pipeline.Stopped)
 	w.write(t, 4, false)
 	w.log.back = true
-	back := w.order(t, api.SetPosition{Pipeline: "shop", Position: "memory:4"})
+	back := w.command(t, api.SetPosition{Pipeline: "shop", Position: "memory:4"})
 	if !back.Done || len(back.Gaps) != 0 || !strings.Contains(back.Text, "published again") || w.state("shop").Position != "memory:4" {
 		t.Errorf("got %+v at %s, want no gap", back, w.state("shop").Position)
 	}
@@ -222,32 +222,32 @@ func TestAPositionIsSetByHand(t *testing.T) {
 func TestATableIsForgottenOnceNoRuleCapturesIt(t *testing.T) {
 	t.Parallel()
 	w := newStreaming(t)
-	order := api.Forget{Pipeline: "shop", Table: sourcetest.Items}
-	if got := w.refused(t, order); got.Code != http.StatusConflict || !strings.Contains(got.Fault.Fix, "{match: items, skip: true}") {
+	command := api.Forget{Pipeline: "shop", Table: sourcetest.Items}
+	if got := w.refused(t, command); got.Code != http.StatusConflict || !strings.Contains(got.Fault.Fix, "{match: items, skip: true}") {
 		t.Errorf("got %d %v, want 409 and what to write into the file", got.Code, got)
 	}
 	w.captured.Store(false)
-	order.DryRun = true
-	if got := w.order(t, order); got.Done || len(w.state("shop").Covered) != 2 {
+	command.DryRun = true
+	if got := w.command(t, command); got.Done || len(w.state("shop").Covered) != 2 {
 		t.Errorf("got %+v, %v covered, want a plan", got, w.state("shop").Covered)
 	}
-	order.DryRun = false
-	got := w.order(t, order)
+	command.DryRun = false
+	got := w.command(t, command)
 	if want := []string{"ALTER PUBLICATION p DROP TABLE items"}; !got.Done || !reflect.DeepEqual(got.Left, want) {
 		t.Errorf("got %+v, want it done and %q left", got, want)
 	}
 	if covered := w.state("shop").Covered; len(covered) != 1 || covered[0].Table != sourcetest.Lines {
 		t.Errorf("got %v covered, want the other table", covered)
 	}
-	if got := w.refused(t, order); got.Code != http.StatusNotFound || !strings.Contains(got.Fault.Fix, sourcetest.Lines) {
+	if got := w.refused(t, command); got.Code != http.StatusNotFound || !strings.Contains(got.Fault.Fix, sourcetest.Lines) {
 		t.Errorf("got %d %v, want 404 and what is covered", got.Code, got)
 	}
-	order.Table = "order_linse"
-	if got := w.refused(t, order); got.Fault.Fix != "did you mean order_lines?" {
+	command.Table = "order_linse"
+	if got := w.refused(t, command); got.Fault.Fix != "did you mean order_lines?" {
 		t.Errorf("got %v, want the table that was meant", got)
 	}
-	order.Table = "public.v1.orders" // what a shell leaves of the name
-	if got := w.refused(t, order); !strings.Contains(got.Fault.What, `does not capture public."v1.orders"`) {
+	command.Table = "public.v1.orders" // what a shell leaves of the name
+	if got := w.refused(t, command); !strings.Contains(got.Fault.What, `does not capture public."v1.orders"`) {
 		t.Errorf("got %v, want the name as it is covered", got)
 	}
 }
@@ -259,10 +259,10 @@ func TestADroppedPipelineStaysStoppedAndBeginsAnewWithTheNextStart(t *testing.T)
 	w.start(t)
 	w.until(t, pipeline.Streaming)
 	w.write(t, 1, true)
-	if got := w.order(t, api.Drop{Pipeline: "shop", DryRun: true}); got.Done || w.log.Confirmed() == "" || !strings.Contains(got.Text, "memory:1") {
+	if got := w.command(t, api.Drop{Pipeline: "shop", DryRun: true}); got.Done || w.log.Confirmed() == "" || !strings.Contains(got.Text, "memory:1") {
 		t.Errorf("got %+v, want a plan", got)
 	}
-	got := w.order(t, api.Drop{Pipeline: "shop"})
+	got := w.command(t, api.Drop{Pipeline: "shop"})
 	if !got.Done || !reflect.DeepEqual(got.Left, append(w.log.left, w.log.was...)) || w.log.Confirmed() != "" {
 		t.Errorf("got %+v, confirmed %q, want no slot and what is left to do", got, w.log.Confirmed())
 	}
@@ -310,7 +310,7 @@ func TestADroppedPipelineDoesNotBeginAnewWhereItIsStillInTheFile(t *testing.T) {
 	f := newFleet(map[string][]string{"b": nil, "c": nil})
 	f.gone["c"] = true
 	w.Peers = together{w.raft, view{f, "b"}}
-	if got := w.order(t, api.Drop{Pipeline: "shop"}); !strings.Contains(got.Text, "were not notified: c. Remove the pipeline from their config files") {
+	if got := w.command(t, api.Drop{Pipeline: "shop"}); !strings.Contains(got.Text, "were not notified: c. Remove the pipeline from their config files") {
 		t.Errorf("got %q, want the node that does not answer", got.Text)
 	}
 	if log := f.log.String(); !strings.Contains(log, `the pipeline will not run on this node" node=b`) {
@@ -339,10 +339,10 @@ func TestAPipelineThatIsNotThereIsNamed(t *testing.T) {
 func TestClosedGapsAreListedOnlyBeforeTheyAreClosed(t *testing.T) {
 	t.Parallel()
 	w := newStreaming(t)
-	if got := w.order(t, api.CloseGap{Pipeline: "shop", Table: sourcetest.Items, DryRun: true}); got.Done || !reflect.DeepEqual(got.Gaps, existing("memory:0")[:1]) {
+	if got := w.command(t, api.CloseGap{Pipeline: "shop", Table: sourcetest.Items, DryRun: true}); got.Done || !reflect.DeepEqual(got.Gaps, existing("memory:0")[:1]) {
 		t.Errorf("got %+v, want the gap that would be closed", got)
 	}
-	got := w.order(t, api.CloseGap{Pipeline: "shop", Table: sourcetest.Items})
+	got := w.command(t, api.CloseGap{Pipeline: "shop", Table: sourcetest.Items})
 	if left := w.state("shop").Gaps; !got.Done || len(got.Gaps) != 0 || len(left) != 1 || left[0].Table != sourcetest.Lines {
 		t.Errorf("got %+v with the gaps %+v left, want the gap closed and not listed as if it were open", got, left)
 	}
@@ -351,7 +351,7 @@ func TestClosedGapsAreListedOnlyBeforeTheyAreClosed(t *testing.T) {
 func TestAnOrderNeedsTheLeader(t *testing.T) {
 	t.Parallel()
 	w := newStreaming(t)
-	id := w.order(t, api.StartBackfill{Pipeline: "shop", Table: sourcetest.Items}).Backfills[0].ID
+	id := w.command(t, api.StartBackfill{Pipeline: "shop", Table: sourcetest.Items}).Backfills[0].ID
 	w.stop()
 	for _, o := range []api.Order{
 		api.Drop{Pipeline: "shop"},
@@ -377,12 +377,12 @@ func TestADatabaseWithoutSlotsBeginsAnewAtThePresent(t *testing.T) {
 	if got := w.refused(t, api.Recover{Pipeline: "shop", AdoptSlot: true}); got.Code != http.StatusBadRequest || !strings.Contains(got.Fault.Fix, "kafkasync recover shop --new-slot") {
 		t.Errorf("got %d %v, want to hear that there is no slot, and what to do", got.Code, got)
 	}
-	result := w.order(t, api.Recover{Pipeline: "shop", NewSlot: true})
+	result := w.command(t, api.Recover{Pipeline: "shop", NewSlot: true})
 	if !result.Done || !strings.Contains(result.Text, "starts from scratch at the end of the binlog when it streams again") || len(result.Gaps) == 0 {
 		t.Errorf("got %+v, want it done, with gaps", result)
 	}
 	w.until(t, pipeline.Streaming)
-	if got := w.order(t, api.Drop{Pipeline: "shop", DryRun: true}); strings.Contains(got.Text, "slot") || !strings.Contains(got.Text, "nothing to remove") {
+	if got := w.command(t, api.Drop{Pipeline: "shop", DryRun: true}); strings.Contains(got.Text, "slot") || !strings.Contains(got.Text, "nothing to remove") {
 		t.Errorf("got %q, want no word of a slot", got.Text)
 	}
 }

@@ -16,7 +16,7 @@ func TestAPausedPipelineRestsAlsoAfterARestartAndLosesNothing(t *testing.T) {
 	t.Parallel()
 	w := newStreaming(t)
 	w.write(t, 1, true)
-	if got := w.order(t, api.Pause{Pipeline: "shop"}); !got.Done || !strings.Contains(got.Text, "kafkasync pipeline resume shop") {
+	if got := w.command(t, api.Pause{Pipeline: "shop"}); !got.Done || !strings.Contains(got.Text, "kafkasync pipeline resume shop") {
 		t.Errorf("got %+v, want the command that ends the pause", got)
 	}
 	w.until(t, pipeline.Paused)
@@ -38,14 +38,14 @@ func TestAPausedPipelineRestsAlsoAfterARestartAndLosesNothing(t *testing.T) {
 	if got := w.refused(t, api.Recover{Pipeline: "shop", NewSlot: true, AcceptGap: true}); !strings.Contains(got.Fault.What, "is paused") {
 		t.Errorf("got %+v, want no changes given up for a pause", got)
 	}
-	if got := w.order(t, api.Pause{Pipeline: "shop"}); !strings.Contains(got.Text, "has been paused since") {
+	if got := w.command(t, api.Pause{Pipeline: "shop"}); !strings.Contains(got.Text, "has been paused since") {
 		t.Errorf("got %+v, want the first pause to go on", got)
 	}
 	if got := w.published(); !reflect.DeepEqual(got, []string{"1"}) {
 		t.Errorf("got %v published during the pause, want only what came before", got)
 	}
 
-	w.order(t, api.Resume{Pipeline: "shop"})
+	w.command(t, api.Resume{Pipeline: "shop"})
 	w.write(t, 4, true)
 	if got := w.published(); !reflect.DeepEqual(got, []string{"1", "2", "3", "4"}) {
 		t.Errorf("got %v published, want all in their order", got)
@@ -59,12 +59,12 @@ func TestALogThatIsLostDuringAPauseStopsThePipeline(t *testing.T) {
 	t.Parallel()
 	w := newStreaming(t)
 	w.log.gone.Store(&kafkasync.Fault{Class: kafkasync.Stop, What: "the slot does not exist", Fix: "recover"})
-	w.order(t, api.Pause{Pipeline: "shop"})
+	w.command(t, api.Pause{Pipeline: "shop"})
 	w.until(t, pipeline.Stopped)
 	if got := w.report().Status(t.Context()).Pipelines[0]; got.State != "stopped" || got.Shown() != "stopped" || !strings.Contains(got.Error, "the slot does not exist") {
 		t.Errorf("got %+v, want the loss shown, not the pause", got)
 	}
-	w.order(t, api.Drop{Pipeline: "shop"})
+	w.command(t, api.Drop{Pipeline: "shop"})
 	if since := w.raft.PausedSince("shop"); !since.IsZero() {
 		t.Errorf("paused since %v, want a dropped pipeline to begin anew without the pause", since)
 	}
@@ -80,14 +80,14 @@ func TestAStoppedPipelineGoesOnWhenItIsResumed(t *testing.T) {
 		t.Errorf("got %q, want what makes it go on, also after a change of the file", got)
 	}
 	w.broken.fault.Store(nil)
-	if got := w.order(t, api.Resume{Pipeline: "shop"}); !strings.Contains(got.Text, "resumes at memory:") {
+	if got := w.command(t, api.Resume{Pipeline: "shop"}); !strings.Contains(got.Text, "resumes at memory:") {
 		t.Errorf("got %+v, want it to go on", got)
 	}
 	w.write(t, 2, true)
 	if got := w.published(); !reflect.DeepEqual(got, []string{"1", "100", "2"}) {
 		t.Errorf("got %v published, want all in their order", got)
 	}
-	if got := w.order(t, api.Resume{Pipeline: "shop"}); !strings.Contains(got.Text, "is not paused") {
+	if got := w.command(t, api.Resume{Pipeline: "shop"}); !strings.Contains(got.Text, "is not paused") {
 		t.Errorf("got %+v, want a pipeline that streams left alone", got)
 	}
 }
@@ -106,7 +106,7 @@ func TestAPauseNeedsNodesThatObeyIt(t *testing.T) {
 	f.gone["b"], f.older["a"] = true, false
 	w := newStreaming(t)
 	w.Peers = together{w.raft, view{f, "c"}}
-	if got := w.order(t, api.Pause{Pipeline: "shop"}); !strings.Contains(got.Text, "Node b did not respond") {
+	if got := w.command(t, api.Pause{Pipeline: "shop"}); !strings.Contains(got.Text, "Node b did not respond") {
 		t.Errorf("got %q, want a node that is down to be named, and no reason to refuse", got.Text)
 	}
 }

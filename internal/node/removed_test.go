@@ -51,13 +51,13 @@ func TestARenamedPipelineHasAGapFromWhereTheOldOneEndedAndTheOldOneIsNamedUntilI
 	if all := w.report().Figures(); !all["shop"].Removed || all["store"].Removed {
 		t.Errorf("got the metrics %+v, want the old pipeline, and only that, as removed", all)
 	}
-	if got := w.order(t, api.Drop{Pipeline: "shop", DryRun: true}); got.Done || w.state("shop").Position != "memory:1" {
+	if got := w.command(t, api.Drop{Pipeline: "shop", DryRun: true}); got.Done || w.state("shop").Position != "memory:1" {
 		t.Errorf("got %+v, want a plan", got)
 	}
 	w.log.left = []string{"DROP PUBLICATION p;"}
 	f := newFleet(map[string][]string{"b": nil}) // its file still has the old pipeline
 	w.Peers = together{w.raft, view{f, "b"}}
-	if got := w.order(t, api.Drop{Pipeline: "shop"}); !got.Done || !reflect.DeepEqual(got.Left, w.log.left) || got.Text != "Pipeline shop was dropped." {
+	if got := w.command(t, api.Drop{Pipeline: "shop"}); !got.Done || !reflect.DeepEqual(got.Left, w.log.left) || got.Text != "Pipeline shop was dropped." {
 		t.Errorf("got %+v, want it dropped, and what is left to do", got)
 	}
 	if !strings.Contains(f.log.String(), `the pipeline will not run on this node" node=b`) {
@@ -86,7 +86,7 @@ func TestTheSlotOfARemovedPipelineStaysIfARenamedOneReadsIt(t *testing.T) {
 	w.start(t)
 	w.until(t, pipeline.Streaming)
 	for _, dry := range []bool{true, false} {
-		got := w.order(t, api.Drop{Pipeline: "shop", DryRun: dry})
+		got := w.command(t, api.Drop{Pipeline: "shop", DryRun: dry})
 		if got.Done == dry || got.Left != nil || !strings.Contains(got.Text, "are kept, because pipeline store reads the slot") {
 			t.Errorf("got %+v, want the slot left alone", got)
 		}

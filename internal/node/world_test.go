@@ -238,8 +238,8 @@ func (w *world) published() (ids []string) {
 	return ids
 }
 
-// order carries out an order that must succeed.
-func (w *world) order(t *testing.T, o api.Order) api.Result {
+// command executes an admin command that must succeed.
+func (w *world) command(t *testing.T, o api.Order) api.Result {
 	t.Helper()
 	result, err := w.Operate(t.Context(), o)
 	if err != nil {
@@ -248,7 +248,7 @@ func (w *world) order(t *testing.T, o api.Order) api.Result {
 	return result
 }
 
-// refused carries out an order that must be refused, and returns the refusal.
+// refused carries out a command that must be refused, and returns the refusal.
 func (w *world) refused(t *testing.T, o api.Order) *api.Refusal {
 	t.Helper()
 	_, err := w.Operate(t.Context(), o)

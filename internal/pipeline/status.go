@@ -19,7 +19,7 @@ const (
 	Streaming State = "streaming" // reading the log, also while nothing changes
 	Starting  State = "starting"  // preparing the server, opening the log
 	Waiting   State = "waiting"   // between two runs; Snapshot.Err says why
-	Paused    State = "paused"    // until an operator's order; Snapshot.Err says since when
+	Paused    State = "paused"    // until an operator's command; Snapshot.Err says since when
 	Stopped   State = "stopped"   // until an operator decides how to go on; Snapshot.Err says why
 )
 

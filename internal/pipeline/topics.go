@@ -137,14 +137,14 @@ func (m *topicMemory) watch(ctx context.Context, every time.Duration) error {
 }
 
 // inspect compares what Kafka has with what it must have. It stores a gap for what is lost, then what Kafka must have from now on.
-func (m *topicMemory) inspect(ctx context.Context, limit time.Duration) error {
+func (m *topicMemory) inspect(ctx context.Context, timeout time.Duration) error {
 	var covered []string
 	for _, c := range m.lease.Covered() {
 		covered = append(covered, c.Table)
 	}
 	tables := m.carried(covered)
 	m.acknowledged(m.sink) // before Survey, which finds at least as much if nothing is lost
-	asking, cancel := context.WithTimeout(ctx, limit)
+	asking, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	found, err := m.poll(asking, slices.Sorted(maps.Keys(tables)))
 	if err != nil {

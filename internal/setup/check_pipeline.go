@@ -190,16 +190,16 @@ func missing(status *api.Status, pipeline string) []Finding {
 
 // distinct lists the tables of gaps, and the commands that close them, each once.
 func distinct(gaps []api.Gap) (tables, fixes string) {
-	const most = 20
+	const maxListed = 20
 	var names, commands []string
 	for _, g := range gaps {
 		if !slices.Contains(names, g.Table) {
 			names, commands = append(names, g.Table), append(commands, g.Fix)
 		}
 	}
-	if more := len(names) - most; more > 0 {
-		names = append(names[:most], fmt.Sprintf("and %d more", more))
-		commands = append(commands[:most], "kafkasync status # lists the others")
+	if more := len(names) - maxListed; more > 0 {
+		names = append(names[:maxListed], fmt.Sprintf("and %d more", more))
+		commands = append(commands[:maxListed], "kafkasync status # lists the others")
 	}
 	return strings.Join(names, ", "), strings.Join(commands, "\n")
 }

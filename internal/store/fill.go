@@ -121,7 +121,7 @@ func (f *fill) outdate(ctx context.Context, why string) error {
 	return f.store.tell(ctx, record.Event{Fill: f.name, Outdated: why})
 }
 
-// create makes the place of a new fill. Only then the leader orders the rows.
+// create makes the place of a new fill. Only then the leader requests the rows.
 func (f *fill) create(ctx context.Context, _ *record.Answer, known *record.Fill) error {
 	// Only a process with the fill's own file knows the settings of its index.
 	if known.Stage != record.Planned || f.def.Hash != f.store.cfg.Definition.Hash {

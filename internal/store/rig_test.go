@@ -145,17 +145,17 @@ func (r *rig) Load(ctx context.Context, keys []string, each func(int, []source.F
 	return nil
 }
 
-func (r *rig) Keys(_ context.Context, after string, most int) ([]string, string, error) {
+func (r *rig) Keys(_ context.Context, after string, pageSize int) ([]string, string, error) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	keys, next := pageOf(slices.Collect(maps.Keys(r.rows)), after, most)
+	keys, next := pageOf(slices.Collect(maps.Keys(r.rows)), after, pageSize)
 	return keys, next, nil
 }
 
-func pageOf(ids []string, after string, most int) (page []string, next string) {
+func pageOf(ids []string, after string, pageSize int) (page []string, next string) {
 	ids = slices.DeleteFunc(ids, func(id string) bool { return id <= after })
-	if slices.Sort(ids); len(ids) > most {
-		return ids[:most], ids[most-1]
+	if slices.Sort(ids); len(ids) > pageSize {
+		return ids[:pageSize], ids[pageSize-1]
 	}
 	return ids, ""
 }

@@ -139,7 +139,7 @@ func (s *Store) Run(ctx context.Context) error {
 	return context.Cause(ctx)
 }
 
-// repeat runs a task until ctx ends, with a pause between two runs. The error of its last run is the trouble that the store reports.
+// repeat runs a task until ctx ends, with a pause between two runs. The error of its last run is the last error that the store reports.
 func (s *Store) repeat(ctx context.Context, task string, every time.Duration, run func(context.Context) error) {
 	defer s.setLastError(task, nil)
 	failing := false

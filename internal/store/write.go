@@ -187,22 +187,22 @@ func (f *fill) loadInTurn(ctx context.Context, docs []Document, use func(loaded 
 		return err
 	}
 	listed := reasonsOf(f.known())
-	for most := f.fitting.Load(); len(docs) > 0; {
-		part, began := firstPart(docs, int(most), listed), time.Now()
+	for maxDocs := f.fitting.Load(); len(docs) > 0; {
+		part, began := firstPart(docs, int(maxDocs), listed), time.Now()
 		refused, size, err := f.loadPart(ctx, part)
 		age := time.Now().Round(0).Sub(began) // by the wall clock, since the monotonic one stands still while the machine sleeps
 		switch {
 		case errors.Is(err, errTooMany), err == nil && age > maxAge && len(part) > 1: // too old to be written: a smaller part is faster
-			most = int64(len(part) / 2)
-			f.fitting.Store(most)
+			maxDocs = int64(len(part) / 2)
+			f.fitting.Store(maxDocs)
 			continue
 		case err != nil:
 			return err
 		case age > maxAge:
 			return fmt.Errorf("a document was loaded %s ago, which is too old to write, so the document is loaded again", age.Round(time.Second))
-		case len(part) == int(most) && size < maxBytes/4:
-			most = min(maxKeys, 2*most)
-			f.fitting.Store(most)
+		case len(part) == int(maxDocs) && size < maxBytes/4:
+			maxDocs = min(maxKeys, 2*maxDocs)
+			f.fitting.Store(maxDocs)
 		}
 		if err := use(part, refused); err != nil {
 			return err
@@ -214,8 +214,8 @@ func (f *fill) loadInTurn(ctx context.Context, docs []Document, use func(loaded 
 
 // firstPart returns a copy of the documents to be loaded next. One that is listed as refused is loaded alone: if its row is slow, it would
 // make the statement for the others fail, and several such rows in a row would be blamed on the query.
-func firstPart(docs []Document, most int, listed map[string]string) []Document {
-	docs = docs[:min(len(docs), most)]
+func firstPart(docs []Document, maxDocs int, listed map[string]string) []Document {
+	docs = docs[:min(len(docs), maxDocs)]
 	for i := range docs {
 		if _, refused := listed[docs[i].ID]; refused {
 			return slices.Clone(docs[:max(i, 1)])
@@ -304,9 +304,9 @@ func (f *fill) noteRefusals(ctx context.Context, docs []Document, refused map[st
 }
 
 // shortened returns at most so many bytes of a text.
-func shortened(text string, most int) string {
-	if len(text) > most {
-		text = text[:most-len("...")] + "..."
+func shortened(text string, maxLength int) string {
+	if len(text) > maxLength {
+		text = text[:maxLength-len("...")] + "..."
 	}
 	return strings.ToValidUTF8(text, "")
 }

@@ -270,7 +270,7 @@ func TestASweepDoesNotDeleteMassesOfRefusedDocuments(t *testing.T) {
 	if err := s.fill.sweep(t.Context(), 20); kafkasync.ClassOf(err) != kafkasync.Wait || len(s.docs) != len(batch) {
 		t.Errorf("got %v and %d documents, want that the sweep waits and all stay", err, len(s.docs))
 	}
-	s.record.Next.MoreRefused, s.record.Next.Swept = false, 10 // as the leader does when it orders the rows again
+	s.record.Next.MoreRefused, s.record.Next.Swept = false, 10 // as the leader does when it requests the rows again
 	if err := s.fill.sweep(t.Context(), 20); err != nil || len(s.docs) != len(batch) {
 		t.Errorf("got %v and %d documents, want that all stay until they have been sent again", err, len(s.docs))
 	}

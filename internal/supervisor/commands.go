@@ -21,7 +21,7 @@ var (
 type command struct {
 	do       func(ctx context.Context, l *raftstate.Lease) error
 	deadline time.Time
-	done     chan error // gets one value once the order has been received
+	done     chan error // gets one value once the command has been received
 }
 
 // carryOut calls do under a lease that hold takes.
@@ -37,18 +37,18 @@ func (o *command) carryOut(ctx context.Context, name string,
 	return err
 }
 
-// commandQueue hands orders to a supervisor, one at a time.
+// commandQueue hands commands to a supervisor, one at a time.
 type commandQueue struct {
 	busy  atomic.Bool
 	queue chan *command
-	ended chan struct{} // closed when the supervisor receives no more orders
+	ended chan struct{} // closed when the supervisor receives no more commands
 }
 
 func newCommandQueue() *commandQueue {
 	return &commandQueue{queue: make(chan *command), ended: make(chan struct{})}
 }
 
-// submit hands an order to the supervisor and returns the outcome. Once the supervisor has received it, the
+// submit hands a command to the supervisor and returns the outcome. Once the supervisor has received it, the
 // order is carried out even if ctx ends: half of it would be worse than all.
 func (o *commandQueue) submit(ctx context.Context, do func(context.Context, *raftstate.Lease) error) error {
 	if !o.busy.CompareAndSwap(false, true) {
@@ -69,7 +69,7 @@ func (o *commandQueue) submit(ctx context.Context, do func(context.Context, *raf
 	}
 }
 
-// next waits for an order, and returns nil when ctx has ended or the pause is over.
+// next waits for a command, and returns nil when ctx has ended or the pause is over.
 func (o *commandQueue) next(ctx context.Context, over <-chan time.Time) *command {
 	select {
 	case next := <-o.queue:

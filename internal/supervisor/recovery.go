@@ -85,9 +85,9 @@ func restedAt(overflows []time.Time, now time.Time) time.Time {
 
 // recentOf returns the overflows of the last day, at most the last few.
 func recentOf(overflows []time.Time, now time.Time) []time.Time {
-	const day, most = 24 * time.Hour, 5
+	const day, maxRecent = 24 * time.Hour, 5
 	recent := slices.DeleteFunc(slices.Clone(overflows), func(at time.Time) bool { return now.Sub(at) > day })
-	return recent[max(0, len(recent)-most):]
+	return recent[max(0, len(recent)-maxRecent):]
 }
 
 // refused reports whether the pipeline has stopped because a loss of log could not be given up.

@@ -17,7 +17,7 @@ import (
 )
 
 // Supervisor runs one pipeline again and again, each time under a new lease. It is the only place that
-// retries a run. A retry skips nothing: every run starts at the checkpoint, which only an operator's order
+// retries a run. A retry skips nothing: every run starts at the checkpoint, which only an operator's command
 // moves by hand.
 type Supervisor struct {
 	name string
@@ -96,7 +96,7 @@ func (s *Supervisor) Run(ctx context.Context) {
 	}
 }
 
-// runUntilInterrupted runs the pipeline until it fails, ctx ends, or an order
+// runUntilInterrupted runs the pipeline until it fails, ctx ends, or a command
 // interrupts it, which it returns.
 func (s *Supervisor) runUntilInterrupted(ctx context.Context) (*command, error) {
 	ctx, interrupt := context.WithCancelCause(ctx)
@@ -139,7 +139,7 @@ func withResume(name string, err error) error {
 	return fmt.Errorf("%s%w", doing, &fault)
 }
 
-// rest keeps the lease of a pipeline that has stopped, until an order comes or another node leads. When this node leads again,
+// rest keeps the lease of a pipeline that has stopped, until a command comes or another node leads. When this node leads again,
 // the pipeline begins a new run: an operator may have mended it on the other node.
 //
 // Meanwhile the log may get lost that the next run needs. If an earlier look has found that log, its loss is graver than why the pipeline
@@ -168,7 +168,7 @@ func (s *Supervisor) rest(ctx context.Context, l pipeline.Lease, why error) erro
 // errFound ends the rest of a pipeline whose log was lost, and is there again: its URL may have led to another server for a while.
 var errFound = errors.New("the missing WAL or binlog is available again")
 
-// awaitNext shows in the status why a run ended, and waits until the next one is due. An order ends the wait early and
+// awaitNext shows in the status why a run ended, and waits until the next one is due. A command ends the wait early and
 // is returned.
 func (s *Supervisor) awaitNext(ctx context.Context, err error, pause time.Duration) *command {
 	class := kafkasync.ClassOf(err)
@@ -183,14 +183,14 @@ func (s *Supervisor) awaitNext(ctx context.Context, err error, pause time.Durati
 	return s.commandQueue.next(ctx, timer.C)
 }
 
-// execute carries an order out under a lease of its own, so that no run can be under way.
+// execute carries a command out under a lease of its own, so that no run can be under way.
 func (s *Supervisor) execute(ctx context.Context, o *command) {
 	err := o.carryOut(ctx, s.name, s.holdUnlessDropped)
 	if err != nil && ctx.Err() != nil {
 		err = fmt.Errorf("%w: %w", raftstate.ErrStopped, err)
 	}
 	switch {
-	case err == nil && s.dropped.marked.Load(): // by this order
+	case err == nil && s.dropped.marked.Load(): // by this command
 		s.status.SetState(pipeline.Stopped, DroppedFault(s.name))
 	case err == nil: // clears the error, which may be over: the next order must not take it for the cause
 		s.status.SetState(pipeline.Starting, nil)
@@ -198,7 +198,7 @@ func (s *Supervisor) execute(ctx context.Context, o *command) {
 	o.done <- err
 }
 
-// holdUnlessDropped is hold for an order. A pipeline that was dropped takes none.
+// holdUnlessDropped is hold for a command. A pipeline that was dropped takes none.
 func (s *Supervisor) holdUnlessDropped(ctx context.Context, name string, fn func(context.Context, *raftstate.Lease) error) error {
 	return s.hold(ctx, name, func(ctx context.Context, l *raftstate.Lease) error {
 		if why := s.dropped.refusal(name, l); why != nil {

@@ -60,14 +60,14 @@ func newChart(minutes []api.Minute, now time.Time, value func(api.Minute) float6
 	if len(minutes) == 0 {
 		return chart{Most: "not known"}
 	}
-	most := 0.0
+	peak := 0.0
 	for _, m := range minutes {
-		most = max(most, value(m))
+		peak = max(peak, value(m))
 	}
-	c := chart{Most: text(most)}
+	c := chart{Most: text(peak)}
 	for _, m := range minutes {
 		ago, v := age(m), value(m)
-		height := max(leastBar, chartHeight*v/max(most, 1)) // a lag of milliseconds is not to fill the chart
+		height := max(leastBar, chartHeight*v/max(peak, 1)) // a lag of milliseconds is not to fill the chart
 		when := "this minute"
 		if ago > 0 {
 			when = fmt.Sprintf("%d min ago", ago)

@@ -1,7 +1,7 @@
 "use strict";
 
 // The node renders the page. This script fetches it again, and puts the sections that have changed into place.
-// It also gives the orders of the buttons.
+// It also sends the commands of the buttons.
 
 const PERIOD = 3000;
 let updated = new Date(), timer = 0, newest = 0;

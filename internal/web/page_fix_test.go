@@ -85,7 +85,7 @@ func TestEachButtonGivesTheOrderOfItsCommand(t *testing.T) {
 		t.Errorf("got the buttons %q, want %q", shown, want)
 	}
 	var given []string
-	for _, o := range r.ordered {
+	for _, o := range r.commands {
 		given = append(given, strings.TrimPrefix(o.Command(), "kafkasync "))
 	}
 	if want[len(want)-1] = "backfill start shop --table public.products --for indexer"; !slices.Equal(given, want) {

@@ -30,7 +30,7 @@ const drainTimeout = 5 * time.Second
 // Config is what the file says under http.
 type Config struct {
 	Listen    string // host:port; port 0 takes a free one
-	Token     string `json:"-"` // for orders; "": all orders are refused
+	Token     string `json:"-"` // for commands; "": all commands are refused
 	ReadToken string `json:"-"` // for reading; "": reading is open
 	CertFile  string // PEM, with KeyFile; both "": plain HTTP
 	KeyFile   string

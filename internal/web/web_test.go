@@ -39,13 +39,13 @@ type reporter struct {
 	asked  chan struct{} // if set: receives a value when Status is called
 	answer chan struct{} // if set: Status waits until it is closed
 
-	ordered []api.Order // the orders received
-	result  api.Result
-	refuse  error
+	commands []api.Order // the commands received
+	result   api.Result
+	refuse   error
 }
 
 func (r *reporter) Operate(_ context.Context, o api.Order) (api.Result, error) {
-	r.ordered = append(r.ordered, o)
+	r.commands = append(r.commands, o)
 	return r.result, r.refuse
 }
 

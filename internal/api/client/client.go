@@ -24,7 +24,7 @@ const (
 	// nextTimeout is the timeout if there are other nodes to ask. It is longer than a node waits for its
 	// leader.
 	nextTimeout    = 5 * time.Second
-	commandTimeout = 35 * time.Second // the node answers an order within 30 s
+	commandTimeout = 35 * time.Second // the node answers a command within 30 s
 	maxAnswer      = 64 << 20
 )
 
@@ -35,7 +35,7 @@ type Client struct {
 	address    string   // host:port of the node that is asked
 	others     []string // nodes that are asked if that one does not answer: see firstOf
 	readToken  string   // for reading
-	writeToken string   // for orders
+	writeToken string   // for commands
 }
 
 // New returns a client of the node at http.listen of the file, or, if there are any, of
@@ -149,7 +149,7 @@ func (c *Client) noAnswerFault(err error) error {
 	return fault
 }
 
-// Order sends an order and returns its result, or why it was not carried out.
+// Order sends a command and returns its result, or why it was not carried out.
 func (c *Client) Order(ctx context.Context, path string, command any) (api.Result, error) {
 	if c.writeToken == "" {
 		return api.Result{}, &kafkasync.Fault{
@@ -178,7 +178,7 @@ func (c *Client) Order(ctx context.Context, path string, command any) (api.Resul
 	return result, c.refused(code, path, answer)
 }
 
-// refused returns why a node has not carried an order out.
+// refused returns why a node has not carried a command out.
 func (c *Client) refused(code int, path string, answer []byte) error {
 	var failure api.Failure
 	switch err := json.Unmarshal(answer, &failure); {

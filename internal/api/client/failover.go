@@ -60,7 +60,7 @@ func askOne(ctx context.Context, node *Client) (Answer, error) {
 }
 
 // findReady makes a node that is ready the one that is asked, or one that answers if none is ready. A node without a leader
-// answers, too, and cannot carry an order out. An order is sent to this node only: another one could carry it out a second time.
+// answers, too, and cannot carry a command out. A command is sent to this node only: another one could carry it out a second time.
 func (c *Client) findReady(ctx context.Context) error {
 	if len(c.others) == 0 {
 		return nil

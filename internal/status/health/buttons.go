@@ -8,7 +8,7 @@ import (
 	"github.com/kafkasync/kafkasync/internal/api"
 )
 
-// Button gives an order from the page, over the route that its command takes. The page asks first, and has the token typed in.
+// Button sends a command from the page, over the same route as the CLI. The page asks first, and has the token typed in.
 type Button struct {
 	Label   string
 	Effect  string // what the order does, as whole sentences
@@ -44,7 +44,7 @@ func storeButton(label, effect string, o api.SteerStore) Button {
 	return newButton(label, effect, "stores/"+url.PathEscape(o.Store)+"/"+o.Do, o)
 }
 
-// StoreButtons returns the orders that a store takes at any time, once it is complete.
+// StoreButtons returns the commands that a store takes at any time, once it is complete.
 func StoreButtons(s *api.Store) []Button {
 	if s.Removed || s.State == api.StoreStarting || s.Filling != nil || s.Processes == 0 {
 		return nil

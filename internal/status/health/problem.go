@@ -16,13 +16,13 @@ type Problem struct {
 	Also    []string // the other parts of the cluster that have the same cause: "store search"
 	Risk    string   // which data may be lost; "" if none
 	Fix     string   // what to do; "" if it is not known
-	Buttons []Button // the orders of Fix that the page can give
+	Buttons []Button // the commands of Fix that the page can give
 
 	who   string // the part that has the problem, as Also names it
 	cause string // What without who; "" if no other part can have the same
 }
 
-// problemOf makes a problem of the trouble of a part, after an introduction.
+// problemOf makes a problem of the last error of a part, after an introduction.
 func problemOf(t api.LastError, who, about string) Problem {
 	fault := t.Known()
 	cause, detail := brief(fault.What, fault.Fix != "" || fault.Risk != "")

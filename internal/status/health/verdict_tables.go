@@ -111,11 +111,11 @@ func failedBackfills(s *api.Status, now time.Time) (found []Problem) {
 		replaced[b.ID], newer[key] = newer[key], true
 	}
 	for _, of := range alike(s.Backfills, func(b *api.Backfill) (kind, bool) {
-		limit := failedShownFor
+		shownFor := failedShownFor
 		if b.Why == "touch" {
-			limit = failedTouchShownFor
+			shownFor = failedTouchShownFor
 		}
-		return kind{b.Pipeline, b.Ended != nil}, b.Error != "" && !replaced[b.ID] && (b.Ended == nil || now.Sub(*b.Ended) <= limit)
+		return kind{b.Pipeline, b.Ended != nil}, b.Error != "" && !replaced[b.ID] && (b.Ended == nil || now.Sub(*b.Ended) <= shownFor)
 	}) {
 		all := make([]Problem, len(of))
 		for i, b := range of {
@@ -177,10 +177,10 @@ func openGaps(s *api.Status) (found []Problem) {
 
 // ranges says from where to where gaps reach; with named, also in which tables.
 func ranges(gaps []api.Gap, named bool) string {
-	const most = 10
+	const maxListed = 10
 	var texts []string
 	all := alike(gaps, func(g *api.Gap) ([2]string, bool) { return [2]string{g.From, g.To}, true })
-	for _, same := range all[:min(len(all), most)] {
+	for _, same := range all[:min(len(all), maxListed)] {
 		first := same[0]
 		text := "from " + cmp.Or(first.From, "the beginning") + " to " + cmp.Or(first.To, "now")
 		if named {
@@ -192,7 +192,7 @@ func ranges(gaps []api.Gap, named bool) string {
 		}
 		texts = append(texts, text)
 	}
-	if len(all) > most {
+	if len(all) > maxListed {
 		texts = append(texts, "kafkasync status --json lists the others")
 	}
 	return strings.Join(texts, "; ")

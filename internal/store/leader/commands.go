@@ -15,7 +15,7 @@ import (
 	"github.com/kafkasync/kafkasync/internal/typo"
 )
 
-// storeCommand is an operator's order about a store that the cluster remembers.
+// storeCommand is an operator's command about a store that the cluster remembers.
 type storeCommand struct {
 	api.SteerStore
 	leader *Leader
@@ -23,7 +23,7 @@ type storeCommand struct {
 	living []record.Report
 }
 
-// Steer carries out an order about a store. All but drop only change its record, and a process does the rest.
+// Steer carries out a command about a store. All but drop only change its record, and a process does the rest.
 func (s *Leader) Steer(ctx context.Context, o api.SteerStore) (api.Result, error) {
 	if err := cluster.RequireLeading(s.records); err != nil {
 		return api.Result{}, err
@@ -51,7 +51,7 @@ func (s *Leader) Steer(ctx context.Context, o api.SteerStore) (api.Result, error
 	return do(ctx)
 }
 
-// done stores a change of the record, unless the order is a dry run.
+// done stores a change of the record, unless the command is a dry run.
 func (o *storeCommand) done(ctx context.Context, text string, edit func(*record.Record)) (api.Result, error) {
 	if o.DryRun {
 		return api.Result{Text: text}, nil

@@ -69,7 +69,7 @@ func (s *Leader) advanceFill(ctx context.Context, name string, known *record.Rec
 // stepTimeout bounds a step that asks Kafka. The report of a process waits for it.
 const stepTimeout = 5 * time.Second
 
-// begin sets where the consumer group of a fill begins, and then orders its rows. In the other order, the changes in between would be lost.
+// begin sets where the consumer group of a fill begins, and then requests its rows. In the other order, the changes in between would be lost.
 func (s *Leader) begin(ctx context.Context, name string, known *record.Record, f *record.Fill, m *supervisor.Pipeline, view *backfill.View) error {
 	if table := f.Definition.Table; !slices.Contains(cluster.TableNames(view.Covered), table) {
 		return &kafkasync.Fault{Class: kafkasync.Wait, What: fmt.Sprintf("pipeline %s does not publish %s", m.Name, table), Fix: cluster.UnknownTableFix(table, view.Covered)}
@@ -165,7 +165,7 @@ func (s *Leader) watch(ctx context.Context, name string, f *record.Fill, before 
 	return 0, fault
 }
 
-// resendRefused orders all rows for a fill that has refused more documents than it lists, once it takes all of the listed ones: then the cause
+// resendRefused requests all rows for a fill that has refused more documents than it lists, once it takes all of the listed ones: then the cause
 // has passed.
 func (s *Leader) resendRefused(ctx context.Context, name string, known *record.Record, m *supervisor.Pipeline) error {
 	for _, one := range known.Fills() {

@@ -34,7 +34,7 @@ type Records interface {
 }
 
 // Leader is the leader's part in the stores. It answers the reports of their processes, keeps their records, and does the two steps of a fill
-// that must not be done twice: it sets where the consumer group begins, and orders the rows. It never talks to a target.
+// that must not be done twice: it sets where the consumer group begins, and requests the rows. It never talks to a target.
 type Leader struct {
 	cfg       *config.Config
 	reloaded  atomic.Pointer[config.Config] // holds the stores of the last reload; nil before the first
@@ -53,7 +53,7 @@ func New(cfg *config.Config, records Records, pipelines supervisor.Pipelines, lo
 	return &Leader{cfg: cfg, records: records, pipelines: pipelines, log: log, started: time.Now().UTC().Truncate(time.Millisecond), heard: map[string]*storeHeard{}}
 }
 
-// storeHeard is what the leader knows of a store beside its record. stores.mu guards reports, trouble and written.
+// storeHeard is what the leader knows of a store beside its record. Leader.mu guards reports, lastError and written.
 type storeHeard struct {
 	reports   map[string]heardReport // the last one of each process
 	lastError error                  // why the leader's own step has failed

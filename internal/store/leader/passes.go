@@ -39,14 +39,14 @@ func (s *Leader) resend(ctx context.Context, name string, known *record.Record, 
 	}
 	all := m.Backfills.View().Backfills
 	at := slices.IndexFunc(all, func(b backfill.Backfill) bool { return b.ID == f.Passes.Current.Backfill })
-	if at < 0 { // not ordered yet, or forgotten while no process reported
-		ordered := *f
-		if err := s.startBackfill(ctx, name, &ordered, m); err != nil {
+	if at < 0 { // not requested yet, or forgotten while no process reported
+		requested := *f
+		if err := s.startBackfill(ctx, name, &requested, m); err != nil {
 			return err
 		}
 		return s.changeFill(ctx, name, known, func(_ *record.Record, f *record.Fill) {
 			if f.Passes.Current != nil {
-				f.Passes.Current.Backfill = ordered.Backfill
+				f.Passes.Current.Backfill = requested.Backfill
 			}
 		})
 	}

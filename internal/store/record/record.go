@@ -98,7 +98,7 @@ type Fill struct {
 	Followed string `json:"followed,omitempty"`
 }
 
-// Ordered is Fill.Outdated after an operator's order. Every other text tells of a loss.
+// Ordered is Fill.Outdated after an operator's command. Every other text tells of a loss.
 const Ordered = "an operator has ordered it"
 
 // Lost reports whether the fill lacks documents or changes.
@@ -229,12 +229,12 @@ const nameLayout = "20060102-150405"
 
 // retire ends a fill, if there is one.
 func (r *Record) retire(f *Fill) {
-	const most = 20 // beyond that, deleting fails for good, as without the right to it
+	const maxFormer = 20 // beyond that, deleting fails for good, as without the right to it
 	if f == nil {
 		return
 	}
 	r.Former = append(r.Former, f.Name)
-	r.Former = r.Former[max(0, len(r.Former)-most):]
+	r.Former = r.Former[max(0, len(r.Former)-maxFormer):]
 }
 
 // Apply takes in an event. One of a fill that has been replaced meanwhile changes nothing.
@@ -322,7 +322,7 @@ func (r *Record) Verify(repair bool, now time.Time) *Verification {
 	return next
 }
 
-// verifyEvery is the time between two verifications that nobody orders.
+// verifyEvery is the time between two verifications that nobody requests.
 const verifyEvery = 7 * 24 * time.Hour
 
 // VerifyIfDue begins a verification if the served fill has had none for long. It finds what no message tells of, such as a wrong touches line.

@@ -133,10 +133,10 @@ func TestAStoreIsVerifiedOnceAWeek(t *testing.T) {
 	end := func(id int) {
 		r.Apply(&record.Event{Fill: r.Served.Name, Verified: &record.Verification{ID: id, Counts: record.Counts{Missing: int64(id)}}}, noon.Add(8*day))
 	}
-	ordered := r.Verify(false, noon.Add(7*day)).ID
-	end(ordered - 1)
-	end(ordered)
-	if r.VerifyIfDue(noon.Add(14 * day)); r.Verification.Runs() || r.Verification.Missing != int64(ordered) {
+	requested := r.Verify(false, noon.Add(7*day)).ID
+	end(requested - 1)
+	end(requested)
+	if r.VerifyIfDue(noon.Add(14 * day)); r.Verification.Runs() || r.Verification.Missing != int64(requested) {
 		t.Errorf("got %+v, want the result of the ordered one, and no other within a week of it", r.Verification)
 	}
 }

@@ -13,7 +13,7 @@ const ReportEvery = time.Second
 // SilentAfter is when the leader takes a process that has not reported for dead.
 const SilentAfter = 10 * time.Second
 
-// FixFilling is the fix of a trouble that ends with the new fill.
+// FixFilling is the fix of an error that ends with the new fill.
 const FixFilling = "wait for the reindex; 'kafkasync store list' shows the progress"
 
 // Report is what a process tells the leader about one store. A node ignores the fields that it does not know.

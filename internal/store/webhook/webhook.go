@@ -167,6 +167,6 @@ func withoutURL(err error) error {
 }
 
 // shorten returns the first characters of a text, in one line.
-func shorten(text string, most int) string {
-	return strings.Join(strings.Fields(fmt.Sprintf("%.*s", most, text)), " ")
+func shorten(text string, maxLength int) string {
+	return strings.Join(strings.Fields(fmt.Sprintf("%.*s", maxLength, text)), " ")
 }

@@ -29,7 +29,7 @@ func (p *Process) runStores(ctx context.Context, cfg *config.Config) {
 	var running sync.WaitGroup
 	for i := range opened.All {
 		one, node := &opened.All[i], *node // a client remembers which node has answered, so goroutines do not share one
-		keeper := store.New(store.Config{
+		instance := store.New(store.Config{
 			Cluster: cfg.Name, Name: one.Name, Process: process, Definition: one.Definition,
 			Brokers: cfg.Kafka.Brokers, Kafka: cfg.Kafka.Properties, Token: cfg.Kafka.Token,
 			Documents: one.Loader.Documents, Encoding: one.Encoding, Target: one.Target, Examine: one.examine, Logger: log.With("store", one.Name),
@@ -41,7 +41,7 @@ func (p *Process) runStores(ctx context.Context, cfg *config.Config) {
 				return one.report(ctx, &node, r)
 			},
 		})
-		running.Go(func() { _ = keeper.Run(ctx) }) // it ends only with ctx
+		running.Go(func() { _ = instance.Run(ctx) }) // it ends only with ctx
 	}
 	for i, err := range opened.broken {
 		one, node := &Store{Store: cfg.Stores[i]}, *node

@@ -25,7 +25,7 @@ func (r *remote) addFlags(cmd *cobra.Command) {
 	cmd.Flags().BoolVar(&r.asJSON, "json", false, "print JSON")
 }
 
-// node returns a client of the node. An order needs the key http.token.
+// node returns a client of the node. An admin command needs the key http.token.
 func (r *remote) node(cmd *cobra.Command, keys ...string) (*client.Client, error) {
 	return nodeOf(cmd, r.file, r.address, keys...)
 }
@@ -55,13 +55,13 @@ func (r *remote) nodes(cmd *cobra.Command, args []string, _ string) ([]cobra.Com
 // completion completes the arguments of a command: (*remote).pipelines or (*remote).nodes.
 type completion = func(r *remote, cmd *cobra.Command, args []string, begun string) ([]cobra.Completion, cobra.ShellCompDirective)
 
-// ordering completes a command that sends an order, which follows from the arguments. Without complete, nothing completes these.
-func ordering(cmd *cobra.Command, complete completion, order func(args []string) (path string, order any)) *cobra.Command {
+// adminCommand completes a command that sends the request that build makes of the arguments. complete may be nil.
+func adminCommand(cmd *cobra.Command, complete completion, build func(args []string) (path string, request any)) *cobra.Command {
 	var r remote
 	r.addFlags(cmd)
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
-		path, order := order(args)
-		return r.order(cmd, path, order)
+		path, request := build(args)
+		return r.send(cmd, path, request)
 	}
 	cmd.ValidArgsFunction = cobra.NoFileCompletions
 	if complete != nil {
@@ -72,21 +72,21 @@ func ordering(cmd *cobra.Command, complete completion, order func(args []string)
 	return cmd
 }
 
-// confirmed is ordering for what nobody should do by accident: without --yes, the order is a dry run.
-func confirmed(cmd *cobra.Command, complete completion, order func(args []string, dry bool) (path string, order any)) *cobra.Command {
+// confirmed is adminCommand for what nobody should do by accident: without --yes, the request is a dry run.
+func confirmed(cmd *cobra.Command, complete completion, build func(args []string, dry bool) (path string, request any)) *cobra.Command {
 	var yes bool
 	cmd.Flags().BoolVar(&yes, "yes", false, yesText)
-	return ordering(cmd, complete, func(args []string) (string, any) { return order(args, !yes) })
+	return adminCommand(cmd, complete, func(args []string) (string, any) { return build(args, !yes) })
 }
 
-// order sends an order to the node and prints the result. After a dry run it returns an error, because the
-// order has not been carried out.
-func (r *remote) order(cmd *cobra.Command, path string, order any) error {
+// send sends a request to the node and prints the result. After a dry run it returns an error, because the
+// request has not been carried out.
+func (r *remote) send(cmd *cobra.Command, path string, request any) error {
 	node, err := r.node(cmd, "http.token")
 	if err != nil {
 		return err
 	}
-	result, err := node.Order(cmd.Context(), path, order)
+	result, err := node.Order(cmd.Context(), path, request)
 	if err != nil {
 		return err
 	}
@@ -101,12 +101,12 @@ func (r *remote) order(cmd *cobra.Command, path string, order any) error {
 	return err
 }
 
-// pipelinePath returns the path for an order about a pipeline.
+// pipelinePath returns the path for an admin command about a pipeline.
 func pipelinePath(name, what string) string {
 	return "/api/pipelines/" + url.PathEscape(name) + "/" + what
 }
 
-// writeResult prints the result of an order for a person.
+// writeResult prints the result of an admin command for a person.
 func writeResult(w io.Writer, r api.Result) error {
 	var text strings.Builder
 	text.WriteString(fold(r.Text, 80) + "\n")

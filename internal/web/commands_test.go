@@ -16,7 +16,7 @@ import (
 	"github.com/kafkasync/kafkasync/internal/web"
 )
 
-// post sends an order with the token that start was given.
+// post sends a command with the token that start was given.
 func post(t *testing.T, url, body string) answer {
 	t.Helper()
 	req, err := http.NewRequestWithContext(t.Context(), http.MethodPost, url, strings.NewReader(body))
@@ -52,12 +52,12 @@ func TestOrdersArriveAsTheyWereGiven(t *testing.T) {
 		{"/api/transfer", `{"to": "b", "dry_run": true}`, api.Transfer{To: "b", DryRun: true}},
 	}
 	for _, tt := range tests {
-		r.ordered = nil
+		r.commands = nil
 		if got := post(t, url+tt.path, tt.body); got.code != http.StatusOK {
 			t.Errorf("%s %s: got %d %s, want 200", tt.path, tt.body, got.code, got.body)
 		}
-		if !reflect.DeepEqual(r.ordered, []api.Order{tt.want}) {
-			t.Errorf("%s %s: got %#v, want %#v", tt.path, tt.body, r.ordered, tt.want)
+		if !reflect.DeepEqual(r.commands, []api.Order{tt.want}) {
+			t.Errorf("%s %s: got %#v, want %#v", tt.path, tt.body, r.commands, tt.want)
 		}
 	}
 }
@@ -86,8 +86,8 @@ func TestAnOrderThatIsNotUnderstoodIsNotCarriedOut(t *testing.T) {
 			t.Errorf("%s: got %d %s, want %d with %q as JSON", tt.name, got.code, got.body, tt.code, tt.want)
 		}
 	}
-	if len(r.ordered) != 0 {
-		t.Errorf("got the orders %#v, want none", r.ordered)
+	if len(r.commands) != 0 {
+		t.Errorf("got the orders %#v, want none", r.commands)
 	}
 }
 

@@ -114,7 +114,7 @@ func TestResultsForAPerson(t *testing.T) {
 }
 
 func TestPositionIsShown(t *testing.T) {
-	address := node(t, answering(t, troubled()))
+	address := node(t, answering(t, unhealthy()))
 	shown := command(t.Context(), "position", "show", "shop", "--address", address)
 	if shown.exit != 0 {
 		t.Errorf("got %+v, want success", shown)

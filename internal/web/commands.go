@@ -12,18 +12,18 @@ import (
 	"github.com/kafkasync/kafkasync/internal/api"
 )
 
-// Operator carries out an operator's orders. Its method may be called from many goroutines, and returns
+// Operator carries out an operator's commands. Its method may be called from many goroutines, and returns
 // within 25 s.
 type Operator interface {
 	// Operate carries the order out, or, for a dry run, describes its effect. After a *Refusal nothing was
 	// changed.
-	Operate(ctx context.Context, order api.Order) (api.Result, error)
+	Operate(ctx context.Context, command api.Order) (api.Result, error)
 }
 
 // maxCommandBytes bounds the body of a request, and maxReport that of the report of a store, which has its query and up to a hundred refused documents.
 const maxCommandBytes, maxReport = 64 << 10, 1 << 20
 
-// commandRoutes adds the routes for the orders of an operator. guardWrites has already checked the token there.
+// commandRoutes adds the routes for the commands of an operator. guardWrites has already checked the token there.
 func (h *handlers) commandRoutes(mux *http.ServeMux) {
 	route(h, mux, "pipelines/{name}/recover", func(o *api.Recover, r *http.Request) { o.Pipeline = r.PathValue("name") })
 	route(h, mux, "pipelines/{name}/position", func(o *api.SetPosition, r *http.Request) { o.Pipeline = r.PathValue("name") })
@@ -49,15 +49,15 @@ func (h *handlers) commandRoutes(mux *http.ServeMux) {
 	}
 }
 
-// route adds the route of an order. complete adds what the path says.
+// route adds the route of a command. complete adds what the path says.
 func route[O api.Order](h *handlers, mux *http.ServeMux, path string, complete func(*O, *http.Request)) {
 	mux.HandleFunc("POST /api/"+path, func(w http.ResponseWriter, r *http.Request) { operate(h, w, r, complete) })
 }
 
-// operate reads an order, has it carried out, and answers.
+// operate reads a command, has it carried out, and answers.
 func operate[O api.Order](h *handlers, w http.ResponseWriter, r *http.Request, complete func(*O, *http.Request)) {
-	var order O
-	if err := readCommand(w, r, &order); err != nil {
+	var command O
+	if err := readCommand(w, r, &command); err != nil {
 		code := http.StatusBadRequest
 		if tooLarge := (*http.MaxBytesError)(nil); errors.As(err, &tooLarge) {
 			code = http.StatusRequestEntityTooLarge
@@ -65,8 +65,8 @@ func operate[O api.Order](h *handlers, w http.ResponseWriter, r *http.Request, c
 		h.answer(w, code, api.Failure{Error: "reading the request body: " + err.Error(), Fix: "send one JSON object; see docs/http.md"})
 		return
 	}
-	complete(&order, r)
-	result, err := h.operator.Operate(r.Context(), order)
+	complete(&command, r)
+	result, err := h.operator.Operate(r.Context(), command)
 	if err != nil {
 		h.answer(w, codeOf(err), failureOf(err))
 		return
@@ -75,16 +75,16 @@ func operate[O api.Order](h *handlers, w http.ResponseWriter, r *http.Request, c
 	h.answer(w, http.StatusOK, result)
 }
 
-// readCommand decodes the body of a request. It refuses unknown fields: an order that is carried out without
+// readCommand decodes the body of a request. It refuses unknown fields: a command that is carried out without
 // one of its fields could do the opposite of its purpose.
-func readCommand(w http.ResponseWriter, r *http.Request, order any) error {
+func readCommand(w http.ResponseWriter, r *http.Request, command any) error {
 	limit := int64(maxCommandBytes)
-	if _, report := order.(*api.ReportStore); report {
+	if _, report := command.(*api.ReportStore); report {
 		limit = maxReport
 	}
 	dec := json.NewDecoder(http.MaxBytesReader(w, r.Body, limit))
 	dec.DisallowUnknownFields()
-	err := dec.Decode(order)
+	err := dec.Decode(command)
 	if errors.Is(err, io.EOF) {
 		return errors.New("the body is empty")
 	}
@@ -116,7 +116,7 @@ func failureOf(err error) api.Failure {
 	return api.Failure{Error: doing + fault.Summary(), Risk: fault.Risk, Fix: fault.Fix}
 }
 
-// answer sends an answer to an order.
+// answer sends an answer to a command.
 func (h *handlers) answer(w http.ResponseWriter, code int, v any) {
 	w.Header().Set("Cache-Control", "no-store")
 	w.Header().Set("X-Content-Type-Options", "nosniff")
