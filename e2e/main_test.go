@@ -30,7 +30,7 @@ func TestMain(m *testing.M) {
 // flavour is a way to build the binary. Memory is measured without -race, which multiplies it.
 type flavour struct {
 	race    bool   // if the tests have it
-	hurried bool   // its policy intervals are short, unless E2E_REAL_INTERVALS is set
+	hurried bool   // its policy intervals are short and edits overtake every batch, unless E2E_REAL_INTERVALS is set
 	patches string // applied to the source, with spaces between them
 }
 
@@ -101,6 +101,7 @@ func binary(t testing.TB, f flavour) string {
 	ldflags := "-ldflags=-s -w"
 	if f.hurried {
 		ldflags += " -X github.com/kafkasync/kafkasync/internal/node.policyInterval=10s"
+		ldflags += " -X github.com/kafkasync/kafkasync/internal/store.overtakeAlways=true"
 	}
 	args := []string{"build", ldflags, "-o", path, fmt.Sprintf("-race=%t", f.race)}
 	if f.patches != "" {

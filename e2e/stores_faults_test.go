@@ -115,7 +115,9 @@ type storeWorld struct {
 	db      *origin
 	r       *rand.Rand
 	changes int
+	topic   string
 	rules   string
+	query   string
 	keepers [2]process
 
 	search searchIndex
@@ -129,7 +131,8 @@ type storeWorld struct {
 func newStoreWorld(t *testing.T, db *origin) *storeWorld {
 	topic := devtest.Topic(t)
 	w := &storeWorld{
-		t: t, db: db, r: rand.New(rand.NewPCG(seeded(t), 7)), rules: fmt.Sprintf(storeRules, db.schema, topic),
+		t: t, db: db, r: rand.New(rand.NewPCG(seeded(t), 7)),
+		topic: topic, rules: fmt.Sprintf(storeRules, db.schema, topic), query: storeQuery,
 		search: searchIndex{devtest.OpenSearch(t).URL(), strings.ToLower(topic)}, redis: devtest.OwnRedis(t, devstack.RedisConfig{}),
 		app: &receiver{docs: map[string]map[string]any{}, versions: map[string]int64{}},
 	}
@@ -139,7 +142,7 @@ func newStoreWorld(t *testing.T, db *origin) *storeWorld {
 	if err != nil {
 		t.Fatal(err)
 	}
-	w.trio = newTrio(t, raced, fmt.Sprintf("brokers: [%s]\ntopics: {partitions: 4}", devtest.Kafka(t).Brokers()), "")
+	w.trio = newTrio(t, hurried, fmt.Sprintf("brokers: [%s]\ntopics: {partitions: 4}", devtest.Kafka(t).Brokers()), "")
 	w.text += "stores:\n"
 	for name, target := range map[string]string{
 		"search": fmt.Sprintf("opensearch: {url: %q, index: %s}", w.front(httputil.NewSingleHostReverseProxy(engine)), w.search.alias),
@@ -148,6 +151,11 @@ func newStoreWorld(t *testing.T, db *origin) *storeWorld {
 	} {
 		w.text += fmt.Sprintf("- name: %s\n  table: %s.products\n  query: |\n%s\n  %s\n", name, db.schema, indent(indent(storeQuery)), target)
 	}
+	db.exec(storeSchema)
+	if db.schema == "public" {
+		db.exec("ALTER TABLE variants REPLICA IDENTITY FULL; ALTER TABLE categories REPLICA IDENTITY FULL")
+	}
+	w.change(1000)
 	return w
 }
 
@@ -170,10 +178,23 @@ func (w *storeWorld) startNodes() {
 		if w.nodes[id] != nil {
 			w.kill(w.t, id)
 		}
-		w.rewrite(w.t, id, strings.Replace(w.db.pipeline(w.rules), "backfill: off", "backfill: all", 1))
+		w.writeConfig(id)
 		w.start(w.t, id)
 	}
 	w.whole(w.t)
+}
+
+func (w *storeWorld) writeConfig(id string) {
+	w.rewrite(w.t, id, strings.Replace(w.db.pipeline(w.rules), "backfill: off", "backfill: all", 1))
+}
+
+// startAll starts the nodes and the store processes, and waits for the first fill.
+func (w *storeWorld) startAll() {
+	w.startNodes()
+	w.startKeeper(0)
+	w.startKeeper(1)
+	w.any().follows(w.t)
+	w.equal("the first fill")
 }
 
 func (w *storeWorld) startKeeper(i int) {
@@ -197,7 +218,7 @@ func (w *storeWorld) equal(after string) {
 	w.t.Helper()
 	eventually(w.t, 5*time.Minute, func() string {
 		moment(w.t, 200*time.Millisecond)
-		rows, err := w.db.rows(w.t.Context(), storeQuery)
+		rows, err := w.db.rows(w.t.Context(), w.query)
 		if err != nil {
 			return err.Error()
 		}
@@ -244,6 +265,16 @@ func (w *storeWorld) received(context.Context) (map[string]map[string]any, error
 type storeFault struct {
 	name  string
 	begin func() (end func())
+}
+
+// suffer makes random changes before and during a fault, and then waits until the targets are right.
+func (w *storeWorld) suffer(f storeFault, changes int) {
+	w.t.Helper()
+	w.change(changes / 3)
+	end := f.begin()
+	w.change(changes - changes/3)
+	end()
+	w.equal(f.name)
 }
 
 func (w *storeWorld) faults() []storeFault {
@@ -392,35 +423,30 @@ func (w *storeWorld) verifiesUnderLoad() {
 	})
 }
 
+// The nodes and store processes are the hurried build, in which edits overtake every batch.
 func TestStoresEqualTheirQueryWhateverHappens(t *testing.T) {
 	tier.Set(t, tier.Outage)
 	t.Parallel()
 	for name, start := range origins() {
 		t.Run(name, func(t *testing.T) {
 			w := newStoreWorld(t, start(t))
-			w.db.exec(storeSchema)
-			if name == "postgres" {
-				w.db.exec("ALTER TABLE variants REPLICA IDENTITY FULL; ALTER TABLE categories REPLICA IDENTITY FULL")
+			undelayed := w.rules
+			if name == "mysql" { // on MariaDB, regular passes would hide a wrong delay message
+				w.rules = strings.Replace(undelayed, "delay: 0", "delay: 1s", 1)
 			}
-			w.change(1000)
-			w.startNodes()
-			w.startKeeper(0)
-			w.startKeeper(1)
-			w.any().follows(t)
-			w.equal("the first fill")
-
+			w.startAll()
 			faults := w.faults()
-			each := number(t, "E2E_STORES", 2700) / len(faults)
 			for _, i := range w.r.Perm(len(faults)) {
-				w.change(each / 3)
-				end := faults[i].begin()
-				w.change(each - each/3)
-				end()
-				w.equal(faults[i].name)
+				w.suffer(faults[i], number(t, "E2E_STORES", 2700)/len(faults))
 			}
 			w.whole(t)
 			w.any().follows(t)
 			w.verifiesUnderLoad()
+			if w.rules != undelayed { // a delay message would repair a planted difference
+				w.rules = undelayed
+				w.startNodes()
+				w.any().follows(t)
+			}
 			w.findsPlantedDifferences()
 
 			w.db.exec("DELETE FROM brands")

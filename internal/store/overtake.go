@@ -22,6 +22,10 @@ const (
 	editAwait = time.Second
 )
 
+// overtakeAlways, if set, makes a batch of any size count as a backlog. The end-to-end tests set it with -ldflags -X, so that their
+// faults meet overtaking without a bulk change. Users have no way to set it.
+var overtakeAlways string //nolint:gochecknoglobals // the linker can set nothing else
+
 // edits holds the newest small changes from the end of each partition while a fill is behind. They may be dropped at any time, because the
 // consumer group handles every message again in order.
 type edits struct {
@@ -120,7 +124,7 @@ func (f *fill) collect(ctx context.Context, _ *record.Answer, _ *record.Fill) er
 // and write it back after the worker has carried out a truncate.
 func (f *fill) overtake(ctx context.Context, batch []kafkasync.Message) (stop func()) {
 	served := f.store.answer.Load().Record.Served
-	if searched := f.def.InPlace || served != nil && served.Name == f.name; !searched || len(batch) < backlogBatch {
+	if searched := f.def.InPlace || served != nil && served.Name == f.name; !searched || !isBacklog(batch) {
 		return func() {}
 	}
 	var writer sync.WaitGroup
@@ -140,6 +144,10 @@ func (f *fill) overtake(ctx context.Context, batch []kafkasync.Message) (stop fu
 		close(stopped)
 		writer.Wait()
 	}
+}
+
+func isBacklog(batch []kafkasync.Message) bool {
+	return len(batch) >= backlogBatch || len(batch) > 0 && overtakeAlways != ""
 }
 
 // await reports whether something has arrived before the stop.
