@@ -26,7 +26,7 @@ jobs:
       options: --init --shm-size=1g
     steps:
       - uses: actions/checkout@v7
-        with: {persist-credentials: false}
+        with: {persist-credentials: false, fetch-depth: 0} # the upgrade test builds an earlier release from the history
       - uses: mamba-org/setup-micromamba@v3 # for OpenSearch and some versions of Postgres
         with: {init-shell: none}
       - uses: actions/cache@v6

@@ -1,0 +1,183 @@
+package e2e_test
+
+import (
+	"context"
+	"fmt"
+	"net/http"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"syscall"
+	"testing"
+	"time"
+
+	"github.com/kafkasync/kafkasync/internal/api"
+	"github.com/kafkasync/kafkasync/internal/devstack/devtest"
+	"github.com/kafkasync/kafkasync/internal/tier"
+	"github.com/kafkasync/kafkasync/sink/kafka"
+)
+
+// touchesRelease is the last release whose stores need touches, and touchRules are the rules that it needs for storeQuery.
+const (
+	touchesRelease = "ab875f55"
+	touchRules     = `
+- match: %[1]s.categories
+  publish: false
+  touches: [{%[1]s.products: {where: category_id = $id, changed: [name]}}]
+- match: %[1]s.variants
+  publish: false
+  touches: [{%[1]s.products: {id: product_id}}]`
+)
+
+// release returns the binary of a commit. It is built from the git history once, into the cache directory.
+func release(t *testing.T, commit string) string {
+	t.Helper()
+	cache, err := os.UserCacheDir()
+	if err != nil {
+		t.Fatal(err)
+	}
+	path := filepath.Join(cache, "kafkasync", "bin", "kafkasync-"+commit)
+	if _, err := os.Stat(path); err == nil {
+		return path
+	}
+	dir, partial := t.TempDir(), fmt.Sprint(path, ".", os.Getpid())
+	output(t, nil, "git", "archive", "--output", filepath.Join(dir, "source.tar"), commit)
+	output(t, nil, "tar", "-C", dir, "-xf", filepath.Join(dir, "source.tar"))
+	output(t, nil, "go", "-C", dir, "build", "-buildvcs=false", "-o", partial, "./cmd/kafkasync")
+	if err := os.Rename(partial, path); err != nil {
+		t.Fatal(err)
+	}
+	return path
+}
+
+// fills identifies the fills of all stores: each has a consumer group, and that of the search store also has an index.
+func (w *storeWorld) fills() []string {
+	w.t.Helper()
+	groups := kafka.NewGroups(kafka.Config{Brokers: []string{devtest.Kafka(w.t).Brokers()}})
+	defer groups.Close()
+	ctx, cancel := context.WithTimeout(w.t.Context(), time.Minute)
+	defer cancel()
+	prefix := w.sites["a"].name + "-store-"
+	found, err := groups.Find(ctx, map[string]bool{w.topic: true}, func(name string) bool { return !strings.HasPrefix(name, prefix) })
+	if err != nil || len(found) == 0 {
+		w.t.Fatalf("got the groups %v and %v, want those of the stores", found, err)
+	}
+	all := []string{w.search.must(w.t, http.MethodGet, "/_alias", "")}
+	for _, g := range found {
+		all = append(all, g.Name)
+	}
+	slices.Sort(all)
+	return all
+}
+
+// upgrade replaces the nodes and the store processes one by one, with faults while both releases run.
+func (w *storeWorld) upgrade(program string) {
+	node := func(id string) storeFault {
+		return storeFault{"the upgrade of node " + id, func() func() {
+			w.terminate(w.t, id)
+			w.sites[id].binary = program
+			return func() { w.start(w.t, id); w.whole(w.t) }
+		}}
+	}
+	keeper := func(i int) storeFault { // it gets the binary of node a
+		return storeFault{fmt.Sprint("the upgrade of store process ", i), func() func() {
+			w.keepers[i].kill(w.t)
+			return func() { w.startKeeper(i) }
+		}}
+	}
+	faults := w.faults()
+	fault := func(name string) storeFault {
+		return faults[slices.IndexFunc(faults, func(f storeFault) bool { return f.name == name })]
+	}
+	for _, f := range []storeFault{
+		node("a"), keeper(0), fault("a frozen process"), node("b"), fault("a killed leader"), fault("a truncate of the variants"),
+		node("c"), keeper(1), fault("a frozen leader"),
+	} {
+		w.suffer(f, 150)
+	}
+}
+
+// reload gives all stores another query while the tables change.
+func (w *storeWorld) reload(query string) {
+	w.suffer(storeFault{"a reload", func() func() {
+		w.text, w.query = strings.ReplaceAll(w.text, indent(indent(w.query)), indent(indent(query))), query
+		for _, id := range trioIDs {
+			w.writeConfig(id)
+			w.nodes[id].signal(w.t, syscall.SIGHUP)
+		}
+		for _, keeper := range w.keepers {
+			keeper.signal(w.t, syscall.SIGHUP)
+		}
+		return func() {}
+	}}, 150)
+}
+
+// reads waits until the stores follow exactly these tables, the pipeline captures no others, and the index has no pass pending.
+func (w *storeWorld) reads(tables ...string) {
+	w.t.Helper()
+	for i := range tables {
+		tables[i] = w.db.schema + "." + tables[i]
+	}
+	w.any().stores(w.t, fmt.Sprint("that they follow ", tables), func(all []api.Store) bool {
+		return len(all) == 3 && !slices.ContainsFunc(all, func(s api.Store) bool {
+			var names []string
+			for _, table := range s.Tables {
+				names = append(names, table.Name)
+			}
+			slices.Sort(names)
+			pending := s.Name == "search" && s.Reconciliation != nil && s.Reconciliation.Pending != ""
+			return s.State != api.StoreFollowing || pending || !slices.Equal(names, tables)
+		})
+	})
+	eventually(w.t, time.Minute, func() string {
+		status, err := w.any().status(w.t.Context())
+		if err != nil {
+			return err.Error()
+		}
+		if got := slices.Sorted(slices.Values(status.Pipelines[0].Tables)); !slices.Equal(got, tables) {
+			return fmt.Sprintf("the pipeline captures %v, want %v", got, tables)
+		}
+		return ""
+	})
+}
+
+func TestStoresEqualTheirQueryAcrossARollingUpgrade(t *testing.T) {
+	tier.Set(t, tier.Soak)
+	t.Parallel()
+	old := release(t, touchesRelease)
+	for name, start := range origins() {
+		t.Run(name, func(t *testing.T) {
+			w := newStoreWorld(t, start(t))
+			w.rules += fmt.Sprintf(touchRules, w.db.schema)
+			w.text = strings.Replace(w.text, "\n  reconcile_share: 100%", "", 1) // the old release does not know the key
+			program := w.sites["a"].binary
+			for _, s := range w.sites {
+				s.binary = old
+			}
+			w.startAll()
+			before := w.fills()
+
+			w.upgrade(program)
+			w.reads("categories", "products", "variants")
+			w.change(150)
+			w.equal("the upgrade")
+			if after := w.fills(); !slices.Equal(after, before) {
+				t.Errorf("got the fills %v, want those from before the upgrade: %v", after, before)
+			}
+
+			// No rule mentions the table that the query gains.
+			w.db.exec("CREATE TABLE aisles (id BIGINT PRIMARY KEY, name VARCHAR(20)); INSERT INTO aisles VALUES (1, 'one'), (2, 'two')")
+			w.reload(strings.NewReplacer("CONCAT(", "CONCAT(COALESCE(a.name, 'nowhere'), ': ', ",
+				" WHERE p.name", " LEFT JOIN aisles a ON a.id = p.category_id WHERE p.name").Replace(storeQuery))
+			w.reads("aisles", "categories", "products", "variants")
+			w.db.exec("UPDATE aisles SET name = 'first' WHERE id = 1; DELETE FROM aisles WHERE id = 2; INSERT INTO aisles VALUES (3, 'three')")
+			w.equal("changes of the new table")
+
+			w.reload(storeQuery)
+			w.reads("categories", "products", "variants")
+			w.db.exec("DROP TABLE aisles")
+			w.suffer(w.faults()[0], 150)
+		})
+	}
+}
