@@ -5,6 +5,7 @@ import (
 	"math/rand/v2"
 	"net/http/httptest"
 	"os"
+	"regexp"
 	"strconv"
 	"strings"
 	"testing"
@@ -42,12 +43,29 @@ func TestAStoreOfEachDatabaseSurvivesAKill(t *testing.T) {
 			n := s.start(t)
 			s.follows(t)
 			w.appEquals("the first fill")
+			if name == "postgres" {
+				s.showsDelay(t, "public.variants")
+			}
 
 			w.change(100)
 			n.kill(t)
 			w.change(100)
 			s.start(t)
 			w.appEquals("a kill")
+		})
+	}
+}
+
+// showsDelay waits until status and check print the measured delay of a table.
+func (s *site) showsDelay(t *testing.T, table string) {
+	t.Helper()
+	delay := regexp.MustCompile(regexp.QuoteMeta(table) + ` \((no delay|delay up to \d)`)
+	for _, command := range []string{"status", "check"} {
+		eventually(t, time.Minute, func() string {
+			if out, _, _ := s.command(t, command); !delay.MatchString(unfolded(out)) {
+				return fmt.Sprintf("%s lacks the delay of %s:\n%s", command, table, out)
+			}
+			return ""
 		})
 	}
 }

@@ -51,6 +51,19 @@ type StoreTable struct {
 	Mode   string          `json:"mode"`   // TableTraced or TableReconciled
 	Reason string          `json:"reason"` // why it is reconciled
 	Advice []source.Advice `json:"advice"` // what would make it faster
+	// DelaySeconds is an age above which every change of the table has reached the documents; absent while it is not known.
+	DelaySeconds *float64 `json:"delay_seconds,omitempty"`
+}
+
+// WithDelay returns the name and the delay for a person: "public.products (delay up to 0.2 s)".
+func (t *StoreTable) WithDelay() string {
+	if t.DelaySeconds == nil {
+		return t.Name
+	}
+	if *t.DelaySeconds == 0 {
+		return t.Name + " (no delay)"
+	}
+	return t.Name + " (delay up to " + human.Seconds(max(*t.DelaySeconds, 0.1)) + ")"
 }
 
 // The modes of a StoreTable.

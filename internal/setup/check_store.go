@@ -7,9 +7,11 @@ import (
 	"fmt"
 	"log/slog"
 	"slices"
+	"strings"
 
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/config"
+	"github.com/kafkasync/kafkasync/internal/api"
 	"github.com/kafkasync/kafkasync/internal/human"
 	"github.com/kafkasync/kafkasync/internal/route"
 	"github.com/kafkasync/kafkasync/internal/store"
@@ -50,6 +52,23 @@ func checkStores(ctx context.Context, cfg *config.Config) []Finding {
 		all[i].Finding = f
 	}
 	return all
+}
+
+// measuredDelays lists the delay of each table of the running stores.
+func measuredDelays(running *api.Status) (found []Finding) {
+	for i := range running.Stores {
+		s := &running.Stores[i]
+		var tables []string
+		for _, t := range s.Tables {
+			if t.DelaySeconds != nil {
+				tables = append(tables, t.WithDelay())
+			}
+		}
+		if len(tables) > 0 {
+			found = append(found, Finding{Finding: passed("S05", "store "+s.Name+": the running node measures "+strings.Join(tables, ", "))})
+		}
+	}
+	return found
 }
 
 // checkStore tries the target also if the query is wrong, or if the store has none.

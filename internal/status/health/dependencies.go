@@ -12,14 +12,14 @@ func tableActivities(tables []api.StoreTable) (all []Activity) {
 	var traced []string
 	for _, t := range tables {
 		if t.Mode == api.TableTraced && len(t.Advice) == 0 {
-			traced = append(traced, t.Name)
+			traced = append(traced, t.WithDelay())
 			continue
 		}
 		var text strings.Builder
 		if t.Mode == api.TableTraced {
-			text.WriteString("traces " + t.Name)
+			text.WriteString("traces " + t.WithDelay())
 		} else {
-			text.WriteString("reconciles " + t.Name + " (" + t.Reason + ")")
+			text.WriteString("reconciles " + t.WithDelay() + ": " + t.Reason)
 		}
 		for _, a := range t.Advice {
 			if a.Fix == "" {

@@ -112,8 +112,8 @@ func (s *Leader) tablesOf(f *record.Fill, m *supervisor.Pipeline) []dependency.T
 	})
 }
 
-// showTables adds the tables of the newest fill's query to the status of a store.
-func (s *Leader) showTables(one *api.Store, known *record.Record, living []record.Report) {
+// showUnfollowed warns if the pipeline does not follow the dependencies of the served fill.
+func showUnfollowed(one *api.Store, known *record.Record, living []record.Report) {
 	derives := slices.ContainsFunc(living, func(r record.Report) bool { return r.Derives }) // an older process warns by itself
 	if f := known.Served; derives && f != nil && f.Followed == "" && f.Passes.Regular == "" && !f.Definition.Queue {
 		one.Warnings = append(slices.Clone(one.Warnings), kafkasync.Fault{
@@ -121,20 +121,5 @@ func (s *Leader) showTables(one *api.Store, known *record.Record, living []recor
 				"only if a rule has touches: for them",
 			Fix: "upgrade all nodes to this release; if they already run this release, wait",
 		})
-	}
-	f := known.Newest()
-	if f == nil || f.Trace == nil || f.Followed == "" {
-		return
-	}
-	m := s.pipelines.Find(f.Definition.Pipeline)
-	if m == nil {
-		return
-	}
-	for _, t := range s.tablesOf(f, m) {
-		shown := api.StoreTable{Name: t.Name, Mode: api.TableTraced, Reason: t.Reason, Advice: api.List(t.Advice)}
-		if t.Reason != "" {
-			shown.Mode = api.TableReconciled
-		}
-		one.Tables = append(one.Tables, shown)
 	}
 }

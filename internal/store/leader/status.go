@@ -50,6 +50,7 @@ func (s *Leader) AddTo(status *api.Status) {
 			}
 			return record.IsGroup(c.Group, s.cfg.Name, name)
 		})
+		s.showTables(&one, &known)
 		if next := known.Next; next != nil {
 			one.Filling.Total = totalOf(status.Backfills, next)
 		}
@@ -104,7 +105,7 @@ func (s *Leader) show(one *api.Store, known *record.Record, unread error) {
 		}
 		one.Warnings = living[0].Warnings
 	}
-	s.showTables(one, known, living)
+	showUnfollowed(one, known, living)
 	lastError = cmp.Or(lastError, staleness(one.Name, known))
 	switch {
 	case len(living) > 0 && differ(living):

@@ -1,0 +1,58 @@
+package leader
+
+import (
+	"slices"
+	"time"
+
+	"github.com/kafkasync/kafkasync/internal/api"
+	"github.com/kafkasync/kafkasync/internal/dependency"
+	"github.com/kafkasync/kafkasync/internal/store/record"
+	"github.com/kafkasync/kafkasync/source"
+)
+
+// showTables adds the tables of the newest fill's query to the status of a store, which already has its lag.
+func (s *Leader) showTables(one *api.Store, known *record.Record) {
+	f := known.Newest()
+	if f == nil || f.Trace == nil || f.Followed == "" {
+		return
+	}
+	m := s.pipelines.Find(f.Definition.Pipeline)
+	if m == nil {
+		return
+	}
+	d := delays{lag: time.Duration(one.BehindSeconds * float64(time.Second)), queued: m.Dependencies.Behind(), fill: f, now: time.Now()}
+	for i, t := range s.tablesOf(f, m) {
+		shown := api.StoreTable{Name: t.Name, Mode: api.TableTraced, Reason: t.Reason, Advice: api.List(t.Advice)}
+		if t.Reason != "" {
+			shown.Mode = api.TableReconciled
+		}
+		if f == known.Served && one.State != api.StoreWaiting && one.BehindSeconds >= 0 {
+			shown.DelaySeconds = new(d.of(&t, f.Trace.Tables[i].Lookups).Seconds())
+		}
+		one.Tables = append(one.Tables, shown)
+	}
+}
+
+// delays holds the measurements that the delay of a table consists of.
+type delays struct {
+	lag    time.Duration // of the store
+	queued time.Duration // the age of the pipeline's oldest lookup or request for a pass
+	fill   *record.Fill
+	now    time.Time
+}
+
+// of returns how long a change of a table may have been waiting.
+func (d *delays) of(t *dependency.Table, lookups []source.Lookup) time.Duration {
+	if t.Reason == "" && !slices.ContainsFunc(lookups, func(l source.Lookup) bool { return !l.Direct }) {
+		return d.lag
+	}
+	delay, passes := d.lag+d.queued, api.ReconciliationOf(&d.fill.Passes, d.now)
+	if awaitsPass := t.Unseen || t.Reason != "" && passes != nil && passes.Pending != ""; !awaitsPass {
+		return delay
+	}
+	compared := d.fill.Began()
+	if last := d.fill.Passes.Last; last != nil {
+		compared = last.Began
+	}
+	return max(delay, d.now.Sub(compared))
+}
