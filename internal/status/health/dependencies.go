@@ -9,6 +9,7 @@ import (
 // tableActivities lists the tables of a store's query: the traced ones without advice in one line, and each of the others in its own.
 // A query that reads only its own table needs no line.
 func tableActivities(tables []api.StoreTable) (all []Activity) {
+	const incremental = ", and updates only the affected documents"
 	var traced []string
 	for _, t := range tables {
 		if t.Mode == api.TableTraced && len(t.Advice) == 0 {
@@ -17,9 +18,9 @@ func tableActivities(tables []api.StoreTable) (all []Activity) {
 		}
 		var text strings.Builder
 		if t.Mode == api.TableTraced {
-			text.WriteString("traces " + t.WithDelay())
+			text.WriteString("traces changes to " + t.WithDelay() + incremental)
 		} else {
-			text.WriteString("reconciles " + t.WithDelay() + ": " + t.Reason)
+			text.WriteString("reconciles all documents to pick up changes to " + t.WithDelay() + ": " + t.Reason)
 		}
 		for _, a := range t.Advice {
 			if a.Fix == "" {
@@ -33,5 +34,5 @@ func tableActivities(tables []api.StoreTable) (all []Activity) {
 	if len(traced) == 0 || len(tables) == 1 {
 		return all
 	}
-	return append([]Activity{{Text: "traces " + strings.Join(traced, ", "), Share: -1}}, all...)
+	return append([]Activity{{Text: "traces changes to " + strings.Join(traced, ", ") + incremental, Share: -1}}, all...)
 }
