@@ -46,7 +46,7 @@ func TestATableIsAddedToTheFilesOneAfterTheOther(t *testing.T) {
 	// The others have the older file: whichever leads waits, and says what would help.
 	c.kill(t, first)
 	execute(t, url, "INSERT INTO orders VALUES (2)")
-	leader := c.waits(t)
+	c.waits(t)
 	if out, _, _ := c.any().command(t, "status"); !strings.Contains(unfolded(out), "the node's config file omits public.orders of pipeline rolling") {
 		t.Errorf("got %s, want the nodes whose file lacks the table", out)
 	}
@@ -58,11 +58,7 @@ func TestATableIsAddedToTheFilesOneAfterTheOther(t *testing.T) {
 		t.Errorf("got the leader %s, want %s, which has the newer file", got, first)
 	}
 	t.Logf("the pipeline streams %s after the node with the newer file was started", time.Since(began).Round(time.Millisecond))
-	for id, says := range map[string]string{leader: "leadership is handed over to a node whose config file is complete", first: "this node takes over leadership from a node whose config file omits captured tables"} {
-		if lines := linesWith(c.nodes[id].Log(), says); len(lines) != 1 {
-			t.Errorf("node %s: got %d lines of log with %q, want 1:\n%s", id, len(lines), says, strings.Join(lines, "\n"))
-		}
-	}
+	c.loggedHandovers(t, first)
 	for _, id := range trioIDs {
 		if id != first {
 			c.renew(t, id, newer)
@@ -84,6 +80,20 @@ func TestATableIsAddedToTheFilesOneAfterTheOther(t *testing.T) {
 	c.removedAndAdded(t)
 }
 
+// loggedHandovers checks that both sides have logged each handover to a node. There is more than one if the other node with the older file
+// wins an election meanwhile, so TestLeadershipGoesToANodeWhoseFileHasWhatIsCovered counts the lines of a single handover.
+func (c *trio) loggedHandovers(t testing.TB, to string) {
+	t.Helper()
+	var offered []string
+	for _, n := range c.nodes {
+		offered = append(offered, linesWith(n.Log(), "leadership is handed over to a node whose config file is complete")...)
+	}
+	taken := linesWith(c.nodes[to].Log(), "this node takes over leadership from a node whose config file omits captured tables")
+	if len(taken) == 0 || len(taken) > len(offered) {
+		t.Errorf("got %q from node %s and %q from the others, want a line on both sides of each handover", taken, to, offered)
+	}
+}
+
 // renew starts a node again with another file.
 func (c *trio) renew(t testing.TB, id, pipelines string) {
 	t.Helper()
@@ -93,8 +103,8 @@ func (c *trio) renew(t testing.TB, id, pipelines string) {
 	c.whole(t)
 }
 
-// waits waits until the pipeline does, because of a table that no rule mentions, and returns who leads.
-func (c *trio) waits(t testing.TB) string {
+// waits waits until the pipeline does, because of a table that no rule mentions.
+func (c *trio) waits(t testing.TB) {
 	t.Helper()
 	var status api.Status
 	eventually(t, time.Minute, func() (problem string) {
@@ -104,7 +114,6 @@ func (c *trio) waits(t testing.TB) string {
 		}
 		return contains("the pipeline's error", status.Pipelines[0].Error, "public.orders is captured by this pipeline, but no rule in the config file mentions the table")
 	})
-	return status.Cluster.Leader
 }
 
 // everywhereWell fails unless nothing is wrong with any node or pipeline.

@@ -61,6 +61,9 @@ func TestLeadershipGoesToANodeWhoseFileHasWhatIsCovered(t *testing.T) {
 			if !strings.Contains(log, "node="+tt.to[0]) || !strings.Contains(log, "instead_of=a") {
 				t.Errorf("got the log %q, want that node %s says it as well", log, tt.to[0])
 			}
+			if strings.Count(log, "leadership is handed over") != 1 || strings.Count(log, "takes over leadership") != 1 {
+				t.Errorf("got the log %q, want one line from each side", log)
+			}
 			// The one that leads now keeps it, and the other says why it does not.
 			next := f.nodes[tt.to[0]]
 			if next.handover.check(t.Context()) {
