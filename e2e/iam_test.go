@@ -89,9 +89,13 @@ stores:
 				all := fmt.Sprint(cluster.PartitionInfo("products", 0).HighWatermark)
 				return contains("consume", s.succeeds(t, "consume", "products", "--from-beginning", "--json", "--limit", all), `"delayed":`)
 			})
-			if problem := contains("consumer lag", s.succeeds(t, "consumer", "lag", s.name+"-delayer-1000"), "products"); problem != "" {
-				t.Error(problem)
-			}
+			eventually(t, time.Minute, func() string { // the delayer commits its offset only after it has published the message
+				out, errs, code := s.command(t, "consumer", "lag", s.name+"-delayer-1000")
+				if code != 0 {
+					return errs
+				}
+				return contains("consumer lag", out, "products")
+			})
 			s.succeeds(t, "check")
 		})
 	}
