@@ -33,16 +33,7 @@ func (w *world) have(from, to int64) {
 func (w *world) sweeps() int {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	return sweeps(w)
-}
-
-func sweeps(w *world) (n int) {
-	for i := range w.messages {
-		if w.messages[i].Table == items && w.messages[i].Sweep > 0 {
-			n++
-		}
-	}
-	return n
+	return w.swept
 }
 
 func (w *world) startBackfill(t *testing.T) {
@@ -111,7 +102,7 @@ func TestARefreshDeletesNoMoreThanHalfOfATable(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newWorld(100)
 		defer w.run(t, refreshes(time.Hour))()
-		w.until(t, 3*time.Hour, "two rounds", func() bool { return sweeps(w) == 2 })
+		w.until(t, 3*time.Hour, "two rounds", func() bool { return w.swept == 2 })
 		w.have(1, 49)
 		w.until(t, 3*time.Hour, "it waits", func() bool {
 			return slices.ContainsFunc(w.view.Backfills, func(one backfill.Backfill) bool {
@@ -119,7 +110,7 @@ func TestARefreshDeletesNoMoreThanHalfOfATable(t *testing.T) {
 			})
 		})
 		w.have(1, 50)
-		w.until(t, 10*time.Minute, "it ends", func() bool { return sweeps(w) == 3 })
+		w.until(t, 10*time.Minute, "it ends", func() bool { return w.swept == 3 })
 		if got := len(w.View().Backfills); got > 3 {
 			t.Errorf("got %d backfills, want the refresh, and the record of the last round", got)
 		}
@@ -240,7 +231,7 @@ func TestACauseThatReturnsMakesThePausesLonger(t *testing.T) {
 		}
 		before := w.sweeps()
 		w.startBackfill(t)
-		w.until(t, 2*time.Minute, "a person does not wait", func() bool { return sweeps(w) > before })
+		w.until(t, 2*time.Minute, "a person does not wait", func() bool { return w.swept > before })
 		end()
 	})
 }
@@ -262,15 +253,15 @@ func TestABackfillClosesNoLossThatCameAfterItBegan(t *testing.T) {
 				defer w.run(t, func(c *backfill.Config) { c.Rate = 1000 })()
 				w.until(t, time.Minute, "it has begun", func() bool { return len(w.messages) > 1000 })
 				lose(w)
-				w.until(t, time.Minute, "it is done", func() bool { return sweeps(w) == 1 })
+				w.until(t, time.Minute, "it is done", func() bool { return w.swept == 1 })
 				pass(time.Second)
 				from := w.came()
 				if left := w.View().Gaps; len(left) != 1 || left[0].To != "2" {
 					t.Fatalf("got the gaps %+v, want the second one", left)
 				}
 				w.until(t, 5*time.Minute, "the second is closed", w.healed)
-				if err := w.complete(from); err != nil || sweeps(w) != 2 {
-					t.Errorf("got %d sweeps, %v; want all rows again", sweeps(w), err)
+				if err := w.complete(from); err != nil || w.swept != 2 {
+					t.Errorf("got %d sweeps, %v; want all rows again", w.swept, err)
 				}
 			})
 		})

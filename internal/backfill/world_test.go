@@ -52,6 +52,7 @@ type world struct {
 	seq      int64
 	messages []kafkasync.Message
 	times    []time.Time // when each message arrived
+	swept    int         // number of the messages that are sweeps of items
 	behind   time.Duration
 	created  uint64        // rows that changes have created
 	refuse   int           // every n-th call of Publish fails; 0: none
@@ -257,6 +258,9 @@ func (o outlet) Publish(ctx context.Context, messages []kafkasync.Message, over 
 		}
 		m.Key = slices.Clone(m.Key) // the page's memory is reused
 		o.messages, o.times = append(o.messages, m), append(o.times, time.Now())
+		if m.Table == items && m.Sweep > 0 {
+			o.swept++
+		}
 	}
 	return nil
 }
