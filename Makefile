@@ -20,7 +20,7 @@ ifndef PACKAGES
 SEQUENTIAL  := $(if $(RACE),./source/mysql/rows ./source/trace ./config ./source/mysql/ddl ./source/sqltree .)
 # The longest packages first, or they would run alone at the end.
 PACKAGES     = ./e2e ./source/mysql ./source/postgres ./delayer ./consumer ./sink/kafka ./deploy ./internal/demo ./internal/devstack \
-	$(filter-out $(SEQUENTIAL),$(patsubst github.com/kafkasync/kafkasync%,.%,$(shell go list ./...)))
+	$(filter-out $(SEQUENTIAL),$(patsubst github.com/kafkasync/kafkasync%,.%,$(shell go list -e ./...)))
 endif
 # With autogroups (see sched(7)), Linux divides CPU time among sessions, and each test server has its own. Without a session of their own,
 # all test processes and the compilers would share the time of one server. Ctrl-C reaches no other session, so not in a terminal.
