@@ -1,0 +1,183 @@
+package e2e_test
+
+import (
+	"context"
+	"encoding/json"
+	"fmt"
+	"io/fs"
+	"net/http"
+	"net/http/httptest"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/kafkasync/kafkasync/internal/api"
+	"github.com/kafkasync/kafkasync/internal/devstack"
+	"github.com/kafkasync/kafkasync/internal/devstack/devtest"
+	"github.com/kafkasync/kafkasync/internal/tier"
+)
+
+// The bounds that docs/embedded.md states.
+const (
+	maxEmbeddedMemory     = 200_000_000 / 1024 // of each of the two processes, in kB
+	maxEmbeddedPerMessage = 150                // bytes on disk
+	maxEmbeddedOverhead   = 32 << 20           // bytes on disk beside the messages
+)
+
+// narrowSite creates a table of two columns, and the config file of a node with kafka: embedded that stores the table in a target.
+func narrowSite(t *testing.T, rows int, target string) (s *site, url string) {
+	t.Helper()
+	url = devtest.Database(t)
+	execute(t, url, "CREATE TABLE items (id bigint, n int NOT NULL) WITH (fillfactor = 50)",
+		fmt.Sprintf("INSERT INTO items SELECT generate_series(1, %d), 0", rows), "ALTER TABLE items ADD PRIMARY KEY (id)", "VACUUM ANALYZE items")
+	pipeline := pipelineText(fmt.Sprint("narrow", sites.Add(1)), url, "- {match: public.items, delay: 0}")
+	s = newSite(t, plain, "embedded", pipeline+"\n  backfill_rate: max")
+	s.guard(t)
+	s.write(t, s.text(t)+fmt.Sprintf("stores:\n- {name: items, table: public.items, %s}\n", target))
+	return s, url
+}
+
+// diskUse returns the bytes in the node's data_dir.
+func (s *site) diskUse(t testing.TB) (bytes int64) {
+	t.Helper()
+	closed(t, filepath.WalkDir(filepath.Join(s.dir, "data"), func(_ string, entry fs.DirEntry, err error) error {
+		if err == nil {
+			if info, err := entry.Info(); err == nil { // the node may have deleted the file meanwhile
+				bytes += info.Size()
+			}
+		}
+		return nil
+	}))
+	return bytes
+}
+
+// storeMemory returns the peak memory of the store process that the node has started, in kB.
+func (n *node) storeMemory(t testing.TB) (kb int) {
+	t.Helper()
+	all, _ := filepath.Glob("/proc/[0-9]*/status") // the pattern is valid
+	for _, file := range all {
+		status, err := os.ReadFile(file)
+		if err != nil || !strings.Contains(string(status), fmt.Sprintf("\nPPid:\t%d\n", n.PID())) {
+			continue
+		}
+		_, peak, _ := strings.Cut(string(status), "VmHWM:")
+		if _, err := fmt.Sscan(peak, &kb); err == nil {
+			return kb
+		}
+	}
+	t.Fatal("the node has no store process")
+	return 0
+}
+
+func (n *node) usage(t testing.TB) string {
+	t.Helper()
+	return fmt.Sprintf("peak memory of the node %d MB, of the store process %d MB; data_dir %d MB",
+		n.memory(t)*1024/1e6, n.storeMemory(t)*1024/1e6, n.site.diskUse(t)/1e6)
+}
+
+// All changes are within one retention period, so the broker keeps all of their messages.
+func TestTheEmbeddedBrokerStaysWithinItsBounds(t *testing.T) {
+	tier.Set(t, tier.Soak)
+	const rows, steps = 500, 10 // with few rows, a batch of messages needs few loads
+	perStep := max(1, number(t, "E2E_ROWS", 500_000)/rows/steps)
+	rounds := steps*perStep + 1
+	app := &receiver{docs: map[string]map[string]any{}, versions: map[string]int64{}}
+	server := httptest.NewServer(app)
+	t.Cleanup(server.Close)
+	s, url := narrowSite(t, rows, fmt.Sprintf("http: {url: %q}", server.URL))
+	n := s.start(t)
+	s.follows(t)
+
+	began := time.Now()
+	for step := 1; step <= steps; step++ {
+		execute(t, url, append([]string{"SET synchronous_commit = off"}, slices.Repeat([]string{"UPDATE items SET n = n + 1"}, perStep)...)...)
+		t.Logf("%d changes committed after %s: %s", step*perStep*rows, time.Since(began).Round(time.Second), n.usage(t))
+	}
+	execute(t, url, "UPDATE items SET n = n + 1") // with a synchronous commit, which flushes the others
+	eventually(t, 30*time.Minute, func() string {
+		if _, said, code := s.command(t, "store", "wait", "items"); code != 0 {
+			t.Logf("the store is behind after %s: %s", time.Since(began).Round(time.Second), n.usage(t))
+			return said
+		}
+		return ""
+	})
+
+	docs, _ := (&storeWorld{app: app}).received(t.Context())
+	for id := 1; id <= rows; id++ {
+		if got := docs[fmt.Sprint(id)]; got["n"] != float64(rounds) {
+			t.Fatalf("document %d: got %v, want n = %d", id, got, rounds)
+		}
+	}
+	nodeKB, storeKB, disk := n.memory(t), n.storeMemory(t), s.diskUse(t)
+	t.Logf("%d changes in %s: %s", rounds*rows, time.Since(began).Round(time.Second), n.usage(t))
+	if max(nodeKB, storeKB) > maxEmbeddedMemory {
+		t.Errorf("got %d kB in the node and %d kB in the store process, want at most %d kB in each", nodeKB, storeKB, maxEmbeddedMemory)
+	}
+	if limit := int64((rounds+1)*rows*maxEmbeddedPerMessage + maxEmbeddedOverhead); disk > limit {
+		t.Errorf("got %d bytes on disk, want at most %d", disk, limit)
+	}
+}
+
+// The test prints the times of docs/embedded.md, and asserts none of them. With -run NAME/load it ends after the initial load.
+func TestTheEmbeddedBrokerResendsAllRows(t *testing.T) {
+	tier.Set(t, tier.Soak)
+	rows := number(t, "E2E_RESEND_ROWS", 50_000)
+	devtest.Need(t, devstack.ComponentOpenSearch)
+	engine, err := devstack.StartOpenSearchWith(t.Context(), "-Xms1g -Xmx1g") // as in the benchmarks
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { closed(t, engine.Close()) })
+	search := searchIndex{engine.URL(), "items"}
+	s, _ := narrowSite(t, rows, fmt.Sprintf("opensearch: {url: %q, index: %s}", search.url, search.alias))
+	began, n := time.Now(), s.start(t)
+	// A load is complete once the index has had so many writes, and the store has finished its sweep.
+	await := func(t *testing.T, writes int) {
+		eventually(t, time.Hour, func() string {
+			moment(t, 250*time.Millisecond)
+			got, err := search.writes(t.Context())
+			if err != nil || got < writes {
+				return fmt.Sprintf("got %d writes, %v, want %d", got, err, writes)
+			}
+			status, err := s.everything(t.Context())
+			if err != nil || len(status.Stores) != 1 || status.Stores[0].State != api.StoreFollowing {
+				return fmt.Sprintf("got %+v, %v, want that the store follows", status.Stores, err)
+			}
+			return ""
+		})
+		took := time.Since(began)
+		t.Logf("%d rows in %.1f s, %.0f rows/s: %s", rows, took.Seconds(), float64(rows)/took.Seconds(), n.usage(t))
+	}
+	t.Run("load", func(t *testing.T) { await(t, rows) })
+	t.Run("resend", func(t *testing.T) {
+		loaded, err := search.writes(t.Context())
+		if err != nil {
+			t.Fatalf("the resend needs the subtest load: %v", err)
+		}
+		n.kill(t)
+		began, n = time.Now(), s.start(t)
+		await(t, loaded+rows)
+	})
+}
+
+// writes returns how many documents were written to the index, overwritten ones included.
+func (x searchIndex) writes(ctx context.Context) (int, error) {
+	body, err := x.ask(ctx, http.MethodGet, "/_stats/indexing", "")
+	if err != nil {
+		return 0, err
+	}
+	var stats struct {
+		All struct {
+			Primaries struct {
+				Indexing struct {
+					Total int `json:"index_total"`
+				} `json:"indexing"`
+			} `json:"primaries"`
+		} `json:"_all"`
+	}
+	err = json.Unmarshal([]byte(body), &stats)
+	return stats.All.Primaries.Indexing.Total, err
+}
