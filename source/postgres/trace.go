@@ -72,7 +72,7 @@ func (c *traceCatalog) analyze(ctx context.Context, s *documentStatement) (*sour
 
 // Explain implements trace.Catalog.
 func (c *traceCatalog) Explain(ctx context.Context, l *source.Lookup) ([]trace.Access, error) {
-	plan, err := c.accesses(ctx, lookupSQL(l, func(int) string { return "(SELECT '{}'::text[])" }, "''")) // arrays of unknown length
+	plan, err := c.accesses(ctx, lookupSQL(l, func(int) string { return "(SELECT '{}'::text[])" }, trace.PageKeys, "''")) // arrays of unknown length
 	return plan, lookupFailure(err)
 }
 
@@ -174,16 +174,18 @@ func (s *Source) NewFinder(checkpoint func() source.Position) source.Finder {
 }
 
 // lookupSQL returns the statement for one page of a lookup. It returns the cursor of each key, and its columns. array returns the SQL for
-// the values of an input, as a text[].
-func lookupSQL(l *source.Lookup, array func(input int) string, after string) string {
+// the values of an input, as a text[] of at most count elements.
+func lookupSQL(l *source.Lookup, array func(input int) string, count int, after string) string {
 	var arrays, names, typed []string
 	for i, typeName := range l.Types {
 		name := "c" + strconv.Itoa(i+1)
 		arrays, names, typed = append(arrays, array(i)), append(names, name), append(typed, name+"::"+typeName+" AS "+name)
 	}
 	const cursor = `ROW(k.*)::text COLLATE "C"`
-	// OFFSET 0 makes the server convert each value once.
-	rows := fmt.Sprintf("SELECT %s FROM unnest(%s) u (%s) OFFSET 0", strings.Join(typed, ", "), strings.Join(arrays, ", "), strings.Join(names, ", "))
+	// LIMIT makes the server convert each value once. It also corrects the planner, which expects 10 elements in an array: for the 10
+	// categories that it imagines it would scan the table of products, where the index serves one.
+	rows := fmt.Sprintf("SELECT %s FROM unnest(%s) u (%s) LIMIT %d",
+		strings.Join(typed, ", "), strings.Join(arrays, ", "), strings.Join(names, ", "), count)
 	return trace.With(l, rows) + fmt.Sprintf("SELECT DISTINCT %s, k.* FROM (%s) k WHERE %[1]s > %[3]s ORDER BY 1 LIMIT %d", cursor, l.SQL, after, trace.PageKeys)
 }
 
@@ -194,7 +196,7 @@ func (c *documentConn) Find(ctx context.Context, page trace.Page) (keys [][]sour
 		params = append(params, nullableArray(page.Rows, i))
 	}
 	params = append(params, append([]byte{}, page.After...)) // nil would be NULL
-	sql := lookupSQL(page.Lookup, func(i int) string { return fmt.Sprintf("$%d::text[]", i+1) }, fmt.Sprintf("$%d", len(params)))
+	sql := lookupSQL(page.Lookup, func(i int) string { return fmt.Sprintf("$%d::text[]", i+1) }, len(page.Rows), fmt.Sprintf("$%d", len(params)))
 	result := c.conn.PgConn().ExecParams(ctx, sql, params, nil, nil, nil).Read()
 	if result.Err != nil {
 		if err = lookupFailure(result.Err); !errors.Is(err, source.ErrLookupFailed) {

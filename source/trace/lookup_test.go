@@ -8,7 +8,9 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"time"
 
+	"github.com/kafkasync/kafkasync/internal/devstack/devtest"
 	"github.com/kafkasync/kafkasync/source"
 	"github.com/kafkasync/kafkasync/source/documents"
 	"github.com/kafkasync/kafkasync/source/mysql"
@@ -157,6 +159,21 @@ func numbers(from, to int) (rows [][]source.Value) {
 		rows = append(rows, []source.Value{{Kind: source.Int, Bytes: fmt.Append(nil, n)}})
 	}
 	return rows
+}
+
+func TestTheLookupOfOneRowUsesTheIndexOnPostgres(t *testing.T) {
+	t.Parallel()
+	db := newDatabase(t, pg)
+	db.run(t, "CREATE TABLE p (id int PRIMARY KEY)", "CREATE TABLE r (id int PRIMARY KEY, x int)", "CREATE INDEX r_x ON r (x)")
+	db.fill(t, "r", "n, n / 500", 10000) // 10 values of x would be half of the table
+	db.run(t, "ANALYZE r")
+	l := db.only(t, db.trace(t, "SELECT r.id FROM r JOIN p ON p.id = r.x"), "p")
+	must(t, db.finder.Find(t.Context(), db.table("r"), l, numbers(3, 3), func([][]source.Value) error { return nil }))
+	db.finder.Close(t.Context()) // a session reports its statistics when it ends
+	devtest.Until(t, time.Minute, "the index to have returned the 500 rows", func() bool {
+		rows, err := db.query("SELECT 1 FROM pg_stat_user_indexes WHERE indexrelname = 'r_x' AND idx_tup_read >= 500")
+		return err == nil && len(rows) == 1
+	})
 }
 
 func TestManyRowsAndManyKeysComeInBoundedBatches(t *testing.T) {
