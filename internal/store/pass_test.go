@@ -2,6 +2,7 @@ package store
 
 import (
 	"context"
+	"maps"
 	"slices"
 	"sync"
 	"testing"
@@ -39,6 +40,40 @@ func (r *rig) verify(repair bool) record.Counts {
 		r.t.Fatal(err)
 	}
 	return r.record.Verification.Counts
+}
+
+// lister is a rig that also lists hashes without their IDs, and counts the pages that are read with them.
+type lister struct {
+	*rig
+	detailed int
+}
+
+func (l *lister) HashList(ctx context.Context, fill string, ids []string) ([]uint64, bool, error) {
+	hashes, err := l.rig.Hashes(ctx, fill, ids)
+	return slices.Collect(maps.Values(hashes)), true, err
+}
+
+func (l *lister) Hashes(ctx context.Context, fill string, ids []string) (map[string]uint64, error) {
+	l.detailed++
+	return l.rig.Hashes(ctx, fill, ids)
+}
+
+func TestOnlyAPageWithADifferenceIsReadWithItsIDs(t *testing.T) {
+	withRig(t, 0, func(t *testing.T, r *rig) {
+		for i := range 5 * maxKeys {
+			r.rows[key(i)], r.docs[key(i)] = key(i), Document{ID: key(i), Version: 2, Body: body(key(i))}
+		}
+		target := &lister{rig: r}
+		r.fill.target.Reader = target
+		r.set(10, 11, "changed")
+		r.set(2*maxKeys, 2*maxKeys+1, "hidden")
+		delete(r.docs, key(4*maxKeys))
+		r.record.Served.RequestPass("a test", source.Commit{})
+		want := record.PassProgress{Walked: true, Checked: 5*maxKeys - 1, Written: 2, Deleted: 1}
+		if got := r.reconcile(); got.PassProgress != want || r.differences() != 0 || target.detailed != 3 {
+			t.Errorf("got %+v, %d differences and %d pages with IDs, want %+v, none and 3", got, r.differences(), target.detailed, want)
+		}
+	})
 }
 
 func TestAPassWritesOnlyWhatDiffers(t *testing.T) {

@@ -2,6 +2,7 @@ package store
 
 import (
 	"context"
+	"maps"
 	"math"
 	"slices"
 	"sync"
@@ -170,9 +171,12 @@ func (f *fill) loadHashes(ctx context.Context, ids []string) (map[string]pair, e
 
 // readHashes adds the target's side to each pair.
 func (f *fill) readHashes(ctx context.Context, pairs map[string]pair) error {
-	ids := make([]string, 0, len(pairs))
-	for id := range pairs {
-		ids = append(ids, id)
+	ids := slices.Collect(maps.Keys(pairs))
+	if equal, err := f.allEqual(ctx, ids, pairs); err != nil || equal {
+		for id, p := range pairs {
+			pairs[id] = pair{want: p.want, got: p.want}
+		}
+		return err
 	}
 	hashes, err := f.target.Reader.Hashes(ctx, f.name, ids)
 	for id, p := range pairs {
@@ -180,6 +184,24 @@ func (f *fill) readHashes(ctx context.Context, pairs map[string]pair) error {
 		pairs[id] = p
 	}
 	return err
+}
+
+// allEqual is the fast path for a page without a difference. A document contains its key, so equal sets of hashes mean equal documents.
+func (f *fill) allEqual(ctx context.Context, ids []string, pairs map[string]pair) (bool, error) {
+	lister, ok := f.target.Reader.(HashLister)
+	if !ok {
+		return false, nil
+	}
+	got, ok, err := lister.HashList(ctx, f.name, ids)
+	want := make([]uint64, 0, len(pairs))
+	for _, p := range pairs {
+		if p.want.exists {
+			want = append(want, p.want.hash)
+		}
+	}
+	slices.Sort(got)
+	slices.Sort(want)
+	return ok && slices.Equal(got, want), err
 }
 
 // compare returns both hashes of each document, and sees every acknowledged write.

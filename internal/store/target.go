@@ -74,6 +74,12 @@ type VersionReader interface {
 	Versions(ctx context.Context, fill string, ids []string) (map[string]Stored, error)
 }
 
+// HashLister is a Reader that returns hashes at less cost without their IDs.
+type HashLister interface {
+	// HashList returns the values of Reader.Hashes in any order. ok is false if the target cannot do that for the fill.
+	HashList(ctx context.Context, fill string, ids []string) (hashes []uint64, ok bool, err error)
+}
+
 // Refresher is a Reader whose writes become searchable only after a while.
 type Refresher interface {
 	// Refresh makes all acknowledged writes searchable.

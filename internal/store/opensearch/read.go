@@ -3,6 +3,7 @@ package opensearch
 import (
 	"context"
 	"fmt"
+	"maps"
 	"net/http"
 	"slices"
 	"strconv"
@@ -30,16 +31,20 @@ type searchResult struct {
 	Scroll string               `json:"_scroll_id"`
 	Shards struct{ Failed int } `json:"_shards"`
 	Hits   struct {
-		Hits []struct {
-			ID      string `json:"_id"`
-			Version int64  `json:"_version"`
-			Fields  struct {
-				V [1]int64  `json:"kafkasync.v"`
-				H [1]string `json:"kafkasync.h"`
-			} `json:"fields"`
-		} `json:"hits"`
+		Hits []hit `json:"hits"`
 	} `json:"hits"`
 }
+
+type hit struct {
+	ID      string `json:"_id"`
+	Version int64  `json:"_version"`
+	Fields  struct {
+		V [1]int64  `json:"kafkasync.v"`
+		H [1]string `json:"kafkasync.h"`
+	} `json:"fields"`
+}
+
+func (h *hit) stored() store.Stored { return storedOf(h.Version, h.Fields.V[0], h.Fields.H[0]) }
 
 // List implements store.Reader. It uses a scroll, which is the one way through a whole index that both engines have.
 func (x *Index) List(ctx context.Context, fill string, below int64, after string) (ids []string, next string, err error) {
@@ -56,8 +61,8 @@ func (x *Index) List(ctx context.Context, fill string, below int64, after string
 		x.EndList(ctx, result.Scroll)
 		return nil, "", err
 	}
-	for _, hit := range result.Hits.Hits {
-		ids = append(ids, hit.ID)
+	for i := range result.Hits.Hits {
+		ids = append(ids, result.Hits.Hits[i].ID)
 	}
 	if len(ids) == listed {
 		return ids, result.Scroll, nil
@@ -114,6 +119,22 @@ func (x *Index) Hashes(ctx context.Context, fill string, ids []string) (map[stri
 	return hashes, err
 }
 
+// HashList implements store.HashLister. _id is a stored field, and reading it costs the engine twice as much as all the rest.
+func (x *Index) HashList(ctx context.Context, fill string, ids []string) (hashes []uint64, ok bool, err error) {
+	if fast, err := x.hasDocValues(ctx, fill); err != nil || !fast {
+		return nil, false, err
+	}
+	ids = slices.DeleteFunc(slices.Clone(ids), func(id string) bool { return !isID(id) })
+	found, err := x.searchDocValues(ctx, fill, ids, map[string]any{"stored_fields": "_none_"})
+	if statusOf(err) == http.StatusBadRequest { // as in Hashes
+		return nil, false, nil
+	}
+	for i := range found {
+		hashes = append(hashes, found[i].stored().Hash)
+	}
+	return hashes, err == nil, err
+}
+
 // docValues remembers whether the index of a fill has doc values for the hash. The indexes of earlier releases have none.
 type docValues struct {
 	fill    string
@@ -146,26 +167,32 @@ func storedOf(version, ours int64, hash string) store.Stored {
 
 // searchVersions is Versions as of the last refresh.
 func (x *Index) searchVersions(ctx context.Context, fill string, ids []string) (map[string]store.Stored, error) {
+	found, err := x.searchDocValues(ctx, fill, ids, map[string]any{"_source": false})
+	stored := make(map[string]store.Stored, len(found))
+	for i := range found {
+		stored[found[i].ID] = found[i].stored()
+	}
+	return stored, err
+}
+
+// searchDocValues returns the versions and hashes of documents. request says which stored fields the engine loads.
+func (x *Index) searchDocValues(ctx context.Context, fill string, ids []string, request map[string]any) ([]hit, error) {
 	if len(ids) == 0 {
 		return nil, nil
 	}
+	maps.Copy(request, map[string]any{
+		"size": len(ids), "version": true, "track_total_hits": false,
+		"docvalue_fields": []string{"kafkasync.v", "kafkasync.h"}, "query": map[string]any{"ids": map[string]any{"values": ids}},
+	})
 	var result searchResult
 	path := "/_search?allow_partial_search_results=false&filter_path=_shards.failed,hits.hits._id,hits.hits._version,hits.hits.fields"
-	err := x.client.send(ctx, http.MethodPost, pathOf(x.indexOf(fill), path), map[string]any{
-		"size": len(ids), "_source": false, "version": true, "track_total_hits": false,
-		"docvalue_fields": []string{"kafkasync.v", "kafkasync.h"}, "query": map[string]any{"ids": map[string]any{"values": ids}},
-	}, &result)
-	if err != nil {
+	if err := x.client.send(ctx, http.MethodPost, pathOf(x.indexOf(fill), path), request, &result); err != nil {
 		return nil, err
 	}
 	if result.Shards.Failed > 0 {
 		return nil, fmt.Errorf("reading the hashes of %s: %d shards have failed", x.indexOf(fill), result.Shards.Failed)
 	}
-	stored := make(map[string]store.Stored, len(ids))
-	for _, hit := range result.Hits.Hits {
-		stored[hit.ID] = storedOf(hit.Version, hit.Fields.V[0], hit.Fields.H[0])
-	}
-	return stored, nil
+	return result.Hits.Hits, nil
 }
 
 // Versions implements store.VersionReader.
