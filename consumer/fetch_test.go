@@ -50,21 +50,21 @@ func TestTheMarkerOfATransactionIsNotLeftToDo(t *testing.T) {
 }
 
 // Each fetch lists all partitions. A backlog needs fetches that follow each other closely, an idle consumer does not.
-func TestAConsumerOfManyPartitionsAsksSeldomUnlessItHasMuchToRead(t *testing.T) {
+func TestAConsumerAsksSeldomUnlessItHasMuchToRead(t *testing.T) {
 	t.Parallel()
-	s, cluster := newFakeStage(t, 400)
+	s, cluster := newFakeStage(t, 4)
 	var wait atomic.Int32
 	cluster.Fault(kfake.Fault{Keys: []kmsg.Key{kmsg.Fetch}, Observe: true, Count: -1, When: func(r kmsg.Request) bool {
 		wait.Store(r.(*kmsg.FetchRequest).MaxWaitMillis)
 		return false
 	}})
 	run(t, s.config(), &recorder{})
-	eventually(t, "fetches wait for 200 ms", func() bool { return wait.Load() == 200 })
+	eventually(t, "fetches wait for 500 ms", func() bool { return wait.Load() == 500 })
 	eventually(t, "fetches wait for 50 ms", func() bool {
 		s.publish(t, 0, 0, 100)
 		return wait.Load() == 50
 	})
-	eventually(t, "fetches wait for 200 ms again", func() bool { return wait.Load() == 200 })
+	eventually(t, "fetches wait for 500 ms again", func() bool { return wait.Load() == 500 })
 }
 
 // Kafka 3.6 and 3.7 read from tiered storage only for as long as the fetch waits. Then they answer with the partition's end, and no records.

@@ -21,6 +21,8 @@ const (
 	checkInterval = 5 * time.Millisecond
 	// commitEvery is the time between two commits. It bounds what is handled again after a crash.
 	commitEvery = 200 * time.Millisecond
+	// idleEvery is how often a member wakes up that has nothing to handle or to commit.
+	idleEvery = time.Second
 )
 
 // member is one membership of the group. One goroutine owns it: it polls, looks for records of idle
@@ -84,7 +86,7 @@ var _ recordWaker = (*group.Kafka)(nil)
 func (m *member) run(ctx context.Context) error {
 	m.idleWait = checkInterval
 	if w, ok := m.group.(recordWaker); ok && w.WakeOnRecords(checkInterval) == nil { // without a pipe, idle partitions are polled
-		m.idleWait = commitEvery
+		m.idleWait = idleEvery
 	}
 	if err := m.group.Subscribe(m.cfg.Topics); err != nil {
 		return fmt.Errorf("subscribing to topics: %w", m.cfg.explain(err))
@@ -159,20 +161,22 @@ func (m *member) workerEnded(ctx context.Context, p *partition) error {
 // startWorkers gives a worker to each idle partition that has records, and restarts those whose offset is not there any
 // more. It returns how long Poll may wait before the next look.
 func (m *member) startWorkers(ctx context.Context) (time.Duration, error) {
-	limit := commitEvery
+	limit := idleEvery
 	var gone []rdkafka.Place
 	for at, p := range m.Partitions {
 		if p.busy || p.stopping || m.lingering[at] != nil {
+			limit = min(limit, commitEvery)
 			continue
 		}
 		if p.gap != nil {
+			limit = min(limit, commitEvery)
 			m.askOnGap(ctx, p)
 			continue
 		}
 		b := p.take()
 		m.showFetchError(ctx, p, b != nil)
 		if b == nil {
-			limit = m.idleWait
+			limit = min(limit, m.idleWait)
 			switch err := p.readError(); {
 			case err == nil:
 			case rdkafka.IsOutOfRange(err), errors.Is(err, errRecreated), errors.Is(err, errOffsetMoved):
@@ -184,7 +188,7 @@ func (m *member) startWorkers(ctx context.Context) (time.Duration, error) {
 		}
 		// The end of ctx does not cancel a handler: leave waits for it.
 		handling, cancel := context.WithCancelCause(context.WithoutCancel(ctx))
-		p.busy, p.cancel = true, cancel
+		p.busy, p.cancel, limit = true, cancel, min(limit, commitEvery)
 		m.working.Go(func() { m.worker.run(handling, p, b) })
 	}
 	return limit, m.Restart(ctx, gone)

@@ -16,6 +16,8 @@ import (
 const (
 	// pollEvery is how often the member looks for new records; no delay is shorter than a second.
 	pollEvery = 50 * time.Millisecond
+	// idlePollEvery replaces pollEvery once no record has arrived for idleAfter.
+	idlePollEvery, idleAfter = 500 * time.Millisecond, 2 * time.Second
 	// revokeGrace is how long a partition that is taken away waits for the acknowledgement of the batch in flight.
 	revokeGrace = 5 * time.Second
 
@@ -46,6 +48,8 @@ type member struct {
 	order      []*partition                  // those of Assignment, in the order in which send asks them
 	outOfRange map[rdkafka.PartitionKey]bool // see Delayer
 	found      <-chan offsetPoll             // the results of the poller
+
+	tookAt time.Time // when a record was last taken, or a partition opened
 
 	share, maxRecords int      // the largest size of a chunk in bytes, and in records
 	free              []*chunk // for newChunk
@@ -102,8 +106,10 @@ func (m *member) step(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	if took > 0 && !m.inFlight {
-		wait = 0
+	if took > 0 {
+		if m.tookAt = time.Now(); !m.inFlight {
+			wait = 0
+		}
 	}
 	// If messages are due and the membership needs a new confirmation, all offsets are sent.
 	if err := m.Commit(!m.isConfirmed() && m.due(now)); err != nil {
@@ -150,6 +156,9 @@ func (m *member) send(now reading) time.Duration {
 		return pollEvery
 	}
 	wait := pollEvery
+	if time.Since(m.tookAt) > idleAfter {
+		wait = idlePollEvery
+	}
 	b := m.batch
 	b.reset(!m.probed && !now.known)
 	for i, p := range m.order {

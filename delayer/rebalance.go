@@ -41,7 +41,7 @@ func (m *member) heard(ctx context.Context, said error) error {
 
 // open begins to read a partition.
 func (m *member) open(p *partition, feed group.Feed) {
-	p.feed = feed
+	p.feed, m.tookAt = feed, time.Now()
 	m.order = append(m.order, p)
 	delete(m.outOfRange, p.place.Key())
 }

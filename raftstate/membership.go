@@ -18,8 +18,8 @@ import (
 	"github.com/kafkasync/kafkasync/raftstate/state"
 )
 
-// maintainEvery is the pause between two checks of the members by the leader.
-const maintainEvery = 100 * time.Millisecond
+// maintainEvery is the pause between two checks of the members by the leader, and maintainAloneEvery that of a node without a cluster.
+const maintainEvery, maintainAloneEvery = 100 * time.Millisecond, 5 * time.Second
 
 // membership changes the members of the cluster, on the node that leads.
 type membership struct {
@@ -201,13 +201,16 @@ func (m *membership) refuse(ctx context.Context, id, address string) error {
 func (m *membership) maintain(ctx context.Context, r *raft.Raft, self raft.Server, ended <-chan struct{}) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	for {
+	for pause := maintainEvery; ; {
 		select {
 		case <-ctx.Done():
 			return
 		case <-ended:
 			return
-		case <-time.After(maintainEvery):
+		case <-time.After(pause):
+		}
+		if m.cfg.Address == "" {
+			pause = maintainAloneEvery
 		}
 		if err := m.update(ctx, r, self); err != nil {
 			m.cfg.Logger.Debug("managing cluster membership", "err", err)

@@ -65,6 +65,7 @@ type Assignment[P any] struct {
 	leaving *leaving[P]
 
 	nextCommit time.Time // when the next commit is due
+	settled    bool      // the last call of Commit has found nothing to commit, so Turn need not return at nextCommit
 	sentAt     time.Time // when the last commit was sent
 	all        bool      // the next commit sends all offsets, not only those that have changed
 
@@ -104,7 +105,10 @@ func (a *Assignment[P]) Turn(ctx context.Context, limit time.Duration) (said, er
 	if err := a.advance(ctx); err != nil {
 		return nil, err
 	}
-	event, err := a.member.Poll(min(limit, max(0, time.Until(a.nextCommit))))
+	if !a.settled {
+		limit = min(limit, max(0, time.Until(a.nextCommit)))
+	}
+	event, err := a.member.Poll(limit)
 	if err != nil {
 		return nil, fmt.Errorf("polling the consumer group: %w", a.work.Explain(err))
 	}

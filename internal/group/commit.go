@@ -17,7 +17,7 @@ func (a *Assignment[P]) IsIdle() bool { return a.waiting == nil && !a.Committing
 // others as well.
 func (a *Assignment[P]) Commit(all bool) error {
 	now := time.Now()
-	if now.Before(a.nextCommit) {
+	if a.settled = false; now.Before(a.nextCommit) {
 		return nil
 	}
 	a.nextCommit = now.Add(a.work.Every)
@@ -26,6 +26,7 @@ func (a *Assignment[P]) Commit(all bool) error {
 	}
 	places := a.done(slices.Collect(maps.Values(a.Partitions)), all || a.all)
 	if a.all = false; len(places) == 0 {
+		a.settled = a.waiting == nil && a.leaving == nil
 		return nil
 	}
 	a.Committing, a.sentAt = true, now

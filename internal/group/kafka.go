@@ -96,7 +96,7 @@ func Join(admin *rdkafka.Admin, brokers []string, group string, size int, s Sett
 	chosen := s.User[wait] != "" && s.Fixed[wait] == ""
 	return &Kafka{
 		Consumer: consumer, Offsets: &rdkafka.Offsets{Admin: admin, Consumer: consumer}, log: log, name: group, size: size,
-		admin: admin, token: s.Token, properties: properties, pace: newPace(time.Duration(ms)*time.Millisecond, size, chosen),
+		admin: admin, token: s.Token, properties: properties, pace: newPace(time.Duration(ms)*time.Millisecond, chosen),
 	}, nil
 }
 

@@ -6,8 +6,8 @@ import (
 )
 
 const (
-	// maxIdleWait keeps delay messages within a second of being due when a bulk change ends a quiet time.
-	maxIdleWait = 500 * time.Millisecond
+	// idleWait keeps delay messages within a second of being due when a bulk change ends a quiet time.
+	idleWait = 500 * time.Millisecond
 	// quietAfter is how long a member must have taken little to count as idle.
 	quietAfter = 2 * time.Second
 	// recordWeight is what a record counts beside its value. With it, the least that is fetched ahead of a partition, 50 records or
@@ -22,8 +22,8 @@ const (
 // pace chooses how long a broker may hold a fetch that finds no records (fetch.wait.max.ms). New records end the wait at once.
 //
 // A backlog needs a short wait. librdkafka has one fetch at a time under way to a broker, and leaves out the partitions that have enough
-// fetched ahead. While the broker holds it, those get nothing more. An idle member needs a long wait: each fetch and each answer lists all
-// partitions, which makes megabytes a second for a thousand of them.
+// fetched ahead. While the broker holds it, those get nothing more. An idle member needs a long wait: each fetch costs CPU time, and each
+// fetch and each answer lists all partitions, which makes megabytes a second for a thousand of them.
 type pace struct {
 	busy, idle time.Duration
 	taken      atomic.Int64 // the weight of the records that were taken since began; the feeds add to it
@@ -34,10 +34,10 @@ type pace struct {
 }
 
 // newPace returns the pace of a member that begins with the wait busy. If the user has chosen that, it stays also while the member is idle.
-func newPace(busy time.Duration, partitions int, chosen bool) *pace {
+func newPace(busy time.Duration, chosen bool) *pace {
 	p := &pace{busy: busy, idle: busy, wait: busy, began: time.Now()}
 	if !chosen {
-		p.idle = max(busy, min(time.Duration(partitions)*time.Millisecond/2, maxIdleWait))
+		p.idle = max(busy, idleWait)
 	}
 	return p
 }
