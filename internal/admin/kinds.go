@@ -35,6 +35,7 @@ func commandKinds() []commandKind {
 		kindOf("store/steer", (*Operator).steerStore, nil),
 		kindOf("store/wait", (*Operator).waitStore, nil),
 		kindOf("store/report", (*Operator).reportStore, nil),
+		kindOf("store/listen", (*Operator).listenStore, nil),
 		kindOf("", (*Operator).changeMembers, nil), // raftstate forwards these two
 		kindOf("", (*Operator).transfer, nil),
 	}
@@ -92,6 +93,10 @@ func (op *Operator) steerStore(ctx context.Context, o api.SteerStore) (api.Resul
 
 func (op *Operator) reportStore(ctx context.Context, o api.ReportStore) (api.Result, error) {
 	return op.Stores.Report(ctx, o)
+}
+
+func (op *Operator) listenStore(ctx context.Context, o api.ListenStore) (api.Result, error) {
+	return op.Stores.Listen(ctx, o)
 }
 
 func (op *Operator) waitStore(ctx context.Context, o api.WaitStore) (api.Result, error) {

@@ -32,6 +32,7 @@ type Stores interface {
 	Steer(ctx context.Context, o api.SteerStore) (api.Result, error)
 	Wait(ctx context.Context, o api.WaitStore) (api.Result, error)
 	Report(ctx context.Context, o api.ReportStore) (api.Result, error)
+	Listen(ctx context.Context, o api.ListenStore) (api.Result, error)
 }
 
 // Delays are the delayers of this node.
@@ -89,7 +90,7 @@ func (op *Operator) carryOut(ctx context.Context, o api.Order) (api.Result, erro
 		result, err = kind.carryOut(op, ctx, o)
 	}
 	switch o.(type) {
-	case api.ReportStore, api.WaitStore: // they come all the time, and their senders see the errors
+	case api.ReportStore, api.ListenStore, api.WaitStore: // they come all the time, and their senders see the errors
 		return result, err
 	}
 	switch {

@@ -111,4 +111,7 @@ func (o SteerStore) Command() string {
 func (ReportStore) Command() string { return CommandLine{"stores"}.String() }
 
 // Command implements Order.
+func (ListenStore) Command() string { return CommandLine{"stores"}.String() }
+
+// Command implements Order.
 func (o WaitStore) Command() string { return CommandLine{"store", "wait", o.Store}.String() }

@@ -119,6 +119,14 @@ type ReportStore struct {
 	Report json.RawMessage `json:"report"` // a record.Report, of which a node may not know all fields
 }
 
+// ListenStore is a long poll between two reports of a process. The leader responds once its record.Answer.News differs from News, or
+// after Timeout. Like ReportStore, it is no part of the public contract.
+type ListenStore struct {
+	Store   string        `json:"store"`
+	News    int64         `json:"news"`
+	Timeout time.Duration `json:"timeout"`
+}
+
 // StoresJSON returns stores without a nil list, which would be null.
 func StoresJSON(stores []Store) []Store {
 	all := make([]Store, len(stores))

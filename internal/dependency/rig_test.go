@@ -38,10 +38,11 @@ func shopTrace() *source.Trace {
 // rig is a tracker with its cluster, database and Kafka. A lookup finds the product "10" + id for a row.
 type rig struct {
 	*dependency.Tracker
-	t      *testing.T
-	router *route.Router
-	buf    route.Buffer
-	ended  chan error
+	t       *testing.T
+	router  *route.Router
+	buf     route.Buffer
+	ended   chan error
+	changed wait.Signal
 
 	mu       sync.Mutex
 	fills    []dependency.Fill
@@ -89,6 +90,7 @@ func (r *rig) with(do func()) {
 }
 
 func (r *rig) pass(d time.Duration) {
+	r.changed.Broadcast() // the test may have edited the fills
 	wait.For(r.t.Context(), d)
 	synctest.Wait()
 }
@@ -167,6 +169,7 @@ func (r *rig) Send(_ context.Context, messages []kafkasync.Message) error {
 
 func (r *rig) NewFinder(func() source.Position) source.Finder { return r }
 
+func (r *rig) Changed() <-chan struct{}                      { return r.changed.Next() }
 func (r *rig) Close(context.Context)                         {}
 func (r *rig) Position() source.Position                     { return "1" }
 func (r *rig) GaveUp() bool                                  { return r.gaveUp }

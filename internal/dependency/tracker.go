@@ -40,6 +40,8 @@ type Fill struct {
 type Records interface {
 	// Fills returns the live fills of the pipeline, in a fixed order.
 	Fills() []Fill
+	// Changed returns a channel that is closed at the next change of a store's record.
+	Changed() <-chan struct{}
 	// RequestPass returns once the cluster has stored that a fill needs a pass after the commit. A fill that has ended is no error.
 	RequestPass(ctx context.Context, f *Fill, why string, after source.Commit) error
 }
@@ -71,7 +73,7 @@ type Tracker struct {
 }
 
 const (
-	// pollEvery is the pause between two reads of the live fills.
+	// pollEvery is the least time between two reads of the live fills.
 	pollEvery = 200 * time.Millisecond
 	// describeEvery is the pause between two attempts to describe a root table.
 	describeEvery = 10 * time.Second
@@ -230,9 +232,15 @@ func (t *Tracker) Run(ctx context.Context, out pipeline.Sender) error {
 // watch replaces the followers whenever the live fills change, until the run has to restart or ctx ends.
 func (t *Tracker) watch(ctx context.Context) error {
 	for wait.For(ctx, pollEvery) {
+		changed := t.cfg.Records.Changed() // before the fills are read, so that no change is missed
 		fills, present := t.cfg.Records.Fills(), t.followed.Load()
 		switch {
 		case !present.partial && sameFills(fills, present.fills) && (!present.undescribed || time.Since(present.made) < describeEvery):
+			select {
+			case <-changed:
+			case <-time.After(describeEvery):
+			case <-ctx.Done():
+			}
 		case t.outgrown(fills):
 			t.cfg.Logger.InfoContext(ctx, "the pipeline restarts, because its stores need other tables or columns")
 			return pipeline.ErrRestart

@@ -27,6 +27,8 @@ type storeRecords struct {
 
 func (r storeRecords) Fills() []dependency.Fill { return r.node.stores.Fills(r.pipeline) }
 
+func (r storeRecords) Changed() <-chan struct{} { return r.node.stores.Changed() }
+
 func (r storeRecords) RequestPass(ctx context.Context, f *dependency.Fill, why string, after source.Commit) error {
 	return r.node.stores.RequestPass(ctx, f, why, after)
 }

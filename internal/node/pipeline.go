@@ -86,7 +86,7 @@ func (n *Node) newPipeline(p config.Pipeline) (supervisor.Pipeline, error) {
 	return supervisor.Pipeline{
 		Name: p.Name, Status: pipe.Status(), Source: source, Slotless: !database.HasSlots(n.cfg, p), Backfills: stored, Outlet: outlet,
 		Router: router, Topics: router.Topics, Captures: router.Captures, Mentions: n.mentions(p.Name, router), RefusedSchemas: formats.refusals,
-		Supervisor: supervisor.New(supervised), Dependencies: tracker,
+		Supervisor: supervisor.New(supervised), Dependencies: tracker, Hurry: pipe.Hurry,
 	}, nil
 }
 

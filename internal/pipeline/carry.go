@@ -22,7 +22,7 @@ func (p *Pipeline) carry(ctx context.Context, lease *runLease, from source.Posit
 	publishCtx, endPublish := wait.Outliving(ctx, flightGrace)
 	defer endPublish()
 
-	acked := &progress{}
+	acked := &progress{moved: make(chan struct{}, 1)}
 	touched := &touchedRows{lookUp: p.cfg.LookUp, lease: lease, log: p.log}
 	read := &reader{stream: stream, status: p.status}
 	publish := &publisher{
@@ -30,7 +30,7 @@ func (p *Pipeline) carry(ctx context.Context, lease *runLease, from source.Posit
 		seq: newSequence(lease.Floor()), pairs: newPairRegistry(out, lease), tombstones: newRecentTombstones(), changed: newChangedRows(), touched: touched,
 	}
 	commit := &committer{
-		every: p.cfg.CommitEvery, lease: lease, stream: stream, acked: acked, status: p.status, touched: touched,
+		every: p.cfg.CommitEvery, hurry: p.hurry, lease: lease, stream: stream, acked: acked, status: p.status, touched: touched,
 		dependents: p.cfg.Dependents, committed: from, confirmed: from, // opening the stream confirmed it
 	}
 
@@ -84,12 +84,18 @@ func (p *Pipeline) commitLast(ctx context.Context, c *committer, topics *topicMe
 type progress struct {
 	mu  sync.Mutex
 	pos source.Position
+
+	moved chan struct{} // has an element if pos was set since the committer has last looked
 }
 
 func (p *progress) set(pos source.Position) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.pos = pos
+	select {
+	case p.moved <- struct{}{}:
+	default:
+	}
 }
 
 // newest returns "" before the first position.
@@ -213,6 +219,7 @@ func (p *publisher) route(b *source.Batch) error {
 // database, which may drop its log up to there. Positions cannot be compared: their order is that of arrival.
 type committer struct {
 	every   time.Duration
+	hurry   <-chan struct{}
 	lease   Checkpoint
 	stream  source.Stream
 	acked   *progress
@@ -252,13 +259,21 @@ func (c *committer) run(ctx context.Context) error {
 	tick := time.NewTicker(c.every)
 	defer tick.Stop()
 	for {
+		if c.held.pos == "" { // an idle pipeline needs no ticks
+			select {
+			case <-c.acked.moved:
+			case <-ctx.Done():
+				return context.Cause(ctx)
+			}
+		}
 		select {
 		case <-tick.C:
-			if err := c.checkpoint(ctx); err != nil {
-				return err
-			}
+		case <-c.hurry:
 		case <-ctx.Done():
 			return context.Cause(ctx)
+		}
+		if err := c.checkpoint(ctx); err != nil {
+			return err
 		}
 	}
 }

@@ -69,6 +69,7 @@ type Pipeline struct {
 	cfg    Config
 	log    *slog.Logger
 	status *Status
+	hurry  chan struct{} // see Hurry
 }
 
 // New validates the configuration; it starts nothing.
@@ -95,7 +96,15 @@ func New(cfg Config) (*Pipeline, error) {
 	if cfg.Dependents == nil {
 		cfg.Dependents = noDependents{}
 	}
-	return &Pipeline{cfg: cfg, log: cfg.Logger.With("pipeline", cfg.Name), status: NewStatus(cfg.Name)}, nil
+	return &Pipeline{cfg: cfg, log: cfg.Logger.With("pipeline", cfg.Name), status: NewStatus(cfg.Name), hurry: make(chan struct{}, 1)}, nil
+}
+
+// Hurry asks for a checkpoint ahead of the next regular one. It does not block.
+func (p *Pipeline) Hurry() {
+	select {
+	case p.hurry <- struct{}{}:
+	default:
+	}
 }
 
 // Status returns the pipeline's status, which covers all of its runs.

@@ -16,6 +16,7 @@ var errNotYet = errors.New("the query has not been analyzed yet")
 // examine finds out whether the query may run, and what to warn of.
 func (s *Store) examine(ctx context.Context) error {
 	found, err := s.cfg.Examine(ctx)
+	defer s.step.Broadcast() // the fills wait for the result
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	switch {

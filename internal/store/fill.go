@@ -45,8 +45,6 @@ type fill struct {
 }
 
 const (
-	// stepEvery is how often a task looks into the leader's last answer for something to do.
-	stepEvery = 200 * time.Millisecond
 	// checkInterval is how often the target's mark is compared, and its documents are counted.
 	checkInterval = 5 * time.Second
 	// markEvery is how often the mark is raised. A backup that is restored is older than that.
@@ -83,20 +81,20 @@ func (f *fill) run(ctx context.Context) {
 			})
 		})
 	}
-	start("create", stepEvery, false, f.create)
-	start("follow", stepEvery, true, f.follow)
-	start("collect", stepEvery, true, f.collect)
-	start("finish", stepEvery, false, f.finish)
+	start("create", afterReport, false, f.create)
+	start("follow", afterReport, true, f.follow)
+	start("collect", afterReport, true, f.collect)
+	start("finish", afterReport, false, f.finish)
 	start("look", checkInterval, true, f.inspect)
 	start("watch", checkInterval, false, f.watch)
-	start("mapping", stepEvery, true, f.checkMapping)
+	start("mapping", afterReport, true, f.checkMapping)
 	start("trim", time.Second, true, f.trim)
-	start("retry", stepEvery, false, f.retry)
-	start("verify", stepEvery, false, f.verify)
-	start("take over", time.Second, false, f.takeOverQuery)
-	start("derive", stepEvery, false, f.derive)
-	start("refresh", stepEvery, false, f.refreshForWaits)
-	start("reconcile", stepEvery, false, f.reconcile)
+	start("retry", afterReport, false, f.retry)
+	start("verify", afterReport, false, f.verify)
+	start("take over", afterReport, false, f.takeOverQuery)
+	start("derive", afterReport, false, f.derive)
+	start("catch up", afterReport, false, f.catchUpForWait)
+	start("reconcile", afterReport, false, f.reconcile)
 }
 
 // known returns the fill as the leader has told it last. Of one that was replaced it returns nothing.

@@ -2,7 +2,7 @@
 // topic: it loads the documents of changed rows, and writes them with versions so that an older write cannot overwrite a newer one.
 //
 // A fill is one generation of the documents: the initial load or a reindex. The leader records the fills of each store (package
-// record). A process reports to the leader every second, and runs the fills listed in the response:
+// record). A process reports to the leader every second and whenever the leader has news, and runs the fills listed in the response:
 //
 //	store.go     reports, and starts and ends fills
 //	fill.go      the life of a fill: it is created, followed, swept and served
@@ -14,7 +14,7 @@
 //	scan.go      compares the whole target with the query
 //	verify.go    counts the differences that a scan finds
 //	pass.go      reconciliation: writes the differences that a scan finds
-//	refresh.go   refreshes the index for 'store wait'
+//	catchup.go   the process's part of 'store wait'
 //	queue.go     passes the messages on, for a target whose consumers load the rows
 package store
 
@@ -62,6 +62,8 @@ type Config struct {
 	Trace func(ctx context.Context, q source.Query) (*source.Trace, error)
 	// Report sends a report to the leading node. It is called for one report at a time.
 	Report func(ctx context.Context, r *record.Report) (record.Answer, error)
+	// Listen returns once the leader has other news than these, or after the timeout: see api.ListenStore.
+	Listen func(ctx context.Context, news int64, timeout time.Duration) error
 	Logger *slog.Logger
 }
 
@@ -78,7 +80,8 @@ type Store struct {
 	reporting sync.Mutex                    // held for a report, so that no answer replaces a newer one
 	answer    atomic.Pointer[record.Answer] // the last one; it is not changed
 	written   atomic.Uint64                 // see record.Report.Written
-	refreshed atomic.Int64                  // see record.Report.Refreshed
+	caughtUp  atomic.Int64                  // see record.Report.CaughtUp
+	step      wait.Signal                   // wakes the tasks that run afterReport
 
 	mu         sync.Mutex
 	fills      map[string]*fill  // by name; those that run
@@ -95,6 +98,10 @@ const (
 	writersAtOnce = 4
 	// reportTimeout is how long a node may take to answer.
 	reportTimeout = 15 * time.Second
+	// fillReportEvery replaces record.ReportEvery during a fill, whose steps the leader takes when it gets a report.
+	fillReportEvery = 200 * time.Millisecond
+	// afterReport is the pause of a task that only looks into the leader's last answer: it runs after each attempt to report.
+	afterReport time.Duration = 0
 	// examineEvery is how often the query is examined again: indexes are dropped, and tables grow.
 	examineEvery = 10 * time.Minute
 )
@@ -117,15 +124,11 @@ func (s *Store) Run(ctx context.Context) error {
 	defer tasks.Wait()
 	tasks.Go(func() { s.repeat(ctx, "try", examineEvery, s.try) })
 	tasks.Go(func() { s.repeat(ctx, "examine", examineEvery, s.examine) })
-	tasks.Go(func() { s.repeat(ctx, "remove", record.ReportEvery, s.removeFormer) })
-	tasks.Go(func() { s.repeat(ctx, "trial", record.ReportEvery, s.tryQuery) })
+	tasks.Go(func() { s.repeat(ctx, "remove", afterReport, s.removeFormer) })
+	tasks.Go(func() { s.repeat(ctx, "trial", afterReport, s.tryQuery) })
 	var reported time.Time
-	s.repeat(ctx, "report", stepEvery, func(ctx context.Context) error {
-		// The leader takes the steps of a new fill when it gets a report, so each of them would cost a second.
-		if known := &s.answer.Load().Record; known.Served != nil && known.Next == nil && time.Since(reported) < record.ReportEvery {
-			return nil
-		}
-		_, err := s.report(ctx, record.Report{})
+	s.repeat(ctx, "report", time.Millisecond, func(ctx context.Context) error {
+		answer, err := s.report(ctx, record.Report{})
 		switch {
 		case err == nil:
 			reported = time.Now()
@@ -134,9 +137,25 @@ func (s *Store) Run(ctx context.Context) error {
 			s.answer.Store(&record.Answer{})
 		}
 		s.arrange(ctx, &tasks) // also after an error: the answer to an event may have brought news
+		if s.step.Broadcast(); err == nil {
+			s.awaitNews(ctx, answer)
+		}
 		return err
 	})
 	return context.Cause(ctx)
+}
+
+// awaitNews returns when the next report is due.
+func (s *Store) awaitNews(ctx context.Context, last *record.Answer) {
+	pause, began := record.ReportEvery, time.Now()
+	if last.Record.Served == nil || last.Record.Next != nil {
+		pause = fillReportEvery
+	}
+	limited, cancel := context.WithTimeout(ctx, pause+record.ReportEvery)
+	defer cancel()
+	if last.News == 0 || s.cfg.Listen(limited, last.News, pause) != nil { // the next report tells whether the error lasts
+		wait.For(ctx, pause-time.Since(began))
+	}
 }
 
 // repeat runs a task until ctx ends, with a pause between two runs. The error of its last run is the last error that the store reports.
@@ -144,7 +163,7 @@ func (s *Store) repeat(ctx context.Context, task string, every time.Duration, ru
 	defer s.setLastError(task, nil)
 	failing := false
 	for attempts := (wait.Attempts{}); ; {
-		began, pause := time.Now(), every
+		began, pause, step := time.Now(), every, s.step.Next()
 		err := run(ctx)
 		if ctx.Err() != nil {
 			return
@@ -161,7 +180,13 @@ func (s *Store) repeat(ctx context.Context, task string, every time.Duration, ru
 				s.cfg.Logger.WarnContext(ctx, "the store is waiting", "err", err)
 			}
 		}
-		if !wait.For(ctx, min(pause, max(every, retryTimeout))) {
+		if pause == afterReport {
+			select {
+			case <-step:
+			case <-ctx.Done():
+				return
+			}
+		} else if !wait.For(ctx, min(pause, max(every, retryTimeout))) {
 			return
 		}
 	}
@@ -210,7 +235,7 @@ func (s *Store) describe(r *record.Report) {
 	may, held := s.mayReplace()
 	r.Ready, r.Shrinks, r.PassShare = r.Ready && may, held, s.cfg.PassShare
 	r.Derives = s.cfg.Trace != nil
-	r.Refreshed = s.refreshed.Load()
+	r.CaughtUp = s.caughtUp.Load()
 	var lastError error
 	for _, name := range slices.Sorted(maps.Keys(s.fills)) {
 		progress, err := s.fills[name].progress()

@@ -32,6 +32,9 @@ type Pipeline struct {
 	// Dependencies follows the tables that the queries of its stores read.
 	Dependencies *dependency.Tracker
 
+	// Hurry asks for a checkpoint ahead of the next regular one.
+	Hurry func()
+
 	Topics   func(tables []string) ([]route.Topic, error)
 	Captures func(table string) bool
 	Mentions func(table string) bool // whether a rule matches the table, even if only to skip it

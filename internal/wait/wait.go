@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"math/rand/v2"
+	"sync"
 	"time"
 
 	"github.com/kafkasync/kafkasync"
@@ -20,6 +21,45 @@ func For(ctx context.Context, d time.Duration) bool {
 		return false
 	case <-timer.C:
 		return true
+	}
+}
+
+// Until polls done until it reports true or fails, or until ctx ends. The pause is an eighth of the time so far, from 1 to 50 ms: a short
+// wait ends promptly, and a long one costs little.
+func Until(ctx context.Context, done func() (bool, error)) error {
+	for began := time.Now(); ; {
+		if ok, err := done(); ok || err != nil {
+			return err
+		}
+		if !For(ctx, min(max(time.Since(began)/8, time.Millisecond), 50*time.Millisecond)) {
+			return context.Cause(ctx)
+		}
+	}
+}
+
+// Signal wakes any number of goroutines. The zero value is ready.
+type Signal struct {
+	mu   sync.Mutex
+	next chan struct{}
+}
+
+// Next returns a channel that the next call of Broadcast closes.
+func (s *Signal) Next() <-chan struct{} {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.next == nil {
+		s.next = make(chan struct{})
+	}
+	return s.next
+}
+
+// Broadcast closes the channels that Next has returned.
+func (s *Signal) Broadcast() {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.next != nil {
+		close(s.next)
+		s.next = nil
 	}
 }
 

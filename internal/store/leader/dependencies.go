@@ -36,6 +36,9 @@ func (s *Leader) Fills(pipeline string) (all []dependency.Fill) {
 	return all
 }
 
+// Changed returns a channel that is closed when this node has changed the record of a store.
+func (s *Leader) Changed() <-chan struct{} { return s.changed.Next() }
+
 // RequestPass returns once the cluster has stored that a fill needs a pass after a commit.
 func (s *Leader) RequestPass(ctx context.Context, f *dependency.Fill, why string, after source.Commit) error {
 	h, _ := s.of(f.Store, nil)

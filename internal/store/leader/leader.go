@@ -42,6 +42,7 @@ type Leader struct {
 	pipelines supervisor.Pipelines
 	log       *slog.Logger
 	started   time.Time
+	changed   wait.Signal // see Changed
 
 	mu    sync.Mutex
 	since time.Time              // when this node began to lead; zero while it does not
@@ -59,6 +60,8 @@ type storeHeard struct {
 	lastError error                  // why the leader's own step has failed
 	written   uint64                 // documents, by all processes since this node leads
 	waits     waits
+	news      int64       // see record.Answer.News
+	announced wait.Signal // when news changes
 
 	changing sync.Mutex     // held while the record is changed; it guards refusals
 	refusals map[string]int // by former fill, how often Kafka has not deleted its consumer group
@@ -91,6 +94,7 @@ func (s *Leader) of(name string, latest *record.Report) (*storeHeard, []record.R
 	h := s.heard[name]
 	if h == nil {
 		h = &storeHeard{reports: map[string]heardReport{}, refusals: map[string]int{}, waits: waits{turn: make(chan struct{}, 1)}}
+		h.news = time.Now().UnixNano() // not that of a former leader
 		s.heard[name] = h
 	}
 	if latest != nil {
@@ -143,6 +147,8 @@ func (s *Leader) change(ctx context.Context, name string, edit func(*record.Reco
 		return r, err
 	}
 	err = s.records.ChangeStore(ctx, name, edited)
+	s.changed.Broadcast() // also after an error: the change may have been stored
+	s.announce(name)
 	return r, cluster.LeaderError(err)
 }
 
@@ -206,9 +212,11 @@ func (s *Leader) answer(ctx context.Context, name string, r *record.Report, m *s
 		lastError = cmp.Or(lastError, s.resend(ctx, name, &answer.Record, r, m))
 		s.mu.Lock()
 		h.lastError = lastError
-		answer.Hurry, answer.Refresh = time.Now().Before(h.waits.hurry), h.waits.refresh
 		s.mu.Unlock()
 	}
+	s.mu.Lock()
+	answer.News, answer.CatchUp = h.news, h.waits.catchUp
+	s.mu.Unlock()
 	describe(ctx, m, &answer, r.Number)
 	return answer, nil
 }

@@ -10,7 +10,6 @@ import (
 	"time"
 
 	"github.com/kafkasync/kafkasync"
-	"github.com/kafkasync/kafkasync/consumer"
 	"github.com/kafkasync/kafkasync/internal/api"
 	"github.com/kafkasync/kafkasync/internal/backfill"
 	"github.com/kafkasync/kafkasync/internal/cluster"
@@ -22,22 +21,15 @@ import (
 	"github.com/kafkasync/kafkasync/source"
 )
 
-const (
-	// waitPoll is how often a wait looks at the leader's own memory.
-	waitPoll = 10 * time.Millisecond
-	// hurryFor is how long the processes keep reporting quickly after a wait: a test suite sends the next one soon.
-	hurryFor = 10 * time.Second
-	// lookupDepth is how many generations of lookups a wait follows. Touches chain, and under load some lookup is always running.
-	lookupDepth = 5
-)
+// lookupDepth is how many generations of lookups a wait follows. Touches chain, and under load some lookup is always running.
+const lookupDepth = 5
 
 // waits is the state of the waits for one store. Leader.mu guards all but turn.
 type waits struct {
 	turn    chan struct{} // held by the wait that runs; those behind it share the next one
 	covered time.Time     // everything committed before this time can be searched
 	step    string        // what the running wait is waiting for
-	hurry   time.Time     // see record.Answer.Hurry
-	refresh int64         // see record.Answer.Refresh
+	catchUp int64         // see record.Answer.CatchUp
 }
 
 // Wait returns once everything that was committed before the call can be searched in a store.
@@ -106,20 +98,15 @@ var errReplaced = errors.New("a reindex has replaced the store's documents")
 
 // until polls done. step says what for, in case of a timeout.
 func (w *waiter) until(ctx context.Context, step string, done func() (bool, error)) error {
-	for {
-		w.mu.Lock()
-		w.state.step, w.state.hurry = step, time.Now().Add(hurryFor)
-		w.mu.Unlock()
+	w.mu.Lock()
+	w.state.step = step
+	w.mu.Unlock()
+	return wait.Until(ctx, func() (bool, error) {
 		if err := cluster.RequireLeading(w.records); err != nil {
-			return err
+			return false, err
 		}
-		if ok, err := done(); ok || err != nil {
-			return err
-		}
-		if !wait.For(ctx, waitPoll) {
-			return context.Cause(ctx)
-		}
-	}
+		return done()
+	})
 }
 
 // served waits for a complete fill of the query that the processes have.
@@ -159,31 +146,41 @@ func (w *waiter) catchUp(ctx context.Context, served *record.Fill) error {
 	if err := w.lookedUp(ctx, m, served.Definition.Table); err != nil {
 		return err
 	}
-	err = w.until(ctx, "the store processes to consume their messages", func() (bool, error) {
-		group := record.Group(w.cfg.Name, w.name, served.Name)
-		return true, consumer.Barrier(ctx, consumer.Config{
-			Brokers: w.cfg.Kafka.Brokers, Kafka: w.cfg.Kafka.Properties, Token: w.cfg.Kafka.Token,
-			Topics: []string{served.Definition.Topic}, Name: group,
-		})
-	})
-	if err != nil {
-		return err
+	for {
+		before, err := w.swept(ctx, served)
+		if err != nil {
+			return err
+		}
+		if err := w.handled(ctx, served); err != nil {
+			return err
+		}
+		// The consumers may have read a sweep meanwhile, whose deletes need another refresh.
+		if after, err := w.stillServed(served); err != nil || after.Sweep == before.Sweep {
+			return err
+		}
 	}
+}
+
+// swept waits for the sweep that the consumers have read, and returns the state of the fill then.
+func (w *waiter) swept(ctx context.Context, served *record.Fill) (f *record.Fill, err error) {
 	err = w.until(ctx, "the purge of stale documents (sweep) after a backfill", func() (bool, error) {
-		f, err := w.stillServed(served)
+		f, err = w.stillServed(served)
 		return err == nil && (f.Sweep == f.Swept || f.Passes.HoldsSweep() && f.Definition.InPlace), err
 	})
-	if err != nil || served.Definition.InPlace { // only an index needs a refresh
-		return err
-	}
-	token := time.Now().UnixNano()
+	return f, err
+}
+
+// handled waits until the messages that Kafka has now can be searched. Only the processes reach the target.
+func (w *waiter) handled(ctx context.Context, served *record.Fill) error {
 	w.mu.Lock()
-	w.state.refresh = token
+	token := max(time.Now().UnixNano(), w.state.catchUp+1)
+	w.state.catchUp = token
 	w.mu.Unlock()
-	return w.until(ctx, "an index refresh", func() (bool, error) {
+	w.announce(w.name)
+	return w.until(ctx, "the store processes to consume their messages", func() (bool, error) {
 		_, err := w.stillServed(served)
 		_, living := w.of(w.name, nil)
-		return slices.ContainsFunc(living, func(r record.Report) bool { return r.Refreshed == token }), err
+		return slices.ContainsFunc(living, func(r record.Report) bool { return r.CaughtUp == token }), err
 	})
 }
 
@@ -217,6 +214,7 @@ func (w *waiter) published(ctx context.Context, m *supervisor.Pipeline) error {
 				return false, fmt.Errorf("querying the current WAL or binlog position: %w", err)
 			}
 		}
+		m.Hurry()
 		return passed(checkpoint), nil
 	})
 }

@@ -39,8 +39,8 @@ type Report struct {
 
 	// Event is stored before the leader answers; nil if nothing has happened.
 	Event *Event `json:"event,omitempty"`
-	// Refreshed is the last Answer.Refresh that this process has carried out.
-	Refreshed int64 `json:"refreshed,omitempty"`
+	// CaughtUp is the last Answer.CatchUp that this process has carried out.
+	CaughtUp int64 `json:"caught_up,omitempty"`
 	// Number asks for Answer.Seq.
 	Number bool `json:"number,omitempty"`
 }
@@ -96,10 +96,11 @@ type Answer struct {
 	Unpublished time.Duration `json:"unpublished"`
 	// Lookups are the IDs of the backfills that still have to publish touched rows.
 	Lookups []uint64 `json:"lookups,omitempty"`
-	// Hurry is set while callers wait for the store. The process in charge then reports often, and refreshes the served index for each
-	// new value of Refresh.
-	Hurry   bool  `json:"hurry,omitempty"`
-	Refresh int64 `json:"refresh,omitempty"`
+	// CatchUp has a new value for each 'store wait'. The process in charge then waits until the served fill has handled all messages
+	// that Kafka has, and makes them searchable.
+	CatchUp int64 `json:"catch_up,omitempty"`
+	// News changes with Record and CatchUp: see api.ListenStore. A leader of an earlier release leaves it 0.
+	News int64 `json:"news,omitempty"`
 	// Seq is higher than that of every message so far, and lower than that of every later change; 0 while the pipeline does not read.
 	Seq int64 `json:"seq,omitempty"`
 }

@@ -8,6 +8,7 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"time"
 
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/config"
@@ -29,6 +30,7 @@ func (p *Process) runStores(ctx context.Context, cfg *config.Config) {
 	var running sync.WaitGroup
 	for i := range opened.All {
 		one, node := &opened.All[i], *node // a client remembers which node has answered, so goroutines do not share one
+		listener := node
 		instance := store.New(store.Config{
 			Cluster: cfg.Name, Name: one.Name, Process: process, Definition: one.Definition,
 			Brokers: cfg.Kafka.Brokers, Kafka: cfg.Kafka.Properties, Token: cfg.Kafka.Token,
@@ -39,6 +41,10 @@ func (p *Process) runStores(ctx context.Context, cfg *config.Config) {
 					r.Warnings = slices.Concat(r.Warnings, p.Warnings())
 				}
 				return one.report(ctx, &node, r)
+			},
+			Listen: func(ctx context.Context, news int64, timeout time.Duration) error {
+				_, err := listener.Order(ctx, "/api/stores/"+url.PathEscape(one.Name)+"/listen", api.ListenStore{News: news, Timeout: timeout})
+				return err
 			},
 		})
 		running.Go(func() { _ = instance.Run(ctx) }) // it ends only with ctx

@@ -1,0 +1,42 @@
+package leader
+
+import (
+	"log/slog"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/kafkasync/kafkasync/config"
+	"github.com/kafkasync/kafkasync/internal/api"
+	"github.com/kafkasync/kafkasync/internal/store/record"
+	"github.com/kafkasync/kafkasync/raftstate"
+)
+
+// leading is the Raft state of a leader, as far as Listen asks.
+type leading struct{ Records }
+
+func (leading) Status() raftstate.Status {
+	return raftstate.Status{ID: "a", Leader: "a"}
+}
+
+func TestListenReturnsWithNewsOrAfterItsTimeout(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := New(&config.Config{}, leading{}, nil, slog.New(slog.DiscardHandler))
+		h, _ := s.of("search", nil)
+		news := h.news
+		takes := func(what string, o api.ListenStore, want time.Duration) {
+			t.Helper()
+			began := time.Now()
+			if _, err := s.Listen(t.Context(), o); err != nil || time.Since(began) != want {
+				t.Errorf("%s: got %v after %v, want a return after %v", what, err, time.Since(began), want)
+			}
+		}
+		takes("no news", api.ListenStore{Store: "search", News: news, Timeout: time.Millisecond}, time.Millisecond)
+		takes("a long timeout", api.ListenStore{Store: "search", News: news, Timeout: time.Hour}, record.ReportEvery)
+		takes("the news of a former leader", api.ListenStore{Store: "search", News: news - 1, Timeout: time.Second}, 0)
+		time.AfterFunc(time.Millisecond, func() { s.announce("other") })
+		time.AfterFunc(2*time.Millisecond, func() { s.announce("search") })
+		takes("news", api.ListenStore{Store: "search", News: news, Timeout: time.Second}, 2*time.Millisecond)
+		takes("news before the call", api.ListenStore{Store: "search", News: news, Timeout: time.Second}, 0)
+	})
+}
