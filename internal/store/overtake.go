@@ -75,14 +75,31 @@ func (e *edits) add(m *kafkasync.Message) {
 	}
 }
 
-// take removes the edits of a partition, and returns those behind an offset.
-func (e *edits) take(partition int32, after int64) (taken []kafkasync.Message, arrived <-chan struct{}) {
+// take removes the edits of a partition, and returns those behind an offset. The edits of busy documents stay for a later call.
+func (e *edits) take(partition int32, after int64, busy []Document) (taken []kafkasync.Message, arrived <-chan struct{}) {
 	e.mu.Lock()
 	defer e.mu.Unlock()
-	e.behindAt = time.Now()
 	l := e.lane(partition)
-	taken, l.waiting = l.waiting, nil
-	return slices.DeleteFunc(taken, func(m kafkasync.Message) bool { return m.Offset <= after }), l.arrived
+	all := l.waiting
+	l.waiting = nil
+	for i := range all {
+		switch m := &all[i]; {
+		case m.Offset <= after:
+		case slices.ContainsFunc(busy, func(d Document) bool { return d.ID == string(m.Key) }):
+			l.waiting = append(l.waiting, *m)
+		default:
+			taken = append(taken, *m)
+		}
+	}
+	return taken, l.arrived
+}
+
+// want notes that a partition is behind, and reports whether the edits were not wanted before.
+func (e *edits) want() (news bool) {
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	news, e.behindAt = time.Since(e.behindAt) >= collectFor, time.Now()
+	return news
 }
 
 func (e *edits) wanted() bool {
@@ -119,19 +136,27 @@ func (f *fill) collect(ctx context.Context, _ *record.Answer, _ *record.Fill) er
 	return nil
 }
 
-// overtake writes the edits of a batch's partition until stop is called. The partition's worker calls it while the batch waits for its
-// turn, and stop returns when the last write has ended. So each ID still has one writer at a time: a second one could load a row, stall,
-// and write it back after the worker has carried out a truncate.
-func (f *fill) overtake(ctx context.Context, batch []kafkasync.Message) (stop func()) {
+// searched reports whether applications read the fill's documents.
+func (f *fill) searched() bool {
 	served := f.store.answer.Load().Record.Served
-	if searched := f.def.InPlace || served != nil && served.Name == f.name; !searched || !isBacklog(batch) {
+	return f.def.InPlace || served != nil && served.Name == f.name
+}
+
+// overtake writes the edits of a batch's partition until stop is called, except those of the batch's own documents. The partition's
+// worker calls it, and stop returns when the last write has ended. So each ID still has one writer at a time: a second one could load a
+// row, stall, and write it back after the worker has carried out a truncate.
+func (f *fill) overtake(ctx context.Context, batch []kafkasync.Message, docs []Document) (stop func()) {
+	if !isBacklog(batch) || !f.searched() {
 		return func() {}
 	}
 	var writer sync.WaitGroup
 	stopped, last := make(chan struct{}), &batch[len(batch)-1]
 	writer.Go(func() {
 		for {
-			taken, arrived := f.edits.take(last.Partition, last.Offset)
+			if f.edits.want() {
+				f.store.step.Broadcast() // starts collect
+			}
+			taken, arrived := f.edits.take(last.Partition, last.Offset, docs)
 			if err := f.writeEdits(ctx, taken); err != nil {
 				f.store.cfg.Logger.DebugContext(ctx, "small transactions could not overtake the backlog, and are processed in order", "err", err)
 			}
@@ -175,7 +200,7 @@ func (f *fill) writeEdits(ctx context.Context, taken []kafkasync.Message) error 
 	if err := f.documents.Await(visible, w.commits); err != nil {
 		return err
 	}
-	release, err := acquire(ctx, f.store.editWriter)
+	release, err := acquire(ctx, f.store.editWriter, nil)
 	if err != nil {
 		return err
 	}

@@ -64,12 +64,36 @@ func TestASingleEditOvertakesABacklog(t *testing.T) {
 	})
 }
 
+func TestAnEditOfADocumentThatIsBeingWrittenWaitsForTheNextBatch(t *testing.T) {
+	var e edits
+	e.add(&kafkasync.Message{Offset: 10, Key: []byte("busy")})
+	e.add(&kafkasync.Message{Offset: 11, Key: []byte("other")})
+	first, _ := e.take(0, 5, []Document{{ID: "busy"}})
+	second, _ := e.take(0, 9, nil)
+	if len(first) != 1 || string(first[0].Key) != "other" || len(second) != 1 || string(second[0].Key) != "busy" {
+		t.Errorf("got %+v and then %+v, want the other document first, and the busy one with the next batch", first, second)
+	}
+}
+
+func TestASmallBatchDoesNotWaitForTheWritersOfAReindex(t *testing.T) {
+	withRig(t, 1, func(t *testing.T, r *rig) {
+		r.ready()
+		for range writersAtOnce {
+			r.fill.store.writers <- struct{}{}
+		}
+		r.set(0, 1, "new")
+		if r.handle(message(key(0), 'u', 10)); r.differences() > 0 {
+			t.Errorf("got %+v, want the edit", r.docs)
+		}
+	})
+}
+
 func TestWaitingEditsAreBounded(t *testing.T) {
 	var e edits
 	for i := range 10 * maxEdits {
 		e.add(&kafkasync.Message{Offset: int64(i), Committed: time.Unix(int64(i), 0)})
 	}
-	if got, _ := e.take(0, -1); len(got) != maxEdits || got[maxEdits-1].Offset != 10*maxEdits-1 {
+	if got, _ := e.take(0, -1, nil); len(got) != maxEdits || got[maxEdits-1].Offset != 10*maxEdits-1 {
 		t.Errorf("got %d edits, want the newest %d", len(got), maxEdits)
 	}
 }

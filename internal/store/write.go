@@ -103,23 +103,30 @@ func (f *fill) carryOut(ctx context.Context, batch []kafkasync.Message) error {
 	return nil
 }
 
-// writeBatch is write for the documents of a batch. Edits overtake the batch while it waits for its turn.
+// writeBatch is write for the documents of a batch. Edits overtake a large batch until it is written.
 func (f *fill) writeBatch(ctx context.Context, batch []kafkasync.Message, docs []Document) error {
 	if len(docs) == 0 {
 		return nil
 	}
-	stop := f.overtake(ctx, batch)
-	release, err := acquire(ctx, f.store.writers)
-	if stop(); err != nil {
+	stop := f.overtake(ctx, batch, docs)
+	defer stop()
+	var express chan struct{}
+	if len(docs) <= editMessages && f.searched() { // the writers may be busy with a reindex, or with the backlog of other partitions
+		express = f.store.editWriter
+	}
+	release, err := acquire(ctx, f.store.writers, express)
+	if err != nil {
 		return err
 	}
 	defer release()
 	return f.writeInTurn(ctx, docs)
 }
 
-// acquire takes a token of a semaphore.
-func acquire(ctx context.Context, tokens chan struct{}) (release func(), err error) {
+// acquire takes a token of one of two semaphores. others may be nil.
+func acquire(ctx context.Context, tokens, others chan struct{}) (release func(), err error) {
 	select {
+	case others <- struct{}{}:
+		return func() { <-others }, nil
 	case tokens <- struct{}{}:
 		return func() { <-tokens }, nil
 	case <-ctx.Done():
@@ -173,7 +180,7 @@ func (f *fill) load(ctx context.Context, docs []Document, use func(loaded []Docu
 	if len(docs) == 0 {
 		return nil
 	}
-	release, err := acquire(ctx, f.store.writers)
+	release, err := acquire(ctx, f.store.writers, nil)
 	if err != nil {
 		return err
 	}
