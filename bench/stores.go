@@ -23,7 +23,7 @@ const minProducts = 200
 
 // shopTables creates %d products in 100 categories, with 2.5 variants each.
 const shopTables = `
-	CREATE TABLE categories (id bigint PRIMARY KEY, name text NOT NULL);
+	CREATE TABLE categories (id bigint PRIMARY KEY, name text NOT NULL, visits bigint NOT NULL DEFAULT 0);
 	CREATE TABLE products (id bigint PRIMARY KEY, name text NOT NULL, price numeric(10,2) NOT NULL, category_id bigint);
 	CREATE TABLE variants (id bigint PRIMARY KEY, product_id bigint NOT NULL, sku text NOT NULL);
 	INSERT INTO categories SELECT n, 'Category ' || n FROM generate_series(1, 100) n;
@@ -64,6 +64,8 @@ type shop struct {
 	index
 	server   *devstack.Postgres
 	products int
+
+	enginePID int
 }
 
 // compareStores measures all sides in each round, and returns the report. Round 0 does not count: Java compiles the code of Kafka and OpenSearch in it.
@@ -79,7 +81,7 @@ func (b *bench) compareStores(ctx context.Context) (_ string, err error) {
 	sides := []side{
 		{"kafkasync", b.following(b.starter(storeSetup{delay: noDelay}), slices.Concat(changes, operations)...)},
 		{"`kafka: embedded`", b.following(b.starter(storeSetup{delay: noDelay, embedded: true}), changes...)},
-		{"`delay: " + shortDelay.String() + "`", b.following(b.starter(storeSetup{delay: shortDelay}), (*shop).delayMessages)},
+		{"`delay: " + shortDelay.String() + "`", b.following(b.starter(storeSetup{delay: shortDelay}), (*shop).unreadColumn, (*shop).delayMessages)},
 		{"`_bulk` alone", b.bulkAlone},
 		{"the database alone", b.databaseAlone},
 	}
@@ -91,6 +93,7 @@ func (b *bench) compareStores(ctx context.Context) (_ string, err error) {
 		for turn := range sides {
 			i := (turn + round) % len(sides)
 			s := &shop{index: index{engine.URL(), fmt.Sprintf("shop%d%d", round, i)}, server: b.db.(*postgres).server, products: b.o.products}
+			s.enginePID = engine.PID()
 			if round == 0 {
 				s.products = max(s.products/4, minProducts)
 			}
@@ -257,6 +260,8 @@ func storesReport(products int, sides []side, rounds [][]figures) string {
 		{bulkTime, " %.1f"},
 		{rebuildEdit, " %.2f"},
 		{writesPerChange, " %.2f"},
+		{delayCost, " %.2f"},
+		{unreadWrites, " %.0f"},
 	} {
 		text.WriteString("| " + line.name + " |")
 		for i, all := range rounds {

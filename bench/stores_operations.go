@@ -24,10 +24,12 @@ const (
 	bulkTime        = "that bulk change, from COMMIT to the last document, s"
 	rebuildEdit     = "the slowest single edit during `store rebuild`, s"
 	writesPerChange = "writes to the index for each changed document"
+	delayCost       = "engine CPU for the delay messages of a bulk, to that for its first messages"
+	unreadWrites    = "writes to the index for a changed column of a joined table that the query does not read"
 )
 
-// shortDelay is long enough for a store to write a tenth of its documents.
-const shortDelay = 5 * time.Second
+// shortDelay is long enough for a store to write a quarter of its documents.
+const shortDelay = 10 * time.Second
 
 func sleep(ctx context.Context, d time.Duration) error {
 	select {
@@ -168,34 +170,60 @@ func (s *shop) editsBesideRebuild(ctx context.Context, p *follower, f figures) (
 	return err
 }
 
-// delayMessages changes a tenth of the prices, and counts the writes of the engine until the delay messages have been handled.
-func (s *shop) delayMessages(ctx context.Context, p *follower, f figures) error {
-	writes := func() (int, error) {
-		if err := errors.Join(sleep(ctx, shortDelay+2*time.Second), p.storeCommand(ctx, "wait")); err != nil {
-			return 0, err
-		}
-		var stats struct {
-			All struct {
-				Primaries struct {
-					Indexing struct {
-						Total int `json:"index_total"`
-					}
-				}
-			} `json:"_all"`
-		}
-		answer, err := s.ask(ctx, http.MethodGet, "/_stats/indexing", nil)
-		err = errors.Join(err, json.Unmarshal(answer, &stats))
-		return stats.All.Primaries.Indexing.Total, err
+// engineWork is what the engine has done so far.
+type engineWork struct {
+	writes int
+	cpu    time.Duration
+}
+
+// workAfter pauses, waits for the store, and returns the work of the engine.
+func (s *shop) workAfter(ctx context.Context, p *follower, pause time.Duration) (engineWork, error) {
+	if err := errors.Join(sleep(ctx, pause), p.storeCommand(ctx, "wait")); err != nil {
+		return engineWork{}, err
 	}
-	before, err := writes()
+	var stats struct {
+		All struct {
+			Primaries struct {
+				Indexing struct {
+					Total int `json:"index_total"`
+				}
+			}
+		} `json:"_all"`
+	}
+	answer, err := s.ask(ctx, http.MethodGet, "/_stats/indexing", nil)
+	cpu, cpuErr := cpuTime(s.enginePID)
+	err = errors.Join(err, cpuErr, json.Unmarshal(answer, &stats))
+	return engineWork{stats.All.Primaries.Indexing.Total, cpu}, err
+}
+
+// delayMessages changes a quarter of the prices, and measures the work of the engine for the first messages and for the delay messages.
+func (s *shop) delayMessages(ctx context.Context, p *follower, f figures) error {
+	before, err := s.workAfter(ctx, p, shortDelay/2) // the engine merges the segments of the fill
 	if err != nil {
 		return err
 	}
-	changed := s.products / 10
+	changed := s.products / 4
 	if err := s.exec(ctx, fmt.Sprintf("UPDATE products SET price = price + 1000 WHERE id <= %d", changed)); err != nil {
 		return fmt.Errorf("changing prices: %w", err)
 	}
-	after, err := writes()
-	f[writesPerChange] = float64(after-before) / float64(changed)
+	committed := time.Now()
+	// Merges and garbage collection follow the writes, and belong to the first messages.
+	first, err := s.workAfter(ctx, p, shortDelay-time.Second)
+	if err != nil {
+		return err
+	}
+	both, err := s.workAfter(ctx, p, time.Until(committed.Add(shortDelay+shortDelay/2)))
+	f[writesPerChange] = float64(both.writes-before.writes) / float64(changed)
+	f[delayCost] = float64(both.cpu-first.cpu) / float64(first.cpu-before.cpu)
+	return err
+}
+
+func (s *shop) unreadColumn(ctx context.Context, p *follower, f figures) error {
+	before, err := s.workAfter(ctx, p, 0)
+	if err = errors.Join(err, s.exec(ctx, "UPDATE categories SET visits = visits + 1")); err != nil {
+		return fmt.Errorf("changing an unread column: %w", err)
+	}
+	after, err := s.workAfter(ctx, p, 0)
+	f[unreadWrites] = float64(after.writes - before.writes)
 	return err
 }

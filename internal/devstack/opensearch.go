@@ -183,3 +183,6 @@ func (s *OpenSearch) Kill() error { return s.kill() }
 
 // Close kills the server and removes its folder.
 func (s *OpenSearch) Close() error { return errors.Join(s.Kill(), s.close(syscall.SIGKILL)) }
+
+// PID returns the id of the engine's process.
+func (o *OpenSearch) PID() int { return o.pid() }
