@@ -13,6 +13,11 @@ import (
 // answerTimeout is how long the brokers may take for an answer of Offsets.
 const answerTimeout = 10 * time.Second
 
+// minListTimeout is the shortest request timeout that ListOffsets gets; its context may still end the wait earlier.
+// rd_kafka_topic_partition_list_query_leaders_async starts the request's timer, and then works on the request in the calling thread.
+// If the timer fires before that thread is done, librdkafka's main thread frees the request, and the process crashes.
+const minListTimeout = 5 * time.Second
+
 // Standing holds a partition's offsets, and what the group has committed for it.
 type Standing struct {
 	Topic     string
@@ -212,7 +217,8 @@ func (o *Offsets) list(ctx context.Context, partitions []Standing, spec ck.Offse
 		return found, nil
 	}
 	// Read uncommitted, so that the end includes records of other producers' open transactions.
-	answer, err := o.Admin.ListOffsets(ctx, asked, ck.SetAdminIsolationLevel(ck.IsolationLevelReadUncommitted), RequestTimeout(ctx))
+	isolation, timeout := ck.SetAdminIsolationLevel(ck.IsolationLevelReadUncommitted), max(remaining(ctx), minListTimeout)
+	answer, err := o.Admin.ListOffsets(ctx, asked, isolation, ck.SetAdminRequestTimeout(timeout))
 	if IsCode(err, ck.ErrNoent) { // librdkafka's code for partitions that all have no leader, as while a broker starts
 		return nil, ck.NewError(ck.ErrLeaderNotAvailable, "the partitions have no leader", false)
 	}
