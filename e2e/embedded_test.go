@@ -37,6 +37,7 @@ func newEmbeddedWorld(t *testing.T, f flavour) *embeddedWorld {
 	w := &embeddedWorld{topic: topic, storeWorld: &storeWorld{
 		t: t, db: db, r: rand.New(rand.NewPCG(seeded(t), 7)), search: searchIndex{devtest.OpenSearch(t).URL(), strings.ToLower(topic)},
 		redis: devtest.OwnRedis(t, devstack.RedisConfig{}), app: &receiver{docs: map[string]map[string]any{}, versions: map[string]int64{}},
+		query: storeQuery,
 	}}
 	w.cache = goredis.NewClient(&goredis.Options{Addr: w.redis.Addr()})
 	t.Cleanup(func() { closed(t, w.cache.Close()) })
