@@ -136,7 +136,7 @@ func mayImport() map[string][]string {
 
 		// Keeps the documents of a store equal to a query, and the search engines that hold them.
 		"internal/store/query":      {".", "source", "internal/dependency", "internal/route"},
-		"internal/store":            {".", "source", "internal/route", "internal/tail", "internal/wait", "internal/store/record", "consumer", "github.com/cespare/xxhash/v2"},
+		"internal/store":            {".", "source", "internal/rdkafka", "internal/route", "internal/tail", "internal/wait", "internal/store/record", "consumer", "github.com/cespare/xxhash/v2"},
 		"internal/store/opensearch": {".", "internal/awsiam", "source", "internal/store"},
 
 		// The other targets of a store, and the test suite that all must pass.

@@ -5,6 +5,7 @@ import (
 	"slices"
 
 	"github.com/kafkasync/kafkasync/consumer"
+	"github.com/kafkasync/kafkasync/internal/rdkafka"
 	"github.com/kafkasync/kafkasync/internal/store/record"
 	"github.com/kafkasync/kafkasync/internal/wait"
 )
@@ -27,7 +28,7 @@ func (f *fill) catchUpForWait(ctx context.Context, answer *record.Answer, known 
 
 // awaitHandled is consumer.Barrier, but does not wait for the next commit of this process's own partitions.
 func (f *fill) awaitHandled(ctx context.Context) error {
-	goals, err := consumer.Lag(ctx, f.group)
+	goals, err := f.ends.of(ctx, &f.group)
 	if err != nil || len(goals) == 0 {
 		return f.store.barrier(ctx, f.group) // it retries, or explains
 	}
@@ -47,11 +48,37 @@ func (f *fill) awaitHandled(ctx context.Context) error {
 	return err
 }
 
-// pending reports whether one of this process's partitions has not reached its goal, and whether that of another process has not.
-func pending(goals []consumer.PartitionLag, own []consumer.PartitionStatus) (behind, foreign bool) {
+// topicEnds asks Kafka where the partitions of a topic end. It keeps its client, because connecting takes longer than the rest of a wait.
+type topicEnds struct{ admin *rdkafka.Admin }
+
+func (e *topicEnds) of(ctx context.Context, group *consumer.Config) (partitions []rdkafka.Standing, err error) {
+	if e.admin == nil {
+		if e.admin, err = rdkafka.NewAdmin("kafkasync-store", group.Brokers, group.Kafka, group.Token); err != nil {
+			return nil, err
+		}
+	}
+	offsets := rdkafka.Offsets{Admin: e.admin}
+	if partitions, err = offsets.Partitions(ctx, group.Topics); err == nil {
+		err = offsets.Bounds(ctx, partitions)
+	}
+	if err != nil { // a new client reads renewed certificates
+		e.close()
+	}
+	return partitions, err
+}
+
+func (e *topicEnds) close() {
+	if e.admin != nil {
+		rdkafka.Release(e.admin.Close)
+		e.admin = nil
+	}
+}
+
+// pending reports whether one of this process's partitions has not reached its goal, and whether another process has a partition with messages.
+func pending(goals []rdkafka.Standing, own []consumer.PartitionStatus) (behind, foreign bool) {
 	for _, goal := range goals {
-		switch at := slices.IndexFunc(own, func(p consumer.PartitionStatus) bool { return p.Partition == goal.Partition }); {
-		case goal.End <= max(goal.Begin, goal.Done):
+		switch at := slices.IndexFunc(own, func(p consumer.PartitionStatus) bool { return p.Partition == goal.Number }); {
+		case goal.End <= goal.Begin:
 		case at < 0:
 			foreign = true
 		case own[at].Done < goal.End:

@@ -42,6 +42,7 @@ type fill struct {
 	derived  time.Time // when its dependencies were last derived; only that task uses it
 	// pass is the pass that this process runs, or nil. Only its task uses it.
 	pass *pass
+	ends topicEnds // only the task that catches up uses it
 }
 
 const (
@@ -68,6 +69,7 @@ func newFill(s *Store, known *record.Fill, end context.CancelFunc) *fill {
 type task func(ctx context.Context, answer *record.Answer, known *record.Fill) error
 
 func (f *fill) run(ctx context.Context) {
+	defer f.ends.close()
 	var tasks sync.WaitGroup
 	defer tasks.Wait()
 	start := func(name string, every time.Duration, byAll bool, do task) {
