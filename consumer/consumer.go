@@ -51,7 +51,8 @@ var ErrRevoked = errors.New("the partition was revoked")
 var ErrDrain = errors.New("a handler did not return in time")
 
 // ErrRunning is the error of a Run that is called while another Run of the same Consumer is active.
-var ErrRunning = errors.New("consumer: Run is already active; one Run handles its partitions concurrently")
+var ErrRunning = errors.New("consumer: Run is already active; a second call is not needed, " +
+	"because Run handles all partitions concurrently")
 
 // Consumer reads topics as a member of a group.
 type Consumer struct {

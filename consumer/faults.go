@@ -28,7 +28,8 @@ func (c Config) explainSending(topic string, err error) error {
 	case rdkafka.IsCode(err, ck.ErrClusterAuthorizationFailed):
 		return &kafkasync.Fault{
 			Class: kafkasync.Wait, What: "Kafka does not allow this consumer to use an idempotent producer for the topic " + topic, Err: err,
-			Fix: c.grant("--topic "+topic+" --operation Describe --operation Write") + "; with brokers before 2.8 also: " + c.grant("--cluster --operation IdempotentWrite"),
+			Fix: c.grant("--topic "+topic+" --operation Describe --operation Write") + "; brokers before 2.8 also " +
+				"need this: " + c.grant("--cluster --operation IdempotentWrite"),
 		}
 	case rdkafka.IsCode(err, ck.ErrTopicAuthorizationFailed):
 		return &kafkasync.Fault{
@@ -53,7 +54,7 @@ func (c Config) explain(err error) error {
 		fault.Fix = c.grant("--topic TOPIC --operation Describe --operation Read")
 	case isInstanceTaken(err):
 		fault.Class = kafkasync.Stop
-		fault.What = fmt.Sprintf("another process is in the group %s as instance %s", c.Name, c.Instance)
+		fault.What = fmt.Sprintf("another process is in the group %s with the same instance id, %s", c.Name, c.Instance)
 		fault.Fix = "give each process its own Config.Instance, and restart a process only after it has exited"
 	case rdkafka.IsMissing(err):
 		fault.What = "one of the topics " + strings.Join(c.Topics, ", ") + " does not exist"

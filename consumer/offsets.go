@@ -94,7 +94,7 @@ func (c Config) storedGapFault(g *Gap) error {
 		Class: kafkasync.Stop,
 		What: fmt.Sprintf("partition %d of topic %s cannot resume at offset %d, which consumer %s has stored: %s",
 			g.Partition, g.Topic, g.From, c.Name, g.Cause),
-		Risk: "the effects of messages may be missing or repeated",
+		Risk: "the handler may skip messages, or handle them twice",
 		Fix:  "correct the stored offset; or, to resume at the oldest message, set Config.OnGap to a function that returns nil",
 	}
 }

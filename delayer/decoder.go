@@ -73,7 +73,7 @@ func (d *decoder) read(c *chunk, m *kafkasync.Message, r *group.Record) error {
 		c.headers = append(c.headers, kafkasync.Header{Key: name, Value: value})
 	})
 	if m.Delayed != 0 {
-		err = errors.Join(err, errors.New("the record has both the header delay and the header delayed"))
+		err = errors.Join(err, errors.New("the record has both a \"delay\" and a \"delayed\" header"))
 	}
 	m.Delay = 0 // the delay message has Delayed instead, which add sets
 	m.Extra = c.headers[at:len(c.headers):len(c.headers)]

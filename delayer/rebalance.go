@@ -31,7 +31,7 @@ func (m *member) subscribe() (changed <-chan struct{}, err error) {
 // heard handles an error that Kafka has reported.
 func (m *member) heard(ctx context.Context, said error) error {
 	if rdkafka.IsMissing(said) { // nobody has to mend that
-		m.log.DebugContext(ctx, "a topic whose rule has a delay does not exist", "err", said)
+		m.log.DebugContext(ctx, "a rule with a delay names a topic that does not exist", "err", said)
 		return nil
 	}
 	err := m.cfg.explain(said)

@@ -36,8 +36,9 @@ func (m *member) checkProgress(found offsetPoll) error {
 		if !p.leaderless || !p.inFlight {
 			p.undelivered = 0
 		} else if p.undelivered++; p.undelivered >= standstillPolls {
-			return fmt.Errorf("partition %d of topic %s lost its leader while delay messages were in flight, "+
-				"and has blocked all other partitions for %s. The delayer rejoins its consumer group and continues without this partition", p.place.Partition, p.place.Topic, standstillPolls*pollInterval)
+			return fmt.Errorf("partition %d of topic %s lost its leader, which has blocked all delay messages for %s. "+
+				"The other partitions now continue; this partition resumes once it has a leader",
+				p.place.Partition, p.place.Topic, standstillPolls*pollInterval)
 		}
 	}
 

@@ -235,7 +235,7 @@ func (r *report) log(ctx context.Context, m *member) {
 				"restored): the delayer finds its position by the timestamps of the records, and may resend some delay messages", about...)
 		case forgotten:
 			m.log.WarnContext(ctx, "the offsets of the delayer's group are gone (they expire after offsets.retention.minutes): "+
-				"the delayer restarts at the offsets from when the delay was first configured, and resends some delay messages", about...)
+				"the delayer goes back to where the topic ended when the delay was first configured, and resends some delay messages", about...)
 		case goesOn:
 		}
 	}

@@ -156,7 +156,7 @@ func (s *Status) reportUnreadable(topic string, partition int32, err error) {
 	}
 	s.mu.Unlock()
 	if tell {
-		s.log.Warn("a record has the header delay but is not a kafkasync message: skipped",
+		s.log.Warn("a record was skipped, because it has a \"delay\" header but is not a kafkasync message",
 			"topic", topic, "partition", partition, "err", err)
 	}
 }

@@ -95,7 +95,7 @@ func (c Config) validate() error {
 		report("node %q at %q: neither the id nor the address may contain %s", c.ID, c.Address, incarnationMark)
 	}
 	if len(c.Peers) > 0 && c.Address == "" {
-		report("address: missing; a node of a cluster must be reachable")
+		report("address: missing; the other nodes need the address to reach this node")
 	}
 	if c.TLS != nil && (c.TLS.Cert == "" || c.TLS.Key == "" || c.TLS.CA == "") {
 		report("TLS: want a certificate, its key and the CA that signs the certificates of all nodes")

@@ -83,8 +83,8 @@ func (s *store) claim(id string) error {
 	case string(owner) != id:
 		return &kafkasync.Fault{
 			Class: kafkasync.Stop,
-			What:  fmt.Sprintf("the data directory %s belongs to node %q, this is node %q", s.dir, owner, id),
-			Fix:   "start the node under its own id, or give this node its own data directory",
+			What:  fmt.Sprintf("the data directory %s belongs to node %q, but this is node %q", s.dir, owner, id),
+			Fix:   "start this node with the id of the directory's owner, or give this node its own data directory",
 		}
 	}
 	return nil

@@ -138,11 +138,11 @@ func (m *membership) admit(ctx context.Context, r *raft.Raft, id, incarnation, a
 	// process with the same ID would replace the first, which has the node's data.
 	switch w, err := m.caller.info(ctx, address); {
 	case err != nil:
-		return fmt.Errorf("node %q cannot be reached as %s: %w", id, address, err)
+		return fmt.Errorf("node %q cannot be reached at %s: %w", id, address, err)
 	case w.id != id:
-		return fmt.Errorf("node %q cannot be reached as %s: node %q responds at that address", id, address, w.id)
+		return fmt.Errorf("node %q cannot be reached at %s: node %q responds at that address", id, address, w.id)
 	case w.incarnation != incarnation:
-		return fmt.Errorf("node %q cannot be reached as %s: an earlier process of that node responds at that address", id, address)
+		return fmt.Errorf("node %q cannot be reached at %s: an earlier process of that node responds at that address", id, address)
 	}
 	joining := raft.Server{ID: serverID(id, incarnation), Address: serverAddress(address, incarnation)}
 	for _, member := range members {
@@ -154,7 +154,7 @@ func (m *membership) admit(ctx context.Context, r *raft.Raft, id, incarnation, a
 			return &kafkasync.Fault{
 				Class: kafkasync.Stop,
 				What:  fmt.Sprintf("node %q is already running, with its data, at %s", id, at),
-				Fix:   "start every node under its own id",
+				Fix:   "give each node a unique id",
 			}
 		}
 	}
@@ -213,7 +213,7 @@ func (m *membership) maintain(ctx context.Context, r *raft.Raft, self raft.Serve
 			pause = maintainAloneEvery
 		}
 		if err := m.update(ctx, r, self); err != nil {
-			m.cfg.Logger.Debug("managing cluster membership", "err", err)
+			m.cfg.Logger.Debug("managing cluster membership failed", "err", err)
 		}
 	}
 }

@@ -190,7 +190,7 @@ func TestANodeThatTheLeaderCannotReachSaysSo(t *testing.T) {
 	}
 	eventually(t, "the node to say what its leader says", func() bool {
 		err := c.nodes[away].Ready()
-		return err != nil && strings.Contains(err.Error(), fmt.Sprintf("node %q cannot be reached as %s", away, c.address(away)))
+		return err != nil && strings.Contains(err.Error(), fmt.Sprintf("node %q cannot be reached at %s", away, c.address(away)))
 	})
 	for _, p := range c.peers {
 		c.net.block(p.ID, away, false)

@@ -53,7 +53,7 @@ func (n *Node) nameFor(ctx context.Context, data []byte) error {
 	if c, ok := c.(state.Name); ok {
 		return n.storeNamings(ctx, c)
 	}
-	return fmt.Errorf("command %d: another node may send only the command Name", data[0])
+	return fmt.Errorf("command %d: only the Name command is accepted from other nodes", data[0])
 }
 
 func (n *Node) storeNamings(ctx context.Context, c state.Name) error {

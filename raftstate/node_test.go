@@ -250,7 +250,7 @@ func TestTheFolderMustBeThisNodesAlone(t *testing.T) {
 	})
 	stop()
 	if err := runOnce(t, raftstate.Config{ID: "b", Dir: dir}); kafkasync.ClassOf(err) != kafkasync.Stop ||
-		!strings.Contains(err.Error(), `belongs to node "a", this is node "b"`) {
+		!strings.Contains(err.Error(), `belongs to node "a", but this is node "b"`) {
 		t.Errorf("got %v, want the folder of another node refused", err)
 	}
 }

@@ -144,7 +144,7 @@ func (n *Node) answer(ctx context.Context, conn net.Conn) {
 		out = encodeAnswer(nil, fmt.Errorf("the response has %d bytes: the maximum is %d", len(out), maxFrame))
 	}
 	if _, err := conn.Write(putFrame(nil, out)); err != nil {
-		n.cfg.Logger.Debug("responding to a node", "err", err)
+		n.cfg.Logger.Debug("responding to a node failed", "err", err)
 	}
 }
 
@@ -158,7 +158,7 @@ func (n *Node) handle(ctx context.Context, q request) ([]byte, error) {
 		return w.bytes(), nil
 	}
 	if own := n.clusterOf(); q.cluster != own && (q.question != askJoin || q.cluster != "") {
-		return nil, fmt.Errorf("this node belongs to cluster %q, the request is for cluster %q", own, q.cluster)
+		return nil, fmt.Errorf("this node belongs to cluster %q, but the request is for cluster %q", own, q.cluster)
 	}
 	if q.question == askMember {
 		return n.reply(ctx, q.body)

@@ -166,7 +166,7 @@ func majorityLost(members []raft.Server, nodes []nodeInfo) error {
 		What: fmt.Sprintf("the data directories of %d of the %d voting nodes are lost (%s): the other nodes have no quorum and cannot "+
 			"continue automatically",
 			len(gone), voters, strings.Join(gone, ", ")),
-		Risk: "the cluster's latest commits, if only the lost directories held them",
+		Risk: "any recent commits that were stored only in the lost directories",
 		// An older copy lacks entries that the remaining nodes have applied. Nodes with such copies could elect a leader among
 		// themselves and agree on other entries in their place, and the states of the nodes would differ for good.
 		Fix: "if the lost directories still exist, for example on an unmounted disk, put them back and restart these nodes (never restore a " +
@@ -202,8 +202,8 @@ func notMember(node Peer, of string) error {
 func unlisted(caller string) error {
 	return &kafkasync.Fault{
 		Class: kafkasync.Stop,
-		What: fmt.Sprintf("node %q contacts this node as a member of its cluster, "+
-			"but this node's data directory is empty and its config file lists no other node", caller),
+		What: fmt.Sprintf("node %q treats this node as a member of its cluster, but this node's data directory is empty and its config file "+
+			"lists no other node", caller),
 		Fix: "list all nodes of that cluster under cluster.nodes, and restart this node, which then receives the state from them; " +
 			"to form a separate cluster, first remove this node from the other cluster (kafkasync member remove), or stop that cluster",
 	}

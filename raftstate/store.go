@@ -122,7 +122,7 @@ func (s *store) checkWhole() error {
 	}
 	switch {
 	case first > covered+1:
-		return s.damaged(fmt.Errorf("its Raft log starts at entry %d, its snapshots end at %d", first, covered))
+		return s.damaged(fmt.Errorf("the Raft log starts at entry %d, but the snapshots end at %d", first, covered))
 	case first == 0 && covered == 0 && formed:
 		return s.damaged(errors.New("its Raft log and its snapshots are missing"))
 	}

@@ -53,7 +53,8 @@ func olderThanKey(table, column string, logged, now Definition) *kafkasync.Fault
 		strings.Join(logged.PrimaryKey, ", ")
 	if len(logged.PrimaryKey) == 0 {
 		common := without(logged.Columns, without(logged.Columns, now.Columns))
-		fix = "until these changes are read, set key: and payload: in the rule for " + table + " to columns that the table had then and still has: " + strings.Join(common, ", ")
+		fix = "until these changes are read, set key: and payload: in the rule for " + table + " to columns that exist in both the old and " +
+			"the current table definition: " + strings.Join(common, ", ")
 	}
 	return &kafkasync.Fault{
 		Class: kafkasync.Stop, What: fmt.Sprintf("the WAL or binlog contains changes of %s from before it had the key column %q", table, column),

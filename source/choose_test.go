@@ -44,7 +44,7 @@ func TestARuleOfTodayIsAppliedToAnOlderLog(t *testing.T) {
 			route.Rule{Key: []string{"permalink"}},
 			definition{Columns: posts.Columns},
 			definition{Columns: renamed.Columns},
-			nil, nil, "to columns that the table had then and still has: id",
+			nil, nil, "to columns that exist in both the old and the current table definition: id",
 		},
 		{"a primary key that came later", route.Rule{}, definition{Columns: posts.Columns}, renamed, []string{"id"}, []string{"id"}, ""},
 		{

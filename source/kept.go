@@ -14,5 +14,5 @@ func (k Kept) Risk() string {
 	if k.Danger == "" {
 		return k.Data
 	}
-	return fmt.Sprintf("%s; and soon: %s", k.Data, k.Danger)
+	return fmt.Sprintf("%s; note that %s", k.Data, k.Danger)
 }

@@ -64,7 +64,8 @@ func (k *Kafka) Publish(messages ...kafkasync.Message) []kafkasync.Message {
 		headers, _ := m.AppendHeaders(nil, nil)
 		written, ok := k.log.Append(m.Topic, int(m.Partition), grouptest.Record{Key: m.Key, Value: m.Value, Headers: headers})
 		if !ok {
-			k.t.Fatalf("there is no partition %d of topic %s: topics are those of Config.Topics, with %d partitions", m.Partition, m.Topic, Partitions)
+			k.t.Fatalf("there is no partition %d of topic %s: "+
+				"only the topics in Config.Topics exist, each with %d partitions", m.Partition, m.Topic, Partitions)
 		}
 		m.Offset = written.Offset
 	}

@@ -99,7 +99,7 @@ func (s *schedule) reportUnsettled(ctx context.Context, tables gapsByTable) {
 		b := &active{Backfill: Backfill{Table: table, Why: Closing, State: Running, Total: -1, Gaps: gaps}}
 		b.SetFault(s.unsettled)
 		if err := s.save(ctx, b, nil); err != nil {
-			s.Logger.DebugContext(ctx, "storing why a backfill is waiting", "table", table, "err", err)
+			s.Logger.DebugContext(ctx, "the reason why a backfill is waiting could not be stored", "table", table, "err", err)
 			return
 		}
 	}

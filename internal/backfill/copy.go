@@ -110,7 +110,7 @@ func (c *copier) passedEnd(ctx context.Context, b *active) bool {
 	}
 	b.end.notBefore = time.Now().Add(50 * time.Since(began))
 	if err != nil {
-		c.Logger.DebugContext(ctx, "querying the last key of a table", "table", b.Table, "err", err)
+		c.Logger.DebugContext(ctx, "querying the last key of a table failed", "table", b.Table, "err", err)
 		b.end.where = ""
 		c.disconnect()
 		return false

@@ -190,7 +190,7 @@ func (s *schedule) beginRefreshes(ctx context.Context, begun map[string]bool) {
 			continue
 		}
 		if err := s.Store.Ready(ctx, false); err != nil {
-			s.Logger.DebugContext(ctx, "beginning a refresh", "err", err)
+			s.Logger.DebugContext(ctx, "a refresh could not be started", "err", err)
 			return
 		}
 		total, err := s.count(ctx, table)
@@ -198,12 +198,12 @@ func (s *schedule) beginRefreshes(ctx context.Context, begun map[string]bool) {
 			total, err = -1, nil // the first turn stores why the table cannot be read
 		}
 		if err != nil {
-			s.Logger.DebugContext(ctx, "counting the rows of a table", "table", table, "err", err)
+			s.Logger.DebugContext(ctx, "counting the rows of a table failed", "table", table, "err", err)
 			continue
 		}
 		one, err := s.Store.Save(ctx, Backfill{Table: table, Why: Refresh, State: Running, Began: now, Total: total}, nil)
 		if err != nil {
-			s.Logger.DebugContext(ctx, "storing a refresh", "table", table, "err", err)
+			s.Logger.DebugContext(ctx, "storing a refresh failed", "table", table, "err", err)
 			return
 		}
 		s.backfills[key(&one)] = &active{Backfill: one}
@@ -262,6 +262,6 @@ func (s *schedule) reschedule(ctx context.Context, b *active) {
 		return
 	}
 	if err := s.save(ctx, b, nil); err != nil {
-		s.Logger.DebugContext(ctx, "storing when a refresh begins", "table", one.Table, "err", err)
+		s.Logger.DebugContext(ctx, "storing the start time of a refresh failed", "table", one.Table, "err", err)
 	}
 }

@@ -214,7 +214,7 @@ func (s *schedule) forgetRecords(ctx context.Context, view *View) {
 // replace stores what is left of a backfill, if anything.
 func (s *schedule) replace(ctx context.Context, one Backfill) {
 	if _, err := s.Store.Save(ctx, one, nil); err != nil && !errors.Is(err, ErrChanged) {
-		s.Logger.DebugContext(ctx, "removing a backfill record", "table", one.Table, "err", err)
+		s.Logger.DebugContext(ctx, "removing a backfill record failed", "table", one.Table, "err", err)
 		return
 	}
 	delete(s.backfills, key(&one))

@@ -34,7 +34,8 @@ func LookUp(ctx context.Context, s Store, r Router, l route.Lookup) error {
 		case !ok && l.Where != "":
 			return lookUpAll(ctx, s, r, l)
 		case !ok: // they are paused
-			return fmt.Errorf("%d backfills that resend all rows of %s because of touches are still unfinished", maxLookups, l.Table)
+			return fmt.Errorf("%d backfills of %s are still unfinished; "+
+				"each resends all rows because another table changed (touches)", maxLookups, l.Table)
 		}
 		if _, err := s.Save(ctx, one, nil); !errors.Is(err, ErrChanged) || ctx.Err() != nil {
 			return err
@@ -100,8 +101,8 @@ func (w *worker) unusable(ctx context.Context, one *Backfill, err error) bool {
 // it may hold those of other changes. The backfill stays as a failed one, so that the status says why all rows are sent.
 func (w *worker) widen(ctx context.Context, b *active, why error, fix string) {
 	fault := &kafkasync.Fault{
-		What: fmt.Sprintf("the lookup of dependent rows (touches) by the condition %s failed, "+
-			"so all rows of the table are resent", excerpt(b.Where)), Err: why, Fix: fix,
+		What: fmt.Sprintf("all rows of the table are resent, "+
+			"because the query for its touched rows (WHERE %s) failed", excerpt(b.Where)), Err: why, Fix: fix,
 	}
 	err := lookUpAll(ctx, w.Store, w.Router, route.Lookup{Table: b.Table, Through: b.Through})
 	if err == nil {
@@ -116,7 +117,8 @@ func (w *worker) widen(ctx context.Context, b *active, why error, fix string) {
 	}
 	if err != nil {
 		b.notBefore = time.Now().Add(retryAfter)
-		w.Logger.DebugContext(ctx, "resending all rows of a table instead of only the dependent rows", "table", b.Table, "err", err)
+		w.Logger.DebugContext(ctx, "a failed lookup of dependent rows could not be replaced by a "+
+			"backfill of the whole table", "table", b.Table, "err", err)
 	}
 }
 

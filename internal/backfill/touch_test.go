@@ -107,7 +107,7 @@ func TestAllRowsComeIfTheirConditionCannotBeUsed(t *testing.T) {
 				w.touch(t, "(category = 6)")
 				w.until(t, 2*time.Second, "the next touches are looked up", func() bool { return len(w.messages) >= 9 })
 				pass(time.Second)
-				if all := w.View().Backfills; len(all) != 1 || all[0].Where != w.refused || !strings.Contains(all[0].Error, "so all rows of the table are resent") {
+				if all := w.View().Backfills; len(all) != 1 || all[0].Where != w.refused || !strings.Contains(all[0].Error, "all rows of the table are resent") {
 					t.Errorf("got %+v, want the last one that failed, with the reason", all)
 				}
 			})
@@ -123,7 +123,7 @@ func TestAConditionThatLacksAPrivilegeIsNotBlamed(t *testing.T) {
 		defer w.run(t, nil)()
 		w.touch(t, w.refused)
 		pass(10 * time.Second)
-		if all := w.View().Backfills; w.came() != 3 || len(all) != 1 || !strings.HasSuffix(all[0].Error, "so all rows of the table are resent: "+w.refusal.Error()) {
+		if all := w.View().Backfills; w.came() != 3 || len(all) != 1 || !strings.HasSuffix(all[0].Error, ") failed: "+w.refusal.Error()) {
 			t.Errorf("got %d messages and %+v, want all rows, and the GRANT", w.came(), all)
 		}
 	})

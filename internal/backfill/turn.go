@@ -48,7 +48,7 @@ func (w *worker) serve(ctx context.Context, b *active) {
 		w.slowDown(ctx, b, err)
 	case errors.As(err, &fault) && !fault.Unreachable && fault.Class != kafkasync.Retry:
 		if w.unusable(ctx, &b.Backfill, err) {
-			why, fix := fault.Err, "correct touches: in the changed table's rule, so that the condition is valid for every "+
+			why, fix := fault.Err, "in the changed table's rule, correct the touches condition so that it is valid for every "+
 				"value of the columns that it uses"
 			if fault.Class == kafkasync.Wait { // the condition is right, and reads a table that the role may not read
 				why, fix = errors.New(fault.Summary()), fault.Fix
@@ -110,7 +110,7 @@ func (w *worker) storeFault(ctx context.Context, b *active, fault *kafkasync.Fau
 		b.State, b.Ended = Failed, time.Now()
 	}
 	if err := w.schedule.save(ctx, b, nil); err != nil {
-		w.Logger.DebugContext(ctx, "storing why a backfill waits", "table", b.Table, "err", err)
+		w.Logger.DebugContext(ctx, "the reason why a backfill is waiting could not be stored", "table", b.Table, "err", err)
 	}
 }
 

@@ -322,13 +322,13 @@ func (a *Assignment[P]) CheckProgress(at rdkafka.Place, end int64, reads bool) e
 	}
 	if a.member.Fetched(at.Topic, at.Partition) >= end { // the broker answers, but without records
 		if s.polls == a.work.Surveys {
-			a.log.Warn("a broker has returned no records for a partition; allowing more time for a read from tiered storage",
+			a.log.Warn("a broker has returned no records for a partition; waiting longer, in case the broker is reading from tiered storage",
 				"topic", at.Topic, "partition", at.Partition, "offset", at.Offset, "end", end)
 		}
 		a.member.WaitLonger()
 		return nil
 	}
-	return fmt.Errorf("partition %d of topic %s is stalled at offset %d, and ends at %d: "+
+	return fmt.Errorf("partition %d of topic %s is stalled at offset %d, although the partition ends at %d: "+
 		"the Kafka client has fetched no record for %s. The consumer rejoins its group",
 		at.Partition, at.Topic, at.Offset, end, time.Since(s.since).Round(time.Second))
 }

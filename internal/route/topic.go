@@ -184,10 +184,11 @@ func (r *Router) claim(claims map[string]claim, table string, one *rule) (string
 func SharingProblem(a, b Rule) (why, risk, fix string) {
 	switch {
 	case a.Tombstones || b.Tombstones:
-		return "tombstones need their own topic", "a tombstone for a row of one table would remove a row of " +
+		return "a table with tombstones needs its own topic", "a tombstone for a row of one table would remove a row of " +
 			"the other table", "give one of the tables another topic"
 	case !a.FixedTopic() || !b.FixedTopic():
-		return "the two rules do not both name the topic explicitly", "a consumer could mistake rows of one table for rows of the other",
+		return "at least one of the two rules does not name the topic explicitly",
+			"a consumer could mistake rows of one table for rows of the other",
 			"give one of the tables another topic, or name the topic in both rules to share it on purpose"
 	}
 	return "", "", ""
@@ -217,8 +218,8 @@ func (r *Router) topicName(table string, one *rule) (string, error) {
 	return "", &kafkasync.Fault{
 		Class: kafkasync.Stop,
 		What:  fmt.Sprintf("the topic of %s would be %q, which Kafka does not allow", table, topic),
-		Fix: fmt.Sprintf("add a rule for the table above the rule (match: %s), with skip: true or with a valid topic: "+
-			"(at most 249 characters of a-z, A-Z, 0-9, ., _ and -)",
+		Fix: fmt.Sprintf("above the current rule (match: %s), add a rule for this table with skip: "+
+			"true or with a valid topic name (at most 249 characters of a-z, A-Z, 0-9, ., _ and -)",
 			table),
 	}
 }

@@ -206,7 +206,8 @@ func (r *Router) CheckTouches(described map[string]source.Description) []kafkasy
 			t := &one.Touches[i]
 			parent, exists := described[t.Table]
 			if !exists {
-				report(kafkasync.SeverityError, "no message can be sent for the dependent rows in that table", "correct touches: in the rule, create the table, or grant SELECT on it",
+				report(kafkasync.SeverityError, "no message can be sent for the dependent rows in that table", "correct the rule's touches "+
+					"setting, create the table, or grant SELECT on it",
 					"the table %s, which the rule for %s touches, does not exist or is not visible to the database user", t.Table, one.Match)
 				continue
 			}
@@ -242,11 +243,12 @@ func (r *Router) indirect(t *Touch, own, parent source.Description) (why, fix st
 	for _, name := range key {
 		at := slices.IndexFunc(t.Columns, func(c Column) bool { return c.Name == name })
 		if at < 0 {
-			return fmt.Sprintf("touches: does not name column %s, which the messages of %s contain", name, t.Table), "add the column under touches:, if the changed table has a matching column"
+			return fmt.Sprintf("the rule's touches setting does not name column %s, which the messages of %s contain",
+				name, t.Table), "add the column under touches:, if the changed table has a matching column"
 		}
 		if from := t.Columns[at].Source; !own.Forms[from].Printed(parent.Forms[name]) {
-			return fmt.Sprintf("%s may hold a value of %s.%s in a different text form", from, t.Table, name),
-				"give both columns the same type, and give text columns a collation that distinguishes all strings"
+			return fmt.Sprintf("the columns %s and %s.%s may format the same value differently", from, t.Table, name),
+				"give both columns the same type, and give text columns a collation under which different strings are never equal"
 		}
 	}
 	return "", ""

@@ -46,9 +46,9 @@ func conflicts(payloads []route.Payload) (found []kafkasync.Finding) {
 		}
 		f := kafkasync.Finding{
 			ID: "F02", Severity: kafkasync.SeverityWarning, What: fmt.Sprintf("%s shares the subject %s with a table that needs another schema (%s)", p.Table, subject, changes),
-			Why: "the table that changes first sets the schema; if the other table's schema is rejected, " +
+			Why: "the first table to send a message sets the schema; if the registry rejects the other table's schema, " +
 				"the whole pipeline waits at that table's first incompatible value",
-			Fix: "give the rule another topic:, or subject: topic_record",
+			Fix: "in the rule, set another topic, or set subject: topic_record",
 		}
 		if p.Format.Bare {
 			f.Fix = "in the rule's key_format, change the name before the #, for example to {table}"
@@ -76,7 +76,7 @@ func (r *Registry) check(ctx context.Context, p *route.Payload) kafkasync.Findin
 		return kafkasync.FindingOf("F02", err)
 	case made.refusal != nil:
 		f := kafkasync.FindingOf("F02", made.refusal)
-		f.Why = "rows are written in the former schema for as long as they fit it; at the first row that does not fit, the whole pipeline waits"
+		f.Why = "rows are written in the former schema until a row does not fit that schema; then the whole pipeline waits"
 		return f
 	case p.Format.Name == route.Protobuf:
 		names := made.schema.names()
@@ -86,8 +86,8 @@ func (r *Registry) check(ctx context.Context, p *route.Payload) kafkasync.Findin
 					ID: "F02", Severity: kafkasync.SeverityWarning,
 					What: fmt.Sprintf("the schema of %s has the fields %s and %s, whose JSON names clash", p.Table, names[at], name),
 					Why:  "protoc rejects the schema, and so do consumers that use protoc to load it",
-					Fix: "if both fields are current columns, rename one under payload: in the rule; " +
-						"if the subject already has both fields, give the rule another topic:",
+					Fix: "if both fields are current columns, rename one under payload: in the rule; if the subject already has both fields, " +
+						"give the rule another topic",
 				}
 			}
 		}

@@ -93,8 +93,8 @@ func (c *client) latest(ctx context.Context, subject, format string) (*version, 
 		return nil, &kafkasync.Fault{
 			Class: kafkasync.Wait, What: fmt.Sprintf("subject %s has the registry rule %q, which producers must execute, "+
 				"and kafkasync does not execute registry rules", subject, rule),
-			Risk: "a field that the subject requires to be encrypted would be published in plain text",
-			Fix:  "register a schema version without the registry rule; or give the table another topic: or subject:",
+			Risk: "fields that the registry rule should encrypt would be published in plain text",
+			Fix:  "register a schema version without the registry rule; or give the table another topic or subject",
 		}
 	}
 	// The type of the answer is not compared: some registries leave it out, and the text of one format is none of another.
@@ -149,7 +149,7 @@ func refusalOf(err error) error {
 		return &rejectedError{brief(err), "set the mode of the subject or the registry back to READWRITE; or, if the registry has moved, " +
 			"set registry.url to the new address"}
 	case tooLarge:
-		return &rejectedError{brief(err), "list fewer columns under payload: in the rule, with another topic: or subject:"}
+		return &rejectedError{brief(err), "list fewer columns in the rule's payload, and give the rule another topic or subject"}
 	}
 	return brief(err)
 }

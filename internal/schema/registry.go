@@ -172,7 +172,7 @@ func (r *Registry) refusal(p *route.Payload, wanted *Schema, changes string, why
 	subject := Subject(p)
 	f := &kafkasync.Fault{
 		Class: kafkasync.Wait, What: fmt.Sprintf("subject %s rejects the schema of %s", subject, p.Table), Err: why,
-		Fix: fmt.Sprintf("once its consumers can read the new schema, turn off the subject's compatibility check: "+
+		Fix: fmt.Sprintf("once all consumers can read the new schema, turn off the subject's compatibility check: "+
 			`curl -X PUT -H 'Content-Type: application/json' -d '{"compatibility":"NONE"}' %s/config/%s and set the level back once kafkasync check says that the subject has the schema; `+
 			"or give the rule another topic: or subject:", r.client.url, url.PathEscape(subject)),
 	}

@@ -50,9 +50,9 @@ func (s *State) backfill(c StoreBackfill) (Record, error) {
 	at := slices.IndexFunc(r.Backfills, func(f Backfill) bool { return f.ID == c.ID })
 	switch {
 	case !known:
-		return r, fmt.Errorf("a backfill of pipeline %q, which is not known: %w", c.Pipeline, errRefused)
+		return r, fmt.Errorf("the backfill belongs to the unknown pipeline %q: %w", c.Pipeline, errRefused)
 	case len(c.Data) > maxBackfillData:
-		return r, fmt.Errorf("a backfill of %d bytes, above %d: %w", len(c.Data), maxBackfillData, errRefused)
+		return r, fmt.Errorf("the backfill record has %d bytes, but the maximum is %d: %w", len(c.Data), maxBackfillData, errRefused)
 	case c.ID == 0:
 		s.lastBackfill++ // also if only gaps are closed: above 0 it shows that the log has held such a command
 		if c.Data != "" {

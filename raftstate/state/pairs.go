@@ -30,7 +30,7 @@ func (s *State) use(c Use) (Record, error) {
 		return r, err
 	}
 	if err := checkPair(c.Pair); err != nil {
-		return r, fmt.Errorf("pair of topic %q and delay %s: %w: %w", c.Pair.Topic, c.Pair.Delay, errRefused, err)
+		return r, fmt.Errorf("registering topic %q with delay %s: %w: %w", c.Pair.Topic, c.Pair.Delay, errRefused, err)
 	}
 	at, there := s.findPair(c.Pair.Topic, c.Pair.Delay)
 	if !there {
@@ -58,11 +58,11 @@ func checkPair(p kafkasync.Pair) error {
 	case p.Topic == "":
 		return errors.New("want a topic")
 	case p.Delay <= 0 || p.Delay%time.Millisecond != 0:
-		return errors.New("want a delay of whole milliseconds above 0")
+		return errors.New("want a positive delay in whole milliseconds")
 	case len(p.Ends) > maxPartitions:
 		return fmt.Errorf("got %d partitions, want at most %d", len(p.Ends), maxPartitions)
 	case slices.ContainsFunc(p.Ends, func(end int64) bool { return end < 0 }):
-		return errors.New("want no end below 0")
+		return errors.New("want end offsets of 0 or more")
 	}
 	return nil
 }
@@ -90,7 +90,8 @@ func (s *State) release(c Release) (Record, error) {
 	case !there:
 		return Record{}, nil // a proposer that did not learn of its success tries again
 	case c.Revision != s.revision:
-		return Record{}, fmt.Errorf("based on revision %d, but the current revision is %d: %w", c.Revision, s.revision, ErrChanged)
+		return Record{}, fmt.Errorf("the request is based on revision %d, "+
+			"but the current revision is %d: %w", c.Revision, s.revision, ErrChanged)
 	}
 	s.setPairs(slices.Concat(s.pairs[:at], s.pairs[at+1:]))
 	return Record{}, nil

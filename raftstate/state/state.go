@@ -151,10 +151,10 @@ func (s *State) commit(c Commit) (Record, error) {
 		return r, err
 	}
 	if c.N <= r.N {
-		return r, fmt.Errorf("commit %d after commit %d of epoch %d: %w", c.N, r.N, r.Epoch, ErrFenced)
+		return r, fmt.Errorf("commit %d arrived after commit %d of epoch %d: %w", c.N, r.N, r.Epoch, ErrFenced)
 	}
 	if c.Position == "" {
-		return r, fmt.Errorf("commit of no position: %w", errRefused)
+		return r, fmt.Errorf("the commit has no position: %w", errRefused)
 	}
 	r.N, r.Position, r.Intact = c.N, c.Position, c.Intact
 	r.closeLoss()
@@ -168,7 +168,7 @@ func (s *State) raise(c Raise) (Record, error) {
 		return r, err
 	}
 	if c.Ceiling > seqLimit {
-		return r, fmt.Errorf("ceiling %d above 2^53: %w", c.Ceiling, errRefused)
+		return r, fmt.Errorf("the seq ceiling %d is above 2^53: %w", c.Ceiling, errRefused)
 	}
 	r.Ceiling = max(r.Ceiling, c.Ceiling)
 	s.pipelines[c.Pipeline] = r

@@ -161,15 +161,17 @@ func (s *Sink) checkMissing(ctx context.Context, t Topic, missing error) []kafka
 		What: fmt.Sprintf("the topic %s does not exist yet and will be created with %s", t.Name, counted(s.cfg.partitions(), "partition")),
 	}}
 	if short := s.checkTime(t, s.specification(t.Name, s.cfg.defaultSettings()).Config); t.Delay > 0 && short != nil {
-		short.What = fmt.Sprintf("the topic %s would be created with the %s of kafka.topics.config, and its delay is %s", t.Name, retentionTime, t.Delay)
+		short.What = fmt.Sprintf("the topic %s would be created with the %s from kafka.topics.config, "+
+			"which is too short for the topic's delay of %s", t.Name, retentionTime, t.Delay)
 		short.Fix = fmt.Sprintf("remove %s from kafka.topics.config, or set it to %d or more", retentionTime, (t.Delay + retentionMargin).Milliseconds())
 		findings = append(findings, *short)
 	}
 	if t.Truncates && strings.Contains(s.cfg.Topics.Config[cleanupPolicy], "compact") {
 		findings = append(findings, kafkasync.Finding{
 			ID: "K04", Severity: kafkasync.SeverityWarning,
-			What: fmt.Sprintf("the topic %s would be created with the %s of kafka.topics.config, and a rule sends truncates to it", t.Name, cleanupPolicy),
-			Why:  noTruncates, Fix: "set truncate: skip in the rule, or remove " + cleanupPolicy + " from kafka.topics.config",
+			What: fmt.Sprintf("the topic %s would be compacted (%s in kafka.topics.config), "+
+				"and a rule sends truncates to the topic", t.Name, cleanupPolicy),
+			Why: noTruncates, Fix: "set truncate: skip in the rule, or remove " + cleanupPolicy + " from kafka.topics.config",
 		})
 	}
 	return findings

@@ -28,15 +28,16 @@ func (s *Sink) checkReplicas(t Topic, described ck.TopicDescription, settings ma
 	switch {
 	case inSync > replicas:
 		return warn(fmt.Sprintf("the topic %s has min.insync.replicas=%d with %s", t.Name, inSync, counted(replicas, "replica")),
-			"Kafka before 3.7 rejects all messages for the topic; with later versions, publishing waits whenever one of its brokers is down",
+			"Kafka before 3.7 rejects all messages for the topic; with later versions, "+
+				"publishing waits whenever a broker with one of the replicas is down",
 			s.alterCommand(t.Name, fmt.Sprintf("min.insync.replicas=%d", max(1, replicas-1))))
 	case replicas == 1 && brokers == 1:
-		return warn(fmt.Sprintf("the topic %s is on the only broker", t.Name),
-			"its messages are lost if that broker's disk fails", "run three brokers in production")
+		return warn(fmt.Sprintf("the topic %s has a single replica, on the cluster's only broker", t.Name),
+			"the topic's messages are lost if that broker's disk fails", "run three brokers in production")
 	case replicas < min(3, brokers):
-		return warn(fmt.Sprintf("the topic %s has %s, on %d brokers", t.Name, counted(replicas, "replica"), brokers),
+		return warn(fmt.Sprintf("the topic %s has only %s, although the cluster has %d brokers", t.Name, counted(replicas, "replica"), brokers),
 			"messages may be lost if the disks of the brokers that hold the replicas fail",
-			"raise its replication factor with kafka-reassign-partitions.sh, and set kafka.topics.replication: 3 for new topics")
+			"raise the topic's replication factor with kafka-reassign-partitions.sh, and set kafka.topics.replication: 3 for new topics")
 	case inSync < 2:
 		return warn(fmt.Sprintf("the topic %s has min.insync.replicas=%d", t.Name, inSync),
 			"a message may be acknowledged by a single broker, and lost if that broker fails", s.alterCommand(t.Name, "min.insync.replicas=2"))
@@ -63,8 +64,8 @@ func (s *Sink) checkElection(t Topic, settings map[string]string) []kafkasync.Fi
 }
 
 // noTruncates is what becomes of truncates for a compacted topic.
-const noTruncates = "a truncate has no key, Kafka rejects messages without a key on a compacted topic, and the pipeline would stop at " +
-	"the first truncate"
+const noTruncates = "the pipeline would stop at the first truncate, because a truncate has no key and a compacted topic rejects " +
+	"messages without a key"
 
 // checkCompaction checks whether the topic's cleanup.policy fits its delay
 // messages, tombstones and truncates.
@@ -114,8 +115,9 @@ func (s *Sink) checkClock(t Topic, settings map[string]string) []kafkasync.Findi
 	return []kafkasync.Finding{{
 		ID: "K06", Severity: kafkasync.SeverityWarning,
 		What: fmt.Sprintf("the topic %s has %s=%s", t.Name, timestampType, settings[timestampType]),
-		Why: "record timestamps come from the clock of the node that wrote the record: if that clock is behind, a delay message is resent too " +
-			"early; if it is ahead, too late. The delayer can only use the later of its own clock and the brokers' clock",
+		Why: "record timestamps come from the clock of the node that wrote the record: if that clock is behind, " +
+			"a delay message is resent too early; if it is ahead, too late. The delayer waits until the delay has passed by both its own clock " +
+			"and the brokers' clock",
 		Fix: s.alterCommand(t.Name, timestampType+"=LogAppendTime"),
 	}}
 }

@@ -41,8 +41,8 @@ func CheckWriters(ctx context.Context, cfg Config, topics []Topic) []kafkasync.F
 		}
 		findings = append(findings, kafkasync.Finding{
 			ID: "K09", Severity: kafkasync.SeverityWarning,
-			What: fmt.Sprintf("the pipeline %s, which is not in this config file, has written some of the last "+
-				"messages of %s: %s", pipeline, counted(len(names), "topic"), listed),
+			What: fmt.Sprintf("the pipeline %s, which is not in this config file, has written recent messages to %s: %s",
+				pipeline, counted(len(names), "topic"), listed),
 			Why: "a consumer could mistake rows of one database for rows of the other, " +
 				"and a TRUNCATE in one database would make the consumer remove the rows of both",
 			Fix: `write topic: "{pipeline}.{table}" in the rules of one of the files, and let its consumers read the new topics; or, to share them on purpose, ` +

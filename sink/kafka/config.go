@@ -54,13 +54,13 @@ func Refused(property string) string {
 		return "the brokers are listed under kafka.brokers"
 	case "acks", "request.required.acks", "enable.idempotence", "enable.gapless.guarantee",
 		"max.in.flight", "max.in.flight.requests.per.connection", "queuing.strategy":
-		return "nothing is lost and order is kept only with acks=all and an idempotent producer"
+		return "kafkasync needs acks=all and an idempotent producer, so that no message is lost or reordered"
 	case "message.timeout.ms", "delivery.timeout.ms", "retries", "message.send.max.retries":
 		return "a message never times out: it is retried until Kafka accepts it"
 	case "partitioner":
 		return "kafkasync always uses murmur2_random, so that all clients map a key to the same partition"
 	case "transactional.id":
-		return "transactions are not used"
+		return "kafkasync does not use Kafka transactions"
 	case "allow.auto.create.topics":
 		return "topics are created with the settings under kafka.topics, never with a broker's defaults"
 	case "queue.buffering.max.messages", "queue.buffering.max.kbytes":
@@ -68,7 +68,7 @@ func Refused(property string) string {
 	case "delivery.report.only.error", "dr_cb", "dr_msg_cb", "log.queue", "log_level":
 		return "kafkasync needs every delivery report and every log line"
 	case "auto.offset.reset":
-		return "an offset out of range is reported, never skipped"
+		return "kafkasync reports an out-of-range offset instead of skipping messages"
 	}
 	for _, prefix := range []string{"go.", "group.", "enable.auto."} {
 		if strings.HasPrefix(property, prefix) {

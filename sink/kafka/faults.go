@@ -35,7 +35,7 @@ func (s *Sink) fatalFault(err error) error {
 	if rdkafka.IsCode(err, ck.ErrClusterAuthorizationFailed, ck.ErrTopicAuthorizationFailed) {
 		return &kafkasync.Fault{
 			Class: kafkasync.Wait, What: "Kafka does not allow kafkasync to use an idempotent producer", Err: err,
-			Fix: "grant Write on the topics, and with brokers before 2.8 also: " + s.cfg.grant("--cluster --operation IdempotentWrite"),
+			Fix: "grant Write on the topics; brokers before 2.8 also need this: " + s.cfg.grant("--cluster --operation IdempotentWrite"),
 		}
 	}
 	return &kafkasync.Fault{Class: kafkasync.Retry, What: "the idempotent producer failed and is being replaced", Err: err}
@@ -110,8 +110,8 @@ func (s *Sink) tooLargeFault(err error, m *kafkasync.Message) error {
 		What: fmt.Sprintf("a message of table %s for topic %s is too large for Kafka (key %d bytes, value %d bytes)",
 			m.Table, m.Topic, len(m.Key), len(m.Value)),
 		Risk: "the pipeline is blocked at this message; nothing is lost while the database retains its WAL or binlog",
-		Fix: fmt.Sprintf("remove the large column from the rule's payload, or raise message.max.bytes under kafka.config and the topic's limit: "+
-			"%s (the limit must not be below batch.size, by default 1000000)",
+		Fix: fmt.Sprintf("remove the large column from the rule's payload, or raise both message.max.bytes (under kafka.config) and the "+
+			"topic's limit: %s (the limit must not be below batch.size, by default 1000000)",
 			s.alterCommand(m.Topic, fmt.Sprintf("max.message.bytes=%d", max(limit, 1048588)))),
 		Err: err,
 	}
@@ -123,7 +123,7 @@ func (s *Sink) invalidFault(topic string, err error, msgs []kafkasync.Message) e
 		Class: kafkasync.Stop,
 		What:  fmt.Sprintf("Kafka rejects a message for the topic %s because of its content", topic),
 		Risk:  "the pipeline is blocked at this message; nothing is lost while the database retains its WAL or binlog",
-		Fix:   "remove the brokers' validation of messages for this topic, such as schema validation (confluent.value.schema.validation)",
+		Fix:   "turn off broker-side validation of messages for this topic, such as schema validation (confluent.value.schema.validation)",
 		Err:   err,
 	}
 	keyless := func(m kafkasync.Message) bool { return m.Topic == topic && m.Key == nil }
@@ -210,7 +210,7 @@ func (s *Sink) silenceFault(silent time.Duration) error {
 	}
 	return &kafkasync.Fault{
 		Class: kafkasync.Wait, What: fmt.Sprintf("Kafka at %s has acknowledged nothing for %s", s.cfg.brokers(), silent.Round(time.Second)), Err: err,
-		Fix: "check that each partition has a leader and min.insync.replicas replicas in sync: " +
+		Fix: "check that each partition has a leader and enough in-sync replicas (min.insync.replicas): " +
 			s.cfg.command("kafka-topics.sh") + " --describe --under-min-isr-partitions",
 	}
 }

@@ -193,7 +193,7 @@ func (l *load[C]) part(ctx context.Context, from, to int) error {
 		if l.slow++; l.slow >= maxSlow {
 			return &kafkasync.Fault{
 				Class: kafkasync.Wait, What: fmt.Sprintf("the query takes more than %s for each of %d rows of %s", Timeout, l.slow, l.query.Table),
-				Fix: "run kafkasync check, which lists the tables that the query scans in full and the missing indexes",
+				Fix: "run kafkasync check, which lists the query's full table scans and the missing indexes",
 			}
 		}
 	}
@@ -273,7 +273,8 @@ func Converted(q source.Query, column string) error {
 // Locked returns the Fault for a statement that has given up waiting for a lock.
 func Locked(q source.Query) error {
 	return &kafkasync.Fault{
-		Class: kafkasync.Wait, What: fmt.Sprintf("a table of the query for %s is locked, by maintenance or a schema change", q.Table), Err: source.ErrLocked,
+		Class: kafkasync.Wait, What: fmt.Sprintf("the query for %s reads a table that is locked, "+
+			"by maintenance or a schema change", q.Table), Err: source.ErrLocked,
 		Fix: "no action is needed: the query is retried shortly",
 	}
 }

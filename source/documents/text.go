@@ -20,7 +20,7 @@ func Mistake(q source.Query, at int, err error) error {
 	}
 	return &kafkasync.Fault{
 		Class: kafkasync.Wait, What: "the query for " + q.Table + " cannot be used", Err: mistake,
-		Fix: "correct the tables and privileges that the query needs; or correct the query in the config file, and restart kafkasync",
+		Fix: "fix the schema or the privileges in the database; or correct the query in the config file, and restart kafkasync",
 	}
 }
 
@@ -63,7 +63,7 @@ func Parse(q source.Query, syntax Syntax) (Text, error) {
 		switch n := len(open); {
 		case comment && strings.ReplaceAll(token, " ", "") == "/*ids*/":
 			if n == 0 || !open[n-1].list || open[n-1].inside < cut {
-				return t, Mistake(q, at, errors.New("/*ids*/ must be in the list after IN, next to an example value: p.id IN (42 /*ids*/)"))
+				return t, Mistake(q, at, errors.New("/*ids*/ must be in the list after IN, next to a placeholder id, as in p.id IN (42 /*ids*/)"))
 			}
 			open[n-1].marked = true
 		case token == "(":

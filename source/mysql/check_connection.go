@@ -139,7 +139,7 @@ func (c *checkup) checkOneServer(ctx context.Context) {
 	if second.server.identity != first.identity {
 		c.Errorf("M29", "kafkasync would read the binlog of one server and ask another for the binlog position", "name the server itself in source."+c.cfg.Flavour+".url; "+
 			"if there are several servers, list all of them, not a load balancer or proxy",
-			"two connections to %s lead to two servers", c.server.host)
+			"two connections to %s reach different servers", c.server.host)
 	}
 	c.Okf("M29", "all connections lead to the same server")
 }

@@ -27,7 +27,8 @@ func (c *checkup) checkRole(ctx context.Context) {
 	})
 	if all {
 		c.Hintf("M32", "the user's password is in the config file, and gives access to the whole server",
-			"CREATE USER 'kafkasync'@'%' IDENTIFIED BY '...'; "+c.grant("'kafkasync'@'%'"), "user %s has all privileges, which is not required", c.server.user)
+			"CREATE USER 'kafkasync'@'%' IDENTIFIED BY '...'; "+c.grant("'kafkasync'@'%'"), "user %s has all privileges, "+
+				"which is more than kafkasync needs", c.server.user)
 	}
 	c.Okf("M32", "user %s does not have all privileges", c.server.user)
 }
@@ -199,7 +200,8 @@ func (c *checkup) checkConditions(ctx context.Context, r *reader, t *checkedTabl
 		if fault.Class == kafkasync.Stop {
 			fault.Fix = "correct the condition under touches: in the rule"
 		}
-		c.Warnf("M34", "each change that looks up dependent rows (touches) in "+t.full()+" by this condition resends all rows of the table", fault.Fix, "%s: %v", fault.What, fault.Err)
+		c.Warnf("M34", "kafkasync cannot find the touched rows of "+t.full()+" with this condition, so each change resends all "+
+			"rows of the table", fault.Fix, "%s: %v", fault.What, fault.Err)
 	}
 }
 
@@ -210,7 +212,7 @@ func (c *checkup) checkTransactions(ctx context.Context) {
 		c.Hintf("M25", "a node spools each compressed transaction to data_dir while reading it, one at a time; MySQL limits such a transaction to 1 GiB", "",
 			"transactions are compressed in the binlog")
 	}
-	c.Okf("M25", "transactions are not compressed in the binlog, or only event by event")
+	c.Okf("M25", "the binlog does not compress whole transactions")
 	if used, err := counter(ctx, c.conn, "Com_xa_prepare"); err != nil {
 		c.failed("M31", err)
 	} else if used != "0" {

@@ -63,8 +63,9 @@ func (f facts) unlogged() string {
 // checkApplied checks how a replica, or a standby of the URL, logs and commits the changes of its primary.
 func (c *checkup) checkApplied(f facts) {
 	if name := f.unlogged(); name != "" {
-		c.Errorf("M11", "the primary's changes are not in the replica's binlog, and would not be published", c.command(f.setAtStart(name+"=ON")+", or read the primary"+thenBackfill), "%s "+
-			"is a replica, and does not log replicated changes: %s is OFF", f.name(), name)
+		c.Errorf("M11", "the primary's changes are not in the replica's binlog, and would not be published",
+			c.command(f.setAtStart(name+"=ON")+", or read from the primary"+thenBackfill),
+			"%s is a replica, and does not log replicated changes: %s is OFF", f.name(), name)
 	}
 	c.Okf("M11", "the server is a replica, and logs replicated changes")
 	workers, count := f.either("replica_parallel_workers", "slave_parallel_workers")
@@ -90,7 +91,7 @@ func (c *checkup) checkCluster(f facts) {
 	if !f.on("wsrep_gtid_mode") {
 		c.Warnf("R08", "each server of the cluster numbers transactions differently: "+
 			"after a failover the stored position is not found, and the pipeline stops",
-			inFile("wsrep_gtid_mode=ON, the wsrep_gtid_domain_id of its cluster, and a gtid_domain_id of its own"), "%s is a member of a "+
+			inFile("wsrep_gtid_mode=ON, the cluster's wsrep_gtid_domain_id, and a unique gtid_domain_id"), "%s is a member of a "+
 				"Galera cluster, and wsrep_gtid_mode is OFF", f.name())
 	}
 	c.Okf("R08", "the server logs all writes of its Galera cluster, with the cluster's GTIDs")
@@ -110,7 +111,7 @@ func (c *checkup) checkSemiSync(f facts) {
 	point, waits := f.either("rpl_semi_sync_source_wait_point", "rpl_semi_sync_master_wait_point")
 	const why = "after a failover, the new primary may lack published changes, and consumers may keep the lost values"
 	if f.logInEngine() {
-		c.Hintf("M33", why, "remove binlog_storage_engine from the server's option file, and replicate semi-synchronously: docs/mysql.md",
+		c.Hintf("M33", why, "remove binlog_storage_engine from the server's option file, and replicate semi-synchronously; see docs/mysql.md",
 			"%s cannot wait for a replica before it commits, because InnoDB writes its binlog", f.name())
 		return
 	}
@@ -118,7 +119,8 @@ func (c *checkup) checkSemiSync(f facts) {
 		c.Warnf("M33", why, f.set("", point+" = 'AFTER_SYNC'"), "%s commits before it waits for a replica: %s is %s", f.name(), point, waits)
 	}
 	if !f.on(enabled) && !f.standby {
-		c.Hintf("M33", why, "replicate semi-synchronously, with AFTER_SYNC as the wait point and a long timeout: docs/mysql.md", "%s does not wait for a replica before it commits", f.name())
+		c.Hintf("M33", why, "replicate semi-synchronously, with AFTER_SYNC as the wait point and a long timeout; see docs/mysql.md",
+			"%s does not wait for a replica before it commits", f.name())
 	}
 	c.Okf("M33", "a transaction is committed only when a replica has it")
 }
@@ -149,7 +151,8 @@ func (c *checkup) checkReaders(ctx context.Context) {
 	rows, err := askTexts(ctx, c.conn, "listing the binlog readers", readers)
 	switch {
 	case denied(err):
-		c.Okf("M10", "the server does not have the pipeline's server_id; other binlog readers were not checked, because the user lacks the privilege")
+		c.Okf("M10", "the pipeline's server_id differs from the server's; other binlog readers were not checked, "+
+			"because the user lacks the privilege")
 		return
 	case err != nil:
 		c.failed("M10", err)

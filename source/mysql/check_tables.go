@@ -37,7 +37,7 @@ func (c *checkup) checkRules() {
 	case !c.Reported("T01", "M20"): // these have the same cause
 		c.Errorf("T01", "the pipeline waits for a matching table", "correct tables[].match in the config file, create the tables, or let the user see "+
 			"them: GRANT SELECT ON ... TO "+c.server.user,
-			"no rule matches a table that user %s sees", c.server.user)
+			"no rule matches any table that is visible to user %s", c.server.user)
 	}
 	if len(left) > 0 {
 		c.Okf("T02", "not captured: %s", findings.Names(left))
@@ -69,7 +69,7 @@ func (c *checkup) checkTables() {
 				fmt.Sprintf("ALTER TABLE %s ENGINE = InnoDB;", t.quoted()), "%s uses the engine %s", t.full(), t.engine)
 		}
 		if t.kind == "SYSTEM VERSIONED" {
-			c.Warnf("R10", "each change also sends op=c for a history row, and a delete arrives as op=u",
+			c.Warnf("R10", "each change also sends an insert message (op=c) for the history row, and a delete arrives as an update (op=u)",
 				"have consumers load rows by id (see docs/consuming.md); or set skip: true in a rule for the table", "%s is system-versioned", t.full())
 		}
 		if t.partitioned {
@@ -77,7 +77,8 @@ func (c *checkup) checkTables() {
 				"and produce no messages; they are recorded as a gap", "", "%s is partitioned", t.full())
 		}
 		if t.hidden && !c.server.is("binlog_row_metadata", "FULL") {
-			c.Warnf("M19", "the binlog does not name the columns, so the table is skipped unless the user sees all of them", grantTable(t.schema, t.name, c.server.user),
+			c.Warnf("M19", "the table is skipped unless the user can see all of its columns, because the binlog does not name the columns",
+				grantTable(t.schema, t.name, c.server.user),
 				"user %s has privileges only on columns of %s", c.server.user, t.full())
 		}
 		c.checkColumns(t)
@@ -227,11 +228,11 @@ func (c *checkup) checkCascades() {
 		c.Okf(id, "the binlog contains the changes made by foreign keys")
 		return
 	}
-	instead := "or MySQL 9.6 and later, which logs these changes"
+	instead := "or upgrade to MySQL 9.6 or later, which logs these changes"
 	if c.server.on("innodb_native_foreign_keys") {
 		instead = "or set innodb_native_foreign_keys=OFF in the server's option file, and restart the server"
 	} else if c.mariaDB() {
-		instead = "no version logs these changes"
+		instead = "no MariaDB version logs these changes"
 	}
 	refreshes, _ := c.sel.(interface {
 		Refresh(table string) time.Duration
@@ -303,13 +304,14 @@ func (c *checkup) checkImages() {
 		}
 		ignored := slices.DeleteFunc(source.IgnoredColumns(c.sel, t.full(), t.primary), func(name string) bool { return t.column(name) == nil })
 		if len(ignored) > 0 && (strings.EqualFold(image, "MINIMAL") || strings.EqualFold(image, "NOBLOB")) {
-			c.Warnf("M05", "the rule's ignore: has no effect: updates that change only these columns are still published", full,
+			c.Warnf("M05", "the rule's ignore list has no effect: updates that change only these columns are still published", full,
 				"binlog_row_image is %s: the binlog does not show whether an update of %s changed "+
 					"only the ignored columns (%s)", image, t.full(), strings.Join(ignored, ", "))
 		}
 		if partial && len(json) > 0 {
-			c.Errorf("M07", "such rows cannot be read: the table is resent after each such row, or the pipeline stops", c.server.set("", "binlog_row_value_options = ''"), "the "+
-				"binlog contains only partial updates of column %s of %s: binlog_row_value_options is %s",
+			c.Errorf("M07", "rows with a partial update cannot be read: the table is resent after each such row, or the pipeline stops",
+				c.server.set("", "binlog_row_value_options = ''"), "the "+
+					"binlog contains only partial updates of column %s of %s: binlog_row_value_options is %s",
 				strings.Join(json, ", "), t.full(), c.server.variables["binlog_row_value_options"])
 		}
 	}

@@ -625,7 +625,7 @@ func TestABalancerIsTold(t *testing.T) {
 		}
 		balancer := newWire(t, server.Addr(), other.Addr())
 		p.cfg.URL = strings.Replace(p.cfg.URL, server.Addr(), balancer.addr(), 1)
-		p.wantProblem(t, fails, "M29", "lead to two servers")
+		p.wantProblem(t, fails, "M29", "reach different servers")
 		p.cfg.URL = strings.Replace(p.cfg.URL, balancer.addr(), newWire(t, server.Addr()).addr(), 1)
 		p.wantNoProblem(t)
 	})

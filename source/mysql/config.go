@@ -174,7 +174,7 @@ func hostOf(text string) (string, error) {
 		return "", errors.New("the URL has an empty host")
 	}
 	if n, err := strconv.ParseUint(port, 10, 16); err != nil || n == 0 {
-		return "", fmt.Errorf("%q of host %s is not a port", port, host)
+		return "", fmt.Errorf("%q, after the host %s, is not a port number", port, host)
 	}
 	return net.JoinHostPort(host, port), nil
 }

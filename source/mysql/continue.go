@@ -160,7 +160,7 @@ func (c *session) lacks(ctx context.Context, at gtid.MariaPosition) (ids []gtid.
 func (s *Source) continuesFile(ctx context.Context, c *session, at offset) error {
 	if at.server != c.server.uuid {
 		return otherServerFault(c.server.host,
-			fmt.Sprintf("its server_uuid is %s, and a file and an offset are valid only on %s", c.server.uuid, at.server))
+			fmt.Sprintf("its server_uuid is %s, but the stored binlog file and offset are valid only on %s", c.server.uuid, at.server))
 	}
 	files, err := c.logFiles(ctx)
 	if err != nil {

@@ -38,7 +38,8 @@ func (s *documentStatement) describe(ctx context.Context, sql string) ([]mysql.F
 		return nil, err
 	}
 	if stmt.ParamNum() > 0 {
-		return nil, documents.Mistake(s.of, -1, errors.New("the query has a parameter (?): remove the condition, or write p.id IN (42 /*ids*/)"))
+		return nil, documents.Mistake(s.of, -1, errors.New("the query has a parameter (?), which is not allowed. Remove the id filter, "+
+			"because kafkasync adds its own. To filter a subquery, write id IN (42 /*ids*/); kafkasync replaces 42 with the ids that it loads"))
 	}
 	columns := make([]mysql.Field, len(stmt.RawColumnFields))
 	for i, raw := range stmt.RawColumnFields {

@@ -29,7 +29,7 @@ const (
 
 // fixSetting returns the fix of a fault that a variable of the server prevents. A run does not know who runs the server.
 func fixSetting(setting string) string {
-	return "SET PERSIST " + setting + " (MariaDB: SET GLOBAL, and in the server's option file; " + orHosted + ")"
+	return "SET PERSIST " + setting + " (on MariaDB, use SET GLOBAL and also edit the server's option file; " + orHosted + ")"
 }
 
 // grantTable returns the statement that lets a user read a table.
@@ -183,7 +183,8 @@ func (s *Source) loginFault(err error) *kafkasync.Fault {
 		return faults.Wait(fmt.Sprintf("the server rejects user %s or the password", s.to.user),
 			fmt.Sprintf("set source.%s.password to the user's password, and restart the node; kafkasync check prints the statement that creates the user", s.cfg.Flavour))
 	case erLocked, erLockedMariaDB, erBlocked:
-		return faults.Wait(fmt.Sprintf("the account of user %s is locked", s.to.user), "ALTER USER "+quoteSQL(s.to.user)+"@'%' ACCOUNT UNLOCK; -- with the host that the user was created with")
+		return faults.Wait(fmt.Sprintf("the account of user %s is locked", s.to.user),
+			"ALTER USER "+quoteSQL(s.to.user)+"@'%' ACCOUNT UNLOCK; -- use the host that the user was created with")
 	case mysql.ER_HOST_NOT_PRIVILEGED:
 		return faults.Wait("the server allows no user to connect from this machine", "CREATE USER '"+s.to.user+"'@'%' IDENTIFIED BY '...';")
 	case mysql.ER_HOST_IS_BLOCKED:
@@ -201,9 +202,10 @@ var unknownMethod = regexp.MustCompile(`auth plugin (?:name )?'([^']*)'`)
 func (s *Source) supportedLogin() string {
 	user := quoteSQL(s.to.user) + "@'%'"
 	if s.mariaDB() {
-		return "ALTER USER " + user + " IDENTIFIED VIA mysql_native_password USING PASSWORD('...'); -- or VIA ed25519, if the server has it; with the host that the user was created with"
+		return "ALTER USER " + user + " IDENTIFIED VIA mysql_native_password USING PASSWORD('...'); " +
+			"-- or VIA ed25519, if the server has it; use the host that the user was created with"
 	}
-	return "ALTER USER " + user + " IDENTIFIED WITH caching_sha2_password BY '...'; -- with the host that the user was created with"
+	return "ALTER USER " + user + " IDENTIFIED WITH caching_sha2_password BY '...'; -- use the host that the user was created with"
 }
 
 const (
@@ -238,7 +240,8 @@ func (s *Source) tlsFault(err error) *kafkasync.Fault {
 	case errors.As(err, &verify), errors.As(err, &invalid), errors.As(err, &network) && network.Op == "remote error":
 		return faults.Wait("the server's TLS configuration does not match the TLS settings in the URL", "correct tls, ssl-ca, ssl-cert and ssl-key in "+url+", or the server's certificate")
 	case takesNoTLS(err):
-		return faults.Wait("the server does not accept TLS", "give the server a certificate (ssl_cert, ssl_key); or, where nobody else can read the network, set tls=disabled in "+url)
+		return faults.Wait("the server does not accept TLS",
+			"give the server a certificate (ssl_cert, ssl_key); or, on a trusted network, set tls=disabled in "+url)
 	}
 	return nil
 }

@@ -119,8 +119,9 @@ func (j *journal) other(ctx context.Context, e *events.Event) error {
 			tables = j.coverage.all()
 		}
 		return j.coverage.skip(ctx, j.at, &kafkasync.Fault{
-			Class: kafkasync.Stop, What: fmt.Sprintf("the binlog contains an event of kind %d (%s), which this version does not know", kind, kind),
-			Risk: "the rows that the event may contain", Fix: "install a newer version; or " + fixAnew,
+			Class: kafkasync.Stop, What: fmt.Sprintf("the binlog contains an event of kind %d (%s), "+
+				"which this version of kafkasync does not know", kind, kind),
+			Risk: "the rows that the event may contain", Fix: "install a newer version of kafkasync; or " + fixAnew,
 		}, tables...)
 	}
 }

@@ -56,9 +56,9 @@ func (j *journal) loggedStatement(ctx context.Context, b *source.Batch, e *event
 		return err
 	}
 	if j.coverage.warned.isNew(why) {
-		j.log.WarnContext(ctx, "the binary log contains a statement instead of the rows that it changed. If these are rows of captured "+
-			"tables, their changes are missing. To prevent that: SET GLOBAL binlog_format = 'ROW', and reconnect all clients, since sessions "+
-			"keep the old value",
+		j.log.WarnContext(ctx, "the binary log contains a statement instead of the rows that it changed. "+
+			"If the statement changed captured tables, those changes are missing. To prevent that: SET GLOBAL binlog_format = 'ROW', "+
+			"and reconnect all clients, since sessions keep the old value",
 			"why", why, "statement", ddl.Outline(sql, from.dialect), "tables", len(within))
 	}
 	j.coverage.note(ctx, j.at, causeSuspected, within...)
@@ -83,7 +83,8 @@ func (j *journal) madeByServer(sql string) bool {
 // statementFault returns the fault for a statement that is in the log in place of the rows that it changed.
 func statementFault(table, outline string) *kafkasync.Fault {
 	return &kafkasync.Fault{
-		Class: kafkasync.Stop, What: fmt.Sprintf("the binlog contains a statement instead of the rows of %s that it changed", table), Err: errors.New(outline),
+		Class: kafkasync.Stop, Err: errors.New(outline),
+		What: fmt.Sprintf("the binlog contains a statement that changed %s, but not the changed rows", table),
 		Risk: "the rows of " + table + " that this statement changed",
 		Fix:  "SET GLOBAL binlog_format = 'ROW' (" + orHosted + "), and reconnect all clients, since sessions keep the old value; then " + fixAnew,
 	}

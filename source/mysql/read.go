@@ -292,8 +292,8 @@ func noOrderFault(table, name string, columns, key []string) error {
 			"otherwise %s, which rewrites the table",
 			name, strings.Join(quoted(key), ", "), numbers)
 	}
-	return faults.Wait(fmt.Sprintf("the rows of %s cannot be read in key order: the table has no primary key or unique "+
-		"index on whole NOT NULL columns", table), fix)
+	return faults.Wait(fmt.Sprintf("the rows of %s cannot be read in key order: the table has no primary key or unique index on NOT NULL "+
+		"columns (prefix indexes do not count)", table), fix)
 }
 
 func quoted(names []string) []string {

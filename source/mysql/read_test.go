@@ -166,7 +166,7 @@ func TestATableIsReadByAnyIndexThatTellsItsRowsApart(t *testing.T) {
 		r := db.reader(t, columns{"unkeyed": {"code", "kind"}, "beginnings": nil, "none": {"id"}, "seen": {"n"}, "gone": nil})
 		wantLines(t, db.rows(t, r, source.Page{Table: "unkeyed"}), `unkeyed r code=a kind=0`, `unkeyed r code=a kind=1`, `unkeyed r code=b kind=1`)
 		for table, want := range map[string]string{
-			"beginnings": "cannot be read in key order: the table has no primary key or unique index on whole NOT NULL columns; to fix: ALTER TABLE `" + db.name + "`.`beginnings` ADD UNIQUE INDEX (`t`)",
+			"beginnings": "cannot be read in key order: the table has no primary key or unique index on NOT NULL columns (prefix indexes do not count); to fix: ALTER TABLE `" + db.name + "`.`beginnings` ADD UNIQUE INDEX (`t`)",
 			"none":       "cannot be read in key order",
 			"seen":       "there is no table " + db.name + ".seen",
 			"gone":       "there is no table " + db.name + ".gone",

@@ -38,7 +38,7 @@ func (c *checkup) checkRetention(f facts) {
 	}
 	fix := f.set("that is 7 days; the disk must have room for 7 days of binlog", settings...)
 	limit := f.sizeLimit()
-	more := f.set("or another size that holds 7 days of binlog", "binlog_space_limit = 0")
+	more := f.set("0 means no limit; or choose a size that holds 7 days of binlog", "binlog_space_limit = 0")
 	early := f.purgedAt > 0 && f.purgedAt < min(cmp.Or(kept, goodRetention), goodRetention)
 	switch {
 	case f.purgesAtOnce():
@@ -48,9 +48,9 @@ func (c *checkup) checkRetention(f facts) {
 	case early && limit != "":
 		c.Warnf("M13", why, more, "%s keeps only %s of binlog, which covers the last %s", f.name(), limit, f.purgedAt)
 	case early:
-		c.Warnf("M13", why, "configure the provider, or the job that purges the binlog, to keep 7 days: docs/hosted.md. No action is needed "+
-			"if the binlog was purged only once, or its retention has since been raised",
-			"%s has only the binlog of the last %s, although its retention settings are longer", f.name(), f.purgedAt)
+		c.Warnf("M13", why, "configure the provider, or the job that purges the binlog, to keep 7 days (see docs/hosted.md). "+
+			"No action is needed if the binlog was purged only once, or its retention has since been raised",
+			"%s has only the binlog of the last %s, although its retention settings allow more", f.name(), f.purgedAt)
 	case kept > 0 && kept < goodRetention:
 		c.Warnf("M13", why, fix, "%s keeps its binlog for %s only", f.name(), kept)
 	case limit != "":

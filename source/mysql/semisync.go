@@ -111,8 +111,8 @@ func (m *monitor) askCommitted(ctx context.Context, c *session) error {
 	const long = time.Minute
 	waited := m.semiSync.learn(done)
 	if waited >= long && m.uncommitted < long {
-		m.log.WarnContext(ctx, "the position does not advance until a replica acknowledges the following transactions, or "+
-			"rpl_semi_sync_source_timeout expires", "since", waited.Round(time.Second))
+		m.log.WarnContext(ctx, "the position does not advance until a replica acknowledges the next transactions, "+
+			"or rpl_semi_sync_source_timeout expires", "since", waited.Round(time.Second))
 	}
 	m.uncommitted = waited
 	return nil

@@ -246,7 +246,7 @@ func unloggedFault(host, setting string) *kafkasync.Fault {
 	return &kafkasync.Fault{
 		Class: kafkasync.Wait, What: fmt.Sprintf("the server at %s replicates changes from other servers and does not write "+
 			"them to its binlog: %s is OFF", host, setting),
-		Risk: "the replicated changes", Fix: inFile(setting+"=ON") + ", or read the primary" + thenBackfill,
+		Risk: "the replicated changes", Fix: inFile(setting+"=ON") + ", or read from the primary" + thenBackfill,
 	}
 }
 

@@ -202,7 +202,7 @@ func (c *checkup) warnOfAbandoned(id string, s standby) bool {
 	}
 	c.Warnf(id, "the standby retains WAL for that slot until its disk is full, and the primary's slot is missing after a failover",
 		fmt.Sprintf("SELECT pg_drop_replication_slot(%s); -- on %s", quoteText(s.Slot.Name), s.Address),
-		"the standby %s has a slot %s of its own, which nothing advances", s.Address, s.Slot.Name)
+		"the standby %s has a slot %s of its own, which is not synchronized with the primary's slot", s.Address, s.Slot.Name)
 	return true
 }
 

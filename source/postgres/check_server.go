@@ -188,10 +188,11 @@ func (c *checkup) checkKeeping() {
 	}
 	if s.SlotIdle > 0 && s.SlotIdle < minSlotIdle {
 		c.Warnf("P21", "the slot is lost, and a gap recorded, once kafkasync has been down for that long",
-			s.set(setting{name: "idle_replication_slot_timeout", value: "259200", remark: "three days in seconds, or 0: max_slot_wal_keep_size is a sufficient limit"}),
+			s.set(setting{name: "idle_replication_slot_timeout", value: "259200", remark: "that is three days; or use 0 (no timeout), " +
+				"and rely on max_slot_wal_keep_size"}),
 			"idle_replication_slot_timeout is only %v", s.SlotIdle)
 	}
-	c.Okf("P21", "the server does not drop a slot that is inactive for a day")
+	c.Okf("P21", "the server keeps an inactive slot for at least a day")
 }
 
 // keepLog returns the fix that lets the server keep so much log for a slot.
@@ -248,7 +249,7 @@ func (c *checkup) checkRole() {
 	c.Hintf("P29", "the role's password is in the config file, and gives access to the whole server",
 		"CREATE ROLE "+role+" LOGIN REPLICATION PASSWORD '...'; GRANT CONNECT, CREATE ON DATABASE "+quoteName(c.server.Database)+" TO "+role+"; "+
 			"-- and make this role own the tables, or let their owner create the publication",
-		"role %s is a superuser, which is not required", c.server.Role)
+		"role %s is a superuser, which is more than kafkasync needs", c.server.Role)
 }
 
 // checkSynchronous looks at synchronous replication. The server sends us a commit as soon as it is in its own log, but other
@@ -272,8 +273,8 @@ func (c *checkup) checkSynchronous(ctx context.Context, conn *pgx.Conn) {
 		c.Okf("P31", "rows become visible to queries at about the time that their messages are published")
 		return
 	}
-	fix := "set delay: in the rules to more than a standby's longest downtime: " +
-		"the delay message (a second copy of each change) then corrects the stale rows"
+	fix := "set the rules' delay to more than a standby's longest downtime, " +
+		"so that the delay message (a second copy of each change) corrects the stale rows"
 	if c.server.Version >= failoverVersion {
 		fix = "set synchronized_standby_slots to the slots of these standbys, so that messages wait for them too; or " + fix
 	}

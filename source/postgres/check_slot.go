@@ -51,7 +51,8 @@ func (c *checkup) checkHeadroom() {
 	raise := func(megabytes int) string { return c.server.keepLog(megabytes, "then let kafkasync catch up") }
 	switch dangerOf(s, int64(c.server.SlotKeepMB)<<20) {
 	case unreserved:
-		c.Warnf("P16", "the slot's WAL is removed at the next checkpoint, and those changes are lost", raise(max(2*c.server.SlotKeepMB, int(4*s.Retained>>20), minSlotKeepMB)),
+		c.Warnf("P16", "the slot's WAL is removed at the server's next checkpoint, and those changes are lost",
+			raise(max(2*c.server.SlotKeepMB, int(4*s.Retained>>20), minSlotKeepMB)),
 			"slot %s is %s behind, more than the server retains", s.Name, bytesText(s.Retained))
 	case low:
 		left := bytesText(s.SafeWALSize)
@@ -59,7 +60,7 @@ func (c *checkup) checkHeadroom() {
 			left += fmt.Sprintf(" (%s at the server's write rate since the slot became inactive)", d)
 		}
 		c.Warnf("P20", "the slot is then lost, and a gap is recorded", raise(4*c.server.SlotKeepMB),
-			"slot %s is %s behind, and the server invalidates the slot after %s more", s.Name, bytesText(s.Retained), left)
+			"slot %s is %s behind, and the server invalidates the slot after another %s", s.Name, bytesText(s.Retained), left)
 	case noDanger, pinned, extended: // these lose nothing
 	}
 }
@@ -105,7 +106,7 @@ func (c *checkup) checkCheckpoint(ctx context.Context, conn *pgx.Conn) {
 		err = c.source.continues(ctx, c.slot, at)
 		c.Okf("P18", "slot %s is not beyond the checkpoint at %s", c.slot.Name, at.lsn)
 	}
-	c.Okf("P19", "the server matches the checkpoint: timeline %d, checkpoint on timeline %d", c.identity.timeline, at.timeline)
+	c.Okf("P19", "the server matches the checkpoint: server on timeline %d, checkpoint on timeline %d", c.identity.timeline, at.timeline)
 	if err == nil {
 		return
 	}

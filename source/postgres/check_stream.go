@@ -47,10 +47,10 @@ func (c *checkup) checkSpill(ctx context.Context, conn *pgx.Conn) {
 			fmt.Sprintf("ALTER ROLE %s IN DATABASE %s SET logical_decoding_work_mem = '256MB'; -- then restart kafkasync; or, "+
 				"instead of altering the role, add to source.postgres.url: options=-c%%20logical_decoding_work_mem%%3D256MB",
 				quoteName(c.server.Role), quoteName(c.server.Database)),
-			"%s of %s that were decoded for slot %s (%s) spilled to the server's disk: logical_decoding_work_mem is %s",
+			"%s of the %s decoded for slot %s (%s) spilled to the server's disk: logical_decoding_work_mem is %s",
 			bytesText(spilled), bytesText(total), c.slot.Name, findings.Counted(int(transactions), "transaction"), memory)
 	}
-	c.Okf("P25", "%s of %s that were decoded for slot %s spilled to the server's disk", bytesText(spilled), bytesText(total), c.slot.Name)
+	c.Okf("P25", "%s of the %s decoded for slot %s spilled to the server's disk", bytesText(spilled), bytesText(total), c.slot.Name)
 }
 
 const emitSQL = `SELECT p.oid::regprocedure::text FROM pg_proc p
@@ -81,7 +81,8 @@ func (c *checkup) checkHeartbeat(ctx context.Context, conn *pgx.Conn) {
 	case c.slot.ActivePID != 0 && c.opts.Checkpoint != nil:
 		c.probeNode(ctx, conn)
 	case c.slot.ActivePID != 0:
-		c.Okf("P26", "role %s can write the heartbeat; a node that is unreachable from here reads the slot", c.server.Role)
+		c.Okf("P26", "role %s can write the heartbeat; the heartbeat was not tested, "+
+			"because the node that reads the slot is unreachable from here", c.server.Role)
 	case c.slot.Retained > probeBehind:
 		c.Okf("P26", "role %s can write the heartbeat; slot %s lags too much to test the heartbeat", c.server.Role, c.slot.Name)
 	default:

@@ -108,7 +108,7 @@ func (c *checkup) hintUpgrade() {
 		}
 	}
 	if len(names) > 0 && c.server.Version < 180000 {
-		c.Hintf("P11", "from Postgres 18 on, UPDATE and DELETE fail for the application if a table with both is "+
+		c.Hintf("P11", "from Postgres 18 on, UPDATE and DELETE fail for the application if such a table is "+
 			"published without its generated columns",
 			"after an upgrade to 18, before the application starts: "+sendGenerated(c.source.cfg.Publication)+othersToo,
 			"tables with REPLICA IDENTITY FULL and a generated column: %s", findings.Names(names))
@@ -165,7 +165,8 @@ func (c *checkup) checkIgnored(t *table) {
 	c.Okf("P35", "the WAL contains the full old rows that the rules' ignore setting needs")
 	for _, h := range t.heaps() {
 		if h.Identity != 'f' {
-			c.Warnf("P35", "the rule's ignore: has no effect: updates that change only these columns are still published", h.oldRowFix("ignore"),
+			c.Warnf("P35", "the rule's ignore list has no effect: "+
+				"updates that change only these columns are still published", h.oldRowFix("ignore"),
 				"the WAL does not show whether an update of %s changed only the ignored columns (%s)", h.Name, strings.Join(ignored, ", "))
 		}
 	}
@@ -180,7 +181,7 @@ func (c *checkup) checkCompared(t *table) {
 	c.Okf("P35", "the WAL contains the full old rows that the rules' changed setting needs")
 	for _, h := range t.heaps() {
 		if h.Identity != 'f' {
-			c.Warnf("P35", "the rule's changed: has no effect: every update resends the dependent rows "+
+			c.Warnf("P35", "the rule's changed: list has no effect: every update resends the dependent rows "+
 				"(touches) of the other table", h.oldRowFix("changed"),
 				"the WAL does not show whether an update of %s has changed %s", h.Name, strings.Join(rules.Compared(t.Name), ", "))
 		}
@@ -195,10 +196,10 @@ func (c *checkup) hintPartitions(t *table) {
 			"update Postgres 14 to its latest release", "%s has no replica identity of its own; only its partitions do", t.Name)
 	}
 	if t.Kind == 'p' && len(t.primaryKey()) == 0 {
-		c.Hintf("P11", "while the table is published, UPDATE and DELETE of a partition without a key fail for the application; "+
-			"kafkasync then removes the whole table from the publication within seconds, and records a gap",
+		c.Hintf("P11", "the application's UPDATEs and DELETEs on a partition without a key fail for a few seconds, "+
+			"until kafkasync unpublishes the whole table and records a gap",
 			"create each partition with its key: CREATE TABLE ... PARTITION OF "+t.quoted()+" (PRIMARY KEY (...)) ...",
-			"%s has no primary key, so a new partition has a key only if it is created with one", t.Name)
+			"%s has no primary key, so new partitions do not inherit one", t.Name)
 	}
 }
 
@@ -320,11 +321,12 @@ func (c *checkup) hintOwners(ctx context.Context, conn *pgx.Conn) {
 		owner     string
 		superuser bool
 	)
-	remark := "-- as a member of the tables' owner, the role may also change and drop the tables"
+	remark := "-- note that membership in the owner role also lets the role alter and drop the tables"
 	rows, _ := conn.Query(ctx, ownersSQL, oids)
 	_, err := pgx.ForEachRow(rows, []any{&owner, &superuser}, func() error { // also the error of Query
 		if superuser {
-			remark = "-- also make a non-superuser role the owner of the tables, with " + role + " as a member, which may then also change and drop the tables"
+			remark = "-- also transfer the tables to a non-superuser role, and make " + role + " a member of that role; " +
+				"members can alter and drop the tables"
 		} else {
 			fixes = append(fixes, fmt.Sprintf("GRANT %s TO %s;", quoteName(owner), role))
 		}
@@ -334,6 +336,7 @@ func (c *checkup) hintOwners(ctx context.Context, conn *pgx.Conn) {
 		c.failed("P37", classify(err, "asking for the owners of the tables"))
 		return
 	}
-	c.Hintf("P37", "a new table is not published until an administrator adds it", strings.Join(append(fixes, remark), " "),
+	c.Hintf("P37", "a new table is not published until an administrator adds "+
+		"it to the publication", strings.Join(append(fixes, remark), " "),
 		"role %s may not add tables to publication %s", c.server.Role, p.Name)
 }

@@ -252,7 +252,7 @@ func parameterFault(pg *pgconn.PgError, cfg *pgconn.Config) *kafkasync.Fault {
 		fault.What, fault.Err = fmt.Sprintf("neither the server nor kafkasync knows the parameter %s of the URL", refused), nil
 		if len(rest) > 0 {
 			slices.Sort(rest)
-			fault.Fix += ", and also these parameters, unless they are server settings: " + strings.Join(rest, ", ")
+			fault.Fix += "; also remove any of these parameters that is not a server setting: " + strings.Join(rest, ", ")
 		}
 	}
 	return fault

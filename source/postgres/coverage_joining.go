@@ -167,7 +167,7 @@ func (k *reconciler) forgetStaleCaches(ctx context.Context, conn *pgx.Conn, read
 }
 
 // errStaleCache ends a stream, so that the next one reads the log over a new connection.
-var errStaleCache = errors.New("the server sends the changes of a new table only over a new connection")
+var errStaleCache = errors.New("the pipeline must reconnect before the server sends the changes of a new table")
 
 // keepsStaleCaches reports whether a release, given as server_version_num, lacks that fix.
 func keepsStaleCaches(version int) bool {

@@ -106,7 +106,8 @@ func (s *documentStatement) prepare(ctx context.Context, table string) error {
 		return err
 	}
 	if len(shape.ParamOIDs) > 0 {
-		return documents.Mistake(s.of, -1, errors.New("the query has a parameter such as $1: remove the condition, or write p.id IN (42 /*ids*/)"))
+		return documents.Mistake(s.of, -1, errors.New("the query has a parameter such as $1, which is not allowed. Remove the id filter, "+
+			"because kafkasync adds its own. To filter a subquery, write id IN (42 /*ids*/); kafkasync replaces 42 with the ids that it loads"))
 	}
 	places, err := s.findKey(ctx, table, shape.Fields)
 	if err != nil {

@@ -136,7 +136,7 @@ func (s *Source) terminate(ctx context.Context, conn *pgx.Conn, slot *slotState)
 		return &kafkasync.Fault{
 			Class: kafkasync.Wait, Err: oneLine{err},
 			What: fmt.Sprintf("the replication slot %s is still held by an earlier run, %s, which role %s may not terminate", slot.Name, slot.reader(), s.conn.User),
-			Fix: fmt.Sprintf("GRANT pg_signal_backend TO %s; -- or, once: SELECT pg_terminate_backend(%d); or wait: "+
+			Fix: fmt.Sprintf("GRANT pg_signal_backend TO %s; -- or end the process now: SELECT pg_terminate_backend(%d); or wait: "+
 				"the server releases the slot within wal_sender_timeout",
 				quoteName(s.conn.User), slot.ActivePID),
 		}
@@ -160,7 +160,7 @@ func (s *slotState) heldFault(cluster string) *kafkasync.Fault {
 		Fix:  fmt.Sprintf("SELECT pg_terminate_backend(%d); -- but first stop that program, which must not share a slot and would come back", s.ActivePID),
 	}
 	if _, theirs, _, ok := parseApplication(s.Application); ok && theirs == cluster[:min(clusterInName, len(cluster))] {
-		fault.What += ", a pipeline run of this cluster that may still be active"
+		fault.What += ", a process of this cluster that may still be running the pipeline"
 		fault.Risk = ""
 		fault.Fix = fmt.Sprintf("no action is needed if another node has just taken over; otherwise give each pipeline its own slot, "+
 			"or: SELECT pg_terminate_backend(%d);", s.ActivePID)

@@ -283,7 +283,7 @@ func (h *heap) mend(p *publication) string {
 }
 
 // othersToo follows sendGenerated where UPDATE and DELETE depend on it.
-const othersToo = " -- and the same for every other publication of the table"
+const othersToo = " -- repeat this for every other publication of the table"
 
 func sendGenerated(publication string) string {
 	return fmt.Sprintf("ALTER PUBLICATION %s SET (publish_generated_columns = stored);", quoteName(publication))

@@ -90,7 +90,7 @@ func authorizationFault(pg *pgconn.PgError, cfg *pgconn.Config) *kafkasync.Fault
 		}
 		if !triesTLS(cfg) {
 			fault.What += " without TLS"
-			fault.Fix = "set sslmode=verify-full in source.postgres.url; or, where nobody else can read the network, " + fault.Fix
+			fault.Fix = "set sslmode=verify-full in source.postgres.url; or, on a trusted network, " + fault.Fix
 		}
 	case strings.Contains(pg.Message, "does not exist"):
 		fault.What = fmt.Sprintf("there is no role %s", cfg.User)
@@ -185,7 +185,7 @@ func networkFault(err error) *kafkasync.Fault {
 	if strings.Contains(err.Error(), refusedTLS) {
 		return &kafkasync.Fault{
 			Class: kafkasync.Wait, What: "the server does not accept TLS",
-			Fix: "on the server, set ssl_cert_file, ssl_key_file and ssl = on; or, where nobody else can read the network, correct sslmode in source.postgres.url",
+			Fix: "on the server, set ssl_cert_file, ssl_key_file and ssl = on; or, on a trusted network, correct sslmode in source.postgres.url",
 		}
 	}
 	return nil

@@ -37,7 +37,7 @@ func TestAFirstStartRefusesWhatItWouldLose(t *testing.T) {
 			"a publication with a filter", []string{
 				"CREATE TABLE t (id int PRIMARY KEY)",
 				`DO $$ BEGIN EXECUTE format('CREATE PUBLICATION %I FOR TABLE t WHERE (id > 100) WITH (publish_via_partition_root = true)', current_database()); END $$`,
-			}, columns{"public.t": nil}, "includes only the rows of public.t with (id > 100)",
+			}, columns{"public.t": nil}, "includes only the rows of public.t that match (id > 100)",
 		},
 		{
 			"a publication that leaves deletes out", []string{

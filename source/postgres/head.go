@@ -228,7 +228,8 @@ func (s *Source) unmatched(ctx context.Context, conn *pgx.Conn, all []table) (fo
 		case err != nil:
 			return nil, err
 		case partition >= 0:
-			found = append(found, problem{"T01", faults.Wait(fmt.Sprintf("%s is a partition of %s, and rules match the whole table", name, names[partition]),
+			found = append(found, problem{"T01", faults.Wait(fmt.Sprintf("%s is a partition of %s, "+
+				"and a rule must match the parent table", name, names[partition]),
 				"change the rule to match: "+names[partition])})
 		case kind != "":
 			found = append(found, problem{"P14", faults.Wait(fmt.Sprintf("%s is %s, and the WAL contains changes of tables only", name, kind),

@@ -156,7 +156,8 @@ func (k *reconciler) appendGapUntilNow(ctx context.Context, conn *pgx.Conn, gaps
 	if err != nil {
 		return gaps, err
 	}
-	k.source.log.WarnContext(ctx, "a table's rows or ids have changed without row changes in the WAL: a gap is recorded", "table", c.Table, "why", cause)
+	k.source.log.WarnContext(ctx, "a table's rows or ids have changed, but the WAL has no record of the "+
+		"individual rows: a gap is recorded", "table", c.Table, "why", cause)
 	return append(gaps, source.Gap{Table: c.Table, To: k.position(end), Cause: cause}), nil
 }
 

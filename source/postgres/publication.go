@@ -256,7 +256,8 @@ func (p *publication) problems() (found []problem) {
 		add("P07", "omits operations", "the omitted operations are not published")
 	}
 	if !p.ViaRoot {
-		add("P10", "publishes partitions under their own names", "changes of partitions are not published, because rules match the whole table")
+		add("P10", "publishes partitions under their own names", "changes of partitions are not published, "+
+			"because rules match only the parent table")
 	}
 	return found
 }

@@ -156,7 +156,7 @@ func (s *Source) hiding(p *publication, t *table) (found []problem) {
 	m := p.member(t.OID)
 	if m != nil && m.Filter != "" {
 		found = append(found, problem{"P09", &kafkasync.Fault{
-			Class: kafkasync.Wait, What: fmt.Sprintf("publication %s includes only the rows of %s with %s", p.Name, t.Name, m.Filter),
+			Class: kafkasync.Wait, What: fmt.Sprintf("publication %s includes only the rows of %s that match %s", p.Name, t.Name, m.Filter),
 			Risk: "changes of other rows are not published", Fix: addWhole(p.Name, t),
 		}})
 	}
@@ -361,7 +361,8 @@ func (s *Source) withdrawal(p *publication, t *table) *kafkasync.Fault {
 	if !p.lists(t) {
 		fix = h.mend(p)
 	}
-	return faults.Wait(fmt.Sprintf("UPDATE and DELETE of %s fail for the application, because publication %s includes it: %s", h.Name, p.Name, h.identityProblem()), fix)
+	return faults.Wait(fmt.Sprintf("UPDATE and DELETE on %s fail for the application, "+
+		"because publication %s includes the table: %s", h.Name, p.Name, h.identityProblem()), fix)
 }
 
 // lists reports whether a table is in the publication only by name, not with its schema, so that it can be taken out.

@@ -196,7 +196,7 @@ func TestAnotherNameForTheSlotIsNoLossWhileTheFormerOneIsThere(t *testing.T) {
 	}
 	db.run(t, "SELECT pg_create_logical_replication_slot(current_database() || '_other', 'pgoutput')") // of another program, which is away
 	_, err = renamed.Open(t.Context(), p.pos, p.memory.Again())
-	if want := "set it back, which loses nothing (inactive: " + name + ")"; kafkasync.ClassOf(err) != kafkasync.Stop || source.IsLost(err) || !strings.Contains(err.Error(), want) {
+	if want := "set it back, which loses nothing (inactive slots: " + name + ")"; kafkasync.ClassOf(err) != kafkasync.Stop || source.IsLost(err) || !strings.Contains(err.Error(), want) {
 		t.Errorf("got %v, want a stop with %q", err, want)
 	}
 	db.run(t, "SELECT pg_drop_replication_slot(current_database())")

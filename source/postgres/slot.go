@@ -157,7 +157,7 @@ func fixMissingSlot(unread []string) string {
 		return fixNewSlot
 	}
 	return fmt.Sprintf("if source.postgres.slot was changed, set it back, "+
-		"which loses nothing (inactive: %s); otherwise %s", strings.Join(unread, ", "), fixNewSlot)
+		"which loses nothing (inactive slots: %s); otherwise %s", strings.Join(unread, ", "), fixNewSlot)
 }
 
 // slotGone returns the Fault for a slot that does not exist although the pipeline has a checkpoint: it

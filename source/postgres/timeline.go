@@ -71,8 +71,9 @@ func (s *Source) startAt(ctx context.Context, replication *pgconn.PgConn, server
 		"checkpoint", string(at.position()), "start", string(start.position()),
 	}
 	if at.lsn > end {
-		s.log.WarnContext(ctx, "the new primary lacks the end of the old primary's WAL, which was already published up to the checkpoint: "+
-			"the affected rows have their earlier values in the database, and no message reports this", about...)
+		s.log.WarnContext(ctx, "the failover lost changes that were already published, "+
+			"because the new primary lacks the end of the old primary's WAL before the checkpoint: "+
+			"the affected rows are back at their earlier values, and no message tells the consumers", about...)
 	} else {
 		s.log.InfoContext(ctx, "a standby has become the primary; reading resumes there", about...)
 	}
@@ -118,7 +119,7 @@ func requireReached(server place, slot *slotState, at place) error {
 // otherServer returns the Fault for a server with another system identifier than the checkpoint.
 func otherServer(system string, slot *slotState, at place) error {
 	return stopFault("changes since the checkpoint are not published", fixOtherServer(slot),
-		"this is a different server: its system identifier is %s, the checkpoint belongs to %s", system, at.system)
+		"this is a different server: its system identifier is %s, but the checkpoint belongs to %s", system, at.system)
 }
 
 // fixOtherServer returns the fix for a server with another system identifier than the checkpoint. slot is the pipeline's slot

@@ -151,7 +151,7 @@ func (c *traceCatalog) accesses(ctx context.Context, sql string) (all []trace.Ac
 		return nil, err
 	}
 	if len(relations) != len(scans) {
-		return nil, errors.New("a table of the plan was dropped a moment ago")
+		return nil, errors.New("a table in the query plan was dropped a moment ago")
 	}
 	counted := map[[3]string]bool{}
 	for i, step := range scans {

@@ -114,7 +114,7 @@ func distinctRows(rows [][]source.Value, width int) ([][]source.Value, error) {
 	var text []byte
 	for _, row := range rows {
 		if len(row) != width || slices.ContainsFunc(row, func(v source.Value) bool { return v.Kind == source.Absent }) {
-			return nil, errors.New("a changed row lacks an input")
+			return nil, errors.New("a changed row lacks a column that is needed to look up its documents")
 		}
 		text = text[:0]
 		for _, v := range row {

@@ -79,7 +79,7 @@ func Analyze(ctx context.Context, catalog Catalog, in Input) (*source.Trace, err
 func ViewFault(view *Relation) error {
 	return &kafkasync.Fault{
 		Class: kafkasync.Wait, What: view.Name + " is a view, and the WAL or binlog contains only changes of tables",
-		Fix: "as the store's table, name the table that has one row for each document; as its query, write SELECT * FROM " + view.SQL,
+		Fix: "set the store's table to the table that has one row for each document, and set the store's query to SELECT * FROM " + view.SQL,
 	}
 }
 

@@ -47,7 +47,7 @@ func newField(code byte, meta uint16) (field, error) {
 		f.width = 5 + (low+1)/2
 	case mysql.MYSQL_TYPE_BIT: // whole bytes, and bits of another
 		if f.width = high + (low+7)/8; f.width > 8 {
-			return field{}, fmt.Errorf("the binlog gives the column %d bits, want at most 64", 8*high+low)
+			return field{}, fmt.Errorf("in the binlog, the column has %d bits, want at most 64", 8*high+low)
 		}
 	case mysql.MYSQL_TYPE_NEWDECIMAL:
 		if low > high || high > 65 {
@@ -58,7 +58,7 @@ func newField(code byte, meta uint16) (field, error) {
 		f.width, f.prefix = int(meta), lengthSize(int(meta))
 	case mysql.MYSQL_TYPE_BLOB, mysql.MYSQL_TYPE_GEOMETRY, mysql.MYSQL_TYPE_JSON, mysql.MYSQL_TYPE_VECTOR:
 		if low < 1 || low > 4 {
-			return field{}, fmt.Errorf("the binlog gives the column type %d with a length prefix of %d bytes, want 1 to 4", code, low)
+			return field{}, fmt.Errorf("in the binlog, the column has type %d with a length prefix of %d bytes, want 1 to 4", code, low)
 		}
 		f.prefix = low
 	case mysql.MYSQL_TYPE_STRING:
@@ -71,11 +71,11 @@ func newField(code byte, meta uint16) (field, error) {
 			f.prefix = lengthSize(int(meta))
 		}
 	default:
-		return field{}, fmt.Errorf("the binlog gives the column type %d, which is not supported", code)
+		return field{}, fmt.Errorf("in the binlog, the column has type %d, which is not supported", code)
 	}
 	if code == mysql.MYSQL_TYPE_TIME2 || code == mysql.MYSQL_TYPE_TIMESTAMP2 || code == mysql.MYSQL_TYPE_DATETIME2 {
 		if low > 6 {
-			return field{}, fmt.Errorf("the binlog gives the column %d fractional digits of a second, want at most 6", low)
+			return field{}, fmt.Errorf("in the binlog, the column has %d fractional digits of a second, want at most 6", low)
 		}
 	}
 	return f, nil
@@ -94,7 +94,7 @@ func newStringField(kind, length int) (field, error) {
 	case kind != 0: // 0: from a server before 5.0
 		length |= (kind&0x30 ^ 0x30) << 4
 		if code|0x30 != mysql.MYSQL_TYPE_STRING {
-			return field{}, fmt.Errorf("the binlog gives the column the string type %d, which is not supported", code)
+			return field{}, fmt.Errorf("in the binlog, the column has the string type %d, which is not supported", code)
 		}
 	}
 	return field{code: mysql.MYSQL_TYPE_STRING, width: length, prefix: lengthSize(length)}, nil

@@ -141,7 +141,7 @@ func (l *Layout) Rows(kind replication.EventType, body []byte, each func(old, ne
 		case 0: // also after a row that has no bytes, such as one of nothing but defaults
 			return nil
 		case left:
-			return fmt.Errorf("decoding rows of %s: %d bytes follow rows without columns", l.table, left)
+			return fmt.Errorf("decoding rows of %s: the rows have no columns, but %d bytes are left over", l.table, left)
 		}
 	}
 }

@@ -152,7 +152,7 @@ func readTableInfo(m *replication.TableMapEvent, mariaDB bool) (*TableInfo, erro
 	}
 	for _, i := range m.PrimaryKey {
 		if i >= uint64(len(info.Columns)) {
-			return nil, fmt.Errorf("the primary key refers to column %d of %d", i, len(info.Columns))
+			return nil, fmt.Errorf("the primary key refers to column index %d, but the table has %d columns", i, len(info.Columns))
 		}
 		info.PrimaryKey = append(info.PrimaryKey, int(i))
 	}

@@ -84,7 +84,7 @@ func decoderOf(f field, info *ColumnInfo) (decoder, error) {
 	case mysql.MYSQL_TYPE_VARCHAR, mysql.MYSQL_TYPE_VAR_STRING, mysql.MYSQL_TYPE_BLOB:
 		return textDecoder(info.Charset)
 	}
-	return nil, fmt.Errorf("the binlog gives the column type %d, which cannot be decoded", f.code)
+	return nil, fmt.Errorf("in the binlog, the column has type %d, which cannot be decoded", f.code)
 }
 
 // stringDecoder returns the decoder for types of a fixed length: CHAR and BINARY, and those of MariaDB that are stored

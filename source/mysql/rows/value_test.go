@@ -107,13 +107,13 @@ func TestWhatTheLogCannotSayOfAColumnIsRefused(t *testing.T) {
 		column logged
 		want   string
 	}{
-		{logged{mysql.MYSQL_TYPE_DECIMAL, 0, ColumnInfo{}}, "the binlog gives the column type 0, which is not supported"},
-		{logged{200, 0, ColumnInfo{}}, "the binlog gives the column type 200, which is not supported"},
+		{logged{mysql.MYSQL_TYPE_DECIMAL, 0, ColumnInfo{}}, "in the binlog, the column has type 0, which is not supported"},
+		{logged{200, 0, ColumnInfo{}}, "in the binlog, the column has type 200, which is not supported"},
 		{logged{mysql.MYSQL_TYPE_NEWDECIMAL, 2<<8 | 3, ColumnInfo{}}, "the binlog describes an invalid decimal of 2 digits, 3 of them after the point"},
 		{logged{mysql.MYSQL_TYPE_NEWDECIMAL, 66 << 8, ColumnInfo{}}, "the binlog describes an invalid decimal of 66 digits"},
 		{logged{mysql.MYSQL_TYPE_BLOB, 5, ColumnInfo{}}, "with a length prefix of 5 bytes, want 1 to 4"},
-		{logged{mysql.MYSQL_TYPE_TIME2, 7, ColumnInfo{}}, "the binlog gives the column 7 fractional digits of a second, want at most 6"},
-		{logged{mysql.MYSQL_TYPE_BIT, 8<<8 | 1, ColumnInfo{}}, "the binlog gives the column 65 bits, want at most 64"},
+		{logged{mysql.MYSQL_TYPE_TIME2, 7, ColumnInfo{}}, "in the binlog, the column has 7 fractional digits of a second, want at most 6"},
+		{logged{mysql.MYSQL_TYPE_BIT, 8<<8 | 1, ColumnInfo{}}, "in the binlog, the column has 65 bits, want at most 64"},
 		{logged{mysql.MYSQL_TYPE_STRING, 0xf7<<8 | 3, ColumnInfo{}}, "an ENUM or SET of 3 bytes"},
 		{logged{mysql.MYSQL_TYPE_STRING, 0x01<<8 | 3, ColumnInfo{}}, "the string type 1,"},
 		{logged{mysql.MYSQL_TYPE_VARCHAR, 9, ColumnInfo{}}, "the column's charset is unknown"},
