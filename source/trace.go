@@ -21,7 +21,8 @@ type Trace struct {
 	Fingerprint string       `json:"fingerprint"`
 	Key         []string     `json:"key"`    // the key columns of the root table
 	Tables      []Dependency `json:"tables"` // sorted by name; includes the root table
-	// Volatile lists why documents can change without an entry in the log, such as "it calls now()". Such a query needs regular passes.
+	// Volatile lists why documents can change without an entry in the log, such as "the query calls now()".
+	// Such a query needs regular passes.
 	Volatile []string `json:"volatile,omitempty"`
 	// Warnings are mistakes in the query that the database accepts, such as /*ids*/ below a window function.
 	Warnings []Advice `json:"warnings,omitempty"`

@@ -73,7 +73,7 @@ func (c *traceCatalog) Relation(ctx context.Context, path []string) (*trace.Rela
 		}
 		return r, err
 	case slices.Contains([]string{"FEDERATED", "CONNECT", "SPIDER", "MRG_MYISAM"}, engine):
-		r.Unlogged = "a table of the engine " + tables[0][1]
+		r.Unlogged = "a table with the storage engine " + tables[0][1]
 	}
 	r.WholeRow, r.IdentityFix = c.imageFix == "", c.imageFix
 	if err := c.addIndexes(ctx, r, where); err != nil {

@@ -145,7 +145,7 @@ func (p *parser) identifier() string {
 func (p *parser) names() (names []string) {
 	for _, entry := range Split(p.parens()) {
 		if len(entry) == 0 || len(entry[0].Path) != 1 {
-			p.fail(errors.New("unsupported list of columns"))
+			p.fail(errors.New("unsupported column list"))
 			return nil
 		}
 		names = append(names, entry[0].Path[0])

@@ -266,7 +266,7 @@ func (l *lexer) name() (Token, error) {
 				return t, err
 			}
 			if l.at-from == 2 {
-				return t, errors.New("empty name")
+				return t, errors.New("empty quoted name")
 			}
 			quote := string(c)
 			t.Path = append(t.Path, strings.ReplaceAll(l.text[from+1:l.at-1], quote+quote, quote))

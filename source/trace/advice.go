@@ -20,7 +20,7 @@ func advise(d *source.Dependency, advice source.Advice) {
 func (a *analysis) adviseLoad(d *source.Dependency, it *item) {
 	fixes, _ := a.missingIndexes(it, it.guards, expr.bare, isLinked)
 	for _, fix := range fixes {
-		advise(d, source.Advice{Kind: source.AdviceIndex, What: "loading a document scans " + d.Table, Fix: fix})
+		advise(d, source.Advice{Kind: source.AdviceIndex, What: "to load a document, the query scans all of " + d.Table, Fix: fix})
 	}
 }
 
@@ -46,7 +46,8 @@ func (a *analysis) adviseLookup(d *source.Dependency, l *lookup, plan []Access) 
 			for _, fix := range fixes {
 				l.Scans = true
 				advise(d, source.Advice{
-					Kind: source.AdviceIndex, Fix: fix, What: "no index of " + it.relation.Name + " serves the lookup for a change of " + d.Table,
+					Kind: source.AdviceIndex, Fix: fix,
+					What: "an index is missing on " + it.relation.Name + " to find the documents that are affected by a change of " + d.Table,
 				})
 			}
 		}

@@ -49,7 +49,7 @@ func (b *binder) failed() bool { return b.unknown != nil || b.err != nil }
 
 func (b *binder) newItem(alias string) *item {
 	if len(b.items) >= maxItems {
-		b.unsupported(fmt.Errorf("more than %d tables and subqueries", maxItems))
+		b.unsupported(fmt.Errorf("the query has more than %d tables and subqueries", maxItems))
 	}
 	it := &item{id: len(b.items), alias: alias, reads: map[int]bool{}, inCopy: b.copying}
 	b.items = append(b.items, it)
@@ -83,7 +83,7 @@ func (b *binder) fill(q *query, s *scope, parsed *sqltree.Query) {
 		if i == 0 {
 			q.names = next.names
 		} else if len(next.names) != len(q.names) {
-			b.unsupported(errors.New("the operands of a set operation differ in their columns"))
+			b.unsupported(errors.New("the branches of a UNION, INTERSECT or EXCEPT have different columns"))
 			continue
 		}
 		q.operands = append(q.operands, next)
@@ -220,7 +220,7 @@ func (b *blockBinder) addStar(s *scope, star *sqltree.Token) {
 		fields, tables = table.fields, []tableName{*table}
 	}
 	if slices.ContainsFunc(tables, func(t tableName) bool { return t.open && len(t.fields) == 0 }) {
-		b.unsupported(errors.New("unsupported * over a function without a list of columns"))
+		b.unsupported(errors.New("unsupported SELECT * from a function that has no column list"))
 	}
 	for _, f := range fields {
 		if !f.hidden {

@@ -113,7 +113,7 @@ func (b *binder) relation(path []string) *Relation {
 func (b *binder) expand(it *item, c *cte) []field {
 	if q := c.binding; q != nil && c.recursive {
 		if q.recursion != nil || q.names == nil {
-			b.unsupported(fmt.Errorf("unsupported recursion of %s", c.Name))
+			b.unsupported(fmt.Errorf("unsupported recursion in the CTE %s", c.Name))
 		}
 		q.recursion = it
 		return renamed(outputFields(it, q.names), c.Columns)

@@ -17,12 +17,12 @@ func (b *binder) call(n *node) {
 	n.opaque = true
 	what := n.Text + "()"
 	if n.Kind == sqltree.Operator {
-		what = "a function behind " + n.Text
+		what = "the function of the operator " + n.Text
 	}
 	if len(f.Bodies) > 0 {
-		what += ", which may read a table or the clock"
+		what += ", which may read a table or the current time"
 	}
-	b.noteVolatile("it calls " + what)
+	b.noteVolatile("the query calls " + what)
 }
 
 // function describes a function. Its declared volatility is not trusted if its source can be read: IMMUTABLE functions do read tables.
@@ -69,7 +69,7 @@ func (b *binder) impure(tokens []sqltree.Token, called *sqltree.Token) bool {
 func (b *binder) changes(t, after *sqltree.Token) bool {
 	what := b.clock(t, after)
 	if what != "" {
-		b.noteVolatile("it uses " + what)
+		b.noteVolatile("the query uses " + what)
 	}
 	return what != ""
 }

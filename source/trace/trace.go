@@ -100,7 +100,7 @@ func (a *analysis) plan(in Input) {
 	for _, name := range in.Key {
 		own, output := a.field(keyFields, name), a.field(outputFields(top, top.query.names), name)
 		if own == nil || output == nil {
-			a.unsupported(fmt.Errorf("cannot resolve the output %s", name))
+			a.unsupported(fmt.Errorf("cannot resolve the output column %s", name))
 			return
 		}
 		a.keys, guards = append(a.keys, own), append(guards, equal(output, own))
@@ -124,7 +124,7 @@ func (a *analysis) dependency(table string) *source.Dependency {
 
 // giveUp makes all tables untraced. The part that was not understood may read others, or call any function.
 func (a *analysis) giveUp() {
-	reason := "its SQL is not understood (" + a.unknown.Error() + ")"
+	reason := "the query's SQL is not understood by kafkasync (" + a.unknown.Error() + ")"
 	a.noteVolatile(reason)
 	for _, it := range a.items {
 		if it.relation != nil {
@@ -132,7 +132,7 @@ func (a *analysis) giveUp() {
 		}
 	}
 	for _, d := range a.tables {
-		d.Untraced, d.Reads = "the query's SQL is not understood", source.Reads{All: true}
+		d.Untraced, d.Reads = "the query's SQL is not understood by kafkasync", source.Reads{All: true}
 	}
 }
 
@@ -145,8 +145,8 @@ func (a *analysis) addOccurrence(ctx context.Context, catalog Catalog, it *item)
 		d := a.dependency(table.Name)
 		d.Reads = union(d.Reads, a.reads(it))
 		if table.Unlogged != "" {
-			d.Unlogged, d.Untraced = true, "it is "+table.Unlogged
-			a.noteVolatile("it reads " + table.Name + ", " + table.Unlogged)
+			d.Unlogged, d.Untraced = true, "the table is "+table.Unlogged
+			a.noteVolatile("the query reads " + table.Name + ", " + table.Unlogged)
 			continue
 		}
 		if a.ownsDocument(it, table) {
@@ -169,11 +169,11 @@ func (a *analysis) addOccurrence(ctx context.Context, catalog Catalog, it *item)
 func whyUntraced(it *item) string {
 	switch {
 	case it.seq == 0:
-		return "a recursive query reads it, other than as a tree of one table"
+		return "a recursive query reads the table, and is traced only if each step joins one table by one equality"
 	case it.linked:
-		return "its link to the key cannot be evaluated for a changed row"
+		return "the table's join to the document's key cannot be evaluated from a changed row"
 	}
-	return "no condition limits the documents that one of its rows affects"
+	return "no join condition links the table's rows to specific documents"
 }
 
 func (a *analysis) addLookup(ctx context.Context, catalog Catalog, table *Relation, l *lookup) error {
@@ -188,7 +188,8 @@ func (a *analysis) addLookup(ctx context.Context, catalog Catalog, table *Relati
 	if l.LacksOld {
 		advise(d, source.Advice{
 			Kind: source.AdviceIdentity, Fix: table.IdentityFix,
-			What: "the WAL or binlog lacks the old rows of " + table.Name + ", so its updates and deletes are reconciled",
+			What: "the WAL or binlog lacks the old row values of " + table.Name + ", so kafkasync cannot tell which documents an " +
+				"update or delete affects",
 		})
 	}
 	for i := range d.Lookups {
@@ -233,13 +234,13 @@ func (a *analysis) addPlan(plan []Access) {
 
 func (a *analysis) addPlanned(table string) {
 	d := a.dependency(table)
-	d.Untraced, d.Reads = "only the query's plan names it", source.Reads{All: true}
+	d.Untraced, d.Reads = "the table appears in the query plan, but not in the query's SQL", source.Reads{All: true}
 	schema, name := source.SplitName(table)
 	if r, err := a.askRelation([]string{schema, name}); err != nil {
 		a.err = err
 	} else if r != nil && r.Unlogged != "" {
 		d.Unlogged = true
-		a.noteVolatile("it reads " + table + ", " + r.Unlogged)
+		a.noteVolatile("the query reads " + table + ", " + r.Unlogged)
 	}
 }
 
@@ -253,7 +254,7 @@ func (a *analysis) addCascades(key []string) {
 			follows := a.unknown == nil && c.Parent == a.key.relation.Name && d.Table != c.Parent && slices.Equal(c.ParentColumns, key) &&
 				d.Untraced == "" && !slices.ContainsFunc(d.Lookups, func(l source.Lookup) bool { return !l.Direct || !slices.Equal(l.Inputs, c.Columns) })
 			if (c.Deletes || read) && !follows {
-				a.noteVolatile("it reads " + d.Table + ", which a foreign key to " + c.Parent + " changes without an entry in the binlog")
+				a.noteVolatile("the query reads " + d.Table + ", whose foreign key to " + c.Parent + " makes cascading changes that the binlog omits")
 			}
 		}
 	}

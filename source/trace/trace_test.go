@@ -35,7 +35,7 @@ func TestWhatChangesWithoutTheLogIsVolatile(t *testing.T) {
 		db.run(t, "CREATE VIEW recent AS SELECT id FROM r WHERE at > current_date")
 		cases := map[string]string{
 			"doubled(x)": "", "lower('now()')": "", "wrapped(x)": "wrapped()", "dated(x)": "dated()", "now()": "now()",
-			"(SELECT max(id) FROM recent)": "it uses ",
+			"(SELECT max(id) FROM recent)": "the query uses ",
 		}
 		if db.kind == pg {
 			db.script(t, "CREATE MATERIALIZED VIEW m AS SELECT * FROM p;CREATE UNLOGGED TABLE u (id int);"+

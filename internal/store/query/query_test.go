@@ -38,8 +38,8 @@ func TestFindings(t *testing.T) {
 		{name: "a scan under a window", want: "S09 error", not: "/*ids*/", edit: func(d *source.Dependency, _ *source.Trace) {
 			d.Scanned, d.Untraced = 10_001, "a window reads all of its rows"
 		}},
-		{name: "the clock", want: "S10 ok: the query needs regular reconciliation passes; it calls now()", edit: func(_ *source.Dependency, trace *source.Trace) {
-			trace.Volatile = []string{"it calls now()"}
+		{name: "the clock", want: "S10 ok: the query needs regular reconciliation passes; the query calls now()", edit: func(_ *source.Dependency, trace *source.Trace) {
+			trace.Volatile = []string{"the query calls now()"}
 		}},
 		{name: "misplaced ids", want: "S11 warning", edit: func(_ *source.Dependency, trace *source.Trace) {
 			trace.Warnings = []source.Advice{{Kind: source.AdviceIDs}}
