@@ -98,7 +98,7 @@ func (r *reader) node(f field, several bool, seen map[string]string) Node {
 	if t, ok := n.text("id"); ok {
 		node.ID = t.value
 		if !legalNodeID(t.value) {
-			r.report(t.at, fmt.Sprintf("the node id %s is invalid", t.quoted), "use 1 to 40 of a-z, A-Z, 0-9, _ and -")
+			r.report(t.at, fmt.Sprintf("the node id %s is invalid", t.quoted), "use 1 to 40 characters from a-z, A-Z, 0-9, _ and -")
 		}
 		r.unique(t, "id", f.path, seen)
 	}

@@ -93,8 +93,8 @@ func load(path string, used func(key string) bool) (*Config, error) {
 		return nil, fmt.Errorf("reading the configuration: there is no file %s: kafkasync init creates one; or specify another config "+
 			"file with -c FILE", path)
 	case errors.Is(err, fs.ErrPermission):
-		return nil, fmt.Errorf("reading the configuration: %w: the config file may hold a token, so only its owner can read it; "+
-			"run the command as that user, or with sudo", err)
+		return nil, fmt.Errorf("reading the configuration: %w: the config file is private because it may hold a token; "+
+			"run the command as the file's owner, or with sudo", err)
 	case errors.Is(err, syscall.EISDIR), len(data) > maxFile:
 		return nil, fmt.Errorf("reading the configuration: %s is not a YAML file of at most 1 MiB", path)
 	case err != nil:
@@ -154,7 +154,7 @@ func (c *Config) UseNode(id string) error {
 		return fmt.Errorf("choosing node %q: the config file lists only %s under cluster.nodes", id, c.nodeNames())
 	}
 	if !legalNodeID(id) {
-		return fmt.Errorf("choosing node %q: a node id consists of 1 to 40 of a-z, A-Z, 0-9, _ and -", id)
+		return fmt.Errorf("choosing node %q: a node id consists of 1 to 40 characters from a-z, A-Z, 0-9, _ and -", id)
 	}
 	c.NodeID = id
 	return nil
@@ -197,7 +197,7 @@ func (r *reader) config(root field) *Config {
 		c.Name = t.value
 		if !legalName(t.value) {
 			r.report(t.at, fmt.Sprintf("the name %s is invalid", t.quoted),
-				"use 1 to 40 of a-z, A-Z, 0-9, ., _ and -, starting with a letter or digit")
+				"use 1 to 40 characters from a-z, A-Z, 0-9, ., _ and -, starting with a letter or digit")
 		}
 	}
 	if t, ok := o.text("data_dir"); ok {

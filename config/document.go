@@ -116,7 +116,7 @@ func (r *reader) syntax(err error) {
 			fix = "put the text in quotes"
 		case strings.HasPrefix(message, "value is not allowed in this context") && r.view.afterQuote(at):
 			what = "this is not YAML: text continues after a closing quote"
-			fix = "put the whole value in quotes of the other kind, as in '\"a.b\".c'"
+			fix = "enclose the whole value in the other kind of quotes, as in '\"a.b\".c'"
 		case strings.HasPrefix(message, "found unknown escape character"):
 			what = "this is not YAML: in double quotes, \\ starts an escape sequence"
 			fix = "use single quotes, or write \\\\"

@@ -28,7 +28,7 @@ func (r *reader) embedded(o *object, c *Config) bool {
 
 func (r *reader) kafka(o *object, c *kafka.Config) {
 	const fix = "write kafka: {brokers: [127.0.0.1:9092]}"
-	f, ok := o.need("kafka", fix+"; or kafka: embedded, for stores on a single node")
+	f, ok := o.need("kafka", fix+"; or, if a single node only runs stores, write kafka: embedded")
 	if !ok {
 		return
 	}

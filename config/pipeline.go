@@ -73,7 +73,7 @@ func (r *reader) pipelineName(p *object, names map[string]bool) text {
 		return name
 	}
 	if !pipelineNames.MatchString(name.value) {
-		r.report(name.at, fmt.Sprintf("the pipeline name %s is invalid", name.quoted), "use 1 to 40 of a-z, 0-9 and _")
+		r.report(name.at, fmt.Sprintf("the pipeline name %s is invalid", name.quoted), "use 1 to 40 characters from a-z, 0-9 and _")
 	}
 	if names[name.value] {
 		r.report(name.at, fmt.Sprintf("two pipelines are named %s", name.quoted), "give each pipeline a unique name")

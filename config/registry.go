@@ -75,8 +75,8 @@ func (r *reader) format(o *object, one *routed) {
 	}
 	switch {
 	case rule.KeyFormat != "":
-		r.conflict(at("key_format"), o.path+" has key_format and a format that prefixes each value with a schema id, "+
-			"which KaufmannEx consumers would decode incorrectly",
+		r.conflict(at("key_format"), o.path+" has key_format, which is for KaufmannEx consumers, "+
+			"but those consumers cannot decode the schema id that this format puts before each value",
 			"add schema_id: none with format: avro, or remove format or key_format")
 	case name != route.JSONSchema && slices.ContainsFunc(rule.Key, func(column string) bool { return !inPayload(column) }):
 		r.conflict(at("key"), fmt.Sprintf("with format %s, the payload of %s must include the key columns", name, o.path),
@@ -140,7 +140,7 @@ func (r *reader) storeKeys(o *object, c *Config) {
 		if rule, _ := router.Rule(s.Table); rule.KeyFormat != "" {
 			r.report(o.fields["stores"].key, fmt.Sprintf("store %s cannot use the table %s, whose rule has key_format: "+
 				"a store reads document ids from the message keys", s.Name, s.Table),
-				"publish the table in a second pipeline, to another topic and without key_format, and set the store's pipeline: to that pipeline")
+				"add a second pipeline that publishes the table to another topic without key_format, and use that pipeline for the store")
 		}
 	}
 	if found := slices.Clone(r.problems[before:]); len(found) > 0 { // as in stores, the nodes run all the same

@@ -71,7 +71,7 @@ func (r *reader) rule(f field, pipeline text, routes *routes) routed {
 		one.rule.Key = r.columns(f, "list columns that are NOT NULL and unique together, such as [id], or omit key to use the primary key")
 	}
 	if f, ok := o.get("ignore"); ok {
-		one.rule.Ignore = r.columns(f, "list the columns whose changes alone should not publish a message, such as [updated_at]")
+		one.rule.Ignore = r.columns(f, "list columns, such as [updated_at]; an update of only these columns publishes no message")
 	}
 	if r.unpublished(o, &one) {
 		return one
@@ -240,8 +240,7 @@ func (r *reader) touch(f field) route.Touch {
 	t := route.Touch{Table: route.TableName(f.key.Value)}
 	columns, ok := r.pairs(f)
 	if at := slices.IndexFunc(columns, func(c field) bool { return c.key.Value == "changed" }); at >= 0 {
-		t.Changed = r.columns(columns[at], "list the columns whose changes publish the related rows, such as [name], "+
-			"or omit changed to use all columns")
+		t.Changed = r.columns(columns[at], "list the columns to watch, such as [name], or omit the changed key to watch all columns")
 		columns = slices.Delete(columns, at, at+1)
 	}
 	if ok && len(columns) == 0 {
@@ -272,12 +271,12 @@ func (r *reader) unpublished(o *object, one *routed) bool {
 	one.rule.Unpublished = true
 	if len(one.rule.Touches) == 0 {
 		f, _ := o.get("publish")
-		r.report(f.key, f.path+": false without touches: publishes nothing for the table", "write skip: true, or add touches:")
+		r.report(f.key, f.path+": false publishes nothing for the table, because the rule has no touches", "write skip: true, or add touches:")
 	}
 	for _, key := range []string{"topic", "payload", "delay", "truncate", "tombstones", "refresh", "format", "subject", "schema_id", "avro_unions", "key_format"} {
 		if other, ok := o.get(key); ok {
-			r.report(other.key, fmt.Sprintf("%s has no effect with publish: false", other.path), "remove one of the two; messages for a "+
-				"related table (touches) use the settings of that table's own rule")
+			r.report(other.key, fmt.Sprintf("%s has no effect with publish: false", other.path), "remove one of the two; "+
+				"the related tables under touches are published with the settings of their own rules")
 		}
 	}
 	return true

@@ -88,7 +88,7 @@ func (r *reader) text(f field, secret bool) (text, bool) {
 	if value == "" {
 		fix := "write a string, or remove the key"
 		if raw != "" {
-			fix = "set the variable or file that it refers to, or remove the key"
+			fix = "put a value in the referenced variable or file, or remove the key"
 		}
 		r.report(f.at(), f.path+" is empty", fix)
 		return text{}, false

@@ -56,7 +56,8 @@ func (r *reader) stores(o *object, c *Config) {
 			one.Name = t.value
 			switch {
 			case !legalName(t.value):
-				r.report(t.at, fmt.Sprintf("the name %s is invalid", t.quoted), "use 1 to 40 of a-z, A-Z, 0-9, ., _ and -, starting with a letter or digit")
+				r.report(t.at, fmt.Sprintf("the name %s is invalid", t.quoted), "use 1 to 40 characters from a-z, A-Z, 0-9, ., _ and -, "+
+					"starting with a letter or digit")
 			case names[t.value]:
 				r.report(t.at, fmt.Sprintf("two stores are named %s", t.quoted), "give each store a unique name")
 			}

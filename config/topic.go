@@ -31,7 +31,7 @@ func (one routed) firstTopic() (topic string, known bool) {
 
 // checkTopic reports a topic that cannot exist in Kafka.
 func (r *reader) checkTopic(one *routed) {
-	const fix = "use at most 249 of a-z, A-Z, 0-9, ., _ and -, and the placeholders {pipeline}, {schema} and {table}"
+	const fix = "use at most 249 characters from a-z, A-Z, 0-9, ., _ and -, and the placeholders {pipeline}, {schema} and {table}"
 	topic, _ := one.firstTopic()
 	switch {
 	case route.LegalTopic(topic):
@@ -60,7 +60,7 @@ func (r *reader) checkTopics(routes *routes) {
 			at = one.match.at
 		}
 		if _, _, literal := route.ParseMatch(one.rule.Match); one.rule.Tombstones && !literal {
-			r.conflict(at, fmt.Sprintf("%s sends tombstones to %s, a topic that all tables matching the rule share", one.path, one.quotedTopic()),
+			r.conflict(at, fmt.Sprintf("%s sends tombstones to %s, but several tables may share that topic", one.path, one.quotedTopic()),
 				"use topic: \"{table}\", or a rule per table with its own topic")
 		}
 		before, taken := first[topic]
@@ -72,7 +72,7 @@ func (r *reader) checkTopics(routes *routes) {
 			continue // checkReached has already reported that this rule is never reached
 		}
 		if why, _, fix := route.SharingProblem(before.rule, one.rule); why != "" {
-			r.conflict(at, fmt.Sprintf("the topic %s is reached by %s too, and %s", one.quotedTopic(), before.path, why), fix)
+			r.conflict(at, fmt.Sprintf("the topic %s is also used by %s, and %s", one.quotedTopic(), before.path, why), fix)
 		}
 	}
 }

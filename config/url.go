@@ -82,7 +82,7 @@ func splitURL(s string, schemes ...string) (db database, fault string) {
 func (db database) fault() string {
 	switch {
 	case strings.ContainsAny(db.hosts+db.name, "@ \t\r\n"):
-		return "has an @ or a space after the first @: a password that contains @, /, ? or a space must be set separately"
+		return "has a second @, or a space after the @: a password that contains @, /, ? or a space must be set separately"
 	case !legalPostgresHosts(db.hosts):
 		return "has an invalid host or port"
 	case db.user == "":
@@ -163,7 +163,7 @@ func (r *reader) postgres(f field, pipeline text) postgres.Config {
 	if t, ok := p.text("slot"); ok {
 		c.Slot = t.value
 		if !legalSlot(t.value) {
-			r.report(t.at, "Postgres allows no slot named "+t.quoted, "use 1 to 63 of a-z, 0-9 and _")
+			r.report(t.at, "Postgres allows no slot named "+t.quoted, "use 1 to 63 characters from a-z, 0-9 and _")
 		}
 	}
 	if t, ok := p.text("publication"); ok {
@@ -200,7 +200,7 @@ func parseMySQLURL(s string) (database, string) {
 	given := db.query
 	switch {
 	case strings.ContainsAny(db.hosts+db.name, "@ \t\r\n"):
-		return db, "has an @ or a space after the first @: a password that contains @, /, ? or a space must be set separately"
+		return db, "has a second @, or a space after the @: a password that contains @, /, ? or a space must be set separately"
 	case strings.Contains(s, "#"):
 		return db, "contains a #: a password that contains # must be set separately"
 	case db.hosts == "":
@@ -212,9 +212,9 @@ func parseMySQLURL(s string) (database, string) {
 	case db.name != "":
 		return db, "names a database, but the binlog covers all databases: select the tables to capture under tables, as in match: shop.*"
 	case !oneOf(given, "tls", "disabled", "preferred", "required", "verify-ca", "verify-full"):
-		return db, "has a tls that is not one of disabled, preferred, required, verify-ca, verify-full"
+		return db, "has a tls parameter that is not one of disabled, preferred, required, verify-ca, verify-full"
 	case given.Has("ssl-ca") && !strings.HasPrefix(given.Get("tls"), "verify-"):
-		return db, "has an ssl-ca, which has an effect only with tls=verify-full or tls=verify-ca"
+		return db, "has an ssl-ca parameter, which has an effect only with tls=verify-full or tls=verify-ca"
 	case given.Has("ssl-cert") != given.Has("ssl-key"):
 		return db, "has only one of ssl-cert and ssl-key, which must be set together"
 	case given.Has("ssl-cert") && given.Get("tls") == "disabled":
@@ -292,8 +292,8 @@ func (o *object) serverID(id *uint32, nodes int) {
 	n, err := strconv.ParseUint(t.value, 10, 32)
 	if err != nil || n == 0 || n > maxID {
 		o.cannotBe("server_id", t,
-			fmt.Sprintf("write a whole number from 1 to %d that no other server or replica uses, or omit server_id; "+
-				"each node adds its own number to the value", maxID))
+			fmt.Sprintf("omit server_id, or write a whole number from 1 to %d that no other server or replica uses; "+
+				"the nodes use consecutive ids from that number", maxID))
 		return
 	}
 	*id = uint32(n)
@@ -312,7 +312,8 @@ func (r *reader) claimServerID(f field, db database, first uint32, taken *claims
 		same := slices.ContainsFunc(one.hosts, func(h string) bool { return slices.Contains(other.hosts, h) })
 		if same && int64(apart) < int64(taken.nodes) {
 			r.conflict(f.key, "two pipelines read the same server under the same server_id", fmt.Sprintf(
-				"omit server_id, or set values that are at least %d apart, because each node adds its own number to the value", taken.nodes))
+				"omit server_id, or set values that are at least %d apart, because the nodes use consecutive ids, starting at server_id",
+				taken.nodes))
 		}
 	}
 	taken.readers = append(taken.readers, one)

@@ -62,7 +62,7 @@ func TestSIGHUPAppliesChangesOfStores(t *testing.T) {
 	n.signal(t, syscall.SIGHUP)
 	has("1:map[id:1 name:teapot] 2:map[id:2 name:cup]")
 	says("changed under registry", "restart")
-	if out := s.succeeds(t, "status"); strings.Contains(out, "stores: section") || strings.Contains(out, "under stores:") || !n.alive() || strings.Contains(n.Log(), "the store process exited") {
+	if out := s.succeeds(t, "status"); strings.Contains(out, "stores: section") || strings.Contains(out, "stores section") || !n.alive() || strings.Contains(n.Log(), "the store process exited") {
 		t.Errorf("got %s, want the stores reloaded in the same processes", out)
 	}
 }

@@ -35,8 +35,9 @@ func newBackfillStart() *cobra.Command {
 		Use:   "start PIPELINE --table TABLE",
 		Short: "Publish the existing rows of a table (snapshot)",
 		Long: `Publishes the id of every row of a table as a message with op=r, to load or check an
-index. Changes from the WAL or binlog take priority. After the whole table has been
-sent, consumers that set Sync.Stale also remove the rows that no longer exist (a sweep).
+index. Changes from the WAL or binlog take priority. The last message is a sweep,
+which tells stores and consumers to delete rows that no longer exist (in the Go library,
+set Sync.Stale).
 The backfill resumes automatically after an outage of nodes, the database or Kafka.`,
 		Example: `  kafkasync backfill start shop --table public.products --watch
   kafkasync backfill start shop --table 'public.*' --rate 5000
@@ -69,11 +70,12 @@ The backfill resumes automatically after an outage of nodes, the database or Kaf
 	r.addFlags(cmd)
 	cmd.ValidArgsFunction = r.pipelines
 	flags := cmd.Flags()
-	flags.StringVar(&request.Table, "table", "", "the `TABLE` as schema.table; * and ? match as in the config file")
-	flags.StringVar(&request.Where, "where", "", "only rows for which this `SQL` condition is true; "+
-		"consumers then do not purge deleted rows (no sweep)")
+	flags.StringVar(&request.Table, "table", "", "the `TABLE` as schema.table; the wildcards * and ? select several tables")
+	flags.StringVar(&request.Where, "where", "", "publish only rows that match this `SQL` condition; no sweep is sent, "+
+		"so consumers do not purge deleted rows")
 	flags.StringVar(&request.For, "for", "", "address the messages to consumer `NAME`; other consumers skip the messages if they use the Go library")
-	flags.IntVar(&request.Rate, "rate", 0, "maximum of `N` rows per second for each table, capped by backfill_rate in the config file")
+	flags.IntVar(&request.Rate, "rate", 0, "publish at most `N` rows per second for each table; "+
+		"backfill_rate in the config file is the upper limit")
 	flags.BoolVarP(&follow, "watch", "w", false, "show progress until the backfill ends")
 	return cmd
 }
@@ -106,8 +108,8 @@ func newBackfillList() *cobra.Command {
 		},
 	}
 	r.addFlags(cmd)
-	cmd.Flags().BoolVarP(&follow, "watch", "w", false, "poll every second until no backfill is running or pending; "+
-		"recurring backfills (refresh) do not count")
+	cmd.Flags().BoolVarP(&follow, "watch", "w", false, "poll every second until all backfills have ended, "+
+		"except for the recurring backfills that a rule's refresh setting starts")
 	return cmd
 }
 

@@ -59,7 +59,7 @@ func TestWatchingARebuildGoesOnUntilTheConsumerHasTheRows(t *testing.T) {
 			interrupt()
 		}
 	}), &errs)
-	if got := out.String(); exit != 0 || !strings.Contains(got, "indexer has 4 messages left.\n") || !strings.HasSuffix(got, "indexer has read all resent rows.\n") {
+	if got := out.String(); exit != 0 || !strings.Contains(got, "indexer has 4 messages left to read.\n") || !strings.HasSuffix(got, "indexer has read all resent rows.\n") {
 		t.Errorf("got exit status %d and %s%s, want what the consumer has left, and then that it has read it", exit, got, &errs)
 	}
 }

@@ -19,10 +19,10 @@ func newCheck() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "check",
 		Short: "Check the config file, the databases, Kafka and this machine",
-		Long: `Validates the config file, then checks the databases, Kafka and this machine. It changes
-nothing, except for a temporary index that it creates and deletes to test a store. All
-findings are printed; warnings and errors come last, each with its fix. The command
-fails if it finds an error.
+		Long: `Validates the config file, then checks the databases, Kafka and this machine. Its only
+change is a temporary index, which it creates and deletes to test a store. All findings
+are printed; warnings and errors come last, each with its fix. The command fails if it
+finds an error.
 
 If the config file lists several nodes, --node selects the node for this machine.`,
 		Example: `  kafkasync check

@@ -30,8 +30,8 @@ func newConsume() *cobra.Command {
 		Use:   "consume TOPIC",
 		Short: "Print the messages of a topic, one per line",
 		Long: `Prints each message of a topic as one line: commit time, operation, table, key, value,
-seq, partition and offset. It starts at the end of the topic and runs until interrupted.
-It leaves no state on the brokers unless --group is given.
+sequence number (seq), partition and offset. It starts at the end of the topic and runs
+until interrupted. It commits offsets only if --group is given.
 
 With --json, each line is an object. Fields that a record lacks are omitted; the value
 of a tombstone is null.`,
@@ -89,7 +89,7 @@ func unreadable(ctx context.Context, options tail.Options, err error) error {
 	case ck.ErrUnknownTopicOrPart, ck.ErrUnknownTopic:
 		return &kafkasync.Fault{
 			What: fmt.Sprintf("Kafka at %s has no topic %s", strings.Join(options.Brokers, ","), options.Topic), Err: err,
-			Fix: "a topic is created with its first message: change a row; 'kafkasync check' lists the topics",
+			Fix: "change a row of the table, because the first message creates the topic; 'kafkasync check' lists the topics",
 		}
 	case ck.ErrTransport, ck.ErrAllBrokersDown, ck.ErrResolve, ck.ErrTimedOut:
 		ctx, cancel := context.WithTimeout(ctx, 2*time.Second) // err does not tell a refused login from an outage

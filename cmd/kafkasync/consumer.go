@@ -39,7 +39,8 @@ func (g *group) addFlags(cmd *cobra.Command) {
 	addFoundConfigFlag(cmd, &g.file)
 	flags := cmd.Flags()
 	flags.StringSliceVar(&g.brokers, "brokers", nil, "connect to Kafka at `HOST:PORT,...`; needs no config file")
-	flags.StringSliceVar(&g.topics, "topic", nil, "only `TOPIC,...`; by default, all topics that the consumer has started to read")
+	flags.StringSliceVar(&g.topics, "topic", nil, "limit the command to `TOPIC,...` (default: "+
+		"all topics that the consumer has started to read)")
 	flags.BoolVar(&g.asJSON, "json", false, "print a JSON array")
 }
 
@@ -100,7 +101,7 @@ func begunTopics(ctx context.Context, c consumer.Config) ([]string, error) {
 	case len(names) == 0:
 		return nil, &kafkasync.Fault{
 			What: fmt.Sprintf("no consumer named %s has started to read a topic", c.Name),
-			Fix:  "give the name that the application sets in consumer.Config.Name; or name the topics with --topic",
+			Fix:  "use the consumer's group name (consumer.Config.Name in the Go library); or name the topics with --topic",
 		}
 	}
 	return names, nil
@@ -112,8 +113,8 @@ func newConsumerLag() *cobra.Command {
 		Use:   "lag NAME",
 		Short: "Print a consumer's lag in each partition",
 		Long: `Prints the lag, in offsets, of each partition that the consumer has started to read. It
-does not join the consumer group. The groups of kafkasync's own delayers,
-NAME-delayer-MILLISECONDS, always lag by their delay.`,
+does not join the consumer group. Groups named NAME-delayer-MILLISECONDS belong to
+kafkasync and send its delay messages, so they always lag by that delay.`,
 		Example: `  kafkasync consumer lag indexer
   kafkasync consumer lag indexer --topic products --json`,
 		Args:              needArgs("NAME"),
@@ -259,8 +260,8 @@ func newConsumerRebuild() *cobra.Command {
 		Short: "Resend all rows of a consumer's tables to that consumer",
 		Long: `Starts a backfill of every table whose topic the consumer has started to read. The
 messages are addressed to this consumer; other consumers skip them if they use the Go
-library. Afterwards the consumer has every row. A consumer that sets Sync.Stale
-has also removed the deleted rows.`,
+library. Afterwards the consumer has every row. If the consumer sets Sync.Stale (Go
+library), it also removes the rows that no longer exist.`,
 		Example: `  kafkasync consumer rebuild indexer-2 --watch
   kafkasync consumer rebuild indexer-2 --topic products --rate 5000`,
 		Args:              needArgs("NAME"),
@@ -297,7 +298,8 @@ has also removed the deleted rows.`,
 	}
 	g.addFlags(cmd)
 	cmd.Flags().StringVar(&address, "address", "", "connect to the node at `HOST:PORT`; tokens still come from the config file")
-	cmd.Flags().IntVar(&rate, "rate", 0, "maximum of `N` rows per second for each table, capped by backfill_rate in the config file")
+	cmd.Flags().IntVar(&rate, "rate", 0, "publish at most `N` rows per second for each table; "+
+		"backfill_rate in the config file is the upper limit")
 	cmd.Flags().BoolVarP(&follow, "watch", "w", false, "show progress until the consumer has read the rows")
 	return cmd
 }

@@ -16,10 +16,10 @@ func newDemo() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "demo",
 		Short: "Run a local end-to-end demo, in a minute or two",
-		Long: `Starts a real Postgres, MySQL or MariaDB, an embedded Kafka, a three-node cluster, and a
-store in a real Redis or OpenSearch, in temporary directories. The demo changes rows,
-kills the leader during a bulk update, counts the messages, and compares the store with
-a join of three tables. It fails if a changed row is missing or a document differs.
+		Long: `Starts a database (Postgres, MySQL or MariaDB), an embedded Kafka, three kafkasync nodes
+and a store (Redis or OpenSearch) in temporary directories. The demo changes rows, kills
+the leader during a bulk update, counts the messages, and compares the store with a join
+of three tables. It fails if a changed row has no message, or if a document is wrong.
 Missing servers are installed, and all servers stop when the demo exits.`,
 		Example: `  kafkasync demo
   kafkasync demo --source mysql

@@ -65,8 +65,8 @@ func newDLQList() *cobra.Command {
 		Short: "Print the messages of a dead-letter topic",
 		Long: `Prints each message that a consumer of the Go library has dead-lettered: the time, the
 consumer, the original topic, partition and offset, the number of attempts, the key, the
-value and the error. Records that are not dead letters are only counted, on standard
-error.`,
+value and the error. Other records in the topic are skipped; their count is printed to
+standard error.`,
 		Example: `  kafkasync dlq list products-dead
   kafkasync dlq list products-dead --consumer indexer --since 2026-11-30T08:00:00Z --json`,
 		Args:              needArgs("TOPIC"),

@@ -22,13 +22,14 @@ with the statement that fixes it. init changes nothing on the servers and never
 overwrites a file.
 
 With --store, the config file also defines a store: a search index, Redis or an HTTP
-receiver that is kept in sync with a query, with one document per row of --table. A
-store needs no Kafka: see --brokers. init prints the required SQL, and the optional SQL
-that makes the store faster. If the config file exists, init prints what to add.
+receiver that is kept in sync with a query. The store has one document per row of the
+table given with --table. With --brokers embedded, a store needs no Kafka cluster. init
+prints the required SQL, and the optional SQL that makes the store faster. If the config
+file exists, init prints the lines to add to it.
 
-On a terminal, init prompts for the target, and then for any value not given as a flag.
+On a terminal, init prompts for what to keep in sync, and for any missing value.
 The password is never written: the config file refers to the environment variable or
-file that holds it. Values may also be references, as in --database '${DATABASE_URL}'.
+file that holds it. A flag can also name a variable: --database '${DATABASE_URL}'.
 
 Admin commands, such as recover, need a token. If KAFKASYNC_TOKEN is set, the config
 file refers to it. Otherwise init writes a random token and makes the config file
@@ -57,7 +58,8 @@ readable only by its owner.`,
 	flags.StringVar(&i.URL, "database", "", "read the database at `URL`: postgres://USER@HOST/DATABASE, mysql://USER@HOST or mariadb://USER@HOST")
 	flags.StringVar(&i.PasswordVariable, "password-env", "", "read the database password from the environment variable `NAME` (default PGPASSWORD or MYSQL_PASSWORD)")
 	flags.StringVar(&i.PasswordFile, "password-file", "", "read the database password from `FILE`")
-	flags.StringVar(&i.Brokers, "brokers", "", "publish to Kafka at `HOST:PORT,...`, or embedded (default 127.0.0.1:9092; with --store, embedded if nothing listens there)")
+	flags.StringVar(&i.Brokers, "brokers", "", "publish to Kafka at `HOST:PORT,...`; 'embedded' selects the built-in broker (default "+
+		"127.0.0.1:9092; with --store, embedded if no broker is there)")
 	flags.StringArrayVar(&i.Properties, "kafka-config", nil, "set a librdkafka property, for TLS and SASL: `KEY=VALUE`; may be repeated")
 	flags.StringSliceVar(&i.Tables, "tables", nil, "capture the tables `SCHEMA.TABLE,...`, with * as a wildcard (default all; "+
 		"with --store, the tables that the query reads)")

@@ -14,8 +14,7 @@ import (
 
 func newMember() *cobra.Command {
 	return family("member", "List, add or remove cluster nodes, or transfer leadership",
-		"cluster.nodes in the config file bootstraps the cluster. After that, only these\n"+
-			"commands change its membership.",
+		"cluster.nodes in the config file lists the initial nodes. After the first start, only\nthese commands change the membership.",
 		"  kafkasync member list\n"+
 			"  kafkasync member add d 10.0.0.4:7400\n"+
 			"  kafkasync member remove c\n"+
@@ -28,8 +27,8 @@ func newMemberList() *cobra.Command {
 		Use:   "list",
 		Short: "List the nodes of the cluster",
 		Long: `Lists the nodes of the cluster, and shows the leader, the lagging nodes and the
-unreachable nodes. A learner replicates the Raft log but does not vote yet. An awaited
-node was added but has not joined yet.`,
+unreachable nodes. A learner replicates the Raft log but does not vote yet. A node shown as
+awaited was added but has not joined yet.`,
 		Example: `  kafkasync member list
   kafkasync member list --json | jq -r '.[] | select(.reachable | not) | .id'`,
 		Args: cobra.NoArgs,
@@ -75,9 +74,9 @@ func newMemberAdd() *cobra.Command {
 		Short: "Add a node to the cluster",
 		Long: `Adds a node to the cluster. The node joins when it starts with an empty data directory,
 and votes once it has caught up. RAFT-ADDRESS is the host:port at which the other nodes
-reach the new node, like raft in cluster.nodes. Also list the node under cluster.nodes
-in every config file: a node that has lost its data directory finds its peers only in
-that list.`,
+reach the new node. Also list the node under cluster.nodes in every config file, with
+this address as its raft key. A node that has lost its data directory needs that list to
+find its peers.`,
 		Example: `  kafkasync member add d 10.0.0.4:7400
   kafkasync member add d 10.0.0.4:7400 --yes`,
 		Args: needArgs("NODE", "RAFT-ADDRESS"),
@@ -90,9 +89,9 @@ func newMemberRemove() *cobra.Command {
 	return confirmed(&cobra.Command{
 		Use:   "remove NODE",
 		Short: "Remove a node from the cluster",
-		Long: `Removes a node from the cluster permanently. A running node exits; the leader transfers
-leadership first. A node need not be removed to restart it, or to give it an empty data
-directory.
+		Long: `Removes a node from the cluster permanently. If the node is running, it exits. If it is
+the leader, it transfers leadership first. You do not need this command to restart a
+node, even with an empty data directory.
 
 The command is rejected if the remaining reachable nodes would not be a majority.`,
 		Example: `  kafkasync member remove c

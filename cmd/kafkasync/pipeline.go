@@ -22,9 +22,9 @@ func newPipeline() *cobra.Command {
 		newPipelineDrop())
 }
 
-const pauseText = `Pauses a pipeline on all nodes, across restarts, until 'kafkasync pipeline resume'. The
-pipeline then resumes from its position. Nothing is lost as long as the server retains
-the WAL or binlog.
+const pauseText = `Pauses a pipeline on all nodes until you run 'kafkasync pipeline resume'. The pause
+survives restarts. The pipeline later resumes from its saved position. Nothing is lost
+as long as the server retains the WAL or binlog.
 
 Postgres retains WAL for a paused pipeline, which can fill its disk: 'kafkasync status'
 shows the amount. MySQL and MariaDB purge the binlog after some days, even if the
@@ -45,7 +45,7 @@ func newPipelineDrop() *cobra.Command {
 		Short: "Remove a pipeline's slot and publication, and forget its position",
 		Long: `Stops a pipeline and, on Postgres, drops its replication slot and publication, which
 releases the retained WAL. The cluster forgets the pipeline's position, its captured
-(covered) tables and its gaps. Topics, messages and consumers are not affected.
+tables and its gaps (missed changes). Topics, messages and consumers are not affected.
 
 Afterwards, remove the pipeline from the config file of every node. If a node restarts
 with the pipeline in its config file and becomes the leader, the pipeline starts from
@@ -70,7 +70,7 @@ func newTableForget() *cobra.Command {
 	return confirmed(&cobra.Command{
 		Use:   "forget PIPELINE TABLE",
 		Short: "Forget a table that no rule captures any more",
-		Long: `Removes a table and its gaps from the pipeline's record of captured (covered) tables.
+		Long: `Removes a table and its gaps from the pipeline's list of captured tables.
 The command is rejected while a rule in the config file captures the table: first remove
 the rule and restart the node.
 
@@ -115,7 +115,7 @@ func newPositionShow() *cobra.Command {
 	var r remote
 	cmd := &cobra.Command{
 		Use:   "show PIPELINE",
-		Short: "Print a pipeline's position and the node that holds its lease",
+		Short: "Print a pipeline's position and the node that runs the pipeline",
 		Example: `  kafkasync position show shop
   kafkasync position show shop --json | jq -r .position`,
 		Args: needArgs("PIPELINE"),
@@ -150,7 +150,10 @@ func newPositionSet() *cobra.Command {
 		Short: "Move a pipeline's position backward or forward",
 		Long: `Interrupts a pipeline and resumes it at another position, which the server must still
 retain. Moving backward publishes the changes in between again. Moving forward skips
-them, and records a gap for each captured table.`,
+them, and records a gap for each captured table.
+
+Write POSITION as 'kafkasync position show' prints it. On Postgres, the format is
+SYSTEM_ID:TIMELINE:LSN.`,
 		Example: `  kafkasync position set shop 7380012345678901234:1:0/16B3748
   kafkasync position set shop 7380012345678901234:1:0/16B3748 --yes`,
 		Args: needArgs("PIPELINE", "POSITION"),
@@ -217,12 +220,12 @@ the three flags to use.
 
 The skipped changes are not published. They are recorded as a gap for each captured
 table; this command and 'kafkasync status' show the gaps. Once the pipeline streams,
-backfills close the gaps, unless backfills are off. A new slot starts only after all
-open transactions have ended; changes until then are also part of the gap.
+backfills close the gaps, unless backfills are off. Postgres creates a new slot only
+after all open transactions have ended; changes made until then are also in the gap.
 
-There is no dry run. A streaming pipeline rejects the command. If the pipeline is waiting
-for a reason other than lost WAL or binlog, it may still resume without loss, so the
-command requires --accept-gap.`,
+There is no dry run. A streaming pipeline rejects the command. A pipeline that is only
+waiting, and has not lost its WAL or binlog, may still resume without loss. In that case
+the command requires --accept-gap.`,
 		Example: `  kafkasync recover shop --new-slot
   kafkasync recover shop --adopt-slot
   kafkasync recover shop --skip-to 7380012345678901234:1:0/16B3748 --accept-gap`,

@@ -20,7 +20,8 @@ type processFlags struct {
 
 func (f *processFlags) add(cmd *cobra.Command) {
 	addConfigFlag(cmd, &f.file)
-	cmd.Flags().StringVar(&f.override, "config-override", "", "read `FILE` instead of --config once it exists; the systemd units use it for reloads")
+	cmd.Flags().StringVar(&f.override, "config-override", "", "if `FILE` exists, read it instead of the --config file; "+
+		"the systemd units use this for reloads")
 	cmd.Flags().StringVar(&f.format, "log-format", "text", "`FORMAT` of the log: text or json")
 	cmd.Flags().TextVar(&f.level, "log-level", slog.LevelInfo, "the minimum `LEVEL` to log: debug, info, warn or error")
 }

@@ -23,17 +23,17 @@ func newRun() *cobra.Command {
 		Long: `Runs a node: reads the WAL or binlog of each database in the config file, publishes to
 Kafka, and serves the status page. SIGTERM or SIGINT starts a graceful shutdown:
 messages in flight are delivered, the position is saved, and a leader transfers
-leadership immediately. A second signal kills the node; only the most recent messages
-may then be published again.
+leadership immediately. A second signal kills the node; the most recent messages may
+then be published twice.
 
 If the config file lists several nodes, --node selects this node.
 
-If the config file has stores and lists no other nodes, the node also starts
-'kafkasync stores', and restarts that process if it exits.
+If the config file has stores and only one node, the node also starts a
+'kafkasync stores' process, and restarts that process if it exits.
 
 SIGHUP reloads the stores: section of the config file, and the files that the stores
-refer to. An invalid config file changes nothing. 'kafkasync status' lists the changes
-that need a restart.
+refer to. If the config file is invalid, the previous config stays in effect.
+'kafkasync status' lists the changes that need a restart.
 
 The only output is the log, on standard error.`,
 		Example: `  kafkasync run
@@ -106,7 +106,7 @@ func (p *nodeProcess) run(ctx context.Context) (err error) {
 		return err
 	}
 	if p.cfg.StoresProblem != nil {
-		p.log.ErrorContext(ctx, "no store is running, because the config file has an error under stores:", "err", p.cfg.StoresProblem)
+		p.log.ErrorContext(ctx, "no store is running, because the stores section of the config file has an error", "err", p.cfg.StoresProblem)
 	}
 	ctx, stop := context.WithCancel(ctx)
 	var others sync.WaitGroup

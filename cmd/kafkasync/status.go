@@ -23,7 +23,7 @@ func newStatus() *cobra.Command {
 		Use:   "status",
 		Short: "Show the health and lag of the cluster and its pipelines",
 		Long: `Shows the cluster, each pipeline's position and lag, the pending delay messages, and the
-gaps: changes known not to have been published. Any node can report on the whole
+gaps (changes that were never published). Any node can report on the whole
 cluster; the command uses the first node in the config file that responds.
 
 The output starts with "All is well", or with the problem and its fix.

@@ -224,7 +224,7 @@ func TestStatusOfThousandsOfTablesIsShort(t *testing.T) {
 	if err := main.WriteStatus(&out, s, moment()); err != nil {
 		t.Fatal(err)
 	}
-	for _, want := range []string{"public.t99 and 1900 more\n", "refresh public.t19\n", "and 1,980 more", "public.late", "public.t19 ", "and 1980 more", "kafkasync status --json lists them all"} {
+	for _, want := range []string{"public.t99 and 1900 more\n", "refresh public.t19\n", "and 1,980 more", "public.late", "public.t19 ", "and 1980 more", "'kafkasync status --json' lists every gap"} {
 		if !strings.Contains(out.String(), want) {
 			t.Errorf("got %s, want %q in it", out.String(), want)
 		}

@@ -234,7 +234,7 @@ func consumerRows(s *api.Status) [][]string {
 		rows = append(rows, []string{worst[i].Group, human.Grouped(worst[i].Behind), health.ConsumerState(&worst[i])})
 	}
 	if more > 0 {
-		rows = append(rows, []string{fmt.Sprintf("and %d more", more), "", "kafkasync status --json lists them all"})
+		rows = append(rows, []string{fmt.Sprintf("and %d more", more), "", "kafkasync status --json lists every consumer"})
 	}
 	return rows
 }
@@ -257,7 +257,7 @@ func gapRows(gaps []api.Gap) [][]string {
 			if listed[kind] == maxAlike+1 {
 				rows = append(rows, []string{
 					g.Pipeline, fmt.Sprintf("and %d more", rest), cmp.Or(g.From, "the beginning"), cmp.Or(g.To, "not ended"),
-					fold(g.Cause, 72) + "\n" + labelled("to fix", "the same; kafkasync status --json lists them all"),
+					fold(g.Cause, 72) + "\n" + labelled("to fix", "as for the tables above; 'kafkasync status --json' lists every gap"),
 				})
 			}
 			continue

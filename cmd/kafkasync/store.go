@@ -36,17 +36,18 @@ func newStore() *cobra.Command {
 		`  kafkasync store list
   kafkasync store verify search`,
 		newStoreList(), newStoreWait(), newStoreVerify(),
-		plain(subcommand("rebuild", "Reindex a store from scratch", `Builds a new index (a fill) next to the live index, and switches the alias when the new
-index is complete. For Redis and HTTP targets, all documents are written again.
-kafkasync reindexes automatically when the query changes or the target loses its
-documents.`)),
+		plain(subcommand("rebuild", "Reindex a store from scratch",
+			`Builds a new index next to the live index, and switches the alias when the new index is
+complete. For Redis and HTTP targets, all documents are written again. kafkasync
+reindexes automatically when the query changes or the target loses its documents.`)),
 		plain(subcommand("retry", "Retry a store's rejected (refused) documents", `A rejected document is retried on each change of its row, and every ten minutes. This
-command retries immediately. If more documents were rejected than the store can list,
+command retries immediately. If more than 100 documents were rejected,
 all rows are resent to the store.`)),
-		grave(subcommand("adopt", "Allow a store's new index to replace the live index", `A store does not replace an index or alias that kafkasync did not create. A store also
-does not switch to a new index that has less than half of the current documents. This
-command allows the switch, once. For Redis and HTTP targets, the command allows a
-changed query to delete more than half of the documents.`)),
+		grave(subcommand("adopt", "Allow a store's new index to replace the live index",
+			`Allows a store to switch to its new index, once. A store waits for this command in two
+cases: the switch would replace an index or alias that kafkasync did not create, or the
+new index has less than half as many documents as the live index. For Redis and HTTP
+targets, the command allows a changed query to delete more than half of the documents.`)),
 		grave(subcommand("drop", "Forget a store that was removed from the config file", "Deletes the store's consumer groups. Its documents are not deleted.")))
 }
 
@@ -145,8 +146,9 @@ func newStoreVerify() *cobra.Command {
 		Use:   "verify STORE",
 		Short: "Compare a store with its query",
 		Long: `Loads every document from the database and compares it with the store, while writes
-continue. It reports the number of missing, different and extra documents, and exits
-with 1 if any remain wrong. It takes no locks, and uses one connection at a time.
+continue. The command counts the missing, different and extra documents. The exit code
+is 1 if any of them remain. The comparison takes no locks, and uses one connection at a
+time.
 
 The comparison continues if this command is interrupted; 'kafkasync store list' shows
 the result. Each store is also compared and repaired once a week, at a low rate.`,
@@ -212,7 +214,8 @@ func writeVerification(w io.Writer, s *api.Store, asJSON bool) (err error) {
 	case asJSON:
 		err = writeJSON(w, v)
 	case v.Wrong() > v.Repaired && !repairable:
-		_, err = io.WriteString(w, text+"These documents are rejected, so a repair does not help. For the reasons: kafkasync store list\n")
+		_, err = io.WriteString(w, text+"The store has rejected these documents, so a repair does not help. For the reasons: "+
+			"kafkasync store list\n")
 	case v.Wrong() > 0 && !v.Repair:
 		_, err = io.WriteString(w, text+"To fix: kafkasync store verify "+name+" --repair\n")
 	default:

@@ -16,8 +16,8 @@ func newStoreWait() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "wait STORE",
 		Short: "Wait until everything committed so far is searchable",
-		Long: `Returns once the store has every change committed before the call, and its index is
-refreshed. In a test, run this command between the write and the search. The command
+		Long: `Waits until the store has applied every change committed so far, and has refreshed its
+index. In a test, run this command between the write and the search. The command
 also waits for the initial load. The exit code is 1 after the timeout, or immediately if
 the store cannot catch up without an operator.`,
 		Example: "  kafkasync store wait search\n  kafkasync store wait search --timeout 5m",

@@ -16,8 +16,8 @@ func newStores() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "stores",
 		Short: "Keep the stores in sync with their queries, until SIGTERM or SIGINT",
-		Long: `Loads the search indexes and other stores under stores: in the config file, and keeps
-them in sync. The process reports to the nodes, so 'kafkasync status' shows its
+		Long: `Loads the search indexes and other stores that the config file defines, and keeps them
+in sync. The process reports to the nodes, so 'kafkasync status' shows its
 progress.
 
 A single node starts this process automatically; see 'kafkasync run --help'. In a

@@ -91,7 +91,8 @@ func (op *Operator) steerBackfill(ctx context.Context, o api.SteerBackfill) (api
 				result.Text = fmt.Sprintf("The failure of backfill %d of %s is no longer reported. Nothing is sent, and no gap is closed.", o.ID, one.Table)
 			}
 			if one.Why == backfill.Refresh {
-				result.Text = fmt.Sprintf("This refresh of %s has ended. The next refresh starts on schedule, unless you remove refresh: from the rule.", one.Table)
+				result.Text = fmt.Sprintf("This refresh of %s has ended. The next refresh starts on schedule, "+
+					"unless you remove the refresh setting from the table's rule.", one.Table)
 			}
 		default:
 			return api.Result{}, api.Refuse(api.Invalid, fmt.Sprintf("unknown backfill action %q", o.Do), "", "use pause, resume or cancel")
@@ -131,8 +132,8 @@ func (op *Operator) closeGap(ctx context.Context, o api.CloseGap) (api.Result, e
 		}
 	}
 	if len(closed) == 0 {
-		return api.Result{}, api.Refuse(api.NotFound, fmt.Sprintf("%s of pipeline %s has no gap that can be closed: the table has no gap, "+
-			"or its changes are still being missed", o.Table, m.Name), "", "'kafkasync status' shows the gaps")
+		return api.Result{}, api.Refuse(api.NotFound, fmt.Sprintf("%s of pipeline %s has no gap that can be closed: "+
+			"either the table has no gap, or the gap has not ended yet", o.Table, m.Name), "", "'kafkasync status' shows the gaps")
 	}
 	if o.DryRun {
 		return api.Result{Gaps: shown, Text: fmt.Sprintf("The gaps of %s will be marked as closed. No backfill will resend the missed "+

@@ -25,8 +25,8 @@ func (op *Operator) dropRemoved(ctx context.Context, o api.Drop, p raftstate.Pip
 	}
 	heir := op.heirOf(p)
 	if o.DryRun {
-		removed := "The pipeline's slot and publication will be removed if a pipeline in the config file reads the same server. " +
-			"A publication that another program may read is kept."
+		removed := "The pipeline's slot and publication will be removed if they are on a server that another pipeline in the config file " +
+			"reads. The publication is kept if another program may be using it."
 		if heir != "" {
 			removed = fmt.Sprintf("The slot and the publication are kept, because pipeline %s reads the slot.", heir)
 		}
@@ -108,7 +108,7 @@ func (op *Operator) dropState(ctx context.Context, pipeline string, l *raftstate
 	if len(silent) > 0 {
 		slices.Sort(silent)
 		result.Text += fmt.Sprintf(" These nodes were not notified: %s. Remove the pipeline from their config files; "+
-			"otherwise such a node starts the pipeline from scratch when it becomes the leader.", human.List(silent))
+			"otherwise the pipeline starts from scratch when one of these nodes becomes the leader.", human.List(silent))
 	}
 	return l.Drop(ctx)
 }
@@ -127,7 +127,7 @@ func (op *Operator) drop(ctx context.Context, o api.Drop) (api.Result, error) {
 		return api.Result{}, err
 	}
 	if o.DryRun {
-		removed := "The slot and the publication will be removed from the server (a publication that another program may read is kept). "
+		removed := "The slot and the publication will be removed from the server. The publication is kept if another program may be using it. "
 		if m.Slotless {
 			removed = "There is nothing to remove from the server. "
 		}
@@ -137,8 +137,8 @@ func (op *Operator) drop(ctx context.Context, o api.Drop) (api.Result, error) {
 	}
 	result := api.Result{Done: true}
 	err = op.submit(ctx, m, func(ctx context.Context, l *raftstate.Lease) error {
-		result.Text = fmt.Sprintf("Pipeline %s was dropped. Remove the pipeline from the config file of every node; "+
-			"or restart every node to start the pipeline from scratch at the current position.", m.Name)
+		result.Text = fmt.Sprintf("Pipeline %s was dropped. Remove the pipeline from the config file of every node. "+
+			"To start the pipeline from scratch at the current position instead, restart every node.", m.Name)
 		if l.Declared() {
 			if err := m.Source.RequireOwnSlot(ctx, l.Position()); err != nil {
 				return err

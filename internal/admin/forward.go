@@ -27,7 +27,7 @@ type Forwarded struct {
 func forwardedOf(o api.Order) (Forwarded, error) {
 	kind, err := kindOfCommand(o)
 	if err == nil && kind.name == "" {
-		err = fmt.Errorf("a command of type %T is not for the leader", o)
+		err = fmt.Errorf("a command of type %T cannot be forwarded to the leader", o)
 	}
 	if err != nil {
 		return Forwarded{}, err
@@ -97,7 +97,7 @@ func (op *Operator) forward(ctx context.Context, o api.Order) (api.Result, error
 	switch {
 	case errors.Is(err, raftstate.ErrNoLeader), errors.Is(err, raftstate.ErrLeadershipLost), errors.Is(err, raftstate.ErrStopped):
 		return api.Result{}, api.Refuse(api.Unavailable, fmt.Sprintf("the cluster has no leader, as far as node %s knows", op.Peers.Status().ID), "",
-			"retry after the election: kafkasync status")
+			"retry after the election; 'kafkasync status' shows the leader")
 	case err != nil:
 		return api.Result{}, fmt.Errorf("the command was sent to the leader, and may have been executed; check 'kafkasync status': %w", err)
 	}

@@ -48,9 +48,8 @@ func (op *Operator) addMember(ctx context.Context, o api.Members) (api.Result, e
 					"first remove it with 'kafkasync member remove'")
 		}
 	}
-	start := fmt.Sprintf("List the node under cluster.nodes in every config file: a node that has lost its data directory finds its "+
-		"peers only in that list. Then start the node with an empty data directory: kafkasync run --node %s. "+
-		"The node votes once it has caught up.", o.Add)
+	start := fmt.Sprintf("List the node under cluster.nodes in every config file, so that nodes can find it after losing their data "+
+		"directory. Then start the node with an empty data directory: kafkasync run --node %s. The node votes once it has caught up.", o.Add)
 	if o.DryRun {
 		return api.Result{Text: fmt.Sprintf("Node %s will be a member of the cluster, at %s. %s", o.Add, o.Raft, start)}, nil
 	}
@@ -69,8 +68,8 @@ func (op *Operator) removeMember(ctx context.Context, o api.Members) (api.Result
 	if state.Leader == o.Remove {
 		before = " The node transfers leadership first."
 	}
-	after := fmt.Sprintf("Remove the node from cluster.nodes, and move its data directory away: the node can rejoin only as a new node, "+
-		"after kafkasync member add %s RAFT-ADDRESS.", o.Remove)
+	after := fmt.Sprintf("Remove the node from cluster.nodes, and move its data directory away. To rejoin it as a new node, "+
+		"run kafkasync member add %s RAFT-ADDRESS.", o.Remove)
 	if o.DryRun {
 		return api.Result{Text: fmt.Sprintf("Node %s will be removed from the cluster, and will exit if it is running.%s %s", o.Remove, before, after)}, nil
 	}
@@ -106,7 +105,7 @@ func (op *Operator) checkRemovable(ctx context.Context, state raftstate.Status, 
 	}
 	return api.Refuse(api.Conflict, fmt.Sprintf("without node %s, only %d of the %d remaining nodes would be reachable, which is not a majority",
 		id, answering, voters),
-		"the availability of the whole cluster", "first start the unreachable nodes, or add a node: kafkasync member list")
+		"the availability of the whole cluster", "first start the unreachable nodes, or add a node; 'kafkasync member list' shows the nodes")
 }
 
 // memberNamed finds a node of the cluster by its ID.
@@ -137,7 +136,7 @@ func (op *Operator) transfer(ctx context.Context, o api.Transfer) (api.Result, e
 			return api.Result{}, api.Refuse(api.Conflict, fmt.Sprintf("node %s is already the leader", m.ID), "", "")
 		case m.Role != "follower":
 			return api.Result{}, api.Refuse(api.Conflict, fmt.Sprintf("node %s does not vote yet, and cannot become the leader",
-				m.ID), "", "wait until the node has caught up: kafkasync status")
+				m.ID), "", "wait until the node has caught up; 'kafkasync status' shows its progress")
 		}
 		to = "node " + m.ID
 	}

@@ -46,8 +46,8 @@ func (op *Operator) setPaused(ctx context.Context, name string, pause bool) (api
 		}
 		text = "Pipeline %s is paused at %s. The pause survives restarts; to end the pause, run '" + supervisor.ResumeCommand(name) + "'. Nothing is lost as long as the server retains the WAL or binlog: 'kafkasync status' shows the risk."
 		if len(silent) > 0 {
-			text += " Node " + human.List(silent) + " did not respond. If that node runs an older release, " +
-				"keep it from becoming the leader during the pause: an older release ignores the pause."
+			text += " Node " + human.List(silent) + " did not respond. An older release ignores the pause, so if that node runs one, " +
+				"keep it from becoming the leader."
 		}
 		since = time.Now()
 	default:

@@ -31,7 +31,8 @@ func (op *Operator) recover(ctx context.Context, o api.Recover) (api.Result, err
 	if o.AdoptSlot && m.Slotless {
 		return api.Result{}, api.Refuse(api.Invalid, fmt.Sprintf("the database of pipeline %s has no replication slots, "+
 			"so --adopt-slot does not apply", m.Name), "",
-			"to start from scratch at the current position: kafkasync recover "+m.Name+" --new-slot; or at a known position: --skip-to POSITION --accept-gap")
+			"to start from scratch at the current position: kafkasync recover "+m.Name+" --new-slot; or, to resume at a known position, "+
+				"use --skip-to POSITION --accept-gap")
 	}
 	cause, err := recoveryCause(m.Status.Snapshot(time.Now()), o.AcceptGap)
 	if err != nil {

@@ -33,7 +33,7 @@ func Others(s raftstate.Status) (ids []string) {
 // LeaderError returns the error of storing a change in the cluster, as a refusal if no leader can.
 func LeaderError(err error) error {
 	if errors.Is(err, raftstate.ErrNoLeader) || errors.Is(err, raftstate.ErrLeadershipLost) || errors.Is(err, raftstate.ErrStopped) {
-		return api.Refuse(api.Unavailable, "the cluster has no leader", "", "retry after the election: kafkasync status")
+		return api.Refuse(api.Unavailable, "the cluster has no leader", "", "retry after the election; 'kafkasync status' shows the leader")
 	}
 	return err
 }

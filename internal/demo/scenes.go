@@ -59,7 +59,7 @@ func (d *demo) firstRow(ctx context.Context) error {
 
 // seedsExample runs a bulk update, which the callbacks of an application's models do not see.
 func (d *demo) seedsExample(ctx context.Context) error {
-	d.say.title("A bulk update, which no model callback ever sees")
+	d.say.title("A bulk update, which ORM callbacks would miss")
 	c, err := d.do(ctx, "UPDATE products SET featured = true WHERE on_stock")
 	if err != nil {
 		return err

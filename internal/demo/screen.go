@@ -97,7 +97,7 @@ func (d *demo) summary() error {
 	d.row("rows changed", grouped(total.rows), plain, "as "+d.stack.kind.name+" counts them")
 	d.row("instant", grouped(total.messages), plain, "messages right after the commit, counted by a Kafka consumer")
 	delayMessages, behind := d.ledger.resent()
-	d.row("delayed", grouped(delayMessages), plain, "delay messages, sent again after "+delay.String()+"; those of one row may be merged")
+	d.row("delayed", grouped(delayMessages), plain, "delay messages, sent again after "+delay.String()+"; repeats may be merged")
 	if behind > 0 {
 		d.row("not delayed", grouped(behind), verdict, "rows whose delay message did not arrive")
 	}

@@ -108,7 +108,8 @@ func (w *worker) lookUp(ctx context.Context, j *job) error {
 	case ctx.Err() != nil:
 		return context.Cause(ctx)
 	case w.failed.Is(err):
-		w.log.WarnContext(ctx, "a lookup of affected documents has failed, and is retried or replaced by a reconciliation pass",
+		w.log.WarnContext(ctx, "a lookup of the documents that a change affects has failed; kafkasync retries it, "+
+			"or runs a reconciliation pass instead",
 			"store", l.to.Store, "table", l.table, "err", err)
 	}
 	if !errors.Is(err, source.ErrLookupFailed) && kafkasync.ClassOf(err) != kafkasync.Stop {

@@ -140,11 +140,11 @@ func (b *Broker) Run(ctx context.Context) error {
 		case err := <-b.failed:
 			return &kafkasync.Fault{
 				Class: kafkasync.Stop, What: "the embedded broker has failed", Err: err,
-				Fix: "check the disk of data_dir, and restart the node; the restart resends all rows",
+				Fix: "check the disk that holds data_dir, and restart the node; the restart resends all rows",
 			}
 		case now := <-tick.C:
 			if err := b.trim(ctx, r, now); err != nil && ctx.Err() == nil {
-				b.cfg.Logger.WarnContext(ctx, "the embedded broker cannot expire messages", "err", err)
+				b.cfg.Logger.WarnContext(ctx, "the embedded broker cannot delete expired messages", "err", err)
 			}
 		}
 	}

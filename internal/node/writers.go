@@ -47,7 +47,8 @@ func (o *otherWriters) inspect(ctx context.Context, router *route.Router, tables
 	}
 	warn := func() {
 		for _, f := range o.check(ctx, topics) {
-			o.log.WarnContext(ctx, "a pipeline of another config file has also published to these topics", "what", f.What, "why", f.Why, "fix", f.Fix)
+			o.log.WarnContext(ctx, "a pipeline from another config file has also published to these topics",
+				"what", f.What, "why", f.Why, "fix", f.Fix)
 		}
 	}
 	if o.fresh {

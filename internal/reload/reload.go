@@ -138,7 +138,7 @@ func (w *Watcher) compare() {
 		pending = append(pending, kafkasync.Fault{
 			What: "the stores: section of the config file, or a file that a store refers to, has changed; " +
 				"the stores still run with the previous config",
-			Fix: "reload with SIGHUP, or: systemctl reload kafkasync (kafkasync-stores for 'kafkasync stores')",
+			Fix: "reload with SIGHUP, or: systemctl reload kafkasync (the unit of 'kafkasync stores' is kafkasync-stores)",
 		})
 	}
 	if keys := changedKeys(&w.running, loaded); len(keys) > 0 {

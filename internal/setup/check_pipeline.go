@@ -36,10 +36,11 @@ func slotInData(found []kafkasync.Finding, p config.Pipeline, dataDir string, ot
 		found[at] = kafkasync.Finding{
 			ID: "P15", Severity: kafkasync.SeverityWarning,
 			What: fmt.Sprintf("slot %s does not exist, but data_dir %s holds state from an earlier run", p.Postgres.Slot, dataDir),
-			Why: "if that state has a position for this pipeline, the pipeline will stop, " +
-				"because the changes since the slot was lost cannot be read; otherwise 'kafkasync run' creates the slot",
-			Fix: fmt.Sprintf("correct source.postgres.url or slot, if they have changed; or, to start from scratch at the current position, start kafkasync and run "+
-				"kafkasync recover %s --new-slot, which records the missed changes as gaps", p.Name),
+			Why: "if this pipeline has run before, it will stop, because its unread changes were lost with the slot; " +
+				"if the pipeline is new, 'kafkasync run' creates the slot",
+			Fix: fmt.Sprintf("correct source.postgres.url or source.postgres.slot, if they have changed; or, "+
+				"to start from scratch at the current position, start kafkasync and run kafkasync recover %s --new-slot, "+
+				"which records the missed changes as gaps", p.Name),
 		}
 	}
 	return found
@@ -67,7 +68,8 @@ func slotWithoutData(p config.Pipeline, dataDir string, others func() (*api.Stat
 		return f
 	}
 	f.What = fmt.Sprintf("slot %s exists, but data_dir %s has no record that kafkasync created it", slot, dataDir)
-	f.Why = "the node will not use this slot, because changes that another client or an earlier data_dir has consumed would be missing"
+	f.Why = "the node will not use this slot: another client or an earlier installation may have consumed changes, " +
+		"which would then be missing"
 	f.Fix = fmt.Sprintf("set data_dir to the data directory of the node that created the slot, "+
 		"or set source.postgres.slot and source.postgres.publication to another name; or, if nobody needs the slot: "+
 		"SELECT pg_drop_replication_slot('%s'); or, if the slot belongs to this pipeline: "+
@@ -140,8 +142,8 @@ func (t *topics) shared() []kafkasync.Finding {
 			found = append(found, kafkasync.Finding{
 				ID: "K09", Severity: kafkasync.SeverityWarning,
 				What: fmt.Sprintf("pipelines %s and %s share %s by accident: %s", one.pipeline, other.pipeline, human.Count(len(both), "topic"), say(both)),
-				Why: "a consumer could confuse the rows of the two databases, and remove the rows of both after a TRUNCATE in one database; " +
-					"with tombstones, a delete in one database also removes the other database's row with the same key from the topic",
+				Why: "consumers cannot tell the two databases apart, so a TRUNCATE in one database could remove the rows of both; " +
+					"with tombstones, a delete also removes the other database's row with the same key from the topic",
 				Fix: `write topic: "{pipeline}.{table}" in the rules of one pipeline, and switch its consumers to the new topics; or, to share the topics on purpose, name each topic in both pipelines: {match: public.products, topic: products}`,
 			})
 		}

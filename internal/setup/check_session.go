@@ -42,7 +42,7 @@ func checkSession(ctx context.Context, one *worker.Store) []kafkasync.Finding {
 	}
 	if len(harmless) > 0 {
 		found = append(found, passed("S15", fmt.Sprintf("the query runs in UTC, and these settings differ from a SQL client's: %s; "+
-			"no effect was found in the first %s",
+			"they made no difference in the first %s",
 			strings.Join(harmless, ", "), human.Count(len(keys), "row"))))
 	}
 	return found

@@ -65,7 +65,8 @@ func measuredDelays(running *api.Status) (found []Finding) {
 			}
 		}
 		if len(tables) > 0 {
-			found = append(found, Finding{Finding: passed("S05", "store "+s.Name+": the running node measures "+strings.Join(tables, ", "))})
+			found = append(found, Finding{Finding: passed("S05", "store "+s.Name+": the running node measures these delays: "+
+				strings.Join(tables, ", "))})
 		}
 	}
 	return found
@@ -156,7 +157,7 @@ func checkDocuments(ctx context.Context, one *worker.Store) (kafkasync.Finding, 
 		}
 		if f.What == "" && !bytes.Equal(body, loads[1][i]) && !bytes.Equal(loads[1][i], loads[2][i]) {
 			f.Severity, f.What = kafkasync.SeverityWarning, "the query returns a different document each time for the row "+keys[i]
-			f.Why = "unless the application has just changed that row, 'kafkasync store verify' will always report differences"
+			f.Why = "'kafkasync store verify' will always report differences; ignore this warning if the application has just changed that row"
 			f.Fix = "remove the current time and random values from the query, and add an ORDER BY to its aggregates"
 		}
 	}

@@ -63,7 +63,7 @@ http:
   token: {{yaml .Token}}   # a secret: admin commands, such as recover, need it
 
 {{if not .Brokers -}}
-kafka: embedded   # one node, and every start resends all rows; with a Kafka: {brokers: [HOST:PORT]}
+kafka: embedded   # single node only; each start resends all rows. For a Kafka cluster: {brokers: [HOST:PORT]}
 {{- else -}}
 kafka:
   brokers: [{{range $n, $b := .Brokers}}{{if $n}}, {{end}}{{yaml $b}}{{end}}]
@@ -73,7 +73,7 @@ kafka:
     {{yaml .Key}}: {{yaml .Value}}
 {{- end}}
 {{- end}}
-  # topics: {partitions: 12, replication: -1}   # of topics that kafkasync creates; -1: the broker default
+  # topics: {partitions: 12, replication: -1}   # for topics that kafkasync creates; -1 is the broker default
 {{- end}}
 
 pipelines:
@@ -85,7 +85,7 @@ pipelines:
         password: {{yaml .Password}}
 {{- end}}
 {{- if .Rules}}
-    # all: publish the ids of existing rows first (initial load); gaps: only after missed changes; off: never.
+    # When to publish existing rows. all: at the first start and after missed changes; gaps: only after missed changes; off: never.
     # backfill: all
     tables:   # the first matching rule applies
 {{- range .Rules}}{{range .Comments}}
@@ -228,7 +228,7 @@ func (d *draft) takePassword(query string) (string, error) {
 		case name == "password":
 			d.setPassword(value, url.QueryUnescape)
 		case name == "sslpassword" && !strings.HasPrefix(value, "${"):
-			return "", usageErrorf("--database has an sslpassword, which would be a secret in the config file: " +
+			return "", usageErrorf("--database has an sslpassword, which would be written to the config file: " +
 				"put the password into an environment variable, and write 'sslpassword=${SSL_PASSWORD}'")
 		default:
 			left = append(left, one)

@@ -46,7 +46,7 @@ func (i *Init) draftStore() (*draftStore, error) {
 	case !known || s.URL == "":
 		return nil, usageErrorf("missing target for the documents: use --store %s=URL", strings.Join(targets.Names(), "=URL, "))
 	case urlPassword.MatchString(s.URL):
-		return nil, usageErrorf("--store has a password, which would be a secret in the config file: "+
+		return nil, usageErrorf("--store has a password, which would be written to the config file: "+
 			"put the password into an environment variable, and write '%s=SCHEME://USER:${STORE_PASSWORD}@HOST'", s.Target)
 	case s.Table == "":
 		return nil, usageErrorf("missing root table (one document per row): use --table TABLE")
@@ -99,7 +99,7 @@ const draftStoreText = `  - name: {{yaml .Name}}
 {{- if .Pipeline}}
     pipeline: {{yaml .Pipeline}}
 {{- end}}
-    table: {{yaml .Table}}   # a document for each of its rows
+    table: {{yaml .Table}}   # one document per row
 {{- if .Query}}
     query: |
 {{.Block}}
@@ -200,7 +200,8 @@ func (i *Init) addition(ctx context.Context, s *draftStore) (*Result, error) {
 	}
 	return &Result{
 		Summary: text.String(), Heading: "What else the query needs:", Problems: withoutListedSQL(problems),
-		Next: "After the edit, restart a running node; a reload is enough if only stores: has changed. Next:\n" + s.next(i.File, problems),
+		Next: "After the edit, restart the node if it is running; a reload is enough if only the stores section " +
+			"has changed. Next:\n" + s.next(i.File, problems),
 	}, nil
 }
 

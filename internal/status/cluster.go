@@ -138,7 +138,7 @@ func (r *Collector) addNodes(ctx context.Context, status *api.Status, state raft
 			node.PendingConfig = reply.Answer.PendingConfig
 			if lacks := reply.Answer.Lacks; len(lacks) > 0 && len(state.Nodes) > 1 { // the errors of its pipelines say it if the node is alone
 				node.LastError = api.LastErrorOf(&kafkasync.Fault{
-					What: fmt.Sprintf("the node's config file omits %s, which the cluster captures: "+
+					What: fmt.Sprintf("the node's config file omits %s, which the cluster captures: if elected, "+
 						"the node transfers leadership to a node whose config file is complete", lacks),
 					Fix: "restart the node with the config file of the other nodes; or, if the omission is intended, " +
 						"see 'kafkasync table forget --help' and 'kafkasync pipeline drop --help'",

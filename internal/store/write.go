@@ -206,7 +206,8 @@ func (f *fill) loadInTurn(ctx context.Context, docs []Document, use func(loaded 
 		case err != nil:
 			return err
 		case age > maxAge:
-			return fmt.Errorf("a document was loaded %s ago, which is too old to write, so the document is loaded again", age.Round(time.Second))
+			return fmt.Errorf("a document was loaded %s ago and may be stale, so it is loaded again before it is written",
+				age.Round(time.Second))
 		case len(part) == int(maxDocs) && size < maxBytes/4:
 			maxDocs = min(maxKeys, 2*maxDocs)
 			f.fitting.Store(maxDocs)

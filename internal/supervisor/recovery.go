@@ -24,7 +24,7 @@ type Recovery struct {
 }
 
 // errRenewed ends a run whose pipeline has begun anew, so that the next run begins at once.
-var errRenewed = errors.New("the pipeline resumes in the remaining WAL or binlog")
+var errRenewed = errors.New("the pipeline resumes from the WAL or binlog that is still available")
 
 // renewal lets a pipeline go on by itself after its server has lost log that was not read yet. All covered tables get a gap, and
 // the backfills that close the gaps send them again.

@@ -55,12 +55,12 @@ func NewMetrics(
 		streaming: perPipeline("streaming", "1 while the pipeline reads the WAL or binlog, else 0."),
 		paused:    perPipeline("paused", "1 while an operator has paused the pipeline, else 0; the same on every node."),
 		lagBytes:  perPipeline("lag_bytes", "Bytes of WAL or binlog after the published position; absent while unknown."),
-		lagSeconds: perPipeline("lag_seconds", "Age of the oldest change that was read but not yet published, "+
-			"or that could not be read; only on the node that runs the pipeline."),
+		lagSeconds: perPipeline("lag_seconds", "Age of the oldest unpublished change, including a change that could not be read. "+
+			"Only the node that runs the pipeline reports it."),
 		gapsOpen: perPipeline("gaps_open", "Open gaps: ranges of a table's changes that were not published."),
 		retained: perPipeline("slot_retained_bytes", "Bytes of WAL that the server retains for the pipeline's replication slot."),
 		backfills: perPipeline("backfills", "Unfinished backfills, by state: running, waiting for an operator, or paused. "+
-			"Recurring backfills (refresh) without an error do not count as running.", "state"),
+			"The running state excludes healthy recurring backfills (refresh).", "state"),
 		changes:         perPipeline("changes_total", "Changes published; op=r counts the rows that backfills have published.", "table", "op"),
 		published:       perPipeline("published_total", "Messages published.", "topic"),
 		restarts:        perPipeline("restarts_total", "Pipeline restarts.", "cause"),
@@ -176,8 +176,8 @@ func newDelayMetrics() delayMetrics {
 	}
 	return delayMetrics{
 		resent:    desc("resent_total", "Delay messages re-sent."),
-		collapsed: desc("collapsed_total", "Delay messages superseded by a newer re-sent message for the same row."),
-		lost:      desc("lost_total", "Delay messages known not to have been re-sent."),
+		collapsed: desc("collapsed_total", "Delay messages skipped because a newer one was sent for the same row."),
+		lost:      desc("lost_total", "Delay messages that were lost before they could be sent."),
 		waiting:   desc("waiting", "Upper bound of pending delay messages: the records of the topic that the delayer has not processed yet."),
 		late:      desc("late_seconds", "Time from when a delay message was due until it was re-sent."),
 	}

@@ -68,7 +68,7 @@ func trustFix(err error) string {
 	var misnamed x509.HostnameError
 	switch {
 	case errors.Is(err, http.ErrSchemeMismatch):
-		return "restart the node if http.tls was added after its start; or pass the node's own config file with -c FILE"
+		return "restart the node if you added http.tls while it was running; or pass the node's own config file with -c FILE"
 	case errors.As(err, &expired) && expired.Reason == x509.Expired:
 		return "renew the certificate: the node reloads it automatically"
 	case errors.As(err, &misnamed):

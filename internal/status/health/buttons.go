@@ -62,7 +62,7 @@ const maxRebuilt = 20
 func RebuildButtons(s *api.Status, c *api.Consumer) []Button {
 	b := Button{
 		Label: "Rebuild", Command: api.CommandLine{"consumer", "rebuild", c.Group}.String(), Path: "api/backfills",
-		Effect: "All rows of the tables that this consumer reads are resent. Other consumers skip these messages if they use the Go library.",
+		Effect: "All rows of this consumer's tables are resent. Other consumers skip these messages if they use the Go library.",
 	}
 	read := make(map[string]bool, len(c.Topics))
 	for _, t := range c.Topics {

@@ -35,9 +35,10 @@ func passProblems(s *api.Store) (found []Problem) {
 			b = storeButton("Rebuild", "All documents are resent, and stale documents are deleted.", api.SteerStore{Store: s.Name, Do: "rebuild"})
 		}
 		found = append(found, Problem{
-			What: "Store " + s.Name + keeps + human.Count(int(r.HeldDeletes), "document") + " that its query no longer returns",
-			Risk: "the documents are stale, and were not deleted because less than half of the store would remain", Buttons: []Button{b},
-			Fix: "check whether a table or a materialized view was emptied by mistake\nonly if the rows were deleted on purpose: " + b.Command,
+			What:    "Store " + s.Name + keeps + human.Count(int(r.HeldDeletes), "document") + " that its query no longer returns",
+			Risk:    "these documents are stale; they were kept because deleting them would remove more than half of the store",
+			Buttons: []Button{b},
+			Fix:     "check whether a table or a materialized view was emptied by mistake\nonly if the rows were deleted on purpose: " + b.Command,
 		})
 	}
 	// A few rows that the application updates all the time look the same.

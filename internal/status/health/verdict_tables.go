@@ -35,9 +35,9 @@ func missingTables(s *api.Status) (found []Problem) {
 			}
 		}
 		one := merged(all)
-		one.What = fmt.Sprintf("Table %s of pipeline %s is not published, or only in part", p.Uncovered[0].Table, p.Name)
+		one.What = fmt.Sprintf("Table %s of pipeline %s is not fully published", p.Uncovered[0].Table, p.Name)
 		if len(all) > 1 {
-			one.What = fmt.Sprintf("%s of pipeline %s are not published, or only in part", human.Count(len(all), "table"), p.Name)
+			one.What = fmt.Sprintf("%s of pipeline %s are not fully published", human.Count(len(all), "table"), p.Name)
 			one.Detail, one.cause = "for example: "+one.Detail, "" // the others may have other causes
 		}
 		found = append(found, one)
@@ -93,7 +93,7 @@ func joinedFixes(fixes []string) string {
 	}
 	text := strings.Join(listed, "\n")
 	if more := len(different) - len(listed); more > 0 {
-		text += fmt.Sprintf("\n-- and %s more, which are shown once these are done", human.Grouped(int64(more)))
+		text += fmt.Sprintf("\n-- and %s more, which are shown after you have run these", human.Grouped(int64(more)))
 	}
 	return text
 }

@@ -67,7 +67,7 @@ func TestVerdict(t *testing.T) {
 		{
 			"a table without a key", api.Status{Pipelines: with(func(p *api.Pipeline) {
 				p.Uncovered = []api.Uncovered{api.UncoveredOf("public.notes", &kafkasync.Fault{What: "public.notes has no primary key", Fix: "ALTER TABLE"})}
-			})}, "Table public.notes of pipeline shop is not published, or only in part: public.notes has no primary key | ALTER TABLE", 1, false,
+			})}, "Table public.notes of pipeline shop is not fully published: public.notes has no primary key | ALTER TABLE", 1, false,
 		},
 		{
 			"a paused pipeline", api.Status{Pipelines: with(func(p *api.Pipeline) {
@@ -81,7 +81,7 @@ func TestVerdict(t *testing.T) {
 					api.UncoveredOf("b", &kafkasync.Fault{What: "no right", Fix: "ADD b; -- as a superuser"}),
 					api.UncoveredOf("c", &kafkasync.Fault{What: "no right", Fix: "ADD c; -- as a superuser"}),
 				}
-			})}, "3 tables of pipeline shop are not published, or only in part: for example: b: no right | ADD b;\nADD c; -- as a superuser", 1, false,
+			})}, "3 tables of pipeline shop are not fully published: for example: b: no right | ADD b;\nADD c; -- as a superuser", 1, false,
 		},
 		{
 			"tables that lack different things, and many of them", api.Status{Pipelines: with(func(p *api.Pipeline) {
@@ -91,8 +91,8 @@ func TestVerdict(t *testing.T) {
 						p.Uncovered = append(p.Uncovered, api.UncoveredOf("b", &kafkasync.Fault{What: "no right", Fix: strconv.Itoa(i)}))
 					}
 				}
-			})}, "43 tables of pipeline shop are not published, or only in part: for example: a is odd | " +
-				"mend a; -- slow\n0\n1\n2\n3\n4\n5\n6\n7\n8\n9\n10\n11\n12\n13\n14\n15\n16\n17\n18\n-- and 2 more, which are shown once these are done", 1, false,
+			})}, "43 tables of pipeline shop are not fully published: for example: a is odd | " +
+				"mend a; -- slow\n0\n1\n2\n3\n4\n5\n6\n7\n8\n9\n10\n11\n12\n13\n14\n15\n16\n17\n18\n-- and 2 more, which are shown after you have run these", 1, false,
 		},
 		{
 			"no table at all",

@@ -123,7 +123,7 @@ func (o *storeCommand) adopt(ctx context.Context) (api.Result, error) {
 	}
 	if served := o.known.Served; served != nil && served.Resending && o.known.Next == nil {
 		text := fmt.Sprintf("Once all rows are resent to store %s, every document that the query does not return is deleted, "+
-			"with no limit on the number.", o.Store)
+			"however many there are.", o.Store)
 		return o.done(ctx, text, func(r *record.Record) {
 			if r.Served != nil {
 				r.Served.Adopt = true
@@ -135,7 +135,7 @@ func (o *storeCommand) adopt(ctx context.Context) (api.Result, error) {
 			"the state of the store")
 	}
 	text := fmt.Sprintf("Once the new index of store %s is complete, searches switch to the new index, regardless of document counts. "+
-		"If an existing index has the name that the alias needs (index: in the config file), that index is deleted.", o.Store)
+		"If an existing index has the same name as the store's alias (the index setting), that index is deleted.", o.Store)
 	return o.done(ctx, text, func(r *record.Record) {
 		if r.Next != nil {
 			r.Next.Adopt = true

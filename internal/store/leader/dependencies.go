@@ -121,7 +121,7 @@ func showUnfollowed(one *api.Store, known *record.Record, living []record.Report
 	if f := known.Served; derives && f != nil && f.Followed == "" && f.Passes.Regular == "" && !f.Definition.Queue {
 		one.Warnings = append(slices.Clone(one.Warnings), kafkasync.Fault{
 			What: "the pipeline does not track the other tables of the store's query yet", Risk: "changes to those tables reach the store " +
-				"only if a rule has touches: for them",
+				"only if their rules have a touches setting",
 			Fix: "upgrade all nodes to this release; if they already run this release, wait",
 		})
 	}

@@ -115,7 +115,7 @@ func (s *Leader) show(one *api.Store, known *record.Record, unread error) {
 		})
 	case len(living) > 0:
 	case s.configured().StoresProblem != nil:
-		lastError = &kafkasync.Fault{What: "there is an error under stores: in the config file", Fix: "kafkasync check # shows the error"}
+		lastError = &kafkasync.Fault{What: "the stores section of the config file has an error", Fix: "kafkasync check # shows the error"}
 	case !s.heardAll():
 		one.State = api.StoreStarting
 	case s.inFile(one.Name):

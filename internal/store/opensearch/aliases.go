@@ -145,8 +145,8 @@ func (x *Index) mayReplace(former *indexInfo, own string) error {
 	}
 	return &kafkasync.Fault{
 		Class: kafkasync.Wait, What: what,
-		Fix: "to switch to the new index: kafkasync store adopt " + x.store + effect + "; or set the store's index: " +
-			"to another name in the config file",
+		Fix: "to switch to the new index: kafkasync store adopt " + x.store + effect + "; or change the store's index setting " +
+			"in the config file",
 	}
 }
 
@@ -221,7 +221,7 @@ func (x *Index) diverted(other, own string) error {
 	return &kafkasync.Fault{
 		Class: kafkasync.Wait, What: fmt.Sprintf("the alias %s points to the index %s, but the store writes to the index %s", x.alias, other, own),
 		Risk: "searches return documents that are stale, or do not belong to the store",
-		Fix:  request + ", and kafkasync restores the alias; or set the store's index: to another name in the config file",
+		Fix:  request + ", and kafkasync restores the alias; or change the store's index setting in the config file",
 	}
 }
 

@@ -88,7 +88,7 @@ func transportFault(ctx context.Context, host string, err error) error {
 	}
 	if errors.As(err, new(*tls.CertificateVerificationError)) {
 		fault.What = "the certificate of the search engine at " + host + " is not trusted"
-		fault.Fix = "set the store's ca: to a file with the CA certificate"
+		fault.Fix = "set the store's ca to the path of a file with the CA certificate"
 	}
 	return fault
 }
@@ -112,7 +112,7 @@ func (c *client) responseError(doing string, response *http.Response, body []byt
 	case f.status == http.StatusUnauthorized:
 		fault.What = "the search engine rejects the credentials"
 	case f.status < http.StatusBadRequest:
-		fault.Fix = "redirects are not followed: set url: to the engine's own address"
+		fault.Fix = "redirects are not followed: set the store's url to the engine's own address"
 		if to, err := response.Location(); err == nil {
 			fault.Fix += fmt.Sprintf("; this redirect leads to %s://%s", to.Scheme, to.Host) // the rest may hold a token
 		}
@@ -132,7 +132,7 @@ func (c *client) advice(f *failure) string {
 	case f.cause.Type == indexClosed, blocked && strings.Contains(f.cause.Reason, "index closed"):
 		return "the index is closed; open it: POST /" + index + "/_open"
 	case blocked && f.status == http.StatusTooManyRequests:
-		return "a disk of the engine is full (GET /_cat/allocation?v): free some space, and the engine lifts the block automatically"
+		return "a disk of the search engine is full (GET /_cat/allocation?v): free some space, and the engine lifts the block automatically"
 	case blocked && block != nil:
 		setting := map[string]string{"5": "read_only", "7": "read", "8": "write", "9": "metadata", "12": "read_only_allow_delete"}[block[2]]
 		return fmt.Sprintf(`remove the block from the index: PUT /%s/_settings {"index.blocks.%s": null}`, block[1], setting)

@@ -117,10 +117,10 @@ func (x *Index) notCreated(err error) error {
 	answer, _ := errors.AsType[*failure](err)
 	fault := &kafkasync.Fault{
 		Class: kafkasync.Wait, What: "the search engine cannot create an index for " + x.alias, Err: answer,
-		Fix: "fix the error that the engine reports; if the error is about settings or mappings, correct the store's settings: file",
+		Fix: "fix the error that the engine reports; if the error is about settings or mappings, correct the store's settings file",
 	}
 	if strings.Contains(err.Error(), "data streams only") {
-		fault.Fix = "an index template reserves names of this form for data streams: set the store's index: to another name in the config file"
+		fault.Fix = "an index template reserves names of this form for data streams: change the store's index setting in the config file"
 	}
 	return fault
 }

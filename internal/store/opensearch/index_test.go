@@ -278,7 +278,7 @@ func TestAWriteToADeletedIndexMakesNoOther(t *testing.T) {
 }
 
 func TestWrongSettingsAreExplained(t *testing.T) {
-	says(t, open(t, `{"mappings": {"properties": {"price": {"type": "money"}}}}`).Create(t.Context(), "1"), "money", "settings:")
+	says(t, open(t, `{"mappings": {"properties": {"price": {"type": "money"}}}}`).Create(t.Context(), "1"), "money", "settings file")
 	path := filepath.Join(t.TempDir(), "settings.json")
 	for _, text := range []string{"", "[]", "null", `{"a": 1,}`, "{} {}"} {
 		must(t, os.WriteFile(path, []byte(text), 0o600))
@@ -323,7 +323,7 @@ func TestLoginsTLSAndLargeRequests(t *testing.T) {
 		return indexAt(t, cfg, "").Write(context.Background(), "1", docs)
 	}
 	_, err := write(opensearch.Config{})
-	says(t, err, "is not trusted", "set the store's ca:")
+	says(t, err, "is not trusted", "set the store's ca to")
 	_, err = write(opensearch.Config{CA: ca, Username: "sync", Password: "wrong"})
 	says(t, err, "rejects the credentials", "missing authentication")
 	for _, login := range []opensearch.Config{{CA: ca, Username: "sync", Password: "secret"}, {CA: ca, APIKey: "a2V5"}} {

@@ -166,7 +166,7 @@ func TestErrorsOfOtherInstallationsHaveAFix(t *testing.T) {
 		reason string
 	}{
 		"cluster_composite_ops and indices:data/read/scroll/clear": {http.StatusForbidden, "no permissions for [indices:data/write/bulk]"},
-		"set the store's index: to another name":                   {http.StatusBadRequest, "it matches with template [logs] that creates data streams only"},
+		"change the store's index setting":                         {http.StatusBadRequest, "it matches with template [logs] that creates data streams only"},
 	} {
 		err := scripted(t, anyURL, func(context.Context, string) (int, string) {
 			return c.status, `{"error":{"reason":"` + c.reason + `"}}`

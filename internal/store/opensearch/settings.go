@@ -34,7 +34,8 @@ func readSettings(cfg Config) ([]byte, error) {
 	if len(text) > maxSettingsBytes {
 		return nil, &kafkasync.Fault{
 			Class: kafkasync.Stop, What: fmt.Sprintf("%s are larger than %d MiB", what, maxSettingsBytes>>20),
-			Fix: "check that settings: names the right file; move long lists of synonyms to a file on the engine's nodes (synonyms_path)",
+			Fix: "check that the store's settings key names the right file; move long lists of synonyms to a file on the engine's " +
+				"nodes (synonyms_path)",
 		}
 	}
 	settings, err := objectOf(text)

@@ -38,7 +38,8 @@ func Findings(rules *route.Router, q source.Query, trace *source.Trace) []kafkas
 				"an update of only these columns reaches the documents only through regular reconciliation passes", "remove "+columns+" from the rule's ignore list")
 		}
 		if d := &trace.Tables[i]; d.Scanned > largeTable {
-			add("S09", kafkasync.SeverityError, fmt.Sprintf("the query scans all of about %d rows of %s to load one document", d.Scanned, d.Table),
+			add("S09", kafkasync.SeverityError, fmt.Sprintf("the query scans all rows (about %d) of %s to load one document",
+				d.Scanned, d.Table),
 				"the store waits until this is fixed, because each change would repeat that scan", scanFix(q, d, len(trace.Key)))
 		}
 		for _, a := range t.Advice {
@@ -46,8 +47,8 @@ func Findings(rules *route.Router, q source.Query, trace *source.Trace) []kafkas
 				add("S07", warning, a.What, "each change triggers a reconciliation pass, which reads every document and is slower than looking "+
 					"up the affected documents", a.Fix)
 			} else {
-				add("S08", warning, a.What, fmt.Sprintf("without the index, lookups of the affected documents are throttled, "+
-					"and the store waits if loading a document scans more than %d rows", largeTable), a.Fix)
+				add("S08", warning, a.What, fmt.Sprintf("without the index, lookups of the affected documents are throttled; "+
+					"the store stops updating if one document needs a scan of more than %d rows", largeTable), a.Fix)
 			}
 		}
 	}
@@ -90,7 +91,7 @@ func scanFix(q source.Query, d *source.Dependency, key int) string {
 		place = "(" + columns + ") IN ((" + strings.Repeat("42, ", key-1) + "42) /*ids*/)"
 	}
 	fix := "write WHERE " + place + " into the part of the query that reads " + d.Table +
-		", with the key of any row in place of 42: kafkasync substitutes the keys that it loads"
+		"; 42 stands for the key of any row, and kafkasync replaces it with the keys that it loads"
 	if strings.Contains(q.SQL, "/*ids*/") {
 		fix += "; if the query already has that clause, ANALYZE the table"
 	}

@@ -60,7 +60,7 @@ type target struct {
 // New connects to nothing. The Writer is an io.Closer, which closes the connections.
 func New(cfg Config) (store.Target, error) {
 	if cfg.Prefix == "" {
-		return store.Target{}, errors.New(`redis has no prefix: want a key prefix, such as "products:"`)
+		return store.Target{}, errors.New(`the redis target has no prefix: want a key prefix, such as "products:"`)
 	}
 	options, err := optionsOf(cfg)
 	if err != nil {
@@ -79,7 +79,7 @@ func optionsOf(cfg Config) (*goredis.Options, error) {
 		options, err = goredis.ParseURL(cfg.URL)
 	}
 	if err != nil || u.Hostname() == "" || u.RawQuery != "" {
-		return nil, errors.New("the url of redis is invalid: want redis://[USER@]HOST:PORT[/DATABASE], or rediss:// for TLS")
+		return nil, errors.New("the url of the redis target is invalid: want redis://[USER@]HOST:PORT[/DATABASE], or rediss:// for TLS")
 	}
 	switch {
 	case options.TLSConfig != nil:
@@ -88,7 +88,7 @@ func optionsOf(cfg Config) (*goredis.Options, error) {
 		}
 		options.TLSConfig.ServerName = u.Hostname()
 	case cfg.CA != "":
-		return nil, errors.New("redis has a ca, but its url has no TLS: want rediss://")
+		return nil, errors.New("the redis target sets ca, but its url does not use TLS: want rediss://")
 	}
 	if cfg.Password != "" {
 		options.Password = cfg.Password
@@ -127,7 +127,8 @@ func (t *target) Try(ctx context.Context, doc store.Document) error {
 			Class: kafkasync.Wait,
 			What:  fmt.Sprintf("Redis at %s evicts keys when it is full: its maxmemory-policy is %s", t.client.Options().Addr, memory["maxmemory_policy"]),
 			Risk:  "documents would be missing until their rows change",
-			Fix:   "run CONFIG SET maxmemory-policy noeviction, and set the same in the Redis config file; or use a Redis that does not evict keys",
+			Fix: "run CONFIG SET maxmemory-policy noeviction, and add that setting to the Redis config file; " +
+				"or use a Redis that does not evict keys",
 		}
 	}
 	keys := []string{t.prefix + reserved + "try", t.fillKey(), t.versionsKey()}
@@ -162,7 +163,7 @@ func (t *target) explain(doing string, err error) error {
 	case errors.As(err, &network):
 		fault.Unreachable, fault.Fix = true, "start Redis, or correct the store's url in the config file"
 	case says("x509:"):
-		fault.Fix = "set the store's ca: to a file with the CA certificate"
+		fault.Fix = "set the store's ca to the path of a file with the CA certificate"
 	case says("NOAUTH", "WRONGPASS", "ERR AUTH"):
 		fault.Fix = "correct the store's credentials (the user in url, and password) in the config file"
 	case says("NOPERM", "The user executing the script"):
@@ -172,7 +173,7 @@ func (t *target) explain(doing string, err error) error {
 	case says("OOM command"):
 		fault.Fix = "raise maxmemory, or free memory in Redis"
 	case says("READONLY"):
-		fault.Fix = "set url: to the address of the primary"
+		fault.Fix = "set the store's url to the address of the primary"
 	case says("CROSSSLOT", "MOVED ", "CLUSTERDOWN", "not allowed in cluster mode"):
 		return t.isCluster(err)
 	default:

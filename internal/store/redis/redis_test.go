@@ -201,7 +201,7 @@ func TestAServerThatDoesNotKeepDocumentsSaysWhatToDo(t *testing.T) {
 
 	host, port, _ := strings.Cut(devtest.Redis(t).Addr(), ":")
 	must(t, client.Do(ctx, "REPLICAOF", host, port).Err())
-	fixedBy(t, target.Writer.Try(ctx, store.Document{}), "set url: to the address of the primary")
+	fixedBy(t, target.Writer.Try(ctx, store.Document{}), "set the store's url to the address of the primary")
 
 	must(t, server.Kill())
 	if err := open(t, redis.Config{URL: server.URL(), Prefix: "p:"}).Writer.Try(ctx, store.Document{}); !kafkasync.Unreachable(err) {
@@ -254,7 +254,7 @@ func TestLoginAndTLS(t *testing.T) {
 		{"a password in the URL", "rediss://:secret@" + server.Addr(), "", server.CA(), ""},
 		{"no password", server.URL(), "", server.CA(), login},
 		{"a wrong password", server.URL(), "old-secret", server.CA(), login},
-		{"an unknown authority", server.URL(), "secret", "", "set the store's ca:"},
+		{"an unknown authority", server.URL(), "secret", "", "set the store's ca to"},
 	} {
 		t.Run(test.name, func(t *testing.T) {
 			err := open(t, redis.Config{URL: test.url, Password: test.password, Prefix: "p:", CA: test.ca}).Writer.Try(t.Context(), store.Document{})

@@ -132,7 +132,8 @@ func (t *target) run(ctx context.Context, doing, script, fill string, keys []str
 	if other, _ := result.(string); other > fill {
 		return 0, &kafkasync.Fault{
 			Class: kafkasync.Wait,
-			What: fmt.Sprintf("the keys %s* in Redis at %s belong to a newer reindex (fill %s) than this process writes (fill %s)",
+			What: fmt.Sprintf("the keys %s* in Redis at %s belong to a newer reindex (fill %s); "+
+				"this process still writes an older one (fill %s)",
 				t.prefix, t.client.Options().Addr, other, fill),
 			Fix: "wait if a new config file is being deployed; otherwise give each store its own prefix, and run 'kafkasync store rebuild'",
 		}

@@ -68,10 +68,11 @@ func (s *streams) slowestOf(ctx context.Context, names []string) ([]slowest, err
 
 // fix returns what to do about a consumer that holds up its stream.
 func (c slowest) fix() string {
-	fix := fmt.Sprintf("run a Redstream::Consumer with name: %q and stream_name: %q, or make it faster; if the consumer is retired, remove "+
-		"it from consumers: in the config file", c.consumer, c.stream)
+	fix := fmt.Sprintf("start or speed up the Redstream::Consumer with name: %q and stream_name: %q; if the consumer is retired, "+
+		"remove it from the store's consumers list", c.consumer, c.stream)
 	if c.done == (entryID{}) {
-		return "the consumer has never read this stream, so compare namespace:, stream: and shards: with the application; " + fix
+		return "the consumer has never read this stream, so check that the store's namespace, " +
+			"stream and shards match the application's; " + fix
 	}
 	return fix
 }
@@ -128,7 +129,7 @@ func (s *streams) Trim(ctx context.Context, fill string) ([]kafkasync.Fault, err
 	}
 	if truncated.Val() > 0 {
 		warnings = append(warnings, kafkasync.Fault{
-			What: "the store's table was truncated within the last day, and a stream entry cannot express a truncate",
+			What: "the store's table was truncated within the last day, and a Redstream stream has no entry type for a TRUNCATE",
 			Risk: "the consumers of the stream " + s.cfg.Stream + " keep the truncated rows", Fix: "delete those rows from the consumers' data",
 		})
 	}

@@ -132,7 +132,7 @@ consumers: [indexer]   # the name of each Redstream::Consumer; an entry is delet
 func httpReceiver() Kind {
 	return Kind{
 		Name:        "http",
-		Purpose:     "your application, behind a URL",
+		Purpose:     "an HTTP endpoint of your application",
 		Keys:        []Key{urlKey("https://shop/documents", "http://", "https://"), {Name: "token", Type: Secret}, {Name: "ca", Type: File}},
 		Destination: "at your receiver",
 		Open: func(c Config, storeName string) (Opened, error) {

@@ -49,11 +49,12 @@ func New(cfg Config, name string) (store.Target, error) {
 	u, err := url.Parse(cfg.URL)
 	switch {
 	case err != nil || u.Scheme != "http" && u.Scheme != "https" || u.Hostname() == "":
-		return store.Target{}, errors.New("the url of http is invalid: want http://HOST/PATH or https://HOST/PATH")
+		return store.Target{}, errors.New("the url of the http target is invalid: want http://HOST/PATH or https://HOST/PATH")
 	case cfg.CA != "" && u.Scheme != "https":
-		return store.Target{}, errors.New("http has a ca, but its url has no TLS: want https://")
+		return store.Target{}, errors.New("the http target sets ca, but its url does not use TLS: want https://")
 	case strings.ContainsFunc(cfg.Token, unicode.IsControl):
-		return store.Target{}, errors.New("the token of http has a line break or another control character, which is not allowed in an HTTP header")
+		return store.Target{}, errors.New("the token of the http target has a line break or another control character, " +
+			"which is not allowed in an HTTP header")
 	}
 	transport := http.DefaultTransport.(*http.Transport).Clone()
 	transport.MaxIdleConnsPerHost = connections
@@ -98,7 +99,7 @@ func (r *receiver) post(ctx context.Context, body []byte) (refused map[string]st
 		fault := &kafkasync.Fault{Class: kafkasync.Wait, What: doing, Err: withoutURL(err), Unreachable: true, Fix: "start the receiver, " +
 			"or correct the store's url in the config file"}
 		if _, ok := errors.AsType[*tls.CertificateVerificationError](err); ok {
-			fault.Unreachable, fault.Fix = false, "set the store's ca: to a file with the CA certificate"
+			fault.Unreachable, fault.Fix = false, "set the store's ca to the path of a file with the CA certificate"
 		}
 		return nil, fault
 	}
@@ -142,7 +143,7 @@ func failure(status int, answer []byte) error {
 	case status == http.StatusUnauthorized || status == http.StatusForbidden:
 		fault.Fix = "correct the store's token in the config file"
 	case status/100 == 3 || status == http.StatusNotFound || status == http.StatusMethodNotAllowed:
-		fault.Fix = "set url: to the address that accepts the POST; redirects are not followed"
+		fault.Fix = "set the store's url to the address that accepts the POST; redirects are not followed"
 	case status == http.StatusTooManyRequests || status == http.StatusServiceUnavailable:
 		fault.Class = kafkasync.Retry
 	default:

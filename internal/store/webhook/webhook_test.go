@@ -164,7 +164,7 @@ func TestTheAnswerDecides(t *testing.T) {
 		{200, "<html>Log in</html>", "", "correct the store's url"},
 		{302, "", "", "redirects are not followed"},
 		{401, "", "", "correct the store's token"},
-		{404, "<html>", "", "404 Not Found; to fix: set url:"},
+		{404, "<html>", "", "404 Not Found; to fix: set the store's url to"},
 		{422, `{"refused":{"1":"no"}}`, "", "the receiver must respond with 200 and list them"},
 		{429, "", "", "429 Too Many Requests"},
 		{500, "no such table", "", "500 Internal Server Error: no such table"},

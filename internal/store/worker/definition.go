@@ -26,7 +26,7 @@ func (o *Store) define() (err error) {
 	if kind.IDsOnly && o.Router.Formatted(o.Table) {
 		return &kafkasync.Fault{
 			What: "the rule of " + o.Table + " sets format, but the consumers of " + kind.Name + " read plain JSON",
-			Fix:  "publish the table in a second pipeline, to another topic and without format, and set the store's pipeline: to that pipeline",
+			Fix:  "add a second pipeline that publishes the table to another topic without format, and use that pipeline for the store",
 		}
 	}
 	target := o.Store.Target
@@ -60,7 +60,7 @@ func topicOf(router *route.Router, table string) (string, error) {
 		}
 	}
 	return "", errors.Join(err, &kafkasync.Fault{
-		What: "no rule publishes the table " + table, Fix: "remove skip: or publish: false from the table's rule, " +
+		What: "no rule publishes the table " + table, Fix: "remove skip: true or publish: false from the table's rule, " +
 			"or add an earlier rule: - match: " + table,
 	})
 }
