@@ -103,13 +103,25 @@ func (s *Sink) tryLogin(ctx context.Context) {
 	}
 }
 
+// clusterIDTry is the timeout of one call in answered.
+const clusterIDTry = 500 * time.Millisecond
+
 // answered returns nil once a broker has answered the sink's admin client, now or earlier. The client asks each broker that it connects to
 // for the brokers, and for no topic: all topics of a large cluster would take too long.
 func (s *Sink) answered(ctx context.Context, limit time.Duration) error {
 	ctx, cancel := context.WithTimeout(ctx, limit)
 	defer cancel()
-	if _, err := s.admin.ClusterID(ctx); err != nil {
-		return fmt.Errorf("waiting for a response from Kafka: %w", err)
+	// rd_kafka_clusterid looks for the id, drops its lock, and only then waits for new metadata. If the response arrives in between, the
+	// call sleeps for its whole timeout. So each call gets only a part of the time.
+	for {
+		try, end := context.WithTimeout(ctx, clusterIDTry)
+		_, err := s.admin.ClusterID(try)
+		end()
+		switch {
+		case err == nil:
+			return nil
+		case ctx.Err() != nil || !errors.Is(err, context.DeadlineExceeded):
+			return fmt.Errorf("waiting for a response from Kafka: %w", err)
+		}
 	}
-	return nil
 }
