@@ -83,7 +83,7 @@ func (s *site) command(t testing.TB, args ...string) (stdout, stderr string, cod
 	ctx, cancel := context.WithTimeout(t.Context(), 2*time.Minute)
 	defer cancel()
 	var out, errs bytes.Buffer
-	cmd := s.prepare(ctx, args...)
+	cmd := inOwnSession(s.prepare(ctx, args...))
 	cmd.Stdout, cmd.Stderr = &out, &errs
 	err := cmd.Run()
 	var exit *exec.ExitError

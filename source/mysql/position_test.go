@@ -52,7 +52,7 @@ func TestWhatIsNoPositionIsRefused(t *testing.T) {
 		"mysql:" + serverA + ":1," + serverB + ":1":                 "want the form",
 		"mysql:" + source.Position(strings.ToUpper(serverA)) + ":1": "want the form",
 		"mariadb:" + serverA + ":1":                                 "want domain-server-sequence",
-		"mariadb:0-1-2,0-1-3":                                       "of one domain",
+		"mariadb:0-1-2,0-1-3":                                       "have the same domain",
 		"mariadb:10-1-1,2-1-1":                                      `want the form "mariadb:2-1-1,10-1-1"`,
 		"mariadb:0-1-01":                                            "want the form",
 		"file:" + serverA:                                           "want <UUID of the server>:<file>:<offset>",
