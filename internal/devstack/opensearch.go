@@ -185,4 +185,4 @@ func (s *OpenSearch) Kill() error { return s.kill() }
 func (s *OpenSearch) Close() error { return errors.Join(s.Kill(), s.close(syscall.SIGKILL)) }
 
 // PID returns the id of the engine's process.
-func (o *OpenSearch) PID() int { return o.pid() }
+func (s *OpenSearch) PID() int { return s.pid() }

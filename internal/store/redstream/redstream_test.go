@@ -183,7 +183,7 @@ func TestAFullStreamMakesTheStoreWaitAndRepeatsNothing(t *testing.T) {
 	last := s.client.XRevRangeN(t.Context(), products+"-2", "+", "-", 1).Val()[0].ID
 	s.do("SET", "redstream:offset:products-2:indexer", last)
 	err := s.write("1", "5")
-	if says(t, err, "products-2 has reached its max_length, with 2 entries", "consumer cacher"); kafkasync.ClassOf(err) != kafkasync.Wait {
+	if says(t, err, "products-2 has reached max_length: 2 entries", "consumer cacher"); kafkasync.ClassOf(err) != kafkasync.Wait {
 		t.Errorf("got %v, want a wait", err)
 	}
 	s.has(products + "-0")
