@@ -222,11 +222,8 @@ func TestStoresSurviveAFullDiskOfTheEmbeddedBroker(t *testing.T) {
 
 func TestStoresSurviveAnOutageLongerThanTheEmbeddedRetention(t *testing.T) {
 	tier.Set(t, tier.Outage)
-	if os.Getenv("E2E_REAL_INTERVALS") != "" {
-		t.Skip("the real retention is an hour")
-	}
 	t.Parallel()
-	w := newEmbeddedWorld(t, hurried)
+	w := newEmbeddedWorld(t, alwaysHurried)
 	w.load()
 	index := w.indexName()
 	// A consumer that cannot write still fetches ahead. The updates of one row fill that buffer, so that the delete stays in the broker.

@@ -30,7 +30,7 @@ func TestMain(m *testing.M) {
 // flavour is a way to build the binary. Memory is measured without -race, which multiplies it.
 type flavour struct {
 	race    bool   // if the tests have it
-	hurried bool   // its policy intervals are short and edits overtake every batch, unless E2E_REAL_INTERVALS is set
+	hurried bool   // its policy intervals are short and edits overtake every batch
 	patches string // applied to the source, with spaces between them
 }
 
@@ -38,7 +38,9 @@ var (
 	plain = flavour{}
 	raced = flavour{race: true}
 	// For tests that would wait a minute each time before the node gives up lost WAL or binlog, sweeps a table, or checks its topics.
-	hurried = flavour{race: true, hurried: true}
+	hurried = flavour{race: true, hurried: os.Getenv("E2E_REAL_INTERVALS") == ""}
+	// For a test whose real interval no run can wait out, such as the embedded broker's retention of an hour.
+	alwaysHurried = flavour{race: true, hurried: true}
 	// These have a bug each.
 	confirming = flavour{patches: "../internal/pipeline/testdata/confirm_before_ack.patch"}
 	skipping   = flavour{patches: "../internal/pipeline/testdata/skip_first_batch.patch"}
@@ -87,7 +89,6 @@ func removeBinaries() error {
 func binary(t testing.TB, f flavour) string {
 	t.Helper()
 	f.race = f.race && raceEnabled
-	f.hurried = f.hurried && os.Getenv("E2E_REAL_INTERVALS") == ""
 	w := &binaries
 	w.mu.Lock()
 	defer w.mu.Unlock()
