@@ -1,4 +1,4 @@
-// Package examples_test runs each example as its user would, beside a real Postgres, a Kafka and a node of kafkasync.
+// Package examples_test runs each example as a user would, against real Postgres and Kafka servers and a kafkasync node.
 package examples_test
 
 import (

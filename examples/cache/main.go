@@ -1,5 +1,5 @@
-// Command cache answers GET /products/7 from Redis, or from Postgres if Redis does not have the row. The messages of
-// kafkasync remove changed rows from Redis.
+// Command cache serves GET /products/7 from Redis, and falls back to Postgres on a cache miss. It consumes kafkasync's
+// messages to evict changed rows from Redis.
 package main
 
 import (

@@ -1,5 +1,5 @@
-// Command counter counts the changes of each product in a table of Postgres. It stores its offsets in the same transaction as the
-// counts, so that no crash and no rebalance counts a message twice.
+// Command counter counts each product's changes, and keeps the counts in a Postgres table. It stores its Kafka offsets in the same
+// transaction as the counts, so a message is never counted twice after a crash or a rebalance.
 package main
 
 import (

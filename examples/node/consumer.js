@@ -1,6 +1,6 @@
-// Keeps the table products of a SQLite file equal to that of Postgres: what a consumer of KafkaSync becomes.
+// Syncs the Postgres table "products" to a SQLite file. This is the JavaScript equivalent of a KafkaSync::Consumer.
 //
-// A batch that fails is not committed, and KafkaJS hands it over again.
+// If a batch fails, its offsets are not committed, and KafkaJS redelivers the batch.
 import { setTimeout } from "node:timers/promises";
 import { Kafka } from "kafkajs";
 import sqlite from "node-sqlite3-wasm";

@@ -1,6 +1,6 @@
-"""Keeps the table products of a SQLite file equal to that of Postgres: what a consumer of KafkaSync becomes.
+"""Syncs the Postgres table "products" to a SQLite file. This is the Python equivalent of a KafkaSync::Consumer.
 
-An error ends it. Nothing is committed then, so whoever starts it again has the same messages again.
+On an error, the program exits without committing its offsets. The batch is redelivered after a restart.
 """
 
 import json

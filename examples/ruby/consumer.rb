@@ -1,6 +1,6 @@
-# Reads the topic with the gem rdkafka, on which Karafka and racecar are built.
+# Consumes the topic with the rdkafka gem, the client that underlies Karafka and racecar.
 #
-# An error ends it. Nothing is committed then, so the same messages come again when it is restarted.
+# On an error, the program exits without committing its offsets. The batch is redelivered after a restart.
 require "rdkafka"
 require_relative "product_store"
 

@@ -1,5 +1,5 @@
-# Keeps the table products of a SQLite file equal to the model Product: what the block of a KafkaSync::Consumer becomes.
-# It uses no Kafka client, so it works with each of them: see consumer.rb.
+# Syncs the Product model to the table "products" in a SQLite file. This class replaces the block of a KafkaSync::Consumer.
+# It works with any Kafka client; see consumer.rb for an example.
 require "active_record"
 require "json"
 require "sqlite3"

@@ -1,6 +1,6 @@
-// Command searchindex keeps a full-text index of products, each with its variants and the name of its category, and
-// answers searches: GET /?q=red+teapot. The touches in the configuration of kafkasync make a change of a variant or a
-// category a change of its products.
+// Command searchindex maintains a full-text index of products, including their variants and category names, and serves
+// searches such as GET /?q=red+teapot. When a variant or a category changes, kafkasync publishes the ids of the related
+// products, as configured under "touches" in its config file.
 package main
 
 import (

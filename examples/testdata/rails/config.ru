@@ -1,4 +1,4 @@
-# The least of a Rails application around the files of the example, which a user copies into a whole one.
+# A minimal Rails application that hosts the example's files. Users copy those files into their own application.
 require "rails"
 require "action_controller/railtie"
 require "active_record/railtie"

@@ -1,5 +1,5 @@
-# The part of the gem rdkafka that the example calls, for machines that do not reach RubyGems: Debian has its C library,
-# librdkafka, but not the gem. Names, arguments and results are those of the gem.
+# A stand-in for the part of the rdkafka gem that the example calls, for machines without access to RubyGems. Debian packages
+# the C library, librdkafka, but not the gem. Names, arguments and results match the gem's.
 require "ffi"
 
 module Rdkafka

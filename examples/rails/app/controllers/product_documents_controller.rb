@@ -1,4 +1,4 @@
-# Receives the requests of a store of kafkasync: docs/store-http.md. An exception answers 500, and the store sends the request again.
+# Receives requests from a kafkasync HTTP store (docs/store-http.md). On an exception, Rails returns 500 and the store retries.
 class ProductDocumentsController < ActionController::API
   include ActionController::HttpAuthentication::Token::ControllerMethods
 

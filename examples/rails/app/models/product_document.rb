@@ -1,12 +1,12 @@
-# The document of a product, in Postgres. The application reads ProductDocument.existing.
+# A product's document, stored in Postgres. Use the scope ProductDocument.existing to exclude deleted documents.
 class ProductDocument < ActiveRecord::Base
-  # A deleted document keeps its row for a while, so that a late write of an older version does not bring it back.
+  # A deleted document keeps its row for at least an hour, so that a late write of an older version cannot restore it.
   scope :existing, -> { where.not(document: nil) }
 
-  # kafkasync sets a document that is not valid aside, with this reason, and goes on with the others.
+  # kafkasync records an invalid document as rejected, with this reason, and continues with the other documents.
   validate { errors.add(:base, "The price is negative") if document && document["price"].to_f.negative? }
 
-  # Stores or deletes each document, unless a higher version is there. The order keeps two requests from deadlocking.
+  # Stores or deletes each document, unless a higher version is stored. Sorting by id prevents deadlocks between requests.
   def self.store(entries)
     return if entries.empty?
 
@@ -18,7 +18,7 @@ class ProductDocument < ActiveRecord::Base
     SQL
   end
 
-  # Forgets the documents that were deleted more than an hour ago, and deletes all with a lower version.
+  # Purges the rows of documents deleted over an hour ago. Then marks all documents below the given version as deleted.
   def self.delete_older(version)
     where(document: nil).where("updated_at < now() - interval '1 hour'").delete_all
     where("version < ?", version).update_all(["document = NULL, version = ?, updated_at = now()", version])
