@@ -95,6 +95,9 @@ func mayImport() map[string][]string {
 		// What the consumer groups of consumer and delayer have in common.
 		"internal/group": {".", "internal/rdkafka", kafka},
 
+		// The interface through which consumer uses Kafka.
+		"internal/group/broker": {".", "internal/group"},
+
 		// Kafka in memory, as the members of groups see it, for tests.
 		"internal/group/grouptest": {".", "internal/group", "internal/rdkafka", kafka},
 
@@ -129,10 +132,9 @@ func mayImport() map[string][]string {
 		"delayer": {".", "sink", "internal/group", "internal/rdkafka", "internal/histogram", "internal/wait", kafka},
 
 		// The library for consumers: no Raft, no database driver.
-		"consumer":                 {".", "consumer/internal/broker", "internal/group", "internal/rdkafka", "internal/gtid", "internal/wait", kafka, "golang.org/x/text"},
-		"consumer/internal/broker": {".", "internal/group"},
-		"consumer/metrics":         {"consumer", "github.com/prometheus"},
-		"consumer/consumertest":    {".", "consumer", "consumer/internal/broker", "internal/group", "internal/group/grouptest", "internal/rdkafka"},
+		"consumer":              {".", "internal/group/broker", "internal/group", "internal/rdkafka", "internal/gtid", "internal/wait", kafka, "golang.org/x/text"},
+		"consumer/metrics":      {"consumer", "github.com/prometheus"},
+		"consumer/consumertest": {".", "consumer", "internal/group/broker", "internal/group", "internal/group/grouptest", "internal/rdkafka"},
 
 		// Keeps the documents of a store equal to a query, and the search engines that hold them.
 		"internal/store/query":      {".", "source", "internal/dependency", "internal/route"},

@@ -20,8 +20,8 @@ import (
 	"time"
 
 	"github.com/kafkasync/kafkasync"
-	"github.com/kafkasync/kafkasync/consumer/internal/broker"
 	"github.com/kafkasync/kafkasync/internal/group"
+	"github.com/kafkasync/kafkasync/internal/group/broker"
 	"github.com/kafkasync/kafkasync/internal/rdkafka"
 	"github.com/kafkasync/kafkasync/internal/wait"
 )
@@ -82,7 +82,7 @@ func New(cfg Config) (*Consumer, error) {
 	return newOn(cfg, &kafka{cfg}), nil
 }
 
-// NewOn is New with a broker other than Kafka, for package consumertest.
+// NewOn is New with a broker other than Kafka, for package consumertest and the tests of this module.
 func NewOn(cfg Config, b broker.Broker) (*Consumer, error) {
 	cfg = cfg.withDefaults()
 	if err := cfg.validate(); err != nil {

@@ -12,7 +12,7 @@ import (
 	ck "github.com/confluentinc/confluent-kafka-go/v2/kafka"
 	"github.com/twmb/franz-go/pkg/kfake"
 
-	"github.com/kafkasync/kafkasync/consumer/internal/broker"
+	"github.com/kafkasync/kafkasync/internal/group/broker"
 	"github.com/kafkasync/kafkasync/internal/rdkafka"
 )
 

@@ -25,7 +25,7 @@ import (
 
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/consumer"
-	"github.com/kafkasync/kafkasync/consumer/internal/broker"
+	"github.com/kafkasync/kafkasync/internal/group/broker"
 )
 
 // Run runs a consumer with cfg and h, and calls script, which publishes messages and checks the results. cfg needs neither Name nor

@@ -6,8 +6,8 @@ import (
 	"strings"
 	"sync"
 
-	"github.com/kafkasync/kafkasync/consumer/internal/broker"
 	"github.com/kafkasync/kafkasync/internal/group"
+	"github.com/kafkasync/kafkasync/internal/group/broker"
 	"github.com/kafkasync/kafkasync/internal/group/grouptest"
 	"github.com/kafkasync/kafkasync/internal/rdkafka"
 )

@@ -63,7 +63,7 @@ func New(cfg *config.Config, parts Parts, log *slog.Logger) (*Node, error) {
 		n.pipelines = append(n.pipelines, managed)
 	}
 	n.delays = delays.New(n.raft, n.openDelayer, parts.Timing.ReleaseDelayAfter, log)
-	n.stores = leader.New(cfg, n.raft, n.pipelines, log)
+	n.stores = leader.New(cfg, n.raft, parts.StoreGroups, n.pipelines, log)
 	n.report = status.New(status.Config{
 		Name: cfg.Name, Peers: n.raft, CheckReady: n.raft.Ready, Pairs: n.raft.Pairs,
 		Address: addressOf(cfg), Addresses: addresses(cfg), ListedPeers: settings.Peers,

@@ -10,6 +10,7 @@ import (
 	"github.com/kafkasync/kafkasync/internal/database"
 	"github.com/kafkasync/kafkasync/internal/pipeline"
 	"github.com/kafkasync/kafkasync/internal/status"
+	"github.com/kafkasync/kafkasync/internal/store/leader"
 	"github.com/kafkasync/kafkasync/raftstate"
 	"github.com/kafkasync/kafkasync/sink"
 	"github.com/kafkasync/kafkasync/sink/kafka"
@@ -25,10 +26,11 @@ type Parts struct {
 	ReachKafka   func(ctx context.Context) error
 	CheckWriters func(ctx context.Context, topics []kafka.Topic) []kafkasync.Finding // see kafka.CheckWriters
 	// ListenHTTP replaces the listener of http.listen; nil listens there.
-	ListenHTTP func(ctx context.Context) (net.Listener, error)
-	Groups     status.Groups
-	Raft       raftstate.Config
-	Timing     Timing
+	ListenHTTP  func(ctx context.Context) (net.Listener, error)
+	Groups      status.Groups
+	StoreGroups leader.Groups
+	Raft        raftstate.Config
+	Timing      Timing
 	// PendingConfig returns the edits of the config file that are not in effect. It may be nil.
 	PendingConfig func() []kafkasync.Fault
 }
@@ -44,8 +46,9 @@ func PartsOf(cfg *config.Config) Parts {
 		CheckWriters: func(ctx context.Context, topics []kafka.Topic) []kafkasync.Finding {
 			return kafka.CheckWriters(ctx, cfg.Kafka, topics)
 		},
-		Groups: kafka.NewGroups(cfg.Kafka),
-		Raft:   clusterOf(cfg),
-		Timing: DefaultTiming(),
+		Groups:      kafka.NewGroups(cfg.Kafka),
+		StoreGroups: leader.KafkaGroups(cfg.Kafka),
+		Raft:        clusterOf(cfg),
+		Timing:      DefaultTiming(),
 	}
 }

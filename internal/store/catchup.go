@@ -28,7 +28,7 @@ func (f *fill) catchUpForWait(ctx context.Context, answer *record.Answer, known 
 
 // awaitHandled is consumer.Barrier, but does not wait for the next commit of this process's own partitions.
 func (f *fill) awaitHandled(ctx context.Context) error {
-	goals, err := f.ends.of(ctx, &f.group)
+	goals, err := f.ends.Of(ctx, &f.group)
 	if err != nil || len(goals) == 0 {
 		return f.store.barrier(ctx, f.group) // it retries, or explains
 	}
@@ -46,32 +46,6 @@ func (f *fill) awaitHandled(ctx context.Context) error {
 		return f.store.barrier(ctx, f.group)
 	}
 	return err
-}
-
-// topicEnds asks Kafka where the partitions of a topic end. It keeps its client, because connecting takes longer than the rest of a wait.
-type topicEnds struct{ admin *rdkafka.Admin }
-
-func (e *topicEnds) of(ctx context.Context, group *consumer.Config) (partitions []rdkafka.Standing, err error) {
-	if e.admin == nil {
-		if e.admin, err = rdkafka.NewAdmin("kafkasync-store", group.Brokers, group.Kafka, group.Token); err != nil {
-			return nil, err
-		}
-	}
-	offsets := rdkafka.Offsets{Admin: e.admin}
-	if partitions, err = offsets.Partitions(ctx, group.Topics); err == nil {
-		err = offsets.Bounds(ctx, partitions)
-	}
-	if err != nil { // a new client reads renewed certificates
-		e.close()
-	}
-	return partitions, err
-}
-
-func (e *topicEnds) close() {
-	if e.admin != nil {
-		rdkafka.Release(e.admin.Close)
-		e.admin = nil
-	}
 }
 
 // pending reports whether one of this process's partitions has not reached its goal, and whether another process has a partition with messages.

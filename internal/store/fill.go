@@ -42,7 +42,7 @@ type fill struct {
 	derived  time.Time // when its dependencies were last derived; only that task uses it
 	// pass is the pass that this process runs, or nil. Only its task uses it.
 	pass *pass
-	ends topicEnds // only the task that catches up uses it
+	ends Ends // only the task that catches up uses it
 }
 
 const (
@@ -69,7 +69,8 @@ func newFill(s *Store, known *record.Fill, end context.CancelFunc) *fill {
 type task func(ctx context.Context, answer *record.Answer, known *record.Fill) error
 
 func (f *fill) run(ctx context.Context) {
-	defer f.ends.close()
+	f.ends = f.store.cfg.Client.NewEnds()
+	defer f.ends.Close()
 	var tasks sync.WaitGroup
 	defer tasks.Wait()
 	start := func(name string, every time.Duration, byAll bool, do task) {
@@ -141,7 +142,7 @@ func (f *fill) follow(ctx context.Context, _ *record.Answer, known *record.Fill)
 	if known.Stage == record.Planned || known.Stage == record.Created || f.store.mayRun(f.def.Query) != nil {
 		return nil
 	}
-	lags, err := consumer.Lag(ctx, f.group)
+	lags, err := f.store.cfg.Client.Lag(ctx, f.group)
 	if lags == nil && err != nil {
 		return err
 	}
@@ -157,7 +158,7 @@ func (f *fill) follow(ctx context.Context, _ *record.Answer, known *record.Fill)
 		}
 		return f.outdate(ctx, "it was away for longer than Kafka keeps its messages")
 	}
-	c, err := consumer.New(cfg)
+	c, err := f.store.cfg.Client.NewConsumer(cfg)
 	if err != nil {
 		return err
 	}

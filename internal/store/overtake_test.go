@@ -8,13 +8,14 @@ import (
 	"time"
 
 	"github.com/kafkasync/kafkasync"
+	"github.com/kafkasync/kafkasync/internal/tail"
 	"github.com/kafkasync/kafkasync/internal/wait"
 )
 
 func TestASingleEditOvertakesABacklog(t *testing.T) {
 	withRig(t, 1000, func(t *testing.T, r *rig) {
 		s, topicEnd, reading := r.fill.store, make(chan kafkasync.Message), true
-		s.tail = func(ctx context.Context, _ string, each func(kafkasync.Message) error) error {
+		s.cfg.Client.Tail = func(ctx context.Context, _ tail.Options, each func(kafkasync.Message) error) error {
 			for {
 				select {
 				case m := <-topicEnd:

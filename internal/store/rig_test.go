@@ -57,7 +57,7 @@ func (r *rig) restart() {
 		Definition: r.record.Served.Definition, Documents: func(source.Query) source.Documents { return r },
 		Target: Target{Writer: r, Reader: r}, Report: r.report, Logger: slog.New(slog.DiscardHandler),
 	})
-	s.barred, s.barrier = nil, func(context.Context, consumer.Config) error { r.barrier(); return nil }
+	s.barred, s.cfg.Client.Barrier = nil, func(context.Context, consumer.Config) error { r.barrier(); return nil }
 	r.fill = newFill(s, r.record.Served, func() {})
 }
 

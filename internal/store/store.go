@@ -16,6 +16,7 @@
 //	pass.go      reconciliation: writes the differences that a scan finds
 //	catchup.go   the process's part of 'store wait'
 //	queue.go     passes the messages on, for a target whose consumers load the rows
+//	kafka.go     the calls to Kafka
 package store
 
 import (
@@ -34,7 +35,6 @@ import (
 	"github.com/kafkasync/kafkasync/consumer"
 	"github.com/kafkasync/kafkasync/internal/route"
 	"github.com/kafkasync/kafkasync/internal/store/record"
-	"github.com/kafkasync/kafkasync/internal/tail"
 	"github.com/kafkasync/kafkasync/internal/wait"
 	"github.com/kafkasync/kafkasync/source"
 )
@@ -48,6 +48,7 @@ type Config struct {
 	Brokers []string
 	Kafka   map[string]string                                // properties of librdkafka
 	Token   func(context.Context) (string, time.Time, error) // see consumer.Config
+	Client  Client
 
 	Documents func(source.Query) source.Documents
 	// Columns returns the columns of a query's result.
@@ -72,12 +73,10 @@ type Store struct {
 	cfg Config
 	// writers holds a token for each batch that is being loaded or written.
 	writers    chan struct{}
-	editWriter chan struct{}                                                                     // one more token, for the edits that overtake a backlog
-	pacer      *pacer                                                                            // of the passes
-	barrier    func(context.Context, consumer.Config) error                                      // consumer.Barrier, except in tests
-	tail       func(ctx context.Context, topic string, each func(kafkasync.Message) error) error // reads a topic from its end
+	editWriter chan struct{} // one more token, for the edits that overtake a backlog
+	pacer      *pacer        // of the passes
 
-	reporting sync.Mutex                    // held for a report, so that no answer replaces a newer one
+	reporting wait.Mutex                    // held for a report, so that no answer replaces a newer one
 	answer    atomic.Pointer[record.Answer] // the last one; it is not changed
 	written   atomic.Uint64                 // see record.Report.Written
 	caughtUp  atomic.Int64                  // see record.Report.CaughtUp
@@ -109,11 +108,8 @@ const (
 // New returns a store; it starts nothing.
 func New(cfg Config) *Store {
 	s := &Store{cfg: cfg, writers: make(chan struct{}, writersAtOnce), fills: map[string]*fill{}, lastErrors: map[string]error{}, barred: errNotYet}
-	s.pacer, s.barrier = &pacer{share: cmp.Or(cfg.PassShare, record.DefaultShare)}, consumer.Barrier
+	s.pacer = &pacer{share: cmp.Or(cfg.PassShare, record.DefaultShare)}
 	s.editWriter = make(chan struct{}, 1)
-	s.tail = func(ctx context.Context, topic string, each func(kafkasync.Message) error) error {
-		return tail.Run(ctx, tail.Options{Brokers: cfg.Brokers, Properties: cfg.Kafka, Token: cfg.Token, Topic: topic}, each)
-	}
 	s.answer.Store(&record.Answer{})
 	return s
 }

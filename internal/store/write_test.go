@@ -41,6 +41,7 @@ func newShelf(rows map[string]string) *shelf {
 	s.record.Want(d, time.Now())
 	store := New(Config{
 		Definition: d, Documents: func(source.Query) source.Documents { return s }, Target: Target{Writer: s}, Logger: slog.New(slog.DiscardHandler),
+		Client: KafkaClient(),
 		Report: func(_ context.Context, r *record.Report) (record.Answer, error) {
 			if r.Event != nil && s.away == nil {
 				s.record.Apply(r.Event, time.Now())
@@ -352,7 +353,7 @@ func TestTheBackfillOfAPassWaitsForTheCommitThatRequestedIt(t *testing.T) {
 func TestAnInterruptedPassDoesNotHoldTheSweepOfAResend(t *testing.T) {
 	for resending, want := range map[bool]int64{false: 0, true: 5} {
 		s := newShelf(nil)
-		s.fill.store.barrier = func(context.Context, consumer.Config) error { return nil }
+		s.fill.store.cfg.Client.Barrier = func(context.Context, consumer.Config) error { return nil }
 		s.record.Apply(&record.Event{Fill: s.record.Next.Name, Served: true}, time.Now())
 		f := s.record.Served
 		f.Stage, f.Sweep, f.Resending, f.Passes.Current = record.Sent, 5, resending, &record.Pass{ID: 1}

@@ -65,6 +65,9 @@ func New(cfg config.HTTP, addresses ...string) (*Client, error) {
 	return c, nil
 }
 
+// UseTransport replaces the client's network, for tests in simulated time.
+func (c *Client) UseTransport(transport http.RoundTripper) { c.http.Transport = transport }
+
 // reachable turns an address to listen on into one to connect to.
 func reachable(listen string) string {
 	host, port, err := net.SplitHostPort(listen)

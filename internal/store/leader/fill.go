@@ -16,7 +16,6 @@ import (
 	"github.com/kafkasync/kafkasync/internal/human"
 	"github.com/kafkasync/kafkasync/internal/store/record"
 	"github.com/kafkasync/kafkasync/internal/supervisor"
-	"github.com/kafkasync/kafkasync/sink/kafka"
 	"github.com/kafkasync/kafkasync/source"
 )
 
@@ -76,20 +75,17 @@ func (s *Leader) begin(ctx context.Context, name string, known *record.Record, f
 	}
 	ctx, cancel := context.WithTimeout(ctx, stepTimeout)
 	defer cancel()
-	group := consumer.Config{
-		Brokers: s.cfg.Kafka.Brokers, Kafka: s.cfg.Kafka.Properties, Topics: []string{f.Definition.Topic}, Name: record.Group(s.cfg.Name, name, f.Name),
-		Token: s.cfg.Kafka.Token,
-	}
+	group, topic := record.Group(s.cfg.Name, name, f.Name), f.Definition.Topic
 	f.Stage = record.Filling
 	// At its first start a pipeline sends all rows by itself. If the topic still has all of its messages, a second backfill would only
 	// make the store load each row twice.
 	if sendsExisting(m, view, f.Definition.Table) && !beganOnFormerBroker(known, view, f.Definition.Table) {
-		lags, err := consumer.Reset(ctx, group, consumer.Earliest())
+		lags, err := s.groups.Reset(ctx, group, topic, consumer.Earliest())
 		if err != nil || !slices.ContainsFunc(lags, func(l consumer.PartitionLag) bool { return l.Begin > 0 }) {
 			return err
 		}
 	}
-	if _, err := consumer.Reset(ctx, group, consumer.Latest()); err != nil {
+	if _, err := s.groups.Reset(ctx, group, topic, consumer.Latest()); err != nil {
 		return err
 	}
 	if err := s.cancelRows(ctx, name, []string{f.Name}, m); err != nil { // those that began on a former broker
@@ -233,7 +229,5 @@ func (s *Leader) endGroup(ctx context.Context, h *storeHeard, name, fill string)
 func (s *Leader) deleteGroup(ctx context.Context, name, fill string) error {
 	ctx, cancel := context.WithTimeout(ctx, stepTimeout)
 	defer cancel()
-	groups := kafka.NewGroups(s.cfg.Kafka)
-	defer groups.Close()
-	return groups.Delete(ctx, record.Group(s.cfg.Name, name, fill))
+	return s.groups.Delete(ctx, record.Group(s.cfg.Name, name, fill))
 }

@@ -39,6 +39,7 @@ type Leader struct {
 	cfg       *config.Config
 	reloaded  atomic.Pointer[config.Config] // holds the stores of the last reload; nil before the first
 	records   Records
+	groups    Groups
 	pipelines supervisor.Pipelines
 	log       *slog.Logger
 	started   time.Time
@@ -50,8 +51,11 @@ type Leader struct {
 }
 
 // New returns the leader's half of the stores in cfg.
-func New(cfg *config.Config, records Records, pipelines supervisor.Pipelines, log *slog.Logger) *Leader {
-	return &Leader{cfg: cfg, records: records, pipelines: pipelines, log: log, started: time.Now().UTC().Truncate(time.Millisecond), heard: map[string]*storeHeard{}}
+func New(cfg *config.Config, records Records, groups Groups, pipelines supervisor.Pipelines, log *slog.Logger) *Leader {
+	return &Leader{
+		cfg: cfg, records: records, groups: groups, pipelines: pipelines, log: log,
+		started: time.Now().UTC().Truncate(time.Millisecond), heard: map[string]*storeHeard{},
+	}
 }
 
 // storeHeard is what the leader knows of a store beside its record. Leader.mu guards reports, lastError and written.
@@ -63,7 +67,7 @@ type storeHeard struct {
 	news      int64       // see record.Answer.News
 	announced wait.Signal // when news changes
 
-	changing sync.Mutex     // held while the record is changed; it guards refusals
+	changing wait.Mutex     // held while the record is changed; it guards refusals
 	refusals map[string]int // by former fill, how often Kafka has not deleted its consumer group
 }
 

@@ -67,7 +67,7 @@ func (w *storeWorld) lead() {
 		Name: "shop", Status: pipeline.NewStatus("shop"), Outlet: &atomic.Pointer[pipeline.Outlet]{},
 		Backfills: &raftstore.Store{Pipeline: "shop", Mode: backfill.All, Raft: raft},
 	}
-	w.Leader = New(&config.Config{Name: "k", Stores: []config.Store{{Name: "search"}}}, raft, supervisor.Pipelines{shop}, quiet)
+	w.Leader = New(&config.Config{Name: "k", Stores: []config.Store{{Name: "search"}}}, raft, KafkaGroups{}, supervisor.Pipelines{shop}, quiet)
 	w.since = time.Now()
 }
 

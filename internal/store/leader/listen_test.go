@@ -21,7 +21,7 @@ func (leading) Status() raftstate.Status {
 
 func TestListenReturnsWithNewsOrAfterItsTimeout(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		s := New(&config.Config{}, leading{}, nil, slog.New(slog.DiscardHandler))
+		s := New(&config.Config{}, leading{}, nil, nil, slog.New(slog.DiscardHandler))
 		h, _ := s.of("search", nil)
 		news := h.news
 		takes := func(what string, o api.ListenStore, want time.Duration) {

@@ -17,7 +17,7 @@ import (
 )
 
 // define opens the target, and makes the definition of the store. Address and login are no part of it: they change no document.
-func (o *Store) define() (err error) {
+func (o *Store) define(parts Parts) (err error) {
 	d := record.Definition{Pipeline: o.Pipeline, Table: o.Table, Query: strings.TrimSpace(o.Query)}
 	if d.Topic, err = topicOf(o.Router, o.Table); err != nil {
 		return err
@@ -31,7 +31,7 @@ func (o *Store) define() (err error) {
 	}
 	target := o.Store.Target
 	target.Columns = o.Columns
-	opened, err := kind.Open(target, o.Name)
+	opened, err := parts.OpenTarget(kind, target, o.Name)
 	if err != nil {
 		return err
 	}

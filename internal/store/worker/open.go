@@ -19,6 +19,7 @@ import (
 	"github.com/kafkasync/kafkasync/internal/store"
 	"github.com/kafkasync/kafkasync/internal/store/query"
 	"github.com/kafkasync/kafkasync/internal/store/record"
+	"github.com/kafkasync/kafkasync/internal/store/targets"
 	"github.com/kafkasync/kafkasync/source"
 )
 
@@ -47,12 +48,31 @@ type Set struct {
 	sources map[string]*Source // by pipeline
 }
 
+// Parts are the outside systems of the stores. Tests replace them.
+type Parts struct {
+	// NewLoader is database.NewLoader.
+	NewLoader  func(*config.Config, config.Pipeline, source.Selector, func() source.Position, *slog.Logger) (database.Loader, error)
+	OpenTarget func(kind targets.Kind, cfg targets.Config, storeName string) (targets.Opened, error)
+	Kafka      store.Client
+}
+
+func realParts() Parts {
+	return Parts{
+		NewLoader: database.NewLoader, Kafka: store.KafkaClient(),
+		OpenTarget: func(kind targets.Kind, cfg targets.Config, storeName string) (targets.Opened, error) {
+			return kind.Open(cfg, storeName)
+		},
+	}
+}
+
 // Open connects the parts of the stores; it asks no server. Beside an error it returns the other stores.
-func Open(cfg *config.Config, log *slog.Logger) (*Set, error) {
+func Open(cfg *config.Config, log *slog.Logger) (*Set, error) { return open(cfg, realParts(), log) }
+
+func open(cfg *config.Config, parts Parts, log *slog.Logger) (*Set, error) {
 	o := &Set{broken: map[int]error{}, sources: map[string]*Source{}}
 	var errs []error
 	for i, one := range cfg.Stores {
-		if err := o.add(cfg, one, log); err != nil {
+		if err := o.add(cfg, one, parts, log); err != nil {
 			o.broken[i] = err
 			errs = append(errs, fmt.Errorf("setting up store %s: %w", one.Name, err))
 		}
@@ -72,7 +92,7 @@ func (o *Set) Close(ctx context.Context) {
 	}
 }
 
-func (o *Set) add(cfg *config.Config, entry config.Store, log *slog.Logger) error {
+func (o *Set) add(cfg *config.Config, entry config.Store, parts Parts, log *slog.Logger) error {
 	p := cfg.Pipelines[slices.IndexFunc(cfg.Pipelines, func(p config.Pipeline) bool { return p.Name == entry.Pipeline })]
 	if o.sources[p.Name] == nil {
 		s := &Source{Encoding: p.Encoding}
@@ -81,7 +101,7 @@ func (o *Set) add(cfg *config.Config, entry config.Store, log *slog.Logger) erro
 		if s.Router, err = route.NewForStores(cfg.Name, p.Name, p.Rules, p.Encoding); err != nil {
 			return err
 		}
-		if s.Loader, err = database.NewLoader(cfg, p, s.Router, func() source.Position { return *s.checkpoint.Load() }, log); err != nil {
+		if s.Loader, err = parts.NewLoader(cfg, p, s.Router, func() source.Position { return *s.checkpoint.Load() }, log); err != nil {
 			return err
 		}
 		s.Loader.Tracer = newSerialTracer(s.Loader.Tracer)
@@ -89,7 +109,7 @@ func (o *Set) add(cfg *config.Config, entry config.Store, log *slog.Logger) erro
 	}
 	one := Store{Store: entry, Source: o.sources[p.Name]}
 	one.Documents = one.Loader.Documents(source.Query{Table: one.Table, SQL: one.Query})
-	if err := one.define(); err != nil {
+	if err := one.define(parts); err != nil {
 		return err
 	}
 	o.All = append(o.All, one)

@@ -16,6 +16,8 @@ import (
 type Process struct {
 	// Warnings returns warnings that are reported for every store. It may be nil.
 	Warnings func() []kafkasync.Fault
+	// Parts may be replaced before Run.
+	Parts Parts
 
 	cfg  config.Config
 	node *client.Client
@@ -39,7 +41,7 @@ func NewProcess(cfg *config.Config, node *client.Client, log *slog.Logger) (*Pro
 	}
 	host, _ := os.Hostname() // only a help for people
 	name := fmt.Sprintf("%s/%d/%s", host, os.Getpid(), rand.Text()[:4])
-	return &Process{cfg: *cfg, node: node, log: log, name: name, reloads: make(chan []config.Store)}, nil
+	return &Process{Parts: realParts(), cfg: *cfg, node: node, log: log, name: name, reloads: make(chan []config.Store)}, nil
 }
 
 // Run runs the stores until ctx ends.

@@ -22,7 +22,7 @@ import (
 // runStores runs all stores of cfg until ctx ends.
 func (p *Process) runStores(ctx context.Context, cfg *config.Config) {
 	node, log, process := p.node, p.log, p.name
-	opened, err := Open(cfg, log)
+	opened, err := open(cfg, p.Parts, log)
 	if err != nil {
 		log.ErrorContext(ctx, "some stores cannot be started", "err", err)
 	}
@@ -33,7 +33,7 @@ func (p *Process) runStores(ctx context.Context, cfg *config.Config) {
 		listener := node
 		instance := store.New(store.Config{
 			Cluster: cfg.Name, Name: one.Name, Process: process, Definition: one.Definition,
-			Brokers: cfg.Kafka.Brokers, Kafka: cfg.Kafka.Properties, Token: cfg.Kafka.Token,
+			Brokers: cfg.Kafka.Brokers, Kafka: cfg.Kafka.Properties, Token: cfg.Kafka.Token, Client: p.Parts.Kafka,
 			Documents: one.Loader.Documents, Encoding: one.Encoding, Target: one.Target, Examine: one.examine, Logger: log.With("store", one.Name),
 			Trace: one.Loader.Trace, Columns: one.Loader.Columns, PassShare: one.PassShare,
 			Report: func(ctx context.Context, r *record.Report) (record.Answer, error) {

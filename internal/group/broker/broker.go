@@ -1,5 +1,5 @@
-// Package broker declares the Kafka interface that package consumer uses. Package consumer implements it with Kafka, and consumertest
-// in memory, so that tests run the same consumer.
+// Package broker declares the Kafka interface that package consumer uses. Package consumer implements it with Kafka, and tests
+// implement it in memory, so that they run the same consumer.
 package broker
 
 import (

@@ -1,0 +1,70 @@
+package store
+
+import (
+	"context"
+
+	"github.com/kafkasync/kafkasync"
+	"github.com/kafkasync/kafkasync/consumer"
+	"github.com/kafkasync/kafkasync/internal/rdkafka"
+	"github.com/kafkasync/kafkasync/internal/tail"
+)
+
+// Client holds all of a store's calls to Kafka. Tests replace them.
+type Client struct {
+	NewConsumer func(consumer.Config) (*consumer.Consumer, error)
+	Lag         func(context.Context, consumer.Config) ([]consumer.PartitionLag, error)
+	Barrier     func(context.Context, consumer.Config) error
+	Tail        func(ctx context.Context, o tail.Options, each func(kafkasync.Message) error) error
+	NewEnds     func() Ends
+}
+
+// KafkaClient returns the Client for real brokers.
+func KafkaClient() Client {
+	return Client{
+		NewConsumer: consumer.New, Lag: consumer.Lag, Barrier: consumer.Barrier, Tail: tail.Run,
+		NewEnds: func() Ends { return &topicEnds{} },
+	}
+}
+
+// Ends queries the first and last offsets of partitions. Only one goroutine may use it.
+type Ends interface {
+	// Of returns the partitions of a group's topics.
+	Of(ctx context.Context, group *consumer.Config) ([]rdkafka.Standing, error)
+	Close()
+}
+
+// barrier returns once a group has handled every message that its topic contains now.
+func (s *Store) barrier(ctx context.Context, group consumer.Config) error {
+	return s.cfg.Client.Barrier(ctx, group)
+}
+
+// tail reads a topic from its end.
+func (s *Store) tail(ctx context.Context, topic string, each func(kafkasync.Message) error) error {
+	return s.cfg.Client.Tail(ctx, tail.Options{Brokers: s.cfg.Brokers, Properties: s.cfg.Kafka, Token: s.cfg.Token, Topic: topic}, each)
+}
+
+// topicEnds implements Ends. It keeps its client, because connecting takes longer than the rest of a wait.
+type topicEnds struct{ admin *rdkafka.Admin }
+
+func (e *topicEnds) Of(ctx context.Context, group *consumer.Config) (partitions []rdkafka.Standing, err error) {
+	if e.admin == nil {
+		if e.admin, err = rdkafka.NewAdmin("kafkasync-store", group.Brokers, group.Kafka, group.Token); err != nil {
+			return nil, err
+		}
+	}
+	offsets := rdkafka.Offsets{Admin: e.admin}
+	if partitions, err = offsets.Partitions(ctx, group.Topics); err == nil {
+		err = offsets.Bounds(ctx, partitions)
+	}
+	if err != nil { // a new client reads renewed certificates
+		e.Close()
+	}
+	return partitions, err
+}
+
+func (e *topicEnds) Close() {
+	if e.admin != nil {
+		rdkafka.Release(e.admin.Close)
+		e.admin = nil
+	}
+}
