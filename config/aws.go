@@ -20,8 +20,8 @@ func (o *object) awsRegion() (t text, ok bool) {
 func (o *object) databaseRegion(db database, password string) string {
 	t, ok := o.awsRegion()
 	if ok && (db.password || password != "") {
-		o.r.report(t.at, o.path+" has both a password and "+awsRegionKey, "remove the password: with IAM authentication, "+
-			"a token is generated instead")
+		o.r.report(t.at, o.path+" has both a password and "+awsRegionKey, "remove the password: IAM authentication uses a "+
+			"generated token instead")
 	}
 	return t.value
 }

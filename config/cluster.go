@@ -128,7 +128,7 @@ func (r *reader) node(f field, several bool, seen map[string]string) Node {
 // unique reports an id or address that an earlier entry already has.
 func (r *reader) unique(t text, what, path string, seen map[string]string) {
 	if other, taken := seen[what+t.value]; taken {
-		r.report(t.at, fmt.Sprintf("%s has the %s %s, which %s also has", path, what, t.quoted, other), "give each node its own id and addresses")
+		r.report(t.at, fmt.Sprintf("%s has the same %s, %s, as %s", path, what, t.quoted, other), "give each node its own id and addresses")
 		return
 	}
 	seen[what+t.value] = path
@@ -153,7 +153,7 @@ func (o *object) address(key string) (string, bool) {
 	if _, ok := splitAddress(t.value); !ok {
 		fix := "write host:port, such as 127.0.0.1:7480"
 		if _, err := strconv.ParseUint(t.value, 10, 16); err == nil && t.plain && strings.HasSuffix(key, "listen") {
-			fix = fmt.Sprintf("write the host as well: 127.0.0.1:%s for local connections only, 0.0.0.0:%[1]s for all interfaces", t.value)
+			fix = fmt.Sprintf("add a host: 127.0.0.1:%s for local connections only, 0.0.0.0:%[1]s for all interfaces", t.value)
 		}
 		o.r.report(t.at, fmt.Sprintf("%s cannot be %s", join(o.path, key), t.quotedAddress()), fix)
 		return "", false

@@ -90,10 +90,10 @@ func load(path string, used func(key string) bool) (*Config, error) {
 	data, err := readFile(path)
 	switch {
 	case errors.Is(err, fs.ErrNotExist):
-		return nil, fmt.Errorf("reading the configuration: there is no file %s: kafkasync init creates one; or specify another config "+
-			"file with -c FILE", path)
+		return nil, fmt.Errorf("reading the configuration: there is no file %s: create it with kafkasync init, "+
+			"or specify another config file with -c FILE", path)
 	case errors.Is(err, fs.ErrPermission):
-		return nil, fmt.Errorf("reading the configuration: %w: the config file is private because it may hold a token; "+
+		return nil, fmt.Errorf("reading the configuration: %w: access to the config file is restricted because it may contain a token; "+
 			"run the command as the file's owner, or with sudo", err)
 	case errors.Is(err, syscall.EISDIR), len(data) > maxFile:
 		return nil, fmt.Errorf("reading the configuration: %s is not a YAML file of at most 1 MiB", path)
@@ -139,7 +139,8 @@ func (r *reader) read(data []byte) (*Config, error) {
 func (c *Config) UseNode(id string) error {
 	listed := c.Cluster.Nodes
 	if id == "" && len(listed) > 1 {
-		return fmt.Errorf("choosing a node: the config file lists %s under cluster.nodes: select this node with --node or KAFKASYNC_NODE", c.nodeNames())
+		return fmt.Errorf("choosing a node: the config file lists %s under cluster.nodes: specify which node to run with --node or KAFKASYNC_NODE",
+			c.nodeNames())
 	}
 	if id == "" {
 		return nil

@@ -64,7 +64,7 @@ func (r *reader) root(file *ast.File) (field, bool) {
 		r.report(nil, "the config file is empty", "add at least kafka.brokers and one entry under pipelines")
 		return field{}, false
 	case len(bodies) > 1:
-		r.report(place(bodies[1]), "a second document starts here", "a config file contains one YAML document: remove the line ---")
+		r.report(place(bodies[1]), "a second YAML document starts here", "remove the --- line: a config file must contain only one YAML document")
 		return field{}, false
 	}
 	r.anchors = anchors(bodies[0])
@@ -100,19 +100,19 @@ func (r *reader) syntax(err error) {
 			what = "this is not YAML: the line contains a non-breaking space (U+00A0), which is common in text copied from a web page"
 			fix = "retype the spaces in this line"
 		case at != nil && strings.HasPrefix(r.view.line(at.Position.Line), "```"):
-			what = "this is not YAML: ``` marks code on a web page or in a chat"
+			what = "this is not YAML: ``` is a Markdown code fence"
 			fix = "remove the lines that begin with ```"
 		case at != nil && strings.Contains(r.view.line(at.Position.Line), "{{"):
 			what = "this is not YAML: a template with {{ }} was not rendered"
 			fix = "render the template first, or write ${NAME} for an environment variable"
 		case message == "undefined alias name", message == "undefined anchor value", strings.HasPrefix(message, "invalid header option"):
-			what = "this is not YAML: text cannot start with this character"
+			what = "this is not YAML: unquoted text cannot start with this character"
 			fix = "put the text in quotes"
 		case strings.Contains(message, "'\t'"), strings.HasPrefix(message, "tab character"):
 			what = "this is not YAML: there is a tab where only spaces are allowed"
 			fix = "indent with spaces"
 		case strings.HasSuffix(message, "is a reserved character"), strings.Contains(message, "cannot start any token"):
-			what = "this is not YAML: text cannot start with this character"
+			what = "this is not YAML: unquoted text cannot start with this character"
 			fix = "put the text in quotes"
 		case strings.HasPrefix(message, "value is not allowed in this context") && r.view.afterQuote(at):
 			what = "this is not YAML: text continues after a closing quote"
@@ -124,7 +124,7 @@ func (r *reader) syntax(err error) {
 			what = "this is not YAML: a key cannot have both a text value and nested keys"
 			fix = "indent the next line like this line, or remove the value from this line"
 		case strings.HasPrefix(message, "mapping value is not allowed"):
-			what = "this is not YAML: a second \": \" on one line"
+			what = "this is not YAML: the line contains \": \" more than once"
 			fix = "put text that contains \": \" in quotes"
 		case !strings.ContainsAny(message, "\"`%") && len(message) < 100:
 			what = "this is not YAML: " + message

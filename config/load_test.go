@@ -413,7 +413,7 @@ func TestOneOfSeveralNodesHasToBeChosen(t *testing.T) {
     - {id: c, raft: "h3:7400", http: "h3:7480"}
 `)
 	for id, want := range map[string]string{
-		"":  `the config file lists nodes "a", "b" and "c" under cluster.nodes: select this node with --node or KAFKASYNC_NODE`,
+		"":  `the config file lists nodes "a", "b" and "c" under cluster.nodes: specify which node to run with --node or KAFKASYNC_NODE`,
 		"d": `choosing node "d": the config file lists only nodes "a", "b" and "c" under cluster.nodes`,
 	} {
 		if err := c.UseNode(id); err == nil || !strings.Contains(err.Error(), want) {

@@ -53,7 +53,7 @@ func (r *reader) pipelines(o *object, cfg *Config) []Pipeline {
 			}
 			c.Rules = r.rules(f, fix, name, spares, routes)
 			if c.Rules != nil && !hasStores && !slices.ContainsFunc(c.Rules, func(one route.Rule) bool { return !one.Skip }) {
-				r.report(f.key, f.path+" skips every table that it matches", "add a rule without skip: true")
+				r.report(f.key, f.path+" captures no table, because all of its rules have skip: true", "add a rule without skip: true")
 			}
 		}
 		pipelines = append(pipelines, c)

@@ -94,7 +94,7 @@ func (r *reader) pairs(f field, known ...string) ([]field, bool) {
 		} else if ok && missingBlank.MatchString(text.Value) {
 			fix = "put a space after the colon: \"key: value\""
 		} else if ok && strings.Contains(f.path, ".tables[") {
-			fix = "write match: before the name, such as - match: public.*"
+			fix = "put the key match: before the table name, such as - match: public.*"
 		}
 		r.report(f.at(), fmt.Sprintf("%s is %s, not a mapping", named(f.path), kindOf(node)), fix)
 		return nil, false

@@ -24,17 +24,17 @@ func (r *reader) registry(o *object, c *schema.Config) {
 	c.URL = strings.TrimRight(c.URL, "/")
 	if t, ok := e.text("url"); ok {
 		if u, err := url.Parse(t.value); err != nil || strings.ContainsAny(t.value, "@?#") || u.Scheme != "" && u.Opaque == "" && u.Host == "" {
-			r.report(t.at, "registry.url must have a host, and no "+
-				"credentials or parameters", "write the registry's address, such as https://registry:8081, "+
-				"and the credentials under username and password")
+			r.report(t.at, "registry.url must include a host, and must not include credentials or parameters",
+				"write the registry's address, such as https://registry:8081, "+
+					"and the credentials under username and password")
 		}
 	}
 	_, named := e.get("username")
 	if token, ok := e.get("token"); ok && named {
-		r.report(token.key, "registry has a username and a token", "remove one of the two")
+		r.report(token.key, "registry has both a username and a token", "remove one of the two")
 	}
 	if password, ok := e.get("password"); ok && !named {
-		r.report(password.key, "registry has a password and no username", "add username:, which is the API key on Confluent Cloud")
+		r.report(password.key, "registry has a password but no username", "add a username; on Confluent Cloud, the username is the API key")
 	}
 }
 
@@ -75,8 +75,8 @@ func (r *reader) format(o *object, one *routed) {
 	}
 	switch {
 	case rule.KeyFormat != "":
-		r.conflict(at("key_format"), o.path+" has key_format, which is for KaufmannEx consumers, "+
-			"but those consumers cannot decode the schema id that this format puts before each value",
+		r.conflict(at("key_format"), o.path+" has both key_format and format: key_format is for KaufmannEx consumers, "+
+			"which cannot decode the schema id that this format puts before each value",
 			"add schema_id: none with format: avro, or remove format or key_format")
 	case name != route.JSONSchema && slices.ContainsFunc(rule.Key, func(column string) bool { return !inPayload(column) }):
 		r.conflict(at("key"), fmt.Sprintf("with format %s, the payload of %s must include the key columns", name, o.path),
@@ -96,8 +96,8 @@ func (r *reader) checkBare(o *object, rule *route.Rule) {
 		r.conflict(at, o.path+".schema_id: none needs a key_format that begins with the registry subject, followed by #",
 			`write key_format with the subject first, such as key_format: "products#{id}"`)
 	case rule.Format.Subject != "":
-		r.conflict(o.fields["subject"].key, o.path+".subject has no effect with schema_id: none", "remove subject: the subject is the text "+
-			"before the # of key_format")
+		r.conflict(o.fields["subject"].key, o.path+".subject has no effect with schema_id: none", "remove the subject setting, "+
+			"because the subject is taken from the text before the # in key_format")
 	}
 }
 
@@ -108,7 +108,7 @@ func (r *reader) keyFormat(o *object, rule *route.Rule) {
 		return
 	}
 	if f, both := o.get("key"); both {
-		r.report(f.key, o.path+" has key and key_format", "remove key: the columns in key_format are the key")
+		r.report(f.key, o.path+" has both key and key_format", "remove the key setting, because key_format already names the key columns")
 	}
 	columns, err := route.KeyColumns(t.value)
 	if err != nil {
@@ -139,7 +139,7 @@ func (r *reader) storeKeys(o *object, c *Config) {
 		router, _ := route.New(s.Pipeline, c.Pipelines[at].Rules, route.Encoding{}) // its error is about topics
 		if rule, _ := router.Rule(s.Table); rule.KeyFormat != "" {
 			r.report(o.fields["stores"].key, fmt.Sprintf("store %s cannot use the table %s, whose rule has key_format: "+
-				"a store reads document ids from the message keys", s.Name, s.Table),
+				"a store needs plain row ids as the message keys", s.Name, s.Table),
 				"add a second pipeline that publishes the table to another topic without key_format, and use that pipeline for the store")
 		}
 	}

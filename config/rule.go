@@ -129,7 +129,8 @@ func (r *reader) delay(o *object, one *routed, routes *routes) {
 				if f, ok := o.get("delay"); ok {
 					at = f.at()
 				}
-				r.report(at, fmt.Sprintf("this is the %dth distinct delay in the config file, and each delay needs its own consumer group", maxDelays+1),
+				r.report(at, fmt.Sprintf("the config file has too many distinct delays (this is the %dth): each delay needs its own consumer group",
+					maxDelays+1),
 					fmt.Sprintf("use at most %d distinct delays", maxDelays))
 			}
 		}
@@ -271,7 +272,8 @@ func (r *reader) unpublished(o *object, one *routed) bool {
 	one.rule.Unpublished = true
 	if len(one.rule.Touches) == 0 {
 		f, _ := o.get("publish")
-		r.report(f.key, f.path+": false publishes nothing for the table, because the rule has no touches", "write skip: true, or add touches:")
+		r.report(f.key, f.path+": false makes the rule publish nothing, because the rule lists no related tables under touches",
+			"write skip: true, or add touches:")
 	}
 	for _, key := range []string{"topic", "payload", "delay", "truncate", "tombstones", "refresh", "format", "subject", "schema_id", "avro_unions", "key_format"} {
 		if other, ok := o.get(key); ok {
@@ -287,7 +289,7 @@ func (r *reader) checkTouches(rules []route.Rule, all []routed) {
 	for _, one := range all {
 		for i, t := range one.rule.Touches {
 			if what, fix := route.TouchProblem(rules, t); what != "" {
-				r.conflict(one.touches[i].key, fmt.Sprintf("%s cannot touch this table: %s", one.path, what), fix)
+				r.conflict(one.touches[i].key, fmt.Sprintf("%s cannot list this table under touches: %s", one.path, what), fix)
 			}
 		}
 	}

@@ -231,7 +231,7 @@ func (r *reader) expand(f field, raw string, secret bool) (string, bool) {
 		}
 		if what != "" {
 			if strings.HasSuffix(f.path, ".topic") && slices.Contains([]string{"pipeline", "schema", "table"}, name) {
-				fix = fmt.Sprintf("write {%s} without the $, which is for environment variables", name)
+				fix = fmt.Sprintf("write {%s} without the $; the ${ } syntax is only for environment variables", name)
 			}
 			if secret && !isReference(raw) {
 				what = "a ${ } reference in the value cannot be expanded"

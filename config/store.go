@@ -151,7 +151,8 @@ func (r *reader) target(s *object, one *Store, embedded bool) {
 			continue
 		}
 		if query, ok := s.get("query"); ok && kind.IDsOnly {
-			r.report(query.key, fmt.Sprintf("%s has a query, but %s gets only ids: its consumers load the rows", s.path, kind.Name),
+			r.report(query.key, fmt.Sprintf("%s has a query, but %s receives only row ids, and the stream's consumers load the rows themselves",
+				s.path, kind.Name),
 				"remove query; to add columns to the stream entries, set payload: in the table's rule")
 		}
 		if embedded && kind.IDsOnly {

@@ -32,7 +32,7 @@ func TestAMistakeInAStoreKeepsNoNodeFromStarting(t *testing.T) {
 		"  - {name: s, table: public.products, redis: {url: redis://r}}":                                               "set the prefix of the Redis keys",
 		"  - {name: s, table: public.products, redis: {url: r:6379, prefix: p}}":                                       "neither redis:// nor rediss://",
 		"  - {name: s, table: public.products, http: {token: t}}":                                                      "set the target's address",
-		"  - {name: s, table: a.b, query: SELECT 1, redstream: {url: redis://r, stream: b, consumers: [c]}}":           "redstream gets only ids",
+		"  - {name: s, table: a.b, query: SELECT 1, redstream: {url: redis://r, stream: b, consumers: [c]}}":           "redstream receives only row ids",
 		"  - {name: s, table: a.b, redstream: {url: redis://r, consumers: [c]}}":                                       "set the stream_name",
 		"  - {name: s, table: a.b, redstream: {url: redis://r, stream: b}}":                                            "such as consumers: [indexer]",
 		"  - {name: s, table: a.b, redstream: {url: redis://r, stream: b, consumers: []}}":                             "such as consumers: [indexer]",

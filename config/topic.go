@@ -39,7 +39,8 @@ func (r *reader) checkTopic(one *routed) {
 		r.conflict(one.match.at, fmt.Sprintf("%s: the name of this table contains a %%, which is not allowed in a topic name", one.path),
 			"if % is meant as a wildcard, use * instead; otherwise name the topic, such as topic: products")
 	case one.topic.at == nil && !one.badMatch:
-		r.conflict(one.match.at, fmt.Sprintf("%s: the name of this table cannot be the name of a topic", one.path), "name the topic, such as topic: products")
+		r.conflict(one.match.at, fmt.Sprintf("%s: the name of this table is not a valid topic name",
+			one.path), "name the topic, such as topic: products")
 	case one.topic.at != nil:
 		r.conflict(one.topic.at, fmt.Sprintf("Kafka allows no topic named %s", one.topic.quoted), fix)
 	}

@@ -82,7 +82,7 @@ func splitURL(s string, schemes ...string) (db database, fault string) {
 func (db database) fault() string {
 	switch {
 	case strings.ContainsAny(db.hosts+db.name, "@ \t\r\n"):
-		return "has a second @, or a space after the @: a password that contains @, /, ? or a space must be set separately"
+		return "has a second @, or a space after the @: a password that contains @, /, ? or a space must be set separately, under password"
 	case !legalPostgresHosts(db.hosts):
 		return "has an invalid host or port"
 	case db.user == "":
@@ -200,9 +200,9 @@ func parseMySQLURL(s string) (database, string) {
 	given := db.query
 	switch {
 	case strings.ContainsAny(db.hosts+db.name, "@ \t\r\n"):
-		return db, "has a second @, or a space after the @: a password that contains @, /, ? or a space must be set separately"
+		return db, "has a second @, or a space after the @: a password that contains @, /, ? or a space must be set separately, under password"
 	case strings.Contains(s, "#"):
-		return db, "contains a #: a password that contains # must be set separately"
+		return db, "contains a #: a password that contains # must be set separately, under password"
 	case db.hosts == "":
 		return db, "names no host"
 	case !legalHosts(db.hosts, "3306"):
@@ -293,7 +293,7 @@ func (o *object) serverID(id *uint32, nodes int) {
 	if err != nil || n == 0 || n > maxID {
 		o.cannotBe("server_id", t,
 			fmt.Sprintf("omit server_id, or write a whole number from 1 to %d that no other server or replica uses; "+
-				"the nodes use consecutive ids from that number", maxID))
+				"the nodes use consecutive ids, starting at that number", maxID))
 		return
 	}
 	*id = uint32(n)

@@ -176,7 +176,7 @@ func (c Config) validate() error {
 		wrong("Retries is %d, want at least 1", c.Retries)
 	}
 	if c.DeadLetters != "" && slices.Contains(c.Topics, c.DeadLetters) {
-		wrong("DeadLetters is %s, which is one of Topics: want another topic", c.DeadLetters)
+		wrong("DeadLetters is %s, which is also in Topics: want a topic that the consumer does not read", c.DeadLetters)
 	}
 	if c.DeadLetters != "" && c.LoadOffset != nil {
 		wrong("DeadLetters and LoadOffset are both set, want only one: a dead letter cannot be written in the handler's database transaction")

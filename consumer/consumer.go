@@ -109,7 +109,7 @@ const (
 // method Validate() error, Run calls it first and returns its error. While one Run is active, another returns ErrRunning at once.
 func (c *Consumer) Run(ctx context.Context, h Handler) error {
 	if h == nil {
-		return errors.New("consumer: there is no handler")
+		return errors.New("consumer: the handler passed to Run is nil")
 	}
 	if c.active.Swap(true) {
 		return ErrRunning

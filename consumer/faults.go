@@ -54,7 +54,7 @@ func (c Config) explain(err error) error {
 		fault.Fix = c.grant("--topic TOPIC --operation Describe --operation Read")
 	case isInstanceTaken(err):
 		fault.Class = kafkasync.Stop
-		fault.What = fmt.Sprintf("another process is in the group %s with the same instance id, %s", c.Name, c.Instance)
+		fault.What = fmt.Sprintf("another process has joined the consumer group %s with the same instance id, %s", c.Name, c.Instance)
 		fault.Fix = "give each process its own Config.Instance, and restart a process only after it has exited"
 	case rdkafka.IsMissing(err):
 		fault.What = "one of the topics " + strings.Join(c.Topics, ", ") + " does not exist"

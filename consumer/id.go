@@ -84,7 +84,7 @@ func readText(into reflect.Value, raw json.RawMessage) error {
 	switch into.Kind() {
 	case reflect.String:
 		if !quoted {
-			return errors.New("want a number or bool type")
+			return errors.New("the value is not a string, so the id needs a number or bool type")
 		}
 		into.SetString(s)
 		return nil

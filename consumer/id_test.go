@@ -81,7 +81,7 @@ func TestWhatIsNoSuchIDSaysSo(t *testing.T) {
 		name, got, want string
 	}{
 		{"text as a number", id[int64](payload("a", `{"sku":"a"}`)), `column sku is "a", which is not a valid int64`},
-		{"a number as text", id[string](payload("42", `{"id":42}`)), `column id is 42, which is not a valid string: want a number`},
+		{"a number as text", id[string](payload("42", `{"id":42}`)), `column id is 42, which is not a valid string: the value is not a string, so the id needs a number`},
 		{"two numbers as text", id[string](payload("42", `{"id":42,"copy":42}`)), `column id is 42, which is not a valid string`},
 		{"too large", id[int8](payload("300", `{"id":300}`)), "column id is 300, which is not a valid int8: value out of range"},
 		{"negative", id[uint64](payload("-1", `{"id":-1}`)), "which is not a valid uint64"},

@@ -92,7 +92,7 @@ func leaderless(found []rdkafka.Standing) error {
 		names = append(names[:3], fmt.Sprintf("%d more", more))
 	}
 	return &kafkasync.Fault{
-		Class: kafkasync.Wait, What: "there is no leader for " + strings.Join(names, ", ") + ", so the offsets are unknown",
+		Class: kafkasync.Wait, What: "there is no leader for " + strings.Join(names, ", ") + ", so the partition offsets cannot be fetched",
 		Fix: "start the brokers that host these partitions",
 	}
 }
@@ -211,7 +211,7 @@ func Barrier(ctx context.Context, cfg Config) error {
 			return nil
 		}
 		if !wait.For(ctx, barrierEvery) {
-			return fmt.Errorf("consumer %s has not passed %s: %w", cfg.Name, describe(behind), errors.Join(context.Cause(ctx), err))
+			return fmt.Errorf("consumer %s has not caught up to %s: %w", cfg.Name, describe(behind), errors.Join(context.Cause(ctx), err))
 		}
 		if err = o.Refresh(ctx, goal); err != nil && !rdkafka.IsTransient(err) && ctx.Err() == nil {
 			return cfg.explain(err)

@@ -206,7 +206,7 @@ func (m *member) showFetchError(ctx context.Context, p *partition, took bool) {
 		err = fmt.Errorf("reading partition %d of topic %s: %w", p.Number, p.Topic, m.cfg.explain(err))
 		m.status.failed(p, p.fetchErrs, err)
 		if p.fetchErrs == 1 {
-			m.log.WarnContext(ctx, "Kafka returned no records for a partition; retrying", "topic", p.Topic, "partition", p.Number, "err", err)
+			m.log.WarnContext(ctx, "fetching records from a partition failed; retrying", "topic", p.Topic, "partition", p.Number, "err", err)
 		}
 	case p.fetchErrs > 0 && (took || time.Since(p.fetchErrAt) > fetchErrorLasts):
 		p.fetchErrs = 0

@@ -54,7 +54,7 @@ func (c Config) loadOffset(ctx context.Context, at rdkafka.PartitionKey) (Stored
 	}
 	if err != nil {
 		return stored, &kafkasync.Fault{
-			Class: kafkasync.Wait, What: fmt.Sprintf("LoadOffset fails for partition %d of topic %s", at.Number, at.Topic), Err: err,
+			Class: kafkasync.Wait, What: fmt.Sprintf("Config.LoadOffset failed for partition %d of topic %s", at.Number, at.Topic), Err: err,
 		}
 	}
 	return stored, nil
@@ -67,7 +67,7 @@ func (m *member) withStoredOffset(ctx context.Context, f *group.Partition) (*gro
 	}
 	stored, err := m.cfg.loadOffset(ctx, f.Key())
 	if err != nil {
-		m.log.WarnContext(ctx, "loading a stored offset failed, and is retried", "err", err)
+		m.log.WarnContext(ctx, "loading a stored offset failed; retrying", "err", err)
 		return nil, stored, &group.RetryError{Err: err}
 	}
 	if stored == (StoredOffset{}) {
@@ -92,7 +92,7 @@ func (m *member) withStoredOffset(ctx context.Context, f *group.Partition) (*gro
 func (c Config) storedGapFault(g *Gap) error {
 	return &kafkasync.Fault{
 		Class: kafkasync.Stop,
-		What: fmt.Sprintf("partition %d of topic %s cannot resume at offset %d, which consumer %s has stored: %s",
+		What: fmt.Sprintf("partition %d of topic %s cannot be read at offset %d, the stored offset of consumer %s: %s",
 			g.Partition, g.Topic, g.From, c.Name, g.Cause),
 		Risk: "the handler may skip messages, or handle them twice",
 		Fix:  "correct the stored offset; or, to resume at the oldest message, set Config.OnGap to a function that returns nil",

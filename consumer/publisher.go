@@ -107,9 +107,9 @@ func (s *nodeStatus) notPublished(pipeline, pos string) (why, err error) {
 				return nil, err
 			}
 		}
-		return fmt.Errorf("pipeline %s is %s, its position is %q: %s", one.Name, one.State, one.Position, cmp.Or(one.Error, "no error")), nil
+		return fmt.Errorf("pipeline %s is %s, at position %q: %s", one.Name, one.State, one.Position, cmp.Or(one.Error, "no error")), nil
 	}
-	return nil, fmt.Errorf("consumer: Publisher.Pipeline is %q, and the nodes have the pipelines %q", pipeline, names)
+	return nil, fmt.Errorf("consumer: Publisher.Pipeline is %q, but the nodes run the pipelines %q", pipeline, names)
 }
 
 // The limits of a node's answer in time and bytes. A node takes a second to answer while another node is frozen.

@@ -169,7 +169,7 @@ func TestAPublisherIsAskedUntilItIsFarEnough(t *testing.T) {
 		soon, cancel := context.WithTimeout(t.Context(), 300*time.Millisecond)
 		defer cancel()
 		err := p.Await(soon, "7/0")
-		for _, want := range []string{"everything up to 7/0", `pipeline shop is streaming, its position is "738:1:0/101"`} {
+		for _, want := range []string{"everything up to 7/0", `pipeline shop is streaming, at position "738:1:0/101"`} {
 			if !errors.Is(err, context.DeadlineExceeded) || !strings.Contains(err.Error(), want) {
 				t.Errorf("got %v, want that the time is over, and %q", err, want)
 			}

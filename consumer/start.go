@@ -129,7 +129,7 @@ func (c Config) fault(g *Gap, found []group.Partition) error {
 		Class: kafkasync.Stop,
 		What: fmt.Sprintf("partition %d of topic %s cannot be read at offset %d, the position of consumer %s: %s",
 			g.Partition, g.Topic, g.From, c.Name, g.Cause),
-		Risk: fmt.Sprintf("%d messages that this consumer has not seen; its copy of these rows may be stale", lost),
+		Risk: fmt.Sprintf("%d messages that this consumer has not read; its copy of the affected rows may be stale", lost),
 		Fix: fmt.Sprintf("stop all of the consumer's processes and run: %s --group %s %s --reset-offsets --to-earliest --execute; "+
 			"then start the consumer and repair its copy of the rows: kafkasync consumer rebuild %s; or handle lost messages in Config.OnGap",
 			rdkafka.Command("kafka-consumer-groups.sh", c.Brokers, c.Kafka), c.Name, strings.Join(slices.Compact(topics), " "), c.Name),
@@ -210,7 +210,7 @@ func (m *member) judgeGap(ctx context.Context, f *group.Partition, all []group.P
 	case !b.gap.isSentAgain():
 		return m.cfg.fault(b.gap, all)
 	default:
-		m.log.WarnContext(ctx, "unread messages are gone: resuming at the oldest available message, because kafkasync resends all rows",
+		m.log.WarnContext(ctx, "unread messages were lost: resuming at the oldest available message, because kafkasync resends all rows",
 			"topic", f.Topic, "partition", f.Number, "from", b.gap.From, "at", b.offset, "cause", b.gap.Cause)
 		b.gap = nil
 	}
@@ -244,7 +244,8 @@ func (m *member) askOnGap(ctx context.Context, p *partition) {
 	if slices.ContainsFunc(all, func(p *partition) bool { return p.busy && p.gap != nil }) {
 		return
 	}
-	m.log.WarnContext(ctx, "unread messages are gone: calling OnGap to decide whether to continue", "topic", p.Topic, "partition", p.Number, "from", p.gap.From, "cause", p.gap.Cause)
+	m.log.WarnContext(ctx, "unread messages were lost: calling OnGap to decide whether to continue",
+		"topic", p.Topic, "partition", p.Number, "from", p.gap.From, "cause", p.gap.Cause)
 	asking, cancel := context.WithCancelCause(ctx)
 	p.busy, p.cancel, p.asked = true, cancel, time.Now()
 	gap := *p.gap
@@ -277,8 +278,8 @@ func (m *member) isAnswered(ctx context.Context, f *group.Partition, g *Gap) (bo
 	if err != nil || newer <= f.Begin { // messages from after the call may be among the deleted ones
 		return false, err
 	}
-	m.log.WarnContext(ctx, "more messages were deleted while OnGap was running: "+
-		"continuing after them", "topic", f.Topic, "partition", f.Number, "from", g.From, "at", g.To)
+	m.log.WarnContext(ctx, "more messages were deleted while OnGap was running: skipping the deleted messages",
+		"topic", f.Topic, "partition", f.Number, "from", g.From, "at", g.To)
 	return true, nil
 }
 

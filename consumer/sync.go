@@ -90,7 +90,7 @@ func (s Sync[K, Row]) Handle(ctx context.Context, batch []kafkasync.Message) err
 		m := &batch[i]
 		switch {
 		case m.Table != s.Table:
-			failed = append(failed, Failed(*m, fmt.Errorf("the message is for the table %s, and Sync.Table is %s", m.Table, s.Table)))
+			failed = append(failed, Failed(*m, fmt.Errorf("the message is for the table %s, but Sync.Table is %s", m.Table, s.Table)))
 			continue
 		case m.Op != kafkasync.Truncated:
 			id, err := readID[K](plan, m)
@@ -101,7 +101,7 @@ func (s Sync[K, Row]) Handle(ctx context.Context, batch []kafkasync.Message) err
 			rows.add(id, m)
 			continue
 		case s.Truncate == nil:
-			failed = append(failed, Failed(*m, fmt.Errorf("%s was truncated, and Sync.Truncate is not set", m.Table)))
+			failed = append(failed, Failed(*m, fmt.Errorf("%s was truncated, but Sync.Truncate is not set", m.Table)))
 			continue
 		}
 		// The store gets the messages before the truncate first.
@@ -276,8 +276,8 @@ func warnUnswept(ctx context.Context, table string) {
 		return
 	}
 	if _, warned := u.tables.LoadOrStore(table, true); !warned {
-		u.log.WarnContext(ctx, "a backfill has ended, and Sync.Stale is not set: rows that were deleted without a message stay in the store; "+
-			"set Stale, or reindex into a new store", "table", table)
+		u.log.WarnContext(ctx, "stale rows cannot be removed after a backfill, because Sync.Stale is not set. "+
+			"Rows whose delete message was missed stay in the consumer's copy. Set Sync.Stale, or rebuild the copy from scratch", "table", table)
 	}
 }
 

@@ -143,7 +143,7 @@ func TestNothingIsPassedOver(t *testing.T) {
 	s := tb.sync()
 	s.Truncate = nil
 	err := s.Handle(t.Context(), []kafkasync.Message{foreign, with(change('u', 2, 21), `{"id":"x"}`), change('t', 0, 22), change('u', 1, 23)})
-	for _, want := range []string{"for the table public.orders, and Sync.Table is public.products", `column id is "x"`, "Sync.Truncate is not set"} {
+	for _, want := range []string{"for the table public.orders, but Sync.Table is public.products", `column id is "x"`, "Sync.Truncate is not set"} {
 		if err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("got %v, want it to say %q", err, want)
 		}

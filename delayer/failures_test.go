@@ -277,7 +277,7 @@ func TestWhatIsGoneIsCountedAndTheRestGoesOn(t *testing.T) {
 		{"offsets expire", true, func(w *world) {
 			w.sleep(3 * time.Hour)
 			w.Group(group).Forget()
-		}, 0, "the offsets of the delayer's group are gone", false},
+		}, 0, "the consumer group for delay messages has lost its offsets", false},
 	}
 	for _, tt := range tests {
 		t.Run(tt.name, func(t *testing.T) {
@@ -342,7 +342,7 @@ func TestALogThatIsCutBackIsReadOnByTime(t *testing.T) {
 					t.Errorf("CreateTime %t: got %d delay messages of seq %d, want 1", createTime, n, p.Seq)
 				}
 			}
-			if got := w.logs.find("ends before the delayer's committed offset"); len(got) != 1 {
+			if got := w.logs.find("committed offset for delay messages is beyond the end of the topic"); len(got) != 1 {
 				t.Errorf("got the lines %q, want one", got)
 			}
 		})
@@ -368,7 +368,7 @@ func TestALogThatIsCutBackUnderAMemberIsReadOnByTime(t *testing.T) {
 				t.Errorf("seq %d has no delay message", p.Seq)
 			}
 		}
-		if got := w.logs.find("ends before the delayer's committed offset"); len(got) != 1 {
+		if got := w.logs.find("committed offset for delay messages is beyond the end of the topic"); len(got) != 1 {
 			t.Errorf("got the lines %q, want one", got)
 		}
 	})

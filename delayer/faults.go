@@ -26,7 +26,7 @@ func (c Config) explain(err error) error {
 			return err
 		}
 	}
-	fault.Risk = "delay messages are late; none is lost while the topics retain their messages"
+	fault.Risk = "delay messages are sent late, but are not lost as long as the topics retain the original messages"
 	return fault
 }
 

@@ -31,7 +31,7 @@ func (m *member) subscribe() (changed <-chan struct{}, err error) {
 // heard handles an error that Kafka has reported.
 func (m *member) heard(ctx context.Context, said error) error {
 	if rdkafka.IsMissing(said) { // nobody has to mend that
-		m.log.DebugContext(ctx, "a rule with a delay names a topic that does not exist", "err", said)
+		m.log.DebugContext(ctx, "a table rule with a delay names a topic that does not exist", "err", said)
 		return nil
 	}
 	err := m.cfg.explain(said)
@@ -87,8 +87,8 @@ func (m *member) leave(ctx context.Context) {
 				m.batchAcked(b)
 			}
 		case <-timer.C:
-			m.log.InfoContext(ctx, "partitions are revoked before the messages in flight are acknowledged: those "+
-				"messages will be resent", "after", revokeGrace)
+			m.log.InfoContext(ctx, "partitions were revoked before Kafka acknowledged the delay messages in flight; "+
+				"these messages will be sent again", "after", revokeGrace)
 		}
 	}
 	m.Leave(ctx)

@@ -52,16 +52,16 @@ func (m *member) checkProgress(found offsetPoll) error {
 		m.unread = 0
 	} else if m.unread++; m.unread >= unreadPolls {
 		at := found.unclaimed[unread]
-		return fmt.Errorf("partition %d of topic %s is stalled at offset %d: no member of the group reads it. The delayer rejoins the group "+
-			"to reassign the partition",
+		return fmt.Errorf("partition %d of topic %s is stalled at offset %d: no member of the consumer group is reading the partition. "+
+			"This node rejoins the group so that the partition is reassigned",
 			at.Partition, at.Topic, at.Offset)
 	}
 
 	if m.isConfirmed() || !m.Committing && !m.due(m.clock.read()) {
 		m.unconfirmed = 0
 	} else if m.unconfirmed++; m.unconfirmed >= standstillPolls {
-		return fmt.Errorf("the consumer group has accepted no offset commit from this node for %s, although Kafka responds, "+
-			"so delay messages are late. The delayer rejoins the group",
+		return fmt.Errorf("delay messages are late: this node has been unable to commit offsets for %s, although Kafka is reachable. "+
+			"The node rejoins the consumer group",
 			min(time.Since(m.Confirmed), standstillPolls*pollInterval).Round(time.Second))
 	}
 	return nil
@@ -75,7 +75,7 @@ func (m *member) fetchFailed(ctx context.Context, p *partition, err error) {
 	}
 	err = fmt.Errorf("reading partition %d of topic %s: %w", p.place.Partition, p.place.Topic, m.cfg.explain(err))
 	if p.fetchErr == nil {
-		m.log.WarnContext(ctx, "Kafka returned no records for a partition; retrying", "err", err)
+		m.log.WarnContext(ctx, "fetching records from a partition failed; retrying", "err", err)
 	}
 	p.fetchErr, p.fetchErrAt = err, time.Now()
 	m.status.fetchFailed(err)

@@ -35,8 +35,8 @@ func TestAPartitionThatStandsStillIsReadByANewMember(t *testing.T) {
 					x.Events[i] = a
 				}
 			}
-		}, nil, "no member of the group reads it"},
-		{"commits are not answered", nil, func(x *grouptest.Member) { x.Ignored = true }, "the consumer group has accepted no offset commit from this node"},
+		}, nil, "no member of the consumer group is reading the partition"},
+		{"commits are not answered", nil, func(x *grouptest.Member) { x.Ignored = true }, "this node has been unable to commit offsets"},
 		{"its client has lost all brokers", nil, func(x *grouptest.Member) { x.Deaf = true }, "has lost its broker connections, although Kafka responds to other clients"},
 	}
 	for _, test := range tests {

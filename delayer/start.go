@@ -231,11 +231,12 @@ func (r *report) log(ctx context.Context, m *member) {
 		case recreated:
 			m.log.WarnContext(ctx, "the topic was deleted and created again: the pending delay messages of the old topic are lost", about...)
 		case cutBack:
-			m.log.WarnContext(ctx, "the topic ends before the delayer's committed offset (an unclean leader election, or a broker that was "+
-				"restored): the delayer finds its position by the timestamps of the records, and may resend some delay messages", about...)
+			m.log.WarnContext(ctx, "the committed offset for delay messages is beyond the end of the topic, "+
+				"after an unclean leader election or a broker restore. The position is recovered from record timestamps, "+
+				"so some delay messages may be sent twice", about...)
 		case forgotten:
-			m.log.WarnContext(ctx, "the offsets of the delayer's group are gone (they expire after offsets.retention.minutes): "+
-				"the delayer goes back to where the topic ended when the delay was first configured, and resends some delay messages", about...)
+			m.log.WarnContext(ctx, "the consumer group for delay messages has lost its offsets (they expire after offsets.retention.minutes). "+
+				"Reading restarts at the offset where the delay was first configured, so some delay messages are sent twice", about...)
 		case goesOn:
 		}
 	}

@@ -57,7 +57,7 @@ func (f *formation) conflict(found poll, now time.Time, patience time.Duration) 
 			return &kafkasync.Fault{
 				Class: kafkasync.Stop,
 				What:  fmt.Sprintf("nodes %q and %q belong to different clusters", known.id, r.id),
-				Risk:  "the pipeline positions stored by the cluster that you discard",
+				Risk:  "the WAL or binlog positions stored in whichever cluster you discard",
 				Fix:   "choose which of the two clusters to keep, and move the data directories of the other cluster away",
 			}
 		case known == nil || r.last > known.last:
@@ -96,7 +96,7 @@ func (f *formation) waitsFor(found poll, err error) string {
 	case err != nil:
 		return fmt.Sprintf("waiting to join the cluster: %v", err)
 	case stray >= 0 && !slices.ContainsFunc(found.replies, func(r reply) bool { return !r.empty }):
-		return fmt.Sprintf("waiting for node %s to be restarted: the cluster that admitted that node no longer exists", found.replies[stray].id)
+		return fmt.Sprintf("waiting for node %s to be restarted: that node had joined a cluster that no longer exists", found.replies[stray].id)
 	case belong:
 		return "waiting to join the cluster, which has no leader now"
 	case f.first || len(missing) > 0:

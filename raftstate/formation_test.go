@@ -67,7 +67,7 @@ func TestWhatOnlyAPersonCanResolveIsAFault(t *testing.T) {
 		"a node is somebody else":           {[]reply{empty("b"), misplaced}, `is node "x", but the config file says that it is node "c"`},
 		"a file differs":                    {[]reply{empty("b"), another}, `the config files of node "c" and this node list different nodes`},
 		"two clusters":                      {[]reply{member("b", "B", 5, "b#old"), member("c", "C", 5, "c#old")}, `nodes "b" and "c" belong to different clusters`},
-		"a cluster that does not know it":   {[]reply{empty("b"), member("c", "C", 9, "c#old", "d#old")}, `of which node "a" is not a member`},
+		"a cluster that does not know it":   {[]reply{empty("b"), member("c", "C", 9, "c#old", "d#old")}, `that does not include node "a"`},
 		"that has a leader, who is asked":   {[]reply{empty("b"), leading}, ""},
 		"two of three are lost":             {[]reply{empty("b"), member("c", "C", 9, "a#old", "b#old", "c#old")}, "2 of the 3 voting nodes are lost (a, b)"},
 		"one of three is lost":              {[]reply{member("b", "C", 9, "a#old", "b#old", "c#old")}, ""},

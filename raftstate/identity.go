@@ -69,7 +69,7 @@ func (s *store) claim(id string) error {
 	case errors.Is(err, raftboltdb.ErrKeyNotFound):
 		existing, err := raft.HasExistingState(s.log, s.log, s.snaps)
 		if err != nil {
-			return fmt.Errorf("looking for earlier state: %w", err)
+			return fmt.Errorf("checking the data directory for existing state: %w", err)
 		}
 		if existing {
 			return s.damaged(errors.New("the directory contains state but no node id"))
@@ -84,7 +84,7 @@ func (s *store) claim(id string) error {
 		return &kafkasync.Fault{
 			Class: kafkasync.Stop,
 			What:  fmt.Sprintf("the data directory %s belongs to node %q, but this is node %q", s.dir, owner, id),
-			Fix:   "start this node with the id of the directory's owner, or give this node its own data directory",
+			Fix:   "start this node with the node id that the directory belongs to, or give this node its own data directory",
 		}
 	}
 	return nil

@@ -129,7 +129,7 @@ func (l *Lease) Raise(ctx context.Context, ceiling int64) error {
 	}
 	r, err := l.node.propose(ctx, state.Raise{Pipeline: l.pipeline, Epoch: l.epoch, Ceiling: ceiling})
 	if err != nil {
-		return fmt.Errorf("raising the seq ceiling of pipeline %q to %d: %w", l.pipeline, ceiling, err)
+		return fmt.Errorf("reserving sequence numbers for pipeline %q up to %d: %w", l.pipeline, ceiling, err)
 	}
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -166,7 +166,7 @@ func (l *Lease) Cover(ctx context.Context, covered []source.Coverage, gaps []sou
 // way.
 func (l *Lease) Use(ctx context.Context, p kafkasync.Pair) error {
 	if _, err := l.node.propose(ctx, state.Use{Pipeline: l.pipeline, Epoch: l.epoch, Pair: p}); err != nil {
-		return fmt.Errorf("storing that pipeline %q uses topic %q with delay %s: %w", l.pipeline, p.Topic, p.Delay, err)
+		return fmt.Errorf("recording that pipeline %q uses topic %q with delay %s: %w", l.pipeline, p.Topic, p.Delay, err)
 	}
 	return nil
 }
@@ -214,7 +214,7 @@ func (l *Lease) Skip(ctx context.Context, p source.Position, cause string) error
 // takes effect with the next lease. A member below the level PausesSince would ignore it.
 func (l *Lease) Pause(ctx context.Context, since time.Time) error {
 	if _, err := l.node.propose(ctx, state.Pauses().Put(l.pipeline, since)); err != nil {
-		return fmt.Errorf("storing whether pipeline %q is paused: %w", l.pipeline, err)
+		return fmt.Errorf("recording whether pipeline %q is paused: %w", l.pipeline, err)
 	}
 	return nil
 }
@@ -225,7 +225,7 @@ func (l *Lease) Overflows() []time.Time { return get(l.node.machine, state.Overf
 // KeepOverflows returns once a quorum has stored when the pipeline went on after its log had endangered the server's disk.
 func (l *Lease) KeepOverflows(ctx context.Context, times []time.Time) error {
 	if _, err := l.node.propose(ctx, state.Overflows().Put(l.pipeline, times)); err != nil {
-		return fmt.Errorf("storing that pipeline %q resumes after an overflow: %w", l.pipeline, err)
+		return fmt.Errorf("recording that pipeline %q resumes after its slot exceeded the WAL retention limit: %w", l.pipeline, err)
 	}
 	return nil
 }

@@ -59,7 +59,7 @@ func (m *membership) add(ctx context.Context, r *raft.Raft, p Peer) error {
 		case nodeOf(member.ID) == p.ID && address == p.Address:
 			return nil
 		case nodeOf(member.ID) == p.ID || address == p.Address:
-			return fmt.Errorf("node %q at %s is a member already", nodeOf(member.ID), address)
+			return fmt.Errorf("node %q at %s is already a member", nodeOf(member.ID), address)
 		}
 	}
 	return m.proposer.change(ctx, func(r *raft.Raft) raft.Future {
@@ -69,7 +69,7 @@ func (m *membership) add(ctx context.Context, r *raft.Raft, p Peer) error {
 
 func checkPeer(p Peer) error {
 	if p.ID == "" || strings.Contains(p.ID, incarnationMark) {
-		return fmt.Errorf("node id %q: want one without %s", p.ID, incarnationMark)
+		return fmt.Errorf("node id %q: must not contain %s", p.ID, incarnationMark)
 	}
 	if _, _, err := net.SplitHostPort(p.Address); err != nil || strings.Contains(p.Address, incarnationMark) {
 		return fmt.Errorf("address %q of node %q: want host:port", p.Address, p.ID)
@@ -153,7 +153,7 @@ func (m *membership) admit(ctx context.Context, r *raft.Raft, id, incarnation, a
 		if w, err := m.caller.info(ctx, at); err == nil && w.id == id && w.incarnation == old {
 			return &kafkasync.Fault{
 				Class: kafkasync.Stop,
-				What:  fmt.Sprintf("node %q is already running, with its data, at %s", id, at),
+				What:  fmt.Sprintf("another node with the id %q is already running at %s", id, at),
 				Fix:   "give each node a unique id",
 			}
 		}
@@ -308,7 +308,7 @@ func (n *Node) removeMember(ctx context.Context, r *raft.Raft, id string) error 
 func (n *Node) removeElsewhere(ctx context.Context, id string) error {
 	for {
 		_, err := n.toLeader(ctx, askRemove, codec.PutString(nil, id), func(*raft.Raft) ([]byte, error) {
-			return nil, errors.New("this node is the leader again: retry")
+			return nil, errors.New("this node became the leader again before it could be removed: retry the removal")
 		})
 		if err == nil || !errors.Is(err, ErrNoLeader) && !errors.Is(err, ErrLeadershipLost) {
 			return err

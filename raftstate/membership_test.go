@@ -33,7 +33,7 @@ func TestANodeIsAddedAndAnotherRemoved(t *testing.T) {
 		return len(members) == 4 && members[3] == raftstate.Member{ID: "d", Address: added.Address, Role: "awaited"}
 	})
 	for _, p := range []raftstate.Peer{{ID: "d", Address: "x:1"}, {ID: "e", Address: added.Address}} {
-		if err := follower.AddMember(t.Context(), p); err == nil || !strings.Contains(err.Error(), "is a member already") {
+		if err := follower.AddMember(t.Context(), p); err == nil || !strings.Contains(err.Error(), "is already a member") {
 			t.Errorf("adding %v: got %v, want an error", p, err)
 		}
 	}

@@ -201,7 +201,7 @@ func (n *Node) handle(ctx context.Context, q request) ([]byte, error) {
 		}
 		return nil, n.handOver(ctx, to)
 	default:
-		return nil, fmt.Errorf("request type %d: unknown to this version", q.question)
+		return nil, fmt.Errorf("request type %d: unknown to this version of kafkasync", q.question)
 	}
 }
 

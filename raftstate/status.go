@@ -163,8 +163,8 @@ func majorityLost(members []raft.Server, nodes []nodeInfo) error {
 	}
 	return &kafkasync.Fault{
 		Class: kafkasync.Stop,
-		What: fmt.Sprintf("the data directories of %d of the %d voting nodes are lost (%s): the other nodes have no quorum and cannot "+
-			"continue automatically",
+		What: fmt.Sprintf("the data directories of %d of the %d voting nodes are lost (%s): "+
+			"the remaining nodes have no quorum and cannot recover automatically",
 			len(gone), voters, strings.Join(gone, ", ")),
 		Risk: "any recent commits that were stored only in the lost directories",
 		// An older copy lacks entries that the remaining nodes have applied. Nodes with such copies could elect a leader among
@@ -192,7 +192,7 @@ func isLost(m raft.Server, nodes []nodeInfo) bool {
 func notMember(node Peer, of string) error {
 	return &kafkasync.Fault{
 		Class: kafkasync.Stop,
-		What:  fmt.Sprintf("node %q already belongs to a cluster of which node %q is not a member", of, node.ID),
+		What:  fmt.Sprintf("node %q already belongs to a cluster that does not include node %q", of, node.ID),
 		Fix: fmt.Sprintf("to make this node a member, run %s on that cluster and restart this node; to form a new cluster, move the data "+
 			"directory of node %q away", node.AddCommand(), of),
 	}
@@ -204,7 +204,7 @@ func unlisted(caller string) error {
 		Class: kafkasync.Stop,
 		What: fmt.Sprintf("node %q treats this node as a member of its cluster, but this node's data directory is empty and its config file "+
 			"lists no other node", caller),
-		Fix: "list all nodes of that cluster under cluster.nodes, and restart this node, which then receives the state from them; " +
+		Fix: "list all nodes of that cluster under cluster.nodes, and restart this node to replicate the cluster's state; " +
 			"to form a separate cluster, first remove this node from the other cluster (kafkasync member remove), or stop that cluster",
 	}
 }

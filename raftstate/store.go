@@ -135,7 +135,7 @@ func (s *store) formed() (bool, error) {
 		return false, nil
 	}
 	if err != nil {
-		return false, fmt.Errorf("reading whether the cluster was formed: %w", err)
+		return false, fmt.Errorf("checking whether the cluster was formed: %w", err)
 	}
 	return true, nil
 }
@@ -170,7 +170,7 @@ func (s *store) damaged(cause error) error {
 	return &kafkasync.Fault{
 		Class: kafkasync.Stop,
 		What:  fmt.Sprintf("the data directory %s is damaged", s.dir),
-		Risk:  "the position of each pipeline, if no other node has it",
+		Risk:  "each pipeline's WAL or binlog position, unless another node has a copy",
 		Fix:   "move the directory away and restart; if no other node has a pipeline's position, the pipeline stops and reports how to resume",
 		Err:   cause,
 	}

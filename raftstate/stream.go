@@ -38,7 +38,7 @@ func (s *stream) Accept() (net.Conn, error) {
 // would get nothing for that long.
 func (s *stream) Dial(to raft.ServerAddress, timeout time.Duration) (net.Conn, error) {
 	if _, incarnation := splitAddress(to); incarnation == awaited {
-		return nil, errors.New("the node has been added and has not joined yet")
+		return nil, errors.New("the node was added to the cluster but has not joined yet")
 	}
 	deadline := time.Now().Add(timeout)
 	for {

@@ -223,7 +223,7 @@ func TestANodeOfAnotherClusterIsNotTakenIn(t *testing.T) {
 	_, third, _ := c.launch("c")
 	for id, ended := range map[string]<-chan error{"a": a, "c": third} {
 		err := receive(t, ended)
-		for _, want := range []string{`node "b" already belongs to a cluster of which node "` + id + `" is not a member`, "member add " + id + " " + c.address(id) + " --yes", `move the data directory of node "b" away`} {
+		for _, want := range []string{`node "b" already belongs to a cluster that does not include node "` + id + `"`, "member add " + id + " " + c.address(id) + " --yes", `move the data directory of node "b" away`} {
 			if kafkasync.ClassOf(err) != kafkasync.Stop || !strings.Contains(err.Error(), want) {
 				t.Errorf("got %v, want %q in it", err, want)
 			}
@@ -239,7 +239,7 @@ func TestTwoNodesWithOneIDDoNotReplaceEachOther(t *testing.T) {
 	second.Address = c.net.join("b")
 	second.Peers = []raftstate.Peer{c.peers[0], {ID: "b", Address: second.Address}, c.peers[2]}
 	err := runOnce(t, second)
-	if kafkasync.ClassOf(err) != kafkasync.Stop || !strings.Contains(err.Error(), `node "b" is already running, with its data`) {
+	if kafkasync.ClassOf(err) != kafkasync.Stop || !strings.Contains(err.Error(), `another node with the id "b" is already running`) {
 		t.Errorf("got %v, want the first to be named", err)
 	}
 	c.awaitVoters("a", "b", "c")

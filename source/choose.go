@@ -24,7 +24,7 @@ func Choose(s Selector, table string, logged Definition, today func() (Definitio
 	}
 	now, inspectErr := today()
 	if inspectErr != nil {
-		return nil, nil, fmt.Errorf("looking at the columns of %s: %w", table, inspectErr)
+		return nil, nil, fmt.Errorf("inspecting the columns of %s: %w", table, inspectErr)
 	}
 	if len(logged.PrimaryKey) == 0 && len(without(now.PrimaryKey, logged.Columns)) == 0 {
 		logged.PrimaryKey = now.PrimaryKey
@@ -48,8 +48,8 @@ func Choose(s Selector, table string, logged Definition, today func() (Definitio
 
 // olderThanKey returns the Fault for rows from before the table had a column that their message's key needs.
 func olderThanKey(table, column string, logged, now Definition) *kafkasync.Fault {
-	fix := "remove key: and payload: from the rule for " + table + " until these changes are read; their messages then identify each row by " +
-		"the table's former primary key: " +
+	fix := "remove key: and payload: from the rule for " + table + " until these changes are read; their messages then identify each row " +
+		"by the table's previous primary key: " +
 		strings.Join(logged.PrimaryKey, ", ")
 	if len(logged.PrimaryKey) == 0 {
 		common := without(logged.Columns, without(logged.Columns, now.Columns))
@@ -57,7 +57,8 @@ func olderThanKey(table, column string, logged, now Definition) *kafkasync.Fault
 			"the current table definition: " + strings.Join(common, ", ")
 	}
 	return &kafkasync.Fault{
-		Class: kafkasync.Stop, What: fmt.Sprintf("the WAL or binlog contains changes of %s from before it had the key column %q", table, column),
+		Class: kafkasync.Stop, What: fmt.Sprintf("the WAL or binlog contains changes of %s that were written before the key column %q existed",
+			table, column),
 		Risk: "the changes written before the table had the column", Fix: fix,
 	}
 }

@@ -37,7 +37,7 @@ func TestARuleOfTodayIsAppliedToAnOlderLog(t *testing.T) {
 			route.Rule{Payload: payload("post_id")},
 			posts,
 			definition{Columns: []string{"post_id", "slug"}, PrimaryKey: []string{"post_id"}},
-			nil, nil, "their messages then identify each row by the table's former primary key: id",
+			nil, nil, "their messages then identify each row by the table's previous primary key: id",
 		},
 		{
 			"a renamed key of a table without a primary key",

@@ -198,7 +198,7 @@ func TestAStoredOffsetOutsideThePartitionEndsRun(t *testing.T) {
 			l.change(func() { l.stored.Offset = offset })
 			k.Restart()
 			k.Pass(time.Second)
-			if err := k.WantError(); !strings.Contains(err.Error(), fmt.Sprintf("cannot resume at offset %d", offset)) {
+			if err := k.WantError(); !strings.Contains(err.Error(), fmt.Sprintf("cannot be read at offset %d, the stored offset", offset)) {
 				t.Errorf("got %v, want the gap at the stored offset %d", err, offset)
 			}
 		})

@@ -288,7 +288,7 @@ func TestOnlyAnotherProcessWithTheSameInstanceEndsRun(t *testing.T) {
 			t.Errorf("got %d messages handled after the session had ended, want 3", n)
 		}
 		k.say(fenced)
-		if err := k.WantError(); !strings.Contains(err.Error(), "another process is in the group") {
+		if err := k.WantError(); !strings.Contains(err.Error(), "another process has joined the consumer group") {
 			t.Errorf("got %v, want an error that says that there is another process", err)
 		}
 	})

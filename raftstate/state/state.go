@@ -26,7 +26,7 @@ var (
 	// since, or if a commit is not newer than the last one of its lease.
 	ErrFenced = errors.New("fenced by a newer lease")
 	// ErrChanged refuses a Release if the pairs in use or the namings have changed since its proposer read them.
-	ErrChanged = errors.New("the delayed topics in use, or the rules that name them, were changed concurrently")
+	ErrChanged = errors.New("the topics with delay messages, or their table rules, were changed concurrently")
 	// ErrBackfillChanged refuses a StoreBackfill if the backfill was changed or forgotten since its proposer read it.
 	ErrBackfillChanged = errors.New("the backfill was changed or removed concurrently")
 	// ErrNewer is returned for a snapshot whose version this release does not know.
@@ -133,7 +133,7 @@ func (s *State) Record(pipeline string) Record { return s.pipelines[pipeline] }
 func (s *State) grant(c Grant) (Record, error) {
 	r := s.pipelines[c.Pipeline]
 	if c.Micros >= seqLimit {
-		return r, fmt.Errorf("the clock of node %q says %d microseconds since 1970: %w", c.Holder, c.Micros, errRefused)
+		return r, fmt.Errorf("the clock of node %q is too far in the future (%d microseconds since 1970): %w", c.Holder, c.Micros, errRefused)
 	}
 	r.Epoch++
 	r.holder = c.Holder

@@ -64,7 +64,7 @@ func (s *Sink) Survey(ctx context.Context, names []string) ([]sink.Topic, error)
 // Locate implements sink.Sink.
 func (s *Sink) Locate(ctx context.Context, topic string, delay time.Duration) (kafkasync.Pair, error) {
 	if s.broken != nil {
-		return kafkasync.Pair{}, fmt.Errorf("locating topic %s after the Kafka producer has failed: %w", topic, s.broken)
+		return kafkasync.Pair{}, fmt.Errorf("fetching the end offsets of topic %s after the Kafka producer has failed: %w", topic, s.broken)
 	}
 	s.stall = stall{acked: s.window.acked.Load(), since: time.Now()}
 	_, err := s.topic(ctx, topic)

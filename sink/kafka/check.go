@@ -108,7 +108,7 @@ func (s *Sink) checkTopic(ctx context.Context, t Topic, brokers int) []kafkasync
 	}
 	if what, why := forbidden(described.AuthorizedOperations, t); what != "" {
 		return []kafkasync.Finding{{
-			ID: "K02", Severity: kafkasync.SeverityError, What: fmt.Sprintf("kafkasync may not %s the topic %s", what, t.Name),
+			ID: "K02", Severity: kafkasync.SeverityError, What: fmt.Sprintf("Kafka does not allow kafkasync to %s the topic %s", what, t.Name),
 			Why: why, Fix: s.grantCommand(t.Name),
 		}}
 	}
@@ -169,8 +169,8 @@ func (s *Sink) checkMissing(ctx context.Context, t Topic, missing error) []kafka
 	if t.Truncates && strings.Contains(s.cfg.Topics.Config[cleanupPolicy], "compact") {
 		findings = append(findings, kafkasync.Finding{
 			ID: "K04", Severity: kafkasync.SeverityWarning,
-			What: fmt.Sprintf("the topic %s would be compacted (%s in kafka.topics.config), "+
-				"and a rule sends truncates to the topic", t.Name, cleanupPolicy),
+			What: fmt.Sprintf("the topic %s would be compacted (%s in kafka.topics.config), but a table rule sends truncate messages to the topic",
+				t.Name, cleanupPolicy),
 			Why: noTruncates, Fix: "set truncate: skip in the rule, or remove " + cleanupPolicy + " from kafka.topics.config",
 		})
 	}
@@ -198,7 +198,7 @@ func (s *Sink) checkSum(ctx context.Context, topics []Topic, brokers int) []kafk
 	}
 	if partitions*replicas/brokers > maxReplicas {
 		found.Severity = kafkasync.SeverityWarning
-		found.Why = "hosted Kafka services limit the number of partitions, and the whole pipeline waits for a topic that cannot be created"
+		found.Why = "hosted Kafka services limit the number of partitions; if a topic cannot be created, the whole pipeline is blocked"
 		found.Fix = "compare the number with the cluster's partition limit. If it is too high, lower kafka.topics.partitions, " +
 			"or capture only the tables that consumers need"
 	}

@@ -44,7 +44,7 @@ func TestEachProblemOfATopicIsCuredByTheCommandThatItPrints(t *testing.T) {
 		text     string
 	}{
 		{"more replicas in sync than there are", with("min.insync.replicas", "2"), kafka.Topic{}, "K03", warns, "before 3.7 rejects all messages"},
-		{"a leader may lack messages", with("unclean.leader.election.enable", "true"), kafka.Topic{}, "K03", warns, "lacks acknowledged messages"},
+		{"a leader may lack messages", with("unclean.leader.election.enable", "true"), kafka.Topic{}, "K03", warns, "acknowledged messages are lost"},
 		{"compacted, with a delay", with("cleanup.policy", "compact"), kafka.Topic{Delay: 5 * minute}, "K04", fails, "delay: 0"},
 		{"compacted and deleted, with a delay", with("cleanup.policy", "compact,delete"), kafka.Topic{Delay: 5 * minute}, "K04", fails, "delay: 0"},
 		{"compacted, without tombstones", with("cleanup.policy", "compact"), kafka.Topic{}, "K04", warns, "tombstones: true"},
@@ -62,7 +62,7 @@ func TestEachProblemOfATopicIsCuredByTheCommandThatItPrints(t *testing.T) {
 		{"cut by size", with("retention.bytes", "1000000000"), kafka.Topic{Delay: 5 * minute}, "K05", warns, "may make Kafka delete messages"},
 		{"cut by size, without a delay", with("retention.bytes", "1000000"), kafka.Topic{}, "K05", "", ""},
 		{"cut at what a bulk change fills at once", with("retention.bytes", "16777215"), kafka.Topic{Delay: 5 * minute}, "K05", fails, "16777216 bytes"},
-		{"the writers' clocks, with a delay", with("message.timestamp.type", "CreateTime"), kafka.Topic{Delay: 5 * minute}, "K06", warns, "resent too early"},
+		{"the writers' clocks, with a delay", with("message.timestamp.type", "CreateTime"), kafka.Topic{Delay: 5 * minute}, "K06", warns, "sent too early"},
 		{"the writers' clocks, without a delay", with("message.timestamp.type", "CreateTime"), kafka.Topic{}, "K06", "", ""},
 		{"the broker's clock, with a delay", broker, kafka.Topic{Delay: 5 * minute}, "K06", "", ""},
 		{"fewer partitions than the file says", broker, kafka.Topic{}, "K07", kafkasync.SeverityOK, "has 2 partitions"},
@@ -116,13 +116,13 @@ func TestALogThatWasCutBeforeTheDelayHadPassedIsAnError(t *testing.T) {
 		delay    time.Duration
 		want     []string // of each finding K05, its severity and a part of it
 	}{
-		{"and all that is left is younger", limited, 20, 5 * minute, []string{"error 1 of 2 partitions no longer go back as far as the delay of 5m0s"}},
-		{"and time alone would take it soon after", short, 20, 5 * minute, []string{"warning keeps messages for 1h0m0s", "error 1 of 2 partitions"}},
+		{"and all that is left is younger", limited, 20, 5 * minute, []string{"error 1 of 2 partitions already retain messages for less than the delay of 5m0s"}},
+		{"and time alone would take it soon after", short, 20, 5 * minute, []string{"warning retains messages for only 1h0m0s", "error 1 of 2 partitions"}},
 		{"but it still holds older records", limited, 20, time.Millisecond, []string{"warning may make Kafka delete messages"}},
 		{"but it was never cut, and is new", limited, 0, 5 * minute, []string{"warning may make Kafka delete messages"}},
 		{"but what is left could not fill it", limited, 30, 5 * minute, []string{"warning may make Kafka delete messages"}},
 		{"but nothing is left", limited, 40, 5 * minute, []string{"warning may make Kafka delete messages"}},
-		{"but by time, which says so itself", brief, 20, 5 * minute, []string{"error keeps messages for 1m0s"}},
+		{"but by time, which says so itself", brief, 20, 5 * minute, []string{"error retains messages for only 1m0s"}},
 		{"but by a person: it has no limit", unlimited, 20, 5 * minute, nil},
 	}
 	for _, test := range tests {
@@ -208,7 +208,7 @@ func TestTombstonesAndADelayOfTwoRulesDoNotShareATopic(t *testing.T) {
 	topic := devtest.Topic(t)
 	createTopic(t, topic, 4, map[string]string{"cleanup.policy": "compact"})
 	got, _ := find(kafka.Check(t.Context(), settings(t), []kafka.Topic{{Name: topic, Delay: time.Minute, Tombstones: true}}), "K04")
-	if got.Severity != kafkasync.SeverityError || !strings.Contains(got.Fix, "another topic") {
+	if got.Severity != kafkasync.SeverityError || !strings.Contains(got.Fix, "set a different topic") {
 		t.Errorf("got %+v, want an error that names the way out", got)
 	}
 	left, still := find(kafka.Check(t.Context(), settings(t), []kafka.Topic{{Name: topic, Tombstones: true}}), "K04")

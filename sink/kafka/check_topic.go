@@ -57,9 +57,8 @@ func (s *Sink) checkElection(t Topic, settings map[string]string) []kafkasync.Fi
 	return []kafkasync.Finding{{
 		ID: "K03", Severity: kafkasync.SeverityWarning,
 		What: fmt.Sprintf("the topic %s has %s=true", t.Name, unclean),
-		Why: "a broker that lacks acknowledged messages may become the leader of a partition: those messages are lost, and the whole " +
-			"table must be resent",
-		Fix: s.alterCommand(t.Name, unclean+"=false"),
+		Why:  "if an out-of-sync replica becomes the leader of a partition, acknowledged messages are lost, and the whole table must be resent",
+		Fix:  s.alterCommand(t.Name, unclean+"=false"),
 	}}
 }
 
@@ -76,7 +75,7 @@ func (s *Sink) checkCompaction(t Topic, settings map[string]string) []kafkasync.
 	if compacted && t.Truncates {
 		all = append(all, kafkasync.Finding{
 			ID: "K04", Severity: kafkasync.SeverityWarning, // many tables are never truncated
-			What: fmt.Sprintf("the topic %s is compacted (cleanup.policy=%s), and a rule sends truncates to it", t.Name, policy),
+			What: fmt.Sprintf("the topic %s is compacted (cleanup.policy=%s), but a table rule sends truncate messages to it", t.Name, policy),
 			Why:  noTruncates,
 			Fix:  s.truncateFix(t.Name),
 		})
@@ -85,20 +84,20 @@ func (s *Sink) checkCompaction(t Topic, settings map[string]string) []kafkasync.
 	switch {
 	case t.Delay > 0 && t.Tombstones:
 		found.Severity = kafkasync.SeverityError
-		found.What = fmt.Sprintf("one rule sends tombstones to the topic %s, and another has a delay", t.Name)
+		found.What = fmt.Sprintf("one table rule sends tombstones to the topic %s, and another rule sends delay messages to it", t.Name)
 		found.Why = "a delay message (the second copy of a change) that follows the tombstone brings the deleted key back"
-		found.Fix = "give one of the rules another topic"
+		found.Fix = "set a different topic in one of the two rules"
 	case t.Delay > 0 && compacted:
 		found.Severity = kafkasync.SeverityError
 		found.What = fmt.Sprintf("the topic %s is compacted (cleanup.policy=%s), and its rule has a delay", t.Name, policy)
-		found.Why = "compaction removes messages before their delay has passed, and a delay message revives a deleted key"
+		found.Why = "compaction can remove a message before its delay message is sent, and a delay message can bring a deleted key back"
 		found.Fix = "set delay: 0 in the rule, or " + s.alterCommand(t.Name, "cleanup.policy=delete")
 	case t.Tombstones && !compacted:
-		found.What = fmt.Sprintf("a rule sends tombstones to the topic %s, which is not compacted (cleanup.policy=%s)", t.Name, policy)
+		found.What = fmt.Sprintf("a table rule sends tombstones to the topic %s, which is not compacted (cleanup.policy=%s)", t.Name, policy)
 		found.Why = "only compaction removes the records of a deleted key; without it, a tombstone is just an extra record for each delete"
 		found.Fix = "set tombstones: false in the rule, or " + s.alterCommand(t.Name, "cleanup.policy=compact")
 	case policy == "compact" && !t.Tombstones:
-		found.What = fmt.Sprintf("the topic %s is compacted, and no rule sends tombstones to it", t.Name)
+		found.What = fmt.Sprintf("the topic %s is compacted, but no table rule sends tombstones to it", t.Name)
 		found.Why = "the last message of each deleted row is retained forever"
 		found.Fix = "set tombstones: true in the rule, or " + s.alterCommand(t.Name, "cleanup.policy=delete")
 	default:
@@ -115,9 +114,8 @@ func (s *Sink) checkClock(t Topic, settings map[string]string) []kafkasync.Findi
 	return []kafkasync.Finding{{
 		ID: "K06", Severity: kafkasync.SeverityWarning,
 		What: fmt.Sprintf("the topic %s has %s=%s", t.Name, timestampType, settings[timestampType]),
-		Why: "record timestamps come from the clock of the node that wrote the record: if that clock is behind, " +
-			"a delay message is resent too early; if it is ahead, too late. The delayer waits until the delay has passed by both its own clock " +
-			"and the brokers' clock",
+		Why: "the delay is counted from the record's timestamp, which the producing node sets. If that node's clock is behind, " +
+			"the delay message is sent too early. If the clock is ahead, the delay message is sent too late",
 		Fix: s.alterCommand(t.Name, timestampType+"=LogAppendTime"),
 	}}
 }
@@ -135,8 +133,8 @@ func (s *Sink) checkPartitions(t Topic, partitions int) []kafkasync.Finding {
 			t.Name, counted(partitions, "partition"), wanted),
 	}
 	if partitions < wanted {
-		found.Why = "more partitions let more consumers share the work; adding partitions moves keys between them, " +
-			"so a row's messages may arrive out of order once (the header seq gives the order)"
+		found.Why = "more partitions let more consumers share the work. Adding partitions moves keys to other partitions, " +
+			"so a row's messages may briefly arrive out of order (the seq header gives the correct order)"
 		found.Fix = fmt.Sprintf("%s --alter --topic %s --partitions %d", s.cfg.command("kafka-topics.sh"), t.Name, wanted)
 	}
 	return []kafkasync.Finding{found}
@@ -153,7 +151,7 @@ func (s *Sink) checkSize(t Topic, settings map[string]string) []kafkasync.Findin
 	}
 	return []kafkasync.Finding{{
 		ID: "K08", Severity: kafkasync.SeverityError,
-		What: fmt.Sprintf("the topic %s accepts batches up to %d bytes, and kafkasync sends batches up to %d", t.Name, limit, batch),
+		What: fmt.Sprintf("the topic %s accepts batches up to %d bytes, but kafkasync sends batches up to %d bytes", t.Name, limit, batch),
 		Why:  "the pipeline would stop at the first bulk change",
 		Fix:  fmt.Sprintf("set batch.size: %d under kafka.config, or %s", limit, s.alterCommand(t.Name, "max.message.bytes=1048588")),
 	}}
@@ -194,8 +192,8 @@ func (s *Sink) checkTime(t Topic, settings map[string]string) *kafkasync.Finding
 	}
 	found := &kafkasync.Finding{
 		ID: "K05", Severity: kafkasync.SeverityWarning,
-		What: fmt.Sprintf("the topic %s keeps messages for %s, and their delay is %s", t.Name, keeps, t.Delay),
-		Why:  fmt.Sprintf("delay messages are lost when the delayer is down for more than %s", keeps-t.Delay),
+		What: fmt.Sprintf("the topic %s retains messages for only %s, and its delay messages are sent after %s", t.Name, keeps, t.Delay),
+		Why:  fmt.Sprintf("delay messages are lost if kafkasync is down for more than %s", keeps-t.Delay),
 		Fix:  s.alterCommand(t.Name, fmt.Sprintf("%s=%d", retentionTime, (t.Delay+retentionMargin).Milliseconds())),
 	}
 	if keeps <= t.Delay {
@@ -225,7 +223,7 @@ func (s *Sink) checkBytes(ctx context.Context, t Topic, described ck.TopicDescri
 	}
 	cut, err := s.cut(ctx, t, described, settings, limit)
 	if cut > 0 {
-		found.What += fmt.Sprintf(", and %d of %s no longer go back as far as the delay of %s",
+		found.What += fmt.Sprintf(", and %d of %s already retain messages for less than the delay of %s",
 			cut, counted(len(described.Partitions), "partition"), t.Delay)
 		found.Why = "messages are deleted before their delay messages are sent"
 		return found

@@ -43,10 +43,11 @@ func CheckWriters(ctx context.Context, cfg Config, topics []Topic) []kafkasync.F
 			ID: "K09", Severity: kafkasync.SeverityWarning,
 			What: fmt.Sprintf("the pipeline %s, which is not in this config file, has written recent messages to %s: %s",
 				pipeline, counted(len(names), "topic"), listed),
-			Why: "a consumer could mistake rows of one database for rows of the other, " +
-				"and a TRUNCATE in one database would make the consumer remove the rows of both",
-			Fix: `write topic: "{pipeline}.{table}" in the rules of one of the files, and let its consumers read the new topics; or, to share them on purpose, ` +
-				`name each topic: {match: public.products, topic: products}. If that pipeline is gone or was renamed, nothing has to be done`,
+			Why: "a consumer could confuse the rows of the two pipelines' databases. " +
+				"A TRUNCATE in one database would make the consumer remove the rows of both databases",
+			Fix: `write topic: "{pipeline}.{table}" in the table rules of one config file, and switch its consumers to the new topics; ` +
+				`or, to share the topics on purpose, name each topic: {match: public.products, topic: products}. ` +
+				`No action is needed if the other pipeline was removed or renamed`,
 		})
 	}
 	return findings

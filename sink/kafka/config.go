@@ -56,7 +56,7 @@ func Refused(property string) string {
 		"max.in.flight", "max.in.flight.requests.per.connection", "queuing.strategy":
 		return "kafkasync needs acks=all and an idempotent producer, so that no message is lost or reordered"
 	case "message.timeout.ms", "delivery.timeout.ms", "retries", "message.send.max.retries":
-		return "a message never times out: it is retried until Kafka accepts it"
+		return "kafkasync retries each message until Kafka accepts it, without a timeout"
 	case "partitioner":
 		return "kafkasync always uses murmur2_random, so that all clients map a key to the same partition"
 	case "transactional.id":

@@ -69,7 +69,8 @@ func (s *Sink) deliveryFault(refused *deliveryError, msgs []kafkasync.Message) e
 	case rdkafka.IsCode(err, ck.ErrOffsetOutOfRange):
 		return &kafkasync.Fault{
 			Class: kafkasync.Retry, What: fmt.Sprintf("the topic %s lacks messages that Kafka had acknowledged", refused.topic), Err: err,
-			Risk: "any of the lost messages that consumers had not read yet", Fix: "no action is needed: the pipeline restarts and records the loss as a gap",
+			Risk: "any of the lost messages that consumers had not read yet", Fix: "no action is needed: the pipeline restarts and records a " +
+				"gap (missed changes), which a backfill repairs",
 		}
 	case rdkafka.IsCode(err, ck.ErrInvalidRecord, ck.ErrInvalidDifferentRecord): // the second is the error of the other records in its batch
 		return s.invalidFault(refused.topic, err, msgs)
@@ -142,7 +143,7 @@ func (s *Sink) vanishedFault(name string, err error) error {
 	}
 	return &kafkasync.Fault{
 		Class: kafkasync.Wait,
-		What:  fmt.Sprintf("the topic %s has been deleted while it was in use", name),
+		What:  fmt.Sprintf("the topic %s was deleted while it was in use", name),
 		Risk:  "the messages that consumers had not read yet, and the topic's delay messages",
 		Fix:   fix,
 		Err:   err,
@@ -188,7 +189,7 @@ func (s *Sink) topicFault(name string, err error) error {
 	case ck.ErrTopicException, ck.ErrInvalidArg:
 		fault.Class = kafkasync.Stop
 		fault.What = fmt.Sprintf("%q cannot be the name of a topic", name)
-		fault.Fix = "give the table's rule another topic"
+		fault.Fix = "set a valid topic name in the table's rule"
 	default:
 		if isUnknownTopic(err) {
 			return s.vanishedFault(name, err)

@@ -178,7 +178,7 @@ func TestAMistakeInAQueryIsToldInTheWordsOfTheDatabaseWithItsPlace(t *testing.T)
 			{"SELECT id, name, id AS name FROM t", `two columns named "name"`, "0:0"},
 			{"SELECT concat('t', id) AS id FROM t", "a different type", "0:0"},
 			{"SELECT id FROM t WHERE id = " + db.either("$1", "?"), "parameter", "0:0"},
-			{"SELECT id FROM t WHERE id = 1 /*ids*/", "after IN", "1:31"},
+			{"SELECT id FROM t WHERE id = 1 /*ids*/", "inside an IN list", "1:31"},
 			{"DELETE FROM t", "", "0:0"},
 		} {
 			var mistake *source.QueryError

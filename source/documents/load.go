@@ -192,7 +192,7 @@ func (l *load[C]) part(ctx context.Context, from, to int) error {
 	case failed.Slow:
 		if l.slow++; l.slow >= maxSlow {
 			return &kafkasync.Fault{
-				Class: kafkasync.Wait, What: fmt.Sprintf("the query takes more than %s for each of %d rows of %s", Timeout, l.slow, l.query.Table),
+				Class: kafkasync.Wait, What: fmt.Sprintf("the query took more than %s per row for %d rows of %s", Timeout, l.slow, l.query.Table),
 				Fix: "run kafkasync check, which lists the query's full table scans and the missing indexes",
 			}
 		}
@@ -258,7 +258,8 @@ func KeyPlaces(q source.Query, columns, key []string) ([]int, error) {
 	places := make([]int, len(key))
 	for i, name := range key {
 		if places[i] = slices.Index(columns, name); places[i] < 0 {
-			return nil, Mistake(q, -1, fmt.Errorf("the query does not return the key column %q: add the column under this name", name))
+			return nil, Mistake(q, -1, fmt.Errorf("the query does not return the key column %q: add the column to the select list, under this name",
+				name))
 		}
 	}
 	return places, nil
@@ -267,7 +268,7 @@ func KeyPlaces(q source.Query, columns, key []string) ([]int, error) {
 // Converted returns the Fault for a query that returns a column of the key with another type. No key would be printed like its values.
 func Converted(q source.Query, column string) error {
 	return Mistake(q, -1, fmt.Errorf("the query returns the key column %q with a different type than in the table: "+
-		"return the column unchanged, and the converted value under another name", column))
+		"select the key column unchanged, and give the converted value another name", column))
 }
 
 // Locked returns the Fault for a statement that has given up waiting for a lock.

@@ -101,7 +101,7 @@ func TestSessionSettingsAreReportedWhereTheyChangeADocument(t *testing.T) {
 			cases := map[string]string{
 				"":                   "",
 				"SELECT * FROM days": `timezone: the setting changes the field "d" of the document 1`,
-				"SELECT id FROM t WHERE seen >= '2026-03-02 11:30:00'": "timezone: the setting decides whether the row 1 has a document",
+				"SELECT id FROM t WHERE seen >= '2026-03-02 11:30:00'": "timezone: the setting changes whether the query returns the row 1",
 			}
 			if kind == pg {
 				cases["SELECT id, date_trunc('day', seen) AS d FROM t"] = `timezone: the setting changes the field "d" of the document 1`

@@ -63,7 +63,7 @@ func Parse(q source.Query, syntax Syntax) (Text, error) {
 		switch n := len(open); {
 		case comment && strings.ReplaceAll(token, " ", "") == "/*ids*/":
 			if n == 0 || !open[n-1].list || open[n-1].inside < cut {
-				return t, Mistake(q, at, errors.New("/*ids*/ must be in the list after IN, next to a placeholder id, as in p.id IN (42 /*ids*/)"))
+				return t, Mistake(q, at, errors.New("/*ids*/ must be inside an IN list, next to a placeholder id, as in p.id IN (42 /*ids*/)"))
 			}
 			open[n-1].marked = true
 		case token == "(":

@@ -16,8 +16,8 @@ const Pipeline = "PIPELINE"
 
 // Fixes of several databases.
 const (
-	NewSlot = "kafkasync recover " + Pipeline + " --new-slot # starts at the current position and records the missing changes as gaps; " +
-		"backfills, unless disabled, then resend the affected tables"
+	NewSlot = "kafkasync recover " + Pipeline + " --new-slot # skips the missing changes and resumes at the current position; " +
+		"the affected tables are then resent, unless backfills are disabled"
 	Check = "run kafkasync check, which prints the statement to run"
 )
 
@@ -79,7 +79,8 @@ func Wait(what, fix string) *kafkasync.Fault {
 // OtherKind returns the Fault for a pipeline whose position is of another kind of database than the one that the file names now.
 func OtherKind(now, position string) *kafkasync.Fault {
 	return &kafkasync.Fault{
-		Class: kafkasync.Stop, What: fmt.Sprintf("the stored position belongs to a different kind of server than %s: %s", now, position),
+		Class: kafkasync.Stop, What: fmt.Sprintf("the source is now %s, but the stored position is from a different kind of database: %s",
+			now, position),
 		Fix: "correct the source in the config file; or, if this server replaces the previous one, " + NewSlot,
 	}
 }

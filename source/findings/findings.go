@@ -75,7 +75,8 @@ func (l *List) Failed(id string, err error, command func(fix string) string) {
 }
 
 // Unfilled describes the consequence if a backfill cannot read a table.
-const Unfilled = "the table's rows cannot be resent: backfills, refreshes and touches do not work, and gaps stay open"
+const Unfilled = "the table's rows cannot be resent, so gaps (missed changes) cannot be repaired. " +
+	"Backfills, and the refresh and touches settings, do not work for the table"
 
 // Rules contains optional methods of a source.Selector.
 type Rules interface {

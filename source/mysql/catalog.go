@@ -57,7 +57,7 @@ func (l lookup) connect(ctx context.Context) (*session, error) {
 	}
 	if c.server.identity != l.server.identity {
 		c.close()
-		return nil, fmt.Errorf("the address %s now leads to a different server", l.server.host)
+		return nil, fmt.Errorf("the address %s now points to a different server", l.server.host)
 	}
 	return c, nil
 }
@@ -99,7 +99,7 @@ func (q *questions) describeAsOf(ctx context.Context, schema, table string) (*ro
 // system-versioned table that does not name them, and a hash for each unique index of texts that are too long for it.
 func (c *session) addHidden(ctx context.Context, schema, table string, info *rows.TableInfo) error {
 	where := inCatalog(schema, table)
-	found, err := c.askTexts(ctx, "asking for the hidden columns of "+source.FullName(schema, table), "SELECT TABLE_TYPE, "+
+	found, err := c.askTexts(ctx, "querying the hidden columns of "+source.FullName(schema, table), "SELECT TABLE_TYPE, "+
 		"(SELECT COUNT(DISTINCT INDEX_NAME) FROM information_schema.STATISTICS"+where+" AND INDEX_TYPE = 'HASH' AND ENGINE <> 'MEMORY') FROM information_schema.TABLES"+where)
 	if err != nil || len(found) == 0 {
 		return err
@@ -119,7 +119,7 @@ func (c *session) addHidden(ctx context.Context, schema, table string, info *row
 
 func (c *session) describe(ctx context.Context, schema, table string) (*rows.TableInfo, error) {
 	where := inCatalog(schema, table)
-	doing := fmt.Sprintf("asking for the columns of %s.%s", schema, table)
+	doing := fmt.Sprintf("querying the columns of %s.%s", schema, table)
 	columns, err := c.askTexts(ctx, doing,
 		"SELECT COLUMN_NAME, DATA_TYPE, COLUMN_TYPE, CHARACTER_SET_NAME, COALESCE(DATETIME_PRECISION, 0), GENERATION_EXPRESSION = 'ROW END' FROM information_schema.COLUMNS"+where+" ORDER BY ORDINAL_POSITION")
 	if err != nil || len(columns) == 0 {
@@ -155,7 +155,7 @@ func (c *session) describe(ctx context.Context, schema, table string) (*rows.Tab
 // requireColumns returns a fault if our user has privileges only on columns of a table, so that the catalog hides the others. The server
 // refuses to show the definition to exactly such a user.
 func (c *session) requireColumns(ctx context.Context, schema, table string) error {
-	if _, err := ask(ctx, c.conn, "asking for the definition of a table", "SHOW CREATE TABLE "+quoteName(schema)+"."+quoteName(table)); denied(err) {
+	if _, err := ask(ctx, c.conn, "reading a table definition", "SHOW CREATE TABLE "+quoteName(schema)+"."+quoteName(table)); denied(err) {
 		return columnsFault(schema, table, c.server.user)
 	}
 	return nil
@@ -240,13 +240,13 @@ func (q *questions) sideEffect(ctx context.Context, table string, temporary bool
 	case len(rows) == 0 && temporary:
 		return "", nil
 	case len(rows) == 0:
-		return "user " + q.server.user + " does not see " + table, nil
+		return "user " + q.server.user + " cannot access " + table, nil
 	case rows[0][0] != "BASE TABLE" && rows[0][0] != "SYSTEM VERSIONED" && rows[0][0] != "SEQUENCE":
 		return table + " is a " + strings.ToLower(rows[0][0]), nil
 	case rows[0][1] != "0":
 		return table + " has triggers", nil
 	case rows[0][2] == "0":
-		return "user " + q.server.user + " lacks the privilege TRIGGER, which is required to see whether " + table + " has triggers", nil
+		return "user " + q.server.user + " lacks the privilege TRIGGER, which is required to check whether " + table + " has triggers", nil
 	case q.source.mariaDB(): // never logs the changes that foreign keys make
 		return "", nil
 	}
@@ -274,7 +274,7 @@ func SystemSchemas() []string {
 
 // captured lists the existing tables that a rule captures.
 func (s *Source) captured(ctx context.Context, c *session) ([]string, error) {
-	rows, err := c.askTexts(ctx, "asking for the tables",
+	rows, err := c.askTexts(ctx, "listing the tables",
 		"SELECT TABLE_SCHEMA, TABLE_NAME FROM information_schema.TABLES WHERE TABLE_TYPE IN ('BASE TABLE', 'SYSTEM VERSIONED') ORDER BY 1, 2")
 	if err != nil {
 		return nil, err
@@ -319,7 +319,7 @@ func (s *Source) Describe(ctx context.Context, names []string) (map[string]sourc
 		if info == nil {
 			continue
 		}
-		columns, err := c.askTexts(ctx, "asking for the types of "+name,
+		columns, err := c.askTexts(ctx, "querying the column types of "+name,
 			"SELECT COLUMN_NAME, DATA_TYPE, COLUMN_TYPE, COALESCE(COLLATION_NAME, '') FROM information_schema.COLUMNS"+inCatalog(schema, table))
 		if err != nil {
 			return nil, s.explain(err)

@@ -64,7 +64,7 @@ const onDisk = " NOT IN ('information_schema', 'performance_schema')"
 
 // inspect reads the tables that our user sees, with their columns and keys.
 func (c *checkup) inspect(ctx context.Context) error {
-	ask := func(sql string) ([][]string, error) { return askTexts(ctx, c.conn, "looking at the tables", sql) }
+	ask := func(sql string) ([][]string, error) { return askTexts(ctx, c.conn, "inspecting the tables", sql) }
 	rows, err := ask("SELECT TABLE_SCHEMA, TABLE_NAME, TABLE_TYPE, ENGINE, CREATE_OPTIONS FROM information_schema.TABLES WHERE TABLE_SCHEMA" + onDisk + " ORDER BY 1, 2")
 	if err != nil {
 		return err
@@ -147,7 +147,7 @@ var foreignKeyLine = regexp.MustCompile("(?m)^  CONSTRAINT `((?:[^`]|``)+)` FORE
 func (c *checkup) readForeignKeys(ctx context.Context) error {
 	for i := range c.captured {
 		t := &c.captured[i]
-		rows, err := askTexts(ctx, c.conn, "looking at the foreign keys of "+t.full(), "SHOW CREATE TABLE "+t.quoted())
+		rows, err := askTexts(ctx, c.conn, "reading the foreign keys of "+t.full(), "SHOW CREATE TABLE "+t.quoted())
 		if t.hidden = denied(err); t.hidden {
 			continue
 		}

@@ -102,7 +102,8 @@ func (c *checkup) checkVersion(f facts) bool {
 	const why = "the binlog of this version does not include column names and keys"
 	switch {
 	case c.mariaDB() && !f.atLeast(10, 6):
-		c.Errorf("M01", "backfills cannot read tables on this version, so gaps stay open", "upgrade the server to MariaDB 10.6 or later", "the server at %s is MariaDB %s", f.host, f.version)
+		c.Errorf("M01", "backfills cannot read tables on this version, so missed changes cannot be repaired",
+			"upgrade the server to MariaDB 10.6 or later", "the server at %s is MariaDB %s", f.host, f.version)
 		return false
 	case !c.mariaDB() && !f.atLeast(8, 0):
 		c.Errorf("M01", why, "upgrade the server to MySQL 8.0 or later", "the server at %s is MySQL %s", f.host, f.version)
@@ -115,7 +116,7 @@ func (c *checkup) checkVersion(f facts) bool {
 func (c *checkup) checkNetwork(ctx context.Context) {
 	if !c.server.encrypted {
 		c.Hintf("M26", "others on the network can read the changes, and can impersonate the server",
-			"set tls=verify-full, and ssl-ca to the CA certificate file, in"+c.cfg.Flavour+".url", "the connection is not encrypted")
+			"set tls=verify-full, and ssl-ca to the CA certificate file, in source."+c.cfg.Flavour+".url", "the connection is not encrypted")
 	}
 	c.Okf("M26", "the connection is encrypted")
 	c.checkOneServer(ctx)
@@ -137,11 +138,12 @@ func (c *checkup) checkOneServer(ctx context.Context) {
 	}
 	defer second.close()
 	if second.server.identity != first.identity {
-		c.Errorf("M29", "kafkasync would read the binlog of one server and ask another for the binlog position", "name the server itself in source."+c.cfg.Flavour+".url; "+
-			"if there are several servers, list all of them, not a load balancer or proxy",
+		c.Errorf("M29", "kafkasync would read the binlog from one server, but query the binlog position on a different server",
+			"name the server itself in source."+c.cfg.Flavour+".url; "+
+				"if there are several servers, list all of them, not a load balancer or proxy",
 			"two connections to %s reach different servers", c.server.host)
 	}
-	c.Okf("M29", "all connections lead to the same server")
+	c.Okf("M29", "all connections reach the same server")
 }
 
 // maxClockSkew is by how much the two clocks may differ.
@@ -150,7 +152,7 @@ const maxClockSkew = 2 * time.Second
 // checkClock compares the server's clock with ours.
 func (c *checkup) checkClock(ctx context.Context) {
 	asked := time.Now()
-	rows, err := askTexts(ctx, c.conn, "asking for the time", "SELECT UNIX_TIMESTAMP(NOW(6))")
+	rows, err := askTexts(ctx, c.conn, "reading the server's clock", "SELECT UNIX_TIMESTAMP(NOW(6))")
 	if err != nil {
 		c.failed("M28", err)
 		return
@@ -158,14 +160,14 @@ func (c *checkup) checkClock(ctx context.Context) {
 	answered := time.Now()
 	seconds, err := strconv.ParseFloat(rows[0][0], 64)
 	if err != nil {
-		c.failed("M28", fmt.Errorf("asking for the time: %w", err))
+		c.failed("M28", fmt.Errorf("reading the server's clock: %w", err))
 		return
 	}
 	says := time.UnixMicro(int64(seconds * 1e6))
 	by := max(asked.Sub(says), says.Sub(answered)) // the smallest difference that explains the answer
 	if by > maxClockSkew {
-		c.Warnf("M28", "a message's timestamp (ts) comes from the server's clock, and the pipeline's lag is computed from it", "synchronize "+
-			"the clocks of both machines (NTP)",
+		c.Warnf("M28", "the reported lag is inaccurate, because it is computed from message timestamps (ts), which come from the server's clock",
+			"synchronize the clocks of both machines (NTP)",
 			"the clocks of %s and this machine differ by %s", c.server.name(), by.Round(time.Second))
 	}
 	c.Okf("M28", "the clocks of the server and this machine agree")

@@ -135,12 +135,12 @@ func TestALogThatIsKeptLessLongThanItsVariableSaysIsFound(t *testing.T) {
 		severity    kafkasync.Severity
 		what, fix   string
 	}{
-		{"M13", "8.0.40-azure", 0, variables{seconds: "0"}, fails, "as soon as nobody reads it", "Azure's portal: binlog_expire_logs_seconds=604800"},
+		{"M13", "8.0.40-azure", 0, variables{seconds: "0"}, fails, "as soon as no client is reading it", "Azure's portal: binlog_expire_logs_seconds=604800"},
 		{"M13", "8.0.40-azure", 0, variables{seconds: "604800"}, ok, "7 days", ""},
-		{"M13", "8.0.35", 12 * time.Minute, nil, warns, "only the binlog of the last 12m0s", "docs/hosted.md"},
-		{"M13", "8.0.35", 12 * time.Minute, variables{seconds: "0"}, warns, "only the binlog of the last 12m0s", "docs/hosted.md"},
+		{"M13", "8.0.35", 12 * time.Minute, nil, warns, "binlog files for only the last 12m0s", "docs/hosted.md"},
+		{"M13", "8.0.35", 12 * time.Minute, variables{seconds: "0"}, warns, "binlog files for only the last 12m0s", "docs/hosted.md"},
 		{"M13", "8.0.35", 8 * 24 * time.Hour, nil, ok, "30 days", ""},
-		{"M13", "8.0.35", 49 * time.Hour, variables{seconds: "172800"}, warns, "48h0m0s only", seconds},
+		{"M13", "8.0.35", 49 * time.Hour, variables{seconds: "172800"}, warns, "only 48h0m0s", seconds},
 		{"M13", "8.0.35-27", 0, variables{"binlog_space_limit": "1073741824"}, ok, "only 1024 MiB", "binlog_space_limit = 0"},
 		{"M13", "11.4.5-MariaDB", time.Hour, variables{"binlog_space_limit": "1073741824"}, warns, "only 1024 MiB of binlog, which covers the last 1h0m0s", "binlog_space_limit = 0"},
 		{"M36", "11.4.5-MariaDB", 0, variables{"slave_connections_needed_for_purge": "1"}, ok, "deletes no binlog", "slave_connections_needed_for_purge = 0"},

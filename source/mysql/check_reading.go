@@ -17,7 +17,7 @@ import (
 
 // checkRole gives a hint if the user has all privileges. That is no problem for the pipeline, so it is no warning.
 func (c *checkup) checkRole(ctx context.Context) {
-	rows, err := askTexts(ctx, c.conn, "asking for the privileges", "SHOW GRANTS")
+	rows, err := askTexts(ctx, c.conn, "querying the user's privileges", "SHOW GRANTS")
 	if err != nil {
 		c.failed("M19", err)
 		return
@@ -96,8 +96,8 @@ func (c *checkup) checkFilters(ctx context.Context, from server) {
 	for i := range c.captured {
 		t := &c.captured[i]
 		if only != "" && !lists(only, t.schema) || lists(never, t.schema) {
-			c.Errorf("M15", "changes to the table are not published", "remove binlog_do_db and binlog_ignore_db from "+cmp.Or(c.server.provider().settings(), "the server's option file")+", "+
-				"and restart the server; or capture no table of this database",
+			c.Errorf("M15", "changes to the table are not published", "remove binlog_do_db and binlog_ignore_db from "+cmp.Or(c.server.provider().settings(), "the server's option file")+
+				", and restart the server; or stop capturing the tables of this database",
 				"%s is excluded from the binlog (binlog_do_db=%s, binlog_ignore_db=%s)", t.full(), only, never)
 		}
 	}
@@ -108,7 +108,7 @@ func (c *checkup) checkFilters(ctx context.Context, from server) {
 // pipeline would go on.
 func (c *checkup) checkpoint(ctx context.Context, server *session, end place) place {
 	if c.opts.Checkpoint == nil {
-		c.Okf("M16", "the binlog was not compared with the checkpoint: only a running node knows the checkpoint")
+		c.Okf("M16", "the binlog was not compared with the checkpoint: the checkpoint is available only from a running node")
 		return end
 	}
 	position, err := c.opts.Checkpoint(ctx)
@@ -132,15 +132,15 @@ func (c *checkup) checkpoint(ctx context.Context, server *session, end place) pl
 	switch {
 	case errors.As(err, &behind) && errors.As(err, &lost): // one look does not show whether it is still applying them
 		c.Errorf("M16", "the pipeline waits while the server applies the missing transactions. "+
-			"If the server applies no transaction for "+catchUpTimeout.String()+", the "+
-			"pipeline continues without them, or stops",
+			"If the server makes no progress for "+catchUpTimeout.String()+", the pipeline either stops or continues without "+
+			"the missing transactions",
 			c.command("no action is needed while the pipeline waits; once it has stopped: "+lost.Fix), "the server at %s lacks transactions that the pipeline has already read", behind.host)
 		return end
 	case err != nil:
 		c.failed("M16", err)
 		return end
 	}
-	c.Okf("M16", "the server has the binlog that follows the checkpoint")
+	c.Okf("M16", "the server still has the binlog from the checkpoint onward")
 	return at
 }
 
@@ -200,7 +200,7 @@ func (c *checkup) checkConditions(ctx context.Context, r *reader, t *checkedTabl
 		if fault.Class == kafkasync.Stop {
 			fault.Fix = "correct the condition under touches: in the rule"
 		}
-		c.Warnf("M34", "kafkasync cannot find the touched rows of "+t.full()+" with this condition, so each change resends all "+
+		c.Warnf("M34", "kafkasync cannot select the related rows of "+t.full()+" with this condition under touches, so each change resends all "+
 			"rows of the table", fault.Fix, "%s: %v", fault.What, fault.Err)
 	}
 }

@@ -14,7 +14,7 @@ import (
 // checkReplica checks that the server, if it is a replica, logs the changes of its primary.
 func (c *checkup) checkReplica(ctx context.Context) {
 	status, _ := replicaStatements(c.mariaDB(), c.server)
-	rows, err := askTexts(ctx, c.conn, "asking whether the server is a replica", status)
+	rows, err := askTexts(ctx, c.conn, "checking whether the server is a replica", status)
 	replica := len(rows) > 0 || denied(err) && c.server.variables["gtid_slave_pos"] != ""
 	if replica {
 		c.checkApplied(c.server)
@@ -22,15 +22,15 @@ func (c *checkup) checkReplica(ctx context.Context) {
 	switch {
 	case denied(err):
 		c.Hintf("M11", "a replica must write the changes from its primary to its own binlog", "GRANT "+c.replicaPrivilege()+" ON *.* TO "+c.server.user+";",
-			"whether the server is a replica is unknown: the user lacks the privilege to check")
+			"the user lacks the privilege to check whether the server is a replica")
 	case err != nil:
 		c.failed("M11", err)
 	case !replica:
 		c.Okf("M11", "the server is not a replica")
 	}
 	if name := c.server.unlogged(); name != "" && len(c.source.to.hosts) > 1 && !c.server.on("wsrep_on") && !replica {
-		c.Warnf("M11", "while the server is a replica, its binlog lacks the replicated changes: "+
-			"if the server is promoted before the pipeline has read these changes, the pipeline stops",
+		c.Warnf("M11", "while the server is a replica, its binlog omits the replicated changes. "+
+			"If the server is promoted before the pipeline has read these changes, the pipeline stops",
 			c.server.setAtStart(name+"=ON"), "%s would not log replicated changes as a replica: %s is OFF", c.server.name(), name)
 	}
 }
@@ -89,8 +89,8 @@ func (c *checkup) checkCluster(f facts) {
 			"%s is a member of a Galera cluster, and logs only its own writes: log_slave_updates is OFF", f.name())
 	}
 	if !f.on("wsrep_gtid_mode") {
-		c.Warnf("R08", "each server of the cluster numbers transactions differently: "+
-			"after a failover the stored position is not found, and the pipeline stops",
+		c.Warnf("R08", "each server of the cluster numbers transactions differently. After a failover, "+
+			"the pipeline cannot find its stored position, and stops",
 			inFile("wsrep_gtid_mode=ON, the cluster's wsrep_gtid_domain_id, and a unique gtid_domain_id"), "%s is a member of a "+
 				"Galera cluster, and wsrep_gtid_mode is OFF", f.name())
 	}
@@ -122,7 +122,7 @@ func (c *checkup) checkSemiSync(f facts) {
 		c.Hintf("M33", why, "replicate semi-synchronously, with AFTER_SYNC as the wait point and a long timeout; see docs/mysql.md",
 			"%s does not wait for a replica before it commits", f.name())
 	}
-	c.Okf("M33", "a transaction is committed only when a replica has it")
+	c.Okf("M33", "a transaction commits only after a replica has received it")
 }
 
 // denied reports whether the user lacks a privilege.
@@ -139,8 +139,8 @@ func (c *checkup) checkReaders(ctx context.Context) {
 		n, err := strconv.ParseUint(id, 10, 32)
 		return err == nil && n >= uint64(c.cfg.ServerID) && n < uint64(c.cfg.ServerID)+uint64(nodes)
 	}
-	const why = "the server would repeatedly disconnect one reader in favor of the other"
-	fix := "set source." + c.cfg.Flavour + ".server_id to a number that no server and no other reader has, or omit it"
+	const why = "binlog readers that share a server_id keep disconnecting each other"
+	fix := "set source." + c.cfg.Flavour + ".server_id to a number that no server or other binlog reader uses, or omit it"
 	if nodes > 1 {
 		fix += "; the " + findings.Counted(nodes, "node") + " use consecutive ids, starting at this number"
 	}
@@ -160,8 +160,8 @@ func (c *checkup) checkReaders(ctx context.Context) {
 	}
 	for _, row := range rows {
 		if len(row) > 1 && ours(row[0]) && row[1] != registeredName(c.opts.Application) {
-			c.Errorf("M10", why, fix, "another reader (%q) has the server_id %s", row[1], row[0])
+			c.Errorf("M10", why, fix, "another binlog reader (%q) uses the pipeline's server_id %s", row[1], row[0])
 		}
 	}
-	c.Okf("M10", "no other reader has the pipeline's server_id")
+	c.Okf("M10", "no other binlog reader uses the pipeline's server_id")
 }

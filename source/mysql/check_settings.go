@@ -18,18 +18,20 @@ func (c *checkup) checkLog(f facts) {
 	}
 	c.Okf("M03", "the server writes a binary log")
 	if format := f.variables["binlog_format"]; !f.is("binlog_format", "ROW", "") && format != "" {
-		c.Errorf("M04", "the binlog contains statements instead of rows: the table is resent after each statement, or the pipeline stops",
+		c.Errorf("M04", "the binlog contains statements instead of rows, so each statement either causes the whole table to be resent "+
+			"or stops the pipeline",
 			f.set("open sessions keep the old value: reconnect the application", "binlog_format = 'ROW'"), "binlog_format of %s is %s", of, format)
 	}
 	c.Okf("M04", "the binlog contains rows")
 	if image := f.variables["binlog_row_metadata"]; !f.is("binlog_row_metadata", "FULL") {
-		c.Warnf(c.flavoured("M06", "R02"), "column names and keys come from the current schema: changes written before an ALTER TABLE but read "+
-			"after it are recorded as a gap",
+		c.Warnf(c.flavoured("M06", "R02"), "the binlog omits column names and keys, so kafkasync uses the current schema. "+
+			"Changes that are still unread when an ALTER TABLE runs are recorded as a gap (missed changes)",
 			f.set("", "binlog_row_metadata = 'FULL'"), "binlog_row_metadata of %s is %s", of, image)
 	}
 	c.Okf(c.flavoured("M06", "R02"), "the binlog includes column names")
 	if f.is("server_id", "0") {
-		c.Errorf("M09", "the server does not send its binlog to any reader", f.set("or another number that no other server has", "server_id = 1"), "server_id of %s is 0", of)
+		c.Errorf("M09", "the server does not send its binlog to any reader", f.set("or any number that no other server uses",
+			"server_id = 1"), "server_id of %s is 0", of)
 	}
 	c.Okf("M09", "the server has a server_id")
 	flush := "sync_binlog"
@@ -37,8 +39,8 @@ func (c *checkup) checkLog(f facts) {
 		flush = "innodb_flush_log_at_trx_commit"
 	}
 	if !f.is(flush, "1") {
-		c.Hintf("M35", "if the server's machine crashes, the binlog may lack transactions that were published: all tables are resent, or the "+
-			"pipeline stops", f.set("each commit then waits for the disk", flush+" = 1"),
+		c.Hintf("M35", "if the server's machine crashes, the binlog may lose transactions that were already published. In that case, "+
+			"all tables are resent or the pipeline stops", f.set("each commit then waits for the disk", flush+" = 1"),
 			"%s does not sync its binlog to disk at each commit: %s is %s", of, flush, f.variables[flush])
 	}
 	c.Okf("M35", "the binlog is synced to disk at each commit")
@@ -65,7 +67,7 @@ func (c *checkup) checkPositions(f facts) {
 	const why = "after a failover, the position on the old primary cannot be found on the new primary"
 	if c.mariaDB() {
 		if !f.on("gtid_strict_mode") {
-			c.Warnf("R03", "a server may reuse a sequence number of another server: after a failover, reading may resume at the wrong position",
+			c.Warnf("R03", "two servers may use the same GTID sequence number, so after a failover the pipeline may resume at the wrong position",
 				f.set("", "gtid_strict_mode = ON"), "gtid_strict_mode of %s is OFF", f.name())
 		}
 		c.Okf("R03", "GTID sequence numbers only increase")
@@ -110,14 +112,14 @@ func inspectServer(ctx context.Context, conn *client.Conn, host string) (facts, 
 	// MariaDB sends this prefix before its version, for clients that expect a MySQL.
 	version := strings.TrimPrefix(conn.GetServerVersion(), "5.5.5-")
 	f := facts{host: host, version: version, variables: map[string]string{}}
-	rows, err := askTexts(ctx, conn, "looking at the settings of "+host, variablesSQL)
+	rows, err := askTexts(ctx, conn, "reading the settings of "+host, variablesSQL)
 	if err != nil {
 		return f, err
 	}
 	for _, row := range rows {
 		f.variables[strings.ToLower(row[0])] = row[1]
 	}
-	if rows, err = askTexts(ctx, conn, "asking for the user", "SELECT CURRENT_USER()"); err != nil {
+	if rows, err = askTexts(ctx, conn, "querying the current user", "SELECT CURRENT_USER()"); err != nil {
 		return f, err
 	}
 	f.user = quoteUser(rows[0][0])

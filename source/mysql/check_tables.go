@@ -32,11 +32,11 @@ func (c *checkup) checkRules() {
 	case len(c.captured) > 0:
 		c.Okf("T01", "%s captured", findings.Counted(len(c.captured), "table"))
 	case len(c.tables) == 0:
-		c.Errorf("T01", "the pipeline waits for a matching table", c.grant(c.server.user), "user %s sees no table: no table exists, "+
-			"or the user lacks the privilege SELECT", c.server.user)
+		c.Errorf("T01", "the pipeline waits for a matching table", c.grant(c.server.user), "no table is visible to user %s: "+
+			"either no table exists, or the user lacks the privilege SELECT", c.server.user)
 	case !c.Reported("T01", "M20"): // these have the same cause
-		c.Errorf("T01", "the pipeline waits for a matching table", "correct tables[].match in the config file, create the tables, or let the user see "+
-			"them: GRANT SELECT ON ... TO "+c.server.user,
+		c.Errorf("T01", "the pipeline waits for a matching table", "correct tables[].match in the config file, create the tables, "+
+			"or grant access to them: GRANT SELECT ON ... TO "+c.server.user,
 			"no rule matches any table that is visible to user %s", c.server.user)
 	}
 	if len(left) > 0 {
@@ -48,12 +48,14 @@ func (c *checkup) checkRules() {
 func (c *checkup) unmatched(name string, all []string) {
 	const why = "the rule would never publish anything"
 	if i := slices.IndexFunc(c.tables, func(t checkedTable) bool { return t.full() == name }); i >= 0 {
-		c.Errorf("M20", "the binlog contains changes of base tables only", "match the underlying tables, or remove the rule from the config file", "%s is a %s", name, strings.ToLower(c.tables[i].kind))
+		c.Errorf("M20", "the binlog contains changes of base tables only", "capture the underlying tables instead, "+
+			"or remove the rule from the config file", "%s is a %s", name, strings.ToLower(c.tables[i].kind))
 		return
 	}
 	schema, table := source.SplitName(name)
-	grant := grantTable(schema, table, c.server.user) + " -- if the table exists; else create it, or remove the rule from the config file"
-	c.Errorf("T01", why, findings.MissingTable(name, all, grant), "there is no table %s, or user %s may not see it", name, c.server.user)
+	grant := grantTable(schema, table, c.server.user) + " -- if the table exists; otherwise create it, or remove the rule from the config file"
+	c.Errorf("T01", why, findings.MissingTable(name, all, grant), "there is no table %s, or user %s has no privileges on it",
+		name, c.server.user)
 }
 
 // checkTables checks for each captured table whether its rule can be applied, and which of its changes are not logged.
@@ -74,12 +76,13 @@ func (c *checkup) checkTables() {
 		}
 		if t.partitioned {
 			c.Hintf("M24", "TRUNCATE PARTITION, DROP PARTITION and EXCHANGE PARTITION write no row events to the binlog, "+
-				"and produce no messages; they are recorded as a gap", "", "%s is partitioned", t.full())
+				"so they produce no messages. Each such statement is recorded as a gap (missed changes)", "", "%s is partitioned", t.full())
 		}
 		if t.hidden && !c.server.is("binlog_row_metadata", "FULL") {
-			c.Warnf("M19", "the table is skipped unless the user can see all of its columns, because the binlog does not name the columns",
+			c.Warnf("M19", "the table is skipped unless the user has privileges on all of its columns, "+
+				"because the binlog does not name the columns",
 				grantTable(t.schema, t.name, c.server.user),
-				"user %s has privileges only on columns of %s", c.server.user, t.full())
+				"user %s has only column-level privileges on %s", c.server.user, t.full())
 		}
 		c.checkColumns(t)
 	}
@@ -193,11 +196,11 @@ func (c *checkup) checkKey(t *checkedTable, column *checkedColumn) {
 	const binary = "; -- keep the rest of the column definition; or have consumers fold case before they look rows up"
 	switch {
 	case column.dataType == "float":
-		c.Warnf("M22", "a FLOAT does not equal its printed value: a consumer that looks the row up by that value finds nothing",
+		c.Warnf("M22", "a FLOAT does not exactly equal the decimal value in the message, so a consumer that queries by that value finds no row",
 			fmt.Sprintf("ALTER TABLE %s MODIFY %s DOUBLE NOT NULL; -- or DECIMAL", t.quoted(), quoteName(column.name)), "the key column %q of %s is a %s", column.name, t.full(), column.dataType)
 	case column.storesText() && folds(column.collation):
-		c.Warnf("M22", "'A' and 'a' are one row in the database, but two in Kafka and in a consumer's store: "+
-			"an update that changes only the case leaves a stale row under the old key",
+		c.Warnf("M22", "'A' and 'a' are the same key in the database, but different keys in Kafka and in a consumer's store. "+
+			"An update that changes only the case leaves a stale row under the old key",
 			fmt.Sprintf("ALTER TABLE %s MODIFY %s %s COLLATE %s_bin NOT NULL", t.quoted(), quoteName(column.name), column.columnType, column.charset)+binary,
 			"the key column %q of %s has the collation %s, which is case-insensitive", column.name, t.full(), column.collation)
 	}
@@ -240,16 +243,16 @@ func (c *checkup) checkCascades() {
 	for i := range c.captured {
 		t := &c.captured[i]
 		if refreshes != nil && len(t.cascades) > 0 && refreshes.Refresh(t.full()) > 0 {
-			c.Hintf(id, "the periodic refresh in the table's rule repairs the consumers' copies of these rows", "", "a foreign key changes rows of %s, "+
-				"and the server does not write these changes to the binlog", t.full())
+			c.Hintf(id, "the periodic refresh in the table's rule repairs the consumers' copies of these rows", "", "a foreign key changes "+
+				"rows of %s, but the server does not write these changes to the binlog", t.full())
 			continue
 		}
 		if t.hidden {
-			c.Hintf(id, "rows changed by a cascading foreign key produce no message", grantTable(t.schema, t.name, c.server.user), "user %s may not see the foreign keys of %s", c.server.user, t.full())
+			c.Hintf(id, "rows changed by a cascading foreign key produce no message", grantTable(t.schema, t.name, c.server.user),
+				"user %s lacks the privileges to list the foreign keys of %s", c.server.user, t.full())
 		}
 		for _, link := range t.cascades {
-			c.Warnf(id, "the storage engine changes these rows, and the server does not write the changes to the binlog: "+
-				"no message is sent for them, now or later",
+			c.Warnf(id, "the server does not write cascaded changes to the binlog, so no message is ever sent for them",
 				fmt.Sprintf("ALTER TABLE %s DROP FOREIGN KEY %s; -- then add the foreign key again without %s, and change these rows in the "+
 					"application; or keep the foreign key and set refresh: 1d in the table's rule, which resends all rows once a day; %s",
 					t.quoted(), quoteName(link.name), link.rule, instead), "foreign key %s of %s (%s) changes rows when %s changes", link.name, t.full(), link.rule, link.parent)
@@ -287,8 +290,8 @@ func (c *checkup) checkImages() {
 		lost := slices.DeleteFunc(slices.Clone(lacks), func(name string) bool { return !slices.Contains(key, name) })
 		unknown := slices.DeleteFunc(slices.Clone(lacks), func(name string) bool { return !slices.Contains(touches, name) })
 		if len(unknown) > 0 {
-			c.Errorf("M05", "the dependent rows (touches) of a deleted or updated row cannot be identified, "+
-				"so each such change resends all rows of the dependent tables",
+			c.Errorf("M05", "when a row is updated or deleted, kafkasync cannot identify its related rows, "+
+				"and resends all rows of the related tables instead",
 				full, "binlog_row_image is %s: the binlog does not contain column %s of %s, "+
 					"which is used under touches: in the table's rule", image, strings.Join(unknown, ", "), t.full())
 		}
@@ -296,7 +299,8 @@ func (c *checkup) checkImages() {
 		lacks = c.checkCompared(t, lacks, full)
 		switch {
 		case len(lost) > 0:
-			c.Errorf("M05", "rows without the column cannot be read: the table is resent after each such row, or the pipeline stops", full, "binlog_row_image "+
+			c.Errorf("M05", "a change without the key column cannot be published, "+
+				"so it either causes the whole table to be resent or stops the pipeline", full, "binlog_row_image "+
 				"is %s: the binlog does not contain key column %s of %s", image, strings.Join(lost, ", "), t.full())
 		case len(lacks) > 0:
 			c.Warnf("M05", "the payload lacks the column for deleted rows, and for updates that did not change it", full, "binlog_row_image is %s: the "+
@@ -309,7 +313,7 @@ func (c *checkup) checkImages() {
 					"only the ignored columns (%s)", image, t.full(), strings.Join(ignored, ", "))
 		}
 		if partial && len(json) > 0 {
-			c.Errorf("M07", "rows with a partial update cannot be read: the table is resent after each such row, or the pipeline stops",
+			c.Errorf("M07", "a partial JSON update cannot be decoded, so it either causes the whole table to be resent or stops the pipeline",
 				c.server.set("", "binlog_row_value_options = ''"), "the "+
 					"binlog contains only partial updates of column %s of %s: binlog_row_value_options is %s",
 				strings.Join(json, ", "), t.full(), c.server.variables["binlog_row_value_options"])
@@ -327,7 +331,7 @@ func (c *checkup) checkCompared(t *checkedTable, lacks []string, fix string) []s
 	}
 	compared := slices.DeleteFunc(rules.Compared(t.full()), func(name string) bool { return !slices.Contains(lacks, name) })
 	if len(compared) > 0 {
-		c.Warnf("M05", "each update that writes the column resends the dependent rows (touches), even if the value is unchanged; "+
+		c.Warnf("M05", "each update that writes the column resends the related rows listed under touches, even if the value is unchanged; "+
 			"the column may also be missing from the payload", fix,
 			"binlog_row_image is %s: the binlog does not contain the old value of column %s of %s, "+
 				"which is listed under changed: in the table's rule", c.server.variables["binlog_row_image"], strings.Join(compared, ", "), t.full())

@@ -231,7 +231,7 @@ func TestEachMissingPrivilegeIsGrantedByTheStatementThatItPrints(t *testing.T) {
 			{name: "the user may not read the log", cause: "REVOKE REPLICATION SLAVE ON *.* FROM %[1]s", severity: fails, id: "M19", what: "REPLICATION SLAVE"},
 			{name: "the user may not ask for the end of the log", only: "mysql", cause: "REVOKE REPLICATION CLIENT ON *.* FROM %[1]s", severity: fails, id: "M19", what: "REPLICATION CLIENT"},
 			{name: "the user may not ask for the end of the log of a MariaDB", only: "mariadb", cause: "REVOKE BINLOG MONITOR ON *.* FROM %[1]s", severity: fails, id: "M19", what: "BINLOG MONITOR"},
-			{name: "the user sees no table", cause: "REVOKE SELECT ON %[2]s.* FROM %[1]s", severity: fails, id: "T01", what: "sees no table"},
+			{name: "the user sees no table", cause: "REVOKE SELECT ON %[2]s.* FROM %[1]s", severity: fails, id: "T01", what: "no table is visible to user"},
 		} {
 			if c.only == "" || c.only == server.Flavour() {
 				t.Run(c.name, func(t *testing.T) { newCheckTarget(t, server).provoke(t, c) })
@@ -328,7 +328,7 @@ func TestATableThatABackfillCannotReadIsToldWhatHelps(t *testing.T) {
 		p.do(t, "ALTER TABLE numbered "+other)
 		p.wantNoProblem(t)
 		p.do(t, fmt.Sprintf("REVOKE SELECT ON %s.* FROM %s; GRANT SELECT (id) ON products TO %[2]s; GRANT INSERT ON entries TO %[2]s; GRANT SELECT ON beginnings TO %[2]s", p.database, p.user))
-		p.do(t, p.wantProblem(t, warns, "M34", "may not read the rows of "+p.table("entries")).Fix)
+		p.do(t, p.wantProblem(t, warns, "M34", "is not allowed to read the rows of "+p.table("entries")).Fix)
 		p.wantNoProblem(t)
 	})
 }
@@ -358,7 +358,7 @@ func TestColumnsThatTheUserMayNotSeeAreShownToItByTheGrantThatIsPrinted(t *testi
 		if _, err := s.Head(t.Context(), sourcetest.Fresh()); err != nil {
 			t.Fatal(err)
 		}
-		wantFault(t, s.Uncovered()[p.table("keyed")], kafkasync.Wait, "only on columns", "GRANT SELECT ON")
+		wantFault(t, s.Uncovered()[p.table("keyed")], kafkasync.Wait, "only column-level privileges", "GRANT SELECT ON")
 		r, err := s.Read(t.Context())
 		if err != nil {
 			t.Fatal(err)
@@ -366,10 +366,10 @@ func TestColumnsThatTheUserMayNotSeeAreShownToItByTheGrantThatIsPrinted(t *testi
 		defer r.Close()
 		for table := range p.rules.payload {
 			_, err := r.Next(t.Context(), source.Page{Table: table, Limit: 1}, new(source.Batch))
-			wantFault(t, err, kafkasync.Wait, "only on columns of "+table, "GRANT SELECT ON")
+			wantFault(t, err, kafkasync.Wait, "only column-level privileges on "+table, "GRANT SELECT ON")
 		}
 		for _, f := range p.problems(t) {
-			if strings.Contains(f.What, "only on columns") {
+			if strings.Contains(f.What, "only column-level privileges") {
 				p.do(t, statement(f.Fix))
 			}
 		}
@@ -446,7 +446,7 @@ func TestForeignKeysThatTheUserMayNotSeeAreShownToItByTheGrantThatIsPrinted(t *t
 	p.rules.payload[p.table("parts")] = nil
 	found := p.check(t)
 	at := slices.IndexFunc(found, func(f kafkasync.Finding) bool { return f.ID == "R09" })
-	if at < 0 || found[at].Severity != kafkasync.SeverityOK || !strings.Contains(found[at].What, "may not see the foreign keys of "+p.table("parts")) {
+	if at < 0 || found[at].Severity != kafkasync.SeverityOK || !strings.Contains(found[at].What, "lacks the privileges to list the foreign keys of "+p.table("parts")) {
 		t.Fatalf("got %+v, want a hint that nobody could look", found)
 	}
 	p.do(t, found[at].Fix)
@@ -528,8 +528,8 @@ func TestEachSettingOfTheServerIsCuredByTheStatementThatItPrints(t *testing.T) {
 				severity: warns, id: "M08", what: "gtid_mode",
 			},
 			{name: "numbers that go back", only: mysql.MariaDB, cause: "SET GLOBAL gtid_strict_mode = OFF", severity: warns, id: "R03", what: "gtid_strict_mode"},
-			{name: "a log of two days", cause: "SET GLOBAL binlog_expire_logs_seconds = 172800", severity: warns, id: "M13", what: "48h0m0s only"},
-			{name: "a log of a minute", cause: "SET GLOBAL binlog_expire_logs_seconds = 60", severity: fails, id: "M13", what: "1m0s only"},
+			{name: "a log of two days", cause: "SET GLOBAL binlog_expire_logs_seconds = 172800", severity: warns, id: "M13", what: "only 48h0m0s"},
+			{name: "a log of a minute", cause: "SET GLOBAL binlog_expire_logs_seconds = 60", severity: fails, id: "M13", what: "only 1m0s"},
 		} {
 			if c.only == "" || c.only == server.Flavour() {
 				t.Run(c.name, func(t *testing.T) { newCheckTarget(t, server).provoke(t, c) })
@@ -541,7 +541,7 @@ func TestEachSettingOfTheServerIsCuredByTheStatementThatItPrints(t *testing.T) {
 			db.connect(t)
 			db.run(t, "SET timestamp = UNIX_TIMESTAMP() + 600") // the next file is begun long after the server's start
 			purge(t, db)
-			p.wantProblem(t, warns, "M13", "has only the binlog of the last")
+			p.wantProblem(t, warns, "M13", "has binlog files for only the last")
 		})
 	})
 }
@@ -609,7 +609,7 @@ func TestAWrongServerIsTold(t *testing.T) {
 			t.Errorf("got %+v, want M02 alone", found)
 		}
 		p.cfg.Flavour, p.cfg.URL = server.Flavour(), "mysql://cdc@127.0.0.1:1/"
-		if found := p.problems(t); len(found) != 1 || found[0].ID != "M19" || !strings.Contains(found[0].What, "nothing listens") {
+		if found := p.problems(t); len(found) != 1 || found[0].ID != "M19" || !strings.Contains(found[0].What, "nothing is listening") {
 			t.Errorf("got %+v, want M19 alone", found)
 		}
 	})
@@ -675,14 +675,14 @@ func TestHowLongRDSKeepsItsLogIsTold(t *testing.T) {
 	guard("cannot read the retention period")
 	all := p.check(t)
 	hint := slices.IndexFunc(all, func(f kafkasync.Finding) bool { return f.ID == "M14" })
-	if hint < 0 || !strings.Contains(all[hint].What, "is unknown") {
+	if hint < 0 || !strings.Contains(all[hint].What, "lacks the privilege to check") {
 		t.Fatalf("got %+v, want M14 to say what the user may not ask", all)
 	}
 	p.do(t, statement(all[hint].Fix))
 	guard("after they were written")
 	p.provoke(t, problemCase{severity: fails, id: "M14", what: "deletes its binlog"})
 	guard("older than 7 days")
-	p.provoke(t, problemCase{severity: warns, id: "M14", what: "12 hours only", cause: "CALL mysql.rds_set_configuration('binlog retention hours', 12)"})
+	p.provoke(t, problemCase{severity: warns, id: "M14", what: "only 12 hours", cause: "CALL mysql.rds_set_configuration('binlog retention hours', 12)"})
 }
 
 // ofTheManual returns the settings for semi-synchronous replication that docs/mysql.md gives. They are switched off, since the
@@ -740,7 +740,7 @@ func TestWhetherAServerWaitsForAReplicaIsTold(t *testing.T) {
 		p.do(t, "SET GLOBAL "+prefix+"_wait_point = AFTER_COMMIT; SET GLOBAL "+prefix+"_enabled = ON")
 		defer p.do(t, "SET GLOBAL "+prefix+"_enabled = OFF") // before a commit waits for a replica
 		p.do(t, statement(p.wantProblem(t, warns, "M33", "commits before it waits").Fix))
-		told("only when a replica has it")
+		told("only after a replica has received it")
 	}, start)
 }
 
@@ -817,7 +817,7 @@ func TestACheckpointIsComparedWithWhatTheServerHas(t *testing.T) {
 				t.Errorf("got %+v, want the way out", found)
 			}
 			at = source.Position("nonsense")
-			if f := p.problems(t); len(f) != 1 || f[0].ID != "M16" || !strings.Contains(f[0].What, "a different kind of server") {
+			if f := p.problems(t); len(f) != 1 || f[0].ID != "M16" || !strings.Contains(f[0].What, "a different kind of database") {
 				t.Errorf("got %+v, want a position that cannot be read", f)
 			}
 		})
@@ -847,7 +847,7 @@ func TestAReplicaHasToLogWhatItGets(t *testing.T) {
 			p.cfg.URL = strings.Replace(p.cfg.URL, replica.Addr(), replica.Addr()+","+primary.Addr(), 1)
 			p.wantProblem(t, fails, "M11", "the standby at "+replica.Addr())
 			p.cfg.URL = strings.Replace(p.cfg.URL, ","+primary.Addr(), ",127.0.0.1:1", 1)
-			p.wantProblem(t, fails, "M19", "nothing listens")
+			p.wantProblem(t, fails, "M19", "nothing is listening")
 			wantWritableRead(t, primary, replica)
 		})
 	}

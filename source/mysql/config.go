@@ -47,7 +47,7 @@ func (c Config) address() (*address, error) {
 		return nil, fmt.Errorf("mysql source: the flavour %q is not known, want %s or %s", c.Flavour, MySQL, MariaDB)
 	}
 	if c.ServerID == 0 {
-		return nil, c.fault("server_id is not set", "set server_id to a number that no server and no other binlog reader has")
+		return nil, c.fault("server_id is not set", "set server_id to a number that no server or other binlog reader uses")
 	}
 	to, err := parseURL(c.URL)
 	if err != nil {
@@ -192,7 +192,7 @@ func readQuery(query string) (map[string]string, error) {
 			return nil, fmt.Errorf("the URL has the unknown setting %q, want one of %s", name, strings.Join(known, ", "))
 		}
 		if len(all) != 1 || all[0] == "" {
-			return nil, fmt.Errorf("want one value for %s", name)
+			return nil, fmt.Errorf("the URL parameter %s must have exactly one value", name)
 		}
 		settings[name] = all[0]
 	}
@@ -265,7 +265,7 @@ func renewedSecurity(now security, url string, log *slog.Logger) *renewed.Files[
 		return to.tls, nil
 	}
 	return renewed.New(now, read, func(err error) {
-		log.Warn("the TLS files in source.mysql.url cannot be used now; their previous contents stay in use", "err", err)
+		log.Warn("the TLS files in source.mysql.url cannot be reloaded; the previously loaded versions stay in use", "err", err)
 	})
 }
 

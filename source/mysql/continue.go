@@ -115,8 +115,8 @@ func continuesMariaDB(ctx context.Context, c *session, from place) error {
 // appliedFault returns the fault for a server that has applied more than was read, and has logged none of it.
 func appliedFault(host, setting string) *kafkasync.Fault {
 	return &kafkasync.Fault{
-		Class: kafkasync.Stop, What: fmt.Sprintf("the server at %s has applied transactions that the pipeline has not read yet, "+
-			"and has not written them to its binlog: %s is OFF", host, setting),
+		Class: kafkasync.Stop, What: fmt.Sprintf("the server at %s applied transactions without writing them to its binlog, "+
+			"so the pipeline cannot read them: %s is OFF", host, setting),
 		Risk: "the changes of these transactions", Fix: "point the URL at a server that has these transactions in its binlog; or " + inFile(setting+"=ON") + ", and then " + fixAnew,
 	}
 }
@@ -124,7 +124,7 @@ func appliedFault(host, setting string) *kafkasync.Fault {
 // ownNumber returns the number with which a MariaDB signs its transactions; 0 if others sign theirs with it, too, as in a Galera
 // cluster.
 func (c *session) ownNumber(ctx context.Context) (uint32, error) {
-	const doing = "asking for the server's server_id"
+	const doing = "reading the server's server_id"
 	rows, err := c.askTexts(ctx, doing, "SELECT @@global.server_id, (SELECT VARIABLE_VALUE FROM information_schema.GLOBAL_VARIABLES WHERE VARIABLE_NAME = 'WSREP_ON')")
 	if err != nil || rows[0][1] == "ON" {
 		return 0, err
@@ -147,7 +147,7 @@ func (c *session) lacks(ctx context.Context, at gtid.MariaPosition) (ids []gtid.
 		return nil, history, replicated, fmt.Errorf("reading the binlog's GTID state: %w", err)
 	}
 	if replicated, err = gtid.ParseMariaPosition(rows[0][1]); err != nil {
-		return nil, history, replicated, fmt.Errorf("asking for the server's replication position: %w", err)
+		return nil, history, replicated, fmt.Errorf("reading the server's replication position: %w", err)
 	}
 	// A server knows where a domain ended, although its log lacks that, if it was made from a backup, or has not logged what it applied. It
 	// sends its log from there. If the domain ended later than we have read, the log lacks what we still need.

@@ -28,7 +28,7 @@ func (c *coverage) note(ctx context.Context, at place, cause string, tables ...s
 
 func (c *coverage) warn(ctx context.Context, g source.Gap) {
 	if c.warned.isNew(g.Table + " " + g.Cause) {
-		c.log.WarnContext(ctx, "changes of a table are missing", "table", g.Table, "noticed", string(g.To), "cause", g.Cause)
+		c.log.WarnContext(ctx, "some changes of a table were not published", "table", g.Table, "noticed", string(g.To), "cause", g.Cause)
 	}
 }
 

@@ -62,7 +62,7 @@ func (o *omissions) note(table string, why error) bool {
 // warn is note, and also writes a new reason to the program's log.
 func (o *omissions) warn(ctx context.Context, log *slog.Logger, table string, why error) {
 	if o.note(table, why) {
-		log.WarnContext(ctx, "a table cannot be published, and is skipped: its changes are missing", "table", table, "err", why)
+		log.WarnContext(ctx, "skipping a table that cannot be published; consumers do not receive its changes", "table", table, "err", why)
 	}
 }
 
@@ -224,7 +224,8 @@ func (c *coverage) abandon(ctx context.Context, at place) error {
 		case rules.Mentions(known.Table), slices.Contains(SystemSchemas(), schema):
 			known.Table = ""
 		default:
-			why := &kafkasync.Fault{What: "no rule in the config file mentions the table any more", Fix: "restore the table's rule, or run kafkasync table forget"}
+			why := &kafkasync.Fault{What: "the table no longer matches any rule in the config file",
+				Fix: "restore the table's rule, or run kafkasync table forget"}
 			if c.omitted.note(known.Table, why) {
 				c.log.WarnContext(ctx, "a captured table is no longer published", "table", known.Table, "err", why)
 			}

@@ -162,7 +162,7 @@ func TestATableWithoutARuleHasAGapWhenItsRuleIsBack(t *testing.T) {
 		some := []route.Rule{{Match: db.prefix() + "t"}, {Match: db.prefix() + "skipped", Skip: true}}
 		s := db.open(t, fileOf(t, some...))
 		p = db.reads(t, s, p.pos, p.memory)
-		p.wantLeftOut(t, s, map[string]string{"u": "no rule in the config file mentions the table"})
+		p.wantLeftOut(t, s, map[string]string{"u": "no longer matches any rule in the config file"})
 		p.wantCovered(t, "t", "u")
 		db.run(t, "INSERT INTO u VALUES (1)", "INSERT INTO t VALUES (1)")
 		p.wants(t, "t c id=1")

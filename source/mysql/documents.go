@@ -83,7 +83,7 @@ func (c *documentConn) Belongs(ctx context.Context, checkpoint source.Position) 
 	case at.kind == kindFile:
 		return at.file.server == c.session.server.uuid, nil
 	case len(c.source.to.hosts) > 1:
-		rows, err := c.session.askTexts(ctx, "asking whether the server accepts writes", "SELECT @@global.read_only")
+		rows, err := c.session.askTexts(ctx, "checking whether the server accepts writes", "SELECT @@global.read_only")
 		if err != nil || refusesWrites(rows[0][0]) {
 			return false, err
 		}

@@ -118,7 +118,7 @@ func (s *documentStatement) chooseNotations(ctx context.Context) error {
 		return nil
 	}
 	none := "(NULL" + strings.Repeat(", NULL", len(s.key)-1) + ")" // the server would read the row of an example while it plans
-	rows, err := s.c.session.askTexts(ctx, "asking which columns hold JSON",
+	rows, err := s.c.session.askTexts(ctx, "checking which columns contain JSON",
 		"SELECT "+strings.Join(questions, ", ")+" FROM (SELECT 1) one LEFT JOIN (SELECT * FROM ("+s.text.With(none)+") q LIMIT 0) q ON FALSE")
 	if err != nil {
 		return err

@@ -88,7 +88,7 @@ func (s *Source) begin(ctx context.Context, d *dump, from server, at place) (err
 		err = d.command(command)
 	}
 	if err != nil {
-		return fmt.Errorf("asking for the binlog: %w", err)
+		return fmt.Errorf("requesting the binlog: %w", err)
 	}
 	return nil
 }
@@ -189,7 +189,7 @@ func (s *Source) dumpFault(d *dump, from server, err error) error {
 	var answer *mysql.MyError
 	if errors.As(err, &answer) && slices.Contains([]uint16{mysql.ER_ACCESS_DENIED_ERROR, mysql.ER_SPECIFIC_ACCESS_DENIED_ERROR}, answer.Code) {
 		return &kafkasync.Fault{
-			Class: kafkasync.Wait, What: fmt.Sprintf("user %s may not read the binlog of %s", s.to.user, from.host), Err: answer,
+			Class: kafkasync.Wait, What: fmt.Sprintf("user %s is not allowed to read the binlog of %s", s.to.user, from.host), Err: answer,
 			Fix: fmt.Sprintf("GRANT REPLICATION SLAVE, %s ON *.* TO %s;", s.clientPrivilege(), from.user),
 		}
 	}

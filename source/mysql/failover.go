@@ -83,7 +83,7 @@ func (c *session) holds(ctx context.Context, mariaDB bool, end place) (bool, err
 func (s *Source) dividedFault(one, other string) error {
 	return &kafkasync.Fault{
 		Class: kafkasync.Wait, What: fmt.Sprintf("the servers at %s and %s both accept writes, and each has transactions that the other lacks", one, other),
-		Fix: fmt.Sprintf("make the former primary read-only (SET GLOBAL read_only = ON), or remove it from source.%s.url", s.cfg.Flavour),
+		Fix: fmt.Sprintf("make the old primary read-only (SET GLOBAL read_only = ON), or remove it from source.%s.url", s.cfg.Flavour),
 	}
 }
 

@@ -65,7 +65,7 @@ func oldPrimaryComesBack(t *testing.T, old *database, replaced *devstack.MySQL, 
 	checkpoint := func(context.Context) (source.Position, error) { return again.pos, nil }
 	found := mysql.Check(t.Context(), cfg, old.selector(columns{"t": nil}), mysql.CheckOptions{Pipeline: "shop", Checkpoint: checkpoint})
 	if !slices.ContainsFunc(found, func(f kafkasync.Finding) bool {
-		return f.ID == "M16" && strings.Contains(f.What, "has the binlog that follows")
+		return f.ID == "M16" && strings.Contains(f.What, "has the binlog from the checkpoint onward")
 	}) {
 		t.Errorf("got %+v, want that the server which is read has what follows the checkpoint", found)
 	}

@@ -39,8 +39,8 @@ func grantTable(schema, table, user string) string {
 
 // columnsFault returns the fault for a table of which the catalog shows our user too few columns.
 func columnsFault(schema, table, user string) *kafkasync.Fault {
-	return faults.Wait(fmt.Sprintf("user %s has privileges only on columns of %s, "+
-		"and cannot see all columns that the table's key and rule need", user, source.FullName(schema, table)),
+	return faults.Wait(fmt.Sprintf("user %s has only column-level privileges on %s, "+
+		"which do not include all columns that the primary key and the table rule use", user, source.FullName(schema, table)),
 		grantTable(schema, table, user)+" -- or on each column that the primary key and the rule use")
 }
 
@@ -112,8 +112,8 @@ func logFault(text string) (fault *kafkasync.Fault, lost bool) {
 		return stop("the binlog contains transactions without a GTID, which a GTID position cannot identify",
 			"the changes of these transactions", fixGTIDs+" then "+fixAnew), false
 	case has("same server_uuid/server_id", "same server_uuid", "same server_id"):
-		return faults.Wait("another binlog reader has the pipeline's server_id",
-			"set server_id to a number that no server and no other reader has; no action is needed if a node was just replaced"), false
+		return faults.Wait("another binlog reader uses the pipeline's server_id",
+			"set server_id to a number that no server or other binlog reader uses; no action is needed if a node was just replaced"), false
 	case has("Binary log is not open"):
 		return faults.Wait("the server writes no binary log", fixNoLog), false
 	case has("max_allowed_packet"):
@@ -121,7 +121,8 @@ func logFault(text string) (fault *kafkasync.Fault, lost bool) {
 	case has("bogus data", "truncated in the middle", "checksum", "crc check", "corrupt"):
 		return stop("the server cannot read its own binlog", "the changes in the damaged file", fixAnew), true
 	}
-	return stop("the server does not send its binlog", "changes after the last checkpoint", "see the server's message; if the cause cannot be fixed, "+fixAnew), false
+	return stop("the server refuses to send its binlog",
+		"changes after the last checkpoint", "see the server's message; if the cause cannot be fixed, "+fixAnew), false
 }
 
 // purgedFault returns the fault for log that the server has no more. What is missing may grow while the pipeline waits, so it is no part of
@@ -148,7 +149,7 @@ func lostFault(missing error) *kafkasync.Fault {
 func otherServerFault(host, why string) *kafkasync.Fault {
 	return &kafkasync.Fault{
 		Class: kafkasync.Stop, What: fmt.Sprintf("the server at %s is not the server that the binlog was read from: %s", host, why),
-		Risk: "this server's changes do not continue from the last checkpoint",
+		Risk: "changes may be missed, because the last checkpoint is not a position in this server's binlog",
 		Fix:  "correct the URL; or, if this server replaces the previous one, " + fixAnew,
 	}
 }
@@ -228,7 +229,7 @@ func (s *Source) tlsFault(err error) *kafkasync.Fault {
 	url := fmt.Sprintf("source.%s.url", s.cfg.Flavour)
 	switch {
 	case errors.As(err, &host):
-		return faults.Wait("the server's certificate is not for the host "+host.Host,
+		return faults.Wait("the server's certificate is not valid for the host "+host.Host,
 			"use a name from the certificate as the host in "+url+", or give the server a certificate for this host; tls=verify-ca does not check the name")
 	case errors.As(err, &unknown):
 		return faults.Wait("the server's certificate is not signed by a trusted CA",
@@ -252,7 +253,8 @@ func (s *Source) networkFault(err error) *kafkasync.Fault {
 	var timeout net.Error
 	switch {
 	case errors.Is(err, syscall.ECONNREFUSED):
-		return &kafkasync.Fault{What: "nothing listens at the server's address", Fix: "start the server, or correct host and port in " + url, Unreachable: true}
+		return &kafkasync.Fault{What: "nothing is listening at the server's address",
+			Fix: "start the server, or correct host and port in " + url, Unreachable: true}
 	case errors.As(err, &dns):
 		fault := &kafkasync.Fault{What: fmt.Sprintf("the name %s cannot be resolved", dns.Name), Unreachable: true}
 		if dns.IsNotFound {

@@ -243,7 +243,7 @@ func TestStatementsInPlaceOfRowsStop(t *testing.T) {
 				if strings.HasPrefix(statement, "CREATE") {
 					table = "made"
 				}
-				wantStop(t, p.fails(t), "a statement that changed "+db.prefix()+table, "binlog_format = 'ROW'", anew)
+				wantStop(t, p.fails(t), "a change of "+db.prefix()+table+" was written to the binlog as a statement", "binlog_format = 'ROW'", anew)
 			})
 		}
 	})

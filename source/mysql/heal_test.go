@@ -405,7 +405,7 @@ func TestAPrimaryThatHasNotLoggedWhatItAppliedIsReadOnIfAllOfThatWasRead(t *test
 		t.Fatal(err)
 	}
 	db.run(t, "SET GLOBAL gtid_slave_pos = '0-77-100'", "SET gtid_seq_no = 101", "INSERT INTO t VALUES (2)")
-	wantStop(t, db.openError(t, "mariadb:0-77-99", p.memory), "has not written them to its binlog: log_slave_updates is OFF")
+	wantStop(t, db.openError(t, "mariadb:0-77-99", p.memory), "without writing them to its binlog, so the pipeline cannot read them: log_slave_updates is OFF")
 	p = db.reopen(t, columns{"t": nil}, "mariadb:0-77-100", p.memory)
 	p.wants(t, "t c id=2")
 	p.wantGaps(t)

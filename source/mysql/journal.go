@@ -120,7 +120,7 @@ func (j *journal) other(ctx context.Context, e *events.Event) error {
 		}
 		return j.coverage.skip(ctx, j.at, &kafkasync.Fault{
 			Class: kafkasync.Stop, What: fmt.Sprintf("the binlog contains an event of kind %d (%s), "+
-				"which this version of kafkasync does not know", kind, kind),
+				"which this version of kafkasync does not support", kind, kind),
 			Risk: "the rows that the event may contain", Fix: "install a newer version of kafkasync; or " + fixAnew,
 		}, tables...)
 	}
@@ -322,7 +322,8 @@ func (j *journal) change(b *source.Batch, d *definition, old, row []source.Value
 // missingKeyFault returns the fault for a row of which the log lacks a column of the message's key.
 func missingKeyFault(table, column string) *kafkasync.Fault {
 	return &kafkasync.Fault{
-		Class: kafkasync.Stop, What: fmt.Sprintf("the binlog does not contain column %q of a row of %s, which is part of the message key", column, table),
+		Class: kafkasync.Stop, What: fmt.Sprintf("the binlog does not contain column %q of a row of %s, but the message key needs that column",
+			column, table),
 		Risk: "the change of this row",
 		Fix: fixSetting("binlog_row_image = 'FULL'") + "; for changes already in the binlog, remove the column from key: and payload: " +
 			"in the rule until they are read; or " + fixAnew,

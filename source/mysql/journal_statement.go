@@ -84,7 +84,7 @@ func (j *journal) madeByServer(sql string) bool {
 func statementFault(table, outline string) *kafkasync.Fault {
 	return &kafkasync.Fault{
 		Class: kafkasync.Stop, Err: errors.New(outline),
-		What: fmt.Sprintf("the binlog contains a statement that changed %s, but not the changed rows", table),
+		What: fmt.Sprintf("a change of %s was written to the binlog as a statement instead of as rows", table),
 		Risk: "the rows of " + table + " that this statement changed",
 		Fix:  "SET GLOBAL binlog_format = 'ROW' (" + orHosted + "), and reconnect all clients, since sessions keep the old value; then " + fixAnew,
 	}

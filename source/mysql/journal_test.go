@@ -316,7 +316,7 @@ func TestTheCausesOfError1236AreToldApart(t *testing.T) {
 		"binlog truncated in the middle of event; consider out of disk space on source; the first event 'binlog.000001' at 4": {kafkasync.Stop, "cannot read its own binlog", true},
 		"event read from binlog did not pass crc check; the first event 'binlog.000001' at 4":                                 {kafkasync.Stop, "cannot read its own binlog", true},
 		"Cannot replicate anonymous transaction when AUTO_POSITION = 1, at file binlog.1, position 4":                         {kafkasync.Stop, "without a GTID", false},
-		"something that nobody has thought of":                                                                                {kafkasync.Stop, "does not send its binlog", false},
+		"something that nobody has thought of":                                                                                {kafkasync.Stop, "refuses to send its binlog", false},
 	} {
 		if got, lost := logFault(text); lost != want.lost || got.Class != want.class || !strings.Contains(got.What, want.what) || got.Fix == "" {
 			t.Errorf("%q: got %v (lost: %t), want %+v", text, got, lost, want)

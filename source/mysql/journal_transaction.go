@@ -211,12 +211,12 @@ func (j *journal) advance(e *events.Event) error {
 	switch j.at.kind {
 	case kindMySQL:
 		if j.tx.id.Number == 0 {
-			return errors.New("decoding the binlog: a transaction without a GTID")
+			return errors.New("decoding the binlog: a transaction has no GTID")
 		}
 		j.at.set.Add(j.tx.id)
 	case kindMariaDB:
 		if j.tx.maria == (gtid.MariaID{}) {
-			return errors.New("decoding the binlog: a transaction without a GTID")
+			return errors.New("decoding the binlog: a transaction has no GTID")
 		}
 		j.at.maria.Add(j.tx.maria)
 	case kindFile:

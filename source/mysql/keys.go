@@ -94,7 +94,7 @@ func firstIndex(ctx context.Context, conn *client.Conn, table string, names []st
 	case 1:
 		return names[0], nil
 	}
-	rows, err := askTexts(ctx, conn, "asking for the indexes of "+table, "SHOW INDEX FROM "+table)
+	rows, err := askTexts(ctx, conn, "listing the indexes of "+table, "SHOW INDEX FROM "+table)
 	if err != nil && !hasCode(err, mysql.ER_NO_SUCH_TABLE) {
 		return "", err
 	}

@@ -258,7 +258,7 @@ func (r *reader) refused(ctx context.Context, p *plan, page source.Page, err err
 	}
 	if denied {
 		return &kafkasync.Fault{
-			Class: kafkasync.Wait, What: fmt.Sprintf("user %s may not read the rows of %s", r.source.to.user, page.Table),
+			Class: kafkasync.Wait, What: fmt.Sprintf("user %s is not allowed to read the rows of %s", r.source.to.user, page.Table),
 			Fix: fmt.Sprintf("GRANT SELECT ON %s TO %s;", p.name, r.session.server.user),
 		}
 	}
@@ -269,7 +269,7 @@ func (r *reader) refused(ctx context.Context, p *plan, page source.Page, err err
 func (r *reader) unseenFault(table string) error {
 	schema, name := source.SplitName(table)
 	return &kafkasync.Fault{
-		Class: kafkasync.Wait, What: fmt.Sprintf("there is no table %s, or user %s may not see it", table, r.source.to.user),
+		Class: kafkasync.Wait, What: fmt.Sprintf("there is no table %s, or user %s has no privileges on it", table, r.source.to.user),
 		Fix: grantTable(schema, name, r.session.server.user) + " -- if the table exists",
 	}
 }

@@ -35,7 +35,7 @@ func (r *reader) enter(ctx context.Context, p *plan, page source.Page) error {
 		return err
 	}
 	// The server sends a TIMESTAMP in the session's zone, where an hour comes twice when summer time ends. So the zone is its present offset.
-	const doing = "asking for the server's time zone"
+	const doing = "reading the server's time zone"
 	rows, err := r.session.askTexts(ctx, doing, "SELECT TIMESTAMPDIFF(MINUTE, UTC_TIMESTAMP(), NOW())")
 	if err != nil {
 		return err
@@ -67,7 +67,8 @@ var refusedTable = regexp.MustCompile("['`]([^'`]+)['`]$")
 // subqueryFault returns the fault for a condition that reads a table or a column which our user may not read.
 func (r *reader) subqueryFault(page source.Page, answer *mysql.MyError) error {
 	fault := &kafkasync.Fault{
-		Class: kafkasync.Wait, What: fmt.Sprintf("user %s may not read all tables and columns that a condition on %s uses", r.source.to.user, page.Table), Err: answer,
+		Class: kafkasync.Wait, What: fmt.Sprintf("user %s lacks SELECT on a table or column used in a WHERE condition on %s",
+			r.source.to.user, page.Table), Err: answer,
 		Fix: "GRANT SELECT ON ... TO " + r.session.server.user + "; -- for each table of the condition",
 	}
 	refused := refusedTable.FindStringSubmatch(answer.Message)

@@ -68,7 +68,7 @@ func (o order) by() string {
 // first of them in the index, which they do not for (a, b) > (1, 2).
 func (o order) after(last []string) (string, error) {
 	if len(last) != len(o) {
-		return "", errors.New("the key has a different number of columns")
+		return "", errors.New("the table's key now has a different number of columns")
 	}
 	condition := ""
 	for i := range slices.Backward(o) {

@@ -248,7 +248,7 @@ func (r *reader) prepare(ctx context.Context, p *plan, sql string) (*client.Stmt
 		return nil, err
 	}
 	if len(stmt.RawColumnFields) < len(p.list) {
-		return nil, fmt.Errorf("the server sends %d columns, want %d", len(stmt.RawColumnFields), len(p.list))
+		return nil, fmt.Errorf("the server sent %d columns, want %d", len(stmt.RawColumnFields), len(p.list))
 	}
 	if sent := stmt.RawColumnFields[:len(p.list)]; !slices.EqualFunc(p.fields, sent, bytes.Equal) {
 		return stmt, p.bind(sent)
@@ -301,7 +301,7 @@ func (r *packetBuffer) next(conn *client.Conn) error {
 		return err
 	}
 	if len(*r) == 0 {
-		return errors.New("the server sends an empty packet")
+		return errors.New("the server sent an empty packet")
 	}
 	if (*r)[0] == mysql.ERR_HEADER {
 		return conn.HandleErrorPacket(*r)
@@ -361,7 +361,7 @@ func (c *session) run(ctx context.Context, stmt *client.Stmt, packet *packetBuff
 					return stmt.Close()
 				}
 			default:
-				return fmt.Errorf("the server sends a row that begins with %#x", (*packet)[0])
+				return fmt.Errorf("the server sent a row that begins with %#x", (*packet)[0])
 			}
 		}
 	})

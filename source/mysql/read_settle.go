@@ -71,7 +71,7 @@ func (r *reader) settle(ctx context.Context) error {
 // committing lists the transactions that have a GTID and are not committed yet. Any MySQL with GTIDs shows them as
 // "uuid:7#12:8#13, uuid:tag:9#14", where the numbers after # are those of the sessions.
 func (c *session) committing(ctx context.Context) ([]string, error) {
-	rows, err := c.askTexts(ctx, "asking which transactions are being committed", "SELECT @@global.gtid_owned")
+	rows, err := c.askTexts(ctx, "checking which transactions are being committed", "SELECT @@global.gtid_owned")
 	if err != nil {
 		return nil, err
 	}
@@ -95,7 +95,7 @@ type acknowledgements struct{ waiting, ended int }
 // acknowledged reads these counts. A MySQL without GTIDs shows nothing else of the transactions that are in its log and
 // not committed.
 func (c *session) acknowledged(ctx context.Context) (a acknowledgements, err error) {
-	const doing = "asking which transactions wait for a replica"
+	const doing = "checking which transactions are waiting for a replica"
 	counts := map[string]*int{
 		"Rpl_semi_sync_source_wait_sessions": &a.waiting, "Rpl_semi_sync_source_yes_tx": &a.ended, "Rpl_semi_sync_source_no_tx": &a.ended,
 		"Rpl_semi_sync_master_wait_sessions": &a.waiting, "Rpl_semi_sync_master_yes_tx": &a.ended, "Rpl_semi_sync_master_no_tx": &a.ended,

@@ -86,7 +86,7 @@ func (s *Source) Reach(ctx context.Context) error {
 		return nil // it has answered, be it with a refusal
 	}
 	if err != nil {
-		return fmt.Errorf("reaching the server: %w", err)
+		return fmt.Errorf("connecting to the server: %w", err)
 	}
 	c.close()
 	return nil
@@ -120,13 +120,13 @@ func (s *Source) Guard(ctx context.Context, from source.Position, since time.Tim
 		return kept, err
 	}
 	if server.managed.hidden {
-		kept.Data = "changes that RDS deletes from its binlog in the meantime. User " + server.user + " cannot read the retention period: GRANT " +
-			"SELECT ON mysql.rds_configuration TO " + server.user
+		kept.Data = "changes that RDS deletes from its binlog before the pipeline reads them. " +
+			"User " + server.user + " cannot read the retention period: GRANT SELECT ON mysql.rds_configuration TO " + server.user
 		return kept, nil
 	}
 	retention, err := server.retention()
 	if err != nil {
-		return kept, fmt.Errorf("asking how long the server keeps its binlog: %w", err)
+		return kept, fmt.Errorf("reading the server's binlog retention period: %w", err)
 	}
 	kept.Data = server.atRisk(retention)
 	if retention > 0 && time.Since(since) > retention/2 {

@@ -28,10 +28,10 @@ func (c *checkup) checkRetention(f facts) {
 	}
 	kept, err := f.retention()
 	if err != nil {
-		c.failed("M13", fmt.Errorf("reading how long %s keeps its binlog: %w", f.name(), err))
+		c.failed("M13", fmt.Errorf("reading the binlog retention period of %s: %w", f.name(), err))
 		return
 	}
-	const why = "if kafkasync is down for longer, the changes in between can no longer be read, and a gap is recorded"
+	const why = "if kafkasync is down for longer than the binlog is kept, the unread changes are lost and recorded as a gap"
 	settings := []string{"binlog_expire_logs_seconds = 604800"}
 	if days := f.variables["expire_logs_days"]; !c.mariaDB() && days != "" && days != "0" { // only one of the two can be set
 		settings = []string{"expire_logs_days = 0", settings[0]}
@@ -42,17 +42,17 @@ func (c *checkup) checkRetention(f facts) {
 	early := f.purgedAt > 0 && f.purgedAt < min(cmp.Or(kept, goodRetention), goodRetention)
 	switch {
 	case f.purgesAtOnce():
-		c.Errorf("M13", why, fix, "Azure deletes the binlog of %s as soon as nobody reads it: binlog_expire_logs_seconds is 0", f.name())
+		c.Errorf("M13", why, fix, "Azure deletes the binlog of %s as soon as no client is reading it: binlog_expire_logs_seconds is 0", f.name())
 	case kept > 0 && kept < minRetention:
-		c.Errorf("M13", why, fix, "%s keeps its binlog for %s only", f.name(), kept)
+		c.Errorf("M13", why, fix, "%s keeps its binlog for only %s", f.name(), kept)
 	case early && limit != "":
 		c.Warnf("M13", why, more, "%s keeps only %s of binlog, which covers the last %s", f.name(), limit, f.purgedAt)
 	case early:
 		c.Warnf("M13", why, "configure the provider, or the job that purges the binlog, to keep 7 days (see docs/hosted.md). "+
 			"No action is needed if the binlog was purged only once, or its retention has since been raised",
-			"%s has only the binlog of the last %s, although its retention settings allow more", f.name(), f.purgedAt)
+			"%s has binlog files for only the last %s, although its retention settings allow more", f.name(), f.purgedAt)
 	case kept > 0 && kept < goodRetention:
-		c.Warnf("M13", why, fix, "%s keeps its binlog for %s only", f.name(), kept)
+		c.Warnf("M13", why, fix, "%s keeps its binlog for only %s", f.name(), kept)
 	case limit != "":
 		c.Hintf("M13", "after a period of heavy writes, the binlog covers less time than its retention period", more, "%s keeps only %s of binlog", f.name(), limit)
 	case kept == 0:
@@ -81,15 +81,15 @@ func (c *checkup) checkManaged(f facts) {
 	switch {
 	case f.managed.hidden:
 		c.Hintf("M14", why, "GRANT SELECT ON mysql.rds_configuration TO "+f.user+"; -- or check it yourself: CALL mysql.rds_show_configuration;",
-			"how long RDS keeps the binlog of %s is unknown: the user lacks the privilege to check", f.host)
+			"the user lacks the privilege to check how long RDS keeps the binlog of %s", f.host)
 	case f.managed.hours == "" && f.provider() == aurora:
 		c.Errorf("M14", why, fix, "Aurora may delete its binlog at any time, and usually does within a day")
 	case f.managed.hours == "":
 		c.Errorf("M14", why, fix, "RDS deletes its binlog as soon as RDS itself no longer needs it")
 	case err != nil:
-		c.failed("M14", fmt.Errorf("asking how long RDS keeps the binlog: %w", err))
+		c.failed("M14", fmt.Errorf("reading the binlog retention period of RDS: %w", err))
 	case hours < 24:
-		c.Warnf("M14", why, fix, "RDS keeps its binlog for %d hours only", hours)
+		c.Warnf("M14", why, fix, "RDS keeps its binlog for only %d hours", hours)
 	default:
 		c.Okf("M14", "RDS keeps its binlog for %d hours", hours)
 	}
@@ -106,7 +106,8 @@ type managed struct {
 // askManaged asks RDS how long it keeps its log. Any other server answers that it has no such table, or that our user may
 // not read it.
 func askManaged(ctx context.Context, conn *client.Conn, folder string) managed {
-	rows, err := askTexts(ctx, conn, "asking how long RDS keeps the binlog", "SELECT value FROM mysql.rds_configuration WHERE name = 'binlog retention hours'")
+	rows, err := askTexts(ctx, conn, "reading the binlog retention period of RDS",
+		"SELECT value FROM mysql.rds_configuration WHERE name = 'binlog retention hours'")
 	switch {
 	case err == nil && len(rows) == 1:
 		return managed{is: true, hours: rows[0][0]}

@@ -111,7 +111,7 @@ func (m *monitor) askCommitted(ctx context.Context, c *session) error {
 	const long = time.Minute
 	waited := m.semiSync.learn(done)
 	if waited >= long && m.uncommitted < long {
-		m.log.WarnContext(ctx, "the position does not advance until a replica acknowledges the next transactions, "+
+		m.log.WarnContext(ctx, "the pipeline's binlog position cannot advance until a replica acknowledges the pending transactions, "+
 			"or rpl_semi_sync_source_timeout expires", "since", waited.Round(time.Second))
 	}
 	m.uncommitted = waited
@@ -120,7 +120,7 @@ func (m *monitor) askCommitted(ctx context.Context, c *session) error {
 
 // committed asks how far the server has committed.
 func (c *session) committed(ctx context.Context, mariaDB bool) (committed, error) {
-	const doing = "asking which transactions the server has committed"
+	const doing = "checking which transactions the server has committed"
 	if !mariaDB {
 		rows, err := c.askTexts(ctx, doing, "SELECT @@global.gtid_executed")
 		if err != nil {

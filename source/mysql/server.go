@@ -39,7 +39,7 @@ func (s *Source) identify(ctx context.Context, conn *client.Conn, host string) (
 	if s.mariaDB() {
 		who, gtidMode = "CONCAT_WS('/', @@global.server_id, @@hostname, @@port, @@datadir)", "'ON'"
 	}
-	rows, err := askTexts(ctx, conn, "asking for the server's identity",
+	rows, err := askTexts(ctx, conn, "identifying the server",
 		"SELECT "+who+", @@global.read_only, "+gtidMode+", @@global.lower_case_table_names, @@global.log_bin, CURRENT_USER()")
 	if err != nil {
 		return server{}, err
@@ -58,7 +58,7 @@ func (s *Source) identify(ctx context.Context, conn *client.Conn, host string) (
 		return found, nil
 	}
 	if found.uuid, err = gtid.ParseUUID(found.identity); err != nil {
-		return server{}, fmt.Errorf("asking for the server's identity: server_uuid: %w", err)
+		return server{}, fmt.Errorf("identifying the server: server_uuid: %w", err)
 	}
 	return found, nil
 }
@@ -113,14 +113,14 @@ func (s server) before(major, minor int) bool {
 func (c *session) end(ctx context.Context, mariaDB bool) (place, error) {
 	switch {
 	case mariaDB:
-		text, err := c.askTexts(ctx, "asking for the end of the binlog", "SELECT @@global.gtid_binlog_pos")
+		text, err := c.askTexts(ctx, "reading the current binlog position", "SELECT @@global.gtid_binlog_pos")
 		if err != nil {
 			return place{}, err
 		}
 		at, err := gtid.ParseMariaPosition(text[0][0])
 		return place{kind: kindMariaDB, maria: at}, err
 	case c.server.gtid:
-		text, err := c.askTexts(ctx, "asking for the end of the binlog", "SELECT @@global.gtid_executed")
+		text, err := c.askTexts(ctx, "reading the current binlog position", "SELECT @@global.gtid_executed")
 		if err != nil {
 			return place{}, err
 		}
@@ -141,7 +141,7 @@ func (c *session) purged(ctx context.Context, mariaDB bool) (gtid.Set, error) {
 	if mariaDB {
 		return gtid.Set{}, nil
 	}
-	const doing = "asking for the purged GTIDs"
+	const doing = "reading the purged GTIDs"
 	text, err := c.askTexts(ctx, doing, "SELECT @@global.gtid_purged")
 	if err != nil {
 		return gtid.Set{}, err
@@ -155,16 +155,16 @@ func (c *session) purged(ctx context.Context, mariaDB bool) (gtid.Set, error) {
 
 // logEnd returns the file that the server writes its log to, and how far it is.
 func (c *session) logEnd(ctx context.Context, mariaDB bool) (file string, at uint64, err error) {
-	rows, err := c.askTexts(ctx, "asking for the end of the binlog", c.server.showStatus(mariaDB))
+	rows, err := c.askTexts(ctx, "reading the current binlog position", c.server.showStatus(mariaDB))
 	if err != nil {
 		return "", 0, err
 	}
 	if len(rows) == 0 || len(rows[0]) < 2 {
-		return "", 0, fmt.Errorf("asking for the end of the binlog: the server reports no binlog position")
+		return "", 0, fmt.Errorf("reading the current binlog position: the server reports no binlog position")
 	}
 	at, err = strconv.ParseUint(rows[0][1], 10, 64)
 	if err != nil {
-		return "", 0, fmt.Errorf("asking for the end of the binlog: %w", err)
+		return "", 0, fmt.Errorf("reading the current binlog position: %w", err)
 	}
 	return rows[0][0], at, nil
 }
@@ -179,7 +179,7 @@ type role struct {
 
 // role asks for the role of a server.
 func (c *session) role(ctx context.Context, mariaDB bool) (r role, err error) {
-	rows, err := c.askTexts(ctx, "asking for the role of the server", `SHOW GLOBAL VARIABLES WHERE Variable_name IN
+	rows, err := c.askTexts(ctx, "checking whether the server is a primary", `SHOW GLOBAL VARIABLES WHERE Variable_name IN
 		('read_only', 'rpl_semi_sync_source_enabled', 'rpl_semi_sync_master_enabled', 'log_replica_updates', 'log_slave_updates')`)
 	if err != nil {
 		return role{}, err
@@ -211,7 +211,7 @@ func (c *session) role(ctx context.Context, mariaDB bool) (r role, err error) {
 // replicates reports whether a MySQL applies the changes of others.
 func (c *session) replicates(ctx context.Context) (bool, error) {
 	statement, _ := replicaStatements(false, facts{version: c.server.version})
-	result, err := ask(ctx, c.conn, "asking whether the server is a replica", statement)
+	result, err := ask(ctx, c.conn, "checking whether the server is a replica", statement)
 	if err != nil || result.Resultset == nil {
 		return false, err
 	}
@@ -227,7 +227,8 @@ func (c *session) replicates(ctx context.Context) (bool, error) {
 
 // appliesOnMariaDB is replicates for a MariaDB, also in a Galera cluster. Everybody may see these counters, unlike SHOW REPLICA STATUS.
 func (c *session) appliesOnMariaDB(ctx context.Context) (bool, error) {
-	rows, err := c.askTexts(ctx, "asking whether the server is a replica", "SHOW GLOBAL STATUS WHERE Variable_name IN ('Slaves_running', 'wsrep_cluster_size')")
+	rows, err := c.askTexts(ctx, "checking whether the server is a replica",
+		"SHOW GLOBAL STATUS WHERE Variable_name IN ('Slaves_running', 'wsrep_cluster_size')")
 	return slices.ContainsFunc(rows, func(row []string) bool { return countsOthers(row[0], row[1]) }), err
 }
 
@@ -244,8 +245,8 @@ func (r role) idle() bool { return r.applies && r.readOnly }
 // unloggedFault returns the fault for a server that applies the changes of others and does not log them.
 func unloggedFault(host, setting string) *kafkasync.Fault {
 	return &kafkasync.Fault{
-		Class: kafkasync.Wait, What: fmt.Sprintf("the server at %s replicates changes from other servers and does not write "+
-			"them to its binlog: %s is OFF", host, setting),
+		Class: kafkasync.Wait, What: fmt.Sprintf("the server at %s replicates changes from other servers but does not write them to "+
+			"its binlog: %s is OFF", host, setting),
 		Risk: "the replicated changes", Fix: inFile(setting+"=ON") + ", or read from the primary" + thenBackfill,
 	}
 }

@@ -49,7 +49,7 @@ func TestTLS(t *testing.T) {
 				{"127.0.0.1", "tls=verify-ca" + ca, ""},
 				{"127.0.0.1", "tls=required", ""},
 				{"127.0.0.1", "", ""}, // preferred
-				{"127.0.0.1", "tls=verify-full" + ca, "the server's certificate is not for the host 127.0.0.1"},
+				{"127.0.0.1", "tls=verify-full" + ca, "the server's certificate is not valid for the host 127.0.0.1"},
 				{"localhost", "tls=verify-full", "not signed by a trusted CA"},
 				{"127.0.0.1", "tls=verify-ca", "not signed by a trusted CA"},
 				{"localhost", "tls=verify-full&ssl-ca=" + url.QueryEscape(strangers), "not signed by a trusted CA"},

@@ -16,7 +16,7 @@ import (
 	"github.com/kafkasync/kafkasync/source/trace"
 )
 
-const tracing = "tracing the query"
+const tracing = "analyzing the query's dependencies"
 
 // Trace implements source.Tracer.
 func (s *Source) Trace(ctx context.Context, q source.Query) (t *source.Trace, err error) {

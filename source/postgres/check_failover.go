@@ -116,24 +116,26 @@ func (c *checkup) checkWaiting(replicated bool, physical []physicalSlot, listed 
 		return c.server.set(setting{name: "synchronized_standby_slots", value: strings.Join(alive, ", "), remark: remark})
 	}
 	for _, name := range listed {
-		state := "is not read by a standby"
+		state := "no standby is reading"
 		if !slices.ContainsFunc(physical, func(p physicalSlot) bool { return p.Name == name }) {
 			state = "is not a standby's slot"
 		}
 		if !slices.Contains(alive, name) {
 			c.heldByStandby = true
-			c.Errorf("P22", "the server sends kafkasync nothing until that standby reconnects", waitFor("or start the standby"), "synchronized_standby_slots names %s, which %s", name, state)
+			c.Errorf("P22", "the server sends no changes to kafkasync until a standby reads that slot",
+				waitFor("or start the standby"), "synchronized_standby_slots names %s, which %s", name, state)
 		}
 	}
 	if !replicated || len(listed) > 0 {
 		return
 	}
-	const why = "changes may be published before the standby has received them; after a failover to that standby the database lacks them, " +
-		"and no message reports the loss"
+	const why = "changes may be published before the standby has received them. A failover to that standby then loses these changes, " +
+		"and consumers are not notified"
 	const what = "synchronized_standby_slots is empty"
 	if len(alive) == 0 {
 		c.Warnf("P22", why, "SELECT pg_create_physical_replication_slot('standby_1'); "+
-			"-- then primary_slot_name = 'standby_1' on the standby, and synchronized_standby_slots = 'standby_1' here", "%s, and no standby has a slot", what)
+			"-- then primary_slot_name = 'standby_1' on the standby, and synchronized_standby_slots = 'standby_1' on the primary",
+			"%s, and no standby has a slot", what)
 		return
 	}
 	c.Warnf("P22", why, waitFor(""), "%s", what)
@@ -230,7 +232,7 @@ func (c *checkup) checkCopies(standbys []standby) {
 
 // What it means if no standby has a copy of the slot, and what helps before 17.
 const (
-	whyUncopied = "after a failover the new primary has no such slot: a gap is recorded, and all tables have to be resent"
+	whyUncopied = "after a failover, the slot is missing on the new primary, so changes are missed and all tables have to be resent"
 	fixUncopied = "upgrade to Postgres 17 or later; or keep the slot on standbys with the extension pg_failover_slots, " +
 		"or as a permanent slot under slots: in Patroni; see " + hostedPage
 )
@@ -246,7 +248,8 @@ func (c *checkup) hintUnlisted(ctx context.Context, conn *pgx.Conn) {
 	if err := conn.QueryRow(ctx, followedSQL).Scan(&followed); err != nil {
 		c.failed("P23", classify(err, "looking for standbys"))
 	} else if followed {
-		c.Hintf("P23", whyUncopied, fixUncopied, "the server has a standby, and Postgres %d does not copy slot %s to it", c.server.Version/10000, c.source.cfg.Slot)
+		c.Hintf("P23", whyUncopied, fixUncopied, "the server has a standby, but Postgres %d does not copy slot %s to it",
+			c.server.Version/10000, c.source.cfg.Slot)
 	}
 }
 
@@ -256,7 +259,7 @@ func (c *checkup) checkPatroni() {
 	if !c.server.Patroni {
 		return
 	}
-	const why = "a gap is recorded at each restart, and all tables have to be resent"
+	const why = "each restart causes a gap (missed changes), and all tables have to be resent"
 	fix := fmt.Sprintf("patronictl edit-config # add if missing: ignore_slots: [{name: %s, type: logical, database: %q, plugin: pgoutput}]",
 		c.source.cfg.Slot, c.server.Database)
 	if c.server.Version >= failoverVersion && (c.slot == nil || c.slot.Failover) { // later releases spare a slot with the option failover
@@ -339,6 +342,6 @@ func (c *checkup) inspectStandby(ctx context.Context, settings *pgx.ConnConfig, 
 	if err == nil {
 		s.Slot, err = findSlot(ctx, conn, c.source.cfg.Slot)
 	}
-	s.Err = classify(err, "looking at the standby")
+	s.Err = classify(err, "inspecting the standby")
 	return s
 }

@@ -59,7 +59,7 @@ func TestWhatKeepsABackfillFromReadingIsCuredByTheStatementThatBothPrint(t *test
 		name, cause, table, where string
 		id, what                  string
 	}{
-		{"no SELECT", items, "public.items", "", "P32", "may not read public.items: the role lacks SELECT"},
+		{"no SELECT", items, "public.items", "", "P32", "is not allowed to read public.items: the role lacks SELECT"},
 		{"SELECT on other columns", items + "GRANT SELECT (id) ON items TO %[1]s;", "public.items", "", "P32", "lacks SELECT"},
 		{"no USAGE on its schema", items + granted + "CREATE SCHEMA own; ALTER TABLE items SET SCHEMA own;", "own.items", "", "P32", "lacks USAGE"},
 		{"row-level security", items + granted + fmt.Sprintf(hidden, "items"), "public.items", "", "P32", "row-level security"},
@@ -73,7 +73,7 @@ func TestWhatKeepsABackfillFromReadingIsCuredByTheStatementThatBothPrint(t *test
 		{"no SELECT on the table of a subquery", items + granted + tags, "public.items", tagged, "P32", "permission denied for table tags"},
 		{
 			"row-level security in a subquery", items + granted + tags + "GRANT SELECT ON tags TO %[1]s; " + fmt.Sprintf(hidden, "tags"),
-			"public.items", tagged, "P32", "all tables and columns that a condition on public.items uses",
+			"public.items", tagged, "P32", "a table or column used in a WHERE condition on public.items",
 		},
 		{"no index", "CREATE TABLE items (id int NOT NULL, name text); INSERT INTO items VALUES (1), (2), (3); " + granted, "public.items", "", "P33", "cannot be read"},
 		{"an index over a column that may be NULL", "CREATE TABLE items (id int UNIQUE, name text); INSERT INTO items VALUES (1), (2), (3); " + granted, "public.items", "", "P33", "NOT NULL"},

@@ -65,7 +65,7 @@ func inspectServer(ctx context.Context, conn *pgx.Conn) (serverFacts, error) {
 	s.PasswordLeft = time.Duration(passwordSeconds) * time.Second
 	s.SenderTimeout = time.Duration(timeoutMS) * time.Millisecond
 	s.SlotIdle = time.Duration(idleSeconds) * time.Second
-	return s, classify(err, "looking at the server")
+	return s, classify(err, "inspecting the server")
 }
 
 // requireRelease refuses a server whose log this package cannot read. Other databases speak the protocol too, with another name in version().
@@ -73,7 +73,8 @@ func (s *serverFacts) requireRelease() *kafkasync.Fault {
 	if s.Version >= 140000 && strings.HasPrefix(s.VersionText, "PostgreSQL") {
 		return nil
 	}
-	return faults.Wait("the server is "+s.VersionText+", and kafkasync requires Postgres 14 or later", "upgrade the server to Postgres 14 or later")
+	return faults.Wait("the server is "+s.VersionText+", but kafkasync requires Postgres 14 or later",
+		"upgrade the server to Postgres 14 or later")
 }
 
 // requireLogical refuses a server whose log does not hold what identifies a row.
@@ -145,7 +146,7 @@ func (c *checkup) checkSettings() {
 	c.refused("P02", s.requireLogical())
 	c.Okf("P02", "wal_level is logical")
 	if s.Encoding == "SQL_ASCII" {
-		c.Warnf("P28", "the server does not know the encoding of its text; text that is not UTF-8 cannot be published",
+		c.Warnf("P28", "SQL_ASCII does not enforce an encoding, and text that is not UTF-8 cannot be published",
 			fmt.Sprintf("CREATE DATABASE %s ENCODING 'UTF8' TEMPLATE template0; -- then pg_dump into it",
 				quoteName(s.Database+"_utf8")), "the encoding of database %s is SQL_ASCII", s.Database)
 	}
@@ -170,7 +171,8 @@ func (c *checkup) checkKeeping() {
 	s := c.server
 	p, keep := s.provider(), s.keepLog(50<<10, "as much as the disk can spare")
 	if p.drops != "" {
-		c.Hintf("P20", "a gap is then recorded, and backfills resend all tables", "do not leave the pipeline paused or stopped for long; see "+hostedPage,
+		c.Hintf("P20", "if the slot is dropped, changes are missed, and all tables have to be resent",
+			"do not leave the pipeline paused or stopped for long; see "+hostedPage,
 			"%s drops an inactive slot %s", p.name, p.drops)
 	}
 	switch {
@@ -178,7 +180,7 @@ func (c *checkup) checkKeeping() {
 	case s.SlotKeepMB < 0:
 		c.Warnf("P20", "while kafkasync is down, the server retains WAL until the disk is full", keep, "max_slot_wal_keep_size has no limit")
 	case s.SlotKeepMB < minSlotKeepMB:
-		c.Warnf("P20", "the slot is lost, and a gap recorded, once kafkasync lags by more than this size", keep,
+		c.Warnf("P20", "if kafkasync lags by more than this size, the server invalidates the slot, and changes are missed", keep,
 			"max_slot_wal_keep_size is only %d MB", s.SlotKeepMB)
 	}
 	c.Okf("P20", "the server retains up to %d MB of WAL for a slot", s.SlotKeepMB)
@@ -187,7 +189,7 @@ func (c *checkup) checkKeeping() {
 		return
 	}
 	if s.SlotIdle > 0 && s.SlotIdle < minSlotIdle {
-		c.Warnf("P21", "the slot is lost, and a gap recorded, once kafkasync has been down for that long",
+		c.Warnf("P21", "if kafkasync is down for longer than this timeout, the server invalidates the slot, and changes are missed",
 			s.set(setting{name: "idle_replication_slot_timeout", value: "259200", remark: "that is three days; or use 0 (no timeout), " +
 				"and rely on max_slot_wal_keep_size"}),
 			"idle_replication_slot_timeout is only %v", s.SlotIdle)
@@ -260,7 +262,7 @@ func (c *checkup) checkSynchronous(ctx context.Context, conn *pgx.Conn) {
 	err := conn.QueryRow(ctx, "SELECT current_setting('synchronous_standby_names'), coalesce(current_setting('synchronized_standby_slots', true), '')").
 		Scan(&standbys, &awaited)
 	if err != nil {
-		c.failed("P31", classify(err, "asking for synchronous replication"))
+		c.failed("P31", classify(err, "reading the synchronous replication settings"))
 		return
 	}
 	if strings.Contains(standbys, "*") {
@@ -273,10 +275,11 @@ func (c *checkup) checkSynchronous(ctx context.Context, conn *pgx.Conn) {
 		c.Okf("P31", "rows become visible to queries at about the time that their messages are published")
 		return
 	}
-	fix := "set the rules' delay to more than a standby's longest downtime, " +
+	fix := "set delay in the table rules to more than a standby's longest downtime, " +
 		"so that the delay message (a second copy of each change) corrects the stale rows"
 	if c.server.Version >= failoverVersion {
-		fix = "set synchronized_standby_slots to the slots of these standbys, so that messages wait for them too; or " + fix
+		fix = "set synchronized_standby_slots to the slots of these standbys, " +
+			"so that changes are published only after the standbys have received them; or " + fix
 	}
 	c.Hintf("P31", "while a standby is down, messages are published before their rows are visible, so consumers load the old rows",
 		fix, "commits wait for standbys (synchronous_standby_names is %s), but kafkasync publishes the changes without waiting", standbys)

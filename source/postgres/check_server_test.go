@@ -141,7 +141,7 @@ func TestAServerThatIsDownIsTheOnlyFinding(t *testing.T) {
 	s := ownServer(t, nil)
 	p := admit(t, s.url("postgres"))
 	s.stop(t)
-	f := p.diagnosed(t, fails, "P04", "nothing listens")
+	f := p.diagnosed(t, fails, "P04", "nothing is listening")
 	if all := p.check(t); len(all) != 1 || !strings.Contains(f.Fix, "start Postgres") {
 		t.Errorf("got %+v, want the one finding to start Postgres", all)
 	}

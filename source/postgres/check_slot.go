@@ -59,7 +59,7 @@ func (c *checkup) checkHeadroom() {
 		if d := s.lasts(time.Now()); d > 0 {
 			left += fmt.Sprintf(" (%s at the server's write rate since the slot became inactive)", d)
 		}
-		c.Warnf("P20", "the slot is then lost, and a gap is recorded", raise(4*c.server.SlotKeepMB),
+		c.Warnf("P20", "once the slot is invalidated, its unread changes are lost and recorded as a gap", raise(4*c.server.SlotKeepMB),
 			"slot %s is %s behind, and the server invalidates the slot after another %s", s.Name, bytesText(s.Retained), left)
 	case noDanger, pinned, extended: // these lose nothing
 	}
@@ -85,7 +85,7 @@ const checkpointWait = 2 * time.Second
 func (c *checkup) checkCheckpoint(ctx context.Context, conn *pgx.Conn) {
 	if c.opts.Checkpoint == nil || c.identity.system == "" { // without an identity, P04 has reported the reason
 		if c.slot != nil {
-			c.Okf("P18", "the slot was not compared with the checkpoint: only a running node knows the checkpoint")
+			c.Okf("P18", "the slot was not compared with the checkpoint: the checkpoint is available only from a running node")
 		}
 		return
 	}
@@ -184,7 +184,7 @@ func (c *checkup) transactionProblem(t openTransaction) {
 	if t.PID == 0 {
 		fix = "ROLLBACK PREPARED " + quoteText(t.Prepared) + "; -- in its database; or COMMIT PREPARED"
 	}
-	c.Warnf("P27", "creating the slot waits until the transaction ends", fix, "a transaction is open: %s", t.Holder)
+	c.Warnf("P27", "the slot cannot be created until the transaction ends", fix, "a transaction is open: %s", t.Holder)
 }
 
 // checkUnread reports slots that a removed pipeline may have left behind. They may also belong to another kafkasync that is
@@ -207,18 +207,18 @@ func (c *checkup) checkUnread(ctx context.Context, conn *pgx.Conn) {
 		if slices.Contains(c.opts.Pipelines, pipeline) { // its slot in the file is another one, and `pipeline drop` would drop that
 			c.Warnf("P30", why,
 				fmt.Sprintf("-- drop the old slot once the pipeline streams from its new slot, "+
-					"unless another kafkasync reads the old slot: SELECT pg_drop_replication_slot(%s);", quoteText(name)),
-				"slot %s is inactive: pipeline %s has a different slot in the config file", name, pipeline)
+					"unless another kafkasync instance reads the old slot: SELECT pg_drop_replication_slot(%s);", quoteText(name)),
+				"slot %s is inactive: the config file now sets a different slot for pipeline %s", name, pipeline)
 			continue
 		}
 		c.Warnf("P30", why,
 			fmt.Sprintf("if the slot belongs to a pipeline that was renamed or removed from the config file: start kafkasync, "+
-				"then kafkasync pipeline drop %s --yes; if the slot belongs to another kafkasync: start that instance", pipeline),
+				"then kafkasync pipeline drop %s --yes; if the slot belongs to another kafkasync instance: start that instance", pipeline),
 			"slot %s is inactive, and no pipeline in the config file uses it", name)
 	}
 	if len(others) > 0 {
 		c.Hintf("P30", why, "start the slot's reader; or drop the slot, if its pipeline was removed from the config file or now uses another slot",
 			"slot %s is currently inactive, and no pipeline in the config file uses it", findings.Names(others))
 	}
-	c.Okf("P30", "no slot of another pipeline is inactive")
+	c.Okf("P30", "there are no inactive slots of other pipelines")
 }

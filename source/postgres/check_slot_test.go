@@ -53,7 +53,7 @@ func TestTheSlotAndTheServerAreComparedWithTheCheckpoint(t *testing.T) {
 	p := admit(t, sharedDatabase(t))
 	p.do(t, fmt.Sprintf(`CREATE PUBLICATION shop FOR TABLE products WITH (publish_via_partition_root = true);
 		SELECT pg_create_logical_replication_slot('%s', 'pgoutput');`, p.cfg.Slot))
-	if got := p.said(t, "P18"); !strings.Contains(got, "only a running node knows") {
+	if got := p.said(t, "P18"); !strings.Contains(got, "available only from a running node") {
 		t.Errorf("without a node: got %q, want that nothing was compared", got)
 	}
 	p.options.Checkpoint = func(context.Context) (source.Position, error) { return "", errors.New("no node answers") }
@@ -109,7 +109,7 @@ func TestTheSlotAndTheServerAreComparedWithTheCheckpoint(t *testing.T) {
 	if got := p.said(t, "P15"); got != "" {
 		t.Errorf("got %q beside the error, want it taken back", got)
 	}
-	if fix := p.diagnosed(t, fails, "P15", "does not exist any more").Fix; !strings.HasPrefix(fix, "kafkasync recover shop --new-slot") {
+	if fix := p.diagnosed(t, fails, "P15", "no longer exists").Fix; !strings.HasPrefix(fix, "kafkasync recover shop --new-slot") {
 		t.Errorf("got the fix %q, want the command", fix)
 	}
 }

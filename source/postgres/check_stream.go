@@ -38,7 +38,7 @@ func (c *checkup) checkSpill(ctx context.Context, conn *pgx.Conn) {
 	var memory string
 	var raised bool
 	if err := conn.QueryRow(ctx, spillSQL, c.slot.Name).Scan(&transactions, &spilled, &total, &memory, &raised); err != nil {
-		c.failed("P25", classify(err, "asking how much was decoded"))
+		c.failed("P25", classify(err, "reading the slot's decoding statistics"))
 		return
 	}
 	if spilled > total/10 && !raised { // the counts stay when the setting is raised, and only a superuser may reset them
@@ -72,7 +72,7 @@ func (c *checkup) checkHeartbeat(ctx context.Context, conn *pgx.Conn) {
 			"role %s lacks the privilege to write the heartbeat", c.server.Role)
 		return
 	case !errors.Is(err, pgx.ErrNoRows):
-		c.failed("P26", classify(err, "looking at the heartbeat's function"))
+		c.failed("P26", classify(err, "checking the privilege to write the heartbeat"))
 		return
 	}
 	switch {

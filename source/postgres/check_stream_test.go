@@ -71,7 +71,7 @@ func TestAPublicationMadeAnewIsFoundByTheHeartbeat(t *testing.T) {
 	p := admit(t, sharedDatabase(t))
 	p.withSlot(t)
 	p.do(t, "DROP PUBLICATION shop; INSERT INTO products VALUES (1, 'a');")
-	p.diagnosed(t, fails, "P07", "the publication shop does not exist any more")
+	p.diagnosed(t, fails, "P07", "the publication shop no longer exists")
 	p.do(t, "CREATE PUBLICATION shop FOR TABLE products WITH (publish_via_partition_root = true);")
 	before := p.at(t, 0)
 	p.options.Pipeline = "shop"

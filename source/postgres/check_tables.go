@@ -75,7 +75,7 @@ func (c *checkup) checkTables() {
 func (c *checkup) consequence(t *table, f *kafkasync.Fault) *kafkasync.Fault {
 	switch {
 	case c.covers(t) && !t.usable():
-		f.Risk = "the table is in publication " + c.pub.Name + ": UPDATE and DELETE fail for the application"
+		f.Risk = "the application's UPDATE and DELETE statements fail, because the table is in publication " + c.pub.Name
 	case f.Risk != "":
 	case c.covers(t) && c.slot != nil && !c.opts.Backfill:
 		f.Risk = "the pipeline stops at the next change to the table"
@@ -108,8 +108,8 @@ func (c *checkup) hintUpgrade() {
 		}
 	}
 	if len(names) > 0 && c.server.Version < 180000 {
-		c.Hintf("P11", "from Postgres 18 on, UPDATE and DELETE fail for the application if such a table is "+
-			"published without its generated columns",
+		c.Hintf("P11", "in Postgres 18 and later, the application's UPDATE and DELETE statements fail if such a table is published without "+
+			"its generated columns",
 			"after an upgrade to 18, before the application starts: "+sendGenerated(c.source.cfg.Publication)+othersToo,
 			"tables with REPLICA IDENTITY FULL and a generated column: %s", findings.Names(names))
 	}
@@ -148,8 +148,8 @@ func (c *checkup) checkTouches(t *table) {
 	for _, h := range t.heaps() {
 		missing := slices.DeleteFunc(slices.Clone(columns), h.identifies)
 		if len(missing) > 0 && h.identityProblem() == "" {
-			c.Errorf("P34", "the dependent rows (touches) of a deleted or updated row cannot be identified, "+
-				"so each such change resends all rows of the dependent tables",
+			c.Errorf("P34", "when a row is updated or deleted, kafkasync cannot identify its related rows, "+
+				"and resends all rows of the related tables instead",
 				h.identityFix(slices.Concat(c.sel.Key(t.Name, t.primaryKey()), columns)),
 				"the replica identity of %s lacks %s, which the table's rule uses under touches", h.Name, strings.Join(missing, ", "))
 		}
@@ -162,7 +162,7 @@ func (c *checkup) checkIgnored(t *table) {
 	if !slices.ContainsFunc(t.Columns, func(a attribute) bool { return slices.Contains(ignored, a.Name) }) {
 		return
 	}
-	c.Okf("P35", "the WAL contains the full old rows that the rules' ignore setting needs")
+	c.Okf("P35", "the WAL contains the old row values that are required by ignore: in the table rules")
 	for _, h := range t.heaps() {
 		if h.Identity != 'f' {
 			c.Warnf("P35", "the rule's ignore list has no effect: "+
@@ -178,11 +178,11 @@ func (c *checkup) checkCompared(t *table) {
 	if !ok || len(rules.Compared(t.Name)) == 0 {
 		return
 	}
-	c.Okf("P35", "the WAL contains the full old rows that the rules' changed setting needs")
+	c.Okf("P35", "the WAL contains the old row values that are required by changed: in the table rules")
 	for _, h := range t.heaps() {
 		if h.Identity != 'f' {
-			c.Warnf("P35", "the rule's changed: list has no effect: every update resends the dependent rows "+
-				"(touches) of the other table", h.oldRowFix("changed"),
+			c.Warnf("P35", "the rule's changed: list has no effect: every update resends the related rows listed under touches",
+				h.oldRowFix("changed"),
 				"the WAL does not show whether an update of %s has changed %s", h.Name, strings.Join(rules.Compared(t.Name), ", "))
 		}
 	}
@@ -192,12 +192,13 @@ func (c *checkup) checkCompared(t *table) {
 // also asks for one of the whole table, if a statement meets no partition.
 func (c *checkup) hintPartitions(t *table) {
 	if t.Kind == 'p' && t.identityProblem() != "" && c.server.Version < 140006 {
-		c.Warnf("P11", "while the table is published, an UPDATE or DELETE that matches no partition fails for the application instead of changing nothing",
+		c.Warnf("P11", "while the table is published, an UPDATE or DELETE that matches no partition fails with an error instead "+
+			"of affecting zero rows",
 			"update Postgres 14 to its latest release", "%s has no replica identity of its own; only its partitions do", t.Name)
 	}
 	if t.Kind == 'p' && len(t.primaryKey()) == 0 {
 		c.Hintf("P11", "the application's UPDATEs and DELETEs on a partition without a key fail for a few seconds, "+
-			"until kafkasync unpublishes the whole table and records a gap",
+			"until kafkasync removes the whole table from the publication and records a gap (missed changes)",
 			"create each partition with its key: CREATE TABLE ... PARTITION OF "+t.quoted()+" (PRIMARY KEY (...)) ...",
 			"%s has no primary key, so new partitions do not inherit one", t.Name)
 	}
@@ -223,7 +224,7 @@ func (c *checkup) checkInherited(ctx context.Context, conn *pgx.Conn) {
 	rows, _ := conn.Query(ctx, inheritingSQL, oids)
 	found, err := pgx.CollectRows(rows, pgx.RowToStructByPos[inheriting]) // also the error of Query
 	if err != nil {
-		c.failed("P14", classify(err, "looking for tables that inherit"))
+		c.failed("P14", classify(err, "listing child tables"))
 		return
 	}
 	heirs := map[uint32][]inheriting{} // by the captured table
@@ -295,7 +296,7 @@ func (c *checkup) checkPublication() {
 		c.refused(found.id, found.fault)
 	}
 	c.Okf("P07", "publication %s includes all operations", name)
-	c.Okf("P09", "the publication hides no column and no row")
+	c.Okf("P09", "the publication does not filter out any required columns or rows")
 	c.Okf("P10", "partitions are published under the name of their parent table")
 }
 
@@ -333,10 +334,10 @@ func (c *checkup) hintOwners(ctx context.Context, conn *pgx.Conn) {
 		return nil
 	})
 	if err != nil {
-		c.failed("P37", classify(err, "asking for the owners of the tables"))
+		c.failed("P37", classify(err, "querying the owners of the tables"))
 		return
 	}
 	c.Hintf("P37", "a new table is not published until an administrator adds "+
 		"it to the publication", strings.Join(append(fixes, remark), " "),
-		"role %s may not add tables to publication %s", c.server.Role, p.Name)
+		"role %s is not allowed to add tables to publication %s", c.server.Role, p.Name)
 }

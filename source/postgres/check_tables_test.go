@@ -181,7 +181,7 @@ func TestWhatATableThatDoesNotFitMeansDependsOnWhatIsPublished(t *testing.T) {
 	why("no column title", "stops at the next change to the table")
 
 	p.do(t, "ALTER PUBLICATION shop ADD TABLE notes;")
-	why("notes has no key", "UPDATE and DELETE fail for the application")
+	why("notes has no key", "the application's UPDATE and DELETE statements fail")
 }
 
 func TestTheNumberOfTablesIsSaidAsAPersonWould(t *testing.T) {

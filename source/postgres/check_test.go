@@ -256,21 +256,21 @@ func TestEachProblemOfTheDatabaseIsCuredByTheStatementThatItPrints(t *testing.T)
 	}
 	for _, c := range []illness{
 		{"the role cannot replicate", "ALTER ROLE %[1]s NOREPLICATION;", nil, fails, "P04", "lacks the replication privilege"},
-		{"the role cannot connect", "REVOKE CONNECT ON DATABASE %[2]s FROM PUBLIC;", nil, fails, "P04", "may not connect"},
+		{"the role cannot connect", "REVOKE CONNECT ON DATABASE %[2]s FROM PUBLIC;", nil, fails, "P04", "is not allowed to connect"},
 		{"the role cannot log in", "ALTER ROLE %[1]s NOLOGIN;", nil, fails, "P04", "log in"},
-		{"the role cannot create a publication", "REVOKE CREATE ON DATABASE %[2]s FROM %[1]s;", nil, fails, "P07", "may not create it"},
-		{"a table of another owner, no publication", foreign, capture("public.orders"), fails, "P07", "may not create it"},
+		{"the role cannot create a publication", "REVOKE CREATE ON DATABASE %[2]s FROM %[1]s;", nil, fails, "P07", "is not allowed to create it"},
+		{"a table of another owner, no publication", foreign, capture("public.orders"), fails, "P07", "is not allowed to create it"},
 		{"a publication of another owner lacks a table", foreign + published, capture("public.orders"), fails, "P08", "lacks public.orders"},
 		{"a publication without deletes", published + "ALTER PUBLICATION shop SET (publish = 'insert, update, truncate');", nil, fails, "P07", "omits"},
 		{"a publication without truncates", published + "ALTER PUBLICATION shop SET (publish = 'insert, update, delete');", nil, fails, "P07", "omits"},
 		{"a publication of single partitions", "CREATE PUBLICATION shop FOR TABLE products;", nil, fails, "P10", "partitions"},
 		{
 			"a column list hides the payload", "CREATE PUBLICATION shop FOR TABLE products (id) WITH (publish_via_partition_root = true);",
-			capture("public.products", "name"), fails, "P09", "hides column name",
+			capture("public.products", "name"), fails, "P09", "omits column name",
 		},
 		{
 			"a column list hides the key", "CREATE PUBLICATION shop FOR TABLE products (name) WITH (publish_via_partition_root = true);",
-			nil, fails, "P09", "hides column id",
+			nil, fails, "P09", "omits column id",
 		},
 		{
 			"a row filter", "CREATE PUBLICATION shop FOR TABLE products WHERE (id > 10) WITH (publish_via_partition_root = true);",
@@ -376,7 +376,7 @@ func TestTheProgramsOwnRulesAreUnderstood(t *testing.T) {
 		`P12 public.tags cannot be published: its replica identity lacks name -> ` +
 			`ALTER TABLE "public"."tags" REPLICA IDENTITY FULL; -- writes the full old row to the WAL`,
 		// Without public.cache: the server would refuse the statement with an unlogged table.
-		"P07 publication shop does not exist, and role " + p.role + ` may not create it: the role does not own public.tags -> ` +
+		"P07 publication shop does not exist, and role " + p.role + ` is not allowed to create it: the role does not own public.tags -> ` +
 			`CREATE PUBLICATION "shop" FOR TABLE ONLY "public"."products", ONLY "public"."tags" ` +
 			`WITH (publish = 'insert, update, delete, truncate', publish_via_partition_root = true); -- as a superuser, or as the owner of the tables with CREATE on the database`,
 	}

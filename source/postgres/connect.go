@@ -245,11 +245,11 @@ func parameterFault(pg *pgconn.PgError, cfg *pgconn.Config) *kafkasync.Fault {
 		return nil
 	}
 	fault := &kafkasync.Fault{
-		Class: kafkasync.Wait, What: fmt.Sprintf("the server rejects the parameter %s of the URL", refused),
+		Class: kafkasync.Wait, What: fmt.Sprintf("the server rejects the URL parameter %s", refused),
 		Fix: fmt.Sprintf("remove %s from source.postgres.url", refused), Err: errors.New(pg.Message),
 	}
 	if pg.Code == "42704" {
-		fault.What, fault.Err = fmt.Sprintf("neither the server nor kafkasync knows the parameter %s of the URL", refused), nil
+		fault.What, fault.Err = fmt.Sprintf("the URL parameter %s is neither a server setting nor a connection option", refused), nil
 		if len(rest) > 0 {
 			slices.Sort(rest)
 			fault.Fix += "; also remove any of these parameters that is not a server setting: " + strings.Join(rest, ", ")
@@ -297,7 +297,7 @@ func onSameServer(conn *pgx.ConnConfig, server place) *pgx.ConnConfig {
 		}
 		row, err := askRow(ctx, c, identitySQL, 2)
 		if err != nil {
-			return fmt.Errorf("asking for the identity of the server: %w", err)
+			return fmt.Errorf("identifying the server: %w", err)
 		}
 		if row[0] != server.system || row[1] != fmt.Sprint(server.timeline) {
 			return errOtherServer

@@ -274,23 +274,25 @@ func (k *reconciler) compare(ctx context.Context, c source.Coverage, inv *invent
 		return c, false, nil
 	case !k.source.selector.Captures(e.Name):
 		if e.Name != c.Table {
-			log.WarnContext(ctx, "a captured table was renamed to a name without a rule; its changes are no longer published", "table", c.Table, "now", e.Name)
+			log.WarnContext(ctx, "a captured table was renamed, and no table rule matches its new name; its changes are no longer published",
+				"table", c.Table, "now", e.Name)
 			return c, false, nil
 		}
 		if rules, ok := k.source.selector.(releasing); ok && rules.Releases(c.Table) {
-			log.InfoContext(ctx, "a table is no longer captured, because no store needs it any more", "table", c.Table)
+			log.InfoContext(ctx, "a table is no longer captured, because no store depends on it", "table", c.Table)
 			return c, false, nil
 		}
 		if err := k.requireRule(c.Table); err != nil {
 			return c, true, err
 		}
-		log.WarnContext(ctx, "a rule skips a table that was captured; its changes are no longer published", "table", c.Table)
+		log.WarnContext(ctx, "a previously captured table now matches a rule with skip: true; its changes are no longer published",
+			"table", c.Table)
 		return c, false, nil
 	case c.Until != "": // it stays left out until the table has joined again
 		return c, true, nil
 	case e.Membership != membership || !complete:
 		c.Until = k.origin.logStart()
-		log.WarnContext(ctx, "a table was not published for a while; all its rows are resent", "table", c.Table)
+		log.WarnContext(ctx, "publishing of a table was interrupted; all its rows are resent", "table", c.Table)
 		return c, true, nil
 	}
 	if c.Table != e.Name {
@@ -321,9 +323,10 @@ func (k *reconciler) requireRule(table string) error {
 		return nil
 	}
 	return &kafkasync.Fault{
-		Class: kafkasync.Wait, What: table + " is captured by this pipeline, but no rule in the config file mentions the table any more",
+		Class: kafkasync.Wait, What: table + " is captured by this pipeline, but no longer matches any rule in the config file",
 		Risk: "changes of this table",
-		Fix: fmt.Sprintf("restore the table's rule, or stop capturing the table: kafkasync table forget %s %s (or the rule {match: %s, skip: true})",
+		Fix: fmt.Sprintf("restore the table's rule, or stop capturing the table: kafkasync table forget %s %s (or add the rule {match: %s, "+
+			"skip: true})",
 			namePlace, table, table),
 	}
 }

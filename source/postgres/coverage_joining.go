@@ -246,14 +246,15 @@ func (k *reconciler) register(ctx context.Context, covered []source.Coverage, re
 	}
 	for _, g := range missing {
 		if source.OnlyObserved(k.source.selector, g.Table) { // it has no rows to send
-			k.source.log.InfoContext(ctx, "a table is captured from this position on", "table", g.Table)
+			k.source.log.InfoContext(ctx, "capture of a table starts at the current WAL position", "table", g.Table)
 			continue
 		}
 		if g.Cause == causeLate { // as after every migration that creates a table and fills it
 			k.source.log.InfoContext(ctx, "a new table is captured; its existing rows are sent", "table", g.Table)
 			continue
 		}
-		k.source.log.WarnContext(ctx, "a table is captured from this position on; all its rows are resent", "table", g.Table, "why", g.Cause)
+		k.source.log.WarnContext(ctx, "capture of a table starts at the current WAL position; all its rows are resent",
+			"table", g.Table, "why", g.Cause)
 	}
 	return nil
 }
@@ -271,7 +272,7 @@ func (k *reconciler) barrier(ctx context.Context, conn *pgx.Conn, pending []entr
 // oldestTransaction returns the id of the oldest open transaction of the server, or the next id if none is open.
 func oldestTransaction(ctx context.Context, conn *pgx.Conn) (oldest int64, err error) {
 	err = conn.QueryRow(ctx, "SELECT pg_snapshot_xmin(pg_current_snapshot())::text::bigint").Scan(&oldest)
-	return oldest, classify(err, "asking for open transactions")
+	return oldest, classify(err, "checking for open transactions")
 }
 
 // transactionIDs returns the id of the oldest open transaction, and a newly drawn one, which is higher than all ids drawn before.
@@ -314,7 +315,8 @@ func (k *reconciler) logWait(ctx context.Context, conn *pgx.Conn, e entry, c *ca
 		return // the next refresh tries again
 	}
 	c.loggedHolder = holder
-	k.source.log.WarnContext(ctx, "a table is in the publication, but is captured only after an open transaction ends", "table", e.Name, "transaction", holder)
+	k.source.log.WarnContext(ctx, "a table is in the publication, but its capture cannot start until an open transaction ends",
+		"table", e.Name, "transaction", holder)
 }
 
 // loggedProblems holds the problems of uncovered tables that were logged. It outlives a run, because each

@@ -231,7 +231,7 @@ func TestAPublicationThatLeftOperationsOutForAWhileLeavesGaps(t *testing.T) {
 	for err == nil {
 		err = p.stream.Next(t.Context(), &b)
 	}
-	if kafkasync.ClassOf(err) != kafkasync.Wait || !strings.Contains(err.Error(), "omits operations") {
+	if kafkasync.ClassOf(err) != kafkasync.Wait || !strings.Contains(err.Error(), "omits some of the operations") {
 		t.Fatalf("got %v, want to wait for the publication", err)
 	}
 	if err := p.stream.Close(); err != nil {

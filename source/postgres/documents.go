@@ -90,7 +90,7 @@ func watchCommits(commits []source.Commit) documents.Question[*documentConn] {
 		return nil
 	}
 	return func(ctx context.Context, c *documentConn) (documents.Answer, error) {
-		const doing = "asking which transactions are running"
+		const doing = "checking which transactions are running"
 		row, err := askRow(ctx, c.conn.PgConn(), progressSQL, 3)
 		if err != nil {
 			return documents.Answer{}, classify(err, doing)

@@ -95,8 +95,8 @@ func (s *Source) evict(ctx context.Context, conn *pgx.Conn, slot *slotState, at 
 	}
 	if slot.ConfirmedFlush > at.lsn {
 		return stopFault("changes that the other reader consumes are not sent to kafkasync", "stop the other instance, or give it its own slot and data_dir",
-			"the replication slot %s is being read by %s, which has read more than this pipeline: "+
-				"the reader is another kafkasync, with a copy of this instance's data_dir",
+			"the replication slot %s is being read by %s, which is ahead of this pipeline: "+
+				"the reader is another kafkasync instance that runs with a copy of this instance's data_dir",
 			slot.Name, slot.reader())
 	}
 	if err := memory.Verify(ctx); err != nil {
@@ -135,18 +135,20 @@ func (s *Source) terminate(ctx context.Context, conn *pgx.Conn, slot *slotState)
 	case isCode(err, "42501"):
 		return &kafkasync.Fault{
 			Class: kafkasync.Wait, Err: oneLine{err},
-			What: fmt.Sprintf("the replication slot %s is still held by an earlier run, %s, which role %s may not terminate", slot.Name, slot.reader(), s.conn.User),
+			What: fmt.Sprintf("the replication slot %s is still held by an earlier run, %s, which role %s is not allowed to terminate",
+				slot.Name, slot.reader(), s.conn.User),
 			Fix: fmt.Sprintf("GRANT pg_signal_backend TO %s; -- or end the process now: SELECT pg_terminate_backend(%d); or wait: "+
 				"the server releases the slot within wal_sender_timeout",
 				quoteName(s.conn.User), slot.ActivePID),
 		}
 	case err != nil:
-		return classify(err, fmt.Sprintf("ending %s, which holds slot %s", slot.reader(), slot.Name))
+		return classify(err, fmt.Sprintf("terminating %s, which holds slot %s", slot.reader(), slot.Name))
 	case !gone:
 		return &kafkasync.Fault{
 			Class: kafkasync.Wait,
-			What:  fmt.Sprintf("the replication slot %s is still held by an earlier run, %s, which was told to terminate but is still busy", slot.Name, slot.reader()),
-			Fix:   "no action is needed: the process exits when it finishes decoding",
+			What: fmt.Sprintf("the replication slot %s is still held by an earlier run, %s, "+
+				"which was signalled to terminate but has not exited yet", slot.Name, slot.reader()),
+			Fix: "no action is needed: the process exits when it finishes decoding",
 		}
 	}
 	return nil
@@ -157,7 +159,8 @@ func (s *slotState) heldFault(cluster string) *kafkasync.Fault {
 	fault := &kafkasync.Fault{
 		Class: kafkasync.Wait, What: fmt.Sprintf("the replication slot %s is being read by %s", s.Name, s.reader()),
 		Risk: "changes that the other reader consumes are not sent to kafkasync",
-		Fix:  fmt.Sprintf("SELECT pg_terminate_backend(%d); -- but first stop that program, which must not share a slot and would come back", s.ActivePID),
+		Fix: fmt.Sprintf("SELECT pg_terminate_backend(%d); -- first stop that program, or it will reconnect; two programs cannot share a slot",
+			s.ActivePID),
 	}
 	if _, theirs, _, ok := parseApplication(s.Application); ok && theirs == cluster[:min(clusterInName, len(cluster))] {
 		fault.What += ", a process of this cluster that may still be running the pipeline"

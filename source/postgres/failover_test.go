@@ -190,7 +190,7 @@ func TestReadingGoesOnAtAPromotedStandbyUnderLoad(t *testing.T) {
 	end()
 	f.follow(t, query(t, f.standby.URL("shop"), "SELECT max(id) FROM t"))
 	f.complete(t)
-	if text := f.journal.String(); strings.Contains(text, "lacks the end") {
+	if text := f.journal.String(); strings.Contains(text, "had not received the end") {
 		t.Errorf("a standby that has all: got the log %s", text)
 	}
 	plain(t)
@@ -211,7 +211,7 @@ func (f *follower) adoptPlainSlot(t *testing.T) func(t *testing.T) {
 	return func(t *testing.T) {
 		t.Helper()
 		_, err := s.Open(t.Context(), at, memory.Again())
-		for _, want := range []string{"plain does not exist on this server, which is on timeline 2 while the checkpoint is on timeline 1", "kafkasync recover shop --new-slot"} {
+		for _, want := range []string{"plain does not exist on this server", "(server on timeline 2, checkpoint on timeline 1)", "kafkasync recover shop --new-slot"} {
 			if kafkasync.ClassOf(err) != kafkasync.Stop || !strings.Contains(err.Error(), want) {
 				t.Errorf("without a failover slot: got %v, want a stop with %q", err, want)
 			}
@@ -254,7 +254,7 @@ func TestWhatANewPrimaryWritesWhereTheOldOneWasAheadIsNotPassedOver(t *testing.T
 	}
 	f.follow(t, "20000010")
 	f.complete(t)
-	if text := f.journal.String(); !strings.Contains(text, "lacks the end") || !strings.Contains(text, "checkpoint") || !strings.Contains(text, lsn) {
+	if text := f.journal.String(); !strings.Contains(text, "had not received the end") || !strings.Contains(text, "checkpoint") || !strings.Contains(text, lsn) {
 		t.Errorf("got the log %s, want a warning that names the checkpoint at %s", text, lsn)
 	}
 }

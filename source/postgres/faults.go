@@ -18,11 +18,11 @@ const (
 	riskSlotGone = "changes between the last checkpoint and a new slot are no longer in the WAL"
 	namePlace    = faults.Pipeline // replaced by Source.explain
 	fixNewSlot   = faults.NewSlot
-	fixAdoptSlot = "kafkasync recover " + namePlace + " --adopt-slot # resumes at the slot's position and records the missing changes as " +
-		"gaps; backfills, unless disabled, then resend the affected tables"
+	fixAdoptSlot = "kafkasync recover " + namePlace + " --adopt-slot # skips the missing changes and resumes at the slot's position; " +
+		"the affected tables are then resent, unless backfills are disabled"
 	// fixPass skips a single transaction; see stream.explainUnsendable.
-	fixPass = "kafkasync recover " + namePlace + " --skip-to %s --accept-gap # skips this one transaction and records a gap; backfills, " +
-		"unless disabled, then resend the affected tables"
+	fixPass = "kafkasync recover " + namePlace + " --skip-to %s --accept-gap # skips this one transaction; " +
+		"the affected tables are then resent, unless backfills are disabled"
 	fixOtherSlot = "set source.postgres.slot and source.postgres.publication to an unused name"
 	fixCheck     = faults.Check
 	fixPooler    = "point source.postgres.url at the Postgres server itself, not at a pooler such as PgBouncer or RDS Proxy"
@@ -271,7 +271,8 @@ func unpublished() *kafkasync.Fault {
 
 // publicationGone returns the error for a slot whose publication does not exist.
 func publicationGone(name string) error {
-	return source.Lost(stopFault("changes since the publication was dropped are not published", fixNewSlot, "the publication %s does not exist any more", name))
+	return source.Lost(stopFault("changes since the publication was dropped are not published", fixNewSlot,
+		"the publication %s no longer exists", name))
 }
 
 // mend returns the statement with the lowest cost after which UPDATE and DELETE work while publication p holds the heap.
@@ -305,11 +306,12 @@ func (h *heap) identityFix(columns []string) string {
 	if h.primaryKey() != nil {
 		return h.fullFix()
 	}
-	return h.fullFix() + "; a primary key writes less WAL"
+	return h.fullFix() + "; adding a primary key instead would generate less WAL"
 }
 
 // brokenByFull says what REPLICA IDENTITY FULL may do to a heap with UnsentIfFull.
-const brokenByFull = "UPDATE and DELETE fail for the application if a publication of the table has a column list, or does not send a generated column"
+const brokenByFull = "it makes the application's UPDATE and DELETE fail if a publication of the table has a column list or " +
+	"omits a generated column"
 
 func (h *heap) fullFix() string {
 	return "ALTER TABLE " + h.quoted() + " REPLICA IDENTITY FULL; -- writes the full old row to the WAL"

@@ -53,7 +53,7 @@ func loginFault(pg *pgconn.PgError, cfg *pgconn.Config) *kafkasync.Fault {
 	case "28P01":
 		fix := "set source.postgres.password to the role's password and restart kafkasync, or ALTER ROLE " + role + " PASSWORD '...';"
 		if cfg.Password == "" {
-			return faults.Wait(fmt.Sprintf("the server asks role %s for a password, and none is configured", cfg.User), fix)
+			return faults.Wait(fmt.Sprintf("the server requires a password for role %s, but none is configured", cfg.User), fix)
 		}
 		// The server does not tell the client which of the two it is.
 		return faults.Wait(fmt.Sprintf("the server rejects the password of role %s: the password is wrong, or has expired", cfg.User),
@@ -64,7 +64,7 @@ func loginFault(pg *pgconn.PgError, cfg *pgconn.Config) *kafkasync.Fault {
 		return faults.Wait(fmt.Sprintf("there is no database %s", cfg.Database), "correct the database in source.postgres.url")
 	case "42501":
 		if strings.Contains(pg.Detail, "CONNECT") {
-			return faults.Wait(fmt.Sprintf("role %s may not connect to database %s", cfg.User, cfg.Database),
+			return faults.Wait(fmt.Sprintf("role %s is not allowed to connect to database %s", cfg.User, cfg.Database),
 				fmt.Sprintf("GRANT CONNECT ON DATABASE %s TO %s;", pgx.Identifier{cfg.Database}.Sanitize(), role))
 		}
 		return faults.Wait(fmt.Sprintf("role %s lacks the replication privilege", cfg.User), providerAt(cfg.Host).grantReplication(cfg.User))
@@ -150,7 +150,8 @@ func networkFault(err error) *kafkasync.Fault {
 		}
 	}
 	if errors.Is(err, errOtherServer) {
-		return &kafkasync.Fault{What: "the URL leads to a different server than before", Fix: "no action is needed after a failover: the pipeline restarts on the new primary"}
+		return &kafkasync.Fault{What: "the URL now points to a different server",
+			Fix: "no action is needed after a failover: the pipeline restarts on the new primary"}
 	}
 	if errors.Is(err, errPooled) {
 		return &kafkasync.Fault{Class: kafkasync.Wait, What: "there is a connection pooler in front of the server", Fix: fixPooler}
@@ -160,7 +161,7 @@ func networkFault(err error) *kafkasync.Fault {
 	}
 	if errors.Is(err, syscall.ECONNREFUSED) {
 		return &kafkasync.Fault{
-			What:        "nothing listens at the server's address",
+			What:        "nothing is listening at the server's address",
 			Fix:         "start Postgres, or correct host and port in source.postgres.url",
 			Unreachable: true,
 		}
@@ -227,7 +228,8 @@ func tlsFault(err error) *kafkasync.Fault {
 	)
 	switch {
 	case errors.As(err, &host):
-		return faults.Wait(fmt.Sprintf("the server's certificate is not for the host %s but for %s", host.Host, certifiedNames(host.Certificate)),
+		return faults.Wait(fmt.Sprintf("the server's certificate is not valid for the host %s; it is valid for %s",
+			host.Host, certifiedNames(host.Certificate)),
 			"use a name from the certificate as the host in source.postgres.url, or give the server a certificate for this host; "+
 				"sslmode=verify-ca does not check the name")
 	case errors.As(err, &unknown):

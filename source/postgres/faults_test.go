@@ -153,7 +153,7 @@ func TestEachNetworkErrorHasItsClassAndItsText(t *testing.T) {
 		class kafkasync.Class
 		what  string
 	}{
-		{"refused", &net.OpError{Op: "dial", Err: syscall.ECONNREFUSED}, kafkasync.Retry, "nothing listens"},
+		{"refused", &net.OpError{Op: "dial", Err: syscall.ECONNREFUSED}, kafkasync.Retry, "nothing is listening"},
 		{"no such name", &net.DNSError{Name: "db1", IsNotFound: true}, kafkasync.Wait, "db1 cannot be resolved"},
 		{"name server down", &net.DNSError{Name: "db1", IsTimeout: true}, kafkasync.Retry, "db1 cannot be resolved"},
 		{"certificate", &tls.CertificateVerificationError{Err: x509.UnknownAuthorityError{}}, kafkasync.Wait, "not signed by a trusted CA"},
@@ -164,7 +164,7 @@ func TestEachNetworkErrorHasItsClassAndItsText(t *testing.T) {
 		{"not accept TLS", errors.New("server refused TLS connection"), kafkasync.Wait, "TLS"},
 		{"no TLS, then only standbys", errors.Join(errors.New("server refused TLS connection"), pgconn.ErrReadOnlyConnection), kafkasync.Wait, "accepts writes"},
 		{"no TLS, then another server", errors.Join(errors.New("server refused TLS connection"), errOtherServer), kafkasync.Retry, "a different server"},
-		{"no TLS, then refused", errors.Join(errors.New("server refused TLS connection"), syscall.ECONNREFUSED), kafkasync.Retry, "nothing listens"},
+		{"no TLS, then refused", errors.Join(errors.New("server refused TLS connection"), syscall.ECONNREFUSED), kafkasync.Retry, "nothing is listening"},
 		{"only standbys", fmt.Errorf("ValidateConnect failed: %w", pgconn.ErrReadOnlyConnection), kafkasync.Wait, "accepts writes"},
 		{"one down, one a standby", errors.Join(syscall.ECONNREFUSED, pgconn.ErrStandbyConnection), kafkasync.Wait, "accepts writes"},
 		{"one address down, one with a wrong certificate", errors.Join(syscall.ECONNREFUSED, &tls.CertificateVerificationError{Err: x509.UnknownAuthorityError{}}), kafkasync.Wait, "not signed by a trusted CA"},

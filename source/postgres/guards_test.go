@@ -43,7 +43,7 @@ func TestAFirstStartRefusesWhatItWouldLose(t *testing.T) {
 			"a publication that leaves deletes out", []string{
 				"CREATE TABLE t (id int PRIMARY KEY)",
 				`DO $$ BEGIN EXECUTE format('CREATE PUBLICATION %I FOR TABLE t WITH (publish = ''insert'')', current_database()); END $$`,
-			}, columns{"public.t": nil}, "omits operations",
+			}, columns{"public.t": nil}, "omits some of the operations",
 		},
 	} {
 		t.Run(c.name, func(t *testing.T) {

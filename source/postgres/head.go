@@ -164,7 +164,7 @@ func (s *Source) primary(ctx context.Context) (*pgx.Conn, error) {
 	}
 	if err != nil {
 		hangUp(ctx, conn)
-		return nil, classify(err, "asking for the role of the server")
+		return nil, classify(err, "checking whether the server is a primary")
 	}
 	return conn, nil
 }
@@ -208,7 +208,7 @@ func (s *Source) firstTables(ctx context.Context, conn *pgx.Conn, covered []sour
 }
 
 func (s *Source) nothingMatches() error {
-	return faults.Wait(fmt.Sprintf("no table of database %s matches a rule", s.conn.Database),
+	return faults.Wait(fmt.Sprintf("no table of database %s matches a rule in the config file", s.conn.Database),
 		"correct pipelines[].tables[].match, or create the table")
 }
 
@@ -233,7 +233,7 @@ func (s *Source) unmatched(ctx context.Context, conn *pgx.Conn, all []table) (fo
 				"change the rule to match: "+names[partition])})
 		case kind != "":
 			found = append(found, problem{"P14", faults.Wait(fmt.Sprintf("%s is %s, and the WAL contains changes of tables only", name, kind),
-				"match the underlying tables, or remove the rule from the config file")})
+				"capture the underlying tables instead, or remove the rule from the config file")})
 		default:
 			found = append(found, problem{"T01", faults.Wait(fmt.Sprintf("there is no table %s in database %s", name, s.conn.Database),
 				findings.MissingTable(name, names, fmt.Sprintf("create %s, or remove the rule from the config file", name)))})
@@ -263,7 +263,7 @@ func (s *Source) foreignSlot(slot *slotState) error {
 	}
 	return &kafkasync.Fault{
 		Class: kafkasync.Stop,
-		What:  fmt.Sprintf("there is a replication slot %s%s, which this pipeline did not create", slot.Name, reader),
+		What:  fmt.Sprintf("there is already a replication slot %s%s, which this pipeline did not create", slot.Name, reader),
 		Risk:  "another program may need the slot; changes that were already read from the slot would not be published",
 		Fix: fmt.Sprintf(fixOtherSlot+"; or, if the slot is from an earlier installation of this pipeline: "+
 			"kafkasync recover %s --adopt-slot (records a gap for each table); or, if nobody needs the slot: SELECT pg_drop_replication_slot(%s);", namePlace, quoteText(slot.Name)),
@@ -343,7 +343,7 @@ func (s *Source) server(ctx context.Context) (place, error) {
 func identify(ctx context.Context, conn *pgconn.PgConn) (place, error) {
 	system, err := pglogrepl.IdentifySystem(ctx, conn)
 	if err != nil {
-		return place{}, classify(err, "asking for the identity of the server")
+		return place{}, classify(err, "identifying the server")
 	}
 	return place{system: system.SystemID, timeline: system.Timeline, lsn: system.XLogPos}, nil
 }

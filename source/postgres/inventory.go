@@ -66,7 +66,7 @@ func takeInventory(ctx context.Context, conn *pgx.Conn, publication string) (inv
 	}
 	var shape string // before the entries, so that no change between the two is missed
 	if err := conn.QueryRow(ctx, shapeSQL).Scan(&shape); err != nil {
-		return inventory{}, classify(err, "looking for changes of the tables")
+		return inventory{}, classify(err, "checking for schema changes")
 	}
 	entries, err := queryEntries(ctx, conn, p)
 	if err != nil {
@@ -159,7 +159,7 @@ func (inv *inventory) entry(at map[string]int, key string) *entry {
 
 // endOfLog returns where the server will write the next record.
 func endOfLog(ctx context.Context, conn *pgx.Conn) (pglogrepl.LSN, error) {
-	return askLSN(ctx, conn, "asking for the end of the WAL", "pg_current_wal_insert_lsn()")
+	return askLSN(ctx, conn, "reading the current WAL position", "pg_current_wal_insert_lsn()")
 }
 
 // askLSN returns the value of an SQL expression that is an LSN.

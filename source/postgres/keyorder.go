@@ -100,7 +100,7 @@ func (k *reconciler) loadKeys() {
 func (k *reconciler) registerKeys(ctx context.Context, conn *pgx.Conn, found []table) error {
 	places, err := queryKeyPlaces(ctx, conn, found)
 	if err != nil {
-		return classify(err, "looking for primary keys that moved")
+		return classify(err, "checking for changed primary keys")
 	}
 	byOID := make(map[uint32]*table, len(found))
 	for i := range found {
@@ -156,8 +156,8 @@ func (k *reconciler) appendGapUntilNow(ctx context.Context, conn *pgx.Conn, gaps
 	if err != nil {
 		return gaps, err
 	}
-	k.source.log.WarnContext(ctx, "a table's rows or ids have changed, but the WAL has no record of the "+
-		"individual rows: a gap is recorded", "table", c.Table, "why", cause)
+	k.source.log.WarnContext(ctx, "a table's rows or ids have changed, but the WAL does not contain the individual row changes; "+
+		"recording a gap (missed changes)", "table", c.Table, "why", cause)
 	return append(gaps, source.Gap{Table: c.Table, To: k.position(end), Cause: cause}), nil
 }
 

@@ -103,7 +103,7 @@ func (l *lookup) RolledBack(ctx context.Context, ids []uint32) (rolledBack bool,
 		wide[i] = int64(id)
 	}
 	err = l.ask(ctx, func(ctx context.Context, conn *pgx.Conn) error {
-		return classify(conn.QueryRow(ctx, rolledBackSQL, wide).Scan(&rolledBack), "asking which savepoints were rolled back")
+		return classify(conn.QueryRow(ctx, rolledBackSQL, wide).Scan(&rolledBack), "checking which savepoints were rolled back")
 	})
 	return rolledBack, err
 }

@@ -113,7 +113,8 @@ func (k *reconciler) gapsOfRenamed(ctx context.Context, conn *pgx.Conn, before [
 		if err != nil {
 			return nil, err
 		}
-		k.source.log.WarnContext(ctx, "a table was renamed; its existing rows are not published under the new name: a gap is recorded", "table", name)
+		k.source.log.WarnContext(ctx, "a table was renamed, and its existing rows have not been published under the new name; "+
+			"recording a gap (missed changes)", "table", name)
 		gaps = append(gaps, source.Gap{Table: name, To: k.position(end), Cause: causeRenamed})
 	}
 	return gaps, nil

@@ -158,7 +158,7 @@ func (m *monitor) abortUnlessRetry(ctx context.Context, err error) error {
 func (m *monitor) readHead(ctx context.Context, conn *pgx.Conn) error {
 	ctx, cancel := context.WithTimeout(ctx, queryTimeout)
 	defer cancel()
-	head, err := askLSN(ctx, conn, "asking for the end of the WAL", "pg_current_wal_lsn()")
+	head, err := askLSN(ctx, conn, "reading the current WAL position", "pg_current_wal_lsn()")
 	if err != nil {
 		return err
 	}
@@ -269,7 +269,7 @@ func decodes(ctx context.Context, to *pgx.ConnConfig, pid uint32) (busy bool, er
 	}
 	defer hangUp(ctx, conn)
 	err = conn.QueryRow(ctx, "SELECT EXISTS (SELECT FROM pg_stat_activity WHERE pid = $1::bigint AND coalesce(wait_event_type, '') NOT IN ('Activity', 'Client'))", pid).Scan(&busy)
-	return busy, classify(err, "asking whether the server is decoding its WAL")
+	return busy, classify(err, "checking whether the server is decoding its WAL")
 }
 
 // Reach returns nil if the server accepts a new connection and answers before ctx ends. It accepts the same servers as a run

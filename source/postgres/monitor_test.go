@@ -321,7 +321,7 @@ func TestAServerThatRefusesIsReached(t *testing.T) {
 		t.Errorf("got %v, want a server that does not know the role", err)
 	}
 	for url, want := range map[string]string{
-		"postgres://postgres@127.0.0.1:1/shop": "nothing listens",
+		"postgres://postgres@127.0.0.1:1/shop": "nothing is listening",
 		"postgres://postgres@nowhere.invalid/": "cannot be resolved",
 	} {
 		db.url = url

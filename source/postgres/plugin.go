@@ -106,7 +106,7 @@ const baseTypesSQL = `WITH RECURSIVE base (oid, at) AS (
 func baseTypes(ctx context.Context, conn *pgx.Conn, oids []uint32) (map[uint32]baseType, error) {
 	rows, err := conn.Query(ctx, baseTypesSQL, oids)
 	if err != nil {
-		return nil, classify(err, "looking at types")
+		return nil, classify(err, "reading the column types")
 	}
 	found := map[uint32]baseType{}
 	var oid uint32
@@ -115,7 +115,7 @@ func baseTypes(ctx context.Context, conn *pgx.Conn, oids []uint32) (map[uint32]b
 		found[oid] = base
 		return nil
 	})
-	return found, classify(err, "looking at types")
+	return found, classify(err, "reading the column types")
 }
 
 // The server sends a large transaction while it runs, and pgoutput.Decoder keeps it until it commits. That can fail in two ways:
@@ -155,10 +155,10 @@ func (m *monitor) streamAgain(ctx context.Context, conn *pgx.Conn, at pglogrepl.
 	err := conn.QueryRow(ctx, "SELECT coalesce(bool_or(restart_lsn >= $1::text::pg_lsn), false) FROM pg_replication_slots WHERE slot_name = $2::text",
 		pglogrepl.LSN(s.unstreamed.Load()).String(), s.cfg.Slot).Scan(&ended)
 	if ended {
-		m.abort(&kafkasync.Fault{What: "the pipeline reconnects to stream in-progress transactions again: " +
-			"the transactions that could not be streamed have ended"})
+		m.abort(&kafkasync.Fault{What: "the pipeline is reconnecting to re-enable streaming of in-progress transactions, " +
+			"because the transactions that prevented streaming have ended"})
 	}
-	return classify(err, "asking which transactions have ended")
+	return classify(err, "checking which transactions have ended")
 }
 
 // untilItEnds returns err, unless the server has sent it about a transaction that has not ended. Then it returns an error of class Retry, and the

@@ -65,7 +65,7 @@ const schemasVersion = 150000
 func serverVersion(ctx context.Context, conn *pgx.Conn) (int, error) {
 	var n int
 	err := conn.QueryRow(ctx, "SELECT current_setting('server_version_num')::int").Scan(&n)
-	return n, classify(err, "asking for the version")
+	return n, classify(err, "reading the server version")
 }
 
 // Columns that only later versions have are read from the row as JSON, where a missing one is NULL.
@@ -96,7 +96,7 @@ const (
 // findPublication returns the publication of that name, or nil if there is none.
 func findPublication(ctx context.Context, conn *pgx.Conn, name string) (*publication, error) {
 	p, err := queryPublication(ctx, conn, name)
-	return p, classify(err, "looking at publication "+name)
+	return p, classify(err, "inspecting publication "+name)
 }
 
 func queryPublication(ctx context.Context, conn *pgx.Conn, name string) (*publication, error) {
@@ -171,7 +171,7 @@ func (s *Source) create(ctx context.Context, conn *pgx.Conn, found []table) erro
 
 // requireCreatable refuses to create the publication for these tables without the privileges. creates is whether the role has CREATE on the database.
 func (s *Source) requireCreatable(creates bool, found []table) *kafkasync.Fault {
-	what := fmt.Sprintf("publication %s does not exist, and role %s may not create it: ", s.cfg.Publication, s.conn.User)
+	what := fmt.Sprintf("publication %s does not exist, and role %s is not allowed to create it: ", s.cfg.Publication, s.conn.User)
 	if foreign := notOwned(found); len(foreign) > 0 {
 		return faults.Wait(what+"the role does not own "+findings.Names(tableNames(foreign)), joinStatements(createPublication(s.cfg.Publication, found))+byWhom)
 	}
@@ -210,7 +210,7 @@ func (p *publication) requireExtensible(missing []table) *kafkasync.Fault {
 	if p.extensible(missing) {
 		return nil
 	}
-	return faults.Wait(fmt.Sprintf("publication %s lacks %s, and the role may not add tables: "+
+	return faults.Wait(fmt.Sprintf("publication %s lacks %s, and the role is not allowed to add tables: "+
 		"the role must own both the publication and the tables",
 		p.Name, findings.Names(tableNames(missing))), joinStatements(addTables(p.Name, missing))+byWhom)
 }
@@ -253,7 +253,7 @@ func (p *publication) problems() (found []problem) {
 		}})
 	}
 	if !p.Insert || !p.Update || !p.Delete || !p.Truncate {
-		add("P07", "omits operations", "the omitted operations are not published")
+		add("P07", "omits some of the operations INSERT, UPDATE, DELETE and TRUNCATE", "the omitted operations are not published")
 	}
 	if !p.ViaRoot {
 		add("P10", "publishes partitions under their own names", "changes of partitions are not published, "+
@@ -332,7 +332,8 @@ func execute(ctx context.Context, conn *pgx.Conn, statement string) error {
 	})
 	switch {
 	case isCode(err, "42501"):
-		return &kafkasync.Fault{Class: kafkasync.Wait, What: "the role may not change the publication", Err: err, Fix: statement + byWhom}
+		return &kafkasync.Fault{Class: kafkasync.Wait, What: "the role is not allowed to change the publication",
+			Err: err, Fix: statement + byWhom}
 	case isCode(err, "55P03"):
 		return &kafkasync.Fault{
 			Class: kafkasync.Wait, What: "a table is locked, by maintenance or a schema change, and the publication cannot be changed until " +

@@ -115,7 +115,7 @@ func (s *Source) problems(p *publication, t *table) (found []problem) {
 		}
 		// A key that its rule needs would mend the replica identity, too, and is reported below.
 		if why := h.identityProblem(); why != "" && (keyFix == "" || h.Identity != 'd') {
-			add("P11", h, "its UPDATE and DELETE would fail: "+why, h.mend(p))
+			add("P11", h, "publishing would make UPDATE and DELETE on it fail, because "+why, h.mend(p))
 		}
 	}
 	primary := t.primaryKey()
@@ -166,7 +166,7 @@ func (s *Source) hiding(p *publication, t *table) (found []problem) {
 	}
 	columns := strings.Join(hidden, ", ")
 	fault := &kafkasync.Fault{
-		Class: kafkasync.Wait, What: fmt.Sprintf("publication %s hides column %s of %s", p.Name, columns, t.Name),
+		Class: kafkasync.Wait, What: fmt.Sprintf("publication %s omits column %s of %s", p.Name, columns, t.Name),
 		Risk: "the table's messages lack part of their key or payload", Fix: addWhole(p.Name, t),
 	}
 	if m != nil && m.Columns != nil {
@@ -361,8 +361,8 @@ func (s *Source) withdrawal(p *publication, t *table) *kafkasync.Fault {
 	if !p.lists(t) {
 		fix = h.mend(p)
 	}
-	return faults.Wait(fmt.Sprintf("UPDATE and DELETE on %s fail for the application, "+
-		"because publication %s includes the table: %s", h.Name, p.Name, h.identityProblem()), fix)
+	return faults.Wait(fmt.Sprintf("the application's UPDATE and DELETE on %s fail, because the table is in publication %s and %s",
+		h.Name, p.Name, h.identityProblem()), fix)
 }
 
 // lists reports whether a table is in the publication only by name, not with its schema, so that it can be taken out.

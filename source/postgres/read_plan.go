@@ -188,7 +188,7 @@ const blankTypesSQL = `WITH RECURSIVE base (n, oid) AS (
 func (q *pagePlan) blank(ctx context.Context, conn *pgx.Conn, key []string) (string, error) {
 	rows, err := conn.Query(ctx, blankTypesSQL, q.types)
 	if err != nil {
-		return "", classify(err, "looking at types")
+		return "", classify(err, "reading the column types")
 	}
 	columns := []string{"true"}
 	var category, name, format, own string
@@ -205,7 +205,7 @@ func (q *pagePlan) blank(ctx context.Context, conn *pgx.Conn, key []string) (str
 		return nil
 	})
 	if err != nil {
-		return "", classify(err, "looking at types")
+		return "", classify(err, "reading the column types")
 	}
 	for range q.key {
 		columns = append(columns, "''") // in place of the last key, which is not used

@@ -70,7 +70,7 @@ func unreadable(ctx context.Context, conn *pgx.Conn, sel source.Selector, all []
 	rows, _ := conn.Query(ctx, rightsSQL, oids, columns, keyed)
 	found, err := pgx.CollectRows(rows, pgx.RowToStructByPos[lacking]) // also the error of Query
 	if err != nil || len(found) == 0 {
-		return nil, classify(err, "asking which tables may be read")
+		return nil, classify(err, "checking which tables the role can read")
 	}
 	return rightsFault(conn.Config().User, all, found), nil
 }
@@ -114,7 +114,8 @@ func rightsFault(role string, all []table, found []lacking) *kafkasync.Fault {
 	if bypass {
 		add("row-level security hides rows from the role", fixBypass)
 	}
-	return faults.Wait(fmt.Sprintf("role %s may not read %s: %s", role, findings.Names(names), strings.Join(lacks, ", and ")), strings.Join(fixes, " "))
+	return faults.Wait(fmt.Sprintf("role %s is not allowed to read %s: %s",
+		role, findings.Names(names), strings.Join(lacks, ", and ")), strings.Join(fixes, " "))
 }
 
 // fixBypass lets a role read all rows of tables with row-level security.
@@ -132,11 +133,11 @@ func (q *pagePlan) denied(refused *pgconn.PgError, page source.Page, role string
 		return &fault
 	}
 	fault := &kafkasync.Fault{
-		Class: kafkasync.Wait, What: fmt.Sprintf("role %s may not read %s", role, page.Table), Err: refused,
+		Class: kafkasync.Wait, What: fmt.Sprintf("role %s is not allowed to read %s", role, page.Table), Err: refused,
 		Fix: fmt.Sprintf("grant role %s the privilege that the server's error names, such as SELECT on a table", role),
 	}
 	if page.Where != "" {
-		fault.What = fmt.Sprintf("role %s may not read all tables and columns that a condition on %s uses", role, page.Table)
+		fault.What = fmt.Sprintf("role %s lacks a privilege on a table or column used in a WHERE condition on %s", role, page.Table)
 	}
 	object := deniedObject.FindStringSubmatch(refused.Message)
 	switch {

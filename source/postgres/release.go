@@ -35,8 +35,8 @@ func (k *reconciler) release(ctx context.Context, conn *pgx.Conn, before []sourc
 			err = execute(ctx, conn, dropTable(name, quoteTable(c.Table)))
 		}
 		if err != nil {
-			k.source.log.InfoContext(ctx, "a table could not be removed from the publication, "+
-				"although no store needs the table any more", "table", c.Table, "err", err)
+			k.source.log.InfoContext(ctx, "a table could not be removed from the publication, although no store depends on the table",
+				"table", c.Table, "err", err)
 		}
 	}
 }

@@ -24,7 +24,7 @@ func TestReadingGoesOnAfterALossOfLog(t *testing.T) {
 		what  string
 		keeps bool // the slot can be read, and what follows it is not lost
 	}{
-		{"the slot was dropped", func(string) []string { return []string{drop} }, "does not exist any more", false},
+		{"the slot was dropped", func(string) []string { return []string{drop} }, "no longer exists", false},
 		{"the slot was made anew", func(string) []string { return []string{drop, create} }, "beyond the checkpoint", true},
 		{"the publication was dropped", func(p string) []string { return []string{"DROP PUBLICATION " + p} }, "publication", false},
 		{"the publication was made anew", func(p string) []string {
@@ -74,7 +74,7 @@ func TestAnotherServerIsNotFollowedAfterALoss(t *testing.T) {
 	db.run(t, "SELECT pg_drop_replication_slot(current_database())")
 	parts := strings.Split(string(head), ":")
 	for what, earlier := range map[string]source.Position{
-		"has never had the WAL":                           source.Position(parts[0] + ":" + parts[1] + ":FFFF/0"),
+		"never received the WAL":                          source.Position(parts[0] + ":" + parts[1] + ":FFFF/0"),
 		"this is a different server":                      "1" + head,
 		"the server is an old primary that has come back": source.Position(parts[0] + ":7:" + parts[2]),
 	} {
@@ -196,7 +196,7 @@ func TestAnotherNameForTheSlotIsNoLossWhileTheFormerOneIsThere(t *testing.T) {
 	}
 	db.run(t, "SELECT pg_create_logical_replication_slot(current_database() || '_other', 'pgoutput')") // of another program, which is away
 	_, err = renamed.Open(t.Context(), p.pos, p.memory.Again())
-	if want := "set it back, which loses nothing (inactive slots: " + name + ")"; kafkasync.ClassOf(err) != kafkasync.Stop || source.IsLost(err) || !strings.Contains(err.Error(), want) {
+	if want := "restore its previous value to resume without data loss (inactive slots: " + name + ")"; kafkasync.ClassOf(err) != kafkasync.Stop || source.IsLost(err) || !strings.Contains(err.Error(), want) {
 		t.Errorf("got %v, want a stop with %q", err, want)
 	}
 	db.run(t, "SELECT pg_drop_replication_slot(current_database())")

@@ -116,7 +116,7 @@ func (s *Source) Dismantle(ctx context.Context) (left []string, err error) {
 	case errors.Is(err, pgx.ErrNoRows):
 		return nil, nil
 	case err != nil:
-		return nil, classify(err, "asking who uses the publication")
+		return nil, classify(err, "checking which slots may use the publication")
 	case len(slots) > 0: // such as that of another installation with a pipeline of the same name
 		return []string{"-- unless the publication is read through slot " + strings.Join(slots, " or ") + ": " + statement}, nil
 	case foreign: // other programs may subscribe to it
@@ -175,7 +175,7 @@ func (s *Source) DismantleRemoved(ctx context.Context, pipeline string, at sourc
 	var system string
 	var timeline int32
 	if err := conn.QueryRow(ctx, identitySQL).Scan(&system, &timeline); err != nil {
-		return false, nil, classify(err, "asking for the server's identity")
+		return false, nil, classify(err, "identifying the server")
 	}
 	slot, err := findSlot(ctx, conn, defaultName(pipeline))
 	if err != nil || slot == nil || system != was.system || slot.Plugin != "pgoutput" {
@@ -233,7 +233,7 @@ func (s *Source) Outdated(ctx context.Context) (statements []string, err error) 
 	defer hangUp(ctx, conn)
 	names, err := unreadSlots(ctx, conn, s.cfg.Slot, s.slots)
 	for _, name := range names {
-		statements = append(statements, fmt.Sprintf("-- if pipeline %s used this slot before, and nobody else reads it: "+
+		statements = append(statements, fmt.Sprintf("-- if pipeline %s used this slot before, and no other client reads it: "+
 			"SELECT pg_drop_replication_slot(%s);", s.pipeline, quoteText(name)))
 	}
 	return statements, err
@@ -257,7 +257,7 @@ func (s *Source) RequireOwnSlot(ctx context.Context, at source.Position) error {
 	var system string
 	var timeline int32
 	if err := conn.QueryRow(ctx, identitySQL).Scan(&system, &timeline); err != nil {
-		return classify(err, "asking for the server's identity")
+		return classify(err, "identifying the server")
 	}
 	if was, err := parsePosition(at); err != nil || was.system != system {
 		return s.foreignSlot(slot)

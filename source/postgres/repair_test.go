@@ -348,7 +348,7 @@ func TestWhatARemovedPipelineHasLeftIsNamedAndRemovedOnlyWhereItIsOurs(t *testin
 	if stream, err := heir.Open(t.Context(), at, memory.Again()); err == nil {
 		_ = stream.Close()
 		t.Error("got a stream without a slot")
-	} else if want := "set it back, which loses nothing (inactive slots: " + removed + "); otherwise kafkasync recover shop --new-slot"; !strings.Contains(err.Error(), want) {
+	} else if want := "restore its previous value to resume without data loss (inactive slots: " + removed + "); otherwise kafkasync recover shop --new-slot"; !strings.Contains(err.Error(), want) {
 		t.Errorf("got %v, want %q", err, want)
 	}
 	if left, err := heir.Outdated(t.Context()); err != nil || len(left) != 1 || !strings.HasPrefix(left[0], "-- if ") || !strings.HasSuffix(left[0], ": SELECT pg_drop_replication_slot('"+removed+"');") {

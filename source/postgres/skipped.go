@@ -213,7 +213,8 @@ func (o *skippedTables) loseRow(ctx context.Context, oid uint32, name string, wh
 	if _, known := o.lost.tables[name]; !known {
 		_, fault := kafkasync.FaultOf(why)
 		o.lost.tables[name] = fault.What
-		o.source.log.WarnContext(ctx, "a row cannot be read from the WAL, and is skipped; its table is resent", "table", name, "err", why)
+		o.source.log.WarnContext(ctx, "skipping a row that cannot be read from the WAL; the whole table is resent instead",
+			"table", name, "err", why)
 	}
 	return nil
 }

@@ -89,7 +89,7 @@ const slotSQL = `SELECT s.slot_name, coalesce(s.plugin, ''), coalesce(s.database
 // another database or plugin.
 func findSlot(ctx context.Context, conn *pgx.Conn, name string) (*slotState, error) {
 	s, err := querySlot(ctx, conn, name)
-	return s, classify(err, "looking at slot "+name)
+	return s, classify(err, "inspecting slot "+name)
 }
 
 func querySlot(ctx context.Context, conn *pgx.Conn, name string) (*slotState, error) {
@@ -156,8 +156,8 @@ func fixMissingSlot(unread []string) string {
 	if len(unread) == 0 {
 		return fixNewSlot
 	}
-	return fmt.Sprintf("if source.postgres.slot was changed, set it back, "+
-		"which loses nothing (inactive slots: %s); otherwise %s", strings.Join(unread, ", "), fixNewSlot)
+	return fmt.Sprintf("if source.postgres.slot was changed, restore its previous value to resume without data loss (inactive slots: %s); "+
+		"otherwise %s", strings.Join(unread, ", "), fixNewSlot)
 }
 
 // slotGone returns the Fault for a slot that does not exist although the pipeline has a checkpoint: it
@@ -165,7 +165,7 @@ func fixMissingSlot(unread []string) string {
 // still has all changes. before is its name, "" if that is not known.
 func (s *Source) slotGone(ctx context.Context, conn *pgx.Conn, at place, before string) error {
 	fault := &kafkasync.Fault{
-		Class: kafkasync.Stop, What: fmt.Sprintf("the replication slot %s does not exist any more", s.cfg.Slot),
+		Class: kafkasync.Stop, What: fmt.Sprintf("the replication slot %s no longer exists", s.cfg.Slot),
 		Risk: riskSlotGone, Fix: fixNewSlot,
 	}
 	if at.timeline == 0 {
@@ -175,7 +175,7 @@ func (s *Source) slotGone(ctx context.Context, conn *pgx.Conn, at place, before 
 	var timeline int32
 	err := conn.QueryRow(ctx, identitySQL).Scan(&system, &timeline)
 	if err != nil {
-		return classify(err, "asking for the server's identity and timeline")
+		return classify(err, "reading the server's system identifier and timeline")
 	}
 	if system != at.system {
 		return otherServer(system, nil, at)
@@ -189,9 +189,9 @@ func (s *Source) slotGone(ctx context.Context, conn *pgx.Conn, at place, before 
 	}
 	fault.Fix = fixMissingSlot(unread)
 	if timeline != at.timeline {
-		fault.What = fmt.Sprintf("the replication slot %s does not exist on this server, which is on timeline %d while the checkpoint is on "+
-			"timeline %d: the server was promoted, or restored from a backup, without a copy of the slot (Postgres 17 and later can copy slots to "+
-			"standbys: see kafkasync check)",
+		fault.What = fmt.Sprintf("the replication slot %s does not exist on this server. "+
+			"The server was promoted or restored from a backup without the slot (server on timeline %d, checkpoint on timeline %d). "+
+			"Postgres 17 and later can copy slots to standbys; see kafkasync check",
 			s.cfg.Slot, timeline, at.timeline)
 	}
 	if len(unread) > 0 {
@@ -239,7 +239,7 @@ func makeSlot(ctx context.Context, conn *pgconn.PgConn, name string) (pglogrepl.
 // askVersion reads server_version_num over a replication connection.
 func askVersion(ctx context.Context, conn *pgconn.PgConn) (int, error) {
 	n, err := askNumber(ctx, conn, "SELECT current_setting('server_version_num')")
-	return n, classify(err, "asking for the version")
+	return n, classify(err, "reading the server version")
 }
 
 // askNumber runs a statement that returns a single number.
@@ -258,7 +258,7 @@ func askRow(ctx context.Context, conn *pgconn.PgConn, sql string, columns int) (
 		return nil, err
 	}
 	if len(results) != 1 || len(results[0].Rows) != 1 || len(results[0].Rows[0]) != columns {
-		return nil, fmt.Errorf("the server does not return one row of %d columns", columns)
+		return nil, fmt.Errorf("the server did not return exactly one row of %d columns", columns)
 	}
 	row := make([]string, columns)
 	for i, value := range results[0].Rows[0] {

@@ -73,7 +73,7 @@ func (w *slotWatch) check(ctx context.Context, conn *pgx.Conn) error {
 		return err
 	}
 	if slot == nil { // this is another server than the one that the stream reads, or the stream is ending
-		return fmt.Errorf("looking at slot %s: the slot does not exist on this server", w.source.cfg.Slot)
+		return fmt.Errorf("inspecting slot %s: the slot does not exist on this server", w.source.cfg.Slot)
 	}
 	w.retained.Store(slot.Retained)
 	if slot.lost() != "" {
@@ -95,7 +95,7 @@ func (w *slotWatch) check(ctx context.Context, conn *pgx.Conn) error {
 func (w *slotWatch) logDanger(ctx context.Context, conn *pgx.Conn, slot *slotState) error {
 	about := []any{"slot", slot.Name, "retained_bytes", slot.Retained}
 	if w.logged == noDanger {
-		w.log.InfoContext(ctx, "the slot is no longer at risk", about...)
+		w.log.InfoContext(ctx, "the replication slot is no longer at risk", about...)
 		return nil
 	}
 	if slot.SafeWALSize >= 0 {
@@ -112,7 +112,7 @@ func (w *slotWatch) logDanger(ctx context.Context, conn *pgx.Conn, slot *slotSta
 			cause += ": " + holder
 		}
 	}
-	w.log.WarnContext(ctx, "the slot is at risk", append(about, "danger", string(w.logged), "cause", cause)...)
+	w.log.WarnContext(ctx, "the replication slot is at risk", append(about, "danger", string(w.logged), "cause", cause)...)
 	return nil
 }
 

@@ -294,7 +294,7 @@ func TestWhatWouldLoseChangesStops(t *testing.T) {
 		{"a slot that was dropped", func(t *testing.T, db *database, at source.Position) source.Position {
 			db.run(t, "SELECT pg_drop_replication_slot(current_database())")
 			return at
-		}, "does not exist any more"},
+		}, "no longer exists"},
 		{"a slot that was made anew", func(t *testing.T, db *database, at source.Position) source.Position {
 			db.run(t, "SELECT pg_drop_replication_slot(current_database())", "INSERT INTO t VALUES (1)",
 				"SELECT pg_create_logical_replication_slot(current_database(), 'pgoutput')")

@@ -228,7 +228,8 @@ func (s *stream) receive(ctx context.Context, stop <-chan struct{}, until time.T
 	case min(time.Since(s.receivedAt), time.Since(s.busyAt)) > silenceTimeout:
 		busy, err := s.decodes(ctx)
 		if err != nil { // it may have no free connection, and be decoding all the same
-			s.source.log.WarnContext(ctx, "the server has sent nothing for a long time, and cannot be asked whether it is decoding its WAL", "err", err)
+			s.source.log.WarnContext(ctx, "the server has sent nothing for a long time, and the query that checks whether it is "+
+				"still decoding WAL failed", "err", err)
 		} else if !busy {
 			return &kafkasync.Fault{What: fmt.Sprintf("the server has sent nothing for %v, and is not decoding its WAL", silenceTimeout)}
 		}

@@ -139,7 +139,7 @@ func (f *slotReader) run(ctx context.Context, stream source.Stream, at *source.P
 			f.refused++
 			break
 		}
-		if err != nil && strings.Contains(err.Error(), "to stream in-progress transactions again") {
+		if err != nil && strings.Contains(err.Error(), "to re-enable streaming of in-progress transactions") {
 			break
 		}
 		if err != nil {
@@ -253,7 +253,7 @@ func TestChangesBeyondTheMemoryAreInAFileOrReadLater(t *testing.T) {
 			err = p.stream.Confirm(ctx, b.Pos)
 		}
 	}
-	if kafkasync.ClassOf(err) != kafkasync.Retry || !strings.Contains(err.Error(), "to stream in-progress transactions again") {
+	if kafkasync.ClassOf(err) != kafkasync.Retry || !strings.Contains(err.Error(), "to re-enable streaming of in-progress transactions") {
 		t.Errorf("after the end of the transaction: got %v, want another attempt, with streaming", err)
 	}
 }

@@ -71,11 +71,11 @@ func (s *Source) startAt(ctx context.Context, replication *pgconn.PgConn, server
 		"checkpoint", string(at.position()), "start", string(start.position()),
 	}
 	if at.lsn > end {
-		s.log.WarnContext(ctx, "the failover lost changes that were already published, "+
-			"because the new primary lacks the end of the old primary's WAL before the checkpoint: "+
-			"the affected rows are back at their earlier values, and no message tells the consumers", about...)
+		s.log.WarnContext(ctx, "the failover lost changes that were already published: "+
+			"the new primary had not received the end of the old primary's WAL. The affected rows have reverted to their earlier values, "+
+			"and consumers are not notified", about...)
 	} else {
-		s.log.InfoContext(ctx, "a standby has become the primary; reading resumes there", about...)
+		s.log.InfoContext(ctx, "a standby was promoted; reading resumes on the new primary", about...)
 	}
 	return start, nil
 }
@@ -109,7 +109,7 @@ func requireReached(server place, slot *slotState, at place) error {
 		return source.Lost(stopFault("changes that were published after the restore point and are no longer in the database", fixNewSlot,
 			"the server's WAL ends before the checkpoint at %s: the server was restored to an earlier point", at.lsn))
 	case slot.ConfirmedFlush > at.lsn:
-		return source.Lost(stopFault("changes between the two positions are not published", fixAdoptSlot,
+		return source.Lost(stopFault("changes between the checkpoint and the slot's position are not published", fixAdoptSlot,
 			"the replication slot %s has moved to %s, beyond the checkpoint at %s: "+
 				"another client has read the slot, or the slot was recreated", slot.Name, slot.ConfirmedFlush, at.lsn))
 	}
@@ -149,12 +149,12 @@ func leftAt(history []ancestor, server place, slot *slotState, at place) (pglogr
 	end := history[i].end
 	switch {
 	case slot.ConfirmedFlush > at.lsn:
-		return 0, source.Lost(stopFault("changes between the two positions are not published", fixAdoptSlot,
-			"the server was promoted to timeline %d, and there the replication slot %s is at %s, beyond the checkpoint at %s on timeline %d: "+
+		return 0, source.Lost(stopFault("changes between the checkpoint and the slot's position are not published", fixAdoptSlot,
+			"the server was promoted to timeline %d, and its replication slot %s is at %s, beyond the checkpoint at %s on timeline %d: "+
 				"another client has read the slot, or the slot was recreated",
 			server.timeline, slot.Name, slot.ConfirmedFlush, at.lsn, at.timeline))
 	case slot.ConfirmedFlush > end:
-		return 0, source.Lost(stopFault("changes between the two positions are not published", fixAdoptSlot,
+		return 0, source.Lost(stopFault("changes between the checkpoint and the slot's position are not published", fixAdoptSlot,
 			"the server left timeline %d at %s, and the replication slot %s is at the later position %s: "+
 				"another client has read the slot, or the slot was recreated",
 			at.timeline, end, slot.Name, slot.ConfirmedFlush))
@@ -166,7 +166,7 @@ func leftAt(history []ancestor, server place, slot *slotState, at place) (pglogr
 func askHistory(ctx context.Context, replication *pgconn.PgConn, timeline int32) ([]ancestor, error) {
 	answer, err := pglogrepl.TimelineHistory(ctx, replication, timeline)
 	if err != nil {
-		return nil, classify(err, "asking for the history of timeline "+strconv.Itoa(int(timeline)))
+		return nil, classify(err, "reading the history of timeline "+strconv.Itoa(int(timeline)))
 	}
 	history, err := parseHistory(answer.Content)
 	if err != nil {
@@ -318,7 +318,7 @@ func requireDescendant(ctx context.Context, replication *pgconn.PgConn, server p
 	}
 	if reached && end < at.lsn || end == 0 {
 		return stopFault("changes since the checkpoint are not published", "point source.postgres.url at the previous server; or, if this server replaces it: "+fixNewSlot,
-			"the server on timeline %d has never had the WAL at %s, which the pipeline had already read: "+
+			"the server on timeline %d never received the WAL at %s, which the pipeline has already read: "+
 				"the server is an older copy of the database", server.timeline, p)
 	}
 	return nil

@@ -124,7 +124,7 @@ func TestAPositionOfAnotherKindOfDatabaseStops(t *testing.T) {
 	_, opened := s.Open(t.Context(), at, sourcetest.Resumed())
 	_, guarded := s.Guard(t.Context(), at, time.Now())
 	for name, err := range map[string]error{"Open": opened, "Guard": guarded} {
-		if kafkasync.ClassOf(err) != kafkasync.Stop || !strings.Contains(err.Error(), "to a different kind of server than postgres") || !strings.Contains(err.Error(), "kafkasync recover shop --new-slot") {
+		if kafkasync.ClassOf(err) != kafkasync.Stop || !strings.Contains(err.Error(), "is now postgres, but the stored position is from a different kind") || !strings.Contains(err.Error(), "kafkasync recover shop --new-slot") {
 			t.Errorf("%s: got %v, want a stop with the command that begins anew", name, err)
 		}
 	}

@@ -170,7 +170,7 @@ func verifyTLS(t *testing.T, s *devstack.Postgres, patients map[string]*patient)
 		},
 		{
 			name: "another host name", database: "tls", url: ip + trusts,
-			what: "is not for the host 127.0.0.1 but for localhost", fix: "use a name from the certificate",
+			what: "is not valid for the host 127.0.0.1; it is valid for localhost", fix: "use a name from the certificate",
 		},
 		{
 			name: "none against a server that wants it", database: "tls", url: ip + "?sslmode=disable",
@@ -268,7 +268,7 @@ func verifyPassword(t *testing.T, s *devstack.Postgres, patients map[string]*pat
 		},
 		{
 			name: "none", database: "scram", url: ip,
-			what: "asks role scram_cdc for a password, and none is configured", fix: "set source.postgres.password",
+			what: "requires a password for role scram_cdc, but none is configured", fix: "set source.postgres.password",
 		},
 		{
 			name: "no TLS channel to be bound to", database: "scram", url: ip + "?sslmode=disable&channel_binding=require", password: awkward,

@@ -43,7 +43,7 @@ func (s *Source) untraceable(ctx context.Context, catalog *traceCatalog, q sourc
 	var refused *pgconn.PgError
 	if errors.As(err, &refused) && refused.Code == "42501" && refused.Routine == "aclcheck_error" { // row security has the same code
 		return &kafkasync.Fault{
-			Class: kafkasync.Wait, What: "role " + s.conn.User + " may not run the query: " + refused.Message,
+			Class: kafkasync.Wait, What: "role " + s.conn.User + " is not allowed to run the query: " + refused.Message,
 			Fix: "GRANT SELECT ON ALL TABLES IN SCHEMA " + quoteName(schema) + " TO " + quoteName(s.conn.User) + "; -- or on each table that the query reads",
 		}
 	}
@@ -151,7 +151,7 @@ func (c *traceCatalog) accesses(ctx context.Context, sql string) (all []trace.Ac
 		return nil, err
 	}
 	if len(relations) != len(scans) {
-		return nil, errors.New("a table in the query plan was dropped a moment ago")
+		return nil, errors.New("a table in the query plan was dropped while the query was being analyzed")
 	}
 	counted := map[[3]string]bool{}
 	for i, step := range scans {

@@ -157,7 +157,7 @@ func TestATableThatCannotLeaveThePublicationIsNamedWithWhatHelps(t *testing.T) {
 			db.run(t, "ALTER TABLE t DROP CONSTRAINT t_pkey")
 			var why string
 			eventually(t, func() bool { err := s.Uncovered()["public.t"]; why = fmt.Sprint(err); return err != nil })
-			if !strings.Contains(why, "fail for the application") || !strings.Contains(why, c.want) {
+			if !strings.Contains(why, "the application's UPDATE and DELETE on public.t fail") || !strings.Contains(why, c.want) {
 				t.Fatalf("got %q, want that the application fails, and %s", why, c.want)
 			}
 			_, fix, _ := strings.Cut(why, "to fix: ")

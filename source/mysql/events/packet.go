@@ -83,7 +83,7 @@ func (p *packet) begin(b []byte) []byte {
 	}
 	size := int(p.event.Header.EventSize)
 	if size > maxEvent {
-		p.err = fmt.Errorf("the server sends an event of %d bytes, want at most %d", size, maxEvent)
+		p.err = fmt.Errorf("the server sent an event of %d bytes, want at most %d", size, maxEvent)
 		return nil
 	}
 	if p.err = p.room(size); p.err != nil {

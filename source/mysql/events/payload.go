@@ -97,7 +97,7 @@ func (p *Payload) Peek() (*Event, error) {
 	}
 	size := binary.LittleEndian.Uint32(raw[9:])
 	if size < replication.EventHeaderSize || size > maxInner {
-		return nil, fmt.Errorf("decompressing a transaction: an event of %d bytes", size)
+		return nil, fmt.Errorf("decompressing a transaction: an event has the invalid size of %d bytes", size)
 	}
 	p.buf = slices.Grow(raw, int(size)-len(raw))
 	raw = p.buf[:size]

@@ -27,7 +27,7 @@ func (q *Queue) receive(conn *client.Conn, folder string, arrived func(replicati
 		}
 		switch {
 		case len(p.status) == 0:
-			return errors.New("the server sends an empty packet")
+			return errors.New("the server sent an empty packet")
 		case p.status[0] == mysql.ERR_HEADER:
 			return conn.HandleErrorPacket(p.status)
 		case p.status[0] != mysql.OK_HEADER:

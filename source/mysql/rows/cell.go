@@ -87,7 +87,7 @@ func newTextCell(f *mysql.Field, dataType string) (c cell, err error) {
 	default:
 		switch codes := typesOf(dataType); {
 		case len(codes) == 0:
-			return c, fmt.Errorf("its type %s is not supported", dataType)
+			return c, fmt.Errorf("the column's type %s is not supported", dataType)
 		case !slices.Contains(codes, mysql.MYSQL_TYPE_GEOMETRY) && !slices.Contains(codes, mysql.MYSQL_TYPE_VECTOR):
 			return c, ErrAltered
 		}

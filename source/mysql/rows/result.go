@@ -12,7 +12,7 @@ import (
 )
 
 // ErrAltered means that a result has other columns than the catalog said.
-var ErrAltered = errors.New("the table was altered a moment ago")
+var ErrAltered = errors.New("the table was altered while it was being read")
 
 // Result decodes the rows of a prepared SELECT. They come in the binary protocol, which encodes numbers as the log does.
 // The values are the same as those that a Layout gives of the same row in the log.

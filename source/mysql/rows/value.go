@@ -37,7 +37,7 @@ func (a *arena) value(kind source.Kind, at int) (source.Value, error) {
 // decoderOf returns the decoder of a wanted column. Its values are those of the table of types in docs/messages.md.
 func decoderOf(f field, info *ColumnInfo) (decoder, error) {
 	if info.DataType != "" && len(typesOf(info.DataType)) == 0 {
-		return nil, fmt.Errorf("its type %s is not supported", info.DataType)
+		return nil, fmt.Errorf("the column's type %s is not supported", info.DataType)
 	}
 	switch f.code {
 	case mysql.MYSQL_TYPE_TINY, mysql.MYSQL_TYPE_SHORT, mysql.MYSQL_TYPE_INT24, mysql.MYSQL_TYPE_LONG:

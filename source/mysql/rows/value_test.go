@@ -122,7 +122,7 @@ func TestWhatTheLogCannotSayOfAColumnIsRefused(t *testing.T) {
 		{logged{mysql.MYSQL_TYPE_STRING, 0xf8<<8 | 1, ColumnInfo{Charset: "utf8mb4", Elements: slices.Repeat([]string{"a"}, 9)}}, "the " +
 			"column has 9 ENUM or SET values now, but 1 bytes in the binlog"},
 		{logged{mysql.MYSQL_TYPE_STRING, 0xfe<<8 | 4, ColumnInfo{DataType: "uuid"}}, "the column is uuid now, but has 4 bytes in the binlog"},
-		{logged{mysql.MYSQL_TYPE_STRING, 0xfe<<8 | 8, ColumnInfo{Charset: charsetBinary, DataType: "macaddr"}}, "its type macaddr is not supported"},
+		{logged{mysql.MYSQL_TYPE_STRING, 0xfe<<8 | 8, ColumnInfo{Charset: charsetBinary, DataType: "macaddr"}}, "the column's type macaddr is not supported"},
 		{logged{typeBlobCompressed, 0, ColumnInfo{}}, "the column is COMPRESSED, and the binlog does not give its length"},
 		{logged{typeVarcharCompressed, 9, ColumnInfo{}}, "the column is COMPRESSED, which cannot be read from the binlog"},
 	} {

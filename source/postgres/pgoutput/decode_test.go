@@ -118,8 +118,8 @@ func TestWhatCannotBeDecodedIsRefusedByName(t *testing.T) {
 		messages [][]byte
 		want     string
 	}{
-		{"a key of another time", []string{"id", "price"}, idOnly{}, [][]byte{begin, products('d', 1, 1, 0), message('I', uint32(7), 'N', tuple("42", "a", "1"))}, "it " +
-			"had a different primary key (columns id, name)"},
+		{"a key of another time", []string{"id", "price"}, idOnly{}, [][]byte{begin, products('d', 1, 1, 0), message('I', uint32(7), 'N', tuple("42", "a", "1"))}, "written " +
+			"under an earlier primary key (columns id, name)"},
 		{"no key", nil, idOnly{}, [][]byte{begin, products('d', 0, 0, 0), message('I', uint32(7), 'N', tuple("42", "a", "1"))}, "public.products has no key"},
 		{"a row of an unknown table", nil, idOnly{}, [][]byte{begin, message('I', uint32(9), 'N', tuple("1"))}, "table OID 9, which has no Relation message"},
 		{"a row outside of a transaction", []string{"id"}, idOnly{}, [][]byte{products('d', 1, 0, 0), message('I', uint32(7), 'N', tuple("1", "a", "1"))}, "outside of a transaction"},

@@ -151,7 +151,7 @@ func (d *Decoder) choose(ctx context.Context, rel *relation, name string) error 
 		c := &rel.columns[i]
 		c.slot, c.optional, types[slot] = slot, slot >= len(wanted)-optional, d.typeOf(c)
 		if c.codec, err = d.codecOf(ctx, c.typeOID); err != nil {
-			return fmt.Errorf("looking at column %q of %s: %w", want, name, err)
+			return fmt.Errorf("inspecting column %q of %s: %w", want, name, err)
 		}
 		rel.last = max(rel.last, i)
 	}
@@ -291,8 +291,8 @@ func (d *Decoder) primaryKey(ctx context.Context, m *relationMessage) ([]string,
 	if m.identity == 'd' && !sameSet(key, identity) {
 		return nil, &kafkasync.Fault{
 			Class: kafkasync.Stop,
-			What: fmt.Sprintf("the WAL contains changes of %s from when it had a different primary key (columns %s), "+
-				"and the column order of that key is no longer known",
+			What: fmt.Sprintf("the WAL contains changes of %s that were written under an earlier primary key (columns %s), "+
+				"whose column order is no longer known",
 				m.tableName(), strings.Join(identity, ", ")),
 			Fix: fmt.Sprintf("set key: and payload: explicitly in the rule for %s until these changes are published", m.tableName()),
 		}

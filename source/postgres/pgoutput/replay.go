@@ -120,7 +120,7 @@ func (d *Decoder) readAgain(why error) error {
 	if d.Unstreamed != nil {
 		d.Unstreamed.Store(uint64(d.streams.replay.end))
 	}
-	return fmt.Errorf("a large transaction is read again, now that it has committed: %w", why)
+	return fmt.Errorf("a large transaction has committed, and must be read from the WAL again: %w", why)
 }
 
 // next sets message to the next one of the transaction.

@@ -76,7 +76,7 @@ func decodeTimetz(b *source.Batch, wire []byte) (source.Value, error) {
 }
 
 func notInADay(micros int64) error {
-	return fmt.Errorf("decoding a time: %d microseconds, or its zone, are not within a day", micros)
+	return fmt.Errorf("decoding a time: the value (%d microseconds) or its time zone offset is out of range", micros)
 }
 
 func decodeTimestamp(b *source.Batch, wire []byte) (source.Value, error) {
