@@ -101,7 +101,7 @@ func passesAt(t *testing.T, topic string, p primary) {
 		err := passes(pos, time.Second)
 		if err == nil {
 			t.Error("got an open barrier while the handler is busy, want it closed")
-		} else if !errors.Is(err, context.DeadlineExceeded) || !strings.Contains(err.Error(), "has not passed offset") {
+		} else if !errors.Is(err, context.DeadlineExceeded) || !strings.Contains(err.Error(), "has not caught up to offset") {
 			return fmt.Sprintf("got %v while the handler is busy, want that the time is over", err)
 		}
 		return ""

@@ -112,7 +112,7 @@ func (c *trio) waits(t testing.TB) {
 		if status, err = c.any().status(t.Context()); err != nil {
 			return err.Error()
 		}
-		return contains("the pipeline's error", status.Pipelines[0].Error, "public.orders is captured by this pipeline, but no rule in the config file mentions the table")
+		return contains("the pipeline's error", status.Pipelines[0].Error, "public.orders is captured by this pipeline, but no longer matches any rule in the config file")
 	})
 }
 

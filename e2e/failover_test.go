@@ -167,7 +167,8 @@ func TestAPromotedStandbyWithoutTheSlotEndsInOneMessageWhoseCommandWorks(t *test
 	}
 	w.fail(t)
 	s.lose()
-	message := s.halted("stopped", "the replication slot kafkasync_left_behind does not exist on this server, which is on timeline 2 while the checkpoint is on timeline 1: the server was promoted")
+	message := s.halted("stopped", "the replication slot kafkasync_left_behind does not exist on this server. "+
+		"The server was promoted or restored from a backup without the slot (server on timeline 2, checkpoint on timeline 1)")
 	s.obey(s.commandIn(message)...)
 	s.keep()
 	s.judged(s.gaps(len(scenarioTables)), false)

@@ -189,7 +189,7 @@ func TestAForgottenStandbyIsNotFollowed(t *testing.T) {
 			}
 			return ""
 		})
-		n.reaches(t, "stopped", map[string]string{"postgres": "has never had the WAL", "mysql": "lacks transactions", "mariadb": "lacks transactions"}[flavour])
+		n.reaches(t, "stopped", map[string]string{"postgres": "never received the WAL", "mysql": "lacks transactions", "mariadb": "lacks transactions"}[flavour])
 		if gaps := site.gaps(t); len(gaps) > 0 || !maps.Equal(items.all(), before) {
 			t.Errorf("got the gaps %+v and %d rows in the store, want no gap, and the store as it was", gaps, len(items.all()))
 		}

@@ -92,8 +92,8 @@ func mistakes() []mistake {
 		{
 			name: "the table belongs to somebody else", id: "P07",
 			make:    func(m *mended) { m.sql("ALTER TABLE products OWNER TO postgres") },
-			checked: []string{"role cdc may not create it: the role does not own public.products", "CREATE PUBLICATION", "as a superuser"},
-			said:    []string{"role cdc may not create it: the role does not own public.products", "CREATE PUBLICATION", "as a superuser"},
+			checked: []string{"role cdc is not allowed to create it: the role does not own public.products", "CREATE PUBLICATION", "as a superuser"},
+			said:    []string{"role cdc is not allowed to create it: the role does not own public.products", "CREATE PUBLICATION", "as a superuser"},
 			mend:    asPrinted,
 		},
 		{

@@ -29,7 +29,7 @@ func TestADataFolderThatIsGone(t *testing.T) {
 		forget(s)
 		s.write(false) // it is in the log that the slot keeps
 		s.start()
-		message := s.halted("stopped", "there is a replication slot kafkasync_adopted, which this pipeline did not create")
+		message := s.halted("stopped", "there is already a replication slot kafkasync_adopted, which this pipeline did not create")
 		s.obey(s.commandIn(message)...)
 		s.keep()
 		s.judged(s.gaps(len(scenarioTables)), true)
@@ -243,7 +243,7 @@ func TestATableIsForgottenAndAPipelineDropped(t *testing.T) {
 	s.end()
 	s.configure(s.url, "- {match: public.products, topic: "+s.topic+"-products}")
 	s.start()
-	message := s.halted("waiting", "public.orders is captured by this pipeline, but no rule in the config file mentions the table any more")
+	message := s.halted("waiting", "public.orders is captured by this pipeline, but no longer matches any rule in the config file")
 	_, rest, _ := strings.Cut(message, "kafkasync table forget ")
 	command, _, _ := strings.Cut(rest, " (")
 	forget := append([]string{"table", "forget"}, strings.Fields(command)...)

@@ -48,7 +48,7 @@ func accidents() []accident {
 	return []accident{
 		{
 			name: "slot dropped", happen: dropped, command: "--new-slot",
-			says: []string{"the replication slot kafkasync_slot_dropped does not exist any more"},
+			says: []string{"the replication slot kafkasync_slot_dropped no longer exists"},
 		},
 		{
 			name: "slot made anew", happen: anew("pgoutput"), command: "--adopt-slot",

@@ -158,7 +158,7 @@ func TestWhichOfSeveralNodesIsMeantMustBeSaid(t *testing.T) {
 	file := trio(t, "10.0.0.1:1", "10.0.0.2:1", "10.0.0.3:1")
 	for _, name := range []string{"run", "check"} {
 		got := command(t.Context(), name, "-c", file)
-		if want := `the config file lists nodes "n1", "n2" and "n3" under cluster.nodes: select this node with --node`; got.exit != 2 || !strings.Contains(got.stderr, want) {
+		if want := `the config file lists nodes "n1", "n2" and "n3" under cluster.nodes: specify which node to run with --node`; got.exit != 2 || !strings.Contains(got.stderr, want) {
 			t.Errorf("%s: got %+v, want exit 2 and %q", name, got, want)
 		}
 	}

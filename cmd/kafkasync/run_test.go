@@ -44,7 +44,7 @@ func TestAMissingFileIsAFailure(t *testing.T) {
 		"run": "", "check": both, "status": both, "consume products": both, "backfill list": both, "consumer lag indexer": both, "recover shop --new-slot": both,
 	} {
 		got := command(t.Context(), strings.Fields(line)...)
-		if got.exit != 1 || strings.Count(got.stderr, "there is no file kafkasync.yaml"+also+": kafkasync init creates one") != 1 {
+		if got.exit != 1 || strings.Count(got.stderr, "there is no file kafkasync.yaml"+also+": create it with kafkasync init") != 1 {
 			t.Errorf("%s: got exit %d and %q, want 1, and where the file was looked for with the command that writes it", line, got.exit, got.stderr)
 		}
 	}
