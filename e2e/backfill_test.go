@@ -301,7 +301,7 @@ func TestAStoreEqualsItsTable(t *testing.T) {
 func (n *node) heals(t testing.TB) {
 	t.Helper()
 	eventually(t, 3*time.Minute, func() string {
-		return contains("the log", n.Log(), "the pipeline resumes after a loss of WAL or binlog")
+		return contains("the log", n.Log(), "resuming the pipeline after a loss of WAL or binlog")
 	})
 	n.reaches(t, "streaming")
 }

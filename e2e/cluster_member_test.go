@@ -22,7 +22,7 @@ func (c *trio) removedAndAdded(t testing.TB) {
 	removed := c.leader(t)
 	remove := []string{"member", "remove", removed}
 	out, _, code := c.any().command(t, remove...)
-	if problem := contains("member remove", unfolded(out), "Node "+removed+" will be removed from the cluster", "The node transfers leadership first", "Nothing has been done"); code != 1 || problem != "" {
+	if problem := contains("member remove", unfolded(out), "Node "+removed+" will be removed from the cluster", "The node transfers leadership first", "Nothing was changed"); code != 1 || problem != "" {
 		t.Errorf("without --yes: got exit status %d, want 1; %s", code, problem)
 	}
 	out, errs, code := c.any(removed).command(t, append(remove, "--yes")...)

@@ -113,7 +113,7 @@ func (s *site) steersBackfills(t *testing.T, topic string) {
 	eventually(t, time.Minute, func() string { return shows(1, "canceled", "done") })
 
 	order := []string{"gap", "close", "told", "public.products"}
-	if out, _, code := s.command(t, order...); code != 1 || !strings.Contains(out, "Nothing has been done") {
+	if out, _, code := s.command(t, order...); code != 1 || !strings.Contains(out, "Nothing was changed") {
 		t.Errorf("gap close without --yes: got exit status %d and %s, want 1 and that nothing has been done", code, out)
 	}
 	if problem := shows(1, "canceled", "done"); problem != "" {

@@ -64,7 +64,7 @@ func TestInitAndCheckLeadToAStoreOverThreeTables(t *testing.T) {
 	check := []string{"check"}
 
 	write("products.sql", strings.Replace(sql, "p.name", "p.nam", 1))
-	says(1, initialize, "no file is written", "products.sql:2:14:", "column p.nam does not exist")
+	says(1, initialize, "the config file was not written", "products.sql:2:14:", "column p.nam does not exist")
 
 	write("products.sql", sql)
 	says(1, append(slices.Clone(initialize), "--table", "listed"), "public.listed is a view")
@@ -73,14 +73,14 @@ func TestInitAndCheckLeadToAStoreOverThreeTables(t *testing.T) {
 	if strings.Contains(file, "tables:") || strings.Contains(file, "touches") {
 		t.Fatalf("got rules, want none in\n%s", file)
 	}
-	says(0, check, "public.variants is reconciled", "S07", "REPLICA IDENTITY FULL")
+	says(0, check, "a change to public.variants triggers a reconciliation", "S07", "REPLICA IDENTITY FULL")
 	for _, statement := range regexp.MustCompile(`(?m)^    ([A-Z].*;)$`).FindAllStringSubmatch(said, -1) {
 		if strings.Count(unfolded(said), statement[1]) != 1 {
 			t.Errorf("got %q more than once in\n%s", statement[1], said)
 		}
 		execute(t, url, statement[1])
 	}
-	if said := says(0, check, "accepts the document 1", "public.variants is traced"); regexp.MustCompile(`(?m)^(S\d+|P3[45]) +warning`).MatchString(said) {
+	if said := says(0, check, "accepts the document 1", "a change to public.variants updates only the affected documents"); regexp.MustCompile(`(?m)^(S\d+|P3[45]) +warning`).MatchString(said) {
 		t.Errorf("check warns after the statements of init:\n%s", said)
 	}
 	if problem := contains("the request", tried.Load().(string), `"try"`, `"category":"kitchen"`); problem != "" {
@@ -104,8 +104,8 @@ func TestInitAndCheckLeadToAStoreOverThreeTables(t *testing.T) {
 		want         []string
 	}{
 		{"p.name", "p.nam", 1, []string{"S02", place, "column p.nam does not exist"}},
-		{"\nstores:", "    tables: [{match: public.categories, ignore: [name]}]\nstores:", 0, []string{"S06", "public.categories is reconciled by regular passes"}},
-		{"p.name", "(SELECT max(id) FROM others)", 0, []string{"public.others is reconciled", "only a store needs this"}},
+		{"\nstores:", "    tables: [{match: public.categories, ignore: [name]}]\nstores:", 0, []string{"S06", "changes to public.categories are picked up by periodic reconciliation"}},
+		{"p.name", "(SELECT max(id) FROM others)", 0, []string{"a change to public.others triggers a reconciliation", "only a store's query reads this"}},
 		{"table: public.products", "table: public.listed", 1, []string{"S02", "public.listed is a view"}},
 		{"p.name", "random() AS luck", 0, []string{"a different document each time for the row 1", "S10"}},
 		{"FROM products p", "FROM products p JOIN variants v ON v.product_id = p.id", 1, []string{"S04", "the row 1 of public.products", "several rows"}},

@@ -86,7 +86,7 @@ func TestAForeignReaderOfTheSlotIsLeftAlone(t *testing.T) {
 		}
 		// Giving changes up is refused: it will go on without.
 		_, stderr, code := s.site.command(t, "recover", s.name, "--new-slot")
-		if problem := contains("recover", stderr, "has not stopped, and resumes without loss once this error is resolved", "--accept-gap"); problem != "" || code != 1 {
+		if problem := contains("recover", stderr, "has not stopped, and will resume without loss once this error is resolved", "--accept-gap"); problem != "" || code != 1 {
 			t.Errorf("got exit status %d, want 1; %s", code, problem)
 		}
 		r.kill(t)
@@ -142,7 +142,7 @@ func TestWhatCannotBePublishedIsSkippedByCommand(t *testing.T) {
 		s.sql(fmt.Sprintf("WITH o AS (INSERT INTO orders VALUES (%d)) INSERT INTO products VALUES (%[1]d, E'\\xe9')", id))
 		by := s.place("pg_current_wal_lsn()")
 		s.marks = append(s.marks, mark{id: id, after: after, by: by, lost: true})
-		s.halted("stopped", `column "name" of a changed row of public.products holds text that is not UTF-8`)
+		s.halted("stopped", `column "name" of a changed row of public.products contains text that is not UTF-8`)
 		p, err := s.site.pipeline(t.Context())
 		if err != nil {
 			t.Fatal(err)
@@ -160,7 +160,7 @@ func TestWhatCannotBePublishedIsSkippedByCommand(t *testing.T) {
 
 	beyond = unreadable()
 	out, _, code := s.site.command(t, "position", "set", s.name, beyond)
-	if problem := contains("position set", unfolded(out), "will be interrupted and resume at "+beyond, "Nothing has been done"); problem != "" || code != 1 {
+	if problem := contains("position set", unfolded(out), "will be interrupted and resume at "+beyond, "Nothing was changed"); problem != "" || code != 1 {
 		t.Errorf("without --yes: got exit status %d, want 1; %s", code, problem)
 	}
 	s.obey("position", "set", s.name, beyond, "--yes")
@@ -206,7 +206,7 @@ func TestAnOrderThatDoesHarmIsRefused(t *testing.T) {
 		{"position set healthy --yes " + early, []string{"the server can no longer send WAL before", "the position of slot kafkasync_healthy"}},
 		{"position set healthy --yes " + late, []string{"the server's WAL ends at"}},
 		{"position set healthy --yes 1:1:0/16B3748", []string{"the server is system "}},
-		{"table forget healthy public.products --yes", []string{"a rule of pipeline healthy captures public.products", "remove the rule from the config file"}},
+		{"table forget healthy public.products --yes", []string{"a table rule of pipeline healthy still captures public.products", "remove the rule from the config file"}},
 		{"table forget healthy public.product --yes", []string{"pipeline healthy does not capture public.product", "did you mean public.products?"}},
 		{"pipeline drop healthi --yes", []string{"there is no pipeline healthi", "did you mean healthy?"}},
 	} {
@@ -221,7 +221,7 @@ func TestAnOrderThatDoesHarmIsRefused(t *testing.T) {
 		t.Fatal(err)
 	}
 	s.site.write(t, strings.Replace(string(file), operatorToken, "guessed", 1))
-	s.refused(1, []string{"pipeline", "drop", "healthy", "--yes"}, "the node at "+s.site.http+" does not accept the token", "set http.token in the config file")
+	s.refused(1, []string{"pipeline", "drop", "healthy", "--yes"}, "the node at "+s.site.http+" rejected the token (http.token)", "set http.token in the config file")
 	s.site.write(t, strings.Replace(string(file), ", token: "+operatorToken, "", 1))
 	s.refused(1, []string{"pipeline", "drop", "healthy", "--yes"}, "need http.token, which the config file does not set")
 	s.site.write(t, string(file))
@@ -248,7 +248,7 @@ func TestATableIsForgottenAndAPipelineDropped(t *testing.T) {
 	command, _, _ := strings.Cut(rest, " (")
 	forget := append([]string{"table", "forget"}, strings.Fields(command)...)
 	out, _, code := s.site.command(t, forget...)
-	if problem := contains("table forget", unfolded(out), "will forget the table public.orders", `ALTER PUBLICATION "kafkasync_dropped" DROP TABLE ONLY "public"."orders";`, "Nothing has been done"); problem != "" || code != 1 {
+	if problem := contains("table forget", unfolded(out), "will remove public.orders from its list of captured tables", `ALTER PUBLICATION "kafkasync_dropped" DROP TABLE ONLY "public"."orders";`, "Nothing was changed"); problem != "" || code != 1 {
 		t.Errorf("without --yes: got exit status %d, want 1; %s", code, problem)
 	}
 	s.obey(append(forget, "--yes")...)
@@ -264,7 +264,7 @@ func TestATableIsForgottenAndAPipelineDropped(t *testing.T) {
 
 	drop := []string{"pipeline", "drop", "dropped"}
 	out, _, code = s.site.command(t, drop...)
-	if problem := contains("pipeline drop", unfolded(out), "The slot and the publication will be removed", "Nothing has been done"); problem != "" || code != 1 {
+	if problem := contains("pipeline drop", unfolded(out), "The slot and the publication will be removed", "Nothing was changed"); problem != "" || code != 1 {
 		t.Errorf("without --yes: got exit status %d, want 1; %s", code, problem)
 	}
 	out, stderr, code := s.site.command(t, append(drop, "--yes")...)

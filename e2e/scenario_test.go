@@ -183,7 +183,7 @@ func (s *scenario) saidOnce(state, message string) {
 	s.t.Helper()
 	level, msg := "level=ERROR", "the pipeline has stopped"
 	if state == "waiting" {
-		level, msg = "level=WARN", "the pipeline waits"
+		level, msg = "level=WARN", "the pipeline is waiting"
 	} else {
 		s.stops++
 	}

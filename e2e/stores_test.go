@@ -185,9 +185,9 @@ func TestAStoreLooksAfterItself(t *testing.T) {
 
 	// A refused document holds up no other, and is taken once its row is right.
 	execute(t, s.database, "UPDATE products SET price = 1e11 WHERE id = 7", "UPDATE categories SET name = 'cups' WHERE id = 8")
-	s.lists("has rejected 1 document", "such as 7", "out of range")
+	s.lists("has rejected 1 document", "for example, document 7", "out of range")
 	eventually(t, time.Minute, func() string { // a store whose process has stalled waits until that reports again
-		return contains("store list", s.succeeds(t, "store", "list"), "following", "such as 7", "kafkasync store retry search")
+		return contains("store list", s.succeeds(t, "store", "list"), "following", "for example, document 7", "kafkasync store retry search")
 	})
 	execute(t, s.database, "UPDATE products SET price = 1 WHERE id = 7")
 	s.follows(t)

@@ -31,13 +31,13 @@ func TestATopicThatItsTableHasLeftIsNamed(t *testing.T) {
 		t.Helper()
 		eventually(t, time.Minute, func() string { return contains("the log", n.Log(), parts...) })
 	}
-	logs("no table is published to these topics any more", "topics="+topic+"\n")
+	logs("these topics no longer receive messages", "topics="+topic+"\n")
 	eventually(t, time.Minute, func() string { // the status lists a topic once its delayer has joined its group
 		out, said, code := s.command(t, "status")
 		if code != 0 {
 			return fmt.Sprintf("got exit status %d and %s%s", code, out, said)
 		}
-		return contains("the status", out, topic+" (no longer has a table)")
+		return contains("the status", out, topic+" (no longer used by a table)")
 	})
 	if gaps := s.gaps(t); len(gaps) != 1 || gaps[0].Table != "public.products" || !strings.Contains(gaps[0].Cause, topic+"-new") {
 		t.Errorf("got the gaps %+v, want one of the table, whose new topic lacks its rows", gaps)

@@ -24,7 +24,9 @@ func newBackfill() *cobra.Command {
 		newBackfillStart(), newBackfillList(),
 		steering("pause", "Pause a backfill", ""),
 		steering("resume", "Resume a paused backfill", ""),
-		steering("cancel", "Cancel a backfill", "Published rows stay published. The gaps that the backfill would have closed stay open.\nCanceling a failed backfill clears its error from the status."))
+		steering("cancel", "Cancel a backfill", "Rows that were already published stay in Kafka. "+
+			"If the backfill was repairing a gap\n(missed changes), the gap stays open.\nCanceling a failed backfill clears its error "+
+			"from the status."))
 }
 
 func newBackfillStart() *cobra.Command {
@@ -71,9 +73,9 @@ The backfill resumes automatically after an outage of nodes, the database or Kaf
 	cmd.ValidArgsFunction = r.pipelines
 	flags := cmd.Flags()
 	flags.StringVar(&request.Table, "table", "", "the `TABLE` as schema.table; the wildcards * and ? select several tables")
-	flags.StringVar(&request.Where, "where", "", "publish only rows that match this `SQL` condition; no sweep is sent, "+
-		"so consumers do not purge deleted rows")
-	flags.StringVar(&request.For, "for", "", "address the messages to consumer `NAME`; other consumers skip the messages if they use the Go library")
+	flags.StringVar(&request.Where, "where", "", "publish only rows that match this `SQL` condition; "+
+		"consumers then do not purge deleted rows, because no final sweep message is sent")
+	flags.StringVar(&request.For, "for", "", "address the messages to consumer `NAME`; other consumers that use the Go library skip them")
 	flags.IntVar(&request.Rate, "rate", 0, "publish at most `N` rows per second for each table; "+
 		"backfill_rate in the config file is the upper limit")
 	flags.BoolVarP(&follow, "watch", "w", false, "show progress until the backfill ends")
@@ -109,7 +111,7 @@ func newBackfillList() *cobra.Command {
 	}
 	r.addFlags(cmd)
 	cmd.Flags().BoolVarP(&follow, "watch", "w", false, "poll every second until all backfills have ended, "+
-		"except for the recurring backfills that a rule's refresh setting starts")
+		"except recurring backfills (the refresh setting)")
 	return cmd
 }
 
@@ -184,7 +186,7 @@ func unsent(s *api.Status) string {
 	if len(tables) == 0 {
 		return ""
 	}
-	return "The rows of " + human.Joined(tables, 3) + " are still to be sent.\n"
+	return "The backfill of " + human.Joined(tables, 3) + " has not started yet.\n"
 }
 
 // backfillRows returns the backfills as a table.

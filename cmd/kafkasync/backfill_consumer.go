@@ -53,7 +53,7 @@ func followConsumer(ctx context.Context, out io.Writer, name string, lag func() 
 		now := fmt.Sprintf("All rows are in Kafka; %s has %s left to read.", name, human.Count(int(left), "message"))
 		switch {
 		case err != nil || slices.ContainsFunc(all, isLeaderless): // the consumer outlives that
-			now = "Kafka does not report the lag of " + name + "; retrying."
+			now = "The lag of consumer " + name + " could not be read from Kafka; retrying."
 		case left == 0:
 			_, err := fmt.Fprintf(out, "%s has read all resent rows.\n", name)
 			return err

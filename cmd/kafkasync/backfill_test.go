@@ -83,5 +83,5 @@ func TestTheListSaysWhatNoBackfillSendsYet(t *testing.T) {
 		{Pipeline: "shop", Table: "public.d", To: "0/1", Closing: true},
 	}
 	s.Backfills = []api.Backfill{{ID: 1, Pipeline: "shop", Table: "public.d", Why: "gap", State: "running"}}
-	lists(0, "\nThe rows of public.a are still to be sent.\n")
+	lists(0, "\nThe backfill of public.a has not started yet.\n")
 }

@@ -19,9 +19,9 @@ func newCheck() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "check",
 		Short: "Check the config file, the databases, Kafka and this machine",
-		Long: `Validates the config file, then checks the databases, Kafka and this machine. Its only
-change is a temporary index, which it creates and deletes to test a store. All findings
-are printed; warnings and errors come last, each with its fix. The command fails if it
+		Long: `Validates the config file, then checks the databases, Kafka and this machine. The
+command changes nothing, except that it creates and deletes a temporary index to test a
+store. Warnings and errors are printed last, each with its fix. The command fails if it
 finds an error.
 
 If the config file lists several nodes, --node selects the node for this machine.`,

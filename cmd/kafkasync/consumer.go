@@ -113,8 +113,8 @@ func newConsumerLag() *cobra.Command {
 		Use:   "lag NAME",
 		Short: "Print a consumer's lag in each partition",
 		Long: `Prints the lag, in offsets, of each partition that the consumer has started to read. It
-does not join the consumer group. Groups named NAME-delayer-MILLISECONDS belong to
-kafkasync and send its delay messages, so they always lag by that delay.`,
+does not join the consumer group. kafkasync uses the groups named
+NAME-delayer-MILLISECONDS to send delay messages; those groups always lag by their delay.`,
 		Example: `  kafkasync consumer lag indexer
   kafkasync consumer lag indexer --topic products --json`,
 		Args:              needArgs("NAME"),
@@ -168,7 +168,7 @@ the consumer first. Without --yes, the command only prints the consumer's lag.`,
 				if err := g.print(cmd, all); err != nil {
 					return err
 				}
-				cmd.PrintErrln("Nothing has been done. Repeat the command with --yes to apply it.")
+				cmd.PrintErrln("Nothing was changed. Repeat the command with --yes to apply it.")
 				return errReported
 			}
 			c.Topics = nil
@@ -198,7 +198,7 @@ func startOf(to string) (consumer.Start, error) {
 	}
 	at, err := time.Parse(time.RFC3339, to)
 	if err != nil || at.UnixMilli() <= 0 {
-		return consumer.Start{}, usageErrorf("--to is earliest, latest, or a time such as 2026-11-30T08:00:00Z, not %q", to)
+		return consumer.Start{}, usageErrorf("--to must be earliest, latest, or a time such as 2026-11-30T08:00:00Z, not %q", to)
 	}
 	return consumer.At(at), nil
 }
@@ -348,7 +348,7 @@ func (g *group) rebuild(cmd *cobra.Command, name string, node *client.Client) ([
 	}
 	if len(requests) == 0 {
 		return nil, &kafkasync.Fault{
-			What: fmt.Sprintf("no table is published to the topics (%s) that %s reads", strings.Join(topics, ", "), name),
+			What: fmt.Sprintf("no table is published to the topics (%s) that consumer %s reads", strings.Join(topics, ", "), name),
 			Fix:  "name the topics with --topic; 'kafkasync status' shows the tables that are published",
 		}
 	}

@@ -62,7 +62,7 @@ func TestAConsumersLagIsShownAndItIsReset(t *testing.T) {
 		t.Errorf("got %+v, want\n%s", got, want)
 	}
 	got = command(t.Context(), "consumer", "reset", "indexer", "--brokers", broker, "--to", "earliest")
-	if got.exit != 1 || !strings.Contains(got.stdout, "2 behind") || !strings.Contains(got.stderr, "Nothing has been done") {
+	if got.exit != 1 || !strings.Contains(got.stdout, "2 behind") || !strings.Contains(got.stderr, "Nothing was changed") {
 		t.Errorf("without --yes: got %+v, want what there is, and exit status 1", got)
 	}
 	got = command(t.Context(), "consumer", "reset", "indexer", "--brokers", broker, "--to", "earliest", "--yes", "--json")
@@ -84,7 +84,7 @@ func TestAConsumersLagIsShownAndItIsReset(t *testing.T) {
 		t.Errorf("without a leader: got %+v, want exit status 1, and nothing that lowers a sum", got)
 	}
 	for _, to := range []string{"yesterday", "", "1960-01-01T00:00:00Z"} {
-		if got := command(t.Context(), "consumer", "reset", "indexer", "--brokers", broker, "--to", to); got.exit != 2 || !strings.Contains(got.stderr, "--to is earliest, latest, or a time") {
+		if got := command(t.Context(), "consumer", "reset", "indexer", "--brokers", broker, "--to", to); got.exit != 2 || !strings.Contains(got.stderr, "--to must be earliest, latest, or a time") {
 			t.Errorf("--to %q: got %+v, want wrong usage", to, got)
 		}
 	}

@@ -42,7 +42,7 @@ func (l *letters) each(ctx context.Context, c consumer.Config, topic string, do 
 	since := time.Time{}
 	if l.since != "" {
 		if since, err = time.Parse(time.RFC3339, l.since); err != nil {
-			return 0, usageErrorf("--since is a time such as 2026-11-30T08:00:00Z, not %q", l.since)
+			return 0, usageErrorf("--since must be a time such as 2026-11-30T08:00:00Z, not %q", l.since)
 		}
 	}
 	if l.limit < 0 {
@@ -78,7 +78,7 @@ standard error.`,
 			}
 			others, err := l.each(cmd.Context(), c, args[0], func(d *consumer.DeadLetter) error { return l.write(cmd.OutOrStdout(), d) })
 			if err == nil && others > 0 {
-				cmd.PrintErrf("Not shown: the topic also has %s without the headers of a dead letter.\n", count(others, "record"))
+				cmd.PrintErrf("Skipped %s without dead-letter headers.\n", count(others, "record"))
 			}
 			return err
 		},
@@ -132,10 +132,10 @@ added since the last redrive. Without --yes, the command only lists the messages
 				return err
 			}
 			if !yes {
-				cmd.PrintErrf("Nothing has been done. Repeat the command with --yes to send %s back.\n", count(sent, "message"))
+				cmd.PrintErrf("Nothing was sent. Repeat the command with --yes to resend %s.\n", count(sent, "message"))
 				return errReported
 			}
-			_, err = fmt.Fprintf(cmd.OutOrStdout(), "%s sent back.\n", count(sent, "message"))
+			_, err = fmt.Fprintf(cmd.OutOrStdout(), "Resent %s.\n", count(sent, "message"))
 			return err
 		},
 	}

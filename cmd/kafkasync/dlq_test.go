@@ -14,6 +14,7 @@ import (
 
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/consumer"
+	"github.com/kafkasync/kafkasync/internal/human"
 )
 
 func TestDeadLettersAreListedAndSentBack(t *testing.T) {
@@ -68,7 +69,7 @@ func TestDeadLettersAreListedAndSentBack(t *testing.T) {
 	if got.exit != 0 || len(lines) == 0 || !strings.Contains(lines[len(lines)-1], `  indexer  products 0@2  ["a<b",7]  {"tenant":"a<b","line":7}  2 attempts  the row is too large`) {
 		t.Errorf("got %+v, want a line for each row, the last of products 0@2", got)
 	}
-	if want := "the topic also has 1 record without the headers of a dead letter"; !strings.Contains(got.stderr, want) {
+	if want := "Skipped 1 record without dead-letter headers"; !strings.Contains(got.stderr, want) {
 		t.Errorf("got %q, want %q: somebody else's is there", got.stderr, want)
 	}
 	got = command(t.Context(), "dlq", "list", "products-dead", "-c", settingsOf(t, broker), "--json", "--limit", "1", "--topic", "products", "--consumer", "indexer", "--since", "2026-01-01T00:00:00Z")
@@ -83,11 +84,11 @@ func TestDeadLettersAreListedAndSentBack(t *testing.T) {
 	}
 
 	got = command(t.Context(), "dlq", "redrive", "products-dead", "--brokers", broker)
-	if got.exit != 1 || !strings.Contains(got.stderr, "Nothing has been done") || strings.Count(got.stdout, "\n") != len(lines) {
+	if got.exit != 1 || !strings.Contains(got.stderr, "Nothing was sent") || strings.Count(got.stdout, "\n") != len(lines) {
 		t.Errorf("without --yes: got %+v, want the list and exit status 1", got)
 	}
 	got = command(t.Context(), "dlq", "redrive", "products-dead", "--brokers", broker, "--yes")
-	if want := "sent back.\n"; got.exit != 0 || !strings.HasSuffix(got.stdout, want) {
+	if want := "Resent " + human.Count(len(lines), "message") + ".\n"; got.exit != 0 || !strings.HasSuffix(got.stdout, want) {
 		t.Errorf("got %+v, want %s", got, want)
 	}
 	var records []*kgo.Record

@@ -21,7 +21,7 @@ const (
 )
 
 var errNoFile = errors.New("reading the config file: there is no file " + localFile + " in this directory, and no " + installedFile +
-	": kafkasync init creates one; or pass its path with -c FILE")
+	": create it with kafkasync init, or specify another config file with -c FILE")
 
 // addConfigFlag adds -c, which names the file that a command reads.
 func addConfigFlag(cmd *cobra.Command, file *string) {
@@ -77,7 +77,7 @@ func useInstalled(path, address string, admin bool) (bool, error) {
 	case err != nil: // it may be for root alone
 		return false, err
 	}
-	return false, &kafkasync.Fault{What: address + " is not a node in " + path, Fix: "pass the config file of that node with -c FILE"}
+	return false, &kafkasync.Fault{What: address + " is not the address of a node in " + path, Fix: "pass the config file of that node with -c FILE"}
 }
 
 // hasNode reports whether a node of the file is to be found at an address.

@@ -17,8 +17,8 @@ func newInit() *cobra.Command {
 		Use:   "init",
 		Short: "Inspect the database and Kafka, and write the config file kafkasync.yaml",
 		Long: `Lists the tables of the database, checks that Kafka is reachable, and writes a commented
-config file that 'kafkasync check' accepts. Anything missing on the servers is printed
-with the statement that fixes it. init changes nothing on the servers and never
+config file that 'kafkasync check' accepts. If a server lacks a setting or a privilege,
+init prints the statement that fixes it. init changes nothing on the servers and never
 overwrites a file.
 
 With --store, the config file also defines a store: a search index, Redis or an HTTP
@@ -59,7 +59,7 @@ readable only by its owner.`,
 	flags.StringVar(&i.PasswordVariable, "password-env", "", "read the database password from the environment variable `NAME` (default PGPASSWORD or MYSQL_PASSWORD)")
 	flags.StringVar(&i.PasswordFile, "password-file", "", "read the database password from `FILE`")
 	flags.StringVar(&i.Brokers, "brokers", "", "publish to Kafka at `HOST:PORT,...`; 'embedded' selects the built-in broker (default "+
-		"127.0.0.1:9092; with --store, embedded if no broker is there)")
+		"127.0.0.1:9092; with --store, the built-in broker if no broker listens at that address)")
 	flags.StringArrayVar(&i.Properties, "kafka-config", nil, "set a librdkafka property, for TLS and SASL: `KEY=VALUE`; may be repeated")
 	flags.StringSliceVar(&i.Tables, "tables", nil, "capture the tables `SCHEMA.TABLE,...`, with * as a wildcard (default all; "+
 		"with --store, the tables that the query reads)")

@@ -75,7 +75,7 @@ func newMemberAdd() *cobra.Command {
 		Long: `Adds a node to the cluster. The node joins when it starts with an empty data directory,
 and votes once it has caught up. RAFT-ADDRESS is the host:port at which the other nodes
 reach the new node. Also list the node under cluster.nodes in every config file, with
-this address as its raft key. A node that has lost its data directory needs that list to
+raft set to this address. A node that has lost its data directory uses cluster.nodes to
 find its peers.`,
 		Example: `  kafkasync member add d 10.0.0.4:7400
   kafkasync member add d 10.0.0.4:7400 --yes`,
@@ -115,7 +115,7 @@ leadership automatically.`,
   kafkasync member transfer b --yes`,
 		Args: func(cmd *cobra.Command, args []string) error {
 			if len(args) > 1 {
-				return usageErrorf("%s needs at most one NODE, got %s", cmd.Name(), strings.Join(args, " "))
+				return usageErrorf("%s accepts at most one NODE, got %s", cmd.Name(), strings.Join(args, " "))
 			}
 			return nil
 		},

@@ -44,8 +44,9 @@ func newPipelineDrop() *cobra.Command {
 		Use:   "drop PIPELINE",
 		Short: "Remove a pipeline's slot and publication, and forget its position",
 		Long: `Stops a pipeline and, on Postgres, drops its replication slot and publication, which
-releases the retained WAL. The cluster forgets the pipeline's position, its captured
-tables and its gaps (missed changes). Topics, messages and consumers are not affected.
+releases the retained WAL. The cluster deletes the pipeline's saved position, its list of
+captured tables and its gaps (missed changes). Topics, messages and consumers are not
+affected.
 
 Afterwards, remove the pipeline from the config file of every node. If a node restarts
 with the pipeline in its config file and becomes the leader, the pipeline starts from
@@ -70,12 +71,12 @@ func newTableForget() *cobra.Command {
 	return confirmed(&cobra.Command{
 		Use:   "forget PIPELINE TABLE",
 		Short: "Forget a table that no rule captures any more",
-		Long: `Removes a table and its gaps from the pipeline's list of captured tables.
-The command is rejected while a rule in the config file captures the table: first remove
-the rule and restart the node.
+		Long: `Removes a table from the pipeline's list of captured tables, and deletes the record of
+its gaps (missed changes). If a table rule in the config file still matches the table,
+the command is rejected. Remove the rule and restart the node first.
 
 The table stays in the publication, which may have other subscribers. The command prints
-the statement that removes it.`,
+the SQL that removes the table from the publication.`,
 		Example: `  kafkasync table forget shop public.products
   kafkasync table forget shop public.products --yes`,
 		Args: needArgs("PIPELINE", "TABLE"),
@@ -179,11 +180,13 @@ func writePosition(w io.Writer, p position) error {
 		{"epoch", strconv.FormatUint(p.Epoch, 10)},
 	})
 	if p.Position == "" {
-		text.WriteString("\nThe pipeline is new, or starts from scratch: its next start sets its position.\n")
+		text.WriteString("\nThe pipeline has no position yet. The position is set when the pipeline next starts.\n")
 	} else {
-		text.WriteString("\nEverything committed before this position is published, except for the gaps that\n" +
-			"'kafkasync status' shows. The format is system:timeline:LSN for Postgres; mysql:GTIDS, or\n" +
-			"file:SERVER:FILE:OFFSET where gtid_mode is OFF, for MySQL; mariadb:GTIDS for MariaDB.\n")
+		text.WriteString("\nEverything committed before this position has been published, except for the gaps\n" +
+			"(missed changes) that 'kafkasync status' shows. Position formats:\n" +
+			"  Postgres  SYSTEM_ID:TIMELINE:LSN\n" +
+			"  MySQL     mysql:GTIDS, or file:SERVER:FILE:OFFSET if gtid_mode is OFF\n" +
+			"  MariaDB   mariadb:GTIDS\n")
 	}
 	_, err := io.WriteString(w, text.String())
 	return err
@@ -208,7 +211,7 @@ func newRecover() *cobra.Command {
 		Use:   "recover PIPELINE (--new-slot | --adopt-slot | --skip-to POSITION --accept-gap)",
 		Short: "Restart a stopped pipeline, and record the lost changes as gaps",
 		Long: `Restarts a pipeline that cannot resume automatically, because the WAL or binlog that it
-needs is gone or unreadable. The pipeline's error in 'kafkasync status' says which of
+needs is missing or unreadable. The pipeline's error in 'kafkasync status' says which of
 the three flags to use.
 
   --new-slot    the replication slot is missing or unusable: drop it if it exists,
@@ -223,9 +226,9 @@ table; this command and 'kafkasync status' show the gaps. Once the pipeline stre
 backfills close the gaps, unless backfills are off. Postgres creates a new slot only
 after all open transactions have ended; changes made until then are also in the gap.
 
-There is no dry run. A streaming pipeline rejects the command. A pipeline that is only
-waiting, and has not lost its WAL or binlog, may still resume without loss. In that case
-the command requires --accept-gap.`,
+There is no dry run. The command is rejected if the pipeline is streaming. If the
+pipeline is waiting but has not lost its WAL or binlog, the command requires
+--accept-gap, because the pipeline may still resume without loss.`,
 		Example: `  kafkasync recover shop --new-slot
   kafkasync recover shop --adopt-slot
   kafkasync recover shop --skip-to 7380012345678901234:1:0/16B3748 --accept-gap`,

@@ -48,7 +48,7 @@ func (f *processFlags) logger(cmd *cobra.Command) (*slog.Logger, error) {
 	case "json":
 		return slog.New(slog.NewJSONHandler(w, options)), nil
 	default:
-		return nil, usageErrorf("--log-format is text or json, not %q", f.format)
+		return nil, usageErrorf("--log-format must be text or json, not %q", f.format)
 	}
 }
 

@@ -112,13 +112,14 @@ func writeResult(w io.Writer, r api.Result) error {
 	text.WriteString(fold(r.Text, 80) + "\n")
 	appendSection(&text, gapRows(r.Gaps))
 	if len(r.Left) > 0 {
-		text.WriteString("\nRun these statements as a user with the required privileges, on the database unless a comment says otherwise:\n")
+		text.WriteString("\nRun these statements as a user with the required privileges. Run them on the database, " +
+			"unless a comment says otherwise:\n")
 		for _, statement := range r.Left {
 			text.WriteString("  " + statement + "\n")
 		}
 	}
 	if !r.Done {
-		text.WriteString("\nNothing has been done. Repeat the command with --yes to apply it.\n")
+		text.WriteString("\nNothing was changed. Repeat the command with --yes to apply it.\n")
 	}
 	_, err := io.WriteString(w, text.String())
 	return err
@@ -167,7 +168,7 @@ func family(use, short, long, example string, members ...*cobra.Command) *cobra.
 			if len(args) > 0 {
 				return usageErrorf("unknown command %q for %q: the subcommands are %s", args[0], cmd.CommandPath(), strings.Join(names, ", "))
 			}
-			return usageErrorf("missing subcommand: %s has %s", cmd.CommandPath(), strings.Join(names, ", "))
+			return usageErrorf("missing subcommand: the subcommands of %s are %s", cmd.CommandPath(), strings.Join(names, ", "))
 		},
 	}
 	cmd.AddCommand(members...)

@@ -37,7 +37,7 @@ func recovered() api.Result {
 	return api.Result{
 		Done: true, Text: "Pipeline shop begins anew with a slot of its own. What was written after 7301:1:0/16B3748 and before that slot's beginning is not published. Refresh it later.",
 		Gaps: []api.Gap{
-			{Pipeline: "shop", Table: "public.products", From: "7301:1:0/16B3748", Cause: "the slot was lost", Fix: "wait: a backfill closes the gap"},
+			{Pipeline: "shop", Table: "public.products", From: "7301:1:0/16B3748", Cause: "the slot was lost", Fix: "wait: a backfill will resend the table"},
 			{Pipeline: "shop", Table: "public.late", To: "7301:1:0/16B3748", Cause: "covered late", Fix: "refresh it"},
 		},
 	}
@@ -87,7 +87,7 @@ func TestAnOrderThatOnlySaysWhatItWouldDoFails(t *testing.T) {
 	address := node(t, obeying(t, api.Result{Text: "Will do it.", Left: []string{"DROP;"}}, &path, &body))
 	file := settings(t, "http: {listen: '"+address+"', token: s3cret}")
 	got := command(t.Context(), "pipeline", "drop", "shop", "-c", file)
-	if got.exit != 1 || got.stderr != "" || !strings.HasSuffix(got.stdout, "\nNothing has been done. Repeat the command with --yes to apply it.\n") {
+	if got.exit != 1 || got.stderr != "" || !strings.HasSuffix(got.stdout, "\nNothing was changed. Repeat the command with --yes to apply it.\n") {
 		t.Errorf("got %+v, want exit 1, and that nothing has been done", got)
 	}
 	got = command(t.Context(), "pipeline", "drop", "shop", "-c", file, "--json")
@@ -121,7 +121,7 @@ func TestPositionIsShown(t *testing.T) {
 	}
 	golden(t, "position.txt", shown.stdout)
 	none := command(t.Context(), "position", "show", "audit", "--address", address)
-	if none.exit != 0 || !strings.Contains(none.stdout, "position  none yet\n") || !strings.Contains(none.stdout, "The pipeline is new") {
+	if none.exit != 0 || !strings.Contains(none.stdout, "position  none yet\n") || !strings.Contains(none.stdout, "The pipeline has no position yet") {
 		t.Errorf("got %+v, want a pipeline that has not begun", none)
 	}
 	asJSON := command(t.Context(), "position", "show", "shop", "--address", address, "--json")
@@ -147,7 +147,7 @@ func TestAnOrderThatIsNotCarriedOutSaysWhatToDo(t *testing.T) {
 		{"refused", "s3cret", failure(409, `{"error": "pipeline shop is streaming", "risk": "all", "fix": "leave it"}`), "kafkasync: pipeline shop is streaming\n  at risk: all\n  to fix: leave it\n"},
 		{"no token in the file", "", failure(200, "{}"), "need http.token, which the config file does not set\n  to fix: set http.token in the node's config file"},
 		{"no token in the node", "s3cret", failure(403, "nothing can be changed"), "was started without http.token, so it accepts no admin commands\n  to fix: set http.token in the node's config file, and restart the node"},
-		{"another token", "s3cret", failure(401, "no"), "does not accept the token\n  to fix: set http.token in the config file to the node's token"},
+		{"another token", "s3cret", failure(401, "no"), "rejected the token (http.token)\n  to fix: set http.token in the config file to the node's token"},
 		{"an older node", "s3cret", failure(404, "404 page not found"), "it responded 404 Not Found to /api/pipelines/shop/recover: 404 page not found"},
 		{"no node of ours", "s3cret", failure(200, "<html>"), "is not a kafkasync node"},
 	}

@@ -89,11 +89,11 @@ pipelines: [{name: shop, source: {postgres: {url: "${NOT_SET}"}}, tables: [{matc
 		{alone, name + ":7480", ""},
 		{everywhere, "127.0.0.1:7480", ""},
 		{local, "127.0.0.1:7480", ""},
-		{alone, "127.0.0.1:7499", "127.0.0.1:7499 is not a node in " + alone},
-		{alone, "192.0.2.1:7480", "192.0.2.1:7480 is not a node in " + alone},
+		{alone, "127.0.0.1:7499", "127.0.0.1:7499 is not the address of a node in " + alone},
+		{alone, "192.0.2.1:7480", "192.0.2.1:7480 is not the address of a node in " + alone},
 		{trio, "10.0.0.2:7480", ""},
 		{trio, "localhost:7481", ""},
-		{trio, "10.0.0.4:7480", "10.0.0.4:7480 is not a node in " + trio},
+		{trio, "10.0.0.4:7480", "10.0.0.4:7480 is not the address of a node in " + trio},
 		{t.TempDir(), "127.0.0.1:7480", "is not a YAML file"},
 	}
 	addresses, err := net.InterfaceAddrs()

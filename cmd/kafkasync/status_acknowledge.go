@@ -13,7 +13,8 @@ func newAcknowledge() *cobra.Command {
 		Long: `A delay message repeats an earlier message after a delay. It is lost if Kafka deletes
 the earlier message first, for example because the topic was deleted. 'kafkasync status'
 reports such a loss, and this command clears the report. Run it after resending the
-rows, or if no consumer needs them. It sends nothing, and a later loss is reported again.`,
+rows, or if no consumer needs them. The command sends no messages. Later losses are
+still reported.`,
 		Example: "  kafkasync acknowledge",
 		Args:    cobra.NoArgs,
 	}, nil, func([]string) (string, any) { return "/api/acknowledge", api.Acknowledge{} })

@@ -28,7 +28,7 @@ func writeStatus(w io.Writer, s api.Status, now time.Time) error {
 	appendStores(&text, s.Stores)
 	appendSection(&text, consumerRows(&s))
 	if len(s.Consumers) == 0 && !s.ConsumersKnown {
-		text.WriteString("\nconsumers: unknown until Kafka responds to the leader\n")
+		text.WriteString("\nconsumers: unknown until the leader has read the consumer groups from Kafka\n")
 	}
 	appendDelays(&text, s.Delays, now)
 	appendSection(&text, backfillRows(underWay(s.Backfills), now))
@@ -216,7 +216,7 @@ func delayRows(delays []api.Delay, now time.Time) [][]string {
 		}
 		topic := d.Topic
 		if d.Deserted {
-			topic += " (no longer has a table)"
+			topic += " (no longer used by a table)"
 		}
 		row := []string{topic, human.Span(d.DelayMS), waiting, next, human.Seconds(d.LateSeconds)}
 		if lossy {
@@ -257,7 +257,7 @@ func gapRows(gaps []api.Gap) [][]string {
 			if listed[kind] == maxAlike+1 {
 				rows = append(rows, []string{
 					g.Pipeline, fmt.Sprintf("and %d more", rest), cmp.Or(g.From, "the beginning"), cmp.Or(g.To, "not ended"),
-					fold(g.Cause, 72) + "\n" + labelled("to fix", "as for the tables above; 'kafkasync status --json' lists every gap"),
+					fold(g.Cause, 72) + "\n" + labelled("to fix", "same as for the tables above; 'kafkasync status --json' lists every gap"),
 				})
 			}
 			continue

@@ -40,7 +40,8 @@ func newStore() *cobra.Command {
 			`Builds a new index next to the live index, and switches the alias when the new index is
 complete. For Redis and HTTP targets, all documents are written again. kafkasync
 reindexes automatically when the query changes or the target loses its documents.`)),
-		plain(subcommand("retry", "Retry a store's rejected (refused) documents", `A rejected document is retried on each change of its row, and every ten minutes. This
+		plain(subcommand("retry", "Retry a store's rejected "+
+			"(refused) documents", `A rejected document is retried whenever its row changes, and every ten minutes. This
 command retries immediately. If more than 100 documents were rejected,
 all rows are resent to the store.`)),
 		grave(subcommand("adopt", "Allow a store's new index to replace the live index",
@@ -214,8 +215,7 @@ func writeVerification(w io.Writer, s *api.Store, asJSON bool) (err error) {
 	case asJSON:
 		err = writeJSON(w, v)
 	case v.Wrong() > v.Repaired && !repairable:
-		_, err = io.WriteString(w, text+"The store has rejected these documents, so a repair does not help. For the reasons: "+
-			"kafkasync store list\n")
+		_, err = io.WriteString(w, text+"These documents were rejected, so a repair cannot fix them. To see why: kafkasync store list\n")
 	case v.Wrong() > 0 && !v.Repair:
 		_, err = io.WriteString(w, text+"To fix: kafkasync store verify "+name+" --repair\n")
 	default:

@@ -29,7 +29,7 @@ func TestAPassingErrorOfAVerificationSaysWhatToDo(t *testing.T) {
 			t.Errorf("answering: %v", err)
 		}
 	})
-	const want = "Store search waits: verifying fails\n  details: unexpected EOF\n  to fix: wait: kafkasync retries automatically"
+	const want = "Store search is waiting: verifying failed\n  details: unexpected EOF\n  to fix: wait: kafkasync retries automatically"
 	if got := command(t.Context(), "status", "--address", address); !strings.Contains(got.stdout, want) {
 		t.Errorf("status: got %+v, want %q", got, want)
 	}

@@ -24,7 +24,7 @@ the store cannot catch up without an operator.`,
 		Args:    needArgs("STORE"),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if timeout <= 0 {
-				return fmt.Errorf("--timeout is %s, want a positive duration such as 30s", timeout)
+				return fmt.Errorf("--timeout cannot be %s: want a positive duration such as 30s", timeout)
 			}
 			node, err := r.node(cmd, "http.token")
 			if err != nil {

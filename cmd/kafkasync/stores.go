@@ -31,7 +31,7 @@ refer to.`,
 		RunE: func(cmd *cobra.Command, _ []string) error { return runStores(cmd, &flags, supervised) },
 	}
 	flags.add(cmd)
-	cmd.Flags().BoolVar(&supervised, "supervised", false, "a node has started this process")
+	cmd.Flags().BoolVar(&supervised, "supervised", false, "set by the node when it starts this process")
 	cmd.Flags().Lookup("supervised").Hidden = true
 	return cmd
 }

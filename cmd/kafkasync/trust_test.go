@@ -34,7 +34,7 @@ func TestStatusTrustsTheCertificateOfTheFile(t *testing.T) {
 
 	plain := node(t, answering(t, unhealthy()))
 	got := command(t.Context(), "status", "-c", path, "--address", plain)
-	if want := "a node responds at " + plain + ", but TLS fails"; got.exit != 1 || !strings.Contains(got.stderr, want) || !strings.Contains(got.stderr, "restart the node") {
+	if want := "a node responds at " + plain + ", but the TLS handshake failed"; got.exit != 1 || !strings.Contains(got.stderr, want) || !strings.Contains(got.stderr, "restart the node") {
 		t.Errorf("a node without TLS: got %+v, want %q and what to do", got, want)
 	}
 }

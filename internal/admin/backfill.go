@@ -37,7 +37,8 @@ func (op *Operator) startBackfill(ctx context.Context, o api.StartBackfill) (api
 		}
 	}
 	if len(names) == 0 {
-		return api.Result{}, api.Refuse(api.NotFound, fmt.Sprintf("pipeline %s publishes no table %s", m.Name, o.Table), "", cluster.UnknownTableFix(o.Table, view.Covered))
+		return api.Result{}, api.Refuse(api.NotFound, fmt.Sprintf("pipeline %s does not publish a table "+
+			"that matches %s", m.Name, o.Table), "", cluster.UnknownTableFix(o.Table, view.Covered))
 	}
 	if o.Rate < 0 {
 		return api.Result{}, api.Refuse(api.Invalid, fmt.Sprintf("invalid rate of %d rows per second", o.Rate), "", "give a number above 0, or omit the rate to use the pipeline's backfill_rate")
@@ -71,11 +72,11 @@ func (op *Operator) steerBackfill(ctx context.Context, o api.SteerBackfill) (api
 		if one.State != backfill.Running && one.State != backfill.Paused && (!failed || o.Do != "cancel") {
 			return api.Result{}, api.Refuse(api.Conflict, fmt.Sprintf("backfill %d is %s", o.ID, one.State), "", "start a new backfill: 'kafkasync backfill start'")
 		}
-		result := api.Result{Done: true, Text: fmt.Sprintf("Backfill %d of %s is resumed.", o.ID, one.Table)}
+		result := api.Result{Done: true, Text: fmt.Sprintf("Backfill %d of %s was resumed.", o.ID, one.Table)}
 		switch o.Do {
 		case "pause":
 			one.State = backfill.Paused
-			result.Text = fmt.Sprintf("Backfill %d of %s is paused. 'kafkasync backfill resume %d' resumes it.", o.ID, one.Table, o.ID)
+			result.Text = fmt.Sprintf("Backfill %d of %s is paused. To resume it, run 'kafkasync backfill resume %d'.", o.ID, one.Table, o.ID)
 		case "resume":
 			one.State = backfill.Running
 			one.SetFault(nil)
@@ -85,14 +86,16 @@ func (op *Operator) steerBackfill(ctx context.Context, o api.SteerBackfill) (api
 			}
 			one.State, one.Ended = backfill.Canceled, time.Now()
 			one.SetFault(nil) // an error would show it as failed
-			result.Text = fmt.Sprintf("Backfill %d of %s has ended. Any gaps (missed changes) that the backfill would have closed stay open.",
+			result.Text = fmt.Sprintf("Backfill %d of %s was canceled. If the backfill was repairing a gap (missed changes), "+
+				"the gap stays open.",
 				o.ID, one.Table)
 			if failed {
-				result.Text = fmt.Sprintf("The failure of backfill %d of %s is no longer reported. Nothing is sent, and no gap is closed.", o.ID, one.Table)
+				result.Text = fmt.Sprintf("The failure of backfill %d of %s is no longer reported. No rows were resent, "+
+					"and any gaps (missed changes) stay open.", o.ID, one.Table)
 			}
 			if one.Why == backfill.Refresh {
-				result.Text = fmt.Sprintf("This refresh of %s has ended. The next refresh starts on schedule, "+
-					"unless you remove the refresh setting from the table's rule.", one.Table)
+				result.Text = fmt.Sprintf("This run of the recurring backfill of %s was canceled. The next run starts on schedule, "+
+					"unless you remove the table's refresh setting from the config file.", one.Table)
 			}
 		default:
 			return api.Result{}, api.Refuse(api.Invalid, fmt.Sprintf("unknown backfill action %q", o.Do), "", "use pause, resume or cancel")
@@ -132,12 +135,14 @@ func (op *Operator) closeGap(ctx context.Context, o api.CloseGap) (api.Result, e
 		}
 	}
 	if len(closed) == 0 {
-		return api.Result{}, api.Refuse(api.NotFound, fmt.Sprintf("%s of pipeline %s has no gap that can be closed: "+
-			"either the table has no gap, or the gap has not ended yet", o.Table, m.Name), "", "'kafkasync status' shows the gaps")
+		return api.Result{}, api.Refuse(api.NotFound, fmt.Sprintf("table %s of pipeline %s has no gap (missed changes) that can be "+
+			"closed: either the table has no gap, or its changes are still being missed", o.Table, m.Name), "", "'kafkasync status' "+
+			"shows the gaps")
 	}
 	if o.DryRun {
-		return api.Result{Gaps: shown, Text: fmt.Sprintf("The gaps of %s will be marked as closed. No backfill will resend the missed "+
-			"changes. To resend the rows instead: kafkasync backfill start %s --table %s", o.Table, m.Name, o.Table)}, nil
+		return api.Result{Gaps: shown, Text: fmt.Sprintf("The gaps (missed changes) of %s will be marked as closed. "+
+			"The missed changes will not be resent. To resend the rows instead: "+
+			"kafkasync backfill start %s --table %s", o.Table, m.Name, o.Table)}, nil
 	}
 	if err := cluster.RequireLeading(op.Peers); err != nil {
 		return api.Result{}, err

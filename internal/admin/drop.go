@@ -25,13 +25,14 @@ func (op *Operator) dropRemoved(ctx context.Context, o api.Drop, p raftstate.Pip
 	}
 	heir := op.heirOf(p)
 	if o.DryRun {
-		removed := "The pipeline's slot and publication will be removed if they are on a server that another pipeline in the config file " +
-			"reads. The publication is kept if another program may be using it."
+		removed := "If another pipeline in the config file uses the same server, the dropped pipeline's slot and publication will be " +
+			"removed. The publication is kept if another program may be using it."
 		if heir != "" {
 			removed = fmt.Sprintf("The slot and the publication are kept, because pipeline %s reads the slot.", heir)
 		}
-		return api.Result{Text: fmt.Sprintf("Pipeline %s is no longer in the config file. The cluster will forget the pipeline and its "+
-			"position (%s). %s Topics and consumers are not affected.", p.Name, positionText(p.Position), removed)}, nil
+		return api.Result{Text: fmt.Sprintf("Pipeline %s is no longer in the config file. "+
+			"The pipeline's state and its position (%s) will be deleted from the cluster. "+
+			"%s Topics and consumers are not affected.", p.Name, positionText(p.Position), removed)}, nil
 	}
 	if err := cluster.RequireLeading(op.Peers); err != nil {
 		return api.Result{}, err
@@ -52,8 +53,8 @@ func (op *Operator) dropRemoved(ctx context.Context, o api.Drop, p raftstate.Pip
 		result.Left = left
 		result.Text = fmt.Sprintf("Pipeline %s was dropped.", p.Name)
 		if !here && len(left) > 0 {
-			result.Text += " The pipeline's slot was not found on the servers in the config file. If the pipeline's server still exists, " +
-				"drop the slot there: until then, the slot retains WAL."
+			result.Text += " The pipeline's slot was not found on the servers in the config file. " +
+				"If the pipeline's server still exists, drop the slot on that server. The slot retains WAL until it is dropped."
 		}
 		return op.dropState(ctx, p.Name, l, &result)
 	})
@@ -132,7 +133,8 @@ func (op *Operator) drop(ctx context.Context, o api.Drop) (api.Result, error) {
 			removed = "There is nothing to remove from the server. "
 		}
 		return api.Result{Text: fmt.Sprintf("Pipeline %s, which is at %s, will be stopped. "+removed+
-			"The cluster will forget the pipeline's position, captured tables and gaps. Topics and consumers are not affected.",
+			"The cluster will delete the pipeline's position, its list of captured tables, and its gaps (missed changes). "+
+			"Topics and consumers are not affected.",
 			m.Name, positionText(cluster.StateOf(op.Peers, m.Name).Position))}, nil
 	}
 	result := api.Result{Done: true}
@@ -153,8 +155,8 @@ func (op *Operator) drop(ctx context.Context, o api.Drop) (api.Result, error) {
 			}
 			result.Left = append(left, behind...)
 		} else {
-			result.Text = fmt.Sprintf("Pipeline %s was dropped. The pipeline had created nothing on the database server, "+
-				"so nothing was removed there. Remove the pipeline from the config file.", m.Name)
+			result.Text = fmt.Sprintf("Pipeline %s was dropped. The pipeline had not created anything on the database server, "+
+				"so there was nothing to remove. Remove the pipeline from the config file.", m.Name)
 		}
 		return op.dropState(ctx, m.Name, l, &result)
 	})

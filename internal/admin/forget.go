@@ -29,11 +29,12 @@ func (op *Operator) forget(ctx context.Context, o api.Forget) (api.Result, error
 	}
 	result := api.Result{Done: !o.DryRun, Left: withdraw(m, o.Table)}
 	if o.DryRun {
-		result.Text = fmt.Sprintf("Pipeline %s will forget the table %s and its gaps. If a rule captures the table again later, "+
-			"the changes that were missed in between are recorded as a gap.", m.Name, o.Table)
+		result.Text = fmt.Sprintf("Pipeline %s will remove %s from its list of captured tables, "+
+			"together with the table's gaps (missed changes). If the table is captured again later, "+
+			"the changes in between are recorded as a gap.", m.Name, o.Table)
 		return result, nil
 	}
-	result.Text = fmt.Sprintf("Pipeline %s has forgotten %s.", m.Name, o.Table)
+	result.Text = fmt.Sprintf("Pipeline %s has removed %s from its list of captured tables.", m.Name, o.Table)
 	return result, op.submit(ctx, m, func(ctx context.Context, l *raftstate.Lease) error {
 		return l.Cover(ctx, slices.DeleteFunc(l.Covered(), func(c source.Coverage) bool { return c.Table == o.Table }), nil)
 	})
@@ -54,9 +55,9 @@ func (op *Operator) checkForgettable(m *supervisor.Pipeline, table string) error
 		return api.Refuse(api.NotFound, fmt.Sprintf("pipeline %s does not capture %s", m.Name, table), "", fix)
 	}
 	if m.Captures(table) {
-		return api.Refuse(api.Conflict, fmt.Sprintf("a rule of pipeline %s captures %s", m.Name, table), "",
-			fmt.Sprintf("remove the rule from the config file, or add {match: %s, skip: true} as the first rule; restart the node; "+
-				"then repeat the command", table))
+		return api.Refuse(api.Conflict, fmt.Sprintf("a table rule of pipeline %s still captures %s", m.Name, table), "",
+			fmt.Sprintf("remove the rule from the config file, or add {match: %s, skip: true} as the first rule; "+
+				"then restart the node and repeat the command", table))
 	}
 	return nil
 }
@@ -66,7 +67,8 @@ func (op *Operator) checkForgettable(m *supervisor.Pipeline, table string) error
 func (op *Operator) checkOtherNodes(ctx context.Context, o api.Forget) error {
 	for id, r := range cluster.Poll[bool](ctx, op.Peers, cluster.Others(op.Peers.Status()), cluster.AskForget, o) {
 		if r.Err == nil && r.Answer {
-			return api.Refuse(api.Conflict, fmt.Sprintf("in the config file of node %s, a rule of pipeline %s captures %s", id, o.Pipeline, o.Table), "",
+			return api.Refuse(api.Conflict, fmt.Sprintf("in the config file of node %s, "+
+				"a table rule of pipeline %s still captures %s", id, o.Pipeline, o.Table), "",
 				"restart that node with this node's config file; then repeat the command")
 		}
 	}

@@ -40,7 +40,7 @@ func (f Forwarded) command() (api.Order, error) {
 	kinds := commandKinds()
 	at := slices.IndexFunc(kinds, func(k commandKind) bool { return k.name == f.Kind && f.Kind != "" })
 	if at < 0 {
-		return nil, fmt.Errorf("a command of kind %q is unknown to this version", f.Kind)
+		return nil, fmt.Errorf("this release does not support commands of kind %q", f.Kind)
 	}
 	return kinds[at].read(f)
 }
@@ -96,7 +96,8 @@ func (op *Operator) forward(ctx context.Context, o api.Order) (api.Result, error
 	v, err := cluster.Ask[Outcome](ctx, op.Peers.Ask, cluster.AskCommand, d)
 	switch {
 	case errors.Is(err, raftstate.ErrNoLeader), errors.Is(err, raftstate.ErrLeadershipLost), errors.Is(err, raftstate.ErrStopped):
-		return api.Result{}, api.Refuse(api.Unavailable, fmt.Sprintf("the cluster has no leader, as far as node %s knows", op.Peers.Status().ID), "",
+		return api.Result{}, api.Refuse(api.Unavailable, fmt.Sprintf("node %s reports that the cluster "+
+			"has no leader", op.Peers.Status().ID), "",
 			"retry after the election; 'kafkasync status' shows the leader")
 	case err != nil:
 		return api.Result{}, fmt.Errorf("the command was sent to the leader, and may have been executed; check 'kafkasync status': %w", err)

@@ -82,7 +82,7 @@ func kindOfCommand(o api.Order) (commandKind, error) {
 	kinds := commandKinds()
 	at := slices.IndexFunc(kinds, func(k commandKind) bool { return k.is(o) })
 	if at < 0 {
-		return commandKind{}, fmt.Errorf("a command of type %T is unknown", o)
+		return commandKind{}, fmt.Errorf("unknown command type %T", o)
 	}
 	return kinds[at], nil
 }

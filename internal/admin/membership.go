@@ -38,18 +38,19 @@ func (op *Operator) changeMembers(ctx context.Context, o api.Members) (api.Resul
 
 func (op *Operator) addMember(ctx context.Context, o api.Members) (api.Result, error) {
 	if _, _, err := net.SplitHostPort(o.Raft); err != nil {
-		return api.Result{}, api.Refuse(api.Invalid, fmt.Sprintf("node %s cannot be reached at %q", o.Add, o.Raft), "",
+		return api.Result{}, api.Refuse(api.Invalid, fmt.Sprintf("the Raft address of node %s must be HOST:PORT, not %q", o.Add, o.Raft), "",
 			"give the host and port at which the other nodes reach the new node, such as 10.0.0.4:7400")
 	}
 	for _, m := range op.Peers.Status().Nodes {
 		if m.ID == o.Add || m.Address == o.Raft {
 			return api.Result{}, api.Refuse(api.Conflict, fmt.Sprintf("node %s at %s is already a member", m.ID, m.Address), "",
-				"to rejoin the node with an empty data directory, just start the node; to replace the node, "+
+				"if the node has lost its data directory, just start the node, and it rejoins; to replace the node, "+
 					"first remove it with 'kafkasync member remove'")
 		}
 	}
-	start := fmt.Sprintf("List the node under cluster.nodes in every config file, so that nodes can find it after losing their data "+
-		"directory. Then start the node with an empty data directory: kafkasync run --node %s. The node votes once it has caught up.", o.Add)
+	start := fmt.Sprintf("List the node under cluster.nodes in every config file; a node that has lost its data directory uses that "+
+		"list to find its peers. Then start the node with an empty data directory: kafkasync run --node %s. "+
+		"The node votes once it has caught up.", o.Add)
 	if o.DryRun {
 		return api.Result{Text: fmt.Sprintf("Node %s will be a member of the cluster, at %s. %s", o.Add, o.Raft, start)}, nil
 	}
@@ -68,7 +69,7 @@ func (op *Operator) removeMember(ctx context.Context, o api.Members) (api.Result
 	if state.Leader == o.Remove {
 		before = " The node transfers leadership first."
 	}
-	after := fmt.Sprintf("Remove the node from cluster.nodes, and move its data directory away. To rejoin it as a new node, "+
+	after := fmt.Sprintf("Remove the node from cluster.nodes, and move its data directory away. To add it again as a new node, "+
 		"run kafkasync member add %s RAFT-ADDRESS.", o.Remove)
 	if o.DryRun {
 		return api.Result{Text: fmt.Sprintf("Node %s will be removed from the cluster, and will exit if it is running.%s %s", o.Remove, before, after)}, nil
@@ -105,7 +106,8 @@ func (op *Operator) checkRemovable(ctx context.Context, state raftstate.Status, 
 	}
 	return api.Refuse(api.Conflict, fmt.Sprintf("without node %s, only %d of the %d remaining nodes would be reachable, which is not a majority",
 		id, answering, voters),
-		"the availability of the whole cluster", "first start the unreachable nodes, or add a node; 'kafkasync member list' shows the nodes")
+		"the whole cluster would become unavailable", "first start the unreachable nodes, or add a node; "+
+			"'kafkasync member list' shows the nodes")
 }
 
 // memberNamed finds a node of the cluster by its ID.
@@ -144,13 +146,14 @@ func (op *Operator) transfer(ctx context.Context, o api.Transfer) (api.Result, e
 		return api.Result{}, api.Refuse(api.Conflict, "there is no other node that could become the leader", "", "")
 	}
 	if o.DryRun {
-		return api.Result{Text: fmt.Sprintf("Leadership will go from node %s to %s. The pipelines shut down gracefully and resume on the "+
-			"new leader: nothing is published twice.", state.Leader, to)}, nil
+		return api.Result{Text: fmt.Sprintf("Leadership will be transferred from node %s to %s. "+
+			"The pipelines shut down gracefully and resume on the new leader. Nothing is published twice.", state.Leader, to)}, nil
 	}
 	if err := op.Membership.Transfer(ctx, o.To); err != nil {
 		return api.Result{}, cluster.LeaderError(err)
 	}
-	return api.Result{Done: true, Text: fmt.Sprintf("Leadership went from node %s to %s.", state.Leader, op.newLeader(ctx, state.Leader, to))}, nil
+	return api.Result{Done: true, Text: fmt.Sprintf("Leadership was transferred from "+
+		"node %s to %s.", state.Leader, op.newLeader(ctx, state.Leader, to))}, nil
 }
 
 // newLeader waits until this node knows a leader other than before, and returns its name. If that takes too

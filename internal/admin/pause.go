@@ -44,10 +44,12 @@ func (op *Operator) setPaused(ctx context.Context, name string, pause bool) (api
 		if err != nil {
 			return api.Result{}, err
 		}
-		text = "Pipeline %s is paused at %s. The pause survives restarts; to end the pause, run '" + supervisor.ResumeCommand(name) + "'. Nothing is lost as long as the server retains the WAL or binlog: 'kafkasync status' shows the risk."
+		text = "Pipeline %s is paused at %s. The pause survives restarts. " +
+			"To resume, run '" + supervisor.ResumeCommand(name) + "'. Nothing is lost as long as the server retains the WAL or binlog. " +
+			"'kafkasync status' shows whether the WAL or binlog is at risk."
 		if len(silent) > 0 {
-			text += " Node " + human.List(silent) + " did not respond. An older release ignores the pause, so if that node runs one, " +
-				"keep it from becoming the leader."
+			text += " Node " + human.List(silent) + " did not respond. If that node runs an older release, " +
+				"do not let it become the leader: older releases ignore the pause."
 		}
 		since = time.Now()
 	default:
@@ -75,7 +77,8 @@ func (op *Operator) pausesObeyed(ctx context.Context) (silent []string, err erro
 	slices.Sort(silent)
 	slices.Sort(older)
 	if len(older) > 0 {
-		return nil, api.Refuse(api.Unavailable, "a release that does not support pausing runs on node "+human.List(older), "", "upgrade all nodes to this release")
+		return nil, api.Refuse(api.Unavailable, "node "+human.List(older)+" runs a release that does not support pausing", "",
+			"upgrade all nodes to this release")
 	}
 	return silent, nil
 }

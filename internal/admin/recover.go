@@ -16,7 +16,8 @@ import (
 
 // refreshLater is added to a result where a gap has no end yet. Changes are missed until the pipeline
 // streams, and a refresh that has ended by then does not contain them.
-const refreshLater = "Once the pipeline streams, a backfill resends the rows of these tables, unless backfills are off: 'kafkasync status' shows the progress."
+const refreshLater = "Once the pipeline is streaming, backfills resend the rows of the affected tables, unless backfills are off. " +
+	"'kafkasync status' shows the progress."
 
 // recover gives changes up so that a pipeline can go on. It refuses while the pipeline could go on without a
 // loss.
@@ -68,7 +69,7 @@ func checkRecover(o api.Recover) error {
 		return api.Refuse(api.Invalid, "recover needs exactly one of new_slot, adopt_slot and skip_to", "", "set exactly one of these fields")
 	case o.SkipTo != "" && !o.AcceptGap:
 		return api.Refuse(api.Invalid, "skip_to skips changes, and requires accept_gap",
-			"the changes before "+o.SkipTo+" that are not published yet", "add --accept-gap")
+			"unpublished changes before "+o.SkipTo+" would be skipped", "add --accept-gap")
 	}
 	return nil
 }
@@ -85,15 +86,17 @@ func recoveryCause(s pipeline.Snapshot, accept bool) (cause string, err error) {
 		return "", api.Refuse(api.Conflict, fmt.Sprintf("pipeline %s is streaming: there is nothing to recover", s.Name), "",
 			"to move its position manually: kafkasync position set "+s.Name+" POSITION")
 	case s.State == pipeline.Paused:
-		return "", api.Refuse(api.Conflict, fmt.Sprintf("pipeline %s is paused and has no known error, so there is nothing to recover",
+		return "", api.Refuse(api.Conflict, fmt.Sprintf("pipeline %s is paused and has reported no error, so there is nothing to recover",
 			s.Name), "", supervisor.ResumeCommand(s.Name))
 	case s.Err == nil:
-		return "", api.Refuse(api.Conflict, fmt.Sprintf("pipeline %s is starting and has no known error, so there is nothing to recover", s.Name), "",
+		return "", api.Refuse(api.Conflict, fmt.Sprintf("pipeline %s is starting and has reported no error, "+
+			"so there is nothing to recover", s.Name), "",
 			"check again in a moment: kafkasync status")
 	case s.Loss != "": // the pipeline only waits for its automatic recovery, which would give up the same changes
 		cause = s.Loss
 	case s.State != pipeline.Stopped && !accept:
-		return "", api.Refuse(api.Conflict, fmt.Sprintf("pipeline %s has not stopped, and resumes without loss once this error is resolved: %s",
+		return "", api.Refuse(api.Conflict, fmt.Sprintf("pipeline %s has not stopped, and will resume without loss once this error is "+
+			"resolved: %s",
 			s.Name, cause),
 			"recovering now would skip all changes since the pipeline's position",
 			"fix the cause; or, if that is impossible, skip the changes by adding --accept-gap")
@@ -112,8 +115,8 @@ func newSlot(ctx context.Context, m *supervisor.Pipeline, l *raftstate.Lease, ca
 		return "", nil, api.Refuse(api.Conflict, fmt.Sprintf("pipeline %s has never started, so there is nothing to recover", m.Name), "", "fix the pipeline's error: "+cause)
 	}
 	if !l.Declared() {
-		return "", nil, api.Refuse(api.Conflict, fmt.Sprintf("pipeline %s has not created a slot yet, and recover does not drop a slot "+
-			"that another client created", m.Name), "",
+		return "", nil, api.Refuse(api.Conflict, fmt.Sprintf("pipeline %s has not created a replication slot yet, "+
+			"and recover never drops another client's slot", m.Name), "",
 			"fix the pipeline's error: "+cause)
 	}
 	from := l.Position()
@@ -158,7 +161,7 @@ func skipTo(ctx context.Context, m *supervisor.Pipeline, l *raftstate.Lease, to 
 	if !skips {
 		return "", api.Refuse(api.Conflict, fmt.Sprintf("position %s skips nothing, because it is not after the pipeline's position %s",
 			to, positionText(from)), "",
-			"to read again from that position: kafkasync position set "+m.Name+" "+string(to))
+			"to move the pipeline back to that position: kafkasync position set "+m.Name+" "+string(to))
 	}
 	if err := l.Skip(ctx, to, cause); err != nil {
 		return "", err
@@ -175,7 +178,8 @@ func (op *Operator) setPosition(ctx context.Context, o api.SetPosition) (api.Res
 	now, to := cluster.StateOf(op.Peers, m.Name).Position, source.Position(o.Position)
 	switch {
 	case to == "":
-		return api.Result{}, api.Refuse(api.Invalid, "a position is needed", "", "see 'kafkasync position show "+m.Name+"' for the format")
+		return api.Result{}, api.Refuse(api.Invalid, "the request has no position", "", "see 'kafkasync "+
+			"position show "+m.Name+"' for the format")
 	case to == now:
 		return api.Result{}, api.Refuse(api.Conflict, fmt.Sprintf("pipeline %s is already at %s", m.Name, to), "", "")
 	case o.DryRun:

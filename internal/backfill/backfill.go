@@ -151,7 +151,7 @@ func (r *Runner) awaitReady(ctx context.Context) bool {
 			return ctx.Err() == nil
 		}
 		if !logged {
-			r.cfg.Logger.InfoContext(ctx, "backfills are waiting", "err", err)
+			r.cfg.Logger.InfoContext(ctx, "backfills cannot start yet", "err", err)
 			logged = true
 		}
 		wait.For(ctx, readyEvery)

@@ -114,7 +114,7 @@ func TestAGapWaitsForTransactionsThatWereOpen(t *testing.T) {
 		if w.came() != 0 {
 			t.Errorf("got %d messages while a transaction was open that may belong to the gap", w.came())
 		}
-		if all := w.View().Backfills; len(all) != 1 || !strings.Contains(all[0].Error, "the backfill waits for a transaction that was already open when the gap ended") {
+		if all := w.View().Backfills; len(all) != 1 || !strings.Contains(all[0].Error, "the backfill is waiting for a long-running transaction to end") {
 			t.Errorf("got %+v, want a backfill that says what it waits for", all)
 		}
 		w.until(t, 2*time.Minute, "the gap is closed", func() bool { return len(w.closed) == 1 })

@@ -65,9 +65,9 @@ func (s *schedule) receiveClosable() {
 	default:
 		if !s.asked.IsZero() && time.Since(s.asked) > longOpen {
 			s.unsettled = &kafkasync.Fault{
-				Class: kafkasync.Wait, What: "the backfill waits for a transaction that was already open when the gap ended: " +
-					"the transaction's rows would otherwise be missed",
-				Fix: "wait until the oldest open transaction of the database has ended, or end it",
+				Class: kafkasync.Wait, What: "the backfill is waiting for a long-running transaction to end: " +
+					"if the backfill started now, it could miss rows that the transaction has changed",
+				Fix: "wait until the oldest open transaction in the database has ended, or terminate that transaction",
 			}
 		}
 	}
@@ -99,7 +99,7 @@ func (s *schedule) reportUnsettled(ctx context.Context, tables gapsByTable) {
 		b := &active{Backfill: Backfill{Table: table, Why: Closing, State: Running, Total: -1, Gaps: gaps}}
 		b.SetFault(s.unsettled)
 		if err := s.save(ctx, b, nil); err != nil {
-			s.Logger.DebugContext(ctx, "the reason why a backfill is waiting could not be stored", "table", table, "err", err)
+			s.Logger.DebugContext(ctx, "could not save the reason why a backfill is waiting", "table", table, "err", err)
 			return
 		}
 	}
@@ -143,7 +143,8 @@ func (s *settler) run(ctx context.Context) {
 		case gaps := <-s.requests:
 			err := s.settle(ctx)
 			if failed.Is(err) && ctx.Err() == nil {
-				s.log.WarnContext(ctx, "backfills cannot close any gap: the query for the database's open transactions failed", "err", err)
+				s.log.WarnContext(ctx, "missed changes cannot be backfilled, "+
+					"because the query for the database's open transactions failed", "err", err)
 			}
 			if err != nil {
 				wait.For(ctx, retryAfter)

@@ -129,7 +129,7 @@ const (
 )
 
 // errSlow is why touched rows cannot be looked up without an index.
-var errSlow = errors.New("the database takes too long to find the rows")
+var errSlow = errors.New("the query for the rows is too slow")
 
 // isSlow reports whether the database has not read a page in time.
 func isSlow(err error) bool {
@@ -153,9 +153,10 @@ func (w *worker) slowDown(ctx context.Context, b *active, err error) {
 	default:
 		fix := "check the load on the database server"
 		if b.Where != "" {
-			fix = fmt.Sprintf("kafkasync backfill cancel %d, and start a new backfill with a cheaper condition", b.ID)
+			fix = fmt.Sprintf("run 'kafkasync backfill cancel %d', and start a new backfill with a cheaper --where condition", b.ID)
 		}
-		w.storeFault(ctx, b, &kafkasync.Fault{Class: kafkasync.Wait, What: fmt.Sprintf("the database takes too long to read %d rows of %s", rows, b.Table), Fix: fix})
+		w.storeFault(ctx, b, &kafkasync.Fault{Class: kafkasync.Wait, What: fmt.Sprintf("the backfill's query for %d rows of %s "+
+			"is too slow", rows, b.Table), Fix: fix})
 	}
 	b.notBefore = b.slow.until
 }
@@ -177,4 +178,6 @@ func (w *worker) lacksIndex(one *Backfill) bool {
 	return one.selects() && time.Now().Before(w.unindexed[one.Table])
 }
 
-func indexFix(table string) string { return "create an index on " + table + " for this condition" }
+func indexFix(table string) string {
+	return "create an index on " + table + " that supports this condition"
+}

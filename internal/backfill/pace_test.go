@@ -263,7 +263,7 @@ func TestAPageThatAlwaysTakesTooLongIsTriedRarelyAndSaysSo(t *testing.T) {
 		end := w.run(t, nil)
 		defer end()
 		w.until(t, 10*time.Minute, "the reason is stored", func() bool {
-			return strings.Contains(w.view.Backfills[0].Error, "takes too long to read 50 rows") && strings.Contains(w.view.Backfills[0].Error, "kafkasync backfill cancel 1")
+			return strings.Contains(w.view.Backfills[0].Error, "the backfill's query for 50 rows") && strings.Contains(w.view.Backfills[0].Error, "kafkasync backfill cancel 1")
 		})
 		pass(6 * time.Hour)
 		w.mu.Lock()

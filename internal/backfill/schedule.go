@@ -190,7 +190,7 @@ func (s *schedule) beginRefreshes(ctx context.Context, begun map[string]bool) {
 			continue
 		}
 		if err := s.Store.Ready(ctx, false); err != nil {
-			s.Logger.DebugContext(ctx, "a refresh could not be started", "err", err)
+			s.Logger.DebugContext(ctx, "a recurring backfill (refresh) could not be started", "err", err)
 			return
 		}
 		total, err := s.count(ctx, table)
@@ -203,7 +203,7 @@ func (s *schedule) beginRefreshes(ctx context.Context, begun map[string]bool) {
 		}
 		one, err := s.Store.Save(ctx, Backfill{Table: table, Why: Refresh, State: Running, Began: now, Total: total}, nil)
 		if err != nil {
-			s.Logger.DebugContext(ctx, "storing a refresh failed", "table", table, "err", err)
+			s.Logger.DebugContext(ctx, "a recurring backfill (refresh) could not be saved", "table", table, "err", err)
 			return
 		}
 		s.backfills[key(&one)] = &active{Backfill: one}
@@ -262,6 +262,6 @@ func (s *schedule) reschedule(ctx context.Context, b *active) {
 		return
 	}
 	if err := s.save(ctx, b, nil); err != nil {
-		s.Logger.DebugContext(ctx, "storing the start time of a refresh failed", "table", one.Table, "err", err)
+		s.Logger.DebugContext(ctx, "the start time of a recurring backfill (refresh) could not be saved", "table", one.Table, "err", err)
 	}
 }

@@ -45,7 +45,7 @@ func (w *worker) complete(ctx context.Context, b *active) error {
 		record := b.record(time.Now())
 		record.ID, record.Revision = 0, 0
 		if _, err := w.Store.Save(ctx, record, nil); err != nil {
-			return fmt.Errorf("storing the result of a refresh of %s: %w", b.Table, err)
+			return fmt.Errorf("saving the result of a recurring backfill of %s: %w", b.Table, err)
 		}
 		b.restart()
 		b.Began = w.schedule.nextRound(&b.Backfill, time.Now())
@@ -138,7 +138,7 @@ func (w *worker) hold(ctx context.Context, b *active) (bool, error) {
 		b.SetFault(why)
 	}
 	if b.held == "" {
-		w.Logger.WarnContext(ctx, "a backfill's sweep (the removal of stale rows) is waiting", "table", b.Table, "err", why)
+		w.Logger.WarnContext(ctx, "a backfill has postponed its final step, the purge of stale rows (sweep)", "table", b.Table, "err", why)
 	}
 	if !first && b.held == why.What {
 		return true, nil
@@ -158,7 +158,9 @@ func (w *worker) whyHeld(b *active) *kafkasync.Fault {
 		return &kafkasync.Fault{What: b.Table + " was dropped and created again, and rows are still being loaded into the new table"}
 	case known && 2*b.Rows < before.Rows:
 		return &kafkasync.Fault{
-			Class: kafkasync.Wait, What: fmt.Sprintf("%s has %s rows and had %s before: consumers are not yet told to delete the missing rows", b.Table, grouped(b.Rows), grouped(before.Rows)),
+			Class: kafkasync.Wait, What: fmt.Sprintf("%s has shrunk to %s rows from %s: as a precaution, "+
+				"the missing rows are not yet purged from stores and consumers",
+				b.Table, grouped(b.Rows), grouped(before.Rows)),
 			Fix: fmt.Sprintf("if the rows were deleted on purpose: kafkasync backfill start %s --table %s; "+
 				"if not, restore the rows", w.Pipeline, b.Table),
 		}

@@ -34,8 +34,8 @@ func LookUp(ctx context.Context, s Store, r Router, l route.Lookup) error {
 		case !ok && l.Where != "":
 			return lookUpAll(ctx, s, r, l)
 		case !ok: // they are paused
-			return fmt.Errorf("%d backfills of %s are still unfinished; "+
-				"each resends all rows because another table changed (touches)", maxLookups, l.Table)
+			return fmt.Errorf("cannot queue another backfill for the touches setting, "+
+				"because %d such backfills of %s are still unfinished", maxLookups, l.Table)
 		}
 		if _, err := s.Save(ctx, one, nil); !errors.Is(err, ErrChanged) || ctx.Err() != nil {
 			return err
@@ -102,7 +102,7 @@ func (w *worker) unusable(ctx context.Context, one *Backfill, err error) bool {
 func (w *worker) widen(ctx context.Context, b *active, why error, fix string) {
 	fault := &kafkasync.Fault{
 		What: fmt.Sprintf("all rows of the table are resent, "+
-			"because the query for its touched rows (WHERE %s) failed", excerpt(b.Where)), Err: why, Fix: fix,
+			"because the query for the related rows (touches, WHERE %s) failed", excerpt(b.Where)), Err: why, Fix: fix,
 	}
 	err := lookUpAll(ctx, w.Store, w.Router, route.Lookup{Table: b.Table, Through: b.Through})
 	if err == nil {
@@ -110,15 +110,15 @@ func (w *worker) widen(ctx context.Context, b *active, why error, fix string) {
 		if w.schedule.hasWidened(b.Table) { // there may be several a second
 			level = slog.LevelDebug
 		}
-		w.Logger.Log(ctx, level, "the lookup of dependent rows (touches) failed", "table", b.Table, "err", fault)
+		w.Logger.Log(ctx, level, "the query for related rows (touches) failed", "table", b.Table, "err", fault)
 		b.State, b.Ended = Failed, time.Now()
 		b.SetFault(fault)
 		err = w.schedule.save(ctx, b, nil)
 	}
 	if err != nil {
 		b.notBefore = time.Now().Add(retryAfter)
-		w.Logger.DebugContext(ctx, "a failed lookup of dependent rows could not be replaced by a "+
-			"backfill of the whole table", "table", b.Table, "err", err)
+		w.Logger.DebugContext(ctx, "the query for related rows (touches) failed, and the fallback backfill of the whole table could "+
+			"not be started", "table", b.Table, "err", err)
 	}
 }
 
@@ -157,7 +157,7 @@ func (c *copier) routeTouched(ctx context.Context, one *Backfill, p *rows) error
 	}
 	for _, l := range c.Router.Needed(&p.buf.Lookups) {
 		if err := LookUp(ctx, c.Store, c.Router, l); err != nil {
-			return fmt.Errorf("storing a lookup of the dependent rows (touches) in %s: %w", l.Table, err)
+			return fmt.Errorf("queuing a backfill of the related rows (touches) in %s: %w", l.Table, err)
 		}
 	}
 	return nil

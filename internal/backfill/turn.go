@@ -48,8 +48,8 @@ func (w *worker) serve(ctx context.Context, b *active) {
 		w.slowDown(ctx, b, err)
 	case errors.As(err, &fault) && !fault.Unreachable && fault.Class != kafkasync.Retry:
 		if w.unusable(ctx, &b.Backfill, err) {
-			why, fix := fault.Err, "in the changed table's rule, correct the touches condition so that it is valid for every "+
-				"value of the columns that it uses"
+			why, fix := fault.Err, "correct the where condition under touches in the config file; "+
+				"the condition must be valid for all values of its columns"
 			if fault.Class == kafkasync.Wait { // the condition is right, and reads a table that the role may not read
 				why, fix = errors.New(fault.Summary()), fault.Fix
 			}
@@ -110,7 +110,7 @@ func (w *worker) storeFault(ctx context.Context, b *active, fault *kafkasync.Fau
 		b.State, b.Ended = Failed, time.Now()
 	}
 	if err := w.schedule.save(ctx, b, nil); err != nil {
-		w.Logger.DebugContext(ctx, "the reason why a backfill is waiting could not be stored", "table", b.Table, "err", err)
+		w.Logger.DebugContext(ctx, "could not save the reason why a backfill is waiting", "table", b.Table, "err", err)
 	}
 }
 
@@ -142,7 +142,8 @@ func (w *worker) turn(ctx context.Context, b *active) error {
 			return err
 		}
 		if reshaped || b.changed(p) {
-			w.Logger.InfoContext(ctx, "a backfill restarts from scratch: the table, its key or its topic has changed", "table", b.Table)
+			w.Logger.InfoContext(ctx, "restarting a backfill from scratch, because the table, "+
+				"its key or its topic has changed", "table", b.Table)
 			b.restart()
 			return nil
 		}

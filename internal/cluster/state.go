@@ -59,7 +59,7 @@ func RequireLeading(peers Peers) error {
 	}
 	fix := "retry once a leader is known"
 	if s.Leader != "" {
-		fix = "ask node " + s.Leader
+		fix = "send the command to node " + s.Leader
 	}
 	return api.Refuse(api.Unavailable, fmt.Sprintf("node %s is not the leader", s.ID), "", fix)
 }

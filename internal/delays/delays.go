@@ -100,7 +100,8 @@ func (d *Runner) reconcile(ctx context.Context, pairs []kafkasync.Pair) {
 func (d *Runner) start(ctx context.Context, delay time.Duration) {
 	made, err := d.open(delay)
 	if err != nil {
-		d.log.ErrorContext(ctx, "a delayer cannot be created", "delay", delay.String(), "err", err) // a bug: the settings of the file were accepted
+		d.log.ErrorContext(ctx, "the sender of delay messages (delayer) "+
+			"cannot be created", "delay", delay.String(), "err", err) // a bug: the settings of the file were accepted
 		return
 	}
 	ctx, end := context.WithCancel(ctx)
@@ -124,7 +125,8 @@ func (d *Runner) supervise(ctx context.Context, delay time.Duration, made *delay
 		made.Status().SetError(err)
 		pause, news := attempts.Failed(err, began)
 		if news {
-			d.log.WarnContext(ctx, "the delayer restarts", "delay", delay.String(), "class", kafkasync.ClassOf(err).String(), "err", err)
+			d.log.WarnContext(ctx, "restarting the sender of delay "+
+				"messages (delayer)", "delay", delay.String(), "class", kafkasync.ClassOf(err).String(), "err", err)
 		}
 		wait.For(ctx, pause)
 	}

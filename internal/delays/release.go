@@ -54,13 +54,12 @@ func (d *Runner) releaseNow(ctx context.Context, since map[pairKey]time.Time, no
 		err := d.registry.Release(ctx, p.Topic, p.Delay, revision)
 		switch {
 		case err == nil:
-			d.log.InfoContext(ctx, "the delayer stops reading a topic, because the topic no longer uses this delay and all its delay "+
-				"messages were sent",
+			d.log.InfoContext(ctx, "a topic no longer uses this delay, and all its delay messages were sent; unsubscribing from the topic",
 				"topic", p.Topic, "delay", p.Delay.String())
 			return // this release has changed the revision; the other pairs follow at the next tick
 		case errors.Is(err, raftstate.ErrChanged), errors.Is(err, raftstate.ErrLeadershipLost), errors.Is(err, raftstate.ErrStopped):
 		default:
-			d.log.WarnContext(ctx, "a topic no longer uses this delay, but could not be removed from the delayer; retrying",
+			d.log.WarnContext(ctx, "could not unsubscribe from a topic that no longer uses this delay; retrying",
 				"topic", p.Topic, "delay", p.Delay.String(), "err", err)
 		}
 	}

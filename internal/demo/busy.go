@@ -57,7 +57,7 @@ func (u usage) others(before usage) (figure, meaning string) {
 	share := max(0, float64(u.busy-before.busy-(u.own-before.own))/float64(u.all-before.all))
 	meaning = fmt.Sprintf("of the CPU time (cores: %d) went to other programs during the demo", u.cores)
 	if share >= 0.25 {
-		meaning += ", which has slowed the demo"
+		meaning += ", which slowed the demo down"
 	}
 	return fmt.Sprintf("%.0f%%", 100*share), meaning
 }

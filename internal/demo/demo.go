@@ -68,7 +68,7 @@ func Run(ctx context.Context, cfg Config) (err error) {
 		return err
 	}
 	d := &demo{cfg: cfg, say: newScreen(cfg.Out), ledger: newLedger(k.place)}
-	d.say.line("%s: a real %s, an embedded Kafka, three nodes of kafkasync and a real %s,", d.say.bold("kafkasync demo"), k.name, t.name)
+	d.say.line("%s: a real %s, an embedded Kafka, three kafkasync nodes and a real %s,", d.say.bold("kafkasync demo"), k.name, t.name)
 	d.say.line("in temporary directories. All of them stop when the demo exits.")
 	if err := devstack.Install(ctx, cfg.Out, k.component, t.component); err != nil {
 		return interrupted(ctx, err)
@@ -93,7 +93,7 @@ func Run(ctx context.Context, cfg Config) (err error) {
 		return d.keep(ctx)
 	}
 	d.say.line("")
-	d.say.line("%s keeps them running, to experiment with.", d.say.bold(cfg.Call+" demo --keep"))
+	d.say.line("%s keeps them running so that you can experiment.", d.say.bold(cfg.Call+" demo --keep"))
 	return d.say.err
 }
 

@@ -200,7 +200,7 @@ func countsAndStays(t *testing.T, program, source, store, client string) {
 	if got := figure(t, printed, "store"); got != rows+2 {
 		t.Errorf("store: got %d documents as in the tables, want all %d", got, rows+2)
 	}
-	for _, want := range []string{"began empty, and has all 20,000 documents", `"category":"category 1"`, `"category":"teapots"`, "equals the join of products, categories and variants"} {
+	for _, want := range []string{"started empty, and now has all 20,000 documents", `"category":"category 1"`, `"category":"teapots"`, "equals the join of products, categories and variants"} {
 		if !strings.Contains(printed, want) {
 			t.Errorf("got %s, want %q", printed, want)
 		}

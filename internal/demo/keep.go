@@ -50,7 +50,7 @@ func (d *demo) showCommands(ctx context.Context) error {
 	d.say.line("  %s", d.stack.db.about().shell)
 	d.say.line("  %s%d", d.stack.target.about().read, onStock)
 	d.say.line("  %s store verify %s -c %s", d.cfg.Call, storeName, d.stack.file)
-	d.say.line("  %s status -c %s   %s", d.cfg.Call, d.stack.file, d.say.dim("# asks the first node that responds"))
+	d.say.line("  %s status -c %s   %s", d.cfg.Call, d.stack.file, d.say.dim("# queries the first node that responds"))
 	d.say.line("  kill -9 %d   %s", leader.PID(), d.say.dim("# node "+leader.Name()+", the leader; the demo restarts any node that exits"))
 	for _, n := range d.stack.nodes.All {
 		d.say.line("Status page of node %s: %s", n.Name(), page(n))

@@ -39,7 +39,7 @@ func (p *postgres) prepare(ctx context.Context, rows int) (err error) {
 		return fmt.Errorf("connecting to database shop: %w", err)
 	}
 	if err := p.app.QueryRow(ctx, "SELECT split_part(current_setting('server_version'), ' ', 1)").Scan(&p.version); err != nil {
-		return fmt.Errorf("asking Postgres for its version: %w", err)
+		return fmt.Errorf("querying the Postgres version: %w", err)
 	}
 	return createShop(ctx, p.app, rows)
 }
@@ -152,9 +152,9 @@ func (p *postgres) done(ctx context.Context, _ string) (uint64, error) {
 	var lsn string
 	err := p.app.QueryRow(ctx, "SELECT confirmed_flush_lsn::text FROM pg_replication_slots WHERE slot_name = 'kafkasync_shop'").Scan(&lsn)
 	if errors.Is(err, pgx.ErrNoRows) {
-		return 0, errors.New("the replication slot kafkasync_shop is gone")
+		return 0, errors.New("the replication slot kafkasync_shop no longer exists")
 	} else if err != nil {
-		return 0, fmt.Errorf("asking for the slot: %w", err)
+		return 0, fmt.Errorf("querying the replication slot: %w", err)
 	}
 	return parseLSN(lsn)
 }

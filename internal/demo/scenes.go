@@ -30,13 +30,13 @@ func (d *demo) fill(ctx context.Context, consume func()) error {
 	})
 	rows, first, _ := d.ledger.filled()
 	if err == nil && !ok {
-		err = fmt.Errorf("%s of %s arrived, and no more for %s", grouped(rows), grouped(d.cfg.Rows), patience)
+		err = fmt.Errorf("%s of %s arrived, then nothing arrived for %s", grouped(rows), grouped(d.cfg.Rows), patience)
 	}
 	if err != nil {
 		return fmt.Errorf("waiting for the existing rows: %w", err)
 	}
 	d.list(first[:2], false)
-	d.say.line("  ... and the rest: %s messages with op=r, though nobody has changed a row", grouped(rows))
+	d.say.line("  ... and the rest: %s messages with op=r, one for each existing row", grouped(rows))
 	if err := d.storeFilled(ctx); err != nil {
 		return err
 	}
@@ -156,7 +156,7 @@ func (d *demo) partly(ctx context.Context, before int) error {
 		return float64(n) >= killAt*float64(len(d.bulk.rows)), n
 	})
 	if err == nil && !ok {
-		err = fmt.Errorf("%s of %s messages are in Kafka, and no more for %s",
+		err = fmt.Errorf("%s of %s messages are in Kafka, and no new message has arrived for %s",
 			grouped(d.stack.published()-before), grouped(len(d.bulk.rows)), patience)
 	}
 	if err != nil {
@@ -207,8 +207,8 @@ func (d *demo) twinsAfterTheKill(ctx context.Context) error {
 	if err := d.healed(ctx); err != nil {
 		return err
 	}
-	d.say.line("  and every row got its delay message after %s, or a little later: Kafka reassigns a killed node's", delay)
-	d.say.line("  partitions to the other nodes after a session timeout of 15s")
+	d.say.line("  and every row got its delay message after %s. Some were late, because Kafka reassigns a killed node's", delay)
+	d.say.line("  partitions only after a session timeout of 15s")
 	return d.say.err
 }
 

@@ -103,7 +103,7 @@ func (d *demo) summary() error {
 	}
 	d.row("repeated", grouped(total.repeated), plain, "duplicates from resuming after the kill; a repeated id is harmless")
 	if total.unexpected > 0 {
-		d.row("unexpected", grouped(total.unexpected), verdict, "messages about rows that nobody changed")
+		d.row("unexpected", grouped(total.unexpected), verdict, "messages for rows that were not changed")
 	}
 	d.row("lost", grouped(total.lost), verdict, "rows for which no message arrived")
 	if d.stored.rows > 0 {
@@ -128,7 +128,7 @@ func (d *demo) summary() error {
 	if figure, meaning := usageOf(os.DirFS("/proc"), os.Getpid()).others(d.began); figure != "" {
 		d.row("other load", figure, plain, meaning)
 	}
-	d.say.line("  %-13s%s   %s", "status page", page(d.stack.nodes.All[0]), d.say.dim("of the whole cluster, while this program runs"))
+	d.say.line("  %-13s%s   %s", "status page", page(d.stack.nodes.All[0]), d.say.dim("shows the whole cluster while the demo runs"))
 	if d.say.err != nil {
 		return d.say.err
 	}

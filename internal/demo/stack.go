@@ -169,7 +169,7 @@ func (s *stack) configure(dir string, names []string, ports [][]int) error {
 		lines = append(lines, "      "+line)
 	}
 	lines = append(lines,
-		"    backfill_rate: max   # instead of 20000 rows a second, so that nobody has to wait",
+		"    backfill_rate: max   # instead of 20000 rows a second, to keep the demo short",
 		"    tables:",
 		"      - match: "+db.schema+".variants",
 		"        publish: false",
@@ -178,7 +178,7 @@ func (s *stack) configure(dir string, names []string, ports [][]int) error {
 		"        publish: false",
 		"        touches: [{"+db.schema+`.products: {where: "category_id = $id", changed: [name]}}]`,
 		"      - match: "+db.schema+".*",
-		"        delay: "+delay.String()+"   # instead of 5m, so that there is something to see",
+		"        delay: "+delay.String()+"   # instead of 5m, so that delay messages arrive during the demo",
 		"stores:",
 		"  - name: "+storeName,
 		"    table: "+db.schema+".products",

@@ -151,7 +151,7 @@ func (d *demo) storeFilled(ctx context.Context) error {
 	if err := c.verdict(); err != nil {
 		return err
 	}
-	d.say.line("  %s began empty, and has all %s documents. That took no code, only these lines in the config file:",
+	d.say.line("  %s started empty, and now has all %s documents. This needed no code, only these lines in the config file:",
 		d.stack.target.about().name, grouped(c.rows))
 	for line := range strings.SplitSeq(d.stack.query(), "\n") {
 		d.say.faint("    %s", line)

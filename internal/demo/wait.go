@@ -85,7 +85,7 @@ func (d *demo) healed(ctx context.Context) error {
 	}
 	if !ok {
 		delayMessages, behind := d.ledger.resent()
-		d.say.line("  %s delay messages arrived, %s rows still lack their delay message, and no message for %s",
+		d.say.line("  %s delay messages arrived, and %s rows still lack their delay message; nothing has arrived for %s",
 			grouped(delayMessages), grouped(behind), patience)
 		return errMissing
 	}
@@ -103,7 +103,7 @@ func (d *demo) arrive(ctx context.Context, c *change) error {
 		return fmt.Errorf("waiting for the messages: %w", err)
 	}
 	if !ok {
-		d.say.line("  %s of %s rows arrived, and no message for %s", grouped(d.ledger.arrived(c)), grouped(len(c.rows)), patience)
+		d.say.line("  %s of %s rows arrived, then nothing arrived for %s", grouped(d.ledger.arrived(c)), grouped(len(c.rows)), patience)
 		return errMissing
 	}
 	return nil

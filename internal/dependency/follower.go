@@ -86,8 +86,8 @@ func (t *Tracker) newFollowers(ctx context.Context, fills []Fill) *followers {
 		f.passes = lane{to: f}
 		if slices.ContainsFunc(edges, func(e *edge) bool { return e.lookup != nil }) {
 			if err := t.addWriters(ctx, f, described); err != nil && ctx.Err() == nil {
-				t.cfg.Logger.WarnContext(ctx, "the pipeline cannot publish messages for a store's joined tables, "+
-					"so changes to those tables trigger reconciliation passes", "store", f.Store, "err", err)
+				t.cfg.Logger.WarnContext(ctx, "cannot publish messages for a store's joined tables; "+
+					"each change to those tables triggers a full reconciliation of the store instead", "store", f.Store, "err", err)
 				made.undescribed = true
 			}
 		}

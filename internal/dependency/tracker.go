@@ -242,7 +242,7 @@ func (t *Tracker) watch(ctx context.Context) error {
 			case <-ctx.Done():
 			}
 		case t.outgrown(fills):
-			t.cfg.Logger.InfoContext(ctx, "the pipeline restarts, because its stores need other tables or columns")
+			t.cfg.Logger.InfoContext(ctx, "restarting the pipeline, because the tables or columns that its stores read have changed")
 			return pipeline.ErrRestart
 		default:
 			t.followed.Store(t.newFollowers(ctx, fills))

@@ -108,8 +108,8 @@ func (w *worker) lookUp(ctx context.Context, j *job) error {
 	case ctx.Err() != nil:
 		return context.Cause(ctx)
 	case w.failed.Is(err):
-		w.log.WarnContext(ctx, "a lookup of the documents that a change affects has failed; kafkasync retries it, "+
-			"or runs a reconciliation pass instead",
+		w.log.WarnContext(ctx, "the query for the documents affected by a change failed; "+
+			"kafkasync will retry the query or reconcile the whole store",
 			"store", l.to.Store, "table", l.table, "err", err)
 	}
 	if !errors.Is(err, source.ErrLookupFailed) && kafkasync.ClassOf(err) != kafkasync.Stop {

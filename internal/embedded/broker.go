@@ -119,7 +119,7 @@ func requireSpace(dir string) error {
 	// Some file systems report no blocks at all.
 	if free := fs.Bavail * uint64(fs.Bsize); fs.Blocks > 0 && free < minFreeBytes {
 		return &kafkasync.Fault{
-			Class: kafkasync.Stop, What: fmt.Sprintf("the disk of %s has %d MiB free, and the embedded broker needs %d MiB",
+			Class: kafkasync.Stop, What: fmt.Sprintf("the file system of %s has only %d MiB free, but the embedded broker needs %d MiB",
 				dir, free>>20, minFreeBytes>>20),
 			Fix: "free disk space, or move data_dir to a larger disk",
 		}
@@ -186,7 +186,8 @@ func lock(ctx context.Context, dir string) (*os.File, error) {
 		if tries == 10 || !wait.For(ctx, 50*time.Millisecond) {
 			_ = f.Close() // nothing was written
 			return nil, &kafkasync.Fault{
-				Class: kafkasync.Stop, What: "another process is using " + dir, Err: err, Fix: "stop that node, or set another data_dir",
+				Class: kafkasync.Stop, What: "another process is using " + dir, Err: err, Fix: "stop that process, " +
+					"or set data_dir to a different directory",
 			}
 		}
 	}

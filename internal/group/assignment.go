@@ -328,8 +328,8 @@ func (a *Assignment[P]) CheckProgress(at rdkafka.Place, end int64, reads bool) e
 		a.member.WaitLonger()
 		return nil
 	}
-	return fmt.Errorf("partition %d of topic %s is stalled at offset %d, although the partition ends at %d: "+
-		"the Kafka client has fetched no record for %s. The consumer rejoins its group",
+	return fmt.Errorf("partition %d of topic %s is stalled at offset %d, although its end offset is %d: "+
+		"the Kafka client has fetched no record for %s, so the consumer will rejoin its group",
 		at.Partition, at.Topic, at.Offset, end, time.Since(s.since).Round(time.Second))
 }
 

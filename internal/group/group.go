@@ -145,7 +145,7 @@ func (c *Contact) Check(ctx context.Context, member Claims, polled error) error 
 	}
 	if _, err := member.Unclaimed(ctx, nil); err == nil { // another client asks; else Kafka is away, or the group's coordinator
 		return errors.New("this consumer's Kafka client has lost its broker connections, " +
-			"although Kafka responds to other clients; the consumer rejoins its group")
+			"although Kafka responds to other clients; the consumer will rejoin its group")
 	}
 	return nil
 }

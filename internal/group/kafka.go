@@ -138,7 +138,7 @@ func (k *Kafka) Unclaimed(ctx context.Context, places []rdkafka.Place) ([]rdkafk
 	defer admin.Close()
 	described, err := admin.Describe(ctx, k.name)
 	if err != nil {
-		return nil, fmt.Errorf("asking for the members of group %s: %w", k.name, err)
+		return nil, fmt.Errorf("listing the members of group %s: %w", k.name, err)
 	}
 	if !described.Stable {
 		return nil, nil

@@ -34,7 +34,7 @@ func parseMariaID(text string) (id MariaID, err error) {
 	for i, bits := range []int{32, 32, 64} {
 		// ParseUint takes no sign.
 		if n[i], err = strconv.ParseUint(fields[i], 10, bits); err != nil {
-			return id, fmt.Errorf("%q is not a GTID: %q is not a number of %d bits", text, fields[i], bits)
+			return id, fmt.Errorf("%q is not a GTID: %q is not an unsigned %d-bit number", text, fields[i], bits)
 		}
 	}
 	return MariaID{uint32(n[0]), uint32(n[1]), n[2]}, nil

@@ -83,7 +83,7 @@ func parseInterval(text string) (interval, error) {
 	}
 	last, err := parseNumber(strings.TrimSpace(to))
 	if err == nil && last < first {
-		err = fmt.Errorf("%q ends before it begins", text)
+		err = fmt.Errorf("the range %q ends before it begins", text)
 	}
 	return interval{first, last}, err
 }

@@ -71,7 +71,7 @@ func TestAGapThatWaitsForAnUpgradeSaysSo(t *testing.T) {
 		closing bool
 	}{
 		{"upgrade all nodes to this release: nodes b and c run a release that does not support backfills", false},
-		{"wait: a backfill closes the gap", true},
+		{"wait: a backfill will resend the table", true},
 	} {
 		for _, id := range []string{"a", "b"} { // b asks the leader
 			if gaps := f.nodes[id].report.Status(t.Context()).Gaps; len(gaps) != 1 || gaps[0].Fix != tt.want || gaps[0].Closing != tt.closing {

@@ -214,7 +214,7 @@ func TestAFollowerAnswersForTheWholeCluster(t *testing.T) {
 		want := []api.Node{
 			{ID: "a", Address: "a:7480", Raft: "a:7400", Role: "leader", Reachable: true},
 			{ID: "b", Address: "b:7480", Raft: "b:7400", Role: "follower", Reachable: true},
-			{ID: "c", Raft: "c:7400", Role: "follower", LastError: lastError("it does not respond: nothing listens at c:7400", "", "start the node: kafkasync run --node c; if the node is running, check why it is unreachable at c:7400")},
+			{ID: "c", Raft: "c:7400", Role: "follower", LastError: lastError("it does not respond: nothing is listening at c:7400", "", "start the node: kafkasync run --node c; if the node is running, check why it is unreachable at c:7400")},
 		}
 		if !reflect.DeepEqual(got.Cluster.Nodes, want) {
 			t.Errorf("node %s: got the nodes %+v, want %+v", id, got.Cluster.Nodes, want)
@@ -227,7 +227,7 @@ func TestTheStatusNamesTheNodesOfTheFileThatWereNeverAdded(t *testing.T) {
 	r := f.nodes["a"].report
 	r.ListedPeers = []raftstate.Peer{{ID: "a", Address: "a:7400"}, {ID: "b", Address: "b:7400"}, {ID: "c", Address: "c:7400"}}
 	got := r.Status(t.Context()).Cluster.Nodes[0].Known()
-	if !strings.HasSuffix(got.What, "the cluster lacks b and c") || !strings.HasPrefix(got.Fix, "kafkasync member add b b:7400 --yes && kafkasync member add c c:7400 --yes;") {
+	if !strings.HasSuffix(got.What, "the cluster does not include b and c") || !strings.HasPrefix(got.Fix, "kafkasync member add b b:7400 --yes && kafkasync member add c c:7400 --yes;") {
 		t.Errorf("got %+v, want the commands that add b and c", got)
 	}
 	f.roles["b"], f.roles["c"] = "awaited", "awaited"

@@ -19,8 +19,8 @@ func TestWithoutALeaderANodeSaysWhatItKnows(t *testing.T) {
 		gone                      []string
 		says                      string
 	}{
-		{"they vote", "", "candidate", "waiting", []string{"a"}, "no leader is elected yet, although a majority of the nodes (b and c) is reachable: no leader is known; to fix: wait a few seconds for the election"},
-		{"the leader does not answer", "a", "follower", "waiting", []string{"a"}, `node a, the last leader known to node b, does not respond: asking node "a": connection refused; to fix: wait a few seconds`},
+		{"they vote", "", "candidate", "waiting", []string{"a"}, "no leader has been elected yet, although a majority of the nodes (b and c) is reachable: no leader is known; to fix: wait a few seconds for the election"},
+		{"the leader does not answer", "a", "follower", "waiting", []string{"a"}, `node a, the last leader that node b followed, does not respond: asking node "a": connection refused; to fix: wait a few seconds`},
 		{
 			"nobody can lead", "", "candidate", "waiting",
 			[]string{"a", "c"},

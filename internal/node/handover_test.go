@@ -81,7 +81,7 @@ func TestATableThatAnotherFileCapturesIsNotForgotten(t *testing.T) {
 	f.covered["shop"] = []string{"t"}
 	f.leader = "a"
 	_, err := f.nodes["a"].operator.Operate(t.Context(), api.Forget{Pipeline: "shop", Table: "t", DryRun: true})
-	if err == nil || !strings.Contains(err.Error(), "in the config file of node b, a rule of pipeline shop captures t") {
+	if err == nil || !strings.Contains(err.Error(), "in the config file of node b, a table rule of pipeline shop still captures t") {
 		t.Errorf("got %v, want a refusal that names node b", err)
 	}
 	f.gone["b"] = true

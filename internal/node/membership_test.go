@@ -19,7 +19,7 @@ func TestTheClusterIsChangedOnlyWhereItCanGoOn(t *testing.T) {
 	}{
 		{"neither", api.Members{}, nil, http.StatusBadRequest, "exactly one of the fields add and remove"},
 		{"both", api.Members{Add: "d", Remove: "c"}, nil, http.StatusBadRequest, "exactly one of the fields add and remove"},
-		{"to add without an address", api.Members{Add: "d"}, nil, http.StatusBadRequest, `node d cannot be reached at ""`},
+		{"to add without an address", api.Members{Add: "d"}, nil, http.StatusBadRequest, `the Raft address of node d must be HOST:PORT, not ""`},
 		{"to add a member", api.Members{Add: "b", Raft: "x:1"}, nil, http.StatusConflict, "node b at b:7400 is already a member"},
 		{"to add at a member's address", api.Members{Add: "d", Raft: "b:7400"}, nil, http.StatusConflict, "node b at b:7400 is already a member"},
 		{"to add", api.Members{Add: "d", Raft: "d:7400"}, nil, 0, "Node d is a member of the cluster, at d:7400. List the node under cluster.nodes in every config file"},
@@ -33,8 +33,8 @@ func TestTheClusterIsChangedOnlyWhereItCanGoOn(t *testing.T) {
 		{"to transfer to a stranger", api.Transfer{To: "z"}, nil, http.StatusNotFound, "node z is not a member"},
 		{"to transfer to the leader", api.Transfer{To: "a"}, nil, http.StatusConflict, "node a is already the leader"},
 		{"to transfer to a learner", api.Transfer{To: "b"}, func(f *fleet) { f.roles["b"] = "learner" }, http.StatusConflict, "node b does not vote yet"},
-		{"to transfer", api.Transfer{To: "b"}, nil, 0, "Leadership went from node a to node b."},
-		{"to say what a transfer does", api.Transfer{DryRun: true}, nil, 0, "Leadership will go from node a to the most up-to-date node"},
+		{"to transfer", api.Transfer{To: "b"}, nil, 0, "Leadership was transferred from node a to node b."},
+		{"to say what a transfer does", api.Transfer{DryRun: true}, nil, 0, "Leadership will be transferred from node a to the most up-to-date node"},
 		{"to transfer alone", api.Transfer{}, func(f *fleet) { delete(f.nodes, "b"); delete(f.nodes, "c") }, http.StatusConflict, "no other node"},
 	}
 	for _, tt := range tests {

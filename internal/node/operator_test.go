@@ -21,9 +21,9 @@ import (
 
 // gapsOf are the gaps of both tables of the log.
 func gapsOf(from, to, cause string) []api.Gap {
-	fix := "wait: a backfill closes the gap"
+	fix := "wait: a backfill will resend the table"
 	if to == "" {
-		fix = "wait until the pipeline captures the table's changes again: a backfill then closes the gap"
+		fix = "wait until the pipeline captures the table's changes again: a backfill will then resend the table"
 	}
 	var gaps []api.Gap
 	for _, table := range []string{sourcetest.Items, sourcetest.Lines} {
@@ -60,7 +60,7 @@ func TestANewSlotGetsAPipelineGoingAndTheGapNamesWhatIsMissing(t *testing.T) {
 	if want := gapsOf("memory:1", "", "the slot does not exist"); !result.Done || !reflect.DeepEqual(result.Gaps, want) {
 		t.Errorf("got done %t with gaps %+v, want %+v", result.Done, result.Gaps, want)
 	}
-	if !strings.Contains(result.Text, "memory:1") || !strings.Contains(result.Text, "Once the pipeline streams, a backfill resends") {
+	if !strings.Contains(result.Text, "memory:1") || !strings.Contains(result.Text, "Once the pipeline is streaming, backfills resend") {
 		t.Errorf("got %q, want the position in it, and when to refresh", result.Text)
 	}
 	w.until(t, pipeline.Streaming)
@@ -112,11 +112,11 @@ func TestASlotThatThePipelineHasNotMadeIsNotRemoved(t *testing.T) {
 	}
 	w.start(t)
 	w.until(t, pipeline.Stopped)
-	if got := w.refused(t, api.Recover{Pipeline: "shop", NewSlot: true}); got.Code != http.StatusConflict || !strings.Contains(got.Fault.What, "a slot that another client created") {
+	if got := w.refused(t, api.Recover{Pipeline: "shop", NewSlot: true}); got.Code != http.StatusConflict || !strings.Contains(got.Fault.What, "never drops another client's slot") {
 		t.Errorf("got %+v, want it refused, because the slot is somebody else's", got)
 	}
 	w.until(t, pipeline.Stopped)
-	if result := w.command(t, api.Drop{Pipeline: "shop"}); !result.Done || !strings.Contains(result.Text, "nothing was removed") {
+	if result := w.command(t, api.Drop{Pipeline: "shop"}); !result.Done || !strings.Contains(result.Text, "there was nothing to remove") {
 		t.Errorf("got %+v, want the pipeline dropped and the server left alone", result)
 	}
 	if _, err := w.log.Head(t.Context(), sourcetest.Fresh()); kafkasync.ClassOf(err) != kafkasync.Stop {

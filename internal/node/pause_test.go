@@ -96,11 +96,11 @@ func TestAPauseNeedsNodesThatObeyIt(t *testing.T) {
 	f := newFleet(map[string][]string{"a": {"t"}, "b": {"t"}, "c": {"t"}})
 	f.older["c"], f.gone["b"] = true, true
 	_, err := f.nodes["a"].operator.Operate(t.Context(), api.Pause{Pipeline: "shop"})
-	if err == nil || codeOfRefusal(err) != http.StatusServiceUnavailable || !strings.Contains(err.Error(), "does not support pausing runs on node c") {
+	if err == nil || codeOfRefusal(err) != http.StatusServiceUnavailable || !strings.Contains(err.Error(), "node c runs a release that does not support pausing") {
 		t.Errorf("got %v, want the older node, which would run the pipeline", err)
 	}
 	f.older["c"], f.gone["b"], f.older["a"] = false, false, true
-	if _, err := f.nodes["b"].operator.Operate(t.Context(), api.Pause{Pipeline: "shop"}); err == nil || !strings.Contains(err.Error(), "runs on node a") {
+	if _, err := f.nodes["b"].operator.Operate(t.Context(), api.Pause{Pipeline: "shop"}); err == nil || !strings.Contains(err.Error(), "node a runs a release") {
 		t.Errorf("got %v, want the leader that would not know the order", err)
 	}
 	f.gone["b"], f.older["a"] = true, false

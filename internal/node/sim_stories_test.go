@@ -50,7 +50,7 @@ func TestRecoverIsAcceptedWhileTheAutomaticRecoveryWaits(t *testing.T) {
 					s.t.Fatalf("got %q, want the command accepted", refusal)
 				}
 				s.await(5*time.Second, "the pipeline to stream", streams)
-				if log := s.log.String(); strings.Contains(log, "resumes after a loss of WAL or binlog") {
+				if log := s.log.String(); strings.Contains(log, "resuming the pipeline after a loss of WAL or binlog") {
 					s.t.Error("got an automatic recovery, want only that of the command")
 				}
 				s.converges(time.Minute)

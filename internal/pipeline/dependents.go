@@ -13,7 +13,7 @@ import (
 )
 
 // ErrRestart ends a run whose tables or columns have to change. It is no failure: the next run can begin at once.
-var ErrRestart = errors.New("the stores need other tables or columns")
+var ErrRestart = errors.New("the tables or columns that the stores read have changed")
 
 // Dependents follows the changes that the documents of stores depend on. *dependency.Tracker implements it.
 type Dependents interface {

@@ -63,7 +63,7 @@ func (s *sequence) allocate(ctx context.Context, c Ceiling, n int64, now time.Ti
 		return 0, &kafkasync.Fault{
 			Class: kafkasync.Stop,
 			What:  fmt.Sprintf("the sequence number %d would reach the maximum of 2^53", first+n),
-			Fix:   "correct the clocks of the nodes: sequence numbers are derived from the time",
+			Fix:   "correct the system clocks of the nodes: sequence numbers are derived from the time",
 		}
 	}
 	if raise > 0 {

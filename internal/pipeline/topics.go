@@ -26,7 +26,7 @@ const (
 )
 
 // errTopicsLost ends a run whose topics are not those with which it began, so that the next one creates and registers them.
-var errTopicsLost = errors.New("messages that Kafka had acknowledged are gone")
+var errTopicsLost = errors.New("Kafka has lost messages that it had acknowledged")
 
 // Topics stores in the cluster what Kafka has acknowledged to the pipeline.
 type Topics interface {
@@ -85,7 +85,8 @@ func (m *topicMemory) compareRoutes(ctx context.Context) error {
 	routes := m.presentRoutes()
 	for _, table := range slices.Sorted(maps.Keys(routes)) {
 		if was, known := m.routes[table]; known && routes[table] != was && routes[table] != "" {
-			m.log.InfoContext(ctx, "a table's topic has changed, and the new topic lacks the existing rows, so a gap is recorded for the table",
+			m.log.InfoContext(ctx, "a table's topic has changed; recording a gap (missed changes), "+
+				"because the new topic lacks the table's existing rows",
 				"table", table, "topic", routes[table], "before", was)
 			gaps = append(gaps, source.Gap{Table: table, To: m.lease.Position(), Cause: "it has the topic " + routes[table] + " now, which lacks its rows"})
 		}
@@ -155,7 +156,7 @@ func (m *topicMemory) inspect(ctx context.Context, timeout time.Duration) error 
 	for _, is := range found {
 		was := m.known[is.Name]
 		if to, cause := lossOf(was, is); cause != "" {
-			m.log.WarnContext(ctx, "Kafka has lost acknowledged messages, so a gap (missed changes) is recorded for their tables",
+			m.log.WarnContext(ctx, "Kafka has lost acknowledged messages; recording a gap (missed changes) for the affected tables",
 				"cause", cause, "tables", tables[is.Name])
 			for _, table := range tables[is.Name] {
 				gaps = append(gaps, source.Gap{Table: table, To: to, Cause: cause})

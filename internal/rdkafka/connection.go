@@ -75,12 +75,12 @@ func (c Client) Fault(err error) *kafkasync.Fault {
 		fault.Unreachable = true // another process has credentials of its own
 	case IsLoginRefused(err) && usesIAM(c.Properties):
 		fault.What = "Kafka at " + strings.Join(c.Brokers, ",") + " rejects the credentials"
-		fault.Fix = "allow kafka-cluster:Connect in the IAM policy, list the brokers with their IAM port, and check kafka.aws_iam_region"
+		fault.Fix = "allow kafka-cluster:Connect in the IAM policy, use the IAM port in the broker addresses, and check kafka.aws_iam_region"
 	case IsLoginRefused(err):
 		fault.What = "Kafka at " + strings.Join(c.Brokers, ",") + " rejects the credentials"
 		fault.Fix = "correct sasl.* " + c.PropertiesPlace + ", and restart the program: the password is read only at startup"
 	case IsCode(err, ck.ErrSsl):
-		fault.What = "TLS with Kafka at " + strings.Join(c.Brokers, ",") + " fails"
+		fault.What = "the TLS connection to Kafka at " + strings.Join(c.Brokers, ",") + " failed"
 		fault.Fix = "correct ssl.* and security.protocol " + c.PropertiesPlace
 		fault.Unreachable = true // another process has a certificate of its own
 	case IsUnreachable(err), IsCode(err, ck.ErrTimedOutQueue):
@@ -93,7 +93,7 @@ func (c Client) Fault(err error) *kafkasync.Fault {
 
 // Unreachable returns the Fault for a client that gets no answer.
 func (c Client) Unreachable(err error) *kafkasync.Fault {
-	fix := "start Kafka, or correct " + c.BrokersKey + ", or allow the connection through the firewall"
+	fix := "start Kafka, correct " + c.BrokersKey + ", or allow the connection through the firewall"
 	if strings.Contains(strings.ToLower(c.Properties["security.protocol"]), "ssl") {
 		// In TLS 1.3 a broker refuses a certificate after the handshake, which librdkafka reports as a lost connection.
 		fix += "; if Kafka rejects the certificate, correct ssl.* " + c.PropertiesPlace

@@ -49,7 +49,7 @@ func (f Files) Renewed(why error) error {
 	if !f.Changed() {
 		return nil
 	}
-	return fmt.Errorf("the certificate or key files have changed, so the Kafka client is restarted to read them: %w", why)
+	return fmt.Errorf("the Kafka client must restart, because its certificate or key files have changed: %w", why)
 }
 
 // Refused returns the Fault for properties that librdkafka has not accepted. If they name files, it is of class Wait: in the middle of a

@@ -163,7 +163,7 @@ func (o *Offsets) Partitions(ctx context.Context, topics []string) (_ []Standing
 	}
 	described, err := o.Admin.DescribeTopics(ctx, ck.NewTopicCollectionOfTopicNames(topics), RequestTimeout(ctx))
 	if err != nil {
-		return nil, fmt.Errorf("asking for topics: %w", err)
+		return nil, fmt.Errorf("fetching topic metadata: %w", err)
 	}
 	var found []Standing
 	for _, t := range described.TopicDescriptions {
@@ -172,7 +172,7 @@ func (o *Offsets) Partitions(ctx context.Context, topics []string) (_ []Standing
 		case ck.ErrUnknownTopicOrPart, ck.ErrUnknownTopic:
 			continue
 		default:
-			return nil, fmt.Errorf("asking for topic %s: %w", t.Name, t.Error)
+			return nil, fmt.Errorf("fetching the metadata of topic %s: %w", t.Name, t.Error)
 		}
 		id := ""
 		if t.TopicID.GetMostSignificantBits() != 0 || t.TopicID.GetLeastSignificantBits() != 0 {

@@ -81,7 +81,7 @@ func (p *Producer) Topic(name string) (*Topic, error) {
 	defer C.free(unsafe.Pointer(cName))
 	handle := C.ks_topic_new(p.handle, cName)
 	if handle == nil { // librdkafka checks only the name
-		return nil, ck.NewError(ck.ErrInvalidArg, fmt.Sprintf("%q cannot be the name of a topic", name), false)
+		return nil, ck.NewError(ck.ErrInvalidArg, fmt.Sprintf("%q is not a valid topic name", name), false)
 	}
 	t := &Topic{name: name, handle: handle}
 	p.topics = append(p.topics, t)

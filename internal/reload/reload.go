@@ -106,7 +106,7 @@ func (w *Watcher) reload(ctx context.Context) error {
 	}
 	for _, s := range loaded.Stores {
 		if !slices.ContainsFunc(w.running.Pipelines, func(p config.Pipeline) bool { return p.Name == s.Pipeline }) {
-			return fmt.Errorf("store %s needs pipeline %s, and a new pipeline starts only after a restart of the node", s.Name, s.Pipeline)
+			return fmt.Errorf("store %s uses the new pipeline %s, and adding a pipeline requires a restart of the node", s.Name, s.Pipeline)
 		}
 	}
 	changed, files := w.storesChanged(loaded), hash(filesOf(loaded.Stores)...)
@@ -138,12 +138,12 @@ func (w *Watcher) compare() {
 		pending = append(pending, kafkasync.Fault{
 			What: "the stores: section of the config file, or a file that a store refers to, has changed; " +
 				"the stores still run with the previous config",
-			Fix: "reload with SIGHUP, or: systemctl reload kafkasync (the unit of 'kafkasync stores' is kafkasync-stores)",
+			Fix: "send SIGHUP, or run systemctl reload kafkasync (for a 'kafkasync stores' process, the unit is kafkasync-stores)",
 		})
 	}
 	if keys := changedKeys(&w.running, loaded); len(keys) > 0 {
 		pending = append(pending, kafkasync.Fault{
-			What: "the config file has changed under " + strings.Join(keys, ", ") + ", and a reload does not apply that change",
+			What: "the config file has changed under " + strings.Join(keys, ", ") + ", and that change requires a restart",
 			Fix:  "restart the process",
 		})
 	}

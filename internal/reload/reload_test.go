@@ -41,7 +41,7 @@ func TestWatcher(t *testing.T) {
 		"a rule":            {old: "products}", instead: "products, delay: 1m}", before: "under pipelines,", after: "under pipelines,"},
 		"broken YAML":       {old: "SELECT 1", instead: "'", before: invalid, after: invalid},
 		"a wrong key":       {old: "query", instead: "querry", before: `no key "querry"`, after: `no key "querry"`},
-		"another pipeline":  {old: "name: shop", instead: "name: crm", before: edited, after: "needs pipeline crm"},
+		"another pipeline":  {old: "name: shop", instead: "name: crm", before: edited, after: "uses the new pipeline crm"},
 		"Apply fails":       {settings: "{", applyErr: errors.New("no JSON"), before: edited, after: "no JSON"},
 	} {
 		t.Run(name, func(t *testing.T) {

@@ -23,7 +23,7 @@ func AppendDocument(dst []byte, fields []source.Field, enc Encoding, booleans []
 		at := len(out)
 		var problem string
 		if out, problem = appendField(out, f, enc); problem != "" {
-			return dst, fmt.Errorf("column %s holds %s", f.Name, problem)
+			return dst, fmt.Errorf("column %s contains %s", f.Name, problem)
 		}
 		if slices.Contains(booleans, f.Name) && (f.Value.Kind == source.BigInt || isNumber(out[at:])) {
 			out = strconv.AppendBool(out[:at], bytes.ContainsAny(f.Value.Bytes, "123456789"))

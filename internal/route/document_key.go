@@ -25,7 +25,7 @@ func (r *Router) AppendKey(dst []byte, values []source.Value) ([]byte, error) {
 			out, problem = appendJSON(append(out, open), &values[i], r.enc)
 		}
 		if open = ','; problem != "" {
-			return dst, errors.New("the key holds " + problem)
+			return dst, errors.New("the key contains " + problem)
 		}
 	}
 	if len(values) > 1 {

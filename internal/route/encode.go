@@ -236,7 +236,7 @@ func (p *plan) keyFault(column int, what, want string) error {
 		Class: kafkasync.Stop,
 		What:  fmt.Sprintf("%s key column %q of a changed row of %s", what, p.table.Columns[column], p.table.Name),
 		Risk:  "the row's change cannot be published",
-		Fix:   fmt.Sprintf("set key: to columns that %s, in the rule for %s", want, p.table.Name),
+		Fix:   fmt.Sprintf("choose key columns that %s, and list them under key: in the table rule for %s", want, p.table.Name),
 	}
 }
 
@@ -244,8 +244,8 @@ func (p *plan) keyFault(column int, what, want string) error {
 func (p *plan) valueFault(column int, problem string) error {
 	return &kafkasync.Fault{
 		Class: kafkasync.Stop,
-		What:  fmt.Sprintf("column %q of a changed row of %s holds %s", p.table.Columns[column], p.table.Name, problem),
+		What:  fmt.Sprintf("column %q of a changed row of %s contains %s", p.table.Columns[column], p.table.Name, problem),
 		Risk:  "the row's change cannot be published",
-		Fix:   fmt.Sprintf("remove the column from payload: and key: in the rule for %s", p.table.Name),
+		Fix:   fmt.Sprintf("remove the column from payload: and key: in the table rule for %s", p.table.Name),
 	}
 }

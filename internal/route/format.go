@@ -60,7 +60,7 @@ func (r *Router) Formatted(table string) bool {
 func (r *Router) PayloadOf(table string, now source.Description) (Payload, error) {
 	one := r.find(table)
 	if one == nil {
-		return Payload{}, fmt.Errorf("describing the payload of %s: no rule captures the table", table)
+		return Payload{}, fmt.Errorf("describing the payload of %s: no table rule matches the table", table)
 	}
 	_, columns, err := one.choose(table, now.Columns, now.PrimaryKey)
 	if err != nil {
@@ -86,7 +86,7 @@ func (p *plan) useFormat(columns []Column, types map[string]source.Type) (err er
 	}
 	encoderOf := p.router.encoderOf.Load()
 	if encoderOf == nil {
-		return fmt.Errorf("planning messages of %s: the table's rule sets a format, and no schema registry is configured", p.table.Name)
+		return fmt.Errorf("planning messages of %s: the table rule sets format, but no schema registry is configured", p.table.Name)
 	}
 	if p.encoder, err = (*encoderOf)(p.router.payloadOf(p.table.Name, p.rule, p.blank.Topic, columns, types)); err != nil {
 		return err

@@ -106,7 +106,7 @@ type KeyWriter struct {
 func (r *Router) NewKeyWriter(table string, now source.Description, consumer string) (*KeyWriter, error) {
 	one := r.find(table)
 	if one == nil || one.Unpublished {
-		return nil, fmt.Errorf("planning messages of %s: no rule publishes the table", table)
+		return nil, fmt.Errorf("planning messages of %s: no table rule publishes the table", table)
 	}
 	key, payload, err := one.choose(table, now.Columns, now.PrimaryKey)
 	if err != nil {

@@ -40,7 +40,7 @@ type field struct {
 func (r *Router) Columns(table string, columns, primaryKey []string) ([]string, error) {
 	one := r.find(table)
 	if one == nil {
-		return nil, fmt.Errorf("choosing columns of %s: no rule captures the table", table)
+		return nil, fmt.Errorf("choosing columns of %s: no table rule matches the table", table)
 	}
 	if _, err := r.topicName(table, one); err != nil && !one.Unpublished {
 		return nil, err
@@ -57,7 +57,7 @@ func (r *Router) Columns(table string, columns, primaryKey []string) ([]string, 
 func (r *Router) newPlan(table *source.Table) (*plan, error) {
 	one := r.find(table.Name)
 	if one == nil {
-		return nil, fmt.Errorf("planning messages of %s: no rule captures the table", table.Name)
+		return nil, fmt.Errorf("planning messages of %s: no table rule matches the table", table.Name)
 	}
 	key, payload, err := one.choose(table.Name, table.Columns, table.PrimaryKey)
 	if err != nil {

@@ -96,9 +96,9 @@ func (r *rule) choose(table string, columns, primaryKey []string) (key []string,
 	if len(key) == 0 {
 		return nil, nil, &kafkasync.Fault{
 			Class: kafkasync.Stop,
-			What:  fmt.Sprintf("%s has no primary key, and its rule (match: %s) names no key", table, r.Match),
-			Fix: "add a primary key ('kafkasync check' prints the statement); or, in the rule, set key: " +
-				"to columns that are NOT NULL and unique together; or set skip: true",
+			What:  fmt.Sprintf("%s has no primary key, and its rule in the config file (match: %s) specifies no key columns", table, r.Match),
+			Fix: "add a primary key ('kafkasync check' prints the statement); or list a unique combination of NOT NULL columns under " +
+				"key: in the table rule; or set skip: true",
 		}
 	}
 	if len(payload) == 0 {
@@ -147,8 +147,10 @@ func (r *rule) missing(table string, columns, key []string, payload []Column) er
 	}
 	return &kafkasync.Fault{
 		Class: kafkasync.Stop,
-		What:  fmt.Sprintf("%s has no column %s, which its rule (match: %s) needs", table, strings.Join(lacks, ", "), r.Match),
-		Fix:   fmt.Sprintf("correct key:, payload:, touches: or changed: in the rule; the columns are %s", strings.Join(columns, ", ")),
+		What: fmt.Sprintf("%s has no column %s, but its table rule (match: "+
+			"%s) refers to that column", table, strings.Join(lacks, ", "), r.Match),
+		Fix: fmt.Sprintf("correct key:, payload:, touches: or changed: in the table rule; "+
+			"the columns are %s", strings.Join(columns, ", ")),
 	}
 }
 

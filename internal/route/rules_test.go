@@ -76,11 +76,11 @@ func TestColumnsAreThoseOfPayloadAndKey(t *testing.T) {
 		{"key beside a primary key", route.Rule{Key: []string{"sku"}}, []string{"line"}, []string{"line", "sku"}, ""},
 		{"payload", route.Rule{Payload: column("name=title", "line")}, []string{"tenant", "line"}, []string{"title", "line", "tenant"}, ""},
 		{"a column twice", route.Rule{Payload: column("line", "number=line")}, []string{"line"}, []string{"line"}, ""},
-		{"no key", route.Rule{Payload: column("line")}, nil, nil, "public.lines has no primary key, and its rule (match: public.*) names no key"},
+		{"no key", route.Rule{Payload: column("line")}, nil, nil, "public.lines has no primary key, and its rule in the config file (match: public.*) specifies no key columns"},
 		{
 			"missing columns",
 			route.Rule{Payload: column("line", "a=titel", "b=titel"), Key: []string{"SKU"}},
-			nil, nil, `public.lines has no column "titel", "SKU", which its rule (match: public.*) needs`,
+			nil, nil, `public.lines has no column "titel", "SKU", but its table rule (match: public.*) refers to that column`,
 		},
 	}
 	for _, tt := range tests {

@@ -100,7 +100,7 @@ func (r *Router) claimNamed() error {
 func (r *Router) Claim(table string) error {
 	one := r.find(table)
 	if one == nil {
-		return fmt.Errorf("claiming a topic for %s: no rule captures the table", table)
+		return fmt.Errorf("claiming a topic for %s: no table rule matches the table", table)
 	}
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -173,7 +173,8 @@ func (r *Router) claim(claims map[string]claim, table string, one *rule) (string
 	default:
 		if why, risk, fix := SharingProblem(first.rule.Rule, one.Rule); why != "" {
 			return "", &kafkasync.Fault{
-				Class: kafkasync.Stop, What: fmt.Sprintf("topic %s would be shared by %s and %s, and %s", topic, first.table, table, why), Risk: risk, Fix: fix,
+				Class: kafkasync.Stop, What: fmt.Sprintf("topic %s would be shared by %s "+
+					"and %s, but %s", topic, first.table, table, why), Risk: risk, Fix: fix,
 			}
 		}
 	}
@@ -185,11 +186,11 @@ func SharingProblem(a, b Rule) (why, risk, fix string) {
 	switch {
 	case a.Tombstones || b.Tombstones:
 		return "a table with tombstones needs its own topic", "a tombstone for a row of one table would remove a row of " +
-			"the other table", "give one of the tables another topic"
+			"the other table", "set a different topic for one of the tables"
 	case !a.FixedTopic() || !b.FixedTopic():
-		return "at least one of the two rules does not name the topic explicitly",
+		return "tables can share a topic only if both table rules name the topic explicitly",
 			"a consumer could mistake rows of one table for rows of the other",
-			"give one of the tables another topic, or name the topic in both rules to share it on purpose"
+			"set a different topic for one of the tables; or, to share the topic on purpose, name it in both table rules"
 	}
 	return "", "", ""
 }
@@ -217,9 +218,9 @@ func (r *Router) topicName(table string, one *rule) (string, error) {
 	}
 	return "", &kafkasync.Fault{
 		Class: kafkasync.Stop,
-		What:  fmt.Sprintf("the topic of %s would be %q, which Kafka does not allow", table, topic),
-		Fix: fmt.Sprintf("above the current rule (match: %s), add a rule for this table with skip: "+
-			"true or with a valid topic name (at most 249 characters of a-z, A-Z, 0-9, ., _ and -)",
+		What:  fmt.Sprintf("the topic of %s would be %q, which is not a valid Kafka topic name", table, topic),
+		Fix: fmt.Sprintf("add a table rule for this table above the current rule (match: %s). In the new rule, set skip: true, "+
+			"or set a valid topic name (at most 249 characters of a-z, A-Z, 0-9, ., _ and -)",
 			table),
 	}
 }

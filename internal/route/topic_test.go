@@ -40,8 +40,8 @@ func TestTopicsReportsEveryTableAtOnce(t *testing.T) {
 		t.Fatal("got no error")
 	}
 	for _, want := range []string{
-		"topic x would be shared by a.x and b.x, and at least one of the two rules does not name the topic explicitly",
-		`the topic of a.größe would be "größe", which Kafka does not allow`,
+		"topic x would be shared by a.x and b.x, but tables can share a topic only if both table rules name the topic explicitly",
+		`the topic of a.größe would be "größe", which is not a valid Kafka topic name`,
 	} {
 		if !strings.Contains(err.Error(), want) {
 			t.Errorf("got %v, want also %q", err, want)
@@ -77,7 +77,7 @@ func TestTopicsClaimsNothing(t *testing.T) {
 }
 
 func TestATopicIsSharedOnlyOnPurpose(t *testing.T) {
-	const accident = "topic products would be shared by public.products and shop.products, and at least one of the two rules does not name the topic explicitly"
+	const accident = "topic products would be shared by public.products and shop.products, but tables can share a topic only if both table rules name the topic explicitly"
 	tests := []struct {
 		name    string
 		rules   []route.Rule
@@ -107,7 +107,7 @@ func TestATopicIsSharedOnlyOnPurpose(t *testing.T) {
 }
 
 func TestTombstonesNeedATopicOfTheirOwn(t *testing.T) {
-	const what = "topic products would be shared by public.products and shop.products, and a table with tombstones needs its own topic"
+	const what = "topic products would be shared by public.products and shop.products, but a table with tombstones needs its own topic"
 	_, err := route.New("p", []route.Rule{
 		{Match: "public.products", Topic: "products"},
 		{Match: "shop.products", Topic: "products", Tombstones: true},
@@ -121,10 +121,10 @@ func TestTombstonesNeedATopicOfTheirOwn(t *testing.T) {
 
 func TestASharedTopicIsFoundAtLoadWhereRulesNameTheirTables(t *testing.T) {
 	_, err := route.New("p", []route.Rule{{Match: "public.products"}, {Match: "shop.products"}}, route.Encoding{})
-	wantStop(t, err, "topic products would be shared by public.products and shop.products, and at least one of the two rules does not name the topic explicitly")
+	wantStop(t, err, "topic products would be shared by public.products and shop.products, but tables can share a topic only if both table rules name the topic explicitly")
 
 	_, err = route.New("p", []route.Rule{{Match: "public.größe"}}, route.Encoding{})
-	wantStop(t, err, `the topic of public.größe would be "größe", which Kafka does not allow`)
+	wantStop(t, err, `the topic of public.größe would be "größe", which is not a valid Kafka topic name`)
 
 	_, err = route.New("p", []route.Rule{{Match: "*.*"}, {Match: "public.products"}, {Match: "shop.products"}}, route.Encoding{})
 	wantStop(t, err, "") // the first rule takes them all
@@ -134,7 +134,7 @@ func TestATableThatTurnsUpCannotTakeTheTopicOfANamedOne(t *testing.T) {
 	r := router(t, route.Rule{Match: "shop.products"}, route.Rule{Match: "*.*"})
 	var buf route.Buffer
 	_, err := r.Append(nil, &buf, created(table("products", "id", "id"), number("1")))
-	wantStop(t, err, "topic products would be shared by shop.products and public.products, and at least one of the two rules does not name the topic explicitly")
+	wantStop(t, err, "topic products would be shared by shop.products and public.products, but tables can share a topic only if both table rules name the topic explicitly")
 }
 
 // A source asks for the columns of partition leaves as well, whose rows arrive under the root's name.
@@ -151,7 +151,7 @@ func TestAskingForColumnsClaimsNoTopic(t *testing.T) {
 
 func TestATableWhoseNameIsNoTopicIsRefusedAtFirstSight(t *testing.T) {
 	r := router(t, route.Rule{Match: "public.*"})
-	const what = `the topic of public.größe would be "größe", which Kafka does not allow`
+	const what = `the topic of public.größe would be "größe", which is not a valid Kafka topic name`
 	_, err := r.Columns("public.größe", []string{"id"}, []string{"id"})
 	wantStop(t, err, what)
 	var buf route.Buffer
@@ -195,7 +195,7 @@ func TestARenamedTableTakesItsTopicAlong(t *testing.T) {
 		}
 	}
 	covered = []string{"archive.products", "public.products"}
-	wantStop(t, routed("public.products", "archive.products"), "topic products would be shared by public.products and archive.products, and at least one of the two rules does not name the topic explicitly")
+	wantStop(t, routed("public.products", "archive.products"), "topic products would be shared by public.products and archive.products, but tables can share a topic only if both table rules name the topic explicitly")
 }
 
 func TestARunKnowsNoClaimsOfEarlierOnes(t *testing.T) {
@@ -206,6 +206,6 @@ func TestARunKnowsNoClaimsOfEarlierOnes(t *testing.T) {
 			t.Errorf("got %v, want %s to have its topic", err, table)
 		}
 	}
-	wantStop(t, r.Claim("shop.orders"), "topic orders would be shared by archive.orders and shop.orders, and at least one of the two rules does not name the topic explicitly")
-	wantStop(t, r.Claim("archive.items"), "topic items would be shared by shop.items and archive.items, and at least one of the two rules does not name the topic explicitly")
+	wantStop(t, r.Claim("shop.orders"), "topic orders would be shared by archive.orders and shop.orders, but tables can share a topic only if both table rules name the topic explicitly")
+	wantStop(t, r.Claim("archive.items"), "topic items would be shared by shop.items and archive.items, but tables can share a topic only if both table rules name the topic explicitly")
 }

@@ -54,21 +54,23 @@ func TouchProblem(rules []Rule, t Touch) (what, fix string) {
 	}
 	if name := quotedReference(t.Where); name != "" {
 		return fmt.Sprintf("its condition has %s within quotes", name),
-			fmt.Sprintf("write %[1]s without quotes, since strings are quoted automatically; for part of a string, concatenate, as in path "+
-				"LIKE concat(%[1]s, '%%')", name)
+			fmt.Sprintf("write %[1]s without quotes, because values are quoted automatically; to use the value inside a string, "+
+				"concatenate it, as in path LIKE concat(%[1]s, '%%')", name)
 	}
 	r := &Router{rules: compile(rules)}
 	touched := r.find(t.Table)
 	switch {
 	case touched == nil:
-		return fmt.Sprintf("no rule captures %s", t.Table), fmt.Sprintf("add a rule for the table, such as - match: %s", t.Table)
+		return fmt.Sprintf("no table rule captures %s", t.Table), fmt.Sprintf("add a rule for the table, such as - match: %s", t.Table)
 	case touched.Unpublished:
-		return fmt.Sprintf("%s has publish: false, so it has no messages", t.Table), "name a published table under touches:"
+		return fmt.Sprintf("%s has publish: false, so no messages are published for it", t.Table), "name a published table under touches:"
 	case touched.Tombstones:
-		return fmt.Sprintf("%s has tombstones", t.Table),
-			"remove tombstones: true from the touched table's rule: a touch message after a tombstone would bring a deleted row back"
+		return fmt.Sprintf("%s has tombstones: true", t.Table),
+			"remove tombstones: true from the rule for that table; otherwise a message sent by touches could follow a tombstone and " +
+				"restore the deleted key"
 	case slices.Contains(r.Touched(t.Table), t.Table):
-		return fmt.Sprintf("a change of %s would touch %[1]s again, in an endless loop", t.Table), "remove one of the touches that form the loop"
+		return fmt.Sprintf("the touches settings form a cycle that leads from %s back to %[1]s", t.Table), "remove one of the touches " +
+			"entries in the cycle"
 	}
 	return "", ""
 }
@@ -206,27 +208,29 @@ func (r *Router) CheckTouches(described map[string]source.Description) []kafkasy
 			t := &one.Touches[i]
 			parent, exists := described[t.Table]
 			if !exists {
-				report(kafkasync.SeverityError, "no message can be sent for the dependent rows in that table", "correct the rule's touches "+
+				report(kafkasync.SeverityError, "the related rows of that table cannot be published", "correct the rule's touches "+
 					"setting, create the table, or grant SELECT on it",
-					"the table %s, which the rule for %s touches, does not exist or is not visible to the database user", t.Table, one.Match)
+					"table %s (under touches in the rule for %s) does not exist, or is not visible to the database user", t.Table, one.Match)
 				continue
 			}
 			unknown := slices.DeleteFunc(slices.Clone(t.Columns), func(c Column) bool { return slices.Contains(parent.Columns, c.Name) })
 			if len(unknown) > 0 {
-				report(kafkasync.SeverityError, "no message can be sent for the dependent rows in that table", "write a column of "+t.Table+" before the colon, such as "+strings.Join(parent.PrimaryKey, ", "),
+				report(kafkasync.SeverityError, "the related rows of that table cannot be published", "in each column pair under "+
+					"touches, the name before the colon must be a column of "+t.Table+", such as "+strings.Join(parent.PrimaryKey, ", "),
 					"%s has no column %s, which is named under touches: in the rule for %s", t.Table, unknown[0].Name, one.Match)
 				continue
 			}
 			if own, known := described[one.match.name()]; known && t.Where == "" {
 				if why, fix := r.indirect(t, own, parent); why != "" {
-					report(kafkasync.SeverityOK, why+", so the touched rows are looked up in the database, which takes up to a second", fix,
-						"a change of %s touches %s", one.match.name(), t.Table)
+					report(kafkasync.SeverityOK, why+", so kafkasync must query the database for the related rows, "+
+						"which takes up to a second", fix,
+						"a change to %s also publishes the related rows of %s (touches)", one.match.name(), t.Table)
 				}
 			}
 		}
 	}
 	if found == nil {
-		report(kafkasync.SeverityOK, "", "", "the touched tables have the columns that the rules name")
+		report(kafkasync.SeverityOK, "", "", "all tables and columns named under touches exist")
 	}
 	return found
 }
@@ -243,12 +247,12 @@ func (r *Router) indirect(t *Touch, own, parent source.Description) (why, fix st
 	for _, name := range key {
 		at := slices.IndexFunc(t.Columns, func(c Column) bool { return c.Name == name })
 		if at < 0 {
-			return fmt.Sprintf("the rule's touches setting does not name column %s, which the messages of %s contain",
+			return fmt.Sprintf("the touches setting provides no value for column %s, which is part of the messages of %s",
 				name, t.Table), "add the column under touches:, if the changed table has a matching column"
 		}
 		if from := t.Columns[at].Source; !own.Forms[from].Printed(parent.Forms[name]) {
 			return fmt.Sprintf("the columns %s and %s.%s may format the same value differently", from, t.Table, name),
-				"give both columns the same type, and give text columns a collation under which different strings are never equal"
+				"use the same type for both columns; for text columns, use a deterministic (binary) collation"
 		}
 	}
 	return "", ""

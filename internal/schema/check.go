@@ -45,13 +45,14 @@ func conflicts(payloads []route.Payload) (found []kafkasync.Finding) {
 			continue
 		}
 		f := kafkasync.Finding{
-			ID: "F02", Severity: kafkasync.SeverityWarning, What: fmt.Sprintf("%s shares the subject %s with a table that needs another schema (%s)", p.Table, subject, changes),
+			ID: "F02", Severity: kafkasync.SeverityWarning, What: fmt.Sprintf("%s shares the subject %s with a table that needs a "+
+				"different schema (%s)", p.Table, subject, changes),
 			Why: "the first table to send a message sets the schema; if the registry rejects the other table's schema, " +
-				"the whole pipeline waits at that table's first incompatible value",
-			Fix: "in the rule, set another topic, or set subject: topic_record",
+				"that table's first incompatible value blocks the whole pipeline",
+			Fix: "in the table rule, set a different topic, or set subject: topic_record",
 		}
 		if p.Format.Bare {
-			f.Fix = "in the rule's key_format, change the name before the #, for example to {table}"
+			f.Fix = "in the table rule's key_format, change the name before the #, for example to {table}"
 		}
 		found = append(found, f)
 	}
@@ -76,7 +77,8 @@ func (r *Registry) check(ctx context.Context, p *route.Payload) kafkasync.Findin
 		return kafkasync.FindingOf("F02", err)
 	case made.refusal != nil:
 		f := kafkasync.FindingOf("F02", made.refusal)
-		f.Why = "rows are written in the former schema until a row does not fit that schema; then the whole pipeline waits"
+		f.Why = "kafkasync keeps encoding rows with the previous schema; the first row that does not fit that schema blocks the " +
+			"whole pipeline"
 		return f
 	case p.Format.Name == route.Protobuf:
 		names := made.schema.names()
@@ -86,8 +88,8 @@ func (r *Registry) check(ctx context.Context, p *route.Payload) kafkasync.Findin
 					ID: "F02", Severity: kafkasync.SeverityWarning,
 					What: fmt.Sprintf("the schema of %s has the fields %s and %s, whose JSON names clash", p.Table, names[at], name),
 					Why:  "protoc rejects the schema, and so do consumers that use protoc to load it",
-					Fix: "if both fields are current columns, rename one under payload: in the rule; if the subject already has both fields, " +
-						"give the rule another topic",
+					Fix: "if both fields are columns of the table, rename one under payload: in the table rule; " +
+						"if the subject already has both fields, set a different topic",
 				}
 			}
 		}

@@ -91,10 +91,10 @@ func (c *client) latest(ctx context.Context, subject, format string) (*version, 
 	}
 	if rule := transformOnWrite(found.SchemaRuleSet); rule != "" {
 		return nil, &kafkasync.Fault{
-			Class: kafkasync.Wait, What: fmt.Sprintf("subject %s has the registry rule %q, which producers must execute, "+
-				"and kafkasync does not execute registry rules", subject, rule),
+			Class: kafkasync.Wait, What: fmt.Sprintf("subject %s requires producers to execute the schema registry rule %q, "+
+				"but kafkasync does not support registry rules", subject, rule),
 			Risk: "fields that the registry rule should encrypt would be published in plain text",
-			Fix:  "register a schema version without the registry rule; or give the table another topic or subject",
+			Fix:  "register a schema version without the registry rule; or set a different topic or subject for the table",
 		}
 	}
 	// The type of the answer is not compared: some registries leave it out, and the text of one format is none of another.
@@ -144,12 +144,12 @@ func refusalOf(err error) error {
 	const invalid, notPermitted, tooLarge = 42201, 42205, 42209
 	switch answer.ErrorCode {
 	case invalid:
-		return &rejectedError{brief(err), "under payload: in the rule, rename or leave out the column that the registry's error names"}
+		return &rejectedError{brief(err), "find the column in the registry's error, and rename or omit it under payload: in the table rule"}
 	case notPermitted:
 		return &rejectedError{brief(err), "set the mode of the subject or the registry back to READWRITE; or, if the registry has moved, " +
 			"set registry.url to the new address"}
 	case tooLarge:
-		return &rejectedError{brief(err), "list fewer columns in the rule's payload, and give the rule another topic or subject"}
+		return &rejectedError{brief(err), "in the table rule, list fewer columns under payload, and set a different topic or subject"}
 	}
 	return brief(err)
 }
@@ -223,7 +223,7 @@ func (c *client) fault(doing string, err error) error {
 		f.Class, f.What = kafkasync.Wait, fmt.Sprintf("%s: there is no schema registry at %s", doing, c.url)
 		f.Fix = "correct registry.url; Apicurio's URL ends with /apis/ccompat/v7, or v6"
 	default:
-		f.What, f.Fix = fmt.Sprintf("%s: the schema registry at %s has failed", doing, c.url), "see the log of the registry"
+		f.What, f.Fix = fmt.Sprintf("%s: the schema registry at %s returned an error", doing, c.url), "check the schema registry's log"
 	}
 	f.Err = brief(err)
 	return f

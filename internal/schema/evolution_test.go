@@ -166,7 +166,7 @@ func TestProtobufNamesThatClash(t *testing.T) {
 func TestTheFixFitsTheReasonOfARefusal(t *testing.T) {
 	first, _ := Of(payloadOf(route.Avro, "t", number))
 	p := payloadOf(route.Avro, "t", number, words)
-	for code, fix := range map[int]string{40901: `"NONE"`, 42201: "rename or leave out", 42205: "READWRITE", 42209: "fewer columns"} {
+	for code, fix := range map[int]string{40901: `"NONE"`, 42201: "rename or omit", 42205: "READWRITE", 42209: "fewer columns"} {
 		_, written, _ := (&confluent{latest: first.Text(), refusal: code}).offered(t, p, one, two)
 		if has(t, written, fix); code != 40901 && strings.Contains(written, "NONE") {
 			t.Errorf("%d: got %s, want no advice to switch compatibility off", code, written)

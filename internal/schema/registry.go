@@ -77,7 +77,8 @@ func (r *Registry) Encoder(ctx context.Context, p *route.Payload) (route.Encoder
 func (r *Registry) Refusals() (all []kafkasync.Fault) {
 	r.refusals.Range(func(_, value any) bool {
 		if f := value.(*kafkasync.Fault); f != nil {
-			all = append(all, kafkasync.Fault{What: f.Summary(), Risk: "the pipeline waits at the first value that does not fit the former schema", Fix: f.Fix})
+			all = append(all, kafkasync.Fault{What: f.Summary(), Risk: "the first value that does not fit the previous schema will " +
+				"block the pipeline", Fix: f.Fix})
 		}
 		return true
 	})
@@ -101,8 +102,8 @@ func (r *Registry) choose(ctx context.Context, key string, p *route.Payload, wan
 		made = &choice{version: known.version, refusal: known.refusal}
 	}
 	if made.refusal != nil {
-		r.log.WarnContext(ctx, "a schema was rejected; rows are written in the former schema for as "+
-			"long as they fit it", "table", p.Table, "err", made.refusal)
+		r.log.WarnContext(ctx, "the registry rejected a new schema; rows are encoded with the previous schema as long as "+
+			"they fit it", "table", p.Table, "err", made.refusal)
 	}
 	made.asked, r.known[key] = time.Now(), made
 	return made, nil
@@ -165,7 +166,7 @@ func (r *Registry) veto(ctx context.Context, p *route.Payload, wanted *Schema, l
 }
 
 var errBare = errors.New("with schema_id: none, consumers decode with the subject's latest version, " +
-	"and would misread the messages written in the former schema")
+	"and would misread messages that were encoded with the previous schema")
 
 // refusal returns the Fault for a schema that cannot become a version of its subject.
 func (r *Registry) refusal(p *route.Payload, wanted *Schema, changes string, why error) *kafkasync.Fault {
@@ -173,8 +174,9 @@ func (r *Registry) refusal(p *route.Payload, wanted *Schema, changes string, why
 	f := &kafkasync.Fault{
 		Class: kafkasync.Wait, What: fmt.Sprintf("subject %s rejects the schema of %s", subject, p.Table), Err: why,
 		Fix: fmt.Sprintf("once all consumers can read the new schema, turn off the subject's compatibility check: "+
-			`curl -X PUT -H 'Content-Type: application/json' -d '{"compatibility":"NONE"}' %s/config/%s and set the level back once kafkasync check says that the subject has the schema; `+
-			"or give the rule another topic: or subject:", r.client.url, url.PathEscape(subject)),
+			`curl -X PUT -H 'Content-Type: application/json' -d '{"compatibility":"NONE"}' %s/config/%s `+
+			"and restore the compatibility level once 'kafkasync check' reports that the schema is registered; "+
+			"or set a different topic or subject in the table rule", r.client.url, url.PathEscape(subject)),
 	}
 	if changes != "" {
 		f.What += " (" + changes + ")"
@@ -184,7 +186,7 @@ func (r *Registry) refusal(p *route.Payload, wanted *Schema, changes string, why
 	} else if p.Format.Bare {
 		// Rows from before the migration may be read again. If one came first, the new subject would get the former schema, and refuse as well.
 		f.Fix = fmt.Sprintf("register the new schema under another name: curl -H 'Content-Type: application/json' -d '%s' %s/subjects/%s_v2/versions; "+
-			"then write %s_v2 before the # of key_format, and let the consumers handle both events",
+			"then write %s_v2 before the # of key_format, and make the consumers handle both event names",
 			marshal(map[string]string{"schema": wanted.Text()}), r.client.url, url.PathEscape(subject), subject)
 	}
 	return f
@@ -226,6 +228,6 @@ func (e *encoder) Append(dst []byte, row []source.Value) ([]byte, error) {
 	}
 	e.forget() // so that the next run sees at once that an operator has made way
 	fault := *e.chosen.refusal
-	fault.What = fmt.Sprintf("%s, and a value of %s does not fit the former schema", fault.What, misfit.field)
+	fault.What = fmt.Sprintf("%s, and a value of %s does not fit the previous schema", fault.What, misfit.field)
 	return dst, &fault
 }

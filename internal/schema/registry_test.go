@@ -161,7 +161,7 @@ func TestARefusedMigrationHoldsUpOnlyValuesThatDoNotFit(t *testing.T) {
 			has(t, g.through(r, before, one), `{"a":1}`)
 			g.level(before, sr.CompatBackward)
 
-			says := []string{"a was an integer and is text", `{"compatibility":"NONE"}' ` + g.cfg.URL + "/config/" + topic + "-value"}
+			says := []string{"a changed from an integer to text", `{"compatibility":"NONE"}' ` + g.cfg.URL + "/config/" + topic + "-value"}
 			has(t, g.checked(after), append(says, "F02 error")...)
 			has(t, g.through(r, after, value(source.Text, "2")), `{"a":2}`)
 			has(t, g.log.String(), "WARN", says[0])
@@ -195,7 +195,7 @@ func TestTheSchemaOfAnotherProgramIsNotWrittenIn(t *testing.T) {
 		t.Fatal(err)
 	}
 	g.level(p, sr.CompatBackward)
-	has(t, g.through(r, p, one), "wait: subject "+Subject(p)+" rejects", "another topic:")
+	has(t, g.through(r, p, one), "wait: subject "+Subject(p)+" rejects", "a different topic or subject")
 }
 
 func TestASubjectWithoutIDsGetsNoSecondVersion(t *testing.T) {

@@ -45,9 +45,10 @@ func Of(p *route.Payload) (*Schema, error) {
 		if other, taken := columns[name]; taken {
 			return nil, &kafkasync.Fault{
 				Class: kafkasync.Stop,
-				What: fmt.Sprintf("the columns %q and %q of %s would both be the field %s, "+
+				What: fmt.Sprintf("the columns %q and %q of %s would both map to the field %s, "+
 					"because a name in %s may contain only A-Z, a-z, 0-9 and _", other, column, p.Table, name, s.format),
-				Fix: fmt.Sprintf("rename one of the columns under payload: in the rule for %s, as {new_name: %q}", p.Table, column),
+				Fix: fmt.Sprintf("rename one of the columns under payload: in the table rule for %s, "+
+					"for example {new_name: %q}", p.Table, column),
 			}
 		}
 		columns[name] = column
@@ -153,7 +154,7 @@ func (s *Schema) changes(latest *Schema) string {
 		case at < 0:
 			all = append(all, f.name+" is new")
 		case latest.fields[at].Type != f.Type:
-			all = append(all, fmt.Sprintf("%s was %s and is %s", f.name, typeName(latest.fields[at].Type), typeName(f.Type)))
+			all = append(all, fmt.Sprintf("%s changed from %s to %s", f.name, typeName(latest.fields[at].Type), typeName(f.Type)))
 		case latest.fields[at].textBranch != f.textBranch:
 			all = append(all, f.name+" has a different union type")
 		}

@@ -145,7 +145,7 @@ func TestTablesThatCannotShareASchemaAreNamed(t *testing.T) {
 		bare          bool
 		want          string // "": no finding
 	}{
-		{[]source.Type{number}, []source.Type{words}, false, "a was an integer and is text"},
+		{[]source.Type{number}, []source.Type{words}, false, "a changed from an integer to text"},
 		{[]source.Type{number}, []source.Type{number, words}, false, ""},
 		{[]source.Type{number}, []source.Type{number, words}, true, "b is new"},
 		{[]source.Type{number, words}, []source.Type{number}, true, "b is new"},

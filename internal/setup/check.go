@@ -42,7 +42,7 @@ func Check(ctx context.Context, cfg *config.Config) ([]Finding, error) {
 	for _, p := range cfg.Pipelines {
 		router, err := route.New(p.Name, p.Rules, p.Encoding)
 		if err != nil {
-			return nil, fmt.Errorf("reading the rules of pipeline %s: %w", p.Name, err)
+			return nil, fmt.Errorf("reading the table rules of pipeline %s: %w", p.Name, err)
 		}
 		seen := &tableRecorder{Router: router}
 		var opts database.CheckOptions
@@ -73,9 +73,9 @@ func checkKafka(ctx context.Context, cfg *config.Config, topics []kafka.Topic) [
 	if !cfg.Embedded {
 		return kafka.Check(ctx, cfg.Kafka, topics)
 	}
-	f := passed("K01", "Kafka is embedded in the node: each start of the node resends all rows to the stores")
+	f := passed("K01", "the node uses the embedded broker, so it resends all rows to the stores each time it starts")
 	if len(cfg.Stores) == 0 && cfg.StoresProblem == nil {
-		f.Severity, f.What = kafkasync.SeverityWarning, "Kafka is embedded, and the config file has no stores"
+		f.Severity, f.What = kafkasync.SeverityWarning, "the node uses the embedded broker, but the config file defines no stores"
 		f.Why, f.Fix = "no consumer outside the node can read the topics", "add a store, or replace kafka: embedded with kafka: "+
 			"{brokers: [HOST:PORT]}"
 	}
@@ -108,7 +108,7 @@ func checkpointOf(cfg config.HTTP, pipeline string) func(context.Context) (sourc
 		}
 		at := slices.IndexFunc(status.Pipelines, func(p api.Pipeline) bool { return p.Name == pipeline })
 		if at < 0 {
-			return "", fmt.Errorf("the running node was started with another config file, which has no pipeline %s", pipeline)
+			return "", fmt.Errorf("the running node was started with a different config file, which has no pipeline %s", pipeline)
 		}
 		return source.Position(status.Pipelines[at].Position), nil
 	}

@@ -39,7 +39,7 @@ func checkDataDir(dir string) kafkasync.Finding {
 			return bad(at, syscall.ENOTDIR)
 		case err == nil:
 			if err := syscall.Access(at, readWriteEnter); err != nil {
-				return bad("this user may not write to "+at, err)
+				return bad("this user has no permission to write to "+at, err)
 			}
 			what := "data_dir " + dir + " is writable"
 			if at != filepath.Clean(dir) {
@@ -189,7 +189,8 @@ func checkClusterTLS(files config.ClusterTLS) kafkasync.Finding {
 	f := kafkasync.Finding{ID: "C07", Severity: kafkasync.SeverityOK, What: "the node certificate is signed by the CA in the config file"}
 	if err := verify(files); err != nil {
 		f.Severity, f.What = kafkasync.SeverityError, "cluster.tls cannot be used: "+err.Error()
-		f.Why, f.Fix = "the other nodes would reject this node", "set cluster.tls to a certificate of this node, its key, and the CA that signed it, readable by this user"
+		f.Why, f.Fix = "the other nodes would reject this node", "set cluster.tls to this node's certificate, its key, "+
+			"and the CA certificate; this user must be able to read the files"
 	}
 	return f
 }
@@ -206,7 +207,7 @@ func verify(files config.ClusterTLS) error {
 	}
 	roots := x509.NewCertPool()
 	if !roots.AppendCertsFromPEM(text) {
-		return fmt.Errorf("%s holds no PEM certificate", files.CA)
+		return fmt.Errorf("%s contains no PEM certificate", files.CA)
 	}
 	between := x509.NewCertPool()
 	for _, der := range pair.Certificate[1:] {
@@ -250,7 +251,7 @@ func checkPeer(ctx context.Context, n config.Node) kafkasync.Finding {
 	if err != nil {
 		return kafkasync.Finding{
 			ID: "C01", Severity: kafkasync.SeverityWarning, What: fmt.Sprintf("node %s is unreachable at %s: %v", n.ID, n.Raft, err),
-			Why: "a cluster forms once all of its nodes reach one another", Fix: "start the node; or, if the node is running, " +
+			Why: "a new cluster forms only when all of its nodes can reach each other", Fix: "start the node; or, if the node is running, " +
 				"allow connections from this machine",
 		}
 	}

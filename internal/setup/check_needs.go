@@ -29,8 +29,8 @@ func checkSource(ctx context.Context, cfg *config.Config, p config.Pipeline, see
 	for i := range found {
 		f := &found[i]
 		if failed(*f) && !slices.ContainsFunc(without, func(other kafkasync.Finding) bool { return failed(other) && other.ID == f.ID }) {
-			f.Severity, f.Why = kafkasync.SeverityWarning, "only a store needs this table: until the problem is fixed, "+
-				"the table's changes reach the store only through reconciliation passes"
+			f.Severity, f.Why = kafkasync.SeverityWarning, "only a store's query reads this table; until the problem is fixed, "+
+				"the store picks up the table's changes only by periodic reconciliation"
 		}
 	}
 	return found

@@ -35,12 +35,12 @@ func slotInData(found []kafkasync.Finding, p config.Pipeline, dataDir string, ot
 	case !exists && used && !slices.ContainsFunc(found, func(f kafkasync.Finding) bool { return f.ID == "P18" }): // found only if a node was asked
 		found[at] = kafkasync.Finding{
 			ID: "P15", Severity: kafkasync.SeverityWarning,
-			What: fmt.Sprintf("slot %s does not exist, but data_dir %s holds state from an earlier run", p.Postgres.Slot, dataDir),
+			What: fmt.Sprintf("slot %s does not exist, but data_dir %s contains state from an earlier run", p.Postgres.Slot, dataDir),
 			Why: "if this pipeline has run before, it will stop, because its unread changes were lost with the slot; " +
 				"if the pipeline is new, 'kafkasync run' creates the slot",
-			Fix: fmt.Sprintf("correct source.postgres.url or source.postgres.slot, if they have changed; or, "+
-				"to start from scratch at the current position, start kafkasync and run kafkasync recover %s --new-slot, "+
-				"which records the missed changes as gaps", p.Name),
+			Fix: fmt.Sprintf("if source.postgres.url or source.postgres.slot has changed, correct it\n"+
+				"to start from scratch at the current position, start kafkasync and run 'kafkasync recover %s --new-slot'; "+
+				"the missed changes are recorded as gaps", p.Name),
 		}
 	}
 	return found
@@ -54,12 +54,15 @@ func slotWithoutData(p config.Pipeline, dataDir string, others func() (*api.Stat
 	slot := p.Postgres.Slot
 	status, err := others()
 	if err != nil {
-		f.What = fmt.Sprintf("slot %s exists, and its owner is unknown: data_dir %s holds no state, and no other node reports the slot",
+		f.What = fmt.Sprintf("slot %s exists, but may belong to another client: data_dir %s contains no state, "+
+			"and no other node reports the slot",
 			slot, dataDir)
 		_, fault := kafkasync.FaultOf(err)
 		f.Why = fault.What
-		f.Fix = fmt.Sprintf("start the other nodes, and run kafkasync check again; or, if the cluster is new: set source.postgres.slot and source.postgres.publication to another name, "+
-			"or start kafkasync and run kafkasync recover %s --adopt-slot, which records a gap for each table", p.Name)
+		f.Fix = fmt.Sprintf("start the other nodes, and run 'kafkasync check' again\n"+
+			"if the cluster is new, set source.postgres.slot and source.postgres.publication to unused names\n"+
+			"to take over the slot instead, start kafkasync and run 'kafkasync recover %s --adopt-slot', "+
+			"which records a gap (missed changes) for each table", p.Name)
 		return f
 	}
 	if slices.ContainsFunc(status.Pipelines, func(other api.Pipeline) bool { return other.Name == p.Name && other.Position != "" }) {
@@ -70,10 +73,11 @@ func slotWithoutData(p config.Pipeline, dataDir string, others func() (*api.Stat
 	f.What = fmt.Sprintf("slot %s exists, but data_dir %s has no record that kafkasync created it", slot, dataDir)
 	f.Why = "the node will not use this slot: another client or an earlier installation may have consumed changes, " +
 		"which would then be missing"
-	f.Fix = fmt.Sprintf("set data_dir to the data directory of the node that created the slot, "+
-		"or set source.postgres.slot and source.postgres.publication to another name; or, if nobody needs the slot: "+
-		"SELECT pg_drop_replication_slot('%s'); or, if the slot belongs to this pipeline: "+
-		"start kafkasync and run kafkasync recover %s --adopt-slot, which records a gap for each table", slot, p.Name)
+	f.Fix = fmt.Sprintf("set data_dir to the data directory of the node that created the slot\n"+
+		"or set source.postgres.slot and source.postgres.publication to unused names\n"+
+		"or, if nobody needs the slot: SELECT pg_drop_replication_slot('%s');\n"+
+		"or, if the slot belongs to this pipeline, start kafkasync and run 'kafkasync recover %s --adopt-slot', "+
+		"which records a gap (missed changes) for each table", slot, p.Name)
 	return f
 }
 
@@ -144,7 +148,8 @@ func (t *topics) shared() []kafkasync.Finding {
 				What: fmt.Sprintf("pipelines %s and %s share %s by accident: %s", one.pipeline, other.pipeline, human.Count(len(both), "topic"), say(both)),
 				Why: "consumers cannot tell the two databases apart, so a TRUNCATE in one database could remove the rows of both; " +
 					"with tombstones, a delete also removes the other database's row with the same key from the topic",
-				Fix: `write topic: "{pipeline}.{table}" in the rules of one pipeline, and switch its consumers to the new topics; or, to share the topics on purpose, name each topic in both pipelines: {match: public.products, topic: products}`,
+				Fix: `write topic: "{pipeline}.{table}" in the table rules of one pipeline, and switch its consumers to the new topics; ` +
+					`or, to share the topics on purpose, name each topic in both pipelines: {match: public.products, topic: products}`,
 			})
 		}
 	}
@@ -184,9 +189,10 @@ func missing(status *api.Status, pipeline string) []Finding {
 		tables, fixes := distinct(gaps)
 		found = append(found, Finding{kafkasync.Finding{ID: "C08", Severity: severity, What: what + tables, Why: why, Fix: fixes}, pipeline})
 	}
-	add(kafkasync.SeverityWarning, "changes were missed, and no backfill closes the gap automatically: ", "consumers lack these changes until the table is resent", lost)
-	add(kafkasync.SeverityOK, "the rows from before the first start were never sent: ", "consumers have only the rows that changed "+
-		"after the first start", unsent)
+	add(kafkasync.SeverityWarning, "changes to these tables were missed, and will not be backfilled automatically: ", "consumers lack "+
+		"these changes until the table is resent", lost)
+	add(kafkasync.SeverityOK, "the rows that existed in these tables before the pipeline first started were never "+
+		"published: ", "consumers have only the rows that have changed since the pipeline first started", unsent)
 	return found
 }
 

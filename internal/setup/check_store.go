@@ -65,7 +65,7 @@ func measuredDelays(running *api.Status) (found []Finding) {
 			}
 		}
 		if len(tables) > 0 {
-			found = append(found, Finding{Finding: passed("S05", "store "+s.Name+": the running node measures these delays: "+
+			found = append(found, Finding{Finding: passed("S05", "store "+s.Name+": measured delay from a table change to the store: "+
 				strings.Join(tables, ", "))})
 		}
 	}
@@ -130,7 +130,8 @@ func examineQuery(ctx context.Context, one *worker.Store) []kafkasync.Finding {
 	found, err := one.Findings(ctx)
 	if err != nil {
 		f := kafkasync.FindingOf("S05", err)
-		f.Severity, f.Why = kafkasync.SeverityWarning, "changes to the query's other tables reach the store only through reconciliation passes"
+		f.Severity, f.Why = kafkasync.SeverityWarning, "the store picks up changes to the query's joined tables only by periodic "+
+			"reconciliation"
 		return []kafkasync.Finding{f}
 	}
 	return found
@@ -165,7 +166,8 @@ func checkDocuments(ctx context.Context, one *worker.Store) (kafkasync.Finding, 
 	case f.What != "":
 	case len(keys) > 0 && documents == 0:
 		f.Severity, f.What = kafkasync.SeverityWarning, "the query returns no documents for the first "+human.Count(len(keys), "row")
-		f.Why, f.Fix = "the store has no document for a row that the query does not return", "check the WHERE and the joins of the query"
+		f.Why, f.Fix = "the store has no document for a row that the query does not return", "check the WHERE clause and the joins "+
+			"of the query"
 	case len(keys) == 0:
 		f = passed("S04", one.Table+" has no rows yet, so the query's documents were not tested")
 	default:
@@ -185,7 +187,8 @@ func loadSample(ctx context.Context, one *worker.Store, keys []string) ([][]byte
 		return nil
 	})
 	if at := slices.IndexFunc(refused, func(why error) bool { return why != nil }); at >= 0 && err == nil {
-		err = &kafkasync.Fault{What: "the row " + keys[at] + " of " + one.Table + " has no usable document", Err: refused[at], Risk: "such rows are missing from the store"}
+		err = &kafkasync.Fault{What: "no valid document can be built " +
+			"for the row " + keys[at] + " of " + one.Table, Err: refused[at], Risk: "such rows will be missing from the store"}
 	}
 	return bodies, err
 }

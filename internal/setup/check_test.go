@@ -33,7 +33,7 @@ func TestDataDirIsLookedAt(t *testing.T) {
 		{"a file", regular, kafkasync.SeverityError, "not a directory"},
 		{"below a file", filepath.Join(regular, "a"), kafkasync.SeverityError, "not a directory"},
 		{"not a name", "a\x00b", kafkasync.SeverityError, "cannot be accessed"},
-		{"not ours to write", "/proc/1", kafkasync.SeverityError, "may not write"},
+		{"not ours to write", "/proc/1", kafkasync.SeverityError, "no permission to write"},
 	}
 	for _, tt := range tests {
 		t.Run(tt.name, func(t *testing.T) {
@@ -171,7 +171,7 @@ func TestTheNodeIsAskedForTheCheckpoint(t *testing.T) {
 	if got, err := setup.CheckpointOf(cfg, "other")(t.Context()); err != nil || got != "" {
 		t.Errorf("got %q, %v, want no position yet", got, err)
 	}
-	if got, err := setup.CheckpointOf(cfg, "new")(t.Context()); err == nil || !strings.Contains(err.Error(), "another config file") {
+	if got, err := setup.CheckpointOf(cfg, "new")(t.Context()); err == nil || !strings.Contains(err.Error(), "a different config file") {
 		t.Errorf("got %q, %v, want that the node has another config file", got, err)
 	}
 	// It would look as if another program had read the slot beyond the checkpoint.
@@ -192,7 +192,7 @@ func TestWhatNoBackfillSendsByItselfIsTold(t *testing.T) {
 		gap("shop", "public.a", source.Existing, "kafkasync backfill start shop --table public.a"),
 		gap("shop", "public.b", "a lost slot", "kafkasync backfill start shop --table public.b"),
 		gap("shop", "public.b", "a lost slot", "kafkasync backfill start shop --table public.b"),
-		gap("shop", "public.c", "a lost slot", "wait: a backfill closes the gap"),
+		gap("shop", "public.c", "a lost slot", "wait: a backfill will resend the table"),
 		gap("other", "public.d", source.Existing, "kafkasync backfill start other --table public.d"),
 	}}, "shop")
 	if len(got) != 2 {
@@ -203,7 +203,7 @@ func TestWhatNoBackfillSendsByItselfIsTold(t *testing.T) {
 		what, fix string
 	}{
 		{kafkasync.SeverityWarning, "automatically: public.b", "kafkasync backfill start shop --table public.b"},
-		{kafkasync.SeverityOK, "never sent: public.a", "kafkasync backfill start shop --table public.a"},
+		{kafkasync.SeverityOK, "never published: public.a", "kafkasync backfill start shop --table public.a"},
 	} {
 		if f := got[i]; f.ID != "C08" || f.Pipeline != "shop" || f.Severity != want.severity || !strings.HasSuffix(f.What, want.what) || f.Fix != want.fix {
 			t.Errorf("got %+v, want %+v", f, want)

@@ -158,7 +158,7 @@ func (i *Init) patterns(ctx context.Context, d *draft, found catalog) ([]string,
 	}
 	for _, pattern := range patterns {
 		if err := route.ValidMatch(pattern); err != nil {
-			return nil, usageErrorf("the tables cannot be %q: %w; write SCHEMA.TABLE, such as public.*", pattern, err)
+			return nil, usageErrorf("invalid table pattern %q: %w; write SCHEMA.TABLE, such as public.*", pattern, err)
 		}
 	}
 	return patterns, nil
@@ -195,7 +195,7 @@ func notWritten(f kafkasync.Finding) error {
 	if f.Why != "" {
 		fault.Err = errors.New(f.Why)
 	}
-	return fmt.Errorf("no file is written: %w", fault)
+	return fmt.Errorf("the config file was not written: %w", fault)
 }
 
 // report returns what has been written, what is left to fix, and the next commands.
@@ -216,7 +216,7 @@ func (d *draft) report(file string, findings []Finding) *Result {
 		fmt.Fprintf(&text, "wrote %s: the index mapping, which you can edit\n", d.store.Settings)
 	}
 	if len(d.left) > 0 {
-		fmt.Fprintf(&text, "left out (the config file says why): %s\n", say(d.left))
+		fmt.Fprintf(&text, "skipped tables (the config file says why): %s\n", say(d.left))
 	}
 	var problems []Finding
 	for _, severity := range []kafkasync.Severity{kafkasync.SeverityError, kafkasync.SeverityWarning} {
@@ -303,14 +303,14 @@ func (i *Init) setPassword(ctx context.Context, d *draft) error {
 	case i.PasswordFile != "":
 		path, err := filepath.Abs(i.PasswordFile)
 		if err != nil {
-			return fmt.Errorf("finding the file with the password: %w", err)
+			return fmt.Errorf("locating the password file: %w", err)
 		}
 		d.Password, d.typed = "${file:"+path+"}", ""
 		return nil
 	case d.Password != "" && i.PasswordVariable == "": // the URL has a reference
 		return nil
 	case !set && i.PasswordVariable != "":
-		return usageErrorf("the environment variable %s of --password-env is not set", i.PasswordVariable)
+		return usageErrorf("the environment variable %s (from --password-env) is not set", i.PasswordVariable)
 	case !set && d.typed == "" && !strings.HasPrefix(d.URL, "${") && i.Ask != nil:
 		var err error
 		if d.typed, err = i.Ask.Secret(ctx, "Database password, if any"); err != nil {

@@ -228,7 +228,7 @@ func (d *draft) takePassword(query string) (string, error) {
 		case name == "password":
 			d.setPassword(value, url.QueryUnescape)
 		case name == "sslpassword" && !strings.HasPrefix(value, "${"):
-			return "", usageErrorf("--database has an sslpassword, which would be written to the config file: " +
+			return "", usageErrorf("--database contains an sslpassword, which would be written to the config file: " +
 				"put the password into an environment variable, and write 'sslpassword=${SSL_PASSWORD}'")
 		default:
 			left = append(left, one)

@@ -37,7 +37,7 @@ func readQuery(path string) (string, error) {
 		}
 	}
 	if onlyComments.MatchString(query) {
-		return "", usageErrorf("the query file %s has no SELECT; for documents with all columns of the table, leave --query out", path)
+		return "", usageErrorf("the query file %s contains no SELECT; to store all columns of the table, omit --query", path)
 	}
 	return query, nil
 }

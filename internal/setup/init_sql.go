@@ -26,7 +26,7 @@ func sqlSteps(problems []Finding) string {
 	var text strings.Builder
 	var seen []string
 	for _, required := range []bool{true, false} {
-		heading := "  Required, in the database, as the owner of the tables or an administrator:\n"
+		heading := "  Required: run these statements in the database, as the owner of the tables or an administrator:\n"
 		if !required {
 			heading = "  Optional: the store is correct without these statements, but applies changes faster with them:\n"
 		}

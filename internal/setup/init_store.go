@@ -46,14 +46,14 @@ func (i *Init) draftStore() (*draftStore, error) {
 	case !known || s.URL == "":
 		return nil, usageErrorf("missing target for the documents: use --store %s=URL", strings.Join(targets.Names(), "=URL, "))
 	case urlPassword.MatchString(s.URL):
-		return nil, usageErrorf("--store has a password, which would be written to the config file: "+
+		return nil, usageErrorf("--store contains a password, which would be written to the config file: "+
 			"put the password into an environment variable, and write '%s=SCHEME://USER:${STORE_PASSWORD}@HOST'", s.Target)
 	case s.Table == "":
 		return nil, usageErrorf("missing root table (one document per row): use --table TABLE")
 	case i.Index != "" && !slices.Contains(kind.KeyNames(), "index"):
-		return nil, usageErrorf("%s has no index: leave --index out", s.Target)
+		return nil, usageErrorf("--index does not apply to the target %s", s.Target)
 	case kind.IDsOnly && i.QueryFile != "":
-		return nil, usageErrorf("%s gets only ids, and its consumers load the rows: leave --query out", s.Target)
+		return nil, usageErrorf("--query does not apply to the target %s, which receives only ids", s.Target)
 	}
 	if i.QueryFile != "" {
 		var err error
@@ -72,7 +72,7 @@ func (s *draftStore) setTable(schema string, tables []string) error {
 			schema, _ = source.SplitName(named[0])
 		}
 		if schema == "" {
-			return usageErrorf("the table name lacks its database: write --table DATABASE.%s", s.Table)
+			return usageErrorf("the table name must include its database: write --table DATABASE.%s", s.Table)
 		}
 		s.Table = source.FullName(schema, s.Table)
 	}
@@ -137,13 +137,13 @@ func (d *draft) addStore(ctx context.Context, s *draftStore, file string, found 
 	trace, _, err := s.trace(ctx, cfg, cfg.Pipelines[0])
 	switch {
 	case !slices.Contains(tables, s.Table) && !strings.Contains(fmt.Sprint(err), s.Table+" is a view"):
-		return usageErrorf("the database has no table %s that the database user can see: %s",
+		return usageErrorf("table %s does not exist, or is not visible to the database user: %s",
 			s.Table, typo.Fix(s.Table, tables, "the tables are "+say(tables)))
 	case err != nil && lacksPrivilege(err):
 		d.store, d.guessed, d.dependencies = s, true, s.mentioned(found)
 		return nil
 	case err != nil:
-		return fmt.Errorf("no file is written: %w", err)
+		return fmt.Errorf("the config file was not written: %w", err)
 	}
 	d.store = s
 	for i := range trace.Tables {
@@ -199,9 +199,9 @@ func (i *Init) addition(ctx context.Context, s *draftStore) (*Result, error) {
 		}
 	}
 	return &Result{
-		Summary: text.String(), Heading: "What else the query needs:", Problems: withoutListedSQL(problems),
-		Next: "After the edit, restart the node if it is running; a reload is enough if only the stores section " +
-			"has changed. Next:\n" + s.next(i.File, problems),
+		Summary: text.String(), Heading: "Other requirements of the query:", Problems: withoutListedSQL(problems),
+		Next: "After editing the config file, restart the node if it is running. If only the stores section has changed, " +
+			"a reload is enough. Next:\n" + s.next(i.File, problems),
 	}, nil
 }
 
@@ -229,7 +229,7 @@ func (i *Init) pipelineOf(cfg *config.Config, s *draftStore) (config.Pipeline, e
 	}
 	at := slices.Index(names, cmp.Or(i.Pipeline, names[0]))
 	if at < 0 || i.Pipeline == "" && len(names) > 1 {
-		return config.Pipeline{}, usageErrorf("%s has several pipelines, or none with that name: select the table's pipeline with --pipeline %s",
+		return config.Pipeline{}, usageErrorf("cannot tell which pipeline in %s the store belongs to: use --pipeline %s",
 			i.File, strings.Join(names, " or "))
 	}
 	p, schema := cfg.Pipelines[at], ""

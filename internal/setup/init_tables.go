@@ -50,7 +50,7 @@ func (d *draft) inspectAs(ctx context.Context) (catalog, error) {
 	}
 	router, err := route.New(p.Name, p.Rules, p.Encoding)
 	if err != nil {
-		return catalog{}, fmt.Errorf("reading the rules: %w", err)
+		return catalog{}, fmt.Errorf("reading the table rules: %w", err)
 	}
 	seen := &tableRecorder{Router: router}
 	findings := database.Check(ctx, cfg, p, seen, database.CheckOptions{})
@@ -147,7 +147,7 @@ func (d *draft) choose(c catalog, patterns []string) {
 		d.captured++
 	}
 	for _, p := range patterns {
-		comment := "no table yet"
+		comment := "matches no table yet"
 		if names := matched[p]; len(names) > 0 {
 			comment = human.Count(len(names), "table") + ": " + oneLine(say(names))
 		}

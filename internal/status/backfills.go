@@ -44,7 +44,8 @@ func (r *Collector) addBackfills(status *api.Status, state raftstate.Status) {
 				shown.Fix, shown.Closing = cmp.Or(gapFix(p.Name, &one), shown.Fix), one.State == backfill.Running && one.Error == ""
 				shown.Fault = one.Fault
 			} else if left := time.Until(rested[g.Table]); shown.Closing && left > 0 {
-				shown.Fix = fmt.Sprintf("wait: a backfill closes the gap in %s; that backfill is delayed because the previous backfill has just ended",
+				shown.Fix = fmt.Sprintf("wait: a backfill will resend the table in %s; "+
+					"the start is delayed because the previous backfill has just ended",
 					human.Seconds(left.Seconds()))
 			}
 			status.Gaps = append(status.Gaps, shown)
@@ -100,10 +101,10 @@ func countBackfills(all []backfill.Backfill) (n api.BackfillCounts) {
 
 // GapOf returns a gap for the status, with the fix for as long as no backfill closes it.
 func GapOf(pipeline string, g source.Gap, mode backfill.Mode) api.Gap {
-	fix, closing := "wait: a backfill closes the gap", true
+	fix, closing := "wait: a backfill will resend the table", true
 	switch {
 	case g.To == "":
-		fix = "wait until the pipeline captures the table's changes again: a backfill then closes the gap"
+		fix = "wait until the pipeline captures the table's changes again: a backfill will then resend the table"
 		if mode == backfill.Off {
 			fix, closing = "once the pipeline captures the table's changes again: "+startText(pipeline, g.Table), false
 		}
@@ -134,12 +135,13 @@ func gapFix(pipeline string, one *backfill.Backfill) string {
 	case one.Error != "":
 		return one.Error
 	case one.State == backfill.Running && !one.Sent.IsZero():
-		return fmt.Sprintf("wait: backfill %d closes the gap, and has sent %d rows. The table is empty or still being loaded, "+
-			"so the backfill waits up to an hour", one.ID, one.Rows)
+		return fmt.Sprintf("wait: backfill %d has resent %d rows. The table is empty or still being loaded, "+
+			"so the backfill waits up to an hour before it ends", one.ID, one.Rows)
 	case one.State == backfill.Running && one.Total > 0:
-		return fmt.Sprintf("wait: backfill %d closes the gap, and has sent %d of about %d rows", one.ID, one.Rows, max(one.Total, one.Rows))
+		return fmt.Sprintf("wait: backfill %d is resending the table (%d of about %d "+
+			"rows so far)", one.ID, one.Rows, max(one.Total, one.Rows))
 	case one.State == backfill.Running:
-		return fmt.Sprintf("wait: backfill %d closes the gap, and has sent %d rows", one.ID, one.Rows)
+		return fmt.Sprintf("wait: backfill %d is resending the table (%d rows so far)", one.ID, one.Rows)
 	case one.State == backfill.Paused:
 		return fmt.Sprintf("kafkasync backfill resume %d", one.ID)
 	}

@@ -29,7 +29,7 @@ func TestBackfillsAreCountedByWhatBecomesOfThem(t *testing.T) {
 
 func TestAGapWhoseBackfillWasCanceledNamesTheCommandThatClosesIt(t *testing.T) {
 	gap := source.Gap{Table: "public.items", From: "1", To: "2", Cause: "a lost slot"}
-	for state, want := range map[backfill.State]string{backfill.Canceled: "kafkasync backfill start shop --table public.items", backfill.Running: "wait: backfill 7 closes the gap, and has sent 0 rows"} {
+	for state, want := range map[backfill.State]string{backfill.Canceled: "kafkasync backfill start shop --table public.items", backfill.Running: "wait: backfill 7 is resending the table (0 rows so far)"} {
 		data, err := json.Marshal(backfill.Backfill{Table: gap.Table, Why: backfill.Closing, State: state, Gaps: []source.Gap{gap}})
 		if err != nil {
 			t.Fatal(err)

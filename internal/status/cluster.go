@@ -101,10 +101,11 @@ func noLeader(id, asked string, nodes []api.Node, cause error) *kafkasync.Fault 
 			voters, majority, id, reached)
 		fault.Fix = "start or reconnect node " + strings.Join(silent, " or node ")
 	case asked != "":
-		fault.What, fault.Err = fmt.Sprintf("node %s, the last leader known to node %s, does not respond", asked, id), cause
-		fault.Fix = "wait a few seconds: a majority is reachable, so another node takes over; if no node takes over, check the node logs"
+		fault.What, fault.Err = fmt.Sprintf("node %s, the last leader that node %s followed, does not respond", asked, id), cause
+		fault.Fix = "wait a few seconds: a majority is reachable, so another node should take over; if none does, check the node logs"
 	default:
-		fault.What = fmt.Sprintf("no leader is elected yet, although a majority of the nodes (%s) is reachable", strings.Join(answer, " and "))
+		fault.What = fmt.Sprintf("no leader has been elected yet, "+
+			"although a majority of the nodes (%s) is reachable", strings.Join(answer, " and "))
 		fault.Fix = "wait a few seconds for the election; if no leader is elected, check the network between the nodes, and their logs"
 	}
 	return fault
@@ -138,8 +139,8 @@ func (r *Collector) addNodes(ctx context.Context, status *api.Status, state raft
 			node.PendingConfig = reply.Answer.PendingConfig
 			if lacks := reply.Answer.Lacks; len(lacks) > 0 && len(state.Nodes) > 1 { // the errors of its pipelines say it if the node is alone
 				node.LastError = api.LastErrorOf(&kafkasync.Fault{
-					What: fmt.Sprintf("the node's config file omits %s, which the cluster captures: if elected, "+
-						"the node transfers leadership to a node whose config file is complete", lacks),
+					What: fmt.Sprintf("the node's config file omits %s, which the cluster captures: if the node is elected, "+
+						"it will transfer leadership to a node whose config file is complete", lacks),
 					Fix: "restart the node with the config file of the other nodes; or, if the omission is intended, " +
 						"see 'kafkasync table forget --help' and 'kafkasync pipeline drop --help'",
 				})
@@ -186,7 +187,7 @@ func silent(m raftstate.Member, err error) *kafkasync.Fault {
 		fault.Fix = fmt.Sprintf("check whether the node's machine is down, the process hangs, or the network drops traffic to %s; "+
 			"a restart is safe: %s", m.Address, start)
 	case errors.Is(err, syscall.ECONNREFUSED):
-		fault.Err = fmt.Errorf("nothing listens at %s", m.Address)
+		fault.Err = fmt.Errorf("nothing is listening at %s", m.Address)
 	}
 	return fault
 }
@@ -207,7 +208,7 @@ func (r *Collector) notAdded(members []raftstate.Member) error {
 		}
 	}
 	return &kafkasync.Fault{
-		What: fmt.Sprintf("the node's config file lists %d nodes, but the cluster has %d: the cluster lacks %s",
+		What: fmt.Sprintf("the node's config file lists %d nodes, but the cluster has %d: the cluster does not include %s",
 			len(r.ListedPeers), len(members), human.Joined(ids, len(ids))),
 		Fix: strings.Join(commands, " && ") + "; or remove the unwanted nodes from cluster.nodes, and restart this node",
 	}

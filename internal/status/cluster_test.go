@@ -34,7 +34,7 @@ func TestAFrozenNodeIsToldFromOneThatDoesNotRun(t *testing.T) {
 	m := raftstate.Member{ID: "c", Address: "c:7400"}
 	for err, want := range map[error]string{
 		context.DeadlineExceeded: "timed out after 1s; to fix: check whether the node's machine is down, the process hangs, or the network drops traffic to c:7400",
-		syscall.ECONNREFUSED:     "nothing listens at c:7400; to fix: start the node: kafkasync run --node c",
+		syscall.ECONNREFUSED:     "nothing is listening at c:7400; to fix: start the node: kafkasync run --node c",
 		errors.New("no route"):   "no route; to fix: start the node: kafkasync run --node c; if the node is running, check why it is unreachable at c:7400",
 	} {
 		if got := silent(m, fmt.Errorf("asking: %w", err)).Error(); !strings.Contains(got, want) {

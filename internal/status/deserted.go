@@ -59,8 +59,8 @@ func (d *deserted) check(ctx context.Context) {
 	}
 	d.logged = all
 	if len(fresh) > 0 {
-		d.log.WarnContext(ctx, "no table is published to these topics any more, so their consumers get no new messages; "+
-			"a table was renamed or dropped, or its rule now names another topic",
+		d.log.WarnContext(ctx, "these topics no longer receive messages, because their table was renamed, "+
+			"dropped or routed to a different topic",
 			"topics", strings.Join(fresh, ", "))
 	}
 }

@@ -71,7 +71,7 @@ func (g *logGuard) report(ctx context.Context, kept source.Kept, err error) {
 	case kept.Danger != g.danger:
 		g.log.InfoContext(ctx, "the WAL or binlog that the pipeline needs is no longer at risk", about...)
 	case kept.Bytes > 0 && kept.Bytes >= 2*g.bytes:
-		g.log.InfoContext(ctx, "the pipeline is not reading, so the server retains WAL or binlog for the pipeline", about...)
+		g.log.InfoContext(ctx, "the server is retaining WAL or binlog, because the pipeline is not streaming", about...)
 	default:
 		return
 	}

@@ -44,7 +44,7 @@ func (r *pausedRun) run(ctx context.Context, lease pipeline.Lease, since time.Ti
 		case kafkasync.ClassOf(err) == kafkasync.Stop:
 			return fmt.Errorf("checking the WAL or binlog of the paused pipeline: %w", err)
 		case err != nil:
-			risk = "not known, because the pipeline's database cannot be queried: " + err.Error()
+			risk = "unknown, because the pipeline's database cannot be queried: " + err.Error()
 		}
 		r.status.SetState(pipeline.Paused, pausedFault(r.name, since, risk))
 		return nil

@@ -115,8 +115,8 @@ func (e pendingLoss) As(target any) bool {
 func awaited(err error, until time.Time) error {
 	_, fault := kafkasync.FaultOf(err)
 	fault.Class = kafkasync.Wait
-	fault.Fix = "wait: if the WAL or binlog is still missing at " + until.UTC().Format("15:04:05 MST") + ", the pipeline resumes at the " +
-		"current position and resends all tables"
+	fault.Fix = "wait: if the WAL or binlog is still missing at " + until.UTC().Format("15:04:05 MST") + ", the pipeline will resume " +
+		"at the current position and resend all tables"
 	return &fault
 }
 
@@ -149,7 +149,8 @@ func (r *renewal) renew(ctx context.Context, lease lossyLease, lost *source.Lost
 		return err
 	}
 	r.found = ""
-	r.log.WarnContext(ctx, "the pipeline resumes after a loss of WAL or binlog; its tables are resent", "cause", cause, "from", string(from), "to", string(to))
+	r.log.WarnContext(ctx, "resuming the pipeline after a loss of WAL or binlog; "+
+		"its tables will be resent", "cause", cause, "from", string(from), "to", string(to))
 	return errRenewed
 }
 

@@ -215,16 +215,16 @@ func (s *Supervisor) report(ctx context.Context, err error) {
 	case errors.Is(err, raftstate.ErrStopped): // the node is ending, and Run returns the cause
 		return
 	case errors.Is(err, raftstate.ErrLeadershipLost):
-		s.log.InfoContext(ctx, "the pipeline has ended on this node, and continues on the new leader", "pipeline", s.name)
+		s.log.InfoContext(ctx, "this node is no longer the leader; the pipeline continues on the new leader", "pipeline", s.name)
 		return
 	}
 	switch class {
 	case kafkasync.Stop:
 		s.log.ErrorContext(ctx, "the pipeline has stopped", about...)
 	case kafkasync.Wait:
-		s.log.WarnContext(ctx, "the pipeline waits", about...)
+		s.log.WarnContext(ctx, "the pipeline is waiting", about...)
 	default:
-		s.log.WarnContext(ctx, "the pipeline restarts", about...)
+		s.log.WarnContext(ctx, "the pipeline is restarting", about...)
 	}
 }
 

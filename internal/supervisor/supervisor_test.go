@@ -175,8 +175,8 @@ func TestALeaderThatIsOneNoMoreSaysNothingOfThePipeline(t *testing.T) {
 
 func TestWhatBecomesOfThePipelineIsSaidByTheClassOfTheError(t *testing.T) {
 	for class, want := range map[kafkasync.Class]string{
-		kafkasync.Retry: `level=WARN msg="the pipeline restarts"`,
-		kafkasync.Wait:  `level=WARN msg="the pipeline waits"`,
+		kafkasync.Retry: `level=WARN msg="the pipeline is restarting"`,
+		kafkasync.Wait:  `level=WARN msg="the pipeline is waiting"`,
 		kafkasync.Stop:  `level=ERROR msg="the pipeline has stopped"`,
 	} {
 		synctest.Test(t, func(t *testing.T) {

@@ -96,7 +96,7 @@ func assign(ctx context.Context, consumer *ck.Consumer, opts Options) error {
 	timeout := int(metadataTimeout.Milliseconds())
 	metadata, err := consumer.GetMetadata(&opts.Topic, false, timeout)
 	if err != nil {
-		return fmt.Errorf("asking Kafka at %s for its partitions: %w", strings.Join(opts.Brokers, ","), err)
+		return fmt.Errorf("fetching the topic's partitions from Kafka at %s: %w", strings.Join(opts.Brokers, ","), err)
 	}
 	topic := metadata.Topics[opts.Topic]
 	if topic.Error.Code() != ck.ErrNoError {
@@ -106,7 +106,7 @@ func assign(ctx context.Context, consumer *ck.Consumer, opts Options) error {
 	for _, p := range topic.Partitions {
 		low, high, err := offsets(ctx, consumer, opts.Topic, p.ID)
 		if err != nil {
-			return fmt.Errorf("asking for the end of partition %d: %w", p.ID, err)
+			return fmt.Errorf("fetching the end offset of partition %d: %w", p.ID, err)
 		}
 		at := high
 		if opts.FromBeginning {

@@ -68,7 +68,7 @@ func Outliving(ctx context.Context, d time.Duration) (late context.Context, canc
 	late, end := context.WithCancelCause(context.WithoutCancel(ctx))
 	stop := context.AfterFunc(ctx, func() {
 		if For(late, d) {
-			end(fmt.Errorf("waiting %v after the end of the run: %w", d, context.Cause(ctx)))
+			end(fmt.Errorf("the shutdown grace period of %v has expired: %w", d, context.Cause(ctx)))
 		}
 	})
 	return late, func() {

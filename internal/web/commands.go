@@ -41,7 +41,8 @@ func (h *handlers) commandRoutes(mux *http.ServeMux) {
 		mux.HandleFunc("POST /api/backfills/{id}/"+do, func(w http.ResponseWriter, r *http.Request) {
 			id, err := strconv.ParseUint(r.PathValue("id"), 10, 64)
 			if err != nil {
-				h.answer(w, http.StatusNotFound, api.Failure{Error: "there is no backfill " + r.PathValue("id"), Fix: "GET /api/backfills lists them"})
+				h.answer(w, http.StatusNotFound, api.Failure{Error: "there is " +
+					"no backfill " + r.PathValue("id"), Fix: "GET /api/backfills lists the backfills"})
 				return
 			}
 			operate(h, w, r, func(o *api.SteerBackfill, _ *http.Request) { o.ID, o.Do = id, do })

@@ -48,19 +48,19 @@ func NewMetrics(
 		delays:    delays,
 		raftCommit: prometheus.NewHistogram(prometheus.HistogramOpts{
 			Name:    "kafkasync_raft_commit_seconds",
-			Help:    "Time until a quorum had stored a Raft command.",
+			Help:    "Time to commit a Raft command to a quorum of nodes.",
 			Buckets: []float64{.0005, .001, .0025, .005, .01, .025, .05, .1, .25, .5, 1, 2.5, 5},
 		}),
-		leader:    desc("leader", "1 on the leader, else 0."),
-		streaming: perPipeline("streaming", "1 while the pipeline reads the WAL or binlog, else 0."),
-		paused:    perPipeline("paused", "1 while an operator has paused the pipeline, else 0; the same on every node."),
-		lagBytes:  perPipeline("lag_bytes", "Bytes of WAL or binlog after the published position; absent while unknown."),
+		leader:    desc("leader", "1 if this node is the leader, otherwise 0."),
+		streaming: perPipeline("streaming", "1 if the pipeline is reading the WAL or binlog, otherwise 0."),
+		paused:    perPipeline("paused", "1 if an operator has paused the pipeline, otherwise 0. All nodes report the same value."),
+		lagBytes:  perPipeline("lag_bytes", "Bytes of WAL or binlog that the pipeline has not published yet; absent while unknown."),
 		lagSeconds: perPipeline("lag_seconds", "Age of the oldest unpublished change, including a change that could not be read. "+
 			"Only the node that runs the pipeline reports it."),
 		gapsOpen: perPipeline("gaps_open", "Open gaps: ranges of a table's changes that were not published."),
 		retained: perPipeline("slot_retained_bytes", "Bytes of WAL that the server retains for the pipeline's replication slot."),
 		backfills: perPipeline("backfills", "Unfinished backfills, by state: running, waiting for an operator, or paused. "+
-			"The running state excludes healthy recurring backfills (refresh).", "state"),
+			"Recurring backfills (the refresh setting) that run normally are not counted.", "state"),
 		changes:         perPipeline("changes_total", "Changes published; op=r counts the rows that backfills have published.", "table", "op"),
 		published:       perPipeline("published_total", "Messages published.", "topic"),
 		restarts:        perPipeline("restarts_total", "Pipeline restarts.", "cause"),
@@ -178,7 +178,7 @@ func newDelayMetrics() delayMetrics {
 		resent:    desc("resent_total", "Delay messages re-sent."),
 		collapsed: desc("collapsed_total", "Delay messages skipped because a newer one was sent for the same row."),
 		lost:      desc("lost_total", "Delay messages that were lost before they could be sent."),
-		waiting:   desc("waiting", "Upper bound of pending delay messages: the records of the topic that the delayer has not processed yet."),
+		waiting:   desc("waiting", "Upper bound on the number of delay messages that are waiting to be sent."),
 		late:      desc("late_seconds", "Time from when a delay message was due until it was re-sent."),
 	}
 }

@@ -113,7 +113,7 @@ func tableRows(s *api.Status) []tableRow {
 		from, to := cmp.Or(g.From, "the beginning"), cmp.Or(g.To, "now")
 		note := health.Problem{What: "changes from " + from + " to " + to + " were not published: " + g.Cause, Fix: g.Advice()}
 		if g.FirstFill() {
-			note.What = "the rows from before the first start have not all been sent yet"
+			note.What = "the initial backfill of the existing rows is not complete yet"
 		}
 		if r := at(g.Pipeline, g.Table); g.Closing || g.FirstFill() {
 			r.Notes, r.rank = append(r.Notes, note), min(r.rank, 2)
@@ -136,7 +136,7 @@ func destination(p *api.Pipeline, table string) string {
 	if touched, only := p.TouchesOnly[table]; only && len(touched) == 0 {
 		return "read by stores"
 	} else if only {
-		return "publishes the related rows of " + human.Joined(touched, 3)
+		return "a change publishes the related rows of " + human.Joined(touched, 3)
 	}
 	if topic := p.Topics[table]; topic != "" {
 		return "published to " + topic

@@ -104,7 +104,7 @@ func TestPageSaysWhatIsSoAndNoMore(t *testing.T) {
 		},
 		"its tables": {
 			firstStart(), "/tables",
-			[]string{"public.categories shop publishes the related rows of public.products", "public.orders shop published to orders"},
+			[]string{"public.categories shop a change publishes the related rows of public.products", "public.orders shop published to orders"},
 			[]string{"were not published"},
 		},
 		"a silent node": {silent, "/", []string{"6c1e", "Raft entries behind"}, nil},
@@ -207,7 +207,7 @@ func TestThousandsOfTablesPushNothingAway(t *testing.T) {
 	if len(body) > 64<<10 {
 		t.Errorf("got a page of %d bytes, want at most 64 KiB", len(body))
 	}
-	for _, want := range []string{"10,002 tables", "then publishes the rows of 9,998 more tables"} {
+	for _, want := range []string{"10,002 tables", "will then publish the rows of 9,998 more tables"} {
 		if !strings.Contains(textOf(body), want) {
 			t.Errorf("got %s, want %q in it", textOf(body), want)
 		}

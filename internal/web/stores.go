@@ -36,8 +36,8 @@ func NewStoreMetrics(stores func() []api.Store) *StoreMetrics {
 	}
 	return &StoreMetrics{
 		stores:      stores,
-		waiting:     desc("waiting", "1 while the store waits for its target, the database, a store process or an operator, else 0."),
-		filling:     desc("filling", "1 during a fill (initial load or reindex), else 0."),
+		waiting:     desc("waiting", "1 if the store is waiting for its target, the database, a store process or an operator, otherwise 0."),
+		filling:     desc("filling", "1 during the store's initial load or a reindex, otherwise 0."),
 		processes:   desc("processes", "Processes that run the store."),
 		documents:   desc("documents", "Documents in the target; absent while unknown."),
 		behind:      desc("behind_seconds", "Age of the oldest unprocessed message; absent while unknown."),

@@ -39,10 +39,10 @@ func TestThePageAndTheMetricsShowTheStores(t *testing.T) {
 	url := start(t, web.Config{}, &reporter{status: status}, registry)
 	page := ask(t, http.MethodGet, url+"/", "").body
 	for _, want := range []string{
-		"Store search has rejected 1 document", "such as 7: &lt;price&gt; is out of range", "kafkasync store retry search", "19,998", "0.2 s",
+		"Store search has rejected 1 document", "for example, document 7: &lt;price&gt; is out of range", "kafkasync store retry search", "19,998", "0.2 s",
 		"is being reindexed, because an operator has ordered it: 5,000 documents of about 20,000", `value="0.250"`,
-		"UTC: of 19,999 documents, 1 missing and 0 different; 0 extra (such as 7)",
-		"Store search: changes of public.brands do not reach its documents", "Store cache waits: no process keeps it",
+		"UTC: 19,999 documents checked: 1 missing, 0 different, 0 extra (examples: 7)",
+		"Store search: changes of public.brands do not reach its documents", "Store cache is waiting: no process keeps it",
 	} {
 		if !strings.Contains(page, want) {
 			t.Errorf("the page lacks %q", want)

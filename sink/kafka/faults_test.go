@@ -88,7 +88,7 @@ func TestPublishWaitsWhileKafkaIsUnreachableAndSaysSo(t *testing.T) {
 	heard, returned := publishing(t, t.Context(), cfg, "products")
 	told := next(t, heard, "a word about the silence")
 	if kafkasync.ClassOf(told) != kafkasync.Wait || !strings.Contains(told.Error(), "is unreachable") ||
-		!strings.Contains(told.Error(), "start Kafka, or correct kafka.brokers") {
+		!strings.Contains(told.Error(), "start Kafka, correct kafka.brokers") {
 		t.Errorf("got told %v, want that Kafka is unreachable, and what to look at", told)
 	}
 	fake(t, kfake.Ports(int(netip.MustParseAddrPort(address).Port())))
@@ -182,7 +182,7 @@ func TestARenewedCertificateIsReadOnceTheOldOneIsRefused(t *testing.T) {
 		told = next(t, heard, "a word about TLS") // after the first second the cause may not be known yet
 	}
 	write(certFile, append(old, old...))
-	if err := next(t, returned, "Publish"); kafkasync.ClassOf(err) != kafkasync.Wait || !strings.Contains(err.Error(), "the certificate or key files have changed") {
+	if err := next(t, returned, "Publish"); kafkasync.ClassOf(err) != kafkasync.Wait || !strings.Contains(err.Error(), "its certificate or key files have changed") {
 		t.Errorf("once the file has changed: got %v, want a fault of class wait that tells it", err)
 	}
 	_, returned = publishing(t, t.Context(), cfg, "products")

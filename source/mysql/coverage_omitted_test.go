@@ -63,7 +63,7 @@ func TestATableThatCannotBePublishedIsLeftOutAndTheOthersGoOn(t *testing.T) {
 		db.run(t, "INSERT INTO old_copy VALUES (2)", "CREATE TABLE users_backup AS SELECT * FROM users", "CREATE TABLE größe (id int PRIMARY KEY)", "INSERT INTO größe VALUES (1)",
 			"TRUNCATE users_backup", "INSERT INTO users VALUES (7)")
 		p.wants(t, "users c id=7")
-		out := map[string]string{"old_copy": "no primary key", "users_backup": "no primary key", "größe": "which Kafka does not allow"}
+		out := map[string]string{"old_copy": "no primary key", "users_backup": "no primary key", "größe": "which is not a valid Kafka topic name"}
 		p.wantLeftOut(t, s, out)
 		p.wantGaps(t)
 

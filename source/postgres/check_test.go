@@ -368,11 +368,11 @@ func TestTheProgramsOwnRulesAreUnderstood(t *testing.T) {
 		"T01 there is no table public.prodcuts in database " + p.database + ` -> write match: public.products, or create public.prodcuts`,
 		`P14 public.cache cannot be published: it is unlogged -> ` +
 			`ALTER TABLE "public"."cache" SET LOGGED; -- writes the whole table to the WAL once; or set skip: true in a rule for the table`,
-		`T03 public.notes has no primary key, and its rule (match: public.*) names no key -> ` +
+		`T03 public.notes has no primary key, and its rule in the config file (match: public.*) specifies no key columns -> ` +
 			`ALTER TABLE "public"."notes" ADD COLUMN "id" bigint GENERATED ALWAYS AS IDENTITY PRIMARY KEY; ` +
 			`-- rewrites the table; or, in the table's rule, set key: to unique columns, or set skip: true`,
-		`T03 public.products has no column "title", which its rule (match: public.products) needs -> ` +
-			`correct key:, payload:, touches: or changed: in the rule; the columns are id, name, on_stock, price`,
+		`T03 public.products has no column "title", but its table rule (match: public.products) refers to that column -> ` +
+			`correct key:, payload:, touches: or changed: in the table rule; the columns are id, name, on_stock, price`,
 		`P12 public.tags cannot be published: its replica identity lacks name -> ` +
 			`ALTER TABLE "public"."tags" REPLICA IDENTITY FULL; -- writes the full old row to the WAL`,
 		// Without public.cache: the server would refuse the statement with an unlogged table.

@@ -92,7 +92,7 @@ func (c *Client) Get(ctx context.Context, path string) ([]byte, error) {
 		return body, nil
 	case code == http.StatusUnauthorized:
 		return nil, &kafkasync.Fault{
-			What: fmt.Sprintf("the node at %s does not accept the read token", c.address),
+			What: fmt.Sprintf("the node at %s rejected the read token (http.read_token)", c.address),
 			Fix:  "set http.read_token in the config file to the node's token, and pass that file with -c FILE",
 		}
 	default:
@@ -147,7 +147,7 @@ func (c *Client) noAnswerFault(err error) error {
 		Fix: "start a node with 'kafkasync run', or select another node with --address HOST:PORT",
 	}
 	if fix := trustFix(err); fix != "" {
-		fault.What, fault.Fix = "a node responds at "+c.address+", but TLS fails", fix
+		fault.What, fault.Fix = "a node responds at "+c.address+", but the TLS handshake failed", fix
 	}
 	return fault
 }
@@ -194,7 +194,7 @@ func (c *Client) refused(code int, path string, answer []byte) error {
 		}
 	case code == http.StatusUnauthorized:
 		return &kafkasync.Fault{
-			What: fmt.Sprintf("the node at %s does not accept the token", c.address),
+			What: fmt.Sprintf("the node at %s rejected the token (http.token)", c.address),
 			Fix:  "set http.token in the config file to the node's token, and pass that file with -c FILE",
 		}
 	default:

@@ -30,7 +30,7 @@ func newTrust(file string, own bool) (trust, error) {
 		t.roots = x509.NewCertPool() // a machine without authorities
 	}
 	if !t.roots.AppendCertsFromPEM(text) {
-		return trust{}, fmt.Errorf("reading http.tls.cert: %s holds no PEM certificate", file)
+		return trust{}, fmt.Errorf("reading http.tls.cert: %s contains no PEM certificate", file)
 	}
 	t.name, err = nameIn(text)
 	return t, err
@@ -83,7 +83,7 @@ func trustFix(err error) string {
 func nameIn(text []byte) (string, error) {
 	block, _ := pem.Decode(text)
 	if block == nil {
-		return "", errors.New("reading http.tls.cert: the file holds no PEM certificate")
+		return "", errors.New("reading http.tls.cert: the file contains no PEM certificate")
 	}
 	cert, err := x509.ParseCertificate(block.Bytes)
 	switch {

@@ -80,8 +80,8 @@ func Unsupported(replies map[string]cluster.Reply[cluster.SelfReport]) *kafkasyn
 	for _, id := range slices.Sorted(maps.Keys(replies)) {
 		if r := replies[id]; r.Err != nil {
 			return &kafkasync.Fault{
-				Class: kafkasync.Wait, What: fmt.Sprintf("a backfill needs every node to run a release that supports backfills, "+
-					"and node %s does not respond: %v", id, r.Err),
+				Class: kafkasync.Wait, What: fmt.Sprintf("cannot verify that all nodes support backfills, "+
+					"because node %s does not respond: %v", id, r.Err),
 				Fix: "start node " + id + ", or remove it from the cluster",
 			}
 		}

@@ -58,7 +58,7 @@ func Activities(s *api.Status, p *api.Pipeline, now time.Time) (all []Activity) 
 		all = append(all, backfillActivity(b, now))
 	}
 	if more := len(begun) - maxListedBackfills; more > 0 {
-		all = append(all, Activity{Text: "then publishes the rows of " + human.Count(more, "more table"), Share: -1})
+		all = append(all, Activity{Text: "will then publish the rows of " + human.Count(more, "more table"), Share: -1})
 	}
 	return append(all, firstFills(s, p, begun)...)
 }
@@ -110,7 +110,7 @@ func ConsumerState(c *api.Consumer) string {
 	case c.Behind == 0:
 		return "is caught up"
 	case c.IdleSeconds >= maxIdle:
-		return "has made no progress for " + human.Seconds(c.IdleSeconds) + " in a partition"
+		return "has made no progress for " + human.Seconds(c.IdleSeconds) + " in at least one partition"
 	case c.CatchUpSeconds != nil && *c.CatchUpSeconds >= catchUpLag:
 		return "is catching up, about " + human.Seconds(*c.CatchUpSeconds) + " left"
 	default:

@@ -18,7 +18,7 @@ func tableActivities(tables []api.StoreTable) (all []Activity) {
 		}
 		var text strings.Builder
 		if t.Mode == api.TableTraced {
-			text.WriteString("traces changes to " + t.WithDelay() + incremental)
+			text.WriteString("tracks changes to " + t.WithDelay() + incremental)
 		} else {
 			text.WriteString("reconciles all documents to pick up changes to " + t.WithDelay() + ": " + t.Reason)
 		}
@@ -26,7 +26,7 @@ func tableActivities(tables []api.StoreTable) (all []Activity) {
 			if a.Fix == "" {
 				text.WriteString("; " + a.What)
 			} else {
-				text.WriteString("; faster with: " + strings.ReplaceAll(a.Fix, "\n", " "))
+				text.WriteString("; to make updates faster: " + strings.ReplaceAll(a.Fix, "\n", " "))
 			}
 		}
 		all = append(all, Activity{Text: text.String(), Share: -1})
@@ -34,5 +34,5 @@ func tableActivities(tables []api.StoreTable) (all []Activity) {
 	if len(traced) == 0 || len(tables) == 1 {
 		return all
 	}
-	return append([]Activity{{Text: "traces changes to " + strings.Join(traced, ", ") + incremental, Share: -1}}, all...)
+	return append([]Activity{{Text: "tracks changes to " + strings.Join(traced, ", ") + incremental, Share: -1}}, all...)
 }

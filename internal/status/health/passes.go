@@ -12,11 +12,12 @@ func passActivities(r *api.Reconciliation) []Activity {
 	if r == nil || r.Regular == "" && r.Pending == "" {
 		return nil
 	}
-	text := "is reconciled (" + cmp.Or(r.Regular, r.Pending) + "): "
+	text := "is reconciled with its query (" + cmp.Or(r.Regular, r.Pending) + "): "
 	if r.AgeSeconds < 0 {
-		text += "no pass is complete yet"
+		text += "no reconciliation has finished yet"
 	} else {
-		text += "the last complete pass started " + human.Seconds(r.AgeSeconds) + " ago, and took " + human.Seconds(r.DurationSeconds)
+		text += "the last complete " +
+			"reconciliation started " + human.Seconds(r.AgeSeconds) + " ago, and took " + human.Seconds(r.DurationSeconds)
 	}
 	return []Activity{{Text: text, Share: -1}}
 }
@@ -46,7 +47,7 @@ func passProblems(s *api.Store) (found []Problem) {
 		found = append(found, Problem{
 			What: "Store " + s.Name + ": the field " + cmp.Or(r.UnstableField, "(unknown)") + " has a different value each time the query runs, in " +
 				human.Count(int(r.Unstable), "document"),
-			Risk: "regular reconciliation passes update these documents only once an hour",
+			Risk: "periodic reconciliation updates these documents only once an hour",
 			Fix:  "add an ORDER BY to the field's aggregate; or remove the current time and random values from the field",
 		})
 	}

@@ -42,7 +42,7 @@ func brief(text string, explained bool) (cause, detail string) {
 	}
 	to := from + 1
 	if to < len(parts) && isDoing(parts[from]) {
-		cause = parts[from] + " fails"
+		cause = parts[from] + " failed"
 		return cause, strings.Join(slices.Delete(parts, from, to), link)
 	}
 	for to < len(parts) && len(strings.Fields(strings.Join(parts[from:to], link))) < 3 { // "ERROR" or "dial tcp" is no sentence

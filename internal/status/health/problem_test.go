@@ -42,7 +42,7 @@ func TestTheHeadlineIsTheCauseAndTheRestIsSmallPrint(t *testing.T) {
 			"node a: opening the log: connecting: the server refuses the password of role cdc: it is wrong: FATAL", "set it",
 			"the server refuses the password of role cdc", "node a: opening the log: connecting: it is wrong: FATAL",
 		},
-		{"reading the log: read tcp 10.0.0.1:5432: connection reset", "", "reading the log fails", "read tcp 10.0.0.1:5432: connection reset"},
+		{"reading the log: read tcp 10.0.0.1:5432: connection reset", "", "reading the log failed", "read tcp 10.0.0.1:5432: connection reset"},
 		{"ERROR: out of memory: 53200", "", "ERROR: out of memory", "53200"},
 		{"something is wrong in the file: line 3", "mend it", "something is wrong in the file", "line 3"},
 		{"billing has no key: none is unique", "add one", "billing has no key", "none is unique"},
@@ -52,7 +52,7 @@ func TestTheHeadlineIsTheCauseAndTheRestIsSmallPrint(t *testing.T) {
 		{"closing", "", "closing", ""},
 	} {
 		s := api.Status{Pipelines: []api.Pipeline{{Name: "shop", State: "waiting", LastError: lastError(tt.what, "", tt.fix)}}}
-		if got := health.Judge(&s, time.Now()); got.Text != "Pipeline shop waits: "+tt.headline || got.Problems[0].Detail != tt.detail {
+		if got := health.Judge(&s, time.Now()); got.Text != "Pipeline shop is waiting: "+tt.headline || got.Problems[0].Detail != tt.detail {
 			t.Errorf("got %q and %q, want %q and %q", got.Text, got.Problems[0].Detail, tt.headline, tt.detail)
 		}
 	}
@@ -98,8 +98,8 @@ func TestJoinedProblemsLoseNoFix(t *testing.T) {
 
 func TestOnlyLossesThatAreNotAcknowledgedAreAProblem(t *testing.T) {
 	for acknowledged, want := range map[int64]string{
-		0:  "Kafka has deleted 12 messages whose delay messages (5m) had not been sent",
-		9:  "Kafka has deleted 3 messages whose delay messages (5m) had not been sent",
+		0:  "Kafka has deleted 12 messages before their delay messages (5m) were sent",
+		9:  "Kafka has deleted 3 messages before their delay messages (5m) were sent",
 		12: "All is well: pipeline shop publishes every change",
 	} {
 		s := api.Status{

@@ -71,7 +71,7 @@ func ProblemsOf(s *api.Store) (found []Problem) {
 
 // WaitingProblem returns the problem of a store that has an error.
 func WaitingProblem(s *api.Store) Problem {
-	p := problemOf(s.LastError, "store "+s.Name, "Store "+s.Name+" waits: ")
+	p := problemOf(s.LastError, "store "+s.Name, "Store "+s.Name+" is waiting: ")
 	p.Fix = cmp.Or(p.Fix, fixWait)
 	return p
 }
@@ -86,7 +86,7 @@ func refusals(s *api.Store) Problem {
 		p.What = "Store " + s.Name + " has rejected more than " + human.Count(len(s.Refused), "document")
 	}
 	if len(s.Refused) > 0 {
-		p.Detail = "such as " + s.Refused[0].ID + ": " + s.Refused[0].Why
+		p.Detail = "for example, document " + s.Refused[0].ID + ": " + s.Refused[0].Why
 	}
 	return p
 }
@@ -115,13 +115,14 @@ func Differs(s *api.Store) bool {
 // Verified returns the result of a verification for a person.
 func Verified(c *record.Counts) string {
 	if c.Wrong() == 0 {
-		return "it matches its query, with " + human.Count(int(c.Checked), "document")
+		return "it matches its query (" + human.Count(int(c.Checked), "document") + " checked)"
 	}
-	text := fmt.Sprintf("of %s, %s missing and %s different; %s extra", human.Count(int(c.Checked), "document"), human.Grouped(c.Missing), human.Grouped(c.Different), human.Grouped(c.Extra))
+	text := fmt.Sprintf("%s checked: %s missing, %s different, %s extra",
+		human.Count(int(c.Checked), "document"), human.Grouped(c.Missing), human.Grouped(c.Different), human.Grouped(c.Extra))
 	if c.Repaired > 0 {
-		text += "; " + human.Grouped(c.Repaired) + " repaired"
+		text += ", " + human.Grouped(c.Repaired) + " repaired"
 	}
-	return text + " (such as " + human.Joined(c.Examples, len(c.Examples)) + ")"
+	return text + " (examples: " + human.Joined(c.Examples, len(c.Examples)) + ")"
 }
 
 // StoreProblems returns what is wrong with the stores, each cause once.

@@ -61,7 +61,7 @@ func Judge(s *api.Status, now time.Time) Verdict {
 	}
 	switch {
 	case len(s.Pipelines) == 0:
-		v.Text = "No pipeline is known yet"
+		v.Text = "No pipeline has been reported yet"
 	case len(starting) > 0:
 		v.Text = pipelinesText(starting, "is starting", "are starting")
 	case len(unfilled(s)) > 0:
@@ -150,7 +150,7 @@ func brokenPipelines(s *api.Status) (found []Problem) {
 		case "paused": // the error goes on with "paused by"
 			about = pipelinesText(names, "has been ", "have been ")
 		default:
-			about = pipelinesText(names, "waits: ", "wait: ")
+			about = pipelinesText(names, "is waiting: ", "are waiting: ")
 		}
 		p := problemOf(group[0].LastError, "pipeline "+human.Joined(names, 5), about)
 		for _, name := range names {
@@ -218,7 +218,7 @@ func delayProblems(s *api.Status) (found []Problem) {
 			if len(e.Topics) < len(d.Topics) {
 				which = "of " + human.Joined(e.Topics, 3) + " " + which
 			}
-			found = append(found, problemOf(e.LastError, "the delay messages "+which, "The delay messages "+which+" wait: "))
+			found = append(found, problemOf(e.LastError, "the delay messages "+which, "The delay messages "+which+" are blocked: "))
 		}
 		if d.LateSeconds >= maxLag && len(d.Errors) == 0 {
 			found = append(found, Problem{
@@ -228,10 +228,11 @@ func delayProblems(s *api.Status) (found []Problem) {
 		}
 		if d.Lost > 0 {
 			found = append(found, Problem{
-				What:   "Kafka has deleted " + human.Count(int(d.Lost), "message") + " whose delay messages (" + human.Span(d.DelayMS) + ") had not been sent",
+				What: "Kafka has deleted " + human.Count(int(d.Lost), "message") + " before their " +
+					"delay messages (" + human.Span(d.DelayMS) + ") were sent",
 				Detail: "in " + human.Joined(d.lossy(), 3),
-				Fix: "resend the rows with 'kafkasync backfill start', unless they were resent already\nthen, " +
-					"or if no consumer needs the rows: " + api.Acknowledge{}.Command(),
+				Fix: "resend the rows with 'kafkasync backfill start', unless they were already resent or no consumer needs them\nthen " +
+					"clear this report: " + api.Acknowledge{}.Command(),
 				Buttons: []Button{acknowledgeButton()},
 			})
 		}
@@ -256,7 +257,7 @@ func desertedTopics(s *api.Status) (found []Problem) {
 		which = "the topics " + human.Joined(topics, 3)
 	}
 	return []Problem{{
-		What: "Consumers of " + which + " get no new messages", Detail: "no table is published there any more",
+		What: "Consumers of " + which + " get no new messages", Detail: "kafkasync no longer publishes any table there",
 		Fix: "if the table was renamed, switch the consumers to the table's new topic, or add topic: " + topics[0] + " to the table's " +
 			"rule\nif the table was dropped, no action is needed",
 	}}

@@ -18,7 +18,7 @@ func missingTables(s *api.Status) (found []Problem) {
 	for _, p := range s.Pipelines {
 		if p.State == "streaming" && len(p.Tables)+len(p.Uncovered) == 0 {
 			found = append(found, Problem{
-				What: "Pipeline " + p.Name + " publishes nothing", Detail: "no table matches the pipeline's rules, " +
+				What: "Pipeline " + p.Name + " publishes nothing", Detail: "no table matches the pipeline's table rules, " +
 					"or the database user lacks the privileges to see the tables",
 				Fix: "kafkasync check",
 			})
@@ -121,13 +121,13 @@ func failedBackfills(s *api.Status, now time.Time) (found []Problem) {
 		for i, b := range of {
 			all[i] = problemOf(b.LastError, human.Count(len(of), "backfill"), "the backfill of "+b.Table+": ")
 		}
-		does, do := "waits", "wait"
+		does, do := "is waiting", "are waiting"
 		if of[0].Ended != nil {
 			does, do = "has failed", "have failed"
 		}
 		one := merged(all)
 		if len(of) > 1 {
-			one.Detail = "such as " + extended(one.What, ": ", one.Detail)
+			one.Detail = "for example, " + extended(one.What, ": ", one.Detail)
 			one.What = fmt.Sprintf("%s of pipeline %s %s", one.who, of[0].Pipeline, do)
 			if slices.ContainsFunc(all, func(p Problem) bool { return p.cause != one.cause }) {
 				one.cause = ""
@@ -169,7 +169,7 @@ func openGaps(s *api.Status) (found []Problem) {
 			what = human.Count(len(tables), "table") + " of pipeline " + first.Pipeline
 		}
 		found = append(found, Problem{
-			What: "Changes of " + what + " were not published", Detail: first.Cause + " (" + ranges(all, len(tables) > 1) + ")", Fix: joinedFixes(fixes),
+			What: "Changes to " + what + " were not published", Detail: first.Cause + " (" + ranges(all, len(tables) > 1) + ")", Fix: joinedFixes(fixes),
 		})
 	}
 	return found

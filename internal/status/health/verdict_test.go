@@ -52,12 +52,12 @@ func TestVerdict(t *testing.T) {
 			"pipelines with one cause", api.Status{Pipelines: []api.Pipeline{
 				{Name: "a", State: "waiting", LastError: lastError("Kafka is away", "", "start it")},
 				{Name: "b", State: "waiting", LagSeconds: 30, LastError: lastError("Kafka is away", "", "start it")},
-			}}, "Pipelines a and b wait: Kafka is away | start it", 1, true,
+			}}, "Pipelines a and b are waiting: Kafka is away | start it", 1, true,
 		},
 		{
 			"a wait of seconds", api.Status{Pipelines: with(func(p *api.Pipeline) {
 				p.State, p.LagSeconds, p.LastError = "waiting", 2, lastError("Kafka is busy", "", "")
-			})}, "Pipeline shop waits: Kafka is busy | wait: kafkasync retries automatically\nif the problem persists, run 'kafkasync check', which tests the config file and the servers", 1, false,
+			})}, "Pipeline shop is waiting: Kafka is busy | wait: kafkasync retries automatically\nif the problem persists, run 'kafkasync check', which tests the config file and the servers", 1, false,
 		},
 		{
 			"a backlog that shrinks", api.Status{Pipelines: with(func(p *api.Pipeline) {
@@ -97,13 +97,13 @@ func TestVerdict(t *testing.T) {
 		{
 			"no table at all",
 			api.Status{Pipelines: with(func(p *api.Pipeline) { p.Tables = nil })},
-			"Pipeline shop publishes nothing: no table matches the pipeline's rules, or the database user lacks the privileges to see the tables | kafkasync check", 1, false,
+			"Pipeline shop publishes nothing: no table matches the pipeline's table rules, or the database user lacks the privileges to see the tables | kafkasync check", 1, false,
 		},
 		{
 			"backfills that lack the same", api.Status{Pipelines: well, Backfills: []api.Backfill{
 				{ID: 1, Pipeline: "shop", Table: "t", State: "running", LastError: lastError("no right to read t", "", "GRANT t;")},
 				{ID: 2, Pipeline: "shop", Table: "u", State: "running", LastError: lastError("no right to read u", "", "GRANT u;")},
-			}}, "2 backfills of pipeline shop wait: such as the backfill of t: no right to read t | GRANT t;\nGRANT u;", 1, false,
+			}}, "2 backfills of pipeline shop are waiting: for example, the backfill of t: no right to read t | GRANT t;\nGRANT u;", 1, false,
 		},
 		{
 			"a topic that its table has left", api.Status{Pipelines: well, Delays: []api.Delay{
@@ -111,7 +111,7 @@ func TestVerdict(t *testing.T) {
 				{Topic: "old", DelayMS: 2000, Waiting: 1, Deserted: true},
 				{Topic: "new", DelayMS: 1000, Waiting: 1},
 				{Topic: "oldest", DelayMS: 1000, Deserted: true},
-			}}, "Consumers of topic old get no new messages: no table is published there any more | if the table was renamed, switch the consumers to the table's new topic, " +
+			}}, "Consumers of topic old get no new messages: kafkasync no longer publishes any table there | if the table was renamed, switch the consumers to the table's new topic, " +
 				"or add topic: old to the table's rule\nif the table was dropped, no action is needed", 1, false,
 		},
 		{
@@ -135,7 +135,7 @@ func TestVerdict(t *testing.T) {
 			"gaps that nobody closes", api.Status{Pipelines: well, Gaps: []api.Gap{
 				{Pipeline: "shop", Table: "t", Cause: "a lost slot", Fix: "start t"},
 				{Pipeline: "shop", Table: "u", Cause: "a lost slot", Fix: "start u"},
-			}}, "Changes of 2 tables of pipeline shop were not published: a lost slot (t and u from the beginning to now) | start t\nstart u", 1, false,
+			}}, "Changes to 2 tables of pipeline shop were not published: a lost slot (t and u from the beginning to now) | start t\nstart u", 1, false,
 		},
 		{
 			"a backfill that failed, and one that another has replaced", api.Status{Pipelines: well, Backfills: []api.Backfill{
@@ -157,7 +157,7 @@ func TestVerdict(t *testing.T) {
 			"a delay that is refused", api.Status{Pipelines: well, Delays: []api.Delay{
 				{Topic: "a", DelayMS: 300000, LastError: lastError("no right", "", "allow it")},
 				{Topic: "b", DelayMS: 300000},
-			}}, "The delay messages of a (5m) wait: no right | allow it", 1, false,
+			}}, "The delay messages of a (5m) are blocked: no right | allow it", 1, false,
 		},
 	}
 	for _, tt := range tests {

@@ -136,9 +136,10 @@ func (x *Index) mayReplace(former *indexInfo, own string) error {
 	case former.isOurs() && former.name < own:
 		return nil
 	case former.isOurs(): // this process was frozen, or the clocks of the nodes were wrong once
-		what = fmt.Sprintf("searches go to the index %s, which is newer than %s", former.name, own)
+		what = fmt.Sprintf("the alias already points to the index %s, which is newer than %s", former.name, own)
 	case former.name == x.alias:
-		what, effect = fmt.Sprintf(complete+"there is an index %s that kafkasync did not create", former.name), ", which deletes that index"
+		what, effect = fmt.Sprintf(complete+"the name %s is taken by an index that kafkasync did not create", former.name), ", which "+
+			"deletes that index"
 	default:
 		what = fmt.Sprintf(complete+"the alias %s points to %s, which kafkasync did not create", x.alias, former.name)
 		effect = ", which keeps that index"
@@ -221,7 +222,8 @@ func (x *Index) diverted(other, own string) error {
 	return &kafkasync.Fault{
 		Class: kafkasync.Wait, What: fmt.Sprintf("the alias %s points to the index %s, but the store writes to the index %s", x.alias, other, own),
 		Risk: "searches return documents that are stale, or do not belong to the store",
-		Fix:  request + ", and kafkasync restores the alias; or change the store's index setting in the config file",
+		Fix: "send " + request + " to the search engine, and kafkasync then restores the alias; " +
+			"or change the store's index setting in the config file",
 	}
 }
 
@@ -232,7 +234,7 @@ func (x *Index) Remove(ctx context.Context, fill string) error {
 		return err
 	}
 	if slices.ContainsFunc(served, func(i *indexInfo) bool { return i.name == x.indexOf(fill) }) {
-		return fmt.Errorf("searches still go to the index %s", x.indexOf(fill))
+		return fmt.Errorf("the alias still points to the index %s", x.indexOf(fill))
 	}
 	return x.delete(ctx, fill)
 }

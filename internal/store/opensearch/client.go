@@ -68,7 +68,8 @@ func newClient(cfg Config) (*client, error) {
 	if cfg.AWSRegion != "" {
 		if cfg.Username != "" || cfg.APIKey != "" || strings.Contains(cfg.URL, "@") {
 			return nil, &kafkasync.Fault{
-				Class: kafkasync.Stop, What: "the store has both aws_iam_region and other credentials", Fix: "remove username, password and api_key",
+				Class: kafkasync.Stop, What: "the store sets both aws_iam_region and other credentials", Fix: "remove username, " +
+					"password and api_key",
 			}
 		}
 		c.iam = awsiam.New(cfg.AWSRegion)

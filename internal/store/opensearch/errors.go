@@ -132,7 +132,8 @@ func (c *client) advice(f *failure) string {
 	case f.cause.Type == indexClosed, blocked && strings.Contains(f.cause.Reason, "index closed"):
 		return "the index is closed; open it: POST /" + index + "/_open"
 	case blocked && f.status == http.StatusTooManyRequests:
-		return "a disk of the search engine is full (GET /_cat/allocation?v): free some space, and the engine lifts the block automatically"
+		return "a disk on a search engine node is full (GET /_cat/allocation?v): free some space, " +
+			"and the engine lifts the block automatically"
 	case blocked && block != nil:
 		setting := map[string]string{"5": "read_only", "7": "read", "8": "write", "9": "metadata", "12": "read_only_allow_delete"}[block[2]]
 		return fmt.Sprintf(`remove the block from the index: PUT /%s/_settings {"index.blocks.%s": null}`, block[1], setting)
@@ -143,8 +144,8 @@ func (c *client) advice(f *failure) string {
 	case f.status == http.StatusUnauthorized:
 		return "correct the store's credentials (username and password, or api_key) in the config file"
 	case f.status == http.StatusForbidden:
-		return fmt.Sprintf("grant the user all privileges on the indexes %[1]s and %[1]s-* and on their aliases; on OpenSearch also the "+
-			"cluster permissions cluster_composite_ops and indices:data/read/scroll/clear", c.cfg.Index)
+		return fmt.Sprintf("grant the user all privileges on the indexes %[1]s and %[1]s-* and on their aliases; on OpenSearch, "+
+			"also grant the cluster permissions cluster_composite_ops and indices:data/read/scroll/clear", c.cfg.Index)
 	case f.status == http.StatusTooManyRequests:
 		return "wait: the engine is overloaded, and the store retries; if the overload persists, lower backfill_rate or add capacity"
 	case f.status == http.StatusServiceUnavailable:

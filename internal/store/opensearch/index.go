@@ -220,7 +220,7 @@ func (x *Index) Try(ctx context.Context, doc store.Document) (err error) {
 	if u, err := url.Parse(x.client.cfg.URL); err == nil && strings.Contains(strings.ToLower(u.Hostname()), ".aoss.amazonaws.") {
 		return &kafkasync.Fault{
 			Class: kafkasync.Wait, What: u.Hostname() + " is Amazon OpenSearch Serverless, which has neither the scroll nor the refresh API",
-			Risk: "truncates and verification would not work", Fix: "use a domain of Amazon OpenSearch Service",
+			Risk: "truncates and verification would not work", Fix: "use an Amazon OpenSearch Service domain instead",
 		}
 	}
 	if _, err := x.served(ctx); err != nil || doc.Body == nil {
@@ -235,7 +235,7 @@ func (x *Index) Try(ctx context.Context, doc store.Document) (err error) {
 	if why := refused[doc.ID]; why != nil {
 		return &kafkasync.Fault{
 			Class: kafkasync.Wait, What: "the search engine rejects the document " + doc.ID, Err: why,
-			Fix: "change the query or the mapping so that they match",
+			Fix: "change the query or the index mapping so that the field types match",
 		}
 	}
 	return err

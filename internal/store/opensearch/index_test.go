@@ -156,7 +156,7 @@ func TestTheAliasMovesOnlyToANewerFill(t *testing.T) {
 	e.fill(t, "2")
 	must(t, e.Serve(t.Context(), "1", false))
 	e.finds(t, "1")
-	says(t, e.Remove(t.Context(), "1"), "searches still go to")
+	says(t, e.Remove(t.Context(), "1"), "the alias still points to")
 	must(t, e.Serve(t.Context(), "2", false))
 	must(t, e.Serve(t.Context(), "2", false))
 	says(t, e.Serve(t.Context(), "1", false), "newer") // a process that was frozen

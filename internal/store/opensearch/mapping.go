@@ -110,9 +110,9 @@ func (x *Index) CheckMapping(ctx context.Context) ([]kafkasync.Finding, error) {
 			case !index.isOurs():
 				continue
 			case (c.Type == source.TypeFloat || c.Type == source.TypeDecimal) && isInteger(mapped):
-				f.What, f.Why = f.What+"but the column can have fractions", "filters, sorting and aggregations see 9.90 as 9"
+				f.What, f.Why = f.What+"but the column can contain fractional values", "filters, sorting and aggregations treat 9.90 as 9"
 				if declared["type"] == mapped || index.hasDerived(c.Name) { // the user has chosen the type, so a reindex would keep it
-					f.Fix = `map it as {"type": "double"} in the settings file; or cast the column to an integer in the query`
+					f.Fix = `map the field as {"type": "double"} in the settings file; or cast the column to an integer in the query`
 				}
 			case c.Type == source.TypeText && mapped == "date" && declared == nil && !index.hasDerived(c.Name):
 				f.What, f.Why = f.What+"but the column is text", "a document is rejected if its value is not a date"

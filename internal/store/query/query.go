@@ -27,40 +27,41 @@ func Findings(rules *route.Router, q source.Query, trace *source.Trace) []kafkas
 	for i, t := range dependency.Tables(rules, q.Table, trace, func(string) string { return "" }) {
 		switch {
 		case t.Reason == "":
-			add("S05", ok, t.Name+" is traced, so a change updates only the affected documents", "", "")
+			add("S05", ok, "a change to "+t.Name+" updates only the affected documents", "", "")
 		case t.Unseen:
-			add("S05", ok, t.Name+" is reconciled by regular passes over all documents", t.Reason, "")
+			add("S05", ok, "changes to "+t.Name+" are picked up by periodic reconciliation of all documents", t.Reason, "")
 		default:
-			add("S05", ok, t.Name+" is reconciled by a pass over all documents after a change", t.Reason, "")
+			add("S05", ok, "a change to "+t.Name+" triggers a reconciliation of all documents", t.Reason, "")
 		}
 		if columns := strings.Join(t.Ignored, ", "); columns != "" {
-			add("S06", warning, "the query reads "+columns+" of "+t.Name+", which the table's rule lists under ignore",
-				"an update of only these columns reaches the documents only through regular reconciliation passes", "remove "+columns+" from the rule's ignore list")
+			add("S06", warning, "the query reads "+columns+" of "+t.Name+", but the table rule lists these columns under ignore",
+				"if an update changes only these columns, the documents stay stale until the next periodic "+
+					"reconciliation", "remove "+columns+" from the rule's ignore list")
 		}
 		if d := &trace.Tables[i]; d.Scanned > largeTable {
 			add("S09", kafkasync.SeverityError, fmt.Sprintf("the query scans all rows (about %d) of %s to load one document",
 				d.Scanned, d.Table),
-				"the store waits until this is fixed, because each change would repeat that scan", scanFix(q, d, len(trace.Key)))
+				"the store is blocked until this is fixed, because every change would repeat that scan", scanFix(q, d, len(trace.Key)))
 		}
 		for _, a := range t.Advice {
 			if a.Kind == source.AdviceIdentity {
 				add("S07", warning, a.What, "each change triggers a reconciliation pass, which reads every document and is slower than looking "+
 					"up the affected documents", a.Fix)
 			} else {
-				add("S08", warning, a.What, fmt.Sprintf("without the index, lookups of the affected documents are throttled; "+
-					"the store stops updating if one document needs a scan of more than %d rows", largeTable), a.Fix)
+				add("S08", warning, a.What, fmt.Sprintf("without the index, the queries that find the affected documents are "+
+					"throttled; if loading one document scans more than %d rows, the store stops updating", largeTable), a.Fix)
 			}
 		}
 	}
 	for _, why := range trace.Volatile {
-		add("S10", ok, "the query needs regular reconciliation passes", why, "")
+		add("S10", ok, "the query's results can change without a captured change, so the store is reconciled periodically", why, "")
 	}
 	for _, a := range trace.Warnings {
 		add(Misplaced, warning, a.What, "the documents differ from what the query returns in a SQL client, "+
 			"and reconciliation does not correct the difference", a.Fix)
 	}
 	if !slices.ContainsFunc(found, func(f kafkasync.Finding) bool { return f.ID == "S09" }) {
-		add("S09", ok, "loading one document scans no large table in full", "", "")
+		add("S09", ok, "loading one document needs no full scan of a large table", "", "")
 	}
 	return found
 }
@@ -90,8 +91,8 @@ func scanFix(q source.Query, d *source.Dependency, key int) string {
 	if key > 1 {
 		place = "(" + columns + ") IN ((" + strings.Repeat("42, ", key-1) + "42) /*ids*/)"
 	}
-	fix := "write WHERE " + place + " into the part of the query that reads " + d.Table +
-		"; 42 stands for the key of any row, and kafkasync replaces it with the keys that it loads"
+	fix := "add WHERE " + place + " to the part of the query that reads " + d.Table +
+		"; 42 is a sample key, which kafkasync replaces with the keys of the documents to load"
 	if strings.Contains(q.SQL, "/*ids*/") {
 		fix += "; if the query already has that clause, ANALYZE the table"
 	}

@@ -20,12 +20,12 @@ func TestFindings(t *testing.T) {
 		edit      func(d *source.Dependency, trace *source.Trace)
 		want, not string
 	}{
-		{name: "traced", want: "S05 ok: public.variants is traced", not: "warning"},
-		{name: "skipped", rule: route.Rule{Match: child, Skip: true}, want: "reconciled by regular passes over all documents; the table's rule has skip: true"},
+		{name: "traced", want: "S05 ok: a change to public.variants updates only the affected documents", not: "warning"},
+		{name: "skipped", rule: route.Rule{Match: child, Skip: true}, want: "are picked up by periodic reconciliation of all documents; the table's rule has skip: true"},
 		{name: "an ignored column", rule: route.Rule{Match: child, Ignore: []string{"sku", "seen"}}, want: "S06 warning: the query reads sku of", not: "seen"},
-		{name: "an ignored column that is not read", rule: route.Rule{Match: child, Ignore: []string{"seen"}}, want: "public.variants is traced"},
-		{name: "tombstones", rule: route.Rule{Match: root, Tombstones: true}, want: "public.variants is reconciled by a pass over all documents after a change"},
-		{name: "no old rows", want: "S07 warning", not: "public.variants is traced", edit: func(d *source.Dependency, _ *source.Trace) {
+		{name: "an ignored column that is not read", rule: route.Rule{Match: child, Ignore: []string{"seen"}}, want: "a change to public.variants updates only the affected documents"},
+		{name: "tombstones", rule: route.Rule{Match: root, Tombstones: true}, want: "a change to public.variants triggers a reconciliation of all documents"},
+		{name: "no old rows", want: "S07 warning", not: "a change to public.variants updates only the affected documents", edit: func(d *source.Dependency, _ *source.Trace) {
 			d.Lookups[0].LacksOld, d.Advice = true, []source.Advice{{Kind: source.AdviceIdentity}}
 		}},
 		{name: "a small scan", want: "S08 warning", not: "error", edit: func(d *source.Dependency, _ *source.Trace) {
@@ -38,7 +38,7 @@ func TestFindings(t *testing.T) {
 		{name: "a scan under a window", want: "S09 error", not: "/*ids*/", edit: func(d *source.Dependency, _ *source.Trace) {
 			d.Scanned, d.Untraced = 10_001, "a window reads all of its rows"
 		}},
-		{name: "the clock", want: "S10 ok: the query needs regular reconciliation passes; the query calls now()", edit: func(_ *source.Dependency, trace *source.Trace) {
+		{name: "the clock", want: "S10 ok: the query's results can change without a captured change, so the store is reconciled periodically; the query calls now()", edit: func(_ *source.Dependency, trace *source.Trace) {
 			trace.Volatile = []string{"the query calls now()"}
 		}},
 		{name: "misplaced ids", want: "S11 warning", edit: func(_ *source.Dependency, trace *source.Trace) {

@@ -60,7 +60,7 @@ type target struct {
 // New connects to nothing. The Writer is an io.Closer, which closes the connections.
 func New(cfg Config) (store.Target, error) {
 	if cfg.Prefix == "" {
-		return store.Target{}, errors.New(`the redis target has no prefix: want a key prefix, such as "products:"`)
+		return store.Target{}, errors.New(`the redis target has no prefix: set a key prefix, such as "products:"`)
 	}
 	options, err := optionsOf(cfg)
 	if err != nil {
@@ -88,7 +88,7 @@ func optionsOf(cfg Config) (*goredis.Options, error) {
 		}
 		options.TLSConfig.ServerName = u.Hostname()
 	case cfg.CA != "":
-		return nil, errors.New("the redis target sets ca, but its url does not use TLS: want rediss://")
+		return nil, errors.New("the redis target sets ca, but its url does not use TLS: use rediss://")
 	}
 	if cfg.Password != "" {
 		options.Password = cfg.Password
@@ -126,7 +126,7 @@ func (t *target) Try(ctx context.Context, doc store.Document) error {
 		return &kafkasync.Fault{
 			Class: kafkasync.Wait,
 			What:  fmt.Sprintf("Redis at %s evicts keys when it is full: its maxmemory-policy is %s", t.client.Options().Addr, memory["maxmemory_policy"]),
-			Risk:  "documents would be missing until their rows change",
+			Risk:  "evicted documents would be missing until their rows change",
 			Fix: "run CONFIG SET maxmemory-policy noeviction, and add that setting to the Redis config file; " +
 				"or use a Redis that does not evict keys",
 		}

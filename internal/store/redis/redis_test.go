@@ -277,7 +277,7 @@ func TestAWrongConfigurationIsRefusedWithoutItsPassword(t *testing.T) {
 		{redis.Config{URL: "redis://", Prefix: "p:"}, "want redis://[USER@]HOST:PORT"},
 		{redis.Config{URL: "redis://:secret@127.0.0.1:port", Prefix: "p:"}, "want redis://[USER@]HOST:PORT"},
 		{redis.Config{URL: "rediss://127.0.0.1?skip_verify=true", Prefix: "p:"}, "want redis://[USER@]HOST:PORT"},
-		{redis.Config{URL: "redis://127.0.0.1", Prefix: "p:", CA: "ca.pem"}, "want rediss://"},
+		{redis.Config{URL: "redis://127.0.0.1", Prefix: "p:", CA: "ca.pem"}, "use rediss://"},
 		{redis.Config{URL: "rediss://127.0.0.1", Prefix: "p:", CA: "missing.pem"}, "missing.pem"},
 	} {
 		if _, err := redis.New(test.cfg); err == nil || !strings.Contains(err.Error(), test.want) || strings.Contains(err.Error(), "secret") {

@@ -133,7 +133,7 @@ func (t *target) run(ctx context.Context, doing, script, fill string, keys []str
 		return 0, &kafkasync.Fault{
 			Class: kafkasync.Wait,
 			What: fmt.Sprintf("the keys %s* in Redis at %s belong to a newer reindex (fill %s); "+
-				"this process still writes an older one (fill %s)",
+				"this process is still writing for an older reindex (fill %s)",
 				t.prefix, t.client.Options().Addr, other, fill),
 			Fix: "wait if a new config file is being deployed; otherwise give each store its own prefix, and run 'kafkasync store rebuild'",
 		}

@@ -252,7 +252,7 @@ func TestATruncateAndTheGemsTrimmerAreWarnedOf(t *testing.T) {
 		t.Errorf("got %s, want the warning to end", ttl)
 	}
 	s.do("SET", "redstream:lock:trimmer:products", "8f14e45f")
-	says(t, s.trim(), "a Redstream::Trimmer runs")
+	says(t, s.trim(), "a Redstream::Trimmer is running")
 }
 
 func TestTheRightsThatAnErrorNamesAreEnough(t *testing.T) {

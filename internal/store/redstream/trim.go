@@ -122,9 +122,9 @@ func (s *streams) Trim(ctx context.Context, fill string) ([]kafkasync.Fault, err
 	}
 	if trimmers.Val() > 0 {
 		warnings = append(warnings, kafkasync.Fault{
-			What: "a Redstream::Trimmer runs for the stream " + s.cfg.Stream,
+			What: "a Redstream::Trimmer is running on the stream " + s.cfg.Stream,
 			Risk: "if more than ten entries are written in a millisecond, the Trimmer deletes entries that a consumer has not read",
-			Fix:  "stop the Trimmer: the store trims the stream",
+			Fix:  "stop the Trimmer: kafkasync trims the stream itself",
 		})
 	}
 	if truncated.Val() > 0 {

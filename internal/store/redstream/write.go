@@ -79,7 +79,8 @@ func (s *streams) run(ctx context.Context, doing, script, fill string, args ...a
 	where := fmt.Sprintf("the stream %s in Redis at %s", s.streamKey(s.cfg.Stream), s.server.Options().Addr)
 	if other, _ := result.(string); other > fill { // the names of fills sort by their age
 		return 0, &kafkasync.Fault{
-			Class: kafkasync.Wait, What: fmt.Sprintf("%s belongs to a newer reindex (fill %s); this process still writes an older one (fill %s)",
+			Class: kafkasync.Wait, What: fmt.Sprintf("%s belongs to a newer reindex (fill %s); "+
+				"this process is still writing for an older reindex (fill %s)",
 				where, other, fill),
 			Fix: "wait if a new config file is being deployed; otherwise give each store its own stream or namespace, " +
 				"and run 'kafkasync store rebuild'",

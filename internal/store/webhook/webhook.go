@@ -51,9 +51,9 @@ func New(cfg Config, name string) (store.Target, error) {
 	case err != nil || u.Scheme != "http" && u.Scheme != "https" || u.Hostname() == "":
 		return store.Target{}, errors.New("the url of the http target is invalid: want http://HOST/PATH or https://HOST/PATH")
 	case cfg.CA != "" && u.Scheme != "https":
-		return store.Target{}, errors.New("the http target sets ca, but its url does not use TLS: want https://")
+		return store.Target{}, errors.New("the http target sets ca, but its url does not use TLS: use https://")
 	case strings.ContainsFunc(cfg.Token, unicode.IsControl):
-		return store.Target{}, errors.New("the token of the http target has a line break or another control character, " +
+		return store.Target{}, errors.New("the token of the http target contains a line break or another control character, " +
 			"which is not allowed in an HTTP header")
 	}
 	transport := http.DefaultTransport.(*http.Transport).Clone()

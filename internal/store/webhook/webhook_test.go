@@ -246,7 +246,7 @@ func TestAWrongConfigurationIsRefused(t *testing.T) {
 		{webhook.Config{}, "want http://HOST/PATH"},
 		{webhook.Config{URL: "127.0.0.1:3000/secret"}, "want http://HOST/PATH"},
 		{webhook.Config{URL: "http:///secret"}, "want http://HOST/PATH"},
-		{webhook.Config{URL: "http://127.0.0.1", CA: "ca.pem"}, "want https://"},
+		{webhook.Config{URL: "http://127.0.0.1", CA: "ca.pem"}, "use https://"},
 		{webhook.Config{URL: "https://127.0.0.1", CA: "missing.pem"}, "missing.pem"},
 		{webhook.Config{URL: "http://127.0.0.1", Token: "secret\n"}, "line break"},
 	} {

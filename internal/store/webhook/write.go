@@ -124,7 +124,7 @@ func (r *receiver) send(ctx context.Context, req request) (map[string]string, er
 	encoder := json.NewEncoder(&body)
 	encoder.SetEscapeHTML(false) // a document keeps its bytes, and so its size
 	if err := encoder.Encode(req); err != nil {
-		return nil, fmt.Errorf("making a request for %s: %w", r.host, err)
+		return nil, fmt.Errorf("encoding a request for %s: %w", r.host, err)
 	}
 	reasons, err := r.post(ctx, body.Bytes())
 	sent := slices.Concat(req.Write, req.Try)
