@@ -107,6 +107,20 @@ func TestTheSQLIsSplitIntoRequiredAndOptional(t *testing.T) {
 	}
 }
 
+func TestAGrantOnASchemaReplacesGrantsOnItsTables(t *testing.T) {
+	const schema = `GRANT SELECT ON ALL TABLES IN SCHEMA "public" TO "cdc";`
+	for tables, want := range map[string]bool{
+		`GRANT SELECT ON "public"."a", "public"."b" TO "cdc";`: false,
+		`GRANT SELECT ON "public"."a", "crm"."b" TO "cdc";`:    true,
+		`GRANT SELECT ON "public"."a" TO "other";`:             true,
+	} {
+		got := sqlSteps([]Finding{{Finding: kafkasync.Finding{Fix: tables}}, {Finding: kafkasync.Finding{Fix: schema}}})
+		if !strings.Contains(got, schema) || strings.Contains(got, tables) != want {
+			t.Errorf("got\n%swant the grant on the schema; and %s: %t", got, tables, want)
+		}
+	}
+}
+
 func TestListedSQLIsNotRepeatedInItsFinding(t *testing.T) {
 	for fix, want := range map[string]string{
 		"ALTER TABLE v REPLICA IDENTITY FULL; -- writes more WAL":        "run the SQL below -- writes more WAL",

@@ -24,7 +24,10 @@ var repeatedReference = regexp.MustCompile(sqlReference + `(\s+` + sqlReference 
 // sqlSteps returns the SQL of all findings: first what is required, then what only makes the store faster.
 func sqlSteps(problems []Finding) string {
 	var text strings.Builder
-	var seen []string
+	var seen, all []string
+	for _, f := range problems {
+		all = append(all, statementsOf(f.Fix)...)
+	}
 	for _, required := range []bool{true, false} {
 		heading := "  Required: run these statements in the database, as the owner of the tables or an administrator:\n"
 		if !required {
@@ -32,7 +35,8 @@ func sqlSteps(problems []Finding) string {
 		}
 		for _, f := range problems {
 			for _, sql := range statementsOf(f.Fix) {
-				if slices.Contains(seen, sql) || required != (f.Severity == kafkasync.SeverityError || strings.HasPrefix(sql, "GRANT SELECT")) {
+				isRequired := f.Severity == kafkasync.SeverityError || strings.HasPrefix(sql, "GRANT SELECT")
+				if required != isRequired || slices.Contains(seen, sql) || isRedundantGrant(sql, all) {
 					continue
 				}
 				seen = append(seen, sql)
@@ -42,6 +46,16 @@ func sqlSteps(problems []Finding) string {
 		}
 	}
 	return text.String()
+}
+
+// isRedundantGrant reports whether sql grants SELECT only on tables whose whole schema another statement grants to the same role.
+func isRedundantGrant(sql string, all []string) bool {
+	rest, isGrant := strings.CutPrefix(sql, "GRANT SELECT ON ")
+	tables, role, _ := strings.Cut(rest, " TO ")
+	return isGrant && !slices.ContainsFunc(strings.Split(tables, ", "), func(table string) bool {
+		schema, _, _ := strings.Cut(table, ".")
+		return !slices.Contains(all, "GRANT SELECT ON ALL TABLES IN SCHEMA "+schema+" TO "+role)
+	})
 }
 
 // withoutListedSQL returns the findings with a reference in place of the statements that sqlSteps lists, so that init prints each once.

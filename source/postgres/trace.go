@@ -44,7 +44,8 @@ func (s *Source) untraceable(ctx context.Context, catalog *traceCatalog, q sourc
 	if errors.As(err, &refused) && refused.Code == "42501" && refused.Routine == "aclcheck_error" { // row security has the same code
 		return &kafkasync.Fault{
 			Class: kafkasync.Wait, What: "role " + s.conn.User + " is not allowed to run the query: " + refused.Message,
-			Fix: "GRANT SELECT ON ALL TABLES IN SCHEMA " + quoteName(schema) + " TO " + quoteName(s.conn.User) + "; -- or on each table that the query reads",
+			Fix: "GRANT SELECT ON ALL TABLES IN SCHEMA " + quoteName(schema) + " TO " + quoteName(s.conn.User) +
+				"; -- or grant SELECT only on the tables that the query reads",
 		}
 	}
 	if root, _ := catalog.Relation(ctx, []string{schema, name}); root != nil && root.View != "" {
