@@ -208,11 +208,9 @@ func delayRows(delays []api.Delay, now time.Time) [][]string {
 		rows[0] = append(rows[0], "LOST")
 	}
 	for _, d := range delays {
-		waiting, next := "not known yet", human.Due(d.NextDue, now)
+		waiting, next := "not known yet", human.Due(d.Waiting, d.NextDue, now)
 		if d.Waiting >= 0 {
 			waiting = human.Grouped(d.Waiting)
-		} else if d.NextDue == nil {
-			next = waiting // "nothing" would say that no message waits
 		}
 		topic := d.Topic
 		if d.Deserted {

@@ -44,9 +44,13 @@ func Seconds(s float64) string {
 }
 
 // Due returns how long it is until next, rounded up to a unit that is worth knowing.
-func Due(next *time.Time, now time.Time) string {
-	if next == nil {
+// waiting is the number of waiting messages, or -1 if it is unknown. A new message is counted before its due time has been read.
+func Due(waiting int64, next *time.Time, now time.Time) string {
+	switch {
+	case next == nil && waiting == 0:
 		return "nothing"
+	case next == nil:
+		return "not known yet"
 	}
 	left, unit := next.Sub(now), time.Second
 	switch {

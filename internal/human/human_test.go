@@ -2,6 +2,7 @@ package human_test
 
 import (
 	"testing"
+	"time"
 
 	"github.com/kafkasync/kafkasync/internal/human"
 )
@@ -15,6 +16,14 @@ func TestNumbersForPeople(t *testing.T) {
 	for s, want := range map[float64]string{-1: "not known", 0: "0 s", 0.25: "0.2 s", 42.4: "42 s", 90: "1.5 min", 5400: "1.5 h"} {
 		if got := human.Seconds(s); got != want {
 			t.Errorf("%g seconds: got %q, want %q", s, got, want)
+		}
+	}
+}
+
+func TestNothingIsDueOnlyIfNoMessageWaits(t *testing.T) {
+	for waiting, want := range map[int64]string{-1: "not known yet", 0: "nothing", 1: "not known yet"} {
+		if got := human.Due(waiting, nil, time.Now()); got != want {
+			t.Errorf("%d waiting: got %q, want %q", waiting, got, want)
 		}
 	}
 }

@@ -102,9 +102,9 @@ func newOverview(s *api.Status, history map[string][]api.Minute, now time.Time) 
 	}
 	o.addConsumers(s)
 	for _, d := range health.SumDelays(s.Delays) {
-		shown := delayView{DelaySum: d, Due: dueText(d.Waiting, d.NextDue, now)}
+		shown := delayView{DelaySum: d, Due: human.Due(d.Waiting, d.NextDue, now)}
 		for _, topic := range d.Worst() {
-			shown.Topics = append(shown.Topics, topicView{topic, dueText(topic.Waiting, topic.NextDue, now)})
+			shown.Topics = append(shown.Topics, topicView{topic, human.Due(topic.Waiting, topic.NextDue, now)})
 		}
 		o.Delays = append(o.Delays, shown)
 	}
@@ -113,14 +113,6 @@ func newOverview(s *api.Status, history map[string][]api.Minute, now time.Time) 
 	}
 	o.Gaps, o.Repairs = groupGaps(s.Gaps), health.SumRepairs(s.Repairs)
 	return o
-}
-
-// dueText is Due for a number of waiting messages that may not be known.
-func dueText(waiting int64, next *time.Time, now time.Time) string {
-	if waiting < 0 && next == nil {
-		return "not known yet" // "nothing" would say that no message waits
-	}
-	return human.Due(next, now)
 }
 
 func (o *overview) addConsumers(s *api.Status) {
