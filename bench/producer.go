@@ -37,9 +37,9 @@ func (b *bench) compareProducer(ctx context.Context, round int, r *result) error
 // warmKafka makes Kafka take records before anything is measured. Java compiles the code that is in use, and needs about this many records
 // for it. Otherwise Kafka would be several times as slow for the programs of the first rounds.
 func (b *bench) warmKafka(ctx context.Context) error {
-	const enough, most = 5_000_000, 5
+	const enough, maxRounds = 5_000_000, 5
 	b.say("warming Kafka up")
-	for i := range min(most, (enough+b.o.rows-1)/b.o.rows) {
+	for i := range min(maxRounds, (enough+b.o.rows-1)/b.o.rows) {
 		if _, err := b.produce(ctx, fmt.Sprint("warm-up", i)); err != nil {
 			return fmt.Errorf("warming Kafka up: %w", err)
 		}

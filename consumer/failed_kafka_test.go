@@ -20,9 +20,9 @@ import (
 type refuse struct {
 	recorder
 
-	refused func(m *kafkasync.Message) bool
-	tries   atomic.Int32
-	most    atomic.Int32 // messages of the largest batch that was tried again
+	refused  func(m *kafkasync.Message) bool
+	tries    atomic.Int32
+	maxBatch atomic.Int32 // messages of the largest batch that was tried again
 }
 
 var errRefused = errors.New("the mapping does not take it")
@@ -36,7 +36,7 @@ func (r *refuse) Handle(ctx context.Context, batch []kafkasync.Message) error {
 			continue
 		}
 		if r.tries.Add(1) > 1 {
-			r.most.Store(max(r.most.Load(), int32(len(batch))))
+			r.maxBatch.Store(max(r.maxBatch.Load(), int32(len(batch))))
 		}
 		failed = append(failed, fmt.Errorf("indexing: %w", consumer.Failed(m, errRefused)))
 	}
@@ -97,8 +97,8 @@ func TestOneMessageOfAThousandGoesToTheDeadLetterTopic(t *testing.T) {
 	if got := h.offsets(0); len(got) != 1000 || slices.Contains(got, 500) || !slices.IsSorted(got) {
 		t.Errorf("got %d messages done, want the 1000 others once", len(got))
 	}
-	if h.tries.Load() != 4 || h.most.Load() != 1 {
-		t.Errorf("it was tried %d times, beside %d others: want 4 times and alone", h.tries.Load(), h.most.Load()-1)
+	if h.tries.Load() != 4 || h.maxBatch.Load() != 1 {
+		t.Errorf("it was tried %d times, beside %d others: want 4 times and alone", h.tries.Load(), h.maxBatch.Load()-1)
 	}
 	letters := s.letters(t, dead, 2)
 	slices.SortFunc(letters, func(a, b *kgo.Record) int { return len(a.Value) - len(b.Value) })

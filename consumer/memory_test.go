@@ -51,10 +51,10 @@ func TestWhatIsReadAndNotDoneIsBounded(t *testing.T) {
 		furthest = slices.Max(fetched[:])
 		return time.Since(advanced) > 4*time.Second
 	})
-	most := highWater(t, p.Process.Pid)
-	t.Logf("%d MB at the most, after fetches up to offset %d of %d", most>>20, furthest, records)
-	if most > 90<<20 || furthest > records/2 {
-		t.Errorf("got %d MB and fetches up to offset %d, want less than 90 MB with Memory at 8 MB, and most of the topic unread", most>>20, furthest)
+	maxMemory := highWater(t, p.Process.Pid)
+	t.Logf("%d MB at the most, after fetches up to offset %d of %d", maxMemory>>20, furthest, records)
+	if maxMemory > 90<<20 || furthest > records/2 {
+		t.Errorf("got %d MB and fetches up to offset %d, want less than 90 MB with Memory at 8 MB, and most of the topic unread", maxMemory>>20, furthest)
 	}
 }
 

@@ -241,9 +241,9 @@ func TestWhatIsNotKeptIsForgotten(t *testing.T) {
 // decodeAndGather returns a function that decodes a thousand messages and gathers them into a batch.
 func decodeAndGather(tb testing.TB) func() {
 	tb.Helper()
-	const most = 1000
+	const maxRecords = 1000
 	d, into := newDecoder(decodeDelay), newBatch()
-	records := make([]group.Record, most)
+	records := make([]group.Record, maxRecords)
 	for i := range records {
 		m := kafkasync.Message{
 			Key: fmt.Appendf(nil, "%d", i), Value: fmt.Appendf(nil, `{"id":%d}`, i), Op: kafkasync.Updated, Pipeline: "shop", Table: "public.products",
@@ -263,8 +263,8 @@ func decodeAndGather(tb testing.TB) func() {
 		p := &partition{chunks: []*chunk{c}}
 		into.reset(false)
 		into.gather(p, 0, reading{node: dueNow, broker: dueNow})
-		if into.compact(); len(into.messages) != most {
-			tb.Fatalf("got %d messages, want %d", len(into.messages), most)
+		if into.compact(); len(into.messages) != maxRecords {
+			tb.Fatalf("got %d messages, want %d", len(into.messages), maxRecords)
 		}
 	}
 }

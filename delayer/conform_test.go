@@ -310,19 +310,19 @@ func (x *conformed) all() {
 }
 
 // read takes from a partition until it has n messages, and returns their offsets.
-func (x *conformed) read(partition int32, n, most, size int) (offsets []int64) {
+func (x *conformed) read(partition int32, n, maxRecords, size int) (offsets []int64) {
 	x.t.Helper()
 	x.until("records", func() bool {
 		taken := 0
-		err := x.feeds[partition].Take(&rdkafka.Records{}, most, size, func(r *group.Record) {
+		err := x.feeds[partition].Take(&rdkafka.Records{}, maxRecords, size, func(r *group.Record) {
 			if want := fmt.Sprintf(`{"id":%d}`, r.Offset); string(r.Value) != want || !r.Appended && x.topic != "products" {
 				x.t.Fatalf("got the value %s, want %s, of LogAppendTime", r.Value, want)
 			}
 			offsets = append(offsets, r.Offset)
 			taken++
 		})
-		if err != nil || taken > most {
-			x.t.Fatalf("got %d records taken, error %v, want no more than %d", taken, err, most)
+		if err != nil || taken > maxRecords {
+			x.t.Fatalf("got %d records taken, error %v, want no more than %d", taken, err, maxRecords)
 		}
 		return len(offsets) >= n
 	})

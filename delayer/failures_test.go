@@ -44,8 +44,8 @@ func TestWhatCouldNotBePublishedIsReSentByTheNextRun(t *testing.T) {
 				again.stop()
 				a := w.audit()
 				a.promised(t)
-				if most := map[string]int{"Publish, before": 0, "Publish, half": 10, "Publish, after": 19}[point]; len(a.repeats) > most {
-					t.Errorf("got %d repeats, want no more than the %d of the batch that arrived", len(a.repeats), most)
+				if maxRepeats := map[string]int{"Publish, before": 0, "Publish, half": 10, "Publish, after": 19}[point]; len(a.repeats) > maxRepeats {
+					t.Errorf("got %d repeats, want no more than the %d of the batch that arrived", len(a.repeats), maxRepeats)
 				}
 			})
 		})
@@ -139,7 +139,7 @@ func TestAFrozenMemberThatWakesUpReSendsNothing(t *testing.T) {
 				t.Errorf("got a repeat by the one that woke up, want none: nothing was in flight")
 			}
 		}
-		if most := int(commitEvery/(50*time.Millisecond)) + 1; len(a.repeats) > most {
+		if maxRepeats := int(commitEvery/(50*time.Millisecond)) + 1; len(a.repeats) > maxRepeats {
 			t.Errorf("got %d repeats by the other one, want no more than was sent since the last commit", len(a.repeats))
 		}
 	})

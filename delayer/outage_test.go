@@ -236,8 +236,8 @@ func TestATopicThatIsCreatedAgainIsReadFromItsBeginning(t *testing.T) {
 	tests := []struct {
 		name    string
 		between func(t *testing.T, s *stage, r *running) *running // called while the topic does not exist
-		least   uint64                                            // counted as lost
-		most    uint64
+		minLost uint64                                            // counted as lost
+		maxLost uint64
 	}{
 		// librdkafka may not notice, and the next offset that it reads may exist in the new topic: the messages that it
 		// reads there may be counted as lost with the old ones.
@@ -289,8 +289,8 @@ func TestATopicThatIsCreatedAgainIsReadFromItsBeginning(t *testing.T) {
 			if v.instants != next {
 				t.Errorf("got %d messages in the new topic, want %d", v.instants, next)
 			}
-			if lost < test.least || lost > test.most {
-				t.Errorf("got %d counted as lost, want %d to %d", lost, test.least, test.most)
+			if lost < test.minLost || lost > test.maxLost {
+				t.Errorf("got %d counted as lost, want %d to %d", lost, test.minLost, test.maxLost)
 			}
 		})
 	}

@@ -417,7 +417,7 @@ func (s *stage) bytesOf(t *testing.T, dir string) (sum int64) {
 
 func TestABacklogIsHeldAndSentInBoundedMemoryAndFetchedOnce(t *testing.T) {
 	tier.Set(t, tier.Soak)
-	const messages, most = 600_000, 150_000_000 / 1024
+	const messages, maxKB = 600_000, 150_000_000 / 1024
 	server := devtest.Kafka(t)
 	s := newStage(t, server.Brokers(), 12, 30*time.Second)
 	pair := s.locate(t)
@@ -451,8 +451,8 @@ func TestABacklogIsHeldAndSentInBoundedMemoryAndFetchedOnce(t *testing.T) {
 	})
 	t.Logf("%s after the first was written all were re-sent: at most %d kB of memory, %d MB fetched of %d MB",
 		caught.Round(time.Millisecond), p.memory(t), p.fetched(t)>>20, size>>20)
-	if kb := p.memory(t); kb > most {
-		t.Errorf("got %d kB, want at most %d kB", kb, most)
+	if kb := p.memory(t); kb > maxKB {
+		t.Errorf("got %d kB, want at most %d kB", kb, maxKB)
 	}
 	if n := p.fetched(t); n >= 2*size {
 		t.Errorf("got %d bytes fetched, want less than twice the topic's %d", n, size)

@@ -299,8 +299,8 @@ func TestWhatIsHeldIsBounded(t *testing.T) {
 		w.sleep(2 * delay)
 		r.stop()
 		w.audit().promised(t)
-		if most := n.seats[0].MaxHeld(); most > heldBytes || most < heldBytes/2 {
-			t.Errorf("got %d bytes held at once, want up to %d", most, heldBytes)
+		if maxHeld := n.seats[0].MaxHeld(); maxHeld > heldBytes || maxHeld < heldBytes/2 {
+			t.Errorf("got %d bytes held at once, want up to %d", maxHeld, heldBytes)
 		}
 	})
 }

@@ -12,10 +12,10 @@ import (
 type fault struct {
 	kind string
 	// does begins it. undo ends it; nil: it is over. who is "" if there is nobody to do it to.
-	does        func(*chaos) (who string, undo func())
-	least, most time.Duration // that it lasts
-	bearable    bool          // by itself: the others go on
-	server      bool          // it is done to a server of all nodes
+	does                     func(*chaos) (who string, undo func())
+	minDuration, maxDuration time.Duration // that it lasts
+	bearable                 bool          // by itself: the others go on
+	server                   bool          // it is done to a server of all nodes
 }
 
 // faults are one of each kind.

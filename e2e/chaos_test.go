@@ -102,7 +102,7 @@ func newChaos(t testing.TB, f flavour, source string, rows int) *chaos {
 func (c *chaos) once(all []fault) {
 	c.t.Helper()
 	for i := range all {
-		all[i].least, all[i].most = 300*time.Millisecond, 1500*time.Millisecond
+		all[i].minDuration, all[i].maxDuration = 300*time.Millisecond, 1500*time.Millisecond
 	}
 	const inARound = 6
 	for n, round := range slices.Collect(slices.Chunk(all, inARound)) {
@@ -232,7 +232,7 @@ func (c *chaos) inflict(f fault, meanwhile ...fault) {
 		moment(c.t, upTo(c.dice, time.Second))
 		c.inflict(m)
 	}
-	moment(c.t, f.least+upTo(c.dice, f.most-f.least))
+	moment(c.t, f.minDuration+upTo(c.dice, f.maxDuration-f.minDuration))
 	if alone && f.bearable {
 		c.flows() // the others go on without it
 	}

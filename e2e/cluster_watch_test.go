@@ -17,11 +17,11 @@ type observer struct {
 	sites []*site
 	place func(position string) (uint64, error)
 
-	mu    sync.Mutex
-	epoch uint64
-	most  uint64 // position
-	said  string // who said so, and when
-	back  []string
+	mu     sync.Mutex
+	epoch  uint64
+	maxLSN uint64 // position
+	said   string // who said so, and when
+	back   []string
 }
 
 // inspectTime is how long the observer waits for a node: one that is frozen would hold it up.
@@ -65,10 +65,10 @@ func (o *observer) inspectAt(ctx context.Context, s *site) (uint64, error) {
 	switch {
 	case p.Epoch < o.epoch:
 		return 0, errors.New("it does not know the newest lease yet")
-	case lsn < o.most:
-		o.back = append(o.back, fmt.Sprintf("the position was %s (%s), and went back to %s (%s)", formatLSN(o.most), o.said, formatLSN(lsn), said))
+	case lsn < o.maxLSN:
+		o.back = append(o.back, fmt.Sprintf("the position was %s (%s), and went back to %s (%s)", formatLSN(o.maxLSN), o.said, formatLSN(lsn), said))
 	default:
-		o.most, o.said = lsn, said
+		o.maxLSN, o.said = lsn, said
 	}
 	o.epoch = p.Epoch
 	return lsn, nil

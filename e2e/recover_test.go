@@ -114,11 +114,11 @@ func (a *accident) play(s *scenario) {
 		if a.renewed {
 			want = s.renewedGaps()
 		}
-		least, most := want, want
+		minGaps, maxGaps := want, want
 		if a.wide || a.noted { // a table may have joined again before the stop: such a gap comes beside the others, or replaces them
-			least, most = len(scenarioTables), want+len(scenarioTables)
+			minGaps, maxGaps = len(scenarioTables), want+len(scenarioTables)
 		}
-		gaps := s.gapsBetween(least, most)
+		gaps := s.gapsBetween(minGaps, maxGaps)
 		if a.rewound {
 			s.judgedRewound(gaps, a.wide)
 		} else {

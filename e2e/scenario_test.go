@@ -251,14 +251,14 @@ func (s *scenario) gaps(want int) []api.Gap {
 	return s.gapsBetween(want, want)
 }
 
-func (s *scenario) gapsBetween(least, most int) []api.Gap {
+func (s *scenario) gapsBetween(minGaps, maxGaps int) []api.Gap {
 	s.t.Helper()
 	var gaps []api.Gap
 	eventually(s.t, time.Minute, func() string { // a table that joins again takes a moment
 		gaps = s.status().Gaps
 		open := slices.ContainsFunc(gaps, func(g api.Gap) bool { return g.To == "" })
-		if len(gaps) < least || len(gaps) > most || open {
-			return fmt.Sprintf("got the gaps %+v, want %d to %d with an end", gaps, least, most)
+		if len(gaps) < minGaps || len(gaps) > maxGaps || open {
+			return fmt.Sprintf("got the gaps %+v, want %d to %d with an end", gaps, minGaps, maxGaps)
 		}
 		return ""
 	})

@@ -160,10 +160,10 @@ func judge(t testing.TB, l *load, brokers string, gaps []api.Gap, samples []samp
 // report fails the test with the problems, if there are any.
 func report(t testing.TB, problems []string) {
 	t.Helper()
-	const most = 20
+	const maxShown = 20
 	for i, problem := range problems {
-		if i == most {
-			t.Errorf("and %d more", len(problems)-most)
+		if i == maxShown {
+			t.Errorf("and %d more", len(problems)-maxShown)
 			return
 		}
 		t.Error(problem)

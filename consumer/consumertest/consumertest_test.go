@@ -138,11 +138,11 @@ func TestARevocationWaitsAndALossDoesNot(t *testing.T) {
 
 // A handler that ignores its context may still run when its partition comes back: the partition then waits for its end.
 func TestOneHandlerAtATimeWorksOnAPartition(t *testing.T) {
-	at, most, calls := 0, 0, 0
+	at, maxAtOnce, calls := 0, 0, 0
 	h := consumer.HandlerFunc(func(context.Context, []kafkasync.Message) error {
 		calls++
 		at++
-		most = max(most, at)
+		maxAtOnce = max(maxAtOnce, at)
 		<-time.After(time.Minute)
 		at--
 		return nil
@@ -164,8 +164,8 @@ func TestOneHandlerAtATimeWorksOnAPartition(t *testing.T) {
 			t.Errorf("got %+v, want it to wait no more", p)
 		}
 	})
-	if most != 1 || calls != 2 {
-		t.Errorf("got %d calls, %d of them at the same time, want 2 and 1", calls, most)
+	if maxAtOnce != 1 || calls != 2 {
+		t.Errorf("got %d calls, %d of them at the same time, want 2 and 1", calls, maxAtOnce)
 	}
 }
 

@@ -68,8 +68,8 @@ func TestABusyDatabaseIsReadInSmallPages(t *testing.T) {
 				end := w.run(t, nil)
 				defer end()
 				w.until(t, time.Minute, "the gap is closed", func() bool { return len(w.closed) == 1 })
-				if most := slices.Max(sizes[5:]); most > 200 {
-					t.Errorf("got pages of up to %d rows, whose rows take %v, want about 20 ms", most, time.Duration(most)*200*time.Microsecond)
+				if maxSeen := slices.Max(sizes[5:]); maxSeen > 200 {
+					t.Errorf("got pages of up to %d rows, whose rows take %v, want about 20 ms", maxSeen, time.Duration(maxSeen)*200*time.Microsecond)
 				}
 			})
 		})
@@ -184,7 +184,7 @@ func TestARefreshIsSpreadOverItsTime(t *testing.T) {
 		if got := w.came(); got < 10_001 || got > 12_001 {
 			t.Errorf("got %d messages in one round, want each row once", got)
 		}
-		most := 0
+		maxSeen := 0
 		for i, at := range w.times {
 			n := 0
 			for _, other := range w.times[i:] {
@@ -193,10 +193,10 @@ func TestARefreshIsSpreadOverItsTime(t *testing.T) {
 				}
 				n++
 			}
-			most = max(most, n)
+			maxSeen = max(maxSeen, n)
 		}
-		if most > 2001 {
-			t.Errorf("got %d rows within a twentieth of the time, want them spread evenly", most)
+		if maxSeen > 2001 {
+			t.Errorf("got %d rows within a twentieth of the time, want them spread evenly", maxSeen)
 		}
 	})
 }

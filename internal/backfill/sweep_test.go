@@ -80,8 +80,8 @@ func TestNoSweepFollowsTheLossOfMostRows(t *testing.T) {
 					if w.sweeps() != 0 || w.healed() || !strings.HasPrefix(waits.Error, left.says) || !strings.Contains(waits.Error, "kafkasync backfill start shop --table public.items") {
 						t.Fatalf("got %d sweeps and %+v, want none, and why", w.sweeps(), waits)
 					}
-					if got, most := w.came(), int(left.to-left.from+1)*4; got > most {
-						t.Errorf("got %d messages, want at most %d", got, most)
+					if got, maxWanted := w.came(), int(left.to-left.from+1)*4; got > maxWanted {
+						t.Errorf("got %d messages, want at most %d", got, maxWanted)
 					}
 					defer w.run(t, nil)()
 					change(t, w)
@@ -198,9 +198,9 @@ func TestATableThatIsBeingLoadedHasNoSweep(t *testing.T) {
 				end()
 				defer w.run(t, nil)()
 				w.until(t, 2*time.Hour, "the gap is closed", w.healed)
-				most := min(loads+2*time.Minute, time.Hour+time.Minute)
-				if took := time.Since(began); took > most || took < min(loads, time.Hour) {
-					t.Errorf("the sweep came after %s, want at most %s, and none while rows came", took, most)
+				maxWanted := min(loads+2*time.Minute, time.Hour+time.Minute)
+				if took := time.Since(began); took > maxWanted || took < min(loads, time.Hour) {
+					t.Errorf("the sweep came after %s, want at most %s, and none while rows came", took, maxWanted)
 				}
 				<-ended
 			})

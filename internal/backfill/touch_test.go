@@ -67,14 +67,14 @@ func TestTouchesThatNeverPauseLetALongLookupEnd(t *testing.T) {
 				w := newWorld(1500)
 				end := w.run(t, func(c *backfill.Config) { c.Rate = 1000 }) // so that it takes several turns
 				defer end()
-				most := 0
+				maxBackfills := 0
 				for range 30 { // 6 s
 					w.touch(t, where)
-					most = max(most, len(w.View().Backfills))
+					maxBackfills = max(maxBackfills, len(w.View().Backfills))
 					pass(200 * time.Millisecond)
 				}
-				if most != 2 {
-					t.Errorf("got %d backfills at once, want one that runs and one that collects", most)
+				if maxBackfills != 2 {
+					t.Errorf("got %d backfills at once, want one that runs and one that collects", maxBackfills)
 				}
 				w.mu.Lock()
 				defer w.mu.Unlock()

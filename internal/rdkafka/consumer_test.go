@@ -91,10 +91,10 @@ func assigned(t *testing.T, c *rdkafka.Consumer) []*rdkafka.Partition {
 }
 
 // take waits for records of a partition. It polls meanwhile, as the owner of a consumer must.
-func take(t *testing.T, c *rdkafka.Consumer, p *rdkafka.Partition, r *rdkafka.Records, most, size int) {
+func take(t *testing.T, c *rdkafka.Consumer, p *rdkafka.Partition, r *rdkafka.Records, maxRecords, size int) {
 	t.Helper()
 	for deadline := time.Now().Add(30 * time.Second); time.Now().Before(deadline); {
-		if err := p.Take(r, most, size); err != nil {
+		if err := p.Take(r, maxRecords, size); err != nil {
 			t.Fatal(err)
 		}
 		if r.Len() > 0 {

@@ -68,14 +68,14 @@ type prepared struct {
 type documents[C Conn] struct {
 	*Loader[C]
 
-	query source.Query
-	most  atomic.Int64 // keys for one statement; fewer than maxKeys after a timeout
+	query    source.Query
+	maxBatch atomic.Int64 // keys for one statement; fewer than maxKeys after a timeout
 }
 
 // Documents implements source.Loader.
 func (l *Loader[C]) Documents(q source.Query) source.Documents {
 	d := &documents[C]{Loader: l, query: q}
-	d.most.Store(maxKeys)
+	d.maxBatch.Store(maxKeys)
 	return d
 }
 
@@ -100,17 +100,17 @@ func (d *documents[C]) spelling() (source.Spelling, error) {
 }
 
 // Keys implements source.Documents.
-func (d *documents[C]) Keys(ctx context.Context, after string, most int) (keys []string, next string, err error) {
+func (d *documents[C]) Keys(ctx context.Context, after string, maxBatch int) (keys []string, next string, err error) {
 	spelling, err := d.spelling()
 	if err != nil {
 		return nil, "", err
 	}
 	err = d.use(ctx, func(ctx context.Context, k *link[C]) error {
-		progress, err := k.conn.Next(ctx, source.Page{Table: d.query.Table, After: after, Limit: most}, &k.values)
+		progress, err := k.conn.Next(ctx, source.Page{Table: d.query.Table, After: after, Limit: maxBatch}, &k.values)
 		if err != nil {
 			return err
 		}
-		if progress.More || progress.Read >= most {
+		if progress.More || progress.Read >= maxBatch {
 			next = progress.Last
 		}
 		var key []byte
@@ -150,10 +150,10 @@ func (d *documents[C]) Load(ctx context.Context, keys []string, each func(i int,
 	}
 	l := &load[C]{documents: d, spelling: spelling, keys: keys, each: each}
 	for from := 0; from < len(keys) && err == nil; {
-		most, began := d.most.Load(), time.Now()
-		to := min(from+int(most), len(keys))
-		if err = l.part(ctx, from, to); err == nil && to-from == int(most) && time.Since(began) < Timeout/4 {
-			d.most.CompareAndSwap(most, min(2*most, maxKeys))
+		maxBatch, began := d.maxBatch.Load(), time.Now()
+		to := min(from+int(maxBatch), len(keys))
+		if err = l.part(ctx, from, to); err == nil && to-from == int(maxBatch) && time.Since(began) < Timeout/4 {
+			d.maxBatch.CompareAndSwap(maxBatch, min(2*maxBatch, maxKeys))
 		}
 		from = to
 	}
@@ -183,7 +183,7 @@ func (l *load[C]) part(ctx context.Context, from, to int) error {
 		return nil
 	case half > 0:
 		if failed.Slow {
-			l.most.Store(int64(half))
+			l.maxBatch.Store(int64(half))
 		}
 		if err := l.part(ctx, from, from+half); err != nil {
 			return err

@@ -95,7 +95,7 @@ func TestAfterATimeoutFewerKeysAreLoadedAtOnceUntilThatIsFast(t *testing.T) {
 			t.Errorf("got %d documents, %v and %d timeouts, want 5000 after those of 1000, 500 and 500 keys", found, err, timeouts)
 		}
 		each = time.Microsecond
-		if _, _, err := count(t.Context(), d, 5000); err != nil || d.(*documents[*script]).most.Load() != maxKeys {
+		if _, _, err := count(t.Context(), d, 5000); err != nil || d.(*documents[*script]).maxBatch.Load() != maxKeys {
 			t.Errorf("got %v, or still fewer keys at once", err)
 		}
 	})

@@ -73,8 +73,8 @@ func TestEveryKeyIsReadInItsOrder(t *testing.T) {
 			if len(want) != 100 || !slices.Equal(got, want) {
 				t.Errorf("%s: got the rows %v, want %v", k.columns, got, want)
 			}
-			if most := 10 * len(want); inspected > most {
-				t.Errorf("%s: the server has looked at %d rows for %d pages, want at most %d", k.columns, inspected, len(want), most)
+			if maxInspected := 10 * len(want); inspected > maxInspected {
+				t.Errorf("%s: the server has looked at %d rows for %d pages, want at most %d", k.columns, inspected, len(want), maxInspected)
 			}
 		}
 	})

@@ -336,10 +336,10 @@ func TestAPublicationOfManyTablesIsMadeAndRemovedInSteps(t *testing.T) {
 	if err := s.create(t.Context(), r.conn, found); err != nil {
 		t.Fatal(err)
 	}
-	var published, most int
-	err = r.conn.QueryRow(t.Context(), "SELECT sum(n), max(n) FROM (SELECT count(*) AS n FROM pg_publication_rel GROUP BY xmin::text) AS transactions").Scan(&published, &most)
-	if err != nil || published != many || most != tablesAtOnce {
-		t.Errorf("got %d tables, up to %d in one transaction, %v; want %d, up to %d", published, most, err, many, tablesAtOnce)
+	var published, maxPerTransaction int
+	err = r.conn.QueryRow(t.Context(), "SELECT sum(n), max(n) FROM (SELECT count(*) AS n FROM pg_publication_rel GROUP BY xmin::text) AS transactions").Scan(&published, &maxPerTransaction)
+	if err != nil || published != many || maxPerTransaction != tablesAtOnce {
+		t.Errorf("got %d tables, up to %d in one transaction, %v; want %d, up to %d", published, maxPerTransaction, err, many, tablesAtOnce)
 	}
 	busy := connTo(t, r.cfg.URL, "BEGIN", "LOCK TABLE t1 IN SHARE UPDATE EXCLUSIVE MODE") // as VACUUM does
 	if err := s.thinOut(t.Context(), r.conn); err != nil {

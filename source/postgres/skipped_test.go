@@ -260,8 +260,8 @@ func TestNoPositionPassesASkippedRowBeforeItsGapIsStored(t *testing.T) {
 			t.Fatalf("got the position %s and the gaps %+v, want one of public.t that holds the row before %s", b.Pos, gaps, row)
 		}
 	}
-	if n, most := len(p.memory.Gaps()), int(time.Since(began)/time.Second)+1; n > most {
-		t.Errorf("got %d gaps, want at most one a second, so %d", n, most)
+	if n, maxGaps := len(p.memory.Gaps()), int(time.Since(began)/time.Second)+1; n > maxGaps {
+		t.Errorf("got %d gaps, want at most one a second, so %d", n, maxGaps)
 	}
 }
 

@@ -54,14 +54,14 @@ func (f Finder[C]) Find(ctx context.Context, table string, l *source.Lookup, row
 	if err != nil {
 		return fmt.Errorf("%w: %w", source.ErrLookupFailed, err)
 	}
-	for most := portionRows; len(rows) > 0; {
-		n := portion(rows, most)
+	for maxRows := portionRows; len(rows) > 0; {
+		n := portion(rows, maxRows)
 		var failure *LookupError
 		switch err := f.pages(ctx, Page{Table: table, Lookup: l, Rows: rows[:n]}, found); {
 		case err == nil:
 			rows = rows[n:]
-		case errors.As(err, &failure) && failure.Slow && n > 1 && most == portionRows:
-			most = max(1, n/16) // only once: if such small portions are too slow as well, a pass is cheaper
+		case errors.As(err, &failure) && failure.Slow && n > 1 && maxRows == portionRows:
+			maxRows = max(1, n/16) // only once: if such small portions are too slow as well, a pass is cheaper
 		default:
 			return err
 		}
@@ -95,10 +95,10 @@ func (f Finder[C]) pages(ctx context.Context, page Page, found func([][]source.V
 }
 
 // portion returns how many of the first rows go into one statement.
-func portion(rows [][]source.Value, most int) int {
+func portion(rows [][]source.Value, maxRows int) int {
 	size := 0
 	for n, row := range rows {
-		if n == most || size > portionBytes {
+		if n == maxRows || size > portionBytes {
 			return n
 		}
 		for _, v := range row {

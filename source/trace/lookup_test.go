@@ -204,14 +204,14 @@ func TestManyRowsAndManyKeysComeInBoundedBatches(t *testing.T) {
 type slowConn struct {
 	documents.Conn
 
-	most     int
+	maxRows  int
 	portions []int
 }
 
 func (*slowConn) Close() error { return nil }
 
 func (c *slowConn) Find(_ context.Context, page trace.Page) ([][]source.Value, string, error) {
-	if c.portions = append(c.portions, len(page.Rows)); len(page.Rows) > c.most {
+	if c.portions = append(c.portions, len(page.Rows)); len(page.Rows) > c.maxRows {
 		return nil, "", &trace.LookupError{Slow: true, Err: errors.New("timeout")}
 	}
 	return page.Rows, "", nil
@@ -219,8 +219,8 @@ func (c *slowConn) Find(_ context.Context, page trace.Page) ([][]source.Value, s
 
 func TestAfterATimeoutSmallerPortionsAreTriedOnce(t *testing.T) {
 	t.Parallel()
-	for most, want := range map[int]string{2: "33 keys, failed: false, 18 statements", 1: "0 keys, failed: true, 2 statements"} {
-		conn, keys := &slowConn{most: most}, 0
+	for maxRows, want := range map[int]string{2: "33 keys, failed: false, 18 statements", 1: "0 keys, failed: true, 2 statements"} {
+		conn, keys := &slowConn{maxRows: maxRows}, 0
 		finder := trace.Finder[*slowConn]{Loader: documents.New(documents.Database[*slowConn]{
 			Connect: func(context.Context, source.Position) (*slowConn, error) { return conn, nil },
 			Explain: func(err error) error { return err },

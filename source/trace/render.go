@@ -235,7 +235,7 @@ func (p *printer) from() string {
 }
 
 // selects prints the path. A join condition with OR becomes one SELECT for each alternative, since each needs another index.
-func (p *printer) selects(key []expr, most int) (all []string) {
+func (p *printer) selects(key []expr, maxVariants int) (all []string) {
 	outputs := make([]string, len(key))
 	for i, e := range key {
 		outputs[i] = p.expr(e) + " AS " + numbered("k", i)
@@ -244,7 +244,7 @@ func (p *printer) selects(key []expr, most int) (all []string) {
 	for _, term := range p.path.where {
 		alternatives := term.unwrap().split("or")
 		first := term.refs()
-		if len(variants)*len(alternatives) > most || term.hasSubquery() || !term.namesAny(func(it *item) bool { return it != first[0].item }) {
+		if len(variants)*len(alternatives) > maxVariants || term.hasSubquery() || !term.namesAny(func(it *item) bool { return it != first[0].item }) {
 			alternatives = []expr{term}
 		}
 		var next [][]expr

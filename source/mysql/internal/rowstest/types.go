@@ -56,7 +56,7 @@ func numberTypes() []Type {
 			)})
 		}
 	}
-	for _, i := range []struct{ name, least, most, unsigned string }{
+	for _, i := range []struct{ name, minValue, maxValue, unsigned string }{
 		{"tinyint", "-128", "127", "255"},
 		{"smallint", "-32768", "32767", "65535"},
 		{"mediumint", "-8388608", "8388607", "16777215"},
@@ -68,8 +68,8 @@ func numberTypes() []Type {
 			kind = source.BigInt
 		}
 		types = append(types,
-			Type{Name: i.name, Kind: kind, Values: printedSamples(i.least, i.most, "0", "-1")},
-			Type{Name: i.name + " unsigned", Kind: kind, Values: printedSamples("0", i.most, i.unsigned)})
+			Type{Name: i.name, Kind: kind, Values: printedSamples(i.minValue, i.maxValue, "0", "-1")},
+			Type{Name: i.name + " unsigned", Kind: kind, Values: printedSamples("0", i.maxValue, i.unsigned)})
 	}
 	return types
 }
