@@ -180,7 +180,7 @@ func TestNothingIsWrittenUnderASubjectThatWantsEncryption(t *testing.T) {
 	p := payloadOf(route.Avro, "t", words)
 	s, _ := Of(p)
 	for rule, want := range map[string]string{
-		`"kind":"TRANSFORM","mode":"WRITEREAD"`:                 `the registry rule "pii"`,
+		`"kind":"TRANSFORM","mode":"WRITEREAD"`:                 `the schema registry rule "pii"`,
 		`"kind":"TRANSFORM","mode":"WRITEREAD","disabled":true`: "two",
 		`"kind":"TRANSFORM","mode":"READ"`:                      "two",
 	} {
