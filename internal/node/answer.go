@@ -53,6 +53,6 @@ func (n *Node) answer(ctx context.Context, payload []byte) ([]byte, error) {
 			return has, nil
 		})
 	default:
-		return nil, fmt.Errorf("a request of kind %q is unknown to this version", q.Kind)
+		return nil, fmt.Errorf("this release does not support requests of kind %q", q.Kind)
 	}
 }

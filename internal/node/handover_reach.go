@@ -67,7 +67,7 @@ func (h *handover) checkReach(ctx context.Context, state raftstate.Status) bool 
 			return why
 		}
 		if lacks := mine.Objections(&r.Answer, waiting); len(lacks) > 0 {
-			return fmt.Sprintf("node %s does not reach %s", id, human.List(lacks))
+			return fmt.Sprintf("node %s cannot reach %s", id, human.List(lacks))
 		}
 		return ""
 	})

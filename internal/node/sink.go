@@ -50,8 +50,8 @@ func (s *stall) notify(err error) {
 	s.waiting = err != nil
 	switch {
 	case s.waiting:
-		s.log.Warn("the pipeline waits for Kafka", "err", err)
+		s.log.Warn("the pipeline is waiting for Kafka", "err", err)
 	case !s.closing:
-		s.log.Info("the pipeline no longer waits for Kafka")
+		s.log.Info("the pipeline is no longer waiting for Kafka")
 	}
 }

@@ -38,8 +38,8 @@ func TestAKafkaThatIsAwayIsLoggedOnceAndShownEachTime(t *testing.T) {
 			t.Errorf("after outage %d: got %d lines, want %d", outage, got, want)
 		}
 	}
-	want := `level=WARN msg="the pipeline waits for Kafka" err="acknowledged nothing for 1s"`
-	if strings.Count(said.String(), want) != 2 || strings.Count(said.String(), `level=INFO msg="the pipeline no longer waits for Kafka"`) != 2 {
+	want := `level=WARN msg="the pipeline is waiting for Kafka" err="acknowledged nothing for 1s"`
+	if strings.Count(said.String(), want) != 2 || strings.Count(said.String(), `level=INFO msg="the pipeline is no longer waiting for Kafka"`) != 2 {
 		t.Errorf("got %s, want a warning and an end for each outage", said.String())
 	}
 	notify(errors.New("unreachable"))

@@ -246,7 +246,8 @@ func (f *fill) sweepUnseen(ctx context.Context, version int64) error {
 	case known.MoreRefused && (known != answer.Record.Next || !known.Adopt):
 		return &kafkasync.Fault{
 			Class: kafkasync.Wait,
-			What: fmt.Sprintf("the deletion of stale documents is on hold, because it would also delete more than %d rejected documents",
+			What: fmt.Sprintf("stale documents are not deleted yet, because the previous versions of more than %d rejected documents "+
+				"would be deleted with them",
 				record.MaxRefused),
 			Fix: "correct the query or the receiver; or, to delete the rejected documents too: kafkasync store rebuild " + f.store.cfg.Name,
 		}

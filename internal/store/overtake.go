@@ -130,7 +130,8 @@ func (f *fill) collect(ctx context.Context, _ *record.Answer, _ *record.Fill) er
 		return nil
 	})
 	if ctx.Err() == nil { // the store is only slower, and its consumer reports any trouble with Kafka
-		f.store.cfg.Logger.WarnContext(ctx, "the store cannot give small transactions priority for now, so they wait behind the backlog",
+		f.store.cfg.Logger.WarnContext(ctx, "the store is temporarily unable to apply small transactions ahead of its backlog; "+
+			"they are applied in order instead",
 			"err", err)
 		wait.For(ctx, collectFor)
 	}
@@ -159,7 +160,8 @@ func (f *fill) overtake(ctx context.Context, batch []kafkasync.Message, docs []D
 			}
 			taken, arrived := f.edits.take(last.Partition, last.Offset, docs)
 			if err := f.writeEdits(ctx, taken); err != nil {
-				f.store.cfg.Logger.DebugContext(ctx, "small transactions could not be given priority, so they wait behind the backlog", "err", err)
+				f.store.cfg.Logger.DebugContext(ctx, "small transactions could not be applied ahead of the backlog; "+
+					"they are applied in order instead", "err", err)
 			}
 			if !await(stopped, arrived) {
 				return

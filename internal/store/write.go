@@ -206,7 +206,7 @@ func (f *fill) loadInTurn(ctx context.Context, docs []Document, use func(loaded 
 		case err != nil:
 			return err
 		case age > maxAge:
-			return fmt.Errorf("a document was loaded %s ago and may be stale, so it is loaded again before it is written",
+			return fmt.Errorf("a document was loaded %s ago and may be stale, so it will be reloaded before it is written",
 				age.Round(time.Second))
 		case len(part) == int(maxDocs) && size < maxBytes/4:
 			maxDocs = min(maxKeys, 2*maxDocs)
@@ -306,7 +306,8 @@ func (f *fill) noteRefusals(ctx context.Context, docs []Document, refused map[st
 		return nil
 	}
 	if len(e.Refused) > 0 {
-		f.store.cfg.Logger.WarnContext(ctx, "documents are rejected", "fill", f.name, "count", len(refused), "id", e.Refused[0].ID, "why", e.Refused[0].Why)
+		f.store.cfg.Logger.WarnContext(ctx, "documents "+
+			"were rejected", "fill", f.name, "count", len(refused), "id", e.Refused[0].ID, "why", e.Refused[0].Why)
 	}
 	return f.store.tell(ctx, e)
 }

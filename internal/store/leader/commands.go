@@ -134,7 +134,8 @@ func (o *storeCommand) adopt(ctx context.Context) (api.Result, error) {
 		return api.Result{}, api.Refuse(api.Conflict, "store "+o.Store+" has no new index to switch to", "", "'kafkasync store list' shows "+
 			"the state of the store")
 	}
-	text := fmt.Sprintf("Once the new index of store %s is complete, searches switch to the new index, regardless of document counts. "+
+	text := fmt.Sprintf("Once the new index of store %s is complete, searches switch to the new index, "+
+		"regardless of how many documents it has. "+
 		"If an existing index has the same name as the store's alias (the index setting), that index is deleted.", o.Store)
 	return o.done(ctx, text, func(r *record.Record) {
 		if r.Next != nil {
@@ -156,8 +157,8 @@ func (o *storeCommand) drop(ctx context.Context) (api.Result, error) {
 	if !o.DryRun {
 		o.endFills(ctx, fills)
 	}
-	text := fmt.Sprintf("The cluster drops store %s and deletes its consumer groups. Its documents remain (%s) and are no longer updated: "+
-		"delete them if they are not needed.", o.Store, o.known.Newest().Definition.Place)
+	text := fmt.Sprintf("The cluster drops store %s and deletes its consumer groups. The store's documents remain (%s), "+
+		"but are no longer updated. Delete them if they are not needed.", o.Store, o.known.Newest().Definition.Place)
 	return o.done(ctx, text, func(r *record.Record) { *r = record.Record{} })
 }
 

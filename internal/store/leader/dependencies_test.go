@@ -64,5 +64,5 @@ func TestAServedFillWithoutDependenciesIsNotWell(t *testing.T) {
 	w.newest("1", "query")
 	w.edit(func(r *record.Record) { r.Served, r.Next = r.Next, nil })
 	w.hears(record.Report{Process: "1", Definition: fileWith("query"), Ready: true, Derives: true})
-	w.says("does not track the other tables of the store's query yet")
+	w.says("does not track the joined tables of the store's query yet")
 }

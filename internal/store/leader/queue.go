@@ -28,6 +28,6 @@ func unseenDeletes(f *record.Fill, repairs []api.Repair, now time.Time) []kafkas
 	}
 	return []kafkasync.Fault{{
 		What: what, Risk: "the stream's consumers keep the deleted rows",
-		Fix: "find the rows that the table no longer has, and delete them from the consumers' data; this warning ends after a day",
+		Fix: "find the rows that no longer exist in the table, and delete them from the consumers' data; this warning disappears after a day",
 	}}
 }

@@ -255,7 +255,7 @@ func (w *waiter) lookedUp(ctx context.Context, m *supervisor.Pipeline, table str
 
 // result names what a complete wait does not cover.
 func (w *waiter) result() api.Result {
-	result := api.Result{Done: true, Text: "Store " + w.name + " has everything that was committed before the call."}
+	result := api.Result{Done: true, Text: "Store " + w.name + " has applied all changes that were committed before this command."}
 	known, err := recordOf(w.records.Stores()[w.name])
 	f := known.Served
 	if err != nil || f == nil {

@@ -58,7 +58,8 @@ func (x *Index) write(ctx context.Context, fill string, docs []store.Document, r
 		case isID(doc.ID):
 			body = appendDocument(body, doc)
 		case doc.Body != nil:
-			refused[doc.ID] = fmt.Errorf("the document's id has %d bytes, and the search engine accepts 1 to %d", len(doc.ID), maxIDBytes)
+			refused[doc.ID] = fmt.Errorf("the document's id is %d bytes long, "+
+				"but the search engine accepts only 1 to %d bytes", len(doc.ID), maxIDBytes)
 		}
 	}
 	if len(body) == 0 {

@@ -25,7 +25,7 @@ func (o *Store) define(parts Parts) (err error) {
 	kind, _ := targets.Find(o.Store.Target.Kind) // the parser accepts no other kind
 	if kind.IDsOnly && o.Router.Formatted(o.Table) {
 		return &kafkasync.Fault{
-			What: "the rule of " + o.Table + " sets format, but the consumers of " + kind.Name + " read plain JSON",
+			What: "the table rule for " + o.Table + " sets format, but the consumers of " + kind.Name + " read plain JSON",
 			Fix:  "add a second pipeline that publishes the table to another topic without format, and use that pipeline for the store",
 		}
 	}
@@ -60,7 +60,7 @@ func topicOf(router *route.Router, table string) (string, error) {
 		}
 	}
 	return "", errors.Join(err, &kafkasync.Fault{
-		What: "no rule publishes the table " + table, Fix: "remove skip: true or publish: false from the table's rule, " +
-			"or add an earlier rule: - match: " + table,
+		What: "no table rule publishes " + table, Fix: "remove skip: true or publish: false from the table's rule, " +
+			"or add this rule above the other table rules: - match: " + table,
 	})
 }

@@ -26,7 +26,7 @@ stores:
 		t.Fatal(err)
 	}
 	opened, err := Open(cfg, slog.New(slog.DiscardHandler))
-	if len(opened.All) != 1 || !strings.Contains(fmt.Sprint(err), "the rule of public.a sets format") {
+	if len(opened.All) != 1 || !strings.Contains(fmt.Sprint(err), "the table rule for public.a sets format") {
 		t.Errorf("got %d stores and %v, want one, and the other refused for its format", len(opened.All), err)
 	}
 	defer opened.Close(t.Context())
