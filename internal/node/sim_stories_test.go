@@ -21,7 +21,6 @@ func TestALostSlotHealsAfterAMinute(t *testing.T) {
 			s.t.Errorf("got the slot given up after %s, want a minute for a failover to bring it back", took)
 		}
 		s.converges(time.Minute)
-		s.insert(1) // a log in memory has no heartbeat, which would end the lag
 		s.await(time.Minute, "all to be well", healthy)
 	})
 }

@@ -13,7 +13,6 @@ import (
 	"slices"
 	"strings"
 	"sync"
-	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -28,7 +27,6 @@ import (
 	"github.com/kafkasync/kafkasync/internal/status/health"
 	"github.com/kafkasync/kafkasync/sink"
 	"github.com/kafkasync/kafkasync/sink/kafka"
-	"github.com/kafkasync/kafkasync/sink/sinktest"
 	"github.com/kafkasync/kafkasync/source"
 	"github.com/kafkasync/kafkasync/source/sourcetest"
 )
@@ -53,11 +51,18 @@ const simToken = "token-of-the-simulation"
 func simulate(t *testing.T, options string, story func(s *simulation)) {
 	t.Helper()
 	synctest.Test(t, func(t *testing.T) {
-		s := &simulation{
-			t: t, dir: t.TempDir(), running: map[string]func() error{}, kafka: &simKafka{},
-			db: &simDatabase{Memory: sourcetest.NewMemory(100, nil).InSchema("public")},
-		}
-		s.config = `
+		s := newSimulation(t, "tables: [{match: public.*, delay: 0}]\n    "+options)
+		defer s.close()
+		s.start("a", "b", "c")
+		s.awaitCluster()
+		story(s)
+	})
+}
+
+// newSimulation starts nothing. keys are those of the pipeline shop besides its source.
+func newSimulation(t *testing.T, keys string) *simulation {
+	s := &simulation{t: t, dir: t.TempDir(), running: map[string]func() error{}, kafka: newSimKafka(), db: newSimDatabase()}
+	s.config = `
 kafka: {brokers: ["kafka:9092"]}
 http: {token: ` + simToken + `}
 cluster:
@@ -68,19 +73,19 @@ cluster:
 pipelines:
   - name: shop
     source: {postgres: {url: "postgres://cdc@db/shop"}}
-    tables: [{match: public.*, delay: 0}]
-    ` + options
-		// The sweep of a table that is empty after a loss waits for an hour.
-		s.insert(1)
-		s.db.Commit(sourcetest.Tx{{Kind: sourcetest.Insert, Row: sourcetest.Line(1, 1, "a line")}})
-		defer s.close()
-		s.start("a", "b", "c")
-		s.await(time.Minute, "three voters and a pipeline that streams", func(status api.Status) bool {
-			votes := func(n api.Node) bool { return n.Role == "leader" || n.Role == "follower" }
-			nodes := status.Cluster.Nodes
-			return streams(status) && len(nodes) == 3 && votes(nodes[0]) && votes(nodes[1]) && votes(nodes[2])
-		})
-		story(s)
+    ` + keys
+	// The sweep of a table that is empty after a loss waits for an hour.
+	s.insert(1)
+	s.db.Commit(sourcetest.Tx{{Kind: sourcetest.Insert, Row: sourcetest.Line(1, 1, "a line")}})
+	return s
+}
+
+func (s *simulation) awaitCluster() {
+	s.t.Helper()
+	s.await(time.Minute, "three voters and a pipeline that streams", func(status api.Status) bool {
+		votes := func(n api.Node) bool { return n.Role == "leader" || n.Role == "follower" }
+		nodes := status.Cluster.Nodes
+		return streams(status) && len(nodes) == 3 && votes(nodes[0]) && votes(nodes[1]) && votes(nodes[2])
 	})
 }
 
@@ -115,9 +120,9 @@ func (s *simulation) parts(cfg *config.Config) node.Parts {
 		return s.db, nil
 	}
 	parts.OpenSink = func(ctx context.Context, _ kafka.Options, _ *pipeline.Status) (sink.Sink, error) {
-		return s.kafka.Open(ctx)
+		return s.kafka.openSink(ctx)
 	}
-	parts.ReachKafka, parts.Groups = s.kafka.reach, s.kafka
+	parts.ReachKafka, parts.Groups, parts.StoreGroups = s.kafka.reach, s.kafka, s.kafka
 	parts.CheckWriters = func(context.Context, []kafka.Topic) []kafkasync.Finding { return nil }
 	parts.ListenHTTP = func(ctx context.Context) (net.Listener, error) { return s.network.Listen(ctx, cfg.NodeID+":7480") }
 	parts.Raft.NewListener, parts.Raft.Dial = s.network.Listen, s.network.Dialer(cfg.NodeID)
@@ -250,54 +255,20 @@ func (s *simulation) converges(timeout time.Duration) {
 // loseSlot drops the replication slot, and then writes rows that only a backfill can publish.
 func (s *simulation) loseSlot() {
 	s.t.Helper()
+	s.loseSlotBefore(func() { s.insert(3) })
+}
+
+func (s *simulation) loseSlotBefore(write func()) {
+	s.t.Helper()
 	s.db.Disconnect()
 	if err := s.db.Release(s.t.Context()); err != nil {
 		s.t.Fatal(err)
 	}
-	s.insert(3)
+	write()
 	s.await(10*time.Second, "the loss", func(status api.Status) bool {
 		return strings.Contains(status.Pipelines[0].Error, "the slot does not exist")
 	})
 }
-
-// simDatabase is a healthy server around a log in memory. No story here has a store or a touch, so the embedded Source is never called.
-type simDatabase struct {
-	*sourcetest.Memory
-	unused
-}
-
-type unused struct{ database.Source }
-
-func (*simDatabase) Tables() []string                                      { return []string{"public.items", "public.order_lines"} }
-func (*simDatabase) Reach(context.Context) error                           { return nil }
-func (*simDatabase) Uncovered() map[string]error                           { return nil }
-func (*simDatabase) RetainedBytes() int64                                  { return 0 }
-func (*simDatabase) KeepWritable(context.Context, source.Position) error   { return nil }
-func (*simDatabase) RequireOwnSlot(context.Context, source.Position) error { return nil }
-func (*simDatabase) Outdated(context.Context) ([]string, error)            { return nil, nil }
-
-func (*simDatabase) Guard(context.Context, source.Position, time.Time) (source.Kept, error) {
-	return source.Kept{Bytes: -1}, nil
-}
-
-// simKafka is a Kafka without consumer groups.
-type simKafka struct {
-	sinktest.Memory
-
-	unreachable atomic.Bool // for the probe before a recovery
-}
-
-func (k *simKafka) reach(context.Context) error {
-	if k.unreachable.Load() {
-		return &kafkasync.Fault{Class: kafkasync.Wait, What: "Kafka is unreachable", Unreachable: true}
-	}
-	return nil
-}
-
-func (*simKafka) Find(context.Context, map[string]bool, func(string) bool) ([]kafka.Group, error) {
-	return nil, nil
-}
-func (*simKafka) Close() {}
 
 type lockedBuffer struct {
 	mu   sync.Mutex

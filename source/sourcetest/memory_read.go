@@ -6,6 +6,7 @@ import (
 	"maps"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/source"
@@ -50,9 +51,9 @@ func (r memoryReader) Blank(_ context.Context, table string, b *source.Batch) er
 	return nil
 }
 
-// read returns a row as a query does: without a transaction.
+// read returns a row as a query does: with the present time, and without a transaction.
 func (c *change) read(b *source.Batch) source.Change {
-	row := c.in(b, &transaction{}, 0)
+	row := c.in(b, &transaction{committed: time.Now()}, 0)
 	row.Place = ""
 	return row
 }
