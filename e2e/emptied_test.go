@@ -19,6 +19,9 @@ func TestAnEmptiedTableEmptiesNoStore(t *testing.T) {
 	t.Parallel()
 	for name, start := range origins() {
 		t.Run(name, func(t *testing.T) {
+			if name == "mariadb" { // its row estimate is queried like that of MySQL
+				tier.Set(t, tier.Soak) // in simulated time: TestAnEmptiedTableEmptiesTheStoreOnlyByOrder
+			}
 			t.Parallel() // each waits for the slot to come back, and until the program looks at the table again
 			const rows = 1500
 			p, topic := start(t), devtest.Topic(t)

@@ -15,6 +15,7 @@ import (
 	"github.com/kafkasync/kafkasync/internal/api"
 	"github.com/kafkasync/kafkasync/internal/devstack"
 	"github.com/kafkasync/kafkasync/internal/devstack/devtest"
+	"github.com/kafkasync/kafkasync/internal/tier"
 	"github.com/kafkasync/kafkasync/internal/wait"
 )
 
@@ -66,6 +67,7 @@ func ownCache(t *testing.T) (cache *goredis.Client, target string) {
 const productsRule = "- {match: %s.products, topic: '%s', delay: 0}"
 
 func TestAStoreFollowsAMaterializedViewAndSurvivesItsEmptying(t *testing.T) {
+	tier.Set(t, tier.Soak) // in simulated time: TestPassesFollowAMaterializedViewAndSurviveItsEmptying
 	t.Parallel()
 	db := postgresOrigin(t)
 	db.exec(`CREATE TABLE products (id BIGINT PRIMARY KEY, stock INT); INSERT INTO products SELECT n, 1 FROM generate_series(1, 200) n;
@@ -101,6 +103,7 @@ func TestAStoreFollowsAMaterializedViewAndSurvivesItsEmptying(t *testing.T) {
 }
 
 func TestAWrongWhereEmptiesNeitherRedisNorAReceiver(t *testing.T) {
+	tier.Set(t, tier.Soak) // in simulated time: TestAQueryThatShrinksIsHeldUntilAdopt
 	t.Parallel()
 	db := postgresOrigin(t)
 	db.exec("CREATE TABLE products (id BIGINT PRIMARY KEY, active BOOL); INSERT INTO products SELECT n, n > 1 FROM generate_series(1, 100) n")
@@ -214,6 +217,9 @@ func TestTheNewQueryFeedsTheSearchedIndexAfterARename(t *testing.T) {
 	t.Parallel()
 	for name, start := range origins() {
 		t.Run(name, func(t *testing.T) {
+			if name != "postgres" {
+				tier.Set(t, tier.Soak) // in simulated time: TestTheNewQueryFeedsTheCurrentIndexAfterARename
+			}
 			db := start(t)
 			db.exec("CREATE TABLE products (id BIGINT PRIMARY KEY, name VARCHAR(20)); INSERT INTO products VALUES (1, 'a'), (2, 'b'), (3, 'c')")
 			search := searchIndex{devtest.OpenSearch(t).URL(), strings.ToLower(devtest.Topic(t))}

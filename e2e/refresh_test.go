@@ -9,9 +9,11 @@ import (
 
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/internal/devstack/devtest"
+	"github.com/kafkasync/kafkasync/internal/tier"
 )
 
 func TestARefreshHealsWhatNoLogHas(t *testing.T) {
+	tier.Set(t, tier.Soak) // in simulated time: TestARefreshHealsChangesThatAreNotLogged
 	t.Parallel()
 	for name, start := range map[string]func(*testing.T) *origin{
 		"mysql":   func(t *testing.T) *origin { return mysqlOrigin(t, "mysql") },

@@ -21,6 +21,7 @@ import (
 	"github.com/kafkasync/kafkasync/internal/api"
 	"github.com/kafkasync/kafkasync/internal/devstack/devtest"
 	"github.com/kafkasync/kafkasync/internal/status/health"
+	"github.com/kafkasync/kafkasync/internal/tier"
 	"github.com/kafkasync/kafkasync/sink/kafka"
 )
 
@@ -270,6 +271,7 @@ func (s *searchShop) isDropped() {
 
 // At a first start the pipeline sends all rows anyway. A store that ordered them once more would load each of them twice.
 func TestTheFirstFillOfAStoreNeedsNoBackfillOfItsOwn(t *testing.T) {
+	tier.Set(t, tier.Soak) // in simulated time: TestTheInitialLoadNeedsNoBackfillOfItsOwn
 	t.Parallel()
 	s := newSearchShop(t)
 	s.plain = strings.Replace(s.plain, "backfill: all", "backfill: all\n    backfill_rate: 1", 1)
