@@ -42,7 +42,7 @@ func newPipelineCommand(do, short, long string, request any) *cobra.Command {
 func newPipelineDrop() *cobra.Command {
 	return confirmed(&cobra.Command{
 		Use:   "drop PIPELINE",
-		Short: "Remove a pipeline's slot and publication, and forget its position",
+		Short: "Drop a pipeline's replication slot, publication and saved position",
 		Long: `Stops a pipeline and, on Postgres, drops its replication slot and publication, which
 releases the retained WAL. The cluster deletes the pipeline's saved position, its list of
 captured tables and its gaps (missed changes). Topics, messages and consumers are not
@@ -70,7 +70,7 @@ func newTable() *cobra.Command {
 func newTableForget() *cobra.Command {
 	return confirmed(&cobra.Command{
 		Use:   "forget PIPELINE TABLE",
-		Short: "Forget a table that no rule captures any more",
+		Short: "Forget a table that the config file no longer captures",
 		Long: `Removes a table from the pipeline's list of captured tables, and deletes the record of
 its gaps (missed changes). If a table rule in the config file still matches the table,
 the command is rejected. Remove the rule and restart the node first.

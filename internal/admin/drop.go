@@ -25,8 +25,8 @@ func (op *Operator) dropRemoved(ctx context.Context, o api.Drop, p raftstate.Pip
 	}
 	heir := op.heirOf(p)
 	if o.DryRun {
-		removed := "If another pipeline in the config file uses the same server, the dropped pipeline's slot and publication will be " +
-			"removed. The publication is kept if another program may be using it."
+		removed := "The pipeline's slot and publication will be removed if they are on a server that the config file still " +
+			"uses. The publication is kept if another program may be using it."
 		if heir != "" {
 			removed = fmt.Sprintf("The slot and the publication are kept, because pipeline %s reads the slot.", heir)
 		}

@@ -200,7 +200,7 @@ func (op *Operator) setPosition(ctx context.Context, o api.SetPosition) (api.Res
 			return l.Commit(ctx, to)
 		}
 		result.Text = fmt.Sprintf("Pipeline %s resumes at %s. Changes%s before that position are not published.", m.Name, to, afterText(from))
-		if err := l.Skip(ctx, to, "the position was set by hand"); err != nil {
+		if err := l.Skip(ctx, to, "an operator moved the pipeline's position forward"); err != nil {
 			return err
 		}
 		result.Gaps = op.newGaps(m.Name, before)

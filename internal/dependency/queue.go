@@ -77,7 +77,7 @@ func (q *queue) add(l *lane, commit source.Commit, inputs []source.Value) {
 		return
 	}
 	if !l.suspendedUntil.IsZero() && time.Now().Before(l.suspendedUntil) {
-		q.request(l.to, commit, l.table, "has changed, and the lookup of the affected documents fails")
+		q.request(l.to, commit, l.table, "has changed, and the query that finds the affected documents failed recently")
 		return
 	}
 	if l.open == nil || len(l.open.rows) >= maxRows || len(l.open.commits) >= maxCommits {

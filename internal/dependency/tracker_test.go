@@ -117,7 +117,7 @@ func TestASingleEditOvertakesABulkChange(t *testing.T) {
 }
 
 func TestALookupHoldsTheCheckpointUntilItIsPublishedOrAPassIsStored(t *testing.T) {
-	const late = "the lookup of the documents affected by public.categories took longer than 1m0s @y"
+	const late = "finding the documents affected by a change to public.categories took longer than 1m0s @y"
 	for _, tt := range []struct {
 		name         string
 		lastError    func(r *rig)

@@ -95,7 +95,8 @@ func (w *worker) requestPass(ctx context.Context, j *job, why string) error {
 func (w *worker) lookUp(ctx context.Context, j *job) error {
 	l := j.lane
 	if !time.Now().Before(j.expires()) {
-		return w.requestPass(ctx, w.queue.seal(l), "the lookup of the documents affected by "+l.table+" took longer than "+maxWait.String())
+		return w.requestPass(ctx, w.queue.seal(l),
+			"finding the documents affected by a change to "+l.table+" took longer than "+maxWait.String())
 	}
 	took, err := w.find(ctx, j)
 	switch {
@@ -117,7 +118,7 @@ func (w *worker) lookUp(ctx context.Context, j *job) error {
 		return nil
 	}
 	w.queue.suspend(l)
-	return w.requestPass(ctx, w.queue.seal(l), "the lookup of the documents affected by "+l.table+" has failed")
+	return w.requestPass(ctx, w.queue.seal(l), "the query that finds the documents affected by a change to "+l.table+" failed")
 }
 
 // find publishes the messages of the documents that the rows of a job are part of. took is the time that the database has needed.

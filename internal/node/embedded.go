@@ -14,7 +14,7 @@ func withEmptyBroker(run func(context.Context, pipeline.Lease) error) func(conte
 	return func(ctx context.Context, lease pipeline.Lease) error {
 		if !forgotten && len(lease.Topics()) > 0 {
 			if err := lease.KeepTopics(ctx, pipeline.WithoutAcknowledged(lease.Topics())); err != nil {
-				return fmt.Errorf("clearing the state about the previous embedded broker's topics: %w", err)
+				return fmt.Errorf("clearing the saved topic offsets after a restart of the embedded broker: %w", err)
 			}
 		}
 		forgotten = true

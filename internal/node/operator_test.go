@@ -207,7 +207,7 @@ func TestAPositionIsSetByHand(t *testing.T) {
 	from := string(w.breakDown(t, "slow"))
 	w.write(t, 3, false)
 	on := w.command(t, api.SetPosition{Pipeline: "shop", Position: "memory:3"})
-	if want := gapsOf(from, "memory:3", "the position was set by hand"); !on.Done || !reflect.DeepEqual(on.Gaps, want) {
+	if want := gapsOf(from, "memory:3", "an operator moved the pipeline's position forward"); !on.Done || !reflect.DeepEqual(on.Gaps, want) {
 		t.Errorf("got %+v, want the gaps %+v", on, want)
 	}
 	w.until(t, pipeline.Stopped)

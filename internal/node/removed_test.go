@@ -27,7 +27,7 @@ func TestARenamedPipelineHasAGapFromWhereTheOldOneEndedAndTheOldOneIsNamedUntilI
 	w.until(t, pipeline.Streaming)
 	w.write(t, 3, true)
 
-	const cause = "pipeline shop, which published it, was renamed or taken out of the file"
+	const cause = "the table's previous pipeline, shop, was renamed or removed from the config file"
 	want := []source.Gap{
 		{Table: sourcetest.Items, From: "memory:1", To: "memory:2", Cause: cause},
 		{Table: sourcetest.Lines, From: "memory:1", To: "memory:2", Cause: cause},

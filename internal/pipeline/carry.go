@@ -58,8 +58,8 @@ func (p *Pipeline) carry(ctx context.Context, lease *runLease, from source.Posit
 	start(func() error { return topics.watch(ctx, p.cfg.CheckTopicsEvery) })
 	// Lookups have an outlet of their own, so that they do not wait behind the pages of a backfill.
 	backfills, lookups := p.newOutlet(lease, publish, end), p.newOutlet(lease, publish, end)
-	defer p.close("sink of the outlet", backfills)
-	defer p.close("sink of the lookups", lookups)
+	defer p.close("Kafka producer for backfills", backfills)
+	defer p.close("Kafka producer for changes to joined tables", lookups)
 	start(func() error { return p.cfg.Dependents.Run(ctx, lookups) })
 	if p.cfg.Beside != nil {
 		start(func() error { return p.cfg.Beside(ctx, backfills) })

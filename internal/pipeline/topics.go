@@ -88,7 +88,9 @@ func (m *topicMemory) compareRoutes(ctx context.Context) error {
 			m.log.InfoContext(ctx, "a table's topic has changed; recording a gap (missed changes), "+
 				"because the new topic lacks the table's existing rows",
 				"table", table, "topic", routes[table], "before", was)
-			gaps = append(gaps, source.Gap{Table: table, To: m.lease.Position(), Cause: "it has the topic " + routes[table] + " now, which lacks its rows"})
+			gaps = append(gaps, source.Gap{
+				Table: table, To: m.lease.Position(), Cause: "the table's new topic " + routes[table] + " lacks the existing rows",
+			})
 		}
 	}
 	if len(gaps) == 0 {
@@ -252,7 +254,7 @@ func (m *topicMemory) keep(ctx context.Context) error {
 // lossOf returns what a topic has lost, as the end and the cause of a gap; "" if nothing. Retention moves only the beginning of a log.
 func lossOf(was, is sink.Topic) (to source.Position, cause string) {
 	if replaced(was, is) {
-		return source.Position(is.ID), fmt.Sprintf("Kafka has another topic %s than before: what it had acknowledged is gone", is.Name)
+		return source.Position(is.ID), fmt.Sprintf("topic %s was deleted and recreated, so its earlier messages are lost", is.Name)
 	}
 	for p, end := range was.Ends {
 		now := int64(0) // of a partition that is gone
@@ -264,7 +266,7 @@ func lossOf(was, is sink.Topic) (to source.Position, cause string) {
 				end = ^end
 			}
 			return source.Position(fmt.Sprintf("%d@%d/%d", p, now, end)),
-				fmt.Sprintf("Kafka has lost the end of partition %d of the topic %s, which it had acknowledged up to offset %d", p, is.Name, end)
+				fmt.Sprintf("Kafka lost the newest messages in partition %d of topic %s, after acknowledging them up to offset %d", p, is.Name, end)
 		}
 	}
 	return "", ""

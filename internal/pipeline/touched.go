@@ -72,7 +72,9 @@ func (t *touchedRows) store(ctx context.Context, at source.Position) error {
 			tables = append(tables, l.Table)
 		}
 		for _, table := range tables {
-			missed = append(missed, source.Gap{Table: table, To: at, Cause: "changes of other tables that touch it"})
+			missed = append(missed, source.Gap{
+				Table: table, To: at, Cause: "a related table changed, and the affected rows could not be looked up (touches)",
+			})
 		}
 	}
 	if len(missed) == 0 {
@@ -140,7 +142,9 @@ func (l *runLease) cover(ctx context.Context, covered []source.Coverage, gaps []
 		}
 		for _, table := range l.router.Touched(g.Table) {
 			if covers(covered, table) {
-				add(source.Gap{Table: table, From: g.From, To: g.To, Cause: "a gap of " + g.Table + ", which touches it"})
+				add(source.Gap{
+					Table: table, From: g.From, To: g.To, Cause: "changes to the related table " + g.Table + " were missed (touches)",
+				})
 			}
 		}
 	}

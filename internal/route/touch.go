@@ -247,7 +247,7 @@ func (r *Router) indirect(t *Touch, own, parent source.Description) (why, fix st
 	for _, name := range key {
 		at := slices.IndexFunc(t.Columns, func(c Column) bool { return c.Name == name })
 		if at < 0 {
-			return fmt.Sprintf("the touches setting provides no value for column %s, which is part of the messages of %s",
+			return fmt.Sprintf("the touches setting provides no value for column %s, which every message of %s must contain",
 				name, t.Table), "add the column under touches:, if the changed table has a matching column"
 		}
 		if from := t.Columns[at].Source; !own.Forms[from].Printed(parent.Forms[name]) {

@@ -147,7 +147,7 @@ func (f *fill) follow(ctx context.Context, _ *record.Answer, known *record.Fill)
 		return err
 	}
 	if len(lags) > 0 && !slices.ContainsFunc(lags, func(l consumer.PartitionLag) bool { return l.Done >= 0 }) {
-		if err := f.outdate(ctx, "Kafka has forgotten how far it had read"); err != nil {
+		if err := f.outdate(ctx, "Kafka no longer has the store's committed offsets"); err != nil {
 			return err
 		}
 	}
@@ -156,7 +156,7 @@ func (f *fill) follow(ctx context.Context, _ *record.Answer, known *record.Fill)
 		if gap.From == gap.To { // Kafka has lost the messages, and the pipeline sends all rows again by itself
 			return nil
 		}
-		return f.outdate(ctx, "it was away for longer than Kafka keeps its messages")
+		return f.outdate(ctx, "Kafka deleted messages before the store had read them")
 	}
 	c, err := f.store.cfg.Client.NewConsumer(cfg)
 	if err != nil {

@@ -68,7 +68,7 @@ func (f *fill) runPass(ctx context.Context, passes *record.Passes) error {
 		if current.Walked {
 			// A listing has no stored cursor. If it started over after each deployment, a large store would never get another walk.
 			end := &record.PassEvent{ID: current.ID, Progress: &current.PassProgress, Ended: true}
-			return f.store.tell(ctx, record.Event{Fill: f.name, Pass: end, RequestPass: "a restart interrupted the last pass"})
+			return f.store.tell(ctx, record.Event{Fill: f.name, Pass: end, RequestPass: "a restart interrupted the previous reconciliation"})
 		}
 		f.pass = newPass(f, passes, count)
 	}

@@ -109,7 +109,7 @@ type Switch interface {
 }
 
 // ErrLost says that a target no longer has all that was written to a fill. The store then begins a new fill.
-var ErrLost = errors.New("its documents were deleted, or restored from a backup")
+var ErrLost = errors.New("the store's documents were deleted or restored from a backup")
 
 // Document is a document to be written, or one to be deleted.
 type Document struct {

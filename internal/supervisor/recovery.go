@@ -140,7 +140,7 @@ func (r *renewal) renew(ctx context.Context, lease lossyLease, lost *source.Lost
 		}
 	}
 	now := time.Now().UTC()
-	began := "before this node led" // the log may have been lost while no node ran
+	began := "an unknown time" // the log may have been lost while no node ran
 	if intact := r.status.PublishedUntil(now); !intact.IsZero() {
 		began = intact.Format(time.DateTime)
 	}

@@ -71,7 +71,7 @@ func TestALossThatLastsIsGivenUp(t *testing.T) {
 		if took := time.Since(began); !errors.Is(err, errRenewed) || took != lossLasts {
 			t.Fatalf("got %v after %v, want that it went on after %v", err, took, lossLasts)
 		}
-		if len(lease.skipped) != 1 || !strings.HasPrefix(lease.skipped[0], "p9: the slot is gone (changes from before this node led to 2000-01-01 00:01:00 UTC)") || server.earlier != "p4" {
+		if len(lease.skipped) != 1 || !strings.HasPrefix(lease.skipped[0], "p9: the slot is gone (changes from an unknown time to 2000-01-01 00:01:00 UTC)") || server.earlier != "p4" {
 			t.Errorf("got %q, with a server that had %s, want one loss up to p9, with its time, on a server that had p4", lease.skipped, server.earlier)
 		}
 	})

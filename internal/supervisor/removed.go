@@ -65,7 +65,8 @@ func (l *replacementLease) missed(to source.Position) (gaps []source.Gap) {
 		for _, p := range l.removed {
 			if p.Position != "" && p.Position != to && slices.Contains(cluster.TableNames(p.Covered), c.Table) {
 				gaps = append(gaps, source.Gap{
-					Table: c.Table, From: p.Position, To: to, Cause: fmt.Sprintf("pipeline %s, which published it, was renamed or taken out of the file", p.Name),
+					Table: c.Table, From: p.Position, To: to,
+					Cause: fmt.Sprintf("the table's previous pipeline, %s, was renamed or removed from the config file", p.Name),
 				})
 			}
 		}

@@ -257,7 +257,7 @@ func desertedTopics(s *api.Status) (found []Problem) {
 		which = "the topics " + human.Joined(topics, 3)
 	}
 	return []Problem{{
-		What: "Consumers of " + which + " get no new messages", Detail: "kafkasync no longer publishes any table there",
+		What: "Consumers of " + which + " get no new messages", Detail: "the table was renamed, dropped or routed to a different topic",
 		Fix: "if the table was renamed, switch the consumers to the table's new topic, or add topic: " + topics[0] + " to the table's " +
 			"rule\nif the table was dropped, no action is needed",
 	}}

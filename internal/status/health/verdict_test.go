@@ -111,7 +111,7 @@ func TestVerdict(t *testing.T) {
 				{Topic: "old", DelayMS: 2000, Waiting: 1, Deserted: true},
 				{Topic: "new", DelayMS: 1000, Waiting: 1},
 				{Topic: "oldest", DelayMS: 1000, Deserted: true},
-			}}, "Consumers of topic old get no new messages: kafkasync no longer publishes any table there | if the table was renamed, switch the consumers to the table's new topic, " +
+			}}, "Consumers of topic old get no new messages: the table was renamed, dropped or routed to a different topic | if the table was renamed, switch the consumers to the table's new topic, " +
 				"or add topic: old to the table's rule\nif the table was dropped, no action is needed", 1, false,
 		},
 		{
