@@ -33,6 +33,6 @@ func (o *object) kafkaIAM(c *kafka.Config) {
 		return
 	}
 	if err := c.UseIAM(t.value, awsiam.New(t.value).KafkaToken); err != nil {
-		o.r.report(t.at, "kafka.config contradicts "+awsRegionKey+": "+err.Error(), "remove security.protocol and sasl.* from kafka.config")
+		o.r.report(t.at, "kafka.config conflicts with "+awsRegionKey+": "+err.Error(), "remove security.protocol and sasl.* from kafka.config")
 	}
 }

@@ -116,7 +116,7 @@ func (r *reader) node(f field, several bool, seen map[string]string) Node {
 			*a.on = address
 		}
 		t, _ := n.text(a.key)
-		r.unique(t, "address", f.path, seen)
+		r.unique(t, "address", join(f.path, a.key), seen)
 		if several && !reachable(address) {
 			r.report(t.at, fmt.Sprintf("%s is %s, which the other nodes cannot connect to", join(f.path, a.key), t.quoted),
 				"write a host and port that the other nodes can reach; set the listen address in "+a.listen)
@@ -128,7 +128,8 @@ func (r *reader) node(f field, several bool, seen map[string]string) Node {
 // unique reports an id or address that an earlier entry already has.
 func (r *reader) unique(t text, what, path string, seen map[string]string) {
 	if other, taken := seen[what+t.value]; taken {
-		r.report(t.at, fmt.Sprintf("%s has the same %s, %s, as %s", path, what, t.quoted, other), "give each node its own id and addresses")
+		r.report(t.at, fmt.Sprintf("%s has the same %s, %s, as %s", path, what, t.quoted, other),
+			"use each node id and each address only once")
 		return
 	}
 	seen[what+t.value] = path

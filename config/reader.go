@@ -105,7 +105,7 @@ func (r *reader) pairs(f field, known ...string) ([]field, bool) {
 		key := entries.Key().GetToken()
 		switch {
 		case !isText(entries.Key()):
-			r.report(key, "this key of "+named(f.path)+" is not a name", "write plain text before the colon; << and ? are not supported")
+			r.report(key, "this key of "+named(f.path)+" is not plain text", "write plain text before the colon; << and ? are not supported")
 		case seen[key.Value]:
 			r.report(key, fmt.Sprintf("the key %q appears twice in %s", key.Value, named(f.path)), "remove one of the two")
 		default:

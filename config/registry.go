@@ -51,7 +51,7 @@ func (r *reader) format(o *object, one *routed) {
 		return
 	}
 	if f, ok := o.get("avro_unions"); ok && name != route.Avro {
-		r.report(f.key, f.path+" has an effect only on Avro", "remove avro_unions, or write format: avro")
+		r.report(f.key, f.path+" has no effect without format: avro", "remove avro_unions, or write format: avro")
 	}
 	if name == "" || name == "json" {
 		for _, key := range []string{"subject", "schema_id"} {

@@ -32,7 +32,7 @@ func TestAvroUnionsAreOnlyForAvro(t *testing.T) {
 	c := mustParse(t, registry+withRules("{match: public.a, format: avro, avro_unions: nullable}"))
 	expect(t, "format", c.Pipelines[0].Rules[0].Format, route.Format{Name: route.Avro, Nullable: true})
 	_, err := config.Parse("kafkasync.yaml", []byte(registry+withRules("{match: public.a, format: protobuf, avro_unions: nullable}")), env())
-	if got := fmt.Sprint(err); !strings.Contains(got, "has an effect only on Avro") {
+	if got := fmt.Sprint(err); !strings.Contains(got, "has no effect without format: avro") {
 		t.Errorf("got %s, want that the key needs Avro", got)
 	}
 }

@@ -219,7 +219,7 @@ func (r *reader) touches(o *object, one *routed) {
 	}
 	entries, _ := r.list(f, touchFix)
 	if len(entries) > route.MaxTouches {
-		r.report(f.at(), fmt.Sprintf("%s has %d entries", f.path, len(entries)), fmt.Sprintf("write at most %d", route.MaxTouches))
+		r.report(f.at(), fmt.Sprintf("%s has %d entries", f.path, len(entries)), fmt.Sprintf("list at most %d related tables", route.MaxTouches))
 	}
 	for _, entry := range entries {
 		if node, _ := r.resolve(entry.node); node != nil {

@@ -100,7 +100,7 @@ func (r *reader) checkReached(earlier []routed, one routed) {
 			continue
 		}
 		if !one.badMatch && !before.badMatch && route.Covers(before.rule.Match, one.rule.Match) {
-			r.report(one.match.at, fmt.Sprintf("%s is never reached: %s matches the same tables first", one.path, before.path),
+			r.report(one.match.at, fmt.Sprintf("the rule %s never applies: %s matches the same tables first", one.path, before.path),
 				"move the more specific rule up, or remove one of the rules")
 			return
 		}

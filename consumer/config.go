@@ -185,7 +185,7 @@ func (c Config) validate() error {
 		wrong("Drain is %s, want a duration above 0", c.Drain)
 	}
 	if err := rdkafka.CheckTokenProperties(c.Kafka); c.Token != nil && err != nil {
-		wrong("Token is set, so in Config.Kafka %w", err)
+		wrong("Token is set, which conflicts with Config.Kafka: %w", err)
 	}
 	reserved := reservedProperties()
 	for _, name := range slices.Sorted(maps.Keys(c.Kafka)) {

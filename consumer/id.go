@@ -138,7 +138,7 @@ func readBytes(into reflect.Value, s string) error {
 		return errors.New("want hexadecimal digits")
 	}
 	if len(b) != into.Len() {
-		return fmt.Errorf("the value has %d bytes", len(b))
+		return fmt.Errorf("the value has %d bytes, want %d", len(b), into.Len())
 	}
 	reflect.Copy(into, reflect.ValueOf(b))
 	return nil

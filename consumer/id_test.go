@@ -88,7 +88,7 @@ func TestWhatIsNoSuchIDSaysSo(t *testing.T) {
 		{"a fraction", id[int64](payload("1.5", `{"id":1.5}`)), "which is not a valid int64"},
 		{"null", id[int64](payload("", `{"id":null}`)), "column id is null"},
 		{"not a number", id[float64](payload("NaN", `{"f":"NaN"}`)), "NaN cannot be an id"},
-		{"bytes", id[[2]byte](payload("00", `{"b":"00"}`)), "the value has 1 bytes"},
+		{"bytes", id[[2]byte](payload("00", `{"b":"00"}`)), "the value has 1 bytes, want 2"},
 		{"no hex", id[[2]byte](payload("zz", `{"b":"zz"}`)), "want hexadecimal digits"},
 		{"composite as one", id[int64](payload(`["acme",7]`, `{"tenant_id":"acme","line":7}`)), "use a struct as the id type of a composite key"},
 		{"a column that is missing", id[composite](payload("7", `{"line":7}`)), `has no column tenant_id`},

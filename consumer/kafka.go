@@ -220,7 +220,7 @@ func (s *kafkaSender) try(ctx context.Context, letters []broker.Letter) (used *p
 	s.mu.RLock()
 	defer s.mu.RUnlock()
 	if s.closed {
-		return nil, errors.New("the consumer has ended")
+		return nil, errors.New("the consumer has stopped")
 	}
 	if err = s.producer.send(ctx, s.topic, letters); err != nil {
 		if fatal := s.producer.GetFatalError(); fatal != nil {

@@ -50,7 +50,7 @@ func (c Config) loadOffset(ctx context.Context, at rdkafka.PartitionKey) (Stored
 	defer cancel()
 	stored, err := c.LoadOffset(ctx, at.Topic, at.Number)
 	if err == nil && stored.Offset < 0 {
-		err = fmt.Errorf("got the offset %d, want the zero value of StoredOffset if no offset is stored", stored.Offset)
+		err = fmt.Errorf("the offset %d is negative: if no offset is stored, return the zero value of StoredOffset", stored.Offset)
 	}
 	if err != nil {
 		return stored, &kafkasync.Fault{

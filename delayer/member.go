@@ -95,7 +95,7 @@ func (m *member) run(ctx context.Context) error {
 }
 
 // errPublishing ends a member whose publisher has ended. serve returns the publisher's error instead.
-var errPublishing = errors.New("the publisher has ended")
+var errPublishing = errors.New("the publisher of delay messages has stopped")
 
 // step sends the messages that are due, takes new records, commits, and then waits for the next event of the group. It sends
 // before it takes, so that the publisher works while records are taken.

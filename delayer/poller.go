@@ -156,7 +156,7 @@ func (s *poller) unclaimed(ctx context.Context, partitions []group.Partition) []
 	}
 	left, err := s.offsets.Unclaimed(ctx, still)
 	if err != nil {
-		s.cfg.Logger.DebugContext(ctx, "looking for the members that own stalled partitions failed", "err", err)
+		s.cfg.Logger.DebugContext(ctx, "cannot determine which group members own the stalled partitions", "err", err)
 	}
 	return left
 }

@@ -99,8 +99,8 @@ func mistakes() []mistake {
 		{
 			name: "unknown table", id: "T01", tables: "- {match: public.product, topic: '{topic}'}",
 			make:    func(*mended) {},
-			checked: []string{"there is no table public.product", "write match: public.products"},
-			said:    []string{"there is no table public.product in database", "write match: public.products"},
+			checked: []string{"there is no table public.product", "change the rule to match: public.products"},
+			said:    []string{"there is no table public.product in database", "change the rule to match: public.products"},
 			mend: func(m *mended) {
 				m.sql("CREATE TABLE product (id int PRIMARY KEY)", "ALTER TABLE product OWNER TO cdc")
 			},

@@ -205,7 +205,7 @@ func TestAnOrderThatDoesHarmIsRefused(t *testing.T) {
 		{"position set healthy --yes " + p.Position + "x", []string{"is not an LSN", "kafkasync position show"}},
 		{"position set healthy --yes " + early, []string{"the server can no longer send WAL before", "the position of slot kafkasync_healthy"}},
 		{"position set healthy --yes " + late, []string{"the server's WAL ends at"}},
-		{"position set healthy --yes 1:1:0/16B3748", []string{"the server is system "}},
+		{"position set healthy --yes 1:1:0/16B3748", []string{"does not belong to this server, which has the system identifier "}},
 		{"table forget healthy public.products --yes", []string{"a table rule of pipeline healthy still captures public.products", "remove the rule from the config file"}},
 		{"table forget healthy public.product --yes", []string{"pipeline healthy does not capture public.product", "did you mean public.products?"}},
 		{"pipeline drop healthi --yes", []string{"there is no pipeline healthi", "did you mean healthy?"}},

@@ -207,7 +207,7 @@ func (n *Node) handle(ctx context.Context, q request) ([]byte, error) {
 
 func (n *Node) reply(ctx context.Context, payload []byte) ([]byte, error) {
 	if n.cfg.Answer == nil {
-		return nil, errors.New("this node accepts no requests")
+		return nil, errors.New("this node does not accept requests from other nodes")
 	}
 	return n.cfg.Answer(ctx, payload)
 }

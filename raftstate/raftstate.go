@@ -68,9 +68,10 @@ var (
 	// ErrNoLeader is returned by calls that the leader has to serve, while this node knows of no leader.
 	ErrNoLeader = errors.New("no leader is known")
 	// ErrHungUp is the likely cause if another node can be connected to, and does not answer.
-	ErrHungUp = errors.New("the node closes the connection, probably because cluster.tls differs between nodes or a certificate is rejected")
+	ErrHungUp = errors.New("the remote node closed the connection, " +
+		"probably because cluster.tls differs between nodes or a certificate was rejected")
 	// ErrNotMember is returned for a node that is no member of the cluster.
 	ErrNotMember = errors.New("not a member of the cluster")
 	// ErrHeld is returned by Hold while another Hold of the pipeline is under way on this node.
-	ErrHeld = errors.New("already held by this node")
+	ErrHeld = errors.New("this node already holds the pipeline's lease")
 )

@@ -223,7 +223,7 @@ func removed(node Peer) error {
 func copied(node, at string) error {
 	return &kafkasync.Fault{
 		Class: kafkasync.Stop,
-		What:  fmt.Sprintf("node %q is already running at %s, with a copy of this data directory, as on a cloned machine", node, at),
+		What:  fmt.Sprintf("node %q is already running at %s, with a copy of this data directory, for example on a cloned machine", node, at),
 		Risk:  "the cluster's committed state: two processes would share one vote",
 		Fix:   "leave this node stopped; to add it as another node, give it its own id and an empty data directory: see kafkasync member add --help",
 	}

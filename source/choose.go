@@ -59,7 +59,7 @@ func olderThanKey(table, column string, logged, now Definition) *kafkasync.Fault
 	return &kafkasync.Fault{
 		Class: kafkasync.Stop, What: fmt.Sprintf("the WAL or binlog contains changes of %s that were written before the key column %q existed",
 			table, column),
-		Risk: "the changes written before the table had the column", Fix: fix,
+		Risk: "the changes that were written before the key column was added", Fix: fix,
 	}
 }
 

@@ -11,7 +11,8 @@ var ErrLocked = errors.New("the table could not be read within a second")
 
 // ErrExhausted is in the chain of the Fault for a table that takes more to read than the server has for all of its sessions together. An
 // attempt can make statements of the application fail, so there are long pauses between them.
-var ErrExhausted = errors.New("each attempt to read the table can make other sessions' statements fail")
+var ErrExhausted = errors.New("reading the table exhausts a shared server resource, " +
+	"so each attempt can make statements in other sessions fail")
 
 // Readable is a source whose tables can be queried, besides reading its log.
 type Readable interface {

@@ -30,7 +30,7 @@ func TestWithoutALeaderANodeSaysWhatItKnows(t *testing.T) {
 			"nobody can lead, and one hangs up", "", "candidate", "waiting",
 			[]string{"a", "c"},
 			"no leader can be elected: of the 3 voting nodes, 2 must reach each other, but node b reaches no other node: no leader is known, and node a cannot be queried: " +
-				"the node closes the connection, probably because cluster.tls differs between nodes or a certificate is rejected; to fix: start or reconnect node a or node c",
+				"the remote node closed the connection, probably because cluster.tls differs between nodes or a certificate was rejected; to fix: start or reconnect node a or node c",
 		},
 		{"it starts", "", "starting", "starting", []string{"a"}, "node b gets no response from a leader: waiting to form the cluster"},
 	}

@@ -179,7 +179,7 @@ func Decode(data []byte) (Command, error) {
 	r := &reader{codec.Reader{Rest: data}}
 	k, version := kind(r.Byte()), r.Byte()
 	if version < 1 || version > k.version() {
-		return nil, fmt.Errorf("command %d of version %d: unknown", k, version)
+		return nil, fmt.Errorf("unknown Raft command (type %d, version %d)", k, version)
 	}
 	var c Command
 	switch k {
@@ -208,7 +208,7 @@ func Decode(data []byte) (Command, error) {
 	case kindBackfill:
 		c = StoreBackfill{Pipeline: r.Text(), ID: r.Uint(), Revision: r.Uint(), Data: r.Text(), Closed: r.gaps()}
 	default:
-		return nil, fmt.Errorf("command %d of version %d: unknown", k, version)
+		return nil, fmt.Errorf("unknown Raft command (type %d, version %d)", k, version)
 	}
 	if err := r.End(); err != nil {
 		return nil, fmt.Errorf("command %d of version %d: %w", k, version, err)

@@ -130,7 +130,7 @@ func (r *Record) openGaps() []source.Gap {
 	for _, c := range r.Covered {
 		switch {
 		case c.Until != "":
-			open = append(open, source.Gap{Table: c.Table, From: c.Until, Cause: "the table is not covered any more"})
+			open = append(open, source.Gap{Table: c.Table, From: c.Until, Cause: "the table is no longer captured"})
 		case r.lost != nil:
 			open = append(open, source.Gap{Table: c.Table, From: r.lost.from, Cause: r.lost.cause})
 		}

@@ -250,7 +250,7 @@ func TestOpenGapsAreShown(t *testing.T) {
 		{Table: "b", From: "p1", To: "p5", Cause: "x"},
 		{Table: "a", From: "p5", Cause: "y"},
 		{Table: "b", From: "p5", Cause: "y"},
-		{Table: "c", From: "p0", Cause: "the table is not covered any more"},
+		{Table: "c", From: "p0", Cause: "the table is no longer captured"},
 	}
 	if !reflect.DeepEqual(got, want) {
 		t.Errorf("got %v, want %v", got, want)

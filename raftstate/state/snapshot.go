@@ -53,7 +53,7 @@ func DecodeSnapshot(data []byte) (State, error) {
 	case version > snapshotVersion:
 		return State{}, fmt.Errorf("snapshot of version %d: %w", version, ErrNewer)
 	case version < 1:
-		return State{}, fmt.Errorf("snapshot of version %d: unknown", version)
+		return State{}, fmt.Errorf("unknown snapshot version %d", version)
 	}
 	s := New()
 	s.clusterID = r.Text()

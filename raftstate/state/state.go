@@ -168,7 +168,7 @@ func (s *State) raise(c Raise) (Record, error) {
 		return r, err
 	}
 	if c.Ceiling > seqLimit {
-		return r, fmt.Errorf("the seq ceiling %d is above 2^53: %w", c.Ceiling, errRefused)
+		return r, fmt.Errorf("the highest reserved sequence number, %d, is above 2^53: %w", c.Ceiling, errRefused)
 	}
 	r.Ceiling = max(r.Ceiling, c.Ceiling)
 	s.pipelines[c.Pipeline] = r

@@ -193,7 +193,8 @@ func (s *Sink) checkSum(ctx context.Context, topics []Topic, brokers int) []kafk
 	}
 	found := kafkasync.Finding{
 		ID: "K07", Severity: kafkasync.SeverityOK,
-		What: fmt.Sprintf("%d topics with %d partitions will be created; with %s each, that is %d partition replicas on every broker",
+		What: fmt.Sprintf("%d topics with %d partitions in total will be created; with %s per partition, "+
+			"that is %d partition replicas on every broker",
 			missing, partitions, counted(replicas, "replica"), partitions*replicas/brokers),
 	}
 	if partitions*replicas/brokers > maxReplicas {

@@ -184,7 +184,7 @@ func (s *Sink) topicFault(name string, err error) error {
 		fault.Fix = "use Kafka 2.4 or later; older brokers create topics only if kafka.topics.replication is set"
 	case ck.ErrInvalidPartitions, ck.ErrInvalidConfig:
 		fault.Class = kafkasync.Stop
-		fault.What = fmt.Sprintf("the topic %s cannot be created as the config file specifies", name)
+		fault.What = fmt.Sprintf("the topic %s cannot be created with the settings under kafka.topics", name)
 		fault.Fix = "correct kafka.topics"
 	case ck.ErrTopicException, ck.ErrInvalidArg:
 		fault.Class = kafkasync.Stop

@@ -95,7 +95,7 @@ func (l *Loader[C]) Use(ctx context.Context, do func(context.Context, C) error) 
 var (
 	errClosed = errors.New("the database connections for loading documents are closed")
 	errSilent = fmt.Errorf("the database has not responded within %s", answerTimeout)
-	errMoved  = errors.New("the WAL or binlog is now read from a different server")
+	errMoved  = errors.New("the pipeline has switched to a different database server")
 )
 
 func (l *Loader[C]) use(ctx context.Context, do func(context.Context, *link[C]) error) error {

@@ -119,7 +119,7 @@ func Counted(n int, what string) string {
 // MissingTable returns the fix for a rule that names a table that is not in all: the nearest name, or otherwise.
 func MissingTable(name string, all []string, otherwise string) string {
 	if near := Nearest(name, all); near != "" {
-		return fmt.Sprintf("write match: %s, or create %s", near, name)
+		return fmt.Sprintf("change the rule to match: %s, or create the table %s", near, name)
 	}
 	return otherwise
 }

@@ -114,7 +114,7 @@ func (c *checkup) checkpoint(ctx context.Context, server *session, end place) pl
 	position, err := c.opts.Checkpoint(ctx)
 	switch {
 	case err != nil:
-		c.Okf("M16", "the binlog is not compared with the checkpoint: %s", strings.Join(strings.Fields(err.Error()), " "))
+		c.Okf("M16", "the binlog was not compared with the pipeline's checkpoint: %s", strings.Join(strings.Fields(err.Error()), " "))
 		return end
 	case position == "":
 		c.Okf("M16", "the pipeline has no checkpoint yet")

@@ -21,7 +21,8 @@ func (c *checkup) checkReplica(ctx context.Context) {
 	}
 	switch {
 	case denied(err):
-		c.Hintf("M11", "a replica must write the changes from its primary to its own binlog", "GRANT "+c.replicaPrivilege()+" ON *.* TO "+c.server.user+";",
+		c.Hintf("M11", "if the server is a replica that does not log replicated changes, those changes are not published",
+			"GRANT "+c.replicaPrivilege()+" ON *.* TO "+c.server.user+";",
 			"the user lacks the privilege to check whether the server is a replica")
 	case err != nil:
 		c.failed("M11", err)
@@ -145,7 +146,8 @@ func (c *checkup) checkReaders(ctx context.Context) {
 		fix += "; the " + findings.Counted(nodes, "node") + " use consecutive ids, starting at this number"
 	}
 	if ours(c.server.variables["server_id"]) {
-		c.Errorf("M10", why, fix, "the server itself has the server_id %s, which the pipeline also uses", c.server.variables["server_id"])
+		c.Errorf("M10", why, fix, "the pipeline uses the server_id %s, which is the database server's own server_id",
+			c.server.variables["server_id"])
 	}
 	_, readers := replicaStatements(c.mariaDB(), c.server)
 	rows, err := askTexts(ctx, c.conn, "listing the binlog readers", readers)

@@ -89,7 +89,7 @@ func (c *checkup) checkTables() {
 	c.Okf("M20", "the tables are transactional")
 	c.Okf("T03", "the tables have the columns that the rules require")
 	c.Okf("M21", "the keys consist of whole columns (no prefixes), and are never NULL")
-	c.Okf("M22", "keys that the database treats as equal are also equal in Kafka")
+	c.Okf("M22", "key values that the database treats as equal produce the same Kafka message key")
 	if c.mariaDB() {
 		c.Okf("R05", "the columns that the rules require can be read")
 	}
@@ -320,7 +320,7 @@ func (c *checkup) checkImages() {
 		}
 	}
 	c.Okf("M05", "the binlog contains the columns that the rules require")
-	c.Okf("M07", "the binlog contains full values")
+	c.Okf("M07", "the binlog contains whole column values, not partial JSON updates")
 }
 
 // checkCompared reports the columns that touches name under changed, and whose old values the log lacks. It returns the other ones of lacks.

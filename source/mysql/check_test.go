@@ -756,7 +756,7 @@ func TestAServerIDThatIsTakenIsTold(t *testing.T) {
 			t.Fatal(err)
 		}
 		p.cfg.ServerID, p.options.Nodes = id-2, 3
-		p.wantProblem(t, fails, "M10", "the server itself")
+		p.wantProblem(t, fails, "M10", "the database server's own server_id")
 		p.options.Nodes = 2
 		p.wantNoProblem(t)
 

@@ -44,7 +44,7 @@ func (c Config) Validate() error {
 // address validates the settings and parses the URL.
 func (c Config) address() (*address, error) {
 	if c.Flavour != MySQL && c.Flavour != MariaDB {
-		return nil, fmt.Errorf("mysql source: the flavour %q is not known, want %s or %s", c.Flavour, MySQL, MariaDB)
+		return nil, fmt.Errorf("mysql source: unknown flavour %q, want %s or %s", c.Flavour, MySQL, MariaDB)
 	}
 	if c.ServerID == 0 {
 		return nil, c.fault("server_id is not set", "set server_id to a number that no server or other binlog reader uses")
@@ -223,7 +223,8 @@ func readSecurity(settings map[string]string) (s security, err error) {
 		s.mode = tlsPreferred
 	case tlsDisabled, tlsPreferred, tlsRequired, tlsVerifyCA, tlsVerifyFull:
 	default:
-		return s, fmt.Errorf("tls=%s is not known, want %s, %s, %s, %s or %s", s.mode, tlsVerifyFull, tlsVerifyCA, tlsRequired, tlsPreferred, tlsDisabled)
+		return s, fmt.Errorf("tls=%s is not a valid TLS mode, want %s, %s, %s, %s or %s",
+			s.mode, tlsVerifyFull, tlsVerifyCA, tlsRequired, tlsPreferred, tlsDisabled)
 	}
 	if path := settings["ssl-ca"]; path != "" {
 		if s.mode != tlsVerifyCA && s.mode != tlsVerifyFull {
@@ -256,16 +257,16 @@ func readSecurity(settings map[string]string) (s security, err error) {
 }
 
 // renewedSecurity returns the TLS settings, given those of now, with what the files of the URL hold: certificates are renewed while we run.
-func renewedSecurity(now security, url string, log *slog.Logger) *renewed.Files[security] {
+func renewedSecurity(now security, cfg Config, log *slog.Logger) *renewed.Files[security] {
 	read := func() (security, error) {
-		to, err := parseURL(url)
+		to, err := parseURL(cfg.URL)
 		if err != nil {
 			return security{}, err
 		}
 		return to.tls, nil
 	}
 	return renewed.New(now, read, func(err error) {
-		log.Warn("the TLS files in source.mysql.url cannot be reloaded; the previously loaded versions stay in use", "err", err)
+		log.Warn("the TLS files in source."+cfg.Flavour+".url cannot be reloaded; the previously loaded versions stay in use", "err", err)
 	})
 }
 

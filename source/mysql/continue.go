@@ -95,7 +95,8 @@ func continuesMariaDB(ctx context.Context, c *session, from place) error {
 	case slices.ContainsFunc(lacks, func(id gtid.MariaID) bool { return id.Server == own }):
 		return ownLoss(fault) // as in continuesMySQL
 	case foreign && len(lacks) == at.Len(): // also of a replica that has not applied the first transaction of its new primary
-		fault = otherServerFault(c.server.host, "its binlog has no transactions from the servers that wrote "+strings.Join(texts, ","))
+		fault = otherServerFault(c.server.host,
+			"its binlog has no transactions from the servers that generated the GTIDs "+strings.Join(texts, ","))
 	}
 	if missing == 0 {
 		if r, err := c.role(ctx, true); err != nil || r.unlogged != "" {

@@ -148,7 +148,7 @@ func lostFault(missing error) *kafkasync.Fault {
 // otherServerFault returns the fault for a server whose log is not a continuation of the one that was read.
 func otherServerFault(host, why string) *kafkasync.Fault {
 	return &kafkasync.Fault{
-		Class: kafkasync.Stop, What: fmt.Sprintf("the server at %s is not the server that the binlog was read from: %s", host, why),
+		Class: kafkasync.Stop, What: fmt.Sprintf("the server at %s is not the server whose binlog the pipeline was reading: %s", host, why),
 		Risk: "changes may be missed, because the last checkpoint is not a position in this server's binlog",
 		Fix:  "correct the URL; or, if this server replaces the previous one, " + fixAnew,
 	}
@@ -187,7 +187,8 @@ func (s *Source) loginFault(err error) *kafkasync.Fault {
 		return faults.Wait(fmt.Sprintf("the account of user %s is locked", s.to.user),
 			"ALTER USER "+quoteSQL(s.to.user)+"@'%' ACCOUNT UNLOCK; -- use the host that the user was created with")
 	case mysql.ER_HOST_NOT_PRIVILEGED:
-		return faults.Wait("the server allows no user to connect from this machine", "CREATE USER '"+s.to.user+"'@'%' IDENTIFIED BY '...';")
+		return faults.Wait("the server has no user account that is allowed to connect from this host",
+			"CREATE USER '"+s.to.user+"'@'%' IDENTIFIED BY '...';")
 	case mysql.ER_HOST_IS_BLOCKED:
 		return faults.Wait("the server has blocked this machine after too many failed connections", "run FLUSH HOSTS (TRUNCATE performance_schema.host_cache) on the server")
 	case erSecureTransportRequired:

@@ -171,12 +171,12 @@ func TestAnotherServerStops(t *testing.T) {
 		other := map[string]source.Position{
 			"mysql": "mysql:3e11fa47-71ca-11e1-9e33-c80aa9429562:1-23", "mariadb": "mariadb:7-77-100",
 		}[server.Flavour()]
-		wantStop(t, db.openError(t, other, sourcetest.Resumed()), "is not the server that the binlog was read from", anew)
+		wantStop(t, db.openError(t, other, sourcetest.Resumed()), "is not the server whose binlog the pipeline was reading", anew)
 	})
 	t.Run("without GTIDs", func(t *testing.T) {
 		server := ownServer(t, "MySQL", map[string]string{"gtid_mode": "OFF", "enforce_gtid_consistency": "OFF"})
 		db, p := readOne(t, server)
-		wantStop(t, db.openError(t, "file:3e11fa47-71ca-11e1-9e33-c80aa9429562:binlog.000001:157", p.memory), "is not the server that the binlog was read from", anew)
+		wantStop(t, db.openError(t, "file:3e11fa47-71ca-11e1-9e33-c80aa9429562:binlog.000001:157", p.memory), "is not the server whose binlog the pipeline was reading", anew)
 		own, _, _ := strings.Cut(strings.TrimPrefix(string(p.pos), "file:"), ":")
 		wantStop(t, db.openError(t, source.Position("file:"+own+":binlog.000900:157"), p.memory), "lacks transactions", anew)
 		wantStop(t, db.openError(t, source.Position("file:"+own+":binlog.000001:4000000000"), p.memory), "lacks transactions", anew)

@@ -74,7 +74,7 @@ func (t *tables) lookUp(ctx context.Context, m *replication.TableMapEvent, schem
 		if info != nil {
 			has = fmt.Sprintf("the table has %d columns now", len(info.Columns))
 		}
-		return nil, undescribedFault(source.FullName(schema, table), fmt.Sprintf("the binlog contains rows of %d columns, but %s",
+		return nil, undescribedFault(source.FullName(schema, table), fmt.Sprintf("the rows in the binlog have %d columns, but %s",
 			m.ColumnCount, has))
 	}
 	if known != nil {

@@ -121,7 +121,7 @@ func (j *journal) other(ctx context.Context, e *events.Event) error {
 		return j.coverage.skip(ctx, j.at, &kafkasync.Fault{
 			Class: kafkasync.Stop, What: fmt.Sprintf("the binlog contains an event of kind %d (%s), "+
 				"which this version of kafkasync does not support", kind, kind),
-			Risk: "the rows that the event may contain", Fix: "install a newer version of kafkasync; or " + fixAnew,
+			Risk: "any row changes in the unsupported event", Fix: "install a newer version of kafkasync; or " + fixAnew,
 		}, tables...)
 	}
 }
@@ -275,7 +275,7 @@ func (j *journal) add(ctx context.Context, b *source.Batch, e *events.Event, d *
 		j.skip = 0
 	case errors.Is(err, rows.ErrPartial):
 		err = &kafkasync.Fault{
-			Class: kafkasync.Stop, What: "a row of " + d.table.Name + " cannot be read", Err: err, Risk: "the change of this row",
+			Class: kafkasync.Stop, What: "a row of " + d.table.Name + " cannot be read", Err: err, Risk: "the change to this row",
 			Fix: fixSetting("binlog_row_value_options = ''") + "; for changes already in the binlog, remove the column from the rule's " +
 				"payload until they are read; or " + fixAnew,
 		}
@@ -324,7 +324,7 @@ func missingKeyFault(table, column string) *kafkasync.Fault {
 	return &kafkasync.Fault{
 		Class: kafkasync.Stop, What: fmt.Sprintf("the binlog does not contain column %q of a row of %s, but the message key needs that column",
 			column, table),
-		Risk: "the change of this row",
+		Risk: "the change to this row",
 		Fix: fixSetting("binlog_row_image = 'FULL'") + "; for changes already in the binlog, remove the column from key: and payload: " +
 			"in the rule until they are read; or " + fixAnew,
 	}

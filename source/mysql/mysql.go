@@ -72,7 +72,7 @@ func New(cfg Config, o Options) (*Source, error) {
 		return nil, errors.New("mysql source: a selector and a logger must be set")
 	}
 	return &Source{
-		cfg: cfg, to: to, security: renewedSecurity(to.tls, cfg.URL, o.Logger), pipeline: o.Pipeline, application: o.Application, warned: warnings{}, former: map[string]string{}, node: o.Node,
+		cfg: cfg, to: to, security: renewedSecurity(to.tls, cfg, o.Logger), pipeline: o.Pipeline, application: o.Application, warned: warnings{}, former: map[string]string{}, node: o.Node,
 		writeTimeout: netWriteTimeout, patience: patience{limit: catchUpTimeout}, folder: o.Folder, skips: o.Skips, selector: o.Selector, log: o.Logger,
 	}, nil
 }

@@ -158,7 +158,7 @@ func (r *reader) planned(ctx context.Context, table string, b *source.Batch, do 
 func (r *reader) page(ctx context.Context, p *plan, page source.Page, b *source.Batch) (source.Progress, error) {
 	progress := source.Progress{Last: page.After, Shape: p.shape, Total: p.total}
 	if !ddl.Balanced(page.Where) {
-		return progress, conditionFault(page.Where, errors.New("the condition has a ) without a matching ("))
+		return progress, conditionFault(page.Where, errors.New("the condition has an unmatched closing parenthesis"))
 	}
 	if err := r.enter(ctx, p, page); err != nil {
 		return progress, r.refused(ctx, p, page, err)

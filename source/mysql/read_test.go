@@ -81,7 +81,7 @@ func TestAConditionChoosesRows(t *testing.T) {
 		for where, want := range map[string]string{
 			"caption = 'a'":      `Unknown column 'caption'`,
 			"id = 1 AND":         "You have an error in your SQL syntax",
-			"id = 1) OR (id = 2": "the condition has a ) without a matching (",
+			"id = 1) OR (id = 2": "the condition has an unmatched closing parenthesis",
 			"id = 1 /*":          "You have an error in your SQL syntax",
 			"id = (SELECT id FROM " + db.name + ".t)": "Subquery returns more than 1 row",
 		} {

@@ -178,7 +178,7 @@ func (f facts) atRisk(retention time.Duration) string {
 	if which == nil {
 		return ""
 	}
-	risk := "changes that are " + strings.Join(which, " or ") + ", because the server then deletes its binlog"
+	risk := "changes that are " + strings.Join(which, " or ") + ", because the server purges them from its binlog"
 	if f.purgesOnlyWithReaders() {
 		risk += "; and the server's disk space, because the server deletes no binlog while too few replicas are " +
 			"connected (slave_connections_needed_for_purge)"

@@ -200,7 +200,7 @@ func (t *tables) read(ctx context.Context, e *events.Event, schema, table string
 	name := source.FullName(schema, table)
 	m, err := t.parse(e)
 	if err != nil {
-		return nil, fmt.Errorf("decoding the binlog: the description of %s: %w", name, err)
+		return nil, fmt.Errorf("decoding the binlog: the table map event of %s: %w", name, err)
 	}
 	info, named, err := rows.TableInfoOf(m, t.mariaDB)
 	if err != nil {

@@ -136,8 +136,8 @@ func (c *checkup) load(ctx context.Context, conn *pgx.Conn) bool {
 func (c *checkup) failed(id string, err error) {
 	c.Failed(id, err, func(fix string) string {
 		if source.IsLost(err) && c.opts.Backfill {
-			fix = "no action is needed if kafkasync is running: the pipeline resumes automatically after a minute; if the pipeline has recover: " +
-				"manual, do this: " + fix
+			fix = "no action is needed if kafkasync is running: the pipeline resumes automatically after a minute. " +
+				"If the pipeline is set to recover: manual, do this: " + fix
 		}
 		return c.command(fix)
 	})

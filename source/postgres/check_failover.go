@@ -134,7 +134,7 @@ func (c *checkup) checkWaiting(replicated bool, physical []physicalSlot, listed 
 	const what = "synchronized_standby_slots is empty"
 	if len(alive) == 0 {
 		c.Warnf("P22", why, "SELECT pg_create_physical_replication_slot('standby_1'); "+
-			"-- then primary_slot_name = 'standby_1' on the standby, and synchronized_standby_slots = 'standby_1' on the primary",
+			"-- then set primary_slot_name = 'standby_1' on the standby, and synchronized_standby_slots = 'standby_1' on the primary",
 			"%s, and no standby has a slot", what)
 		return
 	}
@@ -175,7 +175,7 @@ func (c *checkup) checkStandby(s standby) {
 		c.Warnf("P22", why, switchOn("hot_standby_feedback"), "hot_standby_feedback is off on the standby %s", s.Address)
 	}
 	if s.SlotName == "" {
-		c.Warnf("P22", why, "SELECT pg_create_physical_replication_slot('standby_1'); -- on the primary; then primary_slot_name = 'standby_1' on "+s.Address,
+		c.Warnf("P22", why, "SELECT pg_create_physical_replication_slot('standby_1'); -- on the primary; then set primary_slot_name = 'standby_1' on "+s.Address,
 			"primary_slot_name is not set on the standby %s", s.Address)
 	}
 	if s.Shown && !s.HasDatabase {
@@ -202,7 +202,7 @@ func (c *checkup) warnOfAbandoned(id string, s standby) bool {
 	if !synchronises && !ignored && s.Slot.Retained < maxRetained {
 		return false // another program may copy it
 	}
-	c.Warnf(id, "the standby retains WAL for that slot until its disk is full, and the primary's slot is missing after a failover",
+	c.Warnf(id, "the standby retains WAL for its own slot until the disk is full. After a failover, the pipeline's slot is missing",
 		fmt.Sprintf("SELECT pg_drop_replication_slot(%s); -- on %s", quoteText(s.Slot.Name), s.Address),
 		"the standby %s has a slot %s of its own, which is not synchronized with the primary's slot", s.Address, s.Slot.Name)
 	return true

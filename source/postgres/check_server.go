@@ -169,7 +169,7 @@ func (c *checkup) checkLimits() {
 // checkKeeping checks how much log the server keeps for an inactive slot, and for how long.
 func (c *checkup) checkKeeping() {
 	s := c.server
-	p, keep := s.provider(), s.keepLog(50<<10, "as much as the disk can spare")
+	p, keep := s.provider(), s.keepLog(50<<10, "choose the largest size that the disk has room for")
 	if p.drops != "" {
 		c.Hintf("P20", "if the slot is dropped, changes are missed, and all tables have to be resent",
 			"do not leave the pipeline paused or stopped for long; see "+hostedPage,
@@ -268,7 +268,7 @@ func (c *checkup) checkSynchronous(ctx context.Context, conn *pgx.Conn) {
 	if strings.Contains(standbys, "*") {
 		c.Errorf("P31", "while Kafka is unreachable, the application's commits may wait for Kafka",
 			"name the standbys, by their application_name: "+c.server.set(setting{name: "synchronous_standby_names", value: "FIRST 1 (...)"}),
-			"commits wait for any client that reads the WAL, including this pipeline (synchronous_standby_names is %s)", standbys)
+			"any replication client, including this pipeline, can become a synchronous standby (synchronous_standby_names is %s)", standbys)
 		return
 	}
 	if standbys == "" || awaited != "" {

@@ -53,7 +53,7 @@ func (c *checkup) checkHeadroom() {
 	case unreserved:
 		c.Warnf("P16", "the slot's WAL is removed at the server's next checkpoint, and those changes are lost",
 			raise(max(2*c.server.SlotKeepMB, int(4*s.Retained>>20), minSlotKeepMB)),
-			"slot %s is %s behind, more than the server retains", s.Name, bytesText(s.Retained))
+			"slot %s is %s behind, which exceeds max_slot_wal_keep_size", s.Name, bytesText(s.Retained))
 	case low:
 		left := bytesText(s.SafeWALSize)
 		if d := s.lasts(time.Now()); d > 0 {
@@ -104,7 +104,7 @@ func (c *checkup) checkCheckpoint(ctx context.Context, conn *pgx.Conn) {
 			}
 		}
 		err = c.source.continues(ctx, c.slot, at)
-		c.Okf("P18", "slot %s is not beyond the checkpoint at %s", c.slot.Name, at.lsn)
+		c.Okf("P18", "slot %s has not advanced past the pipeline's checkpoint at %s", c.slot.Name, at.lsn)
 	}
 	c.Okf("P19", "the server matches the checkpoint: server on timeline %d, checkpoint on timeline %d", c.identity.timeline, at.timeline)
 	if err == nil {
@@ -124,7 +124,7 @@ func (c *checkup) checkCheckpoint(ctx context.Context, conn *pgx.Conn) {
 func (c *checkup) checkpoint(ctx context.Context) (place, bool) {
 	position, err := c.opts.Checkpoint(ctx)
 	if err != nil {
-		c.Okf("P18", "the slot is not compared with the checkpoint: %s", oneLine{err})
+		c.Okf("P18", "the slot was not compared with the pipeline's checkpoint: %s", oneLine{err})
 		return place{}, false
 	}
 	if position == "" {

@@ -168,7 +168,7 @@ func TestASlotThatFallsBehindIsWarnedOfBeforeItIsLost(t *testing.T) {
 	eventually(t, func() bool { return len(p.problems(t)) == 0 })
 
 	p.do(t, fall+strings.Repeat(write, 5))
-	fix := p.diagnosed(t, warns, "P16", "more than the server retains").Fix
+	fix := p.diagnosed(t, warns, "P16", "which exceeds max_slot_wal_keep_size").Fix
 	p.do(t, fix)
 	eventually(t, func() bool { return len(p.problems(t)) == 0 })
 

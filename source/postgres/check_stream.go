@@ -68,7 +68,8 @@ func (c *checkup) checkHeartbeat(ctx context.Context, conn *pgx.Conn) {
 	err := conn.QueryRow(ctx, emitSQL).Scan(&emit)
 	switch {
 	case err == nil:
-		c.Errorf("P26", "while the tables are idle, the server would retain WAL for kafkasync", "GRANT EXECUTE ON FUNCTION pg_catalog."+emit+" TO "+quoteName(c.server.Role)+";",
+		c.Errorf("P26", "without the heartbeat, the slot cannot advance while the captured tables are idle, so WAL accumulates",
+			"GRANT EXECUTE ON FUNCTION pg_catalog."+emit+" TO "+quoteName(c.server.Role)+";",
 			"role %s lacks the privilege to write the heartbeat", c.server.Role)
 		return
 	case !errors.Is(err, pgx.ErrNoRows):

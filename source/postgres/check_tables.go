@@ -194,7 +194,7 @@ func (c *checkup) hintPartitions(t *table) {
 	if t.Kind == 'p' && t.identityProblem() != "" && c.server.Version < 140006 {
 		c.Warnf("P11", "while the table is published, an UPDATE or DELETE that matches no partition fails with an error instead "+
 			"of affecting zero rows",
-			"update Postgres 14 to its latest release", "%s has no replica identity of its own; only its partitions do", t.Name)
+			"update Postgres 14 to its latest minor release", "%s has no replica identity of its own; only its partitions do", t.Name)
 	}
 	if t.Kind == 'p' && len(t.primaryKey()) == 0 {
 		c.Hintf("P11", "the application's UPDATEs and DELETEs on a partition without a key fail for a few seconds, "+

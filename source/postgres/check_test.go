@@ -365,7 +365,7 @@ func TestTheProgramsOwnRulesAreUnderstood(t *testing.T) {
 		}
 	}
 	want := []string{
-		"T01 there is no table public.prodcuts in database " + p.database + ` -> write match: public.products, or create public.prodcuts`,
+		"T01 there is no table public.prodcuts in database " + p.database + ` -> change the rule to match: public.products, or create the table public.prodcuts`,
 		`P14 public.cache cannot be published: it is unlogged -> ` +
 			`ALTER TABLE "public"."cache" SET LOGGED; -- writes the whole table to the WAL once; or set skip: true in a rule for the table`,
 		`T03 public.notes has no primary key, and its rule in the config file (match: public.*) specifies no key columns -> ` +

@@ -26,7 +26,7 @@ const (
 // Causes of a gap, as an operator reads them.
 const (
 	causeLate        = "capture of the table began later, and earlier changes were not published"
-	causeInterrupted = "for a while, the table was not in the publication, or the publication omitted some operations"
+	causeInterrupted = "the table was temporarily missing from the publication, or the publication temporarily omitted some operations"
 )
 
 // reconciler keeps the registered coverage in step with the tables of the database and with

@@ -163,7 +163,7 @@ func (s *slotState) heldFault(cluster string) *kafkasync.Fault {
 			s.ActivePID),
 	}
 	if _, theirs, _, ok := parseApplication(s.Application); ok && theirs == cluster[:min(clusterInName, len(cluster))] {
-		fault.What += ", a process of this cluster that may still be running the pipeline"
+		fault.What += ", a process of this kafkasync cluster that may still be running the pipeline"
 		fault.Risk = ""
 		fault.Fix = fmt.Sprintf("no action is needed if another node has just taken over; otherwise give each pipeline its own slot, "+
 			"or: SELECT pg_terminate_backend(%d);", s.ActivePID)

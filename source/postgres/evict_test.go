@@ -106,7 +106,7 @@ func TestALiveReaderOfAnEarlierRunIsEnded(t *testing.T) {
 	}
 	db.run(t, "INSERT INTO t VALUES (1)")
 	second.wants(t, "public.t c id=1")
-	if _, err = s.Open(t.Context(), head, memory); kafkasync.ClassOf(err) != kafkasync.Wait || !strings.Contains(err.Error(), "of this cluster") {
+	if _, err = s.Open(t.Context(), head, memory); kafkasync.ClassOf(err) != kafkasync.Wait || !strings.Contains(err.Error(), "of this kafkasync cluster") {
 		t.Errorf("the earlier run again: got %v, want to wait for the later one", err)
 	}
 	db.run(t, "INSERT INTO t VALUES (2)")

@@ -15,7 +15,7 @@ import (
 
 // Texts for an operator: what is lost, and what to do.
 const (
-	riskSlotGone = "changes between the last checkpoint and a new slot are no longer in the WAL"
+	riskSlotGone = "changes made after the last checkpoint and before a new slot is created can no longer be read"
 	namePlace    = faults.Pipeline // replaced by Source.explain
 	fixNewSlot   = faults.NewSlot
 	fixAdoptSlot = "kafkasync recover " + namePlace + " --adopt-slot # skips the missing changes and resumes at the slot's position; " +

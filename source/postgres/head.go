@@ -278,8 +278,9 @@ func (s *Source) adopt(ctx context.Context, conn *pgx.Conn, slot *slotState, mem
 	}
 	if slot.ConfirmedFlush == 0 {
 		return "", &kafkasync.Fault{
-			Class: kafkasync.Wait, What: fmt.Sprintf("the replication slot %s is still being created: it waits for open transactions", slot.Name),
-			Fix: "end long transactions; kafkasync check shows them",
+			Class: kafkasync.Wait,
+			What:  fmt.Sprintf("the replication slot %s is still being created: Postgres is waiting for open transactions to end", slot.Name),
+			Fix:   "end long transactions; kafkasync check shows them",
 		}
 	}
 	at, err := s.server(ctx)

@@ -18,7 +18,7 @@ import (
 // are set again after the login. A pooler that lets connections share backends loses them, and is refused.
 
 // errPooled is returned for a pooler that lets connections share backends.
-var errPooled = errors.New("a connection does not have a dedicated backend")
+var errPooled = errors.New("several connections share one Postgres backend process")
 
 // backendKey is the key of the backend's process id in the CustomData of a connection.
 const backendKey = "backend"

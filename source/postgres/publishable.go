@@ -115,7 +115,7 @@ func (s *Source) problems(p *publication, t *table) (found []problem) {
 		}
 		// A key that its rule needs would mend the replica identity, too, and is reported below.
 		if why := h.identityProblem(); why != "" && (keyFix == "" || h.Identity != 'd') {
-			add("P11", h, "publishing would make UPDATE and DELETE on it fail, because "+why, h.mend(p))
+			add("P11", h, "adding it to the publication would make its UPDATE and DELETE statements fail, because "+why, h.mend(p))
 		}
 	}
 	primary := t.primaryKey()

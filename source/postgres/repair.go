@@ -34,7 +34,8 @@ func (s *Source) Seek(ctx context.Context, from, to source.Position) (skips bool
 	}
 	switch {
 	case at.system != server.system || at.timeline != server.timeline:
-		return refuse("the server is system %s on timeline %d", server.system, server.timeline)
+		return refuse("the position does not belong to this server, which has the system identifier %s and is on timeline %d",
+			server.system, server.timeline)
 	case at.lsn < slot.ConfirmedFlush:
 		return refuse("the server can no longer send WAL before %s, the position of slot %s", slot.ConfirmedFlush, slot.Name)
 	case at.lsn > server.lsn:
@@ -118,7 +119,7 @@ func (s *Source) Dismantle(ctx context.Context) (left []string, err error) {
 	case err != nil:
 		return nil, classify(err, "checking which slots may use the publication")
 	case len(slots) > 0: // such as that of another installation with a pipeline of the same name
-		return []string{"-- unless the publication is read through slot " + strings.Join(slots, " or ") + ": " + statement}, nil
+		return []string{"-- run this only if the publication is not used with slot " + strings.Join(slots, " or ") + ": " + statement}, nil
 	case foreign: // other programs may subscribe to it
 		return []string{statement}, nil
 	}

@@ -47,7 +47,7 @@ func TestSeekKnowsWhatCanBeReadAndWhatIsSkipped(t *testing.T) {
 		{"from nowhere", "", p.pos, true, ""},
 		{"before the slot", p.pos, at("0/1"), false, "can no longer send WAL"},
 		{"beyond the log", p.pos, at("FFFF/0"), false, "WAL ends at"},
-		{"another system", p.pos, "1" + head, false, "the server is system"},
+		{"another system", p.pos, "1" + head, false, "does not belong to this server, which has the system identifier"},
 		{"no position", p.pos, "0/16B3748", false, "want system:timeline:LSN"},
 	} {
 		skips, err := s.Seek(t.Context(), c.from, c.to)
@@ -198,7 +198,7 @@ func TestDismantleLeavesAPublicationThatAnotherSlotMayNeed(t *testing.T) {
 	if _, err := second.Head(t.Context(), sourcetest.Fresh()); err != nil {
 		t.Fatal(err)
 	}
-	drop := "-- unless the publication is read through slot " + name + ": DROP PUBLICATION IF EXISTS " + pgx.Identifier{name}.Sanitize() + ";"
+	drop := "-- run this only if the publication is not used with slot " + name + ": DROP PUBLICATION IF EXISTS " + pgx.Identifier{name}.Sanitize() + ";"
 	if left, err := second.Dismantle(t.Context()); err != nil || !slices.Equal(left, []string{drop}) {
 		t.Errorf("got %q left and %v, want %q", left, err, drop)
 	}

@@ -191,6 +191,6 @@ func (s *Source) Guard(ctx context.Context, from source.Position, _ time.Time) (
 	}
 	return source.Kept{
 		Bytes: slot.Retained, Danger: string(dangerOf(slot, keep)),
-		Data: fmt.Sprintf("the disk of the database server, which retains %s of WAL for the pipeline", bytesText(slot.Retained)),
+		Data: fmt.Sprintf("disk space on the database server, which retains %s of WAL for the pipeline", bytesText(slot.Retained)),
 	}, nil
 }

@@ -43,7 +43,7 @@ func parseHistory(content []byte) ([]ancestor, error) {
 			return nil, fmt.Errorf("the line %q: %w", line, err)
 		}
 		if n := len(history); n > 0 && int32(timeline) <= history[n-1].timeline {
-			return nil, fmt.Errorf("timeline %d follows timeline %d", timeline, history[n-1].timeline)
+			return nil, fmt.Errorf("the timelines are out of order: %d is listed after %d", timeline, history[n-1].timeline)
 		}
 		history = append(history, ancestor{int32(timeline), end})
 	}
@@ -141,7 +141,7 @@ func fixOtherServer(slot *slotState) string {
 func leftAt(history []ancestor, server place, slot *slotState, at place) (pglogrepl.LSN, error) {
 	i := slices.IndexFunc(history, func(a ancestor) bool { return a.timeline == at.timeline })
 	if i < 0 {
-		return 0, stopFault("changes of both timelines since they diverged",
+		return 0, stopFault("the changes written on either timeline since the two diverged",
 			fmt.Sprintf("point source.postgres.url at a server that has followed timeline %d; or %s", at.timeline, fixNewSlot),
 			"the server is on timeline %d, which does not descend from timeline %d of the checkpoint: "+
 				"the server's timeline branched off earlier", server.timeline, at.timeline)

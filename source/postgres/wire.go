@@ -102,7 +102,8 @@ func (w *wire) pending() (int, error) {
 func (s *stream) logLarge(ctx context.Context) {
 	const large = 64 << 20
 	if size, err := s.wire.pending(); err == nil && size > max(large, len(s.wire.buf)) {
-		s.source.log.WarnContext(ctx, "a very large change must be held entirely in memory", "bytes", size, "after", string(s.at.position()))
+		s.source.log.WarnContext(ctx, "receiving a very large row change, which must be held entirely in memory",
+			"bytes", size, "after", string(s.at.position()))
 	}
 }
 

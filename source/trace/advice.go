@@ -47,7 +47,7 @@ func (a *analysis) adviseLookup(d *source.Dependency, l *lookup, plan []Access) 
 				l.Scans = true
 				advise(d, source.Advice{
 					Kind: source.AdviceIndex, Fix: fix,
-					What: "an index is missing on " + it.relation.Name + " to find the documents that are affected by a change of " + d.Table,
+					What: it.relation.Name + " lacks an index for finding the documents that are affected by a change to " + d.Table,
 				})
 			}
 		}

@@ -250,7 +250,7 @@ func TestEachRuleFindsItsDocuments(t *testing.T) {
 				switch {
 				case len(changed) == 0:
 					t.Error("no document has changed")
-				case untraced(trace) != c.untraced || strings.Contains(describe(trace), "not understood"):
+				case untraced(trace) != c.untraced || strings.Contains(describe(trace), "cannot analyze"):
 					t.Errorf("got the untraced tables %q, want %q%s", untraced(trace), c.untraced, describe(trace))
 				case c.untraced != "":
 					if !w.needsPass(trace, changes) {

@@ -124,7 +124,7 @@ func (a *analysis) dependency(table string) *source.Dependency {
 
 // giveUp makes all tables untraced. The part that was not understood may read others, or call any function.
 func (a *analysis) giveUp() {
-	reason := "the query's SQL is not understood by kafkasync (" + a.unknown.Error() + ")"
+	reason := "kafkasync cannot analyze the query's SQL (" + a.unknown.Error() + ")"
 	a.noteVolatile(reason)
 	for _, it := range a.items {
 		if it.relation != nil {
@@ -132,7 +132,7 @@ func (a *analysis) giveUp() {
 		}
 	}
 	for _, d := range a.tables {
-		d.Untraced, d.Reads = "the query's SQL is not understood by kafkasync", source.Reads{All: true}
+		d.Untraced, d.Reads = "kafkasync cannot analyze the query's SQL", source.Reads{All: true}
 	}
 }
 
@@ -169,9 +169,10 @@ func (a *analysis) addOccurrence(ctx context.Context, catalog Catalog, it *item)
 func whyUntraced(it *item) string {
 	switch {
 	case it.seq == 0:
-		return "a recursive query reads the table, and is traced only if each step joins one table by one equality"
+		return "the table is read by a recursive query, " +
+			"which kafkasync can analyze only if each step joins one table on a single equality condition"
 	case it.linked:
-		return "the table's join to the document's key cannot be evaluated from a changed row"
+		return "kafkasync cannot follow the query's joins from a changed row of the table to the affected documents"
 	}
 	return "no join condition links the table's rows to specific documents"
 }

@@ -42,16 +42,16 @@ func TestWhatChangesWithoutTheLogIsVolatile(t *testing.T) {
 				"CREATE OPERATOR !! (FUNCTION = counted, RIGHTARG = int)")
 			cases["age(at)"], cases["age(at, at)"], cases["'today'::date"], cases["random()"], cases["!! x"] = "age()", "", "'today'", "random()", "!!"
 			cases["(SELECT name FROM m WHERE m.id = x)"], cases["(SELECT 1 FROM u WHERE u.id = x)"] = "a materialized view", "an unlogged table"
-			cases["(SELECT count(*) FROM p TABLESAMPLE SYSTEM (1))"] = "not understood"
+			cases["(SELECT count(*) FROM p TABLESAMPLE SYSTEM (1))"] = "cannot analyze"
 		} else {
-			cases["unix_timestamp()"], cases["unix_timestamp(at)"], cases["@v"], cases["x /*! + 1 */"] = "unix_timestamp()", "", "a variable", "not understood"
+			cases["unix_timestamp()"], cases["unix_timestamp(at)"], cases["@v"], cases["x /*! + 1 */"] = "unix_timestamp()", "", "a variable", "cannot analyze"
 		}
 		for field, want := range cases {
 			tr := db.trace(t, "SELECT id, "+field+" AS f FROM r")
 			if got := strings.Join(tr.Volatile, "; "); !strings.Contains(got, want) || want == "" && got != "" {
 				t.Errorf("%s: got the reasons %q, want %q", field, got, want)
 			}
-			if want == "not understood" && untraced(tr) != db.either("p r", "r") {
+			if want == "cannot analyze" && untraced(tr) != db.either("p r", "r") {
 				t.Errorf("%s: got the untraced tables %q", field, untraced(tr))
 			}
 		}

@@ -153,7 +153,7 @@ func TestADamagedBodyIsAnError(t *testing.T) {
 		{replication.WRITE_ROWS_EVENTv0, "", "event WriteRowsEventV0 (20) is not a supported rows event"},
 		{replication.WRITE_ROWS_EVENTv2, "010000000000 0100 0100 02 03 00 01000000 00000000", "the event is truncated"}, // extra data shorter than its length
 		{replication.WRITE_ROWS_EVENTv2, "010000000000 0100 0900 02 03 00 0100", "the event is truncated"},
-		{replication.WRITE_ROWS_EVENTv1, "010000000000 0100 03 07 00 01000000", "the event has 3 columns, but the table's description in the binlog has 2"},
+		{replication.WRITE_ROWS_EVENTv1, "010000000000 0100 03 07 00 01000000", "the event has 3 columns, but its table map event has 2"},
 		{replication.WRITE_ROWS_EVENTv1, "010000000000 0100 fb", "the event is truncated"},
 		{replication.WRITE_ROWS_EVENTv1, "010000000000 0100 02 00 0102", "the rows have no columns, but 2 bytes are left over"},
 		{replication.WRITE_ROWS_EVENTv1, "010000000000 0100 02 03 00 01000000 ffffffff 00", `column "j": the event is truncated`},
@@ -204,7 +204,7 @@ func TestADescriptionThatIsDamagedIsAnError(t *testing.T) {
 		m    replication.TableMapEvent
 		want string
 	}{
-		{replication.TableMapEvent{ColumnType: []byte{3}, ColumnMeta: []uint16{0}, ColumnName: [][]byte{[]byte("a"), []byte("b")}}, "the description has 2 names for 1 columns"},
+		{replication.TableMapEvent{ColumnType: []byte{3}, ColumnMeta: []uint16{0}, ColumnName: [][]byte{[]byte("a"), []byte("b")}}, "the event has 2 column names for 1 columns"},
 		{replication.TableMapEvent{ColumnType: []byte{3}, ColumnMeta: []uint16{0}, ColumnName: [][]byte{[]byte("a")}, PrimaryKey: []uint64{1}}, "the primary key refers to column index 1, but the table has 1 columns"},
 		{replication.TableMapEvent{
 			ColumnType: []byte{0xfe}, ColumnMeta: []uint16{0xf701}, ColumnName: [][]byte{[]byte("e")},
@@ -212,7 +212,7 @@ func TestADescriptionThatIsDamagedIsAnError(t *testing.T) {
 		}, `column "e": converting text to UTF-8: got 1 bytes, want a multiple of 2`},
 	} {
 		c.m.Schema, c.m.Table = []byte("shop"), []byte("products")
-		if _, _, err := TableInfoOf(&c.m, false); err == nil || err.Error() != "reading the description of shop.products in the binlog: "+c.want {
+		if _, _, err := TableInfoOf(&c.m, false); err == nil || err.Error() != "decoding the table map event of shop.products: "+c.want {
 			t.Errorf("got %v, want %s", err, c.want)
 		}
 	}

@@ -59,7 +59,7 @@ func parseRows(kind replication.EventType, body []byte, columns int) (e rowsEven
 		return rowsEvent{}, errCutShort
 	}
 	if width != uint64(columns) {
-		return rowsEvent{}, fmt.Errorf("the event has %d columns, but the table's description in the binlog has %d", width, columns)
+		return rowsEvent{}, fmt.Errorf("the event has %d columns, but its table map event has %d", width, columns)
 	}
 	if before {
 		e.before = r.take((columns + 7) / 8)

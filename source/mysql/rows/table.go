@@ -74,7 +74,7 @@ func TableInfoOf(m *replication.TableMapEvent, mariaDB bool) (info *TableInfo, n
 	}
 	info, err = readTableInfo(m, mariaDB)
 	if err != nil {
-		return nil, false, fmt.Errorf("reading the description of %s.%s in the binlog: %w", m.Schema, m.Table, err)
+		return nil, false, fmt.Errorf("decoding the table map event of %s.%s: %w", m.Schema, m.Table, err)
 	}
 	return info, true, nil
 }
@@ -119,7 +119,7 @@ func (t *TableInfo) IsSequence() bool {
 
 func readTableInfo(m *replication.TableMapEvent, mariaDB bool) (*TableInfo, error) {
 	if len(m.ColumnName) != len(m.ColumnType) || len(m.ColumnMeta) != len(m.ColumnType) {
-		return nil, fmt.Errorf("the description has %d names for %d columns", len(m.ColumnName), len(m.ColumnType))
+		return nil, fmt.Errorf("the event has %d column names for %d columns", len(m.ColumnName), len(m.ColumnType))
 	}
 	info := &TableInfo{Columns: make([]ColumnInfo, len(m.ColumnType))}
 	numbers, texts, choices, enums, sets := 0, 0, 0, 0, 0
@@ -269,7 +269,7 @@ func Mend(m *replication.TableMapEvent, body []byte) error {
 		}
 	}
 	if r.broken || lengths.broken || len(lengths.rest) != 0 {
-		return fmt.Errorf("reading the description of %s.%s in the binlog: the column metadata does not match the column types", m.Schema, m.Table)
+		return fmt.Errorf("decoding the table map event of %s.%s: the column metadata does not match the column types", m.Schema, m.Table)
 	}
 	m.ColumnMeta = meta
 	return nil
