@@ -15,24 +15,33 @@ func redundant(d *Document, stored Stored) bool {
 }
 
 // withoutRedundant returns the documents that have to be written. A delete always is, because it leaves its version in the target.
+//
+// The target's last refresh is recent enough to skip a write: a write that has landed since then could as well land after this check.
 func (f *fill) withoutRedundant(ctx context.Context, docs []Document) ([]Document, error) {
 	reader, ok := f.target.Reader.(VersionReader)
 	if !ok {
 		return docs, nil
 	}
-	candidate := func(d *Document) bool { return fromDelayMessage(d) && d.Body != nil }
-	var ids []string
+	candidates := map[string]uint64{}
 	for i := range docs {
-		if candidate(&docs[i]) {
-			ids = append(ids, docs[i].ID)
+		if d := &docs[i]; fromDelayMessage(d) && d.Body != nil {
+			candidates[d.ID] = Hash(d.Body)
 		}
 	}
-	if len(ids) == 0 {
+	if len(candidates) == 0 {
 		return docs, nil
 	}
-	stored, err := reader.Versions(ctx, f.name, ids)
+	stored, err := f.findEqual(ctx, candidates)
 	if err != nil {
 		return nil, err
 	}
-	return slices.DeleteFunc(slices.Clone(docs), func(d Document) bool { return candidate(&d) && redundant(&d, stored[d.ID]) }), nil
+	docs = slices.DeleteFunc(slices.Clone(docs), func(d Document) bool { return redundant(&d, stored[d.ID]) })
+	var unrefreshed []string
+	for i := range docs {
+		if _, candidate := candidates[docs[i].ID]; candidate {
+			unrefreshed = append(unrefreshed, docs[i].ID)
+		}
+	}
+	stored, err = reader.Versions(ctx, f.name, unrefreshed)
+	return slices.DeleteFunc(docs, func(d Document) bool { return redundant(&d, stored[d.ID]) }), err
 }

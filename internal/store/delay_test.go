@@ -1,6 +1,7 @@
 package store
 
 import (
+	"maps"
 	"testing"
 	"time"
 
@@ -35,6 +36,19 @@ func TestADelayMessageWritesOnlyIfSomethingIsWrong(t *testing.T) {
 	}
 	if r.handle(batch[0]); r.writes != 5 {
 		t.Errorf("got %d writes, want that an instant message is always written", r.writes)
+	}
+}
+
+func TestADelayMessageReadsByIDOnlyWhatTheLastRefreshLacks(t *testing.T) {
+	r := newRig(t, 0)
+	target := newLister(r, 4)
+	batch := []kafkasync.Message{message(key(0), 'u', 10), message(key(1), 'u', 11), message(key(2), 'u', 12), message(key(3), 'u', 13)}
+	r.handle(batch[:2]...)
+	target.refreshed = maps.Clone(r.docs)
+	r.handle(batch[2]) // the consumer folds the last message into its delay message
+	r.handle(delayed(batch[0]), delayed(batch[1]), delayed(batch[2]), delayed(batch[3]))
+	if version := r.docs[key(3)].Version; r.writes != 4 || target.detailed != 2 || version != 27 {
+		t.Errorf("got %d writes, %d reads by ID and the version %d, want 4, 2 and 27", r.writes, target.detailed, version)
 	}
 }
 

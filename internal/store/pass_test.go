@@ -42,36 +42,66 @@ func (r *rig) verify(repair bool) record.Counts {
 	return r.record.Verification.Counts
 }
 
-// lister is a rig that also lists hashes without their IDs, and counts the pages that are read with them.
+// lister is a rig that also lists hashes without their IDs, and counts the documents that are read with their IDs.
 type lister struct {
 	*rig
-	detailed int
+	refreshed map[string]Document // if not nil, the documents at the last refresh
+	detailed  int
 }
 
-func (l *lister) HashList(ctx context.Context, fill string, ids []string) ([]uint64, bool, error) {
-	hashes, err := l.rig.Hashes(ctx, fill, ids)
-	return slices.Collect(maps.Values(hashes)), true, err
+// newLister gives a rig n rows whose documents differ from each other, as real documents do.
+func newLister(r *rig, n int) *lister {
+	for i := range n {
+		r.rows[key(i)], r.docs[key(i)] = key(i), Document{ID: key(i), Version: 2, Body: body(key(i))}
+	}
+	l := &lister{rig: r}
+	r.fill.target.Reader = l
+	return l
+}
+
+func (l *lister) HashList(ctx context.Context, fill string, ids []string) ([]Stored, error) {
+	searchable := l.rig
+	if l.refreshed != nil {
+		searchable = &rig{docs: l.refreshed}
+	}
+	stored, err := searchable.Versions(ctx, fill, ids)
+	return slices.Collect(maps.Values(stored)), err
 }
 
 func (l *lister) Hashes(ctx context.Context, fill string, ids []string) (map[string]uint64, error) {
-	l.detailed++
+	l.detailed += len(ids)
 	return l.rig.Hashes(ctx, fill, ids)
 }
 
-func TestOnlyAPageWithADifferenceIsReadWithItsIDs(t *testing.T) {
+func (l *lister) Versions(ctx context.Context, fill string, ids []string) (map[string]Stored, error) {
+	l.detailed += len(ids)
+	return l.rig.Versions(ctx, fill, ids)
+}
+
+func TestOnlyDocumentsThatDifferAreReadWithTheirIDs(t *testing.T) {
 	withRig(t, 0, func(t *testing.T, r *rig) {
-		for i := range 5 * maxKeys {
-			r.rows[key(i)], r.docs[key(i)] = key(i), Document{ID: key(i), Version: 2, Body: body(key(i))}
-		}
-		target := &lister{rig: r}
-		r.fill.target.Reader = target
+		target := newLister(r, 5*maxKeys)
 		r.set(10, 11, "changed")
 		r.set(2*maxKeys, 2*maxKeys+1, "hidden")
 		delete(r.docs, key(4*maxKeys))
 		r.record.Served.RequestPass("a test", source.Commit{})
 		want := record.PassProgress{Walked: true, Checked: 5*maxKeys - 1, Written: 2, Deleted: 1}
-		if got := r.reconcile(); got.PassProgress != want || r.differences() != 0 || target.detailed != 3 {
-			t.Errorf("got %+v, %d differences and %d pages with IDs, want %+v, none and 3", got, r.differences(), target.detailed, want)
+		if got := r.reconcile(); got.PassProgress != want || r.differences() != 0 || target.detailed > 10 {
+			t.Errorf("got %+v, %d differences and %d reads by ID, want %+v, none and a few", got, r.differences(), target.detailed, want)
+		}
+	})
+}
+
+func TestADocumentDoesNotHideAMissingOneWithTheSameBody(t *testing.T) {
+	withRig(t, 0, func(t *testing.T, r *rig) {
+		newLister(r, 2*maxKeys)
+		for i := 0; i < 2*maxKeys; i += 100 {
+			r.set(i+1, i+2, key(i))
+			delete(r.docs, key(i+1))
+		}
+		r.record.Served.RequestPass("a test", source.Commit{})
+		if got := r.reconcile(); got.Written != 20 || r.differences() != 0 {
+			t.Errorf("got %d writes and %d differences, want 20 and none", got.Written, r.differences())
 		}
 	})
 }

@@ -171,37 +171,56 @@ func (f *fill) loadHashes(ctx context.Context, ids []string) (map[string]pair, e
 
 // readHashes adds the target's side to each pair.
 func (f *fill) readHashes(ctx context.Context, pairs map[string]pair) error {
-	ids := slices.Collect(maps.Keys(pairs))
-	if equal, err := f.allEqual(ctx, ids, pairs); err != nil || equal {
-		for id, p := range pairs {
-			pairs[id] = pair{want: p.want, got: p.want}
+	want := make(map[string]uint64, len(pairs))
+	for id, p := range pairs {
+		if p.want.exists {
+			want[id] = p.want.hash
 		}
+	}
+	equal, err := f.findEqual(ctx, want)
+	if err != nil {
 		return err
 	}
-	hashes, err := f.target.Reader.Hashes(ctx, f.name, ids)
+	var others []string
 	for id, p := range pairs {
-		p.got.hash, p.got.exists = hashes[id]
-		pairs[id] = p
+		if _, ok := equal[id]; ok {
+			pairs[id] = pair{want: p.want, got: p.want}
+		} else {
+			others = append(others, id)
+		}
+	}
+	if len(others) == 0 {
+		return nil
+	}
+	hashes, err := f.target.Reader.Hashes(ctx, f.name, others)
+	for id, hash := range hashes {
+		pairs[id] = pair{want: pairs[id].want, got: state{exists: true, hash: hash}}
 	}
 	return err
 }
 
-// allEqual is the fast path for a page without a difference. A document contains its key, so equal sets of hashes mean equal documents.
-func (f *fill) allEqual(ctx context.Context, ids []string, pairs map[string]pair) (bool, error) {
+// findEqual returns, by ID, documents that had the wanted hash at the target's last refresh. It may omit any of them. A document contains
+// its key, so a hash identifies the document, unless two keys have the same JSON.
+func (f *fill) findEqual(ctx context.Context, want map[string]uint64) (map[string]Stored, error) {
+	equal := make(map[string]Stored, len(want))
 	lister, ok := f.target.Reader.(HashLister)
 	if !ok {
-		return false, nil
+		return equal, nil
 	}
-	got, ok, err := lister.HashList(ctx, f.name, ids)
-	want := make([]uint64, 0, len(pairs))
-	for _, p := range pairs {
-		if p.want.exists {
-			want = append(want, p.want.hash)
+	ids := make(map[uint64]string, len(want))
+	for id, hash := range want {
+		if _, twice := ids[hash]; twice {
+			id = ""
+		}
+		ids[hash] = id
+	}
+	listed, err := lister.HashList(ctx, f.name, slices.Collect(maps.Keys(want)))
+	for _, one := range listed {
+		if id := ids[one.Hash]; id != "" {
+			equal[id] = one
 		}
 	}
-	slices.Sort(got)
-	slices.Sort(want)
-	return ok && slices.Equal(got, want), err
+	return equal, err
 }
 
 // compare returns both hashes of each document, and sees every acknowledged write.

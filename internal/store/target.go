@@ -74,10 +74,10 @@ type VersionReader interface {
 	Versions(ctx context.Context, fill string, ids []string) (map[string]Stored, error)
 }
 
-// HashLister is a Reader that returns hashes at less cost without their IDs.
+// HashLister is a Reader that returns versions and hashes at less cost without their IDs.
 type HashLister interface {
-	// HashList returns the values of Reader.Hashes in any order. ok is false if the target cannot do that for the fill.
-	HashList(ctx context.Context, fill string, ids []string) (hashes []uint64, ok bool, err error)
+	// HashList returns the documents that exist, in any order and as of the last refresh. It returns none if the target cannot list the fill.
+	HashList(ctx context.Context, fill string, ids []string) ([]Stored, error)
 }
 
 // Refresher is a Reader whose writes become searchable only after a while.

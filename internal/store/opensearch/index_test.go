@@ -203,9 +203,10 @@ func TestADocumentThatSomebodyElseHasWrittenHasNoHash(t *testing.T) {
 	if want := fmt.Sprint(map[string]uint64{"1": store.Hash(doc("1").Body), "edited": 0, "added": 0}); err != nil || fmt.Sprint(got) != want {
 		t.Errorf("got %v and %v, want %s", got, err, want)
 	}
-	list, ok, err := e.HashList(t.Context(), "1", ids)
-	if slices.Sort(list); err != nil || !ok || !slices.Equal(list, []uint64{0, 0, store.Hash(doc("1").Body)}) {
-		t.Errorf("got %v, %t and %v, want the same hashes without their IDs", list, ok, err)
+	list, err := e.HashList(t.Context(), "1", ids)
+	if slices.SortFunc(list, func(a, b store.Stored) int { return int(a.Version - b.Version) }); err != nil ||
+		!slices.Equal(list, []store.Stored{stored["added"], stored["1"], stored["edited"]}) {
+		t.Errorf("got %v and %v, want the same versions and hashes without their IDs", list, err)
 	}
 	if ids, _, err := e.List(t.Context(), "1", 5, ""); err != nil || !slices.Equal(ids, []string{"added"}) {
 		t.Errorf("got %q and %v as older than all of ours, want the one without a version", ids, err)
@@ -233,7 +234,8 @@ func TestHashesAreReadFromAnyIndex(t *testing.T) {
 		if got, err := e.Hashes(t.Context(), "1", []string{"1", "2"}); err != nil || len(got) != 1 || got["1"] != store.Hash(doc("1").Body) {
 			t.Errorf("an index %s: got %v and %v, want one hash", name, got, err)
 		}
-		if got, ok, err := e.HashList(t.Context(), "1", []string{"1", "2"}); err != nil || ok && !slices.Equal(got, []uint64{store.Hash(doc("1").Body)}) {
+		if got, err := e.HashList(t.Context(), "1", []string{"1", "2"}); err != nil ||
+			len(got) > 0 && !slices.Equal(got, []store.Stored{{Version: 10, Hash: store.Hash(doc("1").Body)}}) {
 			t.Errorf("an index %s: got %v and %v, want one hash, or no list", name, got, err)
 		}
 	}

@@ -100,19 +100,15 @@ func (x *Index) EndList(ctx context.Context, next string) {
 
 // Hashes implements store.Reader. It reads doc values, which costs a fraction of reading _source, and so sees what a search sees.
 func (x *Index) Hashes(ctx context.Context, fill string, ids []string) (map[string]uint64, error) {
-	ids = slices.DeleteFunc(slices.Clone(ids), func(id string) bool { return !isID(id) })
-	fast, err := x.hasDocValues(ctx, fill)
-	if err != nil {
-		return nil, err
+	found, ok, err := x.searchDocValues(ctx, fill, ids, map[string]any{"_source": false})
+	hashes := make(map[string]uint64, len(ids))
+	for i := range found {
+		hashes[found[i].ID] = found[i].stored().Hash
 	}
-	var stored map[string]store.Stored
-	if fast {
-		stored, err = x.searchVersions(ctx, fill, ids)
+	if ok || err != nil {
+		return hashes, err
 	}
-	if !fast || statusOf(err) == http.StatusBadRequest { // the user may have lowered index.max_result_window
-		stored, err = x.Versions(ctx, fill, ids)
-	}
-	hashes := make(map[string]uint64, len(stored))
+	stored, err := x.Versions(ctx, fill, ids)
 	for id, one := range stored {
 		hashes[id] = one.Hash
 	}
@@ -120,19 +116,13 @@ func (x *Index) Hashes(ctx context.Context, fill string, ids []string) (map[stri
 }
 
 // HashList implements store.HashLister. _id is a stored field, and reading it costs the engine twice as much as all the rest.
-func (x *Index) HashList(ctx context.Context, fill string, ids []string) (hashes []uint64, ok bool, err error) {
-	if fast, err := x.hasDocValues(ctx, fill); err != nil || !fast {
-		return nil, false, err
-	}
-	ids = slices.DeleteFunc(slices.Clone(ids), func(id string) bool { return !isID(id) })
-	found, err := x.searchDocValues(ctx, fill, ids, map[string]any{"stored_fields": "_none_"})
-	if statusOf(err) == http.StatusBadRequest { // as in Hashes
-		return nil, false, nil
-	}
+func (x *Index) HashList(ctx context.Context, fill string, ids []string) ([]store.Stored, error) {
+	found, _, err := x.searchDocValues(ctx, fill, ids, map[string]any{"stored_fields": "_none_"})
+	stored := make([]store.Stored, len(found))
 	for i := range found {
-		hashes = append(hashes, found[i].stored().Hash)
+		stored[i] = found[i].stored()
 	}
-	return hashes, err == nil, err
+	return stored, err
 }
 
 // docValues remembers whether the index of a fill has doc values for the hash. The indexes of earlier releases have none.
@@ -165,20 +155,14 @@ func storedOf(version, ours int64, hash string) store.Stored {
 	return stored
 }
 
-// searchVersions is Versions as of the last refresh.
-func (x *Index) searchVersions(ctx context.Context, fill string, ids []string) (map[string]store.Stored, error) {
-	found, err := x.searchDocValues(ctx, fill, ids, map[string]any{"_source": false})
-	stored := make(map[string]store.Stored, len(found))
-	for i := range found {
-		stored[found[i].ID] = found[i].stored()
+// searchDocValues returns the versions and hashes of documents as of the last refresh. request says which stored fields the engine loads.
+// ok is false if the index does not support that search.
+func (x *Index) searchDocValues(ctx context.Context, fill string, ids []string, request map[string]any) (found []hit, ok bool, err error) {
+	if ids = slices.DeleteFunc(slices.Clone(ids), func(id string) bool { return !isID(id) }); len(ids) == 0 {
+		return nil, true, nil
 	}
-	return stored, err
-}
-
-// searchDocValues returns the versions and hashes of documents. request says which stored fields the engine loads.
-func (x *Index) searchDocValues(ctx context.Context, fill string, ids []string, request map[string]any) ([]hit, error) {
-	if len(ids) == 0 {
-		return nil, nil
+	if present, err := x.hasDocValues(ctx, fill); err != nil || !present {
+		return nil, false, err
 	}
 	maps.Copy(request, map[string]any{
 		"size": len(ids), "version": true, "track_total_hits": false,
@@ -186,13 +170,15 @@ func (x *Index) searchDocValues(ctx context.Context, fill string, ids []string, 
 	})
 	var result searchResult
 	path := "/_search?allow_partial_search_results=false&filter_path=_shards.failed,hits.hits._id,hits.hits._version,hits.hits.fields"
-	if err := x.client.send(ctx, http.MethodPost, pathOf(x.indexOf(fill), path), request, &result); err != nil {
-		return nil, err
+	switch err := x.client.send(ctx, http.MethodPost, pathOf(x.indexOf(fill), path), request, &result); {
+	case statusOf(err) == http.StatusBadRequest: // the user may have lowered index.max_result_window
+		return nil, false, nil
+	case err != nil:
+		return nil, false, err
+	case result.Shards.Failed > 0:
+		return nil, false, fmt.Errorf("reading the hashes of %s: %d shards have failed", x.indexOf(fill), result.Shards.Failed)
 	}
-	if result.Shards.Failed > 0 {
-		return nil, fmt.Errorf("reading the hashes of %s: %d shards have failed", x.indexOf(fill), result.Shards.Failed)
-	}
-	return result.Hits.Hits, nil
+	return result.Hits.Hits, true, nil
 }
 
 // Versions implements store.VersionReader.
