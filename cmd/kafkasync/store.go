@@ -179,7 +179,7 @@ the result. Each store is also compared and repaired once a week, at a low rate.
 
 // awaitVerification returns a verification once it has ended. Meanwhile it tells a person how far that is, and what it waits for.
 func awaitVerification(ctx context.Context, node *client.Client, progress io.Writer, name string, id int) (*api.Store, error) {
-	for told := ""; wait.For(ctx, redraw/2); {
+	for told := ""; wait.For(ctx, redraw/5); {
 		now := ""
 		status, err := node.LeaderStatus(ctx)
 		at := slices.IndexFunc(status.Stores, func(s api.Store) bool { return s.Name == name })

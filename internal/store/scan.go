@@ -34,14 +34,15 @@ func stateOf(d *Document, refused map[string]error) state {
 	return state{}
 }
 
-// scan compares a whole target with its query, for a verification or a pass. It walks the table, and then lists the target for documents
+// scan compares a whole target with its query, for a verification or a pass. It walks the table, and lists the target for documents
 // without a row, so the two need no common order. After an error, a scan resumes at its cursor.
 type scan struct {
 	fill   *fill
 	pacer  *pacer
 	cursor string
 	walked bool
-	seen   idSums // of the documents that both the query and the target have
+	seen   idSums  // of the documents that both the query and the target have
+	listed *idSums // of the documents in the target, once they are listed
 }
 
 // idSums is a checksum of a set of IDs, in buckets. It tells in constant memory which listed IDs the walk may not have seen, so the other
@@ -51,6 +52,11 @@ type idSums [1 << 16]uint64
 func bucketOf(id string) (bucket uint16, hash uint64) {
 	hash = xxhash.Sum64String(id)
 	return uint16(hash >> 48), hash
+}
+
+func (s *idSums) add(id string) {
+	bucket, hash := bucketOf(id)
+	s[bucket] += hash
 }
 
 // tablePage is one page of the table, without the target's side.
@@ -68,12 +74,16 @@ func (s *scan) walk(ctx context.Context, each func(map[string]pair) error) error
 	if err := s.fill.refresh(ctx); err != nil { // Reader.Hashes may read what searches read
 		return err
 	}
-	var loader sync.WaitGroup
-	defer loader.Wait()
+	var helpers sync.WaitGroup
+	defer helpers.Wait()
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	pages, cursor := make(chan tablePage), s.cursor
-	loader.Go(func() { s.loadPages(ctx, cursor, pages) })
+	helpers.Go(func() { s.loadPages(ctx, cursor, pages) })
+	// Each row that is inserted between the listing and the walk costs a second load of its bucket, so a slow scan lists at its end.
+	if s.pacer.atFullSpeed() && s.listed == nil {
+		helpers.Go(func() { s.listed, _ = s.listSums(ctx) }) // after an error, listUnseen lists again
+	}
 	for !s.walked {
 		var page tablePage
 		select {
@@ -91,12 +101,13 @@ func (s *scan) walk(ctx context.Context, each func(map[string]pair) error) error
 			return err
 		}
 		for id, p := range page.pairs {
-			if bucket, hash := bucketOf(id); p.want.exists && p.got.exists {
-				s.seen[bucket] += hash
+			if p.want.exists && p.got.exists {
+				s.seen.add(id)
 			}
 		}
 		s.cursor, s.walked = page.next, page.next == ""
 	}
+	helpers.Wait()
 	return nil
 }
 
@@ -125,23 +136,33 @@ func (f *fill) loadPage(ctx context.Context, pace *pacer, cursor string) (page t
 	return page
 }
 
-// listUnseen calls each for the documents of the target that the walk may not have seen.
-func (s *scan) listUnseen(ctx context.Context, each func(map[string]pair) error) error {
-	unseen := s.seen
+// listSums returns the checksum of the IDs in the target, or nil and an error.
+func (s *scan) listSums(ctx context.Context) (*idSums, error) {
+	var sums idSums
 	err := s.fill.list(ctx, math.MaxInt64, func(ids []string) error {
 		for _, id := range ids {
-			bucket, hash := bucketOf(id)
-			unseen[bucket] -= hash
+			sums.add(id)
 		}
 		return nil
 	})
-	if err != nil || !slices.ContainsFunc(unseen[:], func(sum uint64) bool { return sum != 0 }) {
+	if err != nil {
+		return nil, err
+	}
+	return &sums, nil
+}
+
+// listUnseen calls each for the documents of the target that the walk may not have seen.
+func (s *scan) listUnseen(ctx context.Context, each func(map[string]pair) error) (err error) {
+	if s.listed == nil {
+		s.listed, err = s.listSums(ctx)
+	}
+	if err != nil || *s.listed == s.seen {
 		return err
 	}
 	return s.fill.list(ctx, math.MaxInt64, func(ids []string) error {
 		ids = slices.DeleteFunc(ids, func(id string) bool {
 			bucket, _ := bucketOf(id)
-			return unseen[bucket] == 0
+			return s.listed[bucket] == s.seen[bucket]
 		})
 		if len(ids) == 0 {
 			return nil
@@ -279,6 +300,9 @@ type pacer struct {
 
 // maxRest keeps the pause after one page below the lifetime of a search engine's scroll.
 const maxRest = 5 * time.Minute
+
+// atFullSpeed reports whether the steps follow each other without a noticeable pause.
+func (p *pacer) atFullSpeed() bool { return p.share == 1 && (p.rate == 0 || p.rate >= requestedRate) }
 
 // do calls step once the earlier steps have had their rest.
 func (p *pacer) do(ctx context.Context, step func() (rows int, err error)) error {
