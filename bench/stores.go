@@ -37,6 +37,17 @@ const shopTables = `
 const shopQuery = `SELECT p.id, p.name, p.price, c.name AS category, (SELECT json_agg(v.sku ORDER BY v.id) FROM variants v WHERE v.product_id = p.id) AS skus ` +
 	`FROM products p LEFT JOIN categories c ON c.id = p.category_id`
 
+// stockTable creates half as many rows as there are products (%d), which belong to the variants of a fifth of the products.
+const stockTable = `
+	CREATE TABLE stock (id bigint PRIMARY KEY, variant_id bigint NOT NULL, quantity int NOT NULL DEFAULT 0);
+	INSERT INTO stock SELECT n, n %% (%[1]d / 5) + 1 FROM generate_series(1, %[1]d / 2) n;
+	CREATE INDEX ON stock (variant_id);
+	ALTER TABLE stock REPLICA IDENTITY FULL;
+	ANALYZE stock`
+
+const stockQuery = `SELECT p.id, p.name, ` +
+	`(SELECT sum(s.quantity) FROM variants v JOIN stock s ON s.variant_id = v.id WHERE v.product_id = p.id) AS stock FROM products p`
+
 // The lines of the report.
 const (
 	fillRate     = "first fill, documents/s"
@@ -82,6 +93,7 @@ func (b *bench) compareStores(ctx context.Context) (_ string, err error) {
 		{"kafkasync", b.following(b.starter(storeSetup{delay: noDelay}), slices.Concat(changes, operations)...)},
 		{"`kafka: embedded`", b.following(b.starter(storeSetup{delay: noDelay, embedded: true}), changes...)},
 		{"`delay: " + shortDelay.String() + "`", b.following(b.starter(storeSetup{delay: shortDelay}), (*shop).unreadColumn, (*shop).delayMessages)},
+		{"two joins", b.following(b.starter(storeSetup{delay: noDelay, stock: true}), (*shop).twoJoinsAway)},
 		{"`_bulk` alone", b.bulkAlone},
 		{"the database alone", b.databaseAlone},
 	}
@@ -262,6 +274,8 @@ func storesReport(products int, sides []side, rounds [][]figures) string {
 		{writesPerChange, " %.2f"},
 		{delayCost, " %.2f"},
 		{unreadWrites, " %.0f"},
+		{stockTime, " %.1f"},
+		{stockWrites, " %.2f"},
 	} {
 		text.WriteString("| " + line.name + " |")
 		for i, all := range rounds {

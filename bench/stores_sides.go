@@ -39,6 +39,7 @@ stores:
 type storeSetup struct {
 	embedded bool          // with kafka: embedded, where the node starts the process of the store
 	delay    time.Duration // of the delay messages
+	stock    bool          // with stockTable and stockQuery
 }
 
 // starter returns the function that starts a node, and the process of its store.
@@ -52,9 +53,12 @@ func (b *bench) starter(setup storeSetup) func(context.Context, *shop) (*followe
 		if setup.embedded {
 			brokers = "embedded"
 		}
-		text := fmt.Sprintf(storeConfig, s.name, file+".data", address, brokers, s.server.URL(s.name), setup.delay, shopQuery, s.engine, token)
-		const identities = "ALTER TABLE variants REPLICA IDENTITY FULL; ALTER TABLE categories REPLICA IDENTITY FULL"
-		if err := errors.Join(os.WriteFile(file, []byte(text), 0o600), s.exec(ctx, identities), b.rest(ctx)); err != nil {
+		query, migration := shopQuery, "ALTER TABLE variants REPLICA IDENTITY FULL; ALTER TABLE categories REPLICA IDENTITY FULL;"
+		if setup.stock {
+			query, migration = stockQuery, migration+fmt.Sprintf(stockTable, s.products)
+		}
+		text := fmt.Sprintf(storeConfig, s.name, file+".data", address, brokers, s.server.URL(s.name), setup.delay, query, s.engine, token)
+		if err := errors.Join(os.WriteFile(file, []byte(text), 0o600), s.exec(ctx, migration), b.rest(ctx)); err != nil {
 			return nil, fmt.Errorf("preparing: %w", err)
 		}
 		command := func(ctx context.Context, args ...string) *exec.Cmd {
