@@ -22,11 +22,12 @@ SEQUENTIAL  := $(if $(RACE),./source/mysql/rows ./source/trace ./config ./source
 PACKAGES     = ./e2e ./source/mysql ./source/postgres ./delayer ./consumer ./sink/kafka ./deploy ./internal/demo ./internal/devstack \
 	$(filter-out $(SEQUENTIAL),$(patsubst github.com/kafkasync/kafkasync%,.%,$(shell go list -e ./...)))
 endif
+OTHERS       = $(filter-out ./e2e,$(PACKAGES))
 # With autogroups (see sched(7)), Linux divides CPU time among sessions, and each test server has its own. Without a session of their own,
 # all test processes and the compilers would share the time of one server. Ctrl-C reaches no other session, so not in a terminal.
 SESSION     := $(shell [ -t 0 ] || echo "-exec 'setpriv --pdeathsig KILL setsid'")
 # go vet is part of make lint. TESTFLAGS adds flags, such as -json.
-GOTEST       = go test $(SESSION) -vet=off -shuffle=on $(TESTFLAGS)
+GOTEST       = go test $(SESSION) -vet=off -shuffle=on -parallel 4 -timeout 60m $(TESTFLAGS)
 # The servers that start once for all packages.
 SHARED      ?= kafka,opensearch,registry
 ARCHS       ?= amd64 arm64
@@ -34,7 +35,7 @@ export CGO_ENABLED := 1
 # By default a program built with -race sleeps for a second before it exits, and the tests run hundreds of commands.
 export GORACE := atexit_sleep_ms=0
 .DEFAULT_GOAL := help
-.PHONY: help all build package try-packages demo page test test-all soak chaos chaos-consumers short lint fmt bench servers fuzz versions
+.PHONY: help all build package try-packages demo page test test-e2e test-others test-all soak chaos chaos-consumers short lint fmt bench servers fuzz versions
 
 help: ## What there is
 	@sed -n 's/^\([a-z-]*\):.*## /  make \1	/p' Makefile | expand -t 24
@@ -55,11 +56,19 @@ demo: build ## The whole system on this machine, in a minute or two
 
 test: ## The unit tests and a smoke test of each real server; TIERS=integration,outage,delivery selects others, RACE=-race adds the race detector
 	go build $(RACE) -ldflags='-s -w' -o bin/servers ./internal/devstack/servers
-	@# Most tests wait for much of their time. With more at once, nodes on two cores miss their election timeout.
-	TEST_TIERS=$(TIERS) DEVTEST_LIMIT=$(LIMIT) bin/servers -share $(SHARED) $(GOTEST) $(RACE) -p 4 -parallel 4 -timeout 60m $(PACKAGES)
-	@# The sequential packages use the CPU while the examples wait.
-	$(if $(SEQUENTIAL),TEST_TIERS=$(TIERS) DEVTEST_LIMIT=$(LIMIT) $(GOTEST) -timeout 20m $(SEQUENTIAL),true) & status=0; \
-		$(if $(findstring delivery,$(TIERS)),(cd examples && $(GOTEST) -timeout 10m ./...) || status=$$?;) wait $$! && exit $$status
+	TEST_TIERS=$(TIERS) DEVTEST_LIMIT=$(LIMIT) bin/servers -share $(SHARED) $(MAKE) --no-print-directory -k -j 2 test-e2e test-others
+
+# Most tests wait for much of their time. With more than four packages at once, nodes on two cores miss their election timeout.
+# e2e takes longest, so everything else runs beside it.
+test-e2e:
+	$(if $(filter ./e2e,$(PACKAGES)),$(GOTEST) $(RACE) ./e2e,@true)
+
+test-others:
+	status=0; \
+	$(if $(OTHERS),$(GOTEST) $(RACE) -p 3 $(OTHERS) || status=$$?;) \
+	$(if $(findstring delivery,$(TIERS)),(cd examples && $(GOTEST) -p 3 ./...) || status=$$?;) \
+	$(if $(SEQUENTIAL),$(GOTEST) -p 3 $(SEQUENTIAL) || status=$$?;) \
+	exit $$status
 
 test-all: ## What a change has to pass, beside make lint: all tiers but soak
 	@# A Kafka for each package: a node polls all consumer groups of its broker, and a full run leaves hundreds.
