@@ -120,6 +120,7 @@ func (n *Node) lead(ctx context.Context) {
 	r, w := n.raft, n.wire
 	n.mu.Unlock()
 	if w != nil {
+		n.cfg.Logger.InfoContext(ctx, "this node is now the leader")
 		self := raft.Server{ID: n.memberID(), Address: n.raftAddress()}
 		n.tasks.Go(func() { n.membership.maintain(context.WithoutCancel(ctx), r, self, t.ended) })
 	}
