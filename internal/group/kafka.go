@@ -80,6 +80,7 @@ type Kafka struct {
 	properties map[string]string
 	size       int
 	pace       *pace
+	backoff    time.Duration // fetch.queue.backoff.ms during a backlog
 }
 
 // Join opens a membership for about size partitions. It does not wait for a broker. The membership closes admin, also if Join fails.
@@ -93,17 +94,23 @@ func Join(admin *rdkafka.Admin, brokers []string, group string, size int, s Sett
 	consumer.UseTokens(s.Token)
 	const wait = "fetch.wait.max.ms"
 	ms, _ := strconv.Atoi(properties[wait]) // librdkafka has accepted it
+	backoff, _ := strconv.Atoi(properties["fetch.queue.backoff.ms"])
 	chosen := s.User[wait] != "" && s.Fixed[wait] == ""
 	return &Kafka{
 		Consumer: consumer, Offsets: &rdkafka.Offsets{Admin: admin, Consumer: consumer}, log: log, name: group, size: size,
 		admin: admin, token: s.Token, properties: properties, pace: newPace(time.Duration(ms)*time.Millisecond, chosen),
+		backoff: time.Duration(backoff) * time.Millisecond,
 	}, nil
 }
 
 // Poll implements Events. It drops the events of librdkafka that do not concern a member.
 func (k *Kafka) Poll(limit time.Duration) (event any, err error) {
 	if wait, changed := k.pace.next(time.Now()); changed {
-		if err := k.SetFetchWait(wait); err != nil {
+		backoff := k.backoff
+		if k.pace.isIdle() {
+			backoff = max(backoff, idleBackoff)
+		}
+		if err := k.SetFetchPace(wait, backoff); err != nil {
 			return nil, err
 		}
 	}

@@ -8,6 +8,8 @@ import (
 const (
 	// idleWait keeps delay messages within a second of being due when a bulk change ends a quiet time.
 	idleWait = 500 * time.Millisecond
+	// idleBackoff is how often librdkafka checks the full queues of an idle member, such as a delayer whose messages are not due.
+	idleBackoff = 200 * time.Millisecond
 	// quietAfter is how long a member must have taken little to count as idle.
 	quietAfter = 2 * time.Second
 	// recordWeight is what a record counts beside its value. With it, the least that is fetched ahead of a partition, 50 records or
@@ -58,3 +60,6 @@ func (p *pace) next(now time.Time) (wait time.Duration, changed bool) {
 	changed, p.wait, p.began = wait != p.wait, wait, now
 	return wait, changed
 }
+
+// isIdle reports whether the present wait is the longer one of an idle member.
+func (p *pace) isIdle() bool { return p.wait == p.idle && p.idle != p.busy }

@@ -17,7 +17,7 @@ ks_partition *ks_open(rd_kafka_t *rk, const char *topic, int32_t partition) {
   return p;
 }
 
-void ks_signal(ks_partition *p, int fd) { rd_kafka_queue_io_event_enable(p->queue, fd, "", 1); }
+void ks_signal(rd_kafka_queue_t *queue, int fd) { rd_kafka_queue_io_event_enable(queue, fd, "", 1); }
 
 void ks_close(ks_partition *p) {
   for (; p->next < p->count; p->next++)

@@ -38,8 +38,8 @@ typedef struct {
 // the queue of all partitions. It must be called before the partition is assigned.
 ks_partition *ks_open(rd_kafka_t *rk, const char *topic, int32_t partition);
 
-// ks_signal makes librdkafka write a byte to fd when the partition's queue is no longer empty.
-void ks_signal(ks_partition *p, int fd);
+// ks_signal makes librdkafka write a byte to fd when a queue is no longer empty.
+void ks_signal(rd_kafka_queue_t *queue, int fd);
 void ks_close(ks_partition *p);
 
 // ks_take copies records that have arrived, in order: at most `most`, and as many as fit. It does not wait.

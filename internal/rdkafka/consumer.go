@@ -25,7 +25,8 @@ import (
 type Consumer struct {
 	client // its queue has rebalances, commit results, errors and log lines; no records
 
-	arrivals *arrivals // nil without WakeOnRecords
+	events   *pipe // signals the entries of that queue, and Interrupt
+	arrivals *pipe // signals records; nil without WakeOnRecords
 
 	lost       bool      // the member has lost its assignment and has not got a new one yet
 	nextLookup time.Time // the earliest time of the next lookupBroker
@@ -78,13 +79,18 @@ func NewConsumer(properties map[string]string) (*Consumer, error) {
 		c.Close()
 		return nil, fmt.Errorf("reading librdkafka's log: %w", failure(code))
 	}
+	if c.events, err = newPipe(); err != nil {
+		c.Close()
+		return nil, err
+	}
+	c.events.watch(queue)
 	return c, nil
 }
 
 // Close leaves the group and frees the memory, within the limit of Release. All partitions must have been closed.
 func (c *Consumer) Close() {
 	c.shutDown()
-	c.arrivals.stop()
+	c.arrivals.setDeadline(time.Now()) // ends the goroutine of WakeOnRecords
 	Release(func() {
 		C.rd_kafka_set_log_level(c.handle, 0) // the log queue is not read any more, so the lines would go to stderr
 		c.calls.Wait()
@@ -93,6 +99,7 @@ func (c *Consumer) Close() {
 		C.rd_kafka_queue_destroy(c.queue)
 		C.rd_kafka_destroy(c.handle)
 		c.arrivals.close()
+		c.events.close()
 	})
 }
 
@@ -111,7 +118,7 @@ func (c *Consumer) Subscribe(topics []string) error {
 // returns an Assigned, Revoked, Committed, Statistics, ck.Error or ck.LogEvent; nil if there was none.
 func (c *Consumer) Poll(limit time.Duration) any {
 	c.lookupBroker()
-	event := C.rd_kafka_queue_poll(c.queue, C.int(limit.Milliseconds()))
+	event := c.nextEvent(limit)
 	if event == nil {
 		return nil
 	}
@@ -155,7 +162,7 @@ func (c *Consumer) Assign(places []Place) ([]*Partition, error) {
 			closeAll(partitions)
 			return nil, fmt.Errorf("opening the queue of partition %d of topic %s: the queue does not exist", p.Partition, p.Topic)
 		}
-		c.arrivals.watch(queue)
+		c.arrivals.watch(queue.queue)
 		partitions = append(partitions, &Partition{queue: queue})
 	}
 	list := listOf(places)
@@ -222,10 +229,12 @@ func (c *Consumer) sendCommit(places []Place, queue *C.rd_kafka_queue_t) (parts 
 	return parts, nil
 }
 
-// SetFetchWait changes fetch.wait.max.ms, from the next fetch on. librdkafka has no call for that, but it reads the number from the
-// client's settings for each fetch, and a write of one int cannot be seen in part.
-func (c *Consumer) SetFetchWait(wait time.Duration) error {
-	return set(C.rd_kafka_conf(c.handle), "fetch.wait.max.ms", strconv.FormatInt(wait.Milliseconds(), 10))
+// SetFetchPace changes fetch.wait.max.ms and fetch.queue.backoff.ms, from the next fetch on. librdkafka has no call for that, but it reads
+// the numbers from the client's settings for each fetch, and a write of one int cannot be seen in part.
+func (c *Consumer) SetFetchPace(wait, backoff time.Duration) error {
+	conf := C.rd_kafka_conf(c.handle)
+	return errors.Join(set(conf, "fetch.wait.max.ms", strconv.FormatInt(wait.Milliseconds(), 10)),
+		set(conf, "fetch.queue.backoff.ms", strconv.FormatInt(backoff.Milliseconds(), 10)))
 }
 
 // Fetched returns where a partition ended when librdkafka last fetched from it, or -1 if it never has. It asks no broker.

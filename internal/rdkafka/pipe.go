@@ -10,56 +10,81 @@ import (
 	"time"
 )
 
-// arrivals is a pipe to which librdkafka writes a byte when the queue of a partition is no longer empty. A callback could not
-// interrupt Poll: librdkafka calls it with the queue locked, and forbids it to call librdkafka.
-type arrivals struct {
-	reader *os.File
-	writer int // a file descriptor
+// pipe receives a byte from librdkafka when a queue is no longer empty. A callback could not do the same: librdkafka calls it with the
+// queue locked, and forbids it to call librdkafka.
+type pipe struct {
+	reader  *os.File
+	writer  int // a file descriptor
+	signals [512]byte
 }
 
-// WakeOnRecords makes Poll return when records arrive for a partition that has none waiting, at most once in an interval. It must be
-// called before the first Assign.
-func (c *Consumer) WakeOnRecords(interval time.Duration) error {
+func newPipe() (*pipe, error) {
 	var fds [2]int
 	syscall.ForkLock.RLock() // no child process may inherit the pipe; not every system has pipe2
 	defer syscall.ForkLock.RUnlock()
 	if err := syscall.Pipe(fds[:]); err != nil {
-		return fmt.Errorf("creating a pipe: %w", err)
+		return nil, fmt.Errorf("creating a pipe: %w", err)
 	}
 	for _, fd := range fds {
 		syscall.CloseOnExec(fd)
 		_ = syscall.SetNonblock(fd, true) // cannot fail on a new pipe
 	}
-	a := &arrivals{reader: os.NewFile(uintptr(fds[0]), "arrivals"), writer: fds[1]}
-	c.arrivals = a
-	c.calls.Go(func() {
-		for signals := make([]byte, 4096); ; <-time.After(interval) {
-			if _, err := a.reader.Read(signals); err != nil {
-				return
-			}
-			c.Interrupt()
-		}
-	})
-	return nil
+	return &pipe{reader: os.NewFile(uintptr(fds[0]), "librdkafka"), writer: fds[1]}, nil
 }
 
-// watch has librdkafka signal the records of a partition. Like the other methods, it does nothing if a is nil.
-func (a *arrivals) watch(p *C.ks_partition) {
-	if a != nil {
-		C.ks_signal(p, C.int(a.writer))
+// watch has librdkafka signal the entries of a queue. Like setDeadline and close, it does nothing if p is nil.
+func (p *pipe) watch(queue *C.rd_kafka_queue_t) {
+	if p != nil {
+		C.ks_signal(queue, C.int(p.writer))
 	}
 }
 
-// stop ends the goroutine that reads the pipe.
-func (a *arrivals) stop() {
-	if a != nil {
-		_ = a.reader.SetReadDeadline(time.Now()) // a non-blocking pipe supports deadlines
+// await consumes the pending signals, or waits for the next one. It reports false after the deadline.
+func (p *pipe) await() bool {
+	_, err := p.reader.Read(p.signals[:])
+	return err == nil
+}
+
+func (p *pipe) setDeadline(deadline time.Time) {
+	if p != nil {
+		_ = p.reader.SetReadDeadline(deadline) // a non-blocking pipe supports deadlines
 	}
 }
 
 // close must be called after librdkafka is destroyed, or librdkafka could write to another file with the same descriptor.
-func (a *arrivals) close() {
-	if a != nil {
-		_, _ = a.reader.Close(), syscall.Close(a.writer)
+func (p *pipe) close() {
+	if p != nil {
+		_, _ = p.reader.Close(), syscall.Close(p.writer)
 	}
+}
+
+// nextEvent returns the next event of the consumer's queue, or nil. It waits in Go's network poller: during the first 10 ms of a
+// blocking C call, the runtime's monitor thread wakes up about 60 times.
+func (c *Consumer) nextEvent(timeout time.Duration) *C.rd_kafka_event_t {
+	if event := C.rd_kafka_queue_poll(c.queue, 0); event != nil {
+		return event
+	}
+	if c.events.setDeadline(time.Now().Add(timeout)); !c.events.await() {
+		return nil
+	}
+	return C.rd_kafka_queue_poll(c.queue, 0)
+}
+
+// Interrupt makes the current Poll return, or the next one if there is none.
+func (c *Consumer) Interrupt() {
+	_, _ = syscall.Write(c.events.writer, []byte{0}) // fails only if the pipe is full of signals
+}
+
+// WakeOnRecords makes Poll return when records arrive for a partition that has none waiting, at most once in an interval. It must be
+// called before the first Assign.
+func (c *Consumer) WakeOnRecords(interval time.Duration) (err error) {
+	if c.arrivals, err = newPipe(); err != nil {
+		return err
+	}
+	c.calls.Go(func() {
+		for ; c.arrivals.await(); <-time.After(interval) {
+			c.Interrupt()
+		}
+	})
+	return nil
 }

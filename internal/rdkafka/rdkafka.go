@@ -116,9 +116,6 @@ func set(conf *C.rd_kafka_conf_t, name, value string) error {
 	return nil
 }
 
-// Interrupt makes the current Poll return, or the next one if there is none.
-func (c *client) Interrupt() { C.rd_kafka_queue_yield(c.queue) }
-
 // FatalError returns the fatal error after which the client cannot be used any more, or nil.
 func (c *client) FatalError() error {
 	text := (*C.char)(C.malloc(errorTextSize))

@@ -36,3 +36,6 @@ func (p *Producer) Poll() Report {
 	}
 	return r
 }
+
+// Interrupt makes the current Poll return, or the next one if there is none.
+func (p *Producer) Interrupt() { C.rd_kafka_queue_yield(p.queue) }
