@@ -96,7 +96,8 @@ func (f *formation) waitsFor(found poll, err error) string {
 	case err != nil:
 		return fmt.Sprintf("waiting to join the cluster: %v", err)
 	case stray >= 0 && !slices.ContainsFunc(found.replies, func(r reply) bool { return !r.empty }):
-		return fmt.Sprintf("waiting for node %s to be restarted: that node had joined a cluster that no longer exists", found.replies[stray].id)
+		return fmt.Sprintf("waiting for node %s, which is forming a cluster or had joined a cluster that no longer exists; "+
+			"if the wait persists, restart that node", found.replies[stray].id)
 	case belong:
 		return "waiting to join the cluster, which has no leader now"
 	case f.first || len(missing) > 0:

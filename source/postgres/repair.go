@@ -22,7 +22,7 @@ func (s *Source) Seek(ctx context.Context, from, to source.Position) (skips bool
 	if err != nil {
 		return false, &kafkasync.Fault{
 			Class: kafkasync.Stop, What: err.Error(),
-			Fix: "specify a position as `kafkasync position show` prints it: system:timeline:LSN",
+			Fix: "specify a position as `kafkasync position show` prints it: SYSTEM_ID:TIMELINE:LSN",
 		}
 	}
 	server, slot, err := s.inspect(ctx)

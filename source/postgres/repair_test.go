@@ -48,7 +48,7 @@ func TestSeekKnowsWhatCanBeReadAndWhatIsSkipped(t *testing.T) {
 		{"before the slot", p.pos, at("0/1"), false, "can no longer send WAL"},
 		{"beyond the log", p.pos, at("FFFF/0"), false, "WAL ends at"},
 		{"another system", p.pos, "1" + head, false, "does not belong to this server, which has the system identifier"},
-		{"no position", p.pos, "0/16B3748", false, "want system:timeline:LSN"},
+		{"no position", p.pos, "0/16B3748", false, "want SYSTEM_ID:TIMELINE:LSN"},
 	} {
 		skips, err := s.Seek(t.Context(), c.from, c.to)
 		switch {

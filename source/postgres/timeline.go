@@ -202,7 +202,7 @@ func (p place) logStart() source.Position {
 func parsePosition(p source.Position) (place, error) {
 	parts := strings.Split(string(p), ":")
 	if len(parts) != 3 || parts[0] == "" {
-		return place{}, fmt.Errorf("position %q: want system:timeline:LSN", p)
+		return place{}, fmt.Errorf("position %q: want SYSTEM_ID:TIMELINE:LSN", p)
 	}
 	timeline, err := strconv.ParseInt(parts[1], 10, 32)
 	if err != nil || timeline < 1 {
