@@ -26,7 +26,7 @@ const (
 )
 
 // errTopicsLost ends a run whose topics are not those with which it began, so that the next one creates and registers them.
-var errTopicsLost = errors.New("Kafka has lost messages that it had acknowledged")
+var errTopicsLost = errors.New("the Kafka cluster has lost messages that it had acknowledged")
 
 // Topics stores in the cluster what Kafka has acknowledged to the pipeline.
 type Topics interface {

@@ -266,7 +266,7 @@ func renewedSecurity(now security, cfg Config, log *slog.Logger) *renewed.Files[
 		return to.tls, nil
 	}
 	return renewed.New(now, read, func(err error) {
-		log.Warn("the TLS files in source."+cfg.Flavour+".url cannot be reloaded; the previously loaded versions stay in use", "err", err)
+		log.Warn("the TLS files in the source's url cannot be reloaded; the previously loaded versions stay in use", "err", err)
 	})
 }
 

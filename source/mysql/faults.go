@@ -254,8 +254,10 @@ func (s *Source) networkFault(err error) *kafkasync.Fault {
 	var timeout net.Error
 	switch {
 	case errors.Is(err, syscall.ECONNREFUSED):
-		return &kafkasync.Fault{What: "nothing is listening at the server's address",
-			Fix: "start the server, or correct host and port in " + url, Unreachable: true}
+		return &kafkasync.Fault{
+			What: "nothing is listening at the server's address",
+			Fix:  "start the server, or correct host and port in " + url, Unreachable: true,
+		}
 	case errors.As(err, &dns):
 		fault := &kafkasync.Fault{What: fmt.Sprintf("the name %s cannot be resolved", dns.Name), Unreachable: true}
 		if dns.IsNotFound {

@@ -150,8 +150,10 @@ func networkFault(err error) *kafkasync.Fault {
 		}
 	}
 	if errors.Is(err, errOtherServer) {
-		return &kafkasync.Fault{What: "the URL now points to a different server",
-			Fix: "no action is needed after a failover: the pipeline restarts on the new primary"}
+		return &kafkasync.Fault{
+			What: "the URL now points to a different server",
+			Fix:  "no action is needed after a failover: the pipeline restarts on the new primary",
+		}
 	}
 	if errors.Is(err, errPooled) {
 		return &kafkasync.Fault{Class: kafkasync.Wait, What: "there is a connection pooler in front of the server", Fix: fixPooler}
