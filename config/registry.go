@@ -56,7 +56,7 @@ func (r *reader) format(o *object, one *routed) {
 	if name == "" || name == "json" {
 		for _, key := range []string{"subject", "schema_id"} {
 			if f, ok := o.get(key); ok {
-				r.report(f.key, f.path+" has no effect without a schema", "remove the key, or add format: avro")
+				r.report(f.key, f.path+" has no effect without a format that uses the schema registry", "remove the key, or add format: avro")
 			}
 		}
 		return

@@ -273,7 +273,7 @@ func (r *reader) unpublished(o *object, one *routed) bool {
 	if len(one.rule.Touches) == 0 {
 		f, _ := o.get("publish")
 		r.report(f.key, f.path+": false makes the rule publish nothing, because the rule lists no related tables under touches",
-			"write skip: true, or add touches:")
+			"to ignore the table, write skip: true instead; or list its related tables under touches")
 	}
 	for _, key := range []string{"topic", "payload", "delay", "truncate", "tombstones", "refresh", "format", "subject", "schema_id", "avro_unions", "key_format"} {
 		if other, ok := o.get(key); ok {

@@ -147,7 +147,7 @@ func (r *reader) target(s *object, one *Store, embedded bool) {
 			continue
 		}
 		if one.Target.Kind != "" {
-			r.report(f.key, s.path+" names two targets", "define a separate store for each target")
+			r.report(f.key, s.path+" has more than one target (destination system)", "define a separate store for each target")
 			continue
 		}
 		if query, ok := s.get("query"); ok && kind.IDsOnly {

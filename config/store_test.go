@@ -27,7 +27,7 @@ func TestAMistakeInAStoreKeepsNoNodeFromStarting(t *testing.T) {
 		"  - {name: s, table: public.products, pipeline: shpo, opensearch: {url: http://s:9200, index: p}}":            "there is no pipeline",
 		"  - {name: s, table: public.products, opensearch: {url: s:9200, index: p}}":                                   "neither http:// nor https://",
 		"  - {name: s, table: public.products, opensearch: {url: http://s, index: Products}}":                          "does not allow the index",
-		"  - {name: s, table: public.products, opensearch: {url: http://s, index: p}, elasticsearch: {url: http://s}}": "two targets",
+		"  - {name: s, table: public.products, opensearch: {url: http://s, index: p}, elasticsearch: {url: http://s}}": "more than one target",
 		"  - {name: s, table: public.products, querry: SELECT 1, opensearch: {url: http://s:9200, index: products}}":   `did you mean "query"?`,
 		"  - {name: s, table: public.products, redis: {url: redis://r}}":                                               "set the prefix of the Redis keys",
 		"  - {name: s, table: public.products, redis: {url: r:6379, prefix: p}}":                                       "neither redis:// nor rediss://",

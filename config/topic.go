@@ -88,7 +88,8 @@ func (r *reader) checkCompaction(topics *kafka.Topics, routes *routes) {
 	if i >= 0 {
 		one := routes.all[i]
 		r.conflict(one.at, fmt.Sprintf("%s has a delay of %s, but kafka.topics.config makes new topics compacted", one.path, one.rule.Delay),
-			"add delay: 0 to every rule, or remove cleanup.policy: a delay message after a tombstone would restore the deleted key")
+			"add delay: 0 to every table rule, or remove cleanup.policy from kafka.topics.config: "+
+				"a delay message after a tombstone would restore the deleted key")
 	}
 }
 

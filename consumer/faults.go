@@ -55,7 +55,7 @@ func (c Config) explain(err error) error {
 	case isInstanceTaken(err):
 		fault.Class = kafkasync.Stop
 		fault.What = fmt.Sprintf("another process has joined the consumer group %s with the same instance id, %s", c.Name, c.Instance)
-		fault.Fix = "give each process its own Config.Instance, and restart a process only after it has exited"
+		fault.Fix = "give each process its own Config.Instance, and start a replacement only after the old process has exited"
 	case rdkafka.IsMissing(err):
 		fault.What = "one of the topics " + strings.Join(c.Topics, ", ") + " does not exist"
 		fault.Fix = "correct Config.Topics; no action is needed if kafkasync is about to create the topic"

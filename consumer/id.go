@@ -84,7 +84,7 @@ func readText(into reflect.Value, raw json.RawMessage) error {
 	switch into.Kind() {
 	case reflect.String:
 		if !quoted {
-			return errors.New("the value is not a string, so the id needs a number or bool type")
+			return errors.New("the value is not a string, but the id has a Go string type: use a number or bool type")
 		}
 		into.SetString(s)
 		return nil
@@ -264,7 +264,7 @@ func (p *idPlan) fromPayload(into reflect.Value, key, payload []byte) error {
 			return unfit
 		}
 		return fmt.Errorf("no column of the payload %.200q equals the message key %.200q: "+
-			"use a struct as the id type of a composite key", payload, key)
+			"if the key has several columns, use a struct as the id type", payload, key)
 	}
 	for _, f := range p.fields {
 		found := false

@@ -81,7 +81,7 @@ func TestWhatIsNoSuchIDSaysSo(t *testing.T) {
 		name, got, want string
 	}{
 		{"text as a number", id[int64](payload("a", `{"sku":"a"}`)), `column sku is "a", which is not a valid int64`},
-		{"a number as text", id[string](payload("42", `{"id":42}`)), `column id is 42, which is not a valid string: the value is not a string, so the id needs a number`},
+		{"a number as text", id[string](payload("42", `{"id":42}`)), `column id is 42, which is not a valid string: the value is not a string, but the id has a Go string type: use a number`},
 		{"two numbers as text", id[string](payload("42", `{"id":42,"copy":42}`)), `column id is 42, which is not a valid string`},
 		{"too large", id[int8](payload("300", `{"id":300}`)), "column id is 300, which is not a valid int8: value out of range"},
 		{"negative", id[uint64](payload("-1", `{"id":-1}`)), "which is not a valid uint64"},
@@ -90,7 +90,7 @@ func TestWhatIsNoSuchIDSaysSo(t *testing.T) {
 		{"not a number", id[float64](payload("NaN", `{"f":"NaN"}`)), "NaN cannot be an id"},
 		{"bytes", id[[2]byte](payload("00", `{"b":"00"}`)), "the value has 1 bytes, want 2"},
 		{"no hex", id[[2]byte](payload("zz", `{"b":"zz"}`)), "want hexadecimal digits"},
-		{"composite as one", id[int64](payload(`["acme",7]`, `{"tenant_id":"acme","line":7}`)), "use a struct as the id type of a composite key"},
+		{"composite as one", id[int64](payload(`["acme",7]`, `{"tenant_id":"acme","line":7}`)), "if the key has several columns, use a struct as the id type"},
 		{"a column that is missing", id[composite](payload("7", `{"line":7}`)), `has no column tenant_id`},
 		{"no object", id[int64](payload("1", `[1]`)), "is not a JSON object"},
 		{"cut off", id[int64](payload("1", `{"id":`)), "is not a JSON object"},

@@ -113,8 +113,9 @@ func (w *worker) attemptWithCheckpoint(ctx context.Context, p *partition, b *bat
 	c := Checkpoint{Topic: p.Topic, Partition: p.Number, Previous: p.stored, Next: StoredOffset{TopicID: p.note.id, Offset: next}}
 	if err := w.handle(context.WithValue(ctx, checkpointKey{}, c), p, b.todo); err != nil {
 		if stored, failed := w.cfg.loadOffset(ctx, p.PartitionKey); failed == nil && stored != p.stored {
-			w.cfg.Logger.InfoContext(ctx, "the stored offset has changed: resuming at the new offset", "consumer", w.cfg.Name,
-				"topic", p.Topic, "partition", p.Number, "expected", p.stored.Offset, "stored", stored.Offset, "err", err)
+			w.cfg.Logger.InfoContext(ctx, "Config.LoadOffset returned a different offset than expected: resuming at the returned offset",
+				"consumer", w.cfg.Name, "topic", p.Topic, "partition", p.Number,
+				"expected", p.stored.Offset, "stored", stored.Offset, "err", err)
 			return errOffsetMoved
 		}
 		return err

@@ -230,7 +230,7 @@ func (m *member) locate(ctx context.Context, f *group.Partition, b *beginning) e
 		b.offset = at
 	} else if at < b.offset {
 		m.log.WarnContext(ctx, "a broker lost the newest messages of a partition, and their offsets were reused: "+
-			"rereading the partition from the timestamp of the last message",
+			"rereading the partition from the timestamp of the last handled message",
 			"topic", f.Topic, "partition", f.Number, "from", at, "committed", b.offset)
 		b.offset = at
 	}

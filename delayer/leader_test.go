@@ -40,7 +40,7 @@ func TestAPartitionWithoutALeaderHoldsUpNoOther(t *testing.T) {
 				w.Unlead("products", 0)
 				if tt.ends {
 					w.send("orders", 1, 10, delay)
-					if err := <-r.done; !strings.Contains(err.Error(), "partition 0 of topic products lost its leader") {
+					if err := <-r.done; !strings.Contains(err.Error(), "partition 0 of topic products has no leader, and has blocked") {
 						t.Errorf("got the error %v, want that it names the partition", err)
 					}
 				}

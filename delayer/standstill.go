@@ -36,7 +36,7 @@ func (m *member) checkProgress(found offsetPoll) error {
 		if !p.leaderless || !p.inFlight {
 			p.undelivered = 0
 		} else if p.undelivered++; p.undelivered >= standstillPolls {
-			return fmt.Errorf("partition %d of topic %s lost its leader, which has blocked all delay messages for %s. "+
+			return fmt.Errorf("partition %d of topic %s has no leader, and has blocked the delay messages of all partitions for %s. "+
 				"The other partitions now continue; this partition resumes once it has a leader",
 				p.place.Partition, p.place.Topic, standstillPolls*pollInterval)
 		}

@@ -60,7 +60,7 @@ func accidents() []accident {
 		},
 		{
 			name: "publication made anew", happen: republished, command: "--new-slot", wide: true,
-			says: []string{"the publication did not exist when a change was written"},
+			says: []string{"the publication did not exist when the change was written"},
 		},
 		{
 			name: "publication dropped on 18", on: "18", happen: unpublished, command: "--new-slot",
@@ -68,7 +68,7 @@ func accidents() []accident {
 		},
 		{
 			name: "publication made anew on 18", on: "18", happen: republished, command: "--new-slot", wide: true,
-			says: []string{"the publication did not exist when a change was written"},
+			says: []string{"the publication did not exist when the change was written"},
 		},
 	}
 }

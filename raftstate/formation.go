@@ -58,7 +58,7 @@ func (f *formation) conflict(found poll, now time.Time, patience time.Duration) 
 				Class: kafkasync.Stop,
 				What:  fmt.Sprintf("nodes %q and %q belong to different clusters", known.id, r.id),
 				Risk:  "the WAL or binlog positions stored in whichever cluster you discard",
-				Fix:   "choose which of the two clusters to keep, and move the data directories of the other cluster away",
+				Fix:   "choose which of the two clusters to keep, then stop the other cluster's nodes and rename their data directories",
 			}
 		case known == nil || r.last > known.last:
 			known = &found.replies[i]

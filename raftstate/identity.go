@@ -111,7 +111,7 @@ func (s *store) identify() error {
 		}
 	}
 	if s.incarnation, err = s.text(keyIncarnation); err != nil {
-		return fmt.Errorf("reading the data directory's incarnation: %w", err)
+		return fmt.Errorf("reading the data directory's unique id: %w", err)
 	}
 	if s.cluster, err = s.text(keyCluster); err != nil {
 		return fmt.Errorf("reading the cluster id from the data directory: %w", err)
@@ -125,12 +125,12 @@ func (s *store) identify() error {
 func (s *store) beginAnew() error {
 	for _, key := range []string{keyTerm, keyVoteTerm} {
 		if err := s.log.SetUint64([]byte(key), 0); err != nil {
-			return fmt.Errorf("clearing the term: %w", err)
+			return fmt.Errorf("resetting the Raft term: %w", err)
 		}
 	}
 	s.incarnation = newIncarnation()
 	if err := s.log.Set([]byte(keyIncarnation), []byte(s.incarnation)); err != nil {
-		return fmt.Errorf("writing the data directory's incarnation: %w", err)
+		return fmt.Errorf("writing the data directory's unique id: %w", err)
 	}
 	return nil
 }

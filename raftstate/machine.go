@@ -236,7 +236,7 @@ func (n *Node) await(ctx context.Context, start func(*raft.Raft) raft.Future) (r
 	}()
 	select {
 	case <-ctx.Done():
-		return nil, fmt.Errorf("waiting for a quorum, which may still commit the entry: %w", context.Cause(ctx))
+		return nil, fmt.Errorf("waiting for a quorum to commit a Raft log entry (the entry may still be committed later): %w", context.Cause(ctx))
 	case a := <-answered:
 		return a.future, translate(a.err)
 	}

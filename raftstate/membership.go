@@ -142,7 +142,8 @@ func (m *membership) admit(ctx context.Context, r *raft.Raft, id, incarnation, a
 	case w.id != id:
 		return fmt.Errorf("node %q cannot be reached at %s: node %q responds at that address", id, address, w.id)
 	case w.incarnation != incarnation:
-		return fmt.Errorf("node %q cannot be reached at %s: an earlier process of that node responds at that address", id, address)
+		return fmt.Errorf("node %q cannot be reached at %s: a process with the same node id but a different "+
+			"data directory responds at that address", id, address)
 	}
 	joining := raft.Server{ID: serverID(id, incarnation), Address: serverAddress(address, incarnation)}
 	for _, member := range members {

@@ -39,7 +39,7 @@ func (n *Node) Name(ctx context.Context, namings []Naming) error {
 	c := state.Name{Member: n.cfg.ID, Namings: slices.Compact(namings)}
 	_, err := n.toLeader(ctx, askName, state.Encode(c), func(*raft.Raft) ([]byte, error) { return nil, n.storeNamings(ctx, c) })
 	if err != nil {
-		return fmt.Errorf("registering the delayed topics of node %q: %w", n.cfg.ID, err)
+		return fmt.Errorf("registering the topics for which node %q has a delay configured: %w", n.cfg.ID, err)
 	}
 	return nil
 }
@@ -87,7 +87,7 @@ func (n *Node) Unnamed() (pairs []kafkasync.Pair, revision uint64) {
 // such a change too, so call Unnamed again before each one. Releasing a pair that is not in use succeeds.
 func (n *Node) Release(ctx context.Context, topic string, delay time.Duration, revision uint64) error {
 	if _, err := n.propose(ctx, state.Release{Topic: topic, Delay: delay, Revision: revision}); err != nil {
-		return fmt.Errorf("releasing delayed topic %q with delay %s: %w", topic, delay, err)
+		return fmt.Errorf("recording that topic %q no longer uses the delay %s: %w", topic, delay, err)
 	}
 	return nil
 }

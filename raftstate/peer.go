@@ -224,7 +224,7 @@ func (n *Node) greet(h hello) error {
 		case n.sought <- nodeOf(raft.ServerID(h.from)):
 		default: // one is enough
 		}
-		return fmt.Errorf("member %s expects this node to have a different data directory (incarnation)", h.from)
+		return fmt.Errorf("this node's data directory is not the one that member %s has on record; it may have been replaced", h.from)
 	case r != nil && h.cluster != s.clusterID():
 		return fmt.Errorf("member %s belongs to cluster %s", h.from, h.cluster)
 	case r != nil:

@@ -110,7 +110,7 @@ func (n *Node) Ready() error {
 	}
 	// After a start, a node does not know which entries are committed until the leader has committed a new one.
 	if r.CommitIndex() == 0 {
-		return errors.New("catching up: waiting for the leader's first entry")
+		return errors.New("catching up: waiting for the leader to commit a Raft log entry")
 	}
 	if left := behind(r); left > maxBacklog {
 		return fmt.Errorf("catching up: %d Raft log entries to apply", left)
@@ -224,7 +224,7 @@ func copied(node, at string) error {
 	return &kafkasync.Fault{
 		Class: kafkasync.Stop,
 		What:  fmt.Sprintf("node %q is already running at %s, with a copy of this data directory, for example on a cloned machine", node, at),
-		Risk:  "the cluster's committed state: two processes would share one vote",
+		Risk:  "the cluster's committed state, because two processes would vote as the same Raft member",
 		Fix:   "leave this node stopped; to add it as another node, give it its own id and an empty data directory: see kafkasync member add --help",
 	}
 }

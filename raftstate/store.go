@@ -171,8 +171,9 @@ func (s *store) damaged(cause error) error {
 		Class: kafkasync.Stop,
 		What:  fmt.Sprintf("the data directory %s is damaged", s.dir),
 		Risk:  "each pipeline's WAL or binlog position, unless another node has a copy",
-		Fix:   "move the directory away and restart; if no other node has a pipeline's position, the pipeline stops and reports how to resume",
-		Err:   cause,
+		Fix: "rename the damaged directory, and restart this node. " +
+			"If no other node has a copy of a pipeline's position, that pipeline stops and reports how to resume",
+		Err: cause,
 	}
 }
 

@@ -89,7 +89,7 @@ type Advice struct {
 
 // ErrLookupFailed is in the chain of the error for a lookup that the server refuses, or that times out even for few rows. A retry will not
 // help: the documents need a pass, and the query a new Trace.
-var ErrLookupFailed = errors.New("the lookup failed")
+var ErrLookupFailed = errors.New("the query that finds the affected documents failed")
 
 // Finder runs lookups over read-only connections with a statement timeout. Its methods may be called concurrently.
 type Finder interface {

@@ -152,7 +152,7 @@ func (s *Sink) checkSize(t Topic, settings map[string]string) []kafkasync.Findin
 	return []kafkasync.Finding{{
 		ID: "K08", Severity: kafkasync.SeverityError,
 		What: fmt.Sprintf("the topic %s accepts batches up to %d bytes, but kafkasync sends batches up to %d bytes", t.Name, limit, batch),
-		Why:  "the pipeline would stop at the first bulk change",
+		Why:  "the pipeline would stop as soon as a large transaction fills a batch beyond the topic's limit",
 		Fix:  fmt.Sprintf("set batch.size: %d under kafka.config, or %s", limit, s.alterCommand(t.Name, "max.message.bytes=1048588")),
 	}}
 }

@@ -105,7 +105,7 @@ func TestAFixSaysWhatCanBeDoneAtTheProvider(t *testing.T) {
 		{"M06", "8.0.39", variables{"binlog_row_metadata": "MINIMAL", "datadir": folder, "aurora_version": "3.08.0"}, "in the DB cluster parameter group of Aurora: binlog_row_metadata=FULL"},
 		{"M06", "8.0.37-google", variables{"binlog_row_metadata": "MINIMAL"}, "in the database flags of Cloud SQL: binlog_row_metadata=FULL"},
 		{"M06", "8.0.21", variables{"binlog_row_metadata": "MINIMAL", "azure_server_name": "shop"}, "in the server parameters in Azure's portal: binlog_row_metadata=FULL"},
-		{"M08", "8.4.3", variables{"gtid_mode": "OFF", "datadir": folder}, "in the DB parameter group of RDS: enforce_gtid_consistency=ON, gtid-mode=OFF_PERMISSIVE, gtid-mode=ON_PERMISSIVE, gtid-mode=ON; change the mode step by step"},
+		{"M08", "8.4.3", variables{"gtid_mode": "OFF", "datadir": folder}, "in the DB parameter group of RDS: enforce_gtid_consistency=ON, gtid-mode=OFF_PERMISSIVE, gtid-mode=ON_PERMISSIVE, gtid-mode=ON; raise gtid_mode one step at a time"},
 		{"M03", "8.4.3", variables{"log_bin": "OFF"}, "add log_bin=binlog and server_id=1 to the server's option file, under [mysqld], and " +
 			"restart the server (on a hosted server: docs/hosted.md)"},
 		{"M03", "8.4.3", variables{"log_bin": "OFF", "datadir": folder}, "enable automated backups on RDS"},
@@ -155,7 +155,7 @@ func TestALogThatIsKeptLessLongThanItsVariableSaysIsFound(t *testing.T) {
 
 func TestAPausedPipelineRisksTheDiskOfAServerThatDoesNotPurge(t *testing.T) {
 	f := facts{variables: map[string]string{"binlog_space_limit": "5242880", "slave_connections_needed_for_purge": "1"}}
-	for _, want := range []string{"older than 10 days or followed by more than 5 MiB of binlog", "the server's disk space"} {
+	for _, want := range []string{"older than 10 days or more than 5 MiB behind the end of the binlog", "the server's disk space"} {
 		if got := f.atRisk(240 * time.Hour); !strings.Contains(got, want) {
 			t.Errorf("got %q, want %q in it", got, want)
 		}

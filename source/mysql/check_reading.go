@@ -134,7 +134,8 @@ func (c *checkup) checkpoint(ctx context.Context, server *session, end place) pl
 		c.Errorf("M16", "the pipeline waits while the server applies the missing transactions. "+
 			"If the server makes no progress for "+catchUpTimeout.String()+", the pipeline either stops or continues without "+
 			"the missing transactions",
-			c.command("no action is needed while the pipeline waits; once it has stopped: "+lost.Fix), "the server at %s lacks transactions that the pipeline has already read", behind.host)
+			c.command("no action is needed while the pipeline waits; if the pipeline stops: "+lost.Fix),
+			"the server at %s lacks transactions that the pipeline has already read", behind.host)
 		return end
 	case err != nil:
 		c.failed("M16", err)
@@ -198,9 +199,9 @@ func (c *checkup) checkConditions(ctx context.Context, r *reader, t *checkedTabl
 			continue // it says nothing about the condition
 		}
 		if fault.Class == kafkasync.Stop {
-			fault.Fix = "correct the condition under touches: in the rule"
+			fault.Fix = "correct the where condition in the touches setting of the table rule"
 		}
-		c.Warnf("M34", "kafkasync cannot select the related rows of "+t.full()+" with this condition under touches, so each change resends all "+
+		c.Warnf("M34", "the where condition under touches cannot select the related rows of "+t.full()+", so each change resends all "+
 			"rows of the table", fault.Fix, "%s: %v", fault.What, fault.Err)
 	}
 }

@@ -32,7 +32,7 @@ func (c *checkup) checkReplica(ctx context.Context) {
 	if name := c.server.unlogged(); name != "" && len(c.source.to.hosts) > 1 && !c.server.on("wsrep_on") && !replica {
 		c.Warnf("M11", "while the server is a replica, its binlog omits the replicated changes. "+
 			"If the server is promoted before the pipeline has read these changes, the pipeline stops",
-			c.server.setAtStart(name+"=ON"), "%s would not log replicated changes as a replica: %s is OFF", c.server.name(), name)
+			c.server.setAtStart(name+"=ON"), "if %s becomes a replica, it will not log replicated changes: %s is OFF", c.server.name(), name)
 	}
 }
 

@@ -77,8 +77,8 @@ func (c *checkup) checkPositions(f facts) {
 		c.Okf("M08", "every transaction has a GTID")
 		return
 	}
-	fix := f.fixGTIDs("change the mode step by step on all servers; a pipeline that already has a position must then " +
-		"start from scratch: kafkasync recover")
+	fix := f.fixGTIDs("raise gtid_mode one step at a time on all servers; a pipeline that has already run then stops, " +
+		"and must be resumed with kafkasync recover PIPELINE --new-slot")
 	if len(c.source.to.hosts) > 1 {
 		c.Errorf("M08", why, fix, "gtid_mode of %s is %s", f.name(), f.variables["gtid_mode"])
 		return

@@ -193,7 +193,7 @@ func (c *checkup) checkKey(t *checkedTable, column *checkedColumn) {
 	if !findings.Publishes(c.sel, t.full()) { // no consumer sees its key
 		return
 	}
-	const binary = "; -- keep the rest of the column definition; or have consumers fold case before they look rows up"
+	const binary = "; -- keep the rest of the column definition; or make consumers compare keys case-insensitively"
 	switch {
 	case column.dataType == "float":
 		c.Warnf("M22", "a FLOAT does not exactly equal the decimal value in the message, so a consumer that queries by that value finds no row",

@@ -860,7 +860,7 @@ func TestAPrimaryThatMayBecomeAReplicaHasToLogWhatItGets(t *testing.T) {
 	p.wantNoProblem(t)
 	alone := p.cfg.URL
 	p.cfg.URL = strings.Replace(alone, "@", "@127.0.0.1:1,", 1)
-	p.wantProblem(t, warns, "M11", "would not log replicated changes as a replica: log_slave_updates is OFF")
+	p.wantProblem(t, warns, "M11", "becomes a replica, it will not log replicated changes: log_slave_updates is OFF")
 	p.cfg.URL = alone
 	p.do(t, "CHANGE MASTER 'east' TO MASTER_HOST = '127.0.0.1', MASTER_PORT = 1") // one of several primaries
 	p.wantProblem(t, fails, "M11", "does not log replicated changes")

@@ -25,7 +25,7 @@ func (s *Source) continues(ctx context.Context, c *session, at place) error {
 		if !c.server.gtid {
 			return &kafkasync.Fault{
 				Class: kafkasync.Stop, What: fmt.Sprintf("the stored position contains GTIDs, but gtid_mode is not ON on the server at %s", c.server.host),
-				Risk: "transactions without a GTID, which the position cannot identify", Fix: fixGTIDs + " or " + fixAnew,
+				Risk: "transactions without a GTID, because a GTID position cannot track them", Fix: fixGTIDs + " or " + fixAnew,
 			}
 		}
 		return continuesMySQL(ctx, c, at)

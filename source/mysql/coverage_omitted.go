@@ -151,7 +151,7 @@ func (c *coverage) resume(ctx context.Context, table string, at place) error {
 		gaps = append(gaps, source.Gap{Table: table, To: now, Cause: causeOmitted})
 	}
 	covered[i] = covers(table, at.position())
-	c.log.InfoContext(ctx, "a table that was skipped is published again", "table", table)
+	c.log.InfoContext(ctx, "publishing has resumed for a table that was previously skipped", "table", table)
 	return c.commitGaps(ctx, covered, gaps)
 }
 

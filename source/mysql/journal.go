@@ -276,8 +276,8 @@ func (j *journal) add(ctx context.Context, b *source.Batch, e *events.Event, d *
 	case errors.Is(err, rows.ErrPartial):
 		err = &kafkasync.Fault{
 			Class: kafkasync.Stop, What: "a row of " + d.table.Name + " cannot be read", Err: err, Risk: "the change to this row",
-			Fix: fixSetting("binlog_row_value_options = ''") + "; for changes already in the binlog, remove the column from the rule's " +
-				"payload until they are read; or " + fixAnew,
+			Fix: fixSetting("binlog_row_value_options = ''") + "; also remove the column from the rule's " +
+				"payload until the pipeline has read the changes already in the binlog; or " + fixAnew,
 		}
 	case refused == nil && d.fromCatalog:
 		j.skip = 0

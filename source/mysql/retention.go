@@ -36,7 +36,7 @@ func (c *checkup) checkRetention(f facts) {
 	if days := f.variables["expire_logs_days"]; !c.mariaDB() && days != "" && days != "0" { // only one of the two can be set
 		settings = []string{"expire_logs_days = 0", settings[0]}
 	}
-	fix := f.set("that is 7 days; the disk must have room for 7 days of binlog", settings...)
+	fix := f.set("this keeps 7 days of binlog; make sure that the disk has room for it", settings...)
 	limit := f.sizeLimit()
 	more := f.set("0 means no limit; or choose a size that holds 7 days of binlog", "binlog_space_limit = 0")
 	early := f.purgedAt > 0 && f.purgedAt < min(cmp.Or(kept, goodRetention), goodRetention)
@@ -173,7 +173,7 @@ func (f facts) atRisk(retention time.Duration) string {
 		which = append(which, "older than "+inDays(retention))
 	}
 	if limit := f.sizeLimit(); limit != "" {
-		which = append(which, "followed by more than "+limit+" of binlog")
+		which = append(which, "more than "+limit+" behind the end of the binlog")
 	}
 	if which == nil {
 		return ""

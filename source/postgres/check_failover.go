@@ -116,7 +116,7 @@ func (c *checkup) checkWaiting(replicated bool, physical []physicalSlot, listed 
 		return c.server.set(setting{name: "synchronized_standby_slots", value: strings.Join(alive, ", "), remark: remark})
 	}
 	for _, name := range listed {
-		state := "no standby is reading"
+		state := "is a slot that no standby is reading"
 		if !slices.ContainsFunc(physical, func(p physicalSlot) bool { return p.Name == name }) {
 			state = "is not a standby's slot"
 		}

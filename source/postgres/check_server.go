@@ -122,7 +122,7 @@ func (c *checkup) checkServer() bool {
 	}
 	if overflowsWithoutLargeRow(s.Version) {
 		c.Warnf("P01", "after a schema change that runs while other transactions are open, "+
-			"the server may no longer be able to send its WAL", fixOverflow,
+			"logical decoding may fail permanently, which stops the pipeline", fixOverflow,
 			"the server is Postgres %d.%d, which has a known bug", s.Version/10000, s.Version%10000)
 	}
 	c.Okf("P01", "the server is Postgres %d.%d", s.Version/10000, s.Version%10000)
@@ -190,7 +190,7 @@ func (c *checkup) checkKeeping() {
 	}
 	if s.SlotIdle > 0 && s.SlotIdle < minSlotIdle {
 		c.Warnf("P21", "if kafkasync is down for longer than this timeout, the server invalidates the slot, and changes are missed",
-			s.set(setting{name: "idle_replication_slot_timeout", value: "259200", remark: "that is three days; or use 0 (no timeout), " +
+			s.set(setting{name: "idle_replication_slot_timeout", value: "259200", remark: "259200 seconds is three days; or use 0 (no timeout), " +
 				"and rely on max_slot_wal_keep_size"}),
 			"idle_replication_slot_timeout is only %v", s.SlotIdle)
 	}

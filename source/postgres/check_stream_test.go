@@ -75,7 +75,7 @@ func TestAPublicationMadeAnewIsFoundByTheHeartbeat(t *testing.T) {
 	p.do(t, "CREATE PUBLICATION shop FOR TABLE products WITH (publish_via_partition_root = true);")
 	before := p.at(t, 0)
 	p.options.Pipeline = "shop"
-	fix := p.diagnosed(t, fails, "P26", "the publication did not exist when a change was written").Fix
+	fix := p.diagnosed(t, fails, "P26", "the publication did not exist when the change was written").Fix
 	if !strings.HasPrefix(fix, "kafkasync recover shop --new-slot") {
 		t.Errorf("got the fix %q, want the command", fix)
 	}

@@ -110,7 +110,7 @@ func (c *checkup) hintUpgrade() {
 	if len(names) > 0 && c.server.Version < 180000 {
 		c.Hintf("P11", "in Postgres 18 and later, the application's UPDATE and DELETE statements fail if such a table is published without "+
 			"its generated columns",
-			"after an upgrade to 18, before the application starts: "+sendGenerated(c.source.cfg.Publication)+othersToo,
+			"after you upgrade to Postgres 18, run this before you start the application: "+sendGenerated(c.source.cfg.Publication)+othersToo,
 			"tables with REPLICA IDENTITY FULL and a generated column: %s", findings.Names(names))
 	}
 }
@@ -197,8 +197,8 @@ func (c *checkup) hintPartitions(t *table) {
 			"update Postgres 14 to its latest minor release", "%s has no replica identity of its own; only its partitions do", t.Name)
 	}
 	if t.Kind == 'p' && len(t.primaryKey()) == 0 {
-		c.Hintf("P11", "the application's UPDATEs and DELETEs on a partition without a key fail for a few seconds, "+
-			"until kafkasync removes the whole table from the publication and records a gap (missed changes)",
+		c.Hintf("P11", "if a partition is created without a key, the application's UPDATEs and DELETEs on it fail for a few seconds. "+
+			"Then kafkasync removes the whole table from the publication and records a gap (missed changes)",
 			"create each partition with its key: CREATE TABLE ... PARTITION OF "+t.quoted()+" (PRIMARY KEY (...)) ...",
 			"%s has no primary key, so new partitions do not inherit one", t.Name)
 	}
@@ -322,7 +322,7 @@ func (c *checkup) hintOwners(ctx context.Context, conn *pgx.Conn) {
 		owner     string
 		superuser bool
 	)
-	remark := "-- note that membership in the owner role also lets the role alter and drop the tables"
+	remark := "-- note that members of the owner role can also alter and drop the tables"
 	rows, _ := conn.Query(ctx, ownersSQL, oids)
 	_, err := pgx.ForEachRow(rows, []any{&owner, &superuser}, func() error { // also the error of Query
 		if superuser {

@@ -100,7 +100,7 @@ func TestWhatAnUpgradeTo18BreaksIsNamedBefore(t *testing.T) {
 	p := admit(t, sharedDatabase(t))
 	p.do(t, "ALTER TABLE products ADD twice bigint GENERATED ALWAYS AS (id * 2) STORED, REPLICA IDENTITY FULL;")
 	named := slices.ContainsFunc(p.check(t), func(f kafkasync.Finding) bool {
-		return f.ID == "P11" && f.Severity == kafkasync.SeverityOK && strings.Contains(f.What, "public.products") && strings.HasPrefix(f.Fix, "after an upgrade to 18")
+		return f.ID == "P11" && f.Severity == kafkasync.SeverityOK && strings.Contains(f.What, "public.products") && strings.HasPrefix(f.Fix, "after you upgrade to Postgres 18")
 	})
 	if before := devtest.Version() != "18"; named != before {
 		t.Errorf("got the hint: %t, want %t: %+v", named, before, p.check(t))

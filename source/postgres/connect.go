@@ -281,7 +281,7 @@ func mask(secret string) string {
 }
 
 // errOtherServer is returned by the validation of onSameServer.
-var errOtherServer = errors.New("this is not the server whose WAL is being read")
+var errOtherServer = errors.New("the connection reached a server other than the one whose WAL is being read")
 
 // onSameServer returns settings that connect only to the given server, the one that the stream reads.
 // If several servers of the URL accept writes, one of them is an old primary that has come back;

@@ -292,7 +292,8 @@ func (k *reconciler) compare(ctx context.Context, c source.Coverage, inv *invent
 		return c, true, nil
 	case e.Membership != membership || !complete:
 		c.Until = k.origin.logStart()
-		log.WarnContext(ctx, "publishing of a table was interrupted; all its rows are resent", "table", c.Table)
+		log.WarnContext(ctx, "changes of a table may have been missed because the publication changed; all its rows will be resent",
+			"table", c.Table)
 		return c, true, nil
 	}
 	if c.Table != e.Name {

@@ -51,7 +51,7 @@ func (k *reconciler) join(ctx context.Context, conn *pgx.Conn) error {
 			if c.empty, err = isEmpty(ctx, conn, e.OID); err != nil {
 				return err
 			}
-			k.source.log.InfoContext(ctx, "a table is about to be captured", "table", e.Name)
+			k.source.log.InfoContext(ctx, "preparing to capture changes of a table", "table", e.Name)
 		}
 		if oldest >= c.barrier {
 			ready = append(ready, e)
@@ -214,7 +214,7 @@ func (k *reconciler) register(ctx context.Context, covered []source.Coverage, re
 	for _, e := range ready {
 		joining[e.Name] = e.OID
 		if empty[e.OID] {
-			k.source.log.InfoContext(ctx, "a new table is captured", "table", e.Name)
+			k.source.log.InfoContext(ctx, "started capturing changes of a new table", "table", e.Name)
 			continue
 		}
 		gaps[e.Name] = source.Gap{Table: e.Name, To: since, Cause: causeLate}
@@ -250,7 +250,7 @@ func (k *reconciler) register(ctx context.Context, covered []source.Coverage, re
 			continue
 		}
 		if g.Cause == causeLate { // as after every migration that creates a table and fills it
-			k.source.log.InfoContext(ctx, "a new table is captured; its existing rows are sent", "table", g.Table)
+			k.source.log.InfoContext(ctx, "started capturing changes of a new table; its existing rows will be backfilled", "table", g.Table)
 			continue
 		}
 		k.source.log.WarnContext(ctx, "capture of a table starts at the current WAL position; all its rows are resent",

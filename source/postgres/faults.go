@@ -264,7 +264,7 @@ func stateFault(pg *pgconn.PgError) *kafkasync.Fault {
 // up as of the change that it decodes, so creating it again does not help for older changes.
 func unpublished() *kafkasync.Fault {
 	return &kafkasync.Fault{
-		Class: kafkasync.Stop, What: "the publication did not exist when a change was written",
+		Class: kafkasync.Stop, What: "the server cannot decode a change in the WAL, because the publication did not exist when the change was written",
 		Risk: "changes written while the publication did not exist", Fix: fixNewSlot,
 	}
 }

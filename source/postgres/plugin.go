@@ -176,7 +176,10 @@ func (s *stream) untilItEnds(err error) error {
 	if pg != nil {
 		cause = pg
 	}
-	return &kafkasync.Fault{What: "the server cannot stream a transaction in progress, so the transaction is read after it ends", Err: errors.New(cause.Error())}
+	return &kafkasync.Fault{
+		What: "the server failed to stream a transaction in progress, so kafkasync will read the transaction after it ends",
+		Err:  errors.New(cause.Error()),
+	}
 }
 
 // explainUnsendable returns the error for a transaction that the server can never send, with the way out: to continue

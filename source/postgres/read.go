@@ -213,13 +213,13 @@ func (q *pagePlan) fault(err error, page source.Page, role string) error {
 		return q.denied(refused, page, role)
 	case unsendable(refused) != "" && isASCII(page.Where): // else the condition may be what cannot be converted
 		return &kafkasync.Fault{
-			Class: kafkasync.Wait, Fix: "correct the row, or remove the column from the rule", Err: refused,
+			Class: kafkasync.Wait, Fix: "correct the offending value in the database, or remove its column from the table rule's payload", Err: refused,
 			What: fmt.Sprintf("one of the %d rows of %s after %s %s", page.Limit, page.Table, cmp.Or(page.After, "the start of the table"), unsendable(refused)),
 		}
 	case page.Where != "" && (strings.HasPrefix(refused.Code, syntaxOrAccess) || strings.HasPrefix(refused.Code, dataException)):
 		return &kafkasync.Fault{
 			Class: kafkasync.Stop, What: fmt.Sprintf("the condition %s cannot be used on %s", page.Where, page.Table),
-			Fix: "write a condition that is valid after WHERE", Err: refused,
+			Fix: "write the condition as a valid SQL WHERE clause, without the word WHERE", Err: refused,
 		}
 	}
 	return classify(err, "reading the rows of "+page.Table)

@@ -29,7 +29,7 @@ func TestReadingGoesOnAfterALossOfLog(t *testing.T) {
 		{"the publication was dropped", func(p string) []string { return []string{"DROP PUBLICATION " + p} }, "publication", false},
 		{"the publication was made anew", func(p string) []string {
 			return []string{"DROP PUBLICATION " + p, "INSERT INTO t VALUES (3)", "CREATE PUBLICATION " + p + " FOR TABLE t WITH (publish_via_partition_root = true)"}
-		}, "the publication did not exist when a change was written", false},
+		}, "the publication did not exist when the change was written", false},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			db := newDatabase(t, "CREATE TABLE t (id int PRIMARY KEY)")

@@ -119,7 +119,7 @@ func (s *Source) Dismantle(ctx context.Context) (left []string, err error) {
 	case err != nil:
 		return nil, classify(err, "checking which slots may use the publication")
 	case len(slots) > 0: // such as that of another installation with a pipeline of the same name
-		return []string{"-- run this only if the publication is not used with slot " + strings.Join(slots, " or ") + ": " + statement}, nil
+		return []string{"-- run this only if the publication is not needed by the reader of slot " + strings.Join(slots, " or ") + ": " + statement}, nil
 	case foreign: // other programs may subscribe to it
 		return []string{statement}, nil
 	}

@@ -198,7 +198,7 @@ func TestDismantleLeavesAPublicationThatAnotherSlotMayNeed(t *testing.T) {
 	if _, err := second.Head(t.Context(), sourcetest.Fresh()); err != nil {
 		t.Fatal(err)
 	}
-	drop := "-- run this only if the publication is not used with slot " + name + ": DROP PUBLICATION IF EXISTS " + pgx.Identifier{name}.Sanitize() + ";"
+	drop := "-- run this only if the publication is not needed by the reader of slot " + name + ": DROP PUBLICATION IF EXISTS " + pgx.Identifier{name}.Sanitize() + ";"
 	if left, err := second.Dismantle(t.Context()); err != nil || !slices.Equal(left, []string{drop}) {
 		t.Errorf("got %q left and %v, want %q", left, err, drop)
 	}

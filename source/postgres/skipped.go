@@ -127,7 +127,8 @@ func (o *skippedTables) requireTopic(name string, exist map[string]bool) error {
 	exists := func(other string) bool { return exist[other] }
 	others := slices.DeleteFunc(tablesOf(o.memory.Covered(), exists), func(other string) bool { return !exists(other) })
 	if why := known.Refused(append(others, name))[name]; why != nil {
-		return fmt.Errorf("a table was renamed to %s, and is skipped after the pipeline restarts: %s", name, why.Error()) // no Fault, so that there is one
+		return fmt.Errorf("a table was renamed to %s and cannot be published under that name; "+
+			"the pipeline restarts and skips the table: %s", name, why.Error()) // no Fault, so that there is one
 	}
 	return nil
 }

@@ -152,7 +152,8 @@ func (a *analysis) misplacedIDs() (warnings []source.Advice) {
 				if it := a.unkeyed(restricted.row()); it != nil {
 					warning := source.Advice{
 						Kind: source.AdviceIDs, Fix: "remove the condition with /*ids*/",
-						What: "/*ids*/ on " + it.alias + " can change the result: a document also depends on rows of " + it.relation.Name + " with other ids",
+						What: "the /*ids*/ filter on " + it.alias + " can change the query's result: a document also depends on rows of " +
+							it.relation.Name + " that the filter excludes",
 					}
 					if !slices.Contains(warnings, warning) {
 						warnings = append(warnings, warning)

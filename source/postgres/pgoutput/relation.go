@@ -260,7 +260,8 @@ func (m *relationMessage) requireIdentity(name string, columns []string) error {
 			return &kafkasync.Fault{
 				Class: kafkasync.Stop, What: fmt.Sprintf("the replica identity of %s lacks column %q", name, c.name),
 				Risk: "the old keys of rows that were deleted or whose key changed",
-				Fix:  fmt.Sprintf("until these changes are read, remove the column from key: and payload: in the rule for %s, or set skip: true", name),
+				Fix: fmt.Sprintf("remove the column from key: and payload: in the rule for %s, or set skip: true in that rule, "+
+					"until the pipeline has read the changes already in the WAL", name),
 			}
 		}
 	}

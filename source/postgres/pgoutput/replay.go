@@ -26,7 +26,7 @@ type replay struct {
 }
 
 // errOmitted is the error for a wanted column that a streamed transaction was kept without.
-var errOmitted = errors.New("the transaction's changes were not buffered while it ran")
+var errOmitted = errors.New("the transaction's buffered changes lack a column that is now required")
 
 // streamCommit begins the replay of a transaction.
 func (d *Decoder) streamCommit(ctx context.Context, r *reader) error {
