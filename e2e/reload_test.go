@@ -55,13 +55,13 @@ func TestSIGHUPAppliesChangesOfStores(t *testing.T) {
 	has("2:map[id:2]")
 
 	s.write(t, withStore("SELECT id, name FROM products")+"registry: {url: 'http://"+devtest.Address(t)+"'}\n")
-	says("the stores: section", "changed under registry")
+	says("the stores: section", "has changes in registry")
 	if _, errs, code := s.command(t, "store", "retry", "app"); code != 0 || !strings.Contains(errs, "the stores: section") {
 		t.Errorf("store retry: got exit status %d and %q, want a warning", code, errs)
 	}
 	n.signal(t, syscall.SIGHUP)
 	has("1:map[id:1 name:teapot] 2:map[id:2 name:cup]")
-	says("changed under registry", "restart")
+	says("has changes in registry", "restart")
 	if out := s.succeeds(t, "status"); strings.Contains(out, "stores: section") || strings.Contains(out, "stores section") || !n.alive() || strings.Contains(n.Log(), "the store process exited") {
 		t.Errorf("got %s, want the stores reloaded in the same processes", out)
 	}

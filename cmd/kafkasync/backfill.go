@@ -74,7 +74,7 @@ The backfill resumes automatically after an outage of nodes, the database or Kaf
 	flags := cmd.Flags()
 	flags.StringVar(&request.Table, "table", "", "the `TABLE` as schema.table; the wildcards * and ? select several tables")
 	flags.StringVar(&request.Where, "where", "", "publish only rows that match this `SQL` condition; "+
-		"consumers then do not purge deleted rows, because no final sweep message is sent")
+		"a filtered backfill does not tell consumers to purge deleted rows")
 	flags.StringVar(&request.For, "for", "", "address the messages to consumer `NAME`; other consumers that use the Go library skip them")
 	flags.IntVar(&request.Rate, "rate", 0, "publish at most `N` rows per second for each table; "+
 		"backfill_rate in the config file is the upper limit")

@@ -89,8 +89,8 @@ func unreadable(ctx context.Context, options tail.Options, err error) error {
 	case ck.ErrUnknownTopicOrPart, ck.ErrUnknownTopic:
 		return &kafkasync.Fault{
 			What: fmt.Sprintf("Kafka at %s has no topic %s", strings.Join(options.Brokers, ","), options.Topic), Err: err,
-			Fix: "check the topic name ('kafkasync check' lists the topics); or change a row of the table, " +
-				"because the first message creates the topic",
+			Fix: "check the topic name ('kafkasync check' lists the topics); " +
+				"if the name is correct, change a row in the topic's table: the first message creates the topic",
 		}
 	case ck.ErrTransport, ck.ErrAllBrokersDown, ck.ErrResolve, ck.ErrTimedOut:
 		ctx, cancel := context.WithTimeout(ctx, 2*time.Second) // err does not tell a refused login from an outage

@@ -244,7 +244,7 @@ func (g *group) print(cmd *cobra.Command, all []consumer.PartitionLag) error {
 	}
 	text := fmt.Sprintf("%d behind in %s", sum, count(len(all), "partition"))
 	if leaderless > 0 {
-		text = fmt.Sprintf("At least %d behind; %s without a leader", sum, count(leaderless, "partition"))
+		text = fmt.Sprintf("At least %d behind; the lag is unknown in %s without a leader", sum, count(leaderless, "partition"))
 	}
 	_, err := fmt.Fprintf(cmd.OutOrStdout(), "\n%s.\n", text)
 	return err

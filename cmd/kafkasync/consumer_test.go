@@ -76,7 +76,7 @@ func TestAConsumersLagIsShownAndItIsReset(t *testing.T) {
 	}
 	devfake.Unlead(t, cluster, "products", 0)
 	got = command(t.Context(), "consumer", "lag", "indexer", "--brokers", broker)
-	if want := "products  0          6     no leader  not known\n\nAt least 0 behind; 1 partition without a leader.\n"; got.exit != 1 || !strings.HasSuffix(got.stdout, want) {
+	if want := "products  0          6     no leader  not known\n\nAt least 0 behind; the lag is unknown in 1 partition without a leader.\n"; got.exit != 1 || !strings.HasSuffix(got.stdout, want) {
 		t.Errorf("without a leader: got %+v, want exit status 1 and\n%s", got, want)
 	}
 	got = command(t.Context(), "consumer", "lag", "indexer", "--brokers", broker, "--json")

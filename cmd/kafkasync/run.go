@@ -45,7 +45,7 @@ The only output is the log, on standard error.`,
 	}
 	r.add(cmd)
 	addNodeFlag(cmd, &r.nodeID)
-	cmd.Flags().BoolVar(&r.stores, "stores", true, "also run the stores, if the config file lists no other nodes")
+	cmd.Flags().BoolVar(&r.stores, "stores", true, "also start a 'kafkasync stores' process (single-node setups only)")
 	return cmd
 }
 

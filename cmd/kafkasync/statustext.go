@@ -88,7 +88,7 @@ func appendCluster(text *strings.Builder, c api.Cluster) {
 	for _, n := range c.Nodes {
 		rows = append(rows, []string{n.ID, n.Role, health.EntriesBehind(n, c.Leader), cmp.Or(n.Address, "not known")})
 	}
-	name := "cluster " + cmp.Or(c.ID, "without an id yet")
+	name := "cluster " + cmp.Or(c.ID, "(no id assigned yet)")
 	if !c.Troubled() {
 		name, rows = count(len(c.Nodes), "node"), withoutColumns(rows, "BEHIND")
 	}

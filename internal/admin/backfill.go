@@ -135,9 +135,8 @@ func (op *Operator) closeGap(ctx context.Context, o api.CloseGap) (api.Result, e
 		}
 	}
 	if len(closed) == 0 {
-		return api.Result{}, api.Refuse(api.NotFound, fmt.Sprintf("table %s of pipeline %s has no gap (missed changes) that can be "+
-			"closed: either the table has no gap, or its changes are still being missed", o.Table, m.Name), "", "'kafkasync status' "+
-			"shows the gaps")
+		return api.Result{}, api.Refuse(api.NotFound, fmt.Sprintf("table %s of pipeline %s has no gap (missed changes) that can be closed; "+
+			"a gap can be closed only once the pipeline captures the table again", o.Table, m.Name), "", "'kafkasync status' shows the gaps")
 	}
 	if o.DryRun {
 		return api.Result{Gaps: shown, Text: fmt.Sprintf("The gaps (missed changes) of %s will be marked as closed. "+

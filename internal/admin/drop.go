@@ -171,7 +171,7 @@ func leftBehind(ctx context.Context, m *supervisor.Pipeline, at source.Position)
 	}
 	statements, err := m.Source.Outdated(ctx)
 	if err != nil {
-		return nil, fmt.Errorf("looking for an earlier slot of pipeline %s: %w", m.Name, err)
+		return nil, fmt.Errorf("looking for a replication slot previously used by pipeline %s: %w", m.Name, err)
 	}
 	return statements, nil
 }

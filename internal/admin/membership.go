@@ -69,7 +69,7 @@ func (op *Operator) removeMember(ctx context.Context, o api.Members) (api.Result
 	if state.Leader == o.Remove {
 		before = " The node transfers leadership first."
 	}
-	after := fmt.Sprintf("Remove the node from cluster.nodes, and move its data directory away. To add it again as a new node, "+
+	after := fmt.Sprintf("Remove the node from cluster.nodes, and move its data directory aside. To add the node again later, "+
 		"run kafkasync member add %s RAFT-ADDRESS.", o.Remove)
 	if o.DryRun {
 		return api.Result{Text: fmt.Sprintf("Node %s will be removed from the cluster, and will exit if it is running.%s %s", o.Remove, before, after)}, nil

@@ -78,7 +78,7 @@ func (op *Operator) pausesObeyed(ctx context.Context) (silent []string, err erro
 	slices.Sort(older)
 	if len(older) > 0 {
 		return nil, api.Refuse(api.Unavailable, "node "+human.List(older)+" runs a release that does not support pausing", "",
-			"upgrade all nodes to this release")
+			"upgrade those nodes to the release that the leader runs")
 	}
 	return silent, nil
 }

@@ -69,7 +69,7 @@ func checkRecover(o api.Recover) error {
 		return api.Refuse(api.Invalid, "recover needs exactly one of new_slot, adopt_slot and skip_to", "", "set exactly one of these fields")
 	case o.SkipTo != "" && !o.AcceptGap:
 		return api.Refuse(api.Invalid, "skip_to skips changes, and requires accept_gap",
-			"unpublished changes before "+o.SkipTo+" would be skipped", "add --accept-gap")
+			"unpublished changes before "+o.SkipTo+" would be skipped", "set accept_gap to true")
 	}
 	return nil
 }
@@ -116,7 +116,7 @@ func newSlot(ctx context.Context, m *supervisor.Pipeline, l *raftstate.Lease, ca
 	}
 	if !l.Declared() {
 		return "", nil, api.Refuse(api.Conflict, fmt.Sprintf("pipeline %s has not created a replication slot yet, "+
-			"and recover never drops another client's slot", m.Name), "",
+			"so there is nothing to recover; an existing slot of the same name may belong to another client", m.Name), "",
 			"fix the pipeline's error: "+cause)
 	}
 	from := l.Position()

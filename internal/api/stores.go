@@ -107,7 +107,7 @@ const MaxWait = 20 * time.Second
 // Timeout returns the timeout, or refuses it.
 func (o WaitStore) Timeout() (time.Duration, error) {
 	if o.TimeoutSeconds < 0 || o.TimeoutSeconds > MaxWait.Seconds() {
-		what := fmt.Sprintf("timeout_seconds is %g, want at most %g", o.TimeoutSeconds, MaxWait.Seconds())
+		what := fmt.Sprintf("timeout_seconds is %g, but must be between 0 and %g", o.TimeoutSeconds, MaxWait.Seconds())
 		return 0, Refuse(Invalid, what, "", "to wait longer, repeat the request")
 	}
 	return cmp.Or(time.Duration(o.TimeoutSeconds*float64(time.Second)), MaxWait), nil

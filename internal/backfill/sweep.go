@@ -166,7 +166,7 @@ func (w *worker) whyHeld(b *active) *kafkasync.Fault {
 		}
 	// A table that was empty at its last backfill, as at the first start of an application, may have got any number of rows since.
 	case passes && b.Rows == 0 && (!known || b.Why == Closing) && !b.closes(source.Existing):
-		return &kafkasync.Fault{What: b.Table + " has no rows, and its previous row count is unknown"}
+		return &kafkasync.Fault{What: b.Table + " is empty and may have been emptied by mistake: its previous row count is unknown"}
 	}
 	return nil
 }

@@ -34,7 +34,7 @@ func LookUp(ctx context.Context, s Store, r Router, l route.Lookup) error {
 		case !ok && l.Where != "":
 			return lookUpAll(ctx, s, r, l)
 		case !ok: // they are paused
-			return fmt.Errorf("cannot queue another backfill for the touches setting, "+
+			return fmt.Errorf("cannot queue another backfill of related rows (the touches setting), "+
 				"because %d such backfills of %s are still unfinished", maxLookups, l.Table)
 		}
 		if _, err := s.Save(ctx, one, nil); !errors.Is(err, ErrChanged) || ctx.Err() != nil {

@@ -49,7 +49,7 @@ func (w *worker) serve(ctx context.Context, b *active) {
 	case errors.As(err, &fault) && !fault.Unreachable && fault.Class != kafkasync.Retry:
 		if w.unusable(ctx, &b.Backfill, err) {
 			why, fix := fault.Err, "correct the where condition under touches in the config file; "+
-				"the condition must be valid for all values of its columns"
+				"the condition must be valid SQL for every value that replaces a $column placeholder"
 			if fault.Class == kafkasync.Wait { // the condition is right, and reads a table that the role may not read
 				why, fix = errors.New(fault.Summary()), fault.Fix
 			}

@@ -144,7 +144,10 @@ func OlderThan(level int, what string, replies map[string]Reply[SelfReport]) *ka
 	if len(older) > 1 {
 		who = "nodes " + human.List(older) + " run"
 	}
-	return &kafkasync.Fault{Class: kafkasync.Wait, What: who + " a release that does not support " + what, Fix: "upgrade all nodes to this release"}
+	return &kafkasync.Fault{
+		Class: kafkasync.Wait, What: who + " a release that does not support " + what,
+		Fix: "upgrade the older nodes, so that all nodes run the same release",
+	}
 }
 
 // CommandTimeout bounds a command, from its arrival to its answer. The run that it interrupts may take

@@ -54,12 +54,13 @@ func (d *Runner) releaseNow(ctx context.Context, since map[pairKey]time.Time, no
 		err := d.registry.Release(ctx, p.Topic, p.Delay, revision)
 		switch {
 		case err == nil:
-			d.log.InfoContext(ctx, "a topic no longer uses this delay, and all its delay messages were sent; unsubscribing from the topic",
+			d.log.InfoContext(ctx, "unsubscribing from a topic, because its delay setting was changed or removed "+
+				"and all pending delay messages were sent",
 				"topic", p.Topic, "delay", p.Delay.String())
 			return // this release has changed the revision; the other pairs follow at the next tick
 		case errors.Is(err, raftstate.ErrChanged), errors.Is(err, raftstate.ErrLeadershipLost), errors.Is(err, raftstate.ErrStopped):
 		default:
-			d.log.WarnContext(ctx, "could not unsubscribe from a topic that no longer uses this delay; retrying",
+			d.log.WarnContext(ctx, "could not unsubscribe from a topic whose delay setting was changed or removed; retrying",
 				"topic", p.Topic, "delay", p.Delay.String(), "err", err)
 		}
 	}

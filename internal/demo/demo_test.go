@@ -223,7 +223,7 @@ func countsAndStays(t *testing.T, program, source, store, client string) {
 func expectFailover(t *testing.T, printed string) {
 	t.Helper()
 	story := regexp.MustCompile(`(?s)kill -9 ([0-9]+)   node ([abc]), the leader.* node ([abc]) has taken over automatically.*` +
-		`without node ([abc])\n.*KAFKASYNC_NODE=([abc]) kafkasync run   process ([0-9]+): up after .*, (?:as a follower of node [abc]|and is the leader again)\n.*\n  failover time `).
+		`while node ([abc]) was down\n.*KAFKASYNC_NODE=([abc]) kafkasync run   process ([0-9]+): up after .*, (?:as a follower of node [abc]|and is the leader again)\n.*\n  failover time `).
 		FindStringSubmatch(printed)
 	if story == nil {
 		t.Fatalf("got %s, want that the leader was killed, another node took over, and the first one followed", printed)

@@ -25,12 +25,12 @@ func (d *demo) fill(ctx context.Context, consume func()) error {
 	consume()
 	ok, err = until(ctx, func() (bool, int) {
 		rows, _, over := d.ledger.filled()
-		d.say.waiting("the messages: %s of %s rows", grouped(rows), grouped(d.cfg.Rows))
+		d.say.waiting("the existing rows to reach Kafka: %s of %s", grouped(rows), grouped(d.cfg.Rows))
 		return over && rows >= d.cfg.Rows, rows
 	})
 	rows, first, _ := d.ledger.filled()
 	if err == nil && !ok {
-		err = fmt.Errorf("%s of %s arrived, then nothing arrived for %s", grouped(rows), grouped(d.cfg.Rows), patience)
+		err = fmt.Errorf("only %s of %s arrived, and no further message arrived for %s", grouped(rows), grouped(d.cfg.Rows), patience)
 	}
 	if err != nil {
 		return fmt.Errorf("waiting for the existing rows: %w", err)
@@ -179,10 +179,10 @@ func (d *demo) takenOver(ctx context.Context, killed time.Time, held uint64) err
 		return !first.IsZero(), d.ledger.count()
 	})
 	if err != nil {
-		return fmt.Errorf("waiting for another node: %w", err)
+		return fmt.Errorf("waiting for another node to take over: %w", err)
 	}
 	if !ok {
-		return fmt.Errorf("waiting for another node: no message for %s", patience)
+		return fmt.Errorf("no other node took over within %s after the leader was killed", patience)
 	}
 	leader, epoch, err := d.stack.leading(ctx)
 	if err != nil {
@@ -197,7 +197,7 @@ func (d *demo) takenOver(ctx context.Context, killed time.Time, held uint64) err
 			return err
 		}
 	}
-	d.say.line("  all %s rows arrived, without node %s", grouped(len(d.bulk.rows)+len(meanwhile.rows)), d.killed.Name())
+	d.say.line("  all %s rows arrived while node %s was down", grouped(len(d.bulk.rows)+len(meanwhile.rows)), d.killed.Name())
 	return d.say.err
 }
 
@@ -242,7 +242,7 @@ func (d *demo) joined(ctx context.Context, node *devstack.Program) (leader strin
 		return role == "follower" || role == "leader", 0
 	})
 	if err == nil && !ok {
-		err = fmt.Errorf("after %s its role is %q", patience, role)
+		err = fmt.Errorf("timed out after %s; the node's role is still %q", patience, role)
 	}
 	if err != nil {
 		return "", fmt.Errorf("waiting for node %s to come back: %w", node.Name(), err)

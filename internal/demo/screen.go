@@ -94,14 +94,14 @@ func (d *demo) summary() error {
 	if total.verdict() != nil {
 		verdict = d.say.red
 	}
-	d.row("rows changed", grouped(total.rows), plain, "as "+d.stack.kind.name+" counts them")
-	d.row("instant", grouped(total.messages), plain, "messages right after the commit, counted by a Kafka consumer")
+	d.row("rows changed", grouped(total.rows), plain, "as reported by "+d.stack.kind.name)
+	d.row("instant", grouped(total.messages), plain, "messages sent right after the commit, counted by a Kafka consumer")
 	delayMessages, behind := d.ledger.resent()
 	d.row("delayed", grouped(delayMessages), plain, "delay messages, sent again after "+delay.String()+"; repeats may be merged")
 	if behind > 0 {
 		d.row("not delayed", grouped(behind), verdict, "rows whose delay message did not arrive")
 	}
-	d.row("repeated", grouped(total.repeated), plain, "duplicates from resuming after the kill; a repeated id is harmless")
+	d.row("repeated", grouped(total.repeated), plain, "duplicates sent after the failover; a repeated id is harmless")
 	if total.unexpected > 0 {
 		d.row("unexpected", grouped(total.unexpected), verdict, "messages for rows that were not changed")
 	}
@@ -115,13 +115,13 @@ func (d *demo) summary() error {
 			fmt.Sprintf("documents in %s equal the join of three tables, which has %s rows", d.stack.target.about().name, grouped(d.stored.rows)))
 	}
 	if d.failover > 0 {
-		d.row("failover time", span(d.failover), plain, "from kill -9 of the leader until the next message, from another node")
+		d.row("failover time", span(d.failover), plain, "from kill -9 of the leader until the new leader's first message")
 	}
 	if d.bulk != nil {
 		last := d.ledger.last(d.bulk)
 		meaning := fmt.Sprintf("from the bulk update's commit until all %s rows had arrived", grouped(len(d.bulk.rows)))
 		if last > d.failover { // otherwise the whole update was published before the kill
-			meaning += ", the failover included"
+			meaning += ", including the failover"
 		}
 		d.row("to the last", span(last), plain, meaning)
 	}

@@ -77,7 +77,7 @@ func untilWithin(ctx context.Context, timeout, every time.Duration, ask func() (
 func (d *demo) healed(ctx context.Context) error {
 	ok, err := until(ctx, func() (bool, int) {
 		_, behind := d.ledger.resent()
-		d.say.waiting("the delay messages: %s rows left", grouped(behind))
+		d.say.waiting("the delay messages of %s more rows", grouped(behind))
 		return behind == 0, behind
 	})
 	if err != nil {
@@ -96,7 +96,7 @@ func (d *demo) healed(ctx context.Context) error {
 func (d *demo) arrive(ctx context.Context, c *change) error {
 	ok, err := until(ctx, func() (bool, int) {
 		n := d.ledger.arrived(c)
-		d.say.waiting("the messages: %s of %s rows", grouped(n), grouped(len(c.rows)))
+		d.say.waiting("the changed rows to reach Kafka: %s of %s", grouped(n), grouped(len(c.rows)))
 		return n >= len(c.rows), d.ledger.count()
 	})
 	if err != nil {
@@ -114,7 +114,7 @@ func (d *demo) arrive(ctx context.Context, c *change) error {
 func (d *demo) awaitPublished(ctx context.Context) error {
 	var failed error
 	ok, err := until(ctx, func() (bool, int) {
-		d.say.waiting("the nodes to store their position")
+		d.say.waiting("the nodes to save a checkpoint")
 		answer, ok := d.stack.ask(ctx)
 		if !ok {
 			return false, d.ledger.count()
@@ -129,11 +129,11 @@ func (d *demo) awaitPublished(ctx context.Context) error {
 	})
 	switch {
 	case err != nil:
-		return fmt.Errorf("waiting for the end of the messages: %w", err)
+		return fmt.Errorf("waiting for a checkpoint that includes the last change: %w", err)
 	case failed != nil:
-		return fmt.Errorf("waiting for the end of the messages: %w", failed)
+		return fmt.Errorf("waiting for a checkpoint that includes the last change: %w", failed)
 	case !ok:
-		return fmt.Errorf("waiting for the end of the messages: the checkpoint did not pass the last change within %s", patience)
+		return fmt.Errorf("timed out after %s waiting for the nodes to save a checkpoint that includes the last change", patience)
 	default:
 		return nil
 	}

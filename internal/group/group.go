@@ -152,7 +152,7 @@ func (c *Contact) Check(ctx context.Context, member Claims, polled error) error 
 
 // ErrOutgrown ends a membership, for a new one to begin. How much librdkafka fetches ahead of each partition is fixed at the start,
 // for the partitions that there are then; with many more of them it would take too much memory.
-var ErrOutgrown = errors.New("the number of assigned partitions has grown sharply")
+var ErrOutgrown = errors.New("the consumer has been assigned many more partitions, and will rejoin its group to resize its fetch buffers")
 
 // outgrown is how many times as many partitions as the membership was made for there may be.
 const outgrown = 4

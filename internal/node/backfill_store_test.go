@@ -27,7 +27,7 @@ func TestNoBackfillBeginsBeforeAllNodesKnowThem(t *testing.T) {
 		t.Errorf("got %v, want later ones not to wait for a node that is away", err)
 	}
 	f.backfilled, f.gone["b"], f.older["a"] = false, false, true
-	if _, err := f.nodes["b"].operator.Operate(t.Context(), api.StartBackfill{Pipeline: "shop", Table: "t"}); err == nil || !strings.HasSuffix(err.Error(), "node a runs a release that does not support backfills; to fix: upgrade all nodes to this release") {
+	if _, err := f.nodes["b"].operator.Operate(t.Context(), api.StartBackfill{Pipeline: "shop", Table: "t"}); err == nil || !strings.HasSuffix(err.Error(), "node a runs a release that does not support backfills; to fix: upgrade the older nodes, so that all nodes run the same release") {
 		t.Errorf("got %v, want the leader that would not know the order", err)
 	}
 	f.older["a"] = false
@@ -70,7 +70,7 @@ func TestAGapThatWaitsForAnUpgradeSaysSo(t *testing.T) {
 		want    string
 		closing bool
 	}{
-		{"upgrade all nodes to this release: nodes b and c run a release that does not support backfills", false},
+		{"upgrade the older nodes, so that all nodes run the same release: nodes b and c run a release that does not support backfills", false},
 		{"wait: a backfill will resend the table", true},
 	} {
 		for _, id := range []string{"a", "b"} { // b asks the leader

@@ -52,7 +52,7 @@ func (n *Node) storeNamings(ctx context.Context) {
 		if err == nil {
 			return
 		}
-		n.log.DebugContext(ctx, "registering delayed topics", "err", err)
+		n.log.DebugContext(ctx, "could not register the topics that use delay messages; retrying", "err", err)
 		select {
 		case <-tick.C:
 		case <-ctx.Done():

@@ -76,7 +76,7 @@ func TestAStoppedPipelineGoesOnWhenItIsResumed(t *testing.T) {
 	w := newStreaming(t)
 	w.write(t, 1, true)
 	w.breakDown(t, "a message is too large")
-	if got := w.report().Status(t.Context()).Pipelines[0].Error; !strings.HasSuffix(got, "to fix: skip it\nif you changed the config file: restart the nodes\nif you changed something else, and the pipeline does not resume: kafkasync pipeline resume shop") {
+	if got := w.report().Status(t.Context()).Pipelines[0].Error; !strings.HasSuffix(got, "to fix: skip it\nif your fix changes the config file: restart the nodes\nif the pipeline does not resume after any other fix: kafkasync pipeline resume shop") {
 		t.Errorf("got %q, want what makes it go on, also after a change of the file", got)
 	}
 	w.broken.fault.Store(nil)

@@ -95,7 +95,7 @@ func (n *Node) newPipeline(p config.Pipeline) (supervisor.Pipeline, error) {
 func (n *Node) withNamings(run func(context.Context, pipeline.Lease) error) func(context.Context, pipeline.Lease) error {
 	return func(ctx context.Context, lease pipeline.Lease) error {
 		if err := n.raft.Name(ctx, n.namings); err != nil {
-			return fmt.Errorf("registering delayed topics: %w", err)
+			return fmt.Errorf("registering the topics that use delay messages: %w", err)
 		}
 		return run(ctx, lease)
 	}

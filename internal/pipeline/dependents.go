@@ -80,7 +80,7 @@ func (l *runLease) KeepCaptured(ctx context.Context, tables []string) error {
 		texts = append(texts, capturedMark+table)
 	}
 	if err := l.KeepTopics(ctx, texts); err != nil {
-		return fmt.Errorf("storing which tables the stores need: %w", err)
+		return fmt.Errorf("saving the list of tables that are captured for stores: %w", err)
 	}
 	return nil
 }

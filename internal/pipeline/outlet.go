@@ -14,7 +14,7 @@ import (
 
 // ErrReadAgain is returned for rows of which some were not published, because they may have been deleted since they were read:
 // they were read too long ago, or too many rows were deleted meanwhile to remember all of them.
-var ErrReadAgain = errors.New("the topic uses tombstones, so the backfill must reread these rows before publishing them")
+var ErrReadAgain = errors.New("the backfill must reread some rows, because they may have been deleted since they were read")
 
 const (
 	// A page is published in up to maxParts parts, unless it has fewer messages than minParted and no change waits.

@@ -213,7 +213,7 @@ func registerExisting(ctx context.Context, lease Lease, head source.Position) er
 		return nil
 	}
 	if err := lease.Cover(ctx, covered, gaps); err != nil {
-		return fmt.Errorf("registering existing rows: %w", err)
+		return fmt.Errorf("recording which tables need an initial backfill: %w", err)
 	}
 	return nil
 }

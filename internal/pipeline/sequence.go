@@ -71,7 +71,7 @@ func (s *sequence) allocate(ctx context.Context, c Ceiling, n int64, now time.Ti
 			return 0, fmt.Errorf("reserving sequence numbers: %w", err)
 		}
 		if got := c.Ceiling(); got < first+n {
-			return 0, fmt.Errorf("reserving sequence numbers: got the limit %d, want %d", got, raise)
+			return 0, fmt.Errorf("reserving sequence numbers: the cluster reserved numbers only up to %d, but %d was requested", got, raise)
 		}
 	}
 	return first, nil

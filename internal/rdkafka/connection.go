@@ -71,7 +71,7 @@ func (c Client) Fault(err error) *kafkasync.Fault {
 	switch {
 	case isTokenMissing(err):
 		fault.What = "no OAuth or IAM token is available to authenticate to Kafka at " + strings.Join(c.Brokers, ",")
-		fault.Fix = "make credentials available to the process; no restart is needed"
+		fault.Fix = "give the process access to its AWS credentials or OAuth token provider; no restart is needed"
 		fault.Unreachable = true // another process has credentials of its own
 	case IsLoginRefused(err) && usesIAM(c.Properties):
 		fault.What = "Kafka at " + strings.Join(c.Brokers, ",") + " rejects the credentials"

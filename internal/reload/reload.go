@@ -143,7 +143,7 @@ func (w *Watcher) compare() {
 	}
 	if keys := changedKeys(&w.running, loaded); len(keys) > 0 {
 		pending = append(pending, kafkasync.Fault{
-			What: "the config file has changed under " + strings.Join(keys, ", ") + ", and that change requires a restart",
+			What: "the config file has changes in " + strings.Join(keys, ", ") + ", which take effect only after a restart",
 			Fix:  "restart the process",
 		})
 	}

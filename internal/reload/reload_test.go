@@ -38,7 +38,7 @@ func TestWatcher(t *testing.T) {
 		"a comment":         {old: "kafka:", instead: "# a comment\nkafka:"},
 		"the query":         {old: "SELECT 1", instead: "SELECT 2", before: edited, applied: "SELECT 2"},
 		"the settings file": {settings: "{}", before: edited, applied: "SELECT 1"},
-		"a rule":            {old: "products}", instead: "products, delay: 1m}", before: "under pipelines,", after: "under pipelines,"},
+		"a rule":            {old: "products}", instead: "products, delay: 1m}", before: "has changes in pipelines,", after: "has changes in pipelines,"},
 		"broken YAML":       {old: "SELECT 1", instead: "'", before: invalid, after: invalid},
 		"a wrong key":       {old: "query", instead: "querry", before: `no key "querry"`, after: `no key "querry"`},
 		"another pipeline":  {old: "name: shop", instead: "name: crm", before: edited, after: "uses the new pipeline crm"},

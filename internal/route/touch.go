@@ -63,7 +63,8 @@ func TouchProblem(rules []Rule, t Touch) (what, fix string) {
 	case touched == nil:
 		return fmt.Sprintf("no table rule captures %s", t.Table), fmt.Sprintf("add a rule for the table, such as - match: %s", t.Table)
 	case touched.Unpublished:
-		return fmt.Sprintf("%s has publish: false, so no messages are published for it", t.Table), "name a published table under touches:"
+		return fmt.Sprintf("%s has publish: false, so no messages are published for it", t.Table),
+			"remove publish: false from that table's rule, or remove the table from touches"
 	case touched.Tombstones:
 		return fmt.Sprintf("%s has tombstones: true", t.Table),
 			"remove tombstones: true from the rule for that table; otherwise a message sent by touches could follow a tombstone and " +
@@ -208,14 +209,14 @@ func (r *Router) CheckTouches(described map[string]source.Description) []kafkasy
 			t := &one.Touches[i]
 			parent, exists := described[t.Table]
 			if !exists {
-				report(kafkasync.SeverityError, "the related rows of that table cannot be published", "correct the rule's touches "+
+				report(kafkasync.SeverityError, "the related rows (touches) cannot be published", "correct the rule's touches "+
 					"setting, create the table, or grant SELECT on it",
 					"table %s (under touches in the rule for %s) does not exist, or is not visible to the database user", t.Table, one.Match)
 				continue
 			}
 			unknown := slices.DeleteFunc(slices.Clone(t.Columns), func(c Column) bool { return slices.Contains(parent.Columns, c.Name) })
 			if len(unknown) > 0 {
-				report(kafkasync.SeverityError, "the related rows of that table cannot be published", "in each column pair under "+
+				report(kafkasync.SeverityError, "the related rows (touches) cannot be published", "in each column pair under "+
 					"touches, the name before the colon must be a column of "+t.Table+", such as "+strings.Join(parent.PrimaryKey, ", "),
 					"%s has no column %s, which is named under touches: in the rule for %s", t.Table, unknown[0].Name, one.Match)
 				continue
@@ -248,7 +249,7 @@ func (r *Router) indirect(t *Touch, own, parent source.Description) (why, fix st
 		at := slices.IndexFunc(t.Columns, func(c Column) bool { return c.Name == name })
 		if at < 0 {
 			return fmt.Sprintf("the touches setting provides no value for column %s, which every message of %s must contain",
-				name, t.Table), "add the column under touches:, if the changed table has a matching column"
+				name, t.Table), "if the changed table has a column with the same value, add the pair under touches, as in {id: product_id}"
 		}
 		if from := t.Columns[at].Source; !own.Forms[from].Printed(parent.Forms[name]) {
 			return fmt.Sprintf("the columns %s and %s.%s may format the same value differently", from, t.Table, name),

@@ -52,7 +52,7 @@ func conflicts(payloads []route.Payload) (found []kafkasync.Finding) {
 			Fix: "in the table rule, set a different topic, or set subject: topic_record",
 		}
 		if p.Format.Bare {
-			f.Fix = "in the table rule's key_format, change the name before the #, for example to {table}"
+			f.Fix = "in the table rule's key_format, change the event name (the part before the #), for example to {table}"
 		}
 		found = append(found, f)
 	}

@@ -123,7 +123,8 @@ func (s *Schema) renumbers(text string) error {
 		}
 		for _, f := range s.fields {
 			if (f.name == theirs[1]) != (strconv.Itoa(f.number) == theirs[2]) {
-				return fmt.Errorf("the subject's latest version has the field %s = %s, and the new schema would have %s = %d", theirs[1], theirs[2], f.name, f.number)
+				return fmt.Errorf("the Protobuf field numbers conflict: the subject's latest version has the field %s = %s, "+
+					"and the new schema would have %s = %d", theirs[1], theirs[2], f.name, f.number)
 			}
 		}
 	}

@@ -186,7 +186,7 @@ func (r *Registry) refusal(p *route.Payload, wanted *Schema, changes string, why
 	} else if p.Format.Bare {
 		// Rows from before the migration may be read again. If one came first, the new subject would get the former schema, and refuse as well.
 		f.Fix = fmt.Sprintf("register the new schema under another name: curl -H 'Content-Type: application/json' -d '%s' %s/subjects/%s_v2/versions; "+
-			"then write %s_v2 before the # of key_format, and make the consumers handle both event names",
+			"then use %s_v2 as the event name in key_format (the part before the #), and make the consumers handle both event names",
 			marshal(map[string]string{"schema": wanted.Text()}), r.client.url, url.PathEscape(subject), subject)
 	}
 	return f

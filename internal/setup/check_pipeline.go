@@ -207,7 +207,7 @@ func distinct(gaps []api.Gap) (tables, fixes string) {
 	}
 	if more := len(names) - maxListed; more > 0 {
 		names = append(names[:maxListed], fmt.Sprintf("and %d more", more))
-		commands = append(commands[:maxListed], "kafkasync status # lists the others")
+		commands = append(commands[:maxListed], "kafkasync status # lists the remaining tables")
 	}
 	return strings.Join(names, ", "), strings.Join(commands, "\n")
 }

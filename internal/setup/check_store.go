@@ -166,7 +166,7 @@ func checkDocuments(ctx context.Context, one *worker.Store) (kafkasync.Finding, 
 	case f.What != "":
 	case len(keys) > 0 && documents == 0:
 		f.Severity, f.What = kafkasync.SeverityWarning, "the query returns no documents for the first "+human.Count(len(keys), "row")
-		f.Why, f.Fix = "the store has no document for a row that the query does not return", "check the WHERE clause and the joins "+
+		f.Why, f.Fix = "rows that the query does not return will be missing from the store", "check the WHERE clause and the joins "+
 			"of the query"
 	case len(keys) == 0:
 		f = passed("S04", one.Table+" has no rows yet, so the query's documents were not tested")

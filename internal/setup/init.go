@@ -226,7 +226,7 @@ func (d *draft) report(file string, findings []Finding) *Result {
 			}
 		}
 	}
-	result := &Result{Summary: text.String(), Heading: "Findings of 'kafkasync check' on the servers:", Problems: problems}
+	result := &Result{Summary: text.String(), Heading: "Problems found on the servers:", Problems: problems}
 	text.Reset()
 	text.WriteString("Next:\n")
 	if d.typed != "" {

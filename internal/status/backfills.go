@@ -136,7 +136,7 @@ func gapFix(pipeline string, one *backfill.Backfill) string {
 		return one.Error
 	case one.State == backfill.Running && !one.Sent.IsZero():
 		return fmt.Sprintf("wait: backfill %d has resent %d rows. The table is empty or still being loaded, "+
-			"so the backfill waits up to an hour before it ends", one.ID, one.Rows)
+			"so the purge of stale rows is postponed for up to an hour", one.ID, one.Rows)
 	case one.State == backfill.Running && one.Total > 0:
 		return fmt.Sprintf("wait: backfill %d is resending the table (%d of about %d "+
 			"rows so far)", one.ID, one.Rows, max(one.Total, one.Rows))

@@ -101,8 +101,9 @@ func (s *Store) compareCounts(ctx context.Context, former *record.Fill, rows int
 	}
 	return &kafkasync.Fault{
 		Class: kafkasync.Wait,
-		What:  fmt.Sprintf("the new query returns only %d documents and the store has %s, so the previous query stays in use", has, present),
-		Fix: "correct the query in the config file; or, to accept the new query and delete the other documents: " +
+		What: fmt.Sprintf("the new query returns only %d documents, while the store contains %s, "+
+			"so the previous query stays in use", has, present),
+		Fix: "correct the query in the config file; or, to accept the new query and delete the documents that it does not return: " +
 			"kafkasync store adopt " + s.cfg.Name,
 	}, nil
 }

@@ -38,7 +38,7 @@ func (s *Store) examine(ctx context.Context) error {
 			s.barred = &fault
 		case kafkasync.SeverityWarning:
 			if s.warnings = append(s.warnings, fault); !slices.Contains(before, fault) {
-				s.cfg.Logger.WarnContext(ctx, "the store may become stale or slow", "err", &fault)
+				s.cfg.Logger.WarnContext(ctx, "the store's query has a problem that can make updates slow or documents stale", "err", &fault)
 			}
 		case kafkasync.SeverityOK:
 		}

@@ -246,8 +246,8 @@ func (f *fill) sweepUnseen(ctx context.Context, version int64) error {
 	case known.MoreRefused && (known != answer.Record.Next || !known.Adopt):
 		return &kafkasync.Fault{
 			Class: kafkasync.Wait,
-			What: fmt.Sprintf("stale documents are not deleted yet, because the previous versions of more than %d rejected documents "+
-				"would be deleted with them",
+			What: fmt.Sprintf("the purge of stale documents is postponed: more than %d documents were rejected, "+
+				"and the purge would delete their last good versions",
 				record.MaxRefused),
 			Fix: "correct the query or the receiver; or, to delete the rejected documents too: kafkasync store rebuild " + f.store.cfg.Name,
 		}

@@ -130,8 +130,8 @@ func (f *fill) collect(ctx context.Context, _ *record.Answer, _ *record.Fill) er
 		return nil
 	})
 	if ctx.Err() == nil { // the store is only slower, and its consumer reports any trouble with Kafka
-		f.store.cfg.Logger.WarnContext(ctx, "the store is temporarily unable to apply small transactions ahead of its backlog; "+
-			"they are applied in order instead",
+		f.store.cfg.Logger.WarnContext(ctx, "the store temporarily cannot prioritize small transactions over its backlog; "+
+			"those transactions will wait behind the backlog",
 			"err", err)
 		wait.For(ctx, collectFor)
 	}

@@ -242,7 +242,7 @@ func reasonsOf(known *record.Fill) map[string]string {
 }
 
 // errTooMany says that documents have to be loaded in smaller parts.
-var errTooMany = errors.New("too many documents at once")
+var errTooMany = errors.New("the batch of documents is too large to load in one query")
 
 // loadPart sets the bodies of docs, and returns their size.
 func (f *fill) loadPart(ctx context.Context, docs []Document) (refused map[string]error, size int, err error) {

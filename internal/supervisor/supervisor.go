@@ -135,7 +135,8 @@ func withResume(name string, err error) error {
 	if fault.Fix == "" || strings.HasPrefix(fault.Fix, "kafkasync recover ") {
 		return err
 	}
-	fault.Fix += "\nif you changed the config file: restart the nodes\nif you changed something else, and the pipeline does not resume: " + ResumeCommand(name)
+	fault.Fix += "\nif your fix changes the config file: restart the nodes\n" +
+		"if the pipeline does not resume after any other fix: " + ResumeCommand(name)
 	return fmt.Errorf("%s%w", doing, &fault)
 }
 

@@ -55,9 +55,9 @@ func NewMetrics(
 		streaming: perPipeline("streaming", "1 if the pipeline is reading the WAL or binlog, otherwise 0."),
 		paused:    perPipeline("paused", "1 if an operator has paused the pipeline, otherwise 0. All nodes report the same value."),
 		lagBytes:  perPipeline("lag_bytes", "Bytes of WAL or binlog that the pipeline has not published yet; absent while unknown."),
-		lagSeconds: perPipeline("lag_seconds", "Age of the oldest unpublished change, including a change that could not be read. "+
-			"Only the node that runs the pipeline reports it."),
-		gapsOpen: perPipeline("gaps_open", "Open gaps: ranges of a table's changes that were not published."),
+		lagSeconds: perPipeline("lag_seconds", "Age of the oldest unpublished change. "+
+			"While the pipeline cannot read the WAL or binlog, the time since it was last caught up. Only the leader reports it."),
+		gapsOpen: perPipeline("gaps_open", "Number of open gaps. A gap is a range of a table's changes that were not published to Kafka."),
 		retained: perPipeline("slot_retained_bytes", "Bytes of WAL that the server retains for the pipeline's replication slot."),
 		backfills: perPipeline("backfills", "Unfinished backfills, by state: running, waiting for an operator, or paused. "+
 			"Recurring backfills (the refresh setting) that run normally are not counted.", "state"),
@@ -175,7 +175,7 @@ func newDelayMetrics() delayMetrics {
 		return prometheus.NewDesc("kafkasync_delayer_"+name, help, []string{"topic", "delay"}, nil)
 	}
 	return delayMetrics{
-		resent:    desc("resent_total", "Delay messages re-sent."),
+		resent:    desc("resent_total", "Delay messages sent. A delay message repeats an earlier message after a delay."),
 		collapsed: desc("collapsed_total", "Delay messages skipped because a newer one was sent for the same row."),
 		lost:      desc("lost_total", "Delay messages that were lost before they could be sent."),
 		waiting:   desc("waiting", "Upper bound on the number of delay messages that are waiting to be sent."),

@@ -35,13 +35,14 @@ func NewStoreMetrics(stores func() []api.Store) *StoreMetrics {
 		return prometheus.NewDesc("kafkasync_store_"+name, help, []string{"store"}, nil)
 	}
 	return &StoreMetrics{
-		stores:      stores,
-		waiting:     desc("waiting", "1 if the store is waiting for its target, the database, a store process or an operator, otherwise 0."),
-		filling:     desc("filling", "1 during the store's initial load or a reindex, otherwise 0."),
-		processes:   desc("processes", "Processes that run the store."),
-		documents:   desc("documents", "Documents in the target; absent while unknown."),
-		behind:      desc("behind_seconds", "Age of the oldest unprocessed message; absent while unknown."),
-		refused:     desc("refused", "Documents that the query cannot build or the target rejects; 101 means more than 100."),
+		stores:    stores,
+		waiting:   desc("waiting", "1 if the store is waiting for its target, the database, a store process or an operator, otherwise 0."),
+		filling:   desc("filling", "1 during the store's initial load or a reindex, otherwise 0."),
+		processes: desc("processes", "Number of 'kafkasync stores' processes that are running the store."),
+		documents: desc("documents", "Documents in the target; absent while unknown."),
+		behind: desc("behind_seconds", "Age of the oldest Kafka message that the store has not applied, "+
+			"or the pipeline's lag if greater; absent while unknown."),
+		refused:     desc("refused", "Documents that the query cannot build or the target rejects. The count is capped at 101."),
 		differences: desc("differences", "Documents that the last verification found wrong and did not repair."),
 	}
 }

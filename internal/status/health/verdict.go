@@ -61,13 +61,13 @@ func Judge(s *api.Status, now time.Time) Verdict {
 	}
 	switch {
 	case len(s.Pipelines) == 0:
-		v.Text = "No pipeline has been reported yet"
+		v.Text = "No pipeline status is available yet"
 	case len(starting) > 0:
 		v.Text = pipelinesText(starting, "is starting", "are starting")
 	case len(unfilled(s)) > 0:
-		v.Text = "New changes are published, and store " + human.Joined(unfilled(s), 3) + " is still loading"
+		v.Text = "New changes are being published, but store " + human.Joined(unfilled(s), 3) + " is still loading"
 	case sending(s) != "":
-		v.Text = "New changes are published, and " + sending(s)
+		v.Text = "New changes are being published, but " + sending(s)
 	case len(s.Pipelines) == 1:
 		v.Text = "All is well: pipeline " + s.Pipelines[0].Name + " publishes every change" + following(s.Stores)
 	default:

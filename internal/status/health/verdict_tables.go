@@ -93,7 +93,7 @@ func joinedFixes(fixes []string) string {
 	}
 	text := strings.Join(listed, "\n")
 	if more := len(different) - len(listed); more > 0 {
-		text += fmt.Sprintf("\n-- and %s more, which are shown after you have run these", human.Grouped(int64(more)))
+		text += fmt.Sprintf("\n-- and %s more, which will be listed once you have run the statements above", human.Grouped(int64(more)))
 	}
 	return text
 }

@@ -92,7 +92,7 @@ func TestVerdict(t *testing.T) {
 					}
 				}
 			})}, "43 tables of pipeline shop are not fully published: for example: a is odd | " +
-				"mend a; -- slow\n0\n1\n2\n3\n4\n5\n6\n7\n8\n9\n10\n11\n12\n13\n14\n15\n16\n17\n18\n-- and 2 more, which are shown after you have run these", 1, false,
+				"mend a; -- slow\n0\n1\n2\n3\n4\n5\n6\n7\n8\n9\n10\n11\n12\n13\n14\n15\n16\n17\n18\n-- and 2 more, which will be listed once you have run the statements above", 1, false,
 		},
 		{
 			"no table at all",
@@ -118,13 +118,13 @@ func TestVerdict(t *testing.T) {
 			"the first fill", api.Status{Pipelines: well, Gaps: []api.Gap{
 				{Pipeline: "shop", Table: "t", Cause: "a lost slot", Closing: true},
 				{Pipeline: "shop", Table: "t", Cause: source.Existing, Closing: true},
-			}}, "New changes are published, and the existing rows are still being sent", 0, false,
+			}}, "New changes are being published, but the existing rows are still being sent", 0, false,
 		},
 		{
 			"a gap that closes by itself, and rows from before the start", api.Status{Pipelines: well, Gaps: []api.Gap{
 				{Pipeline: "shop", Table: "t", Cause: "a lost slot", Closing: true},
 				{Pipeline: "shop", Table: "t", Cause: source.Existing},
-			}}, "New changes are published, and tables with missed changes are still being resent", 0, false,
+			}}, "New changes are being published, but tables with missed changes are still being resent", 0, false,
 		},
 		{
 			"rows from before the start that nobody asked for", api.Status{Pipelines: well, Gaps: []api.Gap{

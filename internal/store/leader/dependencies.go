@@ -122,7 +122,7 @@ func showUnfollowed(one *api.Store, known *record.Record, living []record.Report
 		one.Warnings = append(slices.Clone(one.Warnings), kafkasync.Fault{
 			What: "the pipeline does not track the joined tables of the store's query yet", Risk: "changes to those tables reach the store " +
 				"only if their table rules have a touches setting",
-			Fix: "upgrade all nodes to this release; if they already run this release, wait",
+			Fix: "if some nodes run an older release, upgrade them; otherwise wait for tracking to start",
 		})
 	}
 }

@@ -151,7 +151,8 @@ func (s *Leader) watch(ctx context.Context, name string, f *record.Fill, before 
 	case b.State != backfill.Done:
 		fault.Fix = "kafkasync store rebuild " + name
 	case f.Definition.InPlace && !f.Definition.Queue && !f.Adopt && 2*b.Rows < before: // its sweep would delete what the applications read
-		fault.What = fmt.Sprintf("table %s has shrunk to %s rows from %s, so the documents of the missing rows are not deleted yet",
+		fault.What = fmt.Sprintf("table %s has shrunk to %s rows from %s; "+
+			"as a precaution, the documents of the missing rows are not deleted yet",
 			table, human.Grouped(b.Rows), human.Grouped(before))
 		fault.Fix = "restore the rows if they were deleted by mistake; then, in either case: kafkasync store rebuild " + name
 	default:

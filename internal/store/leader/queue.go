@@ -27,7 +27,7 @@ func unseenDeletes(f *record.Fill, repairs []api.Repair, now time.Time) []kafkas
 		return nil
 	}
 	return []kafkasync.Fault{{
-		What: what, Risk: "the stream's consumers keep the deleted rows",
+		What: what, Risk: "the stream's consumers may still hold data for the deleted rows",
 		Fix: "find the rows that no longer exist in the table, and delete them from the consumers' data; this warning disappears after a day",
 	}}
 }

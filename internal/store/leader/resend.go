@@ -35,7 +35,7 @@ func guardResend(name string, known *record.Record, r *record.Report, rows int64
 	}
 	return false, &kafkasync.Fault{
 		Class: kafkasync.Wait,
-		What: fmt.Sprintf("table %s has only %s and the store had %s, so the documents of the missing rows are not deleted yet",
+		What: fmt.Sprintf("table %s has only %s, but the store had %s; as a precaution, the documents of the missing rows are not deleted yet",
 			f.Definition.Table, human.Count(int(rows), "row"), human.Count(int(had), "document")),
 		Fix: "restore the rows if they were deleted by mistake; then, in either case: kafkasync store adopt " + name,
 	}

@@ -110,8 +110,8 @@ func (s *Leader) show(one *api.Store, known *record.Record, unread error) {
 	switch {
 	case len(living) > 0 && differ(living):
 		one.Warnings = append(slices.Clone(one.Warnings), kafkasync.Fault{
-			What: "the store processes have different config files, and a new query takes effect only when all processes have that query",
-			Fix:  "reload or restart the other processes with the new config file",
+			What: "the store processes run with different config files; a changed query takes effect only after every process has loaded it",
+			Fix:  "reload or restart every 'kafkasync stores' process that still uses the old config file",
 		})
 	case len(living) > 0:
 	case s.configured().StoresProblem != nil:

@@ -269,7 +269,7 @@ func (w *waiter) result() api.Result {
 		result.Except = append(result.Except, fmt.Sprintf("rejected documents, such as %q", ids[:min(len(ids), 10)]))
 	}
 	if r := api.ReconciliationOf(&f.Passes, time.Now()); r != nil && (r.Regular != "" || r.Pending != "") {
-		result.Except = append(result.Except, "changes that only a reconciliation pass applies: "+cmp.Or(r.Pending, r.Regular))
+		result.Except = append(result.Except, "changes that are left to a later reconciliation pass: "+cmp.Or(r.Pending, r.Regular))
 	}
 	for _, except := range result.Except {
 		result.Text += "\nExcept " + except

@@ -138,11 +138,11 @@ func (x *Index) mayReplace(former *indexInfo, own string) error {
 	case former.isOurs(): // this process was frozen, or the clocks of the nodes were wrong once
 		what = fmt.Sprintf("the alias already points to the index %s, which is newer than %s", former.name, own)
 	case former.name == x.alias:
-		what, effect = fmt.Sprintf(complete+"the name %s is taken by an index that kafkasync did not create", former.name), ", which "+
-			"deletes that index"
+		what, effect = fmt.Sprintf(complete+"the name %s is taken by an index that kafkasync did not create", former.name),
+			" (this deletes the existing index)"
 	default:
 		what = fmt.Sprintf(complete+"the alias %s points to %s, which kafkasync did not create", x.alias, former.name)
-		effect = ", which keeps that index"
+		effect = " (the existing index is kept)"
 	}
 	return &kafkasync.Fault{
 		Class: kafkasync.Wait, What: what,

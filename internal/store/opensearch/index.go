@@ -120,7 +120,7 @@ func (x *Index) notCreated(err error) error {
 		Fix: "fix the error that the engine reports; if the error is about settings or mappings, correct the store's settings file",
 	}
 	if strings.Contains(err.Error(), "data streams only") {
-		fault.Fix = "an index template reserves names of this form for data streams: change the store's index setting in the config file"
+		fault.Fix = "the index name matches an index template for data streams: change the store's index setting in the config file"
 	}
 	return fault
 }
@@ -220,7 +220,7 @@ func (x *Index) Try(ctx context.Context, doc store.Document) (err error) {
 	if u, err := url.Parse(x.client.cfg.URL); err == nil && strings.Contains(strings.ToLower(u.Hostname()), ".aoss.amazonaws.") {
 		return &kafkasync.Fault{
 			Class: kafkasync.Wait, What: u.Hostname() + " is Amazon OpenSearch Serverless, which has neither the scroll nor the refresh API",
-			Risk: "truncates and verification would not work", Fix: "use an Amazon OpenSearch Service domain instead",
+			Risk: "kafkasync could neither apply a TRUNCATE nor verify the store", Fix: "use an Amazon OpenSearch Service domain instead",
 		}
 	}
 	if _, err := x.served(ctx); err != nil || doc.Body == nil {

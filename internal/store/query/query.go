@@ -54,7 +54,7 @@ func Findings(rules *route.Router, q source.Query, trace *source.Trace) []kafkas
 		}
 	}
 	for _, why := range trace.Volatile {
-		add("S10", ok, "the query's results can change without a captured change, so the store is reconciled periodically", why, "")
+		add("S10", ok, "the query's results can change even if no captured table changes, so the store is reconciled periodically", why, "")
 	}
 	for _, a := range trace.Warnings {
 		add(Misplaced, warning, a.What, "the documents differ from what the query returns in a SQL client, "+

@@ -38,7 +38,7 @@ func TestFindings(t *testing.T) {
 		{name: "a scan under a window", want: "S09 error", not: "/*ids*/", edit: func(d *source.Dependency, _ *source.Trace) {
 			d.Scanned, d.Untraced = 10_001, "a window reads all of its rows"
 		}},
-		{name: "the clock", want: "S10 ok: the query's results can change without a captured change, so the store is reconciled periodically; the query calls now()", edit: func(_ *source.Dependency, trace *source.Trace) {
+		{name: "the clock", want: "S10 ok: the query's results can change even if no captured table changes, so the store is reconciled periodically; the query calls now()", edit: func(_ *source.Dependency, trace *source.Trace) {
 			trace.Volatile = []string{"the query calls now()"}
 		}},
 		{name: "misplaced ids", want: "S11 warning", edit: func(_ *source.Dependency, trace *source.Trace) {

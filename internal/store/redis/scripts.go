@@ -135,7 +135,8 @@ func (t *target) run(ctx context.Context, doing, script, fill string, keys []str
 			What: fmt.Sprintf("the keys %s* in Redis at %s belong to a newer reindex (fill %s); "+
 				"this process is still writing for an older reindex (fill %s)",
 				t.prefix, t.client.Options().Addr, other, fill),
-			Fix: "wait if a new config file is being deployed; otherwise give each store its own prefix, and run 'kafkasync store rebuild'",
+			Fix: "if a new config file is being rolled out, wait; otherwise two stores may share this prefix: " +
+				"give each store its own prefix, and run 'kafkasync store rebuild'",
 		}
 	}
 	return 0, t.lost()

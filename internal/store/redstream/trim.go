@@ -87,7 +87,7 @@ func (s *streams) full(ctx context.Context, shard int) error {
 	return &kafkasync.Fault{
 		Class: kafkasync.Wait, What: fmt.Sprintf("the stream %s has reached max_length: %d entries are waiting for the consumer %s",
 			c.stream, s.cfg.MaxLength, c.consumer),
-		Risk: "further changes wait in Kafka, which also delays the other consumers", Fix: c.fix(),
+		Risk: "new changes are held in Kafka, so the stream's other consumers are delayed too", Fix: c.fix(),
 	}
 }
 
@@ -116,7 +116,7 @@ func (s *streams) Trim(ctx context.Context, fill string) ([]kafkasync.Fault, err
 	if at := slices.IndexFunc(oldest, isLate); at >= 0 {
 		warnings = append(warnings, kafkasync.Fault{
 			What: fmt.Sprintf("the consumer %s is more than %.0f minutes behind in the stream %s", all[at].consumer, lateAfter.Minutes(), all[at].stream),
-			Risk: fmt.Sprintf("once the stream has %d entries, further changes wait in Kafka, which also delays the other consumers",
+			Risk: fmt.Sprintf("once the stream has %d entries, new changes are held in Kafka, so the stream's other consumers are delayed too",
 				s.cfg.MaxLength), Fix: all[at].fix(),
 		})
 	}

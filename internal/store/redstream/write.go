@@ -82,8 +82,8 @@ func (s *streams) run(ctx context.Context, doing, script, fill string, args ...a
 			Class: kafkasync.Wait, What: fmt.Sprintf("%s belongs to a newer reindex (fill %s); "+
 				"this process is still writing for an older reindex (fill %s)",
 				where, other, fill),
-			Fix: "wait if a new config file is being deployed; otherwise give each store its own stream or namespace, " +
-				"and run 'kafkasync store rebuild'",
+			Fix: "if a new config file is being rolled out, wait; otherwise two stores may share this stream: " +
+				"give each store its own stream or namespace, and run 'kafkasync store rebuild'",
 		}
 	}
 	return 0, fmt.Errorf("%s: %w", where, store.ErrLost)

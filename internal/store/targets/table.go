@@ -104,7 +104,8 @@ func redstreamQueue() Kind {
 			{Name: "stream", Required: true, Fix: "set the stream_name that the Redstream consumers use, such as stream: products"},
 			{
 				Name: "consumers", Type: List, Required: true,
-				Fix: "list the name of each Redstream::Consumer, such as consumers: [indexer]: an entry is deleted once all of them have read it",
+				Fix: "list the name of each Redstream::Consumer, such as consumers: [indexer]; " +
+					"a stream entry is deleted once all listed consumers have read it",
 			},
 			{Name: "namespace"},
 			{Name: "shards", Type: Number, Max: redstream.MaxShards},
@@ -115,7 +116,7 @@ func redstreamQueue() Kind {
 		IDsOnly:   true,
 		Namespace: []string{"namespace", "stream"},
 		Template: `stream: {{yaml .Name}}
-consumers: [indexer]   # the name of each Redstream::Consumer; an entry is deleted once all have read it`,
+consumers: [indexer]   # your Redstream::Consumer names; a stream entry is deleted once all of them have read it`,
 		Destination: "as ids in the stream {{.Name}}",
 		Open: func(c Config, _ string) (Opened, error) {
 			cfg := redstream.Config{
