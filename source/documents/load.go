@@ -163,7 +163,7 @@ func (d *documents[C]) Load(ctx context.Context, keys []string, each func(i int,
 // part loads the keys from one index to another. If that fails because of a row, it loads each half of them, down to a single key.
 func (l *load[C]) part(ctx context.Context, from, to int) error {
 	var failed *RowError
-	err := l.use(ctx, func(ctx context.Context, k *link[C]) error {
+	err := l.useFor(ctx, to-from, func(ctx context.Context, k *link[C]) error {
 		err := l.attempt(ctx, k, from, to)
 		if !errors.As(err, &failed) {
 			return err

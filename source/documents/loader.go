@@ -22,6 +22,8 @@ const (
 	answerTimeout = 3 * Timeout
 	// connections is how many a Loader opens at most.
 	connections = 2
+	// maxSmallKeys is the number of keys up to which a statement overtakes the waiting statements of a reindex or a bulk change.
+	maxSmallKeys = 100
 )
 
 // Conn is a connection that cannot write. It is used by one goroutine at a time, and closed after an error.
@@ -54,6 +56,7 @@ type Loader[C Conn] struct {
 	db         Database[C]
 	checkpoint func() source.Position
 	turns      chan struct{} // holds an element for each connection in use
+	bulkTurns  chan struct{} // holds an element for each large statement that uses or awaits a connection
 
 	mu         sync.Mutex
 	idle       []*link[C]
@@ -71,7 +74,7 @@ type link[C Conn] struct {
 
 // New returns a loader; it does not connect. checkpoint returns the committed position of the pipeline.
 func New[C Conn](db Database[C], checkpoint func() source.Position) *Loader[C] {
-	return &Loader[C]{db: db, checkpoint: checkpoint, turns: make(chan struct{}, connections)}
+	return &Loader[C]{db: db, checkpoint: checkpoint, turns: make(chan struct{}, connections), bulkTurns: make(chan struct{}, connections)}
 }
 
 // Close implements source.Loader. A connection that is in use ends with that use.
@@ -97,6 +100,20 @@ var (
 	errSilent = fmt.Errorf("the database has not responded within %s", answerTimeout)
 	errMoved  = errors.New("the pipeline has switched to a different database server")
 )
+
+// useFor is use for a statement with so many keys. Large statements queue among themselves first, so a small one gets the next
+// connection that becomes free.
+func (l *Loader[C]) useFor(ctx context.Context, keys int, do func(context.Context, *link[C]) error) error {
+	if keys > maxSmallKeys {
+		select {
+		case l.bulkTurns <- struct{}{}:
+			defer func() { <-l.bulkTurns }()
+		case <-ctx.Done():
+			return context.Cause(ctx)
+		}
+	}
+	return l.use(ctx, do)
+}
 
 func (l *Loader[C]) use(ctx context.Context, do func(context.Context, *link[C]) error) error {
 	select {

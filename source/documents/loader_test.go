@@ -101,6 +101,27 @@ func TestAfterATimeoutFewerKeysAreLoadedAtOnceUntilThatIsFast(t *testing.T) {
 	})
 }
 
+func TestASmallStatementGetsTheNextFreeConnection(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		each := time.Millisecond
+		d := (&script{run: taking(&each, new(int))}).loader(t).Documents(source.Query{})
+		var bulk sync.WaitGroup
+		defer bulk.Wait()
+		for range 5 * connections {
+			bulk.Go(func() {
+				if found, _, err := count(t.Context(), d, maxKeys); found != maxKeys || err != nil {
+					t.Errorf("got %d documents and %v, want %d", found, err, maxKeys)
+				}
+			})
+		}
+		synctest.Wait()
+		began := time.Now()
+		if _, _, err := count(t.Context(), d, 1); err != nil || time.Since(began) != (maxKeys+1)*each {
+			t.Errorf("got %v after %s, want a wait for one large statement", err, time.Since(began))
+		}
+	})
+}
+
 func TestAQueryThatIsSlowForEveryRowIsNotTriedForEach(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		each, timeouts := time.Minute, 0
