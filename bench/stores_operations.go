@@ -27,7 +27,7 @@ const (
 	delayCost       = "engine CPU for the delay messages of a bulk, to that for its first messages"
 	unreadWrites    = "writes to the index for a changed column of a joined table that the query does not read"
 	stockTime       = "half as many rows as products changed two joins away, from COMMIT to the last document, s"
-	stockWrites     = "writes to the index for each document that these rows belong to"
+	stockWrites     = "documents written, to the documents that these rows belong to"
 )
 
 // shortDelay is long enough for a store to write a quarter of its documents.
@@ -231,16 +231,19 @@ func (s *shop) unreadColumn(ctx context.Context, p *follower, f figures) error {
 }
 
 func (s *shop) twoJoinsAway(ctx context.Context, p *follower, f figures) error {
-	before, err := s.workAfter(ctx, p, 0)
-	if err = errors.Join(err, s.exec(ctx, "UPDATE stock SET quantity = 1")); err != nil {
+	var newest struct {
+		Hits struct{ Hits [1]struct{ Sort [1]int64 } }
+	}
+	answer, err := s.ask(ctx, http.MethodGet, "/_search?size=1&sort=kafkasync.v:desc", nil)
+	if err = errors.Join(err, json.Unmarshal(answer, &newest), s.exec(ctx, "UPDATE stock SET quantity = 1")); err != nil {
 		return fmt.Errorf("changing the stock: %w", err)
 	}
 	committed, affected := time.Now(), s.products/5
-	if err := s.await(ctx, p, "stock:>=1", affected); err != nil {
+	if err := errors.Join(s.await(ctx, p, "stock:>=1", affected), p.storeCommand(ctx, "wait")); err != nil {
 		return fmt.Errorf("waiting for the changed stock: %w", err)
 	}
 	f[stockTime] = time.Since(committed).Seconds()
-	after, err := s.workAfter(ctx, p, 0)
-	f[stockWrites] = float64(after.writes-before.writes) / float64(affected)
+	written, err := s.count(ctx, fmt.Sprint("kafkasync.v:>", newest.Hits.Hits[0].Sort[0]))
+	f[stockWrites] = float64(written) / float64(affected)
 	return err
 }
