@@ -332,8 +332,10 @@ func execute(ctx context.Context, conn *pgx.Conn, statement string) error {
 	})
 	switch {
 	case isCode(err, "42501"):
-		return &kafkasync.Fault{Class: kafkasync.Wait, What: "the role is not allowed to change the publication",
-			Err: err, Fix: statement + byWhom}
+		return &kafkasync.Fault{
+			Class: kafkasync.Wait, What: "the role is not allowed to change the publication",
+			Err: err, Fix: statement + byWhom,
+		}
 	case isCode(err, "55P03"):
 		return &kafkasync.Fault{
 			Class: kafkasync.Wait, What: "a table is locked, by maintenance or a schema change, and the publication cannot be changed until " +
