@@ -153,10 +153,10 @@ func (c Config) validate() error {
 	var errs []error
 	wrong := func(format string, args ...any) { errs = append(errs, fmt.Errorf("consumer: "+format, args...)) }
 	if c.Name == "" {
-		wrong("Name is empty, want the name of the consumer group")
+		wrong("Name is empty: set it to the name of the consumer group")
 	}
 	if len(c.Topics) == 0 || slices.Contains(c.Topics, "") {
-		wrong("Topics is %q, want the names of topics", c.Topics)
+		wrong("Topics is %q, but must list at least one topic and contain no empty name", c.Topics)
 	}
 	for _, t := range c.Topics {
 		if strings.HasPrefix(t, "^") {
@@ -164,25 +164,25 @@ func (c Config) validate() error {
 		}
 	}
 	if c.BatchSize < 1 {
-		wrong("BatchSize is %d, want at least 1", c.BatchSize)
+		wrong("BatchSize is %d, but must be at least 1", c.BatchSize)
 	}
 	if c.Memory < leastMemory {
 		wrong("Memory is %d bytes, want at least %d", c.Memory, leastMemory)
 	}
 	if c.RetryMin < 0 || c.RetryMax < c.RetryMin {
-		wrong("RetryMin is %s and RetryMax %s, want 0 < RetryMin <= RetryMax", c.RetryMin, c.RetryMax)
+		wrong("RetryMin is %s and RetryMax %s, but RetryMin must be positive and must not exceed RetryMax", c.RetryMin, c.RetryMax)
 	}
 	if c.Retries < 0 {
-		wrong("Retries is %d, want at least 1", c.Retries)
+		wrong("Retries is %d, but must be at least 1", c.Retries)
 	}
 	if c.DeadLetters != "" && slices.Contains(c.Topics, c.DeadLetters) {
-		wrong("DeadLetters is %s, which is also in Topics: want a topic that the consumer does not read", c.DeadLetters)
+		wrong("DeadLetters is %s, which is also in Topics: choose a dead-letter topic that the consumer does not read", c.DeadLetters)
 	}
 	if c.DeadLetters != "" && c.LoadOffset != nil {
-		wrong("DeadLetters and LoadOffset are both set, want only one: a dead letter cannot be written in the handler's database transaction")
+		wrong("DeadLetters and LoadOffset cannot both be set, because a dead letter cannot be written in the handler's database transaction")
 	}
 	if c.Drain < 0 {
-		wrong("Drain is %s, want a duration above 0", c.Drain)
+		wrong("Drain is %s, but must be positive", c.Drain)
 	}
 	if err := rdkafka.CheckTokenProperties(c.Kafka); c.Token != nil && err != nil {
 		wrong("Token is set, which conflicts with Config.Kafka: %w", err)

@@ -77,7 +77,7 @@ func New(cfg Config) (*Consumer, error) {
 		return nil, err
 	}
 	if len(cfg.Brokers) == 0 {
-		return nil, errors.New(`consumer: Brokers is empty, want addresses such as "kafka1:9092"`)
+		return nil, errors.New(`consumer: Brokers is empty: set it to broker addresses such as "kafka1:9092"`)
 	}
 	return newOn(cfg, &kafka{cfg}), nil
 }

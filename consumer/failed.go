@@ -83,7 +83,7 @@ func (b *batch) keepFailed(err error) error {
 		}
 	}
 	if len(failed) != len(failures) {
-		return fmt.Errorf("the message that the handler marked as failed is not in its batch, so the whole batch is retried: %w", err)
+		return fmt.Errorf("the handler marked a message as failed that is not in the current batch, so the whole batch is retried: %w", err)
 	}
 	if b.marks == nil {
 		b.marks = map[int64]mark{}

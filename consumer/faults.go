@@ -58,7 +58,7 @@ func (c Config) explain(err error) error {
 		fault.Fix = "give each process its own Config.Instance, and start a replacement only after the old process has exited"
 	case rdkafka.IsMissing(err):
 		fault.What = "one of the topics " + strings.Join(c.Topics, ", ") + " does not exist"
-		fault.Fix = "correct Config.Topics; no action is needed if kafkasync is about to create the topic"
+		fault.Fix = "if a topic name is wrong, correct Config.Topics; otherwise wait until kafkasync creates the topic"
 	default:
 		client := rdkafka.Client{Brokers: c.Brokers, Properties: c.Kafka, BrokersKey: "Config.Brokers", PropertiesPlace: "in Config.Kafka"}
 		if fault = client.Fault(err); fault == nil {

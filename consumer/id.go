@@ -162,7 +162,7 @@ func planOf[T comparable]() (*idPlan, error) {
 		return p, nil
 	}
 	if p.of.Kind() != reflect.Struct {
-		return nil, fmt.Errorf("consumer: %s cannot be the type of an id: want an integer, string, float or bool type, an array of bytes, "+
+		return nil, fmt.Errorf("consumer: %s cannot be the type of an id: use an integer, string, float or bool type, an array of bytes, "+
 			"a type with UnmarshalText, or a struct of such fields", p.of)
 	}
 	for i := range p.of.NumField() {
@@ -177,7 +177,7 @@ func planOf[T comparable]() (*idPlan, error) {
 		case !f.IsExported():
 			return nil, fmt.Errorf("consumer: field %s of the id type %s is not exported", f.Name, p.of)
 		case !isColumn(f.Type):
-			return nil, fmt.Errorf("consumer: field %s of the id type %s is a %s: want an integer, string, float or bool type, an array of bytes, "+
+			return nil, fmt.Errorf("consumer: field %s of the id type %s has the unsupported type %s: use an integer, string, float or bool type, an array of bytes, "+
 				"or a type with UnmarshalText", f.Name, p.of, f.Type)
 		}
 		p.fields = append(p.fields, idField{name, i})
@@ -278,7 +278,7 @@ func (p *idPlan) fromPayload(into reflect.Value, key, payload []byte) error {
 		}
 		if !found {
 			return fmt.Errorf("the payload %.200q has no column %s, which the id type %s needs: "+
-				"name the column in the field's json tag, or list it in the rule's payload", payload, f.column, p.of)
+				"name the column in the field's json tag, or add the column to the table rule's payload setting", payload, f.column, p.of)
 		}
 	}
 	return nil

@@ -222,7 +222,7 @@ func Barrier(ctx context.Context, cfg Config) error {
 // reachable returns an error if Brokers is empty. validate does not check that, because consumertest needs no brokers.
 func (c Config) reachable() error {
 	if len(c.Brokers) == 0 {
-		return errors.New(`consumer: Brokers is empty, want addresses such as "kafka1:9092"`)
+		return errors.New(`consumer: Brokers is empty: set it to broker addresses such as "kafka1:9092"`)
 	}
 	return nil
 }

@@ -54,7 +54,7 @@ const (
 // BarrierAt.
 func (p Publisher) Await(ctx context.Context, pos string) error {
 	if len(p.Nodes) == 0 || slices.Contains(p.Nodes, "") {
-		return fmt.Errorf(`consumer: Publisher.Nodes is %q, want addresses such as "10.0.0.1:7480"`, p.Nodes)
+		return fmt.Errorf(`consumer: Publisher.Nodes is %q, but must list HTTP addresses such as "10.0.0.1:7480"`, p.Nodes)
 	}
 	for pause := publishedMin; ; pause = min(2*pause, publishedMax) {
 		why, err := p.notPublished(ctx, pos)

@@ -138,5 +138,5 @@ func SeenQuery(pos string) (string, error) {
 	if set, err := gtid.ParseSet(pos); err == nil && !set.Empty() {
 		return "SELECT GTID_SUBSET('" + set.String() + "', @@GLOBAL.gtid_executed)", nil
 	}
-	return "", fmt.Errorf("consumer: %q is not a valid replication position, want one like 0/16B3748, 3e11fa47-71ca-11e1-9e33-c80aa9429562:23 or 0-1-100", pos)
+	return "", fmt.Errorf("consumer: %q is not a valid replication position: expected an LSN or GTID such as 0/16B3748, 3e11fa47-71ca-11e1-9e33-c80aa9429562:23 or 0-1-100", pos)
 }

@@ -131,7 +131,7 @@ func (c Config) fault(g *Gap, found []group.Partition) error {
 			g.Partition, g.Topic, g.From, c.Name, g.Cause),
 		Risk: fmt.Sprintf("%d messages that this consumer has not read; its copy of the affected rows may be stale", lost),
 		Fix: fmt.Sprintf("stop all of the consumer's processes and run: %s --group %s %s --reset-offsets --to-earliest --execute; "+
-			"then start the consumer and repair its copy of the rows: kafkasync consumer rebuild %s; or handle lost messages in Config.OnGap",
+			"then start the consumer and repair its copy of the rows: kafkasync consumer rebuild %s. Alternatively, handle lost messages in Config.OnGap",
 			rdkafka.Command("kafka-consumer-groups.sh", c.Brokers, c.Kafka), c.Name, strings.Join(slices.Compact(topics), " "), c.Name),
 	}
 }
@@ -210,7 +210,7 @@ func (m *member) judgeGap(ctx context.Context, f *group.Partition, all []group.P
 	case !b.gap.isSentAgain():
 		return m.cfg.fault(b.gap, all)
 	default:
-		m.log.WarnContext(ctx, "unread messages were lost: resuming at the oldest available message, because kafkasync resends all rows",
+		m.log.WarnContext(ctx, "unread messages were lost: resuming at the oldest available message; kafkasync resends all rows automatically",
 			"topic", f.Topic, "partition", f.Number, "from", b.gap.From, "at", b.offset, "cause", b.gap.Cause)
 		b.gap = nil
 	}

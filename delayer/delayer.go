@@ -108,7 +108,7 @@ func (d *Delayer) run(ctx context.Context) error {
 	}
 	defer func() {
 		if err := out.Close(); err != nil {
-			d.log.WarnContext(ctx, "the sink could not be closed", "err", err)
+			d.log.WarnContext(ctx, "the Kafka producer for delay messages could not be closed", "err", err)
 		}
 	}()
 	pairs, _ := d.cfg.Pairs()

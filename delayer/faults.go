@@ -46,7 +46,7 @@ func (c Config) leaderless(partitions []group.Partition) error {
 		return nil
 	}
 	return &kafkasync.Fault{
-		Class: kafkasync.Wait, What: fmt.Sprintf("partitions without a leader: %d, such as partition %d of topic %s", count, first.Number, first.Topic),
+		Class: kafkasync.Wait, What: fmt.Sprintf("Kafka has no leader for %d partition(s), including partition %d of topic %s", count, first.Number, first.Topic),
 		Risk: "the delay messages of these partitions are late; other partitions are not affected",
 		Fix: "start the brokers that host " +
 			"these partitions: " + rdkafka.Command("kafka-topics.sh", c.Brokers, c.Properties) + " --describe --unavailable-partitions",

@@ -30,14 +30,14 @@ func Of(name string, c *consumer.Consumer) prometheus.Collector {
 	}
 	return &collector{
 		status: c.Status,
-		up:     describe("up", "1 unless there is an error that is not specific to a partition, such as Kafka being unreachable."),
+		up:     describe("up", "0 while an error affects the whole consumer, such as Kafka being unreachable; otherwise 1."),
 		buried: describe("dead_letters_total", "Messages that this process has sent to the dead-letter topic."),
 		done:   describe("done_offset", "Progress in a partition: all messages before this offset have been handled.", "topic", "partition"),
 		failing: describe("failing_seconds", "How long a partition has been blocked by a batch that keeps failing; 0 if no batch is failing.",
 			"topic", "partition"),
 		attempts: describe("failing_attempts", "How many times the batch that blocks a partition has failed.", "topic", "partition"),
 		stuck: describe("stuck", "1 while a partition is blocked by a handler that has run for over a minute, "+
-			"or by a handler from an earlier assignment.", "topic", "partition"),
+			"or by a handler still running from before a rebalance.", "topic", "partition"),
 	}
 }
 

@@ -90,7 +90,7 @@ func (op *Operator) steerBackfill(ctx context.Context, o api.SteerBackfill) (api
 				"the gap stays open.",
 				o.ID, one.Table)
 			if failed {
-				result.Text = fmt.Sprintf("The failure of backfill %d of %s is no longer reported. No rows were resent, "+
+				result.Text = fmt.Sprintf("Failed backfill %d of %s was canceled, and its error is no longer reported. Canceling resends no rows, "+
 					"and any gaps (missed changes) stay open.", o.ID, one.Table)
 			}
 			if one.Why == backfill.Refresh {
@@ -136,7 +136,7 @@ func (op *Operator) closeGap(ctx context.Context, o api.CloseGap) (api.Result, e
 	}
 	if len(closed) == 0 {
 		return api.Result{}, api.Refuse(api.NotFound, fmt.Sprintf("table %s of pipeline %s has no gap (missed changes) that can be closed; "+
-			"a gap can be closed only once the pipeline captures the table again", o.Table, m.Name), "", "'kafkasync status' shows the gaps")
+			"if the table has a gap, the pipeline must first resume capturing the table", o.Table, m.Name), "", "'kafkasync status' shows the gaps")
 	}
 	if o.DryRun {
 		return api.Result{Gaps: shown, Text: fmt.Sprintf("The gaps (missed changes) of %s will be marked as closed. "+

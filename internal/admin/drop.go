@@ -25,8 +25,8 @@ func (op *Operator) dropRemoved(ctx context.Context, o api.Drop, p raftstate.Pip
 	}
 	heir := op.heirOf(p)
 	if o.DryRun {
-		removed := "The pipeline's slot and publication will be removed if they are on a server that the config file still " +
-			"uses. The publication is kept if another program may be using it."
+		removed := "The pipeline's slot and publication will be removed if another configured pipeline reads the same " +
+			"server. The publication is kept if another program may be using it."
 		if heir != "" {
 			removed = fmt.Sprintf("The slot and the publication are kept, because pipeline %s reads the slot.", heir)
 		}
@@ -132,7 +132,7 @@ func (op *Operator) drop(ctx context.Context, o api.Drop) (api.Result, error) {
 		if m.Slotless {
 			removed = "There is nothing to remove from the server. "
 		}
-		return api.Result{Text: fmt.Sprintf("Pipeline %s, which is at %s, will be stopped. "+removed+
+		return api.Result{Text: fmt.Sprintf("Pipeline %s (position: %s) will be stopped. "+removed+
 			"The cluster will delete the pipeline's position, its list of captured tables, and its gaps (missed changes). "+
 			"Topics and consumers are not affected.",
 			m.Name, positionText(cluster.StateOf(op.Peers, m.Name).Position))}, nil
@@ -140,7 +140,7 @@ func (op *Operator) drop(ctx context.Context, o api.Drop) (api.Result, error) {
 	result := api.Result{Done: true}
 	err = op.submit(ctx, m, func(ctx context.Context, l *raftstate.Lease) error {
 		result.Text = fmt.Sprintf("Pipeline %s was dropped. Remove the pipeline from the config file of every node. "+
-			"To start the pipeline from scratch at the current position instead, restart every node.", m.Name)
+			"Or, to start the pipeline from scratch at the database's current position, keep it in the config files and restart every node.", m.Name)
 		if l.Declared() {
 			if err := m.Source.RequireOwnSlot(ctx, l.Position()); err != nil {
 				return err

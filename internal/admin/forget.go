@@ -69,7 +69,7 @@ func (op *Operator) checkOtherNodes(ctx context.Context, o api.Forget) error {
 		if r.Err == nil && r.Answer {
 			return api.Refuse(api.Conflict, fmt.Sprintf("in the config file of node %s, "+
 				"a table rule of pipeline %s still captures %s", id, o.Pipeline, o.Table), "",
-				"restart that node with this node's config file; then repeat the command")
+				"remove or skip the table in that node's config file too; then restart that node and repeat the command")
 		}
 	}
 	return nil

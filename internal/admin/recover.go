@@ -133,11 +133,11 @@ func newSlot(ctx context.Context, m *supervisor.Pipeline, l *raftstate.Lease, ca
 		return "", nil, err
 	}
 	if m.Slotless {
-		return fmt.Sprintf("Pipeline %s starts from scratch at the end of the binlog when it streams again. Changes%s before that position are not published. %s",
+		return fmt.Sprintf("Pipeline %s starts from scratch at the end of the binlog when it streams again. Unpublished changes%s before that position are skipped. %s",
 			m.Name, afterText(from), refreshLater), left, nil
 	}
 	return fmt.Sprintf("Pipeline %s starts from scratch with a new slot, once all currently open transactions have ended. "+
-		"Changes%s before the start of that slot are not published. %s", m.Name, afterText(from), refreshLater), left, nil
+		"Unpublished changes%s before the start of that slot are skipped. %s", m.Name, afterText(from), refreshLater), left, nil
 }
 
 // adoptSlot makes the next run go on where the slot on the server stands. It is a single Raft command, so a
@@ -148,7 +148,7 @@ func adoptSlot(ctx context.Context, m *supervisor.Pipeline, l *raftstate.Lease, 
 		return "", err
 	}
 	return fmt.Sprintf("Pipeline %s resumes from the position of the existing slot. "+
-		"Changes%s before that position are recorded as not published. %s",
+		"Changes%s before that position are skipped, and recorded as a gap (missed changes). %s",
 		m.Name, afterText(from), refreshLater), nil
 }
 
@@ -183,7 +183,7 @@ func (op *Operator) setPosition(ctx context.Context, o api.SetPosition) (api.Res
 	case to == now:
 		return api.Result{}, api.Refuse(api.Conflict, fmt.Sprintf("pipeline %s is already at %s", m.Name, to), "", "")
 	case o.DryRun:
-		return api.Result{Text: fmt.Sprintf("Pipeline %s, which is at %s, will be interrupted and resume at %s. "+
+		return api.Result{Text: fmt.Sprintf("Pipeline %s (position: %s) will be interrupted and resume at %s. "+
 			"Moving backward publishes the changes in between again. Moving forward skips these changes, "+
 			"and records a gap for each captured table. The server must still retain the WAL or binlog from "+
 			"the new position on.", m.Name, positionText(now), to)}, nil

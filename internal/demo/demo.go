@@ -93,7 +93,7 @@ func Run(ctx context.Context, cfg Config) (err error) {
 		return d.keep(ctx)
 	}
 	d.say.line("")
-	d.say.line("%s keeps them running so that you can experiment.", d.say.bold(cfg.Call+" demo --keep"))
+	d.say.line("%s keeps the servers and nodes running so that you can experiment.", d.say.bold(cfg.Call+" demo --keep"))
 	return d.say.err
 }
 

@@ -185,7 +185,7 @@ func (m *mysql) done(_ context.Context, position string) (uint64, error) {
 func parseGTID(text string) (uint64, error) {
 	n, err := strconv.ParseUint(text[strings.LastIndexAny(text, ":-")+1:], 10, 64)
 	if err != nil {
-		return 0, fmt.Errorf("reading the GTID %q: want a number at its end", text)
+		return 0, fmt.Errorf("reading the GTID %q: it does not end with a transaction number", text)
 	}
 	return n, nil
 }

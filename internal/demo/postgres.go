@@ -163,7 +163,7 @@ func (p *postgres) done(ctx context.Context, _ string) (uint64, error) {
 func parseLSN(text string) (uint64, error) {
 	var high, low uint32
 	if n, err := fmt.Sscanf(text, "%X/%X", &high, &low); err != nil || n != 2 {
-		return 0, fmt.Errorf("reading the LSN %q: want two hexadecimal numbers with a slash between them", text)
+		return 0, fmt.Errorf("reading the LSN %q: expected two hexadecimal numbers separated by a slash", text)
 	}
 	return uint64(high)<<32 | uint64(low), nil
 }

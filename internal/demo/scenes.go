@@ -30,7 +30,7 @@ func (d *demo) fill(ctx context.Context, consume func()) error {
 	})
 	rows, first, _ := d.ledger.filled()
 	if err == nil && !ok {
-		err = fmt.Errorf("only %s of %s arrived, and no further message arrived for %s", grouped(rows), grouped(d.cfg.Rows), patience)
+		err = fmt.Errorf("only %s of %s rows arrived, and no further message arrived for %s", grouped(rows), grouped(d.cfg.Rows), patience)
 	}
 	if err != nil {
 		return fmt.Errorf("waiting for the existing rows: %w", err)

@@ -103,7 +103,7 @@ func (s *stack) explain(err error) error {
 		err = fmt.Errorf("%w\nthe end of the log of node %s:\n  %s", err, n.Name(), lastLines(n, 5))
 	}
 	if s.stores != nil {
-		err = fmt.Errorf("%w\nthe end of the log of the store:\n  %s", err, lastLines(s.stores.All[0], 5))
+		err = fmt.Errorf("%w\nthe end of the store process's log:\n  %s", err, lastLines(s.stores.All[0], 5))
 	}
 	return err
 }

@@ -42,7 +42,7 @@ func (c *Client) Status(ctx context.Context) (Answer, error) {
 func (c *Client) LeaderStatus(ctx context.Context) (api.Status, error) {
 	a, err := c.Status(ctx)
 	if err == nil && a.Status.Cluster.Leader == "" {
-		err = &kafkasync.Fault{What: "this command needs the leader, but the cluster has no leader", Fix: "kafkasync status # shows why"}
+		err = &kafkasync.Fault{What: "this command needs the leader, but the cluster has no leader", Fix: "run 'kafkasync status' to see why there is no leader"}
 	}
 	return a.Status, err
 }
