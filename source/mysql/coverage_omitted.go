@@ -226,7 +226,7 @@ func (c *coverage) abandon(ctx context.Context, at place) error {
 		default:
 			why := &kafkasync.Fault{
 				What: "the table no longer matches any rule in the config file",
-				Fix:  "restore the table's rule, or run kafkasync table forget",
+				Fix:  "restore the table's rule; or, if you removed the rule on purpose, run kafkasync table forget",
 			}
 			if c.omitted.note(known.Table, why) {
 				c.log.WarnContext(ctx, "a captured table is no longer published", "table", known.Table, "err", why)

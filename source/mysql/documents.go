@@ -55,7 +55,7 @@ func (c *documentConn) setUp(ctx context.Context, checkpoint source.Position) er
 	if !belongs {
 		return faults.Wait(fmt.Sprintf("the server at %s lacks transactions that were published, "+
 			"so it is not the server whose binlog is being read", c.session.server.host),
-			fmt.Sprintf("no action is needed during a failover; otherwise add the primary to source.%s.url", c.source.cfg.Flavour))
+			fmt.Sprintf("if a failover is in progress, wait for it to finish; otherwise add the primary to source.%s.url", c.source.cfg.Flavour))
 	}
 	own := fmt.Sprintf("max_execution_time = %d", documents.Timeout.Milliseconds())
 	if c.source.mariaDB() { // it would turn a long list into a subquery, and may then read the whole table

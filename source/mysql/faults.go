@@ -41,7 +41,7 @@ func grantTable(schema, table, user string) string {
 func columnsFault(schema, table, user string) *kafkasync.Fault {
 	return faults.Wait(fmt.Sprintf("user %s has only column-level privileges on %s, "+
 		"which do not include all columns that the primary key and the table rule use", user, source.FullName(schema, table)),
-		grantTable(schema, table, user)+" -- or on each column that the primary key and the rule use")
+		grantTable(schema, table, user)+" -- or grant SELECT on each column that the primary key and the rule use")
 }
 
 // explain puts the pipeline's name into the fix of a Fault. It returns err.
@@ -113,7 +113,7 @@ func logFault(text string) (fault *kafkasync.Fault, lost bool) {
 			"the changes of these transactions", fixGTIDs+" then "+fixAnew), false
 	case has("same server_uuid/server_id", "same server_uuid", "same server_id"):
 		return faults.Wait("another binlog reader uses the pipeline's server_id",
-			"set server_id to a number that no server or other binlog reader uses; no action is needed if a node was just replaced"), false
+			"if a kafkasync node was just replaced, no action is needed; otherwise set server_id to a number that no server or other binlog reader uses"), false
 	case has("Binary log is not open"):
 		return faults.Wait("the server writes no binary log", fixNoLog), false
 	case has("max_allowed_packet"):
@@ -190,7 +190,7 @@ func (s *Source) loginFault(err error) *kafkasync.Fault {
 		return faults.Wait("the server has no user account that is allowed to connect from this host",
 			"CREATE USER '"+s.to.user+"'@'%' IDENTIFIED BY '...';")
 	case mysql.ER_HOST_IS_BLOCKED:
-		return faults.Wait("the server has blocked this machine after too many failed connections", "run FLUSH HOSTS (TRUNCATE performance_schema.host_cache) on the server")
+		return faults.Wait("the server has blocked this machine after too many failed connections", "run FLUSH HOSTS on the server (on MySQL 8.4 or later: TRUNCATE performance_schema.host_cache)")
 	case erSecureTransportRequired:
 		return faults.Wait("the server accepts only TLS connections", fmt.Sprintf("set tls=%s in source.%s.url", tlsVerifyFull, s.cfg.Flavour))
 	}
@@ -231,7 +231,7 @@ func (s *Source) tlsFault(err error) *kafkasync.Fault {
 	switch {
 	case errors.As(err, &host):
 		return faults.Wait("the server's certificate is not valid for the host "+host.Host,
-			"use a name from the certificate as the host in "+url+", or give the server a certificate for this host; tls=verify-ca does not check the name")
+			"use a name from the certificate as the host in "+url+", or give the server a certificate for this host; or set tls=verify-ca, which does not check the name")
 	case errors.As(err, &unknown):
 		return faults.Wait("the server's certificate is not signed by a trusted CA",
 			"set ssl-ca in "+url+" to the certificate file of the CA that signed the server's certificate")
@@ -261,7 +261,7 @@ func (s *Source) networkFault(err error) *kafkasync.Fault {
 	case errors.As(err, &dns):
 		fault := &kafkasync.Fault{What: fmt.Sprintf("the name %s cannot be resolved", dns.Name), Unreachable: true}
 		if dns.IsNotFound {
-			fault.Class, fault.Fix = kafkasync.Wait, "correct the host in "+url+", or the DNS"
+			fault.Class, fault.Fix = kafkasync.Wait, "correct the host in "+url+", or add a DNS record for that host"
 		}
 		return fault
 	case errors.As(err, &timeout) && timeout.Timeout(), errors.Is(err, context.DeadlineExceeded), strings.Contains(err.Error(), "i/o timeout"):

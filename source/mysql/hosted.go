@@ -79,7 +79,7 @@ func inFile(settings string) string {
 func (f facts) fixLog() string {
 	switch f.provider() {
 	case rds:
-		return "enable automated backups on RDS: a backup retention period above 0"
+		return "enable automated backups on RDS: set the backup retention period above 0"
 	case aurora:
 		return f.setAtStart("binlog_format=ROW")
 	case cloudSQL:

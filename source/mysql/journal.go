@@ -325,8 +325,8 @@ func missingKeyFault(table, column string) *kafkasync.Fault {
 		Class: kafkasync.Stop, What: fmt.Sprintf("the binlog does not contain column %q of a row of %s, but the message key needs that column",
 			column, table),
 		Risk: "the change to this row",
-		Fix: fixSetting("binlog_row_image = 'FULL'") + "; for changes already in the binlog, remove the column from key: and payload: " +
-			"in the rule until they are read; or " + fixAnew,
+		Fix: fixSetting("binlog_row_image = 'FULL'") + "; also remove the column from key: and payload: " +
+			"in the rule until the pipeline has read the changes already in the binlog; or " + fixAnew,
 	}
 }
 

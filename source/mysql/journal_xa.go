@@ -103,7 +103,7 @@ func (p *prepared) keep(xid string, e *events.Event) error {
 		return &kafkasync.Fault{
 			Class: kafkasync.Stop, What: fmt.Sprintf("the prepared XA transactions hold more than %d MiB", maxPrepared>>20),
 			Risk: "the changes of these transactions, which kafkasync must hold in memory until they commit",
-			Fix:  "commit or roll back the prepared transactions (XA RECOVER), and use smaller XA transactions; then " + fixAnew,
+			Fix:  "commit or roll back the prepared transactions (XA RECOVER lists them), and use smaller XA transactions; then " + fixAnew,
 		}
 	}
 	p.bytes += len(e.Raw)

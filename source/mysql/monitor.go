@@ -205,7 +205,7 @@ func (m *monitor) inspect(ctx context.Context, c *session) error {
 		return err
 	}
 	if endsBefore(file, at, read) { // the server goes on sending the old file, in which nothing comes any more
-		return m.end(&kafkasync.Fault{What: fmt.Sprintf("the binlog of %s was reset: it ends in %s at %d, but the pipeline had read up to %s at %d", c.server.host, file, at, read.file, read.offset)})
+		return m.end(&kafkasync.Fault{What: fmt.Sprintf("the binlog of %s was reset: it ends in %s at offset %d, but the pipeline had read up to %s at offset %d", c.server.host, file, at, read.file, read.offset)})
 	}
 	m.purged.Store(&purged{gone, end{file: file, offset: at}, r.applies})
 	files, err := m.filesUpTo(ctx, c, file, at)

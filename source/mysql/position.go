@@ -164,7 +164,7 @@ func splitFile(name string) (base string, number uint64, err error) {
 	// ParseUint takes no sign.
 	number, err = strconv.ParseUint(numbered[at+1:], 10, 32)
 	if at <= 0 || err != nil || number < lowest || fmt.Sprintf("%06d", number) != numbered[at+1:] {
-		return "", 0, fmt.Errorf("%q is not the name of a binlog file, want one like binlog.000003", name)
+		return "", 0, fmt.Errorf("%q is not the name of a binlog file: a name looks like binlog.000003", name)
 	}
 	return name[:at] + name[len(numbered):], number + 1 - lowest, nil
 }

@@ -244,7 +244,7 @@ func (r *reader) refused(ctx context.Context, p *plan, page source.Page, err err
 	if hasCode(err, mysql.ER_LOCK_WAIT_TIMEOUT) {
 		return &kafkasync.Fault{
 			Class: kafkasync.Wait, What: page.Table + " is locked, for example by an ALTER TABLE", Err: source.ErrLocked,
-			Fix: "no action is needed: the read is retried shortly; if the lock persists, end the session that holds the lock (see SHOW PROCESSLIST)",
+			Fix: "kafkasync retries the read automatically. If the lock persists, end the session that holds the lock (see SHOW PROCESSLIST)",
 		}
 	}
 	denied := hasCode(err, mysql.ER_TABLEACCESS_DENIED_ERROR, mysql.ER_COLUMNACCESS_DENIED_ERROR, mysql.ER_DBACCESS_DENIED_ERROR)

@@ -69,7 +69,7 @@ func (r *reader) subqueryFault(page source.Page, answer *mysql.MyError) error {
 	fault := &kafkasync.Fault{
 		Class: kafkasync.Wait, What: fmt.Sprintf("user %s lacks SELECT on a table or column used in a WHERE condition on %s",
 			r.source.to.user, page.Table), Err: answer,
-		Fix: "GRANT SELECT ON ... TO " + r.session.server.user + "; -- for each table of the condition",
+		Fix: "GRANT SELECT ON ... TO " + r.session.server.user + "; -- for each table that the condition reads",
 	}
 	refused := refusedTable.FindStringSubmatch(answer.Message)
 	if refused == nil || answer.Code == mysql.ER_DBACCESS_DENIED_ERROR {

@@ -248,7 +248,7 @@ func (r *reader) prepare(ctx context.Context, p *plan, sql string) (*client.Stmt
 		return nil, err
 	}
 	if len(stmt.RawColumnFields) < len(p.list) {
-		return nil, fmt.Errorf("the server sent %d columns, want %d", len(stmt.RawColumnFields), len(p.list))
+		return nil, fmt.Errorf("the server sent %d columns, but the query selects %d", len(stmt.RawColumnFields), len(p.list))
 	}
 	if sent := stmt.RawColumnFields[:len(p.list)]; !slices.EqualFunc(p.fields, sent, bytes.Equal) {
 		return stmt, p.bind(sent)
@@ -361,7 +361,7 @@ func (c *session) run(ctx context.Context, stmt *client.Stmt, packet *packetBuff
 					return stmt.Close()
 				}
 			default:
-				return fmt.Errorf("the server sent a row that begins with %#x", (*packet)[0])
+				return fmt.Errorf("the server sent a row that begins with the unexpected byte %#x", (*packet)[0])
 			}
 		}
 	})

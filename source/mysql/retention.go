@@ -38,7 +38,7 @@ func (c *checkup) checkRetention(f facts) {
 	}
 	fix := f.set("this keeps 7 days of binlog; make sure that the disk has room for it", settings...)
 	limit := f.sizeLimit()
-	more := f.set("0 means no limit; or choose a size that holds 7 days of binlog", "binlog_space_limit = 0")
+	more := f.set("0 means no limit; if you need a limit, choose a size that holds 7 days of binlog", "binlog_space_limit = 0")
 	early := f.purgedAt > 0 && f.purgedAt < min(cmp.Or(kept, goodRetention), goodRetention)
 	switch {
 	case f.purgesAtOnce():
@@ -85,7 +85,7 @@ func (c *checkup) checkManaged(f facts) {
 	case f.managed.hours == "" && f.provider() == aurora:
 		c.Errorf("M14", why, fix, "Aurora may delete its binlog at any time, and usually does within a day")
 	case f.managed.hours == "":
-		c.Errorf("M14", why, fix, "RDS deletes its binlog as soon as RDS itself no longer needs it")
+		c.Errorf("M14", why, fix, "RDS deletes its binlog as soon as RDS itself no longer needs it: 'binlog retention hours' is not set")
 	case err != nil:
 		c.failed("M14", fmt.Errorf("reading the binlog retention period of RDS: %w", err))
 	case hours < 24:

@@ -342,7 +342,7 @@ func (t *tables) parse(e *events.Event) (*replication.TableMapEvent, error) {
 	}
 	m, ok := parsed.Event.(*replication.TableMapEvent)
 	if !ok {
-		return nil, fmt.Errorf("got %T, want a table map", parsed.Event)
+		return nil, fmt.Errorf("the event was decoded as %T instead of as a table map event", parsed.Event)
 	}
 	return m, rows.Mend(m, e.Body())
 }

@@ -69,7 +69,7 @@ func (c *traceCatalog) Relation(ctx context.Context, path []string) (*trace.Rela
 			r.View = views[0][0]
 		}
 		if r.View == "" {
-			r.Unlogged = fmt.Sprintf("a view whose definition is hidden (GRANT SHOW VIEW ON %s TO %s)", r.SQL, c.session.server.user)
+			r.Unlogged = fmt.Sprintf("a view whose definition is hidden (to show it: GRANT SHOW VIEW ON %s TO %s)", r.SQL, c.session.server.user)
 		}
 		return r, err
 	case slices.Contains([]string{"FEDERATED", "CONNECT", "SPIDER", "MRG_MYISAM"}, engine):

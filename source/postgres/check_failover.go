@@ -60,7 +60,7 @@ func (c *checkup) checkFailover(ctx context.Context, conn *pgx.Conn) {
 // command of the replication protocol can set the option.
 func (c *checkup) lacksFailover(primary string, standbys bool) {
 	host, port, _ := net.SplitHostPort(primary) // address has joined them
-	fix := fmt.Sprintf(`psql "host=%s port=%s user=%s dbname=%s replication=database" -c 'ALTER_REPLICATION_SLOT "%s" (FAILOVER true)' # with kafkasync stopped`,
+	fix := fmt.Sprintf(`psql "host=%s port=%s user=%s dbname=%s replication=database" -c 'ALTER_REPLICATION_SLOT "%s" (FAILOVER true)' # stop kafkasync first`,
 		host, port, c.source.conn.User, c.source.conn.Database, c.slot.Name)
 	what := fmt.Sprintf("slot %s is not synchronized to standby servers: its failover option is off", c.slot.Name)
 	if standbys {

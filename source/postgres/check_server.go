@@ -147,7 +147,7 @@ func (c *checkup) checkSettings() {
 	c.Okf("P02", "wal_level is logical")
 	if s.Encoding == "SQL_ASCII" {
 		c.Warnf("P28", "SQL_ASCII does not enforce an encoding, and text that is not UTF-8 cannot be published",
-			fmt.Sprintf("CREATE DATABASE %s ENCODING 'UTF8' TEMPLATE template0; -- then pg_dump into it",
+			fmt.Sprintf("CREATE DATABASE %s ENCODING 'UTF8' TEMPLATE template0; -- then copy the data into the new database with pg_dump",
 				quoteName(s.Database+"_utf8")), "the encoding of database %s is SQL_ASCII", s.Database)
 	}
 	c.Okf("P28", "the database is encoded in %s", s.Encoding)
@@ -159,7 +159,7 @@ func (c *checkup) checkLimits() {
 	c.refused("P03", s.requireRoom(c.slot))
 	c.Okf("P03", "%d of %d slots and %d of %d walsenders are in use", s.Slots, s.MaxSlots, s.Senders, s.MaxSenders)
 	if s.SenderTimeout > 0 && s.SenderTimeout < minSenderTimeout {
-		c.Warnf("P24", "the server drops the connection after any network stall or pause that lasts this long",
+		c.Warnf("P24", "the server drops the replication connection if the network or kafkasync stalls for longer than this timeout",
 			fmt.Sprintf("ALTER ROLE %s IN DATABASE %s SET wal_sender_timeout = '60s';", quoteName(s.Role), quoteName(s.Database)),
 			"wal_sender_timeout is only %v", s.SenderTimeout)
 	}
@@ -229,7 +229,7 @@ func (c *checkup) checkReplication(ctx context.Context) bool {
 	}
 	if left := c.server.PasswordLeft; left < minPasswordLeft && c.source.conn.Password != "" {
 		c.Warnf("P04", "once the password expires, new connections are rejected: backfills cannot run, and the pipeline cannot reconnect",
-			neverExpire(c.server.Role)+" -- or set a new password and a later date before it expires", "the password of role %s expires in %s",
+			neverExpire(c.server.Role)+" -- or, before the password expires, set a new password and a later VALID UNTIL date", "the password of role %s expires in %s",
 			c.server.Role, findings.Counted(int(left.Hours()), "hour"))
 	}
 	c.Okf("P04", "role %s has the replication privilege", c.server.Role)
@@ -267,7 +267,7 @@ func (c *checkup) checkSynchronous(ctx context.Context, conn *pgx.Conn) {
 	}
 	if strings.Contains(standbys, "*") {
 		c.Errorf("P31", "while Kafka is unreachable, the application's commits may wait for Kafka",
-			"name the standbys, by their application_name: "+c.server.set(setting{name: "synchronous_standby_names", value: "FIRST 1 (...)"}),
+			"replace * with the application_name of each standby: "+c.server.set(setting{name: "synchronous_standby_names", value: "FIRST 1 (...)"}),
 			"any replication client, including this pipeline, can become a synchronous standby (synchronous_standby_names is %s)", standbys)
 		return
 	}

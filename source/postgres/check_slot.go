@@ -60,7 +60,7 @@ func (c *checkup) checkHeadroom() {
 			left += fmt.Sprintf(" (%s at the server's write rate since the slot became inactive)", d)
 		}
 		c.Warnf("P20", "once the slot is invalidated, its unread changes are lost and recorded as a gap", raise(4*c.server.SlotKeepMB),
-			"slot %s is %s behind, and the server invalidates the slot after another %s", s.Name, bytesText(s.Retained), left)
+			"slot %s is %s behind, and the server invalidates the slot after the lag grows by another %s", s.Name, bytesText(s.Retained), left)
 	case noDanger, pinned, extended: // these lose nothing
 	}
 }
@@ -182,7 +182,7 @@ func (c *checkup) checkTransactions(ctx context.Context, conn *pgx.Conn) {
 func (c *checkup) transactionProblem(t openTransaction) {
 	fix := fmt.Sprintf("SELECT pg_terminate_backend(%d); -- or wait until it ends", t.PID)
 	if t.PID == 0 {
-		fix = "ROLLBACK PREPARED " + quoteText(t.Prepared) + "; -- in its database; or COMMIT PREPARED"
+		fix = "ROLLBACK PREPARED " + quoteText(t.Prepared) + "; -- or COMMIT PREPARED; run it in the transaction's database"
 	}
 	c.Warnf("P27", "the slot cannot be created until the transaction ends", fix, "a transaction is open: %s", t.Holder)
 }
@@ -213,7 +213,7 @@ func (c *checkup) checkUnread(ctx context.Context, conn *pgx.Conn) {
 		}
 		c.Warnf("P30", why,
 			fmt.Sprintf("if the slot belongs to a pipeline that was renamed or removed from the config file: start kafkasync, "+
-				"then kafkasync pipeline drop %s --yes; if the slot belongs to another kafkasync instance: start that instance", pipeline),
+				"then run kafkasync pipeline drop %s --yes; if the slot belongs to another kafkasync instance: start that instance", pipeline),
 			"slot %s is inactive, and no pipeline in the config file uses it", name)
 	}
 	if len(others) > 0 {

@@ -57,7 +57,7 @@ func (p *packet) write(b []byte) (int, error) {
 	}
 	for len(b) > 0 {
 		if p.left == 0 {
-			return 0, errors.New("a packet is longer than its event")
+			return 0, errors.New("the server sent a packet that is longer than the binlog event in it")
 		}
 		took, err := p.fill(b)
 		if err != nil {
@@ -83,7 +83,7 @@ func (p *packet) begin(b []byte) []byte {
 	}
 	size := int(p.event.Header.EventSize)
 	if size > maxEvent {
-		p.err = fmt.Errorf("the server sent an event of %d bytes, want at most %d", size, maxEvent)
+		p.err = fmt.Errorf("the server sent an event of %d bytes, which exceeds the limit of %d bytes", size, maxEvent)
 		return nil
 	}
 	if p.err = p.room(size); p.err != nil {

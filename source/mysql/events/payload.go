@@ -55,7 +55,7 @@ func OpenPayload(e *Event) (*Payload, error) {
 		rest = r[length:]
 	}
 	if kind != zstdKind {
-		return nil, fmt.Errorf("decoding the binlog: a transaction is compressed with the unknown algorithm %d, want zstd", kind)
+		return nil, fmt.Errorf("decoding the binlog: a transaction is compressed with the unknown algorithm %d; only zstd is supported", kind)
 	}
 	decoder, err := zstd.NewReader(io.MultiReader(bytes.NewReader(rest), e.more), zstd.WithDecoderConcurrency(1), zstd.WithDecoderLowmem(true), zstd.WithDecoderMaxWindow(maxWindow))
 	if err != nil {

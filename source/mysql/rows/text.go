@@ -21,7 +21,7 @@ func enumDecoder(width int, info *ColumnInfo) (decoder, error) {
 		case n == 0:
 			return source.Value{Kind: source.Text, Bytes: []byte{}}, nil
 		case n > uint64(len(elements)):
-			return source.Value{}, fmt.Errorf("decoding an ENUM: got value number %d, but the type has %d values", n, len(elements))
+			return source.Value{}, fmt.Errorf("decoding an ENUM: the row contains value number %d, but the type has %d values", n, len(elements))
 		}
 		return source.Value{Kind: source.Text, Bytes: elements[n-1]}, nil
 	}, nil
@@ -36,7 +36,7 @@ func setDecoder(width int, info *ColumnInfo) (decoder, error) {
 	return func(a *arena, wire []byte) (source.Value, error) {
 		at, n := len(a.bytes), littleEndian(wire)
 		if n>>len(elements) != 0 {
-			return source.Value{}, fmt.Errorf("decoding a SET: got the bits %#x for a type with %d elements", n, len(elements))
+			return source.Value{}, fmt.Errorf("decoding a SET: the row contains the bitmask %#x, but the type has only %d elements", n, len(elements))
 		}
 		for i := range elements {
 			if n>>i&1 == 0 {

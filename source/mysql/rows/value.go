@@ -122,5 +122,5 @@ func binaryDecoder(width int) decoder {
 
 // wrongSize is the error of a value that is not as long as its type says.
 func wrongSize(name string, wire []byte, want int) error {
-	return fmt.Errorf("decoding a %s: got %d bytes, want %d", name, len(wire), want)
+	return fmt.Errorf("decoding a %s: the value has %d bytes instead of %d", name, len(wire), want)
 }
