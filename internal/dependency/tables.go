@@ -61,7 +61,7 @@ func whyReconciled(d *source.Dependency, tombstones bool) string {
 	case d.Untraced != "":
 		return d.Untraced
 	case tombstones && len(d.Lookups) > 0:
-		return "the store's table has tombstones: true, " +
+		return "the rule for the store's root table sets tombstones: true, " +
 			"so a message sent for a joined table's change could restore a deleted key in the compacted topic"
 	case slices.ContainsFunc(d.Lookups, func(l source.Lookup) bool { return l.LacksOld }):
 		return "the WAL or binlog lacks the old row values of updates and deletes"

@@ -27,7 +27,7 @@ func ParseUUID(text string) (u UUID, err error) {
 	}
 	copy(u[:], decoded)
 	if !strings.EqualFold(u.String(), text) {
-		return u, fmt.Errorf("%q is not a UUID: want it as %s", text, u)
+		return u, fmt.Errorf("%q is not a UUID in the standard format; expected %s", text, u)
 	}
 	return u, nil
 }

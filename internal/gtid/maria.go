@@ -81,7 +81,7 @@ func ParseMariaPosition(text string) (MariaPosition, error) {
 	}
 	for _, id := range ids {
 		if other, twice := p.newest[id.Domain]; twice {
-			return MariaPosition{}, fmt.Errorf("GTID position: %s and %s have the same domain, want one GTID per domain", other, id)
+			return MariaPosition{}, fmt.Errorf("GTID position: %s and %s have the same domain, but only one GTID per domain is allowed", other, id)
 		}
 		p.Add(id)
 	}

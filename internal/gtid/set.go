@@ -40,7 +40,7 @@ func ParseSet(text string) (Set, error) {
 		fields := strings.Split(part, ":")
 		source, err := ParseUUID(strings.TrimSpace(fields[0]))
 		if err != nil {
-			return Set{}, fmt.Errorf("GTID set: %w, want uuid:1-5", err)
+			return Set{}, fmt.Errorf("GTID set: %w (a GTID set looks like uuid:1-5)", err)
 		}
 		if err := s.addFields(source, fields[1:]); err != nil {
 			return Set{}, fmt.Errorf("GTID set: server %s: %w", source, err)

@@ -38,7 +38,7 @@ func (r handoverReason) logText() (wrong, right string, about []any) {
 	if r.Unreached != "" {
 		return "the database or Kafka is unreachable from this node", "a node that can connect", []any{"unreached", r.Unreached}
 	}
-	return "this node's config file omits captured tables", "a node whose config file is complete", []any{"lacks", r.Lacks.String()}
+	return "this node's config file omits tables that the cluster captures", "a node whose config file is complete", []any{"lacks", r.Lacks.String()}
 }
 
 // handover hands leadership to a node whose file mentions more of the covered tables, if the file of this node

@@ -68,7 +68,7 @@ func (p *Pipeline) carry(ctx context.Context, lease *runLease, from source.Posit
 
 	if err := p.commitLast(ctx, commit, topics, backfills, lookups); err != nil {
 		// Expected when the lease is lost: the next run publishes again what came after the last checkpoint.
-		p.log.Info("the last checkpoint was not committed", "err", err)
+		p.log.Info("the final checkpoint could not be saved; the next run resends the changes since the previous checkpoint", "err", err)
 	}
 	return context.Cause(ctx)
 }

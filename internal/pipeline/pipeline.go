@@ -196,7 +196,7 @@ func (p *Pipeline) start(ctx context.Context, lease Lease) (source.Position, err
 		}
 	}
 	if err := lease.Commit(ctx, head); err != nil {
-		return "", fmt.Errorf("committing the first position: %w", err)
+		return "", fmt.Errorf("saving the initial WAL or binlog position: %w", err)
 	}
 	p.status.committed(head)
 	return head, nil

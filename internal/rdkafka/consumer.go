@@ -207,7 +207,7 @@ func (c *Consumer) Commit(places []Place, wait bool) error {
 	for range parts {
 		event := C.rd_kafka_queue_poll(queue, C.int(Patience.Milliseconds()))
 		if event == nil {
-			return ck.NewError(ck.ErrTimedOut, fmt.Sprintf("no broker has responded to a commit for %s", Patience), false)
+			return ck.NewError(ck.ErrTimedOut, fmt.Sprintf("no broker has responded to an offset commit within %s", Patience), false)
 		}
 		err = cmp.Or(err, committedError(event))
 		C.rd_kafka_event_destroy(event)

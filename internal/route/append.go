@@ -85,7 +85,7 @@ func (p *plan) fits(c *source.Change) error {
 		ok = true
 	}
 	if !ok {
-		return fmt.Errorf("a change of %s with operation %s has rows of %d and %d columns, want %d",
+		return fmt.Errorf("a change of %s with operation %s has %d columns in the new row and %d in the old row, but the table has %d",
 			p.table.Name, c.Op, len(c.New), len(c.Old), columns)
 	}
 	return nil

@@ -49,7 +49,7 @@ func (r *Router) ParseKey(b *source.Batch, key string, kinds []source.Kind) (val
 			part, rest, ok = cutElement(rest)
 		}
 		if open = ","; !ok || i == len(kinds)-1 && rest != "]" {
-			return nil, fmt.Errorf("want a JSON array of %d values", len(kinds))
+			return nil, fmt.Errorf("the key must be a JSON array of %d values", len(kinds))
 		}
 		if values[i], err = r.parseValue(b, part, kind); err != nil {
 			return nil, err

@@ -86,7 +86,7 @@ func (p *plan) useFormat(columns []Column, types map[string]source.Type) (err er
 	}
 	encoderOf := p.router.encoderOf.Load()
 	if encoderOf == nil {
-		return fmt.Errorf("planning messages of %s: the table rule sets format, but no schema registry is configured", p.table.Name)
+		return fmt.Errorf("preparing messages for table %s: the table rule sets format, but no schema registry is configured", p.table.Name)
 	}
 	if p.encoder, err = (*encoderOf)(p.router.payloadOf(p.table.Name, p.rule, p.blank.Topic, columns, types)); err != nil {
 		return err

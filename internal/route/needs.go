@@ -106,7 +106,7 @@ type KeyWriter struct {
 func (r *Router) NewKeyWriter(table string, now source.Description, consumer string) (*KeyWriter, error) {
 	one := r.find(table)
 	if one == nil || one.Unpublished {
-		return nil, fmt.Errorf("planning messages of %s: no table rule publishes the table", table)
+		return nil, fmt.Errorf("preparing messages for table %s: no table rule publishes the table", table)
 	}
 	key, payload, err := one.choose(table, now.Columns, now.PrimaryKey)
 	if err != nil {
@@ -129,7 +129,7 @@ func (r *Router) NewKeyWriter(table string, now source.Description, consumer str
 // the fields that name the transaction.
 func (w *KeyWriter) Append(dst []kafkasync.Message, buf *Buffer, cause *source.Change, key []source.Value) ([]kafkasync.Message, error) {
 	if len(key) != len(w.kinds) {
-		return dst, fmt.Errorf("got a key of %d columns for %s, want %d", len(key), w.plan.table.Name, len(w.kinds))
+		return dst, fmt.Errorf("a key of %d columns was given for %s, but the table's key has %d columns", len(key), w.plan.table.Name, len(w.kinds))
 	}
 	for i, kind := range w.kinds {
 		if w.row[i] = key[i]; kind != 0 {

@@ -57,7 +57,7 @@ func (r *Router) Columns(table string, columns, primaryKey []string) ([]string, 
 func (r *Router) newPlan(table *source.Table) (*plan, error) {
 	one := r.find(table.Name)
 	if one == nil {
-		return nil, fmt.Errorf("planning messages of %s: no table rule matches the table", table.Name)
+		return nil, fmt.Errorf("preparing messages for table %s: no table rule matches the table", table.Name)
 	}
 	key, payload, err := one.choose(table.Name, table.Columns, table.PrimaryKey)
 	if err != nil {

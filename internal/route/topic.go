@@ -100,7 +100,7 @@ func (r *Router) claimNamed() error {
 func (r *Router) Claim(table string) error {
 	one := r.find(table)
 	if one == nil {
-		return fmt.Errorf("claiming a topic for %s: no table rule matches the table", table)
+		return fmt.Errorf("assigning a topic to %s: no table rule matches the table", table)
 	}
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -219,7 +219,7 @@ func (r *Router) topicName(table string, one *rule) (string, error) {
 	return "", &kafkasync.Fault{
 		Class: kafkasync.Stop,
 		What:  fmt.Sprintf("the topic of %s would be %q, which is not a valid Kafka topic name", table, topic),
-		Fix: fmt.Sprintf("add a table rule for this table above the current rule (match: %s). In the new rule, set skip: true, "+
+		Fix: fmt.Sprintf("add a table rule (match: %s) above the rule that now matches the table. In the new rule, set skip: true, "+
 			"or set a valid topic name (at most 249 characters of a-z, A-Z, 0-9, ., _ and -)",
 			table),
 	}

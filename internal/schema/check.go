@@ -47,8 +47,8 @@ func conflicts(payloads []route.Payload) (found []kafkasync.Finding) {
 		f := kafkasync.Finding{
 			ID: "F02", Severity: kafkasync.SeverityWarning, What: fmt.Sprintf("%s shares the subject %s with a table that needs a "+
 				"different schema (%s)", p.Table, subject, changes),
-			Why: "the first table to send a message sets the schema; if the registry rejects the other table's schema, " +
-				"that table's first incompatible value blocks the whole pipeline",
+			Why: "the table that publishes first sets the subject's schema; if the registry rejects the second table's schema, " +
+				"the first row that does not fit the registered schema blocks the whole pipeline",
 			Fix: "in the table rule, set a different topic, or set subject: topic_record",
 		}
 		if p.Format.Bare {

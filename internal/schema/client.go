@@ -149,7 +149,8 @@ func refusalOf(err error) error {
 		return &rejectedError{brief(err), "set the mode of the subject or the registry back to READWRITE; or, if the registry has moved, " +
 			"set registry.url to the new address"}
 	case tooLarge:
-		return &rejectedError{brief(err), "in the table rule, list fewer columns under payload, and set a different topic or subject"}
+		return &rejectedError{brief(err), "in the table rule, list fewer columns under payload to make the schema smaller, " +
+			"and set a different topic or subject"}
 	}
 	return brief(err)
 }
@@ -221,7 +222,7 @@ func (c *client) fault(doing string, err error) error {
 		f.Fix = "correct registry.username and registry.password, or registry.token; the user must be allowed to read and write the subject"
 	case http.StatusNotFound, http.StatusMethodNotAllowed:
 		f.Class, f.What = kafkasync.Wait, fmt.Sprintf("%s: there is no schema registry at %s", doing, c.url)
-		f.Fix = "correct registry.url; Apicurio's URL ends with /apis/ccompat/v7, or v6"
+		f.Fix = "correct registry.url; Apicurio's URL ends with /apis/ccompat/v7 or /apis/ccompat/v6"
 	default:
 		f.What, f.Fix = fmt.Sprintf("%s: the schema registry at %s returned an error", doing, c.url), "check the schema registry's log"
 	}

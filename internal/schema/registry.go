@@ -175,7 +175,7 @@ func (r *Registry) refusal(p *route.Payload, wanted *Schema, changes string, why
 		Class: kafkasync.Wait, What: fmt.Sprintf("subject %s rejects the schema of %s", subject, p.Table), Err: why,
 		Fix: fmt.Sprintf("once all consumers can read the new schema, turn off the subject's compatibility check: "+
 			`curl -X PUT -H 'Content-Type: application/json' -d '{"compatibility":"NONE"}' %s/config/%s `+
-			"and restore the compatibility level once 'kafkasync check' reports that the schema is registered; "+
+			"(restore the compatibility level when 'kafkasync check' reports that the subject has the new schema); "+
 			"or set a different topic or subject in the table rule", r.client.url, url.PathEscape(subject)),
 	}
 	if changes != "" {

@@ -76,8 +76,9 @@ func checkKafka(ctx context.Context, cfg *config.Config, topics []kafka.Topic) [
 	f := passed("K01", "the node uses the embedded broker, so it resends all rows to the stores each time it starts")
 	if len(cfg.Stores) == 0 && cfg.StoresProblem == nil {
 		f.Severity, f.What = kafkasync.SeverityWarning, "the node uses the embedded broker, but the config file defines no stores"
-		f.Why, f.Fix = "no consumer outside the node can read the topics", "add a store, or replace kafka: embedded with kafka: "+
-			"{brokers: [HOST:PORT]}"
+		f.Why, f.Fix = "the messages go unused, because no consumer outside the node can read the topics",
+			"add a store, or replace kafka: embedded with kafka: "+
+				"{brokers: [HOST:PORT]}"
 	}
 	return []kafkasync.Finding{f}
 }

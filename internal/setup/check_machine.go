@@ -180,7 +180,8 @@ func checkRaft(ctx context.Context, cfg *config.Config, runs bool) kafkasync.Fin
 		return kafkasync.Finding{
 			ID: "C06", Severity: kafkasync.SeverityError, What: fmt.Sprintf("node %s cannot listen for its peers at %s: %v", cfg.NodeID, cfg.RaftListen, err),
 			Why: "the node would fail to start",
-			Fix: "set the node's raft or raft_listen to a free address of this machine; or select this machine's node with --node",
+			Fix: "in cluster.nodes, set the node's raft or raft_listen to a free address of this machine; " +
+				"if this machine should run a different node, select that node with --node",
 		}
 	}
 }

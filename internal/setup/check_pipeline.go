@@ -39,7 +39,7 @@ func slotInData(found []kafkasync.Finding, p config.Pipeline, dataDir string, ot
 			Why: "if this pipeline has run before, it will stop, because its unread changes were lost with the slot; " +
 				"if the pipeline is new, 'kafkasync run' creates the slot",
 			Fix: fmt.Sprintf("if source.postgres.url or source.postgres.slot has changed, correct it\n"+
-				"to start from scratch at the current position, start kafkasync and run 'kafkasync recover %s --new-slot'; "+
+				"to continue with a new slot at the current WAL position, start kafkasync and run 'kafkasync recover %s --new-slot'; "+
 				"the missed changes are recorded as gaps", p.Name),
 		}
 	}
@@ -55,7 +55,7 @@ func slotWithoutData(p config.Pipeline, dataDir string, others func() (*api.Stat
 	status, err := others()
 	if err != nil {
 		f.What = fmt.Sprintf("slot %s exists, but may belong to another client: data_dir %s contains no state, "+
-			"and no other node reports the slot",
+			"and no other node could be asked whether the cluster owns the slot",
 			slot, dataDir)
 		_, fault := kafkasync.FaultOf(err)
 		f.Why = fault.What

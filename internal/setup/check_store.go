@@ -158,7 +158,8 @@ func checkDocuments(ctx context.Context, one *worker.Store) (kafkasync.Finding, 
 		}
 		if f.What == "" && !bytes.Equal(body, loads[1][i]) && !bytes.Equal(loads[1][i], loads[2][i]) {
 			f.Severity, f.What = kafkasync.SeverityWarning, "the query returns a different document each time for the row "+keys[i]
-			f.Why = "'kafkasync store verify' will always report differences; ignore this warning if the application has just changed that row"
+			f.Why = "if the query is not deterministic, 'kafkasync store verify' will always report differences; " +
+				"if the application changed the row during this check, ignore this warning"
 			f.Fix = "remove the current time and random values from the query, and add an ORDER BY to its aggregates"
 		}
 	}

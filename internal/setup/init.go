@@ -230,7 +230,7 @@ func (d *draft) report(file string, findings []Finding) *Result {
 	text.Reset()
 	text.WriteString("Next:\n")
 	if d.typed != "" {
-		fmt.Fprintf(&text, "  read -rs %s && export %[1]s   # the password, which is not in the config file\n", d.variable)
+		fmt.Fprintf(&text, "  read -rs %s && export %[1]s   # type the database password; it is not in the config file\n", d.variable)
 	}
 	if d.store == nil {
 		text.WriteString(nextCommands(file))
@@ -238,7 +238,7 @@ func (d *draft) report(file string, findings []Finding) *Result {
 		result.Problems = withoutListedSQL(problems)
 		text.WriteString(d.store.next(file, problems))
 		if d.guessed {
-			text.WriteString("Once the role has the privileges to run the query, 'kafkasync check' also prints the optional SQL that makes " +
+			text.WriteString("Once the database user has the privileges to run the query, 'kafkasync check' also prints the optional SQL that makes " +
 				"the store faster.\n")
 		}
 	}
@@ -265,7 +265,7 @@ func (i *Init) draft(ctx context.Context, store *draftStore) (*draft, error) {
 		if i.Ask == nil {
 			return nil, usageErrorf("no database given, and no terminal to prompt on: use --database URL")
 		}
-		if i.URL, err = i.Ask.Text(ctx, "Database, such as postgres://cdc@127.0.0.1:5432/shop or mysql://cdc@127.0.0.1:3306", ""); err != nil {
+		if i.URL, err = i.Ask.Text(ctx, "Database URL, such as postgres://cdc@127.0.0.1:5432/shop or mysql://cdc@127.0.0.1:3306", ""); err != nil {
 			return nil, err
 		}
 	}

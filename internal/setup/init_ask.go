@@ -79,7 +79,7 @@ func (i *Init) chooseKafka(ctx context.Context, store *draftStore, local string)
 	if i.Brokers == "" {
 		usual, question := local, "Kafka"
 		if kind, _ := targets.Find(cmp.Or(store, &draftStore{}).Target); store != nil && !kind.IDsOnly && len(i.Properties) == 0 {
-			question = "Kafka: HOST:PORT, or embedded for a single node without Kafka"
+			question = "Kafka: a broker's HOST:PORT, or 'embedded' for the built-in broker (single node only)"
 			if !listens(ctx, local) {
 				usual = embeddedKafka
 			}

@@ -200,8 +200,8 @@ func (i *Init) addition(ctx context.Context, s *draftStore) (*Result, error) {
 	}
 	return &Result{
 		Summary: text.String(), Heading: "Other requirements of the query:", Problems: withoutListedSQL(problems),
-		Next: "After editing the config file, restart the node if it is running. If only the stores section has changed, " +
-			"a reload is enough. Next:\n" + s.next(i.File, problems),
+		Next: "If the node is running, reload it after you edit the stores section, " +
+			"or restart it if you also edit other sections. Next:\n" + s.next(i.File, problems),
 	}, nil
 }
 

@@ -135,7 +135,7 @@ func gapFix(pipeline string, one *backfill.Backfill) string {
 	case one.Error != "":
 		return one.Error
 	case one.State == backfill.Running && !one.Sent.IsZero():
-		return fmt.Sprintf("wait: backfill %d has resent %d rows. The table is empty or still being loaded, "+
+		return fmt.Sprintf("wait: backfill %d has resent %d rows. The table is empty or may still be loading, "+
 			"so the purge of stale rows is postponed for up to an hour", one.ID, one.Rows)
 	case one.State == backfill.Running && one.Total > 0:
 		return fmt.Sprintf("wait: backfill %d is resending the table (%d of about %d "+

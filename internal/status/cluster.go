@@ -193,7 +193,7 @@ func silent(m raftstate.Member, err error) *kafkasync.Fault {
 }
 
 func notJoined(id string) *kafkasync.Fault {
-	return &kafkasync.Fault{What: "it was added and has not joined yet", Fix: "start the node: kafkasync run --node " + id}
+	return &kafkasync.Fault{What: "it was added to the cluster, but has not joined yet", Fix: "start the node: kafkasync run --node " + id}
 }
 
 // notAdded returns an error if the cluster has fewer members than this node's file lists: a node is not let in just because it is listed.

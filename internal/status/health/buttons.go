@@ -37,7 +37,7 @@ func resumeBackfillButton(id uint64) Button {
 }
 
 func acknowledgeButton() Button {
-	return newButton("Acknowledge", "Clears the report of the delay messages lost so far. Nothing is sent.", "acknowledge", api.Acknowledge{})
+	return newButton("Acknowledge", "Clears the warning about lost delay messages. The lost messages are not resent.", "acknowledge", api.Acknowledge{})
 }
 
 func storeButton(label, effect string, o api.SteerStore) Button {

@@ -47,7 +47,7 @@ func passProblems(s *api.Store) (found []Problem) {
 		found = append(found, Problem{
 			What: "Store " + s.Name + ": the field " + cmp.Or(r.UnstableField, "(unknown)") + " has a different value each time the query runs, in " +
 				human.Count(int(r.Unstable), "document"),
-			Risk: "periodic reconciliation updates these documents only once an hour",
+			Risk: "these documents always appear changed, so periodic reconciliation updates them only once an hour",
 			Fix:  "add an ORDER BY to the field's aggregate; or remove the current time and random values from the field",
 		})
 	}
