@@ -7,7 +7,7 @@ import (
 )
 
 // ErrLocked is in the chain of the Fault for a table that another session keeps locked.
-var ErrLocked = errors.New("the table could not be read within a second")
+var ErrLocked = errors.New("the read timed out after waiting one second for the lock")
 
 // ErrExhausted is in the chain of the Fault for a table that takes more to read than the server has for all of its sessions together. An
 // attempt can make statements of the application fail, so there are long pauses between them.

@@ -143,7 +143,7 @@ func attributeNames(columns []attribute) []string {
 func (c *checkup) checkTouches(t *table) {
 	columns := source.TouchColumns(c.sel, t.Name)
 	if len(columns) > 0 {
-		c.Okf("P34", "the replica identities include the columns used under touches:")
+		c.Okf("P34", "the replica identities include the columns that the table rules use under touches")
 	}
 	for _, h := range t.heaps() {
 		missing := slices.DeleteFunc(slices.Clone(columns), h.identifies)
@@ -162,7 +162,7 @@ func (c *checkup) checkIgnored(t *table) {
 	if !slices.ContainsFunc(t.Columns, func(a attribute) bool { return slices.Contains(ignored, a.Name) }) {
 		return
 	}
-	c.Okf("P35", "the WAL contains the old row values that are required by ignore: in the table rules")
+	c.Okf("P35", "the WAL contains the old row values that the table rules' ignore lists require")
 	for _, h := range t.heaps() {
 		if h.Identity != 'f' {
 			c.Warnf("P35", "the rule's ignore list has no effect: "+
@@ -178,7 +178,7 @@ func (c *checkup) checkCompared(t *table) {
 	if !ok || len(rules.Compared(t.Name)) == 0 {
 		return
 	}
-	c.Okf("P35", "the WAL contains the old row values that are required by changed: in the table rules")
+	c.Okf("P35", "the WAL contains the old row values that the table rules' changed: lists require")
 	for _, h := range t.heaps() {
 		if h.Identity != 'f' {
 			c.Warnf("P35", "the rule's changed: list has no effect: every update resends the related rows listed under touches",
@@ -326,7 +326,7 @@ func (c *checkup) hintOwners(ctx context.Context, conn *pgx.Conn) {
 	rows, _ := conn.Query(ctx, ownersSQL, oids)
 	_, err := pgx.ForEachRow(rows, []any{&owner, &superuser}, func() error { // also the error of Query
 		if superuser {
-			remark = "-- also transfer the tables to a non-superuser role, and make " + role + " a member of that role; " +
+			remark = "-- a superuser owns some of the tables: transfer those to a non-superuser role, and make " + role + " a member of that role; " +
 				"members can alter and drop the tables"
 		} else {
 			fixes = append(fixes, fmt.Sprintf("GRANT %s TO %s;", quoteName(owner), role))

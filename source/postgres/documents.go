@@ -56,7 +56,7 @@ func (s *Source) connectToLoad(ctx context.Context, checkpoint source.Position) 
 	if errors.Is(err, errOtherServer) || errors.Is(err, pgconn.ErrStandbyConnection) {
 		_, found := kafkasync.FaultOf(err)
 		return nil, &kafkasync.Fault{
-			Class: kafkasync.Wait, What: "no server in the URL is the primary whose WAL is being read", Err: found.Err,
+			Class: kafkasync.Wait, What: "source.postgres.url does not lead to the primary whose WAL is being read", Err: found.Err,
 			Fix: "no action is needed during a failover; otherwise add the primary to source.postgres.url",
 		}
 	} else if err != nil {
@@ -111,7 +111,7 @@ func parseProgress(snapshot, next, end string) (p progress, err error) {
 		ids = append(ids, uint32(id))
 	}
 	if len(ids) < 3 {
-		return p, fmt.Errorf("got the snapshot %q, want at least two numbers", snapshot)
+		return p, fmt.Errorf("the server returned the malformed transaction snapshot %q; expected xmin:xmax:xip_list", snapshot)
 	}
 	p.next, p.undecided, p.running = ids[0], ids[2], ids[3:]
 	p.end, err = pglogrepl.ParseLSN(end)

@@ -100,7 +100,7 @@ func (s *Source) evict(ctx context.Context, conn *pgx.Conn, slot *slotState, at 
 			slot.Name, slot.reader())
 	}
 	if err := memory.Verify(ctx); err != nil {
-		return fmt.Errorf("verifying the lease before terminating an old reader of slot %s: %w", slot.Name, err)
+		return fmt.Errorf("verifying that this node is still the leader, before terminating an old reader of slot %s: %w", slot.Name, err)
 	}
 	if err := s.terminate(ctx, conn, slot); err != nil {
 		return err
@@ -137,7 +137,7 @@ func (s *Source) terminate(ctx context.Context, conn *pgx.Conn, slot *slotState)
 			Class: kafkasync.Wait, Err: oneLine{err},
 			What: fmt.Sprintf("the replication slot %s is still held by an earlier run, %s, which role %s is not allowed to terminate",
 				slot.Name, slot.reader(), s.conn.User),
-			Fix: fmt.Sprintf("GRANT pg_signal_backend TO %s; -- or end the process now: SELECT pg_terminate_backend(%d); or wait: "+
+			Fix: fmt.Sprintf("GRANT pg_signal_backend TO %s; -- or, as a superuser, end the process now: SELECT pg_terminate_backend(%d); or wait: "+
 				"the server releases the slot within wal_sender_timeout",
 				quoteName(s.conn.User), slot.ActivePID),
 		}
@@ -166,7 +166,7 @@ func (s *slotState) heldFault(cluster string) *kafkasync.Fault {
 		fault.What += ", a process of this kafkasync cluster that may still be running the pipeline"
 		fault.Risk = ""
 		fault.Fix = fmt.Sprintf("no action is needed if another node has just taken over; otherwise give each pipeline its own slot, "+
-			"or: SELECT pg_terminate_backend(%d);", s.ActivePID)
+			"or end the process: SELECT pg_terminate_backend(%d);", s.ActivePID)
 	}
 	return fault
 }

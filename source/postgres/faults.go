@@ -195,7 +195,7 @@ func codeFault(code string) kafkasync.Fault {
 			Fix: fixPooler,
 		}
 	case "0A000":
-		return kafkasync.Fault{Class: kafkasync.Wait, What: "the server does not support this operation; is it a standby before Postgres 16?", Fix: fixStandby}
+		return kafkasync.Fault{Class: kafkasync.Wait, What: "the server does not support this operation; is it a standby running Postgres 15 or earlier?", Fix: fixStandby}
 	case "25006":
 		return kafkasync.Fault{Class: kafkasync.Wait, What: "the server is read-only", Fix: fixReadOnly}
 	case "42501":
@@ -299,7 +299,7 @@ func (h *heap) identityFix(columns []string) string {
 	if h.UnsentIfFull {
 		with := "a primary key"
 		if len(columns) > 0 {
-			with = "a unique index over " + strings.Join(columns, ", ") + ", all NOT NULL, as REPLICA IDENTITY USING INDEX"
+			with = "a unique index over " + strings.Join(columns, ", ") + " (all NOT NULL), and set REPLICA IDENTITY USING INDEX to that index"
 		}
 		return "give " + h.Name + " " + with + "; do not use REPLICA IDENTITY FULL: " + brokenByFull
 	}

@@ -34,7 +34,7 @@ func urlFault(err error) *kafkasync.Fault {
 		}
 	}
 	return &kafkasync.Fault{
-		Class: kafkasync.Stop, What: "the URL cannot be parsed, want postgres://user@host:port/database?sslmode=verify-full",
+		Class: kafkasync.Stop, What: "the URL cannot be parsed; the expected form is postgres://user@host:port/database?sslmode=verify-full",
 		Fix: "correct source.postgres.url; a password belongs in source.postgres.password",
 	}
 }
@@ -172,7 +172,7 @@ func networkFault(err error) *kafkasync.Fault {
 	if errors.As(err, &dns) {
 		fault := &kafkasync.Fault{What: fmt.Sprintf("the name %s cannot be resolved", dns.Name), Unreachable: true}
 		if dns.IsNotFound {
-			fault.Class, fault.Fix = kafkasync.Wait, "correct the host in source.postgres.url, or the DNS"
+			fault.Class, fault.Fix = kafkasync.Wait, "correct the host in source.postgres.url, or fix its DNS record"
 		}
 		return fault
 	}
@@ -233,13 +233,13 @@ func tlsFault(err error) *kafkasync.Fault {
 		return faults.Wait(fmt.Sprintf("the server's certificate is not valid for the host %s; it is valid for %s",
 			host.Host, certifiedNames(host.Certificate)),
 			"use a name from the certificate as the host in source.postgres.url, or give the server a certificate for this host; "+
-				"sslmode=verify-ca does not check the name")
+				"or set sslmode=verify-ca, which skips the host name check")
 	case errors.As(err, &unknown):
 		return faults.Wait("the server's certificate is not signed by a trusted CA",
 			"set sslrootcert in source.postgres.url to the certificate file of the CA that signed the server's certificate")
 	case errors.As(err, &invalid) && invalid.Reason == x509.Expired:
 		return faults.Wait("the server's certificate has expired, or is not valid yet",
-			"renew the file ssl_cert_file on the server and run SELECT pg_reload_conf(); or correct the clock of this machine")
+			"renew the server's certificate (ssl_cert_file) and run SELECT pg_reload_conf(); or correct the clock of this machine")
 	case errors.As(err, &network) && network.Op == "remote error" && strings.Contains(network.Error(), "certificate"):
 		return faults.Wait("the server rejects the client certificate of kafkasync",
 			"set sslcert and sslkey in source.postgres.url to a certificate that is signed by a CA in the server's ssl_ca_file and has not expired")
@@ -248,7 +248,7 @@ func tlsFault(err error) *kafkasync.Fault {
 			"correct sslmode, sslrootcert, sslcert and sslkey in source.postgres.url, or the server's certificate")
 	case strings.Contains(err.Error(), "channel binding required"): // pgx has no type for it
 		return faults.Wait("the server has not authenticated itself by channel binding",
-			"channel_binding=require needs sslmode=verify-full and a password that the server stores as scram-sha-256; or remove the parameter from source.postgres.url")
+			"set sslmode=verify-full and store the role's password as scram-sha-256; or remove channel_binding=require from source.postgres.url")
 	}
 	return nil
 }

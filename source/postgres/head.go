@@ -259,7 +259,7 @@ func relationKind(ctx context.Context, conn *pgx.Conn, name string) (string, err
 func (s *Source) foreignSlot(slot *slotState) error {
 	reader := ""
 	if slot.ActivePID != 0 {
-		reader = fmt.Sprintf(", read by process %d (%s)", slot.ActivePID, slot.Application)
+		reader = fmt.Sprintf(" (read by process %d, %s)", slot.ActivePID, slot.Application)
 	}
 	return &kafkasync.Fault{
 		Class: kafkasync.Stop,

@@ -124,7 +124,7 @@ func (s *serverFacts) set(to setting) string {
 	case p.name != "":
 		return p.advice(join("set " + assign + " " + p.where))
 	case slices.Contains(s.Commanded, to.name):
-		return join("set "+assign+" on the command line of Postgres, which overrides ALTER SYSTEM") + "; " + orHosted
+		return join("set "+assign+" on the command line of Postgres, because the value given there overrides ALTER SYSTEM") + "; " + orHosted
 	case s.NoAlterSystem:
 		return join("set "+assign+" in the configuration of the server, which rejects ALTER SYSTEM") + "; " + orHosted
 	}

@@ -340,8 +340,8 @@ func execute(ctx context.Context, conn *pgx.Conn, statement string) error {
 		return &kafkasync.Fault{
 			Class: kafkasync.Wait, What: "a table is locked, by maintenance or a schema change, and the publication cannot be changed until " +
 				"the lock is released", Err: err,
-			Fix: "no action is needed: kafkasync retries; if the lock persists, end the session that holds the lock (see pg_stat_activity), " +
-				"or run this after the lock is released: " + statement,
+			Fix: "kafkasync retries automatically; if the lock persists, end the session that holds the lock (see pg_stat_activity). " +
+				"The blocked statement is: " + statement,
 		}
 	}
 	return classify(err, "running "+statement)

@@ -142,7 +142,7 @@ func (s *Source) problems(p *publication, t *table) (found []problem) {
 
 // misfit returns the Fault for a rule that does not fit its table, given the selector's error. keyFix is missingKeyFix.
 func misfit(t *table, err error, keyFix string) *kafkasync.Fault {
-	fault := faults.Wait(err.Error(), fmt.Sprintf("correct the rule for %s; its columns are %s", t.Name, strings.Join(attributeNames(t.Columns), ", ")))
+	fault := faults.Wait(err.Error(), fmt.Sprintf("correct the rule for %s; the table's columns are %s", t.Name, strings.Join(attributeNames(t.Columns), ", ")))
 	var known *kafkasync.Fault
 	if errors.As(err, &known) {
 		fault.What, fault.Fix = known.What, cmp.Or(known.Fix, fault.Fix)

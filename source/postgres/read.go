@@ -207,7 +207,7 @@ func (q *pagePlan) fault(err error, page source.Page, role string) error {
 	case refused.Code == locked:
 		return &kafkasync.Fault{
 			Class: kafkasync.Wait, What: fmt.Sprintf("%s is locked, by maintenance or a schema change", page.Table), Err: source.ErrLocked,
-			Fix: "no action is needed: the read is retried shortly; if the lock persists, end the session that holds the lock (see pg_stat_activity)",
+			Fix: "the read is retried automatically; if the lock persists, end the session that holds the lock (see pg_stat_activity)",
 		}
 	case refused.Code == notPermitted:
 		return q.denied(refused, page, role)

@@ -231,7 +231,7 @@ func makeSlot(ctx context.Context, conn *pgconn.PgConn, name string) (pglogrepl.
 	}
 	lsn, err := pglogrepl.ParseLSN(made.ConsistentPoint)
 	if err != nil || lsn == 0 {
-		return 0, errors.Join(fmt.Errorf("creating slot %s: the server reports that it starts at %q", name, made.ConsistentPoint), err)
+		return 0, errors.Join(fmt.Errorf("creating slot %s: the server returned the invalid start LSN %q", name, made.ConsistentPoint), err)
 	}
 	return lsn, nil
 }

@@ -330,7 +330,7 @@ func (s *stream) copyData(ctx context.Context, b *source.Batch, body []byte) err
 	case 'k':
 		return s.keepalive(body)
 	default:
-		return fmt.Errorf("reading the WAL: unknown copy data %q", kind)
+		return fmt.Errorf("reading the WAL: unknown replication message type %q", kind)
 	}
 }
 

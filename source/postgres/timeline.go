@@ -36,7 +36,7 @@ func parseHistory(content []byte) ([]ancestor, error) {
 		}
 		timeline, err := strconv.ParseInt(fields[0], 10, 32)
 		if err != nil || timeline < 1 {
-			return nil, fmt.Errorf("the line %q: %q is not a timeline", line, fields[0])
+			return nil, fmt.Errorf("in the line %q, %q is not a timeline ID", line, fields[0])
 		}
 		end, err := pglogrepl.ParseLSN(fields[1])
 		if err != nil {
@@ -126,11 +126,11 @@ func otherServer(system string, slot *slotState, at place) error {
 // on it, or nil. From Postgres 17 on, pg_upgrade copies slots to the new server, which has another identifier. Such a slot begins
 // before anything was written there, so dropping it would lose everything that was written since.
 func fixOtherServer(slot *slotState) string {
-	const before = "point source.postgres.url at the previous server; or, if this server "
+	const before = "if the URL is wrong, point source.postgres.url at the previous server; if "
 	if slot != nil {
-		return before + "is the previous server after pg_upgrade, with its slot migrated: " + fixAdoptSlot
+		return before + "you ran pg_upgrade and it copied the slot, run: " + fixAdoptSlot
 	}
-	return before + "replaces it: " + fixNewSlot
+	return before + "this server replaces the previous one, run: " + fixNewSlot
 }
 
 // leftAt returns the LSN at which the server's history left the checkpoint's timeline, which
@@ -142,7 +142,7 @@ func leftAt(history []ancestor, server place, slot *slotState, at place) (pglogr
 	i := slices.IndexFunc(history, func(a ancestor) bool { return a.timeline == at.timeline })
 	if i < 0 {
 		return 0, stopFault("the changes written on either timeline since the two diverged",
-			fmt.Sprintf("point source.postgres.url at a server that has followed timeline %d; or %s", at.timeline, fixNewSlot),
+			fmt.Sprintf("point source.postgres.url at a server that has followed timeline %d; or, to stay on this server, run: %s", at.timeline, fixNewSlot),
 			"the server is on timeline %d, which does not descend from timeline %d of the checkpoint: "+
 				"the server's timeline branched off earlier", server.timeline, at.timeline)
 	}

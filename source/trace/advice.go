@@ -151,7 +151,7 @@ func (a *analysis) misplacedIDs() (warnings []source.Advice) {
 			for _, restricted := range b.ids {
 				if it := a.unkeyed(restricted.row()); it != nil {
 					warning := source.Advice{
-						Kind: source.AdviceIDs, Fix: "remove the condition with /*ids*/",
+						Kind: source.AdviceIDs, Fix: "remove the condition that contains /*ids*/ from the query",
 						What: "the /*ids*/ filter on " + it.alias + " can change the query's result: a document also depends on rows of " +
 							it.relation.Name + " that the filter excludes",
 					}

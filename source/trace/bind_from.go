@@ -212,7 +212,7 @@ func (b *binder) using(j *sqltree.Join, left, right namespace) (all namespace, o
 			}
 		}
 		if len(ordered) < len(names) {
-			b.unsupported(errors.New("cannot resolve a column of USING"))
+			b.unsupported(errors.New("cannot resolve a column in a join's USING clause"))
 		}
 		names = ordered
 	}
@@ -220,7 +220,7 @@ func (b *binder) using(j *sqltree.Join, left, right namespace) (all namespace, o
 	for _, name := range names {
 		l, r := b.field(left.fields, name), b.field(right.fields, name)
 		if l == nil || r == nil {
-			b.unsupported(fmt.Errorf("cannot resolve %s in USING", name))
+			b.unsupported(fmt.Errorf("cannot resolve the column %s in a join's USING clause", name))
 			continue
 		}
 		on = append(on, equal(l, r))

@@ -263,7 +263,7 @@ func (d *Decoder) rowOf(ctx context.Context, r *reader) (*relation, error) {
 		return nil, nil
 	}
 	if !d.Open {
-		return nil, fmt.Errorf("decoding the WAL: a row outside of a transaction")
+		return nil, fmt.Errorf("decoding the WAL: received a row outside of a transaction")
 	}
 	rel, known := d.relations[oid]
 	if !known {
@@ -384,7 +384,7 @@ func (c *column) value(b *source.Batch, r *reader) (source.Value, error) {
 // want reads the kind of the next tuple, and returns an error if it is another one.
 func want(r *reader, kind byte) error {
 	if got := r.byte(); got != kind && !r.broken {
-		return fmt.Errorf("decoding the WAL: got the tuple type %q, want %q", got, kind)
+		return fmt.Errorf("decoding the WAL: the tuple type is %q, but %q was expected", got, kind)
 	}
 	return nil
 }

@@ -122,5 +122,5 @@ func textValue(b *source.Batch, text []byte) source.Value {
 
 // wrongSize returns the error for a binary value whose length does not fit its type.
 func wrongSize(name string, wire []byte, want int) error {
-	return fmt.Errorf("decoding a %s: got %d bytes, want %d", name, len(wire), want)
+	return fmt.Errorf("decoding a %s: the value has %d bytes instead of %d", name, len(wire), want)
 }

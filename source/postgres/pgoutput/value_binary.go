@@ -74,7 +74,7 @@ func floatValue(b *source.Batch, f float64, bits int) source.Value {
 
 func decodeBool(b *source.Batch, wire []byte) (source.Value, error) {
 	if len(wire) != 1 || wire[0] > 1 {
-		return source.Value{}, fmt.Errorf("decoding a bool: got the bytes %x, want 00 or 01", wire)
+		return source.Value{}, fmt.Errorf("decoding a bool: the value %x is neither 00 nor 01", wire)
 	}
 	return boolValue(b, wire[0] == 1), nil
 }
@@ -101,7 +101,7 @@ func decodeUUID(b *source.Batch, wire []byte) (source.Value, error) {
 // decodeJSONB decodes a version byte, then the text.
 func decodeJSONB(b *source.Batch, wire []byte) (source.Value, error) {
 	if len(wire) == 0 || wire[0] != 1 {
-		return source.Value{}, fmt.Errorf("decoding a jsonb: got %.2x, want version 1", wire)
+		return source.Value{}, fmt.Errorf("decoding a jsonb: the value begins with the bytes %.2x, not with format version 1", wire)
 	}
 	return textValue(b, wire[1:]), nil
 }

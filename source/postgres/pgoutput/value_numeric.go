@@ -23,7 +23,7 @@ const (
 // after the decimal point, then the groups. Groups that are left out are zero.
 func decodeNumeric(b *source.Batch, wire []byte) (source.Value, error) {
 	if len(wire) < 8 {
-		return source.Value{}, fmt.Errorf("decoding a numeric: got %d bytes, want at least 8", len(wire))
+		return source.Value{}, fmt.Errorf("decoding a numeric: the value has %d bytes, fewer than its 8-byte header", len(wire))
 	}
 	count := int(binary.BigEndian.Uint16(wire))
 	weight := int(int16(binary.BigEndian.Uint16(wire[2:])))
@@ -31,7 +31,7 @@ func decodeNumeric(b *source.Batch, wire []byte) (source.Value, error) {
 	scale := int(binary.BigEndian.Uint16(wire[6:]))
 	groups := wire[8:]
 	if len(groups) != 2*count || scale > maxNumericScale {
-		return source.Value{}, fmt.Errorf("decoding a numeric: got %d bytes for %d groups and scale %d", len(wire), count, scale)
+		return source.Value{}, fmt.Errorf("decoding a numeric: malformed value (%d bytes, %d digit groups, scale %d)", len(wire), count, scale)
 	}
 	var buf [64]byte
 	out := buf[:0]
@@ -50,7 +50,7 @@ func decodeNumeric(b *source.Batch, wire []byte) (source.Value, error) {
 	}
 	out, ok := appendNumeric(out, groups, weight, scale)
 	if !ok {
-		return source.Value{}, errors.New("decoding a numeric: got a group of more than four digits")
+		return source.Value{}, errors.New("decoding a numeric: malformed value (a digit group exceeds 9999)")
 	}
 	return textValue(b, out), nil
 }

@@ -16,7 +16,7 @@ func decodeBoolText(b *source.Batch, text []byte) (source.Value, error) {
 	case "f":
 		return boolValue(b, false), nil
 	}
-	return source.Value{}, fmt.Errorf("decoding a bool: got %q, want t or f", text)
+	return source.Value{}, fmt.Errorf("decoding a bool: the value %q is neither t nor f", text)
 }
 
 // decodeTimestampText converts "2026-11-21 10:50:00.5+00" (DateStyle ISO, in UTC) to
@@ -43,7 +43,7 @@ func decodeFloatText(bits int) ValueDecoder {
 	return func(b *source.Batch, text []byte) (source.Value, error) {
 		f, err := strconv.ParseFloat(string(text), bits)
 		if err != nil {
-			return source.Value{}, fmt.Errorf("decoding a float: got %q", text)
+			return source.Value{}, fmt.Errorf("decoding a float: %q is not a valid number", text)
 		}
 		return floatValue(b, f, bits), nil
 	}
@@ -53,7 +53,7 @@ func decodeFloatText(bits int) ValueDecoder {
 func decodeByteaText(b *source.Batch, text []byte) (source.Value, error) {
 	digits, isHex := bytes.CutPrefix(text, []byte(`\x`))
 	if !isHex {
-		return source.Value{}, fmt.Errorf(`decoding a bytea: got %.10q, want it to begin with \x`, text)
+		return source.Value{}, fmt.Errorf(`decoding a bytea: the value begins with %.10q, not with the hex prefix \x`, text)
 	}
 	raw := b.Copy(digits[:len(digits)/2])
 	if _, err := hex.Decode(raw, digits); err != nil {
