@@ -28,7 +28,7 @@ func (r *reader) embedded(o *object, c *Config) bool {
 
 func (r *reader) kafka(o *object, c *kafka.Config) {
 	const fix = "write kafka: {brokers: [127.0.0.1:9092]}"
-	f, ok := o.need("kafka", fix+"; or, if a single node only runs stores, write kafka: embedded")
+	f, ok := o.need("kafka", fix+"; or, if you run one node and need Kafka only for stores, write kafka: embedded")
 	if !ok {
 		return
 	}

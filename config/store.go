@@ -64,7 +64,7 @@ func (r *reader) stores(o *object, c *Config) {
 			names[t.value] = true
 		}
 		one.Pipeline = r.storePipeline(s, c)
-		s.need("table", "name the table, such as table: public.products: the store has one document per row of that table")
+		s.need("table", "name the table, such as table: public.products; the store has one document per row of that table")
 		if t, ok := s.text("table"); ok {
 			one.Table = t.value
 			if !strings.Contains(t.value, ".") {
@@ -94,7 +94,7 @@ func (r *reader) passShare(s *object) float64 {
 	if percent, err := strconv.ParseFloat(number, 64); isPercent && err == nil && percent >= 0.1 && percent <= 100 {
 		return percent / 100
 	}
-	r.report(t.at, fmt.Sprintf("reconcile_share is %s", t.quoted), "write a percentage from 0.1% to 100%, such as 5%")
+	r.report(t.at, fmt.Sprintf("reconcile_share cannot be %s", t.quoted), "write a percentage from 0.1% to 100%, such as 5%")
 	return 0
 }
 

@@ -37,9 +37,9 @@ func newBackfillStart() *cobra.Command {
 		Use:   "start PIPELINE --table TABLE",
 		Short: "Publish the existing rows of a table (snapshot)",
 		Long: `Publishes the id of every row of a table as a message with op=r, to load or check an
-index. Changes from the WAL or binlog take priority. The last message is a sweep,
-which tells stores and consumers to delete rows that no longer exist (in the Go library,
-set Sync.Stale).
+index. Live changes from the WAL or binlog take priority over these messages.
+A final message, the sweep, lets stores and consumers delete the rows that are no longer
+in the table. A consumer that uses the Go library must set Sync.Stale to delete them.
 The backfill resumes automatically after an outage of nodes, the database or Kafka.`,
 		Example: `  kafkasync backfill start shop --table public.products --watch
   kafkasync backfill start shop --table 'public.*' --rate 5000
@@ -74,7 +74,7 @@ The backfill resumes automatically after an outage of nodes, the database or Kaf
 	flags := cmd.Flags()
 	flags.StringVar(&request.Table, "table", "", "the `TABLE` as schema.table; the wildcards * and ? select several tables")
 	flags.StringVar(&request.Where, "where", "", "publish only rows that match this `SQL` condition; "+
-		"a filtered backfill does not tell consumers to purge deleted rows")
+		"a filtered backfill sends no sweep, so consumers do not purge deleted rows")
 	flags.StringVar(&request.For, "for", "", "address the messages to consumer `NAME`; other consumers that use the Go library skip them")
 	flags.IntVar(&request.Rate, "rate", 0, "publish at most `N` rows per second for each table; "+
 		"backfill_rate in the config file is the upper limit")
@@ -111,7 +111,7 @@ func newBackfillList() *cobra.Command {
 	}
 	r.addFlags(cmd)
 	cmd.Flags().BoolVarP(&follow, "watch", "w", false, "poll every second until all backfills have ended, "+
-		"except recurring backfills (the refresh setting)")
+		"without waiting for the recurring backfills of a table's refresh setting")
 	return cmd
 }
 

@@ -48,7 +48,7 @@ of a tombstone is null.`,
 		ValidArgsFunction: cobra.NoFileCompletions,
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if options.Limit < 0 {
-				return usageErrorf("--limit cannot be %d: want a positive number, or 0 for no limit", options.Limit)
+				return usageErrorf("--limit cannot be %d: use a positive number, or 0 for no limit", options.Limit)
 			}
 			options.Topic, options.Brokers = args[0], brokers
 			hasFile := len(brokers) == 0 || cmd.Flags().Changed("config")

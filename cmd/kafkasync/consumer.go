@@ -101,7 +101,8 @@ func begunTopics(ctx context.Context, c consumer.Config) ([]string, error) {
 	case len(names) == 0:
 		return nil, &kafkasync.Fault{
 			What: fmt.Sprintf("no consumer named %s has started to read a topic", c.Name),
-			Fix:  "use the consumer's group name (consumer.Config.Name in the Go library); or name the topics with --topic",
+			Fix: "check that the name is the consumer's group id (consumer.Config.Name in the Go library); " +
+				"if the consumer is new, name the topics with --topic",
 		}
 	}
 	return names, nil
@@ -260,8 +261,8 @@ func newConsumerRebuild() *cobra.Command {
 		Short: "Resend all rows of a consumer's tables to that consumer",
 		Long: `Starts a backfill of every table whose topic the consumer has started to read. The
 messages are addressed to this consumer; other consumers skip them if they use the Go
-library. Afterwards the consumer has every row. If the consumer sets Sync.Stale (Go
-library), it also removes the rows that no longer exist.`,
+library. The consumer receives a message for every row. If the consumer sets Sync.Stale
+(Go library), it also removes the rows that no longer exist.`,
 		Example: `  kafkasync consumer rebuild indexer-2 --watch
   kafkasync consumer rebuild indexer-2 --topic products --rate 5000`,
 		Args:              needArgs("NAME"),
@@ -297,7 +298,7 @@ library), it also removes the rows that no longer exist.`,
 		},
 	}
 	g.addFlags(cmd)
-	cmd.Flags().StringVar(&address, "address", "", "connect to the node at `HOST:PORT`; tokens still come from the config file")
+	cmd.Flags().StringVar(&address, "address", "", "connect to the node at `HOST:PORT`; the API token is still read from the config file")
 	cmd.Flags().IntVar(&rate, "rate", 0, "publish at most `N` rows per second for each table; "+
 		"backfill_rate in the config file is the upper limit")
 	cmd.Flags().BoolVarP(&follow, "watch", "w", false, "show progress until the consumer has read the rows")

@@ -27,7 +27,7 @@ Missing servers are installed, and all servers stop when the demo exits.`,
 		Args: cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			if cfg.Rows < demo.MinRows {
-				return usageErrorf("--rows cannot be %d: want at least %d, so that the leader can be killed during the update", cfg.Rows, demo.MinRows)
+				return usageErrorf("--rows cannot be %d: use at least %d, so that the leader can be killed during the update", cfg.Rows, demo.MinRows)
 			}
 			if sources := []string{"postgres", "mysql", "mariadb"}; !slices.Contains(sources, cfg.Source) {
 				return usageErrorf("--source cannot be %q: want %s", cfg.Source, strings.Join(sources, ", "))

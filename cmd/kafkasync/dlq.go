@@ -46,7 +46,7 @@ func (l *letters) each(ctx context.Context, c consumer.Config, topic string, do 
 		}
 	}
 	if l.limit < 0 {
-		return 0, usageErrorf("--limit cannot be %d: want a positive number, or 0 for no limit", l.limit)
+		return 0, usageErrorf("--limit cannot be %d: use a positive number, or 0 for no limit", l.limit)
 	}
 	seen := 0
 	return consumer.DeadLetters(ctx, c, topic, func(d *consumer.DeadLetter) error {

@@ -27,8 +27,8 @@ survives restarts. The pipeline later resumes from its saved position. Nothing i
 as long as the server retains the WAL or binlog.
 
 Postgres retains WAL for a paused pipeline, which can fill its disk: 'kafkasync status'
-shows the amount. MySQL and MariaDB purge the binlog after some days, even if the
-pipeline still needs it.
+shows how much WAL is retained. MySQL and MariaDB purge binlog files when they expire,
+even if the pipeline still needs them.
 
 Delay messages for changes published before the pause are still sent.`
 
@@ -93,9 +93,9 @@ func newGapClose() *cobra.Command {
 	return confirmed(&cobra.Command{
 		Use:   "close PIPELINE TABLE",
 		Short: "Mark a table's gaps (missed changes) as closed",
-		Long: `Deletes the record of a table's gaps: ranges of changes that were not published. Gaps
-close automatically if backfills can read the table. Use this command after you have
-repaired a gap in another way.`,
+		Long: `Deletes the record of a table's gaps: ranges of changes that were not published. A
+backfill normally closes a gap automatically, by republishing the table's rows. Use this
+command if you have repaired the gap without a backfill. The command publishes nothing.`,
 		Example: `  kafkasync gap close shop public.products
   kafkasync gap close shop public.products --yes`,
 		Args: needArgs("PIPELINE", "TABLE"),

@@ -171,7 +171,7 @@ func appendPipeline(text *strings.Builder, s *api.Status, p *api.Pipeline, now t
 		fmt.Fprintf(text, "  %s\n", indent("  ", labelled("not captured", strings.TrimSuffix(u.Table+": "+why.What+": "+why.Detail, ": "))))
 	}
 	if more := len(p.Uncovered) - maxTables; more > 0 {
-		fmt.Fprintf(text, "  and %d more that are not captured\n", more)
+		fmt.Fprintf(text, "  and %d more tables that are not captured\n", more)
 	}
 }
 

@@ -45,10 +45,11 @@ reindexes automatically when the query changes or the target loses its documents
 command retries immediately. If more than 100 documents were rejected,
 all rows are resent to the store.`)),
 		grave(subcommand("adopt", "Allow a store's new index to replace the live index",
-			`Allows a store to switch to its new index, once. A store waits for this command in two
-cases: the switch would replace an index or alias that kafkasync did not create, or the
-new index has less than half as many documents as the live index. For Redis and HTTP
-targets, the command allows a changed query to delete more than half of the documents.`)),
+			`Approves one switch from a store's live index to its new index. A store waits for this
+command in two cases: the switch would replace an index or alias that kafkasync did not
+create, or the new index has less than half as many documents as the live index.
+For Redis and HTTP targets, the command allows a changed query to delete more than half
+of the documents.`)),
 		grave(subcommand("drop", "Forget a store that was removed from the config file", "Deletes the store's consumer groups. Its documents are not deleted.")))
 }
 
@@ -146,10 +147,10 @@ func newStoreVerify() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "verify STORE",
 		Short: "Compare a store with its query",
-		Long: `Loads every document from the database and compares it with the store, while writes
+		Long: `Runs the store's query and compares each result with the stored document, while writes
 continue. The command counts the missing, different and extra documents. The exit code
-is 1 if any of them remain. The comparison takes no locks, and uses one connection at a
-time.
+is 1 if any such document is left unrepaired.
+The comparison takes no locks, and uses one connection at a time.
 
 The comparison continues if this command is interrupted; 'kafkasync store list' shows
 the result. Each store is also compared and repaired once a week, at a low rate.`,
@@ -173,7 +174,7 @@ the result. Each store is also compared and repaired once a week, at a low rate.
 	}
 	r.addFlags(cmd)
 	cmd.ValidArgsFunction = r.stores
-	cmd.Flags().BoolVar(&request.Repair, "repair", false, "rewrite wrong documents, and delete extra documents")
+	cmd.Flags().BoolVar(&request.Repair, "repair", false, "write the missing and different documents again, and delete the extra documents")
 	return cmd
 }
 
@@ -215,7 +216,7 @@ func writeVerification(w io.Writer, s *api.Store, asJSON bool) (err error) {
 	case asJSON:
 		err = writeJSON(w, v)
 	case v.Wrong() > v.Repaired && !repairable:
-		_, err = io.WriteString(w, text+"These documents were rejected, so a repair cannot fix them. To see why: kafkasync store list\n")
+		_, err = io.WriteString(w, text+"The store rejected these documents, so a repair cannot fix them. To see why: kafkasync store list\n")
 	case v.Wrong() > 0 && !v.Repair:
 		_, err = io.WriteString(w, text+"To fix: kafkasync store verify "+name+" --repair\n")
 	default:

@@ -18,13 +18,13 @@ func newStoreWait() *cobra.Command {
 		Short: "Wait until everything committed so far is searchable",
 		Long: `Waits until the store has applied every change committed so far, and has refreshed its
 index. In a test, run this command between the write and the search. The command
-also waits for the initial load. The exit code is 1 after the timeout, or immediately if
-the store cannot catch up without an operator.`,
+also waits for the initial load. It exits with code 1 when the timeout expires, or
+immediately if the store has a problem that an operator must fix.`,
 		Example: "  kafkasync store wait search\n  kafkasync store wait search --timeout 5m",
 		Args:    needArgs("STORE"),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if timeout <= 0 {
-				return fmt.Errorf("--timeout cannot be %s: want a positive duration such as 30s", timeout)
+				return fmt.Errorf("--timeout cannot be %s: use a positive duration, such as 30s", timeout)
 			}
 			node, err := r.node(cmd, "http.token")
 			if err != nil {

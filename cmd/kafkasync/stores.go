@@ -20,8 +20,8 @@ func newStores() *cobra.Command {
 in sync. The process reports to the nodes, so 'kafkasync status' shows its
 progress.
 
-A single node starts this process automatically; see 'kafkasync run --help'. In a
-cluster, run any number of these processes: they share the work.
+In a single-node setup, 'kafkasync run' starts this process automatically. In a cluster,
+start one or more of these processes yourself: they share the work.
 
 SIGHUP reloads the stores: section of the config file, and the files that the stores
 refer to.`,
