@@ -89,7 +89,7 @@ func (c Config) validate() error {
 		report("data directory: missing")
 	}
 	if c.ElectionTimeout < 0 || c.ElectionTimeout > 0 && c.ElectionTimeout < 10*time.Millisecond {
-		report("election timeout %s: want at least 10ms", c.ElectionTimeout)
+		report("election timeout %s: must be at least 10ms", c.ElectionTimeout)
 	}
 	if strings.Contains(c.ID+c.Address, incarnationMark) {
 		report("node %q at %q: neither the id nor the address may contain %s", c.ID, c.Address, incarnationMark)
@@ -98,7 +98,7 @@ func (c Config) validate() error {
 		report("address: missing; the other nodes need the address to reach this node")
 	}
 	if c.TLS != nil && (c.TLS.Cert == "" || c.TLS.Key == "" || c.TLS.CA == "") {
-		report("TLS: want a certificate, its key and the CA that signs the certificates of all nodes")
+		report("TLS: set a certificate, its key and the CA that signs the certificates of all nodes")
 	}
 	return errors.Join(append(problems, c.validatePeers()...)...)
 }
@@ -117,7 +117,7 @@ func (c Config) validatePeers() (problems []error) {
 		if p.ID == c.ID {
 			own = true
 			if p.Address != c.Address {
-				report("node %q: listed at %q, but its address is %q", p.ID, p.Address, c.Address)
+				report("node %q: listed at %q among the nodes of the cluster, but its address is %q", p.ID, p.Address, c.Address)
 			}
 		}
 	}

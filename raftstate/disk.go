@@ -102,7 +102,7 @@ func (d *disk) write(fn func() error) error {
 		d.err = &kafkasync.Fault{
 			Class: kafkasync.Wait,
 			What:  fmt.Sprintf("the Raft log in the data directory %s cannot be written", d.dir),
-			Fix:   "free disk space or repair the disk, and restart this node; other nodes, if any, continue without this node",
+			Fix:   "free disk space or repair the disk, and restart this node; in a cluster, the other nodes continue without this node",
 			Err:   err,
 		}
 		close(d.failed)

@@ -57,7 +57,7 @@ func (f *formation) conflict(found poll, now time.Time, patience time.Duration) 
 			return &kafkasync.Fault{
 				Class: kafkasync.Stop,
 				What:  fmt.Sprintf("nodes %q and %q belong to different clusters", known.id, r.id),
-				Risk:  "the WAL or binlog positions stored in whichever cluster you discard",
+				Risk:  "the WAL or binlog positions stored in the cluster that you discard will be lost",
 				Fix:   "choose which of the two clusters to keep, then stop the other cluster's nodes and rename their data directories",
 			}
 		case known == nil || r.last > known.last:
@@ -96,7 +96,7 @@ func (f *formation) waitsFor(found poll, err error) string {
 	case err != nil:
 		return fmt.Sprintf("waiting to join the cluster: %v", err)
 	case stray >= 0 && !slices.ContainsFunc(found.replies, func(r reply) bool { return !r.empty }):
-		return fmt.Sprintf("waiting for node %s, which is forming a cluster or had joined a cluster that no longer exists; "+
+		return fmt.Sprintf("waiting for node %s, which is either forming a cluster or still belongs to a cluster that no longer exists; "+
 			"if the wait persists, restart that node", found.replies[stray].id)
 	case belong:
 		return "waiting to join the cluster, which has no leader now"

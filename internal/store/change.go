@@ -157,6 +157,7 @@ func (f *fill) takeOverQuery(ctx context.Context, answer *record.Answer, known *
 	if fields, err = s.fieldNames(ctx, own); err != nil || !slices.Equal(fields, known.Fields) {
 		return err
 	}
-	s.cfg.Logger.InfoContext(ctx, "the previous query fails, so the live index is now updated with the new query", "fill", f.name)
+	s.cfg.Logger.InfoContext(ctx, "the previous query fails, so the new query updates the live index until the reindex is complete",
+		"fill", f.name)
 	return s.tell(ctx, record.Event{Fill: f.name, TakeOver: own.Hash})
 }

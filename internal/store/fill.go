@@ -249,7 +249,7 @@ func (f *fill) sweepUnseen(ctx context.Context, version int64) error {
 			What: fmt.Sprintf("the purge of stale documents is postponed: more than %d documents were rejected, "+
 				"and the purge would delete their last good versions",
 				record.MaxRefused),
-			Fix: "correct the query or the receiver; or, to delete the rejected documents too: kafkasync store rebuild " + f.store.cfg.Name,
+			Fix: "fix the cause of the rejections in the query or the target; or, to delete the rejected documents too: kafkasync store rebuild " + f.store.cfg.Name,
 		}
 	}
 	return f.target.Writer.DeleteOlder(ctx, f.name, version)

@@ -166,7 +166,7 @@ func (s *Store) repeat(ctx context.Context, task string, every time.Duration, ru
 		}
 		s.setLastError(task, err)
 		if failing && err == nil {
-			s.cfg.Logger.InfoContext(ctx, "the store is no longer waiting", "task", task)
+			s.cfg.Logger.InfoContext(ctx, "the store is no longer waiting: the task that was failing has succeeded", "task", task)
 		}
 		if failing = err != nil; !failing {
 			attempts = wait.Attempts{}
@@ -216,7 +216,7 @@ func (s *Store) report(ctx context.Context, r record.Report) (*record.Answer, er
 	s.describe(&r)
 	answer, err := s.cfg.Report(ctx, &r)
 	if err != nil {
-		return nil, fmt.Errorf("reporting to the nodes: %w", err)
+		return nil, fmt.Errorf("reporting the store's status to the nodes: %w", err)
 	}
 	s.answer.Store(&answer)
 	return &answer, nil
@@ -317,7 +317,7 @@ func (s *Store) removeFormer(ctx context.Context) error {
 	for _, name := range answer.Record.Former {
 		if to := s.cfg.Target.Switch; to != nil {
 			if err := to.Remove(ctx, name); err != nil {
-				return fmt.Errorf("deleting the documents of the previous reindex (fill %s): %w", name, err)
+				return fmt.Errorf("deleting an old index of the store (fill %s): %w", name, err)
 			}
 		}
 		if err := s.tell(ctx, record.Event{Fill: name, Removed: true}); err != nil {

@@ -206,7 +206,7 @@ func (f *fill) loadInTurn(ctx context.Context, docs []Document, use func(loaded 
 		case err != nil:
 			return err
 		case age > maxAge:
-			return fmt.Errorf("a document was loaded %s ago and may be stale, so it will be reloaded before it is written",
+			return fmt.Errorf("a document was read from the database %s ago and may be stale, so it will be reloaded before it is written",
 				age.Round(time.Second))
 		case len(part) == int(maxDocs) && size < maxBytes/4:
 			maxDocs = min(maxKeys, 2*maxDocs)

@@ -102,7 +102,7 @@ func DroppedFault(pipeline string) *kafkasync.Fault {
 	return &kafkasync.Fault{
 		Class: kafkasync.Stop, What: fmt.Sprintf("pipeline %s was dropped", pipeline),
 		Fix: "remove the pipeline from the config file of every node; or restart every node to start the pipeline from scratch at " +
-			"the current position",
+			"the current position in the WAL or binlog",
 	}
 }
 

@@ -72,7 +72,7 @@ func (h *handlers) guardReads(next http.Handler) http.Handler {
 		if h.cfg.ReadToken != "" && !hasToken(r, h.cfg.ReadToken) && !hasToken(r, h.cfg.Token) &&
 			!isToken(password, h.cfg.ReadToken) && !isToken(password, h.cfg.Token) {
 			w.Header().Add("WWW-Authenticate", `Bearer realm="kafkasync"`)
-			w.Header().Add("WWW-Authenticate", `Basic realm="kafkasync: any name, and http.read_token as the password"`)
+			w.Header().Add("WWW-Authenticate", `Basic realm="kafkasync: enter any user name, and http.read_token as the password"`)
 			http.Error(w, "this endpoint needs http.read_token as a bearer token, or as the Basic authentication password with any user name",
 				http.StatusUnauthorized)
 			return

@@ -105,7 +105,7 @@ func (c Config) secure(log *slog.Logger) (*tls.Config, error) {
 		return nil, &kafkasync.Fault{
 			Class: kafkasync.Stop,
 			What:  fmt.Sprintf("the certificate %s with the key %s cannot be used", c.CertFile, c.KeyFile),
-			Fix:   "set http.tls.cert and http.tls.key to a PEM certificate and its key; this user must be able to read both files",
+			Fix:   "set http.tls.cert and http.tls.key to a PEM certificate and its key; the user that runs kafkasync must be able to read both files",
 			Err:   err,
 		}
 	}
@@ -165,7 +165,7 @@ func listenFault(addr string, err error) error {
 		fault.What = fmt.Sprintf("the HTTP address %s is not an address of this machine", addr)
 		fault.Fix = "set http.listen to an address of this machine, or to 127.0.0.1"
 	case errors.Is(err, syscall.EACCES):
-		fault.What = fmt.Sprintf("this user has no permission to listen on the HTTP address %s", addr)
+		fault.What = fmt.Sprintf("the user that runs kafkasync has no permission to listen on the HTTP address %s", addr)
 		fault.Fix = "set http.listen to a port above 1023"
 	default:
 		return fmt.Errorf("listening on http.listen %s: %w", addr, err)

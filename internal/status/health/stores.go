@@ -80,7 +80,7 @@ func refusals(s *api.Store) Problem {
 	b := storeButton("Retry", "The rejected documents are loaded and written again.", api.SteerStore{Store: s.Name, Do: "retry"})
 	p := Problem{
 		What: "Store " + s.Name + " has rejected " + human.Count(len(s.Refused), "document"), Risk: "these documents are missing or stale",
-		Fix: "correct the rows, the query or the mapping\nthen: " + b.Command, Buttons: []Button{b},
+		Fix: "correct the table rows, the store's query or the index mapping\nthen: " + b.Command, Buttons: []Button{b},
 	}
 	if s.MoreRefused {
 		p.What = "Store " + s.Name + " has rejected more than " + human.Count(len(s.Refused), "document")

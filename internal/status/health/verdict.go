@@ -222,7 +222,7 @@ func delayProblems(s *api.Status) (found []Problem) {
 		}
 		if d.LateSeconds >= maxLag && len(d.Errors) == 0 {
 			found = append(found, Problem{
-				What: fmt.Sprintf("The delay messages (%s) are %s late", human.Span(d.DelayMS), human.Seconds(d.LateSeconds)),
+				What: fmt.Sprintf("The delay messages (%s) are being sent %s late", human.Span(d.DelayMS), human.Seconds(d.LateSeconds)),
 				Fix:  "if the lag persists, check the node logs and the load on Kafka",
 			})
 		}
@@ -272,7 +272,7 @@ func idleConsumers(s *api.Status) (found []Problem) {
 		one := Problem{
 			What: fmt.Sprintf("Consumer %s has made no progress for %s in at least one partition, and is %s behind",
 				c.Group, human.Seconds(c.IdleSeconds), human.Count(int(c.Behind), "message")),
-			Fix: "check the consumer's logs: the consumer is running but commits no offsets in these partitions\nto see the partitions: " + api.CommandLine{"consumer", "lag", c.Group}.String(),
+			Fix: "check the consumer's logs: the consumer is running but commits no offsets in the stalled partitions\nto see the partitions: " + api.CommandLine{"consumer", "lag", c.Group}.String(),
 		}
 		if !c.Running {
 			one.What = fmt.Sprintf("Consumer %s is not running, and is %s behind", c.Group, human.Count(int(c.Behind), "message"))

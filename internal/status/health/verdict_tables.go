@@ -193,7 +193,7 @@ func ranges(gaps []api.Gap, named bool) string {
 		texts = append(texts, text)
 	}
 	if len(all) > maxListed {
-		texts = append(texts, "kafkasync status --json lists the others")
+		texts = append(texts, "kafkasync status --json lists the other gaps")
 	}
 	return strings.Join(texts, "; ")
 }

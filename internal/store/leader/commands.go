@@ -66,9 +66,9 @@ func (o *storeCommand) done(ctx context.Context, text string, edit func(*record.
 func (o *storeCommand) rebuild(ctx context.Context) (api.Result, error) {
 	text := "Store %s is being reindexed into a new index. Until the new index is complete, searches use the current index, which stays up to date."
 	if d := &o.known.Newest().Definition; d.Queue {
-		text = "The ids of all rows are resent to the consumers of store %s."
+		text = "The ids of all rows will be resent to the consumers of store %s."
 	} else if d.InPlace {
-		text = "All documents of store %s are rewritten. Documents that the query does not return are then deleted."
+		text = "All documents of store %s will be rewritten. Documents that the query does not return will then be deleted."
 	}
 	return o.done(ctx, fmt.Sprintf(text, o.Store)+" 'kafkasync store list' shows the progress.", func(r *record.Record) {
 		newest := r.Newest()
@@ -81,7 +81,7 @@ func (o *storeCommand) verify(ctx context.Context) (api.Result, error) {
 	switch {
 	case len(o.living) > 0 && !o.living[0].Verifiable:
 		return api.Result{}, api.Refuse(api.Conflict, "the documents of store "+o.Store+" cannot be read back from its target", "",
-			"to resend all documents: kafkasync store rebuild "+o.Store)
+			"this kind of target cannot be verified; to resend all documents instead: kafkasync store rebuild "+o.Store)
 	case o.known.Served == nil:
 		return api.Result{}, api.Refuse(api.Conflict, "store "+o.Store+" is still loading", "", "try again when the initial load is "+
 			"complete; 'kafkasync store list' shows the progress")
@@ -123,7 +123,7 @@ func (o *storeCommand) adopt(ctx context.Context) (api.Result, error) {
 	}
 	if served := o.known.Served; served != nil && served.Resending && o.known.Next == nil {
 		text := fmt.Sprintf("Once all rows are resent to store %s, every document that the query does not return is deleted, "+
-			"however many there are.", o.Store)
+			"even if that is most of the store.", o.Store)
 		return o.done(ctx, text, func(r *record.Record) {
 			if r.Served != nil {
 				r.Served.Adopt = true
@@ -157,7 +157,7 @@ func (o *storeCommand) drop(ctx context.Context) (api.Result, error) {
 	if !o.DryRun {
 		o.endFills(ctx, fills)
 	}
-	text := fmt.Sprintf("The cluster drops store %s and deletes its consumer groups. The store's documents remain (%s), "+
+	text := fmt.Sprintf("kafkasync stops tracking store %s and deletes its consumer groups. The store's documents remain (%s), "+
 		"but are no longer updated. Delete them if they are not needed.", o.Store, o.known.Newest().Definition.Place)
 	return o.done(ctx, text, func(r *record.Record) { *r = record.Record{} })
 }

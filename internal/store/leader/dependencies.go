@@ -120,8 +120,8 @@ func showUnfollowed(one *api.Store, known *record.Record, living []record.Report
 	derives := slices.ContainsFunc(living, func(r record.Report) bool { return r.Derives }) // an older process warns by itself
 	if f := known.Served; derives && f != nil && f.Followed == "" && f.Passes.Regular == "" && !f.Definition.Queue {
 		one.Warnings = append(slices.Clone(one.Warnings), kafkasync.Fault{
-			What: "the pipeline does not track the joined tables of the store's query yet", Risk: "changes to those tables reach the store " +
-				"only if their table rules have a touches setting",
+			What: "the pipeline does not track the joined tables of the store's query yet", Risk: "a change to a joined table reaches the store " +
+				"only if that table's rule has a touches setting",
 			Fix: "if some nodes run an older release, upgrade them; otherwise wait for tracking to start",
 		})
 	}

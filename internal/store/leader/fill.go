@@ -154,7 +154,7 @@ func (s *Leader) watch(ctx context.Context, name string, f *record.Fill, before 
 		fault.What = fmt.Sprintf("table %s has shrunk to %s rows from %s; "+
 			"as a precaution, the documents of the missing rows are not deleted yet",
 			table, human.Grouped(b.Rows), human.Grouped(before))
-		fault.Fix = "restore the rows if they were deleted by mistake; then, in either case: kafkasync store rebuild " + name
+		fault.Fix = "restore the rows if they were deleted by mistake; then, whether or not you restored them: kafkasync store rebuild " + name
 	default:
 		f.Stage = record.Sent
 		return b.Rows, nil

@@ -21,8 +21,8 @@ func unseenDeletes(f *record.Fill, repairs []api.Repair, now time.Time) []kafkas
 	case slices.ContainsFunc(repairs, func(r api.Repair) bool { return r.Pipeline == d.Pipeline && r.Table == d.Table }):
 		what = d.Table + " had a gap (missed changes), and the stream has no entries for rows that were deleted during the gap"
 	case f.Why != "" && now.Sub(f.Began()) < shownFor:
-		what = "the store restarted from scratch at " + f.Began().Format("2006-01-02 15:04 UTC") + ", because " + f.Why + "; the stream " +
-			"may have no entries for rows that were deleted before the restart"
+		what = "the store began to resend all rows at " + f.Began().Format("2006-01-02 15:04 UTC") + ", because " + f.Why + "; the stream " +
+			"may have no entries for rows that were deleted before that time"
 	default:
 		return nil
 	}

@@ -37,6 +37,6 @@ func guardResend(name string, known *record.Record, r *record.Report, rows int64
 		Class: kafkasync.Wait,
 		What: fmt.Sprintf("table %s has only %s, but the store had %s; as a precaution, the documents of the missing rows are not deleted yet",
 			f.Definition.Table, human.Count(int(rows), "row"), human.Count(int(had), "document")),
-		Fix: "restore the rows if they were deleted by mistake; then, in either case: kafkasync store adopt " + name,
+		Fix: "restore the rows if they were deleted by mistake; then, whether or not you restored them: kafkasync store adopt " + name,
 	}
 }

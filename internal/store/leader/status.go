@@ -125,7 +125,7 @@ func (s *Leader) show(one *api.Store, known *record.Record, unread error) {
 		one.Removed = true
 		lastError = &kafkasync.Fault{
 			What: "the store is no longer in the config file, so its documents are not updated",
-			Fix:  "add the store to the config file again; or: kafkasync store drop " + one.Name,
+			Fix:  "add the store to the config file again; or, if the store is no longer needed: kafkasync store drop " + one.Name,
 		}
 	}
 	if lastError != nil {

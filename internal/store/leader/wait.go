@@ -177,7 +177,7 @@ func (w *waiter) handled(ctx context.Context, served *record.Fill) error {
 	w.state.catchUp = token
 	w.mu.Unlock()
 	w.announce(w.name)
-	return w.until(ctx, "the store processes to consume their messages", func() (bool, error) {
+	return w.until(ctx, "the 'kafkasync stores' processes to apply the pending Kafka messages", func() (bool, error) {
 		_, err := w.stillServed(served)
 		_, living := w.of(w.name, nil)
 		return slices.ContainsFunc(living, func(r record.Report) bool { return r.CaughtUp == token }), err
@@ -229,7 +229,7 @@ func (w *waiter) lookedUp(ctx context.Context, m *supervisor.Pipeline, table str
 		if len(listed) == 0 {
 			break
 		}
-		err := w.until(ctx, "the lookup of related rows (touches)", func() (bool, error) {
+		err := w.until(ctx, "the query that finds the rows affected by changes to related tables", func() (bool, error) {
 			return !slices.ContainsFunc(m.Backfills.View().Backfills, func(b backfill.Backfill) bool {
 				return open(b) && slices.ContainsFunc(listed, func(l backfill.Backfill) bool { return l.ID == b.ID })
 			}), nil

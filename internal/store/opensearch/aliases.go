@@ -222,7 +222,7 @@ func (x *Index) diverted(other, own string) error {
 	return &kafkasync.Fault{
 		Class: kafkasync.Wait, What: fmt.Sprintf("the alias %s points to the index %s, but the store writes to the index %s", x.alias, other, own),
 		Risk: "searches return documents that are stale, or do not belong to the store",
-		Fix: "send " + request + " to the search engine, and kafkasync then restores the alias; " +
+		Fix: "send " + request + " to the search engine (kafkasync then restores the alias); " +
 			"or change the store's index setting in the config file",
 	}
 }
@@ -234,7 +234,7 @@ func (x *Index) Remove(ctx context.Context, fill string) error {
 		return err
 	}
 	if slices.ContainsFunc(served, func(i *indexInfo) bool { return i.name == x.indexOf(fill) }) {
-		return fmt.Errorf("the alias still points to the index %s", x.indexOf(fill))
+		return fmt.Errorf("the index %s cannot be deleted: the alias still points to it", x.indexOf(fill))
 	}
 	return x.delete(ctx, fill)
 }

@@ -69,7 +69,7 @@ func newClient(cfg Config) (*client, error) {
 		if cfg.Username != "" || cfg.APIKey != "" || strings.Contains(cfg.URL, "@") {
 			return nil, &kafkasync.Fault{
 				Class: kafkasync.Stop, What: "the store sets both aws_iam_region and other credentials", Fix: "remove username, " +
-					"password and api_key",
+					"password and api_key, and any credentials in url",
 			}
 		}
 		c.iam = awsiam.New(cfg.AWSRegion)

@@ -25,7 +25,7 @@ const (
 
 var errTimeout = fmt.Errorf("timeout after %s", requestTimeout)
 
-const timeoutFix = "check the search engine's load and the network; if the engine is only slow, wait: the store sends smaller bulk requests"
+const timeoutFix = "check the search engine's load and the network; if the engine is only slow, wait: the store retries with smaller bulk requests"
 
 // cause is an error as the engine describes it.
 type cause struct {
@@ -138,7 +138,7 @@ func (c *client) advice(f *failure) string {
 		setting := map[string]string{"5": "read_only", "7": "read", "8": "write", "9": "metadata", "12": "read_only_allow_delete"}[block[2]]
 		return fmt.Sprintf(`remove the block from the index: PUT /%s/_settings {"index.blocks.%s": null}`, block[1], setting)
 	case blocked:
-		return "the cluster is blocked: see GET /_cluster/health, and cluster.blocks in GET /_cluster/settings"
+		return "the search engine has a cluster-wide block: see GET /_cluster/health, and cluster.blocks in GET /_cluster/settings"
 	case c.iam != nil && f.cause.Type == "" && (f.status == http.StatusUnauthorized || f.status == http.StatusForbidden):
 		return "allow es:ESHttp* for the IAM role in the domain's access policy, and check aws_iam_region and the clock of this machine"
 	case f.status == http.StatusUnauthorized:

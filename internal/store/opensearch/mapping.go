@@ -110,12 +110,12 @@ func (x *Index) CheckMapping(ctx context.Context) ([]kafkasync.Finding, error) {
 			case !index.isOurs():
 				continue
 			case (c.Type == source.TypeFloat || c.Type == source.TypeDecimal) && isInteger(mapped):
-				f.What, f.Why = f.What+"but the column can contain fractional values", "filters, sorting and aggregations treat 9.90 as 9"
+				f.What, f.Why = f.What+"but the column can contain fractional values", "filters, sorting and aggregations ignore the fraction: for example, they treat 9.90 as 9"
 				if declared["type"] == mapped || index.hasDerived(c.Name) { // the user has chosen the type, so a reindex would keep it
 					f.Fix = `map the field as {"type": "double"} in the settings file; or cast the column to an integer in the query`
 				}
 			case c.Type == source.TypeText && mapped == "date" && declared == nil && !index.hasDerived(c.Name):
-				f.What, f.Why = f.What+"but the column is text", "a document is rejected if its value is not a date"
+				f.What, f.Why = f.What+"but the column is text", "a document is rejected if this field contains text that is not a date"
 			default:
 				continue
 			}

@@ -176,7 +176,7 @@ func (x *Index) searchDocValues(ctx context.Context, fill string, ids []string, 
 	case err != nil:
 		return nil, false, err
 	case result.Shards.Failed > 0:
-		return nil, false, fmt.Errorf("reading the hashes of %s: %d shards have failed", x.indexOf(fill), result.Shards.Failed)
+		return nil, false, fmt.Errorf("reading the document hashes of index %s: %d shards have failed", x.indexOf(fill), result.Shards.Failed)
 	}
 	return result.Hits.Hits, true, nil
 }

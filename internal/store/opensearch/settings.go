@@ -34,7 +34,7 @@ func readSettings(cfg Config) ([]byte, error) {
 	if len(text) > maxSettingsBytes {
 		return nil, &kafkasync.Fault{
 			Class: kafkasync.Stop, What: fmt.Sprintf("%s are larger than %d MiB", what, maxSettingsBytes>>20),
-			Fix: "check that the store's settings key names the right file; move long lists of synonyms to a file on the engine's " +
+			Fix: "check that the store's settings key names the right file; if it has long synonym lists, move them to a file on the engine's " +
 				"nodes (synonyms_path)",
 		}
 	}
@@ -42,7 +42,7 @@ func readSettings(cfg Config) ([]byte, error) {
 	if err != nil {
 		return nil, &kafkasync.Fault{
 			Class: kafkasync.Stop, What: what + " are not a JSON object", Err: err,
-			Fix: `use the body of a create index request: {"settings": {...}, "mappings": {"properties": {...}}}`,
+			Fix: `the file must contain the body of a create index request: {"settings": {...}, "mappings": {"properties": {...}}}`,
 		}
 	}
 	return json.Marshal(settings)
@@ -61,7 +61,7 @@ func objectOf(text []byte) (map[string]any, error) {
 		return nil, err
 	}
 	if d.More() || object == nil {
-		return nil, errors.New("want a single JSON object, with nothing after the object")
+		return nil, errors.New("the file must contain a single JSON object, with nothing after the object")
 	}
 	return object, nil
 }

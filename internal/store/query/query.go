@@ -48,7 +48,7 @@ func Findings(rules *route.Router, q source.Query, trace *source.Trace) []kafkas
 				add("S07", warning, a.What, "each change triggers a reconciliation pass, which reads every document and is slower than looking "+
 					"up the affected documents", a.Fix)
 			} else {
-				add("S08", warning, a.What, fmt.Sprintf("without the index, the queries that find the affected documents are "+
+				add("S08", warning, a.What, fmt.Sprintf("without the database index, the queries that find the affected documents are "+
 					"throttled; if loading one document scans more than %d rows, the store stops updating", largeTable), a.Fix)
 			}
 		}

@@ -185,7 +185,7 @@ func (t *target) explain(doing string, err error) error {
 func (t *target) isCluster(err error) error {
 	return &kafkasync.Fault{
 		Class: kafkasync.Wait, Err: err,
-		What: fmt.Sprintf("Redis at %s is a Redis Cluster, which cannot change a document and its version atomically", t.client.Options().Addr),
+		What: fmt.Sprintf("Redis at %s is a Redis Cluster, which cannot update a document and its version key atomically", t.client.Options().Addr),
 		Fix:  "use a Redis without cluster mode; replicas are supported",
 	}
 }

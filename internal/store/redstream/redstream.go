@@ -60,7 +60,7 @@ type streams struct {
 // New connects to nothing. The Writer is an io.Closer, which closes the connections.
 func New(cfg Config) (store.Target, error) {
 	if cfg.Stream == "" || len(cfg.Consumers) == 0 || cfg.Shards < 0 || cfg.Shards > MaxShards {
-		return store.Target{}, fmt.Errorf("redstream requires a stream, its consumers, and at most %d shards", MaxShards)
+		return store.Target{}, fmt.Errorf("the redstream target must set stream and consumers, and may have at most %d shards", MaxShards)
 	}
 	cfg.MaxLength = cmp.Or(cfg.MaxLength, defaultMaxLength)
 	s := &streams{cfg: cfg, prefix: "redstream:", process: "writes:" + rand.Text()[:10], turn: make(chan struct{}, 1)}

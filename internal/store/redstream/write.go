@@ -82,7 +82,7 @@ func (s *streams) run(ctx context.Context, doing, script, fill string, args ...a
 			Class: kafkasync.Wait, What: fmt.Sprintf("%s belongs to a newer reindex (fill %s); "+
 				"this process is still writing for an older reindex (fill %s)",
 				where, other, fill),
-			Fix: "if a new config file is being rolled out, wait; otherwise two stores may share this stream: " +
+			Fix: "if a new config file is being rolled out, wait; otherwise two stores probably write to this stream: " +
 				"give each store its own stream or namespace, and run 'kafkasync store rebuild'",
 		}
 	}

@@ -67,7 +67,7 @@ func checkIndexName(_, name, quoted string) (what, fix string) {
 		return "", ""
 	}
 	return "the search engine does not allow " +
-		"the index name " + quoted, `use lower case, without spaces or any of \/*?"<>|,#: and do not begin with -, _, + or .`
+		"the index name " + quoted, `use lower case, do not begin with -, _, + or a dot, and use no spaces or any of \/*?"<>|,#:`
 }
 
 func checkRegion(path, name, quoted string) (what, fix string) {

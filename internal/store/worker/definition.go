@@ -26,7 +26,7 @@ func (o *Store) define(parts Parts) (err error) {
 	if kind.IDsOnly && o.Router.Formatted(o.Table) {
 		return &kafkasync.Fault{
 			What: "the table rule for " + o.Table + " sets format, but the consumers of " + kind.Name + " read plain JSON",
-			Fix:  "add a second pipeline that publishes the table to another topic without format, and use that pipeline for the store",
+			Fix:  "add a second pipeline that publishes the table to another topic, with no format setting, and use that pipeline for the store",
 		}
 	}
 	target := o.Store.Target
