@@ -194,11 +194,11 @@ func (n *Node) propose(ctx context.Context, c state.Command) (state.Record, erro
 	}
 	applied, ok := f.(raft.ApplyFuture)
 	if !ok {
-		return state.Record{}, fmt.Errorf("applying command %d: got a %T", data[0], f)
+		return state.Record{}, fmt.Errorf("applying command %d: Raft returned a future of the unexpected type %T", data[0], f)
 	}
 	out, ok := applied.Response().(outcome)
 	if !ok {
-		return state.Record{}, fmt.Errorf("applying command %d: got a %T", data[0], applied.Response())
+		return state.Record{}, fmt.Errorf("applying command %d: Raft returned a response of the unexpected type %T", data[0], applied.Response())
 	}
 	return out.record, out.err
 }

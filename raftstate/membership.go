@@ -45,7 +45,7 @@ func (m *membership) add(ctx context.Context, r *raft.Raft, p Peer) error {
 		return &kafkasync.Fault{
 			Class: kafkasync.Stop,
 			What:  "this node is configured as a single node, so other nodes cannot reach it",
-			Fix:   "list this node first under cluster.nodes in the config file, and restart it",
+			Fix:   "list this node as the first entry under cluster.nodes in the config file, and restart it",
 		}
 	}
 	if err := checkPeer(p); err != nil {
@@ -69,10 +69,10 @@ func (m *membership) add(ctx context.Context, r *raft.Raft, p Peer) error {
 
 func checkPeer(p Peer) error {
 	if p.ID == "" || strings.Contains(p.ID, incarnationMark) {
-		return fmt.Errorf("node id %q: must not contain %s", p.ID, incarnationMark)
+		return fmt.Errorf("node id %q must not be empty and must not contain %s", p.ID, incarnationMark)
 	}
 	if _, _, err := net.SplitHostPort(p.Address); err != nil || strings.Contains(p.Address, incarnationMark) {
-		return fmt.Errorf("address %q of node %q: want host:port", p.Address, p.ID)
+		return fmt.Errorf("address %q of node %q must have the form host:port", p.Address, p.ID)
 	}
 	return nil
 }

@@ -226,7 +226,7 @@ func (n *Node) greet(h hello) error {
 		}
 		return fmt.Errorf("this node's data directory is not the one that member %s has on record; it may have been replaced", h.from)
 	case r != nil && h.cluster != s.clusterID():
-		return fmt.Errorf("member %s belongs to cluster %s", h.from, h.cluster)
+		return fmt.Errorf("member %s belongs to cluster %s, but this node belongs to a different cluster", h.from, h.cluster)
 	case r != nil:
 		return nil
 	}

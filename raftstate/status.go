@@ -193,7 +193,7 @@ func notMember(node Peer, of string) error {
 	return &kafkasync.Fault{
 		Class: kafkasync.Stop,
 		What:  fmt.Sprintf("node %q already belongs to a cluster that does not include node %q", of, node.ID),
-		Fix: fmt.Sprintf("to make this node a member, run %s on that cluster and restart this node; to form a new cluster, move the data "+
+		Fix: fmt.Sprintf("to make this node a member, run %s on that cluster and restart this node; to form a new cluster instead, move the data "+
 			"directory of node %q away", node.AddCommand(), of),
 	}
 }
@@ -225,6 +225,6 @@ func copied(node, at string) error {
 		Class: kafkasync.Stop,
 		What:  fmt.Sprintf("node %q is already running at %s, with a copy of this data directory, for example on a cloned machine", node, at),
 		Risk:  "the cluster's committed state, because two processes would vote as the same Raft member",
-		Fix:   "leave this node stopped; to add it as another node, give it its own id and an empty data directory: see kafkasync member add --help",
+		Fix:   "leave this node stopped; to add it as another node, give it a new id and an empty data directory: see kafkasync member add --help",
 	}
 }

@@ -19,14 +19,14 @@ func (n *Node) Stores() map[string]string {
 func (n *Node) ChangeStore(ctx context.Context, name string, change func(record string) (string, error)) error {
 	// Without the barrier, a node that has just begun to lead would change a record that its predecessor has replaced.
 	if err := n.barrier(ctx); err != nil {
-		return fmt.Errorf("reading the record of store %s: %w", name, err)
+		return fmt.Errorf("reading the replicated state of store %s: %w", name, err)
 	}
 	changed, err := change(n.Stores()[name])
 	if err != nil {
 		return err
 	}
 	if _, err := n.propose(ctx, state.Stores().Put(name, changed)); err != nil {
-		return fmt.Errorf("storing the record of store %s: %w", name, err)
+		return fmt.Errorf("saving the replicated state of store %s: %w", name, err)
 	}
 	return nil
 }

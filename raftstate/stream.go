@@ -154,7 +154,7 @@ func readPurpose(from io.Reader) (byte, error) {
 		return 0, fmt.Errorf("reading the connection type: %w", err)
 	}
 	if head[1] != wireVersion || head[0] != forRaft && head[0] != forPeer {
-		return 0, errors.New("the connection is not from a node of this version")
+		return 0, errors.New("the remote end is not a kafkasync node, or uses a different version of the cluster protocol")
 	}
 	return head[0], nil
 }

@@ -52,7 +52,7 @@ func (n *Node) handOver(ctx context.Context, to string) error {
 	case err := <-h.done:
 		return err
 	case <-ctx.Done():
-		return fmt.Errorf("the leadership transfer may still complete: %w", context.Cause(ctx))
+		return fmt.Errorf("stopped waiting for the leadership transfer, which may still complete: %w", context.Cause(ctx))
 	}
 }
 

@@ -211,7 +211,7 @@ func Decode(data []byte) (Command, error) {
 		return nil, fmt.Errorf("unknown Raft command (type %d, version %d)", k, version)
 	}
 	if err := r.End(); err != nil {
-		return nil, fmt.Errorf("command %d of version %d: %w", k, version, err)
+		return nil, fmt.Errorf("decoding a Raft command (type %d, version %d): %w", k, version, err)
 	}
 	return c, nil
 }

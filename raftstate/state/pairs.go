@@ -56,13 +56,13 @@ func (s *State) use(c Use) (Record, error) {
 func checkPair(p kafkasync.Pair) error {
 	switch {
 	case p.Topic == "":
-		return errors.New("want a topic")
+		return errors.New("the topic name is empty")
 	case p.Delay <= 0 || p.Delay%time.Millisecond != 0:
-		return errors.New("want a positive delay in whole milliseconds")
+		return errors.New("the delay must be a positive, whole number of milliseconds")
 	case len(p.Ends) > maxPartitions:
-		return fmt.Errorf("got %d partitions, want at most %d", len(p.Ends), maxPartitions)
+		return fmt.Errorf("the topic has %d partitions, but the maximum is %d", len(p.Ends), maxPartitions)
 	case slices.ContainsFunc(p.Ends, func(end int64) bool { return end < 0 }):
-		return errors.New("want end offsets of 0 or more")
+		return errors.New("a partition's end offset is negative")
 	}
 	return nil
 }

@@ -144,7 +144,7 @@ func forbidden(allowed []ck.ACLOperation, t Topic) (what, why string) {
 	case !may(ck.ACLOperationWrite):
 		return "write to", "the pipeline would wait until the ACL is granted"
 	case t.Delay > 0 && !may(ck.ACLOperationRead):
-		return "read", "the topic's delay messages would not be sent: kafkasync reads the topic to resend its messages"
+		return "read", "the topic's delay messages would not be sent, because kafkasync produces them by reading the original messages from the topic"
 	}
 	return "", ""
 }

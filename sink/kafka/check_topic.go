@@ -91,15 +91,15 @@ func (s *Sink) checkCompaction(t Topic, settings map[string]string) []kafkasync.
 		found.Severity = kafkasync.SeverityError
 		found.What = fmt.Sprintf("the topic %s is compacted (cleanup.policy=%s), and its rule has a delay", t.Name, policy)
 		found.Why = "compaction can remove a message before its delay message is sent, and a delay message can bring a deleted key back"
-		found.Fix = "set delay: 0 in the rule, or " + s.alterCommand(t.Name, "cleanup.policy=delete")
+		found.Fix = "set delay: 0 in the rule, or run: " + s.alterCommand(t.Name, "cleanup.policy=delete")
 	case t.Tombstones && !compacted:
 		found.What = fmt.Sprintf("a table rule sends tombstones to the topic %s, which is not compacted (cleanup.policy=%s)", t.Name, policy)
 		found.Why = "only compaction removes the records of a deleted key; without it, a tombstone is just an extra record for each delete"
-		found.Fix = "set tombstones: false in the rule, or " + s.alterCommand(t.Name, "cleanup.policy=compact")
+		found.Fix = "set tombstones: false in the rule, or run: " + s.alterCommand(t.Name, "cleanup.policy=compact")
 	case policy == "compact" && !t.Tombstones:
 		found.What = fmt.Sprintf("the topic %s is compacted, but no table rule sends tombstones to it", t.Name)
 		found.Why = "the last message of each deleted row is retained forever"
-		found.Fix = "set tombstones: true in the rule, or " + s.alterCommand(t.Name, "cleanup.policy=delete")
+		found.Fix = "set tombstones: true in the rule, or run: " + s.alterCommand(t.Name, "cleanup.policy=delete")
 	default:
 		return all
 	}
@@ -153,7 +153,7 @@ func (s *Sink) checkSize(t Topic, settings map[string]string) []kafkasync.Findin
 		ID: "K08", Severity: kafkasync.SeverityError,
 		What: fmt.Sprintf("the topic %s accepts batches up to %d bytes, but kafkasync sends batches up to %d bytes", t.Name, limit, batch),
 		Why:  "the pipeline would stop as soon as a large transaction fills a batch beyond the topic's limit",
-		Fix:  fmt.Sprintf("set batch.size: %d under kafka.config, or %s", limit, s.alterCommand(t.Name, "max.message.bytes=1048588")),
+		Fix:  fmt.Sprintf("set batch.size: %d under kafka.config, or run: %s", limit, s.alterCommand(t.Name, "max.message.bytes=1048588")),
 	}}
 }
 
@@ -217,7 +217,8 @@ func (s *Sink) checkBytes(ctx context.Context, t Topic, described ck.TopicDescri
 		Fix:  s.alterCommand(t.Name, retentionBytes+"=-1"),
 	}
 	if limit < DefaultInFlight {
-		found.Why = fmt.Sprintf("a bulk change (up to %d bytes in flight at once) makes Kafka delete messages before their delay messages are sent",
+		found.Why = fmt.Sprintf("a bulk change can write %d bytes at once, which exceeds this limit. "+
+			"Kafka then deletes messages before their delay messages are sent",
 			DefaultInFlight)
 		return found
 	}

@@ -45,7 +45,8 @@ func CheckWriters(ctx context.Context, cfg Config, topics []Topic) []kafkasync.F
 				pipeline, counted(len(names), "topic"), listed),
 			Why: "a consumer could confuse the rows of the two pipelines' databases. " +
 				"A TRUNCATE in one database would make the consumer remove the rows of both databases",
-			Fix: `write topic: "{pipeline}.{table}" in the table rules of one config file, and switch its consumers to the new topics; ` +
+			Fix: `set topic: "{pipeline}.{table}" in the table rules of one of the two pipelines, ` +
+				`and switch that pipeline's consumers to the new topics; ` +
 				`or, to share the topics on purpose, set topic explicitly in each rule, as in {match: public.products, topic: products}. ` +
 				`No action is needed if the other pipeline was removed or renamed`,
 		})

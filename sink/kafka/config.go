@@ -82,7 +82,7 @@ func Refused(property string) string {
 func (c Config) Validate() error {
 	var errs []error
 	if len(c.Brokers) == 0 {
-		errs = append(errs, errors.New("kafka.brokers: got none, want at least one host:port"))
+		errs = append(errs, errors.New("kafka.brokers: must list at least one host:port"))
 	}
 	for _, name := range slices.Sorted(maps.Keys(c.Properties)) {
 		if why := Refused(name); why != "" {
@@ -90,10 +90,11 @@ func (c Config) Validate() error {
 		}
 	}
 	if c.Topics.Partitions < 0 {
-		errs = append(errs, fmt.Errorf("kafka.topics.partitions: got %d, want at least 1", c.Topics.Partitions))
+		errs = append(errs, fmt.Errorf("kafka.topics.partitions: got %d, but the value must be at least 1", c.Topics.Partitions))
 	}
 	if c.Topics.Replication < -1 {
-		errs = append(errs, fmt.Errorf("kafka.topics.replication: got %d, want -1 (the broker's default) or more", c.Topics.Replication))
+		errs = append(errs, fmt.Errorf("kafka.topics.replication: got %d, but the value must be positive, or -1 for the broker's default",
+			c.Topics.Replication))
 	}
 	return errors.Join(errs...)
 }

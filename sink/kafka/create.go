@@ -81,7 +81,7 @@ func (s *Sink) create(ctx context.Context, name string) error {
 			continue
 		}
 		if err == nil && len(left) > 0 {
-			s.log.Warn("topic created without kafkasync's settings, which the brokers rejected",
+			s.log.Warn("topic created without some of kafkasync's default topic settings, because the brokers rejected those settings",
 				"topic", name, "left_out", strings.Join(assignments(left), " "), "error", refused)
 		}
 		return err

@@ -68,7 +68,7 @@ func (s *Sink) deliveryFault(refused *deliveryError, msgs []kafkasync.Message) e
 		return s.vanishedFault(refused.topic, err)
 	case rdkafka.IsCode(err, ck.ErrOffsetOutOfRange):
 		return &kafkasync.Fault{
-			Class: kafkasync.Retry, What: fmt.Sprintf("the topic %s lacks messages that Kafka had acknowledged", refused.topic), Err: err,
+			Class: kafkasync.Retry, What: fmt.Sprintf("the topic %s has lost messages that Kafka had acknowledged", refused.topic), Err: err,
 			Risk: "any of the lost messages that consumers had not read yet", Fix: "no action is needed: the pipeline restarts and records a " +
 				"gap (missed changes), which a backfill repairs",
 		}
@@ -181,7 +181,7 @@ func (s *Sink) topicFault(name string, err error) error {
 		fault.Fix = "start the missing brokers, or lower kafka.topics.replication"
 	case ck.ErrUnsupportedFeature:
 		fault.What = fmt.Sprintf("the brokers are too old to create or use the topic %s", name)
-		fault.Fix = "use Kafka 2.4 or later; older brokers create topics only if kafka.topics.replication is set"
+		fault.Fix = "use Kafka 2.4 or later, or set kafka.topics.replication, which older brokers require for creating a topic"
 	case ck.ErrInvalidPartitions, ck.ErrInvalidConfig:
 		fault.Class = kafkasync.Stop
 		fault.What = fmt.Sprintf("the topic %s cannot be created with the settings under kafka.topics", name)
@@ -218,7 +218,7 @@ func (s *Sink) silenceFault(silent time.Duration) error {
 
 // truncateFix returns the fix for truncates on a compacted topic.
 func (s *Sink) truncateFix(topic string) string {
-	return "set truncate: skip in the rule, or " + s.alterCommand(topic, cleanupPolicy+"=delete")
+	return "set truncate: skip in the rule, or run: " + s.alterCommand(topic, cleanupPolicy+"=delete")
 }
 
 func (s *Sink) grantCommand(name string) string {

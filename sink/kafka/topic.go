@@ -97,7 +97,7 @@ func (s *Sink) describe(ctx context.Context, name string) (ck.TopicDescription, 
 		return ck.TopicDescription{}, err
 	}
 	if len(result.TopicDescriptions) != 1 {
-		return ck.TopicDescription{}, fmt.Errorf("describing topic %s: got %d results, want 1", name, len(result.TopicDescriptions))
+		return ck.TopicDescription{}, fmt.Errorf("describing topic %s: Kafka returned %d descriptions instead of one", name, len(result.TopicDescriptions))
 	}
 	topic := result.TopicDescriptions[0]
 	if topic.Error.Code() != ck.ErrNoError {

@@ -56,7 +56,8 @@ func (e *RowError) Unwrap() error { return e.Err }
 // Same reports whether a value of a row is printed like that of a key. The database also finds bob when it is asked for Bob.
 func Same(a, b source.Value) bool { return a.Kind != source.Null && bytes.Equal(a.Bytes, b.Bytes) }
 
-var errSeveral = errors.New("the query returns several rows for this key: join a one-to-many table through an aggregate, such as json_agg or JSON_ARRAYAGG")
+var errSeveral = errors.New("the query returns several rows for this key: " +
+	"combine the rows of a one-to-many join with an aggregate, such as json_agg or JSON_ARRAYAGG")
 
 type prepared struct {
 	Statement
@@ -96,7 +97,7 @@ func (d *documents[C]) spelling() (source.Spelling, error) {
 	if s, ok := d.db.Selector.(source.Spelling); ok {
 		return s, nil
 	}
-	return nil, fmt.Errorf("loading documents: the selector %T cannot format keys", d.db.Selector)
+	return nil, fmt.Errorf("loading documents: internal error: the table selector (type %T) cannot format keys", d.db.Selector)
 }
 
 // Keys implements source.Documents.

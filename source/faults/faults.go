@@ -18,7 +18,7 @@ const Pipeline = "PIPELINE"
 const (
 	NewSlot = "kafkasync recover " + Pipeline + " --new-slot # skips the missing changes and resumes at the current position; " +
 		"the affected tables are then resent, unless backfills are disabled"
-	Check = "run kafkasync check, which prints the statement to run"
+	Check = "run kafkasync check, which prints the SQL statement that fixes this"
 )
 
 // Named puts the pipeline's name into the fix of a Fault in err's chain, and into the text of the errors around it, who have a copy of the fix.

@@ -129,7 +129,7 @@ func (c *session) describe(ctx context.Context, schema, table string) (*rows.Tab
 	for _, row := range columns {
 		c := rows.DescribeColumn(row[0], strings.ToLower(row[1]), row[2], row[3])
 		if c.Fraction, err = strconv.Atoi(row[4]); err != nil {
-			return nil, fmt.Errorf("%s: the precision of %q: %w", doing, c.Name, err)
+			return nil, fmt.Errorf("%s: parsing the fractional seconds precision of column %q: %w", doing, c.Name, err)
 		}
 		c.RowEnd = row[5] == "1"
 		info.Columns, facts.columns = append(info.Columns, c), append(facts.columns, columnFacts{name: c.Name, rowEnd: c.RowEnd})

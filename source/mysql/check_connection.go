@@ -116,7 +116,7 @@ func (c *checkup) checkVersion(f facts) bool {
 func (c *checkup) checkNetwork(ctx context.Context) {
 	if !c.server.encrypted {
 		c.Hintf("M26", "others on the network can read the changes, and can impersonate the server",
-			"set tls=verify-full, and ssl-ca to the CA certificate file, in source."+c.cfg.Flavour+".url", "the connection is not encrypted")
+			"set tls=verify-full and ssl-ca=/path/to/ca.pem in source."+c.cfg.Flavour+".url", "the connection is not encrypted")
 	}
 	c.Okf("M26", "the connection is encrypted")
 	c.checkOneServer(ctx)
@@ -139,8 +139,8 @@ func (c *checkup) checkOneServer(ctx context.Context) {
 	defer second.close()
 	if second.server.identity != first.identity {
 		c.Errorf("M29", "kafkasync would read the binlog from one server, but query the binlog position on a different server",
-			"name the server itself in source."+c.cfg.Flavour+".url; "+
-				"if there are several servers, list all of them, not a load balancer or proxy",
+			"replace the load balancer or proxy with the database server's own address in source."+c.cfg.Flavour+".url; "+
+				"if there are several servers, list all of them",
 			"two connections to %s reach different servers", c.server.host)
 	}
 	c.Okf("M29", "all connections reach the same server")

@@ -36,7 +36,7 @@ func (c *checkup) checkRole(ctx context.Context) {
 // grant returns the statement that gives a user the privileges that it needs.
 func (c *checkup) grant(user string) string {
 	return "GRANT REPLICATION SLAVE, " + c.source.clientPrivilege() + " ON *.* TO " + user + "; GRANT SELECT ON *.* TO " + user +
-		"; -- or on the captured tables only"
+		"; -- or grant SELECT on the captured tables only"
 }
 
 // checkReading takes the first steps of a pipeline: it asks where the log ends, checks that the server still has the
@@ -183,7 +183,7 @@ func (c *checkup) checkRows(ctx context.Context) {
 			c.checkConditions(ctx, r, t)
 		}
 	}
-	c.Okf("M34", "the rows of the tables can be read in key order")
+	c.Okf("M34", "backfills can read the rows of the captured tables in key order")
 }
 
 // checkConditions checks that the server takes the conditions by which rules touch a table, also the tables of their subqueries.
@@ -210,16 +210,18 @@ func (c *checkup) checkConditions(ctx context.Context, r *reader, t *checkedTabl
 // they are read, and XA transactions are held in memory until they are committed.
 func (c *checkup) checkTransactions(ctx context.Context) {
 	if c.server.on("binlog_transaction_compression") {
-		c.Hintf("M25", "a node spools each compressed transaction to data_dir while reading it, one at a time; MySQL limits such a transaction to 1 GiB", "",
+		c.Hintf("M25", "data_dir needs free space for one compressed transaction, which kafkasync stores there while reading it; "+
+			"MySQL limits such a transaction to 1 GiB", "",
 			"transactions are compressed in the binlog")
 	}
-	c.Okf("M25", "the binlog does not compress whole transactions")
+	c.Okf("M25", "binlog_transaction_compression is not enabled")
 	if used, err := counter(ctx, c.conn, "Com_xa_prepare"); err != nil {
 		c.failed("M31", err)
 	} else if used != "0" {
 		c.Warnf("M31", "an XA transaction's changes are held in memory and published at XA COMMIT; "+
 			"if the changes are too large, the affected tables are resent",
-			"keep XA transactions short: XA RECOVER; -- lists the prepared transactions", "XA transactions are in use: %s were prepared since the server started", used)
+			"keep XA transactions short; to list the prepared transactions, run XA RECOVER;",
+			"XA transactions are in use: %s were prepared since the server started", used)
 	}
 	c.Okf("M31", "no XA transaction was prepared since the server started")
 }

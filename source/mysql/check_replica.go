@@ -92,8 +92,8 @@ func (c *checkup) checkCluster(f facts) {
 	if !f.on("wsrep_gtid_mode") {
 		c.Warnf("R08", "each server of the cluster numbers transactions differently. After a failover, "+
 			"the pipeline cannot find its stored position, and stops",
-			inFile("wsrep_gtid_mode=ON, the cluster's wsrep_gtid_domain_id, and a unique gtid_domain_id"), "%s is a member of a "+
-				"Galera cluster, and wsrep_gtid_mode is OFF", f.name())
+			inFile("wsrep_gtid_mode=ON, wsrep_gtid_domain_id (the same on all servers) and gtid_domain_id (different on each server)"),
+			"%s is a member of a Galera cluster, and wsrep_gtid_mode is OFF", f.name())
 	}
 	c.Okf("R08", "the server logs all writes of its Galera cluster, with the cluster's GTIDs")
 }
@@ -110,10 +110,11 @@ func (c *checkup) checkSemiSync(f facts) {
 	}
 	enabled, _ := f.either("rpl_semi_sync_source_enabled", "rpl_semi_sync_master_enabled")
 	point, waits := f.either("rpl_semi_sync_source_wait_point", "rpl_semi_sync_master_wait_point")
-	const why = "after a failover, the new primary may lack published changes, and consumers may keep the lost values"
+	const why = "after a failover, the new primary may lack changes that were already published, " +
+		"so consumers may keep values that the database no longer has"
 	if f.logInEngine() {
 		c.Hintf("M33", why, "remove binlog_storage_engine from the server's option file, and replicate semi-synchronously; see docs/mysql.md",
-			"%s cannot wait for a replica before it commits, because InnoDB writes its binlog", f.name())
+			"%s cannot wait for a replica before it commits, because its binlog is stored in InnoDB (binlog_storage_engine)", f.name())
 		return
 	}
 	if f.on(enabled) && !f.is(point, "AFTER_SYNC") {
@@ -141,7 +142,7 @@ func (c *checkup) checkReaders(ctx context.Context) {
 		return err == nil && n >= uint64(c.cfg.ServerID) && n < uint64(c.cfg.ServerID)+uint64(nodes)
 	}
 	const why = "binlog readers that share a server_id keep disconnecting each other"
-	fix := "set source." + c.cfg.Flavour + ".server_id to a number that no server or other binlog reader uses, or omit it"
+	fix := "set source." + c.cfg.Flavour + ".server_id to a number that no server or other binlog reader uses, or remove the setting"
 	if nodes > 1 {
 		fix += "; the " + findings.Counted(nodes, "node") + " use consecutive ids, starting at this number"
 	}
@@ -154,7 +155,7 @@ func (c *checkup) checkReaders(ctx context.Context) {
 	switch {
 	case denied(err):
 		c.Okf("M10", "the pipeline's server_id differs from the server's; other binlog readers were not checked, "+
-			"because the user lacks the privilege")
+			"because the user lacks the privilege to list them")
 		return
 	case err != nil:
 		c.failed("M10", err)

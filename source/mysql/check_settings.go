@@ -30,7 +30,7 @@ func (c *checkup) checkLog(f facts) {
 	}
 	c.Okf(c.flavoured("M06", "R02"), "the binlog includes column names")
 	if f.is("server_id", "0") {
-		c.Errorf("M09", "the server does not send its binlog to any reader", f.set("or any number that no other server uses",
+		c.Errorf("M09", "the server does not send its binlog to any reader", f.set("instead of 1, you can use any positive number that no other server uses",
 			"server_id = 1"), "server_id of %s is 0", of)
 	}
 	c.Okf("M09", "the server has a server_id")
@@ -40,7 +40,7 @@ func (c *checkup) checkLog(f facts) {
 	}
 	if !f.is(flush, "1") {
 		c.Hintf("M35", "if the server's machine crashes, the binlog may lose transactions that were already published. In that case, "+
-			"all tables are resent or the pipeline stops", f.set("each commit then waits for the disk", flush+" = 1"),
+			"all tables are resent or the pipeline stops", f.set("with this setting, each commit waits for a disk sync", flush+" = 1"),
 			"%s does not sync its binlog to disk at each commit: %s is %s", of, flush, f.variables[flush])
 	}
 	c.Okf("M35", "the binlog is synced to disk at each commit")
@@ -77,7 +77,7 @@ func (c *checkup) checkPositions(f facts) {
 		c.Okf("M08", "every transaction has a GTID")
 		return
 	}
-	fix := f.fixGTIDs("raise gtid_mode one step at a time on all servers; a pipeline that has already run then stops, " +
+	fix := f.fixGTIDs("raise gtid_mode one step at a time on all servers; if the pipeline has run before, it stops after this change, " +
 		"and must be resumed with kafkasync recover PIPELINE --new-slot")
 	if len(c.source.to.hosts) > 1 {
 		c.Errorf("M08", why, fix, "gtid_mode of %s is %s", f.name(), f.variables["gtid_mode"])

@@ -53,7 +53,7 @@ func (c *checkup) unmatched(name string, all []string) {
 		return
 	}
 	schema, table := source.SplitName(name)
-	grant := grantTable(schema, table, c.server.user) + " -- if the table exists; otherwise create it, or remove the rule from the config file"
+	grant := grantTable(schema, table, c.server.user) + " -- if the table does not exist, create it, or remove the rule from the config file"
 	c.Errorf("T01", why, findings.MissingTable(name, all, grant), "there is no table %s, or user %s has no privileges on it",
 		name, c.server.user)
 }
@@ -188,12 +188,13 @@ func (c *checkup) checkKey(t *checkedTable, column *checkedColumn) {
 			t.quoted(), quoteName(column.name), column.columnType), "the key column %q of %s may be NULL", column.name, t.full())
 	}
 	if slices.Contains(t.prefixed, column.name) {
-		c.Hintf("M21", "the message key still contains the whole column value", "", "the primary key of %s contains only a prefix of %q", t.full(), column.name)
+		c.Hintf("M21", "the Kafka message key contains the whole column value, not just the prefix", "",
+			"the primary key of %s contains only a prefix of %q", t.full(), column.name)
 	}
 	if !findings.Publishes(c.sel, t.full()) { // no consumer sees its key
 		return
 	}
-	const binary = "; -- keep the rest of the column definition; or make consumers compare keys case-insensitively"
+	const binary = "; -- keep the rest of the column definition. Alternatively, make consumers compare keys case-insensitively"
 	switch {
 	case column.dataType == "float":
 		c.Warnf("M22", "a FLOAT does not exactly equal the decimal value in the message, so a consumer that queries by that value finds no row",
@@ -243,7 +244,7 @@ func (c *checkup) checkCascades() {
 	for i := range c.captured {
 		t := &c.captured[i]
 		if refreshes != nil && len(t.cascades) > 0 && refreshes.Refresh(t.full()) > 0 {
-			c.Hintf(id, "the periodic refresh in the table's rule repairs the consumers' copies of these rows", "", "a foreign key changes "+
+			c.Hintf(id, "consumers receive these changes only at the next periodic refresh, which is set in the table's rule", "", "a foreign key changes "+
 				"rows of %s, but the server does not write these changes to the binlog", t.full())
 			continue
 		}

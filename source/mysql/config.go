@@ -44,7 +44,7 @@ func (c Config) Validate() error {
 // address validates the settings and parses the URL.
 func (c Config) address() (*address, error) {
 	if c.Flavour != MySQL && c.Flavour != MariaDB {
-		return nil, fmt.Errorf("mysql source: unknown flavour %q, want %s or %s", c.Flavour, MySQL, MariaDB)
+		return nil, fmt.Errorf("mysql source: unknown flavour %q; use %s or %s", c.Flavour, MySQL, MariaDB)
 	}
 	if c.ServerID == 0 {
 		return nil, c.fault("server_id is not set", "set server_id to a number that no server or other binlog reader uses")
@@ -174,7 +174,7 @@ func hostOf(text string) (string, error) {
 		return "", errors.New("the URL has an empty host")
 	}
 	if n, err := strconv.ParseUint(port, 10, 16); err != nil || n == 0 {
-		return "", fmt.Errorf("%q, after the host %s, is not a port number", port, host)
+		return "", fmt.Errorf("%q is not a port number (in the address of host %s)", port, host)
 	}
 	return net.JoinHostPort(host, port), nil
 }
@@ -189,7 +189,7 @@ func readQuery(query string) (map[string]string, error) {
 	settings := make(map[string]string, len(values))
 	for name, all := range values {
 		if !slices.Contains(known, name) {
-			return nil, fmt.Errorf("the URL has the unknown setting %q, want one of %s", name, strings.Join(known, ", "))
+			return nil, fmt.Errorf("the URL has the unknown setting %q; the valid settings are %s", name, strings.Join(known, ", "))
 		}
 		if len(all) != 1 || all[0] == "" {
 			return nil, fmt.Errorf("the URL parameter %s must have exactly one value", name)
@@ -223,7 +223,7 @@ func readSecurity(settings map[string]string) (s security, err error) {
 		s.mode = tlsPreferred
 	case tlsDisabled, tlsPreferred, tlsRequired, tlsVerifyCA, tlsVerifyFull:
 	default:
-		return s, fmt.Errorf("tls=%s is not a valid TLS mode, want %s, %s, %s, %s or %s",
+		return s, fmt.Errorf("tls=%s is not a valid TLS mode; use %s, %s, %s, %s or %s",
 			s.mode, tlsVerifyFull, tlsVerifyCA, tlsRequired, tlsPreferred, tlsDisabled)
 	}
 	if path := settings["ssl-ca"]; path != "" {

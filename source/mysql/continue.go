@@ -118,7 +118,8 @@ func appliedFault(host, setting string) *kafkasync.Fault {
 	return &kafkasync.Fault{
 		Class: kafkasync.Stop, What: fmt.Sprintf("the server at %s applied transactions without writing them to its binlog, "+
 			"so the pipeline cannot read them: %s is OFF", host, setting),
-		Risk: "the changes of these transactions", Fix: "point the URL at a server that has these transactions in its binlog; or " + inFile(setting+"=ON") + ", and then " + fixAnew,
+		Risk: "the changes made by the transactions that are missing from the binlog",
+		Fix:  "point the URL at a server that has these transactions in its binlog; or " + inFile(setting+"=ON") + ", and then " + fixAnew,
 	}
 }
 
