@@ -128,7 +128,7 @@ func (r *reader) node(f field, several bool, seen map[string]string) Node {
 // unique reports an id or address that an earlier entry already has.
 func (r *reader) unique(t text, what, path string, seen map[string]string) {
 	if other, taken := seen[what+t.value]; taken {
-		r.report(t.at, fmt.Sprintf("%s has the same %s, %s, as %s", path, what, t.quoted, other),
+		r.report(t.at, fmt.Sprintf("%s has the same %s (%s) as %s", path, what, t.quoted, other),
 			"use each node id and each address only once")
 		return
 	}

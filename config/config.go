@@ -96,7 +96,7 @@ func load(path string, used func(key string) bool) (*Config, error) {
 		return nil, fmt.Errorf("reading the configuration: %w: access to the config file is restricted because it may contain a token; "+
 			"run the command as the file's owner, or with sudo", err)
 	case errors.Is(err, syscall.EISDIR), len(data) > maxFile:
-		return nil, fmt.Errorf("reading the configuration: %s is not a YAML file of at most 1 MiB", path)
+		return nil, fmt.Errorf("reading the configuration: %s is a directory, or is larger than 1 MiB", path)
 	case err != nil:
 		return nil, fmt.Errorf("reading the configuration: %w", err)
 	}

@@ -34,7 +34,7 @@ func TestHostileFilesAreRefused(t *testing.T) {
 }
 
 func TestAnEndlessFileIsRefused(t *testing.T) {
-	if _, err := config.Load("/dev/zero"); err == nil || !strings.Contains(err.Error(), "at most 1 MiB") {
+	if _, err := config.Load("/dev/zero"); err == nil || !strings.Contains(err.Error(), "larger than 1 MiB") {
 		t.Errorf("got %v, want the size limit", err)
 	}
 }

@@ -126,7 +126,7 @@ func (r *reader) claimSlot(f field, c *Pipeline, taken *claims) {
 	}
 	slot := strings.ToLower(db.hosts) + " " + c.Postgres.Slot
 	if before, ok := taken.slots[slot]; ok && before != c.Name {
-		r.conflict(f.key, "two pipelines read the same slot of the same server", "give each pipeline its own slot, or omit slot")
+		r.conflict(f.key, "two pipelines read the same slot of the same server", "give each pipeline its own slot, or omit slot to use the default name")
 	}
 	taken.slots[slot] = c.Name
 }
@@ -145,14 +145,14 @@ func (o *object) backfill() Backfill {
 	if t, ok := o.text("backfill"); ok {
 		b.Mode = t.value
 		if modes := []string{"all", "gaps", "off"}; !slices.Contains(modes, t.value) {
-			o.cannotBe("backfill", t, "write "+strings.Join(modes, ", ")+"; all is the default")
+			o.cannotBe("backfill", t, "write one of "+strings.Join(modes, ", ")+"; all is the default")
 		}
 	}
 	if t, ok := o.text("backfill_rate"); ok {
 		n, err := strconv.ParseInt(t.value, 10, 32)
 		b.Rate = int(n)
 		if t.value != "max" && (err != nil || n < 1) {
-			o.cannotBe("backfill_rate", t, "write a number of rows per second, such as 20000, or max")
+			o.cannotBe("backfill_rate", t, "write a number of rows per second, such as 20000, or max for no limit")
 		}
 	}
 	return b

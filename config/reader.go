@@ -105,7 +105,7 @@ func (r *reader) pairs(f field, known ...string) ([]field, bool) {
 		key := entries.Key().GetToken()
 		switch {
 		case !isText(entries.Key()):
-			r.report(key, "this key of "+named(f.path)+" is not plain text", "write plain text before the colon; << and ? are not supported")
+			r.report(key, "this key of "+named(f.path)+" is not plain text", "write plain text before the colon; YAML merge keys (<<) and complex keys (?) are not supported")
 		case seen[key.Value]:
 			r.report(key, fmt.Sprintf("the key %q appears twice in %s", key.Value, named(f.path)), "remove one of the two")
 		default:
@@ -128,7 +128,7 @@ func (r *reader) unknown(path string, key *token.Token, known []string) {
 		fix = fmt.Sprintf("did you mean %q? %s", near, fix)
 	}
 	if path == "kafka" && strings.Contains(key.Value, ".") {
-		fix = "write addresses under kafka.brokers, and the client's settings under kafka.config"
+		fix = "write broker addresses under kafka.brokers, and librdkafka properties under kafka.config"
 	}
 	r.report(key, fmt.Sprintf("%s has no key %q", named(path), key.Value), fix)
 }
@@ -150,7 +150,7 @@ func (r *reader) resolve(node ast.Node) (target ast.Node, aliased bool) {
 			name := n.Value.GetToken().Value
 			value, ok := r.anchors[name]
 			if !ok {
-				r.report(n.GetToken(), "this YAML alias refers to an anchor that does not exist", "put text that starts with * in quotes")
+				r.report(n.GetToken(), "this YAML alias refers to an anchor that does not exist", "define the anchor, or, if the value is text that starts with *, put it in quotes")
 				return nil, true
 			}
 			node, aliased = value, true

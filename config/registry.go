@@ -56,7 +56,7 @@ func (r *reader) format(o *object, one *routed) {
 	if name == "" || name == "json" {
 		for _, key := range []string{"subject", "schema_id"} {
 			if f, ok := o.get(key); ok {
-				r.report(f.key, f.path+" has no effect without a format that uses the schema registry", "remove the key, or add format: avro")
+				r.report(f.key, f.path+" has no effect without a format that uses the schema registry", "remove this setting, or set format: avro")
 			}
 		}
 		return
@@ -77,7 +77,7 @@ func (r *reader) format(o *object, one *routed) {
 	case rule.KeyFormat != "":
 		r.conflict(at("key_format"), o.path+" has both key_format and format: key_format is for KaufmannEx consumers, "+
 			"which cannot decode the schema id that this format puts before each value",
-			"add schema_id: none with format: avro, or remove format or key_format")
+			"for KaufmannEx consumers, set format: avro and schema_id: none; otherwise remove either format or key_format")
 	case name != route.JSONSchema && slices.ContainsFunc(rule.Key, func(column string) bool { return !inPayload(column) }):
 		r.conflict(at("key"), fmt.Sprintf("with format %s, the payload of %s must include the key columns", name, o.path),
 			fmt.Sprintf("list the key columns under payload, such as payload: [%s]", strings.Join(rule.Key, ", ")))

@@ -61,7 +61,7 @@ func (r *reader) rule(f field, pipeline text, routes *routes) routed {
 		one.rule.Skip = true
 		for _, key := range unlessSkipped {
 			if other, ok := o.get(key); ok {
-				r.report(other.key, fmt.Sprintf("%s has no effect with skip: true", other.path), "remove one of the two")
+				r.report(other.key, fmt.Sprintf("%s has no effect with skip: true", other.path), "remove either this setting or skip: true")
 			}
 		}
 		return one
@@ -155,14 +155,14 @@ const (
 
 // payload reads a list of columns. An entry is the name of a column, or a map of new names to columns.
 func (r *reader) payload(f field) []route.Column {
-	const fix = "list columns, such as [id] or [id, {title: name}], or omit payload to use the primary key"
+	const fix = "list columns, such as [id], or [id, {title: name}] to publish the column name as title; or omit payload to use the primary key"
 	entries, _ := r.list(f, fix)
 	var columns []route.Column
 	seen := map[string]bool{}
 	add := func(at field, name, column text) {
 		if seen[name.value] {
-			r.report(at.at(), fmt.Sprintf("%s contains the name %s twice", f.path, name.quoted), "remove the duplicate, or rename the "+
-				"column as {name: column}")
+			r.report(at.at(), fmt.Sprintf("%s contains the name %s twice", f.path, name.quoted), "remove the duplicate, or give the "+
+				"column another name in the payload, as {new_name: column}")
 		}
 		seen[name.value] = true
 		columns = append(columns, route.Column{Name: name.value, Source: column.value})
@@ -277,7 +277,7 @@ func (r *reader) unpublished(o *object, one *routed) bool {
 	}
 	for _, key := range []string{"topic", "payload", "delay", "truncate", "tombstones", "refresh", "format", "subject", "schema_id", "avro_unions", "key_format"} {
 		if other, ok := o.get(key); ok {
-			r.report(other.key, fmt.Sprintf("%s has no effect with publish: false", other.path), "remove one of the two; "+
+			r.report(other.key, fmt.Sprintf("%s has no effect with publish: false", other.path), "remove either this setting or publish: false; "+
 				"the related tables under touches are published with the settings of their own rules")
 		}
 	}

@@ -62,7 +62,7 @@ func (r *reader) checkTopics(routes *routes) {
 		}
 		if _, _, literal := route.ParseMatch(one.rule.Match); one.rule.Tombstones && !literal {
 			r.conflict(at, fmt.Sprintf("%s sends tombstones to %s, but several tables may share that topic", one.path, one.quotedTopic()),
-				"use topic: \"{table}\", or a rule per table with its own topic")
+				"use topic: \"{table}\", or write a separate rule for each table, each with its own topic")
 		}
 		before, taken := first[topic]
 		if !taken {

@@ -169,7 +169,7 @@ func (r *reader) postgres(f field, pipeline text) postgres.Config {
 	if t, ok := p.text("publication"); ok {
 		c.Publication = t.value
 		if len(t.value) > 63 || strings.ContainsAny(t.value, "\x00\r\n") {
-			r.report(t.at, "Postgres allows no publication named "+t.quoted, "use at most 63 bytes on one line")
+			r.report(t.at, "Postgres allows no publication named "+t.quoted, "use a name of at most 63 bytes, without line breaks")
 		}
 	}
 	return c
@@ -228,7 +228,7 @@ func parseMySQLURL(s string) (database, string) {
 			return db, "has a parameter that is not one of " + strings.Join(mysqlSettings(), ", ")
 		}
 		if len(values) != 1 || values[0] == "" {
-			return db, "has a parameter twice, or without a value"
+			return db, "has a parameter that is repeated or has no value"
 		}
 	}
 	return db, ""
@@ -311,7 +311,7 @@ func (r *reader) claimServerID(f field, db database, first uint32, taken *claims
 		apart := max(one.first, other.first) - min(one.first, other.first)
 		same := slices.ContainsFunc(one.hosts, func(h string) bool { return slices.Contains(other.hosts, h) })
 		if same && int64(apart) < int64(taken.nodes) {
-			r.conflict(f.key, "two pipelines read the same server under the same server_id", fmt.Sprintf(
+			r.conflict(f.key, "two pipelines read the same server with overlapping server_id values", fmt.Sprintf(
 				"omit server_id, or set values that are at least %d apart, because the nodes use consecutive ids, starting at server_id",
 				taken.nodes))
 		}

@@ -74,7 +74,7 @@ of a tombstone is null.`,
 	flags.StringSliceVar(&brokers, "brokers", nil, "read from `HOST:PORT,...`; needs no config file")
 	flags.BoolVar(&options.FromBeginning, "from-beginning", false, "start at the oldest message instead of the end")
 	flags.StringVar(&options.Group, "group", "", "join the consumer group `NAME` and resume from its offsets")
-	flags.IntVar(&options.Limit, "limit", 0, "exit after `N` messages; 0: no limit")
+	flags.IntVar(&options.Limit, "limit", 0, "exit after `N` messages; 0 means no limit")
 	flags.BoolVar(&asJSON, "json", false, "print JSON objects, one per line")
 	return cmd
 }

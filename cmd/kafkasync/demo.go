@@ -30,10 +30,10 @@ Missing servers are installed, and all servers stop when the demo exits.`,
 				return usageErrorf("--rows cannot be %d: use at least %d, so that the leader can be killed during the update", cfg.Rows, demo.MinRows)
 			}
 			if sources := []string{"postgres", "mysql", "mariadb"}; !slices.Contains(sources, cfg.Source) {
-				return usageErrorf("--source cannot be %q: want %s", cfg.Source, strings.Join(sources, ", "))
+				return usageErrorf("--source cannot be %q: use one of %s", cfg.Source, strings.Join(sources, ", "))
 			}
 			if stores := []string{"redis", "opensearch"}; cfg.Store != "" && !slices.Contains(stores, cfg.Store) {
-				return usageErrorf("--store cannot be %q: want %s", cfg.Store, strings.Join(stores, ", "))
+				return usageErrorf("--store cannot be %q: use one of %s", cfg.Store, strings.Join(stores, ", "))
 			}
 			executable, err := os.Executable()
 			if err != nil {

@@ -34,7 +34,7 @@ func (l *letters) addFlags(cmd *cobra.Command) {
 	flags.StringVar(&l.source, "topic", "", "only messages that came from `TOPIC`")
 	flags.StringVar(&l.consumer, "consumer", "", "only messages dead-lettered by consumer `NAME`")
 	flags.StringVar(&l.since, "since", "", "only messages dead-lettered at `TIME` or later, such as 2026-11-30T08:00:00Z")
-	flags.IntVar(&l.limit, "limit", 0, "at most `N` messages, the oldest of each partition first; 0: all")
+	flags.IntVar(&l.limit, "limit", 0, "stop after `N` messages in total, reading each partition oldest first; 0 means no limit")
 }
 
 // each calls do with the selected letters, and returns the number of records that are no letters.

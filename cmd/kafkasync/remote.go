@@ -150,7 +150,7 @@ func fold(text string, width int) string {
 func needArgs(names ...string) cobra.PositionalArgs {
 	return func(cmd *cobra.Command, args []string) error {
 		if len(args) != len(names) || slices.Contains(args, "") {
-			return usageErrorf("%s needs %s, got %s", cmd.Name(), strings.Join(names, " and "), cmp.Or(strings.Join(args, " "), "nothing"))
+			return usageErrorf("%s needs %s, but was given %s", cmd.Name(), strings.Join(names, " and "), cmp.Or(strings.Join(args, " "), "nothing"))
 		}
 		return nil
 	}

@@ -94,7 +94,7 @@ pipelines: [{name: shop, source: {postgres: {url: "${NOT_SET}"}}, tables: [{matc
 		{trio, "10.0.0.2:7480", ""},
 		{trio, "localhost:7481", ""},
 		{trio, "10.0.0.4:7480", "10.0.0.4:7480 is not the address of a node in " + trio},
-		{t.TempDir(), "127.0.0.1:7480", "is not a YAML file"},
+		{t.TempDir(), "127.0.0.1:7480", "is a directory"},
 	}
 	addresses, err := net.InterfaceAddrs()
 	if err != nil {

@@ -1,7 +1,6 @@
 package main
 
 import (
-	"fmt"
 	"io"
 	"time"
 
@@ -24,7 +23,7 @@ immediately if the store has a problem that an operator must fix.`,
 		Args:    needArgs("STORE"),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if timeout <= 0 {
-				return fmt.Errorf("--timeout cannot be %s: use a positive duration, such as 30s", timeout)
+				return usageErrorf("--timeout cannot be %s: use a positive duration, such as 30s", timeout)
 			}
 			node, err := r.node(cmd, "http.token")
 			if err != nil {

@@ -110,7 +110,7 @@ func (s *Sink) tooLargeFault(err error, m *kafkasync.Message) error {
 		Class: kafkasync.Stop,
 		What: fmt.Sprintf("a message of table %s for topic %s is too large for Kafka (key %d bytes, value %d bytes)",
 			m.Table, m.Topic, len(m.Key), len(m.Value)),
-		Risk: "the pipeline is blocked at this message; nothing is lost while the database retains its WAL or binlog",
+		Risk: "all later changes wait behind this message, and are lost if the database discards their WAL or binlog",
 		Fix: fmt.Sprintf("remove the large column from the rule's payload, or raise both message.max.bytes (under kafka.config) and the "+
 			"topic's limit: %s (the limit must not be below batch.size, by default 1000000)",
 			s.alterCommand(m.Topic, fmt.Sprintf("max.message.bytes=%d", max(limit, 1048588)))),
@@ -123,7 +123,7 @@ func (s *Sink) invalidFault(topic string, err error, msgs []kafkasync.Message) e
 	fault := &kafkasync.Fault{
 		Class: kafkasync.Stop,
 		What:  fmt.Sprintf("Kafka rejects a message for the topic %s because of its content", topic),
-		Risk:  "the pipeline is blocked at this message; nothing is lost while the database retains its WAL or binlog",
+		Risk:  "all later changes wait behind this message, and are lost if the database discards their WAL or binlog",
 		Fix:   "turn off broker-side validation of messages for this topic, such as schema validation (confluent.value.schema.validation)",
 		Err:   err,
 	}

@@ -216,11 +216,13 @@ func (x *Index) Watch(ctx context.Context, fill, next string) error {
 
 func (x *Index) diverted(other, own string) error {
 	request := fmt.Sprintf("DELETE /%s/_alias/%s", other, x.alias)
+	what := fmt.Sprintf("the alias %s points to the index %s, but the store writes to the index %s", x.alias, other, own)
 	if other == x.alias {
 		request = "DELETE /" + other
+		what = fmt.Sprintf("an index named %s has replaced the store's alias; deleting that index also deletes its documents", other)
 	}
 	return &kafkasync.Fault{
-		Class: kafkasync.Wait, What: fmt.Sprintf("the alias %s points to the index %s, but the store writes to the index %s", x.alias, other, own),
+		Class: kafkasync.Wait, What: what,
 		Risk: "searches return documents that are stale, or do not belong to the store",
 		Fix: "send " + request + " to the search engine (kafkasync then restores the alias); " +
 			"or change the store's index setting in the config file",

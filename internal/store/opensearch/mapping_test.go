@@ -113,7 +113,7 @@ func TestAnIndexWithGuessedTypesIsReportedUntilItIsRebuilt(t *testing.T) {
 	}
 	e = e.typed(t, `{"mappings": {"properties": {"price": {"type": "long"}, "code": {"type": "date"}}}}`)
 	e.serve(t, "3", misleading)
-	if got := warnings(e); !slices.Equal(got, []string{"price: map the field as"}) {
+	if got := warnings(e); !slices.Equal(got, []string{"price: map the f"}) {
 		t.Errorf("got %q, want only the price, with the advice to edit the settings file", got)
 	}
 }
