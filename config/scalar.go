@@ -65,14 +65,14 @@ func (r *reader) text(f field, secret bool) (text, bool) {
 	case *ast.IntegerNode, *ast.FloatNode, *ast.BoolNode, *ast.InfinityNode, *ast.NanNode:
 		raw = node.GetToken().Value
 	case *ast.NullNode:
-		r.report(f.at(), fmt.Sprintf("%s is %s, not text", f.path, kindOf(node)), "write a value, or remove the key; a value that starts with # needs quotes")
+		r.report(f.at(), fmt.Sprintf("%s is %s, not text", f.path, kindOf(node)), "write a value, or remove the key; put a value that starts with # in quotes")
 		return text{}, false
 	case ast.MapNode:
 		r.report(f.at(), fmt.Sprintf("%s is %s, not text", f.path, kindOf(node)), "write a single value, or remove the key; "+
-			"a value that contains a colon or starts with { needs quotes")
+			"put a value that contains a colon or starts with { in quotes")
 		return text{}, false
 	default:
-		r.report(f.at(), fmt.Sprintf("%s is %s, not text", f.path, kindOf(node)), "write a single value, or remove the key; a value that starts with [ needs quotes")
+		r.report(f.at(), fmt.Sprintf("%s is %s, not text", f.path, kindOf(node)), "write a single value, or remove the key; put a value that starts with [ in quotes")
 		return text{}, false
 	}
 	// The first release accepted any name of these two, so the folder or the publication may really be called that.

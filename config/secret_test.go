@@ -79,7 +79,7 @@ func TestAPasswordThatBeginsWithASignOfYAMLIsTheOnlyProblem(t *testing.T) {
 			password + "\n    tables:\n      - match: public.*\n"
 		_, err := config.Parse("f", []byte(text), secretEnv())
 		var problems config.Problems
-		if !errors.As(err, &problems) || len(problems) != 1 || problems[0].Line != 7 || !strings.Contains(problems[0].Fix, "needs quotes") || leak(err.Error()) != "" {
+		if !errors.As(err, &problems) || len(problems) != 1 || problems[0].Line != 7 || !strings.Contains(problems[0].Fix, "in quotes") || leak(err.Error()) != "" {
 			t.Errorf("%s: got %v, want one problem in line 7, which asks for quotes and hides the password", password, err)
 		}
 	}
