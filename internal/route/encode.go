@@ -246,6 +246,6 @@ func (p *plan) valueFault(column int, problem string) error {
 		Class: kafkasync.Stop,
 		What:  fmt.Sprintf("column %q of a changed row of %s contains %s", p.table.Columns[column], p.table.Name, problem),
 		Risk:  "the row's change cannot be published",
-		Fix:   fmt.Sprintf("remove the column from payload: and key: in the table rule for %s", p.table.Name),
+		Fix:   fmt.Sprintf("remove the column from the payload and key settings of the table rule for %s", p.table.Name),
 	}
 }

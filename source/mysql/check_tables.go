@@ -259,7 +259,7 @@ func (c *checkup) checkCascades() {
 					t.quoted(), quoteName(link.name), link.rule, instead), "foreign key %s of %s (%s) changes rows when %s changes", link.name, t.full(), link.rule, link.parent)
 		}
 	}
-	c.Okf(id, "no foreign key changes rows of the captured tables")
+	c.Okf(id, "no cascading foreign key (CASCADE or SET NULL) changes the captured tables")
 }
 
 // checkImages checks that the log holds the columns that the rules want of rows that are deleted or updated.

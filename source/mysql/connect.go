@@ -58,7 +58,7 @@ func askTexts(ctx context.Context, conn *client.Conn, doing, sql string) ([][]st
 		return nil, err
 	}
 	if result.Resultset == nil {
-		return nil, fmt.Errorf("%s: the server returned no rows", doing)
+		return nil, fmt.Errorf("%s: the server returned no result set", doing)
 	}
 	rows := make([][]string, result.RowNumber())
 	for i := range rows {
