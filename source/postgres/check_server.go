@@ -199,7 +199,7 @@ func (c *checkup) checkKeeping() {
 
 // keepLog returns the fix that lets the server keep so much log for a slot.
 func (s *serverFacts) keepLog(megabytes int, remark string) string {
-	return s.set(setting{name: "max_slot_wal_keep_size", value: strconv.Itoa(megabytes), remark: "in MB, " + remark})
+	return s.set(setting{name: "max_slot_wal_keep_size", value: strconv.Itoa(megabytes), remark: "the size is in MB; " + remark})
 }
 
 // unreached reports why a connection failed. P05 is that of a connection pooler, which a run refuses.
