@@ -196,7 +196,7 @@ func TestAPositionIsSetByHand(t *testing.T) {
 	w.write(t, 1, true)
 	epoch := w.state("shop").Epoch
 	plan := w.command(t, api.SetPosition{Pipeline: "shop", Position: "memory:2", DryRun: true})
-	if plan.Done || !strings.Contains(plan.Text, "is at memory:1") || w.state("shop").Epoch != epoch {
+	if plan.Done || !strings.Contains(plan.Text, "(position: memory:1)") || w.state("shop").Epoch != epoch {
 		t.Errorf("got %+v with epoch %d, want a plan and nothing done", plan, w.state("shop").Epoch)
 	}
 	for _, at := range []string{"", "memory:1"} {
