@@ -29,8 +29,10 @@ var schema string
 
 const (
 	products = 50
-	// session is short, so that the partitions of a killed or frozen process move soon. A real broker requires 6 s.
-	session = time.Second
+	// session is the shortest session timeout that Kafka accepts by default. It must be well above 1 s, librdkafka's minimum interval between
+	// two JoinGroup requests: unlike Kafka, kfake evicts a member that waits for its JoinGroup response for longer than its session.
+	// The evicted member rejoins, which starts the next rebalance, in which the other member is evicted, and so on.
+	session = 6 * time.Second
 )
 
 // With COUNTER_BROKER, the test binary is a process of the example.
@@ -96,7 +98,7 @@ func TestEveryChangeIsCountedOnceThroughKillsAndRebalances(t *testing.T) {
 	defer func() { _ = db.Close(ctx) }()
 	_, err = db.Exec(ctx, schema)
 	must(err)
-	cluster, err := kfake.NewCluster(kfake.NumBrokers(1), kfake.SeedTopics(6, "products"), kfake.GroupMinSessionTimeout(session))
+	cluster, err := kfake.NewCluster(kfake.NumBrokers(1), kfake.SeedTopics(6, "products"))
 	must(err)
 	defer cluster.Close()
 	broker := cluster.ListenAddrs()[0]
@@ -109,15 +111,19 @@ func TestEveryChangeIsCountedOnceThroughKillsAndRebalances(t *testing.T) {
 		t.Cleanup(func() {
 			<-p.Ended() // ctx has killed it
 			if p.ExitCode() != -1 {
-				t.Errorf("a process has ended by itself:\n%s", p.Tail(20))
+				t.Error("a process has exited by itself")
+			}
+			if t.Failed() {
+				t.Logf("output of a process:\n%s", p.Tail(20))
 			}
 		})
 		return p
 	}
 	members := func(n int) {
 		t.Helper()
-		_, err := cluster.WaitGroupStable(ctx, "counter", n)
-		must(err)
+		if group, err := cluster.WaitGroupStable(ctx, "counter", n); err != nil {
+			t.Fatalf("waiting for %d members: %v; the group is %+v", n, err, group)
+		}
 	}
 	// counting returns once more changes are counted, so that the next fault hits between a transaction and the commit to Kafka.
 	counting := func() {
