@@ -56,129 +56,132 @@ func TestANodeWhoseDiskFailsEndsAndTheOthersGoOn(t *testing.T) {
 	} {
 		role := tt.role
 		t.Run(fmt.Sprintf("%s, hangs %t", role, tt.hangs), func(t *testing.T) {
-			t.Parallel()
-			c := newCluster(t, "a", "b", "c")
-			disks, ended := map[string]*brokenDisk{}, map[string]<-chan error{}
-			for _, p := range c.peers {
-				disk := &brokenDisk{left: 1 << 30}
-				disks[p.ID] = disk
-				c.adjust = func(cfg *raftstate.Config) { cfg.Disk = disk.write }
-				if tt.hangs {
-					disk.hangs = make(chan struct{})
-					c.adjust = func(cfg *raftstate.Config) { cfg.Disk, cfg.DiskTimeout = disk.write, time.Second }
+			simulate(t, func(t *testing.T) {
+				c := newCluster(t, "a", "b", "c")
+				disks, ended := map[string]*brokenDisk{}, map[string]<-chan error{}
+				for _, p := range c.peers {
+					disk := &brokenDisk{left: 1 << 30}
+					disks[p.ID] = disk
+					c.adjust = func(cfg *raftstate.Config) { cfg.Disk = disk.write }
+					if tt.hangs {
+						disk.hangs = make(chan struct{})
+						c.adjust = func(cfg *raftstate.Config) { cfg.Disk, cfg.DiskTimeout = disk.write, time.Second }
+					}
+					_, ended[p.ID], _ = c.launch(p.ID)
+					if tt.hangs {
+						t.Cleanup(func() { close(disk.hangs) })
+					}
 				}
-				_, ended[p.ID], _ = c.launch(p.ID)
-				if tt.hangs {
-					t.Cleanup(func() { close(disk.hangs) })
+				c.awaitVoters("a", "b", "c")
+				granted := c.compete("shop")
+				first := receive(t, granted)
+				broken := first.node
+				if role == "follower" {
+					broken = c.follower()
 				}
-			}
-			c.awaitVoters("a", "b", "c")
-			granted := c.compete("shop")
-			first := receive(t, granted)
-			broken := first.node
-			if role == "follower" {
-				broken = c.follower()
-			}
-			disks[broken].fail()
+				disks[broken].fail()
 
-			commit := func(h held, n int) error {
-				ctx, cancel := context.WithTimeout(t.Context(), patience)
-				defer cancel()
-				return h.lease.Commit(ctx, underEpoch(h.lease.Epoch(), n))
-			}
-			err := commit(first, 1)
-			if role == "follower" && err != nil {
-				t.Errorf("got %v, want two nodes to be enough", err)
-			}
-			err = receive(t, ended[broken])
-			for _, want := range []string{"the Raft log in the data directory", "cannot be written", tt.says} {
-				if kafkasync.ClassOf(err) != kafkasync.Wait || !strings.Contains(err.Error(), want) {
-					t.Errorf("got %v, want %q in it", err, want)
+				commit := func(h held, n int) error {
+					ctx, cancel := context.WithTimeout(t.Context(), patience)
+					defer cancel()
+					return h.lease.Commit(ctx, underEpoch(h.lease.Epoch(), n))
 				}
-			}
-			if role == "leader" {
-				first = receive(t, granted)
-				if first.node == broken {
-					t.Fatal("got the lease on the node whose disk fails")
+				err := commit(first, 1)
+				if role == "follower" && err != nil {
+					t.Errorf("got %v, want two nodes to be enough", err)
 				}
-			}
-			if err := commit(first, 2); err != nil {
-				t.Errorf("got %v, want the others to go on", err)
-			}
+				err = receive(t, ended[broken])
+				for _, want := range []string{"the Raft log in the data directory", "cannot be written", tt.says} {
+					if kafkasync.ClassOf(err) != kafkasync.Wait || !strings.Contains(err.Error(), want) {
+						t.Errorf("got %v, want %q in it", err, want)
+					}
+				}
+				if role == "leader" {
+					first = receive(t, granted)
+					if first.node == broken {
+						t.Fatal("got the lease on the node whose disk fails")
+					}
+				}
+				if err := commit(first, 2); err != nil {
+					t.Errorf("got %v, want the others to go on", err)
+				}
+			})
 		})
 	}
 }
 
 func TestANodeWaitsForASlowDiskWhileTheOthersAreNoMajority(t *testing.T) {
-	t.Parallel()
-	c := newCluster(t, "a", "b", "c")
-	var slow atomic.Pointer[string] // the node whose disk is slow
-	works, asked := make(chan struct{}), make(chan string, 1000)
-	repair := sync.OnceFunc(func() { close(works) })
-	for _, p := range c.peers {
-		c.adjust = func(cfg *raftstate.Config) {
-			cfg.DiskTimeout = 500 * time.Millisecond
-			cfg.Disk = func() error {
-				if id := slow.Load(); id != nil && *id == p.ID {
-					<-works
+	simulate(t, func(t *testing.T) {
+		c := newCluster(t, "a", "b", "c")
+		var slow atomic.Pointer[string] // the node whose disk is slow
+		works, asked := make(chan struct{}), make(chan string, 1000)
+		repair := sync.OnceFunc(func() { close(works) })
+		for _, p := range c.peers {
+			c.adjust = func(cfg *raftstate.Config) {
+				cfg.DiskTimeout = 500 * time.Millisecond
+				cfg.Disk = func() error {
+					if id := slow.Load(); id != nil && *id == p.ID {
+						<-works
+					}
+					return nil
 				}
-				return nil
+				dial := cfg.Dial
+				cfg.Dial = func(ctx context.Context, address string) (net.Conn, error) {
+					if id := slow.Load(); id != nil && *id == p.ID {
+						asked <- address
+					}
+					return dial(ctx, address)
+				}
 			}
-			dial := cfg.Dial
-			cfg.Dial = func(ctx context.Context, address string) (net.Conn, error) {
-				if id := slow.Load(); id != nil && *id == p.ID {
-					asked <- address
+			c.start(p.ID)
+		}
+		c.awaitVoters("a", "b", "c")
+		leading := receive(t, c.compete("shop"))
+		gone := c.follower()
+		c.stop(gone)
+		slow.Store(&leading.node)
+		t.Cleanup(repair)
+		committed := make(chan error, 1)
+		go func() { committed <- leading.lease.Commit(t.Context(), underEpoch(leading.lease.Epoch(), 1)) }()
+		for _, p := range c.peers {
+			for n := 0; n < 3 && p.ID != gone && p.ID != leading.node; { // it looks again and again
+				if receive(t, asked) == p.Address {
+					n++
 				}
-				return dial(ctx, address)
 			}
 		}
-		c.start(p.ID)
-	}
-	c.awaitVoters("a", "b", "c")
-	leading := receive(t, c.compete("shop"))
-	gone := c.follower()
-	c.stop(gone)
-	slow.Store(&leading.node)
-	t.Cleanup(repair)
-	committed := make(chan error, 1)
-	go func() { committed <- leading.lease.Commit(t.Context(), underEpoch(leading.lease.Epoch(), 1)) }()
-	for _, p := range c.peers {
-		for n := 0; n < 3 && p.ID != gone && p.ID != leading.node; { // it looks again and again
-			if receive(t, asked) == p.Address {
-				n++
-			}
+		repair()
+		if err := receive(t, committed); err != nil {
+			t.Errorf("got %v, want the leader to go on once its disk works", err)
 		}
-	}
-	repair()
-	if err := receive(t, committed); err != nil {
-		t.Errorf("got %v, want the leader to go on once its disk works", err)
-	}
+	})
 }
 
 // The library ends the process if it cannot store a term.
 func TestATermThatCannotBeStoredEndsTheNodeOnly(t *testing.T) {
-	t.Parallel()
-	c := newCluster(t, "a", "b", "c")
-	disk := &brokenDisk{left: 1 << 30}
-	for _, id := range []string{"b", "c"} {
-		c.start(id)
-	}
-	c.adjust = func(cfg *raftstate.Config) { cfg.Disk = disk.write }
-	_, ended, _ := c.launch("a")
-	c.awaitVoters("a", "b", "c")
-	eventually(t, "another node to lead", func() bool {
-		return c.nodes["b"].Status().Leader != "a" || c.nodes["b"].Transfer(t.Context(), "b") == nil
+	simulate(t, func(t *testing.T) {
+		c := newCluster(t, "a", "b", "c")
+		disk := &brokenDisk{left: 1 << 30}
+		for _, id := range []string{"b", "c"} {
+			c.start(id)
+		}
+		c.adjust = func(cfg *raftstate.Config) { cfg.Disk = disk.write }
+		_, ended, _ := c.launch("a")
+		c.awaitVoters("a", "b", "c")
+		eventually(t, "another node to lead", func() bool {
+			return c.nodes["b"].Status().Leader != "a" || c.nodes["b"].Transfer(t.Context(), "b") == nil
+		})
+		disk.fail()
+		leader := c.leader()
+		to := "b"
+		if leader == "b" {
+			to = "c"
+		}
+		if err := c.nodes[leader].Transfer(t.Context(), to); err != nil { // a new term, which a has to store
+			t.Fatal(err)
+		}
+		if err := receive(t, ended); kafkasync.ClassOf(err) != kafkasync.Wait {
+			t.Errorf("got %v, want the disk to be named", err)
+		}
 	})
-	disk.fail()
-	leader := c.leader()
-	to := "b"
-	if leader == "b" {
-		to = "c"
-	}
-	if err := c.nodes[leader].Transfer(t.Context(), to); err != nil { // a new term, which a has to store
-		t.Fatal(err)
-	}
-	if err := receive(t, ended); kafkasync.ClassOf(err) != kafkasync.Wait {
-		t.Errorf("got %v, want the disk to be named", err)
-	}
 }

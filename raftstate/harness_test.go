@@ -11,6 +11,7 @@ import (
 	"strings"
 	"sync"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/kafkasync/kafkasync/raftstate"
@@ -29,6 +30,13 @@ type cluster struct {
 
 	nodes map[string]*raftstate.Node // that run
 	stops map[string]func() error
+}
+
+// simulate runs a test of a cluster in simulated time. In real time, a stall of the machine causes an election that no test expects.
+func simulate(t *testing.T, test func(*testing.T)) {
+	t.Helper()
+	t.Parallel()
+	synctest.Test(t, test)
 }
 
 // newCluster returns a cluster of which no node runs yet.
@@ -50,22 +58,10 @@ func newCluster(t *testing.T, ids ...string) *cluster {
 	return c
 }
 
-// steadyTimeout is the election timeout for tests that need no election: the first node leads at once, and a handover waits for no timeout.
-// With the short one, a stall of a quarter of a second deposes the leader, and its leases end.
-const steadyTimeout = 20 * time.Second
-
 // startCluster returns a cluster of three that has formed.
 func startCluster(t *testing.T) *cluster {
 	t.Helper()
 	return newCluster(t, "a", "b", "c").form()
-}
-
-// startSteadyCluster is startCluster with steadyTimeout.
-func startSteadyCluster(t *testing.T) *cluster {
-	t.Helper()
-	c := newCluster(t, "a", "b", "c")
-	c.timeout = steadyTimeout
-	return c.form()
 }
 
 // form starts the nodes a, b and c, and waits until all vote.
@@ -81,7 +77,7 @@ func (c *cluster) form() *cluster {
 func (c *cluster) config(id string) raftstate.Config {
 	cfg := raftstate.Config{
 		ID: id, Dir: filepath.Join(c.dir, id), Address: c.address(id), Peers: slices.Clone(c.peers), ElectionTimeout: c.timeout,
-		Dial: c.net.dialer(id), Logger: slog.New(slog.NewTextHandler(c.log, nil)).With("node", id),
+		NewListener: c.net.Listen, Dial: c.net.dialer(id), Logger: slog.New(slog.NewTextHandler(c.log, nil)).With("node", id),
 	}
 	if c.adjust != nil {
 		c.adjust(&cfg)

@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"net"
 	"strings"
 	"testing"
 
@@ -16,63 +15,65 @@ func TestNodesFormOneClusterInWhateverOrderTheyStart(t *testing.T) {
 	t.Parallel()
 	for _, order := range []string{"abc", "acb", "bac", "bca", "cab", "cba"} {
 		t.Run(order, func(t *testing.T) {
-			t.Parallel()
-			c := newCluster(t, "a", "b", "c")
-			c.timeout = steadyTimeout
-			for id := range strings.SplitSeq(order, "") {
-				c.start(id)
-			}
-			c.awaitVoters("a", "b", "c")
-			first := receive(t, c.compete("shop"))
-			if first.lease.Epoch() != 1 {
-				t.Errorf("got epoch %d, want the first", first.lease.Epoch())
-			}
-			for id, n := range c.nodes {
-				eventually(t, "node "+id+" to know the cluster's identity", func() bool {
-					return n.Status().ClusterID == first.lease.Cluster()
-				})
-				if leader := n.Status().Leader; leader != first.node {
-					t.Errorf("node %s: got leader %q, want %q", id, leader, first.node)
+			simulate(t, func(t *testing.T) {
+				c := newCluster(t, "a", "b", "c")
+				for id := range strings.SplitSeq(order, "") {
+					c.start(id)
 				}
-			}
+				c.awaitVoters("a", "b", "c")
+				first := receive(t, c.compete("shop"))
+				if first.lease.Epoch() != 1 {
+					t.Errorf("got epoch %d, want the first", first.lease.Epoch())
+				}
+				for id, n := range c.nodes {
+					eventually(t, "node "+id+" to know the cluster's identity", func() bool {
+						return n.Status().ClusterID == first.lease.Cluster()
+					})
+					if leader := n.Status().Leader; leader != first.node {
+						t.Errorf("node %s: got leader %q, want %q", id, leader, first.node)
+					}
+				}
+			})
 		})
 	}
 }
 
 func TestNoClusterFormsBeforeAllNodesAreSeen(t *testing.T) {
-	t.Parallel()
-	c := newCluster(t, "a", "b", "c")
-	a, b := c.start("a"), c.start("b")
-	for id, n := range map[string]*raftstate.Node{"a": a, "b": b} {
-		want := fmt.Sprintf("cannot reach node c at %s", c.address("c"))
-		eventually(t, "node "+id+" to say for whom it waits", func() bool {
-			err := n.Ready()
-			return err != nil && strings.Contains(err.Error(), want)
-		})
-	}
-	c.start("c")
-	c.awaitVoters("a", "b", "c")
+	simulate(t, func(t *testing.T) {
+		c := newCluster(t, "a", "b", "c")
+		a, b := c.start("a"), c.start("b")
+		for id, n := range map[string]*raftstate.Node{"a": a, "b": b} {
+			want := fmt.Sprintf("cannot reach node c at %s", c.address("c"))
+			eventually(t, "node "+id+" to say for whom it waits", func() bool {
+				err := n.Ready()
+				return err != nil && strings.Contains(err.Error(), want)
+			})
+		}
+		c.start("c")
+		c.awaitVoters("a", "b", "c")
+	})
 }
 
 func TestFilesThatDifferFormNoCluster(t *testing.T) {
-	t.Parallel()
-	c := newCluster(t, "a", "b", "c")
-	ended := make(chan error, 3)
-	for _, id := range []string{"a", "c", "b"} {
-		if id == "b" {
-			c.peers[0], c.peers[1] = c.peers[1], c.peers[0]
-		}
-		n, done, _ := c.launch(id)
-		go func() { ended <- <-done }()
-		defer func() {
-			if role := n.Status().Role; role == "leader" {
-				t.Errorf("node %s leads", id)
+	simulate(t, func(t *testing.T) {
+		c := newCluster(t, "a", "b", "c")
+		ended := make(chan error, 3)
+		for _, id := range []string{"a", "c", "b"} {
+			if id == "b" {
+				c.peers[0], c.peers[1] = c.peers[1], c.peers[0]
 			}
-		}()
-	}
-	if err := receive(t, ended); kafkasync.ClassOf(err) != kafkasync.Stop || !strings.Contains(err.Error(), "list different nodes") {
-		t.Errorf("got %v, want the files to be named", err)
-	}
+			n, done, _ := c.launch(id)
+			go func() { ended <- <-done }()
+			defer func() {
+				if role := n.Status().Role; role == "leader" {
+					t.Errorf("node %s leads", id)
+				}
+			}()
+		}
+		if err := receive(t, ended); kafkasync.ClassOf(err) != kafkasync.Stop || !strings.Contains(err.Error(), "list different nodes") {
+			t.Errorf("got %v, want the files to be named", err)
+		}
+	})
 }
 
 // formAlone starts the node a, which forms a cluster with b and c. It sees that they are empty, and then they cannot store
@@ -95,37 +96,38 @@ func (c *cluster) formAlone() *raftstate.Node {
 }
 
 func TestNoLeaseIsGrantedWhileTheFirstNodeVotesAlone(t *testing.T) {
-	t.Parallel()
-	c := newCluster(t, "a", "b", "c")
-	a := c.formAlone()
-	eventually(t, "the first node to lead", func() bool { return a.Status().Role == "leader" })
-	held := make(chan error, 1)
-	go func() {
-		held <- a.Hold(t.Context(), "shop", func(context.Context, *raftstate.Lease) error { return errors.New("granted") })
-	}()
-	eventually(t, "the lease to be asked for, and the members to be counted", func() bool { return a.Barrier(t.Context()) == nil })
-	c.stop("a")
-	if err := receive(t, held); !errors.Is(err, raftstate.ErrStopped) {
-		t.Errorf("got %v, want ErrStopped", err)
-	}
-	// The folders of b and c are empty, so they have acknowledged nothing. They come back as new incarnations.
-	c.start("a")
-	c.start("b")
-	c.start("c")
-	c.awaitVoters("a", "b", "c")
-	receive(t, c.compete("shop"))
+	simulate(t, func(t *testing.T) {
+		c := newCluster(t, "a", "b", "c")
+		a := c.formAlone()
+		eventually(t, "the first node to lead", func() bool { return a.Status().Role == "leader" })
+		held := make(chan error, 1)
+		go func() {
+			held <- a.Hold(t.Context(), "shop", func(context.Context, *raftstate.Lease) error { return errors.New("granted") })
+		}()
+		eventually(t, "the lease to be asked for, and the members to be counted", func() bool { return a.Barrier(t.Context()) == nil })
+		c.stop("a")
+		if err := receive(t, held); !errors.Is(err, raftstate.ErrStopped) {
+			t.Errorf("got %v, want ErrStopped", err)
+		}
+		// The folders of b and c are empty, so they have acknowledged nothing. They come back as new incarnations.
+		c.start("a")
+		c.start("b")
+		c.start("c")
+		c.awaitVoters("a", "b", "c")
+		receive(t, c.compete("shop"))
+	})
 }
 
 func TestANodeThatIsFrozenBeforeItVotesKeepsNoOtherFromVoting(t *testing.T) {
-	t.Parallel()
-	c := newCluster(t, "a", "b", "c")
-	c.formAlone()
-	// The kernel goes on accepting the connections of a frozen process.
-	frozen, err := new(net.ListenConfig).Listen(t.Context(), "tcp", c.address("b"))
-	if err != nil {
-		t.Fatal(err)
-	}
-	defer frozen.Close()
-	c.start("c")
-	receive(t, c.compete("shop")) // needs two voters
+	simulate(t, func(t *testing.T) {
+		c := newCluster(t, "a", "b", "c")
+		c.formAlone()
+		frozen, err := c.net.Listen(t.Context(), c.address("b")) // accepts no connection
+		if err != nil {
+			t.Fatal(err)
+		}
+		defer frozen.Close()
+		c.start("c")
+		receive(t, c.compete("shop")) // needs two voters
+	})
 }

@@ -2,18 +2,22 @@ package raftstate_test
 
 import (
 	"context"
-	"crypto/rand"
 	"errors"
 	"fmt"
 	"maps"
 	"net"
 	"sync"
+
+	"github.com/kafkasync/kafkasync/internal/simnet"
 )
 
-// network is real TCP between the nodes of a test, of which any direction can be cut. A connection that
+// network is a simulated network between the nodes of a test, of which any direction can be cut. A connection that
 // is cut is closed, and no other is made.
 type network struct {
+	simnet.Network
+
 	mu      sync.Mutex
+	hosts   int
 	nodes   map[string]string // by address
 	blocked map[way]bool
 	open    map[net.Conn]way
@@ -26,13 +30,12 @@ func newNetwork() *network {
 	return &network{nodes: map[string]string{}, blocked: map[way]bool{}, open: map[net.Conn]way{}}
 }
 
-// join gives a node an address that no other test and no connection uses.
+// join gives a node a new address.
 func (n *network) join(id string) (address string) {
-	var b [3]byte
-	rand.Read(b[:])
-	address = fmt.Sprintf("127.%d.%d.%d:7400", 1+b[0]%254, b[1], 1+b[2]%254)
 	n.mu.Lock()
 	defer n.mu.Unlock()
+	n.hosts++
+	address = fmt.Sprintf("127.0.0.%d:7400", n.hosts)
 	n.nodes[address] = id
 	return address
 }
@@ -55,7 +58,7 @@ func (n *network) dialer(from string) func(context.Context, string) (net.Conn, e
 		if cut {
 			return nil, errors.New("the network is cut")
 		}
-		conn, err := (&net.Dialer{}).DialContext(ctx, "tcp", address)
+		conn, err := n.Dialer("")(ctx, address)
 		if err != nil {
 			return nil, err
 		}

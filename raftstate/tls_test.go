@@ -15,6 +15,7 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/kafkasync/kafkasync/raftstate"
@@ -85,50 +86,54 @@ func (a *authority) node(id, address string) *raftstate.TLS {
 }
 
 func TestNodesProveToOneAnotherWhoTheyAre(t *testing.T) {
-	t.Parallel()
-	c := newCluster(t, "a", "b", "c")
-	ours, other := newAuthority(t), newAuthority(t)
-	c.adjust = func(cfg *raftstate.Config) { cfg.TLS = ours.node(cfg.ID, cfg.Address) }
-	a := c.start("a")
-	c.start("b")
-	c.adjust = func(cfg *raftstate.Config) { // trusts the authority of the other nodes, but has a certificate of another authority
-		cfg.TLS = other.node(cfg.ID, cfg.Address)
-		cfg.TLS.CA = filepath.Join(ours.dir, "ca.pem")
-	}
-	_, ended, stop := c.launch("c")
-	for _, caller := range []*tls.Config{
-		{MinVersion: tls.VersionTLS12, InsecureSkipVerify: true},
-		{MaxVersion: tls.VersionTLS11, InsecureSkipVerify: true},
-	} {
-		conn, err := (&tls.Dialer{Config: caller}).DialContext(t.Context(), "tcp", c.address("a"))
-		if err == nil { // TLS 1.3 tells a client of its missing certificate later
-			_, err = conn.Read(make([]byte, 1))
+	simulate(t, func(t *testing.T) {
+		c := newCluster(t, "a", "b", "c")
+		ours, other := newAuthority(t), newAuthority(t)
+		c.adjust = func(cfg *raftstate.Config) { cfg.TLS = ours.node(cfg.ID, cfg.Address) }
+		a := c.start("a")
+		c.start("b")
+		c.adjust = func(cfg *raftstate.Config) { // trusts the authority of the other nodes, but has a certificate of another authority
+			cfg.TLS = other.node(cfg.ID, cfg.Address)
+			cfg.TLS.CA = filepath.Join(ours.dir, "ca.pem")
+		}
+		_, ended, stop := c.launch("c")
+		synctest.Wait() // until the nodes listen
+		for _, caller := range []*tls.Config{
+			{MinVersion: tls.VersionTLS12, InsecureSkipVerify: true},
+			{MaxVersion: tls.VersionTLS11, InsecureSkipVerify: true},
+		} {
+			raw, err := c.net.Dialer("")(t.Context(), c.address("a"))
+			if err != nil {
+				t.Fatal(err)
+			}
+			conn := tls.Client(raw, caller)
+			_, err = conn.Read(make([]byte, 1)) // with TLS 1.3, a client learns of its missing certificate only after the handshake
 			conn.Close()
+			if err == nil {
+				t.Error("got no error without a certificate")
+			}
 		}
-		if err == nil {
-			t.Error("got no error without a certificate")
+		eventually(t, "the first to wait for the third, and to say why", func() bool {
+			err := a.Ready()
+			return err != nil && a.Status().Role == "starting" && strings.Contains(err.Error(), "certificate signed by unknown authority")
+		})
+		stop()
+		if err := receive(t, ended); err != nil {
+			t.Error(err)
 		}
-	}
-	eventually(t, "the first to wait for the third, and to say why", func() bool {
-		err := a.Ready()
-		return err != nil && a.Status().Role == "starting" && strings.Contains(err.Error(), "certificate signed by unknown authority")
-	})
-	stop()
-	if err := receive(t, ended); err != nil {
-		t.Error(err)
-	}
-	delete(c.nodes, "c")
+		delete(c.nodes, "c")
 
-	c.adjust = func(cfg *raftstate.Config) { cfg.TLS = ours.node(cfg.ID, cfg.Address) }
-	c.start("c")
-	c.awaitVoters("a", "b", "c")
-	receive(t, c.compete("shop"))
+		c.adjust = func(cfg *raftstate.Config) { cfg.TLS = ours.node(cfg.ID, cfg.Address) }
+		c.start("c")
+		c.awaitVoters("a", "b", "c")
+		receive(t, c.compete("shop"))
 
-	c.stop("c")
-	c.adjust = nil
-	plain := c.start("c")
-	eventually(t, "a node without TLS to say what separates it from the others", func() bool {
-		err := plain.Ready()
-		return errors.Is(err, raftstate.ErrNoLeader) && errors.Is(err, raftstate.ErrHungUp)
+		c.stop("c")
+		c.adjust = nil
+		plain := c.start("c")
+		eventually(t, "a node without TLS to say what separates it from the others", func() bool {
+			err := plain.Ready()
+			return errors.Is(err, raftstate.ErrNoLeader) && errors.Is(err, raftstate.ErrHungUp)
+		})
 	})
 }
