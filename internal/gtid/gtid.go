@@ -62,7 +62,7 @@ func parseNumber(text string) (int64, error) {
 	}
 	n, err := strconv.ParseInt(text, 10, 64)
 	if err != nil || n < 1 || n > maxNumber {
-		return 0, fmt.Errorf("transaction number %s is out of range: want 1 to %d", text, int64(maxNumber))
+		return 0, fmt.Errorf("transaction number %s is out of range: expected 1 to %d", text, int64(maxNumber))
 	}
 	return n, nil
 }

@@ -28,7 +28,7 @@ func (id MariaID) compare(other MariaID) int {
 func parseMariaID(text string) (id MariaID, err error) {
 	fields := strings.Split(text, "-")
 	if len(fields) != 3 {
-		return id, fmt.Errorf("%q is not a GTID, want domain-server-sequence", text)
+		return id, fmt.Errorf("%q is not a MariaDB GTID: expected domain-server-sequence, such as 0-1-100", text)
 	}
 	var n [3]uint64
 	for i, bits := range []int{32, 32, 64} {
@@ -77,11 +77,11 @@ func ParseMariaPosition(text string) (MariaPosition, error) {
 	var p MariaPosition
 	ids, err := parseMariaIDs(text)
 	if err != nil {
-		return p, fmt.Errorf("GTID position: %w", err)
+		return p, fmt.Errorf("invalid GTID position: %w", err)
 	}
 	for _, id := range ids {
 		if other, twice := p.newest[id.Domain]; twice {
-			return MariaPosition{}, fmt.Errorf("GTID position: %s and %s have the same domain, but only one GTID per domain is allowed", other, id)
+			return MariaPosition{}, fmt.Errorf("invalid GTID position: %s and %s have the same domain, but only one GTID per domain is allowed", other, id)
 		}
 		p.Add(id)
 	}
@@ -153,7 +153,7 @@ func ParseMariaHistory(text string) (MariaHistory, error) {
 	h := MariaHistory{map[origin]uint64{}}
 	ids, err := parseMariaIDs(text)
 	if err != nil {
-		return h, fmt.Errorf("GTID history: %w", err)
+		return h, fmt.Errorf("invalid gtid_binlog_state: %w", err)
 	}
 	for _, id := range ids {
 		h.newest[origin{id.Domain, id.Server}] = id.Sequence

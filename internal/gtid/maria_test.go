@@ -28,10 +28,10 @@ func TestMariaPositionsAreWrittenInOneWay(t *testing.T) {
 
 func TestWhatIsNoMariaPositionIsRefused(t *testing.T) {
 	for text, want := range map[string]string{
-		"0-1":                      "want domain-server-sequence",
-		"0-1-2-3":                  "want domain-server-sequence",
-		"0-1-2,":                   "want domain-server-sequence",
-		a + ":1":                   "want domain-server-sequence",
+		"0-1":                      "expected domain-server-sequence",
+		"0-1-2-3":                  "expected domain-server-sequence",
+		"0-1-2,":                   "expected domain-server-sequence",
+		a + ":1":                   "expected domain-server-sequence",
 		"0-1-x":                    "is not an unsigned",
 		"+0-1-2":                   "is not an unsigned",
 		"0--2":                     "is not an unsigned",

@@ -40,10 +40,10 @@ func ParseSet(text string) (Set, error) {
 		fields := strings.Split(part, ":")
 		source, err := ParseUUID(strings.TrimSpace(fields[0]))
 		if err != nil {
-			return Set{}, fmt.Errorf("GTID set: %w (a GTID set looks like uuid:1-5)", err)
+			return Set{}, fmt.Errorf("invalid GTID set: %w (a GTID set looks like uuid:1-5)", err)
 		}
 		if err := s.addFields(source, fields[1:]); err != nil {
-			return Set{}, fmt.Errorf("GTID set: server %s: %w", source, err)
+			return Set{}, fmt.Errorf("invalid GTID set for server %s: %w", source, err)
 		}
 	}
 	return s, nil

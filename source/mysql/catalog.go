@@ -254,7 +254,7 @@ func (q *questions) sideEffect(ctx context.Context, table string, temporary bool
 		WHERE UNIQUE_CONSTRAINT_SCHEMA = %s AND REFERENCED_TABLE_NAME = %s AND (DELETE_RULE NOT IN ('RESTRICT', 'NO ACTION') OR UPDATE_RULE NOT IN ('RESTRICT', 'NO ACTION'))`, in, is))
 	for _, link := range links {
 		if child := source.FullName(link[0], link[1]); q.source.selector.Captures(child) {
-			return "a foreign key cascades to " + child + " from " + table, nil
+			return "a foreign key cascades changes from " + table + " to " + child, nil
 		}
 	}
 	return "", err

@@ -32,8 +32,8 @@ func (c *checkup) connect(ctx context.Context) bool {
 	}
 	if c.conn == nil {
 		if !c.Reported("M19", "M02", "M01") {
-			c.Errorf("M11", "the pipeline waits for a writable server", "wait for the failover, or add the primary to source."+c.cfg.Flavour+".url; to read "+
-				"from a replica, list only that replica",
+			c.Errorf("M11", "the pipeline waits for a writable server", "wait for the failover to finish, or add the primary to source."+
+				c.cfg.Flavour+".url; to read from a replica, list only that replica",
 				"no server in the URL accepts writes")
 		}
 		return false

@@ -98,18 +98,18 @@ func TestAFixSaysWhatCanBeDoneAtTheProvider(t *testing.T) {
 		variables   variables
 		want        string
 	}{
-		{"M06", "8.4.3", variables{"binlog_row_metadata": "MINIMAL"}, "SET PERSIST binlog_row_metadata = 'FULL'; -- on a hosted server: docs/hosted.md"},
+		{"M06", "8.4.3", variables{"binlog_row_metadata": "MINIMAL"}, "SET PERSIST binlog_row_metadata = 'FULL'; -- for a hosted server, see docs/hosted.md"},
 		{"R02", "11.4.5-MariaDB", variables{"binlog_row_metadata": "NO_LOG"}, "SET GLOBAL binlog_row_metadata = 'FULL'; -- also set this in the " +
-			"server's option file, so that it survives a restart; on a hosted server: docs/hosted.md"},
-		{"M06", "8.4.3", variables{"binlog_row_metadata": "MINIMAL", "datadir": folder}, "in the DB parameter group of RDS: binlog_row_metadata=FULL"},
-		{"M06", "8.0.39", variables{"binlog_row_metadata": "MINIMAL", "datadir": folder, "aurora_version": "3.08.0"}, "in the DB cluster parameter group of Aurora: binlog_row_metadata=FULL"},
-		{"M06", "8.0.37-google", variables{"binlog_row_metadata": "MINIMAL"}, "in the database flags of Cloud SQL: binlog_row_metadata=FULL"},
-		{"M06", "8.0.21", variables{"binlog_row_metadata": "MINIMAL", "azure_server_name": "shop"}, "in the server parameters in Azure's portal: binlog_row_metadata=FULL"},
-		{"M08", "8.4.3", variables{"gtid_mode": "OFF", "datadir": folder}, "in the DB parameter group of RDS: enforce_gtid_consistency=ON, gtid-mode=OFF_PERMISSIVE, gtid-mode=ON_PERMISSIVE, gtid-mode=ON; raise gtid_mode one step at a time"},
+			"server's option file, so that it survives a restart; for a hosted server, see docs/hosted.md"},
+		{"M06", "8.4.3", variables{"binlog_row_metadata": "MINIMAL", "datadir": folder}, "in the DB parameter group of RDS, set binlog_row_metadata=FULL"},
+		{"M06", "8.0.39", variables{"binlog_row_metadata": "MINIMAL", "datadir": folder, "aurora_version": "3.08.0"}, "in the DB cluster parameter group of Aurora, set binlog_row_metadata=FULL"},
+		{"M06", "8.0.37-google", variables{"binlog_row_metadata": "MINIMAL"}, "in the database flags of Cloud SQL, set binlog_row_metadata=FULL"},
+		{"M06", "8.0.21", variables{"binlog_row_metadata": "MINIMAL", "azure_server_name": "shop"}, "in the server parameters of the Azure portal, set binlog_row_metadata=FULL"},
+		{"M08", "8.4.3", variables{"gtid_mode": "OFF", "datadir": folder}, "in the DB parameter group of RDS, set enforce_gtid_consistency=ON, gtid-mode=OFF_PERMISSIVE, gtid-mode=ON_PERMISSIVE, gtid-mode=ON; raise gtid_mode one step at a time"},
 		{"M03", "8.4.3", variables{"log_bin": "OFF"}, "add log_bin=binlog and server_id=1 to the server's option file, under [mysqld], and " +
-			"restart the server (on a hosted server: docs/hosted.md)"},
+			"restart the server (for a hosted server, see docs/hosted.md)"},
 		{"M03", "8.4.3", variables{"log_bin": "OFF", "datadir": folder}, "enable automated backups on RDS"},
-		{"M03", "8.0.39", variables{"log_bin": "OFF", "datadir": folder, "aurora_version": "3.08.0"}, "in the DB cluster parameter group of Aurora: binlog_format=ROW, then restart"},
+		{"M03", "8.0.39", variables{"log_bin": "OFF", "datadir": folder, "aurora_version": "3.08.0"}, "in the DB cluster parameter group of Aurora, set binlog_format=ROW, then restart"},
 		{"M03", "8.0.37", variables{"log_bin": "OFF", "cloudsql_iam_authentication": "OFF"}, "enable point-in-time recovery"},
 		{"M35", "12.3.2-MariaDB", variables{"binlog_storage_engine": "innodb", "innodb_flush_log_at_trx_commit": "2"}, "SET GLOBAL innodb_flush_log_at_trx_commit = 1;"},
 		{"M33", "12.3.2-MariaDB", variables{"binlog_storage_engine": "innodb"}, "remove binlog_storage_engine from"},
@@ -143,7 +143,7 @@ func TestALogThatIsKeptLessLongThanItsVariableSaysIsFound(t *testing.T) {
 		{"M13", "8.0.35", 49 * time.Hour, variables{seconds: "172800"}, warns, "only 48h0m0s", seconds},
 		{"M13", "8.0.35-27", 0, variables{"binlog_space_limit": "1073741824"}, ok, "only 1024 MiB", "binlog_space_limit = 0"},
 		{"M13", "11.4.5-MariaDB", time.Hour, variables{"binlog_space_limit": "1073741824"}, warns, "only 1024 MiB of binlog, which covers the last 1h0m0s", "binlog_space_limit = 0"},
-		{"M36", "11.4.5-MariaDB", 0, variables{"slave_connections_needed_for_purge": "1"}, ok, "deletes no binlog", "slave_connections_needed_for_purge = 0"},
+		{"M36", "11.4.5-MariaDB", 0, variables{"slave_connections_needed_for_purge": "1"}, ok, "does not purge binlog files", "slave_connections_needed_for_purge = 0"},
 		{"M14", "8.0.39", 0, variables{"aurora_version": "3.08.0"}, fails, "Aurora may delete", "rds_set_configuration"},
 	} {
 		got := found(tt.id, tt.version, tt.purgedAt, tt.variables)
@@ -155,7 +155,7 @@ func TestALogThatIsKeptLessLongThanItsVariableSaysIsFound(t *testing.T) {
 
 func TestAPausedPipelineRisksTheDiskOfAServerThatDoesNotPurge(t *testing.T) {
 	f := facts{variables: map[string]string{"binlog_space_limit": "5242880", "slave_connections_needed_for_purge": "1"}}
-	for _, want := range []string{"older than 10 days or more than 5 MiB behind the end of the binlog", "the server's disk space"} {
+	for _, want := range []string{"older than 10 days or more than 5 MiB behind the end of the binlog", "The server's disk may also fill up"} {
 		if got := f.atRisk(240 * time.Hour); !strings.Contains(got, want) {
 			t.Errorf("got %q, want %q in it", got, want)
 		}

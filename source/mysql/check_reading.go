@@ -108,13 +108,15 @@ func (c *checkup) checkFilters(ctx context.Context, from server) {
 // pipeline would go on.
 func (c *checkup) checkpoint(ctx context.Context, server *session, end place) place {
 	if c.opts.Checkpoint == nil {
-		c.Okf("M16", "the binlog was not compared with the checkpoint: the checkpoint is available only from a running node")
+		c.Okf("M16", "kafkasync did not check whether the pipeline can resume from its checkpoint: "+
+			"only a running node can report the checkpoint")
 		return end
 	}
 	position, err := c.opts.Checkpoint(ctx)
 	switch {
 	case err != nil:
-		c.Okf("M16", "the binlog was not compared with the pipeline's checkpoint: %s", strings.Join(strings.Fields(err.Error()), " "))
+		c.Okf("M16", "kafkasync did not check whether the pipeline can resume from its checkpoint: %s",
+			strings.Join(strings.Fields(err.Error()), " "))
 		return end
 	case position == "":
 		c.Okf("M16", "the pipeline has no checkpoint yet")
@@ -201,8 +203,8 @@ func (c *checkup) checkConditions(ctx context.Context, r *reader, t *checkedTabl
 		if fault.Class == kafkasync.Stop {
 			fault.Fix = "correct the where condition in the touches setting of the table rule"
 		}
-		c.Warnf("M34", "the where condition under touches cannot select the related rows of "+t.full()+", so each change resends all "+
-			"rows of the table", fault.Fix, "%s: %v", fault.What, fault.Err)
+		c.Warnf("M34", "kafkasync cannot evaluate the where condition of the touches setting, so each change resends all rows of "+
+			t.full()+" instead of only the related rows", fault.Fix, "%s: %v", fault.What, fault.Err)
 	}
 }
 
@@ -218,8 +220,8 @@ func (c *checkup) checkTransactions(ctx context.Context) {
 	if used, err := counter(ctx, c.conn, "Com_xa_prepare"); err != nil {
 		c.failed("M31", err)
 	} else if used != "0" {
-		c.Warnf("M31", "an XA transaction's changes are held in memory and published at XA COMMIT; "+
-			"if the changes are too large, the affected tables are resent",
+		c.Warnf("M31", "kafkasync holds the changes of an XA transaction in memory until XA COMMIT. "+
+			"If the changes are too large, the affected tables are resent",
 			"keep XA transactions short; to list the prepared transactions, run XA RECOVER;",
 			"XA transactions are in use: %s were prepared since the server started", used)
 	}
@@ -228,7 +230,7 @@ func (c *checkup) checkTransactions(ctx context.Context) {
 
 // counter returns one of the server's counters.
 func counter(ctx context.Context, conn *client.Conn, name string) (string, error) {
-	rows, err := askTexts(ctx, conn, "asking for "+name, "SHOW GLOBAL STATUS LIKE '"+name+"'")
+	rows, err := askTexts(ctx, conn, "reading the status variable "+name, "SHOW GLOBAL STATUS LIKE '"+name+"'")
 	if err != nil || len(rows) == 0 {
 		return "0", err
 	}

@@ -73,8 +73,9 @@ func (c *checkup) checkApplied(f facts) {
 	n, err := strconv.Atoi(count)
 	order, _ := f.either("replica_preserve_commit_order", "slave_preserve_commit_order")
 	if order != "" && err == nil && n > 1 && !f.on(order) {
-		c.Hintf("M12", "transactions with no row in common may be published out of commit order; changes of the same row stay in order", f.set("run this between STOP REPLICA SQL_THREAD and START REPLICA SQL_THREAD", order+" = ON"),
-			"%s applies transactions in parallel (%s=%d) and commits them in any order", f.name(), workers, n)
+		c.Hintf("M12", "transactions that change different rows may be published out of commit order; changes to the same row stay in order",
+			f.set("run this between STOP REPLICA SQL_THREAD and START REPLICA SQL_THREAD", order+" = ON"),
+			"%s applies transactions in parallel (%s=%d) and does not preserve their commit order", f.name(), workers, n)
 	}
 	c.Okf("M12", "the server does not reorder replicated commits")
 }
@@ -113,15 +114,17 @@ func (c *checkup) checkSemiSync(f facts) {
 	const why = "after a failover, the new primary may lack changes that were already published, " +
 		"so consumers may keep values that the database no longer has"
 	if f.logInEngine() {
-		c.Hintf("M33", why, "remove binlog_storage_engine from the server's option file, and replicate semi-synchronously; see docs/mysql.md",
+		c.Hintf("M33", why, "remove binlog_storage_engine from the server's option file, "+
+			"and enable semi-synchronous replication; see docs/mysql.md",
 			"%s cannot wait for a replica before it commits, because its binlog is stored in InnoDB (binlog_storage_engine)", f.name())
 		return
 	}
 	if f.on(enabled) && !f.is(point, "AFTER_SYNC") {
-		c.Warnf("M33", why, f.set("", point+" = 'AFTER_SYNC'"), "%s commits before it waits for a replica: %s is %s", f.name(), point, waits)
+		c.Warnf("M33", why, f.set("", point+" = 'AFTER_SYNC'"),
+			"%s commits each transaction before a replica has acknowledged it: %s is %s", f.name(), point, waits)
 	}
 	if !f.on(enabled) && !f.standby {
-		c.Hintf("M33", why, "replicate semi-synchronously, with AFTER_SYNC as the wait point and a long timeout; see docs/mysql.md",
+		c.Hintf("M33", why, "enable semi-synchronous replication, with AFTER_SYNC as the wait point and a long timeout; see docs/mysql.md",
 			"%s does not wait for a replica before it commits", f.name())
 	}
 	c.Okf("M33", "a transaction commits only after a replica has received it")
@@ -147,7 +150,7 @@ func (c *checkup) checkReaders(ctx context.Context) {
 		fix += "; the " + findings.Counted(nodes, "node") + " use consecutive ids, starting at this number"
 	}
 	if ours(c.server.variables["server_id"]) {
-		c.Errorf("M10", why, fix, "the pipeline uses the server_id %s, which is the database server's own server_id",
+		c.Errorf("M10", why, fix, "the pipeline and the database server both use the server_id %s",
 			c.server.variables["server_id"])
 	}
 	_, readers := replicaStatements(c.mariaDB(), c.server)

@@ -18,11 +18,12 @@ func (c *checkup) checkLog(f facts) {
 	}
 	c.Okf("M03", "the server writes a binary log")
 	if format := f.variables["binlog_format"]; !f.is("binlog_format", "ROW", "") && format != "" {
-		c.Errorf("M04", "the binlog contains statements instead of rows, so each statement either causes the whole table to be resent "+
-			"or stops the pipeline",
-			f.set("open sessions keep the old value: reconnect the application", "binlog_format = 'ROW'"), "binlog_format of %s is %s", of, format)
+		c.Errorf("M04", "the binlog contains SQL statements instead of row changes. Each such statement either causes "+
+			"the whole table to be resent or stops the pipeline",
+			f.set("then reconnect all clients, because open sessions keep the old value", "binlog_format = 'ROW'"),
+			"binlog_format of %s is %s", of, format)
 	}
-	c.Okf("M04", "the binlog contains rows")
+	c.Okf("M04", "the binlog is in row format")
 	if image := f.variables["binlog_row_metadata"]; !f.is("binlog_row_metadata", "FULL") {
 		c.Warnf(c.flavoured("M06", "R02"), "the binlog omits column names and keys, so kafkasync uses the current schema. "+
 			"Changes that are still unread when an ALTER TABLE runs are recorded as a gap (missed changes)",
@@ -30,8 +31,8 @@ func (c *checkup) checkLog(f facts) {
 	}
 	c.Okf(c.flavoured("M06", "R02"), "the binlog includes column names")
 	if f.is("server_id", "0") {
-		c.Errorf("M09", "the server does not send its binlog to any reader", f.set("instead of 1, you can use any positive number that no other server uses",
-			"server_id = 1"), "server_id of %s is 0", of)
+		c.Errorf("M09", "a server with server_id 0 refuses to send its binlog",
+			f.set("instead of 1, you can use any positive number that no other server uses", "server_id = 1"), "server_id of %s is 0", of)
 	}
 	c.Okf("M09", "the server has a server_id")
 	flush := "sync_binlog"
@@ -77,8 +78,8 @@ func (c *checkup) checkPositions(f facts) {
 		c.Okf("M08", "every transaction has a GTID")
 		return
 	}
-	fix := f.fixGTIDs("raise gtid_mode one step at a time on all servers; if the pipeline has run before, it stops after this change, " +
-		"and must be resumed with kafkasync recover PIPELINE --new-slot")
+	fix := f.fixGTIDs("raise gtid_mode one step at a time on all servers. A pipeline that has already run stops after this change; " +
+		"resume it with kafkasync recover PIPELINE --new-slot")
 	if len(c.source.to.hosts) > 1 {
 		c.Errorf("M08", why, fix, "gtid_mode of %s is %s", f.name(), f.variables["gtid_mode"])
 		return

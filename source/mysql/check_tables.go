@@ -32,10 +32,10 @@ func (c *checkup) checkRules() {
 	case len(c.captured) > 0:
 		c.Okf("T01", "%s captured", findings.Counted(len(c.captured), "table"))
 	case len(c.tables) == 0:
-		c.Errorf("T01", "the pipeline waits for a matching table", c.grant(c.server.user), "no table is visible to user %s: "+
+		c.Errorf("T01", "nothing is published until a table matches a rule", c.grant(c.server.user), "no table is visible to user %s: "+
 			"either no table exists, or the user lacks the privilege SELECT", c.server.user)
 	case !c.Reported("T01", "M20"): // these have the same cause
-		c.Errorf("T01", "the pipeline waits for a matching table", "correct tables[].match in the config file, create the tables, "+
+		c.Errorf("T01", "nothing is published until a table matches a rule", "correct tables[].match in the config file, create the tables, "+
 			"or grant access to them: GRANT SELECT ON ... TO "+c.server.user,
 			"no rule matches any table that is visible to user %s", c.server.user)
 	}
@@ -67,7 +67,7 @@ func (c *checkup) checkTables() {
 			c.Warnf("M20", "a server restart empties the table, and the binlog records that only when the table is next used",
 				fmt.Sprintf("ALTER TABLE %s ENGINE = InnoDB;", t.quoted()), "%s is kept in memory (ENGINE=%s)", t.full(), t.engine)
 		case t.engine != "" && !c.transactional(t.engine):
-			c.Warnf("M20", "the engine is not transactional: partial changes of a failed statement remain, and are published",
+			c.Warnf("M20", "the engine is not transactional: if a statement fails partway, its changes are not rolled back, and are published",
 				fmt.Sprintf("ALTER TABLE %s ENGINE = InnoDB;", t.quoted()), "%s uses the engine %s", t.full(), t.engine)
 		}
 		if t.kind == "SYSTEM VERSIONED" {
@@ -79,8 +79,8 @@ func (c *checkup) checkTables() {
 				"so they produce no messages. Each such statement is recorded as a gap (missed changes)", "", "%s is partitioned", t.full())
 		}
 		if t.hidden && !c.server.is("binlog_row_metadata", "FULL") {
-			c.Warnf("M19", "the table is skipped unless the user has privileges on all of its columns, "+
-				"because the binlog does not name the columns",
+			c.Warnf("M19", "the binlog does not include column names, so kafkasync reads them from the table definition. "+
+				"The table is skipped unless the user has privileges on all of its columns",
 				grantTable(t.schema, t.name, c.server.user),
 				"user %s has only column-level privileges on %s", c.server.user, t.full())
 		}
@@ -88,7 +88,7 @@ func (c *checkup) checkTables() {
 	}
 	c.Okf("M20", "the tables are transactional")
 	c.Okf("T03", "the tables have the columns that the rules require")
-	c.Okf("M21", "the keys consist of whole columns (no prefixes), and are never NULL")
+	c.Okf("M21", "the key columns are NOT NULL, and no primary key uses a column prefix")
 	c.Okf("M22", "key values that the database treats as equal produce the same Kafka message key")
 	if c.mariaDB() {
 		c.Okf("R05", "the columns that the rules require can be read")
@@ -146,8 +146,9 @@ func (c *checkup) consequence(t *checkedTable, byFile bool) string {
 
 // keyFix returns the statement that gives a table a primary key.
 func keyFix(t *checkedTable) string {
-	return fmt.Sprintf("ALTER TABLE %s ADD COLUMN %s BIGINT UNSIGNED NOT NULL AUTO_INCREMENT PRIMARY KEY; -- rewrites the table; or, "+
-		"in the table's rule, set key: to columns that are NOT NULL and unique together, or set skip: true", t.quoted(), quoteName(newColumn(t.names())))
+	return fmt.Sprintf("ALTER TABLE %s ADD COLUMN %s BIGINT UNSIGNED NOT NULL AUTO_INCREMENT PRIMARY KEY; -- this rewrites the table. "+
+		"Alternatively, in the table's rule, set key: to columns that are NOT NULL and unique together, or set skip: true",
+		t.quoted(), quoteName(newColumn(t.names())))
 }
 
 // newColumn returns a name for a column that numbers the rows. The server ignores the case of the names that are there.
@@ -167,7 +168,7 @@ func (c *checkup) checkReadable(t *checkedTable, column *checkedColumn) {
 	if strings.Contains(column.columnType, "COMPRESSED") {
 		c.Errorf("R05", c.consequence(t, true), fmt.Sprintf("ALTER TABLE %s MODIFY %s %s; -- or remove the column from key: and payload: in the rule",
 			t.quoted(), quoteName(column.name), strings.TrimSpace(uncompressed(column.columnType))),
-			"column %q of %s is COMPRESSED, and the binlog stores it compressed", column.name, t.full())
+			"column %q of %s is COMPRESSED, so kafkasync cannot read its values from the binlog", column.name, t.full())
 	}
 }
 
@@ -189,7 +190,7 @@ func (c *checkup) checkKey(t *checkedTable, column *checkedColumn) {
 	}
 	if slices.Contains(t.prefixed, column.name) {
 		c.Hintf("M21", "the Kafka message key contains the whole column value, not just the prefix", "",
-			"the primary key of %s contains only a prefix of %q", t.full(), column.name)
+			"the primary key of %s contains only a prefix of column %q", t.full(), column.name)
 	}
 	if !findings.Publishes(c.sel, t.full()) { // no consumer sees its key
 		return
@@ -229,14 +230,14 @@ func (c *checkup) checkCascades() {
 	id := c.flavoured("M23", "R09")
 	logged := !c.mariaDB() && c.server.atLeast(loggedMajor, loggedMinor) && !c.server.on("innodb_native_foreign_keys")
 	if logged {
-		c.Okf(id, "the binlog contains the changes made by foreign keys")
+		c.Okf(id, "the binlog contains the changes made by cascading foreign keys")
 		return
 	}
-	instead := "or upgrade to MySQL 9.6 or later, which logs these changes"
+	instead := "Or upgrade to MySQL 9.6 or later, which logs cascaded changes"
 	if c.server.on("innodb_native_foreign_keys") {
-		instead = "or set innodb_native_foreign_keys=OFF in the server's option file, and restart the server"
+		instead = "Or set innodb_native_foreign_keys=OFF in the server's option file, and restart the server"
 	} else if c.mariaDB() {
-		instead = "no MariaDB version logs these changes"
+		instead = "Upgrading does not help: no MariaDB version logs cascaded changes"
 	}
 	refreshes, _ := c.sel.(interface {
 		Refresh(table string) time.Duration
@@ -244,18 +245,20 @@ func (c *checkup) checkCascades() {
 	for i := range c.captured {
 		t := &c.captured[i]
 		if refreshes != nil && len(t.cascades) > 0 && refreshes.Refresh(t.full()) > 0 {
-			c.Hintf(id, "consumers receive these changes only at the next periodic refresh, which is set in the table's rule", "", "a foreign key changes "+
-				"rows of %s, but the server does not write these changes to the binlog", t.full())
+			c.Hintf(id, "consumers receive these changes only when the refresh setting of the table's rule next resends all rows", "",
+				"a cascading foreign key changes rows of %s, but the server does not write these changes to the binlog", t.full())
 			continue
 		}
 		if t.hidden {
-			c.Hintf(id, "rows changed by a cascading foreign key produce no message", grantTable(t.schema, t.name, c.server.user),
+			c.Hintf(id, "if the table has a cascading foreign key, the cascaded changes produce no messages",
+				grantTable(t.schema, t.name, c.server.user),
 				"user %s lacks the privileges to list the foreign keys of %s", c.server.user, t.full())
 		}
 		for _, link := range t.cascades {
 			c.Warnf(id, "the server does not write cascaded changes to the binlog, so no message is ever sent for them",
-				fmt.Sprintf("ALTER TABLE %s DROP FOREIGN KEY %s; -- then add the foreign key again without %s, and change these rows in the "+
-					"application; or keep the foreign key and set refresh: 1d in the table's rule, which resends all rows once a day; %s",
+				fmt.Sprintf("ALTER TABLE %s DROP FOREIGN KEY %s; -- then add the foreign key again without %s, and have the application "+
+					"change the child rows. Or keep the foreign key and set refresh: 1d in the table's rule, "+
+					"which resends all rows once a day. %s",
 					t.quoted(), quoteName(link.name), link.rule, instead), "foreign key %s of %s (%s) changes rows when %s changes", link.name, t.full(), link.rule, link.parent)
 		}
 	}
@@ -304,8 +307,8 @@ func (c *checkup) checkImages() {
 				"so it either causes the whole table to be resent or stops the pipeline", full, "binlog_row_image "+
 				"is %s: the binlog does not contain key column %s of %s", image, strings.Join(lost, ", "), t.full())
 		case len(lacks) > 0:
-			c.Warnf("M05", "the payload lacks the column for deleted rows, and for updates that did not change it", full, "binlog_row_image is %s: the "+
-				"binlog does not always contain column %s of %s", image, strings.Join(lacks, ", "), t.full())
+			c.Warnf("M05", "the column is missing from the message payload of deletes, and of updates that do not change the column", full,
+				"binlog_row_image is %s: the binlog does not always contain column %s of %s", image, strings.Join(lacks, ", "), t.full())
 		}
 		ignored := slices.DeleteFunc(source.IgnoredColumns(c.sel, t.full(), t.primary), func(name string) bool { return t.column(name) == nil })
 		if len(ignored) > 0 && (strings.EqualFold(image, "MINIMAL") || strings.EqualFold(image, "NOBLOB")) {
@@ -332,8 +335,8 @@ func (c *checkup) checkCompared(t *checkedTable, lacks []string, fix string) []s
 	}
 	compared := slices.DeleteFunc(rules.Compared(t.full()), func(name string) bool { return !slices.Contains(lacks, name) })
 	if len(compared) > 0 {
-		c.Warnf("M05", "each update that writes the column resends the related rows listed under touches, even if the value is unchanged; "+
-			"the column may also be missing from the payload", fix,
+		c.Warnf("M05", "each update that writes the column resends the related rows (touches: in the rule), even if the value is unchanged. "+
+			"The column may also be missing from the payload", fix,
 			"binlog_row_image is %s: the binlog does not contain the old value of column %s of %s, "+
 				"which is listed under changed: in the table's rule", c.server.variables["binlog_row_image"], strings.Join(compared, ", "), t.full())
 	}

@@ -672,7 +672,7 @@ func TestHowLongRDSKeepsItsLogIsTold(t *testing.T) {
 		}
 	}
 	p.wantNoProblem(t)
-	guard("cannot read the retention period")
+	guard("The retention period is unknown")
 	all := p.check(t)
 	hint := slices.IndexFunc(all, func(f kafkasync.Finding) bool { return f.ID == "M14" })
 	if hint < 0 || !strings.Contains(all[hint].What, "lacks the privilege to check") {
@@ -680,7 +680,7 @@ func TestHowLongRDSKeepsItsLogIsTold(t *testing.T) {
 	}
 	p.do(t, statement(all[hint].Fix))
 	guard("after they were written")
-	p.provoke(t, problemCase{severity: fails, id: "M14", what: "deletes its binlog"})
+	p.provoke(t, problemCase{severity: fails, id: "M14", what: "deletes binlog files within minutes"})
 	guard("older than 7 days")
 	p.provoke(t, problemCase{severity: warns, id: "M14", what: "only 12 hours", cause: "CALL mysql.rds_set_configuration('binlog retention hours', 12)"})
 }
@@ -739,7 +739,7 @@ func TestWhetherAServerWaitsForAReplicaIsTold(t *testing.T) {
 		told("does not wait for a replica")
 		p.do(t, "SET GLOBAL "+prefix+"_wait_point = AFTER_COMMIT; SET GLOBAL "+prefix+"_enabled = ON")
 		defer p.do(t, "SET GLOBAL "+prefix+"_enabled = OFF") // before a commit waits for a replica
-		p.do(t, statement(p.wantProblem(t, warns, "M33", "commits before it waits").Fix))
+		p.do(t, statement(p.wantProblem(t, warns, "M33", "commits each transaction before a replica has acknowledged it").Fix))
 		told("only after a replica has received it")
 	}, start)
 }
@@ -756,7 +756,7 @@ func TestAServerIDThatIsTakenIsTold(t *testing.T) {
 			t.Fatal(err)
 		}
 		p.cfg.ServerID, p.options.Nodes = id-2, 3
-		p.wantProblem(t, fails, "M10", "the database server's own server_id")
+		p.wantProblem(t, fails, "M10", "the database server both use the server_id")
 		p.options.Nodes = 2
 		p.wantNoProblem(t)
 

@@ -51,7 +51,7 @@ func (c Config) address() (*address, error) {
 	}
 	to, err := parseURL(c.URL)
 	if err != nil {
-		return nil, c.fault("url cannot be used: "+err.Error(), "correct the URL, as in mysql://cdc@db1:3306,db2:3306/?tls=verify-full")
+		return nil, c.fault("url cannot be used: "+err.Error(), "correct the URL; example: mysql://cdc@db1:3306,db2:3306/?tls=verify-full")
 	}
 	if c.Password != "" {
 		to.password = c.Password
@@ -122,7 +122,7 @@ func parseURL(text string) (*address, error) {
 	}
 	authority, tail := rest[:end], rest[end:]
 	if strings.ContainsRune(tail, '#') {
-		return nil, errors.New("the URL contains a #")
+		return nil, errors.New("the URL contains a # character, which must be written as %23")
 	}
 	var to address
 	at := strings.LastIndexByte(authority, '@')
@@ -189,7 +189,7 @@ func readQuery(query string) (map[string]string, error) {
 	settings := make(map[string]string, len(values))
 	for name, all := range values {
 		if !slices.Contains(known, name) {
-			return nil, fmt.Errorf("the URL has the unknown setting %q; the valid settings are %s", name, strings.Join(known, ", "))
+			return nil, fmt.Errorf("the URL has the unknown parameter %q; the valid parameters are %s", name, strings.Join(known, ", "))
 		}
 		if len(all) != 1 || all[0] == "" {
 			return nil, fmt.Errorf("the URL parameter %s must have exactly one value", name)

@@ -103,7 +103,8 @@ func (s *Source) try(ctx context.Context, host string) (*session, error) {
 		c.close()
 		return nil, &kafkasync.Fault{
 			Class: kafkasync.Wait, What: "no server in the URL accepts writes",
-			Fix:         fmt.Sprintf("wait for the failover, or add the primary to source.%s.url; to read from a replica, list only that replica", s.cfg.Flavour),
+			Fix: fmt.Sprintf("wait for the failover to finish, or add the primary to source.%s.url; "+
+				"to read from a replica, list only that replica", s.cfg.Flavour),
 			Unreachable: true, // none of the servers that answer is the primary
 		}
 	}

@@ -25,7 +25,7 @@ func (s *Source) continues(ctx context.Context, c *session, at place) error {
 		if !c.server.gtid {
 			return &kafkasync.Fault{
 				Class: kafkasync.Stop, What: fmt.Sprintf("the stored position contains GTIDs, but gtid_mode is not ON on the server at %s", c.server.host),
-				Risk: "transactions without a GTID, because a GTID position cannot track them", Fix: fixGTIDs + " or " + fixAnew,
+				Risk: "transactions without a GTID, because a GTID position cannot track them", Fix: fixGTIDs + " or run " + fixAnew,
 			}
 		}
 		return continuesMySQL(ctx, c, at)
@@ -53,12 +53,12 @@ func continuesMySQL(ctx context.Context, c *session, from place) error {
 	case lacks.Empty():
 	case lacks.Names(c.server.uuid), from.readOn == c.server.uuid && !at.Meets(executed):
 		// No other server brings it back what it wrote itself, and it gives these numbers to new transactions; or its log was reset.
-		return ownLoss(lostFault(errors.New(lacks.String())))
+		return ownLoss(lostFault(errors.New("missing GTIDs: " + lacks.String())))
 	case !at.Meets(executed):
 		return otherServerFault(c.server.host, "the server has none of the transactions that the pipeline has read")
 	default:
 		from.set = at.Minus(lacks)
-		return &behindError{lostFault(errors.New(lacks.String())), c.server.host, uint64(lacks.Count()), from}
+		return &behindError{lostFault(errors.New("missing GTIDs: " + lacks.String())), c.server.host, uint64(lacks.Count()), from}
 	}
 	gone := purged.Minus(at)
 	if gone.Empty() {
@@ -67,7 +67,7 @@ func continuesMySQL(ctx context.Context, c *session, from place) error {
 	if never, err := c.neverLogged(ctx, from, gone); err != nil || never {
 		return err
 	}
-	return source.Lost(purgedFault(errors.New(gone.String())))
+	return source.Lost(purgedFault(errors.New("missing GTIDs: " + gone.String())))
 }
 
 // continuesMariaDB cannot see whether the log is purged: the server reports that only when it is asked for its log.
@@ -88,7 +88,7 @@ func continuesMariaDB(ctx context.Context, c *session, from place) error {
 		foreign = foreign && !history.Knows(id)
 		missing += replicated.Missing(id) // what applications write on this server brings it no closer
 	}
-	fault := lostFault(errors.New(strings.Join(texts, ",")))
+	fault := lostFault(errors.New("missing GTIDs: " + strings.Join(texts, ",")))
 	switch {
 	case from.readOn == c.server.uuid && !slices.ContainsFunc(lacks, func(id gtid.MariaID) bool { return history.HasDomain(id.Domain) }):
 		return &lostError{source.Lost(fault), true} // it has deleted the domains, or reset its log
@@ -119,7 +119,8 @@ func appliedFault(host, setting string) *kafkasync.Fault {
 		Class: kafkasync.Stop, What: fmt.Sprintf("the server at %s applied transactions without writing them to its binlog, "+
 			"so the pipeline cannot read them: %s is OFF", host, setting),
 		Risk: "the changes made by the transactions that are missing from the binlog",
-		Fix:  "point the URL at a server that has these transactions in its binlog; or " + inFile(setting+"=ON") + ", and then " + fixAnew,
+		Fix: "point the source URL at a server that has these transactions in its binlog; or " + inFile(setting+"=ON") +
+			", and then run " + fixAnew,
 	}
 }
 
@@ -174,7 +175,7 @@ func (s *Source) continuesFile(ctx context.Context, c *session, at offset) error
 	if slices.ContainsFunc(files, func(f logFile) bool { return f.name == at.file }) {
 		return nil
 	}
-	return source.Lost(purgedFault(errors.New(at.file)))
+	return source.Lost(purgedFault(errors.New("missing file: " + at.file)))
 }
 
 // wrote reports whether a position names transactions that the server itself has written. For a place in a file, continuesFile has
@@ -194,7 +195,7 @@ func (o offset) cutOff(files []logFile) string {
 			continue
 		}
 		if f.size < uint64(o.at) {
-			return fmt.Sprintf("%s ends at %d", f.name, f.size)
+			return fmt.Sprintf("the binlog file %s ends at offset %d, before the pipeline's position", f.name, f.size)
 		}
 		return ""
 	}

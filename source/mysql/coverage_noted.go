@@ -100,7 +100,7 @@ func (c *coverage) skip(ctx context.Context, at place, why error, tables ...stri
 		return err
 	case refused != "":
 		_, fault := kafkasync.FaultOf(why)
-		fault.Fix = "allow the user to read " + refused + ", so that a backfill can resend the table; or " + fault.Fix
+		fault.Fix = "grant the database user SELECT on " + refused + ", so that a backfill can resend the table; or " + fault.Fix
 		return &fault
 	}
 	for _, table := range unseen {

@@ -42,7 +42,7 @@ func (c *documentConn) Overrides(ctx context.Context) ([]documents.Override, err
 	row := rows[0]
 	all := []documents.Override{{
 		Name: "sql_mode", Value: row[0], Default: row[1],
-		Fix: "write the query so that it does not depend on sql_mode, or on zero and invalid dates",
+		Fix: "rewrite the query so that its result does not depend on sql_mode, for example on how zero or invalid dates are handled",
 	}}
 	if row[4] != "1" {
 		all = append(all, documents.Override{

@@ -266,7 +266,7 @@ func (l *logConn) fault() error {
 	}
 	return &kafkasync.Fault{
 		Class: kafkasync.Wait, What: "the server has sent nothing for " + silent.Round(time.Second).String(), Unreachable: true,
-		Fix: "check the network between this machine and the server; in a cluster, a node that can reach the server takes over",
+		Fix: "check the network between this machine and the server; in a kafkasync cluster, a node that can reach the server takes over",
 	}
 }
 

@@ -58,7 +58,7 @@ func faultOf(err error) (*kafkasync.Fault, error) {
 	case errors.As(err, &answer):
 		return answerFault(answer), answer
 	case errors.Is(err, mysql.ErrBadConn):
-		return &kafkasync.Fault{What: "the server, or something on the network path, has closed the connection"}, err
+		return &kafkasync.Fault{What: "the server, or a proxy or firewall in between, has closed the connection"}, err
 	}
 	return nil, err
 }
@@ -81,7 +81,7 @@ func answerFault(answer *mysql.MyError) *kafkasync.Fault {
 	case mysql.ER_QUERY_INTERRUPTED, erConnectionKilled:
 		return &kafkasync.Fault{What: "an administrator, or another reader with the pipeline's server_id, has killed the connection"}
 	case mysql.ER_CON_COUNT_ERROR, mysql.ER_TOO_MANY_USER_CONNECTIONS:
-		return faults.Wait("the server has no free connection", "close unused connections, or raise max_connections")
+		return faults.Wait("the server has reached its connection limit", "close unused connections, or raise max_connections")
 	}
 	return nil
 }
@@ -110,7 +110,7 @@ func logFault(text string) (fault *kafkasync.Fault, lost bool) {
 		return lostFault(nil), true
 	case has("anonymous transaction"):
 		return stop("the binlog contains transactions without a GTID, which a GTID position cannot identify",
-			"the changes of these transactions", fixGTIDs+" then "+fixAnew), false
+			"the changes of these transactions", fixGTIDs+" then run "+fixAnew), false
 	case has("same server_uuid/server_id", "same server_uuid", "same server_id"):
 		return faults.Wait("another binlog reader uses the pipeline's server_id",
 			"if a kafkasync node was just replaced, no action is needed; otherwise set server_id to a number that no server or other binlog reader uses"), false
@@ -122,7 +122,7 @@ func logFault(text string) (fault *kafkasync.Fault, lost bool) {
 		return stop("the server cannot read its own binlog", "the changes in the damaged file", fixAnew), true
 	}
 	return stop("the server refuses to send its binlog",
-		"changes after the last checkpoint", "see the server's message; if the cause cannot be fixed, "+fixAnew), false
+		"changes after the last checkpoint", "fix the cause that the server's error message names; if that is not possible, run "+fixAnew), false
 }
 
 // purgedFault returns the fault for log that the server has no more. What is missing may grow while the pipeline waits, so it is no part of
@@ -141,7 +141,7 @@ func lostFault(missing error) *kafkasync.Fault {
 		Class: kafkasync.Stop, What: "the server lacks transactions that were published: the server was promoted before it received " +
 			"them, or was restored from a backup",
 		Risk: "consumers have changes that the database has lost, and the server's newer changes may not be published",
-		Fix:  "point the URL at a server that has these transactions; or " + fixAnew, Err: missing,
+		Fix:  "point the source URL at a server that has these transactions; or run " + fixAnew, Err: missing,
 	}
 }
 
@@ -150,7 +150,7 @@ func otherServerFault(host, why string) *kafkasync.Fault {
 	return &kafkasync.Fault{
 		Class: kafkasync.Stop, What: fmt.Sprintf("the server at %s is not the server whose binlog the pipeline was reading: %s", host, why),
 		Risk: "changes may be missed, because the last checkpoint is not a position in this server's binlog",
-		Fix:  "correct the URL; or, if this server replaces the previous one, " + fixAnew,
+		Fix:  "correct the source URL; or, if this server replaces the previous one, run " + fixAnew,
 	}
 }
 
@@ -182,10 +182,11 @@ func (s *Source) loginFault(err error) *kafkasync.Fault {
 					"-- also enable IAM authentication on the instance, allow rds-db:connect in the IAM policy, and check aws_iam_region")
 		}
 		return faults.Wait(fmt.Sprintf("the server rejects user %s or the password", s.to.user),
-			fmt.Sprintf("set source.%s.password to the user's password, and restart the node; kafkasync check prints the statement that creates the user", s.cfg.Flavour))
+			fmt.Sprintf("set source.%s.password to the user's password, and restart the node; "+
+				"if the user does not exist, create it as described in docs/mysql.md", s.cfg.Flavour))
 	case erLocked, erLockedMariaDB, erBlocked:
 		return faults.Wait(fmt.Sprintf("the account of user %s is locked", s.to.user),
-			"ALTER USER "+quoteSQL(s.to.user)+"@'%' ACCOUNT UNLOCK; -- use the host that the user was created with")
+			"ALTER USER "+quoteSQL(s.to.user)+"@'%' ACCOUNT UNLOCK; -- replace '%' with the host of the user's account")
 	case mysql.ER_HOST_NOT_PRIVILEGED:
 		return faults.Wait("the server has no user account that is allowed to connect from this host",
 			"CREATE USER '"+s.to.user+"'@'%' IDENTIFIED BY '...';")
@@ -205,9 +206,9 @@ func (s *Source) supportedLogin() string {
 	user := quoteSQL(s.to.user) + "@'%'"
 	if s.mariaDB() {
 		return "ALTER USER " + user + " IDENTIFIED VIA mysql_native_password USING PASSWORD('...'); " +
-			"-- or VIA ed25519, if the server has it; use the host that the user was created with"
+			"-- or VIA ed25519, if that plugin is installed; replace '%' with the host of the user's account"
 	}
-	return "ALTER USER " + user + " IDENTIFIED WITH caching_sha2_password BY '...'; -- use the host that the user was created with"
+	return "ALTER USER " + user + " IDENTIFIED WITH caching_sha2_password BY '...'; -- replace '%' with the host of the user's account"
 }
 
 const (

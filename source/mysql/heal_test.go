@@ -262,7 +262,7 @@ func TestNothingIsSkippedOfATableThatOurUserMayNotRead(t *testing.T) {
 		cfg.URL, cfg.Password = "mysql://"+user+"@"+server.Addr(), "pass"
 		p := db.follow(t, db.healing(t, cfg, db.selector(columns{"t": nil})))
 		db.run(t, "SET binlog_format = STATEMENT", "INSERT INTO t VALUES (1)")
-		wantStop(t, p.fails(t), "a change of "+db.prefix()+"t was written to the binlog as a statement", "allow the user to read", anew)
+		wantStop(t, p.fails(t), "a change of "+db.prefix()+"t was written to the binlog as a statement", "grant the database user SELECT on", anew)
 	})
 }
 

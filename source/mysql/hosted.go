@@ -6,7 +6,7 @@ import (
 )
 
 // orHosted ends a fix that needs an administrator's privileges or the server's file, which no provider hands out.
-const orHosted = "on a hosted server: docs/hosted.md"
+const orHosted = "for a hosted server, see docs/hosted.md"
 
 // provider is a service that runs a server for its customers.
 type provider int
@@ -42,7 +42,7 @@ const rdsFolder = "/rdsdbdata"
 func (p provider) settings() string {
 	return map[provider]string{
 		rds: "the DB parameter group of RDS", aurora: "the DB cluster parameter group of Aurora",
-		cloudSQL: "the database flags of Cloud SQL", azure: "the server parameters in Azure's portal",
+		cloudSQL: "the database flags of Cloud SQL", azure: "the server parameters of the Azure portal",
 	}[p]
 }
 
@@ -52,8 +52,8 @@ func (f facts) set(remark string, settings ...string) string {
 		remark += "; "
 	}
 	if place := f.provider().settings(); place != "" {
-		values := strings.NewReplacer(" = ''", " empty", " = ", "=", "'", "").Replace(strings.Join(settings, ", "))
-		return strings.TrimSuffix(fmt.Sprintf("in %s: %s; %s", place, values, remark), "; ")
+		values := strings.NewReplacer(" = ''", " to an empty value", " = ", "=", "'", "").Replace(strings.Join(settings, ", "))
+		return strings.TrimSuffix(fmt.Sprintf("in %s, set %s; %s", place, values, remark), "; ")
 	}
 	verb := "SET PERSIST "
 	if strings.Contains(f.version, "MariaDB") { // it has no SET PERSIST
@@ -65,7 +65,7 @@ func (f facts) set(remark string, settings ...string) string {
 // setAtStart returns the fix for variables that cannot be changed while the server runs.
 func (f facts) setAtStart(settings string) string {
 	if place := f.provider().settings(); place != "" {
-		return fmt.Sprintf("in %s: %s, then restart the server", place, settings)
+		return fmt.Sprintf("in %s, set %s, then restart the server", place, settings)
 	}
 	return inFile(settings)
 }

@@ -121,7 +121,7 @@ func (j *journal) other(ctx context.Context, e *events.Event) error {
 		return j.coverage.skip(ctx, j.at, &kafkasync.Fault{
 			Class: kafkasync.Stop, What: fmt.Sprintf("the binlog contains an event of kind %d (%s), "+
 				"which this version of kafkasync does not support", kind, kind),
-			Risk: "any row changes in the unsupported event", Fix: "install a newer version of kafkasync; or " + fixAnew,
+			Risk: "any row changes in the unsupported event", Fix: "install a newer version of kafkasync; or run " + fixAnew,
 		}, tables...)
 	}
 }
@@ -215,7 +215,7 @@ func (j *journal) listDomains(e *events.Event) error {
 // until that is committed instead.
 func (j *journal) inTransaction(e *events.Event, do func() error) error {
 	if !j.tx.open {
-		return fmt.Errorf("decoding the binlog: %s outside of a transaction", e.Header.EventType)
+		return fmt.Errorf("decoding the binlog: found %s outside of a transaction", e.Header.EventType)
 	}
 	if j.tx.xid != "" {
 		return j.keep(e)
@@ -276,8 +276,8 @@ func (j *journal) add(ctx context.Context, b *source.Batch, e *events.Event, d *
 	case errors.Is(err, rows.ErrPartial):
 		err = &kafkasync.Fault{
 			Class: kafkasync.Stop, What: "a row of " + d.table.Name + " cannot be read", Err: err, Risk: "the change to this row",
-			Fix: fixSetting("binlog_row_value_options = ''") + "; also remove the column from the rule's " +
-				"payload until the pipeline has read the changes already in the binlog; or " + fixAnew,
+			Fix: fixSetting("binlog_row_value_options = ''") + ". To get past the changes that are already in the binlog, " +
+				"temporarily remove the column from payload: in the table's rule, or run " + fixAnew,
 		}
 	case refused == nil && d.fromCatalog:
 		j.skip = 0
@@ -325,8 +325,8 @@ func missingKeyFault(table, column string) *kafkasync.Fault {
 		Class: kafkasync.Stop, What: fmt.Sprintf("the binlog does not contain column %q of a row of %s, but the message key needs that column",
 			column, table),
 		Risk: "the change to this row",
-		Fix: fixSetting("binlog_row_image = 'FULL'") + "; also remove the column from key: and payload: " +
-			"in the rule until the pipeline has read the changes already in the binlog; or " + fixAnew,
+		Fix: fixSetting("binlog_row_image = 'FULL'") + ". To get past the changes that are already in the binlog, " +
+			"temporarily remove the column from key: and payload: in the table's rule, or run " + fixAnew,
 	}
 }
 

@@ -57,7 +57,7 @@ func (j *journal) loggedStatement(ctx context.Context, b *source.Batch, e *event
 	}
 	if j.coverage.warned.isNew(why) {
 		j.log.WarnContext(ctx, "the binary log contains a statement instead of the rows that it changed. "+
-			"If the statement changed captured tables, those changes are missing. To prevent that: SET GLOBAL binlog_format = 'ROW', "+
+			"If the statement changed captured tables, those changes are missing. To prevent this, run SET GLOBAL binlog_format = 'ROW', "+
 			"and reconnect all clients, since sessions keep the old value",
 			"why", why, "statement", ddl.Outline(sql, from.dialect), "tables", len(within))
 	}
@@ -86,7 +86,8 @@ func statementFault(table, outline string) *kafkasync.Fault {
 		Class: kafkasync.Stop, Err: errors.New(outline),
 		What: fmt.Sprintf("a change of %s was written to the binlog as a statement instead of as rows", table),
 		Risk: "the rows of " + table + " that this statement changed",
-		Fix:  "SET GLOBAL binlog_format = 'ROW' (" + orHosted + "), and reconnect all clients, since sessions keep the old value; then " + fixAnew,
+		Fix: "SET GLOBAL binlog_format = 'ROW' (" + orHosted + "), and reconnect all clients, since sessions keep the old value; " +
+			"then run " + fixAnew,
 	}
 }
 
@@ -94,7 +95,7 @@ func statementFault(table, outline string) *kafkasync.Fault {
 func (j *journal) sideEffect(ctx context.Context, did *ddl.Edit, temporary bool) (why string, err error) {
 	switch {
 	case did.Unclear:
-		return "the kind of statement is unknown", nil
+		return "kafkasync does not recognize this kind of statement", nil
 	case did.Calls != "":
 		return "the statement calls the function " + did.Calls, nil
 	}

@@ -141,7 +141,7 @@ func mariaXID(body []byte, flags byte) (string, error) {
 // not fit.
 func (j *journal) compressed(ctx context.Context, b *source.Batch, e *events.Event) error {
 	if !j.tx.open {
-		return fmt.Errorf("decoding the binlog: %s outside of a transaction", e.Header.EventType)
+		return fmt.Errorf("decoding the binlog: found %s outside of a transaction", e.Header.EventType)
 	}
 	if j.payload == nil {
 		var err error
@@ -193,7 +193,7 @@ func (j *journal) abandon(ctx context.Context, b *source.Batch) {
 // log.
 func (j *journal) requireEnd() error {
 	if j.tx.open {
-		return fmt.Errorf("decoding the binlog: a transaction begins before %s has ended", j.tx.name())
+		return fmt.Errorf("decoding the binlog: a new transaction begins before transaction %s has ended", j.tx.name())
 	}
 	return nil
 }
@@ -201,7 +201,7 @@ func (j *journal) requireEnd() error {
 // endTransaction moves the position to the end of the transaction.
 func (j *journal) endTransaction(e *events.Event) error {
 	if !j.tx.open {
-		return fmt.Errorf("decoding the binlog: %s outside of a transaction", e.Header.EventType)
+		return fmt.Errorf("decoding the binlog: found %s outside of a transaction", e.Header.EventType)
 	}
 	return j.advance(e)
 }

@@ -103,7 +103,7 @@ func (p *prepared) keep(xid string, e *events.Event) error {
 		return &kafkasync.Fault{
 			Class: kafkasync.Stop, What: fmt.Sprintf("the prepared XA transactions hold more than %d MiB", maxPrepared>>20),
 			Risk: "the changes of these transactions, which kafkasync must hold in memory until they commit",
-			Fix:  "commit or roll back the prepared transactions (XA RECOVER lists them), and use smaller XA transactions; then " + fixAnew,
+			Fix:  "commit or roll back the prepared transactions (XA RECOVER lists them), and use smaller XA transactions; then run " + fixAnew,
 		}
 	}
 	p.bytes += len(e.Raw)
@@ -194,7 +194,7 @@ func (j *journal) prepare(ctx context.Context, b *source.Batch, e *events.Event)
 	}
 	xid := j.tx.xid
 	if xid == "" || len(e.Body()) == 0 {
-		return fmt.Errorf("decoding the binlog: %s outside of an XA transaction", e.Header.EventType)
+		return fmt.Errorf("decoding the binlog: found %s outside of an XA transaction", e.Header.EventType)
 	}
 	if e.Body()[0] != 0 { // in one phase
 		j.tx.xid, j.tx.onePhase = "", xid

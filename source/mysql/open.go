@@ -120,7 +120,7 @@ func (s *Source) head(ctx context.Context, memory source.Memory) (source.Positio
 		return "", err
 	}
 	if err := memory.Cover(ctx, covered, nil); err != nil {
-		return "", fmt.Errorf("registering the tables: %w", err)
+		return "", fmt.Errorf("storing the list of captured tables: %w", err)
 	}
 	note(memory, offset{c.server.uuid, unread, firstOffset})
 	return at.position(), nil

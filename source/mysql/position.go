@@ -59,13 +59,14 @@ func parsePosition(p source.Position) (at place, err error) {
 	case kindFile:
 		at.file, err = parseOffset(text)
 	default:
-		return place{}, fmt.Errorf("position %q: want mysql:<GTID set>, mariadb:<GTID position> or file:<UUID of the server>:<file>:<offset>", p)
+		return place{}, fmt.Errorf("position %q is invalid: expected mysql:<GTID set>, mariadb:<GTID position> "+
+			"or file:<server UUID>:<file>:<offset>", p)
 	}
 	if err != nil {
 		return place{}, fmt.Errorf("position %q: %w", p, err)
 	}
 	if as := at.position(); as != p { // equal positions must be equal strings
-		return place{}, fmt.Errorf("position %q: want the form %q", p, as)
+		return place{}, fmt.Errorf("position %q is not in canonical form: write it as %q", p, as)
 	}
 	return at, nil
 }
@@ -112,7 +113,7 @@ func parseOffset(text string) (o offset, err error) {
 	// Cut at the last colon, since the server may have one in the name of the file.
 	colon := strings.LastIndexByte(rest, ':')
 	if colon < 0 {
-		return offset{}, fmt.Errorf("%q: want <UUID of the server>:<file>:<offset>", text)
+		return offset{}, fmt.Errorf("%q is not a binlog file position: expected <server UUID>:<file>:<offset>", text)
 	}
 	o.file = rest[:colon]
 	if _, _, err := splitFile(o.file); err != nil {
@@ -120,7 +121,7 @@ func parseOffset(text string) (o offset, err error) {
 	}
 	at, err := strconv.ParseUint(rest[colon+1:], 10, 32)
 	if err != nil || at < firstOffset {
-		return offset{}, fmt.Errorf("%q is not an offset in a binlog file, want %d to 4294967295", rest[colon+1:], firstOffset)
+		return offset{}, fmt.Errorf("%q is not an offset in a binlog file: expected %d to 4294967295", rest[colon+1:], firstOffset)
 	}
 	o.at = uint32(at)
 	return o, nil
@@ -130,7 +131,7 @@ func parseOffset(text string) (o offset, err error) {
 // servers, or the log was given another name.
 func (o offset) compare(other offset) (int, error) {
 	if o.server != other.server {
-		return 0, fmt.Errorf("comparing %s and %s: they are positions of two different servers", o, other)
+		return 0, fmt.Errorf("the positions %s and %s cannot be compared: they are from different servers", o, other)
 	}
 	base, number, err := splitFile(o.file)
 	if err != nil {
@@ -141,7 +142,7 @@ func (o offset) compare(other offset) (int, error) {
 		return 0, err
 	}
 	if base != otherBase {
-		return 0, fmt.Errorf("comparing %s and %s: the binlog's base name differs between the two positions", o, other)
+		return 0, fmt.Errorf("the positions %s and %s cannot be compared: their binlog files have different base names", o, other)
 	}
 	return cmp.Or(cmp.Compare(number, otherNumber), cmp.Compare(o.at, other.at)), nil
 }
@@ -164,7 +165,7 @@ func splitFile(name string) (base string, number uint64, err error) {
 	// ParseUint takes no sign.
 	number, err = strconv.ParseUint(numbered[at+1:], 10, 32)
 	if at <= 0 || err != nil || number < lowest || fmt.Sprintf("%06d", number) != numbered[at+1:] {
-		return "", 0, fmt.Errorf("%q is not the name of a binlog file: a name looks like binlog.000003", name)
+		return "", 0, fmt.Errorf("%q is not the name of a binlog file: expected a name like binlog.000003", name)
 	}
 	return name[:at] + name[len(numbered):], number + 1 - lowest, nil
 }

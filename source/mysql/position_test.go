@@ -39,25 +39,25 @@ func TestPositionsReadBackEqual(t *testing.T) {
 
 func TestWhatIsNoPositionIsRefused(t *testing.T) {
 	for p, want := range map[source.Position]string{
-		"":                                "want mysql:<GTID set>",
-		"mysql":                           `want the form "mysql:"`,
-		"MySQL:":                          "want mysql:<GTID set>",
-		serverA + ":1-23":                 "want mysql:<GTID set>",
-		"7380012345678901234:1:0/16B3748": "want mysql:<GTID set>", // a Postgres'
+		"":                                "expected mysql:<GTID set>",
+		"mysql":                           `write it as "mysql:"`,
+		"MySQL:":                          "expected mysql:<GTID set>",
+		serverA + ":1-23":                 "expected mysql:<GTID set>",
+		"7380012345678901234:1:0/16B3748": "expected mysql:<GTID set>", // a Postgres'
 		"mysql:0-1-100":                   "not a UUID",
 		"mysql:" + serverA:                "number is missing",
-		"mysql: " + serverA + ":1":        "want the form",
-		"mysql:" + serverA + ":1:2":       `want the form "mysql:` + serverA + `:1-2"`,
-		"mysql:" + serverA + ":1:Blue:1":  "want the form",
-		"mysql:" + serverA + ":1," + serverB + ":1":                 "want the form",
-		"mysql:" + source.Position(strings.ToUpper(serverA)) + ":1": "want the form",
-		"mariadb:" + serverA + ":1":                                 "want domain-server-sequence",
+		"mysql: " + serverA + ":1":        "write it as",
+		"mysql:" + serverA + ":1:2":       `write it as "mysql:` + serverA + `:1-2"`,
+		"mysql:" + serverA + ":1:Blue:1":  "write it as",
+		"mysql:" + serverA + ":1," + serverB + ":1":                 "write it as",
+		"mysql:" + source.Position(strings.ToUpper(serverA)) + ":1": "write it as",
+		"mariadb:" + serverA + ":1":                                 "expected domain-server-sequence",
 		"mariadb:0-1-2,0-1-3":                                       "have the same domain",
-		"mariadb:10-1-1,2-1-1":                                      `want the form "mariadb:2-1-1,10-1-1"`,
-		"mariadb:0-1-01":                                            "want the form",
-		"file:" + serverA:                                           "want <UUID of the server>:<file>:<offset>",
+		"mariadb:10-1-1,2-1-1":                                      `write it as "mariadb:2-1-1,10-1-1"`,
+		"mariadb:0-1-01":                                            "write it as",
+		"file:" + serverA:                                           "expected <server UUID>:<file>:<offset>",
 		"file:binlog.000003:157":                                    "not a UUID",
-		"file:" + serverA + ":binlog.000003":                        "want <UUID of the server>:<file>:<offset>",
+		"file:" + serverA + ":binlog.000003":                        "expected <server UUID>:<file>:<offset>",
 		"file:" + serverA + "::157":                                 "like binlog.000003",
 		"file:" + serverA + ":binlog:157":                           "like binlog.000003",
 		"file:" + serverA + ":.000003:157":                          "like binlog.000003",
@@ -67,7 +67,7 @@ func TestWhatIsNoPositionIsRefused(t *testing.T) {
 		"file:" + serverA + ":binlog.index:157":                     "like binlog.000003",
 		"file:" + serverA + ":binlog.000003:3":                      "not an offset",
 		"file:" + serverA + ":binlog.000003:":                       "not an offset",
-		"file:" + serverA + ":binlog.000003:0157":                   "want the form",
+		"file:" + serverA + ":binlog.000003:0157":                   "write it as",
 		"file:" + serverA + ":binlog.000003:4294967296":             "not an offset", // behind 4 GiB
 	} {
 		if at, err := parsePosition(p); err == nil || !strings.Contains(err.Error(), want) {
@@ -96,8 +96,8 @@ func TestPlacesInFilesHaveAnOrderOnOneServer(t *testing.T) {
 	}
 	here := offsetOf(t, serverA+":binlog.000003:157")
 	for other, want := range map[string]string{
-		serverB + ":binlog.000003:157":    "two different servers",
-		serverA + ":mysql-bin.000003:157": "base name differs",
+		serverB + ":binlog.000003:157":    "from different servers",
+		serverA + ":mysql-bin.000003:157": "different base names",
 	} {
 		if got, err := here.compare(offsetOf(t, other)); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("%s: got %d %v, want %q", other, got, err, want)

@@ -57,7 +57,7 @@ func (r *reader) setZone(ctx context.Context, zone string) error {
 func conditionFault(where string, err error) error {
 	return &kafkasync.Fault{
 		Class: kafkasync.Stop, What: fmt.Sprintf("the condition %q cannot be used", where), Err: err,
-		Fix: "start a new backfill with a condition that is valid after WHERE in the database's SQL dialect",
+		Fix: "start a new backfill with a corrected condition: it must be valid SQL for a WHERE clause on this table",
 	}
 }
 

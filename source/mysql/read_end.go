@@ -36,7 +36,7 @@ func (r *reader) End(ctx context.Context, table string) (where, shape string, er
 		return err
 	})
 	if err != nil {
-		return "", "", fmt.Errorf("looking for the last row of %s: %w", table, err)
+		return "", "", fmt.Errorf("finding the last row of %s: %w", table, err)
 	}
 	return where, shape, nil
 }

@@ -190,7 +190,7 @@ func (i *indexFacts) has(key []string) bool {
 func (r *reader) inspect(ctx context.Context, table string) (*tableFacts, error) {
 	schema, name := source.SplitName(table)
 	f := &tableFacts{schema: schema, name: name}
-	found, err := r.inspectAt(ctx, "looking at "+table, f)
+	found, err := r.inspectAt(ctx, "reading the definition of "+table, f)
 	if err != nil || found {
 		return f, err
 	}

@@ -20,7 +20,7 @@ func (s *Source) Seek(ctx context.Context, from, to source.Position) (skips bool
 	at, err := parsePosition(to)
 	if err != nil {
 		return false, &kafkasync.Fault{
-			Class: kafkasync.Stop, What: err.Error(), Fix: "specify a position as `kafkasync position show` prints it",
+			Class: kafkasync.Stop, What: err.Error(), Fix: "write the position in the format that `kafkasync position show` prints",
 		}
 	}
 	if err := s.seek(ctx, at); err != nil {
@@ -121,7 +121,7 @@ func (s *Source) Guard(ctx context.Context, from source.Position, since time.Tim
 	}
 	if server.managed.hidden {
 		kept.Data = "changes that RDS deletes from its binlog before the pipeline reads them. " +
-			"User " + server.user + " cannot read the retention period: GRANT SELECT ON mysql.rds_configuration TO " + server.user
+			"The retention period is unknown; to let kafkasync read it, run GRANT SELECT ON mysql.rds_configuration TO " + server.user
 		return kept, nil
 	}
 	retention, err := server.retention()

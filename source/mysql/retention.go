@@ -48,8 +48,8 @@ func (c *checkup) checkRetention(f facts) {
 	case early && limit != "":
 		c.Warnf("M13", why, more, "%s keeps only %s of binlog, which covers the last %s", f.name(), limit, f.purgedAt)
 	case early:
-		c.Warnf("M13", why, "configure the provider, or the job that purges the binlog, to keep 7 days (see docs/hosted.md). "+
-			"No action is needed if the binlog was purged only once, or its retention has since been raised",
+		c.Warnf("M13", why, "if a hosting provider or a scheduled job purges the binlog, configure it to keep 7 days (see docs/hosted.md). "+
+			"After a one-time purge, or if you recently raised the retention, ignore this warning",
 			"%s has binlog files for only the last %s, although its retention settings allow more", f.name(), f.purgedAt)
 	case kept > 0 && kept < goodRetention:
 		c.Warnf("M13", why, fix, "%s keeps its binlog for only %s", f.name(), kept)
@@ -66,7 +66,8 @@ func (c *checkup) checkRetention(f facts) {
 func (c *checkup) checkPurging(f facts) {
 	if f.purgesOnlyWithReaders() {
 		c.Hintf("M36", "if kafkasync is the server's only replica, the disk fills up while the pipeline is paused, stopped or removed",
-			f.set("", "slave_connections_needed_for_purge = 0"), "%s deletes no binlog while too few replicas are connected: slave_connections_needed_for_purge is %s",
+			f.set("", "slave_connections_needed_for_purge = 0"),
+			"%s does not purge binlog files while too few replicas are connected: slave_connections_needed_for_purge is %s",
 			f.name(), f.variables["slave_connections_needed_for_purge"])
 	}
 }
@@ -80,12 +81,13 @@ func (c *checkup) checkManaged(f facts) {
 	hours, err := strconv.Atoi(f.managed.hours)
 	switch {
 	case f.managed.hidden:
-		c.Hintf("M14", why, "GRANT SELECT ON mysql.rds_configuration TO "+f.user+"; -- or check it yourself: CALL mysql.rds_show_configuration;",
+		c.Hintf("M14", why, "GRANT SELECT ON mysql.rds_configuration TO "+f.user+
+			"; -- or check the retention yourself: CALL mysql.rds_show_configuration;",
 			"the user lacks the privilege to check how long RDS keeps the binlog of %s", f.host)
 	case f.managed.hours == "" && f.provider() == aurora:
 		c.Errorf("M14", why, fix, "Aurora may delete its binlog at any time, and usually does within a day")
 	case f.managed.hours == "":
-		c.Errorf("M14", why, fix, "RDS deletes its binlog as soon as RDS itself no longer needs it: 'binlog retention hours' is not set")
+		c.Errorf("M14", why, fix, "RDS deletes binlog files within minutes: 'binlog retention hours' is not set")
 	case err != nil:
 		c.failed("M14", fmt.Errorf("reading the binlog retention period of RDS: %w", err))
 	case hours < 24:
@@ -178,9 +180,9 @@ func (f facts) atRisk(retention time.Duration) string {
 	if which == nil {
 		return ""
 	}
-	risk := "changes that are " + strings.Join(which, " or ") + ", because the server purges them from its binlog"
+	risk := "unread changes that are " + strings.Join(which, " or ") + ", because the server purges them from its binlog"
 	if f.purgesOnlyWithReaders() {
-		risk += "; and the server's disk space, because the server deletes no binlog while too few replicas are " +
+		risk += ". The server's disk may also fill up, because the server does not purge binlog files while too few replicas are " +
 			"connected (slave_connections_needed_for_purge)"
 	}
 	return risk
@@ -219,7 +221,7 @@ func (s *Source) purgedAt(ctx context.Context, conn *client.Conn, host string) (
 	}
 	running, err := time.ParseDuration(uptime + "s")
 	if err != nil {
-		return 0, fmt.Errorf("asking for Uptime: %w", err)
+		return 0, fmt.Errorf("reading the status variable Uptime: %w", err)
 	}
 	const starting = time.Minute // a server that was made from a copy begins with a later file, too
 	if age := time.Since(began); age < running-starting {

@@ -238,7 +238,7 @@ func (t *tables) read(ctx context.Context, e *events.Event, schema, table string
 		}
 		return nil, &misfit{&kafkasync.Fault{
 			Class: kafkasync.Stop, What: "the rows of " + name + " cannot be read", Err: err, Risk: "the table's changes", Fix: "remove the column " +
-				"from the table's rule, or alter the table as the error says",
+				"that the error names from the table's rule, or change the column's definition",
 		}, true}
 	}
 	d.table.Columns, d.table.Optional = source.WithObserved(t.selector, name, d.table.Columns, info.Definition().Columns)

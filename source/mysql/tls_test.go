@@ -154,7 +154,7 @@ func TestURLs(t *testing.T) {
 		"mysql://cdc@db1:http":                       "not a port",
 		"mysql://cdc:s%zz@db1":                       "%25",
 		"mysql://cdc@db1/?tls=on":                    "use verify-full",
-		"mysql://cdc@db1/?sslmode=require":           "unknown setting",
+		"mysql://cdc@db1/?sslmode=require":           "unknown parameter",
 		"mysql://cdc@db1/?tls=required&tls=disabled": "one value",
 		"mysql://cdc@db1/?tls=required&ssl-ca=/x":    "has no effect",
 		"mysql://cdc@db1/?tls=verify-ca&ssl-ca=/x":   "no such file",

@@ -52,7 +52,7 @@ func (e *Event) Artificial() bool { return e.Header.Flags&replication.LOG_EVENT_
 // Decode decodes the body with the library.
 func (e *Event) Decode(into replication.Event) error {
 	if err := Guarded(func() error { return into.Decode(e.Body()) }); err != nil {
-		return fmt.Errorf("decoding the binlog: %s of %d bytes: %w", e.Header.EventType, len(e.Raw), err)
+		return fmt.Errorf("decoding the binlog: invalid %s (%d bytes): %w", e.Header.EventType, len(e.Raw), err)
 	}
 	return nil
 }

@@ -140,7 +140,7 @@ func (p *packet) take(checksum bool) (Event, error) {
 func (e *Event) verify() error {
 	left := e.size() - replication.BinlogChecksumLength
 	if left < replication.EventHeaderSize {
-		return errors.New("an event is shorter than its header and its checksum")
+		return errors.New("a binlog event is too short to contain a header and a checksum")
 	}
 	here := min(left, len(e.Raw))
 	sum, rest, err := e.more.sum(crc32.ChecksumIEEE(e.Raw[:here]), left-here)
@@ -149,7 +149,8 @@ func (e *Event) verify() error {
 	}
 	stored := append(e.Raw[here:len(e.Raw):len(e.Raw)], rest...) // the checksum may begin in raw and end in the spool
 	if sum != binary.LittleEndian.Uint32(stored) {
-		return fmt.Errorf("the checksum of %s of %d bytes does not match: the event was corrupted in transit or in the binlog file", e.Header.EventType, e.size())
+		return fmt.Errorf("the checksum of a binlog event (%s, %d bytes) does not match: "+
+			"the event was corrupted in transit or in the binlog file", e.Header.EventType, e.size())
 	}
 	e.Raw = e.Raw[:len(e.Raw)-e.more.cut(len(stored))]
 	return nil

@@ -37,7 +37,7 @@ func newSpool(folder string, size int) (s *spool, err error) {
 		s.file, err = memoryFile()
 	}
 	if err != nil {
-		return nil, fmt.Errorf("spooling a compressed transaction: %w", err)
+		return nil, fmt.Errorf("writing a compressed transaction to a temporary file: %w", err)
 	}
 	return s, nil
 }
@@ -52,7 +52,7 @@ func (s *spool) Write(b []byte) (n int, err error) {
 	}
 	s.to += int64(n)
 	if err != nil {
-		return n, fmt.Errorf("spooling a compressed transaction: %w", err)
+		return n, fmt.Errorf("writing a compressed transaction to a temporary file: %w", err)
 	}
 	return n, nil
 }
@@ -79,7 +79,7 @@ func (s *spool) Read(b []byte) (int, error) {
 	n, err := s.file.ReadAt(b[:min(len(b), s.size())], s.from)
 	s.from += int64(n)
 	if err != nil {
-		return n, fmt.Errorf("reading a spooled compressed transaction: %w", err)
+		return n, fmt.Errorf("reading a compressed transaction from its temporary file: %w", err)
 	}
 	return n, nil
 }
@@ -101,7 +101,7 @@ func (s *spool) sum(crc uint32, n int) (sum uint32, rest []byte, err error) {
 	for buf := make([]byte, 64<<10); n > 0; {
 		took, err := io.ReadFull(all, buf[:min(n, len(buf))])
 		if err != nil {
-			return 0, nil, fmt.Errorf("reading a spooled compressed transaction: %w", err)
+			return 0, nil, fmt.Errorf("reading a compressed transaction from its temporary file: %w", err)
 		}
 		crc = crc32.Update(crc, crc32.IEEETable, buf[:took])
 		n -= took

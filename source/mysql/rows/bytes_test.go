@@ -155,9 +155,9 @@ func TestADamagedBodyIsAnError(t *testing.T) {
 		{replication.WRITE_ROWS_EVENTv2, "010000000000 0100 0900 02 03 00 0100", "the event is truncated"},
 		{replication.WRITE_ROWS_EVENTv1, "010000000000 0100 03 07 00 01000000", "the event has 3 columns, but its table map event has 2"},
 		{replication.WRITE_ROWS_EVENTv1, "010000000000 0100 fb", "the event is truncated"},
-		{replication.WRITE_ROWS_EVENTv1, "010000000000 0100 02 00 0102", "the rows have no columns, but 2 bytes are left over"},
+		{replication.WRITE_ROWS_EVENTv1, "010000000000 0100 02 00 0102", "the event lists no columns, but contains 2 bytes of row data"},
 		{replication.WRITE_ROWS_EVENTv1, "010000000000 0100 02 03 00 01000000 ffffffff 00", `column "j": the event is truncated`},
-		{replication.PARTIAL_UPDATE_ROWS_EVENT, "010000000000 0100 0200 02 01 02 00 01000000 02 00", "the event has options 0x2, want 0 or 1"},
+		{replication.PARTIAL_UPDATE_ROWS_EVENT, "010000000000 0100 0200 02 01 02 00 01000000 02 00", "row value options 0x2: expected 0 or 1"},
 		{replication.PARTIAL_UPDATE_ROWS_EVENT, "010000000000 0100 0200 02 01 02 00 01000000", "the event is truncated"},
 		{replication.MARIADB_WRITE_ROWS_COMPRESSED_EVENT_V1, "010000000000 0100 02 03", "the event is truncated"},
 		{replication.MARIADB_WRITE_ROWS_COMPRESSED_EVENT_V1, "010000000000 0100 02 03 9105", "compressed by method 1"},
@@ -209,7 +209,7 @@ func TestADescriptionThatIsDamagedIsAnError(t *testing.T) {
 		{replication.TableMapEvent{
 			ColumnType: []byte{0xfe}, ColumnMeta: []uint16{0xf701}, ColumnName: [][]byte{[]byte("e")},
 			EnumSetColumnCharset: []uint64{35}, EnumStrValue: [][][]byte{{{1}}},
-		}, `column "e": converting text to UTF-8: got 1 bytes, want a multiple of 2`},
+		}, `column "e": converting text to UTF-8: the UTF-16 value has an odd length of 1 bytes`},
 	} {
 		c.m.Schema, c.m.Table = []byte("shop"), []byte("products")
 		if _, _, err := TableInfoOf(&c.m, false); err == nil || err.Error() != "decoding the table map event of shop.products: "+c.want {

@@ -133,7 +133,7 @@ func (a *arena) convert(t transform.Transformer, text []byte) error {
 func utf16Decoder(unit func([]byte) uint64) decoder {
 	return func(a *arena, wire []byte) (source.Value, error) {
 		if len(wire)%2 != 0 {
-			return source.Value{}, fmt.Errorf("converting text to UTF-8: got %d bytes, want a multiple of 2", len(wire))
+			return source.Value{}, fmt.Errorf("converting text to UTF-8: the UTF-16 value has an odd length of %d bytes", len(wire))
 		}
 		at := len(a.bytes)
 		for ; len(wire) > 0; wire = wire[2:] {
@@ -151,7 +151,7 @@ func utf16Decoder(unit func([]byte) uint64) decoder {
 
 func decodeUTF32(a *arena, wire []byte) (source.Value, error) {
 	if len(wire)%4 != 0 {
-		return source.Value{}, fmt.Errorf("converting text to UTF-8: got %d bytes, want a multiple of 4", len(wire))
+		return source.Value{}, fmt.Errorf("converting text to UTF-8: the UTF-32 value has %d bytes, which is not a multiple of 4", len(wire))
 	}
 	at := len(a.bytes)
 	for ; len(wire) > 0; wire = wire[4:] {

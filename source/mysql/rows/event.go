@@ -145,7 +145,7 @@ func (r *rowReader) partialColumns(json int) ([]byte, error) {
 	case r.broken:
 		return nil, errCutShort
 	case options&^partialJSON != 0:
-		return nil, fmt.Errorf("the event has options %#x, want 0 or 1", options)
+		return nil, fmt.Errorf("the event has the unsupported row value options %#x: expected 0 or 1", options)
 	}
 	return partial, nil
 }

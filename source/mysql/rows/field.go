@@ -47,18 +47,19 @@ func newField(code byte, meta uint16) (field, error) {
 		f.width = 5 + (low+1)/2
 	case mysql.MYSQL_TYPE_BIT: // whole bytes, and bits of another
 		if f.width = high + (low+7)/8; f.width > 8 {
-			return field{}, fmt.Errorf("in the binlog, the column has %d bits, want at most 64", 8*high+low)
+			return field{}, fmt.Errorf("in the binlog, the BIT column has %d bits, but the maximum is 64", 8*high+low)
 		}
 	case mysql.MYSQL_TYPE_NEWDECIMAL:
 		if low > high || high > 65 {
-			return field{}, fmt.Errorf("the binlog describes an invalid decimal of %d digits, %d of them after the point", high, low)
+			return field{}, fmt.Errorf("in the binlog, the column has the invalid type DECIMAL(%d,%d)", high, low)
 		}
 		f.width = decimalSize(high-low) + decimalSize(low)
 	case mysql.MYSQL_TYPE_VARCHAR, mysql.MYSQL_TYPE_VAR_STRING:
 		f.width, f.prefix = int(meta), lengthSize(int(meta))
 	case mysql.MYSQL_TYPE_BLOB, mysql.MYSQL_TYPE_GEOMETRY, mysql.MYSQL_TYPE_JSON, mysql.MYSQL_TYPE_VECTOR:
 		if low < 1 || low > 4 {
-			return field{}, fmt.Errorf("in the binlog, the column has type %d with a length prefix of %d bytes, want 1 to 4", code, low)
+			return field{}, fmt.Errorf("in the binlog, the column has type %d with a length prefix of %d bytes, but only 1 to 4 are valid",
+				code, low)
 		}
 		f.prefix = low
 	case mysql.MYSQL_TYPE_STRING:
@@ -75,7 +76,7 @@ func newField(code byte, meta uint16) (field, error) {
 	}
 	if code == mysql.MYSQL_TYPE_TIME2 || code == mysql.MYSQL_TYPE_TIMESTAMP2 || code == mysql.MYSQL_TYPE_DATETIME2 {
 		if low > 6 {
-			return field{}, fmt.Errorf("in the binlog, the column has %d fractional digits of a second, want at most 6", low)
+			return field{}, fmt.Errorf("in the binlog, the column has a fractional seconds precision of %d, but the maximum is 6", low)
 		}
 	}
 	return f, nil
@@ -116,11 +117,12 @@ func (f *field) matches(info *ColumnInfo) error {
 	switch {
 	case info.DataType == "":
 		if info.ambiguous && f.isOldTime() {
-			return errors.New("the binlog does not show the column's size: the column uses the temporal format of MariaDB before 10.1")
+			return errors.New("the binlog does not give the column's size, " +
+				"because the column uses the date and time format of MariaDB before 10.1")
 		}
 		return nil
 	case len(typesOf(info.DataType)) > 0 && !slices.Contains(typesOf(info.DataType), f.code):
-		return fmt.Errorf("the column is %s now, but has type %d in the binlog: "+
+		return fmt.Errorf("the column now has type %s, but has type code %d in the binlog: "+
 			"the row was written when the table had a different definition", info.DataType, f.code)
 	case f.isOldTime() && info.Fraction > 0:
 		return errors.New("the column has fractional seconds in the format of MariaDB before 10.1, which cannot be read from the binlog: " +

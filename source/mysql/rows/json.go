@@ -117,7 +117,7 @@ func (d *jsonPrinter) scalar(kind byte, data []byte) error {
 	case jsonLiteral:
 		literals := [...]string{"null", "true", "false"}
 		if n >= uint64(len(literals)) {
-			return fmt.Errorf("the document has the unknown literal %d", n)
+			return fmt.Errorf("the document contains a literal with the unknown code %d", n)
 		}
 		d.bytes = append(d.bytes, literals[n]...)
 	case jsonInt16, jsonInt32, jsonInt64:

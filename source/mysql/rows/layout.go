@@ -80,7 +80,8 @@ func (l *Layout) want(info *TableInfo, wanted []int) error {
 			continue
 		}
 		if i >= len(l.columns) || l.columns[i].slot >= 0 {
-			return fmt.Errorf("choosing the columns of %s: column index %d of %d is out of range or repeated", l.table, i, len(l.columns))
+			return fmt.Errorf("choosing the columns of %s: column index %d is repeated or out of range (the table has %d columns)",
+				l.table, i, len(l.columns))
 		}
 		c := &l.columns[i]
 		c.slot = slot
@@ -141,7 +142,7 @@ func (l *Layout) Rows(kind replication.EventType, body []byte, each func(old, ne
 		case 0: // also after a row that has no bytes, such as one of nothing but defaults
 			return nil
 		case left:
-			return fmt.Errorf("decoding rows of %s: the rows have no columns, but %d bytes are left over", l.table, left)
+			return fmt.Errorf("decoding rows of %s: the event lists no columns, but contains %d bytes of row data", l.table, left)
 		}
 	}
 }

@@ -106,7 +106,8 @@ func (a *arena) decimal(wire []byte, precision, scale int) (source.Value, error)
 		ok = a.decimalGroup(plain[last:n], scale%groupDigits) && ok
 	}
 	if !ok {
-		return source.Value{}, fmt.Errorf("decoding a DECIMAL(%d,%d): %x has a group of too many digits", precision, scale, wire)
+		return source.Value{}, fmt.Errorf("decoding a DECIMAL(%d,%d): the bytes %x are invalid: a digit group is out of range",
+			precision, scale, wire)
 	}
 	return a.value(source.Text, at)
 }

@@ -23,7 +23,7 @@ func pluginDecoder(dataType string, width int) (decoder, error) {
 		write = func(a *arena, whole [16]byte) { a.inet4(whole[:4]) }
 	}
 	if width != want {
-		return nil, fmt.Errorf("the column is %s now, but has %d bytes in the binlog: "+
+		return nil, fmt.Errorf("the column now has type %s, but is %d bytes wide in the binlog: "+
 			"the row was written when the table had a different definition", dataType, width)
 	}
 	return func(a *arena, wire []byte) (source.Value, error) {

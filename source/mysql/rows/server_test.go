@@ -89,8 +89,8 @@ func TestWhatMariaDBDoesNotTellIsRefused(t *testing.T) {
 		CREATE TABLE c (id binary(16) PRIMARY KEY); INSERT INTO c VALUES (1)`)
 	events := r.events(t)
 	for i, want := range []string{
-		`column "t" of %s.a: the binlog does not show the column's size`,
-		`column "c" of %s.b: the column is COMPRESSED, which cannot be read from the binlog: run ALTER TABLE`,
+		`column "t" of %s.a: the binlog does not give the column's size`,
+		`column "c" of %s.b: the column is COMPRESSED, so its values cannot be read from the binlog: remove the COMPRESSED attribute`,
 		`column "id" of %s.c: the binlog does not show whether the column's 16 bytes are BINARY, UUID, INET6 or INET4`,
 	} {
 		want = fmt.Sprintf(want, r.database)
@@ -283,7 +283,7 @@ func TestALogWithoutNamesIsReadWithAnotherDescription(t *testing.T) {
 		wantRows(t, []string{shown(rows[0].new)}, `"ü" 18446744073709551615n "é"`)
 
 		info.Columns[0].DataType = "int"
-		want := fmt.Sprintf(`column "id" of %s.a: the column is int now, but has type 8 in the binlog: the row was written when the table had a different definition`, r.database)
+		want := fmt.Sprintf(`column "id" of %s.a: the column now has type int, but has type code 8 in the binlog: the row was written when the table had a different definition`, r.database)
 		if _, err := NewLayout(e.table, info, nil); err == nil || err.Error() != want {
 			t.Errorf("got %v, want %s", err, want)
 		}

@@ -54,7 +54,7 @@ func setDecoder(width int, info *ColumnInfo) (decoder, error) {
 // elementsOf returns the elements of an enum or a set whose values have width bytes in the log.
 func elementsOf(info *ColumnInfo, width, maxElements int) ([][]byte, error) {
 	if len(info.Elements) > maxElements {
-		return nil, fmt.Errorf("the column has %d ENUM or SET values now, but %d bytes in the binlog: "+
+		return nil, fmt.Errorf("the column now has %d ENUM or SET values, too many for its %d-byte width in the binlog: "+
 			"the row was written when the table had a different definition", len(info.Elements), width)
 	}
 	if len(info.Elements) == 0 {

@@ -33,7 +33,7 @@ func datetimeDecoder(digits int) decoder {
 		const sign = 1 << 39
 		n := bigEndian(wire[:5])
 		if n&sign == 0 {
-			return source.Value{}, fmt.Errorf("decoding a DATETIME: %x is negative", wire)
+			return source.Value{}, fmt.Errorf("decoding a DATETIME: the bytes %x encode a negative value, which is invalid", wire)
 		}
 		n &^= sign
 		months := int(n >> 22)

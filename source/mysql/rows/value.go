@@ -79,8 +79,8 @@ func decoderOf(f field, info *ColumnInfo) (decoder, error) {
 	case mysql.MYSQL_TYPE_STRING:
 		return stringDecoder(f, info)
 	case typeBlobCompressed, typeVarcharCompressed:
-		return nil, errors.New("the column is COMPRESSED, which cannot be read from the binlog: run ALTER TABLE ... " +
-			"MODIFY on the column without COMPRESSED")
+		return nil, errors.New("the column is COMPRESSED, so its values cannot be read from the binlog: " +
+			"remove the COMPRESSED attribute with ALTER TABLE ... MODIFY")
 	case mysql.MYSQL_TYPE_VARCHAR, mysql.MYSQL_TYPE_VAR_STRING, mysql.MYSQL_TYPE_BLOB:
 		return textDecoder(info.Charset)
 	}

@@ -109,22 +109,22 @@ func TestWhatTheLogCannotSayOfAColumnIsRefused(t *testing.T) {
 	}{
 		{logged{mysql.MYSQL_TYPE_DECIMAL, 0, ColumnInfo{}}, "in the binlog, the column has type 0, which is not supported"},
 		{logged{200, 0, ColumnInfo{}}, "in the binlog, the column has type 200, which is not supported"},
-		{logged{mysql.MYSQL_TYPE_NEWDECIMAL, 2<<8 | 3, ColumnInfo{}}, "the binlog describes an invalid decimal of 2 digits, 3 of them after the point"},
-		{logged{mysql.MYSQL_TYPE_NEWDECIMAL, 66 << 8, ColumnInfo{}}, "the binlog describes an invalid decimal of 66 digits"},
-		{logged{mysql.MYSQL_TYPE_BLOB, 5, ColumnInfo{}}, "with a length prefix of 5 bytes, want 1 to 4"},
-		{logged{mysql.MYSQL_TYPE_TIME2, 7, ColumnInfo{}}, "in the binlog, the column has 7 fractional digits of a second, want at most 6"},
-		{logged{mysql.MYSQL_TYPE_BIT, 8<<8 | 1, ColumnInfo{}}, "in the binlog, the column has 65 bits, want at most 64"},
+		{logged{mysql.MYSQL_TYPE_NEWDECIMAL, 2<<8 | 3, ColumnInfo{}}, "in the binlog, the column has the invalid type DECIMAL(2,3)"},
+		{logged{mysql.MYSQL_TYPE_NEWDECIMAL, 66 << 8, ColumnInfo{}}, "in the binlog, the column has the invalid type DECIMAL(66,0)"},
+		{logged{mysql.MYSQL_TYPE_BLOB, 5, ColumnInfo{}}, "with a length prefix of 5 bytes, but only 1 to 4 are valid"},
+		{logged{mysql.MYSQL_TYPE_TIME2, 7, ColumnInfo{}}, "in the binlog, the column has a fractional seconds precision of 7, but the maximum is 6"},
+		{logged{mysql.MYSQL_TYPE_BIT, 8<<8 | 1, ColumnInfo{}}, "in the binlog, the BIT column has 65 bits, but the maximum is 64"},
 		{logged{mysql.MYSQL_TYPE_STRING, 0xf7<<8 | 3, ColumnInfo{}}, "an ENUM or SET of 3 bytes"},
 		{logged{mysql.MYSQL_TYPE_STRING, 0x01<<8 | 3, ColumnInfo{}}, "the string type 1,"},
 		{logged{mysql.MYSQL_TYPE_VARCHAR, 9, ColumnInfo{}}, "the column's charset is unknown"},
 		{logged{mysql.MYSQL_TYPE_STRING, 0xf7<<8 | 1, ColumnInfo{Charset: "utf8mb4"}}, "the column's ENUM or SET values are unknown"},
 		{logged{mysql.MYSQL_TYPE_STRING, 0xf8<<8 | 1, ColumnInfo{Charset: "klingon"}}, "the column's charset klingon cannot be converted"},
 		{logged{mysql.MYSQL_TYPE_STRING, 0xf8<<8 | 1, ColumnInfo{Charset: "utf8mb4", Elements: slices.Repeat([]string{"a"}, 9)}}, "the " +
-			"column has 9 ENUM or SET values now, but 1 bytes in the binlog"},
-		{logged{mysql.MYSQL_TYPE_STRING, 0xfe<<8 | 4, ColumnInfo{DataType: "uuid"}}, "the column is uuid now, but has 4 bytes in the binlog"},
+			"column now has 9 ENUM or SET values, too many for its 1-byte width in the binlog"},
+		{logged{mysql.MYSQL_TYPE_STRING, 0xfe<<8 | 4, ColumnInfo{DataType: "uuid"}}, "the column now has type uuid, but is 4 bytes wide in the binlog"},
 		{logged{mysql.MYSQL_TYPE_STRING, 0xfe<<8 | 8, ColumnInfo{Charset: charsetBinary, DataType: "macaddr"}}, "the column's type macaddr is not supported"},
 		{logged{typeBlobCompressed, 0, ColumnInfo{}}, "the column is COMPRESSED, and the binlog does not give its length"},
-		{logged{typeVarcharCompressed, 9, ColumnInfo{}}, "the column is COMPRESSED, which cannot be read from the binlog"},
+		{logged{typeVarcharCompressed, 9, ColumnInfo{}}, "the column is COMPRESSED, so its values cannot be read from the binlog"},
 	} {
 		f, err := newField(c.column.code, c.column.meta)
 		if err == nil {
@@ -139,7 +139,7 @@ func TestWhatTheLogCannotSayOfAColumnIsRefused(t *testing.T) {
 func TestADocumentThatIsDamagedIsAnError(t *testing.T) {
 	for wire, want := range map[string]string{
 		"04":                                "the document is damaged",
-		"0403":                              "the document has the unknown literal 3",
+		"0403":                              "the document contains a literal with the unknown code 3",
 		"0500":                              "the document is damaged",
 		"0d0000":                            "the document has a value of the unknown type 13",
 		"0c":                                "the document is damaged",
@@ -149,9 +149,9 @@ func TestADocumentThatIsDamagedIsAnError(t *testing.T) {
 		"0f":                                "the document is damaged",
 		"0ff605":                            "the document is damaged",
 		"0ff60105":                          "the document is damaged", // half a decimal
-		"0ff60402030000":                    "the binlog describes an invalid decimal of 2 digits, 3 of them",
+		"0ff60402030000":                    "in the binlog, the column has the invalid type DECIMAL(2,3)",
 		"0ff6040a020000":                    "the document is damaged",
-		"0ff607 0a02 8000000c64":            "has a group of too many digits",
+		"0ff607 0a02 8000000c64":            "a digit group is out of range",
 		"0f0c0101":                          "the document is damaged", // a time of one byte
 		"0001":                              "the document is damaged",
 		"02 0100 0700 04 0100 00":           "", // [true]
