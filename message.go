@@ -149,7 +149,7 @@ func (m *Message) setOp(value []byte) error {
 			return nil
 		}
 	}
-	return fmt.Errorf("header op: got %q, want one of c, u, d, t, r", value)
+	return fmt.Errorf("header op has the invalid value %q: expected one of c, u, d, t, r", value)
 }
 
 func (m *Message) setNumber(key string, value []byte) error {
@@ -162,7 +162,7 @@ func (m *Message) setNumber(key string, value []byte) error {
 	}
 	n, ok := digits(value)
 	if !ok || n > maxValue {
-		return fmt.Errorf("header %s: got %q, want a whole number from 0 to %d", key, value, maxValue)
+		return fmt.Errorf("header %s has the invalid value %q: expected a whole number from 0 to %d", key, value, maxValue)
 	}
 	switch key {
 	case "seq":

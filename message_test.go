@@ -142,19 +142,19 @@ func TestHeadersThatAreUnknownAreIgnored(t *testing.T) {
 
 func TestHeadersThatCannotBeReadAreErrors(t *testing.T) {
 	tests := []struct{ key, value, want string }{
-		{"op", "", `header op: got "", want one of c, u, d, t, r`},
-		{"op", "x", `header op: got "x", want one of c, u, d, t, r`},
-		{"op", "cc", `header op: got "cc", want one of c, u, d, t, r`},
-		{"seq", "", `header seq: got "", want a whole number from 0 to 9007199254740991`},
-		{"seq", "-1", `header seq: got "-1", want a whole number from 0 to 9007199254740991`},
-		{"seq", "1.5", `header seq: got "1.5", want a whole number from 0 to 9007199254740991`},
-		{"seq", "9007199254740992", `header seq: got "9007199254740992", want a whole number from 0 to 9007199254740991`},
-		{"xid", "4294967296", `header xid: got "4294967296", want a whole number from 0 to 4294967295`},
-		{"ts", "now", `header ts: got "now", want a whole number from 0 to 9007199254740991`},
-		{"delay", "5m", `header delay: got "5m", want a whole number from 0 to 9223372036854`},
-		{"delay", "9223372036855", `header delay: got "9223372036855", want a whole number from 0 to 9223372036854`},
-		{"delayed", "9223372036855", `header delayed: got "9223372036855", want a whole number from 0 to 9223372036854`},
-		{"delayed", fmt.Sprint(uint64(math.MaxUint64)), `header delayed: got "18446744073709551615", want a whole number from 0 to 9223372036854`},
+		{"op", "", `header op has the invalid value "": expected one of c, u, d, t, r`},
+		{"op", "x", `header op has the invalid value "x": expected one of c, u, d, t, r`},
+		{"op", "cc", `header op has the invalid value "cc": expected one of c, u, d, t, r`},
+		{"seq", "", `header seq has the invalid value "": expected a whole number from 0 to 9007199254740991`},
+		{"seq", "-1", `header seq has the invalid value "-1": expected a whole number from 0 to 9007199254740991`},
+		{"seq", "1.5", `header seq has the invalid value "1.5": expected a whole number from 0 to 9007199254740991`},
+		{"seq", "9007199254740992", `header seq has the invalid value "9007199254740992": expected a whole number from 0 to 9007199254740991`},
+		{"xid", "4294967296", `header xid has the invalid value "4294967296": expected a whole number from 0 to 4294967295`},
+		{"ts", "now", `header ts has the invalid value "now": expected a whole number from 0 to 9007199254740991`},
+		{"delay", "5m", `header delay has the invalid value "5m": expected a whole number from 0 to 9223372036854`},
+		{"delay", "9223372036855", `header delay has the invalid value "9223372036855": expected a whole number from 0 to 9223372036854`},
+		{"delayed", "9223372036855", `header delayed has the invalid value "9223372036855": expected a whole number from 0 to 9223372036854`},
+		{"delayed", fmt.Sprint(uint64(math.MaxUint64)), `header delayed has the invalid value "18446744073709551615": expected a whole number from 0 to 9223372036854`},
 	}
 	for _, tt := range tests {
 		m := messages()["instant"]

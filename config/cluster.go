@@ -119,7 +119,7 @@ func (r *reader) node(f field, several bool, seen map[string]string) Node {
 		r.unique(t, "address", join(f.path, a.key), seen)
 		if several && !reachable(address) {
 			r.report(t.at, fmt.Sprintf("%s is %s, which the other nodes cannot connect to", join(f.path, a.key), t.quoted),
-				"write a host and port that the other nodes can reach; set the listen address in "+a.listen)
+				"write a host and port that the other nodes can reach; to listen on a different address, set "+a.listen)
 		}
 	}
 	return node

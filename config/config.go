@@ -155,7 +155,7 @@ func (c *Config) UseNode(id string) error {
 		return fmt.Errorf("choosing node %q: the config file lists only %s under cluster.nodes", id, c.nodeNames())
 	}
 	if !legalNodeID(id) {
-		return fmt.Errorf("choosing node %q: a node id consists of 1 to 40 characters from a-z, A-Z, 0-9, _ and -", id)
+		return fmt.Errorf("choosing node %q: a node id must consist of 1 to 40 characters from a-z, A-Z, 0-9, _ and -", id)
 	}
 	c.NodeID = id
 	return nil

@@ -25,7 +25,7 @@ const maxNesting = 100
 func (r *reader) document(source string) (field, bool) {
 	source = Decode(source) // the lexer miscounts lines with other line ends
 	if at := strings.IndexFunc(source, isControl); at >= 0 {
-		r.report(position(source[:at]), "the config file contains a non-text character here", "save the file as UTF-8 text")
+		r.report(position(source[:at]), "the config file contains a control character or other non-text character here", "save the file as UTF-8 text")
 		return field{}, false
 	}
 	r.view = newView(source)
@@ -84,7 +84,7 @@ func parse(tokens token.Tokens) (file *ast.File, err error) {
 // syntax reports why the file does not parse. It uses the parser's message only if
 // that cannot contain text of the file, which may be a secret.
 func (r *reader) syntax(err error) {
-	what, fix := "this is not YAML", "check the quotes, brackets and indentation here and above"
+	what, fix := "invalid YAML", "check the quotes, brackets and indentation on this line and the lines above it"
 	var at *token.Token
 	var known yaml.Error
 	if errors.As(err, &known) {
@@ -97,37 +97,37 @@ func (r *reader) syntax(err error) {
 			if !strings.Contains(r.view.line(at.Position.Line), "\u00a0") {
 				at = &token.Token{Position: &token.Position{Line: at.Position.Line - 1, Column: 1}}
 			}
-			what = "this is not YAML: the line contains a non-breaking space (U+00A0), which is common in text copied from a web page"
+			what = "invalid YAML: the line contains a non-breaking space (U+00A0), which is common in text copied from a web page"
 			fix = "retype the spaces in this line"
 		case at != nil && strings.HasPrefix(r.view.line(at.Position.Line), "```"):
-			what = "this is not YAML: ``` is a Markdown code fence"
+			what = "invalid YAML: ``` is a Markdown code fence"
 			fix = "remove the lines that begin with ```"
 		case at != nil && strings.Contains(r.view.line(at.Position.Line), "{{"):
-			what = "this is not YAML: a template with {{ }} was not rendered"
+			what = "invalid YAML: the line contains an unrendered {{ }} template placeholder"
 			fix = "render the template first, or write ${NAME} for an environment variable"
 		case message == "undefined alias name", message == "undefined anchor value", strings.HasPrefix(message, "invalid header option"):
-			what = "this is not YAML: unquoted text cannot start with this character"
+			what = "invalid YAML: unquoted text cannot start with this character"
 			fix = "put the text in quotes"
 		case strings.Contains(message, "'\t'"), strings.HasPrefix(message, "tab character"):
-			what = "this is not YAML: there is a tab where only spaces are allowed"
+			what = "invalid YAML: there is a tab where only spaces are allowed"
 			fix = "indent with spaces"
 		case strings.HasSuffix(message, "is a reserved character"), strings.Contains(message, "cannot start any token"):
-			what = "this is not YAML: unquoted text cannot start with this character"
+			what = "invalid YAML: unquoted text cannot start with this character"
 			fix = "put the text in quotes"
 		case strings.HasPrefix(message, "value is not allowed in this context") && r.view.afterQuote(at):
-			what = "this is not YAML: text continues after a closing quote"
+			what = "invalid YAML: text continues after a closing quote"
 			fix = "enclose the whole value in the other kind of quotes, as in '\"a.b\".c'"
 		case strings.HasPrefix(message, "found unknown escape character"):
-			what = "this is not YAML: in double quotes, \\ starts an escape sequence"
+			what = "invalid YAML: in double quotes, \\ starts an escape sequence"
 			fix = "use single quotes, or write \\\\"
 		case strings.HasPrefix(message, "mapping value is not allowed") && at != nil && strings.Count(r.view.line(at.Position.Line)+" ", ": ") < 2:
-			what = "this is not YAML: a key cannot have both a text value and nested keys"
+			what = "invalid YAML: a key cannot have both a text value and nested keys"
 			fix = "indent the next line like this line, or remove the value from this line"
 		case strings.HasPrefix(message, "mapping value is not allowed"):
-			what = "this is not YAML: the line contains \": \" more than once"
+			what = "invalid YAML: the line contains \": \" more than once"
 			fix = "put text that contains \": \" in quotes"
 		case !strings.ContainsAny(message, "\"`%") && len(message) < 100:
-			what = "this is not YAML: " + message
+			what = "invalid YAML: " + message
 		}
 	}
 	r.report(at, what, fix)

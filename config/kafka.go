@@ -20,7 +20,7 @@ func (r *reader) embedded(o *object, c *Config) bool {
 	}
 	c.Embedded, c.Kafka.Topics.Partitions, c.Kafka.Topics.Replication = true, embeddedPartitions, 1
 	if cluster, ok := o.get("cluster"); ok {
-		r.report(cluster.key, "cluster cannot be used with kafka: embedded: the broker runs inside one node, and no other node can reach it",
+		r.report(cluster.key, "cluster cannot be used with kafka: embedded, because other nodes cannot connect to a node's embedded broker",
 			"remove cluster, or replace kafka: embedded with kafka: {brokers: [HOST:PORT]}")
 	}
 	return true

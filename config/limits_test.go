@@ -20,7 +20,7 @@ func TestHostileFilesAreRefused(t *testing.T) {
 		"    tables: [{match: a.b, ignore: &c [" + columns.String() + "]}" + rules.String() + "]"
 	for name, tt := range map[string]struct{ file, want string }{
 		"nested lists":  {"a: " + strings.Repeat("[", 200_000) + strings.Repeat("]", 200_000), "nests more than 100 levels"},
-		"many problems": {"pipelines: [" + strings.Repeat("[],", 20_000) + "]", "not a mapping"},
+		"many problems": {"pipelines: [" + strings.Repeat("[],", 20_000) + "]", "must be a mapping"},
 		"aliases":       {aliases, "more than a million values"},
 	} {
 		t.Run(name, func(t *testing.T) {

@@ -126,7 +126,7 @@ func (r *reader) claimSlot(f field, c *Pipeline, taken *claims) {
 	}
 	slot := strings.ToLower(db.hosts) + " " + c.Postgres.Slot
 	if before, ok := taken.slots[slot]; ok && before != c.Name {
-		r.conflict(f.key, "two pipelines read the same slot of the same server", "give each pipeline its own slot, or omit slot to use the default name")
+		r.conflict(f.key, "two pipelines use the same replication slot on the same server", "give each pipeline its own slot, or omit slot to use the default name")
 	}
 	taken.slots[slot] = c.Name
 }

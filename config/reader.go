@@ -87,7 +87,7 @@ func (r *reader) pairs(f field, known ...string) ([]field, bool) {
 	if !ok {
 		fix := "write nested keys, each as \"key: value\""
 		if len(known) > 0 {
-			fix += "; the keys here are " + strings.Join(known, ", ")
+			fix += "; the valid keys here are " + strings.Join(known, ", ")
 		}
 		if text, ok := node.(*ast.StringNode); ok && r.view.revealProperties(text.Value) {
 			fix = "this is the syntax of a .properties file: write each line as \"key: value\""
@@ -96,7 +96,7 @@ func (r *reader) pairs(f field, known ...string) ([]field, bool) {
 		} else if ok && strings.Contains(f.path, ".tables[") {
 			fix = "put the key match: before the table name, such as - match: public.*"
 		}
-		r.report(f.at(), fmt.Sprintf("%s is %s, not a mapping", named(f.path), kindOf(node)), fix)
+		r.report(f.at(), fmt.Sprintf("%s must be a mapping, but is %s", named(f.path), kindOf(node)), fix)
 		return nil, false
 	}
 	var pairs []field
@@ -107,7 +107,7 @@ func (r *reader) pairs(f field, known ...string) ([]field, bool) {
 		case !isText(entries.Key()):
 			r.report(key, "this key of "+named(f.path)+" is not plain text", "write plain text before the colon; YAML merge keys (<<) and complex keys (?) are not supported")
 		case seen[key.Value]:
-			r.report(key, fmt.Sprintf("the key %q appears twice in %s", key.Value, named(f.path)), "remove one of the two")
+			r.report(key, fmt.Sprintf("the key %q appears twice in %s", key.Value, named(f.path)), "remove the duplicate")
 		default:
 			seen[key.Value] = true
 			pairs = append(pairs, field{join(f.path, key.Value), key, entries.Value()})
@@ -123,14 +123,14 @@ func (r *reader) unknown(path string, key *token.Token, known []string) {
 			"or put text that contains a comma in quotes")
 		return
 	}
-	fix := "the keys here are " + strings.Join(known, ", ")
+	fix := "the valid keys here are " + strings.Join(known, ", ")
 	if near := typo.Nearest(key.Value, known); near != "" {
 		fix = fmt.Sprintf("did you mean %q? %s", near, fix)
 	}
 	if path == "kafka" && strings.Contains(key.Value, ".") {
 		fix = "write broker addresses under kafka.brokers, and librdkafka properties under kafka.config"
 	}
-	r.report(key, fmt.Sprintf("%s has no key %q", named(path), key.Value), fix)
+	r.report(key, fmt.Sprintf("unknown key %q in %s", key.Value, named(path)), fix)
 }
 
 // maxValues bounds the work for a small file whose aliases expand to a huge one. A file without aliases stays below it.
@@ -178,7 +178,7 @@ func (o *object) get(key string) (field, bool) {
 func (o *object) need(key, fix string) (field, bool) {
 	f, ok := o.fields[key]
 	if !ok && !o.bad {
-		o.r.report(o.at, fmt.Sprintf("%s lacks the key %q", named(o.path), key), fix)
+		o.r.report(o.at, fmt.Sprintf("%s is missing the required key %q", named(o.path), key), fix)
 	}
 	return f, ok
 }
@@ -191,11 +191,11 @@ func (r *reader) list(f field, fix string) ([]field, bool) {
 	}
 	list, ok := node.(*ast.SequenceNode)
 	if !ok {
-		r.report(f.at(), fmt.Sprintf("%s is %s, not a list", f.path, kindOf(node)), fix)
+		r.report(f.at(), fmt.Sprintf("%s must be a list, but is %s", f.path, kindOf(node)), fix)
 		return nil, false
 	}
 	if len(list.Values) == 0 {
-		r.report(f.at(), fmt.Sprintf("%s is an empty list", f.path), fix)
+		r.report(f.at(), fmt.Sprintf("%s must not be an empty list", f.path), fix)
 		return nil, false
 	}
 	entries := make([]field, len(list.Values))
@@ -236,7 +236,7 @@ func kindOf(node ast.Node) string {
 	case *ast.IntegerNode, *ast.FloatNode, *ast.InfinityNode, *ast.NanNode:
 		return "a number"
 	case *ast.BoolNode:
-		return "true or false"
+		return "a boolean"
 	case *ast.SequenceNode:
 		return "a list"
 	case ast.MapNode:

@@ -31,7 +31,7 @@ func (r *reader) registry(o *object, c *schema.Config) {
 	}
 	_, named := e.get("username")
 	if token, ok := e.get("token"); ok && named {
-		r.report(token.key, "registry has both a username and a token", "remove one of the two")
+		r.report(token.key, "registry has both a username and a token", "remove either username or token")
 	}
 	if password, ok := e.get("password"); ok && !named {
 		r.report(password.key, "registry has a password but no username", "add a username; on Confluent Cloud, the username is the API key")
@@ -75,8 +75,8 @@ func (r *reader) format(o *object, one *routed) {
 	}
 	switch {
 	case rule.KeyFormat != "":
-		r.conflict(at("key_format"), o.path+" has both key_format and format: key_format is for KaufmannEx consumers, "+
-			"which cannot decode the schema id that this format puts before each value",
+		r.conflict(at("key_format"), o.path+" has both key_format and format: key_format is meant for consumers that use the KaufmannEx library, "+
+			"which cannot decode values that start with a schema id",
 			"for KaufmannEx consumers, set format: avro and schema_id: none; otherwise remove either format or key_format")
 	case name != route.JSONSchema && slices.ContainsFunc(rule.Key, func(column string) bool { return !inPayload(column) }):
 		r.conflict(at("key"), fmt.Sprintf("with format %s, the payload of %s must include the key columns", name, o.path),
@@ -153,6 +153,6 @@ func (r *reader) address(e *object, example, plain, secure string) {
 	fix := "write the address, such as url: " + example
 	e.need("url", fix)
 	if t, ok := e.text("url"); ok && !strings.HasPrefix(t.value, plain) && !strings.HasPrefix(t.value, secure) {
-		r.report(t.at, fmt.Sprintf("%s.url begins with neither %s nor %s", e.path, plain, secure), fix)
+		r.report(t.at, fmt.Sprintf("%s.url must start with %s or %s", e.path, plain, secure), fix)
 	}
 }

@@ -87,8 +87,8 @@ func (r *reader) rule(f field, pipeline text, routes *routes) routed {
 	if o.choice("truncate", "send", "skip") {
 		one.rule.Truncate = route.SkipTruncate
 	}
-	one.rule.Refresh, _ = o.duration("refresh", minRefresh, maxRefresh, "write a duration from 1m to 366d, such as 7d; 0, the default, "+
-		"disables refreshes")
+	one.rule.Refresh, _ = o.duration("refresh", minRefresh, maxRefresh, "write a duration from 1m to 366d, such as 7d, "+
+		"or 0 (the default) to disable recurring backfills")
 	r.delay(o, &one, routes)
 	return one
 }
@@ -96,7 +96,7 @@ func (r *reader) rule(f field, pipeline text, routes *routes) routed {
 func (r *reader) match(o *object, one *routed) bool {
 	o.need("match", "name the tables as schema.table, such as match: public.products")
 	if f, ok := o.get("match"); ok && f.node != nil && f.node.Type() == ast.SequenceType {
-		r.report(f.at(), f.path+" is a list, not text", "write a separate rule for each pattern, such as - match: public.*")
+		r.report(f.at(), f.path+" must be a single pattern, but is a list", "write a separate rule for each pattern, such as - match: public.*")
 		return false
 	}
 	t, ok := o.text("match")
@@ -155,7 +155,7 @@ const (
 
 // payload reads a list of columns. An entry is the name of a column, or a map of new names to columns.
 func (r *reader) payload(f field) []route.Column {
-	const fix = "list columns, such as [id], or [id, {title: name}] to publish the column name as title; or omit payload to use the primary key"
+	const fix = "list columns, such as [id], or [id, {new_name: column}] to rename a column; or omit payload to use the primary key"
 	entries, _ := r.list(f, fix)
 	var columns []route.Column
 	seen := map[string]bool{}
@@ -200,7 +200,7 @@ func (r *reader) columns(f field, fix string) []string {
 			continue
 		}
 		if seen[t.value] {
-			r.report(t.at, fmt.Sprintf("%s contains %s twice", f.path, t.quoted), "remove one of the two")
+			r.report(t.at, fmt.Sprintf("%s contains %s twice", f.path, t.quoted), "remove the duplicate")
 		}
 		seen[t.value] = true
 		key = append(key, t.value)
@@ -219,7 +219,7 @@ func (r *reader) touches(o *object, one *routed) {
 	}
 	entries, _ := r.list(f, touchFix)
 	if len(entries) > route.MaxTouches {
-		r.report(f.at(), fmt.Sprintf("%s has %d entries", f.path, len(entries)), fmt.Sprintf("list at most %d related tables", route.MaxTouches))
+		r.report(f.at(), fmt.Sprintf("%s has too many entries (%d)", f.path, len(entries)), fmt.Sprintf("list at most %d related tables", route.MaxTouches))
 	}
 	for _, entry := range entries {
 		if node, _ := r.resolve(entry.node); node != nil {
@@ -272,8 +272,8 @@ func (r *reader) unpublished(o *object, one *routed) bool {
 	one.rule.Unpublished = true
 	if len(one.rule.Touches) == 0 {
 		f, _ := o.get("publish")
-		r.report(f.key, f.path+": false makes the rule publish nothing, because the rule lists no related tables under touches",
-			"to ignore the table, write skip: true instead; or list its related tables under touches")
+		r.report(f.key, f.path+" is false and the rule lists no related tables under touches, so the rule would publish nothing",
+			"list the related tables under touches; or, to ignore the table, replace publish: false with skip: true")
 	}
 	for _, key := range []string{"topic", "payload", "delay", "truncate", "tombstones", "refresh", "format", "subject", "schema_id", "avro_unions", "key_format"} {
 		if other, ok := o.get(key); ok {

@@ -65,14 +65,15 @@ func (r *reader) text(f field, secret bool) (text, bool) {
 	case *ast.IntegerNode, *ast.FloatNode, *ast.BoolNode, *ast.InfinityNode, *ast.NanNode:
 		raw = node.GetToken().Value
 	case *ast.NullNode:
-		r.report(f.at(), fmt.Sprintf("%s is %s, not text", f.path, kindOf(node)), "write a value, or remove the key; put a value that starts with # in quotes")
+		r.report(f.at(), f.path+" has no value", "write a value, or remove the key; put a value that starts with # in quotes")
 		return text{}, false
 	case ast.MapNode:
-		r.report(f.at(), fmt.Sprintf("%s is %s, not text", f.path, kindOf(node)), "write a single value, or remove the key; "+
+		r.report(f.at(), fmt.Sprintf("%s must be a single value, but is %s", f.path, kindOf(node)), "write a single value, or remove the key; "+
 			"put a value that contains a colon or starts with { in quotes")
 		return text{}, false
 	default:
-		r.report(f.at(), fmt.Sprintf("%s is %s, not text", f.path, kindOf(node)), "write a single value, or remove the key; put a value that starts with [ in quotes")
+		r.report(f.at(), fmt.Sprintf("%s must be a single value, but is %s", f.path, kindOf(node)), "write a single value, or remove the key; "+
+			"put a value that starts with [ in quotes")
 		return text{}, false
 	}
 	// The first release accepted any name of these two, so the folder or the publication may really be called that.
@@ -223,7 +224,7 @@ func (r *reader) expand(f field, raw string, secret bool) (string, bool) {
 		if closed {
 			value, what, fix = r.lookup(name)
 		} else {
-			what, fix = "a ${ has no closing }", "add the }, or write $${ for a literal ${"
+			what, fix = "a ${ in the value has no closing }", "add the }, or write $${ for a literal ${"
 		}
 		if (what != "" || value == "") && !r.uses(f) {
 			r.leftOut = true
@@ -251,7 +252,7 @@ func (r *reader) lookup(name string) (value, what, fix string) {
 	if path, ok := strings.CutPrefix(name, "file:"); ok {
 		value, err := readSecret(path)
 		if err != nil {
-			return "", fmt.Sprintf("the file %q cannot be read: %v", path, err), "name a file that this process can read"
+			return "", fmt.Sprintf("the file %q cannot be read: %v", path, err), "check the file's path and permissions"
 		}
 		return value, "", ""
 	}

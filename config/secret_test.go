@@ -141,9 +141,9 @@ func TestAnUnknownParameterOfAURLIsNamedUnlessItMayBeAPassword(t *testing.T) {
 		"mysql://cdc@db/?tls=required&t%77o=1&three=1": "",
 	} {
 		_, err := config.Parse("f", []byte("kafka: {brokers: [a:9092]}\npipelines: [{name: a, source: {mysql: {url: \""+url+"\"}}, tables: [{match: a.b}]}]"), env())
-		want := "has a parameter that is not one of tls"
+		want := "has an unknown parameter: the supported parameters are tls"
 		if named != "" {
-			want = "has the parameter " + named + ", which is not one of tls"
+			want = "has the unknown parameter " + named + ": the supported parameters are tls"
 		}
 		if err == nil || !strings.Contains(err.Error(), want) || strings.Contains(err.Error(), "two") || strings.Contains(err.Error(), "three") {
 			t.Errorf("%s: got %v, want %q and nothing else of the URL", url, err, want)

@@ -151,13 +151,13 @@ func (r *reader) target(s *object, one *Store, embedded bool) {
 			continue
 		}
 		if query, ok := s.get("query"); ok && kind.IDsOnly {
-			r.report(query.key, fmt.Sprintf("%s has a query, but %s receives only row ids, and the stream's consumers load the rows themselves",
+			r.report(query.key, fmt.Sprintf("%s cannot have a query, because a %s target receives row ids instead of documents",
 				s.path, kind.Name),
 				"remove query; to add columns to the stream entries, set payload: in the table's rule")
 		}
 		if embedded && kind.IDsOnly {
-			r.report(f.key, kind.Name+" cannot be used with kafka: embedded: a restart drops unread messages, "+
-				"and the stream's consumers would miss deletes",
+			r.report(f.key, kind.Name+" cannot be used with kafka: embedded, because the embedded broker loses unread messages "+
+				"on restart, so the stream could miss deletes",
 				"replace kafka: embedded with kafka: {brokers: [HOST:PORT]}")
 		}
 		one.Target.Kind = kind.Name
@@ -167,7 +167,7 @@ func (r *reader) target(s *object, one *Store, embedded bool) {
 		}
 	}
 	if one.Target.Kind == "" && !s.bad {
-		r.report(s.at, s.path+" names no target", "add one of the keys "+strings.Join(targets.Names(), ", ")+", with a url")
+		r.report(s.at, s.path+" has no target (destination system)", "add one of these keys, and set url under it: "+strings.Join(targets.Names(), ", "))
 	}
 }
 

@@ -23,7 +23,7 @@ func TestAMistakeInAStoreKeepsNoNodeFromStarting(t *testing.T) {
 		"  - {name: s, table: products, opensearch: {url: http://s:9200, index: products}}":                            "such as public.products",
 		"  - {name: s, table: a.b, reconcile_share: 0.05, http: {url: http://s}}":                                      "from 0.1% to 100%",
 		"  - {name: s, table: a.b, reconcile_share: NaN%, http: {url: http://s}}":                                      "from 0.1% to 100%",
-		"  - {name: s, table: public.products}":                                                                        "names no target",
+		"  - {name: s, table: public.products}":                                                                        "has no target",
 		"  - {name: s, table: public.products, pipeline: shpo, opensearch: {url: http://s:9200, index: p}}":            "there is no pipeline",
 		"  - {name: s, table: public.products, opensearch: {url: s:9200, index: p}}":                                   "neither http:// nor https://",
 		"  - {name: s, table: public.products, opensearch: {url: http://s, index: Products}}":                          "does not allow the index",
@@ -32,7 +32,7 @@ func TestAMistakeInAStoreKeepsNoNodeFromStarting(t *testing.T) {
 		"  - {name: s, table: public.products, redis: {url: redis://r}}":                                               "set the prefix of the Redis keys",
 		"  - {name: s, table: public.products, redis: {url: r:6379, prefix: p}}":                                       "neither redis:// nor rediss://",
 		"  - {name: s, table: public.products, http: {token: t}}":                                                      "set the target's address",
-		"  - {name: s, table: a.b, query: SELECT 1, redstream: {url: redis://r, stream: b, consumers: [c]}}":           "redstream receives only row ids",
+		"  - {name: s, table: a.b, query: SELECT 1, redstream: {url: redis://r, stream: b, consumers: [c]}}":           "a redstream target receives row ids instead of documents",
 		"  - {name: s, table: a.b, redstream: {url: redis://r, consumers: [c]}}":                                       "set the stream_name",
 		"  - {name: s, table: a.b, redstream: {url: redis://r, stream: b}}":                                            "such as consumers: [indexer]",
 		"  - {name: s, table: a.b, redstream: {url: redis://r, stream: b, consumers: []}}":                             "such as consumers: [indexer]",
@@ -85,11 +85,11 @@ func TestEmbeddedKafka(t *testing.T) {
 		t.Errorf("got %+v, %v, want the embedded broker", cfg, err)
 	}
 	_, err = config.Parse("f.yaml", []byte(file+store+"cluster: {nodes: [{id: a}]}"), nil)
-	if err == nil || !strings.Contains(err.Error(), "the broker runs inside one node") {
+	if err == nil || !strings.Contains(err.Error(), "other nodes cannot connect to a node's embedded broker") {
 		t.Errorf("with cluster: got %v, want the reason", err)
 	}
 	cfg, err = config.Parse("f.yaml", []byte(file+"  - {name: s, table: a.b, redstream: {url: redis://r, stream: b, consumers: [c]}}"), nil)
-	if err != nil || cfg.StoresProblem == nil || !strings.Contains(cfg.StoresProblem.Error(), "would miss deletes") {
+	if err != nil || cfg.StoresProblem == nil || !strings.Contains(cfg.StoresProblem.Error(), "could miss deletes") {
 		t.Errorf("with redstream: got %+v, %v, want the reason", cfg, err)
 	}
 }

@@ -42,7 +42,7 @@ func (r *reader) checkTopic(one *routed) {
 		r.conflict(one.match.at, fmt.Sprintf("%s: the name of this table is not a valid topic name",
 			one.path), "name the topic, such as topic: products")
 	case one.topic.at != nil:
-		r.conflict(one.topic.at, fmt.Sprintf("Kafka allows no topic named %s", one.topic.quoted), fix)
+		r.conflict(one.topic.at, fmt.Sprintf("%s is not a valid Kafka topic name", one.topic.quoted), fix)
 	}
 }
 

@@ -24,7 +24,7 @@ type database struct {
 }
 
 // urlForm is the fix for every wrong URL. The URL itself is never shown, since it may hold a password.
-const urlForm = "write postgres://USER@HOST:PORT/DATABASE, with commas between multiple hosts, and set the password separately, under password"
+const urlForm = "write postgres://USER@HOST:PORT/DATABASE, with commas between multiple hosts, and put the password in the separate password key"
 
 // parseURL parses the URL of a Postgres server as libpq does. The second result is its problem, or "".
 func parseURL(s string) (database, string) {
@@ -51,7 +51,7 @@ func splitURL(s string, schemes ...string) (db database, fault string) {
 	if !ok {
 		switch kind, _, _ := strings.Cut(s, "://"); kind {
 		case "postgres", "mysql", "mariadb":
-			return db, "is for another kind of database, and belongs under source." + kind
+			return db, "is for a different type of database, and must be set under source." + kind
 		}
 		return db, "does not start with " + strings.Join(schemes, " or ")
 	}
@@ -82,7 +82,7 @@ func splitURL(s string, schemes ...string) (db database, fault string) {
 func (db database) fault() string {
 	switch {
 	case strings.ContainsAny(db.hosts+db.name, "@ \t\r\n"):
-		return "has a second @, or a space after the @: a password that contains @, /, ? or a space must be set separately, under password"
+		return "has an extra @ or a space: if the password contains @, /, ? or a space, move it to the password key"
 	case !legalPostgresHosts(db.hosts):
 		return "has an invalid host or port"
 	case db.user == "":
@@ -92,9 +92,9 @@ func (db database) fault() string {
 	case strings.Contains(db.name, "/"):
 		return "has a / in the database name"
 	case !oneOf(db.query, "sslmode", "disable", "allow", "prefer", "require", "verify-ca", "verify-full"):
-		return "has an sslmode that is not one of disable, allow, prefer, require, verify-ca, verify-full"
+		return "has an invalid sslmode: expected one of disable, allow, prefer, require, verify-ca, verify-full"
 	case !oneOf(db.query, "target_session_attrs", "any", "read-write", "read-only", "primary", "standby", "prefer-standby"):
-		return "has a target_session_attrs that is not one of any, read-write, primary"
+		return "has an invalid target_session_attrs: expected one of any, read-write, read-only, primary, standby, prefer-standby"
 	}
 	return ""
 }
@@ -163,13 +163,13 @@ func (r *reader) postgres(f field, pipeline text) postgres.Config {
 	if t, ok := p.text("slot"); ok {
 		c.Slot = t.value
 		if !legalSlot(t.value) {
-			r.report(t.at, "Postgres allows no slot named "+t.quoted, "use 1 to 63 characters from a-z, 0-9 and _")
+			r.report(t.at, t.quoted+" is not a valid replication slot name", "use 1 to 63 characters from a-z, 0-9 and _")
 		}
 	}
 	if t, ok := p.text("publication"); ok {
 		c.Publication = t.value
 		if len(t.value) > 63 || strings.ContainsAny(t.value, "\x00\r\n") {
-			r.report(t.at, "Postgres allows no publication named "+t.quoted, "use a name of at most 63 bytes, without line breaks")
+			r.report(t.at, t.quoted+" is not a valid publication name", "use a name of at most 63 bytes, without line breaks")
 		}
 	}
 	return c
@@ -184,8 +184,8 @@ func (o *object) password(db database) string {
 	return t.value
 }
 
-const mysqlForm = "write mysql://USER@HOST:PORT/?tls=verify-full, with commas between multiple hosts, and set the password " +
-	"separately, under password"
+const mysqlForm = "write mysql://USER@HOST:PORT/?tls=verify-full, with commas between multiple hosts, and put the password " +
+	"in the separate password key"
 
 // mysqlSettings returns the parameters that a URL may have.
 func mysqlSettings() []string { return []string{"tls", "ssl-ca", "ssl-cert", "ssl-key"} }
@@ -200,9 +200,9 @@ func parseMySQLURL(s string) (database, string) {
 	given := db.query
 	switch {
 	case strings.ContainsAny(db.hosts+db.name, "@ \t\r\n"):
-		return db, "has a second @, or a space after the @: a password that contains @, /, ? or a space must be set separately, under password"
+		return db, "has an extra @ or a space: if the password contains @, /, ? or a space, move it to the password key"
 	case strings.Contains(s, "#"):
-		return db, "contains a #: a password that contains # must be set separately, under password"
+		return db, "contains a #: if the # is part of the password, move the password to the password key"
 	case db.hosts == "":
 		return db, "names no host"
 	case !legalHosts(db.hosts, "3306"):
@@ -210,22 +210,22 @@ func parseMySQLURL(s string) (database, string) {
 	case db.user == "":
 		return db, "names no user"
 	case db.name != "":
-		return db, "names a database, but the binlog covers all databases: select the tables to capture under tables, as in match: shop.*"
+		return db, "must not name a database, because the binlog covers all databases; select a database with a table rule, such as match: shop.*"
 	case !oneOf(given, "tls", "disabled", "preferred", "required", "verify-ca", "verify-full"):
-		return db, "has a tls parameter that is not one of disabled, preferred, required, verify-ca, verify-full"
+		return db, "has an invalid tls parameter: expected one of disabled, preferred, required, verify-ca, verify-full"
 	case given.Has("ssl-ca") && !strings.HasPrefix(given.Get("tls"), "verify-"):
 		return db, "has an ssl-ca parameter, which has an effect only with tls=verify-full or tls=verify-ca"
 	case given.Has("ssl-cert") != given.Has("ssl-key"):
 		return db, "has only one of ssl-cert and ssl-key, which must be set together"
 	case given.Has("ssl-cert") && given.Get("tls") == "disabled":
-		return db, "has an ssl-cert, which has no effect with tls=disabled"
+		return db, "has an ssl-cert parameter, which has no effect with tls=disabled"
 	}
 	if name := unknownParameter(s); name != "" {
-		return db, "has the parameter " + name + ", which is not one of " + strings.Join(mysqlSettings(), ", ")
+		return db, "has the unknown parameter " + name + ": the supported parameters are " + strings.Join(mysqlSettings(), ", ")
 	}
 	for name, values := range given {
 		if !slices.Contains(mysqlSettings(), name) {
-			return db, "has a parameter that is not one of " + strings.Join(mysqlSettings(), ", ")
+			return db, "has an unknown parameter: the supported parameters are " + strings.Join(mysqlSettings(), ", ")
 		}
 		if len(values) != 1 || values[0] == "" {
 			return db, "has a parameter that is repeated or has no value"

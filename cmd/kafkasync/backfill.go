@@ -36,8 +36,8 @@ func newBackfillStart() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "start PIPELINE --table TABLE",
 		Short: "Publish the existing rows of a table (snapshot)",
-		Long: `Publishes the id of every row of a table as a message with op=r, to load or check an
-index. Live changes from the WAL or binlog take priority over these messages.
+		Long: `Publishes the id of every row of a table as a message with op=r, so that consumers can
+load or check an index. Live changes from the WAL or binlog take priority.
 A final message, the sweep, lets stores and consumers delete the rows that are no longer
 in the table. A consumer that uses the Go library must set Sync.Stale to delete them.
 The backfill resumes automatically after an outage of nodes, the database or Kafka.`,
@@ -48,7 +48,7 @@ The backfill resumes automatically after an outage of nodes, the database or Kaf
 		Args: needArgs("PIPELINE"),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if request.Table == "" {
-				return usageErrorf("missing table: use --table schema.table, or --table 'schema.*' for several")
+				return usageErrorf("--table is required: use --table schema.table, or --table 'schema.*' for several tables")
 			}
 			request.Pipeline = args[0]
 			if !follow {
@@ -74,10 +74,10 @@ The backfill resumes automatically after an outage of nodes, the database or Kaf
 	flags := cmd.Flags()
 	flags.StringVar(&request.Table, "table", "", "the `TABLE` as schema.table; the wildcards * and ? select several tables")
 	flags.StringVar(&request.Where, "where", "", "publish only rows that match this `SQL` condition; "+
-		"a filtered backfill sends no sweep, so consumers do not purge deleted rows")
-	flags.StringVar(&request.For, "for", "", "address the messages to consumer `NAME`; other consumers that use the Go library skip them")
+		"a filtered backfill does not tell consumers to purge deleted rows")
+	flags.StringVar(&request.For, "for", "", "publish the rows for consumer `NAME` only; other consumers skip them if they use the Go library")
 	flags.IntVar(&request.Rate, "rate", 0, "publish at most `N` rows per second for each table; "+
-		"backfill_rate in the config file is the upper limit")
+		"the rate never exceeds backfill_rate in the config file")
 	flags.BoolVarP(&follow, "watch", "w", false, "show progress until the backfill ends")
 	return cmd
 }
@@ -111,7 +111,7 @@ func newBackfillList() *cobra.Command {
 	}
 	r.addFlags(cmd)
 	cmd.Flags().BoolVarP(&follow, "watch", "w", false, "poll every second until all backfills have ended, "+
-		"without waiting for the recurring backfills of a table's refresh setting")
+		"except recurring backfills (the refresh setting)")
 	return cmd
 }
 

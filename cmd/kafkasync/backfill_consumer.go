@@ -55,7 +55,7 @@ func followConsumer(ctx context.Context, out io.Writer, name string, lag func() 
 		case err != nil || slices.ContainsFunc(all, isLeaderless): // the consumer outlives that
 			now = "The lag of consumer " + name + " could not be read from Kafka; retrying."
 		case left == 0:
-			_, err := fmt.Fprintf(out, "%s has read all resent rows.\n", name)
+			_, err := fmt.Fprintf(out, "Consumer %s has read all resent rows.\n", name)
 			return err
 		}
 		if now == told || ctx.Err() != nil {

@@ -46,7 +46,7 @@ If the config file lists several nodes, --node selects the node for this machine
 				return err
 			}
 			if err := cmd.Context().Err(); err != nil { // findings after an interruption mean nothing
-				return fmt.Errorf("checking: interrupted: %w", context.Cause(cmd.Context()))
+				return fmt.Errorf("the check was interrupted: %w", context.Cause(cmd.Context()))
 			}
 			return reportFindings(cmd.OutOrStdout(), findings, asJSON)
 		},

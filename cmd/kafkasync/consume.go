@@ -41,7 +41,7 @@ of a tombstone is null.`,
   kafkasync consume products --brokers 127.0.0.1:9092`,
 		Args: func(_ *cobra.Command, args []string) error {
 			if len(args) != 1 {
-				return usageErrorf("consume needs one TOPIC, got %d", len(args))
+				return usageErrorf("consume needs exactly one TOPIC, but was given %s", count(len(args), "argument"))
 			}
 			return nil
 		},
@@ -71,7 +71,8 @@ of a tombstone is null.`,
 	}
 	addFoundConfigFlag(cmd, &file)
 	flags := cmd.Flags()
-	flags.StringSliceVar(&brokers, "brokers", nil, "read from `HOST:PORT,...`; needs no config file")
+	flags.StringSliceVar(&brokers, "brokers", nil, "connect to Kafka at `HOST:PORT,...`; "+
+		"the Kafka settings of the config file then apply only if -c is given")
 	flags.BoolVar(&options.FromBeginning, "from-beginning", false, "start at the oldest message instead of the end")
 	flags.StringVar(&options.Group, "group", "", "join the consumer group `NAME` and resume from its offsets")
 	flags.IntVar(&options.Limit, "limit", 0, "exit after `N` messages; 0 means no limit")

@@ -38,7 +38,8 @@ type group struct {
 func (g *group) addFlags(cmd *cobra.Command) {
 	addFoundConfigFlag(cmd, &g.file)
 	flags := cmd.Flags()
-	flags.StringSliceVar(&g.brokers, "brokers", nil, "connect to Kafka at `HOST:PORT,...`; needs no config file")
+	flags.StringSliceVar(&g.brokers, "brokers", nil, "connect to Kafka at `HOST:PORT,...`; "+
+		"the Kafka settings of the config file then apply only if -c is given")
 	flags.StringSliceVar(&g.topics, "topic", nil, "limit the command to `TOPIC,...` (default: "+
 		"all topics that the consumer has started to read)")
 	flags.BoolVar(&g.asJSON, "json", false, "print a JSON array")
@@ -100,7 +101,7 @@ func begunTopics(ctx context.Context, c consumer.Config) ([]string, error) {
 		return nil, err
 	case len(names) == 0:
 		return nil, &kafkasync.Fault{
-			What: fmt.Sprintf("no consumer named %s has started to read a topic", c.Name),
+			What: fmt.Sprintf("the consumer group %s has no committed offsets", c.Name),
 			Fix: "check that the name is the consumer's group id (consumer.Config.Name in the Go library); " +
 				"if the consumer is new, name the topics with --topic",
 		}
@@ -113,9 +114,11 @@ func newConsumerLag() *cobra.Command {
 	cmd := &cobra.Command{
 		Use:   "lag NAME",
 		Short: "Print a consumer's lag in each partition",
-		Long: `Prints the lag, in offsets, of each partition that the consumer has started to read. It
-does not join the consumer group. kafkasync uses the groups named
-NAME-delayer-MILLISECONDS to send delay messages; those groups always lag by their delay.`,
+		Long: `Prints the lag, in offsets, of each partition that the consumer has started to read. The
+command does not join the consumer group.
+
+kafkasync sends delay messages with its own consumer groups, such as
+kafkasync-delayer-300000. It is normal for those groups to lag by the length of the delay.`,
 		Example: `  kafkasync consumer lag indexer
   kafkasync consumer lag indexer --topic products --json`,
 		Args:              needArgs("NAME"),
@@ -243,9 +246,10 @@ func (g *group) print(cmd *cobra.Command, all []consumer.PartitionLag) error {
 	if err := writeTable(cmd.OutOrStdout(), rows); err != nil {
 		return err
 	}
-	text := fmt.Sprintf("%d behind in %s", sum, count(len(all), "partition"))
+	text := fmt.Sprintf("Total lag: %s in %s", count(int(sum), "message"), count(len(all), "partition"))
 	if leaderless > 0 {
-		text = fmt.Sprintf("At least %d behind; the lag is unknown in %s without a leader", sum, count(leaderless, "partition"))
+		text = fmt.Sprintf("Total lag: at least %s; the lag is unknown in %s without a leader",
+			count(int(sum), "message"), count(leaderless, "partition"))
 	}
 	_, err := fmt.Fprintf(cmd.OutOrStdout(), "\n%s.\n", text)
 	return err
@@ -300,7 +304,7 @@ library. The consumer receives a message for every row. If the consumer sets Syn
 	g.addFlags(cmd)
 	cmd.Flags().StringVar(&address, "address", "", "connect to the node at `HOST:PORT`; the API token is still read from the config file")
 	cmd.Flags().IntVar(&rate, "rate", 0, "publish at most `N` rows per second for each table; "+
-		"backfill_rate in the config file is the upper limit")
+		"the rate never exceeds backfill_rate in the config file")
 	cmd.Flags().BoolVarP(&follow, "watch", "w", false, "show progress until the consumer has read the rows")
 	return cmd
 }
@@ -349,7 +353,7 @@ func (g *group) rebuild(cmd *cobra.Command, name string, node *client.Client) ([
 	}
 	if len(requests) == 0 {
 		return nil, &kafkasync.Fault{
-			What: fmt.Sprintf("no table is published to the topics (%s) that consumer %s reads", strings.Join(topics, ", "), name),
+			What: fmt.Sprintf("no table is published to any topic that consumer %s reads (%s)", name, strings.Join(topics, ", ")),
 			Fix:  "name the topics with --topic; 'kafkasync status' shows the tables that are published",
 		}
 	}

@@ -28,7 +28,7 @@ func TestAConsumersLagIsShownAndItIsReset(t *testing.T) {
 	t.Cleanup(cluster.Close)
 	devfake.Unlead(t, cluster, "other", 0) // which the consumer does not read
 	broker := cluster.ListenAddrs()[0]
-	if got := command(t.Context(), "consumer", "lag", "indexer", "--brokers", broker); got.exit != 1 || !strings.Contains(got.stderr, "no consumer named indexer") {
+	if got := command(t.Context(), "consumer", "lag", "indexer", "--brokers", broker); got.exit != 1 || !strings.Contains(got.stderr, "the consumer group indexer has no committed offsets") {
 		t.Errorf("a consumer that nobody knows: got %+v, want a failure that says so", got)
 	}
 	publish(t, broker, messages()[:4])
@@ -58,11 +58,11 @@ func TestAConsumersLagIsShownAndItIsReset(t *testing.T) {
 	publish(t, broker, messages()[4:6])
 
 	got := command(t.Context(), "consumer", "lag", "indexer", "-c", settingsOf(t, broker))
-	if want := "TOPIC     PARTITION  DONE  END  BEHIND\nproducts  0          4     6    2\n\n2 behind in 1 partition.\n"; got.exit != 0 || got.stdout != want {
+	if want := "TOPIC     PARTITION  DONE  END  BEHIND\nproducts  0          4     6    2\n\nTotal lag: 2 messages in 1 partition.\n"; got.exit != 0 || got.stdout != want {
 		t.Errorf("got %+v, want\n%s", got, want)
 	}
 	got = command(t.Context(), "consumer", "reset", "indexer", "--brokers", broker, "--to", "earliest")
-	if got.exit != 1 || !strings.Contains(got.stdout, "2 behind") || !strings.Contains(got.stderr, "Nothing was changed") {
+	if got.exit != 1 || !strings.Contains(got.stdout, "Total lag: 2 messages") || !strings.Contains(got.stderr, "Nothing was changed") {
 		t.Errorf("without --yes: got %+v, want what there is, and exit status 1", got)
 	}
 	got = command(t.Context(), "consumer", "reset", "indexer", "--brokers", broker, "--to", "earliest", "--yes", "--json")
@@ -71,12 +71,12 @@ func TestAConsumersLagIsShownAndItIsReset(t *testing.T) {
 		t.Errorf("got %+v, want one partition with 6 behind", got)
 	}
 	got = command(t.Context(), "consumer", "reset", "indexer", "--brokers", broker, "--to", "2100-01-01T00:00:00Z", "--topic", "products", "--yes")
-	if got.exit != 0 || !strings.Contains(got.stdout, "0 behind") {
+	if got.exit != 0 || !strings.Contains(got.stdout, "Total lag: 0 messages") {
 		t.Errorf("to a time that is to come: got %+v, want nothing behind", got)
 	}
 	devfake.Unlead(t, cluster, "products", 0)
 	got = command(t.Context(), "consumer", "lag", "indexer", "--brokers", broker)
-	if want := "products  0          6     no leader  not known\n\nAt least 0 behind; the lag is unknown in 1 partition without a leader.\n"; got.exit != 1 || !strings.HasSuffix(got.stdout, want) {
+	if want := "products  0          6     no leader  not known\n\nTotal lag: at least 0 messages; the lag is unknown in 1 partition without a leader.\n"; got.exit != 1 || !strings.HasSuffix(got.stdout, want) {
 		t.Errorf("without a leader: got %+v, want exit status 1 and\n%s", got, want)
 	}
 	got = command(t.Context(), "consumer", "lag", "indexer", "--brokers", broker, "--json")

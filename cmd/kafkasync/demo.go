@@ -23,7 +23,7 @@ of three tables. It fails if a changed row has no message, or if a document is w
 Missing servers are installed, and all servers stop when the demo exits.`,
 		Example: `  kafkasync demo
   kafkasync demo --source mysql
-  kafkasync demo --keep      keep it running, to experiment`,
+  kafkasync demo --keep      leave the servers running afterwards`,
 		Args: cobra.NoArgs,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			if cfg.Rows < demo.MinRows {
@@ -43,9 +43,9 @@ Missing servers are installed, and all servers stop when the demo exits.`,
 			return demo.Run(cmd.Context(), cfg)
 		},
 	}
-	cmd.Flags().StringVar(&cfg.Source, "source", "postgres", "the `DATABASE`: postgres, mysql or mariadb")
+	cmd.Flags().StringVar(&cfg.Source, "source", "postgres", "the type of `DATABASE` to start: postgres, mysql or mariadb")
 	cmd.Flags().StringVar(&cfg.Store, "store", "", "the `TARGET` of the store: redis or opensearch (default: opensearch if it is installed)")
-	cmd.Flags().BoolVar(&cfg.Keep, "keep", false, "keep running until Ctrl-C")
+	cmd.Flags().BoolVar(&cfg.Keep, "keep", false, "after the demo, leave the servers running until Ctrl-C")
 	cmd.Flags().IntVar(&cfg.Rows, "rows", demo.DefaultRows, "change `N` rows in the bulk update")
 	return cmd
 }

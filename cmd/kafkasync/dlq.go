@@ -29,11 +29,12 @@ type letters struct {
 func (l *letters) addFlags(cmd *cobra.Command) {
 	addFoundConfigFlag(cmd, &l.file)
 	flags := cmd.Flags()
-	flags.StringSliceVar(&l.brokers, "brokers", nil, "connect to Kafka at `HOST:PORT,...`; needs no config file")
+	flags.StringSliceVar(&l.brokers, "brokers", nil, "connect to Kafka at `HOST:PORT,...`; "+
+		"the Kafka settings of the config file then apply only if -c is given")
 	flags.BoolVar(&l.asJSON, "json", false, "print JSON objects, one per line")
-	flags.StringVar(&l.source, "topic", "", "only messages that came from `TOPIC`")
-	flags.StringVar(&l.consumer, "consumer", "", "only messages dead-lettered by consumer `NAME`")
-	flags.StringVar(&l.since, "since", "", "only messages dead-lettered at `TIME` or later, such as 2026-11-30T08:00:00Z")
+	flags.StringVar(&l.source, "topic", "", "select only messages whose original topic is `TOPIC`")
+	flags.StringVar(&l.consumer, "consumer", "", "select only messages dead-lettered by consumer `NAME`")
+	flags.StringVar(&l.since, "since", "", "select only messages dead-lettered at `TIME` or later, such as 2026-11-30T08:00:00Z")
 	flags.IntVar(&l.limit, "limit", 0, "stop after `N` messages in total, reading each partition oldest first; 0 means no limit")
 }
 

@@ -20,8 +20,8 @@ const (
 	installedFile = setup.InstalledFile
 )
 
-var errNoFile = errors.New("reading the config file: there is no file " + localFile + " in this directory, and no " + installedFile +
-	": create it with kafkasync init, or specify another config file with -c FILE")
+var errNoFile = errors.New("reading the config file: neither ./" + localFile + " nor " + installedFile +
+	" exists: create a config file with 'kafkasync init', or specify one with -c FILE")
 
 // addConfigFlag adds -c, which names the file that a command reads.
 func addConfigFlag(cmd *cobra.Command, file *string) {
@@ -34,7 +34,7 @@ func addConfigFlag(cmd *cobra.Command, file *string) {
 func addFoundConfigFlag(cmd *cobra.Command, file *string) {
 	addConfigFlag(cmd, file)
 	flag := cmd.Flags().Lookup("config")
-	flag.Usage += " (default " + localFile + ", or else " + installedFile + ")"
+	flag.Usage += " (default " + localFile + " if it exists, otherwise " + installedFile + ")"
 	flag.DefValue = "" // the text has it
 }
 

@@ -28,12 +28,13 @@ prints the required SQL, and the optional SQL that makes the store faster. If th
 file exists, init prints the lines to add to it.
 
 On a terminal, init prompts for what to keep in sync, and for any missing value.
-The password is never written: the config file refers to the environment variable or
-file that holds it. A flag can also name a variable: --database '${DATABASE_URL}'.
+The database password is not saved. Instead, the config file refers to the environment
+variable or file that holds the password. A flag value can also refer to an environment
+variable, as in --database '${DATABASE_URL}'.
 
 Admin commands, such as recover, need a token. If KAFKASYNC_TOKEN is set, the config
-file refers to it. Otherwise init writes a random token and makes the config file
-readable only by its owner.`,
+file refers to that variable. Otherwise init writes a random token and makes the config
+file readable only by its owner.`,
 		Example: `  kafkasync init
   kafkasync init --database postgres://cdc@127.0.0.1:5432/shop --brokers 127.0.0.1:9092
   kafkasync init --store opensearch=http://127.0.0.1:9200 --table products --query products.sql
@@ -55,18 +56,19 @@ readable only by its owner.`,
 	}
 	flags := cmd.Flags()
 	addConfigFlag(cmd, &i.File)
-	flags.StringVar(&i.URL, "database", "", "read the database at `URL`: postgres://USER@HOST/DATABASE, mysql://USER@HOST or mariadb://USER@HOST")
+	flags.StringVar(&i.URL, "database", "", "connect to the database at `URL`: postgres://USER@HOST/DATABASE, mysql://USER@HOST or mariadb://USER@HOST")
 	flags.StringVar(&i.PasswordVariable, "password-env", "", "read the database password from the environment variable `NAME` (default PGPASSWORD or MYSQL_PASSWORD)")
 	flags.StringVar(&i.PasswordFile, "password-file", "", "read the database password from `FILE`")
-	flags.StringVar(&i.Brokers, "brokers", "", "publish to Kafka at `HOST:PORT,...`; 'embedded' selects the built-in broker (default "+
-		"127.0.0.1:9092; with --store, the built-in broker if no broker listens at that address)")
-	flags.StringArrayVar(&i.Properties, "kafka-config", nil, "set a librdkafka property, for TLS and SASL: `KEY=VALUE`; may be repeated")
+	flags.StringVar(&i.Brokers, "brokers", "", "publish to Kafka at `HOST:PORT,...`, or to the built-in broker with 'embedded' (default "+
+		"127.0.0.1:9092; if nothing listens there and --store is given, embedded)")
+	flags.StringArrayVar(&i.Properties, "kafka-config", nil, "set a librdkafka property as `KEY=VALUE`, for example for TLS or SASL; may be repeated")
 	flags.StringSliceVar(&i.Tables, "tables", nil, "capture the tables `SCHEMA.TABLE,...`, with * as a wildcard (default all; "+
 		"with --store, the tables that the query reads)")
-	flags.StringVar(&i.Store, "store", "", "create a store that keeps documents in `TARGET=URL`; TARGET is one of "+strings.Join(targets.Names(), ", "))
-	flags.StringVar(&i.Table, "table", "", "store one document per row of `TABLE`")
+	flags.StringVar(&i.Store, "store", "", "add a store, given as `TARGET=URL`, where TARGET is one of "+strings.Join(targets.Names(), ", "))
+	flags.StringVar(&i.Table, "table", "", "with --store: create one document per row of `TABLE`")
 	flags.StringVar(&i.Index, "index", "", "the `NAME` of the search index (default: the table name)")
-	flags.StringVar(&i.QueryFile, "query", "", "build documents with the SELECT in `FILE`, which must also return the table's key (default: the whole row)")
+	flags.StringVar(&i.QueryFile, "query", "", "build documents with the SELECT in `FILE`, "+
+		"which must return the key columns of --table (default: select all columns)")
 	flags.StringVar(&i.Pipeline, "pipeline", "", "the `NAME` of the pipeline (default: the database name)")
 	flags.StringVar(&i.DataDir, "data-dir", "", "keep the node's state in `DIRECTORY` (default ./data; /var/lib/kafkasync for a config file under /etc)")
 	flags.StringVar(&i.Listen, "listen", setup.DefaultListen, "serve the status page at `HOST:PORT`")

@@ -98,7 +98,7 @@ All settings are in one config file, which 'kafkasync init' writes.`,
 	for _, cmd := range root.Commands() {
 		if cmd.Name() == "completion" { // which would print its help and succeed
 			cmd.RunE = func(*cobra.Command, []string) error {
-				return usageErrorf("missing shell: use bash, fish, powershell or zsh")
+				return usageErrorf("missing shell name: specify bash, fish, powershell or zsh")
 			}
 		}
 	}
@@ -124,7 +124,7 @@ func newHelp() *cobra.Command {
 // addNodeFlag adds --node, which says which node of the file is meant.
 func addNodeFlag(cmd *cobra.Command, id *string) {
 	const name = "node"
-	cmd.Flags().StringVar(id, name, os.Getenv("KAFKASYNC_NODE"), "the `ID` of this node in the config file; or set KAFKASYNC_NODE")
+	cmd.Flags().StringVar(id, name, os.Getenv("KAFKASYNC_NODE"), "this node's `ID` under cluster.nodes in the config file (default $KAFKASYNC_NODE)")
 	cmd.Flags().Lookup(name).DefValue = "" // the help does not show the value of KAFKASYNC_NODE
 }
 

@@ -27,8 +27,8 @@ func newMemberList() *cobra.Command {
 		Use:   "list",
 		Short: "List the nodes of the cluster",
 		Long: `Lists the nodes of the cluster, and shows the leader, the lagging nodes and the
-unreachable nodes. A learner replicates the Raft log but does not vote yet. A node shown as
-awaited was added but has not joined yet.`,
+unreachable nodes. A learner replicates the Raft log but does not vote yet. A node with the
+role "awaited" was added but has not joined yet.`,
 		Example: `  kafkasync member list
   kafkasync member list --json | jq -r '.[] | select(.reachable | not) | .id'`,
 		Args: cobra.NoArgs,
@@ -54,7 +54,7 @@ awaited was added but has not joined yet.`,
 func writeMembers(w io.Writer, c api.Cluster) error {
 	rows := [][]string{{"NODE", "ROLE", "BEHIND", "HTTP", "RAFT"}}
 	for _, n := range c.Nodes {
-		rows = append(rows, []string{n.ID, n.Role, health.EntriesBehind(n, c.Leader), cmp.Or(n.Address, "not known"), cmp.Or(n.Raft, "nowhere")})
+		rows = append(rows, []string{n.ID, n.Role, health.EntriesBehind(n, c.Leader), cmp.Or(n.Address, "not known"), cmp.Or(n.Raft, "none")})
 	}
 	var text strings.Builder
 	appendTable(&text, rows)
@@ -115,7 +115,7 @@ leadership automatically.`,
   kafkasync member transfer b --yes`,
 		Args: func(cmd *cobra.Command, args []string) error {
 			if len(args) > 1 {
-				return usageErrorf("%s accepts at most one NODE, got %s", cmd.Name(), strings.Join(args, " "))
+				return usageErrorf("%s accepts at most one NODE, but was given %s", cmd.Name(), strings.Join(args, " "))
 			}
 			return nil
 		},

@@ -59,7 +59,7 @@ func TestAnotherNodeOfTheFileIsAskedIfOneDoesNotAnswer(t *testing.T) {
 	}
 	first, second := devtest.Address(t), devtest.Address(t)
 	got = command(t.Context(), "status", "-c", trio(t, first, second, devtest.Address(t)))
-	if want := "no node responds at " + first + ", nor at " + second + ", nor at "; got.exit != 1 || !strings.Contains(got.stderr, want) {
+	if want := "no node responds at " + first + " or " + second + " or "; got.exit != 1 || !strings.Contains(got.stderr, want) {
 		t.Errorf("got %+v, want exit 1 and %q", got, want)
 	}
 }

@@ -18,7 +18,7 @@ func newPipeline() *cobra.Command {
 	return family("pipeline", "Pause, resume or drop a pipeline", "",
 		"  kafkasync pipeline pause shop\n  kafkasync pipeline drop shop",
 		newPipelineCommand("pause", "Pause a pipeline for maintenance", pauseText, api.Pause{}),
-		newPipelineCommand("resume", "Resume a paused or stopped pipeline from its position", "", api.Resume{}),
+		newPipelineCommand("resume", "Resume a paused or stopped pipeline from its saved position", "", api.Resume{}),
 		newPipelineDrop())
 }
 
@@ -26,9 +26,9 @@ const pauseText = `Pauses a pipeline on all nodes until you run 'kafkasync pipel
 survives restarts. The pipeline later resumes from its saved position. Nothing is lost
 as long as the server retains the WAL or binlog.
 
-Postgres retains WAL for a paused pipeline, which can fill its disk: 'kafkasync status'
-shows how much WAL is retained. MySQL and MariaDB purge binlog files when they expire,
-even if the pipeline still needs them.
+Postgres retains WAL for a paused pipeline, and this WAL can fill the server's disk.
+'kafkasync status' shows how much WAL is retained. MySQL and MariaDB purge binlog files
+when they expire, even if the pipeline still needs them.
 
 Delay messages for changes published before the pause are still sent.`
 
@@ -53,7 +53,7 @@ with the pipeline in its config file and becomes the leader, the pipeline starts
 scratch at the current position.
 
 You can also drop a pipeline that is no longer in the config file, for example after a
-rename. kafkasync then looks for its slot on the servers of the other pipelines.`,
+rename. kafkasync then looks for its slot on the other pipelines' database servers.`,
 		Example: `  kafkasync pipeline drop shop
   kafkasync pipeline drop shop --yes`,
 		Args: needArgs("PIPELINE"),
@@ -107,7 +107,7 @@ command if you have repaired the gap without a backfill. The command publishes n
 func newPosition() *cobra.Command {
 	return family("position", "Show or move the position from which a pipeline reads",
 		"The position is a location in the WAL or binlog. Everything committed before it has\n"+
-			"been published; a pipeline resumes from there, on any node.",
+			"been published. After a restart or a failover, the pipeline resumes at this position.",
 		"  kafkasync position show shop\n"+
 			"  kafkasync position set shop 7380012345678901234:1:0/16B3748", newPositionShow(), newPositionSet())
 }
@@ -149,9 +149,10 @@ func newPositionSet() *cobra.Command {
 	return confirmed(&cobra.Command{
 		Use:   "set PIPELINE POSITION",
 		Short: "Move a pipeline's position backward or forward",
-		Long: `Interrupts a pipeline and resumes it at another position, which the server must still
-retain. Moving backward publishes the changes in between again. Moving forward skips
-them, and records a gap for each captured table.
+		Long: `Restarts a pipeline at another position. The database server must still have the WAL or
+binlog from that position on. Moving backward republishes the changes between the two
+positions. Moving forward skips those changes, and records a gap (missed changes) for
+each captured table.
 
 Write POSITION as 'kafkasync position show' prints it. On Postgres, the format is
 SYSTEM_ID:TIMELINE:LSN.`,
@@ -214,9 +215,9 @@ func newRecover() *cobra.Command {
 needs is missing or unreadable. The pipeline's error in 'kafkasync status' says which of
 the three flags to use.
 
-  --new-slot    the replication slot is missing or unusable: drop it if it exists,
-                and start from scratch with a new slot. MySQL and MariaDB have no
-                slots: the pipeline starts at the end of the binlog
+  --new-slot    replace a missing or unusable replication slot with a new slot,
+                and start at the current position. On MySQL and MariaDB, which
+                have no slots, start at the end of the binlog
   --adopt-slot  take over the existing replication slot, and resume from the
                 position of that slot
   --skip-to     resume at the given position in the same WAL or binlog
@@ -235,10 +236,10 @@ pipeline is waiting but has not lost its WAL or binlog, the command requires
 		Args: needArgs("PIPELINE"),
 		PreRunE: func(*cobra.Command, []string) error {
 			if chosen(request) != 1 {
-				return usageErrorf("recover needs exactly one of --new-slot, --adopt-slot and --skip-to")
+				return usageErrorf("recover needs exactly one of the flags --new-slot, --adopt-slot or --skip-to")
 			}
 			if request.SkipTo != "" && !request.AcceptGap {
-				return usageErrorf("--skip-to skips all unpublished changes before %s: add --accept-gap to allow it", request.SkipTo)
+				return usageErrorf("--skip-to skips all unpublished changes before %s: add --accept-gap to confirm", request.SkipTo)
 			}
 			return nil
 		},
@@ -246,8 +247,8 @@ pipeline is waiting but has not lost its WAL or binlog, the command requires
 	flags := cmd.Flags()
 	flags.BoolVar(&request.NewSlot, "new-slot", false, "start from scratch at the current position; on Postgres, with a new replication slot")
 	flags.BoolVar(&request.AdoptSlot, "adopt-slot", false, "resume from the existing replication slot")
-	flags.StringVar(&request.SkipTo, "skip-to", "", "resume at `POSITION`")
-	flags.BoolVar(&request.AcceptGap, "accept-gap", false, "allow skipping changes, even if the pipeline might resume without loss")
+	flags.StringVar(&request.SkipTo, "skip-to", "", "skip ahead to `POSITION` in the WAL or binlog; requires --accept-gap")
+	flags.BoolVar(&request.AcceptGap, "accept-gap", false, "confirm that unpublished changes may be skipped")
 	return cmd
 }
 

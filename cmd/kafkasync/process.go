@@ -21,7 +21,7 @@ type processFlags struct {
 func (f *processFlags) add(cmd *cobra.Command) {
 	addConfigFlag(cmd, &f.file)
 	cmd.Flags().StringVar(&f.override, "config-override", "", "if `FILE` exists, read it instead of the --config file; "+
-		"the systemd units use this for reloads")
+		"the systemd units use this flag to reload the config")
 	cmd.Flags().StringVar(&f.format, "log-format", "text", "`FORMAT` of the log: text or json")
 	cmd.Flags().TextVar(&f.level, "log-level", slog.LevelInfo, "the minimum `LEVEL` to log: debug, info, warn or error")
 }

@@ -21,7 +21,7 @@ type remote struct {
 
 func (r *remote) addFlags(cmd *cobra.Command) {
 	addFoundConfigFlag(cmd, &r.file)
-	cmd.Flags().StringVar(&r.address, "address", "", "connect to the node at `HOST:PORT`; the config file, if any, only supplies the tokens")
+	cmd.Flags().StringVar(&r.address, "address", "", "connect to the node at `HOST:PORT`; API tokens are still read from the config file")
 	cmd.Flags().BoolVar(&r.asJSON, "json", false, "print JSON")
 }
 
@@ -112,8 +112,8 @@ func writeResult(w io.Writer, r api.Result) error {
 	text.WriteString(fold(r.Text, 80) + "\n")
 	appendSection(&text, gapRows(r.Gaps))
 	if len(r.Left) > 0 {
-		text.WriteString("\nRun these statements as a user with the required privileges. Run them on the database, " +
-			"unless a comment says otherwise:\n")
+		text.WriteString("\nRun these statements as a user with the required privileges (on the source database, " +
+			"unless a comment says otherwise):\n")
 		for _, statement := range r.Left {
 			text.WriteString("  " + statement + "\n")
 		}
@@ -150,7 +150,7 @@ func fold(text string, width int) string {
 func needArgs(names ...string) cobra.PositionalArgs {
 	return func(cmd *cobra.Command, args []string) error {
 		if len(args) != len(names) || slices.Contains(args, "") {
-			return usageErrorf("%s needs %s, but was given %s", cmd.Name(), strings.Join(names, " and "), cmp.Or(strings.Join(args, " "), "nothing"))
+			return usageErrorf("%s needs %s, but was given %s", cmd.Name(), strings.Join(names, " and "), cmp.Or(strings.Join(args, " "), "no arguments"))
 		}
 		return nil
 	}

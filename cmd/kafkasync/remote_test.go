@@ -148,7 +148,7 @@ func TestAnOrderThatIsNotCarriedOutSaysWhatToDo(t *testing.T) {
 		{"no token in the file", "", failure(200, "{}"), "need http.token, which the config file does not set\n  to fix: set http.token in the node's config file"},
 		{"no token in the node", "s3cret", failure(403, "nothing can be changed"), "was started without http.token, so it accepts no admin commands\n  to fix: set http.token in the node's config file, and restart the node"},
 		{"another token", "s3cret", failure(401, "no"), "rejected the token (http.token)\n  to fix: set http.token in the config file to the node's token"},
-		{"an older node", "s3cret", failure(404, "404 page not found"), "it responded 404 Not Found to /api/pipelines/shop/recover: 404 page not found"},
+		{"an older node", "s3cret", failure(404, "404 page not found"), "responded to /api/pipelines/shop/recover with HTTP 404 Not Found: 404 page not found"},
 		{"no node of ours", "s3cret", failure(200, "<html>"), "is not a kafkasync node"},
 	}
 	for _, tt := range tests {

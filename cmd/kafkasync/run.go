@@ -26,14 +26,14 @@ messages in flight are delivered, the position is saved, and a leader transfers
 leadership immediately. A second signal kills the node; the most recent messages may
 then be published twice.
 
-If the config file lists several nodes, --node selects this node.
+If the config file lists several nodes, --node selects which one to run.
 
 If the config file has stores and only one node, the node also starts a
 'kafkasync stores' process, and restarts that process if it exits.
 
 SIGHUP reloads the stores: section of the config file, and the files that the stores
 refer to. If the config file is invalid, the previous config stays in effect.
-'kafkasync status' lists the changes that need a restart.
+'kafkasync status' lists the config changes that need a restart.
 
 The only output is the log, on standard error.`,
 		Example: `  kafkasync run

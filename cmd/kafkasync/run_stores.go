@@ -39,7 +39,7 @@ func (c *storesChild) run(ctx context.Context, hasStores bool) {
 	}
 	program, err := os.Executable()
 	if err != nil {
-		c.log.ErrorContext(ctx, "the stores cannot be started", "err", err)
+		c.log.ErrorContext(ctx, "the store process cannot be started, because the kafkasync executable was not found", "err", err)
 		return
 	}
 	attempts := wait.Attempts{}

@@ -39,12 +39,13 @@ func TestABadFileIsRefusedWithAllItsProblems(t *testing.T) {
 
 func TestAMissingFileIsAFailure(t *testing.T) {
 	t.Chdir(t.TempDir())
-	const both = " in this directory, and no /etc/kafkasync/kafkasync.yaml"
-	for line, also := range map[string]string{
-		"run": "", "check": both, "status": both, "consume products": both, "backfill list": both, "consumer lag indexer": both, "recover shop --new-slot": both,
+	const one = "there is no file kafkasync.yaml: create it with kafkasync init"
+	const both = "neither ./kafkasync.yaml nor /etc/kafkasync/kafkasync.yaml exists: create a config file with 'kafkasync init'"
+	for line, want := range map[string]string{
+		"run": one, "check": both, "status": both, "consume products": both, "backfill list": both, "consumer lag indexer": both, "recover shop --new-slot": both,
 	} {
 		got := command(t.Context(), strings.Fields(line)...)
-		if got.exit != 1 || strings.Count(got.stderr, "there is no file kafkasync.yaml"+also+": create it with kafkasync init") != 1 {
+		if got.exit != 1 || strings.Count(got.stderr, want) != 1 {
 			t.Errorf("%s: got exit %d and %q, want 1, and where the file was looked for with the command that writes it", line, got.exit, got.stderr)
 		}
 	}

@@ -40,8 +40,8 @@ func newStore() *cobra.Command {
 			`Builds a new index next to the live index, and switches the alias when the new index is
 complete. For Redis and HTTP targets, all documents are written again. kafkasync
 reindexes automatically when the query changes or the target loses its documents.`)),
-		plain(subcommand("retry", "Retry a store's rejected "+
-			"(refused) documents", `A rejected document is retried whenever its row changes, and every ten minutes. This
+		plain(subcommand("retry", "Retry a store's rejected documents",
+			`A rejected document is retried whenever its row changes, and every ten minutes. This
 command retries immediately. If more than 100 documents were rejected,
 all rows are resent to the store.`)),
 		grave(subcommand("adopt", "Allow a store's new index to replace the live index",
@@ -133,7 +133,7 @@ func appendStores(text *strings.Builder, stores []api.Store) {
 			lines = append(lines, "Store "+s.Name+" "+a.Text)
 		}
 		for _, r := range s.Refused[min(1, len(s.Refused)):min(maxRefused, len(s.Refused))] { // the problem names the first
-			lines = append(lines, fmt.Sprintf("Store %s also rejected %s: %s", s.Name, r.ID, r.Why))
+			lines = append(lines, fmt.Sprintf("Store %s also rejected document %s: %s", s.Name, r.ID, r.Why))
 		}
 		if len(lines) > 0 {
 			text.WriteString("\n" + strings.Join(lines, "\n") + "\n")
@@ -150,10 +150,10 @@ func newStoreVerify() *cobra.Command {
 		Long: `Runs the store's query and compares each result with the stored document, while writes
 continue. The command counts the missing, different and extra documents. The exit code
 is 1 if any such document is left unrepaired.
-The comparison takes no locks, and uses one connection at a time.
+The comparison takes no locks, and uses one database connection at a time.
 
 The comparison continues if this command is interrupted; 'kafkasync store list' shows
-the result. Each store is also compared and repaired once a week, at a low rate.`,
+the result. kafkasync also verifies and repairs each store once a week, at a low rate.`,
 		Example: "  kafkasync store verify search\n  kafkasync store verify search --repair",
 		Args:    needArgs("STORE"),
 		RunE: func(cmd *cobra.Command, args []string) error {
@@ -174,7 +174,7 @@ the result. Each store is also compared and repaired once a week, at a low rate.
 	}
 	r.addFlags(cmd)
 	cmd.ValidArgsFunction = r.stores
-	cmd.Flags().BoolVar(&request.Repair, "repair", false, "write the missing and different documents again, and delete the extra documents")
+	cmd.Flags().BoolVar(&request.Repair, "repair", false, "fix the differences: rewrite missing and outdated documents, and delete extra documents")
 	return cmd
 }
 
@@ -188,7 +188,7 @@ func awaitVerification(ctx context.Context, node *client.Client, progress io.Wri
 		case err != nil: // the verification outlives a node
 			now = err.Error()
 		case at < 0, status.Stores[at].Verification == nil, status.Stores[at].Verification.ID > id:
-			return nil, errors.New("the verification ended without a result: another verification or a reindex was started")
+			return nil, errors.New("the verification was canceled, because another verification or a reindex of the store was started")
 		case !status.Stores[at].Verification.Runs() && status.Stores[at].Verification.ID == id:
 			return &status.Stores[at], nil
 		case status.Stores[at].Error != "":

@@ -14,7 +14,7 @@ func newStoreWait() *cobra.Command {
 	var timeout time.Duration
 	cmd := &cobra.Command{
 		Use:   "wait STORE",
-		Short: "Wait until everything committed so far is searchable",
+		Short: "Wait until a store has applied all changes committed so far",
 		Long: `Waits until the store has applied every change committed so far, and has refreshed its
 index. In a test, run this command between the write and the search. The command
 also waits for the initial load. It exits with code 1 when the timeout expires, or

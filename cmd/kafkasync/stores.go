@@ -50,8 +50,8 @@ func runStores(cmd *cobra.Command, flags *processFlags, supervised bool) error {
 	loaded := *cfg
 	if cfg.Embedded && !supervised { // it would keep the broker's old address after a restart of the node
 		return &kafkasync.Fault{
-			What: "with kafka: embedded, the node runs the stores, so 'kafkasync stores' cannot be started separately",
-			Fix:  "kafkasync run",
+			What: "'kafkasync stores' cannot be started separately when the config file has kafka: embedded",
+			Fix:  "use 'kafkasync run', which also runs the stores",
 		}
 	}
 	if cfg.Embedded {

@@ -40,7 +40,7 @@ func TestWatcher(t *testing.T) {
 		"the settings file": {settings: "{}", before: edited, applied: "SELECT 1"},
 		"a rule":            {old: "products}", instead: "products, delay: 1m}", before: "has changes in pipelines,", after: "has changes in pipelines,"},
 		"broken YAML":       {old: "SELECT 1", instead: "'", before: invalid, after: invalid},
-		"a wrong key":       {old: "query", instead: "querry", before: `no key "querry"`, after: `no key "querry"`},
+		"a wrong key":       {old: "query", instead: "querry", before: `unknown key "querry"`, after: `unknown key "querry"`},
 		"another pipeline":  {old: "name: shop", instead: "name: crm", before: edited, after: "uses the new pipeline crm"},
 		"Apply fails":       {settings: "{", applyErr: errors.New("no JSON"), before: edited, after: "no JSON"},
 	} {

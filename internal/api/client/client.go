@@ -132,8 +132,8 @@ func (c *Client) send(ctx context.Context, method, path string, body []byte) (co
 }
 
 func (c *Client) unexpected(code int, path string, body []byte) error {
-	return fmt.Errorf("querying the node at %s: it responded %d %s to %s: %.200s",
-		c.address, code, http.StatusText(code), path, strings.TrimSpace(string(body)))
+	return fmt.Errorf("the node at %s responded to %s with HTTP %d %s: %.200s",
+		c.address, path, code, http.StatusText(code), strings.TrimSpace(string(body)))
 }
 
 // noAnswerFault returns the error of a request that got no answer.

@@ -151,7 +151,7 @@ func firstOf[T any](ctx context.Context, node *Client, one func(context.Context,
 	}
 	var none T
 	if strings.HasPrefix(failed.What, noAnswer) {
-		failed.What = noAnswer + strings.Join(asked, ", nor at ")
+		failed.What = noAnswer + strings.Join(asked, " or ")
 	}
 	return none, failed
 }
