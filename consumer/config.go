@@ -160,17 +160,17 @@ func (c Config) validate() error {
 	}
 	for _, t := range c.Topics {
 		if strings.HasPrefix(t, "^") {
-			wrong("topic %q is a pattern, want a name", t)
+			wrong("Topics contains the regular expression %q, but only literal topic names are supported", t)
 		}
 	}
 	if c.BatchSize < 1 {
 		wrong("BatchSize is %d, but must be at least 1", c.BatchSize)
 	}
 	if c.Memory < leastMemory {
-		wrong("Memory is %d bytes, want at least %d", c.Memory, leastMemory)
+		wrong("Memory is %d bytes, but must be at least %d bytes", c.Memory, leastMemory)
 	}
 	if c.RetryMin < 0 || c.RetryMax < c.RetryMin {
-		wrong("RetryMin is %s and RetryMax %s, but RetryMin must be positive and must not exceed RetryMax", c.RetryMin, c.RetryMax)
+		wrong("RetryMin is %s and RetryMax is %s, but RetryMin must be positive and must not exceed RetryMax", c.RetryMin, c.RetryMax)
 	}
 	if c.Retries < 0 {
 		wrong("Retries is %d, but must be at least 1", c.Retries)
@@ -185,15 +185,15 @@ func (c Config) validate() error {
 		wrong("Drain is %s, but must be positive", c.Drain)
 	}
 	if err := rdkafka.CheckTokenProperties(c.Kafka); c.Token != nil && err != nil {
-		wrong("Token is set, which conflicts with Config.Kafka: %w", err)
+		wrong("Token is set, but Config.Kafka is not configured for token authentication: %w", err)
 	}
 	reserved := reservedProperties()
 	for _, name := range slices.Sorted(maps.Keys(c.Kafka)) {
 		switch field, found := reserved[name]; {
 		case field != "":
-			wrong("Config.Kafka sets %s: set Config.%s instead", name, field)
+			wrong("Config.Kafka must not set %s: set Config.%s instead", name, field)
 		case found:
-			wrong("Config.Kafka sets %s, which this package must control to keep its guarantees: remove the property", name)
+			wrong("Config.Kafka must not set %s, because the consumer's delivery guarantees depend on this property", name)
 		}
 	}
 	return errors.Join(errs...)

@@ -19,15 +19,15 @@ func TestBadSettingsSayWhatWouldBeRight(t *testing.T) {
 	}{
 		{"nothing", consumer.Config{}, []string{"Name is empty", "Topics is []"}},
 		{"no brokers", consumer.Config{Name: "a", Topics: []string{"b"}}, []string{`addresses such as "kafka1:9092"`}},
-		{"a pattern", consumer.Config{Name: "a", Topics: []string{"^b.*"}}, []string{"is a pattern, want a name"}},
-		{"sizes", consumer.Config{Name: "a", Topics: []string{"b"}, BatchSize: -1, Memory: 5}, []string{"BatchSize is -1", "Memory is 5 bytes, want at least 1048576"}},
-		{"times", consumer.Config{Name: "a", Topics: []string{"b"}, RetryMin: 2, RetryMax: 1, Drain: -1}, []string{"RetryMin is 2ns and RetryMax 1ns", "Drain is -1ns"}},
+		{"a pattern", consumer.Config{Name: "a", Topics: []string{"^b.*"}}, []string{`regular expression "^b.*", but only literal topic names`}},
+		{"sizes", consumer.Config{Name: "a", Topics: []string{"b"}, BatchSize: -1, Memory: 5}, []string{"BatchSize is -1", "Memory is 5 bytes, but must be at least 1048576"}},
+		{"times", consumer.Config{Name: "a", Topics: []string{"b"}, RetryMin: 2, RetryMax: 1, Drain: -1}, []string{"RetryMin is 2ns and RetryMax is 1ns", "Drain is -1ns"}},
 		{
 			"properties that are ours",
 			consumer.Config{Name: "a", Topics: []string{"b"}, Kafka: map[string]string{
 				"group.id": "x", "enable.auto.commit": "true", "client.id": "fine",
 			}},
-			[]string{"Config.Kafka sets group.id: set Config.Name instead", "Config.Kafka sets enable.auto.commit, which this package must control"},
+			[]string{"Config.Kafka must not set group.id: set Config.Name instead", "Config.Kafka must not set enable.auto.commit, because the consumer's delivery guarantees"},
 		},
 	}
 	for _, tt := range tests {

@@ -48,7 +48,7 @@ func (f HandlerFunc) Handle(ctx context.Context, batch []kafkasync.Message) erro
 var ErrRevoked = errors.New("the partition was revoked")
 
 // ErrDrain is wrapped in Run's error if a handler did not return within Config.Drain.
-var ErrDrain = errors.New("a handler did not return in time")
+var ErrDrain = errors.New("a handler did not return within Config.Drain")
 
 // ErrRunning is the error of a Run that is called while another Run of the same Consumer is active.
 var ErrRunning = errors.New("consumer: Run is already active; a second call is not needed, " +

@@ -27,7 +27,7 @@ type failure struct {
 // If the handler's error also contains an error that does not come from Failed, the whole batch is retried.
 func Failed(msg kafkasync.Message, err error) error {
 	if err == nil {
-		err = errors.New("the handler gave no reason")
+		err = errors.New("the handler called consumer.Failed with a nil error")
 	}
 	return &failure{msg, err}
 }
@@ -83,7 +83,7 @@ func (b *batch) keepFailed(err error) error {
 		}
 	}
 	if len(failed) != len(failures) {
-		return fmt.Errorf("the handler marked a message as failed that is not in the current batch, so the whole batch is retried: %w", err)
+		return fmt.Errorf("retrying the whole batch, because the handler called consumer.Failed for a message outside the batch: %w", err)
 	}
 	if b.marks == nil {
 		b.marks = map[int64]mark{}

@@ -29,7 +29,7 @@ func (c Config) explainSending(topic string, err error) error {
 		return &kafkasync.Fault{
 			Class: kafkasync.Wait, What: "Kafka does not allow this consumer to use an idempotent producer for the topic " + topic, Err: err,
 			Fix: c.grant("--topic "+topic+" --operation Describe --operation Write") + "; brokers before 2.8 also " +
-				"need this: " + c.grant("--cluster --operation IdempotentWrite"),
+				"require: " + c.grant("--cluster --operation IdempotentWrite"),
 		}
 	case rdkafka.IsCode(err, ck.ErrTopicAuthorizationFailed):
 		return &kafkasync.Fault{
@@ -50,14 +50,14 @@ func (c Config) explain(err error) error {
 	case rdkafka.IsCode(err, ck.ErrGroupAuthorizationFailed):
 		fault.What, fault.Fix = "Kafka does not allow this consumer to use the group "+c.Name, c.grant("--group "+c.Name+" --operation Read")
 	case rdkafka.IsCode(err, ck.ErrTopicAuthorizationFailed):
-		fault.What = "Kafka does not allow this consumer to read one of the topics " + strings.Join(c.Topics, ", ")
+		fault.What = "Kafka does not allow this consumer to read at least one of its topics (" + strings.Join(c.Topics, ", ") + ")"
 		fault.Fix = c.grant("--topic TOPIC --operation Describe --operation Read")
 	case isInstanceTaken(err):
 		fault.Class = kafkasync.Stop
 		fault.What = fmt.Sprintf("another process has joined the consumer group %s with the same instance id, %s", c.Name, c.Instance)
 		fault.Fix = "give each process its own Config.Instance, and start a replacement only after the old process has exited"
 	case rdkafka.IsMissing(err):
-		fault.What = "one of the topics " + strings.Join(c.Topics, ", ") + " does not exist"
+		fault.What = "at least one of the consumer's topics (" + strings.Join(c.Topics, ", ") + ") does not exist"
 		fault.Fix = "if a topic name is wrong, correct Config.Topics; otherwise wait until kafkasync creates the topic"
 	default:
 		client := rdkafka.Client{Brokers: c.Brokers, Properties: c.Kafka, BrokersKey: "Config.Brokers", PropertiesPlace: "in Config.Kafka"}

@@ -99,7 +99,7 @@ func TestAMissingTopicIsInTheLog(t *testing.T) {
 	cfg.Topics = []string{"absent"}
 	c := run(t, cfg, &recorder{})
 	eventually(t, "the log names the topic", func() bool {
-		return strings.Contains(c.log.String(), "level=WARN") && strings.Contains(c.log.String(), "absent does not exist")
+		return strings.Contains(c.log.String(), "level=WARN") && strings.Contains(c.log.String(), "absent) does not exist")
 	})
 }
 

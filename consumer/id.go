@@ -84,7 +84,7 @@ func readText(into reflect.Value, raw json.RawMessage) error {
 	switch into.Kind() {
 	case reflect.String:
 		if !quoted {
-			return errors.New("the value is not a string, but the id has a Go string type: use a number or bool type")
+			return errors.New("the value is not a JSON string: declare the id with a numeric or bool Go type")
 		}
 		into.SetString(s)
 		return nil
@@ -121,7 +121,7 @@ func parseCause(err error) error {
 
 func readBool(into reflect.Value, s string, quoted bool) error {
 	if quoted || s != "true" && s != "false" {
-		return errors.New("want true or false")
+		return errors.New("expected true or false")
 	}
 	into.SetBool(s == "true")
 	return nil
@@ -135,10 +135,10 @@ func readBytes(into reflect.Value, s string) error {
 	}
 	b, err := hex.DecodeString(s)
 	if err != nil {
-		return errors.New("want hexadecimal digits")
+		return errors.New("expected hexadecimal digits")
 	}
 	if len(b) != into.Len() {
-		return fmt.Errorf("the value has %d bytes, want %d", len(b), into.Len())
+		return fmt.Errorf("the value has %d bytes instead of %d", len(b), into.Len())
 	}
 	reflect.Copy(into, reflect.ValueOf(b))
 	return nil
@@ -208,7 +208,7 @@ func isColumn(t reflect.Type) bool {
 // readID reads the id of a message; T is the plan's type.
 func readID[T comparable](p *idPlan, m *kafkasync.Message) (id T, err error) {
 	if m.Op == kafkasync.Truncated {
-		return id, fmt.Errorf("the message is a truncate of %s and has no row id", m.Table)
+		return id, fmt.Errorf("the message has no row id, because it reports a TRUNCATE of table %s", m.Table)
 	}
 	value := reflect.ValueOf(&id).Elem()
 	if payload := payloadOf(m.Value); payload == nil {
@@ -299,7 +299,7 @@ func (p *idPlan) fromKey(into reflect.Value, key []byte) error {
 	parts := []json.RawMessage{key}
 	if len(p.fields) > 1 {
 		if err := json.Unmarshal(key, &parts); err != nil || len(parts) != len(p.fields) {
-			return fmt.Errorf("the key %.200q does not have the %d columns of the id type %s", key, len(p.fields), p.of)
+			return fmt.Errorf("the id type %s requires a message key with %d columns, but the key is %.200q", p.of, len(p.fields), key)
 		}
 	} else if quoted, err := json.Marshal(string(key)); err == nil {
 		parts[0] = quoted

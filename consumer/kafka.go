@@ -87,7 +87,7 @@ func (c Config) join(admin *rdkafka.Admin, partitions int) (*group.Kafka, error)
 // refused returns the Fault for properties that librdkafka does not accept.
 func (c Config) refused(err error) error {
 	return &kafkasync.Fault{
-		Class: kafkasync.Stop, What: "librdkafka rejects the properties of Config.Kafka",
+		Class: kafkasync.Stop, What: "librdkafka rejects the properties in Config.Kafka",
 		Fix: "correct Config.Kafka: the property names are listed in librdkafka's CONFIGURATION.md", Err: &unaccepted{err},
 	}
 }

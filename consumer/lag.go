@@ -92,7 +92,7 @@ func leaderless(found []rdkafka.Standing) error {
 		names = append(names[:3], fmt.Sprintf("%d more", more))
 	}
 	return &kafkasync.Fault{
-		Class: kafkasync.Wait, What: "there is no leader for " + strings.Join(names, ", ") + ", so the partition offsets cannot be fetched",
+		Class: kafkasync.Wait, What: "Kafka has no leader for " + strings.Join(names, ", ") + ", so the partition offsets cannot be fetched",
 		Fix: "start the brokers that host these partitions",
 	}
 }

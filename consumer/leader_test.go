@@ -39,7 +39,7 @@ func checkLeaderless(t *testing.T, s *stage) {
 	t.Helper()
 	eventually(t, "the partition with a leader is done", func() bool {
 		all, err := consumer.Lag(t.Context(), s.config())
-		if len(all) != 2 || all[0].End != -1 || all[0].Behind() != 0 || all[1].End != 3 || err == nil || !strings.Contains(err.Error(), "there is no leader for partition 0 of "+s.topic) {
+		if len(all) != 2 || all[0].End != -1 || all[0].Behind() != 0 || all[1].End != 3 || err == nil || !strings.Contains(err.Error(), "Kafka has no leader for partition 0 of "+s.topic) {
 			t.Fatalf("got %+v and %v, want both partitions, and an error about the one without a leader", all, err)
 		}
 		return all[1].Done == 3
@@ -51,7 +51,7 @@ func checkLeaderless(t *testing.T, s *stage) {
 	}
 	cfg := s.config()
 	cfg.Name += "-ended"
-	if _, err := consumer.Reset(t.Context(), cfg, consumer.Latest()); err == nil || !strings.Contains(err.Error(), "there is no leader for partition 0") {
+	if _, err := consumer.Reset(t.Context(), cfg, consumer.Latest()); err == nil || !strings.Contains(err.Error(), "Kafka has no leader for partition 0") {
 		t.Errorf("got %v, want that the consumer cannot be set to an end that is not known", err)
 	}
 }

@@ -46,7 +46,7 @@ func TestARefusedLoginIsNotCalledAnOutage(t *testing.T) {
 		t.Fatal(err)
 	}
 	found := untilRefused(func() error { return c.cfg.explain((&kafka{c.cfg}).cause(t.Context(), unanswered)) })
-	if !strings.Contains(found.Error(), "rejects the credentials") || !strings.Contains(found.Error(), "correct sasl.*") || !isTransient(found) {
+	if !strings.Contains(found.Error(), "rejects the credentials") || !strings.Contains(found.Error(), "correct the sasl.* properties") || !isTransient(found) {
 		t.Errorf("got %v, want that the login is refused, and that Run goes on trying", found)
 	}
 	found = untilRefused(func() error {

@@ -219,7 +219,7 @@ func (m *member) showFetchError(ctx context.Context, p *partition, took bool) {
 // with the same Instance, but there is none: a new membership goes on.
 func (m *member) explain(err error) error {
 	if m.Lost && isInstanceTaken(err) {
-		return &rejoin{fmt.Errorf("the session of instance %s in the group %s ended while Kafka was unreachable", m.cfg.Instance, m.cfg.Name)}
+		return &rejoin{fmt.Errorf("the session of instance %s in consumer group %s expired while Kafka was unreachable", m.cfg.Instance, m.cfg.Name)}
 	}
 	return m.cfg.explain(err)
 }

@@ -95,7 +95,7 @@ func (c Config) storedGapFault(g *Gap) error {
 		What: fmt.Sprintf("partition %d of topic %s cannot be read at offset %d, the stored offset of consumer %s: %s",
 			g.Partition, g.Topic, g.From, c.Name, g.Cause),
 		Risk: "the handler may skip messages, or handle them twice",
-		Fix:  "correct the stored offset; or, to resume at the oldest message, set Config.OnGap to a function that returns nil",
+		Fix:  "correct the offset that Config.LoadOffset returns; or, to resume at the oldest message, set Config.OnGap to a function that returns nil",
 	}
 }
 

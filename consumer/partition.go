@@ -272,7 +272,7 @@ func (w *worker) handle(ctx context.Context, p *partition, messages []kafkasync.
 		offset = messages[0].Offset
 	}
 	warning := time.AfterFunc(stuckAfter, func() {
-		w.cfg.Logger.WarnContext(ctx, "the handler has not returned, and blocks its partition: set a timeout on the handler's requests",
+		w.cfg.Logger.WarnContext(ctx, "a long-running handler call is blocking its partition: set timeouts on the handler's network requests",
 			"consumer", w.cfg.Name, "topic", p.Topic, "partition", p.Number, "offset", offset, "after", stuckAfter.String())
 	})
 	defer warning.Stop()

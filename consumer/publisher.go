@@ -107,9 +107,10 @@ func (s *nodeStatus) notPublished(pipeline, pos string) (why, err error) {
 				return nil, err
 			}
 		}
-		return fmt.Errorf("pipeline %s is %s, at position %q: %s", one.Name, one.State, one.Position, cmp.Or(one.Error, "no error")), nil
+		return fmt.Errorf("pipeline %s (state: %s) has only reached position %q: %s",
+			one.Name, one.State, one.Position, cmp.Or(one.Error, "no error was reported")), nil
 	}
-	return nil, fmt.Errorf("consumer: Publisher.Pipeline is %q, but the nodes run the pipelines %q", pipeline, names)
+	return nil, fmt.Errorf("consumer: Publisher.Pipeline is %q, but must be one of the pipelines that the nodes run: %q", pipeline, names)
 }
 
 // The limits of a node's answer in time and bytes. A node takes a second to answer while another node is frozen.
@@ -180,7 +181,8 @@ func reached(position, pos string) (bool, error) {
 	}
 	passed, ok := compare(at, pos)
 	if !ok {
-		return false, fmt.Errorf("consumer: %q cannot be compared with the position %q of the pipeline, want a position like %s", pos, position, example)
+		return false, fmt.Errorf("consumer: position %q cannot be compared with the pipeline's position %q: expected a value such as %s",
+			pos, position, example)
 	}
 	return passed, nil
 }

@@ -96,7 +96,7 @@ func TestAPlaceOfAnotherDatabaseIsRefused(t *testing.T) {
 			}
 		}
 		for _, pos := range wrong {
-			if is, err := consumer.Reached(position, pos); err == nil || !strings.Contains(err.Error(), "want a position like ") {
+			if is, err := consumer.Reached(position, pos); err == nil || !strings.Contains(err.Error(), "expected a value such as ") {
 				t.Errorf("%q at %q: got %t (%v), want an error that says what would be right", pos, position, is, err)
 			}
 		}
@@ -169,7 +169,7 @@ func TestAPublisherIsAskedUntilItIsFarEnough(t *testing.T) {
 		soon, cancel := context.WithTimeout(t.Context(), 300*time.Millisecond)
 		defer cancel()
 		err := p.Await(soon, "7/0")
-		for _, want := range []string{"everything up to 7/0", `pipeline shop is streaming, at position "738:1:0/101"`} {
+		for _, want := range []string{"everything up to 7/0", `pipeline shop (state: streaming) has only reached position "738:1:0/101"`} {
 			if !errors.Is(err, context.DeadlineExceeded) || !strings.Contains(err.Error(), want) {
 				t.Errorf("got %v, want that the time is over, and %q", err, want)
 			}
@@ -185,9 +185,9 @@ func TestAPublisherIsAskedUntilItIsFarEnough(t *testing.T) {
 	}{
 		{"no nodes", func(p *consumer.Publisher) { p.Nodes = nil }, "0/1", "Publisher.Nodes is"},
 		{"another token", func(p *consumer.Publisher) { p.Token = "x" }, "0/1", "Publisher.Token"},
-		{"another pipeline", func(p *consumer.Publisher) { p.Pipeline = "shoe" }, "0/1", `the pipelines ["blog" "shop"]`},
-		{"which pipeline", func(p *consumer.Publisher) { p.Pipeline = "" }, "0/1", `the pipelines ["blog" "shop"]`},
-		{"a place of another database", func(*consumer.Publisher) {}, "0-1-1", "want a position like 0/16B3748"},
+		{"another pipeline", func(p *consumer.Publisher) { p.Pipeline = "shoe" }, "0/1", `the nodes run: ["blog" "shop"]`},
+		{"which pipeline", func(p *consumer.Publisher) { p.Pipeline = "" }, "0/1", `the nodes run: ["blog" "shop"]`},
+		{"a place of another database", func(*consumer.Publisher) {}, "0-1-1", "expected a value such as 0/16B3748"},
 		{"no address", func(p *consumer.Publisher) { p.Nodes = []string{"a b"} }, "0/1", "Publisher.Nodes"},
 	}
 	for _, tt := range tests {

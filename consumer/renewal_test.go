@@ -36,7 +36,7 @@ func TestAMemberWithAnOldCertificateMakesWayForANewOne(t *testing.T) {
 	if err := m.heard(t.Context(), refused); err != nil {
 		t.Errorf("with the present certificate: got %v, want it to stay", err)
 	}
-	if err := m.status.snapshot().Err; err == nil || !strings.Contains(err.Error(), "if Kafka rejects the certificate, correct ssl.* in Config.Kafka") {
+	if err := m.status.snapshot().Err; err == nil || !strings.Contains(err.Error(), "if Kafka rejects the client certificate, correct the ssl.* properties in Config.Kafka") {
 		t.Errorf("the status: got %v, want that the certificate may be refused", err)
 	}
 	writeFile(t, cert, "new")

@@ -102,7 +102,7 @@ func gapOf(p *group.Partition) *Gap {
 	case p.Committed < p.Begin:
 		g.To, g.Cause = p.Begin, "the messages were deleted by the topic's retention, or manually, before they were read"
 	case p.Committed > p.End:
-		g.Cause = fmt.Sprintf("the partition ends at %d: a broker has lost the newest messages, or was restored from a backup", p.End)
+		g.Cause = fmt.Sprintf("the partition ends at offset %d, because a broker has lost the newest messages or was restored from a backup", p.End)
 	default:
 		return nil
 	}
@@ -210,7 +210,7 @@ func (m *member) judgeGap(ctx context.Context, f *group.Partition, all []group.P
 	case !b.gap.isSentAgain():
 		return m.cfg.fault(b.gap, all)
 	default:
-		m.log.WarnContext(ctx, "unread messages were lost: resuming at the oldest available message; kafkasync resends all rows automatically",
+		m.log.WarnContext(ctx, "unread messages were lost, and kafkasync resends all rows automatically; resuming at the oldest available message",
 			"topic", f.Topic, "partition", f.Number, "from", b.gap.From, "at", b.offset, "cause", b.gap.Cause)
 		b.gap = nil
 	}
@@ -244,7 +244,7 @@ func (m *member) askOnGap(ctx context.Context, p *partition) {
 	if slices.ContainsFunc(all, func(p *partition) bool { return p.busy && p.gap != nil }) {
 		return
 	}
-	m.log.WarnContext(ctx, "unread messages were lost: calling OnGap to decide whether to continue",
+	m.log.WarnContext(ctx, "unread messages were lost: calling Config.OnGap to decide whether to continue",
 		"topic", p.Topic, "partition", p.Number, "from", p.gap.From, "cause", p.gap.Cause)
 	asking, cancel := context.WithCancelCause(ctx)
 	p.busy, p.cancel, p.asked = true, cancel, time.Now()
@@ -261,7 +261,8 @@ func (m *member) gapAnswered(ctx context.Context, p *partition) error {
 		return &refusal{p.refused}
 	}
 	p.gap = nil
-	m.log.WarnContext(ctx, "continuing after lost messages", "topic", p.Topic, "partition", p.Number, "at", p.done.Load())
+	m.log.WarnContext(ctx, "resuming the partition after the lost messages, because Config.OnGap returned nil",
+		"topic", p.Topic, "partition", p.Number, "at", p.done.Load())
 	m.CommitNow(ctx, p) // before the first message is handled, so that the partition's next owner begins there too
 	return nil
 }
@@ -278,7 +279,7 @@ func (m *member) isAnswered(ctx context.Context, f *group.Partition, g *Gap) (bo
 	if err != nil || newer <= f.Begin { // messages from after the call may be among the deleted ones
 		return false, err
 	}
-	m.log.WarnContext(ctx, "more messages were deleted while OnGap was running: skipping the deleted messages",
+	m.log.WarnContext(ctx, "skipping unread messages that the topic's retention deleted while Config.OnGap was running",
 		"topic", f.Topic, "partition", f.Number, "from", g.From, "at", g.To)
 	return true, nil
 }

@@ -101,7 +101,7 @@ func (s Sync[K, Row]) Handle(ctx context.Context, batch []kafkasync.Message) err
 			rows.add(id, m)
 			continue
 		case s.Truncate == nil:
-			failed = append(failed, Failed(*m, fmt.Errorf("%s was truncated, but Sync.Truncate is not set", m.Table)))
+			failed = append(failed, Failed(*m, fmt.Errorf("table %s was truncated, but Sync.Truncate is not set", m.Table)))
 			continue
 		}
 		// The store gets the messages before the truncate first.
@@ -199,7 +199,7 @@ func (s Sync[K, Row]) load(ctx context.Context, rows *rows[K], ids []K) (map[K]R
 			continue
 		}
 		rows.strange = fmt.Errorf("consumer: Sync.Load returned a row with the id %v, which was not requested: "+
-			"return the ids exactly as they are in the messages", other)
+			"Load must return the requested ids unchanged", other)
 		if len(textsOf(&other)) == 0 {
 			return nil, rows.strange
 		}

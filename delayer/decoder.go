@@ -38,7 +38,7 @@ func (d *decoder) add(c *chunk, topic string, partition int32, r *group.Record) 
 	case !hasDelay:
 		return nil
 	case truncated:
-		return errors.New("a truncate cannot be resent as a delay message")
+		return errors.New("a truncate message cannot be resent as a delay message")
 	}
 	c.held = append(c.held, held{written: written, appended: r.Appended, afterTruncate: c.afterTruncate})
 	h := &c.held[len(c.held)-1]

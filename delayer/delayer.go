@@ -67,11 +67,11 @@ type Delayer struct {
 func New(cfg Config) (*Delayer, error) {
 	switch {
 	case cfg.Name == "" || cfg.Delay <= 0:
-		return nil, errors.New("delayer: name and delay must be set")
+		return nil, errors.New("delayer: Config.Name and a positive Config.Delay are required")
 	case cfg.Pairs == nil || cfg.OpenSink == nil || cfg.Clock == nil || cfg.Logger == nil:
-		return nil, errors.New("delayer: pairs, sink, clock and logger must be set")
+		return nil, errors.New("delayer: the Config fields Pairs, OpenSink, Clock and Logger are required")
 	case cfg.open == nil && len(cfg.Brokers) == 0:
-		return nil, errors.New("delayer: brokers must be set")
+		return nil, errors.New("delayer: Config.Brokers is required")
 	}
 	if cfg.open == nil {
 		cfg.open = cfg.openKafka
@@ -104,7 +104,7 @@ func (d *Delayer) run(ctx context.Context) error {
 	files := rdkafka.FilesOf(d.cfg.Properties)
 	out, err := d.cfg.OpenSink(ctx)
 	if err != nil {
-		return fmt.Errorf("opening the sink: %w", err)
+		return fmt.Errorf("opening the Kafka producer for delay messages: %w", err)
 	}
 	defer func() {
 		if err := out.Close(); err != nil {

@@ -599,9 +599,9 @@ func TestARunSaysWhatIsWrong(t *testing.T) {
 			OpenSink: w.node(nil).make(time.Second).cfg.OpenSink, Clock: NewClock(time.Now), Logger: w.node(nil).make(time.Second).log,
 		}
 		for name, spoil := range map[string]func(*Config){
-			"name": func(c *Config) { c.Name = "" }, "delay": func(c *Config) { c.Delay = 0 }, "brokers": func(c *Config) { c.Brokers = nil },
-			"pairs": func(c *Config) { c.Pairs = nil }, "sink": func(c *Config) { c.OpenSink = nil },
-			"clock": func(c *Config) { c.Clock = nil }, "logger": func(c *Config) { c.Logger = nil },
+			"Name": func(c *Config) { c.Name = "" }, "Delay": func(c *Config) { c.Delay = 0 }, "Brokers": func(c *Config) { c.Brokers = nil },
+			"Pairs": func(c *Config) { c.Pairs = nil }, "OpenSink": func(c *Config) { c.OpenSink = nil },
+			"Clock": func(c *Config) { c.Clock = nil }, "Logger": func(c *Config) { c.Logger = nil },
 		} {
 			cfg := valid
 			spoil(&cfg)

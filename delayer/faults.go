@@ -18,7 +18,7 @@ func (c Config) explain(err error) error {
 		fault.What = "Kafka does not allow kafkasync to use the consumer group " + GroupOf(c.Name, c.Delay)
 		fault.Fix = rdkafka.Grant(c.Brokers, c.Properties, "--group "+c.Name+"-delayer- --resource-pattern-type prefixed --operation Read")
 	case rdkafka.IsCode(err, ck.ErrTopicAuthorizationFailed):
-		fault.What = "Kafka does not allow kafkasync to read at least one of the topics with delay: " + c.Delay.String()
+		fault.What = "Kafka does not allow kafkasync to read at least one of the topics that have a delay of " + c.Delay.String()
 		fault.Fix = rdkafka.Grant(c.Brokers, c.Properties, "--topic TOPIC --operation Describe --operation Read")
 	default:
 		client := rdkafka.Client{Brokers: c.Brokers, Properties: c.Properties, BrokersKey: "kafka.brokers", PropertiesPlace: "under kafka.config"}

@@ -34,7 +34,7 @@ func (c Config) openKafka(partitions int) (membership, error) {
 
 // refused returns the Fault for properties that librdkafka does not accept.
 func (c Config) refused(err error) error {
-	return rdkafka.FilesOf(c.Properties).Refused("librdkafka rejects the settings under kafka.config for a consumer", err)
+	return rdkafka.FilesOf(c.Properties).Refused("librdkafka cannot create a consumer with the settings under kafka.config", err)
 }
 
 // settings returns the properties of librdkafka for a consumer of this many partitions.

@@ -265,7 +265,7 @@ func (p *publisher) run(flight context.Context, batches <-chan *batch, acked cha
 	defer close(acked)
 	for b := range batches {
 		if err := p.sink.Publish(flight, b.messages); err != nil {
-			return fmt.Errorf("resending due messages: %w", err)
+			return fmt.Errorf("publishing delay messages: %w", err)
 		}
 		acked <- b // never blocks: there is only one batch
 		p.wake()

@@ -89,7 +89,7 @@ func TestWhatWasDueWhileKafkaWasAwayIsSentWhenItIsBack(t *testing.T) {
 	case <-time.After(time.Minute):
 		t.Fatal("the run goes on, want it to end without Kafka")
 	}
-	if problem := says(r.log, "the final offsets of some partitions could not be committed"); problem != "" {
+	if problem := says(r.log, "an offset commit failed, so some messages may be processed again"); problem != "" {
 		t.Error(problem)
 	}
 }

@@ -227,16 +227,16 @@ func (r *report) log(ctx context.Context, m *member) {
 		switch key.cause {
 		case deleted:
 			m.log.WarnContext(ctx, "records were deleted before their delay messages were sent: "+
-				"the topic's retention is shorter than the delay plus the downtime", about...)
+				"the topic's retention is shorter than the delay plus kafkasync's downtime", about...)
 		case recreated:
 			m.log.WarnContext(ctx, "the topic was deleted and created again: the pending delay messages of the old topic are lost", about...)
 		case cutBack:
 			m.log.WarnContext(ctx, "the committed offset for delay messages is beyond the end of the topic, "+
-				"after an unclean leader election or a broker restore. The position is recovered from record timestamps, "+
+				"after an unclean leader election or a broker restore. Reading resumes by record timestamp, "+
 				"so some delay messages may be sent twice", about...)
 		case forgotten:
 			m.log.WarnContext(ctx, "the consumer group for delay messages has lost its offsets (they expire after offsets.retention.minutes). "+
-				"Reading restarts at the offset where the delay was first configured, so some delay messages are sent twice", about...)
+				"Messages published since the delay was configured are read again, so some delay messages are sent twice", about...)
 		case goesOn:
 		}
 	}

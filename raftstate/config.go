@@ -83,22 +83,22 @@ func (c Config) validate() error {
 	var problems []error
 	report := func(format string, args ...any) { problems = append(problems, fmt.Errorf(format, args...)) }
 	if c.ID == "" {
-		report("node id: missing")
+		report("the node id is required")
 	}
 	if c.Dir == "" {
-		report("data directory: missing")
+		report("the data directory is required")
 	}
 	if c.ElectionTimeout < 0 || c.ElectionTimeout > 0 && c.ElectionTimeout < 10*time.Millisecond {
-		report("election timeout %s: must be at least 10ms", c.ElectionTimeout)
+		report("the election timeout is %s, but must be at least 10ms", c.ElectionTimeout)
 	}
 	if strings.Contains(c.ID+c.Address, incarnationMark) {
 		report("node %q at %q: neither the id nor the address may contain %s", c.ID, c.Address, incarnationMark)
 	}
 	if len(c.Peers) > 0 && c.Address == "" {
-		report("address: missing; the other nodes need the address to reach this node")
+		report("the Raft address is required, so that the other nodes can reach this node")
 	}
 	if c.TLS != nil && (c.TLS.Cert == "" || c.TLS.Key == "" || c.TLS.CA == "") {
-		report("TLS: set a certificate, its key and the CA that signs the certificates of all nodes")
+		report("TLS between nodes requires a certificate, its key, and the CA that signs the certificates of all nodes")
 	}
 	return errors.Join(append(problems, c.validatePeers()...)...)
 }
@@ -108,21 +108,21 @@ func (c Config) validatePeers() (problems []error) {
 	seen, own := map[string]bool{}, false
 	for _, p := range c.Peers {
 		if p.ID == "" || p.Address == "" {
-			report("node %q at %q: want an id and an address", p.ID, p.Address)
+			report("node %q at %q: every node needs both an id and an address", p.ID, p.Address)
 		}
 		if seen[p.ID] || seen["@"+p.Address] {
-			report("node %q at %q: listed twice", p.ID, p.Address)
+			report("node %q at %q: its id or address is listed twice", p.ID, p.Address)
 		}
 		seen[p.ID], seen["@"+p.Address] = true, true
 		if p.ID == c.ID {
 			own = true
 			if p.Address != c.Address {
-				report("node %q: listed at %q among the nodes of the cluster, but its address is %q", p.ID, p.Address, c.Address)
+				report("the list of cluster nodes gives node %q the address %q, but the node's own address is %q", p.ID, p.Address, c.Address)
 			}
 		}
 	}
 	if len(c.Peers) > 0 && !own {
-		report("node %q: not among the nodes of the cluster", c.ID)
+		report("node %q is missing from the list of cluster nodes", c.ID)
 	}
 	return problems
 }

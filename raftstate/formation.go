@@ -96,10 +96,10 @@ func (f *formation) waitsFor(found poll, err error) string {
 	case err != nil:
 		return fmt.Sprintf("waiting to join the cluster: %v", err)
 	case stray >= 0 && !slices.ContainsFunc(found.replies, func(r reply) bool { return !r.empty }):
-		return fmt.Sprintf("waiting for node %s, which is either forming a cluster or still belongs to a cluster that no longer exists; "+
-			"if the wait persists, restart that node", found.replies[stray].id)
+		return fmt.Sprintf("waiting for node %s to finish forming the cluster; "+
+			"if the wait persists, restart that node, which may still belong to a cluster that no longer exists", found.replies[stray].id)
 	case belong:
-		return "waiting to join the cluster, which has no leader now"
+		return "waiting to join the cluster, which currently has no leader"
 	case f.first || len(missing) > 0:
 		return "waiting to form the cluster: cannot reach node " + strings.Join(missing, ", node ")
 	default:

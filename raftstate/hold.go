@@ -21,11 +21,11 @@ import (
 // same pipeline fails with ErrHeld.
 func (n *Node) Hold(ctx context.Context, pipeline string, fn func(ctx context.Context, l *Lease) error) error {
 	if pipeline == "" {
-		return errors.New("taking a pipeline's lease: the pipeline has no name")
+		return errors.New("acquiring a pipeline's lease: the pipeline has no name")
 	}
 	leave, err := n.reserve(pipeline)
 	if err != nil {
-		return fmt.Errorf("holding pipeline %q: %w", pipeline, err)
+		return fmt.Errorf("acquiring the lease of pipeline %q: %w", pipeline, err)
 	}
 	defer leave()
 	for {
@@ -38,7 +38,7 @@ func (n *Node) Hold(ctx context.Context, pipeline string, fn func(ctx context.Co
 		case err == nil && n.addHolder(t):
 			return callWithLease(ctx, t, l, fn)
 		case err != nil && !errors.Is(err, ErrLeadershipLost):
-			return fmt.Errorf("taking the lease of pipeline %q: %w", pipeline, err)
+			return fmt.Errorf("acquiring the lease of pipeline %q: %w", pipeline, err)
 		}
 		// The library refuses commands before trackLeadership has ended the term. Wait for that, or this loop would
 		// spin. After a failed leadership transfer the library goes on refusing for a moment, in a new term that does

@@ -91,7 +91,7 @@ func (l *Lease) Ceiling() int64 {
 // does nothing. After an error p may or may not have been stored.
 func (l *Lease) Commit(ctx context.Context, p source.Position) error {
 	if p == "" {
-		return errors.New("committing an empty position")
+		return errors.New("an empty WAL or binlog position cannot be committed")
 	}
 	l.mu.Lock()
 	if p == l.position && l.n == l.known {
@@ -117,7 +117,7 @@ func (l *Lease) Commit(ctx context.Context, p source.Position) error {
 // Declare returns once a quorum has stored that the server is about to be prepared.
 func (l *Lease) Declare(ctx context.Context) error {
 	if _, err := l.node.propose(ctx, state.Declare{Pipeline: l.pipeline, Epoch: l.epoch}); err != nil {
-		return fmt.Errorf("storing the database server of pipeline %q: %w", l.pipeline, err)
+		return fmt.Errorf("recording that the database setup of pipeline %q has started: %w", l.pipeline, err)
 	}
 	return nil
 }
@@ -166,7 +166,7 @@ func (l *Lease) Cover(ctx context.Context, covered []source.Coverage, gaps []sou
 // way.
 func (l *Lease) Use(ctx context.Context, p kafkasync.Pair) error {
 	if _, err := l.node.propose(ctx, state.Use{Pipeline: l.pipeline, Epoch: l.epoch, Pair: p}); err != nil {
-		return fmt.Errorf("recording that pipeline %q uses topic %q with delay %s: %w", l.pipeline, p.Topic, p.Delay, err)
+		return fmt.Errorf("recording that pipeline %q publishes to topic %q with a delay of %s: %w", l.pipeline, p.Topic, p.Delay, err)
 	}
 	return nil
 }

@@ -70,7 +70,7 @@ func (m *machine) stop(what string, cause error) {
 	m.err = &kafkasync.Fault{
 		Class: kafkasync.Stop,
 		What:  what + " cannot be read by this version of kafkasync",
-		Fix:   "start this node with the version that the other nodes run or last ran, and keep its data directory",
+		Fix:   "upgrade this node to the newest kafkasync version that has run in this cluster; do not delete its data directory",
 		Err:   cause,
 	}
 	close(m.broken)
@@ -171,7 +171,7 @@ type snapshot []byte
 func (s snapshot) Persist(sink raft.SnapshotSink) error {
 	if _, err := sink.Write(s); err != nil {
 		if cancelErr := sink.Cancel(); cancelErr != nil {
-			return fmt.Errorf("writing snapshot: %w, then cancelling it: %w", err, cancelErr)
+			return fmt.Errorf("writing a Raft snapshot: %w; cancelling the snapshot also failed: %w", err, cancelErr)
 		}
 		return fmt.Errorf("writing snapshot: %w", err)
 	}

@@ -115,7 +115,8 @@ func (m *membership) checkRemainingQuorum(ctx context.Context, members []raft.Se
 	}
 	found := m.caller.poll(ctx, others)
 	if reached, voters := len(found.replies)+1, len(others)+1; reached <= voters/2 {
-		return fmt.Errorf("only %d of the %d remaining voters are reachable: start the other voters first", reached, voters)
+		return fmt.Errorf("the cluster would lose its quorum, because only %d of the %d remaining voting nodes can be reached: "+
+			"start the unreachable nodes first", reached, voters)
 	}
 	return nil
 }

@@ -110,7 +110,7 @@ func TestANodeIsNotRemovedIfTooFewWouldBeLeft(t *testing.T) {
 		down := c.follower()
 		c.kill(down)
 		left := c.follower()
-		if err := c.nodes[first.node].RemoveMember(t.Context(), left); err == nil || !strings.Contains(err.Error(), "only 1 of the 2 remaining voters") {
+		if err := c.nodes[first.node].RemoveMember(t.Context(), left); err == nil || !strings.Contains(err.Error(), "only 1 of the 2 remaining voting nodes") {
 			t.Errorf("got %v, want it refused", err)
 		}
 		if err := first.lease.Commit(t.Context(), "p1"); err != nil {

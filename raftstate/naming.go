@@ -39,7 +39,7 @@ func (n *Node) Name(ctx context.Context, namings []Naming) error {
 	c := state.Name{Member: n.cfg.ID, Namings: slices.Compact(namings)}
 	_, err := n.toLeader(ctx, askName, state.Encode(c), func(*raft.Raft) ([]byte, error) { return nil, n.storeNamings(ctx, c) })
 	if err != nil {
-		return fmt.Errorf("registering the topics for which node %q has a delay configured: %w", n.cfg.ID, err)
+		return fmt.Errorf("registering the delay settings of node %q with the cluster: %w", n.cfg.ID, err)
 	}
 	return nil
 }
@@ -53,7 +53,7 @@ func (n *Node) nameFor(ctx context.Context, data []byte) error {
 	if c, ok := c.(state.Name); ok {
 		return n.storeNamings(ctx, c)
 	}
-	return fmt.Errorf("command %d: only the Name command is accepted from other nodes", data[0])
+	return fmt.Errorf("another node forwarded a Raft command of type %d, but only commands that register delay settings may be forwarded", data[0])
 }
 
 func (n *Node) storeNamings(ctx context.Context, c state.Name) error {

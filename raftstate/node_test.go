@@ -231,7 +231,7 @@ func TestNewReportsEveryContradiction(t *testing.T) {
 	if err == nil {
 		t.Fatal("got no error")
 	}
-	for _, want := range []string{"node id", "data directory", "election timeout", "address: missing", "listed twice", "want an id and an address", "not among"} {
+	for _, want := range []string{"node id", "data directory", "election timeout", "address is required", "listed twice", "both an id and an address", "missing from the list"} {
 		if !strings.Contains(err.Error(), want) {
 			t.Errorf("got %v, want %q in it", err, want)
 		}

@@ -111,7 +111,7 @@ func decodeAnswer(data []byte) ([]byte, error) {
 		text := r.Text()
 		return nil, errors.Join(r.End(), errors.New(text))
 	default:
-		return nil, fmt.Errorf("response with status %d: %w", s, codec.ErrMalformed)
+		return nil, fmt.Errorf("decoding a response with the unknown status %d: %w", s, codec.ErrMalformed)
 	}
 }
 
@@ -141,7 +141,7 @@ func (n *Node) answer(ctx context.Context, conn net.Conn) {
 	body, err := n.handle(ctx, q)
 	out := encodeAnswer(body, err)
 	if len(out) > maxFrame {
-		out = encodeAnswer(nil, fmt.Errorf("the response has %d bytes: the maximum is %d", len(out), maxFrame))
+		out = encodeAnswer(nil, fmt.Errorf("the response has %d bytes, but the maximum is %d", len(out), maxFrame))
 	}
 	if _, err := conn.Write(putFrame(nil, out)); err != nil {
 		n.cfg.Logger.Debug("responding to a node failed", "err", err)
@@ -201,7 +201,7 @@ func (n *Node) handle(ctx context.Context, q request) ([]byte, error) {
 		}
 		return nil, n.handOver(ctx, to)
 	default:
-		return nil, fmt.Errorf("request type %d: unknown to this version of kafkasync", q.question)
+		return nil, fmt.Errorf("this version of kafkasync does not support cluster requests of type %d", q.question)
 	}
 }
 
@@ -224,7 +224,7 @@ func (n *Node) greet(h hello) error {
 		case n.sought <- nodeOf(raft.ServerID(h.from)):
 		default: // one is enough
 		}
-		return fmt.Errorf("this node's data directory is not the one that member %s has on record; it may have been replaced", h.from)
+		return fmt.Errorf("member %s expects this node to have a different data directory; the directory may have been replaced", h.from)
 	case r != nil && h.cluster != s.clusterID():
 		return fmt.Errorf("member %s belongs to cluster %s, but this node belongs to a different cluster", h.from, h.cluster)
 	case r != nil:

@@ -191,7 +191,7 @@ func (n *Node) electLone(r *raft.Raft, transport raft.Transport) {
 		ProtocolVersion: raft.ProtocolVersionMax, ID: []byte(id), Addr: transport.EncodePeer(id, self),
 	}}
 	if err := transport.TimeoutNow(id, self, ask, &raft.TimeoutNowResponse{}); err != nil {
-		n.cfg.Logger.Debug("postponing the election", "err", err)
+		n.cfg.Logger.Debug("an immediate leader election could not be started; waiting for the election timeout", "err", err)
 	}
 }
 

@@ -193,8 +193,8 @@ func notMember(node Peer, of string) error {
 	return &kafkasync.Fault{
 		Class: kafkasync.Stop,
 		What:  fmt.Sprintf("node %q already belongs to a cluster that does not include node %q", of, node.ID),
-		Fix: fmt.Sprintf("to make this node a member, run %s on that cluster and restart this node; to form a new cluster instead, move the data "+
-			"directory of node %q away", node.AddCommand(), of),
+		Fix: fmt.Sprintf("to make this node a member, run %s on that cluster and restart this node; to form a new cluster instead, rename the data "+
+			"directory of node %q", node.AddCommand(), of),
 	}
 }
 
@@ -214,7 +214,7 @@ func removed(node Peer) error {
 	return &kafkasync.Fault{
 		Class: kafkasync.Stop,
 		What:  fmt.Sprintf("node %q is no longer a member of the cluster: it was removed", node.ID),
-		Fix: fmt.Sprintf("leave the node stopped and move its data directory away; to add the node again, "+
+		Fix: fmt.Sprintf("leave the node stopped and rename its data directory; to add the node again, "+
 			"run %s on the cluster first", node.AddCommand()),
 	}
 }
@@ -224,7 +224,7 @@ func copied(node, at string) error {
 	return &kafkasync.Fault{
 		Class: kafkasync.Stop,
 		What:  fmt.Sprintf("node %q is already running at %s, with a copy of this data directory, for example on a cloned machine", node, at),
-		Risk:  "the cluster's committed state, because two processes would vote as the same Raft member",
+		Risk:  "the cluster's replicated state, because two processes would vote as the same Raft member",
 		Fix:   "leave this node stopped; to add it as another node, give it a new id and an empty data directory: see kafkasync member add --help",
 	}
 }

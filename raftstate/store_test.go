@@ -138,7 +138,7 @@ func TestAFolderOfANewerReleaseIsNotDamaged(t *testing.T) {
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	defer cancel()
 	if err := n.Run(ctx); kafkasync.ClassOf(err) != kafkasync.Stop ||
-		!strings.Contains(err.Error(), "start this node with the version that the other nodes run or last ran") || strings.Contains(err.Error(), "damaged") {
+		!strings.Contains(err.Error(), "upgrade this node to the newest kafkasync version that has run in this cluster") || strings.Contains(err.Error(), "damaged") {
 		t.Errorf("got %v, want the fault to ask for the newer version", err)
 	}
 }

@@ -108,7 +108,7 @@ func (n *Node) yield(ctx context.Context, r *raft.Raft, to string) error {
 	defer cancel()
 	found := n.caller.poll(ctx, voters)
 	slices.SortStableFunc(found.replies, func(a, b reply) int { return int(b.last) - int(a.last) })
-	err := errors.New("no other voter can be reached")
+	err := errors.New("no other voting node is reachable")
 	for _, reply := range found.replies {
 		m := servers[reply.asked.ID]
 		if err = r.LeadershipTransferToServer(m.ID, m.Address).Error(); err == nil {

@@ -196,7 +196,7 @@ func TestANodeThatLostItsFolderDoesNotVoteForWhatItWas(t *testing.T) {
 		granted := c.compete("shop")
 		eventually(t, "the wiped node to find the cluster", func() bool {
 			err := c.nodes[lost].Ready()
-			return err != nil && strings.Contains(err.Error(), "which has no leader now")
+			return err != nil && strings.Contains(err.Error(), "which currently has no leader")
 		})
 		eventually(t, "the other to look for votes", func() bool {
 			err := c.nodes[other].Ready()
@@ -228,7 +228,7 @@ func TestANodeOfAnotherClusterIsNotTakenIn(t *testing.T) {
 		_, third, _ := c.launch("c")
 		for id, ended := range map[string]<-chan error{"a": a, "c": third} {
 			err := receive(t, ended)
-			for _, want := range []string{`node "b" already belongs to a cluster that does not include node "` + id + `"`, "member add " + id + " " + c.address(id) + " --yes", `move the data directory of node "b" away`} {
+			for _, want := range []string{`node "b" already belongs to a cluster that does not include node "` + id + `"`, "member add " + id + " " + c.address(id) + " --yes", `rename the data directory of node "b"`} {
 				if kafkasync.ClassOf(err) != kafkasync.Stop || !strings.Contains(err.Error(), want) {
 					t.Errorf("got %v, want %q in it", err, want)
 				}

@@ -102,7 +102,7 @@ func (k *Kafka) Stop() {
 		return
 	}
 	if err := k.end(); !errors.Is(err, context.Canceled) || errors.Is(err, consumer.ErrDrain) {
-		k.t.Errorf("the consumer ended with %v, want a clean shutdown", err)
+		k.t.Errorf("the consumer did not shut down cleanly: %v", err)
 	}
 }
 
@@ -112,7 +112,7 @@ func (k *Kafka) WantError() error {
 	k.t.Helper()
 	err := k.end()
 	if errors.Is(err, context.Canceled) && !errors.Is(err, consumer.ErrDrain) {
-		k.t.Errorf("the consumer shut down cleanly, want an error")
+		k.t.Errorf("the consumer shut down cleanly, but the test expects an error")
 	}
 	return err
 }
@@ -152,7 +152,7 @@ func (k *Kafka) Pass(d time.Duration) {
 func (k *Kafka) WantCommitted(topic string, partition int32, offset int64) {
 	k.t.Helper()
 	if got := k.Committed(topic, partition); got != offset {
-		k.t.Errorf("partition %d of topic %s: got offset %d committed, want %d", partition, topic, got, offset)
+		k.t.Errorf("partition %d of topic %s: the committed offset is %d, but the test expects %d", partition, topic, got, offset)
 	}
 }
 
@@ -162,7 +162,7 @@ func (k *Kafka) WantFailing(topic string, partition int32, want error) {
 	for _, p := range k.Status().Partitions {
 		if p.Topic == topic && p.Partition == partition {
 			if !errors.Is(p.Failing, want) || want == nil {
-				k.t.Errorf("partition %d of topic %s: got failure %v, want %v", partition, topic, p.Failing, want)
+				k.t.Errorf("partition %d of topic %s: the current batch's error is %v, but the test expects %v", partition, topic, p.Failing, want)
 			}
 			return
 		}

@@ -33,13 +33,13 @@ func TestAssertionsFail(t *testing.T) {
 			k.Publish(inOne(1))
 			k.Pass(time.Second)
 			k.WantCommitted("products", 1, 0)
-		}, "got offset 1 committed, want 0"},
+		}, "the committed offset is 1, but the test expects 0"},
 		"not failing": {done, func(k *consumertest.Kafka) {
 			k.Publish(inOne(1))
 			k.WantFailing("products", 1, errAway)
-		}, "got failure <nil>, want the index is away"},
-		"no error":     {done, func(k *consumertest.Kafka) { _ = k.WantError() }, "want an error"},
-		"ended before": {consumer.Sync[int64, string]{}, func(*consumertest.Kafka) {}, "want a clean shutdown"},
+		}, "the current batch's error is <nil>, but the test expects the index is away"},
+		"no error":     {done, func(k *consumertest.Kafka) { _ = k.WantError() }, "but the test expects an error"},
+		"ended before": {consumer.Sync[int64, string]{}, func(*consumertest.Kafka) {}, "did not shut down cleanly"},
 		"did not end":  {deaf, func(k *consumertest.Kafka) { k.Publish(inOne(1)) }, consumer.ErrDrain.Error()},
 		"no such partition": {done, func(k *consumertest.Kafka) {
 			k.Publish(kafkasync.Message{Topic: "orders"})

@@ -337,7 +337,7 @@ func TestAHandlerThatDoesNotReturnIsToldOf(t *testing.T) {
 			}
 		}
 	})
-	if got := strings.Count(logged.String(), "the handler has not returned"); got != 1 {
+	if got := strings.Count(logged.String(), "a long-running handler call is blocking its partition"); got != 1 {
 		t.Errorf("got the log %q, want one warning", logged.String())
 	}
 }

@@ -32,7 +32,7 @@ func Of(name string, c *consumer.Consumer) prometheus.Collector {
 		status: c.Status,
 		up:     describe("up", "0 while an error affects the whole consumer, such as Kafka being unreachable; otherwise 1."),
 		buried: describe("dead_letters_total", "Messages that this process has sent to the dead-letter topic."),
-		done:   describe("done_offset", "Progress in a partition: all messages before this offset have been handled.", "topic", "partition"),
+		done:   describe("done_offset", "The offset up to which the consumer has handled all messages of a partition (exclusive).", "topic", "partition"),
 		failing: describe("failing_seconds", "How long a partition has been blocked by a batch that keeps failing; 0 if no batch is failing.",
 			"topic", "partition"),
 		attempts: describe("failing_attempts", "How many times the batch that blocks a partition has failed.", "topic", "partition"),

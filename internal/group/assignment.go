@@ -300,7 +300,7 @@ func (a *Assignment[P]) Leave(ctx context.Context) {
 		return
 	}
 	if err := a.giveBack(ctx, a.leave(places, false)); err != nil {
-		a.log.InfoContext(ctx, "partitions could not be released while leaving the group", "err", err)
+		a.log.InfoContext(ctx, "partitions could not be unassigned while leaving the consumer group", "err", err)
 	}
 }
 

@@ -84,7 +84,7 @@ func (a *Assignment[P]) commitNow(ctx context.Context, places []rdkafka.Place) {
 	}
 	if err := a.member.Commit(places, true); err != nil {
 		// The next owner of the partitions does again what was done since the last commit. If there is none, Commit tries again.
-		a.log.InfoContext(ctx, "the final offsets of some partitions could not be committed", "err", err)
+		a.log.InfoContext(ctx, "an offset commit failed, so some messages may be processed again", "err", err)
 		a.all = true
 	}
 }

@@ -119,8 +119,8 @@ func SurveyOf(ctx context.Context, o Offsets, places []rdkafka.Place) (of []*Par
 	for _, p := range places {
 		at, known := index[p.Key()]
 		if !known { // not every broker knows the partition yet
-			return nil, nil, ck.NewError(ck.ErrUnknownPartition, fmt.Sprintf("partition %d of topic %s is assigned "+
-				"but does not exist", p.Partition, p.Topic), false)
+			return nil, nil, ck.NewError(ck.ErrUnknownPartition, fmt.Sprintf("partition %d of topic %s is assigned to this consumer, "+
+				"but is missing from the broker's metadata", p.Partition, p.Topic), false)
 		}
 		of = append(of, &all[at])
 	}

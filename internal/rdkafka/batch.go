@@ -21,7 +21,7 @@ const PartitionByKey int32 = -1
 
 // ErrAlone is the error of Produce when a record has to wait, because the first record of its partition is not
 // acknowledged yet (topic.h says why). The caller tries again after the next Report.
-var ErrAlone = errors.New("the first record of the partition is not acknowledged yet")
+var ErrAlone = errors.New("waiting for Kafka to acknowledge the producer's first record for this partition")
 
 // Batch holds records for Produce, in the layout that bulk.h describes. The zero
 // value is empty. Add copies its arguments, so the caller may reuse them.

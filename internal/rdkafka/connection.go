@@ -78,10 +78,10 @@ func (c Client) Fault(err error) *kafkasync.Fault {
 		fault.Fix = "allow kafka-cluster:Connect in the IAM policy, use the IAM port in the broker addresses, and check kafka.aws_iam_region"
 	case IsLoginRefused(err):
 		fault.What = "Kafka at " + strings.Join(c.Brokers, ",") + " rejects the credentials"
-		fault.Fix = "correct sasl.* " + c.PropertiesPlace + ", and restart the program: the password is read only at startup"
+		fault.Fix = "correct the sasl.* properties " + c.PropertiesPlace + ", and restart the process: the password is read only at startup"
 	case IsCode(err, ck.ErrSsl):
 		fault.What = "the TLS connection to Kafka at " + strings.Join(c.Brokers, ",") + " failed"
-		fault.Fix = "correct ssl.* and security.protocol " + c.PropertiesPlace
+		fault.Fix = "correct the ssl.* properties and security.protocol " + c.PropertiesPlace
 		fault.Unreachable = true // another process has a certificate of its own
 	case IsUnreachable(err), IsCode(err, ck.ErrTimedOutQueue):
 		return c.Unreachable(err)
@@ -96,7 +96,7 @@ func (c Client) Unreachable(err error) *kafkasync.Fault {
 	fix := "start Kafka, correct " + c.BrokersKey + ", or allow the connection through the firewall"
 	if strings.Contains(strings.ToLower(c.Properties["security.protocol"]), "ssl") {
 		// In TLS 1.3 a broker refuses a certificate after the handshake, which librdkafka reports as a lost connection.
-		fix += "; if Kafka rejects the certificate, correct ssl.* " + c.PropertiesPlace
+		fix += "; if Kafka rejects the client certificate, correct the ssl.* properties " + c.PropertiesPlace
 	}
 	return &kafkasync.Fault{Class: kafkasync.Wait, What: "Kafka at " + strings.Join(c.Brokers, ",") + " is unreachable", Err: err, Fix: fix, Unreachable: true}
 }

@@ -179,7 +179,7 @@ func (c *Consumer) Unassign(places []Place) error {
 	list := listOf(places)
 	defer C.rd_kafka_topic_partition_list_destroy(list)
 	if err := takeError(C.rd_kafka_incremental_unassign(c.handle, list)); err != nil {
-		return fmt.Errorf("releasing partitions: %w", err)
+		return fmt.Errorf("unassigning partitions: %w", err)
 	}
 	return nil
 }

@@ -58,7 +58,7 @@ func (f Files) Refused(what string, err error) error {
 	fault := &kafkasync.Fault{Class: kafkasync.Stop, What: what, Fix: "correct the Kafka client properties in the config file", Err: err}
 	if len(f) > 0 {
 		fault.Class, fault.Fix = kafkasync.Wait, "correct the Kafka client properties in the config file, "+
-			"or the certificate and key files that the properties name"
+			"or the certificate and key files that they refer to"
 	}
 	return fault
 }

@@ -325,7 +325,7 @@ func (r adminRequest[T]) run(c *Consumer, brokers []int32, timeout time.Duration
 	sent := 0
 	for _, broker := range brokers {
 		if err := failure(C.rd_kafka_AdminOptions_set_broker(options, C.int32_t(broker), nil, 0)); err != nil {
-			results <- adminResult[T]{err: fmt.Errorf("addressing broker %d: %w", broker, err)}
+			results <- adminResult[T]{err: fmt.Errorf("directing an admin request to broker %d: %w", broker, err)}
 			continue
 		}
 		r.send(options, queue) // copies the options

@@ -134,7 +134,7 @@ func (o *Offsets) Bounds(ctx context.Context, partitions []Standing) error {
 }
 
 // ErrNoCommits is the error of Refresh and Survey if the member's own client got no answer about the committed offsets.
-var ErrNoCommits = errors.New("fetching the offsets of the group")
+var ErrNoCommits = errors.New("fetching the consumer group's committed offsets")
 
 // Refresh asks again for what the group has committed for partitions.
 func (o *Offsets) Refresh(ctx context.Context, partitions []Standing) (err error) {

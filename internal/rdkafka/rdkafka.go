@@ -149,7 +149,7 @@ func (c *client) read(event *C.rd_kafka_event_t) any {
 		if c.stopTokens != nil {
 			return nil
 		}
-		return ck.NewError(ck.ErrAuthentication, "OAUTHBEARER needs a token provider: set either sasl.oauthbearer.method=oidc, "+
+		return ck.NewError(ck.ErrAuthentication, "SASL/OAUTHBEARER requires a token provider: set sasl.oauthbearer.method=oidc for OIDC, "+
 			"kafka.aws_iam_region for Amazon MSK, or Config.Token in a Go consumer", false)
 	default:
 		return nil

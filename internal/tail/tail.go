@@ -171,7 +171,7 @@ func show(consumer *ck.Consumer, opts Options, record *ck.Message, fn func(kafka
 	}
 	if _, err := consumer.StoreMessage(record); err != nil && !isCode(err, ck.ErrState) {
 		// ErrState: another member has got the partition meanwhile.
-		return fmt.Errorf("recording the position in %s: %w", record.TopicPartition, err)
+		return fmt.Errorf("storing the consumer offset %s: %w", record.TopicPartition, err)
 	}
 	return nil
 }

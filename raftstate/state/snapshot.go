@@ -51,7 +51,7 @@ func DecodeSnapshot(data []byte) (State, error) {
 	version := r.Byte()
 	switch {
 	case version > snapshotVersion:
-		return State{}, fmt.Errorf("snapshot of version %d: %w", version, ErrNewer)
+		return State{}, fmt.Errorf("decoding a snapshot of format version %d: %w", version, ErrNewer)
 	case version < 1:
 		return State{}, fmt.Errorf("unknown snapshot version %d", version)
 	}
@@ -89,7 +89,7 @@ func DecodeSnapshot(data []byte) (State, error) {
 		r.Failed = r.Failed || s.lastBackfill == 0 // such a state is written as version 3
 	}
 	if err := r.End(); err != nil {
-		return State{}, fmt.Errorf("snapshot of version %d: %w", version, err)
+		return State{}, fmt.Errorf("decoding a snapshot of format version %d: %w", version, err)
 	}
 	return s, nil
 }

@@ -24,15 +24,15 @@ const seqLimit = 1 << 53
 var (
 	// ErrFenced refuses a command if another lease of the pipeline has been granted
 	// since, or if a commit is not newer than the last one of its lease.
-	ErrFenced = errors.New("fenced by a newer lease")
+	ErrFenced = errors.New("the pipeline's lease was superseded by a newer lease")
 	// ErrChanged refuses a Release if the pairs in use or the namings have changed since its proposer read them.
-	ErrChanged = errors.New("the topics with delay messages, or their table rules, were changed concurrently")
+	ErrChanged = errors.New("the cluster's delay settings were changed concurrently")
 	// ErrBackfillChanged refuses a StoreBackfill if the backfill was changed or forgotten since its proposer read it.
 	ErrBackfillChanged = errors.New("the backfill was changed or removed concurrently")
 	// ErrNewer is returned for a snapshot whose version this release does not know.
-	ErrNewer = errors.New("written by a newer version of kafkasync")
+	ErrNewer = errors.New("the snapshot was written by a newer version of kafkasync")
 	// errRefused is returned for commands that would break what readers of the state rely on.
-	errRefused = errors.New("refused")
+	errRefused = errors.New("the Raft command was rejected")
 )
 
 // State is the replicated state. It depends on the applied commands alone.
@@ -108,7 +108,7 @@ func (s *State) Apply(c Command) (Record, error) {
 	case StoreBackfill:
 		return s.backfill(c)
 	default:
-		return Record{}, fmt.Errorf("command %d: %w", c.kind(), errRefused)
+		return Record{}, fmt.Errorf("command type %d is unknown: %w", c.kind(), errRefused)
 	}
 }
 

@@ -191,7 +191,7 @@ func TestAPasswordThatHasExpiredIsNotCalledAnOutage(t *testing.T) {
 	go func() { done <- s.Publish(ctx, sinktest.Messages("orders", 2, 1)) }()
 	eventually(t, "it is told that the login is refused, and that a new password needs a restart", func() bool {
 		told := next(t, heard, "a word about the login")
-		return told != nil && strings.Contains(told.Error(), "rejects the credentials") && strings.Contains(told.Error(), "restart the program")
+		return told != nil && strings.Contains(told.Error(), "rejects the credentials") && strings.Contains(told.Error(), "restart the process")
 	})
 	cancel()
 	<-done

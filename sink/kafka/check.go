@@ -142,7 +142,7 @@ func forbidden(allowed []ck.ACLOperation, t Topic) (what, why string) {
 	}
 	switch {
 	case !may(ck.ACLOperationWrite):
-		return "write to", "the pipeline would wait until the ACL is granted"
+		return "write to", "the pipeline cannot publish until the Write ACL is granted"
 	case t.Delay > 0 && !may(ck.ACLOperationRead):
 		return "read", "the topic's delay messages would not be sent, because kafkasync produces them by reading the original messages from the topic"
 	}
@@ -161,8 +161,8 @@ func (s *Sink) checkMissing(ctx context.Context, t Topic, missing error) []kafka
 		What: fmt.Sprintf("the topic %s does not exist yet and will be created with %s", t.Name, counted(s.cfg.partitions(), "partition")),
 	}}
 	if short := s.checkTime(t, s.specification(t.Name, s.cfg.defaultSettings()).Config); t.Delay > 0 && short != nil {
-		short.What = fmt.Sprintf("the topic %s would be created with the %s from kafka.topics.config, "+
-			"which is too short for the topic's delay of %s", t.Name, retentionTime, t.Delay)
+		short.What = fmt.Sprintf("%s in kafka.topics.config is too short for the new topic %s, "+
+			"which has a delay of %s", retentionTime, t.Name, t.Delay)
 		short.Fix = fmt.Sprintf("remove %s from kafka.topics.config, or set it to %d or more", retentionTime, (t.Delay + retentionMargin).Milliseconds())
 		findings = append(findings, *short)
 	}
@@ -171,7 +171,7 @@ func (s *Sink) checkMissing(ctx context.Context, t Topic, missing error) []kafka
 			ID: "K04", Severity: kafkasync.SeverityWarning,
 			What: fmt.Sprintf("the topic %s would be compacted (%s in kafka.topics.config), but a table rule sends truncate messages to the topic",
 				t.Name, cleanupPolicy),
-			Why: noTruncates, Fix: "set truncate: skip in the rule, or remove " + cleanupPolicy + " from kafka.topics.config",
+			Why: noTruncates, Fix: "set truncate: skip in the table rule, or remove " + cleanupPolicy + " from kafka.topics.config",
 		})
 	}
 	return findings

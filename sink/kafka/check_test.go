@@ -59,7 +59,7 @@ func TestEachProblemOfATopicIsCuredByTheCommandThatItPrints(t *testing.T) {
 		{"kept for less than a day", with("retention.ms", "3600000"), kafka.Topic{Delay: 5 * minute}, "K05", warns, "down for more than 55m0s"},
 		{"kept for less than the delay", with("retention.ms", "60000"), kafka.Topic{Delay: 5 * minute}, "K05", fails, "retention.ms=86700000"},
 		{"kept for less, without a delay", with("retention.ms", "60000"), kafka.Topic{}, "K05", "", ""},
-		{"cut by size", with("retention.bytes", "1000000000"), kafka.Topic{Delay: 5 * minute}, "K05", warns, "may make Kafka delete messages"},
+		{"cut by size", with("retention.bytes", "1000000000"), kafka.Topic{Delay: 5 * minute}, "K05", warns, "may exceed the size limit, so that Kafka deletes messages"},
 		{"cut by size, without a delay", with("retention.bytes", "1000000"), kafka.Topic{}, "K05", "", ""},
 		{"cut at what a bulk change fills at once", with("retention.bytes", "16777215"), kafka.Topic{Delay: 5 * minute}, "K05", fails, "16777216 bytes"},
 		{"the writers' clocks, with a delay", with("message.timestamp.type", "CreateTime"), kafka.Topic{Delay: 5 * minute}, "K06", warns, "sent too early"},
@@ -118,10 +118,10 @@ func TestALogThatWasCutBeforeTheDelayHadPassedIsAnError(t *testing.T) {
 	}{
 		{"and all that is left is younger", limited, 20, 5 * minute, []string{"error 1 of 2 partitions already retain messages for less than the delay of 5m0s"}},
 		{"and time alone would take it soon after", short, 20, 5 * minute, []string{"warning retains messages for only 1h0m0s", "error 1 of 2 partitions"}},
-		{"but it still holds older records", limited, 20, time.Millisecond, []string{"warning may make Kafka delete messages"}},
-		{"but it was never cut, and is new", limited, 0, 5 * minute, []string{"warning may make Kafka delete messages"}},
-		{"but what is left could not fill it", limited, 30, 5 * minute, []string{"warning may make Kafka delete messages"}},
-		{"but nothing is left", limited, 40, 5 * minute, []string{"warning may make Kafka delete messages"}},
+		{"but it still holds older records", limited, 20, time.Millisecond, []string{"warning may exceed the size limit, so that Kafka deletes messages"}},
+		{"but it was never cut, and is new", limited, 0, 5 * minute, []string{"warning may exceed the size limit, so that Kafka deletes messages"}},
+		{"but what is left could not fill it", limited, 30, 5 * minute, []string{"warning may exceed the size limit, so that Kafka deletes messages"}},
+		{"but nothing is left", limited, 40, 5 * minute, []string{"warning may exceed the size limit, so that Kafka deletes messages"}},
 		{"but by time, which says so itself", brief, 20, 5 * minute, []string{"error retains messages for only 1m0s"}},
 		{"but by a person: it has no limit", unlimited, 20, 5 * minute, nil},
 	}

@@ -29,7 +29,7 @@ func (s *Sink) checkReplicas(t Topic, described ck.TopicDescription, settings ma
 	case inSync > replicas:
 		return warn(fmt.Sprintf("the topic %s has min.insync.replicas=%d with %s", t.Name, inSync, counted(replicas, "replica")),
 			"Kafka before 3.7 rejects all messages for the topic; with later versions, "+
-				"publishing waits whenever a broker with one of the replicas is down",
+				"publishing is blocked whenever a broker with one of the replicas is down",
 			s.alterCommand(t.Name, fmt.Sprintf("min.insync.replicas=%d", max(1, replicas-1))))
 	case replicas == 1 && brokers == 1:
 		return warn(fmt.Sprintf("the topic %s has a single replica, on the cluster's only broker", t.Name),
@@ -43,7 +43,7 @@ func (s *Sink) checkReplicas(t Topic, described ck.TopicDescription, settings ma
 			"a message may be acknowledged by a single broker, and lost if that broker fails", s.alterCommand(t.Name, "min.insync.replicas=2"))
 	case inSync == replicas:
 		return warn(fmt.Sprintf("the topic %s has min.insync.replicas=%d with %s", t.Name, inSync, counted(replicas, "replica")),
-			"publishing waits whenever one broker is down", s.alterCommand(t.Name, fmt.Sprintf("min.insync.replicas=%d", replicas-1)))
+			"publishing is blocked whenever a broker with one of the replicas is down", s.alterCommand(t.Name, fmt.Sprintf("min.insync.replicas=%d", replicas-1)))
 	}
 	return nil
 }
@@ -63,7 +63,7 @@ func (s *Sink) checkElection(t Topic, settings map[string]string) []kafkasync.Fi
 }
 
 // noTruncates is what becomes of truncates for a compacted topic.
-const noTruncates = "the pipeline would stop at the first truncate, because a truncate has no key and a compacted topic rejects " +
+const noTruncates = "the pipeline would stop at the first TRUNCATE, because a truncate message has no key and a compacted topic rejects " +
 	"messages without a key"
 
 // checkCompaction checks whether the topic's cleanup.policy fits its delay
@@ -86,20 +86,20 @@ func (s *Sink) checkCompaction(t Topic, settings map[string]string) []kafkasync.
 		found.Severity = kafkasync.SeverityError
 		found.What = fmt.Sprintf("one table rule sends tombstones to the topic %s, and another rule sends delay messages to it", t.Name)
 		found.Why = "a delay message (the second copy of a change) that follows the tombstone brings the deleted key back"
-		found.Fix = "set a different topic in one of the two rules"
+		found.Fix = "set a different topic in one of the two table rules"
 	case t.Delay > 0 && compacted:
 		found.Severity = kafkasync.SeverityError
-		found.What = fmt.Sprintf("the topic %s is compacted (cleanup.policy=%s), and its rule has a delay", t.Name, policy)
+		found.What = fmt.Sprintf("the topic %s is compacted (cleanup.policy=%s), but a table rule sends delay messages to it", t.Name, policy)
 		found.Why = "compaction can remove a message before its delay message is sent, and a delay message can bring a deleted key back"
-		found.Fix = "set delay: 0 in the rule, or run: " + s.alterCommand(t.Name, "cleanup.policy=delete")
+		found.Fix = "set delay: 0 in the table rule, or run: " + s.alterCommand(t.Name, "cleanup.policy=delete")
 	case t.Tombstones && !compacted:
 		found.What = fmt.Sprintf("a table rule sends tombstones to the topic %s, which is not compacted (cleanup.policy=%s)", t.Name, policy)
 		found.Why = "only compaction removes the records of a deleted key; without it, a tombstone is just an extra record for each delete"
-		found.Fix = "set tombstones: false in the rule, or run: " + s.alterCommand(t.Name, "cleanup.policy=compact")
+		found.Fix = "set tombstones: false in the table rule, or run: " + s.alterCommand(t.Name, "cleanup.policy=compact")
 	case policy == "compact" && !t.Tombstones:
 		found.What = fmt.Sprintf("the topic %s is compacted, but no table rule sends tombstones to it", t.Name)
 		found.Why = "the last message of each deleted row is retained forever"
-		found.Fix = "set tombstones: true in the rule, or run: " + s.alterCommand(t.Name, "cleanup.policy=delete")
+		found.Fix = "set tombstones: true in the table rule, or run: " + s.alterCommand(t.Name, "cleanup.policy=delete")
 	default:
 		return all
 	}
@@ -129,7 +129,7 @@ func (s *Sink) checkPartitions(t Topic, partitions int) []kafkasync.Finding {
 	}
 	found := kafkasync.Finding{
 		ID: "K07", Severity: kafkasync.SeverityOK,
-		What: fmt.Sprintf("the topic %s has %s; kafka.topics.partitions: %d applies only to new topics",
+		What: fmt.Sprintf("the topic %s has %s; the setting kafka.topics.partitions (%d) applies only to new topics",
 			t.Name, counted(partitions, "partition"), wanted),
 	}
 	if partitions < wanted {
@@ -213,11 +213,11 @@ func (s *Sink) checkBytes(ctx context.Context, t Topic, described ck.TopicDescri
 	}
 	found := &kafkasync.Finding{
 		ID: "K05", Severity: kafkasync.SeverityError,
-		What: fmt.Sprintf("the topic %s is limited by %s=%d", t.Name, retentionBytes, limit),
+		What: fmt.Sprintf("the topic %s has a size limit (%s=%d)", t.Name, retentionBytes, limit),
 		Fix:  s.alterCommand(t.Name, retentionBytes+"=-1"),
 	}
 	if limit < DefaultInFlight {
-		found.Why = fmt.Sprintf("a bulk change can write %d bytes at once, which exceeds this limit. "+
+		found.Why = fmt.Sprintf("a bulk update can publish %d bytes in one burst, which exceeds the topic's size limit. "+
 			"Kafka then deletes messages before their delay messages are sent",
 			DefaultInFlight)
 		return found
@@ -230,9 +230,9 @@ func (s *Sink) checkBytes(ctx context.Context, t Topic, described ck.TopicDescri
 		return found
 	}
 	found.Severity = kafkasync.SeverityWarning
-	found.Why = "a bulk change may make Kafka delete messages before their delay messages are sent"
+	found.Why = "a bulk update may exceed the size limit, so that Kafka deletes messages before their delay messages are sent"
 	if err != nil {
-		found.Why += fmt.Sprintf(" (whether this has happened is unknown: %s)", err)
+		found.Why += fmt.Sprintf(" (checking for such deletions failed: %s)", err)
 	}
 	return found
 }

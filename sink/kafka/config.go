@@ -51,7 +51,7 @@ type Topics struct {
 func Refused(property string) string {
 	switch property {
 	case "bootstrap.servers", "metadata.broker.list":
-		return "the brokers are listed under kafka.brokers"
+		return "use kafka.brokers instead"
 	case "acks", "request.required.acks", "enable.idempotence", "enable.gapless.guarantee",
 		"max.in.flight", "max.in.flight.requests.per.connection", "queuing.strategy":
 		return "kafkasync needs acks=all and an idempotent producer, so that no message is lost or reordered"
@@ -62,17 +62,17 @@ func Refused(property string) string {
 	case "transactional.id":
 		return "kafkasync does not use Kafka transactions"
 	case "allow.auto.create.topics":
-		return "topics are created with the settings under kafka.topics, never with a broker's defaults"
+		return "kafkasync creates topics itself, with the settings under kafka.topics, and does not use automatic topic creation"
 	case "queue.buffering.max.messages", "queue.buffering.max.kbytes":
-		return "kafkasync limits the messages in flight itself"
+		return "kafkasync manages the size of the producer queue"
 	case "delivery.report.only.error", "dr_cb", "dr_msg_cb", "log.queue", "log_level":
-		return "kafkasync needs every delivery report and every log line"
+		return "kafkasync must receive all of librdkafka's delivery reports and log messages"
 	case "auto.offset.reset":
 		return "kafkasync reports an out-of-range offset instead of skipping messages"
 	}
 	for _, prefix := range []string{"go.", "group.", "enable.auto."} {
 		if strings.HasPrefix(property, prefix) {
-			return "kafkasync sets " + prefix + "* itself"
+			return "kafkasync manages all " + prefix + "* properties"
 		}
 	}
 	return ""
@@ -90,10 +90,10 @@ func (c Config) Validate() error {
 		}
 	}
 	if c.Topics.Partitions < 0 {
-		errs = append(errs, fmt.Errorf("kafka.topics.partitions: got %d, but the value must be at least 1", c.Topics.Partitions))
+		errs = append(errs, fmt.Errorf("kafka.topics.partitions: %d is invalid: the value must be at least 1", c.Topics.Partitions))
 	}
 	if c.Topics.Replication < -1 {
-		errs = append(errs, fmt.Errorf("kafka.topics.replication: got %d, but the value must be positive, or -1 for the broker's default",
+		errs = append(errs, fmt.Errorf("kafka.topics.replication: %d is invalid: the value must be positive, or -1 for the broker's default",
 			c.Topics.Replication))
 	}
 	return errors.Join(errs...)

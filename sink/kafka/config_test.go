@@ -41,7 +41,7 @@ func TestValidateNamesEverythingAtOnce(t *testing.T) {
 	if err == nil {
 		t.Fatal("got nil, want an error")
 	}
-	for _, want := range []string{"kafka.brokers", "kafka.config.acks", "kafka.config.partitioner", "partitions: got -3", "replication: got -2"} {
+	for _, want := range []string{"kafka.brokers", "kafka.config.acks", "kafka.config.partitioner", "partitions: -3 is invalid", "replication: -2 is invalid"} {
 		if !strings.Contains(err.Error(), want) {
 			t.Errorf("got %q, want %q in it", err, want)
 		}

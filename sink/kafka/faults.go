@@ -35,7 +35,7 @@ func (s *Sink) fatalFault(err error) error {
 	if rdkafka.IsCode(err, ck.ErrClusterAuthorizationFailed, ck.ErrTopicAuthorizationFailed) {
 		return &kafkasync.Fault{
 			Class: kafkasync.Wait, What: "Kafka does not allow kafkasync to use an idempotent producer", Err: err,
-			Fix: "grant Write on the topics; brokers before 2.8 also need this: " + s.cfg.grant("--cluster --operation IdempotentWrite"),
+			Fix: "grant the Write ACL on the topics; brokers before 2.8 also require: " + s.cfg.grant("--cluster --operation IdempotentWrite"),
 		}
 	}
 	return &kafkasync.Fault{Class: kafkasync.Retry, What: "the idempotent producer failed and is being replaced", Err: err}
@@ -77,7 +77,7 @@ func (s *Sink) deliveryFault(refused *deliveryError, msgs []kafkasync.Message) e
 	case rdkafka.IsCode(err, ck.ErrPolicyViolation): // the answer of Azure Event Hubs to a producer that it has throttled for too long
 		return &kafkasync.Fault{
 			Class: kafkasync.Retry, What: fmt.Sprintf("the brokers are temporarily rejecting messages for the topic %s", refused.topic), Err: err,
-			Fix: "lower the pipeline's backfill_rate, or raise the throughput of the cluster (Event Hubs: its throughput units)",
+			Fix: "lower the pipeline's backfill_rate, or raise the Kafka cluster's throughput limit (on Azure Event Hubs, add throughput units)",
 		}
 	case rdkafka.IsCode(err, ck.ErrInvalidTimestamp):
 		return &kafkasync.Fault{
@@ -111,8 +111,8 @@ func (s *Sink) tooLargeFault(err error, m *kafkasync.Message) error {
 		What: fmt.Sprintf("a message of table %s for topic %s is too large for Kafka (key %d bytes, value %d bytes)",
 			m.Table, m.Topic, len(m.Key), len(m.Value)),
 		Risk: "all later changes wait behind this message, and are lost if the database discards their WAL or binlog",
-		Fix: fmt.Sprintf("remove the large column from the rule's payload, or raise both message.max.bytes (under kafka.config) and the "+
-			"topic's limit: %s (the limit must not be below batch.size, by default 1000000)",
+		Fix: fmt.Sprintf("remove the large column from the table rule's payload, or raise both message.max.bytes (under kafka.config) and the "+
+			"topic's limit: %s (the topic's limit must be at least batch.size, which defaults to 1000000)",
 			s.alterCommand(m.Topic, fmt.Sprintf("max.message.bytes=%d", max(limit, 1048588)))),
 		Err: err,
 	}
@@ -129,7 +129,8 @@ func (s *Sink) invalidFault(topic string, err error, msgs []kafkasync.Message) e
 	}
 	keyless := func(m kafkasync.Message) bool { return m.Topic == topic && m.Key == nil }
 	if i := slices.IndexFunc(msgs, keyless); i >= 0 {
-		fault.What = fmt.Sprintf("the topic %s rejects the truncate of %s: the topic is compacted, and a truncate has no key", topic, msgs[i].Table)
+		fault.What = fmt.Sprintf("the topic %s rejects the truncate message for table %s: the topic is compacted, and the message has no key",
+			topic, msgs[i].Table)
 		fault.Fix = s.truncateFix(topic)
 	}
 	return fault
@@ -185,11 +186,11 @@ func (s *Sink) topicFault(name string, err error) error {
 	case ck.ErrInvalidPartitions, ck.ErrInvalidConfig:
 		fault.Class = kafkasync.Stop
 		fault.What = fmt.Sprintf("the topic %s cannot be created with the settings under kafka.topics", name)
-		fault.Fix = "correct kafka.topics"
+		fault.Fix = "correct kafka.topics.partitions or kafka.topics.config in the config file"
 	case ck.ErrTopicException, ck.ErrInvalidArg:
 		fault.Class = kafkasync.Stop
-		fault.What = fmt.Sprintf("%q cannot be the name of a topic", name)
-		fault.Fix = "set a valid topic name in the table's rule"
+		fault.What = fmt.Sprintf("%q is not a valid topic name", name)
+		fault.Fix = "set a valid topic name in the table rule"
 	default:
 		if isUnknownTopic(err) {
 			return s.vanishedFault(name, err)
@@ -210,7 +211,7 @@ func (s *Sink) silenceFault(silent time.Duration) error {
 		return client.Unreachable(err)
 	}
 	return &kafkasync.Fault{
-		Class: kafkasync.Wait, What: fmt.Sprintf("Kafka at %s has acknowledged nothing for %s", s.cfg.brokers(), silent.Round(time.Second)), Err: err,
+		Class: kafkasync.Wait, What: fmt.Sprintf("Kafka at %s has not acknowledged any message for %s", s.cfg.brokers(), silent.Round(time.Second)), Err: err,
 		Fix: "check that each partition has a leader and enough in-sync replicas (min.insync.replicas): " +
 			s.cfg.command("kafka-topics.sh") + " --describe --under-min-isr-partitions",
 	}
@@ -218,7 +219,7 @@ func (s *Sink) silenceFault(silent time.Duration) error {
 
 // truncateFix returns the fix for truncates on a compacted topic.
 func (s *Sink) truncateFix(topic string) string {
-	return "set truncate: skip in the rule, or run: " + s.alterCommand(topic, cleanupPolicy+"=delete")
+	return "set truncate: skip in the table rule, or run: " + s.alterCommand(topic, cleanupPolicy+"=delete")
 }
 
 func (s *Sink) grantCommand(name string) string {

@@ -120,7 +120,7 @@ func TestPublishWaitsWhileKafkaDoesNotAcknowledgeAndSaysSo(t *testing.T) {
 		if err := next(t, returned, "Publish"); err != nil {
 			t.Errorf("once it acknowledges: got %v, want nil", err)
 		}
-		return strings.Contains(told.Error(), "acknowledged nothing for 1s") && strings.Contains(told.Error(), "under-min-isr")
+		return strings.Contains(told.Error(), "not acknowledged any message for 1s") && strings.Contains(told.Error(), "under-min-isr")
 	})
 }
 
@@ -178,7 +178,7 @@ func TestARenewedCertificateIsReadOnceTheOldOneIsRefused(t *testing.T) {
 	}
 	write(keyFile, pem.EncodeToMemory(&pem.Block{Type: "PRIVATE KEY", Bytes: key}))
 	heard, returned := publishing(t, t.Context(), cfg, "products")
-	for told := next(t, heard, "a word about TLS"); !strings.Contains(told.Error(), "correct ssl.*") || !kafkasync.Unreachable(told); {
+	for told := next(t, heard, "a word about TLS"); !strings.Contains(told.Error(), "correct the ssl.* properties") || !kafkasync.Unreachable(told); {
 		told = next(t, heard, "a word about TLS") // after the first second the cause may not be known yet
 	}
 	write(certFile, append(old, old...))
@@ -268,7 +268,7 @@ func TestOAuthBearerWithoutASourceOfTokensIsCalledRefused(t *testing.T) {
 	for !strings.Contains(told.Error(), "OAUTHBEARER") { // after the first second the cause may not be known yet
 		told = next(t, heard, "a word about the login")
 	}
-	if !strings.Contains(told.Error(), "kafka.aws_iam_region") || !strings.Contains(told.Error(), "correct sasl.*") {
+	if !strings.Contains(told.Error(), "kafka.aws_iam_region") || !strings.Contains(told.Error(), "correct the sasl.* properties") {
 		t.Errorf("got told %v, want what works in its place", told)
 	}
 	cancel()

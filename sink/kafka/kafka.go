@@ -30,7 +30,7 @@ const DefaultInFlight = 16 << 20
 
 var _ sink.Sink = (*Sink)(nil)
 
-var errClosed = errors.New("the sink is closed")
+var errClosed = errors.New("the Kafka producer is closed")
 
 // Options hold the logger, the callbacks and the memory limit of a Sink.
 type Options struct {

@@ -205,8 +205,8 @@ func TestATruncateForACompactedTopicStopsAndNamesTheWayOut(t *testing.T) {
 	msgs[2].Op, msgs[2].Key, msgs[2].Table = kafkasync.Truncated, nil, "public.documents"
 	err := open(t, settings(t), kafka.Options{}).Publish(t.Context(), msgs)
 	var fault *kafkasync.Fault
-	if !errors.As(err, &fault) || fault.Class != kafkasync.Stop || !strings.Contains(fault.What, topic+" rejects the truncate of public.documents") ||
-		!strings.HasPrefix(fault.Fix, "set truncate: skip in the rule") {
+	if !errors.As(err, &fault) || fault.Class != kafkasync.Stop || !strings.Contains(fault.What, topic+" rejects the truncate message for table public.documents") ||
+		!strings.HasPrefix(fault.Fix, "set truncate: skip in the table rule") {
 		t.Errorf("got %v, want a fault of class stop that names the table and truncate: skip", err)
 	}
 }

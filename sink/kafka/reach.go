@@ -75,7 +75,7 @@ func (s *Sink) reach(ctx context.Context, limit time.Duration) (brokers int, err
 	return len(cluster.Brokers), &kafkasync.Fault{
 		Class: kafkasync.Wait, Unreachable: true,
 		What: fmt.Sprintf("Kafka at %s is partly unreachable: no response from %s", s.cfg.brokers(), strings.Join(silent, ", ")),
-		Fix:  "allow the connection through the firewall, or correct the address in the broker's advertised.listeners",
+		Fix:  "allow the connection through the firewall, or correct advertised.listeners on the unreachable brokers",
 	}
 }
 

@@ -52,7 +52,7 @@ func (f *Feed) read(buffer *rdkafka.Records, maxRecords, size int) ([]group.Reco
 	t := k.topics[f.at.Topic]
 	switch {
 	case f.closed:
-		k.wrong = append(k.wrong, "a closed feed was read")
+		k.wrong = append(k.wrong, "records were read from a partition after it was closed")
 		return nil, nil
 	case f.ended, f.Stuck, f.told && f.Refusal != nil:
 		return nil, nil

@@ -72,7 +72,7 @@ func (x *Member) Close() {
 	defer x.k.mu.Unlock()
 	for _, p := range sorted(x.Feeds) {
 		if !x.Feeds[p].closed {
-			x.k.wrong = append(x.k.wrong, fmt.Sprintf("the member left the group and had not closed partition %d of %s", p.Number, p.Topic))
+			x.k.wrong = append(x.k.wrong, fmt.Sprintf("the member left the group without closing partition %d of %s", p.Number, p.Topic))
 		}
 	}
 	x.alive.Stop()
@@ -247,7 +247,7 @@ func (x *Member) Unassign(places []rdkafka.Place) error {
 		for _, p := range places {
 			at := p.Key()
 			if f := x.Feeds[at]; f != nil && !f.closed {
-				x.k.wrong = append(x.k.wrong, fmt.Sprintf("partition %d of %s was given back and not closed", p.Partition, p.Topic))
+				x.k.wrong = append(x.k.wrong, fmt.Sprintf("partition %d of %s was unassigned without being closed", p.Partition, p.Topic))
 			}
 			delete(x.Feeds, at)
 			if g.owner[at] == x && g.revoking[at] {

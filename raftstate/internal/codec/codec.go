@@ -13,7 +13,7 @@ import (
 )
 
 // ErrMalformed is returned for bytes that no release has written.
-var ErrMalformed = errors.New("malformed")
+var ErrMalformed = errors.New("the data is malformed")
 
 // PutInt appends an integer.
 func PutInt(b []byte, v int64) []byte { return binary.BigEndian.AppendUint64(b, uint64(v)) }
