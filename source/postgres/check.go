@@ -137,7 +137,7 @@ func (c *checkup) failed(id string, err error) {
 	c.Failed(id, err, func(fix string) string {
 		if source.IsLost(err) && c.opts.Backfill {
 			fix = "no action is needed if kafkasync is running: the pipeline resumes automatically after a minute. " +
-				"If the pipeline is set to recover: manual, do this: " + fix
+				"If the pipeline's recover setting is manual: " + fix
 		}
 		return c.command(fix)
 	})

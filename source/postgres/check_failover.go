@@ -90,7 +90,7 @@ func physicalSlots(ctx context.Context, conn *pgx.Conn) ([]physicalSlot, []strin
 	}
 	var setting string
 	if err := conn.QueryRow(ctx, "SELECT current_setting('synchronized_standby_slots')").Scan(&setting); err != nil {
-		return nil, nil, classify(err, "asking for synchronized_standby_slots")
+		return nil, nil, classify(err, "reading synchronized_standby_slots")
 	}
 	var listed []string
 	for name := range strings.SplitSeq(setting, ",") {
@@ -118,7 +118,7 @@ func (c *checkup) checkWaiting(replicated bool, physical []physicalSlot, listed 
 	for _, name := range listed {
 		state := "is a slot that no standby is reading"
 		if !slices.ContainsFunc(physical, func(p physicalSlot) bool { return p.Name == name }) {
-			state = "is not a standby's slot"
+			state = "is not an existing physical replication slot"
 		}
 		if !slices.Contains(alive, name) {
 			c.heldByStandby = true
@@ -157,7 +157,7 @@ type standby struct {
 func (c *checkup) checkStandby(s standby) {
 	const why = "the standby does not synchronize the slot, so the slot would be missing after a failover"
 	switchOn := func(name string) string {
-		return c.server.set(setting{name: name, value: "on", remark: "on " + s.Address})
+		return c.server.set(setting{name: name, value: "on", remark: "do this on the standby " + s.Address})
 	}
 	if s.Err != nil {
 		c.Warnf("P22", "the server may not be ready for a failover", "start the server, or remove it from source.postgres.url", "the server %s cannot be inspected: %s", s.Address, oneLine{s.Err})
@@ -180,7 +180,7 @@ func (c *checkup) checkStandby(s standby) {
 	}
 	if s.Shown && !s.HasDatabase {
 		c.Warnf("P22", why, `SELECT format('ALTER SYSTEM SET primary_conninfo = %L', current_setting('primary_conninfo') || ' dbname=`+c.server.Database+`') `+
-			`\gexec`+"\nSELECT pg_reload_conf(); -- in psql on "+s.Address+"; "+orHosted, "primary_conninfo names no database on the standby %s", s.Address)
+			`\gexec`+"\nSELECT pg_reload_conf(); -- run this in psql on "+s.Address+"; "+orHosted, "primary_conninfo has no dbname on the standby %s", s.Address)
 	}
 }
 
@@ -226,7 +226,7 @@ func (c *checkup) checkCopies(standbys []standby) {
 			}
 			continue
 		}
-		c.Warnf("P23", whyUncopied, fixUncopied, "slot %s is not on the server %s", c.source.cfg.Slot, s.Address)
+		c.Warnf("P23", whyUncopied, fixUncopied, "slot %s was not found on the standby %s", c.source.cfg.Slot, s.Address)
 	}
 }
 
@@ -234,7 +234,7 @@ func (c *checkup) checkCopies(standbys []standby) {
 const (
 	whyUncopied = "after a failover, the slot is missing on the new primary, so changes are missed and all tables have to be resent"
 	fixUncopied = "upgrade to Postgres 17 or later; or keep the slot on standbys with the extension pg_failover_slots, " +
-		"or as a permanent slot under slots: in Patroni; see " + hostedPage
+		"or as a permanent slot in Patroni's slots setting; see " + hostedPage
 )
 
 // followedSQL asks whether a standby follows the server, with a slot or without. Its walsender is connected to no database.

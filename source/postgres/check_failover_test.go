@@ -78,8 +78,8 @@ func TestEachProblemOfAFailoverIsCuredByTheStatementThatItPrints(t *testing.T) {
 	}{
 		{"slots are not synchronised", "ALTER SYSTEM SET sync_replication_slots = off;", standby, warns, "sync_replication_slots is off"},
 		{"no feedback", "ALTER SYSTEM SET hot_standby_feedback = off;", standby, warns, "hot_standby_feedback is off"},
-		{"no database to synchronise slots with", conninfo, standby, warns, "primary_conninfo names no database"},
-		{"a standby that is gone", "ALTER SYSTEM SET synchronized_standby_slots = 'gone';", p, fails, "gone, which is not a standby's slot"},
+		{"no database to synchronise slots with", conninfo, standby, warns, "primary_conninfo has no dbname"},
+		{"a standby that is gone", "ALTER SYSTEM SET synchronized_standby_slots = 'gone';", p, fails, "gone, which is not an existing physical replication slot"},
 		{"a standby that is dead", "SELECT pg_create_physical_replication_slot('dead'); ALTER SYSTEM SET synchronized_standby_slots = 'dead';", p, fails, "dead, which is a slot that no standby is reading"},
 	} {
 		t.Run(c.name, func(t *testing.T) {

@@ -63,7 +63,7 @@ func (c *checkup) checkConditions(ctx context.Context, found []table) {
 	for _, page := range tried {
 		var f *kafkasync.Fault
 		if _, err := reader.Next(ctx, page, new(source.Batch)); isCode(err, "42501") && errors.As(err, &f) {
-			c.Warnf("P32", "the where condition under touches cannot select the related rows, "+
+			c.Warnf("P32", "the touches[].where condition cannot be evaluated, "+
 				"so each change resends all rows of "+page.Table+" instead", f.Fix, "%s", f.Summary())
 		}
 	}

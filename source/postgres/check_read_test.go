@@ -73,7 +73,7 @@ func TestWhatKeepsABackfillFromReadingIsCuredByTheStatementThatBothPrint(t *test
 		{"no SELECT on the table of a subquery", items + granted + tags, "public.items", tagged, "P32", "permission denied for table tags"},
 		{
 			"row-level security in a subquery", items + granted + tags + "GRANT SELECT ON tags TO %[1]s; " + fmt.Sprintf(hidden, "tags"),
-			"public.items", tagged, "P32", "a table or column used in a WHERE condition on public.items",
+			"public.items", tagged, "P32", "a table or column that the WHERE condition for public.items uses",
 		},
 		{"no index", "CREATE TABLE items (id int NOT NULL, name text); INSERT INTO items VALUES (1), (2), (3); " + granted, "public.items", "", "P33", "cannot be read"},
 		{"an index over a column that may be NULL", "CREATE TABLE items (id int UNIQUE, name text); INSERT INTO items VALUES (1), (2), (3); " + granted, "public.items", "", "P33", "NOT NULL"},

@@ -82,7 +82,7 @@ func (s *serverFacts) requireLogical() *kafkasync.Fault {
 	if s.WALLevel == "logical" {
 		return nil
 	}
-	return faults.Wait(fmt.Sprintf("wal_level is %s: the WAL does not identify the changed rows", s.WALLevel),
+	return faults.Wait(fmt.Sprintf("wal_level is %s, but kafkasync requires wal_level = logical", s.WALLevel),
 		s.set(setting{name: "wal_level", value: "logical", restart: true}))
 }
 
@@ -123,7 +123,7 @@ func (c *checkup) checkServer() bool {
 	if overflowsWithoutLargeRow(s.Version) {
 		c.Warnf("P01", "after a schema change that runs while other transactions are open, "+
 			"logical decoding may fail permanently, which stops the pipeline", fixOverflow,
-			"the server is Postgres %d.%d, which has a known bug", s.Version/10000, s.Version%10000)
+			"the server is Postgres %d.%d, which has a known bug in logical decoding", s.Version/10000, s.Version%10000)
 	}
 	c.Okf("P01", "the server is Postgres %d.%d", s.Version/10000, s.Version%10000)
 	if c.refused("P06", refuseStandby(s.Recovery)) {
@@ -250,7 +250,7 @@ func (c *checkup) checkRole() {
 	const role = "kafkasync"
 	c.Hintf("P29", "the role's password is in the config file, and gives access to the whole server",
 		"CREATE ROLE "+role+" LOGIN REPLICATION PASSWORD '...'; GRANT CONNECT, CREATE ON DATABASE "+quoteName(c.server.Database)+" TO "+role+"; "+
-			"-- and make this role own the tables, or let their owner create the publication",
+			"-- then make the new role the owner of the tables, or have their owner create the publication",
 		"role %s is a superuser, which is more than kafkasync needs", c.server.Role)
 }
 
@@ -266,7 +266,7 @@ func (c *checkup) checkSynchronous(ctx context.Context, conn *pgx.Conn) {
 		return
 	}
 	if strings.Contains(standbys, "*") {
-		c.Errorf("P31", "while Kafka is unreachable, the application's commits may wait for Kafka",
+		c.Errorf("P31", "if this pipeline becomes a synchronous standby, the application's commits block while Kafka is unreachable",
 			"replace * with the application_name of each standby: "+c.server.set(setting{name: "synchronous_standby_names", value: "FIRST 1 (...)"}),
 			"any replication client, including this pipeline, can become a synchronous standby (synchronous_standby_names is %s)", standbys)
 		return
@@ -275,7 +275,7 @@ func (c *checkup) checkSynchronous(ctx context.Context, conn *pgx.Conn) {
 		c.Okf("P31", "rows become visible to queries at about the time that their messages are published")
 		return
 	}
-	fix := "set delay in the table rules to more than a standby's longest downtime, " +
+	fix := "in the table rules, set delay to a duration longer than any expected standby outage, " +
 		"so that the delay message (a second copy of each change) corrects the stale rows"
 	if c.server.Version >= failoverVersion {
 		fix = "set synchronized_standby_slots to the slots of these standbys, " +

@@ -117,7 +117,7 @@ func TestALoginThatTheServerRefusesIsCuredByWhatIsPrinted(t *testing.T) {
 	if len(all) != 1 {
 		t.Errorf("got %+v, want the one finding that there is no connection", all)
 	}
-	_, line, found := strings.Cut(p.diagnosed(t, fails, "P04", "pg_hba.conf").Fix, "SELECT pg_reload_conf(): ")
+	_, line, found := strings.Cut(p.diagnosed(t, fails, "P04", "pg_hba.conf").Fix, "and reload Postgres: ")
 	if !found {
 		t.Fatalf("got %+v, want the line to add", all)
 	}
@@ -277,7 +277,7 @@ func TestWithSynchronousReplicationThePipelineRunsWhileTheStandbyIsAwayAndCheckS
 		}
 		return found[i]
 	}
-	if got := check(); !strings.Contains(got.What, "away") || !strings.Contains(got.Fix, "more than a standby's longest downtime") {
+	if got := check(); !strings.Contains(got.What, "away") || !strings.Contains(got.Fix, "longer than any expected standby outage") {
 		t.Errorf("got %+v, want a hint about synchronous replication", got)
 	}
 	db.run(t, "ALTER SYSTEM SET synchronous_standby_names = '*'", "SELECT pg_reload_conf()")

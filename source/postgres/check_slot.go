@@ -28,7 +28,7 @@ func (c *checkup) checkSlot() {
 		return
 	}
 	c.refused("P15", s.requireOnePhase())
-	c.Okf("P15", "slot %s belongs to this pipeline: pgoutput, database %s", s.Name, s.Database)
+	c.Okf("P15", "slot %s is compatible with this pipeline (plugin pgoutput, database %s)", s.Name, s.Database)
 	if err := s.requireKept(); err != nil {
 		c.failed("P16", err)
 	} else {
@@ -57,10 +57,10 @@ func (c *checkup) checkHeadroom() {
 	case low:
 		left := bytesText(s.SafeWALSize)
 		if d := s.lasts(time.Now()); d > 0 {
-			left += fmt.Sprintf(" (%s at the server's write rate since the slot became inactive)", d)
+			left += fmt.Sprintf(" (in about %s, at the average WAL rate since the slot became inactive)", d)
 		}
 		c.Warnf("P20", "once the slot is invalidated, its unread changes are lost and recorded as a gap", raise(4*c.server.SlotKeepMB),
-			"slot %s is %s behind, and the server invalidates the slot after the lag grows by another %s", s.Name, bytesText(s.Retained), left)
+			"slot %s is %s behind, and will be invalidated if the lag grows by another %s", s.Name, bytesText(s.Retained), left)
 	case noDanger, pinned, extended: // these lose nothing
 	}
 }
@@ -106,7 +106,7 @@ func (c *checkup) checkCheckpoint(ctx context.Context, conn *pgx.Conn) {
 		err = c.source.continues(ctx, c.slot, at)
 		c.Okf("P18", "slot %s has not advanced past the pipeline's checkpoint at %s", c.slot.Name, at.lsn)
 	}
-	c.Okf("P19", "the server matches the checkpoint: server on timeline %d, checkpoint on timeline %d", c.identity.timeline, at.timeline)
+	c.Okf("P19", "the pipeline can resume on this server (server on timeline %d, checkpoint on timeline %d)", c.identity.timeline, at.timeline)
 	if err == nil {
 		return
 	}
@@ -180,7 +180,7 @@ func (c *checkup) checkTransactions(ctx context.Context, conn *pgx.Conn) {
 }
 
 func (c *checkup) transactionProblem(t openTransaction) {
-	fix := fmt.Sprintf("SELECT pg_terminate_backend(%d); -- or wait until it ends", t.PID)
+	fix := fmt.Sprintf("SELECT pg_terminate_backend(%d); -- or wait until the transaction ends", t.PID)
 	if t.PID == 0 {
 		fix = "ROLLBACK PREPARED " + quoteText(t.Prepared) + "; -- or COMMIT PREPARED; run it in the transaction's database"
 	}
@@ -217,8 +217,8 @@ func (c *checkup) checkUnread(ctx context.Context, conn *pgx.Conn) {
 			"slot %s is inactive, and no pipeline in the config file uses it", name)
 	}
 	if len(others) > 0 {
-		c.Hintf("P30", why, "start the slot's reader; or drop the slot, if its pipeline was removed from the config file or now uses another slot",
-			"slot %s is currently inactive, and no pipeline in the config file uses it", findings.Names(others))
+		c.Hintf("P30", why, "start the program that reads the slot, or drop the slot if it is no longer needed",
+			"inactive slots that no pipeline in the config file uses: %s", findings.Names(others))
 	}
 	c.Okf("P30", "there are no inactive slots of other pipelines")
 }

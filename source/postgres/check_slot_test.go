@@ -73,7 +73,7 @@ func TestTheSlotAndTheServerAreComparedWithTheCheckpoint(t *testing.T) {
 	// Another program reads the slot.
 	p.do(t, fmt.Sprintf(`SELECT pg_logical_emit_message(true, 'x', 'x');
 		SELECT pg_replication_slot_advance('%s', pg_current_wal_lsn());`, p.cfg.Slot))
-	if fix := p.diagnosed(t, fails, "P18", "beyond the checkpoint").Fix; !strings.HasPrefix(fix, "kafkasync recover shop --adopt-slot") {
+	if fix := p.diagnosed(t, fails, "P18", "beyond the pipeline's checkpoint").Fix; !strings.HasPrefix(fix, "kafkasync recover shop --adopt-slot") {
 		t.Errorf("got the fix %q, want the command", fix)
 	}
 	devtest.Eventually(t, time.Minute, func() string { // the check waits for two seconds, which a stall may use up
@@ -89,7 +89,7 @@ func TestTheSlotAndTheServerAreComparedWithTheCheckpoint(t *testing.T) {
 	system, rest, _ := strings.Cut(before, ":")
 	for name, c := range map[string]struct{ at, what, way string }{
 		"another server with the slot": {"1" + system + ":" + rest, "a different server", "--adopt-slot"}, // as after pg_upgrade
-		"a server before its failover": {p.at(t, 1), "an old primary", "--new-slot"},
+		"a server before its failover": {p.at(t, 1), "the old primary", "--new-slot"},
 		"a server restored":            {p.at(t, 0)[:strings.LastIndex(before, ":")] + ":FFFFFF/1", "restored to an earlier point", "--new-slot"},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -164,7 +164,7 @@ func TestASlotThatFallsBehindIsWarnedOfBeforeItIsLost(t *testing.T) {
 	// pg_switch_wal starts a new segment of 16 MB only if something was written to the present one.
 	const write = "SELECT pg_logical_emit_message(false, 'x', 'x'); SELECT pg_switch_wal();\n"
 	p.do(t, half+strings.Repeat(write, 6))
-	p.do(t, p.diagnosed(t, warns, "P20", "invalidates the slot after").Fix+"\nALTER SYSTEM SET max_slot_wal_keep_size = '1GB'; SELECT pg_reload_conf();")
+	p.do(t, p.diagnosed(t, warns, "P20", "will be invalidated if the lag grows").Fix+"\nALTER SYSTEM SET max_slot_wal_keep_size = '1GB'; SELECT pg_reload_conf();")
 	eventually(t, func() bool { return len(p.problems(t)) == 0 })
 
 	p.do(t, fall+strings.Repeat(write, 5))
@@ -241,7 +241,7 @@ func TestASlotOfAnotherDatabaseIsRefused(t *testing.T) {
 	other.do(t, fmt.Sprintf("SELECT pg_create_logical_replication_slot('%s', 'pgoutput');", other.cfg.Slot))
 	p.cfg.Slot = other.cfg.Slot
 	fix := p.diagnosed(t, fails, "P15", "belongs to database "+other.database).Fix
-	if all := p.problems(t); len(all) != 1 || strings.Contains(fix, "drop") || !strings.Contains(fix, "an unused name") {
+	if all := p.problems(t); len(all) != 1 || strings.Contains(fix, "drop") || !strings.Contains(fix, "names that are not in use") {
 		t.Errorf("got %+v, want the one finding to choose another name", all)
 	}
 	p.do(t, "DROP PUBLICATION shop;") // as before the first start of a pipeline
@@ -253,7 +253,7 @@ func TestASlotOfAnotherDatabaseIsRefused(t *testing.T) {
 		t.Fatal(err)
 	}
 	_, err = s.Head(t.Context(), sourcetest.Fresh())
-	if kafkasync.ClassOf(err) != kafkasync.Stop || strings.Contains(err.Error(), "drop") || !strings.Contains(err.Error(), "an unused name") {
+	if kafkasync.ClassOf(err) != kafkasync.Stop || strings.Contains(err.Error(), "drop") || !strings.Contains(err.Error(), "names that are not in use") {
 		t.Errorf("got %v, want a stop with the way to choose another name", err)
 	}
 	p.cfg.Slot += "_2"

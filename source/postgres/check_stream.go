@@ -47,10 +47,10 @@ func (c *checkup) checkSpill(ctx context.Context, conn *pgx.Conn) {
 			fmt.Sprintf("ALTER ROLE %s IN DATABASE %s SET logical_decoding_work_mem = '256MB'; -- then restart kafkasync; or, "+
 				"instead of altering the role, add to source.postgres.url: options=-c%%20logical_decoding_work_mem%%3D256MB",
 				quoteName(c.server.Role), quoteName(c.server.Database)),
-			"%s of the %s decoded for slot %s (%s) spilled to the server's disk: logical_decoding_work_mem is %s",
-			bytesText(spilled), bytesText(total), c.slot.Name, findings.Counted(int(transactions), "transaction"), memory)
+			"logical decoding for slot %s spilled %s to the server's disk (%s of %s decoded): logical_decoding_work_mem is only %s",
+			c.slot.Name, findings.Counted(int(transactions), "transaction"), bytesText(spilled), bytesText(total), memory)
 	}
-	c.Okf("P25", "%s of the %s decoded for slot %s spilled to the server's disk", bytesText(spilled), bytesText(total), c.slot.Name)
+	c.Okf("P25", "logical decoding for slot %s spilled %s of %s to the server's disk", c.slot.Name, bytesText(spilled), bytesText(total))
 }
 
 const emitSQL = `SELECT p.oid::regprocedure::text FROM pg_proc p

@@ -51,7 +51,7 @@ func TestDecodingOverTheDiskIsCuredByMoreMemory(t *testing.T) {
 		SET logical_decoding_work_mem = '64kB';
 		SELECT count(*) FROM pg_logical_slot_get_binary_changes('%s', NULL, NULL, 'proto_version', '1', 'publication_names', 'shop');`, p.cfg.Slot))
 	eventually(t, func() bool { return len(p.problems(t)) > 0 }) // Postgres 14 collects its statistics in another process
-	fix := p.diagnosed(t, warns, "P25", "(1 transaction) spilled to the server's disk").Fix
+	fix := p.diagnosed(t, warns, "P25", "spilled 1 transaction to the server's disk").Fix
 	p.do(t, "SET ROLE "+p.role+"; "+fix) // it needs no superuser
 	p.healthy(t)
 	const setting, want = "logical_decoding_work_mem", "256MB"

@@ -66,7 +66,7 @@ func (c *checkup) checkTables() {
 	c.hintUpgrade()
 	c.Okf("T03", "the tables have the columns that the rules require")
 	c.Okf("P11", "the tables have a replica identity")
-	c.Okf("P12", "the replica identities include the keys")
+	c.Okf("P12", "each table's replica identity includes its key columns")
 	c.Okf("P13", "the WAL contains the columns that the rules require")
 	c.Okf("P14", "the tables are WAL-logged")
 }
@@ -143,7 +143,7 @@ func attributeNames(columns []attribute) []string {
 func (c *checkup) checkTouches(t *table) {
 	columns := source.TouchColumns(c.sel, t.Name)
 	if len(columns) > 0 {
-		c.Okf("P34", "the replica identities include the columns that the table rules use under touches")
+		c.Okf("P34", "the replica identities include the columns that the touches settings require")
 	}
 	for _, h := range t.heaps() {
 		missing := slices.DeleteFunc(slices.Clone(columns), h.identifies)
@@ -151,7 +151,7 @@ func (c *checkup) checkTouches(t *table) {
 			c.Errorf("P34", "when a row is updated or deleted, kafkasync cannot identify its related rows, "+
 				"and resends all rows of the related tables instead",
 				h.identityFix(slices.Concat(c.sel.Key(t.Name, t.primaryKey()), columns)),
-				"the replica identity of %s lacks %s, which the table's rule uses under touches", h.Name, strings.Join(missing, ", "))
+				"the replica identity of %s lacks %s, which the touches setting of the table's rule requires", h.Name, strings.Join(missing, ", "))
 		}
 	}
 }
@@ -178,10 +178,10 @@ func (c *checkup) checkCompared(t *table) {
 	if !ok || len(rules.Compared(t.Name)) == 0 {
 		return
 	}
-	c.Okf("P35", "the WAL contains the old row values that the table rules' changed: lists require")
+	c.Okf("P35", "the WAL contains the old row values that the changed settings under touches require")
 	for _, h := range t.heaps() {
 		if h.Identity != 'f' {
-			c.Warnf("P35", "the rule's changed: list has no effect: every update resends the related rows listed under touches",
+			c.Warnf("P35", "the rule's touches[].changed setting has no effect: every update resends the related rows",
 				h.oldRowFix("changed"),
 				"the WAL does not show whether an update of %s has changed %s", h.Name, strings.Join(rules.Compared(t.Name), ", "))
 		}
@@ -200,7 +200,7 @@ func (c *checkup) hintPartitions(t *table) {
 		c.Hintf("P11", "if a partition is created without a key, the application's UPDATEs and DELETEs on it fail for a few seconds. "+
 			"Then kafkasync removes the whole table from the publication and records a gap (missed changes)",
 			"create each partition with its key: CREATE TABLE ... PARTITION OF "+t.quoted()+" (PRIMARY KEY (...)) ...",
-			"%s has no primary key, so new partitions do not inherit one", t.Name)
+			"the partitioned table %s has no primary key for new partitions to inherit", t.Name)
 	}
 }
 

@@ -38,7 +38,7 @@ func TestEachProblemOfAGeneratedColumnIsCuredByTheStatementThatItPrints(t *testi
 		{"the whole row, not published yet", table + full, "P11", "includes a generated column", nil},
 		{"the whole row, published", table + full + published, "P11", "includes a generated column", nil},
 		{"an index, published", table + index + published, "P11", "includes a generated column", []string{"g"}},
-		{"the key", table + index + published, "P13", "column g of public.Order lines, which is generated", []string{"g"}},
+		{"the key", table + index + published, "P13", "generated columns of public.Order lines (g)", []string{"g"}},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			p := admit(t, database18(t))

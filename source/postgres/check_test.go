@@ -266,11 +266,11 @@ func TestEachProblemOfTheDatabaseIsCuredByTheStatementThatItPrints(t *testing.T)
 		{"a publication of single partitions", "CREATE PUBLICATION shop FOR TABLE products;", nil, fails, "P10", "partitions"},
 		{
 			"a column list hides the payload", "CREATE PUBLICATION shop FOR TABLE products (id) WITH (publish_via_partition_root = true);",
-			capture("public.products", "name"), fails, "P09", "omits column name",
+			capture("public.products", "name"), fails, "P09", "omits required columns of public.products (name)",
 		},
 		{
 			"a column list hides the key", "CREATE PUBLICATION shop FOR TABLE products (name) WITH (publish_via_partition_root = true);",
-			nil, fails, "P09", "omits column id",
+			nil, fails, "P09", "omits required columns of public.products (id)",
 		},
 		{
 			"a row filter", "CREATE PUBLICATION shop FOR TABLE products WHERE (id > 10) WITH (publish_via_partition_root = true);",
@@ -307,7 +307,7 @@ func TestEachProblemOfTheDatabaseIsCuredByTheStatementThatItPrints(t *testing.T)
 			"a partition that logs less than the whole table", parted + "ALTER TABLE events REPLICA IDENTITY FULL; ALTER TABLE events_1 REPLICA IDENTITY FULL;",
 			func(r *rules) { r.payload["public.events"] = []string{"note"} }, fails, "P12", "has fewer columns than the parent table's",
 		},
-		{"the replica identity lacks a column of touches", "", func(r *rules) { r.touches = []string{"name"} }, fails, "P34", "lacks name, which the table's rule uses under touches"},
+		{"the replica identity lacks a column of touches", "", func(r *rules) { r.touches = []string{"name"} }, fails, "P34", "lacks name, which the touches setting of the table's rule requires"},
 		{"the log lacks the old rows that ignore needs", "", func(r *rules) { r.ignored = []string{"name"} }, warns, "P35", "changed only the ignored columns (name)"},
 		{"the log lacks the old rows that changed needs", "", func(r *rules) { r.compared = []string{"name"} }, warns, "P35", "public.products has changed name"},
 		{"a key that may be NULL", keyless + "ALTER TABLE notes REPLICA IDENTITY FULL;", keyed("public.notes", "b"), fails, "P12", `"b" of public.notes may be NULL`},
@@ -366,11 +366,11 @@ func TestTheProgramsOwnRulesAreUnderstood(t *testing.T) {
 	}
 	want := []string{
 		"T01 there is no table public.prodcuts in database " + p.database + ` -> change the rule to match: public.products, or create the table public.prodcuts`,
-		`P14 public.cache cannot be published: it is unlogged -> ` +
+		`P14 public.cache cannot be published: it is an unlogged table -> ` +
 			`ALTER TABLE "public"."cache" SET LOGGED; -- writes the whole table to the WAL once; or set skip: true in a rule for the table`,
 		`T03 public.notes has no primary key, and its rule in the config file (match: public.*) specifies no key columns -> ` +
 			`ALTER TABLE "public"."notes" ADD COLUMN "id" bigint GENERATED ALWAYS AS IDENTITY PRIMARY KEY; ` +
-			`-- rewrites the table; or, in the table's rule, set key: to unique columns, or set skip: true`,
+			`-- rewrites the table; or, in the table's rule, list columns that identify a row under key, or set skip: true`,
 		`T03 public.products has no column "title", but its table rule (match: public.products) refers to that column -> ` +
 			`correct key:, payload:, touches: or changed: in the table rule; the columns are id, name, on_stock, price`,
 		`P12 public.tags cannot be published: its replica identity lacks name -> ` +
@@ -378,7 +378,7 @@ func TestTheProgramsOwnRulesAreUnderstood(t *testing.T) {
 		// Without public.cache: the server would refuse the statement with an unlogged table.
 		"P07 publication shop does not exist, and role " + p.role + ` is not allowed to create it: the role does not own public.tags -> ` +
 			`CREATE PUBLICATION "shop" FOR TABLE ONLY "public"."products", ONLY "public"."tags" ` +
-			`WITH (publish = 'insert, update, delete, truncate', publish_via_partition_root = true); -- as a superuser, or as the owner of the tables with CREATE on the database`,
+			`WITH (publish = 'insert, update, delete, truncate', publish_via_partition_root = true); -- run this as a superuser, or as a role that owns the tables and has CREATE on the database`,
 	}
 	if !slices.Equal(got, want) {
 		t.Errorf("got\n%s\nwant\n%s", strings.Join(got, "\n"), strings.Join(want, "\n"))
@@ -435,19 +435,19 @@ func TestEachProblemOfTheFileIsCuredByTheChangeThatItNames(t *testing.T) {
 		{
 			"a generated column", "ALTER TABLE products ADD twice bigint GENERATED ALWAYS AS (id * 2) STORED;",
 			func(p *patient) { p.rules.payload["public.products"] = []string{"twice"} },
-			"P13", "column twice of public.products, which is generated", "remove column twice from", func(p *patient) { p.rules.payload["public.products"] = nil },
+			"P13", "generated columns of public.products (twice)", "remove twice from", func(p *patient) { p.rules.payload["public.products"] = nil },
 		},
 		{
 			"a physical slot", "SELECT pg_create_physical_replication_slot('%[1]s');", nil,
-			"P15", "a physical slot", "an unused name", func(p *patient) { p.cfg.Slot += "_2" },
+			"P15", "a physical slot", "names that are not in use", func(p *patient) { p.cfg.Slot += "_2" },
 		},
 		{
 			"a slot of another plugin", "SELECT pg_create_logical_replication_slot('%[1]s', 'test_decoding');", nil,
-			"P15", "test_decoding", "an unused name", func(p *patient) { p.cfg.Slot += "_2" },
+			"P15", "test_decoding", "names that are not in use", func(p *patient) { p.cfg.Slot += "_2" },
 		},
 		{
 			"a slot of two-phase commit", "SELECT pg_create_logical_replication_slot('%[1]s', 'pgoutput', false, true);", nil,
-			"P15", "two_phase", "an unused name", func(p *patient) { p.cfg.Slot += "_2" },
+			"P15", "two_phase", "names that are not in use", func(p *patient) { p.cfg.Slot += "_2" },
 		},
 		{
 			"a role that is not there", "", func(p *patient) { p.cfg.URL = strings.Replace(p.cfg.URL, p.role, "nobody_here", 1) },
@@ -463,7 +463,7 @@ func TestEachProblemOfTheFileIsCuredByTheChangeThatItNames(t *testing.T) {
 		},
 		{
 			"TLS that the server does not have", "", func(p *patient) { p.cfg.URL += "?sslmode=require" },
-			"P04", "TLS", "correct sslmode", func(p *patient) { p.cfg.URL = strings.TrimSuffix(p.cfg.URL, "?sslmode=require") },
+			"P04", "TLS", "set sslmode=disable", func(p *patient) { p.cfg.URL = strings.TrimSuffix(p.cfg.URL, "?sslmode=require") },
 		},
 	} {
 		t.Run(c.name, func(t *testing.T) {

@@ -112,7 +112,7 @@ func TestASettingIsNotChangedByAlterSystemWhereThatHasNoEffect(t *testing.T) {
 		want  string
 	}{
 		"on the command line, where test servers have their port": {facts, "set port = 1 on the command line"},
-		"refused":                         {serverFacts{NoAlterSystem: true}, "set port = 1 in the configuration"},
+		"refused":                         {serverFacts{NoAlterSystem: true}, "set port = 1 in the server's configuration file"},
 		"with the roles of a dump of RDS": {serverFacts{ProviderRoles: []string{"rds_superuser"}, Superuser: true}, "ALTER SYSTEM SET port"},
 	} {
 		if got := c.facts.set(setting{name: "port", value: "1"}); !strings.HasPrefix(got, c.want) {
@@ -126,7 +126,7 @@ func TestARefusedLoginIsExplainedForTheProviderThatTheHostNameShows(t *testing.T
 	for _, c := range []struct{ host, message, want string }{
 		{"shop.abc.eu-west-1.rds.amazonaws.com", noRole, `CREATE ROLE "cdc" LOGIN PASSWORD '...'; GRANT rds_replication TO "cdc";`},
 		{"shop.postgres.database.azure.com", hba, "Azure: allow this machine through the server's firewall"},
-		{"db", hba, "10.0.0.1/32 scram-sha-256 # on a managed server: docs/hosted.md"},
+		{"db", hba, "10.0.0.1/32 scram-sha-256 # on a managed server, see docs/hosted.md"},
 	} {
 		if got := loginFault(&pgconn.PgError{Code: "28000", Message: c.message}, &pgconn.Config{Host: c.host, User: "cdc"}).Fix; !strings.Contains(got, c.want) {
 			t.Errorf("%s: got %q, want %q in it", c.host, got, c.want)

@@ -96,7 +96,7 @@ func withUnread(err, unread error) error {
 	if fault == nil {
 		return err
 	}
-	return fmt.Errorf("%s; connecting with the TLS files as read at startup: %w", fault.What, err)
+	return fmt.Errorf("%s; connecting with the TLS files loaded at startup also failed: %w", fault.What, err)
 }
 
 // connectWalsender opens a replication connection. The caller ends it with hangUp.

@@ -246,14 +246,14 @@ func (k *reconciler) register(ctx context.Context, covered []source.Coverage, re
 	}
 	for _, g := range missing {
 		if source.OnlyObserved(k.source.selector, g.Table) { // it has no rows to send
-			k.source.log.InfoContext(ctx, "capture of a table starts at the current WAL position", "table", g.Table)
+			k.source.log.InfoContext(ctx, "started capturing changes of a table at the current WAL position", "table", g.Table)
 			continue
 		}
 		if g.Cause == causeLate { // as after every migration that creates a table and fills it
 			k.source.log.InfoContext(ctx, "started capturing changes of a new table; its existing rows will be backfilled", "table", g.Table)
 			continue
 		}
-		k.source.log.WarnContext(ctx, "capture of a table starts at the current WAL position; all its rows are resent",
+		k.source.log.WarnContext(ctx, "started capturing changes of a table after a gap (missed changes); all its rows will be resent",
 			"table", g.Table, "why", g.Cause)
 	}
 	return nil

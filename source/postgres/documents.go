@@ -56,7 +56,7 @@ func (s *Source) connectToLoad(ctx context.Context, checkpoint source.Position) 
 	if errors.Is(err, errOtherServer) || errors.Is(err, pgconn.ErrStandbyConnection) {
 		_, found := kafkasync.FaultOf(err)
 		return nil, &kafkasync.Fault{
-			Class: kafkasync.Wait, What: "source.postgres.url does not lead to the primary whose WAL is being read", Err: found.Err,
+			Class: kafkasync.Wait, What: "source.postgres.url does not point to the primary whose WAL is being read", Err: found.Err,
 			Fix: "no action is needed during a failover; otherwise add the primary to source.postgres.url",
 		}
 	} else if err != nil {

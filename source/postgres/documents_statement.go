@@ -243,7 +243,7 @@ func (s *documentStatement) Run(ctx context.Context, keys []documents.Key, found
 func (s *documentStatement) read(row [][]byte, keys []documents.Key, found func(int, []source.Field)) error {
 	n, err := strconv.Atoi(string(row[0]))
 	if err != nil || n < 1 || n > len(keys) {
-		return fmt.Errorf("reading documents: the server returned a row for key number %q, but %d keys were requested", row[0], len(keys))
+		return fmt.Errorf("reading documents: the server returned a row for key number %q, which is not one of the %d requested keys", row[0], len(keys))
 	}
 	if s.c.row.Size() > source.MaxBatchBytes {
 		s.c.row = source.Batch{} // one large document does not keep its memory

@@ -148,7 +148,7 @@ func (s *Source) terminate(ctx context.Context, conn *pgx.Conn, slot *slotState)
 			Class: kafkasync.Wait,
 			What: fmt.Sprintf("the replication slot %s is still held by an earlier run, %s, "+
 				"which was signalled to terminate but has not exited yet", slot.Name, slot.reader()),
-			Fix: "no action is needed: the process exits when it finishes decoding",
+			Fix: "no action is needed: the walsender process exits when it finishes decoding",
 		}
 	}
 	return nil

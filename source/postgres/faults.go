@@ -23,10 +23,10 @@ const (
 	// fixPass skips a single transaction; see stream.explainUnsendable.
 	fixPass = "kafkasync recover " + namePlace + " --skip-to %s --accept-gap # skips this one transaction; " +
 		"the affected tables are then resent, unless backfills are disabled"
-	fixOtherSlot = "set source.postgres.slot and source.postgres.publication to an unused name"
+	fixOtherSlot = "set source.postgres.slot and source.postgres.publication to names that are not in use"
 	fixCheck     = faults.Check
 	fixPooler    = "point source.postgres.url at the Postgres server itself, not at a pooler such as PgBouncer or RDS Proxy"
-	fixStandby   = "list all servers in source.postgres.url and add target_session_attrs=read-write"
+	fixStandby   = "list the primary and its standbys in source.postgres.url, and add target_session_attrs=read-write"
 	fixReadOnly  = "if the server is a standby: " + fixStandby + "; if it is the primary, fix the reason why it was made read-only (a full disk, a " +
 		"failover), then: ALTER SYSTEM RESET default_transaction_read_only;\nSELECT pg_reload_conf(); -- " + orHosted
 	fixLocks = "raise max_locks_per_transaction, which is 64 by default, and restart Postgres"
@@ -150,7 +150,7 @@ func lostLog(err error) *kafkasync.Fault {
 		}
 	case "58P01":
 		if says(pg, "WAL segment", "WalSndSegmentOpen") {
-			return lost("the server has removed WAL that is still needed")
+			return lost("the server has removed WAL that the replication slot still needs")
 		}
 	}
 	return nil
@@ -175,7 +175,7 @@ func unsendable(pg *pgconn.PgError) string {
 	// Before Postgres 18 the message of 54000 says "out of memory", but a server that is really short of memory
 	// sends 53200.
 	case pg.Code == "54000" || isOverflow(pg):
-		return "is larger than the 1 GB that the server can send at once"
+		return "is larger than the server's limit of 1 GB per message"
 	}
 	return ""
 }
@@ -265,13 +265,13 @@ func stateFault(pg *pgconn.PgError) *kafkasync.Fault {
 func unpublished() *kafkasync.Fault {
 	return &kafkasync.Fault{
 		Class: kafkasync.Stop, What: "the server cannot decode a change in the WAL, because the publication did not exist when the change was written",
-		Risk: "changes written while the publication did not exist", Fix: fixNewSlot,
+		Risk: "changes written while the publication did not exist are not published", Fix: fixNewSlot,
 	}
 }
 
 // publicationGone returns the error for a slot whose publication does not exist.
 func publicationGone(name string) error {
-	return source.Lost(stopFault("changes since the publication was dropped are not published", fixNewSlot,
+	return source.Lost(stopFault("changes made after the publication was dropped are not published", fixNewSlot,
 		"the publication %s no longer exists", name))
 }
 
@@ -284,7 +284,7 @@ func (h *heap) mend(p *publication) string {
 }
 
 // othersToo follows sendGenerated where UPDATE and DELETE depend on it.
-const othersToo = " -- repeat this for every other publication of the table"
+const othersToo = " -- repeat this for every other publication that includes the table"
 
 func sendGenerated(publication string) string {
 	return fmt.Sprintf("ALTER PUBLICATION %s SET (publish_generated_columns = stored);", quoteName(publication))
@@ -380,7 +380,7 @@ func keyFix(t *table, all []string) string {
 		name = "row_" + name
 	}
 	return fmt.Sprintf("ALTER TABLE %s ADD COLUMN %s bigint GENERATED ALWAYS AS IDENTITY PRIMARY KEY; -- rewrites the table; or, "+
-		"in the table's rule, set key: to unique columns, or set skip: true", t.quoted(), quoteName(name))
+		"in the table's rule, list columns that identify a row under key, or set skip: true", t.quoted(), quoteName(name))
 }
 
 // addWhole returns the statements that remove a table from the publication and add it again without row filter and column list.

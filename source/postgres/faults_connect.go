@@ -35,7 +35,7 @@ func urlFault(err error) *kafkasync.Fault {
 	}
 	return &kafkasync.Fault{
 		Class: kafkasync.Stop, What: "the URL cannot be parsed; the expected form is postgres://user@host:port/database?sslmode=verify-full",
-		Fix: "correct source.postgres.url; a password belongs in source.postgres.password",
+		Fix: "correct source.postgres.url, and put the password in source.postgres.password instead of in the URL",
 	}
 }
 
@@ -48,7 +48,7 @@ func loginFault(pg *pgconn.PgError, cfg *pgconn.Config) *kafkasync.Fault {
 	switch pg.Code {
 	case "08P01":
 		if strings.Contains(pg.Message, "startup parameter") { // Postgres itself accepts all parameters that we send
-			return faults.Wait("a connection pooler responds instead of the server", fixPooler)
+			return faults.Wait("the URL points to a connection pooler, not to Postgres itself", fixPooler)
 		}
 	case "28P01":
 		fix := "set source.postgres.password to the role's password and restart kafkasync, or ALTER ROLE " + role + " PASSWORD '...';"
@@ -61,7 +61,7 @@ func loginFault(pg *pgconn.PgError, cfg *pgconn.Config) *kafkasync.Fault {
 	case "28000":
 		return authorizationFault(pg, cfg)
 	case "3D000":
-		return faults.Wait(fmt.Sprintf("there is no database %s", cfg.Database), "correct the database in source.postgres.url")
+		return faults.Wait(fmt.Sprintf("there is no database %s", cfg.Database), "correct the database name in source.postgres.url")
 	case "42501":
 		if strings.Contains(pg.Detail, "CONNECT") {
 			return faults.Wait(fmt.Sprintf("role %s is not allowed to connect to database %s", cfg.User, cfg.Database),
@@ -84,7 +84,7 @@ func authorizationFault(pg *pgconn.PgError, cfg *pgconn.Config) *kafkasync.Fault
 	switch {
 	case strings.Contains(pg.Message, "pg_hba.conf"):
 		fault.What = fmt.Sprintf("pg_hba.conf does not allow role %s to connect to database %s from this machine", cfg.User, cfg.Database)
-		fault.Fix = "put this line at the top of pg_hba.conf, then run SELECT pg_reload_conf(): " + hbaLine(pg, cfg) + " # " + orHosted
+		fault.Fix = "add this line at the top of pg_hba.conf and reload Postgres: " + hbaLine(pg, cfg) + " # " + orHosted
 		if at.name != "" {
 			fault.Fix = at.advice("allow this machine through the server's firewall, and enable logical replication")
 		}
@@ -145,7 +145,7 @@ func networkFault(err error) *kafkasync.Fault {
 	if errors.Is(err, pgconn.ErrReadOnlyConnection) || errors.Is(err, pgconn.ErrStandbyConnection) {
 		return &kafkasync.Fault{
 			Class: kafkasync.Wait, What: "no server in the URL accepts writes",
-			Fix:         "wait for the failover, or add the primary to source.postgres.url",
+			Fix:         "if a failover is in progress, wait for it to finish; otherwise add the primary to source.postgres.url",
 			Unreachable: true, // the primary, among those that answer
 		}
 	}
@@ -170,7 +170,7 @@ func networkFault(err error) *kafkasync.Fault {
 	}
 	var dns *net.DNSError
 	if errors.As(err, &dns) {
-		fault := &kafkasync.Fault{What: fmt.Sprintf("the name %s cannot be resolved", dns.Name), Unreachable: true}
+		fault := &kafkasync.Fault{What: fmt.Sprintf("the host name %s cannot be resolved", dns.Name), Unreachable: true}
 		if dns.IsNotFound {
 			fault.Class, fault.Fix = kafkasync.Wait, "correct the host in source.postgres.url, or fix its DNS record"
 		}
@@ -188,7 +188,8 @@ func networkFault(err error) *kafkasync.Fault {
 	if strings.Contains(err.Error(), refusedTLS) {
 		return &kafkasync.Fault{
 			Class: kafkasync.Wait, What: "the server does not accept TLS",
-			Fix: "on the server, set ssl_cert_file, ssl_key_file and ssl = on; or, on a trusted network, correct sslmode in source.postgres.url",
+			Fix: "enable TLS on the server (ssl = on, ssl_cert_file, ssl_key_file); " +
+				"or, on a trusted network, set sslmode=disable in source.postgres.url",
 		}
 	}
 	return nil
@@ -244,10 +245,10 @@ func tlsFault(err error) *kafkasync.Fault {
 		return faults.Wait("the server rejects the client certificate of kafkasync",
 			"set sslcert and sslkey in source.postgres.url to a certificate that is signed by a CA in the server's ssl_ca_file and has not expired")
 	case errors.As(err, &verify), errors.As(err, &invalid), errors.As(err, &header), network != nil && network.Op == "remote error":
-		return faults.Wait("the server's TLS configuration does not match sslmode",
+		return faults.Wait("the TLS handshake with the server failed",
 			"correct sslmode, sslrootcert, sslcert and sslkey in source.postgres.url, or the server's certificate")
 	case strings.Contains(err.Error(), "channel binding required"): // pgx has no type for it
-		return faults.Wait("the server has not authenticated itself by channel binding",
+		return faults.Wait("the URL requires channel binding, but the server did not use it",
 			"set sslmode=verify-full and store the role's password as scram-sha-256; or remove channel_binding=require from source.postgres.url")
 	}
 	return nil

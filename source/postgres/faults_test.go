@@ -109,13 +109,13 @@ func TestATransactionThatTheServerCannotSendHasAWayOut(t *testing.T) {
 		class     kafkasync.Class
 		what, fix string
 	}{
-		{170006, large, kafkasync.Stop, "larger than the 1 GB", "--new-slot"},
-		{170006, overflow, kafkasync.Stop, "larger than the 1 GB", "--new-slot"},
+		{170006, large, kafkasync.Stop, "larger than the server's limit of 1 GB", "--new-slot"},
+		{170006, overflow, kafkasync.Stop, "larger than the server's limit of 1 GB", "--new-slot"},
 		{170006, pgconn.PgError{Code: "22P05"}, kafkasync.Stop, "cannot convert to UTF-8", "--new-slot"},
-		{170005, large, kafkasync.Stop, "larger than the 1 GB", "--new-slot"},
+		{170005, large, kafkasync.Stop, "larger than the server's limit of 1 GB", "--new-slot"},
 		{170005, overflow, kafkasync.Stop, "because of a Postgres bug", "update Postgres to 14.19, 15.14, 16.10, 17.6 or later"},
 		{140018, overflow, kafkasync.Stop, "because of a Postgres bug", "update Postgres"},
-		{180000, overflow, kafkasync.Stop, "larger than the 1 GB", "--new-slot"},
+		{180000, overflow, kafkasync.Stop, "larger than the server's limit of 1 GB", "--new-slot"},
 		{170005, pgconn.PgError{Code: "57P01"}, kafkasync.Retry, "shutting down", ""},
 	} {
 		s := &stream{serverVersion: test.version}

@@ -229,10 +229,10 @@ func (s *Source) unmatched(ctx context.Context, conn *pgx.Conn, all []table) (fo
 			return nil, err
 		case partition >= 0:
 			found = append(found, problem{"T01", faults.Wait(fmt.Sprintf("%s is a partition of %s, "+
-				"and a rule must match the parent table", name, names[partition]),
+				"but a rule must match the parent table", name, names[partition]),
 				"change the rule to match: "+names[partition])})
 		case kind != "":
-			found = append(found, problem{"P14", faults.Wait(fmt.Sprintf("%s is %s, and the WAL contains changes of tables only", name, kind),
+			found = append(found, problem{"P14", faults.Wait(fmt.Sprintf("%s is %s, but only regular and partitioned tables can be captured", name, kind),
 				"capture the underlying tables instead, or remove the rule from the config file")})
 		default:
 			found = append(found, problem{"T01", faults.Wait(fmt.Sprintf("there is no table %s in database %s", name, s.conn.Database),
@@ -280,7 +280,7 @@ func (s *Source) adopt(ctx context.Context, conn *pgx.Conn, slot *slotState, mem
 		return "", &kafkasync.Fault{
 			Class: kafkasync.Wait,
 			What:  fmt.Sprintf("the replication slot %s is still being created: Postgres is waiting for open transactions to end", slot.Name),
-			Fix:   "end long transactions; kafkasync check shows them",
+			Fix:   "wait for the open transactions to end, or terminate them (see pg_stat_activity and pg_prepared_xacts)",
 		}
 	}
 	at, err := s.server(ctx)

@@ -20,7 +20,7 @@ func useIAM(conn *pgx.ConnConfig, region string) error {
 	if conn.TLSConfig == nil || len(conn.Fallbacks) > 0 {
 		return &kafkasync.Fault{
 			Class: kafkasync.Stop, What: "IAM authentication needs TLS and a single host",
-			Fix: "name only the RDS endpoint in source.postgres.url, and add sslmode=verify-full",
+			Fix: "use the RDS endpoint as the only host in source.postgres.url, and add sslmode=verify-full",
 		}
 	}
 	signer, address := awsiam.New(region), net.JoinHostPort(conn.Host, strconv.Itoa(int(conn.Port)))

@@ -140,7 +140,7 @@ func TestWhatTheServerCannotStreamIsReadAfterItsEnd(t *testing.T) {
 	problem := pgoutputtest.Message('S', "ERROR", 'C', "XX000", 'M', `could not map filenumber "base/5/16400" to relation OID`, byte(0))
 	s.out <- pgoutputtest.Message('E', uint32(len(problem)+4), problem)
 	err := s.stream.Next(t.Context(), new(source.Batch))
-	if kafkasync.ClassOf(err) != kafkasync.Retry || !strings.Contains(fmt.Sprint(err), "in progress") || !strings.Contains(err.Error(), "could not map filenumber") {
+	if kafkasync.ClassOf(err) != kafkasync.Retry || !strings.Contains(fmt.Sprint(err), "an in-progress transaction") || !strings.Contains(err.Error(), "could not map filenumber") {
 		t.Errorf("got %v, want another attempt after the end of the transaction", err)
 	}
 	// Open asks for no streaming below this place, which is before any query to the server.

@@ -25,7 +25,7 @@ func joinID(membership string, key []string) (string, error) {
 	}
 	order, err := json.Marshal(key)
 	if err != nil {
-		return "", fmt.Errorf("registering the key %q: %w", key, err)
+		return "", fmt.Errorf("recording the primary key columns %q: %w", key, err)
 	}
 	return membership + string(order), nil
 }

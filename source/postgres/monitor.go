@@ -76,7 +76,7 @@ func (m *monitor) run(ctx context.Context, at func() pglogrepl.LSN) {
 			return
 		}
 		if text := err.Error(); text != logged {
-			m.log.WarnContext(ctx, "the database cannot be monitored; retrying", "err", err)
+			m.log.WarnContext(ctx, "monitoring the database failed; retrying", "err", err)
 			logged = text
 		}
 		wait.For(ctx, headEvery)
@@ -242,7 +242,7 @@ func (w *watchdog) fault(silent time.Duration, err error) error {
 	return &kafkasync.Fault{
 		Class: kafkasync.Wait, Unreachable: true, Err: err,
 		What: fmt.Sprintf("the server at %s does not respond%s: it has sent nothing for %s, and accepts no new connection", w.server, to, silent.Round(time.Second)),
-		Fix:  "check the network between this machine and the server; in a cluster, a node that can reach the server takes over",
+		Fix:  "check the network between this machine and the server (in a cluster, another node takes over if it can reach the server)",
 	}
 }
 

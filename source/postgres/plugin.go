@@ -155,8 +155,8 @@ func (m *monitor) streamAgain(ctx context.Context, conn *pgx.Conn, at pglogrepl.
 	err := conn.QueryRow(ctx, "SELECT coalesce(bool_or(restart_lsn >= $1::text::pg_lsn), false) FROM pg_replication_slots WHERE slot_name = $2::text",
 		pglogrepl.LSN(s.unstreamed.Load()).String(), s.cfg.Slot).Scan(&ended)
 	if ended {
-		m.abort(&kafkasync.Fault{What: "the pipeline is reconnecting to re-enable streaming of in-progress transactions, " +
-			"because the transactions that prevented streaming have ended"})
+		m.abort(&kafkasync.Fault{What: "the pipeline is reconnecting to turn the pgoutput streaming option back on; " +
+			"the option was off temporarily because a large transaction could not be streamed"})
 	}
 	return classify(err, "checking which transactions have ended")
 }
@@ -177,7 +177,7 @@ func (s *stream) untilItEnds(err error) error {
 		cause = pg
 	}
 	return &kafkasync.Fault{
-		What: "the server failed to stream a transaction in progress, so kafkasync will read the transaction after it ends",
+		What: "the server failed to stream an in-progress transaction, so kafkasync will read the transaction after it ends",
 		Err:  errors.New(cause.Error()),
 	}
 }
@@ -195,8 +195,8 @@ func (s *stream) explainUnsendable(err error) error {
 		return &kafkasync.Fault{ // of class Stop, because each try is hard work for the server, and fails until it is updated
 			Class: kafkasync.Stop, Fix: fixOverflow, Err: oneLine{pg},
 			Risk: "the server's disk space: no changes are lost, but WAL accumulates until this is fixed",
-			What: doing + "the server cannot decode the WAL, most likely because of a Postgres bug with schema changes that " +
-				"run while other transactions are open",
+			What: doing + "the server cannot decode the WAL, most likely because of a Postgres bug that is triggered by " +
+				"a schema change while other transactions are open",
 		}
 	}
 	fault := &kafkasync.Fault{Class: kafkasync.Stop, What: doing + "a changed row " + unsendable(pg), Risk: "the transaction that changed the row", Fix: fixNewSlot, Err: oneLine{pg}}

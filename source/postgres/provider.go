@@ -11,7 +11,7 @@ import (
 const hostedPage = "docs/hosted.md"
 
 // orHosted ends a fix that needs a superuser or a shell on the server, if the provider is not known.
-const orHosted = "on a managed server: " + hostedPage
+const orHosted = "on a managed server, see " + hostedPage
 
 // provider is the service or the program that runs a server. Its users change settings with its tools, because ALTER SYSTEM is refused
 // there, or has no effect. The zero provider is one that is not known, or none.
@@ -114,9 +114,9 @@ func (s *serverFacts) set(to setting) string {
 	}
 	switch {
 	case p.name == patroni && to.name == "synchronized_standby_slots": // with one value for all, a promoted standby would wait for itself
-		return p.advice(join("set " + to.name + " under postgresql.parameters in the Patroni config file of each member, " +
+		return p.advice(join("in each member's Patroni config file, set " + to.name + " (under postgresql.parameters) " +
 			"to the slots of the other members (on the primary: " +
-			quoteText(to.value) + "), then patronictl reload"))
+			quoteText(to.value) + "), then run patronictl reload"))
 	case p.name == patroni:
 		return fmt.Sprintf("patronictl edit-config --pg %s # %s", quoteText(to.name+"="+to.value), join("see "+hostedPage))
 	case to.name == "wal_level" && p.logical != "":
@@ -126,7 +126,7 @@ func (s *serverFacts) set(to setting) string {
 	case slices.Contains(s.Commanded, to.name):
 		return join("set "+assign+" on the command line of Postgres, because the value given there overrides ALTER SYSTEM") + "; " + orHosted
 	case s.NoAlterSystem:
-		return join("set "+assign+" in the configuration of the server, which rejects ALTER SYSTEM") + "; " + orHosted
+		return join("set "+assign+" in the server's configuration file, because ALTER SYSTEM is disabled") + "; " + orHosted
 	}
 	reload := "\nSELECT pg_reload_conf();" // a line of its own: psql -c makes a transaction of two statements, and ALTER SYSTEM runs in none
 	if to.restart {

@@ -338,8 +338,8 @@ func execute(ctx context.Context, conn *pgx.Conn, statement string) error {
 		}
 	case isCode(err, "55P03"):
 		return &kafkasync.Fault{
-			Class: kafkasync.Wait, What: "a table is locked, by maintenance or a schema change, and the publication cannot be changed until " +
-				"the lock is released", Err: err,
+			Class: kafkasync.Wait, What: "the publication cannot be changed while a table is locked by " +
+				"a maintenance operation or schema change", Err: err,
 			Fix: "kafkasync retries automatically; if the lock persists, end the session that holds the lock (see pg_stat_activity). " +
 				"The blocked statement is: " + statement,
 		}
@@ -348,7 +348,7 @@ func execute(ctx context.Context, conn *pgx.Conn, statement string) error {
 }
 
 // byWhom follows a statement on the publication for which the role lacks the privileges.
-const byWhom = " -- as a superuser, or as the owner of the tables with CREATE on the database"
+const byWhom = " -- run this as a superuser, or as a role that owns the tables and has CREATE on the database"
 
 func tableNames(found []table) []string {
 	list := make([]string, len(found))

@@ -110,7 +110,7 @@ func (s *Source) problems(p *publication, t *table) (found []problem) {
 	for i := range heaps {
 		h := &heaps[i]
 		if h.Persistence == 'u' {
-			add("P14", h, "it is unlogged", fmt.Sprintf("ALTER TABLE %s SET LOGGED; -- writes the whole table to the WAL once; or set skip: "+
+			add("P14", h, "it is an unlogged table", fmt.Sprintf("ALTER TABLE %s SET LOGGED; -- writes the whole table to the WAL once; or set skip: "+
 				"true in a rule for the table", h.quoted()))
 		}
 		// A key that its rule needs would mend the replica identity, too, and is reported below.
@@ -166,15 +166,15 @@ func (s *Source) hiding(p *publication, t *table) (found []problem) {
 	}
 	columns := strings.Join(hidden, ", ")
 	fault := &kafkasync.Fault{
-		Class: kafkasync.Wait, What: fmt.Sprintf("publication %s omits column %s of %s", p.Name, columns, t.Name),
+		Class: kafkasync.Wait, What: fmt.Sprintf("publication %s omits required columns of %s (%s)", p.Name, t.Name, columns),
 		Risk: "the table's messages lack part of their key or payload", Fix: addWhole(p.Name, t),
 	}
 	if m != nil && m.Columns != nil {
 		return append(found, problem{"P09", fault})
 	}
 	// Without a column list, only generated columns are hidden.
-	fault.What = fmt.Sprintf("the WAL does not contain column %s of %s, which is generated", columns, t.Name)
-	fault.Fix = fmt.Sprintf("remove column %s from key: and payload: in the rule for %s", columns, t.Name)
+	fault.What = fmt.Sprintf("logical decoding does not send generated columns of %s (%s)", t.Name, columns)
+	fault.Fix = fmt.Sprintf("remove %s from the key and payload settings in the rule for %s", columns, t.Name)
 	if p.Server >= 180000 && !slices.ContainsFunc(t.Columns, func(a attribute) bool { return a.Generated == 'v' && slices.Contains(hidden, a.Name) }) {
 		fault.Fix = sendGenerated(p.Name)
 	}
@@ -357,7 +357,7 @@ func (s *Source) withdrawFailing(ctx context.Context, conn *pgx.Conn, p *publica
 // withdrawal returns the Fault for a table whose UPDATE and DELETE fail because it is published.
 func (s *Source) withdrawal(p *publication, t *table) *kafkasync.Fault {
 	h := t.failing()
-	fix := dropTable(p.Name, t.quoted()) + " -- as a superuser, or as the owner of the publication"
+	fix := dropTable(p.Name, t.quoted()) + " -- run this as a superuser, or as the owner of the publication"
 	if !p.lists(t) {
 		fix = h.mend(p)
 	}

@@ -1,7 +1,6 @@
 package postgres
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -55,7 +54,7 @@ func (s *Source) Read(ctx context.Context) (source.Reader, error) {
 		WHERE n.nspname <> ALL (current_schemas(true)) AND has_schema_privilege(n.oid, 'USAGE') HAVING count(*) > 0`
 	if _, err := conn.Exec(ctx, findOperators); err != nil {
 		hangUp(ctx, conn)
-		return nil, classify(err, "finding the operators of extensions")
+		return nil, classify(err, "adding the schemas of extensions to search_path")
 	}
 	return &pages{source: s, conn: conn}, nil
 }
@@ -206,19 +205,23 @@ func (q *pagePlan) fault(err error, page source.Page, role string) error {
 		}
 	case refused.Code == locked:
 		return &kafkasync.Fault{
-			Class: kafkasync.Wait, What: fmt.Sprintf("%s is locked, by maintenance or a schema change", page.Table), Err: source.ErrLocked,
+			Class: kafkasync.Wait, What: fmt.Sprintf("%s is locked by a maintenance operation or schema change", page.Table), Err: source.ErrLocked,
 			Fix: "the read is retried automatically; if the lock persists, end the session that holds the lock (see pg_stat_activity)",
 		}
 	case refused.Code == notPermitted:
 		return q.denied(refused, page, role)
 	case unsendable(refused) != "" && isASCII(page.Where): // else the condition may be what cannot be converted
+		after := "in key order"
+		if page.After != "" {
+			after = "after key " + page.After
+		}
 		return &kafkasync.Fault{
 			Class: kafkasync.Wait, Fix: "correct the offending value in the database, or remove its column from the table rule's payload", Err: refused,
-			What: fmt.Sprintf("one of the %d rows of %s after %s %s", page.Limit, page.Table, cmp.Or(page.After, "the start of the table"), unsendable(refused)),
+			What: fmt.Sprintf("a row of %s %s; the row is among the first %d rows %s", page.Table, unsendable(refused), page.Limit, after),
 		}
 	case page.Where != "" && (strings.HasPrefix(refused.Code, syntaxOrAccess) || strings.HasPrefix(refused.Code, dataException)):
 		return &kafkasync.Fault{
-			Class: kafkasync.Stop, What: fmt.Sprintf("the condition %s cannot be used on %s", page.Where, page.Table),
+			Class: kafkasync.Stop, What: fmt.Sprintf("the WHERE condition (%s) is not valid for %s", page.Where, page.Table),
 			Fix: "write the condition as a valid SQL WHERE clause, without the word WHERE", Err: refused,
 		}
 	}

@@ -49,8 +49,8 @@ func (h *heap) indexOver(columns []string) []string {
 
 // unordered returns the Fault for a table without a readingOrder.
 func (t *table) unordered(key []string) *kafkasync.Fault {
-	what := fmt.Sprintf("the rows of %s cannot be read page by page: no unique index on NOT NULL columns "+
-		"contains the table's key (%s)", t.Name, strings.Join(key, ", "))
+	what := fmt.Sprintf("the rows of %s cannot be read page by page: the table's key (%s) "+
+		"must be NOT NULL and have a unique index", t.Name, strings.Join(key, ", "))
 	if len(key) == 0 {
 		return faults.Wait(what, "add a primary key")
 	}
@@ -81,7 +81,7 @@ func (t *table) unordered(key []string) *kafkasync.Fault {
 // notNullFix returns the statement after which no row has NULL in the column.
 func (t *table) notNullFix(a *attribute) string {
 	if a.Unvalidated != "" {
-		return fmt.Sprintf("ALTER TABLE %s VALIDATE CONSTRAINT %s; -- once the column has no NULL values", t.quoted(), quoteName(a.Unvalidated))
+		return fmt.Sprintf("ALTER TABLE %s VALIDATE CONSTRAINT %s; -- first replace all NULL values in the column", t.quoted(), quoteName(a.Unvalidated))
 	}
 	return fmt.Sprintf("ALTER TABLE %s ALTER COLUMN %s SET NOT NULL;", t.quoted(), quoteName(a.Name))
 }

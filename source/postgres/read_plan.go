@@ -106,7 +106,7 @@ const countSQL = `WITH RECURSIVE tree (oid) AS (
 
 // findTable returns a table with its columns and indexes, and an estimate of its number of rows; -1 if there is none.
 func findTable(ctx context.Context, conn *pgx.Conn, name string) (*table, int64, error) {
-	doing := "looking at " + name
+	doing := "inspecting table " + name
 	schema, rel := source.SplitName(name)
 	heaps, err := queryHeaps(ctx, conn, findTableSQL, schema, rel)
 	if err != nil {

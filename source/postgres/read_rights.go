@@ -137,7 +137,7 @@ func (q *pagePlan) denied(refused *pgconn.PgError, page source.Page, role string
 		Fix: fmt.Sprintf("grant role %s the privilege that the server's error names, such as SELECT on a table", role),
 	}
 	if page.Where != "" {
-		fault.What = fmt.Sprintf("role %s lacks a privilege on a table or column used in a WHERE condition on %s", role, page.Table)
+		fault.What = fmt.Sprintf("role %s lacks a privilege on a table or column that the WHERE condition for %s uses", role, page.Table)
 	}
 	object := deniedObject.FindStringSubmatch(refused.Message)
 	switch {

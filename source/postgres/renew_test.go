@@ -25,7 +25,7 @@ func TestReadingGoesOnAfterALossOfLog(t *testing.T) {
 		keeps bool // the slot can be read, and what follows it is not lost
 	}{
 		{"the slot was dropped", func(string) []string { return []string{drop} }, "no longer exists", false},
-		{"the slot was made anew", func(string) []string { return []string{drop, create} }, "beyond the checkpoint", true},
+		{"the slot was made anew", func(string) []string { return []string{drop, create} }, "beyond the pipeline's checkpoint", true},
 		{"the publication was dropped", func(p string) []string { return []string{"DROP PUBLICATION " + p} }, "publication", false},
 		{"the publication was made anew", func(p string) []string {
 			return []string{"DROP PUBLICATION " + p, "INSERT INTO t VALUES (3)", "CREATE PUBLICATION " + p + " FOR TABLE t WITH (publish_via_partition_root = true)"}
@@ -74,9 +74,9 @@ func TestAnotherServerIsNotFollowedAfterALoss(t *testing.T) {
 	db.run(t, "SELECT pg_drop_replication_slot(current_database())")
 	parts := strings.Split(string(head), ":")
 	for what, earlier := range map[string]source.Position{
-		"never received the WAL":                          source.Position(parts[0] + ":" + parts[1] + ":FFFF/0"),
-		"this is a different server":                      "1" + head,
-		"the server is an old primary that has come back": source.Position(parts[0] + ":7:" + parts[2]),
+		"never received the WAL":                               source.Position(parts[0] + ":" + parts[1] + ":FFFF/0"),
+		"checkpoint is from a different server":                "1" + head,
+		"the server is the old primary from before a failover": source.Position(parts[0] + ":7:" + parts[2]),
 	} {
 		if _, err := s.Renew(t.Context(), head, earlier, memory); kafkasync.ClassOf(err) != kafkasync.Stop || !strings.Contains(err.Error(), what) {
 			t.Errorf("got %v, want it refused because %q", err, what)
@@ -141,7 +141,7 @@ func TestReadingGoesOnAfterTheServerHasLostFiles(t *testing.T) {
 	if err := os.Remove(filepath.Join(folder, "pg_wal", segment)); err != nil {
 		t.Fatal(err)
 	}
-	p = loses(t, db, p, head, "has removed WAL that is still needed")
+	p = loses(t, db, p, head, "has removed WAL that the replication slot still needs")
 	db.run(t, "INSERT INTO t VALUES (4)")
 	p.wants(t, "public.t c id=4")
 	db.closeTape(t, p)

@@ -37,9 +37,9 @@ func (s *Source) Seek(ctx context.Context, from, to source.Position) (skips bool
 		return refuse("the position does not belong to this server, which has the system identifier %s and is on timeline %d",
 			server.system, server.timeline)
 	case at.lsn < slot.ConfirmedFlush:
-		return refuse("the server can no longer send WAL before %s, the position of slot %s", slot.ConfirmedFlush, slot.Name)
+		return refuse("slot %s has already advanced to %s, and the server cannot send earlier WAL", slot.Name, slot.ConfirmedFlush)
 	case at.lsn > server.lsn:
-		return refuse("the server's WAL ends at %s", server.lsn)
+		return refuse("the position is beyond the end of the server's WAL, which is at %s", server.lsn)
 	}
 	if from == "" {
 		return true, nil

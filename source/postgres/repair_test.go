@@ -45,10 +45,10 @@ func TestSeekKnowsWhatCanBeReadAndWhatIsSkipped(t *testing.T) {
 		{"back", p.pos, head, false, ""},
 		{"ahead", head, p.pos, true, ""},
 		{"from nowhere", "", p.pos, true, ""},
-		{"before the slot", p.pos, at("0/1"), false, "can no longer send WAL"},
-		{"beyond the log", p.pos, at("FFFF/0"), false, "WAL ends at"},
+		{"before the slot", p.pos, at("0/1"), false, "cannot send earlier WAL"},
+		{"beyond the log", p.pos, at("FFFF/0"), false, "beyond the end of the server's WAL"},
 		{"another system", p.pos, "1" + head, false, "does not belong to this server, which has the system identifier"},
-		{"no position", p.pos, "0/16B3748", false, "want SYSTEM_ID:TIMELINE:LSN"},
+		{"no position", p.pos, "0/16B3748", false, "expected SYSTEM_ID:TIMELINE:LSN"},
 	} {
 		skips, err := s.Seek(t.Context(), c.from, c.to)
 		switch {
@@ -348,7 +348,7 @@ func TestWhatARemovedPipelineHasLeftIsNamedAndRemovedOnlyWhereItIsOurs(t *testin
 	if stream, err := heir.Open(t.Context(), at, memory.Again()); err == nil {
 		_ = stream.Close()
 		t.Error("got a stream without a slot")
-	} else if want := "restore its previous value to resume without data loss (inactive slots: " + removed + "); otherwise kafkasync recover shop --new-slot"; !strings.Contains(err.Error(), want) {
+	} else if want := "restore its previous value to resume without data loss (inactive slots: " + removed + "); otherwise run: kafkasync recover shop --new-slot"; !strings.Contains(err.Error(), want) {
 		t.Errorf("got %v, want %q", err, want)
 	}
 	if left, err := heir.Outdated(t.Context()); err != nil || len(left) != 1 || !strings.HasPrefix(left[0], "-- if ") || !strings.HasSuffix(left[0], ": SELECT pg_drop_replication_slot('"+removed+"');") {

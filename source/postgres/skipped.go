@@ -225,7 +225,7 @@ func unskippable(why, refused error) error {
 	doing, fault := kafkasync.FaultOf(why)
 	fault.What = doing + fault.What
 	if _, read := kafkasync.FaultOf(refused); read.Fix != "" && read.Fix != fault.Fix {
-		fault.Fix += "; or, to let a backfill resend the table instead, first do this: " + read.Fix
+		fault.Fix += "; or make the table readable, so that a backfill can resend it: " + read.Fix
 	}
 	return &fault
 }

@@ -32,12 +32,12 @@ func TestATableThatCannotBePublishedHoldsUpNoOther(t *testing.T) {
 		{
 			"with a generated column in its key", nil,
 			[]string{"CREATE TABLE odd (id int, half int GENERATED ALWAYS AS (id / 2) STORED, PRIMARY KEY (id, half))", "INSERT INTO odd VALUES (0)"},
-			"does not contain column half of public.odd", "ALTER TABLE odd DROP COLUMN half, ADD PRIMARY KEY (id)",
+			"does not send generated columns of public.odd (half)", "ALTER TABLE odd DROP COLUMN half, ADD PRIMARY KEY (id)",
 		},
 		{
 			"with such a column at the first start",
 			[]string{"CREATE TABLE odd (id int, half int GENERATED ALWAYS AS (id / 2) STORED, PRIMARY KEY (id, half))", "INSERT INTO odd VALUES (0)"},
-			nil, "does not contain column half of public.odd", "ALTER TABLE odd DROP COLUMN half, ADD PRIMARY KEY (id)",
+			nil, "does not send generated columns of public.odd (half)", "ALTER TABLE odd DROP COLUMN half, ADD PRIMARY KEY (id)",
 		},
 		{
 			"restored from a dump, in which keys come last, while all tables are published",

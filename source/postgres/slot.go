@@ -53,7 +53,7 @@ func (s *Source) requireCompatible(slot *slotState) *kafkasync.Fault {
 	case slot.Database != s.conn.Database:
 		what = "belongs to database " + slot.Database + ", not to " + s.conn.Database
 	case slot.Plugin != "pgoutput":
-		what = "belongs to plugin " + slot.Plugin + ", not to pgoutput"
+		what = "uses the output plugin " + slot.Plugin + ", but kafkasync requires pgoutput"
 	default:
 		return nil
 	}
@@ -110,10 +110,10 @@ func querySlot(ctx context.Context, conn *pgx.Conn, name string) (*slotState, er
 		s.InactiveSince = *inactive
 	}
 	if s.Restart, err = pglogrepl.ParseLSN(restart); err != nil {
-		return nil, fmt.Errorf("reading its restart_lsn: %w", err)
+		return nil, fmt.Errorf("parsing the slot's restart_lsn: %w", err)
 	}
 	if s.ConfirmedFlush, err = pglogrepl.ParseLSN(confirmed); err != nil {
-		return nil, fmt.Errorf("reading its confirmed_flush_lsn: %w", err)
+		return nil, fmt.Errorf("parsing the slot's confirmed_flush_lsn: %w", err)
 	}
 	return s, nil
 }
@@ -124,9 +124,9 @@ func (s *slotState) lost() string {
 	case s.InvalidationReason != "":
 		return s.InvalidationReason
 	case s.Conflicting:
-		return "it conflicted with recovery"
+		return "the slot conflicted with recovery on a standby"
 	case s.WALStatus == "lost":
-		return "its WAL was removed"
+		return "the server removed WAL that the slot still needed"
 	}
 	return ""
 }
@@ -157,7 +157,7 @@ func fixMissingSlot(unread []string) string {
 		return fixNewSlot
 	}
 	return fmt.Sprintf("if source.postgres.slot was changed, restore its previous value to resume without data loss (inactive slots: %s); "+
-		"otherwise %s", strings.Join(unread, ", "), fixNewSlot)
+		"otherwise run: %s", strings.Join(unread, ", "), fixNewSlot)
 }
 
 // slotGone returns the Fault for a slot that does not exist although the pipeline has a checkpoint: it

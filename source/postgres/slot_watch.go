@@ -158,7 +158,7 @@ func pinnedBy(ctx context.Context, conn *pgx.Conn) (holder string, err error) {
 // slotKeep returns max_slot_wal_keep_size in bytes; negative if there is no limit.
 func slotKeep(ctx context.Context, conn *pgx.Conn) (keep int64, err error) {
 	err = conn.QueryRow(ctx, "SELECT setting::bigint << 20 FROM pg_settings WHERE name = 'max_slot_wal_keep_size'").Scan(&keep)
-	return keep, classify(err, "asking for max_slot_wal_keep_size")
+	return keep, classify(err, "reading max_slot_wal_keep_size")
 }
 
 // RetainedBytes returns how many bytes of log the server keeps for the slot, as of the

@@ -299,12 +299,12 @@ func TestWhatWouldLoseChangesStops(t *testing.T) {
 			db.run(t, "SELECT pg_drop_replication_slot(current_database())", "INSERT INTO t VALUES (1)",
 				"SELECT pg_create_logical_replication_slot(current_database(), 'pgoutput')")
 			return at
-		}, "beyond the checkpoint"},
+		}, "beyond the pipeline's checkpoint"},
 		{"a slot of another plugin", func(t *testing.T, db *database, at source.Position) source.Position {
 			db.run(t, "SELECT pg_drop_replication_slot(current_database())",
 				"SELECT pg_create_logical_replication_slot(current_database(), 'test_decoding')")
 			return at
-		}, "belongs to plugin"},
+		}, "uses the output plugin"},
 		{"a slot of two-phase commit", func(t *testing.T, db *database, at source.Position) source.Position {
 			db.run(t, "SELECT pg_drop_replication_slot(current_database())",
 				"SELECT pg_create_logical_replication_slot(current_database(), 'pgoutput', false, true)")
@@ -312,7 +312,7 @@ func TestWhatWouldLoseChangesStops(t *testing.T) {
 		}, "two_phase"},
 		{"a position of another server", func(_ *testing.T, _ *database, at source.Position) source.Position {
 			return "1" + at
-		}, "this is a different server"},
+		}, "checkpoint is from a different server"},
 		{"a position on another timeline", func(_ *testing.T, _ *database, at source.Position) source.Position {
 			parts := strings.Split(string(at), ":")
 			return source.Position(parts[0] + ":7:" + parts[2])

@@ -299,7 +299,7 @@ func (s *stream) message(ctx context.Context, b *source.Batch, kind byte, body [
 		err := serverError(body)
 		if s.decoder.Binary && isCode(err, "42883") { // a column has no binary form, as an array of aclitem; maybe no rule asks for it
 			s.source.textOnly.Store(true)
-			return &kafkasync.Fault{What: "the server cannot send a column in binary form, so the WAL is read as text", Err: err}
+			return &kafkasync.Fault{What: "the server cannot send a column in binary form, so kafkasync switches to the pgoutput text format", Err: err}
 		}
 		return s.untilItEnds(s.explainUnsendable(err))
 	case 'c', 'C': // CopyDone; CommandComplete alone if the server is shutting down

@@ -135,11 +135,11 @@ func (f *slotReader) run(ctx context.Context, stream source.Stream, at *source.P
 	var b source.Batch
 	for ; batches != 0; batches-- {
 		err := stream.Next(ctx, &b)
-		if err != nil && strings.Contains(err.Error(), "in progress") {
+		if err != nil && strings.Contains(err.Error(), "an in-progress transaction") {
 			f.refused++
 			break
 		}
-		if err != nil && strings.Contains(err.Error(), "to re-enable streaming of in-progress transactions") {
+		if err != nil && strings.Contains(err.Error(), "to turn the pgoutput streaming option back on") {
 			break
 		}
 		if err != nil {
@@ -253,7 +253,7 @@ func TestChangesBeyondTheMemoryAreInAFileOrReadLater(t *testing.T) {
 			err = p.stream.Confirm(ctx, b.Pos)
 		}
 	}
-	if kafkasync.ClassOf(err) != kafkasync.Retry || !strings.Contains(err.Error(), "to re-enable streaming of in-progress transactions") {
+	if kafkasync.ClassOf(err) != kafkasync.Retry || !strings.Contains(err.Error(), "to turn the pgoutput streaming option back on") {
 		t.Errorf("after the end of the transaction: got %v, want another attempt, with streaming", err)
 	}
 }
@@ -412,7 +412,7 @@ func TestAColumnWithoutABinaryFormMakesTheNextAttemptReadText(t *testing.T) {
 	for err == nil {
 		err = p.stream.Next(t.Context(), &b)
 	}
-	if kafkasync.ClassOf(err) != kafkasync.Retry || !strings.Contains(err.Error(), "read as text") {
+	if kafkasync.ClassOf(err) != kafkasync.Retry || !strings.Contains(err.Error(), "switches to the pgoutput text format") {
 		t.Fatalf("got %v, want an error of class retry that says so", err)
 	}
 	if err := p.stream.Close(); err != nil {
@@ -462,7 +462,7 @@ func TestATransactionThatTheServerCannotSendIsPassedOverAtThePositionThatIsNamed
 			}
 			err := untilItEnds()
 			if c.streamed { // it could still be rolled back
-				if kafkasync.ClassOf(err) != kafkasync.Retry || !strings.Contains(err.Error(), "in progress") {
+				if kafkasync.ClassOf(err) != kafkasync.Retry || !strings.Contains(err.Error(), "an in-progress transaction") {
 					t.Errorf("got %v, want another attempt that waits for the end of the transaction", err)
 				}
 				_ = p.stream.Close()

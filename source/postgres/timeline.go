@@ -32,7 +32,7 @@ func parseHistory(content []byte) ([]ancestor, error) {
 		}
 		fields := strings.Fields(line)
 		if len(fields) < 2 {
-			return nil, fmt.Errorf("the line %q has no position", line)
+			return nil, fmt.Errorf("the line %q has no LSN after the timeline ID", line)
 		}
 		timeline, err := strconv.ParseInt(fields[0], 10, 32)
 		if err != nil || timeline < 1 {
@@ -40,7 +40,7 @@ func parseHistory(content []byte) ([]ancestor, error) {
 		}
 		end, err := pglogrepl.ParseLSN(fields[1])
 		if err != nil {
-			return nil, fmt.Errorf("the line %q: %w", line, err)
+			return nil, fmt.Errorf("the line %q has an invalid LSN: %w", line, err)
 		}
 		if n := len(history); n > 0 && int32(timeline) <= history[n-1].timeline {
 			return nil, fmt.Errorf("the timelines are out of order: %d is listed after %d", timeline, history[n-1].timeline)
@@ -100,17 +100,17 @@ func requireReached(server place, slot *slotState, at place) error {
 	case server.system != at.system:
 		return otherServer(server.system, slot, at)
 	case server.timeline < at.timeline:
-		return stopFault(fmt.Sprintf("the changes written on timeline %d", at.timeline),
-			"stop this server and point source.postgres.url at the current primary; or, if this server is the intended one: "+fixNewSlot,
-			"the server is on timeline %d, but the checkpoint at %s is on timeline %d: "+
-				"the server is an old primary that has come back, or was restored to an earlier point",
+		return stopFault(fmt.Sprintf("the changes written on timeline %d are missing from this server", at.timeline),
+			"stop this server and point source.postgres.url at the current primary; or, to stay on this server, run: "+fixNewSlot,
+			"the server is on timeline %d, but the pipeline's checkpoint at %s is on timeline %d: "+
+				"the server is the old primary from before a failover, or was restored to an earlier point",
 			server.timeline, at.lsn, at.timeline)
 	case server.lsn < at.lsn:
-		return source.Lost(stopFault("changes that were published after the restore point and are no longer in the database", fixNewSlot,
-			"the server's WAL ends before the checkpoint at %s: the server was restored to an earlier point", at.lsn))
+		return source.Lost(stopFault("changes made after the restore point were published, but are no longer in the database", fixNewSlot,
+			"the server's WAL ends before the pipeline's checkpoint at %s: the server was restored to an earlier point", at.lsn))
 	case slot.ConfirmedFlush > at.lsn:
 		return source.Lost(stopFault("changes between the checkpoint and the slot's position are not published", fixAdoptSlot,
-			"the replication slot %s has moved to %s, beyond the checkpoint at %s: "+
+			"the replication slot %s has moved to %s, beyond the pipeline's checkpoint at %s: "+
 				"another client has read the slot, or the slot was recreated", slot.Name, slot.ConfirmedFlush, at.lsn))
 	}
 	return nil
@@ -119,7 +119,8 @@ func requireReached(server place, slot *slotState, at place) error {
 // otherServer returns the Fault for a server with another system identifier than the checkpoint.
 func otherServer(system string, slot *slotState, at place) error {
 	return stopFault("changes since the checkpoint are not published", fixOtherServer(slot),
-		"this is a different server: its system identifier is %s, but the checkpoint belongs to %s", system, at.system)
+		"the pipeline's checkpoint is from a different server: "+
+			"this server has system identifier %s, but the checkpoint has %s", system, at.system)
 }
 
 // fixOtherServer returns the fix for a server with another system identifier than the checkpoint. slot is the pipeline's slot
@@ -141,21 +142,21 @@ func fixOtherServer(slot *slotState) string {
 func leftAt(history []ancestor, server place, slot *slotState, at place) (pglogrepl.LSN, error) {
 	i := slices.IndexFunc(history, func(a ancestor) bool { return a.timeline == at.timeline })
 	if i < 0 {
-		return 0, stopFault("the changes written on either timeline since the two diverged",
+		return 0, stopFault("changes made since the two timelines diverged may be lost",
 			fmt.Sprintf("point source.postgres.url at a server that has followed timeline %d; or, to stay on this server, run: %s", at.timeline, fixNewSlot),
-			"the server is on timeline %d, which does not descend from timeline %d of the checkpoint: "+
-				"the server's timeline branched off earlier", server.timeline, at.timeline)
+			"the server is on timeline %d, which does not descend from timeline %d, "+
+				"the timeline of the pipeline's checkpoint", server.timeline, at.timeline)
 	}
 	end := history[i].end
 	switch {
 	case slot.ConfirmedFlush > at.lsn:
 		return 0, source.Lost(stopFault("changes between the checkpoint and the slot's position are not published", fixAdoptSlot,
-			"the server was promoted to timeline %d, and its replication slot %s is at %s, beyond the checkpoint at %s on timeline %d: "+
+			"the server was promoted to timeline %d, and its replication slot %s is at %s, beyond the pipeline's checkpoint at %s on timeline %d: "+
 				"another client has read the slot, or the slot was recreated",
 			server.timeline, slot.Name, slot.ConfirmedFlush, at.lsn, at.timeline))
 	case slot.ConfirmedFlush > end:
 		return 0, source.Lost(stopFault("changes between the checkpoint and the slot's position are not published", fixAdoptSlot,
-			"the server left timeline %d at %s, and the replication slot %s is at the later position %s: "+
+			"the server's history branched off from timeline %d at %s, but the replication slot %s has moved past that point, to %s: "+
 				"another client has read the slot, or the slot was recreated",
 			at.timeline, end, slot.Name, slot.ConfirmedFlush))
 	}
@@ -170,7 +171,7 @@ func askHistory(ctx context.Context, replication *pgconn.PgConn, timeline int32)
 	}
 	history, err := parseHistory(answer.Content)
 	if err != nil {
-		return nil, fmt.Errorf("reading %s: %w", answer.FileName, err)
+		return nil, fmt.Errorf("parsing the timeline history file %s: %w", answer.FileName, err)
 	}
 	return history, nil
 }
@@ -202,16 +203,16 @@ func (p place) logStart() source.Position {
 func parsePosition(p source.Position) (place, error) {
 	parts := strings.Split(string(p), ":")
 	if len(parts) != 3 || parts[0] == "" {
-		return place{}, fmt.Errorf("position %q: want SYSTEM_ID:TIMELINE:LSN", p)
+		return place{}, fmt.Errorf("position %q is invalid: expected SYSTEM_ID:TIMELINE:LSN", p)
 	}
 	timeline, err := strconv.ParseInt(parts[1], 10, 32)
 	if err != nil || timeline < 1 {
-		return place{}, fmt.Errorf("position %q: %q is not a timeline", p, parts[1])
+		return place{}, fmt.Errorf("position %q is invalid: %q is not a timeline ID", p, parts[1])
 	}
 	lsn, err := pglogrepl.ParseLSN(parts[2])
 	at := place{system: parts[0], timeline: int32(timeline), lsn: lsn}
 	if err != nil || lsn == 0 || at.position() != p { // equal positions must be equal strings
-		return place{}, fmt.Errorf("position %q: %q is not an LSN", p, parts[2])
+		return place{}, fmt.Errorf("position %q is invalid: %q is not an LSN", p, parts[2])
 	}
 	return at, nil
 }
@@ -317,7 +318,7 @@ func requireDescendant(ctx context.Context, replication *pgconn.PgConn, server p
 		}
 	}
 	if reached && end < at.lsn || end == 0 {
-		return stopFault("changes since the checkpoint are not published", "point source.postgres.url at the previous server; or, if this server replaces it: "+fixNewSlot,
+		return stopFault("changes since the checkpoint are not published", "point source.postgres.url at the previous server; or, to stay on this server, run: "+fixNewSlot,
 			"the server on timeline %d never received the WAL at %s, which the pipeline has already read: "+
 				"the server is an older copy of the database", server.timeline, p)
 	}

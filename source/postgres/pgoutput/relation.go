@@ -259,9 +259,9 @@ func (m *relationMessage) requireIdentity(name string, columns []string) error {
 		if !c.identity && slices.Contains(columns, c.name) {
 			return &kafkasync.Fault{
 				Class: kafkasync.Stop, What: fmt.Sprintf("the replica identity of %s lacks column %q", name, c.name),
-				Risk: "the old keys of rows that were deleted or whose key changed",
-				Fix: fmt.Sprintf("remove the column from key: and payload: in the rule for %s, or set skip: true in that rule, "+
-					"until the pipeline has read the changes already in the WAL", name),
+				Risk: "when a row is deleted or its key changes, the old key cannot be published",
+				Fix: fmt.Sprintf("in the rule for %s, remove the column from key and payload, or set skip: true; "+
+					"keep that edit until the pipeline has read the changes already in the WAL", name),
 			}
 		}
 	}
@@ -295,7 +295,7 @@ func (d *Decoder) primaryKey(ctx context.Context, m *relationMessage) ([]string,
 			What: fmt.Sprintf("the WAL contains changes of %s that were written under an earlier primary key (columns %s), "+
 				"whose column order is no longer known",
 				m.tableName(), strings.Join(identity, ", ")),
-			Fix: fmt.Sprintf("set key: and payload: explicitly in the rule for %s until these changes are published", m.tableName()),
+			Fix: fmt.Sprintf("list the key and payload columns explicitly in the rule for %s until these changes are published", m.tableName()),
 		}
 	}
 	return key, nil
