@@ -23,8 +23,8 @@ func (op *Operator) acknowledge(ctx context.Context, _ api.Acknowledge) (api.Res
 		result.Text = "The loss of " + human.Count(int(lost), "delay message") + " is acknowledged."
 	}
 	if slices.Sort(untold); len(untold) > 0 {
-		result.Text += " Node " + human.List(untold) + " did not respond, or runs an older release. " +
-			"Losses on that node will still be reported."
+		result.Text += " Losses on " + nodesText(untold) + " will still be reported: " +
+			"a node that is unreachable or runs an older release cannot acknowledge its losses."
 	}
 	return result, nil
 }

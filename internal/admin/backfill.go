@@ -70,7 +70,7 @@ func (op *Operator) steerBackfill(ctx context.Context, o api.SteerBackfill) (api
 		}
 		failed := one.State == backfill.Failed && one.Table != "" // without a table, it is one that only a later release can read
 		if one.State != backfill.Running && one.State != backfill.Paused && (!failed || o.Do != "cancel") {
-			return api.Result{}, api.Refuse(api.Conflict, fmt.Sprintf("backfill %d is %s", o.ID, one.State), "", "start a new backfill: 'kafkasync backfill start'")
+			return api.Result{}, api.Refuse(api.Conflict, fmt.Sprintf("backfill %d has already ended (state: %s)", o.ID, one.State), "", "start a new backfill: 'kafkasync backfill start'")
 		}
 		result := api.Result{Done: true, Text: fmt.Sprintf("Backfill %d of %s was resumed.", o.ID, one.Table)}
 		switch o.Do {
@@ -135,8 +135,8 @@ func (op *Operator) closeGap(ctx context.Context, o api.CloseGap) (api.Result, e
 		}
 	}
 	if len(closed) == 0 {
-		return api.Result{}, api.Refuse(api.NotFound, fmt.Sprintf("table %s of pipeline %s has no gap (missed changes) that can be closed; "+
-			"if the table has a gap, the pipeline must first resume capturing the table", o.Table, m.Name), "", "'kafkasync status' shows the gaps")
+		return api.Result{}, api.Refuse(api.NotFound, fmt.Sprintf("table %s of pipeline %s has no gap (missed changes) that can be closed",
+			o.Table, m.Name), "", "'kafkasync status' shows the gaps; a gap can be closed only after the pipeline has resumed capturing its table")
 	}
 	if o.DryRun {
 		return api.Result{Gaps: shown, Text: fmt.Sprintf("The gaps (missed changes) of %s will be marked as closed. "+

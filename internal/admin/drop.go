@@ -9,7 +9,6 @@ import (
 	"github.com/kafkasync/kafkasync/internal/api"
 	"github.com/kafkasync/kafkasync/internal/cluster"
 	"github.com/kafkasync/kafkasync/internal/database"
-	"github.com/kafkasync/kafkasync/internal/human"
 	"github.com/kafkasync/kafkasync/internal/supervisor"
 	"github.com/kafkasync/kafkasync/raftstate"
 	"github.com/kafkasync/kafkasync/source"
@@ -25,10 +24,10 @@ func (op *Operator) dropRemoved(ctx context.Context, o api.Drop, p raftstate.Pip
 	}
 	heir := op.heirOf(p)
 	if o.DryRun {
-		removed := "The pipeline's slot and publication will be removed if another configured pipeline reads the same " +
-			"server. The publication is kept if another program may be using it."
+		removed := "The pipeline's slot and publication will be removed if their database server is still in the " +
+			"config file. The publication is kept if another program may be using it."
 		if heir != "" {
-			removed = fmt.Sprintf("The slot and the publication are kept, because pipeline %s reads the slot.", heir)
+			removed = fmt.Sprintf("The slot and the publication are kept, because pipeline %s now uses the slot.", heir)
 		}
 		return api.Result{Text: fmt.Sprintf("Pipeline %s is no longer in the config file. "+
 			"The pipeline's state and its position (%s) will be deleted from the cluster. "+
@@ -42,7 +41,7 @@ func (op *Operator) dropRemoved(ctx context.Context, o api.Drop, p raftstate.Pip
 	result := api.Result{Done: true}
 	err := op.Hold(ctx, p.Name, func(ctx context.Context, l *raftstate.Lease) error {
 		if heir != "" {
-			result.Text = fmt.Sprintf("Pipeline %s was dropped. The slot and the publication are kept, because pipeline %s reads the slot.",
+			result.Text = fmt.Sprintf("Pipeline %s was dropped. The slot and the publication are kept, because pipeline %s now uses the slot.",
 				p.Name, heir)
 			return op.dropState(ctx, p.Name, l, &result)
 		}
@@ -108,8 +107,8 @@ func (op *Operator) dropState(ctx context.Context, pipeline string, l *raftstate
 	}
 	if len(silent) > 0 {
 		slices.Sort(silent)
-		result.Text += fmt.Sprintf(" These nodes were not notified: %s. Remove the pipeline from their config files; "+
-			"otherwise the pipeline starts from scratch when one of these nodes becomes the leader.", human.List(silent))
+		result.Text += fmt.Sprintf(" There was no response from %s. Remove the pipeline from every config file; "+
+			"otherwise a node that missed the drop starts the pipeline from scratch when it becomes the leader.", nodesText(silent))
 	}
 	return l.Drop(ctx)
 }

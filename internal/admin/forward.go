@@ -100,7 +100,7 @@ func (op *Operator) forward(ctx context.Context, o api.Order) (api.Result, error
 			"has no leader", op.Peers.Status().ID), "",
 			"retry after the election; 'kafkasync status' shows the leader")
 	case err != nil:
-		return api.Result{}, fmt.Errorf("the command was sent to the leader, and may have been executed; check 'kafkasync status': %w", err)
+		return api.Result{}, fmt.Errorf("the leader did not confirm the command, but may have executed it (check 'kafkasync status'): %w", err)
 	}
 	return v.Result, v.failure()
 }

@@ -28,7 +28,8 @@ func (op *Operator) changeMembers(ctx context.Context, o api.Members) (api.Resul
 	defer cancel()
 	switch {
 	case (o.Add == "") == (o.Remove == ""):
-		return api.Result{}, api.Refuse(api.Invalid, "the request needs exactly one of the fields add and remove", "", "set either add or remove")
+		return api.Result{}, api.Refuse(api.Invalid, `the request must set exactly one of the JSON fields "add" and "remove"`, "",
+			`set "add" to the ID of a new node, or "remove" to the ID of a member`)
 	case o.Add != "":
 		return op.addMember(ctx, o)
 	default:
@@ -48,16 +49,16 @@ func (op *Operator) addMember(ctx context.Context, o api.Members) (api.Result, e
 					"first remove it with 'kafkasync member remove'")
 		}
 	}
-	start := fmt.Sprintf("List the node under cluster.nodes in every config file; a node that has lost its data directory uses that "+
-		"list to find its peers. Then start the node with an empty data directory: kafkasync run --node %s. "+
+	start := fmt.Sprintf("List the node under cluster.nodes in every config file. "+
+		"Then start the node with an empty data directory: kafkasync run --node %s. "+
 		"The node votes once it has caught up.", o.Add)
 	if o.DryRun {
-		return api.Result{Text: fmt.Sprintf("Node %s will be a member of the cluster, at %s. %s", o.Add, o.Raft, start)}, nil
+		return api.Result{Text: fmt.Sprintf("Node %s will be added to the cluster with the Raft address %s. %s", o.Add, o.Raft, start)}, nil
 	}
 	if err := op.Membership.AddMember(ctx, raftstate.Peer{ID: o.Add, Address: o.Raft}); err != nil {
 		return api.Result{}, cluster.LeaderError(err)
 	}
-	return api.Result{Done: true, Text: fmt.Sprintf("Node %s is a member of the cluster, at %s. %s", o.Add, o.Raft, start)}, nil
+	return api.Result{Done: true, Text: fmt.Sprintf("Node %s was added to the cluster with the Raft address %s. %s", o.Add, o.Raft, start)}, nil
 }
 
 func (op *Operator) removeMember(ctx context.Context, o api.Members) (api.Result, error) {
@@ -67,7 +68,7 @@ func (op *Operator) removeMember(ctx context.Context, o api.Members) (api.Result
 	}
 	before := ""
 	if state.Leader == o.Remove {
-		before = " The node transfers leadership first."
+		before = " The node is the leader, and will transfer leadership first."
 	}
 	after := fmt.Sprintf("Remove the node from cluster.nodes, and move its data directory aside. To add the node again later, "+
 		"run kafkasync member add %s RAFT-ADDRESS.", o.Remove)
@@ -137,7 +138,7 @@ func (op *Operator) transfer(ctx context.Context, o api.Transfer) (api.Result, e
 		case m.ID == state.Leader:
 			return api.Result{}, api.Refuse(api.Conflict, fmt.Sprintf("node %s is already the leader", m.ID), "", "")
 		case m.Role != "follower":
-			return api.Result{}, api.Refuse(api.Conflict, fmt.Sprintf("node %s does not vote yet, and cannot become the leader",
+			return api.Result{}, api.Refuse(api.Conflict, fmt.Sprintf("node %s is not a voter yet, so it cannot become the leader",
 				m.ID), "", "wait until the node has caught up; 'kafkasync status' shows its progress")
 		}
 		to = "node " + m.ID

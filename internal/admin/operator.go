@@ -9,6 +9,7 @@ import (
 
 	"github.com/kafkasync/kafkasync/internal/api"
 	"github.com/kafkasync/kafkasync/internal/cluster"
+	"github.com/kafkasync/kafkasync/internal/human"
 	"github.com/kafkasync/kafkasync/internal/status"
 	"github.com/kafkasync/kafkasync/internal/supervisor"
 	"github.com/kafkasync/kafkasync/raftstate"
@@ -143,4 +144,12 @@ func afterText(p source.Position) string {
 		return ""
 	}
 	return " after " + string(p) + " and"
+}
+
+// nodesText returns the IDs of nodes for a sentence: "node a", or "nodes a and b".
+func nodesText(ids []string) string {
+	if len(ids) == 1 {
+		return "node " + ids[0]
+	}
+	return "nodes " + human.List(ids)
 }

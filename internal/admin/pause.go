@@ -8,7 +8,6 @@ import (
 
 	"github.com/kafkasync/kafkasync/internal/api"
 	"github.com/kafkasync/kafkasync/internal/cluster"
-	"github.com/kafkasync/kafkasync/internal/human"
 	"github.com/kafkasync/kafkasync/internal/pipeline"
 	"github.com/kafkasync/kafkasync/internal/supervisor"
 	"github.com/kafkasync/kafkasync/raftstate"
@@ -48,8 +47,8 @@ func (op *Operator) setPaused(ctx context.Context, name string, pause bool) (api
 			"To resume, run '" + supervisor.ResumeCommand(name) + "'. Nothing is lost as long as the server retains the WAL or binlog. " +
 			"'kafkasync status' shows whether the WAL or binlog is at risk."
 		if len(silent) > 0 {
-			text += " Node " + human.List(silent) + " did not respond. If that node runs an older release, " +
-				"do not let it become the leader: older releases ignore the pause."
+			text += " There was no response from " + nodesText(silent) + ". Older releases ignore the pause, " +
+				"so do not let a node that runs an older release become the leader."
 		}
 		since = time.Now()
 	default:
@@ -77,8 +76,8 @@ func (op *Operator) pausesObeyed(ctx context.Context) (silent []string, err erro
 	slices.Sort(silent)
 	slices.Sort(older)
 	if len(older) > 0 {
-		return nil, api.Refuse(api.Unavailable, "node "+human.List(older)+" runs a release that does not support pausing", "",
-			"upgrade those nodes to the release that the leader runs")
+		return nil, api.Refuse(api.Unavailable, "the release on "+nodesText(older)+" does not support pausing", "",
+			"upgrade "+nodesText(older)+", so that all nodes run the same release")
 	}
 	return silent, nil
 }

@@ -68,7 +68,7 @@ func checkRecover(o api.Recover) error {
 	case ways != 1:
 		return api.Refuse(api.Invalid, "recover needs exactly one of new_slot, adopt_slot and skip_to", "", "set exactly one of these fields")
 	case o.SkipTo != "" && !o.AcceptGap:
-		return api.Refuse(api.Invalid, "skip_to skips changes, and requires accept_gap",
+		return api.Refuse(api.Invalid, "skip_to requires accept_gap, because it skips changes",
 			"unpublished changes before "+o.SkipTo+" would be skipped", "set accept_gap to true")
 	}
 	return nil
@@ -124,7 +124,7 @@ func newSlot(ctx context.Context, m *supervisor.Pipeline, l *raftstate.Lease, ca
 		return "", nil, err
 	}
 	if err := m.Source.Release(ctx); err != nil {
-		return "", nil, fmt.Errorf("releasing the old slot: %w", err)
+		return "", nil, fmt.Errorf("dropping the old replication slot: %w", err)
 	}
 	if left, err = leftBehind(ctx, m, from); err != nil {
 		return "", nil, err
@@ -133,7 +133,8 @@ func newSlot(ctx context.Context, m *supervisor.Pipeline, l *raftstate.Lease, ca
 		return "", nil, err
 	}
 	if m.Slotless {
-		return fmt.Sprintf("Pipeline %s starts from scratch at the end of the binlog when it streams again. Unpublished changes%s before that position are skipped. %s",
+		return fmt.Sprintf("Pipeline %s will start from scratch at the end of the binlog. "+
+			"Unpublished changes%s before that position are skipped. %s",
 			m.Name, afterText(from), refreshLater), left, nil
 	}
 	return fmt.Sprintf("Pipeline %s starts from scratch with a new slot, once all currently open transactions have ended. "+
@@ -156,10 +157,10 @@ func skipTo(ctx context.Context, m *supervisor.Pipeline, l *raftstate.Lease, to 
 	from := l.Position()
 	skips, err := m.Source.Seek(ctx, from, to)
 	if err != nil {
-		return "", fmt.Errorf("moving pipeline %s: %w", m.Name, err)
+		return "", fmt.Errorf("changing the position of pipeline %s: %w", m.Name, err)
 	}
 	if !skips {
-		return "", api.Refuse(api.Conflict, fmt.Sprintf("position %s skips nothing, because it is not after the pipeline's position %s",
+		return "", api.Refuse(api.Conflict, fmt.Sprintf("cannot skip to %s, because it is not after the pipeline's current position (%s)",
 			to, positionText(from)), "",
 			"to move the pipeline back to that position: kafkasync position set "+m.Name+" "+string(to))
 	}
@@ -193,7 +194,7 @@ func (op *Operator) setPosition(ctx context.Context, o api.SetPosition) (api.Res
 		from, before := l.Position(), cluster.StateOf(op.Peers, m.Name).Gaps
 		skips, err := m.Source.Seek(ctx, from, to)
 		if err != nil {
-			return fmt.Errorf("moving pipeline %s: %w", m.Name, err)
+			return fmt.Errorf("changing the position of pipeline %s: %w", m.Name, err)
 		}
 		if !skips {
 			result.Text = fmt.Sprintf("Pipeline %s resumes at %s. Changes between that position and %s are published again.", m.Name, to, positionText(from))

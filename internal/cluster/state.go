@@ -57,7 +57,7 @@ func RequireLeading(peers Peers) error {
 	if Leading(s) {
 		return nil
 	}
-	fix := "retry once a leader is known"
+	fix := "retry once a leader has been elected"
 	if s.Leader != "" {
 		fix = "send the command to node " + s.Leader
 	}

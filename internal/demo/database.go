@@ -54,7 +54,7 @@ func kindOf(source string) (kind, error) {
 			name: "MariaDB", component: devstack.ComponentMariaDB, prompt: "MariaDB [shop]>", place: parseGTID, start: mysqlStarter(devstack.StartMariaDB), seconds: true,
 		}, nil
 	}
-	return kind{}, fmt.Errorf("starting the demo: unknown source %q, want postgres, mysql or mariadb", source)
+	return kind{}, fmt.Errorf("starting the demo: unknown source %q: expected postgres, mysql or mariadb", source)
 }
 
 // change is one transaction of the application.

@@ -57,7 +57,7 @@ type demo struct {
 // Keep, it then waits until ctx ends. If ctx ends earlier, it returns an error.
 func Run(ctx context.Context, cfg Config) (err error) {
 	if cfg.Rows < MinRows {
-		return fmt.Errorf("starting the demo: got %d rows, want at least %d", cfg.Rows, MinRows)
+		return fmt.Errorf("starting the demo: the row count %d is too low: the minimum is %d", cfg.Rows, MinRows)
 	}
 	k, err := kindOf(cfg.Source)
 	if err != nil {
@@ -157,9 +157,9 @@ func (d *demo) start(ctx context.Context, k kind, t targetKind) (*stack, error) 
 	d.say.line("  Kafka            %-26s embedded in this program, empty", s.brokers())
 	d.say.line("  %-16s %-26s empty", t.name, s.target.about().addr)
 	for _, n := range s.nodes.All {
-		role := "follows"
+		role := "follower"
 		if n == leader {
-			role = "leader: reads the changes of " + k.name
+			role = "leader: streams changes from " + k.name
 		}
 		d.say.line("  kafkasync %s      %-26s process %d, %s", n.Name(), page(n), n.PID(), role)
 	}
@@ -174,7 +174,7 @@ func (d *demo) start(ctx context.Context, k kind, t targetKind) (*stack, error) 
 // interrupted returns err, or, if ctx has ended, an error that says that the user has interrupted the demo.
 func interrupted(ctx context.Context, err error) error {
 	if ctx.Err() != nil {
-		return errors.New("interrupted; everything is stopped")
+		return errors.New("the demo was interrupted, and has stopped its servers and nodes")
 	}
 	return err
 }

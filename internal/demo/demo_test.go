@@ -200,7 +200,7 @@ func countsAndStays(t *testing.T, program, source, store, client string) {
 	if got := figure(t, printed, "store"); got != rows+2 {
 		t.Errorf("store: got %d documents as in the tables, want all %d", got, rows+2)
 	}
-	for _, want := range []string{"started empty, and now has all 20,000 documents", `"category":"category 1"`, `"category":"teapots"`, "equals the join of products, categories and variants"} {
+	for _, want := range []string{"started empty, and now has all 20,000 documents", `"category":"category 1"`, `"category":"teapots"`, "matches the join of products, categories and variants"} {
 		if !strings.Contains(printed, want) {
 			t.Errorf("got %s, want %q", printed, want)
 		}
@@ -211,7 +211,7 @@ func countsAndStays(t *testing.T, program, source, store, client string) {
 	runsAsPrinted(t, s, commands, client)
 
 	exit, goodbye := s.end(t, syscall.SIGINT)
-	if exit != 0 || !strings.Contains(goodbye, "nothing is left behind") {
+	if exit != 0 || !strings.Contains(goodbye, "stopping the servers and nodes") {
 		t.Errorf("Ctrl-C: got exit %d, %q and on stderr %q, want 0 and a goodbye", exit, goodbye, s.stderr)
 	}
 	if left := s.left(t); len(left) != 0 {
@@ -264,9 +264,9 @@ func runsAsPrinted(t *testing.T, s *showing, commands, client string) {
 
 func interrupted(t *testing.T, program string) {
 	s := begin(t, program, "--store", "redis", "--rows", strconv.Itoa(rows))
-	s.until(t, "reads the changes of Postgres")
+	s.until(t, "streams changes from Postgres")
 	exit, _ := s.end(t, syscall.SIGTERM)
-	if exit != 1 || !strings.Contains(s.stderr.String(), "interrupted; everything is stopped") {
+	if exit != 1 || !strings.Contains(s.stderr.String(), "the demo was interrupted, and has stopped its servers and nodes") {
 		t.Errorf("got exit %d and %q, want 1 and that it was interrupted", exit, s.stderr)
 	}
 	if left := s.left(t); len(left) != 0 {
@@ -276,7 +276,7 @@ func interrupted(t *testing.T, program string) {
 
 func killed(t *testing.T, program string) {
 	s := begin(t, program, "--store", "redis", "--rows", strconv.Itoa(rows))
-	s.until(t, "reads the changes of Postgres")
+	s.until(t, "streams changes from Postgres")
 	if left := s.left(t); len(left) < 4 { // at least two folders and their processes; with fewer, left would not find everything
 		t.Fatalf("got %q while it runs, want its folders and processes", left)
 	}
@@ -294,7 +294,7 @@ func killed(t *testing.T, program string) {
 func TestAnUnknownSourceIsRefused(t *testing.T) {
 	var out bytes.Buffer
 	err := demo.Run(t.Context(), demo.Config{Rows: demo.MinRows, Source: "oracle", Out: &out})
-	if err == nil || !strings.Contains(err.Error(), "want postgres, mysql or mariadb") || out.Len() != 0 {
+	if err == nil || !strings.Contains(err.Error(), "expected postgres, mysql or mariadb") || out.Len() != 0 {
 		t.Errorf("got %v and %q, want a refusal before anything is started", err, out.String())
 	}
 }
@@ -302,7 +302,7 @@ func TestAnUnknownSourceIsRefused(t *testing.T) {
 func TestAnUnknownStoreIsRefused(t *testing.T) {
 	var out bytes.Buffer
 	err := demo.Run(t.Context(), demo.Config{Rows: demo.MinRows, Store: "solr", Out: &out})
-	if err == nil || !strings.Contains(err.Error(), "want redis or opensearch") || out.Len() != 0 {
+	if err == nil || !strings.Contains(err.Error(), "expected redis or opensearch") || out.Len() != 0 {
 		t.Errorf("got %v and %q, want a refusal before anything is started", err, out.String())
 	}
 }
@@ -310,7 +310,7 @@ func TestAnUnknownStoreIsRefused(t *testing.T) {
 func TestTooFewRowsAreRefused(t *testing.T) {
 	var out bytes.Buffer
 	err := demo.Run(t.Context(), demo.Config{Rows: 999, Out: &out})
-	if err == nil || !strings.Contains(err.Error(), "got 999 rows, want at least 1000") || out.Len() != 0 {
+	if err == nil || !strings.Contains(err.Error(), "the row count 999 is too low: the minimum is 1000") || out.Len() != 0 {
 		t.Errorf("got %v and %q, want a refusal before anything is started", err, out.String())
 	}
 }

@@ -35,7 +35,7 @@ func (d *demo) keep(ctx context.Context) error {
 			stop()
 		}
 	}
-	d.say.line("\nstopping; nothing is left behind")
+	d.say.line("\nstopping the servers and nodes, and deleting their temporary files")
 	return d.say.err
 }
 
@@ -94,7 +94,7 @@ func (s *stack) restart(ctx context.Context, n *devstack.Program, news chan<- st
 			return false
 		}
 		if !said {
-			news <- fmt.Sprintf("node %s fails to start; retrying every second. The end of its log:\n  %s", n.Name(), lastLines(n, 3))
+			news <- fmt.Sprintf("node %s failed to start; retrying every second. The end of its log:\n  %s", n.Name(), lastLines(n, 3))
 		}
 		select {
 		case <-ctx.Done():

@@ -54,12 +54,12 @@ func TestTheLedgerFindsWhatIsLostRepeatedAndStrange(t *testing.T) {
 		{"a row that was not changed", func(t *testing.T, l *ledger) {
 			arrives(t, l, "0/18", 1, 2, 9)
 			arrives(t, l, "0/20", 1, 2, 3)
-		}, account{rows: 5, messages: 6, unexpected: 1}, "1 messages arrived about rows that were not changed"},
+		}, account{rows: 5, messages: 6, unexpected: 1}, "1 messages arrived for rows that were not changed"},
 		{"a transaction that nobody made", func(t *testing.T, l *ledger) {
 			arrives(t, l, "0/18", 1, 2)
 			arrives(t, l, "0/30", 1, 2, 3)
 			arrives(t, l, "0/40", 1)
-		}, account{rows: 5, messages: 6, unexpected: 1}, "1 messages arrived about rows that were not changed"},
+		}, account{rows: 5, messages: 6, unexpected: 1}, "1 messages arrived for rows that were not changed"},
 	}
 	for _, tt := range tests {
 		t.Run(tt.name, func(t *testing.T) {

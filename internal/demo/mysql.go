@@ -128,7 +128,7 @@ func (m *mysql) do(ctx context.Context, sql string) (_ *change, err error) {
 		}
 	}
 	if uint64(len(c.rows)) != result.AffectedRows {
-		return nil, fmt.Errorf("found %d changed rows, but the statement reports %d", len(c.rows), result.AffectedRows)
+		return nil, fmt.Errorf("the demo found %d changed rows, but the database reported %d affected rows", len(c.rows), result.AffectedRows)
 	}
 	if err := m.app.Commit(); err != nil {
 		return nil, err

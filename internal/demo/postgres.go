@@ -120,7 +120,7 @@ func (c *change) readRows(ctx context.Context, tx pgx.Tx, affected int64) error 
 		c.rows[fmt.Sprintf(`{"id":%d}`, id)] = true
 	}
 	if int64(len(c.rows)) != affected {
-		return fmt.Errorf("found %d changed rows, but the statement reports %d", len(c.rows), affected)
+		return fmt.Errorf("the demo found %d changed rows, but the database reported %d affected rows", len(c.rows), affected)
 	}
 	return nil
 }

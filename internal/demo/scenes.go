@@ -36,7 +36,7 @@ func (d *demo) fill(ctx context.Context, consume func()) error {
 		return fmt.Errorf("waiting for the existing rows: %w", err)
 	}
 	d.list(first[:2], false)
-	d.say.line("  ... and the rest: %s messages with op=r, one for each existing row", grouped(rows))
+	d.say.line("  ... in total, %s messages with op=r, one for each existing row", grouped(rows))
 	if err := d.storeFilled(ctx); err != nil {
 		return err
 	}
@@ -81,7 +81,7 @@ func (d *demo) delayMessages(ctx context.Context) error {
 	}
 	d.list(d.ledger.delayMessagesOf(d.changes[len(d.changes)-1]), true)
 	delayMessages, _ := d.ledger.resent()
-	d.say.line("  ... and the rest: %s delay messages for %s messages", grouped(delayMessages), grouped(d.ledger.count()))
+	d.say.line("  ... in total, %s delay messages for %s original messages", grouped(delayMessages), grouped(d.ledger.count()))
 	return d.say.err
 }
 
@@ -152,7 +152,7 @@ func (d *demo) killedInTheMiddle(ctx context.Context) error {
 func (d *demo) partly(ctx context.Context, before int) error {
 	ok, err := until(ctx, func() (bool, int) {
 		n := d.stack.published() - before
-		d.say.waiting("part of the update to be in Kafka: %s messages so far", grouped(n))
+		d.say.waiting("part of the update to reach Kafka: %s messages so far", grouped(n))
 		return float64(n) >= killAt*float64(len(d.bulk.rows)), n
 	})
 	if err == nil && !ok {
@@ -207,7 +207,7 @@ func (d *demo) twinsAfterTheKill(ctx context.Context) error {
 	if err := d.healed(ctx); err != nil {
 		return err
 	}
-	d.say.line("  and every row got its delay message after %s. Some were late, because Kafka reassigns a killed node's", delay)
+	d.say.line("  every row also got its delay message. Some took longer than %s, because Kafka reassigns a killed node's", delay)
 	d.say.line("  partitions only after a session timeout of 15s")
 	return d.say.err
 }

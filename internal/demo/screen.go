@@ -97,7 +97,7 @@ func (d *demo) summary() error {
 	d.row("rows changed", grouped(total.rows), plain, "as reported by "+d.stack.kind.name)
 	d.row("instant", grouped(total.messages), plain, "messages sent right after the commit, counted by a Kafka consumer")
 	delayMessages, behind := d.ledger.resent()
-	d.row("delayed", grouped(delayMessages), plain, "delay messages, sent again after "+delay.String()+"; repeats may be merged")
+	d.row("delayed", grouped(delayMessages), plain, "delay messages, sent "+delay.String()+" later; changes to the same row may share one")
 	if behind > 0 {
 		d.row("not delayed", grouped(behind), verdict, "rows whose delay message did not arrive")
 	}
@@ -112,7 +112,7 @@ func (d *demo) summary() error {
 			style = d.say.red
 		}
 		d.row("store", grouped(d.stored.rows-d.stored.wrong), style,
-			fmt.Sprintf("documents in %s equal the join of three tables, which has %s rows", d.stack.target.about().name, grouped(d.stored.rows)))
+			fmt.Sprintf("documents in %s match the three-table join, which has %s rows", d.stack.target.about().name, grouped(d.stored.rows)))
 	}
 	if d.failover > 0 {
 		d.row("failover time", span(d.failover), plain, "from kill -9 of the leader until the new leader's first message")
@@ -123,7 +123,7 @@ func (d *demo) summary() error {
 		if last > d.failover { // otherwise the whole update was published before the kill
 			meaning += ", including the failover"
 		}
-		d.row("to the last", span(last), plain, meaning)
+		d.row("bulk update", span(last), plain, meaning)
 	}
 	if figure, meaning := usageOf(os.DirFS("/proc"), os.Getpid()).others(d.began); figure != "" {
 		d.row("other load", figure, plain, meaning)
@@ -146,7 +146,7 @@ func (a account) verdict() error {
 	case a.lost > 0:
 		return fmt.Errorf("%s of %s changed rows did not arrive", grouped(a.lost), grouped(a.rows))
 	case a.unexpected > 0:
-		return fmt.Errorf("%s messages arrived about rows that were not changed", grouped(a.unexpected))
+		return fmt.Errorf("%s messages arrived for rows that were not changed", grouped(a.unexpected))
 	default:
 		return nil
 	}

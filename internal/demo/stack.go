@@ -255,7 +255,7 @@ func (s *stack) ask(ctx context.Context) (newest status, ok bool) {
 
 // leading waits until the leader reads the log, and returns the leader and the epoch of its lease.
 func (s *stack) leading(ctx context.Context) (leader *devstack.Program, epoch uint64, err error) {
-	state, lastError := "without a leader", ""
+	state, lastError := "no leader", ""
 	ok, err := until(ctx, func() (bool, int) {
 		if answer, ok := s.ask(ctx); ok {
 			p := answer.Pipelines[0]
@@ -264,10 +264,10 @@ func (s *stack) leading(ctx context.Context) (leader *devstack.Program, epoch ui
 		return state == "streaming" && leader != nil && leader.PID() != 0 || state == "stopped", 0
 	})
 	if err == nil && (!ok || state == "stopped") {
-		err = fmt.Errorf("the pipeline is %q: %s", state, lastError)
+		err = fmt.Errorf("the pipeline is not streaming (state %q, last error %q)", state, lastError)
 	}
 	if err != nil {
-		return nil, 0, fmt.Errorf("waiting for a node to read the changes of %s: %w", s.kind.name, err)
+		return nil, 0, fmt.Errorf("waiting for a node to stream changes from %s: %w", s.kind.name, err)
 	}
 	return leader, epoch, nil
 }

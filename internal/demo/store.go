@@ -139,7 +139,7 @@ func (d *demo) storeFilled(ctx context.Context) error {
 		return last.State == "following", last.Documents
 	})
 	if err == nil && !ok {
-		err = fmt.Errorf("the store is %q: %s", last.State, last.Error)
+		err = fmt.Errorf("the initial load did not finish (state %q, last error %q)", last.State, last.Error)
 	}
 	if err != nil {
 		return fmt.Errorf("waiting for the store: %w", err)
@@ -151,7 +151,7 @@ func (d *demo) storeFilled(ctx context.Context) error {
 	if err := c.verdict(); err != nil {
 		return err
 	}
-	d.say.line("  %s started empty, and now has all %s documents. This needed no code, only these lines in the config file:",
+	d.say.line("  %s started empty, and now has all %s documents. This needed no code, only this query in the config file:",
 		d.stack.target.about().name, grouped(c.rows))
 	for line := range strings.SplitSeq(d.stack.query(), "\n") {
 		d.say.faint("    %s", line)
@@ -193,6 +193,6 @@ func (d *demo) otherTables(ctx context.Context) (err error) {
 	if err := show(); err != nil {
 		return err
 	}
-	d.say.line("  %s equals the join of products, categories and variants: all %s documents were read and compared", d.stack.target.about().name, grouped(d.stored.rows))
+	d.say.line("  %s matches the join of products, categories and variants: all %s documents were read and compared", d.stack.target.about().name, grouped(d.stored.rows))
 	return d.say.err
 }

@@ -45,7 +45,7 @@ func targetOf(name string) (targetKind, error) {
 	case name == "redis" || name == "":
 		return targetKind{"Redis", devstack.ComponentRedis, startRedis}, nil
 	}
-	return targetKind{}, fmt.Errorf("starting the demo: unknown store %q, want redis or opensearch", name)
+	return targetKind{}, fmt.Errorf("starting the demo: unknown store %q: expected redis or opensearch", name)
 }
 
 // prefix begins the keys in Redis.

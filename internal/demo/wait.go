@@ -14,7 +14,7 @@ import (
 const patience = 30 * time.Second
 
 // errMissing ends the scenes early; the summary then shows what is missing.
-var errMissing = errors.New("messages are missing")
+var errMissing = errors.New("some Kafka messages did not arrive")
 
 // get sends a GET request to a node and decodes the JSON into answer, unless that is nil.
 func get(ctx context.Context, addr, path string, answer any) error {
@@ -36,7 +36,7 @@ func send(ctx context.Context, method, url string, body io.Reader, answer any) (
 	}
 	defer func() { err = errors.Join(err, resp.Body.Close()) }()
 	if resp.StatusCode != http.StatusOK {
-		return fmt.Errorf("%s %s: got status %s", method, url, resp.Status)
+		return fmt.Errorf("%s %s: unexpected HTTP status %s", method, url, resp.Status)
 	}
 	if answer == nil {
 		return nil

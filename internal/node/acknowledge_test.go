@@ -10,7 +10,7 @@ import (
 func TestALossThatAFollowerHasCountedIsAcknowledged(t *testing.T) {
 	f := newFleet(map[string][]string{"a": {"t"}, "b": {"t"}, "c": {"t"}})
 	f.nodes["b"].operator.Delays, f.gone["c"] = &lostMessages{1}, true
-	for _, want := range []string{"The loss of 1 delay message is acknowledged. Node c did not respond", "There are no lost delay messages"} {
+	for _, want := range []string{"The loss of 1 delay message is acknowledged. Losses on node c will still be reported", "There are no lost delay messages"} {
 		if result, err := f.nodes["b"].operator.Operate(t.Context(), api.Acknowledge{}); err != nil || !strings.HasPrefix(result.Text, want) {
 			t.Errorf("got %q (%v), want %q", result.Text, err, want)
 		}

@@ -338,7 +338,7 @@ func TestAnOrderIsCarriedOutByTheLeaderAsIfItHadBeenAsked(t *testing.T) {
 	}
 	f.gone["a"] = true
 	_, err := f.nodes["b"].operator.Operate(t.Context(), api.Drop{Pipeline: "shop"})
-	if err == nil || !strings.Contains(err.Error(), "may have been executed") {
+	if err == nil || !strings.Contains(err.Error(), "may have executed it") {
 		t.Errorf("got %v, want that nobody knows", err)
 	}
 	f.leader = ""

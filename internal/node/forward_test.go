@@ -20,19 +20,19 @@ func TestWithoutALeaderANodeSaysWhatItKnows(t *testing.T) {
 		says                      string
 	}{
 		{"they vote", "", "candidate", "waiting", []string{"a"}, "no leader has been elected yet, although a majority of the nodes (b and c) is reachable: no leader is known; to fix: wait a few seconds for the election"},
-		{"the leader does not answer", "a", "follower", "waiting", []string{"a"}, `node a, the last leader that node b followed, does not respond: asking node "a": connection refused; to fix: wait a few seconds`},
+		{"the leader does not answer", "a", "follower", "waiting", []string{"a"}, `the last known leader, node a, does not respond to node b: asking node "a": connection refused; to fix: wait a few seconds`},
 		{
 			"nobody can lead", "", "candidate", "waiting",
 			[]string{"a", "c"},
-			"no leader can be elected: of the 3 voting nodes, 2 must reach each other, but node b reaches no other node: no leader is known; to fix: start or reconnect node a or node c",
+			"no leader can be elected: an election needs 2 of the 3 voting nodes, but node b reaches no other node: no leader is known; to fix: start or reconnect node a or node c",
 		},
 		{
 			"nobody can lead, and one hangs up", "", "candidate", "waiting",
 			[]string{"a", "c"},
-			"no leader can be elected: of the 3 voting nodes, 2 must reach each other, but node b reaches no other node: no leader is known, and node a cannot be queried: " +
+			"no leader can be elected: an election needs 2 of the 3 voting nodes, but node b reaches no other node: no leader is known, and node a cannot be queried: " +
 				"the remote node closed the connection, probably because cluster.tls differs between nodes or a certificate was rejected; to fix: start or reconnect node a or node c",
 		},
-		{"it starts", "", "starting", "starting", []string{"a"}, "node b gets no response from a leader: waiting to form the cluster"},
+		{"it starts", "", "starting", "starting", []string{"a"}, "node b cannot reach a leader: waiting to form the cluster"},
 	}
 	for _, tt := range tests {
 		f := newFleet(map[string][]string{"a": {"t"}, "b": {"t"}, "c": {"t"}})

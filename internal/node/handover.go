@@ -136,18 +136,18 @@ func (h *handover) offer(ctx context.Context, voters []string, why handoverReaso
 	for _, id := range voters {
 		objection := unfit(id)
 		if objection == "" {
-			h.log.WarnContext(ctx, wrong+": leadership is handed over to "+right, append(about, "to", id)...) //nolint:sloglint // one of two constant texts
+			h.log.WarnContext(ctx, wrong+": transferring leadership to "+right, append(about, "to", id)...) //nolint:sloglint // one of two constant texts
 			err := h.handOver(ctx, id, why)
 			if err == nil {
 				*logged = ""
 				return true
 			}
-			objection = fmt.Sprintf("node %s does not accept leadership: %v", id, err)
+			objection = fmt.Sprintf("the leadership transfer to node %s failed: %v", id, err)
 		}
 		objections = append(objections, objection)
 	}
 	if text := strings.Join(objections, "; "); text != *logged && ctx.Err() == nil {
-		h.log.WarnContext(ctx, wrong+", and leadership cannot be handed over", append(about, "reason", text)...) //nolint:sloglint // one of two constant texts
+		h.log.WarnContext(ctx, wrong+", and no other node can take over as leader", append(about, "reason", text)...) //nolint:sloglint // one of two constant texts
 		*logged = text
 	}
 	return false

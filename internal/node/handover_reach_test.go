@@ -54,13 +54,13 @@ func TestLeadershipGoesToANodeThatServersAnswer(t *testing.T) {
 		says      string // in the log; "" if nothing
 	}{
 		{"all answer", nil, nil, nil, ""},
-		{"the database does not", []string{"a shop"}, nil, []string{"b"}, `the database or Kafka is unreachable from this node: leadership is handed over to a node that can connect" node=a unreached="the database of pipeline shop" to=b`},
+		{"the database does not", []string{"a shop"}, nil, []string{"b"}, `the database or Kafka is unreachable from this node: transferring leadership to a node that can connect" node=a unreached="the database of pipeline shop" to=b`},
 		{"Kafka does not", []string{"a Kafka"}, nil, []string{"b"}, "unreached=Kafka to=b"},
 		{"neither does", []string{"a Kafka", "a shop", "a audit"}, nil, []string{"b"}, `unreached="Kafka and the database of pipeline shop" to=b`},
 		{"Kafka does not, and a pipeline was removed and not dropped", []string{"a Kafka"}, func(f *fleet) { f.covered["old"] = []string{"t"} }, []string{"b"}, "unreached=Kafka to=b"},
 		{"nor do they answer b", []string{"a Kafka", "a shop", "b Kafka"}, nil, []string{"c"}, "to=c"},
 		{"Kafka does not, and b lacks the database", []string{"a Kafka", "b shop"}, nil, []string{"c"}, "to=c"},
-		{"they answer nobody", []string{"a shop", "b shop", "c shop"}, nil, nil, `cannot be handed over" node=a unreached="the database of pipeline shop" reason="node b cannot reach the database of pipeline shop; node c cannot reach`},
+		{"they answer nobody", []string{"a shop", "b shop", "c shop"}, nil, nil, `no other node can take over as leader" node=a unreached="the database of pipeline shop" reason="node b cannot reach the database of pipeline shop; node c cannot reach`},
 		{"part of them answers another", []string{"a Kafka", "a shop", "b Kafka", "c shop"}, nil, nil, "node b cannot reach Kafka; node c cannot reach the database of pipeline shop"},
 		{"another would lose what this one reaches", []string{"a shop", "b audit", "c audit"}, nil, nil, "node b cannot reach the database of pipeline audit; node c cannot reach"},
 		{"another database does not, of a pipeline that streams still", []string{"a audit"}, nil, nil, ""},
@@ -70,8 +70,8 @@ func TestLeadershipGoesToANodeThatServersAnswer(t *testing.T) {
 			f.covered["shop"] = nil
 			f.nodes["b"].report.Pipelines = f.nodes["b"].pipelines[1:]
 		}, []string{"c"}, "to=c"},
-		{"who is reached does not vote", []string{"a shop", "b shop"}, func(f *fleet) { f.roles["c"] = "learner" }, nil, "cannot be handed over"},
-		{"who is reached does not accept leadership", []string{"a shop", "c shop"}, func(f *fleet) { f.refuses = errors.New("too far behind") }, []string{"b"}, "node b does not accept leadership: too far behind; node c cannot reach"},
+		{"who is reached does not vote", []string{"a shop", "b shop"}, func(f *fleet) { f.roles["c"] = "learner" }, nil, "no other node can take over as leader"},
+		{"who is reached does not accept leadership", []string{"a shop", "c shop"}, func(f *fleet) { f.refuses = errors.New("too far behind") }, []string{"b"}, "the leadership transfer to node b failed: too far behind; node c cannot reach"},
 		{"another node leads", []string{"a shop"}, func(f *fleet) { f.leader = "b" }, nil, ""},
 		{"its pipeline streams", []string{"a shop"}, func(f *fleet) { f.nodes["a"].pipelines[0].Status.SetState(pipeline.Streaming, nil) }, nil, ""},
 		{"its pipeline has stopped", []string{"a shop"}, func(f *fleet) { f.nodes["a"].pipelines[0].Status.SetState(pipeline.Stopped, errors.New("gone")) }, nil, ""},
@@ -98,7 +98,7 @@ func TestLeadershipGoesToANodeThatServersAnswer(t *testing.T) {
 					return
 				}
 				f.inspect(t, "a", time.Minute)
-				if again := f.log.String(); strings.Count(again, "cannot be handed over") != strings.Count(got, "cannot be handed over") {
+				if again := f.log.String(); strings.Count(again, "no other node can take over as leader") != strings.Count(got, "no other node can take over as leader") {
 					t.Errorf("got the log %q, want it said once", again)
 				}
 			})
@@ -123,7 +123,7 @@ func TestATransferThatTakesLongIsWaitedFor(t *testing.T) {
 			return fmt.Errorf("which may still happen: %w", transfer(ctx, to))
 		}
 		f.inspect(t, "a", reachCheckAfter+time.Second)
-		if got := f.log.String(); f.leader != "b" || !slices.Equal(f.transferred, []string{"b"}) || strings.Contains(got, "cannot be handed over") {
+		if got := f.log.String(); f.leader != "b" || !slices.Equal(f.transferred, []string{"b"}) || strings.Contains(got, "no other node can take over as leader") {
 			t.Errorf("node %s leads after transfers to %q, and the log is %q, want b, and nobody else to be asked", f.leader, f.transferred, got)
 		}
 	})

@@ -25,8 +25,8 @@ func TestLeadershipGoesToANodeWhoseFileHasWhatIsCovered(t *testing.T) {
 		{"one of the others has it", map[string][]string{"a": old, "b": old, "c": both}, nil, []string{"c"}, "lacks=\"new of pipeline shop\" to=c"},
 		{"nobody has it", map[string][]string{"a": old, "b": old, "c": {}}, nil, nil, "the config file of node c omits t of pipeline shop and new of pipeline shop"},
 		{"who has it does not respond", map[string][]string{"a": old, "b": old, "c": both}, func(f *fleet) { f.gone["c"] = true }, nil, "node c does not respond"},
-		{"who has it does not vote", map[string][]string{"a": old, "b": old, "c": both}, func(f *fleet) { f.roles["c"] = "learner" }, nil, "cannot be handed over"},
-		{"who has it does not accept leadership", map[string][]string{"a": old, "b": both, "c": old}, func(f *fleet) { f.refuses = errors.New("too far behind") }, []string{"b"}, "node b does not accept leadership: too far behind"},
+		{"who has it does not vote", map[string][]string{"a": old, "b": old, "c": both}, func(f *fleet) { f.roles["c"] = "learner" }, nil, "no other node can take over as leader"},
+		{"who has it does not accept leadership", map[string][]string{"a": old, "b": both, "c": old}, func(f *fleet) { f.refuses = errors.New("too far behind") }, []string{"b"}, "the leadership transfer to node b failed: too far behind"},
 		{"another node leads", map[string][]string{"a": old, "b": both}, func(f *fleet) { f.leader = "b" }, nil, ""},
 		{"its pipeline streams", map[string][]string{"a": old, "b": both}, func(f *fleet) {
 			f.nodes["a"].pipelines[0].Status.SetState(pipeline.Streaming, nil)
@@ -53,7 +53,7 @@ func TestLeadershipGoesToANodeWhoseFileHasWhatIsCovered(t *testing.T) {
 			if f.refuses != nil || len(tt.to) == 0 {
 				s.askAgain = time.Time{}
 				s.check(t.Context()) // as often as it likes
-				if again := f.log.String(); strings.Count(again, "cannot be handed over") != strings.Count(log, "cannot be handed over") {
+				if again := f.log.String(); strings.Count(again, "no other node can take over as leader") != strings.Count(log, "no other node can take over as leader") {
 					t.Errorf("got the log %q, want it said once", again)
 				}
 				return
@@ -61,7 +61,7 @@ func TestLeadershipGoesToANodeWhoseFileHasWhatIsCovered(t *testing.T) {
 			if !strings.Contains(log, "node="+tt.to[0]) || !strings.Contains(log, "instead_of=a") {
 				t.Errorf("got the log %q, want that node %s says it as well", log, tt.to[0])
 			}
-			if strings.Count(log, "leadership is handed over") != 1 || strings.Count(log, "takes over leadership") != 1 {
+			if strings.Count(log, ": transferring leadership to") != 1 || strings.Count(log, "takes over leadership") != 1 {
 				t.Errorf("got the log %q, want one line from each side", log)
 			}
 			// The one that leads now keeps it, and the other says why it does not.

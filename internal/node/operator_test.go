@@ -130,12 +130,12 @@ func TestWhatCannotBeReadIsSkipped(t *testing.T) {
 	at := string(w.breakDown(t, "this change cannot be read"))
 	w.write(t, 2, false)
 
-	if got := w.refused(t, api.Recover{Pipeline: "shop", SkipTo: at, AcceptGap: true}); !strings.Contains(got.Fault.What, "skips nothing") {
+	if got := w.refused(t, api.Recover{Pipeline: "shop", SkipTo: at, AcceptGap: true}); !strings.Contains(got.Fault.What, "is not after the pipeline's current position") {
 		t.Errorf("got %v, want it to say that nothing is skipped", got)
 	}
 	w.until(t, pipeline.Stopped)
 	_, err := w.Operate(t.Context(), api.Recover{Pipeline: "shop", SkipTo: "memory:9", AcceptGap: true})
-	if err == nil || !strings.Contains(err.Error(), "moving pipeline shop: position 9 is not in the log") {
+	if err == nil || !strings.Contains(err.Error(), "changing the position of pipeline shop: position 9 is not in the log") {
 		t.Errorf("got %v, want the server's refusal", err)
 	}
 	w.until(t, pipeline.Stopped)
@@ -310,7 +310,7 @@ func TestADroppedPipelineDoesNotBeginAnewWhereItIsStillInTheFile(t *testing.T) {
 	f := newFleet(map[string][]string{"b": nil, "c": nil})
 	f.gone["c"] = true
 	w.Peers = together{w.raft, view{f, "b"}}
-	if got := w.command(t, api.Drop{Pipeline: "shop"}); !strings.Contains(got.Text, "were not notified: c. Remove the pipeline from their config files") {
+	if got := w.command(t, api.Drop{Pipeline: "shop"}); !strings.Contains(got.Text, "no response from node c. Remove the pipeline from every config file") {
 		t.Errorf("got %q, want the node that does not answer", got.Text)
 	}
 	if log := f.log.String(); !strings.Contains(log, `the pipeline will not run on this node" node=b`) {
@@ -378,7 +378,7 @@ func TestADatabaseWithoutSlotsBeginsAnewAtThePresent(t *testing.T) {
 		t.Errorf("got %d %v, want to hear that there is no slot, and what to do", got.Code, got)
 	}
 	result := w.command(t, api.Recover{Pipeline: "shop", NewSlot: true})
-	if !result.Done || !strings.Contains(result.Text, "starts from scratch at the end of the binlog when it streams again") || len(result.Gaps) == 0 {
+	if !result.Done || !strings.Contains(result.Text, "will start from scratch at the end of the binlog") || len(result.Gaps) == 0 {
 		t.Errorf("got %+v, want it done, with gaps", result)
 	}
 	w.until(t, pipeline.Streaming)

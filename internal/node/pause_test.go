@@ -76,7 +76,7 @@ func TestAStoppedPipelineGoesOnWhenItIsResumed(t *testing.T) {
 	w := newStreaming(t)
 	w.write(t, 1, true)
 	w.breakDown(t, "a message is too large")
-	if got := w.report().Status(t.Context()).Pipelines[0].Error; !strings.HasSuffix(got, "to fix: skip it\nif your fix changes the config file: restart the nodes\nif the pipeline does not resume after any other fix: kafkasync pipeline resume shop") {
+	if got := w.report().Status(t.Context()).Pipelines[0].Error; !strings.HasSuffix(got, "to fix: skip it\nafterwards, restart the nodes if you changed the config file\notherwise, if the pipeline stays stopped: kafkasync pipeline resume shop") {
 		t.Errorf("got %q, want what makes it go on, also after a change of the file", got)
 	}
 	w.broken.fault.Store(nil)
@@ -96,17 +96,17 @@ func TestAPauseNeedsNodesThatObeyIt(t *testing.T) {
 	f := newFleet(map[string][]string{"a": {"t"}, "b": {"t"}, "c": {"t"}})
 	f.older["c"], f.gone["b"] = true, true
 	_, err := f.nodes["a"].operator.Operate(t.Context(), api.Pause{Pipeline: "shop"})
-	if err == nil || codeOfRefusal(err) != http.StatusServiceUnavailable || !strings.Contains(err.Error(), "node c runs a release that does not support pausing") {
+	if err == nil || codeOfRefusal(err) != http.StatusServiceUnavailable || !strings.Contains(err.Error(), "the release on node c does not support pausing") {
 		t.Errorf("got %v, want the older node, which would run the pipeline", err)
 	}
 	f.older["c"], f.gone["b"], f.older["a"] = false, false, true
-	if _, err := f.nodes["b"].operator.Operate(t.Context(), api.Pause{Pipeline: "shop"}); err == nil || !strings.Contains(err.Error(), "node a runs a release") {
+	if _, err := f.nodes["b"].operator.Operate(t.Context(), api.Pause{Pipeline: "shop"}); err == nil || !strings.Contains(err.Error(), "the release on node a does not") {
 		t.Errorf("got %v, want the leader that would not know the order", err)
 	}
 	f.gone["b"], f.older["a"] = true, false
 	w := newStreaming(t)
 	w.Peers = together{w.raft, view{f, "c"}}
-	if got := w.command(t, api.Pause{Pipeline: "shop"}); !strings.Contains(got.Text, "Node b did not respond") {
+	if got := w.command(t, api.Pause{Pipeline: "shop"}); !strings.Contains(got.Text, "no response from node b") {
 		t.Errorf("got %q, want a node that is down to be named, and no reason to refuse", got.Text)
 	}
 }

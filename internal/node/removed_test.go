@@ -87,7 +87,7 @@ func TestTheSlotOfARemovedPipelineStaysIfARenamedOneReadsIt(t *testing.T) {
 	w.until(t, pipeline.Streaming)
 	for _, dry := range []bool{true, false} {
 		got := w.command(t, api.Drop{Pipeline: "shop", DryRun: dry})
-		if got.Done == dry || got.Left != nil || !strings.Contains(got.Text, "are kept, because pipeline store reads the slot") {
+		if got.Done == dry || got.Left != nil || !strings.Contains(got.Text, "are kept, because pipeline store now uses the slot") {
 			t.Errorf("got %+v, want the slot left alone", got)
 		}
 	}

@@ -41,7 +41,7 @@ func describeTouched(ctx context.Context, router *route.Router, db database.Sour
 	}
 	described, err := db.Describe(ctx, router.Related(db.Tables()))
 	if err != nil {
-		return fmt.Errorf("inspecting the related tables (touches): %w", err)
+		return fmt.Errorf("reading the table definitions for the touches setting: %w", err)
 	}
 	router.Describe(described)
 	return nil
@@ -73,7 +73,7 @@ func withDescriptions(beside func(context.Context, *pipeline.Outlet) error, rout
 				err := describeTouched(ctx, router, db)
 				outdated = err != nil
 				if outdated && ctx.Err() == nil {
-					log.WarnContext(ctx, "the definitions of the related tables (touches) could not be reloaded; "+
+					log.WarnContext(ctx, "the table definitions for the touches setting could not be reloaded; "+
 						"the previous definitions stay in use",
 						"err", err)
 				}

@@ -77,8 +77,7 @@ func checkKafka(ctx context.Context, cfg *config.Config, topics []kafka.Topic) [
 	if len(cfg.Stores) == 0 && cfg.StoresProblem == nil {
 		f.Severity, f.What = kafkasync.SeverityWarning, "the node uses the embedded broker, but the config file defines no stores"
 		f.Why, f.Fix = "the messages go unused, because no consumer outside the node can read the topics",
-			"add a store, or replace kafka: embedded with kafka: "+
-				"{brokers: [HOST:PORT]}"
+			"add a store, or replace 'kafka: embedded' with 'kafka: {brokers: [HOST:PORT]}'"
 	}
 	return []kafkasync.Finding{f}
 }

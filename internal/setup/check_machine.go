@@ -39,7 +39,7 @@ func checkDataDir(dir string) kafkasync.Finding {
 			return bad(at, syscall.ENOTDIR)
 		case err == nil:
 			if err := syscall.Access(at, readWriteEnter); err != nil {
-				return bad("this user has no permission to write to "+at, err)
+				return bad("the current user cannot write to "+at, err)
 			}
 			what := "data_dir " + dir + " is writable"
 			if at != filepath.Clean(dir) {
@@ -153,8 +153,8 @@ func checkCluster(ctx context.Context, cfg *config.Config, runs bool) []kafkasyn
 	}
 	if n := len(cfg.Cluster.Nodes); n%2 == 0 { // as after the removal of one of three, which must not keep the others from starting
 		findings = append(findings, kafkasync.Finding{
-			ID: "C09", Severity: kafkasync.SeverityWarning, What: fmt.Sprintf("cluster.nodes lists %d nodes", n),
-			Why: fmt.Sprintf("an even number of nodes tolerates no more failures than %d nodes would", n-1),
+			ID: "C09", Severity: kafkasync.SeverityWarning, What: fmt.Sprintf("cluster.nodes lists an even number of nodes (%d)", n),
+			Why: fmt.Sprintf("a cluster of %d nodes tolerates no more failures than a cluster of %d", n, n-1),
 			Fix: "before the first start, list an odd number of nodes, such as 3; in a running cluster, " +
 				"use 'kafkasync member add' or 'kafkasync member remove', and then update cluster.nodes",
 		})
@@ -173,7 +173,7 @@ func checkRaft(ctx context.Context, cfg *config.Config, runs bool) kafkasync.Fin
 	}
 	switch {
 	case err == nil:
-		return ok(fmt.Sprintf("the address %s, where node %s listens for its peers, is free", cfg.RaftListen, cfg.NodeID))
+		return ok(fmt.Sprintf("the Raft address %s of node %s is free", cfg.RaftListen, cfg.NodeID))
 	case runs && errors.Is(err, syscall.EADDRINUSE):
 		return ok(fmt.Sprintf("node %s listens for its peers at %s", cfg.NodeID, cfg.RaftListen))
 	default:
@@ -191,7 +191,7 @@ func checkClusterTLS(files config.ClusterTLS) kafkasync.Finding {
 	if err := verify(files); err != nil {
 		f.Severity, f.What = kafkasync.SeverityError, "cluster.tls cannot be used: "+err.Error()
 		f.Why, f.Fix = "the other nodes would reject this node", "set cluster.tls to this node's certificate, its key, "+
-			"and the CA certificate; this user must be able to read the files"
+			"and the CA certificate; the current user must be able to read the files"
 	}
 	return f
 }

@@ -38,7 +38,7 @@ func slotInData(found []kafkasync.Finding, p config.Pipeline, dataDir string, ot
 			What: fmt.Sprintf("slot %s does not exist, but data_dir %s contains state from an earlier run", p.Postgres.Slot, dataDir),
 			Why: "if this pipeline has run before, it will stop, because its unread changes were lost with the slot; " +
 				"if the pipeline is new, 'kafkasync run' creates the slot",
-			Fix: fmt.Sprintf("if source.postgres.url or source.postgres.slot has changed, correct it\n"+
+			Fix: fmt.Sprintf("if source.postgres.url or source.postgres.slot was changed by mistake, restore the old value\n"+
 				"to continue with a new slot at the current WAL position, start kafkasync and run 'kafkasync recover %s --new-slot'; "+
 				"the missed changes are recorded as gaps", p.Name),
 		}
@@ -145,11 +145,12 @@ func (t *topics) shared() []kafkasync.Finding {
 			}
 			found = append(found, kafkasync.Finding{
 				ID: "K09", Severity: kafkasync.SeverityWarning,
-				What: fmt.Sprintf("pipelines %s and %s share %s by accident: %s", one.pipeline, other.pipeline, human.Count(len(both), "topic"), say(both)),
+				What: fmt.Sprintf("pipelines %s and %s share %s, probably by accident: %s",
+					one.pipeline, other.pipeline, human.Count(len(both), "topic"), say(both)),
 				Why: "consumers cannot tell the two databases apart, so a TRUNCATE in one database could remove the rows of both; " +
 					"with tombstones, a delete also removes the other database's row with the same key from the topic",
-				Fix: `write topic: "{pipeline}.{table}" in the table rules of one pipeline, and switch its consumers to the new topics; ` +
-					`or, to share the topics on purpose, name each topic in both pipelines: {match: public.products, topic: products}`,
+				Fix: `in one pipeline's table rules, set the topic to "{pipeline}.{table}", and switch that pipeline's consumers to the new topics; ` +
+					`or, to share a topic on purpose, name it explicitly in both pipelines, as in {match: public.products, topic: products}`,
 			})
 		}
 	}
@@ -162,7 +163,8 @@ func (r reached) sharedWith(other reached) []string {
 	for _, t := range r.topics {
 		at, is := slices.BinarySearchFunc(other.topics, t.Name, func(o route.Topic, name string) int { return strings.Compare(o.Name, name) })
 		if is && (!t.Named || !other.topics[at].Named) {
-			both = append(both, fmt.Sprintf("%s (%s of %s, %s of %s)", t.Name, say(t.Tables), r.pipeline, say(other.topics[at].Tables), other.pipeline))
+			both = append(both, fmt.Sprintf("%s (from %s in pipeline %s, and %s in pipeline %s)",
+				t.Name, say(t.Tables), r.pipeline, say(other.topics[at].Tables), other.pipeline))
 		}
 	}
 	return both

@@ -82,9 +82,9 @@ func checkStore(ctx context.Context, one *worker.Store) (found []kafkasync.Findi
 	case err != nil:
 		return append(found, kafkasync.FindingOf("S03", err))
 	case trial.Body == nil:
-		return append(found, passed("S03", one.Store.Target.Kind+" responds"))
+		return append(found, passed("S03", "the "+one.Store.Target.Kind+" target responds"))
 	}
-	return append(found, passed("S03", one.Store.Target.Kind+" responds, and accepts the document "+trial.ID))
+	return append(found, passed("S03", "the "+one.Store.Target.Kind+" target responds, and accepts the sample document "+trial.ID))
 }
 
 // checkQuery loads documents only if the query is right and does the database no harm. trial is one of them.

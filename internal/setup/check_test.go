@@ -33,7 +33,7 @@ func TestDataDirIsLookedAt(t *testing.T) {
 		{"a file", regular, kafkasync.SeverityError, "not a directory"},
 		{"below a file", filepath.Join(regular, "a"), kafkasync.SeverityError, "not a directory"},
 		{"not a name", "a\x00b", kafkasync.SeverityError, "cannot be accessed"},
-		{"not ours to write", "/proc/1", kafkasync.SeverityError, "no permission to write"},
+		{"not ours to write", "/proc/1", kafkasync.SeverityError, "the current user cannot write"},
 	}
 	for _, tt := range tests {
 		t.Run(tt.name, func(t *testing.T) {

@@ -158,7 +158,7 @@ func (i *Init) patterns(ctx context.Context, d *draft, found catalog) ([]string,
 	}
 	for _, pattern := range patterns {
 		if err := route.ValidMatch(pattern); err != nil {
-			return nil, usageErrorf("invalid table pattern %q: %w; write SCHEMA.TABLE, such as public.*", pattern, err)
+			return nil, usageErrorf("invalid table pattern %q: %w; use the form SCHEMA.TABLE, such as public.*", pattern, err)
 		}
 	}
 	return patterns, nil
@@ -206,11 +206,11 @@ func (d *draft) report(file string, findings []Finding) *Result {
 	case len(d.Rules) == 0:
 		publishes = "captures the tables that the store reads"
 	case d.captured == 0:
-		publishes = "will publish the tables that the database user can see; there are no such tables yet"
+		publishes = "publishes no tables yet: the matching tables do not exist, are not visible to the database user, or were skipped"
 	}
 	fmt.Fprintf(&text, "wrote %s: the pipeline %s %s\n", file, d.Pipeline, publishes)
 	if d.store != nil {
-		fmt.Fprintf(&text, "the store %s is kept in sync with %s\n", d.store.Name, say(append([]string{d.store.Table}, d.dependencies...)))
+		fmt.Fprintf(&text, "the store %s will be updated whenever rows change in %s\n", d.store.Name, say(append([]string{d.store.Table}, d.dependencies...)))
 	}
 	if d.store != nil && d.store.Settings != "" {
 		fmt.Fprintf(&text, "wrote %s: the index mapping, which you can edit\n", d.store.Settings)

@@ -77,7 +77,7 @@ func (i *Init) askForTarget(ctx context.Context) (string, error) {
 // chooseKafka completes Brokers. A store gets the embedded broker, unless a Kafka listens at local or the flags are meant for one.
 func (i *Init) chooseKafka(ctx context.Context, store *draftStore, local string) (err error) {
 	if i.Brokers == "" {
-		usual, question := local, "Kafka"
+		usual, question := local, "Kafka broker (HOST:PORT)"
 		if kind, _ := targets.Find(cmp.Or(store, &draftStore{}).Target); store != nil && !kind.IDsOnly && len(i.Properties) == 0 {
 			question = "Kafka: a broker's HOST:PORT, or 'embedded' for the built-in broker (single node only)"
 			if !listens(ctx, local) {

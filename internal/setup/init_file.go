@@ -60,7 +60,7 @@ data_dir: {{yaml .DataDir}}
 
 http:
   listen: {{yaml .Listen}}   # the status page
-  token: {{yaml .Token}}   # a secret: admin commands, such as recover, need it
+  token: {{yaml .Token}}   # keep it secret; required by admin commands such as 'kafkasync recover'
 
 {{if not .Brokers -}}
 kafka: embedded   # single node only; each start resends all rows. For a Kafka cluster: {brokers: [HOST:PORT]}
@@ -229,7 +229,7 @@ func (d *draft) takePassword(query string) (string, error) {
 			d.setPassword(value, url.QueryUnescape)
 		case name == "sslpassword" && !strings.HasPrefix(value, "${"):
 			return "", usageErrorf("--database contains an sslpassword, which would be written to the config file: " +
-				"put the password into an environment variable, and write 'sslpassword=${SSL_PASSWORD}'")
+				"put the password into an environment variable, and refer to it with 'sslpassword=${SSL_PASSWORD}'")
 		default:
 			left = append(left, one)
 		}
@@ -245,10 +245,10 @@ func properties(texts []string) ([]property, error) {
 		secret := strings.Contains(key, "password") || strings.Contains(key, "secret") || strings.HasSuffix(key, ".pem")
 		switch {
 		case !ok || key == "":
-			return nil, usageErrorf("--kafka-config needs KEY=VALUE, got %q", key)
+			return nil, usageErrorf("--kafka-config %q is invalid: expected KEY=VALUE", key)
 		case secret && !strings.HasPrefix(value, "${"):
 			return nil, usageErrorf("--kafka-config %s would put a secret into the config file: put the secret into an environment variable, "+
-				"and write '%[1]s=${KAFKA_PASSWORD}'", key)
+				"and refer to it with '%[1]s=${KAFKA_PASSWORD}'", key)
 		}
 		all = append(all, property{key, value})
 	}

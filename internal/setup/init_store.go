@@ -44,12 +44,12 @@ func (i *Init) draftStore() (*draftStore, error) {
 	kind, known := targets.Find(s.Target)
 	switch {
 	case !known || s.URL == "":
-		return nil, usageErrorf("missing target for the documents: use --store %s=URL", strings.Join(targets.Names(), "=URL, "))
+		return nil, usageErrorf("--store is missing or invalid: expected one of %s=URL", strings.Join(targets.Names(), "=URL, "))
 	case urlPassword.MatchString(s.URL):
 		return nil, usageErrorf("--store contains a password, which would be written to the config file: "+
-			"put the password into an environment variable, and write '%s=SCHEME://USER:${STORE_PASSWORD}@HOST'", s.Target)
+			"put the password into an environment variable, and refer to it with '%s=SCHEME://USER:${STORE_PASSWORD}@HOST'", s.Target)
 	case s.Table == "":
-		return nil, usageErrorf("missing root table (one document per row): use --table TABLE")
+		return nil, usageErrorf("the store's root table is missing: use --table TABLE to name the table that has one row per document")
 	case i.Index != "" && !slices.Contains(kind.KeyNames(), "index"):
 		return nil, usageErrorf("--index does not apply to the target %s", s.Target)
 	case kind.IDsOnly && i.QueryFile != "":
@@ -72,7 +72,7 @@ func (s *draftStore) setTable(schema string, tables []string) error {
 			schema, _ = source.SplitName(named[0])
 		}
 		if schema == "" {
-			return usageErrorf("the table name must include its database: write --table DATABASE.%s", s.Table)
+			return usageErrorf("the table name must include its database: use --table DATABASE.%s", s.Table)
 		}
 		s.Table = source.FullName(schema, s.Table)
 	}
@@ -176,7 +176,7 @@ func (i *Init) addition(ctx context.Context, s *draftStore) (*Result, error) {
 	var text strings.Builder
 	fmt.Fprintf(&text, "# %s already exists and was not changed. The store needs the following additions.\n", i.File)
 	if cfg.HTTP.Token == "" {
-		fmt.Fprintf(&text, "\n# Add below http:, and restart the nodes:\n  token: %s\n", rand.Text())
+		fmt.Fprintf(&text, "\n# Add to the http section, and restart the nodes:\n  token: %s\n", rand.Text())
 	}
 	text.WriteString(publish(&p, s.Table))
 	trace, rules, err := s.trace(ctx, cfg, p)
@@ -188,9 +188,9 @@ func (i *Init) addition(ctx context.Context, s *draftStore) (*Result, error) {
 		return nil, err
 	}
 	if len(cfg.Stores) > 0 || cfg.StoresProblem != nil {
-		text.WriteString("\n# Add below stores:\n" + entry)
+		text.WriteString("\n# Add to the stores section:\n" + entry)
 	} else {
-		text.WriteString("\n# Add at the end:\nstores:\n" + entry)
+		text.WriteString("\n# Add at the end of the file:\nstores:\n" + entry)
 	}
 	var problems []Finding
 	for _, f := range query.Findings(rules, source.Query{Table: s.Table, SQL: s.Query}, trace) {
@@ -199,8 +199,8 @@ func (i *Init) addition(ctx context.Context, s *draftStore) (*Result, error) {
 		}
 	}
 	return &Result{
-		Summary: text.String(), Heading: "Other requirements of the query:", Problems: withoutListedSQL(problems),
-		Next: "If the node is running, reload it after you edit the stores section, " +
+		Summary: text.String(), Heading: "Problems found with the query:", Problems: withoutListedSQL(problems),
+		Next: "If the node is running, reload it with SIGHUP after you edit the stores section, " +
 			"or restart it if you also edit other sections. Next:\n" + s.next(i.File, problems),
 	}, nil
 }
@@ -212,7 +212,7 @@ func publish(p *config.Pipeline, table string) string {
 	switch {
 	case at >= 0 && p.Rules[at].Unpublished: // its touches have to stay
 		p.Rules = slices.Clone(p.Rules)
-		p.Rules[at].Unpublished, how = false, "remove publish: false from the rule for "+p.Rules[at].Match
+		p.Rules[at].Unpublished, how = false, "remove 'publish: false' from the rule for "+p.Rules[at].Match
 	case at >= 0 && p.Rules[at].Skip:
 		p.Rules = append([]route.Rule{{Match: table}}, p.Rules...)
 	default:

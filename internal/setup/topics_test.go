@@ -12,8 +12,8 @@ import (
 func TestTopicsThatTwoPipelinesShareByAccidentAreAWarning(t *testing.T) {
 	tables := map[string][]string{"eu": {"public.orders", "public.products"}, "us": {"public.products", "public.staff"}}
 	for name, tt := range map[string]struct{ eu, us, want string }{
-		"wildcards":               {"match: public.*", "match: public.*", "share 1 topic by accident: products (public.products of eu, public.products of us)"},
-		"one of them names it":    {"match: public.*, topic: staff", "match: public.*", "share 1 topic by accident: staff (public.orders, public.products of eu, public.staff of us)"},
+		"wildcards":               {"match: public.*", "match: public.*", "share 1 topic, probably by accident: products (from public.products in pipeline eu, and public.products in pipeline us)"},
+		"one of them names it":    {"match: public.*, topic: staff", "match: public.*", "share 1 topic, probably by accident: staff (from public.orders, public.products in pipeline eu, and public.staff in pipeline us)"},
 		"both name it":            {"match: public.*, topic: all", "match: public.*, topic: all", ""},
 		"topics of their own":     {"match: public.*", `match: public.*, topic: "{pipeline}.{table}"`, ""},
 		"one does not publish it": {"match: public.*", "match: public.staff", ""},

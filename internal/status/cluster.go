@@ -64,7 +64,7 @@ func (r *Collector) leaderlessStatus(ctx context.Context, asked string, cause er
 		fault.Err = err
 	case err != nil && !errors.Is(err, raftstate.ErrNoLeader): // the node is not ready for another reason, which may have a fix
 		doing, why := kafkasync.FaultOf(err)
-		why.What = fmt.Sprintf("node %s gets no response from a leader: %s%s", state.ID, doing, why.What)
+		why.What = fmt.Sprintf("node %s cannot reach a leader: %s%s", state.ID, doing, why.What)
 		fault = &why
 	}
 	if state.Role == "starting" {
@@ -95,17 +95,17 @@ func noLeader(id, asked string, nodes []api.Node, cause error) *kafkasync.Fault 
 	case len(answer) < majority:
 		reached := "no other node"
 		if others := slices.DeleteFunc(slices.Clone(answer), func(one string) bool { return one == id }); len(others) > 0 {
-			reached = "only " + strings.Join(others, " and ")
+			reached = "only " + human.List(others)
 		}
-		fault.What = fmt.Sprintf("no leader can be elected: of the %d voting nodes, %d must reach each other, but node %s reaches %s",
-			voters, majority, id, reached)
+		fault.What = fmt.Sprintf("no leader can be elected: an election needs %d of the %d voting nodes, but node %s reaches %s",
+			majority, voters, id, reached)
 		fault.Fix = "start or reconnect node " + strings.Join(silent, " or node ")
 	case asked != "":
-		fault.What, fault.Err = fmt.Sprintf("node %s, the last leader that node %s followed, does not respond", asked, id), cause
+		fault.What, fault.Err = fmt.Sprintf("the last known leader, node %s, does not respond to node %s", asked, id), cause
 		fault.Fix = "wait a few seconds: a majority is reachable, so another node should take over; if none does, check the node logs"
 	default:
 		fault.What = fmt.Sprintf("no leader has been elected yet, "+
-			"although a majority of the nodes (%s) is reachable", strings.Join(answer, " and "))
+			"although a majority of the nodes (%s) is reachable", human.List(answer))
 		fault.Fix = "wait a few seconds for the election; if no leader is elected, check the network between the nodes, and their logs"
 	}
 	return fault

@@ -59,7 +59,7 @@ func (g *logGuard) watch(ctx context.Context, lease pipeline.Lease, since time.T
 func (g *logGuard) report(ctx context.Context, kept source.Kept, err error) {
 	if news := g.failed.Is(err); err != nil {
 		if news && kafkasync.ClassOf(err) != kafkasync.Stop { // the server may be down, which a pause may be for
-			g.log.WarnContext(ctx, "cannot check the WAL or binlog that the pipeline needs; retrying", "err", err)
+			g.log.WarnContext(ctx, "cannot check whether the server still retains the WAL or binlog that the pipeline needs; retrying", "err", err)
 		}
 		return
 	}

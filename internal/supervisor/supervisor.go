@@ -135,8 +135,8 @@ func withResume(name string, err error) error {
 	if fault.Fix == "" || strings.HasPrefix(fault.Fix, "kafkasync recover ") {
 		return err
 	}
-	fault.Fix += "\nif your fix changes the config file: restart the nodes\n" +
-		"if the pipeline does not resume after any other fix: " + ResumeCommand(name)
+	fault.Fix += "\nafterwards, restart the nodes if you changed the config file\n" +
+		"otherwise, if the pipeline stays stopped: " + ResumeCommand(name)
 	return fmt.Errorf("%s%w", doing, &fault)
 }
 

@@ -129,6 +129,6 @@ func (h *handlers) answer(w http.ResponseWriter, code int, v any) {
 	w.Header().Set("Content-Type", "application/json")
 	w.WriteHeader(code)
 	if _, err := w.Write(body); err != nil {
-		h.log.Debug("responding to a request", "err", err)
+		h.log.Debug("could not respond to an HTTP request", "err", err)
 	}
 }

@@ -56,7 +56,7 @@ func (h *handlers) guardWrites(next http.Handler) http.Handler {
 		case h.cfg.Token == "":
 			http.Error(w, "the admin API is disabled: http.token is not set in this node's config file", http.StatusForbidden)
 		case !hasToken(r, h.cfg.Token):
-			unauthorized(w, "this endpoint needs http.token as a bearer token")
+			unauthorized(w, "this endpoint requires the value of http.token as a bearer token")
 		default:
 			next.ServeHTTP(w, r)
 		}
@@ -73,7 +73,8 @@ func (h *handlers) guardReads(next http.Handler) http.Handler {
 			!isToken(password, h.cfg.ReadToken) && !isToken(password, h.cfg.Token) {
 			w.Header().Add("WWW-Authenticate", `Bearer realm="kafkasync"`)
 			w.Header().Add("WWW-Authenticate", `Basic realm="kafkasync: enter any user name, and http.read_token as the password"`)
-			http.Error(w, "this endpoint needs http.read_token as a bearer token, or as the Basic authentication password with any user name",
+			http.Error(w, "this endpoint requires the value of http.read_token as a bearer token, "+
+				"or as the Basic authentication password with any user name",
 				http.StatusUnauthorized)
 			return
 		}
@@ -169,11 +170,11 @@ func (h *handlers) html(w http.ResponseWriter, template string, data any) {
 func (h *handlers) write(w http.ResponseWriter, contentType string, body []byte) {
 	w.Header().Set("Content-Type", contentType)
 	if _, err := w.Write(body); err != nil {
-		h.log.Debug("responding to a request", "err", err)
+		h.log.Debug("could not respond to an HTTP request", "err", err)
 	}
 }
 
 func (h *handlers) fail(w http.ResponseWriter, doing string, err error) {
-	h.log.Error("responding to a request", "doing", doing, "err", err)
-	http.Error(w, doing+": see the log of this node", http.StatusInternalServerError)
+	h.log.Error("could not respond to an HTTP request", "doing", doing, "err", err)
+	http.Error(w, doing+" failed; see this node's log", http.StatusInternalServerError)
 }

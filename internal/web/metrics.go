@@ -56,7 +56,7 @@ func NewMetrics(
 		paused:    perPipeline("paused", "1 if an operator has paused the pipeline, otherwise 0. All nodes report the same value."),
 		lagBytes:  perPipeline("lag_bytes", "Bytes of WAL or binlog that the pipeline has not published yet; absent while unknown."),
 		lagSeconds: perPipeline("lag_seconds", "Age of the oldest unpublished change. "+
-			"While the pipeline cannot read the WAL or binlog, the time since it was last caught up. Only the leader reports it."),
+			"While the pipeline cannot read the WAL or binlog, this is the time since it was last caught up. Only the leader reports it."),
 		gapsOpen: perPipeline("gaps_open", "Number of open gaps. A gap is a range of a table's changes that were not published to Kafka."),
 		retained: perPipeline("slot_retained_bytes", "Bytes of WAL that the server retains for the pipeline's replication slot."),
 		backfills: perPipeline("backfills", "Unfinished backfills, by state: running, waiting for an operator, or paused. "+
@@ -150,7 +150,7 @@ func send(ch chan<- prometheus.Metric, d *prometheus.Desc, kind prometheus.Value
 
 func sendHistogram(ch chan<- prometheus.Metric, d *prometheus.Desc, h histogram.Histogram, labels ...string) {
 	if len(h.Counts) != len(h.Bounds)+1 {
-		ch <- prometheus.NewInvalidMetric(d, fmt.Errorf("a histogram with %d bounds has %d counts", len(h.Bounds), len(h.Counts)))
+		ch <- prometheus.NewInvalidMetric(d, fmt.Errorf("invalid histogram: %d bucket bounds, but %d bucket counts", len(h.Bounds), len(h.Counts)))
 		return
 	}
 	cumulative, sum := make(map[float64]uint64, len(h.Bounds)), uint64(0)

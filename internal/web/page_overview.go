@@ -122,7 +122,7 @@ func (o *overview) addConsumers(s *api.Status) {
 		shown := consumerView{Consumer: c, Note: health.ConsumerState(&c), Buttons: health.RebuildButtons(s, &c)}
 		if len(c.Topics) > 1 && c.Behind > 0 {
 			worst := slices.MaxFunc(c.Topics, func(a, b api.ConsumerTopic) int { return cmp.Compare(a.Behind, b.Behind) })
-			shown.Worst = fmt.Sprintf("%s of them in %s", human.Grouped(worst.Behind), worst.Topic)
+			shown.Worst = fmt.Sprintf("largest lag: %s in topic %s", human.Grouped(worst.Behind), worst.Topic)
 		}
 		o.Consumers = append(o.Consumers, shown)
 	}

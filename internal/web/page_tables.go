@@ -134,9 +134,9 @@ func tableRows(s *api.Status) []tableRow {
 // destination says where the changes of a covered table go.
 func destination(p *api.Pipeline, table string) string {
 	if touched, only := p.TouchesOnly[table]; only && len(touched) == 0 {
-		return "read by stores"
+		return "captured only for stores"
 	} else if only {
-		return "a change publishes the related rows of " + human.Joined(touched, 3)
+		return "each change publishes the ids of related rows in " + human.Joined(touched, 3)
 	}
 	if topic := p.Topics[table]; topic != "" {
 		return "published to " + topic

@@ -60,7 +60,7 @@ func TestPageSaysFirstWhatToDo(t *testing.T) {
 		{"problems", "Node c: the node does not answer connection refused"},
 		{"pipelines", "streaming on node a"},
 		{"pipelines", "is publishing the rows of public.products: 1,500 of about 20,000 rows"},
-		{"consumers", "indexer 1,250 is not running 1,200 of them in products"},
+		{"consumers", "indexer 1,250 is not running largest lag: 1,200 in topic products"},
 		{"repairs", "public.orders of pipeline shop, 1,200 rows: the slot was lost. All consumers have read them."},
 		{"delays", "5m 12"},
 		{"nodes", "b follower 10.0.0.2:7480 3"},
@@ -104,7 +104,7 @@ func TestPageSaysWhatIsSoAndNoMore(t *testing.T) {
 		},
 		"its tables": {
 			firstStart(), "/tables",
-			[]string{"public.categories shop a change publishes the related rows of public.products", "public.orders shop published to orders"},
+			[]string{"public.categories shop each change publishes the ids of related rows in public.products", "public.orders shop published to orders"},
 			[]string{"were not published"},
 		},
 		"a silent node": {silent, "/", []string{"6c1e", "Raft entries behind"}, nil},

@@ -163,7 +163,7 @@ func listenFault(addr string, err error) error {
 		fault.Fix = "set http.listen to a free address, or stop the process that listens there"
 	case errors.Is(err, syscall.EADDRNOTAVAIL):
 		fault.What = fmt.Sprintf("the HTTP address %s is not an address of this machine", addr)
-		fault.Fix = "set http.listen to an address of this machine, or to 127.0.0.1"
+		fault.Fix = "set http.listen to an address of this machine, such as 127.0.0.1:7480"
 	case errors.Is(err, syscall.EACCES):
 		fault.What = fmt.Sprintf("the user that runs kafkasync has no permission to listen on the HTTP address %s", addr)
 		fault.Fix = "set http.listen to a port above 1023"

@@ -114,7 +114,7 @@ func ConsumerState(c *api.Consumer) string {
 	case c.CatchUpSeconds != nil && *c.CatchUpSeconds >= catchUpLag:
 		return "is catching up, about " + human.Seconds(*c.CatchUpSeconds) + " left"
 	default:
-		return "reads"
+		return "is consuming"
 	}
 }
 

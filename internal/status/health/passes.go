@@ -30,9 +30,9 @@ func passProblems(s *api.Store) (found []Problem) {
 	if r.HeldDeletes > 0 {
 		b := storeButton("Repair", "The store is compared with its query, and all documents that the query does not return are deleted.",
 			api.SteerStore{Store: s.Name, Do: "verify", Repair: true})
-		keeps := " keeps "
+		keeps := " still contains "
 		if s.Documents < 0 { // its target cannot be read back, and messages may have deleted them already
-			keeps = " may keep up to "
+			keeps = " may still contain up to "
 			b = storeButton("Rebuild", "All documents are resent, and stale documents are deleted.", api.SteerStore{Store: s.Name, Do: "rebuild"})
 		}
 		found = append(found, Problem{
@@ -47,7 +47,7 @@ func passProblems(s *api.Store) (found []Problem) {
 		found = append(found, Problem{
 			What: "Store " + s.Name + ": the field " + cmp.Or(r.UnstableField, "(unknown)") + " has a different value each time the query runs, in " +
 				human.Count(int(r.Unstable), "document"),
-			Risk: "these documents always appear changed, so periodic reconciliation updates them only once an hour",
+			Risk: "reconciliation cannot tell when these documents have really changed, so it updates them only once an hour",
 			Fix:  "add an ORDER BY to the field's aggregate; or remove the current time and random values from the field",
 		})
 	}

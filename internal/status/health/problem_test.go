@@ -64,7 +64,7 @@ func TestTheSameCauseStandsOnce(t *testing.T) {
 	if len(all) != 1 {
 		t.Fatalf("got %+v, want one problem", all)
 	}
-	got, also := all[0], []string{"pipeline billing", "store search", "the delay messages (5m)"}
+	got, also := all[0], []string{"pipeline billing", "store search", "the delay messages (due 5m after each change)"}
 	if !slices.Equal(got.Also, also) || got.Risk != "delay messages come late" || got.Fix != s.Pipelines[0].Fault.Fix {
 		t.Errorf("got %+v, want it also for %q, with every risk, and the fix once", got, also)
 	}
@@ -98,8 +98,8 @@ func TestJoinedProblemsLoseNoFix(t *testing.T) {
 
 func TestOnlyLossesThatAreNotAcknowledgedAreAProblem(t *testing.T) {
 	for acknowledged, want := range map[int64]string{
-		0:  "Kafka has deleted 12 messages before their delay messages (5m) were sent",
-		9:  "Kafka has deleted 3 messages before their delay messages (5m) were sent",
+		0:  "12 delay messages (due 5m after each change) could not be sent, because Kafka had already deleted the original messages",
+		9:  "3 delay messages (due 5m after each change) could not be sent, because Kafka had already deleted the original messages",
 		12: "All is well: pipeline shop publishes every change",
 	} {
 		s := api.Status{

@@ -64,6 +64,8 @@ func Judge(s *api.Status, now time.Time) Verdict {
 		v.Text = "No pipeline status is available yet"
 	case len(starting) > 0:
 		v.Text = pipelinesText(starting, "is starting", "are starting")
+	case len(unfilled(s)) > 1:
+		v.Text = "New changes are being published, but stores " + human.Joined(unfilled(s), 3) + " are still loading"
 	case len(unfilled(s)) > 0:
 		v.Text = "New changes are being published, but store " + human.Joined(unfilled(s), 3) + " is still loading"
 	case sending(s) != "":
@@ -213,8 +215,9 @@ func slowPipelines(s *api.Status) (found []Problem) {
 
 func delayProblems(s *api.Status) (found []Problem) {
 	for _, d := range SumDelays(s.Delays) {
+		due := "(due " + human.Span(d.DelayMS) + " after each change)"
 		for _, e := range d.Errors {
-			which := "(" + human.Span(d.DelayMS) + ")"
+			which := due
 			if len(e.Topics) < len(d.Topics) {
 				which = "of " + human.Joined(e.Topics, 3) + " " + which
 			}
@@ -222,17 +225,17 @@ func delayProblems(s *api.Status) (found []Problem) {
 		}
 		if d.LateSeconds >= maxLag && len(d.Errors) == 0 {
 			found = append(found, Problem{
-				What: fmt.Sprintf("The delay messages (%s) are being sent %s late", human.Span(d.DelayMS), human.Seconds(d.LateSeconds)),
+				What: fmt.Sprintf("The delay messages %s are being sent %s late", due, human.Seconds(d.LateSeconds)),
 				Fix:  "if the lag persists, check the node logs and the load on Kafka",
 			})
 		}
 		if d.Lost > 0 {
 			found = append(found, Problem{
-				What: "Kafka has deleted " + human.Count(int(d.Lost), "message") + " before their " +
-					"delay messages (" + human.Span(d.DelayMS) + ") were sent",
-				Detail: "in " + human.Joined(d.lossy(), 3),
+				What: human.Count(int(d.Lost), "delay message") + " " + due + " could not be sent, " +
+					"because Kafka had already deleted the original messages",
+				Detail: "affected topics: " + human.Joined(d.lossy(), 3),
 				Fix: "resend the rows with 'kafkasync backfill start', unless they were already resent or no consumer needs them\nthen " +
-					"clear this report: " + api.Acknowledge{}.Command(),
+					"clear this warning: " + api.Acknowledge{}.Command(),
 				Buttons: []Button{acknowledgeButton()},
 			})
 		}
@@ -258,7 +261,7 @@ func desertedTopics(s *api.Status) (found []Problem) {
 	}
 	return []Problem{{
 		What: "Consumers of " + which + " get no new messages", Detail: "the table was renamed, dropped or routed to a different topic",
-		Fix: "if the table was renamed, switch the consumers to the table's new topic, or add topic: " + topics[0] + " to the table's " +
+		Fix: "if the table was renamed, switch the consumers to the table's new topic, or set 'topic: " + topics[0] + "' in the table's " +
 			"rule\nif the table was dropped, no action is needed",
 	}}
 }

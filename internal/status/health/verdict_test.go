@@ -112,7 +112,7 @@ func TestVerdict(t *testing.T) {
 				{Topic: "new", DelayMS: 1000, Waiting: 1},
 				{Topic: "oldest", DelayMS: 1000, Deserted: true},
 			}}, "Consumers of topic old get no new messages: the table was renamed, dropped or routed to a different topic | if the table was renamed, switch the consumers to the table's new topic, " +
-				"or add topic: old to the table's rule\nif the table was dropped, no action is needed", 1, false,
+				"or set 'topic: old' in the table's rule\nif the table was dropped, no action is needed", 1, false,
 		},
 		{
 			"the first fill", api.Status{Pipelines: well, Gaps: []api.Gap{
@@ -157,7 +157,7 @@ func TestVerdict(t *testing.T) {
 			"a delay that is refused", api.Status{Pipelines: well, Delays: []api.Delay{
 				{Topic: "a", DelayMS: 300000, LastError: lastError("no right", "", "allow it")},
 				{Topic: "b", DelayMS: 300000},
-			}}, "The delay messages of a (5m) are blocked: no right | allow it", 1, false,
+			}}, "The delay messages of a (due 5m after each change) are blocked: no right | allow it", 1, false,
 		},
 	}
 	for _, tt := range tests {
