@@ -48,16 +48,15 @@ func Choose(s Selector, table string, logged Definition, today func() (Definitio
 
 // olderThanKey returns the Fault for rows from before the table had a column that their message's key needs.
 func olderThanKey(table, column string, logged, now Definition) *kafkasync.Fault {
-	fix := "remove key: and payload: from the rule for " + table + " until these changes are read; their messages then identify each row " +
-		"by the table's previous primary key: " +
-		strings.Join(logged.PrimaryKey, ", ")
+	fix := "remove key: and payload: from the rule for " + table + " until the pipeline has published these older changes; " +
+		"their messages will identify each row by the table's previous primary key: " + strings.Join(logged.PrimaryKey, ", ")
 	if len(logged.PrimaryKey) == 0 {
 		common := without(logged.Columns, without(logged.Columns, now.Columns))
-		fix = "until these changes are read, set key: and payload: in the rule for " + table + " to columns that exist in both the old and " +
-			"the current table definition: " + strings.Join(common, ", ")
+		fix = "until the pipeline has published these older changes, set key: and payload: in the rule for " + table +
+			" to columns that exist in both the old and the current table definition: " + strings.Join(common, ", ")
 	}
 	return &kafkasync.Fault{
-		Class: kafkasync.Stop, What: fmt.Sprintf("the WAL or binlog contains changes of %s that were written before the key column %q existed",
+		Class: kafkasync.Stop, What: fmt.Sprintf("the WAL or binlog contains changes to %s that were written before the key column %q existed",
 			table, column),
 		Risk: "the changes that were written before the key column was added", Fix: fix,
 	}

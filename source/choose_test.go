@@ -29,15 +29,15 @@ func TestARuleOfTodayIsAppliedToAnOlderLog(t *testing.T) {
 		problem       string
 	}{
 		{"a renamed column", route.Rule{Payload: payload("permalink", "id")}, posts, renamed, []string{"permalink", "id"}, []string{"id"}, ""},
-		{"a dropped table", route.Rule{Payload: payload("permalink")}, posts, definition{}, nil, nil, "the columns are id, slug"},
-		{"a column that never was", route.Rule{Payload: payload("title")}, posts, renamed, nil, nil, "the columns are id, permalink"},
+		{"a dropped table", route.Rule{Payload: payload("permalink")}, posts, definition{}, nil, nil, "the table's columns are id, slug"},
+		{"a column that never was", route.Rule{Payload: payload("title")}, posts, renamed, nil, nil, "the table's columns are id, permalink"},
 		{"a renamed key", route.Rule{Key: []string{"permalink"}}, posts, renamed, nil, nil, "remove key: and payload: from"},
 		{
 			"a renamed primary key that the payload names",
 			route.Rule{Payload: payload("post_id")},
 			posts,
 			definition{Columns: []string{"post_id", "slug"}, PrimaryKey: []string{"post_id"}},
-			nil, nil, "their messages then identify each row by the table's previous primary key: id",
+			nil, nil, "their messages will identify each row by the table's previous primary key: id",
 		},
 		{
 			"a renamed key of a table without a primary key",

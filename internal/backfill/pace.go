@@ -129,7 +129,7 @@ const (
 )
 
 // errSlow is why touched rows cannot be looked up without an index.
-var errSlow = errors.New("the query for the rows is too slow")
+var errSlow = errors.New("the query is too slow")
 
 // isSlow reports whether the database has not read a page in time.
 func isSlow(err error) bool {
@@ -179,5 +179,5 @@ func (w *worker) lacksIndex(one *Backfill) bool {
 }
 
 func indexFix(table string) string {
-	return "create an index on " + table + " that supports this condition"
+	return "create an index on " + table + " that supports the WHERE condition"
 }

@@ -318,7 +318,7 @@ func TestAPageThatAlwaysFailsIsTriedRarelyAndSaysSo(t *testing.T) {
 				}
 				w.until(t, 600*time.Millisecond, "another table is sent meanwhile", func() bool { return w.view.Backfills[1].State == backfill.Done })
 				w.until(t, time.Minute, "the reason is stored", func() bool {
-					return strings.Contains(w.view.Backfills[0].Error, "cannot be read: invalid page in block 7")
+					return strings.Contains(w.view.Backfills[0].Error, "cannot read the first rows of public.items: invalid page in block 7")
 				})
 				pass(6 * time.Hour)
 				if got := w.reads(); got > 30 {

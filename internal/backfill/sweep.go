@@ -20,7 +20,7 @@ func (w *worker) finish(ctx context.Context, b *active) error {
 			return err
 		}
 		if err := w.copier.sweep(ctx, &b.Backfill); err != nil {
-			return fmt.Errorf("ending the backfill of %s: %w", b.Table, err)
+			return fmt.Errorf("finishing the backfill of %s: %w", b.Table, err)
 		}
 	}
 	return w.complete(ctx, b)
@@ -158,15 +158,15 @@ func (w *worker) whyHeld(b *active) *kafkasync.Fault {
 		return &kafkasync.Fault{What: b.Table + " was dropped and created again, and rows are still being loaded into the new table"}
 	case known && 2*b.Rows < before.Rows:
 		return &kafkasync.Fault{
-			Class: kafkasync.Wait, What: fmt.Sprintf("%s has shrunk to %s rows from %s: as a precaution, "+
+			Class: kafkasync.Wait, What: fmt.Sprintf("%s has shrunk from %s to %s rows; as a precaution, "+
 				"the missing rows are not yet purged from stores and consumers",
-				b.Table, grouped(b.Rows), grouped(before.Rows)),
+				b.Table, grouped(before.Rows), grouped(b.Rows)),
 			Fix: fmt.Sprintf("if the rows were deleted on purpose: kafkasync backfill start %s --table %s; "+
 				"if not, restore the rows", w.Pipeline, b.Table),
 		}
 	// A table that was empty at its last backfill, as at the first start of an application, may have got any number of rows since.
 	case passes && b.Rows == 0 && (!known || b.Why == Closing) && !b.closes(source.Existing):
-		return &kafkasync.Fault{What: b.Table + " is empty and may have been emptied by mistake: its previous row count is unknown"}
+		return &kafkasync.Fault{What: b.Table + " is empty, and kafkasync cannot tell whether its rows were deleted by mistake"}
 	}
 	return nil
 }

@@ -52,9 +52,9 @@ func TestNoSweepFollowsTheLossOfMostRows(t *testing.T) {
 		from, to int64
 		says     string
 	}{
-		"none":           {1, 0, "public.items has shrunk to 0 rows from 12,000: "},
-		"the first rows": {1, 100, "public.items has shrunk to 100 rows from 12,000: "},
-		"the last rows":  {rows - 99, rows, "public.items has shrunk to 100 rows from 12,000: "},
+		"none":           {1, 0, "public.items has shrunk from 12,000 to 0 rows; "},
+		"the first rows": {1, 100, "public.items has shrunk from 12,000 to 100 rows; "},
+		"the last rows":  {rows - 99, rows, "public.items has shrunk from 12,000 to 100 rows; "},
 	} {
 		for end, change := range map[string]func(t *testing.T, w *world){
 			"a person orders a backfill": func(t *testing.T, w *world) { w.startBackfill(t) },
@@ -106,7 +106,7 @@ func TestARefreshDeletesNoMoreThanHalfOfATable(t *testing.T) {
 		w.have(1, 49)
 		w.until(t, 3*time.Hour, "it waits", func() bool {
 			return slices.ContainsFunc(w.view.Backfills, func(one backfill.Backfill) bool {
-				return strings.HasPrefix(one.Error, "public.items has shrunk to 49 rows from 100: ")
+				return strings.HasPrefix(one.Error, "public.items has shrunk from 100 to 49 rows; ")
 			})
 		})
 		w.have(1, 50)

@@ -49,7 +49,7 @@ func lookUpAll(ctx context.Context, s Store, r Router, l route.Lookup) error {
 	all.Add(route.Lookup{Table: l.Table, Through: l.Through})
 	for _, one := range r.Needed(&all) {
 		if err := LookUp(ctx, s, r, one); err != nil {
-			return fmt.Errorf("storing a backfill of all rows of %s: %w", one.Table, err)
+			return fmt.Errorf("queuing a backfill of all rows of %s: %w", one.Table, err)
 		}
 	}
 	return nil
@@ -102,7 +102,7 @@ func (w *worker) unusable(ctx context.Context, one *Backfill, err error) bool {
 func (w *worker) widen(ctx context.Context, b *active, why error, fix string) {
 	fault := &kafkasync.Fault{
 		What: fmt.Sprintf("all rows of the table are resent, "+
-			"because the query for the related rows (touches, WHERE %s) failed", excerpt(b.Where)), Err: why, Fix: fix,
+			"because the query for the related rows (touches setting, WHERE %s) failed", excerpt(b.Where)), Err: why, Fix: fix,
 	}
 	err := lookUpAll(ctx, w.Store, w.Router, route.Lookup{Table: b.Table, Through: b.Through})
 	if err == nil {
@@ -110,15 +110,15 @@ func (w *worker) widen(ctx context.Context, b *active, why error, fix string) {
 		if w.schedule.hasWidened(b.Table) { // there may be several a second
 			level = slog.LevelDebug
 		}
-		w.Logger.Log(ctx, level, "the query for related rows (touches) failed", "table", b.Table, "err", fault)
+		w.Logger.Log(ctx, level, "the query for related rows (touches setting) failed", "table", b.Table, "err", fault)
 		b.State, b.Ended = Failed, time.Now()
 		b.SetFault(fault)
 		err = w.schedule.save(ctx, b, nil)
 	}
 	if err != nil {
 		b.notBefore = time.Now().Add(retryAfter)
-		w.Logger.DebugContext(ctx, "the query for related rows (touches) failed, and the fallback backfill of the whole table could "+
-			"not be started", "table", b.Table, "err", err)
+		w.Logger.DebugContext(ctx, "the query for related rows (touches setting) failed, "+
+			"and the fallback backfill of the whole table could not be started", "table", b.Table, "err", err)
 	}
 }
 
@@ -157,7 +157,7 @@ func (c *copier) routeTouched(ctx context.Context, one *Backfill, p *rows) error
 	}
 	for _, l := range c.Router.Needed(&p.buf.Lookups) {
 		if err := LookUp(ctx, c.Store, c.Router, l); err != nil {
-			return fmt.Errorf("queuing a backfill of the related rows (touches) in %s: %w", l.Table, err)
+			return fmt.Errorf("queuing a backfill of the related rows (touches setting) in %s: %w", l.Table, err)
 		}
 	}
 	return nil

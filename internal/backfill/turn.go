@@ -1,7 +1,6 @@
 package backfill
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -85,9 +84,11 @@ func (w *worker) interrupted(ctx context.Context, b *active, err error) {
 		return
 	}
 	b.slow = b.slow.longer()
-	w.storeFault(ctx, b, &kafkasync.Fault{
-		Class: kafkasync.Wait, What: fmt.Sprintf("the rows of %s after %s cannot be read", b.Table, cmp.Or(b.After, "the start of the table")), Err: unread.error, Fix: fix,
-	})
+	what := "the backfill cannot read the first rows of " + b.Table
+	if b.After != "" {
+		what = fmt.Sprintf("the backfill cannot read the rows of %s after the key %s", b.Table, b.After)
+	}
+	w.storeFault(ctx, b, &kafkasync.Fault{Class: kafkasync.Wait, What: what, Err: unread.error, Fix: fix})
 	b.notBefore = b.slow.until
 }
 
@@ -176,7 +177,7 @@ func (w *worker) begin(ctx context.Context, b *active) error {
 	}
 	since, err := w.copier.out.Number(ctx, 1)
 	if err != nil {
-		return fmt.Errorf("beginning a backfill of %s: %w", b.Table, err)
+		return fmt.Errorf("starting a backfill of %s: %w", b.Table, err)
 	}
 	b.Since, b.Gaps, b.end = since, gaps, tableEnd{}
 	if b.Why != Refresh { // each round of a refresh begins when it is due

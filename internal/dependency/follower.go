@@ -86,7 +86,7 @@ func (t *Tracker) newFollowers(ctx context.Context, fills []Fill) *followers {
 		f.passes = lane{to: f}
 		if slices.ContainsFunc(edges, func(e *edge) bool { return e.lookup != nil }) {
 			if err := t.addWriters(ctx, f, described); err != nil && ctx.Err() == nil {
-				t.cfg.Logger.WarnContext(ctx, "cannot publish messages for a store's joined tables; "+
+				t.cfg.Logger.WarnContext(ctx, "cannot map changes in a store's joined tables to the affected documents; "+
 					"each change to those tables triggers a full reconciliation of the store instead", "store", f.Store, "err", err)
 				made.undescribed = true
 			}

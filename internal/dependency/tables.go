@@ -62,9 +62,9 @@ func whyReconciled(d *source.Dependency, tombstones bool) string {
 		return d.Untraced
 	case tombstones && len(d.Lookups) > 0:
 		return "the rule for the store's root table sets tombstones: true, " +
-			"so a message sent for a joined table's change could restore a deleted key in the compacted topic"
+			"and republishing the affected rows could bring a deleted key back in the compacted topic"
 	case slices.ContainsFunc(d.Lookups, func(l source.Lookup) bool { return l.LacksOld }):
-		return "the WAL or binlog lacks the old row values of updates and deletes"
+		return "the WAL or binlog does not contain the old values of updated and deleted rows"
 	}
 	return ""
 }

@@ -130,7 +130,7 @@ func (w *worker) find(ctx context.Context, j *job) (took time.Duration, err erro
 	limited, cancel := context.WithDeadline(ctx, j.expires())
 	defer cancel()
 	if err := w.finder.Await(limited, j.commits); err != nil {
-		return 0, fmt.Errorf("waiting for commits: %w", err)
+		return 0, fmt.Errorf("waiting for committed transactions to become visible: %w", err)
 	}
 	to, began := j.lane.to, time.Now()
 	cause := &source.Change{Committed: j.commits[0].At}

@@ -208,7 +208,7 @@ func (p *publisher) route(b *source.Batch) error {
 	for i := range b.Changes {
 		c := &b.Changes[i]
 		if p.msgs, err = p.router.Append(p.msgs, &p.buf, c); err != nil {
-			return fmt.Errorf("routing a change of %s at %s: %w", c.Table.Name, c.Place, err)
+			return fmt.Errorf("building the messages for a change to %s at %s: %w", c.Table.Name, c.Place, err)
 		}
 		p.msgs = p.dependents.Append(p.msgs, &p.buf, c)
 	}
@@ -285,14 +285,14 @@ func (c *committer) checkpoint(ctx context.Context) error {
 			return err
 		}
 		if err := c.lease.Commit(ctx, newest); err != nil {
-			return fmt.Errorf("committing the position: %w", err)
+			return fmt.Errorf("saving the WAL or binlog position: %w", err)
 		}
 		c.committed = newest
 		c.status.committed(newest)
 	}
 	if c.confirmed != c.committed {
 		if err := c.stream.Confirm(ctx, c.committed); err != nil {
-			return fmt.Errorf("confirming the position to the database: %w", err)
+			return fmt.Errorf("confirming the WAL or binlog position to the database: %w", err)
 		}
 		c.confirmed = c.committed
 	}

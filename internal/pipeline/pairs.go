@@ -45,7 +45,7 @@ func (p *pairRegistry) ensure(ctx context.Context, msgs []kafkasync.Message) err
 		one := topicDelay{m.Topic, m.Delay}
 		if !p.stored[one] {
 			if err := p.store(ctx, one); err != nil {
-				return fmt.Errorf("recording that topic %s uses the delay %s: %w", one.topic, one.delay, err)
+				return fmt.Errorf("registering topic %s for delay messages (delay: %s): %w", one.topic, one.delay, err)
 			}
 			p.stored[one] = true
 		}

@@ -80,7 +80,7 @@ func New(cfg Config) (*Pipeline, error) {
 	case cfg.Source == nil || cfg.OpenSink == nil || cfg.Router == nil || cfg.Logger == nil:
 		return nil, fmt.Errorf("pipeline %s: source, sink, router and logger must be set", cfg.Name)
 	case cfg.CommitEvery < 0:
-		return nil, fmt.Errorf("pipeline %s: the checkpoint interval must be positive, got %v", cfg.Name, cfg.CommitEvery)
+		return nil, fmt.Errorf("pipeline %s: the checkpoint interval must be positive, but is %v", cfg.Name, cfg.CommitEvery)
 	case cfg.CommitEvery == 0:
 		cfg.CommitEvery = commitEvery
 	}

@@ -62,7 +62,7 @@ func (s *sequence) allocate(ctx context.Context, c Ceiling, n int64, now time.Ti
 	if first+n > sequenceEnd {
 		return 0, &kafkasync.Fault{
 			Class: kafkasync.Stop,
-			What:  fmt.Sprintf("the sequence number %d would reach the maximum of 2^53", first+n),
+			What:  fmt.Sprintf("the message sequence number (seq header) would reach %d, but must stay below 2^53", first+n),
 			Fix:   "correct the system clocks of the nodes: sequence numbers are derived from the time",
 		}
 	}

@@ -175,7 +175,7 @@ func (m *topicMemory) inspect(ctx context.Context, timeout time.Duration) error 
 	}
 	if len(gaps) > 0 {
 		if err := m.lease.addGaps(ctx, gaps); err != nil {
-			return fmt.Errorf("recording the messages that Kafka has lost: %w", err)
+			return fmt.Errorf("recording a gap (missed changes) for the messages that Kafka has lost: %w", err)
 		}
 	}
 	m.known = known

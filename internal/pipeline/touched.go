@@ -62,8 +62,8 @@ func (t *touchedRows) store(ctx context.Context, at source.Position) error {
 			}
 			errors.As(err, &refused)
 			if t.failed.Is(err) && ctx.Err() == nil { // it may fail again with each checkpoint
-				t.log.WarnContext(ctx, "cannot query the related rows (touches); recording a gap (missed changes) for the whole "+
-					"related table",
+				t.log.WarnContext(ctx, "cannot queue a backfill of the related rows (touches setting); "+
+					"recording a gap (missed changes) for the whole related table",
 					"table", l.Table, "err", err)
 			}
 		}

@@ -58,7 +58,7 @@ func (p *plan) appendOwn(dst []kafkasync.Message, buf *Buffer, c *source.Change)
 	case kafkasync.Truncated:
 		dst = p.truncate(dst, buf, c)
 	default:
-		err = fmt.Errorf("a change of %s has the unknown operation %q", c.Table.Name, byte(c.Op))
+		err = fmt.Errorf("a change to %s has the unknown operation %q", c.Table.Name, byte(c.Op))
 	}
 	if p.touched && err == nil && c.Op != kafkasync.Truncated {
 		for i := before; i < len(dst); i++ {
@@ -85,7 +85,7 @@ func (p *plan) fits(c *source.Change) error {
 		ok = true
 	}
 	if !ok {
-		return fmt.Errorf("a change of %s with operation %s has %d columns in the new row and %d in the old row, but the table has %d",
+		return fmt.Errorf("a change to %s with operation %s has %d columns in the new row and %d in the old row, but the table has %d",
 			p.table.Name, c.Op, len(c.New), len(c.Old), columns)
 	}
 	return nil

@@ -36,12 +36,12 @@ func TestWhatCannotBeToldFromTheLogStops(t *testing.T) {
 		{"a NULL in a composite key", route.Rule{Match: "public.*", Key: []string{"id", "sku"}}, change(keyed, kafkasync.Created, row(number("1"), null, text("")), nil), isNull},
 		{"a key that is not UTF-8", rule, change(keyed, kafkasync.Created, row(number("1"), text("\xff"), text("")), nil), `column "sku" of a changed row of public.a contains text that is not UTF-8`},
 		{"a text that is not UTF-8", rule, change(keyed, kafkasync.Created, row(number("1"), text("x"), text("a\xc3(")), nil), `column "v" of a changed row of public.a contains text that is not UTF-8`},
-		{"an integer with a leading zero", route.Rule{Match: "public.*"}, change(ids, kafkasync.Created, row(number("007")), nil), `column "id" of a changed row of public.a contains an integer that is not a JSON number`},
-		{"two zeros", route.Rule{Match: "public.*"}, change(ids, kafkasync.Created, row(value(source.Int, "-00")), nil), `column "id" of a changed row of public.a contains an integer that is not a JSON number`},
-		{"an empty integer", route.Rule{Match: "public.*"}, change(ids, kafkasync.Created, row(value(source.Int, "")), nil), `column "id" of a changed row of public.a contains an integer that is not a JSON number`},
-		{"a float that is none", rule, change(keyed, kafkasync.Created, row(number("1"), text("x"), value(source.Float, "1.")), nil), `column "v" of a changed row of public.a contains a float that is not a JSON number`},
+		{"an integer with a leading zero", route.Rule{Match: "public.*"}, change(ids, kafkasync.Created, row(number("007")), nil), `column "id" of a changed row of public.a contains a malformed integer`},
+		{"two zeros", route.Rule{Match: "public.*"}, change(ids, kafkasync.Created, row(value(source.Int, "-00")), nil), `column "id" of a changed row of public.a contains a malformed integer`},
+		{"an empty integer", route.Rule{Match: "public.*"}, change(ids, kafkasync.Created, row(value(source.Int, "")), nil), `column "id" of a changed row of public.a contains a malformed integer`},
+		{"a float that is none", rule, change(keyed, kafkasync.Created, row(number("1"), text("x"), value(source.Float, "1.")), nil), `column "v" of a changed row of public.a contains a malformed floating-point number`},
 		{"a bool that is none", rule, change(keyed, kafkasync.Created, row(number("1"), text("x"), value(source.Bool, "t")), nil), `column "v" of a changed row of public.a contains a bool that is neither true nor false`},
-		{"a kind that is none", rule, change(keyed, kafkasync.Created, row(number("1"), text("x"), value(99, "t")), nil), `column "v" of a changed row of public.a contains a value of an unknown kind`},
+		{"a kind that is none", rule, change(keyed, kafkasync.Created, row(number("1"), text("x"), value(99, "t")), nil), `column "v" of a changed row of public.a contains a value of an unknown type`},
 	}
 	for _, tt := range tests {
 		t.Run(tt.name, func(t *testing.T) {

@@ -31,7 +31,7 @@ func appendJSON(dst []byte, v *source.Value, enc Encoding) (out []byte, problem 
 			return quoted(dst, v.Bytes), ""
 		}
 		if !isNumber(v.Bytes) {
-			return dst, "a float that is not a JSON number"
+			return dst, "a malformed floating-point number"
 		}
 		return append(dst, v.Bytes...), ""
 	case source.Bool:
@@ -47,13 +47,13 @@ func appendJSON(dst []byte, v *source.Value, enc Encoding) (out []byte, problem 
 	case source.Binary:
 		return append(appendBinary(append(dst, '"'), v.Bytes, enc), '"'), ""
 	default:
-		return dst, "a value of an unknown kind"
+		return dst, "a value of an unknown type"
 	}
 }
 
 const (
 	notUTF8    = "text that is not UTF-8"
-	notInteger = "an integer that is not a JSON number"
+	notInteger = "a malformed integer"
 )
 
 func quoted(dst, text []byte) []byte { return append(append(append(dst, '"'), text...), '"') }

@@ -123,17 +123,17 @@ func KeyColumns(format string) ([]string, error) {
 	var columns []string
 	for _, name := range placeholder.FindAllString(format, -1) {
 		if name = name[1 : len(name)-1]; slices.Contains(columns, name) {
-			return nil, fmt.Errorf("it names the column %s twice", name)
+			return nil, fmt.Errorf("the template names the column %s twice", name)
 		}
 		columns = append(columns, name)
 	}
 	switch {
 	case strings.ContainsAny(placeholder.ReplaceAllString(format, ""), "{}"):
-		return nil, errors.New("it has a brace that is not part of a {column} placeholder")
+		return nil, errors.New("the template has a brace that is not part of a {column} placeholder")
 	case len(columns) == 0:
-		return nil, errors.New("it names no column, so all rows would have the same key")
+		return nil, errors.New("the template names no column, so all rows would have the same key")
 	case strings.Contains(format, "}{"):
-		return nil, errors.New("two columns have no separator, so two rows could have the same key")
+		return nil, errors.New("the template has no separator between two columns, so two rows could have the same key")
 	}
 	return columns, nil
 }

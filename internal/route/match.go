@@ -13,7 +13,7 @@ import (
 // of MySQL: public."v1.orders". Upper and lower case are different, with quotes or without.
 func ValidMatch(pattern string) error {
 	if strings.TrimSpace(pattern) != pattern {
-		return errors.New("it starts or ends with a space")
+		return errors.New("the pattern starts or ends with a space")
 	}
 	if _, _, ok := source.ParseName(pattern); ok {
 		return nil
@@ -21,13 +21,13 @@ func ValidMatch(pattern string) error {
 	schema, table, dot := strings.Cut(pattern, ".")
 	switch {
 	case !dot:
-		return errors.New("it has no dot")
+		return errors.New("the pattern has no dot between the schema and the table")
 	case schema == "":
 		return errors.New("there is no schema before the dot")
 	case table == "":
 		return errors.New("there is no table after the dot")
 	case strings.Contains(table, "."):
-		return errors.New("it has more than one dot")
+		return errors.New("the pattern has more than one dot")
 	}
 	return nil
 }

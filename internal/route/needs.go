@@ -129,7 +129,7 @@ func (r *Router) NewKeyWriter(table string, now source.Description, consumer str
 // the fields that name the transaction.
 func (w *KeyWriter) Append(dst []kafkasync.Message, buf *Buffer, cause *source.Change, key []source.Value) ([]kafkasync.Message, error) {
 	if len(key) != len(w.kinds) {
-		return dst, fmt.Errorf("a key of %d columns was given for %s, but the table's key has %d columns", len(key), w.plan.table.Name, len(w.kinds))
+		return dst, fmt.Errorf("a row key for %s has %d columns, but the table's key has %d columns", w.plan.table.Name, len(key), len(w.kinds))
 	}
 	for i, kind := range w.kinds {
 		if w.row[i] = key[i]; kind != 0 {

@@ -147,10 +147,9 @@ func (r *rule) missing(table string, columns, key []string, payload []Column) er
 	}
 	return &kafkasync.Fault{
 		Class: kafkasync.Stop,
-		What: fmt.Sprintf("%s has no column %s, but its table rule (match: "+
-			"%s) refers to that column", table, strings.Join(lacks, ", "), r.Match),
+		What:  fmt.Sprintf("%s has no column %s, which its table rule (match: %s) refers to", table, strings.Join(lacks, " or "), r.Match),
 		Fix: fmt.Sprintf("correct key:, payload:, touches: or changed: in the table rule; "+
-			"the columns are %s", strings.Join(columns, ", ")),
+			"the table's columns are %s", strings.Join(columns, ", ")),
 	}
 }
 

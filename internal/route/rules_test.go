@@ -80,7 +80,7 @@ func TestColumnsAreThoseOfPayloadAndKey(t *testing.T) {
 		{
 			"missing columns",
 			route.Rule{Payload: column("line", "a=titel", "b=titel"), Key: []string{"SKU"}},
-			nil, nil, `public.lines has no column "titel", "SKU", but its table rule (match: public.*) refers to that column`,
+			nil, nil, `public.lines has no column "titel" or "SKU", which its table rule (match: public.*) refers to`,
 		},
 	}
 	for _, tt := range tests {

@@ -42,18 +42,19 @@ func (t *Touch) sources() []string {
 func TouchProblem(rules []Rule, t Touch) (what, fix string) {
 	schema, table, ok := source.ParseName(t.Table)
 	if !ok || strings.ContainsAny(schema+table, "*?") {
-		return fmt.Sprintf("%q is not the name of a table", t.Table), "write schema.table, such as public.products: {id: product_id}"
+		return fmt.Sprintf("%q is not the name of a table", t.Table), "write the table name as schema.table, as in public.products: {id: product_id}"
 	}
 	if strings.Contains(t.Where, "--") || strings.Contains(t.Where, "/*") {
-		return "its condition contains a comment", "remove the comment from the condition"
+		return "the where condition contains a comment", "remove the comment from the condition"
 	}
 	for _, unclear := range []string{`\'`, `\"`, "$$"} { // where a text ends depends on the server and its settings: see quotedReference
 		if strings.Contains(t.Where, unclear) {
-			return "its condition contains " + unclear, "write a string in single quotes, and double any quote inside it, as in 'it''s'"
+			return "the where condition contains the unsupported quoting " + unclear,
+				"write a string in single quotes, and double any quote inside it, as in 'it''s'"
 		}
 	}
 	if name := quotedReference(t.Where); name != "" {
-		return fmt.Sprintf("its condition has %s within quotes", name),
+		return fmt.Sprintf("the where condition has the placeholder %s within quotes", name),
 			fmt.Sprintf("write %[1]s without quotes, because values are quoted automatically; to use the value inside a string, "+
 				"concatenate it, as in path LIKE concat(%[1]s, '%%')", name)
 	}
@@ -66,9 +67,9 @@ func TouchProblem(rules []Rule, t Touch) (what, fix string) {
 		return fmt.Sprintf("%s has publish: false, so no messages are published for it", t.Table),
 			"remove publish: false from that table's rule, or remove the table from touches"
 	case touched.Tombstones:
-		return fmt.Sprintf("%s has tombstones: true", t.Table),
-			"remove tombstones: true from the rule for that table; otherwise a message sent by touches could follow a tombstone and " +
-				"restore the deleted key"
+		return fmt.Sprintf("the rule for %s sets tombstones: true", t.Table),
+			"remove tombstones: true from that rule, because a message that the touches setting sends after a tombstone " +
+				"would bring the deleted key back"
 	case slices.Contains(r.Touched(t.Table), t.Table):
 		return fmt.Sprintf("the touches settings form a cycle that leads from %s back to %[1]s", t.Table), "remove one of the touches " +
 			"entries in the cycle"
@@ -249,7 +250,7 @@ func (r *Router) indirect(t *Touch, own, parent source.Description) (why, fix st
 		at := slices.IndexFunc(t.Columns, func(c Column) bool { return c.Name == name })
 		if at < 0 {
 			return fmt.Sprintf("the touches setting provides no value for column %s, which every message of %s must contain",
-				name, t.Table), "if the changed table has a column with the same value, add the pair under touches, as in {id: product_id}"
+				name, t.Table), "if the changed table has a column with that value, map the two columns under touches, as in {id: product_id}"
 		}
 		if from := t.Columns[at].Source; !own.Forms[from].Printed(parent.Forms[name]) {
 			return fmt.Sprintf("the columns %s and %s.%s may format the same value differently", from, t.Table, name),

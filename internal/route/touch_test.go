@@ -282,14 +282,14 @@ func TestTouchesThatCannotWorkAreRefused(t *testing.T) {
 	variants := route.Rule{Match: "public.variants", Touches: []route.Touch{touchProduct("product_id")}}
 	for want, rules := range map[string][]route.Rule{
 		"no table rule captures public.products":                                  {variants},
-		"public.products has tombstones":                                          {variants, {Match: "public.products", Tombstones: true}},
+		"the rule for public.products sets tombstones":                            {variants, {Match: "public.products", Tombstones: true}},
 		"a cycle that leads from public.products back to public.products":         {variants, {Match: "public.products", Touches: []route.Touch{{Table: "public.variants", Where: "product_id = $id"}}}},
 		`"products" is not the name of a table`:                                   {{Match: "public.*", Touches: []route.Touch{{Table: "products"}}}},
 		"public.products has publish: false, so no messages are published for it": {variants, {Match: "public.products", Unpublished: true}},
-		"its condition has $path within quotes":                                   {{Match: "public.*", Touches: []route.Touch{{Table: "public.a", Where: "kind = 'x' AND path LIKE '$path%'"}}}},
-		`its condition contains \'`:                                               {{Match: "public.*", Touches: []route.Touch{{Table: "public.a", Where: `kind = 'it\'s $kind'`}}}},
-		"its condition contains $$":                                               {{Match: "public.*", Touches: []route.Touch{{Table: "public.a", Where: "kind = $$ $kind $$"}}}},
-		"its condition contains a comment":                                        {{Match: "public.*", Touches: []route.Touch{{Table: "public.a", Where: "true -- all"}}}},
+		"the where condition has the placeholder $path within quotes":             {{Match: "public.*", Touches: []route.Touch{{Table: "public.a", Where: "kind = 'x' AND path LIKE '$path%'"}}}},
+		`the where condition contains the unsupported quoting \'`:                 {{Match: "public.*", Touches: []route.Touch{{Table: "public.a", Where: `kind = 'it\'s $kind'`}}}},
+		"the where condition contains the unsupported quoting $$":                 {{Match: "public.*", Touches: []route.Touch{{Table: "public.a", Where: "kind = $$ $kind $$"}}}},
+		"the where condition contains a comment":                                  {{Match: "public.*", Touches: []route.Touch{{Table: "public.a", Where: "true -- all"}}}},
 	} {
 		if what, fix := route.TouchProblem(rules, rules[0].Touches[0]); !strings.Contains(what, want) || fix == "" {
 			t.Errorf("got %q with the fix %q, want %q", what, fix, want)

@@ -64,7 +64,7 @@ func (r *Registry) check(ctx context.Context, p *route.Payload) kafkasync.Findin
 	if err != nil {
 		return kafkasync.FindingOf("F02", err)
 	}
-	what := fmt.Sprintf("subject %s has the schema of %s", Subject(p), p.Table)
+	what := fmt.Sprintf("the schema of %s is registered under subject %s", p.Table, Subject(p))
 	made, err := r.offer(ctx, p, wanted, func(ctx context.Context, subject string, s *Schema) (id int, refused, err error) {
 		what = fmt.Sprintf("the schema of %[2]s will be registered under subject %[1]s with the table's next message", subject, p.Table)
 		if latest, err := r.client.latest(ctx, subject, s.format); latest == nil {

@@ -38,11 +38,11 @@ func TestAChangeThatReadersWouldMisreadIsRefusedUnlessTheLevelIsNone(t *testing.
 			if c.refused {
 				has(t, g.checked(after), "F02 error", "would misread the field a")
 				g.through(g.registry(), after, source.Value{Kind: source.Null})
-				has(t, g.checked(before), "F02 ok", "has the schema")
+				has(t, g.checked(before), "F02 ok", "is registered under subject")
 				g.level(after, sr.CompatNone)
 			}
 			has(t, g.through(g.registry(), after, value(source.Text, c.value)), c.value)
-			has(t, g.checked(after), "F02 ok", "has the schema")
+			has(t, g.checked(after), "F02 ok", "is registered under subject")
 		})
 	}
 }
@@ -60,10 +60,10 @@ func TestNullableUnionsHaveTwoBranches(t *testing.T) {
 		`{"a":"2026-11-21","b":"9.90","c":"18446744073709551615"}`)
 	has(t, g.through(g.registry(), p, value(source.Text, "0000-00-00"), value(source.Text, "NaN"), one), `{"a":null,"b":null,"c":"1"}`)
 	g.level(p, sr.CompatBackward)
-	has(t, g.checked(p), "F02 ok", "has the schema")
+	has(t, g.checked(p), "F02 ok", "is registered under subject")
 
 	p.Types[1] = source.DecimalType(6, 4) // a value of the refused type is not one that its own type cannot hold
-	has(t, g.through(g.registry(), p, value(source.Text, "2026-11-21"), value(source.Text, "9.9000"), one), "wait: ", "a value of b does not fit")
+	has(t, g.through(g.registry(), p, value(source.Text, "2026-11-21"), value(source.Text, "9.9000"), one), "wait: ", "a value of the field b does not fit")
 }
 
 // confluent scripts what Confluent's registry answers and Apicurio does not. It has one subject at the level BACKWARD.
@@ -144,7 +144,7 @@ func TestProtobufFieldsAreNotRenumberedBesideAVersionOfAnotherShape(t *testing.T
 	theirs := protoHead + `message t { string gone = 1; repeated string a = 2; }`
 	findings, written, latest := (&confluent{latest: theirs}).offered(t, payloadOf(route.Protobuf, "t", words), two)
 	has(t, findings, "F02 error", "gone = 1")
-	has(t, written, "rejects")
+	has(t, written, "cannot be registered")
 	has(t, latest, theirs)
 	_, _, latest = (&confluent{latest: protoHead + `message t { string a = 1; }`}).offered(t, payloadOf(route.Protobuf, "t", words), two)
 	has(t, latest, "optional string a = 1;")

@@ -172,10 +172,10 @@ var errBare = errors.New("with schema_id: none, consumers decode with the subjec
 func (r *Registry) refusal(p *route.Payload, wanted *Schema, changes string, why error) *kafkasync.Fault {
 	subject := Subject(p)
 	f := &kafkasync.Fault{
-		Class: kafkasync.Wait, What: fmt.Sprintf("subject %s rejects the schema of %s", subject, p.Table), Err: why,
+		Class: kafkasync.Wait, What: fmt.Sprintf("the schema of %s cannot be registered under subject %s", p.Table, subject), Err: why,
 		Fix: fmt.Sprintf("once all consumers can read the new schema, turn off the subject's compatibility check: "+
 			`curl -X PUT -H 'Content-Type: application/json' -d '{"compatibility":"NONE"}' %s/config/%s `+
-			"(restore the compatibility level when 'kafkasync check' reports that the subject has the new schema); "+
+			"(restore the compatibility level when 'kafkasync check' reports that the new schema is registered); "+
 			"or set a different topic or subject in the table rule", r.client.url, url.PathEscape(subject)),
 	}
 	if changes != "" {
@@ -224,10 +224,10 @@ func (e *encoder) Append(dst []byte, row []source.Value) ([]byte, error) {
 	}
 	misfit, ok := errors.AsType[*misfitError](err)
 	if !ok || e.chosen.refusal == nil {
-		return dst, fmt.Errorf("writing a row of %s: %w", e.payload.Table, err)
+		return dst, fmt.Errorf("encoding a row of %s: %w", e.payload.Table, err)
 	}
 	e.forget() // so that the next run sees at once that an operator has made way
 	fault := *e.chosen.refusal
-	fault.What = fmt.Sprintf("%s, and a value of %s does not fit the previous schema", fault.What, misfit.field)
+	fault.What = fmt.Sprintf("%s, and a value of the field %s does not fit the previous schema", fault.What, misfit.field)
 	return dst, &fault
 }

@@ -137,7 +137,7 @@ func TestOrdinaryMigrationsAreBackwardCompatible(t *testing.T) {
 			g.level(p, sr.CompatBackward)
 
 			p = payloadOf(format, topic, number, words)
-			has(t, g.checked(p), "F02 ok", "has the schema")
+			has(t, g.checked(p), "F02 ok", "is registered under subject")
 
 			p.Names, p.Types = []string{"c", "a"}, []source.Type{typed(source.TypeFloat), number} // b has left, and c stands first
 			has(t, g.checked(p), "F02 ok", "with the table's next message")
@@ -166,7 +166,7 @@ func TestARefusedMigrationHoldsUpOnlyValuesThatDoNotFit(t *testing.T) {
 			has(t, g.through(r, after, value(source.Text, "2")), `{"a":2}`)
 			has(t, g.log.String(), "WARN", says[0])
 			has(t, fmt.Sprint(r.Refusals()), says...)
-			has(t, g.through(r, after, two), append(says, "wait: ", "a value of a does not fit")...)
+			has(t, g.through(r, after, two), append(says, "wait: ", "a value of the field a does not fit")...)
 
 			patient := g.registry()
 			patient.askAgain = 0
@@ -195,7 +195,7 @@ func TestTheSchemaOfAnotherProgramIsNotWrittenIn(t *testing.T) {
 		t.Fatal(err)
 	}
 	g.level(p, sr.CompatBackward)
-	has(t, g.through(r, p, one), "wait: subject "+Subject(p)+" rejects", "a different topic or subject")
+	has(t, g.through(r, p, one), "wait: the schema of "+p.Table+" cannot be registered under subject "+Subject(p), "a different topic or subject")
 }
 
 func TestASubjectWithoutIDsGetsNoSecondVersion(t *testing.T) {

@@ -41,7 +41,9 @@ type slot struct {
 // misfitError is the error for a value that its field cannot hold, or that has no field.
 type misfitError struct{ field string }
 
-func (e *misfitError) Error() string { return "a value of " + e.field + " does not fit the schema" }
+func (e *misfitError) Error() string {
+	return "a value of the field " + e.field + " does not fit the schema"
+}
 
 // Writer returns the writer of a payload's rows. id is that of the schema in the registry.
 func (s *Schema) Writer(p *route.Payload, id int) *Writer {

@@ -28,7 +28,7 @@ func (f *fill) derive(ctx context.Context, _ *record.Answer, known *record.Fill)
 	}
 	switch {
 	case err != nil && (known.Trace != nil || ctx.Err() != nil):
-		f.store.cfg.Logger.DebugContext(ctx, "deriving the dependencies of a query", "fill", f.name, "err", err)
+		f.store.cfg.Logger.DebugContext(ctx, "the store's query could not be analyzed", "fill", f.name, "err", err)
 		return nil //nolint:nilerr // the stored dependencies stay, and the task that examines warns of the error
 	case err != nil:
 		trace = &source.Trace{Volatile: []string{shortened(fmt.Sprintf("%v: %v", ErrUnexamined, err), maxReason)}}

@@ -309,9 +309,11 @@ func (f *fill) requireBetter(ctx context.Context, next, former *record.Fill) err
 	}
 	switch has := f.counted.Load(); {
 	case 2*has < had:
-		fault.What = fmt.Sprintf("the new index has %d documents and the current index has %d, so searches still use the current index", has, had)
+		fault.What = fmt.Sprintf("searches still use the current index, because the new index has fewer than half as many documents "+
+			"(%d instead of %d)", has, had)
 	case next.MoreRefused && !former.MoreRefused && had > 0:
-		fault.What = fmt.Sprintf("the new index rejects more than %d documents, so searches still use the current index", record.MaxRefused)
+		fault.What = fmt.Sprintf("searches still use the current index, because more than %d documents were rejected during the reindex",
+			record.MaxRefused)
 	default:
 		return nil
 	}

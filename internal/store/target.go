@@ -135,7 +135,7 @@ func Trust(ca string) (*tls.Config, error) {
 		cfg.RootCAs = x509.NewCertPool()
 	}
 	if !cfg.RootCAs.AppendCertsFromPEM(certificates) {
-		return nil, fmt.Errorf("reading the CA certificates: no certificate in %s", ca)
+		return nil, fmt.Errorf("reading the CA certificates: %s contains no certificate in PEM format", ca)
 	}
 	return cfg, nil
 }

@@ -57,7 +57,7 @@ func (f *fill) verify(ctx context.Context, answer *record.Answer, known *record.
 	case errors.Is(err, errReplaced):
 		return nil
 	case err != nil:
-		return fmt.Errorf("verifying: %w", err)
+		return fmt.Errorf("verifying the store's documents: %w", err)
 	}
 	r := &v.result
 	f.store.cfg.Logger.InfoContext(ctx, "the store was verified", "checked", r.Checked, "missing", r.Missing, "different", r.Different, "extra", r.Extra, "repaired", r.Repaired)

@@ -275,7 +275,7 @@ func Converted(q source.Query, column string) error {
 // Locked returns the Fault for a statement that has given up waiting for a lock.
 func Locked(q source.Query) error {
 	return &kafkasync.Fault{
-		Class: kafkasync.Wait, What: fmt.Sprintf("the query for %s reads a table that is locked, "+
+		Class: kafkasync.Wait, What: fmt.Sprintf("the query for %s reads a table that is locked "+
 			"by maintenance or a schema change", q.Table), Err: source.ErrLocked,
 		Fix: "no action is needed: the query is retried shortly",
 	}

@@ -88,7 +88,7 @@ func (d *documents[C]) effectOf(ctx context.Context, k *link[C], o *Override, va
 			continue
 		}
 		if (before[n] == nil) != (trial[n] == nil) {
-			return "the setting changes whether the query returns the row " + key + "", nil
+			return "the setting changes whether the query returns the row " + key, nil
 		}
 		for i := range min(len(columns), len(before[n]), len(trial[n])) {
 			if !o.equal(columns[i].Type, before[n][i], trial[n][i]) {

@@ -75,8 +75,8 @@ func (l *List) Failed(id string, err error, command func(fix string) string) {
 }
 
 // Unfilled describes the consequence if a backfill cannot read a table.
-const Unfilled = "the table's rows cannot be resent, so gaps (missed changes) cannot be repaired. " +
-	"Backfills, and the refresh and touches settings, do not work for the table"
+const Unfilled = "backfills cannot read the table, so its gaps (missed changes) cannot be repaired. " +
+	"The refresh and touches settings also do not work for the table"
 
 // Rules contains optional methods of a source.Selector.
 type Rules interface {
@@ -119,7 +119,7 @@ func Counted(n int, what string) string {
 // MissingTable returns the fix for a rule that names a table that is not in all: the nearest name, or otherwise.
 func MissingTable(name string, all []string, otherwise string) string {
 	if near := Nearest(name, all); near != "" {
-		return fmt.Sprintf("change the rule to match: %s, or create the table %s", near, name)
+		return fmt.Sprintf("set match: %s in the table rule, or create the table %s", near, name)
 	}
 	return otherwise
 }

@@ -78,8 +78,9 @@ func Analyze(ctx context.Context, catalog Catalog, in Input) (*source.Trace, err
 // ViewFault returns the Fault for a store whose table is a view.
 func ViewFault(view *Relation) error {
 	return &kafkasync.Fault{
-		Class: kafkasync.Wait, What: view.Name + " is a view, and the WAL or binlog contains only changes of tables",
-		Fix: "set the store's table to the table that has one row for each document, and set the store's query to SELECT * FROM " + view.SQL,
+		Class: kafkasync.Wait, What: view.Name + " is a view, and the WAL or binlog records changes only for tables",
+		Fix: "set the store's table to the underlying table that has one row per document, " +
+			"and set the store's query to SELECT * FROM " + view.SQL,
 	}
 }
 

@@ -48,6 +48,6 @@ func (b *Store) Start(ctx context.Context, tables []string, o api.StartBackfill)
 	case len(failed) == len(tables):
 		return nil, cluster.LeaderError(failed[0])
 	default:
-		return nil, fmt.Errorf("%d of %d backfills could not be started; the others are running: %w", len(failed), len(tables), failed[0])
+		return nil, fmt.Errorf("%d of %d backfills could not be started (the others are running): %w", len(failed), len(tables), failed[0])
 	}
 }

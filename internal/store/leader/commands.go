@@ -31,7 +31,7 @@ func (s *Leader) Steer(ctx context.Context, o api.SteerStore) (api.Result, error
 	all := s.records.Stores()
 	if all[o.Store] == "" {
 		names := slices.Sorted(maps.Keys(all))
-		fix := "run 'kafkasync stores' to register a new store; 'kafkasync store list' shows the registered stores"
+		fix := "'kafkasync store list' shows the stores; a new store appears only after 'kafkasync stores' has loaded it from the config file"
 		return api.Result{}, api.Refuse(api.NotFound, "there is no store "+o.Store, "", typo.Fix(o.Store, names, fix))
 	}
 	h, living := s.of(o.Store, nil)
@@ -118,12 +118,12 @@ func (o *storeCommand) retry(ctx context.Context) (api.Result, error) {
 
 func (o *storeCommand) adopt(ctx context.Context) (api.Result, error) {
 	if at := slices.IndexFunc(o.living, func(r record.Report) bool { return r.Shrinks }); at >= 0 {
-		text := fmt.Sprintf("Store %s is being reindexed with the new query. Documents that the new query does not return are deleted.", o.Store)
+		text := fmt.Sprintf("Store %s is being reindexed with the new query. Documents that the new query does not return will be deleted.", o.Store)
 		return o.done(ctx, text, func(r *record.Record) { r.Adopted = o.living[at].Definition.Hash })
 	}
 	if served := o.known.Served; served != nil && served.Resending && o.known.Next == nil {
-		text := fmt.Sprintf("Once all rows are resent to store %s, every document that the query does not return is deleted, "+
-			"even if that is most of the store.", o.Store)
+		text := fmt.Sprintf("Once all rows are resent to store %s, every document that the query does not return will be deleted, "+
+			"even if this removes most of the store's documents.", o.Store)
 		return o.done(ctx, text, func(r *record.Record) {
 			if r.Served != nil {
 				r.Served.Adopt = true
@@ -147,7 +147,7 @@ func (o *storeCommand) adopt(ctx context.Context) (api.Result, error) {
 // drop forgets a store that has left the file. Nobody knows the address of its target any more, so the documents stay.
 func (o *storeCommand) drop(ctx context.Context) (api.Result, error) {
 	if len(o.living) > 0 || o.leader.inFile(o.Store) {
-		return api.Result{}, api.Refuse(api.Conflict, "store "+o.Store+" is still in the config file of this node or of a running process", "",
+		return api.Result{}, api.Refuse(api.Conflict, "store "+o.Store+" is still in the config file of this node or of a running store process", "",
 			"remove the store from the config file, and reload or restart the nodes and 'kafkasync stores'")
 	}
 	fills := o.known.Former

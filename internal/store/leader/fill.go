@@ -138,7 +138,8 @@ func (s *Leader) watch(ctx context.Context, name string, f *record.Fill, before 
 		return 0, s.startBackfill(ctx, name, f, m)
 	}
 	b := &view.Backfills[at]
-	fault := &kafkasync.Fault{Class: kafkasync.Wait, What: fmt.Sprintf("backfill %d, which loads the store's rows, is %s", b.ID, b.State)}
+	what := fmt.Sprintf("backfill %d, which loads the store's rows, is in the %s state", b.ID, b.State)
+	fault := &kafkasync.Fault{Class: kafkasync.Wait, What: what}
 	switch {
 	case b.State == backfill.Running && b.Fault == nil:
 		return 0, nil
@@ -151,10 +152,10 @@ func (s *Leader) watch(ctx context.Context, name string, f *record.Fill, before 
 	case b.State != backfill.Done:
 		fault.Fix = "kafkasync store rebuild " + name
 	case f.Definition.InPlace && !f.Definition.Queue && !f.Adopt && 2*b.Rows < before: // its sweep would delete what the applications read
-		fault.What = fmt.Sprintf("table %s has shrunk to %s rows from %s; "+
+		fault.What = fmt.Sprintf("table %s has shrunk from %s to %s rows; "+
 			"as a precaution, the documents of the missing rows are not deleted yet",
-			table, human.Grouped(b.Rows), human.Grouped(before))
-		fault.Fix = "restore the rows if they were deleted by mistake; then, whether or not you restored them: kafkasync store rebuild " + name
+			table, human.Grouped(before), human.Grouped(b.Rows))
+		fault.Fix = "restore any rows that were deleted by mistake; then, to sync the store with the table: kafkasync store rebuild " + name
 	default:
 		f.Stage = record.Sent
 		return b.Rows, nil

@@ -127,7 +127,7 @@ func recordOf(text string) (r record.Record, err error) {
 		return r, nil
 	}
 	if err := json.Unmarshal([]byte(text), &r); err != nil {
-		return r, fmt.Errorf("reading the record of a store: %w", err)
+		return r, fmt.Errorf("decoding the saved state of a store: %w", err)
 	}
 	return r, nil
 }
@@ -160,7 +160,7 @@ func (s *Leader) change(ctx context.Context, name string, edit func(*record.Reco
 func (s *Leader) Report(ctx context.Context, o api.ReportStore) (api.Result, error) {
 	var r record.Report
 	if err := json.Unmarshal(o.Report, &r); err != nil {
-		return api.Result{}, fmt.Errorf("reading the report of store %s: %w", o.Store, err)
+		return api.Result{}, fmt.Errorf("decoding the status report of store %s: %w", o.Store, err)
 	}
 	m, err := s.pipelines.Require(s.records, r.Definition.Pipeline)
 	if err != nil {

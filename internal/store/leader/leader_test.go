@@ -248,7 +248,7 @@ func TestAnEmptiedTableEmptiesNoCacheByItself(t *testing.T) {
 	if got := w.becomes(&b, "redis", backfill.Done, 3, nil); got != record.Filling {
 		t.Errorf("got the stage %s, want that the sweep waits", got)
 	}
-	w.says("public.t has shrunk to 3 rows from 1,000")
+	w.says("public.t has shrunk from 1,000 to 3 rows")
 	if _, err := w.Steer(t.Context(), api.SteerStore{Store: "search", Do: "rebuild"}); err != nil {
 		t.Fatal(err)
 	}
@@ -292,7 +292,7 @@ func TestTheStatusTellsOfAStoreThatIsNotCurrent(t *testing.T) {
 	if next := answer.Record.Next; next == nil || next.Definition.Hash != "old" {
 		t.Errorf("got the next fill %+v, want one of the same query", next)
 	}
-	w.says("it was deleted, so searches lack documents")
+	w.says("it was deleted, so search results are incomplete")
 }
 
 func TestTheWritesOfAllProcessesAreAddedUp(t *testing.T) {

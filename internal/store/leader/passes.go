@@ -85,7 +85,8 @@ func resendDue(f *record.Fill, share float64, now time.Time) bool {
 
 // backfillError returns why the backfill of a pass does not advance; nil if it does.
 func backfillError(name string, b *backfill.Backfill) error {
-	fault := &kafkasync.Fault{Class: kafkasync.Wait, What: fmt.Sprintf("backfill %d, which reconciles the store, is %s", b.ID, b.State)}
+	what := fmt.Sprintf("backfill %d, which reconciles the store, is in the %s state", b.ID, b.State)
+	fault := &kafkasync.Fault{Class: kafkasync.Wait, What: what}
 	switch {
 	case b.State == backfill.Running && b.Fault != nil:
 		return b.Fault

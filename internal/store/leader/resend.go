@@ -11,7 +11,7 @@ import (
 )
 
 // whyResent is shown for a served fill that gets all rows again: see record.Record.UseBroker.
-const whyResent = "the embedded broker was restarted or replaced, so all rows are resent"
+const whyResent = "the embedded broker was restarted or replaced and has lost its messages"
 
 // beganOnFormerBroker reports whether a public backfill of the table has sent rows to a broker that is gone.
 func beganOnFormerBroker(known *record.Record, view *backfill.View, table string) bool {
@@ -37,6 +37,6 @@ func guardResend(name string, known *record.Record, r *record.Report, rows int64
 		Class: kafkasync.Wait,
 		What: fmt.Sprintf("table %s has only %s, but the store had %s; as a precaution, the documents of the missing rows are not deleted yet",
 			f.Definition.Table, human.Count(int(rows), "row"), human.Count(int(had), "document")),
-		Fix: "restore the rows if they were deleted by mistake; then, whether or not you restored them: kafkasync store adopt " + name,
+		Fix: "restore any rows that were deleted by mistake; then, to sync the store with the table: kafkasync store adopt " + name,
 	}
 }

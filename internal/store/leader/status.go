@@ -146,7 +146,7 @@ func staleness(name string, known *record.Record) error {
 		}
 	case served == nil || served == newest:
 	case served.Lost():
-		return &kafkasync.Fault{What: served.Outdated + ", so searches lack documents until the new index is complete", Fix: record.FixFilling}
+		return &kafkasync.Fault{What: served.Outdated + ", so search results are incomplete until the reindex has finished", Fix: record.FixFilling}
 	case newest.Definition.Place != served.Definition.Place || newest.Definition.Pipeline != served.Definition.Pipeline:
 		return &kafkasync.Fault{
 			What: "the store's index or pipeline was changed in the config file, so the previous index is not updated while the new index is loading",

@@ -200,7 +200,7 @@ func (w *waiter) published(ctx context.Context, m *supervisor.Pipeline) error {
 		return fmt.Errorf("waiting for pipeline %s: %w", m.Name, errors.ErrUnsupported)
 	}
 	var passed func(source.Position) bool
-	return w.until(ctx, "pipeline "+m.Name, func() (_ bool, err error) {
+	return w.until(ctx, "pipeline "+m.Name+" to publish the latest changes", func() (_ bool, err error) {
 		switch state := m.Status.Snapshot(time.Now()).State; state {
 		case pipeline.Paused, pipeline.Stopped:
 			return false, w.needsOperator(fmt.Sprintf("pipeline %s is %s", m.Name, state), "kafkasync status")
@@ -244,7 +244,7 @@ func (w *waiter) lookedUp(ctx context.Context, m *supervisor.Pipeline, table str
 			switch {
 			case g.Table != table || g.Cause == source.Existing: // the fill has sent the existing rows
 			case !m.Backfills.Mode.Closes(g):
-				return false, w.needsOperator(table+" has an open gap (missed changes)", "kafkasync backfill start "+table)
+				return false, w.needsOperator(table+" has an open gap (missed changes)", "kafkasync backfill start "+m.Name+" --table "+table)
 			default:
 				closed = false
 			}
@@ -272,7 +272,7 @@ func (w *waiter) result() api.Result {
 		result.Except = append(result.Except, "changes that are left to a later reconciliation pass: "+cmp.Or(r.Pending, r.Regular))
 	}
 	for _, except := range result.Except {
-		result.Text += "\nExcept " + except
+		result.Text += "\nNot included: " + except
 	}
 	return result
 }

@@ -34,7 +34,7 @@ func Findings(rules *route.Router, q source.Query, trace *source.Trace) []kafkas
 			add("S05", ok, "a change to "+t.Name+" triggers a reconciliation of all documents", t.Reason, "")
 		}
 		if columns := strings.Join(t.Ignored, ", "); columns != "" {
-			add("S06", warning, "the query reads "+columns+" of "+t.Name+", but the table rule lists these columns under ignore",
+			add("S06", warning, "the query reads columns of "+t.Name+" ("+columns+") that the table rule lists under ignore",
 				"if an update changes only these columns, the documents stay stale until the next periodic "+
 					"reconciliation", "remove "+columns+" from the rule's ignore list")
 		}
@@ -83,8 +83,8 @@ func scanFix(q source.Query, d *source.Dependency, key int) string {
 	// /*ids*/ leaves the result unchanged only where each row belongs to the one document whose key it holds.
 	at := slices.IndexFunc(d.Lookups, func(l source.Lookup) bool { return l.Direct })
 	if at < 0 || d.Untraced != "" || len(d.Lookups) > 1 || d.Table == q.Table {
-		return "rewrite the query so that an index finds a document's rows in " + d.Table + ", for example with a correlated subquery or a " +
-			"LATERAL join; or store that part of the query in a materialized view or a table"
+		return "rewrite the query so that it can use an index to find a document's rows in " + d.Table +
+			", for example with a correlated subquery or a LATERAL join; or precompute that part of the query in a materialized view or a table"
 	}
 	columns := strings.Join(d.Lookups[at].Inputs, ", ")
 	place := columns + " IN (42 /*ids*/)"

@@ -22,7 +22,7 @@ func TestFindings(t *testing.T) {
 	}{
 		{name: "traced", want: "S05 ok: a change to public.variants updates only the affected documents", not: "warning"},
 		{name: "skipped", rule: route.Rule{Match: child, Skip: true}, want: "are picked up by periodic reconciliation of all documents; the table's rule has skip: true"},
-		{name: "an ignored column", rule: route.Rule{Match: child, Ignore: []string{"sku", "seen"}}, want: "S06 warning: the query reads sku of", not: "seen"},
+		{name: "an ignored column", rule: route.Rule{Match: child, Ignore: []string{"sku", "seen"}}, want: "S06 warning: the query reads columns of public.variants (sku)", not: "seen"},
 		{name: "an ignored column that is not read", rule: route.Rule{Match: child, Ignore: []string{"seen"}}, want: "a change to public.variants updates only the affected documents"},
 		{name: "tombstones", rule: route.Rule{Match: root, Tombstones: true}, want: "a change to public.variants triggers a reconciliation of all documents"},
 		{name: "no old rows", want: "S07 warning", not: "a change to public.variants updates only the affected documents", edit: func(d *source.Dependency, _ *source.Trace) {

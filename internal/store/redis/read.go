@@ -33,7 +33,7 @@ func (t *target) Hashes(ctx context.Context, _ string, ids []string) (map[string
 		}
 		versions, err := scores.Slice()
 		if err != nil {
-			return nil, t.explain("reading versions from", err)
+			return nil, t.explain("reading document versions from", err)
 		}
 		for i, id := range some {
 			switch body, exists := bodies.Val()[i].(string); {

@@ -79,7 +79,7 @@ func optionsOf(cfg Config) (*goredis.Options, error) {
 		options, err = goredis.ParseURL(cfg.URL)
 	}
 	if err != nil || u.Hostname() == "" || u.RawQuery != "" {
-		return nil, errors.New("the url of the redis target is invalid: want redis://[USER@]HOST:PORT[/DATABASE], or rediss:// for TLS")
+		return nil, errors.New("the url of the redis target is invalid: expected redis://[USER@]HOST:PORT[/DATABASE], or rediss:// for TLS")
 	}
 	switch {
 	case options.TLSConfig != nil:
@@ -128,11 +128,11 @@ func (t *target) Try(ctx context.Context, doc store.Document) error {
 			What:  fmt.Sprintf("Redis at %s evicts keys when it is full: its maxmemory-policy is %s", t.client.Options().Addr, memory["maxmemory_policy"]),
 			Risk:  "evicted documents would be missing until their rows change",
 			Fix: "run CONFIG SET maxmemory-policy noeviction, and add that setting to the Redis config file; " +
-				"or use a Redis that does not evict keys",
+				"or use a Redis server that does not evict keys",
 		}
 	}
 	keys := []string{t.prefix + reserved + "try", t.fillKey(), t.versionsKey()}
-	return t.explain("trying to write to", t.client.Eval(ctx, tryScript, keys).Err())
+	return t.explain("testing write access to", t.client.Eval(ctx, tryScript, keys).Err())
 }
 
 // evictsDocuments reports whether a maxmemory-policy evicts keys without a TTL. It lists the safe policies, because other servers have
@@ -165,7 +165,7 @@ func (t *target) explain(doing string, err error) error {
 	case says("x509:"):
 		fault.Fix = "set the store's ca to the path of a file with the CA certificate"
 	case says("NOAUTH", "WRONGPASS", "ERR AUTH"):
-		fault.Fix = "correct the store's credentials (the user in url, and password) in the config file"
+		fault.Fix = "correct the store's password, or the user name in its url, in the config file"
 	case says("NOPERM", "The user executing the script"):
 		// A key pattern does not restrict the commands that empty a database.
 		fault.Fix = fmt.Sprintf("ACL SETUSER %s ~%s* +@read +@write -flushall -flushdb -swapdb +eval +info +select",
@@ -186,6 +186,6 @@ func (t *target) isCluster(err error) error {
 	return &kafkasync.Fault{
 		Class: kafkasync.Wait, Err: err,
 		What: fmt.Sprintf("Redis at %s is a Redis Cluster, which cannot update a document and its version key atomically", t.client.Options().Addr),
-		Fix:  "use a Redis without cluster mode; replicas are supported",
+		Fix:  "use a Redis server without cluster mode; a primary with replicas is supported",
 	}
 }

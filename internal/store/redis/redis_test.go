@@ -212,10 +212,10 @@ func TestAServerThatDoesNotKeepDocumentsSaysWhatToDo(t *testing.T) {
 func TestRedisClusterIsRefused(t *testing.T) {
 	server := devtest.OwnRedis(t, devstack.RedisConfig{Cluster: true})
 	target := open(t, redis.Config{URL: server.URL(), Prefix: "p:"})
-	fixedBy(t, target.Writer.Try(t.Context(), store.Document{}), "use a Redis without cluster mode")
-	fixedBy(t, target.Marker.Create(t.Context(), fill), "use a Redis without cluster mode")
+	fixedBy(t, target.Writer.Try(t.Context(), store.Document{}), "use a Redis server without cluster mode")
+	fixedBy(t, target.Marker.Create(t.Context(), fill), "use a Redis server without cluster mode")
 	withDatabase := open(t, redis.Config{URL: "redis://" + server.Addr() + "/3", Prefix: "p:"})
-	fixedBy(t, withDatabase.Writer.Try(t.Context(), store.Document{}), "use a Redis without cluster mode")
+	fixedBy(t, withDatabase.Writer.Try(t.Context(), store.Document{}), "use a Redis server without cluster mode")
 }
 
 func TestTheRightsThatAFaultNamesAreEnough(t *testing.T) {
@@ -248,7 +248,7 @@ func TestTheRightsThatAFaultNamesAreEnough(t *testing.T) {
 
 func TestLoginAndTLS(t *testing.T) {
 	server := devtest.OwnRedis(t, devstack.RedisConfig{TLS: true, Options: []string{"--requirepass", "secret"}})
-	const login = "correct the store's credentials"
+	const login = "correct the store's password, or the user name"
 	for _, test := range []struct{ name, url, password, ca, fix string }{
 		{"a password", server.URL(), "secret", server.CA(), ""},
 		{"a password in the URL", "rediss://:secret@" + server.Addr(), "", server.CA(), ""},
@@ -273,10 +273,10 @@ func TestAWrongConfigurationIsRefusedWithoutItsPassword(t *testing.T) {
 		want string
 	}{
 		{redis.Config{URL: "redis://127.0.0.1"}, "no prefix"},
-		{redis.Config{URL: "127.0.0.1:6379", Prefix: "p:"}, "want redis://[USER@]HOST:PORT"},
-		{redis.Config{URL: "redis://", Prefix: "p:"}, "want redis://[USER@]HOST:PORT"},
-		{redis.Config{URL: "redis://:secret@127.0.0.1:port", Prefix: "p:"}, "want redis://[USER@]HOST:PORT"},
-		{redis.Config{URL: "rediss://127.0.0.1?skip_verify=true", Prefix: "p:"}, "want redis://[USER@]HOST:PORT"},
+		{redis.Config{URL: "127.0.0.1:6379", Prefix: "p:"}, "expected redis://[USER@]HOST:PORT"},
+		{redis.Config{URL: "redis://", Prefix: "p:"}, "expected redis://[USER@]HOST:PORT"},
+		{redis.Config{URL: "redis://:secret@127.0.0.1:port", Prefix: "p:"}, "expected redis://[USER@]HOST:PORT"},
+		{redis.Config{URL: "rediss://127.0.0.1?skip_verify=true", Prefix: "p:"}, "expected redis://[USER@]HOST:PORT"},
 		{redis.Config{URL: "redis://127.0.0.1", Prefix: "p:", CA: "ca.pem"}, "use rediss://"},
 		{redis.Config{URL: "rediss://127.0.0.1", Prefix: "p:", CA: "missing.pem"}, "missing.pem"},
 	} {

@@ -135,7 +135,7 @@ func (t *target) run(ctx context.Context, doing, script, fill string, keys []str
 			What: fmt.Sprintf("the keys %s* in Redis at %s belong to a newer reindex (fill %s); "+
 				"this process is still writing for an older reindex (fill %s)",
 				t.prefix, t.client.Options().Addr, other, fill),
-			Fix: "if a new config file is being rolled out, wait; otherwise two stores may share this prefix: " +
+			Fix: "if a new config file is being rolled out, wait; otherwise two stores probably share this prefix: " +
 				"give each store its own prefix, and run 'kafkasync store rebuild'",
 		}
 	}
@@ -143,7 +143,7 @@ func (t *target) run(ctx context.Context, doing, script, fill string, keys []str
 }
 
 func (t *target) lost() error {
-	return fmt.Errorf("the keys %s* in Redis at %s: %w", t.prefix, t.client.Options().Addr, store.ErrLost)
+	return fmt.Errorf("checking the keys %s* in Redis at %s: %w", t.prefix, t.client.Options().Addr, store.ErrLost)
 }
 
 // Create implements store.Marker. The new fill takes over the documents of the former one, which can write no more.
@@ -154,7 +154,7 @@ func (t *target) Create(ctx context.Context, fill string) error {
 
 // Mark implements store.Marker.
 func (t *target) Mark(ctx context.Context, fill string, least, next int64) error {
-	found, err := t.run(ctx, "checking the watermark in", markScript, fill, nil, least, next)
+	found, err := t.run(ctx, "checking for lost writes in", markScript, fill, nil, least, next)
 	if err == nil && found == 0 {
 		return t.lost()
 	}
@@ -188,7 +188,7 @@ func (t *target) Write(ctx context.Context, fill string, docs []store.Document) 
 
 // DeleteOlder implements store.Writer.
 func (t *target) DeleteOlder(ctx context.Context, fill string, version int64) error {
-	const doing = "deleting old documents in"
+	const doing = "deleting stale documents from"
 	older := goredis.ZRangeArgs{Key: t.versionsKey(), ByScore: true, Start: "-inf", Stop: fmt.Sprint("(", score(version)), Count: maxDocuments}
 	for {
 		ids, err := t.client.ZRangeArgs(ctx, older).Result()

@@ -130,7 +130,8 @@ func (s *streams) Trim(ctx context.Context, fill string) ([]kafkasync.Fault, err
 	if truncated.Val() > 0 {
 		warnings = append(warnings, kafkasync.Fault{
 			What: "the store's table was truncated within the last day, and a Redstream stream has no entry type for a TRUNCATE",
-			Risk: "the consumers of the stream " + s.cfg.Stream + " keep the truncated rows", Fix: "delete those rows from the consumers' data",
+			Risk: "the consumers of the stream " + s.cfg.Stream + " still hold data for the truncated rows",
+			Fix:  "delete those rows from the consumers' data",
 		})
 	}
 	return warnings, nil

@@ -86,7 +86,7 @@ func (s *streams) run(ctx context.Context, doing, script, fill string, args ...a
 				"give each store its own stream or namespace, and run 'kafkasync store rebuild'",
 		}
 	}
-	return 0, fmt.Errorf("%s: %w", where, store.ErrLost)
+	return 0, fmt.Errorf("checking %s: %w", where, store.ErrLost)
 }
 
 // Create implements store.Marker. The entries that are there stay, and the former fill can append no more.
@@ -97,7 +97,7 @@ func (s *streams) Create(ctx context.Context, fill string) error {
 
 // Mark implements store.Marker.
 func (s *streams) Mark(ctx context.Context, fill string, least, next int64) error {
-	_, err := s.run(ctx, "checking the watermark in", markScript, fill, least, next)
+	_, err := s.run(ctx, "checking for lost writes in", markScript, fill, least, next)
 	return err
 }
 
@@ -107,7 +107,7 @@ func (s *streams) Write(ctx context.Context, fill string, docs []store.Document)
 	for i := range docs {
 		args = append(args, s.shardOf(docs[i].ID), docs[i].Body)
 	}
-	n, err := s.run(ctx, "appending entries in", writeScript, fill, args...)
+	n, err := s.run(ctx, "appending stream entries in", writeScript, fill, args...)
 	if n < 0 {
 		return nil, s.full(ctx, int(-1-n))
 	}
@@ -119,5 +119,5 @@ const truncatedFor = 24 * time.Hour
 
 // DeleteOlder implements store.Writer. No entry can tell the consumers of a truncate, so Trim tells the operator.
 func (s *streams) DeleteOlder(ctx context.Context, _ string, _ int64) error {
-	return s.server.Explain("recording a truncate in", s.server.Set(ctx, s.truncatedKey(), "", truncatedFor).Err())
+	return s.server.Explain("recording the table's TRUNCATE in", s.server.Set(ctx, s.truncatedKey(), "", truncatedFor).Err())
 }

@@ -24,7 +24,7 @@ func urlKey(example, plain, secure string) Key {
 		if strings.HasPrefix(value, plain) || strings.HasPrefix(value, secure) {
 			return "", ""
 		}
-		return fmt.Sprintf("%s begins with neither %s nor %s", path, plain, secure), fix
+		return fmt.Sprintf("%s must begin with %s or %s", path, plain, secure), fix
 	}}
 }
 
@@ -66,8 +66,8 @@ func checkIndexName(_, name, quoted string) (what, fix string) {
 	if name == strings.ToLower(name) && !strings.ContainsAny(name, `\/*?"<>| ,#:`) && strings.IndexAny(name, "-_+.") != 0 {
 		return "", ""
 	}
-	return "the search engine does not allow " +
-		"the index name " + quoted, `use lower case, do not begin with -, _, + or a dot, and use no spaces or any of \/*?"<>|,#:`
+	return "the search engine does not allow the index name " + quoted,
+		`use a lower case name that does not begin with -, _, + or a dot, and contains no spaces and none of the characters \/*?"<>|,#:`
 }
 
 func checkRegion(path, name, quoted string) (what, fix string) {

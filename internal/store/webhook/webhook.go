@@ -49,7 +49,7 @@ func New(cfg Config, name string) (store.Target, error) {
 	u, err := url.Parse(cfg.URL)
 	switch {
 	case err != nil || u.Scheme != "http" && u.Scheme != "https" || u.Hostname() == "":
-		return store.Target{}, errors.New("the url of the http target is invalid: want http://HOST/PATH or https://HOST/PATH")
+		return store.Target{}, errors.New("the url of the http target is invalid: expected http://HOST/PATH or https://HOST/PATH")
 	case cfg.CA != "" && u.Scheme != "https":
 		return store.Target{}, errors.New("the http target sets ca, but its url does not use TLS: use https://")
 	case strings.ContainsFunc(cfg.Token, unicode.IsControl):
@@ -78,7 +78,7 @@ var errTooLarge = errors.New("413 Request Entity Too Large")
 
 // post sends a request, and returns the reasons of the documents that the receiver refuses.
 func (r *receiver) post(ctx context.Context, body []byte) (refused map[string]string, err error) {
-	doing := "sending to " + r.host
+	doing := "sending a request to " + r.host
 	select {
 	case r.turns <- struct{}{}:
 		defer func() { <-r.turns }()
@@ -114,7 +114,7 @@ func (r *receiver) post(ctx context.Context, body []byte) (refused map[string]st
 		Refused refusals `json:"refused"`
 	}
 	if len(bytes.TrimSpace(answer)) > 0 && json.Unmarshal(answer, &said) != nil {
-		return nil, r.misunderstood(fmt.Sprintf("with %q", shorten(string(answer), 100)))
+		return nil, r.misunderstood(fmt.Sprintf("responds with an unexpected body: %q", shorten(string(answer), 100)))
 	}
 	return said.Refused, nil
 }
@@ -155,7 +155,7 @@ func failure(status int, answer []byte) error {
 // misunderstood returns the error for a success that is not as the contract has it. Such an answer may be that of another program.
 func (r *receiver) misunderstood(how string) error {
 	return &kafkasync.Fault{
-		Class: kafkasync.Wait, What: r.host + " responds " + how,
+		Class: kafkasync.Wait, What: r.host + " " + how,
 		Fix: `correct the store's url, or make the receiver respond with an empty body or with {"refused": {"ID": "reason"}} (docs/store-http.md)`,
 	}
 }

@@ -159,7 +159,7 @@ func TestTheAnswerDecides(t *testing.T) {
 		{200, `{"ok":true}`, "", ""},
 		{200, `{"refused": [ ]}`, "", ""},
 		{200, `{"refused":{"1":"Name is\ntoo long"}}`, "rejects the document: Name is too long", ""},
-		{200, `{"refused":{"one":"no"}}`, "", `rejects "one", but the request has no document with that id`},
+		{200, `{"refused":{"one":"no"}}`, "", `rejects the document "one", but the request contained no document with that id`},
 		{200, `{"refused":["1"]}`, "", "make the receiver respond with an empty body"},
 		{200, "<html>Log in</html>", "", "correct the store's url"},
 		{302, "", "", "redirects are not followed"},
@@ -243,9 +243,9 @@ func TestAWrongConfigurationIsRefused(t *testing.T) {
 		cfg  webhook.Config
 		want string
 	}{
-		{webhook.Config{}, "want http://HOST/PATH"},
-		{webhook.Config{URL: "127.0.0.1:3000/secret"}, "want http://HOST/PATH"},
-		{webhook.Config{URL: "http:///secret"}, "want http://HOST/PATH"},
+		{webhook.Config{}, "expected http://HOST/PATH"},
+		{webhook.Config{URL: "127.0.0.1:3000/secret"}, "expected http://HOST/PATH"},
+		{webhook.Config{URL: "http:///secret"}, "expected http://HOST/PATH"},
 		{webhook.Config{URL: "http://127.0.0.1", CA: "ca.pem"}, "use https://"},
 		{webhook.Config{URL: "https://127.0.0.1", CA: "missing.pem"}, "missing.pem"},
 		{webhook.Config{URL: "http://127.0.0.1", Token: "secret\n"}, "line break"},

@@ -131,7 +131,7 @@ func (r *receiver) send(ctx context.Context, req request) (map[string]string, er
 	for id := range reasons {
 		// The receiver spells IDs differently, so the document that it means would count as stored.
 		if !slices.ContainsFunc(sent, func(e entry) bool { return e.ID == id }) {
-			return nil, r.misunderstood(fmt.Sprintf("that it rejects %q, but the request has no document with that id", shorten(id, 100)))
+			return nil, r.misunderstood(fmt.Sprintf("rejects the document %q, but the request contained no document with that id", shorten(id, 100)))
 		}
 	}
 	return reasons, err

@@ -149,7 +149,7 @@ func (o *Store) Findings(ctx context.Context) ([]kafkasync.Finding, error) {
 	q := source.Query{Table: o.Table, SQL: o.Query}
 	trace, err := o.Loader.Trace(ctx, q)
 	if err != nil {
-		return nil, fmt.Errorf("deriving the dependencies of the query: %w", err)
+		return nil, fmt.Errorf("analyzing the store's query: %w", err)
 	}
 	return query.Findings(o.Router, q, trace), nil
 }

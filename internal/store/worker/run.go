@@ -76,14 +76,14 @@ func ErrNoToken() error {
 func (o *Store) report(ctx context.Context, node *client.Client, r *record.Report) (answer record.Answer, err error) {
 	text, err := json.Marshal(r)
 	if err != nil {
-		return answer, fmt.Errorf("encoding the report: %w", err)
+		return answer, fmt.Errorf("encoding the store's status report: %w", err)
 	}
 	result, err := node.Order(ctx, "/api/stores/"+url.PathEscape(o.Name)+"/report", api.ReportStore{Report: text})
 	if err != nil {
 		return answer, err
 	}
 	if err := json.Unmarshal(result.Answer, &answer); err != nil {
-		return answer, fmt.Errorf("reading the response: %w", err)
+		return answer, fmt.Errorf("decoding the leader's response: %w", err)
 	}
 	if answer.Position != "" && o.Source != nil {
 		o.checkpoint.Store(&answer.Position)
