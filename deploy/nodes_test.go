@@ -235,7 +235,7 @@ func TestNodesThatAreNotThoseOfTheirFileAreSeen(t *testing.T) {
 		{"a pod too many", "", swap(t, kubernetes, "replicas: 3", "replicas: 4"), "lists only nodes"},
 		{"a port that is not open", "", swap(t, kubernetes, "containerPort: 7400", "containerPort: 7401"), "listens at :7400"},
 		{"a secret that the pod lacks", "", swap(t, kubernetes, "- name: PGPASSWORD", "- name: PGPASS"), "PGPASSWORD is not set"},
-		{"a mistake in the file", "", swap(t, kubernetes, "brokers: [", "broker: ["), `has no key "broker"`},
+		{"a mistake in the file", "", swap(t, kubernetes, "brokers: [", "broker: ["), `unknown key "broker" in kafka`},
 		{"one address only", "", swap(t, kubernetes, `raft_listen: ":7400"`, `raft_listen: "127.0.0.1:7400"`), "listens at 127.0.0.1:7400"},
 	}
 	for _, tt := range tests {

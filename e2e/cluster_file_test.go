@@ -86,7 +86,7 @@ func (c *trio) loggedHandovers(t testing.TB, to string) {
 	t.Helper()
 	var offered []string
 	for _, n := range c.nodes {
-		offered = append(offered, linesWith(n.Log(), "leadership is handed over to a node whose config file is complete")...)
+		offered = append(offered, linesWith(n.Log(), "transferring leadership to a node whose config file is complete")...)
 	}
 	taken := linesWith(c.nodes[to].Log(), "this node takes over leadership from a node whose config file omits captured tables")
 	if len(taken) == 0 || len(taken) > len(offered) {

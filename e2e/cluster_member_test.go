@@ -22,7 +22,7 @@ func (c *trio) removedAndAdded(t testing.TB) {
 	removed := c.leader(t)
 	remove := []string{"member", "remove", removed}
 	out, _, code := c.any().command(t, remove...)
-	if problem := contains("member remove", unfolded(out), "Node "+removed+" will be removed from the cluster", "The node transfers leadership first", "Nothing was changed"); code != 1 || problem != "" {
+	if problem := contains("member remove", unfolded(out), "Node "+removed+" will be removed from the cluster", "The node is the leader, and will transfer leadership first", "Nothing was changed"); code != 1 || problem != "" {
 		t.Errorf("without --yes: got exit status %d, want 1; %s", code, problem)
 	}
 	out, errs, code := c.any(removed).command(t, append(remove, "--yes")...)
@@ -40,7 +40,7 @@ func (c *trio) removedAndAdded(t testing.TB) {
 		t.Errorf("got the nodes %+v (%v), want two", before.Cluster.Nodes, err)
 	}
 	out, errs, code = c.any().command(t, "member", "add", removed, c.raft[removed], "--yes")
-	if problem := contains("member add", unfolded(out), "Node "+removed+" is a member of the cluster, at "+c.raft[removed]); code != 0 || problem != "" {
+	if problem := contains("member add", unfolded(out), "Node "+removed+" was added to the cluster with the Raft address "+c.raft[removed]); code != 0 || problem != "" {
 		t.Fatalf("got exit status %d and %s, want 0; %s", code, errs, problem)
 	}
 	if out, _, _ := c.any().command(t, "status"); !strings.Contains(out, "awaited") {

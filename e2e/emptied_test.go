@@ -42,8 +42,8 @@ func TestAnEmptiedTableEmptiesNoStore(t *testing.T) {
 			p.exec("TRUNCATE items; DELETE FROM parts WHERE id <= 1400")
 			p.lose()
 			site.start(t).heals(t)
-			site.waitsFor(t, p.schema+".items has shrunk to 0 rows from 1,500: ")
-			site.waitsFor(t, p.schema+".parts has shrunk to 100 rows from 1,500: ")
+			site.waitsFor(t, p.schema+".items has shrunk from 1,500 to 0 rows; ")
+			site.waitsFor(t, p.schema+".parts has shrunk from 1,500 to 100 rows; ")
 			if have := len(items.all()) + len(parts.all()); have != 2*rows {
 				t.Fatalf("the stores have %d rows, want all %d", have, 2*rows)
 			}

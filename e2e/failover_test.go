@@ -139,7 +139,7 @@ func (w *postgresPair) oldOneComesBack(t *testing.T, s *site, n *node, l *load) 
 	}
 	execute(t, w.primary.URL("shop"), "INSERT INTO ledger VALUES (-2)")
 	n = s.start(t)
-	n.reaches(t, "stopped", "the server is on timeline 1, but the checkpoint at ", " is on timeline 2: the server is an old primary that has come back", "stop this server and point source.postgres.url at the current primary")
+	n.reaches(t, "stopped", "the server is on timeline 1, but the pipeline's checkpoint at ", " is on timeline 2: the server is the old primary from before a failover", "stop this server and point source.postgres.url at the current primary")
 	if code := n.terminate(t); code != 0 {
 		t.Errorf("got exit status %d after SIGTERM, want 0", code)
 	}

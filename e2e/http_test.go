@@ -49,7 +49,7 @@ func TestANodeTellsHowItIs(t *testing.T) {
 	}
 	s.statusAgrees(t)
 	out, _, code := s.command(t, "check")
-	if problem := contains("check", out, "has not advanced past the pipeline's checkpoint", "the server matches the checkpoint",
+	if problem := contains("check", out, "has not advanced past the pipeline's checkpoint", "the pipeline can resume on this server",
 		"the running node confirmed a heartbeat", "kafkasync backfill start told --table public.products"); problem != "" || code != 0 {
 		t.Errorf("got exit status %d and %s", code, problem)
 	}

@@ -35,7 +35,7 @@ func TestInitWritesAMappingAndCheckTellsWhereUTCMatters(t *testing.T) {
 		contains("what init says", said, "search_logs.json: the index mapping"),
 		contains("the config file", read("kafkasync.yaml"), "index: search_logs\n      settings: "),
 		contains("the settings file", read("search_logs.json"), `"cost": {"type": "double"}`, `"day": {"type": "date"}`),
-		contains("what check says", s.succeeds(t, "check"), "accepts the document 1", "the query depends on TimeZone", `changes the field "day"`),
+		contains("what check says", s.succeeds(t, "check"), "accepts the sample document 1", "the query depends on TimeZone", `changes the field "day"`),
 	}, "\n")); problems != "" {
 		t.Error(problems)
 	}

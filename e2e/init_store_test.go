@@ -68,7 +68,7 @@ func TestInitAndCheckLeadToAStoreOverThreeTables(t *testing.T) {
 
 	write("products.sql", sql)
 	says(1, append(slices.Clone(initialize), "--table", "listed"), "public.listed is a view")
-	said := says(0, initialize, "is kept in sync with public.products, public.categories, public.variants", "kafkasync check")
+	said := says(0, initialize, "will be updated whenever rows change in public.products, public.categories, public.variants", "kafkasync check")
 	file := read()
 	if strings.Contains(file, "tables:") || strings.Contains(file, "touches") {
 		t.Fatalf("got rules, want none in\n%s", file)
@@ -80,14 +80,14 @@ func TestInitAndCheckLeadToAStoreOverThreeTables(t *testing.T) {
 		}
 		execute(t, url, statement[1])
 	}
-	if said := says(0, check, "accepts the document 1", "a change to public.variants updates only the affected documents"); regexp.MustCompile(`(?m)^(S\d+|P3[45]) +warning`).MatchString(said) {
+	if said := says(0, check, "accepts the sample document 1", "a change to public.variants updates only the affected documents"); regexp.MustCompile(`(?m)^(S\d+|P3[45]) +warning`).MatchString(said) {
 		t.Errorf("check warns after the statements of init:\n%s", said)
 	}
 	if problem := contains("the request", tried.Load().(string), `"try"`, `"category":"kitchen"`); problem != "" {
 		t.Error(problem)
 	}
 
-	says(0, initialize, "was not changed", "Add below stores:", "name: products_2")
+	says(0, initialize, "was not changed", "Add to the stores section:", "name: products_2")
 	says(1, []string{"init", "--store", "http=" + receiver.URL, "--table", "listed"}, "public.listed is a view")
 	says(1, []string{"init", "--store", "http=" + receiver.URL, "--table", "nothing"}, "there is no table public.nothing", "correct the store's table name")
 	if read() != file {

@@ -99,8 +99,8 @@ func mistakes() []mistake {
 		{
 			name: "unknown table", id: "T01", tables: "- {match: public.product, topic: '{topic}'}",
 			make:    func(*mended) {},
-			checked: []string{"there is no table public.product", "change the rule to match: public.products"},
-			said:    []string{"there is no table public.product in database", "change the rule to match: public.products"},
+			checked: []string{"there is no table public.product", "set match: public.products in the table rule"},
+			said:    []string{"there is no table public.product in database", "set match: public.products in the table rule"},
 			mend: func(m *mended) {
 				m.sql("CREATE TABLE product (id int PRIMARY KEY)", "ALTER TABLE product OWNER TO cdc")
 			},
@@ -287,7 +287,7 @@ pipelines:
 		}
 	}
 	s.write(t, "kafka: [\n")
-	if _, stderr, code := s.command(t, "run"); code != 1 || contains("", stderr, "kafkasync.yaml:", "this is not YAML", "to fix: ") != "" {
+	if _, stderr, code := s.command(t, "run"); code != 1 || contains("", stderr, "kafkasync.yaml:", "invalid YAML", "to fix: ") != "" {
 		t.Errorf("got exit status %d and %q, want 1 and where the file is not YAML", code, stderr)
 	}
 }

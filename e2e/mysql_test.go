@@ -55,7 +55,7 @@ func TestAPurgedLogOfMySQLIsRecoveredFrom(t *testing.T) {
 				t.Errorf("adopting a slot: got exit status %d, want to hear that there is none:\n%s%s", code, out, errs)
 			}
 			out, errs, code := site.command(t, "recover", "shop", "--new-slot")
-			if code != 0 || !strings.Contains(strings.Join(strings.Fields(out), " "), "starts from scratch at the end of the binlog when it streams again") {
+			if code != 0 || !strings.Contains(strings.Join(strings.Fields(out), " "), "will start from scratch at the end of the binlog") {
 				t.Fatalf("recovering: got exit status %d:\n%s%s", code, out, errs)
 			}
 			n.reaches(t, "streaming")

@@ -203,8 +203,8 @@ func TestAnOrderThatDoesHarmIsRefused(t *testing.T) {
 		{"recover healthi --new-slot", []string{"there is no pipeline healthi", "did you mean healthy?"}},
 		{"position show healthi", []string{"there is no pipeline healthi", "did you mean healthy?"}},
 		{"position set healthy --yes " + p.Position + "x", []string{"is not an LSN", "kafkasync position show"}},
-		{"position set healthy --yes " + early, []string{"the server can no longer send WAL before", "the position of slot kafkasync_healthy"}},
-		{"position set healthy --yes " + late, []string{"the server's WAL ends at"}},
+		{"position set healthy --yes " + early, []string{"slot kafkasync_healthy has already advanced to", "the server cannot send earlier WAL"}},
+		{"position set healthy --yes " + late, []string{"the position is beyond the end of the server's WAL"}},
 		{"position set healthy --yes 1:1:0/16B3748", []string{"does not belong to this server, which has the system identifier "}},
 		{"table forget healthy public.products --yes", []string{"a table rule of pipeline healthy still captures public.products", "remove the rule from the config file"}},
 		{"table forget healthy public.product --yes", []string{"pipeline healthy does not capture public.product", "did you mean public.products?"}},
@@ -212,7 +212,7 @@ func TestAnOrderThatDoesHarmIsRefused(t *testing.T) {
 	} {
 		s.refused(1, strings.Fields(tt.order), tt.says...)
 	}
-	s.refused(2, []string{"recover", "healthy"}, "exactly one of --new-slot, --adopt-slot and --skip-to")
+	s.refused(2, []string{"recover", "healthy"}, "exactly one of the flags --new-slot, --adopt-slot or --skip-to")
 	s.refused(2, []string{"recover"}, "recover needs PIPELINE")
 
 	// The token is the node's, and the file of whoever gives an order may have another one.

@@ -55,7 +55,7 @@ func serverAccidents() []accident {
 	return []accident{
 		{
 			name: "slot invalidated", happen: (*scenario).press, awake: true, command: "--new-slot",
-			says: []string{"the replication slot kafkasync_slot_invalidated was invalidated: its WAL was removed"},
+			says: []string{"the replication slot kafkasync_slot_invalidated was invalidated: the server removed WAL that the slot still needed"},
 		},
 		{
 			name: "slot invalidated on 18", on: "18", happen: (*scenario).press, awake: true, command: "--new-slot",
@@ -63,7 +63,7 @@ func serverAccidents() []accident {
 		},
 		{
 			name: "server restored", command: "--new-slot", awake: true, rewound: true, noted: true,
-			says: []string{"the server's WAL ends before the checkpoint at ", ": the server was restored to an earlier point"},
+			says: []string{"the server's WAL ends before the pipeline's checkpoint at ", ": the server was restored to an earlier point"},
 			before: func(s *scenario) {
 				s.keep()
 				closed(s.t, s.server.Stop())
@@ -83,7 +83,7 @@ func serverAccidents() []accident {
 		},
 		{
 			name: "another server", command: "--new-slot", awake: true, rewound: true, renewed: true, wide: true,
-			says: []string{"this is a different server: its system identifier is "},
+			says: []string{"the pipeline's checkpoint is from a different server: this server has system identifier "},
 			happen: func(s *scenario) {
 				other := ownPostgres(s.t, "")
 				name := s.database()

@@ -52,7 +52,7 @@ func accidents() []accident {
 		},
 		{
 			name: "slot made anew", happen: anew("pgoutput"), command: "--adopt-slot",
-			says: []string{"the replication slot kafkasync_slot_made_anew has moved to ", "beyond the checkpoint at ", "the slot was recreated"},
+			says: []string{"the replication slot kafkasync_slot_made_anew has moved to ", "beyond the pipeline's checkpoint at ", "the slot was recreated"},
 		},
 		{
 			name: "publication dropped", happen: unpublished, command: "--new-slot",

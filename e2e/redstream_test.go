@@ -30,7 +30,7 @@ func TestTheConsumersOfRedstreamGetEveryID(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	_, entry, _ := strings.Cut(s.succeeds(t, "init", "--store", "redstream="+server.URL(), "--table", "products"), "# Add at the end:\n")
+	_, entry, _ := strings.Cut(s.succeeds(t, "init", "--store", "redstream="+server.URL(), "--table", "products"), "# Add at the end of the file:\n")
 	entry, _, _ = strings.Cut(entry, "\n\n")
 	s.write(t, string(text)+entry+"\n      namespace: shop\n")
 	s.start(t)
@@ -60,7 +60,7 @@ func TestTheConsumersOfRedstreamGetEveryID(t *testing.T) {
 	}
 	reads(1, 2, 3)
 	s.follows(t)
-	if out := s.succeeds(t, "check"); !strings.Contains(out, "store products: redstream responds") || strings.Contains(out, "the query") {
+	if out := s.succeeds(t, "check"); !strings.Contains(out, "store products: the redstream target responds") || strings.Contains(out, "the query") {
 		t.Errorf("got %s, want the target to be checked, and no query", out)
 	}
 	execute(t, database, "INSERT INTO products VALUES (4); DELETE FROM products WHERE id = 1")

@@ -153,11 +153,11 @@ func TestEveryKindOfMessageHasTheFormatOfItsRule(t *testing.T) {
 	execute(t, s.url, "DELETE FROM products WHERE id = 1", "TRUNCATE products", "ALTER TABLE products ALTER code TYPE text", "INSERT INTO products VALUES (3, '30')")
 	s.shows(s.topic, `deleted    public.products  1  {"id":1,"code":null}`, `truncated  public.products  -  {"id":null,"code":null}`, `{"id":3,"code":30}`)
 	out, _, _ := s.command(t, "check")
-	if problem := contains("check", out, "F01", "code changed from an integer to text", "has the schema of public.labels"); problem != "" {
+	if problem := contains("check", out, "F01", "code changed from an integer to text", "the schema of public.labels is registered"); problem != "" {
 		t.Error(problem)
 	}
 	execute(t, s.url, "INSERT INTO products VALUES (4, 'forty')")
-	n.reaches(t, "waiting", "a value of code does not fit")
+	n.reaches(t, "waiting", "a value of the field code does not fit")
 	s.setLevel("NONE")
 	s.shows(s.topic, `created    public.products  4  {"id":4,"code":"forty"}`)
 }

@@ -342,7 +342,7 @@ func (w *storeWorld) faults() []storeFault {
 
 // metElection reports whether an order has failed because the nodes vote, as they do whenever the leader stalls for half a second.
 func metElection(said string) bool {
-	return slices.ContainsFunc([]string{"is not the leader", "the cluster has no leader", "the command was sent to the leader"},
+	return slices.ContainsFunc([]string{"is not the leader", "the cluster has no leader", "the leader did not confirm the command"},
 		func(part string) bool { return strings.Contains(unfolded(said), part) })
 }
 

@@ -127,7 +127,7 @@ pipelines:
 		return "consume: " + main.Unreadable(ctx, tail.Options{Brokers: cfg.Kafka.Brokers, Properties: cfg.Kafka.Properties}, unanswered).Error()
 	})
 	for range 2 {
-		if got := <-said; !strings.Contains(got, "rejects the credentials") || !strings.Contains(got, "correct sasl.*") {
+		if got := <-said; !strings.Contains(got, "rejects the credentials") || !strings.Contains(got, "correct the sasl.* properties") {
 			t.Errorf("got %q, want that the login is refused, and what to correct", got)
 		}
 	}

@@ -172,7 +172,7 @@ func TestCheckLooksForTheOtherNodes(t *testing.T) {
 	file := settingsOf(t, embedded(t), text, "data_dir: '"+t.TempDir()+"'")
 	got := command(t.Context(), "check", "-c", file, "--node", "a")
 	for _, want := range []string{
-		"the address " + free + ", where node a listens for its peers, is free", "node b is reachable at " + other.Addr().String(), "node c is unreachable at ",
+		"the Raft address " + free + " of node a is free", "node b is reachable at " + other.Addr().String(), "node c is unreachable at ",
 	} {
 		if strings.Count(got.stdout, want) != 1 {
 			t.Errorf("got %s, want %q in it once", got.stdout, want)

@@ -203,7 +203,7 @@ func TestStatusOfThousandsOfDelayedTopicsShowsTheWorst(t *testing.T) {
 	if len(topics) != 20 || strings.Join(topics[17:], " ") != "t100 t200 t300" {
 		t.Errorf("got the topics %s, want 20, at their end the three that differ", topics)
 	}
-	for _, want := range []string{"and 1980 more  5m     1,980 ", "Kafka is away", "The delay messages (5m) are blocked: Kafka is away\n  to fix: start it\n"} {
+	for _, want := range []string{"and 1980 more  5m     1,980 ", "Kafka is away", "The delay messages (due 5m after each change) are blocked: Kafka is away\n  to fix: start it\n"} {
 		if strings.Count(out.String(), want) != 1 {
 			t.Errorf("got %s, want %q in it once", out.String(), want)
 		}

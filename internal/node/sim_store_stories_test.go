@@ -125,7 +125,7 @@ func TestAnEmptiedTableEmptiesTheStoreOnlyByOrder(t *testing.T) {
 				before := s.documents(allItems)
 				s.loseSlotBefore(func() { s.db.Commit(steps(sourcetest.Delete, 1, storeRows-tt.left, "")) })
 				pass(time.Minute)
-				why := fmt.Sprintf("public.items has shrunk to %d rows from %d: ", tt.left, storeRows)
+				why := fmt.Sprintf("public.items has shrunk from %d to %d rows; ", storeRows, tt.left)
 				s.await(time.Minute, "a backfill that waits: "+why, func(status api.Status) bool {
 					return slices.ContainsFunc(status.Backfills, func(b api.Backfill) bool { return strings.HasPrefix(b.Error, why) })
 				})

@@ -209,7 +209,7 @@ func TestATableThatARuleNamesWaitsForTheFile(t *testing.T) {
 			p := db.follow(t, db.open(t, fileOf(t, route.Rule{Match: db.prefix() + c.match, Payload: payload}, route.Rule{Match: db.prefix() + "*"})))
 			db.run(t, fmt.Sprintf("INSERT INTO t VALUES (%d, 2)", i), fmt.Sprintf("INSERT INTO u VALUES (%d)", i))
 			if c.stops {
-				wantStop(t, p.fails(t), `has no column "b"`, "the columns are id, a")
+				wantStop(t, p.fails(t), `has no column "b"`, "the table's columns are id, a")
 				continue
 			}
 			p.wants(t, "u c id=1")

@@ -365,14 +365,14 @@ func TestTheProgramsOwnRulesAreUnderstood(t *testing.T) {
 		}
 	}
 	want := []string{
-		"T01 there is no table public.prodcuts in database " + p.database + ` -> change the rule to match: public.products, or create the table public.prodcuts`,
+		"T01 there is no table public.prodcuts in database " + p.database + ` -> set match: public.products in the table rule, or create the table public.prodcuts`,
 		`P14 public.cache cannot be published: it is an unlogged table -> ` +
 			`ALTER TABLE "public"."cache" SET LOGGED; -- writes the whole table to the WAL once; or set skip: true in a rule for the table`,
 		`T03 public.notes has no primary key, and its rule in the config file (match: public.*) specifies no key columns -> ` +
 			`ALTER TABLE "public"."notes" ADD COLUMN "id" bigint GENERATED ALWAYS AS IDENTITY PRIMARY KEY; ` +
 			`-- rewrites the table; or, in the table's rule, list columns that identify a row under key, or set skip: true`,
-		`T03 public.products has no column "title", but its table rule (match: public.products) refers to that column -> ` +
-			`correct key:, payload:, touches: or changed: in the table rule; the columns are id, name, on_stock, price`,
+		`T03 public.products has no column "title", which its table rule (match: public.products) refers to -> ` +
+			`correct key:, payload:, touches: or changed: in the table rule; the table's columns are id, name, on_stock, price`,
 		`P12 public.tags cannot be published: its replica identity lacks name -> ` +
 			`ALTER TABLE "public"."tags" REPLICA IDENTITY FULL; -- writes the full old row to the WAL`,
 		// Without public.cache: the server would refuse the statement with an unlogged table.

@@ -221,7 +221,7 @@ func TestAFileThatFitsNeitherLogNorTableIsToldTheColumnsOfToday(t *testing.T) {
 	for err == nil {
 		err = p.stream.Next(t.Context(), &b)
 	}
-	if want := "the columns are id, permalink"; kafkasync.ClassOf(err) != kafkasync.Stop || !strings.Contains(err.Error(), want) {
+	if want := "the table's columns are id, permalink"; kafkasync.ClassOf(err) != kafkasync.Stop || !strings.Contains(err.Error(), want) {
 		t.Errorf("got %v, want a stop with %q", err, want)
 	}
 }
