@@ -161,7 +161,7 @@ func (m *member) workerEnded(ctx context.Context, p *partition) error {
 // startWorkers gives a worker to each idle partition that has records, and restarts those whose offset is not there any
 // more. It returns how long Poll may wait before the next look.
 func (m *member) startWorkers(ctx context.Context) (time.Duration, error) {
-	limit := idleEvery
+	limit := wait.Aligned(idleEvery)
 	var gone []rdkafka.Place
 	for at, p := range m.Partitions {
 		if p.busy || p.stopping || m.lingering[at] != nil {

@@ -29,7 +29,7 @@ var errRecreated = errors.New("the topic was deleted and created again")
 // runPolls asks the brokers every m.pollInterval until ctx ends, and hands the answers to the member's goroutine.
 func (m *member) runPolls(ctx context.Context) {
 	var contact group.Contact
-	for wait.For(ctx, m.pollInterval) {
+	for wait.For(ctx, wait.Aligned(m.pollInterval)) {
 		s := offsetPoll{began: time.Now()}
 		var err error
 		s.partitions, err = m.group.Survey(ctx, m.cfg.Topics)

@@ -10,6 +10,7 @@ import (
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/internal/group"
 	"github.com/kafkasync/kafkasync/internal/rdkafka"
+	"github.com/kafkasync/kafkasync/internal/wait"
 	"github.com/kafkasync/kafkasync/sink"
 )
 
@@ -155,9 +156,9 @@ func (m *member) send(now reading) time.Duration {
 	if m.inFlight {
 		return pollEvery
 	}
-	wait := pollEvery
+	pause := pollEvery
 	if time.Since(m.tookAt) > idleAfter {
-		wait = idlePollEvery
+		pause = wait.Aligned(idlePollEvery)
 	}
 	b := m.batch
 	b.reset(!m.probed && !now.known)
@@ -166,7 +167,7 @@ func (m *member) send(now reading) time.Duration {
 			continue
 		}
 		if at, left := p.next(m.delay, now); left > 0 {
-			wait = min(wait, time.Duration(left)*time.Millisecond)
+			pause = min(pause, time.Duration(left)*time.Millisecond)
 		} else if at != 0 && m.confirmMembership() {
 			b.gather(p, m.delay, now)
 		}
@@ -179,7 +180,7 @@ func (m *member) send(now reading) time.Duration {
 		}
 	}
 	if len(b.messages) == 0 {
-		return wait
+		return pause
 	}
 	b.compact()
 	m.inFlight = true

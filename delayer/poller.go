@@ -37,7 +37,7 @@ type backlog struct {
 
 // run polls the offsets until ctx ends. An error is only shown in the status, because it is no reason to end the membership.
 func (s *poller) run(ctx context.Context) {
-	for more := true; more; more = wait.For(ctx, pollInterval) {
+	for more := true; more; more = wait.For(ctx, wait.Aligned(pollInterval)) {
 		s.offsetPoll(ctx)
 	}
 }

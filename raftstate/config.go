@@ -161,9 +161,11 @@ func (c Config) withDefaults() Config {
 func (c Config) raftConfig(incarnation string) *raft.Config {
 	rc := raft.DefaultConfig()
 	rc.LocalID = serverID(c.ID, incarnation)
-	rc.HeartbeatTimeout = c.ElectionTimeout
-	rc.ElectionTimeout = c.ElectionTimeout
-	rc.LeaderLeaseTimeout = c.ElectionTimeout * 4 / 5
+	timeout := c.ElectionTimeout
+	if c.Address == "" { // a single node elects itself at once, and every check of its leader lease wakes the process for nothing
+		timeout *= 10
+	}
+	rc.HeartbeatTimeout, rc.ElectionTimeout, rc.LeaderLeaseTimeout = timeout, timeout, timeout*4/5
 	rc.SnapshotThreshold = c.SnapshotThreshold
 	rc.TrailingLogs = trailingPerSnapshot * c.SnapshotThreshold
 	rc.SnapshotInterval = snapshotInterval

@@ -292,7 +292,7 @@ func TestStatusRefusesWhatIsNoStatus(t *testing.T) {
 		want   string
 	}{
 		{"not a node", func(w http.ResponseWriter, _ *http.Request) { _, _ = w.Write([]byte("<html>")) }, "is not a kafkasync node"},
-		{"an error", func(w http.ResponseWriter, _ *http.Request) { http.Error(w, "see the log", 500) }, "500 Internal Server Error to /api/status: see the log"},
+		{"an error", func(w http.ResponseWriter, _ *http.Request) { http.Error(w, "see the log", 500) }, "to /api/status with HTTP 500 Internal Server Error: see the log"},
 		{"a redirect", func(w http.ResponseWriter, r *http.Request) { http.Redirect(w, r, "/elsewhere", http.StatusFound) }, "302 Found"},
 		{"a token wanted", func(w http.ResponseWriter, _ *http.Request) { w.WriteHeader(401) }, "set http.read_token"},
 	}

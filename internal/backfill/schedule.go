@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/kafkasync/kafkasync"
+	"github.com/kafkasync/kafkasync/internal/wait"
 	"github.com/kafkasync/kafkasync/source"
 )
 
@@ -107,14 +108,14 @@ func (s *schedule) poll(ctx context.Context) {
 
 // awaitWork waits until it is time for the next poll, or until a backfill can begin.
 func (s *schedule) awaitWork(ctx context.Context) {
-	timer := time.NewTimer(pollEvery)
+	timer := time.NewTimer(wait.Aligned(pollEvery))
 	defer timer.Stop()
 	select {
 	case <-timer.C:
 	case <-s.Wake:
-		s.lastPoll = time.Time{}
 	case <-ctx.Done():
 	}
+	s.lastPoll = time.Time{}
 }
 
 // adopt takes over a backfill as another node, an earlier run or an operator has stored it.

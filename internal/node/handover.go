@@ -57,7 +57,7 @@ type handover struct {
 
 // run checks again and again, until ctx ends, whether to hand over.
 func (h *handover) run(ctx context.Context) {
-	for pause := handoverEvery; wait.For(ctx, pause); {
+	for pause := handoverEvery; wait.For(ctx, wait.Aligned(pause)); {
 		pause = handoverEvery
 		if h.check(ctx) {
 			pause = handoverAgain

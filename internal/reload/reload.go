@@ -17,6 +17,7 @@ import (
 
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/config"
+	"github.com/kafkasync/kafkasync/internal/wait"
 )
 
 const (
@@ -55,13 +56,11 @@ func (w *Watcher) Pending() []kafkasync.Fault { return slices.Clone(*w.pending.L
 
 // Run reloads at each signal, until ctx ends.
 func (w *Watcher) Run(ctx context.Context, hangups <-chan os.Signal) error {
-	tick := time.NewTicker(pollInterval)
-	defer tick.Stop()
 	for {
 		select {
 		case <-ctx.Done():
 			return nil
-		case <-tick.C:
+		case <-time.After(wait.Aligned(pollInterval)):
 			if w.edited() {
 				w.refused = nil
 				w.compare()

@@ -52,8 +52,6 @@ type position struct {
 // run asks until ctx ends.
 func (c *consumers) run(ctx context.Context) {
 	next, failed := time.Now(), wait.News{}
-	tick := time.NewTicker(time.Second)
-	defer tick.Stop()
 	defer c.pause()
 	for {
 		switch began := time.Now(); {
@@ -69,7 +67,7 @@ func (c *consumers) run(ctx context.Context) {
 			next = time.Now().Add(min(consumersMaxPause, max(consumersEvery, consumersFactor*time.Since(began))))
 		}
 		select {
-		case <-tick.C:
+		case <-time.After(wait.Aligned(time.Second)):
 		case <-ctx.Done():
 			return
 		}

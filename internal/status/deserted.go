@@ -10,6 +10,7 @@ import (
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/internal/api"
 	"github.com/kafkasync/kafkasync/internal/cluster"
+	"github.com/kafkasync/kafkasync/internal/wait"
 	"github.com/kafkasync/kafkasync/raftstate"
 )
 
@@ -27,15 +28,8 @@ type deserted struct {
 }
 
 func (d *deserted) run(ctx context.Context) {
-	tick := time.NewTicker(desertedEvery)
-	defer tick.Stop()
-	for {
-		select {
-		case <-tick.C:
-			d.check(ctx)
-		case <-ctx.Done():
-			return
-		}
+	for wait.For(ctx, wait.Aligned(desertedEvery)) {
+		d.check(ctx)
 	}
 }
 

@@ -10,6 +10,7 @@ import (
 	"github.com/kafkasync/kafkasync/internal/api"
 	"github.com/kafkasync/kafkasync/internal/cluster"
 	"github.com/kafkasync/kafkasync/internal/pipeline"
+	"github.com/kafkasync/kafkasync/internal/wait"
 )
 
 const (
@@ -60,8 +61,6 @@ func newHistory(r *Collector) *history {
 
 // run measures or copies until ctx ends.
 func (h *history) run(ctx context.Context) {
-	tick := time.NewTicker(pulseEvery)
-	defer tick.Stop()
 	var copied time.Time
 	for {
 		now := time.Now()
@@ -76,9 +75,7 @@ func (h *history) run(ctx context.Context) {
 			}
 			h.adopt(minutes, now)
 		}
-		select {
-		case <-tick.C:
-		case <-ctx.Done():
+		if !wait.For(ctx, wait.Aligned(pulseEvery)) {
 			return
 		}
 	}

@@ -169,7 +169,7 @@ func (s *Store) repeat(ctx context.Context, task string, every time.Duration, ru
 			s.cfg.Logger.InfoContext(ctx, "the store is no longer waiting: the task that was failing has succeeded", "task", task)
 		}
 		if failing = err != nil; !failing {
-			attempts = wait.Attempts{}
+			attempts, pause = wait.Attempts{}, wait.Aligned(every)
 		} else {
 			var news bool
 			if pause, news = attempts.Failed(err, began); news {

@@ -88,6 +88,6 @@ func keepWritable(ctx context.Context, db source.Server, l pipeline.Lease, log *
 		if err := db.KeepWritable(ctx, l.Position()); failed.Is(err) && ctx.Err() == nil {
 			log.WarnContext(ctx, "cannot check whether published tables have lost their primary key; retrying", "err", err)
 		}
-		wait.For(ctx, max(keepWritableEvery, 10*time.Since(began))) // a server with very many tables has other work, too
+		wait.For(ctx, wait.Aligned(max(keepWritableEvery, 10*time.Since(began)))) // a server with very many tables has other work, too
 	}
 }

@@ -24,6 +24,13 @@ func For(ctx context.Context, d time.Duration) bool {
 	}
 }
 
+// Aligned returns a pause of about d that ends on a multiple of d, or on a whole second if d is longer. An idle process spends most
+// of its CPU time on waking up, and periodic tasks with aligned pauses share their wakeups.
+func Aligned(d time.Duration) time.Duration {
+	now := time.Now()
+	return now.Add(d).Round(min(d, time.Second)).Sub(now)
+}
+
 // Until polls done until it reports true or fails, or until ctx ends. The pause is an eighth of the time so far, from 1 to 50 ms: a short
 // wait ends promptly, and a long one costs little.
 func Until(ctx context.Context, done func() (bool, error)) error {

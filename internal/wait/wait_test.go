@@ -13,6 +13,20 @@ import (
 	"github.com/kafkasync/kafkasync/internal/wait"
 )
 
+func TestAlignedPausesEndTogetherAndKeepTheirPeriod(t *testing.T) {
+	for _, period := range []time.Duration{500 * time.Millisecond, time.Second, 5 * time.Second} {
+		synctest.Test(t, func(t *testing.T) {
+			began := time.Now()
+			for round := range time.Duration(3) {
+				wait.For(t.Context(), 70*time.Millisecond) // the task's work
+				if wait.For(t.Context(), wait.Aligned(period)); time.Since(began) != (round+1)*period {
+					t.Errorf("got the end of pause %d after %s, want a period of %s", round+1, time.Since(began), period)
+				}
+			}
+		})
+	}
+}
+
 func TestAPauseEndsWithItsContext(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)

@@ -100,7 +100,7 @@ func (m *monitor) watch(ctx context.Context, at func() pglogrepl.LSN) error {
 	var refreshAt, slotCheckedAt time.Time
 	var refreshes wait.Share
 	for {
-		if !time.Now().Before(refreshAt) {
+		if time.Until(refreshAt) < headEvery/2 { // in the nearest round
 			if err := m.refreshCoverage(ctx, conn); err != nil {
 				return err
 			}
@@ -128,7 +128,7 @@ func (m *monitor) watch(ctx context.Context, at func() pglogrepl.LSN) error {
 			}
 			since = time.Now()
 		}
-		if !wait.For(ctx, headEvery) {
+		if !wait.For(ctx, wait.Aligned(headEvery)) {
 			return ctx.Err()
 		}
 	}
@@ -211,7 +211,7 @@ func (w *watchdog) wait() { <-w.done }
 // run watches the server until ctx ends.
 func (w *watchdog) run(ctx context.Context) {
 	defer close(w.done)
-	for wait.For(ctx, watchdogEvery) {
+	for wait.For(ctx, wait.Aligned(watchdogEvery)) {
 		if w.silence() < probeAfter {
 			continue
 		}

@@ -78,7 +78,7 @@ type heardReport struct {
 
 // Run forgets what was heard while this node does not lead.
 func (s *Leader) Run(ctx context.Context) {
-	for wait.For(ctx, record.ReportEvery) {
+	for wait.For(ctx, wait.Aligned(record.ReportEvery)) {
 		leading := cluster.Leading(s.records.Status())
 		s.mu.Lock()
 		switch {

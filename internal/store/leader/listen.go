@@ -7,6 +7,7 @@ import (
 	"github.com/kafkasync/kafkasync/internal/api"
 	"github.com/kafkasync/kafkasync/internal/cluster"
 	"github.com/kafkasync/kafkasync/internal/store/record"
+	"github.com/kafkasync/kafkasync/internal/wait"
 )
 
 // Listen returns once the next answer to a report has news, or after the timeout. So a process learns of a command at once, and an idle
@@ -23,7 +24,7 @@ func (s *Leader) Listen(ctx context.Context, o api.ListenStore) (api.Result, err
 	}
 	announced := h.announced.Next()
 	s.mu.Unlock()
-	timeout := time.NewTimer(min(o.Timeout, record.ReportEvery))
+	timeout := time.NewTimer(wait.Aligned(min(o.Timeout, record.ReportEvery)))
 	defer timeout.Stop()
 	select {
 	case <-announced:
