@@ -36,7 +36,7 @@ func partNames() []string {
 	for _, p := range allParts() {
 		names = append(names, p.name)
 	}
-	return append(names, partStores)
+	return append(names, partStores, partEdits)
 }
 
 // parts returns the parts of a round that the options do not exclude.
@@ -56,7 +56,7 @@ func (o options) asks(name string) bool {
 
 // has reports whether a part is measured.
 func (o options) has(name string) bool {
-	if name == partStores {
+	if name == partStores || name == partEdits {
 		return o.asks(name) && o.products > 0 && o.source == "postgres"
 	}
 	return slices.ContainsFunc(o.parts(), func(p part) bool { return p.name == name })
@@ -74,7 +74,7 @@ func (b *bench) compare(ctx context.Context) (string, error) {
 			return "", err
 		}
 	}
-	if !b.o.has(partStores) {
+	if !b.o.has(partStores) && !b.o.has(partEdits) {
 		return r.markdown(), nil
 	}
 	stores, err := b.compareStores(ctx)

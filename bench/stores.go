@@ -18,6 +18,9 @@ import (
 // partStores follows the rounds of the other parts, because its search engine would take the processors from them.
 const partStores = "stores"
 
+// partEdits is the subset of partStores that makes edits during a bulk change and a reindex. It is quick enough for millions of products.
+const partEdits = "edits"
+
 // minProducts gives each category a product, and the latency some samples.
 const minProducts = 200
 
@@ -79,18 +82,17 @@ type shop struct {
 	enginePID int
 }
 
-// compareStores measures all sides in each round, and returns the report. Round 0 does not count: Java compiles the code of Kafka and OpenSearch in it.
-func (b *bench) compareStores(ctx context.Context) (_ string, err error) {
-	b.say("starting OpenSearch")
-	engine, err := devstack.StartOpenSearchWith(ctx, "-Xms1g -Xmx1g")
-	if err != nil {
-		return "", err
-	}
-	defer func() { err = errors.Join(err, engine.Close()) }()
+// storeSides returns the columns of the report.
+func (b *bench) storeSides() []side {
 	changes := []step{(*shop).variants, (*shop).prices, (*shop).category, (*shop).memory}
-	operations := []step{(*shop).idle, (*shop).waits, (*shop).parent, (*shop).verify, (*shop).editsBesideBulk, (*shop).editsBesideRebuild}
+	operations := []step{(*shop).idle, (*shop).waits, (*shop).parent, (*shop).verify}
+	bulk := []step{(*shop).bulkWithoutEdits, (*shop).editsBesideBulk, (*shop).editsBesideRebuild}
+	plain := b.starter(storeSetup{delay: noDelay})
+	if !b.o.has(partStores) {
+		return []side{{"kafkasync", b.following(plain, bulk...)}}
+	}
 	sides := []side{
-		{"kafkasync", b.following(b.starter(storeSetup{delay: noDelay}), slices.Concat(changes, operations)...)},
+		{"kafkasync", b.following(plain, slices.Concat(changes, operations, bulk)...)},
 		{"`kafka: embedded`", b.following(b.starter(storeSetup{delay: noDelay, embedded: true}), changes...)},
 		{"`delay: " + shortDelay.String() + "`", b.following(b.starter(storeSetup{delay: shortDelay}), (*shop).unreadColumn, (*shop).delayMessages)},
 		{"two joins", b.following(b.starter(storeSetup{delay: noDelay, stock: true}), (*shop).twoJoinsAway)},
@@ -100,6 +102,18 @@ func (b *bench) compareStores(ctx context.Context) (_ string, err error) {
 	if b.o.peer == peerPGSync {
 		sides = append(sides, side{"PGSync 7.3", b.following(b.startPGSync, changes...)})
 	}
+	return sides
+}
+
+// compareStores measures all sides in each round, and returns the report. Round 0 does not count: Java compiles the code of Kafka and OpenSearch in it.
+func (b *bench) compareStores(ctx context.Context) (_ string, err error) {
+	b.say("starting OpenSearch")
+	engine, err := devstack.StartOpenSearchWith(ctx, "-Xms1g -Xmx1g")
+	if err != nil {
+		return "", err
+	}
+	defer func() { err = errors.Join(err, engine.Close()) }()
+	sides := b.storeSides()
 	rounds := make([][]figures, len(sides))
 	for round := range b.o.rounds + 1 {
 		for turn := range sides {
@@ -267,9 +281,11 @@ func storesReport(products int, sides []side, rounds [][]figures) string {
 		{waitP50, " %.0f"},
 		{parentP50, " %.0f"},
 		{verifyRate, " %.0f"},
+		{bulkBaseline, " %.1f"},
 		{bulkFirstEdit, " %.1f"},
 		{bulkEdit, " %.2f"},
 		{bulkTime, " %.1f"},
+		{bulkSlowdown, " %.2f"},
 		{rebuildEdit, " %.2f"},
 		{writesPerChange, " %.2f"},
 		{delayCost, " %.2f"},
@@ -277,6 +293,9 @@ func storesReport(products int, sides []side, rounds [][]figures) string {
 		{stockTime, " %.1f"},
 		{stockWrites, " %.2f"},
 	} {
+		if !slices.ContainsFunc(rounds, func(all []figures) bool { _, measured := all[0][line.name]; return measured }) {
+			continue
+		}
 		text.WriteString("| " + line.name + " |")
 		for i, all := range rounds {
 			if _, measured := all[0][line.name]; measured {

@@ -19,9 +19,11 @@ const (
 	waitP50         = "`store wait` after one change, p50 ms"
 	parentP50       = "a renamed category of 10 products, p50 ms"
 	verifyRate      = "`store verify`, documents/s"
+	bulkBaseline    = "all prices changed, without edits, from COMMIT to the last document, s"
 	bulkFirstEdit   = "all prices changed: an edit right after the COMMIT, s"
 	bulkEdit        = "the slowest single edit after that, s"
 	bulkTime        = "that bulk change, from COMMIT to the last document, s"
+	bulkSlowdown    = "that time, to the time of the same bulk change without edits"
 	rebuildEdit     = "the slowest single edit during `store rebuild`, s"
 	writesPerChange = "writes to the index for each changed document"
 	delayCost       = "engine CPU for the delay messages of a bulk, to that for its first messages"
@@ -135,11 +137,30 @@ func (s *shop) slowestEdit(ctx context.Context, p *follower, done func() (bool, 
 	return slowest, err
 }
 
-func (s *shop) editsBesideBulk(ctx context.Context, p *follower, f figures) (err error) {
-	if err := s.exec(ctx, "UPDATE products SET price = price + 5000"); err != nil {
-		return fmt.Errorf("changing all prices: %w", err)
+// raisePrices raises all prices above a floor, and returns when that was committed.
+func (s *shop) raisePrices(ctx context.Context, floor int) (time.Time, error) {
+	if err := s.exec(ctx, fmt.Sprintf("UPDATE products SET price = price + %d", floor)); err != nil {
+		return time.Time{}, fmt.Errorf("changing all prices: %w", err)
 	}
-	committed := time.Now()
+	return time.Now(), nil
+}
+
+// bulkWithoutEdits measures the baseline of editsBesideBulk, and removes the dead rows that it leaves.
+func (s *shop) bulkWithoutEdits(ctx context.Context, p *follower, f figures) error {
+	committed, err := s.raisePrices(ctx, 5000)
+	if err != nil {
+		return err
+	}
+	err = s.await(ctx, p, "price:>=5000", s.products)
+	f[bulkBaseline] = time.Since(committed).Seconds()
+	return errors.Join(err, s.exec(ctx, "VACUUM products"))
+}
+
+func (s *shop) editsBesideBulk(ctx context.Context, p *follower, f figures) (err error) {
+	committed, err := s.raisePrices(ctx, 50_000)
+	if err != nil {
+		return err
+	}
 	// The pipeline is serial, so the first edit arrives no sooner than Kafka has the bulk.
 	if f[bulkFirstEdit], err = s.edit(ctx, p); err != nil {
 		return err
@@ -147,7 +168,7 @@ func (s *shop) editsBesideBulk(ctx context.Context, p *follower, f figures) (err
 	indexed := make(chan error, 1)
 	counting, cancel := context.WithCancel(ctx)
 	defer cancel()
-	go func() { indexed <- s.await(counting, p, "price:>=5000", s.products) }()
+	go func() { indexed <- s.await(counting, p, "price:>=50000", s.products) }()
 	f[bulkEdit], err = s.slowestEdit(ctx, p, func() (bool, error) {
 		select {
 		case err := <-indexed:
@@ -157,6 +178,7 @@ func (s *shop) editsBesideBulk(ctx context.Context, p *follower, f figures) (err
 		}
 	})
 	f[bulkTime] = time.Since(committed).Seconds()
+	f[bulkSlowdown] = f[bulkTime] / f[bulkBaseline]
 	return err
 }
 
