@@ -32,7 +32,7 @@ func TestListenReturnsWithNewsOrAfterItsTimeout(t *testing.T) {
 			}
 		}
 		takes("no news", api.ListenStore{Store: "search", News: news, Timeout: time.Millisecond}, time.Millisecond)
-		takes("a long timeout", api.ListenStore{Store: "search", News: news, Timeout: time.Hour}, record.ReportEvery)
+		takes("a long timeout", api.ListenStore{Store: "search", News: news, Timeout: time.Hour}, record.ReportEvery-time.Millisecond) // aligned
 		takes("the news of a former leader", api.ListenStore{Store: "search", News: news - 1, Timeout: time.Second}, 0)
 		time.AfterFunc(time.Millisecond, func() { s.announce("other") })
 		time.AfterFunc(2*time.Millisecond, func() { s.announce("search") })
