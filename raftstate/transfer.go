@@ -72,8 +72,12 @@ func (n *Node) transfer(ctx context.Context, h handover) error {
 	if h.to == n.cfg.ID {
 		return nil
 	}
-	if m, ok := newest(r.GetConfiguration().Configuration().Servers, h.to); h.to != "" && (!ok || m.Suffrage != raft.Voter) {
-		return fmt.Errorf("node %q cannot become the leader: %w", h.to, errors.Join(ErrNotMember, errors.New("only a voting member can be the leader")))
+	switch m, ok := newest(r.GetConfiguration().Configuration().Servers, h.to); {
+	case h.to == "":
+	case !ok:
+		return fmt.Errorf("node %q cannot become the leader: %w", h.to, ErrNotMember)
+	case m.Suffrage != raft.Voter:
+		return fmt.Errorf("node %q cannot become the leader: it has not caught up with the Raft log, so it is not a voter yet", h.to)
 	}
 	n.setTerm(nil, ErrLeadershipLost)
 	drained := make(chan struct{})
@@ -115,5 +119,5 @@ func (n *Node) yield(ctx context.Context, r *raft.Raft, to string) error {
 			return nil
 		}
 	}
-	return fmt.Errorf("transferring leadership: %w", err)
+	return err
 }

@@ -2,6 +2,7 @@ package raftstate_test
 
 import (
 	"errors"
+	"strings"
 	"testing"
 
 	"github.com/kafkasync/kafkasync/raftstate"
@@ -33,6 +34,12 @@ func TestLeadershipIsHandedToWhomeverOneNames(t *testing.T) {
 		c.awaitLeader("a", h.node)
 		if err := c.nodes["a"].Transfer(t.Context(), "x"); !errors.Is(err, raftstate.ErrNotMember) {
 			t.Errorf("got %v, want ErrNotMember", err)
+		}
+		if err := c.nodes["a"].AddMember(t.Context(), raftstate.Peer{ID: "x", Address: c.net.join("x")}); err != nil {
+			t.Fatal(err)
+		}
+		if err := c.nodes["a"].Transfer(t.Context(), "x"); err == nil || !strings.Contains(err.Error(), "not a voter yet") {
+			t.Errorf("got %v, want that the member is not a voter", err)
 		}
 	})
 }

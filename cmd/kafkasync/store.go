@@ -187,7 +187,9 @@ func awaitVerification(ctx context.Context, node *client.Client, progress io.Wri
 		switch {
 		case err != nil: // the verification outlives a node
 			now = err.Error()
-		case at < 0, status.Stores[at].Verification == nil, status.Stores[at].Verification.ID > id:
+		case at < 0:
+			return nil, fmt.Errorf("the verification was canceled, because store %s was removed", name)
+		case status.Stores[at].Verification == nil, status.Stores[at].Verification.ID > id:
 			return nil, errors.New("the verification was canceled, because another verification or a reindex of the store was started")
 		case !status.Stores[at].Verification.Runs() && status.Stores[at].Verification.ID == id:
 			return &status.Stores[at], nil

@@ -133,7 +133,7 @@ func (op *Operator) newGaps(name string, before []source.Gap) []api.Gap {
 // positionText returns a position for a sentence.
 func positionText(p source.Position) string {
 	if p == "" {
-		return "no position yet"
+		return "the initial position"
 	}
 	return string(p)
 }

@@ -36,10 +36,10 @@ func slotInData(found []kafkasync.Finding, p config.Pipeline, dataDir string, ot
 		found[at] = kafkasync.Finding{
 			ID: "P15", Severity: kafkasync.SeverityWarning,
 			What: fmt.Sprintf("slot %s does not exist, but data_dir %s contains state from an earlier run", p.Postgres.Slot, dataDir),
-			Why: "if this pipeline has run before, it will stop, because its unread changes were lost with the slot; " +
+			Why: "if this pipeline has run before, its unread changes were lost with the slot, and the tables have to be resent; " +
 				"if the pipeline is new, 'kafkasync run' creates the slot",
 			Fix: fmt.Sprintf("if source.postgres.url or source.postgres.slot was changed by mistake, restore the old value\n"+
-				"to continue with a new slot at the current WAL position, start kafkasync and run 'kafkasync recover %s --new-slot'; "+
+				"otherwise start kafkasync; if the pipeline does not recover automatically, run 'kafkasync recover %s --new-slot'; "+
 				"the missed changes are recorded as gaps", p.Name),
 		}
 	}

@@ -81,6 +81,6 @@ func OtherKind(now, position string) *kafkasync.Fault {
 	return &kafkasync.Fault{
 		Class: kafkasync.Stop, What: fmt.Sprintf("the source is now %s, but the stored position is from a different kind of database: %s",
 			now, position),
-		Fix: "correct the source in the config file; or, if this server replaces the previous one: " + NewSlot,
+		Fix: "correct the source in the config file; or, if this server replaces the previous one, run: " + NewSlot,
 	}
 }

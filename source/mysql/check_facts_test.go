@@ -135,7 +135,7 @@ func TestALogThatIsKeptLessLongThanItsVariableSaysIsFound(t *testing.T) {
 		severity    kafkasync.Severity
 		what, fix   string
 	}{
-		{"M13", "8.0.40-azure", 0, variables{seconds: "0"}, fails, "as soon as no client is reading it", "Azure's portal: binlog_expire_logs_seconds=604800"},
+		{"M13", "8.0.40-azure", 0, variables{seconds: "0"}, fails, "as soon as no client is reading it", "Azure portal, set binlog_expire_logs_seconds=604800"},
 		{"M13", "8.0.40-azure", 0, variables{seconds: "604800"}, ok, "7 days", ""},
 		{"M13", "8.0.35", 12 * time.Minute, nil, warns, "binlog files for only the last 12m0s", "docs/hosted.md"},
 		{"M13", "8.0.35", 12 * time.Minute, variables{seconds: "0"}, warns, "binlog files for only the last 12m0s", "docs/hosted.md"},

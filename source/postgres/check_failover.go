@@ -160,7 +160,7 @@ func (c *checkup) checkStandby(s standby) {
 		return c.server.set(setting{name: name, value: "on", remark: "do this on the standby " + s.Address})
 	}
 	if s.Err != nil {
-		c.Warnf("P22", "the server may not be ready for a failover", "start the server, or remove it from source.postgres.url", "the server %s cannot be inspected: %s", s.Address, oneLine{s.Err})
+		c.warnOfUninspected("P22", s)
 		return
 	}
 	abandoned := c.warnOfAbandoned("P22", s)
@@ -182,6 +182,11 @@ func (c *checkup) checkStandby(s standby) {
 		c.Warnf("P22", why, `SELECT format('ALTER SYSTEM SET primary_conninfo = %L', current_setting('primary_conninfo') || ' dbname=`+c.server.Database+`') `+
 			`\gexec`+"\nSELECT pg_reload_conf(); -- run this in psql on "+s.Address+"; "+orHosted, "primary_conninfo has no dbname on the standby %s", s.Address)
 	}
+}
+
+func (c *checkup) warnOfUninspected(id string, s standby) {
+	c.Warnf(id, "the server may not be ready for a failover", "start the server, or remove it from source.postgres.url",
+		"the server %s cannot be inspected: %s", s.Address, oneLine{s.Err})
 }
 
 // abandonedAfter is how much more log a slot on a standby keeps than that of the primary if nobody moves it. Programs that copy slots
@@ -220,13 +225,14 @@ func (s *standby) incomplete() bool {
 // checkCopies checks the standbys of a server before 17, which cannot synchronise slots without an extension or other program.
 func (c *checkup) checkCopies(standbys []standby) {
 	for _, s := range standbys {
-		if s.Err == nil && s.Slot != nil {
-			if !c.warnOfAbandoned("P23", s) {
-				c.Okf("P23", "the standby %s has slot %s", s.Address, s.Slot.Name)
-			}
-			continue
+		switch {
+		case s.Err != nil:
+			c.warnOfUninspected("P23", s)
+		case s.Slot == nil:
+			c.Warnf("P23", whyUncopied, fixUncopied, "slot %s was not found on the standby %s", c.source.cfg.Slot, s.Address)
+		case !c.warnOfAbandoned("P23", s):
+			c.Okf("P23", "the standby %s has slot %s", s.Address, s.Slot.Name)
 		}
-		c.Warnf("P23", whyUncopied, fixUncopied, "slot %s was not found on the standby %s", c.source.cfg.Slot, s.Address)
 	}
 }
 

@@ -1,6 +1,7 @@
 package postgres
 
 import (
+	"errors"
 	"slices"
 	"strings"
 	"testing"
@@ -66,6 +67,14 @@ func TestASlotThatPatroniHasLeftBehindIsNotTakenForACopy(t *testing.T) {
 		if len(got) != 1 || strings.HasPrefix(got[0].Fix, "SELECT pg_drop_replication_slot(") == feedback {
 			t.Errorf("hot_standby_feedback %t: got %+v, want the statement that drops the slot: %t", feedback, got, !feedback)
 		}
+	}
+}
+
+func TestAnUnreachableStandbyIsNotSaidToLackTheSlot(t *testing.T) {
+	checks := &checkup{server: serverFacts{Version: 150000}}
+	checks.checkCopies([]standby{{Address: "db1:5432", Err: errors.New("connection refused")}})
+	if got := checks.All(); len(got) != 1 || got[0].ID != "P23" || got[0].What != "the server db1:5432 cannot be inspected: connection refused" {
+		t.Errorf("got %+v, want the connection error", got)
 	}
 }
 

@@ -1,13 +1,19 @@
 package leader
 
 import (
+	"context"
 	"errors"
 	"strings"
 	"testing"
 	"time"
 
 	"github.com/kafkasync/kafkasync/internal/api"
+	"github.com/kafkasync/kafkasync/internal/backfill"
+	"github.com/kafkasync/kafkasync/internal/backfill/raftstore"
 	"github.com/kafkasync/kafkasync/internal/store/record"
+	"github.com/kafkasync/kafkasync/internal/supervisor"
+	"github.com/kafkasync/kafkasync/raftstate"
+	"github.com/kafkasync/kafkasync/source"
 )
 
 func TestAWaitSaysWhyItFails(t *testing.T) {
@@ -23,6 +29,22 @@ func TestAWaitSaysWhyItFails(t *testing.T) {
 		} else if want == api.TimedOut && !strings.Contains(err.Error(), "the initial load or reindex to complete: no process is running the store") {
 			t.Errorf("got %v, want the step and the store's error", err)
 		}
+	}
+}
+
+func TestAWaitNamesTheCommandThatClosesAGap(t *testing.T) {
+	w := newStoreWorld(t)
+	const table = "public.products"
+	err := w.raft.Hold(t.Context(), "shop", func(ctx context.Context, l *raftstate.Lease) error {
+		return l.Cover(ctx, []source.Coverage{{Table: table, ID: "1"}}, []source.Gap{{Table: table, To: "p1", Cause: "a lost slot"}})
+	})
+	if err != nil {
+		t.Fatal(err)
+	}
+	shop := &supervisor.Pipeline{Name: "shop", Backfills: &raftstore.Store{Pipeline: "shop", Mode: backfill.Off, Raft: w.raft}}
+	err = (&waiter{Leader: w.Leader, name: "search", state: &waits{}}).lookedUp(t.Context(), shop, table)
+	if want := "kafkasync backfill start shop --table " + table; err == nil || !strings.Contains(err.Error(), want) {
+		t.Errorf("got %v, want %q", err, want)
 	}
 }
 
