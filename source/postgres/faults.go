@@ -231,7 +231,10 @@ func codeFault(code string) kafkasync.Fault {
 	case "08":
 		return kafkasync.Fault{What: "the connection to the server broke"}
 	case "28":
-		return kafkasync.Fault{Class: kafkasync.Wait, What: "the server rejects the credentials", Fix: "correct the user and password in source.postgres.url"}
+		return kafkasync.Fault{
+			Class: kafkasync.Wait, What: "the server rejects the credentials",
+			Fix: "correct the user in source.postgres.url, or the password in source.postgres.password",
+		}
 	}
 	return kafkasync.Fault{}
 }
