@@ -23,7 +23,8 @@ func checkSession(ctx context.Context, one *worker.Store) []kafkasync.Finding {
 	}
 	if err != nil {
 		f := kafkasync.FindingOf("S15", err)
-		f.Severity, f.Why = kafkasync.SeverityWarning, "kafkasync runs the query in UTC, so the results may differ from those in a SQL client"
+		f.Severity, f.Why = kafkasync.SeverityWarning, "check could not test whether the query returns the same results "+
+			"in kafkasync's session (UTC) as in a SQL client"
 		return []kafkasync.Finding{f}
 	}
 	var found []kafkasync.Finding

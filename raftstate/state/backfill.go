@@ -52,7 +52,8 @@ func (s *State) backfill(c StoreBackfill) (Record, error) {
 	case !known:
 		return r, fmt.Errorf("the backfill belongs to the unknown pipeline %q: %w", c.Pipeline, errRefused)
 	case len(c.Data) > maxBackfillData:
-		return r, fmt.Errorf("the backfill record has %d bytes, but the maximum is %d: %w", len(c.Data), maxBackfillData, errRefused)
+		return r, fmt.Errorf("the backfill's state is too large (%d bytes, at most %d); if you used --where, shorten the condition: %w",
+			len(c.Data), maxBackfillData, errRefused)
 	case c.ID == 0:
 		s.lastBackfill++ // also if only gaps are closed: above 0 it shows that the log has held such a command
 		if c.Data != "" {

@@ -200,7 +200,7 @@ func (s *Sink) checkSum(ctx context.Context, topics []Topic, brokers int) []kafk
 	if partitions*replicas/brokers > maxReplicas {
 		found.Severity = kafkasync.SeverityWarning
 		found.Why = "hosted Kafka services limit the number of partitions; if a topic cannot be created, the whole pipeline is blocked"
-		found.Fix = "compare the number with the cluster's partition limit. If it is too high, lower kafka.topics.partitions, " +
+		found.Fix = "compare the partition replicas per broker with your Kafka service's limit. If they exceed the limit, lower kafka.topics.partitions, " +
 			"or capture only the tables that consumers need"
 	}
 	return []kafkasync.Finding{found}

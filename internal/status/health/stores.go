@@ -77,7 +77,7 @@ func WaitingProblem(s *api.Store) Problem {
 }
 
 func refusals(s *api.Store) Problem {
-	b := storeButton("Retry", "The rejected documents are loaded and written again.", api.SteerStore{Store: s.Name, Do: "retry"})
+	b := storeButton("Retry", "The rejected documents will be reloaded from the database and written again.", api.SteerStore{Store: s.Name, Do: "retry"})
 	p := Problem{
 		What: "Store " + s.Name + " has rejected " + human.Count(len(s.Refused), "document"), Risk: "these documents are missing or stale",
 		Fix: "correct the table rows, the store's query or the index mapping\nthen: " + b.Command, Buttons: []Button{b},
