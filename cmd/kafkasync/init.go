@@ -67,8 +67,7 @@ file readable only by its owner.`,
 	flags.StringVar(&i.Store, "store", "", "add a store, given as `TARGET=URL`, where TARGET is one of "+strings.Join(targets.Names(), ", "))
 	flags.StringVar(&i.Table, "table", "", "with --store: create one document per row of `TABLE`")
 	flags.StringVar(&i.Index, "index", "", "the `NAME` of the search index (default: the table name)")
-	flags.StringVar(&i.QueryFile, "query", "", "build documents with the SELECT in `FILE`, "+
-		"which must return the key columns of --table (default: select all columns)")
+	flags.StringVar(&i.QueryFile, "query", "", "build documents with the SELECT in `FILE`, which must return the key columns of --table (default: select all columns)")
 	flags.StringVar(&i.Pipeline, "pipeline", "", "the `NAME` of the pipeline (default: the database name)")
 	flags.StringVar(&i.DataDir, "data-dir", "", "keep the node's state in `DIRECTORY` (default ./data; /var/lib/kafkasync for a config file under /etc)")
 	flags.StringVar(&i.Listen, "listen", setup.DefaultListen, "serve the status page at `HOST:PORT`")

@@ -159,8 +159,9 @@ func (s *Store) repeat(ctx context.Context, task string, every time.Duration, ru
 	defer s.setLastError(task, nil)
 	failing := false
 	for attempts := (wait.Attempts{}); ; {
-		began, pause, step := time.Now(), every, s.step.Next()
+		began, step := time.Now(), s.step.Next()
 		err := run(ctx)
+		pause := wait.Aligned(every)
 		if ctx.Err() != nil {
 			return
 		}
@@ -169,7 +170,7 @@ func (s *Store) repeat(ctx context.Context, task string, every time.Duration, ru
 			s.cfg.Logger.InfoContext(ctx, "the store is no longer waiting: the task that was failing has succeeded", "task", task)
 		}
 		if failing = err != nil; !failing {
-			attempts, pause = wait.Attempts{}, wait.Aligned(every)
+			attempts = wait.Attempts{}
 		} else {
 			var news bool
 			if pause, news = attempts.Failed(err, began); news {

@@ -409,7 +409,7 @@ func TestEachProblemOfTheFileIsCuredByTheChangeThatItNames(t *testing.T) {
 	}{
 		{
 			"a table misspelt", "", func(p *patient) { p.rules.match = []string{"public.prodcuts"} },
-			"T01", "no table public.prodcuts", "match: public.products,", func(p *patient) { p.rules.match = []string{"public.products"} },
+			"T01", "no table public.prodcuts", "match: public.products in the table rule,", func(p *patient) { p.rules.match = []string{"public.products"} },
 		},
 		{
 			"a table that is not there yet", "", func(p *patient) { p.rules.match = []string{"sales.invoices"} },
