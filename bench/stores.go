@@ -85,14 +85,14 @@ type shop struct {
 // storeSides returns the columns of the report.
 func (b *bench) storeSides() []side {
 	changes := []step{(*shop).variants, (*shop).prices, (*shop).category, (*shop).memory}
-	operations := []step{(*shop).idle, (*shop).waits, (*shop).parent, (*shop).verify}
+	operations := []step{(*shop).idle, (*shop).waits, (*shop).parent}
 	bulk := []step{(*shop).bulkWithoutEdits, (*shop).editsBesideBulk, (*shop).editsBesideRebuild}
 	plain := b.starter(storeSetup{delay: noDelay})
 	if !b.o.has(partStores) {
 		return []side{{"kafkasync", b.following(plain, bulk...)}}
 	}
 	sides := []side{
-		{"kafkasync", b.following(plain, slices.Concat(changes, operations, bulk)...)},
+		{"kafkasync", b.following(plain, slices.Concat([]step{(*shop).verify}, changes, operations, bulk)...)},
 		{"`kafka: embedded`", b.following(b.starter(storeSetup{delay: noDelay, embedded: true}), changes...)},
 		{"`delay: " + shortDelay.String() + "`", b.following(b.starter(storeSetup{delay: shortDelay}), (*shop).unreadColumn, (*shop).delayMessages)},
 		{"two joins", b.following(b.starter(storeSetup{delay: noDelay, stock: true}), (*shop).twoJoinsAway)},
@@ -237,15 +237,16 @@ func (s *shop) variants(ctx context.Context, p *follower, f figures) error {
 }
 
 func (s *shop) prices(ctx context.Context, p *follower, f figures) (err error) {
+	c := bulkChange{query: "price:>=1000", documents: s.products / 2}
+	if c.writesBefore, err = s.writes(ctx); err != nil {
+		return err
+	}
 	if f[updateTime], err = s.changePrices(ctx); err != nil {
 		return fmt.Errorf("changing prices: %w", err)
 	}
-	committed := time.Now()
-	if err := s.await(ctx, p, "price:>=1000", s.products/2); err != nil {
-		return fmt.Errorf("waiting for changed prices: %w", err)
-	}
-	f[pricesTime] = time.Since(committed).Seconds()
-	return nil
+	c.committed = time.Now()
+	f[pricesTime], err = s.awaitBulk(ctx, p, c)
+	return err
 }
 
 func (s *shop) category(ctx context.Context, p *follower, f figures) error {

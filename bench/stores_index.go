@@ -67,28 +67,79 @@ func (x index) count(ctx context.Context, query string) (int, error) {
 // storePatience is how long a follower may take for a change, or for its fill, which no search finds before it is complete.
 const storePatience = 20 * time.Minute
 
-// await waits until so many documents match a query. Counting takes time from the engine, so the pauses grow: they are 5% of the time so far.
-func (x index) await(ctx context.Context, p *follower, query string, want int) error {
-	began := time.Now()
-	next := began
-	return every(ctx, 20*time.Millisecond, func() (bool, error) {
-		if time.Now().Before(next) {
-			return false, nil
+// poll calls done until it reports true. Polling takes CPU time from what is measured, so the pauses grow: they are 5% of the time so far.
+func poll(ctx context.Context, p *follower, minPause time.Duration, done func() (bool, error)) error {
+	for began := time.Now(); time.Since(began) < storePatience; {
+		if ok, err := done(); ok || err != nil {
+			return err
 		}
+		if err := errors.Join(p.alive(), sleep(ctx, max(minPause, time.Since(began)/20))); err != nil {
+			return err
+		}
+	}
+	return fmt.Errorf("no result within %s", storePatience)
+}
+
+// await waits until so many documents match a query.
+func (x index) await(ctx context.Context, p *follower, query string, want int) error {
+	return poll(ctx, p, 20*time.Millisecond, func() (bool, error) {
 		got, err := x.count(ctx, query)
-		if next = time.Now().Add(time.Since(began) / 20); err == nil && (got > want || time.Since(began) > storePatience) {
+		if err == nil && got > want {
 			err = fmt.Errorf("got %d documents with %s, want %d", got, query, want)
 		}
-		return got == want, errors.Join(err, p.alive())
+		return got == want, err
 	})
+}
+
+// writes returns how many documents the engine has written to the index so far.
+func (x index) writes(ctx context.Context) (int, error) {
+	answer, err := x.ask(ctx, http.MethodGet, "/_stats/indexing", nil)
+	if err != nil {
+		return 0, err
+	}
+	var stats struct {
+		All struct {
+			Primaries struct {
+				Indexing struct {
+					Total int `json:"index_total"`
+				}
+			}
+		} `json:"_all"`
+	}
+	err = json.Unmarshal(answer, &stats)
+	return stats.All.Primaries.Indexing.Total, err
+}
+
+// bulkChange is a committed UPDATE, after which so many documents will match a query.
+type bulkChange struct {
+	query        string
+	documents    int
+	writesBefore int
+	committed    time.Time
+}
+
+// awaitBulk returns how many seconds after the commit all documents of a bulk change could be searched. It watches the engine's write
+// counter first, because await forces a refresh for each count, and dozens of refreshes slow down the writes.
+func (x index) awaitBulk(ctx context.Context, p *follower, c bulkChange) (float64, error) {
+	ctx, cancel := context.WithTimeout(ctx, storePatience)
+	defer cancel()
+	err := every(ctx, 100*time.Millisecond, func() (bool, error) {
+		writes, err := x.writes(ctx)
+		return writes-c.writesBefore >= c.documents, errors.Join(err, p.alive())
+	})
+	if err == nil {
+		err = x.await(ctx, p, c.query, c.documents)
+	}
+	if err != nil {
+		return 0, fmt.Errorf("waiting for the documents with %s: %w", c.query, err)
+	}
+	return time.Since(c.committed).Seconds(), nil
 }
 
 // awaitText reads a document by its id until it has a text.
 func (x index) awaitText(ctx context.Context, p *follower, id int, text string) error {
-	ctx, cancel := context.WithTimeout(ctx, storePatience)
-	defer cancel()
-	return every(ctx, 2*time.Millisecond, func() (bool, error) {
+	return poll(ctx, p, 2*time.Millisecond, func() (bool, error) {
 		body, err := x.ask(ctx, http.MethodGet, fmt.Sprint("/_source/", id), nil)
-		return bytes.Contains(body, []byte(text)), errors.Join(err, p.alive())
+		return bytes.Contains(body, []byte(text)), err
 	})
 }

@@ -137,27 +137,31 @@ func (s *shop) slowestEdit(ctx context.Context, p *follower, done func() (bool, 
 	return slowest, err
 }
 
-// raisePrices raises all prices above a floor, and returns when that was committed.
-func (s *shop) raisePrices(ctx context.Context, floor int) (time.Time, error) {
-	if err := s.exec(ctx, fmt.Sprintf("UPDATE products SET price = price + %d", floor)); err != nil {
-		return time.Time{}, fmt.Errorf("changing all prices: %w", err)
+// raisePrices raises all prices above a floor.
+func (s *shop) raisePrices(ctx context.Context, floor int) (c bulkChange, err error) {
+	c = bulkChange{query: fmt.Sprint("price:>=", floor), documents: s.products}
+	if c.writesBefore, err = s.writes(ctx); err != nil {
+		return c, err
 	}
-	return time.Now(), nil
+	if err := s.exec(ctx, fmt.Sprintf("UPDATE products SET price = price + %d", floor)); err != nil {
+		return c, fmt.Errorf("changing all prices: %w", err)
+	}
+	c.committed = time.Now()
+	return c, nil
 }
 
 // bulkWithoutEdits measures the baseline of editsBesideBulk, and removes the dead rows that it leaves.
 func (s *shop) bulkWithoutEdits(ctx context.Context, p *follower, f figures) error {
-	committed, err := s.raisePrices(ctx, 5000)
+	change, err := s.raisePrices(ctx, 5000)
 	if err != nil {
 		return err
 	}
-	err = s.await(ctx, p, "price:>=5000", s.products)
-	f[bulkBaseline] = time.Since(committed).Seconds()
+	f[bulkBaseline], err = s.awaitBulk(ctx, p, change)
 	return errors.Join(err, s.exec(ctx, "VACUUM products"))
 }
 
 func (s *shop) editsBesideBulk(ctx context.Context, p *follower, f figures) (err error) {
-	committed, err := s.raisePrices(ctx, 50_000)
+	change, err := s.raisePrices(ctx, 50_000)
 	if err != nil {
 		return err
 	}
@@ -168,17 +172,21 @@ func (s *shop) editsBesideBulk(ctx context.Context, p *follower, f figures) (err
 	indexed := make(chan error, 1)
 	counting, cancel := context.WithCancel(ctx)
 	defer cancel()
-	go func() { indexed <- s.await(counting, p, "price:>=50000", s.products) }()
+	var took float64 // set before indexed receives
+	go func() {
+		var err error
+		took, err = s.awaitBulk(counting, p, change)
+		indexed <- err
+	}()
 	f[bulkEdit], err = s.slowestEdit(ctx, p, func() (bool, error) {
 		select {
 		case err := <-indexed:
+			f[bulkTime], f[bulkSlowdown] = took, took/f[bulkBaseline]
 			return true, err
 		default:
 			return false, nil
 		}
 	})
-	f[bulkTime] = time.Since(committed).Seconds()
-	f[bulkSlowdown] = f[bulkTime] / f[bulkBaseline]
 	return err
 }
 
@@ -205,19 +213,9 @@ func (s *shop) workAfter(ctx context.Context, p *follower, pause time.Duration) 
 	if err := errors.Join(sleep(ctx, pause), p.storeCommand(ctx, "wait")); err != nil {
 		return engineWork{}, err
 	}
-	var stats struct {
-		All struct {
-			Primaries struct {
-				Indexing struct {
-					Total int `json:"index_total"`
-				}
-			}
-		} `json:"_all"`
-	}
-	answer, err := s.ask(ctx, http.MethodGet, "/_stats/indexing", nil)
+	writes, err := s.writes(ctx)
 	cpu, cpuErr := cpuTime(s.enginePID)
-	err = errors.Join(err, cpuErr, json.Unmarshal(answer, &stats))
-	return engineWork{stats.All.Primaries.Indexing.Total, cpu}, err
+	return engineWork{writes, cpu}, errors.Join(err, cpuErr)
 }
 
 // delayMessages changes a quarter of the prices, and measures the work of the engine for the first messages and for the delay messages.
