@@ -45,7 +45,7 @@ func sleep(ctx context.Context, d time.Duration) error {
 }
 
 func (s *shop) idle(ctx context.Context, p *follower, f figures) error {
-	const span = 10 * time.Second
+	const span = 30 * time.Second // the kernel counts CPU time in steps of 10 ms
 	used := func() (time.Duration, error) {
 		node, nodeErr := cpuTime(p.other)
 		store, storeErr := cpuTime(p.main)
