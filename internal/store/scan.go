@@ -66,7 +66,10 @@ type tablePage struct {
 	err   error
 }
 
-// walk calls each for every page of the table. It loads the next page while the target is asked about the present one.
+// pagesAhead is how many pages of hashes a walk buffers, so that a slow response of the target does not leave the database connection idle.
+const pagesAhead = 32
+
+// walk calls each for every page of the table. It loads the next pages while the target is asked about the present one.
 func (s *scan) walk(ctx context.Context, each func(map[string]pair) error) error {
 	if s.walked {
 		return nil
@@ -78,7 +81,7 @@ func (s *scan) walk(ctx context.Context, each func(map[string]pair) error) error
 	defer helpers.Wait()
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	pages, cursor := make(chan tablePage), s.cursor
+	pages, cursor := make(chan tablePage, pagesAhead), s.cursor
 	helpers.Go(func() { s.loadPages(ctx, cursor, pages) })
 	// Each row that is inserted between the listing and the walk costs a second load of its bucket, so a slow scan lists at its end.
 	if s.pacer.atFullSpeed() && s.listed == nil {
