@@ -45,6 +45,9 @@ func (x index) ask(ctx context.Context, method, path string, body []byte) ([]byt
 // remove deletes the index, or those behind the alias.
 func (x index) remove(ctx context.Context) error {
 	_, err := x.ask(ctx, http.MethodDelete, "*", nil)
+	if errors.Is(err, errNotThere) { // after a reindex, the store's own DELETE of the previous index ran between matching and deleting
+		_, err = x.ask(ctx, http.MethodDelete, "*", nil)
+	}
 	return err
 }
 
