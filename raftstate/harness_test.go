@@ -235,6 +235,17 @@ func (c *cluster) compete(name string) chan held {
 
 // enter makes one node compete for the pipeline.
 func (c *cluster) enter(id, name string, granted chan<- held) {
+	c.keepHolding(id, name, func(ctx context.Context, l *raftstate.Lease) error {
+		h := held{node: id, lease: l, ended: make(chan error, 1)}
+		granted <- h
+		<-ctx.Done()
+		h.ended <- context.Cause(ctx)
+		return context.Cause(ctx)
+	})
+}
+
+// keepHolding makes a node call Hold again after each lease, until the node stops or the test ends.
+func (c *cluster) keepHolding(id, name string, holder func(context.Context, *raftstate.Lease) error) {
 	n := c.nodes[id]
 	ctx, cancel := context.WithCancel(context.Background())
 	done := make(chan struct{})
@@ -242,13 +253,7 @@ func (c *cluster) enter(id, name string, granted chan<- held) {
 		defer close(done)
 		var err error
 		for ctx.Err() == nil && !errors.Is(err, raftstate.ErrStopped) {
-			err = n.Hold(ctx, name, func(ctx context.Context, l *raftstate.Lease) error {
-				h := held{node: id, lease: l, ended: make(chan error, 1)}
-				granted <- h
-				<-ctx.Done()
-				h.ended <- context.Cause(ctx)
-				return context.Cause(ctx)
-			})
+			err = n.Hold(ctx, name, holder)
 		}
 	}()
 	c.t.Cleanup(func() {

@@ -138,22 +138,7 @@ func TestNothingThatWasAcknowledgedIsLost(t *testing.T) {
 		random := rand.New(rand.NewPCG(seed, 0))
 		c := startCluster(t)
 		l := &ledger{t: t}
-		enter := func(id string) {
-			n := c.nodes[id]
-			ctx, cancel := context.WithCancel(context.Background())
-			done := make(chan struct{})
-			go func() {
-				defer close(done)
-				var err error
-				for ctx.Err() == nil && !errors.Is(err, raftstate.ErrStopped) {
-					err = n.Hold(ctx, "shop", l.run)
-				}
-			}()
-			c.t.Cleanup(func() {
-				cancel()
-				<-done
-			})
-		}
+		enter := func(id string) { c.keepHolding(id, "shop", l.run) }
 		for id := range c.nodes {
 			enter(id)
 		}

@@ -66,9 +66,7 @@ func (c *consumers) run(ctx context.Context) {
 			}
 			next = time.Now().Add(min(consumersMaxPause, max(consumersEvery, consumersFactor*time.Since(began))))
 		}
-		select {
-		case <-time.After(wait.Aligned(time.Second)):
-		case <-ctx.Done():
+		if !wait.For(ctx, wait.Aligned(time.Second)) {
 			return
 		}
 	}
