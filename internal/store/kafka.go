@@ -38,9 +38,10 @@ func (s *Store) barrier(ctx context.Context, group consumer.Config) error {
 	return s.cfg.Client.Barrier(ctx, group)
 }
 
-// tail reads a topic from its end.
+// tail reads a topic from shortly before its end: an edit may have arrived before the store noticed its backlog.
 func (s *Store) tail(ctx context.Context, topic string, each func(kafkasync.Message) error) error {
-	return s.cfg.Client.Tail(ctx, tail.Options{Brokers: s.cfg.Brokers, Properties: s.cfg.Kafka, Token: s.cfg.Token, Topic: topic}, each)
+	options := tail.Options{Brokers: s.cfg.Brokers, Properties: s.cfg.Kafka, Token: s.cfg.Token, Topic: topic, Rewind: maxEdits}
+	return s.cfg.Client.Tail(ctx, options, each)
 }
 
 // topicEnds implements Ends. It keeps its client, because connecting takes longer than the rest of a wait.

@@ -75,8 +75,8 @@ func (e *edits) add(m *kafkasync.Message) {
 	}
 }
 
-// take removes the edits of a partition, and returns those behind an offset. The edits of busy documents stay for a later call.
-func (e *edits) take(partition int32, after int64, busy []Document) (taken []kafkasync.Message, arrived <-chan struct{}) {
+// take removes the edits of a partition, and returns those from an offset on. The edits of busy documents stay for a later call.
+func (e *edits) take(partition int32, from int64, busy []Document) (taken []kafkasync.Message, arrived <-chan struct{}) {
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	l := e.lane(partition)
@@ -84,7 +84,7 @@ func (e *edits) take(partition int32, after int64, busy []Document) (taken []kaf
 	l.waiting = nil
 	for i := range all {
 		switch m := &all[i]; {
-		case m.Offset <= after:
+		case m.Offset < from:
 		case slices.ContainsFunc(busy, func(d Document) bool { return d.ID == string(m.Key) }):
 			l.waiting = append(l.waiting, *m)
 		default:
@@ -144,32 +144,40 @@ func (f *fill) searched() bool {
 	return f.def.InPlace || served != nil && served.Name == f.name
 }
 
-// overtake writes the edits of a batch's partition until stop is called, except those of the batch's own documents. The partition's
-// worker calls it, and stop returns when the last write has ended. So each ID still has one writer at a time: a second one could load a
-// row, stall, and write it back after the worker has carried out a truncate.
-func (f *fill) overtake(ctx context.Context, batch []kafkasync.Message, docs []Document) (stop func()) {
-	if !isBacklog(batch) || !f.searched() {
+// overtake writes the edits of a batch's partition until stop is called, except those of busy documents. The partition's worker calls
+// overtake, and stop returns when the last write has ended. So each ID still has one writer at a time: a second writer could load a
+// row, stall, and write the row back after the worker has applied a truncate.
+func (f *fill) overtake(ctx context.Context, batch []kafkasync.Message, busy []Document) (stop func()) {
+	// The last batch of a backlog may be smaller than backlogBatch, and still queues behind the batches of all other partitions.
+	behind := isBacklog(batch) || len(batch) > editMessages && f.edits.wanted()
+	if !behind || !f.searched() {
 		return func() {}
 	}
 	var writer sync.WaitGroup
-	stopped, last := make(chan struct{}), &batch[len(batch)-1]
+	running, cancel := context.WithCancel(ctx) // cancel ends the waits; a write that has begun completes
 	writer.Go(func() {
-		for {
-			if f.edits.want() {
+		for running.Err() == nil {
+			if isBacklog(batch) && f.edits.want() {
 				f.store.step.Broadcast() // starts collect
 			}
-			taken, arrived := f.edits.take(last.Partition, last.Offset, docs)
+			release, err := acquire(running, f.store.editWriter, nil)
+			if err != nil {
+				return
+			}
+			taken, arrived := f.edits.take(batch[0].Partition, batch[0].Offset, busy)
 			if err := f.writeEdits(ctx, taken); err != nil {
 				f.store.cfg.Logger.DebugContext(ctx, "small transactions could not be applied ahead of the backlog; "+
 					"they are applied in order instead", "err", err)
 			}
-			if !await(stopped, arrived) {
-				return
+			release()
+			select {
+			case <-arrived:
+			case <-running.Done():
 			}
 		}
 	})
 	return func() {
-		close(stopped)
+		cancel()
 		writer.Wait()
 	}
 }
@@ -178,21 +186,7 @@ func isBacklog(batch []kafkasync.Message) bool {
 	return len(batch) >= backlogBatch || len(batch) > 0 && overtakeAlways != ""
 }
 
-// await reports whether something has arrived before the stop.
-func await(stopped, arrived <-chan struct{}) bool {
-	select {
-	case <-stopped:
-		return false
-	default:
-	}
-	select {
-	case <-stopped:
-		return false
-	case <-arrived:
-		return true
-	}
-}
-
+// writeEdits writes the documents of edits. The caller holds a token.
 func (f *fill) writeEdits(ctx context.Context, taken []kafkasync.Message) error {
 	w := f.workOf(taken)
 	if len(w.docs) == 0 {
@@ -203,10 +197,5 @@ func (f *fill) writeEdits(ctx context.Context, taken []kafkasync.Message) error 
 	if err := f.documents.Await(visible, w.commits); err != nil {
 		return err
 	}
-	release, err := acquire(ctx, f.store.editWriter, nil)
-	if err != nil {
-		return err
-	}
-	defer release()
 	return f.writeInTurn(ctx, w.docs)
 }

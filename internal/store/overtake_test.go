@@ -2,6 +2,7 @@ package store
 
 import (
 	"context"
+	"fmt"
 	"sync"
 	"testing"
 	"testing/synctest"
@@ -50,7 +51,7 @@ func TestASingleEditOvertakesABacklog(t *testing.T) {
 		for i := backlogBatch; i < 900; i++ {
 			topicEnd <- at(i, 'u', "bulk")
 		}
-		for _, m := range []kafkasync.Message{at(7, 'u', "in the batch"), at(900, 't', "a"), at(901, 'r', "b"), delayed(at(902, 'u', "c")), foreign, at(904, 'u', "edit")} {
+		for _, m := range []kafkasync.Message{at(900, 't', "a"), at(901, 'r', "b"), delayed(at(902, 'u', "c")), foreign, at(904, 'u', "edit")} {
 			topicEnd <- m
 		}
 		synctest.Wait()
@@ -63,6 +64,81 @@ func TestASingleEditOvertakesABacklog(t *testing.T) {
 			t.Errorf("got %d writes, want the backlog written, and the reader ended", r.writes)
 		}
 	})
+}
+
+// editOf returns the message of a single-row transaction that changed row i.
+func editOf(i int, offset int64) kafkasync.Message {
+	m := message(key(i), 'u', 10+offset)
+	m.Offset, m.Pos = offset, fmt.Sprint("edit ", offset)
+	return m
+}
+
+// bulkOf returns the messages of one transaction that changed the first n rows.
+func bulkOf(n int) (batch []kafkasync.Message) {
+	for i := range n {
+		m := editOf(i, int64(i))
+		m.Pos = "bulk"
+		batch = append(batch, m)
+	}
+	return batch
+}
+
+func TestEveryEditOvertakesABatchThatQueuesForAWriter(t *testing.T) {
+	for name, tt := range map[string]struct {
+		batch []kafkasync.Message
+		edit  kafkasync.Message
+	}{
+		"the batch has the same document": {bulkOf(backlogBatch), editOf(7, 5000)},
+		"the edit is part of the batch":   {append(bulkOf(backlogBatch), editOf(900, backlogBatch)), editOf(900, backlogBatch)},
+		"the batch is the backlog's last": {bulkOf(editMessages + 1), editOf(900, 5000)},
+	} {
+		t.Run(name, func(t *testing.T) {
+			withRig(t, 1000, func(t *testing.T, r *rig) {
+				r.ready()
+				writers := r.fill.store.writers
+				for range writersAtOnce { // other partitions are writing their backlogs
+					writers <- struct{}{}
+				}
+				r.fill.edits.want()
+				r.set(0, 1000, "new")
+				var worker sync.WaitGroup
+				worker.Go(func() { r.handle(tt.batch...) })
+				r.fill.edits.add(&tt.edit)
+				synctest.Wait()
+				if got := r.docs[string(tt.edit.Key)]; string(got.Body) != string(body("new")) || r.writes != 1 {
+					t.Errorf("got %+v and %d writes, want only the edit while the batch queues", got, r.writes)
+				}
+				<-writers
+				worker.Wait()
+			})
+		})
+	}
+}
+
+// A target without versions keeps the write that arrives last, so two loads of one document must not overlap.
+func TestABatchAndAnEditOfItsDocumentAreNotLoadedAtTheSameTime(t *testing.T) {
+	for name, editAfter := range map[string]time.Duration{"the edit is first": 0, "the batch is first": 2 * time.Second} {
+		t.Run(name, func(t *testing.T) {
+			withRig(t, 1000, func(t *testing.T, r *rig) {
+				r.ready()
+				writers := r.fill.store.writers
+				for range writersAtOnce {
+					writers <- struct{}{}
+				}
+				var loaded []time.Time
+				r.loading, r.afterLoad = 10*time.Second, func() { loaded = append(loaded, time.Now()) }
+				time.AfterFunc(time.Second, func() { <-writers })
+				time.AfterFunc(editAfter, func() { r.fill.edits.add(new(editOf(7, 5000))) })
+				r.handle(bulkOf(backlogBatch)...)
+				r.handle(editOf(7, 5000))
+				for i := range len(loaded) - 1 {
+					if apart := loaded[i+1].Sub(loaded[i]); apart < r.loading {
+						t.Errorf("two loads of %s each ended %s apart, want one after the other", r.loading, apart)
+					}
+				}
+			})
+		})
+	}
 }
 
 func TestAnEditOfADocumentThatIsBeingWrittenWaitsForTheNextBatch(t *testing.T) {
@@ -94,7 +170,7 @@ func TestWaitingEditsAreBounded(t *testing.T) {
 	for i := range 10 * maxEdits {
 		e.add(&kafkasync.Message{Offset: int64(i), Committed: time.Unix(int64(i), 0)})
 	}
-	if got, _ := e.take(0, -1, nil); len(got) != maxEdits || got[maxEdits-1].Offset != 10*maxEdits-1 {
+	if got, _ := e.take(0, 0, nil); len(got) != maxEdits || got[maxEdits-1].Offset != 10*maxEdits-1 {
 		t.Errorf("got %d edits, want the newest %d", len(got), maxEdits)
 	}
 }

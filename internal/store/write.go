@@ -103,21 +103,22 @@ func (f *fill) carryOut(ctx context.Context, batch []kafkasync.Message) error {
 	return nil
 }
 
-// writeBatch is write for the documents of a batch. Edits overtake a large batch until it is written.
+// writeBatch is write for the documents of a batch. A large batch spends most of its time queueing for a writer, and all edits overtake
+// the batch meanwhile. While the batch is being written, only the edits of other documents do.
 func (f *fill) writeBatch(ctx context.Context, batch []kafkasync.Message, docs []Document) error {
 	if len(docs) == 0 {
 		return nil
 	}
-	stop := f.overtake(ctx, batch, docs)
-	defer stop()
 	var express chan struct{}
 	if len(docs) <= editMessages && f.searched() { // the writers may be busy with a reindex, or with the backlog of other partitions
 		express = f.store.editWriter
 	}
+	stop := f.overtake(ctx, batch, nil)
 	release, err := acquire(ctx, f.store.writers, express)
-	if err != nil {
+	if stop(); err != nil {
 		return err
 	}
+	defer f.overtake(ctx, batch, docs)()
 	defer release()
 	return f.writeInTurn(ctx, docs)
 }

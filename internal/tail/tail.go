@@ -32,6 +32,7 @@ type Options struct {
 	Token         rdkafka.TokenFunc // for SASL/OAUTHBEARER; may be nil
 	Topic         string
 	FromBeginning bool   // else from the end; a group with committed offsets goes on from them in both cases
+	Rewind        int64  // without a group: how many records before the end of each partition to start
 	Group         string // consumer group to join and commit for; "": none
 	Limit         int    // records after which Run returns nil; 0: none
 }
@@ -108,7 +109,7 @@ func assign(ctx context.Context, consumer *ck.Consumer, opts Options) error {
 		if err != nil {
 			return fmt.Errorf("fetching the end offset of partition %d: %w", p.ID, err)
 		}
-		at := high
+		at := max(low, high-opts.Rewind)
 		if opts.FromBeginning {
 			at = low
 		}

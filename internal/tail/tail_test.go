@@ -3,6 +3,7 @@ package tail_test
 import (
 	"context"
 	"errors"
+	"maps"
 	"strings"
 	"sync/atomic"
 	"testing"
@@ -69,6 +70,19 @@ func TestFromTheBeginningEveryMessageIsShownAsItWasPublished(t *testing.T) {
 		if shown[m.Seq] != sinktest.Show(m) {
 			t.Errorf("got  %s\nwant %s", shown[m.Seq], sinktest.Show(m))
 		}
+	}
+}
+
+func TestRewindStartsBeforeTheEndOfEachPartition(t *testing.T) {
+	opts := options(t)
+	msgs := sinktest.Messages(opts.Topic, 1, 50)
+	for i := range msgs {
+		msgs[i].Key = msgs[0].Key // one partition has all messages, and the others have fewer than Rewind
+	}
+	publish(t, opts, msgs)
+	opts.Rewind, opts.Limit = 2, 2
+	if got, want := seqs(t, opts), map[int64]int{msgs[48].Seq: 1, msgs[49].Seq: 1}; !maps.Equal(got, want) {
+		t.Errorf("got the messages %v, want %v", got, want)
 	}
 }
 
