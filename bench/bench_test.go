@@ -196,7 +196,7 @@ func TestTheWholeComparison(t *testing.T) {
 			"\n| " + ours + " | ", "\n| Debezium " + devstack.DebeziumVersion + " | ", "\n| Debezium " + devstack.DebeziumVersion + ", tuned | ",
 		}},
 		{"stores", "-rest 0 -peer pgsync -only stores -products 2000 -rounds 1", []string{
-			"| | kafkasync | `kafka: embedded` | `delay: 10s` | two joins | `_bulk` alone | the database alone | PGSync 7.3 |",
+			"| | kafkasync | edits | `kafka: embedded` | `delay: 10s` | two joins | `_bulk` alone | the database alone | PGSync 7.3 |",
 			"| " + categoryTime + " | ",
 		}},
 		// Only the readers depend on the kind of log. MariaDB stands for MySQL too, which takes longer to start.

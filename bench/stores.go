@@ -86,13 +86,15 @@ type shop struct {
 func (b *bench) storeSides() []side {
 	changes := []step{(*shop).variants, (*shop).prices, (*shop).category, (*shop).memory}
 	operations := []step{(*shop).idle, (*shop).waits, (*shop).parent}
-	bulk := []step{(*shop).bulkWithoutEdits, (*shop).editsBesideBulk, (*shop).editsBesideRebuild}
 	plain := b.starter(storeSetup{delay: noDelay})
+	// Each bulk change meets a newly loaded index. Otherwise only the second would pay for merging the documents that the first has replaced.
+	edits := side{"edits", b.following(plain, (*shop).bulkWithoutEdits, (*shop).editsBesideRebuild, (*shop).editsBesideBulk)}
 	if !b.o.has(partStores) {
-		return []side{{"kafkasync", b.following(plain, bulk...)}}
+		return []side{edits}
 	}
 	sides := []side{
-		{"kafkasync", b.following(plain, slices.Concat([]step{(*shop).verify}, changes, operations, bulk)...)},
+		{"kafkasync", b.following(plain, slices.Concat([]step{(*shop).verify}, changes, operations)...)},
+		edits,
 		{"`kafka: embedded`", b.following(b.starter(storeSetup{delay: noDelay, embedded: true}), changes...)},
 		{"`delay: " + shortDelay.String() + "`", b.following(b.starter(storeSetup{delay: shortDelay}), (*shop).unreadColumn, (*shop).delayMessages)},
 		{"two joins", b.following(b.starter(storeSetup{delay: noDelay, stock: true}), (*shop).twoJoinsAway)},

@@ -114,21 +114,21 @@ func (s *shop) verify(ctx context.Context, p *follower, f figures) error {
 	return nil
 }
 
-// edit renames a random product, and returns how many seconds after the commit its document had the name.
-func (s *shop) edit(ctx context.Context, p *follower) (float64, error) {
-	id, name := 1+rand.IntN(s.products), fmt.Sprintf("edit-%d.", rand.Int())
-	if err := s.exec(ctx, fmt.Sprintf("UPDATE products SET name = '%s' WHERE id = %d", name, id)); err != nil {
-		return 0, fmt.Errorf("renaming a product: %w", err)
+// edit runs a statement that writes a new text (%s) to a product (%d), and returns how many seconds after the commit its document had the text.
+func (s *shop) edit(ctx context.Context, p *follower, statement string, id int) (float64, error) {
+	text := fmt.Sprintf("edit-%d.", rand.Int())
+	if err := s.exec(ctx, fmt.Sprintf(statement, text, id)); err != nil {
+		return 0, fmt.Errorf("editing a product: %w", err)
 	}
 	committed := time.Now()
-	err := s.awaitText(ctx, p, id, name)
+	err := s.awaitText(ctx, p, id, text)
 	return time.Since(committed).Seconds(), err
 }
 
 // slowestEdit makes four edits a second, one after the other, until done.
 func (s *shop) slowestEdit(ctx context.Context, p *follower, done func() (bool, error)) (slowest float64, err error) {
 	err = every(ctx, 250*time.Millisecond, func() (bool, error) {
-		took, err := s.edit(ctx, p)
+		took, err := s.edit(ctx, p, "UPDATE products SET name = '%s' WHERE id = %d", 1+rand.IntN(s.products))
 		if slowest = max(slowest, took); err != nil {
 			return false, err
 		}
@@ -165,8 +165,10 @@ func (s *shop) editsBesideBulk(ctx context.Context, p *follower, f figures) (err
 	if err != nil {
 		return err
 	}
-	// The pipeline is serial, so the first edit arrives no sooner than Kafka has the bulk.
-	if f[bulkFirstEdit], err = s.edit(ctx, p); err != nil {
+	// The pipeline is serial, so the first edit arrives no sooner than Kafka has the bulk. It is an INSERT, because the bulk's own message
+	// for an existing product could load the edit earlier.
+	const insert = "INSERT INTO products (name, id, price) VALUES ('%s', %d, 0)"
+	if f[bulkFirstEdit], err = s.edit(ctx, p, insert, s.products+1); err != nil {
 		return err
 	}
 	indexed := make(chan error, 1)

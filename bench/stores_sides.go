@@ -144,16 +144,30 @@ func (b *bench) startPGSync(ctx context.Context, s *shop) (_ *follower, err erro
 
 // bulkAlone sends finished documents: 5,000 in a request, on four connections, to an index that is refreshed only at the end.
 func (b *bench) bulkAlone(ctx context.Context, s *shop) (figures, error) {
-	rows, _ := s.conn.Query(ctx, `SELECT string_agg(format(E'{"index":{"_id":"%s"}}\n%s\n', id, to_jsonb(q)), '') FROM (`+shopQuery+`) q GROUP BY (id - 1) / 5000`)
-	bodies, err := pgx.CollectRows(rows, pgx.RowTo[[]byte])
-	if err != nil {
-		return nil, fmt.Errorf("making the documents: %w", err)
-	}
 	if _, err := s.ask(ctx, http.MethodPut, "", []byte(`{"settings": {"refresh_interval": -1}}`)); err != nil {
 		return nil, err
 	}
-	if err := b.rest(ctx); err != nil {
+	loaded, err := b.sendDocuments(ctx, s, "true", "*", s.products)
+	if err != nil {
 		return nil, err
+	}
+	if _, err := s.changePrices(ctx); err != nil {
+		return nil, fmt.Errorf("changing prices: %w", err)
+	}
+	changed, err := b.sendDocuments(ctx, s, "price >= 1000", "price:>=1000", s.products/2)
+	return figures{fillRate: float64(s.products) / loaded, pricesTime: changed}, err
+}
+
+// sendDocuments indexes the documents that satisfy an SQL condition, and returns the seconds until so many match a search query.
+func (b *bench) sendDocuments(ctx context.Context, s *shop, condition, query string, want int) (float64, error) {
+	rows, _ := s.conn.Query(ctx, `SELECT string_agg(format(E'{"index":{"_id":"%s"}}\n%s\n', id, to_jsonb(q)), '') FROM (`+shopQuery+`) q `+
+		`WHERE `+condition+` GROUP BY (id - 1) / 5000`)
+	bodies, err := pgx.CollectRows(rows, pgx.RowTo[[]byte])
+	if err != nil {
+		return 0, fmt.Errorf("making the documents: %w", err)
+	}
+	if err := b.rest(ctx); err != nil {
+		return 0, err
 	}
 	began := time.Now()
 	errs := make([]error, 4)
@@ -166,11 +180,11 @@ func (b *bench) bulkAlone(ctx context.Context, s *shop) (figures, error) {
 		})
 	}
 	senders.Wait()
-	got, err := s.count(ctx, "*")
-	if err = errors.Join(append(errs, err)...); err == nil && got != s.products {
-		err = fmt.Errorf("got %d documents, want %d", got, s.products)
+	got, err := s.count(ctx, query)
+	if err = errors.Join(append(errs, err)...); err == nil && got != want {
+		err = fmt.Errorf("got %d documents, want %d", got, want)
 	}
-	return figures{fillRate: float64(got) / time.Since(began).Seconds()}, err
+	return time.Since(began).Seconds(), err
 }
 
 // databaseAlone reads all documents into nowhere, on one connection and with the statement of a store, and changes the prices while nothing follows them.
