@@ -143,6 +143,9 @@ func (x index) awaitBulk(ctx context.Context, p *follower, c bulkChange) (float6
 func (x index) awaitText(ctx context.Context, p *follower, id int, text string) error {
 	return poll(ctx, p, 2*time.Millisecond, func() (bool, error) {
 		body, err := x.ask(ctx, http.MethodGet, fmt.Sprint("/_source/", id), nil)
+		if errors.Is(err, errNotThere) { // the row is new
+			return false, nil
+		}
 		return bytes.Contains(body, []byte(text)), err
 	})
 }
