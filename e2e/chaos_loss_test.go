@@ -7,9 +7,10 @@ import (
 )
 
 // loses has one loss after the other, kills a node while each heals, and waits until the store equals its table again. Nobody gives a command.
-// What is lost is missing in Kafka for good, so the ledger rests, and the store alone is the proof. Every round drops and loads its table, too.
+// What is lost is missing in Kafka for good, so the ledger rests, and the store alone is the proof.
 func (c *chaos) loses() {
 	c.t.Helper()
+	c.store.judge() // the last round may have left its gap open
 	for _, loss := range []struct {
 		name   string
 		happen func()
@@ -20,7 +21,7 @@ func (c *chaos) loses() {
 		{"the log is lost", c.loseLog, 70 * time.Second},
 	} {
 		c.tally.rounds++
-		c.store.resume() // with a new table, its backfill would mend the loss as well
+		c.store.resume(true) // with a new table, its backfill would mend the loss as well
 		c.store.writesOn()
 		loss.happen()
 		c.t.Logf("%s  %s", time.Now().Format("15:04:05.000"), loss.name)

@@ -16,14 +16,15 @@ import (
 // storeRows is how many rows the table of a store has at most.
 const storeRows = 10_000
 
-// chaosStore is an application that keeps a mirror of a table. In each round another table takes the place of the last one, and no
-// change in the log tells of its rows: they are a gap, which closes while faults happen.
+// chaosStore is an application that keeps a mirror of a table. Again and again another table replaces that table, and the WAL or binlog
+// has none of the new rows: they are a gap, which closes while faults happen. Closing takes minutes, and so several rounds.
 type chaosStore struct {
 	*mirror
 
 	chaos  *chaos
 	write  func(ctx context.Context, sql string) error
 	rounds int
+	judged bool          // the current table has been compared with the mirror
 	stop   chan struct{} // ends the writer
 	wait   sync.WaitGroup
 	wrote  atomic.Int64 // statements in this round
@@ -32,7 +33,7 @@ type chaosStore struct {
 
 func newChaosStore(c *chaos) *chaosStore {
 	db := c.db.access()
-	s := &chaosStore{chaos: c, write: db.write}
+	s := &chaosStore{chaos: c, write: db.write, judged: true}
 	topic := c.load.topic("store")
 	s.mirror = &mirror{table: db.schema + ".store", from: "store", kept: kept, read: db.read, cfg: consumer.Config{
 		Brokers: []string{c.brokers}, Topics: []string{topic}, Name: topic, RetryMin: 10 * time.Millisecond, RetryMax: time.Second,
@@ -41,29 +42,46 @@ func newChaosStore(c *chaos) *chaosStore {
 	return s
 }
 
-// renew replaces the table, and writes to it until rest. Postgres does not send the rows, because the table has never been in
+// beginRound writes to the table until rest. Inserts would postpone the sweep of a replaced table, so only its first round has them.
+func (s *chaosStore) beginRound() {
+	s.chaos.t.Helper()
+	first := s.judged
+	if first {
+		s.renew()
+	}
+	s.resume(first)
+}
+
+// endRound judges the table if its gap is closed.
+func (s *chaosStore) endRound() {
+	s.chaos.t.Helper()
+	if s.openGaps() == 0 {
+		s.judge()
+	}
+}
+
+// renew replaces the table. Postgres does not send the rows, because the table has never been in
 // the publication when they are committed. On MySQL a rule leaves them out as long as the table is a draft. Some rows of the
 // last table are gone, of which only the end of the backfill tells.
 func (s *chaosStore) renew() {
 	c := s.chaos
 	c.t.Helper()
-	s.rounds++
+	s.rounds, s.judged = s.rounds+1, false
 	c.must(s.write(c.t.Context(), fmt.Sprintf(`CREATE TABLE draft (id BIGINT PRIMARY KEY, name VARCHAR(20)); %s;
 		DELETE FROM draft WHERE id > %d AND id %% 9 = %d; UPDATE draft SET name = 'round %d';
 		DROP TABLE IF EXISTS store; ALTER TABLE draft RENAME TO store`, insertion("draft", 1, storeRows), kept, s.rounds%9, s.rounds)))
-	s.resume()
 }
 
 // resume writes to the table until rest.
-func (s *chaosStore) resume() {
+func (s *chaosStore) resume(inserts bool) {
 	s.stop = make(chan struct{})
 	s.wrote.Store(0)
 	dice := rand.New(rand.NewPCG(s.chaos.load.seed, uint64(s.chaos.tally.rounds)))
-	s.wait.Go(func() { s.disturb(dice) })
+	s.wait.Go(func() { s.disturb(dice, inserts) })
 }
 
-// disturb deletes rows, inserts half of them again and updates others. What fails is left out: the database may be away.
-func (s *chaosStore) disturb(dice *rand.Rand) {
+// disturb updates rows. With inserts, it also deletes rows and inserts half of them again. Failures are ignored: the database may be down.
+func (s *chaosStore) disturb(dice *rand.Rand, inserts bool) {
 	tick := time.NewTicker(100 * time.Millisecond)
 	defer tick.Stop()
 	for {
@@ -72,10 +90,11 @@ func (s *chaosStore) disturb(dice *rand.Rand) {
 		case <-s.stop:
 			return
 		}
-		first := kept + 1 + dice.IntN(storeRows-kept-9)
-		err := s.write(s.chaos.t.Context(), fmt.Sprintf("DELETE FROM store WHERE id BETWEEN %d AND %d; %s; UPDATE store SET name = 'change %d' WHERE id %% 500 = %d",
-			first, first+9, insertion("store", first, first+4), s.wrote.Load(), dice.IntN(500)))
-		if err != nil {
+		sql := fmt.Sprintf("UPDATE store SET name = 'change %d' WHERE id %% 500 = %d", s.wrote.Load(), dice.IntN(500))
+		if first := kept + 1 + dice.IntN(storeRows-kept-9); inserts {
+			sql = fmt.Sprintf("DELETE FROM store WHERE id BETWEEN %d AND %d; %s; %s", first, first+9, insertion("store", first, first+4), sql)
+		}
+		if err := s.write(s.chaos.t.Context(), sql); err != nil {
 			s.failed = err
 			continue
 		}
@@ -92,8 +111,12 @@ func (s *chaosStore) rest() {
 	if s.wrote.Load() == 0 {
 		c.t.Errorf("nothing was written to %s: %v", s.table, s.failed)
 	}
-	gaps := c.any().gaps(c.t)
-	c.t.Logf("the faults are over, with %d open gaps of %s", len(gaps)-len(s.without(gaps)), s.table)
+	c.t.Logf("the faults are over, with %d open gaps of %s", s.openGaps(), s.table)
+}
+
+func (s *chaosStore) openGaps() int {
+	gaps := s.chaos.any().gaps(s.chaos.t)
+	return len(gaps) - len(s.without(gaps))
 }
 
 // judge waits until the mirror equals the table, which it does only after the backfill of the gap, and the gap is closed.
@@ -112,6 +135,7 @@ func (s *chaosStore) judge() {
 		}
 		return ""
 	})
+	s.judged = true
 }
 
 // without leaves out the gaps of the table.

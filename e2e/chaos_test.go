@@ -140,7 +140,7 @@ func (c *chaos) round(cards []fault, bulk, overlapping bool) {
 	if bulk {
 		c.sweep()
 	}
-	c.store.renew()
+	c.store.beginRound()
 	for len(cards) > 0 {
 		first, inner := cards[0], 0
 		cards = cards[1:]
@@ -164,7 +164,7 @@ func (c *chaos) round(cards []fault, bulk, overlapping bool) {
 	c.flows()
 	c.filled()
 	c.auditor.audit()
-	c.store.judge()
+	c.store.endRound()
 }
 
 // complete waits until all nodes are well and have everything.
