@@ -236,6 +236,21 @@ func TestACauseThatReturnsMakesThePausesLonger(t *testing.T) {
 	})
 }
 
+func TestAKafkaOutageDuringARepairDoesNotPostponeTheNextRepair(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		w := newWorld(10)
+		w.perRow = time.Hour / 10 // Publish blocks for an hour
+		w.lose("1", "the slot was lost")
+		defer w.run(t, nil)()
+		w.until(t, 2*time.Hour, "the first repair is done", w.healed)
+		w.mu.Lock()
+		w.perRow = 0
+		w.mu.Unlock()
+		w.lose("2", "the slot was lost")
+		w.until(t, 2*time.Minute, "the second repair is done", w.healed)
+	})
+}
+
 // The second loss may be of rows that the backfill has passed already.
 func TestABackfillClosesNoLossThatCameAfterItBegan(t *testing.T) {
 	for name, lose := range map[string]func(w *world){

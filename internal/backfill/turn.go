@@ -15,6 +15,9 @@ const (
 	// turnTime is how long a backfill works before the next one has its turn. Its progress is stored at the end of
 	// the turn, so this is also how much is repeated after a crash.
 	turnTime = time.Second
+	// maxTurn is the longest time that a turn adds to Backfill.Took, beside reading its last page. A longer turn was blocked by a Kafka
+	// outage, which would postpone the table's next repair by ten times the outage: see Backfill.Rested.
+	maxTurn = 5 * time.Second
 	// retryAfter is the pause before a table that could not be read is tried again.
 	retryAfter = 10 * time.Second
 )
@@ -156,7 +159,7 @@ func (w *worker) turn(ctx context.Context, b *active) error {
 		if err := w.copier.awaitPublish(b, before); err != nil {
 			return err
 		}
-		b.Took += time.Since(began)
+		b.Took += min(time.Since(began), maxTurn+p.progress.Took)
 		if p.full && !w.copier.passedEnd(ctx, b) {
 			return w.schedule.save(ctx, b, nil)
 		}
