@@ -113,7 +113,7 @@ func (y *tally) of(kind string) (times, inside int, silences []time.Duration) {
 		times++
 		if e.inside {
 			inside++
-		} else if e.alone {
+		} else if e.alone && e.silence > 0 {
 			silences = append(silences, e.silence)
 		}
 	}
