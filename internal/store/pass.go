@@ -174,6 +174,9 @@ func (p *pass) flush(ctx context.Context) error {
 		if err := p.fill.store.barrier(ctx, p.fill.group); err != nil {
 			return err
 		}
+		if err := p.recount(ctx); err != nil {
+			return err
+		}
 		deleted := p.progress.Deleted
 		for ids := range slices.Chunk(slices.Sorted(maps.Keys(p.suspects)), maxKeys) {
 			if err := p.pacer.do(ctx, func() (int, error) { return len(ids), p.repair(ctx, withVersion(ids, version)) }); err != nil {
@@ -189,6 +192,19 @@ func (p *pass) flush(ctx context.Context) error {
 	}
 	p.flushed = time.Now()
 	return nil
+}
+
+// recount updates the size of the target. Otherwise the guard would count the documents that messages have deleted since the start of the
+// pass, as after a truncate, among the deletes that the pass has yet to make.
+func (p *pass) recount(ctx context.Context) error {
+	if err := p.fill.refresh(ctx); err != nil {
+		return err
+	}
+	count, err := p.fill.target.Reader.Count(ctx, p.fill.name)
+	if err == nil {
+		p.left = count
+	}
+	return err
 }
 
 // repair writes the documents that differ from the target. One that has also changed since the walk is loaded a third time, to tell a

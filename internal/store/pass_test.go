@@ -230,6 +230,26 @@ func TestPassesDoNotEmptyATarget(t *testing.T) {
 	}
 }
 
+func TestDeletesByMessagesDuringAPassDoNotTriggerTheGuard(t *testing.T) {
+	withRig(t, 400, func(t *testing.T, r *rig) {
+		r.record.Served.RequestPass("a joined table was truncated", source.Commit{})
+		r.set(10, 400, "")
+		r.barrier = sync.OnceFunc(func() { // after the pass has counted the documents
+			var deletes []kafkasync.Message
+			for i := 11; i < 400; i++ {
+				r.seq++
+				deletes = append(deletes, message(key(i), 'd', r.seq))
+			}
+			if err := r.fill.Handle(t.Context(), deletes); err != nil {
+				t.Error(err)
+			}
+		})
+		if got := r.reconcile(); got.Deleted != 1 || got.Held != 0 || r.differences() != 0 {
+			t.Errorf("got %+v and %d differences, want the one remaining document deleted", got, r.differences())
+		}
+	})
+}
+
 func TestAStoreWithAHighTurnoverIsNotHeld(t *testing.T) {
 	withRig(t, 200, func(t *testing.T, r *rig) {
 		r.record.Served.Passes.Regular = "now()"
