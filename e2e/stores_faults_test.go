@@ -372,7 +372,9 @@ func (w *storeWorld) verify(name string, want record.Counts, flags ...string) {
 	}
 }
 
-// findsPlantedDifferences changes the targets behind the back of their stores.
+// findsPlantedDifferences changes the targets behind the back of their stores. Call it before any truncate, and without delay messages.
+// The pass of a truncate can come again after the status has shown none pending, and would repair the differences before they are
+// counted: a new leader reads the truncate again from the checkpoint, and a pass that is ahead of the messages withholds its deletes.
 func (w *storeWorld) findsPlantedDifferences() {
 	t, reconciled := w.t, false
 	w.any().stores(t, "that no requested pass is pending", func(all []api.Store) bool {
@@ -430,11 +432,13 @@ func TestStoresEqualTheirQueryWhateverHappens(t *testing.T) {
 	for name, start := range origins() {
 		t.Run(name, func(t *testing.T) {
 			w := newStoreWorld(t, start(t))
-			undelayed := w.rules
-			if name == "mysql" { // on MariaDB, regular passes would hide a wrong delay message
-				w.rules = strings.Replace(undelayed, "delay: 0", "delay: 1s", 1)
-			}
 			w.startAll()
+			w.findsPlantedDifferences()
+			if name == "mysql" { // on MariaDB, regular passes would hide a wrong delay message
+				w.rules = strings.Replace(w.rules, "delay: 0", "delay: 1s", 1)
+				w.startNodes()
+				w.any().follows(t)
+			}
 			faults := w.faults()
 			for _, i := range w.r.Perm(len(faults)) {
 				w.suffer(faults[i], number(t, "E2E_STORES", 2700)/len(faults))
@@ -442,12 +446,6 @@ func TestStoresEqualTheirQueryWhateverHappens(t *testing.T) {
 			w.whole(t)
 			w.any().follows(t)
 			w.verifiesUnderLoad()
-			if w.rules != undelayed { // a delay message would repair a planted difference
-				w.rules = undelayed
-				w.startNodes()
-				w.any().follows(t)
-			}
-			w.findsPlantedDifferences()
 
 			w.db.exec("DELETE FROM brands")
 			if name == "mariadb" {
