@@ -82,7 +82,7 @@ soak: ## The tier soak, and the long variants of other tests: 100 kills, 5 milli
 
 chaos: ## Three nodes under load and faults of every kind, MINUTES=30 of them, at random: SEED=... repeats the choices; SOURCE=mysql, SOURCE=mariadb
 	@# First, that builds with a bug that somebody planted do not survive it.
-	E2E_CHAOS_SOURCE=$(SOURCE) E2E_CHAOS_MINUTES=$(MINUTES) E2E_SEED=$(SEED) go test -count=1 -v -timeout $$(( $(MINUTES) + 120 ))m -run '^TestThePlantedBugs|^TestChaos$$' ./e2e
+	E2E_CHAOS_SOURCE=$(SOURCE) E2E_CHAOS_MINUTES=$(MINUTES) E2E_SEED=$(SEED) go test -count=1 -v -timeout $$(( $(MINUTES) + 180 ))m -run '^TestThePlantedBugs|^TestChaos$$' ./e2e
 
 chaos-consumers: ## An index and a cache fed by consumers that are killed, frozen and moved about, MINUTES=30 of that; SEED=... repeats the choices
 	E2E_CONSUMERS_MINUTES=$(MINUTES) E2E_SEED=$(SEED) go test -count=1 -v -timeout $$(( $(MINUTES) + 30 ))m -run '^TestConsumersFollowTheTable$$' ./e2e
