@@ -29,7 +29,7 @@ type pass struct {
 	rewrite  bool // see record.Pass
 	progress record.PassProgress
 	guard    record.DeleteGuard // with the deletes that are not reported yet
-	left     int64              // documents in the target, as far as this pass knows
+	left     int64              // documents in the target; counted by each flush before it writes
 
 	suspects       map[string]state // the query's side of the documents that seemed to differ
 	held           map[string]bool  // the walk and the listing may both find a document; bounded by maxSuspects
@@ -93,7 +93,7 @@ func newPass(f *fill, passes *record.Passes, count int64) *pass {
 	current, now := passes.Current, time.Now()
 	p := &pass{
 		scan: scan{fill: f, pacer: f.store.pacer, cursor: current.Cursor},
-		id:   current.ID, rewrite: current.Rewrite, progress: current.PassProgress, guard: passes.Guard, left: count,
+		id:   current.ID, rewrite: current.Rewrite, progress: current.PassProgress, guard: passes.Guard,
 		suspects: map[string]state{}, held: map[string]bool{}, flushed: now, saved: now,
 	}
 	p.guard.Peak = max(p.guard.Peak, count)
