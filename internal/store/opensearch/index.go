@@ -26,6 +26,7 @@ type Index struct {
 
 	bulkSize  atomic.Int64              // documents in a bulk request, at most
 	docValues atomic.Pointer[docValues] // of the fill that was read last
+	anyShard  atomic.Bool               // the engine rejects preference=_primary
 	switching sync.Mutex                // held while aliases are read in order to change them
 }
 

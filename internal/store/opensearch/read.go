@@ -1,7 +1,9 @@
 package opensearch
 
 import (
+	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"maps"
 	"net/http"
@@ -9,6 +11,7 @@ import (
 	"strconv"
 	"time"
 
+	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/internal/store"
 )
 
@@ -26,13 +29,49 @@ func (x *Index) Refresh(ctx context.Context, fill string) error {
 	return x.client.send(ctx, http.MethodPost, pathOf(x.indexOf(fill), "/_refresh"), nil, nil)
 }
 
-// searchResult is the response to a search or a scroll.
+// searchResult is the response to a search, a scroll or a count.
 type searchResult struct {
-	Scroll string               `json:"_scroll_id"`
-	Shards struct{ Failed int } `json:"_shards"`
-	Hits   struct {
+	Scroll   string                                  `json:"_scroll_id"`
+	TimedOut bool                                    `json:"timed_out"`
+	Shards   struct{ Total, Successful, Failed int } `json:"_shards"`
+	Count    int64                                   `json:"count"`
+	Hits     struct {
 		Hits []hit `json:"hits"`
 	} `json:"hits"`
+}
+
+// requireComplete returns an error for a partial result, which the engine sends with status 200.
+// An unassigned shard need not count as failed.
+func (r *searchResult) requireComplete(index string) error {
+	fault := &kafkasync.Fault{Class: kafkasync.Wait, What: "the search engine returned a partial result for the index " + index}
+	switch {
+	case r.Shards.Failed > 0 || r.Shards.Successful < r.Shards.Total:
+		fault.Err = fmt.Errorf("%d of %d shards responded", r.Shards.Successful, r.Shards.Total)
+		fault.Fix = "wait if a node of the search engine is restarting; otherwise see GET /_cluster/allocation/explain. " +
+			"If the shards are lost, delete the index: the store then reindexes"
+	case r.TimedOut:
+		fault.Err, fault.Fix = errors.New("the search timed out"), "check the engine's load, and its search.default_search_timeout"
+	default:
+		return nil
+	}
+	return fault
+}
+
+// search sends a search or a count to the primary shards, because under OpenSearch's segment
+// replication a replica may lag behind a refresh. Elasticsearch, which has no segment replication,
+// rejects that preference. path has a query string.
+func (x *Index) search(ctx context.Context, fill, path string, body any, result *searchResult) (err error) {
+	path = pathOf(x.indexOf(fill), path)
+	anyShard := x.anyShard.Load()
+	if !anyShard {
+		err = x.client.send(ctx, http.MethodPost, path+"&preference=_primary", body, result)
+	}
+	if anyShard || statusOf(err) == http.StatusBadRequest {
+		if err = x.client.send(ctx, http.MethodPost, path, body, result); err == nil {
+			x.anyShard.Store(true)
+		}
+	}
+	return cmp.Or(err, result.requireComplete(x.indexOf(fill)))
 }
 
 type hit struct {
@@ -53,9 +92,7 @@ func (x *Index) List(ctx context.Context, fill string, below int64, after string
 		err = x.openScroll(ctx, fill, below, &result)
 	} else {
 		err = x.client.send(ctx, http.MethodPost, "/_search/scroll", map[string]string{"scroll": scrollFor, "scroll_id": after}, &result)
-	}
-	if err == nil && result.Shards.Failed > 0 {
-		err = fmt.Errorf("listing the documents of %s: %d shards have failed", x.indexOf(fill), result.Shards.Failed)
+		err = cmp.Or(err, result.requireComplete(x.indexOf(fill))) // a short page would pass for the last
 	}
 	if err != nil {
 		x.EndList(ctx, result.Scroll)
@@ -71,20 +108,14 @@ func (x *Index) List(ctx context.Context, fill string, below int64, after string
 	return ids, "", nil
 }
 
-// openScroll returns the first page of a listing. It asks the primary shards, because under OpenSearch's segment replication a
-// replica may lag behind a refresh. Elasticsearch, which has no segment replication, rejects that preference.
+// openScroll returns the first page of a listing.
 func (x *Index) openScroll(ctx context.Context, fill string, below int64, result *searchResult) error {
 	if err := x.Refresh(ctx, fill); err != nil {
 		return err
 	}
-	path := pathOf(x.indexOf(fill), "/_search?allow_partial_search_results=false&scroll="+scrollFor)
 	body := fmt.Appendf(nil, `{"size":%d,"_source":false,"sort":["_doc"],"query":{"bool":{"must_not":{"range":{"kafkasync.v":{"gte":%d}}}}}}`,
 		listed, below)
-	err := x.client.send(ctx, http.MethodPost, path+"&preference=_primary", body, result)
-	if statusOf(err) == http.StatusBadRequest {
-		return x.client.send(ctx, http.MethodPost, path, body, result)
-	}
-	return err
+	return x.search(ctx, fill, "/_search?allow_partial_search_results=false&scroll="+scrollFor, body, result)
 }
 
 // EndList implements store.ListEnder. A node has room for 500 scrolls, which all clients share.
@@ -169,14 +200,12 @@ func (x *Index) searchDocValues(ctx context.Context, fill string, ids []string, 
 		"docvalue_fields": []string{"kafkasync.v", "kafkasync.h"}, "query": map[string]any{"ids": map[string]any{"values": ids}},
 	})
 	var result searchResult
-	path := "/_search?allow_partial_search_results=false&filter_path=_shards.failed,hits.hits._id,hits.hits._version,hits.hits.fields"
-	switch err := x.client.send(ctx, http.MethodPost, pathOf(x.indexOf(fill), path), request, &result); {
+	path := "/_search?allow_partial_search_results=false&filter_path=timed_out,_shards,hits.hits._id,hits.hits._version,hits.hits.fields"
+	switch err := x.search(ctx, fill, path, request, &result); {
 	case statusOf(err) == http.StatusBadRequest: // the user may have lowered index.max_result_window
 		return nil, false, nil
 	case err != nil:
 		return nil, false, err
-	case result.Shards.Failed > 0:
-		return nil, false, fmt.Errorf("reading the document hashes of index %s: %d shards have failed", x.indexOf(fill), result.Shards.Failed)
 	}
 	return result.Hits.Hits, true, nil
 }
@@ -219,7 +248,7 @@ func (x *Index) Versions(ctx context.Context, fill string, ids []string) (map[st
 
 // Count implements store.Reader. It counts what a search finds, so the documents since the engine's last refresh are missing.
 func (x *Index) Count(ctx context.Context, fill string) (int64, error) {
-	var answer struct{ Count int64 }
-	err := x.client.send(ctx, http.MethodGet, pathOf(x.indexOf(fill), "/_count"), nil, &answer)
-	return answer.Count, err
+	var result searchResult
+	err := x.search(ctx, fill, "/_count?filter_path=count,_shards", nil, &result)
+	return result.Count, err
 }

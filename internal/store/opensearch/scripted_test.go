@@ -62,6 +62,10 @@ func TestOnlyAVersionConflictCountsAsWrittenAndOnlyABadDocumentAsRefused(t *test
 		"a model that is not deployed": {
 			item: `"index":{"_id":"7","status":409,"error":{"type":"status_exception","reason":"model is not deployed"}}`, err: "409 model is not deployed",
 		},
+		"a model that is not deployed, on OpenSearch": {
+			item: `"index":{"_id":"7","status":400,"error":{"type":"illegal_argument_exception","reason":"Model not ready yet."}}`,
+			err:  "400 Model not ready",
+		},
 		"a fail processor": {
 			item: `"index":{"_id":"7","status":500,"error":{"type":"fail_processor_exception","reason":"no price"}}`, refused: "no price",
 		},

@@ -9,6 +9,7 @@ import (
 	"fmt"
 	"net/http"
 	"strconv"
+	"strings"
 	"time"
 
 	"github.com/kafkasync/kafkasync"
@@ -66,6 +67,9 @@ func (x *Index) write(ctx context.Context, fill string, docs []store.Document, r
 		return nil
 	}
 	err := x.bulk(ctx, fill, body, refused)
+	if err == nil && len(docs) > 1 {
+		return x.retryAlone(ctx, fill, docs, refused)
+	}
 	if statusOf(err) != http.StatusRequestEntityTooLarge {
 		return err
 	}
@@ -77,6 +81,24 @@ func (x *Index) write(ctx context.Context, fill string, docs []store.Document, r
 		return err
 	}
 	return x.write(ctx, fill, docs[len(docs)/2:], refused)
+}
+
+// modelError is a rejection by a remote model. OpenSearch reports an overloaded model and a bad
+// text alike, with status 400 (opensearch-project/ml-commons issue 2249).
+type modelError struct{ error }
+
+// retryAlone resends each document that a remote model has rejected as part of a bulk request.
+func (x *Index) retryAlone(ctx context.Context, fill string, docs []store.Document, refused map[string]error) error {
+	for i := range docs {
+		if _, ok := errors.AsType[modelError](refused[docs[i].ID]); !ok {
+			continue
+		}
+		delete(refused, docs[i].ID)
+		if err := x.write(ctx, fill, docs[i:i+1], refused); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 // appendDocument appends the two lines of a document, or the one line of a document to be deleted.
@@ -134,9 +156,12 @@ func (x *Index) bulk(ctx context.Context, fill string, body []byte, refused map[
 			if item.Index == alias && item.Error.Type == "" {
 				return cmp.Or(x.client.send(ctx, http.MethodDelete, pathOf(alias, ""), nil, nil), store.ErrLost)
 			}
-			if item.rejected() {
+			switch rejected := item.rejected(); {
+			case rejected && item.Error.has("status_exception"):
+				refused[item.ID] = modelError{errors.New(item.Error.text())}
+			case rejected:
 				refused[item.ID] = errors.New(item.Error.text())
-			} else if failed == nil {
+			case failed == nil:
 				failed = x.itemError(fill, &item)
 			}
 		}
@@ -147,7 +172,8 @@ func (x *Index) bulk(ctx context.Context, fill string, body []byte, refused map[
 // rejected reports whether the document itself is the reason for the error, so that a retry would fail again.
 func (i *bulkItem) rejected() bool {
 	return i.Error.has("fail_processor_exception") || // status 500
-		i.Status == http.StatusBadRequest && i.Error.Type != "" && i.Error.Type != indexClosed
+		i.Status == http.StatusBadRequest && i.Error.Type != "" && i.Error.Type != indexClosed &&
+			!strings.HasPrefix(i.Error.Reason, "Model not ready") // OpenSearch, for a model that is not deployed
 }
 
 // itemError returns nil if the document is written, or the index has a newer version. Status 409 alone does not say that:

@@ -1,0 +1,74 @@
+package opensearch
+
+import (
+	"context"
+	"net/http"
+	"strings"
+	"testing"
+
+	"github.com/kafkasync/kafkasync/internal/store"
+)
+
+func TestReads_RejectPartialResults(t *testing.T) {
+	for _, answer := range []string{
+		`{"timed_out":true,"_shards":{"total":4,"successful":4}}`,
+		`{"_shards":{"total":4,"successful":3,"failed":1}}`,
+		`{"_shards":{"total":4,"successful":1,"failed":0}}`, // unassigned shards need not count as failed
+	} {
+		x := scripted(t, anyURL, func(context.Context, string) (int, string) { return http.StatusOK, answer })
+		x.docValues.Store(&docValues{"1", true})
+		_, count := x.Count(t.Context(), "1")
+		_, _, list := x.List(t.Context(), "1", 5, "scroll")
+		_, hashes := x.Hashes(t.Context(), "1", []string{"7"})
+		for read, err := range map[string]error{"Count": count, "List": list, "Hashes": hashes} {
+			if !contains(err, "partial result") {
+				t.Errorf("%s with the response %s: got %v, want an error", read, answer, err)
+			}
+		}
+	}
+}
+
+func TestHashes_ReadsPrimariesWhereSupported(t *testing.T) {
+	for elasticsearch, want := range map[bool]int{false: 3, true: 1} {
+		onPrimary := 0
+		x := scripted(t, anyURL, func(_ context.Context, request string) (int, string) {
+			if strings.Contains(request, "preference=_primary") {
+				if onPrimary++; elasticsearch {
+					return http.StatusBadRequest, `{"error":{"reason":"no Preference for [_primary]"}}`
+				}
+			}
+			return http.StatusOK, `{"hits":{"hits":[{"_id":"7"}]}}`
+		})
+		x.docValues.Store(&docValues{"1", true})
+		for range 3 {
+			if hashes, err := x.Hashes(t.Context(), "1", []string{"7"}); err != nil || len(hashes) != 1 {
+				t.Fatalf("got %v, %v, want one hash", hashes, err)
+			}
+		}
+		if onPrimary != want {
+			t.Errorf("Elasticsearch %t: got %d requests for primaries, want %d", elasticsearch, onPrimary, want)
+		}
+	}
+}
+
+func TestWrite_RejectsOnlyDocumentsThatARemoteModelRefusesAlone(t *testing.T) {
+	x := scripted(t, anyURL, func(_ context.Context, request string) (int, string) {
+		var items []string
+		for _, id := range []string{`"_id":"sound"`, `"_id":"long"`} {
+			if strings.Contains(request, id) {
+				items = append(items, `{"index":{`+id+`,"status":400,"error":{"type":"status_exception",`+
+					`"reason":"Error from remote service: {}"}}}`)
+			}
+		}
+		if !strings.Contains(request, "long") {
+			return http.StatusOK, `{"errors":false}`
+		}
+		return http.StatusOK, `{"errors":true,"items":[` + strings.Join(items, ",") + `]}`
+	})
+	refused, err := x.Write(t.Context(), "1", []store.Document{
+		{ID: "sound", Version: 2, Body: []byte("{}")}, {ID: "long", Version: 2, Body: []byte("{}")},
+	})
+	if err != nil || len(refused) != 1 || !contains(refused["long"], "remote service") {
+		t.Errorf("got %v and the refusals %v, want only the long document refused", err, refused)
+	}
+}
