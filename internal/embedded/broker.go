@@ -193,7 +193,7 @@ func lock(ctx context.Context, dir string) (*os.File, error) {
 	}
 }
 
-// logger turns kfake's disk errors into failures: kfake reports them only to its logger.
+// logger turns kfake's write errors into failures: kfake reports them only to its logger.
 type logger struct{ broker *Broker }
 
 func (l logger) Logf(level kfake.LogLevel, format string, args ...any) {

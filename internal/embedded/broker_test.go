@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/twmb/franz-go/pkg/kgo"
+	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
 func open(t *testing.T, dataDir string) *Broker {
@@ -104,6 +105,39 @@ func TestADiskErrorEndsRun(t *testing.T) {
 	b.client.Produce(t.Context(), &kgo.Record{Topic: "products", Value: []byte("1")}, nil)
 	if err := b.Run(t.Context()); err == nil || !strings.Contains(err.Error(), "not a directory") {
 		t.Errorf("got %v, want the disk error", err)
+	}
+}
+
+func TestTrim_FailsTheBrokerIfAStalledGroupsMessagesAreUnreadable(t *testing.T) {
+	dataDir := t.TempDir()
+	b := open(t, dataDir)
+	produce(t, b)
+	commit := kmsg.NewPtrOffsetCommitRequest()
+	commit.Group, commit.Generation = "store", -1
+	commit.Topics = []kmsg.OffsetCommitRequestTopic{{
+		Topic: "products", TopicID: b.cluster.TopicInfo("products").TopicID,
+		Partitions: []kmsg.OffsetCommitRequestTopicPartition{{LeaderEpoch: -1}},
+	}}
+	if _, err := commit.RequestWith(t.Context(), b.client); err != nil {
+		t.Fatal(err)
+	}
+	r, now := newRetention(time.Hour), time.Now()
+	for minute := range 3 {
+		if len(b.failed) > 0 {
+			t.Fatalf("got %v while the segment is intact", <-b.failed)
+		}
+		if minute == 2 {
+			segments, _ := filepath.Glob(filepath.Join(dataDir, brokerDir, runDir, "log", "*", "products*", "*.dat"))
+			if err := os.Truncate(segments[0], 0); err != nil {
+				t.Fatal(err)
+			}
+		}
+		if err := b.trim(t.Context(), r, now.Add(time.Duration(minute)*time.Minute)); err != nil {
+			t.Fatal(err)
+		}
+	}
+	if len(b.failed) == 0 {
+		t.Error("got no failure, want one for the truncated segment")
 	}
 }
 

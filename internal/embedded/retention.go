@@ -7,12 +7,17 @@ import (
 	"maps"
 	"time"
 
+	"github.com/twmb/franz-go/pkg/kerr"
 	"github.com/twmb/franz-go/pkg/kmsg"
 )
 
 // maxRetentions bounds the disk space for a slow consumer group: a partition never keeps more messages than it has received in its
 // busiest maxRetentions consecutive periods. The bound is a count and not an age, so that a backfill of any size can be read to its end.
 const maxRetentions = 24
+
+// probeBytes exceeds what a consumer fetches of one partition: an unreadable batch fails the whole
+// fetch, so the consumer stalls that far before the batch.
+const probeBytes = 1 << 20
 
 type partition struct {
 	topic string
@@ -81,7 +86,7 @@ func (r *retention) endsBefore(t time.Time) (ends offsets) {
 	return ends
 }
 
-// trim deletes the expired messages.
+// trim deletes the expired messages, and probes the partitions of stalled groups.
 func (b *Broker) trim(ctx context.Context, r *retention, now time.Time) error {
 	topics, err := kmsg.NewPtrMetadataRequest().RequestWith(ctx, b.client)
 	if err != nil {
@@ -107,7 +112,39 @@ func (b *Broker) trim(ctx context.Context, r *retention, now time.Time) error {
 			err = errors.Join(err, b.cluster.DeleteRecords(p.topic, p.index, offset))
 		}
 	}
+	for name, g := range r.groups {
+		for p, offset := range g.offsets {
+			if g.at.Before(now) && offset < ends[p] {
+				err = errors.Join(err, b.probe(ctx, name, p, offset))
+			}
+		}
+	}
 	return err
+}
+
+// probe repeats the fetch of a group that has stopped advancing, and fails the broker if the
+// messages are unreadable. kfake does not log a read error, and clients retry it forever.
+func (b *Broker) probe(ctx context.Context, group string, p partition, offset int64) error {
+	topic := b.cluster.TopicInfo(p.topic)
+	if topic == nil {
+		return nil
+	}
+	from := kmsg.NewFetchRequestTopicPartition()
+	from.Partition, from.FetchOffset, from.PartitionMaxBytes = p.index, offset, probeBytes
+	request := kmsg.NewPtrFetchRequest()
+	request.Topics = []kmsg.FetchRequestTopic{
+		{Topic: p.topic, TopicID: topic.TopicID, Partitions: []kmsg.FetchRequestTopicPartition{from}},
+	}
+	response, err := request.RequestWith(ctx, b.client.Broker(0))
+	if err != nil {
+		return fmt.Errorf("fetching from topic %s: %w", p.topic, err)
+	}
+	for _, t := range response.Topics {
+		if len(t.Partitions) > 0 && t.Partitions[0].ErrorCode == kerr.UnknownServerError.Code {
+			b.fail(fmt.Errorf("the messages of group %s in partition %d of topic %s cannot be read from the disk", group, p.index, p.topic))
+		}
+	}
+	return nil
 }
 
 func (b *Broker) committed(group string) offsets {
