@@ -2,6 +2,7 @@ package main
 
 import (
 	"context"
+	"errors"
 	"io"
 	"log/slog"
 	"os"
@@ -54,7 +55,20 @@ func (c *storesChild) run(ctx context.Context, hasStores bool) {
 	}
 }
 
+// runOnce runs the process until it exits by itself. A reload kills a process that is still
+// starting, because it has no signal handler yet; its replacement reads the new config file.
 func (c *storesChild) runOnce(ctx context.Context, program string) error {
+	for {
+		err := c.forwardReloads(ctx, program)
+		exit, ok := errors.AsType[*exec.ExitError](err)
+		if !ok || exit.Sys().(syscall.WaitStatus).Signal() != syscall.SIGHUP {
+			return err
+		}
+	}
+}
+
+// forwardReloads starts the process, and sends it a SIGHUP for each reload until it exits.
+func (c *storesChild) forwardReloads(ctx context.Context, program string) error {
 	cmd := exec.CommandContext(ctx, program, append([]string{"stores", "--supervised"}, c.args...)...)
 	cmd.Stdout, cmd.Stderr = c.stderr, c.stderr
 	cmd.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
