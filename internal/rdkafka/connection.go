@@ -73,6 +73,10 @@ func (c Client) Fault(err error) *kafkasync.Fault {
 		fault.What = "no OAuth or IAM token is available to authenticate to Kafka at " + strings.Join(c.Brokers, ",")
 		fault.Fix = "give the process access to its AWS credentials or OAuth token provider; no restart is needed"
 		fault.Unreachable = true // another process has credentials of its own
+	case IsLoginRefused(err) && strings.Contains(err.Error(), "Cannot change principals"):
+		fault.What = "Kafka at " + strings.Join(c.Brokers, ",") + " closed a connection, because the renewed token names another principal"
+		fault.Fix = "wait: the client reconnects. EKS Pod Identity changes the session name at each renewal; " +
+			"to avoid that, set AWS_PROFILE to a profile that assumes a second role with a fixed role_session_name"
 	case IsLoginRefused(err) && usesIAM(c.Properties):
 		fault.What = "Kafka at " + strings.Join(c.Brokers, ",") + " rejects the credentials"
 		fault.Fix = "allow kafka-cluster:Connect in the IAM policy, use the IAM port in the broker addresses, and check kafka.aws_iam_region"
