@@ -190,7 +190,7 @@ func mayImport() map[string][]string {
 		"internal/node":             append(everyone, "internal/admin", "internal/backfill/raftstore", "internal/cluster", "internal/delays", "internal/dependency", "internal/status", "internal/store/leader", "internal/supervisor", "github.com/prometheus"),
 		"internal/store/worker":     {".", "config", "source", "internal/api", "internal/api/client", "internal/database", "internal/route", "internal/store", "internal/store/query", "internal/store/record", "internal/store/targets", "internal/wait"},
 		"internal/embedded":         {".", "internal/wait", embedded},
-		"internal/reload":           {".", "config", "internal/wait"},
+		"internal/reload":           {".", "config", "internal/api", "internal/wait"},
 		"internal/setup":            {".", "config", "source", "sink/kafka", "internal/api", "internal/api/client", "internal/database", "internal/dependency", "internal/human", "internal/route", "internal/store", "internal/store/query", "internal/store/targets", "internal/store/worker", "internal/typo", "internal/web"},
 		"internal/devstack":         {pgx, gomysql, kafka, embedded},
 		"internal/devstack/devtest": {"internal/devstack", "internal/tier", pgx, kafka},

@@ -12,7 +12,7 @@ import (
 	"github.com/kafkasync/kafkasync/internal/devstack/devtest"
 )
 
-func TestSIGHUPAppliesChangesOfStores(t *testing.T) {
+func TestReload_AppliesChangesOfStores(t *testing.T) {
 	t.Parallel()
 	url := devtest.Database(t)
 	execute(t, url, "CREATE TABLE products (id int PRIMARY KEY, name text)", "INSERT INTO products VALUES (1, 'teapot')")
@@ -49,7 +49,9 @@ func TestSIGHUPAppliesChangesOfStores(t *testing.T) {
 	has("1:map[id:1]")
 
 	s.write(t, strings.Replace(withStore("SELECT id, name FROM products"), "http: {url", "htp: {url", 1))
-	n.signal(t, syscall.SIGHUP)
+	if _, errs, code := s.command(t, "reload"); code != 1 || !strings.Contains(unfolded(errs), "was rejected") || !strings.Contains(errs, "htp") {
+		t.Errorf("reload: got exit status %d and %q, want 1 and the wrong key", code, errs)
+	}
 	says("cannot be applied")
 	execute(t, url, "INSERT INTO products VALUES (2, 'cup')")
 	has("2:map[id:2]")
@@ -59,7 +61,9 @@ func TestSIGHUPAppliesChangesOfStores(t *testing.T) {
 	if _, errs, code := s.command(t, "store", "retry", "app"); code != 0 || !strings.Contains(errs, "the stores: section") {
 		t.Errorf("store retry: got exit status %d and %q, want a warning", code, errs)
 	}
-	n.signal(t, syscall.SIGHUP)
+	if problem := contains("what reload says", s.succeeds(t, "reload"), "accepted", "stores have changed", "registry"); problem != "" {
+		t.Error(problem)
+	}
 	has("1:map[id:1 name:teapot] 2:map[id:2 name:cup]")
 	says("has changes in registry", "restart")
 	if out := s.succeeds(t, "status"); strings.Contains(out, "stores: section") || strings.Contains(out, "stores section") || !n.alive() || strings.Contains(n.Log(), "the store process exited") {

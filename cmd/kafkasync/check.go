@@ -15,14 +15,17 @@ import (
 
 func newCheck() *cobra.Command {
 	var file, nodeID string
-	var asJSON bool
+	var asJSON, all bool
 	cmd := &cobra.Command{
 		Use:   "check",
 		Short: "Check the config file, the databases, Kafka and this machine",
 		Long: `Validates the config file, then checks the databases, Kafka and this machine. The
 command changes nothing, except that it creates and deletes a temporary index to test a
-store. Warnings and errors are printed last, each with its fix. The command fails if it
-finds an error.
+store. The command fails if it finds an error.
+
+In a terminal, errors, warnings and hints come first, each with its fix, and the passed
+checks are summarized. With --all, or if the output is piped, every check is listed, and
+warnings and errors come last.
 
 If the config file lists several nodes, --node selects the node for this machine.`,
 		Example: `  kafkasync check
@@ -48,12 +51,16 @@ If the config file lists several nodes, --node selects the node for this machine
 			if err := cmd.Context().Err(); err != nil { // findings after an interruption mean nothing
 				return fmt.Errorf("the check was interrupted: %w", context.Cause(cmd.Context()))
 			}
+			if !asJSON && !all && isTerminal(cmd.OutOrStdout()) {
+				return summarizeFindings(cmd.OutOrStdout(), findings)
+			}
 			return reportFindings(cmd.OutOrStdout(), findings, asJSON)
 		},
 	}
 	addFoundConfigFlag(cmd, &file)
 	addNodeFlag(cmd, &nodeID)
 	cmd.Flags().BoolVar(&asJSON, "json", false, "print a JSON array")
+	cmd.Flags().BoolVar(&all, "all", false, "list the passed checks in a terminal too")
 	return cmd
 }
 
@@ -68,35 +75,53 @@ func level(f *setup.Finding) kafkasync.Severity {
 	return f.Severity
 }
 
-// reportFindings prints the findings, and returns errReported if there is an error among them. JSON has the errors first. Text has them
-// last, where a terminal shows them.
+// reportFindings prints all findings, and returns errReported if there is an error among them.
+// JSON has the errors first, and text has them last.
 func reportFindings(w io.Writer, findings []setup.Finding, asJSON bool) error {
-	levels := []kafkasync.Severity{kafkasync.SeverityOK, hint, kafkasync.SeverityWarning, kafkasync.SeverityError}
+	sortFindings(findings, asJSON)
 	if asJSON {
+		return checkResult(findings, writeJSON(w, append([]setup.Finding{}, findings...))) // never null
+	}
+	var text strings.Builder
+	appendFindings(&text, findings)
+	_, err := fmt.Fprintf(w, "%s\n%s\n", &text, totals(findings))
+	return checkResult(findings, err)
+}
+
+// summarizeFindings is reportFindings for a terminal: errors first, and passed checks as a count.
+func summarizeFindings(w io.Writer, findings []setup.Finding) error {
+	sortFindings(findings, true)
+	attention := slices.DeleteFunc(slices.Clone(findings), func(f setup.Finding) bool { return level(&f) == kafkasync.SeverityOK })
+	var text strings.Builder
+	if len(attention) > 0 {
+		appendFindings(&text, attention)
+		text.WriteString("\n")
+	}
+	_, err := fmt.Fprintf(w, "%s%s ('kafkasync check --all' lists the passed checks)\n", &text, totals(findings))
+	return checkResult(findings, err)
+}
+
+func sortFindings(findings []setup.Finding, errorsFirst bool) {
+	levels := []kafkasync.Severity{kafkasync.SeverityOK, hint, kafkasync.SeverityWarning, kafkasync.SeverityError}
+	if errorsFirst {
 		slices.Reverse(levels)
 	}
 	slices.SortStableFunc(findings, func(a, b setup.Finding) int {
 		return slices.Index(levels, level(&a)) - slices.Index(levels, level(&b))
 	})
-	var err error
-	if asJSON {
-		err = writeJSON(w, append([]setup.Finding{}, findings...)) // never null
-	} else {
-		err = writeFindings(w, findings)
-	}
+}
+
+// checkResult returns the error of printing the findings, or errReported if one is an error.
+func checkResult(findings []setup.Finding, err error) error {
 	if err == nil && tally(findings, kafkasync.SeverityError) > 0 {
-		err = errReported
+		return errReported
 	}
 	return err
 }
 
-func writeFindings(w io.Writer, findings []setup.Finding) error {
-	var text strings.Builder
-	appendFindings(&text, findings)
-	fmt.Fprintf(&text, "\n%s, %s, %d ok\n", count(tally(findings, kafkasync.SeverityError), "error"),
+func totals(findings []setup.Finding) string {
+	return fmt.Sprintf("%s, %s, %d ok", count(tally(findings, kafkasync.SeverityError), "error"),
 		count(tally(findings, kafkasync.SeverityWarning), "warning"), tally(findings, kafkasync.SeverityOK))
-	_, err := io.WriteString(w, text.String())
-	return err
 }
 
 func appendFindings(text *strings.Builder, findings []setup.Finding) {

@@ -91,7 +91,7 @@ All settings are in one config file, which 'kafkasync init' writes.`,
 	root.SetOut(stdout)
 	root.SetErr(stderr)
 	root.AddCommand(newRun(), newStores(), newStore(), newCheck(), newStatus(), newConsume(), newRecover(), newPosition(), newBackfill(), newGap(), newTable(), newPipeline(), newConsumer(), newDLQ(), newMember(),
-		newAcknowledge(), newDemo(), newVersion(), newInit(), newManual())
+		newAcknowledge(), newReload(), newDemo(), newVersion(), newInit(), newManual())
 	addVersionFlag(root)
 	root.SetHelpCommand(newHelp())
 	root.InitDefaultCompletionCmd()

@@ -31,9 +31,9 @@ If the config file lists several nodes, --node selects which one to run.
 If the config file has stores and only one node, the node also starts a
 'kafkasync stores' process, and restarts that process if it exits.
 
-SIGHUP reloads the stores: section of the config file, and the files that the stores
-refer to. If the config file is invalid, the previous config stays in effect.
-'kafkasync status' lists the config changes that need a restart.
+'kafkasync reload' or SIGHUP reloads the stores: section of the config file, and the
+files that the stores refer to. If the config file is invalid, the previous config stays
+in effect. 'kafkasync status' lists the config changes that need a restart.
 
 The only output is the log, on standard error.`,
 		Example: `  kafkasync run
@@ -101,7 +101,7 @@ type nodeProcess struct {
 
 func (p *nodeProcess) run(ctx context.Context) (err error) {
 	parts := node.PartsOf(p.cfg)
-	parts.PendingConfig = p.watcher.Pending
+	parts.PendingConfig, parts.Reload = p.watcher.Pending, p.watcher.Reload
 	if p.node, err = node.New(p.cfg, parts, p.log); err != nil {
 		return err
 	}

@@ -40,7 +40,7 @@ func TestAnOrderIsLoggedAsTheCommandThatWasTyped(t *testing.T) {
 		"table forget shop public.t --yes", "pipeline drop shop", "pipeline pause shop", "pipeline resume shop", "member add d 10.0.0.4:7400 --yes",
 		"member remove c --yes", "member transfer --yes", "member transfer b", "acknowledge", "backfill cancel 7", "gap close shop public.t --yes",
 		`backfill start shop --table 'public.*' --where 'name = '\''a b'\''' --for indexer --rate 5`, "store verify search --repair",
-		"store rebuild search", "store drop search --yes",
+		"store rebuild search", "reload", "store drop search --yes",
 	} {
 		words, err := exec.CommandContext(t.Context(), "sh", "-c", `printf '%s\n' `+typed).Output()
 		if err != nil {

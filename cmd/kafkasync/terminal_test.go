@@ -13,6 +13,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	main "github.com/kafkasync/kafkasync/cmd/kafkasync"
+	"github.com/kafkasync/kafkasync/internal/devstack/devtest"
 )
 
 // openTerminal returns the two ends of a terminal of 80 columns and the rows.
@@ -78,5 +79,30 @@ func TestWatchLeavesTheScrollbackAlone(t *testing.T) {
 	}
 	if !strings.HasPrefix(after, "Pipeline billing has stopped") || !strings.Contains(after, "bravo") {
 		t.Errorf("got %q after the end, want the whole last look", after)
+	}
+}
+
+func TestCheck_SummarizesOnlyInATerminal(t *testing.T) {
+	path := settingsOf(t, embedded(t), "http: {listen: '"+devtest.Address(t)+"'}", "data_dir: '"+t.TempDir()+"'")
+	inTerminal := func(flags ...string) string {
+		outer, inner := openTerminal(t, 10)
+		drawn := make(chan string)
+		go func() {
+			text, _ := io.ReadAll(outer) // ends with an error once the inner end is closed
+			drawn <- string(text)
+		}()
+		if exit := main.Run(t.Context(), append([]string{"check", "-c", path}, flags...), inner, inner); exit != 1 {
+			t.Errorf("got exit %d, want 1 for the missing database", exit)
+		}
+		_ = inner.Close()
+		return <-drawn
+	}
+	if got := inTerminal(); !strings.HasPrefix(got, "P04  error") || strings.Contains(got, "C02") || !strings.Contains(got, "1 error, ") {
+		t.Errorf("got %q, want the error first, no passed check, and the totals", got)
+	}
+	for _, got := range []string{inTerminal("--all"), command(t.Context(), "check", "-c", path).stdout} {
+		if passed := strings.Index(got, "C02  ok"); passed < 0 || strings.Index(got, "P04  error") < passed {
+			t.Errorf("got %q, want the passed checks, then the error", got)
+		}
 	}
 }

@@ -36,6 +36,7 @@ func commandKinds() []commandKind {
 		kindOf("store/wait", (*Operator).waitStore, nil),
 		kindOf("store/report", (*Operator).reportStore, nil),
 		kindOf("store/listen", (*Operator).listenStore, nil),
+		kindOf("", (*Operator).reload, nil),
 		kindOf("", (*Operator).changeMembers, nil), // raftstate forwards these two
 		kindOf("", (*Operator).transfer, nil),
 	}
@@ -85,6 +86,13 @@ func kindOfCommand(o api.Order) (commandKind, error) {
 		return commandKind{}, fmt.Errorf("unknown command type %T", o)
 	}
 	return kinds[at], nil
+}
+
+func (op *Operator) reload(ctx context.Context, o api.Reload) (api.Result, error) {
+	if op.Reload == nil {
+		return api.Result{}, api.Refuse(api.Conflict, "this node has no config file to reload", "", "")
+	}
+	return op.Reload(ctx, o)
 }
 
 func (op *Operator) steerStore(ctx context.Context, o api.SteerStore) (api.Result, error) {

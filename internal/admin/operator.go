@@ -25,6 +25,7 @@ type Operator struct {
 	Hold       func(ctx context.Context, pipeline string, fn func(context.Context, *raftstate.Lease) error) error
 	Stores     Stores
 	Delays     Delays
+	Reload     func(context.Context, api.Reload) (api.Result, error) // nil without a config file
 	Logger     *slog.Logger
 }
 
@@ -46,6 +47,7 @@ type Delays interface {
 func (op *Operator) Operate(ctx context.Context, o api.Order) (api.Result, error) {
 	switch o.(type) {
 	case api.Members, api.Transfer: // raftstate forwards these to the leader
+	case api.Reload: // each node has its own config file
 	default:
 		switch s := op.Peers.Status(); {
 		case cluster.Leading(s):

@@ -107,6 +107,9 @@ func (o SteerStore) Command() string {
 	return CommandLine{"store", o.Do, o.Store}.When(o.Repair, "--repair").When(grave && !o.DryRun, "--yes").String()
 }
 
+// Command implements Order.
+func (Reload) Command() string { return CommandLine{"reload"}.String() }
+
 // Command returns the command that sends reports.
 func (ReportStore) Command() string { return CommandLine{"stores"}.String() }
 

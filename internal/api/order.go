@@ -7,7 +7,7 @@ import (
 )
 
 // Order is one of Recover, SetPosition, Forget, Drop, Pause, Resume, Members, Transfer, Acknowledge, StartBackfill, SteerBackfill, CloseGap,
-// SteerStore and ReportStore.
+// SteerStore, ReportStore and Reload.
 type Order interface {
 	// Command returns the command line that gives the order, for the log and the page.
 	Command() string
@@ -69,6 +69,11 @@ type Transfer struct {
 
 // Acknowledge takes the delay messages that were lost so far as dealt with.
 type Acknowledge struct{}
+
+// Reload makes the node that receives it read its config file again.
+type Reload struct {
+	SHA256 string `json:"sha256"` // in hex; if set, the node refuses a file with another checksum
+}
 
 // Result is the outcome of a command. As for Status, its JSON is a public contract.
 type Result struct {

@@ -60,6 +60,9 @@ func (t *StoreTable) WithDelay() string {
 	if t.DelaySeconds == nil {
 		return t.Name
 	}
+	if *t.DelaySeconds == 0 && t.Mode == TableReconciled { // none is pending, but the next one will
+		return t.Name + " (changes wait for a reconciliation pass)"
+	}
 	if *t.DelaySeconds == 0 {
 		return t.Name + " (no delay)"
 	}

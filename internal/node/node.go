@@ -72,6 +72,7 @@ func New(cfg *config.Config, parts Parts, log *slog.Logger) (*Node, error) {
 	})
 	n.operator = &admin.Operator{
 		Peers: n.raft, Membership: n.raft, Hold: n.raft.Hold, Pipelines: n.pipelines, Stores: n.stores, Delays: n.delays, Logger: log,
+		Reload: parts.Reload,
 	}
 	n.handover = &handover{report: n.report, transfer: n.raft.Transfer, log: log}
 	metrics = web.NewMetrics(n.report.Leads, n.report.Snapshots, n.report.Figures, n.delays.Metrics)

@@ -7,6 +7,7 @@ import (
 
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/config"
+	"github.com/kafkasync/kafkasync/internal/api"
 	"github.com/kafkasync/kafkasync/internal/database"
 	"github.com/kafkasync/kafkasync/internal/pipeline"
 	"github.com/kafkasync/kafkasync/internal/status"
@@ -33,6 +34,8 @@ type Parts struct {
 	Timing      Timing
 	// PendingConfig returns the edits of the config file that are not in effect. It may be nil.
 	PendingConfig func() []kafkasync.Fault
+	// Reload reads the config file again. It may be nil.
+	Reload func(context.Context, api.Reload) (api.Result, error)
 }
 
 // PartsOf returns the real parts of the node that cfg describes.

@@ -1,4 +1,5 @@
-// Package reload applies changes of stores: to a running process on SIGHUP, and notices edits of the config file that are not applied.
+// Package reload applies changes of stores: to a running process, on SIGHUP or `kafkasync reload`.
+// It also notices edits of the config file that are not applied.
 package reload
 
 import (
@@ -42,11 +43,15 @@ type Watcher struct {
 	seen    string        // the hash of all files at the last comparison
 	refused error         // why the last reload has failed; nil once a file has changed again
 	pending atomic.Pointer[[]kafkasync.Fault]
+
+	requests  chan chan<- outcome // from Reload to Run
+	clustered bool                // the stores run in processes that the node does not reload
 }
 
 // New returns a Watcher. loaded is the config as config.Load has returned it.
 func New(loaded config.Config, cfg Config) *Watcher {
 	w := &Watcher{cfg: cfg, running: loaded, files: hash(filesOf(loaded.Stores)...)}
+	w.requests, w.clustered = make(chan chan<- outcome), len(loaded.Cluster.Nodes) > 1
 	w.pending.Store(new([]kafkasync.Fault))
 	return w
 }
@@ -54,7 +59,7 @@ func New(loaded config.Config, cfg Config) *Watcher {
 // Pending returns the changes that wait for a reload or a restart.
 func (w *Watcher) Pending() []kafkasync.Fault { return slices.Clone(*w.pending.Load()) }
 
-// Run reloads at each signal, until ctx ends.
+// Run reloads at each signal and each call of Reload, until ctx ends.
 func (w *Watcher) Run(ctx context.Context, hangups <-chan os.Signal) error {
 	for {
 		select {
@@ -66,13 +71,23 @@ func (w *Watcher) Run(ctx context.Context, hangups <-chan os.Signal) error {
 				w.compare()
 			}
 		case <-hangups:
-			w.edited()
-			if w.refused = w.reload(ctx); w.refused != nil {
-				w.cfg.Logger.ErrorContext(ctx, "reload failed; the previous config stays in effect", "err", w.refused)
-			}
-			w.compare()
+			w.reloadAndLog(ctx)
+		case reply := <-w.requests:
+			reply <- w.reloadAndLog(ctx)
 		}
 	}
+}
+
+func (w *Watcher) reloadAndLog(ctx context.Context) outcome {
+	w.edited()
+	o := w.reload(ctx)
+	if w.refused = o.err; o.err != nil {
+		w.cfg.Logger.ErrorContext(ctx, "reload failed; the previous config stays in effect", "err", o.err)
+	} else {
+		w.cfg.Logger.InfoContext(ctx, "config reloaded", "stores_changed", o.storesChanged, "needs_restart", o.needsRestart)
+	}
+	w.compare()
+	return o
 }
 
 // edited reports whether a file has changed since the last call. A config from a pipe cannot be read twice, and never changes.
@@ -98,25 +113,24 @@ func (w *Watcher) load() (*config.Config, error) {
 	return loaded, loaded.StoresProblem
 }
 
-func (w *Watcher) reload(ctx context.Context) error {
+func (w *Watcher) reload(ctx context.Context) outcome {
 	loaded, err := w.load()
 	if err != nil {
-		return err
+		return outcome{err: err}
 	}
 	for _, s := range loaded.Stores {
 		if !slices.ContainsFunc(w.running.Pipelines, func(p config.Pipeline) bool { return p.Name == s.Pipeline }) {
-			return fmt.Errorf("store %s uses the new pipeline %s, and adding a pipeline requires a restart of the node", s.Name, s.Pipeline)
+			return outcome{err: fmt.Errorf("store %s uses the new pipeline %s, and adding a pipeline requires a restart of the node", s.Name, s.Pipeline)}
 		}
 	}
 	changed, files := w.storesChanged(loaded), hash(filesOf(loaded.Stores)...)
 	if changed {
 		if err := w.cfg.Apply(ctx, loaded.Stores); err != nil {
-			return err
+			return outcome{err: err}
 		}
 		w.running.Stores, w.running.StoresProblem, w.files = loaded.Stores, nil, files
 	}
-	w.cfg.Logger.InfoContext(ctx, "config reloaded", "stores_changed", changed, "needs_restart", changedKeys(&w.running, loaded))
-	return nil
+	return outcome{storesChanged: changed, needsRestart: changedKeys(&w.running, loaded)}
 }
 
 // compare updates what Pending returns.
@@ -137,7 +151,7 @@ func (w *Watcher) compare() {
 		pending = append(pending, kafkasync.Fault{
 			What: "the stores: section of the config file, or a file that a store refers to, has changed; " +
 				"the stores still run with the previous config",
-			Fix: "send SIGHUP, or run systemctl reload kafkasync (for a 'kafkasync stores' process, the unit is kafkasync-stores)",
+			Fix: "kafkasync reload # under systemd: systemctl reload kafkasync; a separate 'kafkasync stores' process needs SIGHUP",
 		})
 	}
 	if keys := changedKeys(&w.running, loaded); len(keys) > 0 {
@@ -154,7 +168,7 @@ func invalid(err error) kafkasync.Fault {
 		text = fmt.Sprintf("line %d: %s", problems[0].Line, problems[0].What)
 	}
 	return kafkasync.Fault{
-		What: "the config file has changed and cannot be applied: " + text, Fix: "kafkasync check # lists the problems; fix them, then reload",
+		What: "the config file has changed and cannot be applied: " + text, Fix: "kafkasync check # lists the problems; fix them, then run 'kafkasync reload'",
 	}
 }
 

@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/kafkasync/kafkasync/config"
+	"github.com/kafkasync/kafkasync/internal/api"
 	"github.com/kafkasync/kafkasync/internal/reload"
 )
 
@@ -34,15 +35,16 @@ func TestWatcher(t *testing.T) {
 		applyErr               error
 		before, after          string // what is pending before and after SIGHUP
 		applied                string // the query
+		rejected               string // in the error of Reload
 	}{
 		"a comment":         {old: "kafka:", instead: "# a comment\nkafka:"},
 		"the query":         {old: "SELECT 1", instead: "SELECT 2", before: edited, applied: "SELECT 2"},
 		"the settings file": {settings: "{}", before: edited, applied: "SELECT 1"},
 		"a rule":            {old: "products}", instead: "products, delay: 1m}", before: "has changes in pipelines,", after: "has changes in pipelines,"},
-		"broken YAML":       {old: "SELECT 1", instead: "'", before: invalid, after: invalid},
-		"a wrong key":       {old: "query", instead: "querry", before: `unknown key "querry"`, after: `unknown key "querry"`},
-		"another pipeline":  {old: "name: shop", instead: "name: crm", before: edited, after: "uses the new pipeline crm"},
-		"Apply fails":       {settings: "{", applyErr: errors.New("no JSON"), before: edited, after: "no JSON"},
+		"broken YAML":       {old: "SELECT 1", instead: "'", before: invalid, after: invalid, rejected: "k.yaml:"},
+		"a wrong key":       {old: "query", instead: "querry", before: `unknown key "querry"`, after: `unknown key "querry"`, rejected: "querry"},
+		"another pipeline":  {old: "name: shop", instead: "name: crm", before: edited, after: "uses the new pipeline crm", rejected: "crm"},
+		"Apply fails":       {settings: "{", applyErr: errors.New("no JSON"), before: edited, after: "no JSON", rejected: "no JSON"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			dir := t.TempDir()
@@ -79,9 +81,19 @@ func TestWatcher(t *testing.T) {
 				pending("at the start", "")
 				write("k.yaml", strings.Replace(file, tt.old, tt.instead, 1))
 				write("s.json", tt.settings)
+				if _, err := w.Reload(t.Context(), api.Reload{SHA256: "00"}); err == nil || applied != "" {
+					t.Errorf("got %v and applied %q, want another file's checksum refused", err, applied)
+				}
 				pending("after the edit", tt.before)
 				hangups <- syscall.SIGHUP
 				hangups <- syscall.SIGHUP // applies nothing twice
+				result, err := w.Reload(t.Context(), api.Reload{SHA256: reload.Checksum(path)})
+				if got := fmt.Sprint(result.Text, err); (err != nil) != (tt.rejected != "") || !strings.Contains(got, tt.rejected) {
+					t.Errorf("Reload: got %q, want the rejection %q", got, tt.rejected)
+				}
+				if restart := strings.Contains(result.Text, "pipelines take effect"); restart != (name == "a rule") {
+					t.Errorf("Reload: got %q, want a restart advised only for a changed rule", result.Text)
+				}
 				pending("after SIGHUP", tt.after)
 				if applied != tt.applied {
 					t.Errorf("applied %q, want %q", applied, tt.applied)

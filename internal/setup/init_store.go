@@ -200,7 +200,7 @@ func (i *Init) addition(ctx context.Context, s *draftStore) (*Result, error) {
 	}
 	return &Result{
 		Summary: text.String(), Heading: "Problems found with the query:", Problems: withoutListedSQL(problems),
-		Next: "If the node is running, reload it with SIGHUP after you edit the stores section, " +
+		Next: "If the node is running, run 'kafkasync reload' after you edit the stores section, " +
 			"or restart it if you also edit other sections. Next:\n" + s.next(i.File, problems),
 	}, nil
 }

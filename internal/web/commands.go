@@ -35,6 +35,7 @@ func (h *handlers) commandRoutes(mux *http.ServeMux) {
 	route(h, mux, "backfills", func(*api.StartBackfill, *http.Request) {})
 	route(h, mux, "members", func(*api.Members, *http.Request) {})
 	route(h, mux, "acknowledge", func(*api.Acknowledge, *http.Request) {})
+	route(h, mux, "reload", func(*api.Reload, *http.Request) {})
 	h.storeRoutes(mux)
 	route(h, mux, "transfer", func(*api.Transfer, *http.Request) {})
 	for _, do := range []string{"pause", "resume", "cancel"} {

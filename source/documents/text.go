@@ -20,7 +20,7 @@ func Mistake(q source.Query, at int, err error) error {
 	}
 	return &kafkasync.Fault{
 		Class: kafkasync.Wait, What: "the query for " + q.Table + " cannot be used", Err: mistake,
-		Fix: "correct the store's query in the config file, and restart kafkasync; " +
+		Fix: "correct the store's query in the config file, and run 'kafkasync reload'; " +
 			"or, if the query is right, fix the schema or the privileges in the database",
 	}
 }

@@ -148,7 +148,7 @@ func (o *storeCommand) adopt(ctx context.Context) (api.Result, error) {
 func (o *storeCommand) drop(ctx context.Context) (api.Result, error) {
 	if len(o.living) > 0 || o.leader.inFile(o.Store) {
 		return api.Result{}, api.Refuse(api.Conflict, "store "+o.Store+" is still in the config file of this node or of a running store process", "",
-			"remove the store from the config file, and reload or restart the nodes and 'kafkasync stores'")
+			"remove the store from the config file, and run 'kafkasync reload'; in a cluster, also send SIGHUP to each 'kafkasync stores' process")
 	}
 	fills := o.known.Former
 	for _, f := range o.known.Fills() {

@@ -111,7 +111,7 @@ func (s *Leader) show(one *api.Store, known *record.Record, unread error) {
 	case len(living) > 0 && differ(living):
 		one.Warnings = append(slices.Clone(one.Warnings), kafkasync.Fault{
 			What: "the store processes run with different config files; a changed query takes effect only after every process has loaded it",
-			Fix:  "reload or restart every 'kafkasync stores' process that still uses the old config file",
+			Fix:  "send SIGHUP to every 'kafkasync stores' process that still uses the old config file",
 		})
 	case len(living) > 0:
 	case s.configured().StoresProblem != nil:

@@ -59,7 +59,7 @@ func (p *Process) runStores(ctx context.Context, cfg *config.Config) {
 // complain reports until ctx ends why a store cannot be set up, so that the status says it. The other stores go on.
 func (o *Store) complain(ctx context.Context, node *client.Client, process string, why error) {
 	lastError := api.LastErrorOf(why).Fault
-	lastError.Fix = strings.TrimPrefix(lastError.Fix+"; then reload with SIGHUP, or restart the process that runs the stores", "; then ")
+	lastError.Fix = strings.TrimPrefix(lastError.Fix+"; then run 'kafkasync reload', or send SIGHUP to a separate 'kafkasync stores' process", "; then ")
 	for wait.For(ctx, record.ReportEvery) {
 		// The log has the reason already, whether or not a node answers.
 		_, _ = o.report(ctx, node, &record.Report{Process: process, Definition: record.Definition{Pipeline: o.Pipeline}, LastError: lastError})

@@ -1,0 +1,100 @@
+package main
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"strings"
+
+	"github.com/spf13/cobra"
+
+	"github.com/kafkasync/kafkasync/config"
+	"github.com/kafkasync/kafkasync/internal/api"
+	"github.com/kafkasync/kafkasync/internal/api/client"
+	"github.com/kafkasync/kafkasync/internal/reload"
+)
+
+const reloadPath = "/api/reload"
+
+func newReload() *cobra.Command {
+	var r remote
+	cmd := &cobra.Command{
+		Use:   "reload",
+		Short: "Apply changes to the stores in the config file, without a restart",
+		Long: `Makes each node read its config file again, and apply the stores: section and the files
+that the stores refer to. If a node rejects the file, the command prints the reason and
+fails, and that node keeps its previous config. Changes to other sections need a
+restart; the command lists them.
+
+The reload does not run the stores' queries. 'kafkasync check' tests them beforehand.
+
+The command fails if a node's config file differs from the one given here. With
+--address, only that node reloads, and the files are not compared.
+
+Under systemd, a node reads a copy of the config file: run 'systemctl reload kafkasync'
+first. In a cluster, also send SIGHUP to each 'kafkasync stores' process.`,
+		Example: `  kafkasync check && kafkasync reload
+  kafkasync reload --address 10.0.0.2:7480`,
+		Args: cobra.NoArgs,
+		RunE: func(cmd *cobra.Command, _ []string) error {
+			if r.address != "" {
+				return r.send(cmd, reloadPath, api.Reload{})
+			}
+			return r.reloadAll(cmd)
+		},
+	}
+	r.addFlags(cmd)
+	return cmd
+}
+
+// reloadAll reloads every node of the config file, also after one of them has failed.
+func (r *remote) reloadAll(cmd *cobra.Command) error {
+	path, err := locate(cmd, r.file)
+	if err != nil {
+		return err
+	}
+	cfg, err := config.LoadPart(path, "cluster.nodes", "http.listen", "http.token", "http.tls.cert")
+	if err != nil {
+		return err
+	}
+	request := api.Reload{SHA256: reload.Checksum(path)}
+	var texts []string
+	if len(cfg.Cluster.Nodes) < 2 {
+		text, err := reloadNode(cmd.Context(), cfg.HTTP, request)
+		if err != nil {
+			return err
+		}
+		return r.writeReloaded(cmd, []string{text}, true)
+	}
+	var failed error
+	for _, n := range cfg.Cluster.Nodes {
+		if text, err := reloadNode(cmd.Context(), cfg.HTTP, request, n.HTTP); err != nil {
+			failed = errors.Join(failed, fmt.Errorf("node %s: %w", n.ID, err))
+		} else {
+			texts = append(texts, "Node "+n.ID+": "+text)
+		}
+	}
+	return errors.Join(r.writeReloaded(cmd, texts, failed == nil), failed)
+}
+
+func reloadNode(ctx context.Context, cfg config.HTTP, request api.Reload, address ...string) (string, error) {
+	node, err := client.New(cfg, address...)
+	if err != nil {
+		return "", err
+	}
+	result, err := node.Order(ctx, reloadPath, request)
+	return result.Text, err
+}
+
+func (r *remote) writeReloaded(cmd *cobra.Command, texts []string, done bool) error {
+	if r.asJSON {
+		result := api.Result{Done: done, Text: strings.Join(texts, "\n"), Gaps: []api.Gap{}, Left: []string{}}
+		return writeJSON(cmd.OutOrStdout(), result)
+	}
+	for _, text := range texts {
+		if err := writeResult(cmd.OutOrStdout(), api.Result{Done: true, Text: text}); err != nil {
+			return err
+		}
+	}
+	return nil
+}
