@@ -216,7 +216,7 @@ func (s *searchShop) changesItsQuery() {
 	t := s.t
 	// A query that returns nearly nothing does not empty the search. The former index stays current, by its own query.
 	s.run(shopQuery + "\nWHERE p.id < 10")
-	s.lists("the new index has fewer than half as many documents (9 instead of 600)")
+	s.lists("the new index has only 9 documents instead of 600")
 	execute(t, s.database, "DELETE FROM products WHERE id % 7 = 0", "UPDATE categories SET name = upper(name)", "UPDATE variants SET product_id = 1 WHERE id < 9")
 	s.equals(shopQuery)
 

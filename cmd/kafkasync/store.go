@@ -44,12 +44,10 @@ reindexes automatically when the query changes or the target loses its documents
 			`A rejected document is retried whenever its row changes, and every ten minutes. This
 command retries immediately. If more than 100 documents were rejected,
 all rows are resent to the store.`)),
-		grave(subcommand("adopt", "Allow a store's new index to replace the live index",
-			`Approves one switch from a store's live index to its new index. A store waits for this
-command in two cases: the switch would replace an index or alias that kafkasync did not
-create, or the new index has less than half as many documents as the live index.
-For Redis and HTTP targets, the command allows a changed query to delete more than half
-of the documents.`)),
+		grave(subcommand("adopt", "Confirm the deletes or the index switch that a store is withholding",
+			`Lifts the hold that 'kafkasync status' shows for a store, once. A store waits for this
+command before it deletes more than half of its documents, switches to a new index with
+less than half as many documents, or replaces an index or alias that it did not create.`)),
 		grave(subcommand("drop", "Forget a store that was removed from the config file", "Deletes the store's consumer groups. Its documents are not deleted.")))
 }
 

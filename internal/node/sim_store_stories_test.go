@@ -236,6 +236,16 @@ func TestPassesFollowAMaterializedViewAndSurviveItsEmptying(t *testing.T) {
 		s.keeps(before, 20*time.Second)
 		s.order("stores/search/verify", api.SteerStore{Repair: true})
 		s.equals(20*time.Second, viewedItems)
+
+		for range 2 { // one adopt lifts one hold
+			s.db.refreshView(storeRows - 10)
+			s.equals(20*time.Second, viewedItems)
+			pass(2 * record.PassGap) // a pass counts the documents
+			s.db.refreshView(1)
+			s.keeps(before, 20*time.Second)
+			s.order("stores/search/adopt", api.SteerStore{})
+			s.equals(20*time.Second, viewedItems)
+		}
 	})
 }
 

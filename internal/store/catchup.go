@@ -30,7 +30,7 @@ func (f *fill) catchUpForWait(ctx context.Context, answer *record.Answer, known 
 func (f *fill) awaitHandled(ctx context.Context) error {
 	goals, err := f.ends.Of(ctx, &f.group)
 	if err != nil || len(goals) == 0 {
-		return f.store.barrier(ctx, f.group) // it retries, or explains
+		return f.barrier(ctx) // it retries, or explains
 	}
 	foreign := false
 	err = wait.Until(ctx, func() (bool, error) {
@@ -43,7 +43,7 @@ func (f *fill) awaitHandled(ctx context.Context) error {
 		return !behind || foreign, nil
 	})
 	if err == nil && foreign {
-		return f.store.barrier(ctx, f.group)
+		return f.barrier(ctx)
 	}
 	return err
 }

@@ -7,7 +7,6 @@ import (
 	"slices"
 	"time"
 
-	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/internal/store/record"
 	"github.com/kafkasync/kafkasync/source"
 )
@@ -16,7 +15,7 @@ import (
 type trial struct {
 	against string // the hash of that fill's definition
 	at      time.Time
-	fault   *kafkasync.Fault // nil if the new query has passed
+	hold    error // nil if the new query has passed
 }
 
 // overwritten returns the fill whose documents this process's query would overwrite without an operator's consent; nil if there is none.
@@ -43,7 +42,7 @@ func (s *Store) mayReplace() (may, held bool) {
 		return true, false
 	}
 	tried := s.trial.against == former.Definition.Hash
-	return tried && s.trial.fault == nil, tried && s.trial.fault != nil
+	return tried && s.trial.hold == nil, tried && s.trial.hold != nil
 }
 
 // tryQuery keeps a wrong WHERE from emptying a target without a Switch. A fill deletes there from its first page on, so the documents of
@@ -57,24 +56,21 @@ func (s *Store) tryQuery(ctx context.Context) error {
 	s.mu.Lock()
 	last := s.trial
 	s.mu.Unlock()
-	if last.against != former.Definition.Hash || last.fault != nil && time.Since(last.at) >= examineEvery {
-		fault, err := s.compareCounts(ctx, former, known.Rows)
+	if last.against != former.Definition.Hash || last.hold != nil && time.Since(last.at) >= examineEvery {
+		hold, err := s.compareCounts(ctx, former, known.Rows)
 		if err != nil {
 			return fmt.Errorf("counting the documents of the new query: %w", err)
 		}
-		last = trial{against: former.Definition.Hash, at: time.Now(), fault: fault}
+		last = trial{against: former.Definition.Hash, at: time.Now(), hold: hold}
 		s.mu.Lock()
 		s.trial = last
 		s.mu.Unlock()
 	}
-	if last.fault != nil {
-		return last.fault
-	}
-	return nil
+	return last.hold
 }
 
-// compareCounts returns a fault if the new query has less than half of the documents of a fill. rows is the last known size of the table.
-func (s *Store) compareCounts(ctx context.Context, former *record.Fill, rows int64) (fault *kafkasync.Fault, err error) {
+// compareCounts asks the delete guard about the new query. rows is the table's last known size.
+func (s *Store) compareCounts(ctx context.Context, former *record.Fill, rows int64) (hold, err error) {
 	had, reader := rows, s.cfg.Target.Reader
 	if reader != nil {
 		if had, err = reader.Count(ctx, former.Name); err != nil && !errors.Is(err, ErrLost) {
@@ -82,30 +78,18 @@ func (s *Store) compareCounts(ctx context.Context, former *record.Fill, rows int
 		}
 	}
 	has, err := s.countDocuments(ctx, s.cfg.Definition, (had+1)/2)
-	if err != nil || 2*has >= had && (has > 0 || reader != nil) {
-		return nil, err
-	}
-	present := fmt.Sprint(had)
-	if reader == nil { // the receiver has what the former query returns
-		var mistake *source.QueryError
-		switch n, err := s.countDocuments(ctx, former.Definition, 2*has+1); {
-		case errors.As(err, &mistake): // as after a migration; the size of the table is the best guess
-		case err != nil:
-			return nil, err
-		default:
-			had, present = n, fmt.Sprintf("at least %d", n)
+	if err == nil && reader == nil && (has == 0 || record.Withholds(had, has, 0)) {
+		// The receiver has what the former query returns. If a migration has broken that query,
+		// the size of the table is the best guess.
+		had, err = s.countDocuments(ctx, former.Definition, 2*has+1)
+		if _, broken := errors.AsType[*source.QueryError](err); broken {
+			had, err = rows, nil
 		}
 	}
-	if 2*has >= had {
-		return nil, nil
+	if err != nil || !record.Withholds(had, has, 0) {
+		return nil, err
 	}
-	return &kafkasync.Fault{
-		Class: kafkasync.Wait,
-		What: fmt.Sprintf("the new query returns only %d documents, while the store contains %s, "+
-			"so the previous query stays in use", has, present),
-		Fix: "correct the query in the config file; or, to accept the new query and delete the documents that it does not return: " +
-			"kafkasync store adopt " + s.cfg.Name,
-	}, nil
+	return record.NewHold(s.cfg.Name, fmt.Sprintf("the previous query stays in use, because the new query returns only %d documents", has)), nil
 }
 
 // countDocuments counts the documents of a definition. It stops early, after a page, once it has found some and enough.

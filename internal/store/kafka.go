@@ -33,10 +33,8 @@ type Ends interface {
 	Close()
 }
 
-// barrier returns once a group has handled every message that its topic contains now.
-func (s *Store) barrier(ctx context.Context, group consumer.Config) error {
-	return s.cfg.Client.Barrier(ctx, group)
-}
+// barrier returns once the fill has handled every message that its topic contains now.
+func (f *fill) barrier(ctx context.Context) error { return f.store.cfg.Client.Barrier(ctx, f.group) }
 
 // tail reads a topic from shortly before its end: an edit may have arrived before the store noticed its backlog.
 func (s *Store) tail(ctx context.Context, topic string, each func(kafkasync.Message) error) error {

@@ -108,8 +108,8 @@ func (e *edits) wanted() bool {
 	return time.Since(e.behindAt) < collectFor
 }
 
-// collect reads the end of the topic while the fill is behind.
-func (f *fill) collect(ctx context.Context, _ *record.Answer, _ *record.Fill) error {
+// readAhead reads the end of the topic while the fill is behind.
+func (f *fill) readAhead(ctx context.Context, _ *record.Answer, _ *record.Fill) error {
 	if !f.edits.wanted() {
 		return nil
 	}
@@ -158,7 +158,7 @@ func (f *fill) overtake(ctx context.Context, batch []kafkasync.Message, busy []D
 	writer.Go(func() {
 		for running.Err() == nil {
 			if isBacklog(batch) && f.edits.want() {
-				f.store.step.Broadcast() // starts collect
+				f.store.step.Broadcast() // starts readAhead
 			}
 			release, err := acquire(running, f.store.editWriter, nil)
 			if err != nil {

@@ -44,7 +44,7 @@ func TestASingleEditOvertakesABacklog(t *testing.T) {
 		var tasks sync.WaitGroup
 		tasks.Go(func() { r.handle(backlog...) })
 		synctest.Wait()
-		tasks.Go(func() { _ = r.run(t.Context(), r.fill.collect) }) // never fails
+		tasks.Go(func() { _ = r.run(t.Context(), r.fill.readAhead) }) // never fails
 
 		foreign := at(903, 'u', "d")
 		foreign.For = "another group"

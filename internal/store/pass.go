@@ -78,7 +78,7 @@ func (f *fill) runPass(ctx context.Context, passes *record.Passes) error {
 	// A consumer may have loaded a document before the change that requested this pass, and not written it yet. The walk would see no
 	// difference, and the stale write would land after the pass. A store with regular passes gets another one anyway.
 	if passes.Regular == "" {
-		if err := f.store.barrier(ctx, f.group); err != nil {
+		if err := f.barrier(ctx); err != nil {
 			return err
 		}
 	}
@@ -171,7 +171,7 @@ func (p *pass) flush(ctx context.Context) error {
 		}
 		// A commit can be published before it is visible, as while a synchronous standby is away. Its message has a lower version, so
 		// an old row that is written now would stay. The consumers wait for that commit, and the pass waits for the consumers.
-		if err := p.fill.store.barrier(ctx, p.fill.group); err != nil {
+		if err := p.fill.barrier(ctx); err != nil {
 			return err
 		}
 		if err := p.recount(ctx); err != nil {

@@ -76,7 +76,7 @@ func (r *rig) report(_ context.Context, report *record.Report) (answer record.An
 }
 
 // run calls a task of the fill once, with a fresh answer.
-func (r *rig) run(ctx context.Context, do task) error {
+func (r *rig) run(ctx context.Context, do step) error {
 	answer, err := r.fill.store.report(ctx, record.Report{})
 	if err != nil {
 		return err

@@ -330,3 +330,20 @@ func (p *pacer) do(ctx context.Context, step func() (rows int, err error)) error
 	p.notBefore = p.notBefore.Add(min(slot, took+maxRest))
 	return err
 }
+
+// list calls each with some IDs at a time, of all documents with a version below the given one.
+func (f *fill) list(ctx context.Context, below int64, each func(ids []string) error) error {
+	for after := ""; ; {
+		ids, next, err := f.target.Reader.List(ctx, f.name, below, after)
+		if err != nil {
+			return err
+		}
+		if err := each(ids); err != nil || next == "" {
+			if reader, ok := f.target.Reader.(ListEnder); ok && next != "" {
+				reader.EndList(ctx, next)
+			}
+			return err
+		}
+		after = next
+	}
+}

@@ -1,22 +1,3 @@
-// Package store keeps the documents in a target in sync with the result of a query for the rows of a table. It consumes the table's
-// topic: it loads the documents of changed rows, and writes them with versions so that an older write cannot overwrite a newer one.
-//
-// A fill is one generation of the documents: the initial load or a reindex. The leader records the fills of each store (package
-// record). A process reports to the leader every second and whenever the leader has news, and runs the fills listed in the response:
-//
-//	store.go     reports, and starts and ends fills
-//	fill.go      the life of a fill: it is created, followed, swept and served
-//	write.go     from messages to written documents
-//	overtake.go  lets single edits overtake a backlog
-//	delay.go     skips the delay messages that would change nothing
-//	examine.go   decides whether the query may run
-//	change.go    guards and bridges a change of the query
-//	scan.go      compares the whole target with the query
-//	verify.go    counts the differences that a scan finds
-//	pass.go      reconciliation: writes the differences that a scan finds
-//	catchup.go   the process's part of 'store wait'
-//	queue.go     passes the messages on, for a target whose consumers load the rows
-//	kafka.go     the calls to Kafka
 package store
 
 import (
@@ -118,10 +99,10 @@ func New(cfg Config) *Store {
 func (s *Store) Run(ctx context.Context) error {
 	var tasks sync.WaitGroup
 	defer tasks.Wait()
-	tasks.Go(func() { s.repeat(ctx, "try", examineEvery, s.try) })
-	tasks.Go(func() { s.repeat(ctx, "examine", examineEvery, s.examine) })
-	tasks.Go(func() { s.repeat(ctx, "remove", afterReport, s.removeFormer) })
-	tasks.Go(func() { s.repeat(ctx, "trial", afterReport, s.tryQuery) })
+	tasks.Go(func() { s.repeat(ctx, "test target", examineEvery, s.try) })
+	tasks.Go(func() { s.repeat(ctx, "examine query", examineEvery, s.examine) })
+	tasks.Go(func() { s.repeat(ctx, "delete old fills", afterReport, s.removeFormer) })
+	tasks.Go(func() { s.repeat(ctx, "count new query", afterReport, s.tryQuery) })
 	var reported time.Time
 	s.repeat(ctx, "report", time.Millisecond, func(ctx context.Context) error {
 		answer, err := s.report(ctx, record.Report{})
@@ -228,11 +209,9 @@ func (s *Store) describe(r *record.Report) {
 	defer s.mu.Unlock()
 	r.Process, r.Definition, r.Verifiable = s.cfg.Process, s.cfg.Definition, s.cfg.Target.Reader != nil
 	r.Ready, r.Warnings, r.Fills = s.tried && s.barred == nil, slices.Concat(s.warnings, s.ofQueue), map[string]record.Progress{}
-	r.Written = s.written.Load()
 	may, held := s.mayReplace()
 	r.Ready, r.Shrinks, r.PassShare = r.Ready && may, held, s.cfg.PassShare
-	r.Derives = s.cfg.Trace != nil
-	r.CaughtUp = s.caughtUp.Load()
+	r.Written, r.CaughtUp, r.Derives = s.written.Load(), s.caughtUp.Load(), s.cfg.Trace != nil
 	var lastError error
 	for _, name := range slices.Sorted(maps.Keys(s.fills)) {
 		progress, err := s.fills[name].progress()
@@ -257,6 +236,7 @@ func (s *Store) describe(r *record.Report) {
 		}
 	}
 	if lastError != nil {
+		_, r.Held = errors.AsType[record.HoldError](lastError)
 		doing, fault := kafkasync.FaultOf(lastError)
 		r.LastError = &kafkasync.Fault{What: shortened(doing+fault.Summary(), maxErrorBytes), Risk: fault.Risk, Fix: fault.Fix}
 	}

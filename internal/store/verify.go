@@ -30,6 +30,7 @@ type verifier struct {
 	result   record.Verification
 	scan     scan
 	had      int64 // documents in the target after the walk
+	withheld bool  // the delete guard has refused a delete
 	suspects map[string]pair
 	// wrong holds the IDs of the extra documents that were found: a listing may return one twice.
 	wrong map[string]bool
@@ -61,7 +62,11 @@ func (f *fill) verify(ctx context.Context, answer *record.Answer, known *record.
 	}
 	r := &v.result
 	f.store.cfg.Logger.InfoContext(ctx, "the store was verified", "checked", r.Checked, "missing", r.Missing, "different", r.Different, "extra", r.Extra, "repaired", r.Repaired)
-	return f.store.tell(ctx, record.Event{Fill: f.name, Verified: r})
+	event := record.Event{Fill: f.name, Verified: r}
+	if v.withheld { // passes display the hold, and lift it when the rows come back
+		event.RequestPass = "the weekly verification has found documents that the query does not return"
+	}
+	return f.store.tell(ctx, event)
 }
 
 // run takes the missing and different documents from the walk, and the extra ones from the listing.
@@ -74,9 +79,6 @@ func (v *verifier) run(ctx context.Context) (err error) {
 	}
 	if v.had, err = v.target.Reader.Count(ctx, v.name); err != nil {
 		return err
-	}
-	if v.result.Automatic && 2*v.result.Checked < v.had { // the table may have been emptied by mistake, and only a person may decide that
-		v.result.Repair = false
 	}
 	if err := v.scan.listUnseen(ctx, func(pairs map[string]pair) error { return v.page(ctx, pairs, false) }); err != nil {
 		return err
@@ -136,10 +138,12 @@ func (v *verifier) confirm(ctx context.Context) error {
 			r.Examples = append(r.Examples, shortened(id, maxReason))
 		}
 	}
-	clear(v.suspects)
-	if r.Automatic && 2*r.Extra > v.had { // the query has lost its rows since the walk
-		r.Repair = false
+	// The walk tells how many documents are extra, unless the query has lost rows since.
+	extra, guard := max(r.Extra, v.had-r.Checked), v.known().Passes.GuardAt(time.Now(), v.had)
+	if v.withheld = r.Automatic && r.Extra > 0 && !guard.Allows(extra, v.had-extra); v.withheld {
+		ids = slices.DeleteFunc(ids, func(id string) bool { return !v.suspects[id].want.exists })
 	}
+	clear(v.suspects)
 	if !r.Repair || len(ids) == 0 {
 		return nil
 	}
@@ -179,7 +183,7 @@ func (v *verifier) catchUp(ctx context.Context) error {
 			return err
 		}
 	}
-	return v.store.barrier(ctx, v.group)
+	return v.barrier(ctx)
 }
 
 // await asks the leader until its answer is as wanted.

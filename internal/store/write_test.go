@@ -252,7 +252,7 @@ func TestSlowRowsHoldUpNeitherTheirBatchNorTheRetryOfOthers(t *testing.T) {
 		}
 		s.rows["999"] = "row"
 		s.fill.fitting.Store(maxKeys)
-		if err := s.fill.retry(t.Context(), &record.Answer{Now: time.Now().Add(retryEvery)}, s.record.Next); err != nil || len(s.docs) != 993 {
+		if err := s.fill.retryRejected(t.Context(), &record.Answer{Now: time.Now().Add(retryEvery)}, s.record.Next); err != nil || len(s.docs) != 993 {
 			t.Errorf("got %v and %d documents, want the one that is ugly no more", err, len(s.docs))
 		}
 	})

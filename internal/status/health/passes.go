@@ -5,6 +5,7 @@ import (
 
 	"github.com/kafkasync/kafkasync/internal/api"
 	"github.com/kafkasync/kafkasync/internal/human"
+	"github.com/kafkasync/kafkasync/internal/store/record"
 )
 
 // passActivities says how old the changes may be that only a pass brings.
@@ -28,19 +29,14 @@ func passProblems(s *api.Store) (found []Problem) {
 		return nil
 	}
 	if r.HeldDeletes > 0 {
-		b := storeButton("Repair", "The store is compared with its query, and all documents that the query does not return are deleted.",
-			api.SteerStore{Store: s.Name, Do: "verify", Repair: true})
-		keeps := " still contains "
-		if s.Documents < 0 { // its target cannot be read back, and messages may have deleted them already
-			keeps = " may still contain up to "
-			b = storeButton("Rebuild", "All documents are resent, and stale documents are deleted.", api.SteerStore{Store: s.Name, Do: "rebuild"})
+		count := human.Count(int(r.HeldDeletes), "document")
+		if s.Documents < 0 { // the target cannot be read back, and messages may have deleted some already
+			count = "up to " + count
 		}
-		found = append(found, Problem{
-			What:    "Store " + s.Name + keeps + human.Count(int(r.HeldDeletes), "document") + " that its query no longer returns",
-			Risk:    "these documents are stale; they were kept because deleting them would remove more than half of the store",
-			Buttons: []Button{b},
-			Fix:     "check whether a table or a materialized view was emptied by mistake\nonly if the rows were deleted on purpose: " + b.Command,
-		})
+		hold := record.NewHold(s.Name, "the query no longer returns "+count)
+		p := problemOf(api.LastErrorOf(hold), "store "+s.Name, "Store "+s.Name+": ")
+		p.Buttons = []Button{storeButton("Delete", "All documents that the query does not return are deleted.", api.SteerStore{Store: s.Name, Do: "adopt"})}
+		found = append(found, p)
 	}
 	// A few rows that the application updates all the time look the same.
 	if r.Unstable >= 100 || r.Unstable > 0 && 10*r.Unstable >= r.Checked {

@@ -23,7 +23,7 @@ func TestTheStatusSaysWhatPassesHaveFound(t *testing.T) {
 		{passes: record.Passes{Last: last(record.PassProgress{Checked: 1000, Unstable: 2})}},
 		{passes: record.Passes{Requested: &record.Request{Why: "a gap"}}, activity: "(a gap): no reconciliation has finished yet"},
 		{passes: record.Passes{Regular: "now()", Last: last(record.PassProgress{})}, activity: "(now()): the last complete reconciliation started 30"},
-		{passes: record.Passes{Last: last(record.PassProgress{Held: 60})}, problem: "kafkasync store verify search --repair"},
+		{passes: record.Passes{Last: last(record.PassProgress{Held: 60})}, problem: "kafkasync store adopt search"},
 		{passes: record.Passes{Last: last(record.PassProgress{Checked: 20, Unstable: 2, UnstableField: "tags"})}, problem: "the field tags has a different value"},
 	} {
 		s := &api.Store{Name: "search", Reconciliation: api.ReconciliationOf(&test.passes, now)}

@@ -95,7 +95,7 @@ func difference(s *api.Store) Problem {
 	b := storeButton("Repair", "The store is compared with its query again. Wrong documents are rewritten, and extra documents are deleted.",
 		api.SteerStore{Store: s.Name, Do: "verify", Repair: true})
 	p := Problem{What: "Store " + s.Name + " differs from its query", Detail: Verified(&s.Verification.Counts), Fix: b.Command, Buttons: []Button{b}}
-	if s.Verification.Emptied() {
+	if v := s.Verification; record.Withholds(v.Checked+v.Extra, v.Checked, 0) {
 		p.Fix = "check whether the store's table was emptied by mistake\nonly if the rows were deleted on purpose: " + p.Fix
 	}
 	return p

@@ -9,6 +9,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/internal/api"
 	"github.com/kafkasync/kafkasync/internal/cluster"
 	"github.com/kafkasync/kafkasync/internal/store/record"
@@ -95,7 +96,7 @@ func (o *storeCommand) verify(ctx context.Context) (api.Result, error) {
 	return result, err
 }
 
-// retry has the refused documents loaded again. If a fill does not list all of them, it forgets those that it lists: see resendRefused.
+// retry has the refused documents loaded again. If a fill does not list all of them, it forgets those that it lists: see resendRejected.
 func (o *storeCommand) retry(ctx context.Context) (api.Result, error) {
 	text := fmt.Sprintf("Store %s has no rejected documents.", o.Store)
 	for _, f := range o.known.Fills() {
@@ -116,32 +117,50 @@ func (o *storeCommand) retry(ctx context.Context) (api.Result, error) {
 	})
 }
 
+// adopt lifts the hold that status displays. Without a hold, adopt approves a resend or a new index
+// in advance.
 func (o *storeCommand) adopt(ctx context.Context) (api.Result, error) {
 	if at := slices.IndexFunc(o.living, func(r record.Report) bool { return r.Shrinks }); at >= 0 {
 		text := fmt.Sprintf("Store %s is being reindexed with the new query. Documents that the new query does not return will be deleted.", o.Store)
 		return o.done(ctx, text, func(r *record.Record) { r.Adopted = o.living[at].Definition.Hash })
 	}
-	if served := o.known.Served; served != nil && served.Resending && o.known.Next == nil {
-		text := fmt.Sprintf("Once all rows are resent to store %s, every document that the query does not return will be deleted, "+
-			"even if this removes most of the store's documents.", o.Store)
-		return o.done(ctx, text, func(r *record.Record) {
-			if r.Served != nil {
-				r.Served.Adopt = true
-			}
-		})
+	text := fmt.Sprintf("Store %s will delete every document that its query does not return, even if this removes most of the documents.", o.Store)
+	f, served, held := o.known.Newest(), o.known.Served, o.leader.holdOf(o.Store, &o.known) != nil
+	switch {
+	case !held && served != nil && served.Passes.Held() > 0:
+		return o.done(ctx, text, func(r *record.Record) { r.AdoptPasses(time.Now().UTC().Truncate(time.Millisecond)) })
+	case served != nil && served.Resending && (f == served || held && !served.Adopt && served.Stage == record.Filling):
+		f = served
+	case f == served || f.Definition.InPlace && !held:
+		return api.Result{}, api.Refuse(api.Conflict, "store "+o.Store+" is not waiting for a confirmation", "",
+			"'kafkasync store list' shows the state of the store")
+	case !f.Definition.InPlace:
+		text = fmt.Sprintf("Once the new index of store %s is complete, searches switch to the new index, regardless of how many documents it has. "+
+			"If an existing index has the same name as the store's alias (the index setting), that index is deleted.", o.Store)
 	}
-	if next := o.known.Next; next == nil || next.Definition.InPlace {
-		return api.Result{}, api.Refuse(api.Conflict, "store "+o.Store+" has no new index to switch to", "", "'kafkasync store list' shows "+
-			"the state of the store")
-	}
-	text := fmt.Sprintf("Once the new index of store %s is complete, searches switch to the new index, "+
-		"regardless of how many documents it has. "+
-		"If an existing index has the same name as the store's alias (the index setting), that index is deleted.", o.Store)
 	return o.done(ctx, text, func(r *record.Record) {
-		if r.Next != nil {
-			r.Next.Adopt = true
+		if same := r.Fill(f.Name); same != nil {
+			same.Adopt = true
 		}
 	})
+}
+
+// holdOf returns the error of a fill that waits for 'store adopt'; nil if no fill does.
+func (s *Leader) holdOf(name string, known *record.Record) *kafkasync.Fault {
+	h, living := s.of(name, nil)
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	// An error outlives its 'store adopt' until the next report.
+	adopted := known.Newest() != nil && known.Newest().Adopt
+	if hold, ok := errors.AsType[record.HoldError](h.lastError); ok && !adopted {
+		return hold.Fault
+	}
+	for _, r := range living {
+		if r.Shrinks && known.Adopted != r.Definition.Hash || r.Held && !r.Shrinks && !adopted {
+			return r.LastError
+		}
+	}
+	return nil
 }
 
 // drop forgets a store that has left the file. Nobody knows the address of its target any more, so the documents stay.

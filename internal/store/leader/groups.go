@@ -4,6 +4,7 @@ import (
 	"context"
 
 	"github.com/kafkasync/kafkasync/consumer"
+	"github.com/kafkasync/kafkasync/internal/store/record"
 	"github.com/kafkasync/kafkasync/sink/kafka"
 )
 
@@ -29,4 +30,26 @@ func (k KafkaGroups) Delete(ctx context.Context, group string) error {
 	groups := kafka.NewGroups(kafka.Config(k))
 	defer groups.Close()
 	return groups.Delete(ctx, group)
+}
+
+// endGroup deletes the consumer group of a former fill, and reports whether nothing more has to be done about it. Kafka refuses as long as the
+// group has members, and for good without the right to it.
+func (s *Leader) endGroup(ctx context.Context, h *storeHeard, name, fill string) bool {
+	const tries = 60
+	err := s.deleteGroup(ctx, name, fill)
+	if h.refusals[fill]++; err != nil && h.refusals[fill] < tries {
+		return false
+	}
+	delete(h.refusals, fill)
+	if err != nil {
+		s.log.WarnContext(ctx, "the consumer group of a previous reindex could not be deleted, and stays until Kafka expires the group",
+			"store", name, "err", err)
+	}
+	return true
+}
+
+func (s *Leader) deleteGroup(ctx context.Context, name, fill string) error {
+	ctx, cancel := context.WithTimeout(ctx, stepTimeout)
+	defer cancel()
+	return s.groups.Delete(ctx, record.Group(s.cfg.Name, name, fill))
 }

@@ -212,8 +212,7 @@ func (s *Leader) answer(ctx context.Context, name string, r *record.Report, m *s
 	}
 	answer.InCharge = inCharge(living, &answer.Record) == r.Process
 	if answer.InCharge {
-		lastError := cmp.Or(s.cancelRows(ctx, name, answer.Record.Former, m), s.resendRefused(ctx, name, &answer.Record, m), s.advance(ctx, name, &answer.Record, r, m))
-		lastError = cmp.Or(lastError, s.resend(ctx, name, &answer.Record, r, m))
+		lastError := (&driver{s, name, &answer.Record, r, m}).drive(ctx)
 		s.mu.Lock()
 		h.lastError = lastError
 		s.mu.Unlock()

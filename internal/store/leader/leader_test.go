@@ -258,6 +258,22 @@ func TestAnEmptiedTableEmptiesNoCacheByItself(t *testing.T) {
 	}
 }
 
+func TestAdopt_LiftsTheHoldOfAReindexInPlace(t *testing.T) {
+	w := newStoreWorld(t)
+	b, adopt := w.refilling(), api.SteerStore{Store: "search", Do: "adopt"}
+	if _, err := w.Steer(t.Context(), adopt); err == nil {
+		t.Error("got no error, want a refusal while no hold is displayed")
+	}
+	w.becomes(&b, "redis", backfill.Done, 3, nil)
+	w.says("kafkasync store adopt search")
+	if _, err := w.Steer(t.Context(), adopt); err != nil {
+		t.Fatal(err)
+	}
+	if got := w.becomes(&b, "redis", backfill.Done, 3, nil); got != record.Sent {
+		t.Errorf("got the stage %s after adopt, want sent", got)
+	}
+}
+
 func TestACacheThatHasShrunkWithItsTableIsFilledByItself(t *testing.T) {
 	w := newStoreWorld(t)
 	b := w.refilling()

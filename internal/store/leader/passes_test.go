@@ -38,7 +38,13 @@ func TestAPassOverATargetThatCannotBeReadIsABackfill(t *testing.T) {
 	if f = report(0); f.Passes.Held() != 997 || !f.Passes.HoldsSweep() {
 		t.Errorf("got %+v, want that an emptied table holds the sweep", f.Passes.Last)
 	}
-	w.says("kafkasync store rebuild search")
+	w.says("kafkasync store adopt search")
+	if _, err := w.Steer(t.Context(), api.SteerStore{Store: "search", Do: "adopt"}); err != nil {
+		t.Fatal(err)
+	}
+	if f = report(0); f.Passes.HoldsSweep() {
+		t.Errorf("got %+v after adopt, want the sweep released", f.Passes.Last)
+	}
 }
 
 func TestBackfillPassesKeepToTheirShare(t *testing.T) {

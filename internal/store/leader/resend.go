@@ -1,42 +1,149 @@
 package leader
 
 import (
+	"cmp"
+	"context"
+	"errors"
 	"fmt"
 	"slices"
+	"time"
 
 	"github.com/kafkasync/kafkasync"
+	"github.com/kafkasync/kafkasync/internal/api"
 	"github.com/kafkasync/kafkasync/internal/backfill"
-	"github.com/kafkasync/kafkasync/internal/human"
 	"github.com/kafkasync/kafkasync/internal/store/record"
+	"github.com/kafkasync/kafkasync/internal/supervisor"
 )
 
-// whyResent is shown for a served fill that gets all rows again: see record.Record.UseBroker.
-const whyResent = "the embedded broker was restarted or replaced and has lost its messages"
+// resend sends all rows to one fill, by a backfill for the fill's consumer group alone. A reindex,
+// a broker restart, too many rejected documents and the pass of an HTTP store all use resend. note
+// records the backfill in the fill.
+func (d *driver) resend(ctx context.Context, f *record.Fill, note func(*record.Fill, uint64)) error {
+	if err := d.pipeline.Backfills.RequireReady(ctx); err != nil {
+		return err
+	}
+	request := api.StartBackfill{For: record.Group(d.cfg.Name, d.name, f.Name)}
+	started, err := d.pipeline.Backfills.Start(ctx, []string{f.Definition.Table}, request)
+	if err != nil {
+		return err
+	}
+	return d.edit(ctx, f.Name, func(_ *record.Record, f *record.Fill) { note(f, started[0].ID) })
+}
 
-// beganOnFormerBroker reports whether a public backfill of the table has sent rows to a broker that is gone.
-func beganOnFormerBroker(known *record.Record, view *backfill.View, table string) bool {
-	return slices.ContainsFunc(view.Backfills, func(b backfill.Backfill) bool {
-		return b.Table == table && b.Why == backfill.Closing && b.Since != 0 && b.State != backfill.Done && b.Began.Before(known.BrokerSince)
+// awaitResend returns a backfill once it is done, or else why it is stuck. It calls resend if the
+// backfill has not been started, or was forgotten while no process reported.
+func (d *driver) awaitResend(ctx context.Context, f *record.Fill, id uint64, note func(*record.Fill, uint64)) (*backfill.Backfill, error) {
+	all := d.pipeline.Backfills.View().Backfills
+	at := slices.IndexFunc(all, func(b backfill.Backfill) bool { return b.ID == id })
+	if at < 0 {
+		return nil, d.resend(ctx, f, note)
+	}
+	b, fix := &all[at], "kafkasync store rebuild "+d.name
+	switch {
+	case b.State == backfill.Done:
+		return b, nil
+	case b.State == backfill.Running && b.Fault != nil:
+		return nil, b.Fault
+	case b.State == backfill.Running:
+		return nil, nil
+	case b.State == backfill.Paused:
+		fix = fmt.Sprintf("kafkasync backfill resume %d", b.ID)
+	}
+	what := fmt.Sprintf("backfill %d, which loads the store's rows, is in the %s state", b.ID, b.State)
+	return nil, &kafkasync.Fault{Class: kafkasync.Wait, What: what, Fix: fix}
+}
+
+// resendRejected resends all rows to a fill that has rejected more documents than it lists, once
+// the listed documents are accepted: the cause is then fixed.
+func (d *driver) resendRejected(ctx context.Context, f *record.Fill) error {
+	if !f.MoreRefused || len(f.Refused) > 0 {
+		return nil
+	}
+	loading := f == d.known.Next
+	return d.resend(ctx, f, func(f *record.Fill, id uint64) {
+		f.MoreRefused, f.Backfill = false, id
+		f.Swept = f.Sweep // the sweep after these rows replaces a postponed sweep
+		if loading {
+			f.Stage = record.Filling
+		}
 	})
 }
 
-// guardResend reports whether the served fill may be swept, now that rows rows were resent. A database that was emptied while the node was
-// down must not empty the store. The guard compares with the documents in the target, so a store that has followed a TRUNCATE never waits.
-func guardResend(name string, known *record.Record, r *record.Report, rows int64) (bool, error) {
-	f, had := known.Served, known.Rows
-	if r.Verifiable {
-		p, runs := r.Fills[f.Name]
-		if had = p.Documents; !runs || had < 0 { // not counted yet
-			return false, nil
+// cancelRows ends the backfills for fills that were replaced. Nobody reads them, and they would take turns with the one that counts.
+func (s *Leader) cancelRows(ctx context.Context, name string, fills []string, m *supervisor.Pipeline) error {
+	for _, b := range m.Backfills.View().Backfills {
+		useless := slices.ContainsFunc(fills, func(fill string) bool { return b.For == record.Group(s.cfg.Name, name, fill) })
+		if !useless || b.State != backfill.Running && b.State != backfill.Paused {
+			continue
+		}
+		b.State, b.Ended = backfill.Canceled, time.Now()
+		b.SetFault(nil)
+		switch _, err := m.Backfills.Save(ctx, b, nil); {
+		case errors.Is(err, backfill.ErrChanged): // it has just stored its progress
+			return s.cancelRows(ctx, name, fills, m)
+		case err != nil:
+			return err
 		}
 	}
-	if f.Adopt || had < record.MinGuarded || 2*rows >= had {
-		return true, nil
+	return nil
+}
+
+const (
+	// resendEvery is the minimum time between two regular passes that send every document.
+	resendEvery = time.Hour
+	// maxWorkPerRow is the time for one row up to which the duration of a pass counts as work.
+	maxWorkPerRow = time.Millisecond
+	// caughtUp is the lag below which a process counts as having written the rows of a backfill.
+	caughtUp = 2 * time.Second
+)
+
+// reconcile runs the passes of a target that cannot be read back: each pass resends all rows.
+func (d *driver) reconcile(ctx context.Context) error {
+	f, r := d.known.Served, d.report
+	if f == nil || f.Resending || r.Verifiable || f.Definition.Queue || f.Definition.Hash != r.Definition.Hash {
+		return nil
 	}
-	return false, &kafkasync.Fault{
-		Class: kafkasync.Wait,
-		What: fmt.Sprintf("table %s has only %s, but the store had %s; as a precaution, the documents of the missing rows are not deleted yet",
-			f.Definition.Table, human.Count(int(rows), "row"), human.Count(int(had), "document")),
-		Fix: "restore any rows that were deleted by mistake; then, to sync the store with the table: kafkasync store adopt " + name,
+	now, event := time.Now().UTC().Truncate(time.Millisecond), &record.PassEvent{ID: f.Passes.NextID()}
+	if f.Passes.Current == nil {
+		if !resendDue(f, cmp.Or(r.PassShare, record.DefaultShare), now) {
+			return nil
+		}
+		// The pass is stored first, because a stored pass holds back the sweep of its backfill.
+		return d.edit(ctx, f.Name, func(_ *record.Record, f *record.Fill) { f.Passes.Apply(event, now) })
 	}
+	b, err := d.awaitResend(ctx, f, f.Passes.Current.Backfill, func(f *record.Fill, id uint64) {
+		if f.Passes.Current != nil {
+			f.Passes.Current.Backfill = id
+		}
+	})
+	if _, living := d.of(d.name, nil); b == nil || progressOf(f.Name, d.known, living).Behind >= caughtUp {
+		return err
+	}
+	event.Progress, event.Ended = &record.PassProgress{Checked: b.Rows, Written: b.Rows}, true
+	if record.Withholds(d.known.Rows, b.Rows, record.MinGuarded) {
+		event.Progress.Held = d.known.Rows - b.Rows
+	}
+	return d.edit(ctx, f.Name, func(stored *record.Record, f *record.Fill) {
+		if f.Passes.Apply(event, now); event.Progress.Held == 0 {
+			stored.Rows = b.Rows
+		}
+	})
+}
+
+// resendDue reports whether the next pass may start. A backfill runs at its own rate, so the share of time sets the pause after it.
+func resendDue(f *record.Fill, share float64, now time.Time) bool {
+	p := &f.Passes
+	if !p.Due(now) || f.Sweep > f.Swept && p.Held() == 0 { // the new pass would hold back the last one's sweep
+		return false
+	}
+	ended, pause := f.Began(), time.Duration(0) // the fill itself has sent every document
+	if p.Last != nil {
+		// A pass also lasts through an outage of the receiver, which is no work and must not be multiplied.
+		worked := min(p.Last.Ended.Sub(p.Last.Began), time.Second+time.Duration(p.Last.Checked)*maxWorkPerRow)
+		ended, pause = p.Last.Ended, time.Duration(float64(worked)*(1/share-1))
+	}
+	if p.Requested == nil {
+		pause = max(pause, resendEvery)
+	}
+	return now.Sub(ended) >= pause
 }

@@ -45,9 +45,9 @@ func TestTheGuardOfAResend(t *testing.T) {
 		"HTTP, by the last fill":            {false, -1, 499, false, true},
 		"HTTP, half of the rows":            {false, -1, 500, true, false},
 	} {
-		known := &record.Record{Rows: 1000, Served: &record.Fill{Name: "1"}}
+		known := &record.Record{Rows: 1000, Served: &record.Fill{Name: "1", Resending: true}}
 		report := &record.Report{Verifiable: tt.verifiable, Fills: map[string]record.Progress{"1": {Documents: tt.documents}}}
-		if sweeps, err := guardResend("search", known, report, tt.rows); sweeps != tt.sweeps || (err != nil) != tt.asks {
+		if sweeps, err := (&driver{known: known, report: report}).maySweep(known.Served, tt.rows); sweeps != tt.sweeps || (err != nil) != tt.asks {
 			t.Errorf("%s: got %t, %v, want %t, and an operator: %t", name, sweeps, err, tt.sweeps, tt.asks)
 		}
 	}

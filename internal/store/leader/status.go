@@ -179,7 +179,7 @@ func showFills(one *api.Store, known *record.Record, living []record.Report) {
 		}
 		one.State, one.Reconciliation = api.StoreFollowing, api.ReconciliationOf(&f.Passes, time.Now())
 		if f.Resending {
-			one.State, one.Filling = api.StoreFilling, &api.StoreFill{Why: whyResent, Documents: -1, Total: -1}
+			one.State, one.Filling = api.StoreFilling, &api.StoreFill{Why: "the embedded broker was restarted or replaced and has lost its messages", Documents: -1, Total: -1}
 		}
 		if v := known.Verification; v != nil && !v.Began.IsZero() {
 			one.Verification = v
@@ -197,6 +197,52 @@ func progressOf(fill string, known *record.Record, living []record.Report) recor
 		if has && living[i].Process == inCharge(living, known) { // the numbers of a process that was in charge before are old
 			all.Documents, all.Checked = p.Documents, p.Checked
 		}
+	}
+	return all
+}
+
+// unseenDeletes returns a warning, for a day, if the consumers of a queue may have missed deletes. They get the ids of all rows that exist again,
+// but nothing can make them look for the rows that are gone. f is the newest fill of a store, or nil.
+func unseenDeletes(f *record.Fill, repairs []api.Repair, now time.Time) []kafkasync.Fault {
+	if f == nil || !f.Definition.Queue {
+		return nil
+	}
+	const shownFor = 24 * time.Hour // like the repairs
+	var what string
+	switch d := &f.Definition; {
+	case slices.ContainsFunc(repairs, func(r api.Repair) bool { return r.Pipeline == d.Pipeline && r.Table == d.Table }):
+		what = d.Table + " had a gap (missed changes), and the stream has no entries for rows that were deleted during the gap"
+	case f.Why != "" && now.Sub(f.Began()) < shownFor:
+		what = "the store began to resend all rows at " + f.Began().Format("2006-01-02 15:04 UTC") + ", because " + f.Why + "; the stream " +
+			"may have no entries for rows that were deleted before that time"
+	default:
+		return nil
+	}
+	return []kafkasync.Fault{{
+		What: what, Risk: "the stream's consumers may still hold data for the deleted rows",
+		Fix: "find the rows that no longer exist in the table, and delete them from the consumers' data; this warning disappears after a day",
+	}}
+}
+
+// Pulses returns, for the charts, the write counter and the lag of each store that has a process.
+func (s *Leader) Pulses(now time.Time) map[string]pipeline.Pulse {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	all := make(map[string]pipeline.Pulse, len(s.heard))
+	for name, h := range s.heard {
+		pulse := pipeline.Pulse{Messages: h.written, LagBytes: -1, LagSeconds: -1}
+		for _, r := range h.reports {
+			if now.Sub(r.at) > record.SilentAfter {
+				continue
+			}
+			for _, progress := range r.Fills {
+				pulse.LagSeconds = max(pulse.LagSeconds, progress.Behind.Seconds())
+			}
+			if p := s.pipelines.Find(r.Definition.Pipeline); p != nil {
+				pulse.LagSeconds = max(pulse.LagSeconds, p.Status.Pulse(now).LagSeconds)
+			}
+		}
+		all[name] = pulse
 	}
 	return all
 }

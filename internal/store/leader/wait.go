@@ -114,8 +114,8 @@ func (w *waiter) served(ctx context.Context) (served *record.Fill, err error) {
 	err = w.until(ctx, "the initial load or reindex to complete", func() (bool, error) {
 		known, err := recordOf(w.records.Stores()[w.name])
 		_, living := w.of(w.name, nil)
-		if at := slices.IndexFunc(living, func(r record.Report) bool { return r.Shrinks && r.LastError != nil }); at >= 0 {
-			return false, w.needsOperator(living[at].LastError.What, living[at].LastError.Fix)
+		if hold := w.holdOf(w.name, &known); hold != nil {
+			return false, w.needsOperator(hold.What, hold.Fix)
 		}
 		served = known.Served
 		if err != nil || w.records.Ready() != nil || !complete(served) || len(living) == 0 {

@@ -148,35 +148,5 @@ func (p *Passes) start(e *PassEvent, now time.Time) {
 	if p.Requested != nil {
 		pass.Request, pass.Rewrite = *p.Requested, true
 	}
-	if now.Sub(p.Guard.Since) >= 24*time.Hour && p.Held() == 0 {
-		p.Guard = DeleteGuard{Since: now}
-	}
-	p.Guard.Peak = max(p.Guard.Peak, e.Documents)
-	p.Current, p.Requested = pass, nil
-}
-
-// confirm resets the guard after an operator has had the held deletes carried out.
-func (p *Passes) confirm(now time.Time) {
-	p.Guard = DeleteGuard{Since: now}
-	for _, one := range []*Pass{p.Last, p.Current} {
-		if one != nil {
-			one.Held = 0
-		}
-	}
-}
-
-// DeleteGuard keeps passes from emptying a target, for example after a materialized view was emptied by mistake.
-type DeleteGuard struct {
-	Since   time.Time `json:"since,omitzero"`    // the start of its day
-	Peak    int64     `json:"peak,omitempty"`    // the highest number of documents since then
-	Deleted int64     `json:"deleted,omitempty"` // by passes since then
-}
-
-// MinGuarded is the number of documents from which a target is guarded. A smaller one halves in ordinary use.
-const MinGuarded = 100
-
-// Allows reports whether n more deletes may leave the target with so many documents. Both limits must be crossed for a refusal: a store
-// of the last hour's orders deletes many times its size in a day, and an application may delete most of a table.
-func (g *DeleteGuard) Allows(n, left int64) bool {
-	return g.Peak < MinGuarded || 2*(g.Deleted+n) <= g.Peak || 2*left >= g.Peak
+	p.Current, p.Requested, p.Guard = pass, nil, p.GuardAt(now, e.Documents)
 }

@@ -151,8 +151,6 @@ type Counts struct {
 // Wrong returns the number of differences.
 func (c *Counts) Wrong() int64 { return c.Missing + c.Different + c.Extra }
 
-// Emptied reports whether the query returns less than half of the documents in the store. The table may have been emptied by mistake.
-func (c *Counts) Emptied() bool { return c.Extra > c.Checked }
 
 // Fills returns the fills that are kept current, the newest last.
 func (r *Record) Fills() (all []*Fill) {

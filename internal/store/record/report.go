@@ -28,6 +28,8 @@ type Report struct {
 	// Shrinks is set while the query would delete more than half of the documents in place. The process is not ready until Record.Adopted.
 	Shrinks bool `json:"shrinks,omitempty"`
 
+	// Held is set if LastError is a HoldError.
+	Held bool `json:"held,omitempty"`
 	// LastError says why the process waits; nil if it does not.
 	LastError *kafkasync.Fault `json:"trouble,omitempty"`
 	// Warnings say which changes do not reach the documents.

@@ -43,11 +43,11 @@ func (e *engine) CheckMapping(context.Context) ([]kafkasync.Finding, error) { re
 
 func TestOnlyTheServedFillIsWatched(t *testing.T) {
 	e := newEngine(t, 0)
-	answer := &record.Answer{Record: record.Record{Served: e.record.Served, Next: &record.Fill{Name: "next"}}}
-	if err := e.fill.watch(t.Context(), answer, answer.Record.Next); err != nil {
+	answer := &record.Answer{InCharge: true, Record: record.Record{Served: e.record.Served, Next: &record.Fill{Name: "next"}}}
+	if err := e.fill.checkAlias(t.Context(), answer, answer.Record.Next); err != nil {
 		t.Errorf("got %v for a fill that is not served, want no error", err)
 	}
-	if err := e.fill.watch(t.Context(), answer, answer.Record.Served); !errors.Is(err, errMoved) || !slices.Equal(e.watched, []string{e.fill.name, "next"}) {
+	if err := e.fill.checkAlias(t.Context(), answer, answer.Record.Served); !errors.Is(err, errMoved) || !slices.Equal(e.watched, []string{e.fill.name, "next"}) {
 		t.Errorf("got %v after watching %q, want the error for the served fill", err, e.watched)
 	}
 }

@@ -1,0 +1,83 @@
+package store
+
+import (
+	"context"
+	"errors"
+	"time"
+
+	"github.com/kafkasync/kafkasync"
+	"github.com/kafkasync/kafkasync/internal/store/record"
+)
+
+const (
+	// checkInterval is how often the target's mark is compared, and its documents are counted.
+	checkInterval = 5 * time.Second
+	// markEvery is how often the mark is raised. A backup that is restored is older than that.
+	markEvery = time.Minute
+)
+
+// checkTarget notices a target that has lost documents. The process in charge also raises the mark, and counts the documents.
+func (f *fill) checkTarget(ctx context.Context, answer *record.Answer, known *record.Fill) error {
+	if known.Stage == record.Planned {
+		return nil
+	}
+	if f.target.Marker != nil && known.Outdated == "" {
+		next := known.Mark
+		if answer.InCharge && answer.Now.Sub(known.Marked) >= markEvery {
+			next++
+		}
+		if err := f.target.Marker.Mark(ctx, f.name, known.Mark, next); err != nil {
+			return err
+		}
+		if next > known.Mark {
+			if err := f.store.tell(ctx, record.Event{Fill: f.name, Mark: next}); err != nil {
+				return err
+			}
+		}
+	}
+	if f.target.Reader == nil || !answer.InCharge {
+		return nil
+	}
+	n, err := f.target.Reader.Count(ctx, f.name)
+	if err == nil || errors.Is(err, ErrLost) {
+		f.counted.Store(n)
+	}
+	return err
+}
+
+// checkAlias notices that applications no longer see the served fill, such as after its alias was deleted or moved.
+func (f *fill) checkAlias(ctx context.Context, answer *record.Answer, known *record.Fill) error {
+	if f.target.Switch == nil || !answer.InCharge || known != answer.Record.Served {
+		return nil
+	}
+	next := ""
+	if answer.Record.Next != nil {
+		next = answer.Record.Next.Name
+	}
+	return f.target.Switch.Watch(ctx, f.name, next)
+}
+
+// mappingCheck is the result of checkMapping. It belongs to a fill, so its warnings end with the reindex that they advise.
+type mappingCheck struct {
+	at       time.Time
+	warnings []kafkasync.Fault
+}
+
+// checkMapping compares the field types of the served fill with the columns of its query.
+func (f *fill) checkMapping(ctx context.Context, answer *record.Answer, known *record.Fill) error {
+	last := f.mapping.Load()
+	if f.target.Mapper == nil || known != answer.Record.Served || f.def.Hash != f.store.cfg.Definition.Hash ||
+		f.store.mayRun(f.def.Query) != nil || last != nil && time.Since(last.at) < examineEvery {
+		return nil //nolint:nilerr // the task that examines reports why the query must not run
+	}
+	found, err := f.target.Mapper.CheckMapping(ctx)
+	if err != nil {
+		return err
+	}
+	check := &mappingCheck{at: time.Now()}
+	for _, one := range found {
+		check.warnings = append(check.warnings, kafkasync.Fault{Class: kafkasync.Wait, What: one.What, Risk: one.Why, Fix: one.Fix})
+	}
+	f.mapping.Store(check)
+	return nil
+}

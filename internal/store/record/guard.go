@@ -1,0 +1,76 @@
+package record
+
+import (
+	"time"
+
+	"github.com/kafkasync/kafkasync"
+)
+
+// MinGuarded is the minimum size of a store whose table is guarded. A smaller table halves in
+// ordinary use. A reindex is guarded at any size.
+const MinGuarded = 100
+
+// Withholds is the delete guard: no store shrinks by itself to less than half of the documents that
+// it had. A store that had fewer documents than minimum is exempt.
+func Withholds(had, left, minimum int64) bool { return had >= minimum && 2*left < had }
+
+// HoldError is the error of a store that waits for 'store adopt'.
+type HoldError struct{ *kafkasync.Fault }
+
+// Unwrap returns the Fault.
+func (h HoldError) Unwrap() error { return h.Fault }
+
+// NewHold returns the delete guard's error. cause is a clause: "the query returns only 3 documents".
+func NewHold(store, cause string) HoldError {
+	return HoldError{&kafkasync.Fault{
+		Class: kafkasync.Wait,
+		What:  cause + ", which would delete more than half of the store; the documents are not deleted yet",
+		Risk:  "applications still find the documents that the query no longer returns",
+		Fix: "check whether rows were deleted or the query was changed by mistake\n" +
+			"only if the documents should be deleted: kafkasync store adopt " + store,
+	}}
+}
+
+// DeleteGuard is the guard's baseline for passes and the weekly repair, which delete bit by bit.
+type DeleteGuard struct {
+	Since   time.Time `json:"since,omitzero"`    // the start of its day
+	Peak    int64     `json:"peak,omitempty"`    // the highest number of documents since then
+	Deleted int64     `json:"deleted,omitempty"` // by passes since then
+}
+
+// Allows reports whether n more deletes may leave so many documents. The deletes alone and the
+// result must both cross the limit: a store of the last hour's orders deletes many times its size
+// in a day, and an application may delete most of a table.
+func (g *DeleteGuard) Allows(n, left int64) bool {
+	return !Withholds(g.Peak, max(g.Peak-g.Deleted-n, left), MinGuarded)
+}
+
+// GuardAt returns the baseline for a scan of so many documents. A hold extends the guard's day.
+func (p *Passes) GuardAt(now time.Time, documents int64) DeleteGuard {
+	g := p.Guard
+	if now.Sub(g.Since) >= 24*time.Hour && p.Held() == 0 {
+		g = DeleteGuard{Since: now}
+	}
+	g.Peak = max(g.Peak, documents)
+	return g
+}
+
+// AdoptPasses carries out the deletes that the served fill's passes withhold.
+func (r *Record) AdoptPasses(now time.Time) {
+	if p := &r.Served.Passes; p.Last != nil && p.Last.Backfill != 0 { // its sweep is waiting
+		r.Rows = p.Last.Checked
+		p.confirm(now)
+	} else {
+		r.Verify(true, now) // its end lifts the hold
+	}
+}
+
+// confirm lifts the hold of the passes, and starts a new baseline.
+func (p *Passes) confirm(now time.Time) {
+	p.Guard = DeleteGuard{Since: now}
+	for _, one := range []*Pass{p.Last, p.Current} {
+		if one != nil {
+			one.Held = 0
+		}
+	}
+}
