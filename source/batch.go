@@ -17,6 +17,7 @@ const chunk = 64 << 10
 // row. The zero Batch is ready to use.
 type Batch struct {
 	Changes []Change
+	Altered []Alteration // the first one of each captured table; Pos covers them like Changes
 	Pos     Position
 	Behind  int64 // bytes of log that are known to follow this batch; 0 when caught up
 
@@ -29,7 +30,7 @@ type Batch struct {
 // valid.
 func (b *Batch) Reset() {
 	clear(b.Changes) // drops references to tables of older schemas
-	b.Changes = b.Changes[:0]
+	b.Changes, b.Altered = b.Changes[:0], b.Altered[:0]
 	b.Pos, b.Behind, b.size = "", 0, 0
 	b.values, b.bytes = b.values[:0], b.bytes[:0]
 }

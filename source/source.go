@@ -32,6 +32,8 @@ type Table struct {
 	Optional int
 	// OldUnknown names the observed columns whose old values are not in the log, whatever Change.Old holds for them.
 	OldUnknown []string
+	// Lossy names the columns whose decoded values may differ from the values in the database.
+	Lossy []string
 }
 
 // Kind is the type of a Value, and so the format of its bytes.
@@ -62,13 +64,23 @@ type Value struct {
 type Change struct {
 	Table *Table
 	Op    kafkasync.Op // Created, Updated, Deleted or Truncated; of a Reader: Refreshed
-	Xid   uint32       // of the transaction on Postgres, else 0; value of the message header "xid"
+	// Concealed is set if an update has changed more than New and Old show: two different values
+	// decode alike, or an implicit column has changed, such as the end of a system-versioned row.
+	Concealed bool
+	Xid       uint32 // of the transaction on Postgres, else 0; value of the message header "xid"
 	// New is the row after the change, Old before it, each with the values of
 	// Table.Columns. New is nil for Deleted. Old is nil if the log does not hold the old
 	// row, as for an update that does not change the replica identity. Both are nil for Truncated.
 	New, Old  []Value
 	Committed time.Time
 	Place     string // of the transaction in the log; value of the message header "pos"
+}
+
+// Alteration is DDL after which a query of a table may return other results, although the log has
+// no rows for the difference. Only the binlog has DDL; for Postgres, see Trace.Identity.
+type Alteration struct {
+	Table  string
+	Commit Commit
 }
 
 // Source is a database whose log can be read.

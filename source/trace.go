@@ -18,9 +18,16 @@ type Tracer interface {
 // Trace holds the dependencies of a query. It is stored as JSON.
 type Trace struct {
 	// Fingerprint changes if documents can change without a change of a row: with a view, a function, a column or an enum label.
-	Fingerprint string       `json:"fingerprint"`
-	Key         []string     `json:"key"`    // the key columns of the root table
-	Tables      []Dependency `json:"tables"` // sorted by name; includes the root table
+	Fingerprint string `json:"fingerprint"`
+	// Identity changes with DDL on the query's tables that the log does not report. It is "" for a
+	// source that sets Batch.Altered instead, and in the traces of earlier releases.
+	Identity string `json:"identity,omitempty"`
+	// Earlier lists the identities that differ from Identity only by harmless DDL: those before
+	// each of the newest partitions that are still empty.
+	Earlier []string `json:"earlier,omitempty"`
+
+	Key    []string     `json:"key"`    // the key columns of the root table
+	Tables []Dependency `json:"tables"` // sorted by name; includes the root table
 	// Volatile lists why documents can change without an entry in the log, such as "the query calls now()".
 	// Such a query needs regular passes.
 	Volatile []string `json:"volatile,omitempty"`

@@ -15,6 +15,7 @@ import (
 // followers are the fills that a run follows. The fields do not change once they are published.
 type followers struct {
 	fills   []Fill
+	byGroup map[string]*follower
 	byTable map[string][]*edge
 	made    time.Time
 	// undescribed is set if a root table could not be described. Until it can, all changes request passes.
@@ -79,11 +80,11 @@ func edgesOf(rules *route.Router, f *Fill) (all []*edge) {
 }
 
 func (t *Tracker) newFollowers(ctx context.Context, fills []Fill) *followers {
-	made := &followers{fills: fills, byTable: map[string][]*edge{}}
+	made := &followers{fills: fills, byGroup: map[string]*follower{}, byTable: map[string][]*edge{}}
 	described := map[string]source.Description{} // each description costs a connection, and stores share tables
 	for i := range fills {
 		f, edges := &follower{Fill: fills[i]}, edgesOf(t.cfg.Router, &fills[i])
-		f.passes = lane{to: f}
+		f.passes, made.byGroup[f.Group] = lane{to: f}, f
 		if slices.ContainsFunc(edges, func(e *edge) bool { return e.lookup != nil }) {
 			if err := t.addWriters(ctx, f, described); err != nil && ctx.Err() == nil {
 				t.cfg.Logger.WarnContext(ctx, "cannot map changes in a store's joined tables to the affected documents; "+
@@ -116,6 +117,29 @@ func (t *Tracker) addWriters(ctx context.Context, f *follower, described map[str
 	}
 	f.direct, f.found = direct, found
 	return nil
+}
+
+// Alter implements pipeline.Dependents. A change of the same batch may replace the commit of the
+// request with an earlier commit. That is safe: the server locks a table until its DDL is visible.
+func (t *Tracker) Alter(tables []source.Alteration) {
+	followed := t.followed.Load()
+	for _, f := range t.cfg.Records.Fills() { // the followers do not learn when a fill starts
+		to := followed.byGroup[f.Group]
+		if to == nil || !f.Started {
+			continue
+		}
+		for _, a := range tables {
+			if f.reads(a.Table) {
+				t.queue.requestPass(to, a.Commit, a.Table, "was altered or replaced")
+			}
+		}
+	}
+}
+
+// reads reports whether the fill's query is known to read a table.
+func (f *Fill) reads(table string) bool {
+	named := func(d source.Dependency) bool { return d.Table == table }
+	return table == f.Table || f.Trace != nil && slices.ContainsFunc(f.Trace.Tables, named)
 }
 
 // Append implements pipeline.Dependents.
@@ -153,7 +177,7 @@ func (t *Tracker) follow(dst []kafkasync.Message, buf *route.Buffer, e *edge, c 
 
 func (t *Tracker) find(dst []kafkasync.Message, buf *route.Buffer, e *edge, c *source.Change, inputs []source.Value) []kafkasync.Message {
 	switch {
-	case slices.ContainsFunc(inputs, func(v source.Value) bool { return v.Kind == source.Absent || v.Kind == source.Undecoded }):
+	case e.layout.lossy, slices.ContainsFunc(inputs, func(v source.Value) bool { return v.Kind == source.Absent || v.Kind == source.Undecoded }):
 		t.queue.requestPass(e.to, commitOf(c), e.table, "has changed, and the WAL or binlog lacks a value that is needed to find the "+
 			"affected documents")
 	case !e.lookup.Direct:
@@ -177,6 +201,7 @@ type layout struct {
 	table         *source.Table
 	reads, inputs []int
 	oldUnknown    []bool // by column of the table
+	lossy         bool   // the decoded value of an input may be wrong
 }
 
 func newLayout(table *source.Table, e *edge) layout {
@@ -189,6 +214,7 @@ func newLayout(table *source.Table, e *edge) layout {
 		l.reads = append(l.reads, slices.Index(table.Columns, name))
 	}
 	l.inputs = l.reads[len(reads):]
+	l.lossy = slices.ContainsFunc(e.inputs(), func(name string) bool { return slices.Contains(table.Lossy, name) })
 	for _, name := range table.Columns {
 		l.oldUnknown = append(l.oldUnknown, slices.Contains(table.OldUnknown, name))
 	}
@@ -223,7 +249,7 @@ func (l *layout) changed(c *source.Change) bool {
 			return true
 		}
 	}
-	return false
+	return c.Concealed
 }
 
 // equal reports whether two values are known to be equal.

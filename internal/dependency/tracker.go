@@ -1,7 +1,7 @@
 // Package dependency propagates changes in the tables that a store's query reads to the store's documents. It runs inside a pipeline:
 //
 //	tracker.go   which tables a run captures for the live fills, and when it has to restart
-//	follower.go  from a changed row to messages, lookups and requests for a pass
+//	follower.go  from a changed row or DDL to messages, lookups and requests for a pass
 //	queue.go     the lookups and requests that wait
 //	worker.go    runs them
 //	tables.go    whether each table is traced or reconciled, for check and status

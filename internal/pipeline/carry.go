@@ -204,6 +204,9 @@ func (p *publisher) publish(ctx, publishCtx context.Context, b *source.Batch) er
 func (p *publisher) route(b *source.Batch) error {
 	p.buf.Reset()
 	p.msgs = p.msgs[:0]
+	if len(b.Altered) > 0 {
+		p.dependents.Alter(b.Altered)
+	}
 	var err error
 	for i := range b.Changes {
 		c := &b.Changes[i]

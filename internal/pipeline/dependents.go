@@ -25,9 +25,11 @@ type Dependents interface {
 	Begin(ctx context.Context)
 	// Append appends the messages that follow from a change alone, and queues the lookups and passes that it needs.
 	Append(dst []kafkasync.Message, buf *route.Buffer, c *source.Change) []kafkasync.Message
+	// Alter queues the passes that the DDL of a batch needs. It is called before Append.
+	Alter(tables []source.Alteration)
 	// Run works off the queue until ctx ends, or returns ErrRestart.
 	Run(ctx context.Context, out Sender) error
-	// Queued returns a mark for all that Append has queued so far, and Done whether that is published or stored.
+	// Queued returns a mark for all that Append and Alter have queued so far, and Done whether that is published or stored.
 	Queued() uint64
 	Done(mark uint64) bool
 }
@@ -89,6 +91,7 @@ func (l *runLease) KeepCaptured(ctx context.Context, tables []string) error {
 type noDependents struct{}
 
 func (noDependents) Prepare(context.Context, Capture) error { return nil }
+func (noDependents) Alter([]source.Alteration)              {}
 func (noDependents) Begin(context.Context)                  {}
 func (noDependents) Run(context.Context, Sender) error      { return nil }
 func (noDependents) Queued() uint64                         { return 0 }

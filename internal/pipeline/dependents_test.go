@@ -35,10 +35,55 @@ func (s *slowLookups) Append(dst []kafkasync.Message, _ *route.Buffer, _ *source
 	return dst
 }
 
+func (s *slowLookups) Alter([]source.Alteration)                  { s.queued.Add(1) }
 func (s *slowLookups) Begin(context.Context)                      {}
 func (s *slowLookups) Run(context.Context, pipeline.Sender) error { return nil }
 func (s *slowLookups) Queued() uint64                             { return s.queued.Load() }
 func (s *slowLookups) Done(mark uint64) bool                      { return s.done.Load() >= mark }
+
+// altering is a source whose transactions are DDL.
+type altering struct {
+	source.Source
+	source.Stream
+}
+
+func (a altering) Open(ctx context.Context, from source.Position, memory source.Memory) (_ source.Stream, err error) {
+	a.Stream, err = a.Source.Open(ctx, from, memory)
+	return a, err
+}
+
+func (a altering) Next(ctx context.Context, b *source.Batch) error {
+	err := a.Stream.Next(ctx, b)
+	if len(b.Changes) > 0 {
+		b.Changes, b.Altered = nil, []source.Alteration{{Table: b.Changes[0].Table.Name}}
+	}
+	return err
+}
+
+func TestCheckpoint_WaitsForThePassOfDDL(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		db, requests := sourcetest.NewMemory(1, nil), &slowLookups{}
+		p, err := pipeline.New(pipeline.Config{
+			Name: "shop", Source: altering{Source: db}, OpenSink: sinkFunc(accept).open, Router: router{}, Carried: carried,
+			Dependents: requests, Logger: quiet(),
+		})
+		if err != nil {
+			t.Fatal(err)
+		}
+		r := &running{db: db, cluster: newCluster(nowhere)}
+		r.run(t, p)
+		synctest.Wait()
+		before := db.End()
+		db.Commit(insert(1))
+		for stored, want := range []source.Position{before, db.End()} {
+			requests.done.Store(uint64(stored))
+			if pass(pipelineTick); r.position() != want {
+				t.Errorf("got the position %s after %d stored requests, want %s", r.position(), stored, want)
+			}
+		}
+		_, _ = r.stop()
+	})
+}
 
 func TestTheCheckpointWaitsForTheLookupsOfItsChanges(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {

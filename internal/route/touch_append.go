@@ -62,7 +62,7 @@ func (p *plan) appendTouched(dst []kafkasync.Message, buf *Buffer, c *source.Cha
 	var err error
 	for i := range p.touches.all {
 		t := &p.touches.all[i]
-		if len(t.changed) > 0 && c.Op == kafkasync.Updated && c.Old != nil && !differ(c, t.changed) && !differ(c, t.columns) {
+		if len(t.changed) > 0 && c.Op == kafkasync.Updated && c.Old != nil && !c.Concealed && !differ(c, t.changed) && !differ(c, t.columns) {
 			continue
 		}
 		switch c.Op {

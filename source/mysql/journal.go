@@ -295,7 +295,7 @@ func (j *journal) add(ctx context.Context, b *source.Batch, e *events.Event, d *
 // change copies a row into the batch. The log may hold only the columns that an update changed; the others are taken
 // from the old row.
 func (j *journal) change(b *source.Batch, d *definition, old, row []source.Value) error {
-	c := source.Change{Table: d.table, Op: kafkasync.Updated, Committed: j.tx.committed, Place: j.tx.name()}
+	c := source.Change{Table: d.table, Op: kafkasync.Updated, Committed: j.tx.committed, Place: j.tx.name(), Concealed: d.layout.Concealed()}
 	switch {
 	case old == nil:
 		c.Op = kafkasync.Created

@@ -71,6 +71,7 @@ func (j *journal) query(ctx context.Context, b *source.Batch, e *events.Event) e
 		}
 	}
 	s.Proven = s.Proven || from.made || j.tx.untilCommit // within a transaction, only CREATE TABLE ... SELECT is logged, and only if it made the table
+	j.noteAltered(b, &s)
 	if err := j.applyDefinition(ctx, b, s, usesTemporary(e)); err != nil {
 		return err
 	}
@@ -78,6 +79,16 @@ func (j *journal) query(ctx context.Context, b *source.Batch, e *events.Event) e
 		return nil
 	}
 	return j.endTransaction(e)
+}
+
+// noteAltered adds the captured tables that a statement affects to the batch.
+func (j *journal) noteAltered(b *source.Batch, s *ddl.Statement) {
+	for _, table := range j.folded(s.Affected()) {
+		noted := slices.ContainsFunc(b.Altered, func(a source.Alteration) bool { return a.Table == table })
+		if !noted && j.selector.Captures(table) {
+			b.Altered = append(b.Altered, source.Alteration{Table: table, Commit: source.Commit{Pos: j.tx.name(), At: j.tx.committed}})
+		}
+	}
 }
 
 // loadData reads a LOAD DATA that is in the log as a statement and its file.

@@ -244,6 +244,9 @@ func (t *tables) read(ctx context.Context, e *events.Event, schema, table string
 	d.table.Columns, d.table.Optional = source.WithObserved(t.selector, name, d.table.Columns, info.Definition().Columns)
 	d.layout.Observe(info, d.table.Columns[len(ordinals):])
 	d.fromCatalog, d.table.Types = !complete, d.layout.Types(info)
+	if !named {
+		d.table.Lossy = info.LossyLabels()
+	}
 	d.layout.Ignore(source.IgnoredColumns(t.selector, name, d.table.PrimaryKey))
 	return d, nil
 }

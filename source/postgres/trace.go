@@ -68,7 +68,11 @@ func (c *traceCatalog) analyze(ctx context.Context, s *documentStatement) (*sour
 	for i := range plan {
 		plan[i].Alias = ""
 	}
-	return trace.Analyze(ctx, c, trace.Input{Table: s.of.Table, Key: s.key, SQL: s.query, Plan: plan})
+	t, err := trace.Analyze(ctx, c, trace.Input{Table: s.of.Table, Key: s.key, SQL: s.query, Plan: plan})
+	if err != nil {
+		return nil, err
+	}
+	return t, identifyTables(ctx, c.conn, t)
 }
 
 // Explain implements trace.Catalog.

@@ -22,19 +22,36 @@ func (f *Fill) Follow(regular string) {
 		f.RequestPass("kafkasync has started to track the tables that the query reads", source.Commit{})
 	case f.Followed != fingerprint:
 		f.RequestPass("a view, function, type or column that the query uses has changed", source.Commit{})
+	case f.altered():
+		f.RequestPass("a table that the query reads was altered or replaced", source.Commit{})
 	case f.Passes.Regular != "" && regular == "":
 		f.RequestPass("all tables that the query reads are now captured", source.Commit{})
 	}
 	f.Followed, f.Passes.Regular = fingerprint, regular
+	f.Identity = cmp.Or(f.Trace.Identity, f.Identity) // an older process reports none
 }
 
-// SameTrace reports whether two traces are equal but for the estimates of rows, which change with the server's statistics.
+// altered reports whether the trace shows harmful DDL since the last Follow. The first identity
+// shows none, or an upgrade would resend every HTTP store.
+func (f *Fill) altered() bool {
+	now := f.Trace.Identity
+	return f.Identity != "" && now != "" && now != f.Identity && !slices.Contains(f.Trace.Earlier, f.Identity)
+}
+
+// Unfollowed reports whether the stored trace has a change for which Follow is still to request a
+// pass. Follow runs only once the pipeline has taken up the trace.
+func (f *Fill) Unfollowed() bool {
+	return f.Trace != nil && (f.Followed != cmp.Or(f.Trace.Fingerprint, "none") || f.altered())
+}
+
+// SameTrace reports whether two traces are equal but for what changes with the tables' rows: the
+// estimates, and which partitions are empty.
 func SameTrace(a, b *source.Trace) bool {
 	if a == nil || b == nil {
 		return a == b
 	}
 	stable := func(t source.Trace) []byte {
-		t.Tables = slices.Clone(t.Tables)
+		t.Tables, t.Earlier = slices.Clone(t.Tables), nil
 		for i := range t.Tables {
 			t.Tables[i].Scanned = 0
 		}

@@ -22,12 +22,39 @@ func TestDocumentsThatWereLoadedUnderOtherDependenciesGetOnePass(t *testing.T) {
 		{"a table leaves the publication", "not captured", func() {}, false},
 		{"it returns", "", func() {}, true},
 		{"an older leader has rewritten the record", "", func() { f.Followed = "" }, true},
+		{"the first identity", "", func() { f.Trace.Identity = "1" }, false},
+		{"DDL", "", func() { f.Trace.Identity = "2" }, true},
+		{"an empty partition", "", func() { f.Trace.Identity, f.Trace.Earlier = "3", []string{"2"} }, false},
+		{"an older process", "", func() { f.Trace = &source.Trace{Fingerprint: "b"} }, false},
+		{"a newer process again", "", func() { f.Trace.Identity = "3" }, false},
+		{"the older process returns", "", func() { f.Trace.Identity = "" }, false},
+		{"DDL in its time", "", func() { f.Trace.Identity = "4" }, true},
+		{"an older leader has dropped the identity", "", func() { f.Identity, f.Trace.Identity = "", "" }, false},
+		{"a newer leader again", "", func() { f.Trace.Identity = "4" }, false},
 	} {
 		f.Passes.Requested = nil
 		step.edit()
 		if f.Follow(step.regular); (f.Passes.Requested != nil) != step.pass || f.Passes.Regular != step.regular {
 			t.Errorf("%s: got %+v, want a pass: %t, and regular passes for %q", step.name, f.Passes, step.pass, step.regular)
 		}
+	}
+}
+
+func TestFill_IsUnfollowedUntilThePassIsRequested(t *testing.T) {
+	f := &record.Fill{Stage: record.Sent, Followed: "a", Identity: "1"}
+	for _, trace := range []*source.Trace{{Fingerprint: "a", Identity: "2"}, {Fingerprint: "b", Identity: "2"}} {
+		f.Trace = trace
+		before := f.Unfollowed()
+		if f.Follow(""); !before || f.Unfollowed() {
+			t.Errorf("%+v: got %t before Follow and %t after it, want true and false", trace, before, f.Unfollowed())
+		}
+	}
+}
+
+func TestSameTrace_ComparesTheIdentityButNotEarlierOnes(t *testing.T) {
+	stored := &source.Trace{Identity: "2", Earlier: []string{"1"}}
+	if !record.SameTrace(stored, &source.Trace{Identity: "2"}) || record.SameTrace(stored, &source.Trace{Identity: "3"}) {
+		t.Error("want that DDL changes a trace, and that the first row of a partition does not")
 	}
 }
 

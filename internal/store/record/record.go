@@ -96,6 +96,9 @@ type Fill struct {
 	Trace *source.Trace `json:"trace,omitempty"`
 	// Followed is the fingerprint of the dependencies that the pipeline was last seen to follow; "" if none.
 	Followed string `json:"followed,omitempty"`
+	// Identity is the last Trace.Identity that was followed; "" until a process has reported one,
+	// and after an older leader has rewritten the record.
+	Identity string `json:"identity,omitempty"`
 }
 
 // Ordered is Fill.Outdated after an operator's command. Every other text tells of a loss.

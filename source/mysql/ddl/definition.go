@@ -22,6 +22,8 @@ func (r *tokens) definition() (Statement, bool) {
 		return r.alter(), true
 	case r.accept("DROP"):
 		return r.drop(), true
+	case r.accept("REPAIR"):
+		return r.repair(), true
 	case r.accept("RENAME"), r.accept("IMPORT"):
 	default:
 		return Statement{}, false
@@ -88,17 +90,14 @@ func (r *tokens) drop() Statement {
 	case r.accept("TEMPORARY"):
 		return Statement{}
 	case r.accept("INDEX"):
-		return r.index()
+		s = r.index()
+		s.Harmless = true
 	case r.accept("DATABASE"), r.accept("SCHEMA"):
 		r.accept("IF", "EXISTS")
 		s.Schema, _ = r.name()
 	case r.accept("TABLE"), r.accept("TABLES"):
 		r.accept("IF", "EXISTS")
-		for name, ok := r.table(); ok; name, ok = r.table() {
-			if s.Dropped = append(s.Dropped, name); !r.acceptSign(",") {
-				break
-			}
-		}
+		s.Dropped = r.tables()
 	}
 	return s
 }
@@ -147,7 +146,7 @@ func (r *tokens) alter() Statement {
 	if !ok {
 		return Statement{Verb: Alter}
 	}
-	s := Statement{Verb: Alter, Altered: name, Redefined: r.redefined(name), Reindexed: r.reindexed(name)}
+	s := Statement{Verb: Alter, Altered: name, Redefined: r.redefined(name), Reindexed: r.reindexed(name), Harmless: !ignores && r.harmless()}
 	if ignores { // the rows that the new definition does not allow are lost
 		s.Discard = []string{name}
 	}

@@ -56,6 +56,8 @@ type Statement struct {
 	Lost      []string // these columns
 	Dropped   []string // tables that are gone
 	Schema    string   // a database that is gone, with all of its tables
+	Repaired  []string // tables of REPAIR TABLE
+	Harmless  bool     // it is known to keep the rows and columns of the tables that it names
 	Edit      *Edit    // how it changes rows; nil: it does not
 }
 
@@ -131,7 +133,7 @@ func (r *tokens) administers() bool {
 		return ahead.peek("TABLE") || ahead.peek("TABLES") || ahead.peek("LOCAL") || ahead.peek("NO_WRITE_TO_BINLOG")
 	}
 	for _, w := range [...]string{
-		"FLUSH", "GRANT", "REVOKE", "SET", "OPTIMIZE", "REPAIR", "CHECK", "CHECKSUM", "INSTALL", "UNINSTALL", "RESET", "PURGE", "KILL", "USE", "SHOW",
+		"FLUSH", "GRANT", "REVOKE", "SET", "OPTIMIZE", "CHECK", "CHECKSUM", "INSTALL", "UNINSTALL", "RESET", "PURGE", "KILL", "USE", "SHOW",
 		"LOCK", "UNLOCK", "CACHE", "CHANGE", "START", "STOP", "BACKUP", "SHUTDOWN", "RESTART",
 	} {
 		if r.peek(w) {

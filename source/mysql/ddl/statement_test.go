@@ -43,7 +43,7 @@ func TestStatementsAreReadAsFarAsTheyMatter(t *testing.T) {
 		"DROP VIEW v":                                                                 {Verb: Alter},
 		"CREATE UNIQUE INDEX IF NOT EXISTS i USING BTREE ON t (a)":                    {Verb: Alter, Reindexed: "shop.t"},
 		"CREATE INDEX i ON t (a)":                                                     {},
-		"DROP INDEX `on` ON other.t ALGORITHM = INPLACE":                              {Verb: Alter, Reindexed: "other.t"},
+		"DROP INDEX `on` ON other.t ALGORITHM = INPLACE":                              {Verb: Alter, Reindexed: "other.t", Harmless: true},
 		"RENAME TABLE a TO b, c.d TO `e`":                                             {Verb: Rename, Old: []string{"shop.a", "c.d"}, Tables: []string{"shop.b", "shop.e"}},
 		"RENAME TABLE IF EXISTS a WAIT 5 TO b":                                        {Verb: Rename, Old: []string{"shop.a"}, Tables: []string{"shop.b"}},
 		"RENAME TABLE a TO x, b TO a, x TO b":                                         {Verb: Rename, Old: []string{"shop.a", "shop.b"}, Tables: []string{"shop.b", "shop.a"}},
@@ -74,7 +74,7 @@ func TestStatementsAreReadAsFarAsTheyMatter(t *testing.T) {
 		"ANALYZE TABLE t":                                                             {},
 		"ANALYZE NO_WRITE_TO_BINLOG TABLE t":                                          {},
 		"SET PASSWORD FOR u = 'x'":                                                    {},
-		"ALTER TABLE a ADD PARTITION (PARTITION q VALUES IN (1))":                     {Verb: Alter, Altered: "shop.a"},
+		"ALTER TABLE a ADD PARTITION (PARTITION q VALUES IN (1))":                     {Verb: Alter, Altered: "shop.a", Harmless: true},
 		"ALTER USER u IDENTIFIED BY 'ALTER TABLE a DROP PARTITION p'":                 {Verb: Alter},
 	} {
 		if got := Parse(sql, "shop", Dialect{}); !reflect.DeepEqual(got, want) {

@@ -31,6 +31,8 @@ type Layout struct {
 	old, new []source.Value
 	arena    arena
 	inflater inflater
+
+	concealed bool // see Concealed
 }
 
 // column is one column of a table's rows.
@@ -41,7 +43,12 @@ type column struct {
 	decode   decoder // set where it is wanted
 	ignored  bool    // an update that changes only such columns is skipped
 	optional bool    // see Observe
+	unsigned bool
+	raw      [2][]byte // its bytes in each image of the current row; nil if it is absent or NULL
 }
+
+// The images of a row, as indexes of column.raw.
+const imageBefore, imageAfter = 0, 1
 
 // NewLayout makes the layout of the rows that follow a table map. wanted are the places of the wanted columns in the log,
 // in the order of the rows to be handed out, -1 for one that is Absent. A wanted column that cannot be decoded, or that
@@ -58,7 +65,7 @@ func NewLayout(m *replication.TableMapEvent, info *TableInfo, wanted []int) (*La
 	l.columns = make([]column, len(m.ColumnType))
 	for i := range l.columns {
 		c := &l.columns[i]
-		c.name, c.slot = info.Columns[i].Name, -1
+		c.name, c.slot, c.unsigned = info.Columns[i].Name, -1, info.Columns[i].Unsigned
 		var err error
 		if c.field, err = newField(m.ColumnType[i], m.ColumnMeta[i]); err == nil {
 			err = c.matches(&info.Columns[i])
@@ -125,7 +132,7 @@ func (l *Layout) Rows(kind replication.EventType, body []byte, each func(old, ne
 			return fmt.Errorf("decoding rows of %s: %w", l.table, err)
 		}
 	}
-	defer l.arena.trim()
+	defer l.release()
 	for {
 		l.arena.reset()
 		left := len(e.rest.rest)
@@ -147,10 +154,19 @@ func (l *Layout) Rows(kind replication.EventType, body []byte, each func(old, ne
 	}
 }
 
+// release drops what the layout holds of an event, which may be huge.
+func (l *Layout) release() {
+	l.arena.trim()
+	for i := range l.columns {
+		l.columns[i].raw = [2][]byte{}
+	}
+}
+
 // row decodes the images of one row.
 func (l *Layout) row(e *rowsEvent) (old, now []source.Value, err error) {
+	l.concealed = false
 	if e.before != nil {
-		if err := l.image(&e.rest, e.before, e.beforeCount, nil, l.old); err != nil {
+		if err := l.image(&e.rest, e.before, e.beforeCount, nil, imageBefore); err != nil {
 			return nil, nil, err
 		}
 		old = l.old
@@ -164,18 +180,23 @@ func (l *Layout) row(e *rowsEvent) (old, now []source.Value, err error) {
 			return nil, nil, err
 		}
 	}
-	if err := l.image(&e.rest, e.after, e.afterCount, partial, l.new); err != nil {
+	if err := l.image(&e.rest, e.after, e.afterCount, partial, imageAfter); err != nil {
 		return nil, nil, err
 	}
+	l.concealed = e.before != nil && l.conceals()
 	return old, l.new, nil
 }
 
 // errCutShort is the error of a body that ends within a row.
 var errCutShort = errors.New("the event is truncated")
 
-// image decodes one image of a row into row. The image holds count columns, those that present has bits for. partial
+// image decodes one image of a row into l.old or l.new. The image holds count columns, those that present has bits for. partial
 // has a bit for each JSON column: whether the image holds only the changed parts of it.
-func (l *Layout) image(r *rowReader, present []byte, count int, partial []byte, row []source.Value) error {
+func (l *Layout) image(r *rowReader, present []byte, count int, partial []byte, which int) error {
+	row := l.old
+	if which == imageAfter {
+		row = l.new
+	}
 	clear(row) // absent
 	nulls := r.take((count + 7) / 8)
 	if r.broken {
@@ -189,7 +210,7 @@ func (l *Layout) image(r *rowReader, present []byte, count int, partial []byte, 
 			isPartial = bit(partial, json)
 			json++
 		}
-		if !bit(present, i) {
+		if c.raw[which] = nil; !bit(present, i) {
 			continue
 		}
 		null := bit(nulls, at)
@@ -201,6 +222,9 @@ func (l *Layout) image(r *rowReader, present []byte, count int, partial []byte, 
 			continue
 		}
 		wire := r.value(&c.field)
+		if !isPartial {
+			c.raw[which] = wire
+		}
 		switch {
 		case r.broken:
 			return fmt.Errorf("column %q: %w", c.name, errCutShort)

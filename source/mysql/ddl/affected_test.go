@@ -1,0 +1,37 @@
+package ddl
+
+import (
+	"slices"
+	"strings"
+	"testing"
+)
+
+func TestAffected_AllButHarmlessStatements(t *testing.T) {
+	for want, statements := range map[string][]string{
+		"": {
+			"CREATE INDEX i ON t (a)", "DROP INDEX i ON t", "ANALYZE TABLE t", "OPTIMIZE TABLE t",
+			"ALTER TABLE t ADD INDEX i (a, b), ADD FULLTEXT (c), DROP KEY j, ALGORITHM = INPLACE, LOCK = NONE",
+			"ALTER TABLE t WAIT 5 ADD KEY (a) COMMENT ', DROP a'", "ALTER TABLE t OPTIMIZE PARTITION p, q",
+			"ALTER TABLE t ADD PARTITION (PARTITION p VALUES IN (1, 2), PARTITION q VALUES IN (3))",
+			"/*!40000 ALTER TABLE `t` DISABLE KEYS */", "CREATE TABLE IF NOT EXISTS t (id int)",
+			"TRUNCATE t", "UPDATE t SET a = 1", "GRANT SELECT ON t TO u", "CREATE TEMPORARY TABLE t (id int)",
+		},
+		"t": {
+			"ALTER TABLE t DROP name, RENAME COLUMN name_new TO name", "ALTER TABLE t ADD `index` int",
+			"ALTER TABLE t ADD INDEX (a), MODIFY a tinyint", "ALTER TABLE t ALGORITHM = COPY, DROP PARTITION p",
+			"ALTER TABLE t ADD UNIQUE (a)", "ALTER IGNORE TABLE t ADD INDEX (a)", "CREATE UNIQUE INDEX i ON t (a)",
+			"ALTER TABLE t ADD PARTITION PARTITIONS 2", "ALTER TABLE t ENGINE = BLACKHOLE", "ALTER TABLE t NOVELTY",
+			"CREATE TABLE t (id int)", "CREATE OR REPLACE TABLE t (id int)", "DROP TABLE t",
+		},
+		"_t_new _t_old t": {"RENAME TABLE t TO _t_old, _t_new TO t"},
+		"t u":             {"ALTER TABLE u RENAME TO t", "ALTER TABLE u EXCHANGE PARTITION p WITH TABLE t", "REPAIR TABLE t, u QUICK"},
+	} {
+		for _, sql := range statements {
+			s := Parse(sql, "shop", Dialect{})
+			tables := slices.Compact(slices.Sorted(slices.Values(s.Affected())))
+			if got := strings.ReplaceAll(strings.Join(tables, " "), "shop.", ""); got != want {
+				t.Errorf("%s: got %q, want %q", sql, got, want)
+			}
+		}
+	}
+}

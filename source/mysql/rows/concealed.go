@@ -1,0 +1,57 @@
+package rows
+
+import (
+	"bytes"
+	"slices"
+	"strings"
+
+	"github.com/go-mysql-org/go-mysql/mysql"
+
+	"github.com/kafkasync/kafkasync/source"
+)
+
+// Concealed reports whether the update that Rows is handing out has changed more than its decoded
+// values show. See source.Change.Concealed.
+func (l *Layout) Concealed() bool { return l.concealed }
+
+// conceals compares the raw bytes of the two images that were decoded last.
+func (l *Layout) conceals() bool {
+	for i := range l.columns {
+		c := &l.columns[i]
+		before, after := c.raw[imageBefore], c.raw[imageAfter]
+		if before == nil || after == nil || c.slot < 0 && !c.isOpenRowEnd(before) || bytes.Equal(before, after) {
+			continue
+		}
+		if c.isOpenRowEnd(before) || alike(l.old[c.slot], l.new[c.slot]) {
+			return true
+		}
+	}
+	return false
+}
+
+func alike(a, b source.Value) bool { return a.Kind == b.Kind && bytes.Equal(a.Bytes, b.Bytes) }
+
+// isOpenRowEnd reports whether a value may be the ROW END of a current row in a system-versioned
+// table of MariaDB, which logs a DELETE as an update of that column. The table map does not mark
+// the column, and the catalog may be newer than the row, so the value decides: it is the maximum
+// of TIMESTAMP(6), which MariaDB 11.5 has raised, or of BIGINT UNSIGNED.
+func (c *column) isOpenRowEnd(raw []byte) bool {
+	switch {
+	case c.code == mysql.MYSQL_TYPE_TIMESTAMP2:
+		return string(raw) == "\x7f\xff\xff\xff\x0f\x42\x3f" || string(raw) == "\xff\xff\xff\xff\x0f\x42\x3f"
+	case c.code == mysql.MYSQL_TYPE_LONGLONG && c.unsigned:
+		return string(raw) == "\xff\xff\xff\xff\xff\xff\xff\xff"
+	}
+	return false
+}
+
+// LossyLabels returns the ENUM and SET columns whose labels may be wrong if t is from
+// information_schema, which prints ? for each character outside utf8mb3.
+func (t *TableInfo) LossyLabels() (columns []string) {
+	for i := range t.Columns {
+		if c := &t.Columns[i]; slices.ContainsFunc(c.Elements, func(label string) bool { return strings.Contains(label, "?") }) {
+			columns = append(columns, c.Name)
+		}
+	}
+	return columns
+}

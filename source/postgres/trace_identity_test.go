@@ -1,0 +1,61 @@
+package postgres
+
+import (
+	"slices"
+	"testing"
+
+	"github.com/kafkasync/kafkasync/source"
+)
+
+func TestTrace_IdentityChangesWithAllButHarmlessDDL(t *testing.T) {
+	const brands = `CREATE TABLE "Brands" (id int PRIMARY KEY, name text)`
+	r := newReading(t, brands, `CREATE TABLE local_brands () INHERITS ("Brands")`,
+		`CREATE TABLE things (id int PRIMARY KEY, brand int) PARTITION BY RANGE (id)`,
+		`CREATE TABLE things_0 PARTITION OF things FOR VALUES FROM (0) TO (10)`,
+		`CREATE MATERIALIZED VIEW stock AS SELECT 1 AS id`, `INSERT INTO things VALUES (1, 1)`)
+	s := r.source(t, columnsOf{"public.things": {"id"}})
+	derive := func() *source.Trace {
+		t.Helper()
+		made, err := s.Trace(t.Context(), source.Query{
+			Table: "public.things",
+			SQL:   `SELECT t.id, b.name FROM things t JOIN "Brands" b ON b.id = t.brand JOIN stock s ON s.id = t.id`,
+		})
+		if err != nil {
+			t.Fatal(err)
+		}
+		return made
+	}
+	last := derive()
+	for _, step := range []struct {
+		sql     string
+		harmful bool
+	}{
+		{`CREATE INDEX ON things (brand); CREATE INDEX ON "Brands" (name); ANALYZE; GRANT SELECT ON things TO PUBLIC`, false},
+		{`ALTER TABLE "Brands" REPLICA IDENTITY FULL; REFRESH MATERIALIZED VIEW stock`, false},
+		{`VACUUM FREEZE`, false},
+		{`CREATE TABLE things_1 PARTITION OF things FOR VALUES FROM (10) TO (20)`, false},
+		{`CREATE TABLE things_2 PARTITION OF things FOR VALUES FROM (20) TO (30) PARTITION BY HASH (id);
+			CREATE TABLE things_2a (LIKE things);
+			ALTER TABLE things_2 ATTACH PARTITION things_2a FOR VALUES WITH (MODULUS 1, REMAINDER 0)`, false},
+		{`INSERT INTO things VALUES (11, 1), (21, 1)`, false},
+		{`CREATE TABLE things_3 (LIKE things); INSERT INTO things_3 VALUES (31, 1);
+			ALTER TABLE things ATTACH PARTITION things_3 FOR VALUES FROM (30) TO (40)`, true},
+		{`ALTER TABLE things DETACH PARTITION things_3; UPDATE things_3 SET brand = 2;
+			ALTER TABLE things ATTACH PARTITION things_3 FOR VALUES FROM (30) TO (40)`, true},
+		{`DROP TABLE things_0; CREATE TABLE things_4 PARTITION OF things FOR VALUES FROM (40) TO (50)`, true},
+		{`TRUNCATE things_2a`, true},
+		{`ALTER TABLE local_brands NO INHERIT "Brands"; ALTER TABLE local_brands INHERIT "Brands"`, true},
+		{`DROP TABLE local_brands`, true},
+		{`ALTER TABLE "Brands" ADD new text; ALTER TABLE "Brands" DROP name; ALTER TABLE "Brands" RENAME new TO name`, true},
+		{`ALTER TABLE things RENAME brand TO aside; ALTER TABLE things RENAME aside TO brand`, true},
+		{`ALTER TABLE "Brands" ALTER name TYPE text USING upper(name)`, true},
+		{`DROP TABLE "Brands"; ` + brands, true},
+	} {
+		r.run(t, step.sql)
+		now := derive()
+		if got := now.Identity != last.Identity && !slices.Contains(now.Earlier, last.Identity); got != step.harmful {
+			t.Errorf("%s: got the identity %s with %v after %s, want a harmful change: %t", step.sql, now.Identity, now.Earlier, last.Identity, step.harmful)
+		}
+		last = now
+	}
+}
