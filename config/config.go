@@ -39,6 +39,7 @@ type Config struct {
 	Kafka       kafka.Config
 	Embedded    bool          // kafka: embedded. Kafka has no Brokers until the process has started or found the broker
 	BrokerID    string        // of the embedded broker that this process has started; "" with a real Kafka
+	Ephemeral   bool          // set by run --ephemeral, and by no key of the file
 	Registry    schema.Config // has no URL if the file names none
 	Pipelines   []Pipeline    // at least one
 	Stores      []Store

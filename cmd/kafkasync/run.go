@@ -35,9 +35,15 @@ If the config file has stores and only one node, the node also starts a
 files that the stores refer to. If the config file is invalid, the previous config stays
 in effect. 'kafkasync status' lists the config changes that need a restart.
 
+With --ephemeral, for laptops and CI, the node keeps its state in a temporary
+directory, and has no delete guards or grace periods. The config file must have
+kafka: embedded. On Postgres the node uses a slot and a publication of its own, and
+drops them when it exits. It never replaces an index or Redis prefix of a normal run.
+
 The only output is the log, on standard error.`,
 		Example: `  kafkasync run
   kafkasync run -c /etc/kafkasync.yaml --log-format json
+  kafkasync run --ephemeral -c kafkasync.test.yaml
   kafkasync run --node a
   KAFKASYNC_NODE=a kafkasync run`,
 		Args: cobra.NoArgs,
@@ -46,6 +52,7 @@ The only output is the log, on standard error.`,
 	r.add(cmd)
 	addNodeFlag(cmd, &r.nodeID)
 	cmd.Flags().BoolVar(&r.stores, "stores", true, "also start a 'kafkasync stores' process (single-node setups only)")
+	cmd.Flags().BoolVar(&r.ephemeral, "ephemeral", false, "keep no state, and follow a database that is recreated; for tests")
 	return cmd
 }
 
@@ -53,8 +60,9 @@ The only output is the log, on standard error.`,
 type runFlags struct {
 	processFlags
 
-	nodeID string
-	stores bool
+	nodeID    string
+	stores    bool
+	ephemeral bool
 }
 
 // run runs the node of the file until the command's context ends: main cancels it at SIGTERM, and node.Run then ends the parts in order.
@@ -82,8 +90,12 @@ func (r *runFlags) run(cmd *cobra.Command) error {
 		p.child = &storesChild{args: r.args(), stderr: unescaped(cmd.ErrOrStderr()), log: log, reloads: make(chan struct{}, 1)}
 	}
 	p.watcher = reload.New(loaded, reload.Config{Path: r.path, Apply: p.reload, Logger: log})
-	if cfg.Embedded {
-		return withEmbeddedBroker(cmd.Context(), cfg, log, p.run)
+	withBroker := func(ctx context.Context) error { return withEmbeddedBroker(ctx, cfg, log, p.run) }
+	switch {
+	case r.ephemeral:
+		return runEphemeral(cmd.Context(), p, withBroker)
+	case cfg.Embedded:
+		return withBroker(cmd.Context())
 	}
 	return p.run(cmd.Context())
 }

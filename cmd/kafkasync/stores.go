@@ -13,6 +13,7 @@ import (
 func newStores() *cobra.Command {
 	var flags processFlags
 	var supervised bool
+	var ephemeralDir string
 	cmd := &cobra.Command{
 		Use:   "stores",
 		Short: "Keep the stores in sync with their queries, until SIGTERM or SIGINT",
@@ -28,15 +29,17 @@ refer to.`,
 		Example: `  kafkasync stores
   kafkasync stores -c /etc/kafkasync.yaml --log-format json`,
 		Args: cobra.NoArgs,
-		RunE: func(cmd *cobra.Command, _ []string) error { return runStores(cmd, &flags, supervised) },
+		RunE: func(cmd *cobra.Command, _ []string) error { return runStores(cmd, &flags, supervised, ephemeralDir) },
 	}
 	flags.add(cmd)
 	cmd.Flags().BoolVar(&supervised, "supervised", false, "set by the node when it starts this process")
 	cmd.Flags().Lookup("supervised").Hidden = true
+	cmd.Flags().StringVar(&ephemeralDir, "ephemeral-dir", "", "the temporary data `DIR` of an ephemeral node that starts this process")
+	cmd.Flags().Lookup("ephemeral-dir").Hidden = true
 	return cmd
 }
 
-func runStores(cmd *cobra.Command, flags *processFlags, supervised bool) error {
+func runStores(cmd *cobra.Command, flags *processFlags, supervised bool, ephemeralDir string) error {
 	hangups, release := catchHangups()
 	defer release()
 	log, err := flags.logger(cmd)
@@ -48,6 +51,9 @@ func runStores(cmd *cobra.Command, flags *processFlags, supervised bool) error {
 		return err
 	}
 	loaded := *cfg
+	if ephemeralDir != "" {
+		makeEphemeral(cfg, ephemeralDir)
+	}
 	if cfg.Embedded && !supervised { // it would keep the broker's old address after a restart of the node
 		return &kafkasync.Fault{
 			What: "'kafkasync stores' cannot be started separately when the config file has kafka: embedded",

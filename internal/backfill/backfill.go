@@ -84,6 +84,8 @@ type Timing struct {
 	QuietFor time.Duration
 	// RetryRefusedAfter is the pause before a backfill that needs an operator is tried again.
 	RetryRefusedAfter time.Duration
+	// Unguarded lets no sweep wait, and no table rest between two repairs.
+	Unguarded bool
 }
 
 // Runner runs the backfills of one pipeline.
@@ -97,7 +99,7 @@ func New(cfg Config) (*Runner, error) {
 	if cfg.Again == nil {
 		cfg.Again = func(error) bool { return false }
 	}
-	cfg.Timing = Timing{cmp.Or(cfg.Timing.QuietFor, time.Minute), cmp.Or(cfg.Timing.RetryRefusedAfter, time.Minute)}
+	cfg.Timing.QuietFor, cfg.Timing.RetryRefusedAfter = cmp.Or(cfg.Timing.QuietFor, time.Minute), cmp.Or(cfg.Timing.RetryRefusedAfter, time.Minute)
 	return &Runner{cfg: cfg}, nil
 }
 

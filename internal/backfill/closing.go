@@ -81,7 +81,7 @@ func (s *schedule) beginClosing(tables gapsByTable) {
 		one := Backfill{Table: table, Why: Closing, State: Running}
 		if s.backfills[key(&one)] == nil {
 			b := &active{Backfill: one}
-			if last := s.complete[table]; last.Repairs() {
+			if last := s.complete[table]; last.Repairs() && !s.Timing.Unguarded {
 				b.notBefore = last.Rested()
 			}
 			s.backfills[key(&one)] = b

@@ -153,7 +153,7 @@ func (w *worker) whyHeld(b *active) *kafkasync.Fault {
 	before, known := w.schedule.complete[b.Table]
 	passes := time.Since(b.Sent) < maxHeld
 	switch {
-	case b.Why == Ordered:
+	case b.Why == Ordered, w.Timing.Unguarded:
 	case passes && b.closes(source.Recreated) && w.grows(b):
 		return &kafkasync.Fault{What: b.Table + " was dropped and created again, and rows are still being loaded into the new table"}
 	case known && 2*b.Rows < before.Rows:

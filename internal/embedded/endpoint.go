@@ -77,6 +77,13 @@ func Find(dataDir string) (Endpoint, error) {
 	return endpointOf(run, string(address)), nil
 }
 
+// Abandoned reports whether a broker ran on a data_dir and was killed.
+func Abandoned(dataDir string) bool {
+	dir := filepath.Join(dataDir, brokerDir)
+	_, err := os.Stat(filepath.Join(dir, runDir)) // a broker creates runDir while it holds the lock
+	return err == nil && !locked(dir)
+}
+
 func locked(dir string) bool {
 	f, err := os.Open(filepath.Join(dir, lockFile))
 	if err != nil {

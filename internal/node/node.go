@@ -38,6 +38,7 @@ type Node struct {
 	operator  *admin.Operator
 	handover  *handover
 	pipelines supervisor.Pipelines
+	slots     []*ephemeralSlot // dropped at the exit
 	delays    *delays.Runner
 	stores    *leader.Leader
 	clock     *delayer.Clock     // the brokers' time, as the acknowledgements to all sinks show it
@@ -129,6 +130,9 @@ func (n *Node) Run(ctx context.Context) error {
 	}
 	stop()
 	pipelines.Wait()
+	for _, slot := range n.slots {
+		services.Go(func() { slot.drop(ctx) })
+	}
 	state.end()
 	services.Wait()
 	http.end()

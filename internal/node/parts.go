@@ -52,6 +52,6 @@ func PartsOf(cfg *config.Config) Parts {
 		Groups:      kafka.NewGroups(cfg.Kafka),
 		StoreGroups: leader.KafkaGroups(cfg.Kafka),
 		Raft:        clusterOf(cfg),
-		Timing:      DefaultTiming(),
+		Timing:      timingOf(cfg),
 	}
 }

@@ -3,6 +3,7 @@ package node
 import (
 	"context"
 	"fmt"
+	"log/slog"
 	"sync/atomic"
 
 	"github.com/kafkasync/kafkasync/config"
@@ -73,9 +74,7 @@ func (n *Node) newPipeline(p config.Pipeline) (supervisor.Pipeline, error) {
 	}
 	formats := &schemas{}
 	run := formats.around(n.cfg.Registry, p, router, log, withClaims(router, writers.around(pipe.Run)))
-	if n.cfg.Embedded {
-		run = withEmptyBroker(run)
-	}
+	run = n.withLocalState(run, p, source, log)
 	supervised := supervisor.Config{
 		Name: p.Name, Raft: n.raft, Run: n.withNamings(run), Source: source, Status: pipe.Status(), Logger: n.log,
 		Siblings: func() supervisor.Pipelines { return n.pipelines },
@@ -88,6 +87,20 @@ func (n *Node) newPipeline(p config.Pipeline) (supervisor.Pipeline, error) {
 		Router: router, Topics: router.Topics, Captures: router.Captures, Mentions: n.mentions(p.Name, router), RefusedSchemas: formats.refusals,
 		Supervisor: supervisor.New(supervised), Dependencies: tracker, Hurry: pipe.Hurry,
 	}, nil
+}
+
+// withLocalState adapts a run to the embedded broker and to an ephemeral node.
+func (n *Node) withLocalState(
+	run func(context.Context, pipeline.Lease) error, p config.Pipeline, db database.Source, log *slog.Logger,
+) func(context.Context, pipeline.Lease) error {
+	if n.cfg.Embedded {
+		run = withEmptyBroker(run)
+	}
+	if n.cfg.Ephemeral && database.HasSlots(n.cfg, p) {
+		slot := &ephemeralSlot{source: db, log: log}
+		n.slots, run = append(n.slots, slot), slot.around(run)
+	}
+	return run
 }
 
 // withNamings returns a run that first stores this node's namings in Raft. The cluster releases a pair of

@@ -3,6 +3,7 @@ package node
 import (
 	"time"
 
+	"github.com/kafkasync/kafkasync/config"
 	"github.com/kafkasync/kafkasync/internal/backfill"
 )
 
@@ -30,4 +31,13 @@ func DefaultTiming() Timing {
 		RecoverAfter: d, ReleaseDelayAfter: d, CheckTopicsEvery: d, Retention: retention,
 		Backfill: backfill.Timing{QuietFor: d, RetryRefusedAfter: d},
 	}
+}
+
+// timingOf returns the intervals of a node. An ephemeral node has no production data to protect.
+func timingOf(cfg *config.Config) Timing {
+	t := DefaultTiming()
+	if cfg.Ephemeral {
+		t.RecoverAfter, t.Backfill = 0, backfill.Timing{RetryRefusedAfter: time.Second, Unguarded: true}
+	}
+	return t
 }

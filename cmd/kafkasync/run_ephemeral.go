@@ -1,0 +1,85 @@
+package main
+
+import (
+	"context"
+	"crypto/sha256"
+	"fmt"
+	"math/rand/v2"
+	"os"
+	"path/filepath"
+	"slices"
+	"time"
+
+	"github.com/jackc/pgx/v5/pgconn"
+
+	"github.com/kafkasync/kafkasync"
+	"github.com/kafkasync/kafkasync/config"
+	"github.com/kafkasync/kafkasync/internal/embedded"
+)
+
+// ephemeralDirs is the name pattern of the temporary data dirs of 'run --ephemeral'.
+const ephemeralDirs = "kafkasync-ephemeral-*"
+
+// newEphemeralDir creates a temporary data dir, and deletes those that killed nodes have left.
+func newEphemeralDir(cfg *config.Config) (string, error) {
+	if !cfg.Embedded {
+		return "", &kafkasync.Fault{
+			What: "--ephemeral needs the embedded broker, but the config file names Kafka brokers",
+			Fix:  "use a config file with 'kafka: embedded'",
+		}
+	}
+	left, _ := filepath.Glob(filepath.Join(os.TempDir(), ephemeralDirs))
+	for _, dir := range left {
+		if embedded.Abandoned(dir) {
+			_ = os.RemoveAll(dir) // the next start tries again
+		}
+	}
+	dir, err := os.MkdirTemp("", ephemeralDirs)
+	if err != nil {
+		return "", fmt.Errorf("creating a temporary data dir: %w", err)
+	}
+	return dir, nil
+}
+
+// makeEphemeral changes cfg so that the run shares nothing with a normal run of the same file.
+func makeEphemeral(cfg *config.Config, dir string) {
+	cfg.Ephemeral, cfg.DataDir = true, dir
+	cfg.Cluster.ElectionTimeout = 50 * time.Millisecond // the only node waits this long to elect itself
+	cfg.Pipelines = slices.Clone(cfg.Pipelines)         // the reload watcher keeps the file's values
+	for i := range cfg.Pipelines {
+		p := &cfg.Pipelines[i]
+		p.ByHand = false
+		if p.MySQL.Flavour != "" {
+			// The server disconnects a reader whose id another one uses. Default ids are below 2^31.
+			p.MySQL.ServerID = 1<<31 + rand.Uint32N(1<<30)
+			continue
+		}
+		p.Postgres.Slot = ephemeralSlot(p)
+		p.Postgres.Publication = p.Postgres.Slot
+	}
+}
+
+// ephemeralSlot returns a slot name that the next run derives again. A server has one namespace
+// for the slots of all databases, and parallel test workers have a database each.
+func ephemeralSlot(p *config.Pipeline) string {
+	database := p.Postgres.URL
+	if parsed, err := pgconn.ParseConfig(p.Postgres.URL); err == nil { // the source reports the error
+		database = parsed.Database
+	}
+	sum := sha256.Sum256([]byte(p.Postgres.Slot + " " + database))
+	return fmt.Sprintf("kafkasync_ephemeral_%x", sum[:6])
+}
+
+// runEphemeral calls run with a temporary data dir.
+func runEphemeral(ctx context.Context, p *nodeProcess, run func(context.Context) error) error {
+	dir, err := newEphemeralDir(p.cfg)
+	if err != nil {
+		return err
+	}
+	defer func() { _ = os.RemoveAll(dir) }() // nothing reads the dir again
+	makeEphemeral(p.cfg, dir)
+	if p.child != nil {
+		p.child.args = append(p.child.args, "--ephemeral-dir", dir)
+	}
+	return run(ctx)
+}

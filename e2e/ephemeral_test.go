@@ -1,0 +1,136 @@
+package e2e_test
+
+import (
+	"context"
+	"fmt"
+	"os"
+	"path/filepath"
+	"strconv"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/kafkasync/kafkasync/internal/devstack/devtest"
+)
+
+const suiteQuery = "SELECT p.id, CONCAT(p.name, ':', (SELECT COUNT(*) FROM variants v WHERE v.product_id = p.id)) AS text FROM products p"
+
+// suite is an application's test suite: it recreates its tables, and runs an ephemeral node.
+type suite struct {
+	*site
+	t      *testing.T
+	db     *origin
+	search searchIndex
+	tmp    string // the node's TMPDIR
+}
+
+func newSuite(t *testing.T, db *origin) *suite {
+	s := &suite{t: t, db: db, tmp: t.TempDir()}
+	s.search = searchIndex{devtest.OpenSearch(t).URL(), strings.ToLower(devtest.Topic(t))}
+	rules := fmt.Sprintf("- match: %s.products", db.schema)
+	s.site = newSite(t, raced, "embedded", strings.Replace(db.pipeline(rules), "backfill: off", "backfill: all", 1))
+	s.guard(t)
+	s.write(t, s.text(t)+fmt.Sprintf("stores:\n- {name: search, table: %s.products, query: %q, opensearch: {url: %q, index: %s}}\n",
+		db.schema, suiteQuery, s.search.url, s.search.alias))
+	s.env = []string{"TMPDIR=" + s.tmp}
+	return s
+}
+
+// recreate replaces the tables, with default replica identities.
+func (s *suite) recreate(products int) {
+	if s.db.schema == "public" {
+		s.db.exec("DROP TABLE IF EXISTS products, variants")
+	} else {
+		s.db.exec("DROP DATABASE shop; CREATE DATABASE shop")
+	}
+	sql := `CREATE TABLE products (id BIGINT PRIMARY KEY, name VARCHAR(20));
+		CREATE TABLE variants (id BIGINT PRIMARY KEY, product_id BIGINT); CREATE INDEX of_product ON variants (product_id)`
+	var rows []string
+	for id := range products {
+		rows = append(rows, fmt.Sprintf("(%d, 'of %d')", id, products))
+	}
+	if products > 0 {
+		sql += "; INSERT INTO variants VALUES (1, 1); INSERT INTO products VALUES " + strings.Join(rows, ",")
+	}
+	s.db.exec(sql)
+}
+
+func (s *suite) run() *node {
+	cmd := s.prepare(context.WithoutCancel(s.t.Context()), "run", "--ephemeral")
+	return &node{launch(s.t, "kafkasync", cmd), s.site}
+}
+
+// equals waits for less than the minute that a normal run grants a recreated table.
+func (s *suite) equals(after string) {
+	s.t.Helper()
+	began := time.Now()
+	rows, err := s.db.rows(s.t.Context(), suiteQuery)
+	must(s.t, err)
+	want := map[string]map[string]any{}
+	for id, text := range rows {
+		want[strconv.FormatInt(id, 10)] = map[string]any{"id": float64(id), "text": text}
+	}
+	eventually(s.t, 50*time.Second, func() string {
+		got, err := s.search.all(s.t.Context())
+		if err != nil {
+			return fmt.Sprintf("after %s: %v", after, err)
+		}
+		if problem := differenceOf(got, want); problem != "" {
+			return "after " + after + ": " + problem
+		}
+		return ""
+	})
+	s.succeeds(s.t, "store", "wait", "search")
+	s.t.Logf("%s: equal after %s", after, time.Since(began))
+}
+
+// leftovers returns the number of ephemeral slots and publications on Postgres.
+func (s *suite) leftovers() int {
+	if s.db.schema != "public" {
+		return 0
+	}
+	names, err := s.db.rows(s.t.Context(), `SELECT row_number() OVER (), name FROM (
+		SELECT slot_name::text AS name FROM pg_replication_slots WHERE database = current_database()
+		UNION ALL SELECT pubname::text FROM pg_publication) x WHERE name <> 'kafkasync_`+s.db.name+`'`)
+	must(s.t, err)
+	return len(names)
+}
+
+func TestEphemeral_FollowsRecreatedDatabasesAndLeavesNothing(t *testing.T) {
+	t.Parallel()
+	for name, start := range origins() {
+		t.Run(name, func(t *testing.T) {
+			t.Parallel()
+			s := newSuite(t, start(t))
+			normal := "kafkasync_" + s.db.name
+			if name == "postgres" {
+				s.db.exec("SELECT pg_create_logical_replication_slot('" + normal + "', 'pgoutput')")
+				s.db.exec("CREATE PUBLICATION " + normal)
+			}
+			s.recreate(300)
+			n := s.run()
+			s.equals("the first start")
+			n.kill(t)
+
+			s.recreate(200)
+			n = s.run()
+			s.equals("a start after a kill")
+			s.db.exec("DELETE FROM variants")
+			s.equals("a delete in a joined table")
+			for _, products := range []int{3, 0} { // a normal run would guard against both
+				s.recreate(products)
+				s.equals(fmt.Sprintf("recreating the tables with %d rows", products))
+			}
+			if code := n.terminate(t); code != 0 || s.leftovers() != 0 {
+				t.Errorf("got exit status %d and %d slots or publications, want none", code, s.leftovers())
+			}
+			dirs, _ := filepath.Glob(filepath.Join(s.tmp, "*"))
+			if _, err := os.Stat(filepath.Join(s.dir, "data")); len(dirs) > 0 || err == nil {
+				t.Errorf("got the temporary files %q and %v for data_dir, want neither", dirs, err)
+			}
+			if name == "postgres" { // both fail if the node has dropped them
+				s.db.exec("SELECT pg_drop_replication_slot('" + normal + "'); DROP PUBLICATION " + normal)
+			}
+		})
+	}
+}
