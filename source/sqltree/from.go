@@ -69,8 +69,11 @@ func (p *parser) joins() *From {
 			j.On = p.condition()
 		case p.take("using"):
 			j.Using = p.names()
-		case j.Kind != Inner && !j.Natural:
+		case j.Kind == Inner || j.Natural:
+		case p.beginsJoin(0):
 			p.fail(errors.New("unsupported nested join without parentheses"))
+		default:
+			p.unsupported()
 		}
 		left = &From{Join: j}
 	}
@@ -118,8 +121,10 @@ func (p *parser) factor() *From {
 		p.unsupported()
 	}
 	p.alias(f)
-	for p.MySQL && p.peek(0).Is("use", "force", "ignore") && p.peek(1).Is("index", "key") && p.peek(2).Parens() {
-		p.rest = p.rest[3:]
+	for p.MySQL && p.peek(0).Is("use", "force", "ignore") && p.peek(1).Is("index", "key") {
+		p.rest = p.rest[2:]
+		_ = p.take("for", "join") || p.take("for", "order", "by") || p.take("for", "group", "by")
+		p.parens()
 	}
 	return f
 }

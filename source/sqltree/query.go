@@ -278,7 +278,7 @@ func (p *parser) beginsClause(n int) bool {
 	case "where", "having", "limit", "union", "intersect", "except", "into", ";":
 		return true
 	case "group", "order":
-		return next.Is("by")
+		return next.Is("by") && (n == 0 || !p.rest[n-1].Is("for")) // not in an index hint
 	case "with":
 		return next.Is("rollup", "cube")
 	case "window":

@@ -117,6 +117,11 @@ var parseCases = []struct {
 		mysql, "SELECT SQL_NO_CACHE offset, a DIV b, c AS 'd' FROM t FORCE INDEX (i) STRAIGHT_JOIN (u, v) WHERE window = 1 LIMIT 1, 2",
 		"<offset|><a DIV b|><c|d> [t: I [u: I v: ] ] ?window = 1 #LIMIT 1 , 2",
 	},
+	{
+		mysql, "SELECT 1 FROM t LEFT JOIN u FORCE INDEX FOR JOIN (i) USE KEY FOR ORDER BY (j) IGNORE INDEX FOR GROUP BY (k) ON x",
+		"<1|> [t: L u: x]",
+	},
+	{mysql, "SELECT 1 FROM t LEFT JOIN u PARTITION (p) ON x", `unsupported syntax at "PARTITION"`},
 	{mysql, "SELECT 1 FROM t FOR SYSTEM_TIME ALL", `unsupported syntax at "FOR"`},
 }
 
