@@ -123,3 +123,32 @@ func TestSessionSettingsAreReportedWhereTheyChangeADocument(t *testing.T) {
 		})
 	}
 }
+
+func TestLoad_AcceptsTopLevelSelectOptions(t *testing.T) {
+	onAll(t, func(t *testing.T, db database) {
+		db.run(t, "CREATE TABLE t (id int PRIMARY KEY)", "INSERT INTO t VALUES (1)")
+		options := db.either("ALL", "SQL_NO_CACHE SQL_CALC_FOUND_ROWS SQL_BUFFER_RESULT HIGH_PRIORITY")
+		for option := range strings.FieldsSeq(options) {
+			wants(t, db.documents(t, "t", "SELECT "+option+" id FROM t"), "1", `{"id":1}`)
+		}
+	})
+}
+
+func TestLoad_OneKeyKeepsANullAggregate(t *testing.T) {
+	onAll(t, func(t *testing.T, db database) {
+		db.run(t, "CREATE TABLE people (id int PRIMARY KEY, nick varchar(9))",
+			"INSERT INTO people VALUES (1, 'x'), (2, NULL), (3, 'y')",
+			"CREATE TABLE games (id int PRIMARY KEY, home int, away int)",
+			"INSERT INTO games VALUES (1, 1, 3), (2, 2, NULL)",
+			"CREATE TABLE rounds (cup int, id int, home int, away int, PRIMARY KEY (cup, id))",
+			"INSERT INTO rounds SELECT 7, games.* FROM games")
+		nicks := "(SELECT " + db.either("string_agg(nick, ',' ORDER BY id)", "GROUP_CONCAT(nick ORDER BY id)") +
+			" FROM people p WHERE p.id = g.home OR p.id = g.away) AS nicks"
+		for _, filter := range []string{"", " WHERE id IN (1 /*ids*/)"} {
+			wants(t, db.documents(t, "games", "SELECT id, "+nicks+" FROM games g"+filter),
+				"2", `{"id":2,"nicks":null}`)
+		}
+		wants(t, db.documents(t, "rounds", "SELECT cup, id, "+nicks+" FROM rounds g"),
+			"[7,2]", `{"cup":7,"id":2,"nicks":null}`)
+	})
+}

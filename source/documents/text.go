@@ -55,7 +55,7 @@ type bracket struct {
 
 // Parse finds the places for the ids in a query: the lists after IN that hold the comment /*ids*/. Other mistakes are left to the database.
 func Parse(q source.Query, syntax Syntax) (Text, error) {
-	sql := q.SQL
+	sql := syntax.withoutOptions(q.SQL)
 	var t Text
 	var open []bracket
 	last, end, cut := "", 0, 0 // the last token that is no comment; where the query ends; where the next piece begins
@@ -84,9 +84,33 @@ func Parse(q source.Query, syntax Syntax) (Text, error) {
 	return t, nil
 }
 
+// withoutOptions blanks out the options of SELECT that MySQL or MariaDB refuse in a derived table.
+// None of them changes the result. The offsets of the other tokens stay, for error messages.
+func (s Syntax) withoutOptions(sql string) string {
+	result, options := []byte(sql), false
+	for at := 0; at < len(sql) && s == MySQL; {
+		token, comment := s.token(sql[at:])
+		rest := sql[at+len(token):]
+		switch strings.ToLower(token) {
+		case "select":
+			options = true
+		case "sql_cache", "sql_no_cache", "sql_calc_found_rows", "sql_buffer_result", "high_priority":
+			if options = options && !afterColumn.MatchString(rest); options { // not all are reserved
+				copy(result[at:], strings.Repeat(" ", len(token)))
+			}
+		case "all", "distinct", "distinctrow", "straight_join", "sql_small_result", "sql_big_result":
+		default:
+			options = options && (comment || strings.TrimSpace(token) == "")
+		}
+		at += len(token)
+	}
+	return string(result)
+}
+
 var (
-	word      = regexp.MustCompile(`^[\w$\x{80}-\x{10ffff}]+`)
-	dollarTag = regexp.MustCompile(`^\$(?:[\pL_][\pL\w]*)?\$`)
+	afterColumn = regexp.MustCompile(`^(?i)\s*(?:[.,]|as\b|from\b)`)
+	word        = regexp.MustCompile(`^[\w$\x{80}-\x{10ffff}]+`)
+	dollarTag   = regexp.MustCompile(`^\$(?:[\pL_][\pL\w]*)?\$`)
 )
 
 // token returns the string, quoted name, comment, word or single character with which sql begins.

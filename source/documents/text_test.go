@@ -40,3 +40,15 @@ func TestAPlaceForTheIDsOutsideOfAListIsAMistake(t *testing.T) {
 		}
 	}
 }
+
+func TestParse_BlanksOutTopLevelOptions(t *testing.T) {
+	for sql, want := range map[string]string{
+		"SELECT /**/ DISTINCT SQL_NO_CACHE high_priority a": "SELECT /**/ DISTINCT                            a",
+		"SELECT sql_cache, sql_no_cache b":                  "SELECT sql_cache, sql_no_cache b",
+		"SELECT 'SELECT sql_cache a'":                       "SELECT 'SELECT sql_cache a'",
+	} {
+		if text, err := Parse(source.Query{SQL: sql}, MySQL); err != nil || text.SQL != want {
+			t.Errorf("%s: got %q and %v, want %q", sql, text.SQL, err, want)
+		}
+	}
+}

@@ -3,6 +3,7 @@ package mysql
 import (
 	"context"
 	"errors"
+	"fmt"
 	"slices"
 	"strings"
 
@@ -142,8 +143,14 @@ func (s *documentStatement) Kinds() []source.Kind {
 
 // sql returns the statement for some keys.
 func (s *documentStatement) sql(keys []documents.Key) (string, error) {
+	// With one key MySQL makes the row a constant, and then evaluates some subqueries wrongly: a
+	// GROUP_CONCAT with ORDER BY returns "" for NULL. An IN list of two values is a range instead.
+	single := len(keys) == 1 && !s.c.source.mariaDB()
+	if single {
+		keys = []documents.Key{keys[0], keys[0]}
+	}
 	if len(s.key) > 1 {
-		return s.compositeSQL(keys)
+		return s.compositeSQL(keys, single)
 	}
 	var list []byte
 	for n, key := range keys {
@@ -160,7 +167,7 @@ func (s *documentStatement) sql(keys []documents.Key) (string, error) {
 
 // compositeSQL is sql for keys of several columns. Its condition compares single columns, which the servers take into more kinds of queries
 // than (a, b) IN (...).
-func (s *documentStatement) compositeSQL(keys []documents.Key) (string, error) {
+func (s *documentStatement) compositeSQL(keys []documents.Key, single bool) (string, error) {
 	columns := quoted(s.key)
 	var list, where, literal []byte
 	for n, key := range keys {
@@ -174,7 +181,11 @@ func (s *documentStatement) compositeSQL(keys []documents.Key) (string, error) {
 				return "", &documents.RowError{Err: err}
 			}
 			list = append(append(list, open...), literal...)
-			where = append(append(append(append(where, and...), columns[i]...), '='), literal...)
+			if where = append(append(where, and...), columns[i]...); single {
+				where = fmt.Appendf(where, " IN (%s,%[1]s)", literal)
+			} else {
+				where = append(append(where, '='), literal...)
+			}
 			open, and = ",", " AND q."
 		}
 		list = append(list, ')')
