@@ -3,6 +3,7 @@ package source
 import (
 	"context"
 	"errors"
+	"slices"
 )
 
 // Tracer is a source that can derive which documents of a query a changed row affects.
@@ -39,6 +40,9 @@ type Trace struct {
 type Dependency struct {
 	Table string `json:"table"` // as the log names it: a partitioned table, not its partitions
 	Reads Reads  `json:"reads"` // of all occurrences
+	// Mentioned has the columns whose names occur in the query, its views or the expression of a
+	// generated column that they name, whatever the name stands for there. See Watched.
+	Mentioned []string `json:"mentioned,omitempty"`
 	// Lookups has an entry for each traced occurrence of the table, except where a row of the root table affects only its own document.
 	Lookups []Lookup `json:"lookups,omitempty"`
 	// Untraced is the reason why Lookups can miss documents; "" if the table is traced.
@@ -50,7 +54,17 @@ type Dependency struct {
 	Advice  []Advice `json:"advice,omitempty"`
 }
 
-// Reads is a set of columns. An update that changes none of them affects no document. A generated column is replaced by its inputs.
+// Watched returns the columns that an update must leave unchanged to be skipped. reads is that of
+// the table or of one of its lookups.
+func (d *Dependency) Watched(reads Reads) Reads {
+	if !reads.All {
+		reads.Columns = slices.Compact(slices.Sorted(slices.Values(slices.Concat(reads.Columns, d.Mentioned))))
+	}
+	return reads
+}
+
+// Reads is the set of columns that a query reads according to name binding. A generated column
+// that the log lacks is replaced by its inputs.
 type Reads struct {
 	Columns []string `json:"columns,omitempty"`
 	All     bool     `json:"all,omitempty"` // any column, also one that is added later

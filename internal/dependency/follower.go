@@ -65,14 +65,14 @@ func edgesOf(rules *route.Router, f *Fill) (all []*edge) {
 			continue
 		}
 		if d.Untraced != "" {
-			all = append(all, &edge{table: d.Table, reads: d.Reads})
+			all = append(all, &edge{table: d.Table, reads: d.Watched(d.Reads)})
 		}
 		for j := range d.Lookups {
 			switch l := &d.Lookups[j]; {
 			case root.Tombstones: // a message after a tombstone would bring the row back in a compacted topic
-				all = append(all, &edge{table: d.Table, reads: l.Reads})
+				all = append(all, &edge{table: d.Table, reads: d.Watched(l.Reads)})
 			case !rules.Touches(d.Table, f.Table, f.Trace.Key, l):
-				all = append(all, &edge{table: d.Table, reads: l.Reads, lookup: l})
+				all = append(all, &edge{table: d.Table, reads: d.Watched(l.Reads), lookup: l})
 			}
 		}
 	}

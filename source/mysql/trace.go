@@ -162,6 +162,10 @@ func lookupSQL(page trace.Page) string {
 	cursor := "SHA2(CONCAT_WS(',', " + strings.Join(parts, ", ") + "), 256)"
 	rows := fmt.Sprintf("SELECT %s FROM JSON_TABLE(_utf8mb4 X'%x', '$[*]' COLUMNS (%s)) j",
 		strings.Join(values, ", "), changedRowsJSON(page.Lookup, page.Rows), strings.Join(columns, ", "))
+	if strings.Contains(strings.ToLower(page.Lookup.SQL), "json_table") {
+		// MySQL refuses a JSON_TABLE over a merged JSON_TABLE. LIMIT prevents the merge.
+		rows += " LIMIT " + strconv.Itoa(max(len(page.Rows), 1))
+	}
 	return trace.With(page.Lookup, rows) + fmt.Sprintf("SELECT DISTINCT %s AS page, k.* FROM (%s) k WHERE %[1]s > _utf8mb4 X'%[3]x' ORDER BY 1 LIMIT %d",
 		cursor, page.Lookup.SQL, page.After, trace.PageKeys)
 }

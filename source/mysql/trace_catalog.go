@@ -2,11 +2,13 @@ package mysql
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"regexp"
 	"slices"
 	"strconv"
 	"strings"
+	"unicode/utf8"
 
 	"github.com/kafkasync/kafkasync/source"
 	"github.com/kafkasync/kafkasync/source/sqltree"
@@ -56,7 +58,7 @@ func (c *traceCatalog) Relation(ctx context.Context, path []string) (*trace.Rela
 	if err != nil || len(tables) == 0 {
 		return nil, err
 	}
-	r := &trace.Relation{Name: source.FullName(schema, name), SQL: quoteName(schema) + "." + quoteName(name)}
+	r := &trace.Relation{Name: source.FullName(schema, name), SQL: quoteName(schema) + "." + quoteName(name), Schema: schema}
 	if r.Columns, err = c.columns(ctx, where); err != nil {
 		return nil, err
 	}
@@ -64,10 +66,7 @@ func (c *traceCatalog) Relation(ctx context.Context, path []string) (*trace.Rela
 	case slices.Contains(SystemSchemas(), schema):
 		r.Unlogged = "a system table"
 	case kind == "VIEW":
-		views, err := c.session.askTexts(ctx, tracing, "SELECT VIEW_DEFINITION FROM information_schema.VIEWS"+where)
-		if len(views) > 0 {
-			r.View = views[0][0]
-		}
+		err := c.addView(ctx, r, where)
 		if r.View == "" {
 			r.Unlogged = fmt.Sprintf("a view whose definition is hidden (to show it: GRANT SHOW VIEW ON %s TO %s)", r.SQL, c.session.server.user)
 		}
@@ -82,6 +81,44 @@ func (c *traceCatalog) Relation(ctx context.Context, path []string) (*trace.Rela
 	return r, c.addCascades(ctx, r, schema)
 }
 
+// shownName matches an identifier as SHOW CREATE VIEW prints it.
+const shownName = "(?:`(?:[^`]|``)*`" + `|"(?:[^"]|"")*"|[^\s.,()"]+)`
+
+// shownView matches the output of SHOW CREATE VIEW, and captures the query.
+var shownView = regexp.MustCompile(`(?s)^CREATE .*? VIEW ` + shownName + `(?:\.` + shownName + `)?(?: \((?:` + shownName + `[, ]*)+\))?` +
+	` AS (.*?)(?: WITH (?:CASCADED|LOCAL) CHECK OPTION)?$`)
+
+// addView sets the query of a view, unless the user may not see it. information_schema converts
+// string literals to utf8mb3, which turns an emoji into "?", and drops introducers such as _binary.
+// SHOW CREATE VIEW keeps both. It omits only the session's database from table names.
+func (c *traceCatalog) addView(ctx context.Context, r *trace.Relation, where string) error {
+	rows, err := c.session.askTexts(ctx, tracing, "SELECT VIEW_DEFINITION FROM information_schema.VIEWS"+where)
+	if err != nil || len(rows) == 0 {
+		return err
+	}
+	r.View, r.Definition = rows[0][0], rows[0][0]
+	if !strings.Contains(r.View, "'") {
+		return nil
+	}
+	rows, err = c.session.askTexts(ctx, tracing, "SHOW CREATE VIEW "+r.SQL)
+	if err != nil && !errors.Is(lookupFailure(err), source.ErrLookupFailed) { // else a privilege is missing
+		return err
+	}
+	var match []string
+	if len(rows) > 0 && utf8.ValidString(rows[0][1]) {
+		match = shownView.FindStringSubmatch(rows[0][1])
+	}
+	switch {
+	case match != nil:
+		if r.View = match[1]; strings.Count(r.View, "?") != strings.Count(r.Definition, "?") {
+			r.Definition = r.View // so that the fingerprint tells one emoji from another
+		}
+	case strings.ContainsFunc(r.View, func(c rune) bool { return c == '?' || c >= utf8.RuneSelf }):
+		r.View = ""
+	}
+	return nil
+}
+
 func (c *traceCatalog) columns(ctx context.Context, where string) ([]trace.Column, error) {
 	rows, err := c.session.askTexts(ctx, tracing, "SELECT COLUMN_NAME, LOWER(DATA_TYPE), COLUMN_TYPE, CHARACTER_SET_NAME, COLLATION_NAME, "+
 		"CHARACTER_MAXIMUM_LENGTH, IS_NULLABLE, EXTRA, GENERATION_EXPRESSION FROM information_schema.COLUMNS"+where+" ORDER BY ORDINAL_POSITION")
@@ -90,7 +127,11 @@ func (c *traceCatalog) columns(ctx context.Context, where string) ([]trace.Colum
 		length, _ := strconv.Atoi(row[5]) // NULL unless it is a string
 		column := tracedColumn(row[1], row[2], row[3], row[4], length)
 		column.Name, column.NotNull, column.Hidden = row[0], row[6] == "NO", strings.Contains(row[7], "INVISIBLE")
-		column.Definition = row[2] + " " + row[8]
+		column.Definition, column.Computed = row[2]+" "+row[8], row[8]
+		if !c.mariaDB { // MySQL escapes the expression like a string
+			column.Computed = strings.NewReplacer(`\\`, `\`, `\'`, `'`).Replace(row[8])
+		}
+		column.ZeroIsNull = column.NotNull && (row[1] == "date" || row[1] == "datetime")
 		columns[i] = column
 	}
 	return columns, err

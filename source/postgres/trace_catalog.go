@@ -53,7 +53,11 @@ func (c *traceCatalog) relation(ctx context.Context, oid uint32) (*trace.Relatio
 		return nil, err
 	}
 	r.Name, r.SQL, r.Partitioned = source.FullName(rootSchema, root), pgx.Identifier{schema, name}.Sanitize(), kind == "p"
+	r.Schema = schema
 	if r.Columns, err = c.columns(ctx, oid, len(children) > 0); err != nil {
+		return nil, err
+	}
+	if err := c.addOverrides(ctx, r, oid); err != nil {
 		return nil, err
 	}
 	for _, oid := range children {
@@ -67,6 +71,25 @@ func (c *traceCatalog) relation(ctx context.Context, oid uint32) (*trace.Relatio
 		return r, nil
 	}
 	return r, c.addIdentity(ctx, r, rootSchema, root)
+}
+
+// overriddenSQL returns the generated columns for which a partition or an inheriting table has an
+// expression of its own, as Postgres 16 and later allow.
+const overriddenSQL = `WITH RECURSIVE tree (oid) AS (SELECT $1::oid UNION SELECT i.inhrelid FROM tree t JOIN pg_inherits i ON i.inhparent = t.oid)
+	SELECT a.attname::text FROM tree t JOIN pg_attribute a ON a.attrelid = t.oid AND a.attgenerated <> ''
+	JOIN pg_attrdef d ON d.adrelid = a.attrelid AND d.adnum = a.attnum
+	GROUP BY a.attname HAVING count(DISTINCT pg_get_expr(d.adbin, d.adrelid)) > 1`
+
+func (c *traceCatalog) addOverrides(ctx context.Context, r *trace.Relation, oid uint32) error {
+	if !slices.ContainsFunc(r.Columns, func(column trace.Column) bool { return column.Generated != "" }) {
+		return nil
+	}
+	rows, _ := c.conn.Query(ctx, overriddenSQL, oid) // CollectRows returns the error
+	names, err := pgx.CollectRows(rows, pgx.RowTo[string])
+	for i := range r.Columns {
+		r.Columns[i].Overridden = slices.Contains(names, r.Columns[i].Name)
+	}
+	return err
 }
 
 // addIdentity sets what the log holds of the rows of a table.
@@ -166,7 +189,9 @@ func (c *traceCatalog) Function(ctx context.Context, t *sqltree.Token) (f trace.
 			f.Volatile = f.Volatile || volatility == "v" || volatility == "s" && reads
 		case trusted && volatility == "i":
 		case compiled:
-			f.Volatile = f.Volatile || volatility == "v"
+			// STABLE allows reading tables, as crosstab does. An extension's function that returns one
+			// value, such as unaccent, is STABLE because it depends on settings.
+			f.Volatile = f.Volatile || volatility == "v" || volatility == "s" && (set || !trusted)
 		default:
 			f.Volatile, f.Bodies = f.Volatile || language != "sql" && language != "plpgsql", append(f.Bodies, body)
 		}

@@ -25,6 +25,8 @@ type binder struct {
 	copying     bool     // within block.again
 	volatile    []string // see source.Trace
 	definitions []string // of views and functions, for the fingerprint
+	usedAliases []string // each name that may stand for an alias of a select list
+	mentioned   []string // each name in the query and its views
 
 	unknown error // what the analysis does not understand
 	err     error // of the catalog
@@ -62,6 +64,7 @@ func (b *binder) text(sql string) *query {
 	if err != nil {
 		b.unsupported(err)
 	}
+	b.mentioned = append(b.mentioned, namesIn(tokens)...)
 	return b.subquery(nil, tokens, true).query
 }
 
@@ -153,10 +156,16 @@ func (b *binder) block(outer *scope, parsed *sqltree.Query) (*block, []string) {
 			bb.scope.aliases = append(bb.scope.aliases, output.Alias)
 		}
 	}
+	earlier := len(b.usedAliases)
 	for _, output := range sel.Outputs {
 		bb.addOutput(s, output)
 	}
 	bb.clauses(parsed)
+	for i, name := range bb.names {
+		if b.hasColumn(b.usedAliases[earlier:], name) {
+			blk.outputs[i].markRead()
+		}
+	}
 	return blk, bb.names
 }
 
@@ -212,7 +221,7 @@ func holdsQuery(t sqltree.Token) bool {
 func (b *blockBinder) addStar(s *scope, star *sqltree.Token) {
 	fields, tables := s.fields, s.tables
 	if len(star.Path) > 1 {
-		table := b.table(s, star.Path[len(star.Path)-2])
+		table := b.table(s, star.Path[:len(star.Path)-1])
 		if table == nil {
 			b.unsupported(fmt.Errorf("cannot resolve %.80s", star.Text))
 			return

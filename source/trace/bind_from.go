@@ -44,7 +44,7 @@ func (b *binder) from(blk *block, outer *scope, earlier namespace, f *sqltree.Fr
 		table.fields = outputFields(it, it.query.names)
 	default:
 		it.alias, it.only = cmp.Or(it.alias, f.Table[len(f.Table)-1]), f.Only
-		table.fields = b.named(it, outer, f.Table)
+		table.fields, table.schema = b.named(it, outer, f.Table)
 	}
 	table.alias, table.fields = it.alias, renamed(table.fields, f.Columns)
 	table.open = table.open || slices.ContainsFunc(table.fields, func(f field) bool { return f.name == "" })
@@ -67,28 +67,28 @@ func renamed(fields []field, names []string) []field {
 	return fields
 }
 
-// named binds a CTE, a view or a table.
-func (b *binder) named(it *item, s *scope, path []string) []field {
+// named binds a CTE, a view or a table. A CTE has no schema.
+func (b *binder) named(it *item, s *scope, path []string) (fields []field, schema string) {
 	for ; s != nil && len(path) == 1; s = s.parent {
 		if i := slices.IndexFunc(s.ctes, func(c *cte) bool { return b.sameAlias(c.Name, path[0]) }); i >= 0 {
-			return b.expand(it, s.ctes[i])
+			return b.expand(it, s.ctes[i]), ""
 		}
 	}
 	r := b.relation(path)
 	if r == nil {
 		b.unsupported(fmt.Errorf("cannot resolve %.80s", strings.Join(path, ".")))
-		return nil
+		return nil, ""
 	}
 	if r.View != "" {
-		b.definitions = append(b.definitions, r.View)
+		b.definitions = append(b.definitions, cmp.Or(r.Definition, r.View))
 		if it.query = b.text(r.View); len(it.query.names) != len(r.Columns) {
 			b.unsupported(fmt.Errorf("cannot resolve the columns of %s", r.Name))
-			return nil
+			return nil, ""
 		}
 	} else {
 		it.relation = r
 	}
-	return relationFields(it, r)
+	return relationFields(it, r), r.Schema
 }
 
 func relationFields(it *item, r *Relation) []field {
@@ -184,7 +184,7 @@ func (b *binder) wrap(inner *block, n namespace) (*block, namespace) {
 	}
 	exposed := namespace{fields: expose(n.fields)}
 	for _, t := range n.tables {
-		exposed.tables = append(exposed.tables, tableName{alias: t.alias, fields: expose(t.fields), open: t.open})
+		exposed.tables = append(exposed.tables, tableName{alias: t.alias, schema: t.schema, fields: expose(t.fields), open: t.open})
 	}
 	return &block{items: []*item{it}}, exposed
 }
@@ -192,9 +192,7 @@ func (b *binder) wrap(inner *block, n namespace) (*block, namespace) {
 // using returns the names of a join, and the terms of its USING or NATURAL.
 func (b *binder) using(j *sqltree.Join, left, right namespace) (all namespace, on []expr) {
 	all, names := left.plus(right), j.Using
-	listed := func(f field) bool {
-		return slices.ContainsFunc(names, func(name string) bool { return b.sameColumn(name, f.name) })
-	}
+	listed := func(f field) bool { return b.hasColumn(names, f.name) }
 	if !j.Natural && len(names) == 0 {
 		return all, nil
 	}
@@ -206,8 +204,9 @@ func (b *binder) using(j *sqltree.Join, left, right namespace) (all namespace, o
 	}
 	if j.Natural || b.MySQL { // in the order of the left side
 		var ordered []string
+		visible := slices.DeleteFunc(slices.Clone(right.fields), func(f field) bool { return f.hidden })
 		for _, f := range left.fields {
-			if j.Natural && !f.hidden && b.field(right.fields, f.name) != nil || listed(f) {
+			if j.Natural && !f.hidden && b.field(visible, f.name) != nil || listed(f) {
 				ordered = append(ordered, f.name)
 			}
 		}

@@ -2,6 +2,7 @@ package trace
 
 import (
 	"context"
+	"slices"
 	"strings"
 
 	"github.com/kafkasync/kafkasync/source"
@@ -36,6 +37,10 @@ func (d Dialect) Quote(name string) string {
 
 func (d Dialect) sameColumn(a, b string) bool { return a == b || d.MySQL && strings.EqualFold(a, b) }
 
+func (d Dialect) hasColumn(names []string, name string) bool {
+	return slices.ContainsFunc(names, func(other string) bool { return d.sameColumn(other, name) })
+}
+
 func (d Dialect) sameAlias(a, b string) bool {
 	return a == b || d.FoldAliases && strings.EqualFold(a, b)
 }
@@ -44,8 +49,11 @@ func (d Dialect) sameAlias(a, b string) bool {
 type Relation struct {
 	Name    string // under which the log has its changes: for a partition, that of the partitioned table
 	SQL     string // its own name, qualified and quoted
+	Schema  string // the schema in SQL
 	Columns []Column
-	View    string // the definition of a view
+	View    string // the query of a view
+	// Definition replaces View in the fingerprint, if it is set.
+	Definition string
 	// Unlogged says what the relation is, if the log lacks changes of it: "a materialized view".
 	Unlogged    string
 	Partitioned bool
@@ -74,8 +82,14 @@ type Column struct {
 	Prefix  bool // MySQL: an index needs a prefix length
 	NotNull bool
 	Hidden  bool // * leaves it out
+	// ZeroIsNull is set for a NOT NULL date of MySQL, for which IS NULL matches the zero date.
+	ZeroIsNull bool
 	// Generated is the expression of a generated column that the log lacks.
 	Generated string
+	// Overridden is set if a partition or an inheriting table has another expression than Generated.
+	Overridden bool
+	// Computed is the expression of a generated column that the log has.
+	Computed string
 	// Definition has whatever else decides how a value is printed, such as the labels of an enum.
 	Definition string
 }

@@ -11,18 +11,41 @@ import (
 func (b *binder) call(n *node) {
 	f := b.function(&n.Token)
 	n.aggregate, n.expands = n.aggregate || f.Aggregate, f.SetReturning
+	n.opaque = b.volatileCall(&n.Token) || n.opaque
+}
+
+// volatileCall reports whether the result of a function or an operator can change by itself, and
+// notes that.
+func (b *binder) volatileCall(name *sqltree.Token) bool {
+	f := b.function(name)
 	if !f.Volatile {
-		return
+		return false
 	}
-	n.opaque = true
-	what := n.Text + "()"
-	if n.Kind == sqltree.Operator {
-		what = "the function of the operator " + n.Text
+	what := name.Text + "()"
+	if name.Kind == sqltree.Operator {
+		what = "the function of the operator " + name.Text
 	}
 	if len(f.Bodies) > 0 {
 		what += ", which may read a table or the current time"
 	}
 	b.noteVolatile("the query calls " + what)
+	return true
+}
+
+// overloadable reports whether a token is an operator or a cast for which a user can define a
+// function.
+func (b *binder) overloadable(t *sqltree.Token) bool {
+	return !b.MySQL && t.Kind == sqltree.Operator && !t.Is(",", ".", ":", ";", ":=")
+}
+
+// qualifiedOperator returns the operator in the parentheses of OPERATOR(schema.operator).
+func qualifiedOperator(group *sqltree.Token) *sqltree.Token {
+	var text strings.Builder
+	for _, t := range group.Inner { // the lexer takes schema.* for a name
+		text.WriteString(t.Text)
+	}
+	name := text.String()[strings.LastIndexByte(text.String(), '.')+1:]
+	return &sqltree.Token{Kind: sqltree.Operator, Text: name, Word: name}
 }
 
 // function describes a function. Its declared volatility is not trusted if its source can be read: IMMUTABLE functions do read tables.
@@ -56,7 +79,10 @@ func (b *binder) impure(tokens []sqltree.Token, called *sqltree.Token) bool {
 			found = found || !before.Is("distinct") && !called.Is("extract", "substring", "trim", "overlay")
 		case t.Is("table", "execute", "call", "fetch", "show"), b.clock(t, after) != "":
 			found = true
-		case t.Kind == sqltree.Name && after.Parens():
+		case t.Parens() && before.Is("operator") && !b.MySQL:
+			found = b.function(qualifiedOperator(t)).Volatile || found
+		case t.Kind == sqltree.Name && after.Parens(), b.overloadable(t),
+			t.Kind == sqltree.Name && !b.MySQL && (len(t.Path) > 1 || before.Is(".")): // p.f may call f(p)
 			found = b.function(t).Volatile || found
 		default:
 			found = b.impure(t.Inner, before) || found

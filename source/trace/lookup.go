@@ -23,7 +23,7 @@ func (a *analysis) generated(it *item, column int) expr {
 		return nil
 	}
 	tokens, err := sqltree.Lex(text, a.Syntax)
-	if err != nil {
+	if err != nil || it.relation.Columns[column].Overridden {
 		it.readsAll = true
 		return uncertain(nil)
 	}

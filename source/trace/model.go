@@ -62,6 +62,14 @@ type item struct {
 	placement
 }
 
+// tables returns the tables whose rows an occurrence reads.
+func (it *item) tables() []*Relation {
+	if it.only {
+		return []*Relation{it.relation}
+	}
+	return append([]*Relation{it.relation}, it.relation.Children...)
+}
+
 // ref names a column of an item.
 type ref struct {
 	item   *item

@@ -1,6 +1,7 @@
 package trace
 
 import (
+	"errors"
 	"fmt"
 	"slices"
 
@@ -26,6 +27,7 @@ type namespace struct {
 // tableName is what a qualifier stands for.
 type tableName struct {
 	alias  string
+	schema string // of a table or a view
 	fields []field
 	item   *item // nil for a join, and behind one that is wrapped
 	open   bool  // it may have columns that are not known
@@ -52,11 +54,21 @@ func (b *binder) field(fields []field, name string) expr {
 	return nil
 }
 
-// table returns the innermost table with an alias.
-func (b *binder) table(s *scope, alias string) *tableName {
+// qualifies reports whether a qualifier, which may begin with a schema, names a table.
+func (b *binder) qualifies(qualifier []string, table *tableName) bool {
+	n := len(qualifier)
+	if !b.sameAlias(table.alias, qualifier[n-1]) {
+		return false
+	}
+	// MySQL accepts any schema before the alias of a derived table.
+	return n == 1 || b.sameAlias(table.schema, qualifier[n-2]) || b.MySQL && table.schema == ""
+}
+
+// table returns the innermost table that a qualifier names.
+func (b *binder) table(s *scope, qualifier []string) *tableName {
 	for ; s != nil; s = s.parent {
 		for i := range s.tables {
-			if b.sameAlias(s.tables[i].alias, alias) {
+			if b.qualifies(qualifier, &s.tables[i]) {
 				return &s.tables[i]
 			}
 		}
@@ -66,9 +78,9 @@ func (b *binder) table(s *scope, alias string) *tableName {
 
 // qualified resolves table.column and schema.table.column.
 func (b *binder) qualified(s *scope, t *sqltree.Token) expr {
-	alias, name := t.Path[len(t.Path)-2], t.Path[len(t.Path)-1]
+	qualifier, name := t.Path[:len(t.Path)-1], t.Path[len(t.Path)-1]
 	for ; s != nil; s = s.parent {
-		matches := slices.DeleteFunc(slices.Clone(s.tables), func(other tableName) bool { return !b.sameAlias(other.alias, alias) })
+		matches := slices.DeleteFunc(slices.Clone(s.tables), func(other tableName) bool { return !b.qualifies(qualifier, &other) })
 		if len(matches) == 0 {
 			continue
 		}
@@ -94,7 +106,9 @@ func (b *binder) unqualified(from *scope, name string) expr {
 	var open []*tableName // that may have such a column, and would hide those of outer blocks
 	aliased := false
 	for s := from; s != nil; s = s.parent {
-		aliased = aliased || slices.ContainsFunc(s.aliases, func(alias string) bool { return b.sameColumn(alias, name) })
+		if b.hasColumn(s.aliases, name) {
+			aliased, b.usedAliases = true, append(b.usedAliases, name)
+		}
 		if value := b.field(s.fields, name); value != nil {
 			if aliased || len(open) > 0 {
 				return uncertain(value)
@@ -107,7 +121,7 @@ func (b *binder) unqualified(from *scope, name string) expr {
 			}
 		}
 	}
-	if table := b.table(from, name); table != nil && !b.MySQL {
+	if table := b.table(from, []string{name}); table != nil && !b.MySQL {
 		return wholeRow(table)
 	}
 	switch {
@@ -170,14 +184,19 @@ func (b *binder) tokens(s *scope, tokens []sqltree.Token, called *sqltree.Token)
 		case t.Parens() && sqltree.IsQuery(t.Inner):
 			n.sub = b.subquery(s, t.Inner, before.Is("exists"))
 		case t.Kind == sqltree.Group && before.Is("operator"):
-			n.inner = verbatim(t.Inner)
+			n.inner, n.opaque = verbatim(t.Inner), b.volatileCall(qualifiedOperator(t))
 		case t.Kind == sqltree.Group:
-			n.inner, n.opaque = b.tokens(s, t.Inner, before), t.IDs
+			n.inner = b.tokens(s, t.Inner, before)
+			n.opaque = t.IDs || before.Is("isnull") && n.inner.zeroIsNull()
 		case t.Kind == sqltree.Operator:
 			n = b.operator(n)
 		case t.Kind != sqltree.Name:
 		case after.Parens():
 			b.call(&n)
+		case before.Is(".") && !b.MySQL: // (p).f is a field, or else a call of f(p)
+			n.opaque = !b.isColumn(s, neighbor(tokens, i-2), t) && b.volatileCall(t)
+		case t.Is("null") && before.Is("is", "<=>") && i > 1:
+			n.opaque = e[i-2 : i-1].zeroIsNull()
 		default:
 			keyword := before.Is("::", "as", "collate", "over", "using", ".", "@") || after.Is("=>") || after.Kind == sqltree.String && !b.MySQL ||
 				i == 0 && called != nil && called.Is("extract", "timestampdiff", "timestampadd") || endsOperand(e)
@@ -186,6 +205,25 @@ func (b *binder) tokens(s *scope, tokens []sqltree.Token, called *sqltree.Token)
 		e = append(e, n)
 	}
 	return e
+}
+
+// isColumn reports whether a token names a table, with or without parentheses, that has a column.
+func (b *binder) isColumn(s *scope, row, name *sqltree.Token) bool {
+	if len(row.Inner) == 1 {
+		row = &row.Inner[0]
+	}
+	if len(row.Path) != 1 {
+		return false
+	}
+	table := b.table(s, row.Path)
+	return table != nil && b.field(table.fields, name.Path[0]) != nil
+}
+
+// zeroIsNull reports whether IS NULL may be true for a zero date in an expression. The result
+// depends on the column's constraint and on the clause, so the test must not be copied.
+func (e expr) zeroIsNull() bool {
+	c := e.describe()
+	return c != nil && c.ZeroIsNull
 }
 
 func neighbor(tokens []sqltree.Token, i int) *sqltree.Token {
@@ -224,7 +262,7 @@ func (b *binder) name(s *scope, n node, keyword bool, before *sqltree.Token) nod
 	switch {
 	case before.Is("::", "as", "collate", "."):
 	case len(n.Path) > 1:
-		if !keyword || b.table(s, n.Path[len(n.Path)-2]) != nil { // else the type of a literal
+		if !keyword || b.table(s, n.Path[:len(n.Path)-1]) != nil { // else the type of a literal
 			value = b.qualified(s, &n.Token)
 		}
 	case n.opaque || n.Is("and", "or", "not", "null", "true", "false", "is", "in", "like", "case", "when", "then", "else", "distinct", "from",
@@ -251,7 +289,9 @@ func (b *binder) operator(n node) node {
 		n.Word = "and"
 	case b.MySQL && n.Is("||") && !b.PipesAsConcat:
 		n.Word = "or"
-	case !b.MySQL && !n.Is(",", ".", ":"):
+	case b.MySQL && n.Is("."): // the lexer joins the parts of a name only if they touch the dot
+		b.unsupported(errors.New("unsupported white space beside the dot of a qualified name"))
+	case b.overloadable(&n.Token):
 		b.call(&n)
 	}
 	return n

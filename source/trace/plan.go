@@ -7,7 +7,7 @@ import (
 // placement is the place of an item in the order of reads. The planner sets it.
 type placement struct {
 	seq     int    // from 1; 0 until the item is placed
-	guards  []expr // conditions that each row has to meet to matter; they name only the item and earlier ones
+	guards  []expr // conditions that each row has to meet to matter; they name no later read
 	linked  bool   // the guards lead to the key
 	reduced bool   // an outer join that can be treated as an inner one
 	view    view
@@ -197,6 +197,32 @@ func (p *blockPlan) placeNext() {
 	p.unplaced = slices.DeleteFunc(p.unplaced, func(other *item) bool { return other == it })
 	p.place(it, guards, p.view)
 	p.settle(p.on[it], view{p.view.hidden, append(slices.Clone(p.view.matching), it)})
+	if !it.linked && it.relation != nil && !it.staysOuter() {
+		p.linkByFunction(it)
+	}
+}
+
+// linkByFunction links a table through a function that expands its rows, as JSON_TABLE or unnest
+// do with a list of ids. The function reads nothing else, so both count as one read, and the
+// function's guards hold for the table too.
+func (p *blockPlan) linkByFunction(table *item) {
+	for i, f := range p.unplaced {
+		if !f.call.names(table) || f.call.hasSubquery() || f.staysOuter() || p.waits(f, f.call) {
+			continue
+		}
+		var guards []expr
+		for _, t := range p.termsOf(f) {
+			if t.settled {
+				guards = append(guards, t.expr)
+			}
+		}
+		if joined(guards, "and").namesAny(isLinked) {
+			p.unplaced = slices.Delete(p.unplaced, i, i+1)
+			p.place(f, guards, p.view)
+			table.guards, table.linked = slices.Concat(table.guards, guards), true
+			return
+		}
+	}
 }
 
 // subqueries places the subqueries of an expression. isTerm is set if only a true value matters, so that false and NULL are the same.

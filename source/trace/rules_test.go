@@ -19,7 +19,10 @@ type ruleCase struct {
 	loads         string // the keys that the lookups return
 }
 
-const lateral = pg + " " + mysql.MySQL
+const (
+	lateral = pg + " " + mysql.MySQL
+	mysqls  = mysql.MySQL + " " + mysql.MariaDB
+)
 
 var ruleCases = []ruleCase{
 	{
@@ -194,6 +197,33 @@ var ruleCases = []ruleCase{
 		name: "USING, NATURAL and a CTE that is used twice",
 		sql:  "WITH w AS (SELECT x, z AS s FROM a) SELECT r.id, w.s, n.t FROM r JOIN w USING (x) NATURAL LEFT JOIN (SELECT x AS y, s AS t FROM w) n",
 		rows: "r 1 1 2; r 2 2 3; r 3 3 3; a 1 1 - 1", after: "a 2 2 - 1", loads: "1 2",
+	},
+	{
+		name: "an alias in HAVING reads its column", on: mysqls,
+		sql:  "SELECT r.id FROM r JOIN (SELECT x, z AS stock FROM a HAVING stock > 0) j ON j.x = r.id",
+		rows: "r 1", before: "a 1 1 - 1", after: "a 1 1 - 0", loads: "1",
+	},
+	{
+		name: "an alias in an ORDER BY expression reads its column", on: mysqls,
+		sql:  "SELECT r.id FROM r JOIN (SELECT x, z AS s FROM a ORDER BY -s LIMIT 1) j ON j.x = r.id",
+		rows: "r 1; r 2; a 2 2 - 2", before: "a 1 1 - 1", after: "a 1 1 - 3", untraced: "a",
+	},
+	{
+		name: "an index hint is skipped", on: mysqls,
+		sql:  "SELECT r.id, a.z FROM r LEFT JOIN a FORCE INDEX FOR JOIN (PRIMARY) ON a.id = r.x",
+		rows: "r 1 4; r 2 5", after: "a 4 - - 1", loads: "1",
+	},
+	{
+		name: "a function that expands a row links its table",
+		sql: "SELECT r.id, (SELECT count(*) FROM a, unnest(ARRAY[a.x, a.y]) j (n) WHERE j.n = r.id) AS s FROM r|" +
+			"SELECT r.id, (SELECT count(*) FROM a, JSON_TABLE(JSON_ARRAY(a.x, a.y), '$[*]' COLUMNS (n int PATH '$')) j " +
+			"WHERE j.n = r.id) AS s FROM r",
+		rows: "r 1; r 2; r 3; r 4; r 5", before: "a 1 1 2", after: "a 1 1 3; a 2 5 5", loads: "1 2 3 5",
+	},
+	{
+		name: "an outer-joined function links nothing", on: pg,
+		sql:  "SELECT r.id, (SELECT count(*) FROM a LEFT JOIN unnest(ARRAY[a.x]) j (n) ON j.n = r.id) AS s FROM r",
+		rows: "r 1", after: "a 1 2", untraced: "a",
 	},
 	{
 		name: "a view is expanded", sql: "SELECT r.id, j.y FROM r JOIN joined j ON j.x = r.id",

@@ -65,6 +65,7 @@ func Analyze(ctx context.Context, catalog Catalog, in Input) (*source.Trace, err
 			}
 		}
 		t.Warnings = a.misplacedIDs()
+		a.addMentions()
 	}
 	a.addPlan(in.Plan)
 	a.addCascades(in.Key)
@@ -88,7 +89,7 @@ func ViewFault(view *Relation) error {
 func (a *analysis) plan(in Input) {
 	schema, name := source.SplitName(in.Table)
 	a.key = a.newItem("")
-	keyFields := a.named(a.key, nil, []string{schema, name})
+	keyFields, _ := a.named(a.key, nil, []string{schema, name})
 	top := a.newItem("")
 	top.query = a.text(in.SQL)
 	if a.failed() || a.key.relation == nil {
@@ -138,11 +139,7 @@ func (a *analysis) giveUp() {
 }
 
 func (a *analysis) addOccurrence(ctx context.Context, catalog Catalog, it *item) error {
-	tables := []*Relation{it.relation}
-	if !it.only {
-		tables = append(tables, it.relation.Children...)
-	}
-	for _, table := range tables {
+	for _, table := range it.tables() {
 		d := a.dependency(table.Name)
 		d.Reads = union(d.Reads, a.reads(it))
 		if table.Unlogged != "" {

@@ -2,6 +2,7 @@ package trace_test
 
 import (
 	"fmt"
+	"maps"
 	"slices"
 	"strings"
 	"testing"
@@ -45,7 +46,9 @@ func TestWhatChangesWithoutTheLogIsVolatile(t *testing.T) {
 			cases["(SELECT count(*) FROM p TABLESAMPLE SYSTEM (1))"] = "cannot analyze"
 		} else {
 			cases["unix_timestamp()"], cases["unix_timestamp(at)"], cases["@v"], cases["x /*! + 1 */"] = "unix_timestamp()", "", "a variable", "cannot analyze"
+			cases["r. x"], cases["r .x"] = "cannot analyze", "cannot analyze"
 		}
+		maps.Copy(cases, db.hiddenCalls(t))
 		for field, want := range cases {
 			tr := db.trace(t, "SELECT id, "+field+" AS f FROM r")
 			if got := strings.Join(tr.Volatile, "; "); !strings.Contains(got, want) || want == "" && got != "" {
@@ -56,6 +59,30 @@ func TestWhatChangesWithoutTheLogIsVolatile(t *testing.T) {
 			}
 		}
 	})
+}
+
+// hiddenCalls returns fields that read a table or the clock without a plain function call, and
+// similar fields that do not.
+func (db *database) hiddenCalls(t *testing.T) map[string]string {
+	if db.kind == mysql.MariaDB {
+		db.script(t, "ALTER TABLE r ADD due bool AS (at < now()) VIRTUAL, ADD late bool AS (NOT due) VIRTUAL")
+		return map[string]string{"due": "the generated column due", "late": "the generated column due"}
+	} else if db.kind != pg {
+		return nil
+	}
+	db.script(t, "CREATE EXTENSION tablefunc;CREATE EXTENSION unaccent;CREATE EXTENSION pg_trgm;"+
+		"CREATE FUNCTION stock(r) RETURNS int LANGUAGE sql AS 'SELECT counted($1.x)';"+
+		"CREATE FUNCTION at(r) RETURNS int LANGUAGE sql AS 'SELECT counted($1.x)';"+
+		"CREATE FUNCTION of_row(one r) RETURNS int LANGUAGE sql AS 'SELECT one.stock'")
+	db.function(t, "operates", "!! n")
+	db.function(t, "qualifies", "OPERATOR(public.!!) n")
+	return map[string]string{
+		"(SELECT a FROM crosstab('SELECT id, 1, name FROM p') c (id int, a varchar))": "crosstab()",
+
+		"unaccent(x::text) % 'a'": "", "OPERATOR(public.!!) x": "!!", "x OPERATOR(pg_catalog.*) 2": "",
+		"(r).stock": "stock()", "(r).at": "", "of_row(r)": "of_row()",
+		"operates(x)": "operates()", "qualifies(x)": "qualifies()",
+	}
 }
 
 func TestTheFingerprintChangesOnlyIfDocumentsCan(t *testing.T) {

@@ -1,0 +1,143 @@
+package trace_test
+
+import (
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/kafkasync/kafkasync/source"
+	"github.com/kafkasync/kafkasync/source/mysql"
+)
+
+// onMySQLs runs a test on MySQL and on MariaDB.
+func onMySQLs(t *testing.T, test func(*testing.T, *database)) {
+	t.Parallel()
+	for _, kind := range []string{mysql.MySQL, mysql.MariaDB} {
+		t.Run(kind, func(t *testing.T) {
+			t.Parallel()
+			test(t, newDatabase(t, kind))
+		})
+	}
+}
+
+// findsRow1 checks that the query has the document 1, and that the rows of a table lead to it.
+func (db *database) findsRow1(t *testing.T, table, sql string) {
+	t.Helper()
+	if rows, err := db.query(sql); err != nil || len(rows) != 1 || rows[0][0] != "1" {
+		t.Fatalf("%s: got the rows %v and %v, want the document 1", sql, rows, err)
+	}
+	tr := db.trace(t, sql)
+	l := db.only(t, tr, table)
+	keys := db.find(t, "r", l, db.logged(t, table, l.Inputs))
+	if !slices.Equal(slices.Compact(keys), []string{"1"}) {
+		t.Errorf("%s: got the keys %v, want 1%s", sql, keys, describe(tr))
+	}
+}
+
+func TestTrace_WatchesEachMentionedColumn(t *testing.T) {
+	onAll(t, func(t *testing.T, db *database) {
+		db.script(t, "CREATE TABLE r (id int PRIMARY KEY, queried int, viewed int, total int);"+
+			"CREATE TABLE p (id int PRIMARY KEY, queried int, viewed int, net int, unread int, "+
+			"total int GENERATED ALWAYS AS (net + ascii('''@\\\\')) STORED);"+
+			"CREATE VIEW v AS SELECT id, viewed FROM r")
+		tr := db.trace(t, "SELECT r.id, r.queried, r.total FROM r JOIN v USING (id) JOIN p ON p.id = r.id")
+		d := db.dependency(tr, "p")
+		if got := strings.Join(d.Reads.Columns, " "); got != "id" || len(tr.Volatile) > 0 {
+			t.Errorf("got the bound columns %q, want id%s", got, describe(tr))
+		}
+		want := db.either("id net queried viewed", "id net queried total viewed")
+		if got := strings.Join(d.Watched(db.only(t, tr, "p").Reads).Columns, " "); got != want {
+			t.Errorf("got the watched columns %q, want %q", got, want)
+		}
+	})
+}
+
+func TestLookup_KeepsTheLiteralsOfAView(t *testing.T) {
+	onMySQLs(t, func(t *testing.T, db *database) {
+		db.script(t, "CREATE TABLE r (id int PRIMARY KEY, x int);INSERT INTO r VALUES (1, 7);"+
+			"CREATE TABLE p (id int PRIMARY KEY, sign varchar(9) CHARACTER SET utf8mb4 COLLATE utf8mb4_bin, "+
+			"city varbinary(9));INSERT INTO p VALUES (7, '👍', 'Köln')")
+		const view = "CREATE OR REPLACE VIEW `a VIEW ``b`` AS c` (n) AS SELECT r.id FROM r JOIN p ON p.id = r.x AND "
+		const sql = "SELECT n AS id FROM `a VIEW ``b`` AS c`"
+		for _, term := range []string{"city = _binary 'Köln'", "sign = '👍' WITH CHECK OPTION"} {
+			db.run(t, view+term)
+			db.findsRow1(t, "p", sql)
+		}
+		before := db.trace(t, sql).Fingerprint
+		if db.run(t, view+"sign = '👎'"); db.trace(t, sql).Fingerprint == before {
+			t.Error("got the same fingerprint for another emoji")
+		}
+	})
+}
+
+func TestLookup_FindsAZeroDateThatIsNull(t *testing.T) {
+	onMySQLs(t, func(t *testing.T, db *database) {
+		db.script(t, "CREATE TABLE r (id int PRIMARY KEY, x int);INSERT INTO r VALUES (1, 7);"+
+			"CREATE TABLE p (id int PRIMARY KEY, day date NOT NULL, at datetime NOT NULL);"+
+			"INSERT INTO p VALUES (7, '0000-00-00', '0000-00-00')")
+		for _, term := range []string{"day IS NULL", "isnull(at)", "(p.at) IS NULL"} {
+			db.findsRow1(t, "p", "SELECT r.id FROM r JOIN p ON p.id = r.x WHERE "+term)
+		}
+	})
+}
+
+func TestLookup_NaturalJoinOmitsInvisibleColumns(t *testing.T) {
+	onMySQLs(t, func(t *testing.T, db *database) {
+		db.script(t, "CREATE TABLE r (id int PRIMARY KEY, x int, note int);INSERT INTO r VALUES (1, 7, 1);"+
+			"CREATE TABLE p (x int PRIMARY KEY, note int INVISIBLE);INSERT INTO p (x, note) VALUES (7, 2)")
+		db.findsRow1(t, "p", "SELECT id FROM r NATURAL JOIN p")
+		db.findsRow1(t, "p", "SELECT id FROM p NATURAL JOIN r")
+	})
+}
+
+func TestLookup_ExpandsAJSONArray(t *testing.T) {
+	onAll(t, func(t *testing.T, db *database) {
+		db.script(t, "CREATE TABLE r (id int PRIMARY KEY);INSERT INTO r VALUES (1), (2);"+
+			"CREATE TABLE p (id int PRIMARY KEY, ids json);"+
+			"INSERT INTO p VALUES (5, '[8]'), (6, NULL), (7, '[9, 1]')")
+		db.findsRow1(t, "p", "SELECT id FROM r WHERE 0 < (SELECT count(*) FROM p, "+db.either(
+			"json_array_elements_text(p.ids) j (n) WHERE j.n::int = r.id)",
+			"JSON_TABLE(p.ids, '$[*]' COLUMNS (n int PATH '$')) j WHERE j.n = r.id)"))
+	})
+}
+
+func TestLookup_TellsTablesApartBySchema(t *testing.T) {
+	onAll(t, func(t *testing.T, db *database) {
+		archive := db.schema + "_old"
+		db.script(t, "CREATE SCHEMA "+archive+";CREATE TABLE "+archive+".r (id int PRIMARY KEY, x int, y int);"+
+			"CREATE TABLE r (id int PRIMARY KEY, x int, y int);INSERT INTO r VALUES (1, 7, 1), (2, 8, 1)")
+		defer db.run(t, "DROP SCHEMA "+archive+db.either(" CASCADE", ""))
+		tr := db.trace(t, "SELECT id, (SELECT count(*) FROM "+archive+".r WHERE "+
+			archive+".r.y = "+db.table("r.x")+") AS n FROM r")
+		at := slices.IndexFunc(tr.Tables, func(d source.Dependency) bool { return d.Table == archive+".r" })
+		if at < 0 || len(tr.Tables[at].Lookups) != 1 {
+			t.Fatalf("want one lookup for the inner table%s", describe(tr))
+		}
+		if keys := db.find(t, "r", &tr.Tables[at].Lookups[0], numbers(7, 7)); !slices.Equal(keys, []string{"1"}) {
+			t.Errorf("got the keys %v, want 1%s", keys, describe(tr))
+		}
+	})
+}
+
+func TestTrace_ReadsAllInputsOfAnOverriddenExpression(t *testing.T) {
+	t.Parallel()
+	db := newDatabase(t, pg)
+	db.script(t, shop+";CREATE TABLE sums (id int, net int, tax int, total int GENERATED ALWAYS AS (net) STORED) "+
+		"PARTITION BY LIST (id);CREATE TABLE same PARTITION OF sums FOR VALUES IN (1)")
+	const selected = "SELECT r.id, total FROM r JOIN sums s ON s.id = r.x"
+	if l := db.only(t, db.trace(t, selected), "sums"); l.Reads.All {
+		t.Errorf("with one expression: got %+v, want only its inputs", l.Reads)
+	}
+	db.run(t, "CREATE TABLE other (id int, net int, tax int, total int GENERATED ALWAYS AS (net + tax) STORED)")
+	if _, err := db.query("ALTER TABLE sums ATTACH PARTITION other DEFAULT"); err != nil {
+		// Postgres 14 and 15 refuse this partition, so it gets its expression through the catalog.
+		db.script(t, "CREATE TABLE rest PARTITION OF sums DEFAULT;UPDATE pg_attrdef SET adbin = "+
+			"(SELECT adbin FROM pg_attrdef WHERE adrelid = 'other'::regclass) WHERE adrelid = 'rest'::regclass")
+	}
+	if l := db.only(t, db.trace(t, selected), "sums"); !l.Reads.All {
+		t.Errorf("with two expressions: got %+v, want all columns", l.Reads)
+	}
+	if tr := db.trace(t, "SELECT r.id FROM r JOIN sums s ON s.total = r.x"); untraced(tr) != "sums" {
+		t.Errorf("a join on the column: want sums untraced%s", describe(tr))
+	}
+}
