@@ -94,6 +94,8 @@ type Documents interface {
 	// is. each must not block, since the statement holds locks. Without keys, Load only prepares the statement, and so reports a
 	// wrong query.
 	Load(ctx context.Context, keys []string, each func(i int, fields []Field, refused error) error) error
-	// Keys returns the keys of up to limit rows of the table. after is "" at first, and then the next of the call before. next is "" at the end.
+	// Keys returns the keys of up to limit rows of the table, with the rows of inheriting tables if
+	// the query reads them. No other key has a document. after is "" at first, and then
+	// the next of the call before. next is "" at the end.
 	Keys(ctx context.Context, after string, limit int) (keys []string, next string, err error)
 }

@@ -54,6 +54,9 @@ type Page struct {
 	Indexed bool
 	// Local means that a person wrote Where, so its times are those of the server's time zone, as in the database's client. Else they are in UTC.
 	Local bool
+	// Children adds the rows of the tables that inherit from Table, as Postgres does without ONLY.
+	Children bool
+
 	After string // Progress.Last of the previous page; "" for the first
 	Limit int    // how many rows are read at most, before Where is applied
 }

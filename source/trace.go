@@ -29,6 +29,9 @@ type Trace struct {
 
 	Key    []string     `json:"key"`    // the key columns of the root table
 	Tables []Dependency `json:"tables"` // sorted by name; includes the root table
+	// Children is set if the query reads a table that inherits from the root table. The rows of
+	// such tables have documents too, although their messages carry other table names.
+	Children bool `json:"children,omitempty"`
 	// Volatile lists why documents can change without an entry in the log, such as "the query calls now()".
 	// Such a query needs regular passes.
 	Volatile []string `json:"volatile,omitempty"`
@@ -99,6 +102,7 @@ const (
 	AdviceIndex    AdviceKind = "index"    // a load or a lookup scans a large table
 	AdviceIdentity AdviceKind = "identity" // the log lacks old values
 	AdviceIDs      AdviceKind = "ids"      // /*ids*/ changes the result of the query
+	AdviceRows     AdviceKind = "rows"     // the query returns rows that the root table lacks
 )
 
 // Advice says what would make a store faster, or its query right.

@@ -60,7 +60,7 @@ type Router interface {
 	Unpublished(table string) bool
 }
 
-// Config holds the parts and settings of a Runner. All but Rate, Again, Wake and Timing must be set.
+// Config holds the parts and settings of a Runner. All but Rate, Again, Children, Wake and Timing must be set.
 type Config struct {
 	Pipeline string // its name, for the commands in texts
 	Source   source.Readable
@@ -72,6 +72,8 @@ type Config struct {
 	Refresh func(table string) time.Duration
 	// Again reports whether an error of Publish means that the rows have to be read again.
 	Again func(error) bool
+	// Children reports whether a backfill for a consumer includes the rows of inheriting tables.
+	Children func(consumer string) bool
 	// Wake tells that a backfill was stored and can begin at once. May be nil: then it begins a little later.
 	Wake   <-chan struct{}
 	Logger *slog.Logger

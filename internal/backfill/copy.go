@@ -58,6 +58,7 @@ func (c *copier) read(ctx context.Context, b *active, after string, p *rows) err
 // fetch reads a page and makes its messages. Their sequence numbers are reserved first, so that a change that is
 // missing in the page has a higher one.
 func (c *copier) fetch(ctx context.Context, one *Backfill, page source.Page, p *rows) error {
+	page.Children = one.For != "" && c.Children != nil && c.Children(one.For)
 	count := int64(page.Limit)
 	if one.selects() {
 		count *= 1 + route.MaxTouches // a row that is touched may touch others

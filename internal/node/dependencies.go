@@ -27,6 +27,12 @@ type storeRecords struct {
 
 func (r storeRecords) Fills() []dependency.Fill { return r.node.stores.Fills(r.pipeline) }
 
+// readsChildren reports whether a consumer group belongs to a fill that has documents for the rows
+// of inheriting tables.
+func (r storeRecords) readsChildren(group string) bool {
+	return slices.ContainsFunc(r.Fills(), func(f dependency.Fill) bool { return f.Group == group && f.Trace != nil && f.Trace.Children })
+}
+
 func (r storeRecords) Changed() <-chan struct{} { return r.node.stores.Changed() }
 
 func (r storeRecords) RequestPass(ctx context.Context, f *dependency.Fill, why string, after source.Commit) error {

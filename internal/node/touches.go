@@ -87,7 +87,7 @@ func withDescriptions(beside func(context.Context, *pipeline.Outlet) error, rout
 func (n *Node) besideOf(p config.Pipeline, router *route.Router, db source.Readable, store backfill.Store, wake <-chan struct{}, log *slog.Logger) (func(context.Context, *pipeline.Outlet) error, error) {
 	runner, err := backfill.New(backfill.Config{
 		Pipeline: p.Name, Source: db, Router: router, Store: store, Mode: backfill.Mode(p.Backfill.Mode), Rate: p.Backfill.Rate, Wake: wake, Logger: log,
-		Refresh: router.Refresh, Timing: n.parts.Timing.Backfill,
+		Refresh: router.Refresh, Timing: n.parts.Timing.Backfill, Children: storeRecords{n, p.Name}.readsChildren,
 		Again: func(err error) bool { return errors.Is(err, pipeline.ErrReadAgain) },
 	})
 	if err != nil {

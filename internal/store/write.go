@@ -45,6 +45,7 @@ type work struct {
 	commits  []source.Commit // the transactions that the documents have to show
 	truncate int64           // the version of the last truncate; 0 if there is none
 	sweep    int64           // the highest one; 0 if there is none
+	pass     string          // why the fill needs a pass; "" if it needs none
 }
 
 func (f *fill) workOf(batch []kafkasync.Message) work {
@@ -56,10 +57,17 @@ func (f *fill) workOf(batch []kafkasync.Message) work {
 		}
 		version := consumer.Version(m)
 		if m.Op == kafkasync.Truncated {
-			w.truncate = max(w.truncate, version)
+			if w.truncate = max(w.truncate, version); f.known().ReadsChildren() {
+				w.pass = m.Table + " was truncated, and its inheriting tables may still have rows"
+			}
 			continue
 		}
-		w.sweep = max(w.sweep, m.Sweep)
+		// A public backfill omits inheriting tables. Without a Reader, its sweep would delete their documents.
+		if m.Sweep > 0 && m.For == "" && f.target.Reader == nil && f.known().ReadsChildren() {
+			w.pass = m.Table + " was backfilled without its inheriting tables"
+		} else {
+			w.sweep = max(w.sweep, m.Sweep)
+		}
 		commit := source.Commit{Pos: m.Pos, Xid: m.Xid, At: m.Committed}
 		if m.Pos != "" && (len(w.commits) == 0 || w.commits[len(w.commits)-1] != commit) {
 			w.commits = append(w.commits, commit)
@@ -97,8 +105,8 @@ func (f *fill) carryOut(ctx context.Context, batch []kafkasync.Message) error {
 			return fmt.Errorf("deleting the documents of the truncated table %s: %w", f.def.Table, err)
 		}
 	}
-	if w.sweep > f.known().Sweep {
-		return f.store.tell(ctx, record.Event{Fill: f.name, Sweep: w.sweep})
+	if w.sweep > f.known().Sweep || w.pass != "" {
+		return f.store.tell(ctx, record.Event{Fill: f.name, Sweep: w.sweep, RequestPass: w.pass})
 	}
 	return nil
 }

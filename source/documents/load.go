@@ -32,9 +32,20 @@ type Statement interface {
 	Kinds() []source.Kind
 	// Columns returns the columns of the query, in the order of the fields.
 	Columns() []source.ResultColumn
+	// Scope says which keys can have a document.
+	Scope() Scope
 	// Run calls found for each row, with the index of the key that is printed exactly like the row's. It returns a RowError if
 	// other keys might succeed, and the connection is still usable.
 	Run(ctx context.Context, keys []Key, found func(n int, fields []source.Field)) error
+}
+
+// Scope ties a query to its table: only a row of the table has a document. Fills, passes and
+// verifications list the table's keys, so they would never see any other document.
+type Scope struct {
+	Children bool // see source.Page
+	// KeysSQL is a query for the key columns of the table. It is "" if the key of each row of the
+	// query is known to come from the table.
+	KeysSQL string
 }
 
 // RowError is the failure of a statement that one of its rows may have caused.
@@ -107,7 +118,12 @@ func (d *documents[C]) Keys(ctx context.Context, after string, maxBatch int) (ke
 		return nil, "", err
 	}
 	err = d.use(ctx, func(ctx context.Context, k *link[C]) error {
-		progress, err := k.conn.Next(ctx, source.Page{Table: d.query.Table, After: after, Limit: maxBatch}, &k.values)
+		statement, err := k.statement(ctx, d.query)
+		if err != nil {
+			return err
+		}
+		page := source.Page{Table: d.query.Table, Children: statement.Scope().Children, After: after, Limit: maxBatch}
+		progress, err := k.conn.Next(ctx, page, &k.values)
 		if err != nil {
 			return err
 		}
@@ -216,6 +232,11 @@ func (l *load[C]) attempt(ctx context.Context, k *link[C], from, to int) error {
 		}
 		keys, indexes = append(keys, key), append(indexes, i)
 	}
+	if sql := statement.Scope().KeysSQL; sql != "" && len(keys) > 0 {
+		if keys, indexes, err = k.existing(ctx, source.Query{Table: l.query.Table, SQL: sql}, keys, indexes); err != nil {
+			return err
+		}
+	}
 	if len(keys) == 0 {
 		return nil
 	}
@@ -228,6 +249,25 @@ func (l *load[C]) attempt(ctx context.Context, k *link[C], from, to int) error {
 		seen[n] = true
 		l.hand(indexes[n], fields, nil)
 	})
+}
+
+// existing returns the keys for which a query has a row, with their indexes. The load needs no
+// common snapshot with this query: an insert or a delete in between has its own message.
+func (k *link[C]) existing(ctx context.Context, q source.Query, keys []Key, indexes []int) ([]Key, []int, error) {
+	statement, err := k.statement(ctx, q)
+	if err != nil {
+		return nil, nil, err
+	}
+	exists := make([]bool, len(keys))
+	err = statement.Run(ctx, keys, func(n int, _ []source.Field) { exists[n] = true })
+	kept := 0
+	for n := range keys {
+		if exists[n] {
+			keys[kept], indexes[kept] = keys[n], indexes[n]
+			kept++
+		}
+	}
+	return keys[:kept], indexes[:kept], err
 }
 
 // hand calls each, unless that has failed before. Then the rest of the answer is read and dropped, which keeps the connection usable.

@@ -28,6 +28,7 @@ type script struct {
 func (s *script) Belongs(context.Context, source.Position) (bool, error)   { return true, nil }
 func (s *script) Prepare(context.Context, source.Query) (Statement, error) { return s, nil }
 func (s *script) Kinds() []source.Kind                                     { return []source.Kind{source.Int} }
+func (s *script) Scope() Scope                                             { return Scope{} }
 func (s *script) Close() error                                             { s.open.Add(-1); return nil }
 func (s *script) Columns() []source.ResultColumn                           { return nil }
 func (s *script) Overrides(context.Context) ([]Override, error)            { return nil, nil }

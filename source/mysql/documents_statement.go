@@ -1,6 +1,7 @@
 package mysql
 
 import (
+	"bytes"
 	"context"
 	"errors"
 	"fmt"
@@ -27,6 +28,7 @@ type documentStatement struct {
 	columns []mysql.Field // of the query
 	places  []int         // of the key among them
 	fields  []source.Field
+	scope   documents.Scope
 }
 
 // Prepare implements documents.Conn.
@@ -56,7 +58,8 @@ func (c *documentConn) statement(ctx context.Context, q source.Query) (*document
 
 // prepare finds out what the query returns.
 func (s *documentStatement) prepare(ctx context.Context, table string) error {
-	own, err := s.describe(ctx, "SELECT "+strings.Join(quoted(s.key), ", ")+" FROM "+table)
+	keysSQL := "SELECT " + strings.Join(quoted(s.key), ", ") + " FROM " + table
+	own, err := s.describe(ctx, keysSQL)
 	if err != nil {
 		return err
 	}
@@ -86,9 +89,20 @@ func (s *documentStatement) prepare(ctx context.Context, table string) error {
 		if s.types = append(s.types, typeOf(&own[i])); s.types[i] != typeOf(&s.columns[s.places[i]]) {
 			return documents.Converted(s.of, s.key[i])
 		}
+		if !sameOrigin(&own[i], &alone[s.places[i]]) {
+			s.scope.KeysSQL = keysSQL
+		}
 	}
 	return s.chooseNotations(ctx)
 }
+
+// sameOrigin reports whether two result columns are the same column of the same table.
+func sameOrigin(a, b *mysql.Field) bool {
+	return bytes.Equal(a.Schema, b.Schema) && bytes.Equal(a.OrgTable, b.OrgTable) && bytes.Equal(a.OrgName, b.OrgName)
+}
+
+// Scope implements documents.Statement.
+func (s *documentStatement) Scope() documents.Scope { return s.scope }
 
 // wholeRow returns the query for the row itself. * leaves out invisible columns, such as the primary key that MySQL adds to a table.
 func (s *documentStatement) wholeRow(ctx context.Context, table string) (string, error) {

@@ -28,6 +28,7 @@ type documentStatement struct {
 	query string   // as its author wrote it
 	key   []string // the columns of the key of a message
 	kinds []source.Kind
+	scope documents.Scope
 
 	// sql returns the number of a key from 1 on, the columns of the key, and the fields. It has a parameter of type text[] for each column
 	// of the key, and is prepared under name.
@@ -62,9 +63,6 @@ func (c *documentConn) statement(ctx context.Context, q source.Query) (*document
 		return nil, fmt.Errorf("choosing the key of %s: %w", q.Table, err)
 	}
 	from := t.quoted()
-	if t.Kind != 'p' {
-		from = "ONLY " + from // the rows of a child have messages under its own name
-	}
 	if q.SQL == "" {
 		q.SQL = "SELECT * FROM " + from
 	}
@@ -81,6 +79,9 @@ func (c *documentConn) statement(ctx context.Context, q source.Query) (*document
 			return nil, documents.Mistake(s.of, -1, failed.Err)
 		}
 		return nil, err
+	}
+	if err := s.scopeChildren(ctx, t); err != nil {
+		return nil, s.fault(err)
 	}
 	return s, nil
 }
@@ -135,13 +136,17 @@ func (s *documentStatement) findKey(ctx context.Context, table string, columns [
 	for i, name := range s.key {
 		list[i] = quoteName(name)
 	}
-	own, err := s.c.conn.PgConn().Prepare(ctx, "", "SELECT "+strings.Join(list, ", ")+" FROM "+table, nil)
+	keysSQL := "SELECT " + strings.Join(list, ", ") + " FROM " + table
+	own, err := s.c.conn.PgConn().Prepare(ctx, "", keysSQL, nil)
 	if err != nil {
 		return nil, err
 	}
 	for i, f := range own.Fields {
 		if printedLike(f.DataTypeOID) != printedLike(columns[places[i]].DataTypeOID) {
 			return nil, documents.Converted(s.of, f.Name)
+		}
+		if c := columns[places[i]]; c.TableOID != f.TableOID || c.TableAttributeNumber != f.TableAttributeNumber {
+			s.scope.KeysSQL = keysSQL
 		}
 		s.kinds = append(s.kinds, pgoutput.KindOf(f.DataTypeOID))
 	}

@@ -98,6 +98,9 @@ func (p *pages) next(ctx context.Context, page source.Page, b *source.Batch) (so
 		return source.Progress{}, err
 	}
 	progress := source.Progress{Last: page.After, Shape: plan.shape, Total: plan.total}
+	if page.Children { // these are other rows than those of a page without children, or of End
+		progress.Shape, progress.Total = plan.shape+".children", -1
+	}
 	if plan.unreadable != nil && page.After != "" { // the server may not refuse: without the operators of its type, it compares a key as text
 		p.plan = nil
 		return progress, plan.unreadable

@@ -137,6 +137,9 @@ func (q *pagePlan) query(page source.Page) (sql string, args [][]byte, err error
 		where, filters = "true", []string{where}
 	}
 	key, columns, from := strings.Join(q.key, ", "), slices.Concat(q.wanted, q.key), q.quoted
+	if page.Children {
+		from = strings.TrimPrefix(from, "ONLY ")
+	}
 	if page.After != "" {
 		var last []string
 		if err := json.Unmarshal([]byte(page.After), &last); err != nil || len(last) != len(q.key) {

@@ -37,7 +37,7 @@ func (s *Source) Trace(ctx context.Context, q source.Query) (t *source.Trace, er
 	return t, err
 }
 
-// untraceable explains two common reasons why a query cannot be prepared.
+// untraceable explains common reasons why a query cannot be prepared.
 func (s *Source) untraceable(ctx context.Context, catalog *traceCatalog, q source.Query, err error) error {
 	schema, name := source.SplitName(q.Table)
 	var refused *pgconn.PgError
@@ -48,8 +48,17 @@ func (s *Source) untraceable(ctx context.Context, catalog *traceCatalog, q sourc
 				"; -- or grant SELECT only on the tables that the query reads",
 		}
 	}
-	if root, _ := catalog.Relation(ctx, []string{schema, name}); root != nil && root.View != "" {
+	switch root, _ := catalog.Relation(ctx, []string{schema, name}); {
+	case root == nil:
+	case root.View != "":
 		return trace.ViewFault(root)
+	case root.Name != q.Table:
+		return &kafkasync.Fault{
+			Class: kafkasync.Wait,
+			What:  q.Table + " is a partition, and kafkasync captures its changes as changes of " + root.Name,
+			Fix: "set the store's table to " + root.Name + "; to get documents only for this partition, " +
+				"select from it in the store's query, as in SELECT * FROM " + root.SQL,
+		}
 	}
 	return err
 }
@@ -61,7 +70,7 @@ func (c *traceCatalog) analyze(ctx context.Context, s *documentStatement) (*sour
 	if _, err := c.conn.Exec(ctx, indexesFirst+"; DISCARD PLANS"); err != nil {
 		return nil, err
 	}
-	plan, err := c.accesses(ctx, "EXECUTE "+s.name+"('{}'"+strings.Repeat(", '{}'", len(s.key)-1)+")")
+	plan, err := c.accesses(ctx, s.withoutKeys())
 	if err != nil {
 		return nil, err
 	}

@@ -40,6 +40,7 @@ type analysis struct {
 
 	key    *item  // the root table as the first read
 	keys   []expr // its key columns
+	top    *query // the whole query
 	tables map[string]*source.Dependency
 }
 
@@ -64,10 +65,11 @@ func Analyze(ctx context.Context, catalog Catalog, in Input) (*source.Trace, err
 				return nil, err
 			}
 		}
-		t.Warnings = a.misplacedIDs()
+		t.Warnings = append(a.misplacedIDs(), a.foreignRows(in.Key)...)
 		a.addMentions()
 	}
 	a.addPlan(in.Plan)
+	t.Children = a.addChildren(in.Key)
 	a.addCascades(in.Key)
 	for _, name := range slices.Sorted(maps.Keys(a.tables)) {
 		t.Tables = append(t.Tables, *a.tables[name])
@@ -96,7 +98,8 @@ func (a *analysis) plan(in Input) {
 		a.unsupported(fmt.Errorf("%s is not a table", in.Table))
 		return
 	}
-	a.key.only, a.key.linked = len(a.key.relation.Children) > 0, true
+	a.top, a.key.linked = top.query, true
+	a.key.only = len(a.key.relation.Children) > 0 && !slices.ContainsFunc(a.items, a.readsChild)
 	top.query.markAllRead()
 	var guards []expr
 	for _, name := range in.Key {

@@ -82,7 +82,7 @@ func (d *driver) begin(ctx context.Context, f *record.Fill) error {
 	group, topic := record.Group(d.cfg.Name, d.name, f.Name), f.Definition.Topic
 	// At its first start a pipeline sends all rows by itself. If the topic still has all of its
 	// messages, a second backfill would only make the store load each row twice.
-	if sendsExisting(m, &view, table) && !beganOnFormerBroker(d.known, &view, table) {
+	if sendsExisting(m, &view, table) && !f.ReadsChildren() && !beganOnFormerBroker(d.known, &view, table) {
 		lags, err := d.groups.Reset(ctx, group, topic, consumer.Earliest())
 		if err != nil {
 			return err

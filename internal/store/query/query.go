@@ -57,6 +57,11 @@ func Findings(rules *route.Router, q source.Query, trace *source.Trace) []kafkas
 		add("S10", ok, "the query's results can change even if no captured table changes, so the store is reconciled periodically", why, "")
 	}
 	for _, a := range trace.Warnings {
+		if a.Kind == source.AdviceRows {
+			add(ForeignRows, warning, a.What, "a row gets a document only if "+q.Table+" has a row with the same key, "+
+				"and 'kafkasync store verify' does not count the other rows as missing", a.Fix)
+			continue
+		}
 		add(Misplaced, warning, a.What, "the documents differ from what the query returns in a SQL client, "+
 			"and reconciliation does not correct the difference", a.Fix)
 	}
@@ -68,6 +73,9 @@ func Findings(rules *route.Router, q source.Query, trace *source.Trace) []kafkas
 
 // Misplaced is the id of the finding about an /*ids*/ that changes the result of the query.
 const Misplaced = "S11"
+
+// ForeignRows is the id of the finding about rows of a query that the store's table lacks.
+const ForeignRows = "S17"
 
 // scanFix returns what keeps a load from scanning a table. key is the number of key columns.
 func scanFix(q source.Query, d *source.Dependency, key int) string {

@@ -41,6 +41,9 @@ func TestFindings(t *testing.T) {
 		{name: "the clock", want: "S10 ok: the query's results can change even if no captured table changes, so the store is reconciled periodically; the query calls now()", edit: func(_ *source.Dependency, trace *source.Trace) {
 			trace.Volatile = []string{"the query calls now()"}
 		}},
+		{name: "rows of another table", want: "S17 warning", not: "S11", edit: func(_ *source.Dependency, trace *source.Trace) {
+			trace.Warnings = []source.Advice{{Kind: source.AdviceRows}}
+		}},
 		{name: "misplaced ids", want: "S11 warning", edit: func(_ *source.Dependency, trace *source.Trace) {
 			trace.Warnings = []source.Advice{{Kind: source.AdviceIDs}}
 		}},

@@ -44,6 +44,10 @@ func (f *Fill) Unfollowed() bool {
 	return f.Trace != nil && (f.Followed != cmp.Or(f.Trace.Fingerprint, "none") || f.altered())
 }
 
+// ReadsChildren reports whether the rows of inheriting tables have documents. Only the fill's own
+// backfills send these rows.
+func (f *Fill) ReadsChildren() bool { return f.Trace != nil && f.Trace.Children }
+
 // SameTrace reports whether two traces are equal but for what changes with the tables' rows: the
 // estimates, and which partitions are empty.
 func SameTrace(a, b *source.Trace) bool {

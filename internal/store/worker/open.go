@@ -129,7 +129,7 @@ func (o *Store) examine(ctx context.Context) ([]kafkasync.Finding, error) {
 		return nil, fmt.Errorf("%w: %w", store.ErrUnexamined, err)
 	}
 	return slices.DeleteFunc(found, func(f kafkasync.Finding) bool {
-		return f.Severity != kafkasync.SeverityError && f.ID != query.Misplaced
+		return f.Severity != kafkasync.SeverityError && f.ID != query.Misplaced && f.ID != query.ForeignRows
 	}), nil
 }
 

@@ -1,0 +1,32 @@
+package store
+
+import (
+	"testing"
+
+	"github.com/kafkasync/kafkasync"
+	"github.com/kafkasync/kafkasync/source"
+)
+
+func TestHandle_RestoresTheDocumentsOfInheritingTablesByAPass(t *testing.T) {
+	for name, c := range map[string]struct {
+		message        kafkasync.Message
+		children, pass bool
+		sweep          int64
+	}{
+		"a truncate":                  {message: kafkasync.Message{Op: kafkasync.Truncated}, children: true, pass: true},
+		"a truncate without children": {message: kafkasync.Message{Op: kafkasync.Truncated}},
+		"a public sweep":              {message: kafkasync.Message{Sweep: 7}, children: true, pass: true},
+		"a sweep without children":    {message: kafkasync.Message{Sweep: 7}, sweep: 7},
+		"the fill's own sweep":        {message: kafkasync.Message{Sweep: 7, For: "group"}, children: true, sweep: 7},
+	} {
+		s, m := newShelf(nil), c.message
+		s.record.Next.Trace = &source.Trace{Children: c.children}
+		m.Pipeline, m.Table, m.Key, m.Seq = "shop", "public.t", []byte("1"), 9
+		if err := s.fill.Handle(t.Context(), []kafkasync.Message{m}); err != nil {
+			t.Fatal(err)
+		}
+		if f := s.record.Next; (f.Passes.Requested != nil) != c.pass || f.Sweep != c.sweep {
+			t.Errorf("%s: got the request %v and the sweep %d, want a request: %t, and %d", name, f.Passes.Requested, f.Sweep, c.pass, c.sweep)
+		}
+	}
+}

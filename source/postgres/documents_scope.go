@@ -1,0 +1,49 @@
+package postgres
+
+import (
+	"context"
+	"slices"
+	"strings"
+
+	"github.com/jackc/pgx/v5"
+
+	"github.com/kafkasync/kafkasync/source"
+	"github.com/kafkasync/kafkasync/source/documents"
+	"github.com/kafkasync/kafkasync/source/trace"
+)
+
+// Scope implements documents.Statement.
+func (s *documentStatement) Scope() documents.Scope { return s.scope }
+
+const childrenSQL = `WITH RECURSIVE tree (oid) AS (SELECT inhrelid FROM pg_inherits WHERE inhparent = $1
+		UNION SELECT i.inhrelid FROM tree t JOIN pg_inherits i ON i.inhparent = t.oid)
+	SELECT n.nspname, c.relname FROM tree JOIN pg_class c USING (oid) JOIN pg_namespace n ON n.oid = c.relnamespace`
+
+// scopeChildren counts the rows of inheriting tables as rows of the table, unless the query reads
+// none of these tables, as with FROM ONLY. Listing their keys could then scan a large table without
+// an index. A table without children is listed without ONLY, so that its first child is not missed.
+func (s *documentStatement) scopeChildren(ctx context.Context, t *table) error {
+	if s.scope.Children = true; t.Kind == 'p' {
+		return nil
+	}
+	rows, _ := s.c.conn.Query(ctx, childrenSQL, t.OID) // CollectRows returns the error
+	children, err := pgx.CollectRows(rows, func(row pgx.CollectableRow) (string, error) {
+		var schema, name string
+		err := row.Scan(&schema, &name)
+		return source.FullName(schema, name), err
+	})
+	if err != nil || len(children) == 0 {
+		return err
+	}
+	plan, err := (&traceCatalog{conn: s.c.conn}).accesses(ctx, s.withoutKeys())
+	s.scope.Children = slices.ContainsFunc(plan, func(a trace.Access) bool { return slices.Contains(children, a.Table) })
+	if list, ok := strings.CutSuffix(s.scope.KeysSQL, t.quoted()); ok && !s.scope.Children {
+		s.scope.KeysSQL = list + "ONLY " + t.quoted()
+	}
+	return err
+}
+
+// withoutKeys returns the SQL that executes the statement for no key, for EXPLAIN.
+func (s *documentStatement) withoutKeys() string {
+	return "EXECUTE " + s.name + "('{}'" + strings.Repeat(", '{}'", len(s.key)-1) + ")"
+}

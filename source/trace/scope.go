@@ -1,0 +1,113 @@
+package trace
+
+import (
+	"slices"
+
+	"github.com/kafkasync/kafkasync/source"
+)
+
+// readsChild reports whether an item reads a table that inherits from the root table.
+func (a *analysis) readsChild(it *item) bool {
+	return it != a.key && it.relation != nil && slices.ContainsFunc(it.tables(), func(table *Relation) bool {
+		return slices.ContainsFunc(a.key.relation.Children, func(child *Relation) bool { return child.Name == table.Name })
+	})
+}
+
+// addChildren reports whether the query reads a table that inherits from the root table. A row of
+// such a table has a document, but no message on the root table's topic. So each of these tables
+// gets a direct lookup by its key, which also finds the document of a deleted row.
+func (a *analysis) addChildren(key []string) bool {
+	root := a.key.relation
+	if root == nil || !slices.ContainsFunc(root.Children, func(child *Relation) bool { return a.tables[child.Name] != nil }) {
+		return false
+	}
+	a.definitions = append(a.definitions, "documents for the rows of inheriting tables")
+	for _, child := range root.Children {
+		d := a.tables[child.Name]
+		if d == nil || d.Unlogged || slices.ContainsFunc(d.Lookups, func(l source.Lookup) bool {
+			return l.Direct && slices.Equal(l.Inputs, key)
+		}) {
+			continue
+		}
+		l := source.Lookup{Reads: source.Reads{Columns: key}, Inputs: key, Direct: true, KeyColumns: len(key)}
+		l.LacksOld = !child.WholeRow && slices.ContainsFunc(key, func(name string) bool { return !slices.Contains(child.Identity, name) })
+		d.Reads, d.Lookups = union(d.Reads, l.Reads), append(d.Lookups, l)
+	}
+	return true
+}
+
+// origin says where the values of an output come from.
+type origin struct {
+	foreign bool // some may be missing in the root table's key column
+	merged  bool // a UNION or a FULL JOIN combines them from several tables
+}
+
+// foreignRows warns of a query that combines the rows of the root table with other rows. A query
+// that takes all keys from one other table gets no warning: that column is usually a foreign key.
+func (a *analysis) foreignRows(key []string) []source.Advice {
+	root := a.key.relation.Name
+	for _, name := range key {
+		at := slices.IndexFunc(a.top.names, func(other string) bool { return a.sameColumn(other, name) })
+		if o := a.outputOrigin(a.top, at, name); o.foreign && o.merged {
+			return []source.Advice{{
+				Kind: source.AdviceRows,
+				What: "a UNION or FULL JOIN in the query can return rows whose " + name + " does not come from " + root,
+				Fix: "add one store for each table; for one search over these stores, give their settings files the same alias. " +
+					"If these rows need no documents, join the query's result to " + root + ", and select " + name + " from that table",
+			}}
+		}
+	}
+	return nil
+}
+
+func (a *analysis) outputOrigin(q *query, output int, key string) origin {
+	if b := q.block; b != nil {
+		return a.blockOrigin(b, b.outputs[output], key)
+	}
+	var o origin
+	for i, operand := range q.operands {
+		if i == 0 || q.operators[i-1] == "union" || q.operators[i-1] == "union all" {
+			next := a.outputOrigin(operand, output, key)
+			o.foreign, o.merged = o.foreign || next.foreign, o.merged || next.merged || i > 0
+		}
+	}
+	return o
+}
+
+// blockOrigin follows an expression to its table, and to the columns that WHERE makes equal to it.
+func (a *analysis) blockOrigin(b *block, e expr, key string) origin {
+	start, bare := e.bare()
+	if !bare { // as COALESCE(a.id, b.id) over a FULL JOIN
+		return origin{foreign: true, merged: slices.ContainsFunc(e.refs(), func(r ref) bool {
+			return b.full || a.refOrigin(r, key).merged
+		})}
+	}
+	o, class := origin{foreign: true, merged: b.full}, []ref{start}
+	for i := 0; i < len(class); i++ {
+		next := a.refOrigin(class[i], key)
+		if o.merged = o.merged || next.merged; !next.foreign {
+			return origin{merged: o.merged}
+		}
+		for _, term := range b.where {
+			term.sides(func(side, other expr) {
+				r, _ := side.bare()
+				if next, ok := other.bare(); ok && r == class[i] && !slices.Contains(class, next) {
+					class = append(class, next)
+				}
+			})
+		}
+	}
+	return o
+}
+
+func (a *analysis) refOrigin(r ref, key string) origin {
+	switch it := r.item; {
+	case it.relation != nil:
+		own := it.relation.Name == a.key.relation.Name || a.readsChild(it)
+		return origin{foreign: !own || !a.sameColumn(it.relation.Columns[r.column].Name, key)}
+	case it.query != nil:
+		return a.outputOrigin(it.query, r.column, key)
+	}
+	// The previous iteration of a recursive CTE has no other values than the CTE's operands.
+	return origin{foreign: r.item.call != nil}
+}

@@ -1,0 +1,77 @@
+package trace_test
+
+import (
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/kafkasync/kafkasync"
+	"github.com/kafkasync/kafkasync/source"
+)
+
+func TestAnalyze_WarnsOfRowsFromOtherTables(t *testing.T) {
+	t.Parallel()
+	const both = "(SELECT id FROM r UNION ALL SELECT id FROM a)"
+	for sql, want := range map[string]bool{
+		both:                           true,
+		"SELECT * FROM " + both + " u": true,
+		"SELECT id * 2 AS id FROM r UNION SELECT id * 2 + 1 FROM a":         true,
+		"SELECT id FROM r UNION SELECT x FROM r":                            true,
+		"SELECT id FROM r FULL JOIN a USING (id)":                           true,
+		"SELECT coalesce(r.id, a.id) AS id FROM r FULL JOIN a ON a.x = r.x": true,
+
+		"SELECT x AS id FROM a":                                                                                         false,
+		"SELECT r.id FROM r FULL JOIN a ON a.x = r.x":                                                                   false,
+		"SELECT u.id FROM " + both + " u JOIN r ON r.id = u.id":                                                         false,
+		"SELECT r.id FROM r LEFT JOIN " + both + " u ON u.id = r.x":                                                     false,
+		"SELECT id FROM r EXCEPT SELECT id FROM a":                                                                      false,
+		"SELECT id FROM r UNION SELECT a.x FROM a JOIN r ON r.id = a.x":                                                 false,
+		"WITH RECURSIVE t AS (SELECT id, x FROM r UNION SELECT t.id, a.x FROM t JOIN a ON a.id = t.x) SELECT id FROM t": false,
+	} {
+		tr := analyzeAny(t, sql, false)
+		got := slices.ContainsFunc(tr.Warnings, func(a source.Advice) bool { return a.Kind == source.AdviceRows })
+		if got != want || len(tr.Volatile) > 0 {
+			t.Errorf("%s: got the warnings %v, want one: %t%s", sql, tr.Warnings, want, describe(tr))
+		}
+	}
+}
+
+func TestTrace_FindsTheDocumentsOfInheritingTables(t *testing.T) {
+	t.Parallel()
+	db := newDatabase(t, pg)
+	// Equal numerics can be spelled differently, so an ordinary lookup has to join the root table.
+	db.script(t, "CREATE TABLE r (id numeric PRIMARY KEY, x int);CREATE TABLE child (PRIMARY KEY (id)) INHERITS (r);"+
+		"CREATE TABLE p (id int PRIMARY KEY, name text);INSERT INTO child VALUES (5, 7)")
+	tr := db.trace(t, "SELECT r.id, p.name FROM r JOIN p ON p.id = r.x")
+	if keys := db.find(t, "r", db.only(t, tr, "p"), numbers(7, 7)); !tr.Children || !slices.Equal(keys, []string{"5"}) {
+		t.Errorf("a joined row: got the keys %v, want 5%s", keys, describe(tr))
+	}
+	var keys []string
+	for _, l := range db.dependency(tr, "child").Lookups {
+		keys = append(keys, db.find(t, "r", &l, numbers(6, 6))...)
+	}
+	if !slices.Equal(keys, []string{"6"}) {
+		t.Errorf("a deleted row: got the keys %v, want 6%s", keys, describe(tr))
+	}
+	if tr = db.trace(t, "SELECT id FROM ONLY r"); tr.Children || len(tr.Tables) != 1 {
+		t.Errorf("with ONLY: want no children%s", describe(tr))
+	}
+}
+
+func TestTrace_ExplainsAPartitionAsTheRootTable(t *testing.T) {
+	t.Parallel()
+	db := newDatabase(t, pg)
+	db.script(t, "CREATE TABLE r (id int PRIMARY KEY) PARTITION BY LIST (id);CREATE TABLE part PARTITION OF r DEFAULT")
+	_, err := db.source.Trace(t.Context(), source.Query{Table: db.table("part")})
+	if err == nil {
+		t.Fatal("got no error")
+	}
+	_, fault := kafkasync.FaultOf(err)
+	_, sql, found := strings.Cut(fault.Fix, "as in ")
+	if !found || !strings.Contains(fault.What, "is a partition") || !strings.Contains(fault.Fix, "table to public.r;") {
+		t.Fatalf("got %+v, want the partitioned table as the fix", fault)
+	}
+	if tr := db.trace(t, sql); len(tr.Tables) != 1 || untraced(tr) != "" || len(tr.Volatile)+len(tr.Warnings) > 0 {
+		t.Errorf("after the fix: want only the root table%s", describe(tr))
+	}
+}
