@@ -1,7 +1,6 @@
 package e2e_test
 
 import (
-	"context"
 	"fmt"
 	"os"
 	"path/filepath"
@@ -55,11 +54,6 @@ func (s *suite) recreate(products int) {
 	s.db.exec(sql)
 }
 
-func (s *suite) run() *node {
-	cmd := s.prepare(context.WithoutCancel(s.t.Context()), "run", "--ephemeral")
-	return &node{launch(s.t, "kafkasync", cmd), s.site}
-}
-
 // equals waits for less than the minute that a normal run grants a recreated table.
 func (s *suite) equals(after string) {
 	s.t.Helper()
@@ -108,12 +102,12 @@ func TestEphemeral_FollowsRecreatedDatabasesAndLeavesNothing(t *testing.T) {
 				s.db.exec("CREATE PUBLICATION " + normal)
 			}
 			s.recreate(300)
-			n := s.run()
+			n := s.startEphemeral(t)
 			s.equals("the first start")
 			n.kill(t)
 
 			s.recreate(200)
-			n = s.run()
+			n = s.startEphemeral(t)
 			s.equals("a start after a kill")
 			s.db.exec("DELETE FROM variants")
 			s.equals("a delete in a joined table")

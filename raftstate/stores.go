@@ -31,5 +31,19 @@ func (n *Node) ChangeStore(ctx context.Context, name string, change func(record 
 	return nil
 }
 
+// Ownership returns a value of state.Ownership, as far as this node has applied the log.
+func (n *Node) Ownership(key string) string { return get(n.machine, state.Ownership(), key) }
+
+// ChangeOwnership is ChangeStore for a value of state.Ownership.
+func (n *Node) ChangeOwnership(ctx context.Context, key string, change func(value string) string) error {
+	if err := n.barrier(ctx); err != nil {
+		return fmt.Errorf("reading the ownership of the stores' targets: %w", err)
+	}
+	if _, err := n.propose(ctx, state.Ownership().Put(key, change(n.Ownership(key)))); err != nil {
+		return fmt.Errorf("saving the ownership of the stores' targets: %w", err)
+	}
+	return nil
+}
+
 // Topics returns what Lease.KeepTopics has stored last for a pipeline, as far as this node has applied the log.
 func (n *Node) Topics(pipeline string) []string { return get(n.machine, state.Topics(), pipeline) }

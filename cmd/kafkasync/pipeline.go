@@ -219,7 +219,8 @@ the three flags to use.
                 and start at the current position. On MySQL and MariaDB, which
                 have no slots, start at the end of the binlog
   --adopt-slot  take over the existing replication slot, and resume from the
-                position of that slot
+                position of that slot. Stores that were never loaded also take
+                over their indexes and Redis prefixes
   --skip-to     resume at the given position in the same WAL or binlog
 
 The skipped changes are not published. They are recorded as a gap for each captured

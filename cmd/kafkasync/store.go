@@ -47,7 +47,8 @@ all rows are resent to the store.`)),
 		grave(subcommand("adopt", "Confirm the deletes or the index switch that a store is withholding",
 			`Lifts the hold that 'kafkasync status' shows for a store, once. A store waits for this
 command before it deletes more than half of its documents, switches to a new index with
-less than half as many documents, or replaces an index or alias that it did not create.`)),
+less than half as many documents, or replaces an index, an alias or a Redis prefix
+that belongs to another program or another kafkasync installation.`)),
 		grave(subcommand("drop", "Forget a store that was removed from the config file", "Deletes the store's consumer groups. Its documents are not deleted.")))
 }
 

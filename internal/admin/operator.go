@@ -35,6 +35,7 @@ type Stores interface {
 	Wait(ctx context.Context, o api.WaitStore) (api.Result, error)
 	Report(ctx context.Context, o api.ReportStore) (api.Result, error)
 	Listen(ctx context.Context, o api.ListenStore) (api.Result, error)
+	AdoptTargets(ctx context.Context, pipeline string) error
 }
 
 // Delays are the delayers of this node.

@@ -47,7 +47,10 @@ func (op *Operator) recover(ctx context.Context, o api.Recover) (api.Result, err
 		case o.NewSlot:
 			result.Text, result.Left, err = newSlot(ctx, m, l, cause)
 		case o.AdoptSlot:
-			result.Text, err = adoptSlot(ctx, m, l, cause)
+			// The targets come first: once the slot is adopted, the command cannot be repeated.
+			if err = op.Stores.AdoptTargets(ctx, m.Name); err == nil {
+				result.Text, err = adoptSlot(ctx, m, l, cause)
+			}
 		default:
 			result.Text, err = skipTo(ctx, m, l, source.Position(o.SkipTo), cause)
 		}

@@ -172,7 +172,7 @@ func (c *targetClient) DeleteOlder(_ context.Context, fill string, version int64
 	})
 }
 
-func (c *targetClient) Create(_ context.Context, fill string) error {
+func (c *targetClient) Create(_ context.Context, fill string, _ store.Owner) error {
 	return c.request(func() error {
 		if _, exists := c.marks[fill]; !exists {
 			if c.marks[fill] = 0; c.kind == index {

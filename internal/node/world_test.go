@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/kafkasync/kafkasync"
+	"github.com/kafkasync/kafkasync/config"
 	"github.com/kafkasync/kafkasync/internal/admin"
 	"github.com/kafkasync/kafkasync/internal/api"
 	"github.com/kafkasync/kafkasync/internal/backfill"
@@ -21,6 +22,7 @@ import (
 	"github.com/kafkasync/kafkasync/internal/pipeline"
 	"github.com/kafkasync/kafkasync/internal/route"
 	"github.com/kafkasync/kafkasync/internal/status"
+	"github.com/kafkasync/kafkasync/internal/store/leader"
 	"github.com/kafkasync/kafkasync/internal/supervisor"
 	"github.com/kafkasync/kafkasync/raftstate"
 	"github.com/kafkasync/kafkasync/sink"
@@ -165,6 +167,7 @@ func (w *world) start(t *testing.T) {
 		Backfills: &raftstore.Store{Pipeline: w.name, Mode: backfill.All, Raft: raft},
 		Captures:  func(string) bool { return w.captured.Load() }, Mentions: func(string) bool { return w.captured.Load() },
 	}}}
+	w.Stores = leader.New(&config.Config{}, raft, nil, w.Pipelines, quiet)
 	late, closeRaft := context.WithCancel(context.WithoutCancel(t.Context()))
 	ctx, cancel := context.WithCancel(late)
 	var pipelines, state sync.WaitGroup

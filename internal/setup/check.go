@@ -65,7 +65,7 @@ func Check(ctx context.Context, cfg *config.Config) ([]Finding, error) {
 	for _, f := range append(wanted.shared(), checkKafka(ctx, cfg, wanted.all)...) {
 		findings = append(findings, Finding{Finding: f})
 	}
-	return slices.Concat(findings, checkStores(ctx, cfg), measuredDelays(running)), nil
+	return slices.Concat(findings, checkStores(ctx, cfg, running), measuredDelays(running)), nil
 }
 
 // checkKafka checks the brokers and topics. The embedded broker has nothing to configure, and runs only with the node.

@@ -23,7 +23,7 @@ import (
 const sampleRows = 100
 
 // checkStores examines the stores of the file: their settings, their queries, some of their documents, and their targets.
-func checkStores(ctx context.Context, cfg *config.Config) []Finding {
+func checkStores(ctx context.Context, cfg *config.Config, running *api.Status) []Finding {
 	var found []kafkasync.Finding
 	var problems config.Problems
 	errors.As(cfg.StoresProblem, &problems)
@@ -42,7 +42,7 @@ func checkStores(ctx context.Context, cfg *config.Config) []Finding {
 	}
 	defer opened.Close(ctx)
 	for i := range opened.All {
-		for _, f := range checkStore(ctx, &opened.All[i]) {
+		for _, f := range append(checkStore(ctx, &opened.All[i]), checkOwner(ctx, cfg, &opened.All[i], running)...) {
 			f.What = "store " + opened.All[i].Name + ": " + f.What
 			found = append(found, f)
 		}

@@ -21,7 +21,7 @@ type trial struct {
 // overwritten returns the fill whose documents this process's query would overwrite without an operator's consent; nil if there is none.
 func (s *Store) overwritten(known *record.Record) *record.Fill {
 	own, newest := &s.cfg.Definition, known.Newest()
-	if !own.InPlace || own.Queue || newest == nil || known.Adopted == own.Hash {
+	if !own.InPlace || own.Queue || newest == nil || known.Adopted == own.Hash || s.ephemeral() {
 		return nil
 	}
 	if d := &newest.Definition; d.Place != own.Place || d.Query == own.Query && d.Table == own.Table {

@@ -10,7 +10,7 @@
 // A new fill is Record.Next, and moves through these states:
 //
 //	state                who      does                                  next state
-//	Planned              process  creates the index or marker           Created
+//	Planned              process  checks the owner; creates the index   Created
 //	Created              leader   sets the offsets, starts a backfill   Filling
 //	Filling              leader   waits for the backfill; delete guard  Sent
 //	Sent, Sweep > Swept  process  deletes the documents without a row   Sent, Sweep == Swept

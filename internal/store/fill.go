@@ -41,6 +41,9 @@ type fill struct {
 	// pass is the pass that this process runs, or nil. Only its task uses it.
 	pass *pass
 	ends Ends // only the task that catches up uses it
+
+	foreign error // why the fill is not created: see createAsOwner. Only that step uses it
+	claimed bool  // only the step claim uses it
 }
 
 func newFill(s *Store, known *record.Fill, end context.CancelFunc) *fill {
@@ -71,7 +74,7 @@ func (f *fill) tasks() []task {
 		{"load", afterReport, false, []step{f.create, f.retryRejected, f.finish}},
 		{"consume", afterReport, true, []step{f.consume}},
 		{"read ahead", afterReport, true, []step{f.readAhead}},
-		{"monitor", checkInterval, true, []step{f.checkTarget, f.checkAlias, f.checkMapping}},
+		{"monitor", checkInterval, true, []step{f.checkTarget, f.claim, f.checkAlias, f.checkMapping}},
 		{"trim", time.Second, true, []step{f.trim}},
 		{"analyze", afterReport, false, []step{f.derive, f.takeOverQuery}},
 		{"reconcile", afterReport, false, []step{f.reconcile}},

@@ -14,13 +14,13 @@ import (
 const retryEvery = 10 * time.Minute
 
 // create makes the place of a new fill. Only then the leader requests the rows.
-func (f *fill) create(ctx context.Context, _ *record.Answer, known *record.Fill) error {
+func (f *fill) create(ctx context.Context, answer *record.Answer, known *record.Fill) error {
 	// Only a process with the fill's own file knows the settings of its index.
 	if known.Stage != record.Planned || f.def.Hash != f.store.cfg.Definition.Hash {
 		return nil
 	}
 	if f.target.Marker != nil {
-		if err := f.target.Marker.Create(ctx, f.name); err != nil {
+		if err := f.createAsOwner(ctx, answer); err != nil {
 			return err
 		}
 	}
@@ -96,11 +96,11 @@ func (f *fill) serve(ctx context.Context, answer *record.Answer) error {
 	if err := f.checkTarget(ctx, answer, next); err != nil {
 		return err
 	}
-	if to := f.target.Switch; to != nil {
+	if f.target.Switch != nil {
 		if err := f.maySwitch(ctx, next, former); err != nil {
 			return err
 		}
-		if err := to.Serve(ctx, f.name, next.Adopt); err != nil {
+		if err := f.serveAsOwner(ctx, answer); err != nil {
 			return err
 		}
 	}
@@ -113,7 +113,7 @@ func (f *fill) serve(ctx context.Context, answer *record.Answer) error {
 
 // maySwitch keeps a mistake in a changed query or mapping from emptying a search that works.
 func (f *fill) maySwitch(ctx context.Context, next, former *record.Fill) error {
-	if former == nil || next.Adopt {
+	if former == nil || next.Adopt || f.store.ephemeral() {
 		return nil
 	}
 	had, err := f.target.Reader.Count(ctx, former.Name)

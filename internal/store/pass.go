@@ -294,9 +294,9 @@ func (p *pass) write(ctx context.Context, docs []Document, refused map[string]er
 // mayDelete asks the guard. After the walk it is known how many documents would be left in the end, so an emptied table costs none.
 func (p *pass) mayDelete(deletes, inserts int64) bool {
 	if p.walked {
-		return p.guard.Allows(max(deletes, p.left-p.progress.Checked), p.progress.Checked)
+		return p.fill.store.ephemeral() || p.guard.Allows(max(deletes, p.left-p.progress.Checked), p.progress.Checked)
 	}
-	return p.guard.Allows(deletes, p.left+inserts-deletes)
+	return p.fill.store.ephemeral() || p.guard.Allows(deletes, p.left+inserts-deletes)
 }
 
 // differingField returns the first field, by name, in which two documents differ; "" if a body is missing.

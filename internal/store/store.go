@@ -25,6 +25,7 @@ type Config struct {
 	Cluster, Name string // the names of the file and of the store
 	Process       string // tells this process from the others
 	Definition    record.Definition
+	Siblings      []string // the names of all stores in the config file
 
 	Brokers []string
 	Kafka   map[string]string                                // properties of librdkafka
@@ -237,6 +238,7 @@ func (s *Store) describe(r *record.Report) {
 	}
 	if lastError != nil {
 		_, r.Held = errors.AsType[record.HoldError](lastError)
+		_, r.Foreign = errors.AsType[foreignError](lastError)
 		doing, fault := kafkasync.FaultOf(lastError)
 		r.LastError = &kafkasync.Fault{What: shortened(doing+fault.Summary(), maxErrorBytes), Risk: fault.Risk, Fix: fault.Fix}
 	}
@@ -292,12 +294,13 @@ func (s *Store) try(ctx context.Context) error {
 // removeFormer deletes the documents of the fills that were replaced.
 func (s *Store) removeFormer(ctx context.Context) error {
 	answer := s.answer.Load()
-	if !answer.InCharge {
+	// Until the next fill has replaced it in place, the former fill's name proves who owns the target.
+	if next := answer.Record.Next; !answer.InCharge || next != nil && next.Definition.InPlace && next.Stage == record.Planned {
 		return nil
 	}
 	for _, name := range answer.Record.Former {
-		if to := s.cfg.Target.Switch; to != nil {
-			if err := to.Remove(ctx, name); err != nil {
+		if s.cfg.Target.Switch != nil {
+			if err := s.removeOwn(ctx, answer, name); err != nil {
 				return fmt.Errorf("deleting an old index of the store (fill %s): %w", name, err)
 			}
 		}

@@ -20,6 +20,8 @@ type Target struct {
 	Writer Writer
 	// Marker is nil if the target keeps nothing for kafkasync. Then its loss is not noticed.
 	Marker Marker
+	// Owners is nil if the target keeps nothing for kafkasync. Then any store may write to it.
+	Owners Owners
 	// Reader is nil if the documents cannot be read back. Then the store cannot be verified.
 	Reader Reader
 	// Switch is nil if all fills write to the same place. Then a new fill writes over the documents of the former one.
@@ -45,10 +47,37 @@ type Writer interface {
 // Marker keeps a number beside the documents of a fill. The nodes know that number too, so a target that was emptied or restored from a
 // backup gives itself away.
 type Marker interface {
-	// Create makes the place of a fill, with the mark 0. It does nothing if the fill is there.
-	Create(ctx context.Context, fill string) error
+	// Create makes the place of a fill, with the mark 0. It does nothing if the fill is there,
+	// and returns ErrLost if that fill has another owner.
+	Create(ctx context.Context, fill string, owner Owner) error
 	// Mark returns ErrLost if the mark of the fill is missing or below least. Else it raises the mark to next.
 	Mark(ctx context.Context, fill string, least, next int64) error
+}
+
+// Owner identifies the store that a fill belongs to. Targets keep it as JSON. It is zero for the
+// fills of earlier releases.
+type Owner struct {
+	Installation string `json:"installation"` // random, and kept in the Raft state
+	Store        string `json:"store"`
+	Ephemeral    bool   `json:"ephemeral,omitempty"` // the installation is a 'run --ephemeral'
+}
+
+// Conflicts reports whether both owners are known, and differ.
+func (o Owner) Conflicts(other Owner) bool { return o != other && o != Owner{} && other != Owner{} }
+
+// Claim is a fill that some installation has created in a target.
+type Claim struct {
+	Fill   string
+	Owner  Owner
+	Served bool // applications see the fill
+}
+
+// Owners records who owns the fills of a target.
+type Owners interface {
+	// Claims returns the fills of all installations, but nothing that another program has made.
+	Claims(ctx context.Context) ([]Claim, error)
+	// Claim sets the owner of a fill that has none.
+	Claim(ctx context.Context, fill string, owner Owner) error
 }
 
 // Reader reads back what a target holds.

@@ -68,9 +68,14 @@ func Topics() Bucket[[]string] {
 }
 
 // Stores holds the record of each store.
-func Stores() Bucket[string] {
+func Stores() Bucket[string] { return textBucket("stores/") }
+
+// Ownership holds the installation's id, and which stores may take over another owner's target.
+func Ownership() Bucket[string] { return textBucket("ownership/") }
+
+func textBucket(prefix string) Bucket[string] {
 	return Bucket[string]{
-		prefix: "stores/",
+		prefix: prefix,
 		encode: func(record string) []Naming {
 			if record == "" {
 				return nil

@@ -120,6 +120,9 @@ func (o *storeCommand) retry(ctx context.Context) (api.Result, error) {
 // adopt lifts the hold that status displays. Without a hold, adopt approves a resend or a new index
 // in advance.
 func (o *storeCommand) adopt(ctx context.Context) (api.Result, error) {
+	if o.awaitsTakeover() {
+		return o.takeOver(ctx)
+	}
 	if at := slices.IndexFunc(o.living, func(r record.Report) bool { return r.Shrinks }); at >= 0 {
 		text := fmt.Sprintf("Store %s is being reindexed with the new query. Documents that the new query does not return will be deleted.", o.Store)
 		return o.done(ctx, text, func(r *record.Record) { r.Adopted = o.living[at].Definition.Hash })
@@ -151,12 +154,13 @@ func (s *Leader) holdOf(name string, known *record.Record) *kafkasync.Fault {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	// An error outlives its 'store adopt' until the next report.
+	foreign := known.Next != nil && !s.mayTakeOver(name, known)
 	adopted := known.Newest() != nil && known.Newest().Adopt
 	if hold, ok := errors.AsType[record.HoldError](h.lastError); ok && !adopted {
 		return hold.Fault
 	}
 	for _, r := range living {
-		if r.Shrinks && known.Adopted != r.Definition.Hash || r.Held && !r.Shrinks && !adopted {
+		if r.Shrinks && known.Adopted != r.Definition.Hash || r.Held && !r.Shrinks && !adopted || r.Foreign && foreign {
 			return r.LastError
 		}
 	}
@@ -174,6 +178,9 @@ func (o *storeCommand) drop(ctx context.Context) (api.Result, error) {
 		fills = append(fills, f.Name)
 	}
 	if !o.DryRun {
+		if err := o.leader.allowTakeover(ctx, o.Store, ""); err != nil {
+			return api.Result{}, err
+		}
 		o.endFills(ctx, fills)
 	}
 	text := fmt.Sprintf("kafkasync stops tracking store %s and deletes its consumer groups. The store's documents remain (%s), "+

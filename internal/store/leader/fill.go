@@ -145,7 +145,7 @@ func (d *driver) maySweep(f *record.Fill, rows int64) (bool, error) {
 	case counted:
 		had = min(had, p.Documents)
 	}
-	if f.Adopt || !record.Withholds(had, rows, minimum) {
+	if f.Adopt || d.cfg.Ephemeral || !record.Withholds(had, rows, minimum) {
 		return true, nil
 	}
 	return false, record.NewHold(d.name, fmt.Sprintf("%s has shrunk from %s to %s rows",

@@ -27,6 +27,7 @@ import (
 // Records keeps the records of the stores in the Raft state. It is implemented by *raftstate.Node.
 type Records interface {
 	cluster.Peers
+	Ownership
 	// Ready returns nil once this node has applied the log.
 	Ready() error
 	Stores() map[string]string
@@ -44,6 +45,7 @@ type Leader struct {
 	log       *slog.Logger
 	started   time.Time
 	changed   wait.Signal // see Changed
+	naming    wait.Mutex  // held while the installation's id is created
 
 	mu    sync.Mutex
 	since time.Time              // when this node began to lead; zero while it does not
@@ -173,6 +175,9 @@ func (s *Leader) Report(ctx context.Context, o api.ReportStore) (api.Result, err
 	if err != nil {
 		return api.Result{}, err
 	}
+	if err := s.describeOwner(ctx, o.Store, &answer); err != nil {
+		return api.Result{}, err
+	}
 	answer.Position = cluster.StateOf(s.records, m.Name).Position
 	var result api.Result
 	result.Answer, err = json.Marshal(answer)
@@ -190,12 +195,15 @@ func (s *Leader) answer(ctx context.Context, name string, r *record.Report, m *s
 	s.admit(ctx, name, r.Event)
 	// During a deployment, processes with the old file and with the new one would replace each other's fills. A new leader has to hear all of
 	// them first, unless there is no fill to be replaced.
-	agreed := !differ(living) && (s.heardAll() || s.records.Stores()[name] == "")
+	agreed := !differ(living) && (s.heardAll() || s.cfg.Ephemeral || s.records.Stores()[name] == "")
 	var err error
 	answer.Record, err = s.change(ctx, name, func(known *record.Record) {
 		known.UseBroker(s.cfg.BrokerID, s.started)
 		if r.Event != nil {
 			known.Apply(r.Event, answer.Now)
+		}
+		if newest := known.Newest(); s.cfg.Ephemeral && newest != nil && newest.Lost() {
+			newest.Losses = 0 // no backoff: tests empty their targets again and again
 		}
 		if agreed && r.Ready {
 			known.Want(r.Definition, answer.Now)

@@ -120,7 +120,7 @@ func (d *driver) reconcile(ctx context.Context) error {
 		return err
 	}
 	event.Progress, event.Ended = &record.PassProgress{Checked: b.Rows, Written: b.Rows}, true
-	if record.Withholds(d.known.Rows, b.Rows, record.MinGuarded) {
+	if !d.cfg.Ephemeral && record.Withholds(d.known.Rows, b.Rows, record.MinGuarded) {
 		event.Progress.Held = d.known.Rows - b.Rows
 	}
 	return d.edit(ctx, f.Name, func(stored *record.Record, f *record.Fill) {

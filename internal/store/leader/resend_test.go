@@ -4,6 +4,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/kafkasync/kafkasync/config"
 	"github.com/kafkasync/kafkasync/internal/backfill"
 	"github.com/kafkasync/kafkasync/internal/store/record"
 )
@@ -47,7 +48,7 @@ func TestTheGuardOfAResend(t *testing.T) {
 	} {
 		known := &record.Record{Rows: 1000, Served: &record.Fill{Name: "1", Resending: true}}
 		report := &record.Report{Verifiable: tt.verifiable, Fills: map[string]record.Progress{"1": {Documents: tt.documents}}}
-		if sweeps, err := (&driver{known: known, report: report}).maySweep(known.Served, tt.rows); sweeps != tt.sweeps || (err != nil) != tt.asks {
+		if sweeps, err := (&driver{Leader: &Leader{cfg: &config.Config{}}, known: known, report: report}).maySweep(known.Served, tt.rows); sweeps != tt.sweeps || (err != nil) != tt.asks {
 			t.Errorf("%s: got %t, %v, want %t, and an operator: %t", name, sweeps, err, tt.sweeps, tt.asks)
 		}
 	}

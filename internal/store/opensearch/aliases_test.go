@@ -4,6 +4,8 @@ import (
 	"slices"
 	"strings"
 	"testing"
+
+	"github.com/kafkasync/kafkasync/internal/store"
 )
 
 // hasAliases checks the aliases of a fill's index, without the store's name and without the write alias.
@@ -28,7 +30,7 @@ func TestAllAliasesMoveWhenTheNewIndexIsComplete(t *testing.T) {
 	e.fill(t, "1")
 	e.hasAliases(t, "1")
 	must(t, e.Serve(t.Context(), "1", false))
-	must(t, e.Create(t.Context(), "1")) // by a process that was frozen
+	must(t, e.Create(t.Context(), "1", store.Owner{})) // by a process that was frozen
 	e.ask(t, "PUT", "ALIAS-1/_alias/ALIAS_manual", `{"filter": {"ids": {"values": ["2"]}}}`)
 	e.ask(t, "PUT", "ALIAS_other", `{"aliases": {"ALIAS_file": {}}}`)
 	e.ask(t, "PUT", "ALIAS_other/_doc/1?refresh=true", `{}`)

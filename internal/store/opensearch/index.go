@@ -27,6 +27,7 @@ type Index struct {
 	bulkSize  atomic.Int64              // documents in a bulk request, at most
 	docValues atomic.Pointer[docValues] // of the fill that was read last
 	anyShard  atomic.Bool               // the engine rejects preference=_primary
+	marking   sync.Mutex                // held while _meta is read in order to change it, or Claim could lower the mark
 	switching sync.Mutex                // held while aliases are read in order to change them
 }
 
@@ -46,7 +47,7 @@ func New(cfg Config, name string) (*Index, error) {
 
 // Target returns the index as the target of a store.
 func (x *Index) Target() store.Target {
-	return store.Target{Writer: x, Marker: x, Reader: x, Switch: x, Mapper: x}
+	return store.Target{Writer: x, Marker: x, Owners: x, Reader: x, Switch: x, Mapper: x}
 }
 
 // indexOf returns the name of a fill's index.
@@ -71,7 +72,7 @@ type meta struct {
 }
 
 // Create implements store.Marker.
-func (x *Index) Create(ctx context.Context, fill string) error {
+func (x *Index) Create(ctx context.Context, fill string, owner store.Owner) error {
 	columns, err := x.columns(ctx)
 	if err != nil {
 		return err
@@ -82,6 +83,7 @@ func (x *Index) Create(ctx context.Context, fill string) error {
 	// The engine's own _version cannot be searched, so v repeats it.
 	child(mappings, "properties")["kafkasync"] = json.RawMessage(`{"properties": {"v": {"type": "long"}, "h": {"type": "keyword", "index": false}}}`)
 	child(mappings, "_meta")["kafkasync"] = meta{}
+	child(mappings, "_meta")[ownerKey] = owner
 	plan := aliasPlan{Aliases: aliases{}, Unchecked: true}
 	for name := range child(body, "aliases") {
 		plan.Aliases[name] = child(child(body, "aliases"), name)
@@ -89,7 +91,12 @@ func (x *Index) Create(ctx context.Context, fill string) error {
 	child(mappings, "_meta")[aliasesKey] = plan
 	body["aliases"] = aliases{x.writeAlias(fill): {}}
 	switch err := x.createIndex(ctx, fill, body); {
-	case err == nil, isKind(err, "resource_already_exists_exception"):
+	case isKind(err, "resource_already_exists_exception"):
+		if err := x.requireOwner(ctx, fill, owner); err != nil {
+			return err
+		}
+		fallthrough
+	case err == nil:
 		return x.deferTemplateAliases(ctx, fill)
 	case statusOf(err) == http.StatusBadRequest:
 		return x.notCreated(err)
@@ -194,6 +201,8 @@ func (x *Index) putMeta(ctx context.Context, index *indexInfo, key string, value
 
 // Mark implements store.Marker.
 func (x *Index) Mark(ctx context.Context, fill string, least, next int64) error {
+	x.marking.Lock()
+	defer x.marking.Unlock()
 	index, err := x.describeFill(ctx, fill)
 	if err != nil {
 		return err
@@ -229,7 +238,7 @@ func (x *Index) Try(ctx context.Context, doc store.Document) (err error) {
 	}
 	fill := "trial-" + strings.ToLower(rand.Text()[:8])
 	defer func() { err = errors.Join(err, x.delete(context.WithoutCancel(ctx), fill)) }()
-	if err := x.Create(ctx, fill); err != nil {
+	if err := x.Create(ctx, fill, store.Owner{}); err != nil {
 		return err
 	}
 	refused, err := x.Write(ctx, fill, []store.Document{doc})

@@ -84,7 +84,7 @@ func (e engine) ask(t *testing.T, method, path, body string) string {
 // fill creates a fill with one document, whose ID is the name of the fill.
 func (e engine) fill(t *testing.T, name string) {
 	t.Helper()
-	must(t, e.Create(t.Context(), name))
+	must(t, e.Create(t.Context(), name, store.Owner{}))
 	refused, err := e.Write(t.Context(), name, []store.Document{doc(name)})
 	must(t, errors.Join(err, refused[name]))
 }
@@ -133,7 +133,7 @@ func TestItIsATarget(t *testing.T) {
 
 func TestADocumentThatIsRefusedHoldsUpNoOther(t *testing.T) {
 	e := open(t, "\ufeff"+`{"mappings": {"properties": {"price": {"type": "integer"}}}}`)
-	must(t, e.Create(t.Context(), "1"))
+	must(t, e.Create(t.Context(), "1", store.Owner{}))
 	cheap, long := store.Document{ID: "2", Version: 2, Body: []byte(`{"price":"cheap"}`)}, strings.Repeat("x", 600)
 	refused, err := e.Write(t.Context(), "1", []store.Document{doc("1"), cheap, doc(long), doc(""), doc("3"), {ID: long + "y", Version: 2}})
 	must(t, err)
@@ -280,7 +280,7 @@ func TestAWriteToADeletedIndexMakesNoOther(t *testing.T) {
 }
 
 func TestWrongSettingsAreExplained(t *testing.T) {
-	says(t, open(t, `{"mappings": {"properties": {"price": {"type": "money"}}}}`).Create(t.Context(), "1"), "money", "settings file")
+	says(t, open(t, `{"mappings": {"properties": {"price": {"type": "money"}}}}`).Create(t.Context(), "1", store.Owner{}), "money", "settings file")
 	path := filepath.Join(t.TempDir(), "settings.json")
 	for _, text := range []string{"", "[]", "null", `{"a": 1,}`, "{} {}"} {
 		must(t, os.WriteFile(path, []byte(text), 0o600))

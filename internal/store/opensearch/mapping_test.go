@@ -35,7 +35,7 @@ func (e engine) typed(t *testing.T, settings string) engine {
 // serve creates and serves a fill, and returns the documents that it refuses. They are numbered from 0.
 func (e engine) serve(t *testing.T, fill string, bodies ...string) map[string]error {
 	t.Helper()
-	must(t, e.Create(t.Context(), fill))
+	must(t, e.Create(t.Context(), fill, store.Owner{}))
 	var docs []store.Document
 	for i, body := range bodies {
 		docs = append(docs, store.Document{ID: strconv.Itoa(i), Version: 2, Body: []byte(body)})

@@ -134,7 +134,7 @@ func TestARedirectIsNotFollowed(t *testing.T) {
 			return http.StatusNotFound, `{"error":{"type":"index_not_found_exception"}}`
 		}
 		return http.StatusMovedPermanently, ""
-	}).Create(t.Context(), "1")
+	}).Create(t.Context(), "1", store.Owner{})
 	if requests != 1 || !contains(err, "leads to https://search.example") || strings.Contains(err.Error(), "secret") {
 		t.Errorf("got %v after %d requests, want the new host after one", err, requests)
 	}
@@ -148,7 +148,7 @@ func TestElasticServerlessGetsAnIndexWithoutGCDeletes(t *testing.T) {
 		}
 		created = created || strings.HasPrefix(request, "PUT /p-1 ")
 		return http.StatusOK, `{"p-1":{}}`
-	}).Create(t.Context(), "1")
+	}).Create(t.Context(), "1", store.Owner{})
 	if err != nil || !created {
 		t.Errorf("got %v, want the index created", err)
 	}
@@ -174,7 +174,7 @@ func TestErrorsOfOtherInstallationsHaveAFix(t *testing.T) {
 	} {
 		err := scripted(t, anyURL, func(context.Context, string) (int, string) {
 			return c.status, `{"error":{"reason":"` + c.reason + `"}}`
-		}).Create(t.Context(), "1")
+		}).Create(t.Context(), "1", store.Owner{})
 		if !contains(err, fix) {
 			t.Errorf("got %v, want %q", err, fix)
 		}

@@ -154,7 +154,6 @@ type Counts struct {
 // Wrong returns the number of differences.
 func (c *Counts) Wrong() int64 { return c.Missing + c.Different + c.Extra }
 
-
 // Fills returns the fills that are kept current, the newest last.
 func (r *Record) Fills() (all []*Fill) {
 	for _, f := range []*Fill{r.Served, r.Next} {

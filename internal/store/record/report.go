@@ -30,6 +30,8 @@ type Report struct {
 
 	// Held is set if LastError is a HoldError.
 	Held bool `json:"held,omitempty"`
+	// Foreign is set if LastError says that the target belongs to another owner.
+	Foreign bool `json:"foreign,omitempty"`
 	// LastError says why the process waits; nil if it does not.
 	LastError *kafkasync.Fault `json:"trouble,omitempty"`
 	// Warnings say which changes do not reach the documents.
@@ -91,6 +93,13 @@ type Answer struct {
 	Now    time.Time `json:"now"` // by the leader's clock, like all times of the record
 	// InCharge is set for one of the processes, which does what has to be done only once. If two of them do it, that costs only time.
 	InCharge bool `json:"in_charge"`
+
+	// Installation is the random id that marks the targets; "" from a leader of an earlier release.
+	Installation string `json:"installation,omitempty"`
+	// Ephemeral is set under 'run --ephemeral'.
+	Ephemeral bool `json:"ephemeral,omitempty"`
+	// TakeOver is set if an operator has allowed the next fill to replace another owner's documents.
+	TakeOver bool `json:"take_over,omitempty"`
 
 	// Position is the checkpoint of the pipeline. It says which server the documents are loaded from.
 	Position source.Position `json:"position"`

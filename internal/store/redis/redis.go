@@ -3,7 +3,7 @@
 // A document is plain JSON under the prefix and its ID, so an application reads it with GET. The other keys begin with the prefix too, so that
 // one pattern in an ACL matches all keys, and deleting all keys with the prefix also deletes the watermark (mark):
 //
-//	PREFIXkafkasync:fill        hash: the name of the newest fill, its mark, the number of writes, and the floor, below which all versions were deleted
+//	PREFIXkafkasync:fill        hash: the name of the newest fill, its owner, its mark, the number of writes, and the floor, below which all versions were deleted
 //	PREFIXkafkasync:versions    sorted set: the ID of each document, with its version as the score
 //	PREFIXkafkasync:deleted:ID  the version of a document that was deleted within the last hour
 //
@@ -68,7 +68,7 @@ func New(cfg Config) (store.Target, error) {
 	}
 	quiet()
 	t := &target{client: goredis.NewClient(options), prefix: cfg.Prefix}
-	return store.Target{Writer: t, Marker: t, Reader: t}, nil
+	return store.Target{Writer: t, Marker: t, Owners: owners{t, t.fillKey()}, Reader: t}, nil
 }
 
 func optionsOf(cfg Config) (*goredis.Options, error) {

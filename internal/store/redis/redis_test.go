@@ -43,7 +43,7 @@ func filled(t *testing.T) (store.Target, *devstack.Redis, *goredis.Client) {
 	t.Helper()
 	server := devtest.OwnRedis(t, devstack.RedisConfig{})
 	target := open(t, redis.Config{URL: server.URL(), Prefix: "p:"})
-	must(t, target.Marker.Create(t.Context(), fill))
+	must(t, target.Marker.Create(t.Context(), fill, store.Owner{}))
 	return target, server, clientOf(t, server)
 }
 
@@ -178,7 +178,7 @@ func TestALossOfSomeWritesIsNoticedBetweenTwoMarks(t *testing.T) {
 			t.Errorf("got %v, want ErrLost", err)
 		}
 	}
-	must(t, target.Marker.Create(ctx, fill+"0"))
+	must(t, target.Marker.Create(ctx, fill+"0", store.Owner{}))
 	must(t, target.Marker.Mark(ctx, fill+"0", 0, 0))
 }
 
@@ -213,7 +213,7 @@ func TestRedisClusterIsRefused(t *testing.T) {
 	server := devtest.OwnRedis(t, devstack.RedisConfig{Cluster: true})
 	target := open(t, redis.Config{URL: server.URL(), Prefix: "p:"})
 	fixedBy(t, target.Writer.Try(t.Context(), store.Document{}), "use a Redis server without cluster mode")
-	fixedBy(t, target.Marker.Create(t.Context(), fill), "use a Redis server without cluster mode")
+	fixedBy(t, target.Marker.Create(t.Context(), fill, store.Owner{}), "use a Redis server without cluster mode")
 	withDatabase := open(t, redis.Config{URL: "redis://" + server.Addr() + "/3", Prefix: "p:"})
 	fixedBy(t, withDatabase.Writer.Try(t.Context(), store.Document{}), "use a Redis server without cluster mode")
 }

@@ -29,9 +29,9 @@ if (tonumber(writes) or 0) < tonumber(ARGV[#ARGV]) then return '' end
 floor = tonumber(floor) or -math.huge
 `
 
-// createScript makes ARGV[1] the fill, unless Redis has that fill or a newer one.
-const createScript = `
-if (redis.call('HGET', KEYS[1], 'name') or '') < ARGV[1] then redis.call('HSET', KEYS[1], 'name', ARGV[1], 'mark', '0') end
+// createScript makes ARGV[1] the fill, with the owner ARGV[2], unless Redis has that fill or a newer one.
+const createScript = `local mine = 2` + RequireOwner + `
+if (named or '') < ARGV[1] then redis.call('HSET', KEYS[1], 'name', ARGV[1], 'mark', '0', 'owner', ARGV[2]) end
 ` + ofFill + `return 0`
 
 // markScript returns 0 if the mark is below ARGV[2], and else raises it to ARGV[3]. A mark may have more digits than a number of Lua holds.
@@ -147,8 +147,8 @@ func (t *target) lost() error {
 }
 
 // Create implements store.Marker. The new fill takes over the documents of the former one, which can write no more.
-func (t *target) Create(ctx context.Context, fill string) error {
-	_, err := t.run(ctx, "starting a reindex in", createScript, fill, nil)
+func (t *target) Create(ctx context.Context, fill string, owner store.Owner) error {
+	_, err := t.run(ctx, "starting a reindex in", createScript, fill, nil, OwnerField(fill, owner))
 	return err
 }
 

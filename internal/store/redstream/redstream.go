@@ -3,7 +3,7 @@
 //
 //	stream:NAME                an entry for each message, with the one field payload; with shards, NAME-0, NAME-1 and so on
 //	offset:NAME:CONSUMER       the last entry that a consumer has processed; the gem writes it
-//	kafkasync:fill:NAME        hash: the name of the newest fill, its mark, and the number of writes of each process
+//	kafkasync:fill:NAME        hash: the name of the newest fill, its owner, its mark, and the number of writes of each process
 //	kafkasync:truncated:NAME   exists for a day after a truncate
 //
 // Redis may lose writes that it has acknowledged, in a crash or a failover. Each write therefore increments a counter in the hash. A
@@ -76,7 +76,7 @@ func New(cfg Config) (store.Target, error) {
 	if s.server, err = redis.NewServer(redis.Config{URL: cfg.URL, Password: cfg.Password, CA: cfg.CA, Prefix: s.prefix}); err != nil {
 		return store.Target{}, err
 	}
-	return store.Target{Writer: s, Marker: s, Queue: s}, nil
+	return store.Target{Writer: s, Marker: s, Owners: s.server.Owners(s.keys[0]), Queue: s}, nil
 }
 
 // names returns the names of the streams, by shard.

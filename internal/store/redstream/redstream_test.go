@@ -52,7 +52,7 @@ func newShop(t *testing.T, cfg redstream.Config) *shop {
 	s.client = goredis.NewClient(&goredis.Options{Addr: s.server.Addr(), Protocol: 2, ReadTimeout: time.Minute})
 	t.Cleanup(func() { must(t, s.client.Close()) })
 	s = s.otherProcess()
-	must(t, s.Marker.Create(t.Context(), fill))
+	must(t, s.Marker.Create(t.Context(), fill, store.Owner{}))
 	return s
 }
 
@@ -213,11 +213,11 @@ func TestTheLossOfOneWriteIsNoticed(t *testing.T) {
 	isLost(t, err)
 	isLost(t, s.write("5"))
 
-	must(t, other.Marker.Create(t.Context(), newer))
+	must(t, other.Marker.Create(t.Context(), newer, store.Owner{}))
 	_, err = s.Writer.Write(t.Context(), newer, []store.Document{{ID: "6", Body: []byte(`{"id":6}`)}})
 	must(t, err)
 	says(t, s.write("7"), "belongs to a newer reindex (fill "+newer)
-	says(t, s.Marker.Create(t.Context(), fill), "belongs to a newer reindex (fill "+newer)
+	says(t, s.Marker.Create(t.Context(), fill, store.Owner{}), "belongs to a newer reindex (fill "+newer)
 	s.has(products, "1", "3", "4", "6")
 }
 
@@ -231,12 +231,12 @@ func TestANewProcessNoticesALoss(t *testing.T) {
 			s := newShop(t, redstream.Config{Shards: 2})
 			s.do("SAVE")
 			must(t, s.Marker.Mark(t.Context(), fill, 0, 1))
-			must(t, s.Marker.Create(t.Context(), fill)) // a repeat changes nothing
+			must(t, s.Marker.Create(t.Context(), fill, store.Owner{})) // a repeat changes nothing
 			must(t, s.Marker.Mark(t.Context(), fill, 1, 1))
 			lose(s)
 			s = s.otherProcess()
 			isLost(t, s.Marker.Mark(t.Context(), fill, 1, 1))
-			must(t, s.Marker.Create(t.Context(), newer))
+			must(t, s.Marker.Create(t.Context(), newer, store.Owner{}))
 			must(t, s.Marker.Mark(t.Context(), newer, 0, 1))
 		})
 	}
@@ -266,7 +266,7 @@ func TestTheRightsThatAnErrorNamesAreEnough(t *testing.T) {
 		command = append(command, word)
 	}
 	s.do(command...)
-	must(t, errors.Join(s.Writer.Try(t.Context(), store.Document{}), s.Marker.Create(t.Context(), fill), s.write("1"), s.Writer.DeleteOlder(t.Context(), fill, 9)))
+	must(t, errors.Join(s.Writer.Try(t.Context(), store.Document{}), s.Marker.Create(t.Context(), fill, store.Owner{}), s.write("1"), s.Writer.DeleteOlder(t.Context(), fill, 9)))
 	s.do("MSET", "app:redstream:offset:products:indexer", "1-1", "app:redstream:offset:products:cacher", "1-1")
 	s.trim()
 	s.has("app:"+products, "1")

@@ -7,6 +7,7 @@ import (
 
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/internal/store"
+	"github.com/kafkasync/kafkasync/internal/store/redis"
 )
 
 // The KEYS of each script are streams.keys. ARGV begins with the name of the fill, the field that counts the writes of this process, and the
@@ -20,8 +21,9 @@ if (tonumber(writes) or 0) < tonumber(ARGV[3]) or redis.call('EXISTS', unpack(KE
 `
 
 // createScript makes ARGV[1] the fill, unless Redis has that fill or a newer one. It makes the streams by way of a group, which adds no entry.
-const createScript = `
-if (redis.call('HGET', KEYS[1], 'name') or '') < ARGV[1] then
+// ARGV[4] is the owner.
+const createScript = `local mine = 4` + redis.RequireOwner + `
+if (named or '') < ARGV[1] then
 	for i = 2, #KEYS do
 		if redis.call('EXISTS', KEYS[i]) == 0 then
 			redis.call('XGROUP', 'CREATE', KEYS[i], 'kafkasync', '$', 'MKSTREAM')
@@ -29,7 +31,7 @@ if (redis.call('HGET', KEYS[1], 'name') or '') < ARGV[1] then
 		end
 	end
 	redis.call('DEL', KEYS[1])
-	redis.call('HSET', KEYS[1], 'name', ARGV[1], 'mark', '0')
+	redis.call('HSET', KEYS[1], 'name', ARGV[1], 'mark', '0', 'owner', ARGV[4])
 end
 local fill = redis.call('HGET', KEYS[1], 'name')
 return fill == ARGV[1] and 0 or fill`
@@ -90,8 +92,8 @@ func (s *streams) run(ctx context.Context, doing, script, fill string, args ...a
 }
 
 // Create implements store.Marker. The entries that are there stay, and the former fill can append no more.
-func (s *streams) Create(ctx context.Context, fill string) error {
-	_, err := s.run(ctx, "creating the streams in", createScript, fill)
+func (s *streams) Create(ctx context.Context, fill string, owner store.Owner) error {
+	_, err := s.run(ctx, "creating the streams in", createScript, fill, redis.OwnerField(fill, owner))
 	return err
 }
 

@@ -171,7 +171,7 @@ func formerFillDoesNotDisturb(t *testing.T, old fill) {
 	// A process with the former file goes on. Where both fills have one place, it may get errors, but not ErrLost, after which it would begin
 	// yet another fill.
 	_, err := old.Writer.Write(t.Context(), old.name, []store.Document{doc("1", 5), doc("3", 5)})
-	err = errors.Join(err, old.Writer.DeleteOlder(t.Context(), old.name, base+4), old.Marker.Create(t.Context(), old.name), old.Marker.Mark(t.Context(), old.name, 7, 8))
+	err = errors.Join(err, old.Writer.DeleteOlder(t.Context(), old.name, base+4), old.Marker.Create(t.Context(), old.name, store.Owner{}), old.Marker.Mark(t.Context(), old.name, 7, 8))
 	if errors.Is(err, store.ErrLost) || err != nil && f.Switch != nil {
 		t.Fatalf("the former fill got %v", err)
 	}

@@ -40,6 +40,8 @@ func Run(t *testing.T, open func(t *testing.T) store.Target) {
 		{"a try leaves nothing behind", tryLeavesNothing},
 		{"the mark tells a loss", markTellsALoss},
 		{"a former fill does not disturb a newer one", formerFillDoesNotDisturb},
+		{"a fill keeps its first owner", firstOwnerStays},
+		{"a new fill does not inherit the owner", newFillHasItsOwnOwner},
 	} {
 		t.Run(test.name, func(t *testing.T) {
 			target := open(t)
@@ -60,7 +62,7 @@ type fill struct {
 func create(t *testing.T, target store.Target, name string) fill {
 	t.Helper()
 	if target.Marker != nil {
-		must(t, target.Marker.Create(t.Context(), name))
+		must(t, target.Marker.Create(t.Context(), name, store.Owner{}))
 	}
 	return fill{target, name}
 }

@@ -28,11 +28,15 @@ func (p *Process) runStores(ctx context.Context, cfg *config.Config) {
 	}
 	defer opened.Close(ctx)
 	var running sync.WaitGroup
+	var names []string
+	for _, one := range cfg.Stores {
+		names = append(names, one.Name)
+	}
 	for i := range opened.All {
 		one, node := &opened.All[i], *node // a client remembers which node has answered, so goroutines do not share one
 		listener := node
 		instance := store.New(store.Config{
-			Cluster: cfg.Name, Name: one.Name, Process: process, Definition: one.Definition,
+			Cluster: cfg.Name, Name: one.Name, Process: process, Definition: one.Definition, Siblings: names,
 			Brokers: cfg.Kafka.Brokers, Kafka: cfg.Kafka.Properties, Token: cfg.Kafka.Token, Client: p.Parts.Kafka,
 			Documents: one.Loader.Documents, Encoding: one.Encoding, Target: one.Target, Examine: one.examine, Logger: log.With("store", one.Name),
 			Trace: one.Loader.Trace, Columns: one.Loader.Columns, PassShare: one.PassShare,

@@ -1,0 +1,65 @@
+package opensearch
+
+import (
+	"context"
+	"encoding/json"
+	"regexp"
+	"slices"
+	"strings"
+
+	"github.com/kafkasync/kafkasync/internal/store"
+)
+
+// ownerKey is the key of the store.Owner in _meta. It is apart from the mark, which earlier
+// releases rewrite as a whole.
+const ownerKey = "kafkasync_owner"
+
+// fillName tells the alias's own indexes from those of a longer alias, such as products-archive.
+var fillName = regexp.MustCompile(`^\d{8}-\d{6}$`)
+
+func (i *indexInfo) owner() (owner store.Owner) {
+	_ = json.Unmarshal(i.Mappings.Meta[ownerKey], &owner) // an index of an earlier release has none
+	return owner
+}
+
+// Claims implements store.Owners.
+func (x *Index) Claims(ctx context.Context) ([]store.Claim, error) {
+	served, err := x.served(ctx)
+	if err != nil {
+		return nil, err
+	}
+	named, err := x.describe(ctx, x.indexOf("*"))
+	if err != nil {
+		return nil, err
+	}
+	var claims []store.Claim
+	for i, index := range slices.Concat(served, named) {
+		c := store.Claim{Fill: strings.TrimPrefix(index.name, x.indexOf("")), Owner: index.owner(), Served: i < len(served)}
+		listed := slices.ContainsFunc(claims, func(other store.Claim) bool { return other.Fill == c.Fill })
+		if index.isOurs() && !listed && (c.Served || fillName.MatchString(c.Fill)) {
+			claims = append(claims, c)
+		}
+	}
+	return claims, nil
+}
+
+// Claim implements store.Owners.
+func (x *Index) Claim(ctx context.Context, fill string, owner store.Owner) error {
+	x.marking.Lock()
+	defer x.marking.Unlock()
+	index, err := x.describeFill(ctx, fill)
+	if err != nil || index.owner() != (store.Owner{}) {
+		return err
+	}
+	return x.putMeta(ctx, index, ownerKey, owner)
+}
+
+// requireOwner returns store.ErrLost if another owner has created the fill's index. Fills are named
+// after the second in which they begin, so two installations that start together choose one name.
+func (x *Index) requireOwner(ctx context.Context, fill string, owner store.Owner) error {
+	index, err := x.describeFill(ctx, fill)
+	if err == nil && index.owner().Conflicts(owner) {
+		return store.ErrLost
+	}
+	return err
+}

@@ -1,0 +1,160 @@
+package store
+
+import (
+	"context"
+	"fmt"
+	"slices"
+
+	"github.com/kafkasync/kafkasync"
+	"github.com/kafkasync/kafkasync/internal/store/record"
+)
+
+// A target has one owner, so that a staging installation with a copy of production's config file
+// cannot replace production's documents.
+
+// foreignError is the error of a store whose target belongs to another owner.
+type foreignError struct{ *kafkasync.Fault }
+
+func (e foreignError) Unwrap() error { return e.Fault }
+
+// ephemeral reports whether the store runs under 'run --ephemeral', which has no delete guard.
+func (s *Store) ephemeral() bool { return s.answer.Load().Ephemeral }
+
+// owner returns this store's identity. It is zero under a leader of an earlier release.
+func (s *Store) owner(answer *record.Answer) Owner {
+	if answer.Installation == "" {
+		return Owner{}
+	}
+	return Owner{Installation: answer.Installation, Store: s.cfg.Name, Ephemeral: answer.Ephemeral}
+}
+
+// foreignClaims returns the fills in the target that are not this store's. A fill without an owner
+// belongs to the record that names the fill.
+func (s *Store) foreignClaims(ctx context.Context, answer *record.Answer) ([]Claim, error) {
+	own, known := s.owner(answer), &answer.Record
+	if s.cfg.Target.Owners == nil || own == (Owner{}) {
+		return nil, nil
+	}
+	claims, err := s.cfg.Target.Owners.Claims(ctx)
+	// An index that is not served yet, or has lost its alias, counts only against a newcomer.
+	// Otherwise the index that a takeover leaves behind would hold up every later reindex.
+	settled := known.Served != nil || slices.ContainsFunc(claims, func(c Claim) bool { return c.Served })
+	return slices.DeleteFunc(claims, func(c Claim) bool {
+		if c.Owner == (Owner{}) {
+			return !c.Served || known.Fill(c.Fill) != nil || slices.Contains(known.Former, c.Fill)
+		}
+		return c.Owner == own || !c.Served && settled && !c.Owner.Ephemeral
+	}), err
+}
+
+// mayTakeOver returns a foreignError unless the store may replace all these foreign fills.
+func (s *Store) mayTakeOver(answer *record.Answer, foreign []Claim) error {
+	for _, c := range foreign {
+		sibling := c.Owner.Installation == answer.Installation
+		renamed := sibling && !slices.Contains(s.cfg.Siblings, c.Owner.Store)
+		if !c.Owner.Ephemeral && !renamed && !answer.TakeOver {
+			return foreignError{c.Fault(s.cfg.Definition.Place, s.owner(answer))}
+		}
+	}
+	return nil
+}
+
+// Fault explains to a store that the place of its documents has another owner.
+func (c Claim) Fault(place string, to Owner) *kafkasync.Fault {
+	whose := fmt.Sprintf("store %s of another kafkasync installation", c.Owner.Store)
+	switch c.Owner.Installation {
+	case "":
+		whose = "another store or kafkasync installation"
+	case to.Installation:
+		whose = "store " + c.Owner.Store
+	}
+	fault := &kafkasync.Fault{
+		Class: kafkasync.Wait,
+		What:  fmt.Sprintf("the target (%s) belongs to %s (fill %s), so this store does not write to the target", place, whose, c.Fill),
+		Risk:  "applications get the other owner's documents",
+		Fix: "give the store its own index, prefix or stream in the config file\n" +
+			"only if this store should replace the other owner, as after losing data_dir: kafkasync store adopt " + to.Store,
+	}
+	if to.Ephemeral {
+		fault.Fix = "an ephemeral run never replaces a normal run's documents: give the store its own index or prefix; " +
+			"or delete the other owner's indexes or keys, and restart"
+	}
+	return fault
+}
+
+// createAsOwner creates the place of the fill, unless the target has another owner.
+func (f *fill) createAsOwner(ctx context.Context, answer *record.Answer) error {
+	// The hold outlasts the other owner's fill. Otherwise a waiting store would seize the target
+	// when the target is flushed, and then hold up the first owner's repair.
+	if f.foreign != nil && !answer.TakeOver {
+		return f.foreign
+	}
+	foreign, err := f.store.foreignClaims(ctx, answer)
+	if err != nil {
+		return err
+	}
+	if f.foreign = f.store.mayTakeOver(answer, foreign); f.foreign != nil {
+		return f.foreign
+	}
+	if f.def.InPlace && len(foreign) > 0 && foreign[0].Fill > f.name {
+		return ErrLost // the target takes only a fill with a later name, which the leader then plans
+	}
+	f.removeEphemeral(ctx, slices.DeleteFunc(foreign, func(c Claim) bool { return c.Served }))
+	return f.target.Marker.Create(ctx, f.name, f.store.owner(answer))
+}
+
+// serveAsOwner moves the alias, unless another owner has taken the alias since the fill began.
+func (f *fill) serveAsOwner(ctx context.Context, answer *record.Answer) error {
+	foreign, err := f.store.foreignClaims(ctx, answer)
+	if err != nil {
+		return err
+	}
+	foreign = slices.DeleteFunc(foreign, func(c Claim) bool { return !c.Served })
+	if err := f.store.mayTakeOver(answer, foreign); err != nil {
+		return err
+	}
+	if err := f.target.Switch.Serve(ctx, f.name, answer.Record.Next.Adopt || len(foreign) > 0); err != nil {
+		return err
+	}
+	f.removeEphemeral(ctx, foreign)
+	return nil
+}
+
+// removeEphemeral deletes the indexes of ephemeral runs, which no record remembers.
+func (f *fill) removeEphemeral(ctx context.Context, foreign []Claim) {
+	for _, c := range foreign {
+		if !c.Owner.Ephemeral || f.target.Switch == nil {
+			continue
+		}
+		if err := f.target.Switch.Remove(ctx, c.Fill); err != nil { // the next fill tries again
+			f.store.cfg.Logger.WarnContext(ctx, "the index of an ephemeral run could not be deleted", "fill", c.Fill, "err", err)
+		}
+	}
+}
+
+// claim marks a fill that an earlier release has created. It repeats that whenever this process
+// takes charge, because a process of an earlier release may have erased the mark.
+func (f *fill) claim(ctx context.Context, answer *record.Answer, known *record.Fill) error {
+	owner := f.store.owner(answer)
+	if !answer.InCharge || f.target.Owners == nil || owner == (Owner{}) || known.Stage == record.Planned {
+		f.claimed = false
+		return nil
+	}
+	if f.claimed {
+		return nil
+	}
+	err := f.target.Owners.Claim(ctx, f.name, owner)
+	f.claimed = err == nil
+	return err
+}
+
+// removeOwn deletes the index of a former fill, unless another owner has an index of that name.
+func (s *Store) removeOwn(ctx context.Context, answer *record.Answer, fill string) error {
+	if owners := s.cfg.Target.Owners; owners != nil {
+		claims, err := owners.Claims(ctx)
+		if err != nil || slices.ContainsFunc(claims, func(c Claim) bool { return c.Fill == fill && c.Owner.Conflicts(s.owner(answer)) }) {
+			return err
+		}
+	}
+	return s.cfg.Target.Switch.Remove(ctx, fill)
+}

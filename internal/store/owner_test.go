@@ -1,0 +1,101 @@
+package store
+
+import (
+	"context"
+	"errors"
+	"slices"
+	"testing"
+
+	"github.com/kafkasync/kafkasync/internal/store/record"
+)
+
+// claimedTarget has fixed claims, and records which fills are created, served and removed.
+type claimedTarget struct {
+	Marker
+	Switch
+	Owners
+
+	claims []Claim
+	did    []string
+}
+
+func (c *claimedTarget) Claims(context.Context) ([]Claim, error) { return slices.Clone(c.claims), nil }
+
+func (c *claimedTarget) Create(_ context.Context, fill string, _ Owner) error {
+	c.did = append(c.did, "create "+fill)
+	return nil
+}
+
+func (c *claimedTarget) Remove(_ context.Context, fill string) error {
+	c.did = append(c.did, "remove "+fill)
+	return nil
+}
+
+// plannedFill returns the fill 5 of the store search, whose config file also has the store archive.
+func plannedFill(claims ...Claim) (*fill, *claimedTarget, *record.Answer) {
+	c := &claimedTarget{claims: claims}
+	s := New(Config{Name: "search", Siblings: []string{"search", "archive"}, Target: Target{Marker: c, Switch: c, Owners: c}})
+	answer := &record.Answer{Installation: "ours", Record: record.Record{Next: &record.Fill{Name: "5"}, Former: []string{"4"}}}
+	return &fill{store: s, name: "5", target: s.cfg.Target}, c, answer
+}
+
+func TestCreateAsOwner_WaitsOnlyForAnotherOwner(t *testing.T) {
+	other, ephemeral := Owner{Installation: "theirs", Store: "search"}, Owner{Installation: "theirs", Ephemeral: true}
+	created := []string{"create 5"}
+	for name, c := range map[string]struct {
+		claim  Claim
+		answer func(*record.Answer)
+		want   []string // nil: the store waits
+	}{
+		"dropped and added again":   {claim: Claim{"1", Owner{Installation: "ours", Store: "search"}, true}, want: created},
+		"renamed":                   {claim: Claim{"1", Owner{Installation: "ours", Store: "old"}, true}, want: created},
+		"another store of the file": {claim: Claim{"1", Owner{Installation: "ours", Store: "archive"}, true}},
+		"unmarked, in the record":   {claim: Claim{"4", Owner{}, true}, want: created},
+		"unmarked, unknown":         {claim: Claim{"1", Owner{}, true}},
+		"another installation":      {claim: Claim{"1", other, true}},
+		"its initial load":          {claim: Claim{"1", other, false}},
+		"adopted":                   {Claim{"1", other, true}, func(a *record.Answer) { a.TakeOver = true }, created},
+		"rebuilt, not adopted":      {Claim{"1", other, true}, func(a *record.Answer) { a.Record.Next.Adopt = true }, nil},
+		"left behind by a takeover": {Claim{"1", other, false}, func(a *record.Answer) { a.Record.Served = &record.Fill{} }, created},
+		"under an old leader":       {Claim{"1", other, true}, func(a *record.Answer) { a.Installation = "" }, created},
+		"an ephemeral run":          {claim: Claim{"1", ephemeral, true}, want: created},
+		"a killed ephemeral run":    {claim: Claim{"1", ephemeral, false}, want: []string{"remove 1", "create 5"}},
+	} {
+		f, target, answer := plannedFill(c.claim)
+		if c.answer != nil {
+			c.answer(answer)
+		}
+		err := f.createAsOwner(t.Context(), answer)
+		if _, waits := errors.AsType[foreignError](err); waits != (c.want == nil) || !slices.Equal(target.did, c.want) {
+			t.Errorf("%s: got %v and %q, want %q", name, err, target.did, c.want)
+		}
+	}
+}
+
+func TestCreateAsOwner_DoesNotSeizeAFlushedTarget(t *testing.T) {
+	f, target, answer := plannedFill(Claim{"1", Owner{Installation: "theirs"}, true})
+	first := f.createAsOwner(t.Context(), answer)
+	target.claims = nil
+	if err := f.createAsOwner(t.Context(), answer); first == nil || err == nil {
+		t.Errorf("got %v and %v, want the store to wait both times", first, err)
+	}
+}
+
+func TestCreateAsOwner_ReplacesALaterFillInPlaceUnderANewName(t *testing.T) {
+	f, _, answer := plannedFill(Claim{"6", Owner{Installation: "theirs"}, true})
+	f.def.InPlace, answer.TakeOver = true, true
+	if err := f.createAsOwner(t.Context(), answer); !errors.Is(err, ErrLost) {
+		t.Errorf("got %v, want ErrLost", err)
+	}
+}
+
+func TestOwner_LeavesAnIndexThatAppearedDuringTheFill(t *testing.T) {
+	f, target, answer := plannedFill(Claim{"4", Owner{Installation: "theirs"}, true})
+	if _, waits := errors.AsType[foreignError](f.serveAsOwner(t.Context(), answer)); !waits {
+		t.Error("got the alias moved, want the store to wait")
+	}
+	err := errors.Join(f.store.removeOwn(t.Context(), answer, "4"), f.store.removeOwn(t.Context(), answer, "3"))
+	if err != nil || !slices.Equal(target.did, []string{"remove 3"}) {
+		t.Errorf("got %v and %q, want only the store's own index removed", err, target.did)
+	}
+}

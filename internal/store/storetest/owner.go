@@ -1,0 +1,67 @@
+package storetest
+
+import (
+	"errors"
+	"slices"
+	"testing"
+
+	"github.com/kafkasync/kafkasync/internal/store"
+)
+
+// claimed checks the owner of the fill that applications see.
+func (f fill) claimed(t *testing.T, name string, owner store.Owner) {
+	t.Helper()
+	claims, err := f.Owners.Claims(t.Context())
+	must(t, err)
+	served := slices.DeleteFunc(claims, func(c store.Claim) bool { return !c.Served })
+	if want := (store.Claim{Fill: name, Owner: owner, Served: true}); len(served) != 1 || served[0] != want {
+		t.Fatalf("got the served claims %+v, want %+v", served, want)
+	}
+}
+
+func (f fill) serve(t *testing.T, name string) {
+	t.Helper()
+	if f.Switch != nil {
+		must(t, f.Switch.Serve(t.Context(), name, false))
+	}
+}
+
+// firstOwnerStays begins with a fill without an owner, as an earlier release has made it.
+func firstOwnerStays(t *testing.T, f fill) {
+	if f.Owners == nil {
+		return
+	}
+	first, second := store.Owner{Installation: "1", Store: "search"}, store.Owner{Installation: "2", Store: "search"}
+	f.serve(t, f.name)
+	f.claimed(t, f.name, store.Owner{})
+	must(t, f.Marker.Mark(t.Context(), f.name, 0, 7))
+	must(t, f.Owners.Claim(t.Context(), f.name, first))
+	must(t, f.Owners.Claim(t.Context(), f.name, second))
+	must(t, f.Marker.Mark(t.Context(), f.name, 7, 8))
+	must(t, f.Marker.Create(t.Context(), f.name, first))
+	if err := f.Marker.Create(t.Context(), f.name, second); !errors.Is(err, store.ErrLost) {
+		t.Errorf("creating a fill whose name another owner uses: got %v, want ErrLost", err)
+	}
+	f.claimed(t, f.name, first)
+	must(t, f.Marker.Mark(t.Context(), f.name, 8, 9))
+}
+
+func newFillHasItsOwnOwner(t *testing.T, f fill) {
+	if f.Owners == nil {
+		return
+	}
+	const newest = "20261123-090000"
+	owner := store.Owner{Installation: "1", Store: "search", Ephemeral: true}
+	must(t, f.Marker.Create(t.Context(), newer, owner))
+	claims, err := f.Owners.Claims(t.Context())
+	if want := (store.Claim{Fill: newer, Owner: owner, Served: f.Switch == nil}); err != nil || !slices.Contains(claims, want) {
+		t.Fatalf("got %+v and %v, want %+v among the claims", claims, err, want)
+	}
+	f.serve(t, newer)
+	f.claimed(t, newer, owner)
+	create(t, f.Target, newest) // as an earlier release does
+	f.serve(t, newest)
+	f.claimed(t, newest, store.Owner{})
+	must(t, f.Owners.Claim(t.Context(), newest, owner))
+	f.claimed(t, newest, owner)
+}
