@@ -87,7 +87,8 @@ func TestInitAndCheckLeadToAStoreOverThreeTables(t *testing.T) {
 		t.Error(problem)
 	}
 
-	says(0, initialize, "was not changed", "Add to the stores section:", "name: products_2")
+	says(0, initialize, "already has the store products")
+	says(0, []string{"init", "--store", "http=" + receiver.URL, "--table", "products"}, "was not changed", "Add to the stores section:", "name: products_2")
 	says(1, []string{"init", "--store", "http=" + receiver.URL, "--table", "listed"}, "public.listed is a view")
 	says(1, []string{"init", "--store", "http=" + receiver.URL, "--table", "nothing"}, "there is no table public.nothing", "correct the store's table name")
 	if read() != file {
@@ -143,8 +144,8 @@ func TestTheRequiredSQLOfInitIsAllThatARoleWithoutPrivilegesNeeds(t *testing.T) 
 	said := s.succeeds(t, "init", "--store", "http="+server.URL, "--table", "products", "--query", "products.sql",
 		"--database", strings.Replace(url, "//postgres@", "//"+role+"@", 1), "--brokers", "embedded", "--listen", s.http)
 	required, _, _ := strings.Cut(said, "  Optional:")
-	for _, statement := range regexp.MustCompile(`(?m)^    ([A-Z].*;)$`).FindAllStringSubmatch(required, -1) {
-		execute(t, url, statement[1])
+	for _, statement := range listedSQL(required) {
+		execute(t, url, statement)
 	}
 	s.succeeds(t, "check")
 	s.start(t)

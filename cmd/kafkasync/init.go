@@ -18,14 +18,18 @@ func newInit() *cobra.Command {
 		Short: "Inspect the database and Kafka, and write the config file kafkasync.yaml",
 		Long: `Lists the tables of the database, checks that Kafka is reachable, and writes a commented
 config file that 'kafkasync check' accepts. If a server lacks a setting or a privilege,
-init prints the statement that fixes it. init changes nothing on the servers and never
-overwrites a file.
+init prints the statement that fixes it. init changes nothing on the servers, and keeps
+your edits to existing files.
 
 With --store, the config file also defines a store: a search index, Redis or an HTTP
 receiver that is kept in sync with a query. The store has one document per row of the
 table given with --table. With --brokers embedded, a store needs no Kafka cluster. init
 prints the required SQL, and the optional SQL that makes the store faster. If the config
 file exists, init prints the lines to add to it.
+
+If the database user cannot read the tables yet, run the SQL, then run init again, with
+the same flags or with none. init then writes the index mapping, and adds one line to
+the config file.
 
 On a terminal, init prompts for what to keep in sync, and for any missing value.
 The database password is not saved. Instead, the config file refers to the environment

@@ -126,7 +126,10 @@ func (p *nodeProcess) run(ctx context.Context) (err error) {
 	defer stop()
 	others.Go(func() { _ = p.watcher.Run(ctx, p.hangups) }) // it ends only with ctx
 	if p.child != nil {
-		others.Go(func() { p.child.run(ctx, len(p.cfg.Stores) > 0) })
+		others.Go(func() {
+			p.node.AwaitReady(ctx) // else each store would warn that its first report found no leader
+			p.child.run(ctx, len(p.cfg.Stores) > 0)
+		})
 	}
 	p.log.InfoContext(ctx, "starting", "version", readBuild().Version, "node", p.cfg.NodeID, "config", p.file)
 	if err := p.node.Run(ctx); err != nil {

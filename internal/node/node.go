@@ -23,6 +23,7 @@ import (
 	"github.com/kafkasync/kafkasync/internal/status"
 	"github.com/kafkasync/kafkasync/internal/store/leader"
 	"github.com/kafkasync/kafkasync/internal/supervisor"
+	"github.com/kafkasync/kafkasync/internal/wait"
 	"github.com/kafkasync/kafkasync/internal/web"
 	"github.com/kafkasync/kafkasync/raftstate"
 )
@@ -95,6 +96,12 @@ func New(cfg *config.Config, parts Parts, log *slog.Logger) (*Node, error) {
 
 // SetStores applies a reload of stores: in the config file.
 func (n *Node) SetStores(stores []config.Store) { n.stores.SetStores(stores) }
+
+// AwaitReady returns once the node knows a leader and has caught up with it, or ctx has ended.
+func (n *Node) AwaitReady(ctx context.Context) {
+	for n.raft.Ready() != nil && wait.For(ctx, cluster.LeaderPollInterval) {
+	}
+}
 
 // Run runs the node until ctx ends, or until it cannot listen or cannot keep the cluster's state. It returns
 // nil when it ended because ctx did.

@@ -2,6 +2,7 @@ package setup
 
 import (
 	"context"
+	"errors"
 	"log/slog"
 	"slices"
 
@@ -48,6 +49,7 @@ func fillsOf(ctx context.Context, cfg *config.Config, p config.Pipeline) (fills 
 }
 
 // traceOf derives the dependencies of a query. It also returns the rules of the pipeline, as its stores see them.
+// With a source.DeniedError it returns the dependencies that the catalog shows, if any.
 func traceOf(ctx context.Context, cfg *config.Config, p config.Pipeline, q source.Query) (*source.Trace, *route.Router, error) {
 	rules, err := route.NewForStores(cfg.Name, p.Name, p.Rules, p.Encoding)
 	if err != nil {
@@ -59,5 +61,8 @@ func traceOf(ctx context.Context, cfg *config.Config, p config.Pipeline, q sourc
 	}
 	defer db.Close(ctx)
 	trace, err := db.Trace(ctx, q)
+	if denied, ok := errors.AsType[*source.DeniedError](err); ok {
+		trace = denied.Trace
+	}
 	return trace, rules, err
 }

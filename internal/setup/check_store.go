@@ -15,6 +15,7 @@ import (
 	"github.com/kafkasync/kafkasync/internal/human"
 	"github.com/kafkasync/kafkasync/internal/route"
 	"github.com/kafkasync/kafkasync/internal/store"
+	"github.com/kafkasync/kafkasync/internal/store/query"
 	"github.com/kafkasync/kafkasync/internal/store/worker"
 	"github.com/kafkasync/kafkasync/source"
 )
@@ -91,6 +92,7 @@ func checkStore(ctx context.Context, one *worker.Store) (found []kafkasync.Findi
 func checkQuery(ctx context.Context, one *worker.Store) (found []kafkasync.Finding, trial store.Document) {
 	if err := one.Prepare(ctx); err != nil {
 		found = append(found, queryFinding(err, one.QueryAt))
+		found = append(found, deniedAdvice(err, one.Router, source.Query{Table: one.Table, SQL: one.Query})...)
 	} else {
 		found = append(examineQuery(ctx, one), passed("S02", "the database accepts the query"))
 	}
@@ -98,10 +100,20 @@ func checkQuery(ctx context.Context, one *worker.Store) (found []kafkasync.Findi
 		var f kafkasync.Finding
 		f, trial = checkDocuments(ctx, one)
 		if found = append(found, f); f.Severity != kafkasync.SeverityError {
-			found = slices.Concat(found, checkSession(ctx, one), checkMapping(ctx, one))
+			found = slices.Concat(found, checkSession(ctx, one), checkMapping(ctx, one), checkValues(ctx, one))
 		}
 	}
 	return found, trial
+}
+
+// deniedAdvice returns the warnings about a query that the database user may not run yet, so that
+// the administrator can apply them together with the grants.
+func deniedAdvice(err error, rules *route.Router, q source.Query) []kafkasync.Finding {
+	denied, ok := errors.AsType[*source.DeniedError](err)
+	if !ok || denied.Trace == nil {
+		return nil
+	}
+	return slices.DeleteFunc(query.Findings(rules, q, denied.Trace), func(f kafkasync.Finding) bool { return f.Severity == kafkasync.SeverityOK })
 }
 
 func passed(id, what string) kafkasync.Finding {

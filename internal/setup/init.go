@@ -58,7 +58,8 @@ func (e UsageError) Unwrap() error { return e.error }
 
 func usageErrorf(format string, args ...any) error { return UsageError{fmt.Errorf(format, args...)} }
 
-// Run writes the config file. If that exists, it returns what to add for a store.
+// Run writes the config file. If that exists, Run completes what an earlier run has left open, or
+// returns what to add for a store.
 func (i *Init) Run(ctx context.Context) (*Result, error) {
 	flags := *i
 	result, err := i.run(ctx)
@@ -66,6 +67,9 @@ func (i *Init) Run(ctx context.Context) (*Result, error) {
 }
 
 func (i *Init) run(ctx context.Context) (*Result, error) {
+	if result, err := i.resume(ctx); result != nil || err != nil {
+		return result, err
+	}
 	if err := i.askForStore(ctx); err != nil {
 		return nil, err
 	}
@@ -86,7 +90,7 @@ func (i *Init) run(ctx context.Context) (*Result, error) {
 	if err := i.chooseTables(ctx, d, store); err != nil {
 		return nil, err
 	}
-	cfg, err := d.withGuessedRules().parse(i.File)
+	cfg, err := d.parse(i.File)
 	if err != nil {
 		return nil, err
 	}
@@ -218,15 +222,8 @@ func (d *draft) report(file string, findings []Finding) *Result {
 	if len(d.left) > 0 {
 		fmt.Fprintf(&text, "skipped tables (the config file says why): %s\n", say(d.left))
 	}
-	var problems []Finding
-	for _, severity := range []kafkasync.Severity{kafkasync.SeverityError, kafkasync.SeverityWarning} {
-		for _, f := range findings {
-			if f.Severity == severity {
-				problems = append(problems, f)
-			}
-		}
-	}
-	result := &Result{Summary: text.String(), Heading: "Problems found on the servers:", Problems: problems}
+	problems := problemsOf(findings)
+	result := &Result{Summary: text.String(), Heading: serverProblems, Problems: problems}
 	text.Reset()
 	text.WriteString("Next:\n")
 	if d.typed != "" {
@@ -236,14 +233,24 @@ func (d *draft) report(file string, findings []Finding) *Result {
 		text.WriteString(nextCommands(file))
 	} else {
 		result.Problems = withoutListedSQL(problems)
-		text.WriteString(d.store.next(file, problems))
-		if d.guessed {
-			text.WriteString("Once the database user has the privileges to run the query, 'kafkasync check' also prints the optional SQL that makes " +
-				"the store faster.\n")
-		}
+		text.WriteString(d.store.next(file, problems, d.unmapped))
 	}
 	result.Next = text.String()
 	return result
+}
+
+const serverProblems = "Problems found on the servers:"
+
+// problemsOf returns the errors, then the warnings.
+func problemsOf(findings []Finding) (problems []Finding) {
+	for _, severity := range []kafkasync.Severity{kafkasync.SeverityError, kafkasync.SeverityWarning} {
+		for _, f := range findings {
+			if f.Severity == severity {
+				problems = append(problems, f)
+			}
+		}
+	}
+	return problems
 }
 
 // nextCommands returns what to type once the file is written.
@@ -297,7 +304,7 @@ func (i *Init) draft(ctx context.Context, store *draftStore) (*draft, error) {
 
 // setPassword finds out where the file is to say that the password is.
 func (i *Init) setPassword(ctx context.Context, d *draft) error {
-	d.variable = cmp.Or(i.PasswordVariable, map[string]string{"postgres": "PGPASSWORD"}[d.Kind], "MYSQL_PASSWORD")
+	d.variable = i.passwordVariable(d)
 	_, set := os.LookupEnv(d.variable)
 	switch {
 	case i.PasswordFile != "":
@@ -321,4 +328,8 @@ func (i *Init) setPassword(ctx context.Context, d *draft) error {
 		d.Password = "${" + d.variable + "}"
 	}
 	return nil
+}
+
+func (i *Init) passwordVariable(d *draft) string {
+	return cmp.Or(i.PasswordVariable, map[string]string{"postgres": "PGPASSWORD"}[d.Kind], "MYSQL_PASSWORD")
 }

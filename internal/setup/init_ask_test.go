@@ -107,16 +107,17 @@ func TestTheSQLIsSplitIntoRequiredAndOptional(t *testing.T) {
 	}
 }
 
-func TestAGrantOnASchemaReplacesGrantsOnItsTables(t *testing.T) {
-	const schema = `GRANT SELECT ON ALL TABLES IN SCHEMA "public" TO "cdc";`
-	for tables, want := range map[string]bool{
-		`GRANT SELECT ON "public"."a", "public"."b" TO "cdc";`: false,
-		`GRANT SELECT ON "public"."a", "crm"."b" TO "cdc";`:    true,
-		`GRANT SELECT ON "public"."a" TO "other";`:             true,
+func TestSQLSteps_GrantsEachObjectOnce(t *testing.T) {
+	for fix, want := range map[string]string{
+		`GRANT SELECT ON "s"."a", "s"."b" TO "u"; GRANT SELECT ON "s"."a" TO "u";`:    `GRANT SELECT ON "s"."a", "s"."b" TO "u";`,
+		`GRANT SELECT ON "s"."a" TO "u"; GRANT SELECT ON "s"."a", "s"."b, c" TO "u";`: `GRANT SELECT ON "s"."a" TO "u";|GRANT SELECT ON "s"."b, c" TO "u";`,
+		`GRANT SELECT ON "s"."a" TO "u"; GRANT SELECT ON "s"."a" TO "v";`:             `GRANT SELECT ON "s"."a" TO "u";|GRANT SELECT ON "s"."a" TO "v";`,
+		"GRANT SELECT ON `d`.`a` TO u; GRANT SELECT ON `d`.* TO u;":                   "GRANT SELECT ON `d`.* TO u;",
+		`GRANT SELECT ON "a; GRANT x TO y; -- " TO "u";`:                              `GRANT SELECT ON "a; GRANT x TO y; -- " TO "u";`,
 	} {
-		got := sqlSteps([]Finding{{Finding: kafkasync.Finding{Fix: tables}}, {Finding: kafkasync.Finding{Fix: schema}}})
-		if !strings.Contains(got, schema) || strings.Contains(got, tables) != want {
-			t.Errorf("got\n%swant the grant on the schema; and %s: %t", got, tables, want)
+		steps := strings.Split(strings.TrimSpace(sqlSteps([]Finding{{Finding: kafkasync.Finding{Fix: fix}}})), "\n    ")
+		if got := strings.Join(steps[1:], "|"); got != want {
+			t.Errorf("%s: got %s, want %s", fix, got, want)
 		}
 	}
 }

@@ -40,7 +40,7 @@ type draft struct {
 	left         []string // tables that cannot be published
 	store        *draftStore
 	dependencies []string // the other tables of its query
-	guessed      bool     // dependencies come from the text of the query, because the role may not run it yet
+	unmapped     bool     // the mapping is missing, because the role may not run the query yet
 }
 
 type property struct{ Key, Value string }
@@ -154,17 +154,19 @@ func (d *draft) parse(file string) (*config.Config, error) {
 	if err != nil {
 		return nil, err
 	}
-	cfg, err := config.Parse(file, []byte(text), func(name string) (string, bool) {
-		if name == d.variable && d.typed != "" {
-			return d.typed, true
-		}
-		return os.LookupEnv(name)
-	})
+	cfg, err := config.Parse(file, []byte(text), d.lookupEnv)
 	var problems config.Problems
 	if errors.As(err, &problems) || err == nil && errors.As(cfg.StoresProblem, &problems) { // their places are of no use: there is no file yet
 		return nil, UsageError{&kafkasync.Fault{Class: kafkasync.Stop, What: problems[0].What, Fix: problems[0].Fix}}
 	}
 	return cfg, err
+}
+
+func (d *draft) lookupEnv(name string) (string, bool) {
+	if name == d.variable && d.typed != "" {
+		return d.typed, true
+	}
+	return os.LookupEnv(name)
 }
 
 // setDatabase takes apart a URL as applications have them: its password does not belong into the file, and the URL of a

@@ -12,33 +12,50 @@ import (
 	"github.com/kafkasync/kafkasync/source"
 )
 
-// writeSettings writes a settings file for the draft's store beside the config file, and names it in the draft. It leaves an existing
-// file alone and unnamed. A query without columns gets no file: check has reported why.
-func (d *draft) writeSettings(ctx context.Context, cfg *config.Config, configFile string) error {
+// writeSettings writes a settings file for the draft's store, and names it in the draft.
+func (d *draft) writeSettings(ctx context.Context, cfg *config.Config, configFile string) (err error) {
 	if d.store == nil {
 		return nil
 	}
-	kind, _ := targets.Find(d.store.Target)
-	path := filepath.Join(filepath.Dir(configFile), d.store.Name+".json")
-	if _, err := os.Lstat(path); err == nil || kind.Settings == nil {
-		return nil
+	if d.store.Settings, err = writeSettings(ctx, cfg, &cfg.Stores[0], configFile); err != nil {
+		return err
 	}
-	columns := columnsOf(ctx, cfg)
-	if len(columns) == 0 {
-		return nil
-	}
-	const readable = 0o644 // it holds no secret
-	err := create(path, kind.Settings(columns), readable)
-	if err == nil {
-		d.store.Settings = path
-		d.Store, err = d.store.text()
-	}
+	d.unmapped = settingsPath(&cfg.Stores[0], configFile) != ""
+	d.Store, err = d.store.text()
 	return err
 }
 
-// columnsOf returns the columns of the only store of a config; none if the database does not take its query.
-func columnsOf(ctx context.Context, cfg *config.Config) []source.ResultColumn {
-	stores, _ := worker.Open(cfg, slog.New(slog.DiscardHandler))
+// settingsPath returns where init writes the settings file of a store; "" if the target has no such
+// file, if the store names one already, or if a file exists there.
+func settingsPath(s *config.Store, configFile string) string {
+	kind, _ := targets.Find(s.Target.Kind)
+	path := filepath.Join(filepath.Dir(configFile), s.Name+".json")
+	if _, err := os.Lstat(path); err == nil || kind.Settings == nil || s.Target.Text("settings") != "" {
+		return ""
+	}
+	return path
+}
+
+// writeSettings writes the settings file of a store beside the config file, and returns its path,
+// or "" if it wrote none. A query that the database refuses gets no file: check reports why.
+func writeSettings(ctx context.Context, cfg *config.Config, s *config.Store, configFile string) (string, error) {
+	path := settingsPath(s, configFile)
+	if path == "" {
+		return "", nil
+	}
+	columns := columnsOf(ctx, *cfg, s)
+	if len(columns) == 0 {
+		return "", nil
+	}
+	kind, _ := targets.Find(s.Target.Kind)
+	const readable = 0o644 // it holds no secret
+	return path, create(path, kind.Settings(columns), readable)
+}
+
+// columnsOf returns the columns of a store; none if the database does not take its query.
+func columnsOf(ctx context.Context, cfg config.Config, s *config.Store) []source.ResultColumn {
+	cfg.Stores = []config.Store{*s}
+	stores, _ := worker.Open(&cfg, slog.New(slog.DiscardHandler))
 	defer stores.Close(ctx)
 	if len(stores.All) == 0 {
 		return nil

@@ -6,118 +6,114 @@ import (
 	"strings"
 
 	"github.com/kafkasync/kafkasync"
-	"github.com/kafkasync/kafkasync/internal/route"
-	"github.com/kafkasync/kafkasync/source"
 )
 
-// statement matches the statements in a fix that add what a store needs. Others, such as for a foreign key, take a decision.
-var statement = regexp.MustCompile(`(?:^|\n|; )((?:CREATE (?:INDEX|PUBLICATION) |GRANT |ALTER ROLE [^;]* REPLICATION|ALTER SYSTEM SET wal_level|` +
-	`ALTER (?:TABLE [^;]* (?:REPLICA IDENTITY|ADD INDEX)|PUBLICATION [^;]* ADD TABLE) )[^;]*)`)
+// quotedSQL matches a quoted name or a string, in which ; and , separate nothing.
+const quotedSQL = "\"[^\"]*\"|`[^`]*`|'[^']*'"
 
-const (
-	restartComment = " -- then restart Postgres"
-	sqlReference   = "run the SQL below"
+var (
+	// nextStatement matches the statement with which a line of a fix continues.
+	nextStatement = regexp.MustCompile(`^\s*([A-Z](?:` + quotedSQL + "|[^;\"`'])*;)")
+	// listedStatement matches the statements that add what a store needs. Others, such as for a
+	// foreign key, take a decision.
+	listedStatement = regexp.MustCompile(`^(CREATE (INDEX|PUBLICATION) |GRANT |ALTER ROLE .* REPLICATION|ALTER SYSTEM SET wal_level|` +
+		`ALTER (TABLE .* (REPLICA IDENTITY|ADD INDEX)|PUBLICATION .* ADD TABLE) |` +
+		`SET (GLOBAL|PERSIST) (binlog_format|binlog_row_image|binlog_row_metadata|enforce_gtid_consistency|gtid_mode) )`)
+	// readGrant matches a GRANT with a list of objects, of which another GRANT may cover some.
+	readGrant   = regexp.MustCompile(`^(GRANT (?:SELECT ON|USAGE ON SCHEMA) )((?:` + quotedSQL + "|[^\"`'])+?)( TO .+;)$")
+	grantObject = regexp.MustCompile(`(?:` + quotedSQL + `|[^, ])+`)
+
+	repeatedReference = regexp.MustCompile(sqlReference + `(\s+` + sqlReference + `)+`)
 )
 
-var repeatedReference = regexp.MustCompile(sqlReference + `(\s+` + sqlReference + `)+`)
+const sqlReference = "run the SQL below"
 
-// sqlSteps returns the SQL of all findings: first what is required, then what only makes the store faster.
+// sqlSteps returns the SQL of all findings, each statement once: first what is required, then what
+// is recommended.
 func sqlSteps(problems []Finding) string {
-	var text strings.Builder
-	var seen, all []string
+	var required, optional []string
 	for _, f := range problems {
-		all = append(all, statementsOf(f.Fix)...)
-	}
-	for _, required := range []bool{true, false} {
-		heading := "  Required: run these statements in the database, as the owner of the tables or an administrator:\n"
-		if !required {
-			heading = "  Optional: the store is correct without these statements, but applies changes faster with them:\n"
+		for _, sql := range statementsOf(f.Fix) {
+			if f.Severity == kafkasync.SeverityError || readGrant.MatchString(sql) {
+				required = append(required, sql)
+			} else {
+				optional = append(optional, sql)
+			}
 		}
-		for _, f := range problems {
-			for _, sql := range statementsOf(f.Fix) {
-				isRequired := f.Severity == kafkasync.SeverityError || strings.HasPrefix(sql, "GRANT SELECT")
-				if required != isRequired || slices.Contains(seen, sql) || isRedundantGrant(sql, all) {
-					continue
-				}
+	}
+	var text strings.Builder
+	var seen []string
+	list := func(heading string, statements []string) {
+		for _, sql := range statements {
+			if !slices.Contains(seen, sql) {
 				seen = append(seen, sql)
-				text.WriteString(heading + "    " + sql + "\n")
+				text.WriteString(heading + "    " + sql + remarkOn(sql) + "\n")
 				heading = ""
 			}
 		}
 	}
+	list("  Required: run these statements in the database, as the owner of the tables or an administrator:\n", withoutRepeatedGrants(required))
+	list("  Optional: the store is correct without these statements, but faster or more robust with them:\n", optional)
 	return text.String()
 }
 
-// isRedundantGrant reports whether sql grants SELECT only on tables whose whole schema another statement grants to the same role.
-func isRedundantGrant(sql string, all []string) bool {
-	rest, isGrant := strings.CutPrefix(sql, "GRANT SELECT ON ")
-	tables, role, _ := strings.Cut(rest, " TO ")
-	return isGrant && !slices.ContainsFunc(strings.Split(tables, ", "), func(table string) bool {
-		schema, _, _ := strings.Cut(table, ".")
-		return !slices.Contains(all, "GRANT SELECT ON ALL TABLES IN SCHEMA "+schema+" TO "+role)
-	})
+// remarkOn returns a comment with the step that must follow a statement, or "".
+func remarkOn(sql string) string {
+	switch {
+	case strings.HasPrefix(sql, "ALTER SYSTEM"):
+		return " -- then restart Postgres"
+	case strings.HasPrefix(sql, "SET GLOBAL"):
+		return " -- also set this in the server's option file"
+	}
+	return ""
 }
 
-// withoutListedSQL returns the findings with a reference in place of the statements that sqlSteps lists, so that init prints each once.
+// withoutRepeatedGrants removes from each GRANT the objects that an earlier GRANT names, and the
+// tables of a database that any GRANT covers as a whole.
+func withoutRepeatedGrants(statements []string) (kept []string) {
+	granted := map[string]bool{}
+	for _, sql := range statements {
+		m := readGrant.FindStringSubmatch(sql)
+		if m == nil {
+			kept = append(kept, sql)
+			continue
+		}
+		objects := slices.DeleteFunc(grantObject.FindAllString(m[2], -1), func(object string) bool {
+			database, _, _ := strings.Cut(object, "`.`")
+			repeated := granted[m[1]+object+m[3]] || slices.Contains(statements, m[1]+database+"`.*"+m[3])
+			granted[m[1]+object+m[3]] = true
+			return repeated
+		})
+		if len(objects) > 0 {
+			kept = append(kept, m[1]+strings.Join(objects, ", ")+m[3])
+		}
+	}
+	return kept
+}
+
+// withoutListedSQL returns the findings with a reference in place of the statements that sqlSteps
+// lists, so that init prints each once.
 func withoutListedSQL(problems []Finding) []Finding {
 	problems = slices.Clone(problems)
 	for i := range problems {
 		f := &problems[i]
 		for _, sql := range statementsOf(f.Fix) {
-			f.Fix = strings.Replace(f.Fix, strings.TrimSuffix(sql, restartComment), sqlReference, 1)
+			f.Fix = strings.Replace(f.Fix, sql, sqlReference, 1)
 		}
 		f.Fix = repeatedReference.ReplaceAllString(f.Fix, sqlReference)
 	}
 	return problems
 }
 
+// statementsOf returns the statements of a fix that init lists. A line that begins with SQL is SQL
+// up to its comment, which may offer an alternative.
 func statementsOf(fix string) (all []string) {
 	for line := range strings.Lines(fix) {
-		line, _, _ = strings.Cut(line, " -- ") // a comment may offer an alternative
-		for _, m := range statement.FindAllStringSubmatch(strings.TrimSpace(line), -1) {
-			if sql := m[1] + ";"; strings.Contains(line, sql) && !strings.Contains(sql, "...") {
-				if strings.HasPrefix(sql, "ALTER SYSTEM") {
-					sql += restartComment
-				}
-				all = append(all, sql)
+		for m := nextStatement.FindStringSubmatch(line); m != nil; m = nextStatement.FindStringSubmatch(line) {
+			if line = line[len(m[0]):]; listedStatement.MatchString(m[1]) && !strings.Contains(m[1], "...") {
+				all = append(all, m[1])
 			}
 		}
 	}
 	return all
-}
-
-// lacksPrivilege reports whether a GRANT would fix an error.
-func lacksPrivilege(err error) bool {
-	_, fault := kafkasync.FaultOf(err)
-	return strings.HasPrefix(fault.Fix, "GRANT ")
-}
-
-// mentioned returns the other tables whose names the query contains, except those that cannot be published. It stands in for the trace
-// while the database refuses to plan the query.
-func (s *draftStore) mentioned(c catalog) (found []string) {
-	words := strings.FieldsFunc(strings.ToLower(s.Query), func(r rune) bool { return strings.ContainsRune(" \t\n.,;()\"`", r) })
-	own, _ := source.SplitName(s.Table)
-	for _, table := range c.tables {
-		schema, name := source.SplitName(table)
-		named := slices.Contains(words, strings.ToLower(name)) && (schema == own || slices.Contains(words, strings.ToLower(schema)))
-		if _, unfit := c.unfit[table]; named && !unfit && table != s.Table {
-			found = append(found, table)
-		}
-	}
-	return found
-}
-
-// withGuessedRules returns the draft that init checks. With a rule for each guessed dependency, the check asks for all privileges and
-// for the whole publication in one round.
-func (d *draft) withGuessedRules() *draft {
-	checked := *d
-	if d.guessed {
-		checked.Rules = slices.Clone(d.Rules)
-		for _, table := range d.dependencies {
-			if !slices.ContainsFunc(d.Rules, func(r draftRule) bool { return route.Covers(r.Match, table) }) {
-				checked.Rules = append(checked.Rules, draftRule{Match: table, Topic: "{schema}.{table}"})
-			}
-		}
-	}
-	return &checked
 }

@@ -12,6 +12,7 @@ import (
 
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/config"
+	"github.com/kafkasync/kafkasync/internal/database"
 	"github.com/kafkasync/kafkasync/internal/route"
 	"github.com/kafkasync/kafkasync/internal/store/query"
 	"github.com/kafkasync/kafkasync/internal/store/targets"
@@ -135,39 +136,54 @@ func (d *draft) addStore(ctx context.Context, s *draftStore, file string, found 
 		return err
 	}
 	trace, _, err := s.trace(ctx, cfg, cfg.Pipelines[0])
+	denied, isDenied := errors.AsType[*source.DeniedError](err)
 	switch {
+	case isDenied && (slices.Contains(tables, s.Table) || typo.Nearest(s.Table, tables) == ""): // MySQL hides unreadable tables
+		d.dependencies = denied.Tables
 	case !slices.Contains(tables, s.Table) && !strings.Contains(fmt.Sprint(err), s.Table+" is a view"):
-		return usageErrorf("table %s does not exist, or is not visible to the database user: %s",
-			s.Table, typo.Fix(s.Table, tables, "the tables are "+say(tables)))
-	case err != nil && lacksPrivilege(err):
-		d.store, d.guessed, d.dependencies = s, true, s.mentioned(found)
-		return nil
+		return missingTable(s.Table, tables, err)
 	case err != nil:
 		return fmt.Errorf("the config file was not written: %w", err)
-	}
-	d.store = s
-	for i := range trace.Tables {
-		if table := trace.Tables[i].Table; table != s.Table {
-			d.dependencies = append(d.dependencies, table)
+	default:
+		for i := range trace.Tables {
+			d.dependencies = append(d.dependencies, trace.Tables[i].Table)
 		}
 	}
+	d.store, d.dependencies = s, slices.DeleteFunc(d.dependencies, func(table string) bool { return table == s.Table })
 	return nil
 }
 
+// missingTable returns the error for a root table that is not among the visible tables.
+func missingTable(table string, tables []string, cause error) error {
+	fix := typo.Fix(table, tables, "the tables are "+cmp.Or(say(tables), "all hidden, or the database is empty"))
+	if errors.As(cause, new(*source.DeniedError)) {
+		_, fault := kafkasync.FaultOf(cause)
+		fix += "\nif the table exists:\n" + fault.Fix
+	}
+	return usageErrorf("table %s does not exist, or is not visible to the database user: %s", table, fix)
+}
+
 // next returns the steps from the file to the documents.
-func (s *draftStore) next(file string, problems []Finding) string {
+func (s *draftStore) next(file string, problems []Finding, unmapped bool) string {
 	kind, _ := targets.Find(s.Target)
 	where, _ := fill(kind.Destination, s) // a test executes every template of the table
-	return sqlSteps(problems) + nextCommands(file) +
+	steps := sqlSteps(problems)
+	if unmapped {
+		steps += againCommand(file)
+	}
+	return steps + nextCommands(file) +
 		fmt.Sprintf("\n'kafkasync run' loads the store, and keeps it in sync. The documents appear %s; "+
 			"'kafkasync status' shows the progress.\n", where)
 }
 
 // addition returns what an existing file needs for a store, and what the database needs.
 func (i *Init) addition(ctx context.Context, s *draftStore) (*Result, error) {
-	cfg, err := config.Load(i.File)
+	cfg, err := i.loadExisting()
 	if err != nil {
 		return nil, err
+	}
+	if known := i.existing(cfg, s); known != nil {
+		return i.complete(ctx, cfg, []*config.Store{known})
 	}
 	p, err := i.pipelineOf(cfg, s)
 	if err != nil {
@@ -179,7 +195,7 @@ func (i *Init) addition(ctx context.Context, s *draftStore) (*Result, error) {
 		fmt.Fprintf(&text, "\n# Add to the http section, and restart the nodes:\n  token: %s\n", rand.Text())
 	}
 	text.WriteString(publish(&p, s.Table))
-	trace, rules, err := s.trace(ctx, cfg, p)
+	problems, err := s.needs(ctx, *cfg, p)
 	if err != nil {
 		return nil, err
 	}
@@ -192,17 +208,37 @@ func (i *Init) addition(ctx context.Context, s *draftStore) (*Result, error) {
 	} else {
 		text.WriteString("\n# Add at the end of the file:\nstores:\n" + entry)
 	}
-	var problems []Finding
-	for _, f := range query.Findings(rules, source.Query{Table: s.Table, SQL: s.Query}, trace) {
-		if f.Severity != kafkasync.SeverityOK {
-			problems = append(problems, Finding{Finding: f})
-		}
-	}
 	return &Result{
 		Summary: text.String(), Heading: "Problems found with the query:", Problems: withoutListedSQL(problems),
 		Next: "If the node is running, run 'kafkasync reload' after you edit the stores section, " +
-			"or restart it if you also edit other sections. Next:\n" + s.next(i.File, problems),
+			"or restart it if you also edit other sections. Next:\n" + s.next(i.File, problems, false),
 	}, nil
+}
+
+// needs returns the problems of a store's query, and those of its database that SQL fixes.
+func (s *draftStore) needs(ctx context.Context, cfg config.Config, p config.Pipeline) ([]Finding, error) {
+	q := source.Query{Table: s.Table, SQL: s.Query}
+	var found []kafkasync.Finding
+	trace, rules, err := s.trace(ctx, &cfg, p)
+	switch {
+	case errors.As(err, new(*source.DeniedError)):
+		found = append(deniedAdvice(err, rules, q), kafkasync.FindingOf("S02", err))
+	case err != nil:
+		return nil, err
+	default:
+		found = query.Findings(rules, q, trace)
+	}
+	router, err := route.New(p.Name, p.Rules, p.Encoding)
+	if err != nil {
+		return nil, fmt.Errorf("reading the table rules of pipeline %s: %w", p.Name, err)
+	}
+	cfg.Stores = append(slices.Clone(cfg.Stores), config.Store{Pipeline: p.Name, Table: s.Table, Query: s.Query})
+	ofSource := checkSource(ctx, &cfg, p, &tableRecorder{Router: router}, database.CheckOptions{})
+	var all []Finding
+	for _, f := range append(found, slices.DeleteFunc(ofSource, func(f kafkasync.Finding) bool { return len(statementsOf(f.Fix)) == 0 })...) {
+		all = append(all, Finding{Finding: f})
+	}
+	return problemsOf(all), nil
 }
 
 // publish changes a rule that keeps the table of a store from being published, and says how; "" if no rule does.

@@ -27,16 +27,36 @@ func (c *checkup) checkRole(ctx context.Context) {
 	})
 	if all {
 		c.Hintf("M32", "the user's password is in the config file, and gives access to the whole server",
-			"CREATE USER 'kafkasync'@'%' IDENTIFIED BY '...'; "+c.grant("'kafkasync'@'%'"), "user %s has all privileges, "+
+			"CREATE USER 'kafkasync'@'%' IDENTIFIED BY '...'; "+c.grantReplication("'kafkasync'@'%'")+" "+c.grantSelect("'kafkasync'@'%'"), "user %s has all privileges, "+
 				"which is more than kafkasync needs", c.server.user)
 	}
 	c.Okf("M32", "user %s does not have all privileges", c.server.user)
 }
 
-// grant returns the statement that gives a user the privileges that it needs.
-func (c *checkup) grant(user string) string {
-	return "GRANT REPLICATION SLAVE, " + c.source.clientPrivilege() + " ON *.* TO " + user + "; GRANT SELECT ON *.* TO " + user +
-		"; -- or grant SELECT on the captured tables only"
+// grantReplication returns the statement that lets a user read the binlog.
+func (c *checkup) grantReplication(user string) string {
+	return "GRANT REPLICATION SLAVE, " + c.source.clientPrivilege() + " ON *.* TO " + user + ";"
+}
+
+// grantSelect returns the narrowest statements that let a user read what the rules capture.
+func (c *checkup) grantSelect(user string) string {
+	wanted := [][2]string{{}}
+	if rules, ok := c.sel.(interface{ Wanted() [][2]string }); ok {
+		wanted = rules.Wanted()
+	}
+	var grants []string
+	for _, w := range wanted {
+		switch schema, table := w[0], w[1]; {
+		case schema == "":
+			return "GRANT SELECT ON *.* TO " + user + "; -- or grant SELECT on the captured tables only"
+		case table == "":
+			grants = append(grants, "GRANT SELECT ON "+quoteName(schema)+".* TO "+user+";")
+		default:
+			grants = append(grants, grantTable(schema, table, user))
+		}
+	}
+	slices.Sort(grants)
+	return strings.Join(slices.Compact(grants), " ")
 }
 
 // checkReading takes the first steps of a pipeline: it asks where the log ends, checks that the server still has the
@@ -61,7 +81,7 @@ func (c *checkup) checkReading(ctx context.Context) {
 	}
 	switch {
 	case denied(err):
-		c.Errorf("M19", "the current binlog position cannot be queried", c.grant(c.server.user), "user %s lacks the privilege %s", c.server.user, c.source.clientPrivilege())
+		c.Errorf("M19", "the current binlog position cannot be queried", c.grantReplication(c.server.user), "user %s lacks the privilege %s", c.server.user, c.source.clientPrivilege())
 		return
 	case err != nil:
 		c.failed("M18", err)
@@ -76,7 +96,7 @@ func (c *checkup) checkReading(ctx context.Context) {
 	defer cancel()
 	switch err := c.source.seek(limit, from); {
 	case denied(err):
-		c.Errorf("M19", "the server sends its binlog only to users with this privilege", c.grant(c.server.user), "user %s lacks the privilege REPLICATION SLAVE", c.server.user)
+		c.Errorf("M19", "the server sends its binlog only to users with this privilege", c.grantReplication(c.server.user), "user %s lacks the privilege REPLICATION SLAVE", c.server.user)
 	case err != nil:
 		c.failed("M18", err)
 	}

@@ -32,11 +32,11 @@ func (c *checkup) checkRules() {
 	case len(c.captured) > 0:
 		c.Okf("T01", "%s captured", findings.Counted(len(c.captured), "table"))
 	case len(c.tables) == 0:
-		c.Errorf("T01", "nothing is published until a table matches a rule", c.grant(c.server.user), "no table is visible to user %s: "+
+		c.Errorf("T01", "nothing is published until a table matches a rule", c.grantSelect(c.server.user), "no table is visible to user %s: "+
 			"either no table exists, or the user lacks the privilege SELECT", c.server.user)
 	case !c.Reported("T01", "M20"): // these have the same cause
 		c.Errorf("T01", "nothing is published until a table matches a rule", "correct tables[].match in the config file, create the tables, "+
-			"or grant access to them: GRANT SELECT ON ... TO "+c.server.user,
+			"or grant access to them:\n"+c.grantSelect(c.server.user),
 			"no rule matches any table that is visible to user %s", c.server.user)
 	}
 	if len(left) > 0 {

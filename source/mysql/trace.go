@@ -1,6 +1,7 @@
 package mysql
 
 import (
+	"cmp"
 	"context"
 	"encoding/hex"
 	"encoding/json"
@@ -30,8 +31,12 @@ func (s *Source) Trace(ctx context.Context, q source.Query) (t *source.Trace, er
 		}
 		statement, err := c.statement(ctx, q)
 		if err != nil {
-			if root, _ := catalog.Relation(ctx, []string{schema, name}); root != nil && root.View != "" {
+			root, unknown := catalog.Relation(ctx, []string{schema, name})
+			switch {
+			case root != nil && root.View != "":
 				return trace.ViewFault(root)
+			case root == nil && unknown == nil, denied(err), hasCode(err, mysql.ER_COLUMNACCESS_DENIED_ERROR):
+				return cmp.Or(catalog.deniedQuery(ctx, q), err)
 			}
 			return err
 		}

@@ -42,11 +42,7 @@ func (s *Source) untraceable(ctx context.Context, catalog *traceCatalog, q sourc
 	schema, name := source.SplitName(q.Table)
 	var refused *pgconn.PgError
 	if errors.As(err, &refused) && refused.Code == "42501" && refused.Routine == "aclcheck_error" { // row security has the same code
-		return &kafkasync.Fault{
-			Class: kafkasync.Wait, What: "role " + s.conn.User + " is not allowed to run the query: " + refused.Message,
-			Fix: "GRANT SELECT ON ALL TABLES IN SCHEMA " + quoteName(schema) + " TO " + quoteName(s.conn.User) +
-				"; -- or grant SELECT only on the tables that the query reads",
-		}
+		return s.deniedQuery(ctx, catalog, q, refused)
 	}
 	switch root, _ := catalog.Relation(ctx, []string{schema, name}); {
 	case root == nil:

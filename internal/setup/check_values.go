@@ -1,0 +1,100 @@
+package setup
+
+import (
+	"bytes"
+	"context"
+	"encoding/base64"
+	"encoding/hex"
+	"maps"
+	"regexp"
+	"slices"
+	"strings"
+	"unicode"
+	"unicode/utf8"
+
+	"github.com/kafkasync/kafkasync"
+	"github.com/kafkasync/kafkasync/internal/store/worker"
+	"github.com/kafkasync/kafkasync/source"
+)
+
+// fractionChecker is a target that can tell which numbers of sample documents it would truncate.
+type fractionChecker interface {
+	CheckFractions(ctx context.Context, documents [][]byte) ([]kafkasync.Finding, error)
+}
+
+// checkValues reports values in the first documents that searches would not find.
+func checkValues(ctx context.Context, one *worker.Store) []kafkasync.Finding {
+	keys, _, err := one.Documents.Keys(ctx, "", sampleRows)
+	votes := map[string]int{} // by field: its binary values that are text, less those that are not
+	if err == nil {
+		err = one.Documents.Load(ctx, keys, func(_ int, fields []source.Field, _ error) error {
+			for i := range fields {
+				for _, value := range binaryValues(&fields[i]) {
+					votes[fields[i].Name] += textVote(value)
+				}
+			}
+			return nil
+		})
+	}
+	if err != nil {
+		return nil // S04 reports a query that fails
+	}
+	maps.DeleteFunc(votes, func(_ string, n int) bool { return n <= 0 })
+	var found []kafkasync.Finding
+	if len(votes) > 0 {
+		found = append(found, encodedText(slices.Sorted(maps.Keys(votes)), one.Target.Mapper != nil))
+	}
+	if target, ok := one.Target.Mapper.(fractionChecker); ok {
+		documents, _ := loadSample(ctx, one, keys)
+		truncated, _ := target.CheckFractions(ctx, documents) // S03 reports a target that fails
+		found = append(found, truncated...)
+	}
+	return found
+}
+
+// encodedText returns the finding for fields with text in a binary column. It is only a hint if the
+// target is not searched, because the application that reads the documents can decode them.
+func encodedText(fields []string, searched bool) kafkasync.Finding {
+	f := passed("S20", "these fields come from binary columns, but contain text: "+say(fields))
+	f.Why = "documents hold binary values encoded, usually as hex digits, so a search for a word does not find the text"
+	f.Fix = "decode the columns in the store's query: CONVERT(column USING utf8mb4) on MySQL and MariaDB, " +
+		"convert_from(column, 'UTF8') on Postgres; for a key column, add the decoded text as another column"
+	if searched {
+		f.Severity = kafkasync.SeverityWarning
+	}
+	return f
+}
+
+// binaryInJSON matches a binary value in JSON that Postgres or MySQL has built.
+var binaryInJSON = regexp.MustCompile(`"\\\\x([0-9a-f]+)"|"base64:type\d+:((?:[A-Za-z0-9+/=]|\\n)+)"`)
+
+// binaryValues returns the value of a binary field, or the binary values inside a JSON field.
+func binaryValues(f *source.Field) (values [][]byte) {
+	if f.As != source.JSON {
+		if f.Value.Kind == source.Binary {
+			values = append(values, f.Value.Bytes)
+		}
+		return values
+	}
+	const maxValues = 100
+	for _, m := range binaryInJSON.FindAllSubmatch(f.Value.Bytes, maxValues) {
+		value, _ := hex.DecodeString(string(m[1]))
+		if m[1] == nil {
+			value, _ = base64.StdEncoding.DecodeString(strings.ReplaceAll(string(m[2]), `\n`, ""))
+		}
+		values = append(values, value)
+	}
+	return values
+}
+
+// textVote returns 1 for readable text, -1 for other bytes, and 0 for an empty value.
+func textVote(value []byte) int {
+	value = bytes.TrimRight(value, "\x00") // the padding of BINARY(n)
+	switch {
+	case len(value) == 0:
+		return 0
+	case utf8.Valid(value) && !bytes.ContainsFunc(value, func(r rune) bool { return unicode.IsControl(r) && !unicode.IsSpace(r) }):
+		return 1
+	}
+	return -1
+}

@@ -1,0 +1,186 @@
+package setup
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+	"regexp"
+	"slices"
+	"strings"
+	"syscall"
+
+	"github.com/kafkasync/kafkasync/config"
+	"github.com/kafkasync/kafkasync/source"
+)
+
+// loadExisting loads the config file. As in the first run, the password may be in --database.
+func (i *Init) loadExisting() (*config.Config, error) {
+	cfg, err := config.Load(i.File)
+	var d draft
+	if !errors.As(err, new(config.Problems)) || d.setDatabase(i.URL) != nil || d.typed == "" {
+		return cfg, err
+	}
+	text, err := os.ReadFile(i.File)
+	if err != nil {
+		return nil, fmt.Errorf("reading the config file: %w", err)
+	}
+	d.variable = i.passwordVariable(&d)
+	return config.Parse(i.File, text, d.lookupEnv)
+}
+
+// resume completes the config file of an earlier run, unless the flags ask for a store or for
+// tables. It returns nil if there is nothing to complete.
+func (i *Init) resume(ctx context.Context) (*Result, error) {
+	info, err := os.Stat(i.File)
+	if err != nil || !info.Mode().IsRegular() || i.Store+i.Table+i.QueryFile+i.Index != "" || len(i.Tables) > 0 {
+		return nil, nil //nolint:nilerr // vacant reports a file that cannot be examined
+	}
+	text, err := os.ReadFile(i.File)
+	if err != nil || !strings.Contains(string(text), placeholder) {
+		return nil, nil //nolint:nilerr // vacant reports that the file exists
+	}
+	cfg, err := i.loadExisting()
+	if err != nil {
+		return nil, err
+	}
+	if stores := i.unfinished(cfg, text); len(stores) > 0 {
+		return i.complete(ctx, cfg, stores)
+	}
+	return nil, cfg.StoresProblem
+}
+
+// unfinished returns the stores of an existing config file for which an earlier init could not
+// write the mapping.
+func (i *Init) unfinished(cfg *config.Config, text []byte) (stores []*config.Store) {
+	for n := range cfg.Stores {
+		if s := &cfg.Stores[n]; settingsPath(s, i.File) != "" && placeholderOf(s).Match(text) {
+			stores = append(stores, s)
+		}
+	}
+	return stores
+}
+
+// placeholder begins the comment that init writes in place of the key settings.
+const placeholder = "# settings: "
+
+func placeholderOf(s *config.Store) *regexp.Regexp {
+	return regexp.MustCompile(`(?m)^( +)` + placeholder + regexp.QuoteMeta(s.Name) + `\.json\b`)
+}
+
+// existing returns the store of a config file that the flags describe; nil if there is none.
+func (i *Init) existing(cfg *config.Config, s *draftStore) *config.Store {
+	for n := range cfg.Stores {
+		known := &cfg.Stores[n]
+		_, table := source.SplitName(known.Table)
+		// An address with a reference is compared as the config file resolves it.
+		url := known.Target.Text("url")
+		if (known.Table == s.Table || table == s.Table) && cmp.Or(i.Pipeline, known.Pipeline) == known.Pipeline &&
+			known.Target.Kind == s.Target && (url == s.URL || url == os.ExpandEnv(s.URL)) &&
+			(s.Index == "" || s.Index == known.Target.Text("index")) &&
+			slices.Equal(strings.Fields(known.Query), strings.Fields(s.Query)) {
+			return known
+		}
+	}
+	return nil
+}
+
+// complete writes the mappings that the stores of an existing config file lack, and returns what is
+// left to do.
+func (i *Init) complete(ctx context.Context, cfg *config.Config, stores []*config.Store) (*Result, error) {
+	findings, err := Check(ctx, cfg)
+	if err != nil {
+		return nil, err
+	}
+	if err := ctx.Err(); err != nil {
+		return nil, fmt.Errorf("inspecting the servers: interrupted: %w", context.Cause(ctx))
+	}
+	var summary, again string
+	for _, s := range stores {
+		path, err := writeSettings(ctx, cfg, s, i.File)
+		if err != nil {
+			return nil, err
+		}
+		if path == "" {
+			summary += fmt.Sprintf("%s already has the store %s, and was not changed\n", i.File, s.Name)
+			if settingsPath(s, i.File) != "" {
+				again = againCommand(i.File)
+			}
+			continue
+		}
+		summary += fmt.Sprintf("wrote %s: the index mapping, which you can edit\n", path)
+		if err := nameSettings(i.File, s, path); err != nil {
+			summary += fmt.Sprintf("%s was not changed (%v): add 'settings: %s' to the %s section of the store %s\n",
+				i.File, err, path, s.Target.Kind, s.Name)
+		} else {
+			summary += fmt.Sprintf("updated %s: the store %s uses that mapping\n", i.File, s.Name)
+		}
+		summary += "if the node is already running, run 'kafkasync reload', which reindexes the store\n"
+	}
+	problems := problemsOf(findings)
+	return &Result{
+		Summary: summary, Heading: serverProblems, Problems: withoutListedSQL(problems),
+		Next: "Next:\n" + sqlSteps(problems) + again + nextCommands(i.File),
+	}, nil
+}
+
+// againCommand returns the step that follows the grants.
+func againCommand(file string) string {
+	command := "kafkasync init"
+	if file != LocalFile {
+		command += " -c " + shellWord(file)
+	}
+	return "  " + command + "   # again, after the SQL: writes the index mapping\n"
+}
+
+// nameSettings replaces the store's placeholder in the config file, and changes nothing else.
+func nameSettings(file string, s *config.Store, path string) error {
+	text, err := os.ReadFile(file)
+	if err != nil {
+		return err
+	}
+	places := placeholderOf(s).FindAllSubmatchIndex(text, 2)
+	if len(places) != 1 {
+		return errors.New("the file has been edited")
+	}
+	value, err := scalar(path)
+	if err != nil {
+		return err
+	}
+	edited := slices.Concat(text[:places[0][3]], []byte("settings: "+value), text[places[0][1]:])
+	// After edits around it, the comment may no longer be inside the store's section.
+	cfg, err := config.Parse(file, edited, func(name string) (string, bool) { return cmp.Or(os.Getenv(name), "unset"), true })
+	if err != nil || !slices.ContainsFunc(cfg.Stores, func(other config.Store) bool {
+		return other.Name == s.Name && other.Target.Text("settings") == path
+	}) {
+		return errors.New("the file has been edited")
+	}
+	return replaceFile(file, edited)
+}
+
+// replaceFile replaces the content of a file atomically, and keeps its mode and its owner.
+func replaceFile(file string, content []byte) error {
+	file, err := filepath.EvalSymlinks(file)
+	if err != nil {
+		return err
+	}
+	info, err := os.Stat(file)
+	if err != nil {
+		return err
+	}
+	f, err := os.CreateTemp(filepath.Dir(file), ".kafkasync-*")
+	if err != nil {
+		return err
+	}
+	defer func() { _ = os.Remove(f.Name()) }() // it is gone after the rename
+	_, err = f.Write(content)
+	if owner, ok := info.Sys().(*syscall.Stat_t); ok && err == nil {
+		err = f.Chown(int(owner.Uid), int(owner.Gid))
+	}
+	if err := errors.Join(err, f.Chmod(info.Mode().Perm()), f.Sync(), f.Close()); err != nil {
+		return err
+	}
+	return os.Rename(f.Name(), file)
+}

@@ -1,0 +1,140 @@
+package opensearch
+
+import (
+	"context"
+	"crypto/rand"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"maps"
+	"math"
+	"slices"
+	"strings"
+
+	"github.com/kafkasync/kafkasync"
+	"github.com/kafkasync/kafkasync/internal/store"
+	"github.com/kafkasync/kafkasync/source"
+)
+
+// maxFractionFields keeps the trial document below the engine's limit of 1,000 fields.
+const maxFractionFields = 100
+
+// numbers holds the numbers that sample documents have in one field.
+type numbers struct {
+	fraction json.Number // an example; "" if there is none
+	integer  bool        // one has no decimal point, so the engine would guess long from it
+}
+
+// CheckFractions returns a warning for each field inside a JSON column that has fractions in the
+// sample documents, and that the live index maps as an integer. Before there is a live index, a
+// temporary index shows what the engine would guess.
+func (x *Index) CheckFractions(ctx context.Context, documents [][]byte) ([]kafkasync.Finding, error) {
+	columns, err := x.columns(ctx)
+	if err != nil {
+		return nil, err
+	}
+	fields := fractionFields(documents, columns)
+	if len(fields) == 0 {
+		return nil, nil
+	}
+	indexes, err := x.served(ctx)
+	if err != nil {
+		return nil, err
+	}
+	if at := slices.IndexFunc(indexes, (*indexInfo).isOurs); at >= 0 {
+		return truncated(indexes[at], "the index maps", fields), nil
+	}
+	trial, err := x.guess(ctx, fields)
+	if err != nil {
+		return nil, err
+	}
+	return truncated(trial, "the new index may map", fields), nil
+}
+
+func truncated(index *indexInfo, subject string, fields map[string]numbers) (found []kafkasync.Finding) {
+	for _, path := range slices.Sorted(maps.Keys(fields)) {
+		field := fieldInfo{Properties: index.Mappings.Properties}
+		for name := range strings.SplitSeq(path, ".") {
+			field = field.Properties[name]
+		}
+		if isInteger(field.Type) {
+			found = append(found, kafkasync.Finding{
+				ID: "S21", Severity: kafkasync.SeverityWarning,
+				What: fmt.Sprintf("%s the field %q as %s, but the field contains fractions, such as %.30s", subject, path, field.Type, fields[path].fraction),
+				Why:  "filters, sorting and aggregations ignore the fraction; inside JSON, the first value decides the type of an unmapped field",
+				Fix: fmt.Sprintf(`add %s: {"type": "double"} to mappings.properties in the settings file; `+
+					"if the node is running, run 'kafkasync reload'", quote(path)),
+			})
+		}
+	}
+	return found
+}
+
+// fractionFields returns the fields with fractions, by their path. CheckMapping covers the columns
+// whose type has fractions.
+func fractionFields(documents [][]byte, columns []source.ResultColumn) map[string]numbers {
+	all := map[string]numbers{}
+	for _, body := range documents {
+		document, _ := objectOf(body) // nil where the query returns none
+		for _, c := range columns {
+			if c.Type == source.TypeUnknown {
+				collectNumbers(all, c.Name, document[c.Name])
+			}
+		}
+	}
+	fields := map[string]numbers{}
+	for _, path := range slices.Sorted(maps.Keys(all)) {
+		if all[path].fraction != "" && len(fields) < maxFractionFields {
+			fields[path] = all[path]
+		}
+	}
+	return fields
+}
+
+func collectNumbers(all map[string]numbers, path string, value any) {
+	switch v := value.(type) {
+	case map[string]any:
+		for name, inner := range v {
+			collectNumbers(all, path+"."+name, inner)
+		}
+	case []any:
+		for _, element := range v {
+			collectNumbers(all, path, element)
+		}
+	case json.Number:
+		n := all[path]
+		if f, err := v.Float64(); err == nil && f != math.Trunc(f) {
+			n.fraction = v
+		}
+		n.integer = n.integer || !strings.ContainsAny(string(v), ".eE")
+		all[path] = n
+	}
+}
+
+// guess returns the mapping of a temporary index whose first document has an integer wherever the
+// sample has one. Only the engine knows the effect of its index templates.
+func (x *Index) guess(ctx context.Context, fields map[string]numbers) (index *indexInfo, err error) {
+	document := map[string]any{}
+	for path, n := range fields {
+		object, names := document, strings.Split(path, ".")
+		for _, name := range names[:len(names)-1] {
+			object = child(object, name)
+		}
+		if object[names[len(names)-1]] = n.fraction; n.integer {
+			object[names[len(names)-1]] = 1
+		}
+	}
+	body, err := json.Marshal(document)
+	if err != nil {
+		return nil, fmt.Errorf("encoding a sample document: %w", err)
+	}
+	fill := "trial-" + strings.ToLower(rand.Text()[:8])
+	defer func() { err = errors.Join(err, x.delete(context.WithoutCancel(ctx), fill)) }()
+	if err := x.Create(ctx, fill); err != nil {
+		return nil, err
+	}
+	if _, err := x.Write(ctx, fill, []store.Document{{ID: "1", Version: 1, Body: body}}); err != nil {
+		return nil, err
+	}
+	return x.describeFill(ctx, fill)
+}

@@ -1,0 +1,18 @@
+package source
+
+// DeniedError is in the chain of the Fault for a query that the database user lacks the privileges
+// to run. The fix of that Fault grants all of them.
+type DeniedError struct {
+	// Tables are those that the query reads, as far as they are known.
+	Tables []string
+	// Trace is derived from the catalog alone; nil if the user cannot read the catalog either. It
+	// serves for advice, but no store may use it: the server has not planned its lookups.
+	Trace *Trace
+	Err   error
+}
+
+// Error returns the words of the database.
+func (e *DeniedError) Error() string { return e.Err.Error() }
+
+// Unwrap returns the cause.
+func (e *DeniedError) Unwrap() error { return e.Err }

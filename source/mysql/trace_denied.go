@@ -1,0 +1,44 @@
+package mysql
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"slices"
+	"strings"
+
+	"github.com/go-mysql-org/go-mysql/mysql"
+
+	"github.com/kafkasync/kafkasync"
+	"github.com/kafkasync/kafkasync/source"
+	"github.com/kafkasync/kafkasync/source/sqltree"
+)
+
+// deniedQuery returns a Fault with a GRANT for each table of a query that the user may not read;
+// nil if there is none. The catalog hides those tables, so their names come from the SQL.
+func (c *traceCatalog) deniedQuery(ctx context.Context, q source.Query) error {
+	schema, name := source.SplitName(q.Table)
+	tokens, _ := sqltree.Lex(q.SQL, c.dialect.Syntax)
+	user, refusal := c.session.server.user, &source.DeniedError{}
+	var grants []string
+	for _, path := range slices.Concat([][]string{{name}}, sqltree.Tables(tokens)) {
+		path = append([]string{schema}, path...)
+		schema, name := path[len(path)-2], path[len(path)-1]
+		if slices.Contains(refusal.Tables, source.FullName(schema, name)) {
+			continue
+		}
+		refusal.Tables = append(refusal.Tables, source.FullName(schema, name))
+		_, err := c.session.askTexts(ctx, tracing, "SELECT * FROM "+quoteName(schema)+"."+quoteName(name)+" LIMIT 0")
+		if answer, ok := errors.AsType[*mysql.MyError](err); ok && (denied(err) || answer.Code == mysql.ER_COLUMNACCESS_DENIED_ERROR) {
+			refusal.Err = cmp.Or(refusal.Err, error(serverWords{answer}))
+			grants = append(grants, grantTable(schema, name, user))
+		}
+	}
+	if len(grants) == 0 {
+		return nil
+	}
+	return &kafkasync.Fault{
+		Class: kafkasync.Wait, Err: refusal, Fix: strings.Join(grants, "\n"),
+		What: "user " + user + " is not allowed to run the query, or a table of the query does not exist",
+	}
+}

@@ -1,0 +1,138 @@
+package postgres
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/jackc/pgx/v5"
+	"github.com/jackc/pgx/v5/pgconn"
+
+	"github.com/kafkasync/kafkasync"
+	"github.com/kafkasync/kafkasync/source"
+	"github.com/kafkasync/kafkasync/source/documents"
+	"github.com/kafkasync/kafkasync/source/sqltree"
+	"github.com/kafkasync/kafkasync/source/trace"
+)
+
+// deniedQuery returns the Fault for a query that the role may not run. Every role can read the
+// catalog, so the Fault has all missing grants and the advice for the query's tables.
+func (s *Source) deniedQuery(ctx context.Context, catalog *traceCatalog, q source.Query, refused *pgconn.PgError) error {
+	c := &unplannedCatalog{traceCatalog: catalog}
+	in, err := s.unplannedInput(ctx, catalog.conn, q)
+	if err != nil {
+		return err
+	}
+	denied := &source.DeniedError{Err: serverWords{refused}}
+	if denied.Trace, err = c.analyze(ctx, in); err != nil {
+		return classify(err, "analyzing the query's dependencies")
+	}
+	for i := range denied.Trace.Tables {
+		denied.Tables = append(denied.Tables, denied.Trace.Tables[i].Table)
+	}
+	return &kafkasync.Fault{
+		Class: kafkasync.Wait, What: "role " + s.conn.User + " is not allowed to run the query", Err: denied, Fix: c.grants(s.conn.User),
+	}
+}
+
+// unplannedInput returns the input of the analysis for a query that cannot be prepared.
+func (s *Source) unplannedInput(ctx context.Context, conn *pgx.Conn, q source.Query) (trace.Input, error) {
+	in := trace.Input{Table: q.Table}
+	t, _, err := findTable(ctx, conn, q.Table)
+	if err != nil {
+		return in, err
+	}
+	if in.Key, err = s.selector.Columns(q.Table, attributeNames(t.Columns), t.primaryKey()); err != nil {
+		return in, fmt.Errorf("choosing the key of %s: %w", q.Table, err)
+	}
+	if q.SQL == "" {
+		q.SQL = "SELECT * FROM ONLY " + t.quoted()
+	}
+	text, err := documents.Parse(q, documents.Postgres)
+	in.SQL = text.SQL
+	return in, err
+}
+
+// unplannedCatalog is a trace.Catalog that needs no privileges. It records what the role lacks on
+// each relation that is asked for. In place of a plan, it assumes that every table is scanned, so
+// that the analysis names each missing index on a large table.
+type unplannedCatalog struct {
+	*traceCatalog
+
+	plan            []trace.Access
+	schemas, tables []string // quoted; the role lacks USAGE or SELECT on them
+}
+
+func (c *unplannedCatalog) analyze(ctx context.Context, in trace.Input) (*source.Trace, error) {
+	// The analysis finds the tables behind views, but stops at SQL that it does not understand.
+	tokens, _ := sqltree.Lex(in.SQL, sqltree.Syntax{})
+	for _, path := range sqltree.Tables(tokens) {
+		if _, err := c.Relation(ctx, path); err != nil {
+			return nil, err
+		}
+	}
+	if _, err := trace.Analyze(ctx, c, in); err != nil { // completes the plan
+		return nil, err
+	}
+	in.Plan = c.plan
+	t, err := trace.Analyze(ctx, c, in)
+	if err != nil {
+		return nil, err
+	}
+	for i := range t.Tables {
+		t.Tables[i].Scanned = 0 // only assumed
+	}
+	return t, nil
+}
+
+const relationRightsSQL = `SELECT n.nspname, has_schema_privilege(n.oid, 'USAGE'), has_table_privilege(c.oid, 'SELECT'),
+		greatest(c.reltuples, pg_stat_get_live_tuples(c.oid), 1)::bigint
+	FROM pg_class c JOIN pg_namespace n ON n.oid = c.relnamespace WHERE c.oid = (` + namedRelationSQL + `)`
+
+// Relation implements trace.Catalog.
+func (c *unplannedCatalog) Relation(ctx context.Context, path []string) (*trace.Relation, error) {
+	r, err := c.traceCatalog.Relation(ctx, path)
+	if r == nil || err != nil {
+		return nil, err
+	}
+	path = append([]string{""}, path...)
+	var schema string
+	var usable, readable bool
+	step := trace.Access{Table: r.Name}
+	err = c.conn.QueryRow(ctx, relationRightsSQL, path[len(path)-2], path[len(path)-1]).Scan(&schema, &usable, &readable, &step.Scanned)
+	if err != nil {
+		return nil, err
+	}
+	if !usable {
+		c.schemas = append(c.schemas, quoteName(schema))
+	}
+	if !readable {
+		c.tables = append(c.tables, r.SQL)
+	}
+	if r.View == "" && !slices.ContainsFunc(c.plan, func(known trace.Access) bool { return known.Table == r.Name }) {
+		c.plan = append(c.plan, step)
+	}
+	return r, nil
+}
+
+// Explain implements trace.Catalog.
+func (c *unplannedCatalog) Explain(context.Context, *source.Lookup) ([]trace.Access, error) {
+	return c.plan, nil
+}
+
+// grants returns the fix that lets a role read the relations.
+func (c *unplannedCatalog) grants(role string) string {
+	var fixes []string
+	add := func(privilege string, objects []string) {
+		if objects = slices.Compact(slices.Sorted(slices.Values(objects))); len(objects) > 0 {
+			fixes = append(fixes, fmt.Sprintf("GRANT %s %s TO %s;", privilege, strings.Join(objects, ", "), quoteName(role)))
+		}
+	}
+	add("USAGE ON SCHEMA", c.schemas)
+	add("SELECT ON", c.tables)
+	if len(fixes) == 0 {
+		return fmt.Sprintf("grant role %s the privilege that the server's error names, such as EXECUTE on a function", role)
+	}
+	return strings.Join(fixes, "\n")
+}

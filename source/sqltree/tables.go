@@ -1,0 +1,58 @@
+package sqltree
+
+import (
+	"slices"
+	"strings"
+)
+
+// Tables returns the names in the FROM clauses of a query and its subqueries, except those of CTEs.
+// Unlike Parse it never fails, so it also serves for SQL that no server has accepted yet.
+func Tables(tokens []Token) [][]string {
+	var w tableWalk
+	w.walk(tokens, false)
+	return slices.DeleteFunc(w.tables, func(path []string) bool {
+		return len(path) == 1 && slices.Contains(w.ctes, strings.ToLower(path[0]))
+	})
+}
+
+type tableWalk struct {
+	tables [][]string
+	ctes   []string // in lower case
+}
+
+// walk reads one level of parentheses. inFrom is set for a join in parentheses.
+func (w *tableWalk) walk(tokens []Token, inFrom bool) {
+	p := &parser{rest: tokens}
+	inQuery, atTable := false, inFrom // FROM also occurs in EXTRACT(... FROM ...)
+	for previous := new(Token); len(p.rest) > 0; {
+		t, wasAtTable := p.next(), atTable
+		atTable = false
+		switch {
+		case t.Kind == Group:
+			w.walk(t.Inner, wasAtTable && !IsQuery(t.Inner))
+		case t.Is("select"):
+			inQuery, inFrom = true, false
+		case t.Is("from") && inQuery && !previous.Is("distinct"):
+			inFrom, atTable = true, true
+		case t.Is("where", "group", "having", "window", "order", "limit", "union", "intersect", "except") && !previous.Is("for"):
+			inFrom = false
+		case t.Is(",", "join", "straight_join"):
+			atTable = inFrom && !previous.Is("for")
+		case t.Is("only", "lateral"):
+			atTable = wasAtTable
+		case t.Kind != Name:
+		case wasAtTable && !p.peek(0).Parens() && !t.Is("dual", "rows"):
+			if !slices.ContainsFunc(w.tables, func(known []string) bool { return slices.Equal(known, t.Path) }) {
+				w.tables = append(w.tables, t.Path)
+			}
+		case previous.Is("with", "recursive", ",") && !inQuery && len(t.Path) == 1 && definesCTE(p):
+			w.ctes = append(w.ctes, strings.ToLower(t.Path[0]))
+		}
+		previous = t
+	}
+}
+
+// definesCTE reports whether the tokens after a name continue as "[(columns)] AS".
+func definesCTE(p *parser) bool {
+	return p.peek(0).Is("as") || p.peek(0).Parens() && p.peek(1).Is("as")
+}
