@@ -130,7 +130,7 @@ func (x *Index) guess(ctx context.Context, fields map[string]numbers) (index *in
 	}
 	fill := "trial-" + strings.ToLower(rand.Text()[:8])
 	defer func() { err = errors.Join(err, x.delete(context.WithoutCancel(ctx), fill)) }()
-	if err := x.Create(ctx, fill); err != nil {
+	if err := x.Create(ctx, fill, store.Owner{}); err != nil {
 		return nil, err
 	}
 	if _, err := x.Write(ctx, fill, []store.Document{{ID: "1", Version: 1, Body: body}}); err != nil {
