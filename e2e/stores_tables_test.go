@@ -10,7 +10,7 @@ import (
 	"github.com/kafkasync/kafkasync/internal/api"
 )
 
-// The rows of a UNION's second table need a store of their own. Those of an inheriting table do not.
+// A UNION's second table needs a store of its own. An inheriting table does not.
 func TestStores_RowsFromSeveralTables(t *testing.T) {
 	t.Parallel()
 	s := newSearchShop(t)

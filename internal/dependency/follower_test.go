@@ -59,3 +59,18 @@ func TestAppend_DoesNotTrustValuesThatHideAChange(t *testing.T) {
 		})
 	})
 }
+
+func TestAppend_FollowsAnUpdateOfAMentionedColumn(t *testing.T) {
+	for want, mentioned := range [][]string{nil, {"counter"}} {
+		synctest.Test(t, func(t *testing.T) {
+			r := newRig(t)
+			for i := range r.fills[0].Trace.Tables {
+				r.fills[0].Trace.Tables[i].Mentioned = mentioned
+			}
+			r.start()
+			if got := r.change(tableOf(variants), kafkasync.Updated, "1 7 0 0", "1 7 0 1", "x"); len(got) != want {
+				t.Errorf("with the mentioned columns %q: got the messages %q, want %d", mentioned, got, want)
+			}
+		})
+	}
+}

@@ -62,7 +62,8 @@ func (f *fill) workOf(batch []kafkasync.Message) work {
 			}
 			continue
 		}
-		// A public backfill omits inheriting tables. Without a Reader, its sweep would delete their documents.
+		// A public backfill omits inheriting tables. Without a Reader, its sweep would delete
+		// their documents.
 		if m.Sweep > 0 && m.For == "" && f.target.Reader == nil && f.known().ReadsChildren() {
 			w.pass = m.Table + " was backfilled without its inheriting tables"
 		} else {

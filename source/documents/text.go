@@ -95,7 +95,8 @@ func (s Syntax) withoutOptions(sql string) string {
 		case "select":
 			options = true
 		case "sql_cache", "sql_no_cache", "sql_calc_found_rows", "sql_buffer_result", "high_priority":
-			if options = options && !afterColumn.MatchString(rest); options { // not all are reserved
+			// Not all of these words are reserved, so a column can have such a name.
+			if options = options && !afterColumn.MatchString(rest); options {
 				copy(result[at:], strings.Repeat(" ", len(token)))
 			}
 		case "all", "distinct", "distinctrow", "straight_join", "sql_small_result", "sql_big_result":

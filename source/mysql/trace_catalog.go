@@ -101,7 +101,8 @@ func (c *traceCatalog) addView(ctx context.Context, r *trace.Relation, where str
 		return nil
 	}
 	rows, err = c.session.askTexts(ctx, tracing, "SHOW CREATE VIEW "+r.SQL)
-	if err != nil && !errors.Is(lookupFailure(err), source.ErrLookupFailed) { // else a privilege is missing
+	refused := errors.Is(lookupFailure(err), source.ErrLookupFailed) // as for a missing privilege
+	if err != nil && !refused {
 		return err
 	}
 	var match []string

@@ -189,8 +189,8 @@ func (c *traceCatalog) Function(ctx context.Context, t *sqltree.Token) (f trace.
 			f.Volatile = f.Volatile || volatility == "v" || volatility == "s" && reads
 		case trusted && volatility == "i":
 		case compiled:
-			// STABLE allows reading tables, as crosstab does. An extension's function that returns one
-			// value, such as unaccent, is STABLE because it depends on settings.
+			// STABLE allows reading tables, as crosstab does. An extension's function that returns
+			// one value, such as unaccent, is STABLE because it depends on settings.
 			f.Volatile = f.Volatile || volatility == "v" || volatility == "s" && (set || !trusted)
 		default:
 			f.Volatile, f.Bodies = f.Volatile || language != "sql" && language != "plpgsql", append(f.Bodies, body)

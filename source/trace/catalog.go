@@ -86,7 +86,7 @@ type Column struct {
 	ZeroIsNull bool
 	// Generated is the expression of a generated column that the log lacks.
 	Generated string
-	// Overridden is set if a partition or an inheriting table has another expression than Generated.
+	// Overridden is set if a partition or a child table has another expression than Generated.
 	Overridden bool
 	// Computed is the expression of a generated column that the log has.
 	Computed string

@@ -82,7 +82,8 @@ func (b *binder) impure(tokens []sqltree.Token, called *sqltree.Token) bool {
 		case t.Parens() && before.Is("operator") && !b.MySQL:
 			found = b.function(qualifiedOperator(t)).Volatile || found
 		case t.Kind == sqltree.Name && after.Parens(), b.overloadable(t),
-			t.Kind == sqltree.Name && !b.MySQL && (len(t.Path) > 1 || before.Is(".")): // p.f may call f(p)
+			t.Kind == sqltree.Name && !b.MySQL && (len(t.Path) > 1 || before.Is(".")):
+			// On Postgres, p.f may call f(p).
 			found = b.function(t).Volatile || found
 		default:
 			found = b.impure(t.Inner, before) || found

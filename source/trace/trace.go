@@ -6,6 +6,7 @@
 //
 // The binder (bind*.go, names.go) resolves names and expands views. The planner (plan.go, push.go, tree.go) chooses the order. path.go
 // builds a join in that order for each occurrence of a table, and render.go prints the SQL.
+// mentions.go finds read columns without the binder, and scope.go ties result rows to the table.
 // A doubtful dependency is reported as untraced, which costs time but never loses a document.
 package trace
 
