@@ -27,7 +27,7 @@ func newSuite(t *testing.T, db *origin) *suite {
 	s := &suite{t: t, db: db, tmp: t.TempDir()}
 	s.search = searchIndex{devtest.OpenSearch(t).URL(), strings.ToLower(devtest.Topic(t))}
 	rules := fmt.Sprintf("- match: %s.products", db.schema)
-	s.site = newSite(t, raced, "embedded", strings.Replace(db.pipeline(rules), "backfill: off", "backfill: all", 1))
+	s.site = newSite(t, raced, "embedded", db.pipeline(rules)) // with backfill: off, which must not hold
 	s.guard(t)
 	s.write(t, s.text(t)+fmt.Sprintf("stores:\n- {name: search, table: %s.products, query: %q, opensearch: {url: %q, index: %s}}\n",
 		db.schema, suiteQuery, s.search.url, s.search.alias))

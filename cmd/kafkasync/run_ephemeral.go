@@ -8,7 +8,6 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
-	"time"
 
 	"github.com/jackc/pgx/v5/pgconn"
 
@@ -44,11 +43,10 @@ func newEphemeralDir(cfg *config.Config) (string, error) {
 // makeEphemeral changes cfg so that the run shares nothing with a normal run of the same file.
 func makeEphemeral(cfg *config.Config, dir string) {
 	cfg.Ephemeral, cfg.DataDir = true, dir
-	cfg.Cluster.ElectionTimeout = 50 * time.Millisecond // the only node waits this long to elect itself
-	cfg.Pipelines = slices.Clone(cfg.Pipelines)         // the reload watcher keeps the file's values
+	cfg.Pipelines = slices.Clone(cfg.Pipelines) // the reload watcher keeps the file's values
 	for i := range cfg.Pipelines {
 		p := &cfg.Pipelines[i]
-		p.ByHand = false
+		p.ByHand, p.Backfill.Mode = false, "all" // nobody is there to repair a recreated table
 		if p.MySQL.Flavour != "" {
 			// The server disconnects a reader whose id another one uses. Default ids are below 2^31.
 			p.MySQL.ServerID = 1<<31 + rand.Uint32N(1<<30)
