@@ -83,7 +83,7 @@ func mayImport() map[string][]string {
 		"internal/human":         nil,
 		"internal/api":           {".", "source", "internal/store/record", "internal/histogram", "internal/human"},
 		"internal/status/health": {".", "internal/api", "internal/store/record", "internal/human"},
-		"internal/api/client":    {".", "config", "internal/api"},
+		"internal/api/client":    {".", "config", "internal/api", "internal/wait"},
 		"internal/web":           {".", "internal/api", "internal/status/health", "internal/human", "internal/pipeline", "internal/store/record", "internal/histogram", "internal/renewed", "github.com/prometheus"},
 
 		// Values with a schema, and the registry of the schemas.
@@ -182,7 +182,7 @@ func mayImport() map[string][]string {
 		"internal/delays":             {".", "delayer", "raftstate", "internal/api", "internal/wait"},
 		"internal/database":           {".", "config", "source", "source/mysql", "source/postgres", "internal/backfill", "internal/route", "internal/schema"},
 		"internal/status":             {".", "source", "sink/kafka", "raftstate", "internal/api", "internal/backfill", "internal/backfill/raftstore", "internal/cluster", "internal/human", "internal/pipeline", "internal/route", "internal/supervisor", "internal/wait"},
-		"internal/admin":              {".", "source", "raftstate", "internal/api", "internal/backfill", "internal/cluster", "internal/database", "internal/human", "internal/pipeline", "internal/route", "internal/status", "internal/supervisor", "internal/typo"},
+		"internal/admin":              {".", "source", "raftstate", "internal/api", "internal/backfill", "internal/cluster", "internal/database", "internal/human", "internal/pipeline", "internal/route", "internal/status", "internal/supervisor", "internal/typo", "internal/wait"},
 		"internal/store/leader":       {".", "config", "consumer", "source", "sink/kafka", "internal/api", "internal/backfill", "internal/cluster", "raftstate", "internal/dependency", "internal/human", "internal/pipeline", "internal/store/record", "internal/supervisor", "internal/typo", "internal/wait"},
 
 		// The configuration, the node that connects all parts, and the programs.

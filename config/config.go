@@ -68,8 +68,10 @@ type Pipeline struct {
 	MySQL    mysql.Config    // has no Flavour if the source is Postgres; its ServerID is that of the first node
 	Encoding route.Encoding
 	Backfill Backfill
-	ByHand   bool         // recover: manual; after a loss of log the pipeline waits for an operator's `kafkasync recover`
-	Rules    []route.Rule // at least one that is not skipped
+	// BackgroundShare is the share of time that the background passes of its stores take together; 0: off.
+	BackgroundShare float64
+	ByHand          bool         // recover: manual; after a loss of log the pipeline waits for an operator's `kafkasync recover`
+	Rules           []route.Rule // at least one that is not skipped
 }
 
 // maxFile limits the size of the file, so that a wrong path, such as a database's file, is not read into memory.

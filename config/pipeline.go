@@ -32,14 +32,14 @@ func (r *reader) pipelines(o *object, cfg *Config) []Pipeline {
 	routes := &routes{delays: map[string]bool{}}
 	_, hasStores := o.get("stores")
 	for _, entry := range entries {
-		p := r.object(entry, "name", "source", "bigint", "binary", "backfill", "backfill_rate", "recover", "tables")
+		p := r.object(entry, "name", "source", "bigint", "binary", "backfill", "backfill_rate", "background_share", "recover", "tables")
 		name := r.pipelineName(p, names)
 		var c Pipeline
 		c.Name = name.value
 		r.source(p, name, cfg.Name, &c, &taken)
 		c.Encoding.BigintAsString = p.choice("bigint", "number", "string")
 		c.Encoding.BinaryAsBase64 = p.choice("binary", "hex", "base64")
-		c.Backfill = p.backfill()
+		c.Backfill, c.BackgroundShare = p.backfill(), p.backgroundShare()
 		c.ByHand = p.choice("recover", "auto", "manual")
 		c.Encoding.MySQL = c.MySQL.Flavour != ""
 		const fix = "list the tables to capture, such as - match: public.*"

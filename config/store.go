@@ -74,7 +74,7 @@ func (r *reader) stores(o *object, c *Config) {
 		if t, ok := s.text("query"); ok {
 			one.Query, one.QueryAt = t.value, r.placeOf(t)
 		}
-		one.PassShare = r.passShare(s)
+		one.PassShare = s.passShare()
 		r.target(s, &one, c.Embedded)
 		if at := slices.IndexFunc(c.Stores, func(other Store) bool { return other.Target.Overlaps(one.Target) }); at >= 0 {
 			r.report(s.at, fmt.Sprintf("the stores %s and %s write to the "+
@@ -84,17 +84,35 @@ func (r *reader) stores(o *object, c *Config) {
 	}
 }
 
-// passShare reads reconcile_share, a percentage.
-func (r *reader) passShare(s *object) float64 {
-	t, ok := s.text("reconcile_share")
-	if !ok {
-		return 0
+// passShare reads reconcile_share.
+func (o *object) passShare() float64 {
+	t, ok := o.text("reconcile_share")
+	share := shareOf(t.value)
+	if ok && share == 0 {
+		o.cannotBe("reconcile_share", t, "write a percentage from 0.1% to 100%, such as 5%")
 	}
-	number, isPercent := strings.CutSuffix(t.value, "%")
+	return share
+}
+
+// backgroundShare reads a pipeline's background_share.
+func (o *object) backgroundShare() float64 {
+	t, ok := o.text("background_share")
+	if !ok {
+		return 0.01
+	}
+	share := shareOf(t.value)
+	if share == 0 && t.value != "off" {
+		o.cannotBe("background_share", t, "write a percentage from 0.1% to 100%, such as 1%, or off")
+	}
+	return share
+}
+
+// shareOf returns 0 unless text is a percentage from 0.1% to 100%.
+func shareOf(text string) float64 {
+	number, isPercent := strings.CutSuffix(text, "%")
 	if percent, err := strconv.ParseFloat(number, 64); isPercent && err == nil && percent >= 0.1 && percent <= 100 {
 		return percent / 100
 	}
-	r.report(t.at, fmt.Sprintf("reconcile_share cannot be %s", t.quoted), "write a percentage from 0.1% to 100%, such as 5%")
 	return 0
 }
 

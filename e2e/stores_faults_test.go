@@ -10,6 +10,7 @@ import (
 	"net/http/httptest"
 	"net/http/httputil"
 	"net/url"
+	"os"
 	"slices"
 	"strconv"
 	"strings"
@@ -24,7 +25,6 @@ import (
 	"github.com/kafkasync/kafkasync/internal/api"
 	"github.com/kafkasync/kafkasync/internal/devstack"
 	"github.com/kafkasync/kafkasync/internal/devstack/devtest"
-	"github.com/kafkasync/kafkasync/internal/store/record"
 	"github.com/kafkasync/kafkasync/internal/tier"
 )
 
@@ -117,6 +117,7 @@ type storeWorld struct {
 	changes int
 	topic   string
 	rules   string
+	keys    string // further lines of the pipeline
 	query   string
 	keepers [2]process
 
@@ -185,7 +186,7 @@ func (w *storeWorld) startNodes() {
 }
 
 func (w *storeWorld) writeConfig(id string) {
-	w.rewrite(w.t, id, strings.Replace(w.db.pipeline(w.rules), "backfill: off", "backfill: all", 1))
+	w.rewrite(w.t, id, strings.Replace(w.db.pipeline(w.rules), "backfill: off", "backfill: all"+w.keys, 1))
 }
 
 // startAll starts the nodes and the store processes, and waits for the first fill.
@@ -358,73 +359,6 @@ func (w *storeWorld) order(args ...string) (out, said string, code int) {
 	return out, said, code
 }
 
-// verify runs 'store verify', and checks what it finds.
-func (w *storeWorld) verify(name string, want record.Counts, flags ...string) {
-	w.t.Helper()
-	out, said, code := w.order(append([]string{"store", "verify", name, "--json"}, flags...)...)
-	var got record.Counts
-	if err := json.Unmarshal([]byte(out), &got); err != nil {
-		w.t.Fatalf("store verify %s: got %d %s %s", name, code, out, said)
-	}
-	want.Checked, want.Examples = got.Checked, got.Examples
-	if fmt.Sprint(got) != fmt.Sprint(want) || got.Checked == 0 || (code == 0) != (want.Wrong() == want.Repaired) {
-		w.t.Errorf("store verify %s %s: got %+v and the exit status %d, want %+v", name, flags, got, code, want)
-	}
-}
-
-// findsPlantedDifferences changes the targets behind the back of their stores. Call it before any truncate, and without delay messages.
-// The pass of a truncate can come again after the status has shown none pending, and would repair the differences before they are
-// counted: a new leader reads the truncate again from the checkpoint, and a pass that is ahead of the messages withholds its deletes.
-func (w *storeWorld) findsPlantedDifferences() {
-	t, reconciled := w.t, false
-	w.any().stores(t, "that no requested pass is pending", func(all []api.Store) bool {
-		reconciled = slices.ContainsFunc(all, func(s api.Store) bool { return s.Reconciliation != nil && s.Reconciliation.Regular != "" })
-		return !slices.ContainsFunc(all[1:], func(s api.Store) bool { return s.Reconciliation != nil && s.Reconciliation.Pending != "" })
-	})
-	w.db.exec("INSERT INTO products (id, name) VALUES (5001, 'planted'), (5002, 'planted')")
-	w.equal("two new rows")
-	w.search.must(t, http.MethodDelete, "/_doc/5001", "")
-	w.search.must(t, http.MethodPost, "/_update/5002", `{"doc": {"text": "edited"}}`)
-	w.search.must(t, http.MethodPut, "/_doc/5003", `{"text": "added"}`)
-	closed(t, w.cache.Del(t.Context(), "products:5001").Err())
-	closed(t, w.cache.Set(t.Context(), "products:5002", "{}", 0).Err())
-	if reconciled { // a pass may repair them before a verification has counted them
-		w.equal("a pass")
-		return
-	}
-	w.verify("search", record.Counts{Missing: 1, Different: 1, Extra: 1})
-	w.verify("search", record.Counts{Missing: 1, Different: 1, Extra: 1, Repaired: 3}, "--repair")
-	w.verify("cache", record.Counts{Missing: 1, Different: 1, Repaired: 2}, "--repair")
-	w.equal("a repair")
-}
-
-// verifiesUnderLoad finds no difference in documents whose messages are on their way.
-func (w *storeWorld) verifiesUnderLoad() {
-	var order api.Result
-	eventually(w.t, time.Minute, func() string {
-		code, result, said := w.any().post(w.t, "/api/stores/search/verify", "{}")
-		switch {
-		case code == http.StatusOK:
-			order = result
-			return ""
-		case !metElection(said):
-			w.t.Fatalf("ordering a verification: got %d %s", code, said)
-		}
-		return said
-	})
-	w.any().stores(w.t, "the end of the verification", func(all []api.Store) bool {
-		w.change(20)
-		v := all[2].Verification
-		if ended := v != nil && v.ID == order.Verification && !v.Runs(); !ended {
-			return false
-		}
-		if v.Wrong() > 0 || v.Checked == 0 {
-			w.t.Errorf("got %+v while the tables change, want documents and no difference", v.Counts)
-		}
-		return true
-	})
-}
-
 // The nodes and store processes are the hurried build, in which edits overtake every batch.
 func TestStoresEqualTheirQueryWhateverHappens(t *testing.T) {
 	tier.Set(t, tier.Outage)
@@ -432,16 +366,28 @@ func TestStoresEqualTheirQueryWhateverHappens(t *testing.T) {
 	for name, start := range origins() {
 		t.Run(name, func(t *testing.T) {
 			w := newStoreWorld(t, start(t))
+			if os.Getenv("E2E_SOAK") != "" {
+				for _, s := range w.sites {
+					s.binary = binary(t, hurried.with("testdata/frequent_passes.patch"))
+				}
+			}
+			w.keys = "\n  background_share: off"
 			w.startAll()
 			w.findsPlantedDifferences()
 			if name == "mysql" { // on MariaDB, regular passes would hide a wrong delay message
 				w.rules = strings.Replace(w.rules, "delay: 0", "delay: 1s", 1)
-				w.startNodes()
-				w.any().follows(t)
 			}
+			w.keys = "\n  background_share: 100%"
+			w.startNodes()
+			for i := range w.keepers {
+				w.keepers[i].kill(t)
+				w.startKeeper(i)
+			}
+			w.any().follows(t)
 			faults := w.faults()
 			for _, i := range w.r.Perm(len(faults)) {
 				w.suffer(faults[i], number(t, "E2E_STORES", 2700)/len(faults))
+				w.showsNoDrift(faults[i].name)
 			}
 			w.whole(t)
 			w.any().follows(t)
@@ -453,6 +399,7 @@ func TestStoresEqualTheirQueryWhateverHappens(t *testing.T) {
 				w.startNodes()
 			}
 			w.equal("a cascade")
+			w.showsNoDrift("a cascade")
 		})
 	}
 }

@@ -75,7 +75,7 @@ func (l *league) run() {
 	if l.node != nil {
 		l.node.kill(l.t)
 	}
-	text, _, _ := strings.Cut(l.db.pipeline("none"), "  tables:")
+	text, _, _ := strings.Cut(withoutBackgroundPasses(l.db.pipeline("none")), "  tables:")
 	l.rewrite(l.t, fmt.Sprintf("brokers: [%s]\ntopics: {partitions: 1}", devtest.Kafka(l.t).Brokers()), text)
 	l.guard(l.t)
 	text = "stores:\n"

@@ -1,10 +1,20 @@
 package source
 
-import "context"
+import (
+	"context"
+	"time"
+)
 
 // Bookmarker is a Source that can tell when a pipeline has read everything that is committed now.
 type Bookmarker interface {
 	// Bookmark marks the end of the log on the server that checkpoint belongs to. passed reports whether a position is behind every
 	// transaction that was committed before the call. Bookmark may be called while a stream is open.
 	Bookmark(ctx context.Context, checkpoint Position) (passed func(Position) bool, err error)
+}
+
+// CoveragePoller is a Source that learns of a replaced table from the catalog, not from the WAL.
+// Until it does, the registered coverage is wrong, and the table's changes are not published.
+type CoveragePoller interface {
+	// CoverageReadAt returns when the catalog was last read for the registered coverage.
+	CoverageReadAt() time.Time
 }

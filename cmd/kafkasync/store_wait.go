@@ -12,14 +12,19 @@ import (
 func newStoreWait() *cobra.Command {
 	var r remote
 	var timeout time.Duration
+	var strict bool
 	cmd := &cobra.Command{
 		Use:   "wait STORE",
 		Short: "Wait until a store has applied all changes committed so far",
-		Long: `Waits until the store has applied every change committed so far, and has refreshed its
-index. In a test, run this command between the write and the search. The command
-also waits for the initial load. It exits with code 1 when the timeout expires, or
-immediately if the store has a problem that an operator must fix.`,
-		Example: "  kafkasync store wait search\n  kafkasync store wait search --timeout 5m",
+		Long: `Waits until a search in the store returns what the store's query returns. In a test, run
+this command between the write and the search. The command also waits for the node to
+start, and for an initial load or reindex. It exits with code 1 when the timeout expires,
+or immediately if the store has a problem that an operator must fix.
+
+Without --strict, the command does not wait for a reconciliation pass that takes more
+than a few seconds, and succeeds despite rejected documents. It then prints what is not
+included.`,
+		Example: "  kafkasync store wait search --strict\n  kafkasync store wait search --timeout 5m",
 		Args:    needArgs("STORE"),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if timeout <= 0 {
@@ -29,25 +34,20 @@ immediately if the store has a problem that an operator must fix.`,
 			if err != nil {
 				return err
 			}
-			// One request waits for api.MaxWait at most.
-			for left := timeout; ; left -= api.MaxWait {
-				began := time.Now()
-				result, err := node.Order(cmd.Context(), storePath(args[0], "wait"), api.WaitStore{TimeoutSeconds: min(left, api.MaxWait).Seconds()})
-				switch {
-				case err != nil && left > api.MaxWait && time.Since(began) >= api.MaxWait:
-					continue
-				case err != nil:
-					return err
-				case r.asJSON:
-					return writeJSON(cmd.OutOrStdout(), result)
-				}
-				_, err = io.WriteString(cmd.OutOrStdout(), result.Text+"\n")
+			result, err := node.Wait(cmd.Context(), api.WaitStore{Store: args[0], Strict: strict}, timeout)
+			switch {
+			case err != nil:
 				return err
+			case r.asJSON:
+				return writeJSON(cmd.OutOrStdout(), result)
 			}
+			_, err = io.WriteString(cmd.OutOrStdout(), result.Text+"\n")
+			return err
 		},
 	}
 	r.addFlags(cmd)
 	cmd.ValidArgsFunction = r.stores
 	cmd.Flags().DurationVar(&timeout, "timeout", time.Minute, "give up after this `DURATION`")
+	cmd.Flags().BoolVar(&strict, "strict", false, "wait for every reconciliation pass, and fail if documents are rejected")
 	return cmd
 }

@@ -174,3 +174,13 @@ groups:
             They were rejected, or a verification found differences. `kafkasync store list` names them, with the reason and the
             fix.
           runbook_url: https://github.com/kafkasync/kafkasync/blob/main/docs/stores.md#documents
+
+      - alert: KafkasyncStoreDrift
+        expr: max by (job, store) (kafkasync_store_drifting) > 0
+        labels: {severity: warning}
+        annotations:
+          summary: Store {{ $labels.store }} had stale documents that no change explains
+          description: >-
+            A background pass has rewritten them. `kafkasync store list` shows example ids and fields, and whether the repair
+            has helped.
+          runbook_url: https://github.com/kafkasync/kafkasync/blob/main/docs/reconciliation.md#drift

@@ -161,6 +161,8 @@ tests:
       - {series: 'kafkasync_store_waiting{job="k", instance="a", store="mended"}', values: 0x27 1x2 0x30}
       - {series: 'kafkasync_store_refused{job="k", instance="a", store="mended"}', values: 0x20 2x12 0x30}
       - {series: 'kafkasync_store_differences{job="k", instance="a", store="mended"}', values: 0x60}
+      - {series: 'kafkasync_store_drifting{job="k", instance="a", store="mended"}', values: 1x10 0x50}
+      - {series: 'kafkasync_store_drifting{job="k", instance="a", store="stale"}', values: 0x29 1x30}
     promql_expr_test:
       - expr: ALERTS{alertstate="firing"}
         eval_time: 30m
@@ -168,3 +170,4 @@ tests:
           - {labels: 'ALERTS{alertname="KafkasyncStoreWaits", alertstate="firing", job="k", severity="critical", store="away"}', value: 1}
           - {labels: 'ALERTS{alertname="KafkasyncStoreBehind", alertstate="firing", job="k", severity="warning", store="slow"}', value: 1}
           - {labels: 'ALERTS{alertname="KafkasyncStoreWrong", alertstate="firing", job="k", severity="warning", store="picky"}', value: 1}
+          - {labels: 'ALERTS{alertname="KafkasyncStoreDrift", alertstate="firing", job="k", severity="warning", store="stale"}', value: 1}

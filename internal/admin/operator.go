@@ -6,12 +6,14 @@ import (
 	"errors"
 	"log/slog"
 	"slices"
+	"time"
 
 	"github.com/kafkasync/kafkasync/internal/api"
 	"github.com/kafkasync/kafkasync/internal/cluster"
 	"github.com/kafkasync/kafkasync/internal/human"
 	"github.com/kafkasync/kafkasync/internal/status"
 	"github.com/kafkasync/kafkasync/internal/supervisor"
+	"github.com/kafkasync/kafkasync/internal/wait"
 	"github.com/kafkasync/kafkasync/raftstate"
 	"github.com/kafkasync/kafkasync/source"
 )
@@ -46,6 +48,9 @@ type Delays interface {
 
 // Operate executes a command, or describes its effect for a dry run. After an *api.Refusal nothing was changed.
 func (op *Operator) Operate(ctx context.Context, o api.Order) (api.Result, error) {
+	if request, ok := o.(api.WaitStore); ok {
+		o = op.awaitLeader(ctx, request)
+	}
 	switch o.(type) {
 	case api.Members, api.Transfer: // raftstate forwards these to the leader
 	case api.Reload: // each node has its own config file
@@ -155,4 +160,20 @@ func nodesText(ids []string) string {
 		return "node " + ids[0]
 	}
 	return "nodes " + human.List(ids)
+}
+
+// awaitLeader lets a wait outlast the election of a node that has just started. It returns the
+// request with the rest of its timeout.
+func (op *Operator) awaitLeader(ctx context.Context, request api.WaitStore) api.WaitStore {
+	timeout, err := request.Timeout()
+	if err != nil || op.Peers.Status().Leader != "" {
+		return request
+	}
+	began := time.Now()
+	ctx, cancel := context.WithTimeout(ctx, timeout)
+	defer cancel()
+	// Without a leader, Operate refuses the request.
+	_ = wait.Until(ctx, func() (bool, error) { return op.Peers.Status().Leader != "", nil })
+	request.TimeoutSeconds = max(timeout-time.Since(began), time.Millisecond).Seconds()
+	return request
 }

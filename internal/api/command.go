@@ -117,4 +117,6 @@ func (ReportStore) Command() string { return CommandLine{"stores"}.String() }
 func (ListenStore) Command() string { return CommandLine{"stores"}.String() }
 
 // Command implements Order.
-func (o WaitStore) Command() string { return CommandLine{"store", "wait", o.Store}.String() }
+func (o WaitStore) Command() string {
+	return CommandLine{"store", "wait", o.Store}.When(o.Strict, "--strict").String()
+}

@@ -13,6 +13,7 @@ type Reconciliation struct {
 	// AgeSeconds is the time since the start of the last complete pass: every older change has arrived. -1 before the first pass has ended.
 	AgeSeconds      float64 `json:"age_seconds"`
 	DurationSeconds float64 `json:"duration_seconds"` // of that pass
+	WorkSeconds     float64 `json:"work_seconds"`     // its time in the database and the target
 
 	// The counts of the last complete pass.
 	Checked       int64  `json:"checked"`
@@ -24,22 +25,42 @@ type Reconciliation struct {
 	HeldDeletes int64 `json:"held_deletes"` // wait for an operator
 }
 
-// ReconciliationOf returns nil for a fill that has never needed a pass.
+// ReconciliationOf returns nil for a fill that needs no pass and has completed none.
 func ReconciliationOf(p *record.Passes, now time.Time) *Reconciliation {
-	if p.Regular == "" && p.Requested == nil && p.Current == nil && p.Last == nil {
+	if p.Regular == "" && p.Pending() == "" && p.Last == nil {
 		return nil
 	}
-	r := &Reconciliation{Regular: p.Regular, AgeSeconds: -1, HeldDeletes: p.Held()}
-	switch {
-	case p.Requested != nil:
-		r.Pending = p.Requested.Why
-	case p.Current != nil && p.Current.Why != p.Regular:
-		r.Pending = p.Current.Why
-	}
+	r := &Reconciliation{Regular: p.Regular, Pending: p.Pending(), AgeSeconds: -1, HeldDeletes: p.Held()}
 	if last := p.Last; last != nil {
 		r.AgeSeconds, r.DurationSeconds = max(0, now.Sub(last.Began).Seconds()), last.Ended.Sub(last.Began).Seconds()
-		r.Checked, r.Written, r.Deleted = last.Checked, last.Written, last.Deleted
-		r.Unstable, r.UnstableField = last.Unstable, last.UnstableField
+		r.Checked, r.Written, r.Deleted, r.WorkSeconds = last.Checked, last.Written, last.Deleted, last.Work.Seconds()
+		if !last.Background() { // messages keep the unstable documents of a traced store current
+			r.Unstable, r.UnstableField = last.Unstable, last.UnstableField
+		}
 	}
 	return r
+}
+
+// Drift describes the stale documents that no change explained.
+type Drift struct {
+	Documents  int64   `json:"documents"`   // since the initial load or the last reindex
+	AgeSeconds float64 `json:"age_seconds"` // of the last finding
+	Recent     bool    `json:"recent"`      // the store has not been clean for an hour yet
+
+	// These describe the last pass that found drift.
+	Unrepaired int64    `json:"unrepaired"`
+	Examples   []string `json:"examples"`
+	Fields     []string `json:"fields"`
+}
+
+// DriftOf returns nil for a fill without drift.
+func DriftOf(f *record.Fill, now time.Time) *Drift {
+	d := &f.Drift
+	if d.Documents == 0 {
+		return nil
+	}
+	return &Drift{
+		Documents: d.Documents, AgeSeconds: max(0, now.Sub(d.Found).Seconds()), Recent: f.Drifting(now),
+		Unrepaired: d.Unrepaired, Examples: List(d.Examples), Fields: List(d.Fields),
+	}
 }

@@ -39,7 +39,9 @@ type Store struct {
 	Warnings     []kafkasync.Fault    `json:"warnings"`
 	Verification *record.Verification `json:"verification"` // the last one; null if there was none
 	Removed      bool                 `json:"removed"`      // the file does not name it any more
-	// Reconciliation is absent if the served fill has never needed a pass.
+	// Drift is absent if background passes have found none in the served fill.
+	Drift *Drift `json:"drift,omitempty"`
+	// Reconciliation is absent until the served fill needs a pass, or has completed one.
 	Reconciliation *Reconciliation `json:"reconciliation,omitempty"`
 	// Tables are those that the query of the newest fill reads; absent until the pipeline follows them.
 	Tables []StoreTable `json:"tables,omitempty"`
@@ -102,6 +104,12 @@ type SteerStore struct {
 type WaitStore struct {
 	Store          string  `json:"store"`
 	TimeoutSeconds float64 `json:"timeout_seconds"` // 0: MaxWait
+	// Strict waits for every reconciliation pass, and fails if documents are rejected.
+	Strict bool `json:"strict,omitempty"`
+	// WaitedSeconds is the time since the first attempt. A retry then needs no further pass.
+	WaitedSeconds float64 `json:"waited_seconds,omitempty"`
+	// SkipPass is for the pass that looks for drift, and is no part of the public contract.
+	SkipPass bool `json:"skip_pass,omitempty"`
 }
 
 // MaxWait is the longest timeout of a WaitStore. It is below the timeout of a command between nodes.
@@ -113,7 +121,16 @@ func (o WaitStore) Timeout() (time.Duration, error) {
 		what := fmt.Sprintf("timeout_seconds is %g, but must be between 0 and %g", o.TimeoutSeconds, MaxWait.Seconds())
 		return 0, Refuse(Invalid, what, "", "to wait longer, repeat the request")
 	}
+	if o.WaitedSeconds < 0 || o.WaitedSeconds > (365*24*time.Hour).Seconds() {
+		what := fmt.Sprintf("waited_seconds cannot be %g", o.WaitedSeconds)
+		return 0, Refuse(Invalid, what, "", "send the seconds since the first attempt, or leave the field out")
+	}
 	return cmp.Or(time.Duration(o.TimeoutSeconds*float64(time.Second)), MaxWait), nil
+}
+
+// Waited returns WaitedSeconds.
+func (o WaitStore) Waited() time.Duration {
+	return time.Duration(o.WaitedSeconds * float64(time.Second))
 }
 
 // ReportStore is the report of a process that keeps a store. It is carried like a command, but is no part of the public contract.

@@ -2,11 +2,8 @@ package node_test
 
 import (
 	"fmt"
-	"maps"
-	"net/http"
 	"slices"
 	"strings"
-	"sync"
 	"testing"
 	"time"
 
@@ -258,28 +255,4 @@ func TestAChangeOfAnUntracedTableStartsAPass(t *testing.T) {
 			})
 		})
 	}
-}
-
-func TestASearchAfterStoreWaitFindsEveryEarlierCommit(t *testing.T) {
-	simulateStore(t, storeSetup{latency: 2 * time.Second, loading: true}, func(s *storeSimulation) {
-		for round := range int64(6) { // the first one waits for the initial load
-			if round == 3 { // the process in charge no longer has all partitions
-				s.startProcess(allItems)
-			}
-			s.change(6 + round)
-			want := s.documents(allItems)
-			var callers sync.WaitGroup
-			for _, id := range []string{"a", "b", "c"}[:1+round%3] {
-				callers.Go(func() {
-					var result api.Result
-					s.request(id, http.MethodPost, "/api/stores/search/wait", api.WaitStore{}, &result)
-					if found := s.target.visible(false); !result.Done || !maps.Equal(found, want) {
-						s.t.Errorf("round %d: got %+v, and then %s among %d documents, want %s among %d",
-							round, result, found["1"], len(found), want["1"], len(want))
-					}
-				})
-			}
-			callers.Wait()
-		}
-	})
 }

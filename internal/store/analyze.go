@@ -1,6 +1,7 @@
 package store
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -67,29 +68,38 @@ const (
 	offerEvery = 5 * time.Second
 )
 
-// derive keeps the dependencies of the fill's query in its record. The leader does the rest: see leader/dependencies.go.
-func (f *fill) derive(ctx context.Context, _ *record.Answer, known *record.Fill) error {
-	if age := time.Since(f.derived); f.store.cfg.Trace == nil || age < offerEvery || age < deriveEvery && known.Trace != nil {
+// derive keeps the dependencies of the fill's query in its record, periodically and for each
+// 'store wait'. The leader does the rest: see leader/dependencies.go.
+func (f *fill) derive(ctx context.Context, answer *record.Answer, known *record.Fill) error {
+	s, age := f.store, time.Since(f.derived)
+	awaited := known == answer.Record.Served && answer.Analyze != 0 && answer.Analyze != s.analyzed.Load()
+	if s.cfg.Trace == nil || !awaited && (age < offerEvery || age < deriveEvery && known.Trace != nil) {
 		return nil
 	}
 	f.derived = time.Now()
 	trace, err := &source.Trace{}, error(nil)
 	if !f.def.Queue { // its consumers load the rows
-		trace, err = f.store.cfg.Trace(ctx, source.Query{Table: f.def.Table, SQL: f.def.Query})
+		trace, err = s.cfg.Trace(ctx, source.Query{Table: f.def.Table, SQL: f.def.Query})
 	}
 	switch {
-	case err != nil && (known.Trace != nil || ctx.Err() != nil):
-		f.store.cfg.Logger.DebugContext(ctx, "the store's query could not be analyzed", "fill", f.name, "err", err)
-		return nil //nolint:nilerr // the stored dependencies stay, and the task that examines warns of the error
-	case err != nil:
-		trace = &source.Trace{Volatile: []string{shortened(fmt.Sprintf("%v: %v", ErrUnexamined, err), maxReason)}}
+	case err == nil:
+	case ctx.Err() == nil && (known.Trace == nil || len(known.Trace.Tables) == 0):
+		trace = cmp.Or(known.Trace, &source.Trace{Volatile: []string{shortened(fmt.Sprintf("%v: %v", ErrUnexamined, err), maxReason)}})
+	case awaited:
+		return fmt.Errorf("analyzing the store's query: %w", err)
+	default:
+		s.cfg.Logger.DebugContext(ctx, "the store's query could not be analyzed", "fill", f.name, "err", err)
+		return nil // the stored dependencies stay, and the task that examines warns of the error
 	}
-	if record.SameTrace(known.Trace, trace) {
-		return nil
+	if !record.SameTrace(known.Trace, trace) {
+		if err := s.tell(ctx, record.Event{Fill: f.name, Trace: trace}); err != nil {
+			f.derived = time.Time{}
+			return err
+		}
 	}
-	if err := f.store.tell(ctx, record.Event{Fill: f.name, Trace: trace}); err != nil {
-		f.derived = time.Time{}
-		return err
+	if awaited {
+		s.analyzed.Store(answer.Analyze)
+		_, _ = s.report(ctx, record.Report{}) // after an error, the next regular report tells the leader
 	}
 	return nil
 }

@@ -94,9 +94,10 @@ func (s *Store) compareCounts(ctx context.Context, former *record.Fill, rows int
 
 // countDocuments counts the documents of a definition. It stops early, after a page, once it has found some and enough.
 func (s *Store) countDocuments(ctx context.Context, d record.Definition, enough int64) (n int64, err error) {
-	f, pace := newFill(s, &record.Fill{Definition: d}, nil), &pacer{share: 1, rate: requestedRate}
+	pace := atRate(requestedRate)
+	counter := scan{fill: newFill(s, &record.Fill{Definition: d}, nil), pacer: func() *pacer { return pace }}
 	for cursor := ""; ; {
-		page := f.loadPage(ctx, pace, cursor)
+		page := counter.loadPage(ctx, cursor)
 		for _, p := range page.pairs {
 			if p.want.exists && p.want.hash != refusedHash {
 				n++

@@ -23,5 +23,6 @@
 //	Resending    the embedded broker restarts   served fill back to Created  its sweep
 //	MoreRefused  over 100 rejected documents    resend once the 100 succeed  the resend
 //	Passes       a change that has no message   reconciliation: see pass.go  the pass
+//	Drift        a background pass finds drift  more passes, see pass.go     an hour without drift
 //	Adopt        'store adopt'                  lifts the delete guard       a broker restart
 package store

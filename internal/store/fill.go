@@ -29,6 +29,7 @@ type fill struct {
 	counted  atomic.Int64                      // documents in the target; -1: not known
 	checked  atomic.Int64                      // by the verification that runs
 	fitting  atomic.Int64                      // how many documents fit into maxBytes, as far as known
+	loadWork atomic.Int64                      // see record.Fill.LoadWork
 	mapping  atomic.Pointer[mappingCheck]      // the last one; nil before the first
 	// inHand holds, by partition, when the oldest message of a batch was published that is not done.
 	inHand sync.Map
@@ -40,7 +41,7 @@ type fill struct {
 	derived  time.Time // when its dependencies were last derived; only that task uses it
 	// pass is the pass that this process runs, or nil. Only its task uses it.
 	pass *pass
-	ends Ends // only the task that catches up uses it
+	ends Ends
 
 	foreign error // why the fill is not created: see createAsOwner. Only that step uses it
 	claimed bool  // only the step claim uses it

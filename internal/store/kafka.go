@@ -2,6 +2,7 @@ package store
 
 import (
 	"context"
+	"sync"
 
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/consumer"
@@ -26,10 +27,11 @@ func KafkaClient() Client {
 	}
 }
 
-// Ends queries the first and last offsets of partitions. Only one goroutine may use it.
+// Ends queries the first and last offsets of partitions.
 type Ends interface {
 	// Of returns the partitions of a group's topics.
 	Of(ctx context.Context, group *consumer.Config) ([]rdkafka.Standing, error)
+	// Close must not be called during Of.
 	Close()
 }
 
@@ -43,9 +45,14 @@ func (s *Store) tail(ctx context.Context, topic string, each func(kafkasync.Mess
 }
 
 // topicEnds implements Ends. It keeps its client, because connecting takes longer than the rest of a wait.
-type topicEnds struct{ admin *rdkafka.Admin }
+type topicEnds struct {
+	mu    sync.Mutex
+	admin *rdkafka.Admin
+}
 
 func (e *topicEnds) Of(ctx context.Context, group *consumer.Config) (partitions []rdkafka.Standing, err error) {
+	e.mu.Lock()
+	defer e.mu.Unlock()
 	if e.admin == nil {
 		if e.admin, err = rdkafka.NewAdmin("kafkasync-store", group.Brokers, group.Kafka, group.Token); err != nil {
 			return nil, err

@@ -104,7 +104,7 @@ func (f *fill) serve(ctx context.Context, answer *record.Answer) error {
 			return err
 		}
 	}
-	if err := f.store.tell(ctx, record.Event{Fill: f.name, Served: true}); err != nil {
+	if err := f.store.tell(ctx, record.Event{Fill: f.name, Served: true, LoadWork: time.Duration(f.loadWork.Load())}); err != nil {
 		return err
 	}
 	f.store.cfg.Logger.InfoContext(ctx, "the store is fully loaded", "table", f.def.Table, "fill", f.name)

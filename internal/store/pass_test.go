@@ -187,14 +187,14 @@ func TestAPassTakesItsShareAndResumesAfterARestart(t *testing.T) {
 
 func TestAResumedPassStartsAtItsCursor(t *testing.T) {
 	withRig(t, 10, func(t *testing.T, r *rig) {
-		r.record.Served.Passes.Current = &record.Pass{ID: 1, PassProgress: record.PassProgress{Cursor: key(6), Checked: 7}}
+		r.record.Served.Passes.Current = &record.Pass{ID: 1, Request: record.Request{Why: "a gap"}, PassProgress: record.PassProgress{Cursor: key(6), Checked: 7}}
 		if got := r.reconcile(); got.Checked != 10 {
 			t.Errorf("got %+v, want the three rows after the cursor added", got)
 		}
-		r.record.Served.Passes.Current = &record.Pass{ID: 2, PassProgress: record.PassProgress{Walked: true}}
+		r.record.Served.Passes.Current = &record.Pass{ID: 2, Request: record.Request{Why: "a gap"}, PassProgress: record.PassProgress{Walked: true}}
 		r.set(0, 1, "")
 		r.reconcile()
-		if got := r.reconcile(); got.ID != 3 || r.differences() != 0 {
+		if got := r.reconcile(); got.ID != 2 || got.Deleted != 1 || r.differences() != 0 {
 			t.Errorf("got %+v, want that another pass makes up for the interrupted listing", got)
 		}
 	})

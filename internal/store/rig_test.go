@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/kafkasync/kafkasync/consumer"
+	"github.com/kafkasync/kafkasync/internal/rdkafka"
 	"github.com/kafkasync/kafkasync/internal/store/record"
 	"github.com/kafkasync/kafkasync/internal/wait"
 	"github.com/kafkasync/kafkasync/source"
@@ -34,6 +35,9 @@ type rig struct {
 	loading   time.Duration // what a statement takes
 	afterLoad func()
 	barrier   func()
+	catchUp   func() error
+
+	backgroundShare float64
 }
 
 // newRig returns a rig whose target equals its n rows.
@@ -48,6 +52,9 @@ func newRig(t *testing.T, n int) *rig {
 	return r
 }
 
+// foreignBody is the body of a document that another program has written.
+const foreignBody = `{"by":"hand"}`
+
 func key(i int) string       { return fmt.Sprintf("%06d", i) }
 func body(row string) []byte { return fmt.Appendf(nil, `{"id":"x","name":%q}`, row) }
 
@@ -55,11 +62,19 @@ func body(row string) []byte { return fmt.Appendf(nil, `{"id":"x","name":%q}`, r
 func (r *rig) restart() {
 	s := New(Config{
 		Definition: r.record.Served.Definition, Documents: func(source.Query) source.Documents { return r },
-		Target: Target{Writer: r, Reader: r}, Report: r.report, Logger: slog.New(slog.DiscardHandler),
+		Target: Target{Writer: r, Reader: r}, Report: r.report, Budgets: NewBudgets(r.backgroundShare),
+		CatchUp: func(context.Context) error { return r.catchUp() }, Logger: slog.New(slog.DiscardHandler),
 	})
 	s.barred, s.cfg.Client.Barrier = nil, func(context.Context, consumer.Config) error { r.barrier(); return nil }
 	r.fill = newFill(s, r.record.Served, func() {})
+	r.fill.ends = noEnds{}
 }
+
+// noEnds knows no partitions, so a fill falls back to the barrier.
+type noEnds struct{}
+
+func (noEnds) Of(context.Context, *consumer.Config) ([]rdkafka.Standing, error) { return nil, nil }
+func (noEnds) Close()                                                           {}
 
 func (r *rig) report(_ context.Context, report *record.Report) (answer record.Answer, err error) {
 	r.mu.Lock()
@@ -68,7 +83,7 @@ func (r *rig) report(_ context.Context, report *record.Report) (answer record.An
 		r.record.Apply(report.Event, time.Now())
 	}
 	r.seq++
-	data, err := json.Marshal(record.Answer{Record: r.record, Now: time.Now(), InCharge: true, Seq: r.seq})
+	data, err := json.Marshal(record.Answer{Record: r.record, Now: time.Now(), InCharge: true, Background: true, Seq: r.seq})
 	if err != nil {
 		return answer, err
 	}
@@ -181,6 +196,9 @@ func (r *rig) Versions(_ context.Context, _ string, ids []string) (map[string]St
 	for _, id := range ids {
 		if d := r.docs[id]; d.Body != nil {
 			stored[id] = Stored{Version: d.Version, Hash: Hash(d.Body)}
+			if string(d.Body) == foreignBody {
+				stored[id] = Stored{Version: d.Version}
+			}
 		}
 	}
 	return stored, nil
@@ -193,6 +211,17 @@ func (r *rig) Hashes(ctx context.Context, fill string, ids []string) (map[string
 		hashes[id] = one.Hash
 	}
 	return hashes, err
+}
+
+func (r *rig) Get(_ context.Context, _ string, ids []string) (docs []Document, _ error) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	for _, id := range ids {
+		if d := r.docs[id]; d.Body != nil {
+			docs = append(docs, d)
+		}
+	}
+	return docs, nil
 }
 
 func (r *rig) existing() (ids []string) {

@@ -39,6 +39,7 @@ type Config struct {
 	Target   Target
 	// PassShare is the share of one connection's time that passes take, up to 1. 0 means record.DefaultShare.
 	PassShare float64
+	Budgets   *Budgets // of the pipeline
 	// Examine looks at the query of the definition. No document is loaded with it while that finds an error. See ErrUnexamined.
 	Examine func(ctx context.Context) ([]kafkasync.Finding, error)
 	// Trace derives the dependencies of a query.
@@ -47,21 +48,27 @@ type Config struct {
 	Report func(ctx context.Context, r *record.Report) (record.Answer, error)
 	// Listen returns once the leader has other news than these, or after the timeout: see api.ListenStore.
 	Listen func(ctx context.Context, news int64, timeout time.Duration) error
-	Logger *slog.Logger
+	// CatchUp returns nil once the store has applied the messages of all earlier commits, and has
+	// noticed all earlier DDL: see api.WaitStore.
+	CatchUp func(ctx context.Context) error
+	Logger  *slog.Logger
 }
 
 // Store is one entry under stores of the file.
 type Store struct {
-	cfg Config
+	cfg     Config
+	started time.Time
 	// writers holds a token for each batch that is being loaded or written.
-	writers    chan struct{}
-	editWriter chan struct{} // one more token, for the edits that overtake a backlog
-	pacer      *pacer        // of the passes
+	writers         chan struct{}
+	editWriter      chan struct{} // one more token, for the edits that overtake a backlog
+	pacer           *pacer        // of requested and regular passes
+	backgroundPacer *pacer        // nil if background passes are off
 
 	reporting wait.Mutex                    // held for a report, so that no answer replaces a newer one
 	answer    atomic.Pointer[record.Answer] // the last one; it is not changed
 	written   atomic.Uint64                 // see record.Report.Written
 	caughtUp  atomic.Int64                  // see record.Report.CaughtUp
+	analyzed  atomic.Int64                  // see record.Report.Analyzed
 	step      wait.Signal                   // wakes the tasks that run afterReport
 
 	mu         sync.Mutex
@@ -90,8 +97,11 @@ const (
 // New returns a store; it starts nothing.
 func New(cfg Config) *Store {
 	s := &Store{cfg: cfg, writers: make(chan struct{}, writersAtOnce), fills: map[string]*fill{}, lastErrors: map[string]error{}, barred: errNotYet}
-	s.pacer = &pacer{share: cmp.Or(cfg.PassShare, record.DefaultShare)}
-	s.editWriter = make(chan struct{}, 1)
+	s.pacer = newPacer(cmp.Or(cfg.PassShare, record.DefaultShare))
+	if cfg.Budgets != nil && cfg.Budgets.background != nil {
+		s.backgroundPacer = &pacer{budget: cfg.Budgets.background, burst: backgroundBurst, background: true}
+	}
+	s.editWriter, s.started = make(chan struct{}, 1), time.Now()
 	s.answer.Store(&record.Answer{})
 	return s
 }
@@ -212,6 +222,7 @@ func (s *Store) describe(r *record.Report) {
 	r.Ready, r.Warnings, r.Fills = s.tried && s.barred == nil, slices.Concat(s.warnings, s.ofQueue), map[string]record.Progress{}
 	may, held := s.mayReplace()
 	r.Ready, r.Shrinks, r.PassShare = r.Ready && may, held, s.cfg.PassShare
+	r.Analyzed, r.Started = new(s.analyzed.Load()), s.started
 	r.Written, r.CaughtUp, r.Derives = s.written.Load(), s.caughtUp.Load(), s.cfg.Trace != nil
 	var lastError error
 	for _, name := range slices.Sorted(maps.Keys(s.fills)) {

@@ -109,6 +109,14 @@ type HashLister interface {
 	HashList(ctx context.Context, fill string, ids []string) ([]Stored, error)
 }
 
+// Getter is a Reader that returns whole documents, for the few that may have drifted.
+type Getter interface {
+	// Get returns the documents that exist, and sees every acknowledged write. A body may have
+	// fields of the target's own. Body is nil if the target can tell that another program has
+	// deleted the document.
+	Get(ctx context.Context, fill string, ids []string) ([]Document, error)
+}
+
 // Refresher is a Reader whose writes become searchable only after a while.
 type Refresher interface {
 	// Refresh makes all acknowledged writes searchable.

@@ -17,8 +17,6 @@ const (
 	requestedRate, automaticRate = 100_000, 1000
 	// maxSuspects is how many documents that seem to differ are collected before they are looked at again.
 	maxSuspects = 10_000
-	// inspections is how often a suspect is looked at again. One look would do, but for a row that is changed and changed back meanwhile.
-	inspections = 2
 	// maxExamples is how many IDs a result names.
 	maxExamples = 10
 )
@@ -47,10 +45,11 @@ func (f *fill) verify(ctx context.Context, answer *record.Answer, known *record.
 	// After an error it goes on where it was: a large table would else never be done.
 	if wanted := answer.Record.Verification; f.verifier == nil || f.verifier.result.ID != wanted.ID {
 		f.verifier = &verifier{fill: f, result: *wanted, suspects: map[string]pair{}, wrong: map[string]bool{}}
-		f.verifier.scan.fill, f.verifier.scan.pacer = f, &pacer{share: 1, rate: requestedRate}
+		pace := atRate(requestedRate)
 		if wanted.Automatic {
-			f.verifier.scan.pacer.rate = automaticRate
+			pace.rate = automaticRate
 		}
+		f.verifier.scan.fill, f.verifier.scan.pacer = f, func() *pacer { return pace }
 		f.checked.Store(0)
 	}
 	v := f.verifier
@@ -110,16 +109,8 @@ func (v *verifier) page(ctx context.Context, pairs map[string]pair, ofTable bool
 
 // confirm finds out which of the suspects are wrong, counts them, and repairs them if it is to.
 func (v *verifier) confirm(ctx context.Context) error {
-	for i := 0; i < inspections && len(v.suspects) > 0; i++ {
-		if err := v.catchUp(ctx); err != nil {
-			return err
-		}
-		now, err := v.compare(ctx, slices.Collect(maps.Keys(v.suspects)))
-		if err != nil {
-			return err
-		}
-		// A row that has changed has a message, which writes the whole document anew.
-		maps.DeleteFunc(v.suspects, func(id string, before pair) bool { return now[id] != before })
+	if err := v.scan.inspect(ctx, v.suspects, v.catchUp); err != nil {
+		return err
 	}
 	ids, r := slices.Sorted(maps.Keys(v.suspects)), &v.result
 	for _, id := range ids {

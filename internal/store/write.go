@@ -208,6 +208,7 @@ func (f *fill) loadInTurn(ctx context.Context, docs []Document, use func(loaded 
 		part, began := firstPart(docs, int(maxDocs), listed), time.Now()
 		refused, size, err := f.loadPart(ctx, part)
 		age := time.Now().Round(0).Sub(began) // by the wall clock, since the monotonic one stands still while the machine sleeps
+		f.loadWork.Add(int64(min(age, maxStep)))
 		switch {
 		case errors.Is(err, errTooMany), err == nil && age > maxAge && len(part) > 1: // too old to be written: a smaller part is faster
 			maxDocs = int64(len(part) / 2)

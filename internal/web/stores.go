@@ -1,6 +1,7 @@
 package web
 
 import (
+	"cmp"
 	"net/http"
 
 	"github.com/prometheus/client_golang/prometheus"
@@ -27,6 +28,7 @@ type StoreMetrics struct {
 	stores func() []api.Store
 
 	waiting, filling, processes, documents, behind, refused, differences *prometheus.Desc
+	drift, drifting, passAge                                             *prometheus.Desc
 }
 
 // NewStoreMetrics returns the collector; the caller registers it.
@@ -44,12 +46,17 @@ func NewStoreMetrics(stores func() []api.Store) *StoreMetrics {
 			"or the pipeline's lag if greater; absent while unknown."),
 		refused:     desc("refused", "Documents that the query cannot build or the target rejects. The count is capped at 101."),
 		differences: desc("differences", "Documents that the last verification found wrong and did not repair."),
+		drift:       desc("drift_total", "Stale documents that background passes found and no change explains, since the last reindex."),
+		drifting:    desc("drifting", "1 from a finding of drift until the store has been clean for an hour, otherwise 0."),
+		passAge:     desc("pass_age_seconds", "Time since the start of the last complete reconciliation pass; absent before the first."),
 	}
 }
 
 // Describe sends the description of every metric.
 func (m *StoreMetrics) Describe(ch chan<- *prometheus.Desc) {
-	for _, d := range []*prometheus.Desc{m.waiting, m.filling, m.processes, m.documents, m.behind, m.refused, m.differences} {
+	for _, d := range []*prometheus.Desc{
+		m.waiting, m.filling, m.processes, m.documents, m.behind, m.refused, m.differences, m.drift, m.drifting, m.passAge,
+	} {
 		ch <- d
 	}
 }
@@ -64,9 +71,12 @@ func (m *StoreMetrics) Collect(ch chan<- prometheus.Metric) {
 		if v := s.Verification; v != nil {
 			differences = v.Wrong() - v.Repaired
 		}
+		drift, passes := cmp.Or(s.Drift, &api.Drift{}), cmp.Or(s.Reconciliation, &api.Reconciliation{AgeSeconds: -1})
+		send(ch, m.drift, prometheus.CounterValue, float64(drift.Documents), s.Name)
 		for d, value := range map[*prometheus.Desc]float64{
 			m.waiting: oneIf(s.State == api.StoreWaiting), m.filling: oneIf(s.Filling != nil), m.processes: float64(s.Processes),
 			m.documents: float64(s.Documents), m.behind: s.BehindSeconds, m.refused: float64(refused), m.differences: float64(differences),
+			m.drifting: oneIf(drift.Recent), m.passAge: passes.AgeSeconds,
 		} {
 			if value >= 0 {
 				send(ch, d, prometheus.GaugeValue, value, s.Name)

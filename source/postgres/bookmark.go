@@ -1,7 +1,9 @@
 package postgres
 
 import (
+	"cmp"
 	"context"
+	"time"
 
 	"github.com/kafkasync/kafkasync/source"
 )
@@ -26,3 +28,6 @@ func (s *Source) Bookmark(ctx context.Context, checkpoint source.Position) (func
 		return err == nil && at.system == server.system && at.lsn > mark
 	}, nil
 }
+
+// CoverageReadAt implements source.CoveragePoller.
+func (s *Source) CoverageReadAt() time.Time { return *cmp.Or(s.coverageReadAt.Load(), &time.Time{}) }

@@ -179,6 +179,7 @@ func (k *reconciler) refresh(ctx context.Context, conn *pgx.Conn) error {
 		return err
 	}
 	k.last = inv
+	k.source.coverageReadAt.Store(&began)
 	err = k.join(ctx, conn)
 	k.storeUncovered()
 	return err

@@ -22,6 +22,7 @@ import (
 	"maps"
 	"strings"
 	"sync/atomic"
+	"time"
 
 	"github.com/jackc/pglogrepl"
 	"github.com/jackc/pgx/v5"
@@ -78,6 +79,8 @@ type Source struct {
 	keys       keyOrders
 	uncovered  atomic.Pointer[map[string]error]
 	logged     loggedProblems
+
+	coverageReadAt atomic.Pointer[time.Time]
 }
 
 // New validates the settings. It does not connect.

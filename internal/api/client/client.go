@@ -186,7 +186,7 @@ func (c *Client) refused(code int, path string, answer []byte) error {
 	var failure api.Failure
 	switch err := json.Unmarshal(answer, &failure); {
 	case err == nil && failure.Error != "":
-		return &kafkasync.Fault{What: failure.Error, Risk: failure.Risk, Fix: failure.Fix}
+		return &api.Refusal{Code: code, Fault: kafkasync.Fault{What: failure.Error, Risk: failure.Risk, Fix: failure.Fix}}
 	case code == http.StatusForbidden:
 		return &kafkasync.Fault{
 			What: fmt.Sprintf("the node at %s was started without http.token, so it accepts no admin commands", c.address),

@@ -2,16 +2,21 @@ package health
 
 import (
 	"cmp"
+	"strings"
 
 	"github.com/kafkasync/kafkasync/internal/api"
 	"github.com/kafkasync/kafkasync/internal/human"
 	"github.com/kafkasync/kafkasync/internal/store/record"
 )
 
-// passActivities says how old the changes may be that only a pass brings.
+// passActivities says how old a stale document can be.
 func passActivities(r *api.Reconciliation) []Activity {
-	if r == nil || r.Regular == "" && r.Pending == "" {
+	switch {
+	case r == nil:
 		return nil
+	case r.Regular == "" && r.Pending == "":
+		text := "was last compared with its query " + human.Seconds(r.AgeSeconds) + " ago"
+		return []Activity{{Text: text, Share: -1}}
 	}
 	text := "is reconciled with its query (" + cmp.Or(r.Regular, r.Pending) + "): "
 	if r.AgeSeconds < 0 {
@@ -48,4 +53,27 @@ func passProblems(s *api.Store) (found []Problem) {
 		})
 	}
 	return found
+}
+
+func driftProblems(s *api.Store) []Problem {
+	d := s.Drift
+	if d == nil || !d.Recent {
+		return nil
+	}
+	p := Problem{
+		What: "Store " + s.Name + " has drifted: background passes found " + human.Count(int(d.Documents), "stale document") +
+			" that no change explains",
+		Detail: "last found " + human.Seconds(d.AgeSeconds) + " ago; ids: " + strings.Join(d.Examples, ", "),
+		Risk:   "the documents were repaired, but others can be stale until the next pass; passes run more often until the store has been clean for an hour",
+		Fix: "check whether another program writes to the target, or an aggregate in the query lacks an ORDER BY; " +
+			"otherwise kafkasync has missed a change: please report the query as a bug",
+	}
+	if len(d.Fields) > 0 {
+		p.Detail += "; fields: " + strings.Join(d.Fields, ", ")
+	}
+	if d.Unrepaired > 0 {
+		p.Risk = human.Count(int(d.Unrepaired), "document") + " still differed after the repair"
+		p.Fix = "check whether another program or an ingest pipeline changes or drops these documents"
+	}
+	return []Problem{p}
 }

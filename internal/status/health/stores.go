@@ -62,7 +62,7 @@ func ProblemsOf(s *api.Store) (found []Problem) {
 	if Differs(s) {
 		found = append(found, difference(s))
 	}
-	found = append(found, passProblems(s)...)
+	found = slices.Concat(found, passProblems(s), driftProblems(s))
 	for _, w := range s.Warnings {
 		found = append(found, problemOf(api.LastError{Fault: &w}, "store "+s.Name, about+": "))
 	}

@@ -47,9 +47,10 @@ type Leader struct {
 	changed   wait.Signal // see Changed
 	naming    wait.Mutex  // held while the installation's id is created
 
-	mu    sync.Mutex
-	since time.Time              // when this node began to lead; zero while it does not
-	heard map[string]*storeHeard // by the name of the store
+	mu         sync.Mutex
+	since      time.Time              // when this node began to lead; zero while it does not
+	reloadedAt time.Time              // of the last SetStores
+	heard      map[string]*storeHeard // by the name of the store
 }
 
 // New returns the leader's half of the stores in cfg.
@@ -188,7 +189,7 @@ func (s *Leader) answer(ctx context.Context, name string, r *record.Report, m *s
 	h, living := s.of(name, r)
 	h.changing.Lock()
 	defer h.changing.Unlock()
-	answer := record.Answer{Now: time.Now().UTC().Truncate(time.Millisecond), Unpublished: -1}
+	answer := record.Answer{Now: time.Now().UTC().Truncate(time.Millisecond), Unpublished: -1, Background: true}
 	if e := r.Event; e != nil && e.Removed {
 		e.Removed = s.endGroup(ctx, h, name, e.Fill)
 	}
@@ -226,7 +227,10 @@ func (s *Leader) answer(ctx context.Context, name string, r *record.Report, m *s
 		s.mu.Unlock()
 	}
 	s.mu.Lock()
-	answer.News, answer.CatchUp = h.news, h.waits.catchUp
+	answer.News, answer.CatchUp, answer.Analyze = h.news, h.waits.catchUp, h.waits.analyze
+	if answer.Hurry = h.waits.hurry(answer.Record.Served); r.Event != nil && r.Event.Trace != nil && answer.Record.Served != nil {
+		h.waits.traced = time.Now()
+	}
 	s.mu.Unlock()
 	describe(ctx, m, &answer, r.Number)
 	return answer, nil

@@ -15,7 +15,12 @@ import (
 )
 
 // SetStores replaces the stores of the config file.
-func (s *Leader) SetStores(stores []config.Store) { s.reloaded.Store(&config.Config{Stores: stores}) }
+func (s *Leader) SetStores(stores []config.Store) {
+	s.reloaded.Store(&config.Config{Stores: stores})
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.reloadedAt = time.Now()
+}
 
 // configured returns the config whose Stores and StoresProblem are in effect.
 func (s *Leader) configured() *config.Config { return cmp.Or(s.reloaded.Load(), s.cfg) }
@@ -178,6 +183,7 @@ func showFills(one *api.Store, known *record.Record, living []record.Report) {
 			continue
 		}
 		one.State, one.Reconciliation = api.StoreFollowing, api.ReconciliationOf(&f.Passes, time.Now())
+		one.Drift = api.DriftOf(f, time.Now())
 		if f.Resending {
 			one.State, one.Filling = api.StoreFilling, &api.StoreFill{Why: "the embedded broker was restarted or replaced and has lost its messages", Documents: -1, Total: -1}
 		}

@@ -48,21 +48,48 @@ func TestAWaitNamesTheCommandThatClosesAGap(t *testing.T) {
 	}
 }
 
-func TestAWaitSharesALaterOneAndNamesWhatItDoesNotCover(t *testing.T) {
+func TestWait_SharesALaterOneAndNamesWhatItDoesNotCover(t *testing.T) {
 	w := newStoreWorld(t)
 	w.newest("1", "query")
 	w.edit(func(r *record.Record) {
 		r.Served, r.Next = r.Next, nil
-		r.Served.Refused, r.Served.Passes.Regular = []record.Refusal{{ID: "7"}}, "now()"
+		r.Served.Stage, r.Served.Refused, r.Served.Passes.Regular = record.Sent, []record.Refusal{{ID: "7"}}, "now()"
 	})
 	h, _ := w.of("search", nil)
-	h.waits.covered = time.Now()
+	h.waits.published, h.waits.searchable = time.Now(), time.Now()
 	if _, err := w.Wait(t.Context(), api.WaitStore{Store: "search", TimeoutSeconds: 0.02}); err == nil {
 		t.Error("got no error, want that an earlier wait covers no later call")
 	}
-	h.waits.covered = time.Now().Add(time.Hour)
+	h.waits.published, h.waits.searchable = time.Now().Add(time.Hour), time.Now().Add(time.Hour)
 	got, err := w.Wait(t.Context(), api.WaitStore{Store: "search"})
 	if err != nil || len(got.Except) != 2 || !strings.Contains(got.Text, `"7"`) || !strings.Contains(got.Text, "now()") {
 		t.Errorf("got %+v, %v, want the refused document and the untraced changes named", got, err)
+	}
+	w.edit(func(r *record.Record) { r.Served.Passes.Regular = "" })
+	_, err = w.Wait(t.Context(), api.WaitStore{Store: "search", Strict: true})
+	if refusal, ok := errors.AsType[*api.Refusal](err); !ok || refusal.Code != api.Conflict || !strings.Contains(err.Error(), `"7"`) {
+		t.Errorf("got %v from a strict wait, want a conflict that names the document", err)
+	}
+}
+
+func TestWait_IncludesOnlyAQuickPass(t *testing.T) {
+	w := newStoreWorld(t)
+	w.hears(record.Report{Process: "1", Definition: fileWith("query"), Ready: true, Verifiable: true, Analyzed: new(int64)})
+	for name, tt := range map[string]struct {
+		rows       int64
+		load, pass time.Duration
+		want       bool
+	}{
+		"a quick initial load":         {1e6, time.Second, 0, true},
+		"a slow initial load":          {10, time.Minute, 0, false},
+		"the last pass counts first":   {10, time.Second, time.Minute, false},
+		"a small store never measured": {1000, 0, 0, true},
+		"a large store never measured": {1e6, 0, 0, false},
+	} {
+		last := &record.Pass{PassProgress: record.PassProgress{Work: tt.pass}}
+		known := &record.Record{Rows: tt.rows, Served: &record.Fill{LoadWork: tt.load, Passes: record.Passes{Last: last}}}
+		if got := (&waiter{Leader: w.Leader, name: "search"}).quick(known); got != tt.want {
+			t.Errorf("%s: got %t, want %t", name, got, tt.want)
+		}
 	}
 }

@@ -3,6 +3,7 @@ package opensearch
 import (
 	"cmp"
 	"context"
+	"encoding/json"
 	"errors"
 	"fmt"
 	"maps"
@@ -213,37 +214,46 @@ func (x *Index) searchDocValues(ctx context.Context, fill string, ids []string, 
 // Versions implements store.VersionReader.
 func (x *Index) Versions(ctx context.Context, fill string, ids []string) (map[string]store.Stored, error) {
 	stored := make(map[string]store.Stored, len(ids))
+	return stored, x.multiGet(ctx, fill, ids, "?_source_includes=kafkasync", func(id string, version int64, source json.RawMessage) {
+		var fields struct {
+			Kafkasync struct {
+				V int64  `json:"v"`
+				H string `json:"h"`
+			} `json:"kafkasync"`
+		}
+		_ = json.Unmarshal(source, &fields) // a document of another program has no hash
+		stored[id] = storedOf(version, fields.Kafkasync.V, fields.Kafkasync.H)
+	})
+}
+
+// multiGet calls each for the documents that exist, and sees every acknowledged write.
+func (x *Index) multiGet(ctx context.Context, fill string, ids []string, query string, each func(id string, version int64, source json.RawMessage)) error {
 	if ids = slices.DeleteFunc(slices.Clone(ids), func(id string) bool { return !isID(id) }); len(ids) == 0 {
-		return stored, nil
+		return nil
 	}
 	var answer struct {
 		Docs []struct {
-			ID      string `json:"_id"`
-			Found   bool   `json:"found"`
-			Version int64  `json:"_version"`
-			Error   cause  `json:"error"`
-			Source  struct {
-				Kafkasync struct {
-					V int64  `json:"v"`
-					H string `json:"h"`
-				} `json:"kafkasync"`
-			} `json:"_source"`
+			ID      string          `json:"_id"`
+			Found   bool            `json:"found"`
+			Version int64           `json:"_version"`
+			Error   cause           `json:"error"`
+			Source  json.RawMessage `json:"_source"`
 		} `json:"docs"`
 	}
-	if err := x.client.send(ctx, http.MethodPost, pathOf(x.indexOf(fill), "/_mget?_source_includes=kafkasync"), map[string]any{"ids": ids}, &answer); err != nil {
-		return nil, err
+	if err := x.client.send(ctx, http.MethodPost, pathOf(x.indexOf(fill), "/_mget"+query), map[string]any{"ids": ids}, &answer); err != nil {
+		return err
 	}
 	for _, doc := range answer.Docs {
-		switch ours := doc.Source.Kafkasync; {
+		switch {
 		case doc.Error.Type == indexNotFound:
-			return nil, store.ErrLost
+			return store.ErrLost
 		case doc.Error.Type != "":
-			return nil, fmt.Errorf("reading document %s of %s: %s", doc.ID, x.indexOf(fill), doc.Error.text())
+			return fmt.Errorf("reading document %s of %s: %s", doc.ID, x.indexOf(fill), doc.Error.text())
 		case doc.Found:
-			stored[doc.ID] = storedOf(doc.Version, ours.V, ours.H)
+			each(doc.ID, doc.Version, doc.Source)
 		}
 	}
-	return stored, nil
+	return nil
 }
 
 // Count implements store.Reader. It counts what a search finds, so the documents since the engine's last refresh are missing.
@@ -251,4 +261,15 @@ func (x *Index) Count(ctx context.Context, fill string) (int64, error) {
 	var result searchResult
 	err := x.search(ctx, fill, "/_count?filter_path=count,_shards", nil, &result)
 	return result.Count, err
+}
+
+// Get implements store.Getter.
+func (x *Index) Get(ctx context.Context, fill string, ids []string) (docs []store.Document, err error) {
+	err = x.multiGet(ctx, fill, ids, "", func(id string, version int64, source json.RawMessage) {
+		if source == nil { // the mapping disables _source
+			source = json.RawMessage("{}")
+		}
+		docs = append(docs, store.Document{ID: id, Version: version, Body: source})
+	})
+	return docs, err
 }

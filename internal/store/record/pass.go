@@ -38,7 +38,7 @@ func (r *Request) Commits() []source.Commit {
 	return []source.Commit{{Pos: r.Pos, Xid: r.Xid, At: r.Committed}}
 }
 
-// Pass is one walk through the table.
+// Pass is one walk through the table. A background pass has no Why.
 type Pass struct {
 	ID int `json:"id"`
 	Request
@@ -63,6 +63,8 @@ type PassProgress struct {
 	// Unstable counts the documents that differ on every load, and UnstableField names a field that does.
 	Unstable      int64  `json:"unstable,omitempty"`
 	UnstableField string `json:"unstable_field,omitempty"`
+	// Work is the time that the pass has spent in the database and the target, without its pauses.
+	Work time.Duration `json:"work,omitempty"`
 }
 
 // PassEvent starts, advances or ends the pass with an ID.
@@ -72,6 +74,10 @@ type PassEvent struct {
 	Documents int64         `json:"documents,omitempty"`
 	Progress  *PassProgress `json:"progress,omitempty"` // nil starts the pass
 	Ended     bool          `json:"ended,omitempty"`
+	// Began tells the pass from an aborted one with the same ID. Earlier releases leave it zero.
+	Began time.Time `json:"began,omitzero"`
+	// Aborted is set with Ended if the pass is incomplete.
+	Aborted bool `json:"aborted,omitempty"`
 }
 
 const (
@@ -89,10 +95,35 @@ func (f *Fill) RequestPass(why string, commit source.Commit) {
 	if f.Definition.Queue { // its consumers load the rows
 		return
 	}
+	if current := f.Passes.Current; current != nil && current.Background() { // it could take hours
+		f.Passes.Abort()
+	}
 	if f.Passes.Requested != nil && commit.Pos == "" && commit.Xid == 0 {
 		return
 	}
 	f.Passes.Requested = &Request{Why: why, Pos: commit.Pos, Xid: commit.Xid, Committed: commit.At}
+}
+
+// Background reports whether the pass runs only to find drift.
+func (p *Pass) Background() bool { return p.Why == "" }
+
+// Abort ends the current pass without a result. The next pass takes over its ID and its request.
+func (p *Passes) Abort() {
+	if p.Requested == nil && !p.Current.Background() {
+		p.Requested = &p.Current.Request
+	}
+	p.Current = nil
+}
+
+// Pending returns why a requested pass is running or due; "" if none is.
+func (p *Passes) Pending() string {
+	switch {
+	case p.Requested != nil:
+		return p.Requested.Why
+	case p.Current != nil && p.Current.Why != p.Regular:
+		return p.Current.Why
+	}
+	return ""
 }
 
 // Due reports whether a pass should start now. Passes repeat while deletes are held, because the rows may come back.
@@ -129,7 +160,10 @@ func (p *Passes) Apply(e *PassEvent, now time.Time) {
 	case e.ID != p.NextID():
 	case e.Progress == nil && p.Current == nil:
 		p.start(e, now)
-	case e.Progress != nil && p.Current != nil:
+	case e.Progress == nil, p.Current == nil, !e.Began.IsZero() && !e.Began.Equal(p.Current.Began):
+	case e.Aborted:
+		p.Abort()
+	default:
 		p.Guard.Deleted += max(0, e.Progress.Deleted-p.Current.Deleted)
 		pass := *p.Current
 		pass.PassProgress = *e.Progress
@@ -147,6 +181,8 @@ func (p *Passes) start(e *PassEvent, now time.Time) {
 	pass := &Pass{ID: e.ID, Request: Request{Why: p.Regular}, Began: now, Rewrite: now.Sub(p.Rewritten) >= RewriteEvery}
 	if p.Requested != nil {
 		pass.Request, pass.Rewrite = *p.Requested, true
+	} else if p.Regular == "" && p.Held() > 0 {
+		pass.Why = "the delete guard is withholding deletes"
 	}
 	p.Current, p.Requested, p.Guard = pass, nil, p.GuardAt(now, e.Documents)
 }

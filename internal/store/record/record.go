@@ -91,6 +91,9 @@ type Fill struct {
 	Fields []string `json:"fields,omitempty"`
 
 	Passes Passes `json:"passes,omitzero"`
+	Drift  Drift  `json:"drift,omitzero"`
+	// LoadWork is the time that the process in charge spent on loading the fill's first documents.
+	LoadWork time.Duration `json:"load_work,omitempty"`
 
 	// Trace holds the dependencies of its query; nil until a process has derived them, and after an older leader has rewritten the record.
 	Trace *source.Trace `json:"trace,omitempty"`
@@ -130,29 +133,6 @@ type Refusal struct {
 
 // MaxRefused bounds the refused documents that a fill lists. If there are more, the cause is the query or the mapping.
 const MaxRefused = 100
-
-// Verification compares the served fill with the query.
-type Verification struct {
-	ID        int       `json:"id"`
-	Automatic bool      `json:"automatic"` // nobody has ordered it
-	Repair    bool      `json:"repair"`    // differences are put right
-	Began     time.Time `json:"began"`
-	Ended     time.Time `json:"ended,omitzero"`
-	Counts
-}
-
-// Counts are the result of a verification.
-type Counts struct {
-	Checked   int64    `json:"checked"`   // documents that the query returns
-	Missing   int64    `json:"missing"`   // of those, the ones that the store lacks
-	Different int64    `json:"different"` // of those, the ones that it has with another content
-	Extra     int64    `json:"extra"`     // documents in the store that the query does not return
-	Repaired  int64    `json:"repaired"`
-	Examples  []string `json:"examples,omitempty"` // some IDs
-}
-
-// Wrong returns the number of differences.
-func (c *Counts) Wrong() int64 { return c.Missing + c.Different + c.Extra }
 
 // Fills returns the fills that are kept current, the newest last.
 func (r *Record) Fills() (all []*Fill) {
@@ -273,12 +253,15 @@ func (r *Record) Apply(e *Event, now time.Time) {
 	if e.Pass != nil {
 		f.Passes.Apply(e.Pass, now)
 	}
+	if e.Drift != nil && e.Drift.Documents > f.Drift.Documents {
+		f.Drift = *e.Drift
+	}
 	if e.RequestPass != "" {
 		f.RequestPass(e.RequestPass, source.Commit{})
 	}
 	if e.Served && f == r.Next {
 		r.retire(r.Served)
-		r.Served, r.Next = f, nil
+		r.Served, r.Next, f.LoadWork = f, nil, e.LoadWork
 		if v := r.Verification; v != nil && !v.Ended.IsZero() { // its result is that of another fill
 			r.Verification = &Verification{ID: v.ID}
 		}
@@ -307,34 +290,4 @@ func (f *Fill) refuse(e *Event, now time.Time) {
 		}
 	}
 	f.MoreRefused = f.MoreRefused || e.MoreRefused
-}
-
-// Runs reports whether a verification has begun and not ended.
-func (v *Verification) Runs() bool { return v != nil && !v.Began.IsZero() && v.Ended.IsZero() }
-
-// Verify begins a verification, in place of one that runs.
-func (r *Record) Verify(repair bool, now time.Time) *Verification {
-	next := &Verification{ID: 1, Repair: repair, Began: now}
-	if r.Verification != nil {
-		next.ID += r.Verification.ID
-	}
-	r.Verification = next
-	return next
-}
-
-// verifyEvery is the time between two verifications that nobody requests.
-const verifyEvery = 7 * 24 * time.Hour
-
-// VerifyIfDue begins a verification if the served fill has had none for long. It finds what no message tells of, such as a wrong touches line.
-func (r *Record) VerifyIfDue(now time.Time) {
-	if r.Served == nil || r.Next != nil || r.Verification.Runs() {
-		return
-	}
-	last := r.Served.Began()
-	if v := r.Verification; v != nil && v.Ended.After(last) {
-		last = v.Ended
-	}
-	if now.Sub(last) >= verifyEvery {
-		r.Verify(true, now).Automatic = true
-	}
 }

@@ -23,6 +23,8 @@ type Report struct {
 	Ready      bool       `json:"ready"`             // the target has answered, and the query may run
 	Verifiable bool       `json:"verifiable"`        // the documents can be read back from the target
 	Derives    bool       `json:"derives,omitempty"` // the process derives dependencies, which earlier releases do not
+	// Started is when the process last loaded its config file, by its own clock.
+	Started time.Time `json:"started,omitzero"`
 	// PassShare is the share of time that passes may take; 0 means DefaultShare.
 	PassShare float64 `json:"pass_share,omitempty"`
 	// Shrinks is set while the query would delete more than half of the documents in place. The process is not ready until Record.Adopted.
@@ -45,6 +47,9 @@ type Report struct {
 	Event *Event `json:"event,omitempty"`
 	// CaughtUp is the last Answer.CatchUp that this process has carried out.
 	CaughtUp int64 `json:"caught_up,omitempty"`
+	// Analyzed is the last Answer.Analyze that this process has carried out. It is nil for a process
+	// of an earlier release, which also ignores Answer.Hurry.
+	Analyzed *int64 `json:"analyzed,omitempty"`
 	// Number asks for Answer.Seq.
 	Number bool `json:"number,omitempty"`
 }
@@ -82,9 +87,11 @@ type Event struct {
 
 	Trace *source.Trace `json:"trace,omitempty"` // the dependencies of its query
 
-	Regular     *string    `json:"regular,omitempty"`      // the new value of Passes.Regular
-	RequestPass string     `json:"request_pass,omitempty"` // why the fill needs one more pass
-	Pass        *PassEvent `json:"pass,omitempty"`
+	Regular     *string       `json:"regular,omitempty"`      // the new value of Passes.Regular
+	RequestPass string        `json:"request_pass,omitempty"` // why the fill needs one more pass
+	Pass        *PassEvent    `json:"pass,omitempty"`
+	Drift       *Drift        `json:"drift,omitempty"`
+	LoadWork    time.Duration `json:"load_work,omitempty"` // with Served: see Fill.LoadWork
 }
 
 // Answer is what the leader answers to a report.
@@ -110,7 +117,13 @@ type Answer struct {
 	// CatchUp has a new value for each 'store wait'. The process in charge then waits until the served fill has handled all messages
 	// that Kafka has, and makes them searchable.
 	CatchUp int64 `json:"catch_up,omitempty"`
-	// News changes with Record and CatchUp: see api.ListenStore. A leader of an earlier release leaves it 0.
+	// Analyze is not 0 while a 'store wait' needs the served fill's dependencies derived again.
+	Analyze int64 `json:"analyze,omitempty"`
+	// Hurry is the ID of the served fill's last pass that a 'store wait' needs without throttling.
+	Hurry int `json:"hurry,omitempty"`
+	// Background is set if the leader supports background passes.
+	Background bool `json:"background,omitempty"`
+	// News changes with Record, CatchUp and Analyze: see api.ListenStore. A leader of an earlier release leaves it 0.
 	News int64 `json:"news,omitempty"`
 	// Seq is higher than that of every message so far, and lower than that of every later change; 0 while the pipeline does not read.
 	Seq int64 `json:"seq,omitempty"`

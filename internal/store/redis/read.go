@@ -17,35 +17,48 @@ const (
 	listedAtOnce = 1000
 )
 
-// Hashes implements store.Reader. It hashes what an application reads, so a document that another program has changed has another hash, not 0.
+// Hashes implements store.Reader. It hashes what an application reads, so a document that another
+// program has changed has another hash, not 0.
 func (t *target) Hashes(ctx context.Context, _ string, ids []string) (map[string]uint64, error) {
 	hashes := make(map[string]uint64, len(ids))
+	return hashes, t.read(ctx, ids, func(id string, body []byte, score any) {
+		switch {
+		case body == nil:
+		case score == nil:
+			hashes[id] = 0
+		default:
+			hashes[id] = store.Hash(body)
+		}
+	})
+}
+
+// read calls each with the value and the score of every ID. Either is nil if Redis has none.
+func (t *target) read(ctx context.Context, ids []string, each func(id string, body []byte, score any)) error {
 	for some := range slices.Chunk(ids, hashedAtOnce) {
 		keys, members := make([]string, len(some)), []any{"ZMSCORE", t.versionsKey()}
 		for i, id := range some {
 			keys[i], members = t.prefix+id, append(members, id)
 		}
-		// The bodies come first: a document that is written between the two commands then does not look like that of another program.
+		// The bodies come first: a document that is written between the two commands then does not
+		// look like that of another program.
 		pipe := t.client.Pipeline()
 		bodies, scores := pipe.MGet(ctx, keys...), pipe.Do(ctx, members...)
 		if _, err := pipe.Exec(ctx); err != nil {
-			return nil, t.explain("reading documents from", err)
+			return t.explain("reading documents from", err)
 		}
 		versions, err := scores.Slice()
 		if err != nil {
-			return nil, t.explain("reading document versions from", err)
+			return t.explain("reading document versions from", err)
 		}
 		for i, id := range some {
-			switch body, exists := bodies.Val()[i].(string); {
-			case !exists:
-			case versions[i] == nil:
-				hashes[id] = 0
-			default:
-				hashes[id] = store.Hash([]byte(body))
+			var body []byte
+			if value, exists := bodies.Val()[i].(string); exists {
+				body = []byte(value)
 			}
+			each(id, body, versions[i])
 		}
 	}
-	return hashes, nil
+	return nil
 }
 
 // List implements store.Reader. It lists only what the store has written: other keys with the same prefix may belong to another program, and
@@ -78,4 +91,17 @@ func (t *target) List(ctx context.Context, _ string, below int64, after string) 
 func (t *target) Count(ctx context.Context, _ string) (int64, error) {
 	n, err := t.client.ZCard(ctx, t.versionsKey()).Result()
 	return n, t.explain("counting the documents in", err)
+}
+
+// Get implements store.Getter. A version without a value means that another program has deleted
+// the key.
+func (t *target) Get(ctx context.Context, _ string, ids []string) (docs []store.Document, err error) {
+	err = t.read(ctx, ids, func(id string, body []byte, score any) {
+		text, _ := score.(string)
+		number, err := strconv.ParseFloat(text, 64)
+		if body != nil || err == nil {
+			docs = append(docs, store.Document{ID: id, Version: int64(number) + 1<<53, Body: body})
+		}
+	})
+	return docs, err
 }

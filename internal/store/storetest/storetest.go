@@ -2,6 +2,7 @@
 package storetest
 
 import (
+	"bytes"
 	"errors"
 	"fmt"
 	"io"
@@ -120,6 +121,13 @@ func (f fill) holds(t *testing.T, docs ...store.Document) {
 	}
 	if len(got) != len(want) {
 		t.Fatalf("got %d hashes, want %d: none of a document that does not exist", len(got), len(want))
+	}
+	if getter, ok := f.Reader.(store.Getter); ok && len(docs) > 0 {
+		d := docs[0]
+		got, err := getter.Get(t.Context(), f.name, []string{"never written", d.ID})
+		if err != nil || len(got) != 1 || got[0].Version != d.Version || !bytes.HasPrefix(got[0].Body, d.Body[:len(d.Body)-1]) {
+			t.Fatalf("got %.200s and %v, want version %d of %.100s", fmt.Sprint(got), err, d.Version, d.Body)
+		}
 	}
 }
 

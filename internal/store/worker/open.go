@@ -38,6 +38,7 @@ type Source struct {
 	Router     *route.Router
 	Encoding   route.Encoding
 	Loader     database.Loader
+	budgets    *store.Budgets
 	checkpoint atomic.Pointer[source.Position] // as the leader has told it last
 }
 
@@ -95,7 +96,7 @@ func (o *Set) Close(ctx context.Context) {
 func (o *Set) add(cfg *config.Config, entry config.Store, parts Parts, log *slog.Logger) error {
 	p := cfg.Pipelines[slices.IndexFunc(cfg.Pipelines, func(p config.Pipeline) bool { return p.Name == entry.Pipeline })]
 	if o.sources[p.Name] == nil {
-		s := &Source{Encoding: p.Encoding}
+		s := &Source{Encoding: p.Encoding, budgets: store.NewBudgets(p.BackgroundShare)}
 		s.checkpoint.Store(new(source.Position))
 		var err error
 		if s.Router, err = route.NewForStores(cfg.Name, p.Name, p.Rules, p.Encoding); err != nil {

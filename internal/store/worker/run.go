@@ -34,17 +34,22 @@ func (p *Process) runStores(ctx context.Context, cfg *config.Config) {
 	}
 	for i := range opened.All {
 		one, node := &opened.All[i], *node // a client remembers which node has answered, so goroutines do not share one
-		listener := node
+		listener, waiter := node, node
 		instance := store.New(store.Config{
 			Cluster: cfg.Name, Name: one.Name, Process: process, Definition: one.Definition, Siblings: names,
 			Brokers: cfg.Kafka.Brokers, Kafka: cfg.Kafka.Properties, Token: cfg.Kafka.Token, Client: p.Parts.Kafka,
 			Documents: one.Loader.Documents, Encoding: one.Encoding, Target: one.Target, Examine: one.examine, Logger: log.With("store", one.Name),
-			Trace: one.Loader.Trace, Columns: one.Loader.Columns, PassShare: one.PassShare,
+			Trace: one.Loader.Trace, Columns: one.Loader.Columns, PassShare: one.PassShare, Budgets: one.budgets,
 			Report: func(ctx context.Context, r *record.Report) (record.Answer, error) {
 				if p.Warnings != nil {
 					r.Warnings = slices.Concat(r.Warnings, p.Warnings())
 				}
 				return one.report(ctx, &node, r)
+			},
+			CatchUp: func(ctx context.Context) error {
+				node := waiter // the fills of a store may call at the same time
+				_, err := node.Order(ctx, "/api/stores/"+url.PathEscape(one.Name)+"/wait", api.WaitStore{SkipPass: true})
+				return err
 			},
 			Listen: func(ctx context.Context, news int64, timeout time.Duration) error {
 				_, err := listener.Order(ctx, "/api/stores/"+url.PathEscape(one.Name)+"/listen", api.ListenStore{News: news, Timeout: timeout})

@@ -1,0 +1,93 @@
+package e2e_test
+
+import (
+	"encoding/json"
+	"fmt"
+	"net/http"
+	"slices"
+	"time"
+
+	"github.com/kafkasync/kafkasync/internal/api"
+	"github.com/kafkasync/kafkasync/internal/store/record"
+)
+
+// findsPlantedDifferences changes the targets behind the back of their stores. Call it before any truncate, and without delay messages
+// or background passes.
+// The pass of a truncate can come again after the status has shown none pending, and would repair the differences before they are
+// counted: a new leader reads the truncate again from the checkpoint, and a pass that is ahead of the messages withholds its deletes.
+func (w *storeWorld) findsPlantedDifferences() {
+	t, reconciled := w.t, false
+	w.any().stores(t, "that no requested pass is pending", func(all []api.Store) bool {
+		reconciled = slices.ContainsFunc(all, func(s api.Store) bool { return s.Reconciliation != nil && s.Reconciliation.Regular != "" })
+		return !slices.ContainsFunc(all[1:], func(s api.Store) bool { return s.Reconciliation != nil && s.Reconciliation.Pending != "" })
+	})
+	w.db.exec("INSERT INTO products (id, name) VALUES (5001, 'planted'), (5002, 'planted')")
+	w.equal("two new rows")
+	w.search.must(t, http.MethodDelete, "/_doc/5001", "")
+	w.search.must(t, http.MethodPost, "/_update/5002", `{"doc": {"text": "edited"}}`)
+	w.search.must(t, http.MethodPut, "/_doc/5003", `{"text": "added"}`)
+	closed(t, w.cache.Del(t.Context(), "products:5001").Err())
+	closed(t, w.cache.Set(t.Context(), "products:5002", "{}", 0).Err())
+	if reconciled { // a pass may repair them before a verification has counted them
+		w.equal("a pass")
+		return
+	}
+	w.verify("search", record.Counts{Missing: 1, Different: 1, Extra: 1})
+	w.verify("search", record.Counts{Missing: 1, Different: 1, Extra: 1, Repaired: 3}, "--repair")
+	w.verify("cache", record.Counts{Missing: 1, Different: 1, Repaired: 2}, "--repair")
+	w.equal("a repair")
+}
+
+// verifiesUnderLoad finds no difference in documents whose messages are on their way.
+func (w *storeWorld) verifiesUnderLoad() {
+	var order api.Result
+	eventually(w.t, time.Minute, func() string {
+		code, result, said := w.any().post(w.t, "/api/stores/search/verify", "{}")
+		switch {
+		case code == http.StatusOK:
+			order = result
+			return ""
+		case !metElection(said):
+			w.t.Fatalf("ordering a verification: got %d %s", code, said)
+		}
+		return said
+	})
+	w.any().stores(w.t, "the end of the verification", func(all []api.Store) bool {
+		w.change(20)
+		v := all[2].Verification
+		if ended := v != nil && v.ID == order.Verification && !v.Runs(); !ended {
+			return false
+		}
+		if v.Wrong() > 0 || v.Checked == 0 {
+			w.t.Errorf("got %+v while the tables change, want documents and no difference", v.Counts)
+		}
+		return true
+	})
+}
+
+// verify runs 'store verify', and checks what it finds.
+func (w *storeWorld) verify(name string, want record.Counts, flags ...string) {
+	w.t.Helper()
+	out, said, code := w.order(append([]string{"store", "verify", name, "--json"}, flags...)...)
+	var got record.Counts
+	if err := json.Unmarshal([]byte(out), &got); err != nil {
+		w.t.Fatalf("store verify %s: got %d %s %s", name, code, out, said)
+	}
+	want.Checked, want.Examples = got.Checked, got.Examples
+	if fmt.Sprint(got) != fmt.Sprint(want) || got.Checked == 0 || (code == 0) != (want.Wrong() == want.Repaired) {
+		w.t.Errorf("store verify %s %s: got %+v and the exit status %d, want %+v", name, flags, got, code, want)
+	}
+}
+
+// showsNoDrift fails if a background pass has raised an alarm.
+func (w *storeWorld) showsNoDrift(after string) {
+	w.t.Helper()
+	w.any().stores(w.t, "an answer", func(all []api.Store) bool {
+		for _, s := range all {
+			if s.Drift != nil {
+				w.t.Errorf("after %s, store %s: got %+v, want no drift", after, s.Name, s.Drift)
+			}
+		}
+		return true
+	})
+}

@@ -1,0 +1,156 @@
+package store
+
+import (
+	"context"
+	"maps"
+	"math"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/kafkasync/kafkasync/internal/wait"
+)
+
+// Budgets limit the passes of all stores that read from one pipeline's database.
+type Budgets struct {
+	background *budget // nil if background passes are off
+	waits      *pacer  // for the passes that 'store wait' needs
+}
+
+// NewBudgets takes the share of time for background passes; 0 switches them off.
+func NewBudgets(backgroundShare float64) *Budgets {
+	b := &Budgets{waits: newPacer(waitShare)}
+	if b.waits.burst = waitBurst; backgroundShare > 0 {
+		b.background = newBudget(backgroundShare)
+	}
+	return b
+}
+
+const (
+	// Passes for 'store wait' run at full speed for waitBurst, and then take waitShare of the time.
+	waitShare, waitBurst = 0.5, 5 * time.Second
+	// backgroundBurst lets the background pass of a small store run without a pause.
+	backgroundBurst = time.Second
+	// startEvery spreads background passes that are due at once, as after a restart.
+	startEvery = 250 * time.Millisecond
+	// maxRest keeps the pause after one page below the lifetime of a search engine's scroll.
+	maxRest = 5 * time.Minute
+	// A step that takes longer was stalled, not working: the process was frozen, or a server was
+	// down. Without these limits, an outage of minutes would suspend passes for hours.
+	maxStep, maxFailedStep = 10 * time.Second, time.Second
+)
+
+// budget is a share of the time. A pacer runs a step first, and then owes the step's duration. The
+// budget pays off all debts at equal rates, so a small store never waits behind a large store.
+type budget struct {
+	share float64 // above 0 and up to 1
+
+	mu        sync.Mutex
+	debts     map[*pacer]time.Duration
+	settled   time.Time
+	nextStart time.Time
+}
+
+func newBudget(share float64) *budget {
+	return &budget{share: share, debts: map[*pacer]time.Duration{}}
+}
+
+// charge adds to the debt of a pacer, and then pays out the time since the last call.
+func (b *budget) charge(p *pacer, cost time.Duration) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	b.debts[p] += cost
+	credit := time.Duration(float64(min(time.Since(b.settled), math.MaxInt64/2)) * b.share)
+	b.settled = time.Now()
+	// A debt below the equal part leaves its rest to the others.
+	left := time.Duration(len(b.debts))
+	for _, debt := range slices.Sorted(maps.Values(b.debts)) {
+		if debt > credit/left {
+			break
+		}
+		if credit, left = credit-debt, left-1; left == 0 {
+			clear(b.debts)
+			return
+		}
+	}
+	for one, debt := range b.debts {
+		if b.debts[one] = debt - credit/left; b.debts[one] <= 0 {
+			delete(b.debts, one)
+		}
+	}
+}
+
+// rest returns how long it takes until a pacer owes no more than allowed.
+func (b *budget) rest(p *pacer, allowed time.Duration) time.Duration {
+	b.charge(p, 0)
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	due, total := max(0, b.debts[p]-allowed), time.Duration(0)
+	for _, debt := range b.debts {
+		total += min(debt, due)
+	}
+	return time.Duration(float64(total) / b.share)
+}
+
+// awaitStart returns once it is the caller's turn to start a pass.
+func (b *budget) awaitStart(ctx context.Context) bool {
+	b.mu.Lock()
+	pause := max(0, time.Until(b.nextStart))
+	b.nextStart = time.Now().Add(pause + startEvery)
+	b.mu.Unlock()
+	return wait.For(ctx, pause)
+}
+
+// pacer limits the load of a scan.
+type pacer struct {
+	budget *budget
+	rate   int           // rows per second; 0: unlimited
+	burst  time.Duration // the debt up to which steps run without a pause
+	// background is set if the target's time is charged too, and not only the database's time.
+	background bool
+}
+
+// newPacer returns a pacer with a budget of its own.
+func newPacer(share float64) *pacer { return &pacer{budget: newBudget(share)} }
+
+// atRate returns a pacer that limits only the rows per second.
+func atRate(rows int) *pacer { return &pacer{budget: newBudget(1), rate: rows} }
+
+// atFullSpeed reports whether the steps follow each other without a noticeable pause.
+func (p *pacer) atFullSpeed() bool {
+	return p.burst >= waitBurst || p.budget.share == 1 && (p.rate == 0 || p.rate >= requestedRate)
+}
+
+// await returns once the next step may run.
+func (p *pacer) await(ctx context.Context) error {
+	for deadline := time.Now().Add(maxRest); ; { // new debts of other pacers prolong the pause
+		pause := min(p.budget.rest(p, p.burst), time.Until(deadline))
+		if pause < time.Millisecond || !wait.For(ctx, pause) {
+			return context.Cause(ctx)
+		}
+	}
+}
+
+// do runs a step in the database once the earlier steps are paid for, and returns its duration.
+func (p *pacer) do(ctx context.Context, step func() (rows int, err error)) (time.Duration, error) {
+	if err := p.await(ctx); err != nil {
+		return 0, err
+	}
+	return p.doNow(step)
+}
+
+// doNow is do without the pause.
+func (p *pacer) doNow(step func() (rows int, err error)) (time.Duration, error) {
+	p.budget.charge(p, 0) // idle time must not pay for the step
+	began := time.Now()
+	rows, err := step()
+	took, quota := min(time.Since(began), maxStep), time.Duration(0)
+	if err != nil {
+		took = min(took, maxFailedStep)
+	}
+	if p.rate > 0 {
+		quota = time.Duration(rows) * time.Second / time.Duration(p.rate)
+	}
+	p.budget.charge(p, max(took, quota))
+	return took, err
+}

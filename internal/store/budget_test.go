@@ -1,0 +1,79 @@
+package store
+
+import (
+	"context"
+	"sync"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/kafkasync/kafkasync/internal/wait"
+)
+
+// keepBusy runs steps of each duration, one pacer for each, and returns the work of each pacer.
+func keepBusy(t *testing.T, b *budget, total time.Duration, steps ...time.Duration) []time.Duration {
+	ctx, cancel := context.WithTimeout(t.Context(), total)
+	defer cancel()
+	work := make([]time.Duration, len(steps))
+	var scans sync.WaitGroup
+	for i, step := range steps {
+		scans.Go(func() {
+			for p := (&pacer{budget: b}); ctx.Err() == nil; {
+				took, _ := p.do(ctx, func() (int, error) { wait.For(ctx, step); return 0, nil }) // fails only at the end
+				work[i] += took
+			}
+		})
+	}
+	scans.Wait()
+	return work
+}
+
+func TestBudget_IsSharedEquallyWhateverTheStepSize(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const total = 10 * time.Hour
+		steps := []time.Duration{500 * time.Millisecond}
+		for range 4 {
+			steps = append(steps, 20*time.Millisecond)
+		}
+		for i, got := range keepBusy(t, newBudget(0.01), total, steps...) {
+			if want := total / 100 / 5; got < want*95/100 || got > want*101/100 {
+				t.Errorf("store %d: got %s of work, want about %s", i, got, want)
+			}
+		}
+	})
+}
+
+func TestBudget_FullShareHasNoPauses(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		if got := keepBusy(t, newBudget(1), time.Minute, time.Second)[0]; got != time.Minute {
+			t.Errorf("got %s of work in a minute, want no pause", got)
+		}
+	})
+}
+
+func TestBudget_OutageIsNoWork(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		p := newPacer(0.01)
+		_, err := p.do(t.Context(), func() (int, error) { wait.For(t.Context(), time.Hour); return 0, context.DeadlineExceeded })
+		if got := p.budget.rest(p, 0); err == nil || got > 2*time.Minute {
+			t.Errorf("got %v and a pause of %s after a request that hung, want at most two minutes", err, got)
+		}
+	})
+}
+
+func TestBudgets_CapThePassesOfWaits(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		p, began := NewBudgets(0).waits, time.Now()
+		for n := 1; n <= 600; n++ {
+			if _, err := p.do(t.Context(), func() (int, error) { wait.For(t.Context(), time.Second); return 0, nil }); err != nil {
+				t.Fatal(err)
+			}
+			if n == 5 && time.Since(began) != 5*time.Second {
+				t.Errorf("got %s for the first five seconds of work, want no pause", time.Since(began))
+			}
+		}
+		if got := time.Since(began); got < 19*time.Minute {
+			t.Errorf("got %s for ten minutes of work, want half of the time in pauses", got)
+		}
+	})
+}

@@ -1,0 +1,177 @@
+package store
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"encoding/json"
+	"maps"
+	"slices"
+	"time"
+
+	"github.com/kafkasync/kafkasync/internal/store/record"
+	"github.com/kafkasync/kafkasync/internal/wait"
+)
+
+// gotAtOnce is how many whole documents are read from the target at once.
+const gotAtOnce = 100
+
+// drift holds the documents of one flush that are stale although no change is in flight.
+type drift struct {
+	documents map[string]pair
+	fields    []string
+}
+
+// findDrift returns the suspects that no message will repair, and drops those that need no repair.
+// In doubt a document is no drift: the pass repairs it anyway, and a false alarm costs more than a
+// missed one.
+func (p *pass) findDrift(ctx context.Context) (found drift, err error) {
+	// Most suspects were in flight, and have arrived by now.
+	if found.documents, err = p.compareAgain(ctx, p.suspects); err != nil {
+		return found, err
+	}
+	for id, one := range found.documents {
+		if p.suspects[id] = one; one.want == one.got || one.foreign() {
+			delete(p.suspects, id)
+			delete(found.documents, id)
+		}
+	}
+	if len(found.documents) == 0 || p.differencesExpected() {
+		return drift{}, nil
+	}
+	var versions map[string]int64
+	err = p.inspect(ctx, found.documents, func(ctx context.Context) (err error) {
+		if versions != nil { // meanwhile each process checks whether the target has lost writes
+			wait.For(ctx, checkInterval+time.Second)
+		}
+		if p.fill.store.cfg.CatchUp(ctx) != nil || p.differencesExpected() {
+			clear(found.documents)
+		} else if versions == nil {
+			versions, err = p.versions(ctx, found.documents)
+		}
+		return err
+	})
+	if err != nil || len(found.documents) == 0 {
+		return drift{}, err
+	}
+	// A row that flips between two values can differ in the same way at each inspection. Its
+	// messages raise the document's version.
+	now, err := p.versions(ctx, found.documents)
+	maps.DeleteFunc(found.documents, func(id string, _ pair) bool { return now[id] != versions[id] })
+	if err == nil {
+		found.fields, err = p.differingFields(ctx, examplesOf(found.documents))
+	}
+	return found, err
+}
+
+// differencesExpected reports whether something other than drift can explain a stale document.
+func (p *pass) differencesExpected() bool {
+	known := p.fill.known()
+	passes := &known.Passes
+	return p.fill.store.answer.Load().Record.Next != nil || known.Lost() || known.Resending || known.MoreRefused ||
+		known.Unfollowed() || passes.Regular != "" || passes.Requested != nil || p.progress.Held > 0
+}
+
+// versions returns the versions of documents. It also drops the documents that another program has
+// deleted, as far as the target can tell.
+func (p *pass) versions(ctx context.Context, documents map[string]pair) (map[string]int64, error) {
+	versions := map[string]int64{}
+	return versions, p.get(ctx, slices.Collect(maps.Keys(documents)), func(d Document) {
+		if versions[d.ID] = d.Version; d.Body == nil {
+			delete(documents, d.ID)
+			delete(p.suspects, d.ID)
+		}
+	})
+}
+
+func (p *pass) get(ctx context.Context, ids []string, each func(Document)) error {
+	getter, ok := p.fill.target.Reader.(Getter)
+	if !ok {
+		return nil
+	}
+	defer p.spentInTarget(time.Now())
+	for some := range slices.Chunk(ids, gotAtOnce) {
+		docs, err := getter.Get(ctx, p.fill.name, some)
+		if err != nil {
+			return err
+		}
+		for _, d := range docs {
+			each(d)
+		}
+	}
+	return nil
+}
+
+// differingFields returns the fields in which some documents differ from the query.
+func (p *pass) differingFields(ctx context.Context, ids []string) (fields []string, err error) {
+	stored := map[string][]byte{}
+	if err := p.get(ctx, ids, func(d Document) { stored[d.ID] = d.Body }); err != nil {
+		return nil, err
+	}
+	err = p.fill.load(ctx, withVersion(ids, 0), func(loaded []Document, _ map[string]error) error {
+		for _, d := range loaded {
+			fields = append(fields, differingFields(stored[d.ID], d.Body)...)
+		}
+		return nil
+	})
+	return fields, err
+}
+
+// differingFields returns the sorted fields that both documents have, with different values.
+func differingFields(a, b []byte) (names []string) {
+	var before, after map[string]json.RawMessage
+	if json.Unmarshal(a, &before) != nil || json.Unmarshal(b, &after) != nil {
+		return nil
+	}
+	for _, name := range slices.Sorted(maps.Keys(after)) {
+		if value, both := before[name]; both && !bytes.Equal(value, after[name]) {
+			names = append(names, shortened(name, maxReason))
+		}
+	}
+	return names
+}
+
+func examplesOf(documents map[string]pair) []string {
+	return slices.Sorted(maps.Keys(documents))[:min(len(documents), maxExamples)]
+}
+
+// noteDrift checks the repair of drifted documents, and prepares the report to the leader.
+func (p *pass) noteDrift(ctx context.Context, found drift) error {
+	known := p.fill.known()
+	rejected := reasonsOf(known)
+	maps.DeleteFunc(found.documents, func(id string, _ pair) bool { return rejected[id] != "" })
+	if len(found.documents) == 0 || p.differencesExpected() {
+		return nil
+	}
+	now, err := p.compareAgain(ctx, found.documents)
+	if err != nil {
+		return err
+	}
+	n, unrepaired := int64(len(found.documents)), int64(0)
+	for id, before := range found.documents {
+		if now[id] == before {
+			unrepaired++
+		}
+	}
+	total := cmp.Or(p.drift, &record.Drift{Documents: known.Drift.Documents, Repaired: known.Drift.Repaired})
+	total.Documents, total.Unrepaired, total.Found = total.Documents+n, total.Unrepaired+unrepaired, p.fill.store.answer.Load().Now
+	if unrepaired < n {
+		total.Repaired = total.Found
+	}
+	examples := examplesOf(found.documents)
+	total.Examples, total.Fields, p.drift = someOf(total.Examples, examples), someOf(total.Fields, found.fields), total
+	p.fill.store.cfg.Logger.WarnContext(ctx, "a background pass has found stale documents that no change explains (drift)",
+		"documents", n, "unrepaired", unrepaired, "ids", someOf(examples), "fields", someOf(found.fields))
+	p.saved = time.Time{}
+	return nil
+}
+
+// someOf returns the first few distinct texts, shortened for a record.
+func someOf(lists ...[]string) []string {
+	all := slices.Compact(slices.Sorted(slices.Values(slices.Concat(lists...))))
+	all = all[:min(len(all), maxExamples)]
+	for i := range all {
+		all[i] = shortened(all[i], maxReason)
+	}
+	return all
+}

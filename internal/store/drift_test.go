@@ -1,0 +1,171 @@
+package store
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"testing"
+	"time"
+
+	"github.com/kafkasync/kafkasync"
+	"github.com/kafkasync/kafkasync/internal/store/record"
+	"github.com/kafkasync/kafkasync/internal/wait"
+	"github.com/kafkasync/kafkasync/source"
+)
+
+func withBackground(t *testing.T, rows int, test func(*testing.T, *rig)) {
+	t.Helper()
+	withRig(t, rows, func(t *testing.T, r *rig) {
+		r.backgroundShare, r.catchUp = 0.01, func() error { return nil }
+		r.restart()
+		test(t, r)
+	})
+}
+
+// nextPass runs the reconcile task once a second until a pass has ended.
+func (r *rig) nextPass() record.Pass {
+	r.t.Helper()
+	passes := &r.record.Served.Passes
+	for id, began := passes.NextID(), time.Now(); passes.NextID() == id; wait.For(r.t.Context(), time.Second) {
+		if err := r.run(r.t.Context(), r.fill.reconcile); err != nil || time.Since(began) > 24*time.Hour {
+			r.t.Fatalf("got %v and %+v, want a pass", err, passes)
+		}
+	}
+	return *passes.Last
+}
+
+// deliver handles the message of a row.
+func (r *rig) deliver(i int) {
+	r.seq++
+	if err := r.fill.Handle(r.t.Context(), []kafkasync.Message{message(key(i), 'u', r.seq)}); err != nil {
+		r.t.Error(err)
+	}
+}
+
+func TestBackgroundPass_RepairsAndReportsDrift(t *testing.T) {
+	withBackground(t, 1000, func(t *testing.T, r *rig) {
+		began := time.Now()
+		r.set(1, 3, "new")
+		r.set(3, 4, "")
+		r.set(1000, 1001, "inserted")
+		r.nextPass()
+		got, want := r.record.Served.Drift, []string{key(1), key(2), key(3), key(1000)}
+		if got.Documents != 4 || got.Unrepaired != 0 || r.differences() != 0 || time.Since(began) > 90*time.Second {
+			t.Errorf("got %+v and %d differences after %s, want 4 documents repaired", got, r.differences(), time.Since(began))
+		}
+		if slices.Sort(got.Examples); !slices.Equal(got.Examples, want) || !slices.Equal(got.Fields, []string{"name"}) {
+			t.Errorf("got %+v, want the IDs %q and the field name", got, want)
+		}
+	})
+}
+
+func TestBackgroundPass_BacksOffWhileCleanAndHurriesAfterDrift(t *testing.T) {
+	withBackground(t, 10, func(t *testing.T, r *rig) {
+		gapsFor := func(d time.Duration) (first, last time.Duration) {
+			for before, end := r.nextPass(), time.Now().Add(d); time.Now().Before(end); {
+				next := r.nextPass()
+				if last, before = next.Began.Sub(before.Ended).Truncate(time.Second), next; first == 0 {
+					first = last
+				}
+			}
+			return first, last
+		}
+		if first, last := gapsFor(2 * time.Hour); first != time.Minute || last != 10*time.Minute {
+			t.Errorf("got pauses from %s to %s, want from 1 to 10 minutes", first, last)
+		}
+		r.set(0, 1, "new")
+		if first, last := gapsFor(59 * time.Minute); first != record.PassGap || last != record.PassGap {
+			t.Errorf("got pauses from %s to %s after drift, want %s", first, last, record.PassGap)
+		}
+		if _, last := gapsFor(5 * time.Minute); last != 10*time.Minute || r.record.Served.Drifting(time.Now()) {
+			t.Errorf("got a pause of %s after a clean hour, want ten minutes and no alarm", last)
+		}
+	})
+}
+
+func TestBackgroundPass_StaysWithinItsBudget(t *testing.T) {
+	withBackground(t, 20*maxKeys, func(t *testing.T, r *rig) {
+		r.loading = 100 * time.Millisecond
+		var work time.Duration
+		began := r.nextPass().Ended
+		for range 5 {
+			work += r.nextPass().Work
+		}
+		if total := time.Since(began); work != 10*time.Second || work > total/100 {
+			t.Errorf("got %s of work in %s, want 10 s and at most 1%%", work, total)
+		}
+	})
+}
+
+func TestBackgroundPass_ExplainedDifferencesAreNoDrift(t *testing.T) {
+	for name, prepare := range map[string]func(*rig){
+		"a change in flight":   func(r *rig) { r.catchUp = func() error { r.deliver(0); return nil } },
+		"a pipeline that lags": func(r *rig) { r.catchUp = func() error { return errors.New("timeout") } },
+		"DDL that the wait notices": func(r *rig) {
+			r.catchUp = func() error { r.record.Served.RequestPass("DDL", source.Commit{}); return nil }
+		},
+		"a reconciled table": func(r *rig) { r.record.Served.Passes.Regular = "now()" },
+		"a row that flips back and forth": func(r *rig) {
+			r.catchUp = func() error {
+				r.deliver(0)
+				r.set(0, 1, "old")
+				r.deliver(0)
+				r.set(0, 1, "new")
+				return nil
+			}
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			withBackground(t, 10, func(t *testing.T, r *rig) {
+				r.set(0, 1, "new")
+				prepare(r)
+				if r.nextPass(); r.record.Served.Drift.Documents != 0 || r.differences() != 0 {
+					t.Errorf("got %+v and %d differences, want a repair without drift", r.record.Served.Drift, r.differences())
+				}
+			})
+		})
+	}
+}
+
+func TestBackgroundPass_LeavesOtherProgramsAndUnstableDocumentsAlone(t *testing.T) {
+	withBackground(t, 10, func(t *testing.T, r *rig) {
+		r.set(5, 6, "random")
+		for _, id := range []string{key(0), "added"} {
+			r.docs[id] = Document{ID: id, Version: 3, Body: []byte(foreignBody)}
+		}
+		r.nextPass()
+		if got := fmt.Sprintf("%s%s", r.docs[key(0)].Body, r.docs["added"].Body); got != foreignBody+foreignBody || r.record.Served.Drift.Documents != 0 {
+			t.Errorf("got %s and %+v, want both documents kept, and no drift", got, r.record.Served.Drift)
+		}
+	})
+}
+
+func TestBackgroundPass_OnlyReportsDriftThatSurvivesItsRepair(t *testing.T) {
+	withBackground(t, 10, func(t *testing.T, r *rig) {
+		r.docs[key(0)] = Document{ID: key(0), Version: 1 << 50, Body: body("from the future")}
+		r.nextPass()
+		if f := r.record.Served; f.Drift.Unrepaired != 1 || !f.Drifting(time.Now()) || f.Distrusted(time.Now()) {
+			t.Errorf("got %+v, want an alarm, and no extra passes", f.Drift)
+		}
+	})
+}
+
+func TestBackgroundPass_YieldsToARequest(t *testing.T) {
+	withBackground(t, 10*maxKeys, func(t *testing.T, r *rig) {
+		r.loading = 2 * time.Second // a pause of minutes follows each page
+		wait.For(t.Context(), 2*time.Minute)
+		ctx, cancel := context.WithTimeout(t.Context(), 31*time.Second)
+		defer cancel()
+		time.AfterFunc(30*time.Second, func() {
+			_ = r.fill.store.tell(ctx, record.Event{Fill: r.fill.name, RequestPass: "DDL"}) // never fails
+			r.fill.store.step.Broadcast()
+		})
+		if err := r.run(ctx, r.fill.reconcile); err != nil || r.loads != maxKeys {
+			t.Fatalf("got %v after %d loads, want the pass ended in its first pause", err, r.loads)
+		}
+		if got := r.nextPass(); got.Why != "DDL" || got.Checked != 10*maxKeys || got.Ended.Sub(got.Began) > 7*time.Minute {
+			t.Errorf("got %+v, want a whole pass at reconcile_share", got)
+		}
+	})
+}

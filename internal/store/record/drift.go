@@ -1,0 +1,54 @@
+package record
+
+import (
+	"cmp"
+	"time"
+)
+
+// Drift describes the stale documents that background passes have found in a fill, and that no
+// change in flight, DDL statement or gap explains.
+type Drift struct {
+	Documents int64     `json:"documents"` // since the fill began
+	Found     time.Time `json:"found"`
+	Repaired  time.Time `json:"repaired,omitzero"` // when a repair last helped
+
+	// These describe the last pass that found drift.
+	Unrepaired int64    `json:"unrepaired,omitempty"` // documents that still differed after the repair
+	Examples   []string `json:"examples,omitempty"`   // some IDs
+	Fields     []string `json:"fields,omitempty"`     // in which the examples differed
+}
+
+const (
+	// DriftFor is how long a store must be clean after drift before tracing is trusted again.
+	DriftFor = time.Hour
+	// The pause between two background passes grows from the first limit to the second.
+	minBackgroundGap, maxBackgroundGap = time.Minute, 10 * time.Minute
+)
+
+// Drifting reports whether drift was found recently.
+func (f *Fill) Drifting(now time.Time) bool { return !f.cleanSince(f.Drift.Found, now) }
+
+// Distrusted reports whether passes run at the store's reconcile_share because of drift. More
+// passes would not help against drift that survives its repair.
+func (f *Fill) Distrusted(now time.Time) bool { return !f.cleanSince(f.Drift.Repaired, now) }
+
+func (f *Fill) cleanSince(drift, now time.Time) bool {
+	return drift.IsZero() || now.Sub(drift) >= DriftFor && f.Passes.Last != nil && f.Passes.Last.Began.After(drift)
+}
+
+// BackgroundDue reports whether the served fill should start a background pass.
+func (r *Record) BackgroundDue(now time.Time) bool {
+	f := r.Served
+	if r.Next != nil || f.Resending || f.Definition.Queue {
+		return false
+	}
+	ended := f.Began()
+	if last := f.Passes.Last; last != nil {
+		ended = last.Ended
+	}
+	if f.Distrusted(now) {
+		return now.Sub(ended) >= PassGap
+	}
+	clean := ended.Sub(cmp.Or(f.Drift.Found, f.Began()))
+	return now.Sub(ended) >= min(max(clean/4, minBackgroundGap), maxBackgroundGap)
+}

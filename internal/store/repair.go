@@ -1,0 +1,167 @@
+package store
+
+import (
+	"cmp"
+	"context"
+	"maps"
+	"slices"
+	"time"
+)
+
+// flush loads the suspects again, and writes those that still differ.
+func (p *pass) flush(ctx context.Context) (err error) {
+	var found drift
+	if p.stored.Background() && len(p.suspects) > 0 {
+		if found, err = p.findDrift(ctx); err != nil {
+			return err
+		}
+	}
+	deleted := p.progress.Deleted
+	if len(p.suspects) > 0 {
+		if err := p.repairSuspects(ctx); err != nil {
+			return err
+		}
+	}
+	if err := p.noteDrift(ctx, found); err != nil {
+		return err
+	}
+	if p.progress.Deleted > deleted { // the guard must not forget them at a restart
+		p.saved = time.Time{}
+	}
+	p.flushed = time.Now()
+	return nil
+}
+
+func (p *pass) repairSuspects(ctx context.Context) error {
+	version, err := p.fill.drawVersion(ctx)
+	if err != nil {
+		return err
+	}
+	// A commit can be published before it is visible, as while a synchronous standby is down. Its
+	// message has a lower version, so an old row that is written now would stay. The consumers wait
+	// for that commit, and the pass waits for the consumers.
+	if err := p.fill.awaitHandled(ctx); err != nil {
+		return err
+	}
+	if err := p.recount(ctx); err != nil {
+		return err
+	}
+	for ids := range slices.Chunk(slices.Sorted(maps.Keys(p.suspects)), maxKeys) {
+		if err := p.onSuspects(ctx, func() (int, error) { return len(ids), p.repair(ctx, withVersion(ids, version)) }); err != nil {
+			return err
+		}
+		for _, id := range ids {
+			delete(p.suspects, id)
+		}
+	}
+	return nil
+}
+
+// recount updates the size of the target. Otherwise the guard would count the documents that messages have deleted since the start of the
+// pass, as after a truncate, among the deletes that the pass has yet to make.
+func (p *pass) recount(ctx context.Context) error {
+	defer p.spentInTarget(time.Now())
+	if err := p.fill.refresh(ctx); err != nil {
+		return err
+	}
+	count, err := p.fill.target.Reader.Count(ctx, p.fill.name)
+	if err == nil {
+		p.left = count
+	}
+	return err
+}
+
+// repair writes the documents that differ from the target. One that has also changed since the walk is loaded a third time, to tell a
+// changed row from an unstable query.
+func (p *pass) repair(ctx context.Context, docs []Document) error {
+	var changed []Document // at most maxBytes of them keep their bodies
+	size := 0
+	err := p.fill.load(ctx, docs, func(loaded []Document, refused map[string]error) error {
+		stored, err := p.fill.stored(ctx, idsOf(loaded))
+		if err != nil {
+			return err
+		}
+		var differing []Document
+		for _, d := range loaded {
+			switch want := stateOf(&d, refused); {
+			case want == stored[d.ID]: // a message has brought it meanwhile
+			case want == p.suspects[d.ID].want || !want.exists || !stored[d.ID].exists || refused[d.ID] != nil:
+				differing = append(differing, d)
+			default:
+				p.suspects[d.ID] = pair{want: want}
+				if size += len(d.Body); size > maxBytes && len(changed) > 0 {
+					d.Body = nil
+				}
+				changed = append(changed, d)
+			}
+		}
+		return p.write(ctx, differing, refused, stored)
+	})
+	if err != nil {
+		return err
+	}
+	return p.repairChanged(ctx, changed)
+}
+
+// repairChanged writes documents that the target has, unless they differ on every load and this pass leaves such documents alone.
+func (p *pass) repairChanged(ctx context.Context, changed []Document) error {
+	bodies, stored := make(map[string][]byte, len(changed)), make(map[string]state, len(changed))
+	for i := range changed {
+		d := &changed[i]
+		bodies[d.ID], stored[d.ID], d.Body = d.Body, state{exists: true}, nil
+	}
+	return p.fill.load(ctx, changed, func(loaded []Document, refused map[string]error) error {
+		loaded = slices.DeleteFunc(slices.Clone(loaded), func(d Document) bool {
+			if want := stateOf(&d, refused); want == p.suspects[d.ID].want || !want.exists || refused[d.ID] != nil {
+				return false
+			}
+			if p.progress.Unstable++; p.progress.UnstableField == "" {
+				p.progress.UnstableField = cmp.Or(differingFields(bodies[d.ID], d.Body)...)
+			}
+			return !p.stored.Rewrite
+		})
+		return p.write(ctx, loaded, refused, stored)
+	})
+}
+
+// write stores documents that differ. It holds back the deletes among them if the guard refuses those.
+func (p *pass) write(ctx context.Context, docs []Document, refused map[string]error, stored map[string]state) error {
+	isDelete := func(d Document) bool { return d.Body == nil && refused[d.ID] == nil }
+	var deletes, inserts int64
+	for _, d := range docs {
+		if isDelete(d) {
+			deletes++
+		} else if !stored[d.ID].exists {
+			inserts++
+		}
+	}
+	if deletes > 0 && !p.mayDelete(deletes, inserts) {
+		for _, d := range docs {
+			if isDelete(d) && len(p.held) < maxSuspects {
+				p.held[d.ID] = true
+			}
+		}
+		docs, p.progress.Held, deletes = slices.DeleteFunc(docs, isDelete), p.progress.Held+deletes, 0
+	}
+	if err := p.fill.writeLoaded(ctx, docs, refused); err != nil {
+		return err
+	}
+	for _, d := range docs {
+		if d.Body != nil && refused[d.ID] == nil {
+			p.progress.Written++
+		}
+	}
+	p.progress.Deleted, p.guard.Deleted, p.left = p.progress.Deleted+deletes, p.guard.Deleted+deletes, p.left+inserts-deletes
+	return nil
+}
+
+// mayDelete asks the guard. After the walk it is known how many documents would be left in the end, so an emptied table costs none.
+func (p *pass) mayDelete(deletes, inserts int64) bool {
+	if p.fill.store.ephemeral() {
+		return true
+	}
+	if p.walked {
+		return p.guard.Allows(max(deletes, p.left-p.progress.Checked), p.progress.Checked)
+	}
+	return p.guard.Allows(deletes, p.left+inserts-deletes)
+}
