@@ -161,13 +161,13 @@ func TestSizesThatDoNotFitAreRefused(t *testing.T) {
 		"-rows 0", "-rounds 0", "-rows 10 -txs 11", "-rows 1000 -txs 10 -rate 100 -latency 10s", "-latency -1s", "-rest -1s",
 		"-only consume", "-only readers,consume", "-only latency -latency 0", "-only readers -rows 10",
 		"-source oracle", "-peer maxwell", "-peer debezium -only readers",
-		"-products 199", "-only stores -products 0", "-only stores -source mysql", "-peer pgsync -only commit", "-peer pgsync -only edits",
+		"-products 199", "-only stores,background", "-only stores -products 0", "-only stores -source mysql", "-peer pgsync -only commit", "-peer pgsync -only edits",
 	} {
 		if o, err := parse(strings.Fields(args), io.Discard); err == nil {
 			t.Errorf("got %+v for %s, want an error", o, args)
 		}
 	}
-	for _, args := range []string{"", "-only latency", "-only commit -peer debezium", "-rows 20001 -txs 0", "-only commit -rows 10", "-source mariadb", "-only stores -peer pgsync", "-only edits"} {
+	for _, args := range []string{"", "-only latency", "-only commit -peer debezium", "-rows 20001 -txs 0", "-only commit -rows 10", "-source mariadb", "-only stores -peer pgsync", "-only edits", "-only background"} {
 		if _, err := parse(strings.Fields(args), io.Discard); err != nil {
 			t.Errorf("got %v for %q", err, args)
 		}

@@ -33,6 +33,7 @@ type options struct {
 	only                    string // parts, with commas between them; "": all
 	peer                    string // peerDebezium, peerPGSync, or "": none
 	format                  string // of the values, as a rule names it
+	shares                  string // values of background_share, with commas between them
 	out, binary             string
 	command                 string // the command line, for the report
 }
@@ -66,6 +67,7 @@ func parse(args []string, out io.Writer) (options, error) {
 	flags.StringVar(&o.source, "source", "postgres", "the `database` whose log is read: "+sources)
 	flags.StringVar(&o.format, "format", "json", "the `format` of the values, in all parts but stores: json, avro, protobuf or json_schema")
 	flags.StringVar(&o.only, "only", "", "measure these `parts` alone, with commas between: "+strings.Join(partNames(), ", "))
+	flags.StringVar(&o.shares, "shares", "100%,1%", "the `values` of background_share in the part "+partBackground+", which runs only alone")
 	flags.StringVar(&o.peer, "peer", "", "measure another `program` too: "+peerDebezium+" in the parts commit and latency, "+peerPGSync+" in stores")
 	flags.StringVar(&o.out, "out", "bench/out/result.md", "write the result into this `file` as well; \"\": nowhere")
 	flags.StringVar(&o.binary, "binary", "", "measure this kafkasync `program` instead of one built now")
@@ -94,6 +96,8 @@ func (o options) check() error {
 		return fmt.Errorf("-format is %q: want json, avro, protobuf or json_schema", o.format)
 	case o.products != 0 && o.products < minProducts:
 		return fmt.Errorf("-products is %d: want 0, or at least %d", o.products, minProducts)
+	case o.has(partBackground) && o.only != partBackground:
+		return fmt.Errorf("-only is %s: want the part %s alone", o.only, partBackground)
 	case o.peer != "" && o.peer != peerDebezium && o.peer != peerPGSync:
 		return fmt.Errorf("-peer is %q: want %s or %s", o.peer, peerDebezium, peerPGSync)
 	case o.peer == peerDebezium && !o.has(partCommit) && !o.has(partLatency):

@@ -36,7 +36,7 @@ func partNames() []string {
 	for _, p := range allParts() {
 		names = append(names, p.name)
 	}
-	return append(names, partStores, partEdits)
+	return append(names, partStores, partEdits, partBackground)
 }
 
 // parts returns the parts of a round that the options do not exclude.
@@ -56,10 +56,14 @@ func (o options) asks(name string) bool {
 
 // has reports whether a part is measured.
 func (o options) has(name string) bool {
-	if name == partStores || name == partEdits {
-		return o.asks(name) && o.products > 0 && o.source == "postgres"
+	if name == partStores || name == partEdits || name == partBackground {
+		return o.asks(name) && (name != partBackground || o.only != "") && o.products > 0 && o.source == "postgres"
 	}
 	return slices.ContainsFunc(o.parts(), func(p part) bool { return p.name == name })
+}
+
+func (o options) hasStores() bool {
+	return o.has(partStores) || o.has(partEdits) || o.has(partBackground)
 }
 
 // compare measures all parts and returns the report.
@@ -74,7 +78,7 @@ func (b *bench) compare(ctx context.Context) (string, error) {
 			return "", err
 		}
 	}
-	if !b.o.has(partStores) && !b.o.has(partEdits) {
+	if !b.o.hasStores() {
 		return r.markdown(), nil
 	}
 	stores, err := b.compareStores(ctx)

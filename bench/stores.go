@@ -89,6 +89,9 @@ func (b *bench) storeSides() []side {
 	plain := b.starter(storeSetup{delay: noDelay})
 	// Each bulk change meets a newly loaded index. Otherwise only the second would pay for merging the documents that the first has replaced.
 	edits := side{"edits", b.following(plain, (*shop).bulkWithoutEdits, (*shop).editsBesideRebuild, (*shop).editsBesideBulk)}
+	if b.o.has(partBackground) {
+		return b.backgroundSides()
+	}
 	if !b.o.has(partStores) {
 		return []side{edits}
 	}
@@ -271,7 +274,34 @@ func storesReport(products int, sides []side, rounds [][]figures) string {
 		text.WriteString(" " + s.name + " |")
 	}
 	text.WriteString("\n|---" + strings.Repeat("|---", len(sides)) + "|\n")
-	for _, line := range []struct{ name, format string }{
+	for _, line := range storeLines() {
+		if !slices.ContainsFunc(rounds, func(all []figures) bool { _, measured := all[0][line.name]; return measured }) {
+			continue
+		}
+		text.WriteString("| " + line.name + " |")
+		for i, all := range rounds {
+			if _, measured := all[0][line.name]; measured {
+				fmt.Fprintf(&text, line.format, middle(sorted(all, func(f figures) float64 { return f[line.name] })))
+				var ratios []float64
+				for round, f := range all {
+					ratios = append(ratios, rounds[0][round][line.name]/f[line.name])
+				}
+				if slices.Sort(ratios); i > 0 && ratios[0] > 0 {
+					fmt.Fprintf(&text, " (%.2f)", middle(ratios))
+				}
+			}
+			text.WriteString(" |")
+		}
+		text.WriteString("\n")
+	}
+	return text.String()
+}
+
+// storeLine is a line of the report, with the format of its figures.
+type storeLine struct{ name, format string }
+
+func storeLines() []storeLine {
+	return []storeLine{
 		{fillRate, " %.0f"},
 		{variantP50, " %.0f"},
 		{variantP99, " %.0f"},
@@ -295,25 +325,6 @@ func storesReport(products int, sides []side, rounds [][]figures) string {
 		{unreadWrites, " %.0f"},
 		{stockTime, " %.1f"},
 		{stockWrites, " %.2f"},
-	} {
-		if !slices.ContainsFunc(rounds, func(all []figures) bool { _, measured := all[0][line.name]; return measured }) {
-			continue
-		}
-		text.WriteString("| " + line.name + " |")
-		for i, all := range rounds {
-			if _, measured := all[0][line.name]; measured {
-				fmt.Fprintf(&text, line.format, middle(sorted(all, func(f figures) float64 { return f[line.name] })))
-				var ratios []float64
-				for round, f := range all {
-					ratios = append(ratios, rounds[0][round][line.name]/f[line.name])
-				}
-				if slices.Sort(ratios); i > 0 && ratios[0] > 0 {
-					fmt.Fprintf(&text, " (%.2f)", middle(ratios))
-				}
-			}
-			text.WriteString(" |")
-		}
-		text.WriteString("\n")
+		{passTime, " %.0f"}, {passWork, " %.1f"}, {passShare, " %.2f"}, {serverShare, " %.2f"},
 	}
-	return text.String()
 }

@@ -1,8 +1,9 @@
 package main
 
 import (
+	"cmp"
 	"context"
-	_ "embed" // for the packages of PGSync
+	_ "embed"
 	"errors"
 	"fmt"
 	"net"
@@ -29,6 +30,7 @@ pipelines:
   - name: %[1]s
     source: {postgres: {url: %[5]q}}
     backfill_rate: max
+    background_share: %[10]s
     tables:
       - {match: public.products, topic: %[1]s, delay: %[6]s}
 stores:
@@ -40,6 +42,8 @@ type storeSetup struct {
 	embedded bool          // with kafka: embedded, where the node starts the process of the store
 	delay    time.Duration // of the delay messages
 	stock    bool          // with stockTable and stockQuery
+
+	backgroundShare string // "": the default
 }
 
 // starter returns the function that starts a node, and the process of its store.
@@ -57,7 +61,8 @@ func (b *bench) starter(setup storeSetup) func(context.Context, *shop) (*followe
 		if setup.stock {
 			query, migration = stockQuery, migration+fmt.Sprintf(stockTable, s.products)
 		}
-		text := fmt.Sprintf(storeConfig, s.name, file+".data", address, brokers, s.server.URL(s.name), setup.delay, query, s.engine, token)
+		text := fmt.Sprintf(storeConfig, s.name, file+".data", address, brokers, s.server.URL(s.name), setup.delay, query, s.engine, token,
+			cmp.Or(setup.backgroundShare, "1%"))
 		if err := errors.Join(os.WriteFile(file, []byte(text), 0o600), s.exec(ctx, migration), b.rest(ctx)); err != nil {
 			return nil, fmt.Errorf("preparing: %w", err)
 		}

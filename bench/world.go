@@ -50,7 +50,7 @@ func (b *bench) open(ctx context.Context) (err error) {
 	if b.o.peer == peerPGSync {
 		wanted = append(wanted, devstack.ComponentRedis)
 	}
-	if b.o.has(partStores) || b.o.has(partEdits) {
+	if b.o.hasStores() {
 		wanted = append(wanted, devstack.ComponentOpenSearch)
 	}
 	if err := devstack.Install(ctx, b.progress, wanted...); err != nil {

@@ -3,6 +3,7 @@ package e2e_test
 import (
 	"encoding/json"
 	"fmt"
+	"regexp"
 	"strconv"
 	"strings"
 	"testing"
@@ -16,7 +17,7 @@ import (
 
 // withoutBackgroundPasses is for a test of tracing, whose mistakes those passes would hide.
 func withoutBackgroundPasses(pipeline string) string {
-	return strings.Replace(pipeline, "  tables:", "  background_share: off\n  tables:", 1)
+	return regexp.MustCompile(`(?m)^( +)backfill: .*`).ReplaceAllString(pipeline, "$0\n${1}background_share: off")
 }
 
 // thousandRows returns the VALUES of the IDs from 1 to 1,000. rest returns the other columns.

@@ -1,0 +1,91 @@
+package main
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"net/http"
+	"strings"
+	"time"
+
+	"github.com/kafkasync/kafkasync/internal/api"
+)
+
+// partBackground times a whole background pass. At 1% that takes long, so -only has to name it.
+const partBackground = "background"
+
+// The lines of its report.
+const (
+	passTime    = "a background pass, s"
+	passWork    = "its work by its own account, s"
+	passShare   = "that work, % of the time"
+	serverShare = "statement time in Postgres and search time in OpenSearch, % of the time"
+)
+
+// backgroundSides returns a column for each value of -shares.
+func (b *bench) backgroundSides() (sides []side) {
+	for share := range strings.SplitSeq(b.o.shares, ",") {
+		sides = append(sides, side{"`background_share: " + share + "`", func(ctx context.Context, s *shop) (figures, error) {
+			setup := storeSetup{delay: noDelay, backgroundShare: share}
+			if s.products < b.o.products { // the round that warms up
+				setup.backgroundShare = "100%"
+			}
+			return b.following(b.starter(setup), (*shop).backgroundPass)(ctx, s)
+		}})
+	}
+	return sides
+}
+
+// backgroundPass waits for the store's first background pass.
+func (s *shop) backgroundPass(ctx context.Context, p *follower, f figures) error {
+	before, err := s.serverTime(ctx)
+	if err != nil {
+		return err
+	}
+	var pass *api.Reconciliation
+	err = every(ctx, time.Second, func() (bool, error) {
+		var stores []api.Store
+		if _, err := p.node.ask(ctx, http.MethodGet, "/api/stores", nil, &stores); err != nil || len(stores) == 0 {
+			return false, errors.Join(err, p.alive())
+		}
+		pass = stores[0].Reconciliation
+		return pass != nil && pass.AgeSeconds >= 0, p.alive()
+	})
+	if err != nil {
+		return fmt.Errorf("waiting for a background pass: %w", err)
+	}
+	if pass.Checked != int64(s.products) || pass.Written+pass.Deleted > 0 {
+		return fmt.Errorf("got the pass %+v, want %d equal documents", pass, s.products)
+	}
+	after, err := s.serverTime(ctx)
+	f[passTime], f[passWork], f[passShare] = pass.DurationSeconds, pass.WorkSeconds, 100*pass.WorkSeconds/pass.DurationSeconds
+	f[serverShare] = 100 * (after - before).Seconds() / pass.DurationSeconds
+	return err
+}
+
+// serverTime returns how long the two servers have been busy with the shop, by their statistics.
+func (s *shop) serverTime(ctx context.Context) (time.Duration, error) {
+	const active = "SELECT active_time FROM pg_stat_database WHERE datname = current_database()"
+	var millis float64
+	if err := s.conn.QueryRow(ctx, active).Scan(&millis); err != nil {
+		return 0, fmt.Errorf("reading the statistics of Postgres: %w", err)
+	}
+	answer, err := s.ask(ctx, http.MethodGet, "/_stats/search", nil)
+	if err != nil {
+		return 0, err
+	}
+	var stats struct {
+		All struct {
+			Total struct {
+				Search struct {
+					Query float64 `json:"query_time_in_millis"`
+					Fetch float64 `json:"fetch_time_in_millis"`
+				}
+			}
+		} `json:"_all"`
+	}
+	err = json.Unmarshal(answer, &stats)
+	search := stats.All.Total.Search
+	return time.Duration((millis + search.Query + search.Fetch) * float64(time.Millisecond)), err
+}
