@@ -40,6 +40,7 @@ func newWaitShop(t *testing.T, db *origin, flags ...string) *waitShop {
 		"index":  joined,
 		// With the default replica identity, Postgres does not log the product of a deleted variant.
 		"children":   "SELECT p.id, CONCAT(p.name, (SELECT COUNT(*) FROM variants v WHERE v.product_id = p.id)) AS text FROM products p",
+		"star":       "SELECT * FROM notes",
 		"view":       "SELECT id, text FROM listed",
 		"reconciled": "SELECT id, CONCAT(name, (SELECT MAX(name) FROM categories)) AS text FROM products",
 		"unlogged":   "SELECT p.id, CONCAT('n', (SELECT stars FROM ratings r WHERE r.id = p.category_id)) AS text FROM products p",
@@ -48,6 +49,7 @@ func newWaitShop(t *testing.T, db *origin, flags ...string) *waitShop {
 		waitProducts, waitVariants, w.productRows(0), w.variantRows(),
 		"CREATE TABLE categories (id BIGINT PRIMARY KEY, name VARCHAR(20)); INSERT INTO categories VALUES " +
 			thousandRows(func(id int) string { return fmt.Sprintf("'c%d'", id) }),
+		"CREATE TABLE notes (id BIGINT PRIMARY KEY, text VARCHAR(20)); INSERT INTO notes VALUES (1, 'n')",
 		"CREATE TABLE ratings (id BIGINT PRIMARY KEY, stars INT); INSERT INTO ratings VALUES (1, 1), (2, 2)", w.view(0),
 	}, ";"))
 	var inCache string
@@ -57,11 +59,14 @@ func newWaitShop(t *testing.T, db *origin, flags ...string) *waitShop {
 	w.binary = binary(t, plain) // the log has the times of the waits
 	text := withoutBackgroundPasses(w.plain) + "stores:\n"
 	for name, query := range w.queries {
-		target := strings.Replace(inCache, "p:", name+":", 1)
-		if name == "index" {
+		table, target := w.table, strings.Replace(inCache, "p:", name+":", 1)
+		switch name {
+		case "star":
+			table = db.schema + ".notes"
+		case "index":
 			target = fmt.Sprintf("opensearch: {url: %q, index: %s}", w.index.url, w.index.alias)
 		}
-		text += fmt.Sprintf("- {name: %s, table: %s, query: %q, %s}\n", name, w.table, query, target)
+		text += fmt.Sprintf("- {name: %s, table: %s, query: %q, %s}\n", name, table, query, target)
 	}
 	w.write(t, text)
 	launch(t, "kafkasync", w.prepare(context.WithoutCancel(t.Context()), append([]string{"run"}, flags...)...))
@@ -104,6 +109,7 @@ func (w *waitShop) migration(round int, ephemeral bool) string {
 		w.view(round),
 		fmt.Sprintf(`ALTER TABLE categories ADD COLUMN next_name VARCHAR(20); UPDATE categories SET next_name = CONCAT('m%d-', id);
 			ALTER TABLE categories DROP COLUMN name; ALTER TABLE categories RENAME COLUMN next_name TO name`, round),
+		fmt.Sprintf("ALTER TABLE notes DROP COLUMN text; ALTER TABLE notes ADD COLUMN text VARCHAR(20) DEFAULT 'n%d'", round),
 		"TRUNCATE TABLE variants; " + w.variantRows(),
 		"DROP TABLE variants; " + waitVariants + "; " + w.variantRows(),
 	}
@@ -158,7 +164,7 @@ func TestStoreWait_MeansEqualAfterWritesAndMigrations(t *testing.T) {
 				}
 				for name, all := range times {
 					slices.Sort(all)
-					t.Logf("store %s: median of %d waits: %s", name, len(all), all[len(all)/2])
+					t.Logf("store %s, %d waits: median %s, slowest %s", name, len(all), all[len(all)/2], all[len(all)-1])
 				}
 			})
 		}

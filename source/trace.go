@@ -16,6 +16,19 @@ type Tracer interface {
 	NewFinder(checkpoint func() Position) Finder
 }
 
+// SessionTracer is a Tracer that can keep its connection between two analyses.
+type SessionTracer interface {
+	// NewTraceSession connects to nothing.
+	NewTraceSession() TraceSession
+}
+
+// TraceSession is Tracer.Trace on one connection, which saves the login and has warm catalog
+// caches. One goroutine may use it at a time.
+type TraceSession interface {
+	Trace(ctx context.Context, q Query) (*Trace, error)
+	Close(ctx context.Context)
+}
+
 // Trace holds the dependencies of a query. It is stored as JSON.
 type Trace struct {
 	// Fingerprint changes if documents can change without a change of a row: with a view, a function, a column or an enum label.

@@ -14,16 +14,31 @@ import (
 	"github.com/go-mysql-org/go-mysql/mysql"
 
 	"github.com/kafkasync/kafkasync/source"
+	"github.com/kafkasync/kafkasync/source/documents"
 	"github.com/kafkasync/kafkasync/source/trace"
 )
 
 const tracing = "analyzing the query's dependencies"
 
 // Trace implements source.Tracer.
-func (s *Source) Trace(ctx context.Context, q source.Query) (t *source.Trace, err error) {
-	loader := s.newLoader(func() source.Position { return "" })
-	defer loader.Close(ctx)
-	err = loader.Use(ctx, func(ctx context.Context, c *documentConn) error {
+func (s *Source) Trace(ctx context.Context, q source.Query) (*source.Trace, error) {
+	session := s.NewTraceSession()
+	defer session.Close(ctx)
+	return session.Trace(ctx, q)
+}
+
+// NewTraceSession implements source.SessionTracer.
+func (s *Source) NewTraceSession() source.TraceSession {
+	return traceSession{s.newLoader(func() source.Position { return "" })}
+}
+
+// traceSession implements source.TraceSession.
+type traceSession struct {
+	*documents.Loader[*documentConn]
+}
+
+func (s traceSession) Trace(ctx context.Context, q source.Query) (t *source.Trace, err error) {
+	err = s.Use(ctx, func(ctx context.Context, c *documentConn) error {
 		schema, name := source.SplitName(q.Table)
 		catalog, err := newTraceCatalog(ctx, c, schema)
 		if err != nil {

@@ -14,20 +14,38 @@ import (
 
 	"github.com/kafkasync/kafkasync"
 	"github.com/kafkasync/kafkasync/source"
+	"github.com/kafkasync/kafkasync/source/documents"
 	"github.com/kafkasync/kafkasync/source/postgres/pgoutput"
 	"github.com/kafkasync/kafkasync/source/sqltree"
 	"github.com/kafkasync/kafkasync/source/trace"
 )
 
 // Trace implements source.Tracer.
-func (s *Source) Trace(ctx context.Context, q source.Query) (t *source.Trace, err error) {
-	loader := s.newLoader(func() source.Position { return "" }) // its own, because the planner's settings are changed
-	defer loader.Close(ctx)
-	err = loader.Use(ctx, func(ctx context.Context, c *documentConn) error {
+func (s *Source) Trace(ctx context.Context, q source.Query) (*source.Trace, error) {
+	session := s.NewTraceSession()
+	defer session.Close(ctx)
+	return session.Trace(ctx, q)
+}
+
+// NewTraceSession implements source.SessionTracer.
+func (s *Source) NewTraceSession() source.TraceSession {
+	return traceSession{s.newLoader(func() source.Position { return "" }), s}
+}
+
+// traceSession implements source.TraceSession. The loader is its own, because an
+// analysis changes the planner's settings.
+type traceSession struct {
+	*documents.Loader[*documentConn]
+
+	source *Source
+}
+
+func (s traceSession) Trace(ctx context.Context, q source.Query) (t *source.Trace, err error) {
+	err = s.Use(ctx, func(ctx context.Context, c *documentConn) error {
 		catalog := &traceCatalog{conn: c.conn}
 		statement, err := c.statement(ctx, q)
 		if err != nil {
-			return s.untraceable(ctx, catalog, q, err)
+			return s.source.untraceable(ctx, catalog, q, err)
 		}
 		if t, err = catalog.analyze(ctx, statement); err != nil {
 			return statement.fault(err)

@@ -38,6 +38,7 @@ type Source struct {
 	Router     *route.Router
 	Encoding   route.Encoding
 	Loader     database.Loader
+	tracer     *serialTracer
 	budgets    *store.Budgets
 	checkpoint atomic.Pointer[source.Position] // as the leader has told it last
 }
@@ -85,6 +86,7 @@ func open(cfg *config.Config, parts Parts, log *slog.Logger) (*Set, error) {
 func (o *Set) Close(ctx context.Context) {
 	for _, s := range o.sources {
 		s.Loader.Close(ctx)
+		s.tracer.closeSession(ctx)
 	}
 	for i := range o.All {
 		if c, ok := o.All[i].Target.Writer.(io.Closer); ok {
@@ -105,7 +107,8 @@ func (o *Set) add(cfg *config.Config, entry config.Store, parts Parts, log *slog
 		if s.Loader, err = parts.NewLoader(cfg, p, s.Router, func() source.Position { return *s.checkpoint.Load() }, log); err != nil {
 			return err
 		}
-		s.Loader.Tracer = newSerialTracer(s.Loader.Tracer)
+		s.tracer = newSerialTracer(s.Loader.Tracer)
+		s.Loader.Tracer = s.tracer
 		o.sources[p.Name] = s
 	}
 	one := Store{Store: entry, Source: o.sources[p.Name]}

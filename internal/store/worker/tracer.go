@@ -2,15 +2,22 @@ package worker
 
 import (
 	"context"
+	"time"
 
 	"github.com/kafkasync/kafkasync/source"
 )
 
-// serialTracer analyzes one query at a time. Each analysis opens a connection, and all stores of a process ask at the same moments.
+// sessionIdle is how long the connection of an analysis stays open. Each 'store wait' needs an
+// analysis, and a test suite waits again and again.
+const sessionIdle = 5 * time.Second
+
+// serialTracer analyzes one query at a time, because all stores of a process ask at the same moments.
 type serialTracer struct {
 	source.Tracer
 
-	turn chan struct{}
+	turn    chan struct{} // guards the other fields
+	session source.TraceSession
+	idle    *time.Timer // closes the session
 }
 
 func newSerialTracer(t source.Tracer) *serialTracer {
@@ -22,8 +29,26 @@ func (s *serialTracer) Trace(ctx context.Context, q source.Query) (*source.Trace
 	select {
 	case s.turn <- struct{}{}:
 		defer func() { <-s.turn }()
-		return s.Tracer.Trace(ctx, q)
 	case <-ctx.Done():
 		return nil, context.Cause(ctx)
+	}
+	opener, ok := s.Tracer.(source.SessionTracer)
+	if !ok {
+		return s.Tracer.Trace(ctx, q)
+	}
+	if s.session == nil {
+		s.session, s.idle = opener.NewTraceSession(), time.AfterFunc(sessionIdle, func() { s.closeSession(ctx) })
+	}
+	defer s.idle.Reset(sessionIdle)
+	return s.session.Trace(ctx, q)
+}
+
+func (s *serialTracer) closeSession(ctx context.Context) {
+	s.turn <- struct{}{}
+	defer func() { <-s.turn }()
+	if s.session != nil {
+		s.idle.Stop()
+		s.session.Close(ctx)
+		s.session = nil
 	}
 }

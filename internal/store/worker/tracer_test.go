@@ -5,7 +5,9 @@ import (
 	"sync/atomic"
 	"testing"
 	"testing/synctest"
+	"time"
 
+	"github.com/kafkasync/kafkasync/internal/wait"
 	"github.com/kafkasync/kafkasync/source"
 )
 
@@ -37,6 +39,36 @@ func TestQueriesAreAnalyzedOneAtATime(t *testing.T) {
 				t.Errorf("got %d analyses after %d have ended, want %d", got, want-1, want)
 			}
 			held.release <- struct{}{}
+		}
+	})
+}
+
+// sessions counts the sessions that were opened and closed.
+type sessions struct {
+	source.Tracer
+
+	opened, closed atomic.Int32
+}
+
+func (s *sessions) NewTraceSession() source.TraceSession { s.opened.Add(1); return s }
+func (s *sessions) Close(context.Context)                { s.closed.Add(1) }
+
+func (*sessions) Trace(context.Context, source.Query) (*source.Trace, error) {
+	return &source.Trace{}, nil
+}
+
+func TestSerialTracer_KeepsItsConnectionUntilIdle(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		counted := &sessions{}
+		serial := newSerialTracer(counted)
+		for _, pause := range []time.Duration{sessionIdle / 2, sessionIdle / 2, sessionIdle / 2, 2 * sessionIdle, 0} {
+			if _, err := serial.Trace(t.Context(), source.Query{}); err != nil {
+				t.Fatal(err)
+			}
+			wait.For(t.Context(), pause)
+		}
+		if serial.closeSession(t.Context()); counted.opened.Load() != 2 || counted.closed.Load() != 2 {
+			t.Errorf("got %d sessions opened and %d closed, want two", counted.opened.Load(), counted.closed.Load())
 		}
 	})
 }
