@@ -141,3 +141,25 @@ func TestTrace_ReadsAllInputsOfAnOverriddenExpression(t *testing.T) {
 		t.Errorf("a join on the column: want sums untraced%s", describe(tr))
 	}
 }
+
+func TestAnalyze_SystemColumnIsUntraced(t *testing.T) {
+	t.Parallel()
+	const aliased = " FROM (SELECT id, x AS xmin FROM r) j"
+	cases := map[string]string{
+		"SELECT id, (SELECT b.xmin FROM b WHERE b.id = r.x) FROM r": "b r",
+		"SELECT id, XMIN FROM r":                                    "r",
+		// The system column of b hides the outer column.
+		"SELECT id, (SELECT xmin FROM b WHERE b.id = j.id)" + aliased: "b r",
+		"SELECT id, xmin" + aliased:                                   "",
+		"SELECT id, (SELECT xmin FROM (SELECT 1 AS n) one)" + aliased: "",
+	}
+	for _, name := range []string{"tableoid", "xmin", "cmin", "xmax", "cmax", "ctid"} {
+		cases["SELECT id, (SELECT "+name+" FROM b WHERE b.id = r.x) FROM r"] = "b r"
+	}
+	for sql, want := range cases {
+		tr := analyzeAny(t, sql, false)
+		if got := untraced(tr); got != want || tr.Tables[0].Reads.All != (want != "") {
+			t.Errorf("%s: got the untraced tables %q, want %q%s", sql, got, want, describe(tr))
+		}
+	}
+}

@@ -116,6 +116,10 @@ func (b *binder) unqualified(from *scope, name string) expr {
 			return value
 		}
 		for i := range s.tables {
+			if b.hasSystemColumn(&s.tables[i], name) {
+				b.unsupported(fmt.Errorf("cannot resolve %.80s", name))
+				return nil
+			}
 			if s.tables[i].open {
 				open = append(open, &s.tables[i])
 			}
@@ -131,6 +135,13 @@ func (b *binder) unqualified(from *scope, name string) expr {
 		return uncertain(nil)
 	}
 	return nil
+}
+
+// hasSystemColumn reports whether name is a Postgres system column of table. The WAL does not carry
+// these columns, and any update can change them. Views and derived tables have none.
+func (b *binder) hasSystemColumn(table *tableName, name string) bool {
+	return !b.MySQL && table.item != nil && table.item.relation != nil &&
+		slices.Contains([]string{"tableoid", "xmin", "cmin", "xmax", "cmax", "ctid"}, name)
 }
 
 // visible reports whether a name is certain to be a column.
