@@ -9,9 +9,9 @@ import (
 	"github.com/kafkasync/kafkasync/source"
 )
 
-// checker checks every entry that any node applies: all nodes apply the same entries, and
+// applyChecker checks every entry that any node applies: all nodes apply the same entries, and
 // an entry that moves a position was committed under the newest lease of its time.
-type checker struct {
+type applyChecker struct {
 	t *testing.T
 
 	mu      sync.Mutex
@@ -23,7 +23,7 @@ func underEpoch(epoch uint64, n int) source.Position {
 	return source.Position(fmt.Sprintf("epoch %d, commit %d", epoch, n))
 }
 
-func (c *checker) watch(id string, n *raftstate.Node) {
+func (c *applyChecker) watch(id string, n *raftstate.Node) {
 	n.ObserveApply(func(a raftstate.Applied) {
 		c.mu.Lock()
 		defer c.mu.Unlock()

@@ -10,7 +10,7 @@ import (
 	"github.com/kafkasync/kafkasync/raftstate"
 )
 
-func TestALeaderThatIsCutOffLosesItsLease(t *testing.T) {
+func TestHold_PartitionedLeaderLosesLease(t *testing.T) {
 	simulate(t, func(t *testing.T) {
 		c := startCluster(t)
 		granted := c.compete("shop")
@@ -56,7 +56,7 @@ func TestALeaderThatIsCutOffLosesItsLease(t *testing.T) {
 	})
 }
 
-func TestANodeWithoutAMajorityIsNotReady(t *testing.T) {
+func TestReady_FailsWithoutQuorum(t *testing.T) {
 	simulate(t, func(t *testing.T) {
 		c := startCluster(t)
 		leader := receive(t, c.compete("shop")).node
@@ -69,7 +69,7 @@ func TestANodeWithoutAMajorityIsNotReady(t *testing.T) {
 }
 
 // A node that is cut off does not know which entries it lacks; the leader does.
-func TestWhatANodeLacksShowsBesideTheLeadersStatus(t *testing.T) {
+func TestStatus_ShowsFollowerLag(t *testing.T) {
 	simulate(t, func(t *testing.T) {
 		c := startCluster(t)
 		held := receive(t, c.compete("shop"))
@@ -94,7 +94,7 @@ func TestWhatANodeLacksShowsBesideTheLeadersStatus(t *testing.T) {
 	})
 }
 
-func TestALeaderThatStopsHandsOver(t *testing.T) {
+func TestRun_TransfersLeadershipOnShutdown(t *testing.T) {
 	simulate(t, func(t *testing.T) {
 		c := startCluster(t)
 		granted := c.compete("shop")

@@ -15,70 +15,76 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// DefaultElectionTimeout suits nodes with up to some 50 ms between them.
+// DefaultElectionTimeout suits a latency of up to about 50 ms between nodes.
 const DefaultElectionTimeout = 500 * time.Millisecond
 
-// Commits come every 200 ms. A snapshot every 4096 entries keeps a restart
-// short; twice as many entries stay in the log, so that the older of the two
-// retained snapshots can be started from as well.
+// A pipeline commits every 200 ms. A snapshot every 4096 entries keeps restarts short. The log
+// retains twice as many entries, so that a node can also start from the older of its two snapshots.
 const (
 	defaultSnapshotThreshold = 4096
 	trailingPerSnapshot      = 2
 	snapshotInterval         = 2 * time.Minute
 )
 
-// defaultDiskTimeout is far longer than a busy disk takes. While no commit succeeds, the holder of a lease publishes with
-// reserved sequence numbers. The limit ends before they run out.
+// defaultDiskTimeout is far longer than a write to a busy disk takes. While commits stall, a lease
+// holder keeps publishing with reserved sequence numbers; the timeout expires before those run out.
 const defaultDiskTimeout = 10 * time.Second
 
-// Peer is a node as the others reach it.
+// Peer is the ID and advertised address of a node.
 type Peer struct {
 	ID      string
 	Address string
 }
 
-// AddCommand returns the command that lets the node into a cluster.
+// AddCommand returns the CLI command that adds the node to a cluster.
 func (p Peer) AddCommand() string { return "kafkasync member add " + p.ID + " " + p.Address + " --yes" }
 
-// Config holds a node's identity, its data folder, and how it and the other nodes reach each other.
+// Config holds a node's identity, data directory and network settings.
 type Config struct {
 	// ID names the node within the cluster; it must not change while Dir is kept.
 	ID string
-	// Dir holds the log and the snapshots of this node alone.
+	// Dir holds the Raft log and the snapshots. It must not be shared with another node.
 	Dir string
-	// Address is host:port as the other nodes reach this one. "" is for a lone node, which then listens nowhere.
+	// Address is the host:port advertised to other nodes. It is empty for a single node, which then
+	// does not listen.
 	Address string
 	// Listen is host:port to listen on. Default: Address.
 	Listen string
-	// Peers are the nodes that form the cluster, this node among them, in an order that is the same on each; the
-	// first forms it. They are read only while Dir is empty, and to find the other nodes. None means that the node is
-	// alone.
+	// Peers are the initial nodes of the cluster, including this one, in the same order on every
+	// node. The first bootstraps the cluster. Once Dir holds data, Peers serve only to find the
+	// other nodes. An empty list means a single node.
 	Peers []Peer
-	// TLS secures the connections between nodes; if it is nil, every machine that reaches Listen can connect.
+	// TLS secures the connections between nodes; if it is nil, every machine that reaches Listen
+	// can connect.
 	TLS *TLS
 	// ElectionTimeout is how long a leader may be silent before the others vote;
 	// a leader without a quorum steps down after four fifths of it. Default 500 ms.
 	ElectionTimeout time.Duration
-	// SnapshotThreshold is the number of log entries after which the log is replaced by a snapshot. Default 4096.
+	// SnapshotThreshold is the number of log entries after which the log is replaced by a snapshot.
+	// Default 4096.
 	SnapshotThreshold uint64
-	// Answer handles the requests of Ask and AskNode on this node; nil refuses them. It may be called concurrently.
+	// Answer handles the requests of Ask and AskNode on this node; nil refuses them. It may be
+	// called concurrently.
 	Answer func(ctx context.Context, payload []byte) ([]byte, error)
 	// Logger receives log messages for operators; nil discards them.
 	Logger *slog.Logger
-	// Observe is called with the time that a quorum took to store each commit; may be nil.
+	// Observe is called with the latency of each commit. It may be nil.
 	Observe func(time.Duration)
 
-	// Dial connects to an address; nil is TCP. It is for tests that cut nodes off.
+	// Dial connects to an address; nil means TCP. Tests use it to partition the network.
 	Dial func(ctx context.Context, address string) (net.Conn, error)
-	// NewListener listens on an address; nil is TCP. It is for tests on a simulated network, and needs Dial.
+	// NewListener listens on an address; nil is TCP. It is for tests on a simulated network, and
+	// needs Dial.
 	NewListener func(ctx context.Context, address string) (net.Listener, error)
-	// Disk is called before each write to the log, and its error fails the write. It is for tests of a disk that breaks.
+	// Disk is called before each write to the Raft log, and an error fails the write. Tests use it
+	// to inject disk failures.
 	Disk func() error
-	// DiskTimeout is how long a write to the log may take, if the other nodes can go on without this one. Default 10 s.
+	// DiskTimeout limits a write to the Raft log, provided that the other nodes have a quorum
+	// without this one. Default 10 s.
 	DiskTimeout time.Duration
 }
 
-// validate reports every contradiction at once.
+// validate reports all configuration errors at once.
 func (c Config) validate() error {
 	var problems []error
 	report := func(format string, args ...any) { problems = append(problems, fmt.Errorf(format, args...)) }
@@ -156,35 +162,39 @@ func (c Config) withDefaults() Config {
 	return c
 }
 
-// raftConfig returns the configuration of the Raft library. The library's default keeps the pre-vote on: a node asks
-// whether it would win an election before it disturbs the others with one.
+// raftConfig returns the configuration of the Raft library. Pre-vote stays enabled (the default),
+// so a node that cannot win an election does not disrupt the cluster by starting one.
 func (c Config) raftConfig(incarnation string) *raft.Config {
 	rc := raft.DefaultConfig()
 	rc.LocalID = serverID(c.ID, incarnation)
 	timeout := c.ElectionTimeout
-	if c.Address == "" { // a single node elects itself at once, and every check of its leader lease wakes the process for nothing
+	// A single node elects itself at once, and frequent checks of its leader lease would only cause
+	// idle wakeups.
+	if c.Address == "" {
 		timeout *= 10
 	}
 	rc.HeartbeatTimeout, rc.ElectionTimeout, rc.LeaderLeaseTimeout = timeout, timeout, timeout*4/5
 	rc.SnapshotThreshold = c.SnapshotThreshold
 	rc.TrailingLogs = trailingPerSnapshot * c.SnapshotThreshold
 	rc.SnapshotInterval = snapshotInterval
-	// A removed node notices the removal itself, and ends with a Fault that tells the operator what to do: see seeker.watch.
+	// A removed node detects its removal in discovery.watch, and stops with a Fault that tells the
+	// operator what to do.
 	rc.ShutdownOnRemove = false
 	rc.NoLegacyTelemetry = true
-	rc.Logger = newBridge(c.Logger)
+	rc.Logger = newLogAdapter(c.Logger)
 	return rc
 }
 
-// TLS names the files with which nodes authenticate one another: each presents Cert and accepts only certificates
-// that CA has signed. The files are read for every connection, so that new ones need no restart.
+// TLS names the files with which nodes authenticate one another: each presents Cert and accepts
+// only certificates that CA has signed. The files are read for every connection, so that new ones
+// need no restart.
 type TLS struct {
 	Cert string
 	Key  string
 	CA   string
 }
 
-// server returns the TLS connection of the node that was called. It requires a certificate of the caller.
+// server wraps an accepted connection in TLS, and requires a client certificate.
 func (t *TLS) server(conn net.Conn) (net.Conn, error) {
 	cfg, err := t.load()
 	if err != nil {
@@ -194,7 +204,8 @@ func (t *TLS) server(conn net.Conn) (net.Conn, error) {
 	return tls.Server(conn, cfg), nil
 }
 
-// client returns the TLS connection of the calling node. The other node's certificate must be valid for the host of the address.
+// client wraps a dialed connection in TLS. The server's certificate must be valid for the host in
+// address.
 func (t *TLS) client(conn net.Conn, address string) (net.Conn, error) {
 	cfg, err := t.load()
 	if err != nil {

@@ -13,38 +13,41 @@ import (
 	"github.com/kafkasync/kafkasync"
 )
 
-// hangChecks is the number of waits of a write. It gets its time in this many short waits, not in one long one: if the whole process
-// was frozen, only one of them has run out, and the disk still has the others.
+// hangChecks is the number of short timers into which the write timeout is divided. If the whole
+// process is suspended, only one timer expires, so the disk is not blamed for the pause.
 const hangChecks = 10
 
-var errHangs = errors.New("a disk write timed out")
+var errWriteTimeout = errors.New("a disk write timed out")
 
-// disk is the file of the Raft log. After the first write that failed it refuses all others: a node that cannot store its votes
-// and entries must not go on acknowledging them, and if a later write succeeded, the log would have a hole.
+// disk wraps the Raft log file. After one write fails, all later writes fail too: a node that
+// cannot persist votes and entries must stop acknowledging them, and a later successful write would
+// leave a hole in the log.
 type disk struct {
 	*raftboltdb.BoltStore
 
 	dir      string
 	before   func() error  // called before each write: see Config.Disk
-	limit    time.Duration // see Config.DiskTimeout
-	pending  atomic.Int32  // writes under way, also those that were given up
+	timeout  time.Duration // see Config.DiskTimeout
+	pending  atomic.Int32  // writes in progress, including those that timed out
 	failed   chan struct{}
-	released chan struct{} // closed once the node is cut off from the others: unblocks SetUint64
+	released chan struct{} // closed once the node is disconnected; unblocks SetUint64
 
-	mu         sync.Mutex
-	err        error       // the first write error; set before failed is closed
-	running    bool        // the Raft library runs, and watchDisk waits for failed
-	expendable func() bool // whether the others can go on without this node; nil until it takes part
+	mu      sync.Mutex
+	err     error // the first write error; set before failed is closed
+	running bool  // Raft is running, and watchDisk is waiting on failed
+	// expendable reports whether the other nodes have a quorum without this one. It is nil until
+	// Raft has started.
+	expendable func() bool
 }
 
 func newDisk(file *raftboltdb.BoltStore, c Config) *disk {
-	return &disk{BoltStore: file, dir: c.Dir, before: c.Disk, limit: c.DiskTimeout, failed: make(chan struct{}), released: make(chan struct{})}
+	return &disk{BoltStore: file, dir: c.Dir, before: c.Disk, timeout: c.DiskTimeout, failed: make(chan struct{}), released: make(chan struct{})}
 }
 
-// Close closes the file, after a write that is under way. It does not wait for one that was given up: then the folder stays locked until the
-// process ends.
+// Close closes the file once the current write has finished. If a timed-out write is still pending,
+// Close returns at once and the directory stays locked until the process exits.
 func (d *disk) Close() error {
-	if d.pending.Load() > 0 && errors.Is(d.failure(), errHangs) {
+	if d.pending.Load() > 0 && errors.Is(d.failure(), errWriteTimeout) {
 		return nil
 	}
 	return d.BoltStore.Close()
@@ -70,10 +73,10 @@ func (d *disk) Set(key, value []byte) error {
 	return d.write(func() error { return d.BoltStore.Set(key, value) })
 }
 
-// SetUint64 stores the value of a key. It hides a failure to store the term, because the library would end the whole
-// process. While the library runs, SetUint64 blocks after such a failure until the node is cut off from the others, and then
-// returns nil. The library goes on as if the term were stored, but none of its messages reaches another node, and its
-// vote in that term fails to be stored as well.
+// SetUint64 stores the value of a key. It hides a failure to store the term, because the Raft
+// library would panic. While Raft is running, such a failure blocks until the node is disconnected
+// from its peers, and then returns nil. The library continues as if the term were stored, but none
+// of its messages reaches another node, and storing a vote in that term fails as well.
 func (d *disk) SetUint64(key []byte, value uint64) error {
 	err := d.write(func() error { return d.BoltStore.SetUint64(key, value) })
 	if err == nil || string(key) != keyTerm || !d.isRunning() {
@@ -110,9 +113,10 @@ func (d *disk) write(fn func() error) error {
 	return d.err
 }
 
-// await returns the result of a write. If that takes longer than the limit and the others can go on without this node, it
-// returns errHangs: a leader that waits for its disk still sends heartbeats, so that nobody else would lead. A write that
-// was given up may still succeed. That is the same as a crash after it, before anybody was told.
+// await runs write and returns its result. It returns errWriteTimeout if the write exceeds the
+// timeout and the other nodes have a quorum without this one: a leader blocked on its disk still
+// sends heartbeats, so no other node would take over. A timed-out write may still succeed, which is
+// equivalent to a crash between a write and its acknowledgment.
 func (d *disk) await(write func() error) error {
 	d.mu.Lock()
 	expendable := d.expendable
@@ -127,20 +131,20 @@ func (d *disk) await(write func() error) error {
 		d.pending.Add(-1)
 		written <- err
 	}()
-	for inspections := 1; ; inspections++ {
+	for checks := 1; ; checks++ {
 		select {
 		case err := <-written:
 			return err
-		case <-time.After(d.limit / hangChecks):
-			if inspections < hangChecks || !expendable() {
+		case <-time.After(d.timeout / hangChecks):
+			if checks < hangChecks || !expendable() {
 				continue
 			}
 		}
 		select {
-		case err := <-written: // while the others were asked
+		case err := <-written: // finished while expendable was polling the other nodes
 			return err
 		default:
-			return errHangs
+			return errWriteTimeout
 		}
 	}
 }
@@ -151,16 +155,17 @@ func (d *disk) failure() error {
 	return d.err
 }
 
-// markRunning records that the Raft library writes from now on. The library does not return these errors to this
-// package; watchDisk waits for failed instead.
+// markRunning records that the Raft library writes from now on. The library does not return these
+// errors to this package; watchDisk waits for failed instead.
 func (d *disk) markRunning() {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	d.running = true
 }
 
-// takePart records that this node takes part in the cluster, and how to find out whether the others can go on without it.
-func (d *disk) takePart(expendable func() bool) {
+// enableTimeout makes writes time out whenever expendable reports that the other nodes have a
+// quorum without this one.
+func (d *disk) enableTimeout(expendable func() bool) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	d.expendable = expendable
@@ -172,5 +177,6 @@ func (d *disk) isRunning() bool {
 	return d.running
 }
 
-// release unblocks SetUint64. It is called once, when the node is cut off from the others or Raft has ended.
+// release unblocks SetUint64. It is called once, when the node has been disconnected or Raft has
+// stopped.
 func (d *disk) release() { close(d.released) }

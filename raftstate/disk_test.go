@@ -43,7 +43,7 @@ func (d *brokenDisk) fail() {
 	d.left = 0
 }
 
-func TestANodeWhoseDiskFailsEndsAndTheOthersGoOn(t *testing.T) {
+func TestDisk_FailureStopsOnlyThatNode(t *testing.T) {
 	t.Parallel()
 	for _, tt := range []struct {
 		role  string
@@ -81,7 +81,7 @@ func TestANodeWhoseDiskFailsEndsAndTheOthersGoOn(t *testing.T) {
 				}
 				disks[broken].fail()
 
-				commit := func(h held, n int) error {
+				commit := func(h heldLease, n int) error {
 					ctx, cancel := context.WithTimeout(t.Context(), patience)
 					defer cancel()
 					return h.lease.Commit(ctx, underEpoch(h.lease.Epoch(), n))
@@ -110,7 +110,7 @@ func TestANodeWhoseDiskFailsEndsAndTheOthersGoOn(t *testing.T) {
 	}
 }
 
-func TestANodeWaitsForASlowDiskWhileTheOthersAreNoMajority(t *testing.T) {
+func TestDisk_NoTimeoutWithoutOtherQuorum(t *testing.T) {
 	simulate(t, func(t *testing.T) {
 		c := newCluster(t, "a", "b", "c")
 		var slow atomic.Pointer[string] // the node whose disk is slow
@@ -144,7 +144,8 @@ func TestANodeWaitsForASlowDiskWhileTheOthersAreNoMajority(t *testing.T) {
 		committed := make(chan error, 1)
 		go func() { committed <- leading.lease.Commit(t.Context(), underEpoch(leading.lease.Epoch(), 1)) }()
 		for _, p := range c.peers {
-			for n := 0; n < 3 && p.ID != gone && p.ID != leading.node; { // it looks again and again
+			// The timeout is rechecked repeatedly.
+			for n := 0; n < 3 && p.ID != gone && p.ID != leading.node; {
 				if receive(t, asked) == p.Address {
 					n++
 				}
@@ -157,8 +158,8 @@ func TestANodeWaitsForASlowDiskWhileTheOthersAreNoMajority(t *testing.T) {
 	})
 }
 
-// The library ends the process if it cannot store a term.
-func TestATermThatCannotBeStoredEndsTheNodeOnly(t *testing.T) {
+// The Raft library panics if it cannot store a term.
+func TestDisk_TermWriteFailureDoesNotPanic(t *testing.T) {
 	simulate(t, func(t *testing.T) {
 		c := newCluster(t, "a", "b", "c")
 		disk := &brokenDisk{left: 1 << 30}
@@ -177,7 +178,8 @@ func TestATermThatCannotBeStoredEndsTheNodeOnly(t *testing.T) {
 		if leader == "b" {
 			to = "c"
 		}
-		if err := c.nodes[leader].Transfer(t.Context(), to); err != nil { // a new term, which a has to store
+		// A new term, which a has to store.
+		if err := c.nodes[leader].Transfer(t.Context(), to); err != nil {
 			t.Fatal(err)
 		}
 		if err := receive(t, ended); kafkasync.ClassOf(err) != kafkasync.Wait {

@@ -20,8 +20,8 @@ type Applied struct {
 	Index    uint64
 	Entry    string // its bytes
 	Refused  bool
-	Epoch    uint64          // of the pipeline's lease, afterwards
-	Position source.Position // that the entry committed; "" if it is no commit
+	Epoch    uint64          // the pipeline's epoch after the entry
+	Position source.Position // the committed position; "" for other commands
 }
 
 // ObserveApply calls fn for every entry that the node applies from now on.
@@ -52,7 +52,8 @@ func (n *Node) Incarnations() map[string]string {
 	return members
 }
 
-// Barrier returns once the node, which must lead, has applied all entries that were committed before.
+// Barrier returns once the node, which must lead, has applied all entries that were committed
+// before.
 func (n *Node) Barrier(ctx context.Context) error { return n.barrier(ctx) }
 
 // TakeSnapshot replaces the node's log, except for its newest entries, by a snapshot.
@@ -64,5 +65,5 @@ func (n *Node) TakeSnapshot() error {
 	return r.Snapshot().Error()
 }
 
-// MemberID returns the ID of this node's incarnation. The node must have opened its folder.
+// MemberID returns the ID of this node's incarnation. The node must have opened its directory.
 func (n *Node) MemberID() string { return string(n.memberID()) }

@@ -11,16 +11,17 @@ import (
 	"github.com/kafkasync/kafkasync"
 )
 
-// formation decides whether an empty node may form a new cluster, and explains what it waits for until there is one.
+// formation decides whether an empty node may bootstrap a new cluster, and explains what the node
+// is waiting for until a cluster exists.
 type formation struct {
 	first      bool
 	self       nodeInfo
-	address    string    // at which the other nodes reach this one
-	leaderless time.Time // since when the cluster that was found has had no leader; zero if it has one
+	address    string    // this node's advertised address
+	leaderless time.Time // when the discovered cluster was first seen leaderless, or zero
 }
 
 // mayForm reports whether this node may form a cluster now.
-func (f *formation) mayForm(found poll) bool {
+func (f *formation) mayForm(found pollResult) bool {
 	if !f.first || len(found.missing) > 0 {
 		return false
 	}
@@ -35,9 +36,9 @@ func (f *formation) mayForm(found poll) bool {
 // isNew reports whether a node belongs to no cluster.
 func (info nodeInfo) isNew() bool { return info.empty && info.cluster == "" }
 
-// conflict returns a Fault if only an operator can resolve what the poll found.
-func (f *formation) conflict(found poll, now time.Time, patience time.Duration) error {
-	var known *reply // of the nodes that belong to a cluster, the one with the longest log
+// conflict returns a Fault if the poll found a problem that only an operator can resolve.
+func (f *formation) conflict(found pollResult, now time.Time, timeout time.Duration) error {
+	var known *reply // the cluster member with the longest log
 	for i, r := range found.replies {
 		switch {
 		case r.id != r.asked.ID:
@@ -71,21 +72,21 @@ func (f *formation) conflict(found poll, now time.Time, patience time.Duration) 
 	if f.leaderless.IsZero() {
 		f.leaderless = now
 	}
-	if now.Sub(f.leaderless) < patience {
+	if now.Sub(f.leaderless) < timeout {
 		return nil
 	}
 	if !isMember(known.members, f.self.id) {
-		return notMember(Peer{ID: f.self.id, Address: f.address}, known.id)
+		return notMemberFault(Peer{ID: f.self.id, Address: f.address}, known.id)
 	}
 	return majorityLost(known.members, append(nodeInfos(found), f.self))
 }
 
 // waitsFor describes for the operator what the node waits for.
-func (f *formation) waitsFor(found poll, err error) string {
+func (f *formation) waitsFor(found pollResult, err error) string {
 	var missing []string
 	for _, m := range found.missing {
 		where := fmt.Sprintf("%s at %s", m.ID, m.Address)
-		if refused := found.refusals[m]; refused != nil {
+		if refused := found.hangUps[m]; refused != nil {
 			where += fmt.Sprintf(" (%v: %v)", ErrHungUp, refused)
 		}
 		missing = append(missing, where)
@@ -108,9 +109,9 @@ func (f *formation) waitsFor(found poll, err error) string {
 }
 
 // noLeader describes for the operator why a member knows of no leader.
-func noLeader(found poll) error {
+func noLeader(found pollResult) error {
 	for _, m := range found.missing {
-		if refused := found.refusals[m]; refused != nil {
+		if refused := found.hangUps[m]; refused != nil {
 			return fmt.Errorf("%w, and node %s cannot be queried: %w: %w", ErrNoLeader, m.ID, ErrHungUp, refused)
 		}
 	}
@@ -118,7 +119,7 @@ func noLeader(found poll) error {
 }
 
 // leaderIn returns the address of the leader; "" if no node knows one.
-func leaderIn(found poll) string {
+func leaderIn(found pollResult) string {
 	for _, r := range found.replies {
 		if r.leads {
 			return r.asked.Address
@@ -139,7 +140,7 @@ func isMember(members []raft.Server, node string) bool {
 	return slices.ContainsFunc(members, func(m raft.Server) bool { return nodeOf(m.ID) == node })
 }
 
-func nodeInfos(found poll) []nodeInfo {
+func nodeInfos(found pollResult) []nodeInfo {
 	all := make([]nodeInfo, len(found.replies))
 	for i, r := range found.replies {
 		all[i] = r.nodeInfo

@@ -24,7 +24,7 @@ func member(id, cluster string, last uint64, voters ...raft.ServerID) reply {
 	return r
 }
 
-func TestOnlyTheFirstFormsAClusterAndOnlyWhenAllAreEmpty(t *testing.T) {
+func TestFormation_OnlyFirstNodeBootstrapsWhenAllAreEmpty(t *testing.T) {
 	missing := []Peer{file[2]}
 	another := empty("c")
 	another.listed = file[:2]
@@ -34,16 +34,16 @@ func TestOnlyTheFirstFormsAClusterAndOnlyWhenAllAreEmpty(t *testing.T) {
 	misplaced.id = "x"
 	for name, tt := range map[string]struct {
 		first bool
-		found poll
+		found pollResult
 		want  bool
 	}{
-		"all are empty":                 {true, poll{replies: []reply{empty("b"), empty("c")}}, true},
-		"it is not the first":           {false, poll{replies: []reply{empty("b"), empty("c")}}, false},
-		"one cannot be reached":         {true, poll{replies: []reply{empty("b")}, missing: missing}, false},
-		"one has entries":               {true, poll{replies: []reply{empty("b"), member("c", "C", 9, "c#old")}}, false},
-		"one has been let in elsewhere": {true, poll{replies: []reply{empty("b"), stray}}, false},
-		"one has another file":          {true, poll{replies: []reply{empty("b"), another}}, false},
-		"one is somebody else":          {true, poll{replies: []reply{empty("b"), misplaced}}, false},
+		"all are empty":                 {true, pollResult{replies: []reply{empty("b"), empty("c")}}, true},
+		"it is not the first":           {false, pollResult{replies: []reply{empty("b"), empty("c")}}, false},
+		"one cannot be reached":         {true, pollResult{replies: []reply{empty("b")}, missing: missing}, false},
+		"one has entries":               {true, pollResult{replies: []reply{empty("b"), member("c", "C", 9, "c#old")}}, false},
+		"one has been let in elsewhere": {true, pollResult{replies: []reply{empty("b"), stray}}, false},
+		"one has another file":          {true, pollResult{replies: []reply{empty("b"), another}}, false},
+		"one is somebody else":          {true, pollResult{replies: []reply{empty("b"), misplaced}}, false},
 	} {
 		f := formation{first: tt.first, self: nodeInfo{id: "a", incarnation: "new", empty: true, listed: file}}
 		if got := f.mayForm(tt.found); got != tt.want {
@@ -52,7 +52,7 @@ func TestOnlyTheFirstFormsAClusterAndOnlyWhenAllAreEmpty(t *testing.T) {
 	}
 }
 
-func TestWhatOnlyAPersonCanResolveIsAFault(t *testing.T) {
+func TestFormation_ConflictIsFault(t *testing.T) {
 	misplaced := empty("c")
 	misplaced.id = "x"
 	another := empty("c")
@@ -77,9 +77,9 @@ func TestWhatOnlyAPersonCanResolveIsAFault(t *testing.T) {
 	} {
 		f := formation{first: true, self: nodeInfo{id: "a", incarnation: "new", empty: true, listed: file}}
 		now := time.Now()
-		err := f.conflict(poll{replies: tt.found}, now, time.Second)
+		err := f.conflict(pollResult{replies: tt.found}, now, time.Second)
 		if err == nil {
-			err = f.conflict(poll{replies: tt.found}, now.Add(time.Second), time.Second)
+			err = f.conflict(pollResult{replies: tt.found}, now.Add(time.Second), time.Second)
 		}
 		switch {
 		case tt.want == "" && err != nil:

@@ -21,30 +21,31 @@ import (
 type cluster struct {
 	t       *testing.T
 	net     *network
-	checker *checker
+	checker *applyChecker
 	dir     string
 	peers   []raftstate.Peer
 	log     *lockedBuffer
 	timeout time.Duration
-	adjust  func(*raftstate.Config) // of every node that starts; may be nil
+	adjust  func(*raftstate.Config) // applied to every node that starts; may be nil
 
-	nodes map[string]*raftstate.Node // that run
+	nodes map[string]*raftstate.Node // running nodes
 	stops map[string]func() error
 }
 
-// simulate runs a test of a cluster in simulated time. In real time, a stall of the machine causes an election that no test expects.
+// simulate runs a test of a cluster in simulated time. In real time, a stall of the machine causes
+// an election that no test expects.
 func simulate(t *testing.T, test func(*testing.T)) {
 	t.Helper()
 	t.Parallel()
 	synctest.Test(t, test)
 }
 
-// newCluster returns a cluster of which no node runs yet.
+// newCluster returns a cluster with no node running yet.
 func newCluster(t *testing.T, ids ...string) *cluster {
 	t.Helper()
 	c := &cluster{
 		t: t, net: newNetwork(), dir: t.TempDir(), log: &lockedBuffer{}, timeout: 300 * time.Millisecond,
-		checker: &checker{t: t, entries: map[uint64]raftstate.Applied{}},
+		checker: &applyChecker{t: t, entries: map[uint64]raftstate.Applied{}},
 		nodes:   map[string]*raftstate.Node{}, stops: map[string]func() error{},
 	}
 	for _, id := range ids {
@@ -58,7 +59,7 @@ func newCluster(t *testing.T, ids ...string) *cluster {
 	return c
 }
 
-// startCluster returns a cluster of three that has formed.
+// startCluster returns a running cluster of three voters.
 func startCluster(t *testing.T) *cluster {
 	t.Helper()
 	return newCluster(t, "a", "b", "c").form()
@@ -96,7 +97,7 @@ func (c *cluster) address(id string) string {
 	return c.t.Name() // an address that no node of this network has
 }
 
-// start starts a node, which must not end by itself.
+// start starts a node that is not expected to exit.
 func (c *cluster) start(id string) *raftstate.Node {
 	c.t.Helper()
 	n, ended, cancel := c.launch(id)
@@ -112,7 +113,7 @@ func (c *cluster) start(id string) *raftstate.Node {
 	return n
 }
 
-// launch starts a node that may end by itself.
+// launch starts a node that may exit.
 func (c *cluster) launch(id string) (n *raftstate.Node, ended <-chan error, cancel func()) {
 	c.t.Helper()
 	n, err := raftstate.New(c.config(id))
@@ -151,7 +152,7 @@ func (c *cluster) kill(id string) {
 	c.net.isolate(id, false)
 }
 
-// wipe deletes the data folder of a node that does not run.
+// wipe deletes the data directory of a node that does not run.
 func (c *cluster) wipe(id string) {
 	c.t.Helper()
 	if err := os.RemoveAll(filepath.Join(c.dir, id)); err != nil {
@@ -159,7 +160,7 @@ func (c *cluster) wipe(id string) {
 	}
 }
 
-// awaitVoters waits until all nodes that run agree that these, and no others, are members, and that all vote.
+// awaitVoters waits until all running nodes agree that exactly these nodes are members and voters.
 func (c *cluster) awaitVoters(ids ...string) {
 	c.t.Helper()
 	for id, n := range c.nodes {
@@ -168,7 +169,8 @@ func (c *cluster) awaitVoters(ids ...string) {
 			if len(members) != len(ids) || len(incarnations) != len(ids) {
 				return false
 			}
-			// A node that has lost its folder receives the old entries first, in which its former incarnation votes.
+			// A node that has lost its directory receives the old entries first, in which its
+			// former incarnation votes.
 			if slices.Contains(ids, id) && incarnations[n.MemberID()] == "" {
 				return false
 			}
@@ -216,17 +218,18 @@ func (c *cluster) follower() string {
 	return ""
 }
 
-// held is a lease and the node that holds it.
-type held struct {
+// heldLease is a lease and the node that holds it.
+type heldLease struct {
 	node  string
 	lease *raftstate.Lease
 	ended chan error // receives the cause once the holder's context has ended
 }
 
-// compete makes every running node call Hold for the pipeline, again after each lease that it loses. The channel delivers the leases as they are granted.
-func (c *cluster) compete(name string) chan held {
+// compete makes every running node call Hold for the pipeline, again after each lease that it
+// loses. The channel delivers the leases as they are granted.
+func (c *cluster) compete(name string) chan heldLease {
 	c.t.Helper()
-	granted := make(chan held, 100)
+	granted := make(chan heldLease, 100)
 	for id := range c.nodes {
 		c.enter(id, name, granted)
 	}
@@ -234,9 +237,9 @@ func (c *cluster) compete(name string) chan held {
 }
 
 // enter makes one node compete for the pipeline.
-func (c *cluster) enter(id, name string, granted chan<- held) {
+func (c *cluster) enter(id, name string, granted chan<- heldLease) {
 	c.keepHolding(id, name, func(ctx context.Context, l *raftstate.Lease) error {
-		h := held{node: id, lease: l, ended: make(chan error, 1)}
+		h := heldLease{node: id, lease: l, ended: make(chan error, 1)}
 		granted <- h
 		<-ctx.Done()
 		h.ended <- context.Cause(ctx)

@@ -12,13 +12,12 @@ import (
 	"github.com/kafkasync/kafkasync/raftstate/state"
 )
 
-// Hold waits until this node leads, takes the pipeline's lease, calls fn under
-// it and returns what fn returns. fn's context ends when ctx ends, when this
-// node stops leading (context.Cause is ErrLeadershipLost) or when Run is ending
-// (ErrStopped); fn must then return, and may commit what is durable before it does.
+// Hold waits until this node is the leader, acquires the pipeline's lease, and returns the result
+// of fn. The context of fn is canceled when ctx is, when this node loses leadership (context.Cause
+// is ErrLeadershipLost), or when Run is stopping (ErrStopped). fn must then return, but may first
+// commit what is already durable.
 //
-// Every call has an epoch of its own. While one is under way, another for the
-// same pipeline fails with ErrHeld.
+// Every call gets its own epoch. A concurrent call for the same pipeline fails with ErrHeld.
 func (n *Node) Hold(ctx context.Context, pipeline string, fn func(ctx context.Context, l *Lease) error) error {
 	if pipeline == "" {
 		return errors.New("acquiring a pipeline's lease: the pipeline has no name")
@@ -40,9 +39,9 @@ func (n *Node) Hold(ctx context.Context, pipeline string, fn func(ctx context.Co
 		case err != nil && !errors.Is(err, ErrLeadershipLost):
 			return fmt.Errorf("acquiring the lease of pipeline %q: %w", pipeline, err)
 		}
-		// The library refuses commands before trackLeadership has ended the term. Wait for that, or this loop would
-		// spin. After a failed leadership transfer the library goes on refusing for a moment, in a new term that does
-		// not end: hence the timeout.
+		// Raft starts rejecting commands before trackLeadership ends the term, so wait for the term
+		// to end instead of spinning. The timeout covers a failed leadership transfer, after which
+		// Raft briefly rejects commands in a new term that does not end.
 		select {
 		case <-t.ended:
 		case <-ctx.Done():
@@ -102,14 +101,14 @@ func (n *Node) addHolder(t *term) bool {
 	return true
 }
 
-// acquire grants the pipeline's lease to this node. The barrier comes first: until all committed entries are applied,
-// the cluster may seem to have no ID, and would be given a second one.
+// acquire grants the pipeline's lease to this node. The barrier comes first: until all committed
+// entries are applied, the cluster may seem to have no ID, and would be given a second one.
 func (n *Node) acquire(ctx context.Context, t *term, pipeline string) (*Lease, error) {
 	if err := n.barrier(ctx); err != nil {
 		return nil, err
 	}
 	if n.machine.clusterID() == "" {
-		if err := n.nameCluster(ctx, t); err != nil {
+		if err := n.assignClusterID(ctx, t); err != nil {
 			return nil, err
 		}
 	}
@@ -120,9 +119,10 @@ func (n *Node) acquire(ctx context.Context, t *term, pipeline string) (*Lease, e
 	return newLease(n, pipeline, r), nil
 }
 
-// nameCluster gives the cluster its ID before the first lease is granted. It waits until a majority of the members
-// votes: while this node is the only voter, a lease would be lost with its disk.
-func (n *Node) nameCluster(ctx context.Context, t *term) error {
+// assignClusterID stores the cluster ID before the first lease is granted. It waits until a
+// majority of the members are voters: while this node is the only voter, losing its disk would lose
+// the lease.
+func (n *Node) assignClusterID(ctx context.Context, t *term) error {
 	for {
 		r, err := n.leadingRaft()
 		if err != nil {
@@ -142,17 +142,17 @@ func (n *Node) nameCluster(ctx context.Context, t *term) error {
 			return context.Cause(ctx)
 		case <-t.ended:
 			return t.cause
-		case <-time.After(maintainEvery):
+		case <-time.After(maintainInterval):
 		}
 	}
-	// This entry follows the one that made them voters, so a quorum of the new voters has to store it.
-	if _, err := n.propose(ctx, state.Identify{ClusterID: n.clusterOf()}); err != nil {
+	// This entry follows the promotions in the log, so a quorum of the new voters must store it.
+	if _, err := n.propose(ctx, state.Identify{ClusterID: n.localClusterID()}); err != nil {
 		return fmt.Errorf("storing the cluster id: %w", err)
 	}
 	return nil
 }
 
-// callWithLease calls fn with a context that ends when ctx or the term does.
+// callWithLease calls fn with a context that is canceled when ctx is or when the term ends.
 func callWithLease(ctx context.Context, t *term, l *Lease, fn func(context.Context, *Lease) error) error {
 	held, cancel := context.WithCancelCause(ctx)
 	watched := make(chan struct{})

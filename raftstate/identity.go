@@ -13,33 +13,34 @@ import (
 	"github.com/kafkasync/kafkasync"
 )
 
-// A member of the cluster is an incarnation: a node together with the one data
-// folder that holds its vote and its part of the log. A node that lost the folder comes
-// back under the same ID as another member, so that it can neither vote a second
-// time in a term nor count as a copy of entries that it no longer has. In the Raft
-// configuration it is "a#3f2c..." at "10.0.0.1:7400#3f2c...", elsewhere a at 10.0.0.1:7400.
-// A folder that a release without incarnations created is the member "a".
+// A Raft member is an incarnation: a node together with the data directory that holds its vote and
+// its log. A node that loses the directory rejoins under the same node ID but as a different
+// member, so it can neither vote twice in a term nor count as a replica of entries that it has
+// lost. Node "a" at 10.0.0.1:7400 appears in the Raft configuration as "a#3f2c..." at
+// "10.0.0.1:7400#3f2c...". A directory created by a release without incarnations is the member "a".
 
 const (
 	incarnationMark = "#"
-	// awaited is the incarnation of a node that was added and has not joined yet.
+	// awaited is the placeholder incarnation of a node that was added but has not joined yet.
 	awaited = "awaited"
 )
 
-func serverID(id, incarnation string) raft.ServerID { return raft.ServerID(marked(id, incarnation)) }
-
-func serverAddress(address, incarnation string) raft.ServerAddress {
-	return raft.ServerAddress(marked(address, incarnation))
+func serverID(id, incarnation string) raft.ServerID {
+	return raft.ServerID(withIncarnation(id, incarnation))
 }
 
-func marked(s, incarnation string) string {
+func serverAddress(address, incarnation string) raft.ServerAddress {
+	return raft.ServerAddress(withIncarnation(address, incarnation))
+}
+
+func withIncarnation(s, incarnation string) string {
 	if incarnation == "" {
 		return s
 	}
 	return s + incarnationMark + incarnation
 }
 
-// nodeOf returns the ID of the node of which a member is an incarnation.
+// nodeOf returns the node ID part of a member ID.
 func nodeOf(id raft.ServerID) string {
 	node, _, _ := strings.Cut(string(id), incarnationMark)
 	return node
@@ -62,8 +63,8 @@ func newIncarnation() string {
 	return hex.EncodeToString(b[:])
 }
 
-// claim stores the node's ID in an empty folder, and fails if the folder belongs to another node.
-func (s *store) claim(id string) error {
+// claim stores the node ID in an empty data directory. It fails if another node owns the directory.
+func (s *storage) claim(id string) error {
 	owner, err := s.log.Get([]byte(keyNode))
 	switch {
 	case errors.Is(err, raftboltdb.ErrKeyNotFound):
@@ -90,39 +91,39 @@ func (s *store) claim(id string) error {
 	return nil
 }
 
-// identify reads the incarnation and the cluster of the folder. A folder without entries gets a new incarnation at
-// every start. The one before may have stored a term or a cluster, which must not bind the new one; and nodes that
-// remember the old incarnation must not take the new one for it.
-func (s *store) identify() error {
+// identify loads the directory's incarnation and cluster ID. A directory without log entries gets a
+// new incarnation at every start: a term or cluster ID stored by the previous incarnation must not
+// bind the new one, and nodes that remember the previous one must not confuse the two.
+func (s *storage) identify() error {
 	empty, err := s.empty()
 	if err != nil {
 		return err
 	}
 	if empty {
-		return s.beginAnew()
+		return s.resetIncarnation()
 	}
 	formed, err := s.formed()
 	if err != nil {
 		return err
 	}
-	if !formed { // it has joined a cluster and stored entries, but not this key yet
+	if !formed { // the node joined a cluster and stored entries, but not this key yet
 		if err := s.log.Set([]byte(keyFormed), []byte{1}); err != nil {
 			return fmt.Errorf("recording that the cluster was formed: %w", err)
 		}
 	}
-	if s.incarnation, err = s.text(keyIncarnation); err != nil {
+	if s.incarnation, err = s.getString(keyIncarnation); err != nil {
 		return fmt.Errorf("reading the data directory's unique id: %w", err)
 	}
-	if s.cluster, err = s.text(keyCluster); err != nil {
+	if s.cluster, err = s.getString(keyCluster); err != nil {
 		return fmt.Errorf("reading the cluster id from the data directory: %w", err)
 	}
-	if s.cluster == "" { // a release without this key created it, for a lone node
+	if s.cluster == "" { // created for a single node by a release without this key
 		return s.join(newUUID())
 	}
 	return nil
 }
 
-func (s *store) beginAnew() error {
+func (s *storage) resetIncarnation() error {
 	for _, key := range []string{keyTerm, keyVoteTerm} {
 		if err := s.log.SetUint64([]byte(key), 0); err != nil {
 			return fmt.Errorf("resetting the Raft term: %w", err)
@@ -135,8 +136,8 @@ func (s *store) beginAnew() error {
 	return nil
 }
 
-// text returns the value of a key; "" if there is none.
-func (s *store) text(key string) (string, error) {
+// getString returns the value of a key; "" if there is none.
+func (s *storage) getString(key string) (string, error) {
 	value, err := s.log.Get([]byte(key))
 	if errors.Is(err, raftboltdb.ErrKeyNotFound) {
 		return "", nil
@@ -144,8 +145,8 @@ func (s *store) text(key string) (string, error) {
 	return string(value), err
 }
 
-// join stores the cluster that the folder belongs to. It fails if the folder belongs to another one.
-func (s *store) join(cluster string) error {
+// join stores the directory's cluster ID. It fails if the directory belongs to another cluster.
+func (s *storage) join(cluster string) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	switch s.cluster {
@@ -162,14 +163,14 @@ func (s *store) join(cluster string) error {
 	return nil
 }
 
-func (s *store) clusterID() string {
+func (s *storage) clusterID() string {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.cluster
 }
 
-// empty reports whether the folder holds neither log entries nor snapshots.
-func (s *store) empty() (bool, error) {
+// empty reports whether the directory holds neither log entries nor snapshots.
+func (s *storage) empty() (bool, error) {
 	last, err := s.log.LastIndex()
 	if err != nil {
 		return false, fmt.Errorf("reading Raft log: %w", err)

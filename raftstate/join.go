@@ -15,55 +15,60 @@ import (
 	"github.com/kafkasync/kafkasync/raftstate/internal/codec"
 )
 
-// enrollEvery is the pause between two polls of the other nodes while this node has no cluster.
-const enrollEvery = 100 * time.Millisecond
+// enrollInterval is the interval at which a node without a cluster polls the other nodes.
+const enrollInterval = 100 * time.Millisecond
 
-// listenFor is how many election timeouts a node that is alone in its file listens before it forms a cluster. The leader
-// of an existing cluster calls a member that is away several times in an election timeout. If this node was the leader,
-// the others may take three to notice, and then call it for its vote.
-const listenFor = 4
+// listenTimeouts is how many election timeouts a node listens before it bootstraps a cluster, if
+// its config file lists no other node. An existing leader dials an absent member several times per
+// election timeout. If this node was the leader, the others may take three timeouts to notice, and
+// then request its vote.
+const listenTimeouts = 4
 
-// seeker finds the cluster of a node: when its folder is empty, and whenever it has known of no leader for long.
-type seeker struct {
-	cfg     Config
-	caller  *caller
-	store   *store
-	moves   *moves
-	address string // at which the other nodes reach this one
-	process string // see Node.process
+// discovery finds the node's cluster when the data directory is empty, and whenever no leader has
+// been known for a long time.
+type discovery struct {
+	cfg         Config
+	caller      *caller
+	storage     *storage
+	relocations *relocations
+	address     string // this node's advertised address
+	process     string // see Node.process
 
-	// seen holds the last answer of each node since this one had a leader. Nodes that find the majority lost end at once, and this one must go on saying why.
+	// seen holds each node's latest reply since this node last had a leader. Empty nodes exit as
+	// soon as they find the majority lost, and this node must keep reporting the loss after they
+	// do.
 	seen map[Peer]nodeInfo
 
-	admitted   <-chan struct{} // closed when a leader connects to this node while its folder is empty
-	sought     <-chan string   // delivers the name of a node that calls another incarnation of this one
-	fatal      <-chan error    // delivers the error that ends the node
-	setWaiting func(error)     // records why this node cannot take part yet; nil means that it can
+	admitted     <-chan struct{} // closed when a leader connects while this node is empty
+	staleCallers <-chan string   // see Node.staleCallers
+	fatal        <-chan error    // delivers the error that stops the node
+	setWaiting   func(error)     // see Node.setWaiting
 }
 
-// newSeeker returns the seeker of a node whose folder and wire are open.
-func newSeeker(n *Node, s *store) *seeker {
-	return &seeker{
-		cfg: n.cfg, caller: n.caller, store: s, moves: &n.moves, address: n.address(), process: n.process, seen: map[Peer]nodeInfo{},
-		admitted: n.admitted, sought: n.sought, fatal: n.fatal, setWaiting: n.setWaiting,
+// newDiscovery must be called after the node's storage and mux have been opened.
+func newDiscovery(n *Node, s *storage) *discovery {
+	return &discovery{
+		cfg: n.cfg, caller: n.caller, storage: s, relocations: &n.relocations, address: n.address(), process: n.process, seen: map[Peer]nodeInfo{},
+		admitted: n.admitted, staleCallers: n.staleCallers, fatal: n.fatal, setWaiting: n.setWaiting,
 	}
 }
 
-// enroll makes an empty node part of a cluster: of the existing one, or, if this node is the first of the file and
-// all nodes are empty, of a new one. It returns the first configuration of a new cluster, or an empty one if the node
-// has joined.
+// enroll makes an empty node join the existing cluster. If all nodes are empty and this node is the
+// first in the config file, it returns the initial configuration of a new cluster instead. After a
+// join, the returned configuration is empty.
 //
-// Only the first node forms a cluster, so that two nodes that do not see each other cannot form two. It does so only
-// when it sees that all others are empty, so that it does not form a second cluster after it lost its folder; if its
-// file lists no others, see listen. It starts as the only voter; the others are members from the first entry on, by the
-// incarnations that were seen, and become voters one by one.
+// Only the first node bootstraps, so two partitioned nodes cannot form two clusters. It does so
+// only after seeing that all other nodes are empty, so it does not form a second cluster after
+// losing its data directory (see listen if the config file lists no other node). It starts as the
+// only voter. The others are nonvoters from the first entry on, under the incarnations that were
+// seen, and are promoted one by one.
 //
-// A crash is safe at any point. Before the first entry is stored, nothing has happened. After it, the folder holds
-// everything, and the node goes on when it comes back. If the folder is lost as well while the others are still
-// empty, a new cluster forms. If the others have entries already, some of these may have been acknowledged, and no
-// new cluster forms: see majorityLost.
-func (s *seeker) enroll(ctx context.Context) (raft.Configuration, error) {
-	self := raft.Server{ID: serverID(s.cfg.ID, s.store.incarnation), Address: serverAddress(s.address, s.store.incarnation)}
+// A crash is safe at any point. Before the first entry is stored, nothing has happened. Afterwards
+// the directory holds everything that the node needs to resume. If the directory is also lost while
+// the others are still empty, a new cluster forms. If the others already have entries, some may
+// have been acknowledged, and no new cluster forms: see majorityLost.
+func (s *discovery) enroll(ctx context.Context) (raft.Configuration, error) {
+	self := raft.Server{ID: serverID(s.cfg.ID, s.storage.incarnation), Address: serverAddress(s.address, s.storage.incarnation)}
 	if len(s.cfg.Peers) == 0 {
 		return raft.Configuration{Servers: []raft.Server{self}}, nil
 	}
@@ -72,7 +77,7 @@ func (s *seeker) enroll(ctx context.Context) (raft.Configuration, error) {
 			return raft.Configuration{}, err
 		}
 	}
-	f := formation{first: s.cfg.Peers[0].ID == s.cfg.ID, address: s.address, self: nodeInfo{id: s.cfg.ID, incarnation: s.store.incarnation, empty: true, listed: s.cfg.Peers}}
+	f := formation{first: s.cfg.Peers[0].ID == s.cfg.ID, address: s.address, self: nodeInfo{id: s.cfg.ID, incarnation: s.storage.incarnation, empty: true, listed: s.cfg.Peers}}
 	for {
 		found := s.caller.poll(ctx, s.others(nil))
 		if f.mayForm(found) {
@@ -105,30 +110,32 @@ func (s *seeker) enroll(ctx context.Context) (raft.Configuration, error) {
 			return raft.Configuration{}, nil
 		case err := <-s.fatal:
 			return raft.Configuration{}, err
-		case <-time.After(enrollEvery):
+		case <-time.After(enrollInterval):
 		}
 	}
 }
 
-// listen returns an error if a member of an existing cluster calls this node, which is alone in its file. Other nodes may
-// have been added since the file was written. If this node has lost its folder, only their calls show that it must not form
-// a second cluster, which would run the same pipelines.
-func (s *seeker) listen(ctx context.Context) error {
+// listen returns an error if a member of an existing cluster dials this node, whose config file
+// lists no other node. Nodes may have been added since the file was written. If this node has lost
+// its data directory, their connections are the only sign that it must not bootstrap a second
+// cluster, which would run the same pipelines.
+func (s *discovery) listen(ctx context.Context) error {
 	select {
 	case <-ctx.Done():
 		return context.Cause(ctx)
 	case err := <-s.fatal:
 		return err
-	case member := <-s.sought:
-		return unlisted(member)
-	case <-time.After(listenFor * s.cfg.ElectionTimeout):
+	case member := <-s.staleCallers:
+		return unlistedFault(member)
+	case <-time.After(listenTimeouts * s.cfg.ElectionTimeout):
 		return nil
 	}
 }
 
-// askToJoin asks the leader to admit this node with its current incarnation and address, and stores the cluster's ID.
-func (s *seeker) askToJoin(ctx context.Context, leader string) error {
-	body := codec.PutString(codec.PutString(codec.PutString(nil, s.cfg.ID), s.store.incarnation), s.address)
+// askToJoin asks the leader to admit this node with its current incarnation and address, and stores
+// the cluster's ID.
+func (s *discovery) askToJoin(ctx context.Context, leader string) error {
+	body := codec.PutString(codec.PutString(codec.PutString(nil, s.cfg.ID), s.storage.incarnation), s.address)
 	data, err := s.caller.call(ctx, leader, askJoin, body)
 	if err != nil {
 		return fmt.Errorf("joining the cluster: %w", err)
@@ -138,14 +145,17 @@ func (s *seeker) askToJoin(ctx context.Context, leader string) error {
 	if err := r.End(); err != nil {
 		return fmt.Errorf("joining the cluster: %w", err)
 	}
-	return s.store.join(cluster)
+	return s.storage.join(cluster)
 }
 
-// watch handles the time in which this member knows of no leader. There are five causes besides an election. The
-// member was removed while it was away: nobody tells it, the other nodes just stop sending. Or its address has
-// changed, and they send to the old one. Or those of most members have changed, and none can win an election. Or a
-// majority of the voters has lost its folders. Or the leader sends to a copy of this node. watch returns the error that ends the node.
-func (s *seeker) watch(ctx context.Context, r *raft.Raft) error {
+// watch diagnoses long periods without a known leader, and returns the error that stops the node.
+// Apart from an election, there are five causes:
+//   - This member was removed while it was down. It is not notified; the others just stop sending.
+//   - Its address changed, and the others still send to the old one.
+//   - The addresses of most members changed, so none can win an election.
+//   - A majority of the voters lost their data directories.
+//   - The leader is sending to a clone of this node.
+func (s *discovery) watch(ctx context.Context, r *raft.Raft) error {
 	every := s.cfg.ElectionTimeout
 	silent, inspected := time.Now(), false
 	for {
@@ -156,7 +166,9 @@ func (s *seeker) watch(ctx context.Context, r *raft.Raft) error {
 			silent = time.Now()
 			s.setWaiting(nil)
 			clear(s.seen)
-			if !inspected { // the next election needs the present addresses, and the configuration may have old ones
+			// The next election needs the current addresses, and those in the Raft configuration
+			// may be stale.
+			if !inspected {
 				s.inspect(ctx, r)
 				inspected = true
 			}
@@ -171,16 +183,18 @@ func (s *seeker) watch(ctx context.Context, r *raft.Raft) error {
 	}
 }
 
-// seek asks the other nodes for the leader, and asks the leader to admit this node. Without a leader it checks whether
-// a majority of the data folders is lost. It returns only errors that end the node.
-func (s *seeker) seek(ctx context.Context, r *raft.Raft) error {
+// seek asks the other nodes for the leader, and asks the leader to admit this node. If there is no
+// leader, it checks whether a majority of the data directories is lost. It returns only fatal
+// errors.
+func (s *discovery) seek(ctx context.Context, r *raft.Raft) error {
 	members, found := s.inspect(ctx, r)
-	if err := s.requireNoCopy(ctx, members, found); err != nil {
+	if err := s.requireNoClone(ctx, members, found); err != nil {
 		return err
 	}
 	if leader := leaderIn(found); leader != "" {
-		// The leader sends heartbeats to each member that it reaches. So this node is no member, its address has changed,
-		// or the leader cannot connect to it, for example because of a firewall.
+		// The leader sends heartbeats to every member that it can reach. So this node is not a
+		// member, its address has changed, or the leader cannot connect to it, for example because
+		// of a firewall.
 		err := s.askToJoin(ctx, leader)
 		if kafkasync.ClassOf(err) == kafkasync.Stop {
 			return err
@@ -194,7 +208,7 @@ func (s *seeker) seek(ctx context.Context, r *raft.Raft) error {
 		s.seen[r.asked] = r.nodeInfo
 	}
 	if err := majorityLost(members, slices.Collect(maps.Values(s.seen))); err != nil {
-		// This node goes on running, so that its data stays and its status shows the error.
+		// Keep running, so that this node's data is preserved and its status shows the error.
 		s.setWaiting(err)
 		return nil
 	}
@@ -202,10 +216,11 @@ func (s *seeker) seek(ctx context.Context, r *raft.Raft) error {
 	return nil
 }
 
-// requireNoCopy returns a Fault if another process answers as this member at an address that a node has for it. The leader would follow
-// whichever of the two has asked last. A node of an earlier release does not answer the question, and is not noticed.
-func (s *seeker) requireNoCopy(ctx context.Context, members []raft.Server, found poll) error {
-	self, addresses := serverID(s.cfg.ID, s.store.incarnation), map[string]bool{}
+// requireNoClone returns a Fault if another process responds as this member at any address known
+// for the member. The leader would otherwise replicate to whichever of the two asked to join last.
+// A clone that runs an earlier release does not support askProcess and goes undetected.
+func (s *discovery) requireNoClone(ctx context.Context, members []raft.Server, found pollResult) error {
+	self, addresses := serverID(s.cfg.ID, s.storage.incarnation), map[string]bool{}
 	for _, r := range found.replies {
 		members = slices.Concat(members, r.members)
 	}
@@ -220,29 +235,31 @@ func (s *seeker) requireNoCopy(ctx context.Context, members []raft.Server, found
 		cancel()
 		answer := &codec.Reader{Rest: data}
 		if member, process := answer.Text(), answer.Text(); err == nil && answer.End() == nil && member == string(self) && process != s.process {
-			return copied(s.cfg.ID, address)
+			return clonedFault(s.cfg.ID, address)
 		}
 	}
 	return nil
 }
 
-// inspect asks the other nodes of this cluster, and those that are new, about themselves. It learns where the members are now.
-func (s *seeker) inspect(ctx context.Context, r *raft.Raft) ([]raft.Server, poll) {
+// inspect polls the other nodes and updates the members' addresses. It discards replies from nodes
+// of other clusters.
+func (s *discovery) inspect(ctx context.Context, r *raft.Raft) ([]raft.Server, pollResult) {
 	members := r.GetConfiguration().Configuration().Servers
 	found := s.caller.poll(ctx, s.others(members))
 	of := found.replies[:0]
 	for _, reply := range found.replies {
-		if reply.cluster == s.store.clusterID() || reply.isNew() {
+		if reply.cluster == s.storage.clusterID() || reply.isNew() {
 			of = append(of, reply)
 		}
 	}
 	found.replies = of
-	s.moves.learn(members, found)
+	s.relocations.learn(members, found)
 	return members, found
 }
 
-// others returns the other nodes whose address is known: the members, and those that the configuration file lists.
-func (s *seeker) others(members []raft.Server) []Peer {
+// others returns the other nodes whose address is known: the members, and those that the
+// configuration file lists.
+func (s *discovery) others(members []raft.Server) []Peer {
 	known := map[string]bool{s.cfg.ID: true}
 	var others []Peer
 	add := func(p Peer) {

@@ -11,7 +11,7 @@ import (
 	"github.com/kafkasync/kafkasync/raftstate"
 )
 
-func TestNodesFormOneClusterInWhateverOrderTheyStart(t *testing.T) {
+func TestEnroll_FormsOneClusterInAnyStartOrder(t *testing.T) {
 	t.Parallel()
 	for _, order := range []string{"abc", "acb", "bac", "bca", "cab", "cba"} {
 		t.Run(order, func(t *testing.T) {
@@ -38,7 +38,7 @@ func TestNodesFormOneClusterInWhateverOrderTheyStart(t *testing.T) {
 	}
 }
 
-func TestNoClusterFormsBeforeAllNodesAreSeen(t *testing.T) {
+func TestEnroll_WaitsForAllNodes(t *testing.T) {
 	simulate(t, func(t *testing.T) {
 		c := newCluster(t, "a", "b", "c")
 		a, b := c.start("a"), c.start("b")
@@ -54,7 +54,7 @@ func TestNoClusterFormsBeforeAllNodesAreSeen(t *testing.T) {
 	})
 }
 
-func TestFilesThatDifferFormNoCluster(t *testing.T) {
+func TestEnroll_RejectsDifferingPeerLists(t *testing.T) {
 	simulate(t, func(t *testing.T) {
 		c := newCluster(t, "a", "b", "c")
 		ended := make(chan error, 3)
@@ -76,8 +76,8 @@ func TestFilesThatDifferFormNoCluster(t *testing.T) {
 	})
 }
 
-// formAlone starts the node a, which forms a cluster with b and c. It sees that they are empty, and then they cannot store
-// the entries that it sends, and end.
+// formAlone starts node a, which finds b and c empty and bootstraps a cluster with them. They then
+// fail to store its entries, and exit.
 func (c *cluster) formAlone() *raftstate.Node {
 	c.t.Helper()
 	c.adjust = func(cfg *raftstate.Config) { cfg.Disk = (&brokenDisk{left: 4}).write }
@@ -95,7 +95,7 @@ func (c *cluster) formAlone() *raftstate.Node {
 	return a
 }
 
-func TestNoLeaseIsGrantedWhileTheFirstNodeVotesAlone(t *testing.T) {
+func TestHold_WaitsUntilMajorityAreVoters(t *testing.T) {
 	simulate(t, func(t *testing.T) {
 		c := newCluster(t, "a", "b", "c")
 		a := c.formAlone()
@@ -109,7 +109,8 @@ func TestNoLeaseIsGrantedWhileTheFirstNodeVotesAlone(t *testing.T) {
 		if err := receive(t, held); !errors.Is(err, raftstate.ErrStopped) {
 			t.Errorf("got %v, want ErrStopped", err)
 		}
-		// The folders of b and c are empty, so they have acknowledged nothing. They come back as new incarnations.
+		// The directories of b and c are empty, so they have acknowledged nothing. They come back
+		// as new incarnations.
 		c.start("a")
 		c.start("b")
 		c.start("c")
@@ -118,7 +119,7 @@ func TestNoLeaseIsGrantedWhileTheFirstNodeVotesAlone(t *testing.T) {
 	})
 }
 
-func TestANodeThatIsFrozenBeforeItVotesKeepsNoOtherFromVoting(t *testing.T) {
+func TestMembership_FrozenLearnerDoesNotBlockPromotion(t *testing.T) {
 	simulate(t, func(t *testing.T) {
 		c := newCluster(t, "a", "b", "c")
 		c.formAlone()

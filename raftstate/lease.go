@@ -15,9 +15,10 @@ import (
 	"github.com/kafkasync/kafkasync/source"
 )
 
-// Lease is the right to run a pipeline, under one epoch. It may be used after its context has ended, to commit
-// positions that became durable meanwhile; once another lease has been granted, every write through it fails with
-// ErrFenced. Its methods may be called concurrently, except that Commit is for one goroutine.
+// Lease is the right to run a pipeline, under one epoch. It may be used after its context has
+// ended, to commit positions that became durable meanwhile; once another lease has been granted,
+// every write through it fails with ErrFenced. Its methods may be called concurrently, except that
+// Commit is for one goroutine.
 type Lease struct {
 	node     *Node
 	pipeline string
@@ -31,7 +32,7 @@ type Lease struct {
 	position source.Position
 	intact   source.Position // stored with the next commit
 	trail    trail
-	n, known uint64 // numbers of the last commit that began, and of the last that is known to be stored
+	n, known uint64 // numbers of the last commit started and the last confirmed
 	ceiling  int64
 }
 
@@ -54,14 +55,15 @@ func newLease(n *Node, pipeline string, r state.Record) *Lease {
 	}
 }
 
-// Position returns the position that was committed last, under any lease; "" before the first commit.
+// Position returns the position that was committed last, under any lease; "" before the first
+// commit.
 func (l *Lease) Position() source.Position {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return l.position
 }
 
-// Earlier returns a position that the pipeline had some minutes before Position; that one if none is known.
+// Earlier returns the pipeline's position of some minutes ago, or Position if none is known.
 func (l *Lease) Earlier() source.Position {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -71,13 +73,16 @@ func (l *Lease) Earlier() source.Position {
 // Epoch returns the number of this grant of the pipeline's lease; the first is 1.
 func (l *Lease) Epoch() uint64 { return l.epoch }
 
-// Declared reports whether Declare had succeeded under an earlier lease. Calling Declare does not change it.
+// Declared reports whether Declare had succeeded under an earlier lease. Calling Declare does not
+// change it.
 func (l *Lease) Declared() bool { return l.declared }
 
-// GaveUp reports whether changes were given up before the place at which this lease begins to read. They become gaps.
+// GaveUp reports whether changes were skipped before the position at which this lease starts
+// reading. They become gaps.
 func (l *Lease) GaveUp() bool { return l.gaveUp }
 
-// Floor returns the first sequence number of this lease; all numbers that earlier leases used are lower.
+// Floor returns the first sequence number of this lease; all numbers that earlier leases used are
+// lower.
 func (l *Lease) Floor() int64 { return l.floor }
 
 // Ceiling returns the first sequence number that may not be used yet. It starts at Floor.
@@ -99,14 +104,14 @@ func (l *Lease) Commit(ctx context.Context, p source.Position) error {
 		return nil
 	}
 	l.n++
-	c := state.Commit{Pipeline: l.pipeline, Epoch: l.epoch, N: l.n, Position: p, Intact: joinIntact(l.intact, l.trail.pass(p, time.Now()))}
+	c := state.Commit{Pipeline: l.pipeline, Epoch: l.epoch, N: l.n, Position: p, Intact: joinIntact(l.intact, l.trail.advance(p, time.Now()))}
 	l.mu.Unlock()
 
-	begun := time.Now()
+	start := time.Now()
 	if _, err := l.node.propose(ctx, c); err != nil {
 		return fmt.Errorf("committing the position of pipeline %q: %w", l.pipeline, err)
 	}
-	l.node.cfg.Observe(time.Since(begun))
+	l.node.cfg.Observe(time.Since(start))
 
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -114,7 +119,7 @@ func (l *Lease) Commit(ctx context.Context, p source.Position) error {
 	return nil
 }
 
-// Declare returns once a quorum has stored that the server is about to be prepared.
+// Declare returns once a quorum has recorded that the database setup is about to start.
 func (l *Lease) Declare(ctx context.Context) error {
 	if _, err := l.node.propose(ctx, state.Declare{Pipeline: l.pipeline, Epoch: l.epoch}); err != nil {
 		return fmt.Errorf("recording that the database setup of pipeline %q has started: %w", l.pipeline, err)
@@ -122,7 +127,8 @@ func (l *Lease) Declare(ctx context.Context) error {
 	return nil
 }
 
-// Raise returns once a quorum has stored the ceiling. It does nothing if the ceiling is not higher than the current one.
+// Raise returns once a quorum has stored the ceiling. It does nothing if the ceiling is not higher
+// than the current one.
 func (l *Lease) Raise(ctx context.Context, ceiling int64) error {
 	if ceiling <= l.Ceiling() {
 		return nil
@@ -160,10 +166,10 @@ func (l *Lease) Cover(ctx context.Context, covered []source.Coverage, gaps []sou
 	return nil
 }
 
-// Use returns once a quorum has stored that messages of the pair's topic may carry its delay. Call it before the
-// first such message is published. A pair that is stored already keeps its first ends, unless its topic was deleted
-// and created again. Call Node.Name before Use: a pair that no member's rules name may be released while Use is under
-// way.
+// Use returns once a quorum has recorded that messages of the pair's topic may carry its delay.
+// Call it before publishing the first such message. A pair that is already stored keeps its
+// original end offsets, unless the topic was recreated. Call Node.Name first: a pair that no
+// member's rules match may be released while Use is in progress.
 func (l *Lease) Use(ctx context.Context, p kafkasync.Pair) error {
 	if _, err := l.node.propose(ctx, state.Use{Pipeline: l.pipeline, Epoch: l.epoch, Pair: p}); err != nil {
 		return fmt.Errorf("recording that pipeline %q publishes to topic %q with a delay of %s: %w", l.pipeline, p.Topic, p.Delay, err)
@@ -171,7 +177,7 @@ func (l *Lease) Use(ctx context.Context, p kafkasync.Pair) error {
 	return nil
 }
 
-// Intact returns what the source has noted beside the position; "" if nothing.
+// Intact returns the position at which the source last verified its coverage, or "" if unknown.
 func (l *Lease) Intact() source.Position {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -185,11 +191,12 @@ func (l *Lease) SetIntact(p source.Position) {
 	l.intact = p
 }
 
-// Verify returns nil if, when it was called, this node led the cluster and no newer
-// lease of the pipeline had been granted. It asks a quorum.
+// Verify confirms with a quorum that, at the time of the call, this node was the leader and no
+// newer lease of the pipeline had been granted.
 func (l *Lease) Verify(ctx context.Context) error {
-	// Leading is not enough: a node that lost leadership, while another granted a lease, and won it
-	// back leads before it has applied that grant. The barrier's own entry comes after all of them.
+	// Checking leadership is not enough. This node may have lost it, another leader may have
+	// granted a lease, and this node may have been reelected without having applied that grant yet.
+	// The barrier waits for all earlier entries.
 	if err := l.node.barrier(ctx); err != nil {
 		return fmt.Errorf("verifying the lease of pipeline %q: %w", l.pipeline, err)
 	}
@@ -199,9 +206,10 @@ func (l *Lease) Verify(ctx context.Context) error {
 	return nil
 }
 
-// Skip gives up the changes between the pipeline's position and p: each covered table gets a gap with the cause. p
-// becomes the pipeline's position; if it is "", the source has to be prepared again, and the gaps end at the position
-// where it then begins. Afterwards the lease can only be used to begin a run.
+// Skip abandons the changes between the pipeline's position and p, records a gap with the given
+// cause for each covered table, and makes p the pipeline's position. If p is "", the source must be
+// prepared again, and the gaps end where it then starts. Afterwards the lease may only be used to
+// start a run.
 func (l *Lease) Skip(ctx context.Context, p source.Position, cause string) error {
 	l.SetIntact("") // the state machine clears it too, and a later commit must not restore it
 	if _, err := l.node.propose(ctx, state.Skip{Pipeline: l.pipeline, Epoch: l.epoch, Position: p, Cause: cause}); err != nil {
@@ -210,8 +218,9 @@ func (l *Lease) Skip(ctx context.Context, p source.Position, cause string) error
 	return nil
 }
 
-// Pause returns once a quorum has stored that the pipeline is paused since then; the zero time ends the pause. It
-// takes effect with the next lease. A member below the level PausesSince would ignore it.
+// Pause returns once a quorum has recorded that the pipeline is paused since the given time; the
+// zero time resumes it. The change takes effect with the next lease. A member whose Level is below
+// PausesSince would ignore it.
 func (l *Lease) Pause(ctx context.Context, since time.Time) error {
 	if _, err := l.node.propose(ctx, state.Pauses().Put(l.pipeline, since)); err != nil {
 		return fmt.Errorf("recording whether pipeline %q is paused: %w", l.pipeline, err)
@@ -219,10 +228,11 @@ func (l *Lease) Pause(ctx context.Context, since time.Time) error {
 	return nil
 }
 
-// Overflows returns what KeepOverflows has stored last, under any lease.
+// Overflows returns the times last stored by KeepOverflows, under any lease.
 func (l *Lease) Overflows() []time.Time { return get(l.node.machine, state.Overflows(), l.pipeline) }
 
-// KeepOverflows returns once a quorum has stored when the pipeline went on after its log had endangered the server's disk.
+// KeepOverflows returns once a quorum has stored the times at which the pipeline resumed after its
+// slot exceeded the WAL retention limit.
 func (l *Lease) KeepOverflows(ctx context.Context, times []time.Time) error {
 	if _, err := l.node.propose(ctx, state.Overflows().Put(l.pipeline, times)); err != nil {
 		return fmt.Errorf("recording that pipeline %q resumes after its slot exceeded the WAL retention limit: %w", l.pipeline, err)
@@ -230,10 +240,11 @@ func (l *Lease) KeepOverflows(ctx context.Context, times []time.Time) error {
 	return nil
 }
 
-// Topics returns what KeepTopics has stored last, under any lease.
+// Topics returns the value last stored by KeepTopics, under any lease.
 func (l *Lease) Topics() []string { return get(l.node.machine, state.Topics(), l.pipeline) }
 
-// KeepTopics returns once a quorum has stored what Kafka has acknowledged of the pipeline's topics. See pipeline.Topics.
+// KeepTopics returns once a quorum has stored the offsets that Kafka has acknowledged for the
+// pipeline's topics. See pipeline.Topics.
 func (l *Lease) KeepTopics(ctx context.Context, topics []string) error {
 	if _, err := l.node.propose(ctx, state.Topics().Put(l.pipeline, topics)); err != nil {
 		return fmt.Errorf("storing the offsets that Kafka has acknowledged for pipeline %q: %w", l.pipeline, err)
@@ -241,12 +252,13 @@ func (l *Lease) KeepTopics(ctx context.Context, topics []string) error {
 	return nil
 }
 
-// Drop forgets the pipeline, except for its epoch and its ceiling, so that epochs and sequence numbers keep growing
-// if it begins anew. The lease must not be used afterwards.
+// Drop deletes the pipeline's state except for its epoch and ceiling, so that epochs and sequence
+// numbers keep increasing if it starts again. The lease must not be used afterwards.
 func (l *Lease) Drop(ctx context.Context) error {
 	l.SetIntact("")
 	commands := []state.Command{state.Drop{Pipeline: l.pipeline, Epoch: l.epoch}}
-	for _, note := range state.Forget(l.pipeline) { // a later pipeline of the same name must not begin paused
+	// A later pipeline with the same name must not start paused.
+	for _, note := range state.Forget(l.pipeline) {
 		if len(l.node.machine.namings(note.Member)) > 0 {
 			commands = append(commands, note)
 		}
@@ -259,9 +271,10 @@ func (l *Lease) Drop(ctx context.Context) error {
 	return nil
 }
 
-// StoreBackfill returns f as it is stored, once a quorum has it. A new backfill has the ID 0; one without Data is
-// forgotten. The gaps in closed are closed in the same step. It fails with ErrBackfillChanged if f.Revision is not the
-// newest. Only the leader can store it. The caller must make sure first that every member has the level BackfillsSince.
+// StoreBackfill stores f and closes the given gaps atomically, and returns the stored backfill once
+// a quorum has it. ID 0 creates a backfill; empty Data deletes one. It fails with
+// ErrBackfillChanged if f.Revision is stale. Only the leader may call it, after checking that every
+// member's Level is at least BackfillsSince.
 func (n *Node) StoreBackfill(ctx context.Context, pipeline string, f Backfill, closed []source.Gap) (Backfill, error) {
 	r, err := n.propose(ctx, state.StoreBackfill{Pipeline: pipeline, ID: f.ID, Revision: f.Revision, Data: f.Data, Closed: closed})
 	if err != nil {
@@ -274,19 +287,20 @@ func (n *Node) StoreBackfill(ctx context.Context, pipeline string, f Backfill, c
 	return f, nil
 }
 
-// trailStep is how far apart the positions are that a trail keeps.
+// trailStep is the interval between the positions that a trail keeps.
 const trailStep = 5 * time.Minute
 
-// trail knows a position that the pipeline had some minutes ago. A server that has lost the pipeline's newest log still has that
-// one in its history, and a copy of the server that was made earlier has not.
+// trail remembers the pipeline's position of some minutes ago. A server that has lost only its
+// newest WAL or binlog still has that position in its history, whereas an older copy of the server
+// does not.
 type trail struct {
-	earlier source.Position // trailStep to twice that old
-	next    source.Position // takes the place of earlier after another trailStep
+	earlier source.Position // between one and two trailSteps old
+	next    source.Position // replaces earlier after another trailStep
 	since   time.Time       // when next was the pipeline's position
 }
 
-// pass notes the pipeline's new position, and returns the earlier one.
-func (t *trail) pass(p source.Position, now time.Time) source.Position {
+// advance records the pipeline's new position, and returns the earlier one.
+func (t *trail) advance(p source.Position, now time.Time) source.Position {
 	if t.next == "" || now.Sub(t.since) >= trailStep {
 		t.earlier, t.next, t.since = t.next, p, now
 	}
@@ -296,8 +310,9 @@ func (t *trail) pass(p source.Position, now time.Time) source.Position {
 	return t.earlier
 }
 
-// The earlier position is stored behind a blank in the field for the position that a source calls intact, because every release
-// reads that field. Releases before ignore what follows the blank (MySQL), or the whole value, which makes gaps larger (Postgres).
+// joinIntact appends the earlier position to the intact position, after a space, because every
+// release can decode the Intact field. Older releases ignore what follows the space (MySQL), or
+// ignore the whole value, which only widens gaps (Postgres).
 
 func joinIntact(intact, earlier source.Position) source.Position { return intact + " " + earlier }
 

@@ -10,7 +10,7 @@ import (
 	"github.com/kafkasync/kafkasync/source"
 )
 
-func TestWhatIsCoveredAndMissingSurvivesARestart(t *testing.T) {
+func TestLease_CoverageAndGapsSurviveRestart(t *testing.T) {
 	dir := t.TempDir()
 	covered := []source.Coverage{{Table: "public.a", ID: "1"}, {Table: "public.b", ID: "2", Since: "p1"}}
 	late := source.Gap{Table: "public.b", To: "p1", Cause: "covered late"}
@@ -26,7 +26,7 @@ func TestWhatIsCoveredAndMissingSurvivesARestart(t *testing.T) {
 		if !reflect.DeepEqual(got, covered) {
 			t.Errorf("got %v, want %v", got, covered)
 		}
-		got[0].Table = "changed" // the list is the caller's
+		got[0].Table = "changed" // the caller owns the slice
 		if l.Covered()[0].Table != "public.a" {
 			t.Error("a list that was handed out is shared with the lease")
 		}
@@ -54,7 +54,7 @@ func TestWhatIsCoveredAndMissingSurvivesARestart(t *testing.T) {
 }
 
 // SetIntact adds no entry to the log: the next commit carries the position.
-func TestWhereCoverageWasInOrderGoesWithTheNextCommit(t *testing.T) {
+func TestLease_IntactIsStoredWithNextCommit(t *testing.T) {
 	dir := t.TempDir()
 	intact := func(t *testing.T, want source.Position) func(context.Context, *raftstate.Lease) error {
 		return func(_ context.Context, l *raftstate.Lease) error {
@@ -76,7 +76,8 @@ func TestWhereCoverageWasInOrderGoesWithTheNextCommit(t *testing.T) {
 		}
 		err := l.Commit(ctx, "p1")
 		l.SetIntact("i2")
-		return errors.Join(err, l.Commit(ctx, "p1")) // the position has not changed, so nothing is stored
+		// The position has not changed, so nothing is stored.
+		return errors.Join(err, l.Commit(ctx, "p1"))
 	})
 	hold(t, n, "shop", intact(t, "i1"))
 	hold(t, n, "shop", func(ctx context.Context, l *raftstate.Lease) error { return l.Commit(ctx, "p2") })
@@ -95,7 +96,7 @@ func TestWhereCoverageWasInOrderGoesWithTheNextCommit(t *testing.T) {
 	hold(t, n, "shop", intact(t, ""))
 }
 
-func TestADroppedPipelineBeginsAnewUnderTheNextEpoch(t *testing.T) {
+func TestLease_DroppedPipelineRestartsUnderNextEpoch(t *testing.T) {
 	n, _ := run(t, raftstate.Config{ID: "a", Dir: t.TempDir()})
 	var floor int64
 	hold(t, n, "shop", func(ctx context.Context, l *raftstate.Lease) error {
@@ -115,14 +116,15 @@ func TestADroppedPipelineBeginsAnewUnderTheNextEpoch(t *testing.T) {
 	})
 }
 
-func TestALeaseThatWasReplacedMayChangeNothing(t *testing.T) {
+func TestLease_SupersededLeaseCannotWrite(t *testing.T) {
 	n, _ := run(t, raftstate.Config{ID: "a", Dir: t.TempDir()})
 	var old *raftstate.Lease
 	hold(t, n, "shop", func(ctx context.Context, l *raftstate.Lease) error {
 		old = l
 		return errors.Join(l.Verify(ctx), l.Commit(ctx, "p1"))
 	})
-	hold(t, n, "web", func(ctx context.Context, _ *raftstate.Lease) error { return old.Verify(ctx) }) // a lease of another pipeline does not fence this one
+	// A lease of another pipeline does not fence this one.
+	hold(t, n, "web", func(ctx context.Context, _ *raftstate.Lease) error { return old.Verify(ctx) })
 	hold(t, n, "shop", func(ctx context.Context, l *raftstate.Lease) error {
 		for name, err := range map[string]error{
 			"Verify": old.Verify(ctx),
@@ -141,7 +143,7 @@ func TestALeaseThatWasReplacedMayChangeNothing(t *testing.T) {
 	}
 }
 
-func TestALeaseIsNotVerifiedWithoutAQuorum(t *testing.T) {
+func TestLease_VerifyNeedsQuorum(t *testing.T) {
 	simulate(t, func(t *testing.T) {
 		c := startCluster(t)
 		granted := c.compete("web")

@@ -8,20 +8,21 @@ import (
 	"github.com/hashicorp/go-hclog"
 )
 
-// bridge writes the log of the Raft library to slog. The library warns of every election and every lost heartbeat,
-// which is normal running for a cluster: only its errors become warnings here, except those that it repeats many
-// times a second while another node is down or after another node has become leader. Methods that the library never
-// calls are those of the null logger.
-type bridge struct {
+// logAdapter forwards the Raft library's log messages to slog. The library warns about every
+// election and missed heartbeat, which are routine, so everything below an error becomes a debug
+// message. Errors become warnings, except those repeated many times a second while a peer is down
+// or after a leader change. The embedded null logger supplies the methods that the library never
+// calls.
+type logAdapter struct {
 	hclog.Logger
 	log *slog.Logger
 }
 
-func newBridge(log *slog.Logger) *bridge {
-	return &bridge{Logger: hclog.NewNullLogger(), log: log.With("component", "raft")}
+func newLogAdapter(log *slog.Logger) *logAdapter {
+	return &logAdapter{Logger: hclog.NewNullLogger(), log: log.With("component", "raft")}
 }
 
-func (b *bridge) Log(level hclog.Level, msg string, args ...any) {
+func (b *logAdapter) Log(level hclog.Level, msg string, args ...any) {
 	switch level {
 	case hclog.Error:
 		b.Error(msg, args...)
@@ -31,12 +32,12 @@ func (b *bridge) Log(level hclog.Level, msg string, args ...any) {
 	}
 }
 
-func (b *bridge) Trace(string, ...any)          {}
-func (b *bridge) Info(msg string, args ...any)  { b.Debug(msg, args...) }
-func (b *bridge) Warn(msg string, args ...any)  { b.Debug(msg, args...) }
-func (b *bridge) Debug(msg string, args ...any) { b.log.Debug(msg, plain(args)...) } //nolint:sloglint // the message is the library's
+func (b *logAdapter) Trace(string, ...any)          {}
+func (b *logAdapter) Info(msg string, args ...any)  { b.Debug(msg, args...) }
+func (b *logAdapter) Warn(msg string, args ...any)  { b.Debug(msg, args...) }
+func (b *logAdapter) Debug(msg string, args ...any) { b.log.Debug(msg, expandFormats(args)...) } //nolint:sloglint // the message is the library's
 
-func (b *bridge) Error(msg string, args ...any) {
+func (b *logAdapter) Error(msg string, args ...any) {
 	if slices.Contains([]string{
 		"failed to make requestVote RPC", "failed to appendEntries to", "failed to heartbeat to", "failed to pipeline appendEntries",
 		"failed to start pipeline replication to", "failed to send snapshot to", "failed to decode incoming command", "failed to flush response",
@@ -45,18 +46,18 @@ func (b *bridge) Error(msg string, args ...any) {
 		b.Debug(msg, args...)
 		return
 	}
-	b.log.Warn(msg, plain(args)...) //nolint:sloglint // the message is the library's
+	b.log.Warn(msg, expandFormats(args)...) //nolint:sloglint // the message is the library's
 }
 
-func (b *bridge) With(args ...any) hclog.Logger {
-	return &bridge{Logger: b.Logger, log: b.log.With(plain(args)...)}
+func (b *logAdapter) With(args ...any) hclog.Logger {
+	return &logAdapter{Logger: b.Logger, log: b.log.With(expandFormats(args)...)}
 }
 
-func (b *bridge) Named(string) hclog.Logger      { return b }
-func (b *bridge) ResetNamed(string) hclog.Logger { return b }
+func (b *logAdapter) Named(string) hclog.Logger      { return b }
+func (b *logAdapter) ResetNamed(string) hclog.Logger { return b }
 
-// plain resolves hclog's deferred formats, which slog does not know.
-func plain(args []any) []any {
+// expandFormats evaluates hclog.Format arguments, which slog does not support.
+func expandFormats(args []any) []any {
 	out := make([]any, len(args))
 	for i, a := range args {
 		out[i] = a

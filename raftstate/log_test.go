@@ -9,9 +9,9 @@ import (
 	"github.com/hashicorp/go-hclog"
 )
 
-func TestTheLibraryIsQuietButForItsErrors(t *testing.T) {
+func TestLogAdapter_WarnsOnlyOfErrors(t *testing.T) {
 	var out bytes.Buffer
-	var b hclog.Logger = newBridge(slog.New(slog.NewTextHandler(&out, nil)))
+	var b hclog.Logger = newLogAdapter(slog.New(slog.NewTextHandler(&out, nil)))
 	b = b.Named("snapshot").With("id", 7)
 	b.Info("entering leader state")
 	b.Warn("heartbeat timeout reached")

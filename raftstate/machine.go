@@ -16,13 +16,13 @@ import (
 	"github.com/kafkasync/kafkasync/raftstate/state"
 )
 
-// machine is the state machine that the Raft library drives. It calls Apply, Snapshot and Restore from one goroutine;
-// the other methods may be called from any.
+// machine is the Raft state machine. The library calls Apply, Snapshot and Restore from one
+// goroutine; the other methods may be called from any goroutine.
 type machine struct {
 	mu           sync.RWMutex
 	state        state.State
 	pairsChanged chan struct{} // closed, and replaced, when the state's pairs change
-	err          error         // why the machine applies nothing more
+	err          error         // why the machine has stopped applying entries
 	broken       chan struct{} // closed when err is set
 
 	// observe is called under mu with the outcome of every entry; nil except in tests.
@@ -39,8 +39,8 @@ func newMachine() *machine {
 	return &machine{state: state.New(), pairsChanged: make(chan struct{}), broken: make(chan struct{})}
 }
 
-// Apply applies a committed entry. After one that it cannot read it applies
-// nothing more: going on would make this node's state differ from the others'.
+// Apply applies a committed entry. It stops permanently at an entry that it cannot decode, because
+// skipping the entry would make this node's state diverge.
 func (m *machine) Apply(entry *raft.Log) any {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -54,7 +54,8 @@ func (m *machine) Apply(entry *raft.Log) any {
 	}
 	revision := m.state.Revision()
 	r, err := m.state.Apply(c)
-	if _, naming := c.(state.Name); !naming && m.state.Revision() != revision { // then the pairs have changed
+	// Apart from Name, only a change of the pairs increments the revision.
+	if _, naming := c.(state.Name); !naming && m.state.Revision() != revision {
 		m.announce()
 	}
 	out := outcome{record: r, err: err}
@@ -64,8 +65,8 @@ func (m *machine) Apply(entry *raft.Log) any {
 	return out
 }
 
-// stop makes the machine apply nothing more, because this version of kafkasync cannot read what it was given. m.mu is
-// held, and m.err is not set yet.
+// stop halts the machine because this version of kafkasync cannot decode an entry or snapshot. m.mu
+// must be held, and m.err must be nil.
 func (m *machine) stop(what string, cause error) {
 	m.err = &kafkasync.Fault{
 		Class: kafkasync.Stop,
@@ -76,15 +77,15 @@ func (m *machine) stop(what string, cause error) {
 	close(m.broken)
 }
 
-// announce wakes the goroutines that wait for a change of the pairs. m.mu is held, so that no reader gets pairs from
-// before a change with the channel from after it.
+// announce wakes the goroutines that wait for a change of the pairs. m.mu is held, so that no
+// reader gets pairs from before a change with the channel from after it.
 func (m *machine) announce() {
 	close(m.pairsChanged)
 	m.pairsChanged = make(chan struct{})
 }
 
-// Snapshot fails once the machine has stopped at an entry that it could not read: the entry must stay in the log, for
-// a version that can read it.
+// Snapshot fails once the machine has stopped at an entry that it could not read: the entry must
+// stay in the log, for a version that can read it.
 func (m *machine) Snapshot() (raft.FSMSnapshot, error) {
 	m.mu.RLock()
 	defer m.mu.RUnlock()
@@ -94,9 +95,10 @@ func (m *machine) Snapshot() (raft.FSMSnapshot, error) {
 	return snapshot(state.EncodeSnapshot(m.state)), nil
 }
 
-// Restore replaces the state. If it fails, the state is as before. After a snapshot of a newer release it restores no
-// other, not even the older one that the library tries next at a start: what made the state unreadable is in the log
-// after that one. The library closes the reader.
+// Restore replaces the state, or leaves it unchanged on failure. After a snapshot from a newer
+// release it rejects all others, including the older snapshot that the library falls back to at
+// startup: the log after that one contains the entry that this release cannot read. The library
+// closes the reader.
 func (m *machine) Restore(from io.ReadCloser) error {
 	data, err := io.ReadAll(from)
 	if err != nil {
@@ -112,7 +114,7 @@ func (m *machine) Restore(from io.ReadCloser) error {
 		return fmt.Errorf("restoring snapshot: %w", err)
 	}
 	m.state = s
-	m.announce() // also if the pairs are the same: waking readers needlessly costs nothing
+	m.announce() // even if the pairs are unchanged: a spurious wakeup is harmless
 	return nil
 }
 
@@ -141,15 +143,17 @@ func (m *machine) pairs() ([]kafkasync.Pair, <-chan struct{}) {
 	return slices.Clone(m.state.Pairs()), m.pairsChanged
 }
 
-// namings returns the namings of a member's rules. The state replaces such a list and never changes it in place.
+// namings returns the delay patterns that a member has registered. The state never modifies the
+// returned slice.
 func (m *machine) namings(member string) []Naming {
 	m.mu.RLock()
 	defer m.mu.RUnlock()
 	return m.state.Namings()[member]
 }
 
-// inUse returns the pairs, the namings of all members, and the revision of both.
-func (m *machine) inUse() ([]kafkasync.Pair, []Naming, uint64) {
+// delayState returns a consistent view of the pairs in use, the delay patterns registered by all
+// members, and the revision that covers both.
+func (m *machine) delayState() ([]kafkasync.Pair, []Naming, uint64) {
 	m.mu.RLock()
 	defer m.mu.RUnlock()
 	return m.state.Pairs(), slices.Concat(slices.Collect(maps.Values(m.state.Namings()))...), m.state.Revision()
@@ -181,11 +185,11 @@ func (s snapshot) Persist(sink raft.SnapshotSink) error {
 	return nil
 }
 
-// Release has nothing to release.
+// Release implements raft.FSMSnapshot and does nothing.
 func (s snapshot) Release() {}
 
-// propose stores c in the Raft log. It returns the pipeline's record once a quorum has stored c and this node has
-// applied it. If ctx ends first, or leadership is lost, c may still be stored.
+// propose stores c in the Raft log. It returns the pipeline's record once a quorum has stored c and
+// this node has applied it. If ctx ends first, or leadership is lost, c may still be stored.
 func (n *Node) propose(ctx context.Context, c state.Command) (state.Record, error) {
 	data := state.Encode(c)
 	f, err := n.await(ctx, func(r *raft.Raft) raft.Future { return r.Apply(data, 0) })
@@ -203,7 +207,7 @@ func (n *Node) propose(ctx context.Context, c state.Command) (state.Record, erro
 	return out.record, out.err
 }
 
-// barrier returns once this node has applied all that was committed before it led.
+// barrier returns once this node, as the leader, has applied all preceding log entries.
 func (n *Node) barrier(ctx context.Context) error {
 	_, err := n.await(ctx, func(r *raft.Raft) raft.Future { return r.Barrier(0) })
 	return err
@@ -215,10 +219,10 @@ func (n *Node) change(ctx context.Context, step func(*raft.Raft) raft.Future) er
 	return err
 }
 
-// await starts an operation and waits for its end. The library's futures take no context, so a goroutine waits for
-// them. It does not wait for ever: a leader gets its answer from the quorum, a node that lost the quorum fails
-// the operation within the lease timeout, and one whose disk hangs within Config.DiskTimeout. Only if no other node could
-// lead, the goroutine waits for as long as the disk hangs.
+// await starts a Raft operation and waits for it. Futures take no context, so a goroutine waits on
+// the future. That goroutine does not leak: the quorum responds, or the operation fails within the
+// leader lease timeout (quorum lost) or Config.DiskTimeout (disk hung). Only if no other node could
+// take over does it wait for as long as the disk hangs.
 func (n *Node) await(ctx context.Context, start func(*raft.Raft) raft.Future) (raft.Future, error) {
 	r, err := n.beginOperation()
 	if err != nil {
@@ -253,7 +257,7 @@ func (n *Node) beginOperation() (*raft.Raft, error) {
 	return n.raft, nil
 }
 
-// translate maps errors of the library to those of this package on which callers decide.
+// translate maps errors of the Raft library to this package's sentinel errors.
 func translate(err error) error {
 	switch {
 	case errors.Is(err, raft.ErrNotLeader), errors.Is(err, raft.ErrLeadershipLost), errors.Is(err, raft.ErrLeadershipTransferInProgress):

@@ -14,7 +14,7 @@ import (
 	"github.com/kafkasync/kafkasync/raftstate/state"
 )
 
-func TestAnEntryOfANewerReleaseStopsTheMachine(t *testing.T) {
+func TestMachine_StopsAtNewerEntry(t *testing.T) {
 	m := newMachine()
 	applyCommand(t, m, granted)
 	before := state.EncodeSnapshot(m.state)
@@ -37,7 +37,7 @@ func TestAnEntryOfANewerReleaseStopsTheMachine(t *testing.T) {
 	}
 }
 
-func TestASnapshotOfANewerReleaseStopsTheMachine(t *testing.T) {
+func TestMachine_StopsAtNewerSnapshot(t *testing.T) {
 	m := newMachine()
 	applyCommand(t, m, granted)
 	before := state.EncodeSnapshot(m.state)
@@ -55,7 +55,7 @@ func TestASnapshotOfANewerReleaseStopsTheMachine(t *testing.T) {
 	}
 }
 
-func TestAListOfPairsThatWasHandedOutStays(t *testing.T) {
+func TestMachine_ReturnedPairsAreNotModified(t *testing.T) {
 	m := newMachine()
 	applyCommand(t, m, granted)
 	applyCommand(t, m, using(testPair("t", time.Second)))
@@ -71,13 +71,13 @@ func TestAListOfPairsThatWasHandedOutStays(t *testing.T) {
 		t.Errorf("got %v and %v, want both to be %v still", got, shared, want)
 	}
 	now, _ := m.pairs()
-	now[0].Topic = "changed" // the list is the caller's
+	now[0].Topic = "changed" // the caller owns the slice
 	if now, _ = m.pairs(); !reflect.DeepEqual(now, []kafkasync.Pair{testPair("a", time.Second)}) {
 		t.Errorf("got %v, want the pair that was added last", now)
 	}
 }
 
-func TestOnlyWhatChangesThePairsIsAnnounced(t *testing.T) {
+func TestMachine_NotifiesOnlyWhenPairsChange(t *testing.T) {
 	m := newMachine()
 	steps := []struct {
 		what    string
@@ -111,8 +111,9 @@ func TestOnlyWhatChangesThePairsIsAnnounced(t *testing.T) {
 	}
 }
 
-// A reader that reads the pairs again whenever the channel is closed must end with the current ones.
-func TestNoReaderMissesTheLastPair(t *testing.T) {
+// A reader that reads the pairs again whenever the channel is closed must end with the current
+// ones.
+func TestMachine_ReadersSeeLatestPairs(t *testing.T) {
 	m := newMachine()
 	applyCommand(t, m, granted)
 	const last = 200
@@ -134,7 +135,7 @@ func TestNoReaderMissesTheLastPair(t *testing.T) {
 	readers.Wait()
 }
 
-func TestARestoreReplacesTheWholeState(t *testing.T) {
+func TestMachine_RestoreReplacesWholeState(t *testing.T) {
 	replayed, restored := newMachine(), newMachine()
 	applyCommand(t, restored, state.Grant{Pipeline: "old", Holder: "z", Micros: 1})
 	applyCommand(t, restored, state.Use{Pipeline: "old", Epoch: 1, Pair: testPair("old", time.Second)})
@@ -152,7 +153,7 @@ func TestARestoreReplacesTheWholeState(t *testing.T) {
 	}
 }
 
-func TestADamagedSnapshotLeavesTheStateAlone(t *testing.T) {
+func TestMachine_DamagedSnapshotKeepsState(t *testing.T) {
 	m := newMachine()
 	applyCommand(t, m, granted)
 	applyCommand(t, m, using(testPair("t", time.Second)))

@@ -18,21 +18,22 @@ import (
 	"github.com/kafkasync/kafkasync/raftstate/state"
 )
 
-// maintainEvery is the pause between two checks of the members by the leader, and maintainAloneEvery that of a node without a cluster.
-const maintainEvery, maintainAloneEvery = 100 * time.Millisecond, 5 * time.Second
+// maintainInterval is the interval at which the leader checks the members. A single node uses
+// maintainAloneInterval.
+const maintainInterval, maintainAloneInterval = 100 * time.Millisecond, 5 * time.Second
 
-// membership changes the members of the cluster, on the node that leads.
+// membership changes the cluster's members. It is used on the leader only.
 type membership struct {
-	cfg      Config
-	caller   *caller
-	moves    *moves
-	proposer proposer
+	cfg         Config
+	caller      *caller
+	relocations *relocations
+	proposer    proposer
 
 	mu sync.Mutex // held while the Raft configuration is being changed
 }
 
-// proposer passes changes through Raft: propose and change return once a majority has stored theirs. running returns
-// the Raft instance, or ErrStopped on a node that has closed.
+// proposer submits changes to Raft. propose and change return once a quorum has stored the change.
+// running returns the Raft instance, or ErrStopped if the node has closed.
 type proposer interface {
 	running() (*raft.Raft, error)
 	propose(ctx context.Context, c state.Command) (state.Record, error)
@@ -53,7 +54,7 @@ func (m *membership) add(ctx context.Context, r *raft.Raft, p Peer) error {
 	}
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	for _, member := range m.moves.members(r) {
+	for _, member := range m.relocations.members(r) {
 		address, _ := splitAddress(member.Address)
 		switch {
 		case nodeOf(member.ID) == p.ID && address == p.Address:
@@ -77,18 +78,19 @@ func checkPeer(p Peer) error {
 	return nil
 }
 
-// remove removes another node than this member, and the namings of its rules.
+// remove removes a node other than this one, along with its registered delay patterns.
 func (m *membership) remove(ctx context.Context, r *raft.Raft, id string) error {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	members := m.moves.members(r)
+	members := m.relocations.members(r)
 	if !isMember(members, id) {
 		return ErrNotMember
 	}
 	if err := m.checkRemainingQuorum(ctx, members, id); err != nil {
 		return err
 	}
-	// The namings go first: if this was interrupted after the removal, they could not be removed any more.
+	// Delete the patterns first. If the call were interrupted after removing the member, a retry
+	// would fail with ErrNotMember and the patterns would stay forever.
 	if _, err := m.proposer.propose(ctx, state.Name{Member: id}); err != nil {
 		return err
 	}
@@ -103,9 +105,9 @@ func (m *membership) remove(ctx context.Context, r *raft.Raft, id string) error 
 	return nil
 }
 
-// checkRemainingQuorum fails if the voters that remain after the removal of a node have no reachable majority. They
-// could not even commit the removal: the library would begin it, and the cluster would have no leader until more of
-// them are back.
+// checkRemainingQuorum fails unless a majority of the voters that would remain is reachable.
+// Otherwise Raft would start the removal without being able to commit it, and the cluster would
+// have no leader until more voters return.
 func (m *membership) checkRemainingQuorum(ctx context.Context, members []raft.Server, without string) error {
 	var others []Peer
 	for _, member := range members {
@@ -121,22 +123,22 @@ func (m *membership) checkRemainingQuorum(ctx context.Context, members []raft.Se
 	return nil
 }
 
-// admit lets a node join that asks for it: one that was added, one that has lost its folder, one whose address
-// has changed, or one that was away while it was removed and added again. The new incarnation is added before the old
-// one is removed, so that no crash in between leaves the node without either; maintain makes it a voter
-// afterwards.
+// admit handles a join request from a node that was added, lost its data directory, changed its
+// address, or was removed and added again while it was down. The new incarnation is added before
+// the old one is removed, so that a crash in between does not leave the node with neither. maintain
+// later promotes it to a voter.
 func (m *membership) admit(ctx context.Context, r *raft.Raft, id, incarnation, address string) error {
 	if err := checkPeer(Peer{ID: id, Address: address}); err != nil {
 		return err
 	}
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	members := m.moves.members(r)
+	members := m.relocations.members(r)
 	if !isMember(members, id) {
 		return m.refuse(ctx, id, address)
 	}
-	// The caller must be reachable at the address that it gives, and no other process may run under its ID: a second
-	// process with the same ID would replace the first, which has the node's data.
+	// The caller must be reachable at the address that it gives, and no other process may run under
+	// its ID: a second process with the same ID would replace the first, which has the node's data.
 	switch w, err := m.caller.info(ctx, address); {
 	case err != nil:
 		return fmt.Errorf("node %q cannot be reached at %s: %w", id, address, err)
@@ -162,24 +164,25 @@ func (m *membership) admit(ctx context.Context, r *raft.Raft, id, incarnation, a
 	}
 	if !slices.ContainsFunc(members, func(member raft.Server) bool { return member.ID == joining.ID && member.Address == joining.Address }) {
 		err := m.proposer.change(ctx, func(r *raft.Raft) raft.Future {
-			return r.AddNonvoter(joining.ID, joining.Address, 0, 0) // of a voter, it only changes the address
+			// For an existing voter, AddNonvoter only changes the address.
+			return r.AddNonvoter(joining.ID, joining.Address, 0, 0)
 		})
 		if err != nil {
 			return fmt.Errorf("admitting node %q: %w", id, err)
 		}
-		m.moves.forget(joining.Address)
+		m.relocations.forget(joining.Address)
 	}
 	return m.removeOlder(ctx, id, joining.ID)
 }
 
-// removeOlder removes all incarnations of a node except member. m.mu is held.
-func (m *membership) removeOlder(ctx context.Context, id string, but raft.ServerID) error {
+// removeOlder removes all incarnations of a node except keep. m.mu must be held.
+func (m *membership) removeOlder(ctx context.Context, id string, keep raft.ServerID) error {
 	r, err := m.proposer.running()
 	if err != nil {
 		return err
 	}
 	for _, member := range r.GetConfiguration().Configuration().Servers {
-		if nodeOf(member.ID) != id || member.ID == but {
+		if nodeOf(member.ID) != id || member.ID == keep {
 			continue
 		}
 		if err := m.proposer.change(ctx, func(r *raft.Raft) raft.Future { return r.RemoveServer(member.ID, 0, 0) }); err != nil {
@@ -189,21 +192,22 @@ func (m *membership) removeOlder(ctx context.Context, id string, but raft.Server
 	return nil
 }
 
-// refuse returns the Fault for a node that is no member: removed if its folder holds data, else notMember.
+// refuse returns the Fault for a join request from a non-member: removedFault if the node has data,
+// otherwise notMemberFault.
 func (m *membership) refuse(ctx context.Context, id, address string) error {
 	w, err := m.caller.info(ctx, address)
 	if err == nil && !w.empty && w.id == id {
-		return removed(Peer{ID: id, Address: address})
+		return removedFault(Peer{ID: id, Address: address})
 	}
-	return notMember(Peer{ID: id, Address: address}, m.cfg.ID)
+	return notMemberFault(Peer{ID: id, Address: address}, m.cfg.ID)
 }
 
-// maintain updates the membership for as long as this node leads: it makes members voters once they have the whole log,
-// removes old incarnations that an earlier leader left, and corrects this node's own address.
+// maintain runs for as long as this node is the leader. It promotes nonvoters that have caught up,
+// removes old incarnations left by a previous leader, and corrects this node's own address.
 func (m *membership) maintain(ctx context.Context, r *raft.Raft, self raft.Server, ended <-chan struct{}) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	for pause := maintainEvery; ; {
+	for pause := maintainInterval; ; {
 		select {
 		case <-ctx.Done():
 			return
@@ -212,7 +216,7 @@ func (m *membership) maintain(ctx context.Context, r *raft.Raft, self raft.Serve
 		case <-time.After(pause):
 		}
 		if m.cfg.Address == "" {
-			pause = maintainAloneEvery
+			pause = maintainAloneInterval
 		}
 		if err := m.update(ctx, r, self); err != nil {
 			m.cfg.Logger.Debug("managing cluster membership failed", "err", err)
@@ -222,7 +226,8 @@ func (m *membership) maintain(ctx context.Context, r *raft.Raft, self raft.Serve
 
 // update makes the changes that are possible now. The next round repeats a change that failed.
 func (m *membership) update(ctx context.Context, r *raft.Raft, self raft.Server) error {
-	ready := m.readyToVote(ctx, r) // before the lock is taken, so that a node that does not answer blocks no other change
+	// Poll before locking, so that an unresponsive node does not block other changes.
+	ready := m.readyToVote(ctx, r)
 	ctx, cancel := context.WithTimeout(ctx, 4*m.cfg.ElectionTimeout)
 	defer cancel()
 	m.mu.Lock()
@@ -246,13 +251,13 @@ func (m *membership) update(ctx context.Context, r *raft.Raft, self raft.Server)
 	return nil
 }
 
-// readyToVote returns the learners that have all entries that were committed when this was called. Making them voters
-// earlier would be safe, but the others would have to wait for them. They are asked at the same time, so that one that
-// does not answer keeps no other from voting.
+// readyToVote returns the nonvoters that have all entries committed at the time of the call.
+// Promoting them earlier would be safe, but commits would stall until they caught up. They are
+// polled concurrently, so an unresponsive node does not prevent the promotion of the others.
 func (m *membership) readyToVote(ctx context.Context, r *raft.Raft) map[raft.ServerID]bool {
 	committed := r.CommitIndex()
 	var learners []Peer
-	for _, member := range m.moves.members(r) {
+	for _, member := range m.relocations.members(r) {
 		if member.Suffrage != raft.Voter && !isAwaited(member) {
 			address, _ := splitAddress(member.Address)
 			learners = append(learners, Peer{ID: nodeOf(member.ID), Address: address})
@@ -265,13 +270,14 @@ func (m *membership) readyToVote(ctx context.Context, r *raft.Raft) map[raft.Ser
 	return ready
 }
 
-// Members returns the nodes of the cluster as far as this node knows them; none while it is starting.
+// Members returns the nodes of the cluster as far as this node knows them; none while it is
+// starting.
 func (n *Node) Members() []Member {
 	return n.Status().Nodes
 }
 
-// AddMember allows a node to join. It joins when it starts with an empty data folder and asks the leader. It receives
-// the whole log before it votes. Adding a node that is a member already changes nothing.
+// AddMember allows a node to join. The node joins when it starts with an empty data directory, and
+// becomes a voter once it has caught up. Adding an existing member does nothing.
 func (n *Node) AddMember(ctx context.Context, p Peer) error {
 	_, err := n.toLeader(ctx, askAdd, codec.PutString(codec.PutString(nil, p.ID), p.Address), func(r *raft.Raft) ([]byte, error) {
 		return nil, n.membership.add(ctx, r, p)
@@ -282,8 +288,8 @@ func (n *Node) AddMember(ctx context.Context, p Peer) error {
 	return nil
 }
 
-// RemoveMember removes a node and the namings of its rules. If the node runs, it notices that and ends. If it is the
-// leader, it hands leadership over first.
+// RemoveMember removes a node and its registered delay patterns. A running node detects its removal
+// and stops. A leader transfers leadership first.
 func (n *Node) RemoveMember(ctx context.Context, id string) error {
 	_, err := n.toLeader(ctx, askRemove, codec.PutString(nil, id), func(r *raft.Raft) ([]byte, error) {
 		return nil, n.removeMember(ctx, r, id)
@@ -296,18 +302,18 @@ func (n *Node) RemoveMember(ctx context.Context, id string) error {
 
 func (n *Node) removeMember(ctx context.Context, r *raft.Raft, id string) error {
 	if id == n.cfg.ID {
-		// The library would go on leading until the others have stored the entry that removes it, and then stop
-		// without telling them: they would notice only by an election timeout.
+		// Raft would keep this node as the leader until its removal is committed, and then step
+		// down silently. The others would notice only after an election timeout.
 		if err := n.handOver(ctx, ""); err != nil {
 			return err
 		}
-		return n.removeElsewhere(ctx, id)
+		return n.removeViaNextLeader(ctx, id)
 	}
 	return n.membership.remove(ctx, r, id)
 }
 
-// removeElsewhere asks the next leader to remove this node.
-func (n *Node) removeElsewhere(ctx context.Context, id string) error {
+// removeViaNextLeader asks the next leader to remove this node.
+func (n *Node) removeViaNextLeader(ctx context.Context, id string) error {
 	for {
 		_, err := n.toLeader(ctx, askRemove, codec.PutString(nil, id), func(*raft.Raft) ([]byte, error) {
 			return nil, errors.New("this node became the leader again before it could be removed: retry the removal")

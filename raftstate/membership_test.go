@@ -13,7 +13,7 @@ import (
 	"github.com/kafkasync/kafkasync/raftstate"
 )
 
-func TestANodeIsAddedAndAnotherRemoved(t *testing.T) {
+func TestMembership_AddAndRemove(t *testing.T) {
 	simulate(t, func(t *testing.T) {
 		c := startCluster(t)
 		granted := c.compete("shop")
@@ -62,7 +62,7 @@ func TestANodeIsAddedAndAnotherRemoved(t *testing.T) {
 	})
 }
 
-func TestANodeThatWasRemovedNoticesAndSaysSo(t *testing.T) {
+func TestRemoveMember_RemovedNodeReportsFault(t *testing.T) {
 	t.Parallel()
 	for _, when := range []string{"while it ran", "while it was down"} {
 		t.Run(when, func(t *testing.T) {
@@ -91,7 +91,7 @@ func TestANodeThatWasRemovedNoticesAndSaysSo(t *testing.T) {
 				delete(c.nodes, "c")
 				c.awaitVoters("a", "b")
 
-				// Its data is of the same cluster, so it may come back with its folder.
+				// Its data belongs to the same cluster, so it may rejoin with its old directory.
 				if err := c.nodes["b"].AddMember(t.Context(), c.peers[2]); err != nil {
 					t.Fatal(err)
 				}
@@ -102,7 +102,7 @@ func TestANodeThatWasRemovedNoticesAndSaysSo(t *testing.T) {
 	}
 }
 
-func TestANodeIsNotRemovedIfTooFewWouldBeLeft(t *testing.T) {
+func TestRemoveMember_RefusesToLoseQuorum(t *testing.T) {
 	simulate(t, func(t *testing.T) {
 		c := startCluster(t)
 		granted := c.compete("shop")
@@ -123,7 +123,7 @@ func TestANodeIsNotRemovedIfTooFewWouldBeLeft(t *testing.T) {
 	})
 }
 
-func TestALeaderRemovesItself(t *testing.T) {
+func TestRemoveMember_LeaderRemovesItself(t *testing.T) {
 	simulate(t, func(t *testing.T) {
 		c := newCluster(t, "a", "b", "c")
 		ended := map[string]<-chan error{}
@@ -145,9 +145,10 @@ func TestALeaderRemovesItself(t *testing.T) {
 	})
 }
 
-func TestNodesThatMovedAreFoundAgain(t *testing.T) {
+func TestDiscovery_FindsRelocatedNodes(t *testing.T) {
 	t.Parallel()
-	for name, move := range map[string]func(*cluster) map[string]string{ // returns the new addresses
+	// Returns the new addresses.
+	for name, move := range map[string]func(*cluster) map[string]string{
 		"one of them": func(c *cluster) map[string]string { return map[string]string{"b": c.net.join("b")} },
 		"all at once": func(c *cluster) map[string]string {
 			return map[string]string{"a": c.net.join("a"), "b": c.net.join("b"), "c": c.net.join("c")}
@@ -184,7 +185,7 @@ func TestNodesThatMovedAreFoundAgain(t *testing.T) {
 	}
 }
 
-func TestANodeThatTheLeaderCannotReachSaysSo(t *testing.T) {
+func TestDiscovery_ReportsThatLeaderCannotConnect(t *testing.T) {
 	simulate(t, func(t *testing.T) {
 		c := startCluster(t)
 		away := c.follower()
@@ -204,7 +205,7 @@ func TestANodeThatTheLeaderCannotReachSaysSo(t *testing.T) {
 	})
 }
 
-func TestALoneNodeBecomesACluster(t *testing.T) {
+func TestAddMember_GrowsSingleNodeIntoCluster(t *testing.T) {
 	simulate(t, func(t *testing.T) {
 		c := newCluster(t, "a", "b", "c")
 		lone := c.config("a")
@@ -240,7 +241,7 @@ func TestALoneNodeBecomesACluster(t *testing.T) {
 	})
 }
 
-func TestTheLeaderAnswersForTheClusterAndEveryMemberForItself(t *testing.T) {
+func TestAsk_ReachesLeaderOrNamedMember(t *testing.T) {
 	simulate(t, func(t *testing.T) {
 		c := newCluster(t, "a", "b", "c")
 		c.adjust = func(cfg *raftstate.Config) {

@@ -15,22 +15,22 @@ import (
 	"github.com/kafkasync/kafkasync/raftstate/state"
 )
 
-// names reports whether a rule names a pair. The state machine must not decide this, or the
-// matching of globs could never change in a later release.
-func names(n Naming, p kafkasync.Pair) bool {
+// matchesPair reports whether a delay pattern matches a pair. This must stay outside the state
+// machine, or a later release could never change how globs match.
+func matchesPair(n Naming, p kafkasync.Pair) bool {
 	return n.Delay == p.Delay && glob.Match(n.Topics, p.Topic)
 }
 
-// Pairs returns the pairs in use, by topic and delay, as far as this node has applied the log, and a channel that is
-// closed when they may have changed. It does not block: before Run has opened the node there are none, and while a
-// node starts the list may hold pairs that were released. The caller may change the list, but not the Ends of its
-// pairs.
+// Pairs returns the pairs in use, by topic and delay, as far as this node has applied the log, and
+// a channel that is closed when they may have changed. It does not block: before Run has opened the
+// node there are none, and while a node starts the list may hold pairs that were released. The
+// caller may change the list, but not the Ends of its pairs.
 func (n *Node) Pairs() (pairs []kafkasync.Pair, changed <-chan struct{}) {
 	return n.machine.pairs()
 }
 
-// Name stores which pairs of topic and delay this node's rules name, in place of the earlier list. It returns once a
-// quorum has stored them. Any node may call it; the leader stores them.
+// Name registers the delay patterns of this node's rules, replacing those registered before. It
+// returns once a quorum has stored them. A follower forwards the call to the leader.
 func (n *Node) Name(ctx context.Context, namings []Naming) error {
 	namings = slices.Clone(namings)
 	slices.SortFunc(namings, func(a, b Naming) int {
@@ -44,7 +44,7 @@ func (n *Node) Name(ctx context.Context, namings []Naming) error {
 	return nil
 }
 
-// nameFor proposes the command of another node, which must be its namings.
+// nameFor proposes a command forwarded by another node. Only state.Name is accepted.
 func (n *Node) nameFor(ctx context.Context, data []byte) error {
 	c, err := state.Decode(data)
 	if err != nil {
@@ -57,9 +57,9 @@ func (n *Node) nameFor(ctx context.Context, data []byte) error {
 }
 
 func (n *Node) storeNamings(ctx context.Context, c state.Name) error {
-	// The member's last namings may be committed and not applied yet. Without the barrier, the comparison below could
-	// find older namings that equal the new ones, and the last ones would stay: a node that starts with its rules of
-	// two versions ago does that.
+	// The member's latest patterns may be committed but not yet applied. Without the barrier, a
+	// node that reverts to its rules of two versions ago could match the stale patterns below, and
+	// the latest ones would wrongly stay registered.
 	if err := n.barrier(ctx); err != nil {
 		return err
 	}
@@ -70,21 +70,22 @@ func (n *Node) storeNamings(ctx context.Context, c state.Name) error {
 	return err
 }
 
-// Unnamed returns the pairs that the rules of no member name, by topic and delay, and the revision to pass to
-// Release. The caller may change the list, but not the Ends of its pairs.
+// Unnamed returns the pairs that no member's delay patterns match, sorted by topic and delay, and
+// the revision to pass to Release. The caller may modify the slice, but not the Ends of its pairs.
 func (n *Node) Unnamed() (pairs []kafkasync.Pair, revision uint64) {
-	all, named, revision := n.machine.inUse()
+	all, named, revision := n.machine.delayState()
 	for _, p := range all {
-		if !slices.ContainsFunc(named, func(of Naming) bool { return names(of, p) }) {
+		if !slices.ContainsFunc(named, func(of Naming) bool { return matchesPair(of, p) }) {
 			pairs = append(pairs, p)
 		}
 	}
 	return pairs, revision
 }
 
-// Release returns once a quorum has stored that the pair is no longer in use. It fails with ErrChanged if pairs or
-// namings have changed since Unnamed returned the revision, because a new rule may name the pair by now. A release is
-// such a change too, so call Unnamed again before each one. Releasing a pair that is not in use succeeds.
+// Release returns once a quorum has recorded that the pair is no longer in use. It fails with
+// ErrChanged if the pairs or delay patterns have changed since Unnamed returned the revision,
+// because a new rule may now match the pair. A release is itself such a change, so call Unnamed
+// before each one. Releasing a pair that is not in use succeeds.
 func (n *Node) Release(ctx context.Context, topic string, delay time.Duration, revision uint64) error {
 	if _, err := n.propose(ctx, state.Release{Topic: topic, Delay: delay, Revision: revision}); err != nil {
 		return fmt.Errorf("recording that topic %q no longer uses the delay %s: %w", topic, delay, err)

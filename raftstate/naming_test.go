@@ -17,7 +17,7 @@ var (
 	soon     = kafkasync.Pair{Topic: "shop.products", Delay: time.Second, ID: "1", Ends: []int64{4, 6}}
 )
 
-func TestPairsInUseSurviveARestart(t *testing.T) {
+func TestPairs_SurviveRestart(t *testing.T) {
 	dir := t.TempDir()
 	n, stop := run(t, raftstate.Config{ID: "a", Dir: dir})
 	hold(t, n, "shop", func(ctx context.Context, l *raftstate.Lease) error {
@@ -36,7 +36,7 @@ func TestPairsInUseSurviveARestart(t *testing.T) {
 	awaitPairs(t, n, want)
 }
 
-func TestPairsAreWaitedForBeforeRunHasOpened(t *testing.T) {
+func TestPairs_CanBeWatchedBeforeRun(t *testing.T) {
 	n, err := raftstate.New(raftstate.Config{ID: "a", Dir: t.TempDir()})
 	if err != nil {
 		t.Fatal(err)
@@ -66,7 +66,7 @@ func TestPairsAreWaitedForBeforeRunHasOpened(t *testing.T) {
 	}
 }
 
-func TestAPairThatIsRefusedIsNotInUse(t *testing.T) {
+func TestUse_RejectedPairIsNotStored(t *testing.T) {
 	n, _ := run(t, raftstate.Config{ID: "a", Dir: t.TempDir()})
 	hold(t, n, "shop", func(ctx context.Context, l *raftstate.Lease) error {
 		if err := l.Use(ctx, kafkasync.Pair{Topic: "t", Delay: time.Microsecond}); err == nil {
@@ -79,7 +79,7 @@ func TestAPairThatIsRefusedIsNotInUse(t *testing.T) {
 	}
 }
 
-func TestAPairLeavesOnceNobodyNamesIt(t *testing.T) {
+func TestRelease_RemovesUnmatchedPair(t *testing.T) {
 	n, _ := run(t, raftstate.Config{ID: "a", Dir: t.TempDir()})
 	hold(t, n, "shop", func(ctx context.Context, l *raftstate.Lease) error {
 		return errors.Join(
@@ -114,7 +114,7 @@ func TestAPairLeavesOnceNobodyNamesIt(t *testing.T) {
 	}
 }
 
-func TestTheOrderOfNamingsSaysNothing(t *testing.T) {
+func TestName_IgnoresOrder(t *testing.T) {
 	n, _ := run(t, raftstate.Config{ID: "a", Dir: t.TempDir()})
 	hold(t, n, "shop", func(context.Context, *raftstate.Lease) error { return nil })
 	given := []raftstate.Naming{{Topics: "b", Delay: time.Second}, {Topics: "a", Delay: time.Minute}, {Topics: "a", Delay: time.Second}}
@@ -140,9 +140,9 @@ func TestTheOrderOfNamingsSaysNothing(t *testing.T) {
 	}
 }
 
-// A node starts from its snapshot and its log, and its file may hold the rules of the version before
-// the last. These may equal the namings in the snapshot, while the log holds newer ones that are not applied yet.
-func TestWhatANodeNamesIsComparedWithWhatIsStored(t *testing.T) {
+// A node may restart with its rules of two versions ago. Their delay patterns can equal those in
+// the snapshot, while the log holds newer ones that are not applied yet.
+func TestName_ComparesWithStoredPatterns(t *testing.T) {
 	dir := t.TempDir()
 	before, between := []raftstate.Naming{{Topics: "a", Delay: time.Second}}, []raftstate.Naming{{Topics: "b", Delay: time.Second}}
 	for i, namings := range [][]raftstate.Naming{nil, before, between, nil, before} {
@@ -155,7 +155,7 @@ func TestWhatANodeNamesIsComparedWithWhatIsStored(t *testing.T) {
 	}
 }
 
-func TestEveryNodeNamesItsPairs(t *testing.T) {
+func TestName_WorksOnEveryNode(t *testing.T) {
 	simulate(t, func(t *testing.T) {
 		c := startCluster(t)
 		leader := receive(t, c.compete("shop"))
@@ -196,7 +196,8 @@ func TestEveryNodeNamesItsPairs(t *testing.T) {
 	})
 }
 
-// awaitPairs waits as a delayer does: it reads the pairs, and reads them again when the channel is closed.
+// awaitPairs waits as a delayer does: it reads the pairs, and reads them again when the channel is
+// closed.
 func awaitPairs(t *testing.T, n *raftstate.Node, want []kafkasync.Pair) {
 	t.Helper()
 	deadline := time.After(patience)

@@ -11,23 +11,23 @@ import (
 	"github.com/kafkasync/kafkasync/internal/simnet"
 )
 
-// network is a simulated network between the nodes of a test, of which any direction can be cut. A connection that
-// is cut is closed, and no other is made.
+// network simulates the network between a test's nodes. Blocking a link closes its connections and
+// refuses new ones.
 type network struct {
 	simnet.Network
 
 	mu      sync.Mutex
 	hosts   int
 	nodes   map[string]string // by address
-	blocked map[way]bool
-	open    map[net.Conn]way
+	blocked map[link]bool
+	open    map[net.Conn]link
 }
 
-// way is a direction: from the calling node to the called one.
-type way struct{ from, to string }
+// link is one direction between two nodes, from the dialer to the listener.
+type link struct{ from, to string }
 
 func newNetwork() *network {
-	return &network{nodes: map[string]string{}, blocked: map[way]bool{}, open: map[net.Conn]way{}}
+	return &network{nodes: map[string]string{}, blocked: map[link]bool{}, open: map[net.Conn]link{}}
 }
 
 // join gives a node a new address.
@@ -52,7 +52,7 @@ func (n *network) move(id, address string) {
 func (n *network) dialer(from string) func(context.Context, string) (net.Conn, error) {
 	return func(ctx context.Context, address string) (net.Conn, error) {
 		n.mu.Lock()
-		w := way{from, n.nodes[address]}
+		w := link{from, n.nodes[address]}
 		cut := n.blocked[w]
 		n.mu.Unlock()
 		if cut {
@@ -76,9 +76,9 @@ func (n *network) dialer(from string) func(context.Context, string) (net.Conn, e
 func (n *network) block(from, to string, cut bool) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	n.blocked[way{from, to}] = cut
+	n.blocked[link{from, to}] = cut
 	for conn, w := range n.open {
-		if cut && w == (way{from, to}) {
+		if cut && w == (link{from, to}) {
 			conn.Close()
 			delete(n.open, conn)
 		}

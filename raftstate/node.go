@@ -9,37 +9,38 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// Node is one member of the cluster. Its methods may be called from any goroutine, and at any time. Before Run has
-// opened the node, Hold waits, and other methods that need Raft return ErrStopped; after Run has ended, all of them
-// do.
+// Node is one member of the cluster. Its methods may be called from any goroutine, and at any time.
+// Before Run has opened the node, Hold waits, and other methods that need Raft return ErrStopped;
+// after Run has ended, all of them do.
 type Node struct {
-	cfg        Config
-	machine    *machine
-	caller     *caller
-	membership *membership
-	moves      moves
-	process    string // random: it tells this node from one with a copy of its folder
+	cfg         Config
+	machine     *machine
+	caller      *caller
+	membership  *membership
+	relocations relocations
+	// process is a random ID that distinguishes this node from a clone of its data directory.
+	process string
 
 	mu      sync.Mutex
 	phase   phase
-	store   *store              // set while Run has it open
-	wire    *wire               // set while Run has it open; nil for a lone node without an address
-	raft    *raft.Raft          // set once this node takes part
+	storage *storage            // set while Run has it open
+	mux     *mux                // like storage, but nil for a node without an address
+	raft    *raft.Raft          // set once Raft has started
 	term    *term               // set while this node leads
 	changed chan struct{}       // closed, and replaced, when phase or term changes
-	held    map[string]struct{} // pipelines that a Hold waits for or has
-	waiting error               // why this node cannot take part yet, for the operator; else nil
+	held    map[string]struct{} // pipelines with a Hold in progress
+	waiting error               // why the node cannot participate yet, or nil
 
 	admit         sync.Once
-	admitted      chan struct{} // closed when a leader connects to this node while its folder is empty
-	sought        chan string   // receives the name of a node that calls another incarnation of this one
+	admitted      chan struct{} // closed when a leader connects while this node is empty
+	staleCallers  chan string   // IDs of nodes that dial another incarnation of this node
 	fatal         chan error    // receives the error that ends Run
 	handovers     chan handover // requests for trackLeadership
 	trackingEnded chan struct{} // closed when trackLeadership has ended
 
 	holds    sync.WaitGroup // Holds under way
 	inflight sync.WaitGroup // operations that the library has not answered yet
-	tasks    sync.WaitGroup // goroutines beside trackLeadership
+	tasks    sync.WaitGroup // background goroutines other than trackLeadership
 }
 
 // phase is the stage that Run has reached.
@@ -53,7 +54,7 @@ const (
 	closed               // nothing is accepted
 )
 
-// term is one uninterrupted time in which this node leads.
+// term is an uninterrupted period in which this node is the leader.
 type term struct {
 	ended   chan struct{}
 	cause   error          // set before ended is closed
@@ -73,19 +74,20 @@ func New(cfg Config) (*Node, error) {
 		held:    map[string]struct{}{},
 
 		admitted:      make(chan struct{}),
-		sought:        make(chan string, 1),
+		staleCallers:  make(chan string, 1),
 		fatal:         make(chan error, 1),
 		handovers:     make(chan handover),
 		trackingEnded: make(chan struct{}),
 	}
-	n.caller = &caller{cfg: n.cfg, cluster: n.clusterOf}
-	n.membership = &membership{cfg: n.cfg, caller: n.caller, moves: &n.moves, proposer: n}
+	n.caller = &caller{cfg: n.cfg, cluster: n.localClusterID}
+	n.membership = &membership{cfg: n.cfg, caller: n.caller, relocations: &n.relocations, proposer: n}
 	return n, nil
 }
 
-// trackLeadership begins and ends terms as this node wins and loses leadership. It returns when ctx ends or this node
-// has to stop. The channel holds only the newest value: if this node lost leadership and won it back between two
-// reads, the second true comes without a false. Every value therefore ends the term before it.
+// trackLeadership starts and ends terms as this node gains and loses leadership. It returns when
+// ctx is canceled or the node must stop. The channel keeps only the latest value (see
+// raft.Raft.LeaderCh): if leadership is lost and regained between two reads, true follows true.
+// Every value therefore ends the previous term.
 func (n *Node) trackLeadership(ctx context.Context, leads <-chan bool) error {
 	defer close(n.trackingEnded)
 	for {
@@ -117,7 +119,7 @@ func (n *Node) lead(ctx context.Context) {
 	t := &term{ended: make(chan struct{})}
 	n.setTerm(t, ErrLeadershipLost)
 	n.mu.Lock()
-	r, w := n.raft, n.wire
+	r, w := n.raft, n.mux
 	n.mu.Unlock()
 	if w != nil {
 		n.cfg.Logger.InfoContext(ctx, "this node is now the leader")
@@ -126,7 +128,8 @@ func (n *Node) lead(ctx context.Context) {
 	}
 }
 
-// setTerm ends the current term, if there is one, with the cause, and replaces it by t; nil if this node does not lead.
+// setTerm ends the current term, if any, with the given cause and replaces it with t. t is nil if
+// this node is not the leader.
 func (n *Node) setTerm(t *term, cause error) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -138,7 +141,8 @@ func (n *Node) setTerm(t *term, cause error) {
 	n.announce()
 }
 
-// advance moves the node from one phase to another. It does nothing and returns false if the node is not in the first.
+// advance moves the node to phase to. It returns false and does nothing unless the node is in phase
+// from.
 func (n *Node) advance(from, to phase) bool {
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -160,17 +164,17 @@ func (n *Node) announce() {
 func (n *Node) memberID() raft.ServerID {
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	return serverID(n.cfg.ID, n.store.incarnation)
+	return serverID(n.cfg.ID, n.storage.incarnation)
 }
 
 // raftAddress returns the address of this node's incarnation in the Raft configuration.
 func (n *Node) raftAddress() raft.ServerAddress {
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	if n.wire == nil {
-		return serverAddress(n.cfg.ID, n.store.incarnation)
+	if n.mux == nil {
+		return serverAddress(n.cfg.ID, n.storage.incarnation)
 	}
-	return n.wire.self
+	return n.mux.self
 }
 
 // address returns the address at which the other nodes reach this one.
@@ -179,7 +183,8 @@ func (n *Node) address() string {
 	return address
 }
 
-// setWaiting records why this node cannot take part yet, and logs a new reason; nil means that it can.
+// setWaiting records why this node cannot participate yet, and logs the reason if it is new. nil
+// clears the reason.
 func (n *Node) setWaiting(why error) {
 	n.mu.Lock()
 	changed := why != nil && (n.waiting == nil || n.waiting.Error() != why.Error())

@@ -9,12 +9,13 @@ import (
 	"github.com/kafkasync/kafkasync/raftstate/internal/codec"
 )
 
-// nodeInfo is a node's description of itself and of the cluster, which it gives to any node that asks.
+// nodeInfo is a node's description of itself and of the cluster, which it gives to any node that
+// asks.
 type nodeInfo struct {
 	id          string
 	incarnation string
 	cluster     string // "" while the node belongs to none
-	empty       bool   // the folder holds no entry of any cluster
+	empty       bool   // the node has no log entries or snapshots
 	leads       bool
 	leader      string // member ID of the leader; "" if the node knows none
 	last        uint64 // index of its last entry
@@ -63,7 +64,7 @@ func decodeNodeInfo(data []byte) (nodeInfo, error) {
 // ownInfo describes this node.
 func (n *Node) ownInfo() (nodeInfo, error) {
 	n.mu.Lock()
-	s, r := n.store, n.raft
+	s, r := n.storage, n.raft
 	n.mu.Unlock()
 	if s == nil {
 		return nodeInfo{}, ErrStopped
@@ -82,33 +83,36 @@ func (n *Node) ownInfo() (nodeInfo, error) {
 	return info, nil
 }
 
-// clusterOf returns the ID of the cluster that this node belongs to; "" before it has joined one.
-func (n *Node) clusterOf() string {
+// localClusterID returns the ID of the cluster that this node belongs to; "" before it has joined
+// one.
+func (n *Node) localClusterID() string {
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	if n.store == nil {
+	if n.storage == nil {
 		return ""
 	}
-	return n.store.clusterID()
+	return n.storage.clusterID()
 }
 
-// moves holds the addresses of members that answer elsewhere than the Raft configuration says. Only a leader can correct
-// the configuration. So if most nodes have new addresses, they must reach one another in this way to elect one.
+// relocations holds the current addresses of members whose address in the Raft configuration is
+// stale. Only a leader can update the configuration, so when most nodes have moved, they need these
+// addresses to elect one.
 //
-// The leader then corrects only its own address. The others stay in the configuration with the old one until they lead or
-// miss their leader: if the library gets another address for a member to which it is sending entries, it has a data race
-// (raft 1.7.3: updateLastAppended reads the peer without its lock).
-type moves struct {
+// The leader then updates only its own address. Other members keep their stale address until they
+// become the leader or lose contact with it, because changing the address of a member during
+// replication is a data race (raft 1.7.3: updateLastAppended reads the peer without its lock).
+type relocations struct {
 	mu sync.Mutex
-	to map[raft.ServerAddress]raft.ServerAddress // by the address in the Raft configuration
+	to map[raft.ServerAddress]raft.ServerAddress // keyed by the configured address
 }
 
-// learn replaces what is known by the addresses at which the members have answered.
-func (v *moves) learn(members []raft.Server, found poll) {
+// learn replaces the relocations with the addresses at which the members responded to a poll.
+func (v *relocations) learn(members []raft.Server, found pollResult) {
 	to := map[raft.ServerAddress]raft.ServerAddress{}
 	for _, m := range members {
 		for _, r := range found.replies {
-			if r.memberID() == m.ID && to[m.Address] != m.Address { // one that still answers at its old address has not moved
+			// A member that still responds at its configured address has not moved.
+			if r.memberID() == m.ID && to[m.Address] != m.Address {
 				to[m.Address] = serverAddress(r.asked.Address, r.incarnation)
 			}
 		}
@@ -118,15 +122,15 @@ func (v *moves) learn(members []raft.Server, found poll) {
 	v.to = to
 }
 
-// forget makes a member be called at its address in the Raft configuration again: it has moved back.
-func (v *moves) forget(member raft.ServerAddress) {
+// forget deletes the relocation of a member that has moved back to its configured address.
+func (v *relocations) forget(member raft.ServerAddress) {
 	v.mu.Lock()
 	defer v.mu.Unlock()
 	delete(v.to, member)
 }
 
-// find returns the present address of a member, by that in the Raft configuration.
-func (v *moves) find(member raft.ServerAddress) raft.ServerAddress {
+// find maps a member's address in the Raft configuration to its current address.
+func (v *relocations) find(member raft.ServerAddress) raft.ServerAddress {
 	v.mu.Lock()
 	defer v.mu.Unlock()
 	if to, ok := v.to[member]; ok {
@@ -136,7 +140,7 @@ func (v *moves) find(member raft.ServerAddress) raft.ServerAddress {
 }
 
 // members returns the members of the Raft configuration with their present addresses.
-func (v *moves) members(r *raft.Raft) []raft.Server {
+func (v *relocations) members(r *raft.Raft) []raft.Server {
 	members := slices.Clone(r.GetConfiguration().Configuration().Servers)
 	for i, m := range members {
 		members[i].Address = v.find(m.Address)

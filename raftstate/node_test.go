@@ -16,10 +16,10 @@ import (
 
 const patience = time.Minute
 
-func TestALoneNodeLeadsWithoutWaitingForAnElection(t *testing.T) {
+func TestRun_SingleNodeLeadsImmediately(t *testing.T) {
 	for name, address := range map[string]string{"in memory": "", "over TCP": "127.0.0.1:0"} {
 		t.Run(name, func(t *testing.T) {
-			// With this timeout a regular election would take longer than the test's patience.
+			// With this timeout, a regular election would take longer than the test waits.
 			n, _ := run(t, raftstate.Config{ID: "a", Dir: t.TempDir(), Address: address, ElectionTimeout: 3 * patience})
 			hold(t, n, "shop", func(context.Context, *raftstate.Lease) error { return nil })
 			if err := n.Ready(); err != nil {
@@ -29,7 +29,7 @@ func TestALoneNodeLeadsWithoutWaitingForAnElection(t *testing.T) {
 	}
 }
 
-func TestARestartKeepsWhatWasCommitted(t *testing.T) {
+func TestCommit_SurvivesRestart(t *testing.T) {
 	dir := t.TempDir()
 	var ceiling int64
 	var clusterID string
@@ -63,7 +63,7 @@ func TestARestartKeepsWhatWasCommitted(t *testing.T) {
 	}
 }
 
-func TestALeaseIsFencedOnceAnotherIsGranted(t *testing.T) {
+func TestLease_FencedByNewerGrant(t *testing.T) {
 	n, _ := run(t, raftstate.Config{ID: "a", Dir: t.TempDir()})
 	var old *raftstate.Lease
 	hold(t, n, "shop", func(ctx context.Context, l *raftstate.Lease) error {
@@ -94,7 +94,7 @@ func TestALeaseIsFencedOnceAnotherIsGranted(t *testing.T) {
 	}
 }
 
-func TestCommittingTheSamePlaceAgainCostsNothing(t *testing.T) {
+func TestCommit_SamePositionIsNoOp(t *testing.T) {
 	var commits int
 	n, _ := run(t, raftstate.Config{ID: "a", Dir: t.TempDir(), Observe: func(d time.Duration) {
 		commits++
@@ -116,7 +116,7 @@ func TestCommittingTheSamePlaceAgainCostsNothing(t *testing.T) {
 	}
 }
 
-func TestACommitGivesUpWithItsContext(t *testing.T) {
+func TestCommit_HonorsContext(t *testing.T) {
 	n, _ := run(t, raftstate.Config{ID: "a", Dir: t.TempDir()})
 	hold(t, n, "shop", func(ctx context.Context, l *raftstate.Lease) error {
 		ended, cancel := context.WithCancelCause(ctx)
@@ -133,7 +133,7 @@ func TestACommitGivesUpWithItsContext(t *testing.T) {
 	}
 }
 
-func TestAPipelineIsHeldOnceAtATime(t *testing.T) {
+func TestHold_RejectsConcurrentHold(t *testing.T) {
 	n, _ := run(t, raftstate.Config{ID: "a", Dir: t.TempDir()})
 	hold(t, n, "shop", func(ctx context.Context, _ *raftstate.Lease) error {
 		err := n.Hold(ctx, "shop", func(context.Context, *raftstate.Lease) error { return nil })
@@ -145,7 +145,7 @@ func TestAPipelineIsHeldOnceAtATime(t *testing.T) {
 	})
 }
 
-func TestHoldReturnsWhatTheHolderReturns(t *testing.T) {
+func TestHold_ReturnsCallbackError(t *testing.T) {
 	n, _ := run(t, raftstate.Config{ID: "a", Dir: t.TempDir()})
 	want := errors.New("the source is down")
 	if got := n.Hold(t.Context(), "shop", func(context.Context, *raftstate.Lease) error { return want }); !errors.Is(got, want) {
@@ -153,7 +153,7 @@ func TestHoldReturnsWhatTheHolderReturns(t *testing.T) {
 	}
 }
 
-func TestHoldersMayCommitWhileTheNodeStops(t *testing.T) {
+func TestHold_AllowsCommitDuringShutdown(t *testing.T) {
 	dir := t.TempDir()
 	n, err := raftstate.New(raftstate.Config{ID: "a", Dir: dir})
 	if err != nil {
@@ -187,7 +187,7 @@ func TestHoldersMayCommitWhileTheNodeStops(t *testing.T) {
 	}
 }
 
-func TestHoldWaitsUntilItsContextEnds(t *testing.T) {
+func TestHold_WaitsUntilContextIsCanceled(t *testing.T) {
 	n, err := raftstate.New(raftstate.Config{ID: "a", Dir: t.TempDir()})
 	if err != nil {
 		t.Fatal(err)
@@ -204,7 +204,7 @@ func TestHoldWaitsUntilItsContextEnds(t *testing.T) {
 	}
 }
 
-func TestStatusShowsTheClusterAndItsPipelines(t *testing.T) {
+func TestStatus_ShowsClusterAndPipelines(t *testing.T) {
 	n, _ := run(t, raftstate.Config{ID: "a", Dir: t.TempDir()})
 	for _, name := range []string{"shop", "crm"} {
 		hold(t, n, name, func(ctx context.Context, l *raftstate.Lease) error { return l.Commit(ctx, source.Position("at-"+name)) })
@@ -223,7 +223,7 @@ func TestStatusShowsTheClusterAndItsPipelines(t *testing.T) {
 	}
 }
 
-func TestNewReportsEveryContradiction(t *testing.T) {
+func TestNew_ReportsAllConfigErrors(t *testing.T) {
 	_, err := raftstate.New(raftstate.Config{
 		ElectionTimeout: time.Millisecond,
 		Peers:           []raftstate.Peer{{ID: "a", Address: "x:1"}, {ID: "a", Address: "x:2"}, {ID: "b"}},
@@ -238,7 +238,7 @@ func TestNewReportsEveryContradiction(t *testing.T) {
 	}
 }
 
-func TestTheFolderMustBeThisNodesAlone(t *testing.T) {
+func TestRun_RequiresOwnDataDir(t *testing.T) {
 	dir := filepath.Join(t.TempDir(), "made", "by", "run")
 	n, stop := run(t, raftstate.Config{ID: "a", Dir: dir})
 	hold(t, n, "shop", func(context.Context, *raftstate.Lease) error {
@@ -255,7 +255,7 @@ func TestTheFolderMustBeThisNodesAlone(t *testing.T) {
 	}
 }
 
-// run starts a node; it is stopped by stop, at the latest when the test ends.
+// run starts a node, which runs until stop is called or the test ends.
 func run(t *testing.T, cfg raftstate.Config) (n *raftstate.Node, stop func()) {
 	t.Helper()
 	n, err := raftstate.New(cfg)

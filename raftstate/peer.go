@@ -19,22 +19,22 @@ import (
 // that the caller waits, and a body that depends on the kind. The answer is a frame
 // with a status byte and a body that depends on the status.
 
-// question is the kind of a request. Its number never changes.
-type question byte
+// requestKind identifies a request on the wire. The values must never change.
+type requestKind byte
 
 const (
-	askNodeInfo question = 1 + iota // any node: its nodeInfo, see node_info.go
-	askJoin                         // the leader: admit the caller, or store its new address
-	askName                         // the leader: propose the namings of the caller's rules
-	askAdd                          // the leader: AddMember
-	askRemove                       // the leader: RemoveMember
-	askTransfer                     // the leader: Transfer
-	askLeader                       // the leader: Config.Answer
-	askMember                       // any node: Config.Answer
-	askProcess                      // any node: its member ID, and Node.process
+	askNodeInfo requestKind = 1 + iota // any node: its nodeInfo, see node_info.go
+	askJoin                            // the leader: admit the caller, or store its new address
+	askName                            // the leader: register the caller's delay patterns
+	askAdd                             // the leader: AddMember
+	askRemove                          // the leader: RemoveMember
+	askTransfer                        // the leader: Transfer
+	askLeader                          // the leader: Config.Answer
+	askMember                          // any node: Config.Answer
+	askProcess                         // any node: its member ID, and Node.process
 )
 
-// status is how a request ended.
+// status is the first byte of a response.
 type status byte
 
 const (
@@ -47,20 +47,20 @@ const (
 
 // request is a request from one node to another.
 type request struct {
-	question question
-	cluster  string
-	wait     time.Duration
-	body     []byte
+	kind    requestKind
+	cluster string
+	wait    time.Duration
+	body    []byte
 }
 
 func (q request) bytes() []byte {
-	b := codec.PutString([]byte{byte(q.question)}, q.cluster)
+	b := codec.PutString([]byte{byte(q.kind)}, q.cluster)
 	return append(codec.PutInt(b, q.wait.Milliseconds()), q.body...)
 }
 
 func decodeRequest(data []byte) (request, error) {
 	r := &codec.Reader{Rest: data}
-	q := request{question: question(r.Byte()), cluster: r.Text(), wait: time.Duration(r.Int()) * time.Millisecond}
+	q := request{kind: requestKind(r.Byte()), cluster: r.Text(), wait: time.Duration(r.Int()) * time.Millisecond}
 	if r.Failed || q.wait <= 0 {
 		return request{}, codec.ErrMalformed
 	}
@@ -104,9 +104,9 @@ func decodeAnswer(data []byte) ([]byte, error) {
 		}
 		return nil, errors.Join(r.End(), f)
 	case statusNotLeader:
-		return nil, remote(r, ErrLeadershipLost)
+		return nil, remoteError(r, ErrLeadershipLost)
 	case statusNotMember:
-		return nil, remote(r, ErrNotMember)
+		return nil, remoteError(r, ErrNotMember)
 	case statusFailed:
 		text := r.Text()
 		return nil, errors.Join(r.End(), errors.New(text))
@@ -115,8 +115,8 @@ func decodeAnswer(data []byte) ([]byte, error) {
 	}
 }
 
-// remote returns an error of the other node that wraps the sentinel error of, so that callers can test for it.
-func remote(r *codec.Reader, of error) error {
+// remoteError decodes another node's error so that it wraps the given sentinel error.
+func remoteError(r *codec.Reader, of error) error {
 	text := strings.TrimPrefix(r.Text(), of.Error())
 	return errors.Join(r.End(), fmt.Errorf("%w%s", of, text))
 }
@@ -150,20 +150,20 @@ func (n *Node) answer(ctx context.Context, conn net.Conn) {
 
 // handle executes a request of another node and returns the answer's body.
 func (n *Node) handle(ctx context.Context, q request) ([]byte, error) {
-	if q.question == askNodeInfo {
+	if q.kind == askNodeInfo {
 		w, err := n.ownInfo()
 		if err != nil {
 			return nil, err
 		}
 		return w.bytes(), nil
 	}
-	if own := n.clusterOf(); q.cluster != own && (q.question != askJoin || q.cluster != "") {
+	if own := n.localClusterID(); q.cluster != own && (q.kind != askJoin || q.cluster != "") {
 		return nil, fmt.Errorf("this node belongs to cluster %q, but the request is for cluster %q", own, q.cluster)
 	}
-	if q.question == askMember {
+	if q.kind == askMember {
 		return n.reply(ctx, q.body)
 	}
-	if q.question == askProcess {
+	if q.kind == askProcess {
 		return codec.PutString(codec.PutString(nil, string(n.memberID())), n.process), nil
 	}
 	r, err := n.leadingRaft()
@@ -171,7 +171,7 @@ func (n *Node) handle(ctx context.Context, q request) ([]byte, error) {
 		return nil, err
 	}
 	body := &codec.Reader{Rest: q.body}
-	switch q.question {
+	switch q.kind {
 	case askLeader:
 		return n.reply(ctx, q.body)
 	case askJoin:
@@ -179,7 +179,7 @@ func (n *Node) handle(ctx context.Context, q request) ([]byte, error) {
 		if err := body.End(); err != nil {
 			return nil, err
 		}
-		return codec.PutString(nil, n.clusterOf()), n.membership.admit(ctx, r, id, incarnation, address)
+		return codec.PutString(nil, n.localClusterID()), n.membership.admit(ctx, r, id, incarnation, address)
 	case askName:
 		return nil, n.nameFor(ctx, q.body)
 	case askAdd:
@@ -201,7 +201,7 @@ func (n *Node) handle(ctx context.Context, q request) ([]byte, error) {
 		}
 		return nil, n.handOver(ctx, to)
 	default:
-		return nil, fmt.Errorf("this version of kafkasync does not support cluster requests of type %d", q.question)
+		return nil, fmt.Errorf("this version of kafkasync does not support cluster requests of type %d", q.kind)
 	}
 }
 
@@ -212,16 +212,16 @@ func (n *Node) reply(ctx context.Context, payload []byte) ([]byte, error) {
 	return n.cfg.Answer(ctx, payload)
 }
 
-// greet returns an error if a connection of the Raft library is not for this node. While this node has no cluster,
-// such a connection comes from a leader that has admitted it, and enroll ends.
+// greet rejects a Raft connection that is not meant for this node. While the node has no cluster, a
+// valid connection comes from a leader that has admitted it, and ends enroll.
 func (n *Node) greet(h hello) error {
 	n.mu.Lock()
-	s, r := n.store, n.raft
+	s, r := n.storage, n.raft
 	n.mu.Unlock()
 	switch {
 	case s == nil || h.incarnation != s.incarnation:
 		select {
-		case n.sought <- nodeOf(raft.ServerID(h.from)):
+		case n.staleCallers <- nodeOf(raft.ServerID(h.from)):
 		default: // one is enough
 		}
 		return fmt.Errorf("member %s expects this node to have a different data directory; the directory may have been replaced", h.from)
@@ -238,7 +238,8 @@ func (n *Node) greet(h hello) error {
 	return nil
 }
 
-// leadingRaft returns the Raft instance; it fails with ErrLeadershipLost on a node that does not lead.
+// leadingRaft returns the Raft instance; it fails with ErrLeadershipLost on a node that does not
+// lead.
 func (n *Node) leadingRaft() (*raft.Raft, error) {
 	r, err := n.running()
 	if err != nil {
@@ -250,7 +251,8 @@ func (n *Node) leadingRaft() (*raft.Raft, error) {
 	return r, nil
 }
 
-// running returns the Raft instance; it fails with ErrStopped on a node that has not opened, or has closed.
+// running returns the Raft instance; it fails with ErrStopped on a node that has not opened, or has
+// closed.
 func (n *Node) running() (*raft.Raft, error) {
 	n.mu.Lock()
 	defer n.mu.Unlock()

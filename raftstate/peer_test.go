@@ -15,7 +15,7 @@ import (
 )
 
 // Nodes of two releases talk to each other during an upgrade, so these bytes never change.
-func TestTheBytesBetweenNodesStayTheSame(t *testing.T) {
+func TestPeerProtocol_EncodingIsStable(t *testing.T) {
 	w := nodeInfo{
 		id: "a", incarnation: "1f", cluster: "C", leads: true, leader: "a#1f", last: 9, applied: 8,
 		listed:  []Peer{{ID: "a", Address: "h:1"}},
@@ -28,7 +28,7 @@ func TestTheBytesBetweenNodesStayTheSame(t *testing.T) {
 		want string
 	}{
 		{"hello", putFrame([]byte{forRaft, wireVersion}, hello{cluster: "C", incarnation: "1f", from: "b#2f"}.bytes()), "520100000013" + "0000000143" + "000000023166" + "0000000462233266"},
-		{"request", putFrame([]byte{forPeer, wireVersion}, request{question: askMember, cluster: "C", wait: time.Second, body: []byte("?")}.bytes()), "50010000000f" + "08" + "0000000143" + "00000000000003e8" + "3f"},
+		{"request", putFrame([]byte{forPeer, wireVersion}, request{kind: askMember, cluster: "C", wait: time.Second, body: []byte("?")}.bytes()), "50010000000f" + "08" + "0000000143" + "00000000000003e8" + "3f"},
 		{"who", w.bytes(), "0000000161" + "000000023166" + "0000000143" + "00" + "01" + "0000000461233166" + "0000000000000009" + "0000000000000008" +
 			"0000000000000001" + "0000000161" + "00000003683a31" +
 			"0000000000000002" + "0000000461233166" + "00000006683a31233166" + "01" + "0000000462233266" + "00000006693a31233266" + "00"},
@@ -42,7 +42,7 @@ func TestTheBytesBetweenNodesStayTheSame(t *testing.T) {
 			t.Errorf("%s: got %s, want %s", tt.name, got, tt.want)
 		}
 	}
-	for q, want := range map[question]byte{askNodeInfo: 1, askJoin: 2, askName: 3, askAdd: 4, askRemove: 5, askTransfer: 6, askLeader: 7, askMember: 8} {
+	for q, want := range map[requestKind]byte{askNodeInfo: 1, askJoin: 2, askName: 3, askAdd: 4, askRemove: 5, askTransfer: 6, askLeader: 7, askMember: 8} {
 		if byte(q) != want {
 			t.Errorf("got question %d, want %d", q, want)
 		}
@@ -60,7 +60,7 @@ func TestTheBytesBetweenNodesStayTheSame(t *testing.T) {
 	}
 }
 
-func TestAFrameIsNotLongerThanAllowed(t *testing.T) {
+func TestReadFrame_EnforcesLimit(t *testing.T) {
 	frame := putFrame(nil, []byte("12345"))
 	if got, err := readFrame(bytes.NewReader(frame), 5); string(got) != "12345" || err != nil {
 		t.Errorf("got %q, %v, want the frame", got, err)
@@ -73,9 +73,9 @@ func TestAFrameIsNotLongerThanAllowed(t *testing.T) {
 	}
 }
 
-func TestWhatIsNotFromANodeIsRefused(t *testing.T) {
+func TestPeerProtocol_RejectsForeignInput(t *testing.T) {
 	for _, head := range []string{"", "R", "GE", "R\x02", "P\x00"} {
-		if _, err := readPurpose(bytes.NewReader([]byte(head))); err == nil {
+		if _, err := readConnType(bytes.NewReader([]byte(head))); err == nil {
 			t.Errorf("%q: got no error", head)
 		}
 	}
@@ -83,7 +83,7 @@ func TestWhatIsNotFromANodeIsRefused(t *testing.T) {
 
 func FuzzWhatNodesSend(f *testing.F) {
 	f.Add(nodeInfo{id: "a", listed: []Peer{{ID: "a", Address: "h:1"}}, members: []raft.Server{{ID: "a", Address: "h:1"}}}.bytes())
-	f.Add(request{question: askMember, cluster: "C", wait: time.Second, body: []byte("?")}.bytes())
+	f.Add(request{kind: askMember, cluster: "C", wait: time.Second, body: []byte("?")}.bytes())
 	f.Add(hello{cluster: "C", incarnation: "1f", from: "b#2f"}.bytes())
 	f.Add(encodeAnswer(nil, &kafkasync.Fault{Class: kafkasync.Stop, What: "w"}))
 	f.Fuzz(func(t *testing.T, data []byte) {

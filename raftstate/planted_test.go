@@ -7,15 +7,15 @@ import (
 	"github.com/kafkasync/kafkasync/internal/tier"
 )
 
-// TestPlantedBugsAreCaught builds this package and package state with a bug, and expects the tests that should find it
-// to fail: tests that cannot fail prove nothing.
+// TestPlantedBugsAreCaught builds this package and package state with a bug, and expects the tests
+// that should find it to fail: tests that cannot fail prove nothing.
 func TestPlantedBugsAreCaught(t *testing.T) {
 	tier.Set(t, tier.Soak)
 	t.Parallel()
 	for bug, finders := range map[string][]string{
-		"ignore_epoch":    {"TestWhatIsRefusedChangesNothing", "TestTheStateDoesWhatTheModelDoes", "TestALeaseIsFencedOnceAnotherIsGranted"},
-		"skip_barrier":    {"TestANewLeaderBeginsAtTheLastCommit"},
-		"deposed_commits": {"TestADeposedHolderMovesNothing"},
+		"ignore_epoch":    {"TestApply_RejectedCommandChangesNothing", "TestState_MatchesModel", "TestLease_FencedByNewerGrant"},
+		"skip_barrier":    {"TestFailover_ResumesAtLastCommit"},
+		"deposed_commits": {"TestFailover_DeposedHolderCannotCommit"},
 	} {
 		t.Run(bug, func(t *testing.T) {
 			t.Parallel()

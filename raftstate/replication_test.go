@@ -14,11 +14,11 @@ import (
 	"github.com/kafkasync/kafkasync/raftstate"
 )
 
-// A node refuses entries if it lacks those before them, for example after it lost its folder. Its leader must go on
-// replicating to it, and must be able to shut down.
-func TestALeaderGoesOnWithANodeThatRefusesEntries(t *testing.T) {
+// A follower rejects entries if it lacks their predecessors, for example after losing its data
+// directory. The leader must keep replicating to it, and must be able to shut down.
+func TestTransport_SurvivesRejectedAppendEntries(t *testing.T) {
 	t.Parallel()
-	v := &refusing{transport: raftstate.TransportOver(listenPlain(t))}
+	v := &rejectingFollower{transport: raftstate.TransportOver(listenPlain(t))}
 	transport := raftstate.TransportOver(listenPlain(t))
 	go v.answer(t.Context())
 	rc, store, snaps := raft.DefaultConfig(), raft.NewInmemStore(), raft.NewInmemSnapshotStore()
@@ -34,7 +34,8 @@ func TestALeaderGoesOnWithANodeThatRefusesEntries(t *testing.T) {
 	}
 	eventually(t, "a leader", func() bool { return r.State() == raft.Leader })
 
-	// Several at a time, so that there is always something to be sent. On a busy machine it may lead only at times.
+	// Write concurrently, so that there is always something to send. On a busy machine the node may
+	// lose leadership intermittently.
 	written := make(chan struct{})
 	go func() {
 		defer close(written)
@@ -63,14 +64,15 @@ func TestALeaderGoesOnWithANodeThatRefusesEntries(t *testing.T) {
 	}
 }
 
-// refusing is a node that grants every vote, and refuses entries now and then as if it lacked those before.
-type refusing struct {
+// rejectingFollower grants every vote, and occasionally rejects entries as if it lacked their
+// predecessors.
+type rejectingFollower struct {
 	transport *raft.NetworkTransport
 	last      uint64
 	refused   atomic.Int64
 }
 
-func (v *refusing) answer(ctx context.Context) {
+func (v *rejectingFollower) answer(ctx context.Context) {
 	for batches := 0; ; {
 		var rpc raft.RPC
 		select {

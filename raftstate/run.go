@@ -11,17 +11,17 @@ import (
 	"github.com/kafkasync/kafkasync"
 )
 
-// Run opens the node's folder, forms or joins a cluster if the folder is empty, and takes part in the cluster until
-// ctx ends. It then ends the contexts of all holders, waits for them (they may still commit), hands leadership over
-// if there is another node, and closes. It returns nil after ctx ended, and may be called once. It returns earlier,
-// with a Fault, if this node may not or cannot take part any more: it was removed, its disk fails, or a majority of
-// the nodes has lost its data folders.
+// Run opens the data directory, bootstraps or joins a cluster if the directory is empty, and
+// participates in the cluster until ctx is canceled. It then cancels all lease holders, waits for
+// them (they may still commit), transfers leadership if there is another node, and returns nil. It
+// returns early with a Fault if the node cannot continue: it was removed, its disk failed, or a
+// majority of the data directories is lost. Run may be called only once.
 func (n *Node) Run(ctx context.Context) (err error) {
 	if !n.advance(idle, opening) {
 		return errors.New("the node cannot be run a second time")
 	}
 	defer n.advance(opening, closed) // has an effect only if opening fails
-	s, err := openStore(n.cfg)
+	s, err := openStorage(n.cfg)
 	if err != nil {
 		return fmt.Errorf("opening node %q: %w", n.cfg.ID, err)
 	}
@@ -38,28 +38,28 @@ func (n *Node) Run(ctx context.Context) (err error) {
 		err = errors.Join(err, w.close())
 	}()
 	go n.watchDisk(alive, s.log, w)
-	seek := newSeeker(n, s)
-	r, transport, err := n.start(ctx, s, w, seek)
+	disc := newDiscovery(n, s)
+	r, transport, err := n.start(ctx, s, w, disc)
 	switch {
 	case err != nil:
 		return fmt.Errorf("opening node %q: %w", n.cfg.ID, err)
 	case r == nil:
-		return nil // ctx ended before there was a cluster
+		return nil // ctx was canceled before the node had a cluster
 	}
 	n.mu.Lock()
 	n.raft = r
 	n.mu.Unlock()
 	defer func() { err = errors.Join(err, n.shutdown(alive, r)) }()
-	defer n.attend(alive, r, w, seek)()
+	defer n.startWatch(alive, r, w, disc)()
 	n.advance(opening, open)
-	n.electLone(r, transport)
+	n.electSoleVoter(r, transport)
 	return n.trackLeadership(ctx, r.LeaderCh())
 }
 
-// connect opens the wire of a node that has an address; other nodes have none.
-func (n *Node) connect(ctx context.Context, s *store) (*wire, error) {
+// connect opens the mux. It returns nil for a node without an address.
+func (n *Node) connect(ctx context.Context, s *storage) (*mux, error) {
 	n.mu.Lock()
-	n.store = s
+	n.storage = s
 	n.mu.Unlock()
 	if n.cfg.Address == "" {
 		return nil, nil
@@ -69,21 +69,22 @@ func (n *Node) connect(ctx context.Context, s *store) (*wire, error) {
 		return nil, err
 	}
 	n.mu.Lock()
-	n.wire = w
+	n.mux = w
 	n.mu.Unlock()
 	w.group.Go(w.run)
 	return w, nil
 }
 
-// start opens Raft, after forming or joining a cluster if the folder is empty. It returns nil if ctx ends before that.
-func (n *Node) start(ctx context.Context, s *store, w *wire, seek *seeker) (*raft.Raft, raft.Transport, error) {
+// start starts Raft, after bootstrapping or joining a cluster if the data directory is empty. It
+// returns a nil Raft if ctx is canceled first.
+func (n *Node) start(ctx context.Context, s *storage, w *mux, disc *discovery) (*raft.Raft, raft.Transport, error) {
 	empty, err := s.empty()
 	if err != nil {
 		return nil, nil, err
 	}
 	var first raft.Configuration
 	if empty {
-		first, err = seek.enroll(ctx)
+		first, err = disc.enroll(ctx)
 		select {
 		case <-ctx.Done():
 			return nil, nil, nil
@@ -98,7 +99,8 @@ func (n *Node) start(ctx context.Context, s *store, w *wire, seek *seeker) (*raf
 	if err != nil {
 		return nil, nil, errors.Join(err, closeTransport(transport))
 	}
-	s.log.takePart(func() bool { return n.isExpendable(context.WithoutCancel(ctx), r) }) // a node that is ending waits for its disk, too
+	// Ignore cancellation: writes must also time out while the node is shutting down.
+	s.log.enableTimeout(func() bool { return n.isExpendable(context.WithoutCancel(ctx), r) })
 	if members := r.GetConfiguration().Configuration().Servers; w == nil && len(members) > 1 {
 		return nil, nil, errors.Join(&kafkasync.Fault{
 			Class: kafkasync.Stop,
@@ -109,10 +111,11 @@ func (n *Node) start(ctx context.Context, s *store, w *wire, seek *seeker) (*raf
 	return r, transport, nil
 }
 
-func (n *Node) open(s *store, rc *raft.Config, transport raft.Transport, first raft.Configuration) (*raft.Raft, error) {
+func (n *Node) open(s *storage, rc *raft.Config, transport raft.Transport, first raft.Configuration) (*raft.Raft, error) {
 	if len(first.Servers) > 0 {
-		if err := s.form(rc, transport, first); err != nil {
-			return nil, cmp.Or(s.log.failure(), err) // the library rephrases the disk's Fault, so return that one itself
+		if err := s.bootstrap(rc, transport, first); err != nil {
+			// The library does not wrap the disk's Fault, so prefer the original.
+			return nil, cmp.Or(s.log.failure(), err)
 		}
 	}
 	s.log.markRunning()
@@ -120,14 +123,15 @@ func (n *Node) open(s *store, rc *raft.Config, transport raft.Transport, first r
 	err := s.guard(func() (err error) {
 		r, err = raft.NewRaft(rc, n.machine, s.log, s.log, s.snaps, transport)
 		if err != nil {
-			err = cmp.Or(n.machine.failure(), s.damaged(err)) // a snapshot of a newer release is no damage
+			// A snapshot from a newer release does not mean that the directory is damaged.
+			err = cmp.Or(n.machine.failure(), s.damaged(err))
 		}
 		return err
 	})
 	return r, err
 }
 
-// isExpendable reports whether those of the other voters that answer are a majority without this node.
+// isExpendable reports whether the other reachable voters form a quorum without this node.
 func (n *Node) isExpendable(ctx context.Context, r *raft.Raft) bool {
 	voters, others := 0, []Peer(nil)
 	for _, m := range r.GetConfiguration().Configuration().Servers {
@@ -142,8 +146,9 @@ func (n *Node) isExpendable(ctx context.Context, r *raft.Raft) bool {
 	return len(others) > voters/2 && len(n.caller.poll(ctx, others).replies) > voters/2
 }
 
-// watchDisk cuts this node off from the others once its disk has failed, and only then unblocks the library: see disk.
-func (n *Node) watchDisk(ctx context.Context, d *disk, w *wire) {
+// watchDisk disconnects this node from its peers when its disk fails, and only then unblocks the
+// Raft library. See disk.SetUint64.
+func (n *Node) watchDisk(ctx context.Context, d *disk, w *mux) {
 	select {
 	case <-d.failed:
 		n.fail(d.failure())
@@ -153,12 +158,13 @@ func (n *Node) watchDisk(ctx context.Context, d *disk, w *wire) {
 	d.release()
 }
 
-// attend starts to watch for a leader if the node has a wire, and returns the function that stops it.
-func (n *Node) attend(ctx context.Context, r *raft.Raft, w *wire, seek *seeker) (end func()) {
+// startWatch runs discovery.watch in the background if the node has a mux, and returns a function
+// that stops it.
+func (n *Node) startWatch(ctx context.Context, r *raft.Raft, w *mux, disc *discovery) (end func()) {
 	watching, stop := context.WithCancel(ctx)
 	if w != nil {
 		n.tasks.Go(func() {
-			if err := seek.watch(watching, r); err != nil {
+			if err := disc.watch(watching, r); err != nil {
 				n.fail(err)
 			}
 		})
@@ -174,18 +180,18 @@ func (n *Node) fail(err error) {
 	}
 }
 
-// electLone makes the only voter of a cluster leader at once. It would
-// otherwise wait out an election timeout for a leader that cannot exist.
-func (n *Node) electLone(r *raft.Raft, transport raft.Transport) {
+// electSoleVoter starts an election at once if this node is the only voter, instead of waiting an
+// election timeout for a leader that cannot exist.
+func (n *Node) electSoleVoter(r *raft.Raft, transport raft.Transport) {
 	for _, m := range r.GetConfiguration().Configuration().Servers {
 		if (m.Suffrage == raft.Voter) != (m.ID == n.memberID()) {
 			return
 		}
 	}
 	if r.LastIndex() == 0 {
-		return // it has joined, and the leader has not sent it the configuration yet
+		return // the node has joined but has not received the configuration yet
 	}
-	// A leader that hands over sends TimeoutNow to ask its successor to start an election.
+	// TimeoutNow is the RPC with which a leadership transfer makes its target start an election.
 	id, self := n.memberID(), transport.LocalAddr()
 	ask := &raft.TimeoutNowRequest{RPCHeader: raft.RPCHeader{
 		ProtocolVersion: raft.ProtocolVersionMax, ID: []byte(id), Addr: transport.EncodePeer(id, self),
@@ -195,7 +201,8 @@ func (n *Node) electLone(r *raft.Raft, transport raft.Transport) {
 	}
 }
 
-// shutdown ends holders, tasks, leadership, operations and Raft, in this order: each depends on those after it.
+// shutdown stops lease holders, background tasks, leadership, in-flight operations and Raft, in
+// that order: each depends on those after it.
 func (n *Node) shutdown(ctx context.Context, r *raft.Raft) error {
 	n.advance(open, closing)
 	n.holds.Wait()
@@ -206,13 +213,13 @@ func (n *Node) shutdown(ctx context.Context, r *raft.Raft) error {
 		}
 	}
 	n.advance(closing, closed)
-	// After its shutdown the library does not answer operations that are under way, and a goroutine that waits for
-	// one would stay for ever. So they are awaited while the library still runs.
+	// The library does not complete pending futures after Shutdown, which would leak the goroutines
+	// that wait on them. So wait while it is still running.
 	n.inflight.Wait()
 	n.mu.Lock()
-	w := n.wire
+	w := n.mux
 	n.mu.Unlock()
-	w.cut() // else the library would wait for the answer of a node that does not respond
+	w.cut() // or Shutdown would wait for RPCs to unresponsive nodes
 	if err := r.Shutdown().Error(); err != nil {
 		return fmt.Errorf("closing node %q: %w", n.cfg.ID, err)
 	}

@@ -13,29 +13,34 @@ import (
 	"github.com/kafkasync/kafkasync/raftstate/state"
 )
 
-// Status is the state of the cluster as this node knows it. On a node that does not lead it may be out of date.
+// Status is the state of the cluster as this node knows it. On a node that does not lead it may be
+// out of date.
 type Status struct {
-	ClusterID  string // "" until the first lease was granted
-	ID         string // of this node
-	Role       string // of this node: leader, follower, candidate, starting or stopped
-	Leader     string // id of the leader; "" if none is known
-	Applied    uint64 // index of the last log entry that this node has applied
-	Committed  uint64 // index of the last entry that this node knows to be committed; the leader knows of the most
-	Nodes      []Member
-	Pipelines  []Pipeline       // by name
-	Pairs      []kafkasync.Pair // in use, by topic and delay; their Ends are not to be changed
-	Backfilled bool             // the log has held a command about backfills, so every member can read them
+	ClusterID string // "" until the first lease was granted
+	ID        string // of this node
+	Role      string // of this node: leader, follower, candidate, starting or stopped
+	Leader    string // id of the leader; "" if none is known
+	Applied   uint64 // index of the last log entry that this node has applied
+	Committed uint64 // commit index as known to this node; may trail the leader's
+	Nodes     []Member
+	Pipelines []Pipeline       // by name
+	Pairs     []kafkasync.Pair // sorted by topic and delay; do not modify their Ends
+	// Backfilled is true once the log has held a backfill command, which proves that every member
+	// can decode them.
+	Backfilled bool
 }
 
 // Member is a node of the cluster.
 type Member struct {
 	ID      string
 	Address string
-	Role    string // leader, follower, learner (receives the log, does not vote yet) or awaited (was added, has not joined yet)
+	// Role is leader, follower, learner (receives the log but does not vote yet) or awaited (added
+	// but not joined yet).
+	Role string
 }
 
-// PausedSince returns since when a pipeline is paused, as far as this node has applied the log; the zero time if it is
-// not. Under a lease of the pipeline it misses no pause.
+// PausedSince returns when the pipeline was paused, or the zero time if it is not paused. The
+// result may be stale, except for a caller that holds the pipeline's lease.
 func (n *Node) PausedSince(pipeline string) time.Time {
 	return get(n.machine, state.Pauses(), pipeline)
 }
@@ -58,9 +63,9 @@ func (n *Node) Status() Status {
 	_, leader := r.LeaderWithID()
 	s.Leader = nodeOf(leader)
 	s.Role = roleName(r.State())
-	s.Applied = r.AppliedIndex() // first: both only grow
+	s.Applied = r.AppliedIndex() // read first, so that Applied <= Committed
 	s.Committed = r.CommitIndex()
-	s.Nodes = membersOf(n.moves.members(r), leader)
+	s.Nodes = membersOf(n.relocations.members(r), leader)
 	return s
 }
 
@@ -85,11 +90,13 @@ func membersOf(servers []raft.Server, leader raft.ServerID) (members []Member) {
 	return members
 }
 
-// maxBacklog is how many committed entries a node that has caught up may have yet to apply: one batch of the library.
-// Without it, Ready would fail whenever it is called while a commit is being applied.
+// maxBacklog is the number of committed but unapplied entries that still counts as caught up: one
+// batch of the Raft library. Without this allowance, Ready would fail whenever a commit is being
+// applied.
 const maxBacklog = 64
 
-// Ready returns nil when a leader is known and this node has applied the entries that it knows to be committed.
+// Ready returns nil when a leader is known and this node has applied the entries that it knows to
+// be committed.
 func (n *Node) Ready() error {
 	if err := n.machine.failure(); err != nil {
 		return err
@@ -106,9 +113,10 @@ func (n *Node) Ready() error {
 		return waiting
 	}
 	if address, _ := r.LeaderWithID(); address == "" {
-		return cmp.Or(waiting, noLeader(poll{}))
+		return cmp.Or(waiting, noLeader(pollResult{}))
 	}
-	// After a start, a node does not know which entries are committed until the leader has committed a new one.
+	// After a start, a node does not know which entries are committed until the leader has
+	// committed a new one.
 	if r.CommitIndex() == 0 {
 		return errors.New("catching up: waiting for the leader to commit a Raft log entry")
 	}
@@ -119,7 +127,7 @@ func (n *Node) Ready() error {
 }
 
 func behind(r *raft.Raft) uint64 {
-	applied := r.AppliedIndex() // first: both only grow
+	applied := r.AppliedIndex() // read first, so that applied <= committed
 	if committed := r.CommitIndex(); committed > applied {
 		return committed - applied
 	}
@@ -139,14 +147,14 @@ func roleName(s raft.RaftState) string {
 	}
 }
 
-// lostAfter is how many election timeouts a node waits without a leader before it asks the others whether there can
-// be one, and whether it is still a member.
+// lostAfter is how many election timeouts a node waits without a leader before it asks the others
+// whether there can be one, and whether it is still a member.
 const lostAfter = 6
 
-// majorityLost returns a Fault if so many voters have come back without their folder that the remaining ones are no
-// majority; else nil. The remaining ones must not go on: entries that the lost folders had acknowledged may be
-// missing, and nothing would show it. Without voters, as far as this node knows, nothing can be lost: it has joined a
-// cluster and received no entry yet.
+// majorityLost returns a Fault if so many voters have restarted with an empty data directory that
+// the rest are not a majority. The rest must not continue, because acknowledged entries may be
+// missing undetectably. It returns nil if no voters are known, which means that this node has
+// joined but has not received an entry yet.
 func majorityLost(members []raft.Server, nodes []nodeInfo) error {
 	voters, gone := 0, []string(nil)
 	for _, m := range members {
@@ -167,16 +175,17 @@ func majorityLost(members []raft.Server, nodes []nodeInfo) error {
 			"the remaining nodes have no quorum and cannot recover automatically",
 			len(gone), voters, strings.Join(gone, ", ")),
 		Risk: "any recent commits that were stored only in the lost directories",
-		// An older copy lacks entries that the remaining nodes have applied. Nodes with such copies could elect a leader among
-		// themselves and agree on other entries in their place, and the states of the nodes would differ for good.
+		// A backup lacks entries that the remaining nodes have applied. Restored nodes could elect
+		// a leader among themselves and commit different entries at those indexes, so the states
+		// would diverge permanently.
 		Fix: "if the lost directories still exist, for example on an unmounted disk, put them back and restart these nodes (never restore a " +
 			"backup or a machine snapshot); otherwise force a recovery of the cluster: " +
 			"see \"A majority of the data directories is lost\" in docs/operations.md",
 	}
 }
 
-// isLost reports whether a member's node answers with an empty folder. It may answer at several addresses. A member that
-// does not answer is not lost: it may come back with everything.
+// isLost reports whether the member's node responded with an empty data directory, and the member
+// itself responded at no address. An unreachable member is not lost: it may return with its data.
 func isLost(m raft.Server, nodes []nodeInfo) bool {
 	lost := false
 	for _, w := range nodes {
@@ -188,8 +197,8 @@ func isLost(m raft.Server, nodes []nodeInfo) bool {
 	return lost
 }
 
-// notMember returns the Fault of a node that found a cluster of which it is no member.
-func notMember(node Peer, of string) error {
+// notMemberFault is for a node that found a cluster to which it does not belong.
+func notMemberFault(node Peer, of string) error {
 	return &kafkasync.Fault{
 		Class: kafkasync.Stop,
 		What:  fmt.Sprintf("node %q already belongs to a cluster that does not include node %q", of, node.ID),
@@ -198,8 +207,9 @@ func notMember(node Peer, of string) error {
 	}
 }
 
-// unlisted returns the Fault of a node that is called by a member of a cluster, and whose file lists no other node.
-func unlisted(caller string) error {
+// unlistedFault is for an empty node that a cluster member has dialed although the node's config
+// file lists no other node.
+func unlistedFault(caller string) error {
 	return &kafkasync.Fault{
 		Class: kafkasync.Stop,
 		What: fmt.Sprintf("node %q treats this node as a member of its cluster, but this node's data directory is empty and its config file "+
@@ -209,8 +219,8 @@ func unlisted(caller string) error {
 	}
 }
 
-// removed returns the Fault of a node that was removed from its cluster.
-func removed(node Peer) error {
+// removedFault is for a node that was removed from its cluster.
+func removedFault(node Peer) error {
 	return &kafkasync.Fault{
 		Class: kafkasync.Stop,
 		What:  fmt.Sprintf("node %q is no longer a member of the cluster: it was removed", node.ID),
@@ -219,8 +229,8 @@ func removed(node Peer) error {
 	}
 }
 
-// copied returns the Fault of a node whose data folder another process has as well.
-func copied(node, at string) error {
+// clonedFault is for a node that found another process running on a copy of its data directory.
+func clonedFault(node, at string) error {
 	return &kafkasync.Fault{
 		Class: kafkasync.Stop,
 		What:  fmt.Sprintf("node %q is already running at %s, with a copy of this data directory, for example on a cloned machine", node, at),

@@ -14,10 +14,12 @@ func (n *Node) Stores() map[string]string {
 	return state.Stores().All(&n.machine.state)
 }
 
-// ChangeStore replaces the record of a store by what change makes of it, and returns once a quorum has stored that. "" stands for no record.
-// Only the leader may call it, for one change of a store at a time.
+// ChangeStore replaces a store's record with the result of change, and returns once a quorum has
+// stored it. "" means no record. Only the leader may call it, and calls for the same store must not
+// overlap.
 func (n *Node) ChangeStore(ctx context.Context, name string, change func(record string) (string, error)) error {
-	// Without the barrier, a node that has just begun to lead would change a record that its predecessor has replaced.
+	// Without the barrier, a newly elected leader could change a record that its predecessor has
+	// already replaced.
 	if err := n.barrier(ctx); err != nil {
 		return fmt.Errorf("reading the replicated state of store %s: %w", name, err)
 	}
@@ -45,5 +47,6 @@ func (n *Node) ChangeOwnership(ctx context.Context, key string, change func(valu
 	return nil
 }
 
-// Topics returns what Lease.KeepTopics has stored last for a pipeline, as far as this node has applied the log.
+// Topics returns the value last stored by Lease.KeepTopics for a pipeline, as far as this node has
+// applied the log.
 func (n *Node) Topics(pipeline string) []string { return get(n.machine, state.Topics(), pipeline) }

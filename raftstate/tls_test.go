@@ -21,17 +21,17 @@ import (
 	"github.com/kafkasync/kafkasync/raftstate"
 )
 
-// authority signs certificates.
-type authority struct {
+// testCA signs certificates.
+type testCA struct {
 	t    *testing.T
 	dir  string
 	cert *x509.Certificate
 	key  *ecdsa.PrivateKey
 }
 
-func newAuthority(t *testing.T) *authority {
+func newTestCA(t *testing.T) *testCA {
 	t.Helper()
-	a := &authority{t: t, dir: t.TempDir()}
+	a := &testCA{t: t, dir: t.TempDir()}
 	a.cert, a.key = a.sign("ca", &x509.Certificate{
 		IsCA: true, BasicConstraintsValid: true, KeyUsage: x509.KeyUsageCertSign, Subject: pkix.Name{CommonName: "ca"},
 	})
@@ -39,7 +39,7 @@ func newAuthority(t *testing.T) *authority {
 }
 
 // sign writes a certificate and its key to files with the name.
-func (a *authority) sign(name string, template *x509.Certificate) (*x509.Certificate, *ecdsa.PrivateKey) {
+func (a *testCA) sign(name string, template *x509.Certificate) (*x509.Certificate, *ecdsa.PrivateKey) {
 	a.t.Helper()
 	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
 	if err != nil {
@@ -72,7 +72,7 @@ func (a *authority) sign(name string, template *x509.Certificate) (*x509.Certifi
 }
 
 // node signs the certificate of a node at an address.
-func (a *authority) node(id, address string) *raftstate.TLS {
+func (a *testCA) node(id, address string) *raftstate.TLS {
 	a.t.Helper()
 	host, _, err := net.SplitHostPort(address)
 	if err != nil {
@@ -85,14 +85,15 @@ func (a *authority) node(id, address string) *raftstate.TLS {
 	return &raftstate.TLS{Cert: filepath.Join(a.dir, id+".pem"), Key: filepath.Join(a.dir, id+".key"), CA: filepath.Join(a.dir, "ca.pem")}
 }
 
-func TestNodesProveToOneAnotherWhoTheyAre(t *testing.T) {
+func TestTLS_AuthenticatesBothNodes(t *testing.T) {
 	simulate(t, func(t *testing.T) {
 		c := newCluster(t, "a", "b", "c")
-		ours, other := newAuthority(t), newAuthority(t)
+		ours, other := newTestCA(t), newTestCA(t)
 		c.adjust = func(cfg *raftstate.Config) { cfg.TLS = ours.node(cfg.ID, cfg.Address) }
 		a := c.start("a")
 		c.start("b")
-		c.adjust = func(cfg *raftstate.Config) { // trusts the authority of the other nodes, but has a certificate of another authority
+		// Trusts the authority of the other nodes, but has a certificate of another authority.
+		c.adjust = func(cfg *raftstate.Config) {
 			cfg.TLS = other.node(cfg.ID, cfg.Address)
 			cfg.TLS.CA = filepath.Join(ours.dir, "ca.pem")
 		}
@@ -107,7 +108,8 @@ func TestNodesProveToOneAnotherWhoTheyAre(t *testing.T) {
 				t.Fatal(err)
 			}
 			conn := tls.Client(raw, caller)
-			_, err = conn.Read(make([]byte, 1)) // with TLS 1.3, a client learns of its missing certificate only after the handshake
+			// With TLS 1.3, a client learns of its missing certificate only after the handshake.
+			_, err = conn.Read(make([]byte, 1))
 			conn.Close()
 			if err == nil {
 				t.Error("got no error without a certificate")

@@ -12,19 +12,19 @@ import (
 	"github.com/kafkasync/kafkasync/raftstate/internal/codec"
 )
 
-// drainTimeout is how long the holders may take to commit when their leader hands leadership over.
+// drainTimeout is how long lease holders may take to commit before a leadership transfer.
 const drainTimeout = 5 * time.Second
 
-// handover is a request to hand leadership over, for trackLeadership.
+// handover asks trackLeadership to transfer leadership.
 type handover struct {
 	to       string // ID of the next leader; "" for the voter with the longest log
 	deadline time.Time
 	done     chan error
 }
 
-// Transfer makes another node lead: the one with the ID, or, if that is "", the voter with the longest log. The
-// contexts of the old leader's holders end first, and they may commit what is durable: this is no failure of theirs,
-// and nothing is published twice.
+// Transfer transfers leadership to the given node, or to the voter with the longest log if to is
+// "". The old leader's lease holders are canceled first and may commit what is durable, so they do
+// not fail and nothing is published twice.
 func (n *Node) Transfer(ctx context.Context, to string) error {
 	_, err := n.toLeader(ctx, askTransfer, codec.PutString(nil, to), func(*raft.Raft) ([]byte, error) {
 		return nil, n.handOver(ctx, to)
@@ -35,7 +35,8 @@ func (n *Node) Transfer(ctx context.Context, to string) error {
 	return nil
 }
 
-// handOver passes the request to trackLeadership, which begins and ends terms, and waits for the result.
+// handOver passes the request to trackLeadership, which begins and ends terms, and waits for the
+// result.
 func (n *Node) handOver(ctx context.Context, to string) error {
 	h := handover{to: to, deadline: time.Now().Add(drainTimeout), done: make(chan error, 1)}
 	if deadline, ok := ctx.Deadline(); ok {
@@ -56,8 +57,8 @@ func (n *Node) handOver(ctx context.Context, to string) error {
 	}
 }
 
-// transfer hands leadership over while this node keeps running. It ends the term first, because the library refuses
-// commands during the transfer, and holders would fail with them.
+// transfer hands leadership over while this node keeps running. It ends the term first, because the
+// library refuses commands during the transfer, and holders would fail with them.
 func (n *Node) transfer(ctx context.Context, h handover) error {
 	r, err := n.leadingRaft()
 	if err != nil {
@@ -96,12 +97,12 @@ func (n *Node) transfer(ctx context.Context, h handover) error {
 	return err
 }
 
-// yield hands leadership to the reachable voter with the longest log, or, after a failure, to the next one. If to is
-// set, only that node is asked.
+// yield transfers leadership to the reachable voter with the longest log, and tries the next one on
+// failure. If to is set, only that node is tried.
 func (n *Node) yield(ctx context.Context, r *raft.Raft, to string) error {
 	var voters []Peer
 	servers := map[string]raft.Server{}
-	for _, m := range n.moves.members(r) {
+	for _, m := range n.relocations.members(r) {
 		address, _ := splitAddress(m.Address)
 		if m.Suffrage == raft.Voter && m.ID != n.memberID() && (to == "" || to == nodeOf(m.ID)) {
 			voters = append(voters, Peer{ID: nodeOf(m.ID), Address: address})

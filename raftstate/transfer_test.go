@@ -8,7 +8,7 @@ import (
 	"github.com/kafkasync/kafkasync/raftstate"
 )
 
-func TestLeadershipIsHandedToWhomeverOneNames(t *testing.T) {
+func TestTransfer_ToNamedNode(t *testing.T) {
 	simulate(t, func(t *testing.T) {
 		c := startCluster(t)
 		granted := c.compete("shop")
@@ -19,7 +19,8 @@ func TestLeadershipIsHandedToWhomeverOneNames(t *testing.T) {
 				continue
 			}
 			asked := []string{"a", "b", "c"}[i/2]
-			c.awaitLeader(asked, h.node) // a majority is enough for the lease: this node may not have heard yet
+			// A majority is enough for the lease: this node may not have heard yet.
+			c.awaitLeader(asked, h.node)
 			if err := c.nodes[asked].Transfer(t.Context(), to); err != nil {
 				t.Fatalf("handing over from %s to %s: %v", h.node, to, err)
 			}
@@ -44,7 +45,7 @@ func TestLeadershipIsHandedToWhomeverOneNames(t *testing.T) {
 	})
 }
 
-func TestAHandOverThatFailsChangesNothing(t *testing.T) {
+func TestTransfer_FailureChangesNothing(t *testing.T) {
 	simulate(t, func(t *testing.T) {
 		c := startCluster(t)
 		granted := c.compete("shop")
@@ -61,8 +62,8 @@ func TestAHandOverThatFailsChangesNothing(t *testing.T) {
 	})
 }
 
-// A node that is down may have received as much as the one that takes over.
-func TestANodeThatStopsPassesOverOneThatIsDown(t *testing.T) {
+// The log of a stopped node may be as long as that of the node that takes over.
+func TestTransfer_OnShutdownSkipsUnreachableNode(t *testing.T) {
 	simulate(t, func(t *testing.T) {
 		c := startCluster(t)
 		granted := c.compete("shop")

@@ -16,8 +16,8 @@ import (
 	"github.com/kafkasync/kafkasync/source"
 )
 
-// The first node of the file is the one that might form a second cluster.
-func TestANodeThatLostItsFolderComesBackAsAnotherMember(t *testing.T) {
+// Only the first node in the config file could bootstrap a second cluster.
+func TestWipedNode_RejoinsAsNewMember(t *testing.T) {
 	t.Parallel()
 	for _, id := range []string{"a", "b"} {
 		t.Run("node "+id, func(t *testing.T) {
@@ -50,8 +50,8 @@ func TestANodeThatLostItsFolderComesBackAsAnotherMember(t *testing.T) {
 	}
 }
 
-// The others were added later, and nobody changed the file of the first.
-func TestANodeThatIsAloneInItsFileFormsNoSecondCluster(t *testing.T) {
+// The other nodes were added later, and the first node's config file was never updated.
+func TestWipedNode_WithoutPeersFormsNoSecondCluster(t *testing.T) {
 	simulate(t, func(t *testing.T) {
 		c := newCluster(t, "a", "b", "c")
 		all := c.peers
@@ -81,7 +81,7 @@ func TestANodeThatIsAloneInItsFileFormsNoSecondCluster(t *testing.T) {
 	})
 }
 
-func TestANodeThatLostItsFolderGetsASnapshotAndStartsFromIt(t *testing.T) {
+func TestWipedNode_RestoresFromSnapshot(t *testing.T) {
 	simulate(t, func(t *testing.T) {
 		c := newCluster(t, "a", "b", "c")
 		c.adjust = func(cfg *raftstate.Config) { cfg.SnapshotThreshold = 5 }
@@ -115,7 +115,7 @@ func TestANodeThatLostItsFolderGetsASnapshotAndStartsFromIt(t *testing.T) {
 	})
 }
 
-func TestALostMajorityIsNotReplacedByANewCluster(t *testing.T) {
+func TestMajorityLost_FormsNoNewCluster(t *testing.T) {
 	simulate(t, func(t *testing.T) {
 		c := startCluster(t)
 		first := receive(t, c.compete("shop"))
@@ -132,7 +132,7 @@ func TestALostMajorityIsNotReplacedByANewCluster(t *testing.T) {
 		}
 		_, a, _ := c.launch("a")
 		_, b, _ := c.launch("b")
-		// The first node that sees that the other one lost its folder ends with a Fault.
+		// The first node that sees that the other one lost its directory ends with a Fault.
 		ended := make(chan error, 2)
 		go func() { ended <- <-a }()
 		go func() { ended <- <-b }()
@@ -148,8 +148,8 @@ func TestALostMajorityIsNotReplacedByANewCluster(t *testing.T) {
 	})
 }
 
-// The nodes without a folder end when they see that, so the one that is left is the only one to tell it.
-func TestTheNodeThatIsLeftGoesOnSayingThatTheMajorityIsLost(t *testing.T) {
+// The wiped nodes exit when they detect the loss, so only the survivor can report it.
+func TestMajorityLost_SurvivorKeepsReportingIt(t *testing.T) {
 	simulate(t, func(t *testing.T) {
 		c := startCluster(t)
 		lost := func() bool {
@@ -160,13 +160,13 @@ func TestTheNodeThatIsLeftGoesOnSayingThatTheMajorityIsLost(t *testing.T) {
 			c.kill(id)
 			c.wipe(id)
 		}
-		c.timeout = time.Hour // so that they do not end by themselves
+		c.timeout = time.Hour // so that they do not exit
 		c.start("a")
 		c.start("b")
 		eventually(t, "the node that is left to see the empty folders", lost)
 		c.stop("a")
 		c.stop("b")
-		for range 5 { // it asks the others once in each of its election timeouts
+		for range 5 { // it polls once per election timeout
 			if wait.For(t.Context(), 300*time.Millisecond); !lost() {
 				t.Fatalf("got %v, want that the folders are lost", c.nodes["c"].Ready())
 			}
@@ -174,7 +174,7 @@ func TestTheNodeThatIsLeftGoesOnSayingThatTheMajorityIsLost(t *testing.T) {
 	})
 }
 
-func TestANodeThatLostItsFolderDoesNotVoteForWhatItWas(t *testing.T) {
+func TestWipedNode_DoesNotVoteAsOldIncarnation(t *testing.T) {
 	simulate(t, func(t *testing.T) {
 		c := startCluster(t)
 		leader := c.leader()
@@ -188,7 +188,8 @@ func TestANodeThatLostItsFolderDoesNotVoteForWhatItWas(t *testing.T) {
 				other = id
 			}
 		}
-		// Without a leader, the wiped node cannot be admitted again. The other node counts it as a voter and cannot win an election.
+		// Without a leader, the wiped node cannot be admitted again. The other node counts it as a
+		// voter and cannot win an election.
 		c.kill(leader)
 		c.kill(lost)
 		c.wipe(lost)
@@ -214,7 +215,7 @@ func TestANodeThatLostItsFolderDoesNotVoteForWhatItWas(t *testing.T) {
 	})
 }
 
-func TestANodeOfAnotherClusterIsNotTakenIn(t *testing.T) {
+func TestJoin_RejectsNodeOfOtherCluster(t *testing.T) {
 	simulate(t, func(t *testing.T) {
 		c := newCluster(t, "a", "b", "c")
 		lone := c.config("b")
@@ -223,7 +224,7 @@ func TestANodeOfAnotherClusterIsNotTakenIn(t *testing.T) {
 		eventually(t, "the lone node to lead", func() bool { return n.Status().Role == "leader" })
 		stop()
 
-		c.start("b") // with the cluster's file and its old folder
+		c.start("b") // with the cluster's config file and its old directory
 		_, a, _ := c.launch("a")
 		_, third, _ := c.launch("c")
 		for id, ended := range map[string]<-chan error{"a": a, "c": third} {
@@ -237,7 +238,7 @@ func TestANodeOfAnotherClusterIsNotTakenIn(t *testing.T) {
 	})
 }
 
-func TestTwoNodesWithOneIDDoNotReplaceEachOther(t *testing.T) {
+func TestJoin_RejectsDuplicateNodeID(t *testing.T) {
 	simulate(t, func(t *testing.T) {
 		c := startCluster(t)
 		second := c.config("b")
@@ -252,7 +253,7 @@ func TestTwoNodesWithOneIDDoNotReplaceEachOther(t *testing.T) {
 	})
 }
 
-func TestAClonedMachineDoesNotTakeTurnsWithItsOriginal(t *testing.T) {
+func TestDiscovery_DetectsClonedNode(t *testing.T) {
 	simulate(t, func(t *testing.T) {
 		c := startCluster(t)
 		clone := c.config("b")
@@ -275,7 +276,7 @@ func TestAClonedMachineDoesNotTakeTurnsWithItsOriginal(t *testing.T) {
 }
 
 // The node is killed before each of its disk writes in turn.
-func TestTheFirstNodeMayDieAtEveryStepOfForming(t *testing.T) {
+func TestEnroll_SurvivesCrashAtEveryStep(t *testing.T) {
 	t.Parallel()
 	for step := range 14 {
 		t.Run(fmt.Sprintf("after %d writes", step), func(t *testing.T) {
@@ -300,7 +301,7 @@ func TestTheFirstNodeMayDieAtEveryStepOfForming(t *testing.T) {
 	}
 }
 
-func TestAFolderKeepsItsIncarnationOnceItHoldsSomething(t *testing.T) {
+func TestStorage_KeepsIncarnationOnceNonEmpty(t *testing.T) {
 	simulate(t, func(t *testing.T) {
 		c := startCluster(t)
 		before := c.nodes["a"].Incarnations()

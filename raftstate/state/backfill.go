@@ -12,29 +12,31 @@ import (
 type Backfill struct {
 	ID       uint64 // unique in the cluster, and never used again
 	Revision uint64 // grows with each change
-	Data     string // opaque to this package, so its format can change without another version of the command
+	Data     string // opaque here, so a new format needs no new command version
 }
 
 const (
-	// maxBackfillData bounds the size of a backfill in the log and in every snapshot. Like every reason to refuse a
-	// command, it must be the same in every release.
+	// maxBackfillData bounds the size of a backfill in the log and in snapshots. Like every
+	// condition that rejects a command, it must be the same in every release.
 	maxBackfillData = 64 << 10
 	// BackfillsSince is the first Level at which a node can read commands about backfills.
 	BackfillsSince = 1
-	// DependenciesSince is the first Level at which a node follows the dependencies of stores. An older leader would drop them from the
-	// records, and wait for the rules of the tables that only stores need.
+	// DependenciesSince is the first Level at which a node follows the dependencies of stores. An
+	// older leader would drop them from the store records, and would wait for rules for the tables
+	// that only stores need.
 	DependenciesSince = 3
-	// Level is the newest kind of command that this release can read and obey. An older node stops for good at a command
-	// that it does not know, so a command is written only if every member has its level. The release before levels has 0.
+	// Level is this release's feature level. A node stops permanently at an unknown command, so a
+	// command is proposed only if every member has the level that it requires. The release that
+	// predates levels has level 0.
 	Level = DependenciesSince
 )
 
-// StoreBackfill stores, changes or forgets one backfill, and closes gaps in the same step.
+// StoreBackfill creates, updates or deletes one backfill, and closes gaps atomically.
 type StoreBackfill struct {
 	Pipeline string
-	ID       uint64 // 0: a new one, which gets the next ID
-	Revision uint64 // the one that the proposer read
-	Data     string // "": forget the backfill
+	ID       uint64 // 0 creates a backfill with the next ID
+	Revision uint64 // the revision that the proposer read
+	Data     string // "" deletes the backfill
 	Closed   []source.Gap
 }
 
@@ -50,18 +52,20 @@ func (s *State) backfill(c StoreBackfill) (Record, error) {
 	at := slices.IndexFunc(r.Backfills, func(f Backfill) bool { return f.ID == c.ID })
 	switch {
 	case !known:
-		return r, fmt.Errorf("the backfill belongs to the unknown pipeline %q: %w", c.Pipeline, errRefused)
+		return r, fmt.Errorf("the backfill belongs to the unknown pipeline %q: %w", c.Pipeline, errRejected)
 	case len(c.Data) > maxBackfillData:
 		return r, fmt.Errorf("the backfill's state is too large (%d bytes, at most %d); if you used --where, shorten the condition: %w",
-			len(c.Data), maxBackfillData, errRefused)
+			len(c.Data), maxBackfillData, errRejected)
 	case c.ID == 0:
-		s.lastBackfill++ // also if only gaps are closed: above 0 it shows that the log has held such a command
+		// Increment even if only gaps are closed: a nonzero value shows that the log has held a
+		// backfill command.
+		s.lastBackfill++
 		if c.Data != "" {
 			r.Backfills = append(slices.Clip(r.Backfills), Backfill{ID: s.lastBackfill, Revision: 1, Data: c.Data})
 		}
 	case at < 0 || r.Backfills[at].Revision != c.Revision:
 		return r, fmt.Errorf("backfill %d at revision %d: %w", c.ID, c.Revision, ErrBackfillChanged)
-	default: // readers share the slice, so none is changed in place
+	default: // readers share the slice, so copy it
 		r.Backfills = slices.Clone(r.Backfills)
 		r.Backfills[at].Revision++
 		r.Backfills[at].Data = c.Data
@@ -69,7 +73,7 @@ func (s *State) backfill(c StoreBackfill) (Record, error) {
 			r.Backfills = slices.Delete(r.Backfills, at, at+1)
 		}
 		if len(r.Backfills) == 0 {
-			r.Backfills = nil // a restored snapshot has nil too
+			r.Backfills = nil // as in a restored snapshot
 		}
 	}
 	r.closeGaps(c.Closed)

@@ -80,7 +80,7 @@ func randomBackfill(rng *rand.Rand, s *State, pipeline string) StoreBackfill {
 	return c
 }
 
-func TestABackfillIsChangedOnlyByWhoHasSeenItsNewestRevision(t *testing.T) {
+func TestStoreBackfill_RequiresLatestRevision(t *testing.T) {
 	s := New()
 	mustApply(t, &s, Grant{"shop", "a", 100})
 	mustApply(t, &s, StoreBackfill{Pipeline: "shop", Data: "one"})
@@ -100,7 +100,7 @@ func TestABackfillIsChangedOnlyByWhoHasSeenItsNewestRevision(t *testing.T) {
 	}
 }
 
-func TestAGapIsClosedWithTheBackfillThatFilledIt(t *testing.T) {
+func TestStoreBackfill_ClosesGaps(t *testing.T) {
 	s := New()
 	first, second := source.Gap{Table: "t", To: "0/3", Cause: "late"}, source.Gap{Table: "t", From: "0/4", To: "0/5", Cause: "lost"}
 	mustApply(t, &s, Grant{"shop", "a", 100})
@@ -111,8 +111,8 @@ func TestAGapIsClosedWithTheBackfillThatFilledIt(t *testing.T) {
 	}
 }
 
-// Members of a cluster that never had a backfill may run the release before.
-func TestSnapshotsAreOfVersionThreeUntilThereIsABackfill(t *testing.T) {
+// A cluster that has never had a backfill may still have members on the previous release.
+func TestEncodeSnapshot_WritesVersion3UntilFirstBackfill(t *testing.T) {
 	s := New()
 	mustApply(t, &s, Grant{"shop", "a", 100})
 	if got := EncodeSnapshot(s)[0]; got != 3 {

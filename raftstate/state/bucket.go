@@ -5,20 +5,21 @@ import (
 	"time"
 )
 
-// PausesSince is the first Level at which a node obeys a pause. An older node reads the pause without harm, and would run the
-// pipeline all the same if it led.
+// PausesSince is the first Level at which a node obeys a pause. An older node stores the pause, but
+// would still run the pipeline if it became the leader.
 const PausesSince = 2
 
-// Bucket is a map from keys to values of one kind in the replicated state.
+// Bucket is a typed key-value map in the replicated state.
 //
-// A node stops for good at a Raft command that it does not know, so buckets have no command of their own. Every release reads
-// the Name command, which registers the delays of a member. A value is therefore stored as the namings of a made-up member,
-// whose ID is the prefix of the bucket and the key. No node has such an ID, and the namings match no topic, because no topic name
-// is empty or contains a blank. This file is the only place that knows of the disguise.
+// A node stops permanently at an unknown Raft command, so buckets have no command of their own.
+// They reuse Name, which every release can decode. A value is stored as the delay patterns of a
+// fictitious member whose ID is the bucket's prefix followed by the key. No node has such an ID,
+// and the patterns match no topic, because a topic name is never empty and never contains a space.
+// Only this file depends on that encoding.
 type Bucket[T any] struct {
 	prefix string
-	encode func(T) []Naming // none for the zero value
-	decode func([]Naming) T // of at least one naming
+	encode func(T) []Naming // returns nil for the zero value
+	decode func([]Naming) T // never called with an empty slice
 }
 
 // Put returns the command that stores a value. The zero value deletes the key.
@@ -45,7 +46,7 @@ func (b Bucket[T]) All(s *State) map[string]T {
 	return all
 }
 
-// Pauses holds, by pipeline, since when the pipeline is paused.
+// Pauses holds the time at which each paused pipeline was paused.
 func Pauses() Bucket[time.Time] {
 	return Bucket[time.Time]{
 		prefix: "paused/",
@@ -59,10 +60,12 @@ func Pauses() Bucket[time.Time] {
 	}
 }
 
-// Overflows holds, by pipeline, when the pipeline resumed after its retained WAL had endangered the server's disk.
+// Overflows holds, for each pipeline, the times at which it resumed after its slot exceeded the WAL
+// retention limit.
 func Overflows() Bucket[[]time.Time] { return listBucket("overflows/", encodeTime, decodeTime) }
 
-// Topics holds, by pipeline, what Kafka has acknowledged: sorted texts in the format of package pipeline, each with a blank in it.
+// Topics holds, for each pipeline, the offsets that Kafka has acknowledged: sorted strings in the
+// format of package pipeline, each containing a space.
 func Topics() Bucket[[]string] {
 	return listBucket("topics/", func(text string) Naming { return Naming{Topics: text} }, func(n Naming) string { return n.Topics })
 }
@@ -91,7 +94,7 @@ func Forget(pipeline string) []Name {
 	return []Name{Pauses().Put(pipeline, time.Time{}), Topics().Put(pipeline, nil), Overflows().Put(pipeline, nil)}
 }
 
-// listBucket returns a bucket of lists, with a naming for each element.
+// listBucket returns a bucket of slices that stores one Naming per element.
 func listBucket[E any](prefix string, encode func(E) Naming, decode func(Naming) E) Bucket[[]E] {
 	return Bucket[[]E]{
 		prefix: prefix,

@@ -9,8 +9,9 @@ import (
 	"github.com/kafkasync/kafkasync/internal/glob"
 )
 
-// The first release reads a pause as the namings of a member, and must neither stop at it nor keep a pair for it.
-func TestAPauseIsStoredAsEveryReleaseCanReadIt(t *testing.T) {
+// The first release decodes a pause as a member's delay patterns. It must neither stop at the pause
+// nor keep a pair in use because of it.
+func TestPauses_EncodingIsBackwardCompatible(t *testing.T) {
 	since := time.Date(2026, 12, 1, 8, 30, 0, 123000, time.UTC)
 	data := Encode(Pauses().Put("shop", since))
 	if want := append([]byte{10, 1, 0, 0, 0, 11}, "paused/shop"...); !bytes.HasPrefix(data, want) {
@@ -46,7 +47,7 @@ func TestAPauseIsStoredAsEveryReleaseCanReadIt(t *testing.T) {
 	}
 }
 
-func TestTopicsAreStoredAsEveryReleaseCanReadThem(t *testing.T) {
+func TestTopics_EncodingIsBackwardCompatible(t *testing.T) {
 	texts := []string{"products 5f2XQw 12,0", "variants  7"}
 	data := Encode(Topics().Put("shop", texts))
 	if want := append([]byte{10, 1, 0, 0, 0, 11}, "topics/shop"...); !bytes.HasPrefix(data, want) {
@@ -80,7 +81,7 @@ func TestTopicsAreStoredAsEveryReleaseCanReadThem(t *testing.T) {
 	}
 }
 
-func TestOverflowsAreKeptInASnapshot(t *testing.T) {
+func TestOverflows_SurviveSnapshot(t *testing.T) {
 	times := []time.Time{time.Date(2026, 12, 1, 8, 0, 0, 0, time.UTC), time.Date(2026, 12, 1, 9, 0, 0, 5, time.UTC)}
 	s := New()
 	if _, err := s.Apply(Overflows().Put("shop", times)); err != nil {
@@ -100,7 +101,7 @@ func TestOverflowsAreKeptInASnapshot(t *testing.T) {
 	}
 }
 
-func TestAStoreRecordIsStoredAsEveryReleaseCanReadIt(t *testing.T) {
+func TestStores_EncodingIsBackwardCompatible(t *testing.T) {
 	put := Stores().Put("search", `{"rows":3}`)
 	if want := []Naming{{Topics: ` {"rows":3}`}}; put.Member != "stores/search" || !slices.Equal(put.Namings, want) {
 		t.Errorf("got %+v, want the namings %+v of stores/search", put, want)

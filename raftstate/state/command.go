@@ -9,8 +9,8 @@ import (
 	"github.com/kafkasync/kafkasync/source"
 )
 
-// kind is the first byte of a command; the second is its version. The bytes of a kind and version never change; a
-// command that needs another field gets another version, and both stay readable for ever.
+// kind is the first byte of a command; the second is its version. The encoding of a kind and
+// version never changes. Adding a field requires a new version, and old versions stay readable.
 type kind byte
 
 const (
@@ -28,22 +28,21 @@ const (
 	kindBackfill
 )
 
-// version returns the version in which this release writes the kind; it reads the earlier ones as well.
+// version returns the version that this release writes. It also reads all earlier versions.
 func (k kind) version() byte {
 	if k == kindCommit {
-		return 2 // version 1 has no field intact
+		return 2 // version 1 lacks Intact
 	}
 	return 1
 }
 
-// Command is one change of the state: an Identify, a Grant or another of the types below, or a StoreBackfill. It holds everything that its
-// effect depends on besides the state.
+// Command is one change to the state. Its effect depends only on its fields and on the state.
 type Command interface {
 	kind() kind
 	put(b []byte) []byte
 }
 
-// Identify gives the cluster its ID; later ones have no effect.
+// Identify sets the cluster ID. Only the first Identify has an effect.
 type Identify struct{ ClusterID string }
 
 // Grant gives the lease of a pipeline to a node.
@@ -52,7 +51,8 @@ type Grant struct {
 	Micros           int64 // the proposer's clock, microseconds since 1970
 }
 
-// Commit moves a pipeline's checkpoint, and stores the position at which its coverage was last verified.
+// Commit moves a pipeline's checkpoint, and stores the position at which its coverage was last
+// verified.
 type Commit struct {
 	Pipeline string
 	Epoch, N uint64
@@ -67,7 +67,7 @@ type Raise struct {
 	Ceiling  int64
 }
 
-// Declare records that a pipeline's server is about to be prepared.
+// Declare records that a pipeline's database setup is about to start.
 type Declare struct {
 	Pipeline string
 	Epoch    uint64
@@ -81,9 +81,9 @@ type Cover struct {
 	Gaps     []source.Gap
 }
 
-// Skip gives up the changes between a pipeline's position and another one: each
-// covered table gets a gap. An empty position is for a server that must be prepared
-// again; the gaps then end at the first position that is committed.
+// Skip abandons the changes between a pipeline's position and Position, and records a gap for each
+// covered table. An empty Position means that the source must be prepared again; the gaps then end
+// at the first committed position.
 type Skip struct {
 	Pipeline string
 	Epoch    uint64
@@ -91,7 +91,8 @@ type Skip struct {
 	Cause    string
 }
 
-// Drop forgets a pipeline, except for its epoch and its ceiling, so that epochs and sequence numbers keep growing.
+// Drop deletes a pipeline's state except for its epoch and ceiling, so that epochs and sequence
+// numbers keep increasing.
 type Drop struct {
 	Pipeline string
 	Epoch    uint64
@@ -104,13 +105,14 @@ type Use struct {
 	Pair     kafkasync.Pair
 }
 
-// Name replaces the namings of a member's rules. An empty list removes the member's entry.
+// Name replaces a member's registered delay patterns. An empty list deletes the member's entry.
 type Name struct {
 	Member  string
-	Namings []Naming // sorted, each once
+	Namings []Naming // sorted, without duplicates
 }
 
-// Release removes a pair that is not in use any more. It fails if the state has changed since the revision that its proposer read.
+// Release removes a pair that is not in use any more. It fails if the state has changed since the
+// revision that its proposer read.
 type Release struct {
 	Topic    string
 	Delay    time.Duration
@@ -171,10 +173,12 @@ func Encode(c Command) []byte {
 	return c.put([]byte{byte(c.kind()), c.kind().version()})
 }
 
-// reader reads the parts of commands and snapshots. Each part's method stands beside the function that writes it.
+// reader decodes the parts of commands and snapshots. Each method is defined next to the function
+// that encodes the same part.
 type reader struct{ codec.Reader }
 
-// Decode returns the command that the bytes hold. It fails for kinds and versions that this release does not know; a newer release may have written them.
+// Decode returns the command that the bytes hold. It fails for kinds and versions that this release
+// does not know; a newer release may have written them.
 func Decode(data []byte) (Command, error) {
 	r := &reader{codec.Reader{Rest: data}}
 	k, version := kind(r.Byte()), r.Byte()

@@ -13,7 +13,7 @@ import (
 
 // The bytes of a command are kept in logs on disk: a difference here means that
 // a cluster cannot be upgraded. Add a version instead.
-func TestCommandBytesNeverChange(t *testing.T) {
+func TestEncode_BytesAreStable(t *testing.T) {
 	tests := []struct {
 		command Command
 		want    string
@@ -73,7 +73,7 @@ func TestCommandBytesNeverChange(t *testing.T) {
 	}
 }
 
-func TestCommitsOfVersionOneAreRead(t *testing.T) {
+func TestDecode_ReadsVersion1Commit(t *testing.T) {
 	data, err := hex.DecodeString("0301" + "0000000473686f70" + "0000000000000003" + "0000000000000007" + "00000004302f3136")
 	if err != nil {
 		t.Fatal(err)
@@ -89,7 +89,7 @@ func TestCommitsOfVersionOneAreRead(t *testing.T) {
 	}
 }
 
-func TestCommandsThatNoReleaseWroteAreRefused(t *testing.T) {
+func TestDecode_RejectsMalformedCommands(t *testing.T) {
 	whole := Encode(Commit{Pipeline: "shop", Epoch: 3, N: 7, Position: "0/16", Intact: "0/15"})
 	tests := map[string][]byte{
 		"nothing":              {},

@@ -7,22 +7,24 @@ import (
 	"github.com/kafkasync/kafkasync/source"
 )
 
-// maxGaps bounds the gaps that are stored for one table. Above it the two oldest are merged into one that spans both:
-// an operator or a backfill closes gaps, and the state must stay small meanwhile.
+// maxGaps bounds the gaps that are stored for one table. Above it the two oldest are merged into
+// one that spans both: an operator or a backfill closes gaps, and the state must stay small
+// meanwhile.
 const maxGaps = 16
 
-// addGap returns gaps with more added. A gap that is stored already is not added again: a run that ended before it
-// learned that the gap was stored proposes it once more. A gap from the table's beginning replaces all earlier ones
-// of the table, because it spans them.
+// addGap returns gaps with more added. Duplicates are ignored, because a run that stopped before
+// learning that its gap was stored proposes the gap again. A gap with an empty From replaces all
+// earlier gaps of its table, because it spans them.
 func addGap(gaps []source.Gap, more ...source.Gap) []source.Gap {
-	all := slices.Clone(gaps) // readers share the state's slices, so none is changed in place
-	of := map[string][]int{}  // by table, the indexes of its gaps in all: a loss of 10,000 tables adds as many gaps at once
+	all := slices.Clone(gaps) // readers share the slice, so copy it
+	// Index the gaps by table: one loss can add gaps for 10,000 tables at once.
+	byTable := map[string][]int{}
 	for i := range all {
-		of[all[i].Table] = append(of[all[i].Table], i)
+		byTable[all[i].Table] = append(byTable[all[i].Table], i)
 	}
 	replaced := map[int]bool{}
 	for _, g := range more {
-		own := of[g.Table]
+		own := byTable[g.Table]
 		if slices.ContainsFunc(own, func(i int) bool { return all[i] == g }) {
 			continue
 		}
@@ -39,7 +41,7 @@ func addGap(gaps []source.Gap, more ...source.Gap) []source.Gap {
 			replaced[own[1]] = true
 			own = slices.Delete(own, 1, 2)
 		}
-		of[g.Table] = own
+		byTable[g.Table] = own
 	}
 	kept := all[:0]
 	for i := range all {
@@ -50,22 +52,25 @@ func addGap(gaps []source.Gap, more ...source.Gap) []source.Gap {
 	return kept
 }
 
-// replaceCovered replaces the coverage. Gaps of a table that is no longer covered are dropped: if the table is
-// covered again later, it gets one gap for everything before that. If the ID of a table is now covered under a new
-// name, the table was renamed, and its gaps move to that name.
+// replaceCovered replaces the coverage. Gaps of a table that is no longer covered are dropped: if
+// the table is covered again later, it gets one gap for everything before that. If the ID of a
+// table is now covered under a new name, the table was renamed, and its gaps move to that name.
 func (r *Record) replaceCovered(covered []source.Coverage) {
 	before := make(map[string]bool, len(r.Covered))
 	for _, was := range r.Covered {
 		before[was.Table] = true
 	}
-	now, renamed := make(map[string]bool, len(covered)), map[string]string{} // by name; by ID, the new name
+	// now is the set of covered names. renamed maps a table ID to its new name.
+	now, renamed := make(map[string]bool, len(covered)), map[string]string{}
 	for _, is := range covered {
 		now[is.Table] = true
 		if _, known := renamed[is.ID]; !known && is.ID != "" && !before[is.Table] {
 			renamed[is.ID] = is.Table
 		}
 	}
-	names := map[string]string{} // old name to new name, for tables that are not covered under the old name any more; "" if not at all
+	// names maps each name that is no longer covered to the table's new name, or to "" if the table
+	// is not covered at all.
+	names := map[string]string{}
 	for _, was := range r.Covered {
 		if !now[was.Table] {
 			names[was.Table] = renamed[was.ID]
@@ -86,26 +91,26 @@ func (r *Record) replaceCovered(covered []source.Coverage) {
 	r.gaps = gaps
 }
 
-// closeLoss turns the loss into gaps, now that its end is known: one for each covered table whose coverage is not
-// interrupted. An interrupted table gets its gap when its coverage begins again. While no coverage is stored, the
-// loss stays open.
+// closeLoss turns the loss into gaps, now that its end is known: one for each covered table whose
+// coverage is not interrupted. An interrupted table gets its gap when its coverage begins again.
+// While no coverage is stored, the loss stays open.
 func (r *Record) closeLoss() {
 	if r.lost == nil || len(r.Covered) == 0 {
 		return
 	}
 	if r.lost.from != r.Position { // else no changes were lost
-		var given []source.Gap
+		var skipped []source.Gap
 		for _, c := range r.Covered {
 			if c.Until == "" {
-				given = append(given, source.Gap{Table: c.Table, From: r.lost.from, To: r.Position, Cause: r.lost.cause})
+				skipped = append(skipped, source.Gap{Table: c.Table, From: r.lost.from, To: r.Position, Cause: r.lost.cause})
 			}
 		}
-		r.gaps = addGap(r.gaps, given...)
+		r.gaps = addGap(r.gaps, skipped...)
 	}
 	r.lost = nil
 }
 
-// GaveUp reports whether changes were given up that have not become gaps yet.
+// GaveUp reports whether there are skipped changes that have not been recorded as gaps yet.
 func (r *Record) GaveUp() bool { return r.lost != nil }
 
 func isDropped(c source.Coverage) bool {
@@ -113,7 +118,8 @@ func isDropped(c source.Coverage) bool {
 	return dropped
 }
 
-// presentGaps returns all gaps, also open ones, but for those of dropped tables, which nothing can close.
+// presentGaps returns all gaps, including open ones. It omits those of dropped tables, which can
+// never be closed.
 func (r *Record) presentGaps() []source.Gap {
 	dropped := map[string]bool{}
 	for _, c := range r.Covered {

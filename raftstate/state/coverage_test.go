@@ -17,7 +17,7 @@ func gap(table, from, to string) source.Gap {
 	return source.Gap{Table: table, From: source.Position(from), To: source.Position(to), Cause: "why"}
 }
 
-func TestAGapIsAddedToThoseThereAre(t *testing.T) {
+func TestAddGap_AddsToExistingGaps(t *testing.T) {
 	tests := []struct {
 		name string
 		have []source.Gap
@@ -50,24 +50,25 @@ func TestAGapIsAddedToThoseThereAre(t *testing.T) {
 	}
 }
 
-func TestTheOldestGapsOfATableBecomeOne(t *testing.T) {
+func TestAddGap_MergesOldestGaps(t *testing.T) {
 	gaps := []source.Gap{gap("u", "1", "2")}
 	for i := range maxGaps + 3 {
 		gaps = addGap(gaps, gap("t", fmt.Sprint(2*i), fmt.Sprint(2*i+1)))
 	}
-	of := slices.DeleteFunc(slices.Clone(gaps), func(g source.Gap) bool { return g.Table != "t" })
-	if len(of) != maxGaps || len(gaps) != maxGaps+1 {
-		t.Fatalf("got %d gaps, %d of the table, want %d of it and the other table's", len(gaps), len(of), maxGaps)
+	byTable := slices.DeleteFunc(slices.Clone(gaps), func(g source.Gap) bool { return g.Table != "t" })
+	if len(byTable) != maxGaps || len(gaps) != maxGaps+1 {
+		t.Fatalf("got %d gaps, %d of the table, want %d of it and the other table's", len(gaps), len(byTable), maxGaps)
 	}
-	if first := gap("t", "0", "7"); of[0] != first {
-		t.Errorf("got %v as the oldest, want %v, which holds four", of[0], first)
+	if first := gap("t", "0", "7"); byTable[0] != first {
+		t.Errorf("got %v as the oldest, want %v, which holds four", byTable[0], first)
 	}
-	if last := gap("t", fmt.Sprint(2*maxGaps+4), fmt.Sprint(2*maxGaps+5)); of[maxGaps-1] != last || of[1].From != "8" {
-		t.Errorf("got %v and %v, want the newer ones as they were", of[1], of[maxGaps-1])
+	if last := gap("t", fmt.Sprint(2*maxGaps+4), fmt.Sprint(2*maxGaps+5)); byTable[maxGaps-1] != last || byTable[1].From != "8" {
+		t.Errorf("got %v and %v, want the newer ones as they were", byTable[1], byTable[maxGaps-1])
 	}
 }
 
-// insertGap is how releases before addGap took many gaps at once have added one. Nodes of both run side by side.
+// insertGap adds one gap as earlier releases did, before addGap accepted several. Old and new nodes
+// run side by side, so the results must match.
 func insertGap(gaps []source.Gap, g source.Gap) []source.Gap {
 	if slices.Contains(gaps, g) {
 		return gaps
@@ -77,20 +78,20 @@ func insertGap(gaps []source.Gap, g source.Gap) []source.Gap {
 		return append(gaps, g)
 	}
 	gaps = append(gaps, g)
-	var of []int
+	var byTable []int
 	for i := range gaps {
 		if gaps[i].Table == g.Table {
-			of = append(of, i)
+			byTable = append(byTable, i)
 		}
 	}
-	if len(of) > maxGaps {
-		gaps[of[0]].To = gaps[of[1]].To
-		gaps = slices.Delete(gaps, of[1], of[1]+1)
+	if len(byTable) > maxGaps {
+		gaps[byTable[0]].To = gaps[byTable[1]].To
+		gaps = slices.Delete(gaps, byTable[1], byTable[1]+1)
 	}
 	return gaps
 }
 
-func TestNodesOfAllReleasesStoreTheSameGaps(t *testing.T) {
+func TestAddGap_MatchesEarlierReleases(t *testing.T) {
 	r := rand.New(rand.NewPCG(1, 2))
 	for range 200 {
 		var is, was []source.Gap
@@ -111,7 +112,8 @@ func TestNodesOfAllReleasesStoreTheSameGaps(t *testing.T) {
 	}
 }
 
-// heldState returns a state in which "shop" is at p1 and covers a, b and c; the coverage of c is interrupted.
+// heldState returns a state in which "shop" is at p1 and covers a, b and c; the coverage of c is
+// interrupted.
 func heldState(t *testing.T) State {
 	t.Helper()
 	s := New()
@@ -122,7 +124,7 @@ func heldState(t *testing.T) State {
 	return s
 }
 
-func TestWhatIsSkippedIsAGapOfEachCoveredTable(t *testing.T) {
+func TestSkip_AddsGapPerCoveredTable(t *testing.T) {
 	whole := func(from, to, cause string) []source.Gap {
 		return []source.Gap{
 			{Table: "a", From: source.Position(from), To: source.Position(to), Cause: cause},
@@ -187,7 +189,7 @@ func TestWhatIsSkippedIsAGapOfEachCoveredTable(t *testing.T) {
 	}
 }
 
-func TestASkipDeclaresASlotThatWasFound(t *testing.T) {
+func TestSkip_SetsDeclared(t *testing.T) {
 	s := New()
 	mustApply(t, &s, Grant{"shop", "a", 100})
 	mustApply(t, &s, Skip{"shop", 1, "", "adopted"})
@@ -199,7 +201,7 @@ func TestASkipDeclaresASlotThatWasFound(t *testing.T) {
 	}
 }
 
-func TestATableThatIsForgottenTakesItsGapsAlong(t *testing.T) {
+func TestCover_DropsGapsOfUncoveredTable(t *testing.T) {
 	s := heldState(t)
 	mustApply(t, &s, Skip{"shop", 1, "p5", "x"})
 	shared := s.pipelines["shop"].gaps
@@ -213,7 +215,7 @@ func TestATableThatIsForgottenTakesItsGapsAlong(t *testing.T) {
 	}
 }
 
-func TestATableThatIsRenamedKeepsItsGaps(t *testing.T) {
+func TestCover_KeepsGapsOfRenamedTable(t *testing.T) {
 	s := heldState(t)
 	mustApply(t, &s, Skip{"shop", 1, "p5", "x"})
 	shared := s.pipelines["shop"].gaps
@@ -227,7 +229,7 @@ func TestATableThatIsRenamedKeepsItsGaps(t *testing.T) {
 	}
 }
 
-func TestADropForgetsAllButWhatMustGrow(t *testing.T) {
+func TestDrop_KeepsEpochAndCeiling(t *testing.T) {
 	s := heldState(t)
 	mustApply(t, &s, Raise{"shop", 1, 900})
 	mustApply(t, &s, Skip{"shop", 1, "", "x"})
@@ -240,7 +242,7 @@ func TestADropForgetsAllButWhatMustGrow(t *testing.T) {
 	}
 }
 
-func TestOpenGapsAreShown(t *testing.T) {
+func TestPipelines_IncludeOpenGaps(t *testing.T) {
 	s := heldState(t)
 	mustApply(t, &s, Skip{"shop", 1, "p5", "x"})
 	mustApply(t, &s, Skip{"shop", 1, "", "y"})
@@ -257,7 +259,7 @@ func TestOpenGapsAreShown(t *testing.T) {
 	}
 }
 
-func TestADroppedTableIsNotShown(t *testing.T) {
+func TestPipelines_OmitDroppedTables(t *testing.T) {
 	s := New()
 	p := source.Position("9")
 	dropped := source.Coverage{Table: "u", ID: "2"}.Drop(time.Unix(1_800_000_000, 0), p)

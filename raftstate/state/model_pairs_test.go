@@ -10,26 +10,27 @@ import (
 	"github.com/kafkasync/kafkasync"
 )
 
-// key identifies a pair.
-type key struct {
+// pairKey identifies a pair.
+type pairKey struct {
 	topic string
 	delay time.Duration
 }
 
-// pairs replays all accepted commands. The revision grows with each command that changes the result.
-func (m *model) pairs() (pairs map[key]kafkasync.Pair, named map[string][]Naming, revision uint64) {
-	pairs, named = map[key]kafkasync.Pair{}, map[string][]Naming{}
+// pairs replays all accepted commands. The revision grows with each command that changes the
+// result.
+func (m *model) pairs() (pairs map[pairKey]kafkasync.Pair, named map[string][]Naming, revision uint64) {
+	pairs, named = map[pairKey]kafkasync.Pair{}, map[string][]Naming{}
 	for _, c := range m.accepted {
 		pairsBefore, namedBefore := maps.Clone(pairs), maps.Clone(named)
 		switch c := c.(type) {
 		case Use:
-			k := key{c.Pair.Topic, c.Pair.Delay}
-			pairs[k] = met(pairs[k], c.Pair)
+			k := pairKey{c.Pair.Topic, c.Pair.Delay}
+			pairs[k] = mergeUse(pairs[k], c.Pair)
 		case Name:
 			named[c.Member] = c.Namings
 			maps.DeleteFunc(named, func(_ string, namings []Naming) bool { return namings == nil })
 		case Release:
-			delete(pairs, key{c.Topic, c.Delay})
+			delete(pairs, pairKey{c.Topic, c.Delay})
 		default:
 			continue
 		}
@@ -40,8 +41,9 @@ func (m *model) pairs() (pairs map[key]kafkasync.Pair, named map[string][]Naming
 	return pairs, named, revision
 }
 
-// met returns the stored pair after one more use. Topics differ only if both IDs are known and differ.
-func met(known, now kafkasync.Pair) kafkasync.Pair {
+// mergeUse returns the stored pair after another Use. Topics differ only if both IDs are known and
+// differ.
+func mergeUse(known, now kafkasync.Pair) kafkasync.Pair {
 	first := known.Topic == ""
 	if first {
 		return now
@@ -61,17 +63,17 @@ func (m *model) acceptsPair(c Command) bool {
 		return p.Topic != "" && p.Delay > 0 && p.Delay == p.Delay.Truncate(time.Millisecond) && slices.Min(append([]int64{0}, p.Ends...)) == 0
 	case Release:
 		pairs, _, revision := m.pairs()
-		_, there := pairs[key{c.Topic, c.Delay}]
-		return !there || c.Revision == revision
+		_, found := pairs[pairKey{c.Topic, c.Delay}]
+		return !found || c.Revision == revision
 	default:
 		return true
 	}
 }
 
-func byKey(pairs []kafkasync.Pair) map[key]kafkasync.Pair {
-	all := map[key]kafkasync.Pair{}
+func byKey(pairs []kafkasync.Pair) map[pairKey]kafkasync.Pair {
+	all := map[pairKey]kafkasync.Pair{}
 	for _, p := range pairs {
-		all[key{p.Topic, p.Delay}] = p
+		all[pairKey{p.Topic, p.Delay}] = p
 	}
 	return all
 }

@@ -158,7 +158,7 @@ func (m *model) gaps(pipeline string) map[string][]source.Gap {
 	closed, _ := m.losses(pipeline)
 	for i, c := range m.of(pipeline) {
 		if c, ok := c.(Cover); ok {
-			all = renamed(all, covered, c.Covered)
+			all = moveRenamedGaps(all, covered, c.Covered)
 			covered = c.Covered
 			for _, g := range c.Gaps {
 				all[g.Table] = withGap(all[g.Table], g)
@@ -171,9 +171,9 @@ func (m *model) gaps(pipeline string) map[string][]source.Gap {
 			if l.at != i || l.from == l.to {
 				continue
 			}
-			for _, of := range covered {
-				if of.Until == "" {
-					all[of.Table] = withGap(all[of.Table], source.Gap{Table: of.Table, From: l.from, To: l.to, Cause: l.cause})
+			for _, byTable := range covered {
+				if byTable.Until == "" {
+					all[byTable.Table] = withGap(all[byTable.Table], source.Gap{Table: byTable.Table, From: l.from, To: l.to, Cause: l.cause})
 				}
 			}
 		}
@@ -181,9 +181,9 @@ func (m *model) gaps(pipeline string) map[string][]source.Gap {
 	return all
 }
 
-// renamed returns the gaps after a change of the coverage: those of a table whose name is
-// gone go with its ID to a new name, or are forgotten.
-func renamed(all map[string][]source.Gap, before, after []source.Coverage) map[string][]source.Gap {
+// moveRenamedGaps returns the gaps after a change of the coverage. The gaps of a name that is gone
+// follow the table's ID to its new name, or are dropped.
+func moveRenamedGaps(all map[string][]source.Gap, before, after []source.Coverage) map[string][]source.Gap {
 	kept := maps.Clone(all)
 	for _, was := range before {
 		if covers(after, was.Table) {

@@ -13,40 +13,40 @@ import (
 	"github.com/kafkasync/kafkasync/raftstate/internal/codec"
 )
 
-// maxPartitions bounds the size of a pair in the log and in every snapshot. Like every reason to refuse a command, it
-// must be the same in every release.
+// maxPartitions bounds the size of a pair in the log and in snapshots. Like every condition that
+// rejects a command, it must be the same in every release.
 const maxPartitions = 100_000
 
-// Naming is how a rule names pairs: all pairs with the delay whose topic matches.
+// Naming is a delay pattern: it matches the pairs that have its delay and a matching topic.
 type Naming struct {
-	Topics string // * stands for any text, ? for one character
+	Topics string // glob: * matches any text, ? one character
 	Delay  time.Duration
 }
 
-// use stores a pair. This comes before the first message that carries its delay is published.
+// use stores a pair, before the first message with its delay is published.
 func (s *State) use(c Use) (Record, error) {
 	r, err := s.held(c.Pipeline, c.Epoch)
 	if err != nil {
 		return r, err
 	}
 	if err := checkPair(c.Pair); err != nil {
-		return r, fmt.Errorf("registering topic %q with delay %s: %w: %w", c.Pair.Topic, c.Pair.Delay, errRefused, err)
+		return r, fmt.Errorf("registering topic %q with delay %s: %w: %w", c.Pair.Topic, c.Pair.Delay, errRejected, err)
 	}
-	at, there := s.findPair(c.Pair.Topic, c.Pair.Delay)
-	if !there {
+	at, found := s.findPair(c.Pair.Topic, c.Pair.Delay)
+	if !found {
 		s.setPairs(slices.Concat(s.pairs[:at], []kafkasync.Pair{c.Pair}, s.pairs[at:]))
 		return r, nil
 	}
 	switch known := s.pairs[at]; {
 	case known.ID == c.Pair.ID, c.Pair.ID == "":
-		// Keep the first ends: messages with the delay may lie before the current ones. A missing ID does
-		// not mean another topic: some brokers tell none while they are upgraded.
+		// Keep the original end offsets: delayed messages may precede the current ones. A missing
+		// ID does not imply a new topic, because some brokers report none during an upgrade.
 		return r, nil
 	case known.ID == "":
 		c.Pair.Ends = known.Ends // for the same reason
 	default:
-		// The topic was deleted and created again, and a run may have written to the new one before that was noticed:
-		// its messages with the delay may begin at its start, not at its current end.
+		// The topic was recreated, and a run may have written to the new topic before noticing.
+		// Delayed messages may therefore start at offset 0 rather than at the current end.
 		c.Pair.Ends = make([]int64, len(c.Pair.Ends))
 	}
 	s.setPairs(slices.Concat(s.pairs[:at], []kafkasync.Pair{c.Pair}, s.pairs[at+1:]))
@@ -67,7 +67,7 @@ func checkPair(p kafkasync.Pair) error {
 	return nil
 }
 
-// name replaces the namings of one member's rules.
+// name replaces one member's delay patterns.
 func (s *State) name(c Name) (Record, error) {
 	if slices.Equal(s.named[c.Member], c.Namings) {
 		return Record{}, nil
@@ -81,14 +81,14 @@ func (s *State) name(c Name) (Record, error) {
 	return Record{}, nil
 }
 
-// release removes a pair if the state is still at the revision that the proposer read. The proposer decides that no
-// member names the pair. If the state machine decided it, the matching of globs could never change in a later
-// release.
+// release removes a pair if the state is still at the revision that the proposer read. The proposer
+// checks that no member's patterns match the pair. If the state machine checked that, a later
+// release could never change how globs match.
 func (s *State) release(c Release) (Record, error) {
-	at, there := s.findPair(c.Topic, c.Delay)
+	at, found := s.findPair(c.Topic, c.Delay)
 	switch {
-	case !there:
-		return Record{}, nil // a proposer that did not learn of its success tries again
+	case !found:
+		return Record{}, nil // a retry of a release that has already succeeded
 	case c.Revision != s.revision:
 		return Record{}, fmt.Errorf("the request is based on revision %d, "+
 			"but the current revision is %d: %w", c.Revision, s.revision, ErrChanged)
@@ -97,14 +97,15 @@ func (s *State) release(c Release) (Record, error) {
 	return Record{}, nil
 }
 
-// setPairs stores a new list of pairs. The caller must not change the old one in place, because readers may still use it.
+// setPairs stores a new list of pairs. The caller must not change the old one in place, because
+// readers may still use it.
 func (s *State) setPairs(pairs []kafkasync.Pair) {
 	s.pairs = pairs
 	s.revision++
 }
 
 // findPair returns the index of a pair, or the index at which to insert it.
-func (s *State) findPair(topic string, delay time.Duration) (at int, there bool) {
+func (s *State) findPair(topic string, delay time.Duration) (at int, found bool) {
 	return slices.BinarySearchFunc(s.pairs, kafkasync.Pair{Topic: topic, Delay: delay}, comparePairs)
 }
 

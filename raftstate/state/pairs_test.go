@@ -14,7 +14,7 @@ func testPair(topic string, delay time.Duration) kafkasync.Pair {
 	return kafkasync.Pair{Topic: topic, Delay: delay, ID: "1", Ends: []int64{3, 5}}
 }
 
-func TestPairsAreOrderedByTopicAndDelay(t *testing.T) {
+func TestPairs_SortedByTopicAndDelay(t *testing.T) {
 	s := granted(t)
 	want := []kafkasync.Pair{testPair("t", time.Second), testPair("t", 5*time.Minute), testPair("u", time.Second), testPair("v", time.Second)}
 	for _, i := range []int{2, 0, 3, 1} {
@@ -25,7 +25,7 @@ func TestPairsAreOrderedByTopicAndDelay(t *testing.T) {
 	}
 }
 
-func TestAPairThatIsUsedAgainKeepsItsFirstEnds(t *testing.T) {
+func TestUse_KeepsOriginalEnds(t *testing.T) {
 	s := granted(t)
 	first := testPair("t", time.Second)
 	mustApply(t, &s, Use{"shop", 1, first})
@@ -35,7 +35,7 @@ func TestAPairThatIsUsedAgainKeepsItsFirstEnds(t *testing.T) {
 	wantPairs(t, s, 1, first)
 }
 
-func TestAPairOfARecreatedTopicIsReplaced(t *testing.T) {
+func TestUse_ReplacesPairOfRecreatedTopic(t *testing.T) {
 	s := granted(t)
 	mustApply(t, &s, Use{"shop", 1, testPair("t", time.Second)})
 	mustApply(t, &s, Use{"shop", 1, testPair("u", time.Second)})
@@ -45,9 +45,9 @@ func TestAPairOfARecreatedTopicIsReplaced(t *testing.T) {
 	wantPairs(t, s, 3, recreated, testPair("u", time.Second))
 }
 
-// Some brokers tell no topic ID while they are upgraded. That does not mean that the topic
-// is another one: with later ends, the messages that were written in between would be skipped.
-func TestATopicWithoutAnIDIsNoOtherTopic(t *testing.T) {
+// Some brokers report no topic ID during an upgrade. Treating that as a new topic would store later
+// end offsets, and the messages written in between would be skipped.
+func TestUse_MissingTopicIDIsNotRecreation(t *testing.T) {
 	known := testPair("t", time.Second)
 	nameless := kafkasync.Pair{Topic: "t", Delay: time.Second, Ends: []int64{30, 50}}
 
@@ -62,7 +62,7 @@ func TestATopicWithoutAnIDIsNoOtherTopic(t *testing.T) {
 	wantPairs(t, s, 2, kafkasync.Pair{Topic: "t", Delay: time.Second, ID: known.ID, Ends: nameless.Ends})
 }
 
-func TestAReleaseThatLookedAtAnOlderStateIsRefused(t *testing.T) {
+func TestRelease_RejectsStaleRevision(t *testing.T) {
 	changes := map[string]Command{
 		"a pair was added":     Use{"shop", 1, testPair("u", time.Second)},
 		"a topic was replaced": Use{"shop", 1, kafkasync.Pair{Topic: "t", Delay: time.Second, ID: "2"}},
@@ -81,13 +81,13 @@ func TestAReleaseThatLookedAtAnOlderStateIsRefused(t *testing.T) {
 			t.Errorf("%s: got %v, want ErrChanged", what, err)
 		}
 		mustApply(t, &s, Release{"t", time.Second, s.revision})
-		if _, there := s.findPair("t", time.Second); there {
+		if _, found := s.findPair("t", time.Second); found {
 			t.Errorf("%s: the pair is still there after a release that looked again", what)
 		}
 	}
 }
 
-func TestAReleaseOfAPairThatHasLeftChangesNothing(t *testing.T) {
+func TestRelease_IsIdempotent(t *testing.T) {
 	s := granted(t)
 	mustApply(t, &s, Use{"shop", 1, testPair("t", time.Second)})
 	for range 2 {
@@ -100,7 +100,7 @@ func TestAReleaseOfAPairThatHasLeftChangesNothing(t *testing.T) {
 	}
 }
 
-func TestWhatChangesNothingKeepsTheRevision(t *testing.T) {
+func TestRevision_UnchangedByNoOps(t *testing.T) {
 	s := granted(t)
 	mustApply(t, &s, Name{"a", nil})
 	mustApply(t, &s, Name{"a", []Naming{{"t", time.Second}}})
@@ -116,7 +116,7 @@ func TestWhatChangesNothingKeepsTheRevision(t *testing.T) {
 }
 
 // Delayed messages in Kafka are delivered even if the pipeline that wrote them is dropped.
-func TestADroppedPipelineLeavesItsPairsAlone(t *testing.T) {
+func TestDrop_KeepsPairs(t *testing.T) {
 	s := granted(t)
 	mustApply(t, &s, Use{"shop", 1, testPair("t", time.Second)})
 	mustApply(t, &s, Name{"a", []Naming{{"t", time.Second}}})

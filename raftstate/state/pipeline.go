@@ -15,11 +15,11 @@ type Pipeline struct {
 	Epoch     uint64
 	Position  source.Position
 	Ceiling   int64             // all sequence numbers that were used are below it
-	Declared  bool              // a run has announced that it prepares the server
+	Declared  bool              // the database setup has started
 	Covered   []source.Coverage // without dropped tables
 	Gaps      []source.Gap      // one without To has no end yet
-	Backfills []Backfill        // not to be changed
-	Paused    time.Time         // since when an operator has paused it; zero if it is not paused
+	Backfills []Backfill        // must not be modified
+	Paused    time.Time         // when an operator paused the pipeline, or zero
 }
 
 // Pipelines returns the pipelines by name. Their gaps include those that are still open.

@@ -9,12 +9,13 @@ import (
 	"github.com/kafkasync/kafkasync/source"
 )
 
-// snapshotVersion is the first byte of a snapshot. As with commands, a version's bytes never change. Version 1 lacks
-// coverage, gaps and intact, version 2 pairs, version 3 backfills.
+// snapshotVersion is the first byte of a snapshot. As with commands, the encoding of a version
+// never changes. Version 2 added coverage, gaps and Intact, version 3 pairs, and version 4
+// backfills.
 const snapshotVersion = 4
 
-// EncodeSnapshot returns the same bytes for the same state. It writes version 3 until there has been a backfill,
-// because a member may still run the release before, which cannot read version 4.
+// EncodeSnapshot encodes the state deterministically. It writes version 3 until the first backfill,
+// because a member may still run a release that cannot read version 4.
 func EncodeSnapshot(s State) []byte {
 	version := byte(snapshotVersion)
 	if s.lastBackfill == 0 {
@@ -44,8 +45,8 @@ func EncodeSnapshot(s State) []byte {
 	return b
 }
 
-// DecodeSnapshot returns the state that a snapshot of this release or an earlier one holds. It fails with ErrNewer if a
-// later release wrote it.
+// DecodeSnapshot decodes a snapshot of this or an earlier release. It fails with ErrNewer if a
+// later release wrote the snapshot.
 func DecodeSnapshot(data []byte) (State, error) {
 	r := &reader{codec.Reader{Rest: data}}
 	version := r.Byte()

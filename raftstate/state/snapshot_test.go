@@ -12,8 +12,8 @@ import (
 	"github.com/kafkasync/kafkasync/source"
 )
 
-// As with commands: a difference here means that a folder on disk cannot be read any more.
-func TestSnapshotBytesNeverChange(t *testing.T) {
+// As with commands, a difference here means that existing data directories become unreadable.
+func TestEncodeSnapshot_BytesAreStable(t *testing.T) {
 	s := State{clusterID: "c1", pipelines: map[string]Record{
 		"shop": {
 			Epoch: 3, holder: "a", N: 7, Position: "0/16", Ceiling: 1_700_000_000_000_000, Declared: true,
@@ -50,7 +50,7 @@ func TestSnapshotBytesNeverChange(t *testing.T) {
 	}
 }
 
-func TestSnapshotsOfVersionOneAreRead(t *testing.T) {
+func TestDecodeSnapshot_ReadsVersion1(t *testing.T) {
 	old := "01" + "000000026331" + "0000000000000001" +
 		"0000000473686f70" + "0000000000000003" + "0000000161" + "0000000000000007" + "00000004302f3136" + "00060a24181e4000" + "01"
 	want := State{clusterID: "c1", pipelines: map[string]Record{
@@ -61,7 +61,7 @@ func TestSnapshotsOfVersionOneAreRead(t *testing.T) {
 	}
 }
 
-func TestSnapshotsOfVersionTwoAreRead(t *testing.T) {
+func TestDecodeSnapshot_ReadsVersion2(t *testing.T) {
 	old := "02" + "000000026331" + "0000000000000001" +
 		"0000000473686f70" + "0000000000000003" + "0000000161" + "0000000000000007" + "00000004302f3136" + "00060a24181e4000" + "01" +
 		"0000000000000001" + "0000000174" + "0000000139" + "00000003302f31" + "00000003302f32" +
@@ -94,7 +94,7 @@ func restored(t *testing.T, text string) State {
 	return s
 }
 
-func TestRestoreEqualsReplay(t *testing.T) {
+func TestSnapshot_RestoreEqualsReplay(t *testing.T) {
 	for seed := range uint64(50) {
 		rng := rand.New(rand.NewPCG(seed, 2))
 		replayed, restored := New(), New()
@@ -119,7 +119,7 @@ func TestRestoreEqualsReplay(t *testing.T) {
 	}
 }
 
-func TestADamagedSnapshotIsRefused(t *testing.T) {
+func TestDecodeSnapshot_RejectsDamage(t *testing.T) {
 	s := granted(t)
 	mustApply(t, &s, Use{"shop", 1, testPair("t", time.Second)})
 	mustApply(t, &s, Name{"a", []Naming{{"t", time.Second}}})
@@ -157,8 +157,10 @@ func FuzzDecodeSnapshot(f *testing.F) {
 	}, pairs: []kafkasync.Pair{testPair("t", time.Second), {Topic: "u", Delay: time.Minute}}, named: map[string][]Naming{
 		"a": {{Topics: "t*", Delay: time.Second}}, "b": {{Topics: "u", Delay: time.Minute}},
 	}, revision: 4}))
-	f.Add(append([]byte{1, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 1, 0, 0, 0, 1, 'x'}, make([]byte, 37)...)) // version 1
-	f.Add(append([]byte{2, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 1, 0, 0, 0, 1, 'x'}, make([]byte, 58)...)) // version 2
+	// Version 1.
+	f.Add(append([]byte{1, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 1, 0, 0, 0, 1, 'x'}, make([]byte, 37)...))
+	// Version 2.
+	f.Add(append([]byte{2, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 1, 0, 0, 0, 1, 'x'}, make([]byte, 58)...))
 	f.Fuzz(func(t *testing.T, data []byte) {
 		s, err := DecodeSnapshot(data)
 		if err != nil {

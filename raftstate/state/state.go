@@ -1,9 +1,11 @@
-// Package state is the state that the nodes of a cluster replicate, and the commands that change it.
+// Package state is the state that the nodes of a cluster replicate, and the commands that change
+// it.
 //
 // It guarantees:
-//   - the same commands lead to the same state on every node and in every release: nothing here uses a clock, random numbers, the
-//     disk or the network;
-//   - the bytes of a command and of a snapshot never change, and those of earlier releases stay readable;
+//   - the same commands lead to the same state on every node and in every release: nothing here
+//     uses a clock, random numbers, the disk or the network;
+//   - the bytes of a command and of a snapshot never change, and those of earlier releases stay
+//     readable;
 //   - a rejected command changes nothing, and a command under an older lease is always rejected;
 //   - lists that were returned to callers are never changed in place.
 //
@@ -18,21 +20,23 @@ import (
 	"github.com/kafkasync/kafkasync/source"
 )
 
-// seqLimit bounds sequence numbers: above it, a JSON number is no longer exact everywhere.
+// seqLimit bounds sequence numbers. Some JSON parsers lose precision above it.
 const seqLimit = 1 << 53
 
 var (
 	// ErrFenced refuses a command if another lease of the pipeline has been granted
 	// since, or if a commit is not newer than the last one of its lease.
 	ErrFenced = errors.New("the pipeline's lease was superseded by a newer lease")
-	// ErrChanged refuses a Release if the pairs in use or the namings have changed since its proposer read them.
+	// ErrChanged rejects a Release if the pairs or delay patterns have changed since its proposer
+	// read them.
 	ErrChanged = errors.New("the cluster's delay settings were changed concurrently")
-	// ErrBackfillChanged refuses a StoreBackfill if the backfill was changed or forgotten since its proposer read it.
+	// ErrBackfillChanged rejects a StoreBackfill if the backfill was changed or deleted since its
+	// proposer read it.
 	ErrBackfillChanged = errors.New("the backfill was changed or removed concurrently")
 	// ErrNewer is returned for a snapshot whose version this release does not know.
 	ErrNewer = errors.New("the snapshot was written by a newer version of kafkasync")
-	// errRefused is returned for commands that would break what readers of the state rely on.
-	errRefused = errors.New("the Raft command was rejected")
+	// errRejected is returned for commands that would violate an invariant of the state.
+	errRejected = errors.New("the Raft command was rejected")
 )
 
 // State is the replicated state. It depends on the applied commands alone.
@@ -40,8 +44,8 @@ type State struct {
 	clusterID    string
 	pipelines    map[string]Record
 	pairs        []kafkasync.Pair    // in use, by topic and delay
-	named        map[string][]Naming // by member; a member that names nothing has no entry
-	revision     uint64              // grows by one with every change of pairs or named
+	named        map[string][]Naming // delay patterns by member; never an empty list
+	revision     uint64              // incremented by every change of pairs or named
 	lastBackfill uint64              // ID of the newest backfill of any pipeline
 }
 
@@ -60,7 +64,8 @@ type Record struct {
 	Backfills []Backfill
 }
 
-// loss is the start and the cause of changes that were given up. It ends at the pipeline's next position, and then becomes gaps.
+// loss is the start and cause of a range of skipped changes. The range ends at the pipeline's next
+// position, and is then recorded as gaps.
 type loss struct {
 	from  source.Position
 	cause string
@@ -71,7 +76,8 @@ func New() State {
 	return State{pipelines: map[string]Record{}, named: map[string][]Naming{}}
 }
 
-// Apply applies a command and returns the new record of its pipeline, if it has one. After an error the state is unchanged.
+// Apply applies a command and returns the new record of its pipeline, if it has one. After an error
+// the state is unchanged.
 func (s *State) Apply(c Command) (Record, error) {
 	switch c := c.(type) {
 	case Identify:
@@ -108,38 +114,39 @@ func (s *State) Apply(c Command) (Record, error) {
 	case StoreBackfill:
 		return s.backfill(c)
 	default:
-		return Record{}, fmt.Errorf("command type %d is unknown: %w", c.kind(), errRefused)
+		return Record{}, fmt.Errorf("command type %d is unknown: %w", c.kind(), errRejected)
 	}
 }
 
-// ClusterID returns the cluster's ID; "" until a command has named it.
+// ClusterID returns the cluster's ID, or "" before the first Identify.
 func (s *State) ClusterID() string { return s.clusterID }
 
-// Pairs returns the pairs in use, by topic and delay. The list is not to be changed.
+// Pairs returns the pairs in use, sorted by topic and delay. The caller must not modify the slice.
 func (s *State) Pairs() []kafkasync.Pair { return s.pairs }
 
-// Namings returns the namings of each member's rules. The map is not to be changed; Apply changes it.
+// Namings returns each member's delay patterns. The caller must not modify the map, which Apply
+// updates in place.
 func (s *State) Namings() map[string][]Naming { return s.named }
 
-// Revision returns a number that grows by one with every change of the pairs or of the namings.
+// Revision returns a counter that every change of the pairs or delay patterns increments.
 func (s *State) Revision() uint64 { return s.revision }
 
 // Backfilled reports whether a command about backfills was ever applied.
 func (s *State) Backfilled() bool { return s.lastBackfill > 0 }
 
-// Record returns what is stored of a pipeline.
+// Record returns the state of a pipeline.
 func (s *State) Record(pipeline string) Record { return s.pipelines[pipeline] }
 
 func (s *State) grant(c Grant) (Record, error) {
 	r := s.pipelines[c.Pipeline]
 	if c.Micros >= seqLimit {
-		return r, fmt.Errorf("the clock of node %q is too far in the future (%d microseconds since 1970): %w", c.Holder, c.Micros, errRefused)
+		return r, fmt.Errorf("the clock of node %q is too far in the future (%d microseconds since 1970): %w", c.Holder, c.Micros, errRejected)
 	}
 	r.Epoch++
 	r.holder = c.Holder
 	r.N = 0
-	// Numbers below the old ceiling may have been used, so the new lease starts
-	// at it. The clock keeps them growing even where this state was wiped.
+	// Numbers below the old ceiling may have been used, so the new lease starts there. The clock
+	// keeps sequence numbers increasing even if this state was wiped.
 	r.Ceiling = max(r.Ceiling, c.Micros, 1)
 	s.pipelines[c.Pipeline] = r
 	return r, nil
@@ -154,7 +161,7 @@ func (s *State) commit(c Commit) (Record, error) {
 		return r, fmt.Errorf("commit %d arrived after commit %d of epoch %d: %w", c.N, r.N, r.Epoch, ErrFenced)
 	}
 	if c.Position == "" {
-		return r, fmt.Errorf("the commit has no position: %w", errRefused)
+		return r, fmt.Errorf("the commit has no position: %w", errRejected)
 	}
 	r.N, r.Position, r.Intact = c.N, c.Position, c.Intact
 	r.closeLoss()
@@ -168,7 +175,7 @@ func (s *State) raise(c Raise) (Record, error) {
 		return r, err
 	}
 	if c.Ceiling > seqLimit {
-		return r, fmt.Errorf("the highest reserved sequence number, %d, is above 2^53: %w", c.Ceiling, errRefused)
+		return r, fmt.Errorf("the highest reserved sequence number, %d, is above 2^53: %w", c.Ceiling, errRejected)
 	}
 	r.Ceiling = max(r.Ceiling, c.Ceiling)
 	s.pipelines[c.Pipeline] = r
@@ -191,7 +198,7 @@ func (s *State) skip(c Skip) (Record, error) {
 	if err != nil {
 		return r, err
 	}
-	if r.lost == nil { // else an earlier loss has not ended yet, and this one extends it
+	if r.lost == nil { // otherwise this skip extends an earlier loss that is still open
 		r.lost = &loss{from: r.Position, cause: c.Cause}
 	}
 	r.Declared, r.Position, r.Intact = true, c.Position, ""

@@ -14,7 +14,7 @@ import (
 	"github.com/kafkasync/kafkasync/source"
 )
 
-func TestEpochsCountGrantsOfEachPipeline(t *testing.T) {
+func TestGrant_IncrementsEpochPerPipeline(t *testing.T) {
 	s := New()
 	for _, want := range []struct {
 		pipeline string
@@ -27,7 +27,7 @@ func TestEpochsCountGrantsOfEachPipeline(t *testing.T) {
 	}
 }
 
-func TestTheFloorIsTheOldCeilingOrTheClock(t *testing.T) {
+func TestGrant_FloorIsOldCeilingOrClock(t *testing.T) {
 	tests := []struct {
 		name           string
 		raised, micros int64
@@ -52,7 +52,7 @@ func TestTheFloorIsTheOldCeilingOrTheClock(t *testing.T) {
 	}
 }
 
-func TestWhatIsRefusedChangesNothing(t *testing.T) {
+func TestApply_RejectedCommandChangesNothing(t *testing.T) {
 	tests := []struct {
 		name    string
 		command Command
@@ -63,9 +63,9 @@ func TestWhatIsRefusedChangesNothing(t *testing.T) {
 		{"a commit of an unknown pipeline", Commit{"crm", 0, 1, "p9", ""}, ErrFenced},
 		{"a commit with the last number", Commit{"shop", 2, 5, "p9", ""}, ErrFenced},
 		{"a commit with a lower number", Commit{"shop", 2, 4, "p9", ""}, ErrFenced},
-		{"a commit of nothing", Commit{"shop", 2, 6, "", ""}, errRefused},
+		{"a commit of nothing", Commit{"shop", 2, 6, "", ""}, errRejected},
 		{"a ceiling of an older epoch", Raise{"shop", 1, 900}, ErrFenced},
-		{"a ceiling above 2^53", Raise{"shop", 2, seqLimit + 1}, errRefused},
+		{"a ceiling above 2^53", Raise{"shop", 2, seqLimit + 1}, errRejected},
 		{"a declaration of an older epoch", Declare{"shop", 1}, ErrFenced},
 		{"a coverage of an older epoch", Cover{"shop", 1, []source.Coverage{{Table: "t"}}, []source.Gap{{Table: "t"}}}, ErrFenced},
 		{"a skip of an older epoch", Skip{"shop", 1, "p9", "x"}, ErrFenced},
@@ -73,15 +73,15 @@ func TestWhatIsRefusedChangesNothing(t *testing.T) {
 		{"a drop of an older epoch", Drop{"shop", 1}, ErrFenced},
 		{"a pair of an older epoch", Use{"shop", 1, testPair("u", time.Second)}, ErrFenced},
 		{"a pair of an unknown pipeline", Use{"crm", 0, testPair("u", time.Second)}, ErrFenced},
-		{"a pair without a topic", Use{"shop", 2, testPair("", time.Second)}, errRefused},
-		{"a pair without a delay", Use{"shop", 2, testPair("u", 0)}, errRefused},
-		{"a pair whose delay is below 0", Use{"shop", 2, testPair("u", -time.Second)}, errRefused},
-		{"a pair whose delay is no whole milliseconds", Use{"shop", 2, testPair("u", time.Second+time.Microsecond)}, errRefused},
-		{"a pair with an end below 0", Use{"shop", 2, kafkasync.Pair{Topic: "u", Delay: time.Second, Ends: []int64{1, -1}}}, errRefused},
-		{"a pair of too many partitions", Use{"shop", 2, kafkasync.Pair{Topic: "u", Delay: time.Second, Ends: make([]int64, maxPartitions+1)}}, errRefused},
+		{"a pair without a topic", Use{"shop", 2, testPair("", time.Second)}, errRejected},
+		{"a pair without a delay", Use{"shop", 2, testPair("u", 0)}, errRejected},
+		{"a pair whose delay is below 0", Use{"shop", 2, testPair("u", -time.Second)}, errRejected},
+		{"a pair whose delay is no whole milliseconds", Use{"shop", 2, testPair("u", time.Second+time.Microsecond)}, errRejected},
+		{"a pair with an end below 0", Use{"shop", 2, kafkasync.Pair{Topic: "u", Delay: time.Second, Ends: []int64{1, -1}}}, errRejected},
+		{"a pair of too many partitions", Use{"shop", 2, kafkasync.Pair{Topic: "u", Delay: time.Second, Ends: make([]int64, maxPartitions+1)}}, errRejected},
 		{"a release that looked at an older state", Release{"t", time.Second, 1}, ErrChanged},
 		{"a release that looked at a state that is still to come", Release{"t", time.Second, 3}, ErrChanged},
-		{"a grant by a clock that runs wild", Grant{"shop", "b", seqLimit}, errRefused},
+		{"a grant by a clock that runs wild", Grant{"shop", "b", seqLimit}, errRejected},
 	}
 	for _, tt := range tests {
 		s := New()
@@ -101,7 +101,7 @@ func TestWhatIsRefusedChangesNothing(t *testing.T) {
 	}
 }
 
-func TestOnlyTheFirstNameOfAClusterCounts(t *testing.T) {
+func TestIdentify_OnlyFirstCounts(t *testing.T) {
 	s := New()
 	mustApply(t, &s, Identify{"c1"})
 	mustApply(t, &s, Identify{"c2"})
@@ -110,7 +110,7 @@ func TestOnlyTheFirstNameOfAClusterCounts(t *testing.T) {
 	}
 }
 
-func TestTheStateDoesWhatTheModelDoes(t *testing.T) {
+func TestState_MatchesModel(t *testing.T) {
 	for seed := range uint64(200) {
 		rng := rand.New(rand.NewPCG(seed, 1))
 		got, model := New(), &model{}
@@ -195,11 +195,11 @@ func randomCover(rng *rand.Rand, pipeline string, epoch uint64) Cover {
 		if rng.IntN(8) == 0 {
 			continue
 		}
-		of := source.Coverage{Table: table, ID: fmt.Sprint(ids[i])}
+		byTable := source.Coverage{Table: table, ID: fmt.Sprint(ids[i])}
 		if rng.IntN(4) == 0 {
-			of.Until = "p0"
+			byTable.Until = "p0"
 		}
-		c.Covered = append(c.Covered, of)
+		c.Covered = append(c.Covered, byTable)
 		if rng.IntN(3) == 0 {
 			from := source.Position(fmt.Sprint("p", rng.IntN(4)))
 			if rng.IntN(8) == 0 {

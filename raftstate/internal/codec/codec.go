@@ -18,7 +18,7 @@ var ErrMalformed = errors.New("the data is malformed")
 // PutInt appends an integer.
 func PutInt(b []byte, v int64) []byte { return binary.BigEndian.AppendUint64(b, uint64(v)) }
 
-// PutUint appends an integer without a sign.
+// PutUint appends an unsigned integer.
 func PutUint(b []byte, v uint64) []byte { return binary.BigEndian.AppendUint64(b, v) }
 
 // PutString appends a string.
@@ -34,7 +34,8 @@ func PutBool(b []byte, v bool) []byte {
 	return append(b, 0)
 }
 
-// Reader decodes values from the front of Rest. Once a value is missing, Failed is set and all later values are zero.
+// Reader decodes values from the front of Rest. Once a value is missing, Failed is set and all
+// later values are zero.
 type Reader struct {
 	Rest   []byte
 	Failed bool
@@ -58,7 +59,7 @@ func (r *Reader) Byte() byte {
 	return 0
 }
 
-// Uint reads an integer without a sign.
+// Uint reads an unsigned integer.
 func (r *Reader) Uint() uint64 {
 	if b := r.take(8); b != nil {
 		return binary.BigEndian.Uint64(b)
@@ -85,7 +86,7 @@ func (r *Reader) count() int {
 // Text reads a string.
 func (r *Reader) Text() string { return string(r.take(r.count())) }
 
-// Bool reads a bool; other bytes than 0 and 1 are malformed.
+// Bool reads a bool. Any byte other than 0 or 1 is malformed.
 func (r *Reader) Bool() bool {
 	b := r.Byte()
 	r.Failed = r.Failed || b > 1

@@ -13,26 +13,26 @@ import (
 )
 
 const (
-	// greetingTimeout bounds the handshake of an incoming connection.
-	greetingTimeout = 5 * time.Second
+	// handshakeTimeout bounds the handshake of an incoming connection.
+	handshakeTimeout = 5 * time.Second
 	// redialAfter is the pause between two attempts to reach a node.
 	redialAfter = 50 * time.Millisecond
-	// maxGreeting bounds the incoming connections whose handshake or request is under way.
-	maxGreeting = 128
+	// maxHandshakes limits the incoming connections with a handshake or request in progress.
+	maxHandshakes = 128
 )
 
-// wire holds a node's connections to the others: one listener, and all connections in both directions. It carries the
-// Raft library (as its StreamLayer) and the requests of peer.go.
-type wire struct {
+// mux multiplexes Raft RPCs (see mux_stream.go) and peer requests (see peer.go) over one listener.
+// It tracks the incoming connections and Raft's outgoing ones.
+type mux struct {
 	listener net.Listener
 	self     raft.ServerAddress
 	dial     func(address string, timeout time.Duration) (net.Conn, error)
-	greet    func(hello) error // rejects a connection of the Raft library that is not for this node
+	greet    func(hello) error // rejects a Raft connection not meant for this node
 	answer   func(net.Conn)    // handles a request
 	cfg      Config
 
 	accepted chan net.Conn
-	done     chan struct{} // closed when the wire is closed
+	done     chan struct{} // closed when the mux is closed
 	cutOff   chan struct{} // closed when Raft's connections are cut
 	group    sync.WaitGroup
 
@@ -42,8 +42,8 @@ type wire struct {
 	isCutOff bool
 }
 
-// listen opens the wire. Connections are dialed only until ctx ends.
-func (n *Node) listen(ctx context.Context, s *store) (*wire, error) {
+// listen opens the mux. Dialing fails once ctx is canceled.
+func (n *Node) listen(ctx context.Context, s *storage) (*mux, error) {
 	listen, dialSelf := listenTCP, dialTCP
 	if n.cfg.NewListener != nil {
 		listen, dialSelf = n.cfg.NewListener, n.cfg.Dial
@@ -56,7 +56,7 @@ func (n *Node) listen(ctx context.Context, s *store) (*wire, error) {
 	if _, port, err := net.SplitHostPort(address); err == nil && port == "0" {
 		address = l.Addr().String()
 	}
-	w := &wire{
+	w := &mux{
 		listener: l, self: serverAddress(address, s.incarnation), cfg: n.cfg,
 		accepted: make(chan net.Conn), done: make(chan struct{}), cutOff: make(chan struct{}), conns: map[net.Conn]bool{},
 	}
@@ -65,8 +65,8 @@ func (n *Node) listen(ctx context.Context, s *store) (*wire, error) {
 		defer cancel()
 		cfg := n.cfg
 		if own, _ := splitAddress(w.self); address == own {
-			// The library asks this node itself to stand for election when it is the only voter. The
-			// others may reach it by an address that means nothing here, behind a proxy or NAT.
+			// The only voter dials itself to start an election. Behind a proxy or NAT, its
+			// advertised address may not be reachable from this host.
 			cfg.Dial = func(ctx context.Context, _ string) (net.Conn, error) { return dialSelf(ctx, l.Addr().String()) }
 		}
 		return dialNode(ctx, cfg, address)
@@ -97,9 +97,9 @@ func dialNode(ctx context.Context, cfg Config, address string) (net.Conn, error)
 	return secure, nil
 }
 
-// run accepts connections until the wire is closed.
-func (w *wire) run() {
-	slots := make(chan struct{}, maxGreeting)
+// run accepts connections until the mux is closed.
+func (w *mux) run() {
+	slots := make(chan struct{}, maxHandshakes)
 	for {
 		conn, err := w.listener.Accept()
 		if err != nil {
@@ -110,7 +110,7 @@ func (w *wire) run() {
 				continue
 			}
 		}
-		if !w.keep(conn, false) {
+		if !w.track(conn, false) {
 			continue
 		}
 		slots <- struct{}{}
@@ -124,8 +124,9 @@ func (w *wire) run() {
 	}
 }
 
-// receive does the handshake of a connection, and passes the connection to the Raft library or answers its request.
-func (w *wire) receive(raw net.Conn) error {
+// receive does the handshake of a connection, and passes the connection to the Raft library or
+// answers its request.
+func (w *mux) receive(raw net.Conn) error {
 	conn := raw
 	if w.cfg.TLS != nil {
 		var err error
@@ -133,14 +134,14 @@ func (w *wire) receive(raw net.Conn) error {
 			return err
 		}
 	}
-	if err := conn.SetDeadline(time.Now().Add(greetingTimeout)); err != nil {
+	if err := conn.SetDeadline(time.Now().Add(handshakeTimeout)); err != nil {
 		return fmt.Errorf("setting the handshake timeout: %w", err)
 	}
-	purpose, err := readPurpose(conn)
+	connType, err := readConnType(conn)
 	if err != nil {
 		return err
 	}
-	if purpose == forPeer {
+	if connType == forPeer {
 		w.answer(conn)
 		w.drop(raw)
 		return nil
@@ -159,7 +160,7 @@ func (w *wire) receive(raw net.Conn) error {
 	if err := conn.SetDeadline(time.Time{}); err != nil {
 		return fmt.Errorf("accepting a connection: %w", err)
 	}
-	if !w.keep(raw, true) {
+	if !w.track(raw, true) {
 		return nil
 	}
 	select {
@@ -170,7 +171,7 @@ func (w *wire) receive(raw net.Conn) error {
 	}
 }
 
-// tracked is a connection that is removed from the wire when it is closed.
+// tracked is a connection that unregisters from the mux when it is closed.
 type tracked struct {
 	net.Conn
 
@@ -183,8 +184,8 @@ func (t tracked) Close() error {
 	return err
 }
 
-// inbound is an incoming connection of Raft. Every read error becomes io.EOF: the library logs all others as errors,
-// but a connection may end at any moment.
+// inbound is an incoming connection of Raft. Every read error becomes io.EOF: the library logs all
+// others as errors, but a connection may end at any moment.
 type inbound struct{ tracked }
 
 func (c inbound) Read(b []byte) (int, error) {
@@ -195,9 +196,9 @@ func (c inbound) Read(b []byte) (int, error) {
 	return n, err
 }
 
-// keep registers a connection, so that closing the wire closes it. If the wire is closed already, or Raft's
-// connections are cut and this is one, keep closes it and returns false.
-func (w *wire) keep(conn net.Conn, forRaft bool) bool {
+// track registers a connection, so that closing the mux closes it. If the mux is already closed, or
+// this is a Raft connection and those have been cut, track closes it and returns false.
+func (w *mux) track(conn net.Conn, forRaft bool) bool {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	if w.closed || w.isCutOff && forRaft {
@@ -209,15 +210,16 @@ func (w *wire) keep(conn net.Conn, forRaft bool) bool {
 	return true
 }
 
-func (w *wire) drop(conn net.Conn) {
+func (w *mux) drop(conn net.Conn) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	delete(w.conns, conn)
 	_ = conn.Close() // its request was answered, or never will be
 }
 
-// cut closes all connections of Raft, and prevents new ones. Requests of other nodes are still answered. On a nil wire it does nothing.
-func (w *wire) cut() {
+// cut closes all Raft connections and rejects new ones. Peer requests are still served. It does
+// nothing on a nil mux.
+func (w *mux) cut() {
 	if w == nil {
 		return
 	}
@@ -230,13 +232,13 @@ func (w *wire) cut() {
 	close(w.cutOff)
 	for conn, raft := range w.conns {
 		if raft {
-			_ = conn.Close() // to end it is the purpose
+			_ = conn.Close()
 		}
 	}
 }
 
 // close closes the listener and all connections, and waits for the goroutines that use them.
-func (w *wire) close() error {
+func (w *mux) close() error {
 	if w == nil {
 		return nil
 	}
@@ -245,7 +247,7 @@ func (w *wire) close() error {
 	w.closed = true
 	close(w.done)
 	for conn := range w.conns {
-		_ = conn.Close() // to end it is the purpose
+		_ = conn.Close()
 	}
 	w.mu.Unlock()
 	err := w.listener.Close()

@@ -14,36 +14,36 @@ import (
 	"github.com/kafkasync/kafkasync/raftstate/internal/codec"
 )
 
-// stream is the StreamLayer of the Raft library on top of the wire.
+// stream implements raft.StreamLayer on top of the mux.
 type stream struct {
-	wire   *wire
-	moves  *moves
-	from   func() (cluster string, member raft.ServerID)
-	closed chan struct{}
+	mux         *mux
+	relocations *relocations
+	from        func() (cluster string, member raft.ServerID)
+	closed      chan struct{}
 }
 
 // Accept returns the next connection of a Raft peer. Its handshake named this node's incarnation.
 func (s *stream) Accept() (net.Conn, error) {
 	select {
-	case conn := <-s.wire.accepted:
+	case conn := <-s.mux.accepted:
 		return conn, nil
 	case <-s.closed:
 		return nil, net.ErrClosed
 	}
 }
 
-// Dial connects to a member. The handshake names the member's incarnation, so another node at the same address
-// refuses the connection. Dial retries until the timeout, because the library doubles its pause after each failure,
-// up to ten seconds, before it sends to the node again: a node that was away for a minute, as in a rolling restart,
-// would get nothing for that long.
+// Dial connects to a member. The handshake names the member's incarnation, so a different node at
+// the same address rejects the connection. Dial retries until the timeout, because the library
+// backs off exponentially after each failure, up to ten seconds. A node that was down for a minute,
+// as in a rolling restart, would otherwise receive nothing for that long.
 func (s *stream) Dial(to raft.ServerAddress, timeout time.Duration) (net.Conn, error) {
 	if _, incarnation := splitAddress(to); incarnation == awaited {
 		return nil, errors.New("the node was added to the cluster but has not joined yet")
 	}
 	deadline := time.Now().Add(timeout)
 	for {
-		address, incarnation := splitAddress(s.moves.find(to))
-		conn, err := s.wire.dial(address, time.Until(deadline))
+		address, incarnation := splitAddress(s.relocations.find(to))
+		conn, err := s.mux.dial(address, time.Until(deadline))
 		if err == nil {
 			return s.greet(conn, incarnation, deadline)
 		}
@@ -52,7 +52,7 @@ func (s *stream) Dial(to raft.ServerAddress, timeout time.Duration) (net.Conn, e
 		}
 		select {
 		case <-time.After(redialAfter):
-		case <-s.wire.cutOff:
+		case <-s.mux.cutOff:
 			return nil, errors.Join(err, net.ErrClosed)
 		}
 	}
@@ -71,31 +71,30 @@ func (s *stream) greet(conn net.Conn, incarnation string, deadline time.Time) (n
 	if err != nil {
 		return nil, errors.Join(err, conn.Close())
 	}
-	if !s.wire.keep(conn, true) {
+	if !s.mux.track(conn, true) {
 		return nil, net.ErrClosed
 	}
-	return tracked{conn, func() { s.wire.drop(conn) }}, nil
+	return tracked{conn, func() { s.mux.drop(conn) }}, nil
 }
 
 // Close closes all connections of Raft. The library calls it once.
 func (s *stream) Close() error {
-	s.wire.cut()
+	s.mux.cut()
 	close(s.closed)
 	return nil
 }
 
 // Addr returns the address of this member in the Raft configuration.
-func (s *stream) Addr() net.Addr { return memberAddr(s.wire.self) }
+func (s *stream) Addr() net.Addr { return memberAddr(s.mux.self) }
 
 type memberAddr raft.ServerAddress
 
 func (memberAddr) Network() string  { return "tcp" }
 func (a memberAddr) String() string { return string(a) }
 
-// Every connection between nodes begins with two bytes: its purpose, and the version
-// of the protocol. Frames follow: four bytes with a length, big-endian, and as many
-// bytes. On a connection for Raft, the caller sends one frame, the hello, and then
-// the Raft library uses the connection.
+// Every connection between nodes starts with two bytes: the connection type and the protocol
+// version. Frames follow, each a four-byte big-endian length and a payload. On a Raft connection,
+// the dialer sends one frame, the hello, and then hands the connection to the Raft library.
 const (
 	forRaft     = 'R'
 	forPeer     = 'P'
@@ -107,8 +106,9 @@ const (
 	maxFrame = 16 << 20 // far above the size of a full status
 )
 
-// hello is the first frame of a Raft connection. It names the incarnation that the caller means, because another one
-// may answer at the address: a node that lost its folder, or one that took over the address.
+// hello is the first frame of a Raft connection. It names the intended incarnation, because another
+// may be listening at the address: a node that lost its data directory, or one that took over the
+// address.
 type hello struct {
 	cluster     string
 	incarnation string // of the node that is called
@@ -147,8 +147,8 @@ func readFrame(from io.Reader, limit uint32) ([]byte, error) {
 	return payload, nil
 }
 
-// readPurpose reads the first two bytes of a connection and returns its purpose.
-func readPurpose(from io.Reader) (byte, error) {
+// readConnType reads the first two bytes of a connection and returns its purpose.
+func readConnType(from io.Reader) (byte, error) {
 	var head [2]byte
 	if _, err := io.ReadFull(from, head[:]); err != nil {
 		return 0, fmt.Errorf("reading the connection type: %w", err)
@@ -161,26 +161,28 @@ func readPurpose(from io.Reader) (byte, error) {
 
 const (
 	connectionsPerPeer = 3
-	// rpcTimeout bounds a request of the Raft library to a node that has stopped answering. A node whose connection
-	// is lost notices that much earlier, through elections.
+	// rpcTimeout bounds a Raft RPC to an unresponsive node. Elections react to a lost connection
+	// much sooner.
 	rpcTimeout = 5 * time.Second
 )
 
-// transport returns the transport of the Raft library. A lone node without an address gets one in memory, connected to itself.
-func (n *Node) transport(s *store, w *wire) raft.Transport {
+// transport returns the Raft transport. A single node without an address gets an in-memory loopback
+// transport.
+func (n *Node) transport(s *storage, w *mux) raft.Transport {
 	if w == nil {
 		address, t := raft.NewInmemTransport(serverAddress(n.cfg.ID, s.incarnation))
 		t.Connect(address, t)
 		return t
 	}
 	from := func() (string, raft.ServerID) { return s.clusterID(), serverID(n.cfg.ID, s.incarnation) }
-	return transportOver(&stream{wire: w, moves: &n.moves, from: from, closed: make(chan struct{})}, newBridge(n.cfg.Logger))
+	return transportOver(&stream{mux: w, relocations: &n.relocations, from: from, closed: make(chan struct{})}, newLogAdapter(n.cfg.Logger))
 }
 
-// transportOver sends a peer its next entries only after the answer to those before. With the library's default of
-// two requests in flight, a refused one can block the pipeline for ever, when it hands over the answer to the next
-// (raft 1.7.3: pipelineDecode has ended, and pipelineSend never checks that). The peer then receives nothing more
-// from this leader, and the leader cannot shut down.
+// transportOver returns a transport with pipelining disabled. With the default of two RPCs in
+// flight, a rejected AppendEntries can deadlock the pipeline (raft 1.7.3: pipelineDecode exits, and
+// pipelineSend blocks without noticing). The peer then receives no more entries, and the leader
+// cannot shut down. See https://github.com/hashicorp/raft/issues/612 for the symptom, and
+// https://github.com/grafana/pyroscope/pull/5518 for an analysis.
 func transportOver(s raft.StreamLayer, log hclog.Logger) *raft.NetworkTransport {
 	return raft.NewNetworkTransportWithConfig(&raft.NetworkTransportConfig{
 		Stream:          s,

@@ -7,7 +7,7 @@ import (
 	"testing/synctest"
 )
 
-func TestEveryTrueIsATermOfItsOwn(t *testing.T) {
+func TestTrackLeadership_RepeatedTrueStartsNewTerm(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n, err := New(Config{ID: "a", Dir: "not opened"})
 		if err != nil {
@@ -39,7 +39,7 @@ func TestEveryTrueIsATermOfItsOwn(t *testing.T) {
 	})
 }
 
-func TestAnUnreadableEntryEndsTheRun(t *testing.T) {
+func TestTrackLeadership_StopsAtUndecodableEntry(t *testing.T) {
 	n, err := New(Config{ID: "a", Dir: t.TempDir()})
 	if err != nil {
 		t.Fatal(err)

@@ -13,9 +13,9 @@ import (
 	"github.com/kafkasync/kafkasync/source"
 )
 
-// A follower has the last commits in its log before it knows that they are committed: the leader says so with
-// what it sends next, some 50 ms later, and here it never does.
-func TestANewLeaderBeginsAtTheLastCommit(t *testing.T) {
+// A follower stores the last commits before it learns that they are committed. The leader announces
+// that in its next message, about 50 ms later, which this test never lets it send.
+func TestFailover_ResumesAtLastCommit(t *testing.T) {
 	t.Parallel()
 	for i := range 3 {
 		t.Run(fmt.Sprint(i), func(t *testing.T) {
@@ -39,7 +39,7 @@ func TestANewLeaderBeginsAtTheLastCommit(t *testing.T) {
 	}
 }
 
-func TestADeposedHolderMovesNothing(t *testing.T) {
+func TestFailover_DeposedHolderCannotCommit(t *testing.T) {
 	simulate(t, func(t *testing.T) {
 		c := startCluster(t)
 		granted := c.compete("shop")
@@ -63,9 +63,10 @@ func TestADeposedHolderMovesNothing(t *testing.T) {
 			}
 		}
 		if t.Failed() {
-			return // a holder that goes on blocks every other Hold
+			return // a holder that keeps running blocks every other Hold
 		}
-		if err := c.nodes[second.node].Transfer(t.Context(), first.node); err != nil { // the same holds when the first node leads again
+		// The same holds when the first node leads again.
+		if err := c.nodes[second.node].Transfer(t.Context(), first.node); err != nil {
 			t.Fatal(err)
 		}
 		third := receive(t, granted)
@@ -78,7 +79,8 @@ func TestADeposedHolderMovesNothing(t *testing.T) {
 	})
 }
 
-// ledger holds the acknowledged commits. A position contains its epoch and number, which order two of them.
+// ledger holds the acknowledged commits. A position contains its epoch and number, which order two
+// of them.
 type ledger struct {
 	t *testing.T
 
@@ -93,8 +95,8 @@ func (l *ledger) acknowledged() (epoch, commit int) {
 	return l.epoch, l.commit
 }
 
-// run commits until its lease ends, and once more. The new lease must begin at the last commit that was acknowledged to an earlier one:
-// after the grant, none of these gets an acknowledgement.
+// run commits until its lease ends, and once more. A new lease must start at the last commit
+// acknowledged under an earlier lease: after the grant, no earlier lease gets an acknowledgment.
 func (l *ledger) run(ctx context.Context, lease *raftstate.Lease) error {
 	epoch, commit := l.acknowledged()
 	var fromEpoch, fromCommit int
@@ -130,8 +132,8 @@ func (l *ledger) run(ctx context.Context, lease *raftstate.Lease) error {
 	}
 }
 
-// TestNothingThatWasAcknowledgedIsLost cuts and kills nodes as they come, from a seed that it prints.
-func TestNothingThatWasAcknowledgedIsLost(t *testing.T) {
+// Nodes are partitioned and killed at random. The test prints its seed.
+func TestFailover_KeepsAcknowledgedCommits(t *testing.T) {
 	simulate(t, func(t *testing.T) {
 		seed := rand.Uint64()
 		t.Logf("seed %d", seed)
@@ -159,12 +161,13 @@ func TestNothingThatWasAcknowledgedIsLost(t *testing.T) {
 				c.kill(id)
 				c.wipe(id)
 				c.start(id)
-				c.awaitVoters(ids...) // else the next wipe may delete the folders of a majority
+				c.awaitVoters(ids...) // or the next wipe could hit a majority
 				enter(id)
 			}
 			eventually(t, "the others to go on", func() bool {
 				e, n := l.acknowledged()
-				return e > epoch || n >= commit+20 // the same holder goes on if its node was left alone
+				// The same holder goes on if its node was left alone.
+				return e > epoch || n >= commit+20
 			})
 			for _, from := range ids {
 				c.net.isolate(from, false)
@@ -177,7 +180,7 @@ func TestNothingThatWasAcknowledgedIsLost(t *testing.T) {
 	})
 }
 
-func TestAnotherNodeTakesOverWithTheDefaultTimeout(t *testing.T) {
+func TestFailover_WorksWithDefaultTimeout(t *testing.T) {
 	t.Parallel()
 	for _, how := range []string{"killed", "stopped"} {
 		t.Run("the leader is "+how, func(t *testing.T) {
@@ -190,14 +193,14 @@ func TestAnotherNodeTakesOverWithTheDefaultTimeout(t *testing.T) {
 				c.awaitVoters("a", "b", "c")
 				granted := c.compete("shop")
 				first := receive(t, granted)
-				begun := time.Now()
+				start := time.Now()
 				if how == "killed" {
 					c.net.isolate(first.node, true)
 				} else {
 					go c.stops[first.node]() //nolint:errcheck // the cleanup looks at it
 				}
 				second := receive(t, granted)
-				if took := time.Since(begun); how == "stopped" && took >= c.timeout {
+				if took := time.Since(start); how == "stopped" && took >= c.timeout {
 					t.Errorf("got the next lease after %s, want a leadership transfer before the election timeout", took)
 				}
 				if second.node == first.node {

@@ -7,14 +7,14 @@ import (
 	"github.com/kafkasync/kafkasync/source"
 )
 
-func TestATrailKeepsAPositionOfSomeMinutesAgo(t *testing.T) {
+func TestTrail_KeepsEarlierPosition(t *testing.T) {
 	begin := time.Date(2026, 12, 1, 0, 0, 0, 0, time.UTC)
 	var tr trail
 	at := map[source.Position]time.Duration{}
 	for second := time.Duration(0); second < time.Hour; second += time.Second {
 		p := source.Position(second.String())
 		at[p] = second
-		earlier := tr.pass(p, begin.Add(second))
+		earlier := tr.advance(p, begin.Add(second))
 		if old := second - at[earlier]; second >= trailStep && (old < trailStep || old > 2*trailStep) {
 			t.Fatalf("after %v: got the position of %v before, want %v to twice that", second, old, trailStep)
 		}

@@ -23,14 +23,14 @@ const (
 	maxPeerTimeout = 28 * time.Second
 )
 
-// caller sends requests to other nodes. The requests are those of peer.go.
+// caller sends peer protocol requests (see peer.go) to other nodes.
 type caller struct {
 	cfg     Config
-	cluster func() string // ID of the cluster that this node belongs to; "" before it has joined one
+	cluster func() string // this node's cluster ID; "" before it has joined a cluster
 }
 
 // call sends a request to the node at an address and returns its answer.
-func (c *caller) call(ctx context.Context, address string, kind question, body []byte) (_ []byte, err error) {
+func (c *caller) call(ctx context.Context, address string, kind requestKind, body []byte) (_ []byte, err error) {
 	limit := maxPeerTimeout
 	if _, bounded := ctx.Deadline(); !bounded {
 		limit = peerTimeout
@@ -43,11 +43,11 @@ func (c *caller) call(ctx context.Context, address string, kind question, body [
 	if err != nil {
 		return nil, fmt.Errorf("querying the node at %s: %w", address, err)
 	}
-	defer func() { _ = conn.Close() }() // the answer was read, or will not come any more
+	defer func() { _ = conn.Close() }() // the response has been read or abandoned
 	unhook := context.AfterFunc(ctx, func() { _ = conn.SetDeadline(time.Unix(1, 0)) })
 	defer unhook()
 	deadline, _ := ctx.Deadline()
-	q := request{question: kind, cluster: c.cluster(), wait: max(time.Until(deadline), time.Millisecond), body: body}
+	q := request{kind: kind, cluster: c.cluster(), wait: max(time.Until(deadline), time.Millisecond), body: body}
 	_, err = conn.Write(putFrame([]byte{forPeer, wireVersion}, q.bytes()))
 	var data []byte
 	if err == nil {
@@ -57,7 +57,7 @@ func (c *caller) call(ctx context.Context, address string, kind question, body [
 	case err != nil && ctx.Err() != nil:
 		return nil, fmt.Errorf("querying the node at %s: %w", address, errors.Join(context.Cause(ctx), err))
 	case err != nil:
-		return nil, fmt.Errorf("querying the node at %s: %w", address, refusalOf(err))
+		return nil, fmt.Errorf("querying the node at %s: %w", address, newHangUpError(err))
 	}
 	answer, err := decodeAnswer(data)
 	if err != nil {
@@ -66,23 +66,24 @@ func (c *caller) call(ctx context.Context, address string, kind question, body [
 	return answer, nil
 }
 
-// refusal is the error for a node that takes a connection and ends it without an answer. If it does so again and again, the TLS
-// settings of the two nodes do not fit together.
-type refusal struct{ err error }
+// hangUpError means that a node accepted a connection and closed it without responding. If that
+// keeps happening, the TLS settings of the two nodes do not match.
+type hangUpError struct{ err error }
 
-func (r *refusal) Error() string { return r.err.Error() }
-func (r *refusal) Unwrap() error { return r.err }
+func (r *hangUpError) Error() string { return r.err.Error() }
+func (r *hangUpError) Unwrap() error { return r.err }
 
-// refusalOf returns the refusal without what differs from one to the next of the same cause: nodes log each new reason.
-func refusalOf(err error) *refusal {
+// newHangUpError strips from err the details that vary between attempts. Nodes log every change of
+// the error text, so one cause must always produce the same text.
+func newHangUpError(err error) *hangUpError {
 	var op *net.OpError
-	if errors.As(err, &op) { // it names a port that is new each time
+	if errors.As(err, &op) { // its text contains an ephemeral port
 		err = op.Err
 	}
 	if errors.Is(err, io.EOF) || errors.Is(err, io.ErrUnexpectedEOF) || errors.As(err, new(syscall.Errno)) {
 		err = errors.New("connection closed")
 	}
-	return &refusal{err}
+	return &hangUpError{err}
 }
 
 // info asks the node at an address for its nodeInfo.
@@ -98,14 +99,14 @@ func (c *caller) info(ctx context.Context, address string) (nodeInfo, error) {
 	return w, nil
 }
 
-// poll asks the nodes at all addresses at once for their nodeInfo.
-func (c *caller) poll(ctx context.Context, of []Peer) poll {
+// poll requests the nodeInfo of the given nodes concurrently.
+func (c *caller) poll(ctx context.Context, of []Peer) pollResult {
 	ctx, cancel := context.WithTimeout(ctx, max(4*c.cfg.ElectionTimeout, peerDialTimeout))
 	defer cancel()
 	var (
 		mu    sync.Mutex
 		group sync.WaitGroup
-		s     = poll{refusals: map[Peer]error{}}
+		s     = pollResult{hangUps: map[Peer]error{}}
 	)
 	for _, p := range of {
 		group.Go(func() {
@@ -115,8 +116,8 @@ func (c *caller) poll(ctx context.Context, of []Peer) poll {
 			if err != nil {
 				c.cfg.Logger.Debug("a node is unreachable", "node", p.ID, "err", err)
 				s.missing = append(s.missing, p)
-				if refused := new(refusal); errors.As(err, &refused) {
-					s.refusals[p] = refused
+				if refused := new(hangUpError); errors.As(err, &refused) {
+					s.hangUps[p] = refused
 				}
 				return
 			}
@@ -129,22 +130,23 @@ func (c *caller) poll(ctx context.Context, of []Peer) poll {
 	return s
 }
 
-// poll holds the answers of the nodes that were asked, and the nodes that did not answer.
-type poll struct {
-	replies  []reply
-	missing  []Peer
-	refusals map[Peer]error // of those missing, the nodes that have ended the connection, and how
+// pollResult holds the replies to a poll, and the nodes that did not respond.
+type pollResult struct {
+	replies []reply
+	missing []Peer
+	hangUps map[Peer]error // missing nodes that closed the connection, with the error
 }
 
-// reply is the answer of the node at the address of asked. That may be another node than the one expected there.
+// reply is the response from the address of asked. The responder may not be the expected node.
 type reply struct {
 	nodeInfo
 
 	asked Peer
 }
 
-// Ask passes the payload to Config.Answer on the leader, which may be this node, and returns its answer. It fails
-// with ErrNoLeader if no leader is known, and with ErrLeadershipLost if the node that was asked no longer leads.
+// Ask passes the payload to Config.Answer on the leader, which may be this node, and returns its
+// answer. It fails with ErrNoLeader if no leader is known, and with ErrLeadershipLost if the node
+// that was asked no longer leads.
 func (n *Node) Ask(ctx context.Context, payload []byte) ([]byte, error) {
 	answer, err := n.toLeader(ctx, askLeader, payload, func(*raft.Raft) ([]byte, error) { return n.reply(ctx, payload) })
 	if err != nil {
@@ -153,7 +155,8 @@ func (n *Node) Ask(ctx context.Context, payload []byte) ([]byte, error) {
 	return answer, nil
 }
 
-// AskNode passes the payload to Config.Answer on a member, whether or not it leads, and returns its answer.
+// AskNode passes the payload to Config.Answer on a member, whether or not it leads, and returns its
+// answer.
 func (n *Node) AskNode(ctx context.Context, id string, payload []byte) ([]byte, error) {
 	if id == n.cfg.ID {
 		return n.reply(ctx, payload)
@@ -162,7 +165,7 @@ func (n *Node) AskNode(ctx context.Context, id string, payload []byte) ([]byte, 
 	if err != nil {
 		return nil, fmt.Errorf("querying node %q: %w", id, err)
 	}
-	m, ok := newest(n.moves.members(r), id)
+	m, ok := newest(n.relocations.members(r), id)
 	if !ok {
 		return nil, fmt.Errorf("querying node %q: %w", id, ErrNotMember)
 	}
@@ -174,14 +177,15 @@ func (n *Node) AskNode(ctx context.Context, id string, payload []byte) ([]byte, 
 	return answer, nil
 }
 
-// toLeader calls here if this node leads, else sends the request to the leader.
-func (n *Node) toLeader(ctx context.Context, kind question, body []byte, here func(*raft.Raft) ([]byte, error)) ([]byte, error) {
+// toLeader calls local if this node is the leader, and otherwise forwards the request to the
+// leader.
+func (n *Node) toLeader(ctx context.Context, kind requestKind, body []byte, local func(*raft.Raft) ([]byte, error)) ([]byte, error) {
 	r, err := n.running()
 	if err != nil {
 		return nil, err
 	}
 	if r.State() == raft.Leader {
-		return here(r)
+		return local(r)
 	}
 	member, _ := r.LeaderWithID()
 	if member == "" {

@@ -18,38 +18,40 @@ import (
 
 const (
 	logFile = "raft.db"
-	// lockWait is how long openStore waits for another process to unlock the folder.
+	// lockWait is how long openStorage waits for another process to unlock the directory.
 	lockWait = 200 * time.Millisecond
-	// retainedSnapshots is 2 because the older snapshot and the log after it still hold everything if the newest is damaged.
+	// retainedSnapshots is 2 because the older snapshot and the log after it still hold everything
+	// if the newest is damaged.
 	retainedSnapshots = 2
 
-	keyNode        = "kafkasync/node"        // ID of the node that owns the folder
+	keyNode        = "kafkasync/node"        // ID of the node that owns the directory
 	keyIncarnation = "kafkasync/incarnation" // see identity.go
-	keyCluster     = "kafkasync/cluster"     // ID of the cluster that the folder belongs to
-	keyFormed      = "kafkasync/formed"      // set once the folder held entries: if they are gone later, it is damaged
-	keyTerm        = "CurrentTerm"           // written by the Raft library
-	keyVoteTerm    = "LastVoteTerm"          // written by the Raft library
+	keyCluster     = "kafkasync/cluster"     // ID of the directory's cluster
+	// keyFormed is set once the directory holds entries, so that their loss can be detected.
+	keyFormed   = "kafkasync/formed"
+	keyTerm     = "CurrentTerm"  // written by the Raft library
+	keyVoteTerm = "LastVoteTerm" // written by the Raft library
 )
 
-// store is a node's folder: the log with its vote, and the snapshots. The lock
-// on the log's file is the lock on the folder.
-type store struct {
+// storage is a node's data directory: the Raft log, the vote and the snapshots. The lock on the log
+// file serves as the lock on the directory.
+type storage struct {
 	dir   string
 	log   *disk
 	snaps *raft.FileSnapshotStore
 
-	incarnation string // of this folder; "" if a release without incarnations created it
+	incarnation string // "" if a release without incarnations created the directory
 
 	mu      sync.Mutex
-	cluster string // ID of the cluster that the folder belongs to; "" before it joins one
+	cluster string // cluster ID; "" before the node joins a cluster
 }
 
-// openStore opens the folder, and checks that it belongs to this node and is complete.
-func openStore(c Config) (_ *store, err error) {
+// openStorage opens the data directory, and checks that it belongs to this node and is complete.
+func openStorage(c Config) (_ *storage, err error) {
 	if err := os.MkdirAll(c.Dir, 0o700); err != nil {
 		return nil, fmt.Errorf("creating data directory: %w", err)
 	}
-	s := &store{dir: c.Dir}
+	s := &storage{dir: c.Dir}
 	defer func() {
 		if err != nil {
 			err = errors.Join(err, s.close())
@@ -62,7 +64,7 @@ func openStore(c Config) (_ *store, err error) {
 		if err := s.claim(c.ID); err != nil {
 			return err
 		}
-		if err := s.checkWhole(); err != nil {
+		if err := s.checkComplete(); err != nil {
 			return err
 		}
 		return s.identify()
@@ -73,11 +75,11 @@ func openStore(c Config) (_ *store, err error) {
 	return s, nil
 }
 
-func (s *store) open(c Config) error {
+func (s *storage) open(c Config) error {
 	file, err := raftboltdb.New(raftboltdb.Options{
 		Path: filepath.Join(s.dir, logFile),
-		// Not NoFreelistSync: bbolt would look for free pages at start in a goroutine of
-		// its own, where its panic over a damaged file cannot be turned into an error.
+		// Do not set NoFreelistSync: bbolt would scan for free pages at startup in its own
+		// goroutine, where a panic on a damaged file cannot be recovered.
 		BoltOptions: &bbolt.Options{Timeout: lockWait},
 	})
 	switch {
@@ -94,16 +96,16 @@ func (s *store) open(c Config) error {
 		return fmt.Errorf("opening Raft log: %w", err)
 	}
 	s.log = newDisk(file, c)
-	s.snaps, err = raft.NewFileSnapshotStoreWithLogger(s.dir, retainedSnapshots, newBridge(c.Logger))
+	s.snaps, err = raft.NewFileSnapshotStoreWithLogger(s.dir, retainedSnapshots, newLogAdapter(c.Logger))
 	if err != nil {
 		return fmt.Errorf("opening snapshots: %w", err)
 	}
 	return nil
 }
 
-// checkWhole detects a log or snapshots that were lost while the node was down. Raft itself would start with a hole
-// in its log, or vote as if it were new.
-func (s *store) checkWhole() error {
+// checkComplete detects a log or snapshots that were lost while the node was down. Raft itself
+// would start with a hole in its log, or vote as if it were new.
+func (s *storage) checkComplete() error {
 	first, err := s.log.FirstIndex()
 	if err != nil {
 		return fmt.Errorf("reading Raft log: %w", err)
@@ -129,7 +131,7 @@ func (s *store) checkWhole() error {
 	return nil
 }
 
-func (s *store) formed() (bool, error) {
+func (s *storage) formed() (bool, error) {
 	_, err := s.log.Get([]byte(keyFormed))
 	if errors.Is(err, raftboltdb.ErrKeyNotFound) {
 		return false, nil
@@ -140,8 +142,8 @@ func (s *store) formed() (bool, error) {
 	return true, nil
 }
 
-// form writes the first configuration of a new cluster into an empty folder.
-func (s *store) form(rc *raft.Config, transport raft.Transport, first raft.Configuration) error {
+// bootstrap writes the initial configuration of a new cluster to an empty directory.
+func (s *storage) bootstrap(rc *raft.Config, transport raft.Transport, first raft.Configuration) error {
 	if err := s.join(newUUID()); err != nil {
 		return err
 	}
@@ -154,9 +156,9 @@ func (s *store) form(rc *raft.Config, transport raft.Transport, first raft.Confi
 	return nil
 }
 
-// guard calls fn and turns a panic into an error: bbolt and the Raft library panic on a damaged file, and reading a
-// truncated one through its memory map faults.
-func (s *store) guard(fn func() error) (err error) {
+// guard calls fn and converts a panic to an error. bbolt and the Raft library panic on a damaged
+// file, and reading a truncated file through its memory map causes a fault.
+func (s *storage) guard(fn func() error) (err error) {
 	defer debug.SetPanicOnFault(debug.SetPanicOnFault(true))
 	defer func() {
 		if p := recover(); p != nil {
@@ -166,7 +168,7 @@ func (s *store) guard(fn func() error) (err error) {
 	return fn()
 }
 
-func (s *store) damaged(cause error) error {
+func (s *storage) damaged(cause error) error {
 	return &kafkasync.Fault{
 		Class: kafkasync.Stop,
 		What:  fmt.Sprintf("the data directory %s is damaged", s.dir),
@@ -177,7 +179,7 @@ func (s *store) damaged(cause error) error {
 	}
 }
 
-func (s *store) close() error {
+func (s *storage) close() error {
 	if s.log == nil {
 		return nil
 	}

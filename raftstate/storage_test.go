@@ -18,20 +18,20 @@ import (
 	"github.com/kafkasync/kafkasync/source"
 )
 
-// openFolder opens the store of a node that does not run.
-func openFolder(t *testing.T, dir string) *store {
+// openDir opens the storage of a stopped node.
+func openDir(t *testing.T, dir string) *storage {
 	t.Helper()
-	s, err := openStore(testConfig(dir).withDefaults())
+	s, err := openStorage(testConfig(dir).withDefaults())
 	if err != nil {
 		t.Fatal(err)
 	}
 	return s
 }
 
-func TestASnapshotReplacesTheLog(t *testing.T) {
+func TestStorage_SnapshotCompactsLog(t *testing.T) {
 	dir := t.TempDir()
 	fill(t, dir)
-	s := openFolder(t, dir)
+	s := openDir(t, dir)
 	first, err := s.log.FirstIndex()
 	if err != nil || first < 2 {
 		t.Errorf("got a log from entry %d, %v, want its beginning gone", first, err)
@@ -61,7 +61,7 @@ func TestASnapshotReplacesTheLog(t *testing.T) {
 	})
 }
 
-func TestADamagedFolderIsReported(t *testing.T) {
+func TestStorage_ReportsDamage(t *testing.T) {
 	log := func(dir string) string { return filepath.Join(dir, logFile) }
 	tests := map[string]func(dir string) error{
 		"the log is something else": func(dir string) error {
@@ -108,11 +108,11 @@ func TestADamagedFolderIsReported(t *testing.T) {
 	}
 }
 
-// A newer release has replaced both snapshots, and then the node is started with this one.
-func TestAFolderOfANewerReleaseIsNotDamaged(t *testing.T) {
+// A newer release has replaced both snapshots, and the node is then downgraded.
+func TestStorage_NewerReleaseIsNotDamage(t *testing.T) {
 	dir := t.TempDir()
 	fill(t, dir)
-	s := openFolder(t, dir)
+	s := openDir(t, dir)
 	snaps, err := s.snaps.List()
 	if err != nil {
 		t.Fatal(err)
@@ -143,10 +143,10 @@ func TestAFolderOfANewerReleaseIsNotDamaged(t *testing.T) {
 	}
 }
 
-func TestACrashWhileTheClusterIsFormedIsHarmless(t *testing.T) {
+func TestStorage_SurvivesCrashDuringBootstrap(t *testing.T) {
 	dir := t.TempDir()
-	s := openFolder(t, dir)
-	// The state of the folder before the library writes the configuration.
+	s := openDir(t, dir)
+	// The state of the directory before the library writes the configuration.
 	if err := errors.Join(s.log.SetUint64([]byte(keyTerm), 1), s.close()); err != nil {
 		t.Fatal(err)
 	}
@@ -161,7 +161,7 @@ func testConfig(dir string) Config {
 	return Config{ID: "a", Dir: dir, SnapshotThreshold: 10}
 }
 
-// fill writes a pair, 100 commits and a snapshot to a folder.
+// fill writes a pair, 100 commits and a snapshot to a directory.
 func fill(t *testing.T, dir string) {
 	t.Helper()
 	n, err := New(testConfig(dir))
@@ -198,26 +198,27 @@ func lead(t *testing.T, n *Node, fn func(context.Context, *Lease, *Node) error) 
 	}
 }
 
-// The Raft library stores the term of a heartbeat in the goroutine of the connection, for which its Shutdown does not wait.
-func TestAWriteThatIsUnderWayKeepsNoFolderLocked(t *testing.T) {
+// The Raft library stores the term of a heartbeat in the goroutine of the connection, for which its
+// Shutdown does not wait.
+func TestStorage_CloseDuringWriteUnlocksDir(t *testing.T) {
 	cfg := Config{ID: "a", Dir: t.TempDir(), Disk: func() error { return nil }, DiskTimeout: time.Hour, Logger: slog.New(slog.DiscardHandler)}
-	s, err := openStore(cfg)
+	s, err := openStorage(cfg)
 	if err != nil {
 		t.Fatal(err)
 	}
-	begun, ended := make(chan struct{}), make(chan struct{})
+	start, ended := make(chan struct{}), make(chan struct{})
 	s.log.before = func() error {
-		close(begun)
+		close(start)
 		<-ended
 		return nil
 	}
-	s.log.takePart(func() bool { return false })
+	s.log.enableTimeout(func() bool { return false })
 	go func() { _ = s.log.SetUint64([]byte(keyTerm), 2) }()
-	<-begun
+	<-start
 	err = s.close()
 	close(ended)
 	if err == nil {
-		s, err = openStore(cfg)
+		s, err = openStorage(cfg)
 	}
 	if err != nil {
 		t.Fatalf("got %v, want the folder closed and opened again", err)
