@@ -7,7 +7,7 @@ import (
 	"github.com/kafkasync/kafkasync/source"
 )
 
-// largeTable is the number of rows above which a scan is worth an index.
+// largeTable is the row count above which a full table scan deserves an index.
 const largeTable = 1000
 
 func advise(d *source.Dependency, advice source.Advice) {
@@ -16,7 +16,8 @@ func advise(d *source.Dependency, advice source.Advice) {
 	}
 }
 
-// adviseLoad names the indexes that would keep a load from scanning an occurrence.
+// adviseLoad recommends the indexes that avoid a full scan of an occurrence when documents are
+// loaded.
 func (a *analysis) adviseLoad(d *source.Dependency, it *item) {
 	fixes, _ := a.missingIndexes(it, it.guards, expr.bare, isLinked)
 	for _, fix := range fixes {
@@ -24,8 +25,8 @@ func (a *analysis) adviseLoad(d *source.Dependency, it *item) {
 	}
 }
 
-// adviseLookup notes that a lookup scans a large table, with the indexes that would end that. The planner may scan another table than the
-// one that lacks an index, and join in the opposite direction.
+// adviseLookup recommends indexes if a lookup scans a large table. The scanned table need not be
+// the one that lacks an index, because the server may join in the opposite direction.
 func (a *analysis) adviseLookup(d *source.Dependency, l *lookup, plan []Access) {
 	plan = slices.DeleteFunc(slices.Clone(plan), func(step Access) bool { return step.Scanned <= largeTable })
 	scans := func(it *item) bool {
@@ -54,8 +55,9 @@ func (a *analysis) adviseLookup(d *source.Dependency, l *lookup, plan []Access) 
 	}
 }
 
-// missingIndexes returns the statements that create indexes for the equalities between an item and known items. Each alternative of an OR
-// needs its own. indexed is set if all of them exist.
+// missingIndexes returns the statements that create the missing indexes for the equalities between
+// an item and known items. Each branch of an OR needs its own index. indexed is set if all indexes
+// exist.
 func (a *analysis) missingIndexes(it *item, terms []expr, resolve func(expr) (ref, bool), known func(*item) bool) (fixes []string, indexed bool) {
 	if constants, links := equalColumns(it, terms, resolve, known); len(links) > 0 {
 		if hasIndex(it.relation, constants, links) {
@@ -82,7 +84,8 @@ func (a *analysis) missingIndexes(it *item, terms []expr, resolve func(expr) (re
 	return fixes, indexed
 }
 
-// equalColumns returns the columns of an item that terms compare with constants, and those that they compare with known items.
+// equalColumns returns the columns of an item that terms compare with constants, and those that
+// they compare with known items.
 func equalColumns(it *item, terms []expr, resolve func(expr) (ref, bool), known func(*item) bool) (constants, links []string) {
 	for _, term := range terms {
 		term.sides(func(side, other expr) {
@@ -94,7 +97,7 @@ func equalColumns(it *item, terms []expr, resolve func(expr) (ref, bool), known 
 			case slices.Contains(constants, name) || slices.Contains(links, name):
 			case len(other.refs()) == 0:
 				constants = append(constants, name)
-			case other.namesAny(known):
+			case other.referencesAny(known):
 				links = append(links, name)
 			}
 		})
@@ -102,7 +105,8 @@ func equalColumns(it *item, terms []expr, resolve func(expr) (ref, bool), known 
 	return constants, links
 }
 
-// hasIndex reports whether an index begins with one of the links, after any number of constants.
+// hasIndex reports whether an index begins with a column in links, after any number of columns in
+// constants.
 func hasIndex(r *Relation, constants, links []string) bool {
 	return slices.ContainsFunc(r.Indexes, func(index []string) bool {
 		at := slices.IndexFunc(index, func(name string) bool { return !slices.Contains(constants, name) })
@@ -135,13 +139,14 @@ func (a *analysis) createIndex(r *Relation, columns string) string {
 	switch {
 	case a.MySQL:
 		return "ALTER TABLE " + r.SQL + " ADD INDEX " + columns + ";"
-	case r.Partitioned: // Postgres has no CONCURRENTLY for it
+	case r.Partitioned: // Postgres does not support CONCURRENTLY on a partitioned table
 		return "CREATE INDEX ON " + r.SQL + " " + columns + ";"
 	}
 	return "CREATE INDEX CONCURRENTLY ON " + r.SQL + " " + columns + ";"
 }
 
-// misplacedIDs warns of each /*ids*/ that removes rows which the query needs: all but those that have the document's key in these columns.
+// misplacedIDs warns about each /*ids*/ filter that excludes rows which the query needs. A filter
+// is safe only if every row that affects a document has the document's key in the filtered columns.
 func (a *analysis) misplacedIDs() (warnings []source.Advice) {
 	for _, holder := range a.items {
 		if holder.query == nil || holder.inCopy {
@@ -165,7 +170,8 @@ func (a *analysis) misplacedIDs() (warnings []source.Advice) {
 	return warnings
 }
 
-// unkeyed returns the occurrence to which columns belong, if rows of it matter in which the columns differ from the key.
+// unkeyed returns the occurrence that columns belong to, if a row of it can affect a document whose
+// key differs from these columns. Otherwise it returns nil.
 func (a *analysis) unkeyed(columns []expr) *item {
 	for i, e := range columns {
 		r, ok := e.bare()

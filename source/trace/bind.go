@@ -9,27 +9,28 @@ import (
 	"github.com/kafkasync/kafkasync/source/sqltree"
 )
 
-// maxItems bounds the expansion of views and CTEs, which can double with each level.
+// maxItems limits the expansion of views and CTEs, whose size can double at each level of nesting.
 const maxItems = 1000
 
-// binder resolves the names of a query with the catalog. After an error it binds no more tables, and its result must not be used.
+// binder resolves the names in a query against the catalog. After an error it binds no more tables,
+// and its result must not be used.
 type binder struct {
 	Dialect
 
-	askRelation func(path []string) (*Relation, error)
-	askFunction func(name *sqltree.Token) (Function, error)
-	relations   map[string]*Relation
-	functions   map[string]Function
+	catalogRelation func(path []string) (*Relation, error)
+	catalogFunction func(name *sqltree.Token) (Function, error)
+	relations       map[string]*Relation
+	functions       map[string]Function
 
 	items       []*item
-	copying     bool     // within block.again
+	copying     bool     // set while block.rebind runs
 	volatile    []string // see source.Trace
 	definitions []string // of views and functions, for the fingerprint
-	usedAliases []string // each name that may stand for an alias of a select list
-	mentioned   []string // each name in the query and its views
+	usedAliases []string // the names that may refer to an alias in a select list
+	mentioned   []string // all names in the query and its views
 
-	unknown error // what the analysis does not understand
-	err     error // of the catalog
+	unknown error // the first construct that the analysis does not support
+	err     error // returned by the catalog
 }
 
 // cte is a query of a WITH clause. It is bound at each use.
@@ -38,7 +39,7 @@ type cte struct {
 
 	scope     *scope
 	recursive bool
-	binding   *query // while it is being bound
+	binding   *query // set while the CTE is being bound
 }
 
 func (b *binder) unsupported(err error) {
@@ -58,7 +59,7 @@ func (b *binder) newItem(alias string) *item {
 	return it
 }
 
-// text binds the text of a query or a view.
+// text parses and binds the SQL of a query or a view.
 func (b *binder) text(sql string) *query {
 	tokens, err := sqltree.Lex(sql, b.Syntax)
 	if err != nil {
@@ -74,7 +75,8 @@ func (b *binder) query(s *scope, parsed *sqltree.Query) *query {
 	return q
 }
 
-// fill binds a query into q. It sets q.names after the first operand, since a recursive reference in the next one needs them.
+// fill binds a query into q. It sets q.names right after the first operand, because a recursive
+// reference in the next operand needs the names.
 func (b *binder) fill(q *query, s *scope, parsed *sqltree.Query) {
 	s = withCTEs(s, parsed)
 	if parsed.Select != nil {
@@ -107,7 +109,7 @@ func (b *binder) fill(q *query, s *scope, parsed *sqltree.Query) {
 }
 
 func withCTEs(s *scope, parsed *sqltree.Query) *scope {
-	if parsed.Recursive { // each one sees all
+	if parsed.Recursive { // each CTE can reference all of them
 		s = &scope{parent: s}
 	}
 	for i := range parsed.With {
@@ -132,17 +134,17 @@ type blockBinder struct {
 	*binder
 
 	block *block
-	scope *scope // with the aliases of the select list, on MySQL
+	scope *scope // on MySQL, includes the aliases of the select list
 	names []string
 }
 
 func (b *binder) block(outer *scope, parsed *sqltree.Query) (*block, []string) {
 	sel, blk := parsed.Select, &block{}
-	blk.again = func() *block {
+	blk.rebind = func() *block {
 		b.copying = true
 		defer func() { b.copying = false }()
-		again, _ := b.block(outer, parsed)
-		return again
+		copied, _ := b.block(outer, parsed)
+		return copied
 	}
 	var all namespace
 	for _, f := range sel.From {
@@ -152,7 +154,7 @@ func (b *binder) block(outer *scope, parsed *sqltree.Query) (*block, []string) {
 	blk.where = append(blk.where, b.condition(blk, s, sel.Where)...)
 	bb := &blockBinder{binder: b, block: blk, scope: &scope{parent: outer, namespace: all}}
 	for _, output := range sel.Outputs {
-		if b.MySQL && output.Alias != "" && !b.passesOn(output) {
+		if b.MySQL && output.Alias != "" && !b.aliasesItself(output) {
 			bb.scope.aliases = append(bb.scope.aliases, output.Alias)
 		}
 	}
@@ -169,13 +171,13 @@ func (b *binder) block(outer *scope, parsed *sqltree.Query) (*block, []string) {
 	return blk, bb.names
 }
 
-// passesOn reports whether an output is a column under its own name.
-func (b *binder) passesOn(output sqltree.Output) bool {
+// aliasesItself reports whether an output is a column that is aliased to its own name.
+func (b *binder) aliasesItself(output sqltree.Output) bool {
 	path := neighbor(output.Expr, 0).Path
 	return len(output.Expr) == 1 && len(path) > 0 && b.sameColumn(path[len(path)-1], output.Alias)
 }
 
-// condition returns the terms of WHERE or ON, without those that /*ids*/ marks.
+// condition returns the terms of WHERE or ON, except those marked with /*ids*/.
 func (b *binder) condition(blk *block, s *scope, tokens []sqltree.Token) []expr {
 	return slices.DeleteFunc(b.expr(s, tokens).terms(), func(term expr) bool {
 		n := len(term)
@@ -238,8 +240,8 @@ func (b *blockBinder) addStar(s *scope, star *sqltree.Token) {
 	}
 }
 
-// output returns the index of the output that an entry of GROUP BY, ORDER BY or DISTINCT ON stands for, or -1. The columns in inputs
-// take precedence.
+// output returns the index of the output that an entry of GROUP BY, ORDER BY or DISTINCT ON refers
+// to, or -1. The columns in inputs take precedence over outputs.
 func (b *binder) output(names []string, inputs []field, entry []sqltree.Token) int {
 	first, next := neighbor(entry, 0), neighbor(entry, 1)
 	switch {
@@ -256,12 +258,14 @@ func (b *binder) output(names []string, inputs []field, entry []sqltree.Token) i
 	return -1
 }
 
-// ordinal returns an entry with the number of its output, since a copy of the query has other names for them.
+// ordinal rewrites an entry to reference its output by number, because a copy of the query renames
+// the outputs.
 func ordinal(output int, entry []sqltree.Token) expr {
 	return append(expr{keyword(strconv.Itoa(output + 1))}, verbatim(entry[1:])...)
 }
 
-// list binds GROUP BY, ORDER BY or DISTINCT ON. It returns the entries for a copy of the query, and their values.
+// list binds GROUP BY, ORDER BY or DISTINCT ON. It returns the entries as a copy of the query must
+// write them, and the expressions that they stand for.
 func (b *blockBinder) list(entries [][]sqltree.Token, inputs []field) (written, values []expr) {
 	for _, entry := range entries {
 		if at := b.output(b.names, inputs, entry); at >= 0 {
@@ -271,7 +275,7 @@ func (b *blockBinder) list(entries [][]sqltree.Token, inputs []field) (written, 
 		}
 		e := b.expr(b.scope, entry)
 		if len(entry) == 1 && len(entry[0].Path) == 1 && inputs == nil && slices.Contains(b.names, "") {
-			e = uncertain(e) // the server may have given this name to an output
+			e = uncertain(e) // may be the name that the server generated for an output
 		}
 		written, values = append(written, e), append(values, e)
 	}
@@ -323,7 +327,7 @@ func groupingSet(entry expr) bool {
 		slices.ContainsFunc(entry, func(n node) bool { return n.Is("rollup", "cube", "sets") })
 }
 
-// aggregates reports whether an expression calls an aggregate that is no window function.
+// aggregates reports whether an expression calls an aggregate without OVER.
 func (e expr) aggregates() bool {
 	for i := range e {
 		if e[i].aggregate && !e[i].Is("over") {
@@ -342,7 +346,7 @@ func (e expr) aggregates() bool {
 	return false
 }
 
-// windows returns the PARTITION BY list of each OVER. named are the entries of the WINDOW clause.
+// windows returns the PARTITION BY list of each OVER. named holds the entries of the WINDOW clause.
 func (e expr) windows(named []expr) (lists [][]expr) {
 	for i := range e {
 		if e[i].Is("over") && i > 0 && i+1 < len(e) && e[i].ref.item == nil {

@@ -10,7 +10,8 @@ import (
 	"github.com/kafkasync/kafkasync/source/sqltree"
 )
 
-// from adds an entry of a FROM clause to a block, and returns the names that it defines. earlier has those that LATERAL can see.
+// from adds an entry of a FROM clause to a block, and returns the names that the entry defines.
+// earlier holds the names that LATERAL can see.
 func (b *binder) from(blk *block, outer *scope, earlier namespace, f *sqltree.From) namespace {
 	if b.failed() {
 		return namespace{}
@@ -67,7 +68,7 @@ func renamed(fields []field, names []string) []field {
 	return fields
 }
 
-// named binds a CTE, a view or a table. A CTE has no schema.
+// named binds a reference to a CTE, a view or a table. For a CTE, schema is "".
 func (b *binder) named(it *item, s *scope, path []string) (fields []field, schema string) {
 	for ; s != nil && len(path) == 1; s = s.parent {
 		if i := slices.IndexFunc(s.ctes, func(c *cte) bool { return b.sameAlias(c.Name, path[0]) }); i >= 0 {
@@ -103,7 +104,7 @@ func (b *binder) relation(path []string) *Relation {
 	key := strings.Join(path, "\x00")
 	r, known := b.relations[key]
 	if !known && !b.failed() {
-		r, b.err = b.askRelation(path)
+		r, b.err = b.catalogRelation(path)
 		b.relations[key] = r
 	}
 	return r
@@ -127,7 +128,8 @@ func (b *binder) expand(it *item, c *cte) []field {
 	return renamed(outputFields(it, it.query.names), c.Columns)
 }
 
-// join adds a join to a block. RIGHT becomes LEFT. A nullable side that is a join itself becomes a derived table, and so does a FULL JOIN.
+// join adds a join to a block. A RIGHT JOIN becomes a LEFT JOIN. A FULL JOIN, and a nullable side
+// that is itself a join, are wrapped in a derived table.
 func (b *binder) join(blk *block, outer *scope, earlier namespace, j *sqltree.Join) namespace {
 	lefts, rights := &block{}, &block{}
 	left := b.from(lefts, outer, earlier, j.Left)
@@ -158,7 +160,7 @@ func (b *binder) join(blk *block, outer *scope, earlier namespace, j *sqltree.Jo
 	return all
 }
 
-// nullable makes one item of the nullable side of an outer join.
+// nullable turns the nullable side of an outer join into a single item.
 func (b *binder) nullable(side *block, n namespace) (*block, namespace) {
 	if len(side.items) != 1 || len(side.where) > 0 {
 		side, n = b.wrap(side, n)
@@ -189,7 +191,7 @@ func (b *binder) wrap(inner *block, n namespace) (*block, namespace) {
 	return &block{items: []*item{it}}, exposed
 }
 
-// using returns the names of a join, and the terms of its USING or NATURAL.
+// using returns the namespace of a join, and the terms that its USING or NATURAL implies.
 func (b *binder) using(j *sqltree.Join, left, right namespace) (all namespace, on []expr) {
 	all, names := left.plus(right), j.Using
 	listed := func(f field) bool { return b.hasColumn(names, f.name) }
@@ -199,10 +201,10 @@ func (b *binder) using(j *sqltree.Join, left, right namespace) (all namespace, o
 	if j.Natural && slices.ContainsFunc(all.tables, func(t tableName) bool { return t.open }) {
 		b.unsupported(errors.New("unsupported NATURAL join with unknown columns"))
 	}
-	if j.Kind == sqltree.Right && b.MySQL { // its * has the columns of the right side first
+	if j.Kind == sqltree.Right && b.MySQL { // MySQL's * lists the right side's columns first
 		left, right = right, left
 	}
-	if j.Natural || b.MySQL { // in the order of the left side
+	if j.Natural || b.MySQL { // use the column order of the left side
 		var ordered []string
 		visible := slices.DeleteFunc(slices.Clone(right.fields), func(f field) bool { return f.hidden })
 		for _, f := range left.fields {

@@ -9,24 +9,26 @@ import (
 	"github.com/kafkasync/kafkasync/source/sqltree"
 )
 
-// Catalog answers the questions of the analysis about one database.
+// Catalog provides the metadata of one database to the analysis.
 type Catalog interface {
-	// Relation returns the table or view that a name in a query stands for; nil if there is none.
+	// Relation returns the table or view that a name in a query refers to, or nil if there is none.
 	Relation(ctx context.Context, path []string) (*Relation, error)
-	// Function describes all functions or operators of a name together; the zero Function if there is none.
+	// Function returns the combined description of all functions or operators with a name, or the
+	// zero Function if there is none.
 	Function(ctx context.Context, name *sqltree.Token) (Function, error)
-	// Explain plans a lookup. If the server refuses it, source.ErrLookupFailed is in the chain of the error.
+	// Explain returns the server's plan for a lookup. If the server rejects the lookup, the error
+	// wraps source.ErrLookupFailed.
 	Explain(ctx context.Context, l *source.Lookup) ([]Access, error)
 }
 
-// Dialect holds what differs between the databases' SQL.
+// Dialect holds the differences between the SQL dialects of the databases.
 type Dialect struct {
 	sqltree.Syntax
 
-	FoldAliases bool // MySQL with lower_case_table_names: aliases are compared without regard to case
+	FoldAliases bool // aliases are case-insensitive, as with MySQL's lower_case_table_names
 }
 
-// Quote returns a name as SQL.
+// Quote returns a name as a quoted identifier.
 func (d Dialect) Quote(name string) string {
 	quote := `"`
 	if d.MySQL {
@@ -47,20 +49,22 @@ func (d Dialect) sameAlias(a, b string) bool {
 
 // Relation is a table or a view.
 type Relation struct {
-	Name    string // under which the log has its changes: for a partition, that of the partitioned table
+	Name    string // as in change events; for a partition, the name of the partitioned table
 	SQL     string // its own name, qualified and quoted
-	Schema  string // the schema in SQL
+	Schema  string // the schema that the field SQL names
 	Columns []Column
 	View    string // the query of a view
 	// Definition replaces View in the fingerprint, if it is set.
 	Definition string
-	// Unlogged says what the relation is, if the log lacks changes of it: "a materialized view".
+	// Unlogged is the kind of relation, such as "a materialized view", if its changes are missing
+	// from the WAL or binlog.
 	Unlogged    string
 	Partitioned bool
 	Children    []*Relation // all tables that inherit from it
 	Cascades    []Cascade
 	Indexes     [][]string // the columns of each index; "" for an expression
-	// Identity has the columns whose old values are in the log, unless that is the whole row. IdentityFix makes it the whole row.
+	// Identity lists the columns whose old values are in the WAL or binlog, unless WholeRow is set.
+	// IdentityFix is the fix that makes the server log whole old rows.
 	Identity    []string
 	WholeRow    bool
 	IdentityFix string
@@ -69,32 +73,37 @@ type Relation struct {
 // Column is a column of a relation.
 type Column struct {
 	Name string
-	// Type is for Lookup.Types; "" if a value from the log cannot be passed to a lookup.
+	// Type is the entry for Lookup.Types, or "" if a changed row's value cannot be passed to a
+	// lookup.
 	Type string
-	// Family is the same for columns that compare values in the same way. For text it includes the collation.
+	// Family is the same for columns that compare values in the same way. For text it includes the
+	// collation.
 	Family string
-	// Textual is set unless the column compares as a number, a time or a UUID, whatever the other operand is.
+	// Textual is false if the column always compares as a number, a time or a UUID, whatever the
+	// other operand is.
 	Textual bool
-	// Exact is set if equal values are identical. They are not in a numeric (1.0, 1.00) or under a case-insensitive collation.
+	// Exact is set if equal values are identical. That is not so for a numeric (1.0, 1.00) or under
+	// a case-insensitive collation.
 	Exact   bool
-	Bits    int  // of the largest value of an integer
+	Bits    int  // for an integer, the number of bits in its largest value
 	Enum    bool // MySQL: the column is a label or a number, depending on the other operand
 	Prefix  bool // MySQL: an index needs a prefix length
 	NotNull bool
-	Hidden  bool // * leaves it out
-	// ZeroIsNull is set for a NOT NULL date of MySQL, for which IS NULL matches the zero date.
+	Hidden  bool // SELECT * omits the column
+	// ZeroIsNull is set for a NOT NULL date column on MySQL, where IS NULL matches the zero date.
 	ZeroIsNull bool
-	// Generated is the expression of a generated column that the log lacks.
+	// Generated is the expression of a generated column that is missing from the WAL or binlog.
 	Generated string
-	// Overridden is set if a partition or a child table has another expression than Generated.
+	// Overridden is set if a partition or a child table has an expression that differs from
+	// Generated.
 	Overridden bool
-	// Computed is the expression of a generated column that the log has.
+	// Computed is the expression of a generated column that is present in the WAL or binlog.
 	Computed string
-	// Definition has whatever else decides how a value is printed, such as the labels of an enum.
+	// Definition holds anything else that affects how a value is formatted, such as enum labels.
 	Definition string
 }
 
-// Cascade is a foreign key whose action changes rows without an entry in the log.
+// Cascade is a foreign key whose action changes rows without a binlog event.
 type Cascade struct {
 	Columns       []string
 	Parent        string
@@ -106,12 +115,12 @@ type Cascade struct {
 type Function struct {
 	Aggregate    bool // or a window function
 	SetReturning bool
-	Volatile     bool     // its result can change although its arguments do not, or nothing is known about it
-	Bodies       []string // the source of those that are written in SQL or its procedural language
+	Volatile     bool     // the result can change for the same arguments, or nothing is known
+	Bodies       []string // the source of the overloads written in SQL or a procedural language
 }
 
-// Access is a step of a plan that reads a table. Either Table or Alias is set.
+// Access is a step of a query plan that reads a table. Either Table or Alias is set.
 type Access struct {
 	Table, Alias string
-	Scanned      int64 // the estimated rows, if the whole table is read
+	Scanned      int64 // the estimated row count of a full table scan
 }

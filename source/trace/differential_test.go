@@ -17,21 +17,22 @@ var (
 	batches = flag.Int("batches", 30, "how many batches of changes each query sees")
 )
 
-// follower is a store: it keeps the documents of a query with nothing but the query's trace.
-type follower struct {
+// simulatedStore keeps its documents up to date using only the query's trace.
+type simulatedStore struct {
 	sql     string
 	trace   *source.Trace
 	index   map[string]string
 	current map[string]string // what the query returns
-	pending [][]change        // whose lookups have not run yet
+	pending [][]change        // batches whose lookups have not run yet
 }
 
-// tally counts the batches that lookups alone had to cover.
+// tally counts the changed and the loaded documents of the batches that needed no reconciliation
+// pass.
 type tally struct{ changed, loaded int }
 
-// follow handles a batch of changes. If late is set, its lookups wait for the next batch. Then the newer ones run first, and the older
-// ones see later rows than their changes.
-func (f *follower) follow(t *testing.T, w *world, changes []change, late bool, counts *tally) {
+// follow handles a batch of changes. If late is set, the batch's lookups are delayed until after
+// those of the next batch, so they see rows that are newer than their changes.
+func (f *simulatedStore) follow(t *testing.T, w *testSchema, changes []change, late bool, counts *tally) {
 	before := f.current
 	f.current = w.documents(t, f.sql)
 	if w.needsPass(f.trace, changes) {
@@ -62,27 +63,28 @@ func (f *follower) follow(t *testing.T, w *world, changes []change, late bool, c
 	}
 }
 
-func TestGeneratedQueriesMissNoDocument(t *testing.T) {
+func TestTrace_GeneratedQueriesMissNoDocument(t *testing.T) {
 	onAll(t, func(t *testing.T, db *database) {
-		w, g := newWorld(t, db), &generator{Rand: rand.New(rand.NewPCG(*seed, 0)), kind: db.kind}
+		w, g := newTestSchema(t, db), &generator{Rand: rand.New(rand.NewPCG(*seed, 0)), kind: db.kind}
 		start := state{}
 		for range 2 * idRange {
-			for _, table := range worldTables {
+			for _, table := range testTables {
 				g.mutate(start, table)
 			}
 		}
 		w.move(t, start)
-		var followers []*follower
-		for n := 0; len(followers) < *queries; n++ {
+		var stores []*simulatedStore
+		for n := 0; len(stores) < *queries; n++ {
 			sql := g.query()
-			if _, err := db.query(sql); err == nil { // MariaDB refuses a few, such as GROUP BY x, x beside an alias x
-				followers = append(followers, &follower{sql: sql})
+			if _, err := db.query(sql); err == nil {
+				// MariaDB rejects a few queries, such as GROUP BY x, x with an alias x.
+				stores = append(stores, &simulatedStore{sql: sql})
 			} else if n > 2**queries {
 				t.Fatalf("%s: %v", sql, err)
 			}
 		}
 		traced := 0
-		for i, f := range followers {
+		for i, f := range stores {
 			if i%3 == 0 { // the analysis then reads the text as the server prints it
 				db.run(t, fmt.Sprintf("CREATE VIEW stored%d AS %s", i, f.sql))
 				f.sql = fmt.Sprintf("SELECT * FROM stored%d", i)
@@ -98,18 +100,18 @@ func TestGeneratedQueriesMissNoDocument(t *testing.T) {
 		var counts tally
 		for n := range *batches {
 			next := maps.Clone(w.state)
-			tables := []string{g.pick(worldTables...), g.pick(worldTables...)}
+			tables := []string{g.pick(testTables...), g.pick(testTables...)}
 			for range 1 + g.IntN(5) {
 				g.mutate(next, g.pick(tables...))
 			}
 			changes, late := w.move(t, next), g.chance(30) && n < *batches-1
-			for _, f := range followers {
+			for _, f := range stores {
 				f.follow(t, w, changes, late, &counts)
 			}
 		}
-		t.Logf("%d of %d queries are fully traced; %d documents were loaded for %d changed ones", traced, len(followers), counts.loaded, counts.changed)
-		// Without these limits, an analysis would pass that gives up, or that returns all keys.
-		if traced*100 < len(followers)*50 || counts.changed < len(followers)**batches/8 || counts.loaded > 4*counts.changed {
+		t.Logf("%d of %d queries are fully traced; %d documents were loaded for %d changed ones", traced, len(stores), counts.loaded, counts.changed)
+		// These limits fail an analysis that always gives up, or that returns all keys.
+		if traced*100 < len(stores)*50 || counts.changed < len(stores)**batches/8 || counts.loaded > 4*counts.changed {
 			t.Error("want at least half of the queries traced, a changed document for every eighth batch, and at most four loads for each")
 		}
 	})

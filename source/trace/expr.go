@@ -6,7 +6,7 @@ import (
 	"github.com/kafkasync/kafkasync/source/sqltree"
 )
 
-// expr is a sequence of tokens in which the columns and subqueries are resolved. It is never modified.
+// expr is an immutable sequence of tokens whose columns and subqueries are resolved.
 type expr []node
 
 // node is a token of an expr.
@@ -17,7 +17,9 @@ type node struct {
 	ref   ref   // of a column
 	sub   *item // of a subquery
 
-	opaque    bool // a copy in a lookup might have another value: the clock, a whole row, a name that could not be resolved with certainty
+	// opaque is set if a copy in a lookup might have a different value: for the current time, a
+	// whole row, or a name that could not be resolved with certainty.
+	opaque    bool
 	aggregate bool // the name of an aggregate or a window function, or OVER
 	expands   bool // the name of a set-returning function
 }
@@ -55,7 +57,8 @@ func joined(parts []expr, separator string) (e expr) {
 	return e
 }
 
-// has reports whether a node meets a condition, also within parentheses, but not within subqueries.
+// has reports whether any node satisfies a predicate. It descends into parentheses, but not into
+// subqueries.
 func (e expr) has(is func(*node) bool) bool {
 	for i := range e {
 		if is(&e[i]) || e[i].inner.has(is) {
@@ -69,7 +72,7 @@ func (e expr) each(do func(*node)) { e.has(func(n *node) bool { do(n); return fa
 
 func (e expr) hasSubquery() bool { return e.has(func(n *node) bool { return n.sub != nil }) }
 
-// opaque reports whether an expression, with its subqueries, must not be copied.
+// opaque reports whether an expression or one of its subqueries must not be copied into a lookup.
 func (e expr) opaque() bool {
 	return e.has(func(n *node) bool {
 		return n.opaque || n.sub != nil && slices.ContainsFunc(n.sub.query.exprs(), expr.opaque)
@@ -81,10 +84,11 @@ func (e expr) scalar() bool {
 	return !e.opaque() && !e.has(func(n *node) bool { return n.aggregate || n.expands })
 }
 
-// plain reports whether an output can replace a reference to it.
+// plain reports whether an output's expression can be substituted for a reference to the output.
 func (e expr) plain() bool { return !e.hasSubquery() && e.scalar() }
 
-// refs returns the columns that an expression names, without those that its subqueries define.
+// refs returns the columns that an expression references, except those that are local to its
+// subqueries.
 func (e expr) refs() (all []ref) {
 	e.each(func(n *node) {
 		if n.ref.item != nil {
@@ -96,12 +100,14 @@ func (e expr) refs() (all []ref) {
 	return all
 }
 
-// namesAny reports whether an expression names an item that meets a condition.
-func (e expr) namesAny(is func(*item) bool) bool {
+// referencesAny reports whether an expression references an item that satisfies a predicate.
+func (e expr) referencesAny(is func(*item) bool) bool {
 	return slices.ContainsFunc(e.refs(), func(r ref) bool { return is(r.item) })
 }
 
-func (e expr) names(it *item) bool { return e.namesAny(func(other *item) bool { return other == it }) }
+func (e expr) names(it *item) bool {
+	return e.referencesAny(func(other *item) bool { return other == it })
+}
 
 func (e expr) markRead() {
 	for _, r := range e.refs() {
@@ -109,7 +115,7 @@ func (e expr) markRead() {
 	}
 }
 
-// same reports whether two expressions are written alike.
+// same reports whether two expressions have the same tokens and column references.
 func (e expr) same(other expr) bool {
 	return slices.EqualFunc(e.unwrap(), other.unwrap(), func(a, b node) bool {
 		if a.ref.item != nil || b.ref.item != nil {
@@ -119,7 +125,7 @@ func (e expr) same(other expr) bool {
 	})
 }
 
-// unwrap removes the parentheses around an expression, but not those of a row.
+// unwrap removes the parentheses around an expression, unless they form a row constructor.
 func (e expr) unwrap() expr {
 	for len(e) == 1 && e[0].Parens() && e[0].sub == nil && len(e[0].inner.split(",")) == 1 {
 		e = e[0].inner
@@ -127,7 +133,7 @@ func (e expr) unwrap() expr {
 	return e
 }
 
-// row returns the fields of a row constructor; the expression itself if it is none.
+// row returns the fields of a row constructor. Any other expression is a row with one field.
 func (e expr) row() []expr {
 	if e = e.unwrap(); len(e) == 2 && e[0].Is("row") {
 		e = e[1:]
@@ -138,7 +144,8 @@ func (e expr) row() []expr {
 	return []expr{e}
 }
 
-// bare returns the column that an expression is. Postgres prints a varchar in a view with a cast to text, which changes nothing.
+// bare returns the column if an expression is just a column reference. It ignores the no-op cast to
+// text that Postgres adds to a varchar in a view definition.
 func (e expr) bare() (ref, bool) {
 	e = e.unwrap()
 	if len(e) == 3 && e[1].Is("::") && e[2].Is("text") {
@@ -152,7 +159,7 @@ func (e expr) bare() (ref, bool) {
 	return ref{}, false
 }
 
-// FamilyText is the Family of the text and varchar columns of Postgres that have a deterministic collation.
+// FamilyText is the Family of Postgres text and varchar columns with a deterministic collation.
 const FamilyText = "text"
 
 func (e expr) describe() *Column {
@@ -167,7 +174,7 @@ func (e expr) notNull() bool {
 	return c != nil && c.NotNull
 }
 
-// split cuts an expression at a keyword that is outside of CASE and does not belong to BETWEEN.
+// split splits an expression at a keyword, except inside CASE and at the AND of BETWEEN.
 func (e expr) split(word string) (parts []expr) {
 	from, cases, betweens := 0, 0, 0
 	for i := range e {
@@ -188,7 +195,8 @@ func (e expr) split(word string) (parts []expr) {
 	return append(parts, e[from:])
 }
 
-// terms returns conditions that are all true if and only if a condition is.
+// terms splits a condition into terms that are all true exactly if the condition is. An equality of
+// rows becomes one term per field.
 func (e expr) terms() (all []expr) {
 	if e = e.unwrap(); len(e) == 0 {
 		return nil
@@ -221,7 +229,8 @@ func (e expr) simple() bool {
 			"exists", "case", "regexp", "rlike", "ilike", "of", "escape", "overlaps", "distinct", "operator", "interval"):
 			return false
 		case n.Kind != sqltree.Name, n.ref.item != nil:
-		case i+1 < len(e) && (e[i+1].Kind == sqltree.Group || e[i+1].Kind == sqltree.String): // a function, or the type of a literal
+		case i+1 < len(e) && (e[i+1].Kind == sqltree.Group || e[i+1].Kind == sqltree.String):
+			// A function, or the type of a literal.
 		case i > 0 && e[i-1].Is("::"), n.Is("varying", "precision", "with", "without", "time", "zone", "true", "false"):
 		default:
 			return false
@@ -230,7 +239,8 @@ func (e expr) simple() bool {
 	return len(e) > 0
 }
 
-// equality returns the sides of a = b. The right one may be ANY (...). Such a term is not true if a side is NULL.
+// equality returns the sides of a = b, where b may be ANY (...). Such a term is never true if a
+// side is NULL.
 func (e expr) equality() (left, right expr, ok bool) {
 	sides := e.unwrap().split("=")
 	if len(sides) != 2 || !sides[0].simple() || !sides[1].simple() {
@@ -255,9 +265,10 @@ func (e expr) quantified() (*node, bool) {
 	return nil, false
 }
 
-// tested returns the operand e of `e [NOT] IN (subquery)` or `e = ANY (subquery)`, whose subquery is the node at an index. whole is set if
-// the test is the whole expression, and not negated.
-func (e expr) tested(at int) (left expr, whole bool) {
+// inOperand returns the left operand of `x [NOT] IN (subquery)`, `x = ANY (subquery)` or `x <> ALL
+// (subquery)`, where e[at] is the subquery. whole is set if the test is the whole expression and is
+// not negated.
+func (e expr) inOperand(at int) (left expr, whole bool) {
 	end, negated := at-1, false
 	switch {
 	case at > 2 && e[at-1].Is("in") && e[at-2].Is("not"), at > 2 && e[at-1].Is("all") && e[at-2].Is("<>", "!="):
@@ -277,7 +288,8 @@ func (e expr) tested(at int) (left expr, whole bool) {
 	return left, !negated && from == 0 && at == len(e)-1
 }
 
-// semiJoin returns the subquery of a term that is true only if the subquery has a row, and what the outputs of that row then equal.
+// semiJoin recognizes a term that is true only if a subquery returns a row: EXISTS, IN or `=
+// (subquery)`. It returns the subquery, and the values that the row's outputs must equal.
 func (e expr) semiJoin() (sub *item, equals []expr) {
 	e = e.unwrap()
 	last := len(e) - 1
@@ -285,7 +297,7 @@ func (e expr) semiJoin() (sub *item, equals []expr) {
 		return e[1].sub, nil
 	}
 	if last > 0 && e[last].sub != nil {
-		if left, whole := e.tested(last); whole {
+		if left, whole := e.inOperand(last); whole {
 			return e[last].sub, left.row()
 		}
 	}
@@ -299,7 +311,8 @@ func (e expr) semiJoin() (sub *item, equals []expr) {
 	return sub, equals
 }
 
-// substitute replaces the references to an item by outputs. It fails if an output is not plain, or if a subquery names the item.
+// substitute replaces the references to an item with the item's output expressions. It fails if an
+// output is not plain, or if a subquery references the item.
 func (e expr) substitute(it *item, outputs []expr) (expr, bool) {
 	result := slices.Clone(e)
 	for i := range result {

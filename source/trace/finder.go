@@ -12,13 +12,13 @@ import (
 )
 
 const (
-	// portionRows and portionBytes bound the changed rows of one statement.
-	portionRows, portionBytes = 2000, 1 << 20
-	// PageKeys is how many keys one statement returns at most.
+	// maxBatchRows and maxBatchBytes limit the changed rows that one statement gets.
+	maxBatchRows, maxBatchBytes = 2000, 1 << 20
+	// PageKeys is the maximum number of keys that one statement returns.
 	PageKeys = 20000
 )
 
-// Page is a statement of a lookup.
+// Page is a request for one page of a lookup's keys.
 type Page struct {
 	Table  string
 	Lookup *source.Lookup
@@ -29,12 +29,13 @@ type Page struct {
 // Conn is a connection that runs lookups.
 type Conn interface {
 	documents.Conn
-	// Find returns up to PageKeys distinct keys in the order of their cursors, and the last cursor. If the server refuses the statement or
-	// ends it after its timeout, Find returns a *LookupError, and the connection is still usable.
+	// Find returns up to PageKeys distinct keys in cursor order, and the cursor of the last key. If
+	// the server rejects the statement or cancels it after a timeout, Find returns a *LookupError,
+	// and the connection remains usable.
 	Find(ctx context.Context, page Page) (keys [][]source.Value, last string, err error)
 }
 
-// LookupError is an error of the server that the lookup or one of its rows has caused.
+// LookupError is a server error that was caused by the lookup or by one of its input rows.
 type LookupError struct {
 	Slow bool
 	Err  error
@@ -54,14 +55,16 @@ func (f Finder[C]) Find(ctx context.Context, table string, l *source.Lookup, row
 	if err != nil {
 		return fmt.Errorf("%w: %w", source.ErrLookupFailed, err)
 	}
-	for maxRows := portionRows; len(rows) > 0; {
-		n := portion(rows, maxRows)
+	for maxRows := maxBatchRows; len(rows) > 0; {
+		n := batchSize(rows, maxRows)
 		var failure *LookupError
 		switch err := f.pages(ctx, Page{Table: table, Lookup: l, Rows: rows[:n]}, found); {
 		case err == nil:
 			rows = rows[n:]
-		case errors.As(err, &failure) && failure.Slow && n > 1 && maxRows == portionRows:
-			maxRows = max(1, n/16) // only once: if such small portions are too slow as well, a pass is cheaper
+		case errors.As(err, &failure) && failure.Slow && n > 1 && maxRows == maxBatchRows:
+			// Shrink only once. If such small batches also time out, a reconciliation pass is
+			// cheaper.
+			maxRows = max(1, n/16)
 		default:
 			return err
 		}
@@ -69,7 +72,7 @@ func (f Finder[C]) Find(ctx context.Context, table string, l *source.Lookup, row
 	return nil
 }
 
-// pages runs a lookup for one portion of rows. It holds no connection while found runs.
+// pages runs a lookup for one batch of rows, page by page. It holds no connection while found runs.
 func (f Finder[C]) pages(ctx context.Context, page Page, found func([][]source.Value) error) error {
 	for {
 		var keys [][]source.Value
@@ -77,7 +80,7 @@ func (f Finder[C]) pages(ctx context.Context, page Page, found func([][]source.V
 		var failure *LookupError
 		err := f.Use(ctx, func(ctx context.Context, c C) (err error) {
 			if keys, last, err = c.Find(ctx, page); errors.As(err, &failure) {
-				return nil // the loader would try again on a new connection
+				return nil // on an error, the loader would retry on a new connection
 			}
 			return err
 		})
@@ -94,11 +97,11 @@ func (f Finder[C]) pages(ctx context.Context, page Page, found func([][]source.V
 	}
 }
 
-// portion returns how many of the first rows go into one statement.
-func portion(rows [][]source.Value, maxRows int) int {
+// batchSize returns how many of the leading rows fit into one statement.
+func batchSize(rows [][]source.Value, maxRows int) int {
 	size := 0
 	for n, row := range rows {
-		if n == maxRows || size > portionBytes {
+		if n == maxRows || size > maxBatchBytes {
 			return n
 		}
 		for _, v := range row {

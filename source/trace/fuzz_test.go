@@ -12,28 +12,29 @@ import (
 	"github.com/kafkasync/kafkasync/source/trace"
 )
 
-// anyTable is a catalog in which each name is a table of a world. No server would accept most of what the fuzzer writes.
-type anyTable struct{}
+// fakeCatalog is a catalog in which every name is a table with testColumns. A real server would
+// reject most of the fuzzer's queries.
+type fakeCatalog struct{}
 
-func (anyTable) Relation(_ context.Context, path []string) (*trace.Relation, error) {
+func (fakeCatalog) Relation(_ context.Context, path []string) (*trace.Relation, error) {
 	name := path[len(path)-1]
 	r := &trace.Relation{Name: "public." + name, SQL: trace.Dialect{}.Quote(name), Identity: []string{"id"}, WholeRow: name != "k"}
-	for _, column := range worldColumns {
+	for _, column := range testColumns {
 		r.Columns = append(r.Columns, trace.Column{Name: column, Type: "int", Family: "integer", Exact: column != "v"})
 	}
 	return r, nil
 }
 
-func (anyTable) Function(_ context.Context, name *sqltree.Token) (trace.Function, error) {
+func (fakeCatalog) Function(_ context.Context, name *sqltree.Token) (trace.Function, error) {
 	return trace.Function{Aggregate: name.Is("min", "max", "sum", "count"), SetReturning: name.Is("unnest")}, nil
 }
 
-func (anyTable) Explain(context.Context, *source.Lookup) ([]trace.Access, error) {
+func (fakeCatalog) Explain(context.Context, *source.Lookup) ([]trace.Access, error) {
 	return []trace.Access{{Alias: "t3", Scanned: 1e6}, {Alias: "t4", Scanned: 1e6}}, nil
 }
 
 func analyzeAny(t *testing.T, sql string, mysql bool) *source.Trace {
-	tr, err := trace.Analyze(t.Context(), anyTable{}, trace.Input{
+	tr, err := trace.Analyze(t.Context(), fakeCatalog{}, trace.Input{
 		Dialect: trace.Dialect{Syntax: sqltree.Syntax{MySQL: mysql}}, Table: "public.r", Key: []string{"id"}, SQL: sql,
 		Plan: []trace.Access{{Alias: "a", Scanned: 1e6}},
 	})
@@ -53,8 +54,8 @@ func FuzzAnalyze(f *testing.F) {
 	f.Fuzz(func(t *testing.T, sql string, mysql bool) { analyzeAny(t, sql, mysql) })
 }
 
-// Bytes that a fuzzer changes rarely get past the parser. Words that are moved about do.
-func TestNoMangledQueryPanics(t *testing.T) {
+// The fuzzer's byte mutations rarely get past the parser, so this test mutates whole words.
+func TestAnalyze_MutatedQueriesDoNotPanic(t *testing.T) {
 	t.Parallel()
 	g := &generator{Rand: rand.New(rand.NewPCG(*seed, 1)), kind: pg}
 	for range 25 * *queries {
@@ -72,7 +73,7 @@ func TestNoMangledQueryPanics(t *testing.T) {
 	}
 }
 
-func TestAnExpansionThatDoublesAtEachLevelEnds(t *testing.T) {
+func TestAnalyze_LimitsExponentialExpansion(t *testing.T) {
 	t.Parallel()
 	ctes := []string{"WITH w AS (SELECT id FROM a)"}
 	for name := "w"; len(name) < 50; name += "w" {

@@ -9,7 +9,8 @@ import (
 	"github.com/kafkasync/kafkasync/source/mysql"
 )
 
-// generator makes deterministic queries over a world. Every item of a FROM clause has the columns of a table, so all of them can be nested.
+// generator generates deterministic queries over the tables of a testSchema. Every FROM item has
+// the same columns as a table, so items can be nested freely.
 type generator struct {
 	*rand.Rand
 
@@ -74,13 +75,14 @@ func (g *generator) condition(own, outer []string, depth int) string {
 	return g.filter(own...)
 }
 
-// subquery completes the beginning of a subquery, which has %s for its output.
+// subquery completes a subquery from its head, in which %s stands for the output.
 func (g *generator) subquery(head string, outer []string, depth int) string {
 	from, own := g.from("", outer, depth-1)
 	return fmt.Sprintf(head, g.column(own...)) + from + ")"
 }
 
-// from returns FROM and WHERE, and the aliases that they define. first is the first item; "" for any.
+// from returns FROM and WHERE, and the aliases that they define. first is the first item; "" for
+// any.
 func (g *generator) from(first string, outer []string, depth int) (sql string, own []string) {
 	own = []string{g.alias()}
 	if first == "" {
@@ -186,7 +188,7 @@ func (g *generator) value(column int) string {
 	switch {
 	case g.chance(15):
 		return "-"
-	case worldColumns[column] == "v":
+	case testColumns[column] == "v":
 		return g.pick("1", "2", "3", "4") + g.pick("", ".0")
 	}
 	return fmt.Sprint(1 + g.IntN(idRange))

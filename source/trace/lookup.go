@@ -9,14 +9,15 @@ import (
 	"github.com/kafkasync/kafkasync/source/sqltree"
 )
 
-// lookup is a source.Lookup with the paths from which it was printed.
+// lookup is a source.Lookup with the paths from which its SQL was generated.
 type lookup struct {
 	source.Lookup
 
 	paths []*path
 }
 
-// generated returns the expression of a column that the log lacks; nil for any other.
+// generated returns the expression of a generated column that is missing from the WAL or binlog, or
+// nil for any other column.
 func (a *analysis) generated(it *item, column int) expr {
 	text := it.relation.Columns[column].Generated
 	if text == "" {
@@ -30,7 +31,8 @@ func (a *analysis) generated(it *item, column int) expr {
 	return a.tokens(&scope{namespace: namespace{fields: relationFields(it, it.relation)}}, tokens, nil)
 }
 
-// logged returns the columns from whose values in the log the value of a column follows.
+// logged returns the columns in the WAL or binlog that determine a column's value: the column
+// itself, or the inputs of its generation expression.
 func (a *analysis) logged(it *item, column int) []int {
 	e := a.generated(it, column)
 	if e == nil {
@@ -43,7 +45,7 @@ func (a *analysis) logged(it *item, column int) []int {
 	return inputs
 }
 
-// reads returns the columns that the query reads of an occurrence.
+// reads returns the columns that the query reads from an occurrence.
 func (a *analysis) reads(it *item) source.Reads {
 	if it.walk != nil {
 		it = it.walk.of
@@ -64,7 +66,8 @@ func union(a, b source.Reads) source.Reads {
 	return source.Reads{Columns: slices.Compact(slices.Sorted(slices.Values(slices.Concat(a.Columns, b.Columns))))}
 }
 
-// paths returns the paths of an occurrence that need only those columns of the changed rows that have a name.
+// paths returns the paths of an occurrence, using only those columns of the changed rows for which
+// has returns true.
 func (a *analysis) paths(it *item, has func(name string) bool) []*path {
 	return findPaths(it, a.key, func(term expr, column int) bool {
 		columns := it.relation.Columns
@@ -83,15 +86,17 @@ func comparesText(term expr) bool {
 	return ok && text(left) && text(right)
 }
 
-// lookupOf returns the lookup of an occurrence for the changes of a table, which is its own or one that inherits from it. It returns nil if
-// the occurrence is untraced.
+// lookupOf returns the lookup of an occurrence for changes to table, which is the occurrence's own
+// table or inherits from it. It returns nil if the occurrence is untraced.
 func (a *analysis) lookupOf(it *item, table *Relation) *lookup {
 	whole := a.lookupWith(it, func(string) bool { return true })
 	hasOld := func(name string) bool { return table.WholeRow || slices.Contains(table.Identity, name) }
 	if whole == nil || !slices.ContainsFunc(whole.Inputs, func(name string) bool { return !hasOld(name) }) {
 		return whole
 	}
-	// Dropping guards is always right. But what remains may be as weak as a tenant id, so it must have all links or identify the row.
+	// Some inputs have no old values. Dropping their guards is always correct, but what remains may
+	// be as unselective as a tenant id. So the reduced lookup must be direct, identify the row, or
+	// keep all join conditions.
 	if reduced := a.lookupWith(it, hasOld); reduced != nil {
 		identifies := !slices.ContainsFunc(table.Identity, func(name string) bool { return !slices.Contains(reduced.Inputs, name) })
 		if reduced.Direct || identifies || reduced.links() == whole.links() {
@@ -106,7 +111,7 @@ func (a *analysis) lookupOf(it *item, table *Relation) *lookup {
 func (l *lookup) links() (n int) {
 	for _, p := range l.paths {
 		for _, term := range p.where {
-			if term.names(p.changed) && term.namesAny(func(it *item) bool { return it != p.changed }) {
+			if term.names(p.changed) && term.referencesAny(func(it *item) bool { return it != p.changed }) {
 				n++
 			}
 		}
@@ -119,7 +124,7 @@ func (a *analysis) lookupWith(it *item, has func(name string) bool) *lookup {
 	if l.paths == nil {
 		return nil
 	}
-	if inputs := a.keyColumns(l.paths, printedAlike); inputs != nil && it.walk == nil {
+	if inputs := a.keyColumns(l.paths, formatsLikeKey); inputs != nil && it.walk == nil {
 		direct := l.paths[0].newPath()
 		for i, input := range inputs {
 			direct.add(equal(column(ref{item: it, column: input}), a.keys[i]))
@@ -150,10 +155,12 @@ func (a *analysis) lookupWith(it *item, has func(name string) bool) *lookup {
 	return l
 }
 
-// rootColumns returns the columns of the root table that equal the inputs, if a path has no other condition; else nil.
+// rootColumns returns the columns of the root table that equal the inputs, or nil if the path has
+// any other condition.
 func (a *analysis) rootColumns(p *path, inputs []int) (names []string) {
 	root, others := a.key, 0
-	if len(p.items) == 3 && sameTable(p.items[1], a.key) { // the query's own occurrence, joined by the key
+	if len(p.items) == 3 && sameTable(p.items[1], a.key) {
+		// The query's own occurrence of the root table, joined on the key.
 		root, others = p.items[1], len(a.keys)
 	}
 	if len(p.where) != len(inputs)+others || slices.ContainsFunc(a.keys, func(e expr) bool {
@@ -173,12 +180,14 @@ func (a *analysis) rootColumns(p *path, inputs []int) (names []string) {
 	return names
 }
 
-// printedAlike reports whether each value of a column is a valid key, and the only spelling of it.
-func printedAlike(c, key *Column) bool {
+// formatsLikeKey reports whether each value of column c is a valid key value, formatted exactly as
+// in the key column.
+func formatsLikeKey(c, key *Column) bool {
 	return c.Exact && key.Exact && c.Generated == "" && c.Bits <= key.Bits
 }
 
-// keyColumns returns for each column of the key a column of the changed rows that equals it in all paths, and fits; nil if one has none.
+// keyColumns returns, for each key column, a column of the changed rows that equals it in all paths
+// and satisfies fits. It returns nil if a key column has no such match.
 func (a *analysis) keyColumns(paths []*path, fits func(c, key *Column) bool) []int {
 	var columns []int
 	for _, key := range a.keys {
@@ -196,7 +205,8 @@ func (a *analysis) keyColumns(paths []*path, fits func(c, key *Column) bool) []i
 	return columns
 }
 
-// equalTo returns the columns that WHERE makes equal to one. Equality is transitive only within a family.
+// equalTo returns the columns that WHERE makes equal to start. Equality is transitive only within a
+// Family.
 func (p *path) equalTo(start ref) []ref {
 	class, family := []ref{start}, start.describe().Family
 	for i := 0; i < len(class); i++ {

@@ -17,7 +17,8 @@ import (
 	"github.com/kafkasync/kafkasync/source/trace"
 )
 
-// logged returns some columns of all rows of a table. A Reader gives the same values as the log.
+// logged returns the given columns of all rows of a table. A Reader returns the same values as the
+// WAL or binlog.
 func (db *database) logged(t *testing.T, table string, columns []string) (rows [][]source.Value) {
 	t.Helper()
 	reader, err := db.source.Read(t.Context())
@@ -36,7 +37,7 @@ func (db *database) logged(t *testing.T, table string, columns []string) (rows [
 	return rows
 }
 
-// fill inserts the rows of a SELECT, in which n counts from 1 to a number.
+// fill inserts rows whose values are expressions of n, which counts from 1 to rows.
 func (db *database) fill(t *testing.T, table, values string, rows int) {
 	t.Helper()
 	list := strings.Repeat("0,", rows-1) + "0"
@@ -45,8 +46,8 @@ func (db *database) fill(t *testing.T, table, values string, rows int) {
 		db.either("ANALYZE ", "ANALYZE TABLE ")+table)
 }
 
-// only returns the one lookup of a table.
-func (db *database) only(t *testing.T, tr *source.Trace, table string) *source.Lookup {
+// onlyLookup returns the lookup of a table, and fails unless there is exactly one.
+func (db *database) onlyLookup(t *testing.T, tr *source.Trace, table string) *source.Lookup {
 	t.Helper()
 	d := db.dependency(tr, table)
 	if d.Untraced != "" || len(d.Lookups) != 1 {
@@ -55,7 +56,8 @@ func (db *database) only(t *testing.T, tr *source.Trace, table string) *source.L
 	return &d.Lookups[0]
 }
 
-// typeCase joins a column of the changed table with one of the root table. The two values are equal only by the rules of these types.
+// typeCase joins a column of the changed table with a column of the root table. The two values are
+// equal only under the comparison rules of their types.
 type typeCase struct{ changedType, changed, rootType, root string }
 
 func typeCases(kind string) []typeCase {
@@ -106,7 +108,7 @@ func typeCases(kind string) []typeCase {
 	return cases
 }
 
-func TestAValueFromTheLogComparesAsItsColumnDoes(t *testing.T) {
+func TestLookup_ComparesValuesByColumnType(t *testing.T) {
 	onAll(t, func(t *testing.T, db *database) {
 		if db.kind == pg {
 			db.run(t, "CREATE EXTENSION citext", "CREATE TYPE grade AS ENUM ('new', 'used')")
@@ -133,15 +135,16 @@ func TestAValueFromTheLogComparesAsItsColumnDoes(t *testing.T) {
 	})
 }
 
-func TestKeysAreThoseOfTheLog(t *testing.T) {
+func TestFind_FormatsKeysLikeChangeEvents(t *testing.T) {
 	onAll(t, func(t *testing.T, db *database) {
 		db.run(t, "CREATE TABLE p (id int PRIMARY KEY)", "INSERT INTO p VALUES (1)",
 			"CREATE TABLE r (a "+db.either("smallint", "int unsigned")+", b bigint, c varchar(9), d "+db.either("bytea", "binary(3)")+
 				", e "+db.either("timestamptz", "timestamp(1)")+", f "+db.either("numeric", "enum('x','1.50')")+", x int, y int, PRIMARY KEY (a, b, c, d, e, f))",
 			"INSERT INTO r VALUES (1, 2, 'É,', 'ab', '2026-01-02 03:04:05.6', '1.50', 1, 1)")
 		want := db.logged(t, "r", []string{"a", "b", "c", "d", "e", "f"})
-		for _, on := range []string{"p.id = r.x", "p.id = r.x OR p.id = r.y"} { // the second is a UNION
-			l := db.only(t, db.trace(t, "SELECT a, b, c, d, e, f FROM r JOIN p ON "+on), "p")
+		for _, on := range []string{"p.id = r.x", "p.id = r.x OR p.id = r.y"} {
+			// The second condition makes the lookup a UNION.
+			l := db.onlyLookup(t, db.trace(t, "SELECT a, b, c, d, e, f FROM r JOIN p ON "+on), "p")
 			var got [][]source.Value
 			must(t, db.finder.Find(t.Context(), db.table("r"), l, db.logged(t, "p", l.Inputs), func(keys [][]source.Value) error {
 				got = append(got, keys...)
@@ -161,13 +164,13 @@ func numbers(from, to int) (rows [][]source.Value) {
 	return rows
 }
 
-func TestTheLookupOfOneRowUsesTheIndexOnPostgres(t *testing.T) {
+func TestFind_UsesTheIndexForOneRowOnPostgres(t *testing.T) {
 	t.Parallel()
 	db := newDatabase(t, pg)
 	db.run(t, "CREATE TABLE p (id int PRIMARY KEY)", "CREATE TABLE r (id int PRIMARY KEY, x int)", "CREATE INDEX r_x ON r (x)")
 	db.fill(t, "r", "n, n / 500", 10000) // 10 values of x would be half of the table
 	db.run(t, "ANALYZE r")
-	l := db.only(t, db.trace(t, "SELECT r.id FROM r JOIN p ON p.id = r.x"), "p")
+	l := db.onlyLookup(t, db.trace(t, "SELECT r.id FROM r JOIN p ON p.id = r.x"), "p")
 	must(t, db.finder.Find(t.Context(), db.table("r"), l, numbers(3, 3), func([][]source.Value) error { return nil }))
 	db.finder.Close(t.Context()) // a session reports its statistics when it ends
 	devtest.Until(t, time.Minute, "the index to have returned the 500 rows", func() bool {
@@ -176,12 +179,12 @@ func TestTheLookupOfOneRowUsesTheIndexOnPostgres(t *testing.T) {
 	})
 }
 
-func TestManyRowsAndManyKeysComeInBoundedBatches(t *testing.T) {
+func TestFind_BatchesRowsAndKeys(t *testing.T) {
 	onAll(t, func(t *testing.T, db *database) {
 		const ofFirst, total = trace.PageKeys + 10, trace.PageKeys + 4500
 		db.run(t, "CREATE TABLE p (id int PRIMARY KEY)", "CREATE TABLE r (id int PRIMARY KEY, x int)", "CREATE INDEX r_x ON r (x)")
 		db.fill(t, "r", fmt.Sprintf("n, greatest(%d, n)", ofFirst), total)
-		l := db.only(t, db.trace(t, "SELECT r.id FROM r JOIN p ON p.id = r.x"), "p")
+		l := db.onlyLookup(t, db.trace(t, "SELECT r.id FROM r JOIN p ON p.id = r.x"), "p")
 		seen := map[string]int{}
 		must(t, db.finder.Find(t.Context(), db.table("r"), l, append(numbers(ofFirst, total-1), numbers(ofFirst, ofFirst)...), func(keys [][]source.Value) error {
 			if len(keys) > trace.PageKeys {
@@ -200,24 +203,24 @@ func TestManyRowsAndManyKeysComeInBoundedBatches(t *testing.T) {
 	})
 }
 
-// slowConn times out for more than a number of rows, and returns each row as a key.
+// slowConn times out for more than maxRows rows. Otherwise it returns each row as a key.
 type slowConn struct {
 	documents.Conn
 
-	maxRows  int
-	portions []int
+	maxRows    int
+	batchSizes []int
 }
 
 func (*slowConn) Close() error { return nil }
 
 func (c *slowConn) Find(_ context.Context, page trace.Page) ([][]source.Value, string, error) {
-	if c.portions = append(c.portions, len(page.Rows)); len(page.Rows) > c.maxRows {
+	if c.batchSizes = append(c.batchSizes, len(page.Rows)); len(page.Rows) > c.maxRows {
 		return nil, "", &trace.LookupError{Slow: true, Err: errors.New("timeout")}
 	}
 	return page.Rows, "", nil
 }
 
-func TestAfterATimeoutSmallerPortionsAreTriedOnce(t *testing.T) {
+func TestFind_ShrinksTheBatchOnceAfterTimeout(t *testing.T) {
 	t.Parallel()
 	for maxRows, want := range map[int]string{2: "33 keys, failed: false, 18 statements", 1: "0 keys, failed: true, 2 statements"} {
 		conn, keys := &slowConn{maxRows: maxRows}, 0
@@ -229,16 +232,16 @@ func TestAfterATimeoutSmallerPortionsAreTriedOnce(t *testing.T) {
 			keys += len(found)
 			return nil
 		})
-		if got := fmt.Sprintf("%d keys, failed: %t, %d statements", keys, errors.Is(err, source.ErrLookupFailed), len(conn.portions)); got != want {
+		if got := fmt.Sprintf("%d keys, failed: %t, %d statements", keys, errors.Is(err, source.ErrLookupFailed), len(conn.batchSizes)); got != want {
 			t.Errorf("got %s, want %s", got, want)
 		}
 	}
 }
 
-func TestOnlyAFailureOfTheLookupItselfAsksForAPass(t *testing.T) {
+func TestFind_ReturnsErrLookupFailedOnlyForLookupErrors(t *testing.T) {
 	onAll(t, func(t *testing.T, db *database) {
 		db.run(t, "CREATE TABLE p (id int PRIMARY KEY)", "CREATE TABLE r (id int PRIMARY KEY, x int)", "INSERT INTO r VALUES (1, 1)")
-		l := db.only(t, db.trace(t, "SELECT r.id FROM r JOIN p ON p.id = r.x"), "p")
+		l := db.onlyLookup(t, db.trace(t, "SELECT r.id FROM r JOIN p ON p.id = r.x"), "p")
 		own := errors.New("the caller's")
 		find := func(rows [][]source.Value) error {
 			return db.finder.Find(t.Context(), db.table("r"), l, rows, func([][]source.Value) error { return own })
@@ -263,7 +266,7 @@ func TestOnlyAFailureOfTheLookupItselfAsksForAPass(t *testing.T) {
 	})
 }
 
-func TestALookupIsDirectOnlyIfTheInputIsSpelledLikeTheKey(t *testing.T) {
+func TestLookup_IsDirectOnlyIfInputFormatsLikeKey(t *testing.T) {
 	onAll(t, func(t *testing.T, db *database) {
 		db.run(t, "CREATE TABLE r (id int PRIMARY KEY, x int)", "CREATE TABLE c (id int PRIMARY KEY, small smallint, big bigint, n decimal(9,2))")
 		for on, want := range map[string]string{
@@ -275,7 +278,7 @@ func TestALookupIsDirectOnlyIfTheInputIsSpelledLikeTheKey(t *testing.T) {
 			"c.small = r.id OR c.id = r.id":  "false []",
 			"c.small = r.id AND c.big > r.x": "true [id]",
 		} {
-			l := db.only(t, db.trace(t, "SELECT r.id FROM r JOIN c ON "+on), "c")
+			l := db.onlyLookup(t, db.trace(t, "SELECT r.id FROM r JOIN c ON "+on), "c")
 			if got := fmt.Sprint(l.Direct, l.Equals); got != want {
 				t.Errorf("%s: got %s, want %s", on, got, want)
 			}

@@ -6,7 +6,7 @@ import (
 	"github.com/kafkasync/kafkasync/source/sqltree"
 )
 
-// namesIn returns all parts of all names, wherever they stand.
+// namesIn returns every part of every name in tokens, at any depth.
 func namesIn(tokens []sqltree.Token) (names []string) {
 	for i := range tokens {
 		names = append(append(names, tokens[i].Path...), namesIn(tokens[i].Inner)...)
@@ -14,15 +14,15 @@ func namesIn(tokens []sqltree.Token) (names []string) {
 	return names
 }
 
-// addMentions sets Dependency.Mentioned, which keeps a mistake in name binding from skipping an
-// update. It also notes the generated columns that read the clock.
+// addMentions sets Dependency.Mentioned, so that a mistake in name binding cannot cause an update
+// to be skipped. It also records the generated columns that use the current time.
 func (a *analysis) addMentions() {
 	for _, it := range a.occurrences() {
 		a.noteComputedClock(it)
 		for _, table := range it.tables() {
 			d := a.dependency(table.Name)
 			for _, c := range a.withInputs(table, a.mentioned) {
-				if c.Generated == "" { // else the log has only its inputs
+				if c.Generated == "" { // otherwise only the column's inputs are logged
 					d.Mentioned = append(d.Mentioned, c.Name)
 				}
 			}
@@ -31,8 +31,8 @@ func (a *analysis) addMentions() {
 	}
 }
 
-// noteComputedClock examines the generated columns that the query reads of an occurrence. MariaDB
-// computes a virtual column at each read, and lets the expression use the current time.
+// noteComputedClock marks the query as volatile if it reads a generated column that uses the
+// current time. MariaDB allows that in a virtual column, which it computes at each read.
 func (a *analysis) noteComputedClock(it *item) {
 	var read []string
 	for i := range it.relation.Columns {
@@ -41,7 +41,7 @@ func (a *analysis) noteComputedClock(it *item) {
 		}
 	}
 	for _, c := range a.withInputs(it.relation, read) {
-		tokens, _ := sqltree.Lex(c.Computed, a.Syntax) // after an error, the tokens up to there
+		tokens, _ := sqltree.Lex(c.Computed, a.Syntax) // on an error, use the tokens before it
 		if what := a.clockIn(tokens); what != "" {
 			a.noteVolatile("the query reads the generated column " + c.Name + " of " + it.relation.Name +
 				", which uses " + what)

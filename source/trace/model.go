@@ -6,42 +6,48 @@ import (
 	"github.com/kafkasync/kafkasync/source/sqltree"
 )
 
-// query is a sqltree.Query with its names resolved, and its views and CTEs expanded. Each use of a view has a query of its own.
+// query is a sqltree.Query with its names resolved and its views and CTEs expanded. Each use of a
+// view gets its own query.
 type query struct {
 	block     *block // nil for a set operation
 	operands  []*query
 	operators []string
 	tail      expr // ORDER BY and LIMIT of a set operation
 	limited   bool
-	names     []string // of the outputs; "" where only the server knows
-	recursion *item    // stands for the rows of the previous iteration, if the query is a recursive CTE that refers to itself
+	names     []string // of the outputs; "" for a name that the server generates
+	// recursion is the self-reference of a recursive CTE, which stands for the rows of the previous
+	// iteration. It is nil for any other query.
+	recursion *item
 
-	free     []ref // see freeRefs
+	free     []ref // cached result of freeRefs
 	freeDone bool
 }
 
 // block is one SELECT. Its items are a flat list of inner and left joins: see binder.join.
 type block struct {
 	items   []*item
-	where   []expr // the AND-parts of WHERE and of the ON of inner joins
+	where   []expr // the terms of WHERE and of the ON clauses of inner joins
 	outputs []expr
 	head    expr // DISTINCT
 	tail    expr // the clauses after WHERE
 
-	// partitions has the list of GROUP BY, of DISTINCT ON and of each window: rows affect each other only if they agree in such a list. An
-	// empty list means that all rows affect each other, as under LIMIT.
+	// partitions holds the expression lists of GROUP BY, DISTINCT ON and each window's PARTITION
+	// BY. Rows affect each other only if they agree on one of these lists. An empty list means that
+	// all rows affect each other, as under LIMIT.
 	partitions [][]expr
 	distinct   bool
-	synthetic  bool // it returns rows that stand for no single input row, as ROLLUP or an aggregate over no rows does
-	rollup     bool
-	full       bool // its two items are the sides of a FULL JOIN
+	// synthetic is set if the block can return a row that corresponds to no input row, as ROLLUP or
+	// an aggregate over no rows does.
+	synthetic bool
+	rollup    bool
+	full      bool // its two items are the sides of a FULL JOIN
 
-	ids   []expr        // what /*ids*/ restricts
-	again func() *block // binds the same text anew
+	ids    []expr        // the expressions that /*ids*/ filters on
+	rebind func() *block // binds the same SQL again, and returns an independent copy
 }
 
-// item is an entry of a FROM clause: an occurrence of a table, a derived table or a table function. A subquery in an expression is an item
-// too, so that conditions can name its outputs.
+// item is an entry of a FROM clause: an occurrence of a table, a derived table or a table function.
+// A subquery in an expression is also an item, so that guards can reference its outputs.
 type item struct {
 	id       int
 	alias    string
@@ -49,15 +55,15 @@ type item struct {
 	only     bool
 	query    *query
 	call     expr
-	columns  expr // the list after the alias of a function
+	columns  expr // the column list after a function's alias
 
 	outer    bool   // the nullable side of a left join
-	on       []expr // the AND-parts of that join's condition
+	on       []expr // the terms of that join's ON clause
 	nullable bool   // outer, or a side of a FULL JOIN
 
-	reads    map[int]bool // of a table: the indexes of the columns that the query reads
+	reads    map[int]bool // the indexes of the columns that the query reads
 	readsAll bool
-	inCopy   bool // made by block.again
+	inCopy   bool // created by block.rebind
 
 	placement
 }
@@ -70,7 +76,7 @@ func (it *item) tables() []*Relation {
 	return append([]*Relation{it.relation}, it.relation.Children...)
 }
 
-// ref names a column of an item.
+// ref is a reference to a column of an item.
 type ref struct {
 	item   *item
 	column int    // an index into the columns of the relation or the outputs of the query
@@ -89,12 +95,12 @@ func (q *query) blocks() []*block {
 	return all
 }
 
-// dedups reports whether a set operation compares its rows with each other.
+// dedups reports whether a set operation compares rows with each other, as all but UNION ALL do.
 func (q *query) dedups() bool {
 	return slices.ContainsFunc(q.operators, func(operator string) bool { return operator != "union all" })
 }
 
-// exprs returns all expressions of a query, with each derived table as a subquery.
+// exprs returns all expressions of a query. Each derived table is represented as a subquery.
 func (q *query) exprs() []expr {
 	all := []expr{q.tail}
 	for _, operand := range q.operands {
@@ -109,7 +115,7 @@ func (q *query) exprs() []expr {
 	return all
 }
 
-// body returns what a derived table or a function evaluates; nothing for a table.
+// body returns the expression that a derived table or a function evaluates, or nil for a table.
 func (it *item) body() expr {
 	if it.query != nil {
 		return expr{{Token: sqltree.Token{Kind: sqltree.Group}, sub: it}}
@@ -138,7 +144,8 @@ func (q *query) freeRefs() []ref {
 	return q.free
 }
 
-// describe returns what is known about the values of an output; nil unless all operands return columns of one family.
+// describe returns the description of an output, or nil unless all operands return columns of the
+// same Family.
 func (q *query) describe(output int) *Column {
 	var merged *Column
 	for _, b := range q.blocks() {
@@ -154,7 +161,7 @@ func (q *query) describe(output int) *Column {
 	return merged
 }
 
-// describe returns a copy of the description of a column; nil if it is computed.
+// describe returns a copy of the description of a column, or nil if the column is computed.
 func (r ref) describe() *Column {
 	var c *Column
 	switch it := r.item; {
@@ -169,7 +176,8 @@ func (r ref) describe() *Column {
 	return c
 }
 
-// markRead notes that the query reads a column. An output that only passes a column on reads it only if the output itself is read.
+// markRead records that the query reads a column. If an output merely forwards a column, the column
+// counts as read only once the output is.
 func (r ref) markRead() {
 	switch it := r.item; {
 	case it.reads[r.column]:

@@ -5,48 +5,57 @@ import (
 )
 
 const (
-	// maxPaths bounds the SELECTs of one lookup.
+	// maxPaths limits the number of SELECTs in one lookup.
 	maxPaths = 16
-	// maxInlined bounds the operands of a set operation that becomes one path for each.
+	// maxInlined is the maximum number of operands of an inlined set operation. Each operand
+	// becomes a separate path.
 	maxInlined = 4
 )
 
-// path is a join that leads from the changed rows of one occurrence to the key. It may return more keys than are affected, never fewer.
+// path is a join from the changed rows of one occurrence to the key. It may return more keys than
+// are affected, but never fewer.
 type path struct {
 	*pathFinder
 
 	items   []*item // in the order in which they were reached
 	pending []*item
-	outer   map[*item]bool // joined with their whole ON
+	outer   map[*item]bool // items that are left-joined, with their whole ON clause
 	where   []expr
 
-	inlined  map[*item][]expr // derived tables that their own items replace, with the values of their outputs
-	borrowed map[*item]bool   // these items
-	optional []expr           // their conditions, which join the path once they name one of its items
+	// inlined maps each derived table that is replaced by its items to its output expressions.
+	inlined  map[*item][]expr
+	borrowed map[*item]bool // the items of the inlined tables
+	// optional holds the conditions of the inlined tables. Each is added to the path once it
+	// references an item of the path.
+	optional []expr
 	used     map[ref]bool
 
-	choices, options []int // which operand was taken of each inlined set operation, and of how many
-	retry            bool  // the pathFinder has learned something that makes this path invalid
+	// For each inlined query, choices holds the chosen operand, and options the number of operands.
+	choices, options []int
+	retry            bool // banned or verbatim has grown, which invalidates this path
 }
 
-// pathFinder makes the paths of one occurrence.
+// pathFinder builds the paths of one occurrence.
 type pathFinder struct {
-	changed   *item
-	available func(term expr, column int) bool // reports whether a term can use a column of the changed rows
-	banned    map[*item]bool                   // cannot be copied; terms that name them are dropped
-	verbatim  map[*item]bool                   // must not be inlined
+	changed *item
+	// available reports whether a term can use a column of the changed rows.
+	available func(term expr, column int) bool
+	// banned items cannot be copied into a lookup. Terms that reference them are dropped.
+	banned   map[*item]bool
+	verbatim map[*item]bool // must not be inlined
 }
 
-// findPaths returns joins that together find all affected keys; nil if one of them does not reach the key.
+// findPaths returns joins that together find all affected keys, or nil if one of the joins does not
+// reach the key.
 func findPaths(changed, key *item, available func(expr, int) bool) []*path {
 	f := &pathFinder{changed: changed, available: available, banned: map[*item]bool{}, verbatim: map[*item]bool{}}
-	for _, it := range changed.view.hidden {
+	for _, it := range changed.visibility.hidden {
 		f.banned[it] = true
 	}
 	var all []*path
 	for choices := []int{}; choices != nil; {
 		p := f.build(choices)
-		if p.retry { // each retry adds an item to banned or verbatim, so they end
+		if p.retry { // terminates, because each retry adds an item to banned or verbatim
 			all, choices = nil, []int{}
 			continue
 		}
@@ -58,7 +67,7 @@ func findPaths(changed, key *item, available func(expr, int) bool) []*path {
 	return all
 }
 
-// nextChoices counts through all combinations of operands. It returns nil after the last.
+// nextChoices returns the next combination of operands, or nil after the last one.
 func (p *path) nextChoices() []int {
 	for i, options := range slices.Backward(p.options) {
 		if p.choices[i]+1 < options {
@@ -80,7 +89,7 @@ func (f *pathFinder) build(choices []int) *path {
 	p.choices = choices
 	p.addAll(f.changed.guards)
 	for !p.retry {
-		if i := slices.IndexFunc(p.optional, func(e expr) bool { return e.namesAny(p.has) }); i >= 0 {
+		if i := slices.IndexFunc(p.optional, func(e expr) bool { return e.referencesAny(p.has) }); i >= 0 {
 			term := p.optional[i]
 			p.optional = slices.Delete(p.optional, i, i+1)
 			p.add(term)
@@ -89,7 +98,8 @@ func (f *pathFinder) build(choices []int) *path {
 		if len(p.pending) == 0 {
 			break
 		}
-		// The latest read comes first, so that all terms that name an item are known when it is joined.
+		// Join the latest read first, so that all terms that reference an item are known by the
+		// time it is joined.
 		it := slices.MaxFunc(p.pending, func(a, b *item) int { return a.seq - b.seq })
 		p.pending = slices.DeleteFunc(p.pending, func(other *item) bool { return other == it })
 		p.join(it)
@@ -105,7 +115,7 @@ func (p *path) addAll(terms []expr) {
 	}
 }
 
-// add adds a term to WHERE, unless it has to be dropped.
+// add adds a term to WHERE, unless the lookup cannot evaluate it.
 func (p *path) add(term expr) {
 	sub, equals := term.semiJoin()
 	if sub != nil && p.inlineSubquery(sub, equals) {
@@ -117,12 +127,12 @@ func (p *path) add(term expr) {
 	}
 }
 
-// allows reports whether the path can have all columns of an expression.
+// allows reports whether all columns of an expression are available to the path.
 func (p *path) allows(e expr) bool {
 	return !slices.ContainsFunc(e.refs(), func(r ref) bool { return p.banned[r.item] || r.item == p.changed && !p.available(e, r.column) })
 }
 
-// use adds the items that an expression names.
+// use adds the items that an expression references to the path.
 func (p *path) use(e expr) {
 	for _, r := range e.refs() {
 		p.used[r] = true
@@ -138,7 +148,7 @@ func (p *path) use(e expr) {
 	}
 }
 
-// resolve returns the column that an expression is, behind all inlined tables.
+// resolve returns the column that an expression consists of, looking through inlined tables.
 func (p *path) resolve(e expr) (ref, bool) {
 	r, ok := e.bare()
 	if outputs, inlined := p.inlined[r.item]; inlined {
@@ -147,9 +157,10 @@ func (p *path) resolve(e expr) (ref, bool) {
 	return r, ok
 }
 
-// join decides how an item is joined. An outer join stays one, with its whole ON, unless WHERE rejects its row of NULLs.
+// join decides how an item is joined. An outer join stays outer, with its whole ON clause, unless
+// WHERE rejects its null-extended rows.
 func (p *path) join(it *item) {
-	outer, conditions := it.staysOuter() && !slices.Contains(p.changed.view.matching, it), it.guards
+	outer, conditions := it.staysOuter() && !slices.Contains(p.changed.visibility.matching, it), it.guards
 	if p.borrowed[it] {
 		outer, conditions = it.outer, it.on
 	}
@@ -172,8 +183,8 @@ func (p *path) join(it *item) {
 	p.use(copied)
 }
 
-// inlineDerived replaces a derived table by its items, without its grouping, windows and LIMIT. That only adds rows, and lets the server
-// use the indexes of the tables.
+// inlineDerived replaces a derived table with its items, and drops its grouping, windows and LIMIT.
+// That can only add rows, and it lets the server use the tables' indexes.
 func (p *path) inlineDerived(it *item) bool {
 	if it.query == nil || p.verbatim[it] {
 		return false
@@ -195,7 +206,7 @@ func (p *path) inlineDerived(it *item) bool {
 	return true
 }
 
-// inlineSubquery writes EXISTS, IN or `= (subquery)` as a join.
+// inlineSubquery rewrites EXISTS, IN or `= (subquery)` as a join.
 func (p *path) inlineSubquery(sub *item, equals []expr) bool {
 	if _, done := p.inlined[sub]; done {
 		return false
@@ -215,7 +226,8 @@ func (p *path) inlineSubquery(sub *item, equals []expr) bool {
 	return true
 }
 
-// inline adds the conditions of one operand of a query, and returns its outputs; nil if the query has to be copied as it is.
+// inline adds the conditions of one operand of a query to the path, and returns the operand's
+// outputs. It returns nil if the query must be copied unchanged.
 func (p *path) inline(q *query, used []int, rejectsNull bool) []expr {
 	blocks := q.blocks()
 	if q.recursion != nil || len(blocks) > maxInlined ||
@@ -235,7 +247,9 @@ func (p *path) inline(q *query, used []int, rejectsNull bool) []expr {
 	return b.witness(used, rejectsNull)
 }
 
-// witness returns expressions over one input row that have the values of the used outputs of a result row; nil if there may be no such row.
+// witness expresses the used outputs of a result row in terms of a single input row. For example,
+// min(y) becomes y, because some input row has that value. It returns nil if there may be no such
+// input row.
 func (b *block) witness(used []int, rejectsNull bool) []expr {
 	if b.full || b.rollup {
 		return nil
@@ -255,7 +269,9 @@ func (b *block) witness(used []int, rejectsNull bool) []expr {
 	switch {
 	case b.synthetic && (!rejectsNull || extremes != 1 || len(used) != 1), extremes > 1:
 		return nil
-	case extremes == 1: // the row with the extreme has the other outputs only if all rows of its group have
+	case extremes == 1:
+		// The row with the minimum or maximum has the values of the other outputs only if all rows
+		// of its group do.
 		for _, i := range used {
 			c := b.outputs[i].describe()
 			if b.outputs[i].plain() && (c == nil || !c.Exact || len(b.partitions) != 1 || !slices.ContainsFunc(b.partitions[0], b.outputs[i].same)) {

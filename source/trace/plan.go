@@ -4,49 +4,63 @@ import (
 	"slices"
 )
 
-// placement is the place of an item in the order of reads. The planner sets it.
+// placement is an item's position in the order of reads. The planner sets it.
+//
+// The examples in plan.go and push.go come from ruleCases in rules_test.go, which runs them on real
+// servers; the names in quotes are those of the cases. The root table is r, with the key id. Guards
+// are shown with the key written as r.id.
 type placement struct {
-	seq     int    // from 1; 0 until the item is placed
-	guards  []expr // conditions that each row has to meet to matter; they name no later read
-	linked  bool   // the guards lead to the key
-	reduced bool   // an outer join that can be treated as an inner one
-	view    view
-	walk    *walk
+	seq        int    // starts at 1; 0 until the item is placed
+	guards     []expr // conditions that a row must satisfy to affect a document
+	linked     bool   // a chain of guards connects the item to the key
+	reduced    bool   // the item's outer join can be treated as an inner join
+	visibility visibility
+	walk       *walk
 }
 
-// view is how a place in the query sees the items around it.
-type view struct {
-	hidden []*item // must not be used: they are read later, or their columns have other values here
-	// matching are nullable items in whose ON the place is. There they stand for real rows, not for the result of the outer join.
+// visibility says how the surrounding items look from one position in the query.
+type visibility struct {
+	// hidden items must not be used, because they are read later or because their columns have
+	// different values at this position.
+	hidden []*item
+	// matching are nullable items whose ON clause contains this position. There they stand for real
+	// rows, not for the null-extended result of the outer join.
 	matching []*item
 }
 
-func (v view) hide(items ...*item) view { return view{slices.Concat(v.hidden, items), v.matching} }
+func (v visibility) hide(items ...*item) visibility {
+	return visibility{slices.Concat(v.hidden, items), v.matching}
+}
 
-func (v view) hides(it *item) bool { return slices.Contains(v.hidden, it) }
+func (v visibility) hides(it *item) bool { return slices.Contains(v.hidden, it) }
 
-// term is an AND-part of a condition.
+// term is one of the conditions that AND combines.
 type term struct {
 	expr
 
-	settled bool // its subqueries are placed already
+	settled bool // it has no subqueries, or they are already placed
 }
 
-// planner puts all reads of a query into one order, and gives each item its guards.
+// planner puts all reads of a query into one order, and assigns each item its guards.
 type planner struct {
 	placed []*item
 }
 
 func isLinked(it *item) bool { return it.linked }
 
-func (p *planner) mark(it *item, guards []expr, v view) {
+// mark appends an item to the order of reads. The item is linked if its guards or its body
+// reference a linked item. Otherwise its table is untraced, as a is here ("a table without a link
+// is untraced"):
+//
+//	SELECT r.id, (SELECT max(x) FROM a) AS top FROM r
+func (p *planner) mark(it *item, guards []expr, v visibility) {
 	p.placed = append(p.placed, it)
-	it.seq, it.guards, it.view = len(p.placed), guards, v
-	it.linked = it.linked || it.body().namesAny(isLinked) || slices.ContainsFunc(guards, func(g expr) bool { return g.namesAny(isLinked) })
+	it.seq, it.guards, it.visibility = len(p.placed), guards, v
+	it.linked = it.linked || it.body().referencesAny(isLinked) || slices.ContainsFunc(guards, func(g expr) bool { return g.referencesAny(isLinked) })
 }
 
-// place makes an item the next read.
-func (p *planner) place(it *item, guards []expr, v view) {
+// place makes an item the next read, after the reads inside its subqueries.
+func (p *planner) place(it *item, guards []expr, v visibility) {
 	p.subqueries(it.call, false, v)
 	if it.query != nil {
 		p.query(it.query, it, guards, v)
@@ -54,29 +68,44 @@ func (p *planner) place(it *item, guards []expr, v view) {
 	p.mark(it, guards, v)
 }
 
-// blockPlan orders the items of one block.
+// blockPlan orders the items of one SELECT.
 type blockPlan struct {
 	*planner
 
-	view     view
-	pool     []*term // of WHERE and of inner joins
-	on       map[*item][]*term
-	unplaced []*item
+	visibility visibility
+	pool       []*term // the terms of WHERE and of the ON clauses of inner joins
+	on         map[*item][]*term
+	unplaced   []*item
 }
 
-// from places the items of a block, and the subqueries of its conditions. pushed are the guards that have entered the block.
-func (p *planner) from(b *block, pushed []expr, v view) {
+// from places the items of a block, and the subqueries in its conditions. pushed holds the guards
+// that were pushed down into the block.
+//
+// A FULL JOIN keeps the unmatched rows of both sides, so neither side gets guards. Here a and b are
+// untraced ("FULL JOIN guards neither side"):
+//
+//	SELECT r.id, j.y FROM r
+//	JOIN (SELECT a.x, b.y FROM a FULL JOIN b ON a.z = b.z) j ON j.x = r.id
+//
+// A left join is reduced to an inner join if WHERE rejects its null-extended rows. Here b.x = r.id
+// does, so b is read first, and b.y = a.id links a ("an equality in WHERE reduces an outer join"):
+//
+//	SELECT r.id, (SELECT sum(a.z) FROM a LEFT JOIN b ON b.y = a.id WHERE b.x = r.id) AS s
+//	FROM r
+func (p *planner) from(b *block, pushed []expr, v visibility) {
 	if b.full {
 		for _, it := range b.items {
-			it.reduced = true // for the subqueries of ON, each side is a plain read without guards
+			// Subqueries in ON see each side as an ordinary read without guards.
+			it.reduced = true
 			p.place(it, nil, v)
 		}
 		p.subqueries(joined(b.items[1].on, "and"), false, v)
 		return
 	}
-	bp := &blockPlan{planner: p, view: v, pool: newTerms(b.where, false), on: map[*item][]*term{}, unplaced: slices.Clone(b.items)}
+	bp := &blockPlan{planner: p, visibility: v, pool: newTerms(b.where, false), on: map[*item][]*term{}, unplaced: slices.Clone(b.items)}
 	bp.pool = append(bp.pool, newTerms(pushed, true)...)
-	for _, it := range slices.Backward(b.items) { // the ON of a reduced join can reduce an earlier one
+	for _, it := range slices.Backward(b.items) {
+		// Go backward, because the ON of a reduced join can reduce an earlier join.
 		switch {
 		case !it.outer:
 		case slices.ContainsFunc(bp.pool, func(t *term) bool { return t.rejectsNull(it) }):
@@ -98,7 +127,8 @@ func newTerms(exprs []expr, settled bool) (terms []*term) {
 	return terms
 }
 
-// rejectsNull reports whether a term is false for the row of NULLs that an outer join makes of an item.
+// rejectsNull reports whether a term cannot be true when an outer join fills an item's columns with
+// NULLs. It recognizes only an equality on one of these columns.
 func (e expr) rejectsNull(it *item) (rejects bool) {
 	e.sides(func(side, _ expr) {
 		r, ok := side.bare()
@@ -109,7 +139,8 @@ func (e expr) rejectsNull(it *item) (rejects bool) {
 
 func (it *item) staysOuter() bool { return it.outer && !it.reduced }
 
-func (p *blockPlan) settle(terms []*term, v view) {
+// settle places the subqueries of terms.
+func (p *blockPlan) settle(terms []*term, v visibility) {
 	for _, t := range terms {
 		if !t.settled {
 			p.subqueries(t.expr, true, v)
@@ -118,27 +149,44 @@ func (p *blockPlan) settle(terms []*term, v view) {
 	}
 }
 
-// termsOf returns the terms that can guard an item if it is read next. WHERE never guards the nullable side of an outer join, because a
-// row that fails there has still suppressed the row of NULLs.
+// termsOf returns the terms that can guard an item if it is read next.
+//
+// A guard references no later read. Here a is read before b, so b.y = a.z guards only b. If it also
+// guarded a and both rows were deleted, neither lookup would find the other row ("a guard names no
+// later item"):
+//
+//	SELECT r.id FROM r JOIN a ON a.y = r.x JOIN b ON b.x = r.id AND b.y = a.z
+//
+// The ON clause of a left join guards only the nullable side. Here a row of a is in the document
+// even if a.z = r.z is false ("ON guards only the nullable side"):
+//
+//	SELECT r.id, a.y FROM r JOIN a ON a.id = r.x LEFT JOIN b ON b.id = a.y AND a.z = r.z
+//
+// WHERE never guards the nullable side, because a row that fails WHERE has still replaced the
+// null-extended row. Here a new row of a fails a.id IS NULL, and thereby removes the document
+// ("WHERE never guards the nullable side"):
+//
+//	SELECT r.id FROM r LEFT JOIN a ON a.x = r.y WHERE a.id IS NULL
 func (p *blockPlan) termsOf(it *item) (terms []*term) {
 	all := p.pool
 	if it.staysOuter() {
 		all = p.on[it]
 	}
 	for _, t := range all {
-		if t.names(it) && !p.waits(it, t.expr) && !t.namesAny(p.view.hides) && t.scalar() {
+		if t.names(it) && !p.needsUnplaced(it, t.expr) && !t.referencesAny(p.visibility.hides) && t.scalar() {
 			terms = append(terms, t)
 		}
 	}
 	return terms
 }
 
-// waits reports whether an expression names another item of the block that is not placed yet.
-func (p *blockPlan) waits(it *item, e expr) bool {
-	return e.namesAny(func(other *item) bool { return other != it && slices.Contains(p.unplaced, other) })
+// needsUnplaced reports whether an expression references another item of the block that is not
+// placed yet.
+func (p *blockPlan) needsUnplaced(it *item, e expr) bool {
+	return e.referencesAny(func(other *item) bool { return other != it && slices.Contains(p.unplaced, other) })
 }
 
-// The ranks of an item as the next read, best first.
+// Ranks of the candidates for the next read, best first.
 const (
 	rankEquality = iota
 	rankOuterEquality
@@ -149,18 +197,23 @@ const (
 	rankWaiting
 )
 
+// rank rates an item as the next read. Items that have an equality with a linked item come first,
+// whatever the order in FROM. Here the order is r, a, b, c, and the lookup for c joins back through
+// b and a ("a lookup follows the guards of earlier items"):
+//
+//	SELECT r.id, c.z FROM c, b, a, r WHERE a.x = r.id AND b.id = a.y AND c.id = b.y
 func (p *blockPlan) rank(it *item) int {
-	if p.waits(it, it.body()) || it.staysOuter() && p.waits(it, joined(it.on, "and")) {
+	if p.needsUnplaced(it, it.body()) || it.staysOuter() && p.needsUnplaced(it, joined(it.on, "and")) {
 		return rankWaiting
 	}
 	rank := rankUnlinked
-	if it.body().namesAny(isLinked) {
+	if it.body().referencesAny(isLinked) {
 		rank = rankEquality
 	}
 	for _, t := range p.termsOf(it) {
 		_, _, equality := t.equality()
 		switch sub, _ := t.semiJoin(); {
-		case !t.namesAny(isLinked):
+		case !t.referencesAny(isLinked):
 		case t.settled && equality:
 			rank = rankEquality
 		case t.settled:
@@ -178,16 +231,39 @@ func (p *blockPlan) rank(it *item) int {
 	return rankOuter
 }
 
+// placeNext places the item with the best rank.
+//
+// A term with a subquery is not a guard, because the subquery is read after the item. Here only a.x
+// = r.y guards a, so the lookup still works if the row of b is deleted too ("a term with a subquery
+// is no guard"):
+//
+//	SELECT r.id FROM r JOIN a ON a.x = r.y AND EXISTS (SELECT 1 FROM b WHERE b.x = a.y)
+//
+// If such a term is the item's only link, the subquery is read first, without the conditions that
+// reference the item. Here b.x = r.y guards b, and then the EXISTS guards a ("a subquery that is
+// the only link comes first"):
+//
+//	SELECT r.id, (SELECT sum(a.z) FROM a
+//	  WHERE EXISTS (SELECT 1 FROM b WHERE b.y = a.id AND b.x = r.y)) AS s
+//	FROM r
+//
+// That works only for a semi-join. With NOT EXISTS, no row of b leads from a to the key, so a is
+// untraced ("a negated subquery is no link").
+//
+// A subquery in the ON clause of a left join sees the rows of the nullable side before ON filters
+// them. Here a new row of b makes the row of a fail ON, and the lookup for b must still join
+// through that row ("a subquery in ON sees the rows that it rejects"):
+//
+//	SELECT r.id, a.z FROM r LEFT JOIN a
+//	  ON a.x = r.id AND NOT EXISTS (SELECT 1 FROM b WHERE b.x = coalesce(a.y, 0))
 func (p *blockPlan) placeNext() {
 	it := slices.MinFunc(p.unplaced, func(a, b *item) int { return p.rank(a) - p.rank(b) })
 	terms := p.termsOf(it)
-	linked := it.body().namesAny(isLinked) || slices.ContainsFunc(terms, func(t *term) bool { return t.settled && t.namesAny(isLinked) })
+	linked := it.body().referencesAny(isLinked) || slices.ContainsFunc(terms, func(t *term) bool { return t.settled && t.referencesAny(isLinked) })
 	var guards []expr
 	for _, t := range terms {
-		// A term with a subquery is no guard, since the subquery is read later. If it is the only link, the subquery is read first instead,
-		// for all rows that the item may have.
-		if sub, _ := t.semiJoin(); !linked && !t.settled && sub != nil && t.namesAny(isLinked) {
-			p.settle([]*term{t}, p.view.hide(it))
+		if sub, _ := t.semiJoin(); !linked && !t.settled && sub != nil && t.referencesAny(isLinked) {
+			p.settle([]*term{t}, p.visibility.hide(it))
 			linked = true
 		}
 		if t.settled {
@@ -195,19 +271,29 @@ func (p *blockPlan) placeNext() {
 		}
 	}
 	p.unplaced = slices.DeleteFunc(p.unplaced, func(other *item) bool { return other == it })
-	p.place(it, guards, p.view)
-	p.settle(p.on[it], view{p.view.hidden, append(slices.Clone(p.view.matching), it)})
+	p.place(it, guards, p.visibility)
+	p.settle(p.on[it], visibility{p.visibility.hidden, append(slices.Clone(p.visibility.matching), it)})
 	if !it.linked && it.relation != nil && !it.staysOuter() {
 		p.linkByFunction(it)
 	}
 }
 
-// linkByFunction links a table through a function that expands its rows, as JSON_TABLE or unnest
-// do with a list of ids. The function reads nothing else, so both count as one read, and the
-// function's guards hold for the table too.
+// linkByFunction links a table through a function that expands its rows, as JSON_TABLE or unnest do
+// with a list of ids. The function reads nothing else, so both count as one read, and the
+// function's guards apply to the table too. Here j.n = r.id links a ("a function that expands a row
+// links its table"):
+//
+//	SELECT r.id, (SELECT count(*) FROM a, unnest(ARRAY[a.x, a.y]) j (n) WHERE j.n = r.id) AS s
+//	FROM r
+//
+// A left-joined function does not filter the table's rows, so here a is untraced ("an outer-joined
+// function links nothing"):
+//
+//	SELECT r.id, (SELECT count(*) FROM a LEFT JOIN unnest(ARRAY[a.x]) j (n) ON j.n = r.id) AS s
+//	FROM r
 func (p *blockPlan) linkByFunction(table *item) {
 	for i, f := range p.unplaced {
-		if !f.call.names(table) || f.call.hasSubquery() || f.staysOuter() || p.waits(f, f.call) {
+		if !f.call.names(table) || f.call.hasSubquery() || f.staysOuter() || p.needsUnplaced(f, f.call) {
 			continue
 		}
 		var guards []expr
@@ -216,24 +302,25 @@ func (p *blockPlan) linkByFunction(table *item) {
 				guards = append(guards, t.expr)
 			}
 		}
-		if joined(guards, "and").namesAny(isLinked) {
+		if joined(guards, "and").referencesAny(isLinked) {
 			p.unplaced = slices.Delete(p.unplaced, i, i+1)
-			p.place(f, guards, p.view)
+			p.place(f, guards, p.visibility)
 			table.guards, table.linked = slices.Concat(table.guards, guards), true
 			return
 		}
 	}
 }
 
-// subqueries places the subqueries of an expression. isTerm is set if only a true value matters, so that false and NULL are the same.
-func (p *planner) subqueries(e expr, isTerm bool, v view) {
+// subqueries places the subqueries of an expression. isTerm is set if the expression is a term, for
+// which false and NULL have the same effect.
+func (p *planner) subqueries(e expr, isTerm bool, v visibility) {
 	for i := range e {
 		sub := e[i].sub
 		if sub == nil {
 			p.subqueries(e[i].inner, false, v)
 			continue
 		}
-		left, whole := e.tested(i)
+		left, whole := e.inOperand(i)
 		var guards []expr
 		if left != nil {
 			for n, value := range left.row() {
@@ -244,7 +331,17 @@ func (p *planner) subqueries(e expr, isTerm bool, v view) {
 	}
 }
 
-// inGuard returns the condition under which an output of a subquery matters to IN. A NULL on either side turns false into NULL.
+// inGuard returns the condition under which a row of a subquery affects the result of IN.
+//
+// If it matters only whether IN is true, that is the equality. Here a.y = r.x guards a ("IN passes
+// its equality"):
+//
+//	SELECT r.id FROM r WHERE r.x IN (SELECT y FROM a)
+//
+// Otherwise a NULL on either side matters too, because it turns false into NULL. Here the guard is
+// a.y = r.x OR a.y IS NULL OR r.x IS NULL ("a NULL matters to NOT IN"):
+//
+//	SELECT r.id FROM r WHERE r.x NOT IN (SELECT y FROM a WHERE a.x = r.y)
 func inGuard(output, value expr, onlyTrue bool) expr {
 	cases := []expr{equal(output, value)}
 	for _, side := range []expr{output, value} {
@@ -256,12 +353,21 @@ func inGuard(output, value expr, onlyTrue bool) expr {
 }
 
 // computed places the subqueries of the select list and of the clauses after WHERE.
-func (p *planner) computed(b *block, e expr, v view) {
+//
+// If the block has synthetic rows, these subqueries cannot use its items. Here ROLLUP adds a row in
+// which a.y is NULL, so b.x = 7 matters although no row of a leads to it, and b is untraced ("a
+// subquery above ROLLUP sees NULLs that no row has"):
+//
+//	SELECT r.id, g.n FROM r, LATERAL (
+//	  SELECT (SELECT count(*) FROM b WHERE b.x = coalesce(a.y, 7)) AS n
+//	  FROM a WHERE a.x = r.id GROUP BY ROLLUP (y)) g
+func (p *planner) computed(b *block, e expr, v visibility) {
 	if !b.synthetic {
 		p.subqueries(e, false, v)
 		return
 	}
-	// The arguments of an aggregate see real rows. Outside of them a column may be a NULL that no row has.
+	// The arguments of an aggregate see real rows. Anywhere else, a column may be a NULL that is in
+	// no input row.
 	for i := range e {
 		switch {
 		case i > 0 && e[i-1].aggregate && !b.rollup && !e[i:].has(func(n *node) bool { return n.Is("over") }):

@@ -2,9 +2,20 @@ package trace
 
 import "slices"
 
-// query places the reads of a derived table or a subquery. guards are conditions on its result, which they name as self. Those that
-// separate the input rows in the same way enter the query.
-func (p *planner) query(q *query, self *item, guards []expr, v view) {
+// query places the reads of a derived table or a subquery. guards are conditions on its result,
+// which they reference as the item self. A guard is pushed down into the query if filtering the
+// input rows has the same effect as filtering the result.
+//
+// The store's query is itself such a derived table, guarded by the key. Here the guard becomes a.x
+// = r.id ("the key enters the query"):
+//
+//	SELECT a.x AS id, a.y FROM a
+//
+// A guard is pushed into each operand of a set operation. Here a.x = r.id guards a, and b.y = r.id
+// guards b ("guards enter each operand"):
+//
+//	SELECT r.id, u.z FROM r JOIN (SELECT x, z FROM a UNION SELECT y, z FROM b) u ON u.x = r.id
+func (p *planner) query(q *query, self *item, guards []expr, v visibility) {
 	if q.limited {
 		guards = nil
 	}
@@ -13,16 +24,17 @@ func (p *planner) query(q *query, self *item, guards []expr, v view) {
 		return
 	}
 	if len(q.operands) > 1 {
-		// The server converts the operands to a common type, and may keep any one of equal rows.
+		// The server converts the operands to a common type, and may keep any one of several equal
+		// rows. Drop the guards that could detect either.
 		guards = slices.DeleteFunc(slices.Clone(guards), func(g expr) bool {
-			return !g.comparesAlike(self) && g.namesColumn(self, func(output int) bool {
+			return !g.comparesLikeColumn(self) && g.referencesColumn(self, func(output int) bool {
 				c := q.describe(output)
 				return c == nil || q.dedups() && !c.Exact
 			})
 		})
 	}
 	if q.recursion != nil {
-		p.tree(q, self, guards, v)
+		p.recursiveCTE(q, self, guards, v)
 		return
 	}
 	for _, operand := range q.operands {
@@ -31,14 +43,21 @@ func (p *planner) query(q *query, self *item, guards []expr, v view) {
 	p.subqueries(q.tail, false, v)
 }
 
-// namesColumn reports whether an expression names a column of an item that meets a condition.
-func (e expr) namesColumn(it *item, is func(column int) bool) bool {
+// referencesColumn reports whether an expression references a column of an item that satisfies a
+// predicate.
+func (e expr) referencesColumn(it *item, is func(column int) bool) bool {
 	return slices.ContainsFunc(e.refs(), func(r ref) bool { return r.item == it && is(r.column) })
 }
 
-// comparesAlike reports whether a guard is `self.column = other column`, and so has the same result for all values that self's column
-// treats as equal. A text column of another collation could tell them apart.
-func (e expr) comparesAlike(self *item) (alike bool) {
+// comparesLikeColumn reports whether a guard is `self.column = other column`, and therefore has the
+// same result for all values that self's column treats as equal. A text column with another
+// collation could distinguish them, and so can a cast. Here v is a numeric, and 1 and 1.0 are in
+// one group but differ as text, so the guard is not pushed down ("a cast tells apart what GROUP BY
+// takes for equal"):
+//
+//	SELECT r.id, g.n FROM r
+//	JOIN (SELECT v, count(*) AS n FROM a GROUP BY v) g ON g.v::text = r.v::text
+func (e expr) comparesLikeColumn(self *item) (alike bool) {
 	e.sides(func(side, other expr) {
 		if r, ok := side.bare(); ok && r.item == self && !other.names(self) {
 			own, theirs := r.describe(), other.describe()
@@ -48,14 +67,20 @@ func (e expr) comparesAlike(self *item) (alike bool) {
 	return alike
 }
 
-func (p *planner) block(b *block, self *item, guards []expr, v view) {
+// block places the reads of one SELECT. It pushes a guard down by replacing each output with its
+// expression, which is impossible for an aggregate. Here a.x = r.x guards a, but g.y = r.y does not
+// ("an aggregate is not substituted"):
+//
+//	SELECT r.id, g.x FROM r
+//	JOIN (SELECT x, sum(y) AS y FROM a GROUP BY x) g ON g.x = r.x AND g.y = r.y
+func (p *planner) block(b *block, self *item, guards []expr, v visibility) {
 	var passed []expr
 	for _, g := range guards {
-		if inner, ok := g.substitute(self, b.outputs); ok && b.passes(g, self) {
+		if inner, ok := g.substitute(self, b.outputs); ok && b.canPushDown(g, self) {
 			passed = append(passed, inner.terms()...)
 		}
 	}
-	linked := func(e expr) bool { return e.namesAny(isLinked) }
+	linked := func(e expr) bool { return e.referencesAny(isLinked) }
 	if !slices.ContainsFunc(passed, linked) && !slices.ContainsFunc(b.where, linked) {
 		passed = append(passed, p.partitionsOf(b, self, guards, v)...)
 	}
@@ -65,10 +90,23 @@ func (p *planner) block(b *block, self *item, guards []expr, v view) {
 	}
 }
 
-// passes reports whether a guard on the result of a block has one value for all input rows that affect each other.
-func (b *block) passes(g expr, self *item) bool {
-	alike := g.comparesAlike(self)
-	return !g.namesColumn(self, func(at int) bool {
+// canPushDown reports whether a guard on the result of a block can be pushed down. It can if it has
+// the same value for all input rows that affect each other, such as the rows of one group.
+//
+// Under LIMIT, all rows affect each other. Here a row of a with any y can displace the first row,
+// so only a.x = r.x guards a ("nothing passes LIMIT"):
+//
+//	SELECT r.id FROM r
+//	JOIN LATERAL (SELECT y FROM a WHERE a.x = r.x ORDER BY z LIMIT 1) l ON l.y = r.id
+//
+// The same holds for ROLLUP, whose total counts every row. Here a is untraced ("nothing passes
+// ROLLUP"):
+//
+//	SELECT r.id, g.n FROM r JOIN (SELECT x, count(*) AS n FROM a GROUP BY ROLLUP (x)) g
+//	  ON g.x IS NOT DISTINCT FROM r.x
+func (b *block) canPushDown(g expr, self *item) bool {
+	alike := g.comparesLikeColumn(self)
+	return !g.referencesColumn(self, func(at int) bool {
 		output := b.outputs[at]
 		c := output.describe()
 		faithful := alike || c != nil && c.Exact
@@ -93,30 +131,45 @@ func (b *block) commonPartition() []expr {
 		return nil
 	}
 	return slices.DeleteFunc(slices.Clone(b.partitions[0]), func(e expr) bool {
-		return !e.plain() || len(e.row()) > 1 || !e.namesAny(func(it *item) bool { return slices.Contains(b.items, it) }) ||
+		return !e.plain() || len(e.row()) > 1 || !e.referencesAny(func(it *item) bool { return slices.Contains(b.items, it) }) ||
 			slices.ContainsFunc(b.partitions, func(list []expr) bool { return !slices.ContainsFunc(list, e.same) })
 	})
 }
 
-// partitionsOf links a block whose guards do not pass its partitions. A result row that meets them comes from an input row that does. So a
-// copy of the block reads these input rows first, and the returned terms restrict the block itself to their partitions.
-func (p *planner) partitionsOf(b *block, self *item, guards []expr, v view) (terms []expr) {
+// partitionsOf links a block whose guards cannot be pushed below its GROUP BY, DISTINCT ON or
+// windows. A result row that satisfies the guards comes from an input row that does. So a copy of
+// the block reads those input rows first, and the returned terms restrict the block itself to their
+// partitions.
+//
+// Here a row of a with any y can displace the first row for its x. The copy a2 is guarded by a2.y =
+// r.id, and a by a.x = a2.x ("DISTINCT ON passes only its columns"):
+//
+//	SELECT r.id FROM r JOIN (SELECT DISTINCT ON (x) x, y FROM a ORDER BY x, id) l ON l.y = r.id
+//
+// NULLs form one partition, so for a nullable column the term also accepts a.x IS NULL AND a2.x IS
+// NULL ("partitions match NULL with NULL"):
+//
+//	SELECT r.id, l.n FROM r JOIN (
+//	  SELECT y, rank() OVER w AS n FROM a WINDOW w AS (PARTITION BY x ORDER BY id)
+//	) l ON l.y = r.id
+func (p *planner) partitionsOf(b *block, self *item, guards []expr, v visibility) (terms []expr) {
 	common := b.commonPartition()
 	if len(common) == 0 || !slices.ContainsFunc(guards, func(g expr) bool {
 		_, ok := g.substitute(self, b.outputs)
-		return ok && g.namesAny(isLinked)
+		return ok && g.referencesAny(isLinked)
 	}) {
 		return nil
 	}
-	first := b.again()
+	first := b.rebind()
 	theirs := first.commonPartition()
-	if len(theirs) != len(common) || len(first.outputs) != len(b.outputs) { // the binder has given up
+	if len(theirs) != len(common) || len(first.outputs) != len(b.outputs) {
+		// The binder has failed.
 		return nil
 	}
 	first.partitions = nil
 	var pushed []expr
 	for _, g := range guards {
-		if inner, ok := g.substitute(self, first.outputs); ok && first.passes(g, self) {
+		if inner, ok := g.substitute(self, first.outputs); ok && first.canPushDown(g, self) {
 			inner.markRead()
 			pushed = append(pushed, inner.terms()...)
 		}

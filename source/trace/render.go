@@ -10,10 +10,12 @@ import (
 	"github.com/kafkasync/kafkasync/source/sqltree"
 )
 
-// changedRows is the name under which Lookup.SQL reads the changed rows. Its columns are c1, c2 and so on, one for each input.
+// changedRows is the name under which Lookup.SQL reads the changed rows. Its columns are c1, c2 and
+// so on, one for each input.
 const changedRows = "kafkasync_rows"
 
-// With returns the WITH clause that precedes the SQL of a lookup. rows is the SELECT of the changed rows.
+// With returns the WITH clause that precedes the SQL of a lookup. rows is the SELECT of the changed
+// rows.
 func With(l *source.Lookup, rows string) string {
 	if l.Step == "" {
 		return "WITH " + changedRows + " AS (" + rows + ") "
@@ -21,13 +23,14 @@ func With(l *source.Lookup, rows string) string {
 	return "WITH RECURSIVE " + changedRows + " AS ((" + rows + ") UNION " + l.Step + ") "
 }
 
-// step prints the recursive part of the lookup for a walk.
+// step prints the recursive term of the lookup for a walk.
 func (p *printer) step(it *item) string {
 	from, to := it.relation.Columns[it.walk.from].Name, it.relation.Columns[it.walk.to].Name
 	return fmt.Sprintf("SELECT e.%s FROM %s w JOIN %s e ON e.%s = w.c1", p.Quote(from), changedRows, tableSQL(it), p.Quote(to))
 }
 
-// printer writes the SQL of a lookup. Each item has an alias of its own, so that no name can be captured by another table.
+// printer writes the SQL of a lookup. Each item gets a unique alias, so that no column name can
+// resolve to the wrong table.
 type printer struct {
 	Dialect
 
@@ -44,7 +47,8 @@ func (p *printer) expr(e expr) string {
 	var b strings.Builder
 	for i := range e {
 		n := &e[i]
-		// MySQL tells a built-in function by the missing space before its parenthesis.
+		// Preserve the spacing: MySQL recognizes some built-in functions only if no space precedes
+		// the parenthesis.
 		if i > 0 && (n.Space || e[i-1].ref.item != nil || e[i-1].Kind == sqltree.Operator && e[i-1].Space) {
 			b.WriteByte(' ')
 		}
@@ -93,7 +97,8 @@ func (p *printer) input(column int) string {
 	return alias(it) + "." + numbered("c", slices.Index(p.inputs, column))
 }
 
-// nested prints a copy of a query. Its own derived tables are not inlined there, even if they are elsewhere in the path.
+// nested prints a copy of a query. The query's derived tables are not inlined in the copy, even if
+// they are inlined elsewhere in the path.
 func (p *printer) nested(q *query) string {
 	for _, b := range q.blocks() {
 		for _, it := range b.items {
@@ -127,7 +132,7 @@ func (p *printer) query(q *query) string {
 	return b.String() + p.after(" ", q.tail)
 }
 
-// after prints an expression after a prefix; nothing if it is empty.
+// after prints a prefix and an expression, or nothing if the expression is empty.
 func (p *printer) after(prefix string, e expr) string {
 	if len(e) == 0 {
 		return ""
@@ -200,7 +205,8 @@ func (p *printer) item(it *item) string {
 	return "(" + p.nested(it.query) + ") " + alias(it)
 }
 
-// from prints the FROM clause of the path. An item follows those that its body or its ON names.
+// from prints the FROM clause of the path. Each item comes after the items that its body or its ON
+// clause references.
 func (p *printer) from() string {
 	changed := p.path.changed
 	sql := changedRows + " " + alias(changed)
@@ -234,7 +240,8 @@ func (p *printer) from() string {
 	return sql
 }
 
-// selects prints the path. A join condition with OR becomes one SELECT for each alternative, since each needs another index.
+// selects prints the path. A join condition with OR becomes one SELECT per branch, because each
+// branch needs a different index.
 func (p *printer) selects(key []expr, maxVariants int) (all []string) {
 	outputs := make([]string, len(key))
 	for i, e := range key {
@@ -244,7 +251,7 @@ func (p *printer) selects(key []expr, maxVariants int) (all []string) {
 	for _, term := range p.path.where {
 		alternatives := term.unwrap().split("or")
 		first := term.refs()
-		if len(variants)*len(alternatives) > maxVariants || term.hasSubquery() || !term.namesAny(func(it *item) bool { return it != first[0].item }) {
+		if len(variants)*len(alternatives) > maxVariants || term.hasSubquery() || !term.referencesAny(func(it *item) bool { return it != first[0].item }) {
 			alternatives = []expr{term}
 		}
 		var next [][]expr
@@ -262,7 +269,8 @@ func (p *printer) selects(key []expr, maxVariants int) (all []string) {
 	return all
 }
 
-// containment returns `array @> ARRAY[element]` for a term that implies it. Only that form can use a GIN index.
+// containment returns `array @> ARRAY[element]` for a term that implies it. Only that form can use
+// a GIN index.
 func (p *printer) containment(term expr) (implied []expr) {
 	if array, element, ok := p.path.membership(term); ok {
 		list := node{Token: sqltree.Token{Kind: sqltree.Group, Text: "["}, inner: element}
@@ -271,7 +279,8 @@ func (p *printer) containment(term expr) (implied []expr) {
 	return implied
 }
 
-// membership recognizes `element = ANY (array)` and `element = unnest(array)` for two columns of matching types.
+// membership recognizes `element = ANY (array)` and `element = unnest(array)` for two columns of
+// matching types.
 func (p *path) membership(term expr) (array ref, element expr, ok bool) {
 	term.sides(func(side, other expr) {
 		list, quantified := side.quantified()

@@ -8,12 +8,13 @@ import (
 	"github.com/kafkasync/kafkasync/source/mysql"
 )
 
-// ruleCase is a change that a lookup misses if a rule is broken. The rows are those of parseState.
+// ruleCase is a change that a lookup would miss if a planner rule were broken. Rows are in the
+// format of parseState.
 type ruleCase struct {
 	name          string
-	on            string // the databases that have the syntax; "" for all
-	sql           string // with | between the forms for Postgres and for the others, if they differ
-	rows          string // that do not change
+	on            string // the databases that support the syntax; "" for all
+	sql           string // "Postgres form|MySQL form" if the two differ
+	rows          string // the rows that do not change
 	before, after string
 	untraced      string
 	loads         string // the keys that the lookups return
@@ -261,9 +262,9 @@ var ruleCases = []ruleCase{
 	},
 }
 
-func TestEachRuleFindsItsDocuments(t *testing.T) {
+func TestTrace_PlannerRules(t *testing.T) {
 	onAll(t, func(t *testing.T, db *database) {
-		w := newWorld(t, db)
+		w := newTestSchema(t, db)
 		for _, c := range ruleCases {
 			if c.on != "" && !slices.Contains(strings.Fields(c.on), db.kind) {
 				continue

@@ -147,7 +147,7 @@ func (db *database) run(t testing.TB, statements ...string) {
 	}
 }
 
-// either returns the text for this kind of database.
+// either returns the text that fits the kind of database.
 func (db *database) either(postgres, others string) string {
 	if db.kind == pg {
 		return postgres
@@ -157,7 +157,7 @@ func (db *database) either(postgres, others string) string {
 
 func (db *database) table(name string) string { return db.schema + "." + name }
 
-// trace returns the trace of a query for the table r, as it is after it was stored.
+// trace returns the trace of a query for the root table r, after a round trip through JSON.
 func (db *database) trace(t testing.TB, sql string) *source.Trace {
 	t.Helper()
 	made, err := db.source.Trace(t.Context(), source.Query{Table: db.table("r"), SQL: sql})
@@ -190,7 +190,7 @@ func untraced(trace *source.Trace) string {
 	return strings.Join(names, " ")
 }
 
-// find runs a lookup, and returns each key as its values with commas between them.
+// find runs a lookup, and returns each key as a comma-separated list of values.
 func (db *database) find(t testing.TB, table string, l *source.Lookup, rows [][]source.Value) (keys []string) {
 	t.Helper()
 	add := func(found [][]source.Value) error {

@@ -1,13 +1,26 @@
-// Package trace derives from the text of a query which documents a changed row affects, for Postgres, MySQL and MariaDB alike.
+// Package trace analyzes a store's query to find out which documents a changed row affects. It
+// supports Postgres, MySQL and MariaDB.
 //
-// Think of a document as computed by nested loops in one fixed order. If the document changes, some read is the first to differ. The rows
-// that led to this read are unchanged, so the database still holds them. A lookup that joins the changed row only to earlier reads
-// therefore finds the document, however late it runs. The comments in plan.go and push.go give the rules that follow.
+// Think of a document as computed by nested loops that read the tables in one fixed order. If the
+// document changes, there is a first read whose result differs. The rows that led to that read are
+// unchanged, so the database still has them. A lookup (a reverse join from the changed row to the
+// document key) that joins only to earlier reads therefore finds the document, however late it
+// runs. plan.go and push.go give the resulting rules, each with an example.
 //
-// The binder (bind*.go, names.go) resolves names and expands views. The planner (plan.go, push.go, tree.go) chooses the order. path.go
-// builds a join in that order for each occurrence of a table, and render.go prints the SQL.
-// mentions.go finds read columns without the binder, and scope.go ties result rows to the table.
-// A doubtful dependency is reported as untraced, which costs time but never loses a document.
+// Terms used in this package:
+//   - root table: the store's table, which has one row per document.
+//   - item: an entry of a FROM clause, or a subquery. An occurrence is an item that reads a table.
+//   - term: one of the conditions that AND combines in WHERE or ON.
+//   - guard: a term that a row must satisfy to affect a document, and that references no later
+//     read.
+//   - linked: connected to the document key by a chain of guards.
+//   - untraced: without a lookup, so a change to the table triggers a reconciliation pass. That is
+//     slow but never misses a document, so it is the answer to every doubt.
+//
+// The binder (bind*.go) resolves names and expands views. The planner (plan.go, push.go,
+// recursive.go) chooses the order of reads. path.go builds a join back to the key for each
+// occurrence, and render.go prints its SQL. mentions.go finds the columns in use without relying on
+// the binder, and root.go checks how result rows relate to the root table.
 package trace
 
 import (
@@ -34,23 +47,23 @@ type Input struct {
 	Plan    []Access // of the statement that loads documents
 }
 
-// analysis is one call of Analyze.
+// analysis holds the state of one call to Analyze.
 type analysis struct {
 	*binder
 	planner
 
-	key    *item  // the root table as the first read
-	keys   []expr // its key columns
+	key    *item  // the root table, which is the first read
+	keys   []expr // the key columns of the root table
 	top    *query // the whole query
 	tables map[string]*source.Dependency
 }
 
-// Analyze returns the dependencies of a query. It fails only if the catalog does.
+// Analyze returns the dependencies of a query. It fails only if a call to the catalog fails.
 func Analyze(ctx context.Context, catalog Catalog, in Input) (*source.Trace, error) {
 	a := &analysis{tables: map[string]*source.Dependency{}, binder: &binder{
 		Dialect: in.Dialect, relations: map[string]*Relation{}, functions: map[string]Function{},
-		askRelation: func(path []string) (*Relation, error) { return catalog.Relation(ctx, path) },
-		askFunction: func(name *sqltree.Token) (Function, error) { return catalog.Function(ctx, name) },
+		catalogRelation: func(path []string) (*Relation, error) { return catalog.Relation(ctx, path) },
+		catalogFunction: func(name *sqltree.Token) (Function, error) { return catalog.Function(ctx, name) },
 	}}
 	a.plan(in)
 	if a.err != nil {
@@ -59,7 +72,7 @@ func Analyze(ctx context.Context, catalog Catalog, in Input) (*source.Trace, err
 	t := &source.Trace{Key: in.Key}
 	a.dependency(in.Table)
 	if a.unknown != nil {
-		a.giveUp()
+		a.markAllUntraced()
 	} else {
 		for _, it := range a.occurrences() {
 			if err := a.addOccurrence(ctx, catalog, it); err != nil {
@@ -80,15 +93,16 @@ func Analyze(ctx context.Context, catalog Catalog, in Input) (*source.Trace, err
 }
 
 // ViewFault returns the Fault for a store whose table is a view.
-func ViewFault(view *Relation) error {
+func ViewFault(visibility *Relation) error {
 	return &kafkasync.Fault{
-		Class: kafkasync.Wait, What: view.Name + " is a view, and the WAL or binlog records changes only for tables",
+		Class: kafkasync.Wait, What: visibility.Name + " is a view, and the WAL or binlog records changes only for tables",
 		Fix: "set the store's table to the underlying table that has one row per document, " +
-			"and set the store's query to SELECT * FROM " + view.SQL,
+			"and set the store's query to SELECT * FROM " + visibility.SQL,
 	}
 }
 
-// plan binds the query and orders its reads. The first read is the key, and the query is a derived table that is joined to it.
+// plan binds the query and orders its reads. The root table is read first, and the query is treated
+// as a derived table that is joined to it on the key.
 func (a *analysis) plan(in Input) {
 	schema, name := source.SplitName(in.Table)
 	a.key = a.newItem("")
@@ -111,11 +125,11 @@ func (a *analysis) plan(in Input) {
 		}
 		a.keys, guards = append(a.keys, own), append(guards, equal(output, own))
 	}
-	a.mark(a.key, nil, view{})
-	a.place(top, guards, view{})
+	a.mark(a.key, nil, visibility{})
+	a.place(top, guards, visibility{})
 }
 
-// occurrences returns the items that read a table: those that the planner has placed, and those that it has left out.
+// occurrences returns the items that read a table, whether or not the planner has placed them.
 func (a *analysis) occurrences() []*item {
 	left := slices.DeleteFunc(slices.Clone(a.items), func(it *item) bool { return it.seq > 0 || it.inCopy })
 	return slices.DeleteFunc(slices.Concat(a.placed, left), func(it *item) bool { return it.relation == nil || it == a.key })
@@ -128,8 +142,9 @@ func (a *analysis) dependency(table string) *source.Dependency {
 	return a.tables[table]
 }
 
-// giveUp makes all tables untraced. The part that was not understood may read others, or call any function.
-func (a *analysis) giveUp() {
+// markAllUntraced marks all tables as untraced. It also marks the query as volatile, because the
+// SQL that was not understood may read other tables or call any function.
+func (a *analysis) markAllUntraced() {
 	reason := "kafkasync cannot analyze the query's SQL (" + a.unknown.Error() + ")"
 	a.noteVolatile(reason)
 	for _, it := range a.items {
@@ -205,14 +220,15 @@ func (a *analysis) addLookup(ctx context.Context, catalog Catalog, table *Relati
 	return nil
 }
 
-// addPlan adds the tables that only the plan names, and the scans of a load.
+// addPlan records the full table scans in the server's plan for loading documents, and adds the
+// tables that appear only in that plan.
 func (a *analysis) addPlan(plan []Access) {
 	occurrences := a.occurrences()
 	for _, step := range plan {
 		scanned := slices.DeleteFunc(slices.Clone(occurrences), func(it *item) bool {
 			return it.relation.Name != step.Table && (step.Alias == "" || !a.sameAlias(it.alias, step.Alias))
 		})
-		// Of two tables with one alias, the plan means one that no index serves.
+		// If two tables share the alias, attribute the scan to the one without a usable index.
 		if at := slices.IndexFunc(scanned, func(it *item) bool {
 			_, indexed := a.missingIndexes(it, it.guards, expr.bare, isLinked)
 			return !indexed
@@ -239,7 +255,7 @@ func (a *analysis) addPlanned(table string) {
 	d := a.dependency(table)
 	d.Untraced, d.Reads = "the table appears in the query plan, but not in the query's SQL", source.Reads{All: true}
 	schema, name := source.SplitName(table)
-	if r, err := a.askRelation([]string{schema, name}); err != nil {
+	if r, err := a.catalogRelation([]string{schema, name}); err != nil {
 		a.err = err
 	} else if r != nil && r.Unlogged != "" {
 		d.Unlogged = true
@@ -247,8 +263,9 @@ func (a *analysis) addPlanned(table string) {
 	}
 }
 
-// addCascades notes the foreign keys that change rows without an entry in the log. One is harmless if it changes only rows that belong to
-// the document of the changed parent.
+// addCascades marks the query as volatile if a foreign key action can change its rows without a
+// binlog event. An action is harmless if it changes only rows that belong to the document of the
+// changed parent row.
 func (a *analysis) addCascades(key []string) {
 	for _, it := range a.occurrences() {
 		d := a.tables[it.relation.Name]

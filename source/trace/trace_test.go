@@ -11,14 +11,15 @@ import (
 	"github.com/kafkasync/kafkasync/source/mysql"
 )
 
-const shop = `CREATE TABLE r (id int PRIMARY KEY, x int, at date);CREATE TABLE p (id int PRIMARY KEY, name varchar(9), unread int)`
+const shopTables = `CREATE TABLE r (id int PRIMARY KEY, x int, at date);CREATE TABLE p (id int PRIMARY KEY, name varchar(9), unread int)`
 
 func (db *database) script(t *testing.T, sql string) {
 	t.Helper()
 	db.run(t, strings.Split(sql, ";")...)
 }
 
-// function creates or replaces a function of an integer n that is declared to depend on nothing else.
+// function creates or replaces a function of an integer n that is declared to depend on nothing
+// else.
 func (db *database) function(t *testing.T, name, result string) {
 	t.Helper()
 	db.run(t, "DROP FUNCTION IF EXISTS "+name, fmt.Sprintf(db.either(
@@ -26,9 +27,9 @@ func (db *database) function(t *testing.T, name, result string) {
 		"CREATE FUNCTION %s(n int) RETURNS int DETERMINISTIC NO SQL RETURN %s"), name, result))
 }
 
-func TestWhatChangesWithoutTheLogIsVolatile(t *testing.T) {
+func TestTrace_ReportsVolatileQueries(t *testing.T) {
 	onAll(t, func(t *testing.T, db *database) {
-		db.script(t, shop)
+		db.script(t, shopTables)
 		db.function(t, "doubled", "2 * n + extract(day FROM DATE '2026-01-02')")
 		db.function(t, "counted", "(SELECT count(*) FROM p WHERE id = n)")
 		db.function(t, "wrapped", "doubled(counted(n))")
@@ -85,9 +86,9 @@ func (db *database) hiddenCalls(t *testing.T) map[string]string {
 	}
 }
 
-func TestTheFingerprintChangesOnlyIfDocumentsCan(t *testing.T) {
+func TestFingerprint_ChangesOnlyIfDocumentsCan(t *testing.T) {
 	onAll(t, func(t *testing.T, db *database) {
-		db.script(t, shop)
+		db.script(t, shopTables)
 		db.script(t, db.either("CREATE TYPE grade AS ENUM ('new');ALTER TABLE p ADD grade grade", "ALTER TABLE p ADD grade enum('new')"))
 		db.function(t, "helper", "n + 1")
 		db.function(t, "called", "helper(n)")
@@ -129,7 +130,7 @@ func fixes(tr *source.Trace, kind source.AdviceKind) (all []string) {
 	return all
 }
 
-func TestAdviceForAnIndexRunsAsPrintedAndThenEnds(t *testing.T) {
+func TestAdvice_IndexStatementResolvesTheAdvice(t *testing.T) {
 	onAll(t, func(t *testing.T, db *database) {
 		db.script(t, "CREATE TABLE p (id int PRIMARY KEY, code varchar(9) UNIQUE);CREATE TABLE r (id int PRIMARY KEY, code text, tags "+db.either("int[]", "int")+");"+
 			"CREATE TABLE games (id int PRIMARY KEY, home int, away int);"+
@@ -161,9 +162,9 @@ func TestAdviceForAnIndexRunsAsPrintedAndThenEnds(t *testing.T) {
 	})
 }
 
-func TestAViewAsTheRootTableIsExplained(t *testing.T) {
+func TestTrace_RejectsAViewAsTheRootTable(t *testing.T) {
 	onAll(t, func(t *testing.T, db *database) {
-		db.script(t, shop+";CREATE VIEW v AS SELECT * FROM r")
+		db.script(t, shopTables+";CREATE VIEW v AS SELECT * FROM r")
 		if _, err := db.source.Trace(t.Context(), source.Query{Table: db.table("v")}); err == nil || !strings.Contains(err.Error(), "is a view") {
 			t.Errorf("got %v", err)
 		}
@@ -175,44 +176,44 @@ func TestAViewAsTheRootTableIsExplained(t *testing.T) {
 	})
 }
 
-func TestIDsAreRemovedAndAMisplacedOneIsNamed(t *testing.T) {
+func TestTrace_RemovesIDsFilterAndWarnsIfMisplaced(t *testing.T) {
 	onAll(t, func(t *testing.T, db *database) {
-		db.script(t, shop)
+		db.script(t, shopTables)
 		tr := db.trace(t, "SELECT r.id, g.n FROM r JOIN (SELECT unread, count(*) AS n FROM p WHERE unread IN (42 /*ids*/) GROUP BY unread) g ON g.unread = r.id")
-		if !db.only(t, tr, "p").Direct || len(tr.Warnings) > 0 {
+		if !db.onlyLookup(t, tr, "p").Direct || len(tr.Warnings) > 0 {
 			t.Errorf("got the warnings %v%s", tr.Warnings, describe(tr))
 		}
 		tr = db.trace(t, "SELECT id, rank() OVER (PARTITION BY x ORDER BY at) AS n FROM r WHERE id IN (42 /*ids*/)")
-		if len(tr.Warnings) != 1 || tr.Warnings[0].Kind != source.AdviceIDs || strings.Contains(db.only(t, tr, "r").SQL, "42") {
+		if len(tr.Warnings) != 1 || tr.Warnings[0].Kind != source.AdviceIDs || strings.Contains(db.onlyLookup(t, tr, "r").SQL, "42") {
 			t.Errorf("got the warnings %v%s", tr.Warnings, describe(tr))
 		}
 	})
 }
 
-func TestWithoutOldRowsOnlyTheKeyIsUsedIfItSuffices(t *testing.T) {
+func TestLookup_UsesOnlyTheKeyWithoutOldRows(t *testing.T) {
 	t.Parallel()
 	db := newDatabase(t, pg)
 	db.script(t, "CREATE TABLE r (shop int, id int, x int, PRIMARY KEY (shop, id));"+
 		"CREATE TABLE c (shop int, id int, owner int, active bool, PRIMARY KEY (shop, id)) PARTITION BY LIST (shop);"+
 		"CREATE TABLE c1 PARTITION OF c FOR VALUES IN (1);CREATE TABLE c2 PARTITION OF c DEFAULT")
 	const sql = "SELECT r.shop, r.id FROM r JOIN c ON c.shop = r.shop AND c.active AND "
-	if l := db.only(t, db.trace(t, sql+"c.id = r.x"), "c"); l.LacksOld || !slices.Equal(l.Inputs, []string{"shop", "id"}) {
+	if l := db.onlyLookup(t, db.trace(t, sql+"c.id = r.x"), "c"); l.LacksOld || !slices.Equal(l.Inputs, []string{"shop", "id"}) {
 		t.Errorf("a parent: got %+v, want a lookup by its key", l)
 	}
 	tr := db.trace(t, sql+"c.owner = r.id")
-	if l := db.only(t, tr, "c"); !l.LacksOld || !l.Direct {
+	if l := db.onlyLookup(t, tr, "c"); !l.LacksOld || !l.Direct {
 		t.Errorf("a child: got %+v, want a direct lookup for new rows, and none for the whole shop", l)
 	}
 	db.run(t, fixes(tr, source.AdviceIdentity)...)
-	if tr = db.trace(t, sql+"c.owner = r.id"); db.only(t, tr, "c").LacksOld || len(fixes(tr, source.AdviceIdentity)) > 0 {
+	if tr = db.trace(t, sql+"c.owner = r.id"); db.onlyLookup(t, tr, "c").LacksOld || len(fixes(tr, source.AdviceIdentity)) > 0 {
 		t.Errorf("after the advice: got %+v", tr)
 	}
 }
 
-func TestTablesAndColumnsHaveTheNamesOfTheLog(t *testing.T) {
+func TestTrace_NamesTablesAndColumnsAsInTheWAL(t *testing.T) {
 	t.Parallel()
 	db := newDatabase(t, pg)
-	db.script(t, shop+`;INSERT INTO r VALUES (1, 6);CREATE TABLE heir () INHERITS (p);CREATE TABLE parted (id int) PARTITION BY LIST (id);
+	db.script(t, shopTables+`;INSERT INTO r VALUES (1, 6);CREATE TABLE heir () INHERITS (p);CREATE TABLE parted (id int) PARTITION BY LIST (id);
 		CREATE TABLE part PARTITION OF parted DEFAULT;CREATE TABLE "Odd ""one""" ("from" int, twice int GENERATED ALWAYS AS (2 * "from") STORED);
 		CREATE FUNCTION named(int) RETURNS SETOF p LANGUAGE sql STABLE AS 'SELECT * FROM ONLY p WHERE id = $1'`)
 	for from, want := range map[string]string{
@@ -230,16 +231,16 @@ func TestTablesAndColumnsHaveTheNamesOfTheLog(t *testing.T) {
 			t.Errorf("%s: want the tables %s%s", from, want, describe(tr))
 		}
 	}
-	l := db.only(t, db.trace(t, `SELECT id FROM r JOIN "Odd ""one""" o ON o.twice = r.x`), `Odd "one"`)
+	l := db.onlyLookup(t, db.trace(t, `SELECT id FROM r JOIN "Odd ""one""" o ON o.twice = r.x`), `Odd "one"`)
 	if got := fmt.Sprint(l.Reads.Columns, l.Inputs, db.find(t, "r", l, numbers(3, 3))); got != "[from] [from] [1]" {
 		t.Errorf("a generated column: got the reads, inputs and keys %s", got)
 	}
 }
 
-func TestACascadeThatTheBinlogLacksIsVolatileIfItMatters(t *testing.T) {
+func TestTrace_UnloggedCascadeIsVolatile(t *testing.T) {
 	t.Parallel()
 	db := newDatabase(t, mysql.MariaDB)
-	db.script(t, shop+";CREATE TABLE own (r int, FOREIGN KEY (r) REFERENCES r (id) ON DELETE CASCADE);"+
+	db.script(t, shopTables+";CREATE TABLE own (r int, FOREIGN KEY (r) REFERENCES r (id) ON DELETE CASCADE);"+
 		"CREATE TABLE links (r int, other int, FOREIGN KEY (r) REFERENCES r (id) ON DELETE CASCADE, FOREIGN KEY (other) REFERENCES r (id) ON DELETE CASCADE);"+
 		"CREATE TABLE nulled (r int, p int, FOREIGN KEY (p) REFERENCES p (id) ON DELETE SET NULL)")
 	for subquery, want := range map[string]int{"count(*) FROM own": 0, "count(*) FROM links": 1, "count(*) FROM nulled": 0, "count(p) FROM nulled": 1} {

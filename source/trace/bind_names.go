@@ -8,29 +8,31 @@ import (
 	"github.com/kafkasync/kafkasync/source/sqltree"
 )
 
-// scope holds the names that are visible at one place of a query. It is never modified, so that a block can be bound again.
+// scope holds the names that are visible at one position in a query. It is immutable, so that a
+// block can be bound again.
 type scope struct {
 	parent *scope
 	namespace
 
 	ctes []*cte
-	// aliases are those of the select list. MySQL lets later clauses and subqueries name them, with a precedence that depends on the clause.
+	// aliases holds the aliases of the select list. MySQL lets later clauses and subqueries
+	// reference them, with a precedence that depends on the clause.
 	aliases []string
 }
 
-// namespace holds what a FROM clause, or a part of it, defines.
+// namespace holds the names that a FROM clause, or a part of it, defines.
 type namespace struct {
 	tables []tableName
-	fields []field // for names without a qualifier; a column of USING is there once
+	fields []field // for unqualified names; a USING column appears once
 }
 
-// tableName is what a qualifier stands for.
+// tableName is the target of a qualifier, such as t in t.x.
 type tableName struct {
 	alias  string
 	schema string // of a table or a view
 	fields []field
-	item   *item // nil for a join, and behind one that is wrapped
-	open   bool  // it may have columns that are not known
+	item   *item // nil for a join, and for a table in a join that binder.wrap has wrapped
+	open   bool  // the table may have more columns than those in fields
 }
 
 type field struct {
@@ -92,7 +94,8 @@ func (b *binder) qualified(s *scope, t *sqltree.Token) expr {
 			return b.field(table.fields, name)
 		case table.item != nil && table.item.call != nil:
 			return column(ref{item: table.item, name: name})
-		case b.MySQL && !table.open: // unlike Postgres, it goes on to an outer table with the same alias
+		case b.MySQL && !table.open:
+			// Unlike Postgres, MySQL goes on to an outer table with the same alias.
 			continue
 		}
 		break
@@ -101,9 +104,10 @@ func (b *binder) qualified(s *scope, t *sqltree.Token) expr {
 	return nil
 }
 
-// unqualified resolves a name to a column or a whole row; nil if it is neither, and so a keyword.
+// unqualified resolves a name to a column or a whole row. It returns nil for any other name, which
+// is then treated as a keyword.
 func (b *binder) unqualified(from *scope, name string) expr {
-	var open []*tableName // that may have such a column, and would hide those of outer blocks
+	var open []*tableName // tables that may have this column, and would shadow outer ones
 	aliased := false
 	for s := from; s != nil; s = s.parent {
 		if b.hasColumn(s.aliases, name) {
@@ -149,11 +153,12 @@ func (b *binder) visible(s *scope, name string) bool {
 	return s != nil && (b.field(s.fields, name) != nil || b.visible(s.parent, name))
 }
 
-// uncertain returns an expression that counts as reading a value, and is never copied.
+// uncertain returns an expression that counts as a read of value, but is never copied into a
+// lookup.
 func uncertain(value expr) expr {
 	n := parens(value)
 	n.opaque = true
-	return expr{n, keyword("?")} // the second node keeps unwrap from dropping the first
+	return expr{n, keyword("?")} // the second node stops unwrap from removing the first
 }
 
 func wholeRow(table *tableName) expr {
@@ -177,16 +182,18 @@ func (b *binder) expr(s *scope, tokens []sqltree.Token) expr {
 	return e
 }
 
-// tokens is expr without the marks. called is the token before the parentheses that hold the tokens.
+// tokens is like expr, but does not mark columns as read. called is the token before the enclosing
+// parentheses.
 //
-// Without a grammar, a word can be mistaken in two ways, and both are safe. A keyword that is taken for a column makes a lookup that the
-// server refuses. A word that is taken for a keyword still counts as a read of a column of that name.
+// Expressions are not parsed, so a word can be misclassified in two ways, and both are safe. A
+// keyword that is mistaken for a column produces a lookup that the server rejects. A column that is
+// mistaken for a keyword still counts as read.
 func (b *binder) tokens(s *scope, tokens []sqltree.Token, called *sqltree.Token) expr {
 	e := make(expr, 0, len(tokens))
 	for i := range tokens {
 		t, before, after := &tokens[i], neighbor(tokens, i-1), neighbor(tokens, i+1)
 		n := node{Token: *t}
-		n.opaque, n.aggregate = b.changes(t, after), t.Is("over") && i > 0
+		n.opaque, n.aggregate = b.volatileToken(t, after), t.Is("over") && i > 0
 		switch {
 		case t.Is("select", "table") && !before.Is("as", "."):
 			b.unsupported(fmt.Errorf("unsupported syntax at %q", t.Text))
@@ -204,7 +211,7 @@ func (b *binder) tokens(s *scope, tokens []sqltree.Token, called *sqltree.Token)
 		case t.Kind != sqltree.Name:
 		case after.Parens():
 			b.call(&n)
-		case before.Is(".") && !b.MySQL: // (p).f is a field, or else a call of f(p)
+		case before.Is(".") && !b.MySQL: // (p).f is a field, or a call of f(p)
 			n.opaque = !b.isColumn(s, neighbor(tokens, i-2), t) && b.volatileCall(t)
 		case t.Is("null") && before.Is("is", "<=>") && i > 1:
 			n.opaque = e[i-2 : i-1].zeroIsNull()
@@ -218,7 +225,8 @@ func (b *binder) tokens(s *scope, tokens []sqltree.Token, called *sqltree.Token)
 	return e
 }
 
-// isColumn reports whether a token names a table, with or without parentheses, that has a column.
+// isColumn reports whether row, with or without parentheses, names a table that has the column
+// name.
 func (b *binder) isColumn(s *scope, row, name *sqltree.Token) bool {
 	if len(row.Inner) == 1 {
 		row = &row.Inner[0]
@@ -267,13 +275,15 @@ func endsOperand(e expr) bool {
 	}
 }
 
-// name resolves a name that is no function. keyword is set if no column can stand at its place.
+// name resolves a name that is not a function. keyword is set if the syntax allows no column at
+// this position.
 func (b *binder) name(s *scope, n node, keyword bool, before *sqltree.Token) node {
 	var value expr
 	switch {
 	case before.Is("::", "as", "collate", "."):
 	case len(n.Path) > 1:
-		if !keyword || b.table(s, n.Path[:len(n.Path)-1]) != nil { // else the type of a literal
+		if !keyword || b.table(s, n.Path[:len(n.Path)-1]) != nil {
+			// Otherwise the name is the type of a literal.
 			value = b.qualified(s, &n.Token)
 		}
 	case n.opaque || n.Is("and", "or", "not", "null", "true", "false", "is", "in", "like", "case", "when", "then", "else", "distinct", "from",
@@ -283,7 +293,9 @@ func (b *binder) name(s *scope, n node, keyword bool, before *sqltree.Token) nod
 			b.field(s.fields, n.Path[0]).markRead()
 		}
 	case n.Is("between", "symmetric", "end", "by", "partition", "xor", "ilike", "similar", "regexp", "rlike", "interval", "binary", "array") &&
-		!b.visible(s, n.Path[0]): // these are no columns of a function: BETWEEN and END decide where a term ends
+		!b.visible(s, n.Path[0]):
+		// Never treat these words as columns of a table function, because BETWEEN and END
+		// determine where a term ends.
 	default:
 		value = b.unqualified(s, n.Path[0])
 	}
@@ -293,14 +305,16 @@ func (b *binder) name(s *scope, n node, keyword bool, before *sqltree.Token) nod
 	return operand(value)
 }
 
-// operator gives the logical operators of MySQL their standard names, and marks what may be a function of the user.
+// operator normalizes MySQL's && and || to AND and OR, and checks the volatility of an operator
+// that may be user-defined.
 func (b *binder) operator(n node) node {
 	switch {
 	case b.MySQL && n.Is("&&"):
 		n.Word = "and"
 	case b.MySQL && n.Is("||") && !b.PipesAsConcat:
 		n.Word = "or"
-	case b.MySQL && n.Is("."): // the lexer joins the parts of a name only if they touch the dot
+	case b.MySQL && n.Is("."):
+		// The lexer joins the parts of a name only if no white space surrounds the dot.
 		b.unsupported(errors.New("unsupported white space beside the dot of a qualified name"))
 	case b.overloadable(&n.Token):
 		b.call(&n)

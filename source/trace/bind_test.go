@@ -27,7 +27,7 @@ func (db *database) findsRow1(t *testing.T, table, sql string) {
 		t.Fatalf("%s: got the rows %v and %v, want the document 1", sql, rows, err)
 	}
 	tr := db.trace(t, sql)
-	l := db.only(t, tr, table)
+	l := db.onlyLookup(t, tr, table)
 	keys := db.find(t, "r", l, db.logged(t, table, l.Inputs))
 	if !slices.Equal(slices.Compact(keys), []string{"1"}) {
 		t.Errorf("%s: got the keys %v, want 1%s", sql, keys, describe(tr))
@@ -46,7 +46,7 @@ func TestTrace_WatchesEachMentionedColumn(t *testing.T) {
 			t.Errorf("got the bound columns %q, want id%s", got, describe(tr))
 		}
 		want := db.either("id net queried viewed", "id net queried total viewed")
-		if got := strings.Join(d.Watched(db.only(t, tr, "p").Reads).Columns, " "); got != want {
+		if got := strings.Join(d.Watched(db.onlyLookup(t, tr, "p").Reads).Columns, " "); got != want {
 			t.Errorf("got the watched columns %q, want %q", got, want)
 		}
 	})
@@ -122,10 +122,10 @@ func TestLookup_TellsTablesApartBySchema(t *testing.T) {
 func TestTrace_ReadsAllInputsOfAnOverriddenExpression(t *testing.T) {
 	t.Parallel()
 	db := newDatabase(t, pg)
-	db.script(t, shop+";CREATE TABLE sums (id int, net int, tax int, total int GENERATED ALWAYS AS (net) STORED) "+
+	db.script(t, shopTables+";CREATE TABLE sums (id int, net int, tax int, total int GENERATED ALWAYS AS (net) STORED) "+
 		"PARTITION BY LIST (id);CREATE TABLE same PARTITION OF sums FOR VALUES IN (1)")
 	const selected = "SELECT r.id, total FROM r JOIN sums s ON s.id = r.x"
-	if l := db.only(t, db.trace(t, selected), "sums"); l.Reads.All {
+	if l := db.onlyLookup(t, db.trace(t, selected), "sums"); l.Reads.All {
 		t.Errorf("with one expression: got %+v, want only its inputs", l.Reads)
 	}
 	db.run(t, "CREATE TABLE other (id int, net int, tax int, total int GENERATED ALWAYS AS (net + tax) STORED)")
@@ -134,7 +134,7 @@ func TestTrace_ReadsAllInputsOfAnOverriddenExpression(t *testing.T) {
 		db.script(t, "CREATE TABLE rest PARTITION OF sums DEFAULT;UPDATE pg_attrdef SET adbin = "+
 			"(SELECT adbin FROM pg_attrdef WHERE adrelid = 'other'::regclass) WHERE adrelid = 'rest'::regclass")
 	}
-	if l := db.only(t, db.trace(t, selected), "sums"); !l.Reads.All {
+	if l := db.onlyLookup(t, db.trace(t, selected), "sums"); !l.Reads.All {
 		t.Errorf("with two expressions: got %+v, want all columns", l.Reads)
 	}
 	if tr := db.trace(t, "SELECT r.id FROM r JOIN sums s ON s.total = r.x"); untraced(tr) != "sums" {

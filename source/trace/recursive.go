@@ -2,33 +2,35 @@ package trace
 
 import "slices"
 
-// walk turns the lookup of an occurrence into a recursive one. It starts with the changed row's value of the column from, and adds that of
-// each row whose column to holds a value found so far. The guard of the occurrence applies to all of these values.
+// walk makes the lookup of an occurrence recursive. The lookup starts with the changed row's value
+// in the column from. It then repeatedly adds the from value of each row whose column to holds a
+// value that it has found. The occurrence's guard applies to all of these values.
 type walk struct {
 	of       *item // the occurrence whose columns the query reads
 	from, to int
 }
 
-// step is the recursive operand of a CTE that follows the edges of one table: `table.joined = previous.output`, where the step returns
-// table.passed as that output.
+// step is the recursive operand of a CTE that follows the edges in one table. Its join condition is
+// `table.joined = previous.output`, and it returns table.passed as that output.
 type step struct {
 	table          *item
 	output         int
 	joined, passed int
 }
 
-// tree places the reads of a recursive CTE. If the CTE does not have the form of a step, it places nothing, and so its tables are untraced.
-func (p *planner) tree(q *query, self *item, guards []expr, v view) {
+// recursiveCTE places the reads of a recursive CTE. If the recursive operand does not have the form
+// of a step, nothing is placed, and the CTE's tables are untraced.
+func (p *planner) recursiveCTE(q *query, self *item, guards []expr, v visibility) {
 	s, ok := findStep(q)
 	if !ok {
 		return
 	}
 	anchor, recursive := q.operands[0].block, q.operands[1].block
-	// A guard on an output that each step copies holds for the anchor.
+	// A guard on an output that each step copies unchanged also applies to the anchor.
 	carried := slices.DeleteFunc(slices.Clone(guards), func(g expr) bool {
-		return g.namesColumn(self, func(at int) bool { return !recursive.outputs[at].same(column(ref{item: q.recursion, column: at})) })
+		return g.referencesColumn(self, func(at int) bool { return !recursive.outputs[at].same(column(ref{item: q.recursion, column: at})) })
 	})
-	linked := func(e expr) bool { return e.namesAny(isLinked) }
+	linked := func(e expr) bool { return e.referencesAny(isLinked) }
 	start := anchor.outputs[s.output]
 	if slices.ContainsFunc(carried, linked) || slices.ContainsFunc(anchor.where, linked) {
 		// The reads go from the anchor along the edges, so the lookup goes back to the anchor.
@@ -39,7 +41,8 @@ func (p *planner) tree(q *query, self *item, guards []expr, v view) {
 		}
 		return
 	}
-	// The guards select the last row of a chain. The reads go from there back to the anchor, so the lookup follows the edges.
+	// The guards select the last row of a chain. The reads go from there back to the anchor, so the
+	// lookup follows the edges.
 	r, bare := start.bare()
 	if !bare || !simpleBlock(anchor, 1) || r.item != anchor.items[0] || !sameTable(r.item, s.table) || r.column != s.passed {
 		return
@@ -57,7 +60,8 @@ func sameTable(a, b *item) bool {
 	return a.relation != nil && a.relation.SQL == b.relation.SQL && a.only == b.only
 }
 
-// simpleBlock reports whether a block only joins and filters a number of items.
+// simpleBlock reports whether a block has the given number of items, and only joins and filters
+// them.
 func simpleBlock(b *block, items int) bool {
 	return len(b.items) == items && len(b.partitions) == 0 && !b.tail.hasSubquery() &&
 		!slices.ContainsFunc(b.items, func(it *item) bool { return it.outer }) &&

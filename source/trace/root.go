@@ -36,9 +36,9 @@ func (a *analysis) addChildren(key []string) bool {
 	return true
 }
 
-// origin says where the values of an output come from.
+// origin describes where the values of an output come from.
 type origin struct {
-	foreign bool // some may be missing in the root table's key column
+	foreign bool // some values may not exist in the root table's key column
 	merged  bool // a UNION or a FULL JOIN combines them from several tables
 }
 

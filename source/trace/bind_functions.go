@@ -7,15 +7,15 @@ import (
 	"github.com/kafkasync/kafkasync/source/sqltree"
 )
 
-// call marks the name of a function, or an operator, with what the catalog says about it.
+// call annotates a function name or an operator with its properties from the catalog.
 func (b *binder) call(n *node) {
 	f := b.function(&n.Token)
 	n.aggregate, n.expands = n.aggregate || f.Aggregate, f.SetReturning
 	n.opaque = b.volatileCall(&n.Token) || n.opaque
 }
 
-// volatileCall reports whether the result of a function or an operator can change by itself, and
-// notes that.
+// volatileCall reports whether a function or an operator can return different results for the same
+// arguments. If so, it marks the query as volatile.
 func (b *binder) volatileCall(name *sqltree.Token) bool {
 	f := b.function(name)
 	if !f.Volatile {
@@ -41,14 +41,15 @@ func (b *binder) overloadable(t *sqltree.Token) bool {
 // qualifiedOperator returns the operator in the parentheses of OPERATOR(schema.operator).
 func qualifiedOperator(group *sqltree.Token) *sqltree.Token {
 	var text strings.Builder
-	for _, t := range group.Inner { // the lexer takes schema.* for a name
+	for _, t := range group.Inner { // the lexer reads schema.* as a name
 		text.WriteString(t.Text)
 	}
 	name := text.String()[strings.LastIndexByte(text.String(), '.')+1:]
 	return &sqltree.Token{Kind: sqltree.Operator, Text: name, Word: name}
 }
 
-// function describes a function. Its declared volatility is not trusted if its source can be read: IMMUTABLE functions do read tables.
+// function describes a function. If its source is available, its declared volatility is not
+// trusted, because a function that is declared IMMUTABLE can still read tables.
 func (b *binder) function(name *sqltree.Token) Function {
 	if name.Is("and", "or", "not", "in", "exists", "any", "all", "over", "filter", "group", "when", "then", "else", "as", "by", "array", "row") {
 		return Function{}
@@ -57,8 +58,8 @@ func (b *binder) function(name *sqltree.Token) Function {
 	if known || b.failed() {
 		return f
 	}
-	f, b.err = b.askFunction(name)
-	b.functions[name.Text] = f // ends the recursion of a function that calls itself
+	f, b.err = b.catalogFunction(name)
+	b.functions[name.Text] = f // stops the recursion if the function calls itself
 	for _, body := range f.Bodies {
 		b.definitions = append(b.definitions, body)
 		tokens, err := sqltree.Lex(body, b.Syntax)
@@ -68,8 +69,8 @@ func (b *binder) function(name *sqltree.Token) Function {
 	return f
 }
 
-// impure reports whether the body of a function may read anything but its arguments. It visits all functions that the body calls, since
-// their source is part of the fingerprint.
+// impure reports whether a function body may read anything but its arguments. It visits every
+// function that the body calls, because their source is part of the fingerprint.
 func (b *binder) impure(tokens []sqltree.Token, called *sqltree.Token) bool {
 	found := false
 	for i := range tokens {
@@ -92,8 +93,9 @@ func (b *binder) impure(tokens []sqltree.Token, called *sqltree.Token) bool {
 	return found
 }
 
-// changes reports whether a token has a value that changes by itself, and notes that.
-func (b *binder) changes(t, after *sqltree.Token) bool {
+// volatileToken reports whether a token's value can change without a change to a table. If so, it
+// marks the query as volatile.
+func (b *binder) volatileToken(t, after *sqltree.Token) bool {
 	what := b.clock(t, after)
 	if what != "" {
 		b.noteVolatile("the query uses " + what)
@@ -101,7 +103,8 @@ func (b *binder) changes(t, after *sqltree.Token) bool {
 	return what != ""
 }
 
-// clock names a token that stands for the present time, a random value or a variable; "" if it is none of these.
+// clock returns a description of a token that stands for the current time, a random value or a
+// variable, or "" for any other token.
 func (b *binder) clock(t, after *sqltree.Token) string {
 	name := ""
 	if t.Kind == sqltree.Name && after.Parens() {
@@ -125,7 +128,8 @@ func (b *binder) clock(t, after *sqltree.Token) string {
 	return ""
 }
 
-// relativeTime reports whether Postgres would read a string literal as a time that depends on the clock, such as 'today 12:00'.
+// relativeTime reports whether Postgres would read a string literal as a time relative to now, such
+// as 'today 12:00'.
 func relativeTime(literal string) bool {
 	return slices.Contains([]string{"now", "today", "tomorrow", "yesterday"}, strings.Trim(strings.ToLower(literal), "' 0123456789:"))
 }

@@ -10,20 +10,22 @@ import (
 	"github.com/kafkasync/kafkasync/source"
 )
 
-// The tables of a world have the same columns. r is the root table. Equal values of v can differ: it is a numeric on Postgres, and text
-// with a case-insensitive collation elsewhere. On Postgres the log lacks the old rows of k.
+// All tables of a testSchema have the same columns, and r is the root table. Equal values of v need
+// not be identical: v is a numeric on Postgres, and case-insensitive text elsewhere. On Postgres,
+// the WAL lacks the old rows of k.
 var (
-	worldTables  = []string{"r", "a", "b", "c", "d", "k"}
-	worldColumns = []string{"id", "x", "y", "z", "v"}
+	testTables  = []string{"r", "a", "b", "c", "d", "k"}
+	testColumns = []string{"id", "x", "y", "z", "v"}
 )
 
-// row has the values of worldColumns, with "-" for NULL.
+// row has the values of testColumns, with "-" for NULL.
 type row [5]string
 
-// state holds the rows of a world by table and id.
+// state holds the rows of a testSchema by table and id.
 type state map[[2]string]row
 
-// parseState reads rows such as "r 1 2; a 1 - 3": a table and the first values. The other values are NULL.
+// parseState reads rows such as "r 1 2; a 1 - 3": a table and the first values. The other values
+// are NULL.
 func parseState(text string) state {
 	s := state{}
 	for line := range strings.SplitSeq(text, ";") {
@@ -36,21 +38,21 @@ func parseState(text string) state {
 	return s
 }
 
-// change is what the log has of a row. A side is nil for an insert or a delete.
+// change is a row change as in the WAL or binlog. old is nil for an insert, and new for a delete.
 type change struct {
 	table    string
 	old, new *row
 }
 
-// world is a database with small tables whose rows the test knows.
-type world struct {
+// testSchema is a database with small tables whose contents the test tracks.
+type testSchema struct {
 	*database
 
 	state state
 }
 
-func newWorld(t *testing.T, db *database) *world {
-	for _, table := range worldTables {
+func newTestSchema(t *testing.T, db *database) *testSchema {
+	for _, table := range testTables {
 		db.run(t, fmt.Sprintf("CREATE TABLE %s (id int PRIMARY KEY, x int, y int, z int, v %s)",
 			table, db.either("numeric", "varchar(9) CHARACTER SET utf8mb4 COLLATE utf8mb4_general_ci")))
 		if db.kind == pg && table != "k" {
@@ -59,12 +61,13 @@ func newWorld(t *testing.T, db *database) *world {
 	}
 	db.run(t, "CREATE VIEW joined AS SELECT a.id, a.x, b.y, coalesce(b.z, a.z) AS z, a.v FROM a LEFT JOIN b ON b.id = a.y WHERE a.id > 1 OR a.z > 2",
 		"CREATE VIEW grouped AS SELECT min(id) AS id, x, count(*) AS y, max(z) AS z, max(v) AS v FROM c GROUP BY x")
-	return &world{database: db, state: state{}}
+	return &testSchema{database: db, state: state{}}
 }
 
-// literal spells a value. For v, "1" and "1.0" stand for two equal values on every database.
-func (w *world) literal(r *row, column int) string {
-	if worldColumns[column] == "v" && w.kind != pg && r[column] != "-" {
+// literal formats a value as SQL. For v, "1" and "1.0" stand for two equal values on every
+// database.
+func (w *testSchema) literal(r *row, column int) string {
+	if testColumns[column] == "v" && w.kind != pg && r[column] != "-" {
 		digit, variant := strings.CutSuffix(r[column], ".0")
 		return map[bool]string{false: "a", true: "A"}[variant] + digit
 	}
@@ -72,7 +75,7 @@ func (w *world) literal(r *row, column int) string {
 }
 
 // move changes the tables to another state, and returns the changes.
-func (w *world) move(t *testing.T, to state) (changes []change) {
+func (w *testSchema) move(t *testing.T, to state) (changes []change) {
 	places := slices.Concat(slices.Collect(maps.Keys(w.state)), slices.Collect(maps.Keys(to)))
 	slices.SortFunc(places, func(a, b [2]string) int { return slices.Compare(a[:], b[:]) })
 	w.run(t, "BEGIN")
@@ -97,8 +100,9 @@ func (w *world) move(t *testing.T, to state) (changes []change) {
 	return changes
 }
 
-// documents returns the sorted rows of a query by their first column, for the keys that the root table has.
-func (w *world) documents(t *testing.T, sql string) map[string]string {
+// documents returns the sorted rows of a query by their first column, for the keys that the root
+// table has.
+func (w *testSchema) documents(t *testing.T, sql string) map[string]string {
 	rows, err := w.query(sql)
 	if err != nil {
 		t.Fatalf("%s: %v", sql, err)
@@ -121,12 +125,12 @@ func differing(a, b map[string]string) []string {
 
 func (c change) affects(reads source.Reads) bool {
 	return c.old == nil || c.new == nil || reads.All || slices.ContainsFunc(reads.Columns, func(name string) bool {
-		return c.old[slices.Index(worldColumns, name)] != c.new[slices.Index(worldColumns, name)]
+		return c.old[slices.Index(testColumns, name)] != c.new[slices.Index(testColumns, name)]
 	})
 }
 
 // needsPass reports whether the lookups of a trace do not cover some changes.
-func (w *world) needsPass(trace *source.Trace, changes []change) bool {
+func (w *testSchema) needsPass(trace *source.Trace, changes []change) bool {
 	return slices.ContainsFunc(changes, func(c change) bool {
 		d := w.dependency(trace, c.table)
 		return d.Untraced != "" && c.affects(d.Reads) ||
@@ -134,9 +138,10 @@ func (w *world) needsPass(trace *source.Trace, changes []change) bool {
 	})
 }
 
-// affected does with some changes what a pipeline does, and returns the keys of the documents that would be loaded again.
-func (w *world) affected(t *testing.T, trace *source.Trace, changes []change) (keys []string) {
-	for _, table := range worldTables {
+// affected runs the lookups for changes as a pipeline does, and returns the keys of the documents
+// that would be reloaded.
+func (w *testSchema) affected(t *testing.T, trace *source.Trace, changes []change) (keys []string) {
+	for _, table := range testTables {
 		own := slices.DeleteFunc(slices.Clone(changes), func(c change) bool { return c.table != table })
 		for _, c := range own {
 			for _, r := range []*row{c.old, c.new} {
@@ -163,11 +168,11 @@ func (w *world) affected(t *testing.T, trace *source.Trace, changes []change) (k
 	return slices.Compact(slices.Sorted(slices.Values(keys)))
 }
 
-func (w *world) inputs(r *row, names []string) []source.Value {
+func (w *testSchema) inputs(r *row, names []string) []source.Value {
 	values := make([]source.Value, len(names))
 	for i, name := range names {
 		values[i].Kind = source.Null
-		if text := w.literal(r, slices.Index(worldColumns, name)); text != "-" {
+		if text := w.literal(r, slices.Index(testColumns, name)); text != "-" {
 			values[i] = source.Value{Kind: source.Text, Bytes: []byte(text)}
 		}
 	}
