@@ -18,13 +18,13 @@ type From struct {
 	Table   []string // the parts of the name of a table, a view or a CTE
 	Only    bool
 	Query   *Query
-	Call    []Token // a table function with its arguments, and WITH ORDINALITY
+	Call    []Token // a table function, with its arguments and any WITH ORDINALITY
 	Join    *Join
 	Lateral bool
 
 	Alias      string
-	Columns    []string // the names in the list after the alias
-	ColumnList []Token  // that list as written, which may have types
+	Columns    []string // the column names in the list after the alias
+	ColumnList []Token  // the same list as written, possibly with types
 }
 
 // Join is a join of two entries of a FROM clause.
@@ -36,7 +36,7 @@ type Join struct {
 	Natural     bool
 }
 
-// maxJoins bounds a chain of joins, whose tree is as deep as the chain is long.
+// maxJoins limits a chain of joins, because each join adds a level to the tree.
 const maxJoins = 200
 
 func (p *parser) fromList(tokens []Token) (list []*From) {
@@ -80,7 +80,8 @@ func (p *parser) joins() *From {
 	return left
 }
 
-// beginsJoin tells a join from the functions LEFT and RIGHT.
+// beginsJoin reports whether a join begins at token n, as opposed to a call of the function LEFT or
+// RIGHT.
 func (p *parser) beginsJoin(n int) bool {
 	t := p.peek(n)
 	return t.Is("join", "natural") || p.MySQL && t.Is("straight_join") ||

@@ -12,7 +12,7 @@ type Query struct {
 	With      []CTE
 	Recursive bool
 	Select    *Select  // nil for a set operation
-	Operands  []*Query // one for a query in parentheses
+	Operands  []*Query // a query in parentheses has a single operand
 	Operators []string // between the operands: "union", "union all", "except" and so on
 	OrderBy   [][]Token
 	Limit     []Token // LIMIT, OFFSET and FETCH, with their keywords
@@ -42,11 +42,13 @@ type Select struct {
 type Output struct {
 	Expr  []Token
 	Alias string
-	// Guessed is set if the alias has no AS. Without a grammar of expressions, it may be the operand of an unknown keyword instead.
+	// Guessed is set if the alias is not preceded by AS. Because expressions are not parsed, it
+	// might instead be the operand of an unknown keyword.
 	Guessed bool
 }
 
-// parser reads the tokens of one level of parentheses. After the first error it has no more tokens, so that all loops end.
+// parser parses the tokens at one level of parentheses. The first error discards the remaining
+// tokens, so that all loops terminate.
 type parser struct {
 	Syntax
 
@@ -64,7 +66,7 @@ func Parse(tokens []Token, syntax Syntax) (*Query, error) {
 	return q, p.err
 }
 
-// IsQuery reports whether the tokens of a group are a query, and not an expression or a join.
+// IsQuery reports whether the tokens of a group are a query, as opposed to an expression or a join.
 func IsQuery(tokens []Token) bool {
 	switch {
 	case len(tokens) == 0:
@@ -88,7 +90,7 @@ func (p *parser) next() *Token {
 	return t
 }
 
-// take consumes a sequence of keywords if all of them follow.
+// take consumes a sequence of keywords if the next tokens match all of them.
 func (p *parser) take(words ...string) bool {
 	for i, word := range words {
 		if !p.peek(i).Is(word) {
@@ -141,7 +143,7 @@ func (p *parser) identifier() string {
 	return p.next().Path[0]
 }
 
-// names returns the first name of each entry of a list in parentheses. A type may follow it.
+// names consumes a column list in parentheses and returns the names, ignoring any types.
 func (p *parser) names() (names []string) {
 	for _, entry := range Split(p.parens()) {
 		if len(entry) == 0 || len(entry[0].Path) != 1 {
@@ -278,7 +280,7 @@ func (p *parser) beginsClause(n int) bool {
 	case "where", "having", "limit", "union", "intersect", "except", "into", ";":
 		return true
 	case "group", "order":
-		return next.Is("by") && (n == 0 || !p.rest[n-1].Is("for")) // not in an index hint
+		return next.Is("by") && (n == 0 || !p.rest[n-1].Is("for")) // but not FOR ORDER BY in an index hint
 	case "with":
 		return next.Is("rollup", "cube")
 	case "window":

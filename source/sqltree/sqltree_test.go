@@ -10,13 +10,13 @@ import (
 
 var postgres, mysql = sqltree.Syntax{}, sqltree.Syntax{MySQL: true}
 
-// show prints tokens with a space between them, and names by their parts.
-func show(tokens []sqltree.Token) string {
+// formatTokens formats tokens separated by spaces, and names as their parts.
+func formatTokens(tokens []sqltree.Token) string {
 	var parts []string
 	for _, t := range tokens {
 		switch t.Kind {
 		case sqltree.Group:
-			parts = append(parts, t.Text+show(t.Inner)+map[bool]string{true: "ids"}[t.IDs]+")")
+			parts = append(parts, t.Text+formatTokens(t.Inner)+map[bool]string{true: "ids"}[t.IDs]+")")
 		case sqltree.Name:
 			parts = append(parts, strings.Join(t.Path, "/"))
 		default:
@@ -48,7 +48,7 @@ var lexCases = []struct {
 func TestLex(t *testing.T) {
 	for _, c := range lexCases {
 		tokens, err := sqltree.Lex(c.sql, c.syntax)
-		got := show(tokens)
+		got := formatTokens(tokens)
 		if err != nil {
 			got = err.Error()
 		}
@@ -71,17 +71,17 @@ func outline(q *sqltree.Query) string {
 	}
 	if s := q.Select; s != nil {
 		for _, o := range s.Outputs {
-			fmt.Fprintf(&b, "<%s|%s>", show(o.Expr), o.Alias)
+			fmt.Fprintf(&b, "<%s|%s>", formatTokens(o.Expr), o.Alias)
 		}
 		for _, f := range s.From {
 			b.WriteString(" " + outlineFrom(f))
 		}
 		if len(s.Where) > 0 {
-			b.WriteString(" ?" + show(s.Where))
+			b.WriteString(" ?" + formatTokens(s.Where))
 		}
 	}
 	if len(q.Limit) > 0 {
-		b.WriteString(" #" + show(q.Limit))
+		b.WriteString(" #" + formatTokens(q.Limit))
 	}
 	return b.String()
 }
@@ -89,11 +89,11 @@ func outline(q *sqltree.Query) string {
 func outlineFrom(f *sqltree.From) string {
 	switch j := f.Join; {
 	case j != nil:
-		return fmt.Sprintf("[%s %c %s %s%s]", outlineFrom(j.Left), "ILRF"[j.Kind], outlineFrom(j.Right), show(j.On), strings.Join(j.Using, ","))
+		return fmt.Sprintf("[%s %c %s %s%s]", outlineFrom(j.Left), "ILRF"[j.Kind], outlineFrom(j.Right), formatTokens(j.On), strings.Join(j.Using, ","))
 	case f.Query != nil:
 		return "{" + outline(f.Query) + "}:" + f.Alias
 	}
-	return strings.Join(f.Table, "/") + show(f.Call) + ":" + f.Alias
+	return strings.Join(f.Table, "/") + formatTokens(f.Call) + ":" + f.Alias
 }
 
 var parseCases = []struct {
@@ -142,15 +142,15 @@ func TestParse(t *testing.T) {
 	}
 }
 
-// written prints tokens as the analysis copies them into a lookup.
-func written(tokens []sqltree.Token) string {
+// copiedSQL formats tokens the way source/trace copies them into a lookup.
+func copiedSQL(tokens []sqltree.Token) string {
 	var b strings.Builder
 	for _, t := range tokens {
 		if t.Space {
 			b.WriteByte(' ')
 		}
 		if b.WriteString(t.Text); t.Kind == sqltree.Group {
-			b.WriteString(written(t.Inner) + map[string]string{"(": ")", "[": "]"}[t.Text])
+			b.WriteString(copiedSQL(t.Inner) + map[string]string{"(": ")", "[": "]"}[t.Text])
 		}
 	}
 	return b.String()
@@ -169,12 +169,13 @@ func FuzzParse(f *testing.F) {
 		if q, err := sqltree.Parse(tokens, syntax); err == nil {
 			outline(q)
 		}
-		copied := written(tokens)
-		if isMySQL && strings.Contains(copied+" ", "-- ") { // two minus signs before a comment
+		copied := copiedSQL(tokens)
+		if isMySQL && strings.Contains(copied+" ", "-- ") {
+			// Two minus signs before a comment.
 			return
 		}
-		if again, err := sqltree.Lex(copied, syntax); err != nil || written(again) != copied {
-			t.Errorf("a copy of %q reads as %q, %v", sql, written(again), err)
+		if again, err := sqltree.Lex(copied, syntax); err != nil || copiedSQL(again) != copied {
+			t.Errorf("a copy of %q reads as %q, %v", sql, copiedSQL(again), err)
 		}
 	})
 }

@@ -6,7 +6,7 @@ import (
 )
 
 // Tables returns the names in the FROM clauses of a query and its subqueries, except those of CTEs.
-// Unlike Parse it never fails, so it also serves for SQL that no server has accepted yet.
+// Unlike Parse it never fails, so it also works on SQL that no server has accepted yet.
 func Tables(tokens []Token) [][]string {
 	var w tableWalk
 	w.walk(tokens, false)

@@ -1,6 +1,7 @@
-// Package sqltree parses the skeleton of a SELECT statement of Postgres, MySQL or MariaDB: its blocks, joins and clauses. Expressions stay
-// sequences of tokens, so that they can be copied without a grammar. The text is one that a server has accepted; what the parser does not
-// know is an error, never a guess.
+// Package sqltree parses the structure of a Postgres, MySQL or MariaDB SELECT statement: its query
+// blocks, joins and clauses. Expressions remain sequences of tokens, so they can be copied without
+// an expression grammar. Parse expects SQL that a server has accepted, and returns an error for
+// syntax that it does not know instead of guessing.
 package sqltree
 
 import (
@@ -31,22 +32,26 @@ const (
 
 // Token is a lexical element of a statement.
 type Token struct {
-	Kind  Kind
-	Text  string   // as written; "(" or "[" for a Group
-	Word  string   // Text in lower case, for an operator and for a name without quotes or qualifiers
-	Path  []string // the parts of a Name without quotes, folded to lower case on Postgres; the last may be empty for a *
-	Inner []Token  // of a Group
-	Space bool     // white space or a comment precedes the token
-	IDs   bool     // the Group holds the comment /*ids*/
+	Kind Kind
+	Text string // as written; "(" or "[" for a Group
+	Word string // Text in lower case; set only for an operator or an unquoted, unqualified name
+	// Path holds the unquoted parts of a Name, folded to lower case on Postgres. The last part of
+	// t.* is empty.
+	Path  []string
+	Inner []Token // of a Group
+	Space bool    // white space or a comment precedes the token
+	IDs   bool    // the Group holds the comment /*ids*/
 }
 
-// Is reports whether the token is one of these keywords or operators, which are in lower case.
+// Is reports whether the token is one of the given keywords or operators, which must be in lower
+// case.
 func (t *Token) Is(words ...string) bool { return t.Word != "" && slices.Contains(words, t.Word) }
 
 // Parens reports whether the token is a Group in parentheses.
 func (t *Token) Parens() bool { return t.Kind == Group && t.Text == "(" }
 
-// maxDepth bounds the nesting of parentheses, and with it the recursion of everything that reads tokens.
+// maxDepth limits the nesting of parentheses, and thereby the recursion depth of all code that
+// reads tokens.
 const maxDepth = 100
 
 type lexer struct {
@@ -56,14 +61,15 @@ type lexer struct {
 	at   int
 }
 
-// Lex returns the tokens of a text, without its comments.
+// Lex splits SQL into tokens, and drops the comments.
 func Lex(text string, syntax Syntax) ([]Token, error) {
 	l := &lexer{Syntax: syntax, text: text}
 	top, err := l.group("", 0)
 	return top.Inner, err
 }
 
-// group reads tokens up to the closing parenthesis or bracket; up to the end of the text for "".
+// group reads tokens up to the closing parenthesis or bracket, or to the end of the text if closing
+// is "".
 func (l *lexer) group(closing string, depth int) (Token, error) {
 	g := Token{Kind: Group}
 	if depth > maxDepth {
@@ -101,7 +107,7 @@ func (l *lexer) group(closing string, depth int) (Token, error) {
 	}
 }
 
-// skip passes white space and comments, and notes /*ids*/ in the enclosing group.
+// skip skips white space and comments. If it finds /*ids*/, it sets g.IDs.
 func (l *lexer) skip(g *Token) error {
 	for l.at < len(l.text) {
 		switch rest := l.text[l.at:]; {
@@ -133,7 +139,8 @@ func (l *lexer) lineComment(rest string) bool {
 	return l.MySQL && rest[0] == '#' || strings.HasPrefix(rest, "--") && (!l.MySQL || len(rest) == 2 || rest[2] <= ' ')
 }
 
-// commentEnd returns the length of the comment with which text begins, or -1. Comments nest only on Postgres.
+// commentEnd returns the length of the comment at the start of text, or -1 if it is unterminated.
+// Comments nest only on Postgres.
 func (l *lexer) commentEnd(text string) int {
 	depth := 1
 	for i := 2; i+1 < len(text); i++ {
@@ -183,7 +190,7 @@ func (l *lexer) quotesName(c byte) bool {
 	return c == '"' && (!l.MySQL || l.ANSIQuotes) || c == '`' && l.MySQL
 }
 
-// peek returns the byte at an offset from the position; 0 beyond the end.
+// peek returns the byte at an offset from the current position, or 0 past the end.
 func (l *lexer) peek(offset int) byte {
 	if l.at+offset < len(l.text) {
 		return l.text[l.at+offset]
@@ -234,7 +241,8 @@ func (l *lexer) dollarQuoted() error {
 	return nil
 }
 
-// number reads a number, if one follows. On MySQL a name may begin with digits; 0x1F is read as such a name.
+// number consumes a number, if one follows. On MySQL a name may begin with digits, and 0x1F is read
+// as such a name.
 func (l *lexer) number() bool {
 	from := l.at
 	if !isDigit(l.peek(0)) && (l.peek(0) != '.' || !isDigit(l.peek(1))) {
@@ -292,7 +300,7 @@ func (l *lexer) name() (Token, error) {
 	return t, nil
 }
 
-// lower folds only ASCII, as Postgres does in UTF-8.
+// lower folds only ASCII letters, as Postgres does for identifiers in UTF-8.
 func lower(name string) string {
 	folded := []byte(name)
 	for i, c := range folded {
@@ -324,7 +332,7 @@ func (l *lexer) operator() {
 	l.at += max(n, 1)
 }
 
-// Split returns the parts between the commas; none for no tokens.
+// Split splits tokens at the commas. It returns nil if there are no tokens.
 func Split(tokens []Token) (parts [][]Token) {
 	for len(tokens) > 0 {
 		end := slices.IndexFunc(tokens, func(t Token) bool { return t.Is(",") })
