@@ -114,11 +114,27 @@ func (q *queue) open(l *lane) *job {
 	q.last++
 	l.open = &job{id: q.last, lane: l, created: time.Now()}
 	q.jobs = append(q.jobs, l.open)
+	q.wakeWorker()
+	return l.open
+}
+
+func (q *queue) wakeWorker() {
 	select {
 	case q.wake <- struct{}{}:
 	default:
 	}
-	return l.open
+}
+
+// hurry ends the pauses between the requests for a pass.
+func (q *queue) hurry() {
+	q.mu.Lock()
+	defer q.mu.Unlock()
+	for _, j := range q.jobs {
+		if j.lane.lookup == nil {
+			j.lane.readyAt = time.Time{}
+			q.wakeWorker()
+		}
+	}
 }
 
 // take returns a job that may start, or else when one will; the zero time if there is none. It alternates between the oldest and the

@@ -277,3 +277,6 @@ func (t *Tracker) Done(mark uint64) bool { return t.queue.done(mark) }
 
 // Behind returns how long the oldest lookup or request has been waiting; 0 if none is.
 func (t *Tracker) Behind() time.Duration { return t.queue.age() }
+
+// Hurry stores the queued requests for a pass at once, because they hold back the checkpoint.
+func (t *Tracker) Hurry() { t.queue.hurry() }

@@ -85,7 +85,7 @@ func (n *Node) newPipeline(p config.Pipeline) (supervisor.Pipeline, error) {
 	return supervisor.Pipeline{
 		Name: p.Name, Status: pipe.Status(), Source: source, Slotless: !database.HasSlots(n.cfg, p), Backfills: stored, Outlet: outlet,
 		Router: router, Topics: router.Topics, Captures: router.Captures, Mentions: n.mentions(p.Name, router), RefusedSchemas: formats.refusals,
-		Supervisor: supervisor.New(supervised), Dependencies: tracker, Hurry: pipe.Hurry,
+		Supervisor: supervisor.New(supervised), Dependencies: tracker, Hurry: func() { tracker.Hurry(); pipe.Hurry() },
 	}, nil
 }
 

@@ -20,9 +20,11 @@ func exampleStores() []api.Store {
 	began := time.Date(2026, 11, 21, 10, 30, 0, 0, time.UTC)
 	return []api.Store{{
 		Name: "search", Pipeline: "shop", Table: "public.products", State: api.StoreFilling, Processes: 2, Documents: 19998, BehindSeconds: 0.25,
-		Filling:  &api.StoreFill{Why: "an operator has ordered it", Documents: 5000, Total: 20000},
-		Refused:  []record.Refusal{{ID: "7", Why: "<price> is out of range"}},
-		Warnings: []kafkasync.Fault{{What: "changes of public.brands do not reach its documents", Fix: "add a rule with touches"}},
+		Filling:        &api.StoreFill{Why: "an operator has ordered it", Documents: 5000, Total: 20000},
+		Refused:        []record.Refusal{{ID: "7", Why: "<price> is out of range"}},
+		Warnings:       []kafkasync.Fault{{What: "changes of public.brands do not reach its documents", Fix: "add a rule with touches"}},
+		Reconciliation: &api.Reconciliation{AgeSeconds: 42},
+		Drift:          &api.Drift{Documents: 3, Examples: []string{"7"}, Fields: []string{"price"}},
 		Verification: &record.Verification{
 			ID: 2, Began: began, Ended: began.Add(time.Second), Counts: record.Counts{Checked: 19999, Missing: 1, Examples: []string{"7"}},
 		},
