@@ -8,9 +8,10 @@ import (
 	"github.com/kafkasync/kafkasync/source"
 )
 
-// Bookmark implements source.Bookmarker. It writes a heartbeat, because the WAL may end with records that never move a stream's position.
+// Bookmark implements source.Bookmarker. It writes a heartbeat, because the WAL may end with
+// records that never move a stream's position.
 func (s *Source) Bookmark(ctx context.Context, checkpoint source.Position) (func(source.Position) bool, error) {
-	server, err := resumeAt(checkpoint)
+	server, err := parseCheckpoint(checkpoint)
 	if err != nil {
 		return nil, s.explain(err)
 	}
@@ -18,7 +19,7 @@ func (s *Source) Bookmark(ctx context.Context, checkpoint source.Position) (func
 	if err != nil {
 		return nil, s.explain(err)
 	}
-	defer hangUp(ctx, conn)
+	defer closeConn(ctx, conn)
 	mark, err := emit(ctx, conn, "")
 	if err != nil {
 		return nil, s.explain(err)

@@ -9,9 +9,9 @@ import (
 	"github.com/kafkasync/kafkasync/source"
 )
 
-// heap is a relation that holds rows: an ordinary table, or a leaf partition.
-// The server logs its changes with its own replica identity, also
-// if the publication sends them under the root's name.
+// heap is a relation that stores rows: an ordinary table or a leaf partition. The server logs its
+// changes with the heap's own replica identity, even if the publication sends them under the name
+// of the partition root.
 type heap struct {
 	OID         uint32
 	Schema, Rel string
@@ -20,11 +20,12 @@ type heap struct {
 	Persistence byte   // p permanent, u unlogged
 	Identity    byte   // d default, n nothing, f full, i index
 	Owned       bool   // the current role has the privileges of its owner
-	// Unsent is set, from 18 on, if the replica identity holds a generated column: s
-	// a stored, v a virtual one. UPDATE and DELETE fail unless the publication sends it.
+	// Unsent is set on Postgres 18 and later if the replica identity includes a generated column: s
+	// for stored, v for virtual. UPDATE and DELETE fail unless the publication sends the column.
 	Unsent byte
-	// UnsentIfFull is set if a publication has a column list for the table, or, from 18 on, if it has a generated column, which a
-	// publication may not send. REPLICA IDENTITY FULL could then make UPDATE and DELETE fail.
+	// UnsentIfFull is set if a publication has a column list for the table or, on Postgres 18 and
+	// later, if the table has a generated column, which a publication may omit. REPLICA IDENTITY
+	// FULL could then make UPDATE and DELETE fail.
 	UnsentIfFull bool
 	Indexes      []index
 }
@@ -43,14 +44,14 @@ type index struct {
 	Generated  bool // a column is generated
 }
 
-// table is a table that a rule can match: never a leaf of a partitioned table.
+// table is a table that a rule can match. It is never a partition.
 type table struct {
 	heap
 	Columns []attribute
 	Leaves  []heap // of a partitioned table
 }
 
-// attribute is a column as the catalog knows it.
+// attribute is a column as described by pg_attribute.
 type attribute struct {
 	Name      string
 	TypeOID   uint32
@@ -63,10 +64,10 @@ type attribute struct {
 	Unvalidated string // the name of its constraint NOT NULL, if that is NOT VALID
 }
 
-// quoted returns the table's name as SQL needs it.
+// quoted returns the schema-qualified name, quoted for SQL.
 func (h *heap) quoted() string { return pgx.Identifier{h.Schema, h.Rel}.Sanitize() }
 
-// primaryKey returns its columns in the order of the key, or nil.
+// primaryKey returns the primary key columns in key order, or nil.
 func (h *heap) primaryKey() []string {
 	for _, x := range h.Indexes {
 		if x.Primary {
@@ -76,8 +77,8 @@ func (h *heap) primaryKey() []string {
 	return nil
 }
 
-// identity returns the index of the replica identity, or nil if that is
-// FULL, NOTHING or not usable.
+// identity returns the replica identity index, or nil if the replica identity is FULL, NOTHING or
+// unusable.
 func (h *heap) identity() *index {
 	for i, x := range h.Indexes {
 		if x.Usable && (h.Identity == 'd' && x.Primary || h.Identity == 'i' && x.ReplicaIdentity) {
@@ -88,7 +89,7 @@ func (h *heap) identity() *index {
 }
 
 // heaps returns the relations that hold the rows of the table. It leaves out foreign
-// tables, whose changes are not in this server's log.
+// tables, whose changes are not in this server's WAL.
 func (t *table) heaps() []heap {
 	if t.Kind != 'p' {
 		return []heap{t.heap}
@@ -96,8 +97,8 @@ func (t *table) heaps() []heap {
 	return slices.DeleteFunc(slices.Clone(t.Leaves), func(h heap) bool { return h.Kind == 'f' })
 }
 
-// identityColumns returns the columns that the log holds for every deleted row:
-// those in the replica identity of each heap.
+// identityColumns returns the columns that the WAL contains for every deleted row: those in the
+// replica identity of all heaps.
 func (t *table) identityColumns() []string {
 	var columns []string
 	for _, c := range t.Columns {
@@ -108,7 +109,7 @@ func (t *table) identityColumns() []string {
 	return columns
 }
 
-// identifies reports whether the replica identity holds the column.
+// identifies reports whether the replica identity includes the column.
 func (h *heap) identifies(column string) bool {
 	if h.Identity == 'f' {
 		return true
@@ -117,8 +118,8 @@ func (h *heap) identifies(column string) bool {
 	return x != nil && slices.Contains(x.Columns, column)
 }
 
-// usable reports whether the application can still run UPDATE and DELETE on the table
-// when a publication publishes them. identityProblem returns the reason for a single heap.
+// usable reports whether the application can still run UPDATE and DELETE on the table once it is
+// published. identityProblem gives the reason for a single heap.
 func (t *table) usable() bool { return t.failing() == nil }
 
 // failing returns the first heap with an identityProblem, or nil.
@@ -163,17 +164,17 @@ func (h *heap) identityProblem() string {
 	return "it has no primary key and no other replica identity"
 }
 
-// tables returns the ordinary and partitioned tables of user schemas that
-// captures accepts, ordered by name. A partitioned table comes with its leaves; captures is
-// never called for a leaf, because rules match the root. The number of
-// queries does not depend on the number of tables, and none of them locks a table.
-func tables(ctx context.Context, conn *pgx.Conn, captures func(name string) bool) ([]table, error) {
+// listTables returns the ordinary and partitioned tables of user schemas that captures accepts,
+// ordered by name. A partitioned table includes its leaves; captures is never called for a leaf,
+// because rules match the root. The number of queries does not depend on the number of tables, and
+// no query locks a table.
+func listTables(ctx context.Context, conn *pgx.Conn, captures func(name string) bool) ([]table, error) {
 	heaps, err := queryHeaps(ctx, conn, rootsSQL)
 	if err != nil {
 		return nil, classify(err, "listing the tables")
 	}
 	var found []table
-	at := map[uint32]int{} // index in found by oid of the root
+	at := map[uint32]int{} // index in found by OID of the root
 	var oids []uint32
 	for _, h := range heaps {
 		if captures(h.Name) {
@@ -252,8 +253,9 @@ const heapColumns = `c.oid, n.nspname, c.relname, c.relkind::text, c.relpersiste
 		  AND a.attrelid = c.oid AND a.attnum > 0 AND NOT a.attisdropped AND a.attgenerated <> ''),
 	c.oid ` + hasColumnList + ` OR coalesce(pg_partition_root(c.oid)::oid, c.oid) ` + hasColumnList
 
-// hasColumnList follows the oid of a table. The list is read from the row as JSON, because 14 has none. The subquery does not depend on the
-// table, so that the server runs it only once.
+// hasColumnList is an SQL predicate to append to a table's OID. It reads prattrs through JSON,
+// because Postgres 14 lacks that column. The subquery is uncorrelated, so the server runs it only
+// once.
 const hasColumnList = `IN (SELECT r.prrelid FROM pg_publication_rel r WHERE to_jsonb(r) ->> 'prattrs' IS NOT NULL)`
 
 // userTables restricts pg_class c and pg_namespace n to the tables that a rule can match. Schemas
@@ -266,7 +268,7 @@ const rootsSQL = `SELECT c.oid, ` + heapColumns + `
 	FROM pg_class c JOIN pg_namespace n ON n.oid = c.relnamespace` + userTables + `
 	ORDER BY n.nspname, c.relname`
 
-// pg_partition_tree would lock every partition, and wait behind DDL.
+// leavesSQL avoids pg_partition_tree, which would lock every partition and wait behind DDL.
 const leavesSQL = `WITH RECURSIVE tree (root, oid) AS (
 		SELECT c.oid, c.oid FROM pg_class c WHERE c.oid = ANY($1::oid[]) AND c.relkind = 'p'
 		UNION ALL
@@ -276,19 +278,19 @@ const leavesSQL = `WITH RECURSIVE tree (root, oid) AS (
 	WHERE c.relkind <> 'p'
 	ORDER BY n.nspname, c.relname`
 
-// partOf is a heap and the root that it belongs to.
-type partOf struct {
+// rootedHeap is a heap with the OID of its partition root.
+type rootedHeap struct {
 	heap
 	root uint32
 }
 
-func queryHeaps(ctx context.Context, conn *pgx.Conn, sql string, args ...any) ([]partOf, error) {
+func queryHeaps(ctx context.Context, conn *pgx.Conn, sql string, args ...any) ([]rootedHeap, error) {
 	rows, err := conn.Query(ctx, sql, args...)
 	if err != nil {
 		return nil, err
 	}
-	return pgx.CollectRows(rows, func(row pgx.CollectableRow) (partOf, error) {
-		var h partOf
+	return pgx.CollectRows(rows, func(row pgx.CollectableRow) (rootedHeap, error) {
+		var h rootedHeap
 		var kind, persistence, identity string
 		var generated []string // of the replica identity, and of the whole row
 		var listed bool
@@ -296,22 +298,22 @@ func queryHeaps(ctx context.Context, conn *pgx.Conn, sql string, args ...any) ([
 		if err == nil {
 			h.Name = source.FullName(h.Schema, h.Rel)
 			h.Kind, h.Persistence, h.Identity = kind[0], persistence[0], identity[0]
-			h.Unsent, h.UnsentIfFull = kindOf(generated[0]), listed || generated[1] != ""
+			h.Unsent, h.UnsentIfFull = generatedKind(generated[0]), listed || generated[1] != ""
 		}
 		return h, err
 	})
 }
 
-// kindOf returns a value of attgenerated; 0 for a column that is not generated.
-func kindOf(generated string) byte {
+// generatedKind converts attgenerated to a byte, which is 0 for an ordinary column.
+func generatedKind(generated string) byte {
 	if generated == "" {
 		return 0
 	}
 	return generated[0]
 }
 
-// joinUnvalidated joins pg_attribute a with its constraint NOT NULL, nn, if that is NOT VALID. Postgres 18 sets attnotnull for such a
-// column, although older rows may have NULL in it.
+// joinUnvalidated joins pg_attribute a with its NOT NULL constraint, nn, if the constraint is NOT
+// VALID. Postgres 18 sets attnotnull for such a column, although older rows may contain NULL.
 const joinUnvalidated = ` LEFT JOIN pg_constraint nn ON nn.conrelid = a.attrelid AND nn.contype = 'n' AND NOT nn.convalidated AND nn.conkey[1] = a.attnum`
 
 const columnsSQL = `SELECT attrelid, attname, atttypid, format_type(atttypid, atttypmod), attnotnull AND nn.oid IS NULL, attgenerated::text, attcollation,
@@ -334,7 +336,7 @@ func addColumns(ctx context.Context, conn *pgx.Conn, found []table, at map[uint3
 	var generated string
 	into := []any{&oid, &a.Name, &a.TypeOID, &a.TypeName, &a.NotNull, &generated, &a.Collation, &a.Folds, &a.Unvalidated}
 	_, err = pgx.ForEachRow(rows, into, func() error {
-		a.Generated = kindOf(generated)
+		a.Generated = generatedKind(generated)
 		t := &found[at[oid]]
 		t.Columns = append(t.Columns, a)
 		return nil
@@ -342,7 +344,7 @@ func addColumns(ctx context.Context, conn *pgx.Conn, found []table, at map[uint3
 	return err
 }
 
-// indexesSQL leaves out indexes over expressions, and included columns, which are not part of a key.
+// indexesSQL omits expression indexes, and INCLUDE columns, which are not part of the key.
 const indexesSQL = `SELECT i.indrelid, c.relname, k.columns, i.indisprimary, i.indisreplident,
 		i.indisvalid AND i.indimmediate AND i.indpred IS NULL, NOT i.indimmediate, k.not_null, k.generated
 	FROM pg_index i

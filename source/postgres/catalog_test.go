@@ -27,7 +27,7 @@ func connTo(t *testing.T, url string, schema ...string) *pgx.Conn {
 	if err != nil {
 		t.Fatal(err)
 	}
-	t.Cleanup(func() { hangUp(t.Context(), conn) })
+	t.Cleanup(func() { closeConn(t.Context(), conn) })
 	for _, statement := range schema {
 		if _, err := conn.Exec(t.Context(), statement); err != nil {
 			t.Fatalf("%s: %v", statement, err)
@@ -38,7 +38,7 @@ func connTo(t *testing.T, url string, schema ...string) *pgx.Conn {
 
 func all(string) bool { return true }
 
-func TestTablesAreThoseThatARuleCanMatch(t *testing.T) {
+func TestListTables_ReturnsTablesRulesCanMatch(t *testing.T) {
 	conn := catalogConn(t,
 		`CREATE SCHEMA "my shop"`,
 		`CREATE TABLE "my shop"."Order.Lines" (line int, "order" uuid, gone int, sum int GENERATED ALWAYS AS (line * 2) STORED, note varchar(20) NOT NULL, PRIMARY KEY ("order", line))`,
@@ -48,7 +48,7 @@ func TestTablesAreThoseThatARuleCanMatch(t *testing.T) {
 		`CREATE TABLE parent (id int PRIMARY KEY)`,
 		`CREATE TABLE child () INHERITS (parent)`,
 	)
-	found, err := tables(t.Context(), conn, all)
+	found, err := listTables(t.Context(), conn, all)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -80,12 +80,12 @@ func TestTablesAreThoseThatARuleCanMatch(t *testing.T) {
 	if !lines.usable() || found[1].usable() || !found[2].usable() {
 		t.Error("got a child that inherits usable, or its parent not; want each to stand for itself")
 	}
-	if none, err := tables(t.Context(), conn, func(string) bool { return false }); err != nil || len(none) != 0 {
+	if none, err := listTables(t.Context(), conn, func(string) bool { return false }); err != nil || len(none) != 0 {
 		t.Errorf("got %v, %v, want no table", none, err)
 	}
 }
 
-func TestAPartitionedTableIsAsUsableAsEachOfItsLeaves(t *testing.T) {
+func TestTable_UsableOnlyIfEveryPartitionIs(t *testing.T) {
 	conn := catalogConn(t,
 		`CREATE TABLE e (id int, day int, PRIMARY KEY (id, day)) PARTITION BY RANGE (day)`,
 		`CREATE TABLE e_1 PARTITION OF e FOR VALUES FROM (1) TO (2)`,
@@ -97,7 +97,7 @@ func TestAPartitionedTableIsAsUsableAsEachOfItsLeaves(t *testing.T) {
 	)
 	inspect := func() table {
 		t.Helper()
-		found, err := tables(t.Context(), conn, all)
+		found, err := listTables(t.Context(), conn, all)
 		if err != nil || len(found) != 1 || found[0].Name != "public.e" {
 			t.Fatalf("got %+v, %v, want only the root", found, err)
 		}
@@ -133,13 +133,13 @@ func TestAPartitionedTableIsAsUsableAsEachOfItsLeaves(t *testing.T) {
 	}
 }
 
-func TestTablesAreListedWhileAnotherSessionChangesThem(t *testing.T) {
+func TestListTables_ToleratesConcurrentDDL(t *testing.T) {
 	conn := catalogConn(t, `CREATE TABLE e (id int PRIMARY KEY) PARTITION BY RANGE (id)`, `CREATE TABLE e_1 PARTITION OF e FOR VALUES FROM (1) TO (2)`)
 	other, err := pgx.ConnectConfig(t.Context(), conn.Config())
 	if err != nil {
 		t.Fatal(err)
 	}
-	defer hangUp(t.Context(), other)
+	defer closeConn(t.Context(), other)
 	tx, err := other.Begin(t.Context())
 	if err != nil {
 		t.Fatal(err)
@@ -151,7 +151,7 @@ func TestTablesAreListedWhileAnotherSessionChangesThem(t *testing.T) {
 	if _, err := conn.Exec(t.Context(), `SET lock_timeout = '100ms'`); err != nil {
 		t.Fatal(err)
 	}
-	if found, err := tables(t.Context(), conn, all); err != nil || len(found) != 1 || len(found[0].Leaves) != 1 {
+	if found, err := listTables(t.Context(), conn, all); err != nil || len(found) != 1 || len(found[0].Leaves) != 1 {
 		t.Errorf("got %+v, %v, want the table and its partition", found, err)
 	}
 	if err := tx.Rollback(t.Context()); err != nil {
@@ -159,14 +159,14 @@ func TestTablesAreListedWhileAnotherSessionChangesThem(t *testing.T) {
 	}
 }
 
-func TestAPublicationIsReadWithWhatItHides(t *testing.T) {
+func TestFindPublication_ReadsFiltersAndColumnLists(t *testing.T) {
 	conn := catalogConn(t,
 		`CREATE SCHEMA s`, `CREATE TABLE s.a (id int PRIMARY KEY)`, `CREATE TABLE b (x int, id int PRIMARY KEY, y text)`, `CREATE TABLE c (id int PRIMARY KEY)`,
 		`CREATE PUBLICATION "My pub" FOR TABLE b WHERE (id > 5) WITH (publish = 'insert, delete', publish_via_partition_root = true)`,
 		`CREATE PUBLICATION lists FOR TABLE b (y, id), c`,
 		`CREATE PUBLICATION schemas FOR TABLES IN SCHEMA s`, `CREATE PUBLICATION everything FOR ALL TABLES`,
 	)
-	found, err := tables(t.Context(), conn, all)
+	found, err := listTables(t.Context(), conn, all)
 	if err != nil || len(found) != 3 {
 		t.Fatalf("got %v, %v, want three tables", found, err)
 	}
@@ -206,7 +206,7 @@ func TestAPublicationIsReadWithWhatItHides(t *testing.T) {
 	}
 }
 
-func TestASlotIsReadAndItsAbsenceIsNoError(t *testing.T) {
+func TestFindSlot_ReadsStateOrReturnsNil(t *testing.T) {
 	conn := catalogConn(t)
 	name := conn.Config().Database
 	if s, err := findSlot(t.Context(), conn, name); s != nil || err != nil {
@@ -224,7 +224,7 @@ func TestASlotIsReadAndItsAbsenceIsNoError(t *testing.T) {
 	if err != nil || s == nil {
 		t.Fatalf("got %v, %v, want the slot", s, err)
 	}
-	if s.Plugin != "pgoutput" || s.Database != name || s.Temporary || s.TwoPhase || s.ActivePID != 0 || s.WALStatus != "reserved" || s.lost() != "" {
+	if s.Plugin != "pgoutput" || s.Database != name || s.Temporary || s.TwoPhase || s.ActivePID != 0 || s.WALStatus != "reserved" || s.lostReason() != "" {
 		t.Errorf("got %+v, want a healthy slot of ours", s)
 	}
 	if s.Restart == 0 || s.ConfirmedFlush < s.Restart {
@@ -232,7 +232,7 @@ func TestASlotIsReadAndItsAbsenceIsNoError(t *testing.T) {
 	}
 }
 
-func TestAServerThatCannotBeFollowedIsRefusedByItsVersion(t *testing.T) {
+func TestRequireVersion_RejectsUnsupportedServer(t *testing.T) {
 	for _, c := range []struct {
 		version int
 		text    string
@@ -244,7 +244,7 @@ func TestAServerThatCannotBeFollowedIsRefusedByItsVersion(t *testing.T) {
 		{130000, "CockroachDB CCL v24.1.0", false},
 		{150000, "CockroachDB CCL v30.1.0", false},
 	} {
-		u := &checkup{server: serverFacts{Version: c.version, VersionText: c.text}}
+		u := &checker{server: serverFacts{Version: c.version, VersionText: c.text}}
 		if got := u.checkServer(); got != c.want {
 			t.Errorf("%s: got %v, want %v", c.text, got, c.want)
 		}
@@ -254,7 +254,7 @@ func TestAServerThatCannotBeFollowedIsRefusedByItsVersion(t *testing.T) {
 	}
 }
 
-func TestTheTableIsFoundInACoverageIDWhateverItsKey(t *testing.T) {
+func TestCoveredTable_IgnoresKeySuffix(t *testing.T) {
 	for _, key := range [][]string{{"id"}, {"a.7@", "[b]"}} {
 		id, err := joinID(coverageID('t', 16390, 16385, "742"), key)
 		if err != nil {
@@ -271,12 +271,12 @@ func TestTheTableIsFoundInACoverageIDWhateverItsKey(t *testing.T) {
 
 // From 18 on the server refuses UPDATE and DELETE if the replica identity contains
 // a generated column that the publication does not send.
-func TestAGeneratedColumnInTheReplicaIdentityIsPublishedOnlyIfItIsSent(t *testing.T) {
+func TestReplicaIdentity_GeneratedColumnMustBePublished(t *testing.T) {
 	conn, err := pgx.Connect(t.Context(), devtest.DatabaseOn(t, devtest.PostgresVersion(t, "18")))
 	if err != nil {
 		t.Fatal(err)
 	}
-	defer hangUp(t.Context(), conn)
+	defer closeConn(t.Context(), conn)
 	run := func(sql string) error {
 		_, err := conn.Exec(t.Context(), sql)
 		return err
@@ -293,7 +293,7 @@ func TestAGeneratedColumnInTheReplicaIdentityIsPublishedOnlyIfItIsSent(t *testin
 			t.Fatalf("%s: %v", sql, err)
 		}
 	}
-	s, err := New(Config{URL: "postgres://h/d", Slot: "s", Publication: "p"}, Options{Selector: everything{}, Logger: slog.New(slog.DiscardHandler)})
+	s, err := New(Config{URL: "postgres://h/d", Slot: "s", Publication: "p"}, Options{Selector: allTablesSelector{}, Logger: slog.New(slog.DiscardHandler)})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -311,7 +311,7 @@ func TestAGeneratedColumnInTheReplicaIdentityIsPublishedOnlyIfItIsSent(t *testin
 					t.Error(err)
 				}
 			}()
-			found, err := tables(t.Context(), conn, all)
+			found, err := listTables(t.Context(), conn, all)
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -332,11 +332,13 @@ func TestAGeneratedColumnInTheReplicaIdentityIsPublishedOnlyIfItIsSent(t *testin
 	}
 }
 
-// everything captures every table with its primary key.
-type everything struct{}
+// allTablesSelector captures every table with its primary key.
+type allTablesSelector struct{}
 
-func (everything) Captures(string) bool { return true }
+func (allTablesSelector) Captures(string) bool { return true }
 
-func (everything) Columns(_ string, _, primaryKey []string) ([]string, error) { return primaryKey, nil }
+func (allTablesSelector) Columns(_ string, _, primaryKey []string) ([]string, error) {
+	return primaryKey, nil
+}
 
-func (everything) Key(_ string, primaryKey []string) []string { return primaryKey }
+func (allTablesSelector) Key(_ string, primaryKey []string) []string { return primaryKey }

@@ -13,27 +13,28 @@ import (
 
 // CheckOptions holds what Check needs of a pipeline besides its Config.
 type CheckOptions struct {
-	Pipeline string // as `kafkasync recover` wants it
-	// Checkpoint asks a running node for the pipeline's position, "" if there is
-	// none yet. It is nil if no node runs: only nodes know the position.
+	Pipeline string // name, for commands in fixes
+	// Checkpoint asks a running node for the pipeline's position, which is "" if there is none yet.
+	// Checkpoint is nil if no node is running, because only nodes know the position.
 	Checkpoint func(context.Context) (source.Position, error)
-	// Pipelines and Slots hold the names of all pipelines in the configuration file, and of their slots.
+	// Pipelines and Slots hold the names of all pipelines in the config file, and of their slots.
 	Pipelines, Slots []string
-	Backfill         bool // the rows that exist are published too, so the role has to read the tables
+	// Backfill is set if existing rows are published too, so the role must be able to read the
+	// tables.
+	Backfill bool
 }
 
-// Check checks the server, the tables that sel captures, the publication and
-// the slot. It changes nothing, except that it writes one empty message to the log if
-// there is a slot, to see whether it comes out. The findings come in that
-// order, errors and warnings first, each with a fix; then one for each
-// passed check, which may still have a hint. If the connection fails, or the
-// server is of an unsupported kind, that is the last finding and the remaining
-// checks are left out.
+// Check checks the server, the tables that sel captures, the publication and the slot. Its only
+// write is a heartbeat message to the WAL, if the slot exists, to test that the slot delivers it.
 //
-// A Fix that begins with SQL is SQL to its end, with remarks as comments. If our
-// role lacks the privileges for it, a superuser or the table's owner has to run it.
+// Errors and warnings come first, in the order above, each with a fix. One finding follows for each
+// passed check, possibly with a hint. If the connection fails or the server is unsupported, that is
+// the last finding and the remaining checks are skipped.
+//
+// A Fix that begins with SQL is entirely SQL, with remarks as SQL comments. If our role lacks the
+// privileges for it, a superuser or the table's owner has to run it.
 func Check(ctx context.Context, cfg Config, sel source.Selector, opts CheckOptions) []kafkasync.Finding {
-	c := &checkup{sel: sel, opts: opts}
+	c := &checker{sel: sel, opts: opts}
 	var err error
 	c.source, err = New(cfg, Options{
 		Pipeline: opts.Pipeline, Application: "kafkasync check", Selector: sel, Logger: slog.New(slog.DiscardHandler), Slots: opts.Slots,
@@ -46,37 +47,38 @@ func Check(ctx context.Context, cfg Config, sel source.Selector, opts CheckOptio
 	return c.All()
 }
 
-// checkup is one run of Check: the facts that it has read, and its findings.
-type checkup struct {
+// checker holds the state of one Check call: what it has read from the server, and its findings.
+type checker struct {
 	findings.List
 
-	source *Source // whose conditions for a run are checked
+	source *Source // the source under test
 	sel    source.Selector
 	opts   CheckOptions
 
-	server        serverFacts
-	identity      place   // of the server, with the end of its log
-	tables        []table // all of the database
-	captured      []table
-	pub           *publication     // nil: none
-	slot          *slotState       // nil: none, or one of another plugin or database
-	taken         *kafkasync.Fault // of a slot with our slot's name, but of another plugin or database; nil: none
-	heldByStandby bool             // the server sends no changes until a standby is back
+	server   serverFacts
+	identity walPosition // of the server, with the end of its WAL
+	tables   []table     // all tables in the database
+	captured []table
+	pub      *publication // nil: none
+	slot     *slotState   // nil: none, or one of another plugin or database
+	// slotConflict is set if a slot with our name belongs to another plugin or database.
+	slotConflict  *kafkasync.Fault
+	heldByStandby bool // the server sends no changes until a standby is back
 }
 
-func (c *checkup) run(ctx context.Context) {
+func (c *checker) run(ctx context.Context) {
 	conn, err := connect(ctx, c.source.conn)
 	if err != nil {
-		c.unreached(err)
+		c.connectFailed(err)
 		return
 	}
-	defer hangUp(ctx, conn)
+	defer closeConn(ctx, conn)
 	if !c.load(ctx, conn) || !c.checkReplication(ctx) {
 		return
 	}
 	c.checkSettings()
 	c.checkLimits()
-	c.checkKeeping()
+	c.checkRetention()
 	c.checkRole()
 	c.checkRules(ctx, conn)
 	c.checkTables()
@@ -92,12 +94,12 @@ func (c *checkup) run(ctx context.Context) {
 	c.checkSpill(ctx, conn)
 	c.checkHeartbeat(ctx, conn)
 	c.checkTransactions(ctx, conn)
-	c.checkUnread(ctx, conn)
+	c.checkInactiveSlots(ctx, conn)
 	c.checkSynchronous(ctx, conn)
 }
 
 // load reads what the checks need, and reports whether they can run.
-func (c *checkup) load(ctx context.Context, conn *pgx.Conn) bool {
+func (c *checker) load(ctx context.Context, conn *pgx.Conn) bool {
 	var err error
 	if c.server, err = inspectServer(ctx, conn); err != nil {
 		c.failed("P01", err)
@@ -106,7 +108,7 @@ func (c *checkup) load(ctx context.Context, conn *pgx.Conn) bool {
 	if !c.checkServer() {
 		return false
 	}
-	if c.tables, err = tables(ctx, conn, func(string) bool { return true }); err != nil {
+	if c.tables, err = listTables(ctx, conn, func(string) bool { return true }); err != nil {
 		c.failed("T01", err)
 		return false
 	}
@@ -125,15 +127,15 @@ func (c *checkup) load(ctx context.Context, conn *pgx.Conn) bool {
 		return false
 	}
 	if c.slot != nil {
-		if c.taken = c.source.requireCompatible(c.slot); c.taken != nil {
+		if c.slotConflict = c.source.requireCompatible(c.slot); c.slotConflict != nil {
 			c.slot = nil
 		}
 	}
 	return true
 }
 
-// failed reports that a check could not be made, or that a run would not start.
-func (c *checkup) failed(id string, err error) {
+// failed reports that a check could not run, or that the pipeline would not start.
+func (c *checker) failed(id string, err error) {
 	c.Failed(id, err, func(fix string) string {
 		if source.IsLost(err) && c.opts.Backfill {
 			fix = "no action is needed if kafkasync is running: the pipeline resumes automatically after a minute. " +
@@ -143,8 +145,9 @@ func (c *checkup) failed(id string, err error) {
 	})
 }
 
-// refused reports the Fault with which a run would wait or stop, and returns whether there is one.
-func (c *checkup) refused(id string, f *kafkasync.Fault) bool {
+// refused reports f, a Fault that would make the pipeline wait or stop, and returns whether f is
+// non-nil.
+func (c *checker) refused(id string, f *kafkasync.Fault) bool {
 	if f != nil {
 		c.failed(id, f)
 	}

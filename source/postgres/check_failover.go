@@ -15,13 +15,13 @@ import (
 	"github.com/kafkasync/kafkasync/source/findings"
 )
 
-// standbyTimeout bounds the queries to one of the other servers of the URL.
+// standbyTimeout bounds the queries to each of the other servers in the URL.
 const standbyTimeout = 3 * time.Second
 
-// checkFailover checks that the slot survives a failover, and that nothing is published which
-// the new primary could lack. If the URL names only one server, a missing option of the slot is
-// just a hint, because there may be no failover at all.
-func (c *checkup) checkFailover(ctx context.Context, conn *pgx.Conn) {
+// checkFailover checks that the slot survives a failover, and that no change is published before
+// the future primary has it. If the URL lists only one server, a slot without the failover option
+// is only a hint, because failover may not be in use.
+func (c *checker) checkFailover(ctx context.Context, conn *pgx.Conn) {
 	if c.Reported("P15") || c.slot != nil && c.slot.Plugin != "pgoutput" {
 		return
 	}
@@ -30,7 +30,7 @@ func (c *checkup) checkFailover(ctx context.Context, conn *pgx.Conn) {
 	}
 	primary, standbys := c.inspectStandbys(ctx)
 	if c.server.Version < 170000 {
-		c.checkCopies(standbys)
+		c.checkSlotCopies(standbys)
 		if len(standbys) == 0 {
 			c.hintUnlisted(ctx, conn)
 		}
@@ -43,10 +43,10 @@ func (c *checkup) checkFailover(ctx context.Context, conn *pgx.Conn) {
 	}
 	replicated := len(standbys) > 0 || len(physical) > 0
 	if replicated && c.slot != nil && !c.slot.Failover {
-		c.lacksFailover(primary, len(standbys) > 0)
+		c.reportFailoverOff(primary, len(standbys) > 0)
 	}
 	if c.slot == nil || c.slot.Failover {
-		c.checkWaiting(replicated, physical, listed)
+		c.checkSynchronizedSlots(replicated, physical, listed)
 	}
 	for _, s := range standbys {
 		c.checkStandby(s)
@@ -56,9 +56,9 @@ func (c *checkup) checkFailover(ctx context.Context, conn *pgx.Conn) {
 	}
 }
 
-// lacksFailover reports a slot without the option failover. The fix uses psql, because only a
-// command of the replication protocol can set the option.
-func (c *checkup) lacksFailover(primary string, standbys bool) {
+// reportFailoverOff reports a slot without the failover option. The fix uses psql, because only a
+// replication protocol command can set the option.
+func (c *checker) reportFailoverOff(primary string, standbys bool) {
 	host, port, _ := net.SplitHostPort(primary) // address has joined them
 	fix := fmt.Sprintf(`psql "host=%s port=%s user=%s dbname=%s replication=database" -c 'ALTER_REPLICATION_SLOT "%s" (FAILOVER true)' # stop kafkasync first`,
 		host, port, c.source.conn.User, c.source.conn.Database, c.slot.Name)
@@ -101,10 +101,10 @@ func physicalSlots(ctx context.Context, conn *pgx.Conn) ([]physicalSlot, []strin
 	return found, listed, nil
 }
 
-// checkWaiting checks synchronized_standby_slots, the standbys that must have a change before
-// the server sends it to us. If a standby is not listed, it may lack published changes when it becomes
-// the primary. If a listed one is down, the server sends nothing at all.
-func (c *checkup) checkWaiting(replicated bool, physical []physicalSlot, listed []string) {
+// checkSynchronizedSlots checks synchronized_standby_slots, which lists the standbys that must
+// receive a change before the server sends it to us. An unlisted standby may lack published changes
+// when it is promoted. While a listed standby is down, the server sends nothing.
+func (c *checker) checkSynchronizedSlots(replicated bool, physical []physicalSlot, listed []string) {
 	var alive []string
 	for _, p := range physical {
 		if p.Active {
@@ -113,7 +113,7 @@ func (c *checkup) checkWaiting(replicated bool, physical []physicalSlot, listed 
 	}
 	// If no standby is alive, this sets an empty list, so that the server sends changes again.
 	waitFor := func(remark string) string {
-		return c.server.set(setting{name: "synchronized_standby_slots", value: strings.Join(alive, ", "), remark: remark})
+		return c.server.settingFix(setting{name: "synchronized_standby_slots", value: strings.Join(alive, ", "), remark: remark})
 	}
 	for _, name := range listed {
 		state := "is a slot that no standby is reading"
@@ -141,23 +141,24 @@ func (c *checkup) checkWaiting(replicated bool, physical []physicalSlot, listed 
 	c.Warnf("P22", why, waitFor(""), "%s", what)
 }
 
-// standby is another server of the URL.
+// standby describes a server in the URL other than the primary.
 type standby struct {
 	Address  string
-	Err      error // it could not be looked at
+	Err      error // why it could not be inspected
 	Slot     *slotState
 	SyncOff  bool // sync_replication_slots is there and off
 	Feedback bool
 	SlotName string
-	// Shown: our role may see primary_conninfo. HasDatabase: it contains dbname.
+	// Shown reports whether our role can see primary_conninfo, and HasDatabase whether that setting
+	// contains dbname.
 	Shown, HasDatabase bool
 }
 
 // checkStandby checks that a standby is configured to keep a copy of the slot.
-func (c *checkup) checkStandby(s standby) {
+func (c *checker) checkStandby(s standby) {
 	const why = "the standby does not synchronize the slot, so the slot would be missing after a failover"
 	switchOn := func(name string) string {
-		return c.server.set(setting{name: name, value: "on", remark: "do this on the standby " + s.Address})
+		return c.server.settingFix(setting{name: name, value: "on", remark: "do this on the standby " + s.Address})
 	}
 	if s.Err != nil {
 		c.warnOfUninspected("P22", s)
@@ -184,26 +185,29 @@ func (c *checkup) checkStandby(s standby) {
 	}
 }
 
-func (c *checkup) warnOfUninspected(id string, s standby) {
+func (c *checker) warnOfUninspected(id string, s standby) {
 	c.Warnf(id, "the server may not be ready for a failover", "start the server, or remove it from source.postgres.url",
 		"the server %s cannot be inspected: %s", s.Address, oneLine{s.Err})
 }
 
-// abandonedAfter is how much more log a slot on a standby keeps than that of the primary if nobody moves it. Programs that copy slots
-// (Patroni, pg_failover_slots) do so at least once a minute.
-const abandonedAfter = 10 << 30
+// abandonedSlotLag is how much more WAL a standby's slot must retain than the primary's slot to
+// count as abandoned. Tools that copy slots (Patroni, pg_failover_slots) advance them at least once
+// a minute.
+const abandonedSlotLag = 10 << 30
 
-// warnOfAbandoned reports a slot that the standby has had since it was the primary itself. It returns whether there is one.
-func (c *checkup) warnOfAbandoned(id string, s standby) bool {
+// warnOfAbandoned warns about a slot left over from when the standby was the primary, and returns
+// whether there is one.
+func (c *checker) warnOfAbandoned(id string, s standby) bool {
 	if s.Slot == nil || s.Slot.Synced {
 		return false
 	}
-	maxRetained := int64(abandonedAfter)
+	maxRetained := int64(abandonedSlotLag)
 	if c.slot != nil {
 		maxRetained += c.slot.Retained
 	}
 	synchronises := c.server.Version >= 170000 && !s.SyncOff
-	ignored := c.server.Patroni && !s.Feedback // Patroni switches hot_standby_feedback on where it copies a slot
+	// Patroni enables hot_standby_feedback on standbys to which it copies a slot.
+	ignored := c.server.Patroni && !s.Feedback
 	if !synchronises && !ignored && s.Slot.Retained < maxRetained {
 		return false // another program may copy it
 	}
@@ -213,17 +217,19 @@ func (c *checkup) warnOfAbandoned(id string, s standby) bool {
 	return true
 }
 
-// ready reports whether the standby has a copy of the slot that survives a promotion. A new copy is temporary at first.
+// ready reports whether the standby has a copy of the slot that survives a promotion. A new copy is
+// temporary at first.
 func (s *standby) ready() bool {
-	return s.Slot != nil && !s.Slot.Temporary && s.Slot.lost() == ""
+	return s.Slot != nil && !s.Slot.Temporary && s.Slot.lostReason() == ""
 }
 
 func (s *standby) incomplete() bool {
 	return s.SyncOff || !s.Feedback || s.SlotName == "" || s.Shown && !s.HasDatabase
 }
 
-// checkCopies checks the standbys of a server before 17, which cannot synchronise slots without an extension or other program.
-func (c *checkup) checkCopies(standbys []standby) {
+// checkSlotCopies checks the standbys on Postgres 16 and earlier, which need an extension or an
+// external tool to synchronize slots.
+func (c *checker) checkSlotCopies(standbys []standby) {
 	for _, s := range standbys {
 		switch {
 		case s.Err != nil:
@@ -236,22 +242,24 @@ func (c *checkup) checkCopies(standbys []standby) {
 	}
 }
 
-// What it means if no standby has a copy of the slot, and what helps before 17.
+// The consequence of a slot that no standby has a copy of, and the fix before Postgres 17.
 const (
 	whyUncopied = "after a failover, the slot is missing on the new primary, so changes are missed and all tables have to be resent"
 	fixUncopied = "upgrade to Postgres 17 or later; or keep the slot on standbys with the extension pg_failover_slots, " +
 		"or as a permanent slot in Patroni's slots setting; see " + hostedPage
 )
 
-// followedSQL asks whether a standby follows the server, with a slot or without. Its walsender is connected to no database.
-const followedSQL = `SELECT EXISTS (SELECT FROM pg_replication_slots WHERE slot_type = 'physical' AND NOT temporary)
+// hasStandbySQL asks whether the server has a standby, with or without a slot. A standby's
+// walsender is not connected to a database.
+const hasStandbySQL = `SELECT EXISTS (SELECT FROM pg_replication_slots WHERE slot_type = 'physical' AND NOT temporary)
 	OR EXISTS (SELECT FROM pg_stat_replication JOIN pg_stat_activity a USING (pid) WHERE a.datid IS NULL)`
 
-// hintUnlisted gives a hint if a server before 17 has standbys that the URL does not list: its host name may lead to one after a failover.
-// It is no warning, because nothing here shows whether they have a copy of the slot.
-func (c *checkup) hintUnlisted(ctx context.Context, conn *pgx.Conn) {
+// hintUnlisted gives a hint if a server before Postgres 17 has standbys that the URL does not list:
+// the host name may point to one after a failover. It is not a warning, because the primary does
+// not show whether the standbys have a copy of the slot.
+func (c *checker) hintUnlisted(ctx context.Context, conn *pgx.Conn) {
 	var followed bool
-	if err := conn.QueryRow(ctx, followedSQL).Scan(&followed); err != nil {
+	if err := conn.QueryRow(ctx, hasStandbySQL).Scan(&followed); err != nil {
 		c.failed("P23", classify(err, "looking for standbys"))
 	} else if followed {
 		c.Hintf("P23", whyUncopied, fixUncopied, "the server has a standby, but Postgres %d does not copy slot %s to it",
@@ -259,23 +267,25 @@ func (c *checkup) hintUnlisted(ctx context.Context, conn *pgx.Conn) {
 	}
 }
 
-// checkPatroni says how to keep Patroni from dropping the slot. Whenever it or Postgres starts, it drops the slots that its
-// configuration does not name, each as soon as nobody reads it. The server does not show that configuration.
-func (c *checkup) checkPatroni() {
+// checkPatroni advises how to stop Patroni from dropping the slot. Whenever Patroni or Postgres
+// starts, Patroni drops each slot missing from its configuration as soon as the slot is inactive.
+// That configuration is not visible from the server.
+func (c *checker) checkPatroni() {
 	if !c.server.Patroni {
 		return
 	}
 	const why = "each restart causes a gap (missed changes), and all tables have to be resent"
 	fix := fmt.Sprintf("patronictl edit-config # add if missing: ignore_slots: [{name: %s, type: logical, database: %q, plugin: pgoutput}]",
 		c.source.cfg.Slot, c.server.Database)
-	if c.server.Version >= failoverVersion && (c.slot == nil || c.slot.Failover) { // later releases spare a slot with the option failover
+	if c.server.Version >= failoverVersion && (c.slot == nil || c.slot.Failover) {
+		// Patroni 4.1 and later keep a slot that has the failover option.
 		c.Hintf("P36", why, fix, "Patroni before 4.1 drops slot %s at each restart, unless its configuration names the slot", c.source.cfg.Slot)
 		return
 	}
 	c.Warnf("P36", why, fix, "Patroni drops slot %s at each restart, unless its configuration names the slot", c.source.cfg.Slot)
 }
 
-// hosts returns the servers of the URL, each once: pgx lists a server once for each way to connect to it.
+// hosts returns the distinct servers in the URL. pgx lists a server once per TLS mode it may try.
 func hosts(settings *pgx.ConnConfig) []string {
 	all := []string{address(settings.Host, settings.Port)}
 	for _, f := range settings.Fallbacks {
@@ -292,7 +302,7 @@ func address(host string, port uint16) string {
 
 // inspectStandbys queries all servers of the URL concurrently. It returns the primary's
 // address and the state of the others.
-func (c *checkup) inspectStandbys(ctx context.Context) (primary string, found []standby) {
+func (c *checker) inspectStandbys(ctx context.Context) (primary string, found []standby) {
 	all := hosts(c.source.conn)
 	if len(all) == 1 {
 		return all[0], nil
@@ -300,7 +310,7 @@ func (c *checkup) inspectStandbys(ctx context.Context) (primary string, found []
 	inspections := make([]chan *standby, len(all))
 	for i, a := range all {
 		inspections[i] = make(chan *standby, 1)
-		go func() { inspections[i] <- c.inspectStandby(ctx, only(c.source.conn, a), a) }()
+		go func() { inspections[i] <- c.inspectStandby(ctx, singleHost(c.source.conn, a), a) }()
 	}
 	for i, l := range inspections {
 		if s := <-l; s != nil {
@@ -312,8 +322,8 @@ func (c *checkup) inspectStandbys(ctx context.Context) (primary string, found []
 	return primary, found
 }
 
-// only returns the settings for a single server of the URL, which may be a primary or a standby.
-func only(settings *pgx.ConnConfig, server string) *pgx.ConnConfig {
+// singleHost returns the settings for one server in the URL, whether primary or standby.
+func singleHost(settings *pgx.ConnConfig, server string) *pgx.ConnConfig {
 	one := settings.Copy()
 	one.ValidateConnect = nil
 	attempts := append([]*pgconn.FallbackConfig{{Host: one.Host, Port: one.Port, TLSConfig: one.TLSConfig}}, one.Fallbacks...)
@@ -330,7 +340,7 @@ const standbySQL = `SELECT pg_is_in_recovery(), coalesce(current_setting('sync_r
 		EXISTS (SELECT FROM pg_settings WHERE name = 'primary_conninfo')`
 
 // inspectStandby queries one server. It returns nil if that is the primary.
-func (c *checkup) inspectStandby(ctx context.Context, settings *pgx.ConnConfig, server string) *standby {
+func (c *checker) inspectStandby(ctx context.Context, settings *pgx.ConnConfig, server string) *standby {
 	ctx, cancel := context.WithTimeout(ctx, standbyTimeout)
 	defer cancel()
 	s := &standby{Address: server}
@@ -339,7 +349,7 @@ func (c *checkup) inspectStandby(ctx context.Context, settings *pgx.ConnConfig, 
 		s.Err = err
 		return s
 	}
-	defer hangUp(ctx, conn)
+	defer closeConn(ctx, conn)
 	var recovery bool
 	err = conn.QueryRow(ctx, standbySQL).Scan(&recovery, &s.SyncOff, &s.Feedback, &s.SlotName, &s.HasDatabase, &s.Shown)
 	if err == nil && !recovery {

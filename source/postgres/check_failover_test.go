@@ -15,7 +15,7 @@ import (
 )
 
 // failoverPair is a primary of version 18 and a standby, both in the URL.
-func failoverPair(t *testing.T) (p, standby *patient, primary, second server) {
+func failoverPair(t *testing.T) (p, standby *checkFixture, primary, second server) {
 	t.Helper()
 	devtest.Need(t, devstack.PostgresVersion("18"))
 	settings := map[string]string{"max_slot_wal_keep_size": slotLimit, "fsync": "off", "wal_receiver_status_interval": "1s"}
@@ -29,10 +29,10 @@ func failoverPair(t *testing.T) (p, standby *patient, primary, second server) {
 		t.Fatal(err)
 	}
 	closeAfter(t, two)
-	p = admit(t, one.URL("postgres"))
+	p = newCheckFixture(t, one.URL("postgres"))
 	p.do(t, "GRANT pg_read_all_settings TO "+p.role)
 	p.cfg.URL = fmt.Sprintf("postgres://%s@%s,%s/postgres?target_session_attrs=read-write", p.role, two.Addr(), one.Addr())
-	standby = &patient{psql: p.psql, adminURL: two.URL("postgres")}
+	standby = &checkFixture{psql: p.psql, adminURL: two.URL("postgres")}
 	return p, standby, server{one}, server{two}
 }
 
@@ -45,22 +45,23 @@ func closeAfter(t *testing.T, s *devstack.Postgres) {
 	})
 }
 
-func TestEachProblemOfAFailoverIsCuredByTheStatementThatItPrints(t *testing.T) {
+func TestCheck_FailoverFixesWork(t *testing.T) {
 	t.Parallel()
 	p, standby, _, second := failoverPair(t)
 	p.withSlot(t)
 
 	makeSlotOn(t, standby, p) // as on an old primary that has come back
-	standby.do(t, p.diagnosed(t, warns, "P22", "a slot "+p.cfg.Slot+" of its own").Fix)
+	standby.do(t, p.requireProblem(t, warns, "P22", "a slot "+p.cfg.Slot+" of its own").Fix)
 
-	fix := p.diagnosed(t, warns, "P22", "its failover option is off").Fix
+	fix := p.requireProblem(t, warns, "P22", "its failover option is off").Fix
 	shell := exec.CommandContext(t.Context(), "sh", "-c", fix)
 	shell.Env = []string{"PATH=" + filepath.Dir(p.psql) + ":/usr/bin:/bin"}
 	if out, err := shell.CombinedOutput(); err != nil {
 		t.Fatalf("running %s: %v\n%s", fix, err, out)
 	}
-	p.do(t, p.diagnosed(t, warns, "P22", "synchronized_standby_slots is empty").Fix)
-	// The standby copies the slot once that is ahead of the log and the catalog that the standby has kept.
+	p.do(t, p.requireProblem(t, warns, "P22", "synchronized_standby_slots is empty").Fix)
+	// The standby copies the slot once that is ahead of the log and the catalog that the standby
+	// has kept.
 	advance := fmt.Sprintf(`SELECT pg_log_standby_snapshot(); INSERT INTO products VALUES (1, 'a') ON CONFLICT DO NOTHING;
 		SELECT pg_replication_slot_advance('%s', pg_current_wal_lsn());`, p.cfg.Slot)
 	recovered := func() bool {
@@ -72,7 +73,7 @@ func TestEachProblemOfAFailoverIsCuredByTheStatementThatItPrints(t *testing.T) {
 	const conninfo = `SELECT format('ALTER SYSTEM SET primary_conninfo = %L', replace(current_setting('primary_conninfo'), 'dbname=postgres', '')) \gexec` + "\n"
 	for _, c := range []struct {
 		name, cause string
-		at          *patient
+		at          *checkFixture
 		severity    kafkasync.Severity
 		what        string
 	}{
@@ -107,8 +108,9 @@ func TestEachProblemOfAFailoverIsCuredByTheStatementThatItPrints(t *testing.T) {
 	eventually(t, recovered)
 }
 
-// makeSlotOn creates a slot on a standby, with the name of that on the primary. The standby waits for a record of the primary.
-func makeSlotOn(t *testing.T, standby, primary *patient) {
+// makeSlotOn creates a slot on a standby, with the name of that on the primary. The standby waits
+// for a record of the primary.
+func makeSlotOn(t *testing.T, standby, primary *checkFixture) {
 	t.Helper()
 	made := make(chan error, 1)
 	go func() {
@@ -129,11 +131,11 @@ func makeSlotOn(t *testing.T, standby, primary *patient) {
 	})
 }
 
-func TestAPromotedServerIsTheOneOfTheCheckpoint(t *testing.T) {
+func TestCheck_AcceptsCheckpointAfterPromotion(t *testing.T) {
 	t.Parallel()
 	p, _, primary, second := failoverPair(t)
 	p.withSlot(t)
-	p.remember(p.at(t, 0))
+	p.setCheckpoints(p.at(t, 0))
 	primary.stop(t)
 	if err := second.Promote(t.Context()); err != nil {
 		t.Fatal(err)
@@ -143,15 +145,15 @@ func TestAPromotedServerIsTheOneOfTheCheckpoint(t *testing.T) {
 		t.Fatal(err)
 	}
 	p.cfg.URL = fmt.Sprintf("postgres://%s@%s:%d/postgres", p.role, settings.Host, settings.Port)
-	if got := p.said(t, "P19"); !strings.Contains(got, "timeline 2, checkpoint on timeline 1") {
+	if got := p.passedCheckText(t, "P19"); !strings.Contains(got, "timeline 2, checkpoint on timeline 1") {
 		t.Errorf("got %q, want that the server was promoted", got)
 	}
-	p.diagnosed(t, fails, "P15", "was promoted or restored")
+	p.requireProblem(t, fails, "P15", "was promoted or restored")
 	primary.start(t)
 }
 
-func TestAServerThatDropsIdleSlotsIsWarnedOf(t *testing.T) {
-	p := admit(t, database18(t))
+func TestCheck_WarnsOfIdleSlotTimeout(t *testing.T) {
+	p := newCheckFixture(t, database18(t))
 	p.do(t, "ALTER SYSTEM SET idle_replication_slot_timeout = '1h'; SELECT pg_reload_conf();")
 	var fix string
 	eventually(t, func() bool {

@@ -12,22 +12,22 @@ import (
 	"github.com/kafkasync/kafkasync/source/findings"
 )
 
-// tablesToRead returns the captured tables whose rows are read: for a backfill all that have messages, and without backfills those that
-// the rules have read again.
-func (c *checkup) tablesToRead() []table {
+// tablesToRead returns the captured tables that the pipeline SELECTs from: all that produce
+// messages if backfills are enabled, otherwise only those that the rules re-read.
+func (c *checker) tablesToRead() []table {
 	rules, knows := c.sel.(interface{ Unpublished(table string) bool })
 	return slices.DeleteFunc(slices.Clone(c.captured), func(t table) bool {
 		return knows && rules.Unpublished(t.Name) || !c.opts.Backfill && !findings.Rereads(c.sel, t.Name)
 	})
 }
 
-// checkSelect checks that the role may read the tables whose rows are read.
-func (c *checkup) checkSelect(ctx context.Context, conn *pgx.Conn) {
+// checkSelect checks that the role can SELECT from tablesToRead.
+func (c *checker) checkSelect(ctx context.Context, conn *pgx.Conn) {
 	found := c.tablesToRead()
 	if len(found) == 0 {
 		return
 	}
-	switch f, err := unreadable(ctx, conn, c.sel, found); {
+	switch f, err := unreadableFault(ctx, conn, c.sel, found); {
 	case err != nil:
 		c.failed("P32", err)
 	case f != nil:
@@ -38,9 +38,10 @@ func (c *checkup) checkSelect(ctx context.Context, conn *pgx.Conn) {
 	c.Okf("P32", "role %s can read the tables", c.server.Role)
 }
 
-// checkConditions checks that the role may read what the conditions of touches use, such as the table of a subquery. It asks for a page
-// without rows. Other refusals are not reported: the cause may be the NULL that stands for the values of the changed row.
-func (c *checkup) checkConditions(ctx context.Context, found []table) {
+// checkConditions checks that the role can read everything that the touches conditions refer to,
+// such as a table in a subquery, by requesting an empty page. Only privilege errors are reported:
+// others may be caused by the NULL that replaces the values of the changed row.
+func (c *checker) checkConditions(ctx context.Context, found []table) {
 	rules, ok := c.sel.(interface{ Conditions(table string) []string })
 	if !ok {
 		return
@@ -69,16 +70,17 @@ func (c *checkup) checkConditions(ctx context.Context, found []table) {
 	}
 }
 
-// checkOrder checks that the tables whose rows are read can be read in the order of a key.
-func (c *checkup) checkOrder() {
+// checkOrder checks that tablesToRead can be read in key order.
+func (c *checker) checkOrder() {
 	found := c.tablesToRead()
 	if len(found) == 0 {
 		return
 	}
 	for i := range found {
 		t := &found[i]
-		if key := c.sel.Key(t.Name, t.primaryKey()); len(key) > 0 && t.readingOrder(key) == nil { // a table without any key is reported as T03
-			f := t.unordered(key)
+		if key := c.sel.Key(t.Name, t.primaryKey()); len(key) > 0 && t.readingOrder(key) == nil {
+			// A table without any key is reported as T03 instead.
+			f := t.unorderedFault(key)
 			c.Warnf("P33", findings.Unfilled, f.Fix, "%s", f.What)
 		}
 	}

@@ -14,14 +14,15 @@ import (
 	"github.com/kafkasync/kafkasync/source/postgres"
 )
 
-// found returns the findings with this id that have a fix: problems and hints.
-func (p *patient) found(t *testing.T, id string) []kafkasync.Finding {
+// findingsWithFix returns the findings with this id that have a fix: problems and hints.
+func (p *checkFixture) findingsWithFix(t *testing.T, id string) []kafkasync.Finding {
 	t.Helper()
 	return slices.DeleteFunc(p.check(t), func(f kafkasync.Finding) bool { return f.ID != id || f.Fix == "" })
 }
 
-// backfill reads a table in pages of one row, and returns the number of rows that meet the condition.
-func (p *patient) backfill(t *testing.T, table, where string) (int, error) {
+// backfill reads a table in pages of one row, and returns the number of rows that meet the
+// condition.
+func (p *checkFixture) backfill(t *testing.T, table, where string) (int, error) {
 	t.Helper()
 	s, err := postgres.New(p.cfg, postgres.Options{Selector: p.rules, Logger: slog.New(slog.DiscardHandler)})
 	if err != nil {
@@ -42,7 +43,7 @@ func (p *patient) backfill(t *testing.T, table, where string) (int, error) {
 	}
 }
 
-func TestWhatKeepsABackfillFromReadingIsCuredByTheStatementThatBothPrint(t *testing.T) {
+func TestCheck_BackfillFixesWork(t *testing.T) {
 	const (
 		items   = "CREATE TABLE items (id int PRIMARY KEY, name text); INSERT INTO items VALUES (1), (2), (3); "
 		granted = "GRANT SELECT ON items TO %[1]s; "
@@ -80,17 +81,17 @@ func TestWhatKeepsABackfillFromReadingIsCuredByTheStatementThatBothPrint(t *test
 		{"a partition without an index", parted + granted, "public.items", "", "P33", "cannot be read"},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			p := admit(t, sharedDatabase(t))
+			p := newCheckFixture(t, sharedDatabase(t))
 			p.do(t, fmt.Sprintf(c.cause+"\n--%[1]s", p.role))
 			p.rules = rules{payload: map[string][]string{c.table: {"name"}}, key: map[string][]string{c.table: {"id"}}}
 			if c.where != "" {
 				p.rules.conditions = []string{c.where}
 			}
-			if got := p.found(t, c.id); len(got) > 0 {
+			if got := p.findingsWithFix(t, c.id); len(got) > 0 {
 				t.Errorf("got %+v without backfills, want nothing: no row is read", got)
 			}
 			p.rules.reread = c.table
-			fix := p.diagnosed(t, warns, c.id, c.what).Fix
+			fix := p.requireProblem(t, warns, c.id, c.what).Fix
 			var fault *kafkasync.Fault
 			if rows, err := p.backfill(t, c.table, c.where); !errors.As(err, &fault) || fault.Class != kafkasync.Wait || fault.Fix != fix {
 				t.Errorf("got %d rows and %v, want to wait with the fix %s", rows, err, fix)
@@ -99,25 +100,26 @@ func TestWhatKeepsABackfillFromReadingIsCuredByTheStatementThatBothPrint(t *test
 			if rows, err := p.backfill(t, c.table, c.where); rows != 3 || err != nil {
 				t.Errorf("after %s: got %d rows and %v, want 3", fix, rows, err)
 			}
-			if got := p.found(t, c.id); len(got) > 0 {
+			if got := p.findingsWithFix(t, c.id); len(got) > 0 {
 				t.Errorf("after %s: got %+v, want nothing", fix, got)
 			}
 		})
 	}
 }
 
-func TestSelectOnTheColumnsOfTheMessagesIsEnough(t *testing.T) {
-	p := admit(t, sharedDatabase(t))
+func TestCheck_ColumnPrivilegesSuffice(t *testing.T) {
+	p := newCheckFixture(t, sharedDatabase(t))
 	p.options.Backfill = true
 	p.do(t, "INSERT INTO products VALUES (1, 'a'); ALTER TABLE products OWNER TO postgres; GRANT SELECT (id) ON products TO "+p.role)
-	if rows, err := p.backfill(t, "public.products", ""); rows != 1 || err != nil || !strings.Contains(p.said(t, "P32"), "can read") {
-		t.Errorf("got %d rows, %v and %+v, want the row and no problem", rows, err, p.found(t, "P32"))
+	if rows, err := p.backfill(t, "public.products", ""); rows != 1 || err != nil || !strings.Contains(p.passedCheckText(t, "P32"), "can read") {
+		t.Errorf("got %d rows, %v and %+v, want the row and no problem", rows, err, p.findingsWithFix(t, "P32"))
 	}
 }
 
-// Rows of two partitions with the same seq have different keys, and a page that ends between them would skip one.
-func TestPartitionsAreNotReadByAnIndexThatLacksTheKey(t *testing.T) {
-	p := admit(t, sharedDatabase(t))
+// Rows of two partitions with the same seq have different keys, and a page that ends between them
+// would skip one.
+func TestReadingOrder_RejectsPartitionIndexWithoutKey(t *testing.T) {
+	p := newCheckFixture(t, sharedDatabase(t))
 	p.do(t, `CREATE TABLE items (id int NOT NULL, seq int, day int) PARTITION BY LIST (day);
 		CREATE TABLE items_1 PARTITION OF items (PRIMARY KEY (seq)) FOR VALUES IN (1); CREATE TABLE items_2 PARTITION OF items (PRIMARY KEY (seq)) FOR VALUES IN (2);
 		INSERT INTO items VALUES (1, 1, 1), (2, 1, 2); GRANT SELECT ON items TO `+p.role)
@@ -127,22 +129,23 @@ func TestPartitionsAreNotReadByAnIndexThatLacksTheKey(t *testing.T) {
 	}
 }
 
-func TestNotNullThatIsNotValidDoesNotCount(t *testing.T) {
-	p := admit(t, database18(t))
+func TestCheck_IgnoresNotValidNotNull(t *testing.T) {
+	p := newCheckFixture(t, database18(t))
 	p.do(t, `CREATE TABLE items (id int UNIQUE); INSERT INTO items VALUES (1), (NULL); ALTER TABLE items ADD CONSTRAINT filled NOT NULL id NOT VALID;
 		ALTER TABLE items REPLICA IDENTITY FULL; ALTER TABLE items OWNER TO `+p.role)
 	p.rules, p.options.Backfill = rules{payload: map[string][]string{"public.items": nil}, key: map[string][]string{"public.items": {"id"}}}, true
-	fix := p.diagnosed(t, fails, "P12", "may be NULL").Fix
+	fix := p.requireProblem(t, fails, "P12", "may be NULL").Fix
 	if _, err := p.backfill(t, "public.items", ""); !strings.Contains(fix, `VALIDATE CONSTRAINT "filled"`) || !strings.Contains(fmt.Sprint(err), fix) {
 		t.Errorf("got the fix %s, and %v from a backfill, want that both validate the constraint", fix, err)
 	}
 	p.do(t, "DELETE FROM items WHERE id IS NULL; "+fix)
-	p.healthy(t)
+	p.requireNoProblems(t)
 }
 
-// The join table has no key, and its rows are never read: it needs neither a key, nor an index, nor SELECT.
-func TestWhatTheProgramsOwnTouchesNeedIsCuredByWhatIsPrinted(t *testing.T) {
-	p := admit(t, sharedDatabase(t))
+// The join table has no key, and its rows are never read: it needs neither a key, nor an index, nor
+// SELECT.
+func TestCheck_TouchesFixesWork(t *testing.T) {
+	p := newCheckFixture(t, sharedDatabase(t))
 	p.options.Backfill = true
 	p.do(t, `CREATE TABLE pairs (category_id int, product_id int); CREATE TABLE categories (id int PRIMARY KEY, name text);
 		CREATE PUBLICATION shop FOR TABLE products, pairs, categories WITH (publish_via_partition_root = true);`)

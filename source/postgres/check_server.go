@@ -32,13 +32,13 @@ type serverFacts struct {
 	Senders, MaxSenders int
 	SlotKeepMB          int // -1: no limit
 	SenderTimeout       time.Duration
-	SlotIdle            time.Duration // how long a slot may be unread, from 18 on; 0: for ever
+	SlotIdle            time.Duration // idle_replication_slot_timeout (Postgres 18); 0: none
 
 	PasswordLeft time.Duration // until the role's password expires, at most a year
 
 	ProviderRoles   []string // those of providerRoles that exist
 	Aurora, Patroni bool
-	NoAlterSystem   bool     // allow_alter_system is off, from 17 on
+	NoAlterSystem   bool     // allow_alter_system is off, since Postgres 17
 	Commanded       []string // the settings on the server's command line
 }
 
@@ -68,8 +68,9 @@ func inspectServer(ctx context.Context, conn *pgx.Conn) (serverFacts, error) {
 	return s, classify(err, "inspecting the server")
 }
 
-// requireRelease refuses a server whose log this package cannot read. Other databases speak the protocol too, with another name in version().
-func (s *serverFacts) requireRelease() *kafkasync.Fault {
+// requireVersion rejects an unsupported server. Other databases speak the Postgres protocol too,
+// but report a different name in version().
+func (s *serverFacts) requireVersion() *kafkasync.Fault {
 	if s.Version >= 140000 && strings.HasPrefix(s.VersionText, "PostgreSQL") {
 		return nil
 	}
@@ -77,30 +78,30 @@ func (s *serverFacts) requireRelease() *kafkasync.Fault {
 		"upgrade the server to Postgres 14 or later")
 }
 
-// requireLogical refuses a server whose log does not hold what identifies a row.
+// requireLogical rejects a server whose wal_level is too low for logical decoding.
 func (s *serverFacts) requireLogical() *kafkasync.Fault {
 	if s.WALLevel == "logical" {
 		return nil
 	}
 	return faults.Wait(fmt.Sprintf("wal_level is %s, but kafkasync requires wal_level = logical", s.WALLevel),
-		s.set(setting{name: "wal_level", value: "logical", restart: true}))
+		s.settingFix(setting{name: "wal_level", value: "logical", restart: true}))
 }
 
-// requireRoom refuses a server without a free walsender, or without a free slot if the pipeline has none yet.
-func (s *serverFacts) requireRoom(slot *slotState) *kafkasync.Fault {
+// requireCapacity rejects a server without a free walsender, or without a free slot if the pipeline
+// has none yet.
+func (s *serverFacts) requireCapacity(slot *slotState) *kafkasync.Fault {
 	switch {
 	case slot == nil && s.Slots >= s.MaxSlots:
 		return faults.Wait(fmt.Sprintf("all %d replication slots are in use", s.MaxSlots),
-			s.set(setting{name: "max_replication_slots", value: strconv.Itoa(s.MaxSlots + 10), restart: true, remark: "or drop an unused slot"}))
+			s.settingFix(setting{name: "max_replication_slots", value: strconv.Itoa(s.MaxSlots + 10), restart: true, remark: "or drop an unused slot"}))
 	case s.Senders >= s.MaxSenders:
 		return faults.Wait(fmt.Sprintf("all %d walsenders are in use", s.MaxSenders),
-			s.set(setting{name: "max_wal_senders", value: strconv.Itoa(s.MaxSenders + 10), restart: true}))
+			s.settingFix(setting{name: "max_wal_senders", value: strconv.Itoa(s.MaxSenders + 10), restart: true}))
 	}
 	return nil
 }
 
-// refuseStandby refuses a server in recovery.
-func refuseStandby(recovery bool) *kafkasync.Fault {
+func rejectStandby(recovery bool) *kafkasync.Fault {
 	if !recovery {
 		return nil
 	}
@@ -114,10 +115,10 @@ const (
 	minPasswordLeft  = 30 * 24 * time.Hour
 )
 
-// checkServer reports whether the server is one whose log can be followed at all.
-func (c *checkup) checkServer() bool {
+// checkServer reports whether the server is a supported primary, so that other checks can run.
+func (c *checker) checkServer() bool {
 	s := c.server
-	if c.refused("P01", s.requireRelease()) {
+	if c.refused("P01", s.requireVersion()) {
 		return false
 	}
 	if overflowsWithoutLargeRow(s.Version) {
@@ -126,10 +127,11 @@ func (c *checkup) checkServer() bool {
 			"the server is Postgres %d.%d, which has a known bug in logical decoding", s.Version/10000, s.Version%10000)
 	}
 	c.Okf("P01", "the server is Postgres %d.%d", s.Version/10000, s.Version%10000)
-	if c.refused("P06", refuseStandby(s.Recovery)) {
+	if c.refused("P06", rejectStandby(s.Recovery)) {
 		return false
 	}
-	if s.ReadOnly { // a run starts all the same, because an administrator may have made the publication
+	if s.ReadOnly {
+		// The pipeline still starts, because an administrator may have created the publication.
 		fix := "ALTER SYSTEM RESET default_transaction_read_only; -- first fix the reason why it was set, " +
 			"such as a full disk or a failover\nSELECT pg_reload_conf(); -- " + orHosted
 		if p := s.provider(); p.name != "" {
@@ -141,7 +143,7 @@ func (c *checkup) checkServer() bool {
 	return true
 }
 
-func (c *checkup) checkSettings() {
+func (c *checker) checkSettings() {
 	s := c.server
 	c.refused("P02", s.requireLogical())
 	c.Okf("P02", "wal_level is logical")
@@ -154,9 +156,9 @@ func (c *checkup) checkSettings() {
 }
 
 // checkLimits checks for a free slot, a free walsender, and a sufficient wal_sender_timeout.
-func (c *checkup) checkLimits() {
+func (c *checker) checkLimits() {
 	s := c.server
-	c.refused("P03", s.requireRoom(c.slot))
+	c.refused("P03", s.requireCapacity(c.slot))
 	c.Okf("P03", "%d of %d slots and %d of %d walsenders are in use", s.Slots, s.MaxSlots, s.Senders, s.MaxSenders)
 	if s.SenderTimeout > 0 && s.SenderTimeout < minSenderTimeout {
 		c.Warnf("P24", "the server drops the replication connection if the network or kafkasync stalls for longer than this timeout",
@@ -166,10 +168,10 @@ func (c *checkup) checkLimits() {
 	c.Okf("P24", "wal_sender_timeout is %v", s.SenderTimeout)
 }
 
-// checkKeeping checks how much log the server keeps for an inactive slot, and for how long.
-func (c *checkup) checkKeeping() {
+// checkRetention checks how much WAL the server retains for an inactive slot, and for how long.
+func (c *checker) checkRetention() {
 	s := c.server
-	p, keep := s.provider(), s.keepLog(50<<10, "choose the largest size that the disk has room for")
+	p, keep := s.provider(), s.retentionFix(50<<10, "choose the largest size that the disk has room for")
 	if p.drops != "" {
 		c.Hintf("P20", "if the slot is dropped, changes are missed, and all tables have to be resent",
 			"do not leave the pipeline paused or stopped for long; see "+hostedPage,
@@ -190,41 +192,45 @@ func (c *checkup) checkKeeping() {
 	}
 	if s.SlotIdle > 0 && s.SlotIdle < minSlotIdle {
 		c.Warnf("P21", "if kafkasync is down for longer than this timeout, the server invalidates the slot, and changes are missed",
-			s.set(setting{name: "idle_replication_slot_timeout", value: "259200", remark: "259200 seconds is three days; or use 0 (no timeout), " +
+			s.settingFix(setting{name: "idle_replication_slot_timeout", value: "259200", remark: "259200 seconds is three days; or use 0 (no timeout), " +
 				"and rely on max_slot_wal_keep_size"}),
 			"idle_replication_slot_timeout is only %v", s.SlotIdle)
 	}
 	c.Okf("P21", "the server keeps an inactive slot for at least a day")
 }
 
-// keepLog returns the fix that lets the server keep so much log for a slot.
-func (s *serverFacts) keepLog(megabytes int, remark string) string {
-	return s.set(setting{name: "max_slot_wal_keep_size", value: strconv.Itoa(megabytes), remark: "the size is in MB; " + remark})
+// retentionFix returns the fix that sets max_slot_wal_keep_size.
+func (s *serverFacts) retentionFix(megabytes int, remark string) string {
+	return s.settingFix(setting{name: "max_slot_wal_keep_size", value: strconv.Itoa(megabytes), remark: "the size is in MB; " + remark})
 }
 
-// unreached reports why a connection failed. P05 is that of a connection pooler, which a run refuses.
-func (c *checkup) unreached(err error) {
-	if errors.Is(err, errPooled) || isCode(err, "08P01") { // the latter refuses a parameter that every Postgres accepts
+// connectFailed reports a failed connection: as P05 if a connection pooler caused it, otherwise as
+// P04.
+func (c *checker) connectFailed(err error) {
+	if errors.Is(err, errPooled) || isCode(err, "08P01") {
+		// 08P01 here means that a parameter was rejected that every Postgres server accepts.
 		c.failed("P05", err)
 		return
 	}
 	c.failed("P04", err)
 }
 
-// checkReplication opens a replication connection, as a run does, and reports whether no pooler is in the way. The attributes
-// of the role in the catalog are not enough: pg_hba.conf or a managed service may still refuse it.
-func (c *checkup) checkReplication(ctx context.Context) bool {
+// checkReplication opens a replication connection, as the pipeline does, and returns false if it
+// finds a pooler. Reading the role's attributes is not enough: pg_hba.conf or a managed service may
+// still reject the connection.
+func (c *checker) checkReplication(ctx context.Context) bool {
 	conn, err := c.source.connectReplication(ctx, new(wire), c.source.application)
 	if err == nil {
-		defer hangUp(ctx, conn)
+		defer closeConn(ctx, conn)
 		c.identity, err = identify(ctx, conn)
 	}
 	var fault *kafkasync.Fault
-	if isCode(err, "42501") && errors.As(err, &fault) { // the server has shown its provider by now, which the host name may not do
+	if isCode(err, "42501") && errors.As(err, &fault) {
+		// The server's facts identify the provider even if the host name does not.
 		fault.Fix = c.server.provider().grantReplication(c.server.Role)
 	}
 	if err != nil {
-		c.unreached(err)
+		c.connectFailed(err)
 		return !c.Reported("P05")
 	}
 	if left := c.server.PasswordLeft; left < minPasswordLeft && c.source.conn.Password != "" {
@@ -242,7 +248,7 @@ func (c *checkup) checkReplication(ctx context.Context) bool {
 }
 
 // checkRole gives a hint if the role is a superuser. It is not a warning, because everything works.
-func (c *checkup) checkRole() {
+func (c *checker) checkRole() {
 	if !c.server.Superuser {
 		c.Okf("P29", "role %s is not a superuser", c.server.Role)
 		return
@@ -254,10 +260,11 @@ func (c *checkup) checkRole() {
 		"role %s is a superuser, which is more than kafkasync needs", c.server.Role)
 }
 
-// checkSynchronous looks at synchronous replication. The server sends us a commit as soon as it is in its own log, but other
-// sessions see the row only after the standby has confirmed it. If the standby is down, that may take long. And if the server takes
-// any client for a standby, it may be us for whom commits wait.
-func (c *checkup) checkSynchronous(ctx context.Context, conn *pgx.Conn) {
+// checkSynchronous checks for two hazards of synchronous replication. First, the server sends us a
+// commit as soon as it is in the local WAL, but other sessions see the row only after the standby
+// has acknowledged it, which takes long if the standby is down. Second, if any client can become a
+// synchronous standby, commits may end up waiting for us.
+func (c *checker) checkSynchronous(ctx context.Context, conn *pgx.Conn) {
 	var standbys, awaited string
 	err := conn.QueryRow(ctx, "SELECT current_setting('synchronous_standby_names'), coalesce(current_setting('synchronized_standby_slots', true), '')").
 		Scan(&standbys, &awaited)
@@ -267,7 +274,7 @@ func (c *checkup) checkSynchronous(ctx context.Context, conn *pgx.Conn) {
 	}
 	if strings.Contains(standbys, "*") {
 		c.Errorf("P31", "if this pipeline becomes a synchronous standby, the application's commits block while Kafka is unreachable",
-			"replace * with the application_name of each standby: "+c.server.set(setting{name: "synchronous_standby_names", value: "FIRST 1 (...)"}),
+			"replace * with the application_name of each standby: "+c.server.settingFix(setting{name: "synchronous_standby_names", value: "FIRST 1 (...)"}),
 			"any replication client, including this pipeline, can become a synchronous standby (synchronous_standby_names is %s)", standbys)
 		return
 	}

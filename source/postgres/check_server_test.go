@@ -24,11 +24,11 @@ const (
 	warns = kafkasync.SeverityWarning
 )
 
-func TestEachProblemOfTheServerIsCuredByTheStatementThatItPrints(t *testing.T) {
+func TestCheck_ServerFixesWork(t *testing.T) {
 	t.Parallel()
 	s := ownServer(t, nil)
-	p := admit(t, s.url("postgres"))
-	p.healthy(t)
+	p := newCheckFixture(t, s.url("postgres"))
+	p.requireNoProblems(t)
 	hold := func(*testing.T) func() { return func() {} }
 	for _, c := range []struct {
 		name     string
@@ -60,7 +60,7 @@ func TestEachProblemOfTheServerIsCuredByTheStatementThatItPrints(t *testing.T) {
 			}
 			apply(c.cause)
 			release := c.hold(t)
-			fix := p.diagnosed(t, c.severity, c.id, c.what).Fix
+			fix := p.requireProblem(t, c.severity, c.id, c.what).Fix
 			release()
 			// psql -c runs its argument in one transaction.
 			for line := range strings.Lines(fix) {
@@ -96,10 +96,10 @@ func eventually(t *testing.T, done func() bool) {
 	devtest.Until(t, 2*time.Minute, "a condition", done)
 }
 
-func TestALoginThatTheServerRefusesIsCuredByWhatIsPrinted(t *testing.T) {
+func TestCheck_AuthenticationFixesWork(t *testing.T) {
 	t.Parallel()
 	s := ownServer(t, nil)
-	p := admit(t, s.url("postgres"))
+	p := newCheckFixture(t, s.url("postgres"))
 	p.do(t, "ALTER ROLE "+p.role+" PASSWORD 'correct horse';")
 	hba := query(t, p.adminURL, "SHOW hba_file")
 	rewrite := func(lines string) {
@@ -117,7 +117,7 @@ func TestALoginThatTheServerRefusesIsCuredByWhatIsPrinted(t *testing.T) {
 	if len(all) != 1 {
 		t.Errorf("got %+v, want the one finding that there is no connection", all)
 	}
-	_, line, found := strings.Cut(p.diagnosed(t, fails, "P04", "pg_hba.conf").Fix, "and reload Postgres: ")
+	_, line, found := strings.Cut(p.requireProblem(t, fails, "P04", "pg_hba.conf").Fix, "and reload Postgres: ")
 	if !found {
 		t.Fatalf("got %+v, want the line to add", all)
 	}
@@ -125,34 +125,34 @@ func TestALoginThatTheServerRefusesIsCuredByWhatIsPrinted(t *testing.T) {
 	eventually(t, func() bool { return len(p.problems(t)) == 0 })
 
 	p.cfg.Password = "wrong staple"
-	f := p.diagnosed(t, fails, "P04", "rejects the password")
+	f := p.requireProblem(t, fails, "P04", "rejects the password")
 	if strings.Contains(fmt.Sprint(f), "staple") {
 		t.Errorf("the password is in %+v", f)
 	}
 	p.cfg.Password = "correct horse"
-	p.healthy(t)
+	p.requireNoProblems(t)
 	p.cfg.Password = "wrong staple"
 	p.do(t, "ALTER ROLE "+p.role+" PASSWORD 'wrong staple';")
-	p.healthy(t)
+	p.requireNoProblems(t)
 }
 
-func TestAServerThatIsDownIsTheOnlyFinding(t *testing.T) {
+func TestCheck_ServerDownIsOnlyFinding(t *testing.T) {
 	t.Parallel()
 	s := ownServer(t, nil)
-	p := admit(t, s.url("postgres"))
+	p := newCheckFixture(t, s.url("postgres"))
 	s.stop(t)
-	f := p.diagnosed(t, fails, "P04", "nothing is listening")
+	f := p.requireProblem(t, fails, "P04", "nothing is listening")
 	if all := p.check(t); len(all) != 1 || !strings.Contains(f.Fix, "start Postgres") {
 		t.Errorf("got %+v, want the one finding to start Postgres", all)
 	}
 	s.start(t)
-	p.healthy(t)
+	p.requireNoProblems(t)
 }
 
-func TestAStandbyIsRefusedAndThePrimaryFound(t *testing.T) {
+func TestCheck_RejectsStandbyAndFindsPrimary(t *testing.T) {
 	t.Parallel()
 	primary, standby := ownServer(t, nil), ownServer(t, nil)
-	p := admit(t, primary.url("postgres"))
+	p := newCheckFixture(t, primary.url("postgres"))
 	standby.becomeStandby(t)
 	alone := p.cfg.URL
 	cfg, err := pgx.ParseConfig(standby.url("postgres"))
@@ -160,7 +160,7 @@ func TestAStandbyIsRefusedAndThePrimaryFound(t *testing.T) {
 		t.Fatal(err)
 	}
 	p.cfg.URL = fmt.Sprintf("postgres://postgres@%s:%d/postgres", cfg.Host, cfg.Port)
-	if fix := p.diagnosed(t, fails, "P06", "standby").Fix; !strings.Contains(fix, "target_session_attrs=read-write") {
+	if fix := p.requireProblem(t, fails, "P06", "standby").Fix; !strings.Contains(fix, "target_session_attrs=read-write") {
 		t.Errorf("got the fix %q, want target_session_attrs", fix)
 	}
 	at := strings.Index(alone, "@") + 1
@@ -169,21 +169,21 @@ func TestAStandbyIsRefusedAndThePrimaryFound(t *testing.T) {
 		t.Errorf("got %+v, want nothing but that the standby is not ready for a failover", all)
 	}
 	p.cfg.URL = fmt.Sprintf("postgres://postgres@%s:%d/postgres?target_session_attrs=read-write", cfg.Host, cfg.Port)
-	p.diagnosed(t, fails, "P04", "no server in the URL accepts writes")
+	p.requireProblem(t, fails, "P04", "no server in the URL accepts writes")
 }
 
-func TestAnUnknownEncodingIsWarnedOf(t *testing.T) {
+func TestCheck_WarnsOfSQLASCII(t *testing.T) {
 	t.Parallel()
 	s := ownServer(t, nil)
-	p := admit(t, s.url("postgres"))
+	p := newCheckFixture(t, s.url("postgres"))
 	p.do(t, "CREATE DATABASE raw ENCODING 'SQL_ASCII' TEMPLATE template0 LC_COLLATE 'C' LC_CTYPE 'C';")
-	raw := admit(t, s.url("raw"))
-	raw.do(t, raw.diagnosed(t, warns, "P28", "SQL_ASCII").Fix)
-	admit(t, s.url("raw_utf8")).healthy(t)
+	raw := newCheckFixture(t, s.url("raw"))
+	raw.do(t, raw.requireProblem(t, warns, "P28", "SQL_ASCII").Fix)
+	newCheckFixture(t, s.url("raw_utf8")).requireNoProblems(t)
 }
 
-func TestAPoolerIsRecognised(t *testing.T) {
-	p := admit(t, sharedDatabase(t))
+func TestCheck_DetectsPooler(t *testing.T) {
+	p := newCheckFixture(t, sharedDatabase(t))
 	devtest.Need(t, devstack.ComponentPgBouncer)
 	// Settings that administrators let PgBouncer ignore, so that ordinary programs can connect.
 	const passes = "statement_timeout,lock_timeout,idle_in_transaction_session_timeout,extra_float_digits,bytea_output,IntervalStyle"
@@ -204,21 +204,21 @@ func TestAPoolerIsRecognised(t *testing.T) {
 				}
 			}()
 			p.cfg.URL = fmt.Sprintf("postgres://%s@%s/%s?sslmode=disable", p.role, bouncer.Addr(), p.database)
-			fix := p.diagnosed(t, fails, "P05", "connection pooler").Fix
+			fix := p.requireProblem(t, fails, "P05", "connection pooler").Fix
 			if all := p.problems(t); len(all) != 1 || !strings.Contains(fix, "the Postgres server itself") {
 				t.Errorf("got %+v, want the one finding to connect to the server itself", all)
 			}
 		})
 	}
 	p.cfg.URL = direct
-	p.healthy(t)
+	p.requireNoProblems(t)
 }
 
-func TestASuperuserIsToldThatItNeedNotBeOne(t *testing.T) {
-	p := admit(t, sharedDatabase(t))
+func TestCheck_HintsAtSuperuser(t *testing.T) {
+	p := newCheckFixture(t, sharedDatabase(t))
 	role := func() kafkasync.Finding {
 		t.Helper()
-		p.healthy(t)
+		p.requireNoProblems(t)
 		for _, f := range p.check(t) {
 			if f.ID == "P29" {
 				return f
@@ -243,8 +243,9 @@ func TestASuperuserIsToldThatItNeedNotBeOne(t *testing.T) {
 	}
 }
 
-// A message can be published before the commit is visible that waits for a standby. That cannot be avoided, so check reports it. Our own commits do not wait.
-func TestWithSynchronousReplicationThePipelineRunsWhileTheStandbyIsAwayAndCheckSaysWhatThatMeans(t *testing.T) {
+// A message can be published before the commit is visible that waits for a standby. That cannot be
+// avoided, so check reports it. Our own commits do not wait.
+func TestSynchronousReplication_StreamsAndHintsWhileStandbyIsDown(t *testing.T) {
 	t.Parallel()
 	s := ownServer(t, nil)
 	connectTo(t, s.url("postgres"), "CREATE TABLE t (id int PRIMARY KEY)", "ALTER SYSTEM SET synchronous_standby_names = 'away'")

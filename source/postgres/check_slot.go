@@ -14,14 +14,15 @@ import (
 	"github.com/kafkasync/kafkasync/source/findings"
 )
 
-// ourApplications is the prefix of the application_name of all connections of this program.
-const ourApplications = "kafkasync"
+// applicationPrefix begins the application_name of every kafkasync connection.
+const applicationPrefix = "kafkasync"
 
-// checkSlot checks the slot if there is one. A missing slot is no error: the first start creates it.
-func (c *checkup) checkSlot() {
+// checkSlot checks the slot if it exists. A missing slot is not an error, because the first start
+// creates it.
+func (c *checker) checkSlot() {
 	s := c.slot
 	switch {
-	case c.refused("P15", c.taken):
+	case c.refused("P15", c.slotConflict):
 		return
 	case s == nil:
 		c.Okf("P15", "slot %s will be created", c.source.cfg.Slot)
@@ -29,46 +30,47 @@ func (c *checkup) checkSlot() {
 	}
 	c.refused("P15", s.requireOnePhase())
 	c.Okf("P15", "slot %s is compatible with this pipeline (plugin pgoutput, database %s)", s.Name, s.Database)
-	if err := s.requireKept(); err != nil {
+	if err := s.requireValid(); err != nil {
 		c.failed("P16", err)
 	} else {
 		c.checkHeadroom()
 	}
-	c.Okf("P16", "slot %s is healthy, %s behind", s.Name, bytesText(s.Retained))
+	c.Okf("P16", "slot %s is healthy, %s behind", s.Name, formatBytes(s.Retained))
 	switch {
 	case s.ActivePID == 0:
 		c.Okf("P17", "slot %s is inactive", s.Name)
-	case strings.HasPrefix(s.Application, ourApplications): // a node that runs, or an earlier run of it, from which the next one takes the slot over
+	case strings.HasPrefix(s.Application, applicationPrefix):
+		// This is a running node, or an earlier run that the next run will evict.
 		c.Okf("P17", "slot %s is read by %s", s.Name, s.Application)
 	default:
 		c.refused("P17", s.heldFault(""))
 	}
 }
 
-// checkHeadroom warns if the server will soon drop log that the slot needs.
-func (c *checkup) checkHeadroom() {
+// checkHeadroom warns if the server will soon drop WAL that the slot needs.
+func (c *checker) checkHeadroom() {
 	s := c.slot
-	raise := func(megabytes int) string { return c.server.keepLog(megabytes, "then let kafkasync catch up") }
+	raise := func(megabytes int) string { return c.server.retentionFix(megabytes, "then let kafkasync catch up") }
 	switch dangerOf(s, int64(c.server.SlotKeepMB)<<20) {
 	case unreserved:
 		c.Warnf("P16", "the slot's WAL is removed at the server's next checkpoint, and those changes are lost",
 			raise(max(2*c.server.SlotKeepMB, int(4*s.Retained>>20), minSlotKeepMB)),
-			"slot %s is %s behind, which exceeds max_slot_wal_keep_size", s.Name, bytesText(s.Retained))
+			"slot %s is %s behind, which exceeds max_slot_wal_keep_size", s.Name, formatBytes(s.Retained))
 	case low:
-		left := bytesText(s.SafeWALSize)
-		if d := s.lasts(time.Now()); d > 0 {
+		left := formatBytes(s.SafeWALSize)
+		if d := s.timeToInvalidation(time.Now()); d > 0 {
 			left += fmt.Sprintf(" (in about %s, at the average WAL rate since the slot became inactive)", d)
 		}
 		c.Warnf("P20", "once the slot is invalidated, its unread changes are lost and recorded as a gap", raise(4*c.server.SlotKeepMB),
-			"slot %s is %s behind, and will be invalidated if the lag grows by another %s", s.Name, bytesText(s.Retained), left)
+			"slot %s is %s behind, and will be invalidated if the lag grows by another %s", s.Name, formatBytes(s.Retained), left)
 	case noDanger, pinned, extended: // these lose nothing
 	}
 }
 
-// lasts returns how long it takes until SafeWALSize is used up, at the rate at which the server has written
-// since the slot became inactive; 0 if that is not known. An inactive time of less than a minute is ignored,
-// because the clocks of the server and of this machine may differ.
-func (s *slotState) lasts(now time.Time) time.Duration {
+// timeToInvalidation estimates when SafeWALSize will be used up, from the WAL rate since the slot
+// became inactive. It returns 0 if the rate is unknown. Less than a minute of inactivity is
+// ignored, because the server's clock may differ from ours.
+func (s *slotState) timeToInvalidation(now time.Time) time.Duration {
 	idle := now.Sub(s.InactiveSince)
 	if s.InactiveSince.IsZero() || idle < time.Minute || s.Retained <= 0 {
 		return 0
@@ -76,21 +78,23 @@ func (s *slotState) lasts(now time.Time) time.Duration {
 	return time.Duration(float64(idle) * float64(s.SafeWALSize) / float64(s.Retained)).Round(time.Minute)
 }
 
-// checkpointWait is how long the check waits for a follower to learn the leader's latest checkpoint.
+// checkpointWait is how long the check waits for a follower to learn the leader's latest
+// checkpoint.
 const checkpointWait = 2 * time.Second
 
-// checkCheckpoint checks that reading can go on at the checkpoint, as a run does when it starts. A node may read and
-// confirm in the meantime: the slot's state was read before the checkpoint, which is never behind the
-// slot, and the end of the log is read after the checkpoint.
-func (c *checkup) checkCheckpoint(ctx context.Context, conn *pgx.Conn) {
-	if c.opts.Checkpoint == nil || c.identity.system == "" { // without an identity, P04 has reported the reason
+// checkCheckpoint checks that streaming can resume at the checkpoint, as the pipeline does at
+// startup. A node may be streaming and confirming meanwhile, so the order of reads matters: first
+// the slot, then the checkpoint, which is never behind the slot, then the end of the WAL.
+func (c *checker) checkCheckpoint(ctx context.Context, conn *pgx.Conn) {
+	if c.opts.Checkpoint == nil || c.identity.system == "" {
+		// If the server could not be identified, P04 has reported why.
 		if c.slot != nil {
 			c.Okf("P18", "the slot was not compared with the checkpoint: the checkpoint is available only from a running node")
 		}
 		return
 	}
 	at, ok := c.checkpoint(ctx)
-	if !ok || c.taken != nil {
+	if !ok || c.slotConflict != nil {
 		return
 	}
 	var err error
@@ -103,7 +107,7 @@ func (c *checkup) checkCheckpoint(ctx context.Context, conn *pgx.Conn) {
 				return
 			}
 		}
-		err = c.source.continues(ctx, c.slot, at)
+		err = c.source.requireResumable(ctx, c.slot, at)
 		c.Okf("P18", "slot %s has not advanced past the pipeline's checkpoint at %s", c.slot.Name, at.lsn)
 	}
 	c.Okf("P19", "the pipeline can resume on this server (server on timeline %d, checkpoint on timeline %d)", c.identity.timeline, at.timeline)
@@ -120,30 +124,31 @@ func (c *checkup) checkCheckpoint(ctx context.Context, conn *pgx.Conn) {
 	}
 }
 
-// checkpoint returns the checkpoint of the running node, and false if there is none to compare with.
-func (c *checkup) checkpoint(ctx context.Context) (place, bool) {
+// checkpoint returns the checkpoint of the running node, and false if there is none to compare
+// with.
+func (c *checker) checkpoint(ctx context.Context) (walPosition, bool) {
 	position, err := c.opts.Checkpoint(ctx)
 	if err != nil {
 		c.Okf("P18", "the slot was not compared with the pipeline's checkpoint: %s", oneLine{err})
-		return place{}, false
+		return walPosition{}, false
 	}
 	if position == "" {
 		c.Okf("P18", "the pipeline has no checkpoint yet")
-		return place{}, false
+		return walPosition{}, false
 	}
-	at, err := resumeAt(position)
+	at, err := parseCheckpoint(position)
 	if err != nil {
 		c.failed("P18", err)
-		return place{}, false
+		return walPosition{}, false
 	}
 	return at, true
 }
 
-// command returns a fix as an operator types it, with the pipeline's name.
-func (c *checkup) command(fix string) string { return faults.Command(fix, c.opts.Pipeline) }
+// command inserts the pipeline's name into a fix.
+func (c *checker) command(fix string) string { return faults.Command(fix, c.opts.Pipeline) }
 
-// bytesText formats a size for people.
-func bytesText(n int64) string {
+// formatBytes formats a size with a unit.
+func formatBytes(n int64) string {
 	switch {
 	case n < 10<<10:
 		return fmt.Sprintf("%d bytes", n)
@@ -157,10 +162,10 @@ func bytesText(n int64) string {
 
 const transactionWait = time.Second
 
-// checkTransactions reports transactions that the creation of the slot would wait for. It
-// leaves out those that end within transactionWait.
-func (c *checkup) checkTransactions(ctx context.Context, conn *pgx.Conn) {
-	if c.slot != nil || c.taken != nil {
+// checkTransactions reports transactions that would block the creation of the slot, except those
+// that end within transactionWait.
+func (c *checker) checkTransactions(ctx context.Context, conn *pgx.Conn) {
+	if c.slot != nil || c.slotConflict != nil {
 		return
 	}
 	first, err := openTransactions(ctx, conn)
@@ -179,7 +184,7 @@ func (c *checkup) checkTransactions(ctx context.Context, conn *pgx.Conn) {
 	c.Okf("P27", "no open transaction blocks the creation of the slot")
 }
 
-func (c *checkup) transactionProblem(t openTransaction) {
+func (c *checker) transactionProblem(t openTransaction) {
 	fix := fmt.Sprintf("SELECT pg_terminate_backend(%d); -- or wait until the transaction ends", t.PID)
 	if t.PID == 0 {
 		fix = "ROLLBACK PREPARED " + quoteText(t.Prepared) + "; -- or COMMIT PREPARED; run it in the transaction's database"
@@ -187,11 +192,12 @@ func (c *checkup) transactionProblem(t openTransaction) {
 	c.Warnf("P27", "the slot cannot be created until the transaction ends", fix, "a transaction is open: %s", t.Holder)
 }
 
-// checkUnread reports slots that a removed pipeline may have left behind. They may also belong to another kafkasync that is
-// being upgraded, so the fix is not a statement that drops them, but `pipeline drop`, which drops only slots of its own cluster.
-// A slot without a default name is only a hint: most are of other programs, and some of these read theirs a few times a day.
-func (c *checkup) checkUnread(ctx context.Context, conn *pgx.Conn) {
-	names, err := unreadSlots(ctx, conn, c.source.cfg.Slot, c.opts.Slots)
+// checkInactiveSlots reports slots that a removed pipeline may have left behind. They may also
+// belong to another kafkasync instance that is being upgraded, so the fix is not SQL but `pipeline
+// drop`, which drops only slots of its own cluster. A slot without a default name is only a hint:
+// most belong to other programs, some of which connect only a few times a day.
+func (c *checker) checkInactiveSlots(ctx context.Context, conn *pgx.Conn) {
+	names, err := inactiveSlots(ctx, conn, c.source.cfg.Slot, c.opts.Slots)
 	if err != nil {
 		c.failed("P30", err)
 		return
@@ -204,7 +210,8 @@ func (c *checkup) checkUnread(ctx context.Context, conn *pgx.Conn) {
 			others = append(others, name)
 			continue
 		}
-		if slices.Contains(c.opts.Pipelines, pipeline) { // its slot in the file is another one, and `pipeline drop` would drop that
+		if slices.Contains(c.opts.Pipelines, pipeline) {
+			// The pipeline now uses another slot, and `pipeline drop` would drop that one.
 			c.Warnf("P30", why,
 				fmt.Sprintf("-- drop the old slot once the pipeline streams from its new slot, "+
 					"unless another kafkasync instance reads the old slot: SELECT pg_drop_replication_slot(%s);", quoteText(name)),

@@ -20,8 +20,9 @@ import (
 	"github.com/kafkasync/kafkasync/source/sourcetest"
 )
 
-// remember sets the checkpoints that a running node returns, one for each call. It repeats the last one.
-func (p *patient) remember(positions ...string) {
+// setCheckpoints sets the checkpoints that a running node returns, one for each call. It repeats
+// the last one.
+func (p *checkFixture) setCheckpoints(positions ...string) {
 	p.options.Pipeline = "shop"
 	p.options.Checkpoint = func(context.Context) (source.Position, error) {
 		at := positions[0]
@@ -33,13 +34,13 @@ func (p *patient) remember(positions ...string) {
 }
 
 // at returns the slot's confirmed position, with timeline added to the server's timeline.
-func (p *patient) at(t *testing.T, timeline int) string {
+func (p *checkFixture) at(t *testing.T, timeline int) string {
 	t.Helper()
 	return query(t, p.adminURL, fmt.Sprintf(`SELECT system_identifier || ':' || timeline_id + %d || ':' || confirmed_flush_lsn
 		FROM pg_control_system(), pg_control_checkpoint(), pg_replication_slots WHERE slot_name = '%s'`, timeline, p.cfg.Slot))
 }
 
-func (p *patient) said(t *testing.T, id string) string {
+func (p *checkFixture) passedCheckText(t *testing.T, id string) string {
 	t.Helper()
 	for _, f := range p.check(t) {
 		if f.ID == id && f.Severity == kafkasync.SeverityOK {
@@ -49,35 +50,35 @@ func (p *patient) said(t *testing.T, id string) string {
 	return ""
 }
 
-func TestTheSlotAndTheServerAreComparedWithTheCheckpoint(t *testing.T) {
-	p := admit(t, sharedDatabase(t))
+func TestCheck_ComparesSlotAndServerWithCheckpoint(t *testing.T) {
+	p := newCheckFixture(t, sharedDatabase(t))
 	p.do(t, fmt.Sprintf(`CREATE PUBLICATION shop FOR TABLE products WITH (publish_via_partition_root = true);
 		SELECT pg_create_logical_replication_slot('%s', 'pgoutput');`, p.cfg.Slot))
-	if got := p.said(t, "P18"); !strings.Contains(got, "available only from a running node") {
+	if got := p.passedCheckText(t, "P18"); !strings.Contains(got, "available only from a running node") {
 		t.Errorf("without a node: got %q, want that nothing was compared", got)
 	}
 	p.options.Checkpoint = func(context.Context) (source.Position, error) { return "", errors.New("no node answers") }
-	if got := p.said(t, "P18"); !strings.Contains(got, "no node answers") {
+	if got := p.passedCheckText(t, "P18"); !strings.Contains(got, "no node answers") {
 		t.Errorf("got %q, want why nothing was compared", got)
 	}
-	p.remember("")
-	if got := p.said(t, "P18"); !strings.Contains(got, "no checkpoint yet") {
+	p.setCheckpoints("")
+	if got := p.passedCheckText(t, "P18"); !strings.Contains(got, "no checkpoint yet") {
 		t.Errorf("got %q, want that there is no checkpoint", got)
 	}
 	before := p.at(t, 0)
-	p.remember(before)
+	p.setCheckpoints(before)
 	p.awaitUnread(t) // else the last check would be taken for the node
-	p.healthy(t)
+	p.requireNoProblems(t)
 	p.awaitUnread(t)
 
 	// Another program reads the slot.
 	p.do(t, fmt.Sprintf(`SELECT pg_logical_emit_message(true, 'x', 'x');
 		SELECT pg_replication_slot_advance('%s', pg_current_wal_lsn());`, p.cfg.Slot))
-	if fix := p.diagnosed(t, fails, "P18", "beyond the pipeline's checkpoint").Fix; !strings.HasPrefix(fix, "kafkasync recover shop --adopt-slot") {
+	if fix := p.requireProblem(t, fails, "P18", "beyond the pipeline's checkpoint").Fix; !strings.HasPrefix(fix, "kafkasync recover shop --adopt-slot") {
 		t.Errorf("got the fix %q, want the command", fix)
 	}
 	devtest.Eventually(t, time.Minute, func() string { // the check waits for two seconds, which a stall may use up
-		p.remember(before, before, p.at(t, 0)) // a follower learns the latest checkpoint a moment later
+		p.setCheckpoints(before, before, p.at(t, 0)) // a follower learns the latest checkpoint a moment later
 		left := p.problems(t)
 		p.awaitUnread(t)
 		if len(left) > 0 {
@@ -93,31 +94,31 @@ func TestTheSlotAndTheServerAreComparedWithTheCheckpoint(t *testing.T) {
 		"a server restored":            {p.at(t, 0)[:strings.LastIndex(before, ":")] + ":FFFFFF/1", "restored to an earlier point", "--new-slot"},
 	} {
 		t.Run(name, func(t *testing.T) {
-			p.remember(c.at)
-			if fix := p.diagnosed(t, fails, "P19", c.what).Fix; !strings.Contains(fix, "kafkasync recover shop "+c.way) {
+			p.setCheckpoints(c.at)
+			if fix := p.requireProblem(t, fails, "P19", c.what).Fix; !strings.Contains(fix, "kafkasync recover shop "+c.way) {
 				t.Errorf("got the fix %q, want the command", fix)
 			}
 		})
 	}
 	stood := p.at(t, 0)
 	p.do(t, fmt.Sprintf("SELECT pg_drop_replication_slot('%s');", p.cfg.Slot))
-	p.remember("1" + system + ":" + rest)
-	if fix := p.diagnosed(t, fails, "P19", "a different server").Fix; !strings.Contains(fix, "kafkasync recover shop --new-slot") {
+	p.setCheckpoints("1" + system + ":" + rest)
+	if fix := p.requireProblem(t, fails, "P19", "a different server").Fix; !strings.Contains(fix, "kafkasync recover shop --new-slot") {
 		t.Errorf("got the fix %q for another server without the slot, want the command", fix)
 	}
-	p.remember(stood)
-	if got := p.said(t, "P15"); got != "" {
+	p.setCheckpoints(stood)
+	if got := p.passedCheckText(t, "P15"); got != "" {
 		t.Errorf("got %q beside the error, want it taken back", got)
 	}
-	if fix := p.diagnosed(t, fails, "P15", "no longer exists").Fix; !strings.HasPrefix(fix, "kafkasync recover shop --new-slot") {
+	if fix := p.requireProblem(t, fails, "P15", "no longer exists").Fix; !strings.HasPrefix(fix, "kafkasync recover shop --new-slot") {
 		t.Errorf("got the fix %q, want the command", fix)
 	}
 }
 
-func TestAnOpenTransactionIsNamedAsLongAsTheSlotIsMissing(t *testing.T) {
+func TestCheck_ReportsOpenTransactionUntilSlotExists(t *testing.T) {
 	t.Parallel()
 	s := ownServer(t, map[string]string{"max_prepared_transactions": "4"})
-	p := admit(t, s.url("postgres"))
+	p := newCheckFixture(t, s.url("postgres"))
 	write := func(conn *pgx.Conn, sql string) {
 		t.Helper()
 		if _, err := conn.Exec(t.Context(), sql, pgx.QueryExecModeSimpleProtocol); err != nil {
@@ -131,14 +132,14 @@ func TestAnOpenTransactionIsNamedAsLongAsTheSlotIsMissing(t *testing.T) {
 	defer func() { _ = conn.Close(t.Context()) }()
 
 	write(conn, "BEGIN; INSERT INTO products VALUES (1, 'a'); PREPARE TRANSACTION 'it''s mine';")
-	fix := p.diagnosed(t, warns, "P27", "prepared as 'it''s mine'").Fix
+	fix := p.requireProblem(t, warns, "P27", "prepared as 'it''s mine'").Fix
 	p.do(t, fix)
-	p.healthy(t)
+	p.requireNoProblems(t)
 
 	write(conn, "BEGIN; SELECT count(*) FROM products;") // a transaction that only reads does not hold up the creation of a slot
-	p.healthy(t)
+	p.requireNoProblems(t)
 	write(conn, "SAVEPOINT s; INSERT INTO products VALUES (1, 'a');")
-	fix = p.diagnosed(t, warns, "P27", fmt.Sprintf("process %d", conn.PgConn().PID())).Fix
+	fix = p.requireProblem(t, warns, "P27", fmt.Sprintf("process %d", conn.PgConn().PID())).Fix
 
 	p.do(t, fmt.Sprintf("CREATE PUBLICATION shop FOR TABLE products WITH (publish_via_partition_root = true);"+
 		"SELECT pg_create_physical_replication_slot('%s');", p.cfg.Slot))
@@ -152,23 +153,23 @@ func TestAnOpenTransactionIsNamedAsLongAsTheSlotIsMissing(t *testing.T) {
 	eventually(t, func() bool { return len(p.problems(t)) == 0 })
 }
 
-func TestASlotThatFallsBehindIsWarnedOfBeforeItIsLost(t *testing.T) {
+func TestCheck_WarnsBeforeSlotIsInvalidated(t *testing.T) {
 	t.Parallel()
 	s := ownServer(t, map[string]string{"max_slot_wal_keep_size": "1GB", "checkpoint_timeout": "1d", "max_wal_size": "10GB"})
-	p := admit(t, s.url("postgres"))
+	p := newCheckFixture(t, s.url("postgres"))
 	p.do(t, fmt.Sprintf(`CREATE PUBLICATION shop FOR TABLE products WITH (publish_via_partition_root = true);
 		SELECT pg_create_logical_replication_slot('%s', 'pgoutput');`, p.cfg.Slot))
-	p.healthy(t)
+	p.requireNoProblems(t)
 	const half = "ALTER SYSTEM SET max_slot_wal_keep_size = '100MB'; SELECT pg_reload_conf();"
 	const fall = "ALTER SYSTEM SET max_slot_wal_keep_size = '1MB'; SELECT pg_reload_conf();"
 	// pg_switch_wal starts a new segment of 16 MB only if something was written to the present one.
 	const write = "SELECT pg_logical_emit_message(false, 'x', 'x'); SELECT pg_switch_wal();\n"
 	p.do(t, half+strings.Repeat(write, 6))
-	p.do(t, p.diagnosed(t, warns, "P20", "will be invalidated if the lag grows").Fix+"\nALTER SYSTEM SET max_slot_wal_keep_size = '1GB'; SELECT pg_reload_conf();")
+	p.do(t, p.requireProblem(t, warns, "P20", "will be invalidated if the lag grows").Fix+"\nALTER SYSTEM SET max_slot_wal_keep_size = '1GB'; SELECT pg_reload_conf();")
 	eventually(t, func() bool { return len(p.problems(t)) == 0 })
 
 	p.do(t, fall+strings.Repeat(write, 5))
-	fix := p.diagnosed(t, warns, "P16", "which exceeds max_slot_wal_keep_size").Fix
+	fix := p.requireProblem(t, warns, "P16", "which exceeds max_slot_wal_keep_size").Fix
 	p.do(t, fix)
 	eventually(t, func() bool { return len(p.problems(t)) == 0 })
 
@@ -178,13 +179,13 @@ func TestASlotThatFallsBehindIsWarnedOfBeforeItIsLost(t *testing.T) {
 		return query(t, p.adminURL, "SELECT wal_status FROM pg_replication_slots") == "lost"
 	})
 	p.do(t, "ALTER SYSTEM SET max_slot_wal_keep_size = '1GB'; SELECT pg_reload_conf();")
-	if fix := p.diagnosed(t, fails, "P16", "was invalidated").Fix; !strings.Contains(fix, "--new-slot") {
+	if fix := p.requireProblem(t, fails, "P16", "was invalidated").Fix; !strings.Contains(fix, "--new-slot") {
 		t.Errorf("got the fix %q, want the command", fix)
 	}
 }
 
-func TestAnotherReaderOfTheSlotIsNamed(t *testing.T) {
-	p := admit(t, sharedDatabase(t))
+func TestCheck_ReportsOtherSlotReader(t *testing.T) {
+	p := newCheckFixture(t, sharedDatabase(t))
 	p.do(t, fmt.Sprintf(`CREATE PUBLICATION shop FOR TABLE products WITH (publish_via_partition_root = true);
 		SELECT pg_create_logical_replication_slot('%s', 'pgoutput');`, p.cfg.Slot))
 	read := func(application string) *pgconn.PgConn {
@@ -208,19 +209,19 @@ func TestAnotherReaderOfTheSlotIsNamed(t *testing.T) {
 		return conn
 	}
 	conn := read("another")
-	p.do(t, p.diagnosed(t, fails, "P17", fmt.Sprintf("process %d (another", conn.PID())).Fix)
+	p.do(t, p.requireProblem(t, fails, "P17", fmt.Sprintf("process %d (another", conn.PID())).Fix)
 	_ = conn.Close(t.Context())
 	eventually(t, func() bool { return len(p.problems(t)) == 0 })
 
 	conn = read("kafkasync a 7.1")
-	p.healthy(t)
+	p.requireNoProblems(t)
 	_ = conn.Close(t.Context())
 	p.awaitUnread(t)
 }
 
 // A temporary slot always has a reader: the session that made it.
-func TestATemporarySlotIsThatOfItsSession(t *testing.T) {
-	p := admit(t, sharedDatabase(t))
+func TestCheck_TemporarySlotBelongsToItsSession(t *testing.T) {
+	p := newCheckFixture(t, sharedDatabase(t))
 	conn, err := pgx.Connect(t.Context(), p.adminURL)
 	if err != nil {
 		t.Fatal(err)
@@ -230,17 +231,17 @@ func TestATemporarySlotIsThatOfItsSession(t *testing.T) {
 	if _, err := conn.Exec(t.Context(), "SELECT pg_create_logical_replication_slot($1, 'pgoutput', true)", p.cfg.Slot); err != nil {
 		t.Fatal(err)
 	}
-	p.do(t, p.diagnosed(t, fails, "P17", fmt.Sprintf("process %d", conn.PgConn().PID())).Fix)
+	p.do(t, p.requireProblem(t, fails, "P17", fmt.Sprintf("process %d", conn.PgConn().PID())).Fix)
 	eventually(t, func() bool { return len(p.problems(t)) == 0 })
 }
 
-func TestASlotOfAnotherDatabaseIsRefused(t *testing.T) {
-	p, other := admit(t, sharedDatabase(t)), admit(t, sharedDatabase(t))
+func TestCheck_RejectsSlotOfOtherDatabase(t *testing.T) {
+	p, other := newCheckFixture(t, sharedDatabase(t)), newCheckFixture(t, sharedDatabase(t))
 	publication := "CREATE PUBLICATION shop FOR TABLE products WITH (publish_via_partition_root = true);"
 	p.do(t, publication)
 	other.do(t, fmt.Sprintf("SELECT pg_create_logical_replication_slot('%s', 'pgoutput');", other.cfg.Slot))
 	p.cfg.Slot = other.cfg.Slot
-	fix := p.diagnosed(t, fails, "P15", "belongs to database "+other.database).Fix
+	fix := p.requireProblem(t, fails, "P15", "belongs to database "+other.database).Fix
 	if all := p.problems(t); len(all) != 1 || strings.Contains(fix, "drop") || !strings.Contains(fix, "names that are not in use") {
 		t.Errorf("got %+v, want the one finding to choose another name", all)
 	}
@@ -257,5 +258,5 @@ func TestASlotOfAnotherDatabaseIsRefused(t *testing.T) {
 		t.Errorf("got %v, want a stop with the way to choose another name", err)
 	}
 	p.cfg.Slot += "_2"
-	p.healthy(t)
+	p.requireNoProblems(t)
 }

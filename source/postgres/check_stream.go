@@ -20,8 +20,8 @@ import (
 const (
 	// probeWait is how long the check waits for its heartbeat.
 	probeWait = 10 * time.Second
-	// probeBehind is how much log the check reads at most to reach its heartbeat.
-	probeBehind = 64 << 20
+	// probeMaxLag is the most WAL that the check reads to reach its heartbeat.
+	probeMaxLag = 64 << 20
 )
 
 const spillSQL = `SELECT coalesce(sum(spill_txns), 0)::bigint, coalesce(sum(spill_bytes), 0)::bigint, coalesce(sum(total_bytes), 0)::bigint,
@@ -30,7 +30,7 @@ const spillSQL = `SELECT coalesce(sum(spill_txns), 0)::bigint, coalesce(sum(spil
 
 // checkSpill checks how much of the decoded changes the server has spilled to disk, because
 // logical_decoding_work_mem was too small.
-func (c *checkup) checkSpill(ctx context.Context, conn *pgx.Conn) {
+func (c *checker) checkSpill(ctx context.Context, conn *pgx.Conn) {
 	if c.slot == nil {
 		return
 	}
@@ -41,25 +41,27 @@ func (c *checkup) checkSpill(ctx context.Context, conn *pgx.Conn) {
 		c.failed("P25", classify(err, "reading the slot's decoding statistics"))
 		return
 	}
-	if spilled > total/10 && !raised { // the counts stay when the setting is raised, and only a superuser may reset them
-		// We would also accept the setting as a parameter of the URL, but only options works with every client.
+	if spilled > total/10 && !raised {
+		// The counters persist after the setting is raised, and only a superuser can reset them. We
+		// also accept the setting as a URL parameter, but only the options parameter works with
+		// every client.
 		c.Warnf("P25", "large transactions are decoded more slowly, and fill the server's disk while they are read",
 			fmt.Sprintf("ALTER ROLE %s IN DATABASE %s SET logical_decoding_work_mem = '256MB'; -- then restart kafkasync; or, "+
 				"instead of altering the role, add to source.postgres.url: options=-c%%20logical_decoding_work_mem%%3D256MB",
 				quoteName(c.server.Role), quoteName(c.server.Database)),
 			"logical decoding for slot %s spilled %s to the server's disk (%s of %s decoded): logical_decoding_work_mem is only %s",
-			c.slot.Name, findings.Counted(int(transactions), "transaction"), bytesText(spilled), bytesText(total), memory)
+			c.slot.Name, findings.Counted(int(transactions), "transaction"), formatBytes(spilled), formatBytes(total), memory)
 	}
-	c.Okf("P25", "logical decoding for slot %s spilled %s of %s to the server's disk", c.slot.Name, bytesText(spilled), bytesText(total))
+	c.Okf("P25", "logical decoding for slot %s spilled %s of %s to the server's disk", c.slot.Name, formatBytes(spilled), formatBytes(total))
 }
 
 const emitSQL = `SELECT p.oid::regprocedure::text FROM pg_proc p
 	WHERE p.proname = 'pg_logical_emit_message' AND p.pronamespace = 'pg_catalog'::regnamespace
 	  AND p.proargtypes[2] = 'text'::regtype AND NOT has_function_privilege(p.oid, 'EXECUTE')`
 
-// checkHeartbeat writes a heartbeat and waits until it comes out of the slot, which a running
-// node reads, or else this check. The heartbeat takes the same path as every change.
-func (c *checkup) checkHeartbeat(ctx context.Context, conn *pgx.Conn) {
+// checkHeartbeat writes a heartbeat and waits until the slot delivers it, either to a running node
+// or to this check. The heartbeat takes the same path as every change.
+func (c *checker) checkHeartbeat(ctx context.Context, conn *pgx.Conn) {
 	// After one of these errors the heartbeat would only time out.
 	if c.Reported("P02", "P04", "P07", "P15", "P16", "P17", "P18", "P19") || c.heldByStandby {
 		return
@@ -84,7 +86,7 @@ func (c *checkup) checkHeartbeat(ctx context.Context, conn *pgx.Conn) {
 	case c.slot.ActivePID != 0:
 		c.Okf("P26", "role %s can write the heartbeat; the heartbeat was not tested, "+
 			"because the node that reads the slot is unreachable from here", c.server.Role)
-	case c.slot.Retained > probeBehind:
+	case c.slot.Retained > probeMaxLag:
 		c.Okf("P26", "role %s can write the heartbeat; slot %s lags too much to test the heartbeat", c.server.Role, c.slot.Name)
 	default:
 		c.probeSlot(ctx, conn)
@@ -92,7 +94,7 @@ func (c *checkup) checkHeartbeat(ctx context.Context, conn *pgx.Conn) {
 }
 
 // probeNode writes a heartbeat and waits until the running node has confirmed it.
-func (c *checkup) probeNode(ctx context.Context, conn *pgx.Conn) {
+func (c *checker) probeNode(ctx context.Context, conn *pgx.Conn) {
 	started := time.Now()
 	at, err := emit(ctx, conn, "")
 	for err == nil && time.Since(started) < probeWait {
@@ -115,8 +117,9 @@ func (c *checkup) probeNode(ctx context.Context, conn *pgx.Conn) {
 	c.Warnf("P26", "the node is lagging or blocked", "kafkasync status # shows the cause", "the running node has not confirmed a heartbeat within %s", probeWait)
 }
 
-// probeSlot writes a heartbeat and reads the slot until it comes out. It confirms nothing, so the slot does not move.
-func (c *checkup) probeSlot(ctx context.Context, conn *pgx.Conn) {
+// probeSlot writes a heartbeat and reads the slot until the heartbeat arrives. It confirms nothing,
+// so the slot does not advance.
+func (c *checker) probeSlot(ctx context.Context, conn *pgx.Conn) {
 	ctx, cancel := context.WithTimeout(ctx, probeWait)
 	defer cancel()
 	started := time.Now()
@@ -138,13 +141,13 @@ func (c *checkup) probeSlot(ctx context.Context, conn *pgx.Conn) {
 }
 
 // releaseSlot closes the replication connection, and waits until the slot is free for a node.
-func (c *checkup) releaseSlot(ctx context.Context, conn *pgx.Conn, replication *pgconn.PgConn) {
-	hangUp(ctx, replication)
+func (c *checker) releaseSlot(ctx context.Context, conn *pgx.Conn, replication *pgconn.PgConn) {
+	closeConn(ctx, replication)
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), closeTimeout)
 	defer cancel()
 	for {
 		slot, err := findSlot(ctx, conn, c.slot.Name)
-		if err != nil || slot == nil || slot.ActivePID != int32(backendOf(replication)) || !wait.For(ctx, 20*time.Millisecond) {
+		if err != nil || slot == nil || slot.ActivePID != int32(backendPID(replication)) || !wait.For(ctx, 20*time.Millisecond) {
 			return
 		}
 	}
@@ -152,7 +155,7 @@ func (c *checkup) releaseSlot(ctx context.Context, conn *pgx.Conn, replication *
 
 // awaitMessage reads the slot until a message with the content arrives. The server sends everything
 // after the slot's confirmed LSN, decoded as for a stream.
-func (c *checkup) awaitMessage(ctx context.Context, conn *pgconn.PgConn, content string) error {
+func (c *checker) awaitMessage(ctx context.Context, conn *pgconn.PgConn, content string) error {
 	doing := "reading slot " + c.slot.Name
 	err := pglogrepl.StartReplication(ctx, conn, quoteName(c.slot.Name), c.slot.ConfirmedFlush, pglogrepl.StartReplicationOptions{
 		Mode: pglogrepl.LogicalReplication,

@@ -16,7 +16,7 @@ import (
 )
 
 // withSlot creates publication and slot, as the program does at its first start.
-func (p *patient) withSlot(t *testing.T) {
+func (p *checkFixture) withSlot(t *testing.T) {
 	t.Helper()
 	p.do(t, fmt.Sprintf(`CREATE PUBLICATION shop FOR TABLE products WITH (publish_via_partition_root = true);
 		SELECT pg_create_logical_replication_slot('%s', 'pgoutput');`, p.cfg.Slot))
@@ -42,18 +42,18 @@ func walsenderShows(t *testing.T, url, setting string) string {
 	return string(result[0].Rows[0][0])
 }
 
-func TestDecodingOverTheDiskIsCuredByMoreMemory(t *testing.T) {
-	p := admit(t, sharedDatabase(t))
+func TestCheck_SpillFixWorks(t *testing.T) {
+	p := newCheckFixture(t, sharedDatabase(t))
 	p.withSlot(t)
-	p.healthy(t)
+	p.requireNoProblems(t)
 	p.awaitUnread(t)
 	p.do(t, fmt.Sprintf(`INSERT INTO products SELECT i, repeat('x', 100) FROM generate_series(1, 5000) i;
 		SET logical_decoding_work_mem = '64kB';
 		SELECT count(*) FROM pg_logical_slot_get_binary_changes('%s', NULL, NULL, 'proto_version', '1', 'publication_names', 'shop');`, p.cfg.Slot))
 	eventually(t, func() bool { return len(p.problems(t)) > 0 }) // Postgres 14 collects its statistics in another process
-	fix := p.diagnosed(t, warns, "P25", "spilled 1 transaction to the server's disk").Fix
+	fix := p.requireProblem(t, warns, "P25", "spilled 1 transaction to the server's disk").Fix
 	p.do(t, "SET ROLE "+p.role+"; "+fix) // it needs no superuser
-	p.healthy(t)
+	p.requireNoProblems(t)
 	const setting, want = "logical_decoding_work_mem", "256MB"
 	if got := walsenderShows(t, p.cfg.URL, setting); got != want {
 		t.Errorf("by the role: got %s, want %s", got, want)
@@ -64,18 +64,18 @@ func TestDecodingOverTheDiskIsCuredByMoreMemory(t *testing.T) {
 	if got := walsenderShows(t, p.cfg.URL, setting); got != want {
 		t.Errorf("by %s in the URL: got %s, want %s", option, got, want)
 	}
-	p.healthy(t)
+	p.requireNoProblems(t)
 }
 
-func TestAPublicationMadeAnewIsFoundByTheHeartbeat(t *testing.T) {
-	p := admit(t, sharedDatabase(t))
+func TestCheck_HeartbeatDetectsRecreatedPublication(t *testing.T) {
+	p := newCheckFixture(t, sharedDatabase(t))
 	p.withSlot(t)
 	p.do(t, "DROP PUBLICATION shop; INSERT INTO products VALUES (1, 'a');")
-	p.diagnosed(t, fails, "P07", "the publication shop no longer exists")
+	p.requireProblem(t, fails, "P07", "the publication shop no longer exists")
 	p.do(t, "CREATE PUBLICATION shop FOR TABLE products WITH (publish_via_partition_root = true);")
 	before := p.at(t, 0)
 	p.options.Pipeline = "shop"
-	fix := p.diagnosed(t, fails, "P26", "the publication did not exist when the change was written").Fix
+	fix := p.requireProblem(t, fails, "P26", "the publication did not exist when the change was written").Fix
 	if !strings.HasPrefix(fix, "kafkasync recover shop --new-slot") {
 		t.Errorf("got the fix %q, want the command", fix)
 	}
@@ -84,25 +84,25 @@ func TestAPublicationMadeAnewIsFoundByTheHeartbeat(t *testing.T) {
 	}
 }
 
-func TestTheHeartbeatIsLeftToTheNodeThatRuns(t *testing.T) {
-	p := admit(t, sharedDatabase(t))
+func TestCheck_HeartbeatUsesRunningNode(t *testing.T) {
+	p := newCheckFixture(t, sharedDatabase(t))
 	p.withSlot(t)
 	p.options.Checkpoint = func(context.Context) (source.Position, error) {
 		system, _, _ := strings.Cut(p.at(t, 0), ":")
 		return source.Position(system + ":1:" + query(t, p.adminURL, "SELECT pg_current_wal_flush_lsn()")), nil
 	}
 	stop := p.follow(t, true)
-	if got := p.said(t, "P26"); !strings.Contains(got, "the running node confirmed a heartbeat") {
+	if got := p.passedCheckText(t, "P26"); !strings.Contains(got, "the running node confirmed a heartbeat") {
 		t.Errorf("got %q, want that the node confirmed it", got)
 	}
 	stop()
 	stop = p.follow(t, false)
 	defer stop()
-	p.diagnosed(t, warns, "P26", "has not confirmed a heartbeat")
+	p.requireProblem(t, warns, "P26", "has not confirmed a heartbeat")
 }
 
 // follow reads the slot like a node, and confirms either everything or nothing.
-func (p *patient) follow(t *testing.T, confirms bool) (stop func()) {
+func (p *checkFixture) follow(t *testing.T, confirms bool) (stop func()) {
 	t.Helper()
 	cfg, err := pgconn.ParseConfig(p.cfg.URL)
 	if err != nil {

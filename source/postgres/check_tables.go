@@ -14,7 +14,7 @@ import (
 )
 
 // checkRules compares the rules with the tables that exist.
-func (c *checkup) checkRules(ctx context.Context, conn *pgx.Conn) {
+func (c *checker) checkRules(ctx context.Context, conn *pgx.Conn) {
 	var left []string
 	for _, t := range c.tables {
 		if !c.sel.Captures(t.Name) {
@@ -39,16 +39,17 @@ func (c *checkup) checkRules(ctx context.Context, conn *pgx.Conn) {
 	}
 }
 
-// checkTables checks for each captured table that its changes can be published, and that the application can still change its rows then.
-func (c *checkup) checkTables() {
+// checkTables checks that each captured table can be published without breaking the application's
+// UPDATE and DELETE statements.
+func (c *checker) checkTables() {
 	p := c.pub
 	if p == nil {
 		p = &publication{Name: c.source.cfg.Publication}
 	}
 	for i := range c.captured {
 		t := &c.captured[i]
-		for _, found := range append(c.source.problems(p, t), c.source.hiding(p, t)...) {
-			c.refused(found.id, c.consequence(t, found.fault))
+		for _, found := range append(c.source.problems(p, t), c.source.filterProblems(p, t)...) {
+			c.refused(found.id, c.withRisk(t, found.fault))
 		}
 		c.checkForeign(t)
 		c.checkNull(t)
@@ -60,7 +61,7 @@ func (c *checkup) checkTables() {
 	for i := range c.tables {
 		// A publication may hold more than the rules ask for.
 		if t := &c.tables[i]; c.covers(t) && !c.sel.Captures(t.Name) && !t.usable() {
-			c.refused("P11", c.consequence(t, c.source.withdrawal(c.pub, t)))
+			c.refused("P11", c.withRisk(t, c.source.withdrawalFault(c.pub, t)))
 		}
 	}
 	c.hintUpgrade()
@@ -71,8 +72,9 @@ func (c *checkup) checkTables() {
 	c.Okf("P14", "the tables are WAL-logged")
 }
 
-// consequence adds to the Fault of a captured table what it means now. A run starts all the same, as long as it can publish another table.
-func (c *checkup) consequence(t *table, f *kafkasync.Fault) *kafkasync.Fault {
+// withRisk sets the Risk of a table's Fault according to whether the table is already published.
+// The pipeline still starts as long as it can publish another table.
+func (c *checker) withRisk(t *table, f *kafkasync.Fault) *kafkasync.Fault {
 	switch {
 	case c.covers(t) && !t.usable():
 		f.Risk = "the application's UPDATE and DELETE statements fail, because the table is in publication " + c.pub.Name
@@ -85,8 +87,9 @@ func (c *checkup) consequence(t *table, f *kafkasync.Fault) *kafkasync.Fault {
 	return f
 }
 
-// checkForeign warns of partitions that are foreign tables. A run publishes the other partitions.
-func (c *checkup) checkForeign(t *table) {
+// checkForeign warns about partitions that are foreign tables. The other partitions are still
+// published.
+func (c *checker) checkForeign(t *table) {
 	for _, h := range t.Leaves {
 		if h.Kind == 'f' {
 			c.Warnf("P14", "the partition's changes are in another server's WAL, and are not published",
@@ -96,8 +99,9 @@ func (c *checkup) checkForeign(t *table) {
 	}
 }
 
-// hintUpgrade names the tables whose UPDATE and DELETE will fail once the server is upgraded to 18: see heap.Unsent.
-func (c *checkup) hintUpgrade() {
+// hintUpgrade names the tables whose UPDATE and DELETE will fail once the server is upgraded to 18:
+// see heap.Unsent.
+func (c *checker) hintUpgrade() {
 	var names []string
 	for i := range c.tables {
 		t := &c.tables[i]
@@ -110,19 +114,20 @@ func (c *checkup) hintUpgrade() {
 	if len(names) > 0 && c.server.Version < 180000 {
 		c.Hintf("P11", "in Postgres 18 and later, the application's UPDATE and DELETE statements fail if such a table is published without "+
 			"its generated columns",
-			"after you upgrade to Postgres 18, run this before you start the application: "+sendGenerated(c.source.cfg.Publication)+othersToo,
+			"after you upgrade to Postgres 18, run this before you start the application: "+publishGeneratedFix(c.source.cfg.Publication)+otherPublicationsNote,
 			"tables with REPLICA IDENTITY FULL and a generated column: %s", findings.Names(names))
 	}
 }
 
-func (c *checkup) covers(t *table) bool { return c.pub != nil && c.pub.covers(t) }
+func (c *checker) covers(t *table) bool { return c.pub != nil && c.pub.covers(t) }
 
-func holdsAll(set, wanted []string) bool {
+func containsAll(set, wanted []string) bool {
 	return !slices.ContainsFunc(wanted, func(w string) bool { return !slices.Contains(set, w) })
 }
 
-// checkNull checks that no row can be without a key. A run starts all the same, because the column may hold no NULL. It stops at such a row.
-func (c *checkup) checkNull(t *table) {
+// checkNull checks that the key columns are NOT NULL. A nullable key does not prevent the pipeline
+// from starting, because the column may contain no NULL, but the pipeline stops at a row that does.
+func (c *checker) checkNull(t *table) {
 	key := c.sel.Key(t.Name, t.primaryKey())
 	for i := range t.Columns {
 		if a := &t.Columns[i]; !a.NotNull && slices.Contains(key, a.Name) {
@@ -139,8 +144,9 @@ func attributeNames(columns []attribute) []string {
 	return all
 }
 
-// checkTouches checks that the log holds the old values of the columns by which a changed row touches others.
-func (c *checkup) checkTouches(t *table) {
+// checkTouches checks that the WAL contains the old values of the columns that touches use to find
+// related rows.
+func (c *checker) checkTouches(t *table) {
 	columns := source.TouchColumns(c.sel, t.Name)
 	if len(columns) > 0 {
 		c.Okf("P34", "the replica identities include the columns that the touches settings require")
@@ -156,8 +162,8 @@ func (c *checkup) checkTouches(t *table) {
 	}
 }
 
-// checkIgnored checks that the log holds the whole old row, without which no update can be ignored.
-func (c *checkup) checkIgnored(t *table) {
+// checkIgnored checks that the WAL contains the full old row, which the ignore setting needs.
+func (c *checker) checkIgnored(t *table) {
 	ignored := source.IgnoredColumns(c.sel, t.Name, t.primaryKey())
 	if !slices.ContainsFunc(t.Columns, func(a attribute) bool { return slices.Contains(ignored, a.Name) }) {
 		return
@@ -172,8 +178,8 @@ func (c *checkup) checkIgnored(t *table) {
 	}
 }
 
-// checkCompared checks that the log holds the whole old row, without which changed of a touch has no effect.
-func (c *checkup) checkCompared(t *table) {
+// checkCompared checks that the WAL contains the full old row, which touches[].changed needs.
+func (c *checker) checkCompared(t *table) {
 	rules, ok := c.sel.(interface{ Compared(table string) []string })
 	if !ok || len(rules.Compared(t.Name)) == 0 {
 		return
@@ -188,9 +194,10 @@ func (c *checkup) checkCompared(t *table) {
 	}
 }
 
-// hintPartitions gives a hint for a partitioned table without a primary key: each new partition needs one of its own. Postgres before 14.6
-// also asks for one of the whole table, if a statement meets no partition.
-func (c *checkup) hintPartitions(t *table) {
+// hintPartitions gives a hint for a partitioned table without a primary key, because each new
+// partition then needs its own. Postgres before 14.6 also requires a replica identity on the parent
+// if a statement matches no partition.
+func (c *checker) hintPartitions(t *table) {
 	if t.Kind == 'p' && t.identityProblem() != "" && c.server.Version < 140006 {
 		c.Warnf("P11", "while the table is published, an UPDATE or DELETE that matches no partition fails with an error instead "+
 			"of affecting zero rows",
@@ -204,36 +211,37 @@ func (c *checkup) hintPartitions(t *table) {
 	}
 }
 
-const inheritingSQL = `SELECT i.inhparent, c.oid, n.nspname, c.relname
+const childTablesSQL = `SELECT i.inhparent, c.oid, n.nspname, c.relname
 	FROM pg_inherits i JOIN pg_class c ON c.oid = i.inhrelid JOIN pg_namespace n ON n.oid = c.relnamespace
 	WHERE i.inhparent = ANY($1::oid[]) AND NOT c.relispartition ORDER BY i.inhparent, c.oid DESC`
 
-// inheriting is a table that inherits from another one, and is no partition.
-type inheriting struct {
+// childTable is an inheritance child that is not a partition.
+type childTable struct {
 	Parent, OID uint32
 	Schema, Rel string
 }
 
-// checkInherited warns of a captured table that is empty because all of its rows are in tables that inherit from it, as those of a hypertable
-// of TimescaleDB are. Nothing is published for it, unless a rule captures these tables.
-func (c *checkup) checkInherited(ctx context.Context, conn *pgx.Conn) {
+// checkInherited warns about a captured table that is empty because all its rows are in inheritance
+// children, as in a TimescaleDB hypertable. Nothing is published unless a rule captures the
+// children.
+func (c *checker) checkInherited(ctx context.Context, conn *pgx.Conn) {
 	oids := make([]uint32, len(c.captured))
 	for i := range c.captured {
 		oids[i] = c.captured[i].OID
 	}
-	rows, _ := conn.Query(ctx, inheritingSQL, oids)
-	found, err := pgx.CollectRows(rows, pgx.RowToStructByPos[inheriting]) // also the error of Query
+	rows, _ := conn.Query(ctx, childTablesSQL, oids)
+	found, err := pgx.CollectRows(rows, pgx.RowToStructByPos[childTable]) // also the Query error
 	if err != nil {
 		c.failed("P14", classify(err, "listing child tables"))
 		return
 	}
-	heirs := map[uint32][]inheriting{} // by the captured table
+	children := map[uint32][]childTable{} // by the captured table
 	for _, h := range found {
-		heirs[h.Parent] = append(heirs[h.Parent], h)
+		children[h.Parent] = append(children[h.Parent], h)
 	}
 	for i := range c.captured {
 		t := &c.captured[i]
-		filled, err := c.filledHeir(ctx, conn, t, heirs[t.OID])
+		filled, err := c.nonEmptyChild(ctx, conn, t, children[t.OID])
 		if err != nil {
 			c.failed("P14", err)
 			return
@@ -246,15 +254,15 @@ func (c *checkup) checkInherited(ctx context.Context, conn *pgx.Conn) {
 	}
 }
 
-// filledHeir returns the newest table with rows that inherits from t. It returns "" if there is none, if t has rows itself, or if a rule
-// captures one of these tables.
-func (c *checkup) filledHeir(ctx context.Context, conn *pgx.Conn, t *table, heirs []inheriting) (string, error) {
-	for _, h := range heirs {
+// nonEmptyChild returns the name of the newest child of t that has rows. It returns "" if there is
+// none, if t itself has rows, or if a rule captures any child.
+func (c *checker) nonEmptyChild(ctx context.Context, conn *pgx.Conn, t *table, children []childTable) (string, error) {
+	for _, h := range children {
 		if c.sel.Captures(source.FullName(h.Schema, h.Rel)) {
 			return "", nil
 		}
 	}
-	for _, h := range heirs {
+	for _, h := range children {
 		empty, err := isEmpty(ctx, conn, h.OID)
 		if err != nil {
 			return "", err
@@ -270,9 +278,10 @@ func (c *checkup) filledHeir(ctx context.Context, conn *pgx.Conn, t *table, heir
 	return "", nil
 }
 
-// checkPublication checks that the publication sends all changes of the captured tables, or that a run can make it so.
-func (c *checkup) checkPublication() {
-	// With the tables whose rule has to be corrected first, so that an operator runs the statement of a fix only once.
+// checkPublication checks that the publication includes all changes of the captured tables, or that
+// the pipeline can extend it.
+func (c *checker) checkPublication() {
+	// Include tables whose rule is still wrong, so that the operator has to run the fix only once.
 	publishable := slices.DeleteFunc(slices.Clone(c.captured), func(t table) bool { return !t.usable() || t.unlogged() })
 	name, p := c.source.cfg.Publication, c.pub
 	switch {
@@ -303,9 +312,9 @@ func (c *checkup) checkPublication() {
 // ownersSQL returns the owners of tables, and whether they are superusers.
 const ownersSQL = `SELECT DISTINCT r.rolname::text, r.rolsuper FROM pg_class c JOIN pg_roles r ON r.oid = c.relowner WHERE c.oid = ANY($1::oid[]) ORDER BY 1`
 
-// hintOwners gives a hint if the role will not be able to add the table of the next migration to the publication. It advises no
-// membership in a superuser, which would make the role one.
-func (c *checkup) hintOwners(ctx context.Context, conn *pgx.Conn) {
+// hintOwners gives a hint if the role will be unable to add future tables to the publication. It
+// never advises membership in a superuser role, which would grant superuser access.
+func (c *checker) hintOwners(ctx context.Context, conn *pgx.Conn) {
 	p, role := c.pub, quoteName(c.server.Role)
 	if p == nil || p.AllTables || len(p.Schemas) > 0 || p.extensible(c.captured) {
 		return
@@ -324,7 +333,8 @@ func (c *checkup) hintOwners(ctx context.Context, conn *pgx.Conn) {
 	)
 	remark := "-- note that members of the owner role can also alter and drop the tables"
 	rows, _ := conn.Query(ctx, ownersSQL, oids)
-	_, err := pgx.ForEachRow(rows, []any{&owner, &superuser}, func() error { // also the error of Query
+	// ForEachRow also returns the error of Query.
+	_, err := pgx.ForEachRow(rows, []any{&owner, &superuser}, func() error {
 		if superuser {
 			remark = "-- a superuser owns some of the tables: transfer those to a non-superuser role, and make " + role + " a member of that role; " +
 				"members can alter and drop the tables"

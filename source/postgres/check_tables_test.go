@@ -20,7 +20,7 @@ func database18(t *testing.T) string {
 	return url
 }
 
-func TestEachProblemOfAGeneratedColumnIsCuredByTheStatementThatItPrints(t *testing.T) {
+func TestCheck_GeneratedColumnFixesWork(t *testing.T) {
 	const (
 		table = `CREATE TABLE "Order lines" (id int PRIMARY KEY, x int NOT NULL, g int NOT NULL GENERATED ALWAYS AS (x * 2) STORED);
 			INSERT INTO "Order lines" VALUES (1, 1); ALTER TABLE "Order lines" OWNER TO %[1]s; `
@@ -41,8 +41,8 @@ func TestEachProblemOfAGeneratedColumnIsCuredByTheStatementThatItPrints(t *testi
 		{"the key", table + index + published, "P13", "generated columns of public.Order lines (g)", []string{"g"}},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			p := admit(t, database18(t))
-			p.healthy(t)
+			p := newCheckFixture(t, database18(t))
+			p.requireNoProblems(t)
 			p.do(t, fmt.Sprintf(c.cause+"\n--%[1]s", p.role))
 			p.rules.payload[name] = nil
 			if c.key != nil {
@@ -52,15 +52,16 @@ func TestEachProblemOfAGeneratedColumnIsCuredByTheStatementThatItPrints(t *testi
 			if _, err := p.try(t, update); (err != nil) != breaks {
 				t.Errorf("the application's update before the fix: got %v, want it to fail: %t", err, breaks)
 			}
-			p.do(t, p.diagnosed(t, fails, c.id, c.what).Fix)
+			p.do(t, p.requireProblem(t, fails, c.id, c.what).Fix)
 			p.do(t, update)
-			p.healthy(t)
+			p.requireNoProblems(t)
 		})
 	}
 }
 
-// The server checks the replica identity against every publication of the table, and FULL holds all columns.
-func TestNothingIsAdvisedThatBreaksUpdatesBecauseOfAPublication(t *testing.T) {
+// The server checks the replica identity against every publication of the table, and FULL holds all
+// columns.
+func TestCheck_FixesNeverBreakUpdates(t *testing.T) {
 	for _, c := range []struct {
 		name     string
 		database func(*testing.T) string
@@ -75,29 +76,29 @@ func TestNothingIsAdvisedThatBreaksUpdatesBecauseOfAPublication(t *testing.T) {
 		{"a column list", sharedDatabase, "g int", "CREATE PUBLICATION other FOR TABLE lines (id, x);"},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			p := admit(t, c.database(t))
+			p := newCheckFixture(t, c.database(t))
 			p.do(t, `CREATE TABLE lines (id int PRIMARY KEY, x int NOT NULL, `+c.column+`); ALTER TABLE lines OWNER TO `+p.role+`;
 				CREATE PUBLICATION shop FOR TABLE products, lines WITH (publish_via_partition_root = true);`+c.others)
 			p.rules.payload["public.lines"] = nil
 			p.rules.ignored = []string{"x"}
-			if fix := p.diagnosed(t, warns, "P35", "changed only the ignored columns (x)").Fix; !strings.HasPrefix(fix, "remove ignore from the rule; do not use REPLICA IDENTITY FULL") {
+			if fix := p.requireProblem(t, warns, "P35", "changed only the ignored columns (x)").Fix; !strings.HasPrefix(fix, "remove ignore from the rule; do not use REPLICA IDENTITY FULL") {
 				t.Errorf("got the fix %q, want to do without ignore", fix)
 			}
 			p.rules.ignored = nil
 			p.rules.key = map[string][]string{"public.lines": {"x"}}
-			if fix := p.diagnosed(t, fails, "P12", "its replica identity lacks x").Fix; !strings.HasPrefix(fix, "give public.lines a unique index over x") {
+			if fix := p.requireProblem(t, fails, "P12", "its replica identity lacks x").Fix; !strings.HasPrefix(fix, "give public.lines a unique index over x") {
 				t.Errorf("got the fix %q, want an index", fix)
 			}
 			p.do(t, "CREATE UNIQUE INDEX x ON lines (x);")
-			p.do(t, p.diagnosed(t, fails, "P12", "its replica identity lacks x").Fix)
+			p.do(t, p.requireProblem(t, fails, "P12", "its replica identity lacks x").Fix)
 			p.do(t, "INSERT INTO lines VALUES (1, 1); UPDATE lines SET x = 2;")
-			p.healthy(t)
+			p.requireNoProblems(t)
 		})
 	}
 }
 
-func TestWhatAnUpgradeTo18BreaksIsNamedBefore(t *testing.T) {
-	p := admit(t, sharedDatabase(t))
+func TestCheck_HintsAtPostgres18Breakage(t *testing.T) {
+	p := newCheckFixture(t, sharedDatabase(t))
 	p.do(t, "ALTER TABLE products ADD twice bigint GENERATED ALWAYS AS (id * 2) STORED, REPLICA IDENTITY FULL;")
 	named := slices.ContainsFunc(p.check(t), func(f kafkasync.Finding) bool {
 		return f.ID == "P11" && f.Severity == kafkasync.SeverityOK && strings.Contains(f.What, "public.products") && strings.HasPrefix(f.Fix, "after you upgrade to Postgres 18")
@@ -108,34 +109,34 @@ func TestWhatAnUpgradeTo18BreaksIsNamedBefore(t *testing.T) {
 }
 
 // The rows of a hypertable of TimescaleDB are all in tables that inherit from it.
-func TestATableWhoseRowsAreAllInOthersIsWarnedOf(t *testing.T) {
-	p := admit(t, sharedDatabase(t))
+func TestCheck_WarnsOfRowsOnlyInChildTables(t *testing.T) {
+	p := newCheckFixture(t, sharedDatabase(t))
 	p.do(t, "CREATE TABLE archive (PRIMARY KEY (id)) INHERITS (products);")
-	p.healthy(t) // nothing is missing yet
+	p.requireNoProblems(t) // nothing is missing yet
 	p.do(t, "INSERT INTO archive VALUES (1, 'a');")
-	p.diagnosed(t, warns, "P14", "such as public.archive")
+	p.requireProblem(t, warns, "P14", "such as public.archive")
 	p.rules.payload["public.archive"] = nil
 	p.do(t, "ALTER TABLE archive OWNER TO "+p.role+";")
-	p.healthy(t)
+	p.requireNoProblems(t)
 	delete(p.rules.payload, "public.archive")
 	p.do(t, "INSERT INTO products VALUES (2, 'b');") // archive may be left out on purpose
-	p.healthy(t)
+	p.requireNoProblems(t)
 }
 
-func TestOneCauseIsOneProblem(t *testing.T) {
+func TestCheck_ReportsEachCauseOnce(t *testing.T) {
 	const notes = "CREATE TABLE notes (a int NOT NULL, b text); "
-	only := func(match string) func(*patient) {
-		return func(p *patient) { p.rules.payload, p.rules.match = nil, []string{match} }
+	only := func(match string) func(*checkFixture) {
+		return func(p *checkFixture) { p.rules.payload, p.rules.match = nil, []string{match} }
 	}
-	captured := func(p *patient) { p.rules.payload["public.notes"] = nil }
+	captured := func(p *checkFixture) { p.rules.payload["public.notes"] = nil }
 	for _, c := range []struct {
 		name, cause string
-		break_      func(*patient)
+		break_      func(*checkFixture)
 		want        []string
 	}{
 		{"the only rule is misspelt", "", only("public.prodcuts"), []string{"T01"}},
 		{"the only rule names a view", "CREATE VIEW v AS SELECT 1;", only("public.v"), []string{"P14"}},
-		{"no rule", "", func(p *patient) { p.rules.payload = nil }, []string{"T01"}},
+		{"no rule", "", func(p *checkFixture) { p.rules.payload = nil }, []string{"T01"}},
 		{"a table without a key", notes, captured, []string{"T03"}},
 		{
 			"a partitioned table without a key",
@@ -147,7 +148,7 @@ func TestOneCauseIsOneProblem(t *testing.T) {
 		{"a table without a key, and of identity NOTHING", notes + "ALTER TABLE notes REPLICA IDENTITY NOTHING;", captured, []string{"P11", "T03"}},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			p := admit(t, sharedDatabase(t))
+			p := newCheckFixture(t, sharedDatabase(t))
 			p.do(t, c.cause)
 			c.break_(p)
 			var got []string
@@ -163,11 +164,11 @@ func TestOneCauseIsOneProblem(t *testing.T) {
 	}
 }
 
-func TestWhatATableThatDoesNotFitMeansDependsOnWhatIsPublished(t *testing.T) {
-	p := admit(t, sharedDatabase(t))
+func TestCheck_RiskDependsOnPublication(t *testing.T) {
+	p := newCheckFixture(t, sharedDatabase(t))
 	why := func(what, want string) {
 		t.Helper()
-		if got := p.diagnosed(t, fails, "T03", what).Why; !strings.Contains(got, want) {
+		if got := p.requireProblem(t, fails, "T03", what).Why; !strings.Contains(got, want) {
 			t.Errorf("%s: got %q, want %q in it", what, got, want)
 		}
 	}
@@ -184,8 +185,8 @@ func TestWhatATableThatDoesNotFitMeansDependsOnWhatIsPublished(t *testing.T) {
 	why("notes has no key", "the application's UPDATE and DELETE statements fail")
 }
 
-func TestTheNumberOfTablesIsSaidAsAPersonWould(t *testing.T) {
-	p := admit(t, sharedDatabase(t))
+func TestCheck_PluralizesTableCount(t *testing.T) {
+	p := newCheckFixture(t, sharedDatabase(t))
 	for _, want := range []string{"1 table captured", "2 tables captured"} {
 		found := p.check(t)
 		i := slices.IndexFunc(found, func(f kafkasync.Finding) bool { return f.ID == "T01" })
@@ -197,8 +198,8 @@ func TestTheNumberOfTablesIsSaidAsAPersonWould(t *testing.T) {
 	}
 }
 
-func TestPartitionsThatInheritNoKeyAreHintedAt(t *testing.T) {
-	p := admit(t, sharedDatabase(t))
+func TestCheck_HintsAtPartitionsWithoutInheritedKey(t *testing.T) {
+	p := newCheckFixture(t, sharedDatabase(t))
 	p.do(t, "CREATE TABLE events (id int NOT NULL, at int) PARTITION BY RANGE (at); CREATE TABLE e1 PARTITION OF events (PRIMARY KEY (id)) FOR VALUES FROM (1) TO (2);")
 	p.rules.payload["public.events"], p.rules.key = nil, map[string][]string{"public.events": {"id"}}
 	found := p.check(t)

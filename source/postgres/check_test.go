@@ -18,9 +18,9 @@ import (
 	"github.com/kafkasync/kafkasync/source/postgres"
 )
 
-// patient is a database to be checked, with a role that has the fewest privileges, a
+// checkFixture is a database to be checked, with a role that has the fewest privileges, a
 // table of that role, and rules for the table.
-type patient struct {
+type checkFixture struct {
 	psql     string // path of the program
 	adminURL string // URL of the database with a superuser
 	role     string
@@ -87,14 +87,14 @@ func (r rules) Unmatched(tables []string) []string {
 	return slices.DeleteFunc(slices.Clone(r.match), func(m string) bool { return slices.Contains(tables, m) })
 }
 
-// admit returns a patient without any problem, for a database of the server.
-func admit(t *testing.T, adminURL string) *patient {
+// newCheckFixture returns a patient without any problem, for a database of the server.
+func newCheckFixture(t *testing.T, adminURL string) *checkFixture {
 	t.Helper()
 	settings, err := pgx.ParseConfig(adminURL)
 	if err != nil {
 		t.Fatal(err)
 	}
-	p := &patient{
+	p := &checkFixture{
 		psql: filepath.Join(devtest.Postgres(t).BinDir(), "psql"), adminURL: adminURL,
 		database: settings.Database, role: settings.Database + "_cdc",
 	}
@@ -115,14 +115,14 @@ func admit(t *testing.T, adminURL string) *patient {
 }
 
 // do runs SQL as a superuser, with psql, like an operator.
-func (p *patient) do(t testing.TB, sql string) {
+func (p *checkFixture) do(t testing.TB, sql string) {
 	t.Helper()
 	if out, err := p.try(t, sql); err != nil {
 		t.Fatalf("running %q: %v\n%s", sql, err, out)
 	}
 }
 
-func (p *patient) try(t testing.TB, sql string) (string, error) {
+func (p *checkFixture) try(t testing.TB, sql string) (string, error) {
 	// Cleanup functions call this after the test's context has ended.
 	cmd := exec.CommandContext(context.WithoutCancel(t.Context()), p.psql, "-X", "-q", "-v", "ON_ERROR_STOP=1", p.adminURL)
 	cmd.Stdin = strings.NewReader(sql)
@@ -130,8 +130,9 @@ func (p *patient) try(t testing.TB, sql string) (string, error) {
 	return string(out), err
 }
 
-// awaitUnread waits until no walsender holds the slot. A check that has read its heartbeat waits for that only a second.
-func (p *patient) awaitUnread(t *testing.T) {
+// awaitUnread waits until no walsender holds the slot. A check that has read its heartbeat waits
+// for that only a second.
+func (p *checkFixture) awaitUnread(t *testing.T) {
 	t.Helper()
 	eventually(t, func() bool {
 		out, err := p.try(t, fmt.Sprintf("SELECT 'still held' FROM pg_replication_slots WHERE slot_name = '%s' AND active;", p.cfg.Slot))
@@ -142,7 +143,7 @@ func (p *patient) awaitUnread(t *testing.T) {
 	})
 }
 
-func (p *patient) check(t testing.TB) []kafkasync.Finding {
+func (p *checkFixture) check(t testing.TB) []kafkasync.Finding {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), 30*time.Second)
 	defer cancel()
@@ -150,13 +151,13 @@ func (p *patient) check(t testing.TB) []kafkasync.Finding {
 }
 
 // problems returns the errors and warnings.
-func (p *patient) problems(t testing.TB) []kafkasync.Finding {
+func (p *checkFixture) problems(t testing.TB) []kafkasync.Finding {
 	t.Helper()
 	return slices.DeleteFunc(p.check(t), func(f kafkasync.Finding) bool { return f.Severity == kafkasync.SeverityOK })
 }
 
-// diagnosed returns the problem with this severity and id whose text contains what.
-func (p *patient) diagnosed(t testing.TB, severity kafkasync.Severity, id, what string) kafkasync.Finding {
+// requireProblem returns the problem with this severity and id whose text contains what.
+func (p *checkFixture) requireProblem(t testing.TB, severity kafkasync.Severity, id, what string) kafkasync.Finding {
 	t.Helper()
 	all := p.problems(t)
 	for _, f := range all {
@@ -171,16 +172,16 @@ func (p *patient) diagnosed(t testing.TB, severity kafkasync.Severity, id, what 
 	return kafkasync.Finding{}
 }
 
-// healthy fails the test if there are problems left.
-func (p *patient) healthy(t testing.TB) {
+// requireNoProblems fails the test if there are problems left.
+func (p *checkFixture) requireNoProblems(t testing.TB) {
 	t.Helper()
 	if left := p.problems(t); len(left) > 0 {
 		t.Fatalf("after the fix: got %+v, want no problem", left)
 	}
 }
 
-func TestAHealthyDatabaseShowsWhatWasLookedAt(t *testing.T) {
-	p := admit(t, sharedDatabase(t))
+func TestCheck_ListsPassedChecks(t *testing.T) {
+	p := newCheckFixture(t, sharedDatabase(t))
 	p.do(t, "CREATE TABLE other (id int PRIMARY KEY);")
 	var ids []string
 	for _, f := range p.check(t) {
@@ -219,17 +220,17 @@ func TestAHealthyDatabaseShowsWhatWasLookedAt(t *testing.T) {
 	}
 }
 
-func TestCheckChangesNothing(t *testing.T) {
-	p := admit(t, sharedDatabase(t))
-	p.healthy(t)
+func TestCheck_ChangesNothing(t *testing.T) {
+	p := newCheckFixture(t, sharedDatabase(t))
+	p.requireNoProblems(t)
 	const made = "SELECT (SELECT count(*) FROM pg_publication) + (SELECT count(*) FROM pg_replication_slots WHERE database = current_database())"
 	if got := query(t, p.adminURL, made); got != "0" {
 		t.Errorf("got %s publications and slots, want none", got)
 	}
 }
 
-// illness is a problem of a database that the statement in its finding fixes.
-type illness struct {
+// fixCase is a problem of a database that the statement in its finding fixes.
+type fixCase struct {
 	name     string
 	cause    string // SQL; %[1]s is our role, %[2]s the database, %[3]s the slot
 	rules    func(*rules)
@@ -237,7 +238,7 @@ type illness struct {
 	id, what string
 }
 
-func TestEachProblemOfTheDatabaseIsCuredByTheStatementThatItPrints(t *testing.T) {
+func TestCheck_DatabaseFixesWork(t *testing.T) {
 	const (
 		published = "CREATE PUBLICATION shop FOR TABLE products WITH (publish_via_partition_root = true);"
 		foreign   = "CREATE TABLE orders (id int PRIMARY KEY); " // owned by the superuser
@@ -254,7 +255,7 @@ func TestEachProblemOfTheDatabaseIsCuredByTheStatementThatItPrints(t *testing.T)
 	keyed := func(table string, key ...string) func(*rules) {
 		return func(r *rules) { r.payload[table] = nil; r.key = map[string][]string{table: key} }
 	}
-	for _, c := range []illness{
+	for _, c := range []fixCase{
 		{"the role cannot replicate", "ALTER ROLE %[1]s NOREPLICATION;", nil, fails, "P04", "lacks the replication privilege"},
 		{"the role cannot connect", "REVOKE CONNECT ON DATABASE %[2]s FROM PUBLIC;", nil, fails, "P04", "is not allowed to connect"},
 		{"the role cannot log in", "ALTER ROLE %[1]s NOLOGIN;", nil, fails, "P04", "log in"},
@@ -333,20 +334,20 @@ func TestEachProblemOfTheDatabaseIsCuredByTheStatementThatItPrints(t *testing.T)
 		},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			p := admit(t, sharedDatabase(t))
-			p.healthy(t)
+			p := newCheckFixture(t, sharedDatabase(t))
+			p.requireNoProblems(t)
 			p.do(t, fmt.Sprintf(c.cause+"\n--%[1]s %[2]s %[3]s", p.role, p.database, p.cfg.Slot))
 			if c.rules != nil {
 				c.rules(&p.rules)
 			}
-			p.do(t, p.diagnosed(t, c.severity, c.id, c.what).Fix)
-			p.healthy(t)
+			p.do(t, p.requireProblem(t, c.severity, c.id, c.what).Fix)
+			p.requireNoProblems(t)
 		})
 	}
 }
 
-func TestTheProgramsOwnRulesAreUnderstood(t *testing.T) {
-	p := admit(t, sharedDatabase(t))
+func TestCheck_AcceptsRealRules(t *testing.T) {
+	p := newCheckFixture(t, sharedDatabase(t))
 	p.do(t, "CREATE TABLE notes (a int NOT NULL, b text); CREATE TABLE tags (id int PRIMARY KEY, name text NOT NULL UNIQUE); "+
 		"CREATE UNLOGGED TABLE cache (id int PRIMARY KEY);")
 	router, err := route.New("shop", []route.Rule{
@@ -385,89 +386,89 @@ func TestTheProgramsOwnRulesAreUnderstood(t *testing.T) {
 	}
 }
 
-func TestAPublicationForAllTablesBreaksTheApplicationUntilTheFix(t *testing.T) {
-	p := admit(t, sharedDatabase(t))
+func TestCheck_AllTablesPublicationFixWorks(t *testing.T) {
+	p := newCheckFixture(t, sharedDatabase(t))
 	p.do(t, `CREATE TABLE audit (line text); INSERT INTO audit VALUES ('x');
 		CREATE PUBLICATION shop FOR ALL TABLES WITH (publish_via_partition_root = true);`)
 	const update = "UPDATE audit SET line = 'y';"
 	if out, err := p.try(t, update); err == nil || !strings.Contains(out, "replica identity") {
 		t.Fatalf("got %v %s, want the application's update refused", err, out)
 	}
-	p.do(t, p.diagnosed(t, kafkasync.SeverityError, "P11", "public.audit").Fix)
+	p.do(t, p.requireProblem(t, kafkasync.SeverityError, "P11", "public.audit").Fix)
 	p.do(t, update)
-	p.healthy(t)
+	p.requireNoProblems(t)
 }
 
-func TestEachProblemOfTheFileIsCuredByTheChangeThatItNames(t *testing.T) {
+func TestCheck_ConfigFixesWork(t *testing.T) {
 	for _, c := range []struct {
 		name     string
 		cause    string
-		break_   func(*patient)
+		break_   func(*checkFixture)
 		id, what string
 		fix      string // part of the finding's fix
-		cure     func(*patient)
+		cure     func(*checkFixture)
 	}{
 		{
-			"a table misspelt", "", func(p *patient) { p.rules.match = []string{"public.prodcuts"} },
-			"T01", "no table public.prodcuts", "match: public.products in the table rule,", func(p *patient) { p.rules.match = []string{"public.products"} },
+			"a table misspelt", "", func(p *checkFixture) { p.rules.match = []string{"public.prodcuts"} },
+			"T01", "no table public.prodcuts", "match: public.products in the table rule,", func(p *checkFixture) { p.rules.match = []string{"public.products"} },
 		},
 		{
-			"a table that is not there yet", "", func(p *patient) { p.rules.match = []string{"sales.invoices"} },
-			"T01", "no table sales.invoices", "remove the rule", func(p *patient) { p.rules.match = nil },
+			"a table that is not there yet", "", func(p *checkFixture) { p.rules.match = []string{"sales.invoices"} },
+			"T01", "no table sales.invoices", "remove the rule", func(p *checkFixture) { p.rules.match = nil },
 		},
 		{
 			"a partition", "CREATE TABLE e (id int PRIMARY KEY) PARTITION BY RANGE (id); CREATE TABLE e_1 PARTITION OF e FOR VALUES FROM (1) TO (9);",
-			func(p *patient) { p.rules.match = []string{"public.e_1"} },
-			"T01", "partition of public.e", "match: public.e", func(p *patient) { p.rules.match = []string{"public.e"} },
+			func(p *checkFixture) { p.rules.match = []string{"public.e_1"} },
+			"T01", "partition of public.e", "match: public.e", func(p *checkFixture) { p.rules.match = []string{"public.e"} },
 		},
 		{
-			"a view", "CREATE VIEW v AS SELECT 1;", func(p *patient) { p.rules.match = []string{"public.v"} },
-			"P14", "public.v is a view", "remove the rule", func(p *patient) { p.rules.match = nil },
+			"a view", "CREATE VIEW v AS SELECT 1;", func(p *checkFixture) { p.rules.match = []string{"public.v"} },
+			"P14", "public.v is a view", "remove the rule", func(p *checkFixture) { p.rules.match = nil },
 		},
 		{
-			"no table", "", func(p *patient) { p.rules.payload = nil },
-			"T01", "matches a rule", "match", func(p *patient) { p.rules.payload = map[string][]string{"public.products": nil} },
+			"no table", "", func(p *checkFixture) { p.rules.payload = nil },
+			"T01", "matches a rule", "match", func(p *checkFixture) { p.rules.payload = map[string][]string{"public.products": nil} },
 		},
 		{
-			"a column that is not there", "", func(p *patient) { p.rules.payload["public.products"] = []string{"title"} },
-			"T03", "no column title", "id, name, on_stock, price", func(p *patient) { p.rules.payload["public.products"] = []string{"name"} },
+			"a column that is not there", "", func(p *checkFixture) { p.rules.payload["public.products"] = []string{"title"} },
+			"T03", "no column title", "id, name, on_stock, price", func(p *checkFixture) { p.rules.payload["public.products"] = []string{"name"} },
 		},
 		{
 			"a generated column", "ALTER TABLE products ADD twice bigint GENERATED ALWAYS AS (id * 2) STORED;",
-			func(p *patient) { p.rules.payload["public.products"] = []string{"twice"} },
-			"P13", "generated columns of public.products (twice)", "remove twice from", func(p *patient) { p.rules.payload["public.products"] = nil },
+			func(p *checkFixture) { p.rules.payload["public.products"] = []string{"twice"} },
+			"P13", "generated columns of public.products (twice)", "remove twice from", func(p *checkFixture) { p.rules.payload["public.products"] = nil },
 		},
 		{
 			"a physical slot", "SELECT pg_create_physical_replication_slot('%[1]s');", nil,
-			"P15", "a physical slot", "names that are not in use", func(p *patient) { p.cfg.Slot += "_2" },
+			"P15", "a physical slot", "names that are not in use", func(p *checkFixture) { p.cfg.Slot += "_2" },
 		},
 		{
 			"a slot of another plugin", "SELECT pg_create_logical_replication_slot('%[1]s', 'test_decoding');", nil,
-			"P15", "test_decoding", "names that are not in use", func(p *patient) { p.cfg.Slot += "_2" },
+			"P15", "test_decoding", "names that are not in use", func(p *checkFixture) { p.cfg.Slot += "_2" },
 		},
 		{
 			"a slot of two-phase commit", "SELECT pg_create_logical_replication_slot('%[1]s', 'pgoutput', false, true);", nil,
-			"P15", "two_phase", "names that are not in use", func(p *patient) { p.cfg.Slot += "_2" },
+			"P15", "two_phase", "names that are not in use", func(p *checkFixture) { p.cfg.Slot += "_2" },
 		},
 		{
-			"a role that is not there", "", func(p *patient) { p.cfg.URL = strings.Replace(p.cfg.URL, p.role, "nobody_here", 1) },
-			"P04", "no role nobody_here", "CREATE ROLE", func(p *patient) { p.cfg.URL = strings.Replace(p.cfg.URL, "nobody_here", p.role, 1) },
+			"a role that is not there", "", func(p *checkFixture) { p.cfg.URL = strings.Replace(p.cfg.URL, p.role, "nobody_here", 1) },
+			"P04", "no role nobody_here", "CREATE ROLE", func(p *checkFixture) { p.cfg.URL = strings.Replace(p.cfg.URL, "nobody_here", p.role, 1) },
 		},
 		{
-			"a database that is not there", "", func(p *patient) { p.cfg.URL += "_x" },
-			"P04", "no database", "correct the database", func(p *patient) { p.cfg.URL = strings.TrimSuffix(p.cfg.URL, "_x") },
+			"a database that is not there", "", func(p *checkFixture) { p.cfg.URL += "_x" },
+			"P04", "no database", "correct the database", func(p *checkFixture) { p.cfg.URL = strings.TrimSuffix(p.cfg.URL, "_x") },
 		},
 		{
-			"a host that is not there", "", func(p *patient) { p.cfg.URL = strings.Replace(p.cfg.URL, "127.0.0.1", "db.invalid", 1) },
-			"P04", "db.invalid cannot be resolved", "correct the host", func(p *patient) { p.cfg.URL = strings.Replace(p.cfg.URL, "db.invalid", "127.0.0.1", 1) },
+			"a host that is not there", "", func(p *checkFixture) { p.cfg.URL = strings.Replace(p.cfg.URL, "127.0.0.1", "db.invalid", 1) },
+			"P04", "db.invalid cannot be resolved", "correct the host", func(p *checkFixture) { p.cfg.URL = strings.Replace(p.cfg.URL, "db.invalid", "127.0.0.1", 1) },
 		},
 		{
-			"TLS that the server does not have", "", func(p *patient) { p.cfg.URL += "?sslmode=require" },
-			"P04", "TLS", "set sslmode=disable", func(p *patient) { p.cfg.URL = strings.TrimSuffix(p.cfg.URL, "?sslmode=require") },
+			"TLS that the server does not have", "", func(p *checkFixture) { p.cfg.URL += "?sslmode=require" },
+			"P04", "TLS", "set sslmode=disable", func(p *checkFixture) { p.cfg.URL = strings.TrimSuffix(p.cfg.URL, "?sslmode=require") },
 		},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			p := admit(t, sharedDatabase(t))
+			p := newCheckFixture(t, sharedDatabase(t))
 			p.do(t, fmt.Sprintf(c.cause+"\n--%[1]s", p.cfg.Slot))
 			if strings.Contains(c.cause, "_slot") {
 				// A slot without a publication would be another problem.
@@ -478,11 +479,11 @@ func TestEachProblemOfTheFileIsCuredByTheChangeThatItNames(t *testing.T) {
 			if c.break_ != nil {
 				c.break_(p)
 			}
-			if f := p.diagnosed(t, kafkasync.SeverityError, c.id, c.what); !strings.Contains(f.Fix, c.fix) {
+			if f := p.requireProblem(t, kafkasync.SeverityError, c.id, c.what); !strings.Contains(f.Fix, c.fix) {
 				t.Errorf("got the fix %q, want %q in it", f.Fix, c.fix)
 			}
 			c.cure(p)
-			p.healthy(t)
+			p.requireNoProblems(t)
 		})
 	}
 }

@@ -12,7 +12,7 @@ import (
 	"github.com/kafkasync/kafkasync"
 )
 
-func TestHowLongASlotLastsIsSaidOnlyIfItIsKnown(t *testing.T) {
+func TestTimeToInvalidation_OnlyIfRateIsKnown(t *testing.T) {
 	now := time.Now()
 	for name, c := range map[string]struct {
 		slot slotState
@@ -23,13 +23,13 @@ func TestHowLongASlotLastsIsSaidOnlyIfItIsKnown(t *testing.T) {
 		"left just now":                    {slotState{InactiveSince: now.Add(-time.Second), Retained: 1 << 30, SafeWALSize: 3 << 30}, 0},
 		"nothing written":                  {slotState{InactiveSince: now.Add(-time.Hour), SafeWALSize: 3 << 30}, 0},
 	} {
-		if got := c.slot.lasts(now); got != c.want {
+		if got := c.slot.timeToInvalidation(now); got != c.want {
 			t.Errorf("%s: got %s, want %s", name, got, c.want)
 		}
 	}
 }
 
-func TestASlotThatNobodyMovesIsToldFromACopy(t *testing.T) {
+func TestCheck_DistinguishesAbandonedSlotFromCopy(t *testing.T) {
 	const gb = 1 << 30
 	for name, c := range map[string]struct {
 		version int
@@ -44,10 +44,10 @@ func TestASlotThatNobodyMovesIsToldFromACopy(t *testing.T) {
 		"left behind by a server that cannot synchronise": {160000, false, slotState{Retained: 15 * gb}, true},
 		"copied by another program there":                 {160000, false, slotState{Retained: 14 * gb}, false},
 	} {
-		checks := &checkup{server: serverFacts{Version: c.version}, slot: &slotState{Failover: true, Retained: 5 * gb}}
+		checks := &checker{server: serverFacts{Version: c.version}, slot: &slotState{Failover: true, Retained: 5 * gb}}
 		s := standby{Address: "db2:5432", Slot: &c.slot, SyncOff: c.syncOff, Feedback: true, SlotName: "standby_1"}
 		if c.version < 170000 {
-			checks.checkCopies([]standby{s})
+			checks.checkSlotCopies([]standby{s})
 		} else {
 			checks.checkStandby(s)
 		}
@@ -59,10 +59,10 @@ func TestASlotThatNobodyMovesIsToldFromACopy(t *testing.T) {
 }
 
 // With ignore_slots, each switchover leaves the slot on the former primary.
-func TestASlotThatPatroniHasLeftBehindIsNotTakenForACopy(t *testing.T) {
+func TestCheck_DetectsSlotAbandonedByPatroni(t *testing.T) {
 	for _, feedback := range []bool{false, true} {
-		checks := &checkup{server: serverFacts{Version: 150000, Patroni: true}, slot: &slotState{}}
-		checks.checkCopies([]standby{{Address: "db1:5432", Slot: &slotState{Name: "kafkasync_shop"}, Feedback: feedback}})
+		checks := &checker{server: serverFacts{Version: 150000, Patroni: true}, slot: &slotState{}}
+		checks.checkSlotCopies([]standby{{Address: "db1:5432", Slot: &slotState{Name: "kafkasync_shop"}, Feedback: feedback}})
 		got := checks.All()
 		if len(got) != 1 || strings.HasPrefix(got[0].Fix, "SELECT pg_drop_replication_slot(") == feedback {
 			t.Errorf("hot_standby_feedback %t: got %+v, want the statement that drops the slot: %t", feedback, got, !feedback)
@@ -70,19 +70,20 @@ func TestASlotThatPatroniHasLeftBehindIsNotTakenForACopy(t *testing.T) {
 	}
 }
 
-func TestAnUnreachableStandbyIsNotSaidToLackTheSlot(t *testing.T) {
-	checks := &checkup{server: serverFacts{Version: 150000}}
-	checks.checkCopies([]standby{{Address: "db1:5432", Err: errors.New("connection refused")}})
+func TestCheck_UnreachableStandbyIsNotMissingSlot(t *testing.T) {
+	checks := &checker{server: serverFacts{Version: 150000}}
+	checks.checkSlotCopies([]standby{{Address: "db1:5432", Err: errors.New("connection refused")}})
 	if got := checks.All(); len(got) != 1 || got[0].ID != "P23" || got[0].What != "the server db1:5432 cannot be inspected: connection refused" {
 		t.Errorf("got %+v, want the connection error", got)
 	}
 }
 
-// patronictl edit-config gives all members one value. After a switchover, the new primary would wait for its own slot, and send nothing.
-func TestWithPatroniEachMemberNamesTheStandbysThatItWaitsFor(t *testing.T) {
+// patronictl edit-config gives all members one value. After a switchover, the new primary would
+// wait for its own slot, and send nothing.
+func TestSettingFix_PatroniListsStandbySlotsPerMember(t *testing.T) {
 	for _, listed := range [][]string{nil, {"db1"}} {
-		checks := &checkup{server: serverFacts{Version: 180000, Patroni: true}}
-		checks.checkWaiting(true, []physicalSlot{{Name: "db2", Active: true}}, listed)
+		checks := &checker{server: serverFacts{Version: 180000, Patroni: true}}
+		checks.checkSynchronizedSlots(true, []physicalSlot{{Name: "db2", Active: true}}, listed)
 		got := checks.All()
 		if len(got) != 1 || strings.Contains(got[0].Fix, "edit-config") || !strings.Contains(got[0].Fix, "each member") || !strings.Contains(got[0].Fix, "'db2'") {
 			t.Errorf("with %q listed: got %+v, want a setting in the file of each member, 'db2' on this one", listed, got)
@@ -91,7 +92,7 @@ func TestWithPatroniEachMemberNamesTheStandbysThatItWaitsFor(t *testing.T) {
 }
 
 // No server as old as this is at hand for tests.
-func TestAnOldServerIsWarnedOfATableWhosePartitionsAloneHaveKeys(t *testing.T) {
+func TestCheck_WarnsOfKeylessParentOnOldServer(t *testing.T) {
 	key := []index{{Primary: true, Usable: true, Columns: []string{"id"}}}
 	for _, c := range []struct {
 		version int
@@ -103,7 +104,7 @@ func TestAnOldServerIsWarnedOfATableWhosePartitionsAloneHaveKeys(t *testing.T) {
 		{140005, table{heap: heap{Kind: 'r', Identity: 'd'}}, false},
 		{140006, table{heap: heap{Kind: 'p', Identity: 'd'}}, false},
 	} {
-		check := checkup{server: serverFacts{Version: c.version}}
+		check := checker{server: serverFacts{Version: c.version}}
 		check.hintPartitions(&c.table)
 		if got := check.Reported("P11"); got != c.warned {
 			t.Errorf("%d, %+v: got a warning %t, want %t", c.version, c.table, got, c.warned)
@@ -111,7 +112,7 @@ func TestAnOldServerIsWarnedOfATableWhosePartitionsAloneHaveKeys(t *testing.T) {
 	}
 }
 
-func TestASettingIsNotChangedByAlterSystemWhereThatHasNoEffect(t *testing.T) {
+func TestSettingFix_AvoidsIneffectiveAlterSystem(t *testing.T) {
 	facts, err := inspectServer(t.Context(), catalogConn(t))
 	if err != nil {
 		t.Fatal(err)
@@ -124,13 +125,13 @@ func TestASettingIsNotChangedByAlterSystemWhereThatHasNoEffect(t *testing.T) {
 		"refused":                         {serverFacts{NoAlterSystem: true}, "set port = 1 in the server's configuration file"},
 		"with the roles of a dump of RDS": {serverFacts{ProviderRoles: []string{"rds_superuser"}, Superuser: true}, "ALTER SYSTEM SET port"},
 	} {
-		if got := c.facts.set(setting{name: "port", value: "1"}); !strings.HasPrefix(got, c.want) {
+		if got := c.facts.settingFix(setting{name: "port", value: "1"}); !strings.HasPrefix(got, c.want) {
 			t.Errorf("%s: got %q, want %q", name, got, c.want)
 		}
 	}
 }
 
-func TestARefusedLoginIsExplainedForTheProviderThatTheHostNameShows(t *testing.T) {
+func TestLoginFault_UsesProviderFromHostName(t *testing.T) {
 	const hba, noRole = `no pg_hba.conf entry for host "10.0.0.1"`, `role "cdc" does not exist`
 	for _, c := range []struct{ host, message, want string }{
 		{"shop.abc.eu-west-1.rds.amazonaws.com", noRole, `CREATE ROLE "cdc" LOGIN PASSWORD '...'; GRANT rds_replication TO "cdc";`},

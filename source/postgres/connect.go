@@ -24,8 +24,9 @@ import (
 // connectTimeout bounds one attempt to connect, over all hosts of the URL together.
 const connectTimeout = 10 * time.Second
 
-// dial opens the network connection for pgx. Many queries have no limit of their own, since a busy server may need long for them, and
-// making a slot waits for open transactions. So they end when the server's machine is gone.
+// dial opens a network connection that detects a dead peer. Many queries have no timeout, because a
+// busy server may be slow and slot creation waits for open transactions. Without the detection,
+// they would hang when the server's host disappears.
 func dial(ctx context.Context, network, address string) (net.Conn, error) {
 	conn, err := new(net.Dialer).DialContext(ctx, network, address)
 	if err != nil {
@@ -37,69 +38,72 @@ func dial(ctx context.Context, network, address string) (net.Conn, error) {
 	return conn, nil
 }
 
-// connect opens an ordinary connection. The caller ends it with hangUp.
+// connect opens an ordinary connection. The caller ends it with closeConn.
 func connect(ctx context.Context, conn *pgx.ConnConfig) (*pgx.Conn, error) {
 	ctx, cancel := context.WithTimeout(ctx, connectTimeout)
 	defer cancel()
-	conn, unread := withPresentCertificates(conn)
+	conn, reloadErr := reloadCertificates(conn)
 	c, err := retryReset(&conn.Config, func() (*pgx.Conn, error) { return pgx.ConnectConfig(ctx, conn) })
 	if err != nil {
-		return nil, withUnread(classify(err, "connecting to the database"), unread)
+		return nil, withReloadError(classify(err, "connecting to the database"), reloadErr)
 	}
-	if err := setAgain(ctx, c.PgConn(), conn.RuntimeParams); err != nil {
-		hangUp(ctx, c)
+	if err := reapplyParameters(ctx, c.PgConn(), conn.RuntimeParams); err != nil {
+		closeConn(ctx, c)
 		return nil, err
 	}
 	return c, nil
 }
 
-// connectToRead is connect for statements of an operator, which may call functions: they cannot write. That is set after the login. With
-// target_session_attrs=read-write, the client would otherwise take every server for one that takes no writes.
-func connectToRead(ctx context.Context, settings *pgx.ConnConfig) (*pgx.Conn, error) {
+// connectReadOnly opens a read-only connection for user-supplied SQL, which may call functions.
+// Read-only mode is set after connecting: otherwise target_session_attrs=read-write would reject
+// every server.
+func connectReadOnly(ctx context.Context, settings *pgx.ConnConfig) (*pgx.Conn, error) {
 	conn, err := connect(ctx, settings)
 	if err != nil {
 		return nil, err
 	}
 	if _, err := conn.Exec(ctx, "SET default_transaction_read_only = on"); err != nil {
-		hangUp(ctx, conn)
+		closeConn(ctx, conn)
 		return nil, classify(err, "preparing to read rows")
 	}
 	return conn, nil
 }
 
-// withPresentCertificates returns a copy of settings with what the TLS files of the URL hold now: certificates are renewed while we run. If
-// one cannot be read, such as in the middle of a renewal, what was read at the start is used, and unread says why.
-func withPresentCertificates(conn *pgx.ConnConfig) (present *pgx.ConnConfig, unread error) {
-	present = conn.Copy()
+// reloadCertificates returns a copy of conn with the current contents of the URL's TLS files,
+// because certificates are renewed at run time. If a file cannot be read, for example during a
+// renewal, the copy keeps the files loaded at startup and reloadErr says why.
+func reloadCertificates(conn *pgx.ConnConfig) (current *pgx.ConnConfig, reloadErr error) {
+	current = conn.Copy()
 	now, err := pgx.ParseConfig(conn.ConnString())
 	if err != nil {
-		return present, err
+		return current, err
 	}
 	byHost := map[string]*tls.Config{now.Host: now.TLSConfig}
-	for _, f := range now.Fallbacks { // with sslmode=prefer or allow, one attempt for a host is without TLS
+	for _, f := range now.Fallbacks {
+		// With sslmode=prefer or allow, one of the attempts for each host has no TLS config.
 		byHost[f.Host] = cmp.Or(f.TLSConfig, byHost[f.Host])
 	}
-	if present.TLSConfig != nil {
-		present.TLSConfig = cmp.Or(byHost[present.Host], present.TLSConfig)
+	if current.TLSConfig != nil {
+		current.TLSConfig = cmp.Or(byHost[current.Host], current.TLSConfig)
 	}
-	for _, f := range present.Fallbacks {
+	for _, f := range current.Fallbacks {
 		if f.TLSConfig != nil {
 			f.TLSConfig = cmp.Or(byHost[f.Host], f.TLSConfig)
 		}
 	}
-	return present, nil
+	return current, nil
 }
 
-// withUnread adds to the error of a connection why the TLS files of the URL could not be read for it.
-func withUnread(err, unread error) error {
-	fault := urlFault(unread) // without the URL, and with a class that is not that of err
+// withReloadError adds the error of reloadCertificates, if any, to a connection error.
+func withReloadError(err, reloadErr error) error {
+	fault := urlFault(reloadErr) // without the URL, and with a class that is not that of err
 	if fault == nil {
 		return err
 	}
 	return fmt.Errorf("%s; connecting with the TLS files loaded at startup also failed: %w", fault.What, err)
 }
 
-// connectWalsender opens a replication connection. The caller ends it with hangUp.
+// connectWalsender opens a replication connection. The caller ends it with closeConn.
 func connectWalsender(ctx context.Context, conn *pgconn.Config, doing string) (*pgconn.PgConn, error) {
 	ctx, cancel := context.WithTimeout(ctx, connectTimeout)
 	defer cancel()
@@ -107,16 +111,17 @@ func connectWalsender(ctx context.Context, conn *pgconn.Config, doing string) (*
 	if err != nil {
 		return nil, classify(err, doing)
 	}
-	if err := setAgain(ctx, c, conn.RuntimeParams); err != nil {
-		hangUp(ctx, c)
+	if err := reapplyParameters(ctx, c, conn.RuntimeParams); err != nil {
+		closeConn(ctx, c)
 		return nil, err
 	}
 	return c, nil
 }
 
-// retryReset opens a connection, and tries again if the server resets it during a login with a client certificate. In TLS 1.3
-// the handshake is over for the client before the server has verified the certificate. If the server refuses it while we are
-// writing, the connection reset arrives before the TLS alert that names the reason.
+// retryReset calls open, and retries if the server resets a connection that uses a client
+// certificate. In TLS 1.3 the client finishes the handshake before the server has verified the
+// certificate. If the server rejects it while we are writing, the reset arrives before the TLS
+// alert that gives the reason.
 func retryReset[C any](conn *pgconn.Config, open func() (C, error)) (c C, err error) {
 	for range 5 {
 		c, err = open()
@@ -127,8 +132,9 @@ func retryReset[C any](conn *pgconn.Config, open func() (C, error)) (c C, err er
 	return c, err
 }
 
-// hangUp closes a connection, also if ctx has ended. It ignores errors: nothing depends on an orderly close.
-func hangUp(ctx context.Context, c interface{ Close(context.Context) error }) {
+// closeConn closes a connection even if ctx is done. It ignores errors, because nothing depends on
+// a clean close.
+func closeConn(ctx context.Context, c interface{ Close(context.Context) error }) {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), closeTimeout)
 	defer cancel()
 	_ = c.Close(ctx)
@@ -144,9 +150,9 @@ func requirePrimary(conn *pgx.ConnConfig) {
 	}
 }
 
-// shareTime divides limit among the servers of the URL, so that a server that drops packets
-// does not use up the time of the next one.
-func shareTime(conn *pgx.ConnConfig, limit time.Duration) {
+// splitTimeout divides limit among the servers in the URL, so that a server that drops packets does
+// not use up the time of the next one.
+func splitTimeout(conn *pgx.ConnConfig, limit time.Duration) {
 	servers, host, port := 1, conn.Host, conn.Port
 	for _, f := range conn.Fallbacks {
 		if f.Host != host || f.Port != port {
@@ -158,33 +164,36 @@ func shareTime(conn *pgx.ConnConfig, limit time.Duration) {
 	}
 }
 
-// sessionSQL resets settings of the role, the database or the server that would end our session in the middle of a large
-// transaction, or keep it from changing the publication. With synchronous replication, each of our commits (a heartbeat, a change of
-// the publication) would wait while a standby is down, and the pipeline with it. The settings are not sent as connection
-// parameters, because a server refuses those that its version does not know, and a pooler refuses those that it is not configured to ignore.
+// sessionSQL overrides role, database and server settings that would end our session during a large
+// transaction or prevent changes to the publication. It also sets synchronous_commit to local:
+// otherwise our commits (heartbeats, publication changes) would block the pipeline while a
+// synchronous standby is down. These are not startup parameters, because a server rejects those its
+// version does not know, and a pooler those it is not configured to ignore.
 //
-// default_transaction_read_only stays on if it comes from the configuration of the whole server: that
-// is how an old primary is fenced off, or a managed server with a full disk.
+// A server-wide default_transaction_read_only is left on: it is used to fence an old primary, or a
+// managed server with a full disk.
 const sessionSQL = `SELECT pg_backend_pid(), count(set_config(name, CASE name WHEN 'default_transaction_read_only' THEN 'off' WHEN 'synchronous_commit' THEN 'local' ELSE '0' END, false)) FROM pg_settings
 	WHERE name IN ('transaction_timeout', 'idle_session_timeout', 'tcp_user_timeout') AND setting <> '0'
 	   OR name = 'synchronous_commit' AND setting NOT IN ('off', 'local')
 	   OR name = 'default_transaction_read_only' AND setting = 'on' AND source IN ('global', 'database', 'user', 'database user')`
 
-// withSessionSettings returns a validation that runs sessionSQL on a new connection and notes its backend, then calls validate, which may be nil.
+// withSessionSettings returns a ValidateConnect hook that runs sessionSQL, records the backend PID
+// and then calls validate, which may be nil.
 func withSessionSettings(validate pgconn.ValidateConnectFunc) pgconn.ValidateConnectFunc {
 	return func(ctx context.Context, conn *pgconn.PgConn) error {
-		row, err := askRow(ctx, conn, sessionSQL, 2)
+		row, err := queryRow(ctx, conn, sessionSQL, 2)
 		if err != nil {
 			return fmt.Errorf("setting up the session: %w", err)
 		}
-		if err := noteBackend(conn, row[0]); err != nil || validate == nil {
+		if err := recordBackend(conn, row[0]); err != nil || validate == nil {
 			return err
 		}
 		return validate(ctx, conn)
 	}
 }
 
-// fixedParameters returns the connection parameters that the URL cannot override. The text decoders rely on the output format that they set.
+// fixedParameters returns the connection parameters that the URL cannot override. The text decoders
+// rely on the output format that they set.
 func fixedParameters(application string) map[string]string {
 	return map[string]string{
 		"application_name":                    application,
@@ -200,14 +209,17 @@ func fixedParameters(application string) map[string]string {
 	}
 }
 
-// dropClientParameters removes parameters of the URL that belong to libpq and are unknown to the server, if they
-// have no effect here or ask for what is done anyway. The server refuses the remaining ones by name.
+// dropClientParameters removes libpq options from the startup parameters if they have no effect
+// here or request the default behavior. The server rejects any remaining ones by name.
 func dropClientParameters(conn *pgx.ConnConfig) {
 	for name, value := range conn.RuntimeParams {
 		switch name {
-		case "keepalives", "keepalives_idle", "keepalives_interval", "keepalives_count", "tcp_user_timeout", // the watchdog detects a dead connection
-			"sslcompression", "gsslib", "gssdelegation", "authtype", "tty", // libpq ignores some of them too
-			"load_balance_hosts",                       // changes the order in which hosts are tried, and only the primary is used
+		// The watchdog detects a dead connection.
+		case "keepalives", "keepalives_idle", "keepalives_interval", "keepalives_count", "tcp_user_timeout",
+			// libpq ignores some of these too.
+			"sslcompression", "gsslib", "gssdelegation", "authtype", "tty",
+			// Only the primary is used, so the order of the hosts does not matter.
+			"load_balance_hosts",
 			"fallback_application_name", "replication": // set by this package
 			delete(conn.RuntimeParams, name)
 		case "gssencmode":
@@ -218,11 +230,12 @@ func dropClientParameters(conn *pgx.ConnConfig) {
 	}
 }
 
-// parameterFault returns the Fault for a parameter of the URL that the server refuses, nil for any other error. It looks for the
-// parameter's name in the message, whose other words may be translated.
+// parameterFault returns the Fault for a URL parameter that the server rejects, or nil for any
+// other error. It matches only the parameter's name, because the message may be translated.
 func parameterFault(pg *pgconn.PgError, cfg *pgconn.Config) *kafkasync.Fault {
 	switch pg.Code {
-	case "42704", "22023", "55P02", "42501": // unknown parameter, invalid value, cannot be changed, missing privilege
+	// Unknown parameter, invalid value, cannot be changed, missing privilege.
+	case "42704", "22023", "55P02", "42501":
 	default:
 		return nil
 	}
@@ -280,13 +293,13 @@ func mask(secret string) string {
 	return "(set)"
 }
 
-// errOtherServer is returned by the validation of onSameServer.
+// errOtherServer is the connection error of onSameServer settings that reach another server.
 var errOtherServer = errors.New("the connection reached a server other than the one whose WAL is being read")
 
-// onSameServer returns settings that connect only to the given server, the one that the stream reads.
-// If several servers of the URL accept writes, one of them is an old primary that has come back;
-// its tables and slots are out of date.
-func onSameServer(conn *pgx.ConnConfig, server place) *pgx.ConnConfig {
+// onSameServer returns settings that connect only to the given server, the one that the stream
+// reads. If several servers of the URL accept writes, one of them is an old primary that has come
+// back; its tables and slots are out of date.
+func onSameServer(conn *pgx.ConnConfig, server walPosition) *pgx.ConnConfig {
 	same := conn.Copy()
 	validate := same.ValidateConnect
 	same.ValidateConnect = func(ctx context.Context, c *pgconn.PgConn) error {
@@ -295,7 +308,7 @@ func onSameServer(conn *pgx.ConnConfig, server place) *pgx.ConnConfig {
 				return err
 			}
 		}
-		row, err := askRow(ctx, c, identitySQL, 2)
+		row, err := queryRow(ctx, c, identitySQL, 2)
 		if err != nil {
 			return fmt.Errorf("identifying the server: %w", err)
 		}

@@ -11,18 +11,18 @@ import (
 )
 
 // Package peer tests what the option does.
-func TestEveryConnectionEndsWhenTheMachineOfTheServerIsGone(t *testing.T) {
-	s := newReading(t).source(t, everything{})
+func TestConnect_DetectsDeadHost(t *testing.T) {
+	s := newDualFormatReader(t).source(t, allTablesSelector{})
 	ordinary, err := connect(t.Context(), s.conn)
 	if err != nil {
 		t.Fatal(err)
 	}
-	defer hangUp(t.Context(), ordinary)
+	defer closeConn(t.Context(), ordinary)
 	walsender, err := s.connectReplication(t.Context(), new(wire), "kafkasync test")
 	if err != nil {
 		t.Fatal(err)
 	}
-	defer hangUp(t.Context(), walsender)
+	defer closeConn(t.Context(), walsender)
 	for name, conn := range map[string]net.Conn{"ordinary": ordinary.PgConn().Conn(), "walsender": walsender.Conn()} {
 		raw, err := conn.(*net.TCPConn).SyscallConn()
 		if err != nil {
@@ -38,10 +38,10 @@ func TestEveryConnectionEndsWhenTheMachineOfTheServerIsGone(t *testing.T) {
 	}
 }
 
-func TestFeedbackIsSentThriceWithinTheTimeoutOfTheServer(t *testing.T) {
-	r := newReading(t, "CREATE TABLE t (id int PRIMARY KEY)")
+func TestFeedbackInterval_IsThirdOfSenderTimeout(t *testing.T) {
+	r := newDualFormatReader(t, "CREATE TABLE t (id int PRIMARY KEY)")
 	r.run(t, "ALTER ROLE postgres IN DATABASE "+quoteName(r.conn.Config().Database)+" SET wal_sender_timeout = '12s'")
-	s, memory := r.source(t, everything{}), sourcetest.Fresh()
+	s, memory := r.source(t, allTablesSelector{}), sourcetest.Fresh()
 	head, err := s.Head(t.Context(), memory)
 	if err != nil {
 		t.Fatal(err)
@@ -56,7 +56,7 @@ func TestFeedbackIsSentThriceWithinTheTimeoutOfTheServer(t *testing.T) {
 	}
 }
 
-func TestEveryServerOfTheURLIsTriedInTime(t *testing.T) {
+func TestConnect_SplitsTimeoutAmongHosts(t *testing.T) {
 	for url, want := range map[string]time.Duration{
 		"postgres://cdc@db1/shop":                                  10 * time.Second,
 		"postgres://cdc@db1/shop?sslmode=disable":                  10 * time.Second,

@@ -13,31 +13,33 @@ import (
 	"github.com/kafkasync/kafkasync/source"
 )
 
-// candidate is a published table that is not covered yet. A transaction that was
-// open when the table was added to the publication may have written rows that
-// the server does not send, and may commit them any time later. So the table is covered
-// only from the LSN at which all these transactions have ended. Changes that commit before
-// that are published as far as the server sends them.
+// candidate is a published table that is not covered yet. A transaction that was open when the
+// table was added to the publication may have written rows that the server does not send, and may
+// commit at any later time. So coverage starts only at the LSN where all such transactions have
+// ended. Earlier changes are published if the server sends them.
 type candidate struct {
-	barrier      int64 // a transaction id that was drawn after the table was published: all transactions with a lower one must end first
+	// barrier is a transaction ID allocated after the table was published. All transactions with a
+	// lower ID must end first.
+	barrier      int64
 	since        time.Time
 	loggedHolder string // the open transaction that was last logged as the reason for waiting
 	empty        bool   // the table had no rows when it was already published, so none are missing
 }
 
-// explainWaitAfter is how long a candidate waits before the log names the transaction that it waits for.
+// explainWaitAfter is how long a candidate waits before the blocking transaction is logged.
 const explainWaitAfter = 5 * time.Second
 
-// join makes candidates of the pending tables, and registers those as covered whose earlier transactions have ended.
-func (k *reconciler) join(ctx context.Context, conn *pgx.Conn) error {
-	covered := k.memory.Covered()
-	pending := k.pending(covered)
+// join turns pending tables into candidates, and marks a candidate as covered once the transactions
+// that predate it have ended.
+func (ct *coverageTracker) join(ctx context.Context, conn *pgx.Conn) error {
+	covered := ct.memory.Covered()
+	pending := ct.pending(covered)
 	if len(pending) == 0 {
-		clear(k.joining)
+		clear(ct.joining)
 		return nil
 	}
-	// The transaction id must be drawn after the inventory has shown the tables as published.
-	oldest, own, err := k.barrier(ctx, conn, pending)
+	// The transaction ID must be allocated after the inventory has shown the tables as published.
+	oldest, own, err := ct.barrier(ctx, conn, pending)
 	if err != nil {
 		return err
 	}
@@ -45,13 +47,13 @@ func (k *reconciler) join(ctx context.Context, conn *pgx.Conn) error {
 	empty := map[uint32]bool{} // by table: no rows of it are missing
 	waiting := map[string]*candidate{}
 	for _, e := range pending {
-		c := k.joining[e.Membership]
+		c := ct.joining[e.Membership]
 		if c == nil {
 			c = &candidate{barrier: own, since: time.Now()}
 			if c.empty, err = isEmpty(ctx, conn, e.OID); err != nil {
 				return err
 			}
-			k.source.log.InfoContext(ctx, "preparing to capture changes of a table", "table", e.Name)
+			ct.source.log.InfoContext(ctx, "preparing to capture changes of a table", "table", e.Name)
 		}
 		if oldest >= c.barrier {
 			ready = append(ready, e)
@@ -59,92 +61,97 @@ func (k *reconciler) join(ctx context.Context, conn *pgx.Conn) error {
 			continue
 		}
 		waiting[e.Membership] = c
-		k.logWait(ctx, conn, e, c)
+		ct.logWait(ctx, conn, e, c)
 	}
-	k.joining = waiting
+	ct.joining = waiting
 	if len(ready) == 0 {
 		return nil
 	}
-	ready, later, err := k.forgetStaleCaches(ctx, conn, ready)
+	ready, later, err := ct.invalidateServerCache(ctx, conn, ready)
 	for _, e := range later {
-		k.joining[e.Membership] = &candidate{since: time.Now(), empty: empty[e.OID]} // without a barrier, it is ready at the next look
+		// Without a barrier, the candidate is ready at the next refresh.
+		ct.joining[e.Membership] = &candidate{since: time.Now(), empty: empty[e.OID]}
 	}
 	if err != nil || len(ready) == 0 {
 		return err
 	}
 	for _, e := range ready {
-		empty[e.OID] = !k.skipped.takeSkipped(e.OID) && empty[e.OID]
+		empty[e.OID] = !ct.skipped.takeSkipped(e.OID) && empty[e.OID]
 	}
-	k.skipped.invalidate()
-	// The end of the log is read after all these transactions have ended, so no change that commits after it is missing.
-	end, err := endOfLog(ctx, conn)
+	ct.skipped.invalidate()
+	// The end of the WAL is read after all these transactions have ended, so no change that commits
+	// after it is missing.
+	end, err := endOfWAL(ctx, conn)
 	if err != nil {
 		return err
 	}
-	if err := k.register(ctx, covered, ready, empty, k.position(end)); err != nil {
+	if err := ct.markCovered(ctx, covered, ready, empty, ct.position(end)); err != nil {
 		return err
 	}
-	return k.recordSkipped(ctx, conn, ready)
+	return ct.recordSkipped(ctx, conn, ready)
 }
 
-// recordSkipped registers a gap for each table of which the decoder skipped rows while the tables were being
-// registered. That happens to a table that lost its key at that moment.
-func (k *reconciler) recordSkipped(ctx context.Context, conn *pgx.Conn, ready []entry) error {
-	k.skipped.invalidate()
-	ready = slices.DeleteFunc(ready, func(e entry) bool { return !k.skipped.takeSkipped(e.OID) })
+// recordSkipped records a gap for each table whose rows the decoder skipped while its coverage was
+// being stored. That happens if the table loses its key at that moment.
+func (ct *coverageTracker) recordSkipped(ctx context.Context, conn *pgx.Conn, ready []entry) error {
+	ct.skipped.invalidate()
+	ready = slices.DeleteFunc(ready, func(e entry) bool { return !ct.skipped.takeSkipped(e.OID) })
 	if len(ready) == 0 {
 		return nil
 	}
-	end, err := endOfLog(ctx, conn)
+	end, err := endOfWAL(ctx, conn)
 	if err != nil {
 		return err
 	}
 	gaps := make([]source.Gap, len(ready))
 	for i, e := range ready {
-		gaps[i] = source.Gap{Table: e.Name, To: k.position(end), Cause: causeInterrupted}
+		gaps[i] = source.Gap{Table: e.Name, To: ct.position(end), Cause: causeInterrupted}
 	}
-	return k.memory.Cover(ctx, k.memory.Covered(), gaps)
+	return ct.memory.Cover(ctx, ct.memory.Covered(), gaps)
 }
 
-// forgetStaleCaches removes the tables from the publication and adds them again, so that the
-// server drops what it has cached about them. It returns the tables with their new memberships, and those that have to wait.
-// Releases before May 2025 need this ("Fix data loss when DDL operations that don't take a
-// strong lock affect tables that are being logically replicated"): decoding a transaction that
-// was older than the membership cached that the table is not published, also for later
-// transactions. Transactions that are open now saw the previous membership, so their changes
-// are published either way.
+// invalidateServerCache drops the tables from the publication and adds them again, which
+// invalidates the walsender's cache entries. It returns the tables with their new memberships, and
+// the tables that have to wait.
 //
-// If our role may not change the publication, or it does not list its tables, another connection has to read
-// the log, from where these transactions have ended: a connection has a cache of its own. So the stream ends once
-// that place is confirmed.
-func (k *reconciler) forgetStaleCaches(ctx context.Context, conn *pgx.Conn, ready []entry) (fresh, later []entry, _ error) {
-	if !keepsStaleCaches(k.last.publication.Server) {
+// Minor releases before May 2025 need this workaround ("Fix data loss when DDL operations that
+// don't take a strong lock affect tables that are being logically replicated"). Decoding a
+// transaction older than the membership caches the table as unpublished, and later transactions use
+// that entry. Transactions that are open now saw the previous membership, so their changes are
+// published either way.
+//
+// If our role cannot alter the publication, or the publication does not list tables by name, the
+// stream has to reconnect instead, because the cache is per connection. The stream ends once the
+// LSN at which the older transactions had ended is confirmed.
+func (ct *coverageTracker) invalidateServerCache(ctx context.Context, conn *pgx.Conn, ready []entry) (fresh, later []entry, _ error) {
+	if !keepsStaleCaches(ct.last.publication.Server) {
 		return ready, nil, nil
 	}
 	var names []string
 	for _, e := range ready {
-		if from, waits := k.source.unrenewed[e.Membership]; waits {
+		if from, waits := ct.source.reconnectAt[e.Membership]; waits {
 			switch {
-			case k.origin.lsn >= from:
+			case ct.origin.lsn >= from:
 				fresh = append(fresh, e)
-			case k.confirmed() >= from:
+			case ct.confirmed() >= from:
 				return nil, ready, errStaleCache
 			default:
 				later = append(later, e)
 			}
 			continue
 		}
-		err := execute(ctx, conn, renewMembership(k.source.cfg.Publication, quoteTable(e.Name)))
+		err := execute(ctx, conn, renewMembership(ct.source.cfg.Publication, quoteTable(e.Name)))
 		switch {
-		case isCode(err, "42501"), isCode(err, "55000"), isCode(err, "42704"): // it is for all tables, or for a schema
-			end, err := endOfLog(ctx, conn)
+		case isCode(err, "42501"), isCode(err, "55000"), isCode(err, "42704"):
+			// The role may not alter the publication, or it is for all tables or a whole schema.
+			end, err := endOfWAL(ctx, conn)
 			if err != nil {
 				return nil, ready, err
 			}
-			k.source.unrenewed[e.Membership] = end
+			ct.source.reconnectAt[e.Membership] = end
 			later = append(later, e)
 		case err != nil:
-			k.logProblem(ctx, e.Name, err)
+			ct.logProblem(ctx, e.Name, err)
 		default:
 			names = append(names, e.Name)
 		}
@@ -152,12 +159,12 @@ func (k *reconciler) forgetStaleCaches(ctx context.Context, conn *pgx.Conn, read
 	if len(names) == 0 {
 		return fresh, later, nil
 	}
-	inv, err := takeInventory(ctx, conn, k.source.cfg.Publication)
+	inv, err := takeInventory(ctx, conn, ct.source.cfg.Publication)
 	if err != nil {
 		return nil, later, err
 	}
-	inv.lsn = k.last.lsn
-	k.last = inv
+	inv.lsn = ct.last.lsn
+	ct.last = inv
 	for _, e := range inv.entries {
 		if e.Published && slices.Contains(names, e.Name) {
 			fresh = append(fresh, e)
@@ -166,10 +173,11 @@ func (k *reconciler) forgetStaleCaches(ctx context.Context, conn *pgx.Conn, read
 	return fresh, later, nil
 }
 
-// errStaleCache ends a stream, so that the next one reads the log over a new connection.
+// errStaleCache ends the stream to force a new replication connection.
 var errStaleCache = errors.New("the pipeline must reconnect before the server sends the changes of a new table")
 
-// keepsStaleCaches reports whether a release, given as server_version_num, lacks that fix.
+// keepsStaleCaches reports whether a server_version_num has the bug described at
+// invalidateServerCache.
 func keepsStaleCaches(version int) bool {
 	switch version / 10000 {
 	case 14:
@@ -196,32 +204,35 @@ func coveredMemberships(covered []source.Coverage) map[string]bool {
 	return list
 }
 
-// pending returns the published tables that are not covered yet, and can be.
-func (k *reconciler) pending(covered []source.Coverage) []entry {
+// pending returns the published tables that can be covered but are not yet.
+func (ct *coverageTracker) pending(covered []source.Coverage) []entry {
 	known := coveredMemberships(covered)
 	var pending []entry
-	for _, e := range k.last.entries {
-		if e.Published && !known[e.Membership] && !k.unfit[e.Name] && k.source.selector.Captures(e.Name) {
+	for _, e := range ct.last.entries {
+		if e.Published && !known[e.Membership] && !ct.uncoverable[e.Name] && ct.source.selector.Captures(e.Name) {
 			pending = append(pending, e)
 		}
 	}
 	return pending
 }
 
-// register stores that the tables in ready are covered from since on, and a gap of each that may lack something from before.
-func (k *reconciler) register(ctx context.Context, covered []source.Coverage, ready []entry, empty map[uint32]bool, since source.Position) error {
-	gaps, joining := make(map[string]source.Gap, len(ready)), make(map[string]uint32, len(ready)) // by name; joining has the oids
+// markCovered stores the tables in ready as covered starting at since, with a gap for each table
+// that may have missed earlier changes.
+func (ct *coverageTracker) markCovered(ctx context.Context, covered []source.Coverage, ready []entry, empty map[uint32]bool, since source.Position) error {
+	// Both maps are keyed by table name; joining holds the OIDs.
+	gaps, joining := make(map[string]source.Gap, len(ready)), make(map[string]uint32, len(ready))
 	for _, e := range ready {
 		joining[e.Name] = e.OID
 		if empty[e.OID] {
-			k.source.log.InfoContext(ctx, "started capturing changes of a new table", "table", e.Name)
+			ct.source.log.InfoContext(ctx, "started capturing changes of a new table", "table", e.Name)
 			continue
 		}
 		gaps[e.Name] = source.Gap{Table: e.Name, To: since, Cause: causeLate}
 	}
 	covered = slices.DeleteFunc(covered, func(c source.Coverage) bool {
 		oid, joins := joining[c.Table]
-		if joins { // a gap even if the table is empty: consumers may still hold rows that were deleted since
+		if joins {
+			// Record a gap even for an empty table: consumers may still hold rows deleted since.
 			cause := causeInterrupted
 			if oid != coveredTable(c.ID) {
 				cause = source.Recreated
@@ -231,7 +242,7 @@ func (k *reconciler) register(ctx context.Context, covered []source.Coverage, re
 		return joins
 	})
 	for _, e := range ready {
-		id, err := joinID(e.Membership, k.source.keys.of(e.OID, nil))
+		id, err := joinID(e.Membership, ct.source.keys.lastKey(e.OID, nil))
 		if err != nil {
 			return err
 		}
@@ -241,57 +252,61 @@ func (k *reconciler) register(ctx context.Context, covered []source.Coverage, re
 	for _, table := range slices.Sorted(maps.Keys(gaps)) {
 		missing = append(missing, gaps[table])
 	}
-	if err := k.memory.Cover(ctx, covered, missing); err != nil {
+	if err := ct.memory.Cover(ctx, covered, missing); err != nil {
 		return err
 	}
 	for _, g := range missing {
-		if source.OnlyObserved(k.source.selector, g.Table) { // it has no rows to send
-			k.source.log.InfoContext(ctx, "started capturing changes of a table at the current WAL position", "table", g.Table)
+		if source.OnlyObserved(ct.source.selector, g.Table) { // it has no rows to send
+			ct.source.log.InfoContext(ctx, "started capturing changes of a table at the current WAL position", "table", g.Table)
 			continue
 		}
 		if g.Cause == causeLate { // as after every migration that creates a table and fills it
-			k.source.log.InfoContext(ctx, "started capturing changes of a new table; its existing rows will be backfilled", "table", g.Table)
+			ct.source.log.InfoContext(ctx, "started capturing changes of a new table; its existing rows will be backfilled", "table", g.Table)
 			continue
 		}
-		k.source.log.WarnContext(ctx, "started capturing changes of a table after a gap (missed changes); all its rows will be resent",
+		ct.source.log.WarnContext(ctx, "started capturing changes of a table after a gap (missed changes); all its rows will be resent",
 			"table", g.Table, "why", g.Cause)
 	}
 	return nil
 }
 
-// barrier returns the id of the oldest open transaction. If a table in pending is a new candidate, it also draws a new
-// transaction id, else own is 0.
-func (k *reconciler) barrier(ctx context.Context, conn *pgx.Conn, pending []entry) (oldest, own int64, err error) {
-	if slices.ContainsFunc(pending, func(e entry) bool { return k.joining[e.Membership] == nil }) {
+// barrier returns the ID of the oldest open transaction. If pending contains a new candidate, it
+// also allocates a transaction ID, own; otherwise own is 0.
+func (ct *coverageTracker) barrier(ctx context.Context, conn *pgx.Conn, pending []entry) (oldest, own int64, err error) {
+	if slices.ContainsFunc(pending, func(e entry) bool { return ct.joining[e.Membership] == nil }) {
 		return transactionIDs(ctx, conn)
 	}
 	oldest, err = oldestTransaction(ctx, conn)
 	return oldest, 0, err
 }
 
-// oldestTransaction returns the id of the oldest open transaction of the server, or the next id if none is open.
+// oldestTransaction returns the id of the oldest open transaction of the server, or the next id if
+// none is open.
 func oldestTransaction(ctx context.Context, conn *pgx.Conn) (oldest int64, err error) {
 	err = conn.QueryRow(ctx, "SELECT pg_snapshot_xmin(pg_current_snapshot())::text::bigint").Scan(&oldest)
 	return oldest, classify(err, "checking for open transactions")
 }
 
-// transactionIDs returns the id of the oldest open transaction, and a newly drawn one, which is higher than all ids drawn before.
-// The end of a snapshot (pg_snapshot_xmax) would not do: it only follows the newest transaction that has ended, and may itself be
-// the id of an open one. The server writes a small record to its log for each new id, so call this only when an id is needed.
+// transactionIDs returns the ID of the oldest open transaction, and allocates a new ID, which is
+// higher than all earlier ones. pg_snapshot_xmax is no substitute: it is only one past the newest
+// finished transaction, and may itself be the ID of an open one. Each allocation writes a small WAL
+// record, so call this only when an ID is needed.
 func transactionIDs(ctx context.Context, conn *pgx.Conn) (oldest, own int64, err error) {
 	err = conn.QueryRow(ctx, `SELECT pg_snapshot_xmin(pg_current_snapshot())::text::bigint, pg_current_xact_id()::text::bigint`).Scan(&oldest, &own)
 	return oldest, own, classify(err, "allocating a transaction id")
 }
 
-// emptySQL adds up the sizes of all partitions of a partitioned table. It leaves out tables that only inherit from it, which are tables of their own.
+// emptySQL sums the sizes of a table and its partitions. Inheritance children are separate tables
+// and do not count.
 const emptySQL = `WITH RECURSIVE part (oid) AS (
 		SELECT $1::oid
 		UNION ALL
 		SELECT i.inhrelid FROM part p JOIN pg_class c ON c.oid = p.oid AND c.relkind = 'p' JOIN pg_inherits i ON i.inhparent = p.oid)
 	SELECT coalesce(sum(pg_relation_size(oid)), 0) = 0 FROM part`
 
-// isEmpty reports whether a table takes no space, so that it has never had a row or was truncated. This query needs no SELECT
-// privilege and is cheap. isEmpty returns false while the table is locked.
+// isEmpty reports whether a table takes no space, so that it has never had a row or was truncated.
+// This query needs no SELECT privilege and is cheap. isEmpty returns false while the table is
+// locked.
 func isEmpty(ctx context.Context, conn *pgx.Conn, table uint32) (empty bool, err error) {
 	err = pgx.BeginFunc(ctx, conn, func(tx pgx.Tx) error {
 		if _, err := tx.Exec(ctx, "SET LOCAL lock_timeout = 100"); err != nil {
@@ -306,21 +321,21 @@ func isEmpty(ctx context.Context, conn *pgx.Conn, table uint32) (empty bool, err
 }
 
 // logWait logs which transaction a table waits for, once for each transaction.
-func (k *reconciler) logWait(ctx context.Context, conn *pgx.Conn, e entry, c *candidate) {
+func (ct *coverageTracker) logWait(ctx context.Context, conn *pgx.Conn, e entry, c *candidate) {
 	if time.Since(c.since) < explainWaitAfter {
 		return
 	}
-	holder, err := pinnedBy(ctx, conn)
+	holder, err := describeOldestTransaction(ctx, conn)
 	if err != nil || holder == "" || holder == c.loggedHolder {
 		return // the next refresh tries again
 	}
 	c.loggedHolder = holder
-	k.source.log.WarnContext(ctx, "a table is in the publication, but its capture cannot start until an open transaction ends",
+	ct.source.log.WarnContext(ctx, "a table is in the publication, but its capture cannot start until an open transaction ends",
 		"table", e.Name, "transaction", holder)
 }
 
-// loggedProblems holds the problems of uncovered tables that were logged. It outlives a run, because each
-// attempt of a waiting pipeline finds the same problems again.
+// loggedProblems remembers which problems of uncovered tables were logged. It outlives a run,
+// because each retry of a waiting pipeline finds the same problems.
 type loggedProblems struct {
 	mu     sync.Mutex
 	logged map[string]string // by table
@@ -347,8 +362,8 @@ func (n *loggedProblems) prune(problems map[string]error) {
 	maps.DeleteFunc(n.logged, func(table, _ string) bool { return problems[table] == nil })
 }
 
-// Uncovered returns, by table, why a captured table is not covered, or only in part,
-// as of the reconciler's last refresh. It is empty if all captured tables are covered.
+// Uncovered returns, by table, why a captured table is not fully covered, as of the last refresh.
+// It is empty if all captured tables are covered.
 func (s *Source) Uncovered() map[string]error {
 	if why := s.uncovered.Load(); why != nil {
 		return maps.Clone(*why)
@@ -357,14 +372,14 @@ func (s *Source) Uncovered() map[string]error {
 }
 
 // storeUncovered stores the result of the last refresh for Uncovered.
-func (k *reconciler) storeUncovered() {
-	why := maps.Clone(k.problems)
-	for _, e := range k.last.entries {
-		if c := k.joining[e.Membership]; c != nil {
+func (ct *coverageTracker) storeUncovered() {
+	why := maps.Clone(ct.problems)
+	for _, e := range ct.last.entries {
+		if c := ct.joining[e.Membership]; c != nil {
 			why[e.Name] = errors.New("the table is in the publication, and will be captured once " + c.waitsFor())
 		}
 	}
-	k.source.uncovered.Store(&why)
+	ct.source.uncovered.Store(&why)
 }
 
 // waitsFor describes the transactions that have to end before the table is covered.

@@ -15,7 +15,8 @@ import (
 	"github.com/kafkasync/kafkasync/source/sourcetest"
 )
 
-// covered returns the registered coverage: "public.t", or "public.t until P" if it is left out. Dropped tables are not in it.
+// covered returns the registered coverage: "public.t", or "public.t until P" if it is left out.
+// Dropped tables are not in it.
 func covered(memory *sourcetest.Notes) []string {
 	var list []string
 	for _, c := range memory.Covered() {
@@ -56,7 +57,7 @@ func lsnOf(t *testing.T, url, text string) uint64 {
 	return lsn
 }
 
-func TestWhatIsThereAtTheStartHasNoGap(t *testing.T) {
+func TestCoverage_InitialTablesHaveNoGap(t *testing.T) {
 	db := newDatabase(t, "CREATE TABLE t (id int PRIMARY KEY)", `CREATE TABLE "Odd.Name" (id int PRIMARY KEY)`)
 	p := db.begin(t, columns{"public.t": nil, `public."Odd.Name"`: nil})
 	db.run(t, "INSERT INTO t VALUES (1)")
@@ -71,7 +72,7 @@ func TestWhatIsThereAtTheStartHasNoGap(t *testing.T) {
 
 // A table that is created while the log is read is covered within seconds, and
 // the gap ends before the first change that is certain to be published.
-func TestATableCreatedWhileReadingIsCoveredFromAGapOn(t *testing.T) {
+func TestCoverage_NewTableStartsWithGap(t *testing.T) {
 	db := newDatabase(t, "CREATE TABLE t (id int PRIMARY KEY)")
 	p := db.begin(t, columns{"public.t": nil, "public.late": nil})
 	db.run(t, "BEGIN", "CREATE TABLE late (id int PRIMARY KEY)", "INSERT INTO late VALUES (1)", "COMMIT")
@@ -93,7 +94,7 @@ func TestATableCreatedWhileReadingIsCoveredFromAGapOn(t *testing.T) {
 
 // A transaction that was open when the table was added to the publication may
 // have written rows that the server does not send, and may commit them at any time.
-func TestATableIsNotCoveredBeforeOlderTransactionsHaveEnded(t *testing.T) {
+func TestCoverage_WaitsForOlderTransactions(t *testing.T) {
 	for _, read := range []bool{true, false} {
 		t.Run(fmt.Sprintf("the server decodes the table before the older transaction %t", read), func(t *testing.T) {
 			olderTransaction(t, read)
@@ -117,7 +118,7 @@ func olderTransaction(t *testing.T, read bool) {
 		t.Fatal(err)
 	}
 	wanted["public.late"] = nil
-	p = openTape(t, db.open(t, wanted), p.pos, p.memory.Again())
+	p = openRecorder(t, db.open(t, wanted), p.pos, p.memory.Again())
 	if read {
 		db.run(t, "INSERT INTO late VALUES (1)")
 		p.wants(t, "public.late c id=1") // published although the table is not covered yet
@@ -134,7 +135,8 @@ func olderTransaction(t *testing.T, read bool) {
 	if gap := gapOf(t, p.memory, "public.late"); lsnOf(t, db.url, string(gap.To)) < lsnOf(t, db.url, end) {
 		t.Errorf("got the gap %+v, want it to end behind the older transaction, at %s", gap, end)
 	}
-	// After decoding the older transaction, the server must not have cached that the table is not published.
+	// After decoding the older transaction, the server must not have cached that the table is not
+	// published.
 	db.run(t, "INSERT INTO late VALUES (3)", "INSERT INTO t VALUES (1)")
 	for !slices.Contains(p.lines, "public.t c id=1") {
 		p.read(t, len(p.lines)+1)
@@ -144,8 +146,9 @@ func olderTransaction(t *testing.T, read bool) {
 	}
 }
 
-// On an idle server, the end of a snapshot (pg_snapshot_xmax) is the id of the open transaction itself, not a higher one. So this test needs a server of its own.
-func TestATableIsNotCoveredBeforeTheNewestTransactionHasEnded(t *testing.T) {
+// On an idle server, the end of a snapshot (pg_snapshot_xmax) is the id of the open transaction
+// itself, not a higher one. So this test needs a server of its own.
+func TestCoverage_WaitsForNewestTransaction(t *testing.T) {
 	t.Parallel()
 	server := ownServer(t, map[string]string{"autovacuum": "off"})
 	if err := server.CreateDatabase(t.Context(), "shop"); err != nil {
@@ -161,7 +164,7 @@ func TestATableIsNotCoveredBeforeTheNewestTransactionHasEnded(t *testing.T) {
 		t.Fatal(err)
 	}
 	db.run(t, "CREATE TABLE late (id int PRIMARY KEY)")
-	p := openTape(t, s, head, memory.Again())
+	p := openRecorder(t, s, head, memory.Again())
 	open := connectTo(t, db.url)
 	db.run(t, "BEGIN", "ALTER PUBLICATION shop ADD TABLE late")
 	open.run(t, "BEGIN", "INSERT INTO late VALUES (1)") // the server does not send this row
@@ -177,13 +180,14 @@ func TestATableIsNotCoveredBeforeTheNewestTransactionHasEnded(t *testing.T) {
 	}
 }
 
-func TestATableThatLeftThePublicationForAWhileHasAGap(t *testing.T) {
+func TestCoverage_GapAfterTableLeavesPublication(t *testing.T) {
 	db := newDatabase(t, "CREATE TABLE t (id int PRIMARY KEY)", "CREATE TABLE u (id int PRIMARY KEY)")
 	p := db.begin(t, columns{"public.t": nil, "public.u": nil})
 	publication := pgx.Identifier{db.conn.Config().Database}.Sanitize()
 	db.run(t, "INSERT INTO t VALUES (1)", "INSERT INTO u VALUES (1)")
 	p.wants(t, "public.t c id=1", "public.u c id=1")
-	// In one transaction, because a refresh in between would add the table itself, and end the gap before missing is read.
+	// In one transaction, because a refresh in between would add the table itself, and end the gap
+	// before missing is read.
 	db.run(t, "BEGIN", "ALTER PUBLICATION "+publication+" DROP TABLE t", "INSERT INTO t VALUES (2)", "ALTER PUBLICATION "+publication+" ADD TABLE t")
 	missing := query(t, db.url, "SELECT pg_current_wal_insert_lsn()")
 	db.run(t, "COMMIT")
@@ -196,7 +200,7 @@ func TestATableThatLeftThePublicationForAWhileHasAGap(t *testing.T) {
 	}
 }
 
-func TestATableDroppedAndCreatedAgainHasAGap(t *testing.T) {
+func TestCoverage_GapAfterTableIsRecreated(t *testing.T) {
 	db := newDatabase(t, "CREATE TABLE t (id int PRIMARY KEY)", "CREATE TABLE u (id int PRIMARY KEY)")
 	p := db.begin(t, columns{"public.t": nil, "public.u": nil})
 	db.run(t, "DROP TABLE t; CREATE TABLE t (id int PRIMARY KEY); INSERT INTO t VALUES (1)")
@@ -208,11 +212,12 @@ func TestATableDroppedAndCreatedAgainHasAGap(t *testing.T) {
 	if last := p.lines[len(p.lines)-1]; last != "public.t c id=2" {
 		t.Errorf("got %q, want the change behind the gap", p.lines)
 	}
-	// Consumers still have the rows of u, so the new one has a gap although it is empty, also after a restart.
+	// Consumers still have the rows of u, so the new one has a gap although it is empty, also after
+	// a restart.
 	db.run(t, "DROP TABLE u")
 	eventually(t, func() bool { return slices.Equal(covered(p.memory), []string{"public.t"}) })
-	db.closeTape(t, p)
-	p = openTape(t, db.open(t, columns{"public.t": nil, "public.u": nil}), p.pos, p.memory.Again())
+	db.closeRecorder(t, p)
+	p = openRecorder(t, db.open(t, columns{"public.t": nil, "public.u": nil}), p.pos, p.memory.Again())
 	db.run(t, "CREATE TABLE u (id int PRIMARY KEY)")
 	if gap := gapOf(t, p.memory, "public.u"); gap.Cause != source.Recreated || gap.To == "" {
 		t.Errorf("got the gap %+v, want one because of %q", gap, source.Recreated)
@@ -220,7 +225,7 @@ func TestATableDroppedAndCreatedAgainHasAGap(t *testing.T) {
 }
 
 // A publication that leaves out operations interrupts the coverage of all tables.
-func TestAPublicationThatLeftOperationsOutForAWhileLeavesGaps(t *testing.T) {
+func TestCoverage_GapAfterOmittedOperations(t *testing.T) {
 	db := newDatabase(t, "CREATE TABLE t (id int PRIMARY KEY)", "CREATE TABLE u (id int PRIMARY KEY)")
 	wanted := columns{"public.t": nil, "public.u": nil}
 	p := db.begin(t, wanted)
@@ -243,7 +248,7 @@ func TestAPublicationThatLeftOperationsOutForAWhileLeavesGaps(t *testing.T) {
 		t.Errorf("got %v, want to wait for the publication again", err)
 	}
 	db.run(t, "ALTER PUBLICATION "+publication+" SET (publish = 'insert, update, delete, truncate')")
-	p = openTape(t, s, p.pos, p.memory.Again())
+	p = openRecorder(t, s, p.pos, p.memory.Again())
 	for _, table := range []string{"public.t", "public.u"} {
 		gapOf(t, p.memory, table)
 	}
@@ -252,8 +257,9 @@ func TestAPublicationThatLeftOperationsOutForAWhileLeavesGaps(t *testing.T) {
 	}
 }
 
-// The coverage is also interrupted if the publication was restored before the next refresh, or while no stream was open.
-func TestOperationsLeftOutForAMomentLeaveGaps(t *testing.T) {
+// The coverage is also interrupted if the publication was restored before the next refresh, or
+// while no stream was open.
+func TestCoverage_GapAfterBrieflyOmittedOperations(t *testing.T) {
 	for _, reading := range []bool{true, false} {
 		t.Run(fmt.Sprintf("while it is read %t", reading), func(t *testing.T) {
 			db := newDatabase(t, "CREATE TABLE t (id int PRIMARY KEY)")
@@ -262,22 +268,23 @@ func TestOperationsLeftOutForAMomentLeaveGaps(t *testing.T) {
 			db.run(t, "INSERT INTO t VALUES (1)")
 			p.wants(t, "public.t c id=1")
 			if !reading {
-				db.closeTape(t, p)
+				db.closeRecorder(t, p)
 			}
 			publication := pgx.Identifier{db.conn.Config().Database}.Sanitize()
-			// In one transaction, because a refresh in between would see the change and end the stream.
+			// In one transaction, because a refresh in between would see the change and end the
+			// stream.
 			db.run(t, "BEGIN", "ALTER PUBLICATION "+publication+" SET (publish = 'insert')", "DELETE FROM t")
 			missing := query(t, db.url, "SELECT pg_current_wal_lsn()")
 			db.run(t, "ALTER PUBLICATION "+publication+" SET (publish = 'insert, update, delete, truncate')", "COMMIT")
 			if !reading {
-				p = openTape(t, db.open(t, wanted), p.pos, p.memory.Again())
+				p = openRecorder(t, db.open(t, wanted), p.pos, p.memory.Again())
 			}
 			db.gapHolds(t, p.memory, missing)
 		})
 	}
 }
 
-func TestARenamedTableStaysCoveredOrSaysThatItIsNot(t *testing.T) {
+func TestCoverage_RenamedTableStaysCoveredOrIsReported(t *testing.T) {
 	db := newDatabase(t, "CREATE TABLE t (id int PRIMARY KEY)", "CREATE TABLE u (id int PRIMARY KEY)")
 	p := db.begin(t, columns{"public.t": nil, "public.t2": nil, "public.u": nil})
 	db.run(t, "ALTER TABLE t RENAME TO t2", "ALTER TABLE u RENAME TO other", "INSERT INTO t2 VALUES (1)")
@@ -286,7 +293,7 @@ func TestARenamedTableStaysCoveredOrSaysThatItIsNot(t *testing.T) {
 }
 
 // A new table is published without our help if its whole schema is.
-func TestATableOfAPublishedSchemaJoinsByItself(t *testing.T) {
+func TestCoverage_TableInPublishedSchemaJoins(t *testing.T) {
 	db := newDatabase(t, "CREATE TABLE t (id int PRIMARY KEY)")
 	name := pgx.Identifier{db.conn.Config().Database}.Sanitize()
 	db.run(t, "CREATE PUBLICATION "+name+" FOR TABLES IN SCHEMA public WITH (publish_via_partition_root = true)")
@@ -297,8 +304,9 @@ func TestATableOfAPublishedSchemaJoinsByItself(t *testing.T) {
 	p.wants(t, "public.late c id=1")
 }
 
-// No changes are missing of a table that was published before it had a row. A gap would cause a needless backfill.
-func TestANewTableThatIsEmptyHasNoGap(t *testing.T) {
+// No changes are missing of a table that was published before it had a row. A gap would cause a
+// needless backfill.
+func TestCoverage_NewEmptyTableHasNoGap(t *testing.T) {
 	db := newDatabase(t, "CREATE TABLE t (id int PRIMARY KEY)")
 	p := db.begin(t, columns{"public.t": nil, "public.late": nil, "public.parted": nil, "public.filled": nil})
 	db.run(t, "CREATE TABLE late (id int PRIMARY KEY)", "CREATE TABLE parted (id int PRIMARY KEY) PARTITION BY LIST (id)",
@@ -312,15 +320,15 @@ func TestANewTableThatIsEmptyHasNoGap(t *testing.T) {
 	p.wants(t, "public.late c id=1", "public.parted c id=1")
 }
 
-func TestATableThatLeftThePublicationBetweenTwoRunsHasAGap(t *testing.T) {
+func TestCoverage_GapAfterRemovalBetweenRuns(t *testing.T) {
 	db := newDatabase(t, "CREATE TABLE t (id int PRIMARY KEY)")
 	wanted := columns{"public.t": nil}
 	p := db.begin(t, wanted)
 	publication := pgx.Identifier{db.conn.Config().Database}.Sanitize()
-	db.closeTape(t, p)
+	db.closeRecorder(t, p)
 	db.run(t, "ALTER PUBLICATION "+publication+" DROP TABLE t", "INSERT INTO t VALUES (3)", "ALTER PUBLICATION "+publication+" ADD TABLE t")
 	missing := query(t, db.url, "SELECT pg_current_wal_lsn()")
-	db.gapHolds(t, openTape(t, db.open(t, wanted), p.pos, p.memory.Again()).memory, missing)
+	db.gapHolds(t, openRecorder(t, db.open(t, wanted), p.pos, p.memory.Again()).memory, missing)
 }
 
 // gapHolds waits until public.t has a gap, and checks that it holds a place in the log.
@@ -331,8 +339,9 @@ func (db *database) gapHolds(t *testing.T, memory *sourcetest.Notes, at string) 
 	}
 }
 
-// A change of the publication between an inventory and the addition of another table must be found by the next refresh.
-func TestATableThatLeavesWhileAnotherIsAddedHasAGap(t *testing.T) {
+// A change of the publication between an inventory and the addition of another table must be found
+// by the next refresh.
+func TestCoverage_GapAfterRemovalWhileAddingAnother(t *testing.T) {
 	db := newDatabase(t, "CREATE TABLE t (id int PRIMARY KEY)", "CREATE TABLE left_at (lsn pg_lsn)")
 	p := db.begin(t, columns{"public.t": nil, "public.late": nil})
 	publication := pgx.Identifier{db.conn.Config().Database}.Sanitize()
@@ -349,7 +358,7 @@ func TestATableThatLeavesWhileAnotherIsAddedHasAGap(t *testing.T) {
 	db.gapHolds(t, p.memory, query(t, db.url, "SELECT lsn FROM left_at"))
 }
 
-func TestTablesWithDotsInTheirNamesAreToldApart(t *testing.T) {
+func TestCoverage_DistinguishesDottedNames(t *testing.T) {
 	db := newDatabase(t, `CREATE SCHEMA "public.v1"`, `CREATE TABLE "public.v1".orders (id int PRIMARY KEY)`, `CREATE TABLE "v1.orders" (id int PRIMARY KEY)`)
 	rules, err := route.New("shop", []route.Rule{{Match: "public.*"}}, route.Encoding{})
 	if err != nil {

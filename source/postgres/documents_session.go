@@ -13,7 +13,8 @@ import (
 	"github.com/kafkasync/kafkasync/source/postgres/pgoutput"
 )
 
-// overridable returns the settings of the loader's session that can change the result of a query, without their values.
+// overridable lists the loader's session settings that can change a query's result. The values are
+// left empty.
 func overridable() []documents.Override {
 	return []documents.Override{
 		{
@@ -31,8 +32,9 @@ func overridable() []documents.Override {
 	}
 }
 
-// Overrides implements documents.Conn. Connection parameters replace the defaults of the server, the database and the role, even in
-// pg_settings.reset_val. So the defaults are read over a second connection, which has none of these parameters.
+// Overrides implements documents.Conn. Connection parameters replace the defaults of the server,
+// the database and the role, even in pg_settings.reset_val. So the defaults are read over a second
+// connection, which has none of these parameters.
 func (c *documentConn) Overrides(ctx context.Context) ([]documents.Override, error) {
 	const doing = "reading the default session settings"
 	settings := c.source.conn.Copy()
@@ -43,16 +45,16 @@ func (c *documentConn) Overrides(ctx context.Context) ([]documents.Override, err
 	if err != nil {
 		return nil, err
 	}
-	defer hangUp(ctx, client)
+	defer closeConn(ctx, client)
 	var differing []documents.Override
 	for _, o := range overridable() {
 		// UTC has many names, so a time zone is compared by its offsets.
 		sql := fmt.Sprintf(`SELECT current_setting('%s'), extract(timezone FROM now()) = 0 AND extract(timezone FROM now() + '6 months') = 0`, o.Name)
-		theirs, err := askRow(ctx, client.PgConn(), sql, 2)
+		theirs, err := queryRow(ctx, client.PgConn(), sql, 2)
 		if err != nil {
 			return nil, classify(err, doing)
 		}
-		ours, err := askRow(ctx, c.conn.PgConn(), sql, 2)
+		ours, err := queryRow(ctx, c.conn.PgConn(), sql, 2)
 		if err != nil {
 			return nil, classify(err, doing)
 		}
@@ -72,13 +74,14 @@ func (c *documentConn) Set(ctx context.Context, name, value string) error {
 // Columns implements documents.Statement.
 func (s *documentStatement) Columns() []source.ResultColumn { return s.columns }
 
-// resultType returns source.ResultColumn.Type for a column of a result.
+// resultType returns the source.ResultColumn.Type of a result column.
 func resultType(f pgconn.FieldDescription, t columnType) source.Base {
 	const header, scaleBits = 4, 0x7ff // of the type modifier of a numeric
 	switch oid := cmp.Or(t.Element, f.DataTypeOID); {
 	case t.Nested && t.Element == 0, oid == pgtype.JSONOID, oid == pgtype.JSONBOID:
 		return source.TypeUnknown
-	case t.Element == pgtype.Float4OID: // an embedding, which Elasticsearch recognizes only if it has no mapping
+	case t.Element == pgtype.Float4OID:
+		// This is an embedding, which Elasticsearch detects only if the field has no mapping.
 		return source.TypeUnknown
 	case oid != pgtype.NumericOID:
 		return pgoutput.TypeOf(oid, 0, 0).Base

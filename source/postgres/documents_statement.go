@@ -23,23 +23,24 @@ import (
 // documentStatement implements documents.Statement.
 type documentStatement struct {
 	c     *documentConn
-	of    source.Query
+	spec  source.Query
 	text  documents.Text
 	query string   // as its author wrote it
 	key   []string // the columns of the key of a message
 	kinds []source.Kind
 	scope documents.Scope
 
-	// sql returns the number of a key from 1 on, the columns of the key, and the fields. It has a parameter of type text[] for each column
-	// of the key, and is prepared under name.
+	// sql selects the key's 1-based ordinal, the key columns and the document fields. It takes one
+	// text[] parameter per key column, and is prepared as name.
 	sql, name string
 	decoders  []pgoutput.ValueDecoder // of the columns that follow the number
 	fields    []source.Field
 	columns   []source.ResultColumn
 }
 
-// shapeSuffix ends the name of a second prepared statement, which returns the columns of the query and no row. The server refuses to run it
-// once these columns change. sql alone would not notice a new one, because it names each column.
+// shapeSuffix is appended to the name of a second prepared statement, which selects all columns of
+// the query and no rows. The server refuses to run it once those columns change. The main statement
+// would not notice a new column, because it lists columns by name.
 const shapeSuffix = "_shape"
 
 const lockNotAvailable = "55P03"
@@ -52,13 +53,14 @@ func (c *documentConn) Prepare(ctx context.Context, q source.Query) (documents.S
 func (c *documentConn) statement(ctx context.Context, q source.Query) (*documentStatement, error) {
 	t, _, err := findTable(ctx, c.conn, q.Table)
 	var missing *kafkasync.Fault
-	if errors.As(err, &missing) && missing.What == "there is no table "+q.Table { // its fix is about a backfill
+	if errors.As(err, &missing) && missing.What == "there is no table "+q.Table {
+		// The original fix is about backfills.
 		missing.Fix = "correct the store's table name, or create the table"
 	}
 	if err != nil {
 		return nil, err
 	}
-	s := &documentStatement{c: c, of: q, name: fmt.Sprintf("documents_%.12x", sha256.Sum256([]byte(q.Table+"\x00"+q.SQL)))}
+	s := &documentStatement{c: c, spec: q, name: fmt.Sprintf("documents_%.12x", sha256.Sum256([]byte(q.Table+"\x00"+q.SQL)))}
 	if s.key, err = c.source.selector.Columns(q.Table, attributeNames(t.Columns), t.primaryKey()); err != nil {
 		return nil, fmt.Errorf("choosing the key of %s: %w", q.Table, err)
 	}
@@ -73,10 +75,11 @@ func (c *documentConn) statement(ctx context.Context, q source.Query) (*document
 	if err := s.prepare(ctx, from); err != nil {
 		return nil, s.fault(err)
 	}
-	if err := s.Run(ctx, nil, nil); err != nil { // privileges are checked only when a statement runs
+	// Privileges are checked only when a statement runs.
+	if err := s.Run(ctx, nil, nil); err != nil {
 		var failed *documents.RowError
-		if errors.As(err, &failed) && !failed.Slow { // without any row
-			return nil, documents.Mistake(s.of, -1, failed.Err)
+		if errors.As(err, &failed) && !failed.Slow { // no row can be the cause
+			return nil, documents.Mistake(s.spec, -1, failed.Err)
 		}
 		return nil, err
 	}
@@ -86,14 +89,15 @@ func (c *documentConn) statement(ctx context.Context, q source.Query) (*document
 	return s, nil
 }
 
-// prepare makes the two statements.
+// prepare prepares the main statement and the shape statement.
 func (s *documentStatement) prepare(ctx context.Context, table string) error {
 	conn := s.c.conn.PgConn()
-	// The query comes alone first, so that the words and the place of a mistake are about it.
+	// Prepare the bare query first, so that the message and position of an error refer to the
+	// user's text.
 	var refused *pgconn.PgError
 	if _, err := conn.Prepare(ctx, "", s.query, nil); errors.As(err, &refused) && refused.Position > 0 && refused.Code != lockNotAvailable {
 		characters := []rune(s.query)
-		return documents.Mistake(s.of, len(string(characters[:min(int(refused.Position)-1, len(characters))])), serverWords{refused})
+		return documents.Mistake(s.spec, len(string(characters[:min(int(refused.Position)-1, len(characters))])), serverMessage{refused})
 	} else if err != nil {
 		return err
 	}
@@ -107,10 +111,10 @@ func (s *documentStatement) prepare(ctx context.Context, table string) error {
 		return err
 	}
 	if len(shape.ParamOIDs) > 0 {
-		return documents.Mistake(s.of, -1, errors.New("the query has a parameter such as $1, which is not allowed. Remove the id filter, "+
+		return documents.Mistake(s.spec, -1, errors.New("the query has a parameter such as $1, which is not allowed. Remove the id filter, "+
 			"because kafkasync adds its own. To filter a subquery, write id IN (42 /*ids*/); kafkasync replaces 42 with the ids that it loads"))
 	}
-	places, err := s.findKey(ctx, table, shape.Fields)
+	keyIndexes, err := s.findKey(ctx, table, shape.Fields)
 	if err != nil {
 		return err
 	}
@@ -118,18 +122,18 @@ func (s *documentStatement) prepare(ctx context.Context, table string) error {
 	if err != nil {
 		return err
 	}
-	s.wrap(shape.Fields, types, places)
+	s.wrap(shape.Fields, types, keyIndexes)
 	_, err = conn.Prepare(ctx, s.name, s.sql, nil)
 	return err
 }
 
-// findKey returns the places of the key's columns among those of the query, and sets their kinds.
+// findKey returns the indexes of the key columns in the query's result, and sets s.kinds.
 func (s *documentStatement) findKey(ctx context.Context, table string, columns []pgconn.FieldDescription) ([]int, error) {
 	names, list := make([]string, len(columns)), make([]string, len(s.key))
 	for i, f := range columns {
 		names[i] = f.Name
 	}
-	places, err := documents.KeyPlaces(s.of, names, s.key)
+	keyIndexes, err := documents.KeyPlaces(s.spec, names, s.key)
 	if err != nil {
 		return nil, err
 	}
@@ -142,19 +146,20 @@ func (s *documentStatement) findKey(ctx context.Context, table string, columns [
 		return nil, err
 	}
 	for i, f := range own.Fields {
-		if printedLike(f.DataTypeOID) != printedLike(columns[places[i]].DataTypeOID) {
-			return nil, documents.Converted(s.of, f.Name)
+		if canonicalType(f.DataTypeOID) != canonicalType(columns[keyIndexes[i]].DataTypeOID) {
+			return nil, documents.Converted(s.spec, f.Name)
 		}
-		if c := columns[places[i]]; c.TableOID != f.TableOID || c.TableAttributeNumber != f.TableAttributeNumber {
+		if c := columns[keyIndexes[i]]; c.TableOID != f.TableOID || c.TableAttributeNumber != f.TableAttributeNumber {
 			s.scope.KeysSQL = keysSQL
 		}
 		s.kinds = append(s.kinds, pgoutput.KindOf(f.DataTypeOID))
 	}
-	return places, nil
+	return keyIndexes, nil
 }
 
-// printedLike returns the same type for all whose equal values are printed alike. A join or a UNION may turn one into another.
-func printedLike(oid uint32) uint32 {
+// canonicalType maps types with the same text output to one type. A join or a UNION may convert
+// between them.
+func canonicalType(oid uint32) uint32 {
 	switch oid {
 	case pgtype.Int2OID, pgtype.Int4OID:
 		return pgtype.Int8OID
@@ -164,9 +169,9 @@ func printedLike(oid uint32) uint32 {
 	return oid
 }
 
-// columnType is the type of a column of a result. For a domain, that is its base type.
+// columnType is the type of a result column. A domain is represented by its base type.
 type columnType struct {
-	Name    string // without a length, to which a cast would cut a value
+	Name    string // without a length limit, so that casts do not truncate
 	Nested  bool   // an array or a row, which the server turns into JSON
 	Element uint32 // the type of an array's elements; 0 for any other type
 }
@@ -188,14 +193,15 @@ func describeTypes(ctx context.Context, conn *pgx.Conn, columns []pgconn.FieldDe
 	return pgx.CollectRows(rows, pgx.RowToStructByPos[columnType])
 }
 
-// wrap puts the statement around the query.
-func (s *documentStatement) wrap(columns []pgconn.FieldDescription, types []columnType, places []int) {
+// wrap builds s.sql, which runs the query once per key, and the decoders for its result.
+func (s *documentStatement) wrap(columns []pgconn.FieldDescription, types []columnType, keyIndexes []int) {
 	var list, arrays, parts, asked, same []string
-	for i, at := range places {
+	for i, at := range keyIndexes {
 		part, column := "k"+strconv.Itoa(i), quoteName(s.key[i])
 		arrays, parts = append(arrays, fmt.Sprintf("$%d::text[]", i+1)), append(parts, part)
 		asked = append(asked, "kafkasync_keys."+part+"::"+types[at].Name)
-		same = append(same, fmt.Sprintf("q.%s::%s = %s", column, types[at].Name, asked[i])) // a domain over an enum has no = of its own
+		// Cast both sides, because a domain over an enum has no = operator of its own.
+		same = append(same, fmt.Sprintf("q.%s::%s = %s", column, types[at].Name, asked[i]))
 		list, s.decoders = append(list, "d."+column), append(s.decoders, pgoutput.TextDecoder(columns[at].DataTypeOID))
 	}
 	for i, f := range columns {
@@ -209,10 +215,11 @@ func (s *documentStatement) wrap(columns []pgconn.FieldDescription, types []colu
 			field.As = source.Decimal
 		}
 		list, s.fields, s.decoders = append(list, column), append(s.fields, field), append(s.decoders, pgoutput.TextDecoder(f.DataTypeOID))
-		s.columns = append(s.columns, source.ResultColumn{Name: f.Name, Type: resultType(f, types[i]), Key: slices.Contains(places, i)})
+		s.columns = append(s.columns, source.ResultColumn{Name: f.Name, Type: resultType(f, types[i]), Key: slices.Contains(keyIndexes, i)})
 	}
-	// One key at a time is a constant to the planner, which then uses indexes also within subqueries and aggregates. OFFSET 0 keeps it from
-	// turning the whole into a join, which would read their tables.
+	// In a LATERAL subquery the planner treats each key as a constant, and uses indexes even inside
+	// subqueries and aggregates. OFFSET 0 stops it from flattening the subquery into a join, which
+	// would scan those tables.
 	s.sql = fmt.Sprintf("SELECT kafkasync_keys.n, %s FROM unnest(%s) WITH ORDINALITY kafkasync_keys (%s, n) CROSS JOIN LATERAL (SELECT * FROM (%s) q WHERE %s OFFSET 0) d",
 		strings.Join(list, ", "), strings.Join(arrays, ", "), strings.Join(parts, ", "), s.text.With("("+strings.Join(asked, ", ")+")"), strings.Join(same, " AND "))
 }
@@ -220,7 +227,8 @@ func (s *documentStatement) wrap(columns []pgconn.FieldDescription, types []colu
 // Kinds implements documents.Statement.
 func (s *documentStatement) Kinds() []source.Kind { return s.kinds }
 
-// Run implements documents.Statement. Both statements take one round trip, and no ALTER TABLE comes between them: they share a transaction.
+// Run implements documents.Statement. Both statements share one round trip and one transaction, so
+// no ALTER TABLE can come between them.
 func (s *documentStatement) Run(ctx context.Context, keys []documents.Key, found func(int, []source.Field)) error {
 	arrays := make([][]byte, len(s.key))
 	for i := range arrays {
@@ -230,21 +238,21 @@ func (s *documentStatement) Run(ctx context.Context, keys []documents.Key, found
 	batch.ExecPrepared(s.name+shapeSuffix, nil, nil, nil)
 	batch.ExecPrepared(s.name, arrays, nil, nil)
 	results := s.c.conn.PgConn().ExecBatch(ctx, &batch)
-	var unread error
+	var readErr error
 	for results.NextResult() {
 		rows := results.ResultReader()
-		for unread == nil && rows.NextRow() {
-			unread = s.read(rows.Values(), keys, found)
+		for readErr == nil && rows.NextRow() {
+			readErr = s.read(rows.Values(), keys, found)
 		}
 		_, _ = rows.Close() // results has the error, too
 	}
 	if err := results.Close(); err != nil {
 		return s.runFault(err)
 	}
-	return unread
+	return readErr
 }
 
-// read passes a row on to found, if it is that of its key.
+// read decodes a row and passes it to found, unless its key differs from the requested key.
 func (s *documentStatement) read(row [][]byte, keys []documents.Key, found func(int, []source.Field)) error {
 	n, err := strconv.Atoi(string(row[0]))
 	if err != nil || n < 1 || n > len(keys) {
@@ -294,18 +302,19 @@ func textArray(keys []documents.Key, column int) []byte {
 	return append(array, '}')
 }
 
-// runFault is fault for a statement that has run, and may have met a row that it fails on.
+// runFault is like fault, for an execution error that a particular row may have caused.
 func (s *documentStatement) runFault(err error) error {
 	var refused *pgconn.PgError
 	if !errors.As(err, &refused) || refused.SeverityUnlocalized != "ERROR" {
 		return s.fault(err)
 	}
-	// Several rows for a subquery, a bad value, the check of a domain, four classes of errors in functions, a value that is too large, and
-	// the code with which extensions such as PostGIS refuse a value.
+	// The SQLSTATEs mean, in order: a subquery with several rows, a bad value, a domain check, four
+	// classes of function errors, a value that is too large, and the code that extensions such as
+	// PostGIS use to reject a value.
 	ofValues := []string{"21", "22", "23", "2F", "38", "39", "P0", "54000", "XX000"}
 	const canceled = "57014"
 	if refused.Code == canceled || slices.ContainsFunc(ofValues, func(class string) bool { return strings.HasPrefix(refused.Code, class) }) {
-		return &documents.RowError{Slow: refused.Code == canceled, Err: serverWords{refused}}
+		return &documents.RowError{Slow: refused.Code == canceled, Err: serverMessage{refused}}
 	}
 	return s.fault(err)
 }
@@ -320,22 +329,22 @@ func (s *documentStatement) fault(err error) error {
 		const unsupported, writes, noSchema = "0A000", "25006", "3F000"
 		switch code := refused.Code; {
 		case code == lockNotAvailable:
-			return documents.Locked(s.of)
+			return documents.Locked(s.spec)
 		case strings.HasPrefix(code, syntaxOrAccess), code == unsupported, code == writes, code == noSchema:
-			return documents.Mistake(s.of, -1, serverWords{refused})
+			return documents.Mistake(s.spec, -1, serverMessage{refused})
 		}
 	}
-	return classify(err, "loading documents of "+s.of.Table)
+	return classify(err, "loading documents of "+s.spec.Table)
 }
 
-// serverWords prints an error of the server with its hint, and without its code.
-type serverWords struct{ err *pgconn.PgError } //nolint:errname // a wrapper, named after its effect
+// serverMessage formats a server error with its hint and without its SQLSTATE.
+type serverMessage struct{ err *pgconn.PgError } //nolint:errname // a wrapper, named after its effect
 
-func (e serverWords) Error() string {
+func (e serverMessage) Error() string {
 	if e.err.Hint == "" {
 		return joinLines(e.err.Message)
 	}
 	return joinLines(e.err.Message + " (" + e.err.Hint + ")")
 }
 
-func (e serverWords) Unwrap() error { return e.err }
+func (e serverMessage) Unwrap() error { return e.err }

@@ -17,12 +17,12 @@ import (
 
 // Package documents has the tests that all databases share.
 
-func TestEveryTypeCanBeInADocumentAndInItsKey(t *testing.T) {
+func TestLoader_SupportsEveryTypeInFieldsAndKeys(t *testing.T) {
 	tier.Set(t, tier.Smoke)
 	schema, columns, tables := []string{madeTypes}, []string{"id serial PRIMARY KEY"}, []string{"public.v"}
 	payload := []route.Column{{Name: "id", Source: "id"}}
 	var inserts []string
-	for i, k := range kinds() {
+	for i, k := range typeCases() {
 		column := fmt.Sprintf("c%d", i)
 		columns, payload = append(columns, column+" "+k.name), append(payload, route.Column{Name: column, Source: column})
 		if k.keyed {
@@ -35,15 +35,15 @@ func TestEveryTypeCanBeInADocumentAndInItsKey(t *testing.T) {
 			}
 		}
 	}
-	r := newReading(t, strings.Join(schema, ";"), "CREATE TABLE v ("+strings.Join(columns, ", ")+")", strings.Join(inserts, ";"))
+	r := newDualFormatReader(t, strings.Join(schema, ";"), "CREATE TABLE v ("+strings.Join(columns, ", ")+")", strings.Join(inserts, ";"))
 	routetest.SameDocuments(t, func(s source.Selector) routetest.Loadable { return r.source(t, s) },
 		[]route.Rule{{Match: "public.v", Payload: payload}, {Match: "public.k*"}}, tables)
 }
 
-// A joined aggregate is the commonest query, and a condition around it would make the server read the whole table for each row. No
-// condition reaches into a materialized CTE.
-func TestDocumentsAreFoundByIndexesAlsoInAggregates(t *testing.T) {
-	r := newReading(t,
+// A joined aggregate is the commonest query, and a condition around it would make the server read
+// the whole table for each row. No condition reaches into a materialized CTE.
+func TestLoader_UsesIndexesInsideAggregates(t *testing.T) {
+	r := newDualFormatReader(t,
 		`CREATE TABLE things (id bigint PRIMARY KEY)`, `CREATE TABLE stars (thing bigint, n int)`,
 		`INSERT INTO things SELECT generate_series(1, 5000)`, `INSERT INTO stars SELECT n % 5000 + 1, n % 5 FROM generate_series(1, 20000) n`,
 		`CREATE INDEX ON stars (thing)`, `ANALYZE things, stars`)
@@ -72,8 +72,8 @@ func TestDocumentsAreFoundByIndexesAlsoInAggregates(t *testing.T) {
 	}
 }
 
-func TestTransactionsAreComparedAcrossTheWraparoundOfTheirIDs(t *testing.T) {
-	p, err := parseProgress("4294967290:4294967300:4294967290,4294967299", "6", "0/5000")
+func TestTxSnapshot_HandlesIDWraparound(t *testing.T) {
+	p, err := parseTxSnapshot("4294967290:4294967300:4294967290,4294967299", "6", "0/5000")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -87,7 +87,7 @@ func TestTransactionsAreComparedAcrossTheWraparoundOfTheirIDs(t *testing.T) {
 		{Xid: math.MaxUint32, Pos: "0/60000"}: "lacked",
 	} {
 		got := "visible"
-		if a := p.about([]source.Commit{c}); a.Running {
+		if a := p.visibility([]source.Commit{c}); a.Running {
 			got = "running"
 		} else if len(a.Lacked) > 0 {
 			got = "lacked"

@@ -19,19 +19,19 @@ import (
 	"github.com/kafkasync/kafkasync/source/sourcetest"
 )
 
-// follower reads the database shop of a primary, and of its standby after the promotion. Like a
-// node, it opens a new stream at the last checkpoint after each error.
-type follower struct {
+// failoverReader reads the database shop of a primary, and of its standby after the promotion. Like
+// a node, it opens a new stream at the last checkpoint after each error.
+type failoverReader struct {
 	primary, standby *devstack.Postgres
 	source           *postgres.Source
-	journal          *journal
+	journal          *logBuffer
 	memory           *sourcetest.Notes
 	stream           source.Stream
 	at               source.Position // the checkpoint
 	seen             map[string]bool // rows that arrived
 }
 
-func newFollower(t *testing.T) *follower {
+func newFailoverReader(t *testing.T) *failoverReader {
 	t.Helper()
 	devtest.Need(t, devstack.PostgresVersion(newest))
 	primary, err := devstack.StartPostgres(t.Context(), devstack.PostgresConfig{
@@ -50,8 +50,8 @@ func newFollower(t *testing.T) *follower {
 		t.Fatal(err)
 	}
 	closeAfter(t, standby)
-	f := &follower{primary: primary, standby: standby, memory: sourcetest.Fresh(), seen: map[string]bool{}}
-	f.source, f.journal = logged(t, f.url(), "shop", columns{"public.t": nil})
+	f := &failoverReader{primary: primary, standby: standby, memory: sourcetest.Fresh(), seen: map[string]bool{}}
+	f.source, f.journal = sourceWithLog(t, f.url(), "shop", columns{"public.t": nil})
 	if f.at, err = f.source.Head(t.Context(), f.memory); err != nil {
 		t.Fatal(err)
 	}
@@ -60,18 +60,18 @@ func newFollower(t *testing.T) *follower {
 }
 
 // url returns a URL with both servers, which leads to the one that accepts writes.
-func (f *follower) url() string {
+func (f *failoverReader) url() string {
 	return fmt.Sprintf("postgres://postgres@%s,%s/shop?target_session_attrs=read-write", f.primary.Addr(), f.standby.Addr())
 }
 
-func (f *follower) close() {
+func (f *failoverReader) close() {
 	if f.stream != nil {
 		_ = f.stream.Close()
 	}
 }
 
 // follow reads until a row has arrived and its transaction is in the checkpoint.
-func (f *follower) follow(t *testing.T, id string) {
+func (f *failoverReader) follow(t *testing.T, id string) {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	defer cancel()
@@ -107,9 +107,10 @@ func (f *follower) follow(t *testing.T, id string) {
 
 // awaitCopy reads rows of load until the standby has a copy of the slot that
 // survives a promotion. The standby makes one only while the slot moves.
-func (f *follower) awaitCopy(t *testing.T) {
+func (f *failoverReader) awaitCopy(t *testing.T) {
 	t.Helper()
-	// The limit is a time, not a number of rows: how many rows are written before the server's worker wakes up depends on the machine.
+	// The limit is a time, not a number of rows: how many rows are written before the server's
+	// worker wakes up depends on the machine.
 	deadline := time.Now().Add(2 * time.Minute)
 	for id := 100; ; id += 100 {
 		f.follow(t, strconv.Itoa(id))
@@ -123,7 +124,7 @@ func (f *follower) awaitCopy(t *testing.T) {
 }
 
 // complete checks that every row of the standby, which is now the primary, has arrived.
-func (f *follower) complete(t *testing.T) {
+func (f *failoverReader) complete(t *testing.T) {
 	t.Helper()
 	for id := range strings.SplitSeq(query(t, f.standby.URL("shop"), "SELECT string_agg(id::text, ' ') FROM t"), " ") {
 		if !f.seen[id] {
@@ -135,8 +136,8 @@ func (f *follower) complete(t *testing.T) {
 	}
 }
 
-// load writes some hundred rows a second with ids from first on, each in its own transaction, to the server that accepts
-// writes, until end is called.
+// load writes some hundred rows a second with ids from first on, each in its own transaction, to
+// the server that accepts writes, until end is called.
 func load(t *testing.T, url string, first int) (end func()) {
 	t.Helper()
 	tick := time.NewTicker(3 * time.Millisecond) // without it, this test would take the processors from all others
@@ -166,10 +167,10 @@ func load(t *testing.T, url string, first int) (end func()) {
 	return end
 }
 
-func TestReadingGoesOnAtAPromotedStandbyUnderLoad(t *testing.T) {
+func TestFailover_ResumesUnderLoad(t *testing.T) {
 	tier.Set(t, tier.Outage)
 	t.Parallel() // it waits for the standby
-	f := newFollower(t)
+	f := newFailoverReader(t)
 	plain := f.adoptPlainSlot(t)
 	query(t, f.primary.URL("shop"), "ALTER SYSTEM SET synchronized_standby_slots = '"+f.standby.StandbySlot()+"'")
 	query(t, f.primary.URL("shop"), "SELECT pg_reload_conf()")
@@ -196,13 +197,13 @@ func TestReadingGoesOnAtAPromotedStandbyUnderLoad(t *testing.T) {
 	plain(t)
 }
 
-// adoptPlainSlot creates a slot without the option failover, which no standby copies. The function that it
-// returns checks that Open on the new primary fails with class Stop.
-func (f *follower) adoptPlainSlot(t *testing.T) func(t *testing.T) {
+// adoptPlainSlot creates a slot without the option failover, which no standby copies. The function
+// that it returns checks that Open on the new primary fails with class Stop.
+func (f *failoverReader) adoptPlainSlot(t *testing.T) func(t *testing.T) {
 	t.Helper()
 	query(t, f.primary.URL("shop"), "CREATE PUBLICATION plain FOR TABLE t WITH (publish_via_partition_root = true)")
 	query(t, f.primary.URL("shop"), "SELECT pg_create_logical_replication_slot('plain', 'pgoutput')")
-	s, _ := logged(t, f.url(), "plain", columns{"public.t": nil})
+	s, _ := sourceWithLog(t, f.url(), "plain", columns{"public.t": nil})
 	memory := sourcetest.Resumed()
 	at, err := s.Head(t.Context(), memory)
 	if err != nil {
@@ -219,10 +220,10 @@ func (f *follower) adoptPlainSlot(t *testing.T) func(t *testing.T) {
 	}
 }
 
-func TestWhatANewPrimaryWritesWhereTheOldOneWasAheadIsNotPassedOver(t *testing.T) {
+func TestFailover_SkipsNothingOnDivergedTimeline(t *testing.T) {
 	tier.Set(t, tier.Outage)
 	t.Parallel() // it waits for the standby
-	f := newFollower(t)
+	f := newFailoverReader(t)
 	insert := func(server *devstack.Postgres, from, to int) {
 		t.Helper()
 		query(t, server.URL("shop"), fmt.Sprintf("INSERT INTO t SELECT n, repeat('x', 100) FROM generate_series(%d, %d) n", from, to))

@@ -2,8 +2,6 @@ package postgres
 
 import (
 	"errors"
-	"fmt"
-	"slices"
 	"strings"
 
 	"github.com/jackc/pgx/v5/pgconn"
@@ -13,15 +11,15 @@ import (
 	"github.com/kafkasync/kafkasync/source/faults"
 )
 
-// Texts for an operator: what is lost, and what to do.
+// User-visible risks and fixes.
 const (
-	riskSlotGone = "changes made after the last checkpoint and before a new slot is created can no longer be read"
-	namePlace    = faults.Pipeline // replaced by Source.explain
-	fixNewSlot   = faults.NewSlot
-	fixAdoptSlot = "kafkasync recover " + namePlace + " --adopt-slot # skips the missing changes and resumes at the slot's position; " +
+	riskSlotGone        = "changes made after the last checkpoint and before a new slot is created can no longer be read"
+	pipelinePlaceholder = faults.Pipeline // replaced by Source.explain
+	fixNewSlot          = faults.NewSlot
+	fixAdoptSlot        = "kafkasync recover " + pipelinePlaceholder + " --adopt-slot # skips the missing changes and resumes at the slot's position; " +
 		"the affected tables are then resent, unless backfills are disabled"
-	// fixPass skips a single transaction; see stream.explainUnsendable.
-	fixPass = "kafkasync recover " + namePlace + " --skip-to %s --accept-gap # skips this one transaction; " +
+	// fixSkipTransaction skips a single transaction; see stream.explainUnsendable.
+	fixSkipTransaction = "kafkasync recover " + pipelinePlaceholder + " --skip-to %s --accept-gap # skips this one transaction; " +
 		"the affected tables are then resent, unless backfills are disabled"
 	fixOtherSlot = "set source.postgres.slot and source.postgres.publication to names that are not in use"
 	fixCheck     = faults.Check
@@ -35,9 +33,9 @@ const (
 // explain puts the pipeline's name into the fix of a Fault. It returns err.
 func (s *Source) explain(err error) error { return faults.Named(err, s.pipeline) }
 
-// refusal returns the first Fault that a condition has found as an error. It returns nil if there is none, which an error that holds a nil
-// Fault would not be.
-func refusal(found ...*kafkasync.Fault) error {
+// firstFault returns the first non-nil Fault as an error. If there is none, it returns an untyped
+// nil rather than an error that holds a nil pointer.
+func firstFault(found ...*kafkasync.Fault) error {
 	for _, f := range found {
 		if f != nil {
 			return f
@@ -46,18 +44,18 @@ func refusal(found ...*kafkasync.Fault) error {
 	return nil
 }
 
-// classify wraps err with doing, which says what failed, and makes a known error a Fault: see faults.Classify. If the server says that log is
-// gone, that is a source.LostError.
+// classify wraps err with doing, the failed operation, and converts a known error to a Fault (see
+// faults.Classify). An error about missing WAL becomes a source.LostError.
 func classify(err error, doing string) error {
-	gone := lostLog(err) != nil && !source.IsLost(err)
+	gone := lostWALFault(err) != nil && !source.IsLost(err)
 	if err = faults.Classify(err, doing, faultOf); gone {
 		return source.Lost(err)
 	}
 	return err
 }
 
-// oneLine prints an error on one line: pgx lists the attempts of a connection on a line each. It leaves out those
-// that say nothing: see telling.
+// oneLine formats an error on one line; pgx puts each connection attempt on its own. Uninformative
+// attempts are omitted (see relevantAttempts).
 type oneLine struct{ err error } //nolint:errname // a wrapper, named after its effect
 
 func (e oneLine) Error() string {
@@ -68,7 +66,7 @@ func (e oneLine) Error() string {
 		Unwrap() []error
 	}
 	if errors.As(e.err, &connect) && errors.As(connect.Unwrap(), &attempts) {
-		text = strings.Replace(text, joinLines(attempts.Error()), strings.Join(telling(attempts.Unwrap()), " "), 1)
+		text = strings.Replace(text, joinLines(attempts.Error()), strings.Join(relevantAttempts(attempts.Unwrap()), " "), 1)
 	}
 	return text
 }
@@ -100,20 +98,23 @@ func faultOf(err error) (*kafkasync.Fault, error) {
 	return fault, oneLine{err}
 }
 
-// serverFault returns the Fault for an error of the server that can occur on any connection, nil if it is not known.
+// serverFault returns the Fault for an error of the server that can occur on any connection, nil if
+// it is not known.
 func serverFault(pg *pgconn.PgError) *kafkasync.Fault {
-	if fault := lostLog(pg); fault != nil {
+	if fault := lostWALFault(pg); fault != nil {
 		return fault
 	}
 	switch pg.Code {
 	case "55000":
 		return stateFault(pg)
 	case "53200":
-		if lacksLocks(pg) {
-			return &kafkasync.Fault{What: "the server's lock table is full", Fix: fixLocks} // it may have room in a moment
+		if isLockTableFull(pg) {
+			// Retry, because locks may be released in a moment.
+			return &kafkasync.Fault{What: "the server's lock table is full", Fix: fixLocks}
 		}
 	case "58P01":
-		// This may be any file. For example, pgoutput.so is missing for a moment while its package is upgraded.
+		// This may be any file. For example, pgoutput.so is missing for a moment while its package
+		// is upgraded.
 		return &kafkasync.Fault{Class: kafkasync.Wait, What: "a file is missing on the server", Fix: "check the server's installation and the server log"}
 	}
 	if fault := codeFault(pg.Code); fault.What != "" {
@@ -122,8 +123,9 @@ func serverFault(pg *pgconn.PgError) *kafkasync.Fault {
 	return nil
 }
 
-// lostLog returns the Fault for an error which says that the server has no log any more that the slot needs, or cannot decode it; nil for any other.
-func lostLog(err error) *kafkasync.Fault {
+// lostWALFault returns the Fault for an error that means the WAL the slot needs is gone or cannot
+// be decoded, or nil for any other error.
+func lostWALFault(err error) *kafkasync.Fault {
 	var pg *pgconn.PgError
 	if !errors.As(err, &pg) {
 		return nil
@@ -142,45 +144,49 @@ func lostLog(err error) *kafkasync.Fault {
 		}
 		return lost(what)
 	case "42704":
-		if says(pg, "publication", "get_publication_oid") {
-			return unpublished()
+		if matchesError(pg, "publication", "get_publication_oid") {
+			return predatesPublicationFault()
 		}
-		if says(pg, "slot", "ReplicationSlotAcquire") {
+		if matchesError(pg, "slot", "ReplicationSlotAcquire") {
 			return lost("the replication slot does not exist")
 		}
 	case "58P01":
-		if says(pg, "WAL segment", "WalSndSegmentOpen") {
+		if matchesError(pg, "WAL segment", "WalSndSegmentOpen") {
 			return lost("the server has removed WAL that the replication slot still needs")
 		}
 	}
 	return nil
 }
 
-// lacksLocks reports whether the server has refused a statement because all sessions together hold as many locks as it has room for.
-func lacksLocks(pg *pgconn.PgError) bool {
-	return pg.Code == "53200" && strings.Contains(pg.Hint, "max_locks_per_transaction") // else it is short of memory
+// isLockTableFull reports whether a statement failed because the server's shared lock table is
+// full.
+func isLockTableFull(pg *pgconn.PgError) bool {
+	// Without this hint, 53200 means that the server is out of memory.
+	return pg.Code == "53200" && strings.Contains(pg.Hint, "max_locks_per_transaction")
 }
 
-// says reports whether an error has these words in its message, or comes from this function of the server. Servers may
-// translate their messages, but not the names of their functions.
-func says(pg *pgconn.PgError, words, function string) bool {
+// matchesError reports whether the error's message contains words, or the error was raised in the
+// given C function. Messages may be translated, but function names are not.
+func matchesError(pg *pgconn.PgError, words, function string) bool {
 	return pg.Routine == function || strings.Contains(pg.Message, words)
 }
 
-// unsendable returns why the server can never send a row, to follow "a row", or "" for any other error.
-func unsendable(pg *pgconn.PgError) string {
+// unsendableReason returns why the server can never send a row, as a phrase that follows "a row".
+// It returns "" for any other error.
+func unsendableReason(pg *pgconn.PgError) string {
 	switch {
 	case pg.Code == "22021" || pg.Code == "22P05":
 		return "contains text that the server cannot convert to UTF-8"
-	// Before Postgres 18 the message of 54000 says "out of memory", but a server that is really short of memory
-	// sends 53200.
+	// Before Postgres 18 the message of 54000 says "out of memory", but a server that is really
+	// short of memory sends 53200.
 	case pg.Code == "54000" || isOverflow(pg):
 		return "is larger than the server's limit of 1 GB per message"
 	}
 	return ""
 }
 
-// isOverflow reports whether the server has tried to use more than 1 GB at once. The message of an internal error is never translated.
+// isOverflow reports whether the server tried to allocate more than 1 GB at once. Internal error
+// messages are never translated.
 func isOverflow(pg *pgconn.PgError) bool {
 	return strings.HasPrefix(pg.Message, "invalid memory alloc request size")
 }
@@ -239,8 +245,8 @@ func codeFault(code string) kafkasync.Fault {
 	return kafkasync.Fault{}
 }
 
-// stateFault distinguishes the causes of 55000 by words of the message. Names of settings and terms of
-// the protocol are not translated. An unknown cause is of class Wait.
+// stateFault distinguishes the causes of 55000 by words of the message. Names of settings and terms
+// of the protocol are not translated. An unknown cause is of class Wait.
 func stateFault(pg *pgconn.PgError) *kafkasync.Fault {
 	text := pg.Message + " " + pg.Detail
 	has := func(words ...string) bool {
@@ -263,9 +269,9 @@ func stateFault(pg *pgconn.PgError) *kafkasync.Fault {
 	return &kafkasync.Fault{Class: kafkasync.Wait, What: "the server's state does not allow this operation", Fix: fixCheck}
 }
 
-// unpublished returns the Fault for log from before the publication was created. Decoding looks the publication
-// up as of the change that it decodes, so creating it again does not help for older changes.
-func unpublished() *kafkasync.Fault {
+// predatesPublicationFault returns the Fault for WAL written before the publication existed.
+// Decoding reads the catalog as of each change, so recreating the publication does not help.
+func predatesPublicationFault() *kafkasync.Fault {
 	return &kafkasync.Fault{
 		Class: kafkasync.Stop, What: "the server cannot decode a change in the WAL, because the publication did not exist when the change was written",
 		Risk: "changes written while the publication did not exist are not published", Fix: fixNewSlot,
@@ -276,122 +282,4 @@ func unpublished() *kafkasync.Fault {
 func publicationGone(name string) error {
 	return source.Lost(stopFault("changes made after the publication was dropped are not published", fixNewSlot,
 		"the publication %s no longer exists", name))
-}
-
-// mend returns the statement with the lowest cost after which UPDATE and DELETE work while publication p holds the heap.
-func (h *heap) mend(p *publication) string {
-	if h.Unsent == 's' && p.OID != 0 {
-		return sendGenerated(p.Name) + othersToo
-	}
-	return h.identityFix(nil)
-}
-
-// othersToo follows sendGenerated where UPDATE and DELETE depend on it.
-const othersToo = " -- repeat this for every other publication that includes the table"
-
-func sendGenerated(publication string) string {
-	return fmt.Sprintf("ALTER PUBLICATION %s SET (publish_generated_columns = stored);", quoteName(publication))
-}
-
-// identityFix returns the statement with the lowest cost that puts the columns into the
-// heap's replica identity. Without columns, any usable replica identity will do.
-func (h *heap) identityFix(columns []string) string {
-	if fix := h.indexFix(columns); fix != "" {
-		return fix
-	}
-	if h.UnsentIfFull {
-		with := "a primary key"
-		if len(columns) > 0 {
-			with = "a unique index over " + strings.Join(columns, ", ") + " (all NOT NULL), and set REPLICA IDENTITY USING INDEX to that index"
-		}
-		return "give " + h.Name + " " + with + "; do not use REPLICA IDENTITY FULL: " + brokenByFull
-	}
-	if h.primaryKey() != nil {
-		return h.fullFix()
-	}
-	return h.fullFix() + "; adding a primary key instead would generate less WAL"
-}
-
-// brokenByFull says what REPLICA IDENTITY FULL may do to a heap with UnsentIfFull.
-const brokenByFull = "it makes the application's UPDATE and DELETE fail if a publication of the table has a column list or " +
-	"omits a generated column"
-
-func (h *heap) fullFix() string {
-	return "ALTER TABLE " + h.quoted() + " REPLICA IDENTITY FULL; -- writes the full old row to the WAL"
-}
-
-// indexFix returns identityFix if there is an index that will do, else "".
-func (h *heap) indexFix(columns []string) string {
-	alter := "ALTER TABLE " + h.quoted() + " REPLICA IDENTITY "
-	fits := func(x index) bool {
-		return x.Usable && holdsAll(x.Columns, columns) && (!h.UnsentIfFull || !x.Generated)
-	}
-	for _, x := range h.Indexes {
-		if x.Primary && fits(x) {
-			return alter + "DEFAULT;"
-		}
-	}
-	for _, x := range h.Indexes {
-		if x.NotNull && fits(x) {
-			fix := alter + "USING INDEX " + quoteName(x.Name) + ";"
-			if h.UnsentIfFull {
-				fix += " -- if a publication has a column list, the list must include the replica identity's columns"
-			}
-			return fix
-		}
-	}
-	return ""
-}
-
-// oldRowFix returns what helps if the log lacks the old rows that a key of the rule needs.
-func (h *heap) oldRowFix(key string) string {
-	or := "remove " + key + " from the rule"
-	if h.UnsentIfFull {
-		return or + "; do not use REPLICA IDENTITY FULL: " + brokenByFull
-	}
-	return h.fullFix() + "; or " + or
-}
-
-// missingKeyFix returns the statement that gives a table the primary key that its rule needs; "" if the rule needs none, or lacks more.
-func missingKeyFix(sel source.Selector, t *table) string {
-	all := attributeNames(t.Columns)
-	if len(t.primaryKey()) > 0 || len(all) == 0 {
-		return ""
-	}
-	_, without := sel.Columns(t.Name, all, nil)
-	if _, with := sel.Columns(t.Name, all, all[:1]); with != nil || without == nil {
-		return ""
-	}
-	return keyFix(t, all)
-}
-
-// keyFix returns the statement that gives a table a primary key: over the columns of a unique
-// index if there is a suitable one, else over a new column.
-func keyFix(t *table, all []string) string {
-	for _, x := range t.Indexes {
-		if x.Usable && x.NotNull {
-			quoted := make([]string, len(x.Columns))
-			for i, name := range x.Columns {
-				quoted[i] = quoteName(name)
-			}
-			return fmt.Sprintf("ALTER TABLE %s ADD PRIMARY KEY (%s); -- or set key: [%s] in the table's rule",
-				t.quoted(), strings.Join(quoted, ", "), strings.Join(x.Columns, ", "))
-		}
-	}
-	name := "id"
-	for slices.Contains(all, name) {
-		name = "row_" + name
-	}
-	return fmt.Sprintf("ALTER TABLE %s ADD COLUMN %s bigint GENERATED ALWAYS AS IDENTITY PRIMARY KEY; -- rewrites the table; or, "+
-		"in the table's rule, list columns that identify a row under key, or set skip: true", t.quoted(), quoteName(name))
-}
-
-// addWhole returns the statements that remove a table from the publication and add it again without row filter and column list.
-func addWhole(publication string, t *table) string {
-	return "BEGIN; " + renewMembership(publication, t.quoted()) + " COMMIT;"
-}
-
-// renewMembership returns the statements that remove a table from the publication and add it again. Run them in one transaction.
-func renewMembership(publication, quoted string) string {
-	return fmt.Sprintf("ALTER PUBLICATION %s DROP TABLE %s; ALTER PUBLICATION %[1]s ADD TABLE %[2]s;", quoteName(publication), onlyTable(quoted))
 }

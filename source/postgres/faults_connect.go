@@ -19,14 +19,14 @@ import (
 	"github.com/kafkasync/kafkasync/source/findings"
 )
 
-// urlFault returns the Fault for a URL that cannot be parsed, nil for any other error. It leaves out
-// pgx's message, which quotes the URL: pgx cannot reliably remove the password from it.
+// urlFault returns the Fault for a URL that cannot be parsed, nil for any other error. It leaves
+// out pgx's message, which quotes the URL: pgx cannot reliably remove the password from it.
 func urlFault(err error) *kafkasync.Fault {
 	var parse *pgconn.ParseConfigError
 	if !errors.As(err, &parse) {
 		return nil
 	}
-	// The cause of a TLS error is safe to show: of the URL it contains only file names.
+	// The cause of a TLS error is safe to show: the only parts of the URL in it are file names.
 	if cause := parse.Unwrap(); cause != nil && strings.HasSuffix(parse.Error(), "failed to configure TLS ("+cause.Error()+")") {
 		return &kafkasync.Fault{
 			Class: kafkasync.Stop, What: "the TLS settings of the URL cannot be used: " + cause.Error(),
@@ -39,7 +39,8 @@ func urlFault(err error) *kafkasync.Fault {
 	}
 }
 
-// loginFault returns the Fault for an error of the server during login, nil if it is not known. It names role and database.
+// loginFault returns the Fault for a server error during connection startup, or nil if the error is
+// unknown. The Fault names the role and the database.
 func loginFault(pg *pgconn.PgError, cfg *pgconn.Config) *kafkasync.Fault {
 	role := pgx.Identifier{cfg.User}.Sanitize()
 	if fault := cmp.Or(parameterFault(pg, cfg), iamFault(pg, cfg)); fault != nil {
@@ -47,7 +48,8 @@ func loginFault(pg *pgconn.PgError, cfg *pgconn.Config) *kafkasync.Fault {
 	}
 	switch pg.Code {
 	case "08P01":
-		if strings.Contains(pg.Message, "startup parameter") { // Postgres itself accepts all parameters that we send
+		if strings.Contains(pg.Message, "startup parameter") {
+			// Postgres itself accepts all parameters that we send.
 			return faults.Wait("the URL points to a connection pooler, not to Postgres itself", fixPooler)
 		}
 	case "28P01":
@@ -55,7 +57,7 @@ func loginFault(pg *pgconn.PgError, cfg *pgconn.Config) *kafkasync.Fault {
 		if cfg.Password == "" {
 			return faults.Wait(fmt.Sprintf("the server requires a password for role %s, but none is configured", cfg.User), fix)
 		}
-		// The server does not tell the client which of the two it is.
+		// The server does not tell the client whether the password is wrong or expired.
 		return faults.Wait(fmt.Sprintf("the server rejects the password of role %s: the password is wrong, or has expired", cfg.User),
 			fix+" -- if it has expired: "+neverExpire(cfg.User))
 	case "28000":
@@ -76,8 +78,9 @@ func neverExpire(role string) string {
 	return "ALTER ROLE " + quoteName(role) + " VALID UNTIL 'infinity';"
 }
 
-// authorizationFault distinguishes the causes of 28000 by words of the message. The server may translate it, except for the
-// name pg_hba.conf, and then the fix names what else can help.
+// authorizationFault distinguishes the causes of SQLSTATE 28000 by the message text. In a
+// translated message only the name pg_hba.conf is recognizable, so the default fix lists the other
+// remedies.
 func authorizationFault(pg *pgconn.PgError, cfg *pgconn.Config) *kafkasync.Fault {
 	fault := &kafkasync.Fault{Class: kafkasync.Wait}
 	at := providerAt(cfg.Host)
@@ -118,8 +121,8 @@ func triesTLS(cfg *pgconn.Config) bool {
 	return cfg.TLSConfig != nil
 }
 
-// hbaLine returns the line of pg_hba.conf that would have allowed the connection. The server's message
-// holds the client address that it saw, in quotes that differ between languages.
+// hbaLine returns the line of pg_hba.conf that would have allowed the connection. The server's
+// message holds the client address that it saw, in quotes that differ between languages.
 func hbaLine(pg *pgconn.PgError, cfg *pgconn.Config) string {
 	kind, address := "local", ""
 	for _, word := range strings.FieldsFunc(pg.Message, func(r rune) bool { return !strings.ContainsRune("0123456789abcdef.:", r) }) {
@@ -184,7 +187,8 @@ func networkFault(err error) *kafkasync.Fault {
 			Unreachable: true,
 		}
 	}
-	// With sslmode=prefer, pgx then tries without TLS. A known error of that attempt was returned above: it says more than this one.
+	// With sslmode=prefer, pgx retries without TLS. A known error from that attempt is more
+	// informative, and was returned above.
 	if strings.Contains(err.Error(), refusedTLS) {
 		return &kafkasync.Fault{
 			Class: kafkasync.Wait, What: "the server does not accept TLS",
@@ -195,12 +199,14 @@ func networkFault(err error) *kafkasync.Fault {
 	return nil
 }
 
-// refusedTLS is in the error of an attempt with TLS at a server without. pgx has no type for it.
+// refusedTLS is part of pgx's error when the server does not support TLS. pgx has no error type for
+// this.
 const refusedTLS = "server refused TLS connection"
 
-// telling returns the errors of the attempts to connect, each once. With sslmode=prefer and allow, pgx tries every address
-// with TLS and without. That the server has no TLS is left out if the address was also tried without: it is not the cause.
-func telling(attempts []error) []string {
+// relevantAttempts returns the distinct errors of the connection attempts. With sslmode=prefer or
+// allow, pgx tries each address with and without TLS. A refusal of TLS is omitted if the address
+// was also tried without TLS, because the refusal is then not the cause.
+func relevantAttempts(attempts []error) []string {
 	var texts []string
 	plain := map[string]bool{} // addresses that were tried without TLS, or whose server has it
 	for _, attempt := range attempts {
@@ -208,13 +214,13 @@ func telling(attempts []error) []string {
 		if !slices.Contains(texts, text) {
 			texts = append(texts, text)
 		}
-		plain[addressIn(text)] = plain[addressIn(text)] || !strings.Contains(text, refusedTLS)
+		plain[attemptAddress(text)] = plain[attemptAddress(text)] || !strings.Contains(text, refusedTLS)
 	}
-	return slices.DeleteFunc(texts, func(text string) bool { return strings.Contains(text, refusedTLS) && plain[addressIn(text)] })
+	return slices.DeleteFunc(texts, func(text string) bool { return strings.Contains(text, refusedTLS) && plain[attemptAddress(text)] })
 }
 
-// addressIn returns the address with which pgx begins the error of an attempt.
-func addressIn(attempt string) string {
+// attemptAddress returns the address that prefixes pgx's error for a connection attempt.
+func attemptAddress(attempt string) string {
 	address, _, _ := strings.Cut(attempt, ": ")
 	return address
 }

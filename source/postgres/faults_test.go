@@ -21,7 +21,7 @@ import (
 	"github.com/kafkasync/kafkasync/internal/devstack/devtest"
 )
 
-func TestEachServerErrorHasItsClassAndItsText(t *testing.T) {
+func TestClassify_ServerErrors(t *testing.T) {
 	for _, test := range []struct {
 		name  string
 		err   pgconn.PgError
@@ -100,7 +100,7 @@ func TestEachServerErrorHasItsClassAndItsText(t *testing.T) {
 	}
 }
 
-func TestATransactionThatTheServerCannotSendHasAWayOut(t *testing.T) {
+func TestExplainUnsendable_OffersSkipPosition(t *testing.T) {
 	large := pgconn.PgError{Code: "54000", Message: "out of memory", Detail: "Cannot enlarge string buffer containing 629145636 bytes by 629145600 more bytes."}
 	overflow := pgconn.PgError{Code: "XX000", Message: "invalid memory alloc request size 1258291203"} // also a value that is too large in text form
 	for _, test := range []struct {
@@ -127,7 +127,7 @@ func TestATransactionThatTheServerCannotSendHasAWayOut(t *testing.T) {
 	}
 }
 
-func TestTheWarningThatChangesWereSkippedIsUnderstoodInEveryLanguage(t *testing.T) {
+func TestSkippedError_RecognizesTranslatedWarning(t *testing.T) {
 	skipped := pgproto3.NoticeResponse{Severity: "WARNUNG", Code: "55000", Message: "Laden der Publikation »p« übersprungen", Routine: "LoadPublications"} //nolint:misspell // German
 	if err := skippedError(&skipped); kafkasync.ClassOf(err) != kafkasync.Stop {
 		t.Errorf("got %v, want a stop", err)
@@ -137,16 +137,16 @@ func TestTheWarningThatChangesWereSkippedIsUnderstoodInEveryLanguage(t *testing.
 	}
 }
 
-func TestAReleaseThatMayNotBeAbleToSendItsLogIsWarnedOf(t *testing.T) {
+func TestCheck_WarnsOfDecodingOverflowBug(t *testing.T) {
 	for version, want := range map[int]bool{150012: false, 150013: true, 150014: false, 170005: true, 180000: false} {
-		c := &checkup{server: serverFacts{Version: version, VersionText: "PostgreSQL"}}
+		c := &checker{server: serverFacts{Version: version, VersionText: "PostgreSQL"}}
 		if !c.checkServer() || c.Reported("P01") != want {
 			t.Errorf("%d: got %+v, want a warning: %t", version, c.All(), want)
 		}
 	}
 }
 
-func TestEachNetworkErrorHasItsClassAndItsText(t *testing.T) {
+func TestClassify_NetworkErrors(t *testing.T) {
 	for _, test := range []struct {
 		name  string
 		err   error
@@ -182,7 +182,7 @@ func TestEachNetworkErrorHasItsClassAndItsText(t *testing.T) {
 }
 
 // A server without TLS is tried with TLS first, which is not why it refuses the role.
-func TestARefusedLoginDoesNotBlameTLS(t *testing.T) {
+func TestClassify_AuthenticationErrorDoesNotBlameTLS(t *testing.T) {
 	server := devtest.Postgres(t)
 	address := "postgres://nobody_of_this_name@" + server.Addr() + "/postgres?sslmode="
 	const noRole = `role "nobody_of_this_name" does not exist`
@@ -198,7 +198,7 @@ func TestARefusedLoginDoesNotBlameTLS(t *testing.T) {
 	}
 }
 
-func TestOfTheAttemptsToConnectThoseThatTellSomethingAreShown(t *testing.T) {
+func TestOneLine_ShowsOnlyRelevantAttempts(t *testing.T) {
 	for _, test := range []struct{ attempts, want []string }{
 		{[]string{"a: tls error: server refused TLS connection", "a: server error: no"}, []string{"a: server error: no"}},
 		{[]string{"a: tls error: server refused TLS connection", "b: server error: no"}, []string{"a: tls error: server refused TLS connection", "b: server error: no"}},
@@ -208,13 +208,13 @@ func TestOfTheAttemptsToConnectThoseThatTellSomethingAreShown(t *testing.T) {
 		for _, text := range test.attempts {
 			attempts = append(attempts, errors.New(text))
 		}
-		if got := telling(attempts); !slices.Equal(got, test.want) {
+		if got := relevantAttempts(attempts); !slices.Equal(got, test.want) {
 			t.Errorf("%q: got %q, want %q", test.attempts, got, test.want)
 		}
 	}
 }
 
-func TestWhatIsNotKnownIsRetriedAndKeepsItsCause(t *testing.T) {
+func TestClassify_RetriesUnknownErrorAndKeepsCause(t *testing.T) {
 	for _, cause := range []error{io.ErrUnexpectedEOF, context.Canceled, context.DeadlineExceeded, &pgconn.PgError{Code: "XX000"}, &pgconn.PgError{}} {
 		err := classify(cause, "reading")
 		if !errors.Is(err, cause) || !strings.HasPrefix(err.Error(), "reading: ") {
@@ -229,7 +229,7 @@ func TestWhatIsNotKnownIsRetriedAndKeepsItsCause(t *testing.T) {
 	}
 }
 
-func TestAFaultIsNotClassifiedTwice(t *testing.T) {
+func TestClassify_IsIdempotent(t *testing.T) {
 	stop := &kafkasync.Fault{Class: kafkasync.Stop, What: "the slot is gone", Err: syscall.ECONNREFUSED}
 	err := classify(fmt.Errorf("deeper: %w", stop), "opening the stream")
 	if got := kafkasync.ClassOf(err); got != kafkasync.Stop {
@@ -237,7 +237,7 @@ func TestAFaultIsNotClassifiedTwice(t *testing.T) {
 	}
 }
 
-func TestAnUnreadableURLIsNeverPrinted(t *testing.T) {
+func TestURLFault_NeverPrintsURL(t *testing.T) {
 	_, parseErr := pgconn.ParseConfig("postgres://cdc:top@secret@db:port/x?sslmode=never")
 	if parseErr == nil {
 		t.Fatal("the URL was read")
@@ -251,7 +251,7 @@ func TestAnUnreadableURLIsNeverPrinted(t *testing.T) {
 	}
 }
 
-func TestAServerThatDoesNotAnswerIsTriedAgain(t *testing.T) {
+func TestClassify_RetriesUnresponsiveServer(t *testing.T) {
 	silent, err := new(net.ListenConfig).Listen(t.Context(), "tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
@@ -269,7 +269,7 @@ func TestAServerThatDoesNotAnswerIsTriedAgain(t *testing.T) {
 	}
 }
 
-func TestALoginErrorNamesTheStatementThatFixesIt(t *testing.T) {
+func TestLoginFault_IncludesFixStatement(t *testing.T) {
 	cfg := &pgconn.Config{User: `c"dc`, Database: "shop", Password: "hunter2"}
 	for _, test := range []struct {
 		name string

@@ -18,9 +18,9 @@ import (
 	"github.com/kafkasync/kafkasync/source/sourcetest"
 )
 
-// Each of these problems would lose changes without an error, if the first start ignored it. A run refuses what check reports, by the same functions:
-// the tests of Check have all cases.
-func TestAFirstStartRefusesWhatItWouldLose(t *testing.T) {
+// Each of these problems would lose changes without an error, if the first start ignored it. A run
+// refuses what check reports, by the same functions: the tests of Check have all cases.
+func TestHead_RejectsSetupThatLosesChanges(t *testing.T) {
 	for _, c := range []struct {
 		name   string
 		schema []string
@@ -56,7 +56,7 @@ func TestAFirstStartRefusesWhatItWouldLose(t *testing.T) {
 	}
 }
 
-func TestAReplicaIdentityThatIsNarrowedWhileItIsReadStops(t *testing.T) {
+func TestStream_StopsWhenReplicaIdentityNarrows(t *testing.T) {
 	db := newDatabase(t, "CREATE TABLE t (id int PRIMARY KEY, email text NOT NULL UNIQUE)")
 	p := db.begin(t, columns{"public.t": nil})
 	db.run(t, "INSERT INTO t VALUES (1, 'a')", "ALTER TABLE t REPLICA IDENTITY USING INDEX t_email_key", "UPDATE t SET id = 2")
@@ -70,7 +70,7 @@ func TestAReplicaIdentityThatIsNarrowedWhileItIsReadStops(t *testing.T) {
 	}
 }
 
-func TestASlotThatIsStillBeingMadeIsNotAdopted(t *testing.T) {
+func TestHead_DoesNotAdoptUnfinishedSlot(t *testing.T) {
 	db := newDatabase(t, "CREATE TABLE t (id int PRIMARY KEY)")
 	open, err := pgx.Connect(t.Context(), db.url)
 	if err != nil {
@@ -82,7 +82,8 @@ func TestASlotThatIsStillBeingMadeIsNotAdopted(t *testing.T) {
 	}
 	s := db.open(t, columns{"public.t": nil})
 	// If a node is killed while it creates the slot, its walsender does not notice, because it
-	// waits for the open transaction. The next node finds the same state as here, where the first call still runs.
+	// waits for the open transaction. The next node finds the same state as here, where the first
+	// call still runs.
 	type answer struct {
 		head source.Position
 		err  error
@@ -112,13 +113,13 @@ func TestASlotThatIsStillBeingMadeIsNotAdopted(t *testing.T) {
 	}
 }
 
-func TestALaterTableThatCannotBeAddedHoldsUpNoOther(t *testing.T) {
+func TestCoverage_UnaddableTableDoesNotBlockOthers(t *testing.T) {
 	db := newDatabase(t, "CREATE TABLE t (id int PRIMARY KEY)")
-	limited, _ := db.limited(t, "FOR TABLE t")
+	limited, _ := db.withLimitedRole(t, "FOR TABLE t")
 	s, memory, head := limited.prepared(t, columns{"public.t": nil, "public.keyless": {"n"}, "public.unlogged": nil, "public.foreign": nil})
 	db.run(t, "CREATE TABLE keyless (n int)", "CREATE UNLOGGED TABLE unlogged (id int PRIMARY KEY)", `CREATE TABLE "foreign" (id int PRIMARY KEY)`,
 		"INSERT INTO keyless VALUES (1)", "UPDATE keyless SET n = 2", "INSERT INTO t VALUES (1)")
-	openTape(t, s, head, memory.Again()).wants(t, "public.t c id=1")
+	openRecorder(t, s, head, memory.Again()).wants(t, "public.t c id=1")
 	if got, want := s.Tables(), []string{"public.t"}; !slices.Equal(got, want) {
 		t.Errorf("got the covered tables %q, want %q", got, want)
 	}
@@ -126,7 +127,7 @@ func TestALaterTableThatCannotBeAddedHoldsUpNoOther(t *testing.T) {
 
 // The start is repeated every few seconds, and each attempt would write an error to the server's
 // log, with a statement that names every table.
-func TestARoleThatMayNotPublishDoesNotTryTo(t *testing.T) {
+func TestPublication_NotAttemptedWithoutPrivileges(t *testing.T) {
 	const add = "ALTER PUBLICATION %s ADD TABLE ONLY \"public\".\"t\";"
 	for _, c := range []struct{ name, prepare, want string }{
 		{"no publication, another's table", "GRANT CREATE ON DATABASE %[1]s TO %[1]s", "CREATE PUBLICATION %s FOR TABLE"},
@@ -160,26 +161,28 @@ func TestARoleThatMayNotPublishDoesNotTryTo(t *testing.T) {
 	}
 }
 
-// decided is a selector that implements findings.Rules. A rule skips public.skipped.
-type decided struct{ columns }
+// rulesSelector is a selector that implements findings.Rules. A rule skips public.skipped.
+type rulesSelector struct{ columns }
 
-func (d decided) Unmatched([]string) []string { return nil }
-func (d decided) Mentions(table string) bool  { return d.Captures(table) || table == "public.skipped" }
+func (d rulesSelector) Unmatched([]string) []string { return nil }
+func (d rulesSelector) Mentions(table string) bool {
+	return d.Captures(table) || table == "public.skipped"
+}
 
-func TestATableWhoseRuleIsGoneIsNotPassedOver(t *testing.T) {
+func TestCoverage_RejectsTableWhoseRuleWasRemoved(t *testing.T) {
 	db := newDatabase(t, "CREATE TABLE t (id int PRIMARY KEY)", "CREATE TABLE skipped (id int PRIMARY KEY)", "CREATE TABLE u (id int PRIMARY KEY)")
 	memory := sourcetest.Fresh()
-	head, err := db.open(t, decided{columns{"public.t": nil, "public.u": nil, "public.skipped": nil}}).Head(t.Context(), memory)
+	head, err := db.open(t, rulesSelector{columns{"public.t": nil, "public.u": nil, "public.skipped": nil}}).Head(t.Context(), memory)
 	if err != nil {
 		t.Fatal(err)
 	}
-	_, err = db.open(t, decided{columns{"public.u": nil}}).Open(t.Context(), head, memory.Again())
+	_, err = db.open(t, rulesSelector{columns{"public.u": nil}}).Open(t.Context(), head, memory.Again())
 	if kafkasync.ClassOf(err) != kafkasync.Wait || !strings.Contains(err.Error(), "public.t") || strings.Contains(err.Error(), "public.skipped") {
 		t.Errorf("got %v, want to wait for the rule of public.t, and not for the one that is skipped", err)
 	}
 }
 
-func TestAPublicationThatWasDroppedStops(t *testing.T) {
+func TestStream_StopsWhenPublicationIsDropped(t *testing.T) {
 	db := newDatabase(t, "CREATE TABLE t (id int PRIMARY KEY)")
 	s, memory := db.open(t, columns{"public.t": nil}), sourcetest.Fresh()
 	head, err := s.Head(t.Context(), memory)
@@ -193,7 +196,7 @@ func TestAPublicationThatWasDroppedStops(t *testing.T) {
 }
 
 // A fast shutdown waits until the client of each walsender has received the whole log.
-func TestTheServerCanShutDownWhileNobodyReads(t *testing.T) {
+func TestStream_AllowsServerShutdownWhileUnread(t *testing.T) {
 	t.Parallel()
 	server := ownServer(t, nil)
 	if err := server.CreateDatabase(t.Context(), "shop"); err != nil {

@@ -17,32 +17,33 @@ import (
 	"github.com/kafkasync/kafkasync/source/findings"
 )
 
-// Head creates the publication, then the slot. The order matters: decoding looks the
-// publication up as of the change that it decodes, so it would not find one that is younger
-// than the slot. Creating the slot waits for all transactions that are open; check P27 shows them.
+// Head creates the publication, then the slot. The order matters: decoding reads the catalog as of
+// each change, so it would not find a publication created after the slot. Creating the slot waits
+// for all open transactions; check P27 lists them.
 func (s *Source) Head(ctx context.Context, memory source.Memory) (source.Position, error) {
 	at, err := s.head(ctx, memory)
 	return at, s.explain(err)
 }
 
 func (s *Source) head(ctx context.Context, memory source.Memory) (source.Position, error) {
-	conn, err := s.primary(ctx)
+	conn, err := s.connectPrimary(ctx)
 	if err != nil {
 		return "", err
 	}
-	defer hangUp(ctx, conn)
+	defer closeConn(ctx, conn)
 	facts, err := inspectServer(ctx, conn)
 	if err != nil {
 		return "", err
 	}
-	if err := refusal(facts.requireRelease(), facts.requireLogical()); err != nil {
+	if err := firstFault(facts.requireVersion(), facts.requireLogical()); err != nil {
 		return "", err
 	}
 	slot, err := findSlot(ctx, conn, s.cfg.Slot)
 	if err != nil {
 		return "", err
 	}
-	if err := refusal(facts.requireRoom(slot)); err != nil { // before there is a publication without a slot
+	// Check this first, to avoid creating a publication without a slot.
+	if err := firstFault(facts.requireCapacity(slot)); err != nil {
 		return "", err
 	}
 	if slot != nil && !memory.Declared() {
@@ -51,7 +52,7 @@ func (s *Source) head(ctx context.Context, memory source.Memory) (source.Positio
 		}
 		return "", s.foreignSlot(slot)
 	}
-	found, err := s.firstTables(ctx, conn, memory.Covered())
+	found, err := s.initialTables(ctx, conn, memory.Covered())
 	if err != nil {
 		return "", err
 	}
@@ -67,7 +68,7 @@ func (s *Source) head(ctx context.Context, memory source.Memory) (source.Positio
 	if err != nil {
 		return "", err
 	}
-	defer hangUp(ctx, replication)
+	defer closeConn(ctx, replication)
 	server, err := identify(ctx, replication)
 	if err != nil {
 		return "", err
@@ -75,18 +76,19 @@ func (s *Source) head(ctx context.Context, memory source.Memory) (source.Positio
 	if err := s.publish(ctx, conn, stillCovered(found, memory.Covered())); err != nil {
 		return "", err
 	}
-	// Register the tables before the slot is created. If the next run finds the slot after a crash, a table that
-	// was published since is not registered. It is younger than the slot, and has to join late.
+	// Store the coverage before creating the slot. Then, if the next run finds the slot after a
+	// crash, a table published in the meantime has no coverage. Its membership is newer than the
+	// slot, so it has to join late.
 	if err := s.coverAll(ctx, conn, memory, found, server); err != nil {
 		return "", err
 	}
-	server.lsn, err = makeSlot(ctx, replication, s.cfg.Slot)
+	server.lsn, err = createSlot(ctx, replication, s.cfg.Slot)
 	return server.position(), err
 }
 
-// stillCovered returns the tables that were covered up to now, which a new slot needs in the publication; all tables if none
-// was. The others join once the log is read: the role may lack the privilege to publish a new table, and no slot would
-// be made until somebody helps.
+// stillCovered returns the tables that are currently covered, which must be in the publication
+// before a new slot is created, or all tables if none is covered. The others join once streaming
+// has started. Otherwise a missing privilege on a new table would block the creation of the slot.
 func stillCovered(found []table, before []source.Coverage) []table {
 	covered := make(map[uint32]bool, len(before))
 	for _, c := range before {
@@ -100,11 +102,11 @@ func stillCovered(found []table, before []source.Coverage) []table {
 	return found
 }
 
-// coverAll registers the published tables of found as covered. If tables are registered already, by a run that
-// was cut short or before `recover` gave up changes, it adds none: a table that is not registered joins later,
-// with a gap from its beginning, because it lacks more than what was given up. A table that was left out, or is gone,
-// stays registered as such until it joins again.
-func (s *Source) coverAll(ctx context.Context, conn *pgx.Conn, memory source.Memory, found []table, server place) error {
+// coverAll stores the published tables in found as covered. If coverage is already stored, by an
+// interrupted run or from before `recover` skipped changes, it adds no table: a table without
+// coverage lacks more than the skipped changes, so it joins later with a gap over its whole
+// history. An interrupted or dropped table keeps that state until it joins again.
+func (s *Source) coverAll(ctx context.Context, conn *pgx.Conn, memory source.Memory, found []table, server walPosition) error {
 	names := make(map[string]bool, len(found))
 	for i := range found {
 		names[found[i].Name] = true
@@ -120,13 +122,14 @@ func (s *Source) coverAll(ctx context.Context, conn *pgx.Conn, memory source.Mem
 	}
 	for _, c := range before {
 		if !registered[c.Table] {
-			covered = append(covered, c.Drop(time.Now(), server.logStart()))
+			covered = append(covered, c.Drop(time.Now(), server.walStart()))
 		}
 	}
 	return memory.Cover(ctx, covered, nil)
 }
 
-// toCover returns the coverage of the tables that wants accepts, given what is registered. See coverAll.
+// toCover returns the coverage of the tables that wants accepts, given the stored coverage before.
+// See coverAll.
 func (s *Source) toCover(ctx context.Context, conn *pgx.Conn, before []source.Coverage, wants func(table string) bool) (covered []source.Coverage, err error) {
 	inv, err := takeInventory(ctx, conn, s.cfg.Publication)
 	if err != nil {
@@ -151,8 +154,9 @@ func (s *Source) toCover(ctx context.Context, conn *pgx.Conn, before []source.Co
 	return covered, nil
 }
 
-// primary connects to the server, and refuses a standby: only the log of a primary is complete.
-func (s *Source) primary(ctx context.Context) (*pgx.Conn, error) {
+// connectPrimary connects to the server and rejects a standby, because only a primary's WAL is
+// complete.
+func (s *Source) connectPrimary(ctx context.Context) (*pgx.Conn, error) {
 	conn, err := connect(ctx, s.conn)
 	if err != nil {
 		return nil, err
@@ -160,20 +164,21 @@ func (s *Source) primary(ctx context.Context) (*pgx.Conn, error) {
 	var standby bool
 	err = conn.QueryRow(ctx, "SELECT pg_is_in_recovery()").Scan(&standby)
 	if err == nil {
-		err = refusal(refuseStandby(standby))
+		err = firstFault(rejectStandby(standby))
 	}
 	if err != nil {
-		hangUp(ctx, conn)
+		closeConn(ctx, conn)
 		return nil, classify(err, "checking whether the server is a primary")
 	}
 	return conn, nil
 }
 
-// firstTables returns the captured tables that can be published at the first start. The others are logged
-// with the reason when the log is opened, and join later. It returns an error if no table can be published, or if a rule
-// names a table that does not exist. That is mostly a typing error, unless tables were covered before: then it may have been dropped.
-func (s *Source) firstTables(ctx context.Context, conn *pgx.Conn, covered []source.Coverage) ([]table, error) {
-	all, err := tables(ctx, conn, func(string) bool { return true })
+// initialTables returns the captured tables that can be published at the first start. The others
+// are logged when the stream opens, and join later. It fails if no table can be published, or if a
+// rule names a missing table, which is usually a typo. A missing table is accepted if coverage is
+// already stored, because the table may have been dropped.
+func (s *Source) initialTables(ctx context.Context, conn *pgx.Conn, covered []source.Coverage) ([]table, error) {
+	all, err := listTables(ctx, conn, func(string) bool { return true })
 	if err != nil {
 		return nil, err
 	}
@@ -197,11 +202,11 @@ func (s *Source) firstTables(ctx context.Context, conn *pgx.Conn, covered []sour
 	}
 	p.clearUnsent(found)
 	exists := func(name string) bool { return slices.ContainsFunc(all, func(t table) bool { return t.Name == name }) }
-	unfit := s.unfit(p, tablesOf(covered, exists), found)
-	fit := slices.DeleteFunc(slices.Clone(found), func(t table) bool { return unfit[t.Name] != nil })
+	uncoverable := s.uncoverable(p, registeredTables(covered, exists), found)
+	fit := slices.DeleteFunc(slices.Clone(found), func(t table) bool { return uncoverable[t.Name] != nil })
 	if len(fit) == 0 {
 		for i := range found {
-			errs = append(errs, unfit[found[i].Name])
+			errs = append(errs, uncoverable[found[i].Name])
 		}
 	}
 	return fit, errors.Join(errs...)
@@ -212,7 +217,8 @@ func (s *Source) nothingMatches() error {
 		"correct pipelines[].tables[].match, or create the table")
 }
 
-// unmatched returns a problem for each rule that names something in full that is not among the tables of the database, all.
+// unmatched returns a problem for each rule without wildcards that matches none of the database's
+// tables, given as all.
 func (s *Source) unmatched(ctx context.Context, conn *pgx.Conn, all []table) (found []problem, err error) {
 	rules, ok := s.selector.(findings.Rules)
 	if !ok {
@@ -255,7 +261,8 @@ func relationKind(ctx context.Context, conn *pgx.Conn, name string) (string, err
 	return kind, classify(err, "looking for "+name)
 }
 
-// foreignSlot returns the Fault for a slot that exists although this pipeline has never created one.
+// foreignSlot returns the Fault for a slot that exists although this pipeline has never created
+// one.
 func (s *Source) foreignSlot(slot *slotState) error {
 	reader := ""
 	if slot.ActivePID != 0 {
@@ -266,12 +273,12 @@ func (s *Source) foreignSlot(slot *slotState) error {
 		What:  fmt.Sprintf("there is already a replication slot %s%s, which this pipeline did not create", slot.Name, reader),
 		Risk:  "another program may need the slot; changes that were already read from the slot would not be published",
 		Fix: fmt.Sprintf(fixOtherSlot+"; or, if the slot is from an earlier installation of this pipeline: "+
-			"kafkasync recover %s --adopt-slot (records a gap for each table); or, if nobody needs the slot: SELECT pg_drop_replication_slot(%s);", namePlace, quoteText(slot.Name)),
+			"kafkasync recover %s --adopt-slot (records a gap for each table); or, if nobody needs the slot: SELECT pg_drop_replication_slot(%s);", pipelinePlaceholder, quoteText(slot.Name)),
 	}
 }
 
-// adopt takes over an existing slot: one that an earlier call of Head created before it was cut
-// short, or one that an operator adopts with `recover --adopt-slot`. Only in the second case is no table registered.
+// adopt takes over an existing slot, either left by an interrupted Head or adopted with `recover
+// --adopt-slot`. Only in the second case is the stored coverage empty.
 func (s *Source) adopt(ctx context.Context, conn *pgx.Conn, slot *slotState, memory source.Memory) (source.Position, error) {
 	if err := s.requireUsable(slot); err != nil {
 		return "", err
@@ -283,7 +290,7 @@ func (s *Source) adopt(ctx context.Context, conn *pgx.Conn, slot *slotState, mem
 			Fix:   "wait for the open transactions to end, or terminate them (see pg_stat_activity and pg_prepared_xacts)",
 		}
 	}
-	at, err := s.server(ctx)
+	at, err := s.identifyServer(ctx)
 	if err != nil {
 		return "", err
 	}
@@ -294,16 +301,16 @@ func (s *Source) adopt(ctx context.Context, conn *pgx.Conn, slot *slotState, mem
 	return at.position(), s.coverLater(ctx, conn, memory, at)
 }
 
-// coverLater registers the published tables with a coverage that was interrupted at the very start of the log, so that
-// they join late, with a gap up to that point. The slot may be older than a table's membership in the publication, and
-// the server does not send the table's changes from before the membership.
-func (s *Source) coverLater(ctx context.Context, conn *pgx.Conn, memory source.Memory, at place) error {
+// coverLater stores the published tables as interrupted at the start of the WAL, so that they join
+// late, with a gap up to the point where they join. The slot may be older than a table's membership
+// in the publication, and the server sends no changes from before the membership.
+func (s *Source) coverLater(ctx context.Context, conn *pgx.Conn, memory source.Memory, at walPosition) error {
 	covered, err := s.toCover(ctx, conn, nil, s.selector.Captures)
 	if err != nil {
 		return err
 	}
 	for i := range covered {
-		covered[i].Until = at.logStart()
+		covered[i].Until = at.walStart()
 	}
 	return memory.Cover(ctx, covered, nil)
 }
@@ -316,35 +323,36 @@ func (s *Source) connectReplication(ctx context.Context, w *wire, application st
 		return nil, err
 	}
 	if proxied(conn) {
-		err = requireOwnBackends(ctx, s.conn)
+		err = requireDedicatedBackends(ctx, s.conn)
 	}
-	// The server has no encoding to convert from. With client_encoding UTF8 it would refuse to send a row with invalid
-	// UTF-8 in any column, even one that no rule wants. Unconverted, only a wanted column fails, and the error names it.
+	// The server has no encoding to convert from. With client_encoding UTF8 it would refuse to send
+	// a row with invalid UTF-8 in any column, even one that no rule wants. Unconverted, only a
+	// wanted column fails, and the error names it.
 	if err == nil && conn.ParameterStatus("server_encoding") == "SQL_ASCII" {
 		err = classify(conn.Exec(ctx, "SET client_encoding = SQL_ASCII").Close(), doing)
 	}
 	if err != nil {
-		hangUp(ctx, conn)
+		closeConn(ctx, conn)
 		return nil, err
 	}
 	return conn, nil
 }
 
-// server returns the server's identity and the end of its log, over a connection of its own.
-func (s *Source) server(ctx context.Context) (place, error) {
+// identifyServer calls identify on a temporary replication connection.
+func (s *Source) identifyServer(ctx context.Context) (walPosition, error) {
 	replication, err := s.connectReplication(ctx, new(wire), s.application)
 	if err != nil {
-		return place{}, err
+		return walPosition{}, err
 	}
-	defer hangUp(ctx, replication)
+	defer closeConn(ctx, replication)
 	return identify(ctx, replication)
 }
 
-// identify returns the server's system identifier, its timeline and the end of its log.
-func identify(ctx context.Context, conn *pgconn.PgConn) (place, error) {
+// identify returns the server's system identifier, its timeline and the end of its WAL.
+func identify(ctx context.Context, conn *pgconn.PgConn) (walPosition, error) {
 	system, err := pglogrepl.IdentifySystem(ctx, conn)
 	if err != nil {
-		return place{}, classify(err, "identifying the server")
+		return walPosition{}, classify(err, "identifying the server")
 	}
-	return place{system: system.SystemID, timeline: system.Timeline, lsn: system.XLogPos}, nil
+	return walPosition{system: system.SystemID, timeline: system.Timeline, lsn: system.XLogPos}, nil
 }

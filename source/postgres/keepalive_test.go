@@ -28,8 +28,9 @@ import (
 	"github.com/kafkasync/kafkasync/source/postgres/internal/pgoutputtest"
 )
 
-// script is a server that sends the messages of a test, and only counts the bytes that it receives.
-type script struct {
+// fakeWalsender is a server that sends the messages of a test, and only counts the bytes that it
+// receives.
+type fakeWalsender struct {
 	out    chan<- []byte // messages, written one after the other as the stream reads
 	heard  *counter
 	stream *stream
@@ -42,8 +43,8 @@ func (c *counter) Write(b []byte) (int, error) {
 	return len(b), nil
 }
 
-// newScript returns a script with an open stream at 0/1000.
-func newScript(t *testing.T) *script {
+// newFakeWalsender returns a script with an open stream at 0/1000.
+func newFakeWalsender(t *testing.T) *fakeWalsender {
 	t.Helper()
 	server, client := net.Pipe()
 	w := new(wire)
@@ -58,8 +59,8 @@ func newScript(t *testing.T) *script {
 		t.Fatal(err)
 	}
 	w.r = client // bypasses the reader that pgx puts in between, which is needed only for pgx's own writes
-	s := &Source{conn: parsed, selector: everything{}, log: slog.New(slog.DiscardHandler)}
-	st := s.newStream(conn, s.newReconciler(nil), place{system: "1", timeline: 1, lsn: 0x1000})
+	s := &Source{conn: parsed, selector: allTablesSelector{}, log: slog.New(slog.DiscardHandler)}
+	st := s.newStream(conn, s.newCoverageTracker(nil), walPosition{system: "1", timeline: 1, lsn: 0x1000})
 	st.wire, st.decoder.Catalog, st.decoder.Skipped = w, nil, nil
 	close(st.monitor.done) // there is no server to ask or to watch
 	close(st.watchdog.done)
@@ -81,11 +82,11 @@ func newScript(t *testing.T) *script {
 		_ = server.Close()
 		_ = st.Close()
 	})
-	return &script{out, heard, st}
+	return &fakeWalsender{out, heard, st}
 }
 
-// says sends all messages in a single write.
-func (s *script) says(bodies ...[]byte) {
+// send sends all messages in a single write.
+func (s *fakeWalsender) send(bodies ...[]byte) {
 	var all []byte
 	for _, body := range bodies {
 		all = append(all, pgoutputtest.Message('d', uint32(len(body)+4), body)...)
@@ -93,8 +94,8 @@ func (s *script) says(bodies ...[]byte) {
 	s.out <- all
 }
 
-// brings reads one batch and checks its number of changes and its position.
-func (s *script) brings(t *testing.T, changes int, pos source.Position) {
+// expectBatch reads one batch and checks its number of changes and its position.
+func (s *fakeWalsender) expectBatch(t *testing.T, changes int, pos source.Position) {
 	t.Helper()
 	var b source.Batch
 	if err := s.stream.Next(t.Context(), &b); err != nil {
@@ -105,38 +106,41 @@ func (s *script) brings(t *testing.T, changes int, pos source.Position) {
 	}
 }
 
-func logged(body []byte) []byte {
+func xlogDataMessage(body []byte) []byte {
 	return pgoutputtest.Message('w', uint64(0), uint64(0), uint64(0), body)
 }
 
-func alive(at pglogrepl.LSN) []byte { return pgoutputtest.Message('k', uint64(at), uint64(0), byte(0)) }
+func keepaliveMessage(at pglogrepl.LSN) []byte {
+	return pgoutputtest.Message('k', uint64(at), uint64(0), byte(0))
+}
 
 // The protocol allows that the LSN of a keepalive is after that of rows that are still to
 // come. A stream that was opened there again would lose these rows.
-func TestAKeepaliveInsideATransactionIsNoPosition(t *testing.T) {
-	s := newScript(t)
+func TestKeepalive_DoesNotAdvanceInsideTransaction(t *testing.T) {
+	s := newFakeWalsender(t)
 	described := pgoutputtest.Message('R', uint32(7), "public", "products", 'd', uint16(1), byte(1), "id", uint32(pgtype.Int8OID), uint32(0))
 	row := pgoutputtest.Message('I', uint32(7), 'N', pgoutputtest.Tuple("1"))
-	s.says(alive(0x1800))
-	s.brings(t, 0, "1:1:0/1800")
-	s.says(logged(pgoutputtest.Message('B', uint64(0x3000), uint64(0), uint32(1))), logged(described), logged(row), alive(0x2000), alive(0x5000))
-	s.brings(t, 1, "")
-	s.says(logged(row), alive(0x6000))
-	s.brings(t, 1, "")
-	s.says(logged(row), logged(pgoutputtest.Message('C', byte(0), uint64(0x3000), uint64(0x3030), uint64(0))))
-	s.brings(t, 1, "1:1:0/3030")
-	s.says(alive(0x6000))
-	s.brings(t, 0, "1:1:0/6000")
+	s.send(keepaliveMessage(0x1800))
+	s.expectBatch(t, 0, "1:1:0/1800")
+	s.send(xlogDataMessage(pgoutputtest.Message('B', uint64(0x3000), uint64(0), uint32(1))), xlogDataMessage(described), xlogDataMessage(row), keepaliveMessage(0x2000), keepaliveMessage(0x5000))
+	s.expectBatch(t, 1, "")
+	s.send(xlogDataMessage(row), keepaliveMessage(0x6000))
+	s.expectBatch(t, 1, "")
+	s.send(xlogDataMessage(row), xlogDataMessage(pgoutputtest.Message('C', byte(0), uint64(0x3000), uint64(0x3030), uint64(0))))
+	s.expectBatch(t, 1, "1:1:0/3030")
+	s.send(keepaliveMessage(0x6000))
+	s.expectBatch(t, 0, "1:1:0/6000")
 }
 
-// Some releases cannot decode every transaction before its end: they find no table for rows between two changes of its schema.
-func TestWhatTheServerCannotStreamIsReadAfterItsEnd(t *testing.T) {
-	s := newScript(t)
+// Some releases cannot decode every transaction before its end: they find no table for rows between
+// two changes of its schema.
+func TestStreaming_FallsBackAfterServerError(t *testing.T) {
+	s := newFakeWalsender(t)
 	const end = 0x2000
 	s.stream.monitor.head.Store(end) // what the server has written so far may belong to the transaction
-	s.says(alive(0x1800))
-	s.brings(t, 0, "1:1:0/1800")
-	s.says(logged(pgoutputtest.Message('S', uint32(77), byte(1))))
+	s.send(keepaliveMessage(0x1800))
+	s.expectBatch(t, 0, "1:1:0/1800")
+	s.send(xlogDataMessage(pgoutputtest.Message('S', uint32(77), byte(1))))
 	problem := pgoutputtest.Message('S', "ERROR", 'C', "XX000", 'M', `could not map filenumber "base/5/16400" to relation OID`, byte(0))
 	s.out <- pgoutputtest.Message('E', uint32(len(problem)+4), problem)
 	err := s.stream.Next(t.Context(), new(source.Batch))
@@ -144,17 +148,18 @@ func TestWhatTheServerCannotStreamIsReadAfterItsEnd(t *testing.T) {
 		t.Errorf("got %v, want another attempt after the end of the transaction", err)
 	}
 	// Open asks for no streaming below this place, which is before any query to the server.
-	if options, err := s.stream.source.streaming(t.Context(), nil, end-1); len(options) > 0 || err != nil {
+	if options, err := s.stream.source.streamingOptions(t.Context(), nil, end-1); len(options) > 0 || err != nil {
 		t.Errorf("got the options %q and %v for the next run, want no streaming", options, err)
 	}
 }
 
-// A server that decodes a huge transaction is silent. A run that began again would make it begin again, too.
-func TestASilentServerIsGivenUpOnlyWhenItDoesNotDecode(t *testing.T) {
+// A server that decodes a huge transaction is silent. A run that began again would make it begin
+// again, too.
+func TestStream_AbandonsSilentServerUnlessDecoding(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		s := newScript(t)
+		s := newFakeWalsender(t)
 		asked := 0
-		s.stream.decodes = func(ctx context.Context) (bool, error) {
+		s.stream.isDecoding = func(ctx context.Context) (bool, error) {
 			switch asked++; asked {
 			case 1:
 				return true, s.stream.Confirm(ctx, "1:1:0/1800")
@@ -175,17 +180,17 @@ func TestASilentServerIsGivenUpOnlyWhenItDoesNotDecode(t *testing.T) {
 	})
 }
 
-func TestTheServerTellsWhetherAWalsenderDecodes(t *testing.T) {
-	r := newReading(t)
-	s := r.source(t, everything{})
+func TestIsDecoding_ReportsWalsenderState(t *testing.T) {
+	r := newDualFormatReader(t)
+	s := r.source(t, allTablesSelector{})
 	conn, err := s.connectReplication(t.Context(), new(wire), "kafkasync test")
 	if err != nil {
 		t.Fatal(err)
 	}
-	defer hangUp(t.Context(), conn)
+	defer closeConn(t.Context(), conn)
 	// It says that it is ready a moment before it waits.
 	devtest.Until(t, time.Minute, "a walsender that waits for us is not busy", func() bool {
-		busy, err := decodes(t.Context(), s.conn, conn.PID())
+		busy, err := isDecoding(t.Context(), s.conn, conn.PID())
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -195,7 +200,7 @@ func TestTheServerTellsWhetherAWalsenderDecodes(t *testing.T) {
 	var work sync.WaitGroup
 	work.Go(func() { _, _ = conn.Exec(ctx, "SELECT pg_sleep(60)").ReadAll() }) // ends with ctx
 	for busy := false; !busy; wait.For(t.Context(), 10*time.Millisecond) {     // until it has begun
-		if busy, err = decodes(t.Context(), s.conn, conn.PID()); err != nil {
+		if busy, err = isDecoding(t.Context(), s.conn, conn.PID()); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -203,11 +208,11 @@ func TestTheServerTellsWhetherAWalsenderDecodes(t *testing.T) {
 	work.Wait()
 }
 
-// TestPlantedBugIsCaught runs the test above with a stream whose position moves past an open
-// transaction, and checks that it fails: a test that cannot fail proves nothing.
-func TestPlantedBugIsCaught(t *testing.T) {
+// TestKeepalive_PlantedBugIsCaught runs the test above with a stream whose position moves past an
+// open transaction, and checks that it fails: a test that cannot fail proves nothing.
+func TestKeepalive_PlantedBugIsCaught(t *testing.T) {
 	tier.Set(t, tier.Soak)
-	out := patch.Breaks(t, "testdata/keepalive_over_open_transaction.patch", []string{"."}, "TestAKeepaliveInsideATransactionIsNoPosition")
+	out := patch.Breaks(t, "testdata/keepalive_over_open_transaction.patch", []string{"."}, "TestKeepalive_DoesNotAdvanceInsideTransaction")
 	if !strings.Contains(out, `the position "1:1:0/5000"`) {
 		t.Errorf("got\n%s\nwant a position inside the transaction", out)
 	}

@@ -24,38 +24,43 @@ const (
 	coverTimeout   = 30 * time.Second // adding a table waits for locks
 )
 
-// monitor watches the server while a stream is open, over a connection of its own. It reads the
-// end of the log and the state of the slot, refreshes the coverage, and writes heartbeats while the
-// stream's position does not move. Correctness does not depend on it: it logs an error
-// once and tries again.
+// monitor polls the server on its own connection while a stream is open. It reads the end of the
+// WAL and the slot's state, refreshes the coverage, and writes heartbeats while the stream's
+// position is not advancing. Correctness does not depend on it, so it logs each error once and
+// retries.
 type monitor struct {
 	conn *pgx.ConnConfig
 	log  *slog.Logger
-	// abort ends the stream. That is necessary when the server shuts down: it waits until we have
-	// received all of its log, which never happens while Kafka is unavailable, and our feedback
-	// keeps it from dropping the connection.
+	// abort ends the stream. A server that is shutting down waits until we have received all its
+	// WAL. That never happens while Kafka is unavailable, and our feedback stops the server from
+	// dropping the connection, so we have to disconnect.
 	abort            func(error)
-	reconciler       *reconciler
+	tracker          *coverageTracker
 	slot             *slotWatch
 	withoutStreaming bool // the stream was opened without the option streaming
 	head             atomic.Uint64
-	caughtUpAt       atomic.Pointer[time.Time] // when the stream had last received the whole log, or the first check; nil before that
-	answeredAt       atomic.Pointer[time.Time] // when the server last answered, at first when the stream was opened
-	done             chan struct{}
+	// caughtUpAt is when the stream was last at the end of the WAL, or else the time of the first
+	// poll. It is nil before the first poll.
+	caughtUpAt atomic.Pointer[time.Time]
+	// answeredAt is when the server last answered, initially when the stream was opened.
+	answeredAt atomic.Pointer[time.Time]
+	done       chan struct{}
 }
 
 // wait returns when run has ended.
 func (m *monitor) wait() { <-m.done }
 
-// behind returns how many bytes of log are known to follow lsn.
+// behind returns how many bytes of WAL are known to follow lsn.
 func (m *monitor) behind(lsn pglogrepl.LSN) int64 {
 	return max(0, int64(m.head.Load()-uint64(lsn)))
 }
 
-// silence returns the time since the server last answered. The monitor may have waited for an answer during only a part of it.
+// silence returns the time since the server last answered. A query may have been pending for only
+// part of that time.
 func (m *monitor) silence() time.Duration { return time.Since(*m.answeredAt.Load()) }
 
-// updateCaughtUp sets caughtUpAt if the stream at the LSN at has received the whole log.
+// updateCaughtUp sets caughtUpAt if the stream, whose position is at, has reached the end of the
+// WAL.
 func (m *monitor) updateCaughtUp(at pglogrepl.LSN) {
 	if now := time.Now(); m.caughtUpAt.Load() == nil || m.behind(at) == 0 {
 		m.caughtUpAt.Store(&now)
@@ -71,7 +76,8 @@ func (m *monitor) run(ctx context.Context, at func() pglogrepl.LSN) {
 		if ctx.Err() != nil {
 			return
 		}
-		if isCode(err, "57P03") { // it is shutting down, or has restarted and no longer serves our stream
+		if isCode(err, "57P03") {
+			// The server is shutting down, or has restarted and no longer serves our stream.
 			m.abort(err)
 			return
 		}
@@ -83,29 +89,30 @@ func (m *monitor) run(ctx context.Context, at func() pglogrepl.LSN) {
 	}
 }
 
-// isCode reports whether err is an error of the server with this SQLSTATE.
+// isCode reports whether err is a server error with the given SQLSTATE.
 func isCode(err error, code string) bool {
 	var pg *pgconn.PgError
 	return errors.As(err, &pg) && pg.Code == code
 }
 
-// watch watches the server over one connection, until that breaks.
+// watch polls the server until the connection fails.
 func (m *monitor) watch(ctx context.Context, at func() pglogrepl.LSN) error {
 	conn, err := connect(ctx, m.conn)
 	if err != nil {
 		return err
 	}
-	defer hangUp(ctx, conn)
+	defer closeConn(ctx, conn)
 	last, since := at(), time.Now()
 	var refreshAt, slotCheckedAt time.Time
 	var refreshes wait.Share
 	for {
-		if time.Until(refreshAt) < headEvery/2 { // in the nearest round
+		if time.Until(refreshAt) < headEvery/2 { // round to the nearest poll
 			if err := m.refreshCoverage(ctx, conn); err != nil {
 				return err
 			}
-			// Only the time for reading the catalog counts, not the wait for a lock to change the publication.
-			refreshAt = time.Now().Add(max(refreshEvery, refreshes.Pause(m.reconciler.refreshTook)))
+			// Only the time for reading the catalog counts, not the wait for a lock to change the
+			// publication.
+			refreshAt = time.Now().Add(max(refreshEvery, refreshes.Pause(m.tracker.refreshTook)))
 		}
 		if time.Since(slotCheckedAt) >= slotEvery {
 			if err := m.slot.check(ctx, conn); err != nil {
@@ -117,7 +124,7 @@ func (m *monitor) watch(ctx context.Context, at func() pglogrepl.LSN) error {
 			return err
 		}
 		m.updateCaughtUp(at())
-		if err := m.streamAgain(ctx, conn, at()); err != nil {
+		if err := m.reenableStreaming(ctx, conn, at()); err != nil {
 			return err
 		}
 		if now := at(); now != last {
@@ -134,11 +141,11 @@ func (m *monitor) watch(ctx context.Context, at func() pglogrepl.LSN) error {
 	}
 }
 
-// refreshCoverage calls reconciler.refresh, and ends the stream if its error demands that.
+// refreshCoverage calls coverageTracker.refresh, and ends the stream if its error demands that.
 func (m *monitor) refreshCoverage(ctx context.Context, conn *pgx.Conn) error {
 	limited, cancel := context.WithTimeout(ctx, coverTimeout)
 	defer cancel()
-	err := m.reconciler.refresh(limited, conn)
+	err := m.tracker.refresh(limited, conn)
 	if errors.Is(err, errStaleCache) {
 		m.abort(err)
 		return err
@@ -154,11 +161,11 @@ func (m *monitor) abortUnlessRetry(ctx context.Context, err error) error {
 	return err
 }
 
-// readHead reads the end of the server's log.
+// readHead reads the end of the server's WAL.
 func (m *monitor) readHead(ctx context.Context, conn *pgx.Conn) error {
 	ctx, cancel := context.WithTimeout(ctx, queryTimeout)
 	defer cancel()
-	head, err := askLSN(ctx, conn, "reading the current WAL position", "pg_current_wal_lsn()")
+	head, err := queryLSN(ctx, conn, "reading the current WAL position", "pg_current_wal_lsn()")
 	if err != nil {
 		return err
 	}
@@ -168,10 +175,10 @@ func (m *monitor) readHead(ctx context.Context, conn *pgx.Conn) error {
 	return nil
 }
 
-// heartbeat writes a transaction that contains only a logical message, so that the
-// position of an idle database moves, and the server can drop log that other databases
-// and its own maintenance have written. The message must be transactional: the slot
-// does not move for a non-transactional one (PeerDB #3904).
+// heartbeat commits a transaction that contains only a logical message. This advances the position
+// of an idle database, so that the server can remove WAL written by other databases and by
+// maintenance. The message must be transactional: the slot does not advance for a non-transactional
+// one (PeerDB #3904).
 func heartbeat(ctx context.Context, conn *pgx.Conn) error {
 	ctx, cancel := context.WithTimeout(ctx, queryTimeout)
 	defer cancel()
@@ -179,9 +186,10 @@ func heartbeat(ctx context.Context, conn *pgx.Conn) error {
 	return err
 }
 
-// emit writes a transaction with a logical message, which the decoder ignores. The LSN that it returns lies before the commit.
+// emit writes a transaction with a logical message, which the decoder ignores. The LSN that it
+// returns lies before the commit.
 func emit(ctx context.Context, conn *pgx.Conn, content string) (pglogrepl.LSN, error) {
-	return askLSN(ctx, conn, "writing the heartbeat", "pg_logical_emit_message(true, 'kafkasync', $1::text)", content)
+	return queryLSN(ctx, conn, "writing the heartbeat", "pg_logical_emit_message(true, 'kafkasync', $1::text)", content)
 }
 
 const (
@@ -189,13 +197,14 @@ const (
 	// probeAfter is the silence after which the watchdog tries a new connection. A live server
 	// answers within half of this time, on the stream or to the monitor.
 	probeAfter = 5 * time.Second
-	// giveUpAfter is the silence after which the stream ends if the server does not answer a new connection either.
+	// giveUpAfter is the silence after which the stream ends if the server does not answer a new
+	// connection either.
 	giveUpAfter = 10 * time.Second
 )
 
-// watchdog ends a stream whose server cannot be reached any more although no connection breaks, as when a network
-// drops packets. A walsender that decodes a huge transaction is as silent, but must not be given up: its server
-// still answers the monitor, or a new connection.
+// watchdog ends the stream if the server becomes unreachable without breaking a connection, as when
+// the network drops packets. A walsender that is decoding a huge transaction is just as silent but
+// must not be abandoned; in that case the server still answers the monitor or a new connection.
 type watchdog struct {
 	conn    *pgx.ConnConfig
 	server  net.Addr
@@ -215,7 +224,7 @@ func (w *watchdog) run(ctx context.Context) {
 		if w.silence() < probeAfter {
 			continue
 		}
-		err := reach(ctx, w.conn)
+		err := ping(ctx, w.conn)
 		if silent := w.silence(); !answered(err) && silent >= giveUpAfter && ctx.Err() == nil {
 			w.abort(w.fault(silent, err))
 			return
@@ -223,13 +232,15 @@ func (w *watchdog) run(ctx context.Context) {
 	}
 }
 
-// answered reports whether the server has answered a new connection, even with a refusal. A standby that answers in place of the primary does not count.
+// answered reports whether the server responded to a new connection, even with an error. A standby
+// that responds instead of the primary does not count.
 func answered(err error) bool {
 	var refusal *pgconn.PgError
 	return err == nil || errors.As(err, &refusal)
 }
 
-// fault returns the Fault for a server that has been silent for that long; err is the error of the new connection.
+// fault returns the Fault for a server that has been silent for that long; err is the error of the
+// new connection.
 func (w *watchdog) fault(silent time.Duration, err error) error {
 	to := ""
 	if w.node != "" {
@@ -246,40 +257,42 @@ func (w *watchdog) fault(silent time.Duration, err error) error {
 	}
 }
 
-// reach opens a new connection and pings the server.
-func reach(ctx context.Context, to *pgx.ConnConfig) error {
+// ping opens a new connection and pings the server.
+func ping(ctx context.Context, to *pgx.ConnConfig) error {
 	ctx, cancel := context.WithTimeout(ctx, connectTimeout)
 	defer cancel()
 	conn, err := connect(ctx, to)
 	if err != nil {
 		return err
 	}
-	defer hangUp(ctx, conn)
+	defer closeConn(ctx, conn)
 	return classify(conn.Ping(ctx), "pinging the server")
 }
 
-// decodes reports whether the walsender with this process id is busy, not waiting for log or for us. While it decodes a huge transaction, it
-// may neither send nor answer anything for a long time. If only its connection to us is dead, it has ended, or waits for us.
-func decodes(ctx context.Context, to *pgx.ConnConfig, pid uint32) (busy bool, err error) {
+// isDecoding reports whether the walsender with this PID is busy, rather than waiting for WAL or
+// for us. While decoding a huge transaction, a walsender may be silent for a long time. If only its
+// connection is dead, it has exited or is waiting for us.
+func isDecoding(ctx context.Context, to *pgx.ConnConfig, pid uint32) (busy bool, err error) {
 	ctx, cancel := context.WithTimeout(ctx, connectTimeout)
 	defer cancel()
 	conn, err := connect(ctx, to)
 	if err != nil {
 		return false, err
 	}
-	defer hangUp(ctx, conn)
+	defer closeConn(ctx, conn)
 	err = conn.QueryRow(ctx, "SELECT EXISTS (SELECT FROM pg_stat_activity WHERE pid = $1::bigint AND coalesce(wait_event_type, '') NOT IN ('Activity', 'Client'))", pid).Scan(&busy)
 	return busy, classify(err, "checking whether the server is decoding its WAL")
 }
 
-// Reach returns nil if the server accepts a new connection and answers before ctx ends. It accepts the same servers as a run
-// does. If the URL lists several servers, they share the time.
+// Reach returns nil if the server accepts a new connection and answers before ctx is done. It
+// accepts the same servers as the pipeline does. The deadline is divided among the servers in the
+// URL.
 func (s *Source) Reach(ctx context.Context) error {
 	to := s.conn.Copy()
 	if until, ok := ctx.Deadline(); ok {
-		shareTime(to, time.Until(until))
+		splitTimeout(to, time.Until(until))
 	}
-	err := reach(ctx, to)
+	err := ping(ctx, to)
 	var known *kafkasync.Fault
 	if answered(err) || errors.As(err, &known) {
 		return err

@@ -20,28 +20,28 @@ import (
 	"github.com/kafkasync/kafkasync/source/sourcetest"
 )
 
-// journal is a log that a test can read while the source writes to it.
-type journal struct {
+// logBuffer is a log that a test can read while the source writes to it.
+type logBuffer struct {
 	mu   sync.Mutex
 	text bytes.Buffer
 }
 
-func (j *journal) Write(p []byte) (int, error) {
+func (j *logBuffer) Write(p []byte) (int, error) {
 	j.mu.Lock()
 	defer j.mu.Unlock()
 	return j.text.Write(p)
 }
 
-func (j *journal) String() string {
+func (j *logBuffer) String() string {
 	j.mu.Lock()
 	defer j.mu.Unlock()
 	return j.text.String()
 }
 
-// logged returns a source and its journal, which contains warnings and errors.
-func logged(t *testing.T, url, name string, selector source.Selector) (*postgres.Source, *journal) {
+// sourceWithLog returns a source and its journal, which contains warnings and errors.
+func sourceWithLog(t *testing.T, url, name string, selector source.Selector) (*postgres.Source, *logBuffer) {
 	t.Helper()
-	j := &journal{}
+	j := &logBuffer{}
 	s, err := postgres.New(postgres.Config{URL: url, Slot: name, Publication: name}, postgres.Options{
 		Pipeline: "shop", Application: "kafkasync test", Selector: selector,
 		Logger: slog.New(slog.NewTextHandler(j, &slog.HandlerOptions{Level: slog.LevelWarn})),
@@ -52,7 +52,7 @@ func logged(t *testing.T, url, name string, selector source.Selector) (*postgres
 	return s, j
 }
 
-func TestLogThatIsKeptForTheSlotIsShownAndItsCauseNamed(t *testing.T) {
+func TestMonitor_ReportsRetainedWALAndCause(t *testing.T) {
 	t.Parallel()
 	// With these settings the server keeps only two small segments for itself.
 	server := ownServer(t, map[string]string{"min_wal_size": "32MB", "max_wal_size": "32MB", "max_slot_wal_keep_size": "120MB", "full_page_writes": "off"})
@@ -60,20 +60,21 @@ func TestLogThatIsKeptForTheSlotIsShownAndItsCauseNamed(t *testing.T) {
 		t.Fatal(err)
 	}
 	db := connectTo(t, server.url("shop"), "CREATE TABLE t (id int PRIMARY KEY)", "CREATE TABLE other (x text)")
-	s, j := logged(t, db.url, "shop", columns{"public.t": nil})
+	s, j := sourceWithLog(t, db.url, "shop", columns{"public.t": nil})
 	memory := sourcetest.Fresh()
 	head, err := s.Head(t.Context(), memory)
 	if err != nil {
 		t.Fatal(err)
 	}
-	p := openTape(t, s, head, memory.Again())
+	p := openRecorder(t, s, head, memory.Again())
 	eventually(t, func() bool { return s.RetainedBytes() > 0 })
 	if text := j.String(); text != "" {
 		t.Errorf("a healthy slot: got the log %s", text)
 	}
 
 	blocker := connectTo(t, db.url, "BEGIN", "INSERT INTO other VALUES ('')")
-	// The slot's restart_lsn advances only at a record of running transactions, which a checkpoint writes.
+	// The slot's restart_lsn advances only at a record of running transactions, which a checkpoint
+	// writes.
 	db.run(t, "CHECKPOINT", "INSERT INTO other SELECT repeat('x', 1000) FROM generate_series(1, 60000)", "INSERT INTO t VALUES (1)", "CHECKPOINT")
 	p.read(t, 1)
 	if err := p.stream.Confirm(t.Context(), p.pos); err != nil {
@@ -86,7 +87,7 @@ func TestLogThatIsKeptForTheSlotIsShownAndItsCauseNamed(t *testing.T) {
 	if err != nil || kept.Bytes < 60e6 || kept.Danger == "" || !strings.Contains(kept.Risk(), " MB of WAL") {
 		t.Errorf("got %+v, %v; want what the server keeps, and the danger", kept, err)
 	}
-	p = openTape(t, s, p.pos, p.memory.Again()) // a new stream checks the slot at once
+	p = openRecorder(t, s, p.pos, p.memory.Again()) // a new stream checks the slot at once
 	want := fmt.Sprintf("an open transaction: process %d (", blocker.conn.PgConn().PID())
 	eventually(t, func() bool { return strings.Contains(j.String(), want) })
 	if got := s.RetainedBytes(); got < 60e6 {
@@ -115,16 +116,16 @@ func TestLogThatIsKeptForTheSlotIsShownAndItsCauseNamed(t *testing.T) {
 }
 
 // While Kafka is unavailable, Next is not called, but Behind must still show the growing log.
-func TestLogThatNobodyReadsIsCounted(t *testing.T) {
+func TestMonitor_CountsUnreadWAL(t *testing.T) {
 	db := newDatabase(t, "CREATE TABLE t (id int PRIMARY KEY, v text)")
-	s, _ := logged(t, db.url, "watched", columns{"public.t": nil})
+	s, _ := sourceWithLog(t, db.url, "watched", columns{"public.t": nil})
 	memory := sourcetest.Fresh()
 	head, err := s.Head(t.Context(), memory)
 	if err != nil {
 		t.Fatal(err)
 	}
 	began := time.Now()
-	p := openTape(t, s, head, memory.Again())
+	p := openRecorder(t, s, head, memory.Again())
 	stream, ok := p.stream.(source.Watched)
 	if !ok {
 		t.Fatal("got a stream that does not tell what nobody has read")
@@ -149,8 +150,9 @@ func TestLogThatNobodyReadsIsCounted(t *testing.T) {
 	}
 }
 
-// network is a proxy in front of a server that can make connections silent. It keeps their data until they carry it again.
-type network struct {
+// stallingProxy is a proxy in front of a server that can make connections silent. It keeps their
+// data until they carry it again.
+type stallingProxy struct {
 	net.Listener
 
 	mu      sync.Mutex
@@ -159,13 +161,13 @@ type network struct {
 	lost    int // the connections up to this number are silent
 }
 
-func newNetwork(t *testing.T, server string) *network {
+func newStallingProxy(t *testing.T, server string) *stallingProxy {
 	t.Helper()
 	l, err := new(net.ListenConfig).Listen(t.Context(), "tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
 	}
-	n := &network{Listener: l}
+	n := &stallingProxy{Listener: l}
 	n.changed = sync.NewCond(&n.mu)
 	t.Cleanup(func() {
 		_ = l.Close()
@@ -187,7 +189,7 @@ func newNetwork(t *testing.T, server string) *network {
 	return n
 }
 
-func (n *network) carry(ctx context.Context, number int, client net.Conn, server string) {
+func (n *stallingProxy) carry(ctx context.Context, number int, client net.Conn, server string) {
 	defer client.Close()
 	n.passes(number)
 	backend, err := new(net.Dialer).DialContext(ctx, "tcp", server)
@@ -201,7 +203,7 @@ func (n *network) carry(ctx context.Context, number int, client net.Conn, server
 	n.pump(number, client, backend)
 }
 
-func (n *network) pump(number int, to, from net.Conn) {
+func (n *stallingProxy) pump(number int, to, from net.Conn) {
 	some := make([]byte, 8192)
 	for {
 		read, err := from.Read(some)
@@ -213,7 +215,7 @@ func (n *network) pump(number int, to, from net.Conn) {
 }
 
 // passes waits until the connection with that number is not silent.
-func (n *network) passes(number int) {
+func (n *stallingProxy) passes(number int) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	for number <= n.lost {
@@ -222,25 +224,25 @@ func (n *network) passes(number int) {
 }
 
 // lose makes the connections up to that number silent, and no others.
-func (n *network) lose(first int) {
+func (n *stallingProxy) lose(first int) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	n.lost = first
 	n.changed.Broadcast()
 }
 
-func (n *network) soFar() int {
+func (n *stallingProxy) soFar() int {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	return n.count
 }
 
-// behind starts to read a table through a network.
-func behind(t *testing.T) (*network, *database, *postgres.Source, *tape) {
+// streamThroughProxy starts to read a table through a network.
+func streamThroughProxy(t *testing.T) (*stallingProxy, *database, *postgres.Source, *streamRecorder) {
 	t.Helper()
 	server := devtest.Postgres(t)
 	db := newDatabase(t, "CREATE TABLE t (id int PRIMARY KEY)")
-	n := newNetwork(t, server.Addr())
+	n := newStallingProxy(t, server.Addr())
 	name := db.conn.Config().Database
 	s, err := postgres.New(postgres.Config{URL: strings.Replace(db.url, server.Addr(), n.Addr().String(), 1) + "?sslmode=disable", Slot: name, Publication: name}, postgres.Options{
 		Pipeline: "shop", Application: "kafkasync test", Node: "a", Selector: columns{"public.t": nil}, Logger: slog.New(slog.DiscardHandler),
@@ -253,17 +255,17 @@ func behind(t *testing.T) (*network, *database, *postgres.Source, *tape) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	p := openTape(t, s, head, memory.Again())
+	p := openRecorder(t, s, head, memory.Again())
 	db.run(t, "INSERT INTO t VALUES (1)")
 	p.wants(t, "public.t c id=1")
 	return n, db, s, p
 }
 
-func TestAServerThatCannotBeReachedAnyMoreIsGivenUp(t *testing.T) {
+func TestWatchdog_AbortsOnUnreachableServer(t *testing.T) {
 	tier.Set(t, tier.Outage)
 	t.Parallel()
 	const all = 1 << 30
-	n, db, s, p := behind(t)
+	n, db, s, p := streamThroughProxy(t)
 	if err := s.Reach(t.Context()); err != nil {
 		t.Fatal(err)
 	}
@@ -288,14 +290,15 @@ func TestAServerThatCannotBeReachedAnyMoreIsGivenUp(t *testing.T) {
 	}
 	n.lose(0)
 	db.run(t, "INSERT INTO t VALUES (2)")
-	openTape(t, s, p.pos, p.memory.Again()).wants(t, "public.t c id=2")
+	openRecorder(t, s, p.pos, p.memory.Again()).wants(t, "public.t c id=2")
 }
 
-// A walsender that decodes a huge transaction is silent for minutes, but its server accepts new connections.
-func TestAServerIsNotGivenUpThatAnswersANewConnection(t *testing.T) {
+// A walsender that decodes a huge transaction is silent for minutes, but its server accepts new
+// connections.
+func TestWatchdog_SparesServerThatAcceptsConnections(t *testing.T) {
 	tier.Set(t, tier.Outage)
 	t.Parallel()
-	n, db, _, p := behind(t)
+	n, db, _, p := streamThroughProxy(t)
 	before := n.soFar()
 	n.lose(before)
 	db.run(t, "INSERT INTO t VALUES (2)")
@@ -313,7 +316,7 @@ func TestAServerIsNotGivenUpThatAnswersANewConnection(t *testing.T) {
 	p.wants(t, "public.t c id=1", "public.t c id=2")
 }
 
-func TestAServerThatRefusesIsReached(t *testing.T) {
+func TestReach_RejectionCountsAsReachable(t *testing.T) {
 	db := newDatabase(t)
 	_, address, _ := strings.Cut(db.url, "@")
 	db.url = "postgres://nobody-of-that-name@" + address

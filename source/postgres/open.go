@@ -15,11 +15,11 @@ import (
 	"github.com/kafkasync/kafkasync/source/postgres/pgoutput"
 )
 
-// Open starts reading the log after a position. It first checks that the slot still
-// holds everything after that position: a server that cannot start at the position that it is
-// asked for starts at another one, without an error.
+// Open starts streaming after a position. It first checks that the slot still retains everything
+// after the position, because the server silently starts elsewhere if it cannot start where it is
+// asked to.
 func (s *Source) Open(ctx context.Context, from source.Position, memory source.Memory) (source.Stream, error) {
-	at, err := resumeAt(from)
+	at, err := parseCheckpoint(from)
 	if err != nil {
 		return nil, s.explain(err)
 	}
@@ -30,22 +30,23 @@ func (s *Source) Open(ctx context.Context, from source.Position, memory source.M
 	return st, nil
 }
 
-// resumeAt returns the place of the pipeline's position. One that cannot be parsed is that of a MySQL or MariaDB, which the pipeline read before.
-func resumeAt(from source.Position) (place, error) {
+// parseCheckpoint parses the pipeline's position. An unparsable position means that the pipeline
+// previously read MySQL or MariaDB.
+func parseCheckpoint(from source.Position) (walPosition, error) {
 	at, err := parsePosition(from)
 	if err != nil {
-		return place{}, faults.OtherKind("postgres", string(from))
+		return walPosition{}, faults.OtherKind("postgres", string(from))
 	}
 	return at, nil
 }
 
-func (s *Source) open(ctx context.Context, at place, memory source.Memory) (*stream, error) {
-	conn, err := s.primary(ctx)
+func (s *Source) open(ctx context.Context, at walPosition, memory source.Memory) (*stream, error) {
+	conn, err := s.connectPrimary(ctx)
 	if err != nil {
 		return nil, err
 	}
-	defer hangUp(ctx, conn)
-	slot, err := s.findUsableSlot(ctx, conn, at, slotRead(memory))
+	defer closeConn(ctx, conn)
+	slot, err := s.findUsableSlot(ctx, conn, at, lastSlotName(memory))
 	if err != nil {
 		return nil, err
 	}
@@ -59,7 +60,7 @@ func (s *Source) open(ctx context.Context, at place, memory source.Memory) (*str
 	}
 	st, err := s.begin(ctx, conn, replication, slot, at, memory)
 	if err != nil {
-		hangUp(ctx, replication)
+		closeConn(ctx, replication)
 		return nil, err
 	}
 	st.wire = w
@@ -69,25 +70,25 @@ func (s *Source) open(ctx context.Context, at place, memory source.Memory) (*str
 }
 
 // begin determines the start position, brings the publication up to date, and starts replication.
-func (s *Source) begin(ctx context.Context, conn *pgx.Conn, replication *pgconn.PgConn, slot *slotState, at place, memory source.Memory) (*stream, error) {
+func (s *Source) begin(ctx context.Context, conn *pgx.Conn, replication *pgconn.PgConn, slot *slotState, at walPosition, memory source.Memory) (*stream, error) {
 	server, err := identify(ctx, replication)
 	if err != nil {
 		return nil, err
 	}
 	start, err := s.startAt(ctx, replication, server, slot, at)
 	if source.IsLost(err) && server.lsn < at.lsn {
-		return nil, errors.Join(noteLostEnd(ctx, memory, at), err)
+		return nil, errors.Join(recordLostWALEnd(ctx, memory, at), err)
 	}
 	if err != nil {
 		return nil, err
 	}
-	k := s.newReconciler(memory)
-	published, err := k.open(ctx, conn, start)
+	ct := s.newCoverageTracker(memory)
+	published, err := ct.open(ctx, conn, start)
 	if err != nil {
 		return nil, err
 	}
 	s.storePublished(published)
-	binary, err := s.binary(ctx, conn, published)
+	binary, err := s.canUseBinary(ctx, conn, published)
 	if err != nil {
 		return nil, err
 	}
@@ -95,7 +96,7 @@ func (s *Source) begin(ctx context.Context, conn *pgx.Conn, replication *pgconn.
 	if err != nil {
 		return nil, err
 	}
-	streaming, err := s.streaming(ctx, replication, start.lsn)
+	streaming, err := s.streamingOptions(ctx, replication, start.lsn)
 	if err != nil {
 		return nil, err
 	}
@@ -105,17 +106,18 @@ func (s *Source) begin(ctx context.Context, conn *pgx.Conn, replication *pgconn.
 	if err != nil {
 		return nil, classify(err, fmt.Sprintf("reading slot %s", s.cfg.Slot))
 	}
-	s.reads.Store(&start)
-	st := s.newStream(replication, k, start)
+	s.streamStart.Store(&start)
+	st := s.newStream(replication, ct, start)
 	st.decoder.Binary, st.decoder.TextOnly, st.decoder.Unstreamed, st.feedbackEvery = binary, &s.textOnly, &s.unstreamed, interval
-	st.serverVersion = k.last.publication.Server
+	st.serverVersion = ct.last.publication.Server
 	st.monitor.withoutStreaming = streaming == nil
 	return st, nil
 }
 
-// noteLostEnd registers a gap of all covered tables for a server whose log ends before the checkpoint. That can be seen only now: once the
-// server has written enough, its log reaches the checkpoint again, with other changes, and the next run reads on there.
-func noteLostEnd(ctx context.Context, memory source.Memory, at place) error {
+// recordLostWALEnd records a gap for all covered tables when the server's WAL ends before the
+// checkpoint. This is detectable only now: once the server has written enough, its WAL reaches the
+// checkpoint again, with different changes, and the next run resumes there.
+func recordLostWALEnd(ctx context.Context, memory source.Memory, at walPosition) error {
 	const cause = "the server's WAL ends before the position that was already read: " +
 		"the server was restored to an earlier point, or lost the end of its WAL"
 	covered := memory.Covered()
@@ -127,8 +129,9 @@ func noteLostEnd(ctx context.Context, memory source.Memory, at place) error {
 }
 
 // findUsableSlot returns the pipeline's slot, or an error if it is missing, invalidated or
-// incompatible. The error for a missing slot depends on the checkpoint at, where the zero place means that there is none, and on before: see slotGone.
-func (s *Source) findUsableSlot(ctx context.Context, conn *pgx.Conn, at place, before string) (*slotState, error) {
+// incompatible. at is the checkpoint (zero if there is none) and before is the previous slot name;
+// both only affect the error for a missing slot (see slotGone).
+func (s *Source) findUsableSlot(ctx context.Context, conn *pgx.Conn, at walPosition, before string) (*slotState, error) {
 	slot, err := findSlot(ctx, conn, s.cfg.Slot)
 	if err != nil {
 		return nil, err
@@ -136,26 +139,27 @@ func (s *Source) findUsableSlot(ctx context.Context, conn *pgx.Conn, at place, b
 	if slot == nil {
 		return nil, s.slotGone(ctx, conn, at, before)
 	}
-	s.retained.Store(slot.Retained) // also if reading cannot start: the retained log grows all the same
+	// Report this even if streaming cannot start, because the retained WAL keeps growing.
+	s.retained.Store(slot.Retained)
 	return slot, s.requireUsable(slot)
 }
 
 // newStream returns a stream that starts at the position at.
-func (s *Source) newStream(conn *pgconn.PgConn, k *reconciler, at place) *stream {
-	now, beside := time.Now(), onSameServer(s.conn, at)
-	asks := &lookup{conn: beside, keys: &s.keys}
-	k.skipped.lookup = asks
+func (s *Source) newStream(conn *pgconn.PgConn, ct *coverageTracker, at walPosition) *stream {
+	now, sameServer := time.Now(), onSameServer(s.conn, at)
+	catalog := &catalogClient{conn: sameServer, keys: &s.keys}
+	ct.skipped.catalog = catalog
 	st := &stream{
-		source: s, conn: conn, skipped: k.skipped, at: at, reported: at.lsn, reportedAt: now, receivedAt: now, opened: now,
+		source: s, conn: conn, skipped: ct.skipped, at: at, reported: at.lsn, reportedAt: now, receivedAt: now, opened: now,
 		decoder: pgoutput.Decoder{
-			Selector: s.selector, Catalog: asks, Transactions: asks, Skipped: k.skipped, Folder: s.folder, End: at.lsn,
+			Selector: s.selector, Catalog: catalog, Transactions: catalog, Skipped: ct.skipped, Folder: s.tempDir, End: at.lsn,
 		},
 		monitor: &monitor{
-			conn: beside, log: s.log, reconciler: k, slot: &slotWatch{source: s, log: s.log, retained: &s.retained}, done: make(chan struct{}),
+			conn: sameServer, log: s.log, tracker: ct, slot: &slotWatch{source: s, log: s.log, retained: &s.retained}, done: make(chan struct{}),
 		},
-		watchdog:      &watchdog{conn: beside, server: conn.Conn().RemoteAddr(), node: s.node, done: make(chan struct{})},
+		watchdog:      &watchdog{conn: sameServer, server: conn.Conn().RemoteAddr(), node: s.node, done: make(chan struct{})},
 		feedbackEvery: feedbackEvery,
-		decodes:       func(ctx context.Context) (bool, error) { return decodes(ctx, beside, backendOf(conn)) },
+		isDecoding:    func(ctx context.Context) (bool, error) { return isDecoding(ctx, sameServer, backendPID(conn)) },
 		requests:      make(chan request), confirm: make(chan struct{}, 1), ended: make(chan struct{}),
 	}
 	st.confirmed.Store(uint64(at.lsn))
@@ -166,8 +170,8 @@ func (s *Source) newStream(conn *pgconn.PgConn, k *reconciler, at place) *stream
 	return st
 }
 
-// launch starts the goroutine that owns the connection, the monitor and the watchdog.
-// All three run until Close, longer than the call that opens the stream.
+// launch starts the stream's goroutine, the monitor and the watchdog. They outlive ctx and run
+// until Close.
 func (s *Source) launch(ctx context.Context, st *stream) {
 	ctx, cancel := context.WithCancelCause(context.WithoutCancel(ctx))
 	st.cancel = cancel
@@ -177,7 +181,7 @@ func (s *Source) launch(ctx context.Context, st *stream) {
 	}
 	go st.run(ctx)
 	reached := func() pglogrepl.LSN { return pglogrepl.LSN(st.reached.Load()) }
-	st.monitor.reconciler.confirmed = st.flushed
+	st.monitor.tracker.confirmed = st.flushed
 	go st.monitor.run(ctx, reached)
 	st.watchdog.abort = st.monitor.abort
 	go st.watchdog.run(ctx)

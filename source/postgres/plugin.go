@@ -16,14 +16,14 @@ import (
 	"github.com/kafkasync/kafkasync/source/postgres/pgoutput"
 )
 
-// Binary output costs the server less time than text, and fewer bytes. The form is
-// chosen for a whole stream, so a stream is binary only if pgoutput has a binary decoder
-// for all wanted columns. The choice relies on the catalog, which may be newer than the log. If a
-// column had a type without a binary decoder when the log was written, the run ends and sets
-// textOnly, and later runs read text.
+// Binary output costs the server less CPU and fewer bytes than text. The format applies to the
+// whole stream, so it is binary only if package pgoutput has a binary decoder for every wanted
+// column. The choice is based on the catalog, which may be newer than the WAL. If a column had a
+// type without a binary decoder when the WAL was written, the run ends and sets textOnly, and later
+// runs use text.
 
-// binary reports whether the log of these tables can be read in binary form.
-func (s *Source) binary(ctx context.Context, conn *pgx.Conn, published []table) (bool, error) {
+// canUseBinary reports whether these tables can be streamed in binary format.
+func (s *Source) canUseBinary(ctx context.Context, conn *pgx.Conn, published []table) (bool, error) {
 	if s.textOnly.Load() {
 		return false, nil
 	}
@@ -77,7 +77,8 @@ func (s *Source) pluginArguments(binary bool) []string {
 		"proto_version '2'",
 		// Quoted twice: a list of identifiers within a string literal.
 		"publication_names " + quoteText(quoteName(s.cfg.Publication)),
-		"messages 'true'", // otherwise a heartbeat would be an empty transaction, which the server does not send
+		// Otherwise a heartbeat would be an empty transaction, which the server does not send.
+		"messages 'true'",
 	}
 	if binary {
 		arguments = append(arguments, "binary 'true'")
@@ -85,10 +86,11 @@ func (s *Source) pluginArguments(binary bool) []string {
 	return arguments
 }
 
-// firstUserTypeOID is above the oids of all built-in types, for which pgoutput sends no Type message.
+// firstUserTypeOID is above the OIDs of all built-in types, for which pgoutput sends no Type
+// message.
 const firstUserTypeOID = 10_000
 
-// baseType is the type below a domain. A type that is not a domain is its own base type.
+// baseType is the underlying type of a domain. Any other type is its own base type.
 type baseType struct {
 	oid     uint32
 	textual bool // its binary form is its text: an enum, citext
@@ -102,7 +104,8 @@ const baseTypesSQL = `WITH RECURSIVE base (oid, at) AS (
 	FROM base b JOIN pg_type t ON t.oid = b.at JOIN pg_proc p ON p.oid = t.typsend
 	WHERE t.typtype <> 'd'`
 
-// baseTypes returns the base types of the given types. A type that was dropped, or has no binary form, is missing in the result.
+// baseTypes returns the base types of the given types. A type that was dropped, or has no binary
+// form, is missing in the result.
 func baseTypes(ctx context.Context, conn *pgx.Conn, oids []uint32) (map[uint32]baseType, error) {
 	rows, err := conn.Query(ctx, baseTypesSQL, oids)
 	if err != nil {
@@ -118,21 +121,26 @@ func baseTypes(ctx context.Context, conn *pgx.Conn, oids []uint32) (map[uint32]b
 	return found, classify(err, "reading the column types")
 }
 
-// The server sends a large transaction while it runs, and pgoutput.Decoder keeps it until it commits. That can fail in two ways:
+// The server streams a large transaction while it is in progress, and pgoutput.Decoder buffers it
+// until the commit. That can fail in two ways:
 //
-//   - Its changes cannot be kept, because the disk is full for example.
-//   - The server cannot decode it yet. It looks up tables as of the change that it decodes. If a savepoint that has changed a table was
-//     rolled back, and the transaction changes the table again, the server finds neither the old table nor the new one.
+//   - The changes cannot be buffered, for example because the disk is full.
+//   - The server cannot decode the transaction yet. It reads the catalog as of each change. If a
+//     savepoint that altered a table was rolled back, and the transaction changes the table again,
+//     the server finds neither the old table nor the new one.
 //
-// Nothing is lost then: the server sends the transaction again after its end, to a connection that did not ask for streaming. So
-// the run ends, and unstreamed says up to where the next ones must read without streaming. monitor.streamAgain ends the last of them.
+// Nothing is lost: on a connection without the streaming option, the server sends the transaction
+// again after it ends. So the run ends, and Source.unstreamed holds the LSN up to which later runs
+// must disable streaming. monitor.reenableStreaming ends the last of those runs.
 
-// streamSoonerSQL lowers the size from which transactions are streamed, unless somebody has set it. What the server has not sent at the
-// COMMIT is decoded only then: with the default of 64 MB, that takes up to a second.
+// streamSoonerSQL lowers the size threshold for streaming, unless the user has configured it.
+// Whatever has not been sent by COMMIT is decoded only then, which takes up to a second with the
+// default of 64 MB.
 const streamSoonerSQL = `SELECT set_config(name, '16MB', false) FROM pg_settings WHERE name = 'logical_decoding_work_mem' AND source = 'default'`
 
-// streaming prepares a connection that starts at an LSN, and returns the options of pgoutput for it.
-func (s *Source) streaming(ctx context.Context, conn *pgconn.PgConn, start pglogrepl.LSN) ([]string, error) {
+// streamingOptions enables streaming of in-progress transactions on a connection that starts at
+// start, and returns the pgoutput options for it. It returns nil while streaming is disabled.
+func (s *Source) streamingOptions(ctx context.Context, conn *pgconn.PgConn, start pglogrepl.LSN) ([]string, error) {
 	if uint64(start) < s.unstreamed.Load() {
 		return nil, nil
 	}
@@ -142,15 +150,17 @@ func (s *Source) streaming(ctx context.Context, conn *pgconn.PgConn, start pglog
 	return []string{"streaming 'on'"}, nil
 }
 
-// streamAgain ends a run that reads without the option streaming, so that the next run uses it again. It waits until the slot's restart_lsn
-// has reached Source.unstreamed: then all transactions from before that LSN have ended and are confirmed.
-func (m *monitor) streamAgain(ctx context.Context, conn *pgx.Conn, at pglogrepl.LSN) error {
-	if !m.withoutStreaming || m.behind(at) > 0 { // a transaction that is being read would come again
+// reenableStreaming ends a run that has streaming disabled, so that the next run enables it. It
+// waits until the slot's restart_lsn has reached Source.unstreamed, which means that all earlier
+// transactions have ended and are confirmed.
+func (m *monitor) reenableStreaming(ctx context.Context, conn *pgx.Conn, at pglogrepl.LSN) error {
+	if !m.withoutStreaming || m.behind(at) > 0 {
+		// Wait until caught up: a partly read transaction would be sent again.
 		return nil
 	}
 	ctx, cancel := context.WithTimeout(ctx, queryTimeout)
 	defer cancel()
-	s := m.reconciler.source
+	s := m.tracker.source
 	var ended bool
 	err := conn.QueryRow(ctx, "SELECT coalesce(bool_or(restart_lsn >= $1::text::pg_lsn), false) FROM pg_replication_slots WHERE slot_name = $2::text",
 		pglogrepl.LSN(s.unstreamed.Load()).String(), s.cfg.Slot).Scan(&ended)
@@ -161,9 +171,9 @@ func (m *monitor) streamAgain(ctx context.Context, conn *pgx.Conn, at pglogrepl.
 	return classify(err, "checking which transactions have ended")
 }
 
-// untilItEnds returns err, unless the server has sent it about a transaction that has not ended. Then it returns an error of class Retry, and the
-// next run reads the transaction after its end, if it commits at all.
-func (s *stream) untilItEnds(err error) error {
+// retryUnstreamed converts a server error about an in-progress transaction to class Retry, and
+// makes the next run read that transaction after it commits. Other errors are returned unchanged.
+func (s *stream) retryUnstreamed(err error) error {
 	if err == nil || !s.decoder.InStream() {
 		return err
 	}
@@ -182,37 +192,39 @@ func (s *stream) untilItEnds(err error) error {
 	}
 }
 
-// explainUnsendable returns the error for a transaction that the server can never send, with the way out: to continue
-// right after the start of its commit record. From there the server leaves out this transaction and sends all that commit later.
-// It returns any other error unchanged.
+// explainUnsendable converts an error about a transaction that the server can never send to a
+// Fault. Its fix is to resume just after the start of the commit record, from where the server
+// skips this transaction and sends all that commit later. Other errors are returned unchanged.
 func (s *stream) explainUnsendable(err error) error {
 	var pg *pgconn.PgError
-	if !errors.As(err, &pg) || unsendable(pg) == "" {
+	if !errors.As(err, &pg) || unsendableReason(pg) == "" {
 		return err
 	}
 	const doing = "reading the WAL: "
 	if overflowsWithoutLargeRow(s.serverVersion) && isOverflow(pg) {
-		return &kafkasync.Fault{ // of class Stop, because each try is hard work for the server, and fails until it is updated
+		// Stop, because each retry is expensive for the server and fails until it is updated.
+		return &kafkasync.Fault{
 			Class: kafkasync.Stop, Fix: fixOverflow, Err: oneLine{pg},
 			Risk: "the server's disk space: no changes are lost, but WAL accumulates until this is fixed",
 			What: doing + "the server cannot decode the WAL, most likely because of a Postgres bug that is triggered by " +
 				"a schema change while other transactions are open",
 		}
 	}
-	fault := &kafkasync.Fault{Class: kafkasync.Stop, What: doing + "a changed row " + unsendable(pg), Risk: "the transaction that changed the row", Fix: fixNewSlot, Err: oneLine{pg}}
+	fault := &kafkasync.Fault{Class: kafkasync.Stop, What: doing + "a changed row " + unsendableReason(pg), Risk: "the transaction that changed the row", Fix: fixNewSlot, Err: oneLine{pg}}
 	if !s.decoder.Open {
 		return source.Lost(fault)
 	}
 	after := s.at
 	after.lsn = s.decoder.CommitLSN + 1
-	fault.Fix = fmt.Sprintf(fixPass, after.position())
+	fault.Fix = fmt.Sprintf(fixSkipTransaction, after.position())
 	return &source.LostError{Err: fault, After: after.position()}
 }
 
 const fixOverflow = "update Postgres to 14.19, 15.14, 16.10, 17.6 or later"
 
-// overflowsWithoutLargeRow reports whether a release, given as server_version_num, can fail with isOverflow although no row is large. Schema
-// changes beside open transactions do that: these four releases collect more and more messages about them, until they take 1 GB.
+// overflowsWithoutLargeRow reports whether a server_version_num can fail with isOverflow although
+// no row is large. In these four releases, schema changes during open transactions accumulate
+// invalidation messages until they reach 1 GB.
 func overflowsWithoutLargeRow(version int) bool {
 	return slices.Contains([]int{140018, 150013, 160009, 170005}, version)
 }

@@ -1,19 +1,23 @@
-// Package postgres is the change data capture source for Postgres. It reads the WAL through logical replication, with the
-// pgoutput plugin and protocol version 2.
+// Package postgres is the change data capture source for Postgres. It reads the WAL through logical
+// replication, with the pgoutput plugin and protocol version 2.
 //
-// A position is always the end of a transaction, or the end of a WAL range without changes for this pipeline. The stream
-// sends feedback at least every 10 seconds, even inside a huge transaction, and the reported flush LSN never passes the last
-// confirmed position. Memory does not grow with the size of a transaction: a large transaction is streamed while in
-// progress, and is spooled to a file beyond 16 MiB.
+// A position is always the end of a transaction, or the end of a WAL range without changes for this
+// pipeline. The stream sends feedback at least every 10 seconds, even inside a huge transaction,
+// and the reported flush LSN never passes the last confirmed position. Memory does not grow with
+// the size of a transaction: a large transaction is streamed while in progress, and is spooled to a
+// file beyond 16 MiB.
 //
-// The package never creates, alters or writes a table, and never drops a usable slot. It publishes no table whose UPDATE and
-// DELETE would then fail for the application, and removes a table from the publication when they do fail. Values of unknown
-// types are passed on in the server's text format.
+// The package never creates, alters or writes a table, and never drops a usable slot. It publishes
+// no table whose UPDATE and DELETE would then fail for the application, and removes a table from
+// the publication when they do fail. Values of unknown types are passed on in the server's text
+// format.
 //
-// Start reading at stream.go, which decodes the WAL with package pgoutput. head.go creates the publication and the slot,
-// open.go starts the stream, and timeline.go resumes after a failover or a loss of WAL. coverage*.go decide which tables are
-// captured, and skipped.go which rows are skipped. monitor.go monitors the server, and read*.go read rows for backfills. check*.go
-// implement kafkasync check with the same conditions as a run; provider.go adapts their fixes to managed servers.
+// Start reading at stream.go, which decodes the WAL with package pgoutput. head.go creates the
+// publication and the slot, open.go starts the stream, and timeline.go resumes after a failover or
+// a loss of WAL. coverage*.go decide which tables are captured, and coverage_skipped.go which rows
+// are skipped. monitor.go monitors the server, and read*.go read rows for backfills. check*.go
+// implement kafkasync check with the same conditions as a run; provider.go adapts their fixes to
+// managed servers.
 package postgres
 
 import (
@@ -31,28 +35,37 @@ import (
 	"github.com/kafkasync/kafkasync/source"
 )
 
-// Config holds the settings under pipelines[].source.postgres in the configuration file.
+// Config holds the settings under pipelines[].source.postgres in the config file.
 type Config struct {
-	URL         string // postgres://user@host1,host2/database?sslmode=verify-full&target_session_attrs=read-write
-	Password    string // separate from the URL, so that no character needs escaping; "": taken from the URL or PGPASSFILE
-	AWSRegion   string // log in with IAM tokens for this region instead of a password; "": do not
+	// URL is the connection URL, for example
+	// postgres://user@host1,host2/database?sslmode=verify-full&target_session_attrs=read-write
+	URL string
+	// Password is separate from the URL, so that it needs no escaping. If empty, it is taken from
+	// the URL or PGPASSFILE.
+	Password    string
+	AWSRegion   string // if set, authenticate with IAM tokens for this region
 	Slot        string // default: kafkasync_<pipeline>
 	Publication string // default: kafkasync_<pipeline>
 }
 
-// Options holds the settings of a Source that are not in its section of the configuration file.
+// Options holds the settings of a Source that are not in its section of the config file.
 type Options struct {
-	Pipeline    string // as `kafkasync recover` wants it
-	Application string // application_name of our connections; at most 63 bytes are shown by the server
+	Pipeline string // name, for commands in fixes
+	// Application is the application_name of our connections. The server shows at most 63 bytes.
+	Application string
 	Node        string // id of this node; "" outside of a cluster
 	Selector    source.Selector
 	Logger      *slog.Logger
-	Folder      string   // for temporary files, which end with the process; it must exist; "": the system's
-	Slots       []string // of all pipelines in the configuration file
-	Skips       bool     // what cannot be read is skipped, with a gap, because a backfill closes that; else the stream ends with a Fault of class Stop
+	// Folder is an existing directory for temporary files, which are gone when the process exits.
+	// If empty, the system's default is used.
+	Folder string
+	Slots  []string // of all pipelines in the config file
+	// Skips makes the stream skip unreadable rows and record a gap for a backfill to close.
+	// Otherwise the stream ends with a Fault of class Stop.
+	Skips bool
 }
 
-// Source is one Postgres database whose log is followed through one slot.
+// Source streams the changes of one Postgres database through one replication slot.
 type Source struct {
 	cfg         Config
 	pipeline    string
@@ -61,24 +74,29 @@ type Source struct {
 	selector    source.Selector
 	log         *slog.Logger
 	conn        *pgx.ConnConfig
-	// unrenewed holds, by membership, tables that our role could not remove from the publication and add again, and from where the log
-	// has to be read over a new connection: see reconciler.forgetStaleCaches. Only the reconciler of the running stream uses it.
-	unrenewed  map[string]pglogrepl.LSN
-	former     map[uint32]string // by oid, the names under which renamed tables were covered first; used like unrenewed
-	published  atomic.Pointer[[]string]
-	retained   atomic.Int64
-	endangers  atomic.Bool // whether the server's disk, or the slot, was in danger at the last look
-	slots      []string    // see Options
-	folder     string
-	skips      bool                     // see Options
-	textOnly   atomic.Bool              // see plugin.go
-	unstreamed atomic.Uint64            // see plugin.go
-	reads      atomic.Pointer[place]    // where the last stream began; nil: none was opened
-	rewrites   atomic.Pointer[rewrites] // as the last run has seen them
-	released   atomic.Bool              // whether the slot was there when it was last to be dropped
-	keys       keyOrders
-	uncovered  atomic.Pointer[map[string]error]
-	logged     loggedProblems
+	// reconnectAt holds, by membership, the tables that our role could not drop from the
+	// publication and add again, with the LSN from which a new connection is needed (see
+	// coverageTracker.invalidateServerCache). Only the tracker of the running stream uses it.
+	reconnectAt map[string]pglogrepl.LSN
+	// originalNames holds, by OID, the names under which renamed tables were first covered. Only
+	// the tracker of the running stream uses it.
+	originalNames map[uint32]string
+	published     atomic.Pointer[[]string]
+	retained      atomic.Int64
+	// atRisk is whether the slot or the server's disk was in danger at the last slot check.
+	atRisk      atomic.Bool
+	slots       []string // see Options
+	tempDir     string
+	skips       bool                        // see Options
+	textOnly    atomic.Bool                 // see plugin.go
+	unstreamed  atomic.Uint64               // see plugin.go
+	streamStart atomic.Pointer[walPosition] // where the last stream began; nil: none was opened
+	rewrites    atomic.Pointer[rewrites]    // state of the last run
+	// released is whether the slot existed at the last attempt to drop it.
+	released  atomic.Bool
+	keys      keyOrders
+	uncovered atomic.Pointer[map[string]error]
+	logged    loggedProblems
 
 	coverageReadAt atomic.Pointer[time.Time]
 }
@@ -96,12 +114,13 @@ func New(cfg Config, o Options) (*Source, error) {
 		return nil, err
 	}
 	return &Source{
-		cfg: cfg, pipeline: o.Pipeline, application: o.Application, node: o.Node, selector: o.Selector, log: o.Logger, conn: conn, folder: o.Folder, slots: o.Slots, skips: o.Skips,
-		unrenewed: map[string]pglogrepl.LSN{}, former: map[uint32]string{},
+		cfg: cfg, pipeline: o.Pipeline, application: o.Application, node: o.Node, selector: o.Selector, log: o.Logger, conn: conn, tempDir: o.Folder, slots: o.Slots, skips: o.Skips,
+		reconnectAt: map[string]pglogrepl.LSN{}, originalNames: map[uint32]string{},
 	}, nil
 }
 
-// Tables returns the names of the tables whose changes are read, as of the last Open; nil before the first one.
+// Tables returns the names of the tables whose changes are read, as of the last Open; nil before
+// the first one.
 func (s *Source) Tables() []string {
 	if published := s.published.Load(); published != nil {
 		return *published
@@ -126,7 +145,7 @@ func connConfig(cfg Config, application string) (*pgx.ConnConfig, error) {
 	conn.DialFunc = dial
 	requirePrimary(conn)
 	conn.ValidateConnect = withSessionSettings(conn.ValidateConnect)
-	shareTime(conn, connectTimeout)
+	splitTimeout(conn, connectTimeout)
 	dropClientParameters(conn)
 	maps.Copy(conn.RuntimeParams, fixedParameters(application))
 	// Poolers in transaction mode cannot keep prepared statements.
@@ -134,10 +153,11 @@ func connConfig(cfg Config, application string) (*pgx.ConnConfig, error) {
 	return conn, nil
 }
 
-// replicationConfig returns the settings of a connection to a walsender. w reads everything that the server sends.
+// replicationConfig returns the settings of a connection to a walsender. w reads everything that
+// the server sends.
 func (s *Source) replicationConfig(w *wire, application string) *pgconn.Config {
-	present, _ := withPresentCertificates(s.conn) // connect, which comes first, tells the error
-	conn := &present.Config
+	current, _ := reloadCertificates(s.conn) // connect, which comes first, tells the error
+	conn := &current.Config
 	asWalsender(conn)
 	conn.RuntimeParams["application_name"] = application
 	conn.BuildFrontend = w.frontend
@@ -147,10 +167,10 @@ func (s *Source) replicationConfig(w *wire, application string) *pgconn.Config {
 // asWalsender turns the settings of an ordinary connection into those of a replication connection.
 func asWalsender(conn *pgconn.Config) {
 	conn.RuntimeParams["replication"] = "database"
-	// From Postgres 18 on, only a warning says that changes were skipped: see skippedError.
+	// On Postgres 18 and later, skipped changes are reported only by a warning (see skippedError).
 	conn.RuntimeParams["client_min_messages"] = "warning"
-	// The host name may lead to another server than for the connection before, and a standby would look like a primary that was
-	// restored to an earlier point.
+	// The host name may resolve to a different server than for the previous connection, and a
+	// standby would look like a primary that was restored to an earlier point.
 	conn.ValidateConnect = withSessionSettings(pgconn.ValidateConnectTargetSessionAttrsPrimary)
 }
 

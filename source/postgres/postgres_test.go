@@ -60,9 +60,10 @@ func (db *database) runAtEnd(t *testing.T, statements ...string) {
 	}
 }
 
-// limited creates a role that may replicate and owns nothing, and a publication of another's, both named after the database. It returns the
-// database as the role reads it, and the name, quoted.
-func (db *database) limited(t *testing.T, publishes string) (_ *database, role string) {
+// withLimitedRole creates a role that may replicate and owns nothing, and a publication of
+// another's, both named after the database. It returns the database as the role reads it, and the
+// name, quoted.
+func (db *database) withLimitedRole(t *testing.T, publishes string) (_ *database, role string) {
 	t.Helper()
 	name := db.conn.Config().Database
 	role = pgx.Identifier{name}.Sanitize()
@@ -106,13 +107,13 @@ func (db *database) transact(t *testing.T, tx sourcetest.Tx, end string) {
 	db.run(t, end)
 }
 
-func TestPostgresIsASource(t *testing.T) {
+func TestSource_Conformance(t *testing.T) {
 	tier.Set(t, tier.Smoke)
-	conform(t, devtest.Postgres(t), "")
+	runConformance(t, devtest.Postgres(t), "")
 }
 
-// conform runs the suite of sourcetest on a server, with parameters for each connection.
-func conform(t *testing.T, server *devstack.Postgres, parameters string) {
+// runConformance runs the suite of sourcetest on a server, with parameters for each connection.
+func runConformance(t *testing.T, server *devstack.Postgres, parameters string) {
 	t.Helper()
 	sourcetest.Run(t, sourcetest.Harness{
 		New: func(t *testing.T) sourcetest.Database {

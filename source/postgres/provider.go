@@ -7,24 +7,26 @@ import (
 	"strings"
 )
 
-// hostedPage is the page of the manual that says for each provider what to set where.
+// hostedPage is the manual page with the settings for each provider.
 const hostedPage = "docs/hosted.md"
 
-// orHosted ends a fix that needs a superuser or a shell on the server, if the provider is not known.
+// orHosted is appended to a fix that needs a superuser or shell access, when the provider is
+// unknown.
 const orHosted = "on a managed server, see " + hostedPage
 
-// provider is the service or the program that runs a server. Its users change settings with its tools, because ALTER SYSTEM is refused
-// there, or has no effect. The zero provider is one that is not known, or none.
+// provider is the managed service or tool that runs a server. Its users change settings through the
+// provider, because ALTER SYSTEM is rejected or has no effect. The zero value means unknown or
+// none.
 type provider struct {
-	name    string
-	role    string // a role that only its servers have
-	domain  string // with which the names of its servers end; "": there is none
-	where   string // where its users change a setting of the server
-	logical string // what they do instead of setting wal_level; "": they set it
-	drops   string // when it drops a slot by itself; "": never
+	name             string
+	role             string // a role that only its servers have
+	domain           string // suffix of its host names; "": none
+	settingsLocation string // where its users change a setting of the server
+	logical          string // what they do instead of setting wal_level; "": they set it
+	drops            string // when it drops a slot by itself; "": never
 }
 
-// The providers that need more than other words.
+// Providers that need special handling beyond the wording of a fix.
 const (
 	rds     = "Amazon RDS"
 	aurora  = "Amazon Aurora"
@@ -32,31 +34,32 @@ const (
 	patroni = "Patroni"
 )
 
-// providers returns those that can be told by a role or a host name. Aurora and Patroni show other signs: see serverFacts.provider.
+// providers returns the providers that can be detected by a role or a host name. See
+// serverFacts.provider for Aurora and Patroni.
 func providers() []provider {
 	return []provider{
 		{
-			name: rds, role: "rds_superuser", domain: ".rds.amazonaws.com", where: "in the parameter group of the instance",
+			name: rds, role: "rds_superuser", domain: ".rds.amazonaws.com", settingsLocation: "in the parameter group of the instance",
 			logical: "set rds.logical_replication = 1 in the parameter group of the instance, then reboot it",
 		},
 		{
-			name: "Cloud SQL", role: "cloudsqlsuperuser", where: "as a database flag of the instance",
+			name: "Cloud SQL", role: "cloudsqlsuperuser", settingsLocation: "as a database flag of the instance",
 			logical: "set the database flag cloudsql.logical_decoding = on, which restarts the instance",
 		},
 		{
-			name: "Azure", role: "azure_pg_admin", domain: ".postgres.database.azure.com", where: "under Server parameters in the portal",
+			name: "Azure", role: "azure_pg_admin", domain: ".postgres.database.azure.com", settingsLocation: "under Server parameters in the portal",
 			drops: "when the storage is nearly full",
 		},
 		{
-			name: neon, role: "neon_superuser", domain: ".neon.tech", where: "through Neon's support",
+			name: neon, role: "neon_superuser", domain: ".neon.tech", settingsLocation: "through Neon's support",
 			logical: "enable logical replication in the settings of the project", drops: "after about 40 hours",
 		},
-		{name: "Supabase", role: "supabase_admin", domain: ".supabase.co", where: "with supabase postgres-config update"},
-		{name: "CloudNativePG", role: "streaming_replica", where: "under spec.postgresql.parameters of the Cluster"},
+		{name: "Supabase", role: "supabase_admin", domain: ".supabase.co", settingsLocation: "with supabase postgres-config update"},
+		{name: "CloudNativePG", role: "streaming_replica", settingsLocation: "under spec.postgresql.parameters of the Cluster"},
 	}
 }
 
-// providerRoles returns the roles by which providers are told.
+// providerRoles returns the roles that identify providers.
 func providerRoles() (roles []string) {
 	for _, p := range providers() {
 		roles = append(roles, p.role)
@@ -64,7 +67,8 @@ func providerRoles() (roles []string) {
 	return roles
 }
 
-// providerAt returns the provider that a host name shows. Nothing else is known of a server that refuses the login.
+// providerAt detects the provider from the host name, which is all we know of a server that rejects
+// the connection.
 func providerAt(host string) provider {
 	for _, p := range providers() {
 		if p.domain != "" && strings.HasSuffix(host, p.domain) {
@@ -74,8 +78,8 @@ func providerAt(host string) provider {
 	return provider{}
 }
 
-// provider returns who runs the server. No service lets its users be superusers, so for a superuser the roles of a service mean nothing:
-// they have come with a dump.
+// provider detects the server's provider. No service gives its users superuser access, so if we are
+// a superuser, any provider roles were restored from a dump and are ignored.
 func (s *serverFacts) provider() provider {
 	all := providers()
 	byRole := slices.IndexFunc(all, func(p provider) bool { return slices.Contains(s.ProviderRoles, p.role) })
@@ -84,7 +88,7 @@ func (s *serverFacts) provider() provider {
 		return provider{name: patroni}
 	case s.Aurora:
 		return provider{
-			name: aurora, where: "in the parameter group of the cluster",
+			name: aurora, settingsLocation: "in the parameter group of the cluster",
 			logical: "set rds.logical_replication = 1 in the parameter group of the cluster, then reboot the writer",
 		}
 	case byRole >= 0 && !s.Superuser:
@@ -93,15 +97,16 @@ func (s *serverFacts) provider() provider {
 	return provider{}
 }
 
-// setting is a value that a setting of the server should have. An amount has no unit, because the forms of services take none.
+// setting is the desired value of a server setting. Sizes and durations have no unit, because the
+// providers' consoles accept none.
 type setting struct {
 	name, value string
 	restart     bool   // it takes effect only after a restart
 	remark      string // "": none
 }
 
-// set returns the fix that changes a setting of this server.
-func (s *serverFacts) set(to setting) string {
+// settingFix returns the fix that changes a setting on this server.
+func (s *serverFacts) settingFix(to setting) string {
 	p, remarks := s.provider(), []string{to.remark}
 	if to.restart {
 		remarks = []string{"then restart Postgres", to.remark}
@@ -113,7 +118,8 @@ func (s *serverFacts) set(to setting) string {
 		assign = to.name + " = " + to.value
 	}
 	switch {
-	case p.name == patroni && to.name == "synchronized_standby_slots": // with one value for all, a promoted standby would wait for itself
+	case p.name == patroni && to.name == "synchronized_standby_slots":
+		// With one value for the whole cluster, a promoted standby would wait for itself.
 		return p.advice(join("in each member's Patroni config file, set " + to.name + " (under postgresql.parameters) " +
 			"to the slots of the other members (on the primary: " +
 			quoteText(to.value) + "), then run patronictl reload"))
@@ -122,25 +128,28 @@ func (s *serverFacts) set(to setting) string {
 	case to.name == "wal_level" && p.logical != "":
 		return p.advice(p.logical)
 	case p.name != "":
-		return p.advice(join("set " + assign + " " + p.where))
+		return p.advice(join("set " + assign + " " + p.settingsLocation))
 	case slices.Contains(s.Commanded, to.name):
 		return join("set "+assign+" on the command line of Postgres, because the value given there overrides ALTER SYSTEM") + "; " + orHosted
 	case s.NoAlterSystem:
 		return join("set "+assign+" in the server's configuration file, because ALTER SYSTEM is disabled") + "; " + orHosted
 	}
-	reload := "\nSELECT pg_reload_conf();" // a line of its own: psql -c makes a transaction of two statements, and ALTER SYSTEM runs in none
+	// Use a separate line: psql -c runs two statements in one transaction, and ALTER SYSTEM cannot
+	// run in a transaction.
+	reload := "\nSELECT pg_reload_conf();"
 	if to.restart {
 		reload = ""
 	}
 	return fmt.Sprintf("ALTER SYSTEM SET %s;%s -- %s", assign, reload, strings.Join(append(remarks, orHosted), "; "))
 }
 
-// advice returns a fix in words that holds at this provider.
+// advice formats a provider-specific fix.
 func (p provider) advice(text string) string {
 	return fmt.Sprintf("%s: %s; see %s", p.name, text, hostedPage)
 }
 
-// grantsReplication reports whether the right to replicate is a role's membership. At Amazon, nobody may give a role the attribute REPLICATION.
+// grantsReplication reports whether the replication privilege is granted through role membership.
+// Amazon does not allow setting the REPLICATION attribute.
 func (p provider) grantsReplication() bool { return p.name == rds || p.name == aurora }
 
 // grantReplication returns the statement that lets a role replicate.

@@ -10,10 +10,10 @@ import (
 )
 
 // The server gets the roles and functions that each provider's servers have.
-func TestAFixSaysWhatCanBeDoneAtTheProvider(t *testing.T) {
+func TestCheck_FixesAreProviderSpecific(t *testing.T) {
 	t.Parallel()
 	s := ownServer(t, map[string]string{"wal_level": "replica", "max_slot_wal_keep_size": "-1"})
-	p := admit(t, s.url("postgres"))
+	p := newCheckFixture(t, s.url("postgres"))
 	p.do(t, "ALTER ROLE "+p.role+" NOREPLICATION; CREATE ROLE rds_replication;")
 	const attribute, aurora = " REPLICATION;", "CREATE FUNCTION aurora_version() RETURNS text LANGUAGE sql RETURN '16.4.0';"
 	for _, c := range []struct {
@@ -48,29 +48,29 @@ func TestAFixSaysWhatCanBeDoneAtTheProvider(t *testing.T) {
 	}
 
 	t.Run("Patroni", func(t *testing.T) {
-		if got := p.found(t, "P36"); len(got) > 0 {
+		if got := p.findingsWithFix(t, "P36"); len(got) > 0 {
 			t.Errorf("got %+v without Patroni, want nothing", got)
 		}
 		connectTo(t, s.url("template1")+"?application_name=Patroni%20heartbeat")
-		if got := p.diagnosed(t, fails, "P02", "replica").Fix; !strings.HasPrefix(got, "patronictl edit-config --pg 'wal_level=logical' #") {
+		if got := p.requireProblem(t, fails, "P02", "replica").Fix; !strings.HasPrefix(got, "patronictl edit-config --pg 'wal_level=logical' #") {
 			t.Errorf("got %q, want the command of Patroni", got)
 		}
 		want := fmt.Sprintf(`ignore_slots: [{name: %s, type: logical, database: "postgres", plugin: pgoutput}]`, p.cfg.Slot)
-		if got := p.found(t, "P36"); len(got) != 1 || !strings.Contains(got[0].Fix, want) {
+		if got := p.findingsWithFix(t, "P36"); len(got) != 1 || !strings.Contains(got[0].Fix, want) {
 			t.Errorf("got %+v, want %s", got, want)
 		}
 	})
 }
 
-func TestAStandbyThatTheURLDoesNotListIsNoticed(t *testing.T) {
+func TestCheck_DetectsUnlistedStandby(t *testing.T) {
 	t.Parallel()
 	s := ownServer(t, nil)
-	p := admit(t, s.url("postgres"))
+	p := newCheckFixture(t, s.url("postgres"))
 	version, err := strconv.Atoi(query(t, p.adminURL, "SHOW server_version_num"))
 	if err != nil {
 		t.Fatal(err)
 	}
-	told := func() bool { return len(p.found(t, "P22"))+len(p.found(t, "P23")) > 0 }
+	told := func() bool { return len(p.findingsWithFix(t, "P22"))+len(p.findingsWithFix(t, "P23")) > 0 }
 	defer replica(t, p.adminURL, "database")()
 	if told() {
 		t.Error("got advice about a failover, want none for another reader of logical changes")
@@ -86,43 +86,43 @@ func TestAStandbyThatTheURLDoesNotListIsNoticed(t *testing.T) {
 	}
 }
 
-func TestAPasswordThatExpiresIsNamedBeforeAndAfter(t *testing.T) {
+func TestCheck_ReportsPasswordBeforeAndAfterExpiry(t *testing.T) {
 	t.Parallel()
 	s := ownServer(t, nil, "host all postgres_cdc 127.0.0.1/32 scram-sha-256")
-	p := admit(t, s.url("postgres"))
+	p := newCheckFixture(t, s.url("postgres"))
 	p.cfg.Password = "staple"
 	expire := func(in string) {
 		p.do(t, fmt.Sprintf("SELECT format('ALTER ROLE %s PASSWORD ''staple'' VALID UNTIL %%L', now() + '%s') \\gexec", p.role, in))
 	}
 	expire("90 days")
-	p.healthy(t)
+	p.requireNoProblems(t)
 	expire("3 days 30 minutes")
-	p.do(t, p.diagnosed(t, warns, "P04", "expires in 72 hours").Fix)
-	p.healthy(t)
+	p.do(t, p.requireProblem(t, warns, "P04", "expires in 72 hours").Fix)
+	p.requireNoProblems(t)
 	expire("-1 day")
-	_, fix, _ := strings.Cut(p.diagnosed(t, fails, "P04", "has expired").Fix, "if it has expired: ")
+	_, fix, _ := strings.Cut(p.requireProblem(t, fails, "P04", "has expired").Fix, "if it has expired: ")
 	p.do(t, fix)
-	p.healthy(t)
+	p.requireNoProblems(t)
 }
 
-func TestARoleThatCannotPublishTheTableOfTheNextMigrationIsToldHow(t *testing.T) {
-	p := admit(t, sharedDatabase(t))
+func TestCheck_HintsAtOwnershipForFutureTables(t *testing.T) {
+	p := newCheckFixture(t, sharedDatabase(t))
 	app := p.database + "_app"
 	p.do(t, fmt.Sprintf(`CREATE ROLE %[1]s; GRANT CREATE ON SCHEMA public TO %[1]s; REVOKE CREATE ON DATABASE %[2]s FROM %[3]s;
 		ALTER TABLE products OWNER TO postgres; CREATE PUBLICATION shop FOR TABLE products WITH (publish_via_partition_root = true);`, app, p.database, p.role))
 	t.Cleanup(func() { p.do(t, fmt.Sprintf("DROP OWNED BY %s CASCADE; DROP ROLE %[1]s;", app)) })
-	if got := p.found(t, "P37"); len(got) != 1 || strings.Contains(got[0].Fix, `GRANT "postgres"`) {
+	if got := p.findingsWithFix(t, "P37"); len(got) != 1 || strings.Contains(got[0].Fix, `GRANT "postgres"`) {
 		t.Errorf("got %+v, want a hint that makes the role no superuser", got)
 	}
 	p.do(t, "ALTER TABLE products OWNER TO "+app)
-	hints := p.found(t, "P37")
+	hints := p.findingsWithFix(t, "P37")
 	if len(hints) != 1 || hints[0].Severity != kafkasync.SeverityOK {
 		t.Fatalf("got %+v, want one hint", hints)
 	}
 	p.do(t, hints[0].Fix+"\nSET ROLE "+app+"; CREATE TABLE later (id int PRIMARY KEY);")
 	p.rules.payload["public.later"] = nil
-	if got := p.said(t, "P08"); !strings.Contains(got, "which kafkasync will add") || len(p.found(t, "P37")) > 0 {
-		t.Errorf("got %q and %+v, want that the new table is added", got, p.found(t, "P37"))
+	if got := p.passedCheckText(t, "P08"); !strings.Contains(got, "which kafkasync will add") || len(p.findingsWithFix(t, "P37")) > 0 {
+		t.Errorf("got %q and %+v, want that the new table is added", got, p.findingsWithFix(t, "P37"))
 	}
 	p.do(t, "SET ROLE "+p.role+"; ALTER PUBLICATION shop ADD TABLE later;")
 }

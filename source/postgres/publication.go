@@ -16,11 +16,14 @@ import (
 	"github.com/kafkasync/kafkasync/source/findings"
 )
 
-// publication is a publication as the catalog describes it: its tables, and which of their changes the server sends.
+// publication is a publication as the catalog describes it: its tables, and which of their changes
+// the server sends.
 type publication struct {
-	OID                              uint32
-	Server                           int    // server_version_num
-	Version                          string // xmin of its row: changes with each ALTER PUBLICATION, except those that add or drop tables
+	OID    uint32
+	Server int // server_version_num
+	// Version is the xmin of the catalog row. It changes with each ALTER PUBLICATION, except those
+	// that add or drop tables.
+	Version                          string
 	Name                             string
 	Owner                            string
 	Owned                            bool // the current role has the privileges of its owner
@@ -28,7 +31,7 @@ type publication struct {
 	Insert, Update, Delete, Truncate bool
 	ViaRoot                          bool // changes of partitions carry the root's name
 	AllTables                        bool
-	Generated                        bool // stored generated columns are sent (from 18 on)
+	Generated                        bool // stored generated columns are sent (since Postgres 18)
 	Schemas                          []string
 	Members                          []member
 
@@ -37,7 +40,9 @@ type publication struct {
 
 // member is a table that was added to a publication by its name.
 type member struct {
-	OID     uint32 // of the membership: changes if the table is dropped from the publication and added again
+	// OID identifies the membership. It changes if the table is dropped from the publication and
+	// added again.
+	OID     uint32
 	Table   uint32
 	Name    string   // schema.table
 	Columns []string // nil: all
@@ -53,22 +58,24 @@ func (p *publication) member(oid uint32) *member {
 	return &p.Members[i]
 }
 
-// covers reports whether the table is in the publication: by name, with its schema, or with all tables.
+// covers reports whether the table is in the publication: by name, with its schema, or with all
+// tables.
 func (p *publication) covers(t *table) bool {
 	return p.AllTables || slices.Contains(p.Schemas, t.Schema) || p.member(t.OID) != nil
 }
 
-// schemasVersion is the first server version whose publications can have schemas, row filters and column lists.
+// schemasVersion is the first server version whose publications can have schemas, row filters and
+// column lists.
 const schemasVersion = 150000
 
-// serverVersion returns the version as the server counts it, 150014 for 15.14.
+// serverVersion returns server_version_num, such as 150014 for 15.14.
 func serverVersion(ctx context.Context, conn *pgx.Conn) (int, error) {
 	var n int
 	err := conn.QueryRow(ctx, "SELECT current_setting('server_version_num')::int").Scan(&n)
 	return n, classify(err, "reading the server version")
 }
 
-// Columns that only later versions have are read from the row as JSON, where a missing one is NULL.
+// publicationSQL reads columns of newer versions through JSON, where a missing column is NULL.
 const publicationSQL = `SELECT p.oid, p.xmin::text, p.pubname, pg_get_userbyid(p.pubowner), pg_has_role(p.pubowner, 'USAGE'),
 		pg_get_userbyid(p.pubowner) = current_user,
 		p.pubinsert, p.pubupdate, p.pubdelete, p.pubtruncate, p.pubviaroot, p.puballtables,
@@ -149,31 +156,32 @@ func (s *Source) publish(ctx context.Context, conn *pgx.Conn, found []table) err
 		return err
 	}
 	if p == nil {
-		return s.create(ctx, conn, found)
+		return s.createIfAllowed(ctx, conn, found)
 	}
-	return s.complete(ctx, conn, p, found)
+	return s.addMissingTables(ctx, conn, p, found)
 }
 
-// create creates the publication if the role has the privileges. Otherwise it does not try: it is
-// called again every few seconds, and the server would log an error each time, with a statement
-// that names every table.
-func (s *Source) create(ctx context.Context, conn *pgx.Conn, found []table) error {
+// createIfAllowed creates the publication if the role has the privileges. Otherwise it does not
+// try: it is retried every few seconds, and each failure would put a statement that names every
+// table in the server log.
+func (s *Source) createIfAllowed(ctx context.Context, conn *pgx.Conn, found []table) error {
 	var creates bool
 	err := conn.QueryRow(ctx, "SELECT has_database_privilege(current_database(), 'CREATE')").Scan(&creates)
 	if err != nil {
 		return classify(err, "checking the role's privileges")
 	}
-	if err := refusal(s.requireCreatable(creates, found)); err != nil {
+	if err := firstFault(s.requireCreatable(creates, found)); err != nil {
 		return err
 	}
 	return executeEach(ctx, conn, createPublication(s.cfg.Publication, found))
 }
 
-// requireCreatable refuses to create the publication for these tables without the privileges. creates is whether the role has CREATE on the database.
+// requireCreatable returns a Fault if the role cannot create a publication for these tables.
+// creates is whether the role has CREATE on the database.
 func (s *Source) requireCreatable(creates bool, found []table) *kafkasync.Fault {
 	what := fmt.Sprintf("publication %s does not exist, and role %s is not allowed to create it: ", s.cfg.Publication, s.conn.User)
 	if foreign := notOwned(found); len(foreign) > 0 {
-		return faults.Wait(what+"the role does not own "+findings.Names(tableNames(foreign)), joinStatements(createPublication(s.cfg.Publication, found))+byWhom)
+		return faults.Wait(what+"the role does not own "+findings.Names(tableNames(foreign)), joinStatements(createPublication(s.cfg.Publication, found))+runAsOwnerNote)
 	}
 	if !creates {
 		return faults.Wait(what+"the role lacks CREATE on the database", fmt.Sprintf("GRANT CREATE ON DATABASE %s TO %s;", quoteName(s.conn.Database), quoteName(s.conn.User)))
@@ -185,8 +193,8 @@ func notOwned(all []table) []table {
 	return slices.DeleteFunc(slices.Clone(all), func(t table) bool { return t.Owned })
 }
 
-// complete adds the tables that the publication does not have yet.
-func (s *Source) complete(ctx context.Context, conn *pgx.Conn, p *publication, found []table) error {
+// addMissingTables adds the tables that the publication does not have yet.
+func (s *Source) addMissingTables(ctx context.Context, conn *pgx.Conn, p *publication, found []table) error {
 	if err := errors.Join(p.requireComplete(), s.requireVisible(p, found)); err != nil {
 		return err
 	}
@@ -194,39 +202,41 @@ func (s *Source) complete(ctx context.Context, conn *pgx.Conn, p *publication, f
 	if len(missing) == 0 {
 		return nil
 	}
-	return extend(ctx, conn, p, missing)
+	return extendPublication(ctx, conn, p, missing)
 }
 
-// extend adds tables to the publication. Like create, it does not try without the privileges.
-func extend(ctx context.Context, conn *pgx.Conn, p *publication, missing []table) error {
-	if err := refusal(p.requireExtensible(missing)); err != nil {
+// extendPublication adds tables to the publication. Like createIfAllowed, it does not try without
+// the privileges.
+func extendPublication(ctx context.Context, conn *pgx.Conn, p *publication, missing []table) error {
+	if err := firstFault(p.requireExtensible(missing)); err != nil {
 		return err
 	}
 	return executeEach(ctx, conn, addTables(p.Name, missing))
 }
 
-// requireExtensible refuses to add tables to the publication without the privileges.
+// requireExtensible returns a Fault if the role cannot add the tables to the publication.
 func (p *publication) requireExtensible(missing []table) *kafkasync.Fault {
 	if p.extensible(missing) {
 		return nil
 	}
 	return faults.Wait(fmt.Sprintf("publication %s lacks %s, and the role is not allowed to add tables: "+
 		"the role must own both the publication and the tables",
-		p.Name, findings.Names(tableNames(missing))), joinStatements(addTables(p.Name, missing))+byWhom)
+		p.Name, findings.Names(tableNames(missing))), joinStatements(addTables(p.Name, missing))+runAsOwnerNote)
 }
 
 // extensible reports whether the role may add the tables.
 func (p *publication) extensible(missing []table) bool { return p.Owned && len(notOwned(missing)) == 0 }
 
-// thenPublish completes the fix of a table that cannot be published yet, if the role may not publish it afterwards.
-func thenPublish(err error, p *publication, t *table) error {
+// withPublishFix appends ALTER PUBLICATION to the fix for an unpublishable table, if the role could
+// not add the table itself afterwards.
+func withPublishFix(err error, p *publication, t *table) error {
 	missing := []table{*t}
 	var fault *kafkasync.Fault
 	if p.extensible(missing) || !errors.As(err, &fault) || fault.Fix == "" {
 		return err
 	}
 	both := *fault
-	both.Fix += "\n" + joinStatements(addTables(p.Name, missing)) + byWhom
+	both.Fix += "\n" + joinStatements(addTables(p.Name, missing)) + runAsOwnerNote
 	return &both
 }
 
@@ -236,7 +246,8 @@ func (s *Source) storePublished(found []table) {
 	s.published.Store(&published)
 }
 
-// requireComplete refuses a publication that leaves out operations, or publishes partitions under their own names.
+// requireComplete rejects a publication that leaves out operations, or publishes partitions under
+// their own names.
 func (p *publication) requireComplete() error {
 	if found := p.problems(); len(found) > 0 {
 		return found[0].fault
@@ -244,7 +255,8 @@ func (p *publication) requireComplete() error {
 	return nil
 }
 
-// problems returns what the publication does not send of any table. Each has the statement that cures all of them.
+// problems returns the problems that affect all tables of the publication. They share one fix,
+// which corrects them all.
 func (p *publication) problems() (found []problem) {
 	add := func(id, what, risk string) {
 		found = append(found, problem{id, &kafkasync.Fault{
@@ -262,13 +274,15 @@ func (p *publication) problems() (found []problem) {
 	return found
 }
 
-// tablesAtOnce is how many tables a statement on the publication names. The server locks each of them until its transaction ends, and
-// has room for some 8000 locks of all sessions by default. Without room, the application's statements fail.
-const tablesAtOnce = 500
+// tablesPerStatement limits the tables in one publication statement. The server locks each table
+// until the transaction ends, and by default has room for about 8000 locks across all sessions.
+// When the lock table is full, the application's statements fail.
+const tablesPerStatement = 500
 
-// createPublication returns the statements that create the publication. Each needs a transaction of its own: see tablesAtOnce.
+// createPublication returns the statements that create the publication. Each needs a transaction of
+// its own: see tablesPerStatement.
 func createPublication(name string, found []table) []string {
-	first := found[:min(len(found), tablesAtOnce)]
+	first := found[:min(len(found), tablesPerStatement)]
 	create := fmt.Sprintf("CREATE PUBLICATION %s FOR TABLE %s WITH (publish = 'insert, update, delete, truncate', publish_via_partition_root = true);",
 		quoteName(name), members(first))
 	return append([]string{create}, addTables(name, found[len(first):])...)
@@ -276,21 +290,22 @@ func createPublication(name string, found []table) []string {
 
 // addTables returns the statements that add tables to the publication, as createPublication does.
 func addTables(name string, missing []table) (statements []string) {
-	for some := range slices.Chunk(missing, tablesAtOnce) {
+	for some := range slices.Chunk(missing, tablesPerStatement) {
 		statements = append(statements, fmt.Sprintf("ALTER PUBLICATION %s ADD TABLE %s;", quoteName(name), members(some)))
 	}
 	return statements
 }
 
-// thinOut takes tables out of the publication until so few are left that it can be dropped: that also takes a lock for each. Tables that
-// are locked, as by VACUUM, stay in it, because dropping it does not wait for them.
-func (s *Source) thinOut(ctx context.Context, conn *pgx.Conn) error {
+// shrinkPublication removes tables in batches until the publication is small enough to drop,
+// because DROP PUBLICATION also takes a lock per table. Locked tables, for example during VACUUM,
+// are left in, because DROP PUBLICATION does not wait for them.
+func (s *Source) shrinkPublication(ctx context.Context, conn *pgx.Conn) error {
 	p, err := findPublication(ctx, conn, s.cfg.Publication)
 	if p == nil || err != nil {
 		return err
 	}
-	for left := p.Members; len(left) > tablesAtOnce; left = left[tablesAtOnce:] {
-		names := make([]string, tablesAtOnce)
+	for left := p.Members; len(left) > tablesPerStatement; left = left[tablesPerStatement:] {
+		names := make([]string, tablesPerStatement)
 		for i := range names {
 			names[i] = onlyTable(quoteTable(left[i].Name))
 		}
@@ -301,16 +316,17 @@ func (s *Source) thinOut(ctx context.Context, conn *pgx.Conn) error {
 	return nil
 }
 
-// joinStatements joins statements for an operator, one on a line.
+// joinStatements formats statements for a fix, one per line.
 func joinStatements(statements []string) string { return strings.Join(statements, "\n") }
 
-// publicationLockTimeout is how long a change of the publication may wait for a table that is being
-// vacuumed, indexed or altered. While it waits, it holds its locks on other tables, and an
-// ALTER TABLE that queues behind it blocks all queries. The timeout is longer than
-// deadlock_timeout, after which an autovacuum gives way.
+// publicationLockTimeout is how long ALTER PUBLICATION may wait for a table that is being vacuumed,
+// indexed or altered. While waiting, it holds locks on other tables, and an ALTER TABLE queued
+// behind it blocks all queries. The timeout exceeds deadlock_timeout, after which autovacuum
+// yields.
 const publicationLockTimeout = 2 * time.Second
 
-// executeEach runs statements that change the publication, each in a transaction of its own. After an error, the next run adds the rest.
+// executeEach runs statements that change the publication, each in a transaction of its own. After
+// an error, the next run adds the rest.
 func executeEach(ctx context.Context, conn *pgx.Conn, statements []string) error {
 	for _, statement := range statements {
 		if err := execute(ctx, conn, statement); err != nil {
@@ -320,8 +336,8 @@ func executeEach(ctx context.Context, conn *pgx.Conn, statements []string) error
 	return nil
 }
 
-// execute runs a statement that changes the publication. If the role lacks a privilege, or a table is locked, it
-// returns a Fault that contains the statement.
+// execute runs a statement that changes the publication. If the role lacks a privilege, or a table
+// is locked, it returns a Fault that contains the statement.
 func execute(ctx context.Context, conn *pgx.Conn, statement string) error {
 	err := pgx.BeginFunc(ctx, conn, func(tx pgx.Tx) error {
 		if _, err := tx.Exec(ctx, fmt.Sprintf("SET LOCAL lock_timeout = %d", publicationLockTimeout.Milliseconds())); err != nil {
@@ -334,7 +350,7 @@ func execute(ctx context.Context, conn *pgx.Conn, statement string) error {
 	case isCode(err, "42501"):
 		return &kafkasync.Fault{
 			Class: kafkasync.Wait, What: "the role is not allowed to change the publication",
-			Err: err, Fix: statement + byWhom,
+			Err: err, Fix: statement + runAsOwnerNote,
 		}
 	case isCode(err, "55P03"):
 		return &kafkasync.Fault{
@@ -347,8 +363,8 @@ func execute(ctx context.Context, conn *pgx.Conn, statement string) error {
 	return classify(err, "running "+statement)
 }
 
-// byWhom follows a statement on the publication for which the role lacks the privileges.
-const byWhom = " -- run this as a superuser, or as a role that owns the tables and has CREATE on the database"
+// runAsOwnerNote is appended to a publication statement that our role is not allowed to run.
+const runAsOwnerNote = " -- run this as a superuser, or as a role that owns the tables and has CREATE on the database"
 
 func tableNames(found []table) []string {
 	list := make([]string, len(found))
@@ -367,8 +383,8 @@ func members(found []table) string {
 	return strings.Join(list, ", ")
 }
 
-// onlyTable adds ONLY to a table's name. Without it, Postgres would also add the tables that inherit
-// from it to the publication, or remove them. They do not inherit the primary key, so the
-// application could not update them any more. For a partitioned table ONLY has no effect:
-// its partitions always belong to it.
+// onlyTable prefixes a table name with ONLY. Without it, Postgres would also add or remove the
+// table's inheritance children. Children do not inherit the primary key, so publishing them would
+// make the application's updates fail. ONLY has no effect on a partitioned table, whose partitions
+// are always included.
 func onlyTable(quoted string) string { return "ONLY " + quoted }

@@ -19,16 +19,18 @@ import (
 )
 
 const (
-	// pageTimeout bounds the reading of one page.
+	// pageTimeout bounds the query for one page.
 	pageTimeout = time.Minute
-	// pageLockTimeout is how long a page waits for a table that is locked. Other tables can be read meanwhile.
+	// pageLockTimeout is how long a page waits for a table that is locked. Other tables can be read
+	// meanwhile.
 	pageLockTimeout = time.Second
-	// syntaxOrAccess is the class of errors such as that of a column that does not exist.
+	// syntaxOrAccess is the SQLSTATE class "syntax error or access rule violation", which includes
+	// undefined columns.
 	syntaxOrAccess = "42"
 )
 
-// pages reads tables in the order of a key. It implements source.Reader.
-type pages struct {
+// pageReader reads tables in key order. It implements source.Reader.
+type pageReader struct {
 	source *Source
 	conn   *pgx.Conn
 	plan   *pagePlan // for the table that was read last
@@ -37,37 +39,39 @@ type pages struct {
 // Read implements source.Readable.
 func (s *Source) Read(ctx context.Context) (source.Reader, error) {
 	settings := s.conn.Copy()
-	if at := s.reads.Load(); at != nil {
+	if at := s.streamStart.Load(); at != nil {
 		settings = onSameServer(s.conn, *at)
 	}
-	settings.RuntimeParams["row_security"] = "off"               // an error instead of rows that are left out
-	settings.RuntimeParams["standard_conforming_strings"] = "on" // the conditions of touches hold quoted values
+	// Fail rather than omit rows that row-level security hides.
+	settings.RuntimeParams["row_security"] = "off"
+	// The touches conditions contain quoted values.
+	settings.RuntimeParams["standard_conforming_strings"] = "on"
 	settings.RuntimeParams["lock_timeout"] = strconv.FormatInt(pageLockTimeout.Milliseconds(), 10)
-	conn, err := connectToRead(ctx, settings)
+	conn, err := connectReadOnly(ctx, settings)
 	if err != nil {
 		return nil, err
 	}
-	// Without the operators of citext, the server would order the keys of a page without regard to case, and compare them with
-	// the last key by case: rows would be left out.
+	// Without citext's operators on the search path, the server would sort keys case-insensitively
+	// but compare them with the last key case-sensitively, and rows would be skipped.
 	const findOperators = `SELECT set_config('search_path', concat_ws(', ', nullif(current_setting('search_path'), ''), string_agg(DISTINCT quote_ident(n.nspname), ', ')), false)
 		FROM pg_extension e JOIN pg_namespace n ON n.oid = e.extnamespace
 		WHERE n.nspname <> ALL (current_schemas(true)) AND has_schema_privilege(n.oid, 'USAGE') HAVING count(*) > 0`
 	if _, err := conn.Exec(ctx, findOperators); err != nil {
-		hangUp(ctx, conn)
+		closeConn(ctx, conn)
 		return nil, classify(err, "adding the schemas of extensions to search_path")
 	}
-	return &pages{source: s, conn: conn}, nil
+	return &pageReader{source: s, conn: conn}, nil
 }
 
 // Close ends the connection.
-func (p *pages) Close() error {
-	hangUp(context.Background(), p.conn) //nolint:forbidigo // Close is given no context, and hangUp has a limit
+func (p *pageReader) Close() error {
+	closeConn(context.Background(), p.conn) //nolint:forbidigo // Close is given no context, and closeConn has a limit
 	return nil
 }
 
-// Settle implements source.Reader. It draws a transaction id, which is higher than those of all transactions that have
-// written so far, and waits until all open transactions have higher ones.
-func (p *pages) Settle(ctx context.Context) error {
+// Settle implements source.Reader. It allocates a transaction ID, which is higher than that of
+// every transaction that has written so far, and waits until all open transactions have higher IDs.
+func (p *pageReader) Settle(ctx context.Context) error {
 	const step, maxPause = 10 * time.Millisecond, time.Second
 	oldest, own, err := transactionIDs(ctx, p.conn)
 	for pause := step; err == nil && oldest <= own; pause = min(2*pause, maxPause) {
@@ -80,7 +84,7 @@ func (p *pages) Settle(ctx context.Context) error {
 }
 
 // Next implements source.Reader.
-func (p *pages) Next(ctx context.Context, page source.Page, b *source.Batch) (source.Progress, error) {
+func (p *pageReader) Next(ctx context.Context, page source.Page, b *source.Batch) (source.Progress, error) {
 	plan := p.plan
 	progress, err := p.next(ctx, page, b)
 	var refused *pgconn.PgError
@@ -91,7 +95,7 @@ func (p *pages) Next(ctx context.Context, page source.Page, b *source.Batch) (so
 	return progress, err
 }
 
-func (p *pages) next(ctx context.Context, page source.Page, b *source.Batch) (source.Progress, error) {
+func (p *pageReader) next(ctx context.Context, page source.Page, b *source.Batch) (source.Progress, error) {
 	b.Reset()
 	plan, err := p.planOf(ctx, page.Table)
 	if err != nil {
@@ -101,7 +105,9 @@ func (p *pages) next(ctx context.Context, page source.Page, b *source.Batch) (so
 	if page.Children { // these are other rows than those of a page without children, or of End
 		progress.Shape, progress.Total = plan.shape+".children", -1
 	}
-	if plan.unreadable != nil && page.After != "" { // the server may not refuse: without the operators of its type, it compares a key as text
+	if plan.unreadable != nil && page.After != "" {
+		// The query might not fail: without access to the operators of the key's type, the server
+		// compares the key as text.
 		p.plan = nil
 		return progress, plan.unreadable
 	}
@@ -128,7 +134,7 @@ func (p *pages) next(ctx context.Context, page source.Page, b *source.Batch) (so
 }
 
 // Blank implements source.Reader.
-func (p *pages) Blank(ctx context.Context, table string, b *source.Batch) error {
+func (p *pageReader) Blank(ctx context.Context, table string, b *source.Batch) error {
 	b.Reset()
 	plan, err := p.planOf(ctx, table)
 	if err != nil {
@@ -146,7 +152,8 @@ func (p *pages) Blank(ctx context.Context, table string, b *source.Batch) error 
 	return classify(err, "building a sample row of "+table)
 }
 
-// scan reads the rows that match the condition into b. It returns the key of the last row, also if that does not match.
+// scan appends the rows that match the condition to b. It returns the key of the last row read,
+// whether or not that row matched.
 func (q *pagePlan) scan(rows *pgconn.ResultReader, b *source.Batch, read time.Time, progress *source.Progress) (last [][]byte, err error) {
 	var decoders []pgoutput.ValueDecoder
 	for rows.NextRow() {
@@ -183,7 +190,7 @@ func (q *pagePlan) scan(rows *pgconn.ResultReader, b *source.Batch, read time.Ti
 	return last, nil
 }
 
-// decodersOf returns the decoders for the text form. The server describes the column of a domain as one of its base type.
+// decodersOf returns text format decoders. The server reports a domain column as its base type.
 func decodersOf(fields []pgconn.FieldDescription) []pgoutput.ValueDecoder {
 	decoders := make([]pgoutput.ValueDecoder, len(fields))
 	for i, f := range fields {
@@ -192,7 +199,8 @@ func decodersOf(fields []pgconn.FieldDescription) []pgoutput.ValueDecoder {
 	return decoders
 }
 
-// fault turns an error of reading the table into a Fault with a fix, if the server has refused to read it.
+// fault converts an error from reading the table to a Fault with a fix, if the server rejected the
+// query.
 func (q *pagePlan) fault(err error, page source.Page, role string) error {
 	var refused *pgconn.PgError
 	if !errors.As(err, &refused) {
@@ -200,7 +208,7 @@ func (q *pagePlan) fault(err error, page source.Page, role string) error {
 	}
 	const notPermitted, locked, dataException = "42501", "55P03", "22"
 	switch {
-	case lacksLocks(refused):
+	case isLockTableFull(refused):
 		return &kafkasync.Fault{
 			Class: kafkasync.Wait, What: fmt.Sprintf("the server's lock table is too small to read %s, "+
 				"which takes one lock for each partition and each index", page.Table),
@@ -213,14 +221,15 @@ func (q *pagePlan) fault(err error, page source.Page, role string) error {
 		}
 	case refused.Code == notPermitted:
 		return q.denied(refused, page, role)
-	case unsendable(refused) != "" && isASCII(page.Where): // else the condition may be what cannot be converted
+	// With a non-ASCII condition, the condition itself may be what cannot be converted.
+	case unsendableReason(refused) != "" && isASCII(page.Where):
 		after := "in key order"
 		if page.After != "" {
 			after = "after key " + page.After
 		}
 		return &kafkasync.Fault{
 			Class: kafkasync.Wait, Fix: "correct the offending value in the database, or remove its column from the table rule's payload", Err: refused,
-			What: fmt.Sprintf("a row of %s %s; the row is among the first %d rows %s", page.Table, unsendable(refused), page.Limit, after),
+			What: fmt.Sprintf("a row of %s %s; the row is among the first %d rows %s", page.Table, unsendableReason(refused), page.Limit, after),
 		}
 	case page.Where != "" && (strings.HasPrefix(refused.Code, syntaxOrAccess) || strings.HasPrefix(refused.Code, dataException)):
 		return &kafkasync.Fault{

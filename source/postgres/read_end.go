@@ -8,10 +8,10 @@ import (
 	"github.com/kafkasync/kafkasync/source"
 )
 
-var _ source.Ending = (*pages)(nil)
+var _ source.Ending = (*pageReader)(nil)
 
 // End implements source.Ending.
-func (p *pages) End(ctx context.Context, table string) (where, shape string, err error) {
+func (p *pageReader) End(ctx context.Context, table string) (where, shape string, err error) {
 	plan, err := p.planOf(ctx, table)
 	if err != nil {
 		return "", "", err

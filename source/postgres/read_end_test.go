@@ -6,8 +6,8 @@ import (
 	"github.com/kafkasync/kafkasync/source"
 )
 
-func TestTheEndOfATableLeavesOutOnlyTheRowsBehindIt(t *testing.T) {
-	r := newReading(t, `CREATE TABLE lines (label text, shop text COLLATE "C", line int, PRIMARY KEY (shop, line))`, "CREATE TABLE empty (id int PRIMARY KEY)",
+func TestReader_EndExcludesOnlyLaterRows(t *testing.T) {
+	r := newDualFormatReader(t, `CREATE TABLE lines (label text, shop text COLLATE "C", line int, PRIMARY KEY (shop, line))`, "CREATE TABLE empty (id int PRIMARY KEY)",
 		`INSERT INTO lines VALUES ('a', 'B', 9), ('c', 'a''\', 2), ('b', 'a''\', 1)`)
 	reader := openPages(t, r.source(t, columnsOf{"public.lines": {"label"}, "public.empty": {"id"}}))
 	if where, _, err := reader.(source.Ending).End(t.Context(), "public.empty"); where != "" || err != nil {

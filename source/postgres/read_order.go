@@ -9,8 +9,8 @@ import (
 	"github.com/kafkasync/kafkasync/source/faults"
 )
 
-// readingOrder returns the columns of a unique index that contains every row: the primary key, or an index over the columns of
-// key, the rule's key. It returns nil if there is none.
+// readingOrder returns the columns of a unique index that contains every row: the primary key, or
+// an index over the columns of key, the rule's key. It returns nil if there is none.
 func (t *table) readingOrder(key []string) []string {
 	if primary := t.primaryKey(); primary != nil {
 		return primary
@@ -21,23 +21,25 @@ func (t *table) readingOrder(key []string) []string {
 	return t.partitionOrder(key)
 }
 
-// partitionOrder returns the columns of a unique index that each partition has; the server merges these indexes. Rows of two partitions
-// may be equal in these columns, and then a page that ends between them skips the second. So the columns have to hold key: such rows have
-// the same key in Kafka.
+// partitionOrder returns the columns of a unique index that every partition has; the server merges
+// these indexes. Rows in different partitions may be equal in these columns, and a page that ends
+// between them skips the second. So the columns must include key: such rows then have the same
+// Kafka key.
 func (t *table) partitionOrder(key []string) []string {
 	heaps := t.heaps()
 	if len(heaps) == 0 {
 		return key
 	}
 	for _, x := range heaps[0].Indexes {
-		if holdsAll(x.Columns, key) && !slices.ContainsFunc(heaps, func(h heap) bool { return h.indexOver(x.Columns) == nil }) {
+		if containsAll(x.Columns, key) && !slices.ContainsFunc(heaps, func(h heap) bool { return h.indexOver(x.Columns) == nil }) {
 			return x.Columns
 		}
 	}
 	return nil
 }
 
-// indexOver returns the columns in the order of a unique index over them that contains every row; nil if there is none.
+// indexOver finds a non-partial unique index on exactly these NOT NULL columns, and returns them in
+// index order, or nil.
 func (h *heap) indexOver(columns []string) []string {
 	for _, x := range h.Indexes {
 		if (x.Usable || x.Deferrable) && x.NotNull && sameSet(x.Columns, columns) {
@@ -47,8 +49,8 @@ func (h *heap) indexOver(columns []string) []string {
 	return nil
 }
 
-// unordered returns the Fault for a table without a readingOrder.
-func (t *table) unordered(key []string) *kafkasync.Fault {
+// unorderedFault returns the Fault for a table without a readingOrder.
+func (t *table) unorderedFault(key []string) *kafkasync.Fault {
 	what := fmt.Sprintf("the rows of %s cannot be read page by page: the table's key (%s) "+
 		"must be NOT NULL and have a unique index", t.Name, strings.Join(key, ", "))
 	if len(key) == 0 {
@@ -64,11 +66,12 @@ func (t *table) unordered(key []string) *kafkasync.Fault {
 	for i, name := range key {
 		columns[i] = quoteName(name)
 	}
-	// Each partition gets an index of its own: Postgres refuses one for the whole table unless it holds the columns that select the partition.
+	// Index each partition separately: Postgres rejects a unique index on the parent unless it
+	// includes the partition key.
 	unindexed := slices.DeleteFunc(t.heaps(), func(h heap) bool {
 		return slices.ContainsFunc(h.Indexes, func(x index) bool { return (x.Usable || x.Deferrable) && sameSet(x.Columns, key) })
 	})
-	for _, h := range unindexed[:min(len(unindexed), maxNamed)] {
+	for _, h := range unindexed[:min(len(unindexed), maxTablesInFix)] {
 		fixes = append(fixes, fmt.Sprintf("CREATE UNIQUE INDEX CONCURRENTLY ON %s (%s);", h.quoted(), strings.Join(columns, ", ")))
 	}
 	fix := joinStatements(fixes)
@@ -78,7 +81,7 @@ func (t *table) unordered(key []string) *kafkasync.Fault {
 	return faults.Wait(what, fix)
 }
 
-// notNullFix returns the statement after which no row has NULL in the column.
+// notNullFix returns the statement that enforces NOT NULL on the column.
 func (t *table) notNullFix(a *attribute) string {
 	if a.Unvalidated != "" {
 		return fmt.Sprintf("ALTER TABLE %s VALIDATE CONSTRAINT %s; -- first replace all NULL values in the column", t.quoted(), quoteName(a.Unvalidated))

@@ -16,30 +16,30 @@ import (
 )
 
 const (
-	// planFor is how long a pagePlan is used before the table's columns and keys are read again.
-	planFor = time.Second
-	// defaultCollation is the oid of the collation of the database, which never changes.
+	// planTTL is how long a pagePlan is cached before the table's columns and keys are read again.
+	planTTL = time.Second
+	// defaultCollation is the OID of the database's default collation, which never changes.
 	defaultCollation = 100
 )
 
 // pagePlan holds what is needed to read the pages of one table.
 type pagePlan struct {
-	table  *source.Table
-	quoted string   // its name in SQL, with ONLY where it may have children
-	wanted []string // quoted columns of a row
-	types  []uint32 // of the wanted columns
-	key    []string // quoted columns whose order is that of the pages
-	casts  []string // the types of these columns
-	shape  string
-	total  int64
-	made   time.Time
+	table     *source.Table
+	quoted    string   // its name in SQL, with ONLY where it may have children
+	wanted    []string // quoted columns of a row
+	types     []uint32 // of the wanted columns
+	key       []string // quoted columns whose order is that of the pages
+	casts     []string // the types of these columns
+	shape     string
+	total     int64
+	createdAt time.Time
 
 	unreadable *kafkasync.Fault // nil if the role may read the table
 }
 
-// planOf returns the plan for a table, and makes a new one after planFor.
-func (p *pages) planOf(ctx context.Context, name string) (*pagePlan, error) {
-	if p.plan != nil && p.plan.table.Name == name && time.Since(p.plan.made) < planFor {
+// planOf returns the cached plan for a table, or builds a new one.
+func (p *pageReader) planOf(ctx context.Context, name string) (*pagePlan, error) {
+	if p.plan != nil && p.plan.table.Name == name && time.Since(p.plan.createdAt) < planTTL {
 		return p.plan, nil
 	}
 	ctx, cancel := context.WithTimeout(ctx, queryTimeout)
@@ -54,20 +54,21 @@ func (p *pages) planOf(ctx context.Context, name string) (*pagePlan, error) {
 		return nil, fmt.Errorf("choosing the columns of %s: %w", name, err)
 	}
 	key := p.source.selector.Key(name, primary)
-	if t.Kind == 'p' && primary == nil && t.indexOver(key) == nil { // only then, because there may be thousands
+	if t.Kind == 'p' && primary == nil && t.indexOver(key) == nil {
+		// Load the partitions only when needed, because there may be thousands.
 		if err := t.addLeaves(ctx, p.conn); err != nil {
 			return nil, err
 		}
 	}
 	order := t.readingOrder(key)
 	if order == nil {
-		return nil, t.unordered(key)
+		return nil, t.unorderedFault(key)
 	}
-	plan := &pagePlan{table: &source.Table{Name: name, Columns: wanted, PrimaryKey: primary}, quoted: t.quoted(), total: total, made: time.Now()}
+	plan := &pagePlan{table: &source.Table{Name: name, Columns: wanted, PrimaryKey: primary}, quoted: t.quoted(), total: total, createdAt: time.Now()}
 	if t.Kind != 'p' {
 		plan.quoted = "ONLY " + plan.quoted
 	}
-	if plan.unreadable, err = unreadable(ctx, p.conn, p.source.selector, []table{*t}); err != nil {
+	if plan.unreadable, err = unreadableFault(ctx, p.conn, p.source.selector, []table{*t}); err != nil {
 		return nil, err
 	}
 	types, err := t.columnTypes(ctx, p.conn)
@@ -84,7 +85,7 @@ func (p *pages) planOf(ctx context.Context, name string) (*pagePlan, error) {
 			continue
 		}
 		plan.key, plan.casts = append(plan.key, quoteName(column)), append(plan.casts, a.TypeName)
-		if a.Collation != 0 && a.Collation != defaultCollation { // it decides the order of the rows
+		if a.Collation != 0 && a.Collation != defaultCollation { // affects the row order
 			shape.Write(fmt.Appendf(nil, "COLLATE %d,", a.Collation))
 		}
 	}
@@ -97,14 +98,16 @@ const findTableSQL = `SELECT c.oid, ` + heapColumns + `
 	FROM pg_class c JOIN pg_namespace n ON n.oid = c.relnamespace` + userTables + `
 	  AND n.nspname = $1 AND c.relname = $2`
 
-// countSQL adds up the row estimates of all partitions, because a partitioned table itself may have none.
+// countSQL adds up the row estimates of all partitions, because a partitioned table itself may have
+// none.
 const countSQL = `WITH RECURSIVE tree (oid) AS (
 		SELECT $1::oid
 		UNION ALL
 		SELECT i.inhrelid FROM tree t JOIN pg_class c ON c.oid = t.oid AND c.relkind = 'p' JOIN pg_inherits i ON i.inhparent = t.oid)
 	SELECT coalesce(sum(l.reltuples)::bigint, -1) FROM tree t JOIN pg_class l ON l.oid = t.oid WHERE l.relkind = 'r' AND l.reltuples >= 0`
 
-// findTable returns a table with its columns and indexes, and an estimate of its number of rows; -1 if there is none.
+// findTable returns a table with its columns and indexes, and an estimate of its number of rows; -1
+// if there is none.
 func findTable(ctx context.Context, conn *pgx.Conn, name string) (*table, int64, error) {
 	doing := "inspecting table " + name
 	schema, rel := source.SplitName(name)
@@ -125,8 +128,9 @@ func findTable(ctx context.Context, conn *pgx.Conn, name string) (*table, int64,
 	return t, total, classify(err, doing)
 }
 
-// query returns the statement that reads one page. The condition page.Where is a column of the result and does not filter the rows:
-// otherwise a page would read the whole table if few rows match and no index finds them.
+// query returns the statement that reads one page. The condition page.Where is a column of the
+// result and does not filter the rows: otherwise a page would read the whole table if few rows
+// match and no index finds them.
 func (q *pagePlan) query(page source.Page) (sql string, args [][]byte, err error) {
 	where := "true"
 	if page.Where != "" {
@@ -156,8 +160,9 @@ func (q *pagePlan) query(page source.Page) (sql string, args [][]byte, err error
 		from += " WHERE " + strings.Join(filters, " AND ")
 	}
 	if page.Indexed {
-		// With the LIMIT in sight, the server may walk along the key until it has met enough rows, which may be the whole table. OFFSET 0
-		// hides it, so that the server looks for the fastest way to all rows of the condition.
+		// If the planner sees the LIMIT, it may scan in key order until enough rows match, possibly
+		// through the whole table. OFFSET 0 hides the LIMIT, so that it plans for all matching
+		// rows.
 		from = "(SELECT " + strings.Join(slices.Compact(slices.Sorted(slices.Values(columns))), ", ") + " FROM " + from + " OFFSET 0) AS found"
 	}
 	return fmt.Sprintf("SELECT %s, %s FROM %s ORDER BY %s LIMIT %d", where, strings.Join(columns, ", "), from, key, page.Limit), args, nil
@@ -176,7 +181,8 @@ func (q *pagePlan) after(last [][]byte) (string, error) {
 	return string(key), nil
 }
 
-// blankTypesSQL resolves domains to their base types. The constraints of a domain do not matter for made-up values.
+// blankTypesSQL resolves domains to their base types. The constraints of a domain do not matter for
+// made-up values.
 const blankTypesSQL = `WITH RECURSIVE base (n, oid) AS (
 		SELECT n, oid FROM unnest($1::oid[]) WITH ORDINALITY made (oid, n)
 		UNION ALL
@@ -186,8 +192,8 @@ const blankTypesSQL = `WITH RECURSIVE base (n, oid) AS (
 			(SELECT '(' || repeat(',', count(*)::int - 1) || ')' FROM pg_attribute a WHERE a.attrelid = t.typrelid AND a.attnum > 0 AND NOT a.attisdropped HAVING count(*) > 0), '')
 	FROM base b JOIN pg_type t ON t.oid = b.oid WHERE t.typtype <> 'd' ORDER BY b.n`
 
-// blank returns a statement that selects a row of made-up values, with the same columns as the statement of query. Columns that are neither in
-// key, which is that of the messages, nor in the primary key are NULL.
+// blank returns a statement that selects a row of placeholder values, with the same columns as a
+// page query. Columns outside key (the message key) and the primary key are NULL.
 func (q *pagePlan) blank(ctx context.Context, conn *pgx.Conn, key []string) (string, error) {
 	rows, err := conn.Query(ctx, blankTypesSQL, q.types)
 	if err != nil {
@@ -198,11 +204,14 @@ func (q *pagePlan) blank(ctx context.Context, conn *pgx.Conn, key []string) (str
 	_, err = pgx.ForEachRow(rows, []any{&category, &name, &format, &own}, func() error {
 		value := blankText(category, name, own)
 		if value == "" && category != "S" && name != "bytea" {
-			format = "text" // the log has its values as text, too, and it may not accept this one: a type of an extension, for example
+			// The type, perhaps from an extension, may reject the placeholder. Its values are
+			// decoded from the WAL as text anyway.
+			format = "text"
 		}
 		value = quoteText(value)
 		if column := q.table.Columns[len(columns)-1]; !slices.Contains(key, column) && !slices.Contains(q.table.PrimaryKey, column) {
-			value, format = "NULL", "text" // its own type may be in a schema that the role may not use
+			// The column's own type may be in a schema that the role cannot use.
+			value, format = "NULL", "text"
 		}
 		columns = append(columns, "CAST("+value+" AS "+format+")")
 		return nil
@@ -216,7 +225,8 @@ func (q *pagePlan) blank(ctx context.Context, conn *pgx.Conn, key []string) (str
 	return "SELECT " + strings.Join(columns, ", "), nil
 }
 
-// blankText returns a value that every type of the category accepts, "" if none is known. own is the value for an enum or a composite type.
+// blankText returns a value that every type of the category accepts, "" if none is known. own is
+// the value for an enum or a composite type.
 func blankText(category, name, own string) string {
 	switch category {
 	case "N", "T", "V":

@@ -59,8 +59,8 @@ func ids(rows []source.Change) string {
 }
 
 // A URL with several servers says so: see docs/postgres.md.
-func TestRowsAreReadOnAServerThatHasToTakeWrites(t *testing.T) {
-	r := newReading(t, "CREATE TABLE t (id int PRIMARY KEY)", "INSERT INTO t VALUES (1)", "CREATE SEQUENCE s")
+func TestReader_WorksWithReadWriteSessionAttrs(t *testing.T) {
+	r := newDualFormatReader(t, "CREATE TABLE t (id int PRIMARY KEY)", "INSERT INTO t VALUES (1)", "CREATE SEQUENCE s")
 	r.cfg.URL += "?target_session_attrs=read-write"
 	reader := openPages(t, r.source(t, columnsOf{"public.t": {"id"}}))
 	if got := ids(readPages(t, reader, source.Page{Table: "public.t", Limit: 9})); got != "1" {
@@ -71,8 +71,8 @@ func TestRowsAreReadOnAServerThatHasToTakeWrites(t *testing.T) {
 	}
 }
 
-func TestPagesJoinUpInTheOrderOfTheKey(t *testing.T) {
-	r := newReading(t,
+func TestReader_PagesAreContiguousInKeyOrder(t *testing.T) {
+	r := newDualFormatReader(t,
 		`CREATE TABLE lines (label text, shop text COLLATE "C", line int, PRIMARY KEY (shop, line))`,
 		`INSERT INTO lines SELECT s || n, s, n FROM unnest(ARRAY['b', 'a', 'c " \ ü']) s, generate_series(1, 3) n`,
 		`CREATE TABLE parts (id int PRIMARY KEY) PARTITION BY HASH (id)`,
@@ -121,8 +121,8 @@ func (k keyed) Key(_ string, primary []string) []string {
 	return k.key
 }
 
-func TestAConditionLeavesRowsOutAndNotPages(t *testing.T) {
-	r := newReading(t, `CREATE TABLE items (id int PRIMARY KEY, stock int)`, `INSERT INTO items SELECT n, n % 10 FROM generate_series(1, 40) n`)
+func TestReader_ConditionFiltersRowsNotPages(t *testing.T) {
+	r := newDualFormatReader(t, `CREATE TABLE items (id int PRIMARY KEY, stock int)`, `INSERT INTO items SELECT n, n % 10 FROM generate_series(1, 40) n`)
 	reader := openPages(t, r.source(t, columnsOf{"public.items": {"id"}}))
 	var b source.Batch
 	progress, err := reader.Next(t.Context(), source.Page{Table: "public.items", Where: "stock = 0 -- none", Limit: 7}, &b)
@@ -149,10 +149,10 @@ func TestAConditionLeavesRowsOutAndNotPages(t *testing.T) {
 }
 
 // Rows of the category lie at the end of the key, and the server takes them for spread evenly.
-func TestFewRowsAreFoundByTheirIndex(t *testing.T) {
-	r := newReading(t, `CREATE TABLE items (id int PRIMARY KEY, category int)`, `INSERT INTO items SELECT n, CASE WHEN n > 18000 THEN 7 ELSE n % 7 END FROM generate_series(1, 20000) n`,
+func TestReader_SelectiveConditionUsesIndex(t *testing.T) {
+	r := newDualFormatReader(t, `CREATE TABLE items (id int PRIMARY KEY, category int)`, `INSERT INTO items SELECT n, CASE WHEN n > 18000 THEN 7 ELSE n % 7 END FROM generate_series(1, 20000) n`,
 		`CREATE INDEX by_category ON items (category)`, `ANALYZE items`)
-	reader := openPages(t, r.source(t, columnsOf{"public.items": {"id"}})).(*pages)
+	reader := openPages(t, r.source(t, columnsOf{"public.items": {"id"}})).(*pageReader)
 	plan, err := reader.planOf(t.Context(), "public.items")
 	if err != nil {
 		t.Fatal(err)
@@ -171,8 +171,8 @@ func TestFewRowsAreFoundByTheirIndex(t *testing.T) {
 	}
 }
 
-func TestEqualValuesOfOneFormArePrintedAlike(t *testing.T) {
-	r := newReading(t, `CREATE COLLATION folds (provider = icu, locale = 'und-u-ks-level2', deterministic = false);
+func TestDescribe_SameFormMeansSameText(t *testing.T) {
+	r := newDualFormatReader(t, `CREATE COLLATION folds (provider = icu, locale = 'und-u-ks-level2', deterministic = false);
 		CREATE TABLE t (id bigint, small smallint, name varchar(9), folded text COLLATE folds, padded char(9), price numeric(10,2), free numeric, ref uuid, PRIMARY KEY (small, id))`)
 	described, err := r.source(t, columnsOf{"public.t": {"id"}}).Describe(t.Context(), []string{"public.t", "public.none"})
 	if err != nil || len(described) != 1 {
@@ -194,21 +194,21 @@ func TestEqualValuesOfOneFormArePrintedAlike(t *testing.T) {
 	}
 }
 
-func TestARowThatDoesNotExistHasEveryType(t *testing.T) {
+func TestReader_BlankSupportsEveryType(t *testing.T) {
 	var schema []string
 	selector := columnsOf{}
-	for i, k := range kinds() {
+	for i, k := range typeCases() {
 		if k.keyed {
 			schema = append(schema, fmt.Sprintf("CREATE TABLE k%d (v %s PRIMARY KEY)", i, k.name))
 			selector[fmt.Sprintf("public.k%d", i)] = []string{"v"}
 		}
 	}
 	payload, names := []string{"id int PRIMARY KEY"}, []string{"id"}
-	for i, k := range kinds() {
+	for i, k := range typeCases() {
 		payload, names = append(payload, fmt.Sprintf("v%d %s", i, k.name)), append(names, fmt.Sprintf("v%d", i))
 	}
 	schema, selector["public.payload"] = append(schema, "CREATE TABLE payload ("+strings.Join(payload, ", ")+")"), names
-	r := newReading(t, madeTypes+";"+strings.Join(schema, ";"))
+	r := newDualFormatReader(t, madeTypes+";"+strings.Join(schema, ";"))
 	reader := openPages(t, r.source(t, selector))
 	for table := range selector {
 		var b source.Batch
@@ -220,8 +220,8 @@ func TestARowThatDoesNotExistHasEveryType(t *testing.T) {
 	}
 }
 
-func TestATableThatCannotBeReadSaysWhatHelps(t *testing.T) {
-	r := newReading(t, `CREATE TABLE items (id int PRIMARY KEY)`, `CREATE TABLE hidden (id int PRIMARY KEY)`, `ALTER TABLE hidden ENABLE ROW LEVEL SECURITY`,
+func TestReader_UnreadableTableHasFix(t *testing.T) {
+	r := newDualFormatReader(t, `CREATE TABLE items (id int PRIMARY KEY)`, `CREATE TABLE hidden (id int PRIMARY KEY)`, `ALTER TABLE hidden ENABLE ROW LEVEL SECURITY`,
 		`CREATE TABLE twice (id int)`)
 	role := "reads_" + r.cfg.Slot
 	r.run(t, "CREATE ROLE "+quoteName(role)+" LOGIN", "GRANT SELECT ON hidden, twice TO "+quoteName(role))
@@ -256,7 +256,7 @@ func TestATableThatCannotBeReadSaysWhatHelps(t *testing.T) {
 }
 
 // Servers may translate their messages.
-func TestHiddenRowsAreRecognisedInEveryLanguage(t *testing.T) {
+func TestReader_DetectsRowSecurityInAnyLanguage(t *testing.T) {
 	refused := &pgconn.PgError{
 		Code: "42501", Message: "Policy für Sicherheit auf Zeilenebene für Tabelle »t« würde Auswirkung auf die Anfrage haben", Routine: "check_enable_rls",
 	}
@@ -265,7 +265,7 @@ func TestHiddenRowsAreRecognisedInEveryLanguage(t *testing.T) {
 	}
 }
 
-func TestATableThatNeedsTooManyLocksSaysSo(t *testing.T) {
+func TestReader_ReportsFullLockTable(t *testing.T) {
 	refused := &pgconn.PgError{Code: "53200", Message: "out of shared memory", Hint: "You might need to increase max_locks_per_transaction."}
 	err := new(pagePlan).fault(refused, source.Page{Table: "public.t", Where: "id > 1"}, "cdc")
 	if kafkasync.ClassOf(err) != kafkasync.Wait || !errors.Is(err, source.ErrExhausted) || !strings.Contains(err.Error(), "raise max_locks_per_transaction") {
@@ -273,8 +273,8 @@ func TestATableThatNeedsTooManyLocksSaysSo(t *testing.T) {
 	}
 }
 
-func TestARowThatCannotBeSentIsNamedWithItsTable(t *testing.T) {
-	r := newReading(t)
+func TestReader_UnsendableRowNamesTable(t *testing.T) {
+	r := newDualFormatReader(t)
 	name := r.cfg.Slot + "_ascii"
 	r.run(t, "CREATE DATABASE "+quoteName(name)+" ENCODING 'SQL_ASCII' TEMPLATE template0 LC_COLLATE 'C' LC_CTYPE 'C'")
 	t.Cleanup(func() {
@@ -288,8 +288,8 @@ func TestARowThatCannotBeSentIsNamedWithItsTable(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	defer hangUp(t.Context(), conn)
-	(&reading{conn: conn}).run(t, "CREATE TABLE items (id int PRIMARY KEY, name text)", `INSERT INTO items VALUES (1, 'a'), (2, E'\xe9')`)
+	defer closeConn(t.Context(), conn)
+	(&dualFormatReader{conn: conn}).run(t, "CREATE TABLE items (id int PRIMARY KEY, name text)", `INSERT INTO items VALUES (1, 'a'), (2, E'\xe9')`)
 	reader := openPages(t, s)
 	for _, where := range []string{"", "id > 0"} {
 		_, err = reader.Next(t.Context(), source.Page{Table: "public.items", Where: where, After: `["1"]`, Limit: 5}, new(source.Batch))
@@ -300,8 +300,8 @@ func TestARowThatCannotBeSentIsNamedWithItsTable(t *testing.T) {
 	}
 }
 
-func TestSettleWaitsForATransactionThatHasWritten(t *testing.T) {
-	r := newReading(t, `CREATE TABLE items (id int PRIMARY KEY)`)
+func TestReader_SettleWaitsForWritingTransaction(t *testing.T) {
+	r := newDualFormatReader(t, `CREATE TABLE items (id int PRIMARY KEY)`)
 	r.run(t, "BEGIN", "INSERT INTO items VALUES (1)")
 	reader := openPages(t, r.source(t, columnsOf{"public.items": {"id"}}))
 	ctx, cancel := context.WithTimeout(t.Context(), 200*time.Millisecond)
@@ -321,9 +321,10 @@ func TestSettleWaitsForATransactionThatHasWritten(t *testing.T) {
 	}
 }
 
-// In a schema that is not on the search path, citext is compared like text, but ordered without regard to case.
-func TestKeysWithTheOperatorsOfAnExtensionAreReadToTheEnd(t *testing.T) {
-	r := newReading(t, `CREATE SCHEMA extensions`, `CREATE EXTENSION citext SCHEMA extensions`, `CREATE EXTENSION ltree SCHEMA extensions`,
+// In a schema that is not on the search path, citext is compared like text, but ordered without
+// regard to case.
+func TestReader_ReadsAllKeysOfExtensionType(t *testing.T) {
+	r := newDualFormatReader(t, `CREATE SCHEMA extensions`, `CREATE EXTENSION citext SCHEMA extensions`, `CREATE EXTENSION ltree SCHEMA extensions`,
 		`CREATE TABLE people (name extensions.citext COLLATE "C" PRIMARY KEY)`, `INSERT INTO people VALUES ('adam'), ('bob'), ('Carl'), ('Zed')`,
 		`CREATE TABLE paths (path extensions.ltree PRIMARY KEY)`, `INSERT INTO paths VALUES ('a'), ('a.b'), ('b')`)
 	reader := openPages(t, r.source(t, columnsOf{"public.people": {"name"}, "public.paths": {"path"}}))
@@ -334,15 +335,16 @@ func TestKeysWithTheOperatorsOfAnExtensionAreReadToTheEnd(t *testing.T) {
 	}
 }
 
-// A backfill begins again when the table has another shape, so it must see the shape also if its last key fits no more.
-func TestAKeyThatFitsNoMoreComesWithTheNewShape(t *testing.T) {
+// A backfill begins again when the table has another shape, so it must see the shape also if its
+// last key fits no more.
+func TestReader_StaleKeyReturnsNewShape(t *testing.T) {
 	for name, change := range map[string]string{
 		"another type":        "ALTER TABLE items ALTER id TYPE uuid USING gen_random_uuid()",
 		"one more column":     "ALTER TABLE items DROP CONSTRAINT items_pkey, ADD PRIMARY KEY (shop, id)",
 		"another primary key": "ALTER TABLE items DROP CONSTRAINT items_pkey, ADD PRIMARY KEY (token)",
 	} {
 		t.Run(name, func(t *testing.T) {
-			r := newReading(t, `CREATE TABLE items (id int PRIMARY KEY, shop int NOT NULL, token uuid NOT NULL DEFAULT gen_random_uuid())`,
+			r := newDualFormatReader(t, `CREATE TABLE items (id int PRIMARY KEY, shop int NOT NULL, token uuid NOT NULL DEFAULT gen_random_uuid())`,
 				`INSERT INTO items SELECT n, 1 FROM generate_series(1, 9) n`)
 			reader := openPages(t, r.source(t, columnsOf{"public.items": {"id"}}))
 			page := source.Page{Table: "public.items", Where: "shop = 1", Limit: 2}
@@ -364,9 +366,10 @@ func TestAKeyThatFitsNoMoreComesWithTheNewShape(t *testing.T) {
 	}
 }
 
-// Another collation puts the rows in another order, so that those after the last key are not the ones that are missing.
-func TestAKeyWithAnotherCollationHasAnotherShape(t *testing.T) {
-	r := newReading(t, `CREATE TABLE items (name text PRIMARY KEY)`)
+// Another collation puts the rows in another order, so that those after the last key are not the
+// ones that are missing.
+func TestReader_CollationChangesShape(t *testing.T) {
+	r := newDualFormatReader(t, `CREATE TABLE items (name text PRIMARY KEY)`)
 	s := r.source(t, columnsOf{"public.items": {"name"}})
 	shape := func() string {
 		t.Helper()
@@ -377,7 +380,8 @@ func TestAKeyWithAnotherCollationHasAnotherShape(t *testing.T) {
 		return progress.Shape
 	}
 	before := shape()
-	// Backfills that an earlier release has begun go on: it stored the shape of this table like this.
+	// Backfills that an earlier release has begun go on: it stored the shape of this table like
+	// this.
 	var oid uint32
 	if err := r.conn.QueryRow(t.Context(), "SELECT 'items'::regclass::oid").Scan(&oid); err != nil {
 		t.Fatal(err)
@@ -393,8 +397,8 @@ func TestAKeyWithAnotherCollationHasAnotherShape(t *testing.T) {
 	}
 }
 
-func TestALockedTableIsGivenUpSoon(t *testing.T) {
-	r := newReading(t, `CREATE TABLE items (id int PRIMARY KEY)`, `CREATE TABLE others (id int PRIMARY KEY)`, `INSERT INTO others VALUES (1)`)
+func TestReader_LockedTableFailsFast(t *testing.T) {
+	r := newDualFormatReader(t, `CREATE TABLE items (id int PRIMARY KEY)`, `CREATE TABLE others (id int PRIMARY KEY)`, `INSERT INTO others VALUES (1)`)
 	reader := openPages(t, r.source(t, columnsOf{"public.items": {"id"}, "public.others": {"id"}}))
 	r.run(t, "BEGIN", "LOCK items")
 	_, err := reader.Next(t.Context(), source.Page{Table: "public.items", Limit: 1}, new(source.Batch))
@@ -407,8 +411,8 @@ func TestALockedTableIsGivenUpSoon(t *testing.T) {
 	r.run(t, "COMMIT")
 }
 
-func TestAPageEndsWhenItIsLarge(t *testing.T) {
-	r := newReading(t, `CREATE TABLE items (id int PRIMARY KEY, doc text)`, `INSERT INTO items SELECT n, repeat('x', 3000000) FROM generate_series(1, 4) n`)
+func TestReader_LimitsPageSize(t *testing.T) {
+	r := newDualFormatReader(t, `CREATE TABLE items (id int PRIMARY KEY, doc text)`, `INSERT INTO items SELECT n, repeat('x', 3000000) FROM generate_series(1, 4) n`)
 	reader, page, b := openPages(t, r.source(t, columnsOf{"public.items": {"id", "doc"}})), source.Page{Table: "public.items", Limit: 9}, new(source.Batch)
 	for _, want := range []source.Progress{{Read: 2, More: true}, {Read: 2}} {
 		got, err := reader.Next(t.Context(), page, b)
@@ -420,8 +424,8 @@ func TestAPageEndsWhenItIsLarge(t *testing.T) {
 }
 
 // A backfill tells such a page from a broken connection, and asks for fewer rows.
-func TestAPageThatIsNotReadInTimeSaysSo(t *testing.T) {
-	r := newReading(t, `CREATE TABLE items (id int PRIMARY KEY)`, `INSERT INTO items VALUES (1)`)
+func TestReader_ReportsPageTimeout(t *testing.T) {
+	r := newDualFormatReader(t, `CREATE TABLE items (id int PRIMARY KEY)`, `INSERT INTO items VALUES (1)`)
 	reader := openPages(t, r.source(t, columnsOf{"public.items": {"id"}}))
 	ctx, cancel := context.WithTimeout(t.Context(), 300*time.Millisecond)
 	defer cancel()
@@ -431,11 +435,12 @@ func TestAPageThatIsNotReadInTimeSaysSo(t *testing.T) {
 	}
 }
 
-// Of two servers that accept writes, one is an old primary that has come back. Its rows are out of date.
-func TestRowsAreReadOnTheServerOfTheLog(t *testing.T) {
-	r := newReading(t, `CREATE TABLE items (id int PRIMARY KEY)`)
+// Of two servers that accept writes, one is an old primary that has come back. Its rows are out of
+// date.
+func TestReader_UsesSameServerAsStream(t *testing.T) {
+	r := newDualFormatReader(t, `CREATE TABLE items (id int PRIMARY KEY)`)
 	s := r.source(t, columnsOf{"public.items": {"id"}})
-	s.reads.Store(&place{system: "1", timeline: 1})
+	s.streamStart.Store(&walPosition{system: "1", timeline: 1})
 	if _, err := s.Read(t.Context()); !errors.Is(err, errOtherServer) {
 		t.Errorf("got %v, want %v", err, errOtherServer)
 	}

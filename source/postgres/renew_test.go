@@ -16,7 +16,7 @@ import (
 )
 
 // Each case loses log that the pipeline has not read yet.
-func TestReadingGoesOnAfterALossOfLog(t *testing.T) {
+func TestRenew_ResumesAfterWALLoss(t *testing.T) {
 	const drop, create = "SELECT pg_drop_replication_slot(current_database())", "SELECT pg_create_logical_replication_slot(current_database(), 'pgoutput')"
 	for _, c := range []struct {
 		name  string
@@ -35,10 +35,10 @@ func TestReadingGoesOnAfterALossOfLog(t *testing.T) {
 			db := newDatabase(t, "CREATE TABLE t (id int PRIMARY KEY)")
 			wanted := columns{"public.t": nil, "public.dropped": nil} // a rule may name a table that is gone by now
 			s, memory, head := db.prepared(t, wanted)
-			p := openTape(t, s, head, memory)
+			p := openRecorder(t, s, head, memory)
 			db.run(t, "INSERT INTO t VALUES (1)")
 			p.wants(t, "public.t c id=1")
-			db.closeTape(t, p)
+			db.closeRecorder(t, p)
 			db.run(t, "INSERT INTO t VALUES (2)")
 			db.run(t, c.cause(pgx.Identifier{db.conn.Config().Database}.Sanitize())...)
 			db.run(t, "INSERT INTO t VALUES (4)")
@@ -63,12 +63,12 @@ func TestReadingGoesOnAfterALossOfLog(t *testing.T) {
 			if c.keeps {
 				want = []string{"public.t c id=4", "public.t c id=5"}
 			}
-			openTape(t, s, to, memory.Again()).wants(t, want...)
+			openRecorder(t, s, to, memory.Again()).wants(t, want...)
 		})
 	}
 }
 
-func TestAnotherServerIsNotFollowedAfterALoss(t *testing.T) {
+func TestRenew_RejectsOtherServer(t *testing.T) {
 	db := newDatabase(t, "CREATE TABLE t (id int PRIMARY KEY)")
 	s, memory, head := db.prepared(t, columns{"public.t": nil})
 	db.run(t, "SELECT pg_drop_replication_slot(current_database())")
@@ -87,22 +87,23 @@ func TestAnotherServerIsNotFollowedAfterALoss(t *testing.T) {
 	}
 }
 
-func TestAReaderWithACopyOfTheClustersStateIsNamed(t *testing.T) {
+func TestEvict_ReportsReaderWithCopiedDataDir(t *testing.T) {
 	db := newDatabase(t, "CREATE TABLE t (id int PRIMARY KEY)")
 	s, memory, head := db.prepared(t, columns{"public.t": nil})
 	db.run(t, "INSERT INTO t VALUES (1)", "SELECT pg_replication_slot_advance(current_database(), pg_current_wal_lsn())")
-	pid := db.hold(t, "postgres", "kafkasync test 5eed5eed.1")
+	pid := db.holdSlot(t, "postgres", "kafkasync test 5eed5eed.1")
 	_, err := s.Open(t.Context(), head, memory.Again())
 	if kafkasync.ClassOf(err) != kafkasync.Stop || source.IsLost(err) || !strings.Contains(err.Error(), "copy of this instance's data_dir") || !strings.Contains(err.Error(), "5eed5eed.1") {
 		t.Errorf("got %v, want a stop that names the reader", err)
 	}
-	if now := db.readBy(t); now != pid {
+	if now := db.slotReaderPID(t); now != pid {
 		t.Errorf("the slot is read by process %d, want %d still", now, pid)
 	}
 }
 
-// loses checks that a server has lost log that follows a position, and returns where reading goes on.
-func loses(t *testing.T, db *database, p *tape, earlier source.Position, what string) *tape {
+// requireWALLoss checks that a server has lost log that follows a position, and returns where
+// reading goes on.
+func requireWALLoss(t *testing.T, db *database, p *streamRecorder, earlier source.Position, what string) *streamRecorder {
 	t.Helper()
 	s, memory := db.open(t, columns{"public.t": nil}), p.memory.Again()
 	stream, err := s.Open(t.Context(), p.pos, memory)
@@ -119,10 +120,10 @@ func loses(t *testing.T, db *database, p *tape, earlier source.Position, what st
 	if err != nil {
 		t.Fatal(err)
 	}
-	return openTape(t, s, to, memory.Again())
+	return openRecorder(t, s, to, memory.Again())
 }
 
-func TestReadingGoesOnAfterTheServerHasLostFiles(t *testing.T) {
+func TestRenew_ResumesAfterServerLosesFiles(t *testing.T) {
 	t.Parallel()
 	server := ownServer(t, nil)
 	if err := server.CreateDatabase(t.Context(), "shop"); err != nil {
@@ -135,26 +136,26 @@ func TestReadingGoesOnAfterTheServerHasLostFiles(t *testing.T) {
 
 	db.run(t, "INSERT INTO t VALUES (1)")
 	p.wants(t, "public.t c id=1")
-	db.closeTape(t, p)
+	db.closeRecorder(t, p)
 	segment := query(t, db.url, "SELECT pg_walfile_name(restart_lsn) FROM pg_replication_slots")
 	db.run(t, "INSERT INTO t VALUES (2)", "SELECT pg_switch_wal()", "INSERT INTO t VALUES (3)")
 	if err := os.Remove(filepath.Join(folder, "pg_wal", segment)); err != nil {
 		t.Fatal(err)
 	}
-	p = loses(t, db, p, head, "has removed WAL that the replication slot still needs")
+	p = requireWALLoss(t, db, p, head, "has removed WAL that the replication slot still needs")
 	db.run(t, "INSERT INTO t VALUES (4)")
 	p.wants(t, "public.t c id=4")
-	db.closeTape(t, p)
+	db.closeRecorder(t, p)
 
 	db.run(t, "ALTER SYSTEM SET max_slot_wal_keep_size = '1MB'", "SELECT pg_reload_conf()")
 	eventually(t, func() bool {
 		db.run(t, "SELECT pg_logical_emit_message(false, 'log', 'that goes on')", "SELECT pg_switch_wal()", "CHECKPOINT")
 		return query(t, db.url, "SELECT wal_status FROM pg_replication_slots") == "lost"
 	})
-	p = loses(t, db, p, head, "was invalidated")
+	p = requireWALLoss(t, db, p, head, "was invalidated")
 	db.run(t, "ALTER SYSTEM RESET max_slot_wal_keep_size", "SELECT pg_reload_conf()", "INSERT INTO t VALUES (5)")
 	p.wants(t, "public.t c id=5")
-	db.closeTape(t, p)
+	db.closeRecorder(t, p)
 
 	// The server gets its files of a moment ago.
 	earlier := p.pos
@@ -162,10 +163,10 @@ func TestReadingGoesOnAfterTheServerHasLostFiles(t *testing.T) {
 	copied(t, folder, folder+".before")
 	server.start(t)
 	db = connectTo(t, db.url)
-	p = openTape(t, db.open(t, columns{"public.t": nil}), p.pos, p.memory.Again())
+	p = openRecorder(t, db.open(t, columns{"public.t": nil}), p.pos, p.memory.Again())
 	db.run(t, "INSERT INTO t SELECT generate_series(10, 9999)")
 	p.read(t, 9990)
-	db.closeTape(t, p)
+	db.closeRecorder(t, p)
 	server.stop(t)
 	if err := os.RemoveAll(folder); err != nil {
 		t.Fatal(err)
@@ -173,7 +174,7 @@ func TestReadingGoesOnAfterTheServerHasLostFiles(t *testing.T) {
 	copied(t, folder+".before", folder)
 	server.start(t)
 	db = connectTo(t, db.url, "INSERT INTO t VALUES (6)")
-	loses(t, db, p, earlier, "restored to an earlier point").wants(t, "public.t c id=5", "public.t c id=6") // from where its slot stands
+	requireWALLoss(t, db, p, earlier, "restored to an earlier point").wants(t, "public.t c id=5", "public.t c id=6") // from where its slot stands
 }
 
 func copied(t *testing.T, from, to string) {
@@ -184,10 +185,10 @@ func copied(t *testing.T, from, to string) {
 }
 
 // A new slot beside the former one would let that fill the server's disk.
-func TestAnotherNameForTheSlotIsNoLossWhileTheFormerOneIsThere(t *testing.T) {
+func TestOpen_ChangedSlotNameIsNotLossWhileOldSlotExists(t *testing.T) {
 	db := newDatabase(t, "CREATE TABLE t (id int PRIMARY KEY)")
 	p := db.begin(t, columns{"public.t": nil})
-	db.closeTape(t, p)
+	db.closeRecorder(t, p)
 	name := db.conn.Config().Database
 	renamed, err := postgres.New(postgres.Config{URL: db.url, Slot: name + "_2", Publication: name},
 		postgres.Options{Pipeline: "shop", Selector: columns{"public.t": nil}, Logger: slog.New(slog.DiscardHandler)})

@@ -16,7 +16,7 @@ import (
 var _ source.Repairable = (*Source)(nil)
 
 // Seek implements source.Repairable. The server can be read from any position
-// between the slot's confirmed LSN and the end of the log.
+// between the slot's confirmed LSN and the end of the WAL.
 func (s *Source) Seek(ctx context.Context, from, to source.Position) (skips bool, err error) {
 	at, err := parsePosition(to)
 	if err != nil {
@@ -51,28 +51,28 @@ func (s *Source) Seek(ctx context.Context, from, to source.Position) (skips bool
 	return was.system != at.system || was.timeline != at.timeline || was.lsn < at.lsn, nil
 }
 
-// inspect returns the server's identity with the end of its log, and the state of the slot.
-func (s *Source) inspect(ctx context.Context) (place, *slotState, error) {
-	conn, err := s.primary(ctx)
+// inspect returns the server's identity with the end of its WAL, and the state of the slot.
+func (s *Source) inspect(ctx context.Context) (walPosition, *slotState, error) {
+	conn, err := s.connectPrimary(ctx)
 	if err != nil {
-		return place{}, nil, err
+		return walPosition{}, nil, err
 	}
-	defer hangUp(ctx, conn)
-	slot, err := s.findUsableSlot(ctx, conn, place{}, "")
+	defer closeConn(ctx, conn)
+	slot, err := s.findUsableSlot(ctx, conn, walPosition{}, "")
 	if err != nil {
-		return place{}, nil, err
+		return walPosition{}, nil, err
 	}
-	server, err := s.server(ctx)
+	server, err := s.identifyServer(ctx)
 	return server, slot, err
 }
 
 // Release implements source.Repairable: it drops the slot.
 func (s *Source) Release(ctx context.Context) error {
-	conn, err := s.primary(ctx)
+	conn, err := s.connectPrimary(ctx)
 	if err != nil {
 		return err
 	}
-	defer hangUp(ctx, conn)
+	defer closeConn(ctx, conn)
 	return s.explain(s.dropSlot(ctx, conn))
 }
 
@@ -92,21 +92,23 @@ func (s *Source) dropSlot(ctx context.Context, conn *pgx.Conn) error {
 	return classify(err, "dropping slot "+slot.Name)
 }
 
-// sharedSQL asks whether another role created a publication, and which slots of the database may belong to its readers. A slot does not tell
-// what its reader subscribes to. But slot and publication mostly have the same name, so a slot with a publication of its own is left out.
+// sharedSQL asks whether another role owns a publication, and which slots in the database may
+// belong to its subscribers. A slot does not record what its reader subscribes to, but slot and
+// publication usually share a name, so a slot named after another publication is omitted.
 const sharedSQL = `SELECT pg_get_userbyid(pubowner) <> current_user, ARRAY (
 		SELECT slot_name::text FROM pg_replication_slots
 		WHERE plugin = 'pgoutput' AND database = current_database()
 		  AND NOT EXISTS (SELECT FROM pg_publication WHERE pubname = slot_name AND pubname <> $1) ORDER BY 1)
 	FROM pg_publication WHERE pubname = $1`
 
-// Dismantle implements source.Repairable: it drops the slot, and the publication if this role owns it and nobody else may read it.
+// Dismantle implements source.Repairable: it drops the slot, and the publication if this role owns
+// it and nobody else may read it.
 func (s *Source) Dismantle(ctx context.Context) (left []string, err error) {
-	conn, err := s.primary(ctx)
+	conn, err := s.connectPrimary(ctx)
 	if err != nil {
 		return nil, err
 	}
-	defer hangUp(ctx, conn)
+	defer closeConn(ctx, conn)
 	if err := s.dropSlot(ctx, conn); err != nil {
 		return nil, s.explain(err)
 	}
@@ -123,19 +125,19 @@ func (s *Source) Dismantle(ctx context.Context) (left []string, err error) {
 	case foreign: // other programs may subscribe to it
 		return []string{statement}, nil
 	}
-	if err := s.thinOut(ctx, conn); err != nil {
+	if err := s.shrinkPublication(ctx, conn); err != nil {
 		return nil, err
 	}
 	_, err = conn.Exec(ctx, statement)
 	return nil, classify(err, "running "+statement)
 }
 
-// defaultName returns the name of slot and publication for a pipeline whose configuration sets none.
+// defaultName returns the default slot and publication name for a pipeline.
 func defaultName(pipeline string) string { return "kafkasync_" + pipeline }
 
-// Remains returns the statements that remove slot and publication of a pipeline from its server, given the pipeline's
-// position, and one that helps if the configuration file had given them other names. It returns nil for a position of another kind of
-// database: only Postgres keeps anything for a pipeline.
+// Remains returns the statements that remove a pipeline's slot and publication under their default
+// names, and a query that finds the slot if it had another name. It returns nil if at is not a
+// Postgres position, because only Postgres keeps server-side state for a pipeline.
 func Remains(pipeline string, at source.Position) []string {
 	if _, err := parsePosition(at); err != nil {
 		return nil
@@ -148,8 +150,9 @@ func Remains(pipeline string, at source.Position) []string {
 	}
 }
 
-// HasSlotOf reports whether this pipeline reads the slot of a removed one: it was renamed, and its slot was kept. The positions of both tell
-// whether they read the same server, because another one may have a slot of that name too. A pipeline that has no position yet counts as a reader.
+// HasSlotOf reports whether this pipeline uses the slot of a removed pipeline, as after a rename
+// that kept the slot. The two positions show whether both read the same server, since another
+// server may have a slot with that name. A pipeline without a position counts as using the slot.
 func (s *Source) HasSlotOf(removed string, at, own source.Position) bool {
 	was, err := parsePosition(at)
 	if err != nil || s.cfg.Slot != defaultName(removed) {
@@ -159,20 +162,20 @@ func (s *Source) HasSlotOf(removed string, at, own source.Position) bool {
 	return err != nil || now.system == was.system
 }
 
-// DismantleRemoved is Dismantle for another pipeline, which was removed from the configuration file. It does nothing and
-// reports false if that pipeline did not read this server. The names of slot and publication do not prove that it did:
-// another kafkasync may have a pipeline of the same name on this server. The proof is a table in the publication whose
-// ids are those in covered.
+// DismantleRemoved is Dismantle for another pipeline, which was removed from the config file. It
+// does nothing and returns false if that pipeline did not read this server. Matching slot and
+// publication names are no proof, because another kafkasync instance may have a pipeline of the
+// same name here. The proof is a table in the publication whose membership ID appears in covered.
 func (s *Source) DismantleRemoved(ctx context.Context, pipeline string, at source.Position, covered []source.Coverage) (here bool, left []string, err error) {
 	was, err := parsePosition(at)
 	if err != nil {
 		return false, nil, nil // the pipeline read another kind of database
 	}
-	conn, err := s.primary(ctx)
+	conn, err := s.connectPrimary(ctx)
 	if err != nil {
 		return false, nil, err
 	}
-	defer hangUp(ctx, conn)
+	defer closeConn(ctx, conn)
 	var system string
 	var timeline int32
 	if err := conn.QueryRow(ctx, identitySQL).Scan(&system, &timeline); err != nil {
@@ -194,13 +197,13 @@ func (s *Source) DismantleRemoved(ctx context.Context, pipeline string, at sourc
 	return true, left, err
 }
 
-// publishes reports whether the publication contains one of the covered tables, compared by ids.
+// publishes reports whether the publication contains any covered table, compared by membership ID.
 func (s *Source) publishes(ctx context.Context, covered []source.Coverage) (bool, error) {
-	conn, err := s.primary(ctx)
+	conn, err := s.connectPrimary(ctx)
 	if err != nil {
 		return false, err
 	}
-	defer hangUp(ctx, conn)
+	defer closeConn(ctx, conn)
 	inv, err := takeInventory(ctx, conn, s.cfg.Publication)
 	if err != nil {
 		return false, err
@@ -211,28 +214,29 @@ func (s *Source) publishes(ctx context.Context, covered []source.Coverage) (bool
 	}), nil
 }
 
-// unreadSlots returns the inactive slots of the database, except own and the others of the configuration file.
-func unreadSlots(ctx context.Context, conn *pgx.Conn, own string, others []string) ([]string, error) {
+// inactiveSlots returns the database's inactive pgoutput slots, except own and others.
+func inactiveSlots(ctx context.Context, conn *pgx.Conn, own string, others []string) ([]string, error) {
 	rows, _ := conn.Query(ctx, `SELECT slot_name FROM pg_replication_slots
 		WHERE plugin = 'pgoutput' AND database = current_database() AND NOT temporary AND active_pid IS NULL
 		  AND slot_name <> ALL ($1::text[]) ORDER BY 1`, append([]string{own}, others...))
-	names, err := pgx.CollectRows(rows, pgx.RowTo[string]) // also the error of Query
+	names, err := pgx.CollectRows(rows, pgx.RowTo[string]) // also the Query error
 	return names, classify(err, "listing inactive slots")
 }
 
-// Outdated returns statements that drop the slots which the pipeline may have had before the file named the present one. The server
-// keeps its log for them. They may belong to somebody else, so they are not dropped here, and each statement is a comment. There are none
-// if Release or Dismantle has just found the present slot: then its name has not changed.
+// Outdated returns statements that drop slots the pipeline may have used before its slot setting
+// changed; the server retains WAL for them. They may belong to someone else, so each statement is
+// commented out. Outdated returns nothing if Release or Dismantle has just found the configured
+// slot, because then the name has not changed.
 func (s *Source) Outdated(ctx context.Context) (statements []string, err error) {
 	if s.released.Load() {
 		return nil, nil
 	}
-	conn, err := s.primary(ctx)
+	conn, err := s.connectPrimary(ctx)
 	if err != nil {
 		return nil, err
 	}
-	defer hangUp(ctx, conn)
-	names, err := unreadSlots(ctx, conn, s.cfg.Slot, s.slots)
+	defer closeConn(ctx, conn)
+	names, err := inactiveSlots(ctx, conn, s.cfg.Slot, s.slots)
 	for _, name := range names {
 		statements = append(statements, fmt.Sprintf("-- if pipeline %s used this slot before, and no other client reads it: "+
 			"SELECT pg_drop_replication_slot(%s);", s.pipeline, quoteText(name)))
@@ -240,17 +244,17 @@ func (s *Source) Outdated(ctx context.Context) (statements []string, err error) 
 	return statements, err
 }
 
-// RequireOwnSlot returns an error if there is a slot that the pipeline has not made: it stands in the log of another server, which it read
-// before the configuration file was changed.
+// RequireOwnSlot returns an error if the slot exists but the pipeline did not create it. That is
+// the case if at belongs to another server, which the pipeline read before the config file changed.
 func (s *Source) RequireOwnSlot(ctx context.Context, at source.Position) error {
-	if at == "" { // it has not read any log since its slot was made
+	if at == "" { // the pipeline has read nothing since its slot was created
 		return nil
 	}
-	conn, err := s.primary(ctx)
+	conn, err := s.connectPrimary(ctx)
 	if err != nil {
 		return err
 	}
-	defer hangUp(ctx, conn)
+	defer closeConn(ctx, conn)
 	slot, err := findSlot(ctx, conn, s.cfg.Slot)
 	if err != nil || slot == nil {
 		return s.explain(err)

@@ -27,10 +27,10 @@ func (db *database) prepared(t *testing.T, selector source.Selector) (*postgres.
 	return s, memory, head
 }
 
-func TestSeekKnowsWhatCanBeReadAndWhatIsSkipped(t *testing.T) {
+func TestSeek_ValidatesPositionAndReportsSkip(t *testing.T) {
 	db := newDatabase(t, "CREATE TABLE t (id int PRIMARY KEY)")
 	s, memory, head := db.prepared(t, columns{"public.t": nil})
-	p := openTape(t, s, head, memory.Again())
+	p := openRecorder(t, s, head, memory.Again())
 	db.run(t, "INSERT INTO t VALUES (1)")
 	p.read(t, 1)
 	parts := strings.Split(string(head), ":")
@@ -60,10 +60,10 @@ func TestSeekKnowsWhatCanBeReadAndWhatIsSkipped(t *testing.T) {
 	}
 }
 
-func TestReleaseDropsOurSlotOnceNobodyReadsIt(t *testing.T) {
+func TestRelease_DropsInactiveSlot(t *testing.T) {
 	db := newDatabase(t, "CREATE TABLE t (id int PRIMARY KEY)")
 	s, memory, head := db.prepared(t, columns{"public.t": nil})
-	p := openTape(t, s, head, memory.Again())
+	p := openRecorder(t, s, head, memory.Again())
 	if err := s.Release(t.Context()); kafkasync.ClassOf(err) != kafkasync.Wait || !strings.Contains(err.Error(), "is being read by process") {
 		t.Errorf("got %v, want to wait for the reader", err)
 	}
@@ -85,13 +85,13 @@ func TestReleaseDropsOurSlotOnceNobodyReadsIt(t *testing.T) {
 		t.Fatal(err)
 	}
 	db.run(t, "INSERT INTO t VALUES (1)")
-	openTape(t, s, head, again.Again()).wants(t, "public.t c id=1")
+	openRecorder(t, s, head, again.Again()).wants(t, "public.t c id=1")
 	if got, want := covered(again), []string{"public.t"}; !slices.Equal(got, want) {
 		t.Errorf("got %q covered, want %q", got, want)
 	}
 }
 
-func TestASlotIsNotOfAPipelineThatStandsInTheLogOfAnotherServer(t *testing.T) {
+func TestRequireOwnSlot_RejectsCheckpointOfOtherServer(t *testing.T) {
 	db := newDatabase(t, "CREATE TABLE t (id int PRIMARY KEY)")
 	s := db.open(t, columns{"public.t": nil})
 	for _, at := range []source.Position{"7380012345678901234:1:0/16B3748", "mysql-bin.000001:4"} {
@@ -115,7 +115,7 @@ func TestASlotIsNotOfAPipelineThatStandsInTheLogOfAnotherServer(t *testing.T) {
 	}
 }
 
-func TestReleaseLeavesSomebodyElsesSlotAlone(t *testing.T) {
+func TestRelease_KeepsForeignSlot(t *testing.T) {
 	db := newDatabase(t, "CREATE TABLE t (id int PRIMARY KEY)")
 	db.run(t, "SELECT pg_create_logical_replication_slot(current_database(), 'test_decoding')")
 	if err := db.open(t, columns{"public.t": nil}).Release(t.Context()); kafkasync.ClassOf(err) != kafkasync.Stop {
@@ -126,10 +126,10 @@ func TestReleaseLeavesSomebodyElsesSlotAlone(t *testing.T) {
 	}
 }
 
-func TestDismantleRemovesSlotAndPublication(t *testing.T) {
+func TestDismantle_RemovesSlotAndPublication(t *testing.T) {
 	db := newDatabase(t, "CREATE TABLE t (id int PRIMARY KEY)")
 	s, _, _ := db.prepared(t, columns{"public.t": nil})
-	db.maintain(t, "LOCK TABLE t IN SHARE UPDATE EXCLUSIVE MODE") // as VACUUM does
+	db.lockInOtherSession(t, "LOCK TABLE t IN SHARE UPDATE EXCLUSIVE MODE") // as VACUUM does
 	for range 2 {
 		left, err := s.Dismantle(t.Context())
 		if err != nil || len(left) != 0 {
@@ -142,7 +142,7 @@ func TestDismantleRemovesSlotAndPublication(t *testing.T) {
 }
 
 // An operator may order to adopt a slot that the pipeline created before the cluster lost its data.
-func TestASlotIsAdoptedOnlyUnderADeclaredIntent(t *testing.T) {
+func TestHead_AdoptsSlotOnlyAfterDeclare(t *testing.T) {
 	db := newDatabase(t, "CREATE TABLE t (id int PRIMARY KEY)")
 	s, _, head := db.prepared(t, columns{"public.t": nil})
 	_, err := s.Head(t.Context(), sourcetest.Fresh())
@@ -155,7 +155,7 @@ func TestASlotIsAdoptedOnlyUnderADeclaredIntent(t *testing.T) {
 	if err != nil || at != head {
 		t.Fatalf("got %q %v, want the slot where it stands, at %q", at, err, head)
 	}
-	p := openTape(t, s, at, told.Again())
+	p := openRecorder(t, s, at, told.Again())
 	p.wants(t, "public.t c id=1")
 	gapOf(t, p.memory, "public.t")
 	if got, want := covered(told), []string{"public.t"}; !slices.Equal(got, want) {
@@ -163,9 +163,9 @@ func TestASlotIsAdoptedOnlyUnderADeclaredIntent(t *testing.T) {
 	}
 }
 
-// A table may have been added to the publication after the slot's confirmed position. Decoding leaves out
-// the changes that were written before that.
-func TestAnAdoptedSlotCoversOnlyWhatIsSureToBePublished(t *testing.T) {
+// A table may have been added to the publication after the slot's confirmed position. Decoding
+// leaves out the changes that were written before that.
+func TestHead_AdoptedSlotCoversOnlyPublishedChanges(t *testing.T) {
 	db := newDatabase(t, "CREATE TABLE t (id int PRIMARY KEY)", "CREATE TABLE late (id int PRIMARY KEY)")
 	db.prepared(t, columns{"public.t": nil})
 	db.run(t, "INSERT INTO t VALUES (1)", "INSERT INTO late VALUES (1)")
@@ -177,7 +177,7 @@ func TestAnAdoptedSlotCoversOnlyWhatIsSureToBePublished(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	p := openTape(t, s, at, told.Again())
+	p := openRecorder(t, s, at, told.Again())
 	gap := gapOf(t, p.memory, "public.late")
 	if gap.From != "" || lsnOf(t, db.url, string(gap.To)) < lsnOf(t, db.url, missing) {
 		t.Errorf("got the gap %+v, want it to hold all up to %s", gap, missing)
@@ -185,8 +185,9 @@ func TestAnAdoptedSlotCoversOnlyWhatIsSureToBePublished(t *testing.T) {
 	p.wants(t, "public.t c id=1")
 }
 
-// Two installations have a pipeline of the same name on one database: each has a slot of its own, and both have the default publication.
-func TestDismantleLeavesAPublicationThatAnotherSlotMayNeed(t *testing.T) {
+// Two installations have a pipeline of the same name on one database: each has a slot of its own,
+// and both have the default publication.
+func TestDismantle_KeepsSharedPublication(t *testing.T) {
 	db := newDatabase(t, "CREATE TABLE t (id int PRIMARY KEY)")
 	first, _, _ := db.prepared(t, columns{"public.t": nil})
 	name := db.conn.Config().Database
@@ -213,9 +214,9 @@ func TestDismantleLeavesAPublicationThatAnotherSlotMayNeed(t *testing.T) {
 }
 
 // Dismantle returns the statement for a publication that the role does not own.
-func TestDismantleSaysWhatTheRoleMayNotRemove(t *testing.T) {
+func TestDismantle_ReportsWhatRoleCannotDrop(t *testing.T) {
 	db := newDatabase(t, "CREATE TABLE t (id int PRIMARY KEY)")
-	limited, role := db.limited(t, "FOR TABLE t")
+	limited, role := db.withLimitedRole(t, "FOR TABLE t")
 	s, _, _ := limited.prepared(t, columns{"public.t": nil})
 	left, err := s.Dismantle(t.Context())
 	if want := "DROP PUBLICATION IF EXISTS " + role + ";"; err != nil || !slices.Equal(left, []string{want}) {
@@ -223,8 +224,9 @@ func TestDismantleSaysWhatTheRoleMayNotRemove(t *testing.T) {
 	}
 }
 
-// After the loss of a slot, the gap of a covered table begins where reading ended. A table that was never covered has a gap from its beginning.
-func TestATableThatWasNeverCoveredJoinsLateAlsoAfterARecovery(t *testing.T) {
+// After the loss of a slot, the gap of a covered table begins where reading ended. A table that was
+// never covered has a gap from its beginning.
+func TestRecover_UncoveredTableJoinsLate(t *testing.T) {
 	db := newDatabase(t, "CREATE TABLE t (id int PRIMARY KEY)", "CREATE TABLE late (id int PRIMARY KEY)")
 	wanted := columns{"public.t": nil}
 	_, memory, _ := db.prepared(t, wanted)
@@ -238,16 +240,17 @@ func TestATableThatWasNeverCoveredJoinsLateAlsoAfterARecovery(t *testing.T) {
 	if got, want := covered(again), []string{"public.t"}; !slices.Equal(got, want) {
 		t.Errorf("got %q covered by the recovery, want %q", got, want)
 	}
-	p := openTape(t, s, head, again.Again())
+	p := openRecorder(t, s, head, again.Again())
 	if gap := gapOf(t, p.memory, "public.late"); gap.From != "" {
 		t.Errorf("got the gap %+v, want it to hold the table's beginning", gap)
 	}
 }
 
-// A lost slot is replaced although the role may not publish the tables that are new, or that somebody took out of the publication.
-func TestTablesThatTheRoleMayNotPublishHoldUpNoRecovery(t *testing.T) {
+// A lost slot is replaced although the role may not publish the tables that are new, or that
+// somebody took out of the publication.
+func TestRecover_NotBlockedByUnpublishableTables(t *testing.T) {
 	db := newDatabase(t, "CREATE TABLE t (id int PRIMARY KEY)", "CREATE TABLE removed (id int PRIMARY KEY)")
-	limited, role := db.limited(t, "FOR TABLE t, removed")
+	limited, role := db.withLimitedRole(t, "FOR TABLE t, removed")
 	wanted := columns{"public.t": nil, "public.removed": nil, "public.late": nil, "public.keyless": {"id"}}
 
 	p := limited.begin(t, wanted)
@@ -266,7 +269,7 @@ func TestTablesThatTheRoleMayNotPublishHoldUpNoRecovery(t *testing.T) {
 	if got := covered(memory); !slices.Equal(got, before) {
 		t.Errorf("got %q covered by the recovery, want %q", got, before)
 	}
-	again := openTape(t, s, head, memory.Again())
+	again := openRecorder(t, s, head, memory.Again())
 	db.run(t, "INSERT INTO t VALUES (1)")
 	again.wants(t, "public.t c id=1")
 	for _, table := range []string{"removed", "late", "keyless"} {
@@ -277,7 +280,7 @@ func TestTablesThatTheRoleMayNotPublishHoldUpNoRecovery(t *testing.T) {
 }
 
 // `recover --new-slot` leaves what an earlier MySQL had covered, and no position.
-func TestAPipelineThatReadAMySQLBeforeBeginsAnew(t *testing.T) {
+func TestRecover_RestartsFromMySQLPosition(t *testing.T) {
 	db := newDatabase(t, "CREATE TABLE t (id int PRIMARY KEY)", "CREATE TABLE u (id int PRIMARY KEY)", "INSERT INTO t VALUES (1)", "INSERT INTO u VALUES (1)")
 	const before = "mysql:3e11fa47-71ca-11e1-9e33-c80aa9429562:1-23"
 	memory := sourcetest.Resumed()
@@ -290,7 +293,7 @@ func TestAPipelineThatReadAMySQLBeforeBeginsAnew(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	p := openTape(t, s, head, memory.Again())
+	p := openRecorder(t, s, head, memory.Again())
 	db.run(t, "INSERT INTO t VALUES (2)", "INSERT INTO u VALUES (2)")
 	p.wants(t, "public.t c id=2", "public.u c id=2")
 	eventually(t, func() bool {
@@ -302,7 +305,7 @@ func TestAPipelineThatReadAMySQLBeforeBeginsAnew(t *testing.T) {
 	})
 }
 
-func TestWhatARemovedPipelineHasLeftIsNamedAndRemovedOnlyWhereItIsOurs(t *testing.T) {
+func TestDismantleRemoved_DropsOnlyOwnObjects(t *testing.T) {
 	db := newDatabase(t, "CREATE TABLE t (id int PRIMARY KEY)")
 	wanted := columns{"public.t": nil}
 	name := db.conn.Config().Database
@@ -318,7 +321,7 @@ func TestWhatARemovedPipelineHasLeftIsNamedAndRemovedOnlyWhereItIsOurs(t *testin
 		t.Fatal(err)
 	}
 	// The first stream adds the primary keys to the registered coverage.
-	if err := openTape(t, s, at, memory.Again()).stream.Close(); err != nil {
+	if err := openRecorder(t, s, at, memory.Again()).stream.Close(); err != nil {
 		t.Fatal(err)
 	}
 	eventually(t, func() (free bool) {
@@ -384,7 +387,8 @@ func TestWhatARemovedPipelineHasLeftIsNamedAndRemovedOnlyWhereItIsOurs(t *testin
 	if !here || len(left) != 0 || err != nil || slots() != 0 {
 		t.Errorf("got %t, %q, %v with %d slots, want the slot and the publication removed", here, left, err, slots())
 	}
-	// The slot of a removed pipeline that had set its name cannot be told from those of other programs.
+	// The slot of a removed pipeline that had set its name cannot be told from those of other
+	// programs.
 	db.run(t, "SELECT pg_create_logical_replication_slot(current_database() || '_cdc', 'pgoutput')")
 	found := postgres.Check(t.Context(), postgres.Config{URL: db.url, Slot: name, Publication: name}, wanted, postgres.CheckOptions{})
 	if !slices.ContainsFunc(found, func(f kafkasync.Finding) bool {

@@ -93,13 +93,13 @@ func scenarios() []scenario {
 	}
 }
 
-func TestRowsAreReadInBothFormsAsTheContractSays(t *testing.T) {
+func TestDecode_RowsInTextAndBinary(t *testing.T) {
 	all := scenarios()
 	schema := make([]string, len(all))
 	for i := range all {
 		schema[i] = all[i].schema
 	}
-	r := newReading(t, schema...)
+	r := newDualFormatReader(t, schema...)
 	for _, c := range all {
 		r.run(t, c.changes...)
 	}
@@ -123,8 +123,8 @@ func TestRowsAreReadInBothFormsAsTheContractSays(t *testing.T) {
 	}
 }
 
-func TestAnEncodingOfTheRulesIsOfBothForms(t *testing.T) {
-	r := newReading(t, "CREATE DOMAIN raw AS bytea; CREATE TABLE t (id bigint, k raw, n int, oid oid, x xid8, PRIMARY KEY (k, id))")
+func TestDecode_RuleEncodingInTextAndBinary(t *testing.T) {
+	r := newDualFormatReader(t, "CREATE DOMAIN raw AS bytea; CREATE TABLE t (id bigint, k raw, n int, oid oid, x xid8, PRIMARY KEY (k, id))")
 	r.run(t, `INSERT INTO t VALUES (9007199254740993, '\x00ff6b', 7, 8, '9')`)
 	payload := []route.Column{{Name: "id", Source: "id"}, {Name: "k", Source: "k"}, {Name: "n", Source: "n"}, {Name: "oid", Source: "oid"}, {Name: "x", Source: "x"}}
 	rules := []route.Rule{{Match: "public.t", Payload: payload}}
@@ -139,30 +139,31 @@ func TestAnEncodingOfTheRulesIsOfBothForms(t *testing.T) {
 	}
 }
 
-// The catalog may be newer than the log: its column types may be readable in binary form although those in the log are not.
-func TestALogOfATypeThatIsNotReadInBinaryFormEndsTheRunAndTheNextReadsText(t *testing.T) {
+// The catalog may be newer than the log: its column types may be readable in binary form although
+// those in the log are not.
+func TestBinary_FallsBackToTextForUnsupportedType(t *testing.T) {
 	for _, c := range []struct{ name, was, becomes, value string }{
 		{"a built-in type", "inet", "ALTER TABLE t ALTER v TYPE text", "10.0.0.1"},
 		{"a type that is gone", "gone", "ALTER TABLE t ALTER v TYPE text; DROP TYPE gone", "(1)"},
 		{"a column that is gone", "pair", "ALTER TABLE t DROP v; ALTER TABLE t ADD v int", "(1)"},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			r := newReading(t, "CREATE TYPE gone AS (a int); CREATE TYPE pair AS (a int); CREATE TABLE t (id int PRIMARY KEY, v "+c.was+")")
+			r := newDualFormatReader(t, "CREATE TYPE gone AS (a int); CREATE TYPE pair AS (a int); CREATE TABLE t (id int PRIMARY KEY, v "+c.was+")")
 			r.run(t, "INSERT INTO t VALUES (1, NULL)", "INSERT INTO t VALUES (2, '"+c.value+"')", c.becomes)
 			selector := columnsOf{"public.t": {"id", "v"}}
 			s := r.source(t, selector)
-			found, err := tables(t.Context(), r.conn, selector.Captures)
+			found, err := listTables(t.Context(), r.conn, selector.Captures)
 			if err != nil {
 				t.Fatal(err)
 			}
-			if binary, err := s.binary(t.Context(), r.conn, found); err != nil || !binary {
+			if binary, err := s.canUseBinary(t.Context(), r.conn, found); err != nil || !binary {
 				t.Fatalf("got binary %v, %v, want true: the table of now can be read so", binary, err)
 			}
 			got, err := r.follow(t, s, true, 2)
 			if !errors.Is(err, pgoutput.ErrNoBinary) || kafkasync.ClassOf(err) != kafkasync.Retry || !strings.Contains(err.Error(), `column "v" of public.t`) {
 				t.Fatalf("got %d changes and %v, want an error that names the column", len(got), err)
 			}
-			if binary, err := s.binary(t.Context(), r.conn, found); err != nil || binary {
+			if binary, err := s.canUseBinary(t.Context(), r.conn, found); err != nil || binary {
 				t.Errorf("got binary %v, %v, want text from now on", binary, err)
 			}
 			if got, err = r.follow(t, s, false, 2); err != nil || string(got[1].New[1].Bytes) != c.value {
@@ -172,8 +173,8 @@ func TestALogOfATypeThatIsNotReadInBinaryFormEndsTheRunAndTheNextReadsText(t *te
 	}
 }
 
-func TestATypeThatChangesWhileItIsReadIsDecodedAsItIsThen(t *testing.T) {
-	r := newReading(t, "CREATE TYPE mood AS ENUM ('good'); CREATE DOMAIN small AS int; CREATE TABLE t (id int PRIMARY KEY, v text)")
+func TestDecode_FollowsColumnTypeChange(t *testing.T) {
+	r := newDualFormatReader(t, "CREATE TYPE mood AS ENUM ('good'); CREATE DOMAIN small AS int; CREATE TABLE t (id int PRIMARY KEY, v text)")
 	r.run(
 		t, "INSERT INTO t VALUES (1, 'good')",
 		"ALTER TABLE t ALTER v TYPE mood USING v::mood", "INSERT INTO t VALUES (2, 'good')",
@@ -190,19 +191,19 @@ func TestATypeThatChangesWhileItIsReadIsDecodedAsItIsThen(t *testing.T) {
 	wants(t, rules, route.Encoding{}, text, want)
 }
 
-func TestColumnsThatNoRuleWantsDoNotMatterForTheForm(t *testing.T) {
+func TestBinary_IgnoresUnwantedColumns(t *testing.T) {
 	conn := catalogConn(t, "CREATE TABLE a (id int PRIMARY KEY, v inet)", "CREATE TABLE b (id uuid PRIMARY KEY, v int[])", "CREATE TABLE c (id inet PRIMARY KEY)")
-	found, err := tables(t.Context(), conn, all)
+	found, err := listTables(t.Context(), conn, all)
 	if err != nil {
 		t.Fatal(err)
 	}
-	r := &reading{conn, Config{URL: "postgres://db/shop", Slot: "s", Publication: "p"}}
-	s := r.source(t, everything{})
+	r := &dualFormatReader{conn, Config{URL: "postgres://db/shop", Slot: "s", Publication: "p"}}
+	s := r.source(t, allTablesSelector{})
 	for _, c := range []struct {
 		covered []table
 		want    bool
 	}{{nil, true}, {found[:1], true}, {found[:2], true}, {found, false}} {
-		if got, err := s.binary(t.Context(), conn, c.covered); err != nil || got != c.want {
+		if got, err := s.canUseBinary(t.Context(), conn, c.covered); err != nil || got != c.want {
 			t.Errorf("%v: got %v, %v, want %v", tableNames(c.covered), got, err, c.want)
 		}
 	}
@@ -220,17 +221,17 @@ func (c columnsOf) Columns(table string, _, _ []string) ([]string, error) {
 }
 func (columnsOf) Key(_ string, primary []string) []string { return primary }
 
-// reading is a database whose log is read in text and in binary form.
-type reading struct {
+// dualFormatReader is a database whose log is read in text and in binary form.
+type dualFormatReader struct {
 	conn *pgx.Conn
 	cfg  Config
 }
 
-func newReading(t *testing.T, schema ...string) *reading {
+func newDualFormatReader(t *testing.T, schema ...string) *dualFormatReader {
 	t.Helper()
 	conn := catalogConn(t, schema...)
 	name := conn.Config().Database
-	r := &reading{conn, Config{URL: conn.Config().ConnString(), Slot: name, Publication: name}}
+	r := &dualFormatReader{conn, Config{URL: conn.Config().ConnString(), Slot: name, Publication: name}}
 	r.run(t, `CREATE PUBLICATION `+quoteName(name)+` FOR ALL TABLES WITH (publish_via_partition_root = true)`)
 	for _, slot := range []string{"_text", "_binary"} {
 		r.run(t, `SELECT pg_create_logical_replication_slot(`+quoteText(name+slot)+`, 'pgoutput')`)
@@ -238,7 +239,7 @@ func newReading(t *testing.T, schema ...string) *reading {
 	return r
 }
 
-func (r *reading) run(t *testing.T, statements ...string) {
+func (r *dualFormatReader) run(t *testing.T, statements ...string) {
 	t.Helper()
 	for _, s := range statements {
 		if _, err := r.conn.Exec(t.Context(), s); err != nil {
@@ -248,7 +249,7 @@ func (r *reading) run(t *testing.T, statements ...string) {
 }
 
 // await waits until a query returns true.
-func (r *reading) await(t *testing.T, query string) {
+func (r *dualFormatReader) await(t *testing.T, query string) {
 	t.Helper()
 	for is := false; !is; wait.For(t.Context(), 10*time.Millisecond) {
 		if err := r.conn.QueryRow(t.Context(), query).Scan(&is); err != nil {
@@ -257,7 +258,7 @@ func (r *reading) await(t *testing.T, query string) {
 	}
 }
 
-func (r *reading) source(t *testing.T, selector source.Selector) *Source {
+func (r *dualFormatReader) source(t *testing.T, selector source.Selector) *Source {
 	t.Helper()
 	s, err := New(r.cfg, Options{Application: "kafkasync test", Selector: selector, Logger: slog.New(slog.DiscardHandler)})
 	if err != nil {
@@ -267,7 +268,7 @@ func (r *reading) source(t *testing.T, selector source.Selector) *Source {
 }
 
 // changes reads the log in one form until there are n changes.
-func (r *reading) changes(t *testing.T, selector source.Selector, binary bool, n int) []source.Change {
+func (r *dualFormatReader) changes(t *testing.T, selector source.Selector, binary bool, n int) []source.Change {
 	t.Helper()
 	found, err := r.follow(t, r.source(t, selector), binary, n)
 	if err != nil {
@@ -276,7 +277,7 @@ func (r *reading) changes(t *testing.T, selector source.Selector, binary bool, n
 	return found
 }
 
-func (r *reading) follow(t *testing.T, s *Source, binary bool, n int) ([]source.Change, error) {
+func (r *dualFormatReader) follow(t *testing.T, s *Source, binary bool, n int) ([]source.Change, error) {
 	t.Helper()
 	w := new(wire)
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
@@ -287,7 +288,7 @@ func (r *reading) follow(t *testing.T, s *Source, binary bool, n int) ([]source.
 	if err != nil {
 		t.Fatal(err)
 	}
-	defer hangUp(ctx, conn)
+	defer closeConn(ctx, conn)
 	slot := r.cfg.Slot + "_text"
 	if binary {
 		slot = r.cfg.Slot + "_binary"
@@ -298,7 +299,7 @@ func (r *reading) follow(t *testing.T, s *Source, binary bool, n int) ([]source.
 	if err != nil {
 		t.Fatal(err)
 	}
-	d := &pgoutput.Decoder{Selector: s.selector, Catalog: &lookup{conn: s.conn}, Binary: binary, TextOnly: &s.textOnly}
+	d := &pgoutput.Decoder{Selector: s.selector, Catalog: &catalogClient{conn: s.conn}, Binary: binary, TextOnly: &s.textOnly}
 	if err := conn.Conn().SetReadDeadline(time.Now().Add(time.Minute)); err != nil {
 		t.Fatal(err)
 	}
@@ -365,9 +366,9 @@ func identical(t *testing.T, text, binary []source.Change) {
 	}
 }
 
-func TestUpdatesOfIgnoredColumnsAloneAreSkippedWhereTheLogHasTheOldRow(t *testing.T) {
+func TestIgnore_SkipsUpdatesWhenOldRowIsLogged(t *testing.T) {
 	const columns = " (id int PRIMARY KEY, name text, body text, updated_at timestamptz, seen int)"
-	r := newReading(t,
+	r := newDualFormatReader(t,
 		"CREATE TABLE items"+columns, "ALTER TABLE items ALTER body SET STORAGE EXTERNAL, REPLICA IDENTITY FULL",
 		"CREATE TABLE logged_less"+columns, "CREATE TABLE plain (id int PRIMARY KEY, name text)", "ALTER TABLE plain REPLICA IDENTITY FULL")
 	r.run(t,
@@ -408,20 +409,20 @@ func TestUpdatesOfIgnoredColumnsAloneAreSkippedWhereTheLogHasTheOldRow(t *testin
 	}
 }
 
-func TestQuestionsThatFollowEachOtherShareAConnection(t *testing.T) {
-	r := &reading{conn: catalogConn(t, "CREATE TABLE pair (a int, b int, PRIMARY KEY (b, a))")}
+func TestCatalogClient_ReusesConnection(t *testing.T) {
+	r := &dualFormatReader{conn: catalogConn(t, "CREATE TABLE pair (a int, b int, PRIMARY KEY (b, a))")}
 	var table uint32
 	if err := r.conn.QueryRow(t.Context(), "SELECT 'pair'::regclass::oid").Scan(&table); err != nil {
 		t.Fatal(err)
 	}
-	l := &lookup{conn: r.conn.Config()}
+	c := &catalogClient{conn: r.conn.Config()}
 	ask := func(want ...string) (process uint32) {
 		t.Helper()
-		got, err := l.Describe(t.Context(), table)
+		got, err := c.Describe(t.Context(), table)
 		if err != nil || !slices.Equal(got.PrimaryKey, want) {
 			t.Errorf("got the key %q and %v, want %q", got.PrimaryKey, err, want)
 		}
-		err = l.ask(t.Context(), func(_ context.Context, conn *pgx.Conn) error {
+		err = c.withConn(t.Context(), func(_ context.Context, conn *pgx.Conn) error {
 			process = conn.PgConn().PID()
 			return nil
 		})

@@ -14,7 +14,8 @@ import (
 
 func TestMain(m *testing.M) { devtest.Main(m) }
 
-// slotLimit is the max_slot_wal_keep_size of test servers. With the default, Check would report a warning.
+// slotLimit is the max_slot_wal_keep_size of test servers. With the default, Check would report a
+// warning.
 const slotLimit = "20GB"
 
 // sharedDatabase returns the URL of a new database on the shared server, and

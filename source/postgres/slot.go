@@ -17,34 +17,40 @@ import (
 	"github.com/kafkasync/kafkasync/source"
 )
 
-// slotState is a replication slot as the server shows it.
+// slotState is a row of pg_replication_slots, with details of the slot's reader.
 type slotState struct {
 	Name      string
 	Plugin    string // "" of a physical slot
 	Database  string // "" of a physical slot
 	Temporary bool
 	TwoPhase  bool
-	Failover  bool // from 17 on: standbys that synchronise slots have it too
-	Synced    bool // from 17 on: it is such a copy, on a standby or a promoted standby
+	Failover  bool // since Postgres 17: standbys that synchronize slots have it too
+	Synced    bool // since Postgres 17: it is such a copy, on a standby or a promoted standby
 
-	ActivePID     int32      // the walsender that reads the slot; 0: none
-	Application   string     // application_name of the reader; "" if the role may not see it
-	Address       string     // of the reader; "" if it is local or the role may not see it
-	ActiveSince   *time.Time // when that walsender started; nil if the role may not see it
-	InactiveSince time.Time  // by the server's clock, from 17 on; zero while it is read, or not known
+	ActivePID   int32      // the walsender that reads the slot; 0: none
+	Application string     // application_name of the reader; "" if the role may not see it
+	Address     string     // of the reader; "" if it is local or the role may not see it
+	ActiveSince *time.Time // when that walsender started; nil if the role may not see it
+	// InactiveSince is by the server's clock, on Postgres 17 and later. It is zero if the slot is
+	// active or the time is unknown.
+	InactiveSince time.Time
 
-	WALStatus          string // reserved, extended, unreserved, lost
-	SafeWALSize        int64  // bytes that may be written before the slot is in danger; -1: no limit, or lost
-	InvalidationReason string // from 17 on
-	Conflicting        bool   // from 16 on
+	WALStatus string // reserved, extended, unreserved, lost
+	// SafeWALSize is how many bytes can be written before the slot is at risk; -1 if there is no
+	// limit or the slot is lost.
+	SafeWALSize        int64
+	InvalidationReason string // since Postgres 17
+	Conflicting        bool   // since Postgres 16
 
-	Restart        pglogrepl.LSN // the server keeps its log from here; 0 if lost
-	ConfirmedFlush pglogrepl.LSN // the server sends transactions that committed after this; 0 for a physical slot
-	Retained       int64         // bytes of log kept for it; on a standby, of what it has replayed
+	Restart pglogrepl.LSN // the server keeps its WAL from here; 0 if lost
+	// ConfirmedFlush is the LSN after which the server sends commits; 0 for a physical slot.
+	ConfirmedFlush pglogrepl.LSN
+	Retained       int64 // bytes of WAL kept for it; on a standby, of what it has replayed
 }
 
-// requireCompatible refuses a slot of another plugin or database. All databases of a server share the names of slots, so it may be the
-// slot of another kafkasync, which would lose changes with it. So the fix is not a statement that drops it.
+// requireCompatible rejects a slot of another plugin or database. Slot names are shared by all
+// databases of a server, so the slot may belong to another kafkasync instance. The fix therefore
+// does not suggest dropping it, which would lose that instance's changes.
 func (s *Source) requireCompatible(slot *slotState) *kafkasync.Fault {
 	var what string
 	switch {
@@ -60,7 +66,8 @@ func (s *Source) requireCompatible(slot *slotState) *kafkasync.Fault {
 	return &kafkasync.Fault{Class: kafkasync.Stop, What: "the replication slot " + slot.Name + " " + what, Fix: fixOtherSlot}
 }
 
-// requireOnePhase refuses a slot with two_phase. The server sends prepared transactions through it, also to a reader that does not ask for them.
+// requireOnePhase rejects a two_phase slot, which sends prepared transactions even to a reader that
+// does not ask for them.
 func (s *slotState) requireOnePhase() *kafkasync.Fault {
 	if !s.TwoPhase {
 		return nil
@@ -71,8 +78,8 @@ func (s *slotState) requireOnePhase() *kafkasync.Fault {
 	}
 }
 
-// Columns that only later versions have are read from the row as JSON, where a missing one is NULL. On a
-// standby, pg_current_wal_lsn() fails.
+// slotSQL reads columns of newer versions through JSON, where a missing column is NULL. It avoids
+// pg_current_wal_lsn() on a standby, where that function fails.
 const slotSQL = `SELECT s.slot_name, coalesce(s.plugin, ''), coalesce(s.database, ''), s.temporary, s.two_phase,
 		coalesce(s.active_pid, 0), coalesce(a.application_name, ''), coalesce(host(a.client_addr), ''), a.backend_start,
 		coalesce(s.wal_status, ''), coalesce(s.safe_wal_size, -1),
@@ -118,8 +125,8 @@ func querySlot(ctx context.Context, conn *pgx.Conn, name string) (*slotState, er
 	return s, nil
 }
 
-// lost returns why the slot cannot be read any more, or "".
-func (s *slotState) lost() string {
+// lostReason returns why the slot cannot be read any more, or "".
+func (s *slotState) lostReason() string {
 	switch {
 	case s.InvalidationReason != "":
 		return s.InvalidationReason
@@ -131,17 +138,17 @@ func (s *slotState) lost() string {
 	return ""
 }
 
-// requireUsable refuses a slot that cannot be read.
+// requireUsable rejects a slot that cannot be read.
 func (s *Source) requireUsable(slot *slotState) error {
-	if err := slot.requireKept(); err != nil {
+	if err := slot.requireValid(); err != nil {
 		return err
 	}
-	return refusal(s.requireCompatible(slot), slot.requireOnePhase())
+	return firstFault(s.requireCompatible(slot), slot.requireOnePhase())
 }
 
-// requireKept refuses a slot that was invalidated.
-func (s *slotState) requireKept() error {
-	if why := s.lost(); why != "" {
+// requireValid rejects a slot that was invalidated.
+func (s *slotState) requireValid() error {
+	if why := s.lostReason(); why != "" {
 		return &source.LostError{
 			Err:      stopFault(riskSlotGone, fixNewSlot, "the replication slot %s was invalidated: %s", s.Name, why),
 			Overflow: s.WALStatus == "lost" && !s.Conflicting,
@@ -150,20 +157,22 @@ func (s *slotState) requireKept() error {
 	return nil
 }
 
-// fixMissingSlot returns the fix for a slot that does not exist, given those that nobody reads. One of these may be the pipeline's
-// earlier slot, which still has all changes: the file may have got another name for it.
-func fixMissingSlot(unread []string) string {
-	if len(unread) == 0 {
+// fixMissingSlot returns the fix for a missing slot, given the inactive slots. If the slot name in
+// the config file was changed, one of them is the pipeline's previous slot and still has all
+// changes.
+func fixMissingSlot(inactive []string) string {
+	if len(inactive) == 0 {
 		return fixNewSlot
 	}
 	return fmt.Sprintf("if source.postgres.slot was changed, restore its previous value to resume without data loss (inactive slots: %s); "+
-		"otherwise run: %s", strings.Join(unread, ", "), fixNewSlot)
+		"otherwise run: %s", strings.Join(inactive, ", "), fixNewSlot)
 }
 
-// slotGone returns the Fault for a slot that does not exist although the pipeline has a checkpoint: it
-// was dropped, or never copied to the standby that is the primary now. Or the file names another slot than before, and the former one
-// still has all changes. before is its name, "" if that is not known.
-func (s *Source) slotGone(ctx context.Context, conn *pgx.Conn, at place, before string) error {
+// slotGone returns the Fault for a slot that is missing although the pipeline has a checkpoint. The
+// slot was dropped, or was never copied to the promoted standby, or the config file now names a
+// different slot while the previous one still has all changes. before is the previous slot's name,
+// or "" if unknown.
+func (s *Source) slotGone(ctx context.Context, conn *pgx.Conn, at walPosition, before string) error {
 	fault := &kafkasync.Fault{
 		Class: kafkasync.Stop, What: fmt.Sprintf("the replication slot %s no longer exists", s.cfg.Slot),
 		Risk: riskSlotGone, Fix: fixNewSlot,
@@ -180,29 +189,29 @@ func (s *Source) slotGone(ctx context.Context, conn *pgx.Conn, at place, before 
 	if system != at.system {
 		return otherServer(system, nil, at)
 	}
-	unread, err := unreadSlots(ctx, conn, s.cfg.Slot, s.slots)
+	inactive, err := inactiveSlots(ctx, conn, s.cfg.Slot, s.slots)
 	if err != nil {
 		return err
 	}
 	if before != "" {
-		unread = slices.DeleteFunc(unread, func(name string) bool { return name != before })
+		inactive = slices.DeleteFunc(inactive, func(name string) bool { return name != before })
 	}
-	fault.Fix = fixMissingSlot(unread)
+	fault.Fix = fixMissingSlot(inactive)
 	if timeline != at.timeline {
 		fault.What = fmt.Sprintf("the replication slot %s does not exist on this server. "+
 			"The server was promoted or restored from a backup without the slot (server on timeline %d, checkpoint on timeline %d). "+
 			"Postgres 17 and later can copy slots to standbys; see kafkasync check",
 			s.cfg.Slot, timeline, at.timeline)
 	}
-	if len(unread) > 0 {
+	if len(inactive) > 0 {
 		return fault // a new slot beside the former one would let that fill the server's disk
 	}
-	return &source.LostError{Err: fault, Overflow: s.endangers.Load()}
+	return &source.LostError{Err: fault, Overflow: s.atRisk.Load()}
 }
 
-// slotRead returns the name of the slot that the pipeline has read last, "" if that is not known. Register.Intact holds it, where earlier releases
-// had a position.
-func slotRead(memory source.Register) string {
+// lastSlotName returns the name of the slot that the pipeline last read, or "" if unknown. The name
+// is stored in Register.Intact, where earlier releases stored a position.
+func lastSlotName(memory source.Register) string {
 	if noted := string(memory.Intact()); !strings.Contains(noted, ":") {
 		return noted
 	}
@@ -212,11 +221,11 @@ func slotRead(memory source.Register) string {
 // failoverVersion is the first server version whose standbys can keep a copy of a logical slot.
 const failoverVersion = 170000
 
-// makeSlot creates a logical slot and returns the LSN at which it starts. From 17 on it
-// sets the option failover: standbys that synchronise slots keep a copy, from which
-// reading continues after a promotion.
-func makeSlot(ctx context.Context, conn *pgconn.PgConn, name string) (pglogrepl.LSN, error) {
-	version, err := askVersion(ctx, conn)
+// createSlot creates a logical slot and returns its start LSN. On Postgres 17 and later it sets the
+// failover option, so that standbys that synchronize slots keep a copy from which streaming resumes
+// after a promotion.
+func createSlot(ctx context.Context, conn *pgconn.PgConn, name string) (pglogrepl.LSN, error) {
+	version, err := queryVersion(ctx, conn)
 	if err != nil {
 		return 0, err
 	}
@@ -236,23 +245,24 @@ func makeSlot(ctx context.Context, conn *pgconn.PgConn, name string) (pglogrepl.
 	return lsn, nil
 }
 
-// askVersion reads server_version_num over a replication connection.
-func askVersion(ctx context.Context, conn *pgconn.PgConn) (int, error) {
-	n, err := askNumber(ctx, conn, "SELECT current_setting('server_version_num')")
+// queryVersion reads server_version_num over a replication connection.
+func queryVersion(ctx context.Context, conn *pgconn.PgConn) (int, error) {
+	n, err := queryInt(ctx, conn, "SELECT current_setting('server_version_num')")
 	return n, classify(err, "reading the server version")
 }
 
-// askNumber runs a statement that returns a single number.
-func askNumber(ctx context.Context, conn *pgconn.PgConn, sql string) (int, error) {
-	row, err := askRow(ctx, conn, sql, 1)
+// queryInt runs a statement that returns a single number.
+func queryInt(ctx context.Context, conn *pgconn.PgConn, sql string) (int, error) {
+	row, err := queryRow(ctx, conn, sql, 1)
 	if err != nil {
 		return 0, err
 	}
 	return strconv.Atoi(row[0])
 }
 
-// askRow runs a statement that returns one row with this number of columns, none of them null.
-func askRow(ctx context.Context, conn *pgconn.PgConn, sql string, columns int) ([]string, error) {
+// queryRow runs a statement that must return exactly one row with the given number of non-null
+// columns.
+func queryRow(ctx context.Context, conn *pgconn.PgConn, sql string, columns int) ([]string, error) {
 	results, err := conn.Exec(ctx, sql).ReadAll()
 	if err != nil {
 		return nil, err

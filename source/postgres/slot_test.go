@@ -8,7 +8,7 @@ import (
 
 const someCluster = "1f3c9a2e-5b7d-4c1a-9e00-3d2f1a0b9c8d"
 
-func TestAnApplicationNameKeepsClusterAndEpoch(t *testing.T) {
+func TestApplicationName_KeepsClusterAndEpoch(t *testing.T) {
 	for _, c := range []struct {
 		base, cluster string
 		epoch         uint64
@@ -36,7 +36,7 @@ func TestAnApplicationNameKeepsClusterAndEpoch(t *testing.T) {
 	}
 }
 
-func TestOnlyAnEarlierRunOfTheSamePipelinePrecedes(t *testing.T) {
+func TestIsEarlierRun_MatchesOnlySamePipeline(t *testing.T) {
 	long := "kafkasync " + strings.Repeat("x", 60)
 	ours := applicationName("kafkasync shop/orders", someCluster, 10)
 	for _, c := range []struct {
@@ -55,7 +55,7 @@ func TestOnlyAnEarlierRunOfTheSamePipelinePrecedes(t *testing.T) {
 		{"a name that was cut alike", applicationName(long, someCluster, 10), applicationName(long, someCluster, 11), true},
 		{"a cut name of something else", applicationName(long, someCluster, 9), applicationName("kafkasync y"+long, someCluster, 10), false},
 	} {
-		if got := precedes(c.reader, c.ours); got != c.want {
+		if got := isEarlierRun(c.reader, c.ours); got != c.want {
 			t.Errorf("%s: %q precedes %q: got %t, want %t", c.name, c.reader, c.ours, got, c.want)
 		}
 	}
@@ -73,13 +73,13 @@ func FuzzApplication(f *testing.F) {
 		if len(name) > 63 || !ok || read != epoch || !strings.HasPrefix(cluster, theirs) {
 			t.Errorf("%q was read as %q %d %t", name, theirs, read, ok)
 		}
-		if epoch > 0 && !precedes(applicationName(base, cluster, epoch-1), name) {
+		if epoch > 0 && !isEarlierRun(applicationName(base, cluster, epoch-1), name) {
 			t.Errorf("the run before %q does not precede it", name)
 		}
 	})
 }
 
-func TestTheDangerOfASlot(t *testing.T) {
+func TestDangerOf_ClassifiesSlot(t *testing.T) {
 	const gb = 1 << 30
 	for _, c := range []struct {
 		name string

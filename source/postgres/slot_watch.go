@@ -14,10 +14,10 @@ import (
 
 const (
 	slotEvery = time.Minute
-	// minSafeWAL: a warning is logged if less than this, or less than a tenth of max_slot_wal_keep_size, can be written before the
-	// server drops log that the slot needs. If the setting is below 2 GB, the limit is half of it.
+	// minSafeWAL is the safe_wal_size below which a warning is logged. The threshold rises to a
+	// tenth of max_slot_wal_keep_size if that is larger, and is capped at half of that setting.
 	minSafeWAL = 1 << 30
-	// maxPinnedWAL: a warning is logged if the server keeps more bytes than this only for an open transaction.
+	// maxPinnedWAL is how much WAL an open transaction may hold back before a warning is logged.
 	maxPinnedWAL = 1 << 30
 )
 
@@ -47,7 +47,7 @@ func dangerOf(s *slotState, keep int64) danger {
 	return noDanger
 }
 
-// pinned returns how many bytes of log the server keeps only because a transaction was
+// pinned returns how many bytes of WAL the server keeps only because a transaction was
 // open at the confirmed LSN.
 func (s *slotState) pinned() int64 {
 	if s.Restart == 0 || s.ConfirmedFlush < s.Restart {
@@ -72,19 +72,20 @@ func (w *slotWatch) check(ctx context.Context, conn *pgx.Conn) error {
 	if err != nil {
 		return err
 	}
-	if slot == nil { // this is another server than the one that the stream reads, or the stream is ending
+	if slot == nil {
+		// This is not the server that the stream reads, or the stream is ending.
 		return fmt.Errorf("inspecting slot %s: the slot does not exist on this server", w.source.cfg.Slot)
 	}
 	w.retained.Store(slot.Retained)
-	if slot.lost() != "" {
+	if slot.lostReason() != "" {
 		return w.source.requireUsable(slot)
 	}
-	keep, err := slotKeep(ctx, conn)
+	keep, err := maxSlotWALKeepSize(ctx, conn)
 	if err != nil {
 		return err
 	}
 	now := dangerOf(slot, keep)
-	w.source.endangers.Store(now != noDanger)
+	w.source.atRisk.Store(now != noDanger)
 	if now == w.logged {
 		return nil
 	}
@@ -103,7 +104,7 @@ func (w *slotWatch) logDanger(ctx context.Context, conn *pgx.Conn, slot *slotSta
 	}
 	cause := fmt.Sprintf("kafkasync has not confirmed the last %d bytes of the WAL: check the pipeline's lag", slot.Retained-slot.pinned())
 	if slot.pinned() > slot.Retained/2 {
-		holder, err := pinnedBy(ctx, conn)
+		holder, err := describeOldestTransaction(ctx, conn)
 		if err != nil {
 			return err
 		}
@@ -116,17 +117,20 @@ func (w *slotWatch) logDanger(ctx context.Context, conn *pgx.Conn, slot *slotSta
 	return nil
 }
 
-// openTransaction is an open transaction that has written, or will. The server keeps its log from the start of the oldest one, and the creation of a
-// slot waits until all have ended.
+// openTransaction is an open transaction that has a transaction ID. The server retains WAL from the
+// start of the oldest one, and slot creation waits for all of them.
 type openTransaction struct {
 	PID      int32  // 0: a prepared transaction
-	Prepared string // global id of a prepared transaction
+	Prepared string // global ID of a prepared transaction
 	XID      string
-	Holder   string // "process 7 (psql, shop, database shop, since 2026-11-21 10:50:00)"; the role may not be shown all of it
+	// Holder describes the session, as far as the role can see it: "process 7 (psql, shop, database
+	// shop, since 2026-11-21 10:50:00)".
+	Holder string
 }
 
-// transactionsSQL uses the locks on transaction ids, which every role may see, unlike other details of a
-// session. It includes all databases, because decoding follows the transactions of all of them. A session with savepoints has several ids.
+// transactionsSQL uses the locks on transaction ids, which every role may see, unlike other details
+// of a session. It includes all databases, because decoding follows the transactions of all of
+// them. A session with savepoints has several ids.
 const transactionsSQL = `SELECT pid, gid, xid::text, holder FROM (
 		(SELECT DISTINCT ON (l.pid) l.pid, '' AS gid, l.transactionid AS xid,
 			'process ' || l.pid || coalesce(' (' || nullif(concat_ws(', ', nullif(a.application_name, ''), a.usename,
@@ -142,12 +146,13 @@ const transactionsSQL = `SELECT pid, gid, xid::text, holder FROM (
 // openTransactions returns the open transactions, the oldest first.
 func openTransactions(ctx context.Context, conn *pgx.Conn) ([]openTransaction, error) {
 	rows, _ := conn.Query(ctx, transactionsSQL)
-	found, err := pgx.CollectRows(rows, pgx.RowToStructByPos[openTransaction]) // also the error of Query
+	// CollectRows also returns the error of Query.
+	found, err := pgx.CollectRows(rows, pgx.RowToStructByPos[openTransaction])
 	return found, classify(err, "listing open transactions")
 }
 
-// pinnedBy describes the oldest open transaction that has written; "" if there is none.
-func pinnedBy(ctx context.Context, conn *pgx.Conn) (holder string, err error) {
+// describeOldestTransaction describes the oldest openTransaction, or returns "" if there is none.
+func describeOldestTransaction(ctx context.Context, conn *pgx.Conn) (holder string, err error) {
 	found, err := openTransactions(ctx, conn)
 	if len(found) > 0 {
 		holder = found[0].Holder
@@ -155,42 +160,43 @@ func pinnedBy(ctx context.Context, conn *pgx.Conn) (holder string, err error) {
 	return holder, err
 }
 
-// slotKeep returns max_slot_wal_keep_size in bytes; negative if there is no limit.
-func slotKeep(ctx context.Context, conn *pgx.Conn) (keep int64, err error) {
+// maxSlotWALKeepSize returns max_slot_wal_keep_size in bytes; negative if there is no limit.
+func maxSlotWALKeepSize(ctx context.Context, conn *pgx.Conn) (keep int64, err error) {
 	err = conn.QueryRow(ctx, "SELECT setting::bigint << 20 FROM pg_settings WHERE name = 'max_slot_wal_keep_size'").Scan(&keep)
 	return keep, classify(err, "reading max_slot_wal_keep_size")
 }
 
-// RetainedBytes returns how many bytes of log the server keeps for the slot, as of the
+// RetainedBytes returns how many bytes of WAL the server keeps for the slot, as of the
 // last check, which is repeated every minute; 0 before the first one.
 func (s *Source) RetainedBytes() int64 { return s.retained.Load() }
 
-// Guard looks at the slot while the pipeline is paused. It fails with class Stop once the slot is lost.
+// Guard checks the slot while the pipeline is paused. It fails with class Stop once the slot is
+// lost.
 func (s *Source) Guard(ctx context.Context, from source.Position, _ time.Time) (source.Kept, error) {
 	if from == "" { // there is no slot yet
 		return source.Kept{}, nil
 	}
-	at, err := resumeAt(from)
+	at, err := parseCheckpoint(from)
 	if err != nil {
 		return source.Kept{}, s.explain(err)
 	}
 	ctx, cancel := context.WithTimeout(ctx, connectTimeout+queryTimeout)
 	defer cancel()
-	conn, err := s.primary(ctx)
+	conn, err := s.connectPrimary(ctx)
 	if err != nil {
 		return source.Kept{}, err
 	}
-	defer hangUp(ctx, conn)
+	defer closeConn(ctx, conn)
 	slot, err := s.findUsableSlot(ctx, conn, at, "")
 	if err != nil {
 		return source.Kept{}, s.explain(err)
 	}
-	keep, err := slotKeep(ctx, conn)
+	keep, err := maxSlotWALKeepSize(ctx, conn)
 	if err != nil {
 		return source.Kept{}, err
 	}
 	return source.Kept{
 		Bytes: slot.Retained, Danger: string(dangerOf(slot, keep)),
-		Data: fmt.Sprintf("disk space on the database server, which retains %s of WAL for the pipeline", bytesText(slot.Retained)),
+		Data: fmt.Sprintf("disk space on the database server, which retains %s of WAL for the pipeline", formatBytes(slot.Retained)),
 	}, nil
 }

@@ -22,15 +22,16 @@ const (
 	minFeedbackEvery = 10 * time.Millisecond
 	writeTimeout     = 10 * time.Second
 	closeTimeout     = time.Second
-	// A live server answers a request for a keepalive at once, unless it is decoding a huge transaction. After this
-	// silence, the stream asks over another connection whether the server does that. The watchdog notices a dead server
-	// sooner, but not that only this one connection is dead.
+	// silenceTimeout is the silence after which the stream asks, on another connection, whether its
+	// walsender is still decoding. A live server answers a keepalive request at once unless it is
+	// decoding a huge transaction. The watchdog detects a dead server sooner, but cannot detect
+	// that only this connection is dead.
 	silenceTimeout = 5 * time.Minute
 )
 
-// stream reads the log of one replication connection. Only the goroutine of run uses the
-// connection. It also runs between calls of Next, so that the server gets feedback
-// while Kafka is unavailable.
+// stream reads the WAL from one replication connection. Only the run goroutine uses the connection.
+// It keeps running between calls to Next, so that the server gets feedback while Kafka is
+// unavailable.
 type stream struct {
 	source   *Source
 	conn     *pgconn.PgConn
@@ -41,36 +42,42 @@ type stream struct {
 	watchdog *watchdog
 
 	feedbackEvery time.Duration
-	serverVersion int                                 // server_version_num
-	decodes       func(context.Context) (bool, error) // asks the server whether it is busy with our log
+	serverVersion int // server_version_num
+	// isDecoding asks the server whether our walsender is busy.
+	isDecoding func(context.Context) (bool, error)
 
 	requests  chan request
-	confirm   chan struct{} // holds one: confirmed has grown
-	confirmed atomic.Uint64 // LSN that the server may forget its log before
+	confirm   chan struct{} // capacity 1; signals that confirmed has advanced
+	confirmed atomic.Uint64 // the server may remove WAL before this LSN
 	reached   atomic.Uint64 // at.lsn, for other goroutines
 	openEnd   atomic.Uint64 // commit LSN of the transaction that is being read; 0 if there is none
-	openRest  atomic.Uint64 // bytes of log from its newest change to openEnd
+	openRest  atomic.Uint64 // bytes of WAL from its newest change to openEnd
 	cancel    context.CancelCauseFunc
 	ended     chan struct{} // closed when the goroutine has ended; err is valid from then on
 	err       error
 	closed    bool // Close was called; only Close uses it
 
-	// The fields below belong to the goroutine.
-	at        place         // the end of what Next has returned
+	// The fields below belong to the run goroutine.
+	at        walPosition   // the end of what Next has returned
 	changeLSN pglogrepl.LSN // of the newest change
-	// streamedLSN is up to where the server has decoded its log when it sent the last piece of a transaction that had not ended.
+	// streamedLSN is how far the server had decoded when it sent the latest chunk of an in-progress
+	// transaction.
 	streamedLSN pglogrepl.LSN
 	reported    pglogrepl.LSN
 	reportedAt  time.Time
 	receivedAt  time.Time
-	unanswered  int       // requests for an answer since the server last sent something
-	busyAt      time.Time // when the server was last asked, after a long silence, whether it is decoding, and did not deny it
-	// pendingErr is an error that followed complete transactions in the same batch; the next call of Next returns it.
-	// If the batch were dropped instead, an error that repeats in every run would keep these transactions from Kafka for ever.
+	unanswered  int // requests for an answer since the server last sent something
+	// busyAt is when isDecoding last returned true or failed, after a long silence.
+	busyAt time.Time
+	// pendingErr is an error that followed complete transactions in the same batch; the next call
+	// to Next returns it. If the batch were dropped instead, an error that recurs in every run
+	// would keep those transactions from ever reaching Kafka.
 	pendingErr error
 
-	opened   time.Time
-	received atomic.Int64 // receivedAt for other goroutines, in nanoseconds since opened; -1 while no call of Next is reading
+	opened time.Time
+	// received is receivedAt for other goroutines, in nanoseconds since opened. It is -1 while no
+	// call to Next is reading.
+	received atomic.Int64
 }
 
 // request asks the goroutine to fill a batch. The goroutine always answers on done. To
@@ -92,7 +99,8 @@ func (s *stream) run(ctx context.Context) {
 	defer close(s.ended)
 	defer s.decoder.Close()
 	defer func() {
-		if s.err != nil { // Close may be called much later, and the server would hold the slot until then
+		if s.err != nil {
+			// Close may be called much later, and the server would hold the slot until then.
 			_ = s.conn.Conn().Close()
 		}
 	}()
@@ -155,12 +163,14 @@ func (s *stream) wake() {
 	_ = s.conn.Conn().SetReadDeadline(time.Unix(1, 0))
 }
 
-// fill reads until the batch holds changes or a new position, and gathers more for a moment if the stream is behind.
+// fill reads until the batch has changes or a new position. If the stream is behind, it lingers
+// briefly to collect more.
 func (s *stream) fill(ctx context.Context, r request) error {
 	if s.pendingErr != nil {
 		return s.pendingErr
 	}
-	s.markReceived() // the connection was not read since the last request, so its silence begins now
+	// Nothing was read since the last request, so measure the silence from now.
+	s.markReceived()
 	defer s.received.Store(-1)
 	var g source.Gathering
 	for {
@@ -184,12 +194,14 @@ func (s *stream) fill(ctx context.Context, r request) error {
 	}
 }
 
-// receive waits for the next bytes, at most until the given time unless that is zero. It sends feedback
-// when that is due.
+// receive waits for more bytes, up to the deadline until if that is not zero. It sends feedback
+// when due.
 //
-// A server that does not answer a request does not read from the connection either. If it decodes for hours, feedback would fill
-// the buffers up to its kernel, and then the connection would end: see package peer. So only a new position is sent meanwhile, and a
-// second request: the server may have read the first one and still hold its answer, and it takes us for dead if it finds no message later.
+// A server that does not answer a keepalive request is not reading from the connection either. If
+// it decodes for hours, regular feedback would fill the socket buffers and the connection would
+// time out (see package peer). So in that state only new positions are sent, plus one more request:
+// the server may have read the first without flushing its answer, and it considers us dead if it
+// later finds no message.
 func (s *stream) receive(ctx context.Context, stop <-chan struct{}, until time.Time) error {
 	if s.reported != s.flushed() || s.unanswered < 2 && time.Since(s.reportedAt) >= s.feedbackEvery {
 		if err := s.feedback(); err != nil {
@@ -206,8 +218,8 @@ func (s *stream) receive(ctx context.Context, stop <-chan struct{}, until time.T
 	if err := s.conn.Conn().SetReadDeadline(deadline); err != nil {
 		return fmt.Errorf("reading the WAL: %w", err)
 	}
-	// A wake before SetReadDeadline is overwritten by it, but then the reason for the wake
-	// is visible here. A wake after these checks interrupts the read.
+	// SetReadDeadline overwrites an earlier wake, but the checks below then see the reason for that
+	// wake. A wake after these checks interrupts the read.
 	select {
 	case <-stop:
 		return errStopped
@@ -226,7 +238,7 @@ func (s *stream) receive(ctx context.Context, stop <-chan struct{}, until time.T
 	case !errors.Is(err, os.ErrDeadlineExceeded):
 		return classify(err, "reading the WAL")
 	case min(time.Since(s.receivedAt), time.Since(s.busyAt)) > silenceTimeout:
-		busy, err := s.decodes(ctx)
+		busy, err := s.isDecoding(ctx)
 		if err != nil { // it may have no free connection, and be decoding all the same
 			s.source.log.WarnContext(ctx, "the server has sent nothing for a long time, and the query that checks whether it is "+
 				"still decoding WAL failed", "err", err)
@@ -244,7 +256,8 @@ func (s *stream) markReceived() {
 	s.received.Store(int64(s.receivedAt.Sub(s.opened)))
 }
 
-// silence returns for how long the server has sent nothing while Next was reading; 0 while no call of Next is reading.
+// silence returns for how long the server has sent nothing while Next was reading; 0 while no call
+// of Next is reading.
 func (s *stream) silence() time.Duration {
 	received := s.received.Load()
 	if received < 0 {
@@ -253,7 +266,7 @@ func (s *stream) silence() time.Duration {
 	return time.Since(s.opened) - time.Duration(received)
 }
 
-// drain decodes the messages that have arrived, up to the limit of a batch.
+// drain decodes the buffered messages, up to the batch limits.
 func (s *stream) drain(ctx context.Context, b *source.Batch) error {
 	var failed error
 	for failed == nil && len(b.Changes) < source.MaxBatchChanges && b.Size() < source.MaxBatchBytes {
@@ -283,7 +296,7 @@ func (s *stream) drain(ctx context.Context, b *source.Batch) error {
 		b.Pos = s.at.position()
 	}
 	s.measure()
-	b.Behind = s.unread()
+	b.Behind = s.unreadBytes()
 	if b.Pos != "" {
 		s.pendingErr, failed = failed, nil
 	}
@@ -297,15 +310,16 @@ func (s *stream) message(ctx context.Context, b *source.Batch, kind byte, body [
 		return s.copyData(ctx, b, body)
 	case 'E':
 		err := serverError(body)
-		if s.decoder.Binary && isCode(err, "42883") { // a column has no binary form, as an array of aclitem; maybe no rule asks for it
+		if s.decoder.Binary && isCode(err, "42883") {
+			// A column, wanted or not, has no binary output function; aclitem[] is an example.
 			s.source.textOnly.Store(true)
 			return &kafkasync.Fault{What: "the server cannot send a column in binary form, so kafkasync switches to the pgoutput text format", Err: err}
 		}
-		return s.untilItEnds(s.explainUnsendable(err))
+		return s.retryUnstreamed(s.explainUnsendable(err))
 	case 'c', 'C': // CopyDone; CommandComplete alone if the server is shutting down
 		return &kafkasync.Fault{What: "the server has ended the replication stream"}
 	case 'N':
-		return s.untilItEnds(noticeError(body))
+		return s.retryUnstreamed(noticeError(body))
 	case 'S': // ParameterStatus
 		return nil
 	}
@@ -323,7 +337,8 @@ func (s *stream) copyData(ctx context.Context, b *source.Batch, body []byte) err
 		if len(body) < header {
 			return errors.New("reading the WAL: an XLogData message is truncated")
 		}
-		if lsn := pglogrepl.LSN(binary.BigEndian.Uint64(body)); lsn != 0 { // it is 0 for the description of a table
+		// The LSN is 0 for a Relation message.
+		if lsn := pglogrepl.LSN(binary.BigEndian.Uint64(body)); lsn != 0 {
 			s.changeLSN = lsn
 		}
 		return s.decoder.Decode(ctx, b, body[header:])
@@ -334,9 +349,10 @@ func (s *stream) copyData(ctx context.Context, b *source.Batch, body []byte) err
 	}
 }
 
-// keepalive handles a keepalive: the LSN up to which the server has decoded its log, its clock, and whether it wants a reply.
-// While a transaction is open, rows from before that LSN are still to come, so it is not a position then. Between two
-// pieces of a streamed transaction it is one: a server that starts there sends the transaction from its beginning.
+// keepalive handles a keepalive message: the LSN up to which the server has decoded, its clock, and
+// whether it wants a reply. While a transaction is open, rows before that LSN are still to come, so
+// the LSN is not a valid position. Between chunks of a streamed transaction it is valid, because a
+// server that starts there resends the transaction from its beginning.
 func (s *stream) keepalive(body []byte) error {
 	if len(body) < 17 {
 		return errors.New("reading the WAL: a keepalive message is truncated")
@@ -351,7 +367,7 @@ func (s *stream) keepalive(body []byte) error {
 	return nil
 }
 
-// Close ends the goroutine and then the replication. When the server answers, it has read the
+// Close stops the goroutine and then ends replication. Once the server replies, it has read the
 // last confirmation and released the slot.
 func (s *stream) Close() error {
 	if s.closed {
@@ -363,7 +379,8 @@ func (s *stream) Close() error {
 	<-s.ended
 	s.monitor.wait()
 	s.watchdog.wait()
-	// Not through pgx, which would first send a Terminate: the walsender has ended the replication already.
+	// Close the socket directly. pgx would first send Terminate, but the walsender has already
+	// ended replication.
 	defer func() { _ = s.conn.Conn().Close() }()
 	if s.err != nil || s.conn.IsClosed() {
 		return nil // the connection is broken

@@ -23,18 +23,21 @@ import (
 	"github.com/kafkasync/kafkasync/source/sourcetest"
 )
 
-// Settings of a connection with which the server streams all but the smallest transactions, or each change.
+// Settings of a connection with which the server streams all but the smallest transactions, or each
+// change.
 const (
 	streamEarly  = "logical_decoding_work_mem=64kB"
 	streamAtOnce = "debug_logical_replication_streaming=immediate" // from 16 on
 )
 
-// Two slots have the same log. One reader gets it with large transactions streamed while they run, and restarts at random. The other one
-// gets each transaction after its COMMIT. Both must see the same changes.
-func TestStreamedTransactionsBringTheSameChanges(t *testing.T) {
+// Two slots have the same log. One reader gets it with large transactions streamed while they run,
+// and restarts at random. The other one gets each transaction after its COMMIT. Both must see the
+// same changes.
+func TestStreaming_MatchesUnstreamedChanges(t *testing.T) {
 	for _, c := range []struct {
 		version, setting string
-		// all allows schema changes in savepoints that are rolled back. The server cannot always stream these.
+		// all allows schema changes in savepoints that are rolled back. The server cannot always
+		// stream these.
 		all bool
 	}{{devtest.Version(), streamEarly, true}, {newest, streamAtOnce, false}} {
 		version, setting := c.version, c.setting
@@ -46,7 +49,7 @@ func TestStreamedTransactionsBringTheSameChanges(t *testing.T) {
 			streamed.restarts = rand.New(rand.NewPCG(seed, 1))
 			failed := make(chan error, 1)
 			go func() { failed <- streamed.read(t.Context()) }()
-			newWork(t, db, rand.New(rand.NewPCG(seed, 2)), c.all).run(t, 600)
+			newWorkload(t, db, rand.New(rand.NewPCG(seed, 2)), c.all).run(t, 600)
 			db.run(t, "INSERT INTO shared VALUES (-1, 'end')")
 			if err := errors.Join(<-failed, ordinary.read(t.Context())); err != nil {
 				t.Fatal(err)
@@ -126,7 +129,8 @@ func (f *slotReader) read(ctx context.Context) error {
 	}
 }
 
-// run reads until the last row, or for a random number of batches. Then it forgets the changes after the last position, since they come again.
+// run reads until the last row, or for a random number of batches. Then it forgets the changes
+// after the last position, since they come again.
 func (f *slotReader) run(ctx context.Context, stream source.Stream, at *source.Position) (ended bool, err error) {
 	batches := -1
 	if f.restarts != nil && f.restarted < 10 {
@@ -167,9 +171,9 @@ func (f *slotReader) run(ctx context.Context, stream source.Stream, at *source.P
 	return false, err
 }
 
-// The server has to put a large value on its own disk before the row is complete. It sends the savepoint from there, and then does not send that
-// the savepoint was rolled back.
-func TestASavepointIsRolledBackAlsoIfTheServerDoesNotSayIt(t *testing.T) {
+// The server has to put a large value on its own disk before the row is complete. It sends the
+// savepoint from there, and then does not send that the savepoint was rolled back.
+func TestStreaming_DetectsUnreportedSavepointRollback(t *testing.T) {
 	db := connectTo(t, devtest.Database(t)+"?"+streamEarly, "CREATE TABLE t (id int PRIMARY KEY, filler text)", "ALTER TABLE t ALTER filler SET STORAGE EXTERNAL",
 		"INSERT INTO t VALUES (1)")
 	s, memory := db.open(t, columns{"public.t": nil}), sourcetest.Fresh()
@@ -177,7 +181,7 @@ func TestASavepointIsRolledBackAlsoIfTheServerDoesNotSayIt(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	p := openTape(t, s, head, memory.Again())
+	p := openRecorder(t, s, head, memory.Again())
 	var got []string
 	ended := make(chan error, 1)
 	go func() {
@@ -201,15 +205,16 @@ func TestASavepointIsRolledBackAlsoIfTheServerDoesNotSayIt(t *testing.T) {
 			t.Fatalf("got %q, %v, want another attempt because of the savepoint", got, err)
 		}
 		_ = p.stream.Close()
-		got = openTape(t, s, head, memory.Again()).read(t, 2)
+		got = openRecorder(t, s, head, memory.Again()).read(t, 2)
 	}
 	if want := []string{"public.t c id=2", "public.t c id=4"}; !slices.Equal(got, want) {
 		t.Errorf("got %q, want %q", got, want)
 	}
 }
 
-// What memory does not hold lies in a file. Without a folder for it, the transaction is read after its end.
-func TestChangesBeyondTheMemoryAreInAFileOrReadLater(t *testing.T) {
+// What memory does not hold lies in a file. Without a folder for it, the transaction is read after
+// its end.
+func TestStreaming_SpoolsToFileOrFallsBack(t *testing.T) {
 	db := newDatabase(t, "CREATE TABLE t (id int PRIMARY KEY, note text)")
 	s, missing := db.open(t, columns{"public.t": {"id", "note"}}), db.openIn(t, columns{"public.t": {"id", "note"}}, filepath.Join(t.TempDir(), "missing"))
 	memory := sourcetest.Fresh()
@@ -243,8 +248,9 @@ func TestChangesBeyondTheMemoryAreInAFileOrReadLater(t *testing.T) {
 	if n, err := count(missing); n != rows || err != nil {
 		t.Errorf("without a folder, the second time: got %d changes, %v, want %d", n, err, rows)
 	}
-	// Transactions to stream in-progress transactions again when those that could not be have ended.
-	p := openTape(t, missing, head, memory.Again())
+	// Transactions to stream in-progress transactions again when those that could not be have
+	// ended.
+	p := openRecorder(t, missing, head, memory.Again())
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	defer cancel()
 	for b := (source.Batch{}); err == nil; {
@@ -258,9 +264,10 @@ func TestChangesBeyondTheMemoryAreInAFileOrReadLater(t *testing.T) {
 	}
 }
 
-// work runs random transactions in several sessions at once. Each session has a table of its own, whose schema it changes, and
-// rows of its own in the other ones, so that none waits for another.
-type work struct {
+// workload runs random transactions in several sessions at once. Each session has a table of its
+// own, whose schema it changes, and rows of its own in the other ones, so that none waits for
+// another.
+type workload struct {
 	*rand.Rand
 	all      bool // also schema changes in savepoints that are rolled back; otherwise the first session alone changes its schema
 	sessions [3]*workSession
@@ -288,16 +295,16 @@ func workSchema() []string {
 	return append(all, "ALTER TABLE own1 REPLICA IDENTITY FULL")
 }
 
-func newWork(t *testing.T, db *database, r *rand.Rand, all bool) *work {
+func newWorkload(t *testing.T, db *database, r *rand.Rand, all bool) *workload {
 	t.Helper()
-	w := &work{Rand: r, all: all}
+	w := &workload{Rand: r, all: all}
 	for i := range w.sessions {
 		w.sessions[i] = &workSession{database: connectTo(t, db.url), number: i}
 	}
 	return w
 }
 
-func (w *work) run(t *testing.T, steps int) {
+func (w *workload) run(t *testing.T, steps int) {
 	t.Helper()
 	for range steps {
 		s := w.sessions[w.IntN(len(w.sessions))]
@@ -311,7 +318,7 @@ func (w *work) run(t *testing.T, steps int) {
 }
 
 // step returns the next statement of a session.
-func (w *work) step(s *workSession) string {
+func (w *workload) step(s *workSession) string {
 	if !s.open {
 		s.open, s.savepoints = true, 0
 		return "BEGIN"
@@ -368,14 +375,14 @@ func (w *work) step(s *workSession) string {
 }
 
 // If the form were chosen by the catalog alone, each attempt would fail at the same position.
-func TestALogThatTurnsOutNotToBeBinaryIsReadAsTextByTheNextAttempt(t *testing.T) {
+func TestStreaming_RetriesAsTextAfterUndecodableBinary(t *testing.T) {
 	db := newDatabase(t, "CREATE TABLE t (id int PRIMARY KEY, v text)")
 	reader, memory := db.open(t, columns{"public.t": {"id", "v"}}), sourcetest.Fresh()
 	head, err := reader.Head(t.Context(), memory)
 	if err != nil {
 		t.Fatal(err)
 	}
-	p := openTape(t, reader, head, memory.Again())
+	p := openRecorder(t, reader, head, memory.Again())
 	db.run(t, "INSERT INTO t VALUES (1, '10.0.0.1')")
 	p.wants(t, "public.t c id=1 v=10.0.0.1")
 	db.run(t, "ALTER TABLE t ALTER v TYPE inet USING v::inet", "UPDATE t SET v = '10.0.0.2'", "ALTER TABLE t ALTER v TYPE text", "UPDATE t SET v = 'b'")
@@ -392,21 +399,21 @@ func TestALogThatTurnsOutNotToBeBinaryIsReadAsTextByTheNextAttempt(t *testing.T)
 		t.Fatal(err)
 	}
 	after := memory.Again()
-	openTape(t, reader, p.pos, after).wants(t, "public.t u id=1 v=10.0.0.2", "public.t u id=1 v=b")
+	openRecorder(t, reader, p.pos, after).wants(t, "public.t u id=1 v=10.0.0.2", "public.t u id=1 v=b")
 	if gaps := after.Gaps(); len(gaps) == 0 || !strings.Contains(gaps[0].Cause, "rewrote the table's rows") {
 		t.Errorf("got the gaps %+v, want one: ALTER TABLE has ended the run before that could notice it", gaps)
 	}
 }
 
 // The server sends all columns of a row, also those that no rule asks for.
-func TestAColumnWithoutABinaryFormMakesTheNextAttemptReadText(t *testing.T) {
+func TestStreaming_RetriesAsTextWithoutBinaryOutput(t *testing.T) {
 	db := newDatabase(t, "CREATE TABLE t (id int PRIMARY KEY, rights aclitem[])")
 	reader, memory := db.open(t, columns{"public.t": {"id"}}), sourcetest.Fresh()
 	head, err := reader.Head(t.Context(), memory)
 	if err != nil {
 		t.Fatal(err)
 	}
-	p := openTape(t, reader, head, memory.Again())
+	p := openRecorder(t, reader, head, memory.Again())
 	db.run(t, "INSERT INTO t VALUES (1, '{=r/postgres}')")
 	var b source.Batch
 	for err == nil {
@@ -418,10 +425,10 @@ func TestAColumnWithoutABinaryFormMakesTheNextAttemptReadText(t *testing.T) {
 	if err := p.stream.Close(); err != nil {
 		t.Fatal(err)
 	}
-	openTape(t, reader, p.pos, memory.Again()).wants(t, "public.t c id=1")
+	openRecorder(t, reader, p.pos, memory.Again()).wants(t, "public.t c id=1")
 }
 
-func TestATransactionThatTheServerCannotSendIsPassedOverAtThePositionThatIsNamed(t *testing.T) {
+func TestStreaming_SkipsUnsendableTransactionAtReportedPosition(t *testing.T) {
 	t.Parallel()
 	s := ownServer(t, nil)
 	for _, c := range []struct {
@@ -432,7 +439,8 @@ func TestATransactionThatTheServerCannotSendIsPassedOverAtThePositionThatIsNamed
 		streamed bool // the server sends the transaction before it ends
 	}{
 		{"text that UTF-8 has no character for", "WIN1252", "CREATE TABLE t (id int PRIMARY KEY, v text)", "INSERT INTO t VALUES (2, chr(129))", false},
-		// The value is small when it is compressed. The interval makes the stream use text, in which a bytea is twice as long.
+		// The value is small when it is compressed. The interval makes the stream use text, in
+		// which a bytea is twice as long.
 		{
 			"a value of more than 1 GB as text", "UTF8", "CREATE TABLE t (id int, took interval DEFAULT '0', v bytea, PRIMARY KEY (id, took))",
 			"INSERT INTO t (id, v) VALUES (2, convert_to(repeat(repeat('x', 1 << 20), 540), 'UTF8'))", true,
@@ -450,7 +458,7 @@ func TestATransactionThatTheServerCannotSendIsPassedOverAtThePositionThatIsNamed
 			db.run(t, "INSERT INTO t VALUES (1)", c.row, "INSERT INTO t VALUES (3)")
 
 			reader := db.open(t, wanted)
-			p = openTape(t, reader, p.pos, p.memory.Again())
+			p = openRecorder(t, reader, p.pos, p.memory.Again())
 			if got := p.read(t, 1); len(got) != 1 {
 				t.Errorf("got %q, want the row before it", got)
 			}
@@ -466,7 +474,7 @@ func TestATransactionThatTheServerCannotSendIsPassedOverAtThePositionThatIsNamed
 					t.Errorf("got %v, want another attempt that waits for the end of the transaction", err)
 				}
 				_ = p.stream.Close()
-				p = openTape(t, reader, p.pos, p.memory.Again())
+				p = openRecorder(t, reader, p.pos, p.memory.Again())
 				err = untilItEnds()
 			}
 			named := regexp.MustCompile(`recover shop --skip-to (\S+) --accept-gap`).FindStringSubmatch(err.Error())
@@ -481,7 +489,7 @@ func TestATransactionThatTheServerCannotSendIsPassedOverAtThePositionThatIsNamed
 			if skips, err := db.open(t, wanted).Seek(t.Context(), p.pos, behind); err != nil || !skips {
 				t.Fatalf("got skips %t, %v from the position, want that it is taken", skips, err)
 			}
-			if got := openTape(t, db.open(t, wanted), behind, p.memory.Again()).read(t, 1); len(got) != 1 || !strings.Contains(got[0], "id=3") {
+			if got := openRecorder(t, db.open(t, wanted), behind, p.memory.Again()).read(t, 1); len(got) != 1 || !strings.Contains(got[0], "id=3") {
 				t.Errorf("got %q, want the row behind it", got)
 			}
 		})

@@ -15,7 +15,8 @@ import (
 	"github.com/kafkasync/kafkasync/source"
 )
 
-// ancestor is a timeline in the history of another one, and the LSN at which its successor branched off.
+// ancestor is a timeline in the history of another one, and the LSN at which its successor branched
+// off.
 type ancestor struct {
 	timeline int32
 	end      pglogrepl.LSN
@@ -50,22 +51,22 @@ func parseHistory(content []byte) ([]ancestor, error) {
 	return history, nil
 }
 
-// startAt returns the position at which to start reading, on the server's timeline, given
-// the checkpoint at. It returns a Fault of class Stop if the server cannot send everything after
-// the checkpoint. That is a source.LostError if it may be the right server all the same.
-func (s *Source) startAt(ctx context.Context, replication *pgconn.PgConn, server place, slot *slotState, at place) (place, error) {
+// startAt returns the position on the server's timeline at which to resume from the checkpoint, at.
+// It returns a Fault of class Stop if the server cannot send everything after the checkpoint. The
+// error is a source.LostError if this may still be the right server.
+func (s *Source) startAt(ctx context.Context, replication *pgconn.PgConn, server walPosition, slot *slotState, at walPosition) (walPosition, error) {
 	if server.system != at.system || server.timeline <= at.timeline {
 		return at, requireReached(server, slot, at)
 	}
-	history, err := askHistory(ctx, replication, server.timeline)
+	history, err := queryHistory(ctx, replication, server.timeline)
 	if err != nil {
-		return place{}, err
+		return walPosition{}, err
 	}
-	end, err := leftAt(history, server, slot, at)
+	end, err := switchPoint(history, server, slot, at)
 	if err != nil {
-		return place{}, err
+		return walPosition{}, err
 	}
-	start := place{system: server.system, timeline: server.timeline, lsn: slot.ConfirmedFlush}
+	start := walPosition{system: server.system, timeline: server.timeline, lsn: slot.ConfirmedFlush}
 	about := []any{
 		"slot", slot.Name, "timeline", server.timeline, "switch", end.String(),
 		"checkpoint", string(at.position()), "start", string(start.position()),
@@ -80,13 +81,14 @@ func (s *Source) startAt(ctx context.Context, replication *pgconn.PgConn, server
 	return start, nil
 }
 
-// continues returns the error with which a run would not go on at the checkpoint.
-func (s *Source) continues(ctx context.Context, slot *slotState, at place) error {
+// requireResumable returns the error that would stop the pipeline from resuming at the checkpoint,
+// or nil.
+func (s *Source) requireResumable(ctx context.Context, slot *slotState, at walPosition) error {
 	replication, err := s.connectReplication(ctx, new(wire), s.application)
 	if err != nil {
 		return err
 	}
-	defer hangUp(ctx, replication)
+	defer closeConn(ctx, replication)
 	server, err := identify(ctx, replication)
 	if err == nil {
 		_, err = s.startAt(ctx, replication, server, slot, at)
@@ -94,8 +96,9 @@ func (s *Source) continues(ctx context.Context, slot *slotState, at place) error
 	return err
 }
 
-// requireReached refuses a server whose log does not contain the checkpoint, or whose slot has moved beyond it.
-func requireReached(server place, slot *slotState, at place) error {
+// requireReached rejects a server whose WAL does not contain the checkpoint, or whose slot has
+// moved beyond it.
+func requireReached(server walPosition, slot *slotState, at walPosition) error {
 	switch {
 	case server.system != at.system:
 		return otherServer(server.system, slot, at)
@@ -117,15 +120,16 @@ func requireReached(server place, slot *slotState, at place) error {
 }
 
 // otherServer returns the Fault for a server with another system identifier than the checkpoint.
-func otherServer(system string, slot *slotState, at place) error {
+func otherServer(system string, slot *slotState, at walPosition) error {
 	return stopFault("changes since the checkpoint are not published", fixOtherServer(slot),
 		"the pipeline's checkpoint is from a different server: "+
 			"this server has system identifier %s, but the checkpoint has %s", system, at.system)
 }
 
-// fixOtherServer returns the fix for a server with another system identifier than the checkpoint. slot is the pipeline's slot
-// on it, or nil. From Postgres 17 on, pg_upgrade copies slots to the new server, which has another identifier. Such a slot begins
-// before anything was written there, so dropping it would lose everything that was written since.
+// fixOtherServer returns the fix for a server whose system identifier differs from the
+// checkpoint's. slot is the pipeline's slot on that server, or nil. Since Postgres 17, pg_upgrade
+// copies slots to the new server, which has a new identifier. Such a slot starts before the first
+// write there, so dropping it would lose every change since the upgrade.
 func fixOtherServer(slot *slotState) string {
 	const before = "if the URL is wrong, point source.postgres.url at the previous server; if "
 	if slot != nil {
@@ -134,12 +138,12 @@ func fixOtherServer(slot *slotState) string {
 	return before + "this server replaces the previous one, run: " + fixNewSlot
 }
 
-// leftAt returns the LSN at which the server's history left the checkpoint's timeline, which
-// is an older one. That LSN may be before the checkpoint. After it, the old timeline and the
-// server's have different commits at the same LSNs, and a server that is asked to start beyond
-// its slot's confirmed LSN skips commits without an error. So reading starts at the
-// slot's confirmed LSN, and leftAt returns a Fault if that is not in the common history.
-func leftAt(history []ancestor, server place, slot *slotState, at place) (pglogrepl.LSN, error) {
+// switchPoint returns the LSN at which the server's history branched off the checkpoint's older
+// timeline. That LSN may precede the checkpoint. Past it, the two timelines have different commits
+// at the same LSNs, and a server asked to start beyond its slot's confirmed LSN silently skips
+// commits. So streaming starts at the slot's confirmed LSN, and switchPoint returns a Fault if that
+// LSN is not in the common history.
+func switchPoint(history []ancestor, server walPosition, slot *slotState, at walPosition) (pglogrepl.LSN, error) {
 	i := slices.IndexFunc(history, func(a ancestor) bool { return a.timeline == at.timeline })
 	if i < 0 {
 		return 0, stopFault("changes made since the two timelines diverged may be lost",
@@ -163,8 +167,8 @@ func leftAt(history []ancestor, server place, slot *slotState, at place) (pglogr
 	return end, nil
 }
 
-// askHistory returns the ancestors of the server's timeline.
-func askHistory(ctx context.Context, replication *pgconn.PgConn, timeline int32) ([]ancestor, error) {
+// queryHistory returns the ancestors of the server's timeline.
+func queryHistory(ctx context.Context, replication *pgconn.PgConn, timeline int32) ([]ancestor, error) {
 	answer, err := pglogrepl.TimelineHistory(ctx, replication, timeline)
 	if err != nil {
 		return nil, classify(err, "reading the history of timeline "+strconv.Itoa(int(timeline)))
@@ -181,46 +185,48 @@ func stopFault(risk, fix, what string, args ...any) error {
 	return &kafkasync.Fault{Class: kafkasync.Stop, What: fmt.Sprintf(what, args...), Risk: risk, Fix: fix}
 }
 
-// place is a parsed source.Position: the end of a transaction in the log of one Postgres server,
-// identified by system identifier and timeline. As text it is
+// walPosition is a parsed source.Position: the end of a transaction in the WAL of one server, which
+// is identified by system identifier and timeline. The text form is
 // "7380012345678901234:1:0/16B3748".
-type place struct {
+type walPosition struct {
 	system   string
 	timeline int32
 	lsn      pglogrepl.LSN
 }
 
-func (p place) position() source.Position {
+func (p walPosition) position() source.Position {
 	return source.Position(p.system + ":" + strconv.Itoa(int(p.timeline)) + ":" + p.lsn.String())
 }
 
-// logStart returns the position at the beginning of the same log.
-func (p place) logStart() source.Position {
+// walStart returns the position at the beginning of the same WAL.
+func (p walPosition) walStart() source.Position {
 	p.lsn = 1
 	return p.position()
 }
 
-func parsePosition(p source.Position) (place, error) {
+func parsePosition(p source.Position) (walPosition, error) {
 	parts := strings.Split(string(p), ":")
 	if len(parts) != 3 || parts[0] == "" {
-		return place{}, fmt.Errorf("position %q is invalid: expected SYSTEM_ID:TIMELINE:LSN", p)
+		return walPosition{}, fmt.Errorf("position %q is invalid: expected SYSTEM_ID:TIMELINE:LSN", p)
 	}
 	timeline, err := strconv.ParseInt(parts[1], 10, 32)
 	if err != nil || timeline < 1 {
-		return place{}, fmt.Errorf("position %q is invalid: %q is not a timeline ID", p, parts[1])
+		return walPosition{}, fmt.Errorf("position %q is invalid: %q is not a timeline ID", p, parts[1])
 	}
 	lsn, err := pglogrepl.ParseLSN(parts[2])
-	at := place{system: parts[0], timeline: int32(timeline), lsn: lsn}
+	at := walPosition{system: parts[0], timeline: int32(timeline), lsn: lsn}
 	if err != nil || lsn == 0 || at.position() != p { // equal positions must be equal strings
-		return place{}, fmt.Errorf("position %q is invalid: %q is not an LSN", p, parts[2])
+		return walPosition{}, fmt.Errorf("position %q is invalid: %q is not an LSN", p, parts[2])
 	}
 	return at, nil
 }
 
-// Renew implements source.Repairable. It never drops a slot that can be read: one that stands elsewhere than the pipeline, as after a failover
-// or a restore, is read on from there, and one whose log cannot be decoded is moved to the end of it.
+// Renew implements source.Repairable. It never drops a readable slot. If the slot's position
+// differs from the pipeline's, as after a failover or a restore, streaming resumes at the slot's
+// position. If the slot's WAL cannot be decoded, the slot is advanced to the end of the WAL.
 //
-// Renew leaves the register of covered tables alone. Should the publication be a new one, the next run finds that by comparing the two.
+// Renew does not change the stored coverage. If the publication is new, the next run detects that
+// by comparing it with the coverage.
 func (s *Source) Renew(ctx context.Context, from, earlier source.Position, memory source.Memory) (source.Position, error) {
 	at, err := s.renew(ctx, from, earlier, memory)
 	return at, s.explain(err)
@@ -231,7 +237,7 @@ func (s *Source) renew(ctx context.Context, from, earlier source.Position, memor
 	if err != nil {
 		return "", err
 	}
-	defer hangUp(ctx, replication)
+	defer closeConn(ctx, replication)
 	server, err := identify(ctx, replication)
 	if err != nil {
 		return "", err
@@ -240,7 +246,7 @@ func (s *Source) renew(ctx context.Context, from, earlier source.Position, memor
 	if err != nil {
 		return "", err
 	}
-	defer hangUp(ctx, conn)
+	defer closeConn(ctx, conn)
 	if from == "" { // the slot was lost before the pipeline had a position
 		return "", s.dropSlot(ctx, conn)
 	}
@@ -258,29 +264,29 @@ func (s *Source) renew(ctx context.Context, from, earlier source.Position, memor
 			return "", err
 		}
 	}
-	found, err := s.firstTables(ctx, conn, memory.Covered())
+	found, err := s.initialTables(ctx, conn, memory.Covered())
 	if err != nil {
 		return "", err
 	}
 	if err := s.publish(ctx, conn, stillCovered(found, memory.Covered())); err != nil {
 		return "", err
 	}
-	if slot != nil && slot.lost() == "" {
+	if slot != nil && slot.lostReason() == "" {
 		server.lsn, err = s.keepSlot(ctx, conn, replication, slot, server, from, memory)
-		if err == nil || lostLog(err) == nil {
+		if err == nil || lostWALFault(err) == nil {
 			return server.position(), err
 		}
 	}
 	if err := s.dropSlot(ctx, conn); err != nil {
 		return "", err
 	}
-	server.lsn, err = makeSlot(ctx, replication, s.cfg.Slot)
+	server.lsn, err = createSlot(ctx, replication, s.cfg.Slot)
 	return server.position(), err
 }
 
-// keepSlot returns where the log is read on through a slot that the server does not call lost.
-func (s *Source) keepSlot(ctx context.Context, conn *pgx.Conn, replication *pgconn.PgConn, slot *slotState, server place, from source.Position, memory source.Memory) (pglogrepl.LSN, error) {
-	at, err := resumeAt(from)
+// keepSlot returns the LSN at which to resume on a slot that has not been invalidated.
+func (s *Source) keepSlot(ctx context.Context, conn *pgx.Conn, replication *pgconn.PgConn, slot *slotState, server walPosition, from source.Position, memory source.Memory) (pglogrepl.LSN, error) {
+	at, err := parseCheckpoint(from)
 	if err != nil {
 		return 0, err
 	}
@@ -292,12 +298,13 @@ func (s *Source) keepSlot(ctx context.Context, conn *pgx.Conn, replication *pgco
 	} else if err != nil {
 		return 0, err
 	}
-	return askLSN(ctx, conn, "moving slot "+slot.Name+" to the end of the WAL", "SELECT end_lsn FROM pg_replication_slot_advance($1, pg_current_wal_lsn())", slot.Name)
+	return queryLSN(ctx, conn, "moving slot "+slot.Name+" to the end of the WAL", "SELECT end_lsn FROM pg_replication_slot_advance($1, pg_current_wal_lsn())", slot.Name)
 }
 
-// requireDescendant refuses a server that does not go on from a position's timeline. With reached, its log must also have contained the position.
-func requireDescendant(ctx context.Context, replication *pgconn.PgConn, server place, p source.Position, reached bool) error {
-	at, err := resumeAt(p)
+// requireDescendant rejects a server whose timeline is neither that of p nor a descendant of it. If
+// reached is set, the server's history must also contain p.
+func requireDescendant(ctx context.Context, replication *pgconn.PgConn, server walPosition, p source.Position, reached bool) error {
+	at, err := parseCheckpoint(p)
 	if err != nil {
 		return err
 	}
@@ -308,7 +315,7 @@ func requireDescendant(ctx context.Context, replication *pgconn.PgConn, server p
 	case server.timeline < at.timeline:
 		return requireReached(server, &slotState{}, at)
 	case server.timeline > at.timeline:
-		history, err := askHistory(ctx, replication, server.timeline)
+		history, err := queryHistory(ctx, replication, server.timeline)
 		if err != nil {
 			return err
 		}

@@ -13,7 +13,7 @@ import (
 	"github.com/kafkasync/kafkasync/source/sourcetest"
 )
 
-func TestAHistoryIsReadAsTheServerWritesIt(t *testing.T) {
+func TestParseHistory_ReadsServerFormat(t *testing.T) {
 	history, err := parseHistory([]byte("1\t0/3000000\tno recovery target specified\n\n# by hand\n 2\t16/B374D848\tbefore 2026-11-21 10:50:00+00\n4 16/B374D900\n"))
 	want := []ancestor{{1, 0x3000000}, {2, 0x16B374D848}, {4, 0x16B374D900}}
 	if err != nil || len(history) != len(want) {
@@ -47,14 +47,14 @@ func FuzzHistory(f *testing.F) {
 }
 
 // The positions are those of a server that left timeline 3 at 0/500, when it was promoted.
-func TestAnotherTimelineIsReadOnlyWhereBothHistoriesAgree(t *testing.T) {
+func TestSwitchPoint_RequiresCommonHistory(t *testing.T) {
 	history := []ancestor{{1, 0x200}, {3, 0x500}}
-	at := func(timeline int32, lsn pglogrepl.LSN) place { return place{"7", timeline, lsn} }
+	at := func(timeline int32, lsn pglogrepl.LSN) walPosition { return walPosition{"7", timeline, lsn} }
 	for _, c := range []struct {
 		name           string
-		server         place
+		server         walPosition
 		confirmed      pglogrepl.LSN
-		checkpoint     place
+		checkpoint     walPosition
 		want, wantsFix string // "": reading continues
 	}{
 		{"the slot before the checkpoint, that before the switch", at(5, 0x900), 0x300, at(3, 0x400), "", ""},
@@ -65,7 +65,7 @@ func TestAnotherTimelineIsReadOnlyWhereBothHistoriesAgree(t *testing.T) {
 		{"a slot that was read on the new timeline", at(5, 0x900), 0x600, at(3, 0x800), "branched off from timeline 3 at 0/500, but the replication slot s has moved past that point, to 0/600", "--adopt-slot"},
 		{"a branch that is no ancestor", at(5, 0x900), 0x300, at(2, 0x400), "does not descend from timeline 2", "--new-slot"},
 		{"the old primary", at(2, 0x900), 0x300, at(3, 0x400), "the old primary from before a failover", "point source.postgres.url at the current primary"},
-		{"another system", place{"8", 5, 0x900}, 0x300, at(3, 0x400), "this server has system identifier 8", "--adopt-slot"},
+		{"another system", walPosition{"8", 5, 0x900}, 0x300, at(3, 0x400), "this server has system identifier 8", "--adopt-slot"},
 		{"a server restored on the same timeline", at(3, 0x300), 0x200, at(3, 0x400), "restored to an earlier point", "--new-slot"},
 		{"a slot made anew on the same timeline", at(3, 0x900), 0x500, at(3, 0x400), "has moved to 0/500", "--adopt-slot"},
 	} {
@@ -74,7 +74,7 @@ func TestAnotherTimelineIsReadOnlyWhereBothHistoriesAgree(t *testing.T) {
 		if c.server.system != c.checkpoint.system || c.server.timeline <= c.checkpoint.timeline {
 			err = requireReached(c.server, slot, c.checkpoint)
 		} else {
-			_, err = leftAt(history, c.server, slot, c.checkpoint)
+			_, err = switchPoint(history, c.server, slot, c.checkpoint)
 		}
 		switch {
 		case c.want == "":
@@ -87,7 +87,7 @@ func TestAnotherTimelineIsReadOnlyWhereBothHistoriesAgree(t *testing.T) {
 	}
 }
 
-func TestPositionsReadBackEqual(t *testing.T) {
+func TestParsePosition_RoundTrips(t *testing.T) {
 	want := source.Position("7380012345678901234:3:16/B374D848")
 	at, err := parsePosition(want)
 	if err != nil || at.position() != want {
@@ -95,7 +95,7 @@ func TestPositionsReadBackEqual(t *testing.T) {
 	}
 }
 
-func TestWhatIsNoPositionIsRefused(t *testing.T) {
+func TestParsePosition_RejectsInvalidInput(t *testing.T) {
 	for _, p := range []source.Position{"", "1:1", "1:1:0/0", "1:0:0/1", ":1:0/1", "1:x:0/1", "1:1:zz", "1:1:0/01", "1:1:0/1:9"} {
 		if _, err := parsePosition(p); err == nil {
 			t.Errorf("got no error for %q", p)
@@ -114,7 +114,7 @@ func FuzzPosition(f *testing.F) {
 }
 
 // It shows before anything is asked of the server.
-func TestAPositionOfAnotherKindOfDatabaseStops(t *testing.T) {
+func TestParseCheckpoint_StopsOnOtherDatabaseKind(t *testing.T) {
 	s, err := New(Config{URL: "postgres://cdc@127.0.0.1:1/shop", Slot: "s", Publication: "p"},
 		Options{Pipeline: "shop", Selector: sourcetest.Selector{}, Logger: slog.New(slog.DiscardHandler)})
 	if err != nil {

@@ -59,7 +59,8 @@ func (s traceSession) Trace(ctx context.Context, q source.Query) (t *source.Trac
 func (s *Source) untraceable(ctx context.Context, catalog *traceCatalog, q source.Query, err error) error {
 	schema, name := source.SplitName(q.Table)
 	var refused *pgconn.PgError
-	if errors.As(err, &refused) && refused.Code == "42501" && refused.Routine == "aclcheck_error" { // row security has the same code
+	// Row-level security errors have the same SQLSTATE, so check the routine too.
+	if errors.As(err, &refused) && refused.Code == "42501" && refused.Routine == "aclcheck_error" {
 		return s.deniedQuery(ctx, catalog, q, refused)
 	}
 	switch root, _ := catalog.Relation(ctx, []string{schema, name}); {
@@ -77,11 +78,12 @@ func (s *Source) untraceable(ctx context.Context, catalog *traceCatalog, q sourc
 	return err
 }
 
-// indexesFirst makes the planner use an index wherever it can. A table that is scanned all the same lacks one, whatever its statistics.
-const indexesFirst = "SET enable_seqscan = off; SET enable_hashjoin = off; SET enable_mergejoin = off"
+// preferIndexesSQL makes the planner use an index wherever possible. A table that is still scanned
+// lacks a suitable index, whatever its statistics say.
+const preferIndexesSQL = "SET enable_seqscan = off; SET enable_hashjoin = off; SET enable_mergejoin = off"
 
 func (c *traceCatalog) analyze(ctx context.Context, s *documentStatement) (*source.Trace, error) {
-	if _, err := c.conn.Exec(ctx, indexesFirst+"; DISCARD PLANS"); err != nil {
+	if _, err := c.conn.Exec(ctx, preferIndexesSQL+"; DISCARD PLANS"); err != nil {
 		return nil, err
 	}
 	plan, err := c.accesses(ctx, s.withoutKeys())
@@ -91,7 +93,7 @@ func (c *traceCatalog) analyze(ctx context.Context, s *documentStatement) (*sour
 	for i := range plan {
 		plan[i].Alias = ""
 	}
-	t, err := trace.Analyze(ctx, c, trace.Input{Table: s.of.Table, Key: s.key, SQL: s.query, Plan: plan})
+	t, err := trace.Analyze(ctx, c, trace.Input{Table: s.spec.Table, Key: s.key, SQL: s.query, Plan: plan})
 	if err != nil {
 		return nil, err
 	}
@@ -100,7 +102,8 @@ func (c *traceCatalog) analyze(ctx context.Context, s *documentStatement) (*sour
 
 // Explain implements trace.Catalog.
 func (c *traceCatalog) Explain(ctx context.Context, l *source.Lookup) ([]trace.Access, error) {
-	plan, err := c.accesses(ctx, lookupSQL(l, func(int) string { return "(SELECT '{}'::text[])" }, trace.PageKeys, "''")) // arrays of unknown length
+	// The subquery hides the length of the arrays from the planner.
+	plan, err := c.accesses(ctx, lookupSQL(l, func(int) string { return "(SELECT '{}'::text[])" }, trace.PageKeys, "''"))
 	return plan, lookupFailure(err)
 }
 
@@ -115,7 +118,7 @@ type planStep struct {
 	Filter    string
 	Plans     []*planStep
 
-	limited bool // it ends after a few rows
+	limited bool // directly below a LIMIT, so it reads few rows
 }
 
 // scans returns the steps that read a relation, and sets their field limited.
@@ -130,7 +133,8 @@ func (s *planStep) scans() (all []*planStep) {
 	return all
 }
 
-// readsAll reports whether a step reads a whole table or a whole index. leading has the first column of each B-tree index.
+// readsAll reports whether a step scans a whole table or index. leading maps each B-tree index to
+// its first column.
 func (s *planStep) readsAll(alias string, leading map[string]string) bool {
 	if s.Index == "" {
 		return s.Type == "Seq Scan" || slices.ContainsFunc(s.Plans, func(child *planStep) bool {
@@ -145,7 +149,8 @@ func (s *planStep) readsAll(alias string, leading map[string]string) bool {
 	return s.IndexCond == "" || err == nil && leading[s.Index] != "" && !slices.ContainsFunc(condition, names)
 }
 
-// scannedSQL takes the number of rows also from the statistics of activity, because a table may have been filled since it was analyzed.
+// scannedSQL also takes the row count from the cumulative statistics, because a table may have been
+// loaded since it was last analyzed.
 const scannedSQL = `SELECT rn.nspname, r.relname, greatest(c.reltuples, pg_stat_get_live_tuples(c.oid), 1)::bigint,
 		(SELECT json_object_agg(x.relname, a.attname) FROM pg_index i JOIN pg_class x ON x.oid = i.indexrelid
 			JOIN pg_am m ON m.oid = x.relam AND m.amname = 'btree'
@@ -157,7 +162,8 @@ const scannedSQL = `SELECT rn.nspname, r.relname, greatest(c.reltuples, pg_stat_
 // aliasSuffix is what EXPLAIN appends to an alias that is used again, as by each partition.
 var aliasSuffix = regexp.MustCompile(`(_\d+)+$`)
 
-// accesses returns the tables in the plan of a statement. The scans of a table's partitions are added up.
+// accesses returns the tables in the plan of a statement. The scans of a table's partitions are
+// added up.
 func (c *traceCatalog) accesses(ctx context.Context, sql string) (all []trace.Access, err error) {
 	var plans []struct{ Plan *planStep }
 	if err := c.conn.QueryRow(ctx, "EXPLAIN (VERBOSE, FORMAT JSON) "+sql, pgx.QueryExecModeExec).Scan(&plans); err != nil {
@@ -201,8 +207,9 @@ func (s *Source) NewFinder(checkpoint func() source.Position) source.Finder {
 	return trace.Finder[*documentConn]{Loader: s.newLoader(checkpoint)}
 }
 
-// lookupSQL returns the statement for one page of a lookup. It returns the cursor of each key, and its columns. array returns the SQL for
-// the values of an input, as a text[] of at most count elements.
+// lookupSQL returns the statement for one page of a lookup, which selects each key's cursor and
+// columns. array returns the SQL for the values of one input, as a text[] of at most count
+// elements.
 func lookupSQL(l *source.Lookup, array func(input int) string, count int, after string) string {
 	var arrays, names, typed []string
 	for i, typeName := range l.Types {
@@ -210,8 +217,9 @@ func lookupSQL(l *source.Lookup, array func(input int) string, count int, after 
 		arrays, names, typed = append(arrays, array(i)), append(names, name), append(typed, name+"::"+typeName+" AS "+name)
 	}
 	const cursor = `ROW(k.*)::text COLLATE "C"`
-	// LIMIT makes the server convert each value once. It also corrects the planner, which expects 10 elements in an array: for the 10
-	// categories that it imagines it would scan the table of products, where the index serves one.
+	// LIMIT makes the server cast each value only once. It also corrects the planner's assumption
+	// of 10 elements per array, which could make it scan a table where an index suits the single
+	// actual value.
 	rows := fmt.Sprintf("SELECT %s FROM unnest(%s) u (%s) LIMIT %d",
 		strings.Join(typed, ", "), strings.Join(arrays, ", "), strings.Join(names, ", "), count)
 	return trace.With(l, rows) + fmt.Sprintf("SELECT DISTINCT %s, k.* FROM (%s) k WHERE %[1]s > %[3]s ORDER BY 1 LIMIT %d", cursor, l.SQL, after, trace.PageKeys)
@@ -268,12 +276,13 @@ func nullableArray(rows [][]source.Value, column int) []byte {
 	return append(array, '}')
 }
 
-// lookupFailure returns a *trace.LookupError if a lookup has caused an error, and not the connection, a lock or the state of the server.
+// lookupFailure returns a *trace.LookupError if the lookup itself caused err, rather than the
+// connection, a lock or the server's state.
 func lookupFailure(err error) error {
 	var refused *pgconn.PgError
 	if !errors.As(err, &refused) || refused.SeverityUnlocalized != "ERROR" || refused.Code == lockNotAvailable || strings.HasPrefix(refused.Code, "40") {
 		return err
 	}
 	const canceled = "57014"
-	return &trace.LookupError{Slow: refused.Code == canceled, Err: serverWords{refused}}
+	return &trace.LookupError{Slow: refused.Code == canceled, Err: serverMessage{refused}}
 }

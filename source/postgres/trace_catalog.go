@@ -32,8 +32,8 @@ func (c *traceCatalog) Relation(ctx context.Context, path []string) (*trace.Rela
 	return c.relation(ctx, oid)
 }
 
-// relationSQL describes a relation. Its partitions may have indexes that it has not. The indexes of partial ones count too: advice must not
-// ask for an index that exists.
+// relationSQL describes a relation. It includes the indexes of partitions, which the parent may
+// lack, and partial indexes, so that the advice never asks for an index that exists.
 const relationSQL = `WITH RECURSIVE tree (oid) AS (SELECT $1::oid UNION SELECT i.inhrelid FROM tree t JOIN pg_inherits i ON i.inhparent = t.oid)
 	SELECT n.nspname, c.relname, rn.nspname, r.relname, c.relkind::text,
 		CASE c.relkind WHEN 'v' THEN pg_get_viewdef(c.oid) ELSE '' END,
@@ -92,7 +92,7 @@ func (c *traceCatalog) addOverrides(ctx context.Context, r *trace.Relation, oid 
 	return err
 }
 
-// addIdentity sets what the log holds of the rows of a table.
+// addIdentity sets the fields of r that describe what the WAL contains for the table's rows.
 func (c *traceCatalog) addIdentity(ctx context.Context, r *trace.Relation, schema, name string) error {
 	heaps, err := queryHeaps(ctx, c.conn, findTableSQL, schema, name)
 	if err != nil || len(heaps) == 0 {
@@ -111,7 +111,8 @@ func (c *traceCatalog) addIdentity(ctx context.Context, r *trace.Relation, schem
 	}
 	partial := slices.DeleteFunc(t.heaps(), func(h heap) bool { return h.Identity == 'f' })
 	r.Identity, r.WholeRow = t.identityColumns(), len(partial) == 0
-	if !slices.ContainsFunc(partial, func(h heap) bool { return h.UnsentIfFull }) { // else FULL could make UPDATE and DELETE fail
+	// Do not advise REPLICA IDENTITY FULL where it could make UPDATE and DELETE fail.
+	if !slices.ContainsFunc(partial, func(h heap) bool { return h.UnsentIfFull }) {
 		for _, h := range partial {
 			r.IdentityFix = strings.TrimSpace(r.IdentityFix + "\n" + h.fullFix())
 		}
@@ -119,8 +120,8 @@ func (c *traceCatalog) addIdentity(ctx context.Context, r *trace.Relation, schem
 	return err
 }
 
-// tracedColumnsSQL describes each column by the base type of its domain. The last value has the labels of the enums and the fields of the
-// composite types in that type.
+// tracedColumnsSQL describes each column by the base type of its domain. The last value has the
+// labels of the enums and the fields of the composite types in that type.
 const tracedColumnsSQL = `SELECT a.attname, format_type(a.atttypid, a.atttypmod), format_type(b.oid, NULL), b.typtype = 'e',
 		CASE WHEN a.attcollation IN (0, t.typcollation) THEN '' ELSE ' COLLATE ' || a.attcollation::regcollation END,
 		coalesce(l.collisdeterministic, true), a.attnotnull AND nn.oid IS NULL,
@@ -157,8 +158,9 @@ func (c *traceCatalog) columns(ctx context.Context, oid uint32, inherited bool) 
 	})
 }
 
-// functionsSQL describes the functions of a name, those behind an operator of that name, and for :: those behind the casts of users. An
-// aggregate comes with its support functions. Those of the server and of extensions are trusted to declare their volatility.
+// functionsSQL describes the functions with a given name, the functions behind operators with that
+// name and, for ::, those behind user-defined casts. An aggregate includes its support functions.
+// Built-in and extension functions are trusted to declare their volatility correctly.
 const functionsSQL = `WITH named AS (
 		SELECT oid FROM pg_proc WHERE proname = $1::name
 		UNION SELECT oprcode FROM pg_operator WHERE oprname = $1::name AND oid >= 16384
@@ -184,7 +186,9 @@ func (c *traceCatalog) Function(ctx context.Context, t *sqltree.Token) (f trace.
 		f.Aggregate, f.SetReturning = f.Aggregate || aggregate, f.SetReturning || set && t.Kind == sqltree.Name
 		compiled := language == "c" || language == "internal"
 		switch {
-		case body == "": // a stable function of the server depends on its settings, unless it reads tables or the catalog
+		case body == "":
+			// A stable built-in function depends only on settings, unless it reads tables or the
+			// catalog.
 			reads := strings.Contains(name, "_to_xml") || strings.HasPrefix(name, "pg_") || strings.HasSuffix(name, "_description")
 			f.Volatile = f.Volatile || volatility == "v" || volatility == "s" && reads
 		case trusted && volatility == "i":

@@ -24,7 +24,7 @@ func (s *Source) deniedQuery(ctx context.Context, catalog *traceCatalog, q sourc
 	if err != nil {
 		return err
 	}
-	denied := &source.DeniedError{Err: serverWords{refused}}
+	denied := &source.DeniedError{Err: serverMessage{refused}}
 	if denied.Trace, err = c.analyze(ctx, in); err != nil {
 		return classify(err, "analyzing the query's dependencies")
 	}
@@ -86,7 +86,7 @@ func (c *unplannedCatalog) analyze(ctx context.Context, in trace.Input) (*source
 	return t, nil
 }
 
-const relationRightsSQL = `SELECT n.nspname, has_schema_privilege(n.oid, 'USAGE'), has_table_privilege(c.oid, 'SELECT'),
+const relationPrivilegesSQL = `SELECT n.nspname, has_schema_privilege(n.oid, 'USAGE'), has_table_privilege(c.oid, 'SELECT'),
 		greatest(c.reltuples, pg_stat_get_live_tuples(c.oid), 1)::bigint
 	FROM pg_class c JOIN pg_namespace n ON n.oid = c.relnamespace WHERE c.oid = (` + namedRelationSQL + `)`
 
@@ -100,7 +100,7 @@ func (c *unplannedCatalog) Relation(ctx context.Context, path []string) (*trace.
 	var schema string
 	var usable, readable bool
 	step := trace.Access{Table: r.Name}
-	err = c.conn.QueryRow(ctx, relationRightsSQL, path[len(path)-2], path[len(path)-1]).Scan(&schema, &usable, &readable, &step.Scanned)
+	err = c.conn.QueryRow(ctx, relationPrivilegesSQL, path[len(path)-2], path[len(path)-1]).Scan(&schema, &usable, &readable, &step.Scanned)
 	if err != nil {
 		return nil, err
 	}

@@ -15,8 +15,8 @@ import (
 // costs a pass.
 const maxNewPartitions = 64
 
-// relationRowsSQL describes the catalog rows of some tables and of their partitions and children, the
-// newest relation first. It also reports which of the newest $3 are empty partitions.
+// relationRowsSQL describes the catalog rows of some tables and of their partitions and children,
+// the newest relation first. It also reports which of the newest $3 are empty partitions.
 //
 // The xmin of a catalog row reveals DDL that was undone again, such as a partition that was
 // detached, loaded and attached. Freezing keeps xmin. pg_class.xmin is left out because CREATE
@@ -34,8 +34,8 @@ const relationRowsSQL = `WITH RECURSIVE tree (oid, link) AS (
 			THEN coalesce(pg_relation_size(c.oid) = 0, false) ELSE false END
 	FROM tree t JOIN pg_class c ON c.oid = t.oid ORDER BY c.oid DESC, t.link`
 
-// identifyTables sets the Identity of a trace. Tables that the WAL omits are left out: they get regular
-// passes anyway, and each refresh of a materialized view gives the view a new file.
+// identifyTables sets the Identity of a trace. Tables that the WAL omits are left out: they get
+// regular passes anyway, and each refresh of a materialized view gives the view a new file.
 func identifyTables(ctx context.Context, conn *pgx.Conn, t *source.Trace) error {
 	var schemas, names []string
 	for i := range t.Tables {
@@ -48,7 +48,8 @@ func identifyTables(ctx context.Context, conn *pgx.Conn, t *source.Trace) error 
 	var empty []string
 	var relation string
 	var isEmpty bool
-	rows, _ := conn.Query(ctx, relationRowsSQL, schemas, names, maxNewPartitions) // ForEachRow returns the error
+	// ForEachRow returns the error.
+	rows, _ := conn.Query(ctx, relationRowsSQL, schemas, names, maxNewPartitions)
 	_, err := pgx.ForEachRow(rows, []any{&relation, &isEmpty}, func() error {
 		if sum.toggle(relation); isEmpty {
 			empty = append(empty, relation)
@@ -66,7 +67,7 @@ func identifyTables(ctx context.Context, conn *pgx.Conn, t *source.Trace) error 
 	return nil
 }
 
-// relationSum is the hash of a set of relations, from which a relation can be removed again.
+// relationSum is an XOR of relation hashes, so that a relation can be removed from the set again.
 type relationSum [8]byte
 
 // toggle adds a relation to the set, or removes a relation that the set has.

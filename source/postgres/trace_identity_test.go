@@ -9,7 +9,7 @@ import (
 
 func TestTrace_IdentityChangesWithAllButHarmlessDDL(t *testing.T) {
 	const brands = `CREATE TABLE "Brands" (id int PRIMARY KEY, name text)`
-	r := newReading(t, brands, `CREATE TABLE local_brands () INHERITS ("Brands")`,
+	r := newDualFormatReader(t, brands, `CREATE TABLE local_brands () INHERITS ("Brands")`,
 		`CREATE TABLE things (id int PRIMARY KEY, brand int) PARTITION BY RANGE (id)`,
 		`CREATE TABLE things_0 PARTITION OF things FOR VALUES FROM (0) TO (10)`,
 		`CREATE MATERIALIZED VIEW stock AS SELECT 1 AS id`, `INSERT INTO things VALUES (1, 1)`)

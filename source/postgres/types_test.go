@@ -14,9 +14,9 @@ import (
 	"github.com/kafkasync/kafkasync/source"
 )
 
-func TestEveryTypeIsReadInBothFormsAsTheContractSays(t *testing.T) {
+func TestDecode_EveryTypeInTextAndBinary(t *testing.T) {
 	tier.Set(t, tier.Smoke)
-	all := kinds()
+	all := typeCases()
 	schema := []string{madeTypes}
 	for i, k := range all {
 		schema = append(schema, fmt.Sprintf("CREATE TABLE v%d (id int PRIMARY KEY, v %s)", i, k.name))
@@ -24,8 +24,9 @@ func TestEveryTypeIsReadInBothFormsAsTheContractSays(t *testing.T) {
 			schema = append(schema, fmt.Sprintf("CREATE TABLE k%d (v %s PRIMARY KEY)", i, k.name))
 		}
 	}
-	r := newReading(t, strings.Join(schema, ";"))
-	// These settings apply to the writer and to other sessions of the database. Ours must override them.
+	r := newDualFormatReader(t, strings.Join(schema, ";"))
+	// These settings apply to the writer and to other sessions of the database. Ours must override
+	// them.
 	insert := []string{"BEGIN"}
 	for _, setting := range []string{
 		"TimeZone = 'America/New_York'", "DateStyle = 'German'", "IntervalStyle = 'iso_8601'", "bytea_output = 'escape'", "extra_float_digits = -2",
@@ -74,18 +75,18 @@ func TestEveryTypeIsReadInBothFormsAsTheContractSays(t *testing.T) {
 	for i, k := range all {
 		name := fmt.Sprintf("public.v%d", i)
 		one := columnsOf{name: {"id", "v"}}
-		found, err := tables(t.Context(), r.conn, one.Captures)
+		found, err := listTables(t.Context(), r.conn, one.Captures)
 		if err != nil {
 			t.Fatal(err)
 		}
-		if got, err := r.source(t, one).binary(t.Context(), r.conn, found); err != nil || got != k.binary {
+		if got, err := r.source(t, one).canUseBinary(t.Context(), r.conn, found); err != nil || got != k.binary {
 			t.Errorf("%s: got binary %v, %v, want %v", k.name, got, err, k.binary)
 		}
 	}
 }
 
 // printed returns the text that the database prints for a value, as a JSON string.
-func (r *reading) printed(t *testing.T, sql, kind string) string {
+func (r *dualFormatReader) printed(t *testing.T, sql, kind string) string {
 	t.Helper()
 	var text string
 	if err := r.conn.QueryRow(t.Context(), fmt.Sprintf("SELECT ((%s)::%s)::text", sql, kind)).Scan(&text); err != nil {
@@ -113,9 +114,9 @@ func bare(t *testing.T, value string) string {
 	return text
 }
 
-// kind is a database type with sample values, in SQL and as they appear in a
+// typeCase is a database type with sample values, in SQL and as they appear in a
 // payload. If want is "", the payload has the text that the database prints, as a string.
-type kind struct {
+type typeCase struct {
 	name   string // in SQL
 	binary bool   // this package decodes its binary form
 	keyed  bool   // it can be a primary key
@@ -124,12 +125,12 @@ type kind struct {
 
 type sample struct{ sql, want string }
 
-func kinds() []kind {
-	return slices.Concat(numberKinds(), textKinds(), timeKinds(), madeKinds(), otherKinds())
+func typeCases() []typeCase {
+	return slices.Concat(numberTypeCases(), textTypeCases(), timeTypeCases(), customTypeCases(), otherTypeCases())
 }
 
-func numberKinds() []kind {
-	return []kind{
+func numberTypeCases() []typeCase {
+	return []typeCase{
 		{"smallint", true, true, []sample{{"-32768", "-32768"}, {"0", "0"}, {"32767", "32767"}}},
 		{"integer", true, true, []sample{{"-2147483648", "-2147483648"}, {"7", "7"}}},
 		{"bigint", true, true, []sample{{"-9223372036854775808", "-9223372036854775808"}, {"9223372036854775807", "9223372036854775807"}}},
@@ -186,8 +187,8 @@ func numberKinds() []kind {
 	}
 }
 
-func textKinds() []kind {
-	return []kind{
+func textTypeCases() []typeCase {
+	return []typeCase{
 		{"text", true, true, []sample{{"''", `""`}, {`E'a"b\\c\n\t€\U0001F375'`, `"a\"b\\c\n\t€🍵"`}, {"repeat('long ', 400)", ""}}},
 		{"varchar(20)", true, true, []sample{{"'v  '", `"v  "`}}},
 		{"char(5)", true, true, []sample{{"'ab'", `"ab   "`}, {"'日本'", `"日本   "`}}},
@@ -204,8 +205,8 @@ func textKinds() []kind {
 	}
 }
 
-func timeKinds() []kind {
-	return []kind{
+func timeTypeCases() []typeCase {
+	return []typeCase{
 		{"date", true, true, []sample{
 			{"'2026-11-21'", `"2026-11-21"`},
 			{"'2000-02-29'", ""},
@@ -261,8 +262,8 @@ const madeTypes = `
 	CREATE EXTENSION citext;
 	CREATE EXTENSION hstore;`
 
-func madeKinds() []kind {
-	return []kind{
+func customTypeCases() []typeCase {
+	return []typeCase{
 		{`"my types"."My Mood"`, true, true, []sample{{"'good'", `"good"`}, {`'so "so"'`, `"so \"so\""`}, {"'it''s'", `"it's"`}}},
 		{"pair", false, true, []sample{{`(1, 'x "y"')`, `"(1,\"x \"\"y\"\"\")"`}, {"(NULL, '')", ""}}},
 		{"positive", true, true, []sample{{"9223372036854775807", "9223372036854775807"}}},
@@ -278,8 +279,8 @@ func madeKinds() []kind {
 	}
 }
 
-func otherKinds() []kind {
-	return []kind{
+func otherTypeCases() []typeCase {
+	return []typeCase{
 		{"integer[]", false, true, []sample{{"'{}'", `"{}"`}, {"'{{1,2},{3,NULL}}'", `"{{1,2},{3,NULL}}"`}}},
 		{"text[]", false, true, []sample{{`ARRAY['a', 'b,"c"', NULL]`, `"{a,\"b,\\\"c\\\"\",NULL}"`}}},
 		{"double precision[]", false, true, []sample{{"'{0.1,1e-7,NaN}'", ""}}},

@@ -17,13 +17,13 @@ import (
 const newest = "18"
 
 // Here the server also streams every change at once, before its transaction ends.
-func TestTheNewestPostgresIsASource(t *testing.T) {
-	conform(t, devtest.PostgresVersion(t, newest), "?"+streamAtOnce)
+func TestSource_ConformanceOnNewestPostgres(t *testing.T) {
+	runConformance(t, devtest.PostgresVersion(t, newest), "?"+streamAtOnce)
 }
 
 // Up to 17 the server returns an error if the publication did not exist when a
 // change was written. Later versions skip the change with a warning.
-func TestAChangeThatWasWrittenWithoutThePublicationStops(t *testing.T) {
+func TestStream_StopsAtChangeBeforePublication(t *testing.T) {
 	for _, version := range []string{devtest.Version(), newest} {
 		t.Run("on "+cmp.Or(version, "what Debian has"), func(t *testing.T) {
 			db := connectTo(t, devtest.DatabaseOn(t, devtest.PostgresVersion(t, version)), "CREATE TABLE t (id int PRIMARY KEY)")
@@ -45,7 +45,8 @@ func TestAChangeThatWasWrittenWithoutThePublicationStops(t *testing.T) {
 	}
 }
 
-// followUntilItEnds reads until an error and returns it. The test fails if changes arrive before that.
+// followUntilItEnds reads until an error and returns it. The test fails if changes arrive before
+// that.
 func followUntilItEnds(t *testing.T, s source.Source, from source.Position) error {
 	t.Helper()
 	stream, err := s.Open(t.Context(), from, sourcetest.Resumed())

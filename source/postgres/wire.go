@@ -34,7 +34,8 @@ type wire struct {
 	left     int // bytes left of the message that Read is returning
 }
 
-// frontend makes w the reader of a pgx connection. pgx calls it for each address that it tries, so it resets w.
+// frontend makes w the reader of a pgx connection. pgx calls it for each address that it tries, so
+// it resets w.
 func (w *wire) frontend(r io.Reader, to io.Writer) *pgproto3.Frontend {
 	*w = wire{r: r, buf: make([]byte, wireSize)}
 	return pgproto3.NewFrontend(w, to)
@@ -97,8 +98,8 @@ func (w *wire) pending() (int, error) {
 	return w.frame()
 }
 
-// logLarge logs a very large change before there is memory for it. If the node has too little, nothing else would say why it ended, and the
-// next node would end in the same way.
+// logLarge logs a very large change before memory is allocated for it. If the node then runs out of
+// memory, nothing else would explain the crash, and the next node would crash the same way.
 func (s *stream) logLarge(ctx context.Context) {
 	const large = 64 << 20
 	if size, err := s.wire.pending(); err == nil && size > max(large, len(s.wire.buf)) {
@@ -134,7 +135,8 @@ func (w *wire) fill() error {
 	return err
 }
 
-// noticeError decodes a notice of the server, and returns an error if it means that changes were skipped.
+// noticeError decodes a notice of the server, and returns an error if it means that changes were
+// skipped.
 func noticeError(body []byte) error {
 	var m pgproto3.NoticeResponse
 	if err := m.Decode(body); err != nil {
@@ -143,13 +145,15 @@ func noticeError(body []byte) error {
 	return skippedError(&m)
 }
 
-// skippedError returns an error for the warning that the server has skipped changes, nil for any other notice. From
-// Postgres 18 on, the server only warns if the publication did not exist at this point of the log.
+// skippedError returns an error for the warning that the server skipped changes, or nil for any
+// other notice. Postgres 18 and later only warn if the publication did not exist at that point in
+// the WAL.
 func skippedError(m *pgproto3.NoticeResponse) error {
-	if m.Routine != "LoadPublications" && !strings.Contains(m.Message, "skipped loading publication") { // the message may be translated
+	if m.Routine != "LoadPublications" && !strings.Contains(m.Message, "skipped loading publication") {
+		// The message may be translated.
 		return nil
 	}
-	fault := unpublished()
+	fault := predatesPublicationFault()
 	fault.What, fault.Err = "reading the WAL: "+fault.What, fmt.Errorf("%s: %s", m.Severity, m.Message)
 	return source.Lost(fault)
 }
@@ -166,7 +170,7 @@ func serverError(body []byte) error {
 // feedbackInterval returns how often to send feedback: a third of wal_sender_timeout, after which
 // the server drops a silent connection, but at most feedbackEvery.
 func feedbackInterval(ctx context.Context, conn *pgconn.PgConn) (time.Duration, error) {
-	ms, err := askNumber(ctx, conn, "SELECT setting FROM pg_settings WHERE name = 'wal_sender_timeout'")
+	ms, err := queryInt(ctx, conn, "SELECT setting FROM pg_settings WHERE name = 'wal_sender_timeout'")
 	if err != nil {
 		return 0, classify(err, "asking for wal_sender_timeout")
 	}
@@ -195,9 +199,9 @@ func (s *stream) Confirm(_ context.Context, p source.Position) error {
 // flushed returns the LSN that was confirmed last.
 func (s *stream) flushed() pglogrepl.LSN { return pglogrepl.LSN(s.confirmed.Load()) }
 
-// feedback sends the confirmed LSN as written, flushed and applied alike: a zero
-// means "everything" to some readers (pglogrepl), or holds up synchronous commits.
-// If the server has been silent, feedback also requests a keepalive.
+// feedback sends the confirmed LSN as the written, flushed and applied position. A zero in any of
+// them would mean "everything" to some readers (pglogrepl), or block synchronous commits. If the
+// server has been silent, feedback also requests a keepalive.
 func (s *stream) feedback() error {
 	now, lsn := time.Now(), s.flushed()
 	ask := now.Sub(s.receivedAt) > s.feedbackEvery/2
@@ -274,17 +278,17 @@ func (s *stream) Behind() (bytes int64, since time.Time) {
 	if caughtUpAt == nil {
 		return -1, time.Time{}
 	}
-	return s.unread(), *caughtUpAt
+	return s.unreadBytes(), *caughtUpAt
 }
 
-// measure notes for unread how much of an open transaction is left.
+// measure records how much of the open transaction remains, for unreadBytes.
 func (s *stream) measure() {
 	end, rest := s.streamedLSN, pglogrepl.LSN(0)
 	switch {
 	case s.decoder.InStream(): // it has not committed, so nothing of it is to be published yet
 		s.streamedLSN = max(s.streamedLSN, s.changeLSN)
 		end = s.streamedLSN
-	case s.decoder.Replaying(): // its log was read before the commit, so what is kept of it counts
+	case s.decoder.Replaying(): // its WAL is already read, so count the buffered changes
 		end, rest = s.decoder.CommitLSN, pglogrepl.LSN(s.decoder.Left())
 	case s.decoder.Open && s.changeLSN < s.decoder.CommitLSN:
 		end, rest = s.decoder.CommitLSN, s.decoder.CommitLSN-s.changeLSN
@@ -293,9 +297,10 @@ func (s *stream) measure() {
 	s.openRest.Store(uint64(rest))
 }
 
-// unread returns how many bytes of log hold changes that Next has not returned. The server sends an ordinary transaction once it is
-// committed. So while one is being read, that is the log from its newest change to its commit, and what follows the commit.
-func (s *stream) unread() int64 {
+// unreadBytes returns the size of the WAL whose changes Next has not returned yet. The server sends
+// an ordinary transaction only after its commit. While one is being read, the result is the WAL
+// from its latest change to its commit, plus everything after the commit.
+func (s *stream) unreadBytes() int64 {
 	end := max(s.reached.Load(), s.openEnd.Load())
 	return s.monitor.behind(pglogrepl.LSN(end)) + int64(s.openRest.Load())
 }

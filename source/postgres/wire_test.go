@@ -21,9 +21,9 @@ func frames() (stream []byte, bodies [][]byte) {
 	return stream, bodies
 }
 
-func TestAVeryLargeChangeIsLoggedBeforeItIsRead(t *testing.T) {
+func TestLogLarge_WarnsBeforeReading(t *testing.T) {
 	var log strings.Builder
-	s := &stream{source: &Source{log: slog.New(slog.NewTextHandler(&log, nil))}, wire: &wire{buf: make([]byte, wireSize)}, at: place{system: "1", timeline: 2, lsn: 3}}
+	s := &stream{source: &Source{log: slog.New(slog.NewTextHandler(&log, nil))}, wire: &wire{buf: make([]byte, wireSize)}, at: walPosition{system: "1", timeline: 2, lsn: 3}}
 	s.wire.to = copy(s.wire.buf, pgoutputtest.Message('d', uint32(200<<20)))
 	s.logLarge(t.Context())
 	if got := log.String(); !strings.Contains(got, "bytes=209715201") || !strings.Contains(got, "after=1:2:0/3") {
@@ -31,7 +31,7 @@ func TestAVeryLargeChangeIsLoggedBeforeItIsRead(t *testing.T) {
 	}
 }
 
-func TestMessagesArriveWholeHoweverTheyAreCut(t *testing.T) {
+func TestWire_ReassemblesSplitMessages(t *testing.T) {
 	stream, bodies := frames()
 	for name, r := range map[string]io.Reader{
 		"all at once":  bytes.NewReader(stream),
@@ -56,7 +56,7 @@ func TestMessagesArriveWholeHoweverTheyAreCut(t *testing.T) {
 	}
 }
 
-func TestPgxNeverReadsPastItsMessage(t *testing.T) {
+func TestWire_ReadStopsAtMessageEnd(t *testing.T) {
 	stream, bodies := frames()
 	w := new(wire)
 	w.frontend(bytes.NewReader(stream), io.Discard)
@@ -70,7 +70,7 @@ func TestPgxNeverReadsPastItsMessage(t *testing.T) {
 	}
 }
 
-func TestAMessageOfAnImpossibleSizeIsAnError(t *testing.T) {
+func TestWire_RejectsInvalidSize(t *testing.T) {
 	w := new(wire)
 	w.frontend(bytes.NewReader(pgoutputtest.Message('d', uint32(3), "xx")), io.Discard)
 	if err := w.fill(); err != nil {

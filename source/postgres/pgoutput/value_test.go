@@ -14,7 +14,7 @@ import (
 	"github.com/kafkasync/kafkasync/source"
 )
 
-// The values are copied from a real server. TestEveryTypeIsReadInBothFormsAsTheContractSays of package postgres compares with a running one.
+// The values are copied from a real server. TestDecode_EveryTypeInTextAndBinary of package postgres compares with a running one.
 func TestBothFormsOfAValueAreDecodedAsTheContractSays(t *testing.T) {
 	for _, c := range []struct {
 		oid          uint32

@@ -16,32 +16,41 @@ import (
 	"github.com/kafkasync/kafkasync/source"
 )
 
-// skippedTables implements pgoutput.Skipped. It decides whose rows the decoder skips: those of a published table that is not covered and cannot be.
-// Such a table is in the publication because of FOR ALL TABLES or its schema. An example is a table of a restored
-// dump, which is filled before it has a key. Its rows must not hold up other tables, and are missing until it is covered.
+// skippedTables implements pgoutput.Skipped. The decoder skips the rows of a published table that
+// is not covered and cannot be. Such a table is in the publication through FOR ALL TABLES or its
+// schema; an example is a table that a dump restore fills before adding its key. Its rows must not
+// block other tables, and are missing until it is covered.
 //
-// The decoder uses it while the reconciler registers tables. The reconciler first calls invalidate, so that the decoder decides
-// again, and only then reads the position from which the table is covered. So rows that were skipped before lie in the
-// table's gap. Rows that are skipped later, until the table is registered, get a gap of their own.
+// The decoder and the coverageTracker run concurrently. The tracker first calls invalidate, so that
+// the decoder decides again, and only then reads the position at which coverage starts. So rows
+// skipped earlier fall in the table's gap. Rows skipped between then and the storing of the
+// coverage get a separate gap.
 type skippedTables struct {
-	source     *Source
-	memory     *register
-	lookup     *lookup
-	generation atomic.Uint64 // grows when the decoder has to decide again, because a table may be covered soon
+	source  *Source
+	memory  *lockedMemory
+	catalog *catalogClient
+	// generation is incremented when the decoder must decide again, because a table may soon be
+	// covered.
+	generation atomic.Uint64
 
-	mu      sync.Mutex
-	fit     map[uint32]bool // published tables that can be covered, as of the reconciler's last call of add
-	skipped map[uint32]bool // tables of which rows were skipped
+	mu sync.Mutex
+	// coverable holds the published tables that can be covered, as of the tracker's last add.
+	coverable map[uint32]bool
+	skipped   map[uint32]bool // tables of which rows were skipped
 
 	// Only the stream's goroutine uses these.
-	covered   map[uint32]string // names of the tables that were covered when the generation was coveredIn
+	// covered holds the names of the tables that were covered in generation coveredIn.
+	covered   map[uint32]string
 	coveredIn uint64
-	gaveUp    map[uint32]uint64 // tables that were not covered, whose rows were given up in this generation, plus 1
-	lost      lostRows
+	// gaveUp holds, for each uncovered table, the generation in which its rows were skipped, plus
+	// 1.
+	gaveUp map[uint32]uint64
+	lost   lostRows
 }
 
-// coveredAs returns the name under which a table is covered, or "". It keeps the covered tables for one generation: listing them for each
-// of n tables would take n*n steps. The reconciler begins a new generation when a table is no longer covered.
+// coveredAs returns the name under which a table is covered, or "". It caches the covered tables
+// for one generation, because listing them for each table would be quadratic. The tracker starts a
+// new generation when a table loses its coverage.
 func (o *skippedTables) coveredAs(oid uint32) string {
 	now := o.generation.Load()
 	if o.coveredIn == now && o.covered[oid] != "" {
@@ -51,7 +60,8 @@ func (o *skippedTables) coveredAs(oid uint32) string {
 	return o.covered[oid]
 }
 
-// allCovered returns the names of the tables that are covered, so that their changes have to be published.
+// allCovered returns the names of the tables that are covered, so that their changes have to be
+// published.
 func (o *skippedTables) allCovered() map[uint32]string {
 	all := map[uint32]string{}
 	for _, c := range o.memory.Covered() {
@@ -62,7 +72,8 @@ func (o *skippedTables) allCovered() map[uint32]string {
 	return all
 }
 
-// GivesUp implements pgoutput.Skipped. Of a covered table, a row is skipped only if a backfill can send the table again.
+// GivesUp implements pgoutput.Skipped. A row of a covered table is skipped only if a backfill can
+// resend the table.
 func (o *skippedTables) GivesUp(ctx context.Context, oid uint32, name string, why error) error {
 	now := o.generation.Load() + 1 // never 0
 	if o.gaveUp[oid] == now {
@@ -81,21 +92,22 @@ func (o *skippedTables) GivesUp(ctx context.Context, oid uint32, name string, wh
 // Skips reports whether the rows of a captured table are skipped.
 func (o *skippedTables) Skips(ctx context.Context, oid uint32, name string) (skips bool, err error) {
 	registered := o.coveredAs(oid)
-	if registered == name || registered == "" && o.fits(oid) {
+	if registered == name || registered == "" && o.isCoverable(oid) {
 		return false, nil
 	}
-	err = o.lookup.ask(ctx, func(ctx context.Context, conn *pgx.Conn) error {
+	err = o.catalog.withConn(ctx, func(ctx context.Context, conn *pgx.Conn) error {
 		skips, err = o.examine(ctx, conn, oid, name, registered)
 		return err
 	})
 	return skips, err
 }
 
-// examine is Skips for a table that is covered under another name, registered, or under none.
+// examine implements Skips for a table that is uncovered, or covered under a different name,
+// registered.
 func (o *skippedTables) examine(ctx context.Context, conn *pgx.Conn, oid uint32, name, registered string) (bool, error) {
 	var others []string // captured tables that may be covered first, and take the same topic
 	exist := map[string]bool{}
-	found, err := tables(ctx, conn, func(other string) bool {
+	found, err := listTables(ctx, conn, func(other string) bool {
 		exist[other] = true
 		if other != name && o.source.selector.Captures(other) {
 			others = append(others, other)
@@ -113,42 +125,44 @@ func (o *skippedTables) examine(ctx context.Context, conn *pgx.Conn, oid uint32,
 		return false, err
 	}
 	p.clearUnsent(found)
-	why := o.source.unfit(p, append(tablesOf(o.memory.Covered(), func(other string) bool { return exist[other] }), others...), found)[name]
+	why := o.source.uncoverable(p, append(registeredTables(o.memory.Covered(), func(other string) bool { return exist[other] }), others...), found)[name]
 	return why != nil && o.markSkipped(ctx, oid, name, why), nil
 }
 
-// requireTopic returns an error if a table was renamed since the reconciler looked, and its topic belongs to a covered one of those that exist. The
-// next run begins with a look, and then skips the rows.
+// requireTopic returns an error if a table was renamed since the last refresh and its new topic
+// belongs to an existing covered table. The next run starts with a refresh, and then skips the
+// rows.
 func (o *skippedTables) requireTopic(name string, exist map[string]bool) error {
-	known, ok := o.source.selector.(topics)
+	known, ok := o.source.selector.(topicAssigner)
 	if !ok {
 		return nil
 	}
 	exists := func(other string) bool { return exist[other] }
-	others := slices.DeleteFunc(tablesOf(o.memory.Covered(), exists), func(other string) bool { return !exists(other) })
+	others := slices.DeleteFunc(registeredTables(o.memory.Covered(), exists), func(other string) bool { return !exists(other) })
 	if why := known.Refused(append(others, name))[name]; why != nil {
+		// Do not wrap why: as a Fault, it would prevent the restart.
 		return fmt.Errorf("a table was renamed to %s and cannot be published under that name; "+
-			"the pipeline restarts and skips the table: %s", name, why.Error()) // no Fault, so that there is one
+			"the pipeline restarts and skips the table: %s", name, why.Error())
 	}
 	return nil
 }
 
-// fits reports whether the reconciler found that the table can be covered.
-func (o *skippedTables) fits(oid uint32) bool {
+// isCoverable reports whether the tracker found that the table can be covered.
+func (o *skippedTables) isCoverable(oid uint32) bool {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	return o.fit[oid]
+	return o.coverable[oid]
 }
 
-// setFit replaces the set of published tables that can be covered.
-func (o *skippedTables) setFit(fit map[uint32]bool) {
+func (o *skippedTables) setCoverable(fit map[uint32]bool) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	o.fit = fit
+	o.coverable = fit
 }
 
-// markSkipped records that rows of a table are skipped, and returns false if the table is covered by now. It reads the
-// coverage only after the record is made, so that a reconciler that registers the table after that read finds the record.
+// markSkipped records that rows of a table are skipped, and returns false if the table has become
+// covered. It writes the record before reading the coverage, so a tracker that covers the table
+// after that read sees the record.
 func (o *skippedTables) markSkipped(ctx context.Context, oid uint32, name string, why error) bool {
 	o.mu.Lock()
 	first := !o.skipped[oid]
@@ -182,19 +196,20 @@ func (o *skippedTables) takeSkipped(oid uint32) bool {
 	return missed
 }
 
-// registerEvery is the least time between two gaps for rows that cannot be decoded: each takes a command of Raft, with the whole register.
-const registerEvery = time.Second
+// minGapInterval is the minimum time between two writes of gaps for undecodable rows. Each write is
+// a Raft command that contains the whole coverage.
+const minGapInterval = time.Second
 
-// lostRows are rows of covered tables that were skipped because they cannot be decoded. The stream's position does not pass them before their
-// gaps are registered.
+// lostRows tracks rows of covered tables that were skipped because they cannot be decoded. The
+// stream's position does not pass them until their gaps are stored.
 type lostRows struct {
 	tables       map[string]string // since the last registration: by name, the cause
 	readable     map[uint32]bool   // tables that a backfill can read
 	registeredAt time.Time
 }
 
-// loseRow skips a row of a table that is covered under a name. It returns why if the pipeline has to stop there instead: without a backfill,
-// the gap would stay open.
+// loseRow skips a row of the covered table name. It returns why if the pipeline must stop instead,
+// because no backfill could close the gap.
 func (o *skippedTables) loseRow(ctx context.Context, oid uint32, name string, why error) error {
 	published := !source.OnlyObserved(o.source.selector, name)
 	if published && !o.source.skips {
@@ -241,15 +256,16 @@ func (s *Source) tryToRead(ctx context.Context, table string) error {
 	return err
 }
 
-// due returns when the gaps of the skipped rows can be registered; the zero time if there are none.
+// due returns when the pending gaps may be stored, or the zero time if there are none.
 func (l *lostRows) due() time.Time {
 	if len(l.tables) == 0 {
 		return time.Time{}
 	}
-	return l.registeredAt.Add(registerEvery)
+	return l.registeredAt.Add(minGapInterval)
 }
 
-// register registers a gap for each table of which rows were skipped since the last call. to is the end of the last transaction that was read.
+// register stores a gap for each table with rows skipped since the last call. to is the end of the
+// last transaction read.
 func (o *skippedTables) register(ctx context.Context, to source.Position) error {
 	if len(o.lost.tables) == 0 {
 		return nil

@@ -19,8 +19,9 @@ import (
 	"github.com/kafkasync/kafkasync/source/sourcetest"
 )
 
-// A table that cannot be published is left out and reported. The others are read, and it joins as soon as it can be published.
-func TestATableThatCannotBePublishedHoldsUpNoOther(t *testing.T) {
+// A table that cannot be published is left out and reported. The others are read, and it joins as
+// soon as it can be published.
+func TestSkipped_UnpublishableTableDoesNotBlockOthers(t *testing.T) {
 	const publishAll = `DO $$ BEGIN EXECUTE format('CREATE PUBLICATION %I FOR ALL TABLES WITH (publish_via_partition_root = true)', current_database()); END $$`
 	for _, c := range []struct {
 		name         string
@@ -59,7 +60,7 @@ func TestATableThatCannotBePublishedHoldsUpNoOther(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			p := openTape(t, s, head, memory.Again())
+			p := openRecorder(t, s, head, memory.Again())
 			db.run(t, append(c.later, "INSERT INTO t VALUES (1)")...)
 			p.wants(t, "public.t c id=1")
 			eventually(t, func() bool { return strings.Contains(fmt.Sprint(s.Uncovered()["public.odd"]), c.why) })
@@ -75,7 +76,8 @@ func TestATableThatCannotBePublishedHoldsUpNoOther(t *testing.T) {
 	}
 }
 
-// keyed is a selector for these tables and their primary keys. Like the rules, it refuses a table without a primary key.
+// keyed is a selector for these tables and their primary keys. Like the rules, it refuses a table
+// without a primary key.
 type keyed []string
 
 func (k keyed) Captures(table string) bool { return slices.Contains(k, table) }
@@ -91,7 +93,7 @@ func (k keyed) Columns(table string, all, primary []string) ([]string, error) {
 func (keyed) Key(_ string, primary []string) []string { return primary }
 
 // A scratch table is dropped before the catalog is read, so only the log contains it.
-func TestATableWithoutAKeyThatIsGoneAgainHoldsUpNoOther(t *testing.T) {
+func TestSkipped_DroppedKeylessTableDoesNotBlockOthers(t *testing.T) {
 	db := newDatabase(t, "CREATE TABLE t (id int PRIMARY KEY)")
 	db.run(t, "CREATE PUBLICATION "+quoted(db.conn.Config().Database)+" FOR ALL TABLES WITH (publish_via_partition_root = true)")
 	wanted := keyed{"public.t", "public.scratch"}
@@ -100,10 +102,11 @@ func TestATableWithoutAKeyThatIsGoneAgainHoldsUpNoOther(t *testing.T) {
 		t.Fatal(err)
 	}
 	db.run(t, "CREATE TABLE scratch AS SELECT 1 AS n", "INSERT INTO scratch VALUES (2)", "DROP TABLE scratch", "INSERT INTO t VALUES (1)")
-	openTape(t, db.open(t, wanted), p.pos, p.memory.Again()).wants(t, "public.t c id=1")
+	openRecorder(t, db.open(t, wanted), p.pos, p.memory.Again()).wants(t, "public.t c id=1")
 }
 
-// openAll opens a source of all tables, whose topics have the names of the tables without the schema, and returns where it begins.
+// openAll opens a source of all tables, whose topics have the names of the tables without the
+// schema, and returns where it begins.
 func (db *database) openAll(t *testing.T) (*postgres.Source, *sourcetest.Notes, source.Position) {
 	t.Helper()
 	rules, err := route.New("shop", []route.Rule{{Match: "*.*"}}, route.Encoding{})
@@ -118,8 +121,9 @@ func (db *database) openAll(t *testing.T) (*postgres.Source, *sourcetest.Notes, 
 	return s, memory, head
 }
 
-// A topic belongs to the table that is covered, or else to the older one. A table of the same name in a second schema does not hold up the first.
-func TestATableWhoseTopicIsTakenHoldsUpNoOther(t *testing.T) {
+// A topic belongs to the table that is covered, or else to the older one. A table of the same name
+// in a second schema does not hold up the first.
+func TestSkipped_TopicConflictDoesNotBlockOthers(t *testing.T) {
 	schema := []string{"CREATE SCHEMA archive", "CREATE TABLE archive.products (id int PRIMARY KEY)"}
 	for _, first := range []bool{true, false} {
 		before, after := []string{"CREATE TABLE products (id int PRIMARY KEY)"}, schema
@@ -129,7 +133,7 @@ func TestATableWhoseTopicIsTakenHoldsUpNoOther(t *testing.T) {
 		db := newDatabase(t, before...)
 		s, memory, head := db.openAll(t)
 		db.run(t, after...)
-		p := openTape(t, s, head, memory.Again())
+		p := openRecorder(t, s, head, memory.Again())
 		db.run(t, "INSERT INTO archive.products VALUES (1)", "INSERT INTO products VALUES (2)")
 		p.wants(t, "public.products c id=2")
 		if why := fmt.Sprint(s.Uncovered()["archive.products"]); !strings.Contains(why, "topic products would be shared by") {
@@ -141,10 +145,10 @@ func TestATableWhoseTopicIsTakenHoldsUpNoOther(t *testing.T) {
 	}
 }
 
-func TestATableThatTakesTheNameOfAnArchivedOneIsPublished(t *testing.T) {
+func TestSkipped_ReplacementOfArchivedTableIsPublished(t *testing.T) {
 	db := newDatabase(t, "CREATE SCHEMA archive", "CREATE TABLE events (id int PRIMARY KEY)")
 	s, memory, head := db.openAll(t)
-	p := openTape(t, s, head, memory.Again())
+	p := openRecorder(t, s, head, memory.Again())
 	db.run(t, "INSERT INTO events VALUES (1)", "BEGIN; ALTER TABLE events SET SCHEMA archive; CREATE TABLE events (id int PRIMARY KEY); COMMIT")
 	p.wants(t, "public.events c id=1")
 	eventually(t, func() bool {
@@ -158,7 +162,7 @@ func TestATableThatTakesTheNameOfAnArchivedOneIsPublished(t *testing.T) {
 }
 
 // After the last changes of a dropped table were read, another table can get its topic.
-func TestTheTopicOfADroppedTableIsFree(t *testing.T) {
+func TestSkipped_DroppedTableFreesTopic(t *testing.T) {
 	db := newDatabase(t, "CREATE TABLE products (id int PRIMARY KEY)", "CREATE TABLE t (id int PRIMARY KEY)")
 	rules, err := route.New("shop", []route.Rule{{Match: "*.*"}}, route.Encoding{})
 	if err != nil {
@@ -179,17 +183,18 @@ func TestTheTopicOfADroppedTableIsFree(t *testing.T) {
 	})
 }
 
-// A waiting pipeline is opened again every few seconds. The log must not repeat the same problem each time.
-func TestAttemptsDoNotRepeatWhatIsNotCovered(t *testing.T) {
+// A waiting pipeline is opened again every few seconds. The log must not repeat the same problem
+// each time.
+func TestSkipped_RetriesDoNotRepeatWarnings(t *testing.T) {
 	db := newDatabase(t, "CREATE TABLE t (id int PRIMARY KEY)", "CREATE TABLE odd (id int)")
-	s, log := logged(t, db.url, db.conn.Config().Database, columns{"public.t": nil, "public.odd": {"id"}})
+	s, log := sourceWithLog(t, db.url, db.conn.Config().Database, columns{"public.t": nil, "public.odd": {"id"}})
 	memory := sourcetest.Fresh()
 	head, err := s.Head(t.Context(), memory)
 	if err != nil {
 		t.Fatal(err)
 	}
 	for range 3 {
-		p := openTape(t, s, head, memory.Again())
+		p := openRecorder(t, s, head, memory.Again())
 		if err := p.stream.Close(); err != nil {
 			t.Fatal(err)
 		}
@@ -199,8 +204,9 @@ func TestAttemptsDoNotRepeatWhatIsNotCovered(t *testing.T) {
 	}
 }
 
-// unreadable returns a stream of a table whose updates cannot be read: the log has lost the old values of its message's key.
-func unreadable(t *testing.T, db *database, url string, skips bool) *tape {
+// streamWithUnreadableRows returns a stream of a table whose updates cannot be read: the log has
+// lost the old values of its message's key.
+func streamWithUnreadableRows(t *testing.T, db *database, url string, skips bool) *streamRecorder {
 	t.Helper()
 	name := db.conn.Config().Database
 	s, err := postgres.New(postgres.Config{URL: url, Slot: name, Publication: name}, postgres.Options{
@@ -214,7 +220,7 @@ func unreadable(t *testing.T, db *database, url string, skips bool) *tape {
 	if err != nil {
 		t.Fatal(err)
 	}
-	p := openTape(t, s, head, memory.Again())
+	p := openRecorder(t, s, head, memory.Again())
 	db.run(t, "ALTER TABLE t REPLICA IDENTITY DEFAULT")
 	return p
 }
@@ -224,9 +230,9 @@ func tablesWithUnreadableRows(t *testing.T) *database {
 }
 
 // Two changes follow each other within the second for which the gap of the later one is held back.
-func TestNoPositionPassesASkippedRowBeforeItsGapIsStored(t *testing.T) {
+func TestSkipped_GapIsStoredBeforePositionAdvances(t *testing.T) {
 	db := tablesWithUnreadableRows(t)
-	p := unreadable(t, db, db.url, true)
+	p := streamWithUnreadableRows(t, db, db.url, true)
 	// Unlike query and lsnOf, these two open no connection, which may take most of that second.
 	parse := func(text string) pglogrepl.LSN {
 		lsn, err := pglogrepl.ParseLSN(text[strings.LastIndexByte(text, ':')+1:])
@@ -244,7 +250,8 @@ func TestNoPositionPassesASkippedRowBeforeItsGapIsStored(t *testing.T) {
 	}
 	began := time.Now()
 	for range 3 {
-		// The commit lies between these two. The gap may end before end, because others write to the log too.
+		// The commit lies between these two. The gap may end before end, because others write to
+		// the log too.
 		row := ask("UPDATE t SET code = code + 1 RETURNING pg_current_wal_insert_lsn()::text")
 		end := ask("SELECT pg_current_wal_lsn()::text")
 		db.run(t, "INSERT INTO u SELECT count(*) FROM u")
@@ -265,12 +272,12 @@ func TestNoPositionPassesASkippedRowBeforeItsGapIsStored(t *testing.T) {
 	}
 }
 
-func TestAPositionThatPassesASkippedRowTooEarlyIsFound(t *testing.T) {
-	patch.Breaks(t, "testdata/position_before_gap.patch", []string{"."}, "TestNoPositionPassesASkippedRowBeforeItsGapIsStored")
+func TestSkipped_PlantedBugIsCaught(t *testing.T) {
+	patch.Breaks(t, "testdata/position_before_gap.patch", []string{"."}, "TestSkipped_GapIsStoredBeforePositionAdvances")
 }
 
-func TestARowThatCannotBeReadStopsThePipelineIfNothingWouldSendItAgain(t *testing.T) {
-	ends := func(t *testing.T, p *tape) (err error) {
+func TestSkipped_UnreadableRowStopsWithoutBackfill(t *testing.T) {
+	ends := func(t *testing.T, p *streamRecorder) (err error) {
 		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 		defer cancel()
 		for b := new(source.Batch); err == nil; {
@@ -281,7 +288,7 @@ func TestARowThatCannotBeReadStopsThePipelineIfNothingWouldSendItAgain(t *testin
 	const want = `the replica identity of public.t lacks column "code"`
 	t.Run("without backfills", func(t *testing.T) {
 		db := tablesWithUnreadableRows(t)
-		p := unreadable(t, db, db.url, false)
+		p := streamWithUnreadableRows(t, db, db.url, false)
 		db.run(t, "UPDATE t SET code = 8")
 		if err := ends(t, p); kafkasync.ClassOf(err) != kafkasync.Stop || !strings.Contains(err.Error(), want) {
 			t.Errorf("got %v, want a stop with %q", err, want)
@@ -289,8 +296,8 @@ func TestARowThatCannotBeReadStopsThePipelineIfNothingWouldSendItAgain(t *testin
 	})
 	t.Run("without the right to read the table", func(t *testing.T) {
 		db := tablesWithUnreadableRows(t)
-		limited, role := db.limited(t, "FOR TABLE t, u")
-		p := unreadable(t, db, limited.url, true)
+		limited, role := db.withLimitedRole(t, "FOR TABLE t, u")
+		p := streamWithUnreadableRows(t, db, limited.url, true)
 		db.run(t, "UPDATE t SET code = 8")
 		err := ends(t, p)
 		for _, want := range []string{want, "GRANT SELECT ON \"public\".\"t\" TO " + role} {

@@ -23,27 +23,28 @@ type problem struct {
 	fault *kafkasync.Fault
 }
 
-// topics is implemented by a selector that assigns topics to tables.
-type topics interface {
+// topicAssigner is implemented by a selector that assigns topics to tables.
+type topicAssigner interface {
 	// Refused returns an error for each table whose topic belongs to a table before it in the list.
 	Refused(tables []string) map[string]error
 	// Release frees the topic of a dropped table for other tables.
 	Release(table string)
 }
 
-// unfit returns, by name, why tables in found cannot be covered. If several tables want the same topic, it belongs to the first one in
-// before, which lists tables that are covered already, then to the oldest one in found. p is nil if there is no publication yet.
-func (s *Source) unfit(p *publication, before []string, found []table) map[string]error {
+// uncoverable returns, by name, why tables in found cannot be covered. If several tables map to the
+// same topic, it goes to the first one in before (the tables already covered), or else to the
+// oldest one in found. p is nil if there is no publication yet.
+func (s *Source) uncoverable(p *publication, before []string, found []table) map[string]error {
 	fit, why := s.publishable(p, found)
-	if known, ok := s.selector.(topics); ok {
+	if known, ok := s.selector.(topicAssigner); ok {
 		slices.SortFunc(fit, func(a, b table) int { return cmp.Compare(a.OID, b.OID) })
 		maps.Copy(why, known.Refused(slices.Concat(before, tableNames(fit))))
 	}
 	return why
 }
 
-// publishable returns the tables that can be published if their topics are free, and, by name, why the others cannot. p is nil if there is no
-// publication yet.
+// publishable returns the tables that can be published if their topics are free, and, by name, why
+// the others cannot. p is nil if there is no publication yet.
 func (s *Source) publishable(p *publication, found []table) (fit []table, why map[string]error) {
 	if p == nil {
 		p = &publication{Name: s.cfg.Publication}
@@ -64,9 +65,9 @@ func (s *Source) publishable(p *publication, found []table) (fit []table, why ma
 	return fit, why
 }
 
-// tablesOf returns the names of the registered tables, which have their topics before all others. A dropped one has none, unless another table
-// has its name now.
-func tablesOf(covered []source.Coverage, exists func(name string) bool) []string {
+// registeredTables returns the names in the stored coverage; these tables have priority for their
+// topics. A dropped table is omitted, unless another table now has its name.
+func registeredTables(covered []source.Coverage, exists func(name string) bool) []string {
 	names := make([]string, 0, len(covered))
 	for _, c := range covered {
 		if _, dropped := c.Dropped(); !dropped || exists(c.Table) {
@@ -76,8 +77,8 @@ func tablesOf(covered []source.Coverage, exists func(name string) bool) []string
 	return names
 }
 
-// requirePublishable refuses a table whose updates would start to fail for the
-// application, or whose log would not hold what its rule needs.
+// requirePublishable rejects a table whose updates would start to fail for the
+// application, or whose WAL would not hold what its rule needs.
 func (s *Source) requirePublishable(p *publication, t *table) error {
 	if found := s.problems(p, t); len(found) > 0 {
 		return found[0].fault
@@ -85,18 +86,19 @@ func (s *Source) requirePublishable(p *publication, t *table) error {
 	return nil
 }
 
-// requireVisible refuses a publication that hides rows or columns of the tables.
+// requireVisible rejects a publication that hides rows or columns of the tables.
 func (s *Source) requireVisible(p *publication, found []table) error {
 	var errs []error
 	for i := range found {
-		for _, hidden := range s.hiding(p, &found[i]) {
+		for _, hidden := range s.filterProblems(p, &found[i]) {
 			errs = append(errs, hidden.fault)
 		}
 	}
 	return errors.Join(errs...)
 }
 
-// problems returns why the changes of a table cannot be published, whatever its publication p sends.
+// problems returns why a table's changes cannot be published, regardless of the filters of
+// publication p.
 func (s *Source) problems(p *publication, t *table) (found []problem) {
 	add := func(id string, h *heap, why, fix string) {
 		what := t.Name + " cannot be published"
@@ -113,15 +115,16 @@ func (s *Source) problems(p *publication, t *table) (found []problem) {
 			add("P14", h, "it is an unlogged table", fmt.Sprintf("ALTER TABLE %s SET LOGGED; -- writes the whole table to the WAL once; or set skip: "+
 				"true in a rule for the table", h.quoted()))
 		}
-		// A key that its rule needs would mend the replica identity, too, and is reported below.
+		// Adding the primary key that the rule needs also fixes the replica identity, and is
+		// reported below.
 		if why := h.identityProblem(); why != "" && (keyFix == "" || h.Identity != 'd') {
-			add("P11", h, "adding it to the publication would make its UPDATE and DELETE statements fail, because "+why, h.mend(p))
+			add("P11", h, "adding it to the publication would make its UPDATE and DELETE statements fail, because "+why, h.repairIdentityFix(p))
 		}
 	}
 	primary := t.primaryKey()
 	wanted, err := s.selector.Columns(t.Name, attributeNames(t.Columns), primary)
 	if err != nil {
-		return append(found, problem{"T03", misfit(t, err, keyFix)})
+		return append(found, problem{"T03", ruleMismatchFault(t, err, keyFix)})
 	}
 	identifying := pgoutput.Identifying(s.selector.Key(t.Name, primary), primary, wanted)
 	for i := range heaps {
@@ -129,10 +132,11 @@ func (s *Source) problems(p *publication, t *table) (found []problem) {
 		missing := slices.DeleteFunc(slices.Clone(identifying), h.identifies)
 		switch {
 		case h.identityProblem() != "":
-		case len(missing) > 0: // consumers would keep a deleted row, or one under its old key, without any error
+		case len(missing) > 0:
+			// Consumers would silently keep a deleted row, or a row under its old key.
 			add("P12", h, "its replica identity lacks "+strings.Join(missing, ", "), h.identityFix(identifying))
-		// pgoutput sends the old row of a partition as the root's replica identity demands. If
-		// that is FULL, it sends columns that the partition does not log as nulls.
+		// pgoutput sends a partition's old row according to the root's replica identity. If that is
+		// FULL, columns that the partition does not log arrive as NULL.
 		case t.Identity == 'f' && slices.ContainsFunc(wanted, func(name string) bool { return !h.identifies(name) }):
 			add("P12", h, "the partition's replica identity has fewer columns than the parent table's", h.identityFix(wanted))
 		}
@@ -140,8 +144,9 @@ func (s *Source) problems(p *publication, t *table) (found []problem) {
 	return found
 }
 
-// misfit returns the Fault for a rule that does not fit its table, given the selector's error. keyFix is missingKeyFix.
-func misfit(t *table, err error, keyFix string) *kafkasync.Fault {
+// ruleMismatchFault converts the selector's error for a rule that does not fit its table to a
+// Fault. keyFix is the result of missingKeyFix.
+func ruleMismatchFault(t *table, err error, keyFix string) *kafkasync.Fault {
 	fault := faults.Wait(err.Error(), fmt.Sprintf("correct the rule for %s; the table's columns are %s", t.Name, strings.Join(attributeNames(t.Columns), ", ")))
 	var known *kafkasync.Fault
 	if errors.As(err, &known) {
@@ -151,23 +156,24 @@ func misfit(t *table, err error, keyFix string) *kafkasync.Fault {
 	return fault
 }
 
-// hiding returns which rows and columns of a table the publication does not send although its rule needs them.
-func (s *Source) hiding(p *publication, t *table) (found []problem) {
+// filterProblems reports rows and columns that the table's rule needs but the publication filters
+// out.
+func (s *Source) filterProblems(p *publication, t *table) (found []problem) {
 	m := p.member(t.OID)
 	if m != nil && m.Filter != "" {
 		found = append(found, problem{"P09", &kafkasync.Fault{
 			Class: kafkasync.Wait, What: fmt.Sprintf("publication %s includes only the rows of %s that match %s", p.Name, t.Name, m.Filter),
-			Risk: "changes of other rows are not published", Fix: addWhole(p.Name, t),
+			Risk: "changes of other rows are not published", Fix: removeFiltersFix(p.Name, t),
 		}})
 	}
-	hidden := p.hidden(t, t.needed(s.selector))
+	hidden := p.omittedColumns(t, t.requiredColumns(s.selector))
 	if len(hidden) == 0 {
 		return found
 	}
 	columns := strings.Join(hidden, ", ")
 	fault := &kafkasync.Fault{
 		Class: kafkasync.Wait, What: fmt.Sprintf("publication %s omits required columns of %s (%s)", p.Name, t.Name, columns),
-		Risk: "the table's messages lack part of their key or payload", Fix: addWhole(p.Name, t),
+		Risk: "the table's messages lack part of their key or payload", Fix: removeFiltersFix(p.Name, t),
 	}
 	if m != nil && m.Columns != nil {
 		return append(found, problem{"P09", fault})
@@ -176,15 +182,15 @@ func (s *Source) hiding(p *publication, t *table) (found []problem) {
 	fault.What = fmt.Sprintf("logical decoding does not send generated columns of %s (%s)", t.Name, columns)
 	fault.Fix = fmt.Sprintf("remove %s from the key and payload settings in the rule for %s", columns, t.Name)
 	if p.Server >= 180000 && !slices.ContainsFunc(t.Columns, func(a attribute) bool { return a.Generated == 'v' && slices.Contains(hidden, a.Name) }) {
-		fault.Fix = sendGenerated(p.Name)
+		fault.Fix = publishGeneratedFix(p.Name)
 	}
 	return append(found, problem{"P13", fault})
 }
 
-// needed returns the columns that the publication has to send: those of the rule, and those of the
-// replica identity, without which UPDATE and DELETE fail for the application.
+// requiredColumns returns the columns that the publication has to send: those of the rule, and
+// those of the replica identity, without which UPDATE and DELETE fail for the application.
 // Generated columns of the replica identity are left out: heap.Unsent covers them.
-func (t *table) needed(sel source.Selector) []string {
+func (t *table) requiredColumns(sel source.Selector) []string {
 	columns, err := sel.Columns(t.Name, attributeNames(t.Columns), t.primaryKey())
 	if err != nil {
 		columns = nil // reported by problems
@@ -198,8 +204,8 @@ func (t *table) needed(sel source.Selector) []string {
 	return columns
 }
 
-// hidden returns those of the columns that the server would not send.
-func (p *publication) hidden(t *table, columns []string) []string {
+// omittedColumns returns the subset of columns that the server would not send.
+func (p *publication) omittedColumns(t *table, columns []string) []string {
 	m := p.member(t.OID)
 	var hidden []string
 	for _, a := range t.Columns {
@@ -214,7 +220,8 @@ func (p *publication) hidden(t *table, columns []string) []string {
 	return hidden
 }
 
-// clearUnsent clears Unsent in the tables' heaps if the publication sends these generated columns. p may be nil.
+// clearUnsent clears Unsent in the tables' heaps if the publication sends these generated columns.
+// p may be nil.
 func (p *publication) clearUnsent(found []table) {
 	for i := range found {
 		t := &found[i]
@@ -230,8 +237,9 @@ func (p *publication) clearUnsentHeap(root uint32, h *heap) {
 		return
 	}
 	sent := h.Unsent == 's' && p.Generated
-	if m, x := p.member(root), h.identity(); m != nil && m.Columns != nil { // a column list overrides the publication's option, and forbids FULL
-		sent = x != nil && holdsAll(m.Columns, x.Columns)
+	if m, x := p.member(root), h.identity(); m != nil && m.Columns != nil {
+		// A column list overrides the publication's option, and rules out REPLICA IDENTITY FULL.
+		sent = x != nil && containsAll(m.Columns, x.Columns)
 	}
 	if sent {
 		h.Unsent = 0
@@ -248,22 +256,22 @@ func dropTable(publication, quoted string) string {
 	return fmt.Sprintf("ALTER PUBLICATION %s DROP TABLE %s;", quoteName(publication), onlyTable(quoted))
 }
 
-// examine reads the definitions of the captured and of the published tables, and returns the captured ones. It
-// withdraws tables whose rows the application cannot change any more because they are published.
-func (k *reconciler) examine(ctx context.Context, conn *pgx.Conn, inv *inventory) ([]table, error) {
-	captures := k.source.selector.Captures
-	all, err := tables(ctx, conn, func(name string) bool {
+// examine reads the definitions of the captured and the published tables, and returns the captured
+// ones. It withdraws tables on which being published makes UPDATE and DELETE fail.
+func (ct *coverageTracker) examine(ctx context.Context, conn *pgx.Conn, inv *inventory) ([]table, error) {
+	captures := ct.source.selector.Captures
+	all, err := listTables(ctx, conn, func(name string) bool {
 		e := inv.byName(name)
 		return captures(name) || e != nil && e.Published
 	})
 	if err != nil {
 		return nil, err
 	}
-	clear(k.problems)
+	clear(ct.problems)
 	if p := inv.publication; p != nil {
 		p.clearUnsent(all)
 		if failing := slices.DeleteFunc(slices.Clone(all), func(t table) bool { return t.usable() || !p.covers(&t) }); len(failing) > 0 {
-			if err := k.withdraw(ctx, conn, inv, failing); err != nil {
+			if err := ct.withdraw(ctx, conn, inv, failing); err != nil {
 				return nil, err
 			}
 		}
@@ -271,33 +279,35 @@ func (k *reconciler) examine(ctx context.Context, conn *pgx.Conn, inv *inventory
 	return slices.DeleteFunc(all, func(t table) bool { return !captures(t.Name) }), nil
 }
 
-// KeepWritable does once what examine does while a stream is open: it withdraws tables whose rows the application cannot change
-// any more, and shows them in Uncovered. It changes nothing on a server other than that of the position, whose publication may belong
-// to somebody else.
+// KeepWritable removes tables from the publication if the application's UPDATE and DELETE fail on
+// them, and reports them in Uncovered. An open stream does this continuously. KeepWritable changes
+// nothing unless the server matches the position, because another server's publication may belong
+// to someone else.
 func (s *Source) KeepWritable(ctx context.Context, from source.Position) error {
 	if from == "" {
 		return nil
 	}
 	at, err := parsePosition(from)
 	if err != nil {
-		return nil // the position is of another kind of database, so the pipeline has published nothing here
+		// This is not a Postgres position, so the pipeline has published nothing here.
+		return nil
 	}
 	ctx, cancel := context.WithTimeout(ctx, coverTimeout)
 	defer cancel()
-	if now, err := s.server(ctx); err != nil || now.system != at.system {
+	if now, err := s.identifyServer(ctx); err != nil || now.system != at.system {
 		return err
 	}
-	conn, err := s.primary(ctx)
+	conn, err := s.connectPrimary(ctx)
 	if err != nil {
 		return err
 	}
-	defer hangUp(ctx, conn)
+	defer closeConn(ctx, conn)
 	inv, err := takeInventory(ctx, conn, s.cfg.Publication)
 	if err != nil || inv.publication == nil {
 		return err
 	}
-	k := s.newReconciler(nil)
-	found, err := k.examine(ctx, conn, &inv)
+	ct := s.newCoverageTracker(nil)
+	found, err := ct.examine(ctx, conn, &inv)
 	if err != nil {
 		return err
 	}
@@ -305,35 +315,37 @@ func (s *Source) KeepWritable(ctx context.Context, from source.Position) error {
 	if why == nil {
 		why = map[string]error{}
 	}
-	_, unfit := s.publishable(inv.publication, found) // whose topic is whose is known only while the log is read
-	maps.Copy(why, unfit)
-	maps.Copy(why, k.problems)
+	// Skip topic conflicts: topic ownership is known only while streaming.
+	_, uncoverable := s.publishable(inv.publication, found)
+	maps.Copy(why, uncoverable)
+	maps.Copy(why, ct.problems)
 	s.uncovered.Store(&why)
 	return nil
 }
 
-// withdraw takes tables out of the publication whose UPDATE and DELETE fail: a table that lost its primary key while it was
-// published, or one that inherits from a published table and was added to the publication along with it.
-func (k *reconciler) withdraw(ctx context.Context, conn *pgx.Conn, inv *inventory, failing []table) error {
+// withdraw takes tables out of the publication whose UPDATE and DELETE fail: a table that lost its
+// primary key while it was published, or one that inherits from a published table and was added to
+// the publication along with it.
+func (ct *coverageTracker) withdraw(ctx context.Context, conn *pgx.Conn, inv *inventory, failing []table) error {
 	withdrawn, again := false, false
 	for i := range failing {
 		t := &failing[i]
-		err := k.source.withdrawFailing(ctx, conn, inv.publication, t)
+		err := ct.source.withdrawFailing(ctx, conn, inv.publication, t)
 		if ctx.Err() != nil {
 			return err
 		}
 		if err != nil {
-			k.logProblem(ctx, t.Name, err)
+			ct.logProblem(ctx, t.Name, err)
 			again = again || isCode(err, "55P03")
 			continue
 		}
 		withdrawn = true
-		k.source.log.WarnContext(ctx, "a table was removed from the publication, because the application's UPDATE and DELETE on the "+
+		ct.source.log.WarnContext(ctx, "a table was removed from the publication, because the application's UPDATE and DELETE on the "+
 			"table failed while it was published",
 			"table", t.Name, "why", t.failing().identityProblem())
 	}
 	if withdrawn {
-		now, err := takeInventory(ctx, conn, k.source.cfg.Publication)
+		now, err := takeInventory(ctx, conn, ct.source.cfg.Publication)
 		if err != nil {
 			return err
 		}
@@ -345,27 +357,30 @@ func (k *reconciler) withdraw(ctx context.Context, conn *pgx.Conn, inv *inventor
 	return nil
 }
 
-// withdrawFailing takes a table out of the publication, or returns a Fault with the statement that an operator has to run.
+// withdrawFailing takes a table out of the publication, or returns a Fault with the statement that
+// an operator has to run.
 func (s *Source) withdrawFailing(ctx context.Context, conn *pgx.Conn, p *publication, t *table) error {
 	// Other programs may subscribe to a publication that another role owns.
-	if !p.lists(t) || !p.Owned || !p.Made && !s.selector.Captures(t.Name) {
-		return s.withdrawal(p, t)
+	if !p.listsOnlyByName(t) || !p.Owned || !p.Made && !s.selector.Captures(t.Name) {
+		return s.withdrawalFault(p, t)
 	}
 	return execute(ctx, conn, dropTable(p.Name, t.quoted()))
 }
 
-// withdrawal returns the Fault for a table whose UPDATE and DELETE fail because it is published.
-func (s *Source) withdrawal(p *publication, t *table) *kafkasync.Fault {
+// withdrawalFault returns the Fault for a table whose UPDATE and DELETE fail because it is
+// published.
+func (s *Source) withdrawalFault(p *publication, t *table) *kafkasync.Fault {
 	h := t.failing()
 	fix := dropTable(p.Name, t.quoted()) + " -- run this as a superuser, or as the owner of the publication"
-	if !p.lists(t) {
-		fix = h.mend(p)
+	if !p.listsOnlyByName(t) {
+		fix = h.repairIdentityFix(p)
 	}
 	return faults.Wait(fmt.Sprintf("the application's UPDATE and DELETE on %s fail, because the table is in publication %s and %s",
 		h.Name, p.Name, h.identityProblem()), fix)
 }
 
-// lists reports whether a table is in the publication only by name, not with its schema, so that it can be taken out.
-func (p *publication) lists(t *table) bool {
+// listsOnlyByName reports whether a table is in the publication by name and not through its schema,
+// so that it can be removed.
+func (p *publication) listsOnlyByName(t *table) bool {
 	return p.member(t.OID) != nil && !slices.Contains(p.Schemas, t.Schema)
 }

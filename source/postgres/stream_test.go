@@ -39,8 +39,8 @@ func (c columns) Key(table string, primaryKey []string) []string {
 	return primaryKey
 }
 
-// tape reads a stream into lines, one for each change: "public.t u id=1 <- id=2".
-type tape struct {
+// streamRecorder reads a stream into lines, one for each change: "public.t u id=1 <- id=2".
+type streamRecorder struct {
 	stream source.Stream
 	memory *sourcetest.Notes // of the run to which the stream belongs
 	lines  []string
@@ -48,28 +48,28 @@ type tape struct {
 }
 
 // begin runs Head and opens a stream at its position.
-func (db *database) begin(t *testing.T, selector source.Selector) *tape {
+func (db *database) begin(t *testing.T, selector source.Selector) *streamRecorder {
 	t.Helper()
 	s, memory := db.open(t, selector), sourcetest.Fresh()
 	head, err := s.Head(t.Context(), memory)
 	if err != nil {
 		t.Fatalf("Head: %v", err)
 	}
-	return openTape(t, s, head, memory.Again())
+	return openRecorder(t, s, head, memory.Again())
 }
 
-func openTape(t *testing.T, s source.Source, from source.Position, memory *sourcetest.Notes) *tape {
+func openRecorder(t *testing.T, s source.Source, from source.Position, memory *sourcetest.Notes) *streamRecorder {
 	t.Helper()
 	stream, err := s.Open(t.Context(), from, memory)
 	if err != nil {
 		t.Fatalf("Open: %v", err)
 	}
 	t.Cleanup(func() { _ = stream.Close() })
-	return &tape{stream: stream, memory: memory, pos: from}
+	return &streamRecorder{stream: stream, memory: memory, pos: from}
 }
 
-// closeTape closes a stream, and waits until its slot is free.
-func (db *database) closeTape(t *testing.T, p *tape) {
+// closeRecorder closes a stream, and waits until its slot is free.
+func (db *database) closeRecorder(t *testing.T, p *streamRecorder) {
 	t.Helper()
 	if err := p.stream.Close(); err != nil {
 		t.Fatal(err)
@@ -77,7 +77,8 @@ func (db *database) closeTape(t *testing.T, p *tape) {
 	db.awaitUnread(t)
 }
 
-// awaitUnread waits until no walsender holds the database's slot. Close waits for that only a second, and not at all after an error.
+// awaitUnread waits until no walsender holds the database's slot. Close waits for that only a
+// second, and not at all after an error.
 func (db *database) awaitUnread(t *testing.T) {
 	t.Helper()
 	eventually(t, func() bool {
@@ -90,7 +91,7 @@ func (db *database) awaitUnread(t *testing.T) {
 }
 
 // read reads until there are n lines and a position after the last of them.
-func (p *tape) read(t *testing.T, n int) []string {
+func (p *streamRecorder) read(t *testing.T, n int) []string {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), 30*time.Second)
 	defer cancel()
@@ -109,7 +110,8 @@ func (p *tape) read(t *testing.T, n int) []string {
 	return p.lines
 }
 
-// ahead reports whether the last change lies after the position of its batch, because its transaction is not complete.
+// ahead reports whether the last change lies after the position of its batch, because its
+// transaction is not complete.
 func ahead(t *testing.T, changes []source.Change, pos source.Position) bool {
 	t.Helper()
 	if len(changes) == 0 {
@@ -123,7 +125,7 @@ func ahead(t *testing.T, changes []source.Change, pos source.Position) bool {
 	return commit >= read
 }
 
-func (p *tape) wants(t *testing.T, want ...string) {
+func (p *streamRecorder) wants(t *testing.T, want ...string) {
 	t.Helper()
 	if got := p.read(t, len(want)); !slices.Equal(got, want) {
 		t.Errorf("got\n\t%s\nwant\n\t%s", strings.Join(got, "\n\t"), strings.Join(want, "\n\t"))
@@ -156,7 +158,7 @@ func rowOf(table *source.Table, row []source.Value) string {
 	return text.String()
 }
 
-func TestEveryTypeArrivesAsTheContractSays(t *testing.T) {
+func TestStream_DeliversEveryType(t *testing.T) {
 	tier.Set(t, tier.Smoke)
 	db := newDatabase(t, `CREATE TABLE types (id bigint PRIMARY KEY, s smallint, i integer, t text, v varchar(20), c char(5),
 		u uuid, b boolean, ts timestamp, tz timestamptz)`)
@@ -174,7 +176,7 @@ func TestEveryTypeArrivesAsTheContractSays(t *testing.T) {
 	)
 }
 
-func TestTablesOfEveryShape(t *testing.T) {
+func TestStream_HandlesEveryTableShape(t *testing.T) {
 	for _, c := range []struct {
 		name   string
 		schema []string
@@ -222,7 +224,8 @@ func TestTablesOfEveryShape(t *testing.T) {
 			[]string{"INSERT INTO t VALUES (1, 'eu'), (2, 'us')", "UPDATE t SET region = 'us' WHERE id = 1", "TRUNCATE t"},
 			[]string{
 				"public.t c region=eu id=1", "public.t c region=us id=2",
-				// A row that moves to another partition is deleted in the old one and inserted into the new one.
+				// A row that moves to another partition is deleted in the old one and inserted into
+				// the new one.
 				"public.t d <- region=eu id=1", "public.t c region=us id=1", "public.t t",
 			},
 		},
@@ -261,9 +264,9 @@ func TestTablesOfEveryShape(t *testing.T) {
 	}
 }
 
-// While Next is not called, only feedback keeps the server from closing the connection. TestFeedbackIsSentThriceWithinTheTimeoutOfTheServer
-// tests how often it is sent.
-func TestTheServerHearsFromUsWhileNobodyReads(t *testing.T) {
+// While Next is not called, only feedback keeps the server from closing the connection.
+// TestFeedbackInterval_IsThirdOfSenderTimeout tests how often it is sent.
+func TestStream_SendsFeedbackWhileUnread(t *testing.T) {
 	db := newDatabase(t, "CREATE TABLE t (id int PRIMARY KEY)")
 	p := db.begin(t, columns{"public.t": nil})
 	const replied = "SELECT reply_time FROM pg_stat_replication JOIN pg_replication_slots ON active_pid = pid WHERE slot_name = current_database()"
@@ -285,7 +288,7 @@ func TestTheServerHearsFromUsWhileNobodyReads(t *testing.T) {
 	p.wants(t, "public.t c id=1")
 }
 
-func TestWhatWouldLoseChangesStops(t *testing.T) {
+func TestStream_StopsRatherThanLoseChanges(t *testing.T) {
 	for _, c := range []struct {
 		name  string
 		cause func(t *testing.T, db *database, at source.Position) source.Position
@@ -340,8 +343,9 @@ func TestWhatWouldLoseChangesStops(t *testing.T) {
 	}
 }
 
-// Once the server has written enough, its log reaches the checkpoint again, and nothing shows the loss any more.
-func TestALogThatHasLostItsEndIsAGapAtOnce(t *testing.T) {
+// Once the server has written enough, its log reaches the checkpoint again, and nothing shows the
+// loss any more.
+func TestOpen_RecordsGapWhenWALEndIsLost(t *testing.T) {
 	db := newDatabase(t, "CREATE TABLE t (id int PRIMARY KEY)")
 	s := db.open(t, columns{"public.t": nil})
 	memory := sourcetest.Fresh()
@@ -361,14 +365,14 @@ func TestALogThatHasLostItsEndIsAGapAtOnce(t *testing.T) {
 	}
 }
 
-func TestALaterTableWithoutAKeyHoldsUpNoOther(t *testing.T) {
+func TestCoverage_NewKeylessTableDoesNotBlockOthers(t *testing.T) {
 	db := newDatabase(t, "CREATE TABLE t (id int PRIMARY KEY)")
 	wanted := columns{"public.t": nil, "public.keyless": nil, "public.late": nil}
 	p := db.begin(t, wanted)
-	db.closeTape(t, p)
+	db.closeRecorder(t, p)
 	db.run(t, "CREATE TABLE keyless (n int)", "CREATE TABLE late (id int PRIMARY KEY)")
 	s := db.open(t, wanted)
-	p = openTape(t, s, p.pos, p.memory.Again())
+	p = openRecorder(t, s, p.pos, p.memory.Again())
 	if why := fmt.Sprint(s.Uncovered()["public.keyless"]); !strings.Contains(why, "no primary key") {
 		t.Errorf("got %q about the table that cannot be covered, want the reason", why)
 	}

@@ -21,9 +21,9 @@ const (
 )
 
 // applicationName returns the application_name of a run's replication connection: "kafkasync
-// shop/orders 1f3c9a2e.12" is epoch 12 of the cluster 1f3c9a2e. A name that is too long is
-// cut at the end of base. Bytes that are not plain ASCII are replaced here: the server would do it
-// otherwise, with escapes that may be longer, and then the epoch could be cut off.
+// shop/orders 1f3c9a2e.12" is epoch 12 of cluster 1f3c9a2e. If the name is too long, base is
+// truncated. Bytes outside printable ASCII are replaced here, because the server may replace them
+// with longer escapes and cut off the epoch.
 func applicationName(base, cluster string, epoch uint64) string {
 	end := " " + cluster[:min(clusterInName, len(cluster))] + "." + strconv.FormatUint(epoch, 10)
 	plain := []byte(base)
@@ -35,7 +35,7 @@ func applicationName(base, cluster string, epoch uint64) string {
 	return string(plain[:min(len(plain), maxApplication-len(end))]) + end
 }
 
-// parseApplication splits a name that applicationName has made. ok is false for any other name.
+// parseApplication is the inverse of applicationName. ok is false for any other name.
 func parseApplication(name string) (base, cluster string, epoch uint64, ok bool) {
 	space := strings.LastIndexByte(name, ' ')
 	dot := strings.LastIndexByte(name, '.')
@@ -49,9 +49,9 @@ func parseApplication(name string) (base, cluster string, epoch uint64, ok bool)
 	return name[:space], name[space+1 : dot], epoch, true
 }
 
-// precedes reports whether reader is the name of an earlier run of the same pipeline as
-// ours. If one of the bases was cut, the remaining part must match.
-func precedes(reader, ours string) bool {
+// isEarlierRun reports whether the application name reader belongs to an earlier run of the same
+// pipeline as ours. A truncated base is compared as a prefix.
+func isEarlierRun(reader, ours string) bool {
 	base, cluster, epoch, ok := parseApplication(reader)
 	ourBase, ourCluster, ourEpoch, ourOK := parseApplication(ours)
 	if !ok || !ourOK || cluster != ourCluster || epoch >= ourEpoch {
@@ -78,19 +78,18 @@ func (s *slotState) reader() string {
 	return fmt.Sprintf("process %d (%s)", s.ActivePID, name)
 }
 
-// evict ends the walsender of an earlier run that still holds the slot because the server
-// has not noticed the end of that run. For any other reader it returns a Fault of class Wait.
-// Before it ends a walsender, it verifies the lease: our epoch alone does not show whether a newer
-// one has been granted. When evict returns nil, the slot is free, and slot holds its
-// state after the reader has ended.
+// evict terminates the walsender of an earlier run that still holds the slot because the server has
+// not noticed the disconnect. For any other reader it returns a Fault of class Wait. It verifies
+// the lease first, because our epoch alone does not show whether a newer one has been granted. On
+// success the slot is free, and *slot is updated.
 //
-// An earlier run has confirmed nothing behind the checkpoint at. So a reader that has done so belongs to a copy of the cluster's data_dir:
-// the two would end each other's connections for ever.
-func (s *Source) evict(ctx context.Context, conn *pgx.Conn, slot *slotState, at place, memory source.Memory) error {
+// An earlier run cannot have confirmed anything past the checkpoint, at. A reader that has done so
+// runs on a copy of the cluster's data_dir, and the two instances would evict each other forever.
+func (s *Source) evict(ctx context.Context, conn *pgx.Conn, slot *slotState, at walPosition, memory source.Memory) error {
 	if slot.ActivePID == 0 {
 		return nil
 	}
-	if !precedes(slot.Application, applicationName(s.application, memory.Cluster(), memory.Epoch())) {
+	if !isEarlierRun(slot.Application, applicationName(s.application, memory.Cluster(), memory.Epoch())) {
 		return slot.heldFault(memory.Cluster())
 	}
 	if slot.ConfirmedFlush > at.lsn {
@@ -106,7 +105,7 @@ func (s *Source) evict(ctx context.Context, conn *pgx.Conn, slot *slotState, at 
 		return err
 	}
 	s.log.InfoContext(ctx, "terminated the connection of an earlier run that still held the slot", "slot", slot.Name, "pid", slot.ActivePID, "application", slot.Application)
-	now, err := s.findUsableSlot(ctx, conn, place{}, "")
+	now, err := s.findUsableSlot(ctx, conn, walPosition{}, "")
 	if err != nil {
 		return err
 	}
@@ -117,8 +116,8 @@ func (s *Source) evict(ctx context.Context, conn *pgx.Conn, slot *slotState, at 
 	return nil
 }
 
-// terminateSQL compares everything that is known of the process, because its pid may belong to
-// another process by now. pg_terminate_backend waits until the process has ended.
+// terminateSQL matches every known attribute of the process, because the PID may have been reused.
+// pg_terminate_backend waits until the process exits.
 const terminateSQL = `SELECT pg_terminate_backend(a.pid, $5::bigint)
 	FROM pg_replication_slots s JOIN pg_stat_activity a ON a.pid = s.active_pid
 	WHERE s.slot_name = $1 AND a.pid = $2::int AND a.application_name = $3 AND a.backend_start IS NOT DISTINCT FROM $4::timestamptz`
@@ -154,7 +153,8 @@ func (s *Source) terminate(ctx context.Context, conn *pgx.Conn, slot *slotState)
 	return nil
 }
 
-// heldFault returns the Fault for a slot whose reader we must not end. cluster is ours, "" if it does not matter.
+// heldFault returns the Fault for a slot whose reader we must not terminate. cluster is our cluster
+// ID, or "" if it does not matter.
 func (s *slotState) heldFault(cluster string) *kafkasync.Fault {
 	fault := &kafkasync.Fault{
 		Class: kafkasync.Wait, What: fmt.Sprintf("the replication slot %s is being read by %s", s.Name, s.reader()),

@@ -29,9 +29,10 @@ func silentHost(t *testing.T) string {
 	return l.Addr().String()
 }
 
-// pair returns a primary with a database, and its standby. The standby is closed before the database
-// is dropped: a standby ends if a database is dropped while its copy of a slot in it is being read.
-func pair(t *testing.T) (db *database, primary, standby *devstack.Postgres) {
+// primaryAndStandby returns a primary with a database, and its standby. The standby is closed
+// before the database is dropped: a standby ends if a database is dropped while its copy of a slot
+// in it is being read.
+func primaryAndStandby(t *testing.T) (db *database, primary, standby *devstack.Postgres) {
 	t.Helper()
 	primary = ownServer(t, nil).Postgres
 	db = connectTo(t, devtest.DatabaseOn(t, primary), "CREATE TABLE t (id int PRIMARY KEY)")
@@ -47,8 +48,8 @@ func pair(t *testing.T) (db *database, primary, standby *devstack.Postgres) {
 	return db, primary, standby
 }
 
-// forget drops the slot and the publication of a run.
-func (db *database) forget(t *testing.T) {
+// dropSlotAndPublication drops the slot and the publication of a run.
+func (db *database) dropSlotAndPublication(t *testing.T) {
 	t.Helper()
 	db.run(t, "SELECT pg_drop_replication_slot(current_database())", "DROP PUBLICATION "+quoted(db.conn.Config().Database))
 }
@@ -61,8 +62,8 @@ func catchUp(t *testing.T, primary, standby *devstack.Postgres) {
 	}
 }
 
-// persist calls try until it succeeds, three times at most, and returns its last error.
-func persist(t *testing.T, try func() error) error {
+// retryThrice calls try until it succeeds, three times at most, and returns its last error.
+func retryThrice(t *testing.T, try func() error) error {
 	t.Helper()
 	err := try()
 	for n := 1; n < 3 && err != nil && kafkasync.ClassOf(err) != kafkasync.Stop; n++ {
@@ -72,18 +73,19 @@ func persist(t *testing.T, try func() error) error {
 	return err
 }
 
-// beginPersistently is begin for connections with short time limits, which a busy machine may miss during a login. Until the first change
-// has come, for which the decoder logs in too, it begins again after an error, as a pipeline does.
-func (db *database) beginPersistently(t *testing.T, selector source.Selector) *tape {
+// beginPersistently is begin for connections with short time limits, which a busy machine may miss
+// during a login. Until the first change has come, for which the decoder logs in too, it begins
+// again after an error, as a pipeline does.
+func (db *database) beginPersistently(t *testing.T, selector source.Selector) *streamRecorder {
 	t.Helper()
-	s, p := db.open(t, selector), &tape{memory: sourcetest.Fresh()}
-	if err := persist(t, func() (err error) {
+	s, p := db.open(t, selector), &streamRecorder{memory: sourcetest.Fresh()}
+	if err := retryThrice(t, func() (err error) {
 		p.pos, err = s.Head(t.Context(), p.memory)
 		return err
 	}); err != nil {
 		t.Fatalf("Head: %v", err)
 	}
-	head, r := p.pos, &reopening{t: t}
+	head, r := p.pos, &reopeningStream{t: t}
 	r.open = func() error {
 		p.memory = p.memory.Again()
 		stream, err := s.Open(t.Context(), head, p.memory)
@@ -93,15 +95,15 @@ func (db *database) beginPersistently(t *testing.T, selector source.Selector) *t
 		}
 		return err
 	}
-	if err := persist(t, r.open); err != nil {
+	if err := retryThrice(t, r.open); err != nil {
 		t.Fatalf("Open: %v", err)
 	}
 	p.stream = r
 	return p
 }
 
-// reopening is a stream that is opened again if it fails before its first change.
-type reopening struct {
+// reopeningStream is a stream that is opened again if it fails before its first change.
+type reopeningStream struct {
 	source.Stream
 
 	t             *testing.T
@@ -109,11 +111,11 @@ type reopening struct {
 	broken, begun bool
 }
 
-func (r *reopening) Next(ctx context.Context, b *source.Batch) error {
+func (r *reopeningStream) Next(ctx context.Context, b *source.Batch) error {
 	if r.begun {
 		return r.Stream.Next(ctx, b)
 	}
-	return persist(r.t, func() error {
+	return retryThrice(r.t, func() error {
 		if r.broken {
 			_ = r.Close() // its error is known
 			if err := r.open(); err != nil {
@@ -126,9 +128,9 @@ func (r *reopening) Next(ctx context.Context, b *source.Batch) error {
 	})
 }
 
-func TestOfSeveralHostsThePrimaryIsReadAndNoOther(t *testing.T) {
+func TestConnect_ReadsOnlyPrimaryOfSeveralHosts(t *testing.T) {
 	t.Parallel()
-	db, primary, standby := pair(t)
+	db, primary, standby := primaryAndStandby(t)
 	direct := db.url
 	up, follower, silent := primary.Addr(), standby.Addr(), silentHost(t)
 	for _, c := range []struct{ name, hosts, attrs string }{
@@ -151,8 +153,8 @@ func TestOfSeveralHostsThePrimaryIsReadAndNoOther(t *testing.T) {
 			eventually(t, func() bool { return query(t, primary.URL("postgres"), ours) == "2" }) // walsender and monitor
 			// The backend of a connection that was only tried ends some time after it.
 			devtest.Until(t, 2*time.Minute, "no connection to the standby", func() bool { return query(t, standby.URL("postgres"), ours) == "0" })
-			db.closeTape(t, p)
-			db.forget(t)
+			db.closeRecorder(t, p)
+			db.dropSlotAndPublication(t)
 		})
 	}
 	db.url = direct
@@ -192,8 +194,9 @@ func withoutPrimary(t *testing.T, db *database, primary, standby *devstack.Postg
 	}
 }
 
-// A database may set timeouts for all sessions. Reading a large transaction may take longer, because it waits for Kafka.
-func TestNoSettingOfTheDatabaseCutsALargeTransactionOff(t *testing.T) {
+// A database may set timeouts for all sessions. Reading a large transaction may take longer,
+// because it waits for Kafka.
+func TestSession_OverridesTimeoutsForLargeTransaction(t *testing.T) {
 	const limit, rows = 500 * time.Millisecond, 60_000
 	db := connectTo(t, devtest.DatabaseOn(t, devtest.PostgresVersion(t, newest)), "CREATE TABLE t (id int PRIMARY KEY, pad text)")
 	name := quoted(db.conn.Config().Database)
@@ -205,7 +208,8 @@ func TestNoSettingOfTheDatabaseCutsALargeTransactionOff(t *testing.T) {
 	db.run(t, fmt.Sprintf("ALTER DATABASE %s SET default_transaction_read_only = on", name))
 	db.url += "?target_session_attrs=read-write"
 	p := db.beginPersistently(t, columns{"public.t": nil})
-	// The transaction does not fit into the buffers between the server and us, so the server has to wait in the middle of it.
+	// The transaction does not fit into the buffers between the server and us, so the server has to
+	// wait in the middle of it.
 	db.run(t, fmt.Sprintf("INSERT INTO t SELECT n, repeat('x', 1000) FROM generate_series(1, %d) n", rows))
 
 	var b source.Batch
@@ -229,13 +233,13 @@ func TestNoSettingOfTheDatabaseCutsALargeTransactionOff(t *testing.T) {
 	}
 }
 
-func TestOfTheParametersOfAURLThoseOfLibpqAreTakenAndTheOthersNamed(t *testing.T) {
-	p := admit(t, sharedDatabase(t))
+func TestConnect_AcceptsLibpqParametersAndNamesOthers(t *testing.T) {
+	p := newCheckFixture(t, sharedDatabase(t))
 	p.do(t, fmt.Sprintf("ALTER ROLE %s SET default_transaction_read_only = on;", p.role)) // some companies configure their roles so
 	direct := p.cfg.URL
 	p.cfg.URL = direct + "?keepalives=1&keepalives_idle=30&tcp_user_timeout=5000&gssencmode=disable&load_balance_hosts=random" +
 		"&fallback_application_name=x&replication=database&target_session_attrs=read-write&options=-c%20work_mem%3D8MB"
-	p.healthy(t)
+	p.requireNoProblems(t)
 	for query, fix := range map[string]string{
 		"pool=5":                           "remove pool from source.postgres.url",
 		"pool=5&connection_limit=7":        "connection_limit",
@@ -255,8 +259,9 @@ func TestOfTheParametersOfAURLThoseOfLibpqAreTakenAndTheOthersNamed(t *testing.T
 	p.cfg.URL = direct
 }
 
-// pg_upgrade creates a new server, and from 17 on copies the slots. No change that was written there since may be lost.
-func TestAfterAnUpgradeReadingGoesOnWithTheSlotThatCameAlong(t *testing.T) {
+// pg_upgrade creates a new server, and from 17 on copies the slots. No change that was written
+// there since may be lost.
+func TestUpgrade_ResumesOnCopiedSlot(t *testing.T) {
 	wanted := columns{"public.t": nil}
 	before := newDatabase(t, "CREATE TABLE t (id int PRIMARY KEY)")
 	_, memory, from := before.prepared(t, wanted)
@@ -273,5 +278,5 @@ func TestAfterAnUpgradeReadingGoesOnWithTheSlotThatCameAlong(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	openTape(t, s, at, told.Again()).wants(t, "public.t c id=1")
+	openRecorder(t, s, at, told.Again()).wants(t, "public.t c id=1")
 }

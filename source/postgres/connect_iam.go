@@ -14,9 +14,11 @@ import (
 	"github.com/kafkasync/kafkasync/source/faults"
 )
 
-// useIAM makes every connection with these settings, or a copy of them, log in with a new IAM token of RDS.
+// useIAM makes every connection with these settings, or a copy of them, authenticate with a fresh
+// RDS IAM token.
 func useIAM(conn *pgx.ConnConfig, region string) error {
-	// A token is valid for one host, and pgx does not tell the hook which host it has reached. The token is sent as a cleartext password.
+	// A token is valid for one host, and pgx does not tell the hook which host it has reached. The
+	// token is sent as a cleartext password.
 	if conn.TLSConfig == nil || len(conn.Fallbacks) > 0 {
 		return &kafkasync.Fault{
 			Class: kafkasync.Stop, What: "IAM authentication needs TLS and a single host",
@@ -26,13 +28,16 @@ func useIAM(conn *pgx.ConnConfig, region string) error {
 	signer, address := awsiam.New(region), net.JoinHostPort(conn.Host, strconv.Itoa(int(conn.Port)))
 	conn.Password = "" // from PGPASSWORD or a password file
 	conn.AfterNetConnect = func(ctx context.Context, own *pgconn.Config, c net.Conn) (_ net.Conn, err error) {
-		own.Password, err = signer.DatabaseToken(ctx, address, own.User) // each connection has its own copy of the settings
-		return c, err                                                    // pgx closes c after an error
+		// Each connection has its own copy of the settings.
+		own.Password, err = signer.DatabaseToken(ctx, address, own.User)
+		// pgx closes c after an error.
+		return c, err
 	}
 	return nil
 }
 
-// iamFault returns the Fault for a refused IAM token, nil for any other error of a login. RDS checks tokens through PAM.
+// iamFault returns the Fault for a rejected IAM token, or nil for any other authentication error.
+// RDS checks tokens through PAM.
 func iamFault(pg *pgconn.PgError, cfg *pgconn.Config) *kafkasync.Fault {
 	if cfg.AfterNetConnect == nil || pg.Code != "28P01" && !strings.Contains(pg.Message, "PAM") {
 		return nil

@@ -6,7 +6,7 @@ import (
 )
 
 // An IAM token is sent as a cleartext password, and is signed for one host.
-func TestIAMNeedsTLSAndASingleHost(t *testing.T) {
+func TestIAM_NeedsTLSAndSingleHost(t *testing.T) {
 	for url, ok := range map[string]bool{
 		"db/shop?sslmode=require": true, "db/shop?sslmode=prefer": false, "db/shop?sslmode=allow": false, "db/shop?sslmode=disable": false,
 		"db1,db2/shop?sslmode=require": false,

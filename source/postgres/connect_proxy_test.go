@@ -23,7 +23,7 @@ import (
 // lenient lists the settings that operators let PgBouncer ignore if clients send them.
 const lenient = "statement_timeout,lock_timeout,idle_in_transaction_session_timeout,extra_float_digits,IntervalStyle,bytea_output,client_min_messages"
 
-func TestARunThroughPgBouncerWaitsForTheDirectAddress(t *testing.T) {
+func TestPooler_PgBouncerIsRejected(t *testing.T) {
 	server := devtest.Postgres(t)
 	devtest.Need(t, devstack.ComponentPgBouncer)
 	for _, c := range []struct{ name, mode, ignores string }{
@@ -44,16 +44,16 @@ func TestARunThroughPgBouncerWaitsForTheDirectAddress(t *testing.T) {
 					t.Error(err)
 				}
 			})
-			waitsForTheDirectAddress(t, b.Addr())
+			requirePoolerRejected(t, b.Addr())
 			if c.mode == "transaction" && c.ignores == "" { // from 1.23 on, PgBouncer gives a replication connection a backend of its own
-				waitsForTheDirectAddress(t, proxy(t, b.Addr(), server.Addr()))
+				requirePoolerRejected(t, proxy(t, b.Addr(), server.Addr()))
 			}
 		})
 	}
 }
 
 // Neon has such a proxy before every server.
-func TestAProxyThatGivesEachConnectionItsOwnBackendIsNoPooler(t *testing.T) {
+func TestPooler_DedicatedBackendProxyIsAccepted(t *testing.T) {
 	server := devtest.Postgres(t)
 	db := connectTo(t, sharedDatabase(t), "CREATE TABLE t (id int PRIMARY KEY, day date)",
 		"DO $$ BEGIN EXECUTE format('ALTER DATABASE %I SET DateStyle = German', current_database()); END $$")
@@ -81,14 +81,14 @@ func TestAProxyThatGivesEachConnectionItsOwnBackendIsNoPooler(t *testing.T) {
 	}
 }
 
-// waitsForTheDirectAddress checks that both a first start and a later run through a pooler
+// requirePoolerRejected checks that both a first start and a later run through a pooler
 // fail with class Wait, and advise to connect to the server itself.
-func waitsForTheDirectAddress(t *testing.T, pooled string) {
+func requirePoolerRejected(t *testing.T, pooled string) {
 	t.Helper()
 	db := newDatabase(t, "CREATE TABLE t (id int PRIMARY KEY)")
 	wanted := columns{"public.t": nil}
 	p := db.begin(t, wanted)
-	db.closeTape(t, p)
+	db.closeRecorder(t, p)
 	name := quoted(db.conn.Config().Database)
 	db.url = strings.Replace(db.url, devtest.Postgres(t).Addr(), pooled, 1) + "?sslmode=disable"
 	again := runThrough(t, db, wanted, p.pos)
@@ -115,8 +115,9 @@ func runThrough(t *testing.T, db *database, wanted columns, from source.Position
 	return err
 }
 
-// proxy starts a proxy that leads ordinary connections to one address, and replication connections to another. As that of Neon does, it
-// drops most parameters of a login, and gives clients a cancellation key of its own.
+// proxy starts a proxy that leads ordinary connections to one address, and replication connections
+// to another. As that of Neon does, it drops most parameters of a login, and gives clients a
+// cancellation key of its own.
 func proxy(t *testing.T, ordinary, replication string) string {
 	t.Helper()
 	l, err := new(net.ListenConfig).Listen(t.Context(), "tcp", "127.0.0.1:0")

@@ -11,14 +11,14 @@ import (
 	"github.com/kafkasync/kafkasync/source/postgres/pgoutput"
 )
 
-// firstMadeOID is above the oids of all built-in types.
-const firstMadeOID = 10000
+// firstCustomTypeOID is above the OIDs of all built-in types.
+const firstCustomTypeOID = 10000
 
-// columnTypes returns the types of the table's columns by name, as the log gives them.
+// columnTypes returns the column types by name, as the WAL decoder reports them.
 func (t *table) columnTypes(ctx context.Context, conn *pgx.Conn) (map[string]source.Type, error) {
 	var made []uint32
 	for i := range t.Columns {
-		if oid := t.Columns[i].TypeOID; oid >= firstMadeOID {
+		if oid := t.Columns[i].TypeOID; oid >= firstCustomTypeOID {
 			made = append(made, oid)
 		}
 	}
@@ -33,7 +33,8 @@ func (t *table) columnTypes(ctx context.Context, conn *pgx.Conn) (map[string]sou
 	for i := range t.Columns {
 		a := &t.Columns[i]
 		var precision, scale int
-		_, _ = fmt.Sscanf(a.TypeName, "numeric(%d,%d)", &precision, &scale) // both stay 0 for every other type
+		// Both stay 0 for every other type.
+		_, _ = fmt.Sscanf(a.TypeName, "numeric(%d,%d)", &precision, &scale)
 		types[a.Name] = pgoutput.TypeOf(cmp.Or(bases[a.TypeOID].oid, a.TypeOID), precision, scale)
 	}
 	return types, nil

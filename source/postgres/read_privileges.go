@@ -16,13 +16,14 @@ import (
 	"github.com/kafkasync/kafkasync/source/findings"
 )
 
-// maxNamed is how many tables the statements of a fix name at most.
-const maxNamed = 20
+// maxTablesInFix limits the number of tables that a fix lists.
+const maxTablesInFix = 20
 
-// rightsSQL returns the tables with a column that the role cannot read, and what it lacks. $1 to $3 have an element for each column: its table,
-// its name, and whether it is part of a key. A key is cast to its type and compared with the operators of that type, or of the type below a
-// domain. Both are found only in a schema that the role may use.
-const rightsSQL = `WITH RECURSIVE wanted AS (
+// privilegesSQL returns the privileges that the role lacks to read the given columns. $1 to $3 have
+// one element per column: its table, its name, and whether it is part of a key. A key is cast to
+// its type and compared with the operators of that type, or of a domain's base type, so the role
+// also needs USAGE on the schemas of those types.
+const privilegesSQL = `WITH RECURSIVE wanted AS (
 		SELECT w.oid, w.keyed, a.attnum, a.atttypid
 		FROM unnest($1::oid[], $2::text[], $3::bool[]) w (oid, name, keyed) JOIN pg_attribute a ON a.attrelid = w.oid AND a.attname = w.name::name
 	), types (oid, type) AS (
@@ -40,16 +41,18 @@ const rightsSQL = `WITH RECURSIVE wanted AS (
 	UNION
 	SELECT s.oid, n.nspname::text, false, false FROM schemas s JOIN pg_namespace n ON n.oid = s.schema WHERE NOT has_schema_privilege(n.oid, 'USAGE')`
 
-// lacking is a right that the role lacks to read a table. One of the last three fields is set.
-type lacking struct {
+// missingPrivilege is a privilege that the role needs to read a table. Exactly one of the last
+// three fields is set.
+type missingPrivilege struct {
 	Table  uint32
 	Schema string // USAGE on this schema
 	Select bool   // on the table, or on a column that is read
 	Bypass bool   // row-level security applies to the role
 }
 
-// unreadable returns the Fault for those of the tables whose rows the role cannot read; nil if it can read all.
-func unreadable(ctx context.Context, conn *pgx.Conn, sel source.Selector, all []table) (*kafkasync.Fault, error) {
+// unreadableFault returns a Fault for the tables that the role cannot read, or nil if it can read
+// all.
+func unreadableFault(ctx context.Context, conn *pgx.Conn, sel source.Selector, all []table) (*kafkasync.Fault, error) {
 	var (
 		oids    []uint32
 		columns []string
@@ -67,17 +70,18 @@ func unreadable(ctx context.Context, conn *pgx.Conn, sel source.Selector, all []
 			oids, columns, keyed = append(oids, t.OID), append(columns, name), append(keyed, slices.Contains(keys, name))
 		}
 	}
-	rows, _ := conn.Query(ctx, rightsSQL, oids, columns, keyed)
-	found, err := pgx.CollectRows(rows, pgx.RowToStructByPos[lacking]) // also the error of Query
+	rows, _ := conn.Query(ctx, privilegesSQL, oids, columns, keyed)
+	// CollectRows also returns the error of Query.
+	found, err := pgx.CollectRows(rows, pgx.RowToStructByPos[missingPrivilege])
 	if err != nil || len(found) == 0 {
 		return nil, classify(err, "checking which tables the role can read")
 	}
-	return rightsFault(conn.Config().User, all, found), nil
+	return privilegesFault(conn.Config().User, all, found), nil
 }
 
-// rightsFault returns the Fault whose fix gives the role all rights that it lacks, so that an operator has to act only once.
-func rightsFault(role string, all []table, found []lacking) *kafkasync.Fault {
-	of := map[uint32][]lacking{}
+// privilegesFault returns a Fault whose fix grants all missing privileges at once.
+func privilegesFault(role string, all []table, found []missingPrivilege) *kafkasync.Fault {
+	of := map[uint32][]missingPrivilege{}
 	for _, l := range found {
 		of[l.Table] = append(of[l.Table], l)
 	}
@@ -106,7 +110,7 @@ func rightsFault(role string, all []table, found []lacking) *kafkasync.Fault {
 		slices.Sort(schemas)
 		add("the role lacks USAGE on a schema", "GRANT USAGE ON SCHEMA %s TO %s;", strings.Join(schemas, ", "))
 	}
-	if len(tables) > maxNamed {
+	if len(tables) > maxTablesInFix {
 		add("the role lacks SELECT", "GRANT pg_read_all_data TO %s;")
 	} else if len(tables) > 0 {
 		add("the role lacks SELECT", "GRANT SELECT ON %s TO %s;", strings.Join(tables, ", "))
@@ -121,11 +125,11 @@ func rightsFault(role string, all []table, found []lacking) *kafkasync.Fault {
 // fixBypass lets a role read all rows of tables with row-level security.
 const fixBypass = "ALTER ROLE %s BYPASSRLS; -- or make the role a member of the tables' owner role"
 
-// deniedObject finds the kind and the name of an object in the message of a server that speaks English.
+// deniedObject extracts the object's kind and name from an English "permission denied" message.
 var deniedObject = regexp.MustCompile(`^permission denied for (table|view|materialized view|foreign table|schema) (.+)$`)
 
-// denied returns the Fault for a page that the server has refused for lack of a privilege. If the role may read the table, then the
-// condition uses something else, which only the server's message names.
+// denied returns the Fault for a page query that failed for lack of a privilege. If the role can
+// read the table, the condition refers to another object, which only the server's message names.
 func (q *pagePlan) denied(refused *pgconn.PgError, page source.Page, role string) *kafkasync.Fault {
 	if q.unreadable != nil {
 		fault := *q.unreadable
@@ -141,7 +145,7 @@ func (q *pagePlan) denied(refused *pgconn.PgError, page source.Page, role string
 	}
 	object := deniedObject.FindStringSubmatch(refused.Message)
 	switch {
-	case says(refused, "row-level security", "check_enable_rls"):
+	case matchesError(refused, "row-level security", "check_enable_rls"):
 		fault.Fix = fmt.Sprintf(fixBypass, quoteName(role))
 	case object == nil:
 	case object[1] == "schema":

@@ -18,8 +18,8 @@ import (
 	"github.com/kafkasync/kafkasync/source/sourcetest"
 )
 
-// entrance is one way to log in, with the expected result.
-type entrance struct {
+// connectCase is one way to log in, with the expected result.
+type connectCase struct {
 	name      string
 	database  string // its role is <database>_cdc
 	url       string // address and parameters
@@ -27,8 +27,8 @@ type entrance struct {
 	what, fix string // of the expected Fault; "": the login succeeds
 }
 
-// enter runs Head, opens a stream and reads a change, which uses all kinds of connections.
-func (e entrance) enter(t *testing.T, p *patient) error {
+// connectAndRead runs Head, opens a stream and reads a change, which uses all kinds of connections.
+func (e connectCase) connectAndRead(t *testing.T, p *checkFixture) error {
 	t.Helper()
 	s, err := postgres.New(e.config(p), postgres.Options{
 		Application: "kafkasync test", Selector: p.rules, Logger: slog.New(slog.DiscardHandler),
@@ -36,11 +36,11 @@ func (e entrance) enter(t *testing.T, p *patient) error {
 	if err != nil {
 		return err
 	}
-	return e.use(t, p, s)
+	return e.readFrom(t, p, s)
 }
 
-// use is enter for a source that was made before.
-func (e entrance) use(t *testing.T, p *patient, s *postgres.Source) error {
+// readFrom is enter for a source that was made before.
+func (e connectCase) readFrom(t *testing.T, p *checkFixture, s *postgres.Source) error {
 	t.Helper()
 	head, err := s.Head(t.Context(), sourcetest.Fresh())
 	if err != nil {
@@ -61,7 +61,7 @@ func (e entrance) use(t *testing.T, p *patient, s *postgres.Source) error {
 	return nil
 }
 
-func (e entrance) config(p *patient) postgres.Config {
+func (e connectCase) config(p *checkFixture) postgres.Config {
 	cfg := p.cfg
 	host, query, _ := strings.Cut(e.url, "?")
 	cfg.URL = fmt.Sprintf("postgres://%s@%s/%s?%s", p.role, host, p.database, query)
@@ -69,17 +69,19 @@ func (e entrance) config(p *patient) postgres.Config {
 	return cfg
 }
 
-// tryEach tries each entrance with a run and with Check. Both must report the same reason, and no other.
-func tryEach(t *testing.T, patients map[string]*patient, entrances []entrance) {
+// tryEach tries each entrance with a run and with Check. Both must report the same reason, and no
+// other.
+func tryEach(t *testing.T, patients map[string]*checkFixture, entrances []connectCase) {
 	t.Helper()
 	for _, e := range entrances {
 		t.Run(e.name, func(t *testing.T) {
 			p := patients[e.database]
-			err := e.enter(t, p)
+			err := e.connectAndRead(t, p)
 			for errors.Is(err, syscall.ECONNRESET) {
-				// With TLS 1.3 the server may refuse the certificate while we are writing, and then the
-				// connection reset can hide its reason. A run tries again, and so does this test.
-				err = e.enter(t, p)
+				// With TLS 1.3 the server may refuse the certificate while we are writing, and then
+				// the connection reset can hide its reason. A run tries again, and so does this
+				// test.
+				err = e.connectAndRead(t, p)
 			}
 			if e.what == "" {
 				if err != nil {
@@ -94,7 +96,7 @@ func tryEach(t *testing.T, patients map[string]*patient, entrances []entrance) {
 			before := p.cfg
 			p.cfg = e.config(p)
 			defer func() { p.cfg = before }()
-			f := p.diagnosed(t, fails, "P04", e.what)
+			f := p.requireProblem(t, fails, "P04", e.what)
 			if all := p.check(t); len(all) != 1 || !strings.Contains(f.Fix, e.fix) {
 				t.Errorf("check: got %+v, want the one finding with the fix %q", all, e.fix)
 			}
@@ -105,9 +107,9 @@ func tryEach(t *testing.T, patients map[string]*patient, entrances []entrance) {
 	}
 }
 
-// guarded returns a server with TLS. It accepts tls_cdc only over TLS, cert_cdc only with a
+// tlsServer returns a server with TLS. It accepts tls_cdc only over TLS, cert_cdc only with a
 // client certificate, and scram_cdc with a password.
-func guarded(t *testing.T) (*devstack.Postgres, map[string]*patient) {
+func tlsServer(t *testing.T) (*devstack.Postgres, map[string]*checkFixture) {
 	t.Helper()
 	devtest.Need(t, devstack.PostgresVersion(devtest.Version()))
 	s, err := devstack.StartPostgres(t.Context(), devstack.PostgresConfig{
@@ -127,35 +129,35 @@ func guarded(t *testing.T) (*devstack.Postgres, map[string]*patient) {
 			t.Error(err)
 		}
 	})
-	patients := map[string]*patient{}
+	patients := map[string]*checkFixture{}
 	for _, name := range []string{"tls", "cert", "scram"} {
 		if err := s.CreateDatabase(t.Context(), name); err != nil {
 			t.Fatal(err)
 		}
-		patients[name] = admit(t, s.URL(name))
+		patients[name] = newCheckFixture(t, s.URL(name))
 	}
 	return s, patients
 }
 
-func TestALoginIsVerifiedAndItsFailureHasOneClearReason(t *testing.T) {
+func TestTLS_VerifiesConnectionAndReportsOneCause(t *testing.T) {
 	t.Parallel()
-	s, patients := guarded(t)
+	s, patients := tlsServer(t)
 	t.Run("TLS", func(t *testing.T) { verifyTLS(t, s, patients) })
 	t.Run("password", func(t *testing.T) { verifyPassword(t, s, patients) })
 }
 
-func verifyTLS(t *testing.T, s *devstack.Postgres, patients map[string]*patient) {
+func verifyTLS(t *testing.T, s *devstack.Postgres, patients map[string]*checkFixture) {
 	ip, name := s.Addr(), strings.Replace(s.Addr(), "127.0.0.1", "localhost", 1)
 	trusts := "?sslmode=verify-full&sslrootcert=" + s.CA()
 	cert, key := clientCertificate(t, s, "cert_cdc")
 	otherCert, otherKey := clientCertificate(t, s, "tls_cdc")
-	stranger, _ := guarded(t)
+	stranger, _ := tlsServer(t)
 	strange, strangeKey := clientCertificate(t, stranger, "cert_cdc")
 	garbage := filepath.Join(t.TempDir(), "garbage.pem")
 	if err := os.WriteFile(garbage, []byte("no certificate"), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	tryEach(t, patients, []entrance{
+	tryEach(t, patients, []connectCase{
 		{name: "verified in full", database: "tls", url: name + trusts},
 		{name: "verified by its authority only", database: "tls", url: ip + strings.Replace(trusts, "full", "ca", 1)},
 		{name: "not verified", database: "tls", url: ip + "?sslmode=require"},
@@ -199,15 +201,15 @@ func verifyTLS(t *testing.T, s *devstack.Postgres, patients map[string]*patient)
 		},
 	})
 	renewCertificates(t, patients["tls"], name, stranger.CA(), s.CA())
-	plain := admit(t, sharedDatabase(t))
-	tryEach(t, map[string]*patient{"plain": plain}, []entrance{{
+	plain := newCheckFixture(t, sharedDatabase(t))
+	tryEach(t, map[string]*checkFixture{"plain": plain}, []connectCase{{
 		name: "a server without TLS", database: "plain", url: devtest.Postgres(t).Addr() + "?sslmode=verify-full",
 		what: "the server does not accept TLS", fix: "ssl = on",
 	}})
 }
 
 // renewCertificates writes a new authority into the file of the URL while the source is in use.
-func renewCertificates(t *testing.T, p *patient, address, before, after string) {
+func renewCertificates(t *testing.T, p *checkFixture, address, before, after string) {
 	t.Helper()
 	file := filepath.Join(t.TempDir(), "ca.pem")
 	write := func(from string) {
@@ -220,24 +222,24 @@ func renewCertificates(t *testing.T, p *patient, address, before, after string) 
 		}
 	}
 	write(before)
-	e := entrance{name: "renewed", database: "tls", url: address + "?sslmode=verify-full&sslrootcert=" + file}
+	e := connectCase{name: "renewed", database: "tls", url: address + "?sslmode=verify-full&sslrootcert=" + file}
 	s, err := postgres.New(e.config(p), postgres.Options{
 		Application: "kafkasync test", Selector: p.rules, Logger: slog.New(slog.DiscardHandler),
 	})
 	if err != nil {
 		t.Fatal(err)
 	}
-	if err := e.use(t, p, s); err == nil || !strings.Contains(err.Error(), "is not signed by a trusted CA") {
+	if err := e.readFrom(t, p, s); err == nil || !strings.Contains(err.Error(), "is not signed by a trusted CA") {
 		t.Errorf("got %v, want the authority refused", err)
 	}
 	if err := os.WriteFile(file, nil, 0o600); err != nil {
 		t.Fatal(err)
 	}
-	if err := e.use(t, p, s); kafkasync.ClassOf(err) != kafkasync.Wait || !strings.Contains(err.Error(), "the TLS settings of the URL cannot be used") {
+	if err := e.readFrom(t, p, s); kafkasync.ClassOf(err) != kafkasync.Wait || !strings.Contains(err.Error(), "the TLS settings of the URL cannot be used") {
 		t.Errorf("with an empty file: got %v, want it to wait, and to tell that the file cannot be used", err)
 	}
 	write(after)
-	if err := e.use(t, p, s); err != nil {
+	if err := e.readFrom(t, p, s); err != nil {
 		t.Errorf("with the right authority in the file since: %v", err)
 	}
 }
@@ -254,11 +256,11 @@ func clientCertificate(t *testing.T, s *devstack.Postgres, role string) (cert, k
 // awkward is a password with characters that must be escaped in a URL, or would end a part of it.
 const awkward = `p@ss:w/o?r#d&x=%41+ "'\ü`
 
-func verifyPassword(t *testing.T, s *devstack.Postgres, patients map[string]*patient) {
+func verifyPassword(t *testing.T, s *devstack.Postgres, patients map[string]*checkFixture) {
 	patients["scram"].do(t, "ALTER ROLE scram_cdc PASSWORD '"+strings.ReplaceAll(awkward, "'", "''")+"';")
 	trusts := "?sslmode=verify-full&sslrootcert=" + s.CA()
 	ip, name := s.Addr(), strings.Replace(s.Addr(), "127.0.0.1", "localhost", 1)
-	tryEach(t, patients, []entrance{
+	tryEach(t, patients, []connectCase{
 		{name: "right", database: "scram", url: ip, password: awkward},
 		{name: "right, without TLS", database: "scram", url: ip + "?sslmode=disable", password: awkward},
 		{name: "bound to the TLS channel", database: "scram", url: name + trusts + "&channel_binding=require", password: awkward},

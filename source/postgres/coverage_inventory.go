@@ -13,13 +13,13 @@ import (
 
 // inventory lists every table that a rule could match, with its membership in the publication.
 type inventory struct {
-	// lsn is the end of the log, read before everything else: all changes that committed
+	// lsn is the end of the WAL, read before everything else: all changes that committed
 	// before it were published as the inventory shows.
 	lsn         pglogrepl.LSN
 	publication *publication // nil: there is none
 	entries     []entry
-	// shape is a hash over keys, replica identities, columns and partitions of all tables. They
-	// decide whether a table can be published, and are not in the entries.
+	// shape is a hash of the keys, replica identities, columns and partitions of all tables. These
+	// determine whether a table can be published, but are not part of the entries.
 	shape string
 
 	names, memberships map[string]int // indexes in entries
@@ -33,7 +33,7 @@ type entry struct {
 	Membership string // see coverageID; "" if it is not published
 }
 
-// Two results of these queries differ if a table or a membership has changed between them.
+// The results of these queries change whenever a table or a membership changes.
 const (
 	inventoryColumns = `SELECT c.oid, n.nspname, c.relname, coalesce(pr.oid, 0), `
 	inventoryTables  = `
@@ -44,19 +44,20 @@ const (
 	LEFT JOIN pg_publication_namespace pn ON pn.pnnspid = n.oid AND pn.pnpubid = $1::oid` +
 		userTables + ` ORDER BY c.oid`
 
-	// Before 15 there were no schemas in a publication.
+	// Postgres 14 has no schemas in publications.
 	inventory14SQL = inventoryColumns + `0::oid` + inventoryTables + userTables + ` ORDER BY c.oid`
 
-	// Oids below 16384 belong to the system. Temporary tables are left out because sessions create and drop them all the time.
+	// Oids below 16384 belong to the system. Temporary tables are left out because sessions create
+	// and drop them all the time.
 	shapeSQL = `SELECT coalesce(sum(hashtextextended(concat_ws(' ', c.oid, c.relreplident, c.relpersistence, c.relispartition, c.relnatts,
 		i.indexrelid, i.indisprimary, i.indisreplident, i.indisvalid), 0)), 0)::text
 	FROM pg_class c LEFT JOIN pg_index i ON i.indrelid = c.oid AND i.indisunique
 	WHERE c.relkind IN ('r', 'p') AND c.relpersistence <> 't' AND c.oid >= 16384`
 )
 
-// takeInventory reads the catalog as it is now.
+// takeInventory reads the current inventory from the catalog.
 func takeInventory(ctx context.Context, conn *pgx.Conn, publication string) (inventory, error) {
-	lsn, err := endOfLog(ctx, conn)
+	lsn, err := endOfWAL(ctx, conn)
 	if err != nil {
 		return inventory{}, err
 	}
@@ -118,24 +119,26 @@ func queryEntries(ctx context.Context, conn *pgx.Conn, p *publication) ([]entry,
 	})
 }
 
-// coverageID returns the id of a table's membership in the publication. It is made of
-//   - the oid that makes the table a member (its own row in pg_publication_rel, that of its
-//     schema, or the publication), which changes if the table is taken out and put back;
-//   - the oid of the table, which changes if the table is dropped and created again;
-//   - the version of the publication, which changes if its options are altered. It may
-//     have left out operations between two inventories.
+// coverageID returns the ID of a table's membership in the publication. It consists of:
+//
+//   - the OID that makes the table a member (of its pg_publication_rel row, its schema's row, or
+//     the publication), which changes if the table is removed and added again;
+//   - the OID of the table, which changes if the table is dropped and recreated;
+//   - the version of the publication, which changes when its options are altered, because the
+//     publication may have omitted operations between two inventories.
 func coverageID(kind byte, by, table uint32, version string) string {
 	return string(kind) + strconv.FormatUint(uint64(by), 10) + "." + strconv.FormatUint(uint64(table), 10) + "@" + version
 }
 
-// coveredTable returns the oid of the table in a coverageID.
+// coveredTable returns the OID of the table in a coverageID.
 func coveredTable(id string) uint32 {
-	membership, _, _ := strings.Cut(id, "[") // not by splitID, which parses the key too: this is called very often when there are many tables
+	// Avoid splitID, which also parses the key: with many tables this is a hot path.
+	membership, _, _ := strings.Cut(id, "[")
 	_, digits, _ := strings.Cut(membership, ".")
 	digits, _, _ = strings.Cut(digits, "@")
 	oid, err := strconv.ParseUint(digits, 10, 32)
 	if err != nil {
-		return 0 // no table has this oid
+		return 0 // no table has this OID
 	}
 	return uint32(oid)
 }
@@ -146,7 +149,6 @@ func (inv *inventory) byID(id string) *entry { return inv.entry(inv.memberships,
 // byName returns the table of that name, or nil.
 func (inv *inventory) byName(name string) *entry { return inv.entry(inv.names, name) }
 
-// has reports whether there is a table of that name.
 func (inv *inventory) has(name string) bool { return inv.byName(name) != nil }
 
 func (inv *inventory) entry(at map[string]int, key string) *entry {
@@ -157,13 +159,13 @@ func (inv *inventory) entry(at map[string]int, key string) *entry {
 	return &inv.entries[i]
 }
 
-// endOfLog returns where the server will write the next record.
-func endOfLog(ctx context.Context, conn *pgx.Conn) (pglogrepl.LSN, error) {
-	return askLSN(ctx, conn, "reading the current WAL position", "pg_current_wal_insert_lsn()")
+// endOfWAL returns the server's WAL insert position.
+func endOfWAL(ctx context.Context, conn *pgx.Conn) (pglogrepl.LSN, error) {
+	return queryLSN(ctx, conn, "reading the current WAL position", "pg_current_wal_insert_lsn()")
 }
 
-// askLSN returns the value of an SQL expression that is an LSN.
-func askLSN(ctx context.Context, conn *pgx.Conn, doing, expression string, args ...any) (pglogrepl.LSN, error) {
+// queryLSN evaluates an SQL expression of type pg_lsn.
+func queryLSN(ctx context.Context, conn *pgx.Conn, doing, expression string, args ...any) (pglogrepl.LSN, error) {
 	var text string
 	if err := conn.QueryRow(ctx, "SELECT ("+expression+")::text", args...).Scan(&text); err != nil {
 		return 0, classify(err, doing)

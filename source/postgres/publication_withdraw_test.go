@@ -16,7 +16,7 @@ import (
 	"github.com/kafkasync/kafkasync/source/sourcetest"
 )
 
-func TestTheStatementThatWithdrawsATableWorks(t *testing.T) {
+func TestWithdraw_StatementWorks(t *testing.T) {
 	db := newDatabase(t, `CREATE SCHEMA "My Shop"`, `CREATE TABLE "My Shop"."or""d.ers" (id int PRIMARY KEY)`, "CREATE TABLE kept (id int PRIMARY KEY)")
 	name := `"` + db.conn.Config().Database + `"`
 	db.run(t, `CREATE PUBLICATION `+name+` FOR TABLE "My Shop"."or""d.ers", kept`)
@@ -33,8 +33,8 @@ func (db *database) published(t *testing.T) string {
 	return query(t, db.url, "SELECT coalesce(string_agg(tablename, ',' ORDER BY tablename), '') FROM pg_publication_tables")
 }
 
-// works runs a statement until it succeeds.
-func (db *database) works(t *testing.T, statement string) {
+// execUntilSuccess runs a statement until it succeeds.
+func (db *database) execUntilSuccess(t *testing.T, statement string) {
 	t.Helper()
 	eventually(t, func() bool {
 		_, err := db.conn.Exec(t.Context(), statement)
@@ -42,8 +42,9 @@ func (db *database) works(t *testing.T, statement string) {
 	})
 }
 
-// Primary keys are not inherited. If the child were published too, an UPDATE of the parent would fail.
-func TestATableThatInheritsFromAPublishedOneCanStillBeUpdated(t *testing.T) {
+// Primary keys are not inherited. If the child were published too, an UPDATE of the parent would
+// fail.
+func TestPublication_ChildTableStaysUpdatable(t *testing.T) {
 	const (
 		schema = "CREATE TABLE events (id int PRIMARY KEY, v int)"
 		child  = "CREATE TABLE events_old () INHERITS (events)"
@@ -80,7 +81,7 @@ func TestATableThatInheritsFromAPublishedOneCanStillBeUpdated(t *testing.T) {
 		if _, err := db.conn.Exec(t.Context(), update); err == nil {
 			t.Fatal("the application's update passes, want it to fail before the repair")
 		}
-		p = openTape(t, db.open(t, wanted), p.pos, p.memory.Again())
+		p = openRecorder(t, db.open(t, wanted), p.pos, p.memory.Again())
 		db.run(t, update, "INSERT INTO events VALUES (2, 0)")
 		p.wants(t, "public.events c id=2")
 		if gaps := p.memory.Gaps(); len(gaps) != 0 {
@@ -89,19 +90,20 @@ func TestATableThatInheritsFromAPublishedOneCanStillBeUpdated(t *testing.T) {
 	})
 }
 
-// In the middle of a migration a table has no primary key. The application's updates fail until the table has left the publication.
-func TestATableThatLosesItsKeyLeavesThePublicationUntilItHasOne(t *testing.T) {
+// In the middle of a migration a table has no primary key. The application's updates fail until the
+// table has left the publication.
+func TestWithdraw_TableLeavesUntilKeyReturns(t *testing.T) {
 	db := newDatabase(t, "CREATE TABLE t (id int PRIMARY KEY, v int)", "CREATE TABLE u (id int PRIMARY KEY)")
 	s, memory := db.open(t, columns{"public.t": nil, "public.u": nil}), sourcetest.Fresh()
 	head, err := s.Head(t.Context(), memory)
 	if err != nil {
 		t.Fatal(err)
 	}
-	p := openTape(t, s, head, memory.Again())
+	p := openRecorder(t, s, head, memory.Again())
 	db.run(t, "INSERT INTO t VALUES (1, 0)", "INSERT INTO u VALUES (1)")
 	p.wants(t, "public.t c id=1", "public.u c id=1")
 	db.run(t, "ALTER TABLE t DROP CONSTRAINT t_pkey")
-	db.works(t, "UPDATE t SET v = 1")
+	db.execUntilSuccess(t, "UPDATE t SET v = 1")
 	eventually(t, func() bool { return strings.Contains(fmt.Sprint(s.Uncovered()["public.t"]), "no primary key") })
 	eventually(t, func() bool { return covered(p.memory)[0] != "public.t" }) // it is "public.t until ..." then
 	db.run(t, "INSERT INTO u VALUES (2)")
@@ -114,11 +116,11 @@ func TestATableThatLosesItsKeyLeavesThePublicationUntilItHasOne(t *testing.T) {
 }
 
 // A pipeline that is paused or has stopped does not open a stream.
-func TestATableThatLosesItsKeyCanBeUpdatedAlsoWhileNothingIsRead(t *testing.T) {
+func TestKeepWritable_WithdrawsKeylessTableWithoutStream(t *testing.T) {
 	db := newDatabase(t, "CREATE TABLE t (id int PRIMARY KEY, v int)", "CREATE TABLE u (id int PRIMARY KEY)", "INSERT INTO t VALUES (1, 0)")
 	wanted := columns{"public.t": nil, "public.u": nil}
 	p := db.begin(t, wanted)
-	db.closeTape(t, p)
+	db.closeRecorder(t, p)
 	s := db.open(t, wanted)
 	db.run(t, "ALTER TABLE t DROP CONSTRAINT t_pkey")
 	elsewhere := "1" + p.pos // on another server, whose publication may not be ours
@@ -128,7 +130,7 @@ func TestATableThatLosesItsKeyCanBeUpdatedAlsoWhileNothingIsRead(t *testing.T) {
 	if err := s.KeepWritable(t.Context(), p.pos); err != nil {
 		t.Fatal(err)
 	}
-	db.works(t, "UPDATE t SET v = 1")
+	db.execUntilSuccess(t, "UPDATE t SET v = 1")
 	if got := db.published(t); got != "u" {
 		t.Errorf("got %s published, want u", got)
 	}
@@ -136,14 +138,15 @@ func TestATableThatLosesItsKeyCanBeUpdatedAlsoWhileNothingIsRead(t *testing.T) {
 		t.Errorf("got %q as the reason why t is not published, want that it lacks a primary key", why)
 	}
 	db.run(t, "ALTER TABLE t ADD PRIMARY KEY (id)")
-	p = openTape(t, db.open(t, wanted), p.pos, p.memory.Again())
+	p = openRecorder(t, db.open(t, wanted), p.pos, p.memory.Again())
 	if gap := gapOf(t, p.memory, "public.t"); gap.To == "" {
 		t.Errorf("got the gap %+v, want one that ends", gap)
 	}
 }
 
-// If the role lacks the privileges to take a table out, the reason in Uncovered contains the statement that helps.
-func TestATableThatCannotLeaveThePublicationIsNamedWithWhatHelps(t *testing.T) {
+// If the role lacks the privileges to take a table out, the reason in Uncovered contains the
+// statement that helps.
+func TestWithdraw_FailureReportsFix(t *testing.T) {
 	for _, c := range []struct{ name, publication, want string }{
 		{"everything is published", "FOR ALL TABLES", "REPLICA IDENTITY FULL;"},
 		{"its schema is published", "FOR TABLES IN SCHEMA public", "REPLICA IDENTITY FULL;"},
@@ -151,9 +154,9 @@ func TestATableThatCannotLeaveThePublicationIsNamedWithWhatHelps(t *testing.T) {
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			db := newDatabase(t, "CREATE TABLE t (id int PRIMARY KEY, v int)", "CREATE TABLE u (id int PRIMARY KEY)")
-			limited, _ := db.limited(t, c.publication)
+			limited, _ := db.withLimitedRole(t, c.publication)
 			s, memory, head := limited.prepared(t, columns{"public.t": nil, "public.u": nil})
-			p := openTape(t, s, head, memory.Again())
+			p := openRecorder(t, s, head, memory.Again())
 			db.run(t, "ALTER TABLE t DROP CONSTRAINT t_pkey")
 			var why string
 			eventually(t, func() bool { err := s.Uncovered()["public.t"]; why = fmt.Sprint(err); return err != nil })
@@ -173,7 +176,7 @@ func TestATableThatCannotLeaveThePublicationIsNamedWithWhatHelps(t *testing.T) {
 }
 
 // A publication of another role may be shared, and its tables may be there for other subscribers.
-func TestATableWithoutARuleStaysInAPublicationThatAnotherRoleMade(t *testing.T) {
+func TestWithdraw_KeepsUncapturedTableInForeignPublication(t *testing.T) {
 	db := newDatabase(t, "CREATE TABLE t (id int PRIMARY KEY)", "CREATE TABLE theirs (n int)")
 	name := quoted(db.conn.Config().Database)
 	other := quoted(db.conn.Config().Database + "_other")
@@ -185,7 +188,7 @@ func TestATableWithoutARuleStaysInAPublicationThatAnotherRoleMade(t *testing.T) 
 	if err != nil {
 		t.Fatal(err)
 	}
-	openTape(t, s, head, memory.Again())
+	openRecorder(t, s, head, memory.Again())
 	if why := fmt.Sprint(s.Uncovered()["public.theirs"]); !strings.Contains(why, `DROP TABLE ONLY "public"."theirs";`) {
 		t.Errorf("got %q, want the statement that takes it out", why)
 	}
@@ -194,8 +197,9 @@ func TestATableWithoutARuleStaysInAPublicationThatAnotherRoleMade(t *testing.T) 
 	}
 }
 
-// maintain runs a statement that locks a table in another session, as VACUUM and CREATE INDEX CONCURRENTLY do for hours.
-func (db *database) maintain(t *testing.T, statement string) {
+// lockInOtherSession runs a statement that locks a table in another session, as VACUUM and CREATE
+// INDEX CONCURRENTLY do for hours.
+func (db *database) lockInOtherSession(t *testing.T, statement string) {
 	t.Helper()
 	other, err := pgx.Connect(t.Context(), db.url)
 	if err != nil {
@@ -207,9 +211,9 @@ func (db *database) maintain(t *testing.T, statement string) {
 	}
 }
 
-// Maintenance of a table holds the lock that is needed to add it to the publication. That must neither
-// keep other tables from being read, nor from being added.
-func TestATableThatIsLockedHoldsUpNoOther(t *testing.T) {
+// Maintenance of a table holds the lock that is needed to add it to the publication. That must
+// neither keep other tables from being read, nor from being added.
+func TestPublication_LockedTableDoesNotBlockOthers(t *testing.T) {
 	db := newDatabase(t, "CREATE TABLE t (id int PRIMARY KEY)")
 	wanted := columns{"public.t": nil}
 	p := db.begin(t, wanted)
@@ -217,7 +221,7 @@ func TestATableThatIsLockedHoldsUpNoOther(t *testing.T) {
 		t.Fatal(err)
 	}
 	db.run(t, "CREATE TABLE a (id int PRIMARY KEY)")
-	db.maintain(t, "LOCK TABLE a IN SHARE UPDATE EXCLUSIVE MODE")
+	db.lockInOtherSession(t, "LOCK TABLE a IN SHARE UPDATE EXCLUSIVE MODE")
 	wanted["public.a"], wanted["public.b"] = nil, nil
 	s := db.open(t, wanted)
 	ctx, cancel := context.WithTimeout(t.Context(), 15*time.Second)
@@ -226,18 +230,18 @@ func TestATableThatIsLockedHoldsUpNoOther(t *testing.T) {
 	if err != nil {
 		t.Fatalf("got %v, want the other table to be read", err)
 	}
-	p = &tape{stream: stream, memory: p.memory.Again(), pos: p.pos}
+	p = &streamRecorder{stream: stream, memory: p.memory.Again(), pos: p.pos}
 	defer func() { _ = stream.Close() }()
 	db.run(t, "CREATE TABLE b (id int PRIMARY KEY)", "INSERT INTO t VALUES (1)")
 	p.wants(t, "public.t c id=1")
 	eventually(t, func() bool { return slices.Equal(covered(p.memory), []string{"public.b", "public.t"}) })
 }
 
-// At the first start a single statement locks all tables. While it waits for one of them, an
-// ALTER TABLE of another one waits for us, and all queries of that table wait behind the ALTER TABLE.
-func TestTheFirstStartDoesNotWaitForLocks(t *testing.T) {
+// At the first start a single statement locks all tables. While it waits for one of them, an ALTER
+// TABLE of another one waits for us, and all queries of that table wait behind the ALTER TABLE.
+func TestHead_DoesNotWaitForLocks(t *testing.T) {
 	db := newDatabase(t, "CREATE TABLE a (id int PRIMARY KEY)", "CREATE TABLE b (id int PRIMARY KEY)")
-	db.maintain(t, "LOCK TABLE b IN SHARE UPDATE EXCLUSIVE MODE")
+	db.lockInOtherSession(t, "LOCK TABLE b IN SHARE UPDATE EXCLUSIVE MODE")
 	ctx, cancel := context.WithTimeout(t.Context(), 15*time.Second)
 	defer cancel()
 	_, err := db.open(t, columns{"public.a": nil, "public.b": nil}).Head(ctx, sourcetest.Fresh())
@@ -246,12 +250,13 @@ func TestTheFirstStartDoesNotWaitForLocks(t *testing.T) {
 	}
 }
 
-// Releases before May 2025 send the changes of the new table only over a new connection, if our role may not change the publication.
-func TestATableThatAnAdministratorPublishesJoins(t *testing.T) {
+// Releases before May 2025 send the changes of the new table only over a new connection, if our
+// role may not change the publication.
+func TestCoverage_TablePublishedByAdministratorJoins(t *testing.T) {
 	db := newDatabase(t, "CREATE TABLE t (id int PRIMARY KEY)")
-	reader, role := db.limited(t, "FOR TABLE t")
+	reader, role := db.withLimitedRole(t, "FOR TABLE t")
 	s, memory, head := reader.prepared(t, columns{"public.t": nil, "public.late": nil})
-	p := openTape(t, s, head, memory.Again())
+	p := openRecorder(t, s, head, memory.Again())
 	db.run(t, "CREATE TABLE late (id int PRIMARY KEY)", "INSERT INTO late VALUES (1)", "ALTER PUBLICATION "+role+" ADD TABLE late")
 	// follow reads like a node: it confirms each position, and opens a new stream after an error.
 	follow := func() {
@@ -269,7 +274,7 @@ func TestATableThatAnAdministratorPublishesJoins(t *testing.T) {
 		if err != nil && ctx.Err() == nil {
 			t.Logf("the stream has ended: %v", err)
 			_ = p.stream.Close()
-			p = openTape(t, s, p.pos, p.memory.Again())
+			p = openRecorder(t, s, p.pos, p.memory.Again())
 		}
 	}
 	deadline := time.Now().Add(time.Minute)

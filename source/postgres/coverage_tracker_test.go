@@ -14,16 +14,16 @@ import (
 	"github.com/kafkasync/kafkasync/source/sourcetest"
 )
 
-// reconciling is a reconciler without a stream, so that a test decides when it refreshes.
-type reconciling struct {
-	*reading
-	*reconciler
+// trackerFixture is a reconciler without a stream, so that a test decides when it refreshes.
+type trackerFixture struct {
+	*dualFormatReader
+	*coverageTracker
 
 	notes *sourcetest.Notes
 }
 
-// newReconciling opens a reconciler for a pipeline that has just begun.
-func newReconciling(t *testing.T, r *reading, selector source.Selector) *reconciling {
+// newTrackerFixture opens a reconciler for a pipeline that has just begun.
+func newTrackerFixture(t *testing.T, r *dualFormatReader, selector source.Selector) *trackerFixture {
 	t.Helper()
 	s, notes := r.source(t, selector), sourcetest.Fresh()
 	head, err := s.Head(t.Context(), notes)
@@ -34,47 +34,48 @@ func newReconciling(t *testing.T, r *reading, selector source.Selector) *reconci
 	if err != nil {
 		t.Fatal(err)
 	}
-	k := &reconciling{reading: r, reconciler: s.newReconciler(notes), notes: notes}
-	if _, err := k.open(t.Context(), r.conn, at); err != nil {
+	ct := &trackerFixture{dualFormatReader: r, coverageTracker: s.newCoverageTracker(notes), notes: notes}
+	if _, err := ct.open(t.Context(), r.conn, at); err != nil {
 		t.Fatal(err)
 	}
-	return k
+	return ct
 }
 
-// reconcilingOn is newReconciling with a database of its own on the shared server.
-func reconcilingOn(t *testing.T, selector source.Selector, schema ...string) *reconciling {
+// newSharedTrackerFixture is newTrackerFixture with a database of its own on the shared server.
+func newSharedTrackerFixture(t *testing.T, selector source.Selector, schema ...string) *trackerFixture {
 	t.Helper()
 	conn := catalogConn(t, schema...)
 	name := conn.Config().Database
-	return newReconciling(t, &reading{conn, Config{URL: conn.Config().ConnString(), Slot: name, Publication: name}}, selector)
+	return newTrackerFixture(t, &dualFormatReader{conn, Config{URL: conn.Config().ConnString(), Slot: name, Publication: name}}, selector)
 }
 
-func (k *reconciling) inspect(t *testing.T) {
+func (ct *trackerFixture) refreshOnce(t *testing.T) {
 	t.Helper()
-	if err := k.refresh(t.Context(), k.conn); err != nil {
+	if err := ct.refresh(t.Context(), ct.conn); err != nil {
 		t.Fatal(err)
 	}
 }
 
-// inspectUntil refreshes until done returns true: a table joins only when older transactions have ended, also those of the
-// server's own maintenance. Only changes of the catalog count, because the time for another try never comes.
-func (k *reconciling) inspectUntil(t *testing.T, done func() bool) {
+// refreshUntil refreshes until done returns true: a table joins only when older transactions have
+// ended, also those of the server's own maintenance. Only changes of the catalog count, because the
+// time for another try never comes.
+func (ct *trackerFixture) refreshUntil(t *testing.T, done func() bool) {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	defer cancel()
 	for !done() {
-		k.retryAt = time.Now().Add(time.Hour)
-		k.inspect(t)
+		ct.retryAt = time.Now().Add(time.Hour)
+		ct.refreshOnce(t)
 		if !wait.For(ctx, 10*time.Millisecond) {
-			t.Fatalf("waited in vain: got %+v covered, the gaps %+v and the problems %q", k.notes.Covered(), k.notes.Gaps(), k.problems)
+			t.Fatalf("waited in vain: got %+v covered, the gaps %+v and the problems %q", ct.notes.Covered(), ct.notes.Gaps(), ct.problems)
 		}
 	}
 }
 
 // covers reports whether exactly these tables are covered, without an interruption.
-func (k *reconciling) covers(names ...string) bool {
+func (ct *trackerFixture) covers(names ...string) bool {
 	covered := map[string]bool{}
-	for _, c := range k.notes.Covered() {
+	for _, c := range ct.notes.Covered() {
 		if _, dropped := c.Dropped(); !dropped {
 			covered[c.Table] = c.Until == "" && !covered[c.Table]
 		}
@@ -87,47 +88,49 @@ func (k *reconciling) covers(names ...string) bool {
 	return len(covered) == len(names)
 }
 
-// inspectUntil shows that none of these tables waits for retryEvery.
-func TestAKeyThatATableGetsIsNoticedAtTheNextRefresh(t *testing.T) {
-	k := reconcilingOn(t, columnsOf{"public.t": nil, "public.bare": nil, "public.other": nil}, "CREATE TABLE t (id int PRIMARY KEY)")
-	k.run(t, "CREATE TABLE bare (id int)", "CREATE TABLE other (id int PRIMARY KEY)")
-	k.inspectUntil(t, func() bool { return k.covers("public.other", "public.t") })
-	k.run(t, "ALTER TABLE bare ADD PRIMARY KEY (id)")
-	k.inspectUntil(t, func() bool { return k.covers("public.bare", "public.other", "public.t") })
+// refreshUntil shows that none of these tables waits for retryEvery.
+func TestCoverageTracker_DetectsAddedKey(t *testing.T) {
+	ct := newSharedTrackerFixture(t, columnsOf{"public.t": nil, "public.bare": nil, "public.other": nil}, "CREATE TABLE t (id int PRIMARY KEY)")
+	ct.run(t, "CREATE TABLE bare (id int)", "CREATE TABLE other (id int PRIMARY KEY)")
+	ct.refreshUntil(t, func() bool { return ct.covers("public.other", "public.t") })
+	ct.run(t, "ALTER TABLE bare ADD PRIMARY KEY (id)")
+	ct.refreshUntil(t, func() bool { return ct.covers("public.bare", "public.other", "public.t") })
 
-	k.run(t, "ALTER TABLE t DROP CONSTRAINT t_pkey")
-	k.inspectUntil(t, func() bool { return !k.last.byName("public.t").Published })
-	k.run(t, "ALTER TABLE t ADD PRIMARY KEY (id)")
-	k.inspectUntil(t, func() bool { return k.covers("public.bare", "public.other", "public.t") })
+	ct.run(t, "ALTER TABLE t DROP CONSTRAINT t_pkey")
+	ct.refreshUntil(t, func() bool { return !ct.last.byName("public.t").Published })
+	ct.run(t, "ALTER TABLE t ADD PRIMARY KEY (id)")
+	ct.refreshUntil(t, func() bool { return ct.covers("public.bare", "public.other", "public.t") })
 }
 
-// A publication holds a partitioned table with all of its partitions. Without a key, one of them makes UPDATE fail.
-func TestAPartitionWithoutAKeyTakesTheWholeTableOutOfThePublication(t *testing.T) {
+// A publication holds a partitioned table with all of its partitions. Without a key, one of them
+// makes UPDATE fail.
+func TestCoverageTracker_KeylessPartitionWithdrawsTable(t *testing.T) {
 	router, err := route.New("shop", []route.Rule{{Match: "public.t", Key: []string{"id"}, Payload: []route.Column{{Name: "id", Source: "id"}}}, {Match: "public.*"}}, route.Encoding{})
 	if err != nil {
 		t.Fatal(err)
 	}
-	k := reconcilingOn(t, router, "CREATE TABLE other (id int PRIMARY KEY)", "CREATE TABLE t (id int NOT NULL, at int) PARTITION BY RANGE (at)",
+	ct := newSharedTrackerFixture(t, router, "CREATE TABLE other (id int PRIMARY KEY)", "CREATE TABLE t (id int NOT NULL, at int) PARTITION BY RANGE (at)",
 		"CREATE TABLE a PARTITION OF t (PRIMARY KEY (id)) FOR VALUES FROM (0) TO (10)")
-	k.run(t, "CREATE TABLE b PARTITION OF t FOR VALUES FROM (10) TO (20)", "INSERT INTO t VALUES (1, 1), (2, 12)")
+	ct.run(t, "CREATE TABLE b PARTITION OF t FOR VALUES FROM (10) TO (20)", "INSERT INTO t VALUES (1, 1), (2, 12)")
 	const update = "UPDATE t SET id = id + 10"
-	if _, err := k.conn.Exec(t.Context(), update); err == nil {
+	if _, err := ct.conn.Exec(t.Context(), update); err == nil {
 		t.Fatal("the application's update passes, want it to fail before the next refresh")
 	}
-	k.inspect(t)
-	k.run(t, update)
-	if why := fmt.Sprint(k.reconciler.source.Uncovered()["public.t"]); k.last.byName("public.t").Published || !strings.Contains(why, "public.b") {
-		t.Errorf("got %+v and the reason %q, want the table out of the publication because of its partition", k.last.entries, why)
+	ct.refreshOnce(t)
+	ct.run(t, update)
+	if why := fmt.Sprint(ct.coverageTracker.source.Uncovered()["public.t"]); ct.last.byName("public.t").Published || !strings.Contains(why, "public.b") {
+		t.Errorf("got %+v and the reason %q, want the table out of the publication because of its partition", ct.last.entries, why)
 	}
-	k.run(t, "ALTER TABLE b ADD PRIMARY KEY (id)")
-	k.inspectUntil(t, func() bool { return k.covers("public.other", "public.t") })
-	if gaps := k.notes.Gaps(); len(gaps) != 1 || gaps[0].Table != "public.t" || gaps[0].To == "" {
+	ct.run(t, "ALTER TABLE b ADD PRIMARY KEY (id)")
+	ct.refreshUntil(t, func() bool { return ct.covers("public.other", "public.t") })
+	if gaps := ct.notes.Gaps(); len(gaps) != 1 || gaps[0].Table != "public.t" || gaps[0].To == "" {
 		t.Errorf("got the gaps %+v, want one of public.t that ends", gaps)
 	}
 }
 
-// Migrations fill a new table and give it the name of the old one. The log does not hold the rows of the new table under that name.
-func TestATableThatTakesTheNameOfACoveredOneHasAGap(t *testing.T) {
+// Migrations fill a new table and give it the name of the old one. The log does not hold the rows
+// of the new table under that name.
+func TestCoverageTracker_GapWhenTableTakesCoveredName(t *testing.T) {
 	all := columnsOf{"public.t": nil, "public.old": nil, "public.fresh": nil}
 	for _, c := range []struct {
 		name    string
@@ -151,14 +154,14 @@ func TestATableThatTakesTheNameOfACoveredOneHasAGap(t *testing.T) {
 		{"exchanged", all, []string{"ALTER TABLE t RENAME TO old; ALTER TABLE fresh RENAME TO t; ALTER TABLE old RENAME TO fresh"}, []string{"public.fresh", "public.t"}, []string{"public.fresh", "public.t"}},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			k := reconcilingOn(t, c.rules, "CREATE TABLE t (id int PRIMARY KEY); INSERT INTO t VALUES (1)", "CREATE TABLE fresh (id int PRIMARY KEY); INSERT INTO fresh VALUES (2)")
+			ct := newSharedTrackerFixture(t, c.rules, "CREATE TABLE t (id int PRIMARY KEY); INSERT INTO t VALUES (1)", "CREATE TABLE fresh (id int PRIMARY KEY); INSERT INTO fresh VALUES (2)")
 			for _, statements := range c.migrate {
-				k.run(t, statements)
-				k.inspect(t)
+				ct.run(t, statements)
+				ct.refreshOnce(t)
 			}
-			k.inspectUntil(t, func() bool { return k.covers(c.covered...) })
+			ct.refreshUntil(t, func() bool { return ct.covers(c.covered...) })
 			var found []string
-			for _, g := range k.notes.Gaps() {
+			for _, g := range ct.notes.Gaps() {
 				if g.From != "" || g.To == "" {
 					t.Errorf("got the gap %+v, want one of all rows that ends", g)
 				}
@@ -172,7 +175,7 @@ func TestATableThatTakesTheNameOfACoveredOneHasAGap(t *testing.T) {
 }
 
 // An application puts its old events aside and goes on with a new table, which keeps the topic.
-func TestARenamedTableIsLeftOutIfItsTopicBelongsToAnotherTable(t *testing.T) {
+func TestCoverageTracker_ExcludesRenamedTableOnTopicConflict(t *testing.T) {
 	for _, c := range []struct {
 		name    string
 		migrate []string // between two refreshes each
@@ -195,62 +198,63 @@ func TestARenamedTableIsLeftOutIfItsTopicBelongsToAnotherTable(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			k := reconcilingOn(t, rules, "CREATE TABLE events (id int PRIMARY KEY); CREATE SCHEMA archive; CREATE TABLE archive.b (id int PRIMARY KEY)")
+			ct := newSharedTrackerFixture(t, rules, "CREATE TABLE events (id int PRIMARY KEY); CREATE SCHEMA archive; CREATE TABLE archive.b (id int PRIMARY KEY)")
 			var moved uint32
 			for i, statements := range c.migrate {
-				k.run(t, statements)
-				if err := k.conn.QueryRow(t.Context(), "SELECT coalesce(to_regclass('archive.events')::oid, 0)").Scan(&moved); err != nil {
+				ct.run(t, statements)
+				if err := ct.conn.QueryRow(t.Context(), "SELECT coalesce(to_regclass('archive.events')::oid, 0)").Scan(&moved); err != nil {
 					t.Fatal(err)
 				}
-				if skips, err := k.skipped.Skips(t.Context(), moved, "archive.events"); i == 0 && (skips || (err != nil) != c.early) {
+				if skips, err := ct.skipped.Skips(t.Context(), moved, "archive.events"); i == 0 && (skips || (err != nil) != c.early) {
 					t.Errorf("got %t, %v for its first row, want an error: %t", skips, err, c.early)
 				}
-				k.inspect(t)
+				ct.refreshOnce(t)
 			}
-			k.inspectUntil(t, func() bool { return k.covers(c.covered...) })
-			if _, err := k.open(t.Context(), k.conn, k.origin); err != nil || !k.covers(c.covered...) {
-				t.Errorf("got %v and %+v covered in the next run, want %q", err, k.notes.Covered(), c.covered)
+			ct.refreshUntil(t, func() bool { return ct.covers(c.covered...) })
+			if _, err := ct.open(t.Context(), ct.conn, ct.origin); err != nil || !ct.covers(c.covered...) {
+				t.Errorf("got %v and %+v covered in the next run, want %q", err, ct.notes.Covered(), c.covered)
 			}
-			if skips, err := k.skipped.Skips(t.Context(), moved, "archive.events"); err != nil || !skips {
+			if skips, err := ct.skipped.Skips(t.Context(), moved, "archive.events"); err != nil || !skips {
 				t.Errorf("got %t, %v for its rows, want them skipped", skips, err)
 			}
-			if why := fmt.Sprint(k.reconciler.source.Uncovered()["archive.events"]); !strings.Contains(why, "topic events would be shared by public.events and archive.events") {
+			if why := fmt.Sprint(ct.coverageTracker.source.Uncovered()["archive.events"]); !strings.Contains(why, "topic events would be shared by public.events and archive.events") {
 				t.Errorf("got the reason %q, want the topic", why)
 			}
 		})
 	}
 }
 
-func TestARenamedTableThatIsEmptyHasNoGap(t *testing.T) {
-	k := reconcilingOn(t, columnsOf{"public.t": nil, "public.other": nil}, "CREATE TABLE t (id int PRIMARY KEY)")
-	k.run(t, "ALTER TABLE t RENAME TO other")
-	k.inspect(t)
-	if gaps := k.notes.Gaps(); !k.covers("public.other") || len(gaps) != 0 {
-		t.Errorf("got %+v covered and the gaps %+v, want the new name and no gap", k.notes.Covered(), gaps)
+func TestCoverageTracker_RenamedEmptyTableHasNoGap(t *testing.T) {
+	ct := newSharedTrackerFixture(t, columnsOf{"public.t": nil, "public.other": nil}, "CREATE TABLE t (id int PRIMARY KEY)")
+	ct.run(t, "ALTER TABLE t RENAME TO other")
+	ct.refreshOnce(t)
+	if gaps := ct.notes.Gaps(); !ct.covers("public.other") || len(gaps) != 0 {
+		t.Errorf("got %+v covered and the gaps %+v, want the new name and no gap", ct.notes.Covered(), gaps)
 	}
 }
 
-// Earlier releases registered the dropped table beside the one that took its name. Its gap could never end.
-func TestAGapThatADroppedTableLeftUnderTheNameOfAnotherEnds(t *testing.T) {
-	k := reconcilingOn(t, columnsOf{"public.t": nil}, "CREATE TABLE t (id int PRIMARY KEY); INSERT INTO t VALUES (1)")
-	stored := append([]source.Coverage{{Table: "public.t", ID: "t1.2@3", Until: k.origin.logStart()}}, k.notes.Covered()...)
-	if err := k.notes.Cover(t.Context(), stored, nil); err != nil {
+// Earlier releases registered the dropped table beside the one that took its name. Its gap could
+// never end.
+func TestCoverageTracker_EndsGapOfDroppedTableUnderReusedName(t *testing.T) {
+	ct := newSharedTrackerFixture(t, columnsOf{"public.t": nil}, "CREATE TABLE t (id int PRIMARY KEY); INSERT INTO t VALUES (1)")
+	stored := append([]source.Coverage{{Table: "public.t", ID: "t1.2@3", Until: ct.origin.walStart()}}, ct.notes.Covered()...)
+	if err := ct.notes.Cover(t.Context(), stored, nil); err != nil {
 		t.Fatal(err)
 	}
-	if _, err := k.open(t.Context(), k.conn, k.origin); err != nil {
+	if _, err := ct.open(t.Context(), ct.conn, ct.origin); err != nil {
 		t.Fatal(err)
 	}
-	if gaps := k.notes.Gaps(); !k.covers("public.t") || len(gaps) != 1 || gaps[0].To == "" {
-		t.Errorf("got %+v covered and the gaps %+v, want one of each", k.notes.Covered(), gaps)
+	if gaps := ct.notes.Gaps(); !ct.covers("public.t") || len(gaps) != 1 || gaps[0].To == "" {
+		t.Errorf("got %+v covered and the gaps %+v, want one of each", ct.notes.Covered(), gaps)
 	}
 }
 
-func TestRowsThatAlterTableComputesAnewAreAGap(t *testing.T) {
+func TestCoverageTracker_GapAfterTableRewrite(t *testing.T) {
 	rules := columnsOf{
 		"public.t": nil, "public.parts": nil, "public.blank": nil, "public.moved": nil, "public.emptied": nil, "public.wider": nil,
 		"public.half": nil, "public.guarded": nil, "public.hidden": nil,
 	}
-	k := reconcilingOn(t, rules, "CREATE TABLE t (id int PRIMARY KEY, v int)", "INSERT INTO t VALUES (1, 1)", "ALTER TABLE t ADD x int DEFAULT 0",
+	ct := newSharedTrackerFixture(t, rules, "CREATE TABLE t (id int PRIMARY KEY, v int)", "INSERT INTO t VALUES (1, 1)", "ALTER TABLE t ADD x int DEFAULT 0",
 		"CREATE TABLE parts (id int PRIMARY KEY, v int) PARTITION BY RANGE (id)", "CREATE TABLE parts1 PARTITION OF parts FOR VALUES FROM (1) TO (9)", "INSERT INTO parts VALUES (1, 1)",
 		"CREATE TABLE blank (id int PRIMARY KEY, v int)",
 		"CREATE TABLE moved (id int PRIMARY KEY)", "INSERT INTO moved VALUES (1)", "ALTER TABLE moved ADD x int DEFAULT 0",
@@ -261,18 +265,18 @@ func TestRowsThatAlterTableComputesAnewAreAGap(t *testing.T) {
 		"CREATE TABLE guarded (id int PRIMARY KEY, v int)", "INSERT INTO guarded VALUES (1, 1)", "ALTER TABLE guarded ENABLE ROW LEVEL SECURITY",
 		"CREATE POLICY of_one_tenant ON guarded USING (current_setting('app.tenant_id')::int = id)", // fails outside the application
 		"CREATE TABLE hidden (id int PRIMARY KEY, v int)", "INSERT INTO hidden VALUES (1, 1)", "ALTER TABLE hidden ENABLE ROW LEVEL SECURITY")
-	_, own, err := transactionIDs(t.Context(), k.conn)
+	_, own, err := transactionIDs(t.Context(), ct.conn)
 	if err != nil {
 		t.Fatal(err)
 	}
-	k.inspectUntil(t, func() bool { return k.rewrites.oldest > own }) // all transactions from before have ended
-	k.run(t, "VACUUM FULL moved", "VACUUM FULL half", "TRUNCATE emptied", "ALTER TABLE wider ALTER v TYPE varchar(9)", "ALTER TABLE blank ALTER v TYPE bigint",
+	ct.refreshUntil(t, func() bool { return ct.rewrites.oldest > own }) // all transactions from before have ended
+	ct.run(t, "VACUUM FULL moved", "VACUUM FULL half", "TRUNCATE emptied", "ALTER TABLE wider ALTER v TYPE varchar(9)", "ALTER TABLE blank ALTER v TYPE bigint",
 		"ALTER TABLE t ALTER v TYPE int USING v * 2", "ALTER TABLE parts ALTER v TYPE bigint",
 		"ALTER TABLE guarded ALTER v TYPE bigint", "ALTER TABLE hidden ALTER v TYPE bigint",
 		"SET ROLE pg_read_all_data") // which no policy lets pass
-	k.inspect(t)
+	ct.refreshOnce(t)
 	var rewritten []string
-	for _, g := range k.notes.Gaps() {
+	for _, g := range ct.notes.Gaps() {
 		rewritten = append(rewritten, g.Table)
 		if g.From != "" || g.To == "" || !strings.Contains(g.Cause, "rewrote the table's rows") {
 			t.Errorf("got the gap %+v, want one of the whole table that ends", g)
@@ -285,8 +289,8 @@ func TestRowsThatAlterTableComputesAnewAreAGap(t *testing.T) {
 }
 
 // The server sends TRUNCATE of a partitioned table, but not that of a partition.
-func TestAPartitionThatIsTruncatedByItselfIsAGap(t *testing.T) {
-	k := reconcilingOn(t, columnsOf{"public.t": nil, "public.plain": nil}, "CREATE TABLE plain (id int PRIMARY KEY)", "CREATE TABLE t (id int PRIMARY KEY) PARTITION BY RANGE (id)",
+func TestCoverageTracker_GapAfterPartitionTruncate(t *testing.T) {
+	ct := newSharedTrackerFixture(t, columnsOf{"public.t": nil, "public.plain": nil}, "CREATE TABLE plain (id int PRIMARY KEY)", "CREATE TABLE t (id int PRIMARY KEY) PARTITION BY RANGE (id)",
 		"CREATE TABLE a PARTITION OF t FOR VALUES FROM (0) TO (10)", "CREATE TABLE b PARTITION OF t FOR VALUES FROM (10) TO (20) PARTITION BY RANGE (id)",
 		"CREATE TABLE c PARTITION OF b FOR VALUES FROM (10) TO (20)")
 	seen := 0
@@ -306,13 +310,13 @@ func TestAPartitionThatIsTruncatedByItselfIsAGap(t *testing.T) {
 		{[]string{"TRUNCATE plain"}, 0},
 		{[]string{"TRUNCATE a", "INSERT INTO t VALUES (1)", "ANALYZE a"}, 1},
 	} {
-		k.run(t, "INSERT INTO t VALUES (2), (12) ON CONFLICT DO NOTHING")
-		k.run(t, c.statements...)
+		ct.run(t, "INSERT INTO t VALUES (2), (12) ON CONFLICT DO NOTHING")
+		ct.run(t, c.statements...)
 		if slices.Contains(c.statements, "ANALYZE a") { // Postgres 14 shows statistics with a delay
-			k.await(t, "SELECT pg_stat_get_last_analyze_time('a'::regclass) IS NOT NULL")
+			ct.await(t, "SELECT pg_stat_get_last_analyze_time('a'::regclass) IS NOT NULL")
 		}
-		k.inspect(t)
-		found := k.notes.Gaps()[seen:]
+		ct.refreshOnce(t)
+		found := ct.notes.Gaps()[seen:]
 		seen += len(found)
 		if len(found) != c.gaps || c.gaps > 0 && (found[0].Table != "public.t" || found[0].To == "") {
 			t.Errorf("%q: got the gaps %+v, want %d of public.t", c.statements, found, c.gaps)
@@ -320,11 +324,12 @@ func TestAPartitionThatIsTruncatedByItselfIsAGap(t *testing.T) {
 	}
 }
 
-// Each statement locks the tables that it names, and the room for the locks of all sessions is limited.
-func TestAPublicationOfManyTablesIsMadeAndRemovedInSteps(t *testing.T) {
-	const many = tablesAtOnce + 1
-	r := &reading{conn: catalogConn(t, fmt.Sprintf("DO $$ BEGIN FOR n IN 1..%d LOOP EXECUTE format('CREATE TABLE t%%s ()', n); END LOOP; END $$", many))}
-	found, err := tables(t.Context(), r.conn, all)
+// Each statement locks the tables that it names, and the room for the locks of all sessions is
+// limited.
+func TestPublication_CreatedAndDroppedInBatches(t *testing.T) {
+	const many = tablesPerStatement + 1
+	r := &dualFormatReader{conn: catalogConn(t, fmt.Sprintf("DO $$ BEGIN FOR n IN 1..%d LOOP EXECUTE format('CREATE TABLE t%%s ()', n); END LOOP; END $$", many))}
+	found, err := listTables(t.Context(), r.conn, all)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -333,25 +338,25 @@ func TestAPublicationOfManyTablesIsMadeAndRemovedInSteps(t *testing.T) {
 	}
 	r.cfg = Config{URL: r.conn.Config().ConnString(), Slot: "unused", Publication: "many"}
 	s := r.source(t, columnsOf{})
-	if err := s.create(t.Context(), r.conn, found); err != nil {
+	if err := s.createIfAllowed(t.Context(), r.conn, found); err != nil {
 		t.Fatal(err)
 	}
 	var published, maxPerTransaction int
 	err = r.conn.QueryRow(t.Context(), "SELECT sum(n), max(n) FROM (SELECT count(*) AS n FROM pg_publication_rel GROUP BY xmin::text) AS transactions").Scan(&published, &maxPerTransaction)
-	if err != nil || published != many || maxPerTransaction != tablesAtOnce {
-		t.Errorf("got %d tables, up to %d in one transaction, %v; want %d, up to %d", published, maxPerTransaction, err, many, tablesAtOnce)
+	if err != nil || published != many || maxPerTransaction != tablesPerStatement {
+		t.Errorf("got %d tables, up to %d in one transaction, %v; want %d, up to %d", published, maxPerTransaction, err, many, tablesPerStatement)
 	}
 	busy := connTo(t, r.cfg.URL, "BEGIN", "LOCK TABLE t1 IN SHARE UPDATE EXCLUSIVE MODE") // as VACUUM does
-	if err := s.thinOut(t.Context(), r.conn); err != nil {
+	if err := s.shrinkPublication(t.Context(), r.conn); err != nil {
 		t.Fatalf("got %v, want the tables left that are locked", err)
 	}
 	if _, err := busy.Exec(t.Context(), "ROLLBACK"); err != nil {
 		t.Fatal(err)
 	}
-	if err := s.thinOut(t.Context(), r.conn); err != nil {
+	if err := s.shrinkPublication(t.Context(), r.conn); err != nil {
 		t.Fatal(err)
 	}
-	if err := r.conn.QueryRow(t.Context(), "SELECT count(*) FROM pg_publication_rel").Scan(&published); err != nil || published != many-tablesAtOnce {
-		t.Errorf("got %d tables left and %v, want %d", published, err, many-tablesAtOnce)
+	if err := r.conn.QueryRow(t.Context(), "SELECT count(*) FROM pg_publication_rel").Scan(&published); err != nil || published != many-tablesPerStatement {
+		t.Errorf("got %d tables left and %v, want %d", published, err, many-tablesPerStatement)
 	}
 }

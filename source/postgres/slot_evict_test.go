@@ -16,9 +16,9 @@ import (
 	"github.com/kafkasync/kafkasync/source/postgres"
 )
 
-// hold starts to read the database's slot, with the given application_name, and then never reads
-// from the connection, like a frozen process. It returns the pid of the walsender.
-func (db *database) hold(t *testing.T, role, application string) (pid uint32) {
+// holdSlot starts to read the database's slot, with the given application_name, and then never
+// reads from the connection, like a frozen process. It returns the pid of the walsender.
+func (db *database) holdSlot(t *testing.T, role, application string) (pid uint32) {
 	t.Helper()
 	config, err := pgconn.ParseConfig(db.url)
 	if err != nil {
@@ -38,12 +38,13 @@ func (db *database) hold(t *testing.T, role, application string) (pid uint32) {
 	if err := conn.Frontend().Flush(); err != nil {
 		t.Fatal(err)
 	}
-	eventually(t, func() bool { return db.readBy(t) == conn.PID() })
+	eventually(t, func() bool { return db.slotReaderPID(t) == conn.PID() })
 	return conn.PID()
 }
 
-// readBy returns the pid of the walsender that reads the database's slot; 0 if there is none.
-func (db *database) readBy(t *testing.T) (pid uint32) {
+// slotReaderPID returns the pid of the walsender that reads the database's slot; 0 if there is
+// none.
+func (db *database) slotReaderPID(t *testing.T) (pid uint32) {
 	t.Helper()
 	err := db.conn.QueryRow(t.Context(), "SELECT coalesce(active_pid, 0)::bigint FROM pg_replication_slots WHERE slot_name = current_database()").Scan(&pid)
 	if err != nil {
@@ -65,10 +66,10 @@ func (db *database) openAs(t *testing.T, role string, selector source.Selector) 
 	return s
 }
 
-func TestAFrozenReaderOfAnEarlierRunIsEnded(t *testing.T) {
+func TestEvict_TerminatesFrozenEarlierRun(t *testing.T) {
 	db := newDatabase(t, "CREATE TABLE t (id int PRIMARY KEY, x text)")
 	s, memory, head := db.prepared(t, columns{"public.t": nil})
-	old := db.hold(t, "postgres", "kafkasync test 5eed5eed.1")
+	old := db.holdSlot(t, "postgres", "kafkasync test 5eed5eed.1")
 	// This does not fit into the connection's buffers, so the walsender blocks while it writes.
 	db.run(t, "ALTER TABLE t ALTER x SET STORAGE PLAIN", "INSERT INTO t SELECT n, repeat('x', 7000) FROM generate_series(1, 3000) n")
 	again := memory.Again()
@@ -82,20 +83,20 @@ func TestAFrozenReaderOfAnEarlierRunIsEnded(t *testing.T) {
 		return err == nil
 	})
 	t.Cleanup(func() { _ = stream.Close() })
-	p := &tape{stream: stream, memory: again, pos: head}
+	p := &streamRecorder{stream: stream, memory: again, pos: head}
 	if got := len(p.read(t, 3000)); got != 3000 {
 		t.Errorf("got %d changes, want 3000", got)
 	}
-	if now := db.readBy(t); now == old || now == 0 {
+	if now := db.slotReaderPID(t); now == old || now == 0 {
 		t.Errorf("the slot is read by process %d, want another one than %d", now, old)
 	}
 }
 
-func TestALiveReaderOfAnEarlierRunIsEnded(t *testing.T) {
+func TestEvict_TerminatesLiveEarlierRun(t *testing.T) {
 	db := newDatabase(t, "CREATE TABLE t (id int PRIMARY KEY)")
 	s, memory, head := db.prepared(t, columns{"public.t": nil})
-	first := openTape(t, s, head, memory)
-	second := openTape(t, s, head, memory.Again())
+	first := openRecorder(t, s, head, memory)
+	second := openRecorder(t, s, head, memory.Again())
 	var b source.Batch
 	var err error
 	for err == nil {
@@ -113,41 +114,41 @@ func TestALiveReaderOfAnEarlierRunIsEnded(t *testing.T) {
 	second.wants(t, "public.t c id=1", "public.t c id=2")
 }
 
-func TestAReaderThatMayBeAliveIsLeftAlone(t *testing.T) {
+func TestEvict_SparesPossiblyCurrentReader(t *testing.T) {
 	db := newDatabase(t, "CREATE TABLE t (id int PRIMARY KEY)")
 	s, memory, head := db.prepared(t, columns{"public.t": nil})
 	for _, application := range []string{
 		"psql", "", "kafkasync test", "kafkasync test 0ddc1a5b.1", "kafkasync other 5eed5eed.1", "kafkasync test 5eed5eed.2", "kafkasync test 5eed5eed.3",
 	} {
-		pid := db.hold(t, "postgres", application)
+		pid := db.holdSlot(t, "postgres", application)
 		_, err := s.Open(t.Context(), head, memory.Again()) // epoch 2
 		for _, want := range []string{fmt.Sprintf("process %d (", pid), application, "127.0.0.1", fmt.Sprintf("pg_terminate_backend(%d)", pid)} {
 			if kafkasync.ClassOf(err) != kafkasync.Wait || !strings.Contains(err.Error(), want) {
 				t.Errorf("%q: got %v, want to wait, and to read of %q", application, err, want)
 			}
 		}
-		if now := db.readBy(t); now != pid {
+		if now := db.slotReaderPID(t); now != pid {
 			t.Errorf("%q: the slot is read by process %d, want %d still", application, now, pid)
 		}
 		db.run(t, fmt.Sprintf("SELECT pg_terminate_backend(%d, 10000)", pid))
 	}
 }
 
-func TestALostLeaseEndsNobody(t *testing.T) {
+func TestEvict_DoesNothingAfterLeaseLoss(t *testing.T) {
 	db := newDatabase(t, "CREATE TABLE t (id int PRIMARY KEY)")
 	s, memory, head := db.prepared(t, columns{"public.t": nil})
-	pid := db.hold(t, "postgres", "kafkasync test 5eed5eed.1")
+	pid := db.holdSlot(t, "postgres", "kafkasync test 5eed5eed.1")
 	deposed := memory.Again()
 	deposed.Lost = errors.New("another lease was granted")
 	if _, err := s.Open(t.Context(), head, deposed); !errors.Is(err, deposed.Lost) {
 		t.Errorf("got %v, want %v", err, deposed.Lost)
 	}
-	if now := db.readBy(t); now != pid {
+	if now := db.slotReaderPID(t); now != pid {
 		t.Errorf("the slot is read by process %d, want %d still", now, pid)
 	}
 }
 
-func TestAReaderOfAnotherRoleNeedsAGrantToBeEnded(t *testing.T) {
+func TestEvict_NeedsGrantForOtherRole(t *testing.T) {
 	db := newDatabase(t, "CREATE TABLE t (id int PRIMARY KEY)")
 	_, memory, head := db.prepared(t, columns{"public.t": nil})
 	name := db.conn.Config().Database
@@ -157,16 +158,16 @@ func TestAReaderOfAnotherRoleNeedsAGrantToBeEnded(t *testing.T) {
 		db.run(t, "CREATE ROLE "+role+" LOGIN REPLICATION")
 	}
 	t.Cleanup(func() { db.runAtEnd(t, "DROP OWNED BY "+roles, "DROP ROLE "+roles) })
-	pid := db.hold(t, before, "kafkasync test 5eed5eed.1")
+	pid := db.holdSlot(t, before, "kafkasync test 5eed5eed.1")
 	s := db.openAs(t, after, columns{"public.t": nil})
 	_, err := s.Open(t.Context(), head, memory.Again())
 	grant := "GRANT pg_signal_backend TO " + pgx.Identifier{after}.Sanitize() + ";"
 	if kafkasync.ClassOf(err) != kafkasync.Wait || !strings.Contains(err.Error(), grant) {
 		t.Fatalf("got %v, want to wait for %s", err, grant)
 	}
-	if now := db.readBy(t); now != pid {
+	if now := db.slotReaderPID(t); now != pid {
 		t.Errorf("the slot is read by process %d, want %d still", now, pid)
 	}
 	db.run(t, grant, "INSERT INTO t VALUES (1)")
-	openTape(t, s, head, memory.Again()).wants(t, "public.t c id=1")
+	openRecorder(t, s, head, memory.Again()).wants(t, "public.t c id=1")
 }

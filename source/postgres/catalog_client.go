@@ -13,74 +13,74 @@ import (
 	"github.com/kafkasync/kafkasync/source"
 )
 
-// keepLookup is how long a lookup keeps its connection for the next query.
-const keepLookup = time.Second
+// catalogIdleTimeout is how long a catalogClient keeps an idle connection.
+const catalogIdleTimeout = time.Second
 
-// lookup implements pgoutput.Catalog and pgoutput.Transactions with a live server. It connects when it has a query. Queries are rare, and a
-// connection that is idle for days would only break. But thousands may follow each other: over a new connection, the server describes a table
-// again before the first row of each partition. So the connection is kept for a moment.
-type lookup struct {
+// catalogClient implements pgoutput.Catalog and pgoutput.Transactions by querying the server. It
+// connects on demand, because queries are rare and a connection that is idle for days would break.
+// But queries come in bursts of thousands: on a new replication connection, the server describes a
+// table again before the first row of each partition. So the connection is kept briefly.
+type catalogClient struct {
 	conn *pgx.ConnConfig
 	keys *keyOrders // nil: no key is remembered
 
-	mu   sync.Mutex
-	kept *pgx.Conn   // nil: the next query connects
-	end  *time.Timer // closes kept
+	mu        sync.Mutex
+	open      *pgx.Conn   // nil: the next query connects
+	idleTimer *time.Timer // closes kept
 }
 
-// ask calls query with a connection, and a context that ends after queryTimeout. If query fails over a connection that was kept, ask calls it
-// again over a new one: the server may have closed the other.
-func (l *lookup) ask(ctx context.Context, query func(context.Context, *pgx.Conn) error) error {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	if l.kept != nil {
-		if err := l.askKept(ctx, query); err == nil || ctx.Err() != nil {
+// withConn calls query with a connection and a context limited to queryTimeout. If query fails on a
+// reused connection, which the server may have closed, it is retried on a new one.
+func (c *catalogClient) withConn(ctx context.Context, query func(context.Context, *pgx.Conn) error) error {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if c.open != nil {
+		if err := c.withOpenConn(ctx, query); err == nil || ctx.Err() != nil {
 			return err
 		}
 	}
-	conn, err := connect(ctx, l.conn)
+	conn, err := connect(ctx, c.conn)
 	if err != nil {
 		return err
 	}
-	l.kept, l.end = conn, time.AfterFunc(keepLookup, func() {
-		l.mu.Lock()
-		defer l.mu.Unlock()
-		l.hangUp(ctx)
+	c.open, c.idleTimer = conn, time.AfterFunc(catalogIdleTimeout, func() {
+		c.mu.Lock()
+		defer c.mu.Unlock()
+		c.disconnect(ctx)
 	})
-	return l.askKept(ctx, query)
+	return c.withOpenConn(ctx, query)
 }
 
-func (l *lookup) askKept(ctx context.Context, query func(context.Context, *pgx.Conn) error) error {
+func (c *catalogClient) withOpenConn(ctx context.Context, query func(context.Context, *pgx.Conn) error) error {
 	limited, cancel := context.WithTimeout(ctx, queryTimeout)
 	defer cancel()
-	err := query(limited, l.kept)
+	err := query(limited, c.open)
 	if err != nil {
-		l.hangUp(ctx)
+		c.disconnect(ctx)
 		return err
 	}
-	l.end.Reset(keepLookup)
+	c.idleTimer.Reset(catalogIdleTimeout)
 	return nil
 }
 
-// hangUp closes the connection that is kept.
-func (l *lookup) hangUp(ctx context.Context) {
-	if l.kept != nil {
-		hangUp(ctx, l.kept)
-		l.end.Stop()
-		l.kept = nil
+func (c *catalogClient) disconnect(ctx context.Context) {
+	if c.open != nil {
+		closeConn(ctx, c.open)
+		c.idleTimer.Stop()
+		c.open = nil
 	}
 }
 
-func (l *lookup) Describe(ctx context.Context, oid uint32) (source.Definition, error) {
+func (c *catalogClient) Describe(ctx context.Context, oid uint32) (source.Definition, error) {
 	t := &table{heap: heap{OID: oid}}
-	if err := l.ask(ctx, t.addDetails); err != nil {
+	if err := c.withConn(ctx, t.addDetails); err != nil {
 		return source.Definition{}, err
 	}
 	return source.Definition{Columns: attributeNames(t.Columns), PrimaryKey: t.primaryKey()}, nil
 }
 
-func (l *lookup) Textual(ctx context.Context, oid uint32) (textual bool, err error) {
-	err = l.ask(ctx, func(ctx context.Context, conn *pgx.Conn) error {
+func (c *catalogClient) Textual(ctx context.Context, oid uint32) (textual bool, err error) {
+	err = c.withConn(ctx, func(ctx context.Context, conn *pgx.Conn) error {
 		found, err := baseTypes(ctx, conn, []uint32{oid})
 		textual = found[oid].textual
 		return err
@@ -88,21 +88,21 @@ func (l *lookup) Textual(ctx context.Context, oid uint32) (textual bool, err err
 	return textual, err
 }
 
-func (l *lookup) LastKey(table uint32, fits func([]string) bool) []string {
-	return l.keys.of(table, fits)
+func (c *catalogClient) LastKey(table uint32, fits func([]string) bool) []string {
+	return c.keys.lastKey(table, fits)
 }
 
-// rolledBackSQL completes each id to 64 bits with those of the newest transaction, which is less than 2^31 away. A savepoint of a transaction that
-// is still becoming visible is in progress.
+// rolledBackSQL widens each transaction ID to 64 bits using the newest ID, which is less than 2^31
+// away. A savepoint of a commit that is not visible yet is reported as in progress.
 const rolledBackSQL = `SELECT coalesce(bool_or(coalesce(pg_xact_status((newest + ((id - newest + 2147483648) & 4294967295) - 2147483648)::text::xid8), 'aborted') = 'aborted'), false)
 	FROM unnest($1::bigint[]) id, (SELECT pg_snapshot_xmax(pg_current_snapshot())::text::bigint AS newest) now`
 
-func (l *lookup) RolledBack(ctx context.Context, ids []uint32) (rolledBack bool, err error) {
+func (c *catalogClient) RolledBack(ctx context.Context, ids []uint32) (rolledBack bool, err error) {
 	wide := make([]int64, len(ids))
 	for i, id := range ids {
 		wide[i] = int64(id)
 	}
-	err = l.ask(ctx, func(ctx context.Context, conn *pgx.Conn) error {
+	err = c.withConn(ctx, func(ctx context.Context, conn *pgx.Conn) error {
 		return classify(conn.QueryRow(ctx, rolledBackSQL, wide).Scan(&rolledBack), "checking which savepoints were rolled back")
 	})
 	return rolledBack, err
@@ -114,10 +114,10 @@ func (s *Source) Describe(ctx context.Context, names []string) (map[string]sourc
 	if err != nil {
 		return nil, err
 	}
-	defer hangUp(ctx, conn)
+	defer closeConn(ctx, conn)
 	ctx, cancel := context.WithTimeout(ctx, queryTimeout)
 	defer cancel()
-	found, err := tables(ctx, conn, func(name string) bool { return slices.Contains(names, name) })
+	found, err := listTables(ctx, conn, func(name string) bool { return slices.Contains(names, name) })
 	if err != nil {
 		return nil, err
 	}
@@ -143,7 +143,8 @@ func (t *table) describe() source.Description {
 	return d
 }
 
-// form returns how the values of the column are printed. Of types that are rare in keys it returns FormUnknown.
+// form returns how the column's values are formatted, or FormUnknown for types that are rare in
+// keys.
 func (a *attribute) form() source.Form {
 	if a.Folds {
 		return source.FormUnknown
@@ -157,7 +158,8 @@ func (a *attribute) form() source.Form {
 		return "text"
 	case pgtype.BPCharOID: // "character(8)": the values are padded to their length
 		return source.Form(a.TypeName)
-	case pgtype.NumericOID: // "numeric(10,2)": the values have two decimals; without a scale, each has its own
+	case pgtype.NumericOID:
+		// Values of "numeric(10,2)" always have two decimals. Without a scale, the number varies.
 		if _, scale, ok := strings.Cut(a.TypeName, ","); ok {
 			return source.Form("numeric " + strings.TrimSuffix(scale, ")"))
 		}

@@ -12,8 +12,9 @@ import (
 	"github.com/kafkasync/kafkasync/source"
 )
 
-// file returns a selector for the rules of a configuration file. Each rule is "match key payload", with the columns separated by commas, and "-" for the default.
-func file(t *testing.T, rules ...string) source.Selector {
+// selectorFromRules returns a selector for the rules of a configuration file. Each rule is "match
+// key payload", with the columns separated by commas, and "-" for the default.
+func selectorFromRules(t *testing.T, rules ...string) source.Selector {
 	t.Helper()
 	var all []route.Rule
 	for _, text := range rules {
@@ -36,8 +37,9 @@ func file(t *testing.T, rules ...string) source.Selector {
 	return router
 }
 
-// A deployment migrates the database, often in one transaction, while no stream is open. Then the log is older than the tables and the configuration file.
-func TestALogFromBeforeAMigrationIsReadToItsEnd(t *testing.T) {
+// A deployment migrates the database, often in one transaction, while no stream is open. Then the
+// log is older than the tables and the configuration file.
+func TestMigration_EarlierWALIsFullyRead(t *testing.T) {
 	const region = "CREATE TABLE t (id int, region text, PRIMARY KEY (region, id)) PARTITION BY LIST (region)"
 	for _, c := range []struct {
 		name          string
@@ -108,41 +110,42 @@ func TestALogFromBeforeAMigrationIsReadToItsEnd(t *testing.T) {
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			db := newDatabase(t, c.schema...)
-			p := db.begin(t, file(t, c.before...))
+			p := db.begin(t, selectorFromRules(t, c.before...))
 			if err := p.stream.Close(); err != nil {
 				t.Fatal(err)
 			}
 			db.run(t, c.work)
-			openTape(t, db.open(t, file(t, c.after...)), p.pos, p.memory.Again()).wants(t, c.want...)
+			openRecorder(t, db.open(t, selectorFromRules(t, c.after...)), p.pos, p.memory.Again()).wants(t, c.want...)
 		})
 	}
 }
 
-// The first start after a migration registers the new names of the key. A later one may still have to read rows with the old names.
-func TestTheOldNamesOfAKeyAreKnownAtEveryStart(t *testing.T) {
+// The first start after a migration registers the new names of the key. A later one may still have
+// to read rows with the old names.
+func TestMigration_OldKeyNamesSurviveRestart(t *testing.T) {
 	db := newDatabase(t, "CREATE TABLE whole (id int PRIMARY KEY)", "ALTER TABLE whole REPLICA IDENTITY FULL",
 		"CREATE TABLE pair (line int, tenant text, PRIMARY KEY (tenant, line))")
-	p := db.begin(t, file(t, "public.* - -"))
+	p := db.begin(t, selectorFromRules(t, "public.* - -"))
 	if err := p.stream.Close(); err != nil {
 		t.Fatal(err)
 	}
 	db.run(t, "INSERT INTO whole VALUES (1)", "INSERT INTO pair VALUES (1, 'a')", "ALTER TABLE whole RENAME id TO product_id", "ALTER TABLE pair RENAME line TO number")
-	next := openTape(t, db.open(t, file(t, "public.* - -")), p.pos, p.memory.Again())
+	next := openRecorder(t, db.open(t, selectorFromRules(t, "public.* - -")), p.pos, p.memory.Again())
 	if err := next.stream.Close(); err != nil {
 		t.Fatal(err)
 	}
-	openTape(t, db.open(t, file(t, "public.* - -")), p.pos, next.memory.Again()).wants(t, "public.whole c id=1", "public.pair c tenant=a line=1")
+	openRecorder(t, db.open(t, selectorFromRules(t, "public.* - -")), p.pos, next.memory.Again()).wants(t, "public.whole c id=1", "public.pair c tenant=a line=1")
 }
 
-func TestRowsOfATableThatHasLostItsKeyLieInItsGap(t *testing.T) {
+func TestMigration_RowsAfterKeyLossFallInGap(t *testing.T) {
 	db := newDatabase(t, "CREATE TABLE t (id int PRIMARY KEY)", "CREATE TABLE other (id int PRIMARY KEY)")
-	p := db.begin(t, file(t, "public.* - -"))
+	p := db.begin(t, selectorFromRules(t, "public.* - -"))
 	if err := p.stream.Close(); err != nil {
 		t.Fatal(err)
 	}
 	db.run(t, "ALTER TABLE t DROP CONSTRAINT t_pkey; INSERT INTO t VALUES (1)", "INSERT INTO other VALUES (2)")
 	memory := p.memory.Again()
-	openTape(t, db.open(t, file(t, "public.* - -")), p.pos, memory).wants(t, "public.other c id=2")
+	openRecorder(t, db.open(t, selectorFromRules(t, "public.* - -")), p.pos, memory).wants(t, "public.other c id=2")
 	for _, c := range memory.Covered() {
 		if interrupted := c.Until != ""; interrupted != (c.Table == "public.t") {
 			t.Errorf("got %+v, want a gap of public.t that goes on, and none of the other table", c)
@@ -150,10 +153,10 @@ func TestRowsOfATableThatHasLostItsKeyLieInItsGap(t *testing.T) {
 	}
 }
 
-func TestPartitionsMayHaveKeysOfTheirOwn(t *testing.T) {
+func TestMigration_PartitionsMayHaveOwnKeys(t *testing.T) {
 	db := newDatabase(t, "CREATE TABLE t (id int NOT NULL, at int, v int) PARTITION BY RANGE (at)",
 		"CREATE TABLE t1 PARTITION OF t (PRIMARY KEY (id)) FOR VALUES FROM (1) TO (2)")
-	p := db.begin(t, file(t, "public.t id id,v"))
+	p := db.begin(t, selectorFromRules(t, "public.t id id,v"))
 	db.run(
 		t, "INSERT INTO t VALUES (1, 1, 0)", "CREATE TABLE t2 PARTITION OF t (PRIMARY KEY (id)) FOR VALUES FROM (2) TO (3)", "INSERT INTO t VALUES (2, 2, 0)",
 		"CREATE TABLE t3 PARTITION OF t FOR VALUES FROM (3) TO (4); INSERT INTO t VALUES (7, 3, 0); ALTER TABLE t3 ADD PRIMARY KEY (id)",
@@ -162,8 +165,9 @@ func TestPartitionsMayHaveKeysOfTheirOwn(t *testing.T) {
 	p.wants(t, "public.t c id=1 v=0", "public.t c id=2 v=0", "public.t c id=7 v=0", "public.t u id=3 v=0 <- id=1", "public.t t", "public.t c id=2 v=0", "public.t d <- id=2")
 }
 
-// The server describes a partition only before its next row. Until then the decoder knows the key that it had before.
-func TestAnOutdatedKeyOfAPartitionStopsNothing(t *testing.T) {
+// The server describes a partition only before its next row. Until then the decoder knows the key
+// that it had before.
+func TestMigration_OutdatedPartitionKeyDoesNotStop(t *testing.T) {
 	for _, c := range []struct {
 		name       string
 		work, want []string
@@ -187,7 +191,7 @@ func TestAnOutdatedKeyOfAPartitionStopsNothing(t *testing.T) {
 				"CREATE TABLE t1 PARTITION OF t FOR VALUES FROM (1) TO (2)", "CREATE TABLE t2 PARTITION OF t FOR VALUES FROM (2) TO (3)")
 			name := pgx.Identifier{db.conn.Config().Database}.Sanitize()
 			db.run(t, "CREATE PUBLICATION "+name+" FOR ALL TABLES WITH (publish_via_partition_root = true)") // so that t1 is published at once
-			p := db.begin(t, file(t, "public.* - -"))
+			p := db.begin(t, selectorFromRules(t, "public.* - -"))
 			db.run(t, "INSERT INTO t VALUES (1, 1, 0), (2, 2, 0)")
 			db.run(t, c.work...)
 			p.wants(t, append([]string{"public.t c id=1 at=1", "public.t c id=2 at=2"}, c.want...)...)
@@ -195,11 +199,11 @@ func TestAnOutdatedKeyOfAPartitionStopsNothing(t *testing.T) {
 	}
 }
 
-func TestAPartitionThatDoesNotLogTheKeyIsNoticedWhicheverWasDescribedLast(t *testing.T) {
+func TestMigration_DetectsUnloggedPartitionKeyInAnyOrder(t *testing.T) {
 	db := newDatabase(t, "CREATE TABLE t (id int NOT NULL, at int, v int NOT NULL) PARTITION BY RANGE (at)",
 		"CREATE TABLE t1 PARTITION OF t (PRIMARY KEY (id), UNIQUE (v)) FOR VALUES FROM (1) TO (2)",
 		"CREATE TABLE t2 PARTITION OF t (PRIMARY KEY (id)) FOR VALUES FROM (2) TO (3)")
-	p := db.begin(t, file(t, "public.t id id"))
+	p := db.begin(t, selectorFromRules(t, "public.t id id"))
 	db.run(t, "ALTER TABLE t1 REPLICA IDENTITY USING INDEX t1_v_key", "INSERT INTO t VALUES (1, 1, 0)", "INSERT INTO t VALUES (2, 2, 0)", "UPDATE t SET id = 3 WHERE id = 1")
 	var b source.Batch
 	var err error
@@ -211,10 +215,11 @@ func TestAPartitionThatDoesNotLogTheKeyIsNoticedWhicheverWasDescribedLast(t *tes
 	}
 }
 
-// The error must name the columns of the present table. With those of the log, the corrected file would be wrong again for later changes.
-func TestAFileThatFitsNeitherLogNorTableIsToldTheColumnsOfToday(t *testing.T) {
+// The error must name the columns of the present table. With those of the log, the corrected file
+// would be wrong again for later changes.
+func TestMigration_RuleMismatchListsCurrentColumns(t *testing.T) {
 	db := newDatabase(t, "CREATE TABLE t (id int PRIMARY KEY, slug text)")
-	p := db.begin(t, file(t, "public.t - id,slug"))
+	p := db.begin(t, selectorFromRules(t, "public.t - id,slug"))
 	db.run(t, "INSERT INTO t VALUES (1, 'a'); ALTER TABLE t RENAME slug TO permalink; INSERT INTO t VALUES (2, 'b')")
 	var b source.Batch
 	var err error
@@ -227,20 +232,20 @@ func TestAFileThatFitsNeitherLogNorTableIsToldTheColumnsOfToday(t *testing.T) {
 }
 
 // A deployment drops tables while no stream is open. Their last changes are still in the log.
-func TestATableIsReadToItsEndAlthoughItWasDropped(t *testing.T) {
+func TestMigration_DroppedTableIsFullyRead(t *testing.T) {
 	db := newDatabase(t, "CREATE TABLE t (id int PRIMARY KEY)",
 		"CREATE TABLE pair (line int, tenant text, PRIMARY KEY (tenant, line))",
 		"CREATE TABLE whole (id int PRIMARY KEY, n int)", "ALTER TABLE whole REPLICA IDENTITY FULL")
 	wanted := columns{"public.t": nil, "public.pair": nil, "public.whole": nil}
 	p := db.begin(t, wanted)
-	db.closeTape(t, p)
+	db.closeRecorder(t, p)
 	db.run(t, "INSERT INTO pair VALUES (1, 'a')", "INSERT INTO whole VALUES (1, 1)", "DROP TABLE pair", "DROP TABLE whole", "INSERT INTO t VALUES (1)")
 	want := []string{"public.pair c tenant=a line=1", "public.whole c id=1", "public.t c id=1"}
 	for range 2 { // the first stream confirms nothing, so the second one must still know the dropped tables
-		p = openTape(t, db.open(t, wanted), p.pos, p.memory.Again())
+		p = openRecorder(t, db.open(t, wanted), p.pos, p.memory.Again())
 		from := p.pos
 		p.wants(t, want...)
-		db.closeTape(t, p)
+		db.closeRecorder(t, p)
 		p.pos = from
 	}
 	if got := covered(p.memory); !slices.Equal(got, []string{"public.t"}) {
@@ -251,7 +256,7 @@ func TestATableIsReadToItsEndAlthoughItWasDropped(t *testing.T) {
 	}
 }
 
-func TestTheOrderOfAKeyIsRegisteredAsItIs(t *testing.T) {
+func TestMigration_StoresKeyOrder(t *testing.T) {
 	db := newDatabase(t, `CREATE TABLE pair (b int, "a""[b" int, PRIMARY KEY ("a""[b", b))`)
 	p := db.begin(t, columns{"public.pair": nil})
 	order := func(want string) func() bool {
@@ -265,7 +270,7 @@ func TestTheOrderOfAKeyIsRegisteredAsItIs(t *testing.T) {
 	}
 }
 
-func TestRowsThatGetOtherIDsAreAGap(t *testing.T) {
+func TestMigration_GapAfterIDsChange(t *testing.T) {
 	for _, c := range []struct {
 		name  string
 		work  string
@@ -287,14 +292,14 @@ func TestRowsThatGetOtherIDsAreAGap(t *testing.T) {
 			}
 			t.Run(c.name+map[bool]string{true: " while nobody reads"}[down], func(t *testing.T) {
 				db := newDatabase(t, "CREATE TABLE t (id int PRIMARY KEY, code int NOT NULL)", "INSERT INTO t VALUES (1, 7)", "ALTER TABLE t REPLICA IDENTITY FULL")
-				p := db.begin(t, file(t, c.rules...))
+				p := db.begin(t, selectorFromRules(t, c.rules...))
 				eventually(t, func() bool { return strings.HasSuffix(p.memory.Covered()[0].ID, `["id"]`) })
 				if down {
-					db.closeTape(t, p)
+					db.closeRecorder(t, p)
 				}
 				db.run(t, c.work, "CREATE TABLE another (id int PRIMARY KEY)")
 				if down {
-					p = openTape(t, db.open(t, file(t, c.rules...)), p.pos, p.memory.Again())
+					p = openRecorder(t, db.open(t, selectorFromRules(t, c.rules...)), p.pos, p.memory.Again())
 				}
 				// When the new table is covered, the key of public.t has been checked.
 				eventually(t, func() bool { return slices.Contains(covered(p.memory), "public.another") })

@@ -1,0 +1,249 @@
+package postgres
+
+import (
+	"context"
+	"encoding/json"
+	"fmt"
+	"slices"
+	"strings"
+	"sync"
+
+	"github.com/jackc/pgx/v5"
+
+	"github.com/kafkasync/kafkasync/source"
+)
+
+// The WAL marks the primary key columns of a table, but not their order. It does not identify the
+// key at all if the table has a different replica identity, or while a migration has dropped the
+// key. The catalog cannot help if the table was dropped before its last changes were read. So the
+// last known key is stored in the table's coverage ID, after the membership:
+// t16411.16385["tenant","id"].
+
+// joinID returns the coverage ID made of a membership and a primary key.
+func joinID(membership string, key []string) (string, error) {
+	if len(key) == 0 {
+		return membership, nil
+	}
+	order, err := json.Marshal(key)
+	if err != nil {
+		return "", fmt.Errorf("recording the primary key columns %q: %w", key, err)
+	}
+	return membership + string(order), nil
+}
+
+// splitID splits a coverage ID into membership and primary key. The key is nil if it is not known,
+// or cannot be read.
+func splitID(id string) (membership string, key []string) {
+	at := strings.IndexByte(id, '[')
+	if at < 0 {
+		return id, nil
+	}
+	if err := json.Unmarshal([]byte(id[at:]), &key); err != nil {
+		key = nil // written by another release, or by hand: treat the key as not known
+	}
+	return id[:at], key
+}
+
+// keyOrders holds the last known primary keys of each table, for the life of the process.
+type keyOrders struct {
+	mu sync.Mutex
+	// byTable lists each table's keys, newest last. The WAL may still contain rows with older keys.
+	byTable map[uint32][][]string
+	attnums map[uint32]string // keyColumns.Numbers by table
+}
+
+func (o *keyOrders) set(table uint32, key []string) {
+	if len(key) == 0 {
+		return
+	}
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	if o.byTable == nil {
+		o.byTable = map[uint32][][]string{}
+	}
+	const maxOrders = 8
+	others := slices.DeleteFunc(o.byTable[table], func(other []string) bool { return sameSet(other, key) })
+	o.byTable[table] = append(others[max(0, len(others)-maxOrders+1):], key)
+}
+
+// add is like set, for a key that may be older than the known ones: it does not reorder a key that
+// is already known.
+func (o *keyOrders) add(table uint32, key []string) {
+	if o.lastKey(table, func(known []string) bool { return sameSet(known, key) }) == nil {
+		o.set(table, key)
+	}
+}
+
+// lastKey implements pgoutput.Catalog.LastKey. It returns nil on a nil receiver.
+func (o *keyOrders) lastKey(table uint32, fits func(key []string) bool) []string {
+	if o == nil {
+		return nil
+	}
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	for _, key := range slices.Backward(o.byTable[table]) {
+		if fits == nil || fits(key) {
+			return key
+		}
+	}
+	return nil
+}
+
+// loadKeys loads the keys stored by earlier runs. It discards the cached attribute numbers, because
+// another node may have been the leader since and stored later key changes.
+func (ct *coverageTracker) loadKeys() {
+	ct.source.keys.clearAttnums()
+	for _, c := range ct.memory.Covered() {
+		_, key := splitID(c.ID)
+		ct.source.keys.set(coveredTable(c.ID), key)
+	}
+}
+
+// storeKeys stores the current primary keys of the tables. If a table's message keys have changed,
+// it records a gap up to the end of the WAL, because consumers hold the rows under the old keys.
+func (ct *coverageTracker) storeKeys(ctx context.Context, conn *pgx.Conn, found []table) error {
+	keys, err := queryKeyColumns(ctx, conn, found)
+	if err != nil {
+		return classify(err, "checking for changed primary keys")
+	}
+	byOID := make(map[uint32]*table, len(found))
+	for i := range found {
+		t := &found[i]
+		byOID[t.OID] = t
+		// Rows written before a column was renamed use the original names.
+		ct.source.keys.add(t.OID, keys[t.OID].Names)
+		ct.source.keys.set(t.OID, t.primaryKey())
+	}
+	before := ct.memory.Covered()
+	after := slices.Clone(before)
+	var gaps []source.Gap
+	for i := range after {
+		c := &after[i]
+		t := byOID[coveredTable(c.ID)]
+		if t == nil || len(t.primaryKey()) == 0 {
+			continue // the table, or its key, is gone
+		}
+		membership, old := splitID(c.ID)
+		if c.ID, err = joinID(membership, t.primaryKey()); err != nil {
+			return err
+		}
+		if ct.source.keys.moved(t, old, keys[t.OID]) && ct.source.changesIDs(t, old) {
+			if gaps, err = ct.appendGap(ctx, conn, gaps, *c, causeMoved); err != nil {
+				return err
+			}
+		}
+	}
+	if len(gaps) > 0 || !slices.Equal(before, after) {
+		if err := ct.memory.Cover(ctx, after, gaps); err != nil {
+			return err
+		}
+	}
+	ct.source.keys.setAttnums(keys)
+	return nil
+}
+
+// appendGap appends a gap for a covered table whose rows changed without row changes in the WAL. An
+// empty table gets no gap, because the removal of its rows is in the WAL.
+func (ct *coverageTracker) appendGap(ctx context.Context, conn *pgx.Conn, gaps []source.Gap, c source.Coverage, cause string) ([]source.Gap, error) {
+	if c.Until != "" {
+		return gaps, nil // its coverage is interrupted; the gap is recorded when it joins again
+	}
+	empty, err := isEmpty(ctx, conn, coveredTable(c.ID))
+	if err != nil || empty {
+		return gaps, err
+	}
+	return ct.appendGapUntilNow(ctx, conn, gaps, c, cause)
+}
+
+// appendGapUntilNow appends a gap that ends at the end of the WAL.
+func (ct *coverageTracker) appendGapUntilNow(ctx context.Context, conn *pgx.Conn, gaps []source.Gap, c source.Coverage, cause string) ([]source.Gap, error) {
+	end, err := endOfWAL(ctx, conn) // after the migration, which is already visible in the catalog
+	if err != nil {
+		return gaps, err
+	}
+	ct.source.log.WarnContext(ctx, "a table's rows or ids have changed, but the WAL does not contain the individual row changes; "+
+		"recording a gap (missed changes)", "table", c.Table, "why", cause)
+	return append(gaps, source.Gap{Table: c.Table, To: ct.position(end), Cause: cause}), nil
+}
+
+// causeMoved is the user-visible gap cause for a changed primary key.
+const causeMoved = "the table's primary key moved to another column, so its rows have new ids"
+
+// keyColumns identifies the columns of a table's primary key.
+type keyColumns struct {
+	Numbers string // attribute numbers of the columns, which never change
+	// Names are the column names at the time the key was created, in key order. The index keeps
+	// these names when a column is renamed.
+	Names []string
+}
+
+func queryKeyColumns(ctx context.Context, conn *pgx.Conn, found []table) (map[uint32]keyColumns, error) {
+	oids := make([]uint32, len(found))
+	for i := range found {
+		oids[i] = found[i].OID
+	}
+	rows, err := conn.Query(ctx, `SELECT i.indrelid, string_agg(i.indkey[a.attnum - 1]::text, ' ' ORDER BY i.indkey[a.attnum - 1]), array_agg(a.attname::text ORDER BY a.attnum)
+		FROM pg_index i JOIN pg_attribute a ON a.attrelid = i.indexrelid AND a.attnum <= i.indnkeyatts
+		WHERE i.indisprimary AND i.indrelid = ANY($1::oid[]) GROUP BY i.indrelid`, oids)
+	if err != nil {
+		return nil, err
+	}
+	keys := make(map[uint32]keyColumns, len(found))
+	var oid uint32
+	var at keyColumns
+	_, err = pgx.ForEachRow(rows, []any{&oid, &at.Numbers, &at.Names}, func() error {
+		keys[oid] = at
+		at.Names = nil // the next row must not write into this one's array
+		return nil
+	})
+	return keys, err
+}
+
+// moved reports whether the primary key, previously old, now consists of different columns rather
+// than renamed ones. It compares attribute numbers if setAttnums has stored them, and otherwise
+// falls back to names.
+func (o *keyOrders) moved(t *table, old []string, now keyColumns) bool {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	if was, known := o.attnums[t.OID]; known {
+		return was != now.Numbers
+	}
+	return len(old) > 0 && !sameSet(old, t.primaryKey()) && !sameSet(old, now.Names)
+}
+
+// setAttnums stores the attribute numbers of the keys.
+func (o *keyOrders) setAttnums(keys map[uint32]keyColumns) {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	if o.attnums == nil {
+		o.attnums = map[uint32]string{}
+	}
+	for oid, at := range keys {
+		o.attnums[oid] = at.Numbers
+	}
+}
+
+func (o *keyOrders) clearAttnums() {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	o.attnums = nil
+}
+
+// changesIDs reports whether the change of the primary key from old changes the columns in the
+// table's messages, or their values.
+func (s *Source) changesIDs(t *table, old []string) bool {
+	columns, now := attributeNames(t.Columns), t.primaryKey()
+	is, err := s.selector.Columns(t.Name, columns, now)
+	if err != nil {
+		return false // nothing of the table is published
+	}
+	if sameSet(old, now) { // another column has taken the name
+		return slices.ContainsFunc(is, func(name string) bool { return slices.Contains(now, name) })
+	}
+	was, err := s.selector.Columns(t.Name, slices.Concat(columns, old), old)
+	return err == nil && !sameSet(was, is)
+}
+
+func sameSet(a, b []string) bool {
+	return slices.Equal(slices.Sorted(slices.Values(a)), slices.Sorted(slices.Values(b)))
+}

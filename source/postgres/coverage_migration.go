@@ -1,0 +1,316 @@
+package postgres
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"time"
+
+	"github.com/jackc/pgx/v5"
+	"github.com/jackc/pgx/v5/pgconn"
+
+	"github.com/kafkasync/kafkasync/source"
+)
+
+// causeRenamed is the user-visible gap cause for a renamed table.
+const causeRenamed = "the table was renamed, and its existing rows were not published under the new name"
+
+// resolveRenames adjusts after, the coverage that compare returned, so that each name has exactly
+// one entry, which describes the table that now has the name. before is the previous coverage. It
+// also returns the gaps of the renamed tables.
+func (ct *coverageTracker) resolveRenames(ctx context.Context, conn *pgx.Conn, before, after []source.Coverage) ([]source.Coverage, []source.Gap, error) {
+	renamed := renamedTables(before, after)
+	gaps, err := ct.gapsOfRenamed(ctx, conn, before, renamed)
+	if err != nil {
+		return nil, nil, err
+	}
+	complete, registered := make([]source.Coverage, 0, len(after)), map[string]bool{}
+	for _, c := range after {
+		if id, taken := renamed[c.Table]; taken && id != c.ID {
+			// This is the dropped table that previously had the name.
+			continue
+		}
+		complete = append(complete, c)
+		registered[c.Table] = true
+	}
+	for _, c := range before {
+		if registered[c.Table] || !ct.source.selector.Captures(c.Table) {
+			continue
+		}
+		// The table with this name was renamed. Consumers still hold its rows under the old name,
+		// so treat that name as a dropped table.
+		complete = append(complete, source.Coverage{Table: c.Table}.Drop(time.Now(), ct.origin.walStart()))
+		registered[c.Table] = true
+	}
+	return complete, gaps, nil
+}
+
+// withoutTopicConflicts removes renamed tables whose topic belongs to another table: one that was
+// already covered, or one that now has the old name, as when an application archives its events
+// table and creates a new one. From then on their rows are skipped, like those of any uncovered
+// table.
+func (ct *coverageTracker) withoutTopicConflicts(inv *inventory, before, after []source.Coverage) []source.Coverage {
+	renamed := renamedTables(before, after)
+	known, ok := ct.source.selector.(topicAssigner)
+	if !ok || len(renamed) == 0 {
+		return after
+	}
+	first := slices.DeleteFunc(registeredTables(before, inv.has), func(name string) bool { return !inv.has(name) })
+	refused := known.Refused(append(first, registeredTables(after, inv.has)...))
+	return slices.DeleteFunc(after, func(c source.Coverage) bool { return renamed[c.Table] == c.ID && refused[c.Table] != nil })
+}
+
+// undoRotations prepares the coverage for the next comparison. A rename and a CREATE TABLE with the
+// old name may be seen by different refreshes. undoRotations gives the renamed table its old name
+// back, so that both changes are compared together.
+func (ct *coverageTracker) undoRotations(inv *inventory, covered []source.Coverage) []source.Coverage {
+	known, ok := ct.source.selector.(topicAssigner)
+	for i := range covered {
+		c := &covered[i]
+		oid := coveredTable(c.ID)
+		was := ct.source.originalNames[oid]
+		if !ok || was == "" || c.Until != "" {
+			continue
+		}
+		if e := inv.byName(was); e != nil && e.OID != oid && known.Refused([]string{was, c.Table})[c.Table] != nil {
+			c.Table = was
+		}
+	}
+	return covered
+}
+
+// renamedTables returns, by name, the coverage ID of each table that was renamed since the last
+// comparison. A name with two entries counts too: earlier releases stored both tables under it.
+func renamedTables(before, after []source.Coverage) map[string]string {
+	was, entries := make(map[string]string, len(before)), make(map[string]int, len(after))
+	for _, c := range before {
+		was[c.ID] = c.Table
+	}
+	for _, c := range after {
+		entries[c.Table]++
+	}
+	renamed := map[string]string{}
+	for _, c := range after {
+		if c.Until == "" && (was[c.ID] != c.Table || entries[c.Table] > 1) {
+			renamed[c.Table] = c.ID
+		}
+	}
+	return renamed
+}
+
+// gapsOfRenamed returns a gap for each renamed table. An empty table needs none, unless another
+// table had its new name before, because consumers still hold that table's rows.
+func (ct *coverageTracker) gapsOfRenamed(ctx context.Context, conn *pgx.Conn, before []source.Coverage, renamed map[string]string) ([]source.Gap, error) {
+	var gaps []source.Gap
+	for _, name := range slices.Sorted(maps.Keys(renamed)) {
+		if !slices.ContainsFunc(before, func(c source.Coverage) bool { return c.Table == name }) {
+			empty, err := isEmpty(ctx, conn, coveredTable(renamed[name]))
+			if err != nil {
+				return nil, err
+			}
+			if empty {
+				continue
+			}
+		}
+		end, err := endOfWAL(ctx, conn) // after the renaming, which the catalog shows already
+		if err != nil {
+			return nil, err
+		}
+		ct.source.log.WarnContext(ctx, "a table was renamed, and its existing rows have not been published under the new name; "+
+			"recording a gap (missed changes)", "table", name)
+		gaps = append(gaps, source.Gap{Table: name, To: ct.position(end), Cause: causeRenamed})
+	}
+	return gaps, nil
+}
+
+// User-visible gap causes.
+const (
+	causeRewritten = "ALTER TABLE rewrote the table's rows, and logical decoding does not report the new values"
+	causeTruncated = "a single partition was truncated, which logical decoding does not report"
+)
+
+// rewrites holds the state for detecting table rewrites by ALTER TABLE, as with TYPE ... USING, and
+// truncation of single partitions. Both assign a new relfilenode, and neither appears in logical
+// decoding.
+type rewrites struct {
+	// files holds the relfilenode of each table as of the last refresh, except for tables that
+	// still have their first one.
+	files  map[uint32]uint32
+	oldest int64     // oldest open transaction just before the last refresh
+	at     time.Time // of that refresh
+	server walPosition
+}
+
+// resumeRewrites takes over the state of the previous run if it is recent. A rewrite can itself end
+// a run, for example by changing a column's type.
+func (ct *coverageTracker) resumeRewrites() {
+	// After a longer time, VACUUM FULL followed by ANALYZE may look like TRUNCATE.
+	const moment = time.Minute
+	last := ct.source.rewrites.Load()
+	if last != nil && last.server.system == ct.origin.system && last.server.timeline == ct.origin.timeline && time.Since(last.at) < moment {
+		ct.rewrites = *last
+	}
+}
+
+func queryFiles(ctx context.Context, conn *pgx.Conn) (map[uint32]uint32, error) {
+	rows, err := conn.Query(ctx, `SELECT oid, relfilenode FROM pg_class WHERE relkind = 'r' AND relpersistence = 'p' AND relfilenode <> oid AND oid >= 16384`)
+	if err != nil {
+		return nil, err
+	}
+	files := map[uint32]uint32{}
+	var table, file uint32
+	_, err = pgx.ForEachRow(rows, []any{&table, &file}, func() error {
+		files[table] = file
+		return nil
+	})
+	return files, err
+}
+
+// queryRewritten returns the covered tables that ALTER TABLE has rewritten, wholly or in one
+// partition, since the transaction lastInspection: both a column definition and the rows are at
+// least that new. files lists the tables and partitions with a new relfilenode. TRUNCATE alters no
+// column. VACUUM FULL and CLUSTER may, to clear the default stored by ADD COLUMN ... DEFAULT, but
+// the rows keep their xmin.
+func queryRewritten(ctx context.Context, conn *pgx.Conn, covered, files []uint32, lastInspection int64) (map[uint32]bool, error) {
+	rows, err := conn.Query(ctx, `SELECT root, format('%I.%I', n.nspname, c.relname)
+		FROM pg_class c JOIN pg_namespace n ON n.oid = c.relnamespace
+		CROSS JOIN LATERAL (SELECT coalesce(pg_partition_root(c.oid)::oid, c.oid) AS root) whole
+		WHERE root = ANY($1::oid[]) AND c.oid = ANY($2::oid[]) AND EXISTS (SELECT FROM pg_attribute a WHERE a.attrelid = c.oid AND a.attnum > 0
+			AND age(a.xmin) <= age(($3::bigint & 4294967295)::text::xid))`, covered, files, lastInspection)
+	if err != nil {
+		return nil, err
+	}
+	var root uint32
+	var name string
+	altered := map[string]uint32{}
+	if _, err := pgx.ForEachRow(rows, []any{&root, &name}, func() error { altered[name] = root; return nil }); err != nil {
+		return nil, err
+	}
+	found, began := map[uint32]bool{}, time.Now()
+	for name, root := range altered {
+		switch {
+		case found[root]:
+		case time.Since(began) > coverTimeout/3:
+			// Assume a rewrite: probing thousands of empty partitions of a distant server is too
+			// slow.
+			found[root] = true
+		default:
+			if found[root], err = firstRowIsNewer(ctx, conn, name, lastInspection); err != nil {
+				return nil, err
+			}
+		}
+	}
+	return found, nil
+}
+
+// firstRowIsNewer reports whether the first row of a table, given as a quoted name, is at least as
+// new as the transaction lastInspection. It returns false for an empty table, and true if the
+// server rejects the query: the table may be locked, or the role may not be allowed to read all
+// rows.
+func firstRowIsNewer(ctx context.Context, conn *pgx.Conn, table string, lastInspection int64) (bool, error) {
+	// Statements in one simple query run as one transaction. With row_security off, the server
+	// fails rather than hide rows.
+	const first = "SET LOCAL row_security = off; SET LOCAL lock_timeout = 100; SELECT age(xmin) <= age('%d'::xid) FROM ONLY %s LIMIT 1"
+	results, err := conn.PgConn().Exec(ctx, fmt.Sprintf(first, uint32(lastInspection), table)).ReadAll()
+	var refused *pgconn.PgError
+	if errors.As(err, &refused) {
+		return true, nil
+	}
+	if err != nil {
+		return false, err
+	}
+	rows := results[len(results)-1].Rows
+	return len(rows) > 0 && string(rows[0][0]) == "t", nil
+}
+
+// queryTruncated returns the partition roots of those tables that were truncated individually. All
+// of tables have received a new relfilenode since the last refresh, which started the duration ago
+// before now. VACUUM FULL and CLUSTER also assign one, but they set reltuples, which after TRUNCATE
+// is unknown until the next ANALYZE. A table that was analyzed in the meantime counts as truncated.
+//
+// TRUNCATE of the root is decoded normally, and truncates all partitions in one transaction. With
+// only one partition the two cases are indistinguishable, so both cause a gap.
+func queryTruncated(ctx context.Context, conn *pgx.Conn, tables []uint32, ago time.Duration) (map[uint32]bool, error) {
+	rows, err := conn.Query(ctx, `SELECT root FROM (
+			SELECT pg_partition_root(oid)::oid AS root, xmin::text AS changed, oid = ANY($1::oid[]) AND (reltuples < 0 OR
+				coalesce(greatest(pg_stat_get_last_analyze_time(oid), pg_stat_get_last_autoanalyze_time(oid)) > clock_timestamp() - $2::interval, false)) AS truncated
+			FROM pg_class WHERE relispartition AND relkind = 'r') part
+		GROUP BY root HAVING bool_or(truncated) AND NOT (bool_and(truncated) AND count(*) > 1 AND count(DISTINCT changed) = 1)`, tables, ago)
+	if err != nil {
+		return nil, err
+	}
+	return collectTables(rows)
+}
+
+func collectTables(rows pgx.Rows) (map[uint32]bool, error) {
+	found := map[uint32]bool{}
+	var table uint32
+	_, err := pgx.ForEachRow(rows, []any{&table}, func() error {
+		found[table] = true
+		return nil
+	})
+	return found, err
+}
+
+// detectRewrites records a gap for each covered table that was rewritten, or had a partition
+// truncated, since the last call.
+func (ct *coverageTracker) detectRewrites(ctx context.Context, conn *pgx.Conn, oldest int64) error {
+	now := time.Now()
+	files, err := queryFiles(ctx, conn)
+	if err != nil {
+		return classify(err, "looking for rewritten tables")
+	}
+	var other []uint32
+	for table, file := range files {
+		if ct.rewrites.files != nil && ct.rewrites.files[table] != file {
+			other = append(other, table)
+		}
+	}
+	if len(other) > 0 {
+		var covered []uint32
+		for _, c := range ct.memory.Covered() {
+			covered = append(covered, coveredTable(c.ID))
+		}
+		found, err := queryRewritten(ctx, conn, covered, other, ct.rewrites.oldest)
+		if err != nil {
+			return classify(err, "looking for rewritten tables")
+		}
+		// Add a second, because a busy server reads its clock later than we do and could miss an
+		// ANALYZE right after the last refresh.
+		truncated, err := queryTruncated(ctx, conn, other, time.Since(ct.rewrites.at)+time.Second)
+		if err != nil {
+			return classify(err, "looking for truncated partitions")
+		}
+		if err := ct.recordRewritten(ctx, conn, found, truncated); err != nil {
+			return err
+		}
+	}
+	ct.rewrites = rewrites{files, oldest, now, ct.origin}
+	seen := ct.rewrites
+	ct.source.rewrites.Store(&seen)
+	return nil
+}
+
+func (ct *coverageTracker) recordRewritten(ctx context.Context, conn *pgx.Conn, rewritten, truncated map[uint32]bool) error {
+	covered := ct.memory.Covered()
+	var gaps []source.Gap
+	for _, c := range covered {
+		var err error
+		switch table := coveredTable(c.ID); {
+		case rewritten[table]:
+			gaps, err = ct.appendGap(ctx, conn, gaps, c, causeRewritten)
+		case truncated[table] && c.Until == "":
+			// Record the gap even if the table is now empty, because consumers still hold its rows.
+			gaps, err = ct.appendGapUntilNow(ctx, conn, gaps, c, causeTruncated)
+		}
+		if err != nil {
+			return err
+		}
+	}
+	if len(gaps) == 0 {
+		return nil
+	}
+	return ct.memory.Cover(ctx, covered, gaps)
+}

@@ -1,0 +1,68 @@
+package postgres
+
+import (
+	"context"
+	"errors"
+
+	"github.com/jackc/pgx/v5"
+)
+
+// add adds new tables to the publication. A table that cannot be added stays uncovered, and the
+// reason is logged once. It must not block the others, or retained WAL would fill the server's
+// disk.
+func (ct *coverageTracker) add(ctx context.Context, conn *pgx.Conn, inv *inventory, found []table) error {
+	clear(ct.uncoverable)
+	registered := ct.memory.Covered()
+	uncoverable, covered := ct.source.uncoverable(inv.publication, registeredTables(registered, inv.has), found), coveredMemberships(registered)
+	fit, added := map[uint32]bool{}, false
+	for i := range found {
+		t := &found[i]
+		e, err := inv.byName(t.Name), uncoverable[t.Name]
+		switch {
+		case e == nil:
+		case e.Published && covered[e.Membership]:
+			// The application's updates may already be failing, which only the table's owner can
+			// fix. publish reports other problems.
+			err = ct.source.requirePublishable(inv.publication, t)
+		case e.Published:
+			ct.uncoverable[t.Name], fit[t.OID] = err != nil, err == nil
+		case err == nil:
+			err = extendPublication(ctx, conn, inv.publication, []table{*t})
+			fit[t.OID], added = err == nil, added || err == nil
+		default:
+			err = withPublishFix(err, inv.publication, t)
+		}
+		if err != nil && ctx.Err() != nil {
+			return err
+		}
+		// A problem is already recorded if the table could not be withdrawn from the publication.
+		if err != nil && ct.problems[t.Name] == nil {
+			ct.logProblem(ctx, t.Name, err)
+		}
+	}
+	ct.skipped.setCoverable(fit)
+	ct.source.logged.prune(ct.problems)
+	if !added {
+		return nil
+	}
+	now, err := takeInventory(ctx, conn, ct.source.cfg.Publication)
+	if err != nil {
+		return err
+	}
+	// The next refresh detects any other change since inv was taken, because it compares against
+	// the earlier entries.
+	now.lsn = inv.lsn
+	*inv = now
+	if now.publication == nil {
+		return errors.New("the publication was dropped while a table was being added")
+	}
+	return nil
+}
+
+// logProblem records why a table is not covered, and logs it unless that was logged before.
+func (ct *coverageTracker) logProblem(ctx context.Context, table string, err error) {
+	ct.problems[table] = err
+	if ct.source.logged.record(table, err.Error()) {
+		ct.source.log.WarnContext(ctx, "a table matches a rule, but some of its changes cannot be published", "table", table, "err", err)
+	}
+}

@@ -1,0 +1,132 @@
+package postgres
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/kafkasync/kafkasync/source"
+)
+
+// repairIdentityFix returns the cheapest statement that makes UPDATE and DELETE work while the heap
+// is in publication p.
+func (h *heap) repairIdentityFix(p *publication) string {
+	if h.Unsent == 's' && p.OID != 0 {
+		return publishGeneratedFix(p.Name) + otherPublicationsNote
+	}
+	return h.identityFix(nil)
+}
+
+// otherPublicationsNote is appended to publishGeneratedFix when UPDATE and DELETE depend on that
+// fix.
+const otherPublicationsNote = " -- repeat this for every other publication that includes the table"
+
+func publishGeneratedFix(publication string) string {
+	return fmt.Sprintf("ALTER PUBLICATION %s SET (publish_generated_columns = stored);", quoteName(publication))
+}
+
+// identityFix returns the cheapest statement that adds the columns to the heap's replica identity.
+// If columns is empty, any usable replica identity will do.
+func (h *heap) identityFix(columns []string) string {
+	if fix := h.indexFix(columns); fix != "" {
+		return fix
+	}
+	if h.UnsentIfFull {
+		with := "a primary key"
+		if len(columns) > 0 {
+			with = "a unique index over " + strings.Join(columns, ", ") + " (all NOT NULL), and set REPLICA IDENTITY USING INDEX to that index"
+		}
+		return "give " + h.Name + " " + with + "; do not use REPLICA IDENTITY FULL: " + brokenByFull
+	}
+	if h.primaryKey() != nil {
+		return h.fullFix()
+	}
+	return h.fullFix() + "; adding a primary key instead would generate less WAL"
+}
+
+// brokenByFull says what REPLICA IDENTITY FULL may do to a heap with UnsentIfFull.
+const brokenByFull = "it makes the application's UPDATE and DELETE fail if a publication of the table has a column list or " +
+	"omits a generated column"
+
+func (h *heap) fullFix() string {
+	return "ALTER TABLE " + h.quoted() + " REPLICA IDENTITY FULL; -- writes the full old row to the WAL"
+}
+
+// indexFix returns the identityFix that uses an existing index, or "" if no index is suitable.
+func (h *heap) indexFix(columns []string) string {
+	alter := "ALTER TABLE " + h.quoted() + " REPLICA IDENTITY "
+	fits := func(x index) bool {
+		return x.Usable && containsAll(x.Columns, columns) && (!h.UnsentIfFull || !x.Generated)
+	}
+	for _, x := range h.Indexes {
+		if x.Primary && fits(x) {
+			return alter + "DEFAULT;"
+		}
+	}
+	for _, x := range h.Indexes {
+		if x.NotNull && fits(x) {
+			fix := alter + "USING INDEX " + quoteName(x.Name) + ";"
+			if h.UnsentIfFull {
+				fix += " -- if a publication has a column list, the list must include the replica identity's columns"
+			}
+			return fix
+		}
+	}
+	return ""
+}
+
+// oldRowFix returns the fix for a rule setting, named by key, that needs full old rows in the WAL.
+func (h *heap) oldRowFix(key string) string {
+	or := "remove " + key + " from the rule"
+	if h.UnsentIfFull {
+		return or + "; do not use REPLICA IDENTITY FULL: " + brokenByFull
+	}
+	return h.fullFix() + "; or " + or
+}
+
+// missingKeyFix returns the statement that adds the primary key that a table's rule needs. It
+// returns "" if the rule needs none, or if a primary key alone would not satisfy the rule.
+func missingKeyFix(sel source.Selector, t *table) string {
+	all := attributeNames(t.Columns)
+	if len(t.primaryKey()) > 0 || len(all) == 0 {
+		return ""
+	}
+	_, without := sel.Columns(t.Name, all, nil)
+	if _, with := sel.Columns(t.Name, all, all[:1]); with != nil || without == nil {
+		return ""
+	}
+	return keyFix(t, all)
+}
+
+// keyFix returns the statement that gives a table a primary key: over the columns of a unique
+// index if there is a suitable one, else over a new column.
+func keyFix(t *table, all []string) string {
+	for _, x := range t.Indexes {
+		if x.Usable && x.NotNull {
+			quoted := make([]string, len(x.Columns))
+			for i, name := range x.Columns {
+				quoted[i] = quoteName(name)
+			}
+			return fmt.Sprintf("ALTER TABLE %s ADD PRIMARY KEY (%s); -- or set key: [%s] in the table's rule",
+				t.quoted(), strings.Join(quoted, ", "), strings.Join(x.Columns, ", "))
+		}
+	}
+	name := "id"
+	for slices.Contains(all, name) {
+		name = "row_" + name
+	}
+	return fmt.Sprintf("ALTER TABLE %s ADD COLUMN %s bigint GENERATED ALWAYS AS IDENTITY PRIMARY KEY; -- rewrites the table; or, "+
+		"in the table's rule, list columns that identify a row under key, or set skip: true", t.quoted(), quoteName(name))
+}
+
+// removeFiltersFix returns the statements that re-add a table to the publication without a row
+// filter or column list.
+func removeFiltersFix(publication string, t *table) string {
+	return "BEGIN; " + renewMembership(publication, t.quoted()) + " COMMIT;"
+}
+
+// renewMembership returns the statements that remove a table from the publication and add it again.
+// Run them in one transaction.
+func renewMembership(publication, quoted string) string {
+	return fmt.Sprintf("ALTER PUBLICATION %s DROP TABLE %s; ALTER PUBLICATION %[1]s ADD TABLE %[2]s;", quoteName(publication), onlyTable(quoted))
+}
