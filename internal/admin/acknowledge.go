@@ -9,21 +9,22 @@ import (
 	"github.com/kafkasync/kafkasync/internal/human"
 )
 
-// acknowledge takes the delay messages that were lost so far as dealt with. Each node counts its own losses, in memory, so each is told.
+// acknowledge marks the delay messages lost so far as handled. Each node counts its own losses in
+// memory, so the command is sent to every node.
 func (op *Operator) acknowledge(ctx context.Context, _ api.Acknowledge) (api.Result, error) {
 	lost := op.Delays.Acknowledge()
-	var untold []string
+	var unreachable []string
 	for id, r := range cluster.Poll[uint64](ctx, op.Peers, cluster.Others(op.Peers.Status()), cluster.AskAcknowledge, nil) {
 		if lost += r.Answer; r.Err != nil {
-			untold = append(untold, id)
+			unreachable = append(unreachable, id)
 		}
 	}
 	result := api.Result{Done: true, Text: "There are no lost delay messages to acknowledge."}
 	if lost > 0 {
 		result.Text = "The loss of " + human.Count(int(lost), "delay message") + " is acknowledged."
 	}
-	if slices.Sort(untold); len(untold) > 0 {
-		result.Text += " Losses on " + nodesText(untold) + " will still be reported: " +
+	if slices.Sort(unreachable); len(unreachable) > 0 {
+		result.Text += " Losses on " + nodesText(unreachable) + " will still be reported: " +
 			"a node that is unreachable or runs an older release cannot acknowledge its losses."
 	}
 	return result, nil

@@ -15,40 +15,40 @@ import (
 	"github.com/kafkasync/kafkasync/source"
 )
 
-// startBackfill stores a backfill for each table that the order names. The pipeline's run finds them in the
-// Raft state.
-func (op *Operator) startBackfill(ctx context.Context, o api.StartBackfill) (api.Result, error) {
+// startBackfill stores a backfill for each table that the command matches. The running pipeline
+// picks them up from the Raft state.
+func (op *Operator) startBackfill(ctx context.Context, cmd api.StartBackfill) (api.Result, error) {
 	if err := cluster.RequireLeading(op.Peers); err != nil {
 		return api.Result{}, err
 	}
-	m, err := op.Pipelines.Require(op.Peers, o.Pipeline)
+	m, err := op.Pipelines.Require(op.Peers, cmd.Pipeline)
 	if err != nil {
 		return api.Result{}, err
 	}
 	if err := m.Backfills.RequireReady(ctx); err != nil {
 		return api.Result{}, err
 	}
-	o.Table = fullName(o.Table)
+	cmd.Table = fullName(cmd.Table)
 	view := m.Backfills.View()
 	var names []string
 	for _, c := range view.Covered {
-		if o.Table == c.Table || route.Covers(o.Table, c.Table) {
+		if cmd.Table == c.Table || route.Covers(cmd.Table, c.Table) {
 			names = append(names, c.Table)
 		}
 	}
 	if len(names) == 0 {
 		return api.Result{}, api.Refuse(api.NotFound, fmt.Sprintf("pipeline %s does not publish a table "+
-			"that matches %s", m.Name, o.Table), "", cluster.UnknownTableFix(o.Table, view.Covered))
+			"that matches %s", m.Name, cmd.Table), "", cluster.UnknownTableFix(cmd.Table, view.Covered))
 	}
-	if o.Rate < 0 {
-		return api.Result{}, api.Refuse(api.Invalid, fmt.Sprintf("invalid rate of %d rows per second", o.Rate), "", "give a number above 0, or omit the rate to use the pipeline's backfill_rate")
+	if cmd.Rate < 0 {
+		return api.Result{}, api.Refuse(api.Invalid, fmt.Sprintf("invalid rate of %d rows per second", cmd.Rate), "", "give a number above 0, or omit the rate to use the pipeline's backfill_rate")
 	}
-	started, err := m.Backfills.Start(ctx, names, o)
+	started, err := m.Backfills.Start(ctx, names, cmd)
 	if err != nil {
 		return api.Result{}, err
 	}
 	text := fmt.Sprintf("The rows of %s will be published. 'kafkasync backfill list' shows the progress.", cluster.TableList(names))
-	if maxRate := m.Backfills.Rate; maxRate > 0 && o.Rate > maxRate {
+	if maxRate := m.Backfills.Rate; maxRate > 0 && cmd.Rate > maxRate {
 		text += fmt.Sprintf(" The rate is capped at %d rows per second by the pipeline's backfill_rate.", maxRate)
 	}
 	result := api.Result{Done: true, Text: text}
@@ -58,50 +58,55 @@ func (op *Operator) startBackfill(ctx context.Context, o api.StartBackfill) (api
 	return result, nil
 }
 
-// steerBackfill pauses, resumes or cancels a backfill. To cancel one that has failed takes its failure as dealt with.
-func (op *Operator) steerBackfill(ctx context.Context, o api.SteerBackfill) (api.Result, error) {
+// steerBackfill pauses, resumes or cancels a backfill. Canceling a failed backfill acknowledges its
+// failure.
+func (op *Operator) steerBackfill(ctx context.Context, cmd api.SteerBackfill) (api.Result, error) {
 	if err := cluster.RequireLeading(op.Peers); err != nil {
 		return api.Result{}, err
 	}
 	for tries := 0; ; tries++ {
-		m, one := op.findBackfill(o.ID)
+		m, bf := op.findBackfill(cmd.ID)
 		if m == nil {
-			return api.Result{}, api.Refuse(api.NotFound, fmt.Sprintf("there is no backfill %d", o.ID), "", "'kafkasync backfill list' shows the IDs")
+			return api.Result{}, api.Refuse(api.NotFound, fmt.Sprintf("there is no backfill %d", cmd.ID), "", "'kafkasync backfill list' shows the IDs")
 		}
-		failed := one.State == backfill.Failed && one.Table != "" // without a table, it is one that only a later release can read
-		if one.State != backfill.Running && one.State != backfill.Paused && (!failed || o.Do != "cancel") {
-			return api.Result{}, api.Refuse(api.Conflict, fmt.Sprintf("backfill %d has already ended (state: %s)", o.ID, one.State), "", "start a new backfill: 'kafkasync backfill start'")
+		// A backfill without a table is in a format that only a later release can read.
+		failed := bf.State == backfill.Failed && bf.Table != ""
+		if bf.State != backfill.Running && bf.State != backfill.Paused && (!failed || cmd.Do != "cancel") {
+			return api.Result{}, api.Refuse(api.Conflict, fmt.Sprintf("backfill %d has already ended (state: %s)", cmd.ID, bf.State), "", "start a new backfill: 'kafkasync backfill start'")
 		}
-		result := api.Result{Done: true, Text: fmt.Sprintf("Backfill %d of %s was resumed.", o.ID, one.Table)}
-		switch o.Do {
+		result := api.Result{Done: true, Text: fmt.Sprintf("Backfill %d of %s was resumed.", cmd.ID, bf.Table)}
+		switch cmd.Do {
 		case "pause":
-			one.State = backfill.Paused
-			result.Text = fmt.Sprintf("Backfill %d of %s is paused. To resume it, run 'kafkasync backfill resume %d'.", o.ID, one.Table, o.ID)
+			bf.State = backfill.Paused
+			result.Text = fmt.Sprintf("Backfill %d of %s is paused. To resume it, run 'kafkasync backfill resume %d'.", cmd.ID, bf.Table, cmd.ID)
 		case "resume":
-			one.State = backfill.Running
-			one.SetFault(nil)
+			bf.State = backfill.Running
+			bf.SetFault(nil)
 		case "cancel":
 			if failed {
-				one.Gaps = nil // the gaps of a canceled backfill are not closed by themselves, and these still should be
+				// The gaps of a canceled backfill are not backfilled automatically, but these still
+				// should be.
+				bf.Gaps = nil
 			}
-			one.State, one.Ended = backfill.Canceled, time.Now()
-			one.SetFault(nil) // an error would show it as failed
+			bf.State, bf.Ended = backfill.Canceled, time.Now()
+			bf.SetFault(nil) // or it would be shown as failed
 			result.Text = fmt.Sprintf("Backfill %d of %s was canceled. If the backfill was repairing a gap (missed changes), "+
 				"the gap stays open.",
-				o.ID, one.Table)
+				cmd.ID, bf.Table)
 			if failed {
 				result.Text = fmt.Sprintf("Failed backfill %d of %s was canceled, and its error is no longer reported. Canceling resends no rows, "+
-					"and any gaps (missed changes) stay open.", o.ID, one.Table)
+					"and any gaps (missed changes) stay open.", cmd.ID, bf.Table)
 			}
-			if one.Why == backfill.Refresh {
+			if bf.Why == backfill.Refresh {
 				result.Text = fmt.Sprintf("This run of the recurring backfill of %s was canceled. The next run starts on schedule, "+
-					"unless you remove the table's refresh setting from the config file.", one.Table)
+					"unless you remove the table's refresh setting from the config file.", bf.Table)
 			}
 		default:
-			return api.Result{}, api.Refuse(api.Invalid, fmt.Sprintf("unknown backfill action %q", o.Do), "", "use pause, resume or cancel")
+			return api.Result{}, api.Refuse(api.Invalid, fmt.Sprintf("unknown backfill action %q", cmd.Do), "", "use pause, resume or cancel")
 		}
-		stored, err := m.Backfills.Save(ctx, one, nil)
-		if errors.Is(err, backfill.ErrChanged) && tries < 10 { // the backfill stores its progress once a second
+		stored, err := m.Backfills.Save(ctx, bf, nil)
+		// Conflicts are common, because a backfill saves its progress every second.
+		if errors.Is(err, backfill.ErrChanged) && tries < 10 {
 			continue
 		}
 		result.Backfills = []api.Backfill{status.BackfillOf(m.Name, &stored)}
@@ -111,37 +116,38 @@ func (op *Operator) steerBackfill(ctx context.Context, o api.SteerBackfill) (api
 
 func (op *Operator) findBackfill(id uint64) (*supervisor.Pipeline, backfill.Backfill) {
 	for i := range op.Pipelines {
-		for _, one := range op.Pipelines[i].Backfills.View().Backfills {
-			if one.ID == id {
-				return &op.Pipelines[i], one
+		for _, bf := range op.Pipelines[i].Backfills.View().Backfills {
+			if bf.ID == id {
+				return &op.Pipelines[i], bf
 			}
 		}
 	}
 	return nil, backfill.Backfill{}
 }
 
-// closeGap deletes the gaps of a table that an operator has dealt with. Gaps that have not ended stay.
-func (op *Operator) closeGap(ctx context.Context, o api.CloseGap) (api.Result, error) {
-	m, err := op.Pipelines.Require(op.Peers, o.Pipeline)
+// closeGap deletes the gaps of a table that an operator has handled. Gaps that have no end yet
+// remain.
+func (op *Operator) closeGap(ctx context.Context, cmd api.CloseGap) (api.Result, error) {
+	m, err := op.Pipelines.Require(op.Peers, cmd.Pipeline)
 	if err != nil {
 		return api.Result{}, err
 	}
-	o.Table = fullName(o.Table)
+	cmd.Table = fullName(cmd.Table)
 	var closed []source.Gap
 	var shown []api.Gap
 	for _, g := range m.Backfills.View().Gaps {
-		if g.Table == o.Table && g.To != "" {
+		if g.Table == cmd.Table && g.To != "" {
 			closed, shown = append(closed, g), append(shown, status.GapOf(m.Name, g, m.Backfills.Mode))
 		}
 	}
 	if len(closed) == 0 {
 		return api.Result{}, api.Refuse(api.NotFound, fmt.Sprintf("table %s of pipeline %s has no gap (missed changes) that can be closed",
-			o.Table, m.Name), "", "'kafkasync status' shows the gaps; a gap can be closed only after the pipeline has resumed capturing its table")
+			cmd.Table, m.Name), "", "'kafkasync status' shows the gaps; a gap can be closed only after the pipeline has resumed capturing its table")
 	}
-	if o.DryRun {
+	if cmd.DryRun {
 		return api.Result{Gaps: shown, Text: fmt.Sprintf("The gaps (missed changes) of %s will be marked as closed. "+
 			"The missed changes will not be resent. To resend the rows instead: "+
-			"kafkasync backfill start %s --table %s", o.Table, m.Name, o.Table)}, nil
+			"kafkasync backfill start %s --table %s", cmd.Table, m.Name, cmd.Table)}, nil
 	}
 	if err := cluster.RequireLeading(op.Peers); err != nil {
 		return api.Result{}, err
@@ -150,5 +156,5 @@ func (op *Operator) closeGap(ctx context.Context, o api.CloseGap) (api.Result, e
 		return api.Result{}, err
 	}
 	_, err = m.Backfills.Save(ctx, backfill.Backfill{}, closed)
-	return api.Result{Done: true, Text: fmt.Sprintf("The gaps of %s are closed.", o.Table)}, cluster.LeaderError(err)
+	return api.Result{Done: true, Text: fmt.Sprintf("The gaps of %s are closed.", cmd.Table)}, cluster.LeaderError(err)
 }

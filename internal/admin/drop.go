@@ -14,20 +14,20 @@ import (
 	"github.com/kafkasync/kafkasync/source"
 )
 
-// dropRemoved is drop for a pipeline that the file does not name. The Raft state does not hold the address of
-// its server, so the slot is looked for on the servers of the file.
-func (op *Operator) dropRemoved(ctx context.Context, o api.Drop, p raftstate.Pipeline) (api.Result, error) {
+// dropRemoved drops a pipeline that is no longer in the config file. The Raft state does not hold
+// the address of its server, so the slot is searched for on all configured servers.
+func (op *Operator) dropRemoved(ctx context.Context, cmd api.Drop, p raftstate.Pipeline) (api.Result, error) {
 	for _, c := range p.Covered {
 		if err := op.checkOtherNodes(ctx, api.Forget{Pipeline: p.Name, Table: c.Table}); err != nil {
 			return api.Result{}, err
 		}
 	}
-	heir := op.heirOf(p)
-	if o.DryRun {
+	successor := op.slotSuccessor(p)
+	if cmd.DryRun {
 		removed := "The pipeline's slot and publication will be removed if their database server is still in the " +
 			"config file. The publication is kept if another program may be using it."
-		if heir != "" {
-			removed = fmt.Sprintf("The slot and the publication are kept, because pipeline %s now uses the slot.", heir)
+		if successor != "" {
+			removed = fmt.Sprintf("The slot and the publication are kept, because pipeline %s now uses the slot.", successor)
 		}
 		return api.Result{Text: fmt.Sprintf("Pipeline %s is no longer in the config file. "+
 			"The pipeline's state and its position (%s) will be deleted from the cluster. "+
@@ -40,18 +40,18 @@ func (op *Operator) dropRemoved(ctx context.Context, o api.Drop, p raftstate.Pip
 	defer cancel()
 	result := api.Result{Done: true}
 	err := op.Hold(ctx, p.Name, func(ctx context.Context, l *raftstate.Lease) error {
-		if heir != "" {
+		if successor != "" {
 			result.Text = fmt.Sprintf("Pipeline %s was dropped. The slot and the publication are kept, because pipeline %s now uses the slot.",
-				p.Name, heir)
+				p.Name, successor)
 			return op.dropState(ctx, p.Name, l, &result)
 		}
-		here, left, err := op.dismantle(ctx, p.Name, l)
+		found, left, err := op.dismantle(ctx, p.Name, l)
 		if err != nil {
 			return fmt.Errorf("removing the slot and the publication of pipeline %s: %w", p.Name, err)
 		}
 		result.Left = left
 		result.Text = fmt.Sprintf("Pipeline %s was dropped.", p.Name)
-		if !here && len(left) > 0 {
+		if !found && len(left) > 0 {
 			result.Text += " The pipeline's slot was not found on the servers in the config file. " +
 				"If the pipeline's server still exists, drop the slot on that server. The slot retains WAL until it is dropped."
 		}
@@ -63,8 +63,9 @@ func (op *Operator) dropRemoved(ctx context.Context, o api.Drop, p raftstate.Pip
 	return result, err
 }
 
-// heirOf returns the pipeline of the file that reads the slot of a removed one, "" if there is none.
-func (op *Operator) heirOf(p raftstate.Pipeline) string {
+// slotSuccessor returns the configured pipeline that now uses the slot of a removed pipeline, or ""
+// if there is none.
+func (op *Operator) slotSuccessor(p raftstate.Pipeline) string {
 	for _, m := range op.Pipelines {
 		if m.Source.HasSlotOf(p.Name, p.Position, cluster.StateOf(op.Peers, m.Name).Position) {
 			return m.Name
@@ -73,12 +74,12 @@ func (op *Operator) heirOf(p raftstate.Pipeline) string {
 	return ""
 }
 
-// dismantle removes the slot and the publication of a removed pipeline, if they are on one of the servers of
-// the file. Otherwise here is false, and left are the statements that remove them.
-func (op *Operator) dismantle(ctx context.Context, name string, l *raftstate.Lease) (here bool, left []string, err error) {
+// dismantle drops the slot and publication of a removed pipeline if they are on a configured
+// server. Otherwise found is false, and left holds the SQL statements that drop them.
+func (op *Operator) dismantle(ctx context.Context, name string, l *raftstate.Lease) (found bool, left []string, err error) {
 	var errs []error
 	for _, m := range op.Pipelines {
-		if here, left, err = m.Source.DismantleRemoved(ctx, name, l.Position(), l.Covered()); here {
+		if found, left, err = m.Source.DismantleRemoved(ctx, name, l.Position(), l.Covered()); found {
 			return true, left, err
 		}
 		errs = append(errs, err) // the slot may be on the server that failed
@@ -86,7 +87,8 @@ func (op *Operator) dismantle(ctx context.Context, name string, l *raftstate.Lea
 	return false, database.Remains(name, l.Position()), errors.Join(errs...)
 }
 
-// MarkDropped notes that a pipeline is being dropped, and reports whether this node's file has it.
+// MarkDropped records that a pipeline is being dropped, and reports whether it is in this node's
+// config file.
 func (op *Operator) MarkDropped(pipeline string) bool {
 	m := op.Pipelines.Find(pipeline)
 	if m != nil {
@@ -95,38 +97,39 @@ func (op *Operator) MarkDropped(pipeline string) bool {
 	return m != nil
 }
 
-// dropState makes the cluster forget a pipeline. All nodes are told before, so that none begins it anew, also if this one ends in between.
-// The result names those that could not be told.
+// dropState deletes a pipeline from the Raft state. It first notifies all nodes, so that none
+// restarts the pipeline from scratch even if this node crashes in between. Nodes that could not be
+// notified are listed in the result.
 func (op *Operator) dropState(ctx context.Context, pipeline string, l *raftstate.Lease, result *api.Result) error {
 	op.MarkDropped(pipeline)
-	var silent []string
+	var unreachable []string
 	for id, r := range cluster.Poll[bool](ctx, op.Peers, cluster.Others(op.Peers.Status()), cluster.AskDropped, pipeline) {
 		if r.Err != nil {
-			silent = append(silent, id)
+			unreachable = append(unreachable, id)
 		}
 	}
-	if len(silent) > 0 {
-		slices.Sort(silent)
+	if len(unreachable) > 0 {
+		slices.Sort(unreachable)
 		result.Text += fmt.Sprintf(" There was no response from %s. Remove the pipeline from every config file; "+
-			"otherwise a node that missed the drop starts the pipeline from scratch when it becomes the leader.", nodesText(silent))
+			"otherwise a node that missed the drop starts the pipeline from scratch when it becomes the leader.", nodesText(unreachable))
 	}
 	return l.Drop(ctx)
 }
 
-// drop removes a pipeline from its server and from the Raft state. The server comes first: a crash in between
-// leaves a position without a slot, which stops the pipeline, and the order can be given again. The other way
-// round a crash would leave a slot that no pipeline knows, and for which the server keeps its log for ever.
-func (op *Operator) drop(ctx context.Context, o api.Drop) (api.Result, error) {
-	m, err := op.Pipelines.Require(op.Peers, o.Pipeline)
+// drop removes a pipeline from its server and then from the Raft state. A crash in between leaves a
+// position without a slot, which stops the pipeline, and the command can be repeated. In the
+// reverse order, a crash would leave an orphaned slot that retains WAL forever.
+func (op *Operator) drop(ctx context.Context, cmd api.Drop) (api.Result, error) {
+	m, err := op.Pipelines.Require(op.Peers, cmd.Pipeline)
 	if err != nil {
 		for _, p := range op.Pipelines.Removed(op.Peers.Status().Pipelines) {
-			if p.Name == o.Pipeline {
-				return op.dropRemoved(ctx, o, p)
+			if p.Name == cmd.Pipeline {
+				return op.dropRemoved(ctx, cmd, p)
 			}
 		}
 		return api.Result{}, err
 	}
-	if o.DryRun {
+	if cmd.DryRun {
 		removed := "The slot and the publication will be removed from the server. The publication is kept if another program may be using it. "
 		if m.Slotless {
 			removed = "There is nothing to remove from the server. "
@@ -162,8 +165,9 @@ func (op *Operator) drop(ctx context.Context, o api.Drop) (api.Result, error) {
 	return result, err
 }
 
-// leftBehind returns the statements that remove what the pipeline may have made before the file was changed, given its position:
-// an earlier slot, or all that it had on a Postgres if it reads another kind of database now.
+// leftBehind returns the SQL statements that drop what the pipeline may have created under an
+// earlier configuration: a previous slot, or all its Postgres objects if it now reads another kind
+// of database. at is the pipeline's position.
 func leftBehind(ctx context.Context, m *supervisor.Pipeline, at source.Position) ([]string, error) {
 	if m.Slotless {
 		return database.Remains(m.Name, at), nil

@@ -9,13 +9,14 @@ import (
 	"github.com/kafkasync/kafkasync/internal/supervisor"
 )
 
-func TestAPipelineWhoseServerIsUnknownIsForgottenWithTheStatementsForIt(t *testing.T) {
+func TestDrop_ReturnsCleanupSQLForUnknownServer(t *testing.T) {
 	const at = "7380012345678901234:1:0/16B3748"
 	want := []string{"SELECT pg_drop_replication_slot('kafkasync_shop');", `DROP PUBLICATION IF EXISTS "kafkasync_shop";`}
 	if got := database.Remains("shop", at); len(got) != 3 || !reflect.DeepEqual(got[:2], want) || !strings.HasPrefix(got[2], "SELECT slot_name") {
 		t.Errorf("got %q, want %q, and a query for a slot of another name", got, want)
 	}
-	m := supervisor.Pipeline{Name: "shop", Slotless: true} // the file has given the pipeline a MySQL since
+	// The config file has since switched the pipeline to MySQL.
+	m := supervisor.Pipeline{Name: "shop", Slotless: true}
 	if got, err := leftBehind(t.Context(), &m, at); err != nil || len(got) != 3 || !reflect.DeepEqual(got[:2], want) {
 		t.Errorf("got %q, %v, want %q also of a pipeline that reads another kind of database now", got, err, want)
 	}

@@ -14,33 +14,34 @@ import (
 	"github.com/kafkasync/kafkasync/source"
 )
 
-// forget ends the coverage of a table: its changes are not published any more, and its gaps are deleted.
-func (op *Operator) forget(ctx context.Context, o api.Forget) (api.Result, error) {
-	m, err := op.Pipelines.Require(op.Peers, o.Pipeline)
+// forget removes a table from a pipeline's coverage, and deletes the table's gaps.
+func (op *Operator) forget(ctx context.Context, cmd api.Forget) (api.Result, error) {
+	m, err := op.Pipelines.Require(op.Peers, cmd.Pipeline)
 	if err != nil {
 		return api.Result{}, err
 	}
-	o.Table = fullName(o.Table)
-	if err := op.checkForgettable(m, o.Table); err != nil {
+	cmd.Table = fullName(cmd.Table)
+	if err := op.checkForgettable(m, cmd.Table); err != nil {
 		return api.Result{}, err
 	}
-	if err := op.checkOtherNodes(ctx, o); err != nil {
+	if err := op.checkOtherNodes(ctx, cmd); err != nil {
 		return api.Result{}, err
 	}
-	result := api.Result{Done: !o.DryRun, Left: withdraw(m, o.Table)}
-	if o.DryRun {
+	result := api.Result{Done: !cmd.DryRun, Left: withdraw(m, cmd.Table)}
+	if cmd.DryRun {
 		result.Text = fmt.Sprintf("Pipeline %s will remove %s from its list of captured tables, "+
 			"together with the table's gaps (missed changes). If the table is captured again later, "+
-			"the changes in between are recorded as a gap.", m.Name, o.Table)
+			"the changes in between are recorded as a gap.", m.Name, cmd.Table)
 		return result, nil
 	}
-	result.Text = fmt.Sprintf("Pipeline %s has removed %s from its list of captured tables.", m.Name, o.Table)
+	result.Text = fmt.Sprintf("Pipeline %s has removed %s from its list of captured tables.", m.Name, cmd.Table)
 	return result, op.submit(ctx, m, func(ctx context.Context, l *raftstate.Lease) error {
-		return l.Cover(ctx, slices.DeleteFunc(l.Covered(), func(c source.Coverage) bool { return c.Table == o.Table }), nil)
+		return l.Cover(ctx, slices.DeleteFunc(l.Covered(), func(c source.Coverage) bool { return c.Table == cmd.Table }), nil)
 	})
 }
 
-// checkForgettable refuses a table that is not covered, or that this node would cover again at once.
+// checkForgettable rejects a table that is not covered, or that this node's rules would immediately
+// cover again.
 func (op *Operator) checkForgettable(m *supervisor.Pipeline, table string) error {
 	covered := cluster.StateOf(op.Peers, m.Name).Covered
 	names := make([]string, len(covered))
@@ -62,20 +63,20 @@ func (op *Operator) checkForgettable(m *supervisor.Pipeline, table string) error
 	return nil
 }
 
-// checkOtherNodes refuses a table that the rules of another node capture: that node would cover it again as
-// soon as it leads.
-func (op *Operator) checkOtherNodes(ctx context.Context, o api.Forget) error {
-	for id, r := range cluster.Poll[bool](ctx, op.Peers, cluster.Others(op.Peers.Status()), cluster.AskForget, o) {
+// checkOtherNodes rejects a table that another node's rules capture, because that node would cover
+// the table again on becoming the leader.
+func (op *Operator) checkOtherNodes(ctx context.Context, cmd api.Forget) error {
+	for id, r := range cluster.Poll[bool](ctx, op.Peers, cluster.Others(op.Peers.Status()), cluster.AskForget, cmd) {
 		if r.Err == nil && r.Answer {
 			return api.Refuse(api.Conflict, fmt.Sprintf("in the config file of node %s, "+
-				"a table rule of pipeline %s still captures %s", id, o.Pipeline, o.Table), "",
+				"a table rule of pipeline %s still captures %s", id, cmd.Pipeline, cmd.Table), "",
 				"remove or skip the table in that node's config file too; then restart that node and repeat the command")
 		}
 	}
 	return nil
 }
 
-// fullName gives a table's name back the quotes that a shell has removed.
+// fullName restores the quotes that a shell has stripped from a table name.
 func fullName(table string) string {
 	if strings.Count(table, ".") > 1 {
 		return source.FullName(source.SplitName(table))
@@ -83,8 +84,8 @@ func fullName(table string) string {
 	return table
 }
 
-// withdraw returns the statements that end the publishing of a forgotten table. An operator has to run them:
-// forget does not change the publication.
+// withdraw returns the SQL statements that remove a forgotten table from the publication. The
+// operator has to run them; forget does not.
 func withdraw(m *supervisor.Pipeline, table string) []string {
 	if statement := m.Source.Withdraw(table); statement != "" {
 		return []string{statement}

@@ -14,43 +14,44 @@ import (
 	"github.com/kafkasync/kafkasync/raftstate"
 )
 
-// forwardTimeout is longer than a command may take, and shorter than HTTP waits.
+// forwardTimeout is longer than the command timeout, and shorter than the HTTP timeout.
 const forwardTimeout = cluster.CommandTimeout + 3*time.Second
 
-// Forwarded is a command on its way to the leader, with the pipeline beside it if its JSON lacks that.
+// Forwarded is a command sent to the leader. Pipeline is set for commands whose JSON omits the
+// pipeline.
 type Forwarded struct {
 	Kind     string          `json:"kind"` // see commandKinds
 	Pipeline string          `json:"pipeline"`
 	Order    json.RawMessage `json:"order"`
 }
 
-func forwardedOf(o api.Order) (Forwarded, error) {
-	kind, err := kindOfCommand(o)
+func forwardedOf(cmd api.Order) (Forwarded, error) {
+	kind, err := kindOfCommand(cmd)
 	if err == nil && kind.name == "" {
-		err = fmt.Errorf("a command of type %T cannot be forwarded to the leader", o)
+		err = fmt.Errorf("a command of type %T cannot be forwarded to the leader", cmd)
 	}
 	if err != nil {
 		return Forwarded{}, err
 	}
-	return kind.forward(o)
+	return kind.forward(cmd)
 }
 
-// command returns the order that was forwarded.
+// command decodes the forwarded command.
 func (f Forwarded) command() (api.Order, error) {
 	kinds := commandKinds()
 	at := slices.IndexFunc(kinds, func(k commandKind) bool { return k.name == f.Kind && f.Kind != "" })
 	if at < 0 {
 		return nil, fmt.Errorf("this release does not support commands of kind %q", f.Kind)
 	}
-	return kinds[at].read(f)
+	return kinds[at].decode(f)
 }
 
-// Outcome is the outcome of a command, which the leader returns to the node that forwarded it.
+// Outcome is the leader's response to a forwarded command.
 type Outcome struct {
 	Result api.Result       `json:"result"`
-	Error  string           `json:"error"` // "": the command was carried out
-	Code   int              `json:"code"`  // HTTP status of a refusal; 0 if Error is none
-	Fault  *kafkasync.Fault `json:"fault"` // Error as data; nil if it is no Fault
+	Error  string           `json:"error"` // "" on success
+	Code   int              `json:"code"`  // HTTP status of a refusal, otherwise 0
+	Fault  *kafkasync.Fault `json:"fault"` // the structured error, if it is a Fault
 }
 
 func outcomeOf(result api.Result, err error) Outcome {
@@ -69,14 +70,16 @@ func outcomeOf(result api.Result, err error) Outcome {
 	return v
 }
 
-// failure returns the error that the reply was made from, with all that callers look at: the text, the Fault, and the code of a refusal.
+// failure reconstructs the leader's error, with everything that callers inspect: the text, the
+// Fault, and the status code of a refusal.
 func (r Outcome) failure() error {
 	switch {
 	case r.Error == "":
 		return nil
 	case r.Fault == nil:
 		return errors.New(r.Error)
-	case r.Fault.Error() != r.Error: // an earlier release leaves out of the Fault what was being done, and the cause
+	// Earlier releases omit the operation and the cause from the Fault.
+	case r.Fault.Error() != r.Error:
 		r.Fault = &kafkasync.Fault{What: r.Error}
 	}
 	if r.Code != 0 {
@@ -86,8 +89,8 @@ func (r Outcome) failure() error {
 }
 
 // forward sends a command to the leader and returns the outcome.
-func (op *Operator) forward(ctx context.Context, o api.Order) (api.Result, error) {
-	d, err := forwardedOf(o)
+func (op *Operator) forward(ctx context.Context, cmd api.Order) (api.Result, error) {
+	d, err := forwardedOf(cmd)
 	if err != nil {
 		return api.Result{}, err
 	}
@@ -111,5 +114,5 @@ func (op *Operator) ExecuteForwarded(ctx context.Context, f Forwarded) (Outcome,
 	if err != nil {
 		return Outcome{}, err
 	}
-	return outcomeOf(op.carryOut(ctx, command)), nil
+	return outcomeOf(op.execute(ctx, command)), nil
 }

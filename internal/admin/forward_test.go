@@ -11,8 +11,8 @@ import (
 	"github.com/kafkasync/kafkasync/internal/api"
 )
 
-// Nodes of other releases send and read the same texts.
-func TestForwardedOrdersKeepTheirFormat(t *testing.T) {
+// Nodes of other releases send and decode the same JSON.
+func TestForwarded_FormatIsStable(t *testing.T) {
 	for _, tt := range []struct {
 		command api.Order
 		text    string
@@ -38,14 +38,14 @@ func TestForwardedOrdersKeepTheirFormat(t *testing.T) {
 			t.Errorf("got %#v, %v; want %#v", got, err, tt.command)
 		}
 	}
-	for _, o := range []api.Order{api.Members{Add: "d"}, api.Transfer{To: "b"}} {
-		if f, err := forwardedOf(o); err == nil {
+	for _, cmd := range []api.Order{api.Members{Add: "d"}, api.Transfer{To: "b"}} {
+		if f, err := forwardedOf(cmd); err == nil {
 			t.Errorf("got %+v, want an error: raftstate asks the leader", f)
 		}
 	}
 }
 
-func TestAVerdictComesBackAsItWasGiven(t *testing.T) {
+func TestOutcome_RoundTripsErrors(t *testing.T) {
 	fault := kafkasync.Fault{Class: kafkasync.Stop, What: "the slot is gone", Risk: "changes", Fix: "make one", Err: errors.New("42704")}
 	for _, want := range []error{
 		errors.New("reset"), &fault, fmt.Errorf("seeking: %w", &fault), fmt.Errorf("seeking: %w", &api.Refusal{Code: 409, Fault: fault}),

@@ -1,4 +1,5 @@
-// Package admin executes the operator's commands on the leader, and forwards them from other nodes. It knows no HTTP.
+// Package admin executes admin commands on the leader, and forwards them there from other nodes. It
+// does not depend on HTTP.
 package admin
 
 import (
@@ -18,8 +19,8 @@ import (
 	"github.com/kafkasync/kafkasync/source"
 )
 
-// Operator carries out the commands of a person, or forwards them to the leader. It refuses a command before it
-// interrupts the pipeline, wherever that can be decided so early.
+// Operator executes admin commands, or forwards them to the leader. Where possible, it validates a
+// command before interrupting the pipeline.
 type Operator struct {
 	Peers      cluster.Peers
 	Membership Membership
@@ -33,53 +34,56 @@ type Operator struct {
 
 // Stores executes the commands about stores. It is implemented by *leader.Leader.
 type Stores interface {
-	Steer(ctx context.Context, o api.SteerStore) (api.Result, error)
-	Wait(ctx context.Context, o api.WaitStore) (api.Result, error)
-	Report(ctx context.Context, o api.ReportStore) (api.Result, error)
-	Listen(ctx context.Context, o api.ListenStore) (api.Result, error)
+	Steer(ctx context.Context, cmd api.SteerStore) (api.Result, error)
+	Wait(ctx context.Context, cmd api.WaitStore) (api.Result, error)
+	Report(ctx context.Context, cmd api.ReportStore) (api.Result, error)
+	Listen(ctx context.Context, cmd api.ListenStore) (api.Result, error)
 	AdoptTargets(ctx context.Context, pipeline string) error
 }
 
 // Delays are the delayers of this node.
 type Delays interface {
-	// Acknowledge acknowledges the delay messages lost so far, and returns how many were not acknowledged before.
+	// Acknowledge acknowledges the delay messages lost so far, and returns how many were not
+	// acknowledged before.
 	Acknowledge() uint64
 }
 
-// Operate executes a command, or describes its effect for a dry run. After an *api.Refusal nothing was changed.
-func (op *Operator) Operate(ctx context.Context, o api.Order) (api.Result, error) {
-	if request, ok := o.(api.WaitStore); ok {
-		o = op.awaitLeader(ctx, request)
+// Operate executes a command, or describes its effect for a dry run. After an *api.Refusal nothing
+// was changed.
+func (op *Operator) Operate(ctx context.Context, cmd api.Order) (api.Result, error) {
+	if request, ok := cmd.(api.WaitStore); ok {
+		cmd = op.awaitLeader(ctx, request)
 	}
-	switch o.(type) {
+	switch cmd.(type) {
 	case api.Members, api.Transfer: // raftstate forwards these to the leader
 	case api.Reload: // each node has its own config file
 	default:
 		switch s := op.Peers.Status(); {
 		case cluster.Leading(s):
-		case s.Leader == "": // what this node knows of the pipelines may be old, and so would be the reason of another refusal
+		// This node's state may be stale, so any more specific refusal could be wrong.
+		case s.Leader == "":
 			return api.Result{}, cluster.RequireLeading(op.Peers)
 		default:
-			if err := op.checkReleases(ctx, o); err != nil {
+			if err := op.checkReleases(ctx, cmd); err != nil {
 				return api.Result{}, err
 			}
-			return op.forward(ctx, o)
+			return op.forward(ctx, cmd)
 		}
 	}
-	return op.carryOut(ctx, o)
+	return op.execute(ctx, cmd)
 }
 
-// checkReleases refuses a pause, or a command about backfills, while a node of an earlier release may lead: it would not
-// know the order, and could not explain that.
-func (op *Operator) checkReleases(ctx context.Context, o api.Order) error {
+// checkReleases rejects a pause or a backfill command while a node of an earlier release may be the
+// leader. That node would not recognize the command, and could not give a useful error.
+func (op *Operator) checkReleases(ctx context.Context, cmd api.Order) error {
 	var pipeline string
-	switch o := o.(type) {
+	switch o := cmd.(type) {
 	case api.StartBackfill:
 		pipeline = o.Pipeline
 	case api.CloseGap:
 		pipeline = o.Pipeline
 	case api.Pause:
-		_, err := op.pausesObeyed(ctx)
+		_, err := op.checkPauseSupport(ctx)
 		return err
 	default:
 		return nil
@@ -91,22 +95,23 @@ func (op *Operator) checkReleases(ctx context.Context, o api.Order) error {
 	return m.Backfills.RequireReady(ctx)
 }
 
-// carryOut carries a command out on this node, and logs the outcome.
-func (op *Operator) carryOut(ctx context.Context, o api.Order) (api.Result, error) {
+// execute executes a command on this node, and logs the outcome.
+func (op *Operator) execute(ctx context.Context, cmd api.Order) (api.Result, error) {
 	var result api.Result
-	kind, err := kindOfCommand(o)
+	kind, err := kindOfCommand(cmd)
 	if err == nil {
-		result, err = kind.carryOut(op, ctx, o)
+		result, err = kind.execute(op, ctx, cmd)
 	}
-	switch o.(type) {
-	case api.ReportStore, api.ListenStore, api.WaitStore: // they come all the time, and their senders see the errors
+	switch cmd.(type) {
+	// These are too frequent to log, and their senders see the errors.
+	case api.ReportStore, api.ListenStore, api.WaitStore:
 		return result, err
 	}
 	switch {
 	case err != nil:
-		op.Logger.InfoContext(ctx, "admin command not executed", "order", o.Command(), "err", err)
+		op.Logger.InfoContext(ctx, "admin command not executed", "order", cmd.Command(), "err", err)
 	case result.Done:
-		op.Logger.InfoContext(ctx, "admin command executed", "order", o.Command(), "result", result.Text)
+		op.Logger.InfoContext(ctx, "admin command executed", "order", cmd.Command(), "result", result.Text)
 	}
 	return result, err
 }
@@ -126,8 +131,7 @@ func (op *Operator) submit(ctx context.Context, m *supervisor.Pipeline, do func(
 	return err
 }
 
-// newGaps lists the gaps of a pipeline that a command has made, which are not among those before, and those
-// that have not ended.
+// newGaps returns the pipeline's gaps that are not in before or that have no end yet.
 func (op *Operator) newGaps(name string, before []source.Gap) []api.Gap {
 	var gaps []api.Gap
 	for _, g := range cluster.StateOf(op.Peers, name).Gaps {
@@ -138,7 +142,7 @@ func (op *Operator) newGaps(name string, before []source.Gap) []api.Gap {
 	return gaps
 }
 
-// positionText returns a position for a sentence.
+// positionText formats a position for a message.
 func positionText(p source.Position) string {
 	if p == "" {
 		return "the initial position"
@@ -146,7 +150,8 @@ func positionText(p source.Position) string {
 	return string(p)
 }
 
-// afterText returns the beginning of a range for a sentence that then names its end; "" without a position.
+// afterText formats the start of a range for a message that then names its end. It returns "" for
+// an empty position.
 func afterText(p source.Position) string {
 	if p == "" {
 		return ""
@@ -154,7 +159,7 @@ func afterText(p source.Position) string {
 	return " after " + string(p) + " and"
 }
 
-// nodesText returns the IDs of nodes for a sentence: "node a", or "nodes a and b".
+// nodesText formats node IDs for a message: "node a", or "nodes a and b".
 func nodesText(ids []string) string {
 	if len(ids) == 1 {
 		return "node " + ids[0]
@@ -162,8 +167,8 @@ func nodesText(ids []string) string {
 	return "nodes " + human.List(ids)
 }
 
-// awaitLeader lets a wait outlast the election of a node that has just started. It returns the
-// request with the rest of its timeout.
+// awaitLeader waits for a leader to be elected, so that "store wait" does not fail on a node that
+// has just started. It returns the request with its remaining timeout.
 func (op *Operator) awaitLeader(ctx context.Context, request api.WaitStore) api.WaitStore {
 	timeout, err := request.Timeout()
 	if err != nil || op.Peers.Status().Leader != "" {

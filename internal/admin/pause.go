@@ -13,16 +13,16 @@ import (
 	"github.com/kafkasync/kafkasync/raftstate"
 )
 
-func (op *Operator) pause(ctx context.Context, o api.Pause) (api.Result, error) {
-	return op.setPaused(ctx, o.Pipeline, true)
+func (op *Operator) pause(ctx context.Context, cmd api.Pause) (api.Result, error) {
+	return op.setPaused(ctx, cmd.Pipeline, true)
 }
 
-func (op *Operator) resume(ctx context.Context, o api.Resume) (api.Result, error) {
-	return op.setPaused(ctx, o.Pipeline, false)
+func (op *Operator) resume(ctx context.Context, cmd api.Resume) (api.Result, error) {
+	return op.setPaused(ctx, cmd.Pipeline, false)
 }
 
-// setPaused pauses a pipeline, or ends its pause. The order interrupts the run, and the next run finds the new state. A pipeline
-// that has stopped begins a new run as well when it is resumed.
+// setPaused pauses or resumes a pipeline. The command interrupts the current run, and the next run
+// reads the new state. Resuming also restarts a stopped pipeline.
 func (op *Operator) setPaused(ctx context.Context, name string, pause bool) (api.Result, error) {
 	m, err := op.Pipelines.Require(op.Peers, name)
 	if err != nil {
@@ -39,15 +39,15 @@ func (op *Operator) setPaused(ctx context.Context, name string, pause bool) (api
 		result.Text = fmt.Sprintf("Pipeline %s is not paused.", name)
 		return result, cluster.RequireLeading(op.Peers)
 	case pause:
-		silent, err := op.pausesObeyed(ctx)
+		unreachable, err := op.checkPauseSupport(ctx)
 		if err != nil {
 			return api.Result{}, err
 		}
 		text = "Pipeline %s is paused at %s. The pause survives restarts. " +
 			"To resume, run '" + supervisor.ResumeCommand(name) + "'. Nothing is lost as long as the server retains the WAL or binlog. " +
 			"'kafkasync status' shows whether the WAL or binlog is at risk."
-		if len(silent) > 0 {
-			text += " There was no response from " + nodesText(silent) + ". Older releases ignore the pause, " +
+		if len(unreachable) > 0 {
+			text += " There was no response from " + nodesText(unreachable) + ". Older releases ignore the pause, " +
 				"so do not let a node that runs an older release become the leader."
 		}
 		since = time.Now()
@@ -61,23 +61,24 @@ func (op *Operator) setPaused(ctx context.Context, name string, pause bool) (api
 	return result, err
 }
 
-// pausesObeyed refuses a pause while a node of an earlier release could lead: it would run the pipeline. It returns
-// the nodes that do not answer. They are no reason to refuse, since a node may be down for the same maintenance.
-func (op *Operator) pausesObeyed(ctx context.Context) (silent []string, err error) {
+// checkPauseSupport rejects a pause if any node runs an earlier release, which would run the
+// pipeline if it became the leader. It returns the unreachable nodes. They do not block the pause,
+// because they may be down for the same maintenance.
+func (op *Operator) checkPauseSupport(ctx context.Context) (unreachable []string, err error) {
 	var older []string
 	for id, r := range cluster.Poll[cluster.SelfReport](ctx, op.Peers, cluster.Others(op.Peers.Status()), cluster.AskSelf, nil) {
 		switch {
 		case r.Err != nil:
-			silent = append(silent, id)
+			unreachable = append(unreachable, id)
 		case r.Answer.Level < raftstate.PausesSince:
 			older = append(older, id)
 		}
 	}
-	slices.Sort(silent)
+	slices.Sort(unreachable)
 	slices.Sort(older)
 	if len(older) > 0 {
 		return nil, api.Refuse(api.Unavailable, "the release on "+nodesText(older)+" does not support pausing", "",
 			"upgrade "+nodesText(older)+", so that all nodes run the same release")
 	}
-	return silent, nil
+	return unreachable, nil
 }

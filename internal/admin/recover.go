@@ -14,28 +14,28 @@ import (
 	"github.com/kafkasync/kafkasync/source"
 )
 
-// refreshLater is added to a result where a gap has no end yet. Changes are missed until the pipeline
-// streams, and a refresh that has ended by then does not contain them.
+// refreshLater is appended to a result whose gap has no end yet. Changes are missed until the
+// pipeline is streaming again, so an earlier resend would not include them.
 const refreshLater = "Once the pipeline is streaming, backfills resend the rows of the affected tables, unless backfills are off. " +
 	"'kafkasync status' shows the progress."
 
-// recover gives changes up so that a pipeline can go on. It refuses while the pipeline could go on without a
-// loss.
-func (op *Operator) recover(ctx context.Context, o api.Recover) (api.Result, error) {
-	m, err := op.Pipelines.Require(op.Peers, o.Pipeline)
+// recover skips changes so that a pipeline can resume. It refuses while the pipeline could still
+// resume without loss.
+func (op *Operator) recover(ctx context.Context, cmd api.Recover) (api.Result, error) {
+	m, err := op.Pipelines.Require(op.Peers, cmd.Pipeline)
 	if err != nil {
 		return api.Result{}, err
 	}
-	if err := checkRecover(o); err != nil {
+	if err := checkRecover(cmd); err != nil {
 		return api.Result{}, err
 	}
-	if o.AdoptSlot && m.Slotless {
+	if cmd.AdoptSlot && m.Slotless {
 		return api.Result{}, api.Refuse(api.Invalid, fmt.Sprintf("the database of pipeline %s has no replication slots, "+
 			"so --adopt-slot does not apply", m.Name), "",
 			"to start from scratch at the current position: kafkasync recover "+m.Name+" --new-slot; or, to resume at a known position, "+
 				"use --skip-to POSITION --accept-gap")
 	}
-	cause, err := recoveryCause(m.Status.Snapshot(time.Now()), o.AcceptGap)
+	cause, err := recoveryCause(m.Status.Snapshot(time.Now()), cmd.AcceptGap)
 	if err != nil {
 		return api.Result{}, err
 	}
@@ -44,15 +44,15 @@ func (op *Operator) recover(ctx context.Context, o api.Recover) (api.Result, err
 		before := cluster.StateOf(op.Peers, m.Name).Gaps
 		var err error
 		switch {
-		case o.NewSlot:
+		case cmd.NewSlot:
 			result.Text, result.Left, err = newSlot(ctx, m, l, cause)
-		case o.AdoptSlot:
-			// The targets come first: once the slot is adopted, the command cannot be repeated.
+		case cmd.AdoptSlot:
+			// Adopt the targets first: once the slot is adopted, the command cannot be repeated.
 			if err = op.Stores.AdoptTargets(ctx, m.Name); err == nil {
 				result.Text, err = adoptSlot(ctx, m, l, cause)
 			}
 		default:
-			result.Text, err = skipTo(ctx, m, l, source.Position(o.SkipTo), cause)
+			result.Text, err = skipTo(ctx, m, l, source.Position(cmd.SkipTo), cause)
 		}
 		result.Gaps = op.newGaps(m.Name, before)
 		return err
@@ -60,25 +60,25 @@ func (op *Operator) recover(ctx context.Context, o api.Recover) (api.Result, err
 	return result, err
 }
 
-func checkRecover(o api.Recover) error {
-	ways := 0
-	for _, chosen := range []bool{o.NewSlot, o.AdoptSlot, o.SkipTo != ""} {
+func checkRecover(cmd api.Recover) error {
+	modes := 0
+	for _, chosen := range []bool{cmd.NewSlot, cmd.AdoptSlot, cmd.SkipTo != ""} {
 		if chosen {
-			ways++
+			modes++
 		}
 	}
 	switch {
-	case ways != 1:
+	case modes != 1:
 		return api.Refuse(api.Invalid, "recover needs exactly one of new_slot, adopt_slot and skip_to", "", "set exactly one of these fields")
-	case o.SkipTo != "" && !o.AcceptGap:
+	case cmd.SkipTo != "" && !cmd.AcceptGap:
 		return api.Refuse(api.Invalid, "skip_to requires accept_gap, because it skips changes",
-			"unpublished changes before "+o.SkipTo+" would be skipped", "set accept_gap to true")
+			"unpublished changes before "+cmd.SkipTo+" would be skipped", "set accept_gap to true")
 	}
 	return nil
 }
 
-// recoveryCause returns why a pipeline does not run, as it is stored with the gaps. It refuses if the
-// pipeline runs, or, unless accept is set, if it may go on without a loss.
+// recoveryCause returns why a pipeline is not running, in the form stored with its gaps. It refuses
+// if the pipeline is running or, unless accept is set, may still resume without loss.
 func recoveryCause(s pipeline.Snapshot, accept bool) (cause string, err error) {
 	if s.Err != nil {
 		_, fault := kafkasync.FaultOf(s.Err)
@@ -95,7 +95,8 @@ func recoveryCause(s pipeline.Snapshot, accept bool) (cause string, err error) {
 		return "", api.Refuse(api.Conflict, fmt.Sprintf("pipeline %s is starting and has reported no error, "+
 			"so there is nothing to recover", s.Name), "",
 			"check again in a moment: kafkasync status")
-	case s.Loss != "": // the pipeline only waits for its automatic recovery, which would give up the same changes
+	// The pipeline is only waiting for automatic recovery, which would skip the same changes.
+	case s.Loss != "":
 		cause = s.Loss
 	case s.State != pipeline.Stopped && !accept:
 		return "", api.Refuse(api.Conflict, fmt.Sprintf("pipeline %s has not stopped, and will resume without loss once this error is "+
@@ -107,12 +108,13 @@ func recoveryCause(s pipeline.Snapshot, accept bool) (cause string, err error) {
 	return supervisor.ShortCause(cause), nil
 }
 
-// newSlot makes the next run begin anew, at the present. If the database has slots, the old slot is removed
-// before the position is given up. In the other order, the next run after a crash in between would adopt the
-// slot that is to be thrown away. As it is, a crash leaves a position without a slot, which stops the
-// pipeline as before, and the order can be given again.
+// newSlot makes the next run start from scratch at the database's current position. The old slot,
+// if any, is dropped before the position is cleared. A crash in between leaves a position without a
+// slot, which keeps the pipeline stopped, and the command can be repeated. In the reverse order,
+// the run after a crash would adopt the slot that was to be discarded.
 //
-// left are the statements that remove what the pipeline may have made under earlier settings.
+// left holds the SQL statements that drop what the pipeline may have created under an earlier
+// configuration.
 func newSlot(ctx context.Context, m *supervisor.Pipeline, l *raftstate.Lease, cause string) (text string, left []string, err error) {
 	if !l.Declared() && m.Slotless {
 		return "", nil, api.Refuse(api.Conflict, fmt.Sprintf("pipeline %s has never started, so there is nothing to recover", m.Name), "", "fix the pipeline's error: "+cause)
@@ -144,8 +146,8 @@ func newSlot(ctx context.Context, m *supervisor.Pipeline, l *raftstate.Lease, ca
 		"Unpublished changes%s before the start of that slot are skipped. %s", m.Name, afterText(from), refreshLater), left, nil
 }
 
-// adoptSlot makes the next run go on where the slot on the server stands. It is a single Raft command, so a
-// crash cannot leave half of it.
+// adoptSlot makes the next run resume at the position of the existing slot. It is a single Raft
+// command, and therefore atomic.
 func adoptSlot(ctx context.Context, m *supervisor.Pipeline, l *raftstate.Lease, cause string) (string, error) {
 	from := l.Position()
 	if err := l.Skip(ctx, "", cause); err != nil {
@@ -173,20 +175,20 @@ func skipTo(ctx context.Context, m *supervisor.Pipeline, l *raftstate.Lease, to 
 	return fmt.Sprintf("Pipeline %s resumes at %s. Changes%s before that position are not published.", m.Name, to, afterText(from)), nil
 }
 
-// setPosition moves a pipeline to another place of the log, back or on.
-func (op *Operator) setPosition(ctx context.Context, o api.SetPosition) (api.Result, error) {
-	m, err := op.Pipelines.Require(op.Peers, o.Pipeline)
+// setPosition moves a pipeline backward or forward in the WAL or binlog.
+func (op *Operator) setPosition(ctx context.Context, cmd api.SetPosition) (api.Result, error) {
+	m, err := op.Pipelines.Require(op.Peers, cmd.Pipeline)
 	if err != nil {
 		return api.Result{}, err
 	}
-	now, to := cluster.StateOf(op.Peers, m.Name).Position, source.Position(o.Position)
+	now, to := cluster.StateOf(op.Peers, m.Name).Position, source.Position(cmd.Position)
 	switch {
 	case to == "":
 		return api.Result{}, api.Refuse(api.Invalid, "the request has no position", "", "see 'kafkasync "+
 			"position show "+m.Name+"' for the format")
 	case to == now:
 		return api.Result{}, api.Refuse(api.Conflict, fmt.Sprintf("pipeline %s is already at %s", m.Name, to), "", "")
-	case o.DryRun:
+	case cmd.DryRun:
 		return api.Result{Text: fmt.Sprintf("Pipeline %s (position: %s) will be interrupted and resume at %s. "+
 			"Moving backward publishes the changes in between again. Moving forward skips these changes, "+
 			"and records a gap for each captured table. The server must still retain the WAL or binlog from "+

@@ -10,7 +10,7 @@ import (
 	"github.com/kafkasync/kafkasync/internal/pipeline"
 )
 
-func TestWhyItStoppedIsKeptInAFewWords(t *testing.T) {
+func TestRecoveryCause_IsShortened(t *testing.T) {
 	const maxCause = 300
 	status := pipeline.NewStatus("shop")
 	fault := &kafkasync.Fault{What: strings.Repeat("ö", 2*maxCause), Risk: "all", Fix: "none"}
