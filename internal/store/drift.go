@@ -36,15 +36,15 @@ func (p *pass) findDrift(ctx context.Context) (found drift, err error) {
 			delete(found.documents, id)
 		}
 	}
-	if len(found.documents) == 0 || p.differencesExpected() {
-		return drift{}, nil
-	}
 	var versions map[string]int64
 	err = p.inspect(ctx, found.documents, func(ctx context.Context) (err error) {
 		if versions != nil { // meanwhile each process checks whether the target has lost writes
 			wait.For(ctx, checkInterval+time.Second)
 		}
-		if p.fill.store.cfg.CatchUp(ctx) != nil || p.differencesExpected() {
+		if p.differencesExpected() || p.fill.store.cfg.CatchUp(ctx) != nil || p.differencesExpected() {
+			// A later pass deletes. Ahead of a lagging pipeline, deletes could trip the delete
+			// guard; during a gap, they would bypass the guard of the sweep.
+			maps.DeleteFunc(p.suspects, func(_ string, one pair) bool { return !one.want.exists })
 			clear(found.documents)
 		} else if versions == nil {
 			versions, err = p.versions(ctx, found.documents)

@@ -169,3 +169,17 @@ func TestBackgroundPass_YieldsToARequest(t *testing.T) {
 		}
 	})
 }
+
+func TestBackgroundPass_DeletesNothingAheadOfALaggingPipeline(t *testing.T) {
+	withBackground(t, 1000, func(t *testing.T, r *rig) {
+		r.catchUp = func() error { return errors.New("timeout") }
+		r.set(0, 900, "")
+		if got := r.nextPass(); got.Deleted != 0 || got.Held != 0 {
+			t.Errorf("got %+v, want neither deletes nor a hold", got)
+		}
+		r.catchUp = func() error { return nil }
+		if got := r.nextPass(); got.Held != 900 {
+			t.Errorf("got %+v once no message can explain the missing rows, want a hold", got)
+		}
+	})
+}
