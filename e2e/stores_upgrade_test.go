@@ -181,3 +181,28 @@ func TestStoresEqualTheirQueryAcrossARollingUpgrade(t *testing.T) {
 		})
 	}
 }
+
+func TestUpgrade_ToBackgroundPassesReindexesNothingAndFindsNoDrift(t *testing.T) {
+	tier.Set(t, tier.Soak)
+	t.Parallel()
+	old, w := release(t, "445db8a8"), newStoreWorld(t, postgresOrigin(t))
+	program := w.sites["a"].binary
+	for _, s := range w.sites {
+		s.binary = old
+	}
+	w.startAll()
+	before := w.fills()
+	w.upgrade(program)
+	w.change(150)
+	w.equal("the upgrade")
+	upgraded := time.Now()
+	w.any().stores(t, "a pass of the cache and the index", func(all []api.Store) bool {
+		return !slices.ContainsFunc(all[1:], func(s api.Store) bool {
+			return s.Reconciliation == nil || s.Reconciliation.AgeSeconds < 0 || s.Reconciliation.AgeSeconds > time.Since(upgraded).Seconds()
+		})
+	})
+	w.showsNoDrift("the upgrade")
+	if after := w.fills(); !slices.Equal(after, before) {
+		t.Errorf("got the fills %v, want those from before the upgrade: %v", after, before)
+	}
+}
