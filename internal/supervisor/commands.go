@@ -17,22 +17,23 @@ var (
 	ErrBusy = errors.New("another command is running for this pipeline")
 )
 
-// command is a function to be called under a pipeline's lease, while the pipeline does not run.
+// command is a function to call under a pipeline's lease while the pipeline is not running.
 type command struct {
 	do       func(ctx context.Context, l *raftstate.Lease) error
 	deadline time.Time
-	done     chan error // gets one value once the command has been received
+	done     chan error // receives the result, if the supervisor accepted the command
 }
 
-// carryOut calls do under a lease that hold takes.
-func (o *command) carryOut(ctx context.Context, name string,
+// run calls do under a lease acquired by hold.
+func (c *command) run(ctx context.Context, name string,
 	hold func(context.Context, string, func(context.Context, *raftstate.Lease) error) error,
 ) error {
-	ctx, cancel := context.WithDeadlineCause(ctx, o.deadline, cluster.ErrTimeout)
+	ctx, cancel := context.WithDeadlineCause(ctx, c.deadline, cluster.ErrTimeout)
 	defer cancel()
-	err := hold(ctx, name, o.do)
+	err := hold(ctx, name, c.do)
 	if err != nil && ctx.Err() != nil && errors.Is(err, ctx.Err()) {
-		return fmt.Errorf("%w: %w", context.Cause(ctx), err) // libraries return only "deadline exceeded"
+		// Libraries return only "deadline exceeded".
+		return fmt.Errorf("%w: %w", context.Cause(ctx), err)
 	}
 	return err
 }
@@ -41,43 +42,43 @@ func (o *command) carryOut(ctx context.Context, name string,
 type commandQueue struct {
 	busy  atomic.Bool
 	queue chan *command
-	ended chan struct{} // closed when the supervisor receives no more commands
+	ended chan struct{} // closed when the supervisor stops accepting commands
 }
 
 func newCommandQueue() *commandQueue {
 	return &commandQueue{queue: make(chan *command), ended: make(chan struct{})}
 }
 
-// submit hands a command to the supervisor and returns the outcome. Once the supervisor has received it, the
-// order is carried out even if ctx ends: half of it would be worse than all.
-func (o *commandQueue) submit(ctx context.Context, do func(context.Context, *raftstate.Lease) error) error {
-	if !o.busy.CompareAndSwap(false, true) {
+// submit passes a command to the supervisor and returns its result. Once accepted, the command runs
+// to completion even if ctx is canceled, because a half-executed command would be worse.
+func (q *commandQueue) submit(ctx context.Context, do func(context.Context, *raftstate.Lease) error) error {
+	if !q.busy.CompareAndSwap(false, true) {
 		return ErrBusy
 	}
-	defer o.busy.Store(false)
+	defer q.busy.Store(false)
 	ctx, cancel := context.WithTimeoutCause(ctx, cluster.CommandTimeout, cluster.ErrTimeout)
 	defer cancel()
 	deadline, _ := ctx.Deadline()
-	given := &command{do: do, deadline: deadline, done: make(chan error, 1)}
+	cmd := &command{do: do, deadline: deadline, done: make(chan error, 1)}
 	select {
-	case o.queue <- given:
-		return <-given.done
-	case <-o.ended:
+	case q.queue <- cmd:
+		return <-cmd.done
+	case <-q.ended:
 		return raftstate.ErrStopped
 	case <-ctx.Done():
 		return context.Cause(ctx)
 	}
 }
 
-// next waits for a command, and returns nil when ctx has ended or the pause is over.
-func (o *commandQueue) next(ctx context.Context, over <-chan time.Time) *command {
+// next waits for a command. It returns nil when ctx is canceled or timeout fires.
+func (q *commandQueue) next(ctx context.Context, timeout <-chan time.Time) *command {
 	select {
-	case next := <-o.queue:
+	case next := <-q.queue:
 		return next
-	case <-over:
+	case <-timeout:
 	case <-ctx.Done():
 	}
 	return nil
 }
 
-func (o *commandQueue) close() { close(o.ended) }
+func (q *commandQueue) close() { close(q.ended) }

@@ -13,8 +13,8 @@ import (
 	"github.com/kafkasync/kafkasync/raftstate"
 )
 
-// supervised runs the supervisor until the test says so.
-func (tr *trial) supervised(t *testing.T) (stop func()) {
+// startSupervisor runs the supervisor until stop is called.
+func (tr *supervisorFixture) startSupervisor(t *testing.T) (stop func()) {
 	t.Helper()
 	ctx, cancel := context.WithCancel(t.Context())
 	ended := make(chan struct{})
@@ -28,8 +28,8 @@ func (tr *trial) supervised(t *testing.T) (stop func()) {
 	}
 }
 
-// untilInterrupted is a run without an end.
-func (tr *trial) untilInterrupted() {
+// untilInterrupted makes each run last until it is interrupted.
+func (tr *supervisorFixture) untilInterrupted() {
 	tr.run = func(ctx context.Context, _ pipeline.Lease) error {
 		tr.runs = append(tr.runs, time.Now())
 		tr.status.SetState(pipeline.Streaming, nil)
@@ -38,13 +38,13 @@ func (tr *trial) untilInterrupted() {
 	}
 }
 
-func nothing(context.Context, *raftstate.Lease) error { return nil }
+func noOpCommand(context.Context, *raftstate.Lease) error { return nil }
 
-func TestAnOrderInterruptsTheRunAndSupervisionGoesOn(t *testing.T) {
+func TestSubmit_InterruptsRunAndResumes(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		tr := newTrial(nil)
+		tr := newSupervisorFixture(nil)
 		tr.untilInterrupted()
-		defer tr.supervised(t)()
+		defer tr.startSupervisor(t)()
 		synctest.Wait()
 		var while int
 		err := tr.commandQueue.submit(t.Context(), func(context.Context, *raftstate.Lease) error {
@@ -64,17 +64,17 @@ func TestAnOrderInterruptsTheRunAndSupervisionGoesOn(t *testing.T) {
 	})
 }
 
-func TestAnOrderEndsAPauseAndAStop(t *testing.T) {
+func TestSubmit_EndsBackoffAndStop(t *testing.T) {
 	for name, class := range map[string]kafkasync.Class{"a pause": kafkasync.Wait, "a stop": kafkasync.Stop} {
 		synctest.Test(t, func(t *testing.T) {
-			tr := newTrial(func(int) error { return &kafkasync.Fault{Class: class, What: "the slot is gone"} })
-			defer tr.supervised(t)()
+			tr := newSupervisorFixture(func(int) error { return &kafkasync.Fault{Class: class, What: "the slot is gone"} })
+			defer tr.startSupervisor(t)()
 			synctest.Wait()
 			if len(tr.runs) != 1 {
 				t.Fatalf("%s: got %d runs, want 1", name, len(tr.runs))
 			}
 			tr.untilInterrupted()
-			if err := tr.commandQueue.submit(t.Context(), nothing); err != nil {
+			if err := tr.commandQueue.submit(t.Context(), noOpCommand); err != nil {
 				t.Errorf("%s: got %v", name, err)
 			}
 			synctest.Wait()
@@ -85,11 +85,11 @@ func TestAnOrderEndsAPauseAndAStop(t *testing.T) {
 	}
 }
 
-func TestOrdersAreCarriedOutOneAtATime(t *testing.T) {
+func TestSubmit_RunsOneCommandAtATime(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		tr := newTrial(nil)
+		tr := newSupervisorFixture(nil)
 		tr.untilInterrupted()
-		defer tr.supervised(t)()
+		defer tr.startSupervisor(t)()
 		release, first := make(chan struct{}), make(chan error, 1)
 		go func() {
 			first <- tr.commandQueue.submit(t.Context(), func(context.Context, *raftstate.Lease) error {
@@ -98,24 +98,24 @@ func TestOrdersAreCarriedOutOneAtATime(t *testing.T) {
 			})
 		}()
 		synctest.Wait()
-		if err := tr.commandQueue.submit(t.Context(), nothing); !errors.Is(err, ErrBusy) {
+		if err := tr.commandQueue.submit(t.Context(), noOpCommand); !errors.Is(err, ErrBusy) {
 			t.Errorf("got %v for a second order, want errBusy", err)
 		}
 		close(release)
 		if err := <-first; err != nil {
 			t.Errorf("got %v for the first order", err)
 		}
-		if err := tr.commandQueue.submit(t.Context(), nothing); err != nil {
+		if err := tr.commandQueue.submit(t.Context(), noOpCommand); err != nil {
 			t.Errorf("got %v for an order after it", err)
 		}
 	})
 }
 
-func TestAnOrderIsBounded(t *testing.T) {
+func TestSubmit_TimesOut(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		tr := newTrial(nil)
+		tr := newSupervisorFixture(nil)
 		tr.untilInterrupted()
-		defer tr.supervised(t)()
+		defer tr.startSupervisor(t)()
 		began := time.Now()
 		err := tr.commandQueue.submit(t.Context(), func(ctx context.Context, _ *raftstate.Lease) error {
 			<-ctx.Done()
@@ -127,11 +127,11 @@ func TestAnOrderIsBounded(t *testing.T) {
 	})
 }
 
-func TestAnOrderThatBeganIsCarriedOutAlthoughNobodyWaits(t *testing.T) {
+func TestSubmit_CompletesAfterCallerCancels(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		tr := newTrial(nil)
+		tr := newSupervisorFixture(nil)
 		tr.untilInterrupted()
-		defer tr.supervised(t)()
+		defer tr.startSupervisor(t)()
 		ctx, leave := context.WithCancel(t.Context())
 		err := tr.commandQueue.submit(ctx, func(ctx context.Context, _ *raftstate.Lease) error {
 			leave()
@@ -144,11 +144,11 @@ func TestAnOrderThatBeganIsCarriedOutAlthoughNobodyWaits(t *testing.T) {
 	})
 }
 
-func TestAnOrderAtTheEndOfTheNodeIsAnswered(t *testing.T) {
+func TestSubmit_ReturnsDuringShutdown(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		tr := newTrial(nil)
+		tr := newSupervisorFixture(nil)
 		tr.untilInterrupted()
-		stop := tr.supervised(t)
+		stop := tr.startSupervisor(t)
 		under := make(chan struct{})
 		answered := make(chan error, 1)
 		go func() {
@@ -163,7 +163,7 @@ func TestAnOrderAtTheEndOfTheNodeIsAnswered(t *testing.T) {
 		if err := <-answered; !errors.Is(err, raftstate.ErrStopped) {
 			t.Errorf("got %v for an order under way, want ErrStopped", err)
 		}
-		if err := tr.commandQueue.submit(t.Context(), nothing); !errors.Is(err, raftstate.ErrStopped) {
+		if err := tr.commandQueue.submit(t.Context(), noOpCommand); !errors.Is(err, raftstate.ErrStopped) {
 			t.Errorf("got %v for one after the end, want ErrStopped", err)
 		}
 	})

@@ -14,9 +14,9 @@ import (
 	"github.com/kafkasync/kafkasync/source"
 )
 
-func TestALogThatIsLostWhileThePipelineHasStoppedIsShown(t *testing.T) {
+func TestRetentionGuard_ReportsLossWhileStopped(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		tr := newTrial(func(int) error { return &kafkasync.Fault{Class: kafkasync.Stop, What: "a message is too large"} })
+		tr := newSupervisorFixture(func(int) error { return &kafkasync.Fault{Class: kafkasync.Stop, What: "a message is too large"} })
 		server := &losingServer{}
 		tr.source = server
 		var lost pipeline.Snapshot
@@ -40,7 +40,7 @@ func TestALogThatIsLostWhileThePipelineHasStoppedIsShown(t *testing.T) {
 
 // losingServer retains 4096 bytes for the pipeline, unless they are gone.
 type losingServer struct {
-	calmServer
+	healthyServer
 
 	gone atomic.Pointer[kafkasync.Fault]
 }

@@ -11,8 +11,8 @@ import (
 	"github.com/kafkasync/kafkasync/source"
 )
 
-// pausedRun takes the place of a run while the pipeline is paused: it holds the lease, neither reads nor publishes, and
-// checks that the server keeps the log that the next run needs.
+// pausedRun replaces the normal run while the pipeline is paused. It holds the lease, neither reads
+// nor publishes, and checks that the server retains the WAL or binlog for the next run.
 type pausedRun struct {
 	name   string
 	source source.Server
@@ -20,8 +20,9 @@ type pausedRun struct {
 	log    *slog.Logger
 }
 
-// withPauses returns a run that is a pausedRun while the pipeline is paused. A lease is granted after all that earlier
-// leaders have stored is applied, so no node misses a pause. The order that ends the pause interrupts the pausedRun.
+// withPauses wraps run so that r runs instead while the pipeline is paused. No node misses a pause,
+// because a lease is granted only after all earlier Raft entries are applied. The resume command
+// interrupts r.
 func withPauses(r pausedRun, pausedSince func(pipeline string) time.Time, run func(context.Context, pipeline.Lease) error,
 ) func(context.Context, pipeline.Lease) error {
 	return func(ctx context.Context, lease pipeline.Lease) error {
@@ -33,11 +34,12 @@ func withPauses(r pausedRun, pausedSince func(pipeline string) time.Time, run fu
 	}
 }
 
-// run returns the cause of ctx once that has ended, or an error of class Stop once log is gone that is needed.
+// run returns the cause of ctx once ctx is canceled, or an error of class Stop once required WAL or
+// binlog is gone.
 func (r *pausedRun) run(ctx context.Context, lease pipeline.Lease, since time.Time) error {
 	r.status.Rest(lease, time.Now(), pausedFault(r.name, since, ""))
 	r.log.InfoContext(ctx, "the pipeline is paused", "since", since, "fix", ResumeCommand(r.name))
-	guard := logGuard{source: r.source, log: r.log, fix: ResumeCommand(r.name)}
+	guard := retentionGuard{source: r.source, log: r.log, fix: ResumeCommand(r.name)}
 	return guard.watch(ctx, lease, since, func(kept source.Kept, err error) error {
 		risk := kept.Risk()
 		switch {

@@ -19,7 +19,7 @@ import (
 	"github.com/kafkasync/kafkasync/source"
 )
 
-// Pipeline is a pipeline of this node's config file, as commands and the status see it.
+// Pipeline is a pipeline in this node's config file, as seen by admin commands and the status.
 type Pipeline struct {
 	Name       string
 	Status     *pipeline.Status
@@ -28,7 +28,8 @@ type Pipeline struct {
 	Slotless   bool // the database has no replication slots
 	Supervisor *Supervisor
 	Backfills  *raftstore.Store
-	Outlet     *atomic.Pointer[pipeline.Outlet] // of the current run; holds nil between runs
+	// Outlet points to the outlet of the current run, or to nil between runs.
+	Outlet *atomic.Pointer[pipeline.Outlet]
 	// Dependencies follows the tables that the queries of its stores read.
 	Dependencies *dependency.Tracker
 
@@ -37,8 +38,10 @@ type Pipeline struct {
 
 	Topics   func(tables []string) ([]route.Topic, error)
 	Captures func(table string) bool
-	Mentions func(table string) bool // whether a rule matches the table, even if only to skip it
-	// RefusedSchemas returns the migrations that the schema registry has rejected. It is nil for a pipeline without schemas.
+	// Mentions reports whether any rule matches the table, including a skip rule.
+	Mentions func(table string) bool
+	// RefusedSchemas returns the migrations that the schema registry has rejected. It is nil for a
+	// pipeline without schemas.
 	RefusedSchemas func() []kafkasync.Fault
 }
 
@@ -53,10 +56,10 @@ func (all Pipelines) Find(name string) *Pipeline {
 	return nil
 }
 
-// Removed returns the pipelines that the Raft state holds and the config file does not name, because they were renamed or
-// deleted. Postgres retains WAL for the slot of each.
-func (all Pipelines) Removed(remembered []raftstate.Pipeline) (removed []raftstate.Pipeline) {
-	for _, p := range remembered {
+// Removed returns the pipelines that are in the Raft state but not in the config file, because they
+// were renamed or deleted. Postgres still retains WAL for their slots.
+func (all Pipelines) Removed(stored []raftstate.Pipeline) (removed []raftstate.Pipeline) {
+	for _, p := range stored {
 		if all.Find(p.Name) == nil && (p.Declared || p.Position != "") {
 			removed = append(removed, p)
 		}
@@ -64,7 +67,8 @@ func (all Pipelines) Removed(remembered []raftstate.Pipeline) (removed []raftsta
 	return removed
 }
 
-// BackfillMode returns which gaps of a pipeline are closed automatically: none if the config file lacks the pipeline.
+// BackfillMode returns which gaps of a pipeline are closed automatically: none if the config file
+// lacks the pipeline.
 func (all Pipelines) BackfillMode(name string) backfill.Mode {
 	if p := all.Find(name); p != nil {
 		return p.Backfills.Mode
@@ -72,8 +76,8 @@ func (all Pipelines) BackfillMode(name string) backfill.Mode {
 	return backfill.Off
 }
 
-// Lacking returns the covered tables that no rule of the config file mentions. If this node led, their pipelines would wait, or
-// not run at all.
+// Lacking returns the covered tables that no rule in the config file mentions. If this node became
+// the leader, their pipelines would wait or not run at all.
 func (all Pipelines) Lacking(covered cluster.Tables) cluster.Tables {
 	lacks := cluster.Tables{}
 	for name, tables := range covered {
@@ -87,7 +91,7 @@ func (all Pipelines) Lacking(covered cluster.Tables) cluster.Tables {
 	return lacks
 }
 
-// Require is Find for a command. It returns a refusal that says what the operator may have meant.
+// Require is like Find, but returns a refusal with a suggestion if there is no such pipeline.
 func (all Pipelines) Require(peers cluster.Peers, name string) (*Pipeline, error) {
 	if p := all.Find(name); p != nil {
 		return p, nil

@@ -16,30 +16,30 @@ import (
 
 // Recovery configures the automatic recovery after a loss of WAL or binlog.
 type Recovery struct {
-	// After is how long the loss must last before the pipeline gives the changes up. During a failover, a server may get its slot, or
-	// apply what it lacks, a moment later.
+	// After is how long the loss must persist before the pipeline skips the changes. During a
+	// failover, a server may receive its slot or catch up a moment later.
 	After time.Duration
-	// ReachKafka returns nil if Kafka answers.
+	// ReachKafka returns nil if Kafka is reachable.
 	ReachKafka func(ctx context.Context) error
 }
 
-// errRenewed ends a run whose pipeline has begun anew, so that the next run begins at once.
-var errRenewed = errors.New("the pipeline resumes from the WAL or binlog that is still available")
+// errRecovered ends a run after an automatic recovery, and resets the restart backoff.
+var errRecovered = errors.New("the pipeline resumes from the WAL or binlog that is still available")
 
-// renewal lets a pipeline go on by itself after its server has lost log that was not read yet. All covered tables get a gap, and
-// the backfills that close the gaps send them again.
-type renewal struct {
+// autoRecovery resumes a pipeline after its server has lost unread WAL or binlog. Every covered
+// table gets a gap, which a backfill then closes by resending the table.
+type autoRecovery struct {
 	source source.Repairable
-	kafka  func(ctx context.Context) error // returns nil if Kafka answers
+	kafka  func(ctx context.Context) error // see Recovery.ReachKafka
 	grace  time.Duration                   // see Recovery.After
 	status *pipeline.Status
 	log    *slog.Logger
 
-	found string    // the loss with which the last run ended; "" if it ended otherwise
-	since time.Time // when that was first found
+	loss  string    // the loss that ended the last run, or ""
+	since time.Time // when that loss was first seen
 }
 
-// lossyLease is a lease under which changes can be given up. *raftstate.Lease is one.
+// lossyLease is a lease under which changes can be skipped. *raftstate.Lease implements it.
 type lossyLease interface {
 	pipeline.Lease
 	Earlier() source.Position
@@ -48,53 +48,56 @@ type lossyLease interface {
 	KeepOverflows(ctx context.Context, times []time.Time) error
 }
 
-// after takes the error with which a run has ended, and returns the one to act on. If the run has found a loss of log, that is a Fault of class
-// Wait at first, and errRenewed once the loss has lasted and the pipeline has been renewed. What can be skipped in place is skipped at once: no
-// server will ever send it.
-func (r *renewal) after(ctx context.Context, lease lossyLease, err error) error {
+// afterRun maps the error that ended a run to the error that the supervisor acts on. A loss of WAL
+// or binlog becomes a Fault of class Wait at first, and errRecovered once the loss has outlasted
+// the grace period and the pipeline has been recovered. A loss with a known end (LostError.After)
+// is skipped at once, because no server will ever send those changes.
+func (r *autoRecovery) afterRun(ctx context.Context, lease lossyLease, err error) error {
 	var lost *source.LostError
 	switch {
 	case r == nil:
 		return err
 	case !errors.As(err, &lost) || ctx.Err() != nil:
-		r.found = ""
+		r.loss = ""
 		return err
 	}
-	if what := wait.Gist(err); what != r.found {
-		r.found, r.since = what, time.Now()
+	if what := wait.Gist(err); what != r.loss {
+		r.loss, r.since = what, time.Now()
 	}
 	due := r.since.Add(r.grace)
-	if rested := restedAt(lease.Overflows(), time.Now()); lost.Overflow && rested.After(due) {
-		due = rested
+	if backoffEnd := overflowBackoffEnd(lease.Overflows(), time.Now()); lost.Overflow && backoffEnd.After(due) {
+		due = backoffEnd
 	}
 	if lost.After == "" && time.Now().Before(due) {
-		return pendingLoss{awaited(err, due), lost}
+		return pendingLoss{graceFault(err, due), lost}
 	}
-	return r.renew(ctx, lease, lost)
+	return r.skipLoss(ctx, lease, lost)
 }
 
-// restedAt returns when the server may keep log for the pipeline again, given when that went on after earlier overflows: at once the first
-// time within a day, then after an hour, and after twice as long each further time.
-func restedAt(overflows []time.Time, now time.Time) time.Time {
-	recent := recentOf(overflows, now)
+// overflowBackoffEnd returns the earliest time at which the pipeline may resume after its slot
+// exceeded the WAL retention limit, given the times of earlier resumptions. The first resumption
+// within a day is immediate, the second waits an hour, and each further one twice as long.
+func overflowBackoffEnd(overflows []time.Time, now time.Time) time.Time {
+	recent := recentOverflows(overflows, now)
 	if len(recent) == 0 {
 		return now
 	}
 	return recent[len(recent)-1].Add(time.Hour << (len(recent) - 1))
 }
 
-// recentOf returns the overflows of the last day, at most the last few.
-func recentOf(overflows []time.Time, now time.Time) []time.Time {
+// recentOverflows returns the latest overflows of the past day, up to maxRecent.
+func recentOverflows(overflows []time.Time, now time.Time) []time.Time {
 	const day, maxRecent = 24 * time.Hour, 5
 	recent := slices.DeleteFunc(slices.Clone(overflows), func(at time.Time) bool { return now.Sub(at) > day })
 	return recent[max(0, len(recent)-maxRecent):]
 }
 
-// refused reports whether the pipeline has stopped because a loss of log could not be given up.
-func (r *renewal) refused() bool { return r != nil && r.found != "" }
+// failed reports whether the pipeline stopped because a loss could not be recovered from.
+func (r *autoRecovery) failed() bool { return r != nil && r.loss != "" }
 
-// pendingLoss is the reason why the recovery from a loss waits. The text and the class are those of the reason, and errors.As finds the
-// loss as well: an operator may recover the pipeline meanwhile.
+// pendingLoss explains why the recovery from a loss is waiting. It has the text and class of the
+// embedded error, but errors.As also finds the loss, so that an operator can recover the pipeline
+// manually in the meantime.
 type pendingLoss struct { //nolint:errname // it only annotates an error
 	error
 
@@ -111,8 +114,8 @@ func (e pendingLoss) As(target any) bool {
 	return ok
 }
 
-// awaited returns the Fault of a loss that may still pass.
-func awaited(err error, until time.Time) error {
+// graceFault returns the Fault for a loss that may still turn out to be temporary.
+func graceFault(err error, until time.Time) error {
 	_, fault := kafkasync.FaultOf(err)
 	fault.Class = kafkasync.Wait
 	fault.Fix = "wait: if the WAL or binlog is still missing at " + until.UTC().Format("15:04:05 MST") + ", the pipeline will resume " +
@@ -120,12 +123,12 @@ func awaited(err error, until time.Time) error {
 	return &fault
 }
 
-// renew gives up the log that is lost, and returns errRenewed.
-func (r *renewal) renew(ctx context.Context, lease lossyLease, lost *source.LostError) error {
+// skipLoss skips the lost WAL or binlog, and returns errRecovered.
+func (r *autoRecovery) skipLoss(ctx context.Context, lease lossyLease, lost *source.LostError) error {
 	const doing = "resuming after a loss of WAL or binlog"
 	from, to := lease.Position(), lost.After
 	if to == "" {
-		// Kafka must answer first: for a new slot, the server would keep its log although nobody can read it.
+		// Check Kafka first. Otherwise a new slot would retain WAL that nothing can consume.
 		if err := r.kafka(ctx); err != nil {
 			return pendingLoss{fmt.Errorf("%s: %w", doing, err), lost}
 		}
@@ -135,12 +138,12 @@ func (r *renewal) renew(ctx context.Context, lease lossyLease, lost *source.Lost
 		}
 	}
 	if lost.Overflow {
-		if err := lease.KeepOverflows(ctx, append(recentOf(lease.Overflows(), time.Now()), time.Now())); err != nil {
+		if err := lease.KeepOverflows(ctx, append(recentOverflows(lease.Overflows(), time.Now()), time.Now())); err != nil {
 			return err
 		}
 	}
 	now := time.Now().UTC()
-	began := "an unknown time" // the log may have been lost while no node ran
+	began := "an unknown time" // the loss may have happened while no node was running
 	if intact := r.status.PublishedUntil(now); !intact.IsZero() {
 		began = intact.Format(time.DateTime)
 	}
@@ -148,16 +151,16 @@ func (r *renewal) renew(ctx context.Context, lease lossyLease, lost *source.Lost
 	if err := lease.Skip(ctx, to, cause); err != nil {
 		return err
 	}
-	r.found = ""
+	r.loss = ""
 	r.log.WarnContext(ctx, "resuming the pipeline after a loss of WAL or binlog; "+
 		"its tables will be resent", "cause", cause, "from", string(from), "to", string(to))
-	return errRenewed
+	return errRecovered
 }
 
-// maxCause is how many characters of the cause are stored with each gap.
+// maxCause is the number of characters of the cause that are stored with each gap.
 const maxCause = 300
 
-// ShortCause returns a cause as it is stored with each gap.
+// ShortCause truncates a cause to the length that is stored with each gap.
 func ShortCause(cause string) string {
 	if runes := []rune(cause); len(runes) > maxCause {
 		return string(runes[:maxCause]) + "..."

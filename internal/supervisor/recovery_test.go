@@ -14,20 +14,20 @@ import (
 	"github.com/kafkasync/kafkasync/source"
 )
 
-// shortenedServer is a database that has lost log.
-type shortenedServer struct {
+// truncatedServer is a database that has lost WAL or binlog.
+type truncatedServer struct {
 	source.Server
 
-	refuses error // of Renew
+	refuses error // returned by Renew
 	earlier source.Position
 }
 
-func (s *shortenedServer) Renew(_ context.Context, _, earlier source.Position, _ source.Memory) (source.Position, error) {
+func (s *truncatedServer) Renew(_ context.Context, _, earlier source.Position, _ source.Memory) (source.Position, error) {
 	s.earlier = earlier
 	return "p9", s.refuses
 }
 
-// skippingLease records what was given up.
+// skippingLease records what was skipped.
 type skippingLease struct {
 	lossyLease
 
@@ -52,23 +52,23 @@ const lossLasts = time.Minute
 
 var errSlotLost = source.Lost(&kafkasync.Fault{Class: kafkasync.Stop, What: "the slot is gone", Fix: "recover"})
 
-func newRenewal(server *shortenedServer, kafka error) *renewal {
-	return &renewal{
+func newAutoRecovery(server *truncatedServer, kafka error) *autoRecovery {
+	return &autoRecovery{
 		source: server, grace: lossLasts, kafka: func(context.Context) error { return kafka }, status: pipeline.NewStatus("shop"), log: slog.New(slog.DiscardHandler),
 	}
 }
 
-func TestALossThatLastsIsGivenUp(t *testing.T) {
+func TestAutoRecovery_SkipsPersistentLoss(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		server, lease := &shortenedServer{}, &skippingLease{}
-		r := newRenewal(server, nil)
+		server, lease := &truncatedServer{}, &skippingLease{}
+		r := newAutoRecovery(server, nil)
 		began := time.Now()
-		err := r.after(t.Context(), lease, errSlotLost)
+		err := r.afterRun(t.Context(), lease, errSlotLost)
 		for kafkasync.ClassOf(err) == kafkasync.Wait {
 			time.Sleep(10 * time.Second) //nolint:forbidigo // the bubble's time, between two runs
-			err = r.after(t.Context(), lease, errSlotLost)
+			err = r.afterRun(t.Context(), lease, errSlotLost)
 		}
-		if took := time.Since(began); !errors.Is(err, errRenewed) || took != lossLasts {
+		if took := time.Since(began); !errors.Is(err, errRecovered) || took != lossLasts {
 			t.Fatalf("got %v after %v, want that it went on after %v", err, took, lossLasts)
 		}
 		if len(lease.skipped) != 1 || !strings.HasPrefix(lease.skipped[0], "p9: the slot is gone (changes from an unknown time to 2000-01-01 00:01:00 UTC)") || server.earlier != "p4" {
@@ -77,10 +77,10 @@ func TestALossThatLastsIsGivenUp(t *testing.T) {
 	})
 }
 
-func TestWhatTheServerCannotSendIsSkippedAtOnce(t *testing.T) {
+func TestAutoRecovery_SkipsUnsendableChangesImmediately(t *testing.T) {
 	lease := &skippingLease{}
 	unsendable := &source.LostError{Err: &kafkasync.Fault{Class: kafkasync.Stop, What: "a row is too large"}, After: "p6"}
-	if err := newRenewal(&shortenedServer{}, errors.New("not asked")).after(t.Context(), lease, unsendable); !errors.Is(err, errRenewed) {
+	if err := newAutoRecovery(&truncatedServer{}, errors.New("not asked")).afterRun(t.Context(), lease, unsendable); !errors.Is(err, errRecovered) {
 		t.Errorf("got %v, want that it went on", err)
 	}
 	if len(lease.skipped) != 1 || !strings.HasPrefix(lease.skipped[0], "p6: a row is too large (") {
@@ -88,17 +88,17 @@ func TestWhatTheServerCannotSendIsSkippedAtOnce(t *testing.T) {
 	}
 }
 
-func TestALossThatPassesIsNoLoss(t *testing.T) {
+func TestAutoRecovery_IgnoresTemporaryLoss(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		lease := &skippingLease{}
-		r := newRenewal(&shortenedServer{}, nil)
+		r := newAutoRecovery(&truncatedServer{}, nil)
 		for range 10 {
-			if err := r.after(t.Context(), lease, errSlotLost); kafkasync.ClassOf(err) != kafkasync.Wait || !strings.Contains(err.Error(), "to fix: wait: ") {
+			if err := r.afterRun(t.Context(), lease, errSlotLost); kafkasync.ClassOf(err) != kafkasync.Wait || !strings.Contains(err.Error(), "to fix: wait: ") {
 				t.Fatalf("got %v, want to wait for nobody", err)
 			}
 			time.Sleep(lossLasts / 2) //nolint:forbidigo // the bubble's time, between two runs
 			reset := errors.New("connection reset")
-			if err := r.after(t.Context(), lease, reset); !errors.Is(err, reset) {
+			if err := r.afterRun(t.Context(), lease, reset); !errors.Is(err, reset) {
 				t.Fatalf("got %v, want %v", err, reset)
 			}
 			time.Sleep(lossLasts / 2) //nolint:forbidigo // as above
@@ -109,23 +109,23 @@ func TestALossThatPassesIsNoLoss(t *testing.T) {
 	})
 }
 
-func TestNothingIsGivenUpWithoutKafkaOrOnAnotherServer(t *testing.T) {
+func TestAutoRecovery_RequiresKafkaAndSameServer(t *testing.T) {
 	other := &kafkasync.Fault{Class: kafkasync.Stop, What: "the server has never had the log"}
 	away := errors.New("no broker answers")
 	for name, r := range map[string]struct {
-		server *shortenedServer
+		server *truncatedServer
 		kafka  error
 		want   error
 	}{
-		"without Kafka":     {&shortenedServer{}, away, away},
-		"on another server": {&shortenedServer{refuses: other}, nil, other},
+		"without Kafka":     {&truncatedServer{}, away, away},
+		"on another server": {&truncatedServer{refuses: other}, nil, other},
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				lease, renewal := &skippingLease{}, newRenewal(r.server, r.kafka)
-				_ = renewal.after(t.Context(), lease, errSlotLost)
+				lease, renewal := &skippingLease{}, newAutoRecovery(r.server, r.kafka)
+				_ = renewal.afterRun(t.Context(), lease, errSlotLost)
 				time.Sleep(lossLasts) //nolint:forbidigo // the bubble's time
-				if err := renewal.after(t.Context(), lease, errSlotLost); !errors.Is(err, r.want) || len(lease.skipped) > 0 {
+				if err := renewal.afterRun(t.Context(), lease, errSlotLost); !errors.Is(err, r.want) || len(lease.skipped) > 0 {
 					t.Errorf("got %v and %q, want %v and nothing given up", err, lease.skipped, r.want)
 				}
 			})
@@ -133,15 +133,16 @@ func TestNothingIsGivenUpWithoutKafkaOrOnAnotherServer(t *testing.T) {
 	}
 }
 
-// A slot that fills the disk again and again must not come back each time.
-func TestASlotThatFillsTheDiskComesBackLaterEachTime(t *testing.T) {
+// A slot that keeps exceeding the retention limit must not be recreated immediately each time.
+func TestAutoRecovery_BacksOffAfterOverflows(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		lease := &skippingLease{}
 		overflow := &source.LostError{Err: &kafkasync.Fault{Class: kafkasync.Stop, What: "its log was removed"}, Overflow: true}
 		for i, want := range []time.Duration{lossLasts, time.Hour, 2 * time.Hour, 4 * time.Hour} {
 			began := time.Now()
-			r := newRenewal(&shortenedServer{}, nil) // what has filled the disk may have ended the node, too
-			for !errors.Is(r.after(t.Context(), lease, overflow), errRenewed) {
+			// Use a new instance: the full disk may have crashed the node too.
+			r := newAutoRecovery(&truncatedServer{}, nil)
+			for !errors.Is(r.afterRun(t.Context(), lease, overflow), errRecovered) {
 				time.Sleep(10 * time.Second) //nolint:forbidigo // the bubble's time, between two runs
 			}
 			if took := time.Since(began); took != want {
@@ -149,8 +150,8 @@ func TestASlotThatFillsTheDiskComesBackLaterEachTime(t *testing.T) {
 			}
 		}
 		time.Sleep(25 * time.Hour) //nolint:forbidigo // the bubble's time
-		if rested := restedAt(lease.overflows, time.Now()); rested.After(time.Now()) {
-			t.Errorf("got a pause until %v a day later, want none", rested)
+		if backoffEnd := overflowBackoffEnd(lease.overflows, time.Now()); backoffEnd.After(time.Now()) {
+			t.Errorf("got a pause until %v a day later, want none", backoffEnd)
 		}
 	})
 }

@@ -13,7 +13,8 @@ import (
 	"github.com/kafkasync/kafkasync/source"
 )
 
-// RemovedFault is the error of a pipeline that has left the config file without being dropped.
+// RemovedFault is the error of a pipeline that was removed from the config file without being
+// dropped.
 func RemovedFault(name string) *kafkasync.Fault {
 	return &kafkasync.Fault{
 		Class: kafkasync.Stop, What: fmt.Sprintf("pipeline %s is no longer in the config file, so no node runs it", name),
@@ -22,10 +23,10 @@ func RemovedFault(name string) *kafkasync.Fault {
 	}
 }
 
-// withReplacementGaps returns a run that also records gaps if the pipeline takes the place of a removed one.
-// The removed pipeline published the changes of a table up to its last position, and the new one publishes
-// them from its first. The gap between the two is stored before that first position, so that no crash in
-// between hides it.
+// withReplacementGaps wraps run to record gaps if the pipeline replaces a removed one. Changes
+// between the removed pipeline's last position and the new pipeline's first were published by
+// neither. The gap is stored before that first position is committed, so that a crash cannot hide
+// it.
 func withReplacementGaps(name string, managed func() Pipelines, status func() raftstate.Status, run func(context.Context, pipeline.Lease) error,
 ) func(context.Context, pipeline.Lease) error {
 	return func(ctx context.Context, lease pipeline.Lease) error {
@@ -39,8 +40,8 @@ func withReplacementGaps(name string, managed func() Pipelines, status func() ra
 	}
 }
 
-// replacementLease is the lease of a pipeline that has no position yet and may take the place of a removed
-// one.
+// replacementLease is the lease of a pipeline that has no position yet and may be replacing a
+// removed one.
 type replacementLease struct {
 	pipeline.Lease
 
@@ -58,8 +59,8 @@ func (l *replacementLease) Commit(ctx context.Context, p source.Position) error 
 	return l.Lease.Commit(ctx, p)
 }
 
-// missed returns the gaps between the last positions of the removed pipelines and the first position of this
-// one.
+// missed returns the gaps between the last positions of the removed pipelines and the first
+// position of this one.
 func (l *replacementLease) missed(to source.Position) (gaps []source.Gap) {
 	for _, c := range l.Covered() {
 		for _, p := range l.removed {
@@ -74,19 +75,21 @@ func (l *replacementLease) missed(to source.Position) (gaps []source.Gap) {
 	return gaps
 }
 
-// dropped remembers that an operator has dropped a pipeline that this node's file still has. Otherwise this node would begin it anew as
-// soon as it leads: with a slot that nobody expects, and for which the server keeps its log. A node that starts knows of no drop.
-type dropped struct{ marked atomic.Bool }
+// dropMarker records that an operator has dropped a pipeline that is still in this node's config
+// file. Without it, this node would restart the pipeline from scratch on becoming the leader, and
+// create an unexpected slot that retains WAL. The marker does not survive a restart of the node.
+type dropMarker struct{ marked atomic.Bool }
 
-// remembered is what the cluster remembers of a pipeline. *raftstate.Lease implements it.
-type remembered interface {
+// storedState is a pipeline's replicated state. *raftstate.Lease implements it.
+type storedState interface {
 	Position() source.Position
 	Declared() bool
 }
 
-// refusal returns why a pipeline must not run under its lease; nil if it may. The cluster remembers something of it if the drop has failed, or if
-// another node was started since and has begun it anew. Then it runs here, too.
-func (d *dropped) refusal(pipeline string, r remembered) error {
+// check returns an error if the pipeline was dropped and must not run. If the pipeline has
+// replicated state, either the drop failed or a restarted node has started the pipeline from
+// scratch. The marker is then cleared, and the pipeline may run here too.
+func (d *dropMarker) check(pipeline string, r storedState) error {
 	if !d.marked.Load() {
 		return nil
 	}
@@ -106,5 +109,6 @@ func DroppedFault(pipeline string) *kafkasync.Fault {
 	}
 }
 
-// LacksChanges reports whether a gap lacks changes. The rows from before a first start lack none.
+// LacksChanges reports whether a gap stands for missed changes, rather than for the rows that
+// existed before the pipeline's first start.
 func LacksChanges(g source.Gap) bool { return g.Cause != source.Existing }

@@ -1,4 +1,5 @@
-// Package supervisor runs a pipeline under its lease, restarts it after errors, and recovers it automatically after a loss of WAL or binlog.
+// Package supervisor runs a pipeline under its lease, restarts it after errors, and recovers it
+// automatically after a loss of WAL or binlog.
 package supervisor
 
 import (
@@ -16,21 +17,20 @@ import (
 	"github.com/kafkasync/kafkasync/source"
 )
 
-// Supervisor runs one pipeline again and again, each time under a new lease. It is the only place that
-// retries a run. A retry skips nothing: every run starts at the checkpoint, which only an operator's command
-// moves by hand.
+// Supervisor runs one pipeline repeatedly, each time under a new lease. Nothing else retries a run.
+// A retry skips nothing, because every run starts at the checkpoint.
 type Supervisor struct {
 	name string
 	hold func(ctx context.Context, pipeline string, fn func(context.Context, *raftstate.Lease) error) error
 	run  func(ctx context.Context, lease pipeline.Lease) error
-	// renewal leads on after a loss of log; nil if an operator decides about that.
-	renewal      *renewal
+	// recovery is nil if an operator must recover the pipeline after a loss of WAL or binlog.
+	recovery     *autoRecovery
 	source       source.Server
 	status       *pipeline.Status
 	log          *slog.Logger
 	commandQueue *commandQueue
 
-	dropped dropped
+	dropped dropMarker
 }
 
 // Raft grants leases, and has the state of all pipelines. It is implemented by *raftstate.Node.
@@ -40,7 +40,7 @@ type Raft interface {
 	PausedSince(pipeline string) time.Time
 }
 
-// Config is what a supervisor needs of its pipeline and its node.
+// Config holds a supervisor's dependencies.
 type Config struct {
 	Name     string
 	Raft     Raft
@@ -48,7 +48,7 @@ type Config struct {
 	Source   source.Server
 	Status   *pipeline.Status
 	Siblings func() Pipelines // all pipelines of the config file
-	Recovery *Recovery        // nil: an operator decides after a loss of WAL or binlog
+	Recovery *Recovery        // nil disables automatic recovery
 	Logger   *slog.Logger
 }
 
@@ -59,17 +59,19 @@ func New(cfg Config) *Supervisor {
 	run = withPauses(pausedRun{name: cfg.Name, source: cfg.Source, status: cfg.Status, log: log}, cfg.Raft.PausedSince, run)
 	s := &Supervisor{name: cfg.Name, hold: cfg.Raft.Hold, run: run, source: cfg.Source, status: cfg.Status, log: cfg.Logger, commandQueue: newCommandQueue()}
 	if cfg.Recovery != nil {
-		s.renewal = &renewal{source: cfg.Source, kafka: cfg.Recovery.ReachKafka, grace: cfg.Recovery.After, status: cfg.Status, log: log}
+		s.recovery = &autoRecovery{source: cfg.Source, kafka: cfg.Recovery.ReachKafka, grace: cfg.Recovery.After, status: cfg.Status, log: log}
 	}
 	return s
 }
 
-// Submit interrupts the pipeline, calls do under a lease of its own, and returns the outcome. Submit returns ErrBusy while another command runs.
+// Submit interrupts the pipeline, calls do under a separate lease, and returns the result. It
+// returns ErrBusy while another command is running.
 func (s *Supervisor) Submit(ctx context.Context, do func(context.Context, *raftstate.Lease) error) error {
 	return s.commandQueue.submit(ctx, do)
 }
 
-// MarkDropped keeps the pipeline from starting from scratch on this node after an operator has dropped it.
+// MarkDropped keeps the pipeline from starting from scratch on this node after an operator has
+// dropped it.
 func (s *Supervisor) MarkDropped() { s.dropped.marked.Store(true) }
 
 // Run runs the pipeline until ctx ends.
@@ -78,58 +80,59 @@ func (s *Supervisor) Run(ctx context.Context) {
 	attempts := wait.Attempts{}
 	for ctx.Err() == nil {
 		began := time.Now()
-		o, err := s.runUntilInterrupted(ctx)
-		if o == nil && ctx.Err() == nil && !errors.Is(err, pipeline.ErrRestart) {
-			if errors.Is(err, errRenewed) {
+		cmd, err := s.runUntilInterrupted(ctx)
+		if cmd == nil && ctx.Err() == nil && !errors.Is(err, pipeline.ErrRestart) {
+			if errors.Is(err, errRecovered) {
 				attempts = wait.Attempts{}
 			}
-			pause, news := attempts.Failed(err, began)
-			if news {
+			pause, isNew := attempts.Failed(err, began)
+			if isNew {
 				s.report(ctx, err)
 			}
-			o = s.awaitNext(ctx, err, pause)
+			cmd = s.awaitNext(ctx, err, pause)
 		}
-		if o != nil {
-			s.execute(ctx, o)
+		if cmd != nil {
+			s.execute(ctx, cmd)
 			attempts = wait.Attempts{}
 		}
 	}
 }
 
-// runUntilInterrupted runs the pipeline until it fails, ctx ends, or a command
-// interrupts it, which it returns.
+// runUntilInterrupted runs the pipeline until it fails, ctx is canceled, or a command arrives. It
+// returns that command, if any.
 func (s *Supervisor) runUntilInterrupted(ctx context.Context) (*command, error) {
 	ctx, interrupt := context.WithCancelCause(ctx)
 	received := make(chan *command, 1)
 	go func() {
 		defer close(received)
-		if o := s.commandQueue.next(ctx, nil); o != nil {
-			received <- o
+		if cmd := s.commandQueue.next(ctx, nil); cmd != nil {
+			received <- cmd
 			interrupt(errInterruptedByCommand)
 		}
 	}()
 	err := s.hold(ctx, s.name, func(ctx context.Context, l *raftstate.Lease) error {
-		if why := s.dropped.refusal(s.name, l); why != nil {
+		if why := s.dropped.check(s.name, l); why != nil {
 			s.status.SetState(pipeline.Stopped, why)
 			<-ctx.Done()
 			return context.Cause(ctx)
 		}
 		err := s.run(ctx, l)
-		err = s.renewal.after(ctx, l, err)
+		err = s.recovery.afterRun(ctx, l, err)
 		if kafkasync.ClassOf(err) != kafkasync.Stop || ctx.Err() != nil {
 			return err
 		}
 		err = withResume(s.name, err)
 		s.report(ctx, err)
 		s.status.SetState(pipeline.Stopped, err)
-		return s.rest(ctx, l, err)
+		return s.holdStopped(ctx, l, err)
 	})
 	interrupt(nil)
 	return <-received, err
 }
 
-// withResume adds to the fix of a pipeline that has stopped how it goes on afterwards. After a recover it does so by itself. A node
-// reads the file only when it starts, and nothing tells it that something else was put right.
+// withResume appends instructions for resuming to the fix of a stopped pipeline. They are needed
+// because a node does not detect that the cause was fixed. A fix that runs "kafkasync recover"
+// needs none, because that command resumes the pipeline.
 func withResume(name string, err error) error {
 	doing, fault := kafkasync.FaultOf(err)
 	if fault.Fix == "" || strings.HasPrefix(fault.Fix, "kafkasync recover ") {
@@ -140,18 +143,21 @@ func withResume(name string, err error) error {
 	return fmt.Errorf("%s%w", doing, &fault)
 }
 
-// rest keeps the lease of a pipeline that has stopped, until a command comes or another node leads. When this node leads again,
-// the pipeline begins a new run: an operator may have mended it on the other node.
+// holdStopped keeps the lease of a stopped pipeline until a command arrives or leadership changes.
+// If this node becomes the leader again, it starts a new run, because an operator may have fixed
+// the pipeline on the other node.
 //
-// Meanwhile the log may get lost that the next run needs. If an earlier look has found that log, its loss is graver than why the pipeline
-// has stopped, and takes its place in the status, until a look finds the log again: during a switchover, a server may not have the slot yet.
-func (s *Supervisor) rest(ctx context.Context, l pipeline.Lease, why error) error {
-	guard := logGuard{source: s.source, log: s.log.With("pipeline", s.name), fix: "kafkasync status"}
-	intact, shown := false, why.Error() // whether a look has found the log
+// Meanwhile the WAL or binlog for the next run may be lost. If an earlier check found it intact,
+// the loss is more serious than the original error and replaces that error in the status. The
+// original error returns if a later check succeeds: during a switchover, a server may not have the
+// slot yet.
+func (s *Supervisor) holdStopped(ctx context.Context, l pipeline.Lease, why error) error {
+	guard := retentionGuard{source: s.source, log: s.log.With("pipeline", s.name), fix: "kafkasync status"}
+	intact, shown := false, why.Error() // intact: a check has found the WAL or binlog
 	return guard.watch(ctx, l, time.Now(), func(_ source.Kept, err error) error {
 		switch {
-		case err == nil && s.renewal.refused():
-			return errFound
+		case err == nil && s.recovery.failed():
+			return errLossResolved
 		case err == nil:
 			intact, err = true, why
 		case !intact || kafkasync.ClassOf(err) != kafkasync.Stop:
@@ -166,43 +172,47 @@ func (s *Supervisor) rest(ctx context.Context, l pipeline.Lease, why error) erro
 	})
 }
 
-// errFound ends the rest of a pipeline whose log was lost, and is there again: its URL may have led to another server for a while.
-var errFound = errors.New("the missing WAL or binlog is available again")
+// errLossResolved restarts a stopped pipeline whose missing WAL or binlog has reappeared. Its URL
+// may have pointed to another server for a while.
+var errLossResolved = errors.New("the missing WAL or binlog is available again")
 
-// awaitNext shows in the status why a run ended, and waits until the next one is due. A command ends the wait early and
-// is returned.
+// awaitNext shows in the status why a run ended, and waits until the next one is due. A command
+// ends the wait early and is returned.
 func (s *Supervisor) awaitNext(ctx context.Context, err error, pause time.Duration) *command {
 	class := kafkasync.ClassOf(err)
-	if errors.Is(err, raftstate.ErrLeadershipLost) { // the leader knows the pipeline's state
+	// The new leader reports the pipeline's state.
+	if errors.Is(err, raftstate.ErrLeadershipLost) {
 		s.status.Left()
 	} else {
 		s.status.SetState(pipeline.Waiting, err)
 	}
-	s.status.Restarted(cause(class, err))
+	s.status.Restarted(restartCause(class, err))
 	timer := time.NewTimer(pause)
 	defer timer.Stop()
 	return s.commandQueue.next(ctx, timer.C)
 }
 
-// execute carries a command out under a lease of its own, so that no run can be under way.
-func (s *Supervisor) execute(ctx context.Context, o *command) {
-	err := o.carryOut(ctx, s.name, s.holdUnlessDropped)
+// execute runs a command under its own lease, so that no run can be in progress.
+func (s *Supervisor) execute(ctx context.Context, cmd *command) {
+	err := cmd.run(ctx, s.name, s.holdUnlessDropped)
 	if err != nil && ctx.Err() != nil {
 		err = fmt.Errorf("%w: %w", raftstate.ErrStopped, err)
 	}
 	switch {
-	case err == nil && s.dropped.marked.Load(): // by this command
+	case err == nil && s.dropped.marked.Load(): // dropped by this command
 		s.status.SetState(pipeline.Stopped, DroppedFault(s.name))
-	case err == nil: // clears the error, which may be over: the next order must not take it for the cause
+	// Clear the error. It may be obsolete, and the next command must not record it as the cause of
+	// a gap.
+	case err == nil:
 		s.status.SetState(pipeline.Starting, nil)
 	}
-	o.done <- err
+	cmd.done <- err
 }
 
-// holdUnlessDropped is hold for a command. A pipeline that was dropped takes none.
+// holdUnlessDropped acquires the lease for a command. A dropped pipeline accepts no commands.
 func (s *Supervisor) holdUnlessDropped(ctx context.Context, name string, fn func(context.Context, *raftstate.Lease) error) error {
 	return s.hold(ctx, name, func(ctx context.Context, l *raftstate.Lease) error {
-		if why := s.dropped.refusal(name, l); why != nil {
+		if why := s.dropped.check(name, l); why != nil {
 			return why
 		}
 		return fn(ctx, l)
@@ -211,9 +221,9 @@ func (s *Supervisor) holdUnlessDropped(ctx context.Context, name string, fn func
 
 func (s *Supervisor) report(ctx context.Context, err error) {
 	class := kafkasync.ClassOf(err)
-	about := []any{"pipeline", s.name, "class", class.String(), "err", err}
+	attrs := []any{"pipeline", s.name, "class", class.String(), "err", err}
 	switch {
-	case errors.Is(err, raftstate.ErrStopped): // the node is ending, and Run returns the cause
+	case errors.Is(err, raftstate.ErrStopped): // the node is stopping, and its Run reports why
 		return
 	case errors.Is(err, raftstate.ErrLeadershipLost):
 		s.log.InfoContext(ctx, "this node is no longer the leader; the pipeline continues on the new leader", "pipeline", s.name)
@@ -221,16 +231,16 @@ func (s *Supervisor) report(ctx context.Context, err error) {
 	}
 	switch class {
 	case kafkasync.Stop:
-		s.log.ErrorContext(ctx, "the pipeline has stopped", about...)
+		s.log.ErrorContext(ctx, "the pipeline has stopped", attrs...)
 	case kafkasync.Wait:
-		s.log.WarnContext(ctx, "the pipeline is waiting", about...)
+		s.log.WarnContext(ctx, "the pipeline is waiting", attrs...)
 	default:
-		s.log.WarnContext(ctx, "the pipeline is restarting", about...)
+		s.log.WarnContext(ctx, "the pipeline is restarting", attrs...)
 	}
 }
 
-// cause is the label of a restart in the metrics.
-func cause(class kafkasync.Class, err error) string {
+// restartCause returns the metric label for a restart.
+func restartCause(class kafkasync.Class, err error) string {
 	if errors.Is(err, raftstate.ErrLeadershipLost) || errors.Is(err, raftstate.ErrFenced) {
 		return "lease"
 	}

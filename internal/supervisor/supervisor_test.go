@@ -17,25 +17,25 @@ import (
 	"github.com/kafkasync/kafkasync/source"
 )
 
-// trial is a supervisor that records its runs and its log.
-type trial struct {
+// supervisorFixture is a supervisor that records its runs and its log messages.
+type supervisorFixture struct {
 	Supervisor
 
 	runs []time.Time
 	said strings.Builder
 }
 
-// calmServer is a database with nothing to say of its log.
-type calmServer struct{ source.Server }
+// healthyServer is a database that reports no retention problems.
+type healthyServer struct{ source.Server }
 
-func (calmServer) KeepWritable(context.Context, source.Position) error { return nil }
+func (healthyServer) KeepWritable(context.Context, source.Position) error { return nil }
 
-func (calmServer) Guard(context.Context, source.Position, time.Time) (source.Kept, error) {
+func (healthyServer) Guard(context.Context, source.Position, time.Time) (source.Kept, error) {
 	return source.Kept{Bytes: -1}, nil
 }
 
-func newTrial(run func(n int) error) *trial {
-	t := &trial{}
+func newSupervisorFixture(run func(n int) error) *supervisorFixture {
+	t := &supervisorFixture{}
 	t.Supervisor = Supervisor{
 		name: "shop",
 		hold: func(ctx context.Context, _ string, fn func(context.Context, *raftstate.Lease) error) error {
@@ -45,7 +45,7 @@ func newTrial(run func(n int) error) *trial {
 			t.runs = append(t.runs, time.Now())
 			return run(len(t.runs))
 		},
-		source:       calmServer{},
+		source:       healthyServer{},
 		status:       pipeline.NewStatus("shop"),
 		log:          slog.New(slog.NewTextHandler(&t.said, nil)),
 		commandQueue: newCommandQueue(),
@@ -53,17 +53,17 @@ func newTrial(run func(n int) error) *trial {
 	return t
 }
 
-// superviseFor lets the supervisor run for a while of the bubble's time.
-func (tr *trial) superviseFor(t *testing.T, d time.Duration) {
+// superviseFor runs the supervisor for d of simulated time.
+func (tr *supervisorFixture) superviseFor(t *testing.T, d time.Duration) {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), d)
 	defer cancel()
 	tr.Run(ctx)
 }
 
-func TestARunIsRepeatedWithGrowingPauses(t *testing.T) {
+func TestSupervisor_RestartsWithBackoff(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		tr := newTrial(func(int) error { return errors.New("connection reset") })
+		tr := newSupervisorFixture(func(int) error { return errors.New("connection reset") })
 		tr.superviseFor(t, 5*time.Minute)
 		for i := 1; i < len(tr.runs); i++ {
 			pause := tr.runs[i].Sub(tr.runs[i-1])
@@ -80,9 +80,9 @@ func TestARunIsRepeatedWithGrowingPauses(t *testing.T) {
 	})
 }
 
-func TestAnErrorWhoseDetailsChangeIsLoggedOnce(t *testing.T) {
+func TestSupervisor_LogsVaryingErrorOnce(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		tr := newTrial(func(n int) error {
+		tr := newSupervisorFixture(func(n int) error {
 			return fmt.Errorf("publishing: %w", &kafkasync.Fault{Class: kafkasync.Wait, What: "TLS fails", Err: fmt.Errorf("refused (after %dms in state SSL_HANDSHAKE)", n)})
 		})
 		tr.superviseFor(t, time.Minute)
@@ -92,9 +92,9 @@ func TestAnErrorWhoseDetailsChangeIsLoggedOnce(t *testing.T) {
 	})
 }
 
-func TestARunThatHadRecoveredStartsAgainSoon(t *testing.T) {
+func TestSupervisor_ResetsBackoffAfterHealthyRun(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		tr := newTrial(func(n int) error {
+		tr := newSupervisorFixture(func(n int) error {
 			if n == 8 {
 				time.Sleep(wait.Recovered + time.Second) //nolint:forbidigo // the bubble's time: it has run well for so long
 			}
@@ -107,9 +107,9 @@ func TestARunThatHadRecoveredStartsAgainSoon(t *testing.T) {
 	})
 }
 
-func TestAStopIsNotRepeated(t *testing.T) {
+func TestSupervisor_DoesNotRetryStop(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		tr := newTrial(func(int) error {
+		tr := newSupervisorFixture(func(int) error {
 			return &kafkasync.Fault{Class: kafkasync.Stop, What: "the slot is gone", Fix: "recover"}
 		})
 		tr.superviseFor(t, time.Hour)
@@ -123,10 +123,10 @@ func TestAStopIsNotRepeated(t *testing.T) {
 	})
 }
 
-// An operator may have mended the pipeline while another node led.
-func TestAStoppedPipelineRunsAgainWhenItsNodeLeadsAgain(t *testing.T) {
+// An operator may have fixed the pipeline while another node was the leader.
+func TestSupervisor_RestartsStoppedPipelineOnReelection(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		tr := newTrial(func(n int) error {
+		tr := newSupervisorFixture(func(n int) error {
 			if n == 1 {
 				return &kafkasync.Fault{Class: kafkasync.Stop, What: "the slot is gone", Fix: "recover"}
 			}
@@ -147,9 +147,9 @@ func TestAStoppedPipelineRunsAgainWhenItsNodeLeadsAgain(t *testing.T) {
 	})
 }
 
-func TestALostLeaseIsCountedAsOne(t *testing.T) {
+func TestSupervisor_CountsLostLeaseAsLeaseRestart(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		tr := newTrial(func(int) error { return raftstate.ErrFenced })
+		tr := newSupervisorFixture(func(int) error { return raftstate.ErrFenced })
 		tr.superviseFor(t, time.Second)
 		if got := tr.status.Snapshot(time.Now()); got.Restarts["lease"] == 0 {
 			t.Errorf("got restarts %v, want the cause lease", got.Restarts)
@@ -157,10 +157,10 @@ func TestALostLeaseIsCountedAsOne(t *testing.T) {
 	})
 }
 
-// The status of the node that leads says how the pipeline is.
-func TestALeaderThatIsOneNoMoreSaysNothingOfThePipeline(t *testing.T) {
+// Only the leader's status reports the pipeline's state.
+func TestSupervisor_ClearsStatusAfterLosingLeadership(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		tr := newTrial(nil)
+		tr := newSupervisorFixture(nil)
 		tr.run = func(context.Context, pipeline.Lease) error {
 			err := fmt.Errorf("preparing the topics: %w", raftstate.ErrLeadershipLost)
 			tr.status.SetState(pipeline.Waiting, err) // as the pipeline does
@@ -173,14 +173,14 @@ func TestALeaderThatIsOneNoMoreSaysNothingOfThePipeline(t *testing.T) {
 	})
 }
 
-func TestWhatBecomesOfThePipelineIsSaidByTheClassOfTheError(t *testing.T) {
+func TestSupervisor_ReportsByErrorClass(t *testing.T) {
 	for class, want := range map[kafkasync.Class]string{
 		kafkasync.Retry: `level=WARN msg="the pipeline is restarting"`,
 		kafkasync.Wait:  `level=WARN msg="the pipeline is waiting"`,
 		kafkasync.Stop:  `level=ERROR msg="the pipeline has stopped"`,
 	} {
 		synctest.Test(t, func(t *testing.T) {
-			tr := newTrial(func(int) error { return &kafkasync.Fault{Class: class, What: "it is so"} })
+			tr := newSupervisorFixture(func(int) error { return &kafkasync.Fault{Class: class, What: "it is so"} })
 			tr.superviseFor(t, time.Minute)
 			if got := tr.said.String(); strings.Count(got, "msg=") != 1 || !strings.Contains(got, want) {
 				t.Errorf("class %s: got %q, want one line with %q", class, got, want)
