@@ -1,4 +1,5 @@
-// Package cluster is the protocol in which nodes query one another, and the helpers that read the Raft state of the cluster.
+// Package cluster is the protocol in which nodes query one another, and the helpers that read the
+// Raft state of the cluster.
 package cluster
 
 import (
@@ -15,30 +16,43 @@ import (
 	"github.com/kafkasync/kafkasync/internal/human"
 )
 
-// The kinds of questions that nodes ask one another in JSON, over the connections of raftstate, which refuses
-// questions of another cluster. Each kind ends with its version: a node that does not know it answers with an
-// error instead of guessing.
+// Kinds of requests between nodes. They are sent as JSON over the connections of raftstate, which
+// rejects requests from other clusters. Each kind ends with a version, and a node responds to an
+// unknown kind with an error.
 const (
-	AskStatus  = "status/1"  // to the leader: the web.Status of the whole cluster
-	AskCommand = "order/1"   // to the leader: carry out a forwarded command; answered with an admin.Outcome
-	AskHistory = "history/1" // to the leader: the minutes of its history, by pipeline
-	AskSelf    = "self/1"    // to any node: its SelfReport
-	AskLacks   = "lacks/1"   // to any node: the part of the given tables that its file does not mention
-	AskForget  = "forget/1"  // to any node: whether its rules capture the table of a web.Forget
-	AskReach   = "reach/1"   // to any node: its reach, with the part of the given tables that its file does not mention
-	AskLead    = "lead/1"    // to the node that is to lead next: the handoverReason; answered with true
-	AskDropped = "dropped/1" // to any node: the name of a pipeline that is being dropped; answered with whether its file has it
+	// AskStatus asks the leader for the status of the whole cluster.
+	AskStatus = "status/1"
+	// AskCommand asks the leader to execute a forwarded command. It returns an admin.Outcome.
+	AskCommand = "order/1"
+	// AskHistory asks the leader for its per-minute history of each pipeline.
+	AskHistory = "history/1"
+	// AskSelf asks any node for its SelfReport.
+	AskSelf = "self/1"
+	// AskLacks asks any node which of the given tables its config file does not mention.
+	AskLacks = "lacks/1"
+	// AskForget asks any node whether its rules capture the table of an api.Forget.
+	AskForget = "forget/1"
+	// AskReach asks any node for its connectivity, and which of the given tables its config file
+	// does not mention.
+	AskReach = "reach/1"
+	// AskLead tells the next leader why leadership is being transferred to it. It returns true.
+	AskLead = "lead/1"
+	// AskDropped tells any node that a pipeline is being dropped. It returns whether the pipeline
+	// is in the node's config file.
+	AskDropped = "dropped/1"
 
-	AskAcknowledge = "acknowledge/1" // to any node: an operator has dealt with its lost delay messages; answered with their number
+	// AskAcknowledge tells any node that an operator has handled its lost delay messages. It
+	// returns their number.
+	AskAcknowledge = "acknowledge/1"
 )
 
-// Question is the message that one node sends to another.
+// Question is a request from one node to another.
 type Question struct {
 	Kind string          `json:"kind"`
 	Body json.RawMessage `json:"body,omitempty"`
 }
 
-// Ask sends a question through via and decodes the answer.
+// Ask sends a request through via and decodes the response.
 func Ask[T any](ctx context.Context, via func(context.Context, []byte) ([]byte, error), kind string, body any) (answer T, err error) {
 	q := Question{Kind: kind}
 	if body != nil {
@@ -60,7 +74,7 @@ func Ask[T any](ctx context.Context, via func(context.Context, []byte) ([]byte, 
 	return answer, nil
 }
 
-// Answer decodes the body of a question, calls do with it, and encodes the answer.
+// Answer decodes the body of a request, calls do with it, and encodes the response.
 func Answer[Q, A any](q Question, do func(Q) (A, error)) ([]byte, error) {
 	var body Q
 	if err := json.Unmarshal(q.Body, &body); err != nil {
@@ -76,41 +90,41 @@ func Answer[Q, A any](q Question, do func(Q) (A, error)) ([]byte, error) {
 const (
 	// LeaderTimeout is how long a node waits for the status of the cluster from the leader.
 	LeaderTimeout = 3 * time.Second
-	// PollTimeout is how long a node waits for the answers of the others. It is shorter than LeaderTimeout:
-	// otherwise a single node that does not answer would keep a follower from getting any status.
+	// PollTimeout is how long a node waits for the other nodes to respond. It is shorter than
+	// LeaderTimeout, or one unresponsive node would keep a follower from getting any status.
 	PollTimeout = time.Second
 )
 
-// To returns a function that sends a question to one node, for use by ask.
+// To returns a function that sends a request to one node, for use with Ask.
 func To(p Peers, id string) func(context.Context, []byte) ([]byte, error) {
 	return func(ctx context.Context, payload []byte) ([]byte, error) { return p.AskNode(ctx, id, payload) }
 }
 
 // SelfReport is the state of a node that only the node itself knows.
 type SelfReport struct {
-	Address   string      `json:"address"` // of its HTTP
+	Address   string      `json:"address"` // its HTTP address
 	Role      string      `json:"role"`
-	Applied   uint64      `json:"applied"`   // index of the last log entry that it has applied
-	Committed uint64      `json:"committed"` // of the last one that it knows to be committed
-	Lacks     Tables      `json:"lacks"`     // covered tables, as far as it knows them, that its file does not mention
+	Applied   uint64      `json:"applied"`   // index of its last applied Raft entry
+	Committed uint64      `json:"committed"` // its commit index
+	Lacks     Tables      `json:"lacks"`     // covered tables missing from its config file
 	Delays    []api.Delay `json:"delays"`
 	Level     int         `json:"level"` // see raftstate.Level
 
 	PendingConfig []kafkasync.Fault `json:"pending_config,omitempty"`
 }
 
-// Reply is the answer of a node, or the error of asking it.
+// Reply is a node's response, or the error of the request.
 type Reply[T any] struct {
 	Answer T
 	Err    error
 }
 
-// Poll asks all of the nodes at once, and waits for none of them longer than PollTimeout.
+// Poll sends a request to the given nodes concurrently, and waits at most PollTimeout.
 func Poll[T any](ctx context.Context, p Peers, nodes []string, kind string, body any) map[string]Reply[T] {
 	return PollFor[T](ctx, PollTimeout, p, nodes, kind, body)
 }
 
-// PollFor is Poll for questions that take longer to answer.
+// PollFor is like Poll, with a custom timeout.
 func PollFor[T any](ctx context.Context, timeout time.Duration, p Peers, nodes []string, kind string, body any) map[string]Reply[T] {
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
@@ -129,7 +143,8 @@ func PollFor[T any](ctx context.Context, timeout time.Duration, p Peers, nodes [
 	return replies
 }
 
-// OlderThan returns which of the nodes that have answered are below a level, and so do not know something; nil if none is.
+// OlderThan returns a Fault that names the responding nodes below the given feature level, or nil
+// if there are none. what describes the feature that they lack.
 func OlderThan(level int, what string, replies map[string]Reply[SelfReport]) *kafkasync.Fault {
 	var older []string
 	for _, id := range slices.Sorted(maps.Keys(replies)) {
@@ -150,9 +165,9 @@ func OlderThan(level int, what string, replies map[string]Reply[SelfReport]) *ka
 	}
 }
 
-// CommandTimeout bounds a command, from its arrival to its answer. The run that it interrupts may take
-// 7 s of it to end; HTTP cuts an answer off at 30 s.
+// CommandTimeout bounds a command from its arrival to its response. The interrupted run may take 7
+// s of that to stop, and the HTTP server times out at 30 s.
 const CommandTimeout = 25 * time.Second
 
-// ErrTimeout is the cause of a context that CommandTimeout has ended.
+// ErrTimeout is the cause of a context that exceeded CommandTimeout.
 var ErrTimeout = fmt.Errorf("the command timed out after %s; check its progress with 'kafkasync status'", CommandTimeout)

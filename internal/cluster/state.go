@@ -13,14 +13,15 @@ import (
 // Leading reports whether s is the status of the leader.
 func Leading(s raftstate.Status) bool { return s.Leader != "" && s.Leader == s.ID }
 
-// Peers is the cluster: its state, and a way to ask its nodes. It is implemented by *raftstate.Node.
+// Peers provides the cluster's state, and sends requests to its nodes. It is implemented by
+// *raftstate.Node.
 type Peers interface {
 	Status() raftstate.Status
 	Ask(ctx context.Context, payload []byte) ([]byte, error)
 	AskNode(ctx context.Context, id string, payload []byte) ([]byte, error)
 }
 
-// Others returns the IDs of the other nodes, without those that were added and have not come yet.
+// Others returns the IDs of the other nodes, except those that were added but have not joined yet.
 func Others(s raftstate.Status) (ids []string) {
 	for _, m := range s.Nodes {
 		if m.ID != s.ID && m.Role != "awaited" {
@@ -30,7 +31,8 @@ func Others(s raftstate.Status) (ids []string) {
 	return ids
 }
 
-// LeaderError returns the error of storing a change in the cluster, as a refusal if no leader can.
+// LeaderError converts an error caused by a missing or changing leader to a refusal. It returns
+// other errors unchanged.
 func LeaderError(err error) error {
 	if errors.Is(err, raftstate.ErrNoLeader) || errors.Is(err, raftstate.ErrLeadershipLost) || errors.Is(err, raftstate.ErrStopped) {
 		return api.Refuse(api.Unavailable, "the cluster has no leader", "", "retry after the election; 'kafkasync status' shows the leader")
@@ -38,10 +40,11 @@ func LeaderError(err error) error {
 	return err
 }
 
-// LeaderPollInterval is how often a node checks who leads while it waits for a leader or its answer.
+// LeaderPollInterval is how often a node checks which node is the leader while it waits for an
+// election or for the leader's response.
 const LeaderPollInterval = 20 * time.Millisecond
 
-// StateOf returns the Raft state of a pipeline, with the name "" if there is none.
+// StateOf returns the Raft state of a pipeline, or the zero value if there is none.
 func StateOf(peers Peers, name string) raftstate.Pipeline {
 	for _, p := range peers.Status().Pipelines {
 		if p.Name == name {

@@ -11,10 +11,10 @@ import (
 	"github.com/kafkasync/kafkasync/source"
 )
 
-// Tables holds names of tables by the name of their pipeline.
+// Tables maps pipeline names to table names.
 type Tables map[string][]string
 
-// CoveredBy returns the tables that the Raft state holds as covered, also those whose coverage is
+// CoveredBy returns the covered tables in the Raft state, including those whose coverage is
 // interrupted.
 func CoveredBy(pipelines []raftstate.Pipeline) Tables {
 	covered := Tables{}
@@ -30,7 +30,8 @@ func CoveredBy(pipelines []raftstate.Pipeline) Tables {
 func (c Tables) Without(other Tables) Tables {
 	rest := Tables{}
 	for pipeline, tables := range c {
-		has := make(map[string]bool, len(other[pipeline])) // a map, because there may be thousands of tables
+		// Use a set, because there may be thousands of tables.
+		has := make(map[string]bool, len(other[pipeline]))
 		for _, table := range other[pipeline] {
 			has[table] = true
 		}
@@ -43,7 +44,7 @@ func (c Tables) Without(other Tables) Tables {
 	return rest
 }
 
-// maxListedTables is how many tables a message names; it only counts the others.
+// maxListedTables is how many tables a message lists by name. The rest are only counted.
 const maxListedTables = 5
 
 // String lists the tables as part of a sentence.
@@ -68,7 +69,7 @@ func TableNames(covered []source.Coverage) []string {
 	return names
 }
 
-// UnknownTableFix returns the fix for a table that a pipeline does not publish.
+// UnknownTableFix returns the suggested fix for a table that a pipeline does not publish.
 func UnknownTableFix(table string, covered []source.Coverage) string {
 	names := TableNames(covered)
 	if len(names) == 0 {

@@ -2,7 +2,7 @@ package cluster
 
 import "testing"
 
-func TestManyTablesAreSaidInAFewWords(t *testing.T) {
+func TestTables_StringAbbreviatesLongList(t *testing.T) {
 	for want, c := range map[string]Tables{
 		"":                                    {},
 		"t of pipeline p":                     {"p": {"t"}},
