@@ -1,4 +1,4 @@
-// Package delays runs the delayers of a node: one for each delay that the cluster knows.
+// Package delays runs a node's delayers, one for each delay that is registered in the cluster.
 package delays
 
 import (
@@ -15,15 +15,17 @@ import (
 	"github.com/kafkasync/kafkasync/internal/wait"
 )
 
-// Registry holds the pairs of topic and delay that the cluster knows. It is implemented by *raftstate.Node.
+// Registry holds the pairs of topic and delay that are registered in the cluster. It is implemented
+// by *raftstate.Node.
 type Registry interface {
 	Pairs() (pairs []kafkasync.Pair, changed <-chan struct{})
 	Unnamed() (pairs []kafkasync.Pair, revision uint64)
 	Release(ctx context.Context, topic string, delay time.Duration, revision uint64) error
 }
 
-// Runner runs a delayer for each distinct delay that the cluster knows, even if this node's file does not
-// mention it: the delay messages that an older file promised are still sent.
+// Runner runs a delayer for each distinct delay registered in the cluster, even if this node's
+// config file does not mention it. Delay messages scheduled under an older config file are thus
+// still sent.
 type Runner struct {
 	registry     Registry
 	open         func(delay time.Duration) (*delayer.Delayer, error)
@@ -34,13 +36,15 @@ type Runner struct {
 	running map[time.Duration]*runningDelayer
 }
 
-// New returns a runner that creates its delayers with open. A pair of topic and delay is released once no node's rules have
-// named it for releaseAfter: by then every run with older rules has ended, and its messages in flight are in Kafka.
+// New returns a runner that creates its delayers with open. A pair of topic and delay is released
+// once no node's rules have matched it for releaseAfter. By then every run with older rules has
+// ended, and its in-flight messages are in Kafka.
 func New(registry Registry, open func(delay time.Duration) (*delayer.Delayer, error), releaseAfter time.Duration, log *slog.Logger) *Runner {
 	return &Runner{registry: registry, open: open, releaseAfter: releaseAfter, log: log, running: map[time.Duration]*runningDelayer{}}
 }
 
-// Run runs the delayers and releases unused delays until ctx ends. It returns when all delayers have ended.
+// Run runs the delayers and releases unused delays until ctx ends. It returns when all delayers
+// have ended.
 func (d *Runner) Run(ctx context.Context) {
 	var releasing sync.WaitGroup
 	releasing.Go(func() { d.release(ctx) })
@@ -48,21 +52,22 @@ func (d *Runner) Run(ctx context.Context) {
 	releasing.Wait()
 }
 
-// runningDelayer is a delayer with the means to end it.
 type runningDelayer struct {
 	delayer *delayer.Delayer
-	end     context.CancelFunc
-	ended   chan struct{}
-	// acknowledged has by topic how many lost messages an operator has dealt with. The map is replaced under delays.mu, and never changed.
+	stop    context.CancelFunc
+	stopped chan struct{}
+	// acknowledged counts, per topic, the lost messages that an operator has handled. The map is
+	// replaced under Runner.mu and never modified.
 	acknowledged map[string]uint64
 }
 
-// runDelayers starts and ends delayers as the pairs change, until ctx ends. It returns when all delayers have ended.
+// runDelayers starts and ends delayers as the pairs change, until ctx ends. It returns when all
+// delayers have ended.
 func (d *Runner) runDelayers(ctx context.Context) {
-	defer d.reconcile(ctx, nil)
+	defer d.syncDelayers(ctx, nil)
 	for ctx.Err() == nil {
 		pairs, changed := d.registry.Pairs()
-		d.reconcile(ctx, pairs)
+		d.syncDelayers(ctx, pairs)
 		select {
 		case <-changed:
 		case <-ctx.Done():
@@ -70,18 +75,18 @@ func (d *Runner) runDelayers(ctx context.Context) {
 	}
 }
 
-// reconcile starts the delayers that the pairs need and that do not run, and ends those that no pair needs.
-func (d *Runner) reconcile(ctx context.Context, pairs []kafkasync.Pair) {
+// syncDelayers starts the missing delayers for the pairs, and stops those that no pair needs.
+func (d *Runner) syncDelayers(ctx context.Context, pairs []kafkasync.Pair) {
 	wanted := map[time.Duration]bool{}
 	for _, p := range pairs {
 		wanted[p.Delay] = true
 	}
 	d.mu.Lock()
-	var ending []*runningDelayer
-	for delay, one := range d.running {
+	var stopping []*runningDelayer
+	for delay, entry := range d.running {
 		if !wanted[delay] {
-			one.end()
-			ending = append(ending, one)
+			entry.stop()
+			stopping = append(stopping, entry)
 			delete(d.running, delay)
 		}
 	}
@@ -91,40 +96,41 @@ func (d *Runner) reconcile(ctx context.Context, pairs []kafkasync.Pair) {
 		}
 	}
 	d.mu.Unlock()
-	for _, one := range ending { // without the lock, which status needs meanwhile
-		<-one.ended
+	for _, entry := range stopping { // unlocked, so that Status does not block
+		<-entry.stopped
 	}
 }
 
 // start runs a delayer. The caller holds d.mu.
 func (d *Runner) start(ctx context.Context, delay time.Duration) {
-	made, err := d.open(delay)
+	instance, err := d.open(delay)
 	if err != nil {
 		d.log.ErrorContext(ctx, "the sender of delay messages (delayer) "+
-			"cannot be created", "delay", delay.String(), "err", err) // a bug: the settings of the file were accepted
+			// A bug, because the config was validated.
+			"cannot be created", "delay", delay.String(), "err", err)
 		return
 	}
-	ctx, end := context.WithCancel(ctx)
-	one := &runningDelayer{delayer: made, end: end, ended: make(chan struct{})}
-	d.running[delay] = one
+	ctx, stop := context.WithCancel(ctx)
+	entry := &runningDelayer{delayer: instance, stop: stop, stopped: make(chan struct{})}
+	d.running[delay] = entry
 	go func() {
-		defer close(one.ended)
-		d.supervise(ctx, delay, made)
+		defer close(entry.stopped)
+		d.supervise(ctx, delay, instance)
 	}()
 }
 
-// supervise runs a delayer again and again until ctx ends, as supervisor does with a pipeline.
-func (d *Runner) supervise(ctx context.Context, delay time.Duration, made *delayer.Delayer) {
+// supervise restarts a delayer with backoff until ctx is canceled.
+func (d *Runner) supervise(ctx context.Context, delay time.Duration, instance *delayer.Delayer) {
 	attempts := wait.Attempts{}
 	for ctx.Err() == nil {
 		began := time.Now()
-		err := made.Run(ctx)
+		err := instance.Run(ctx)
 		if ctx.Err() != nil {
 			return
 		}
-		made.Status().SetError(err)
-		pause, news := attempts.Failed(err, began)
-		if news {
+		instance.Status().SetError(err)
+		pause, isNew := attempts.Failed(err, began)
+		if isNew {
 			d.log.WarnContext(ctx, "restarting the sender of delay "+
 				"messages (delayer)", "delay", delay.String(), "class", kafkasync.ClassOf(err).String(), "err", err)
 		}
@@ -146,32 +152,32 @@ func (d *Runner) snapshots() (found []snapshot) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	for _, delay := range slices.Sorted(maps.Keys(d.running)) {
-		one := snapshot{delay: delay, acknowledged: d.running[delay].acknowledged}
-		one.counts, one.err = d.running[delay].delayer.Status().Snapshot()
-		found = append(found, one)
+		entry := snapshot{delay: delay, acknowledged: d.running[delay].acknowledged}
+		entry.counts, entry.err = d.running[delay].delayer.Status().Snapshot()
+		found = append(found, entry)
 	}
 	return found
 }
 
-// Status returns the delays as the status shows them.
+// Status returns the state of each pair for the status API.
 func (d *Runner) Status() (all []api.Delay) {
 	for _, s := range d.snapshots() {
 		for _, c := range s.counts {
-			one := api.Delay{
+			entry := api.Delay{
 				Topic: c.Topic, DelayMS: s.delay.Milliseconds(), Waiting: c.Waiting, Lost: int64(c.Lost), LastError: api.LastErrorOf(s.err),
 				Acknowledged: int64(min(c.Lost, s.acknowledged[c.Topic])),
 			}
 			if !c.NextDue.IsZero() {
 				due := c.NextDue.UTC()
-				one.NextDue, one.LateSeconds = &due, c.Overdue.Seconds()
+				entry.NextDue, entry.LateSeconds = &due, c.Overdue.Seconds()
 			}
-			all = append(all, one)
+			all = append(all, entry)
 		}
 	}
 	return all
 }
 
-// Metrics returns the delays as the metrics show them.
+// Metrics returns the metrics of each pair.
 func (d *Runner) Metrics() (all []api.Delayed) {
 	for _, s := range d.snapshots() {
 		for _, c := range s.counts {
@@ -183,19 +189,20 @@ func (d *Runner) Metrics() (all []api.Delayed) {
 	return all
 }
 
-// Acknowledge notes how many messages the delayers have lost so far, and returns how many of them were not noted yet. The counts themselves
-// stay, because they are metrics that only grow.
+// Acknowledge marks the messages lost so far as handled, and returns how many were not marked
+// before. It does not reset the loss counts, which are monotonic metrics.
 func (d *Runner) Acknowledge() (lost uint64) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	for _, one := range d.running {
-		counts, _ := one.delayer.Status().Snapshot() // the error is why the delayer waits; its counts hold all the same
-		noted := make(map[string]uint64, len(counts))
+	for _, entry := range d.running {
+		// The counts are valid even while the delayer reports an error.
+		counts, _ := entry.delayer.Status().Snapshot()
+		acknowledged := make(map[string]uint64, len(counts))
 		for _, c := range counts {
-			noted[c.Topic] = c.Lost
-			lost += c.Lost - min(c.Lost, one.acknowledged[c.Topic])
+			acknowledged[c.Topic] = c.Lost
+			lost += c.Lost - min(c.Lost, entry.acknowledged[c.Topic])
 		}
-		one.acknowledged = noted
+		entry.acknowledged = acknowledged
 	}
 	return lost
 }

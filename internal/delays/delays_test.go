@@ -22,23 +22,23 @@ import (
 
 const unnamedFor = time.Minute
 
-// book is a registry of pairs in memory.
-type book struct {
+// memoryRegistry is an in-memory Registry.
+type memoryRegistry struct {
 	mu       sync.Mutex
 	pairs    []kafkasync.Pair
 	changed  chan struct{}
-	unnamed  bool // all of them
+	unnamed  bool // no pair is matched by a rule
 	revision uint64
-	refuse   error // the error of Release
+	refuse   error // returned by Release
 }
 
-func (b *book) Pairs() ([]kafkasync.Pair, <-chan struct{}) {
+func (b *memoryRegistry) Pairs() ([]kafkasync.Pair, <-chan struct{}) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	return b.pairs, b.changed
 }
 
-func (b *book) set(pairs ...kafkasync.Pair) {
+func (b *memoryRegistry) set(pairs ...kafkasync.Pair) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	b.pairs = pairs
@@ -47,7 +47,7 @@ func (b *book) set(pairs ...kafkasync.Pair) {
 	b.changed = make(chan struct{})
 }
 
-func (b *book) Unnamed() ([]kafkasync.Pair, uint64) {
+func (b *memoryRegistry) Unnamed() ([]kafkasync.Pair, uint64) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	if !b.unnamed {
@@ -56,7 +56,7 @@ func (b *book) Unnamed() ([]kafkasync.Pair, uint64) {
 	return b.pairs, b.revision
 }
 
-func (b *book) Release(_ context.Context, topic string, delay time.Duration, revision uint64) error {
+func (b *memoryRegistry) Release(_ context.Context, topic string, delay time.Duration, revision uint64) error {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	if b.refuse != nil {
@@ -77,25 +77,25 @@ func (b *book) Release(_ context.Context, topic string, delay time.Duration, rev
 	return fmt.Errorf("there is no pair %s %s", topic, delay)
 }
 
-// delaysWorld is a Kafka in this process and the delayers of a node.
-type delaysWorld struct {
+// runnerFixture is an in-process Kafka and the delayers of one node.
+type runnerFixture struct {
 	t      *testing.T
 	cfg    kafka.Config
 	kafka  *kfake.Cluster
-	book   *book
+	book   *memoryRegistry
 	delays *Runner
 	out    sink.Sink
 	seq    int64
 }
 
-func newDelaysWorld(t *testing.T) *delaysWorld {
+func newRunnerFixture(t *testing.T) *runnerFixture {
 	t.Helper()
 	cluster, err := kfake.NewCluster(kfake.NumBrokers(1))
 	if err != nil {
 		t.Fatal(err)
 	}
 	t.Cleanup(cluster.Close)
-	w := &delaysWorld{t: t, kafka: cluster, book: &book{changed: make(chan struct{})}}
+	w := &runnerFixture{t: t, kafka: cluster, book: &memoryRegistry{changed: make(chan struct{})}}
 	w.cfg = kafka.Config{Brokers: []string{strings.Join(cluster.ListenAddrs(), ",")}, Topics: kafka.Topics{Create: true, Partitions: 2}}
 	log, clock := slog.New(slog.DiscardHandler), delayer.NewClock(time.Now)
 	open := func(ctx context.Context) (sink.Sink, error) {
@@ -128,7 +128,7 @@ func newDelaysWorld(t *testing.T) *delaysWorld {
 }
 
 // pair creates a topic and returns its pair with the delay.
-func (w *delaysWorld) pair(topic string, delay time.Duration) kafkasync.Pair {
+func (w *runnerFixture) pair(topic string, delay time.Duration) kafkasync.Pair {
 	w.t.Helper()
 	pair, err := w.out.Locate(w.t.Context(), topic, delay)
 	if err != nil {
@@ -137,7 +137,7 @@ func (w *delaysWorld) pair(topic string, delay time.Duration) kafkasync.Pair {
 	return pair
 }
 
-func (w *delaysWorld) publish(topic string, delay time.Duration) {
+func (w *runnerFixture) publish(topic string, delay time.Duration) {
 	w.t.Helper()
 	w.seq++
 	m := kafkasync.Message{
@@ -149,8 +149,8 @@ func (w *delaysWorld) publish(topic string, delay time.Duration) {
 	}
 }
 
-// shows waits until the status of a pair is as wanted.
-func (w *delaysWorld) shows(topic string, delay time.Duration, what string, is func(api.Delay) bool) {
+// awaitStatus waits until a pair has the expected status.
+func (w *runnerFixture) awaitStatus(topic string, delay time.Duration, what string, is func(api.Delay) bool) {
 	w.t.Helper()
 	devtest.Eventually(w.t, 30*time.Second, func() string {
 		all := w.delays.Status()
@@ -163,8 +163,8 @@ func (w *delaysWorld) shows(topic string, delay time.Duration, what string, is f
 	})
 }
 
-// runs waits until only the delayer of that delay is left.
-func (w *delaysWorld) runs(delay time.Duration) {
+// awaitOnlyDelayer waits until only the delayer of the given delay is running.
+func (w *runnerFixture) awaitOnlyDelayer(delay time.Duration) {
 	w.t.Helper()
 	devtest.Eventually(w.t, 30*time.Second, func() string {
 		if left := w.delays.snapshots(); len(left) != 1 || left[0].delay != delay {
@@ -174,8 +174,8 @@ func (w *delaysWorld) runs(delay time.Duration) {
 	})
 }
 
-// settles waits until it is known that nothing of the pair waits.
-func (w *delaysWorld) settles(p kafkasync.Pair) {
+// awaitSettled waits until the pair is known to have no pending messages.
+func (w *runnerFixture) awaitSettled(p kafkasync.Pair) {
 	w.t.Helper()
 	devtest.Eventually(w.t, 30*time.Second, func() string {
 		if !w.delays.empty(p) {
@@ -187,12 +187,12 @@ func (w *delaysWorld) settles(p kafkasync.Pair) {
 
 func nothingWaits(d api.Delay) bool { return d.Waiting == 0 && d.NextDue == nil && d.Error == "" }
 
-func TestAPairLeavesOnceNobodyNamesItAndNothingOfItWaits(t *testing.T) {
-	w := newDelaysWorld(t)
+func TestRelease_RemovesUnmatchedEmptyPair(t *testing.T) {
+	w := newRunnerFixture(t)
 	w.book.set(w.pair("done", time.Second), w.pair("waits", time.Hour))
 	w.publish("done", time.Second)
 	w.publish("waits", time.Hour)
-	w.shows("done", time.Second, "nothing waits", func(d api.Delay) bool {
+	w.awaitStatus("done", time.Second, "nothing waits", func(d api.Delay) bool {
 		for _, m := range w.delays.Metrics() {
 			if m.Topic == "done" && m.Resent == 1 {
 				return nothingWaits(d)
@@ -200,9 +200,9 @@ func TestAPairLeavesOnceNobodyNamesItAndNothingOfItWaits(t *testing.T) {
 		}
 		return false
 	})
-	w.shows("waits", time.Hour, "one waits", func(d api.Delay) bool { return d.Waiting == 1 && d.NextDue != nil })
+	w.awaitStatus("waits", time.Hour, "one waits", func(d api.Delay) bool { return d.Waiting == 1 && d.NextDue != nil })
 
-	w.settles(kafkasync.Pair{Topic: "done", Delay: time.Second})
+	w.awaitSettled(kafkasync.Pair{Topic: "done", Delay: time.Second})
 
 	since, now := map[pairKey]time.Time{}, time.Now()
 	inspect := func(after time.Duration) []kafkasync.Pair {
@@ -231,15 +231,15 @@ func TestAPairLeavesOnceNobodyNamesItAndNothingOfItWaits(t *testing.T) {
 	if got := inspect(3 * time.Hour); len(got) != 1 || got[0].Topic != "waits" {
 		t.Errorf("got %+v, want only the pair of which a message waits", got)
 	}
-	w.shows("waits", time.Hour, "still seen to", func(d api.Delay) bool { return d.Waiting == 1 })
-	w.runs(time.Hour)
+	w.awaitStatus("waits", time.Hour, "still seen to", func(d api.Delay) bool { return d.Waiting == 1 })
+	w.awaitOnlyDelayer(time.Hour)
 }
 
-func TestATopicThatIsGoneKeepsNoPair(t *testing.T) {
-	w := newDelaysWorld(t)
+func TestRelease_RemovesPairOfDeletedTopic(t *testing.T) {
+	w := newRunnerFixture(t)
 	w.book.set(kafkasync.Pair{Topic: "gone", Delay: time.Second, ID: "x", Ends: []int64{5}})
 	w.book.unnamed = true
-	w.settles(kafkasync.Pair{Topic: "gone", Delay: time.Second})
+	w.awaitSettled(kafkasync.Pair{Topic: "gone", Delay: time.Second})
 	since := map[pairKey]time.Time{{"gone", time.Second}: time.Now().Add(-time.Hour)}
 	w.delays.releaseNow(t.Context(), since, time.Now())
 	if pairs, _ := w.book.Pairs(); len(pairs) != 0 {
@@ -247,30 +247,30 @@ func TestATopicThatIsGoneKeepsNoPair(t *testing.T) {
 	}
 }
 
-func TestADelayThatBecomesKnownIsSeenToAndOneThatLeavesIsNot(t *testing.T) {
-	w := newDelaysWorld(t)
+func TestRunner_StartsAndStopsDelayersWithPairs(t *testing.T) {
+	w := newRunnerFixture(t)
 	if got := w.delays.Status(); len(got) != 0 {
 		t.Fatalf("got %+v before anything is known, want nothing", got)
 	}
-	one := w.pair("t", time.Second)
-	w.book.set(one)
+	entry := w.pair("t", time.Second)
+	w.book.set(entry)
 	w.publish("t", time.Second)
-	w.shows("t", time.Second, "re-sent", func(api.Delay) bool {
+	w.awaitStatus("t", time.Second, "re-sent", func(api.Delay) bool {
 		all := w.delays.Metrics()
 		return len(all) == 1 && all[0].Resent == 1
 	})
-	w.book.set(one, w.pair("t", 2*time.Second))
+	w.book.set(entry, w.pair("t", 2*time.Second))
 	w.publish("t", 2*time.Second)
-	w.shows("t", 2*time.Second, "re-sent", func(api.Delay) bool {
+	w.awaitStatus("t", 2*time.Second, "re-sent", func(api.Delay) bool {
 		all := w.delays.Metrics()
 		return len(all) == 2 && all[1].Resent == 1
 	})
 	w.book.set(w.pair("t", 2*time.Second))
-	w.runs(2 * time.Second)
+	w.awaitOnlyDelayer(2 * time.Second)
 }
 
-func TestAnAcknowledgedLossIsStillCounted(t *testing.T) {
-	w := newDelaysWorld(t)
+func TestAcknowledge_KeepsLossCount(t *testing.T) {
+	w := newRunnerFixture(t)
 	pair := w.pair("t", time.Hour)
 	w.publish("t", time.Hour)
 	for partition := range int32(2) {
@@ -279,7 +279,7 @@ func TestAnAcknowledgedLossIsStillCounted(t *testing.T) {
 		}
 	}
 	w.book.set(pair)
-	w.shows("t", time.Hour, "a lost message", func(d api.Delay) bool { return d.Lost == 1 && d.Acknowledged == 0 })
+	w.awaitStatus("t", time.Hour, "a lost message", func(d api.Delay) bool { return d.Lost == 1 && d.Acknowledged == 0 })
 
 	if first, second := w.delays.Acknowledge(), w.delays.Acknowledge(); first != 1 || second != 0 {
 		t.Errorf("got %d and then %d losses acknowledged, want 1 and 0", first, second)

@@ -15,16 +15,15 @@ import (
 // releaseChecks is how often a pair is checked within releaseAfter.
 const releaseChecks = 6
 
-// pairKey identifies a pair.
 type pairKey struct {
 	topic string
 	delay time.Duration
 }
 
-// release removes the pairs that no node's rules name any more from the Raft state, once no delay message of
-// theirs waits. It runs on every node. Where the node does not lead it fails, and that error is ignored.
+// release periodically removes from the Raft state the pairs that no node's rules match and that
+// have no pending delay messages. It runs on every node, but fails silently on followers.
 func (d *Runner) release(ctx context.Context) {
-	since := map[pairKey]time.Time{} // since when no rule names the pair and no message of it waits
+	since := map[pairKey]time.Time{} // when each pair became unmatched and empty
 	tick := time.NewTicker(d.releaseAfter / releaseChecks)
 	defer tick.Stop()
 	for {
@@ -43,8 +42,8 @@ func (d *Runner) releaseNow(ctx context.Context, since map[pairKey]time.Time, no
 	for _, p := range unnamed {
 		key := pairKey{p.Topic, p.Delay}
 		seen[key] = true
-		// The pair must have been empty at every check since then: a broker may for a moment not know a topic
-		// that exists.
+		// The pair must have been empty at every check, because a broker may briefly report an
+		// existing topic as unknown.
 		if _, ok := since[key]; !ok || !d.empty(p) {
 			since[key] = now
 		}
@@ -57,7 +56,8 @@ func (d *Runner) releaseNow(ctx context.Context, since map[pairKey]time.Time, no
 			d.log.InfoContext(ctx, "unsubscribing from a topic, because its delay setting was changed or removed "+
 				"and all pending delay messages were sent",
 				"topic", p.Topic, "delay", p.Delay.String())
-			return // this release has changed the revision; the other pairs follow at the next tick
+			// The release changed the revision, so the other pairs wait for the next tick.
+			return
 		case errors.Is(err, raftstate.ErrChanged), errors.Is(err, raftstate.ErrLeadershipLost), errors.Is(err, raftstate.ErrStopped):
 		default:
 			d.log.WarnContext(ctx, "could not unsubscribe from a topic whose delay setting was changed or removed; retrying",
@@ -67,15 +67,15 @@ func (d *Runner) releaseNow(ctx context.Context, since map[pairKey]time.Time, no
 	maps.DeleteFunc(since, func(key pairKey, _ time.Time) bool { return !seen[key] })
 }
 
-// empty reports whether it is known that no delay message of the pair waits.
+// empty reports whether the pair is known to have no pending delay messages.
 func (d *Runner) empty(p kafkasync.Pair) bool {
 	d.mu.Lock()
-	one := d.running[p.Delay]
+	entry := d.running[p.Delay]
 	d.mu.Unlock()
-	if one == nil {
+	if entry == nil {
 		return false
 	}
-	counts, err := one.delayer.Status().Snapshot()
+	counts, err := entry.delayer.Status().Snapshot()
 	at := slices.IndexFunc(counts, func(c delayer.Counts) bool { return c.Topic == p.Topic })
 	return err == nil && at >= 0 && counts[at].Settled
 }
