@@ -10,34 +10,36 @@ import (
 )
 
 const (
-	// The pause between two questions of Await doubles from the first to the longest.
-	firstPause, longestPause = time.Millisecond, 200 * time.Millisecond
-	// lostAfter is how long Await waits for a transaction that the server has never had. It is several times as long as it takes until a
-	// loader learns of a new checkpoint.
+	// The interval at which Await polls doubles from minPollInterval up to maxPollInterval.
+	minPollInterval, maxPollInterval = time.Millisecond, 200 * time.Millisecond
+	// lostAfter is how long Await waits for a transaction that is unknown to the server. It is
+	// several times the delay with which a loader learns of a new checkpoint.
 	lostAfter = 15 * time.Second
 )
 
-// Question asks a server about some commits. It may be asked again, also over a connection to another server.
+// Question asks a server whether some commits are visible. It may be called repeatedly, and with
+// connections to different servers.
 type Question[C Conn] func(context.Context, C) (Answer, error)
 
-// Answer says what keeps commits from being visible.
+// Answer says why commits are not visible yet. The zero Answer means that all of them are.
 type Answer struct {
-	Running bool            // one of them is in the log, and not committed yet
-	Lacked  []source.Commit // the server has never had them
+	Running bool            // a transaction is in the WAL or binlog, but not yet visible
+	Lacked  []source.Commit // the commits that are unknown to the server
 }
 
 // Await implements source.Documents.
 //
-// A server lacks a transaction for one of two reasons. It is the old primary, and the checkpoint is about to lead to the new one. Or it
-// is the new primary, and the transaction was lost with the old one, so that it never comes. Only waiting tells the two apart. Await does
-// that once for each failover: afterwards, all that the server lacks from before that wait counts as lost.
+// A transaction can be unknown to the server for two reasons. Either the server is the old primary,
+// and the checkpoint will soon point to the new one. Or it is the new primary, and the transaction
+// was lost in the failover and will never arrive. Only waiting distinguishes the two cases. Await
+// waits once per failover: after that, any unknown transaction from before the wait counts as lost.
 func (l *Loader[C]) Await(ctx context.Context, commits []source.Commit) error {
 	ask := l.db.Watch(commits)
 	if ask == nil {
 		return nil
 	}
 	began := time.Now()
-	for pause := firstPause; ; pause = min(2*pause, longestPause) {
+	for pause := minPollInterval; ; pause = min(2*pause, maxPollInterval) {
 		var answer Answer
 		err := l.Use(ctx, func(ctx context.Context, c C) (err error) {
 			answer, err = ask(ctx, c)
@@ -55,11 +57,11 @@ func (l *Loader[C]) Await(ctx context.Context, commits []source.Commit) error {
 	}
 }
 
-// lost reports whether all of these commits are given up by a wait that began at some time.
-func (l *Loader[C]) lost(lacked []source.Commit, began time.Time) bool {
+// lost reports whether all of the missing commits count as lost, for a wait that started at began.
+func (l *Loader[C]) lost(missing []source.Commit, began time.Time) bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if !slices.ContainsFunc(lacked, func(c source.Commit) bool { return !c.At.Before(l.lostBefore) }) {
+	if !slices.ContainsFunc(missing, func(c source.Commit) bool { return !c.At.Before(l.lostBefore) }) {
 		return true
 	}
 	if time.Since(began) < lostAfter {

@@ -17,24 +17,24 @@ import (
 	"github.com/kafkasync/kafkasync/source/mysql"
 )
 
-func TestADocumentIsWhatTheQueryReturns(t *testing.T) {
+func TestLoad_ReturnsTheQueryResult(t *testing.T) {
 	onAll(t, func(t *testing.T, db database) {
 		db.run(t, "CREATE TABLE products (id bigint PRIMARY KEY, name text, price decimal(8, 2), data json)", "CREATE TABLE variants (product bigint, sku text)",
 			`INSERT INTO products VALUES (1, '[1]', 9.90, '{"a": [1]}'), (2, NULL, NULL, NULL), (3, 'hidden', 0, NULL)`,
 			"INSERT INTO variants VALUES (1, 'é'), (2, repeat('x', 2000))")
-		wants(t, db.documents(t, "products", ""), "2", `{"id":2,"name":null,"price":null,"data":null}`, "9", "none",
+		wantDocuments(t, db.documents(t, "products", ""), "2", `{"id":2,"name":null,"price":null,"data":null}`, "9", "none",
 			"1", `{"id":1,"name":"[1]","price":9.90,"data":{"a":[1]}}`, "2", `{"id":2,"name":null,"price":null,"data":null}`)
 
 		list, object := db.either("json_agg", "JSON_ARRAYAGG"), db.either("jsonb_build_object", "JSON_OBJECT")
 		long := `"` + strings.Repeat("x", 2000) + `"`
-		wants(t, db.documents(t, "products", fmt.Sprintf(`
+		wantDocuments(t, db.documents(t, "products", fmt.Sprintf(`
 			SELECT p.id, (SELECT %[1]s(sku) FROM variants WHERE product = p.id) AS skus, v.parts, v.words, concat('[', p.id, ']') AS text -- no JSON
 			FROM products p LEFT JOIN (SELECT product, %[1]s(%[2]s('n', 1)) AS parts, %[3]s AS words FROM variants GROUP BY product) v ON v.product = p.id
 			WHERE p.id <> 3; -- the end`, list, object, db.either("string_agg(sku, ',')", "GROUP_CONCAT(sku)"))),
 			"1", `{"id":1,"skus":["é"],"parts":[{"n":1}],"words":"é","text":"[1]"}`,
 			"2", `{"id":2,"skus":[`+long+`],"parts":[{"n":1}],"words":`+long+`,"text":"[2]"}`, "3", "none")
 
-		wants(t, db.documents(t, "products", db.either(
+		wantDocuments(t, db.documents(t, "products", db.either(
 			`SELECT id, 'NaN'::numeric AS a, 'Infinity'::float8 AS b, ARRAY['x', NULL] AS c, (id, true) AS d, '2026-11-21 10:50:00.12+00'::timestamptz AS e FROM products`,
 			`SELECT id, NULL AS a, 1e0 / 4 AS b, id > 0 AS c, FROM_UNIXTIME(1.5e0) AS d, CAST('10:50' AS TIME) AS e FROM products`)),
 			"1", db.either(`{"id":1,"a":null,"b":null,"c":["x",null],"d":{"f1":1,"f2":true},"e":"2026-11-21T10:50:00.12Z"}`,
@@ -42,7 +42,7 @@ func TestADocumentIsWhatTheQueryReturns(t *testing.T) {
 	})
 }
 
-func TestRowsAreFoundByTheKeysOfTheirMessages(t *testing.T) {
+func TestLoad_FindsRowsByMessageKey(t *testing.T) {
 	onAll(t, func(t *testing.T, db database) {
 		db.run(t, "CREATE TABLE items (shop varchar(20), n bigint, code "+db.either("bytea", "varbinary(9)")+", v int NOT NULL UNIQUE, PRIMARY KEY (n, shop, code))",
 			"INSERT INTO items VALUES "+db.either(`('a "b"'',{c}\', 7, '\x0aff', 1)`, `('a "b"'',{c}\\', 7, X'0aff', 1)`)+", ('é', 7, '', 2), ('é', 8, '', 3)")
@@ -68,23 +68,23 @@ func TestRowsAreFoundByTheKeysOfTheirMessages(t *testing.T) {
 				if got := slices.Concat(first, rest); err != nil || end != "" || !slices.Equal(got, c.want) {
 					t.Errorf("got the keys %q, then %q and %v, want %q", got, end, err, c.want)
 				}
-				wants(t, d, c.want[2], `{"shop":"é","n":8,"code":"","v":3}`, c.want[0], `{"shop":"a \"b\"',{c}\\","n":7,"code":"0aff","v":1}`)
+				wantDocuments(t, d, c.want[2], `{"shop":"é","n":8,"code":"","v":3}`, c.want[0], `{"shop":"a \"b\"',{c}\\","n":7,"code":"0aff","v":1}`)
 			}
 		}
 	})
 }
 
-func TestAKeyThatIsOnlyEqualForTheDatabaseHasNoDocument(t *testing.T) {
+func TestLoad_RequiresAnExactKeyMatch(t *testing.T) {
 	onAll(t, func(t *testing.T, db database) {
 		db.run(t, db.either("CREATE EXTENSION citext; CREATE TABLE users (name citext PRIMARY KEY)", "CREATE TABLE users (name varchar(9) CHARACTER SET latin1 PRIMARY KEY)"),
 			"INSERT INTO users VALUES ('bob')")
 		d := db.documents(t, "users", "")
-		wants(t, d, "Bob", "none")
-		wants(t, d, "Bob", "none", "bob", `{"name":"bob"}`, "bob ", "none", "日本", db.either("none", "refused: "))
+		wantDocuments(t, d, "Bob", "none")
+		wantDocuments(t, d, "Bob", "none", "bob", `{"name":"bob"}`, "bob ", "none", "日本", db.either("none", "refused: "))
 	})
 }
 
-func TestDocumentsFollowTheColumnsOfTheirTable(t *testing.T) {
+func TestLoad_FollowsSchemaChanges(t *testing.T) {
 	onAll(t, func(t *testing.T, db database) {
 		db.run(t, "CREATE TABLE t (id int PRIMARY KEY, a int)", "INSERT INTO t VALUES (1, 2)")
 		all := []source.Documents{db.documents(t, "t", ""), db.documents(t, "t", "SELECT t.* FROM t")}
@@ -97,37 +97,37 @@ func TestDocumentsFollowTheColumnsOfTheirTable(t *testing.T) {
 		} {
 			db.run(t, step[0])
 			for _, d := range all {
-				wants(t, d, "1", step[1])
+				wantDocuments(t, d, "1", step[1])
 			}
 		}
 		if db.kind != pg {
 			db.run(t, "ALTER TABLE t MODIFY id int DEFAULT 0 INVISIBLE")
-			wants(t, all[0], "1", `{"b":[],"id":1}`)
+			wantDocuments(t, all[0], "1", `{"b":[],"id":1}`)
 		}
 	})
 }
 
-func TestABadKeyOrRowIsRefusedAlone(t *testing.T) {
+func TestLoad_RejectsOnlyTheBadKeyOrRow(t *testing.T) {
 	onAll(t, func(t *testing.T, db database) {
 		db.run(t, "CREATE TABLE t (id int PRIMARY KEY)", "INSERT INTO t VALUES (1), (2), (3), (4), (5)",
 			"CREATE TABLE u (t int, n int)", "CREATE INDEX u_t ON u (t)", "INSERT INTO u VALUES (1, 1), (2, 1), (2, 2), (3, 0)")
-		wants(t, db.documents(t, "t", "SELECT id FROM t LEFT JOIN u ON u.t = t.id"),
+		wantDocuments(t, db.documents(t, "t", "SELECT id FROM t LEFT JOIN u ON u.t = t.id"),
 			"1", `{"id":1}`, "2", "refused: several rows", "x'", "none", "[1,2]", "none", "99999999999", db.either("refused: out of range", "none"), "4", `{"id":4}`)
-		wants(t, db.documents(t, "t", "SELECT id, (SELECT 6 / n FROM u WHERE u.t = t.id) AS v FROM t"),
+		wantDocuments(t, db.documents(t, "t", "SELECT id, (SELECT 6 / n FROM u WHERE u.t = t.id) AS v FROM t"),
 			"1", `{"id":1,"v":`+db.either("6}", "6.0000}"), "2", "refused: more than", "3", db.either("refused: division by zero", `{"id":3,"v":null}`), "5", `{"id":5,"v":null}`)
 	})
 }
 
-func TestASlowRowIsRefused(t *testing.T) {
+func TestLoad_RejectsASlowRow(t *testing.T) {
 	onAll(t, func(t *testing.T, db database) {
 		db.run(t, "CREATE TABLE t (id int PRIMARY KEY, pause int)", "INSERT INTO t VALUES (1, 0), (2, 60)")
 		d := db.documents(t, "t", "SELECT id, (SELECT count(*) FROM t u WHERE u.id = t.id AND "+db.either("pg_sleep(pause)::text = ''", "SLEEP(pause) = 0")+") AS n FROM t")
-		wants(t, d, "2", "refused: takes more than 5s")
-		wants(t, d, "1", `{"id":1,"n":1}`)
+		wantDocuments(t, d, "2", "refused: takes more than 5s")
+		wantDocuments(t, d, "1", `{"id":1,"n":1}`)
 	})
 }
 
-func TestAnErrorOfTheCallerEndsALoad(t *testing.T) {
+func TestLoad_StopsOnCallbackError(t *testing.T) {
 	onAll(t, func(t *testing.T, db database) {
 		db.run(t, "CREATE TABLE t (id int PRIMARY KEY)", "INSERT INTO t VALUES (1), (2)")
 		d, full, calls := db.documents(t, "t", ""), errors.New("full"), 0
@@ -135,15 +135,15 @@ func TestAnErrorOfTheCallerEndsALoad(t *testing.T) {
 		if err != full || calls != 1 { //nolint:errorlint // it must not be wrapped
 			t.Errorf("got %v after %d calls, want %v after one", err, calls, full)
 		}
-		wants(t, d, "2", `{"id":2}`)
+		wantDocuments(t, d, "2", `{"id":2}`)
 	})
 }
 
-func TestALockedTableIsGivenUp(t *testing.T) {
+func TestLoad_TimesOutOnALockedTable(t *testing.T) {
 	onAll(t, func(t *testing.T, db database) {
 		db.run(t, "CREATE TABLE t (id int PRIMARY KEY)", "INSERT INTO t VALUES (1)")
 		d := db.documents(t, "t", "")
-		wants(t, d, "1", `{"id":1}`)
+		wantDocuments(t, d, "1", `{"id":1}`)
 		if db.kind == pg {
 			conn, err := pgx.Connect(t.Context(), db.server.URL(db.name))
 			must(t, err)
@@ -165,7 +165,7 @@ func TestALockedTableIsGivenUp(t *testing.T) {
 	})
 }
 
-func TestAMistakeInAQueryIsToldInTheWordsOfTheDatabaseWithItsPlace(t *testing.T) {
+func TestLoad_ReportsQueryErrorWithPosition(t *testing.T) {
 	onAll(t, func(t *testing.T, db database) {
 		db.run(t, "CREATE TABLE t (id int PRIMARY KEY, name text)", "INSERT INTO t VALUES (1, 'a')")
 		l := db.loader(t, route.Encoding{})
@@ -192,7 +192,7 @@ func TestAMistakeInAQueryIsToldInTheWordsOfTheDatabaseWithItsPlace(t *testing.T)
 	})
 }
 
-func TestAQueryCannotWrite(t *testing.T) {
+func TestLoad_IsReadOnly(t *testing.T) {
 	onAll(t, func(t *testing.T, db database) {
 		db.run(t, "CREATE TABLE t (id int PRIMARY KEY)", "INSERT INTO t VALUES (1)", "CREATE TABLE u (id int)", db.either(
 			"CREATE FUNCTION writes() RETURNS int LANGUAGE sql AS 'INSERT INTO u VALUES (1) RETURNING 1'",
@@ -204,7 +204,8 @@ func TestAQueryCannotWrite(t *testing.T) {
 	})
 }
 
-// shop makes products, each with a category and three variants, and returns the query for their documents.
+// shop creates products, each with a category and three variants, and returns the query for their
+// documents.
 func (db database) shop(t testing.TB, products int) string {
 	t.Helper()
 	db.run(t, "CREATE TABLE categories (id int PRIMARY KEY, name text)", "CREATE TABLE products (id bigint PRIMARY KEY, name text, price decimal(8, 2), category int)",
@@ -219,17 +220,17 @@ func (db database) shop(t testing.TB, products int) string {
 		"FROM products p LEFT JOIN categories c ON c.id = p.category"
 }
 
-// The subquery fails for each row but one, so it shows whether the server has read others.
-func TestOnlyTheRowsOfTheKeysAreRead(t *testing.T) {
+// The subquery fails for all rows but one, which reveals whether the server has read others.
+func TestLoad_ReadsOnlyTheRequestedRows(t *testing.T) {
 	onAll(t, func(t *testing.T, db database) {
 		db.shop(t, 1024)
 		db.run(t, "CREATE TABLE pairs (shop varchar(9) "+db.either("", "CHARACTER SET latin1")+", n bigint, PRIMARY KEY (shop, n))", "INSERT INTO pairs SELECT 'é', id FROM products")
 		only := func(column string) string {
 			return "(SELECT sku FROM variants v WHERE v.product = " + column + " AND (v.product <> 7 OR sku = '7S'))"
 		}
-		wants(t, db.documents(t, "products", "SELECT id, "+only("id")+" AS sku FROM products"), "7", `{"id":7,"sku":"7S"}`, "5000", "none")
-		wants(t, db.documents(t, "pairs", "SELECT shop, n, "+only("n")+" AS sku FROM pairs"), `["é",7]`, `{"shop":"é","n":7,"sku":"7S"}`, `["a",8]`, "none")
-		wants(t, db.documents(t, "products", "SELECT * FROM (SELECT id, "+only("id")+" AS sku FROM products WHERE id IN (1 /*ids*/) LIMIT 5000) p"), "7", `{"id":7,"sku":"7S"}`)
+		wantDocuments(t, db.documents(t, "products", "SELECT id, "+only("id")+" AS sku FROM products"), "7", `{"id":7,"sku":"7S"}`, "5000", "none")
+		wantDocuments(t, db.documents(t, "pairs", "SELECT shop, n, "+only("n")+" AS sku FROM pairs"), `["é",7]`, `{"shop":"é","n":7,"sku":"7S"}`, `["a",8]`, "none")
+		wantDocuments(t, db.documents(t, "products", "SELECT * FROM (SELECT id, "+only("id")+" AS sku FROM products WHERE id IN (1 /*ids*/) LIMIT 5000) p"), "7", `{"id":7,"sku":"7S"}`)
 	})
 }
 

@@ -14,12 +14,14 @@ import (
 )
 
 const (
-	// maxKeys is how many keys one statement gets at most.
+	// maxKeys is the maximum number of keys per statement.
 	maxKeys = 1000
-	// statementLifetime is how long a statement is used. Then the key of its table is looked up again, and it gets a new plan: the one for
-	// an empty table reads all rows.
+	// statementLifetime is how long a prepared statement is reused. Preparing it again picks up
+	// changes to the table's key, and replaces the plan: a plan that was made for an empty table
+	// scans all rows.
 	statementLifetime = 10 * time.Second
-	// maxSlow is how many keys in a row may each be too slow before the query is blamed, and no more of the server's time is spent on it.
+	// maxSlow is how many consecutive keys may time out individually before the load fails, so that
+	// a slow query wastes no more of the server's time.
 	maxSlow = 5
 )
 
@@ -28,19 +30,21 @@ type Key = []source.Value
 
 // Statement loads the documents of one query over one connection.
 type Statement interface {
-	// Kinds returns those of the columns of the key.
+	// Kinds returns the kinds of the key columns.
 	Kinds() []source.Kind
 	// Columns returns the columns of the query, in the order of the fields.
 	Columns() []source.ResultColumn
 	// Scope says which keys can have a document.
 	Scope() Scope
-	// Run calls found for each row, with the index of the key that is printed exactly like the row's. It returns a RowError if
-	// other keys might succeed, and the connection is still usable.
+	// Run calls found for each row, with the index of the key that matches the row's key exactly
+	// (see Same). It returns a RowError if the statement might succeed for other keys, and the
+	// connection is still usable.
 	Run(ctx context.Context, keys []Key, found func(n int, fields []source.Field)) error
 }
 
-// Scope ties a query to its table: only a row of the table has a document. Fills, passes and
-// verifications list the table's keys, so they would never see any other document.
+// Scope restricts a query to its table: only a row of the table has a document. Reindexing,
+// reconciliation and verification list the table's keys, so they would never see any other
+// document.
 type Scope struct {
 	Children bool // see source.Page
 	// KeysSQL is a query for the key columns of the table. It is "" if the key of each row of the
@@ -48,9 +52,9 @@ type Scope struct {
 	KeysSQL string
 }
 
-// RowError is the failure of a statement that one of its rows may have caused.
+// RowError is a statement failure that may have been caused by one of its rows.
 type RowError struct {
-	Slow bool // the server has ended it after Timeout
+	Slow bool // the server canceled the statement after Timeout
 	Err  error
 }
 
@@ -64,16 +68,17 @@ func (e *RowError) Error() string {
 // Unwrap returns the cause.
 func (e *RowError) Unwrap() error { return e.Err }
 
-// Same reports whether a value of a row is printed like that of a key. The database also finds bob when it is asked for Bob.
+// Same reports whether a row's value has exactly the same text as a key's value. The database's own
+// comparison is not enough, because it may return bob for the key Bob.
 func Same(a, b source.Value) bool { return a.Kind != source.Null && bytes.Equal(a.Bytes, b.Bytes) }
 
-var errSeveral = errors.New("the query returns several rows for this key: " +
+var errMultipleRows = errors.New("the query returns several rows for this key: " +
 	"combine the rows of a one-to-many join with an aggregate, such as json_agg or JSON_ARRAYAGG")
 
 type prepared struct {
 	Statement
 
-	made time.Time
+	preparedAt time.Time
 }
 
 // documents implements source.Documents.
@@ -81,7 +86,7 @@ type documents[C Conn] struct {
 	*Loader[C]
 
 	query    source.Query
-	maxBatch atomic.Int64 // keys for one statement; fewer than maxKeys after a timeout
+	maxBatch atomic.Int64 // keys per statement; less than maxKeys after a timeout
 }
 
 // Documents implements source.Loader.
@@ -93,8 +98,8 @@ func (l *Loader[C]) Documents(q source.Query) source.Documents {
 
 // Columns implements source.Loader.
 func (l *Loader[C]) Columns(ctx context.Context, q source.Query) (columns []source.ResultColumn, err error) {
-	err = l.use(ctx, func(ctx context.Context, k *link[C]) error {
-		delete(k.statements, q) // a statement notices a migration only when it runs
+	err = l.use(ctx, func(ctx context.Context, k *pooledConn[C]) error {
+		delete(k.statements, q) // a cached statement notices a schema change only when it runs
 		statement, err := k.statement(ctx, q)
 		if err == nil {
 			columns = statement.Columns()
@@ -117,7 +122,7 @@ func (d *documents[C]) Keys(ctx context.Context, after string, maxBatch int) (ke
 	if err != nil {
 		return nil, "", err
 	}
-	err = d.use(ctx, func(ctx context.Context, k *link[C]) error {
+	err = d.use(ctx, func(ctx context.Context, k *pooledConn[C]) error {
 		statement, err := k.statement(ctx, d.query)
 		if err != nil {
 			return err
@@ -132,7 +137,8 @@ func (d *documents[C]) Keys(ctx context.Context, after string, maxBatch int) (ke
 		}
 		var key []byte
 		for _, row := range k.values.Changes {
-			if key, err = spelling.AppendKey(key[:0], row.New); err == nil { // else the row has no message, and so no document
+			if key, err = spelling.AppendKey(key[:0], row.New); err == nil {
+				// A row whose key cannot be formatted has no message, and therefore no document.
 				keys = append(keys, string(key))
 			}
 		}
@@ -141,15 +147,15 @@ func (d *documents[C]) Keys(ctx context.Context, after string, maxBatch int) (ke
 	return keys, next, err
 }
 
-// load is one call of Load.
+// load holds the state of one call to Load.
 type load[C Conn] struct {
 	*documents[C]
 
-	spelling source.Spelling
-	keys     []string
-	each     func(int, []source.Field, error) error
-	ended    error // what each has returned
-	slow     int   // how many keys in a row were too slow alone
+	spelling    source.Spelling
+	keys        []string
+	each        func(int, []source.Field, error) error
+	callbackErr error // the first error that each returned
+	slow        int   // consecutive keys that timed out individually
 }
 
 // Load implements source.Documents.
@@ -159,7 +165,7 @@ func (d *documents[C]) Load(ctx context.Context, keys []string, each func(i int,
 		return err
 	}
 	if len(keys) == 0 {
-		return d.use(ctx, func(ctx context.Context, k *link[C]) error {
+		return d.use(ctx, func(ctx context.Context, k *pooledConn[C]) error {
 			delete(k.statements, d.query)
 			_, err := k.statement(ctx, d.query)
 			return err
@@ -169,7 +175,7 @@ func (d *documents[C]) Load(ctx context.Context, keys []string, each func(i int,
 	for from := 0; from < len(keys) && err == nil; {
 		maxBatch, began := d.maxBatch.Load(), time.Now()
 		to := min(from+int(maxBatch), len(keys))
-		if err = l.part(ctx, from, to); err == nil && to-from == int(maxBatch) && time.Since(began) < Timeout/4 {
+		if err = l.loadRange(ctx, from, to); err == nil && to-from == int(maxBatch) && time.Since(began) < Timeout/4 {
 			d.maxBatch.CompareAndSwap(maxBatch, min(2*maxBatch, maxKeys))
 		}
 		from = to
@@ -177,10 +183,11 @@ func (d *documents[C]) Load(ctx context.Context, keys []string, each func(i int,
 	return err
 }
 
-// part loads the keys from one index to another. If that fails because of a row, it loads each half of them, down to a single key.
-func (l *load[C]) part(ctx context.Context, from, to int) error {
+// loadRange loads keys[from:to]. If that fails with a RowError, it bisects the range, down to a
+// single key.
+func (l *load[C]) loadRange(ctx context.Context, from, to int) error {
 	var failed *RowError
-	err := l.useFor(ctx, to-from, func(ctx context.Context, k *link[C]) error {
+	err := l.useFor(ctx, to-from, func(ctx context.Context, k *pooledConn[C]) error {
 		err := l.attempt(ctx, k, from, to)
 		if !errors.As(err, &failed) {
 			return err
@@ -191,8 +198,8 @@ func (l *load[C]) part(ctx context.Context, from, to int) error {
 		return nil
 	})
 	switch half := (to - from) / 2; {
-	case l.ended != nil:
-		return l.ended
+	case l.callbackErr != nil:
+		return l.callbackErr
 	case err != nil:
 		return err
 	case failed == nil:
@@ -202,10 +209,10 @@ func (l *load[C]) part(ctx context.Context, from, to int) error {
 		if failed.Slow {
 			l.maxBatch.Store(int64(half))
 		}
-		if err := l.part(ctx, from, from+half); err != nil {
+		if err := l.loadRange(ctx, from, from+half); err != nil {
 			return err
 		}
-		return l.part(ctx, from+half, to)
+		return l.loadRange(ctx, from+half, to)
 	case failed.Slow:
 		if l.slow++; l.slow >= maxSlow {
 			return &kafkasync.Fault{
@@ -218,7 +225,7 @@ func (l *load[C]) part(ctx context.Context, from, to int) error {
 }
 
 // attempt runs the statement once.
-func (l *load[C]) attempt(ctx context.Context, k *link[C], from, to int) error {
+func (l *load[C]) attempt(ctx context.Context, k *pooledConn[C], from, to int) error {
 	statement, err := k.statement(ctx, l.query)
 	if err != nil {
 		return err
@@ -228,7 +235,9 @@ func (l *load[C]) attempt(ctx context.Context, k *link[C], from, to int) error {
 	for i := from; i < to; i++ {
 		key, err := l.spelling.ParseKey(&k.values, l.keys[i], kinds)
 		if err != nil {
-			continue // no row has it: another program has written the document, or the table had another key
+			// No row has this key: another program wrote the document, or the table's key has
+			// changed.
+			continue
 		}
 		keys, indexes = append(keys, key), append(indexes, i)
 	}
@@ -243,17 +252,17 @@ func (l *load[C]) attempt(ctx context.Context, k *link[C], from, to int) error {
 	seen := make([]bool, len(keys))
 	return statement.Run(ctx, keys, func(n int, fields []source.Field) {
 		if seen[n] {
-			l.hand(indexes[n], nil, errSeveral)
+			l.emit(indexes[n], nil, errMultipleRows)
 			return
 		}
 		seen[n] = true
-		l.hand(indexes[n], fields, nil)
+		l.emit(indexes[n], fields, nil)
 	})
 }
 
 // existing returns the keys for which a query has a row, with their indexes. The load needs no
 // common snapshot with this query: an insert or a delete in between has its own message.
-func (k *link[C]) existing(ctx context.Context, q source.Query, keys []Key, indexes []int) ([]Key, []int, error) {
+func (k *pooledConn[C]) existing(ctx context.Context, q source.Query, keys []Key, indexes []int) ([]Key, []int, error) {
 	statement, err := k.statement(ctx, q)
 	if err != nil {
 		return nil, nil, err
@@ -270,49 +279,51 @@ func (k *link[C]) existing(ctx context.Context, q source.Query, keys []Key, inde
 	return keys[:kept], indexes[:kept], err
 }
 
-// hand calls each, unless that has failed before. Then the rest of the answer is read and dropped, which keeps the connection usable.
-func (l *load[C]) hand(i int, fields []source.Field, refused error) {
-	if l.ended == nil {
-		l.ended = l.each(i, fields, refused)
+// emit calls each, unless an earlier call failed. In that case the remaining rows are read and
+// discarded, which keeps the connection usable.
+func (l *load[C]) emit(i int, fields []source.Field, refused error) {
+	if l.callbackErr == nil {
+		l.callbackErr = l.each(i, fields, refused)
 	}
 }
 
-func (k *link[C]) statement(ctx context.Context, q source.Query) (Statement, error) {
-	if known, ok := k.statements[q]; ok && time.Since(known.made) < statementLifetime {
+func (k *pooledConn[C]) statement(ctx context.Context, q source.Query) (Statement, error) {
+	if known, ok := k.statements[q]; ok && time.Since(known.preparedAt) < statementLifetime {
 		return known.Statement, nil
 	}
-	made, err := k.conn.Prepare(ctx, q)
+	statement, err := k.conn.Prepare(ctx, q)
 	if err == nil {
-		k.statements[q] = prepared{made, time.Now()}
+		k.statements[q] = prepared{statement, time.Now()}
 	}
-	return made, err
+	return statement, err
 }
 
-// KeyPlaces returns where the columns of the key are among those that a query returns. It fails if one is missing, or if a name is there
-// twice, which no JSON object allows.
+// KeyPlaces returns the indexes of the key columns among a query's result columns. It fails if a
+// key column is missing, or if a name occurs twice, since the fields of a document must be unique.
 func KeyPlaces(q source.Query, columns, key []string) ([]int, error) {
 	for i, name := range columns {
 		if slices.Contains(columns[:i], name) {
 			return nil, Mistake(q, -1, fmt.Errorf("the query returns two columns named %q: rename one of them with AS", name))
 		}
 	}
-	places := make([]int, len(key))
+	indexes := make([]int, len(key))
 	for i, name := range key {
-		if places[i] = slices.Index(columns, name); places[i] < 0 {
+		if indexes[i] = slices.Index(columns, name); indexes[i] < 0 {
 			return nil, Mistake(q, -1, fmt.Errorf("the query does not return the key column %q: add the column to the select list, under this name",
 				name))
 		}
 	}
-	return places, nil
+	return indexes, nil
 }
 
-// Converted returns the Fault for a query that returns a column of the key with another type. No key would be printed like its values.
+// Converted returns the Fault for a query that returns a key column with a different type than the
+// table. The column's values would not match any key.
 func Converted(q source.Query, column string) error {
 	return Mistake(q, -1, fmt.Errorf("the query returns the key column %q with a different type than in the table: "+
 		"select the key column unchanged, and give the converted value another name", column))
 }
 
-// Locked returns the Fault for a statement that has given up waiting for a lock.
+// Locked returns the Fault for a statement that timed out waiting for a lock.
 func Locked(q source.Query) error {
 	return &kafkasync.Fault{
 		Class: kafkasync.Wait, What: fmt.Sprintf("the query for %s reads a table that is locked "+

@@ -1,8 +1,10 @@
-// Package documents is the part of a source.Loader that Postgres, MySQL and MariaDB share: the two connections (loader.go), isolating
-// the keys that make a statement fail (load.go), waiting for commits (await.go), the query text (text.go), and the effect of session
-// settings (session.go).
+// Package documents is the part of a source.Loader that Postgres, MySQL and MariaDB share: the pool
+// of two connections (loader.go), isolating the keys that make a statement fail (load.go), waiting
+// for commits (await.go), the query text (text.go), and the effect of session settings
+// (session.go).
 //
-// A loader connects only to the server whose WAL or binlog is being read. Every call to the server has a timeout.
+// A loader connects only to the server whose WAL or binlog is being read. Every call to the server
+// has a timeout.
 package documents
 
 import (
@@ -16,37 +18,41 @@ import (
 )
 
 const (
-	// Timeout is how long the server lets a statement run. A migration would wait behind its locks, and the application behind the migration.
+	// Timeout is the server-side statement timeout. It is short because a schema migration would
+	// wait for the statement's locks, and the application would wait for the migration.
 	Timeout = 5 * time.Second
-	// answerTimeout bounds each use of a connection, and so the wait for a server that is silent.
-	answerTimeout = 3 * Timeout
-	// connections is how many a Loader opens at most.
-	connections = 2
-	// maxSmallKeys is the number of keys up to which a statement overtakes the waiting statements of a reindex or a bulk change.
+	// responseTimeout limits each use of a connection, in case the server stops responding.
+	responseTimeout = 3 * Timeout
+	// maxConns is the maximum number of connections that a Loader opens.
+	maxConns = 2
+	// maxSmallKeys is the largest number of keys for which a statement has priority over the
+	// waiting statements of a reindex or a bulk change.
 	maxSmallKeys = 100
 )
 
-// Conn is a connection that cannot write. It is used by one goroutine at a time, and closed after an error.
+// Conn is a read-only connection. It is used by one goroutine at a time, and closed after an error.
 type Conn interface {
-	// Reader returns rows that have only the columns of the key: see KeyColumns.
+	// Reader returns rows with only the key columns; see KeyColumns.
 	source.Reader
-	// Belongs reports whether the server is still the primary that a position belongs to.
+	// Belongs reports whether the server is still the primary that the checkpoint refers to.
 	Belongs(ctx context.Context, checkpoint source.Position) (bool, error)
-	// Prepare makes the statement for a query, in place of an earlier one for it.
+	// Prepare prepares the statement for a query, replacing any earlier statement for that query.
 	Prepare(ctx context.Context, q source.Query) (Statement, error)
-	// Overrides returns the session settings that can change a result, and whose value is not a client's default.
+	// Overrides returns the session settings that can affect a result and differ from a client's
+	// default.
 	Overrides(ctx context.Context) ([]Override, error)
 	// Set changes a setting that Overrides has returned.
 	Set(ctx context.Context, name, value string) error
 }
 
-// Database is what a Loader needs to know of a kind of database.
+// Database holds the database-specific functions that a Loader needs.
 type Database[C Conn] struct {
-	// Connect connects to the primary that a position belongs to; to any primary for "".
+	// Connect connects to the primary that the checkpoint refers to, or to any primary for "".
 	Connect func(ctx context.Context, checkpoint source.Position) (C, error)
-	// Watch returns the question whether other sessions see the commits; nil if the server cannot be asked about any of them.
+	// Watch returns a Question that checks whether other sessions can see the commits, or nil if
+	// the server can check none of them.
 	Watch func(commits []source.Commit) Question[C]
-	// Explain completes an error for an operator.
+	// Explain adds the context that an operator needs to an error.
 	Explain  func(error) error
 	Selector source.Selector
 }
@@ -55,29 +61,29 @@ type Database[C Conn] struct {
 type Loader[C Conn] struct {
 	db         Database[C]
 	checkpoint func() source.Position
-	turns      chan struct{} // holds an element for each connection in use
-	bulkTurns  chan struct{} // holds an element for each large statement that uses or awaits a connection
+	slots      chan struct{} // semaphore for the connections in use
+	bulkSlots  chan struct{} // semaphore for large statements that use or await a connection
 
 	mu         sync.Mutex
-	idle       []*link[C]
+	idle       []*pooledConn[C]
 	closed     bool
 	lostBefore time.Time // see Await
 }
 
-// link is a connection, with what is known about it.
-type link[C Conn] struct {
+// pooledConn is a connection with its cached state.
+type pooledConn[C Conn] struct {
 	conn       C
-	checked    source.Position // the last checkpoint that its server was found to belong to
+	checked    source.Position // the last checkpoint for which Belongs returned true
 	statements map[source.Query]prepared
-	values     source.Batch // of the keys that are asked for, or read
+	values     source.Batch // buffer for the keys that are requested or read
 }
 
-// New returns a loader; it does not connect. checkpoint returns the committed position of the pipeline.
+// New returns a loader without connecting. checkpoint returns the pipeline's committed position.
 func New[C Conn](db Database[C], checkpoint func() source.Position) *Loader[C] {
-	return &Loader[C]{db: db, checkpoint: checkpoint, turns: make(chan struct{}, connections), bulkTurns: make(chan struct{}, connections)}
+	return &Loader[C]{db: db, checkpoint: checkpoint, slots: make(chan struct{}, maxConns), bulkSlots: make(chan struct{}, maxConns)}
 }
 
-// Close implements source.Loader. A connection that is in use ends with that use.
+// Close implements source.Loader. A connection that is in use is closed when that use ends.
 func (l *Loader[C]) Close(context.Context) {
 	l.mu.Lock()
 	idle := l.idle
@@ -88,26 +94,27 @@ func (l *Loader[C]) Close(context.Context) {
 	}
 }
 
-func (k *link[C]) close() { _ = k.conn.Close() } // nothing depends on an orderly end
+func (k *pooledConn[C]) close() { _ = k.conn.Close() } // a read-only connection has nothing to lose
 
-// Use calls do with a connection. If do fails on one that was open before, Use calls it again on a new one.
+// Use calls do with a connection. If do fails on a reused connection, Use retries once on a new
+// one.
 func (l *Loader[C]) Use(ctx context.Context, do func(context.Context, C) error) error {
-	return l.use(ctx, func(ctx context.Context, k *link[C]) error { return do(ctx, k.conn) })
+	return l.use(ctx, func(ctx context.Context, k *pooledConn[C]) error { return do(ctx, k.conn) })
 }
 
 var (
-	errClosed = errors.New("the database connections for loading documents are closed")
-	errSilent = fmt.Errorf("the database has not responded within %s", answerTimeout)
-	errMoved  = errors.New("the pipeline has switched to a different database server")
+	errClosed        = errors.New("the database connections for loading documents are closed")
+	errNoResponse    = fmt.Errorf("the database has not responded within %s", responseTimeout)
+	errServerChanged = errors.New("the pipeline has switched to a different database server")
 )
 
-// useFor is use for a statement with so many keys. Large statements queue among themselves first, so a small one gets the next
-// connection that becomes free.
-func (l *Loader[C]) useFor(ctx context.Context, keys int, do func(context.Context, *link[C]) error) error {
+// useFor is like use, for a statement with the given number of keys. Large statements first queue
+// among themselves, so a small one gets the next free connection.
+func (l *Loader[C]) useFor(ctx context.Context, keys int, do func(context.Context, *pooledConn[C]) error) error {
 	if keys > maxSmallKeys {
 		select {
-		case l.bulkTurns <- struct{}{}:
-			defer func() { <-l.bulkTurns }()
+		case l.bulkSlots <- struct{}{}:
+			defer func() { <-l.bulkSlots }()
 		case <-ctx.Done():
 			return context.Cause(ctx)
 		}
@@ -115,10 +122,10 @@ func (l *Loader[C]) useFor(ctx context.Context, keys int, do func(context.Contex
 	return l.use(ctx, do)
 }
 
-func (l *Loader[C]) use(ctx context.Context, do func(context.Context, *link[C]) error) error {
+func (l *Loader[C]) use(ctx context.Context, do func(context.Context, *pooledConn[C]) error) error {
 	select {
-	case l.turns <- struct{}{}:
-		defer func() { <-l.turns }()
+	case l.slots <- struct{}{}:
+		defer func() { <-l.slots }()
 	case <-ctx.Done():
 		return context.Cause(ctx)
 	}
@@ -128,15 +135,15 @@ func (l *Loader[C]) use(ctx context.Context, do func(context.Context, *link[C]) 
 	}
 	checkpoint := l.checkpoint()
 	if k != nil {
-		// A new connection is the answer to all that can have happened since the last use: a restart of the server, a failover, an ALTER
-		// TABLE under a prepared statement.
+		// Retrying on a new connection handles anything that may have happened since the last use:
+		// a server restart, a failover, or an ALTER TABLE that invalidated a prepared statement.
 		err := l.run(ctx, k, checkpoint, do)
-		if err == nil || ctx.Err() != nil || errors.Is(err, errSilent) || errors.Is(err, source.ErrLocked) {
+		if err == nil || ctx.Err() != nil || errors.Is(err, errNoResponse) || errors.Is(err, source.ErrLocked) {
 			return l.db.Explain(err)
 		}
 	}
-	k = &link[C]{checked: checkpoint, statements: map[source.Query]prepared{}}
-	err = inTime(ctx, func(ctx context.Context) (err error) {
+	k = &pooledConn[C]{checked: checkpoint, statements: map[source.Query]prepared{}}
+	err = withTimeout(ctx, func(ctx context.Context) (err error) {
 		k.conn, err = l.db.Connect(ctx, checkpoint)
 		return err
 	})
@@ -146,8 +153,8 @@ func (l *Loader[C]) use(ctx context.Context, do func(context.Context, *link[C]) 
 	return l.db.Explain(err)
 }
 
-// take returns the connection that was used last, nil if none is idle.
-func (l *Loader[C]) take() (k *link[C], err error) {
+// take returns the most recently used idle connection, or nil if none is idle.
+func (l *Loader[C]) take() (k *pooledConn[C], err error) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if l.closed {
@@ -159,18 +166,19 @@ func (l *Loader[C]) take() (k *link[C], err error) {
 	return k, nil
 }
 
-// run calls do if the server belongs to the checkpoint. Then it keeps the connection for the next use, or closes it after an error.
-func (l *Loader[C]) run(ctx context.Context, k *link[C], checkpoint source.Position, do func(context.Context, *link[C]) error) error {
+// run calls do if the server is still the checkpoint's primary. Afterwards it returns the
+// connection to the pool, or closes it if there was an error.
+func (l *Loader[C]) run(ctx context.Context, k *pooledConn[C], checkpoint source.Position, do func(context.Context, *pooledConn[C]) error) error {
 	kept := false
-	defer func() { // also after a panic, from which a store recovers
+	defer func() { // also runs on a panic, which the store recovers from
 		if !kept {
 			k.close()
 		}
 	}()
-	err := inTime(ctx, func(ctx context.Context) error {
+	err := withTimeout(ctx, func(ctx context.Context) error {
 		if checkpoint != k.checked {
 			if belongs, err := k.conn.Belongs(ctx, checkpoint); err != nil || !belongs {
-				return errors.Join(errMoved, err)
+				return errors.Join(errServerChanged, err)
 			}
 			k.checked = checkpoint
 		}
@@ -184,18 +192,19 @@ func (l *Loader[C]) run(ctx context.Context, k *link[C], checkpoint source.Posit
 	return err
 }
 
-// inTime calls do with a context that ends after answerTimeout.
-func inTime(ctx context.Context, do func(context.Context) error) error {
-	ctx, cancel := context.WithTimeoutCause(ctx, answerTimeout, errSilent)
+// withTimeout calls do with a context that expires after responseTimeout.
+func withTimeout(ctx context.Context, do func(context.Context) error) error {
+	ctx, cancel := context.WithTimeoutCause(ctx, responseTimeout, errNoResponse)
 	defer cancel()
 	err := do(ctx)
 	if err != nil && ctx.Err() != nil {
-		return context.Cause(ctx) // the drivers report only its consequence, such as a closed connection
+		// The drivers report only a symptom of the timeout, such as a closed connection.
+		return context.Cause(ctx)
 	}
 	return err
 }
 
-// KeyColumns is a selector that wants only the columns of the key, in the order of the key.
+// KeyColumns is a selector that selects only the key columns, in key order.
 type KeyColumns struct{ source.Selector }
 
 // Columns implements source.Selector.

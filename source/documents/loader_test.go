@@ -16,8 +16,9 @@ import (
 	"github.com/kafkasync/kafkasync/source"
 )
 
-// script is a database, and each of its connections, for what would take a real one minutes.
-type script struct {
+// fakeDatabase also serves as each of its own connections. It simulates what would take a real
+// server minutes.
+type fakeDatabase struct {
 	source.Reader
 
 	run    func(ctx context.Context, keys []Key) error // if it returns nil, each key has a row
@@ -25,16 +26,16 @@ type script struct {
 	open   atomic.Int32
 }
 
-func (s *script) Belongs(context.Context, source.Position) (bool, error)   { return true, nil }
-func (s *script) Prepare(context.Context, source.Query) (Statement, error) { return s, nil }
-func (s *script) Kinds() []source.Kind                                     { return []source.Kind{source.Int} }
-func (s *script) Scope() Scope                                             { return Scope{} }
-func (s *script) Close() error                                             { s.open.Add(-1); return nil }
-func (s *script) Columns() []source.ResultColumn                           { return nil }
-func (s *script) Overrides(context.Context) ([]Override, error)            { return nil, nil }
-func (s *script) Set(context.Context, string, string) error                { return nil }
+func (s *fakeDatabase) Belongs(context.Context, source.Position) (bool, error)   { return true, nil }
+func (s *fakeDatabase) Prepare(context.Context, source.Query) (Statement, error) { return s, nil }
+func (s *fakeDatabase) Kinds() []source.Kind                                     { return []source.Kind{source.Int} }
+func (s *fakeDatabase) Scope() Scope                                             { return Scope{} }
+func (s *fakeDatabase) Close() error                                             { s.open.Add(-1); return nil }
+func (s *fakeDatabase) Columns() []source.ResultColumn                           { return nil }
+func (s *fakeDatabase) Overrides(context.Context) ([]Override, error)            { return nil, nil }
+func (s *fakeDatabase) Set(context.Context, string, string) error                { return nil }
 
-func (s *script) Run(ctx context.Context, keys []Key, found func(int, []source.Field)) error {
+func (s *fakeDatabase) Run(ctx context.Context, keys []Key, found func(int, []source.Field)) error {
 	if err := s.run(ctx, keys); err != nil {
 		return err
 	}
@@ -44,16 +45,16 @@ func (s *script) Run(ctx context.Context, keys []Key, found func(int, []source.F
 	return nil
 }
 
-func (s *script) loader(t *testing.T) *Loader[*script] {
+func (s *fakeDatabase) loader(t *testing.T) *Loader[*fakeDatabase] {
 	t.Helper()
 	router, err := route.New("shop", nil, route.Encoding{})
 	if err != nil {
 		t.Fatal(err)
 	}
-	return New(Database[*script]{
-		Connect: func(context.Context, source.Position) (*script, error) { s.open.Add(1); return s, nil },
-		Watch: func(commits []source.Commit) Question[*script] {
-			return func(context.Context, *script) (Answer, error) { return s.answer(commits), nil }
+	return New(Database[*fakeDatabase]{
+		Connect: func(context.Context, source.Position) (*fakeDatabase, error) { s.open.Add(1); return s, nil },
+		Watch: func(commits []source.Commit) Question[*fakeDatabase] {
+			return func(context.Context, *fakeDatabase) (Answer, error) { return s.answer(commits), nil }
 		},
 		Explain: func(err error) error { return err }, Selector: router,
 	}, func() source.Position { return "" })
@@ -76,8 +77,8 @@ func count(ctx context.Context, d source.Documents, n int) (found, refused int, 
 	return found, refused, err
 }
 
-// taking returns a statement that needs some time for each key.
-func taking(each *time.Duration, timeouts *int) func(context.Context, []Key) error {
+// slowStatement returns a fake statement that takes a fixed time per key.
+func slowStatement(each *time.Duration, timeouts *int) func(context.Context, []Key) error {
 	return func(ctx context.Context, keys []Key) error {
 		needs := *each * time.Duration(len(keys))
 		if wait.For(ctx, min(needs, Timeout)); needs > Timeout {
@@ -88,27 +89,27 @@ func taking(each *time.Duration, timeouts *int) func(context.Context, []Key) err
 	}
 }
 
-func TestAfterATimeoutFewerKeysAreLoadedAtOnceUntilThatIsFast(t *testing.T) {
+func TestLoad_ShrinksBatchesAfterTimeout(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		each, timeouts := 15*time.Millisecond, 0
-		d := (&script{run: taking(&each, &timeouts)}).loader(t).Documents(source.Query{})
+		d := (&fakeDatabase{run: slowStatement(&each, &timeouts)}).loader(t).Documents(source.Query{})
 		if found, _, err := count(t.Context(), d, 5000); found != 5000 || err != nil || timeouts != 3 {
 			t.Errorf("got %d documents, %v and %d timeouts, want 5000 after those of 1000, 500 and 500 keys", found, err, timeouts)
 		}
 		each = time.Microsecond
-		if _, _, err := count(t.Context(), d, 5000); err != nil || d.(*documents[*script]).maxBatch.Load() != maxKeys {
+		if _, _, err := count(t.Context(), d, 5000); err != nil || d.(*documents[*fakeDatabase]).maxBatch.Load() != maxKeys {
 			t.Errorf("got %v, or still fewer keys at once", err)
 		}
 	})
 }
 
-func TestASmallStatementGetsTheNextFreeConnection(t *testing.T) {
+func TestLoad_SmallStatementGetsTheNextConnection(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		each := time.Millisecond
-		d := (&script{run: taking(&each, new(int))}).loader(t).Documents(source.Query{})
+		d := (&fakeDatabase{run: slowStatement(&each, new(int))}).loader(t).Documents(source.Query{})
 		var bulk sync.WaitGroup
 		defer bulk.Wait()
-		for range 5 * connections {
+		for range 5 * maxConns {
 			bulk.Go(func() {
 				if found, _, err := count(t.Context(), d, maxKeys); found != maxKeys || err != nil {
 					t.Errorf("got %d documents and %v, want %d", found, err, maxKeys)
@@ -123,25 +124,25 @@ func TestASmallStatementGetsTheNextFreeConnection(t *testing.T) {
 	})
 }
 
-func TestAQueryThatIsSlowForEveryRowIsNotTriedForEach(t *testing.T) {
+func TestLoad_FailsEarlyIfEveryRowIsSlow(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		each, timeouts := time.Minute, 0
-		_, refused, err := count(t.Context(), (&script{run: taking(&each, &timeouts)}).loader(t).Documents(source.Query{}), 1000)
+		_, refused, err := count(t.Context(), (&fakeDatabase{run: slowStatement(&each, &timeouts)}).loader(t).Documents(source.Query{}), 1000)
 		if kafkasync.ClassOf(err) != kafkasync.Wait || timeouts > 20 || refused >= maxSlow {
 			t.Errorf("got %v after %d timeouts and %d refused documents, want a Fault after a few", err, timeouts, refused)
 		}
 	})
 }
 
-func TestASilentServerIsGivenUpAndGetsTwoConnectionsAtMost(t *testing.T) {
+func TestLoad_TimesOutOnSilentServerWithTwoConnections(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		s := &script{run: func(ctx context.Context, _ []Key) error { <-ctx.Done(); return errors.New("closed") }}
+		s := &fakeDatabase{run: func(ctx context.Context, _ []Key) error { <-ctx.Done(); return errors.New("closed") }}
 		l := s.loader(t)
 		var all sync.WaitGroup
 		for range 5 {
 			all.Go(func() {
-				if _, _, err := count(t.Context(), l.Documents(source.Query{}), 1); !errors.Is(err, errSilent) {
-					t.Errorf("got %v, want %v", err, errSilent)
+				if _, _, err := count(t.Context(), l.Documents(source.Query{}), 1); !errors.Is(err, errNoResponse) {
+					t.Errorf("got %v, want %v", err, errNoResponse)
 				}
 			})
 		}
@@ -154,8 +155,8 @@ func TestASilentServerIsGivenUpAndGetsTwoConnectionsAtMost(t *testing.T) {
 	})
 }
 
-func TestAConnectionInUseEndsAfterItsLoader(t *testing.T) {
-	s := &script{}
+func TestLoader_CloseDefersConnectionsInUse(t *testing.T) {
+	s := &fakeDatabase{}
 	l := s.loader(t)
 	s.run = func(ctx context.Context, _ []Key) error { l.Close(ctx); return nil }
 	if _, _, err := count(t.Context(), l.Documents(source.Query{}), 1); err != nil || s.open.Load() != 0 {
@@ -163,9 +164,9 @@ func TestAConnectionInUseEndsAfterItsLoader(t *testing.T) {
 	}
 }
 
-func TestTransactionsThatAFailoverHasLostAreAwaitedOnce(t *testing.T) {
+func TestAwait_WaitsOnceForTransactionsLostInFailover(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		l := (&script{answer: func(all []source.Commit) Answer { return Answer{Lacked: all} }}).loader(t)
+		l := (&fakeDatabase{answer: func(all []source.Commit) Answer { return Answer{Lacked: all} }}).loader(t)
 		failover := time.Now()
 		for _, c := range []struct {
 			committed time.Duration
@@ -180,11 +181,11 @@ func TestTransactionsThatAFailoverHasLostAreAwaitedOnce(t *testing.T) {
 	})
 }
 
-func TestARunningTransactionIsNeverGivenUp(t *testing.T) {
+func TestAwait_KeepsWaitingForARunningTransaction(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		ctx, cancel := context.WithTimeout(t.Context(), 10*lostAfter)
 		defer cancel()
-		l := (&script{answer: func([]source.Commit) Answer { return Answer{Running: true} }}).loader(t)
+		l := (&fakeDatabase{answer: func([]source.Commit) Answer { return Answer{Running: true} }}).loader(t)
 		if err := l.Await(ctx, []source.Commit{{Xid: 7}}); !errors.Is(err, context.DeadlineExceeded) {
 			t.Errorf("got %v, want that it waits to the end", err)
 		}

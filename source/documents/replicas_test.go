@@ -18,17 +18,20 @@ import (
 	"github.com/kafkasync/kafkasync/source/sourcetest"
 )
 
-// pair is a primary of the test's own, with a table t that holds the row (1, 'old').
-type pair struct {
+// replicaPair is a dedicated primary that can start a replica. Its table t holds the row (1,
+// 'old').
+type replicaPair struct {
 	database
 
-	hold    func(on bool)                                // lets commits wait for a replica that is not there, or ends that
-	replica func() (server, func(context.Context) error) // starts one, and returns what promotes it
+	// hold makes commits wait for a missing replica, or releases them.
+	hold func(on bool)
+	// replica starts a replica, and returns a function that promotes it.
+	replica func() (server, func(context.Context) error)
 }
 
-func newPair(t *testing.T, kind string, settings map[string]string) pair {
+func newReplicaPair(t *testing.T, kind string, settings map[string]string) replicaPair {
 	t.Helper()
-	ctx, p := t.Context(), pair{database: database{kind: kind, name: "shop"}}
+	ctx, p := t.Context(), replicaPair{database: database{kind: kind, name: "shop"}}
 	if kind == pg {
 		devtest.Need(t, devstack.PostgresVersion(devtest.Version()))
 		s, err := devstack.StartPostgres(ctx, devstack.PostgresConfig{Version: devtest.Version(), Settings: map[string]string{"fsync": "off"}})
@@ -38,7 +41,7 @@ func newPair(t *testing.T, kind string, settings map[string]string) pair {
 		p.server = s
 		p.hold = func(on bool) {
 			p.run(t, "ALTER SYSTEM SET synchronous_standby_names = "+map[bool]string{true: "away", false: "''"}[on], "SELECT pg_reload_conf()")
-			if on { // a reload takes effect some time later
+			if on { // a config reload takes effect asynchronously
 				must(t, s.Restart(ctx, devstack.Fast))
 			}
 		}
@@ -76,7 +79,7 @@ func newPair(t *testing.T, kind string, settings map[string]string) pair {
 	return p
 }
 
-// follow reads the log from its end on. next returns the transaction of the next change.
+// follow reads the WAL or binlog from its current end. next returns the commit of the next change.
 func (db database) follow(t *testing.T, before func()) (head source.Position, next func() []source.Commit) {
 	t.Helper()
 	s, memory := db.source(t, route.Encoding{}, nil), sourcetest.Fresh()
@@ -96,7 +99,7 @@ func (db database) follow(t *testing.T, before func()) (head source.Position, ne
 	}
 }
 
-// wantWaiting fails if Await returns within a time in which it asks the server several times.
+// wantWaiting fails if Await returns within a period that spans several polls.
 func wantWaiting(t *testing.T, d source.Documents, commits []source.Commit) {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), 500*time.Millisecond)
@@ -106,29 +109,31 @@ func wantWaiting(t *testing.T, d source.Documents, commits []source.Commit) {
 	}
 }
 
-func TestDocumentsWaitForTheirCommitAndFollowAFailover(t *testing.T) {
+func TestAwait_WaitsForCommitAndFollowsFailover(t *testing.T) {
 	t.Parallel()
 	for _, kind := range []string{pg, mysql.MySQL, mysql.MariaDB} {
 		t.Run(kind, func(t *testing.T) {
 			t.Parallel()
-			p := newPair(t, kind, nil)
+			p := newReplicaPair(t, kind, nil)
 			p.failOver(t, p.commitWithoutReplica(t))
 		})
 	}
 	t.Run("mysql without GTIDs", func(t *testing.T) {
 		t.Parallel()
-		newPair(t, mysql.MySQL, map[string]string{"gtid_mode": "OFF", "enforce_gtid_consistency": "OFF"}).commitWithoutReplica(t)
+		newReplicaPair(t, mysql.MySQL, map[string]string{"gtid_mode": "OFF", "enforce_gtid_consistency": "OFF"}).commitWithoutReplica(t)
 	})
 }
 
-// commitWithoutReplica changes the row to 'new' while commits wait for a replica. It returns a position from before that.
-func (p pair) commitWithoutReplica(t *testing.T) source.Position {
+// commitWithoutReplica changes the row to 'new' while commits wait for a replica. It returns a
+// position from before that.
+func (p replicaPair) commitWithoutReplica(t *testing.T) source.Position {
 	t.Helper()
 	var head source.Position
 	l := p.source(t, route.Encoding{}, nil).NewLoader(func() source.Position { return head })
 	defer l.Close(t.Context())
 	d := l.Documents(source.Query{Table: p.table("t")})
-	wants(t, d, "1", `{"id":1,"v":"old"}`) // Postgres is restarted under this connection
+	// Postgres will be restarted while this connection is open.
+	wantDocuments(t, d, "1", `{"id":1,"v":"old"}`)
 	head, next := p.follow(t, func() { p.hold(true) })
 
 	var all sync.WaitGroup
@@ -147,10 +152,12 @@ func (p pair) commitWithoutReplica(t *testing.T) source.Position {
 		p.awaitWaitingCommit(t, "source")
 	}
 	wantWaiting(t, d, commits)
-	if p.kind == mysql.MariaDB { // until then, Await would ask where the log ends, and hang behind the next commit
+	if p.kind == mysql.MariaDB {
+		// Before that, Await would query the binlog position, and block behind the next commit.
 		p.awaitWaitingCommit(t, "master")
 	}
-	commit("INSERT INTO t VALUES (2, 'behind it')") // from now on MariaDB does not say where its log ends
+	// From now on, MariaDB does not report its binlog position.
+	commit("INSERT INTO t VALUES (2, 'behind it')")
 	wantWaiting(t, d, commits)
 	var waiting sync.WaitGroup
 	for range 3 {
@@ -163,13 +170,14 @@ func (p pair) commitWithoutReplica(t *testing.T) source.Position {
 	}
 	defer waiting.Wait()
 	wantWaiting(t, d, commits)
-	wants(t, d, "1", `{"id":1,"v":"old"}`) // those who wait leave the connections to others
+	wantDocuments(t, d, "1", `{"id":1,"v":"old"}`) // waiting calls do not hold connections
 	p.hold(false)
 	return head
 }
 
-// awaitWaitingCommit waits until a commit waits for a replica. primary is the server's word in the name of that counter.
-func (p pair) awaitWaitingCommit(t *testing.T, primary string) {
+// awaitWaitingCommit waits until a commit is waiting for a replica. primary is the term that the
+// server uses for the primary in the name of that counter.
+func (p replicaPair) awaitWaitingCommit(t *testing.T, primary string) {
 	t.Helper()
 	devtest.Until(t, time.Minute, "a commit that waits for a replica", func() bool {
 		rows, err := p.server.(*devstack.MySQL).Query(t.Context(), "", "SHOW GLOBAL STATUS LIKE 'Rpl_semi_sync_"+primary+"_wait_sessions'")
@@ -178,8 +186,8 @@ func (p pair) awaitWaitingCommit(t *testing.T, primary string) {
 	})
 }
 
-// failOver promotes a replica while the old primary still answers and takes writes.
-func (p pair) failOver(t *testing.T, old source.Position) {
+// failOver promotes a replica while the old primary still responds and accepts writes.
+func (p replicaPair) failOver(t *testing.T, old source.Position) {
 	t.Helper()
 	replica, promote := p.replica()
 	var checkpoint atomic.Value
@@ -191,20 +199,21 @@ func (p pair) failOver(t *testing.T, old source.Position) {
 	}
 	promoted := database{p.kind, replica, p.name}
 	both, onlyOld := open(p.database, p.server.Addr(), replica.Addr()), open(p.database)
-	wants(t, both, "1", `{"id":1,"v":"new"}`)
+	wantDocuments(t, both, "1", `{"id":1,"v":"new"}`)
 
 	must(t, promote(t.Context()))
 	promoted.run(t, "UPDATE t SET v = 'promoted'")
 	if p.kind == pg {
-		promoted.run(t, "DROP PUBLICATION "+p.name) // it would be taken for that of another pipeline
+		// It would be mistaken for another pipeline's publication.
+		promoted.run(t, "DROP PUBLICATION "+p.name)
 	}
 	head, next := promoted.follow(t, func() {})
 	promoted.run(t, "UPDATE t SET v = 'newest'")
 	commits := next()
-	wantWaiting(t, both, commits) // the message is faster than the checkpoint
+	wantWaiting(t, both, commits) // the message arrives before the checkpoint
 	checkpoint.Store(head)
 	must(t, both.Await(t.Context(), commits))
-	wants(t, both, "1", `{"id":1,"v":"newest"}`)
+	wantDocuments(t, both, "1", `{"id":1,"v":"newest"}`)
 	var fault *kafkasync.Fault
 	wrongServer := regexp.MustCompile("whose (WAL|binlog) is being read")
 	if got, err := load(t.Context(), onlyOld, "1"); !errors.As(err, &fault) || !wrongServer.MatchString(fault.What) {

@@ -30,12 +30,12 @@ func TestLoad_OmitsRowsThatTheTableLacks(t *testing.T) {
 			"WITH t AS (SELECT id FROM v) SELECT id FROM t", "(" + both + ") ORDER BY id",
 			"SELECT id FROM (SELECT id FROM v GROUP BY id) t",
 		} {
-			wants(t, db.documents(t, "t", sql), "2", "none", "1", `{"id":1}`, "3", "none")
+			wantDocuments(t, db.documents(t, "t", sql), "2", "none", "1", `{"id":1}`, "3", "none")
 			if t.Failed() {
 				t.Fatal(sql)
 			}
 		}
-		wants(t, db.documents(t, "t", "SELECT id FROM pages t"), "2", "none")
+		wantDocuments(t, db.documents(t, "t", "SELECT id FROM pages t"), "2", "none")
 	})
 }
 
@@ -44,18 +44,18 @@ func TestKeys_IncludeInheritingTablesThatTheQueryReads(t *testing.T) {
 	db := newDatabase(t, pg)
 	db.run(t, "CREATE TABLE t (id int PRIMARY KEY)", "INSERT INTO t VALUES (1), (4)")
 	early := db.documents(t, "t", "")
-	wants(t, early, "2", "none")
+	wantDocuments(t, early, "2", "none")
 	db.run(t, "CREATE TABLE child () INHERITS (t)", "CREATE TABLE grandchild () INHERITS (child)",
 		"INSERT INTO child VALUES (2), (5)", "INSERT INTO grandchild VALUES (3)", "CREATE VIEW v AS SELECT * FROM t")
 	for _, d := range []source.Documents{early, db.documents(t, "t", ""), db.documents(t, "t", "SELECT id FROM v")} {
 		if got := allKeys(t, d); got != "1 2 3 4 5" {
 			t.Errorf("got the keys %s, want 1 to 5", got)
 		}
-		wants(t, d, "1", `{"id":1}`, "3", `{"id":3}`)
+		wantDocuments(t, d, "1", `{"id":1}`, "3", `{"id":3}`)
 	}
 	only := db.documents(t, "t", "SELECT id FROM ONLY t UNION SELECT 3")
 	if got := allKeys(t, only); got != "1 4" {
 		t.Errorf("with ONLY: got the keys %s, want 1 and 4", got)
 	}
-	wants(t, only, "1", `{"id":1}`, "3", "none")
+	wantDocuments(t, only, "1", `{"id":1}`, "3", "none")
 }

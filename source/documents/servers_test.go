@@ -28,7 +28,7 @@ type server interface {
 	Addr() string
 }
 
-// database is one of the test's own.
+// database is a test's own database.
 type database struct {
 	kind   string // pg, mysql.MySQL or mysql.MariaDB
 	server server
@@ -70,7 +70,7 @@ func (db database) run(t testing.TB, statements ...string) {
 	}
 }
 
-// either returns the text for this kind of database.
+// either returns the text that fits the kind of database.
 func (db database) either(postgres, others string) string {
 	if db.kind == pg {
 		return postgres
@@ -88,7 +88,8 @@ type loadable interface {
 
 var serverIDs atomic.Uint32
 
-// source returns a source for all tables. Its URL names these hosts; without any, the database's own server.
+// source returns a source for all tables. Its URL lists the given hosts, or by default the
+// database's own server.
 func (db database) source(t testing.TB, enc route.Encoding, rules []route.Rule, hosts ...string) loadable {
 	t.Helper()
 	router, err := route.New("shop", append(rules, route.Rule{Match: db.table("*")}), enc)
@@ -107,7 +108,7 @@ func (db database) source(t testing.TB, enc route.Encoding, rules []route.Rule, 
 	return s
 }
 
-// loader returns a loader that takes any primary.
+// loader returns a loader that accepts any primary.
 func (db database) loader(t testing.TB, enc route.Encoding, rules ...route.Rule) source.Loader {
 	t.Helper()
 	l := db.source(t, enc, rules).NewLoader(func() source.Position { return "" })
@@ -120,7 +121,8 @@ func (db database) documents(t testing.TB, table, sql string) source.Documents {
 	return db.loader(t, route.Encoding{}).Documents(source.Query{Table: db.table(table), SQL: sql})
 }
 
-// load returns for each key its document without blanks after : and , or "refused: " and why, or "none".
+// load returns one result per key: the document as compact JSON, "refused: " and the reason, or
+// "none".
 func load(ctx context.Context, d source.Documents, keys ...string) ([]string, error) {
 	all := make([]string, len(keys))
 	for i := range all {
@@ -135,8 +137,9 @@ func load(ctx context.Context, d source.Documents, keys ...string) ([]string, er
 	})
 }
 
-// wants loads keys. It gets each one followed by what load has to return for it; of a reason, a part is enough.
-func wants(t *testing.T, d source.Documents, keysAndDocuments ...string) {
+// wantDocuments loads keys and checks the results. Its arguments alternate between a key and the
+// expected result of load. For a refusal, a substring is enough.
+func wantDocuments(t *testing.T, d source.Documents, keysAndDocuments ...string) {
 	t.Helper()
 	var keys []string
 	for i := 0; i < len(keysAndDocuments); i += 2 {
@@ -147,7 +150,8 @@ func wants(t *testing.T, d source.Documents, keysAndDocuments ...string) {
 	slow := func(text string) bool {
 		return strings.HasPrefix(text, "refused: ") && strings.Contains(text, "takes more than")
 	}
-	if slices.ContainsFunc(all, slow) && !slices.ContainsFunc(keysAndDocuments, slow) { // the server may have stalled; a slow query is slow again
+	if slices.ContainsFunc(all, slow) && !slices.ContainsFunc(keysAndDocuments, slow) {
+		// The server may have stalled. A query that is really slow times out again.
 		all, err = load(t.Context(), d, keys...)
 		must(t, err)
 	}

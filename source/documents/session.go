@@ -11,17 +11,20 @@ import (
 	"github.com/kafkasync/kafkasync/source"
 )
 
-// Override is a session setting whose value is not the one that a client gets by default.
+// Override is a session setting whose value differs from a client's default.
 type Override struct {
 	Name, Value, Default string
-	// Trials are values to try beside Default, because a few rows may not show its effect: a date changes only near midnight.
+	// Trials are values to try in addition to Default, whose effect may not show in a small sample.
+	// For example, a time zone changes a date only near midnight.
 	Trials []string
-	// Formats are the types whose output format the setting changes. Documents have their own format for them, so that is no difference.
+	// Formats are the types whose output format the setting changes. Documents use their own format
+	// for these types, so such a change is not reported.
 	Formats []source.Base
 	Fix     string
 }
 
-// SessionDifferences implements source.Loader. It runs the query under each value, so it also sees into views and functions.
+// SessionDifferences implements source.Loader. It runs the query under each value, so it also sees
+// into views and functions.
 func (l *Loader[C]) SessionDifferences(ctx context.Context, q source.Query, keys []string) ([]source.SessionDifference, error) {
 	d := &documents[C]{Loader: l, query: q}
 	var overrides []Override
@@ -36,7 +39,7 @@ func (l *Loader[C]) SessionDifferences(ctx context.Context, q source.Query, keys
 	for i, o := range overrides {
 		all[i] = source.SessionDifference{Setting: o.Name, Value: o.Value, Default: o.Default, Fix: o.Fix}
 		for _, value := range append([]string{o.Default}, o.Trials...) {
-			err := l.use(ctx, func(ctx context.Context, k *link[C]) (err error) {
+			err := l.use(ctx, func(ctx context.Context, k *pooledConn[C]) (err error) {
 				all[i].Effect, err = d.effectOf(ctx, k, &o, value, keys)
 				return err
 			})
@@ -51,18 +54,18 @@ func (l *Loader[C]) SessionDifferences(ctx context.Context, q source.Query, keys
 	return all, nil
 }
 
-// sample holds the values of each key's document as text; nil for a key without a document.
+// sample holds the values of each key's document as text, or nil for a key without a document.
 type sample [][]string
 
-// effectOf says how the documents change under another value of a setting. After an error the connection is closed, so no later load
-// runs under that value.
-func (d *documents[C]) effectOf(ctx context.Context, k *link[C], o *Override, value string, keys []string) (string, error) {
+// effectOf describes how the documents change if a setting has another value. An error closes the
+// connection, so no later load runs with that value.
+func (d *documents[C]) effectOf(ctx context.Context, k *pooledConn[C], o *Override, value string, keys []string) (string, error) {
 	before, columns, err := d.sample(ctx, k, keys)
 	if err != nil {
 		return "", err
 	}
 	if slices.ContainsFunc(columns, func(c source.ResultColumn) bool { return c.Key && slices.Contains(o.Formats, c.Type) }) {
-		return "", nil // rows are matched by their printed key, so none would be found
+		return "", nil // rows are matched by the text of their key, so none would match
 	}
 	if err := k.conn.Set(ctx, o.Name, value); err != nil {
 		return "", err
@@ -72,19 +75,19 @@ func (d *documents[C]) effectOf(ctx context.Context, k *link[C], o *Override, va
 		return "", errors.Join(failed, err)
 	}
 	after, _, err := d.sample(ctx, k, keys)
-	mistake, isMistake := errors.AsType[*source.QueryError](failed)
+	queryErr, isQueryErr := errors.AsType[*source.QueryError](failed)
 	switch {
 	case err != nil:
 		return "", err
-	case isMistake:
-		return "the query fails: " + mistake.Error(), nil
+	case isQueryErr:
+		return "the query fails: " + queryErr.Error(), nil
 	case errors.As(failed, new(*RowError)): // the decoders may not read this output format
 		return "", nil
 	case failed != nil:
 		return "", failed
 	}
 	for n, key := range keys {
-		if !slices.Equal(before[n], after[n]) { // the row was changed meanwhile
+		if !slices.Equal(before[n], after[n]) { // the row changed in the meantime
 			continue
 		}
 		if (before[n] == nil) != (trial[n] == nil) {
@@ -99,8 +102,9 @@ func (d *documents[C]) effectOf(ctx context.Context, k *link[C], o *Override, va
 	return "", nil
 }
 
-// sample prepares the statement again, because settings also apply when a statement is parsed, and runs it.
-func (d *documents[C]) sample(ctx context.Context, k *link[C], keys []string) (sample, []source.ResultColumn, error) {
+// sample prepares the statement again, because settings also apply when a statement is parsed, and
+// runs it.
+func (d *documents[C]) sample(ctx context.Context, k *pooledConn[C], keys []string) (sample, []source.ResultColumn, error) {
 	spelling, err := d.spelling()
 	if err != nil {
 		return nil, nil, err
@@ -125,8 +129,9 @@ func (d *documents[C]) sample(ctx context.Context, k *link[C], keys []string) (s
 	return docs, statement.Columns(), l.attempt(ctx, k, 0, len(keys))
 }
 
-// equal compares a value of a sample with the same value under a trial. Timestamps that are printed with an offset are compared as
-// instants: date_trunc('day', ...) returns another one in each time zone.
+// equal compares a value of a sample with the same value under a trial setting. Timestamps with an
+// offset are compared as instants, because date_trunc('day', ...) returns a different instant in
+// each time zone.
 func (o *Override) equal(t source.Base, ours, trial string) bool {
 	if ours == trial || !slices.Contains(o.Formats, t) {
 		return ours == trial

@@ -13,13 +13,13 @@ import (
 	"github.com/kafkasync/kafkasync/source/mysql"
 )
 
-func TestStringAggregatesAreCompleteInsideOtherExpressions(t *testing.T) {
+func TestLoad_DoesNotTruncateNestedStringAggregates(t *testing.T) {
 	onAll(t, func(t *testing.T, db database) {
 		db.run(t, "CREATE TABLE t (id int PRIMARY KEY)", "INSERT INTO t VALUES (1)")
 		for charset := range strings.FieldsSeq(db.either("utf8", "utf8mb4 utf8mb3 latin1")) {
 			db.run(t, fmt.Sprintf("CREATE TABLE %s_tags (t int, name varchar(50) %s)", charset, db.either("", "CHARACTER SET "+charset)),
 				"INSERT INTO "+charset+"_tags VALUES (1, 'red'), (1, 'big')")
-			wants(t, db.documents(t, "t", fmt.Sprintf(`
+			wantDocuments(t, db.documents(t, "t", fmt.Sprintf(`
 				SELECT t.id, (SELECT %[1]s FROM %[2]s_tags s WHERE s.t = t.id) AS a, COALESCE(%[1]s, '') AS b, CONCAT('[', %[1]s, ']') AS c,
 					UPPER(CONCAT('[', COALESCE((SELECT %[1]s FROM %[2]s_tags s WHERE s.t = t.id), ''), ']')) AS d
 				FROM t JOIN %[2]s_tags g ON g.t = t.id GROUP BY t.id`,
@@ -29,7 +29,7 @@ func TestStringAggregatesAreCompleteInsideOtherExpressions(t *testing.T) {
 	})
 }
 
-func TestColumnsHaveTheTypesOfTheResult(t *testing.T) {
+func TestColumns_ReturnsResultTypes(t *testing.T) {
 	onAll(t, func(t *testing.T, db database) {
 		db.run(t, "CREATE TABLE t (id bigint PRIMARY KEY, price decimal(8, 2), whole decimal(30, 0), weight double precision, code varchar(9), "+
 			"day date, data json, seen "+db.either("timestamptz", "timestamp NULL")+")")
@@ -71,7 +71,7 @@ func effects(t *testing.T, db database, l source.Loader, sql string) string {
 	return strings.Join(found, "; ")
 }
 
-func TestSessionSettingsAreReportedWhereTheyChangeADocument(t *testing.T) {
+func TestSessionDifferences_ReportsSettingsThatChangeADocument(t *testing.T) {
 	t.Parallel()
 	for _, kind := range []string{pg, mysql.MySQL, mysql.MariaDB} {
 		t.Run(kind, func(t *testing.T) {
@@ -118,7 +118,7 @@ func TestSessionSettingsAreReportedWhereTheyChangeADocument(t *testing.T) {
 					t.Errorf("%s: got %q, want %q", sql, got, want)
 				}
 			}
-			wants(t, l.Documents(source.Query{Table: db.table("t"), SQL: "SELECT id, seen, day FROM t"}),
+			wantDocuments(t, l.Documents(source.Query{Table: db.table("t"), SQL: "SELECT id, seen, day FROM t"}),
 				"1", `{"id":1,"seen":"2026-03-02T11:00:00Z","day":"2026-03-02"}`)
 		})
 	}
@@ -129,7 +129,7 @@ func TestLoad_AcceptsTopLevelSelectOptions(t *testing.T) {
 		db.run(t, "CREATE TABLE t (id int PRIMARY KEY)", "INSERT INTO t VALUES (1)")
 		options := db.either("ALL", "SQL_NO_CACHE SQL_CALC_FOUND_ROWS SQL_BUFFER_RESULT HIGH_PRIORITY")
 		for option := range strings.FieldsSeq(options) {
-			wants(t, db.documents(t, "t", "SELECT "+option+" id FROM t"), "1", `{"id":1}`)
+			wantDocuments(t, db.documents(t, "t", "SELECT "+option+" id FROM t"), "1", `{"id":1}`)
 		}
 	})
 }
@@ -145,10 +145,10 @@ func TestLoad_OneKeyKeepsANullAggregate(t *testing.T) {
 		nicks := "(SELECT " + db.either("string_agg(nick, ',' ORDER BY id)", "GROUP_CONCAT(nick ORDER BY id)") +
 			" FROM people p WHERE p.id = g.home OR p.id = g.away) AS nicks"
 		for _, filter := range []string{"", " WHERE id IN (1 /*ids*/)"} {
-			wants(t, db.documents(t, "games", "SELECT id, "+nicks+" FROM games g"+filter),
+			wantDocuments(t, db.documents(t, "games", "SELECT id, "+nicks+" FROM games g"+filter),
 				"2", `{"id":2,"nicks":null}`)
 		}
-		wants(t, db.documents(t, "rounds", "SELECT cup, id, "+nicks+" FROM rounds g"),
+		wantDocuments(t, db.documents(t, "rounds", "SELECT cup, id, "+nicks+" FROM rounds g"),
 			"[7,2]", `{"cup":7,"id":2,"nicks":null}`)
 	})
 }

@@ -14,21 +14,22 @@ import (
 	"github.com/kafkasync/kafkasync/source"
 )
 
-// muted passes bytes on to a connection, and drops them while silent is set.
-type muted struct {
+// droppingConn forwards writes to a connection, and drops them while silent is set.
+type droppingConn struct {
 	to     net.Conn
 	silent *atomic.Bool
 }
 
-func (m muted) Write(p []byte) (int, error) {
+func (m droppingConn) Write(p []byte) (int, error) {
 	if m.silent.Load() {
 		return len(p), nil
 	}
 	return m.to.Write(p)
 }
 
-// relay returns an address that leads to the server. Its answers are lost while silent is set.
-func relay(t *testing.T, server string, silent *atomic.Bool) string {
+// startProxy starts a proxy to the server and returns its address. The proxy drops the server's
+// responses while silent is set.
+func startProxy(t *testing.T, server string, silent *atomic.Bool) string {
 	t.Helper()
 	listener, err := new(net.ListenConfig).Listen(t.Context(), "tcp", "127.0.0.1:0")
 	must(t, err)
@@ -43,18 +44,19 @@ func relay(t *testing.T, server string, silent *atomic.Bool) string {
 			}
 			context.AfterFunc(t.Context(), func() { _, _ = client.Close(), conn.Close() })
 			all.Go(func() { _, _ = io.Copy(conn, client); _ = conn.Close() })
-			all.Go(func() { _, _ = io.Copy(muted{client, silent}, conn); _ = client.Close() })
+			all.Go(func() { _, _ = io.Copy(droppingConn{client, silent}, conn); _ = client.Close() })
 		}
 	})
 	return listener.Addr().String()
 }
 
-// The loader's own limit is a context, too: see TestASilentServerIsGivenUpAndGetsTwoConnectionsAtMost.
-func TestEachCallToASilentServerEndsWithItsContext(t *testing.T) {
+// The loader's own timeout is also a context; see
+// TestLoad_TimesOutOnSilentServerWithTwoConnections.
+func TestLoader_HonorsContextOnSilentServer(t *testing.T) {
 	onAll(t, func(t *testing.T, db database) {
 		db.run(t, "CREATE TABLE t (id int PRIMARY KEY)", "INSERT INTO t VALUES (1)")
 		var silent atomic.Bool
-		l := db.source(t, route.Encoding{}, nil, relay(t, db.server.Addr(), &silent)).NewLoader(func() source.Position { return "" })
+		l := db.source(t, route.Encoding{}, nil, startProxy(t, db.server.Addr(), &silent)).NewLoader(func() source.Position { return "" })
 		defer l.Close(t.Context())
 		d := l.Documents(source.Query{Table: db.table("t")})
 		for name, call := range map[string]func(context.Context) error{
@@ -63,9 +65,10 @@ func TestEachCallToASilentServerEndsWithItsContext(t *testing.T) {
 			"Keys":              func(ctx context.Context) error { _, _, err := d.Keys(ctx, "", 1); return err },
 			"Await":             func(ctx context.Context) error { return d.Await(ctx, []source.Commit{{Pos: "0/1", Xid: 7}}) },
 		} {
-			wants(t, d, "1", `{"id":1}`)
+			wantDocuments(t, d, "1", `{"id":1}`)
 			silent.Store(true)
-			must(t, d.Await(t.Context(), []source.Commit{{At: time.Now()}})) // of a backfill, about which the server is not asked
+			// A backfill's commit, which needs no query to the server.
+			must(t, d.Await(t.Context(), []source.Commit{{At: time.Now()}}))
 			for _, connection := range []string{"an open", "a new"} {
 				ctx, cancel := context.WithTimeout(t.Context(), 100*time.Millisecond)
 				if err := call(ctx); !errors.Is(err, context.DeadlineExceeded) {

@@ -10,55 +10,59 @@ import (
 	"github.com/kafkasync/kafkasync/source"
 )
 
-// Mistake returns the Fault for a wrong query. at is the offset of the mistake in q.SQL; negative if that is not known.
+// Mistake returns the Fault for an invalid query. at is the offset of the error in q.SQL, or
+// negative if unknown.
 func Mistake(q source.Query, at int, err error) error {
-	mistake := &source.QueryError{Err: err}
+	queryErr := &source.QueryError{Err: err}
 	if at >= 0 && q.SQL != "" {
 		before := q.SQL[:min(at, len(q.SQL))]
-		mistake.Line = strings.Count(before, "\n") + 1
-		mistake.Column = utf8.RuneCountInString(before[strings.LastIndexByte(before, '\n')+1:]) + 1
+		queryErr.Line = strings.Count(before, "\n") + 1
+		queryErr.Column = utf8.RuneCountInString(before[strings.LastIndexByte(before, '\n')+1:]) + 1
 	}
 	return &kafkasync.Fault{
-		Class: kafkasync.Wait, What: "the query for " + q.Table + " cannot be used", Err: mistake,
+		Class: kafkasync.Wait, What: "the query for " + q.Table + " cannot be used", Err: queryErr,
 		Fix: "correct the store's query in the config file, and run 'kafkasync reload'; " +
 			"or, if the query is right, fix the schema or the privileges in the database",
 	}
 }
 
-// Text is a query without the semicolon at its end, cut at its places for the ids.
+// Text is a query without its trailing semicolon, split at its /*ids*/ lists.
 type Text struct {
-	SQL    string   // with the examples that its author has written for the ids
-	pieces []string // what stands around these lists
+	SQL    string   // with the placeholder ids that the user wrote
+	pieces []string // the SQL around the /*ids*/ lists
 }
 
-// HasIDs reports whether the query has a place for the ids.
+// HasIDs reports whether the query has an /*ids*/ list.
 func (t Text) HasIDs() bool { return len(t.pieces) > 1 }
 
-// With returns the query with a list in place of each example.
+// With returns the query with ids as the content of each /*ids*/ list.
 func (t Text) With(ids string) string { return strings.Join(t.pieces, ids) }
 
-// Syntax tells the strings, quoted names and comments of a kind of database.
+// Syntax selects a database's rules for strings, quoted names and comments.
 type Syntax int
 
-// The kinds of SQL.
+// The SQL dialects.
 const (
 	Postgres Syntax = iota
 	MySQL
 )
 
-// bracket is an opening bracket that is not closed yet.
+// bracket is an opening parenthesis that is not closed yet.
 type bracket struct {
 	inside int  // the offset after it
 	list   bool // it follows IN
 	marked bool // it holds the comment /*ids*/
 }
 
-// Parse finds the places for the ids in a query: the lists after IN that hold the comment /*ids*/. Other mistakes are left to the database.
+// Parse finds the IN lists of a query that contain the comment /*ids*/. It reports a misplaced
+// /*ids*/, and leaves all other errors to the database.
 func Parse(q source.Query, syntax Syntax) (Text, error) {
 	sql := syntax.withoutOptions(q.SQL)
 	var t Text
 	var open []bracket
-	last, end, cut := "", 0, 0 // the last token that is no comment; where the query ends; where the next piece begins
+	// last is the last token other than a comment, end is the end of the query, and cut is the
+	// start of the next piece.
+	last, end, cut := "", 0, 0
 	for at := 0; at < len(sql); {
 		token, comment := syntax.token(sql[at:])
 		switch n := len(open); {
@@ -114,14 +118,15 @@ var (
 	dollarTag   = regexp.MustCompile(`^\$(?:[\pL_][\pL\w]*)?\$`)
 )
 
-// token returns the string, quoted name, comment, word or single character with which sql begins.
+// token returns the string, quoted name, comment, word or single character at the start of sql.
 func (s Syntax) token(sql string) (token string, comment bool) {
 	mysql := s == MySQL
 	switch c := sql[0]; {
 	case mysql && c == '#', strings.HasPrefix(sql, "--") && (!mysql || len(sql) == 2 || sql[2] <= ' '):
 		return through(sql, 1, "\n"), true
 	case strings.HasPrefix(sql, "/*") && mysql:
-		return through(sql, 2, "*/"), !strings.HasPrefix(sql, "/*!") && !strings.HasPrefix(sql, "/*M!") // the server runs these
+		// The server executes /*! and /*M! comments, so they count as SQL.
+		return through(sql, 2, "*/"), !strings.HasPrefix(sql, "/*!") && !strings.HasPrefix(sql, "/*M!")
 	case strings.HasPrefix(sql, "/*"):
 		return nestedComment(sql), true
 	case c == '\'', c == '"':
@@ -137,7 +142,8 @@ func (s Syntax) token(sql string) (token string, comment bool) {
 	return sql[:max(1, len(word.FindString(sql)))], false
 }
 
-// through returns sql up to and with the first end that follows an offset; all of it if there is none.
+// through returns sql up to and including the first occurrence of end in sql[from:], or all of sql
+// if there is none.
 func through(sql string, from int, end string) string {
 	if n := strings.Index(sql[from:], end); n >= 0 {
 		return sql[:from+n+len(end)]
@@ -145,7 +151,8 @@ func through(sql string, from int, end string) string {
 	return sql
 }
 
-// quoted returns sql through the quote that closes the one at an offset. backslash means that a backslash escapes the next byte.
+// quoted returns sql up to and including the quote that closes sql[at]. If backslash is set, a
+// backslash escapes the next byte.
 func quoted(sql string, at int, backslash bool) string {
 	for i := at + 1; i < len(sql); i++ {
 		switch {
@@ -158,7 +165,7 @@ func quoted(sql string, at int, backslash bool) string {
 	return sql
 }
 
-// nestedComment returns the comment of Postgres with which sql begins.
+// nestedComment returns the Postgres comment at the start of sql, including any nested comments.
 func nestedComment(sql string) string {
 	depth := 0
 	for i := 0; i+1 < len(sql); i++ {

@@ -7,10 +7,10 @@ import (
 	"github.com/kafkasync/kafkasync/source"
 )
 
-func TestThePlacesForTheIDsAreFound(t *testing.T) {
+func TestParse_FindsIDsLists(t *testing.T) {
 	for _, c := range []struct {
 		syntax    Syntax
-		sql, want string // want is "" if it stays as it is
+		sql, want string // want is "" if the SQL is unchanged
 	}{
 		{Postgres, "a IN (42 /*ids*/) OR b in(/* ids */ 1, 2); -- end\n", "a IN (?) OR b in(?)"},
 		{Postgres, "(a, b) IN ((')', 7), ('x', 8) /*ids*/)", "(a, b) IN (?)"},
@@ -32,7 +32,7 @@ func TestThePlacesForTheIDsAreFound(t *testing.T) {
 	}
 }
 
-func TestAPlaceForTheIDsOutsideOfAListIsAMistake(t *testing.T) {
+func TestParse_RejectsIDsOutsideAnINList(t *testing.T) {
 	for sql, column := range map[string]int{"\né = 42 /*ids*/": 8, "\n(a = 42 /*ids*/)": 9, "\na IN ((1, 2 /*ids*/))": 13} {
 		var mistake *source.QueryError
 		if _, err := Parse(source.Query{SQL: sql}, Postgres); !errors.As(err, &mistake) || mistake.Line != 2 || mistake.Column != column {
