@@ -280,7 +280,8 @@ func (p *parser) beginsClause(n int) bool {
 	case "where", "having", "limit", "union", "intersect", "except", "into", ";":
 		return true
 	case "group", "order":
-		return next.Is("by") && (n == 0 || !p.rest[n-1].Is("for")) // but not FOR ORDER BY in an index hint
+		// FOR ORDER BY and FOR GROUP BY belong to an index hint.
+		return next.Is("by") && (n == 0 || !p.rest[n-1].Is("for"))
 	case "with":
 		return next.Is("rollup", "cube")
 	case "window":
