@@ -14,19 +14,19 @@ import (
 	"github.com/kafkasync/kafkasync/source/postgres/internal/pgoutputtest"
 )
 
-// idOnly wants the primary key of every table, and nothing of "public.skipped".
-type idOnly struct{ extra []string }
+// primaryKeySelector wants the primary key of every table, and nothing of "public.skipped".
+type primaryKeySelector struct{ extra []string }
 
-func (idOnly) Captures(table string) bool { return table != "public.skipped" }
+func (primaryKeySelector) Captures(table string) bool { return table != "public.skipped" }
 
-func (s idOnly) Columns(table string, _, primaryKey []string) ([]string, error) {
+func (s primaryKeySelector) Columns(table string, _, primaryKey []string) ([]string, error) {
 	if len(primaryKey) == 0 {
 		return nil, fmt.Errorf("%s has no key", table)
 	}
 	return append(slices.Clone(primaryKey), s.extra...), nil
 }
 
-func (idOnly) Key(_ string, primaryKey []string) []string { return primaryKey }
+func (primaryKeySelector) Key(_ string, primaryKey []string) []string { return primaryKey }
 
 // fixedCatalog returns the same primary key for every table.
 type fixedCatalog []string
@@ -60,7 +60,7 @@ func show(values []source.Value) string {
 	return strings.Join(parts, " ")
 }
 
-func TestRowsAreDecodedToTheWantedColumns(t *testing.T) {
+func TestDecode_ReturnsWantedColumns(t *testing.T) {
 	for _, c := range []struct {
 		name     string
 		selector source.Selector
@@ -69,14 +69,14 @@ func TestRowsAreDecodedToTheWantedColumns(t *testing.T) {
 		op       kafkasync.Op
 		new, old string
 	}{
-		{"insert", idOnly{}, products('d', 1, 0, 0), message('I', uint32(7), 'N', tuple("42", "a", "1.5")), 'c', "3:42", ""},
-		{"update", idOnly{}, products('d', 1, 0, 0), message('U', uint32(7), 'N', tuple("42", "a", "1.5")), 'u', "3:42", ""},
-		{"update of the key", idOnly{}, products('d', 1, 0, 0), message('U', uint32(7), 'K', tuple("41", nil, nil), 'N', tuple("42", "a", "1")), 'u', "3:42", "3:41"},
-		{"delete", idOnly{}, products('d', 1, 0, 0), message('D', uint32(7), 'K', tuple("42", nil, nil)), 'd', "", "3:42"},
-		{"what a key tuple does not hold is absent, not null", idOnly{[]string{"name"}}, products('d', 1, 0, 0), message('D', uint32(7), 'K', tuple("42", nil, nil)), 'd', "", "3:42 0:"},
-		{"a full row holds nulls", idOnly{[]string{"name"}}, products('f', 1, 1, 1), message('D', uint32(7), 'O', tuple("42", nil, nil)), 'd', "", "3:42 1:"},
-		{"unchanged TOAST is absent", idOnly{[]string{"name"}}, products('d', 1, 0, 0), message('U', uint32(7), 'N', tuple("42", "\x00", nil)), 'u', "3:42 0:", ""},
-		{"truncate", idOnly{}, products('d', 1, 0, 0), message('T', uint32(1), byte(0), uint32(7)), 't', "", ""},
+		{"insert", primaryKeySelector{}, products('d', 1, 0, 0), message('I', uint32(7), 'N', tuple("42", "a", "1.5")), 'c', "3:42", ""},
+		{"update", primaryKeySelector{}, products('d', 1, 0, 0), message('U', uint32(7), 'N', tuple("42", "a", "1.5")), 'u', "3:42", ""},
+		{"update of the key", primaryKeySelector{}, products('d', 1, 0, 0), message('U', uint32(7), 'K', tuple("41", nil, nil), 'N', tuple("42", "a", "1")), 'u', "3:42", "3:41"},
+		{"delete", primaryKeySelector{}, products('d', 1, 0, 0), message('D', uint32(7), 'K', tuple("42", nil, nil)), 'd', "", "3:42"},
+		{"what a key tuple does not hold is absent, not null", primaryKeySelector{[]string{"name"}}, products('d', 1, 0, 0), message('D', uint32(7), 'K', tuple("42", nil, nil)), 'd', "", "3:42 0:"},
+		{"a full row holds nulls", primaryKeySelector{[]string{"name"}}, products('f', 1, 1, 1), message('D', uint32(7), 'O', tuple("42", nil, nil)), 'd', "", "3:42 1:"},
+		{"unchanged TOAST is absent", primaryKeySelector{[]string{"name"}}, products('d', 1, 0, 0), message('U', uint32(7), 'N', tuple("42", "\x00", nil)), 'u', "3:42 0:", ""},
+		{"truncate", primaryKeySelector{}, products('d', 1, 0, 0), message('T', uint32(1), byte(0), uint32(7)), 't', "", ""},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			d := newDecoder(c.selector, "id")
@@ -97,8 +97,8 @@ func TestRowsAreDecodedToTheWantedColumns(t *testing.T) {
 	}
 }
 
-func TestACompositeKeyHasTheOrderOfTheKeyNotOfTheTable(t *testing.T) {
-	d := newDecoder(idOnly{}, "name", "id")
+func TestDecode_CompositeKeyIsInKeyOrder(t *testing.T) {
+	d := newDecoder(primaryKeySelector{}, "name", "id")
 	var b source.Batch
 	for _, m := range [][]byte{begin, products('d', 1, 1, 0), message('I', uint32(7), 'N', tuple("42", "a", "1"))} {
 		if err := d.Decode(t.Context(), &b, m); err != nil {
@@ -110,7 +110,7 @@ func TestACompositeKeyHasTheOrderOfTheKeyNotOfTheTable(t *testing.T) {
 	}
 }
 
-func TestWhatCannotBeDecodedIsRefusedByName(t *testing.T) {
+func TestDecode_ErrorNamesUndecodableInput(t *testing.T) {
 	for _, c := range []struct {
 		name     string
 		key      []string
@@ -118,14 +118,14 @@ func TestWhatCannotBeDecodedIsRefusedByName(t *testing.T) {
 		messages [][]byte
 		want     string
 	}{
-		{"a key of another time", []string{"id", "price"}, idOnly{}, [][]byte{begin, products('d', 1, 1, 0), message('I', uint32(7), 'N', tuple("42", "a", "1"))}, "written " +
+		{"a key of another time", []string{"id", "price"}, primaryKeySelector{}, [][]byte{begin, products('d', 1, 1, 0), message('I', uint32(7), 'N', tuple("42", "a", "1"))}, "written " +
 			"under an earlier primary key (columns id, name)"},
-		{"no key", nil, idOnly{}, [][]byte{begin, products('d', 0, 0, 0), message('I', uint32(7), 'N', tuple("42", "a", "1"))}, "public.products has no key"},
-		{"a row of an unknown table", nil, idOnly{}, [][]byte{begin, message('I', uint32(9), 'N', tuple("1"))}, "table OID 9, which has no Relation message"},
-		{"a row outside of a transaction", []string{"id"}, idOnly{}, [][]byte{products('d', 1, 0, 0), message('I', uint32(7), 'N', tuple("1", "a", "1"))}, "outside of a transaction"},
-		{"a message cut short", nil, idOnly{}, [][]byte{begin[:9]}, "is truncated"},
-		{"a row of another width", []string{"id"}, idOnly{}, [][]byte{begin, products('d', 1, 0, 0), message('I', uint32(7), 'N', tuple("1"))}, "has 1 columns, but the Relation message has 3"},
-		{"an unknown message", nil, idOnly{}, [][]byte{message('Z')}, `unknown message type 'Z'`},
+		{"no key", nil, primaryKeySelector{}, [][]byte{begin, products('d', 0, 0, 0), message('I', uint32(7), 'N', tuple("42", "a", "1"))}, "public.products has no key"},
+		{"a row of an unknown table", nil, primaryKeySelector{}, [][]byte{begin, message('I', uint32(9), 'N', tuple("1"))}, "table OID 9, which has no Relation message"},
+		{"a row outside of a transaction", []string{"id"}, primaryKeySelector{}, [][]byte{products('d', 1, 0, 0), message('I', uint32(7), 'N', tuple("1", "a", "1"))}, "outside of a transaction"},
+		{"a message cut short", nil, primaryKeySelector{}, [][]byte{begin[:9]}, "is truncated"},
+		{"a row of another width", []string{"id"}, primaryKeySelector{}, [][]byte{begin, products('d', 1, 0, 0), message('I', uint32(7), 'N', tuple("1"))}, "has 1 columns, but the Relation message has 3"},
+		{"an unknown message", nil, primaryKeySelector{}, [][]byte{message('Z')}, `unknown message type 'Z'`},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			d := newDecoder(c.selector, c.key...)
@@ -143,8 +143,8 @@ func TestWhatCannotBeDecodedIsRefusedByName(t *testing.T) {
 	}
 }
 
-func TestTheFormOfAColumnIsThatOfItsOwnValue(t *testing.T) {
-	d := newDecoder(idOnly{[]string{"name", "price"}}, "id")
+func TestDecode_FormatIsPerValue(t *testing.T) {
+	d := newDecoder(primaryKeySelector{[]string{"name", "price"}}, "id")
 	var b source.Batch
 	for _, m := range [][]byte{
 		begin, products('d', 1, 0, 0),
@@ -162,14 +162,14 @@ func TestTheFormOfAColumnIsThatOfItsOwnValue(t *testing.T) {
 	}
 }
 
-func TestADomainIsDecodedAsTheTypeThatTheLogNamesForIt(t *testing.T) {
+func TestDecode_DomainUsesBaseTypeFromWAL(t *testing.T) {
 	for _, c := range []struct{ schema, name, text, want string }{
 		{"", "int8", "7", "3:7"},
 		{"", "bytea", `\x07`, "7:\a"},
 		{"", "tsvector", "'a'", "6:'a'"},
 		{"public", "int8", "7", "6:7"}, // a user-defined type with the name of a built-in one
 	} {
-		d := newDecoder(idOnly{}, "id")
+		d := newDecoder(primaryKeySelector{}, "id")
 		var b source.Batch
 		for _, m := range [][]byte{
 			begin, message('Y', uint32(20001), c.schema, c.name),
@@ -186,8 +186,9 @@ func TestADomainIsDecodedAsTheTypeThatTheLogNamesForIt(t *testing.T) {
 	}
 }
 
-// frequent returns the messages for a table with the most common types, and for one of its rows.
-func frequent(inBinary bool) (relation, row []byte) {
+// commonTypesMessages returns the messages for a table with the most common types, and for one of
+// its rows.
+func commonTypesMessages(inBinary bool) (relation, row []byte) {
 	columns := []struct {
 		oid    uint32
 		text   string
@@ -212,10 +213,10 @@ func frequent(inBinary bool) (relation, row []byte) {
 	return relation, message('U', uint32(7), 'N', tuple(values...))
 }
 
-func TestDecodingARowDoesNotAllocate(t *testing.T) {
+func TestDecode_DoesNotAllocatePerRow(t *testing.T) {
 	for _, inBinary := range []bool{false, true} {
-		relation, row := frequent(inBinary)
-		d := newDecoder(idOnly{}, "c0", "c1", "c2", "c3", "c4", "c5")
+		relation, row := commonTypesMessages(inBinary)
+		d := newDecoder(primaryKeySelector{}, "c0", "c1", "c2", "c3", "c4", "c5")
 		b := new(source.Batch)
 		rows := func() {
 			b.Reset()
@@ -251,12 +252,12 @@ func BenchmarkDecode(b *testing.B) {
 		{"id/binary", []string{"id"}, func() (relation, row []byte) {
 			return products('d', 1, 0, 0), message('U', uint32(7), 'N', tuple(message(uint64(1234567890)), wide, "1.5"))
 		}},
-		{"six/text", []string{"c0", "c1", "c2", "c3", "c4", "c5"}, func() (relation, row []byte) { return frequent(false) }},
-		{"six/binary", []string{"c0", "c1", "c2", "c3", "c4", "c5"}, func() (relation, row []byte) { return frequent(true) }},
+		{"six/text", []string{"c0", "c1", "c2", "c3", "c4", "c5"}, func() (relation, row []byte) { return commonTypesMessages(false) }},
+		{"six/binary", []string{"c0", "c1", "c2", "c3", "c4", "c5"}, func() (relation, row []byte) { return commonTypesMessages(true) }},
 	} {
 		b.Run(bench.name, func(b *testing.B) {
 			relation, row := bench.make()
-			d := newDecoder(idOnly{}, bench.key...)
+			d := newDecoder(primaryKeySelector{}, bench.key...)
 			var batch source.Batch
 			for _, m := range [][]byte{begin, relation} {
 				if err := d.Decode(b.Context(), &batch, m); err != nil {
@@ -283,9 +284,10 @@ func FuzzDecode(f *testing.F) {
 	f.Add(message('U', uint32(7), 'N', tuple([]byte{0, 0, 0, 0, 0, 0, 0, 42}, []byte("a"), []byte{0})))
 	f.Add(message('Y', uint32(20001), "", "int8"))
 	f.Add(message('T', uint32(2), byte(1), uint32(7), uint32(7)))
-	f.Add(message('T', uint32(1<<30), byte(1), uint32(7))) // a larger number of tables than the message contains
+	// This TRUNCATE claims more tables than it contains.
+	f.Add(message('T', uint32(1<<30), byte(1), uint32(7)))
 	f.Fuzz(func(t *testing.T, garbage []byte) {
-		d := newDecoder(idOnly{}, "id")
+		d := newDecoder(primaryKeySelector{}, "id")
 		var b source.Batch
 		for _, m := range [][]byte{begin, products('d', 1, 0, 0)} {
 			if err := d.Decode(t.Context(), &b, m); err != nil {

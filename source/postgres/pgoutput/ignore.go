@@ -7,12 +7,13 @@ import (
 	"github.com/kafkasync/kafkasync/source"
 )
 
-// ignored takes the place of an ignored update in a kept transaction, where the row is needed to tell what was described
-// before it. The server never sends it.
+// ignored is the record type that replaces an ignored update in a buffered transaction. The replay
+// needs the row to interpret the Relation messages before it. The server never sends this type.
 const ignored = 'i'
 
-// ignoredOf returns for each column of a table whether its changes are ignored; nil if those of none are.
-func ignoredOf(s source.Selector, table string, columns, primaryKey []string) []bool {
+// ignoredMask returns, for each column, whether changes to it are ignored. It returns nil if no
+// column is ignored.
+func ignoredMask(s source.Selector, table string, columns, primaryKey []string) []bool {
 	var found []bool
 	for _, name := range source.IgnoredColumns(s, table, primaryKey) {
 		if i := slices.Index(columns, name); i >= 0 {
@@ -25,11 +26,11 @@ func ignoredOf(s source.Selector, table string, columns, primaryKey []string) []
 	return found
 }
 
-// onlyIgnored reports whether an update has changed only ignored columns. r is at the old row, if the message has one; it
-// is a copy, so the rows can still be decoded. Values are compared as they were sent. If the message is broken, the result
-// is false, and decoding it gives the error.
+// onlyIgnored reports whether an update changed only ignored columns. r is positioned at the old
+// row, if there is one, and is a copy, so the rows can still be decoded. Values are compared as raw
+// bytes. A malformed message yields false, and decoding it then reports the error.
 func onlyIgnored(r reader, ignored []bool) bool {
-	if ignored == nil || r.byte() != 'O' { // only such an old row is whole
+	if ignored == nil || r.byte() != 'O' { // only an O tuple is a full old row
 		return false
 	}
 	old := r
@@ -56,7 +57,7 @@ func onlyIgnored(r reader, ignored []bool) bool {
 	return true
 }
 
-// field reads one column of a tuple: its form, and the value if it has one.
+// field reads one column of a tuple: its format byte, and its value if it has one.
 func (r *reader) field() (form byte, value []byte) {
 	form = r.byte()
 	if form == 't' || form == 'b' {

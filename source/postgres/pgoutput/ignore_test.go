@@ -7,17 +7,20 @@ import (
 	"github.com/kafkasync/kafkasync/source"
 )
 
-type ignoringName struct{ idOnly }
+type ignoreNameSelector struct{ primaryKeySelector }
 
-func (ignoringName) Ignored(string, []string) []string { return []string{"name", "no_such_column"} }
+func (ignoreNameSelector) Ignored(string, []string) []string {
+	return []string{"name", "no_such_column"}
+}
 
-// keyKnown is a catalog that had been asked for the primary key before.
-type keyKnown struct{ fixedCatalog }
+// lastKeyCatalog is a catalog that remembers the primary key.
+type lastKeyCatalog struct{ fixedCatalog }
 
-func (c keyKnown) LastKey(uint32, func([]string) bool) []string { return c.fixedCatalog }
+func (c lastKeyCatalog) LastKey(uint32, func([]string) bool) []string { return c.fixedCatalog }
 
-// While a transaction runs, only the wanted columns of its rows are kept, so the others must be compared before that.
-func TestIgnoredUpdatesOfAStreamedTransactionAreSkipped(t *testing.T) {
+// Only the wanted columns of an in-progress transaction are buffered, so the others must be
+// compared before buffering.
+func TestStreamed_SkipsIgnoredUpdates(t *testing.T) {
 	update := func(id, name, price string) []byte {
 		return message('U', uint32(7), 'O', tuple(id, "a", "1"), 'N', tuple(id, name, price))
 	}
@@ -28,8 +31,8 @@ func TestIgnoredUpdatesOfAStreamedTransactionAreSkipped(t *testing.T) {
 	}
 	streamed = append(streamed, streamStop, streamCommit(10, 0x2000030))
 	for name, messages := range map[string][][]byte{"ordinary": append([][]byte{begin}, rows...), "streamed": streamed} {
-		for _, catalog := range []Catalog{fixedCatalog{"id"}, keyKnown{fixedCatalog{"id"}}} {
-			d := newDecoder(ignoringName{}, "id")
+		for _, catalog := range []Catalog{fixedCatalog{"id"}, lastKeyCatalog{fixedCatalog{"id"}}} {
+			d := newDecoder(ignoreNameSelector{}, "id")
 			d.Catalog = catalog
 			var b source.Batch
 			if err := read(t, d, &b, messages...); err != nil {

@@ -10,23 +10,26 @@ import (
 	"github.com/kafkasync/kafkasync/source"
 )
 
-// observing wants only the name for messages, and observes the other columns.
-type observing struct{ idOnly }
+// observingSelector wants only the name for messages, and observes the other columns.
+type observingSelector struct{ primaryKeySelector }
 
-func (observing) Columns(string, []string, []string) ([]string, error) { return []string{"name"}, nil }
-func (observing) Key(string, []string) []string                        { return []string{"name"} }
-func (observing) OnlyObserved(string) bool                             { return false }
-func (observing) Observed(_ string, columns []string) []string         { return columns }
+func (observingSelector) Columns(string, []string, []string) ([]string, error) {
+	return []string{"name"}, nil
+}
+func (observingSelector) Key(string, []string) []string                { return []string{"name"} }
+func (observingSelector) OnlyObserved(string) bool                     { return false }
+func (observingSelector) Observed(_ string, columns []string) []string { return columns }
 
-func TestObservedColumnsAreOptional(t *testing.T) {
-	// The replica identity lacks the primary key, and the price is no float: a wanted column would stop the pipeline for either.
+func TestDecode_ObservedColumnsAreOptional(t *testing.T) {
+	// The replica identity lacks the primary key, and the price is no float: a wanted column would
+	// stop the pipeline for either.
 	relation := message('R', uint32(7), "public", "products", 'i', uint16(3), byte(0), "id", uint32(pgtype.Int8OID), uint32(0),
 		byte(1), "name", uint32(pgtype.TextOID), uint32(0), byte(0), "price", uint32(pgtype.Float8OID), uint32(0))
 	rows := [][]byte{relation, message('U', uint32(7), 'N', tuple("1", "a", "x"))}
 	streamed := [][]byte{streamStart(10), in(10, rows[0]), in(10, rows[1]), streamStop, streamCommit(10, 0x2000030)}
 	for name, messages := range map[string][][]byte{"ordinary": append([][]byte{begin}, rows...), "streamed": streamed} {
-		d := newDecoder(observing{})
-		d.Catalog = keyKnown{fixedCatalog{"id"}}
+		d := newDecoder(observingSelector{})
+		d.Catalog = lastKeyCatalog{fixedCatalog{"id"}}
 		var b source.Batch
 		if err := read(t, d, &b, messages...); err != nil || len(b.Changes) != 1 {
 			t.Fatalf("%s: got %d changes and %v, want one", name, len(b.Changes), err)

@@ -11,27 +11,30 @@ import (
 	"github.com/kafkasync/kafkasync/source"
 )
 
-// relation is a table as the last Relation message described it. The server
-// sends a new one before the first row that was written under another schema.
+// relation is a table as described by its latest Relation message. The server sends a new message
+// before the first row written after a schema change.
 //
-// Rows of a partition are sent under the oid of the partitioned table. Before the first one the server describes
-// the partitioned table, then the partition, although no row is sent under the partition's own oid. So the
-// rules are evaluated only at a relation's first row or truncate.
+// Rows of a partition are sent under the OID of the partitioned table. Before the first one, the
+// server describes the partitioned table and then the partition, although no row is sent under the
+// partition's own OID. So the rules are evaluated only at a relation's first row or truncate.
 type relation struct {
-	message    relationMessage
-	arrived    uint64   // its number among the Relation messages of the connection
-	partitions []uint32 // partitions whose rows were sent under this relation, also those that have left it since; see heaps
-	root       uint32   // the relation under whose name its rows were last sent: itself, or a partitioned table
-	resolved   bool     // the rules were evaluated
-	logsKeys   bool     // requireKeys has found the key in the replica identities
-	skipped    bool     // its rows are skipped, as long as Skipped.Generation returns the one below
-	unreadable error    // why its rows cannot be decoded, just as long; a Fault of class Stop
+	message relationMessage
+	arrived uint64 // its number among the Relation messages of the connection
+	// partitions lists the partitions whose rows were sent under this relation, including detached
+	// ones (see heaps).
+	partitions []uint32
+	// root is the relation under which its rows were last sent: itself or a partitioned table.
+	root       uint32
+	resolved   bool  // the rules were evaluated
+	logsKeys   bool  // requireKeys has found the key in the replica identities
+	skipped    bool  // its rows are skipped; valid only in generation
+	unreadable error // why its rows cannot be decoded (class Stop); valid likewise
 	generation uint64
 
 	table   *source.Table // nil: no rule captures it, and its rows are ignored
 	columns []column      // of a tuple, in its order
 	last    int           // index of the last wanted column; decoding stops after it
-	ignored []bool        // see ignoredOf
+	ignored []bool        // see ignoredMask
 }
 
 // column is one column of a relation's tuples.
@@ -45,7 +48,7 @@ type column struct {
 	codec         // set if the column is wanted
 }
 
-// typeName is the name of a user-defined type in the log. For a domain it is the name
+// typeName is the name of a user-defined type in the WAL. For a domain it is the name
 // of its base type. The schema of a built-in type is "".
 type typeName struct{ schema, name string }
 
@@ -82,7 +85,7 @@ func (d *Decoder) resolve(ctx context.Context, rel *relation) error {
 		return nil
 	}
 	if d.Skipped == nil {
-		return d.choose(ctx, rel, name)
+		return d.chooseColumns(ctx, rel, name)
 	}
 	now := d.Skipped.Generation() // before the decision, so that a change during it counts
 	if rel.unreadable != nil && rel.generation == now {
@@ -90,7 +93,7 @@ func (d *Decoder) resolve(ctx context.Context, rel *relation) error {
 	}
 	skipped, err := d.Skipped.Skips(ctx, rel.message.oid, name)
 	if err == nil && !skipped {
-		err = d.choose(ctx, rel, name)
+		err = d.chooseColumns(ctx, rel, name)
 	}
 	rel.skipped, rel.unreadable, rel.generation = skipped, nil, now
 	if kafkasync.ClassOf(err) == kafkasync.Stop {
@@ -107,18 +110,20 @@ func (d *Decoder) addPartitions(rel *relation, partitions []uint32) {
 		}
 		rel.partitions, rel.logsKeys = append(rel.partitions, oid), false
 		if rel.table != nil && len(source.TouchColumns(d.Selector, rel.table.Name))+len(d.observed(rel)) > 0 {
-			rel.resolved = false // table.LacksOld and table.OldUnknown depend on the replica identity of each partition
+			// table.LacksOld and table.OldUnknown depend on the replica identity of each partition.
+			rel.resolved = false
 		}
 	}
 }
 
-// skips reports whether resolve has decided to skip the relation's rows, and that decision is still valid.
+// skips reports whether resolve has decided to skip the relation's rows, and that decision is still
+// valid.
 func (d *Decoder) skips(rel *relation) bool {
 	return rel.skipped && rel.generation == d.Skipped.Generation()
 }
 
-// choose sets the relation's table and its wanted columns, as the selector returns them.
-func (d *Decoder) choose(ctx context.Context, rel *relation, name string) error {
+// chooseColumns sets the relation's table and its wanted columns from the selector.
+func (d *Decoder) chooseColumns(ctx context.Context, rel *relation, name string) error {
 	m := &rel.message
 	columns := make([]string, len(m.columns))
 	for i, c := range m.columns {
@@ -128,9 +133,9 @@ func (d *Decoder) choose(ctx context.Context, rel *relation, name string) error 
 	var failed error // of the catalog
 	wanted, primary, err := source.Choose(d.Selector, name, source.Definition{Columns: columns, PrimaryKey: primary}, func() (source.Definition, error) {
 		var now source.Definition
-		now, failed = d.today(ctx, m.oid)
+		now, failed = d.currentDefinition(ctx, m.oid)
 		if unknown != nil {
-			now.PrimaryKey = nil // the rows are from when the table had another one
+			now.PrimaryKey = nil // the rows were written under an earlier key
 		}
 		return now, failed
 	})
@@ -155,7 +160,7 @@ func (d *Decoder) choose(ctx context.Context, rel *relation, name string) error 
 		}
 		rel.last = max(rel.last, i)
 	}
-	rel.ignored = ignoredOf(d.Selector, name, columns, primary)
+	rel.ignored = ignoredMask(d.Selector, name, columns, primary)
 	rel.table = &source.Table{Name: name, Columns: wanted, Types: types, PrimaryKey: primary, LacksOld: d.lacksOld(rel, source.TouchColumns(d.Selector, name))}
 	rel.table.Optional = optional
 	rel.table.OldUnknown = slices.DeleteFunc(d.observed(rel), func(column string) bool { return !d.lacksOld(rel, []string{column}) })
@@ -163,15 +168,17 @@ func (d *Decoder) choose(ctx context.Context, rel *relation, name string) error 
 	return nil
 }
 
-// observed returns the columns of the relation's table that the queries of stores read. The slice belongs to the caller.
+// observed returns the columns of the relation's table that the queries of stores read. The slice
+// belongs to the caller.
 func (d *Decoder) observed(rel *relation) []string {
 	return slices.Clone(source.ObservedColumns(d.Selector, rel.table.Name, rel.table.Columns))
 }
 
 func (m *relationMessage) tableName() string { return source.FullName(m.schema, m.name) }
 
-// today returns the present definition of a table. If the table was dropped or has no primary key, it contains the last known one.
-func (d *Decoder) today(ctx context.Context, table uint32) (source.Definition, error) {
+// currentDefinition returns a table's definition from the catalog. If the table was dropped or has
+// no primary key, the result has the last known key.
+func (d *Decoder) currentDefinition(ctx context.Context, table uint32) (source.Definition, error) {
 	now, err := d.Catalog.Describe(ctx, table)
 	if len(now.PrimaryKey) == 0 {
 		now.PrimaryKey = d.Catalog.LastKey(table, nil)
@@ -179,8 +186,9 @@ func (d *Decoder) today(ctx context.Context, table uint32) (source.Definition, e
 	return now, err
 }
 
-// requireKeys is called for updates and deletes, and returns an error if the log does not hold the key of old rows.
-// Inserts do not need it. A row does not tell its partition, so the replica identities of all partitions are checked.
+// requireKeys returns an error if the WAL lacks the key of old rows, which updates and deletes
+// need. A row does not identify its partition, so the replica identities of all partitions are
+// checked.
 func (d *Decoder) requireKeys(rel *relation) error {
 	if rel.logsKeys {
 		return nil
@@ -196,8 +204,8 @@ func (d *Decoder) requireKeys(rel *relation) error {
 	return nil
 }
 
-// heaps returns the oids of the relation's partitions, or its own if it has none. Each has a replica identity of its own. A partition that
-// was detached does not count: since then it may have another key.
+// heaps returns the OIDs of the relation's partitions, or its own OID if it has none. Each has its
+// own replica identity. Detached partitions are omitted, because their key may have changed since.
 func (d *Decoder) heaps(rel *relation) []uint32 {
 	present := slices.DeleteFunc(slices.Clone(rel.partitions), func(oid uint32) bool { return d.relations[oid].root != rel.message.oid })
 	if len(present) == 0 {
@@ -206,8 +214,8 @@ func (d *Decoder) heaps(rel *relation) []uint32 {
 	return present
 }
 
-// replacesKey reports whether the table has had another primary key before. Then all of its partitions have a new one too, and the server
-// describes each of them again before its next row.
+// replacesKey reports whether the primary key differs from that in before. If so, all partitions
+// have a new key too, and the server describes each again before its next row.
 func (m *relationMessage) replacesKey(before *relationMessage) bool {
 	was, is := before.identityColumns(), m.identityColumns()
 	return before.identity == 'd' && m.identity == 'd' && len(was) > 0 && !slices.Equal(was, is)
@@ -223,22 +231,22 @@ func (m *relationMessage) identityColumns() (names []string) {
 	return names
 }
 
-// holds reports whether the table had all of these columns.
-func (m *relationMessage) holds(names []string) bool {
+// hasColumns reports whether the table had all of these columns.
+func (m *relationMessage) hasColumns(names []string) bool {
 	return !slices.ContainsFunc(names, func(name string) bool {
 		return !slices.ContainsFunc(m.columns, func(c column) bool { return c.name == name })
 	})
 }
 
-// lacksOld reports whether the log does not hold all old values of the columns.
+// lacksOld reports whether the WAL lacks the old value of any of the columns.
 func (d *Decoder) lacksOld(rel *relation, columns []string) bool {
 	return len(columns) > 0 && slices.ContainsFunc(d.heaps(rel), func(oid uint32) bool {
 		return d.relations[oid].message.requireIdentity("", columns) != nil
 	})
 }
 
-// Identifying returns the columns whose old values a message needs if a row is deleted
-// or its key changes: the message's key, and the columns of the primary key that are in its payload.
+// Identifying returns the columns whose old values a message needs if a row is deleted or its key
+// changes: the message's key, and the columns of the primary key that are in its payload.
 func Identifying(key, primary, wanted []string) []string {
 	columns := slices.Clone(key)
 	for _, name := range primary {
@@ -250,10 +258,12 @@ func Identifying(key, primary, wanted []string) []string {
 }
 
 // requireIdentity returns an error if the replica identity was changed while the table
-// was being read, so that the log no longer holds these columns of an old row.
+// was being read, so that the WAL no longer holds these columns of an old row.
 func (m *relationMessage) requireIdentity(name string, columns []string) error {
 	if m.identity != 'd' && m.identity != 'i' || !slices.ContainsFunc(m.columns, func(c column) bool { return c.identity }) {
-		return nil // FULL holds all columns; without a replica identity the server refuses UPDATE and DELETE of a published table
+		// FULL includes all columns. Without a replica identity, the server rejects UPDATE and
+		// DELETE on a published table.
+		return nil
 	}
 	for _, c := range m.columns {
 		if !c.identity && slices.Contains(columns, c.name) {
@@ -268,11 +278,10 @@ func (m *relationMessage) requireIdentity(name string, columns []string) error {
 	return nil
 }
 
-// primaryKey returns the primary key in key order. The log holds the columns of the
-// replica identity, but not their order, and not the primary key if the identity is another
-// one. The catalog has both, but of now, while the log may be older. So the catalog's key is
-// compared with the log where that is possible. The caller ignores the error of a
-// mismatch if the rule does not need the primary key.
+// primaryKey returns the primary key in key order. The WAL has the replica identity's columns but
+// not their order, and nothing about a primary key that is not the replica identity. The catalog
+// has both, but may be newer than the WAL, so its key is checked against the WAL where possible.
+// The caller ignores a mismatch error if the rule does not need the primary key.
 func (d *Decoder) primaryKey(ctx context.Context, m *relationMessage) ([]string, error) {
 	identity := m.identityColumns()
 	if m.identity == 'd' && len(identity) < 2 {
@@ -286,8 +295,9 @@ func (d *Decoder) primaryKey(ctx context.Context, m *relationMessage) ([]string,
 	switch { // the table was dropped, or has another key now
 	case m.identity == 'd' && !sameSet(key, identity):
 		key = d.Catalog.LastKey(m.oid, func(key []string) bool { return sameSet(key, identity) })
-	case len(key) == 0 || !m.holds(key):
-		key = d.Catalog.LastKey(m.oid, m.holds) // if there is none, the selector fails unless the rule names the key itself
+	case len(key) == 0 || !m.hasColumns(key):
+		// If there is none, the selector fails unless the rule names the key itself.
+		key = d.Catalog.LastKey(m.oid, m.hasColumns)
 	}
 	if m.identity == 'd' && !sameSet(key, identity) {
 		return nil, &kafkasync.Fault{
@@ -317,13 +327,13 @@ func (d *Decoder) typeName(r *reader) {
 // codecOf returns the codec of a column's type; both of its decoders are set.
 func (d *Decoder) codecOf(ctx context.Context, oid uint32) (codec, error) {
 	var c codec
-	switch name, made := d.types[oid]; {
-	case !made:
+	switch name, custom := d.types[oid]; {
+	case !custom:
 		c = codecOf(oid)
 	case name.schema == "": // a domain
 		c = codecNamed(name.name)
 	default:
-		c = printed()
+		c = textCodec()
 		if d.Binary {
 			textual, err := d.Catalog.Textual(ctx, oid)
 			if err != nil {
@@ -340,9 +350,9 @@ func (d *Decoder) codecOf(ctx context.Context, oid uint32) (codec, error) {
 	return c, nil
 }
 
-// noBinary is the decoder of a type without a binary decoder. A stream in binary form meets such a type only if
-// the column had another type when the log was written, or has just got another one. noBinary ends the
-// stream, and the next one is opened in text form.
+// noBinary is the binary decoder of types that have none. A binary stream meets such a type only if
+// the column's type has changed, either since the WAL was written or since the stream started.
+// noBinary ends the stream, and the next one uses text format.
 func (d *Decoder) noBinary(*source.Batch, []byte) (source.Value, error) {
 	if d.TextOnly != nil {
 		d.TextOnly.Store(true)

@@ -6,13 +6,14 @@ import (
 	"slices"
 )
 
-// A server that was asked for streaming sends a large transaction while it runs, in pieces between Stream Start and Stream
-// Stop. Other transactions commit between them. How the transaction ends is not known yet: all of it, or a savepoint, may be
-// rolled back, and the catalog does not show its schema changes. So its messages are only kept, in packed form. Stream Commit
-// begins the replay, which decodes them like those of any other transaction.
+// With the streaming option, the server sends a large transaction while it is in progress, in
+// chunks between Stream Start and Stream Stop. Other transactions commit between the chunks. The
+// outcome is not known yet: the transaction or a savepoint may be rolled back, and its schema
+// changes are not visible in the catalog. So its messages are only buffered, in packed format.
+// Stream Commit starts the replay, which decodes them like those of any other transaction.
 
 const (
-	maxStreamedBytes = 16 << 20 // for all streamed transactions; what is more goes into files
+	maxStreamedBytes = 16 << 20 // across all streamed transactions; the excess goes to files
 	maxSavepoints    = 1 << 20  // subtransactions of one transaction, 24 bytes each
 )
 
@@ -21,8 +22,8 @@ type streams struct {
 	running map[uint32]*transaction // by id
 	current *transaction            // between Stream Start and Stream Stop; else nil
 	replay  *replay                 // of a transaction that has committed; nil: none
-	limit   int                     // instead of maxStreamedBytes, for tests; 0: that
-	record  []byte                  // the memory of the last record
+	limit   int                     // overrides maxStreamedBytes in tests, unless 0
+	record  []byte                  // reusable buffer
 	arrived uint64                  // number of Relation messages of this connection
 }
 
@@ -30,23 +31,24 @@ type streams struct {
 type transaction struct {
 	id    uint32
 	spool spool
-	// savepoints holds subtransactions in the order in which they began, which is also that of their ids. Everything after the
-	// beginning of a subtransaction is rolled back with it, because a session has only one at a time.
+	// savepoints holds the subtransactions in start order, which is also ID order. Rolling one back
+	// discards everything after its start, because subtransactions nest.
 	savepoints []savepoint
-	tables     map[uint32]*described // by oid
-	table      uint32                // of the last row in the spool; 0: the next one names its table
-	announced  bool                  // the last record is a Relation message
-	lost       error                 // why its messages are not kept any more; nil: they are
+	tables     map[uint32]*streamedTable // by OID
+	// table is the table of the last row in the spool. If it is 0, the next row names its table.
+	table         uint32
+	afterRelation bool  // the last record is a Relation message
+	abandoned     error // why buffering was given up, or nil
 }
 
-// savepoint is a subtransaction, and the place of its first record.
+// savepoint is a subtransaction, with the position of its first record.
 type savepoint struct {
 	id    uint32
 	begin mark
 }
 
-// described is a table as the transaction sees it.
-type described struct {
+// streamedTable is a table as a streamed transaction sees it.
+type streamedTable struct {
 	*layout
 	captured bool
 	message  string // the Relation message
@@ -54,7 +56,7 @@ type described struct {
 	arrived  uint64 // its number among the Relation messages of the connection
 }
 
-// InStream reports whether the server is sending a piece of a transaction that has not ended.
+// InStream reports whether the server is sending a chunk of an in-progress transaction.
 func (d *Decoder) InStream() bool { return d.streams.current != nil }
 
 func (d *Decoder) streamStart(r *reader) {
@@ -64,8 +66,8 @@ func (d *Decoder) streamStart(r *reader) {
 	}
 	t := d.streams.running[id]
 	if t == nil || first {
-		d.forget(id) // of a server that crashed and did not send its end
-		t = &transaction{id: id, tables: map[uint32]*described{}}
+		d.discard(id) // left over if the server crashed before sending its end
+		t = &transaction{id: id, tables: map[uint32]*streamedTable{}}
 		if d.streams.running == nil {
 			d.streams.running = map[uint32]*transaction{}
 		}
@@ -83,13 +85,13 @@ func (d *Decoder) streamAbort(r *reader) {
 	switch {
 	case r.broken || t == nil:
 	case id == sub:
-		d.forget(id)
-	case t.lost == nil:
+		d.discard(id)
+	case t.abandoned == nil:
 		t.rollBack(sub)
 	}
 }
 
-func (d *Decoder) forget(id uint32) {
+func (d *Decoder) discard(id uint32) {
 	if t := d.streams.running[id]; t != nil {
 		t.spool.free()
 		delete(d.streams.running, id)
@@ -99,7 +101,7 @@ func (d *Decoder) forget(id uint32) {
 // Close frees the memory and the files of all streamed transactions.
 func (d *Decoder) Close() {
 	for id := range d.streams.running {
-		d.forget(id)
+		d.discard(id)
 	}
 	if d.streams.replay != nil {
 		d.streams.replay.spool.free()
@@ -109,7 +111,8 @@ func (d *Decoder) Close() {
 
 // rollBack removes everything since the beginning of a subtransaction.
 func (t *transaction) rollBack(sub uint32) {
-	i, _ := slices.BinarySearchFunc(t.savepoints, sub, func(s savepoint, id uint32) int { return int(int32(s.id - id)) }) // ids wrap around
+	// The subtraction handles ID wraparound.
+	i, _ := slices.BinarySearchFunc(t.savepoints, sub, func(s savepoint, id uint32) int { return int(int32(s.id - id)) })
 	if i == len(t.savepoints) {
 		return
 	}
@@ -121,31 +124,31 @@ func (t *transaction) rollBack(sub uint32) {
 			delete(t.tables, oid) // the server describes it again
 		}
 	}
-	t.table, t.announced = 0, false
+	t.table, t.afterRelation = 0, false
 }
 
-// keep puts a message of the current transaction aside.
-func (d *Decoder) keep(kind byte, r *reader) error {
+// buffer appends a message of the current streamed transaction to its spool.
+func (d *Decoder) buffer(kind byte, r *reader) error {
 	if kind == 'M' || kind == 'O' {
 		return nil // logical message, origin: not used
 	}
 	t, id := d.streams.current, r.uint32() // of the subtransaction, or the transaction's own
 	if kind == 'Y' {
-		d.typeName(r) // what is used of a type never changes
+		d.typeName(r) // the type information that we use never changes
 		return nil
 	}
-	if t.begin(id); t.lost != nil {
+	if t.begin(id); t.abandoned != nil {
 		return nil //nolint:nilerr // the reason matters only if the transaction commits
 	}
 	record, err := d.streams.record[:0], error(nil)
 	switch kind {
 	case 'R':
-		record = d.keepRelation(record, t, r)
+		record = d.bufferRelation(record, t, r)
 	case 'T':
 		record = appendSized(append(record, kind), r.rest)
-		t.announced = false
+		t.afterRelation = false
 	case 'I', 'U', 'D':
-		record, err = t.keepRow(record, kind, r)
+		record, err = t.bufferRow(record, kind, r)
 	default:
 		err = fmt.Errorf("decoding the WAL: unknown message type %q in a streamed transaction", kind)
 	}
@@ -158,27 +161,29 @@ func (d *Decoder) keep(kind byte, r *reader) error {
 	return nil
 }
 
-// begin notes where a subtransaction begins.
+// begin records where a subtransaction starts.
 func (t *transaction) begin(id uint32) {
 	n := len(t.savepoints)
 	switch {
 	case id == t.id || n > 0 && int32(id-t.savepoints[n-1].id) <= 0:
 	case n == maxSavepoints:
-		t.lose(fmt.Errorf("the transaction has more than %d savepoints", maxSavepoints))
+		t.abandon(fmt.Errorf("the transaction has more than %d savepoints", maxSavepoints))
 	default:
 		t.savepoints = append(t.savepoints, savepoint{id, t.spool.end()})
 	}
 }
 
-// lose frees the memory of a transaction whose messages cannot be kept. If it commits, it has to be read again.
-func (t *transaction) lose(why error) {
+// abandon frees a transaction whose messages cannot be buffered. If it commits, it has to be read
+// again.
+func (t *transaction) abandon(why error) {
 	t.spool.free()
-	t.savepoints, t.tables, t.lost = nil, nil, why
+	t.savepoints, t.tables, t.abandoned = nil, nil, why
 }
 
-// keepRelation appends a table and its layout. It appends nothing if the transaction has the same description already: after
-// each rollback to a savepoint, the server describes all tables again.
-func (d *Decoder) keepRelation(record []byte, t *transaction, r *reader) []byte {
+// bufferRelation appends a Relation message and its layout to record, unless the transaction
+// already has an identical one: after each rollback to a savepoint, the server describes all tables
+// again.
+func (d *Decoder) bufferRelation(record []byte, t *transaction, r *reader) []byte {
 	message := r.rest
 	m := parseRelation(r)
 	d.streams.arrived++
@@ -190,18 +195,19 @@ func (d *Decoder) keepRelation(record []byte, t *transaction, r *reader) []byte 
 		known.arrived = d.streams.arrived
 		return record
 	}
-	table := &described{
+	table := &streamedTable{
 		layout: d.layoutOf(&m), captured: d.Selector.Captures(m.tableName()), message: string(message), at: t.spool.end(), arrived: d.streams.arrived,
 	}
 	t.tables[m.oid] = table
-	t.table, t.announced = 0, true
+	t.table, t.afterRelation = 0, true
 	record = appendSized(append(record, 'R'), table.keep)
 	return appendSized(record, message)
 }
 
-// keepRow appends a row in packed form. Rows that no rule captures are left out, except for the first one after a description: it
-// tells whether a partition was described, or a table of its own.
-func (t *transaction) keepRow(record []byte, kind byte, r *reader) ([]byte, error) {
+// bufferRow appends a packed row to record. Rows that no rule captures are omitted, except the
+// first after a Relation message, which shows whether that message described a partition or a
+// standalone table.
+func (t *transaction) bufferRow(record []byte, kind byte, r *reader) ([]byte, error) {
 	oid := r.uint32()
 	table := t.tables[oid]
 	switch {
@@ -209,14 +215,14 @@ func (t *transaction) keepRow(record []byte, kind byte, r *reader) ([]byte, erro
 		return record, nil
 	case table == nil:
 		return record, fmt.Errorf("decoding the WAL: a row refers to table OID %d, which has no Relation message in its streamed transaction", oid)
-	case !table.captured && !t.announced:
+	case !table.captured && !t.afterRelation:
 		return record, nil
 	}
 	skip := kind == 'U' && onlyIgnored(*r, table.ignored)
-	if skip && !t.announced {
+	if skip && !t.afterRelation {
 		return record, nil
 	}
-	t.announced = false
+	t.afterRelation = false
 	if t.table != oid {
 		record = binary.BigEndian.AppendUint32(append(record, 't'), oid)
 		t.table = oid
@@ -227,7 +233,7 @@ func (t *transaction) keepRow(record []byte, kind byte, r *reader) ([]byte, erro
 	return table.pack(append(record, kind), kind, r)
 }
 
-// limitMemory moves the largest transactions to files while all together take too much memory.
+// limitMemory moves the largest transactions to files until the total is within the limit.
 func (d *Decoder) limitMemory() {
 	limit := d.streams.limit
 	if limit == 0 {
@@ -236,8 +242,8 @@ func (d *Decoder) limitMemory() {
 	for {
 		held, largest := 0, (*transaction)(nil)
 		for _, t := range d.streams.running {
-			held += t.spool.held
-			if largest == nil || t.spool.held > largest.spool.held {
+			held += t.spool.memoryBytes
+			if largest == nil || t.spool.memoryBytes > largest.spool.memoryBytes {
 				largest = t
 			}
 		}
@@ -245,7 +251,7 @@ func (d *Decoder) limitMemory() {
 			return
 		}
 		if err := largest.spool.moveToFile(d.Folder); err != nil {
-			largest.lose(fmt.Errorf("writing the transaction's changes to a spool file: %w", err))
+			largest.abandon(fmt.Errorf("writing the transaction's changes to a spool file: %w", err))
 		}
 	}
 }

@@ -57,8 +57,8 @@ func lines(b *source.Batch) []string {
 func insertOf(id string) []byte { return message('I', uint32(7), 'N', tuple(id, "a", "1.5")) }
 
 // The rows of a savepoint become visible with their transaction.
-func TestAChangeHasTheIDOfItsTransaction(t *testing.T) {
-	d, described := newDecoder(idOnly{}, "id"), products('d', 1, 0, 0)
+func TestStreamed_ChangeHasTopLevelXid(t *testing.T) {
+	d, described := newDecoder(primaryKeySelector{}, "id"), products('d', 1, 0, 0)
 	defer d.Close()
 	var b source.Batch
 	err := read(t, d, &b, streamStart(10), in(11, described), in(11, insertOf("1")), streamStop,
@@ -68,7 +68,7 @@ func TestAChangeHasTheIDOfItsTransaction(t *testing.T) {
 	}
 }
 
-func TestAStreamedTransactionIsReadWhenItCommits(t *testing.T) {
+func TestStreamed_ReplaysOnCommit(t *testing.T) {
 	described := products('d', 1, 0, 0)
 	row := func(of, sub uint32, ids ...string) [][]byte {
 		all := [][]byte{streamStart(of), in(sub, described)}
@@ -102,7 +102,7 @@ func TestAStreamedTransactionIsReadWhenItCommits(t *testing.T) {
 		}, []string{"0/2000000 u 3:42|3:41", "0/2000000 d |3:42", "0/2000000 t |"}},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			d := newDecoder(idOnly{}, "id")
+			d := newDecoder(primaryKeySelector{}, "id")
 			d.streams.limit, d.Folder = 1, t.TempDir() // all blocks but the last one are in a file
 			defer d.Close()
 			var b source.Batch
@@ -122,15 +122,15 @@ func TestAStreamedTransactionIsReadWhenItCommits(t *testing.T) {
 	}
 }
 
-func TestPlantedBugOfStreamsIsCaught(t *testing.T) {
+func TestStreamed_PlantedBugIsCaught(t *testing.T) {
 	tier.Set(t, tier.Soak)
-	patch.Breaks(t, "testdata/kept_savepoint.patch", []string{"."}, "TestAStreamedTransactionIsReadWhenItCommits")
+	patch.Breaks(t, "testdata/kept_savepoint.patch", []string{"."}, "TestStreamed_ReplaysOnCommit")
 }
 
-// A description that arrived for another transaction meanwhile is newer than that of a streamed one.
-func TestTheNewestDescriptionOfATableCounts(t *testing.T) {
+// A Relation message that arrived meanwhile for another transaction supersedes the streamed one.
+func TestStreamed_LatestRelationMessageWins(t *testing.T) {
 	wide := message('R', uint32(7), "public", "products", 'd', uint16(2), byte(0), "name", uint32(pgtype.TextOID), uint32(0), byte(1), "id", uint32(pgtype.Int8OID), uint32(0))
-	d := newDecoder(idOnly{}, "id")
+	d := newDecoder(primaryKeySelector{}, "id")
 	var b source.Batch
 	err := read(t, d, &b, streamStart(10), in(10, products('d', 1, 0, 0)), in(10, insertOf("1")), streamStop, begin, wide, message('I', uint32(7), 'N', tuple("a", "2")),
 		message('C', byte(0), uint64(0x16B3748), uint64(0x16B3778), uint64(0)), streamCommit(10, 0x2000030), begin, message('I', uint32(7), 'N', tuple("a", "3")))
@@ -139,15 +139,17 @@ func TestTheNewestDescriptionOfATableCounts(t *testing.T) {
 	}
 }
 
-// changing wants a column that it did not want when the transaction began.
-type changing struct {
-	idOnly
+// changingSelector wants a column that it did not want when the transaction began.
+type changingSelector struct {
+	primaryKeySelector
 	wanted *[]string
 }
 
-func (s changing) Columns(string, []string, []string) ([]string, error) { return *s.wanted, nil }
+func (s changingSelector) Columns(string, []string, []string) ([]string, error) {
+	return *s.wanted, nil
+}
 
-func TestChangesThatWereNotKeptAreReadAgainIfTheirTransactionCommits(t *testing.T) {
+func TestStreamed_UnbufferedTransactionIsReadAgain(t *testing.T) {
 	wanted := []string{"id"}
 	for _, c := range []struct {
 		name   string
@@ -162,7 +164,7 @@ func TestChangesThatWereNotKeptAreReadAgainIfTheirTransactionCommits(t *testing.
 		t.Run(c.name, func(t *testing.T) {
 			wanted = []string{"id"}
 			var again atomic.Uint64
-			d := newDecoder(changing{idOnly{}, &wanted}, "id")
+			d := newDecoder(changingSelector{primaryKeySelector{}, &wanted}, "id")
 			d.Folder, d.Unstreamed, d.streams.limit = c.folder, &again, 1
 			defer d.Close()
 			var b source.Batch
@@ -188,8 +190,8 @@ func TestChangesThatWereNotKeptAreReadAgainIfTheirTransactionCommits(t *testing.
 	}
 }
 
-func TestManyChangesOfAStreamTakeLittleMemory(t *testing.T) {
-	d := newDecoder(idOnly{}, "id")
+func TestStreamed_BoundsMemory(t *testing.T) {
+	d := newDecoder(primaryKeySelector{}, "id")
 	d.Folder, d.streams.limit = t.TempDir(), blockSize
 	defer d.Close()
 	var b source.Batch
@@ -202,7 +204,7 @@ func TestManyChangesOfAStreamTakeLittleMemory(t *testing.T) {
 		if err := d.Decode(t.Context(), &b, row); err != nil {
 			t.Fatal(err)
 		}
-		if held := d.streams.running[10].spool.held; held > blockSize {
+		if held := d.streams.running[10].spool.memoryBytes; held > blockSize {
 			t.Fatalf("got %d bytes in memory, want at most %d", held, blockSize)
 		}
 	}
@@ -253,7 +255,7 @@ func FuzzStream(f *testing.F) {
 		if len(garbage) == 0 {
 			return
 		}
-		d := newDecoder(idOnly{}, "id")
+		d := newDecoder(primaryKeySelector{}, "id")
 		defer d.Close()
 		var b source.Batch
 		// An error is allowed, but not a panic, or a row with another number of columns.
@@ -266,29 +268,29 @@ func FuzzStream(f *testing.F) {
 	})
 }
 
-// keysKnown is a catalog that knows the keys that each table has had, the newest first.
-type keysKnown struct {
+// keyHistoryCatalog is a catalog that knows the keys that each table has had, the newest first.
+type keyHistoryCatalog struct {
 	fixedCatalog
 
 	all [][]string
 }
 
-func (c keysKnown) LastKey(_ uint32, fits func([]string) bool) []string {
+func (c keyHistoryCatalog) LastKey(_ uint32, fits func([]string) bool) []string {
 	if i := slices.IndexFunc(c.all, func(key []string) bool { return fits == nil || fits(key) }); i >= 0 {
 		return c.all[i]
 	}
 	return nil
 }
 
-// With REPLICA IDENTITY FULL the log does not name the key.
-func TestAKeyColumnThatWasRenamedSinceIsFound(t *testing.T) {
+// With REPLICA IDENTITY FULL the WAL does not name the key.
+func TestDecode_FindsRenamedKeyColumn(t *testing.T) {
 	described := products('f', 1, 1, 1)
 	for name, messages := range map[string][][]byte{
 		"ordinary": {begin, described, insertOf("1")},
 		"streamed": {streamStart(10), in(10, described), in(10, insertOf("1")), streamStop, streamCommit(10, 0x2000030)},
 	} {
-		d := newDecoder(idOnly{})
-		d.Catalog = keysKnown{fixedCatalog{"product_id"}, [][]string{{"product_id"}, {"id"}}}
+		d := newDecoder(primaryKeySelector{})
+		d.Catalog = keyHistoryCatalog{fixedCatalog{"product_id"}, [][]string{{"product_id"}, {"id"}}}
 		var b source.Batch
 		if err := read(t, d, &b, messages...); err != nil {
 			t.Fatalf("%s: %v", name, err)
@@ -300,15 +302,16 @@ func TestAKeyColumnThatWasRenamedSinceIsFound(t *testing.T) {
 	}
 }
 
-// Of the two partitions, the server has not described the first one again since a large transaction has replaced the key.
-func TestAKeyThatAStreamedTransactionReplacesIsOneOfAllPartitions(t *testing.T) {
+// After a large transaction has replaced the key, the server has not yet described the first of the
+// two partitions again.
+func TestStreamed_ReplacedKeyAppliesToAllPartitions(t *testing.T) {
 	table := func(oid uint32, name, at byte) []byte {
 		return message('R', oid, "public", fmt.Sprintf("t%d", oid), 'd', uint16(3), byte(1), "id", uint32(pgtype.Int8OID), uint32(0),
 			name, "name", uint32(pgtype.TextOID), uint32(0), at, "at", uint32(pgtype.TextOID), uint32(0))
 	}
 	update := message('U', uint32(7), 'N', tuple("1", "a", "b"))
-	d := newDecoder(idOnly{}, "id", "at")
-	d.Catalog = keysKnown{fixedCatalog{"id", "at"}, [][]string{{"id", "at"}, {"id", "name"}}}
+	d := newDecoder(primaryKeySelector{}, "id", "at")
+	d.Catalog = keyHistoryCatalog{fixedCatalog{"id", "at"}, [][]string{{"id", "at"}, {"id", "name"}}}
 	defer d.Close()
 	var b source.Batch
 	if err := read(t, d, &b, begin, table(7, 1, 0), table(8, 1, 0), update, table(7, 1, 0), table(9, 1, 0), update, message('C', byte(0), uint64(0), uint64(0x20), uint64(0)),

@@ -6,7 +6,8 @@ import (
 	"github.com/kafkasync/kafkasync/source"
 )
 
-// TypeOf returns the type of a column, given the oid of its base type. precision and scale are those of a numeric; 0 if it has none.
+// TypeOf returns the type of a column, given the OID of its base type. precision and scale are
+// those of a numeric; 0 if it has none.
 func TypeOf(oid uint32, precision, scale int) source.Type {
 	base := source.TypeText
 	switch oid {
@@ -36,9 +37,10 @@ func TypeOf(oid uint32, precision, scale int) source.Type {
 	return source.Type{Base: base}
 }
 
-// typeOf returns the type of a column of the log. The log names the base type of a domain, but not its precision.
+// typeOf returns the type of a column in the WAL. The WAL names a domain's base type, but not its
+// precision.
 func (d *Decoder) typeOf(c *column) source.Type {
-	if name, made := d.types[c.typeOID]; made {
+	if name, custom := d.types[c.typeOID]; custom {
 		for _, t := range builtins() {
 			if name.schema == "" && t.name == name.name {
 				return TypeOf(t.oid, 0, 0)
@@ -46,8 +48,8 @@ func (d *Decoder) typeOf(c *column) source.Type {
 		}
 		return source.Type{Base: source.TypeText}
 	}
-	// The modifier of a numeric is -1, or 4 more than its precision above 16 bits and its scale in the lowest 11. A negative scale
-	// reads as one above every precision.
+	// A numeric's modifier is -1, or (precision<<16 | scale) + 4 with an 11-bit scale. A negative
+	// scale reads as a scale greater than any precision.
 	modifier := int(c.modifier) - 4
 	return TypeOf(c.typeOID, modifier>>16, modifier&0x7ff)
 }

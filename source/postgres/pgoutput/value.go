@@ -8,15 +8,15 @@ import (
 	"github.com/kafkasync/kafkasync/source"
 )
 
-// ValueDecoder decodes a column's value in the log into a Value whose bytes belong to b.
+// ValueDecoder decodes a column's value in the WAL into a Value whose bytes belong to b.
 type ValueDecoder func(b *source.Batch, wire []byte) (source.Value, error)
 
-// codec decodes the two forms in which the server sends values of a type: text,
-// in the format that package postgres sets for each connection, and the binary output of the type's send
-// function. Both give the same Value.
+// codec decodes the two formats in which the server sends a type: text, with the settings that
+// package postgres applies to each connection, and the binary output of the type's send function.
+// Both produce the same Value.
 type codec struct {
 	text   ValueDecoder
-	binary ValueDecoder // nil: not decoded here, so the log is read in text form
+	binary ValueDecoder // nil: unsupported, so the stream uses text format
 }
 
 // builtin is a type of schema pg_catalog with decoders of its own, for its text or binary form.
@@ -26,7 +26,7 @@ type builtin struct {
 	codec
 }
 
-// xid8OID is not among pgtype's.
+// xid8OID is missing from package pgtype.
 const xid8OID = 5069
 
 // builtins returns the table of types in docs/messages.md. A value of any other type is the
@@ -66,7 +66,8 @@ func builtins() []builtin {
 // HasBinary reports whether values of a built-in type are decoded from binary output too.
 func HasBinary(oid uint32) bool { return codecOf(oid).binary != nil }
 
-// TextDecoder returns the decoder for the text form of a type. That of a user-defined type returns the text unchanged.
+// TextDecoder returns the decoder for the text form of a type. That of a user-defined type returns
+// the text unchanged.
 func TextDecoder(oid uint32) ValueDecoder { return codecOf(oid).text }
 
 // KindOf returns the kind of the values of a type.
@@ -103,11 +104,11 @@ func findCodec(is func(*builtin) bool) codec {
 			return all[i].codec
 		}
 	}
-	return printed()
+	return textCodec()
 }
 
-// printed returns the codec of all other types: ranges, arrays, composite types, types of extensions.
-func printed() codec { return codec{text: verbatim(source.Text)} }
+// textCodec returns the codec of all other types: ranges, arrays, composite and extension types.
+func textCodec() codec { return codec{text: verbatim(source.Text)} }
 
 // verbatim returns a decoder that copies the bytes unchanged.
 func verbatim(kind source.Kind) ValueDecoder {

@@ -31,7 +31,7 @@ func decodeInt8(b *source.Batch, wire []byte) (source.Value, error) {
 	return intValue(b, source.BigInt, int64(binary.BigEndian.Uint64(wire))), nil
 }
 
-// decodeUint4 decodes oid, xid and cid.
+// decodeUint4 decodes OID, xid and cid.
 func decodeUint4(b *source.Batch, wire []byte) (source.Value, error) {
 	if len(wire) != 4 {
 		return source.Value{}, wrongSize("oid", wire, 4)

@@ -14,8 +14,9 @@ import (
 	"github.com/kafkasync/kafkasync/source"
 )
 
-// The values are copied from a real server. TestDecode_EveryTypeInTextAndBinary of package postgres compares with a running one.
-func TestBothFormsOfAValueAreDecodedAsTheContractSays(t *testing.T) {
+// The values are copied from a real server. TestDecode_EveryTypeInTextAndBinary of package postgres
+// compares with a running one.
+func TestCodec_DecodesTextAndBinaryAlike(t *testing.T) {
 	for _, c := range []struct {
 		oid          uint32
 		text, binary string // binary in hex; "-": not decoded
@@ -31,7 +32,8 @@ func TestBothFormsOfAValueAreDecodedAsTheContractSays(t *testing.T) {
 		{pgtype.Float4OID, "1e+21", "6258d727", source.Float, "1e+21"},
 		{pgtype.Float8OID, "-0", "8000000000000000", source.Float, "0"},
 		{pgtype.Float8OID, "1e-07", "3e7ad7f29abcaf48", source.Float, "1e-7"},
-		{pgtype.Float8OID, "9.999999999999999e+22", "44b52d02c7e14af6", source.Float, "1e+23"}, // the server does not trust a reader to round to even
+		// The server does not trust a reader to round to even.
+		{pgtype.Float8OID, "9.999999999999999e+22", "44b52d02c7e14af6", source.Float, "1e+23"},
 		{pgtype.Float8OID, "1.7976931348623157e+308", "7fefffffffffffff", source.Float, "1.7976931348623157e+308"},
 		{pgtype.Float8OID, "NaN", "7ff8000000000000", source.Float, "NaN"},
 		{pgtype.Float8OID, "-Infinity", "fff0000000000000", source.Float, "-Infinity"},
@@ -78,7 +80,7 @@ func TestBothFormsOfAValueAreDecodedAsTheContractSays(t *testing.T) {
 	}
 }
 
-func TestABrokenFormIsAnError(t *testing.T) {
+func TestCodec_RejectsMalformedValue(t *testing.T) {
 	for _, c := range []struct {
 		oid  uint32
 		wire string
@@ -129,7 +131,7 @@ func TestABrokenFormIsAnError(t *testing.T) {
 	}
 }
 
-func TestDatesAreThoseOfTheCalendar(t *testing.T) {
+func TestDecodeDate_MatchesCalendar(t *testing.T) {
 	epoch := time.Date(2000, 1, 1, 0, 0, 0, 0, time.UTC)
 	r := rand.New(rand.NewPCG(1, 2))
 	for range 100_000 {

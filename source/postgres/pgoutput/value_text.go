@@ -36,9 +36,9 @@ func decodeTimestampText(b *source.Batch, text []byte) (source.Value, error) {
 	return source.Value{Kind: source.Text, Bytes: out}, nil
 }
 
-// decodeFloatText parses the number and formats it again. The server's shortest form has
-// another layout (1e+15, 1e-07), and sometimes other digits, for readers that do not
-// round to even (9.999999999999999e+22 for 1e+23).
+// decodeFloatText parses and reformats the number. The server's shortest output uses a different
+// notation (1e+15, 1e-07), and sometimes different digits for the sake of parsers that do not round
+// to even (9.999999999999999e+22 for 1e+23).
 func decodeFloatText(bits int) ValueDecoder {
 	return func(b *source.Batch, text []byte) (source.Value, error) {
 		f, err := strconv.ParseFloat(string(text), bits)
@@ -62,8 +62,9 @@ func decodeByteaText(b *source.Batch, text []byte) (source.Value, error) {
 	return source.Value{Kind: source.Binary, Bytes: raw}, nil
 }
 
-// decodeCharText decodes the type "char", which holds one byte of any value. Up to Postgres 15
-// the server sends a byte beyond ASCII unchanged, although that is not UTF-8; later versions print \351.
+// decodeCharText decodes the type "char", which holds one byte of any value. Up to Postgres 15 the
+// server sends a byte beyond ASCII unchanged, although that is not UTF-8; later versions print
+// \351.
 func decodeCharText(b *source.Batch, text []byte) (source.Value, error) {
 	if len(text) == 1 && text[0] >= 0x80 {
 		c := text[0]

@@ -11,7 +11,8 @@ import (
 const (
 	microsPerSecond = 1_000_000
 	microsPerDay    = 86_400 * microsPerSecond
-	// Days from 0000-03-01 to 2000-01-01. In years that begin in March, the leap day is the last day.
+	// Days from 0000-03-01 to 2000-01-01. In years that begin in March, the leap day is the last
+	// day.
 	marchToEpoch = 730_425
 )
 
@@ -44,7 +45,7 @@ func decodeTime(b *source.Batch, wire []byte) (source.Value, error) {
 	}
 	micros := int64(binary.BigEndian.Uint64(wire))
 	if micros < 0 || micros > microsPerDay {
-		return source.Value{}, notInADay(micros)
+		return source.Value{}, timeOutOfRange(micros)
 	}
 	var buf [32]byte
 	return textValue(b, appendTime(buf[:0], micros)), nil
@@ -57,7 +58,7 @@ func decodeTimetz(b *source.Batch, wire []byte) (source.Value, error) {
 	}
 	micros, west := int64(binary.BigEndian.Uint64(wire)), int32(binary.BigEndian.Uint32(wire[8:]))
 	if micros < 0 || micros > microsPerDay || west <= -86_400 || west >= 86_400 {
-		return source.Value{}, notInADay(micros)
+		return source.Value{}, timeOutOfRange(micros)
 	}
 	var buf [32]byte
 	out := appendTime(buf[:0], micros)
@@ -75,7 +76,7 @@ func decodeTimetz(b *source.Batch, wire []byte) (source.Value, error) {
 	return textValue(b, out), nil
 }
 
-func notInADay(micros int64) error {
+func timeOutOfRange(micros int64) error {
 	return fmt.Errorf("decoding a time: the value (%d microseconds) or its time zone offset is out of range", micros)
 }
 

@@ -9,19 +9,20 @@ import (
 	"github.com/kafkasync/kafkasync/source/scratch"
 )
 
-// blockSize is the size of a spool's blocks, except for the first ones, which are smaller, and those with a larger record.
+// Blocks start at firstBlock bytes and grow to blockSize. A larger record gets a larger block.
 const (
 	firstBlock = 4 << 10
 	blockSize  = 1 << 20
 )
 
-// spool holds the records of one transaction: in memory, and in a file without a name after moveToFile. It is written first
-// and then read once, and can be cut while it is written. No record lies in two blocks. The zero spool is empty.
+// spool buffers the records of one transaction: in memory and, after moveToFile, in an unnamed
+// temporary file. It is written first, then read once, and can be truncated while being written. A
+// record never spans blocks. The zero value is an empty spool.
 type spool struct {
-	blocks []block
-	file   *os.File
-	held   int    // bytes of the blocks in memory
-	buf    []byte // holds the block of the file that was read last
+	blocks      []block
+	file        *os.File
+	memoryBytes int    // bytes of the blocks in memory
+	buf         []byte // holds the block of the file that was read last
 }
 
 // block is a part of a spool. Those in the file come before those in memory.
@@ -31,7 +32,7 @@ type block struct {
 	size int
 }
 
-// mark is a place in a spool.
+// mark is a position in a spool.
 type mark struct{ block, offset int }
 
 func (m mark) before(other mark) bool {
@@ -46,17 +47,17 @@ func (s *spool) end() mark {
 	return mark{len(s.blocks) - 1, s.blocks[len(s.blocks)-1].size}
 }
 
-// write appends a record, and reports whether the spool takes more memory now.
+// write appends a record, and reports whether that allocated more memory.
 func (s *spool) write(record []byte) (grown bool) {
 	last := len(s.blocks) - 1
 	if last < 0 || cap(s.blocks[last].data)-s.blocks[last].size < len(record) {
 		size := blockSize
 		if s.file == nil {
-			size = min(size, max(firstBlock, s.held))
+			size = min(size, max(firstBlock, s.memoryBytes))
 		}
 		size = max(size, len(record))
 		s.blocks = append(s.blocks, block{data: make([]byte, 0, size)})
-		s.held += size
+		s.memoryBytes += size
 		last, grown = last+1, true
 	}
 	b := &s.blocks[last]
@@ -65,14 +66,14 @@ func (s *spool) write(record []byte) (grown bool) {
 	return grown
 }
 
-// cut removes everything from a place on.
+// cut truncates the spool at from.
 func (s *spool) cut(from mark) {
 	if from.block >= len(s.blocks) {
 		return
 	}
 	for i := range s.blocks[from.block+1:] {
 		b := &s.blocks[from.block+1+i]
-		s.held -= cap(b.data)
+		s.memoryBytes -= cap(b.data)
 		*b = block{}
 	}
 	s.blocks = s.blocks[:from.block+1]
@@ -83,15 +84,15 @@ func (s *spool) cut(from mark) {
 	}
 }
 
-// moveToFile moves the blocks in memory to the file. After an error the spool is only good for free.
-func (s *spool) moveToFile(folder string) (err error) {
+// moveToFile moves the in-memory blocks to the file. After an error, only free may be called.
+func (s *spool) moveToFile(dir string) (err error) {
 	if s.file == nil {
-		if s.file, err = scratch.File(folder, "kafkasync-transaction-"); err != nil {
+		if s.file, err = scratch.File(dir, "kafkasync-transaction-"); err != nil {
 			return err
 		}
 	}
-	if !scratch.HasRoom(folder, s.held) {
-		return fmt.Errorf("less than %d MB are free in %s", (s.held+scratch.Reserved)>>20, cmp.Or(folder, os.TempDir()))
+	if !scratch.HasRoom(dir, s.memoryBytes) {
+		return fmt.Errorf("less than %d MB are free in %s", (s.memoryBytes+scratch.Reserved)>>20, cmp.Or(dir, os.TempDir()))
 	}
 	var end int64
 	for i := range s.blocks {
@@ -104,11 +105,12 @@ func (s *spool) moveToFile(folder string) (err error) {
 		}
 		end = b.at + int64(b.size)
 	}
-	s.held = 0
+	s.memoryBytes = 0
 	return nil
 }
 
-// read returns the next block, which is valid until the next call, and removes it from the spool. It returns io.EOF after the last one.
+// read returns the next block, which is valid until the next call, and removes it from the spool.
+// It returns io.EOF after the last one.
 func (s *spool) read() ([]byte, error) {
 	if len(s.blocks) == 0 {
 		return nil, io.EOF
@@ -117,7 +119,7 @@ func (s *spool) read() ([]byte, error) {
 	s.blocks[0] = block{}
 	s.blocks = s.blocks[1:]
 	if b.data != nil {
-		s.held -= cap(b.data)
+		s.memoryBytes -= cap(b.data)
 		return b.data, nil
 	}
 	if cap(s.buf) < b.size {
@@ -128,7 +130,7 @@ func (s *spool) read() ([]byte, error) {
 	return s.buf, err
 }
 
-// free removes everything. It may be called again.
+// free releases the memory and the file. It is idempotent.
 func (s *spool) free() {
 	if s.file != nil {
 		_ = s.file.Close() // an error does not matter, since nobody reads the file any more

@@ -13,8 +13,9 @@ import (
 	"github.com/kafkasync/kafkasync/source"
 )
 
-// replay decodes a streamed transaction that has committed. The server has described its tables for it alone, so it begins
-// without any, and those of the other transactions wait in relations.
+// replay decodes a streamed transaction after its commit. The server sends separate Relation
+// messages for such a transaction, so the replay starts with none, and saves the decoder's own in
+// relations.
 type replay struct {
 	*transaction
 	end       pglogrepl.LSN
@@ -22,10 +23,10 @@ type replay struct {
 	rest      reader             // of the block that was read last
 	layouts   map[uint32]*layout // by table, as of the last record
 	table     uint32             // of the next row, if its record names no other
-	message   []byte             // the memory of the last message
+	message   []byte             // the current message; its memory is reused
 }
 
-// errOmitted is the error for a wanted column that a streamed transaction was kept without.
+// errOmitted is the error for a wanted column that was omitted when the transaction was buffered.
 var errOmitted = errors.New("the transaction's buffered changes lack a column that is now required")
 
 // streamCommit begins the replay of a transaction.
@@ -42,21 +43,22 @@ func (d *Decoder) streamCommit(ctx context.Context, r *reader) error {
 		return nil
 	}
 	delete(d.streams.running, id)
-	d.CommitLSN, d.committed, d.xid, d.Open, d.place = commit, committed, id, true, ""
+	d.CommitLSN, d.committed, d.xid, d.Open, d.commitLSNText = commit, committed, id, true, ""
 	d.streams.replay = &replay{transaction: t, end: end, relations: d.relations, layouts: map[uint32]*layout{}}
 	d.relations, d.described = nil, nil
-	if t.lost == nil {
-		t.lost = d.checkSavepoints(ctx, t)
+	if t.abandoned == nil {
+		t.abandoned = d.checkSavepoints(ctx, t)
 	}
 	if ctx.Err() != nil {
 		return context.Cause(ctx)
 	}
-	return d.readAgain(t.lost)
+	return d.readAgain(t.abandoned)
 }
 
-// checkSavepoints returns an error if a savepoint was rolled back whose changes are still kept. The server forgets to send a Stream Abort if
-// it had spilled more than 4096 changes of the savepoint to its disk before it streamed them. It spills what it cannot stream yet: changes from
-// before the position at which the connection began, and the pieces of a value of several megabytes.
+// checkSavepoints returns an error if changes of a rolled-back savepoint are still buffered. The
+// server fails to send Stream Abort if it spilled more than 4096 changes of the savepoint to disk
+// before streaming them. It spills what it cannot stream yet: changes from before the connection's
+// start position, and the chunks of a value of several megabytes.
 func (d *Decoder) checkSavepoints(ctx context.Context, t *transaction) error {
 	if d.Transactions == nil || len(t.savepoints) == 0 {
 		return nil
@@ -72,10 +74,11 @@ func (d *Decoder) checkSavepoints(ctx context.Context, t *transaction) error {
 	return err
 }
 
-// Replaying reports whether a committed transaction is being decoded. Call Replay, and not Decode, until it is false.
+// Replaying reports whether a committed transaction is being decoded. Call Replay, and not Decode,
+// until it is false.
 func (d *Decoder) Replaying() bool { return d.streams.replay != nil }
 
-// Left returns how many bytes of the committed transaction are kept and not decoded yet.
+// Left returns how many buffered bytes of the committed transaction remain to be decoded.
 func (d *Decoder) Left() int {
 	p := d.streams.replay
 	if p == nil {
@@ -112,7 +115,8 @@ func (d *Decoder) Replay(ctx context.Context, b *source.Batch) error {
 	return err
 }
 
-// readAgain returns the error for a transaction that has to come again as an ordinary one, nil for nil.
+// readAgain arranges for the transaction to be read again without streaming, and returns the error
+// that ends the stream. It does nothing if why is nil.
 func (d *Decoder) readAgain(why error) error {
 	if why == nil {
 		return nil
@@ -123,7 +127,7 @@ func (d *Decoder) readAgain(why error) error {
 	return fmt.Errorf("a large transaction has committed, and must be read from the WAL again: %w", why)
 }
 
-// next sets message to the next one of the transaction.
+// next unpacks the transaction's next message into p.message.
 func (p *replay) next() {
 	r := &p.rest
 	kind := r.byte()
@@ -153,15 +157,16 @@ func (p *replay) next() {
 	}
 }
 
-// endReplay ends the transaction. The server does not describe its tables again for later transactions, unless they have
-// changed. So of the two descriptions of a table, the one that arrived later is valid.
+// endReplay ends the transaction and merges its relations with the saved ones. The server does not
+// describe a table again for later transactions unless it has changed, so the description that
+// arrived last wins.
 func (d *Decoder) endReplay() {
 	p := d.streams.replay
 	if p.relations == nil {
 		p.relations = map[uint32]*relation{}
 	}
 	for oid, rel := range d.relations {
-		rel.arrived = 0 // the savepoint that has described it last was rolled back
+		rel.arrived = 0 // stays 0 if its Relation message was rolled back
 		if table := p.tables[oid]; table != nil {
 			rel.arrived = table.arrived
 		}

@@ -9,13 +9,14 @@ import (
 	"github.com/kafkasync/kafkasync/source"
 )
 
-// The rows of a streamed transaction are kept in a packed form until it commits: without the columns that nobody wants, and
-// with short lengths. unpack makes them messages again. An UPDATE whose message has a bigint takes 11 bytes.
+// Until a streamed transaction commits, its rows are buffered in a packed format that omits
+// unwanted columns and uses varint lengths. unpack converts them back to messages. An UPDATE with
+// one wanted bigint column takes 11 bytes.
 
-// omitted is the form of a column that was left out. The server never sends it.
+// omitted is the format byte of a column that was not buffered. The server never sends it.
 const omitted = 'x'
 
-// The forms of a column in packed rows. Those with bytes are combined with their length.
+// Column formats in packed rows. For text and binary, the length is stored in the higher bits.
 const (
 	packedNull = iota
 	packedUnchanged
@@ -23,22 +24,22 @@ const (
 	packedBinary
 )
 
-// layout says which columns of a table are kept.
+// layout selects the columns of a table that are buffered.
 type layout struct {
 	keep []byte // for each column: 1 if it is kept, else 0
 	last int    // index of the last kept column; -1: none is kept
 
-	ignored []bool // see ignoredOf; only while the transaction runs
+	ignored []bool // see ignoredMask; only while the transaction runs
 }
 
 func newLayout(keep []byte) *layout { return &layout{keep: keep, last: bytes.LastIndexByte(keep, 1)} }
 
-// appendSized appends bytes after their number.
+// appendSized appends data with a length prefix.
 func appendSized(dst, data []byte) []byte {
 	return append(binary.AppendUvarint(dst, uint64(len(data))), data...)
 }
 
-// pack appends the tuples of an insert, update or delete to dst. r is after the table's oid.
+// pack appends the tuples of an insert, update or delete to dst. r is after the table's OID.
 func (l *layout) pack(dst []byte, kind byte, r *reader) ([]byte, error) {
 	for {
 		tuple := r.byte()
@@ -95,7 +96,8 @@ func packColumn(dst []byte, kept bool, r *reader) ([]byte, error) {
 	return append(binary.AppendUvarint(dst, packed), value...), nil
 }
 
-// unpack reads a packed row and appends its tuples to dst, as they were in the message except for the columns that were left out.
+// unpack reads a packed row and appends its tuples to dst, as they were in the message except for
+// the columns that were left out.
 func (l *layout) unpack(dst []byte, kind byte, r *reader) []byte {
 	for !r.broken {
 		tuple := r.byte()
@@ -130,9 +132,9 @@ func unpackColumn(dst []byte, r *reader) []byte {
 	return append(dst, value...)
 }
 
-// layoutOf returns the layout for the rows of a table. It is a forecast: the rules and the catalog decide only when the transaction has
-// committed, and a wanted column that was left out is an error then. If the log does not tell the primary key, and the catalog
-// has no earlier one, all columns are kept.
+// layoutOf returns the layout for a table's rows. It is a prediction: the rules and the catalog are
+// evaluated only after the commit, and a wanted column that was omitted is then an error. If
+// neither the WAL nor Catalog.LastKey gives the primary key, all columns are kept.
 func (d *Decoder) layoutOf(m *relationMessage) *layout {
 	columns, identity := make([]string, len(m.columns)), []string(nil)
 	for i, c := range m.columns {
@@ -146,7 +148,7 @@ func (d *Decoder) layoutOf(m *relationMessage) *layout {
 		return newLayout(keep)
 	}
 	if len(identity) == 0 {
-		identity = d.Catalog.LastKey(m.oid, m.holds)
+		identity = d.Catalog.LastKey(m.oid, m.hasColumns)
 	}
 	wanted, err := d.Selector.Columns(m.tableName(), columns, identity)
 	wanted, _ = source.WithObserved(d.Selector, m.tableName(), wanted, columns)
@@ -157,7 +159,7 @@ func (d *Decoder) layoutOf(m *relationMessage) *layout {
 	}
 	l := newLayout(keep)
 	if len(identity) > 0 { // else all columns are kept, and the replay decides
-		l.ignored = ignoredOf(d.Selector, m.tableName(), columns, identity)
+		l.ignored = ignoredMask(d.Selector, m.tableName(), columns, identity)
 	}
 	return l
 }

@@ -9,11 +9,11 @@ import (
 	"testing"
 )
 
-// A model in memory follows a spool through random writes, cuts and moves.
-func TestASpoolReturnsWhatWasWrittenAndNotCut(t *testing.T) {
+// Compare a spool with an in-memory model through random writes, cuts and moves.
+func TestSpool_MatchesInMemoryModel(t *testing.T) {
 	for seed := range uint64(200) {
 		r := rand.New(rand.NewPCG(seed, 0))
-		folder := t.TempDir()
+		dir := t.TempDir()
 		var s spool
 		var want []byte
 		type place struct {
@@ -24,7 +24,7 @@ func TestASpoolReturnsWhatWasWrittenAndNotCut(t *testing.T) {
 		for range 60 {
 			switch n := r.IntN(10); {
 			case n == 0:
-				if err := s.moveToFile(folder); err != nil {
+				if err := s.moveToFile(dir); err != nil {
 					t.Fatal(err)
 				}
 			case n == 1 && len(places) > 0:
@@ -42,10 +42,10 @@ func TestASpoolReturnsWhatWasWrittenAndNotCut(t *testing.T) {
 		for _, b := range s.blocks {
 			held += cap(b.data)
 		}
-		if held != s.held {
-			t.Fatalf("seed %d: it says that it holds %d bytes, and holds %d", seed, s.held, held)
+		if held != s.memoryBytes {
+			t.Fatalf("seed %d: it says that it holds %d bytes, and holds %d", seed, s.memoryBytes, held)
 		}
-		if files, err := os.ReadDir(folder); err != nil || len(files) > 0 {
+		if files, err := os.ReadDir(dir); err != nil || len(files) > 0 {
 			t.Fatalf("got the files %v and %v, want none with a name", files, err)
 		}
 		var got []byte

@@ -1,0 +1,100 @@
+package pgoutput
+
+import (
+	"fmt"
+
+	"github.com/kafkasync/kafkasync/source"
+)
+
+// oldRow decodes the row before the change. A tuple of kind K contains only the replica identity,
+// whose columns are NOT NULL, and the server sends all other columns as NULL. So each NULL means
+// that the WAL lacks the column. The flags in the Relation message are no substitute: those of a
+// partitioned table do not reflect the replica identities of its partitions.
+func (rel *relation) oldRow(b *source.Batch, r *reader, kind byte) ([]source.Value, error) {
+	row, err := rel.row(b, r, true)
+	if err != nil || kind == 'O' {
+		return row, err
+	}
+	for i := range row {
+		if row[i].Kind == source.Null {
+			row[i] = source.Value{}
+		}
+	}
+	return row, nil
+}
+
+// row decodes the wanted columns of a tuple. If whole is set, it reads up to the
+// tuple's end, because another tuple follows.
+func (rel *relation) row(b *source.Batch, r *reader, whole bool) ([]source.Value, error) {
+	n := int(r.uint16())
+	if n != len(rel.columns) {
+		if r.broken {
+			return nil, nil
+		}
+		return nil, fmt.Errorf("decoding the WAL: a row of %s has %d columns, but the Relation message has %d", rel.table.Name, n, len(rel.columns))
+	}
+	row := b.Row(len(rel.table.Columns))
+	for i := range rel.columns {
+		if i > rel.last && !whole {
+			return row, nil
+		}
+		c := &rel.columns[i]
+		before := *r
+		value, err := c.value(b, r)
+		if err != nil && c.optional {
+			if _, raw := before.field(); raw != nil {
+				value, err = source.Value{Kind: source.Undecoded, Bytes: b.Copy(raw)}, nil
+			}
+		}
+		if err != nil {
+			return nil, fmt.Errorf("decoding the WAL: column %q of %s: %w", c.name, rel.table.Name, err)
+		}
+		if c.slot >= 0 {
+			row[c.slot] = value
+		}
+	}
+	return row, nil
+}
+
+// value reads one column of a tuple, and decodes it if it is wanted.
+func (c *column) value(b *source.Batch, r *reader) (source.Value, error) {
+	switch kind := r.byte(); kind {
+	case 'n':
+		return source.Value{Kind: source.Null}, nil
+	case 'u': // unchanged TOAST
+		return source.Value{}, nil
+	case omitted:
+		if c.slot < 0 {
+			return source.Value{}, nil
+		}
+		if c.optional {
+			return source.Value{Kind: source.Undecoded}, nil
+		}
+		return source.Value{}, errOmitted
+	case 't':
+		text := r.take(int(r.uint32()))
+		if c.slot < 0 || r.broken {
+			return source.Value{}, nil
+		}
+		return c.text(b, text)
+	case 'b':
+		wire := r.take(int(r.uint32()))
+		if c.slot < 0 || r.broken {
+			return source.Value{}, nil
+		}
+		return c.binary(b, wire)
+	default:
+		if r.broken {
+			return source.Value{}, nil
+		}
+		return source.Value{}, fmt.Errorf("unknown column format %q", kind)
+	}
+}
+
+// expectTuple reads the kind of the next tuple, and returns an error if it is not kind.
+func expectTuple(r *reader, kind byte) error {
+	if got := r.byte(); got != kind && !r.broken {
+		return fmt.Errorf("decoding the WAL: the tuple type is %q, but %q was expected", got, kind)
+	}
+	return nil
+}
