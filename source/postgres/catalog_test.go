@@ -269,8 +269,8 @@ func TestCoveredTable_IgnoresKeySuffix(t *testing.T) {
 	}
 }
 
-// From 18 on the server refuses UPDATE and DELETE if the replica identity contains
-// a generated column that the publication does not send.
+// Postgres 18 rejects UPDATE and DELETE if the replica identity contains a generated column that
+// the publication does not send.
 func TestReplicaIdentity_GeneratedColumnMustBePublished(t *testing.T) {
 	conn, err := pgx.Connect(t.Context(), devtest.DatabaseOn(t, devtest.PostgresVersion(t, "18")))
 	if err != nil {

@@ -14,7 +14,7 @@ import (
 	"github.com/kafkasync/kafkasync/internal/devstack/devtest"
 )
 
-// failoverPair is a primary of version 18 and a standby, both in the URL.
+// failoverPair starts a Postgres 18 primary and a standby, both listed in the URL.
 func failoverPair(t *testing.T) (p, standby *checkFixture, primary, second server) {
 	t.Helper()
 	devtest.Need(t, devstack.PostgresVersion("18"))
@@ -60,8 +60,8 @@ func TestCheck_FailoverFixesWork(t *testing.T) {
 		t.Fatalf("running %s: %v\n%s", fix, err, out)
 	}
 	p.do(t, p.requireProblem(t, warns, "P22", "synchronized_standby_slots is empty").Fix)
-	// The standby copies the slot once that is ahead of the log and the catalog that the standby
-	// has kept.
+	// The standby copies the slot only once the slot is ahead of the WAL and catalog rows that the
+	// standby retains.
 	advance := fmt.Sprintf(`SELECT pg_log_standby_snapshot(); INSERT INTO products VALUES (1, 'a') ON CONFLICT DO NOTHING;
 		SELECT pg_replication_slot_advance('%s', pg_current_wal_lsn());`, p.cfg.Slot)
 	recovered := func() bool {
@@ -108,8 +108,8 @@ func TestCheck_FailoverFixesWork(t *testing.T) {
 	eventually(t, recovered)
 }
 
-// makeSlotOn creates a slot on a standby, with the name of that on the primary. The standby waits
-// for a record of the primary.
+// makeSlotOn creates a slot on a standby with the same name as the primary's slot. Creation waits
+// for a WAL record from the primary.
 func makeSlotOn(t *testing.T, standby, primary *checkFixture) {
 	t.Helper()
 	made := make(chan error, 1)

@@ -67,7 +67,7 @@ func TestCheck_BackfillFixesWork(t *testing.T) {
 		{"all of these", items + fmt.Sprintf(hidden, "items") + "CREATE SCHEMA own; ALTER TABLE items SET SCHEMA own;", "own.items", "", "P32", "USAGE"},
 		{"no USAGE on the schema of the key's type", citext + "CREATE TABLE items (id ext.citext PRIMARY KEY, name text); " + names + granted, "public.items", "", "P32", "USAGE"},
 		{
-			// The server accepts every page, and leaves rows out.
+			// The server accepts every page query, but rows are silently skipped.
 			"no USAGE on the schema of the type below a domain",
 			citext + `CREATE DOMAIN login AS ext.citext COLLATE "C"; CREATE TABLE items (id login PRIMARY KEY, name text); ` + names + granted, "public.items", "", "P32", "USAGE",
 		},

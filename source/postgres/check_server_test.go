@@ -74,7 +74,7 @@ func TestCheck_ServerFixesWork(t *testing.T) {
 	}
 }
 
-// replica opens a replication connection of the kind. It returns the function that closes it.
+// replica opens a replication connection of the given kind, and returns a function that closes it.
 func replica(t *testing.T, url, kind string) func() {
 	t.Helper()
 	cfg, err := pgconn.ParseConfig(url)
@@ -235,7 +235,8 @@ func TestCheck_HintsAtSuperuser(t *testing.T) {
 	if !strings.Contains(hint.What, "is a superuser") {
 		t.Fatalf("got %+v, want the hint", hint)
 	}
-	p.do(t, hint.Fix+fmt.Sprintf("\nGRANT %s TO kafkasync;", pgx.Identifier{p.role}.Sanitize())) // the tables' owner
+	// Grant membership in the tables' owner role.
+	p.do(t, hint.Fix+fmt.Sprintf("\nGRANT %s TO kafkasync;", pgx.Identifier{p.role}.Sanitize()))
 	t.Cleanup(func() { p.do(t, "DROP OWNED BY kafkasync; DROP ROLE kafkasync;") })
 	p.cfg.URL = strings.Replace(p.cfg.URL, "postgres@", "kafkasync@", 1)
 	if f := role(); f.Fix != "" {
@@ -243,8 +244,8 @@ func TestCheck_HintsAtSuperuser(t *testing.T) {
 	}
 }
 
-// A message can be published before the commit is visible that waits for a standby. That cannot be
-// avoided, so check reports it. Our own commits do not wait.
+// A message can be published while its commit still waits for a standby and is not visible yet.
+// That is unavoidable, so Check reports it. Our own commits do not wait.
 func TestSynchronousReplication_StreamsAndHintsWhileStandbyIsDown(t *testing.T) {
 	t.Parallel()
 	s := ownServer(t, nil)

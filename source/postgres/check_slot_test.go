@@ -77,8 +77,10 @@ func TestCheck_ComparesSlotAndServerWithCheckpoint(t *testing.T) {
 	if fix := p.requireProblem(t, fails, "P18", "beyond the pipeline's checkpoint").Fix; !strings.HasPrefix(fix, "kafkasync recover shop --adopt-slot") {
 		t.Errorf("got the fix %q, want the command", fix)
 	}
-	devtest.Eventually(t, time.Minute, func() string { // the check waits for two seconds, which a stall may use up
-		p.setCheckpoints(before, before, p.at(t, 0)) // a follower learns the latest checkpoint a moment later
+	devtest.Eventually(t, time.Minute, func() string {
+		// The check waits for two seconds, which a stall may use up.
+		// A follower learns the latest checkpoint a moment later.
+		p.setCheckpoints(before, before, p.at(t, 0))
 		left := p.problems(t)
 		p.awaitUnread(t)
 		if len(left) > 0 {
@@ -89,7 +91,8 @@ func TestCheck_ComparesSlotAndServerWithCheckpoint(t *testing.T) {
 
 	system, rest, _ := strings.Cut(before, ":")
 	for name, c := range map[string]struct{ at, what, way string }{
-		"another server with the slot": {"1" + system + ":" + rest, "a different server", "--adopt-slot"}, // as after pg_upgrade
+		// As after pg_upgrade.
+		"another server with the slot": {"1" + system + ":" + rest, "a different server", "--adopt-slot"},
 		"a server before its failover": {p.at(t, 1), "the old primary", "--new-slot"},
 		"a server restored":            {p.at(t, 0)[:strings.LastIndex(before, ":")] + ":FFFFFF/1", "restored to an earlier point", "--new-slot"},
 	} {
@@ -136,7 +139,8 @@ func TestCheck_ReportsOpenTransactionUntilSlotExists(t *testing.T) {
 	p.do(t, fix)
 	p.requireNoProblems(t)
 
-	write(conn, "BEGIN; SELECT count(*) FROM products;") // a transaction that only reads does not hold up the creation of a slot
+	// A transaction that only reads does not hold up the creation of a slot.
+	write(conn, "BEGIN; SELECT count(*) FROM products;")
 	p.requireNoProblems(t)
 	write(conn, "SAVEPOINT s; INSERT INTO products VALUES (1, 'a');")
 	fix = p.requireProblem(t, warns, "P27", fmt.Sprintf("process %d", conn.PgConn().PID())).Fix

@@ -15,7 +15,7 @@ import (
 	"github.com/kafkasync/kafkasync/source"
 )
 
-// withSlot creates publication and slot, as the program does at its first start.
+// withSlot creates the publication and the slot, as the first start does.
 func (p *checkFixture) withSlot(t *testing.T) {
 	t.Helper()
 	p.do(t, fmt.Sprintf(`CREATE PUBLICATION shop FOR TABLE products WITH (publish_via_partition_root = true);
@@ -50,7 +50,8 @@ func TestCheck_SpillFixWorks(t *testing.T) {
 	p.do(t, fmt.Sprintf(`INSERT INTO products SELECT i, repeat('x', 100) FROM generate_series(1, 5000) i;
 		SET logical_decoding_work_mem = '64kB';
 		SELECT count(*) FROM pg_logical_slot_get_binary_changes('%s', NULL, NULL, 'proto_version', '1', 'publication_names', 'shop');`, p.cfg.Slot))
-	eventually(t, func() bool { return len(p.problems(t)) > 0 }) // Postgres 14 collects its statistics in another process
+	// Postgres 14 collects its statistics in another process.
+	eventually(t, func() bool { return len(p.problems(t)) > 0 })
 	fix := p.requireProblem(t, warns, "P25", "spilled 1 transaction to the server's disk").Fix
 	p.do(t, "SET ROLE "+p.role+"; "+fix) // it needs no superuser
 	p.requireNoProblems(t)

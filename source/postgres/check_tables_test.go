@@ -108,7 +108,7 @@ func TestCheck_HintsAtPostgres18Breakage(t *testing.T) {
 	}
 }
 
-// The rows of a hypertable of TimescaleDB are all in tables that inherit from it.
+// All rows of a TimescaleDB hypertable are in inheritance children.
 func TestCheck_WarnsOfRowsOnlyInChildTables(t *testing.T) {
 	p := newCheckFixture(t, sharedDatabase(t))
 	p.do(t, "CREATE TABLE archive (PRIMARY KEY (id)) INHERITS (products);")
@@ -153,7 +153,9 @@ func TestCheck_ReportsEachCauseOnce(t *testing.T) {
 			c.break_(p)
 			var got []string
 			for _, f := range p.problems(t) {
-				if f.ID != "P07" { // reported because the superuser owns the new tables, which does not matter here
+				if f.ID != "P07" {
+					// Reported because the superuser owns the new tables, which does not matter
+					// here.
 					got = append(got, f.ID)
 				}
 			}

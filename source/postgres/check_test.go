@@ -18,8 +18,8 @@ import (
 	"github.com/kafkasync/kafkasync/source/postgres"
 )
 
-// checkFixture is a database to be checked, with a role that has the fewest privileges, a
-// table of that role, and rules for the table.
+// checkFixture is a database to check, with a minimally privileged role, a table that the role
+// owns, and rules for the table.
 type checkFixture struct {
 	psql     string // path of the program
 	adminURL string // URL of the database with a superuser
@@ -87,7 +87,7 @@ func (r rules) Unmatched(tables []string) []string {
 	return slices.DeleteFunc(slices.Clone(r.match), func(m string) bool { return slices.Contains(tables, m) })
 }
 
-// newCheckFixture returns a patient without any problem, for a database of the server.
+// newCheckFixture returns a fixture that passes all checks.
 func newCheckFixture(t *testing.T, adminURL string) *checkFixture {
 	t.Helper()
 	settings, err := pgx.ParseConfig(adminURL)
@@ -130,8 +130,8 @@ func (p *checkFixture) try(t testing.TB, sql string) (string, error) {
 	return string(out), err
 }
 
-// awaitUnread waits until no walsender holds the slot. A check that has read its heartbeat waits
-// for that only a second.
+// awaitUnread waits until no walsender holds the slot. Check itself waits only a second after
+// reading its heartbeat.
 func (p *checkFixture) awaitUnread(t *testing.T) {
 	t.Helper()
 	eventually(t, func() bool {
@@ -229,7 +229,7 @@ func TestCheck_ChangesNothing(t *testing.T) {
 	}
 }
 
-// fixCase is a problem of a database that the statement in its finding fixes.
+// fixCase is a database problem that the SQL in its finding fixes.
 type fixCase struct {
 	name     string
 	cause    string // SQL; %[1]s is our role, %[2]s the database, %[3]s the slot

@@ -91,7 +91,7 @@ func TestSettingFix_PatroniListsStandbySlotsPerMember(t *testing.T) {
 	}
 }
 
-// No server as old as this is at hand for tests.
+// This is a unit test because no server that old is available.
 func TestCheck_WarnsOfKeylessParentOnOldServer(t *testing.T) {
 	key := []index{{Primary: true, Usable: true, Columns: []string{"id"}}}
 	for _, c := range []struct {

@@ -29,9 +29,9 @@ func silentHost(t *testing.T) string {
 	return l.Addr().String()
 }
 
-// primaryAndStandby returns a primary with a database, and its standby. The standby is closed
-// before the database is dropped: a standby ends if a database is dropped while its copy of a slot
-// in it is being read.
+// primaryAndStandby returns a database, its primary and a standby. The standby is closed before the
+// database is dropped, because a standby exits if a database is dropped while its copy of a slot
+// there is in use.
 func primaryAndStandby(t *testing.T) (db *database, primary, standby *devstack.Postgres) {
 	t.Helper()
 	primary = ownServer(t, nil).Postgres
@@ -54,7 +54,7 @@ func (db *database) dropSlotAndPublication(t *testing.T) {
 	db.run(t, "SELECT pg_drop_replication_slot(current_database())", "DROP PUBLICATION "+quoted(db.conn.Config().Database))
 }
 
-// catchUp waits until the standby has replayed the whole log of the primary.
+// catchUp waits until the standby has replayed the whole WAL of the primary.
 func catchUp(t *testing.T, primary, standby *devstack.Postgres) {
 	t.Helper()
 	if err := standby.WaitReplayed(t.Context(), query(t, primary.URL("postgres"), "SELECT pg_current_wal_lsn()")); err != nil {
@@ -73,9 +73,9 @@ func retryThrice(t *testing.T, try func() error) error {
 	return err
 }
 
-// beginPersistently is begin for connections with short time limits, which a busy machine may miss
-// during a login. Until the first change has come, for which the decoder logs in too, it begins
-// again after an error, as a pipeline does.
+// beginPersistently is begin for connections with short timeouts, which a busy machine may exceed
+// while connecting. It retries after errors, as a pipeline does, until the first change arrives,
+// because the decoder also connects for that change.
 func (db *database) beginPersistently(t *testing.T, selector source.Selector) *streamRecorder {
 	t.Helper()
 	s, p := db.open(t, selector), &streamRecorder{memory: sourcetest.Fresh()}
@@ -147,11 +147,13 @@ func TestConnect_ReadsOnlyPrimaryOfSeveralHosts(t *testing.T) {
 			db.url = strings.Replace(direct, up, c.hosts, 1) + "?" + c.attrs
 			db.run(t, "TRUNCATE t")
 			p := db.beginPersistently(t, columns{"public.t": nil})
-			db.run(t, "INSERT INTO t VALUES (1)") // the decoder describes the table over another connection
+			// The decoder describes the table over another connection.
+			db.run(t, "INSERT INTO t VALUES (1)")
 			p.wants(t, "public.t c id=1")
 			ours := "SELECT count(*)::text FROM pg_stat_activity WHERE application_name LIKE 'kafkasync test%'"
-			eventually(t, func() bool { return query(t, primary.URL("postgres"), ours) == "2" }) // walsender and monitor
-			// The backend of a connection that was only tried ends some time after it.
+			// Expect two connections: the walsender and the monitor.
+			eventually(t, func() bool { return query(t, primary.URL("postgres"), ours) == "2" })
+			// The backend of a probing connection exits some time after the connection closes.
 			devtest.Until(t, 2*time.Minute, "no connection to the standby", func() bool { return query(t, standby.URL("postgres"), ours) == "0" })
 			db.closeRecorder(t, p)
 			db.dropSlotAndPublication(t)
@@ -235,7 +237,8 @@ func TestSession_OverridesTimeoutsForLargeTransaction(t *testing.T) {
 
 func TestConnect_AcceptsLibpqParametersAndNamesOthers(t *testing.T) {
 	p := newCheckFixture(t, sharedDatabase(t))
-	p.do(t, fmt.Sprintf("ALTER ROLE %s SET default_transaction_read_only = on;", p.role)) // some companies configure their roles so
+	// Some companies configure their roles this way.
+	p.do(t, fmt.Sprintf("ALTER ROLE %s SET default_transaction_read_only = on;", p.role))
 	direct := p.cfg.URL
 	p.cfg.URL = direct + "?keepalives=1&keepalives_idle=30&tcp_user_timeout=5000&gssencmode=disable&load_balance_hosts=random" +
 		"&fallback_application_name=x&replication=database&target_session_attrs=read-write&options=-c%20work_mem%3D8MB"
@@ -259,8 +262,8 @@ func TestConnect_AcceptsLibpqParametersAndNamesOthers(t *testing.T) {
 	p.cfg.URL = direct
 }
 
-// pg_upgrade creates a new server, and from 17 on copies the slots. No change that was written
-// there since may be lost.
+// pg_upgrade creates a new server, and since Postgres 17 copies the slots. No change that was
+// written there since may be lost.
 func TestUpgrade_ResumesOnCopiedSlot(t *testing.T) {
 	wanted := columns{"public.t": nil}
 	before := newDatabase(t, "CREATE TABLE t (id int PRIMARY KEY)")

@@ -45,14 +45,15 @@ func TestPooler_PgBouncerIsRejected(t *testing.T) {
 				}
 			})
 			requirePoolerRejected(t, b.Addr())
-			if c.mode == "transaction" && c.ignores == "" { // from 1.23 on, PgBouncer gives a replication connection a backend of its own
+			if c.mode == "transaction" && c.ignores == "" {
+				// From 1.23 on, PgBouncer gives a replication connection a backend of its own.
 				requirePoolerRejected(t, proxy(t, b.Addr(), server.Addr()))
 			}
 		})
 	}
 }
 
-// Neon has such a proxy before every server.
+// Neon puts such a proxy in front of every server.
 func TestPooler_DedicatedBackendProxyIsAccepted(t *testing.T) {
 	server := devtest.Postgres(t)
 	db := connectTo(t, sharedDatabase(t), "CREATE TABLE t (id int PRIMARY KEY, day date)",
@@ -115,9 +116,9 @@ func runThrough(t *testing.T, db *database, wanted columns, from source.Position
 	return err
 }
 
-// proxy starts a proxy that leads ordinary connections to one address, and replication connections
-// to another. As that of Neon does, it drops most parameters of a login, and gives clients a
-// cancellation key of its own.
+// proxy starts a proxy that forwards ordinary connections to one address and replication
+// connections to another. Like Neon's, it drops most startup parameters and issues its own
+// cancellation keys.
 func proxy(t *testing.T, ordinary, replication string) string {
 	t.Helper()
 	l, err := new(net.ListenConfig).Listen(t.Context(), "tcp", "127.0.0.1:0")

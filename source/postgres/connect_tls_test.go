@@ -18,7 +18,7 @@ import (
 	"github.com/kafkasync/kafkasync/source/sourcetest"
 )
 
-// connectCase is one way to log in, with the expected result.
+// connectCase is one way to authenticate, with the expected result.
 type connectCase struct {
 	name      string
 	database  string // its role is <database>_cdc
@@ -39,7 +39,7 @@ func (e connectCase) connectAndRead(t *testing.T, p *checkFixture) error {
 	return e.readFrom(t, p, s)
 }
 
-// readFrom is enter for a source that was made before.
+// readFrom is connectAndRead for an existing source.
 func (e connectCase) readFrom(t *testing.T, p *checkFixture, s *postgres.Source) error {
 	t.Helper()
 	head, err := s.Head(t.Context(), sourcetest.Fresh())
@@ -69,13 +69,13 @@ func (e connectCase) config(p *checkFixture) postgres.Config {
 	return cfg
 }
 
-// tryEach tries each entrance with a run and with Check. Both must report the same reason, and no
+// tryEach tries each case with a stream and with Check. Both must report the same cause, and no
 // other.
-func tryEach(t *testing.T, patients map[string]*checkFixture, entrances []connectCase) {
+func tryEach(t *testing.T, fixtures map[string]*checkFixture, cases []connectCase) {
 	t.Helper()
-	for _, e := range entrances {
+	for _, e := range cases {
 		t.Run(e.name, func(t *testing.T) {
-			p := patients[e.database]
+			p := fixtures[e.database]
 			err := e.connectAndRead(t, p)
 			for errors.Is(err, syscall.ECONNRESET) {
 				// With TLS 1.3 the server may refuse the certificate while we are writing, and then
@@ -129,24 +129,24 @@ func tlsServer(t *testing.T) (*devstack.Postgres, map[string]*checkFixture) {
 			t.Error(err)
 		}
 	})
-	patients := map[string]*checkFixture{}
+	fixtures := map[string]*checkFixture{}
 	for _, name := range []string{"tls", "cert", "scram"} {
 		if err := s.CreateDatabase(t.Context(), name); err != nil {
 			t.Fatal(err)
 		}
-		patients[name] = newCheckFixture(t, s.URL(name))
+		fixtures[name] = newCheckFixture(t, s.URL(name))
 	}
-	return s, patients
+	return s, fixtures
 }
 
 func TestTLS_VerifiesConnectionAndReportsOneCause(t *testing.T) {
 	t.Parallel()
-	s, patients := tlsServer(t)
-	t.Run("TLS", func(t *testing.T) { verifyTLS(t, s, patients) })
-	t.Run("password", func(t *testing.T) { verifyPassword(t, s, patients) })
+	s, fixtures := tlsServer(t)
+	t.Run("TLS", func(t *testing.T) { verifyTLS(t, s, fixtures) })
+	t.Run("password", func(t *testing.T) { verifyPassword(t, s, fixtures) })
 }
 
-func verifyTLS(t *testing.T, s *devstack.Postgres, patients map[string]*checkFixture) {
+func verifyTLS(t *testing.T, s *devstack.Postgres, fixtures map[string]*checkFixture) {
 	ip, name := s.Addr(), strings.Replace(s.Addr(), "127.0.0.1", "localhost", 1)
 	trusts := "?sslmode=verify-full&sslrootcert=" + s.CA()
 	cert, key := clientCertificate(t, s, "cert_cdc")
@@ -157,7 +157,7 @@ func verifyTLS(t *testing.T, s *devstack.Postgres, patients map[string]*checkFix
 	if err := os.WriteFile(garbage, []byte("no certificate"), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	tryEach(t, patients, []connectCase{
+	tryEach(t, fixtures, []connectCase{
 		{name: "verified in full", database: "tls", url: name + trusts},
 		{name: "verified by its authority only", database: "tls", url: ip + strings.Replace(trusts, "full", "ca", 1)},
 		{name: "not verified", database: "tls", url: ip + "?sslmode=require"},
@@ -200,7 +200,7 @@ func verifyTLS(t *testing.T, s *devstack.Postgres, patients map[string]*checkFix
 			what: "the server rejects the client certificate of kafkasync", fix: "a CA in the server's ssl_ca_file",
 		},
 	})
-	renewCertificates(t, patients["tls"], name, stranger.CA(), s.CA())
+	renewCertificates(t, fixtures["tls"], name, stranger.CA(), s.CA())
 	plain := newCheckFixture(t, sharedDatabase(t))
 	tryEach(t, map[string]*checkFixture{"plain": plain}, []connectCase{{
 		name: "a server without TLS", database: "plain", url: devtest.Postgres(t).Addr() + "?sslmode=verify-full",
@@ -208,7 +208,7 @@ func verifyTLS(t *testing.T, s *devstack.Postgres, patients map[string]*checkFix
 	}})
 }
 
-// renewCertificates writes a new authority into the file of the URL while the source is in use.
+// renewCertificates writes a new CA certificate to the URL's file while the source is in use.
 func renewCertificates(t *testing.T, p *checkFixture, address, before, after string) {
 	t.Helper()
 	file := filepath.Join(t.TempDir(), "ca.pem")
@@ -256,11 +256,11 @@ func clientCertificate(t *testing.T, s *devstack.Postgres, role string) (cert, k
 // awkward is a password with characters that must be escaped in a URL, or would end a part of it.
 const awkward = `p@ss:w/o?r#d&x=%41+ "'\ü`
 
-func verifyPassword(t *testing.T, s *devstack.Postgres, patients map[string]*checkFixture) {
-	patients["scram"].do(t, "ALTER ROLE scram_cdc PASSWORD '"+strings.ReplaceAll(awkward, "'", "''")+"';")
+func verifyPassword(t *testing.T, s *devstack.Postgres, fixtures map[string]*checkFixture) {
+	fixtures["scram"].do(t, "ALTER ROLE scram_cdc PASSWORD '"+strings.ReplaceAll(awkward, "'", "''")+"';")
 	trusts := "?sslmode=verify-full&sslrootcert=" + s.CA()
 	ip, name := s.Addr(), strings.Replace(s.Addr(), "127.0.0.1", "localhost", 1)
-	tryEach(t, patients, []connectCase{
+	tryEach(t, fixtures, []connectCase{
 		{name: "right", database: "scram", url: ip, password: awkward},
 		{name: "right, without TLS", database: "scram", url: ip + "?sslmode=disable", password: awkward},
 		{name: "bound to the TLS channel", database: "scram", url: name + trusts + "&channel_binding=require", password: awkward},

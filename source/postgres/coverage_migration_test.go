@@ -12,7 +12,7 @@ import (
 	"github.com/kafkasync/kafkasync/source"
 )
 
-// selectorFromRules returns a selector for the rules of a configuration file. Each rule is "match
+// selectorFromRules returns a selector for the rules of a config file. Each rule is "match
 // key payload", with the columns separated by commas, and "-" for the default.
 func selectorFromRules(t *testing.T, rules ...string) source.Selector {
 	t.Helper()
@@ -38,13 +38,13 @@ func selectorFromRules(t *testing.T, rules ...string) source.Selector {
 }
 
 // A deployment migrates the database, often in one transaction, while no stream is open. Then the
-// log is older than the tables and the configuration file.
+// WAL is older than the tables and the config file.
 func TestMigration_EarlierWALIsFullyRead(t *testing.T) {
 	const region = "CREATE TABLE t (id int, region text, PRIMARY KEY (region, id)) PARTITION BY LIST (region)"
 	for _, c := range []struct {
 		name          string
 		schema        []string
-		before, after []string // rules of the configuration file
+		before, after []string // rules of the config file
 		work          string
 		want          []string
 	}{
@@ -120,7 +120,7 @@ func TestMigration_EarlierWALIsFullyRead(t *testing.T) {
 	}
 }
 
-// The first start after a migration registers the new names of the key. A later one may still have
+// The first start after a migration stores the new key column names. A later start may still have
 // to read rows with the old names.
 func TestMigration_OldKeyNamesSurviveRestart(t *testing.T) {
 	db := newDatabase(t, "CREATE TABLE whole (id int PRIMARY KEY)", "ALTER TABLE whole REPLICA IDENTITY FULL",
@@ -190,7 +190,8 @@ func TestMigration_OutdatedPartitionKeyDoesNotStop(t *testing.T) {
 			db := newDatabase(t, "CREATE TABLE t (id int, at int, v int, PRIMARY KEY (id, at)) PARTITION BY RANGE (at)",
 				"CREATE TABLE t1 PARTITION OF t FOR VALUES FROM (1) TO (2)", "CREATE TABLE t2 PARTITION OF t FOR VALUES FROM (2) TO (3)")
 			name := pgx.Identifier{db.conn.Config().Database}.Sanitize()
-			db.run(t, "CREATE PUBLICATION "+name+" FOR ALL TABLES WITH (publish_via_partition_root = true)") // so that t1 is published at once
+			// This publishes t1 immediately.
+			db.run(t, "CREATE PUBLICATION "+name+" FOR ALL TABLES WITH (publish_via_partition_root = true)")
 			p := db.begin(t, selectorFromRules(t, "public.* - -"))
 			db.run(t, "INSERT INTO t VALUES (1, 1, 0), (2, 2, 0)")
 			db.run(t, c.work...)
@@ -215,8 +216,8 @@ func TestMigration_DetectsUnloggedPartitionKeyInAnyOrder(t *testing.T) {
 	}
 }
 
-// The error must name the columns of the present table. With those of the log, the corrected file
-// would be wrong again for later changes.
+// The error must list the table's current columns. With the columns from the WAL, the corrected
+// config would be wrong again for later changes.
 func TestMigration_RuleMismatchListsCurrentColumns(t *testing.T) {
 	db := newDatabase(t, "CREATE TABLE t (id int PRIMARY KEY, slug text)")
 	p := db.begin(t, selectorFromRules(t, "public.t - id,slug"))
@@ -231,7 +232,7 @@ func TestMigration_RuleMismatchListsCurrentColumns(t *testing.T) {
 	}
 }
 
-// A deployment drops tables while no stream is open. Their last changes are still in the log.
+// A deployment drops tables while no stream is open. Their last changes are still in the WAL.
 func TestMigration_DroppedTableIsFullyRead(t *testing.T) {
 	db := newDatabase(t, "CREATE TABLE t (id int PRIMARY KEY)",
 		"CREATE TABLE pair (line int, tenant text, PRIMARY KEY (tenant, line))",
@@ -241,7 +242,8 @@ func TestMigration_DroppedTableIsFullyRead(t *testing.T) {
 	db.closeRecorder(t, p)
 	db.run(t, "INSERT INTO pair VALUES (1, 'a')", "INSERT INTO whole VALUES (1, 1)", "DROP TABLE pair", "DROP TABLE whole", "INSERT INTO t VALUES (1)")
 	want := []string{"public.pair c tenant=a line=1", "public.whole c id=1", "public.t c id=1"}
-	for range 2 { // the first stream confirms nothing, so the second one must still know the dropped tables
+	for range 2 {
+		// The first stream confirms nothing, so the second one must still know the dropped tables.
 		p = openRecorder(t, db.open(t, wanted), p.pos, p.memory.Again())
 		from := p.pos
 		p.wants(t, want...)
@@ -263,7 +265,8 @@ func TestMigration_StoresKeyOrder(t *testing.T) {
 		return func() bool { return strings.HasSuffix(p.memory.Covered()[0].ID, want) }
 	}
 	eventually(t, order(`["a\"[b","b"]`))
-	db.run(t, `ALTER TABLE pair DROP CONSTRAINT pair_pkey, ADD PRIMARY KEY (b, "a""[b")`, "CREATE TABLE another (id int)") // the new table makes refresh read the keys again
+	// The new table makes refresh read the keys again.
+	db.run(t, `ALTER TABLE pair DROP CONSTRAINT pair_pkey, ADD PRIMARY KEY (b, "a""[b")`, "CREATE TABLE another (id int)")
 	eventually(t, order(`["b","a\"[b"]`))
 	if gaps := p.memory.Gaps(); len(gaps) != 0 {
 		t.Errorf("got the gaps %+v, want none", gaps)
@@ -288,7 +291,9 @@ func TestMigration_GapAfterIDsChange(t *testing.T) {
 	} {
 		for _, down := range []bool{false, true} {
 			if down && strings.Contains(c.name, "old name") {
-				continue // cannot be detected: the names are the same, and the attribute numbers of before are not stored
+				// Cannot be detected: the names are the same, and the attribute numbers of before
+				// are not stored.
+				continue
 			}
 			t.Run(c.name+map[bool]string{true: " while nobody reads"}[down], func(t *testing.T) {
 				db := newDatabase(t, "CREATE TABLE t (id int PRIMARY KEY, code int NOT NULL)", "INSERT INTO t VALUES (1, 7)", "ALTER TABLE t REPLICA IDENTITY FULL")

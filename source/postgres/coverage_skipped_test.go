@@ -76,7 +76,7 @@ func TestSkipped_UnpublishableTableDoesNotBlockOthers(t *testing.T) {
 	}
 }
 
-// keyed is a selector for these tables and their primary keys. Like the rules, it refuses a table
+// keyed is a selector for these tables and their primary keys. Like the rules, it rejects a table
 // without a primary key.
 type keyed []string
 
@@ -92,7 +92,7 @@ func (k keyed) Columns(table string, all, primary []string) ([]string, error) {
 
 func (keyed) Key(_ string, primary []string) []string { return primary }
 
-// A scratch table is dropped before the catalog is read, so only the log contains it.
+// A scratch table is dropped before the catalog is read, so only the WAL contains it.
 func TestSkipped_DroppedKeylessTableDoesNotBlockOthers(t *testing.T) {
 	db := newDatabase(t, "CREATE TABLE t (id int PRIMARY KEY)")
 	db.run(t, "CREATE PUBLICATION "+quoted(db.conn.Config().Database)+" FOR ALL TABLES WITH (publish_via_partition_root = true)")
@@ -105,8 +105,8 @@ func TestSkipped_DroppedKeylessTableDoesNotBlockOthers(t *testing.T) {
 	openRecorder(t, db.open(t, wanted), p.pos, p.memory.Again()).wants(t, "public.t c id=1")
 }
 
-// openAll opens a source of all tables, whose topics have the names of the tables without the
-// schema, and returns where it begins.
+// openAll opens a source for all tables, with topics named after the unqualified table names, and
+// returns its start position.
 func (db *database) openAll(t *testing.T) (*postgres.Source, *sourcetest.Notes, source.Position) {
 	t.Helper()
 	rules, err := route.New("shop", []route.Rule{{Match: "*.*"}}, route.Encoding{})
@@ -121,8 +121,8 @@ func (db *database) openAll(t *testing.T) (*postgres.Source, *sourcetest.Notes, 
 	return s, memory, head
 }
 
-// A topic belongs to the table that is covered, or else to the older one. A table of the same name
-// in a second schema does not hold up the first.
+// A topic belongs to the covered table, or else to the older one. A table of the same name in
+// another schema does not block it.
 func TestSkipped_TopicConflictDoesNotBlockOthers(t *testing.T) {
 	schema := []string{"CREATE SCHEMA archive", "CREATE TABLE archive.products (id int PRIMARY KEY)"}
 	for _, first := range []bool{true, false} {
@@ -183,8 +183,7 @@ func TestSkipped_DroppedTableFreesTopic(t *testing.T) {
 	})
 }
 
-// A waiting pipeline is opened again every few seconds. The log must not repeat the same problem
-// each time.
+// A waiting pipeline is reopened every few seconds, and must not log the same problem each time.
 func TestSkipped_RetriesDoNotRepeatWarnings(t *testing.T) {
 	db := newDatabase(t, "CREATE TABLE t (id int PRIMARY KEY)", "CREATE TABLE odd (id int)")
 	s, log := sourceWithLog(t, db.url, db.conn.Config().Database, columns{"public.t": nil, "public.odd": {"id"}})
@@ -204,8 +203,8 @@ func TestSkipped_RetriesDoNotRepeatWarnings(t *testing.T) {
 	}
 }
 
-// streamWithUnreadableRows returns a stream of a table whose updates cannot be read: the log has
-// lost the old values of its message's key.
+// streamWithUnreadableRows returns a stream of a table whose updates cannot be decoded, because the
+// WAL lacks the old values of the message key.
 func streamWithUnreadableRows(t *testing.T, db *database, url string, skips bool) *streamRecorder {
 	t.Helper()
 	name := db.conn.Config().Database
@@ -229,7 +228,7 @@ func tablesWithUnreadableRows(t *testing.T) *database {
 	return newDatabase(t, "CREATE TABLE t (id int PRIMARY KEY, code int NOT NULL)", "ALTER TABLE t REPLICA IDENTITY FULL", "INSERT INTO t VALUES (1, 7)", "CREATE TABLE u (id int PRIMARY KEY)")
 }
 
-// Two changes follow each other within the second for which the gap of the later one is held back.
+// The second change comes within minGapInterval of the first, so storing its gap is delayed.
 func TestSkipped_GapIsStoredBeforePositionAdvances(t *testing.T) {
 	db := tablesWithUnreadableRows(t)
 	p := streamWithUnreadableRows(t, db, db.url, true)
@@ -251,7 +250,7 @@ func TestSkipped_GapIsStoredBeforePositionAdvances(t *testing.T) {
 	began := time.Now()
 	for range 3 {
 		// The commit lies between these two. The gap may end before end, because others write to
-		// the log too.
+		// the WAL too.
 		row := ask("UPDATE t SET code = code + 1 RETURNING pg_current_wal_insert_lsn()::text")
 		end := ask("SELECT pg_current_wal_lsn()::text")
 		db.run(t, "INSERT INTO u SELECT count(*) FROM u")

@@ -15,8 +15,8 @@ import (
 	"github.com/kafkasync/kafkasync/source/sourcetest"
 )
 
-// covered returns the registered coverage: "public.t", or "public.t until P" if it is left out.
-// Dropped tables are not in it.
+// covered returns the stored coverage: "public.t", or "public.t until P" if it is interrupted.
+// Dropped tables are omitted.
 func covered(memory *sourcetest.Notes) []string {
 	var list []string
 	for _, c := range memory.Covered() {
@@ -70,7 +70,7 @@ func TestCoverage_InitialTablesHaveNoGap(t *testing.T) {
 	}
 }
 
-// A table that is created while the log is read is covered within seconds, and
+// A table that is created while the WAL is read is covered within seconds, and
 // the gap ends before the first change that is certain to be published.
 func TestCoverage_NewTableStartsWithGap(t *testing.T) {
 	db := newDatabase(t, "CREATE TABLE t (id int PRIMARY KEY)")
@@ -157,7 +157,8 @@ func TestCoverage_WaitsForNewestTransaction(t *testing.T) {
 	db := connectTo(t, server.url("shop"), "CREATE TABLE t (id int PRIMARY KEY)", "CREATE ROLE cdc LOGIN REPLICATION",
 		"CREATE PUBLICATION shop FOR TABLE t WITH (publish_via_partition_root = true)")
 	reader := *db
-	reader.url = strings.Replace(db.url, "postgres@", "cdc@", 1) // a role that may not add the table
+	// Use a role that cannot add the table.
+	reader.url = strings.Replace(db.url, "postgres@", "cdc@", 1)
 	s, memory := reader.open(t, columns{"public.t": nil, "public.late": nil}), sourcetest.Fresh()
 	head, err := s.Head(t.Context(), memory)
 	if err != nil {
@@ -173,7 +174,8 @@ func TestCoverage_WaitsForNewestTransaction(t *testing.T) {
 		return slices.Contains(covered(p.memory), "public.late") || strings.Contains(fmt.Sprint(s.Uncovered()["public.late"]), "the table is in the "+
 			"publication, and will be captured once")
 	})
-	end := query(t, db.url, "SELECT pg_current_wal_insert_lsn()") // after the commit, the log may already have grown beyond the gap
+	// After the commit, the WAL may already have grown beyond the gap.
+	end := query(t, db.url, "SELECT pg_current_wal_insert_lsn()")
 	open.run(t, "COMMIT")
 	if gap := gapOf(t, p.memory, "public.late"); lsnOf(t, db.url, string(gap.To)) <= lsnOf(t, db.url, end) {
 		t.Errorf("got the gap %+v, want it to end behind the transaction that was open, at %s", gap, end)
@@ -304,8 +306,8 @@ func TestCoverage_TableInPublishedSchemaJoins(t *testing.T) {
 	p.wants(t, "public.late c id=1")
 }
 
-// No changes are missing of a table that was published before it had a row. A gap would cause a
-// needless backfill.
+// A table that was published before its first row has missed nothing. A gap would cause a needless
+// backfill.
 func TestCoverage_NewEmptyTableHasNoGap(t *testing.T) {
 	db := newDatabase(t, "CREATE TABLE t (id int PRIMARY KEY)")
 	p := db.begin(t, columns{"public.t": nil, "public.late": nil, "public.parted": nil, "public.filled": nil})
@@ -331,7 +333,7 @@ func TestCoverage_GapAfterRemovalBetweenRuns(t *testing.T) {
 	db.gapHolds(t, openRecorder(t, db.open(t, wanted), p.pos, p.memory.Again()).memory, missing)
 }
 
-// gapHolds waits until public.t has a gap, and checks that it holds a place in the log.
+// gapHolds waits until public.t has a gap, and checks that the gap contains the LSN at.
 func (db *database) gapHolds(t *testing.T, memory *sourcetest.Notes, at string) {
 	t.Helper()
 	if gap := gapOf(t, memory, "public.t"); gap.From != "" || lsnOf(t, db.url, string(gap.To)) < lsnOf(t, db.url, at) {
@@ -368,5 +370,6 @@ func TestCoverage_DistinguishesDottedNames(t *testing.T) {
 	db.run(t, `INSERT INTO "public.v1".orders VALUES (1)`, `INSERT INTO "v1.orders" VALUES (2)`, `TRUNCATE "v1.orders"`, `CREATE TABLE "v2.items" (id int PRIMARY KEY)`)
 	p.wants(t, `public."v1.orders" c id=2`, `public."v1.orders" t`)
 	want := []string{`public."v1.orders"`, `public."v2.items"`}
-	eventually(t, func() bool { return slices.Equal(covered(p.memory), want) }) // so the new table was added to the publication
+	// This shows that the new table was added to the publication.
+	eventually(t, func() bool { return slices.Equal(covered(p.memory), want) })
 }

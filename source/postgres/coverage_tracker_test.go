@@ -14,7 +14,7 @@ import (
 	"github.com/kafkasync/kafkasync/source/sourcetest"
 )
 
-// trackerFixture is a reconciler without a stream, so that a test decides when it refreshes.
+// trackerFixture is a coverageTracker without a stream, so that the test decides when it refreshes.
 type trackerFixture struct {
 	*dualFormatReader
 	*coverageTracker
@@ -22,7 +22,7 @@ type trackerFixture struct {
 	notes *sourcetest.Notes
 }
 
-// newTrackerFixture opens a reconciler for a pipeline that has just begun.
+// newTrackerFixture opens a coverageTracker for a new pipeline.
 func newTrackerFixture(t *testing.T, r *dualFormatReader, selector source.Selector) *trackerFixture {
 	t.Helper()
 	s, notes := r.source(t, selector), sourcetest.Fresh()
@@ -56,9 +56,9 @@ func (ct *trackerFixture) refreshOnce(t *testing.T) {
 	}
 }
 
-// refreshUntil refreshes until done returns true: a table joins only when older transactions have
-// ended, also those of the server's own maintenance. Only changes of the catalog count, because the
-// time for another try never comes.
+// refreshUntil refreshes until done returns true. A table joins only after older transactions have
+// ended, including the server's own maintenance. The periodic retry is disabled, so only catalog
+// changes have an effect.
 func (ct *trackerFixture) refreshUntil(t *testing.T, done func() bool) {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
@@ -128,7 +128,7 @@ func TestCoverageTracker_KeylessPartitionWithdrawsTable(t *testing.T) {
 	}
 }
 
-// Migrations fill a new table and give it the name of the old one. The log does not hold the rows
+// Migrations fill a new table and give it the name of the old one. The WAL does not hold the rows
 // of the new table under that name.
 func TestCoverageTracker_GapWhenTableTakesCoveredName(t *testing.T) {
 	all := columnsOf{"public.t": nil, "public.old": nil, "public.fresh": nil}
@@ -174,12 +174,14 @@ func TestCoverageTracker_GapWhenTableTakesCoveredName(t *testing.T) {
 	}
 }
 
-// An application puts its old events aside and goes on with a new table, which keeps the topic.
+// An application archives its events table and creates a new one, which keeps the topic.
 func TestCoverageTracker_ExcludesRenamedTableOnTopicConflict(t *testing.T) {
 	for _, c := range []struct {
 		name    string
 		migrate []string // between two refreshes each
-		early   bool     // rows that are read between the first statement and the refresh could get into a wrong topic
+		// Rows that are read between the first statement and the refresh could get into a wrong
+		// topic.
+		early   bool
 		covered []string
 	}{
 		{"rotated", []string{"ALTER TABLE events SET SCHEMA archive; CREATE TABLE events (id int PRIMARY KEY)"}, true, []string{"public.events", "archive.b"}},
@@ -233,8 +235,8 @@ func TestCoverageTracker_RenamedEmptyTableHasNoGap(t *testing.T) {
 	}
 }
 
-// Earlier releases registered the dropped table beside the one that took its name. Its gap could
-// never end.
+// Earlier releases kept the dropped table in the coverage next to the one that took its name, so
+// its gap could never end.
 func TestCoverageTracker_EndsGapOfDroppedTableUnderReusedName(t *testing.T) {
 	ct := newSharedTrackerFixture(t, columnsOf{"public.t": nil}, "CREATE TABLE t (id int PRIMARY KEY); INSERT INTO t VALUES (1)")
 	stored := append([]source.Coverage{{Table: "public.t", ID: "t1.2@3", Until: ct.origin.walStart()}}, ct.notes.Covered()...)
@@ -263,13 +265,15 @@ func TestCoverageTracker_GapAfterTableRewrite(t *testing.T) {
 		"CREATE TABLE half (id int PRIMARY KEY) PARTITION BY RANGE (id)", "CREATE TABLE half1 PARTITION OF half FOR VALUES FROM (1) TO (9)",
 		"CREATE TABLE half2 PARTITION OF half FOR VALUES FROM (9) TO (19)", "INSERT INTO half VALUES (1)", "ALTER TABLE half ADD x int DEFAULT 0",
 		"CREATE TABLE guarded (id int PRIMARY KEY, v int)", "INSERT INTO guarded VALUES (1, 1)", "ALTER TABLE guarded ENABLE ROW LEVEL SECURITY",
-		"CREATE POLICY of_one_tenant ON guarded USING (current_setting('app.tenant_id')::int = id)", // fails outside the application
+		// This policy fails outside the application.
+		"CREATE POLICY of_one_tenant ON guarded USING (current_setting('app.tenant_id')::int = id)",
 		"CREATE TABLE hidden (id int PRIMARY KEY, v int)", "INSERT INTO hidden VALUES (1, 1)", "ALTER TABLE hidden ENABLE ROW LEVEL SECURITY")
 	_, own, err := transactionIDs(t.Context(), ct.conn)
 	if err != nil {
 		t.Fatal(err)
 	}
-	ct.refreshUntil(t, func() bool { return ct.rewrites.oldest > own }) // all transactions from before have ended
+	// Wait until all earlier transactions have ended.
+	ct.refreshUntil(t, func() bool { return ct.rewrites.oldest > own })
 	ct.run(t, "VACUUM FULL moved", "VACUUM FULL half", "TRUNCATE emptied", "ALTER TABLE wider ALTER v TYPE varchar(9)", "ALTER TABLE blank ALTER v TYPE bigint",
 		"ALTER TABLE t ALTER v TYPE int USING v * 2", "ALTER TABLE parts ALTER v TYPE bigint",
 		"ALTER TABLE guarded ALTER v TYPE bigint", "ALTER TABLE hidden ALTER v TYPE bigint",
@@ -324,8 +328,7 @@ func TestCoverageTracker_GapAfterPartitionTruncate(t *testing.T) {
 	}
 }
 
-// Each statement locks the tables that it names, and the room for the locks of all sessions is
-// limited.
+// Each statement locks the tables that it names, and the shared lock table is limited.
 func TestPublication_CreatedAndDroppedInBatches(t *testing.T) {
 	const many = tablesPerStatement + 1
 	r := &dualFormatReader{conn: catalogConn(t, fmt.Sprintf("DO $$ BEGIN FOR n IN 1..%d LOOP EXECUTE format('CREATE TABLE t%%s ()', n); END LOOP; END $$", many))}
@@ -346,7 +349,8 @@ func TestPublication_CreatedAndDroppedInBatches(t *testing.T) {
 	if err != nil || published != many || maxPerTransaction != tablesPerStatement {
 		t.Errorf("got %d tables, up to %d in one transaction, %v; want %d, up to %d", published, maxPerTransaction, err, many, tablesPerStatement)
 	}
-	busy := connTo(t, r.cfg.URL, "BEGIN", "LOCK TABLE t1 IN SHARE UPDATE EXCLUSIVE MODE") // as VACUUM does
+	// Take the lock that VACUUM takes.
+	busy := connTo(t, r.cfg.URL, "BEGIN", "LOCK TABLE t1 IN SHARE UPDATE EXCLUSIVE MODE")
 	if err := s.shrinkPublication(t.Context(), r.conn); err != nil {
 		t.Fatalf("got %v, want the tables left that are locked", err)
 	}

@@ -40,8 +40,8 @@ func TestLoader_SupportsEveryTypeInFieldsAndKeys(t *testing.T) {
 		[]route.Rule{{Match: "public.v", Payload: payload}, {Match: "public.k*"}}, tables)
 }
 
-// A joined aggregate is the commonest query, and a condition around it would make the server read
-// the whole table for each row. No condition reaches into a materialized CTE.
+// A joined aggregate is the most common query, and an outer filter would make the server scan the
+// whole table for each row. No filter is pushed down into a materialized CTE.
 func TestLoader_UsesIndexesInsideAggregates(t *testing.T) {
 	r := newDualFormatReader(t,
 		`CREATE TABLE things (id bigint PRIMARY KEY)`, `CREATE TABLE stars (thing bigint, n int)`,

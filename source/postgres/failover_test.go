@@ -24,7 +24,7 @@ import (
 type failoverReader struct {
 	primary, standby *devstack.Postgres
 	source           *postgres.Source
-	journal          *logBuffer
+	logs             *logBuffer
 	memory           *sourcetest.Notes
 	stream           source.Stream
 	at               source.Position // the checkpoint
@@ -51,7 +51,7 @@ func newFailoverReader(t *testing.T) *failoverReader {
 	}
 	closeAfter(t, standby)
 	f := &failoverReader{primary: primary, standby: standby, memory: sourcetest.Fresh(), seen: map[string]bool{}}
-	f.source, f.journal = sourceWithLog(t, f.url(), "shop", columns{"public.t": nil})
+	f.source, f.logs = sourceWithLog(t, f.url(), "shop", columns{"public.t": nil})
 	if f.at, err = f.source.Head(t.Context(), f.memory); err != nil {
 		t.Fatal(err)
 	}
@@ -105,8 +105,8 @@ func (f *failoverReader) follow(t *testing.T, id string) {
 	}
 }
 
-// awaitCopy reads rows of load until the standby has a copy of the slot that
-// survives a promotion. The standby makes one only while the slot moves.
+// awaitCopy reads the rows that load writes until the standby has a copy of the slot that survives
+// a promotion. The standby creates one only while the slot advances.
 func (f *failoverReader) awaitCopy(t *testing.T) {
 	t.Helper()
 	// The limit is a time, not a number of rows: how many rows are written before the server's
@@ -136,11 +136,12 @@ func (f *failoverReader) complete(t *testing.T) {
 	}
 }
 
-// load writes some hundred rows a second with ids from first on, each in its own transaction, to
-// the server that accepts writes, until end is called.
+// load inserts a few hundred rows per second on the primary, one per transaction, with IDs starting
+// at first, until end is called.
 func load(t *testing.T, url string, first int) (end func()) {
 	t.Helper()
-	tick := time.NewTicker(3 * time.Millisecond) // without it, this test would take the processors from all others
+	// Throttle, or this test would starve the others of CPU.
+	tick := time.NewTicker(3 * time.Millisecond)
 	ctx, cancel := context.WithCancel(t.Context())
 	done := make(chan struct{})
 	go func() {
@@ -191,7 +192,7 @@ func TestFailover_ResumesUnderLoad(t *testing.T) {
 	end()
 	f.follow(t, query(t, f.standby.URL("shop"), "SELECT max(id) FROM t"))
 	f.complete(t)
-	if text := f.journal.String(); strings.Contains(text, "had not received the end") {
+	if text := f.logs.String(); strings.Contains(text, "had not received the end") {
 		t.Errorf("a standby that has all: got the log %s", text)
 	}
 	plain(t)
@@ -255,7 +256,7 @@ func TestFailover_SkipsNothingOnDivergedTimeline(t *testing.T) {
 	}
 	f.follow(t, "20000010")
 	f.complete(t)
-	if text := f.journal.String(); !strings.Contains(text, "had not received the end") || !strings.Contains(text, "checkpoint") || !strings.Contains(text, lsn) {
+	if text := f.logs.String(); !strings.Contains(text, "had not received the end") || !strings.Contains(text, "checkpoint") || !strings.Contains(text, lsn) {
 		t.Errorf("got the log %s, want a warning that names the checkpoint at %s", text, lsn)
 	}
 }

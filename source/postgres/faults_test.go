@@ -102,7 +102,8 @@ func TestClassify_ServerErrors(t *testing.T) {
 
 func TestExplainUnsendable_OffersSkipPosition(t *testing.T) {
 	large := pgconn.PgError{Code: "54000", Message: "out of memory", Detail: "Cannot enlarge string buffer containing 629145636 bytes by 629145600 more bytes."}
-	overflow := pgconn.PgError{Code: "XX000", Message: "invalid memory alloc request size 1258291203"} // also a value that is too large in text form
+	// A value that is too large in text format causes the same error.
+	overflow := pgconn.PgError{Code: "XX000", Message: "invalid memory alloc request size 1258291203"}
 	for _, test := range []struct {
 		version   int
 		err       pgconn.PgError
@@ -181,7 +182,7 @@ func TestClassify_NetworkErrors(t *testing.T) {
 	}
 }
 
-// A server without TLS is tried with TLS first, which is not why it refuses the role.
+// The client tries TLS first and the server lacks it, but that is not why the role is rejected.
 func TestClassify_AuthenticationErrorDoesNotBlameTLS(t *testing.T) {
 	server := devtest.Postgres(t)
 	address := "postgres://nobody_of_this_name@" + server.Addr() + "/postgres?sslmode="

@@ -18,8 +18,8 @@ import (
 	"github.com/kafkasync/kafkasync/source/sourcetest"
 )
 
-// Each of these problems would lose changes without an error, if the first start ignored it. A run
-// refuses what check reports, by the same functions: the tests of Check have all cases.
+// Each of these problems would silently lose changes if the first start ignored it. Startup and
+// Check share their conditions, so the tests of Check have the full list of cases.
 func TestHead_RejectsSetupThatLosesChanges(t *testing.T) {
 	for _, c := range []struct {
 		name   string
@@ -195,7 +195,7 @@ func TestStream_StopsWhenPublicationIsDropped(t *testing.T) {
 	}
 }
 
-// A fast shutdown waits until the client of each walsender has received the whole log.
+// A fast shutdown waits until the client of each walsender has received the whole WAL.
 func TestStream_AllowsServerShutdownWhileUnread(t *testing.T) {
 	t.Parallel()
 	server := ownServer(t, nil)

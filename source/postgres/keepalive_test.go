@@ -43,7 +43,7 @@ func (c *counter) Write(b []byte) (int, error) {
 	return len(b), nil
 }
 
-// newFakeWalsender returns a script with an open stream at 0/1000.
+// newFakeWalsender returns a fake with an open stream at 0/1000.
 func newFakeWalsender(t *testing.T) *fakeWalsender {
 	t.Helper()
 	server, client := net.Pipe()
@@ -58,7 +58,8 @@ func newFakeWalsender(t *testing.T) *fakeWalsender {
 	if err != nil {
 		t.Fatal(err)
 	}
-	w.r = client // bypasses the reader that pgx puts in between, which is needed only for pgx's own writes
+	// Bypasses the reader that pgx puts in between, which is needed only for pgx's own writes.
+	w.r = client
 	s := &Source{conn: parsed, selector: allTablesSelector{}, log: slog.New(slog.DiscardHandler)}
 	st := s.newStream(conn, s.newCoverageTracker(nil), walPosition{system: "1", timeline: 1, lsn: 0x1000})
 	st.wire, st.decoder.Catalog, st.decoder.Skipped = w, nil, nil
@@ -114,8 +115,8 @@ func keepaliveMessage(at pglogrepl.LSN) []byte {
 	return pgoutputtest.Message('k', uint64(at), uint64(0), byte(0))
 }
 
-// The protocol allows that the LSN of a keepalive is after that of rows that are still to
-// come. A stream that was opened there again would lose these rows.
+// The protocol allows a keepalive's LSN to be past rows that are still to come. A stream reopened
+// at that LSN would lose them.
 func TestKeepalive_DoesNotAdvanceInsideTransaction(t *testing.T) {
 	s := newFakeWalsender(t)
 	described := pgoutputtest.Message('R', uint32(7), "public", "products", 'd', uint16(1), byte(1), "id", uint32(pgtype.Int8OID), uint32(0))
@@ -132,12 +133,13 @@ func TestKeepalive_DoesNotAdvanceInsideTransaction(t *testing.T) {
 	s.expectBatch(t, 0, "1:1:0/6000")
 }
 
-// Some releases cannot decode every transaction before its end: they find no table for rows between
-// two changes of its schema.
+// Some Postgres releases cannot decode every in-progress transaction: they fail to find the table
+// for rows between two schema changes.
 func TestStreaming_FallsBackAfterServerError(t *testing.T) {
 	s := newFakeWalsender(t)
 	const end = 0x2000
-	s.stream.monitor.head.Store(end) // what the server has written so far may belong to the transaction
+	// What the server has written so far may belong to the transaction.
+	s.stream.monitor.head.Store(end)
 	s.send(keepaliveMessage(0x1800))
 	s.expectBatch(t, 0, "1:1:0/1800")
 	s.send(xlogDataMessage(pgoutputtest.Message('S', uint32(77), byte(1))))
@@ -147,14 +149,13 @@ func TestStreaming_FallsBackAfterServerError(t *testing.T) {
 	if kafkasync.ClassOf(err) != kafkasync.Retry || !strings.Contains(fmt.Sprint(err), "an in-progress transaction") || !strings.Contains(err.Error(), "could not map filenumber") {
 		t.Errorf("got %v, want another attempt after the end of the transaction", err)
 	}
-	// Open asks for no streaming below this place, which is before any query to the server.
+	// Below this LSN, streamingOptions returns without querying the server.
 	if options, err := s.stream.source.streamingOptions(t.Context(), nil, end-1); len(options) > 0 || err != nil {
 		t.Errorf("got the options %q and %v for the next run, want no streaming", options, err)
 	}
 }
 
-// A server that decodes a huge transaction is silent. A run that began again would make it begin
-// again, too.
+// A server that is decoding a huge transaction is silent. Reconnecting would make it start over.
 func TestStream_AbandonsSilentServerUnlessDecoding(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := newFakeWalsender(t)
@@ -171,7 +172,8 @@ func TestStream_AbandonsSilentServerUnlessDecoding(t *testing.T) {
 		began := time.Now()
 		err := s.stream.Next(t.Context(), new(source.Batch))
 		synctest.Wait()
-		if got, want := s.heard.Load(), int64(3*len(statusUpdate(0, began, true))); got != want { // two requests, and the new position
+		if got, want := s.heard.Load(), int64(3*len(statusUpdate(0, began, true))); got != want {
+			// Expect two keepalive requests and the new position.
 			t.Errorf("the silent server was sent %d bytes, want %d: it does not read them", got, want)
 		}
 		if took := time.Since(began); asked != 3 || took < 3*silenceTimeout || took > 4*silenceTimeout || !strings.Contains(fmt.Sprint(err), "is not decoding") {
@@ -188,7 +190,7 @@ func TestIsDecoding_ReportsWalsenderState(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer closeConn(t.Context(), conn)
-	// It says that it is ready a moment before it waits.
+	// The walsender reports that it is ready shortly before it starts waiting.
 	devtest.Until(t, time.Minute, "a walsender that waits for us is not busy", func() bool {
 		busy, err := isDecoding(t.Context(), s.conn, conn.PID())
 		if err != nil {

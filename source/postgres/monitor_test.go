@@ -38,7 +38,7 @@ func (j *logBuffer) String() string {
 	return j.text.String()
 }
 
-// sourceWithLog returns a source and its journal, which contains warnings and errors.
+// sourceWithLog returns a source and a buffer of the warnings and errors that it logs.
 func sourceWithLog(t *testing.T, url, name string, selector source.Selector) (*postgres.Source, *logBuffer) {
 	t.Helper()
 	j := &logBuffer{}
@@ -115,7 +115,7 @@ func TestMonitor_ReportsRetainedWALAndCause(t *testing.T) {
 	}
 }
 
-// While Kafka is unavailable, Next is not called, but Behind must still show the growing log.
+// While Kafka is unavailable, Next is not called, but Behind must still show the growing lag.
 func TestMonitor_CountsUnreadWAL(t *testing.T) {
 	db := newDatabase(t, "CREATE TABLE t (id int PRIMARY KEY, v text)")
 	s, _ := sourceWithLog(t, db.url, "watched", columns{"public.t": nil})
@@ -150,8 +150,7 @@ func TestMonitor_CountsUnreadWAL(t *testing.T) {
 	}
 }
 
-// stallingProxy is a proxy in front of a server that can make connections silent. It keeps their
-// data until they carry it again.
+// stallingProxy is a TCP proxy that can stall connections. It holds their data until they resume.
 type stallingProxy struct {
 	net.Listener
 
@@ -214,7 +213,7 @@ func (n *stallingProxy) pump(number int, to, from net.Conn) {
 	}
 }
 
-// passes waits until the connection with that number is not silent.
+// passes waits until the connection with that number is not stalled.
 func (n *stallingProxy) passes(number int) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -223,7 +222,7 @@ func (n *stallingProxy) passes(number int) {
 	}
 }
 
-// lose makes the connections up to that number silent, and no others.
+// lose stalls the connections up to that number, and resumes all others.
 func (n *stallingProxy) lose(first int) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -237,7 +236,7 @@ func (n *stallingProxy) soFar() int {
 	return n.count
 }
 
-// streamThroughProxy starts to read a table through a network.
+// streamThroughProxy starts streaming a table through a stallingProxy.
 func streamThroughProxy(t *testing.T) (*stallingProxy, *database, *postgres.Source, *streamRecorder) {
 	t.Helper()
 	server := devtest.Postgres(t)
@@ -302,7 +301,8 @@ func TestWatchdog_SparesServerThatAcceptsConnections(t *testing.T) {
 	before := n.soFar()
 	n.lose(before)
 	db.run(t, "INSERT INTO t VALUES (2)")
-	ctx, cancel := context.WithTimeout(t.Context(), 20*time.Second) // longer than it takes to give up a server that does not answer
+	// Wait longer than the watchdog needs to abandon an unresponsive server.
+	ctx, cancel := context.WithTimeout(t.Context(), 20*time.Second)
 	defer cancel()
 	var b source.Batch
 	var err error

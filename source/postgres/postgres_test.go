@@ -60,9 +60,9 @@ func (db *database) runAtEnd(t *testing.T, statements ...string) {
 	}
 }
 
-// withLimitedRole creates a role that may replicate and owns nothing, and a publication of
-// another's, both named after the database. It returns the database as the role reads it, and the
-// name, quoted.
+// withLimitedRole creates a replication role that owns nothing, and a publication owned by another
+// role, both named after the database. It returns the database as seen by that role, and the quoted
+// name.
 func (db *database) withLimitedRole(t *testing.T, publishes string) (_ *database, role string) {
 	t.Helper()
 	name := db.conn.Config().Database
@@ -77,13 +77,13 @@ func (db *database) open(t *testing.T, selector source.Selector) *postgres.Sourc
 	return db.openIn(t, selector, t.TempDir())
 }
 
-// openIn is like open, with a folder for large transactions.
-func (db *database) openIn(t *testing.T, selector source.Selector, folder string) *postgres.Source {
+// openIn is like open, with a directory for spool files.
+func (db *database) openIn(t *testing.T, selector source.Selector, dir string) *postgres.Source {
 	t.Helper()
 	// All databases of a server share the names of slots, so the slot is named after the database.
 	name := db.conn.Config().Database
 	s, err := postgres.New(postgres.Config{URL: db.url, Slot: name, Publication: name}, postgres.Options{
-		Pipeline: "shop", Application: "kafkasync test", Selector: selector, Logger: slog.New(slog.DiscardHandler), Folder: folder,
+		Pipeline: "shop", Application: "kafkasync test", Selector: selector, Logger: slog.New(slog.DiscardHandler), Folder: dir,
 	})
 	if err != nil {
 		t.Fatal(err)

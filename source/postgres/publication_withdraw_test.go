@@ -105,7 +105,8 @@ func TestWithdraw_TableLeavesUntilKeyReturns(t *testing.T) {
 	db.run(t, "ALTER TABLE t DROP CONSTRAINT t_pkey")
 	db.execUntilSuccess(t, "UPDATE t SET v = 1")
 	eventually(t, func() bool { return strings.Contains(fmt.Sprint(s.Uncovered()["public.t"]), "no primary key") })
-	eventually(t, func() bool { return covered(p.memory)[0] != "public.t" }) // it is "public.t until ..." then
+	// The entry becomes "public.t until ...".
+	eventually(t, func() bool { return covered(p.memory)[0] != "public.t" })
 	db.run(t, "INSERT INTO u VALUES (2)")
 	p.wants(t, "public.t c id=1", "public.u c id=1", "public.u c id=2")
 	db.run(t, "ALTER TABLE t ADD PRIMARY KEY (id)")
@@ -211,8 +212,8 @@ func (db *database) lockInOtherSession(t *testing.T, statement string) {
 	}
 }
 
-// Maintenance of a table holds the lock that is needed to add it to the publication. That must
-// neither keep other tables from being read, nor from being added.
+// Maintenance on a table holds the lock needed to add it to the publication. Other tables must
+// still be streamed and added.
 func TestPublication_LockedTableDoesNotBlockOthers(t *testing.T) {
 	db := newDatabase(t, "CREATE TABLE t (id int PRIMARY KEY)")
 	wanted := columns{"public.t": nil}

@@ -58,7 +58,7 @@ func ids(rows []source.Change) string {
 	return strings.Join(texts, " ")
 }
 
-// A URL with several servers says so: see docs/postgres.md.
+// A URL with several servers sets target_session_attrs=read-write (see docs/postgres.md).
 func TestReader_WorksWithReadWriteSessionAttrs(t *testing.T) {
 	r := newDualFormatReader(t, "CREATE TABLE t (id int PRIMARY KEY)", "INSERT INTO t VALUES (1)", "CREATE SEQUENCE s")
 	r.cfg.URL += "?target_session_attrs=read-write"
@@ -148,7 +148,8 @@ func TestReader_ConditionFiltersRowsNotPages(t *testing.T) {
 	}
 }
 
-// Rows of the category lie at the end of the key, and the server takes them for spread evenly.
+// The category's rows are at the end of the key range, but the planner assumes that they are spread
+// evenly.
 func TestReader_SelectiveConditionUsesIndex(t *testing.T) {
 	r := newDualFormatReader(t, `CREATE TABLE items (id int PRIMARY KEY, category int)`, `INSERT INTO items SELECT n, CASE WHEN n > 18000 THEN 7 ELSE n % 7 END FROM generate_series(1, 20000) n`,
 		`CREATE INDEX by_category ON items (category)`, `ANALYZE items`)
@@ -309,7 +310,8 @@ func TestReader_SettleWaitsForWritingTransaction(t *testing.T) {
 	if err := reader.Settle(ctx); !errors.Is(err, context.DeadlineExceeded) {
 		t.Fatalf("got %v while the transaction is open, want the context's end", err)
 	}
-	reader = openPages(t, r.source(t, columnsOf{"public.items": {"id"}})) // pgx has closed the connection because the context ended
+	// pgx has closed the connection because the context ended.
+	reader = openPages(t, r.source(t, columnsOf{"public.items": {"id"}}))
 	settled := make(chan error, 1)
 	go func() { settled <- reader.Settle(t.Context()) }()
 	r.run(t, "COMMIT")
@@ -335,8 +337,8 @@ func TestReader_ReadsAllKeysOfExtensionType(t *testing.T) {
 	}
 }
 
-// A backfill begins again when the table has another shape, so it must see the shape also if its
-// last key fits no more.
+// A backfill restarts when the table's shape changes, so it must get the new shape even if its last
+// key is no longer valid.
 func TestReader_StaleKeyReturnsNewShape(t *testing.T) {
 	for name, change := range map[string]string{
 		"another type":        "ALTER TABLE items ALTER id TYPE uuid USING gen_random_uuid()",
@@ -355,7 +357,8 @@ func TestReader_StaleKeyReturnsNewShape(t *testing.T) {
 			r.run(t, change)
 			page.After = before.Last
 			after, err := reader.Next(t.Context(), page, new(source.Batch))
-			for err == nil && after.Shape == before.Shape { // the columns are read again after a second
+			for err == nil && after.Shape == before.Shape {
+				// The columns are read again after a second.
 				wait.For(t.Context(), 10*time.Millisecond)
 				after, err = reader.Next(t.Context(), page, new(source.Batch))
 			}
@@ -366,8 +369,8 @@ func TestReader_StaleKeyReturnsNewShape(t *testing.T) {
 	}
 }
 
-// Another collation puts the rows in another order, so that those after the last key are not the
-// ones that are missing.
+// A different collation changes the row order, so the rows after the last key are no longer the
+// unread ones.
 func TestReader_CollationChangesShape(t *testing.T) {
 	r := newDualFormatReader(t, `CREATE TABLE items (name text PRIMARY KEY)`)
 	s := r.source(t, columnsOf{"public.items": {"name"}})
@@ -380,8 +383,8 @@ func TestReader_CollationChangesShape(t *testing.T) {
 		return progress.Shape
 	}
 	before := shape()
-	// Backfills that an earlier release has begun go on: it stored the shape of this table like
-	// this.
+	// Backfills started by an earlier release must continue. This is the shape that it stored for
+	// this table.
 	var oid uint32
 	if err := r.conn.QueryRow(t.Context(), "SELECT 'items'::regclass::oid").Scan(&oid); err != nil {
 		t.Fatal(err)
@@ -423,7 +426,7 @@ func TestReader_LimitsPageSize(t *testing.T) {
 	}
 }
 
-// A backfill tells such a page from a broken connection, and asks for fewer rows.
+// A backfill distinguishes a page timeout from a broken connection, and asks for fewer rows.
 func TestReader_ReportsPageTimeout(t *testing.T) {
 	r := newDualFormatReader(t, `CREATE TABLE items (id int PRIMARY KEY)`, `INSERT INTO items VALUES (1)`)
 	reader := openPages(t, r.source(t, columnsOf{"public.items": {"id"}}))

@@ -15,7 +15,7 @@ import (
 	"github.com/kafkasync/kafkasync/source/postgres"
 )
 
-// Each case loses log that the pipeline has not read yet.
+// Each case loses WAL that the pipeline has not read yet.
 func TestRenew_ResumesAfterWALLoss(t *testing.T) {
 	const drop, create = "SELECT pg_drop_replication_slot(current_database())", "SELECT pg_create_logical_replication_slot(current_database(), 'pgoutput')"
 	for _, c := range []struct {
@@ -33,7 +33,8 @@ func TestRenew_ResumesAfterWALLoss(t *testing.T) {
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			db := newDatabase(t, "CREATE TABLE t (id int PRIMARY KEY)")
-			wanted := columns{"public.t": nil, "public.dropped": nil} // a rule may name a table that is gone by now
+			// A rule may name a table that is gone by now.
+			wanted := columns{"public.t": nil, "public.dropped": nil}
 			s, memory, head := db.prepared(t, wanted)
 			p := openRecorder(t, s, head, memory)
 			db.run(t, "INSERT INTO t VALUES (1)")
@@ -101,8 +102,8 @@ func TestEvict_ReportsReaderWithCopiedDataDir(t *testing.T) {
 	}
 }
 
-// requireWALLoss checks that a server has lost log that follows a position, and returns where
-// reading goes on.
+// requireWALLoss checks that the server has lost WAL after a position, and returns where streaming
+// resumes.
 func requireWALLoss(t *testing.T, db *database, p *streamRecorder, earlier source.Position, what string) *streamRecorder {
 	t.Helper()
 	s, memory := db.open(t, columns{"public.t": nil}), p.memory.Again()
@@ -129,7 +130,7 @@ func TestRenew_ResumesAfterServerLosesFiles(t *testing.T) {
 	if err := server.CreateDatabase(t.Context(), "shop"); err != nil {
 		t.Fatal(err)
 	}
-	folder := query(t, server.url("shop"), "SHOW data_directory")
+	dir := query(t, server.url("shop"), "SHOW data_directory")
 	db := connectTo(t, server.url("shop"), "CREATE TABLE t (id int PRIMARY KEY)")
 	p := db.begin(t, columns{"public.t": nil})
 	head := p.pos
@@ -139,7 +140,7 @@ func TestRenew_ResumesAfterServerLosesFiles(t *testing.T) {
 	db.closeRecorder(t, p)
 	segment := query(t, db.url, "SELECT pg_walfile_name(restart_lsn) FROM pg_replication_slots")
 	db.run(t, "INSERT INTO t VALUES (2)", "SELECT pg_switch_wal()", "INSERT INTO t VALUES (3)")
-	if err := os.Remove(filepath.Join(folder, "pg_wal", segment)); err != nil {
+	if err := os.Remove(filepath.Join(dir, "pg_wal", segment)); err != nil {
 		t.Fatal(err)
 	}
 	p = requireWALLoss(t, db, p, head, "has removed WAL that the replication slot still needs")
@@ -157,10 +158,10 @@ func TestRenew_ResumesAfterServerLosesFiles(t *testing.T) {
 	p.wants(t, "public.t c id=5")
 	db.closeRecorder(t, p)
 
-	// The server gets its files of a moment ago.
+	// Restore the server's files from a moment ago.
 	earlier := p.pos
 	server.stop(t)
-	copied(t, folder, folder+".before")
+	copied(t, dir, dir+".before")
 	server.start(t)
 	db = connectTo(t, db.url)
 	p = openRecorder(t, db.open(t, columns{"public.t": nil}), p.pos, p.memory.Again())
@@ -168,13 +169,14 @@ func TestRenew_ResumesAfterServerLosesFiles(t *testing.T) {
 	p.read(t, 9990)
 	db.closeRecorder(t, p)
 	server.stop(t)
-	if err := os.RemoveAll(folder); err != nil {
+	if err := os.RemoveAll(dir); err != nil {
 		t.Fatal(err)
 	}
-	copied(t, folder+".before", folder)
+	copied(t, dir+".before", dir)
 	server.start(t)
 	db = connectTo(t, db.url, "INSERT INTO t VALUES (6)")
-	requireWALLoss(t, db, p, earlier, "restored to an earlier point").wants(t, "public.t c id=5", "public.t c id=6") // from where its slot stands
+	// Streaming resumes at the slot's position.
+	requireWALLoss(t, db, p, earlier, "restored to an earlier point").wants(t, "public.t c id=5", "public.t c id=6")
 }
 
 func copied(t *testing.T, from, to string) {
@@ -184,7 +186,7 @@ func copied(t *testing.T, from, to string) {
 	}
 }
 
-// A new slot beside the former one would let that fill the server's disk.
+// If a new slot were created, the abandoned old slot would fill the server's disk.
 func TestOpen_ChangedSlotNameIsNotLossWhileOldSlotExists(t *testing.T) {
 	db := newDatabase(t, "CREATE TABLE t (id int PRIMARY KEY)")
 	p := db.begin(t, columns{"public.t": nil})
@@ -195,7 +197,8 @@ func TestOpen_ChangedSlotNameIsNotLossWhileOldSlotExists(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	db.run(t, "SELECT pg_create_logical_replication_slot(current_database() || '_other', 'pgoutput')") // of another program, which is away
+	// This slot belongs to another program that is not running.
+	db.run(t, "SELECT pg_create_logical_replication_slot(current_database() || '_other', 'pgoutput')")
 	_, err = renamed.Open(t.Context(), p.pos, p.memory.Again())
 	if want := "restore its previous value to resume without data loss (inactive slots: " + name + ")"; kafkasync.ClassOf(err) != kafkasync.Stop || source.IsLost(err) || !strings.Contains(err.Error(), want) {
 		t.Errorf("got %v, want a stop with %q", err, want)

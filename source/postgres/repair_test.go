@@ -141,7 +141,8 @@ func TestDismantle_RemovesSlotAndPublication(t *testing.T) {
 	}
 }
 
-// An operator may order to adopt a slot that the pipeline created before the cluster lost its data.
+// An operator can choose to adopt a slot that the pipeline created before the cluster lost its
+// data.
 func TestHead_AdoptsSlotOnlyAfterDeclare(t *testing.T) {
 	db := newDatabase(t, "CREATE TABLE t (id int PRIMARY KEY)")
 	s, _, head := db.prepared(t, columns{"public.t": nil})
@@ -279,7 +280,7 @@ func TestRecover_NotBlockedByUnpublishableTables(t *testing.T) {
 	}
 }
 
-// `recover --new-slot` leaves what an earlier MySQL had covered, and no position.
+// `recover --new-slot` leaves the coverage of the earlier MySQL source, and no position.
 func TestRecover_RestartsFromMySQLPosition(t *testing.T) {
 	db := newDatabase(t, "CREATE TABLE t (id int PRIMARY KEY)", "CREATE TABLE u (id int PRIMARY KEY)", "INSERT INTO t VALUES (1)", "INSERT INTO u VALUES (1)")
 	const before = "mysql:3e11fa47-71ca-11e1-9e33-c80aa9429562:1-23"
@@ -396,7 +397,7 @@ func TestDismantleRemoved_DropsOnlyOwnObjects(t *testing.T) {
 	}) {
 		t.Errorf("got %+v, want a hint about the slot that nobody reads", found)
 	}
-	// The pipeline has a slot of the name in the file, so it had no other.
+	// The slot named in the config file exists, so the pipeline had no other slot.
 	db.run(t, "SELECT pg_create_logical_replication_slot(current_database(), 'pgoutput')")
 	for _, want := range []int{0, 1} {
 		if err := heir.Release(t.Context()); err != nil {

@@ -33,7 +33,8 @@ type scenario struct {
 
 func scenarios() []scenario {
 	const (
-		big     = `(SELECT string_agg(md5(n::text), '') FROM generate_series(1, 100) n)` // does not compress below 2 kB
+		// big does not compress below 2 kB.
+		big     = `(SELECT string_agg(md5(n::text), '') FROM generate_series(1, 100) n)`
 		quoted  = `"my shop"."Order Lines ""2"""`
 		bigText = "repeat('k', 2600)"
 	)
@@ -139,8 +140,8 @@ func TestDecode_RuleEncodingInTextAndBinary(t *testing.T) {
 	}
 }
 
-// The catalog may be newer than the log: its column types may be readable in binary form although
-// those in the log are not.
+// The catalog may be newer than the WAL: its column types may be readable in binary form although
+// those in the WAL are not.
 func TestBinary_FallsBackToTextForUnsupportedType(t *testing.T) {
 	for _, c := range []struct{ name, was, becomes, value string }{
 		{"a built-in type", "inet", "ALTER TABLE t ALTER v TYPE text", "10.0.0.1"},
@@ -221,7 +222,7 @@ func (c columnsOf) Columns(table string, _, _ []string) ([]string, error) {
 }
 func (columnsOf) Key(_ string, primary []string) []string { return primary }
 
-// dualFormatReader is a database whose log is read in text and in binary form.
+// dualFormatReader is a database whose WAL is read in text and in binary form.
 type dualFormatReader struct {
 	conn *pgx.Conn
 	cfg  Config
@@ -267,7 +268,7 @@ func (r *dualFormatReader) source(t *testing.T, selector source.Selector) *Sourc
 	return s
 }
 
-// changes reads the log in one form until there are n changes.
+// changes reads the WAL in one format until there are n changes.
 func (r *dualFormatReader) changes(t *testing.T, selector source.Selector, binary bool, n int) []source.Change {
 	t.Helper()
 	found, err := r.follow(t, r.source(t, selector), binary, n)
@@ -373,7 +374,8 @@ func TestIgnore_SkipsUpdatesWhenOldRowIsLogged(t *testing.T) {
 		"CREATE TABLE logged_less"+columns, "CREATE TABLE plain (id int PRIMARY KEY, name text)", "ALTER TABLE plain REPLICA IDENTITY FULL")
 	r.run(t,
 		"INSERT INTO items VALUES (1, 'a', repeat('k', 2600), '2026-11-21', 0)",
-		"UPDATE items SET updated_at = now()",             // ignored, although the new row lacks the unchanged body
+		// Ignored, although the new row lacks the unchanged body.
+		"UPDATE items SET updated_at = now()",
 		"UPDATE items SET updated_at = NULL, name = name", // ignored
 		"UPDATE items SET name = NULL, updated_at = now()",
 		"UPDATE items SET name = '', updated_at = now()",

@@ -77,8 +77,8 @@ func (db *database) closeRecorder(t *testing.T, p *streamRecorder) {
 	db.awaitUnread(t)
 }
 
-// awaitUnread waits until no walsender holds the database's slot. Close waits for that only a
-// second, and not at all after an error.
+// awaitUnread waits until no walsender holds the database's slot. Close waits only a second for
+// that, and not at all after an error.
 func (db *database) awaitUnread(t *testing.T) {
 	t.Helper()
 	eventually(t, func() bool {
@@ -164,7 +164,8 @@ func TestStream_DeliversEveryType(t *testing.T) {
 		u uuid, b boolean, ts timestamp, tz timestamptz)`)
 	p := db.begin(t, columns{"public.types": {"id", "s", "i", "t", "v", "c", "u", "b", "ts", "tz"}})
 	db.run(
-		t, "SET TimeZone = 'America/New_York'", "SET DateStyle = 'German'", // in the writer's session, which must not affect the stream
+		// These settings of the writer's session must not affect the stream.
+		t, "SET TimeZone = 'America/New_York'", "SET DateStyle = 'German'",
 		`INSERT INTO types VALUES (9223372036854775807, -32768, 2147483647, E'a"b\\c\n€', 'v', 'c', '7F9C24E8-3B12-4FEF-91E0-56A2D5A5A5A5', true,
 			'2026-11-21 10:50:00.120', '2026-11-21 10:50:00.5-05')`,
 		`INSERT INTO types (id, ts, tz, b) VALUES (-1, 'infinity', '-infinity', false)`,
@@ -343,7 +344,7 @@ func TestStream_StopsRatherThanLoseChanges(t *testing.T) {
 	}
 }
 
-// Once the server has written enough, its log reaches the checkpoint again, and nothing shows the
+// Once the server has written enough, its WAL reaches the checkpoint again, and nothing shows the
 // loss any more.
 func TestOpen_RecordsGapWhenWALEndIsLost(t *testing.T) {
 	db := newDatabase(t, "CREATE TABLE t (id int PRIMARY KEY)")

@@ -23,16 +23,16 @@ import (
 	"github.com/kafkasync/kafkasync/source/sourcetest"
 )
 
-// Settings of a connection with which the server streams all but the smallest transactions, or each
+// Connection settings that make the server stream all but the smallest transactions, or every
 // change.
 const (
 	streamEarly  = "logical_decoding_work_mem=64kB"
-	streamAtOnce = "debug_logical_replication_streaming=immediate" // from 16 on
+	streamAtOnce = "debug_logical_replication_streaming=immediate" // since Postgres 16
 )
 
-// Two slots have the same log. One reader gets it with large transactions streamed while they run,
-// and restarts at random. The other one gets each transaction after its COMMIT. Both must see the
-// same changes.
+// Two slots read the same WAL. One reader gets large transactions streamed while in progress, and
+// restarts at random. The other gets each transaction after its COMMIT. Both must see the same
+// changes.
 func TestStreaming_MatchesUnstreamedChanges(t *testing.T) {
 	for _, c := range []struct {
 		version, setting string
@@ -73,7 +73,7 @@ func TestStreaming_MatchesUnstreamedChanges(t *testing.T) {
 	}
 }
 
-// slotReader reads a slot from its beginning to the last row of the work.
+// slotReader reads a slot from its start to the last row of the workload.
 type slotReader struct {
 	slot      string
 	source    *postgres.Source
@@ -116,7 +116,8 @@ func (f *slotReader) read(ctx context.Context) error {
 	for at := f.head; ; f.restarted++ {
 		f.memory = f.memory.Again()
 		stream, err := f.source.Open(ctx, at, f.memory)
-		if kafkasync.ClassOf(err) == kafkasync.Wait && ctx.Err() == nil { // the server has not released the slot yet
+		if kafkasync.ClassOf(err) == kafkasync.Wait && ctx.Err() == nil {
+			// The server has not released the slot yet.
 			continue
 		}
 		if err != nil {
@@ -171,8 +172,8 @@ func (f *slotReader) run(ctx context.Context, stream source.Stream, at *source.P
 	return false, err
 }
 
-// The server has to put a large value on its own disk before the row is complete. It sends the
-// savepoint from there, and then does not send that the savepoint was rolled back.
+// The server has to spill a large value to disk before the row is complete. It streams the
+// savepoint from there, and then fails to report its rollback.
 func TestStreaming_DetectsUnreportedSavepointRollback(t *testing.T) {
 	db := connectTo(t, devtest.Database(t)+"?"+streamEarly, "CREATE TABLE t (id int PRIMARY KEY, filler text)", "ALTER TABLE t ALTER filler SET STORAGE EXTERNAL",
 		"INSERT INTO t VALUES (1)")
@@ -196,7 +197,8 @@ func TestStreaming_DetectsUnreportedSavepointRollback(t *testing.T) {
 	}()
 	db.run(t, "BEGIN", "INSERT INTO t VALUES (2)", "SAVEPOINT a", "DELETE FROM t WHERE id = 1", "INSERT INTO t VALUES (3, repeat('x', 10000000))")
 	eventually(t, func() bool {
-		query(t, db.url, "SELECT pg_logical_emit_message(true, '', '')") // the server reads only log that is on its disk, and this commit writes it there
+		// The server reads only flushed WAL, and this commit flushes it.
+		query(t, db.url, "SELECT pg_logical_emit_message(true, '', '')")
 		return query(t, db.url, "SELECT stream_txns > 0 FROM pg_stat_replication_slots WHERE slot_name = current_database()") == "t"
 	})
 	db.run(t, "ROLLBACK TO a", "INSERT INTO t VALUES (4)", "COMMIT")
@@ -212,8 +214,8 @@ func TestStreaming_DetectsUnreportedSavepointRollback(t *testing.T) {
 	}
 }
 
-// What memory does not hold lies in a file. Without a folder for it, the transaction is read after
-// its end.
+// Changes that exceed the memory limit are spooled to a file. Without a directory for it, the
+// transaction is read after it ends.
 func TestStreaming_SpoolsToFileOrFallsBack(t *testing.T) {
 	db := newDatabase(t, "CREATE TABLE t (id int PRIMARY KEY, note text)")
 	s, missing := db.open(t, columns{"public.t": {"id", "note"}}), db.openIn(t, columns{"public.t": {"id", "note"}}, filepath.Join(t.TempDir(), "missing"))
@@ -248,13 +250,13 @@ func TestStreaming_SpoolsToFileOrFallsBack(t *testing.T) {
 	if n, err := count(missing); n != rows || err != nil {
 		t.Errorf("without a folder, the second time: got %d changes, %v, want %d", n, err, rows)
 	}
-	// Transactions to stream in-progress transactions again when those that could not be have
-	// ended.
+	// Streaming is enabled again once the transactions that could not be streamed have ended.
 	p := openRecorder(t, missing, head, memory.Again())
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	defer cancel()
 	for b := (source.Batch{}); err == nil; {
-		db.run(t, "CHECKPOINT", "UPDATE t SET note = '' WHERE id = 1") // a checkpoint writes into the log which transactions are open
+		// A checkpoint writes into the WAL which transactions are open.
+		db.run(t, "CHECKPOINT", "UPDATE t SET note = '' WHERE id = 1")
 		if err = p.stream.Next(ctx, &b); err == nil && b.Pos != "" {
 			err = p.stream.Confirm(ctx, b.Pos)
 		}
@@ -269,7 +271,9 @@ func TestStreaming_SpoolsToFileOrFallsBack(t *testing.T) {
 // another.
 type workload struct {
 	*rand.Rand
-	all      bool // also schema changes in savepoints that are rolled back; otherwise the first session alone changes its schema
+	// all allows schema changes in savepoints that are rolled back; otherwise the first session
+	// alone changes its schema.
+	all      bool
 	sessions [3]*workSession
 	next     int // id of a new row
 }
@@ -325,7 +329,8 @@ func (w *workload) step(s *workSession) string {
 	}
 	own, rows := fmt.Sprint("own", s.number), 1+w.IntN(80)
 	w.next += rows
-	mine := fmt.Sprintf("id %% 3 = %d AND id > %d", s.number, w.IntN(w.next)) // an id of this session is its number, modulo 3
+	// A session owns the IDs that equal its number modulo 3.
+	mine := fmt.Sprintf("id %% 3 = %d AND id > %d", s.number, w.IntN(w.next))
 	ids := fmt.Sprintf("SELECT 3 * i + %d AS id FROM generate_series(%d, %d) i", s.number, w.next-rows, w.next-1)
 	last := 32
 	if !w.all && s.number > 0 {

@@ -21,8 +21,8 @@ func TestSource_ConformanceOnNewestPostgres(t *testing.T) {
 	runConformance(t, devtest.PostgresVersion(t, newest), "?"+streamAtOnce)
 }
 
-// Up to 17 the server returns an error if the publication did not exist when a
-// change was written. Later versions skip the change with a warning.
+// Postgres 17 and earlier return an error if the publication did not exist when a change was
+// written. Later versions skip the change with a warning.
 func TestStream_StopsAtChangeBeforePublication(t *testing.T) {
 	for _, version := range []string{devtest.Version(), newest} {
 		t.Run("on "+cmp.Or(version, "what Debian has"), func(t *testing.T) {
