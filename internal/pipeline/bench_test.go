@@ -14,20 +14,22 @@ import (
 
 const benchBatch = 8192
 
-// endless is a source that has b.N rows waiting.
-type endless struct {
+// endlessSource is a source that has b.N rows waiting.
+type endlessSource struct {
 	table *source.Table
 	left  int
 }
 
-func (e *endless) Head(context.Context, source.Memory) (source.Position, error) { return "0", nil }
-func (e *endless) Open(context.Context, source.Position, source.Memory) (source.Stream, error) {
+func (e *endlessSource) Head(context.Context, source.Memory) (source.Position, error) {
+	return "0", nil
+}
+func (e *endlessSource) Open(context.Context, source.Position, source.Memory) (source.Stream, error) {
 	return e, nil
 }
-func (e *endless) Confirm(context.Context, source.Position) error { return nil }
-func (e *endless) Close() error                                   { return nil }
+func (e *endlessSource) Confirm(context.Context, source.Position) error { return nil }
+func (e *endlessSource) Close() error                                   { return nil }
 
-func (e *endless) Next(ctx context.Context, b *source.Batch) error {
+func (e *endlessSource) Next(ctx context.Context, b *source.Batch) error {
 	b.Reset()
 	if e.left == 0 {
 		<-ctx.Done()
@@ -45,10 +47,10 @@ func (e *endless) Next(ctx context.Context, b *source.Batch) error {
 	return nil
 }
 
-// plain is the cheapest possible router.
-type plain struct{ router }
+// minimalRouter is the cheapest possible router.
+type minimalRouter struct{ router }
 
-func (plain) Append(dst []kafkasync.Message, _ *route.Buffer, c *source.Change) ([]kafkasync.Message, error) {
+func (minimalRouter) Append(dst []kafkasync.Message, _ *route.Buffer, c *source.Change) ([]kafkasync.Message, error) {
 	return append(dst, kafkasync.Message{
 		Topic: "items", Key: c.New[0].Bytes, Value: c.New[0].Bytes, Op: c.Op, Table: c.Table.Name, Committed: c.Committed, Pos: c.Place,
 	}), nil
@@ -60,7 +62,7 @@ func BenchmarkRun(b *testing.B) {
 	if err != nil {
 		b.Fatal(err)
 	}
-	b.Run("plain", func(b *testing.B) { benchmarkRun(b, plain{}) })
+	b.Run("plain", func(b *testing.B) { benchmarkRun(b, minimalRouter{}) })
 	b.Run("rules", func(b *testing.B) { benchmarkRun(b, rules) })
 }
 
@@ -75,13 +77,13 @@ func benchmarkRun(b *testing.B, router pipeline.Router) {
 		return nil
 	})
 	p, err := pipeline.New(pipeline.Config{
-		Name: "bench", Source: &endless{table: table, left: b.N}, OpenSink: out.open, Router: router, Logger: quiet(),
+		Name: "bench", Source: &endlessSource{table: table, left: b.N}, OpenSink: out.open, Router: router, Logger: discardLogger(),
 	})
 	if err != nil {
 		b.Fatal(err)
 	}
 	b.ReportAllocs()
-	if err := p.Run(ctx, newCluster(nowhere).grant()); !errors.Is(err, errDone) {
+	if err := p.Run(ctx, newFakeCluster(noCrash).grant()); !errors.Is(err, errDone) {
 		b.Fatal(err)
 	}
 	b.ReportMetric(float64(b.N)/b.Elapsed().Seconds(), "rows/s")

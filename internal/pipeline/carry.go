@@ -14,16 +14,16 @@ import (
 	"github.com/kafkasync/kafkasync/source"
 )
 
-// carry runs reader, publisher and committer until one of them fails or ctx ends, waits for them, and commits the
-// last acknowledged position.
-func (p *Pipeline) carry(ctx context.Context, lease *runLease, from source.Position, stream source.Stream, out sink.Sink, topics *topicMemory) error {
+// carry runs the reader, publisher and committer until one fails or ctx is canceled. It then waits
+// for them and commits the last acknowledged position.
+func (p *Pipeline) carry(ctx context.Context, lease *runLease, from source.Position, stream source.Stream, out sink.Sink, topics *topicMonitor) error {
 	ctx, end := context.WithCancelCause(ctx) // the first cause wins
 	defer end(nil)
 	publishCtx, endPublish := wait.Outliving(ctx, flightGrace)
 	defer endPublish()
 
 	acked := &progress{moved: make(chan struct{}, 1)}
-	touched := &touchedRows{lookUp: p.cfg.LookUp, lease: lease, log: p.log}
+	touched := &touchedRows{queueBackfill: p.cfg.LookUp, lease: lease, log: p.log}
 	read := &reader{stream: stream, status: p.status}
 	publish := &publisher{
 		router: p.cfg.Router, dependents: p.cfg.Dependents, sink: out, lease: lease, acked: acked, status: p.status,
@@ -31,10 +31,11 @@ func (p *Pipeline) carry(ctx context.Context, lease *runLease, from source.Posit
 	}
 	commit := &committer{
 		every: p.cfg.CommitEvery, hurry: p.hurry, lease: lease, stream: stream, acked: acked, status: p.status, touched: touched,
-		dependents: p.cfg.Dependents, committed: from, confirmed: from, // opening the stream confirmed it
+		// Opening the stream confirmed it.
+		dependents: p.cfg.Dependents, committed: from, confirmed: from,
 	}
 
-	// These are all the batches of a run. While one is published, the reader gets at most one ahead.
+	// A run has only these two batches, so the reader is at most one batch ahead of the publisher.
 	free, full := make(chan *source.Batch, 2), make(chan *source.Batch, 2)
 	free <- &source.Batch{}
 	free <- &source.Batch{}
@@ -67,17 +68,19 @@ func (p *Pipeline) carry(ctx context.Context, lease *runLease, from source.Posit
 	all.Wait()
 
 	if err := p.commitLast(ctx, commit, topics, backfills, lookups); err != nil {
-		// Expected when the lease is lost: the next run publishes again what came after the last checkpoint.
+		// This is expected if the lease was lost. The next run republishes from the last
+		// checkpoint.
 		p.log.Info("the final checkpoint could not be saved; the next run resends the changes since the previous checkpoint", "err", err)
 	}
 	return context.Cause(ctx)
 }
 
-// commitLast commits and confirms the position that was acknowledged since the last tick, and stores what the topics hold.
-func (p *Pipeline) commitLast(ctx context.Context, c *committer, topics *topicMemory, beside ...*Outlet) error {
+// commitLast commits and confirms the position acknowledged since the last tick, and stores the
+// acknowledged topic offsets.
+func (p *Pipeline) commitLast(ctx context.Context, c *committer, topics *topicMonitor, outlets ...*Outlet) error {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), lastCommitTimeout)
 	defer cancel()
-	return errors.Join(c.checkpoint(ctx), topics.end(ctx, beside))
+	return errors.Join(c.checkpoint(ctx), topics.end(ctx, outlets))
 }
 
 // progress holds the newest position up to which all changes are acknowledged.
@@ -85,7 +88,7 @@ type progress struct {
 	mu  sync.Mutex
 	pos source.Position
 
-	moved chan struct{} // has an element if pos was set since the committer has last looked
+	moved chan struct{} // signals the committer that pos was set
 }
 
 func (p *progress) set(pos source.Position) {
@@ -98,23 +101,25 @@ func (p *progress) set(pos source.Position) {
 	}
 }
 
-// newest returns "" before the first position.
+// newest returns the position, or "" if none has been acknowledged yet.
 func (p *progress) newest() source.Position {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	return p.pos
 }
 
-// reader fills batches. Only its goroutine calls Next, and that has ended when the stream is closed.
+// reader fills batches from the stream. Only its goroutine calls Next, and it exits before the
+// stream is closed.
 type reader struct {
 	stream source.Stream
 	status *Status
-	// stopped is an error of class Stop. It is returned only after the publisher has published every batch that was
-	// read before: an operator's way past the error may give up the changes that are not published by then.
+	// stopped holds a stream error of class Stop. The run returns it only after every batch read
+	// before it has been published, because the operator's recovery may skip the unpublished
+	// changes.
 	stopped error
 }
 
-// run sends batches on full, in the order of the log, until ctx ends or the stream fails.
+// run sends batches on full, in commit order, until ctx is canceled or the stream fails.
 func (r *reader) run(ctx context.Context, free <-chan *source.Batch, full chan<- *source.Batch) error {
 	defer close(full)
 	for {
@@ -124,7 +129,7 @@ func (r *reader) run(ctx context.Context, free <-chan *source.Batch, full chan<-
 		case <-ctx.Done():
 			return context.Cause(ctx)
 		}
-		if err := r.stream.Next(ctx, b); err != nil { // the stream's error says already what it was doing
+		if err := r.stream.Next(ctx, b); err != nil { // the error already names the operation
 			if kafkasync.ClassOf(err) == kafkasync.Stop {
 				r.stopped = err
 				return nil
@@ -154,8 +159,8 @@ type publisher struct {
 	buf  route.Buffer
 }
 
-// run publishes until full is closed, ctx ends, or something fails. Once ctx has ended it begins no batch; the one in
-// flight may go on until publishCtx ends.
+// run publishes until full is closed, ctx is canceled, or an error occurs. After ctx is canceled no
+// new batch starts, but the one in flight may continue until publishCtx is canceled.
 func (p *publisher) run(ctx, publishCtx context.Context, full <-chan *source.Batch, free chan<- *source.Batch) error {
 	for b := range full {
 		if err := p.publish(ctx, publishCtx, b); err != nil {
@@ -176,12 +181,14 @@ func (p *publisher) publish(ctx, publishCtx context.Context, b *source.Batch) er
 		return err
 	}
 	if len(p.msgs) > 0 {
-		p.changed.add(p.msgs, began) // before they get their numbers, so that no row of a backfill with a higher one misses them
+		// Record the rows before numbering them, so that any backfill message with a higher
+		// sequence number sees them.
+		p.changed.add(p.msgs, began)
 		if err := p.seq.stamp(ctx, p.lease, p.msgs, began); err != nil {
 			return err
 		}
 	}
-	if ctx.Err() != nil { // the lease has ended: begin no publish
+	if ctx.Err() != nil { // the lease has ended, so do not start a publish
 		return context.Cause(ctx)
 	}
 	if len(p.msgs) > 0 {
@@ -192,7 +199,8 @@ func (p *publisher) publish(ctx, publishCtx context.Context, b *source.Batch) er
 			return fmt.Errorf("publishing: %w", err)
 		}
 	}
-	// A batch without messages waits for its turn as well: acknowledging its position says that all changes before it are durable.
+	// A batch without messages also goes through the publisher, because acknowledging its position
+	// implies that all earlier changes are durable.
 	if b.Pos != "" {
 		p.acked.set(b.Pos)
 	}
@@ -218,8 +226,9 @@ func (p *publisher) route(b *source.Batch) error {
 	return nil
 }
 
-// committer moves the checkpoint to the newest acknowledged position (raftstate.Lease.Commit), and then confirms it to the
-// database, which may drop its log up to there. Positions cannot be compared: their order is that of arrival.
+// committer commits the newest acknowledged position to Raft, and then confirms it to the database,
+// which may discard its WAL up to there. Positions are opaque, so "newest" means the last to
+// arrive.
 type committer struct {
 	every   time.Duration
 	hurry   <-chan struct{}
@@ -235,14 +244,16 @@ type committer struct {
 	committed, confirmed source.Position
 }
 
-// heldPosition is an acknowledged position that waits for the lookups of its changes. They exist only in memory, so a crash must
-// read these changes again.
+// heldPosition is an acknowledged position that cannot be committed until the lookups for its
+// changes are done. The lookups are queued only in memory, so after a crash those changes must be
+// read again.
 type heldPosition struct {
-	pos  source.Position // "": none waits
+	pos  source.Position // "" if no position is held
 	mark uint64
 }
 
-// settled returns the newest acknowledged position whose lookups are known to be done; "" if there is none since the last call.
+// settled returns the newest acknowledged position whose lookups are done, or "" if that position
+// is still held.
 func (c *committer) settled() (pos source.Position) {
 	if c.held.pos != "" {
 		if !c.dependents.Done(c.held.mark) {
@@ -250,7 +261,9 @@ func (c *committer) settled() (pos source.Position) {
 		}
 		pos = c.held.pos
 	}
-	c.held.pos = c.acked.newest() // before the mark: the lookups of a batch are queued before its position is acknowledged
+	// Read the position before the mark: a batch's lookups are queued before its position is
+	// acknowledged, so the mark covers them.
+	c.held.pos = c.acked.newest()
 	if c.held.mark = c.dependents.Queued(); c.dependents.Done(c.held.mark) {
 		pos, c.held.pos = c.held.pos, ""
 	}
@@ -281,10 +294,11 @@ func (c *committer) run(ctx context.Context) error {
 	}
 }
 
-// checkpoint commits the newest acknowledged position, if it is a new one, and confirms the committed position to the source.
+// checkpoint commits the newest acknowledged position, if it is a new one, and confirms the
+// committed position to the source.
 func (c *committer) checkpoint(ctx context.Context) error {
 	if newest := c.settled(); newest != "" && newest != c.committed {
-		if err := c.touched.store(ctx, newest); err != nil {
+		if err := c.touched.flush(ctx, newest); err != nil {
 			return err
 		}
 		if err := c.lease.Commit(ctx, newest); err != nil {

@@ -22,19 +22,19 @@ var (
 	errDone  = errors.New("the test is content")
 )
 
-// mode is how a run is brought down at a point.
-type mode string
+// crashMode is how a run is crashed at a crash point.
+type crashMode string
 
 const (
-	failing mode = "failing" // the call fails, the process lives
-	ending  mode = "ending"  // the lease ends, the call succeeds
-	killing mode = "killing" // from here on nothing that the process does has any effect
+	failing crashMode = "failing" // the call fails, the process lives
+	ending  crashMode = "ending"  // the lease ends, the call succeeds
+	killing crashMode = "killing" // from here on nothing that the process does has any effect
 )
 
-// crash ends a run when it passes a point for the n-th time. Counting
-// every point by itself keeps a crash where it is, however goroutines interleave.
+// crash ends a run when it reaches a crash point for the n-th time. Counting each point separately
+// makes the crash independent of how goroutines interleave.
 type crash struct {
-	mode mode
+	mode crashMode
 	at   string
 	nth  int
 
@@ -86,7 +86,8 @@ func scenario() []sourcetest.Tx {
 		{step(sourcetest.Insert, 2), step(sourcetest.Update, 1)},
 		{step(sourcetest.Delete, 1)},
 		{{Kind: sourcetest.Other, Row: sourcetest.Item(1, "")}},
-		{{Kind: sourcetest.Fill, Row: sourcetest.Item(100, "many"), Count: 8}}, // larger than a batch
+		// Larger than a batch.
+		{{Kind: sourcetest.Fill, Row: sourcetest.Item(100, "many"), Count: 8}},
 		{step(sourcetest.Update, 2), step(sourcetest.Insert, 1)},
 		{{Kind: sourcetest.Other, Row: sourcetest.Item(2, "")}},
 		{step(sourcetest.Delete, 2), step(sourcetest.Delete, 1)},
@@ -94,29 +95,30 @@ func scenario() []sourcetest.Tx {
 	}
 }
 
-// crashWorld holds everything outside the process: database, Kafka and cluster.
-type crashWorld struct {
+// crashFixture holds everything outside the process: database, Kafka and cluster.
+type crashFixture struct {
 	crash   *crash
 	db      *sourcetest.Memory
-	cluster *cluster
+	cluster *fakeCluster
 	ledger  *ledger
 	written chan struct{} // closed when all of the scenario is committed
 }
 
-func newCrashWorld(t *testing.T, c *crash) *crashWorld {
+func newCrashFixture(t *testing.T, c *crash) *crashFixture {
 	txs := scenario()
-	w := &crashWorld{crash: c, ledger: newLedger(t, txs), cluster: newCluster(c.point), written: make(chan struct{})}
+	w := &crashFixture{crash: c, ledger: newLedger(t, txs), cluster: newFakeCluster(c.point), written: make(chan struct{})}
 	var first sync.Once
 	w.db = sourcetest.NewMemory(3, func(p sourcetest.Point) error {
 		switch p {
 		case sourcetest.AfterHead:
-			// The first transactions come between Head and the first checkpoint, whether or not the run survives.
+			// The first transactions come between Head and the first checkpoint, whether or not the
+			// run survives.
 			first.Do(func() { go w.write(t.Context(), txs) })
 			synctest.Wait()
 		case sourcetest.AfterConfirm:
 			w.ledger.covers("confirming", w.db, w.db.Confirmed())
-			w.ahead()
-		default: // nothing to see there
+			w.checkConfirmed()
+		default:
 		}
 		return c.point(string(p))
 	})
@@ -125,7 +127,7 @@ func newCrashWorld(t *testing.T, c *crash) *crashWorld {
 }
 
 // write commits the scenario's transactions, as the application does.
-func (w *crashWorld) write(ctx context.Context, txs []sourcetest.Tx) {
+func (w *crashFixture) write(ctx context.Context, txs []sourcetest.Tx) {
 	defer close(w.written)
 	for i, tx := range txs {
 		w.db.Commit(tx)
@@ -135,8 +137,8 @@ func (w *crashWorld) write(ctx context.Context, txs []sourcetest.Tx) {
 	}
 }
 
-// ahead checks that nothing is confirmed that the cluster has not committed.
-func (w *crashWorld) ahead() {
+// checkConfirmed checks that no position is confirmed before the cluster has committed it.
+func (w *crashFixture) checkConfirmed() {
 	w.cluster.mu.Lock()
 	committed := w.cluster.position
 	w.cluster.mu.Unlock()
@@ -150,7 +152,7 @@ func (w *crashWorld) ahead() {
 	}
 }
 
-func (w *crashWorld) openSink(context.Context) (sink.Sink, error) {
+func (w *crashFixture) openSink(context.Context) (sink.Sink, error) {
 	if err := w.crash.point("Opening the sink, before"); err != nil {
 		return nil, err
 	}
@@ -159,7 +161,7 @@ func (w *crashWorld) openSink(context.Context) (sink.Sink, error) {
 	}
 	return &ledgerSink{
 		ledger:  w.ledger,
-		ceiling: (&lease{c: w.cluster}).Ceiling,
+		ceiling: (&fakeLease{c: w.cluster}).Ceiling,
 		knows:   w.cluster.knows,
 		point:   w.crash.point,
 		latency: func(ctx context.Context) error { return after(ctx, 70*time.Millisecond) },
@@ -167,7 +169,7 @@ func (w *crashWorld) openSink(context.Context) (sink.Sink, error) {
 }
 
 // finished reports whether everything is written, published, committed and confirmed.
-func (w *crashWorld) finished() bool {
+func (w *crashFixture) finished() bool {
 	select {
 	case <-w.written:
 		return w.ledger.complete() && w.db.Confirmed() == w.db.End()
@@ -177,7 +179,7 @@ func (w *crashWorld) finished() bool {
 }
 
 // runOnce is one run under one lease; it ends by the crash, or when all is finished.
-func (w *crashWorld) runOnce(t *testing.T) error {
+func (w *crashFixture) runOnce(t *testing.T) error {
 	ctx, cancel := context.WithCancelCause(t.Context())
 	defer cancel(nil)
 	w.crash.begin(cancel)
@@ -201,12 +203,12 @@ func (w *crashWorld) runOnce(t *testing.T) error {
 	return fmt.Errorf("still running after 20 s: %w", <-ended)
 }
 
-// crashAt crashes at the point, and goes on with new runs until all is
-// published. It reports whether the point was passed n times.
-func crashAt(t *testing.T, m mode, point string, nth int) (hit bool) {
+// crashAt crashes a run at the point, and starts new runs until everything is published. It reports
+// whether the point was reached n times.
+func crashAt(t *testing.T, m crashMode, point string, nth int) (hit bool) {
 	synctest.Test(t, func(t *testing.T) {
 		c := &crash{mode: m, at: point, nth: nth}
-		w := newCrashWorld(t, c)
+		w := newCrashFixture(t, c)
 		var err error
 		for runs := 0; runs < 3 && !w.finished(); runs++ {
 			if err = w.runOnce(t); !errors.Is(err, errCrash) && !errors.Is(err, errDone) {
@@ -224,10 +226,10 @@ func crashAt(t *testing.T, m mode, point string, nth int) (hit bool) {
 	return hit
 }
 
-// TestCrashPoints brings a run down at each of its calls to the outside, before
+// TestRun_SurvivesEveryCrashPoint brings a run down at each of its calls to the outside, before
 // and after the call has taken effect, in three ways. In each case, all
 // changes are published in the end, in order, and no position is ever ahead of Kafka.
-func TestCrashPoints(t *testing.T) {
+func TestRun_SurvivesEveryCrashPoint(t *testing.T) {
 	if crashAt(t, failing, "nowhere", 1) {
 		t.Error("the run without a crash has crashed")
 	}
@@ -237,7 +239,7 @@ func TestCrashPoints(t *testing.T) {
 	} {
 		points = append(points, call+", before", call+", after")
 	}
-	for _, m := range []mode{failing, ending, killing} {
+	for _, m := range []crashMode{failing, ending, killing} {
 		for _, point := range points {
 			nth := 1
 			for !t.Failed() && crashAt(t, m, point, nth) {
@@ -250,17 +252,18 @@ func TestCrashPoints(t *testing.T) {
 	}
 }
 
-// TestPlantedBugIsCaught builds the loop with a committer that runs ahead of Kafka, then with a run that skips its
-// first batch, and expects the crash points to fail: a test that cannot fail proves nothing.
-func TestPlantedBugIsCaught(t *testing.T) {
+// TestCrashPoints_CatchPlantedBugs builds the loop with a committer that runs ahead of Kafka, then
+// with a run that skips its first batch, and expects the crash points to fail: a test that cannot
+// fail proves nothing.
+func TestCrashPoints_CatchPlantedBugs(t *testing.T) {
 	tier.Set(t, tier.Soak)
 	for bug, want := range map[string]string{
 		"confirm_before_ack": "ledger: committing",
 		"skip_first_batch":   "was published before",
 	} {
-		out := patch.Breaks(t, "testdata/"+bug+".patch", []string{"."}, "TestCrashPoints")
+		out := patch.Breaks(t, "testdata/"+bug+".patch", []string{"."}, "TestRun_SurvivesEveryCrashPoint")
 		if !strings.Contains(out, want) {
-			t.Errorf("%s: got\n%s\nwant TestCrashPoints to fail with %q", bug, out, want)
+			t.Errorf("%s: got\n%s\nwant TestRun_SurvivesEveryCrashPoint to fail with %q", bug, out, want)
 		}
 	}
 }

@@ -12,29 +12,34 @@ import (
 	"github.com/kafkasync/kafkasync/source"
 )
 
-// ErrRestart ends a run whose tables or columns have to change. It is no failure: the next run can begin at once.
+// ErrRestart ends a run because the set of captured tables or columns must change. It is not a
+// failure, and the next run can start at once.
 var ErrRestart = errors.New("the tables or columns that the stores read have changed")
 
-// Dependents follows the changes that the documents of stores depend on. *dependency.Tracker implements it.
+// Dependents follows the changes that the documents of stores depend on. *dependency.Tracker
+// implements it.
 type Dependents interface {
 	// Prepare tells the router what to capture, before the source is opened.
 	Prepare(ctx context.Context, run Capture) error
-	// Gaps requests passes for the gaps of dependencies before they are stored, and returns those that still have to be stored.
+	// Gaps is called before gaps are stored. It requests passes for the gaps in tables that stores
+	// depend on, and returns the gaps that still need to be stored.
 	Gaps(ctx context.Context, before []source.Coverage, gaps []source.Gap) ([]source.Gap, error)
 	// Begin is called once the source is open, before the first call of Append.
 	Begin(ctx context.Context)
-	// Append appends the messages that follow from a change alone, and queues the lookups and passes that it needs.
+	// Append appends the messages that can be derived from the change without a query, and queues
+	// the lookups and passes that the change requires.
 	Append(dst []kafkasync.Message, buf *route.Buffer, c *source.Change) []kafkasync.Message
 	// Alter queues the passes that the DDL of a batch needs. It is called before Append.
 	Alter(tables []source.Alteration)
-	// Run works off the queue until ctx ends, or returns ErrRestart.
+	// Run processes the queue until ctx is canceled, or returns ErrRestart.
 	Run(ctx context.Context, out Sender) error
-	// Queued returns a mark for all that Append and Alter have queued so far, and Done whether that is published or stored.
+	// Queued returns a mark that covers everything Append and Alter have queued so far. Done
+	// reports whether all work up to a mark has been published or stored.
 	Queued() uint64
 	Done(mark uint64) bool
 }
 
-// Sender numbers and publishes messages beside the log.
+// Sender numbers and publishes messages outside the change stream.
 type Sender interface {
 	Send(ctx context.Context, messages []kafkasync.Message) error
 }
@@ -43,29 +48,31 @@ type Sender interface {
 type Capture interface {
 	Checkpoint
 	Covered() []source.Coverage
-	// Captured returns the tables that only stores have needed, and KeepCaptured replaces them. Without that memory, a table that a
-	// query has lost would look like one whose rule was deleted by mistake.
+	// Captured returns the tables that were captured only for stores, and KeepCaptured replaces
+	// that list. Without it, a table that a query no longer reads would look like a table whose
+	// rule was deleted by mistake.
 	Captured() []string
 	KeepCaptured(ctx context.Context, tables []string) error
 }
 
-// capturedMark begins the stored text of a table that only stores have needed. It stands among those of Topics.
-const capturedMark = "+ "
+// capturedPrefix marks an entry of Topics that names a table captured only for stores.
+const capturedPrefix = "+ "
 
-func isCaptured(text string) bool { return strings.HasPrefix(text, capturedMark) }
+func isCaptured(text string) bool { return strings.HasPrefix(text, capturedPrefix) }
 
-// WithoutAcknowledged returns the stored texts of Topics without what Kafka has acknowledged.
-func WithoutAcknowledged(texts []string) []string {
-	return slices.DeleteFunc(slices.Clone(texts), func(text string) bool { return !isCaptured(text) })
+// WithoutAcknowledged returns only the entries of Topics that name tables captured for stores. It
+// drops the acknowledged offsets and the tables' topics.
+func WithoutAcknowledged(entries []string) []string {
+	return slices.DeleteFunc(slices.Clone(entries), func(text string) bool { return !isCaptured(text) })
 }
 
 // Captured implements Capture.
 func (l *runLease) Captured() []string { return CapturedIn(l.Topics()) }
 
-// CapturedIn returns the tables that only stores have needed, given the stored texts of Topics.
-func CapturedIn(texts []string) (tables []string) {
-	for _, text := range texts {
-		if table, is := strings.CutPrefix(text, capturedMark); is {
+// CapturedIn returns the tables captured only for stores, given the entries of Topics.
+func CapturedIn(entries []string) (tables []string) {
+	for _, text := range entries {
+		if table, is := strings.CutPrefix(text, capturedPrefix); is {
 			tables = append(tables, table)
 		}
 	}
@@ -77,11 +84,11 @@ func (l *runLease) KeepCaptured(ctx context.Context, tables []string) error {
 	if slices.Equal(tables, l.Captured()) {
 		return nil
 	}
-	texts := slices.DeleteFunc(slices.Clone(l.Topics()), isCaptured)
+	entries := slices.DeleteFunc(slices.Clone(l.Topics()), isCaptured)
 	for _, table := range tables {
-		texts = append(texts, capturedMark+table)
+		entries = append(entries, capturedPrefix+table)
 	}
-	if err := l.KeepTopics(ctx, texts); err != nil {
+	if err := l.KeepTopics(ctx, entries); err != nil {
 		return fmt.Errorf("saving the list of tables that are captured for stores: %w", err)
 	}
 	return nil

@@ -15,10 +15,10 @@ import (
 	"github.com/kafkasync/kafkasync/source/sourcetest"
 )
 
-// slowLookups queues a lookup for each change. The test says how many are done.
+// slowLookups queues a lookup for each change. The test controls how many are done.
 type slowLookups struct {
 	queued, done atomic.Uint64
-	remembered   []string // as the last run has found them
+	remembered   []string // as loaded by the last run
 }
 
 func (s *slowLookups) Prepare(ctx context.Context, run pipeline.Capture) error {
@@ -41,18 +41,18 @@ func (s *slowLookups) Run(context.Context, pipeline.Sender) error { return nil }
 func (s *slowLookups) Queued() uint64                             { return s.queued.Load() }
 func (s *slowLookups) Done(mark uint64) bool                      { return s.done.Load() >= mark }
 
-// altering is a source whose transactions are DDL.
-type altering struct {
+// ddlSource is a source whose transactions are DDL.
+type ddlSource struct {
 	source.Source
 	source.Stream
 }
 
-func (a altering) Open(ctx context.Context, from source.Position, memory source.Memory) (_ source.Stream, err error) {
+func (a ddlSource) Open(ctx context.Context, from source.Position, memory source.Memory) (_ source.Stream, err error) {
 	a.Stream, err = a.Source.Open(ctx, from, memory)
 	return a, err
 }
 
-func (a altering) Next(ctx context.Context, b *source.Batch) error {
+func (a ddlSource) Next(ctx context.Context, b *source.Batch) error {
 	err := a.Stream.Next(ctx, b)
 	if len(b.Changes) > 0 {
 		b.Changes, b.Altered = nil, []source.Alteration{{Table: b.Changes[0].Table.Name}}
@@ -60,24 +60,24 @@ func (a altering) Next(ctx context.Context, b *source.Batch) error {
 	return err
 }
 
-func TestCheckpoint_WaitsForThePassOfDDL(t *testing.T) {
+func TestCheckpoint_WaitsForDDLPass(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		db, requests := sourcetest.NewMemory(1, nil), &slowLookups{}
 		p, err := pipeline.New(pipeline.Config{
-			Name: "shop", Source: altering{Source: db}, OpenSink: sinkFunc(accept).open, Router: router{}, Carried: carried,
-			Dependents: requests, Logger: quiet(),
+			Name: "shop", Source: ddlSource{Source: db}, OpenSink: sinkFunc(accept).open, Router: router{}, Carried: carried,
+			Dependents: requests, Logger: discardLogger(),
 		})
 		if err != nil {
 			t.Fatal(err)
 		}
-		r := &running{db: db, cluster: newCluster(nowhere)}
+		r := &backgroundRun{db: db, cluster: newFakeCluster(noCrash)}
 		r.run(t, p)
 		synctest.Wait()
 		before := db.End()
 		db.Commit(insert(1))
 		for stored, want := range []source.Position{before, db.End()} {
 			requests.done.Store(uint64(stored))
-			if pass(pipelineTick); r.position() != want {
+			if sleep(pipelineTick); r.position() != want {
 				t.Errorf("got the position %s after %d stored requests, want %s", r.position(), stored, want)
 			}
 		}
@@ -85,27 +85,27 @@ func TestCheckpoint_WaitsForThePassOfDDL(t *testing.T) {
 	})
 }
 
-func TestTheCheckpointWaitsForTheLookupsOfItsChanges(t *testing.T) {
+func TestCheckpoint_WaitsForLookups(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		db, lookups := sourcetest.NewMemory(1, nil), &slowLookups{}
 		p, err := pipeline.New(pipeline.Config{
-			Name: "shop", Source: db, OpenSink: sinkFunc(accept).open, Router: router{}, Carried: carried, Dependents: lookups, Logger: quiet(),
+			Name: "shop", Source: db, OpenSink: sinkFunc(accept).open, Router: router{}, Carried: carried, Dependents: lookups, Logger: discardLogger(),
 		})
 		if err != nil {
 			t.Fatal(err)
 		}
-		r := &running{db: db, cluster: newCluster(nowhere)}
+		r := &backgroundRun{db: db, cluster: newFakeCluster(noCrash)}
 		r.run(t, p)
 		synctest.Wait()
 		positions := []source.Position{db.End()}
 		for id := range int64(2) {
 			db.Commit(insert(id))
 			positions = append(positions, db.End())
-			pass(pipelineTick)
+			sleep(pipelineTick)
 		}
 		for done, want := range positions[:2] {
 			lookups.done.Store(uint64(done))
-			pass(pipelineTick)
+			sleep(pipelineTick)
 			if r.position() != want {
 				t.Errorf("got the position %s after %d lookups, want %s", r.position(), done, want)
 			}
@@ -116,7 +116,7 @@ func TestTheCheckpointWaitsForTheLookupsOfItsChanges(t *testing.T) {
 
 		lookups.done.Store(3)
 		r.run(t, p)
-		pass(pipelineTick)
+		sleep(pipelineTick)
 		if _, _ = r.stop(); lookups.queued.Load() != 3 || r.position() != positions[2] {
 			t.Errorf("got %d lookups and the position %s, want the open lookup again, and %s", lookups.queued.Load(), r.position(), positions[2])
 		}

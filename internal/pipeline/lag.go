@@ -6,27 +6,33 @@ import (
 	"github.com/kafkasync/kafkasync/source"
 )
 
-// lag measures how far publishing is behind the database. Batches are read and published in the same order, and only
-// a few exist, so those that were read and not published are a short queue.
+// lag measures how far publishing is behind the database. Batches are published in the order in
+// which they are read, so the unpublished ones form a short queue.
 type lag struct {
-	leased     bool          // this node got the lease, and no other node is known to have it
-	pending    []unpublished // in the order of reading
-	leftover   time.Time     // commit time of the oldest change that an earlier run had read and not published
-	caughtUpAt time.Time     // when everything was last known to be published; before the first such time, when this node got the lease
-	caughtUp   bool          // there was such a time
-	behind     int64         // bytes of log known to follow the newest batch; -1 before the first batch
-	watched    source.Watched
+	leased  bool          // this node holds the lease, as far as it knows
+	pending []unpublished // in read order
+	// leftover is the commit time of the oldest change that an earlier run read but did not
+	// publish.
+	leftover time.Time
+	// caughtUpAt is when everything was last known to be published. While caughtUp is false, it is
+	// when this node acquired the lease.
+	caughtUpAt time.Time
+	caughtUp   bool
+	// behind is the number of WAL or binlog bytes known to follow the newest batch, or -1 before
+	// the first batch.
+	behind  int64
+	watched source.Watched
 }
 
 type unpublished struct {
-	oldest time.Time // commit of the batch's first change; zero without changes
+	oldest time.Time // commit time of the batch's first change; zero without changes
 	size   int64
 }
 
-// begin starts a run. again reports that the run before was this node's too. Then the changes that it had read and
-// not published are forgotten, except for the age of the oldest; otherwise everything is reset.
-func (l *lag) begin(again bool, now time.Time) {
-	if !l.leased || !again {
+// begin starts a run. If the previous run was also on this node (consecutive), the age of its
+// oldest unpublished change is kept. Otherwise everything is reset.
+func (l *lag) begin(consecutive bool, now time.Time) {
+	if !l.leased || !consecutive {
 		*l = lag{leased: true, caughtUpAt: now, behind: -1}
 		return
 	}
@@ -36,7 +42,7 @@ func (l *lag) begin(again bool, now time.Time) {
 	l.pending, l.behind = l.pending[:0], -1
 }
 
-// watch sets the stream that is asked how much log follows; nil if no stream is open.
+// watch sets the stream that reports the remaining WAL or binlog. w is nil if no stream is open.
 func (l *lag) watch(w source.Watched, now time.Time) {
 	if l.watched != nil {
 		if behind, since := l.remaining(); behind == 0 && len(l.pending) == 0 {
@@ -70,8 +76,8 @@ func (l *lag) published(now time.Time) {
 	}
 }
 
-// remaining returns how many bytes of log are known to follow the newest batch, and the earliest time since when they
-// may have waited; -1 if that is not known.
+// remaining returns the number of WAL or binlog bytes known to follow the newest batch, or -1 if
+// unknown, and the earliest time at which they may have been written.
 func (l *lag) remaining() (bytes int64, since time.Time) {
 	if l.watched != nil {
 		if bytes, since = l.watched.Behind(); bytes >= 0 {
@@ -81,7 +87,7 @@ func (l *lag) remaining() (bytes int64, since time.Time) {
 	return l.behind, time.Time{}
 }
 
-// bytes returns the size of the unpublished log; -1 if it is not known.
+// bytes returns the size of the unpublished WAL or binlog, or -1 if it is unknown.
 func (l *lag) bytes() int64 {
 	total, _ := l.remaining()
 	if !l.leased || total < 0 {
@@ -116,7 +122,8 @@ func (l *lag) seconds(now time.Time) float64 {
 	return max(0, now.Sub(since).Seconds())
 }
 
-// measured reports whether seconds is an age. Else it is only the time since this node got the lease, and changes may have waited much longer.
+// measured reports whether seconds is a true age. Otherwise it is only the time since this node
+// acquired the lease, and changes may have waited much longer.
 func (l *lag) measured() bool { return l.caughtUp || !l.leftover.IsZero() || !l.oldest().IsZero() }
 
 // oldest returns the commit time of the oldest change that this run has read and not published.

@@ -14,10 +14,10 @@ import (
 // ledger compares the messages in Kafka with the changes that the database has committed.
 type ledger struct {
 	want  []entry
-	index map[string]int // of want
+	index map[string]int // index into want
 
 	mu    sync.Mutex
-	have  int   // of want, from its start, without a hole
+	have  int   // length of the published prefix of want
 	last  int64 // newest seq
 	wrong string
 }
@@ -28,12 +28,12 @@ type entry struct {
 	change int // ordinal of its change
 }
 
-// identify names a message by all but its seq.
+// identify returns a key made of everything in a message except its seq.
 func identify(m *kafkasync.Message) string {
 	return fmt.Sprintf("%s %s %s of %s, tombstone %t", m.Table, m.Op, m.Key, m.Pos, m.Value == nil)
 }
 
-// newLedger returns a ledger that expects the messages of a faultless reading of the transactions.
+// newLedger returns a ledger that expects the messages of an error-free run over the transactions.
 func newLedger(t *testing.T, txs []sourcetest.Tx) *ledger {
 	t.Helper()
 	l := &ledger{index: make(map[string]int)}
@@ -130,7 +130,7 @@ func (l *ledger) verdict() string {
 	return l.wrong
 }
 
-func TestLedgerSeesLossAndEarlyCommit(t *testing.T) {
+func TestLedger_DetectsLossAndEarlyCommit(t *testing.T) {
 	txs := []sourcetest.Tx{insert(1), insert(2)}
 	db := sourcetest.NewMemory(10, nil)
 	for _, tx := range txs {
@@ -164,7 +164,8 @@ func TestLedgerSeesLossAndEarlyCommit(t *testing.T) {
 	}
 }
 
-// promised checks that the pairs of delayed messages are stored, so that delayers read their topics.
+// promised checks that the pairs of delayed messages are stored, so that delayers read their
+// topics.
 func (l *ledger) promised(msgs []kafkasync.Message, knows func(*kafkasync.Message) bool) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -178,7 +179,7 @@ func (l *ledger) promised(msgs []kafkasync.Message, knows func(*kafkasync.Messag
 
 // ledgerSink is one producer that writes to the ledger.
 type ledgerSink struct {
-	sinkFunc // for what it does not need
+	sinkFunc // supplies the remaining methods
 
 	ledger  *ledger
 	ceiling func() int64

@@ -17,16 +17,18 @@ import (
 	"github.com/kafkasync/kafkasync/source/sourcetest"
 )
 
-// pageTime is how long Kafka takes for rows that exist in these tests. It takes no time for changes, except for that of slowRow.
+// pageTime is how long Kafka takes to publish existing rows in these tests. Changes take no time,
+// except for the change to slowRow.
 const pageTime, slowRow = time.Second, 99
 
-// byLength is a sink that has a partition for each length of a key.
-type byLength struct{ sinkFunc }
+// keyLengthSink is a sink that has a partition for each length of a key.
+type keyLengthSink struct{ sinkFunc }
 
-func (byLength) Partition(m *kafkasync.Message) int32 { return int32(len(m.Key)) }
+func (keyLengthSink) Partition(m *kafkasync.Message) int32 { return int32(len(m.Key)) }
 
-// beside runs do while a pipeline streams. It returns the published messages, in the order in which they became durable.
-func beside(t *testing.T, do func(db *sourcetest.Memory, out *pipeline.Outlet)) (published []kafkasync.Message) {
+// withOutlet runs do while a pipeline streams. It returns the published messages in the order in
+// which they became durable.
+func withOutlet(t *testing.T, do func(db *sourcetest.Memory, out *pipeline.Outlet)) (published []kafkasync.Message) {
 	t.Helper()
 	var mu sync.Mutex
 	publish := sinkFunc(func(ctx context.Context, msgs []kafkasync.Message) error {
@@ -45,24 +47,24 @@ func beside(t *testing.T, do func(db *sourcetest.Memory, out *pipeline.Outlet)) 
 		published = append(published, msgs...)
 		return nil
 	})
-	besideOn(t, func() sink.Sink { return byLength{publish} }, do)
+	withOutletOn(t, func() sink.Sink { return keyLengthSink{publish} }, do)
 	return published
 }
 
-// errUnfit is the error of opening a sink for which open returns nil.
-var errUnfit = errors.New("the certificate does not fit its key")
+// errOpenSink is the error for a sink for which open returns nil.
+var errOpenSink = errors.New("the certificate does not fit its key")
 
-// besideOn is beside, for a Kafka of one's own: open is called for each connection to it.
-func besideOn(t *testing.T, open func() sink.Sink, do func(db *sourcetest.Memory, out *pipeline.Outlet)) {
+// withOutletOn is like withOutlet with a custom sink. open is called for each connection.
+func withOutletOn(t *testing.T, open func() sink.Sink, do func(db *sourcetest.Memory, out *pipeline.Outlet)) {
 	t.Helper()
 	db, done := sourcetest.NewMemory(1, nil), make(chan struct{})
 	p, err := pipeline.New(pipeline.Config{
-		Name: "shop", Source: db, Router: router{}, Logger: quiet(),
+		Name: "shop", Source: db, Router: router{}, Logger: discardLogger(),
 		OpenSink: func(context.Context) (sink.Sink, error) {
 			if opened := open(); opened != nil {
 				return opened, nil
 			}
-			return nil, errUnfit
+			return nil, errOpenSink
 		},
 		Beside: func(ctx context.Context, out *pipeline.Outlet) error {
 			do(db, out)
@@ -74,7 +76,7 @@ func besideOn(t *testing.T, open func() sink.Sink, do func(db *sourcetest.Memory
 	if err != nil {
 		t.Fatal(err)
 	}
-	r := &running{db: db, cluster: newCluster(nowhere)}
+	r := &backgroundRun{db: db, cluster: newFakeCluster(noCrash)}
 	r.run(t, p)
 	<-done
 	if _, err := r.stop(); !errors.Is(err, errDone) {
@@ -82,8 +84,8 @@ func besideOn(t *testing.T, open func() sink.Sink, do func(db *sourcetest.Memory
 	}
 }
 
-// pass lets the time of a bubble pass.
-func pass(d time.Duration) { time.Sleep(d) } //nolint:forbidigo // no real time
+// sleep advances the simulated time.
+func sleep(d time.Duration) { time.Sleep(d) } //nolint:forbidigo // no real time
 
 // rowsOf returns a page of rows that were read now.
 func rowsOf(first int64, keys ...string) (page []kafkasync.Message) {
@@ -95,16 +97,16 @@ func rowsOf(first int64, keys ...string) (page []kafkasync.Message) {
 	return page
 }
 
-func TestAChangeHasAHigherNumberThanARowThatWasReadBefore(t *testing.T) {
+func TestOutlet_ChangeOutranksEarlierRead(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		published := beside(t, func(db *sourcetest.Memory, out *pipeline.Outlet) {
+		published := withOutlet(t, func(db *sourcetest.Memory, out *pipeline.Outlet) {
 			first, err := out.Number(t.Context(), 3)
 			if err != nil {
 				t.Error(err)
 			}
 			page := rowsOf(first, "1", "2", "3")
 			db.Commit(insert(2)) // while the page is on its way
-			pass(time.Second)
+			sleep(time.Second)
 			if err := out.Publish(t.Context(), page, 0); err != nil {
 				t.Error(err)
 			}
@@ -115,11 +117,11 @@ func TestAChangeHasAHigherNumberThanARowThatWasReadBefore(t *testing.T) {
 	})
 }
 
-func TestAChangeDoesNotWaitForRowsThatExist(t *testing.T) {
+func TestOutlet_DoesNotBlockChanges(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		published := beside(t, func(db *sourcetest.Memory, out *pipeline.Outlet) {
+		published := withOutlet(t, func(db *sourcetest.Memory, out *pipeline.Outlet) {
 			db.Commit(insert(2))
-			pass(pageTime)
+			sleep(pageTime)
 			time.AfterFunc(pageTime/2, func() { db.Commit(insert(3)) })
 			if err := out.Publish(t.Context(), rowsOf(1, "1"), 0); err != nil {
 				t.Error(err)
@@ -131,31 +133,33 @@ func TestAChangeDoesNotWaitForRowsThatExist(t *testing.T) {
 	})
 }
 
-func TestAPageIsPublishedInPartsWhileChangesCome(t *testing.T) {
+func TestOutlet_SplitsPageWhileChangesArrive(t *testing.T) {
 	page := []string{"a", "bb", "c", "dd"}
 	for name, tt := range map[string]struct {
 		page, want []string
 		waits      bool // a change waits for Kafka
 		over, took time.Duration
 	}{
-		"at once":                    {page: page, want: page, took: pageTime},
-		"over some time":             {page: page, want: []string{"a", "c", "bb", "dd"}, over: 10 * pageTime, took: 10 * pageTime},
-		"rests while a change waits": {page: page, want: []string{"a", "c", "bb", "dd"}, waits: true, took: (1 + 1 + 1) * pageTime}, // it rests for a second at most
+		"at once":        {page: page, want: page, took: pageTime},
+		"over some time": {page: page, want: []string{"a", "c", "bb", "dd"}, over: 10 * pageTime, took: 10 * pageTime},
+		// It rests for a second at most.
+		"rests while a change waits": {page: page, want: []string{"a", "c", "bb", "dd"}, waits: true, took: (1 + 1 + 1) * pageTime},
 		"the rest at once if Kafka is slow": {
 			page: []string{"ffffff", "a", "bb", "ccc", "dddd", "eeeee"}, want: []string{"a", "bb", "ccc", "dddd", "eeeee", "ffffff"}, waits: true, took: 4 * pageTime,
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				published := beside(t, func(db *sourcetest.Memory, out *pipeline.Outlet) {
+				published := withOutlet(t, func(db *sourcetest.Memory, out *pipeline.Outlet) {
 					db.Commit(insert(1)) // from then on it is known whether changes wait
-					pass(time.Millisecond)
-					if err := out.Publish(t.Context(), rowsOf(1, "0"), 0); err != nil { // opens the sink, which then knows the partitions
+					sleep(time.Millisecond)
+					// Opens the sink, which then knows the partitions.
+					if err := out.Publish(t.Context(), rowsOf(1, "0"), 0); err != nil {
 						t.Error(err)
 					}
 					if tt.waits {
 						db.Commit(insert(slowRow))
-						pass(time.Millisecond)
+						sleep(time.Millisecond)
 					}
 					began := time.Now()
 					if err := out.Publish(t.Context(), rowsOf(2, tt.page...), tt.over); err != nil {
@@ -173,10 +177,9 @@ func TestAPageIsPublishedInPartsWhileChangesCome(t *testing.T) {
 	}
 }
 
-// In a compacted topic the row would stay for ever if it followed its tombstone.
-func TestTheFirstPageMayBeLarge(t *testing.T) {
+func TestOutlet_AcceptsLargeFirstPage(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		published := beside(t, func(_ *sourcetest.Memory, out *pipeline.Outlet) {
+		published := withOutlet(t, func(_ *sourcetest.Memory, out *pipeline.Outlet) {
 			if err := out.Publish(t.Context(), rowsOf(1, slices.Repeat([]string{"7"}, 300)...), 0); err != nil {
 				t.Error(err)
 			}
@@ -187,16 +190,17 @@ func TestTheFirstPageMayBeLarge(t *testing.T) {
 	})
 }
 
-func TestATombstoneWaitsForRowsThatAreOnTheirWay(t *testing.T) {
+// In a compacted topic, a row published after its tombstone would stay forever.
+func TestOutlet_TombstoneWaitsForRowsInFlight(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		published := beside(t, func(db *sourcetest.Memory, out *pipeline.Outlet) {
+		published := withOutlet(t, func(db *sourcetest.Memory, out *pipeline.Outlet) {
 			db.Commit(insert(2))
-			pass(pageTime)
+			sleep(pageTime)
 			time.AfterFunc(pageTime/2, func() { db.Commit(sourcetest.Tx{{Kind: sourcetest.Delete, Row: sourcetest.Item(2, "item 2")}}) })
 			if err := out.Publish(t.Context(), rowsOf(1, "2"), 0); err != nil {
 				t.Error(err)
 			}
-			pass(pageTime)
+			sleep(pageTime)
 		})
 		if last := published[len(published)-1]; len(published) != 4 || last.Value != nil {
 			t.Errorf("got %+v, want the tombstone last", published)
@@ -204,12 +208,12 @@ func TestATombstoneWaitsForRowsThatAreOnTheirWay(t *testing.T) {
 	})
 }
 
-// A run that cannot publish rows cannot publish changes for long either.
-func TestAFailedPageEndsTheRun(t *testing.T) {
+// If rows cannot be published, changes will soon fail too.
+func TestOutlet_FailedPageEndsRun(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		refused := errors.New("refused")
 		p, err := pipeline.New(pipeline.Config{
-			Name: "shop", Source: sourcetest.NewMemory(1, nil), Router: router{}, Logger: quiet(),
+			Name: "shop", Source: sourcetest.NewMemory(1, nil), Router: router{}, Logger: discardLogger(),
 			OpenSink: sinkFunc(func(context.Context, []kafkasync.Message) error { return refused }).open,
 			Beside: func(ctx context.Context, out *pipeline.Outlet) error {
 				if err := out.Publish(ctx, rowsOf(1, "1"), 0); !errors.Is(err, refused) {
@@ -222,7 +226,7 @@ func TestAFailedPageEndsTheRun(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if err := p.Run(t.Context(), newCluster(nowhere).grant()); !errors.Is(err, refused) {
+		if err := p.Run(t.Context(), newFakeCluster(noCrash).grant()); !errors.Is(err, refused) {
 			t.Errorf("got %v, want the run to end with %v", err, refused)
 		}
 	})
@@ -235,8 +239,8 @@ func keysOf(messages []kafkasync.Message) (keys []string) {
 	return keys
 }
 
-// The changes of the log go on if Kafka refuses a single row, for example because it is too large.
-func TestARowThatKafkaRefusesEndsOnlyItsBackfill(t *testing.T) {
+// Streaming continues if Kafka rejects a single row, for example because it is too large.
+func TestOutlet_RejectedRowFailsOnlyBackfill(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		tooLarge := &kafkasync.Fault{Class: kafkasync.Stop, What: "a message is too large"}
 		opened := 0
@@ -244,13 +248,14 @@ func TestARowThatKafkaRefusesEndsOnlyItsBackfill(t *testing.T) {
 			opened++
 			broken := false
 			return sinkFunc(func(_ context.Context, msgs []kafkasync.Message) error {
-				if broken = broken || string(msgs[0].Key) == "large"; broken { // as a sink is after an error
+				// As a sink is after an error.
+				if broken = broken || string(msgs[0].Key) == "large"; broken {
 					return tooLarge
 				}
 				return nil
 			})
 		}
-		besideOn(t, open, func(_ *sourcetest.Memory, out *pipeline.Outlet) {
+		withOutletOn(t, open, func(_ *sourcetest.Memory, out *pipeline.Outlet) {
 			if err := out.Publish(t.Context(), rowsOf(1, "large"), 0); !errors.Is(err, tooLarge) {
 				t.Errorf("got %v, want %v", err, tooLarge)
 			}
@@ -264,7 +269,7 @@ func TestARowThatKafkaRefusesEndsOnlyItsBackfill(t *testing.T) {
 	})
 }
 
-func TestASinkForRowsThatDoesNotOpenLeavesTheChangesAlone(t *testing.T) {
+func TestOutlet_OpenFailureDoesNotStopStreaming(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		opened := 0
 		open := func() sink.Sink {
@@ -273,9 +278,9 @@ func TestASinkForRowsThatDoesNotOpenLeavesTheChangesAlone(t *testing.T) {
 			}
 			return sinkFunc(func(context.Context, []kafkasync.Message) error { return nil })
 		}
-		besideOn(t, open, func(_ *sourcetest.Memory, out *pipeline.Outlet) {
-			if err := out.Publish(t.Context(), rowsOf(1, "1"), 0); !errors.Is(err, errUnfit) {
-				t.Errorf("got %v, want %v", err, errUnfit)
+		withOutletOn(t, open, func(_ *sourcetest.Memory, out *pipeline.Outlet) {
+			if err := out.Publish(t.Context(), rowsOf(1, "1"), 0); !errors.Is(err, errOpenSink) {
+				t.Errorf("got %v, want %v", err, errOpenSink)
 			}
 			if err := out.Publish(t.Context(), rowsOf(2, "1"), 0); err != nil {
 				t.Errorf("the next time: got %v", err)
@@ -284,16 +289,16 @@ func TestASinkForRowsThatDoesNotOpenLeavesTheChangesAlone(t *testing.T) {
 	})
 }
 
-// A row may come into a table in a way that the log does not show, such as ATTACH PARTITION.
-func TestARowThatIsThereAgainIsNotLeftOut(t *testing.T) {
+// A row may appear in a table without a change event, as with ATTACH PARTITION.
+func TestOutlet_KeepsReinsertedRow(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		published := beside(t, func(db *sourcetest.Memory, out *pipeline.Outlet) {
+		published := withOutlet(t, func(db *sourcetest.Memory, out *pipeline.Outlet) {
 			for _, id := range []int64{2, 3} {
 				db.Commit(insert(id))
 				db.Commit(sourcetest.Tx{{Kind: sourcetest.Delete, Row: sourcetest.Item(id, fmt.Sprint("item ", id))}})
 			}
-			db.Commit(insert(3)) // the log shows that row 3 is there again
-			pass(time.Second)
+			db.Commit(insert(3)) // the stream shows that row 3 exists again
+			sleep(time.Second)
 			if err := out.Publish(t.Context(), rowsOf(1, "3", "1"), 0); err != nil {
 				t.Error(err)
 			}
@@ -304,7 +309,7 @@ func TestARowThatIsThereAgainIsNotLeftOut(t *testing.T) {
 			}
 			waited := time.Duration(0)
 			for errors.Is(out.Publish(t.Context(), rowsOf(4, "2"), 0), pipeline.ErrReadAgain) {
-				pass(time.Second)
+				sleep(time.Second)
 				waited += time.Second
 			}
 			if waited < 15*time.Second || waited > time.Minute {
@@ -323,21 +328,21 @@ func TestARowThatIsThereAgainIsNotLeftOut(t *testing.T) {
 	})
 }
 
-func TestARowThatWasChangedAMomentAgoIsKnown(t *testing.T) {
+func TestOutlet_ChangedReportsRecentChange(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		beside(t, func(db *sourcetest.Memory, out *pipeline.Outlet) {
+		withOutlet(t, func(db *sourcetest.Memory, out *pipeline.Outlet) {
 			changed := func(id string) bool {
 				m := rowsOf(1, id)[0]
 				return out.Changed(&m)
 			}
 			db.Commit(insert(2))
-			pass(time.Second)
+			sleep(time.Second)
 			if !changed("2") || changed("3") {
 				t.Error("after a change of row 2: want row 2 to be known as changed, and row 3 not")
 			}
 			for range 3 {
 				db.Commit(insert(5))
-				pass(time.Minute)
+				sleep(time.Minute)
 			}
 			if changed("2") {
 				t.Error("minutes after its change, row 2 is still taken for changed")
@@ -347,10 +352,10 @@ func TestARowThatWasChangedAMomentAgoIsKnown(t *testing.T) {
 }
 
 // In a compacted topic a row that follows its tombstone would stay for ever.
-func TestARowThatWasDeletedMeanwhileIsLeftOut(t *testing.T) {
+func TestOutlet_OmitsRowDeletedSinceRead(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		deleted := sourcetest.Tx{{Kind: sourcetest.Delete, Row: sourcetest.Item(2, "item 2")}}
-		published := beside(t, func(db *sourcetest.Memory, out *pipeline.Outlet) {
+		published := withOutlet(t, func(db *sourcetest.Memory, out *pipeline.Outlet) {
 			publish := func(page []kafkasync.Message, want error) {
 				t.Helper()
 				if err := out.Publish(t.Context(), page, 0); !errors.Is(err, want) {
@@ -358,16 +363,17 @@ func TestARowThatWasDeletedMeanwhileIsLeftOut(t *testing.T) {
 				}
 			}
 			db.Commit(insert(2))
-			pass(time.Second)
+			sleep(time.Second)
 			page, sweep, late := rowsOf(1, "1", "2", "3"), rowsOf(4, "2"), rowsOf(5, "4")
 			sweep[0].Sweep = 1
 			publish(rowsOf(1, "2"), nil) // the row was not deleted
 			db.Commit(deleted)
-			pass(time.Second)
+			sleep(time.Second)
 			publish(page, nil)
 			publish(sweep, pipeline.ErrReadAgain) // the sweep needs another row
-			pass(20 * time.Second)
-			publish(late, pipeline.ErrReadAgain) // tombstones from after its reading may be forgotten
+			sleep(20 * time.Second)
+			// Tombstones from after its reading may be forgotten.
+			publish(late, pipeline.ErrReadAgain)
 			publish(rowsOf(6, "5"), nil)
 		})
 		var keys []string

@@ -9,20 +9,22 @@ import (
 	"github.com/kafkasync/kafkasync/sink"
 )
 
-// Pairs stores in the cluster which topics carry which delays. Delayers subscribe only to these topics.
+// Pairs stores in the cluster which topics carry which delays. Delayers subscribe only to these
+// topics.
 type Pairs interface {
 	// Use returns once a quorum has stored the pair.
 	Use(ctx context.Context, pair kafkasync.Pair) error
 }
 
-// pairRegistry stores a pair in the cluster before the first message that carries it is published: once that message
-// is acknowledged, it must be published again after its delay, and delayers only read the topics of stored pairs.
-// Each run stores each pair once more, because the topic may have been deleted and created again since.
+// pairRegistry registers a pair of topic and delay in the cluster before the first message with
+// that pair is published. Once acknowledged, the message must be resent after its delay, and
+// delayers read only the topics of registered pairs. Each run registers its pairs again, because a
+// topic may have been recreated.
 type pairRegistry struct {
 	sink  sink.Sink
 	pairs Pairs
 
-	last   topicDelay // neighbouring messages mostly share a topic
+	last   topicDelay // consecutive messages usually share a topic
 	stored map[topicDelay]bool
 }
 

@@ -12,11 +12,11 @@ import (
 	"github.com/kafkasync/kafkasync/source/sourcetest"
 )
 
-func TestAPairBecomesKnownOnceARunWithWhereItsTopicEnds(t *testing.T) {
+func TestPairRegistry_RegistersOncePerRunWithEndOffsets(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		db := sourcetest.NewMemory(10, nil)
 		topics := &sinktest.Memory{Partitions: 2}
-		cluster := newCluster(nowhere)
+		cluster := newFakeCluster(noCrash)
 		open := func(ctx context.Context) (sink.Sink, error) { return topics.Open(ctx) }
 		for run := range 2 {
 			ctx, cancel := context.WithCancelCause(t.Context())
@@ -50,12 +50,12 @@ func TestAPairBecomesKnownOnceARunWithWhereItsTopicEnds(t *testing.T) {
 	})
 }
 
-func TestAPairThatTheClusterDoesNotStoreEndsTheRunBeforeAnythingIsPublished(t *testing.T) {
+func TestPairRegistry_FailureEndsRunBeforePublishing(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		db := sourcetest.NewMemory(10, nil)
 		topics := &sinktest.Memory{}
 		errQuorum := errors.New("no quorum")
-		cluster := newCluster(func(name string) error {
+		cluster := newFakeCluster(func(name string) error {
 			if name == "Use, before" {
 				return errQuorum
 			}

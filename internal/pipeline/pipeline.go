@@ -4,10 +4,10 @@
 //	publisher: batch -> route -> pairs known -> seq -> sink.Publish -> acked position
 //	committer: acked position -> lease.Commit (Raft) -> stream.Confirm (database)
 //
-// It guarantees that at all times, even after a failure, confirmed <= committed <= acknowledged <= read; that
-// a batch is published only while the lease is held when its publishing begins; and that memory is bounded by two
-// batches. It never skips a change, never retries (the caller restarts it from the checkpoint), and
-// never uses a sink for a second run.
+// It guarantees that at all times, even after a failure, confirmed <= committed <= acknowledged <=
+// read; that a batch is published only while the lease is held when its publishing begins; and that
+// memory is bounded by two batches. It never skips a change, never retries (the caller restarts it
+// from the checkpoint), and never uses a sink for a second run.
 package pipeline
 
 import (
@@ -25,41 +25,46 @@ import (
 )
 
 const (
-	commitEvery = 200 * time.Millisecond
-	// After the lease has ended, the batch in flight gets this long to become durable. The next run repeats it otherwise.
+	defaultCommitInterval = 200 * time.Millisecond
+	// flightGrace is how long the batch in flight may take to become durable after the lease has
+	// ended. Otherwise the next run republishes it.
 	flightGrace = 5 * time.Second
-	// Long enough for a commit while there is a quorum; it bounds the wait if there is none.
+	// lastCommitTimeout is ample for a commit with a quorum, and bounds the wait without one.
 	lastCommitTimeout = 2 * time.Second
 )
 
-// Router turns a change into its messages. *route.Router is one.
+// Router turns a change into its messages. *route.Router implements it.
 type Router interface {
-	// Append appends the messages of the change to dst. Their memory is that of
-	// the change's batch and of buf, and valid until buf is reset. Seq is not set.
+	// Append appends the change's messages to dst, without setting Seq. The messages share memory
+	// with the change's batch and with buf, and are valid until buf is reset.
 	Append(dst []kafkasync.Message, buf *route.Buffer, c *source.Change) ([]kafkasync.Message, error)
 	touches
 }
 
 // Config holds the parts of a pipeline. Name, Source, OpenSink, Router and Logger must be set.
 type Config struct {
-	Name     string
-	Source   source.Source
-	OpenSink func(context.Context) (sink.Sink, error) // called once for each run, and once more if Beside publishes
+	Name   string
+	Source source.Source
+	// OpenSink is called once for each run, and once more for each Outlet that publishes.
+	OpenSink func(context.Context) (sink.Sink, error)
 	Router   Router
-	// Topics returns the topics of the tables that the source covers; it is called when the source is open. Default:
-	// topics are first known with their first message.
+	// Topics returns the topics of the covered tables. It is called after the source has been
+	// opened. By default, a topic is not known until its first message.
 	Topics func(ctx context.Context) ([]string, error)
-	// Carried returns which of the tables each topic carries. Default: none is known, so nobody notices if Kafka loses what it had acknowledged.
+	// Carried groups the given tables by topic. If it is nil, the loss of acknowledged messages in
+	// Kafka goes undetected.
 	Carried func(tables []string) map[string][]string
-	// Beside runs while the log is read; backfills publish existing rows through out. An error ends the run. Default: nothing.
+	// Beside, if set, runs concurrently with streaming. Backfills publish existing rows through
+	// out. An error ends the run.
 	Beside func(ctx context.Context, out *Outlet) error
-	// LookUp stores that the rows of a lookup have to be published, which Beside does. If it fails, a gap of the table is stored instead.
-	// A Fault means that no lookup can be stored now.
+	// LookUp queues a backfill of the related rows that a touch selects; Beside executes it. If
+	// LookUp fails, a gap is recorded for the table instead. A Fault means that no such backfill
+	// can be queued at the moment.
 	LookUp      func(ctx context.Context, l route.Lookup) error
 	Dependents  Dependents
-	CommitEvery time.Duration // between two checkpoints; default 200 ms
-	// CheckTopicsEvery is the time between two checks whether Kafka has lost messages; default 1 minute. A topic that is written to
-	// shows a loss at once.
+	CommitEvery time.Duration // checkpoint interval; default 200 ms
+	// CheckTopicsEvery is the interval between checks for messages that Kafka has lost; default 1
+	// minute. A loss in a topic that is being written to is detected at once.
 	CheckTopicsEvery time.Duration
 	Logger           *slog.Logger
 }
@@ -82,7 +87,7 @@ func New(cfg Config) (*Pipeline, error) {
 	case cfg.CommitEvery < 0:
 		return nil, fmt.Errorf("pipeline %s: the checkpoint interval must be positive, but is %v", cfg.Name, cfg.CommitEvery)
 	case cfg.CommitEvery == 0:
-		cfg.CommitEvery = commitEvery
+		cfg.CommitEvery = defaultCommitInterval
 	}
 	if cfg.CheckTopicsEvery <= 0 {
 		cfg.CheckTopicsEvery = time.Minute
@@ -110,15 +115,17 @@ func (p *Pipeline) Hurry() {
 // Status returns the pipeline's status, which covers all of its runs.
 func (p *Pipeline) Status() *Status { return p.status }
 
-// Run carries changes under one lease, beginning at its position, until ctx ends or something fails. It returns the
-// cause of ctx, or the first error. ctx must end with the lease. Reading stops at once; the batch in flight has 5 s
-// more to become durable, the last checkpoint 2 s after that. Only one call may run at a time.
+// Run streams changes under one lease, starting at the lease's position, until ctx is canceled or
+// an error occurs. It returns the cause of ctx, or the first error. ctx must be canceled when the
+// lease ends. Reading then stops at once, the batch in flight gets 5 s to become durable, and the
+// final checkpoint another 2 s. Run must not be called concurrently.
 func (p *Pipeline) Run(ctx context.Context, lease Lease) error {
 	p.status.begin(lease.Epoch(), lease.Position(), time.Now())
 	p.status.starting()
 	err := p.run(ctx, lease)
 	if ctx.Err() != nil && errors.Is(err, ctx.Err()) {
-		err = context.Cause(ctx) // libraries return "context canceled"; the cause is the real reason
+		// Libraries return "context canceled", which hides the real reason.
+		err = context.Cause(ctx)
 	}
 	if errors.Is(err, ErrRestart) {
 		p.status.SetState(Starting, nil)
@@ -143,7 +150,7 @@ func (p *Pipeline) run(ctx context.Context, held Lease) error {
 	}
 	defer p.close("sink", out)
 	if fresh {
-		// Check Kafka before a slot is created: if Kafka is away, an unused slot would keep the database from dropping its log.
+		// Check Kafka before creating a slot. If Kafka is down, the unused slot would retain WAL.
 		if err := out.Prepare(ctx, nil); err != nil {
 			return fmt.Errorf("preparing the topics: %w", err)
 		}
@@ -166,7 +173,7 @@ func (p *Pipeline) run(ctx context.Context, held Lease) error {
 	if err := out.Prepare(ctx, topics); err != nil {
 		return fmt.Errorf("preparing the topics: %w", err)
 	}
-	known := p.remember(lease, out, fresh)
+	known := p.newTopicMonitor(lease, out, fresh)
 	if err := known.begin(ctx); err != nil {
 		return err
 	}
@@ -175,8 +182,9 @@ func (p *Pipeline) run(ctx context.Context, held Lease) error {
 	return p.carry(ctx, lease, from, stream, out, known)
 }
 
-// start returns the position to read from. Before the first reading, the source is prepared and its position is
-// committed: otherwise a run after a crash would start at a later position, and the changes in between would be lost.
+// start returns the position to read from. On the first run, it prepares the source and commits the
+// initial position. Otherwise a run after a crash would start at a later position, and the changes
+// in between would be lost.
 func (p *Pipeline) start(ctx context.Context, lease Lease) (source.Position, error) {
 	if from := lease.Position(); from != "" {
 		return from, nil
@@ -188,8 +196,8 @@ func (p *Pipeline) start(ctx context.Context, lease Lease) (source.Position, err
 	if head == "" {
 		return "", errors.New("preparing the source: the database reports no WAL or binlog position")
 	}
-	// Register the gaps before the position is committed, and in the same run: else a crash between the two would
-	// lose the fact that the existing rows were never published.
+	// Record the gaps before committing the position, and in the same run. Otherwise a crash in
+	// between would lose the fact that the existing rows were never published.
 	if !lease.GaveUp() {
 		if err := registerExisting(ctx, lease, head); err != nil {
 			return "", err
@@ -202,7 +210,8 @@ func (p *Pipeline) start(ctx context.Context, lease Lease) (source.Position, err
 	return head, nil
 }
 
-// registerExisting adds a gap for each covered table: the rows that exist at the first position.
+// registerExisting records a gap for each covered table, which stands for the rows that exist at
+// the initial position.
 func registerExisting(ctx context.Context, lease Lease, head source.Position) error {
 	covered := lease.Covered()
 	gaps := make([]source.Gap, len(covered))
@@ -218,23 +227,27 @@ func registerExisting(ctx context.Context, lease Lease, head source.Position) er
 	return nil
 }
 
-// close closes a part at the end of a run, and only logs an error, because the run's result is known already.
+// close closes a part at the end of a run, and only logs an error, because the run's result is
+// known already.
 func (p *Pipeline) close(what string, c io.Closer) {
 	if err := c.Close(); err != nil {
 		p.log.Warn("a pipeline component could not be closed", "part", what, "err", err)
 	}
 }
 
-// Checkpoint is a pipeline's position in its source, stored in the cluster. Only the holder of the pipeline's lease has one.
+// Checkpoint is a pipeline's position in its source, stored in the cluster. Only the holder of the
+// pipeline's lease has one.
 type Checkpoint interface {
-	// Position returns the position that was committed last, by any node; "" before the first commit.
+	// Position returns the position that was committed last, by any node; "" before the first
+	// commit.
 	Position() source.Position
-	// GaveUp reports whether changes were given up that are not recorded as gaps yet. The commit of the next position records them.
+	// GaveUp reports whether there are skipped changes that have not been recorded as gaps yet.
+	// Committing the next position records them.
 	GaveUp() bool
 	// Epoch returns the number of this grant of the pipeline's lease.
 	Epoch() uint64
-	// Commit returns once a quorum has stored p. Committing the same position twice is harmless. It fails if another
-	// lease has been granted since.
+	// Commit returns once a quorum has stored p. Committing the same position twice is harmless. It
+	// fails if another lease has been granted since.
 	Commit(ctx context.Context, p source.Position) error
 }
 

@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"slices"
-	"sync"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -18,78 +17,9 @@ import (
 	"github.com/kafkasync/kafkasync/source/sourcetest"
 )
 
-// running is one run in the background of a test.
-type running struct {
-	db      *sourcetest.Memory
-	cluster *cluster
-	p       *pipeline.Pipeline
-	end     context.CancelCauseFunc
-	ended   chan error
-}
-
-// start runs a pipeline over an empty database of which one row is a batch.
-func start(t *testing.T, publish sinkFunc) *running {
-	t.Helper()
-	r := &running{db: sourcetest.NewMemory(1, nil), cluster: newCluster(nowhere)}
-	r.run(t, newPipeline(t, r.db, publish.open))
-	synctest.Wait()
-	return r
-}
-
-func (r *running) run(t *testing.T, p *pipeline.Pipeline) {
-	ctx, end := context.WithCancelCause(t.Context())
-	r.p, r.end, r.ended = p, end, make(chan error, 1)
-	go func() { r.ended <- p.Run(ctx, r.cluster.grant()) }()
-}
-
-func (r *running) position() source.Position {
-	r.cluster.mu.Lock()
-	defer r.cluster.mu.Unlock()
-	return r.cluster.position
-}
-
-// stop ends the run and returns how long that took, and its error.
-func (r *running) stop() (time.Duration, error) {
-	began := time.Now()
-	r.end(errDone)
-	err := <-r.ended
-	return time.Since(began), err
-}
-
-func accept(context.Context, []kafkasync.Message) error { return nil }
-
-// held is a sink whose publishes wait to be released.
-type held struct {
-	release chan error
-	mu      sync.Mutex
-	began   []string // keys
-}
-
-func newHeld() *held { return &held{release: make(chan error)} }
-
-func (h *held) publish(ctx context.Context, msgs []kafkasync.Message) error {
-	h.mu.Lock()
-	for i := range msgs {
-		h.began = append(h.began, string(msgs[i].Key))
-	}
-	h.mu.Unlock()
-	select {
-	case err := <-h.release:
-		return err
-	case <-ctx.Done():
-		return ctx.Err()
-	}
-}
-
-func (h *held) keys() []string {
-	h.mu.Lock()
-	defer h.mu.Unlock()
-	return slices.Clone(h.began)
-}
-
-func TestReadingGoesOneBatchAheadOfPublishing(t *testing.T) {
+func TestRun_ReadsOneBatchAhead(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		h := newHeld()
+		h := newBlockingSink()
 		read := 0
 		db := sourcetest.NewMemory(1, func(p sourcetest.Point) error {
 			if p == sourcetest.AfterNext {
@@ -97,7 +27,7 @@ func TestReadingGoesOneBatchAheadOfPublishing(t *testing.T) {
 			}
 			return nil
 		})
-		r := &running{db: db, cluster: newCluster(nowhere)}
+		r := &backgroundRun{db: db, cluster: newFakeCluster(noCrash)}
 		r.run(t, newPipeline(t, db, sinkFunc(h.publish).open))
 		synctest.Wait()
 		for id := range int64(5) {
@@ -139,8 +69,8 @@ func (r slowRouter) Append(dst []kafkasync.Message, buf *route.Buffer, c *source
 	return r.router.Append(dst, buf, c)
 }
 
-// An operator's way past a stop may give up the changes that are not published by then.
-func TestWhatWasReadBeforeAStopIsPublished(t *testing.T) {
+// The operator's recovery from a stop may skip the changes that are still unpublished.
+func TestRun_PublishesPendingBatchesBeforeStop(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		stop := &kafkasync.Fault{Class: kafkasync.Stop, What: "a row is too large"}
 		read := 0
@@ -154,14 +84,14 @@ func TestWhatWasReadBeforeAStopIsPublished(t *testing.T) {
 			return nil
 		})
 		published := 0
-		p, err := pipeline.New(pipeline.Config{Name: "shop", Source: db, Router: slowRouter{}, Logger: quiet(), OpenSink: sinkFunc(func(_ context.Context, msgs []kafkasync.Message) error {
+		p, err := pipeline.New(pipeline.Config{Name: "shop", Source: db, Router: slowRouter{}, Logger: discardLogger(), OpenSink: sinkFunc(func(_ context.Context, msgs []kafkasync.Message) error {
 			published += len(msgs)
 			return nil
 		}).open})
 		if err != nil {
 			t.Fatal(err)
 		}
-		r := &running{db: db, cluster: newCluster(nowhere)}
+		r := &backgroundRun{db: db, cluster: newFakeCluster(noCrash)}
 		r.run(t, p)
 		synctest.Wait()
 		for id := range int64(3) {
@@ -176,9 +106,9 @@ func TestWhatWasReadBeforeAStopIsPublished(t *testing.T) {
 	})
 }
 
-func TestFlightIsGivenUpAfterItsGrace(t *testing.T) {
+func TestRun_AbandonsBatchAfterFlightGrace(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		h := newHeld()
+		h := newBlockingSink()
 		r := start(t, h.publish)
 		head := r.position()
 		r.db.Commit(insert(1))
@@ -193,7 +123,7 @@ func TestFlightIsGivenUpAfterItsGrace(t *testing.T) {
 	})
 }
 
-func TestIdlePipelineEndsAtOnceAndCommitsOnlyWhatIsNew(t *testing.T) {
+func TestRun_IdleStopsAtOnceAndCommitsOnlyNewPositions(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := start(t, accept)
 		r.db.Commit(insert(1))
@@ -218,9 +148,9 @@ func TestIdlePipelineEndsAtOnceAndCommitsOnlyWhatIsNew(t *testing.T) {
 }
 
 // A batch without changes must not move the checkpoint past one that is still in flight.
-func TestEmptyBatchWaitsForItsTurn(t *testing.T) {
+func TestRun_EmptyBatchWaitsForEarlierBatches(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		h := newHeld()
+		h := newBlockingSink()
 		r := start(t, h.publish)
 		head := r.position()
 		r.db.Commit(insert(1))
@@ -244,13 +174,14 @@ func TestEmptyBatchWaitsForItsTurn(t *testing.T) {
 	})
 }
 
-func TestNothingIsPublishedOnceTheLeaseIsLost(t *testing.T) {
+func TestRun_PublishesNothingAfterLeaseLoss(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		published := 0
-		r := &running{db: sourcetest.NewMemory(10, nil)}
-		r.cluster = newCluster(func(name string) error {
+		r := &backgroundRun{db: sourcetest.NewMemory(10, nil)}
+		r.cluster = newFakeCluster(func(name string) error {
 			if name == "Raise, after" {
-				r.end(errDone) // the lease ends while the ceiling is raised, between two checks of the context
+				// The lease ends while the ceiling is raised, between two checks of the context.
+				r.end(errDone)
 			}
 			return nil
 		})
@@ -266,12 +197,12 @@ func TestNothingIsPublishedOnceTheLeaseIsLost(t *testing.T) {
 	})
 }
 
-func TestRunEndsWithItsFirstCause(t *testing.T) {
+func TestRun_ReturnsFirstCause(t *testing.T) {
 	refused := errors.New("the broker refuses it")
 	for name, tt := range map[string]struct {
 		publish sinkFunc
 		router  router
-		disturb func(*running)
+		disturb func(*backgroundRun)
 		want    error
 	}{
 		"publish": {
@@ -279,16 +210,16 @@ func TestRunEndsWithItsFirstCause(t *testing.T) {
 			want:    refused,
 		},
 		"route":  {publish: accept, router: router{refuse: "m2"}, want: errRefused},
-		"fenced": {publish: accept, disturb: func(r *running) { r.cluster.grant() }},
-		"source": {publish: accept, disturb: func(r *running) { r.db.Disconnect() }},
+		"fenced": {publish: accept, disturb: func(r *backgroundRun) { r.cluster.grant() }},
+		"source": {publish: accept, disturb: func(r *backgroundRun) { r.db.Disconnect() }},
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				r := &running{db: sourcetest.NewMemory(10, nil), cluster: newCluster(nowhere)}
+				r := &backgroundRun{db: sourcetest.NewMemory(10, nil), cluster: newFakeCluster(noCrash)}
 				closed := 0
 				p, err := pipeline.New(pipeline.Config{
-					Name: "shop", Source: r.db, Router: tt.router, Logger: quiet(),
-					OpenSink: func(context.Context) (sink.Sink, error) { return &counted{tt.publish, &closed}, nil },
+					Name: "shop", Source: r.db, Router: tt.router, Logger: discardLogger(),
+					OpenSink: func(context.Context) (sink.Sink, error) { return &closeCountingSink{tt.publish, &closed}, nil },
 				})
 				if err != nil {
 					t.Fatal(err)
@@ -320,20 +251,20 @@ func TestRunEndsWithItsFirstCause(t *testing.T) {
 	}
 }
 
-// counted is a sink that counts how often it is closed.
-type counted struct {
+// closeCountingSink is a sink that counts how often it is closed.
+type closeCountingSink struct {
 	sinkFunc
 	closed *int
 }
 
-func (c *counted) Close() error {
+func (c *closeCountingSink) Close() error {
 	*c.closed++
 	return nil
 }
 
-func TestSinkIsOpenedBeforeTheServerIsPrepared(t *testing.T) {
+func TestRun_OpensSinkBeforePreparingSource(t *testing.T) {
 	away := errors.New("kafka is away")
-	db, c := sourcetest.NewMemory(1, nil), newCluster(nowhere)
+	db, c := sourcetest.NewMemory(1, nil), newFakeCluster(noCrash)
 	p := newPipeline(t, db, func(context.Context) (sink.Sink, error) { return nil, away })
 	if err := p.Run(t.Context(), c.grant()); !errors.Is(err, away) {
 		t.Fatalf("got the error %v, want %v", err, away)
@@ -343,19 +274,19 @@ func TestSinkIsOpenedBeforeTheServerIsPrepared(t *testing.T) {
 	}
 }
 
-func TestCauseOfTheContextIsReturnedAlsoWhileOpening(t *testing.T) {
+func TestRun_ReturnsContextCauseWhileOpening(t *testing.T) {
 	lost := errors.New("the lease is lost")
 	ctx, end := context.WithCancelCause(t.Context())
 	end(lost)
 	p := newPipeline(t, sourcetest.NewMemory(1, nil), func(ctx context.Context) (sink.Sink, error) { return nil, ctx.Err() })
-	if err := p.Run(ctx, newCluster(nowhere).grant()); !errors.Is(err, lost) {
+	if err := p.Run(ctx, newFakeCluster(noCrash).grant()); !errors.Is(err, lost) {
 		t.Errorf("got the error %v, want %v", err, lost)
 	}
 }
 
-func TestNewRefusesWhatIsMissing(t *testing.T) {
+func TestNew_RejectsIncompleteConfig(t *testing.T) {
 	whole := pipeline.Config{
-		Name: "shop", Source: sourcetest.NewMemory(1, nil), OpenSink: sinkFunc(accept).open, Router: router{}, Logger: quiet(),
+		Name: "shop", Source: sourcetest.NewMemory(1, nil), OpenSink: sinkFunc(accept).open, Router: router{}, Logger: discardLogger(),
 	}
 	if _, err := pipeline.New(whole); err != nil {
 		t.Fatalf("got the error %v, want none", err)
@@ -377,8 +308,8 @@ func TestNewRefusesWhatIsMissing(t *testing.T) {
 }
 
 // A source that stores no position itself (a binlog) would start at a later "now" after a crash.
-func TestFirstPositionIsCommittedBeforeTheSourceIsOpened(t *testing.T) {
-	c := newCluster(nowhere)
+func TestRun_CommitsInitialPositionBeforeOpen(t *testing.T) {
+	c := newFakeCluster(noCrash)
 	var opened source.Position
 	db := sourcetest.NewMemory(1, func(p sourcetest.Point) error {
 		if p == sourcetest.BeforeOpen {
@@ -397,10 +328,10 @@ func TestFirstPositionIsCommittedBeforeTheSourceIsOpened(t *testing.T) {
 }
 
 // The clock of the new node is behind that of the old one.
-func TestSequenceStartsAtTheFloorOfItsLease(t *testing.T) {
+func TestSequence_StartsAtLeaseFloor(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var got []int64
-		r := &running{db: sourcetest.NewMemory(10, nil), cluster: newCluster(nowhere)}
+		r := &backgroundRun{db: sourcetest.NewMemory(10, nil), cluster: newFakeCluster(noCrash)}
 		floor := time.Now().Add(time.Hour).UnixMicro()
 		r.cluster.ceiling = floor
 		r.run(t, newPipeline(t, r.db, sinkFunc(func(_ context.Context, msgs []kafkasync.Message) error {

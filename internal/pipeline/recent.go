@@ -10,34 +10,38 @@ import (
 )
 
 const (
-	// rememberFor is how long a tombstone is remembered, at least.
+	// rememberFor is the minimum time for which a tombstone is remembered.
 	rememberFor = 30 * time.Second
-	// maxPageAge is the age up to which a page can be checked against the tombstones. The rest of rememberFor allows
-	// for a server that sends a delete to readers of its log before other sessions see it.
+	// maxPageAge is the maximum age of a page that can be checked against the tombstones. The
+	// remainder of rememberFor allows for a server that streams a delete before other sessions can
+	// see it.
 	maxPageAge = 15 * time.Second
 	// maxTombstones bounds each of the two sets of keys.
 	maxTombstones = 50_000
 )
 
-// recentTombstones holds the keys whose tombstones were published lately. If a row is read before its delete, and
-// published after its tombstone, it stays in a compacted topic for ever. So the outlet leaves out rows that were deleted since they were
-// read, and holds the lock until the others are durable: a tombstone that comes meanwhile waits for them.
+// recentTombstones holds the keys of recently published tombstones. A row that is read before its
+// delete but published after its tombstone would stay in a compacted topic forever. The outlet
+// therefore omits rows deleted since they were read, and holds the lock until the other rows are
+// durable, so that a concurrent tombstone is published after them.
 type recentTombstones struct {
-	locked chan struct{} // has one element while the lock is held; only add writes the rest, for a single goroutine
+	// locked holds one element while the lock is held. Only add writes the other fields, always
+	// from the same goroutine.
+	locked chan struct{}
 
-	recent, older map[tombstoneKey]*deletion // keys are added to recent; rotate makes it older
+	recent, older map[tombstoneKey]*deletion // rotate moves recent to older
 	rotatedAt     time.Time                  // when recent was created
 	newest        time.Time                  // time of the last tombstone
-	overflowedAt  time.Time                  // when a tombstone was last left out because recent was full
+	overflowedAt  time.Time                  // when a tombstone last did not fit in recent
 	topics        map[string]time.Time       // time of the last tombstone, by topic
 }
 
 type tombstoneKey struct{ topic, key string }
 
-// deletion is what is known of a key with a tombstone.
+// deletion records the latest tombstone of a key.
 type deletion struct {
-	at    time.Time // when the tombstone was published
-	again bool      // a change has published the row again since
+	at         time.Time // when the tombstone was published
+	reinserted bool      // a later change has published the row again
 }
 
 func newRecentTombstones() *recentTombstones {
@@ -55,12 +59,12 @@ func (g *recentTombstones) lock(ctx context.Context) error {
 
 func (g *recentTombstones) unlock() { <-g.locked }
 
-// remember adds the tombstones among messages that are about to be published. If there are any, or rows that come back after theirs, it
-// waits for the rows that the outlet is publishing.
+// remember records the tombstones among messages that are about to be published. If the messages
+// include tombstones or reinserted rows, it first waits for the rows that the outlet is publishing.
 func (g *recentTombstones) remember(ctx context.Context, messages []kafkasync.Message, now time.Time) error {
 	deleted := now.Sub(g.newest) < 2*rememberFor
 	first := 0
-	for first < len(messages) && messages[first].Value != nil && (!deleted || !g.comesBack(&messages[first])) {
+	for first < len(messages) && messages[first].Value != nil && (!deleted || !g.reinserts(&messages[first])) {
 		first++
 	}
 	if first == len(messages) {
@@ -79,7 +83,7 @@ func (g *recentTombstones) add(messages []kafkasync.Message, now time.Time) {
 		m := &messages[i]
 		if m.Value != nil {
 			if d := g.find(m); d != nil && m.Op != kafkasync.Deleted {
-				d.again = true
+				d.reinserted = true
 			}
 			continue
 		}
@@ -93,7 +97,7 @@ func (g *recentTombstones) add(messages []kafkasync.Message, now time.Time) {
 	}
 }
 
-// find returns the last deletion of a message's row; nil if it was not deleted lately.
+// find returns the latest deletion of a message's row, or nil if the row was not deleted recently.
 func (g *recentTombstones) find(m *kafkasync.Message) *deletion {
 	name := tombstoneKey{m.Topic, string(m.Key)}
 	if d := g.recent[name]; d != nil {
@@ -102,13 +106,13 @@ func (g *recentTombstones) find(m *kafkasync.Message) *deletion {
 	return g.older[name]
 }
 
-// comesBack reports whether a change publishes a row again that was deleted lately.
-func (g *recentTombstones) comesBack(m *kafkasync.Message) bool {
+// reinserts reports whether m is the first message to publish a recently deleted row again.
+func (g *recentTombstones) reinserts(m *kafkasync.Message) bool {
 	if m.Op == kafkasync.Deleted {
 		return false
 	}
 	d := g.find(m)
-	return d != nil && !d.again
+	return d != nil && !d.reinserted
 }
 
 // rotate drops the older keys once the recent ones cover rememberFor.
@@ -118,12 +122,13 @@ func (g *recentTombstones) rotate(now time.Time) {
 	}
 }
 
-// withoutDeleted returns the messages, in the same slice, without the rows that were deleted since they were read.
+// withoutDeleted returns the messages, in the same slice, without the rows that were deleted since
+// they were read.
 func (g *recentTombstones) withoutDeleted(messages []kafkasync.Message, now time.Time) ([]kafkasync.Message, error) {
 	if len(messages) == 0 {
 		return nil, nil
 	}
-	last, has := g.topics[messages[0].Topic] // rows of one table have one topic
+	last, has := g.topics[messages[0].Topic] // all rows of a table share a topic
 	if !has || now.Sub(last) > 2*rememberFor {
 		return messages, nil
 	}
@@ -133,23 +138,26 @@ func (g *recentTombstones) withoutDeleted(messages []kafkasync.Message, now time
 	kept := messages[:0]
 	for _, m := range messages {
 		switch d := g.find(&m); {
-		case d == nil || d.again:
+		case d == nil || d.reinserted:
 			kept = append(kept, m)
 		case m.Sweep != 0 || d.at.Before(m.Committed):
-			// The row is there although its tombstone came before it was read, and no change has published it since: it may have come in
-			// a way that the log does not show, such as ATTACH PARTITION, or the session that read it did not see the delete yet. It is
-			// read again until the tombstone is forgotten. A sweep is about the whole table, and must not be left out.
+			// The row exists although it was read after its tombstone, and no change has published
+			// it since. Either it appeared without a change event, as with ATTACH PARTITION, or the
+			// reading session did not see the delete yet. It is reread until the tombstone is
+			// forgotten. A sweep message applies to the whole table, so it must never be omitted.
 			return nil, ErrReadAgain
 		}
 	}
 	return kept, nil
 }
 
-// changedRows remembers the rows whose changes have a delay message that is still to come, as far as this run has published them. A consumer
-// that loads from a replica may have loaded such a row too early, and the delay message repairs that. The message of a backfill has a higher number
-// than that delay message, so a store with versions refuses the delay message, unless this message has one as well.
+// changedRows tracks the rows for which this run has published a change whose delay message is
+// still pending. A consumer that reads from a replica may have loaded such a row too early, and
+// relies on the delay message to correct that. But a backfill message for the row has a higher
+// sequence number, so a versioned store would reject the pending delay message. The backfill
+// message therefore needs a delay message of its own.
 //
-// It may take another row for a changed one: that costs a delay message. One goroutine calls add, others may call has.
+// A false positive only costs an extra delay message. One goroutine calls add; any may call has.
 type changedRows struct {
 	seed          maphash.Seed
 	recent, older atomic.Pointer[rowSet]
@@ -157,7 +165,7 @@ type changedRows struct {
 	longest       time.Duration // the longest delay of a message so far
 }
 
-// rowSet holds a bit for each hash of a row.
+// rowSet is a bit set indexed by the hash of a row.
 type rowSet [1 << 16]atomic.Uint64
 
 func newChangedRows() *changedRows {
@@ -167,7 +175,7 @@ func newChangedRows() *changedRows {
 	return c
 }
 
-// add remembers the rows of changes that are about to get their numbers.
+// add records the rows of messages that are about to be numbered.
 func (c *changedRows) add(messages []kafkasync.Message, now time.Time) {
 	for i := range messages {
 		delay := messages[i].Delay
@@ -179,18 +187,18 @@ func (c *changedRows) add(messages []kafkasync.Message, now time.Time) {
 			c.recent.Store(new(rowSet))
 			c.rotatedAt = now
 		}
-		word, bit := c.place(&messages[i])
+		word, bit := c.bitOf(&messages[i])
 		c.recent.Load()[word].Or(bit)
 	}
 }
 
-// has reports whether a message is about one of the rows.
+// has reports whether the message's row may have been recorded.
 func (c *changedRows) has(m *kafkasync.Message) bool {
-	word, bit := c.place(m)
+	word, bit := c.bitOf(m)
 	return (c.recent.Load()[word].Load()|c.older.Load()[word].Load())&bit != 0
 }
 
-func (c *changedRows) place(m *kafkasync.Message) (word int, bit uint64) {
+func (c *changedRows) bitOf(m *kafkasync.Message) (word int, bit uint64) {
 	hash := maphash.Bytes(c.seed, m.Key) ^ 3*maphash.String(c.seed, m.Table)
 	return int(hash>>6) & (len(rowSet{}) - 1), 1 << (hash & 63)
 }

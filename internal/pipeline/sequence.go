@@ -10,16 +10,18 @@ import (
 )
 
 const (
-	// The ceiling is raised far enough ahead that this takes one Raft commit in about 30 seconds, and not further, so
-	// that the clock soon passes the old ceiling if the cluster's state was wiped.
+	// The ceiling is raised to ceilingAhead once less than ceilingLow is left, which costs one Raft
+	// commit about every 30 seconds. A larger reserve would make the clock take longer to pass the
+	// old ceiling after the cluster's state is wiped.
 	ceilingAhead = int64(60 * time.Second / time.Microsecond)
 	ceilingLow   = int64(30 * time.Second / time.Microsecond)
-	// Consumers in other languages hold numbers as float64, which is exact only up to here.
+	// Consumers in other languages may parse numbers as float64, which is exact only up to 2^53.
 	sequenceEnd = int64(1) << 53
 )
 
-// sequence numbers the messages of a lease: each gets max(last+1, microseconds since 1970), always below a ceiling
-// that was committed before. So the next lease, which starts at that ceiling, uses higher numbers only.
+// sequence numbers the messages of a lease. Each gets max(last+1, microseconds since 1970), always
+// below a ceiling that was committed beforehand. The next lease starts at that ceiling, so its
+// numbers are always higher.
 type sequence struct {
 	mu   sync.Mutex
 	last int64
@@ -27,7 +29,8 @@ type sequence struct {
 
 func newSequence(floor int64) *sequence { return &sequence{last: floor - 1} }
 
-// stamp numbers the messages, and raises the ceiling first if it is near. A tombstone gets the number of the message before it.
+// stamp numbers the messages, and raises the ceiling first if it is near. A tombstone gets the
+// number of the message before it.
 func (s *sequence) stamp(ctx context.Context, c Ceiling, msgs []kafkasync.Message, now time.Time) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -44,7 +47,7 @@ func (s *sequence) stamp(ctx context.Context, c Ceiling, msgs []kafkasync.Messag
 	return nil
 }
 
-// reserve returns the first of n numbers that are used for nothing else.
+// reserve reserves n consecutive numbers and returns the first.
 func (s *sequence) reserve(ctx context.Context, c Ceiling, n int64, now time.Time) (int64, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -56,7 +59,8 @@ func (s *sequence) reserve(ctx context.Context, c Ceiling, n int64, now time.Tim
 	return first, nil
 }
 
-// allocate returns the first of the next n numbers, after making sure that the ceiling is above all of them.
+// allocate returns the first of the next n numbers, after making sure that the ceiling is above all
+// of them.
 func (s *sequence) allocate(ctx context.Context, c Ceiling, n int64, now time.Time) (int64, error) {
 	first, raise := s.plan(n, c.Ceiling(), now)
 	if first+n > sequenceEnd {
@@ -77,8 +81,8 @@ func (s *sequence) allocate(ctx context.Context, c Ceiling, n int64, now time.Ti
 	return first, nil
 }
 
-// plan returns the first of the next n numbers, and the value to which the ceiling must be raised before they are
-// used; 0 if it is high enough.
+// plan returns the first of the next n numbers, and the value to which the ceiling must be raised
+// before they are used; 0 if it is high enough.
 func (s *sequence) plan(n, ceiling int64, now time.Time) (first, raise int64) {
 	first = max(s.last+1, now.UnixMicro())
 	if first+n+ceilingLow > ceiling {

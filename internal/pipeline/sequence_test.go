@@ -11,16 +11,16 @@ import (
 
 const second = int64(time.Second / time.Microsecond)
 
-// ceilings is a Ceiling that remembers how often it was raised.
-type ceilings struct {
+// fakeCeiling is a Ceiling that remembers how often it was raised.
+type fakeCeiling struct {
 	now    int64
 	raised []int64
 	err    error
 }
 
-func (c *ceilings) Floor() int64   { return 0 }
-func (c *ceilings) Ceiling() int64 { return c.now }
-func (c *ceilings) Raise(_ context.Context, ceiling int64) error {
+func (c *fakeCeiling) Floor() int64   { return 0 }
+func (c *fakeCeiling) Ceiling() int64 { return c.now }
+func (c *fakeCeiling) Raise(_ context.Context, ceiling int64) error {
 	if c.err != nil {
 		return c.err
 	}
@@ -37,7 +37,7 @@ func messages(n int) []kafkasync.Message {
 	return msgs
 }
 
-func TestPlanRaisesTheCeilingAheadOfUse(t *testing.T) {
+func TestSequence_RaisesCeilingAheadOfUse(t *testing.T) {
 	const now = 1_000_000 * 1_000_000 // microseconds since 1970
 	tests := map[string]struct {
 		floor, ceiling, n int64
@@ -61,8 +61,8 @@ func TestPlanRaisesTheCeilingAheadOfUse(t *testing.T) {
 	}
 }
 
-func TestSequenceGrowsWhenTheClockGoesBack(t *testing.T) {
-	s, c := newSequence(1000), &ceilings{}
+func TestSequence_GrowsWhenClockGoesBack(t *testing.T) {
+	s, c := newSequence(1000), &fakeCeiling{}
 	var last int64
 	for _, micro := range []int64{5000, 4000, 5001, 90} {
 		msgs := messages(3)
@@ -81,8 +81,8 @@ func TestSequenceGrowsWhenTheClockGoesBack(t *testing.T) {
 	}
 }
 
-func TestTombstoneHasTheNumberOfItsDelete(t *testing.T) {
-	s, c := newSequence(0), &ceilings{}
+func TestSequence_TombstoneSharesNumberOfDelete(t *testing.T) {
+	s, c := newSequence(0), &fakeCeiling{}
 	msgs := messages(4)
 	msgs[1].Value = nil
 	if err := s.stamp(t.Context(), c, msgs, time.UnixMicro(100)); err != nil {
@@ -95,14 +95,14 @@ func TestTombstoneHasTheNumberOfItsDelete(t *testing.T) {
 	}
 }
 
-func TestNothingIsStampedWithoutRoom(t *testing.T) {
+func TestSequence_StampsNothingWithoutRoom(t *testing.T) {
 	lost := errors.New("no quorum")
 	msgs := messages(1)
-	if err := newSequence(0).stamp(t.Context(), &ceilings{err: lost}, msgs, time.UnixMicro(100)); !errors.Is(err, lost) {
+	if err := newSequence(0).stamp(t.Context(), &fakeCeiling{err: lost}, msgs, time.UnixMicro(100)); !errors.Is(err, lost) {
 		t.Errorf("a ceiling that is not raised: got the error %v, want %v", err, lost)
 	}
 	far := time.UnixMicro(sequenceEnd)
-	err := newSequence(0).stamp(t.Context(), &ceilings{}, msgs, far)
+	err := newSequence(0).stamp(t.Context(), &fakeCeiling{}, msgs, far)
 	if kafkasync.ClassOf(err) != kafkasync.Stop {
 		t.Errorf("a clock in the year %d: got the error %v, want a Fault of class stop", far.Year(), err)
 	}

@@ -16,11 +16,11 @@ type State string
 
 // The states of a pipeline.
 const (
-	Streaming State = "streaming" // reading the log, also while nothing changes
-	Starting  State = "starting"  // preparing the server, opening the log
+	Streaming State = "streaming" // reading the WAL or binlog, even if idle
+	Starting  State = "starting"  // preparing the server, opening the stream
 	Waiting   State = "waiting"   // between two runs; Snapshot.Err says why
 	Paused    State = "paused"    // until an operator's command; Snapshot.Err says since when
-	Stopped   State = "stopped"   // until an operator decides how to go on; Snapshot.Err says why
+	Stopped   State = "stopped"   // needs an operator; Snapshot.Err says why
 )
 
 // TableOp is the key by which changes are counted.
@@ -33,28 +33,30 @@ type TableOp struct {
 type Snapshot struct {
 	Name  string
 	State State
-	Epoch uint64 // of the lease that it runs under, or last ran under
-	// Position is the newest one that was committed.
+	Epoch uint64 // of the current or most recent lease
+	// Position is the last committed position.
 	Position source.Position
-	// LagBytes is the approximate size of the log that is known not to be published: the changes that were read and
-	// not published, and the log that the server has after them. It is -1 while that is not known: another node runs
-	// the pipeline, or the log is not open.
+	// LagBytes is the approximate size of the unpublished WAL or binlog: the changes that were read
+	// but not published, plus what the server has after them. It is -1 if unknown, because another
+	// node runs the pipeline or the stream is not open.
 	LagBytes int64
-	// LagSeconds is the age of the oldest change that was read and not published, since its commit. If there is none,
-	// but more log is known to follow, or nothing is known because the log is not open, it is the time since
-	// everything was last known to be published, or since this node got the lease. Otherwise it is 0. Changes that an
-	// interrupted run had read count until the next run reads again, so an outage shows. It is -1 while another node
-	// runs the pipeline.
+	// LagSeconds is the time since the commit of the oldest change that was read but not published.
+	// If there is no such change, but the server has more WAL or binlog or the stream is not open,
+	// it is the time since the pipeline was last caught up, or since this node acquired the lease.
+	// Otherwise it is 0. Changes read by an interrupted run count until the next run reads, so that
+	// an outage is visible. It is -1 while another node runs the pipeline.
 	LagSeconds float64
-	Err        error              // that ended the last run, or for which the run waits; nil if there is none
+	Err        error              // why the last run ended or this run waits; may be nil
 	Changes    map[TableOp]uint64 // published changes, since the process started
 	Published  map[string]uint64  // published messages by topic, since the process started
 	Restarts   map[string]uint64  // by cause, since the process started
-	// Loss says which WAL or binlog the server has lost, if Err is due to a source.LostError; "" otherwise.
+	// Loss says which WAL or binlog the server has lost, if Err is due to a source.LostError; ""
+	// otherwise.
 	Loss string
-	// Transaction is the one of which a part is published and more may follow; zero if there is none.
+	// Transaction is the transaction that is partly published, or zero if there is none.
 	Transaction Transaction
-	// PublishSeconds has one observation for each batch, CommitToPublishSeconds one for each change.
+	// PublishSeconds has one observation for each batch, CommitToPublishSeconds one for each
+	// change.
 	PublishSeconds, CommitToPublishSeconds histogram.Histogram
 }
 
@@ -63,19 +65,20 @@ type Transaction struct {
 	Rows      uint64 // changes published so far
 	Committed time.Time
 
-	place string // of the transaction in the log
+	place string // where the transaction is in the WAL or binlog
 }
 
-// Pulse holds those fields of a Snapshot that are read every few seconds for the charts. It is made without copying
-// the counters of every table.
+// Pulse holds the fields of a Snapshot that the charts sample every few seconds. It avoids copying
+// the per-table counters.
 type Pulse struct {
 	Messages   uint64 // published, since the process started
 	LagBytes   int64
 	LagSeconds float64
 }
 
-// Status collects the data of a Snapshot. It is updated once for each batch, never for each row. Its methods may be
-// called from any goroutine. Counters grow as long as the Status lives; a new run does not reset them.
+// Status collects the data of a Snapshot. It is updated once for each batch, never for each row.
+// Its methods may be called from any goroutine. Counters grow as long as the Status lives; a new
+// run does not reset them.
 type Status struct {
 	mu        sync.Mutex
 	name      string
@@ -92,7 +95,7 @@ type Status struct {
 	publish   histogram.Histogram
 	age       histogram.Histogram // from commit to publish
 	lag       lag
-	open      Transaction // the newest one of which changes were published; zero once its end was read
+	open      Transaction // the last transaction published; zero once its end was read
 }
 
 // NewStatus returns the status of a pipeline that has not run yet.
@@ -108,14 +111,15 @@ func NewStatus(name string) *Status {
 	}
 }
 
-// SetState sets the state and the error that caused it; nil clears the error. A run sets Starting, Streaming and,
-// when it ends, Waiting; only its caller knows when the pipeline is Stopped.
+// SetState sets the state and the error that caused it; nil clears the error. A run sets Starting,
+// Streaming and, when it ends, Waiting; only its caller knows when the pipeline is Stopped.
 func (s *Status) SetState(state State, err error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.state, s.err, s.loss, s.stall = state, nil, "", nil
 	if err != nil {
-		_, fault := kafkasync.FaultOf(err) // the log has which step has failed
+		// Drop the wrapping context, which the log already shows.
+		_, fault := kafkasync.FaultOf(err)
 		s.err = &fault
 	}
 	if lost, ok := errors.AsType[*source.LostError](err); ok {
@@ -124,24 +128,25 @@ func (s *Status) SetState(state State, err error) {
 	}
 }
 
-// Stalled shows Waiting, with the error, while a run waits for its sink; nil shows the run's own state again. That
-// may be Starting: Streaming promises that the log is being read, so that no change committed from then on is missed.
+// Stalled reports the state as Waiting, with the given error, while a run is blocked on its sink.
+// nil restores the run's own state. That may be Starting, because Streaming promises that the
+// stream is open and that no change committed from then on is missed.
 func (s *Status) Stalled(err error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.stall = err
 }
 
-// starting shows a new run, and keeps the error that ended the last one: otherwise the error of a run that fails
-// again and again would hardly ever be visible.
+// starting sets the state to Starting but keeps the last error. Otherwise the error of a run that
+// keeps failing would rarely be visible.
 func (s *Status) starting() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.state, s.stall = Starting, nil
 }
 
-// Restarted counts a run that ended and will be followed by another one. The cause becomes the label of a metric, so
-// it must be one of a few words, never an error's text.
+// Restarted counts a run that ended and will be followed by another one. The cause becomes the
+// label of a metric, so it must be one of a few words, never an error's text.
 func (s *Status) Restarted(cause string) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -181,7 +186,8 @@ func (s *Status) Pulse(now time.Time) Pulse {
 	return Pulse{Messages: s.messages, LagBytes: s.lag.bytes(), LagSeconds: s.lag.seconds(now)}
 }
 
-// Left records that another node will run the pipeline. The lag is no longer known, and the last error is cleared.
+// Left records that another node will run the pipeline. The lag is no longer known, and the last
+// error is cleared.
 func (s *Status) Left() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -197,13 +203,14 @@ func (s *Status) begin(epoch uint64, at source.Position, now time.Time) {
 	s.epoch, s.position, s.open = epoch, at, Transaction{}
 }
 
-// Rest records that the pipeline holds its lease without reading, and why. The lag grows meanwhile.
+// Rest records that the pipeline is paused: it holds its lease without reading, and its lag grows.
 func (s *Status) Rest(l Lease, now time.Time, why error) {
 	s.begin(l.Epoch(), l.Position(), now)
 	s.SetState(Paused, why)
 }
 
-// PublishedUntil returns a time before which all changes are published; the zero time if this node knows none.
+// PublishedUntil returns a time before which all changes are published; the zero time if this node
+// knows none.
 func (s *Status) PublishedUntil(now time.Time) time.Time {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -213,7 +220,8 @@ func (s *Status) PublishedUntil(now time.Time) time.Time {
 	return now.Add(-time.Duration(s.lag.seconds(now) * float64(time.Second)))
 }
 
-// watch sets the stream that is asked how much log is left, if it can tell; nil if no stream is open.
+// watch sets the stream that reports the remaining WAL or binlog, if the stream supports that.
+// stream is nil if none is open.
 func (s *Status) watch(stream source.Stream, now time.Time) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -235,7 +243,8 @@ func (s *Status) reading(b *source.Batch) {
 	s.lag.read(b)
 }
 
-// publishedBatch records that the oldest pending batch was published: its changes, their messages, and how long publishing took.
+// publishedBatch records that the oldest pending batch was published: its changes, their messages,
+// and how long publishing took.
 func (s *Status) publishedBatch(b *source.Batch, msgs []kafkasync.Message, took time.Duration, now time.Time) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -245,8 +254,8 @@ func (s *Status) publishedBatch(b *source.Batch, msgs []kafkasync.Message, took 
 	}
 	s.open = s.open.after(b)
 	s.messages += uint64(len(msgs))
-	// Neighbours mostly share table, operation and transaction. Counting each run of equal ones at once saves a map
-	// access and a histogram update per row.
+	// Consecutive changes usually share table, operation and transaction. Counting them in groups
+	// saves a map access and a histogram update per row.
 	for rest := b.Changes; len(rest) > 0; {
 		first, n := &rest[0], runLength(rest, sameKind)
 		s.changes[TableOp{first.Table.Name, first.Op}] += uint64(n)
@@ -260,11 +269,11 @@ func (s *Status) publishedBatch(b *source.Batch, msgs []kafkasync.Message, took 
 	}
 }
 
-// publishedRows counts rows that were published without a change.
+// publishedRows counts rows that an Outlet has published.
 func (s *Status) publishedRows(msgs []kafkasync.Message) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	for rest := msgs; len(rest) > 0; { // those of touched rows can be about several tables
+	for rest := msgs; len(rest) > 0; { // touched rows may span several tables
 		first, n := &rest[0], runLength(rest, sameTable)
 		s.changes[TableOp{first.Table, first.Op}] += uint64(n)
 		s.published[first.Topic] += uint64(n)
@@ -273,8 +282,8 @@ func (s *Status) publishedRows(msgs []kafkasync.Message) {
 	s.messages += uint64(len(msgs))
 }
 
-// after returns the open transaction after a batch was published. A batch without changes only moves the position, so
-// no transaction is open after it.
+// after returns the open transaction after a batch was published. A batch without changes only
+// moves the position, so no transaction is open after it.
 func (t Transaction) after(b *source.Batch) Transaction {
 	if len(b.Changes) == 0 {
 		if b.Pos != "" {
@@ -283,7 +292,9 @@ func (t Transaction) after(b *source.Batch) Transaction {
 		return t
 	}
 	last, rows := &b.Changes[len(b.Changes)-1], uint64(len(b.Changes))
-	if b.Changes[0].Place != last.Place { // in commit order, so else the whole batch belongs to one transaction
+	// Changes are in commit order, so the batch spans several transactions only if its first and
+	// last change differ.
+	if b.Changes[0].Place != last.Place {
 		rows = 0
 		for i := len(b.Changes) - 1; b.Changes[i].Place == last.Place; i-- {
 			rows++

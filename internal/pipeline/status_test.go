@@ -9,15 +9,15 @@ import (
 	"github.com/kafkasync/kafkasync/source"
 )
 
-// tail is a stream's report of the log that was not read yet.
-type tail struct {
+// fakeWatched reports how much WAL or binlog is still unread.
+type fakeWatched struct {
 	bytes int64
 	since time.Time
 }
 
-func (t *tail) Behind() (int64, time.Time) { return t.bytes, t.since }
+func (t *fakeWatched) Behind() (int64, time.Time) { return t.bytes, t.since }
 
-func TestLagIsTheAgeOfTheOldestUnpublishedChange(t *testing.T) {
+func TestLag_IsAgeOfOldestUnpublishedChange(t *testing.T) {
 	begin := time.Unix(1_700_000_000, 0)
 	at := func(s int) time.Time { return begin.Add(time.Duration(s) * time.Second) }
 	batch := func(behind int64, commits ...int) *source.Batch {
@@ -29,7 +29,7 @@ func TestLagIsTheAgeOfTheOldestUnpublishedChange(t *testing.T) {
 		return b
 	}
 	first, second, empty, more := batch(500, 10, 20), batch(0, 30), batch(0), batch(700, 40)
-	stream := &tail{bytes: -1}
+	stream := &fakeWatched{bytes: -1}
 	var l lag
 	steps := []struct {
 		name    string
@@ -48,14 +48,14 @@ func TestLagIsTheAgeOfTheOldestUnpublishedChange(t *testing.T) {
 		{"that run ends, another begins", func() { l.begin(true, at(70)) }, 70, -1},
 		{"and another", func() { l.begin(true, at(75)) }, 70, -1},
 		{"its log is open", func() { l.watch(stream, at(76)) }, 70, -1},
-		{"it is seen how much there is", func() { *stream = tail{900, at(78)} }, 70, 900},
+		{"it is seen how much there is", func() { *stream = fakeWatched{900, at(78)} }, 70, 900},
 		{"it reads", func() { l.read(empty) }, 22, 900 + 32},
 		{"more is written", func() { stream.bytes = 2000 }, 22, 2000 + 32},
-		{"it is published", func() { l.published(at(80)); *stream = tail{0, at(81)} }, 0, 0},
+		{"it is published", func() { l.published(at(80)); *stream = fakeWatched{0, at(81)} }, 0, 0},
 		{"the log is closed", func() { l.watch(nil, at(82)) }, 18, -1},
 		{"another run cannot open it", func() { l.begin(true, at(90)) }, 18, -1},
 		{"another node had it meanwhile", func() { l.begin(false, at(95)) }, 5, -1},
-		{"its log was not read to the end", func() { l.watch(stream, at(96)); *stream = tail{10, at(97)}; l.watch(nil, at(99)) }, 3, -1},
+		{"its log was not read to the end", func() { l.watch(stream, at(96)); *stream = fakeWatched{10, at(97)}; l.watch(nil, at(99)) }, 3, -1},
 	}
 	for _, step := range steps {
 		step.do()
@@ -72,7 +72,7 @@ func TestLagIsTheAgeOfTheOldestUnpublishedChange(t *testing.T) {
 	}
 }
 
-func TestANodeThatHasReadNothingDoesNotKnowUntilWhenAllIsPublished(t *testing.T) {
+func TestPublishedUntil_UnknownBeforeFirstRead(t *testing.T) {
 	s, began := NewStatus("shop"), time.Unix(1_700_000_000, 0)
 	s.begin(7, "p", began)
 	if got := s.PublishedUntil(began.Add(time.Hour)); !got.IsZero() {
@@ -87,7 +87,7 @@ func TestANodeThatHasReadNothingDoesNotKnowUntilWhenAllIsPublished(t *testing.T)
 }
 
 // Otherwise a node that led once would go on reporting a growing lag.
-func TestTheLagIsOfWhoRunsThePipeline(t *testing.T) {
+func TestLag_KnownOnlyToLeaseHolder(t *testing.T) {
 	now := time.Unix(1_700_000_000, 0)
 	later := now.Add(time.Hour)
 	s := NewStatus("shop")
@@ -109,11 +109,12 @@ func TestTheLagIsOfWhoRunsThePipeline(t *testing.T) {
 	s.begin(4, "at", now.Add(time.Minute))
 	s.begin(5, "at", now.Add(2*time.Minute)) // another run, after Postgres was away
 	lag(3600 - 60)
-	s.begin(7, "at", later.Add(-time.Second)) // another node had the lease in between, without a call of Left
+	// Another node had the lease in between, without a call of Left.
+	s.begin(7, "at", later.Add(-time.Second))
 	lag(1)
 }
 
-func TestSnapshotCountsChangesAndMessages(t *testing.T) {
+func TestSnapshot_CountsChangesAndMessages(t *testing.T) {
 	s := NewStatus("shop")
 	now := time.Unix(1_700_000_000, 0)
 	items, lines := &source.Table{Name: "public.items"}, &source.Table{Name: "public.lines"}
@@ -156,7 +157,7 @@ func TestSnapshotCountsChangesAndMessages(t *testing.T) {
 	}
 }
 
-func TestAStallShowsOverWhatTheRunIsDoing(t *testing.T) {
+func TestStalled_OverridesState(t *testing.T) {
 	s := NewStatus("shop")
 	show := func() string {
 		got := s.Snapshot(time.Now())
@@ -185,7 +186,7 @@ func TestAStallShowsOverWhatTheRunIsDoing(t *testing.T) {
 	}
 }
 
-func TestALargeTransactionIsCountedAcrossBatches(t *testing.T) {
+func TestSnapshot_CountsTransactionAcrossBatches(t *testing.T) {
 	now := time.Unix(1_700_000_000, 0)
 	items := &source.Table{Name: "public.items"}
 	batch := func(pos source.Position, places ...string) *source.Batch {

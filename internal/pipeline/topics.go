@@ -19,44 +19,50 @@ import (
 
 const (
 	pollTimeout = 10 * time.Second
-	// firstPollTimeout is short because messages wait for the first look, and a broker may hang.
+	// firstPollTimeout is short because publishing waits for the first check, and a broker may
+	// hang.
 	firstPollTimeout = 2 * time.Second
-	// routeMark begins the stored text that holds the topic of a table, a blank, and the table. No name of a topic has this character.
-	routeMark = ">"
+	// routePrefix marks an entry of Topics that holds a table's topic, a space, and the table. A
+	// topic name cannot contain this character.
+	routePrefix = ">"
 )
 
-// errTopicsLost ends a run whose topics are not those with which it began, so that the next one creates and registers them.
+// errTopicsLost ends a run whose topics were deleted, recreated or truncated, so that the next run
+// creates and registers them.
 var errTopicsLost = errors.New("the Kafka cluster has lost messages that it had acknowledged")
 
 // Topics stores in the cluster what Kafka has acknowledged to the pipeline.
 type Topics interface {
-	// Topics returns the texts that were stored last, under any lease.
+	// Topics returns the entries that were last stored, under any lease.
 	Topics() []string
-	// KeepTopics returns once a quorum has stored the texts, one for each topic and each table, in their place.
-	KeepTopics(ctx context.Context, texts []string) error
+	// KeepTopics replaces the entries, one for each topic and each table. It returns once a quorum
+	// has stored them.
+	KeepTopics(ctx context.Context, entries []string) error
 }
 
-// topicMemory notices if Kafka no longer has what it had acknowledged, or a table has another topic. Then the tables get a gap. What was before stays in Raft
-// until that gap is stored, so no crash hides the loss. A topic of which nothing is remembered has lost nothing.
-type topicMemory struct {
+// topicMonitor detects that Kafka has lost acknowledged messages or that a table's topic has
+// changed, and records a gap for the affected tables. The previous state stays in Raft until the
+// gap is stored, so a crash cannot hide the loss. A topic without stored state counts as intact.
+type topicMonitor struct {
 	sink    sink.Sink
 	lease   *runLease
 	carried func(tables []string) map[string][]string
 	log     *slog.Logger
 
-	known  map[string]sink.Topic // what Kafka must have, by topic
-	routes map[string]string     // the topic of each table, as the run before has left it; "" if the table had none
-	stored []string              // both, as Raft has them
+	known  map[string]sink.Topic // expected ID and end offsets, by topic
+	routes map[string]string     // each table's topic in the previous run, or ""
+	stored []string              // known and routes as stored in Raft
 }
 
-// remember returns the memory of a run. fresh says that the pipeline begins anew: then all rows are published anyway.
-func (p *Pipeline) remember(lease *runLease, out sink.Sink, fresh bool) *topicMemory {
-	m := &topicMemory{sink: out, lease: lease, carried: p.cfg.Carried, log: p.log, known: map[string]sink.Topic{}, routes: map[string]string{}, stored: lease.Topics()}
+// newTopicMonitor returns the monitor for a run. If the pipeline starts from scratch (fresh), the
+// stored state is ignored, because all rows are published anyway.
+func (p *Pipeline) newTopicMonitor(lease *runLease, out sink.Sink, fresh bool) *topicMonitor {
+	m := &topicMonitor{sink: out, lease: lease, carried: p.cfg.Carried, log: p.log, known: map[string]sink.Topic{}, routes: map[string]string{}, stored: lease.Topics()}
 	if fresh {
 		return m
 	}
 	for _, text := range m.stored {
-		if route, is := strings.CutPrefix(text, routeMark); is {
+		if route, is := strings.CutPrefix(text, routePrefix); is {
 			topic, table, _ := strings.Cut(route, " ")
 			m.routes[table] = topic
 		} else if t, ok := parseTopic(text); ok {
@@ -66,8 +72,9 @@ func (p *Pipeline) remember(lease *runLease, out sink.Sink, fresh bool) *topicMe
 	return m
 }
 
-// begin looks at the topics before the first message. If Kafka does not answer in time, the sink still compares offsets, and watch looks again.
-func (m *topicMemory) begin(ctx context.Context) error {
+// begin checks the topics before the first message. If Kafka does not respond in time, the sink
+// still compares offsets, and watch repeats the check.
+func (m *topicMonitor) begin(ctx context.Context) error {
 	if err := m.compareRoutes(ctx); err != nil {
 		return err
 	}
@@ -78,11 +85,11 @@ func (m *topicMemory) begin(ctx context.Context) error {
 	return nil
 }
 
-// compareRoutes stores a gap for each table whose rule has given it another topic, which lacks the rows that exist. The rules do not change
-// during a run.
-func (m *topicMemory) compareRoutes(ctx context.Context) error {
+// compareRoutes records a gap for each table whose topic has changed, because the new topic lacks
+// the existing rows. Once per run is enough: rules do not change during a run.
+func (m *topicMonitor) compareRoutes(ctx context.Context) error {
 	var gaps []source.Gap
-	routes := m.presentRoutes()
+	routes := m.currentRoutes()
 	for _, table := range slices.Sorted(maps.Keys(routes)) {
 		if was, known := m.routes[table]; known && routes[table] != was && routes[table] != "" {
 			m.log.InfoContext(ctx, "a table's topic has changed; recording a gap (missed changes), "+
@@ -99,11 +106,12 @@ func (m *topicMemory) compareRoutes(ctx context.Context) error {
 	if err := m.lease.addGaps(ctx, gaps); err != nil {
 		return fmt.Errorf("recording the tables whose topic has changed: %w", err)
 	}
-	return m.keep(ctx)
+	return m.save(ctx)
 }
 
-// presentRoutes returns the topic of each table whose changes are read; "" if it has none. A table that is left out gets a gap when it returns.
-func (m *topicMemory) presentRoutes() map[string]string {
+// currentRoutes returns the topic of each captured table, or "" if it has none. A table whose
+// capture is interrupted is omitted; it gets a gap anyway when capture resumes.
+func (m *topicMonitor) currentRoutes() map[string]string {
 	routes := map[string]string{}
 	for _, c := range m.lease.Covered() {
 		if c.Until == "" {
@@ -120,8 +128,8 @@ func (m *topicMemory) presentRoutes() map[string]string {
 	return routes
 }
 
-// watch looks at the topics until ctx ends or one has lost something.
-func (m *topicMemory) watch(ctx context.Context, every time.Duration) error {
+// watch checks the topics periodically until ctx is canceled or a loss is found.
+func (m *topicMonitor) watch(ctx context.Context, every time.Duration) error {
 	tick := time.NewTicker(every)
 	defer tick.Stop()
 	for {
@@ -132,24 +140,28 @@ func (m *topicMemory) watch(ctx context.Context, every time.Duration) error {
 		}
 		if err := m.inspect(ctx, pollTimeout); err != nil {
 			if errors.Is(err, errTopicsLost) {
-				m.sink = nil // what it has seen acknowledged is lost, and must not be expected by the next run
+				// The offsets acknowledged to this sink are lost, and the next run must not expect
+				// them.
+				m.sink = nil
 			}
 			return err
 		}
 	}
 }
 
-// inspect compares what Kafka has with what it must have. It stores a gap for what is lost, then what Kafka must have from now on.
-func (m *topicMemory) inspect(ctx context.Context, timeout time.Duration) error {
+// inspect compares the topics in Kafka with the expected state. It stores gaps for any loss, and
+// only then the new expected state.
+func (m *topicMonitor) inspect(ctx context.Context, timeout time.Duration) error {
 	var covered []string
 	for _, c := range m.lease.Covered() {
 		covered = append(covered, c.Table)
 	}
 	tables := m.carried(covered)
-	m.acknowledged(m.sink) // before Survey, which finds at least as much if nothing is lost
-	asking, cancel := context.WithTimeout(ctx, timeout)
+	// Do this before polling, so that an intact topic ends at or after the expected offsets.
+	m.addAcknowledged(m.sink)
+	pollCtx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
-	found, err := m.poll(asking, slices.Sorted(maps.Keys(tables)))
+	found, err := m.poll(pollCtx, slices.Sorted(maps.Keys(tables)))
 	if err != nil {
 		m.log.DebugContext(ctx, "cannot verify that Kafka still has the acknowledged messages", "err", err)
 		return nil
@@ -165,11 +177,12 @@ func (m *topicMemory) inspect(ctx context.Context, timeout time.Duration) error 
 			}
 			lost = fmt.Errorf("%w: %s", errTopicsLost, cause)
 		}
-		known[is.Name] = expect(was, is)
+		known[is.Name] = nextExpected(was, is)
 	}
 	for name := range tables {
 		if was, expected := m.known[name]; expected && known[name].Name == "" {
-			known[name] = was // its loss shows once the topic is there again, with another id
+			// The loss is recorded once the topic exists again, with a new ID.
+			known[name] = was
 			lost = fmt.Errorf("%w: the topic %s does not exist", errTopicsLost, name)
 		}
 	}
@@ -179,40 +192,40 @@ func (m *topicMemory) inspect(ctx context.Context, timeout time.Duration) error 
 		}
 	}
 	m.known = known
-	return cmp.Or(m.keep(ctx), lost)
+	return cmp.Or(m.save(ctx), lost)
 }
 
-// poll asks Kafka for the topics, and again for a second while one seems to be cut back: a broker that has just become the leader of a
-// partition may tell a lower end for a moment.
-func (m *topicMemory) poll(ctx context.Context, names []string) ([]sink.Topic, error) {
-	cut := func(is sink.Topic) bool {
+// poll fetches the topics' state from Kafka. While a topic appears truncated, it retries for about
+// a second, because a newly elected partition leader may briefly report a lower end offset.
+func (m *topicMonitor) poll(ctx context.Context, names []string) ([]sink.Topic, error) {
+	truncated := func(is sink.Topic) bool {
 		_, cause := lossOf(m.known[is.Name], is)
-		return cause != "" && !replaced(m.known[is.Name], is)
+		return cause != "" && !recreated(m.known[is.Name], is)
 	}
 	for pause := 100 * time.Millisecond; ; pause *= 2 {
 		found, err := m.sink.Survey(ctx, names)
-		if err != nil || !slices.ContainsFunc(found, cut) || pause > time.Second || !wait.For(ctx, pause) {
+		if err != nil || !slices.ContainsFunc(found, truncated) || pause > time.Second || !wait.For(ctx, pause) {
 			return found, err
 		}
 	}
 }
 
-// end stores what Kafka has acknowledged to the sinks of a run, for the next one.
-func (m *topicMemory) end(ctx context.Context, beside []*Outlet) error {
+// end stores the offsets that Kafka has acknowledged to the run's sinks, for the next run.
+func (m *topicMonitor) end(ctx context.Context, outlets []*Outlet) error {
 	if m.sink == nil {
 		return nil
 	}
-	m.acknowledged(m.sink)
-	for _, one := range beside {
+	m.addAcknowledged(m.sink)
+	for _, one := range outlets {
 		if one.sink != nil {
-			m.acknowledged(one.sink)
+			m.addAcknowledged(one.sink)
 		}
 	}
-	return m.keep(ctx)
+	return m.save(ctx)
 }
 
-// acknowledged adds to what Kafka must have what it has acknowledged to a sink.
-func (m *topicMemory) acknowledged(by sink.Sink) {
+// addAcknowledged raises the expected end offsets to those that Kafka has acknowledged to a sink.
+func (m *topicMonitor) addAcknowledged(by sink.Sink) {
 	for _, t := range by.Acknowledged() {
 		was := m.known[t.Name]
 		ends := slices.Clone(was.Ends)
@@ -220,7 +233,7 @@ func (m *topicMemory) acknowledged(by sink.Sink) {
 			switch {
 			case p >= len(ends):
 				ends = append(ends, end)
-			case end < 0 || ends[p] < 0: // the log was cut back
+			case end < 0 || ends[p] < 0: // the partition was truncated: see sink.Topic.Ends
 				ends[p] = min(end, ends[p])
 			default:
 				ends[p] = max(end, ends[p])
@@ -230,39 +243,40 @@ func (m *topicMemory) acknowledged(by sink.Sink) {
 	}
 }
 
-// keep stores what Kafka must have, and the topic of each table.
-func (m *topicMemory) keep(ctx context.Context) error {
-	texts := make([]string, 0, len(m.known))
+// save stores the expected state of the topics, and the topic of each table.
+func (m *topicMonitor) save(ctx context.Context) error {
+	entries := make([]string, 0, len(m.known))
 	for _, name := range slices.Sorted(maps.Keys(m.known)) {
-		texts = append(texts, textOf(m.known[name]))
+		entries = append(entries, formatTopic(m.known[name]))
 	}
-	routes := m.presentRoutes()
+	routes := m.currentRoutes()
 	for _, table := range slices.Sorted(maps.Keys(routes)) {
-		texts = append(texts, routeMark+routes[table]+" "+table)
+		entries = append(entries, routePrefix+routes[table]+" "+table)
 	}
-	texts = append(texts, WithoutAcknowledged(m.stored)...)
-	if slices.Equal(texts, m.stored) {
+	entries = append(entries, WithoutAcknowledged(m.stored)...)
+	if slices.Equal(entries, m.stored) {
 		return nil
 	}
-	if err := m.lease.KeepTopics(ctx, texts); err != nil {
+	if err := m.lease.KeepTopics(ctx, entries); err != nil {
 		return err
 	}
-	m.stored = texts
+	m.stored = entries
 	return nil
 }
 
-// lossOf returns what a topic has lost, as the end and the cause of a gap; "" if nothing. Retention moves only the beginning of a log.
+// lossOf returns the end and the cause of the gap for what a topic has lost, or "" if it is intact.
+// Retention does not count as a loss, because it moves only the start offset.
 func lossOf(was, is sink.Topic) (to source.Position, cause string) {
-	if replaced(was, is) {
+	if recreated(was, is) {
 		return source.Position(is.ID), fmt.Sprintf("topic %s was deleted and recreated, so its earlier messages are lost", is.Name)
 	}
 	for p, end := range was.Ends {
-		now := int64(0) // of a partition that is gone
+		now := int64(0) // if the partition no longer exists
 		if p < len(is.Ends) {
 			now = is.Ends[p]
 		}
-		if cut := end < 0; cut || now >= 0 && now < end {
-			if cut {
+		if truncated := end < 0; truncated || now >= 0 && now < end {
+			if truncated {
 				end = ^end
 			}
 			return source.Position(fmt.Sprintf("%d@%d/%d", p, now, end)),
@@ -272,12 +286,13 @@ func lossOf(was, is sink.Topic) (to source.Position, cause string) {
 	return "", ""
 }
 
-// replaced reports whether a topic was made anew. Brokers before 2.8, and some that are being upgraded, tell no ids.
-func replaced(was, is sink.Topic) bool { return was.ID != "" && is.ID != "" && was.ID != is.ID }
+// recreated reports whether a topic was deleted and created again. Brokers before Kafka 2.8, and
+// some during an upgrade, report no topic IDs.
+func recreated(was, is sink.Topic) bool { return was.ID != "" && is.ID != "" && was.ID != is.ID }
 
-// expect returns what Kafka must have of a topic once its losses are stored.
-func expect(was, is sink.Topic) sink.Topic {
-	if replaced(was, is) {
+// nextExpected returns the expected state of a topic after its losses have been recorded.
+func nextExpected(was, is sink.Topic) sink.Topic {
+	if recreated(was, is) {
 		was = sink.Topic{}
 	}
 	ends := slices.Clone(is.Ends)
@@ -290,8 +305,8 @@ func expect(was, is sink.Topic) sink.Topic {
 	return sink.Topic{Name: is.Name, ID: cmp.Or(is.ID, was.ID), Ends: ends}
 }
 
-// textOf returns a topic as it is stored: name, id and ends, with a blank between them.
-func textOf(t sink.Topic) string {
+// formatTopic returns the stored form of a topic: name, ID and end offsets, separated by spaces.
+func formatTopic(t sink.Topic) string {
 	ends := make([]string, len(t.Ends))
 	for p, end := range t.Ends {
 		ends[p] = strconv.FormatInt(end, 10)
@@ -299,7 +314,7 @@ func textOf(t sink.Topic) string {
 	return t.Name + " " + t.ID + " " + strings.Join(ends, ",")
 }
 
-// parseTopic parses the result of textOf. It returns false for any other text.
+// parseTopic parses the result of formatTopic. It returns false for any other text.
 func parseTopic(text string) (t sink.Topic, ok bool) {
 	fields := strings.Split(text, " ")
 	if len(fields) != 3 {

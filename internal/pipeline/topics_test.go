@@ -18,30 +18,30 @@ import (
 	"github.com/kafkasync/kafkasync/source/sourcetest"
 )
 
-// forgetful is a cluster, a database and a Kafka that can lose what it has acknowledged.
-type forgetful struct {
+// topicLossFixture is a cluster, a database, and a Kafka that can lose acknowledged messages.
+type topicLossFixture struct {
 	db      *sourcetest.Memory
 	kafka   *sinktest.Memory
-	cluster *cluster
+	cluster *fakeCluster
 	crash   *crash
 	carried func([]string) map[string][]string
 	stores  pipeline.Dependents
 	written int64
 }
 
-func newForgetful(c *crash) *forgetful {
-	return &forgetful{db: sourcetest.NewMemory(10, nil), kafka: &sinktest.Memory{Partitions: 2}, cluster: newCluster(c.point), crash: c, carried: carried}
+func newTopicLossFixture(c *crash) *topicLossFixture {
+	return &topicLossFixture{db: sourcetest.NewMemory(10, nil), kafka: &sinktest.Memory{Partitions: 2}, cluster: newFakeCluster(c.point), crash: c, carried: carried}
 }
 
 // run runs the pipeline until during has returned, or until it fails, and returns its error.
-func (w *forgetful) run(t *testing.T, during func()) error {
+func (w *topicLossFixture) run(t *testing.T, during func()) error {
 	t.Helper()
 	ctx, cancel := context.WithCancelCause(t.Context())
 	defer cancel(nil)
 	w.crash.begin(cancel)
 	w.db.Disconnect()
 	p, err := pipeline.New(pipeline.Config{
-		Name: "shop", Source: w.db, Router: router{}, Carried: w.carried, Dependents: w.stores, Logger: quiet(),
+		Name: "shop", Source: w.db, Router: router{}, Carried: w.carried, Dependents: w.stores, Logger: discardLogger(),
 		Topics: func(context.Context) ([]string, error) {
 			return slices.Sorted(maps.Keys(w.carried([]string{sourcetest.Items, sourcetest.Lines}))), nil
 		},
@@ -52,7 +52,7 @@ func (w *forgetful) run(t *testing.T, during func()) error {
 	}
 	ended := make(chan error, 1)
 	go func() { ended <- p.Run(ctx, w.cluster.grant()) }()
-	w.wait(t, 5*time.Second) // it has looked at its topics
+	w.wait(t, 5*time.Second) // it has checked its topics
 	during()
 	synctest.Wait()
 	select {
@@ -65,7 +65,7 @@ func (w *forgetful) run(t *testing.T, during func()) error {
 }
 
 // write commits n items and waits until they are published, or the run has failed.
-func (w *forgetful) write(t *testing.T, n int) {
+func (w *topicLossFixture) write(t *testing.T, n int) {
 	t.Helper()
 	for range n {
 		w.written++
@@ -76,8 +76,8 @@ func (w *forgetful) write(t *testing.T, n int) {
 	}
 }
 
-// lost returns the gaps that changes in Kafka have made, by table.
-func (w *forgetful) lost() (gaps []source.Gap) {
+// lost returns the gaps caused by losses in Kafka.
+func (w *topicLossFixture) lost() (gaps []source.Gap) {
 	for _, g := range w.cluster.gaps {
 		if g.Cause != source.Existing {
 			gaps = append(gaps, g)
@@ -86,35 +86,35 @@ func (w *forgetful) lost() (gaps []source.Gap) {
 	return gaps
 }
 
-func TestATableWhoseMessagesKafkaHasLostGetsAGap(t *testing.T) {
+func TestTopicMonitor_RecordsGapForLostMessages(t *testing.T) {
 	const items = sourcetest.Items
 	for name, tt := range map[string]struct {
-		lose  func(w *forgetful, t *testing.T) // is called between two runs, or
-		while func(w *forgetful, t *testing.T) // during the second one
+		lose  func(w *topicLossFixture, t *testing.T) // is called between two runs, or
+		while func(w *topicLossFixture, t *testing.T) // during the second one
 		to    string
 	}{
 		"a topic is made anew between two runs": {
-			lose: func(w *forgetful, _ *testing.T) { w.kafka.Drop(items) }, to: "items-2",
+			lose: func(w *topicLossFixture, _ *testing.T) { w.kafka.Drop(items) }, to: "items-2",
 		},
 		"while nobody writes": {
-			while: func(w *forgetful, t *testing.T) { w.kafka.Drop(items); w.wait(t, 2*time.Minute) }, to: "items-2",
+			while: func(w *topicLossFixture, t *testing.T) { w.kafka.Drop(items); w.wait(t, 2*time.Minute) }, to: "items-2",
 		},
 		"while rows are published": {
-			while: func(w *forgetful, t *testing.T) { w.kafka.Drop(items); w.write(t, 1) }, to: "items-2",
+			while: func(w *topicLossFixture, t *testing.T) { w.kafka.Drop(items); w.write(t, 1) }, to: "items-2",
 		},
 		"a log is cut back between two runs": {
-			lose: func(w *forgetful, _ *testing.T) { w.kafka.Cut(items, 3) }, to: "0@3/",
+			lose: func(w *topicLossFixture, _ *testing.T) { w.kafka.Cut(items, 3) }, to: "0@3/",
 		},
 		"a log is cut back while nobody writes": {
-			while: func(w *forgetful, t *testing.T) { w.kafka.Cut(items, 3); w.wait(t, 2*time.Minute) }, to: "0@3/",
+			while: func(w *topicLossFixture, t *testing.T) { w.kafka.Cut(items, 3); w.wait(t, 2*time.Minute) }, to: "0@3/",
 		},
 		"a log is cut back and grows again at once": {
-			while: func(w *forgetful, t *testing.T) { w.kafka.Cut(items, 3); w.write(t, 100) }, to: "0@",
+			while: func(w *topicLossFixture, t *testing.T) { w.kafka.Cut(items, 3); w.write(t, 100) }, to: "0@",
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				w := newForgetful(&crash{})
+				w := newTopicLossFixture(&crash{})
 				runs := []func(){func() { w.write(t, 20) }, func() {}, func() { w.write(t, 1) }, func() { w.write(t, 1) }}
 				if tt.while != nil {
 					runs[1] = func() { tt.while(w, t) }
@@ -123,7 +123,8 @@ func TestATableWhoseMessagesKafkaHasLostGetsAGap(t *testing.T) {
 					if i == 1 && tt.lose != nil {
 						tt.lose(w, t)
 					}
-					_ = w.run(t, during) // the run may have ended by itself, and the next one goes on
+					// The run may have ended by itself, and the next one goes on.
+					_ = w.run(t, during)
 				}
 				gaps := w.lost()
 				if len(gaps) != 1 || gaps[0].Table != items || gaps[0].From != "" || !strings.HasPrefix(string(gaps[0].To), tt.to) {
@@ -134,32 +135,32 @@ func TestATableWhoseMessagesKafkaHasLostGetsAGap(t *testing.T) {
 	}
 }
 
-func (w *forgetful) wait(t *testing.T, d time.Duration) {
+func (w *topicLossFixture) wait(t *testing.T, d time.Duration) {
 	t.Helper()
 	if err := after(t.Context(), d); err != nil {
 		t.Fatal(err)
 	}
 }
 
-func TestWhatIsNotALossMakesNoGap(t *testing.T) {
-	for name, between := range map[string]func(w *forgetful, run int){
-		"restarts": func(*forgetful, int) {},
-		"a node that has stored nothing": func(w *forgetful, run int) {
+func TestTopicMonitor_NoGapWithoutLoss(t *testing.T) {
+	for name, between := range map[string]func(w *topicLossFixture, run int){
+		"restarts": func(*topicLossFixture, int) {},
+		"a node that has stored nothing": func(w *topicLossFixture, run int) {
 			if run == 50 {
 				w.cluster.topics = nil
 				w.kafka.Drop(sourcetest.Items)
 			}
 		},
-		"a text of another release": func(w *forgetful, run int) {
+		"a text of another release": func(w *topicLossFixture, run int) {
 			if run == 50 {
 				w.cluster.topics = []string{"items new form of 2030", "lines id x,y", ""}
 			}
 		},
-		"brokers that tell no ids": func(w *forgetful, run int) { w.kafka.Anonymous = run%10 < 5 },
+		"brokers that tell no ids": func(w *topicLossFixture, run int) { w.kafka.Anonymous = run%10 < 5 },
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				w := newForgetful(&crash{})
+				w := newTopicLossFixture(&crash{})
 				for run := range 100 {
 					between(w, run)
 					if err := w.run(t, func() { w.write(t, run%3) }); !errors.Is(err, errDone) {
@@ -174,8 +175,7 @@ func TestWhatIsNotALossMakesNoGap(t *testing.T) {
 	}
 }
 
-// The run that finds the other topic is brought down at each of its calls to the cluster.
-func TestATableWithAnotherTopicGetsAGap(t *testing.T) {
+func TestTopicMonitor_RecordsGapForChangedTopic(t *testing.T) {
 	const items, lines = sourcetest.Items, sourcetest.Lines
 	for name, tt := range map[string]struct {
 		before, after map[string][]string
@@ -190,7 +190,7 @@ func TestATableWithAnotherTopicGetsAGap(t *testing.T) {
 			t.Run(name+"/"+point, func(t *testing.T) {
 				synctest.Test(t, func(t *testing.T) {
 					c := &crash{mode: killing, at: "later"}
-					w := newForgetful(c)
+					w := newTopicLossFixture(c)
 					w.carried = func([]string) map[string][]string { return tt.before }
 					_ = w.run(t, func() {})
 					w.carried = func([]string) map[string][]string { return tt.after }
@@ -214,10 +214,11 @@ func TestATableWithAnotherTopicGetsAGap(t *testing.T) {
 	}
 }
 
-// A store for a table that other stores only join gives that table a topic. The other stores have missed nothing, and need no pass.
-func TestAGapOfATopicIsNoGapForTheDependents(t *testing.T) {
+// A store for a table that other stores only join gives that table a topic. The other stores have
+// missed nothing, and need no pass.
+func TestTopicMonitor_GapDoesNotReachDependents(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		w := newForgetful(&crash{mode: killing, at: "nowhere"})
+		w := newTopicLossFixture(&crash{mode: killing, at: "nowhere"})
 		w.stores = &slowLookups{} // it takes every gap that it is told of
 		w.carried = func([]string) map[string][]string { return map[string][]string{sourcetest.Lines: {sourcetest.Lines}} }
 		_ = w.run(t, func() {})
@@ -229,13 +230,13 @@ func TestAGapOfATopicIsNoGapForTheDependents(t *testing.T) {
 	})
 }
 
-// TestNoCrashHidesWhatKafkaHasLost brings the run that finds a loss down at each of its calls to the cluster.
-func TestNoCrashHidesWhatKafkaHasLost(t *testing.T) {
-	for _, m := range []mode{failing, ending, killing} {
+// The run that detects a loss is crashed at each of its calls to the cluster.
+func TestTopicMonitor_CrashDoesNotHideLoss(t *testing.T) {
+	for _, m := range []crashMode{failing, ending, killing} {
 		for _, point := range []string{"nowhere", "Cover, before", "Cover, after", "KeepTopics, before", "KeepTopics, after"} {
 			synctest.Test(t, func(t *testing.T) {
 				c := &crash{mode: m, at: "later"}
-				w := newForgetful(c)
+				w := newTopicLossFixture(c)
 				_ = w.run(t, func() { w.write(t, 10) })
 				w.kafka.Drop(sourcetest.Items)
 				c.mu.Lock()
@@ -253,8 +254,8 @@ func TestNoCrashHidesWhatKafkaHasLost(t *testing.T) {
 	}
 }
 
-func TestAPlantedBugThatHidesALossIsCaught(t *testing.T) {
-	out := patch.Breaks(t, "testdata/topic_before_gap.patch", []string{"."}, "TestNoCrashHidesWhatKafkaHasLost")
+func TestTopicMonitor_CatchesPlantedBug(t *testing.T) {
+	out := patch.Breaks(t, "testdata/topic_before_gap.patch", []string{"."}, "TestTopicMonitor_CrashDoesNotHideLoss")
 	if !strings.Contains(out, "want one of the topic that was made anew") {
 		t.Errorf("got\n%s\nwant the test to miss the gap", out)
 	}

@@ -13,7 +13,8 @@ import (
 	"github.com/kafkasync/kafkasync/source"
 )
 
-// touches are the rules by which a change of a row is a change of rows of other tables, too.
+// touches are the rules under which a change to one row also counts as a change to related rows in
+// other tables.
 type touches interface {
 	HasTouches() bool
 	Touched(table string) []string
@@ -21,16 +22,17 @@ type touches interface {
 	Needed(l *route.Lookups) []route.Lookup
 }
 
-// touchedRows holds the touched rows that have to be looked up, until they are stored. That happens before the position of the changes
-// is committed, so no crash can lose them, and not with every batch, because many changes touch the same rows.
+// touchedRows collects the conditions that select touched rows, and queues backfills for them at
+// each checkpoint. That happens before the position is committed, so a crash cannot lose them. It
+// does not happen for every batch, because many changes touch the same rows.
 type touchedRows struct {
-	lookUp func(context.Context, route.Lookup) error
-	lease  *runLease
-	log    *slog.Logger
-	failed wait.News // of lookUp; only store uses it
+	queueBackfill func(context.Context, route.Lookup) error
+	lease         *runLease
+	log           *slog.Logger
+	failed        wait.News // deduplicates errors of queueBackfill; used only by flush
 
-	mu      sync.Mutex
-	lookups route.Lookups
+	mu         sync.Mutex
+	conditions route.Lookups
 }
 
 func (t *touchedRows) add(more *route.Lookups) {
@@ -39,24 +41,26 @@ func (t *touchedRows) add(more *route.Lookups) {
 	}
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	t.lookups.Merge(more)
+	t.conditions.Merge(more)
 }
 
-// store stores the lookups of all changes before the position at. A table whose lookup cannot be stored, as while a node of an older
-// release is in the cluster, gets a gap: all releases can read that, and a backfill closes it later.
-func (t *touchedRows) store(ctx context.Context, at source.Position) error {
+// flush queues backfills for the rows touched by the changes before position at. If a backfill
+// cannot be queued, for example while a node of an older release is in the cluster, the table gets
+// a gap instead. Every release can read a gap, and a later backfill closes it.
+func (t *touchedRows) flush(ctx context.Context, at source.Position) error {
 	t.mu.Lock()
-	taken := t.lookups
-	t.lookups = route.Lookups{}
+	taken := t.conditions
+	t.conditions = route.Lookups{}
 	t.mu.Unlock()
 	if taken.Empty() {
 		return nil
 	}
 	var missed []source.Gap
-	var refused *kafkasync.Fault // why the cluster stores no lookup now: it would take as long to say so of the others
+	// After a Fault, skip the remaining calls: each would take just as long to fail.
+	var refused *kafkasync.Fault
 	for _, l := range t.lease.router.Needed(&taken) {
-		if t.lookUp != nil && refused == nil {
-			err := t.lookUp(ctx, l)
+		if t.queueBackfill != nil && refused == nil {
+			err := t.queueBackfill(ctx, l)
 			if err == nil {
 				continue
 			}
@@ -81,22 +85,24 @@ func (t *touchedRows) store(ctx context.Context, at source.Position) error {
 		return nil
 	}
 	err := t.lease.addGaps(ctx, missed)
-	if err != nil { // the last checkpoint of the run may come after this one
+	// Keep the conditions, because the run's final checkpoint may still follow.
+	if err != nil {
 		t.add(&taken)
 	}
 	return err
 }
 
-// runLease is the lease of a run. A gap of a table is also a gap of the tables that it touches.
+// runLease wraps a run's lease, and extends each gap to the tables that the gap's table touches.
 type runLease struct {
 	Lease
 
 	router     touches
 	dependents Dependents
-	mu         sync.Mutex // held while the coverage is stored, so that addGaps cannot bring an older one back
+	// mu is held while the coverage is stored, so that addGaps cannot restore an older coverage.
+	mu sync.Mutex
 }
 
-// Cover is described at source.Register.
+// Cover implements source.Register.
 func (l *runLease) Cover(ctx context.Context, covered []source.Coverage, gaps []source.Gap) error {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -109,8 +115,9 @@ func (l *runLease) Cover(ctx context.Context, covered []source.Coverage, gaps []
 	return l.cover(ctx, covered, gaps)
 }
 
-// addGaps stores that the topics of covered tables lack messages, and leaves the coverage as it is. The dependents are not told: they
-// have seen every change of these tables, and their own messages go to the topics of the stores' tables.
+// addGaps records that the topics of covered tables lack messages, and leaves the coverage
+// unchanged. The dependents are not notified: they have seen every change to these tables, and
+// their own messages go to the topics of the stores' tables.
 func (l *runLease) addGaps(ctx context.Context, gaps []source.Gap) error {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -137,7 +144,8 @@ func (l *runLease) cover(ctx context.Context, covered []source.Coverage, gaps []
 		add(g)
 	}
 	for _, g := range gaps {
-		if g.Cause == source.Existing { // of the touched tables, all rows are published as well
+		// The touched tables get an initial backfill of their own.
+		if g.Cause == source.Existing {
 			continue
 		}
 		for _, table := range l.router.Touched(g.Table) {

@@ -19,7 +19,7 @@ import (
 // pipelineTick is longer than the time between two checkpoints.
 const pipelineTick = time.Second
 
-// touchingRouter is a router for which a change of an item touches its lines, which only the database can name.
+// touchingRouter makes a change to an item touch its lines, which only a query can identify.
 type touchingRouter struct{ router }
 
 func (r touchingRouter) Append(dst []kafkasync.Message, buf *route.Buffer, c *source.Change) ([]kafkasync.Message, error) {
@@ -41,15 +41,15 @@ func (touchingRouter) Touched(table string) []string {
 
 func (touchingRouter) Needed(l *route.Lookups) []route.Lookup { return new(route.Router).Needed(l) }
 
-func TestLookupsAreStoredBeforeThePositionOfTheirChanges(t *testing.T) {
+func TestTouches_QueuedBeforeCheckpoint(t *testing.T) {
 	for name, refused := range map[string]error{"as backfills": nil, "as gaps, while an older node is in the cluster": errors.New("upgrade all nodes")} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				db, c := sourcetest.NewMemory(1, nil), newCluster(nowhere)
+				db, c := sourcetest.NewMemory(1, nil), newFakeCluster(noCrash)
 				c.covered = []source.Coverage{{Table: sourcetest.Items}, {Table: sourcetest.Lines}}
 				var stored []string
 				p, err := pipeline.New(pipeline.Config{
-					Name: "shop", Source: db, OpenSink: sinkFunc(accept).open, Router: touchingRouter{}, Logger: quiet(),
+					Name: "shop", Source: db, OpenSink: sinkFunc(accept).open, Router: touchingRouter{}, Logger: discardLogger(),
 					LookUp: func(_ context.Context, l route.Lookup) error {
 						if refused == nil {
 							stored = append(stored, l.Table+" "+l.Where)
@@ -60,7 +60,7 @@ func TestLookupsAreStoredBeforeThePositionOfTheirChanges(t *testing.T) {
 				if err != nil {
 					t.Fatal(err)
 				}
-				r := &running{db: db, cluster: c}
+				r := &backgroundRun{db: db, cluster: c}
 				r.run(t, p)
 				synctest.Wait()
 				last := db.End()
@@ -71,9 +71,9 @@ func TestLookupsAreStoredBeforeThePositionOfTheirChanges(t *testing.T) {
 					}
 				}
 				db.Commit(insert(7))
-				pass(pipelineTick)
+				sleep(pipelineTick)
 				db.Commit(insert(8))
-				pass(pipelineTick)
+				sleep(pipelineTick)
 				if r.position() != db.End() {
 					t.Errorf("got the position %s, want %s", r.position(), db.End())
 				}
@@ -92,29 +92,29 @@ func TestLookupsAreStoredBeforeThePositionOfTheirChanges(t *testing.T) {
 	}
 }
 
-// losing is a source that finds a gap whenever it is opened.
-type losing struct{ *sourcetest.Memory }
+// gapSource is a source that finds a gap whenever it is opened.
+type gapSource struct{ *sourcetest.Memory }
 
-func (l losing) Open(ctx context.Context, from source.Position, memory source.Memory) (source.Stream, error) {
+func (l gapSource) Open(ctx context.Context, from source.Position, memory source.Memory) (source.Stream, error) {
 	if err := memory.Cover(ctx, memory.Covered(), []source.Gap{{Table: sourcetest.Items, From: "1", To: "2", Cause: "lost"}}); err != nil {
 		return nil, err
 	}
 	return l.Memory.Open(ctx, from, memory)
 }
 
-func TestAGapOfATableIsAGapOfTheTablesThatItTouches(t *testing.T) {
+func TestTouches_GapExtendsToTouchedTables(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		db, c := sourcetest.NewMemory(1, nil), newCluster(nowhere)
+		db, c := sourcetest.NewMemory(1, nil), newFakeCluster(noCrash)
 		c.covered = []source.Coverage{{Table: sourcetest.Items}, {Table: sourcetest.Lines}}
 		c.position = db.End()
 		if _, err := db.Head(t.Context(), c.grant()); err != nil {
 			t.Fatal(err)
 		}
-		p, err := pipeline.New(pipeline.Config{Name: "shop", Source: losing{db}, OpenSink: sinkFunc(accept).open, Router: touchingRouter{}, Logger: quiet()})
+		p, err := pipeline.New(pipeline.Config{Name: "shop", Source: gapSource{db}, OpenSink: sinkFunc(accept).open, Router: touchingRouter{}, Logger: discardLogger()})
 		if err != nil {
 			t.Fatal(err)
 		}
-		r := &running{db: db, cluster: c}
+		r := &backgroundRun{db: db, cluster: c}
 		r.run(t, p)
 		synctest.Wait()
 		if len(c.gaps) != 2 || c.gaps[0].Table != sourcetest.Items || c.gaps[1].Table != sourcetest.Lines || c.gaps[1].From != "1" || c.gaps[1].To != "2" {
@@ -134,14 +134,14 @@ func (r manyTouches) Append(dst []kafkasync.Message, buf *route.Buffer, c *sourc
 	return r.touchingRouter.Append(dst, buf, c)
 }
 
-// A node that does not answer is waited for with each question.
-func TestACheckpointAsksOnceWhetherLookupsCanBeStored(t *testing.T) {
+// Each request would wait for an unresponsive node again.
+func TestTouches_StopQueueingAfterFault(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		db, c := sourcetest.NewMemory(1, nil), newCluster(nowhere)
+		db, c := sourcetest.NewMemory(1, nil), newFakeCluster(noCrash)
 		c.covered = []source.Coverage{{Table: sourcetest.Items}, {Table: sourcetest.Lines}}
 		asked := 0
 		p, err := pipeline.New(pipeline.Config{
-			Name: "shop", Source: db, OpenSink: sinkFunc(accept).open, Router: manyTouches{}, Logger: quiet(),
+			Name: "shop", Source: db, OpenSink: sinkFunc(accept).open, Router: manyTouches{}, Logger: discardLogger(),
 			LookUp: func(context.Context, route.Lookup) error {
 				asked++
 				return &kafkasync.Fault{Class: kafkasync.Wait, What: "node b does not answer"}
@@ -150,12 +150,12 @@ func TestACheckpointAsksOnceWhetherLookupsCanBeStored(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		r := &running{db: db, cluster: c}
+		r := &backgroundRun{db: db, cluster: c}
 		r.run(t, p)
 		synctest.Wait()
 		c.gaps = nil
 		db.Commit(insert(7))
-		pass(pipelineTick)
+		sleep(pipelineTick)
 		synctest.Wait()
 		if asked != 1 || len(c.gaps) != 2 {
 			t.Errorf("asked %d times, and got the gaps %+v; want once, and a gap of each table", asked, c.gaps)

@@ -18,7 +18,7 @@ import (
 	"github.com/kafkasync/kafkasync/source/sourcetest"
 )
 
-func quiet() *slog.Logger { return slog.New(slog.DiscardHandler) }
+func discardLogger() *slog.Logger { return slog.New(slog.DiscardHandler) }
 
 // after waits in the synctest bubble's time.
 func after(ctx context.Context, d time.Duration) error {
@@ -35,10 +35,10 @@ func after(ctx context.Context, d time.Duration) error {
 // pointFunc is called before and after each call that has an effect outside the process.
 type pointFunc func(name string) error
 
-func nowhere(string) error { return nil }
+func noCrash(string) error { return nil }
 
-// cluster holds the state that Raft stores of one pipeline. It survives runs.
-type cluster struct {
+// fakeCluster holds the state that Raft stores of one pipeline. It survives runs.
+type fakeCluster struct {
 	mu        sync.Mutex
 	epoch     uint64
 	position  source.Position
@@ -54,20 +54,20 @@ type cluster struct {
 	onCommits func(source.Position) // called with each position before it is committed
 }
 
-func newCluster(point pointFunc) *cluster {
-	return &cluster{point: point, onCommits: func(source.Position) {}}
+func newFakeCluster(point pointFunc) *fakeCluster {
+	return &fakeCluster{point: point, onCommits: func(source.Position) {}}
 }
 
 // grant returns a new lease, which fences the one before.
-func (c *cluster) grant() *lease {
+func (c *fakeCluster) grant() *fakeLease {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.epoch++
-	return &lease{c: c, epoch: c.epoch, floor: max(c.ceiling, time.Now().UnixMicro()), intact: c.intact}
+	return &fakeLease{c: c, epoch: c.epoch, floor: max(c.ceiling, time.Now().UnixMicro()), intact: c.intact}
 }
 
-type lease struct {
-	c     *cluster
+type fakeLease struct {
+	c     *fakeCluster
 	epoch uint64
 	floor int64
 
@@ -76,7 +76,7 @@ type lease struct {
 }
 
 // apply changes the cluster's state, if the lease is the newest one.
-func (l *lease) apply(ctx context.Context, name string, change func()) error {
+func (l *fakeLease) apply(ctx context.Context, name string, change func()) error {
 	if err := l.c.point(name + ", before"); err != nil {
 		return err
 	}
@@ -95,73 +95,73 @@ func (l *lease) apply(ctx context.Context, name string, change func()) error {
 	return l.c.point(name + ", after")
 }
 
-func (l *lease) read() (c cluster) {
+func (l *fakeLease) read() (c fakeCluster) {
 	l.c.mu.Lock()
 	defer l.c.mu.Unlock()
-	return cluster{position: l.c.position, declared: l.c.declared, ceiling: l.c.ceiling, covered: l.c.covered, commits: l.c.commits}
+	return fakeCluster{position: l.c.position, declared: l.c.declared, ceiling: l.c.ceiling, covered: l.c.covered, commits: l.c.commits}
 }
 
-func (l *lease) Position() source.Position { return l.read().position }
-func (l *lease) GaveUp() bool              { return false }
-func (l *lease) Declared() bool            { return l.read().declared }
-func (l *lease) Ceiling() int64            { return l.read().ceiling }
-func (l *lease) Epoch() uint64             { return l.epoch }
-func (l *lease) Floor() int64              { return l.floor }
-func (l *lease) Cluster() string           { return "world" }
-func (l *lease) Covered() []source.Coverage {
+func (l *fakeLease) Position() source.Position { return l.read().position }
+func (l *fakeLease) GaveUp() bool              { return false }
+func (l *fakeLease) Declared() bool            { return l.read().declared }
+func (l *fakeLease) Ceiling() int64            { return l.read().ceiling }
+func (l *fakeLease) Epoch() uint64             { return l.epoch }
+func (l *fakeLease) Floor() int64              { return l.floor }
+func (l *fakeLease) Cluster() string           { return "world" }
+func (l *fakeLease) Covered() []source.Coverage {
 	return l.read().covered
 }
 
-func (l *lease) Cover(ctx context.Context, covered []source.Coverage, gaps []source.Gap) error {
+func (l *fakeLease) Cover(ctx context.Context, covered []source.Coverage, gaps []source.Gap) error {
 	return l.apply(ctx, "Cover", func() { l.c.covered, l.c.gaps = covered, append(l.c.gaps, gaps...) })
 }
 
-func (l *lease) Intact() source.Position {
+func (l *fakeLease) Intact() source.Position {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return l.intact
 }
 
-func (l *lease) Earlier() source.Position { return l.read().position }
+func (l *fakeLease) Earlier() source.Position { return l.read().position }
 
-func (l *lease) SetIntact(p source.Position) {
+func (l *fakeLease) SetIntact(p source.Position) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.intact = p
 }
 
-func (l *lease) Verify(ctx context.Context) error { return l.apply(ctx, "Verify", func() {}) }
+func (l *fakeLease) Verify(ctx context.Context) error { return l.apply(ctx, "Verify", func() {}) }
 
-func (l *lease) Commit(ctx context.Context, p source.Position) error {
+func (l *fakeLease) Commit(ctx context.Context, p source.Position) error {
 	l.c.onCommits(p)
 	intact := l.Intact()
 	return l.apply(ctx, "Commit", func() { l.c.position, l.c.intact, l.c.commits = p, intact, l.c.commits+1 })
 }
 
-func (l *lease) Declare(ctx context.Context) error {
+func (l *fakeLease) Declare(ctx context.Context) error {
 	return l.apply(ctx, "Declare", func() { l.c.declared = true })
 }
 
-func (l *lease) Raise(ctx context.Context, ceiling int64) error {
+func (l *fakeLease) Raise(ctx context.Context, ceiling int64) error {
 	return l.apply(ctx, "Raise", func() { l.c.ceiling = max(l.c.ceiling, ceiling) })
 }
 
-func (l *lease) Use(ctx context.Context, pair kafkasync.Pair) error {
+func (l *fakeLease) Use(ctx context.Context, pair kafkasync.Pair) error {
 	return l.apply(ctx, "Use", func() { l.c.pairs = append(l.c.pairs, pair) })
 }
 
-func (l *lease) Topics() []string {
+func (l *fakeLease) Topics() []string {
 	l.c.mu.Lock()
 	defer l.c.mu.Unlock()
 	return l.c.topics
 }
 
-func (l *lease) KeepTopics(ctx context.Context, topics []string) error {
+func (l *fakeLease) KeepTopics(ctx context.Context, topics []string) error {
 	return l.apply(ctx, "KeepTopics", func() { l.c.topics = topics })
 }
 
 // knows reports whether the cluster knows the pair of a message that carries a delay.
-func (c *cluster) knows(m *kafkasync.Message) bool {
+func (c *fakeCluster) knows(m *kafkasync.Message) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return m.Delay == 0 || slices.ContainsFunc(c.pairs, func(p kafkasync.Pair) bool { return p.Topic == m.Topic && p.Delay == m.Delay })
@@ -171,7 +171,7 @@ func (c *cluster) knows(m *kafkasync.Message) bool {
 type router struct {
 	pipeline.Router // for what only touches need
 
-	refuse string // the place of the change at which it fails
+	refuse string // the Place of the change at which it fails
 }
 
 func (router) HasTouches() bool { return false }
@@ -196,7 +196,7 @@ func (r router) Append(dst []kafkasync.Message, _ *route.Buffer, c *source.Chang
 	return dst, nil
 }
 
-// carried is for router: each table has a topic of its own name.
+// carried implements Config.Carried for router: each table has a topic of the same name.
 func carried(tables []string) map[string][]string {
 	topics := map[string][]string{}
 	for _, table := range tables {
@@ -226,7 +226,7 @@ func (f sinkFunc) open(context.Context) (sink.Sink, error) { return f, nil }
 
 func newPipeline(t testing.TB, src source.Source, open func(context.Context) (sink.Sink, error)) *pipeline.Pipeline {
 	t.Helper()
-	p, err := pipeline.New(pipeline.Config{Name: "shop", Source: src, OpenSink: open, Router: router{}, Carried: carried, Logger: quiet()})
+	p, err := pipeline.New(pipeline.Config{Name: "shop", Source: src, OpenSink: open, Router: router{}, Carried: carried, Logger: discardLogger()})
 	if err != nil {
 		t.Fatal(err)
 	}
